@@ -1,8 +1,6 @@
 package fuse
 
 import (
-	"bytes"
-	"strconv"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -156,41 +154,6 @@ func (fs *fileSystem) Symlink(cancel <-chan struct{}, h *fuse.InHeader, target, 
 	return fs.made(h.NodeId, name, e, err, out)
 }
 
-func (fs *fileSystem) Link(cancel <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
-	k := fs.caller(&in.InHeader)
-	e, err := fs.c.Link(&k, fs.ino(in.Oldnodeid), fs.ino(in.NodeId), name)
-	return fs.made(in.NodeId, name, e, err, out)
-}
-
-func (fs *fileSystem) Unlink(cancel <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {
-	k := fs.caller(h)
-	return status(fs.c.Unlink(&k, fs.ino(h.NodeId), name))
-}
-
-func (fs *fileSystem) Rmdir(cancel <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {
-	k := fs.caller(h)
-	return status(fs.c.Rmdir(&k, fs.ino(h.NodeId), name))
-}
-
-func (fs *fileSystem) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to string) fuse.Status {
-	k := fs.caller(&in.InHeader)
-	var fl uint32
-	if in.Flags&unix.RENAME_NOREPLACE != 0 {
-		fl |= wire.RenameNoReplace
-	}
-	if in.Flags&unix.RENAME_EXCHANGE != 0 {
-		fl |= wire.RenameExchange
-	}
-	if in.Flags&^(unix.RENAME_NOREPLACE|unix.RENAME_EXCHANGE) != 0 {
-		return fuse.EINVAL
-	}
-	err := fs.c.Rename(&k, fs.ino(in.NodeId), from, fs.ino(in.Newdir), to, fl)
-	if err == nil {
-		fs.places.renamed(place{in.NodeId, from}, place{in.Newdir, to}, fl&wire.RenameExchange != 0)
-	}
-	return status(err)
-}
-
 func (fs *fileSystem) Readlink(cancel <-chan struct{}, h *fuse.InHeader) ([]byte, fuse.Status) {
 	k := fs.caller(h)
 	t, err := fs.c.Readlink(&k, fs.ino(h.NodeId))
@@ -199,69 +162,6 @@ func (fs *fileSystem) Readlink(cancel <-chan struct{}, h *fuse.InHeader) ([]byte
 
 // Access is the kernel's own business under default_permissions.
 func (fs *fileSystem) Access(<-chan struct{}, *fuse.AccessIn) fuse.Status { return fuse.ENOSYS }
-
-// ---- xattrs ----------------------------------------------------------------------------
-
-func fit(val, dest []byte) (uint32, fuse.Status) {
-	if len(val) > len(dest) {
-		return uint32(len(val)), fuse.ERANGE
-	}
-	return uint32(copy(dest, val)), fuse.OK
-}
-
-func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, name string, dest []byte) (uint32, fuse.Status) {
-	if name == ticketXattr {
-		if t := fs.ticketOf(fs.ino(h.NodeId), h.Pid); t != 0 {
-			return fit(strconv.AppendUint(nil, t, 10), dest)
-		}
-		return 0, fuse.ENODATA
-	}
-	k := fs.caller(h)
-	v, err := fs.c.Getxattr(&k, fs.ino(h.NodeId), name)
-	if err != nil {
-		return 0, status(err)
-	}
-	return fit(v, dest)
-}
-
-// withoutTrusted leaves the names out that only root may know of: trusted.*. The kernel checks
-// that for getxattr; here nobody but us does.
-func withoutTrusted(list []byte) []byte {
-	var out []byte
-	for len(list) > 0 {
-		n := bytes.IndexByte(list, 0) + 1
-		if n == 0 {
-			n = len(list)
-		}
-		if !bytes.HasPrefix(list, []byte("trusted.")) {
-			out = append(out, list[:n]...)
-		}
-		list = list[n:]
-	}
-	return out
-}
-
-func (fs *fileSystem) ListXAttr(cancel <-chan struct{}, h *fuse.InHeader, dest []byte) (uint32, fuse.Status) {
-	k := fs.caller(h)
-	v, err := fs.c.Listxattr(&k, fs.ino(h.NodeId))
-	if err != nil {
-		return 0, status(err)
-	}
-	if h.Uid != 0 {
-		v = withoutTrusted(v)
-	}
-	return fit(v, dest)
-}
-
-func (fs *fileSystem) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name string, val []byte) fuse.Status {
-	k := fs.caller(&in.InHeader)
-	return status(fs.c.Setxattr(&k, fs.ino(in.NodeId), name, val, in.Flags))
-}
-
-func (fs *fileSystem) RemoveXAttr(cancel <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {
-	k := fs.caller(h)
-	return status(fs.c.Removexattr(&k, fs.ino(h.NodeId), name))
-}
 
 // ---- files -----------------------------------------------------------------------------
 
@@ -275,30 +175,6 @@ func openFlags(f *client.File) uint32 {
 		return fuse.FOPEN_KEEP_CACHE
 	}
 	return 0
-}
-
-func (fs *fileSystem) Create(cancel <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
-	k := fs.caller(&in.InHeader)
-	e, f, err := fs.c.Create(&k, fs.ino(in.NodeId), name, in.Mode, in.Umask, in.Flags)
-	return fs.created(in.NodeId, name, e, f, err, out)
-}
-
-func (fs *fileSystem) Tmpfile(cancel <-chan struct{}, in *fuse.CreateIn, out *fuse.CreateOut) fuse.Status {
-	k := fs.caller(&in.InHeader)
-	e, f, err := fs.c.Tmpfile(&k, fs.ino(in.NodeId), in.Mode, in.Umask, in.Flags)
-	if st := status(err); st == fuse.ENOSYS {
-		return fuse.ENOTSUP
-	}
-	return fs.created(in.NodeId, "", e, f, err, out)
-}
-
-func (fs *fileSystem) created(dir uint64, name string, e client.Entry, f *client.File, err error, out *fuse.CreateOut) fuse.Status {
-	if st := fs.made(dir, name, e, err, &out.EntryOut); st != fuse.OK {
-		return st
-	}
-	out.Fh = fs.fhs.add(f)
-	out.OpenFlags = openFlags(f)
-	return fuse.OK
 }
 
 func (fs *fileSystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
@@ -373,43 +249,6 @@ func (fs *fileSystem) Lseek(cancel <-chan struct{}, in *fuse.LseekIn, out *fuse.
 	return status(err)
 }
 
-// Flush is sent at each close of a descriptor: the process's POSIX locks on the file go (F14).
-func (fs *fileSystem) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
-	h := fs.fhs.get(in.Fh)
-	if h == nil {
-		return fuse.EBADF
-	}
-	h.flushed(in.LockOwner)
-	if !fs.wrong.Has(wrong.CloseKeepsPosix) {
-		fs.c.UnlockOwner(h.f, in.LockOwner, false)
-	}
-	if fs.wrong.Has(wrong.CloseDropsOFD) {
-		for _, o := range h.left() {
-			fs.c.UnlockOwner(h.f, o, false)
-		}
-	}
-	return status(fs.c.CloseError(h.f))
-}
-
-func (fs *fileSystem) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
-	h := fs.fhs.remove(in.Fh)
-	if h == nil {
-		return
-	}
-	const flockUnlock = 1 << 1
-	if fs.wrong.Has(wrong.ReleaseKeeps) {
-		fs.c.Release(h.f)
-		return
-	}
-	if in.ReleaseFlags&flockUnlock != 0 {
-		fs.c.UnlockOwner(h.f, in.LockOwner, true)
-	}
-	for _, o := range h.left() {
-		fs.c.UnlockOwner(h.f, o, false)
-	}
-	fs.c.Release(h.f)
-}
-
 func (fs *fileSystem) Fsync(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	h := fs.fhs.get(in.Fh)
 	if h == nil {
@@ -441,80 +280,6 @@ func (fs *fileSystem) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRan
 	k := fs.caller(&in.InHeader)
 	n, err := fs.c.CopyRange(&k, from.f, in.OffIn, to.f, in.OffOut, in.Len)
 	return uint32(n), status(err)
-}
-
-// ---- locks -----------------------------------------------------------------------------
-
-func lockOf(in *fuse.LkIn) (l wire.FileLock, st fuse.Status) {
-	l = wire.FileLock{Flock: in.LkFlags&fuse.LK_FLOCK != 0, Owner: in.Owner, PID: in.Lk.Pid, Start: in.Lk.Start, End: in.Lk.End}
-	switch in.Lk.Typ {
-	case syscall.F_RDLCK:
-		l.Type = wire.LockRead
-	case syscall.F_WRLCK:
-		l.Type = wire.LockWrite
-	case syscall.F_UNLCK:
-		l.Type = wire.LockUnlock
-	default:
-		return l, fuse.EINVAL
-	}
-	if l.Flock {
-		l.Start, l.End = 0, client.EndOfFile
-	}
-	return l, fuse.OK
-}
-
-func (fs *fileSystem) GetLk(cancel <-chan struct{}, in *fuse.LkIn, out *fuse.LkOut) fuse.Status {
-	h := fs.fhs.get(in.Fh)
-	if h == nil {
-		return fuse.EBADF
-	}
-	l, st := lockOf(in)
-	if st != fuse.OK {
-		return st
-	}
-	k := fs.caller(&in.InHeader)
-	r, err := fs.c.Getlk(&k, h.f, l)
-	if err != nil {
-		return status(err)
-	}
-	out.Lk = fuse.FileLock{Start: r.Start, End: r.End, Pid: r.PID, Typ: syscall.F_UNLCK}
-	switch r.Type {
-	case wire.LockRead:
-		out.Lk.Typ = syscall.F_RDLCK
-	case wire.LockWrite:
-		out.Lk.Typ = syscall.F_WRLCK
-	}
-	return fuse.OK
-}
-
-func (fs *fileSystem) SetLk(cancel <-chan struct{}, in *fuse.LkIn) fuse.Status {
-	return fs.setLk(cancel, in, false)
-}
-
-// SetLkw is the one request that a signal may end with EINTR (B9).
-func (fs *fileSystem) SetLkw(cancel <-chan struct{}, in *fuse.LkIn) fuse.Status {
-	return fs.setLk(cancel, in, true)
-}
-
-func (fs *fileSystem) setLk(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fuse.Status {
-	h := fs.fhs.get(in.Fh)
-	if h == nil {
-		return fuse.EBADF
-	}
-	l, st := lockOf(in)
-	if st != fuse.OK {
-		return st
-	}
-	l.Wait = wait && l.Type != wire.LockUnlock
-	k := fs.caller(&in.InHeader)
-	switch {
-	case l.Type == wire.LockUnlock:
-	case l.Flock:
-		h.flocked(l.Owner)
-	default:
-		h.took(l.Owner)
-	}
-	return status(fs.c.Setlk(&k, h.f, l))
 }
 
 // ---- directories -----------------------------------------------------------------------

@@ -1,0 +1,122 @@
+package client
+
+import (
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/internal/wrong"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Link gives other one more name.
+func (c *Client) Link(k *Caller, other, dir wire.Ino, name string) (Entry, error) {
+	if len(name) > wire.MaxName {
+		return Entry{}, errNameTooLong
+	}
+	return c.nameOp(k, &wire.Request{Op: wire.OpLink, Ino: dir, Name: name, Other: other}, true)
+}
+
+// Unlink removes a name of anything but a directory.
+func (c *Client) Unlink(k *Caller, dir wire.Ino, name string) error {
+	if c.wrong.Has(wrong.UnlinkFrees) {
+		c.cutFirst(k, dir, name)
+	}
+	_, err := c.nameOp(k, &wire.Request{Op: wire.OpUnlink, Ino: dir, Name: name}, false)
+	return err
+}
+
+// Rmdir removes an empty directory.
+func (c *Client) Rmdir(k *Caller, dir wire.Ino, name string) error {
+	_, err := c.nameOp(k, &wire.Request{Op: wire.OpRmdir, Ino: dir, Name: name}, false)
+	return err
+}
+
+// Rename moves a name; flags are those of wire.
+func (c *Client) Rename(k *Caller, dir wire.Ino, name string, ndir wire.Ino, nname string, flags uint32) error {
+	if len(nname) > wire.MaxName {
+		return errNameTooLong
+	}
+	if c.wrong.Has(wrong.RenameGap) && flags == 0 {
+		c.removeFirst(k, ndir, nname)
+	}
+	_, err := c.nameOp(k, &wire.Request{Op: wire.OpRename, Ino: dir, Name: name, NewDir: ndir, NewName: nname, RenameFlags: flags}, false)
+	return err
+}
+
+func (c *Client) nameOp(k *Caller, r *wire.Request, entry bool) (e Entry, err error) {
+	c.mu.Lock()
+	defer c.unlockFlush()
+	d, err := c.byIno(r.Ino)
+	if err != nil {
+		return e, err
+	}
+	c.ref(d)
+	defer c.unref(d)
+	dirs := []*Inode{d}
+	if r.NewDir != 0 && r.NewDir != r.Ino {
+		nd, err := c.byIno(r.NewDir)
+		if err != nil {
+			return e, err
+		}
+		c.ref(nd)
+		defer c.unref(nd)
+		dirs = append(dirs, nd)
+	}
+	var cl *call
+	ended := c.ownChange(dirs...)
+	defer func() { ended(err, cl, r.Name, r.NewName) }()
+	switch r.Op {
+	case wire.OpUnlink, wire.OpRmdir, wire.OpRename:
+		c.releaseLink(d, r)
+	}
+	cl, err = c.do(k, r)
+	defer c.doneWith(cl)
+	if err != nil && len(r.Release) > 0 { // the kernel does not count the name as gone, and Ls is
+		if in := c.inodes[r.Release[0].Ino]; in != nil && in.attrUntil > c.now() && c.notifier != nil {
+			in.attrUntil = 0
+			c.ref(in)
+			c.voidAttrs(in)
+			c.unref(in)
+		}
+	}
+	if err != nil || !entry {
+		return e, err
+	}
+	if cl.in == nil {
+		return e, eIO
+	}
+	if cl.reply.Far != nil { // what was known of it is of before
+		if err := c.fetch(k, cl.in, statMask); err != nil {
+			return e, err
+		}
+	}
+	return c.entry(k, cl.in)
+}
+
+// releaseLink gives up Ls of what is being unlinked or renamed along with the request: the rank
+// need not ask for it.
+func (c *Client) releaseLink(d *Inode, r *wire.Request) {
+	ino, ok := c.cover(d, r.Name)
+	in := c.inodes[ino]
+	to, _ := c.route(r)
+	mine := func() bool {
+		return in.cap.id != 0 && !in.cap.job && !in.dirty && in.cap.implemented&caps.LinkShared != 0 && in.at == to && in.at.state == sessOpen
+	}
+	if !ok || in == nil || !mine() {
+		return
+	}
+	c.lose(in, caps.LinkShared)
+	in.cap.issued &^= caps.LinkShared
+	// The kernel trusts its nlink. Of a last name it lowers that itself when the answer comes;
+	// else others may change it from now on, and the kernel must forget it first.
+	if in.attrUntil > c.now() && c.notifier != nil && (r.Op == wire.OpRename || in.attr.Nlink > 1) {
+		in.attrUntil = 0
+		c.ref(in)
+		c.voidAttrs(in)
+		c.unref(in)
+		if !mine() || in.attrUntil > c.now() || in.cap.issued&caps.LinkShared != 0 {
+			return // something came between: the rank asks
+		}
+	}
+	in.cap.implemented &^= caps.LinkShared
+	in.cap.pending &^= caps.LinkShared
+	r.Release = append(r.Release, *c.makeUpdate(in, 0))
+}

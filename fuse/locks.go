@@ -1,0 +1,120 @@
+package fuse
+
+import (
+	"syscall"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/wrong"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Flush is sent at each close of a descriptor: the process's POSIX locks on the file go (F14).
+func (fs *fileSystem) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
+	h := fs.fhs.get(in.Fh)
+	if h == nil {
+		return fuse.EBADF
+	}
+	h.flushed(in.LockOwner)
+	if !fs.wrong.Has(wrong.CloseKeepsPosix) {
+		fs.c.UnlockOwner(h.f, in.LockOwner, false)
+	}
+	if fs.wrong.Has(wrong.CloseDropsOFD) {
+		for _, o := range h.left() {
+			fs.c.UnlockOwner(h.f, o, false)
+		}
+	}
+	return status(fs.c.CloseError(h.f))
+}
+
+func (fs *fileSystem) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
+	h := fs.fhs.remove(in.Fh)
+	if h == nil {
+		return
+	}
+	const flockUnlock = 1 << 1
+	if fs.wrong.Has(wrong.ReleaseKeeps) {
+		fs.c.Release(h.f)
+		return
+	}
+	if in.ReleaseFlags&flockUnlock != 0 {
+		fs.c.UnlockOwner(h.f, in.LockOwner, true)
+	}
+	for _, o := range h.left() {
+		fs.c.UnlockOwner(h.f, o, false)
+	}
+	fs.c.Release(h.f)
+}
+
+func lockOf(in *fuse.LkIn) (l wire.FileLock, st fuse.Status) {
+	l = wire.FileLock{Flock: in.LkFlags&fuse.LK_FLOCK != 0, Owner: in.Owner, PID: in.Lk.Pid, Start: in.Lk.Start, End: in.Lk.End}
+	switch in.Lk.Typ {
+	case syscall.F_RDLCK:
+		l.Type = wire.LockRead
+	case syscall.F_WRLCK:
+		l.Type = wire.LockWrite
+	case syscall.F_UNLCK:
+		l.Type = wire.LockUnlock
+	default:
+		return l, fuse.EINVAL
+	}
+	if l.Flock {
+		l.Start, l.End = 0, client.EndOfFile
+	}
+	return l, fuse.OK
+}
+
+func (fs *fileSystem) GetLk(cancel <-chan struct{}, in *fuse.LkIn, out *fuse.LkOut) fuse.Status {
+	h := fs.fhs.get(in.Fh)
+	if h == nil {
+		return fuse.EBADF
+	}
+	l, st := lockOf(in)
+	if st != fuse.OK {
+		return st
+	}
+	k := fs.caller(&in.InHeader)
+	r, err := fs.c.Getlk(&k, h.f, l)
+	if err != nil {
+		return status(err)
+	}
+	out.Lk = fuse.FileLock{Start: r.Start, End: r.End, Pid: r.PID, Typ: syscall.F_UNLCK}
+	switch r.Type {
+	case wire.LockRead:
+		out.Lk.Typ = syscall.F_RDLCK
+	case wire.LockWrite:
+		out.Lk.Typ = syscall.F_WRLCK
+	}
+	return fuse.OK
+}
+
+func (fs *fileSystem) SetLk(cancel <-chan struct{}, in *fuse.LkIn) fuse.Status {
+	return fs.setLk(cancel, in, false)
+}
+
+// SetLkw is the one request that a signal may end with EINTR (B9).
+func (fs *fileSystem) SetLkw(cancel <-chan struct{}, in *fuse.LkIn) fuse.Status {
+	return fs.setLk(cancel, in, true)
+}
+
+func (fs *fileSystem) setLk(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fuse.Status {
+	h := fs.fhs.get(in.Fh)
+	if h == nil {
+		return fuse.EBADF
+	}
+	l, st := lockOf(in)
+	if st != fuse.OK {
+		return st
+	}
+	l.Wait = wait && l.Type != wire.LockUnlock
+	k := fs.caller(&in.InHeader)
+	switch {
+	case l.Type == wire.LockUnlock:
+	case l.Flock:
+		h.flocked(l.Owner)
+	default:
+		h.took(l.Owner)
+	}
+	return status(fs.c.Setlk(&k, h.f, l))
+}

@@ -1,0 +1,69 @@
+package fuse
+
+import (
+	"bytes"
+	"strconv"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+)
+
+func fit(val, dest []byte) (uint32, fuse.Status) {
+	if len(val) > len(dest) {
+		return uint32(len(val)), fuse.ERANGE
+	}
+	return uint32(copy(dest, val)), fuse.OK
+}
+
+func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, name string, dest []byte) (uint32, fuse.Status) {
+	if name == ticketXattr {
+		if t := fs.ticketOf(fs.ino(h.NodeId), h.Pid); t != 0 {
+			return fit(strconv.AppendUint(nil, t, 10), dest)
+		}
+		return 0, fuse.ENODATA
+	}
+	k := fs.caller(h)
+	v, err := fs.c.Getxattr(&k, fs.ino(h.NodeId), name)
+	if err != nil {
+		return 0, status(err)
+	}
+	return fit(v, dest)
+}
+
+// withoutTrusted leaves the names out that only root may know of: trusted.*. The kernel checks
+// that for getxattr; here nobody but us does.
+func withoutTrusted(list []byte) []byte {
+	var out []byte
+	for len(list) > 0 {
+		n := bytes.IndexByte(list, 0) + 1
+		if n == 0 {
+			n = len(list)
+		}
+		if !bytes.HasPrefix(list, []byte("trusted.")) {
+			out = append(out, list[:n]...)
+		}
+		list = list[n:]
+	}
+	return out
+}
+
+func (fs *fileSystem) ListXAttr(cancel <-chan struct{}, h *fuse.InHeader, dest []byte) (uint32, fuse.Status) {
+	k := fs.caller(h)
+	v, err := fs.c.Listxattr(&k, fs.ino(h.NodeId))
+	if err != nil {
+		return 0, status(err)
+	}
+	if h.Uid != 0 {
+		v = withoutTrusted(v)
+	}
+	return fit(v, dest)
+}
+
+func (fs *fileSystem) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name string, val []byte) fuse.Status {
+	k := fs.caller(&in.InHeader)
+	return status(fs.c.Setxattr(&k, fs.ino(in.NodeId), name, val, in.Flags))
+}
+
+func (fs *fileSystem) RemoveXAttr(cancel <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {
+	k := fs.caller(h)
+	return status(fs.c.Removexattr(&k, fs.ino(h.NodeId), name))
+}
