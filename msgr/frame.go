@@ -56,6 +56,8 @@ type header struct {
 	seq      uint64
 	ack      uint64
 	dataCRC  uint32
+
+	requiredOnly bool // not sent: the peer lacks wire.FeatureOptionalFields
 }
 
 func (h *header) size() int { return headerSize + int(h.frontLen) + int(h.dataLen) }

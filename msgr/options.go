@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // Options of a server or a dialled connection; the zero value is good.
@@ -18,6 +20,7 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
+	o.Features |= wire.FeatureOptionalFields
 	if o.HelloTimeout == 0 {
 		o.HelloTimeout = 10 * time.Second
 	}

@@ -90,8 +90,12 @@ func (q *queue) frame(h *header, m wire.Message, data [][]byte) (int, error) {
 }
 
 // encode appends header and front to the empty slice room.
-func encode(room []byte, h *header, m wire.Message) ([]byte, error) {
-	b, err := wire.Append(append(room, zeroHeader[:]...), m)
+func encode(room []byte, h *header, m wire.Message) (b []byte, err error) {
+	if room = append(room, zeroHeader[:]...); h.requiredOnly {
+		b, err = wire.AppendRequired(room, m)
+	} else {
+		b, err = wire.Append(room, m)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -82,16 +82,18 @@ func versionOf(m any) byte {
 // Append appends m's version byte and msgpack array to dst; m is a pointer, or a value (slower).
 // It panics for types that have no encoding, which is a bug found by the first test that sends
 // one. The error is always nil.
-func Append(dst []byte, m any) ([]byte, error) {
+func Append(dst []byte, m any) ([]byte, error) { return appendFields(dst, m, usedFields), nil }
+
+func appendFields(dst []byte, m any, set fieldSet) []byte {
 	v := reflect.ValueOf(m)
 	if v.Kind() != reflect.Pointer {
 		p := reflect.New(v.Type())
 		p.Elem().Set(v)
 		v = p
 	}
-	dst = shapeOf(v.Type().Elem()).encode(append(dst, versionOf(m)), v.UnsafePointer())
+	dst = shapeOf(v.Type().Elem()).encode(append(dst, versionOf(m)), v.UnsafePointer(), set)
 	runtime.KeepAlive(m)
-	return dst, nil
+	return dst
 }
 
 // Decode makes the message of type t from its front.

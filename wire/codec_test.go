@@ -83,10 +83,7 @@ func TestTheBytesAreThoseOfTheLibrary(t *testing.T) {
 		for seed := range uint64(25) {
 			m := make()
 			shaker{rand.New(rand.NewPCG(uint64(typ), seed))}.shake(reflect.ValueOf(m).Elem(), 0)
-			ours, err := Append(nil, m)
-			if err != nil {
-				t.Fatal(err)
-			}
+			ours := appendFields(nil, m, allFields)
 			var lib bytes.Buffer
 			enc := msgpack.NewEncoder(&lib)
 			enc.UseCompactInts(true)
@@ -106,7 +103,7 @@ func TestTheBytesAreThoseOfTheLibrary(t *testing.T) {
 			if err := msgpack.Unmarshal(ours[1:], theirs); err != nil {
 				t.Fatalf("%v: the library: %v", typ, err)
 			}
-			again, _ := Append(nil, theirs)
+			again := appendFields(nil, theirs, allFields)
 			if !bytes.Equal(again, ours) {
 				t.Fatalf("%v: %+v came back from the library as %+v", typ, m, theirs)
 			}

@@ -90,8 +90,11 @@ func (s *shape) decode(b []byte, p unsafe.Pointer) []byte {
 		}
 		return b
 	}
-	_, b, _ = count(b)
-	for i, f := range s.fields {
+	n, b, _ := count(b)
+	for i := n; i < len(s.fields); i++ {
+		s.field(p, i).SetZero()
+	}
+	for i, f := range s.fields[:n] {
 		b = f.decode(b, unsafe.Add(p, s.offsets[i]))
 	}
 	return b

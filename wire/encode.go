@@ -9,7 +9,7 @@ import (
 
 // encode appends the value at p, which has the shape's type. The bytes are those of msgpack
 // with compact integers and structs as arrays; codec_test.go compares them with the library's.
-func (s *shape) encode(b []byte, p unsafe.Pointer) []byte {
+func (s *shape) encode(b []byte, p unsafe.Pointer, set fieldSet) []byte {
 	switch s.kind {
 	case shapeInt:
 		return s.encodeInt(b, p)
@@ -57,7 +57,7 @@ func (s *shape) encode(b []byte, p unsafe.Pointer) []byte {
 		if *(*unsafe.Pointer)(p) == nil {
 			return append(b, 0xc0)
 		}
-		return s.elem.encode(b, *(*unsafe.Pointer)(p))
+		return s.elem.encode(b, *(*unsafe.Pointer)(p), set)
 	case shapeSlice:
 		v := (*sliceHeader)(p)
 		if v.data == nil {
@@ -66,13 +66,14 @@ func (s *shape) encode(b []byte, p unsafe.Pointer) []byte {
 		b = appendCount(b, v.len)
 		size := s.elem.size
 		for i := range v.len {
-			b = s.elem.encode(b, unsafe.Add(v.data, uintptr(i)*size))
+			b = s.elem.encode(b, unsafe.Add(v.data, uintptr(i)*size), set)
 		}
 		return b
 	}
-	b = appendCount(b, len(s.fields))
-	for i, f := range s.fields {
-		b = f.encode(b, unsafe.Add(p, s.offsets[i]))
+	n := s.encodedFields(p, set)
+	b = appendCount(b, n)
+	for i, f := range s.fields[:n] {
+		b = f.encode(b, unsafe.Add(p, s.offsets[i]), set)
 	}
 	return b
 }

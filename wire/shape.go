@@ -24,6 +24,8 @@ type shape struct {
 	elem   *shape   // of a slice or pointer
 	fields []*shape // of a struct
 
+	required int // leading fields that are not optional
+
 	size    uintptr // of the type in memory
 	gokind  reflect.Kind
 	offsets []uintptr     // of the fields
@@ -84,10 +86,10 @@ func makeShape(t reflect.Type) *shape {
 	case reflect.Struct:
 		s.kind = shapeStruct
 		s.addFields(t, 0)
-		if len(s.fields) > 15 {
+		if s.required > 15 {
 			s.min += 2
 		}
-		for _, f := range s.fields {
+		for _, f := range s.fields[:s.required] {
 			s.min += f.min
 		}
 	default:
@@ -107,6 +109,7 @@ func (s *shape) addFields(t reflect.Type, at uintptr) {
 		case f.IsExported():
 			s.fields = append(s.fields, makeShape(f.Type))
 			s.offsets = append(s.offsets, at+f.Offset)
+			s.countRequired(f)
 		}
 	}
 }
@@ -172,10 +175,10 @@ func (s *shape) check(b []byte) (rest []byte, err error) {
 		return b, nil
 	case shapeStruct:
 		n, b, err := count(b)
-		if err != nil || n != len(s.fields) {
+		if err != nil || n < s.required || n > len(s.fields) {
 			return nil, errShape
 		}
-		for _, f := range s.fields {
+		for _, f := range s.fields[:n] {
 			if b, err = f.check(b); err != nil {
 				return nil, err
 			}
