@@ -62,9 +62,9 @@ sim: ## OSDs and monitors (200 000 runs), ranks and clients under faults, from s
 	  awk '/^=== /{next} {print} /TOTAL|^(ok|FAIL|--- FAIL)/{all=all "\n" $$0} END{print all}'
 
 diagrams docs: ## pages that come out of tables
-	$(GO) run ./cmd/capstan config --docs > docs/config.md
-	$(GO) run ./cmd/capstan metrics --docs > docs/metrics.md
-	$(GO) run ./cmd/capstan health --docs > docs/health.md
+	$(GO) run ./cmd/capstan config --docs > docs/reference/config.md
+	$(GO) run ./cmd/capstan metrics --docs > docs/reference/metrics.md
+	$(GO) run ./cmd/capstan health --docs > docs/reference/health.md
 	$(GO) test ./locker ./internal/wrong ./mds -run 'Fresh|Docs|Diagram' -rewrite
 
 .PHONY: explore

@@ -12,7 +12,7 @@ import (
 //	                                         └─ yes: pages dropped, size stored ──▶ answer ──▶ READ
 //
 // The kernel ignores the attributes in an answer if anything touched the inode since it asked: another
-// answer that it took in, a write, an invalidation (docs/kernel.md, S1). It then goes on with the size and the
+// answer that it took in, a write, an invalidation (docs/internals/kernel.md, S1). It then goes on with the size and the
 // pages that it had, and the read() that asked ends at the old end, or shows old bytes, without asking us for
 // any. So an answer is not relied on: the kernel is told before, by notifications, which it does not ignore.
 // It drops its pages, and stores nothing up to the new end, which makes the file as long (S2). That a file

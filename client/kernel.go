@@ -14,7 +14,7 @@ import (
 //	LOOKUP ── right? calm? ──▶ answer with a timeout ──▶ written ──▶ taken in by its thread
 //	REVOKE ── no more timeouts ─▶ all answers taken in ─▶ EXPIRE each name ─▶ ack
 //
-// EXPIRE_ONLY has two holes (docs/kernel.md). An answer on its way to a LOOKUP that
+// EXPIRE_ONLY has two holes (docs/internals/kernel.md). An answer on its way to a LOOKUP that
 // revalidates is not waited for and would set its timeout behind the expiry (N3): so the
 // threads that were answered are watched until they have gone on. And it blocks while a
 // CREATE or LOOKUP of this mount is parked in the directory (N4, F5), perhaps behind the very

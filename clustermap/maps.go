@@ -59,7 +59,7 @@ type OSD struct {
 // Member is an OSD with the store it had when it became in sync (rule R1).
 type Member = wire.Member
 
-// PGConfig is cfg(pg) of osd-replication.md §1.
+// PGConfig is cfg(pg) of docs/internals/replication.md §1.
 type PGConfig struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Interval uint64

@@ -50,7 +50,7 @@ type CodeInfo struct {
 	Repair string // "": nothing, it is left
 }
 
-// Codes is the table of docs/fsck.md, in the order in which things are looked at.
+// Codes is the table of docs/reference/fsck.md, in the order in which things are looked at.
 var Codes = []CodeInfo{
 	{JournalDamaged, "The rank's journal cannot be read, or has lost records that were durable once. Nothing else is judged.", ""},
 	{DentryUnreadable, "A name's record cannot be read: the rank stops when it meets it.", "the record goes into the undo log and the name away; what it led to is found as an orphan. A directory that one rank has under another one's name keeps both"},
@@ -121,7 +121,7 @@ func (f *Finding) Text() string {
 	return s
 }
 
-// WriteCodes writes the table of docs/fsck.md.
+// WriteCodes writes the table of docs/reference/fsck.md.
 func WriteCodes(w io.Writer) error {
 	_, err := fmt.Fprint(w, "| code | what it means | what `--repair` does |\n|---|---|---|\n")
 	for _, c := range Codes {

@@ -13,6 +13,6 @@
 // besides (places.go).
 //
 // What the kernel does, and the rules B1–B12 that follow from it, are in
-// reference/fuse.md. RELEASE, FORGET and FLUSH are answered without an RPC; only SETLKW may
+// docs/internals/kernel.md. RELEASE, FORGET and FLUSH are answered without an RPC; only SETLKW may
 // answer EINTR, everything else looks for a pending SIGKILL first (B9, kill.go).
 package fuse

@@ -17,7 +17,7 @@ import (
 )
 
 // Facts about names in the kernel that any trust of the kernel in names must be built on, each
-// found by a scripted file system without Capstan (reference/fuse.md, F5-F7; docs/kernel.md,
+// found by a scripted file system without Capstan (docs/internals/kernel.md, F5-F7,
 // N1-N6). On a kernel that differs the test fails by the fact's name; one from before
 // NOTIFY_INC_EPOCH (6.16) is not asked.
 

@@ -11,7 +11,7 @@ import (
 )
 
 // What go-fuse has no words for: names that the kernel may trust for a time. client/kernel.go
-// says when, docs/kernel.md why.
+// says when, docs/internals/kernel.md why.
 
 // tell answers a LOOKUP with a timeout for the name. The answer is written here, and not by
 // go-fuse when we have returned, since it must be known when the kernel has it: only then can

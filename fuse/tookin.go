@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Whether a thread has taken in what it was answered (docs/kernel.md, N3). The answer woke it; it
+// Whether a thread has taken in what it was answered (docs/internals/kernel.md, N3). The answer woke it; it
 // then needs a few microseconds of a processor inside the kernel.
 
 const (

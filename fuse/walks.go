@@ -11,7 +11,7 @@ import (
 // Permissions of a busy directory. The kernel checks them by the attributes that it has, and while other hosts
 // create files in a directory it may have none: its times and counts change all the time. So it asks before each
 // open, create and removal there, to look at mode and owner alone, and its question is the same as that of a stat. What
-// the thread that waits for the answer is doing tells the two apart (docs/kernel.md, N7).
+// the thread that waits for the answer is doing tells the two apart (docs/internals/kernel.md, N7).
 
 // walks are system calls that show no attributes to their caller: what they make the kernel ask is about permissions.
 var walks = append([]int{unix.SYS_OPENAT, unix.SYS_OPENAT2, unix.SYS_MKDIRAT, unix.SYS_MKNODAT, unix.SYS_UNLINKAT, unix.SYS_LINKAT, unix.SYS_SYMLINKAT,

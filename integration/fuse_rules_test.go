@@ -20,7 +20,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 )
 
-// The rules of reference/fuse.md §5 that need two real mounts of a real cluster.
+// The rules of docs/internals/kernel.md that need two real mounts of a real cluster.
 func TestFuseRules(t *testing.T) {
 	c := harness.Up(t)
 	a, b := c.Mount(), c.Mount()

@@ -17,7 +17,7 @@ import (
 )
 
 // A client that is stopped (SIGSTOP), or whose host is cut off, while it may write a file in one
-// of three ways. What each makes others wait is bounded by the knobs (V4; docs/locks.md):
+// of three ways. What each makes others wait is bounded by the knobs (V4; docs/internals/locks.md):
 //
 //	max(R + F, (V + V/3)·1.01)
 //

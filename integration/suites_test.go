@@ -21,7 +21,7 @@ import (
 )
 
 // Suites of others: Debian's packages, on one to three mounts. The short form of each is due in
-// every `make test`; `make real` runs the long one. docs/conformance.md tells what they can show.
+// every `make test`; `make real` runs the long one. docs/internals/testing.md tells what they can show.
 // Two run at once, since much of their time goes into waiting for each other's processes.
 
 // runFor starts a program in dir and returns what it printed; it is killed, with its children,

@@ -19,7 +19,7 @@ import (
 )
 
 // What a mount buffers under Fb, how it comes to be durable, and what each death loses
-// (docs/data.md).
+// (docs/internals/data.md).
 
 type dataStats struct {
 	Buffered int64  `json:"buffered_bytes"`

@@ -235,7 +235,7 @@ func (r *Report) WriteTAP(w io.Writer) error {
 	return nil
 }
 
-// WriteJSON prints the whole report; docs/conformance.md describes it.
+// WriteJSON prints the whole report; docs/reference/lockcert.md describes it.
 func (r *Report) WriteJSON(w io.Writer) error {
 	type result struct {
 		Result

@@ -11,7 +11,7 @@ import (
 )
 
 // page is written by `make diagrams` (this test with -rewrite).
-const page = "../docs/locks.md"
+const page = "../docs/reference/lock-tables.md"
 
 func TestLocksPageIsFresh(t *testing.T) {
 	want := renderPage(TableDump())

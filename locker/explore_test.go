@@ -9,7 +9,7 @@ import (
 )
 
 // config is one world, and how many states it must have: an engine that moves otherwise has
-// others. docs/locks.md shows the list (make diagrams).
+// others. docs/reference/lock-tables.md shows the list (make diagrams).
 type config struct {
 	class    string
 	typ      Type

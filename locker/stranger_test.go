@@ -10,7 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/locker"
 )
 
-// A stranger's checker: it knows the rules of the lock classes and what docs/locks.md says of
+// A stranger's checker: it knows the rules of the lock classes and what docs/reference/lock-tables.md says of
 // the JSON that `capstan locks --tables --json` prints, and nothing of this package. From the
 // steady rows it works every row in transit out again.
 //

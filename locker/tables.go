@@ -1,6 +1,6 @@
 package locker
 
-// The tables are the specification (reference/locks-and-caps.md §2.2–2.7). Read a row aloud:
+// The tables are the specification (docs/internals/locks.md §2.2–2.7). Read a row aloud:
 // "in sync any rank may rdlock, nobody may wrlock or xlock, every client may hold s."
 //
 // settles is the goal of a state in transit (. for a steady one), replica the state in which

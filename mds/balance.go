@@ -10,7 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Balancing (docs/balancer.md). Every rank tells rank 0 what it has to do; rank 0 decides (mds/balancer) and asks
+// Balancing (docs/internals/balancer.md). Every rank tells rank 0 what it has to do; rank 0 decides (mds/balancer) and asks
 // the owner of a directory to hand it over (handover.go). A rank that was not active for long enough says
 // nothing, so that it is not taken for an idle one, and without the word of all ranks nothing is moved. What the
 // balancer remembers is lost with rank 0's life; its successor looks for a while before it does anything.

@@ -7,7 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Bounds below a directory on its way from X to I (docs/ranks.md): a directory there that rank K has stays with K.
+// Bounds below a directory on its way from X to I (docs/internals/ranks.md): a directory there that rank K has stays with K.
 // What moves is its name, and with that the line of who gave what to whom:
 //
 //	X    given: K   ⟶   none         in the entry that commits

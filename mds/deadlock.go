@@ -9,7 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Circles of waiting for fcntl locks over several ranks (EDEADLK, docs/filelocks.md). Within one rank a request that
+// Circles of waiting for fcntl locks over several ranks (EDEADLK, docs/reference/filelocks.md). Within one rank a request that
 // would close one is refused at once (filelock/graph.go). Over ranks nobody sees it come; so a rank at which somebody
 // has waited for a moment looks for circles that go through its own waiters, and asks the others, which keep nothing of it:
 //

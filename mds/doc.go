@@ -20,6 +20,6 @@
 //
 // Start at rank.go, then request.go and op_lookup.go, entry.go, output.go, replay.go.
 //
-// Several ranks (docs/ranks.md): moves.go says who has what, export.go and import.go hand it over, pact.go changes names together; what a
+// Several ranks (docs/internals/ranks.md): moves.go says who has what, export.go and import.go hand it over, pact.go changes names together; what a
 // rank knows of others' directories is in replica.go (those above its own), copies.go (those it has names of) and gather.go (sums).
 package mds

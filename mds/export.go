@@ -7,7 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Export: the rank that owns a directory gives it to another one (docs/ranks.md, 5.4). It is driven by
+// Export: the rank that owns a directory gives it to another one (docs/internals/ranks.md, 5.4). It is driven by
 // the request that asked for it, which holds the directory's locks meanwhile; what lies below one with
 // contents is looked after before (exporttree.go):
 //

@@ -7,7 +7,7 @@ import (
 )
 
 // Pieces: a directory with many names below it goes to another rank bit by bit, so that nothing there stands still
-// for long (docs/ranks.md). The largest directories below that have few enough go first, each as a hand-over of its own,
+// for long (docs/internals/ranks.md). The largest directories below that have few enough go first, each as a hand-over of its own,
 // and the rest at the top in the end:
 //
 //	read ──▶ few names ──▶ ease, freeze … (precopy.go)

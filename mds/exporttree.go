@@ -8,7 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// What lies below a directory on its way (docs/ranks.md). What the importer needs is in the objects before
+// What lies below a directory on its way (docs/internals/ranks.md). What the importer needs is in the objects before
 // it is asked, so that the message has the directory alone, and what clients hold comes home, so that nothing
 // of theirs is in it either:
 //

@@ -6,7 +6,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Files of other ranks (docs/ranks.md). A name may lead to a file that another rank has: in a links directory
+// Files of other ranks (docs/internals/ranks.md). A name may lead to a file that another rank has: in a links directory
 // there, since its names and it are apart. The name's record says whose it is, a client asks that rank for the
 // rest, and what the two ranks change together is a pact.
 //

@@ -10,7 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/must"
 )
 
-// Fragments. A directory that has grown beyond Config.DirSplit names is divided by hash (docs/frags.md).
+// Fragments. A directory that has grown beyond Config.DirSplit names is divided by hash (docs/internals/frags.md).
 // A fragment is a directory of its own that no client sees: its inode is at home in the divided one, under a
 // name that has a slash, which no client can say. So journal, flush, fetch, index and cache know nothing of
 // fragments.

@@ -8,7 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Fragments of other ranks (docs/frags.md). A fragment is handed over like any directory (export.go): its hidden
+// Fragments of other ranks (docs/internals/frags.md). A fragment is handed over like any directory (export.go): its hidden
 // name in the divided directory becomes a remote one, and the other rank has it in links/.
 //
 //	rank A: /big        names of its own fragments; header: what these hold

@@ -31,7 +31,7 @@ type wish struct {
 //	eBUSY       it is being handed over already, or what is below cannot go now: try later
 //	eAGAIN      the other rank is not active
 //	eTIMEDOUT   it would stand still for longer than the freeze budget: try when there is less to do
-//	e2BIG, eNOSPC   as for a pin (docs/ranks.md)
+//	e2BIG, eNOSPC   as for a pin (docs/internals/ranks.md)
 //
 // A crash of this rank ends it without a word. why is for people: it stands in `capstan why` and the log.
 func (r *Rank) handOver(ino wire.Ino, to wire.Rank, why string, done func(errno)) *wish {

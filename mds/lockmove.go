@@ -9,7 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// File locks below a directory that is handed over (docs/ranks.md). They are in no journal; their clients know
+// File locks below a directory that is handed over (docs/internals/ranks.md). They are in no journal; their clients know
 // them, and declare them to a rank that comes back (reclaim.go). So before anything is offered every client
 // that holds or awaits a lock there tells the rank to come (LocksComing): whichever side dies now, the lock is
 // declared to the one that owns the file in the end. Tables stand still from the freeze to the commit.

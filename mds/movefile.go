@@ -2,7 +2,7 @@ package mds
 
 import "github.com/capstan-fs/capstan/wire"
 
-// Files whose rank is to stop (docs/ranks.md). A file with several names, or whose name is another rank's, is at home
+// Files whose rank is to stop (docs/internals/ranks.md). A file with several names, or whose name is another rank's, is at home
 // in a links directory, which goes nowhere with a directory of the tree. So it is handed over by itself, as a
 // directory is (export.go), to the rank that has its first name. Its names stay as they are: what they say of whose it
 // is may be old, and who follows them is sent on by the index.

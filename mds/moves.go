@@ -7,7 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Directories that change hands (docs/ranks.md). The name of a directory stays with the rank that
+// Directories that change hands (docs/internals/ranks.md). The name of a directory stays with the rank that
 // owns the directory above; the inode, its names and all below belong to one rank. Where the two
 // differ, the first has a remote name and the second the inode in links/:
 //

@@ -7,7 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// A pact is a rename, link or unlink that several ranks do together or not at all (docs/ranks.md): two-phase
+// A pact is a rename, link or unlink that several ranks do together or not at all (docs/internals/ranks.md): two-phase
 // commit, an abort being what nobody's journal speaks of. The rank that was asked coordinates:
 //
 //	survey     which names and inodes take part, and whose they are: no lock is held

@@ -8,7 +8,7 @@ import (
 )
 
 // Before a directory is frozen for its way to another rank, most of what the freeze would wait for is done while
-// everything below it goes on (docs/ranks.md): clients give back what they have of it and do not use, and what is
+// everything below it goes on (docs/internals/ranks.md): clients give back what they have of it and do not use, and what is
 // dirty is written. The freeze then has to do with what is really in use only.
 //
 //	ease      clients give back what they only read and do not use any more, and all rights to names: their kernels can

@@ -10,7 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Ephemeral pins (docs/balancer.md): a directory says how those below it are spread over the ranks.
+// Ephemeral pins (docs/internals/balancer.md): a directory says how those below it are spread over the ranks.
 //
 //	ceph.dir.pin.distributed 1      each directory in it goes to the rank that its number's hash chooses
 //	ceph.dir.pin.random 0.01        of the new directories below it, at any depth, one in a hundred does

@@ -92,7 +92,7 @@ func appendRctime(b []byte, in *inode, far *wire.CopySays) []byte {
 	return append(b, nsec[1:]...)
 }
 
-// WriteVxattrs writes the table of docs/vxattrs.md.
+// WriteVxattrs writes the table of docs/reference/vxattrs.md.
 func WriteVxattrs(w io.Writer) error {
 	var b strings.Builder
 	b.WriteString("| name | value | set | more |\n|---|---|---|---|\n")

@@ -3,6 +3,7 @@ package mds
 import (
 	"bytes"
 	"os"
+	"path/filepath"
 	"regexp"
 	"testing"
 
@@ -10,10 +11,10 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// docs/vxattrs.md has the table as it is (`make docs`), the pages that it leads to say more of each, and no other page names
+// docs/reference/vxattrs.md has the table as it is (`make docs`), the pages that it leads to say more of each, and no other page names
 // one that is not there.
 func TestVxattrDocsAreFresh(t *testing.T) {
-	const page = "../docs/vxattrs.md"
+	const page = "../docs/reference/vxattrs.md"
 	var table bytes.Buffer
 	if err := WriteVxattrs(&table); err != nil {
 		t.Fatal(err)
@@ -29,25 +30,25 @@ func TestVxattrDocsAreFresh(t *testing.T) {
 		}
 	}
 	if !bytes.Contains(text, table.Bytes()) {
-		t.Error("docs/vxattrs.md lacks the table as it is: run `make docs`")
+		t.Error("docs/reference/vxattrs.md lacks the table as it is: run `make docs`")
 	}
 	for _, v := range vxattrs {
-		if more, err := os.ReadFile("../docs/" + v.page + ".md"); err != nil || !bytes.Contains(more, []byte(v.name)) && !bytes.Contains(more, []byte("vxattrs.md")) {
-			t.Errorf("docs/%s.md says nothing of %s (%v)", v.page, v.name, err)
+		if more, err := os.ReadFile("../docs/internals/" + v.page + ".md"); err != nil || !bytes.Contains(more, []byte(v.name)) && !bytes.Contains(more, []byte("vxattrs.md")) {
+			t.Errorf("docs/internals/%s.md says nothing of %s (%v)", v.page, v.name, err)
 		}
 	}
-	pages, err := os.ReadDir("../docs")
+	pages, err := filepath.Glob("../docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, p := range pages {
-		text, err := os.ReadFile("../docs/" + p.Name())
+		text, err := os.ReadFile(p)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, name := range regexp.MustCompile(`ceph\.dir\.[a-z.]*[a-z]`).FindAllString(string(text), -1) {
 			if vxattrOf(name) == nil {
-				t.Errorf("docs/%s names %s, which there is not", p.Name(), name)
+				t.Errorf("%s names %s, which there is not", p, name)
 			}
 		}
 	}

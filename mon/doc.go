@@ -5,8 +5,8 @@
 //	              replies ◀─────── └────────┘ ◀── committed ── State.Apply(change)
 //
 // State.Apply is a pure function from maps and a change to the next maps, and the only place
-// that judges whether a change is safe: the rules M1–M6 of reference/osd-replication.md and
-// LS of locks-and-caps.md are there. Leader only judges when to propose one; what it knows
+// that judges whether a change is safe: the rules M1–M6 of docs/internals/replication.md and
+// LS of docs/internals/locks.md are there. Leader only judges when to propose one; what it knows
 // of who is alive is in its memory and dies with its leadership. Neither reads a clock: time
 // comes in with events, in nanoseconds.
 //

@@ -1,5 +1,5 @@
 // Package osd is the pure core of an object store daemon: replication of placement groups after
-// reference/osd-replication.md, whose rule names (R1–R9, M1–M6, I1–I7) the comments use.
+// docs/internals/replication.md, whose rule names (R1–R9, M1–M6, I1–I7) the comments use.
 //
 //	client op ──▶ ┌─────┐ ──▶ replies, after commit
 //	peer msg  ──▶ │ OSD │ ──▶ messages to peers (Repl, Recon, Copy…, leases)

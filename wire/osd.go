@@ -3,7 +3,7 @@ package wire
 import "fmt"
 
 // The conversations of OSDs: clients with primaries (OSDOp, OSDReply) and members of a PG among
-// themselves (osd-replication.md §3). Nothing here needs a lossless session. Bulk bytes travel
+// themselves (docs/internals/replication.md §3). Nothing here needs a lossless session. Bulk bytes travel
 // in the frame's data segment, cut by the DataLen fields in the order of the steps.
 const (
 	TOSDOp Type = BaseOSD + iota

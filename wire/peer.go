@@ -1,7 +1,7 @@
 package wire
 
 // The conversation of ranks with each other: how a directory is handed from one to another
-// (docs/ranks.md). Each rank opens a session of its own toward a rank that it has something to say
+// (docs/internals/ranks.md). Each rank opens a session of its own toward a rank that it has something to say
 // to; what is said on it is numbered and resent like all sessions'. Every message may come twice or
 // from a life of its sender that is over, so each names what it is about, a directory and the attempt
 // to hand it over, and means nothing to who knows of no such attempt.

@@ -1,7 +1,7 @@
 package wire
 
 // The conversation of ranks about an operation that several must do together or not at all: a
-// rename, link or unlink whose names and inodes are not all with one rank (docs/ranks.md). The rank
+// rename, link or unlink whose names and inodes are not all with one rank (docs/internals/ranks.md). The rank
 // that was asked for it coordinates:
 //
 //	Prepare  ──▶ do your part when I say so; hold its locks until then

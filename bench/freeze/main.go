@@ -1,5 +1,5 @@
 // Freeze measures how long a directory with contents stands still while it is handed from rank to rank
-// (docs/ranks.md): it makes files below a directory, has the mount hold caps of all of them, and pins the
+// (docs/internals/ranks.md): it makes files below a directory, has the mount hold caps of all of them, and pins the
 // directory to and fro while a second thread makes and removes a file below it. What that one waits longest
 // is the freeze as a user feels it. See bench/freeze.sh.
 package main

@@ -12,7 +12,7 @@
 //	-list 'capstan locks --conf CONF --json "$1"'
 //
 // it does: CMD shows the queue before the lock is let go, each holder reads the ticket of its grant
-// (docs/filelocks.md), and the grants in the order of their tickets must be that queue, else the
+// (docs/reference/filelocks.md), and the grants in the order of their tickets must be that queue, else the
 // exit status is 1.
 package main
 

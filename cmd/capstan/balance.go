@@ -105,7 +105,7 @@ func printPlan(out io.Writer, s *mds.BalanceState) {
 		printMoves(out, p)
 	}
 	if !s.On {
-		fmt.Fprintln(out, "The balancer is off: nothing is moved. `capstan balance on` turns it on (docs/balancer.md).")
+		fmt.Fprintln(out, "The balancer is off: nothing is moved. `capstan balance on` turns it on (docs/internals/balancer.md).")
 	}
 }
 

@@ -38,7 +38,7 @@ func fsckCmd() *cobra.Command {
 	cmd.Flags().StringVar(&opt.UndoPath, "undo-log", "", "`file` that a repair writes old bytes to (capstan-fsck-DATE.undo in this directory); it must not exist")
 	cmd.Flags().StringVar(&opt.Undo, "undo", "", "put back what the undo log in `file` holds")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "as JSON")
-	cmd.Flags().BoolVar(&docs, "docs", false, "print the table of codes of docs/fsck.md")
+	cmd.Flags().BoolVar(&docs, "docs", false, "print the table of codes of docs/reference/fsck.md")
 	cmd.MarkFlagsMutuallyExclusive("repair", "undo")
 	return cmd
 }

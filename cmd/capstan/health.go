@@ -46,7 +46,7 @@ func healthCmd() *cobra.Command {
 		}}
 	f.add(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "as JSON")
-	cmd.Flags().BoolVar(&docs, "docs", false, "print docs/health.md")
+	cmd.Flags().BoolVar(&docs, "docs", false, "print docs/reference/health.md")
 	return cmd
 }
 

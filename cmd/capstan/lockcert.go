@@ -27,7 +27,7 @@ func lockcertCmd() *cobra.Command {
 		Long: `Checks locks (flock, fcntl, OFD), names, listings, attributes and data of the file system
 that is seen under the directories given, with worker processes on each of them. With one
 directory only processes on one mount are compared. Writes into a directory lockcert-* of its
-own and removes it. docs/conformance.md explains every check and how to read a counter-example.
+own and removes it. docs/reference/lockcert.md explains every check and how to read a counter-example.
 
 Exit status: 0 conformant, 1 not, 2 could not run.`,
 		RunE: func(c *cobra.Command, args []string) error {

@@ -197,6 +197,6 @@ func configCmd() *cobra.Command {
 			return err
 		}}
 	f.add(cmd)
-	cmd.Flags().BoolVar(&docs, "docs", false, "print docs/config.md")
+	cmd.Flags().BoolVar(&docs, "docs", false, "print docs/reference/config.md")
 	return cmd
 }

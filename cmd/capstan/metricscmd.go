@@ -42,6 +42,6 @@ func metricsCmd() *cobra.Command {
 		}}
 	cmd.Flags().StringVar(&w.dir, "dir", "", "`directory` of a dev or demo cluster (else the one that the configuration lies in)")
 	cmd.Flags().StringVar(&w.conf, "conf", "", "configuration `file` (else $CAPSTAN_CONF)")
-	cmd.Flags().BoolVar(&docs, "docs", false, "print docs/metrics.md")
+	cmd.Flags().BoolVar(&docs, "docs", false, "print docs/reference/metrics.md")
 	return cmd
 }

@@ -56,7 +56,7 @@ func mountCmd() *cobra.Command {
 			return err
 		}}
 	f.add(cmd, "log_level", "dirty_expire", "dirty_max", "read_spread", "caps_wanted_delay", "metrics_listen", "slow_op")
-	cmd.Flags().StringVarP(&options, "options", "o", "", "mount `options`: ro, allow_other, subdir=DIR, … (docs/mount.md)")
+	cmd.Flags().StringVarP(&options, "options", "o", "", "mount `options`: ro, allow_other, subdir=DIR, … (docs/guides/mounting.md)")
 	cmd.Flags().BoolVarP(&foreground, "foreground", "f", false, "stay in the foreground")
 	cmd.Flags().StringVar(&subdir, "subdir", "", "mount this `directory` of the volume instead of its root")
 	cmd.Flags().StringVar(&logFile, "log", "", "log `file` of a mount in the background (else log/ beside the configuration, if it exists)")

@@ -22,7 +22,7 @@ func traceCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "trace [MDS]", Short: "Print lock transitions and cap messages of a rank as they happen, as JSON lines", Args: cobra.MaximumNArgs(1),
 		Long: "Switches the trace of a metadata daemon (default: the one that holds the rank) on, prints each event as one line of JSON, and switches it off\n" +
 			"again at the end of --for or at Ctrl-C. A trace that nobody reads for 15 s ends by itself. The daemon keeps 65536 events at most for\n" +
-			"the reader; what comes while they are full is dropped and counted, which is said on standard error. docs/seeing.md has the fields.\n" + pathHelp,
+			"the reader; what comes while they are full is dropped and counted, which is said on standard error. docs/reference/diagnostics.md has the fields.\n" + pathHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			dir := w.find()
 			name := ""

@@ -26,7 +26,7 @@ type Warning struct {
 	Do       string `json:"do"`       // what helps
 }
 
-// HealthCode is one row of docs/health.md.
+// HealthCode is one row of docs/reference/health.md.
 type HealthCode struct{ Code, Severity, Means, Do string }
 
 // Severities.
@@ -302,7 +302,7 @@ func (h *Health) Text() string {
 	return b.String()
 }
 
-// WriteHealthDocs writes docs/health.md.
+// WriteHealthDocs writes docs/reference/health.md.
 func WriteHealthDocs(w io.Writer) error {
 	var b strings.Builder
 	b.WriteString(`# Health

@@ -13,18 +13,18 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// docs/health.md lists the codes that there are.
+// docs/reference/health.md lists the codes that there are.
 func TestHealthDocsAreFresh(t *testing.T) {
 	var b bytes.Buffer
 	if err := WriteHealthDocs(&b); err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("../../docs/health.md")
+	page, err := os.ReadFile("../../docs/reference/health.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(page, b.Bytes()) {
-		t.Error("docs/health.md is stale: run make docs")
+		t.Error("docs/reference/health.md is stale: run make docs")
 	}
 }
 

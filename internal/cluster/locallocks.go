@@ -81,7 +81,7 @@ func sayLocal(log zerolog.Logger, now []LocalLock, said map[LocalLock]bool) map[
 	for _, l := range now {
 		next[l] = true
 		if !said[l] {
-			log.Warn().Str("kind", l.Kind).Int("pid", l.PID).Uint64("ino", l.Ino).Msg("this lock holds on this host only: the kernel does not ask a FUSE file system for leases, nor for flock on a directory (docs/filelocks.md)")
+			log.Warn().Str("kind", l.Kind).Int("pid", l.PID).Uint64("ino", l.Ino).Msg("this lock holds on this host only: the kernel does not ask a FUSE file system for leases, nor for flock on a directory (docs/reference/filelocks.md)")
 		}
 	}
 	return next

@@ -101,8 +101,8 @@ func TestFlagsWinOverTheFile(t *testing.T) {
 }
 
 func TestDocsAreFresh(t *testing.T) {
-	got, err := os.ReadFile("../../docs/config.md")
+	got, err := os.ReadFile("../../docs/reference/config.md")
 	if err != nil || string(got) != Docs() {
-		t.Errorf("docs/config.md is stale (%v): run `go run ./cmd/capstan config --docs > docs/config.md`", err)
+		t.Errorf("docs/reference/config.md is stale (%v): run `go run ./cmd/capstan config --docs > docs/reference/config.md`", err)
 	}
 }

@@ -2,7 +2,7 @@
 //
 // There is one table (knobs.go): each row names a setting, its type and unit, its default,
 // its range and what it does. The table reads the TOML file, makes the command line flags and
-// writes docs/config.md, so the three cannot disagree; a test keeps the page fresh.
+// writes docs/reference/config.md, so the three cannot disagree; a test keeps the page fresh.
 //
 //	defaults ──▶ file (capstan.conf) ──▶ flags ──▶ Config, a plain struct
 //

@@ -217,7 +217,7 @@ func (c *Config) Save(path string) error {
 	return dir.Sync()
 }
 
-// Docs is docs/config.md.
+// Docs is docs/reference/config.md.
 func Docs() string {
 	var b strings.Builder
 	b.WriteString("# Settings\n\n")

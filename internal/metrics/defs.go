@@ -89,9 +89,9 @@ var Defs = []Def{
 	d("mds_revokes_open", Gauge, "mds", "Revokes and lease revokes that are not answered."),
 	d("mds_redirects_total", Counter, "mds", "Requests that were sent on to the rank that owns what they name."),
 	d("mds_load", Gauge, "mds", "Part of a processor's time that requests take, 1 is all of it; halves in mds_balance_interval."),
-	d("mds_balance_moves_total", Counter, "mds", "Directories that the balancer moved (rank 0's daemon counts), and those that could not go (docs/balancer.md).", "state"),
+	d("mds_balance_moves_total", Counter, "mds", "Directories that the balancer moved (rank 0's daemon counts), and those that could not go (docs/internals/balancer.md).", "state"),
 	d("mds_balance_undone_total", Counter, "mds", "Plans of the balancer that did not help and were taken back."),
-	d("mds_handovers_total", Counter, "mds", "Directories that went to another rank, and those that stayed because they would have stood still for longer than mds_freeze_budget (docs/ranks.md).", "state"),
+	d("mds_handovers_total", Counter, "mds", "Directories that went to another rank, and those that stayed because they would have stood still for longer than mds_freeze_budget (docs/internals/ranks.md).", "state"),
 	d("mds_frozen_seconds_total", Counter, "mds", "For how long directories stood still on their way to other ranks, all together."),
 	d("mds_frozen_longest_seconds", Gauge, "mds", "The longest of these times since the rank's start."),
 	d("mds_evictions_total", Counter, "mds", "Clients evicted."),
@@ -138,7 +138,7 @@ var byName = func() map[string]*Def {
 	return m
 }()
 
-// WriteDocs writes docs/metrics.md.
+// WriteDocs writes docs/reference/metrics.md.
 func WriteDocs(w io.Writer) error {
 	var b strings.Builder
 	b.WriteString(`# Metrics

@@ -11,18 +11,18 @@ import (
 	"github.com/capstan-fs/capstan/internal/watch"
 )
 
-// docs/metrics.md is what the table says.
+// docs/reference/metrics.md is what the table says.
 func TestDocsAreFresh(t *testing.T) {
 	var b bytes.Buffer
 	if err := WriteDocs(&b); err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("../../docs/metrics.md")
+	page, err := os.ReadFile("../../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(page, b.Bytes()) {
-		t.Error("docs/metrics.md is stale: run make docs")
+		t.Error("docs/reference/metrics.md is stale: run make docs")
 	}
 }
 

@@ -7,11 +7,11 @@ import (
 	"testing"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the table into docs/conformance.md")
+var rewrite = flag.Bool("rewrite", false, "write the table into docs/reference/lockcert.md")
 
 // The page shows the table that the tests try.
 func TestDocsShowTheTable(t *testing.T) {
-	const page, from, to = "../../docs/conformance.md", "<!-- internal/wrong: the table -->\n", "<!-- end -->\n"
+	const page, from, to = "../../docs/reference/lockcert.md", "<!-- internal/wrong: the table -->\n", "<!-- end -->\n"
 	b, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)

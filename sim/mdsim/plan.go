@@ -23,7 +23,7 @@ type plan struct {
 	grace            int64 // G
 	linger           int64
 	segment          int
-	mayXDEV          bool // rename and link over a bound are refused (docs/ranks.md)
+	mayXDEV          bool // rename and link over a bound are refused (docs/internals/ranks.md)
 	lateMsg, lateMap float64
 	slowDisk         float64
 	slowAnswer       float64
