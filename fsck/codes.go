@@ -52,36 +52,36 @@ type CodeInfo struct {
 
 // Codes is the table of docs/reference/fsck.md, in the order in which things are looked at.
 var Codes = []CodeInfo{
-	{JournalDamaged, "The rank's journal cannot be read, or has lost records that were durable once. Nothing else is judged.", ""},
-	{DentryUnreadable, "A name's record cannot be read: the rank stops when it meets it.", "the record goes into the undo log and the name away; what it led to is found as an orphan. A directory that one rank has under another one's name keeps both"},
-	{HeaderUnreadable, "The header of a directory's object is missing or cannot be read: the rank stops when it meets it.", "made anew from the names"},
-	{SystemMissing, "The base directory lacks the root, a links or a stray directory.", "its name is made again; what lies in it is there still"},
-	{InodeTwice, "Two names embed the same inode: each would show changes of its own.", "the newer record stays, the other name becomes one more name of it (of a file) or goes (of a directory)"},
-	{NameDangling, "A name leads to an inode that is nowhere.", "the name goes; a directory that another rank has gets an inode again"},
-	{HomeMisplaced, "An inode with several names does not live in its links directory, or one in a links or stray directory is filed under another number.", "moved to where it belongs"},
-	{InodeUnnamed, "An inode in a links directory has no name that leads to it.", "gets a name in /lost+found, or the one that the journal of its name's rank has"},
-	{DirLoop, "A directory lies below itself: nothing leads to it from the root.", "one directory of the loop is moved to /lost+found"},
-	{DirOrphan, "The object of a directory exists, but no name embeds that directory's inode.", "attached as /lost+found/NUMBER, or where the journals of its ranks say; of a fragment the names go back to their directory; an empty one is removed"},
-	{DirMissing, "A directory has no object: its names are lost, and the rank shows it empty.", "an empty one is made"},
-	{FragHeader, "A directory's header does not say what fragments it has, or a fragment's of which directory it is one.", "written anew"},
-	{NameMisfiled, "A name of a divided directory is in another fragment than its hash says: it shows in listings and is not found.", "moved to where it belongs"},
-	{LinkCount, "An inode's link count is not the number of its names.", "set to the number"},
-	{BackPointers, "The names that an inode lists are not those that lead to it.", "written anew"},
-	{TypeWrong, "A name says another type than its inode.", "set to the inode's"},
-	{CookieTwice, "Two names of a directory have the same place in listings: the rank stops when it meets them.", "the later name gets another"},
-	{DirVersion, "A directory's version is lower than that of one of its names: newer records could be taken for older ones.", "raised"},
-	{DirCounts, "A directory's counts of names and subdirectories are not those of what it holds.", "set to what it holds"},
-	{RstatCharge, "A file with several names is not counted once, at the first of them, with its size.", "counted there"},
-	{RstatSums, "The recursive statistics in a directory's header are not the sum of what its names count for.", "summed up anew"},
-	{RstatStale, "The directory above counts something else for a directory than it holds, and nothing is under way to correct that.", "corrected, up to the root"},
-	{DataOrphan, "Data objects belong to an inode that does not exist.", "a file of them is made as /lost+found/NUMBER"},
-	{DataBeyond, "A file has data behind its size, where no client may write now: it would show when the file grows.", "cut off; the bytes go into the undo log"},
-	{CutForgotten, "A truncate was begun and nobody will end it.", "ended"},
-	{IndexWrong, "The index does not lead to an inode's home: handles of it that clients and NFS keep become stale.", "written anew"},
-	{IndexStale, "The index has a line for an inode that does not exist.", "removed"},
-	{InoAboveTable, "An inode number is in use that would be given out again.", "the table is raised above it (not undone by --undo: harmless)"},
-	{JournalLeftover, "An object of the journal lies before its beginning: a trim was cut short.", "removed"},
-	{ObjectUnknown, "The metadata pool holds an object that is none of the rank's.", ""},
+	{JournalDamaged, "A journal is unreadable or lost durable records. The check stops.", ""},
+	{DentryUnreadable, "A dentry record is unreadable.", "remove it and recover its target as an orphan; a subtree root keeps its name"},
+	{HeaderUnreadable, "A directory header is missing or unreadable.", "rebuild it from the entries"},
+	{SystemMissing, "The root, a links or a stray directory has no entry.", "recreate the entry, keeping the contents"},
+	{InodeTwice, "Two dentries embed one inode.", "keep the newer; the other becomes a hard link (file) or is removed (directory)"},
+	{NameDangling, "A dentry points to a missing inode.", "remove it; for a subtree root, recreate the inode"},
+	{HomeMisplaced, "An inode is misfiled in, or missing from, its links or stray directory.", "move it"},
+	{InodeUnnamed, "An inode in a links directory has no name.", "link it under its journaled name or in /lost+found"},
+	{DirLoop, "A directory is its own ancestor.", "move one directory of the cycle to /lost+found"},
+	{DirOrphan, "A directory object has no dentry.", "reattach it where it belongs or as /lost+found/NUMBER; remove it if empty"},
+	{DirMissing, "A directory has no object; its entries are lost.", "create an empty one"},
+	{FragHeader, "Directory and fragment headers disagree.", "rewrite them"},
+	{NameMisfiled, "An entry is in the wrong fragment, so lookups miss it.", "move it"},
+	{LinkCount, "A link count is wrong.", "recount"},
+	{BackPointers, "An inode's back-pointers differ from its names.", "rewrite them"},
+	{TypeWrong, "Dentry and inode differ in file type.", "use the inode's type"},
+	{CookieTwice, "Two entries share a readdir cookie.", "give the later one a new cookie"},
+	{DirVersion, "A directory's version is below an entry's.", "raise it"},
+	{DirCounts, "A directory's entry counts are wrong.", "recount"},
+	{RstatCharge, "A hard-linked file is not counted once, at its first name.", "count it there"},
+	{RstatSums, "Recursive statistics differ from the sum of the entries.", "recompute them"},
+	{RstatStale, "A parent has stale statistics and no update is pending.", "propagate them to the root"},
+	{DataOrphan, "Data objects have no inode.", "recover them as /lost+found/NUMBER"},
+	{DataBeyond, "A file has data past its size and every write range.", "truncate it, saving the bytes in the undo log"},
+	{CutForgotten, "A truncate was left unfinished.", "finish it"},
+	{IndexWrong, "An inode's index entry is wrong, so its file handles go stale.", "rewrite it"},
+	{IndexStale, "An index entry has no inode.", "remove it"},
+	{InoAboveTable, "An inode number in use would be allocated again.", "advance the table (--undo leaves this)"},
+	{JournalLeftover, "An interrupted trim left a journal object.", "remove it"},
+	{ObjectUnknown, "The metadata pool holds a foreign object.", ""},
 }
 
 func infoOf(c Code) CodeInfo {
@@ -123,11 +123,11 @@ func (f *Finding) Text() string {
 
 // WriteCodes writes the table of docs/reference/fsck.md.
 func WriteCodes(w io.Writer) error {
-	_, err := fmt.Fprint(w, "| code | what it means | what `--repair` does |\n|---|---|---|\n")
+	_, err := fmt.Fprint(w, "| code | meaning | repair |\n|---|---|---|\n")
 	for _, c := range Codes {
 		r := c.Repair
 		if r == "" {
-			r = "nothing: it is left"
+			r = "none"
 		}
 		if err == nil {
 			_, err = fmt.Fprintf(w, "| `%s` | %s | %s |\n", c.Code, c.Means, r)

@@ -37,24 +37,24 @@ const (
 
 // HealthCodes lists every code that `capstan health` can show.
 var HealthCodes = []HealthCode{
-	{"WRONG", sevError, "Seeded bugs are on: the cluster was made with `dev up --wrong` and breaks its promises.", "keep nothing here that matters; a cluster without them is made in another directory by `capstan dev up` without --wrong"},
-	{"MON_DOWN", sevWarn, "A monitor does not answer, or is cut off from the others. With a majority left everything goes on.", "`capstan dev up --dir D` or `capstan mon --name X`"},
-	{"OSD_FULL", sevError, "An OSD is full: nothing can be written until something is deleted.", "delete files; `capstan osd df` shows which OSD it is"},
-	{"OSD_HOST_FULL", sevError, "The file system in which an OSD keeps its store has no room: its writes wait.", "make room on that host, or delete files of Capstan; `capstan daemon osd.N store` shows it"},
-	{"OSD_NEARFULL", sevWarn, "An OSD is nearly full.", "delete files or add OSDs; `capstan osd df` shows the use of each"},
-	{"OSD_DOWN", sevWarn, "An OSD is down. Its PGs go on with fewer replicas.", "start it (`capstan dev up --dir D` or `capstan osd --id N`); its log says why it ended; `capstan osd out N` when it will not come back"},
-	{"PG_LOST", sevError, "The store of a PG's last member is gone: nothing of the PG is served, and nothing is invented.", "bring that disk back; else `capstan pg copies PG` shows who has an older copy, and `capstan pg revive PG osd.N` goes on with it"},
-	{"OBJECT_DAMAGED", sevError, "No replica of an object can be read as it should, or replicas differ and nobody knows which is right: who needs what is damaged gets EIO.", "`capstan pg query PG` names the objects; start an OSD that may have a good copy; else write the damaged part anew or remove the file, then `capstan pg deep-scrub PG` (or `pg repair`, which follows the majority)"},
-	{"PG_STUCK", sevError, "PGs have no primary, or fewer members than writes need: reads or writes of their objects wait.", "`capstan pg ls` names whom each waits for"},
-	{"PG_DEGRADED", sevWarn, "PGs have fewer replicas in sync than the pool wants, or members that are down.", "they recover by themselves once their OSDs are up; `capstan pg ls` shows how far"},
-	{"RANK_NONE", sevError, "There is no metadata rank: no metadata daemon has ever joined.", "start a metadata daemon: `capstan dev up --dir D` or `capstan mds`"},
-	{"RANK_FAILED", sevError, "No daemon holds a rank: its part of the tree is not served.", "start a metadata daemon: `capstan dev up --dir D` or `capstan mds`"},
-	{"RANK_DAMAGED", sevError, "A rank found an object that it cannot read, and stopped.", "the log of the metadata daemon names the object; restore it, then `capstan fs repaired N` and start the daemon"},
-	{"RANK_SURPLUS", sevWarn, "There should be fewer ranks, and one is still handing its directories over. If that does not end, its log says which one stays and why.", "`capstan why` names the hand-over; `capstan fs set ranks N` with a number above it keeps the rank"},
-	{"RANK_RECOVERING", sevWarn, "A rank is being taken over: requests wait until it is active.", "`capstan why` shows what it waits for; `capstan pg ls` if PGs are stuck"},
-	{"SLOW_OPS", sevWarn, "A daemon or mount of this machine had operations slower than slow_op in the last minute; those that begin in its first five seconds do not count.", "`capstan daemon NAME slow` names the stage that was slow and whom it waited for"},
-	{"WAITING", sevWarn, "A request has waited in a rank for more than 5 s.", "`capstan why` names for whom"},
-	{"CLIENT_SILENT", sevWarn, "A client has not renewed its session and is stale or being evicted: others may wait for what it holds.", "`capstan sessions`; wake it or end it"},
+	{"WRONG", sevError, "The cluster runs with seeded bugs.", "store nothing of value here; create another cluster with `capstan dev up` without --wrong"},
+	{"MON_DOWN", sevWarn, "A monitor is unreachable.", "start it: `capstan dev up --dir D` or `capstan mon --name X`"},
+	{"OSD_FULL", sevError, "An OSD is full; writes fail.", "delete files; `capstan osd df` shows which OSD is full"},
+	{"OSD_HOST_FULL", sevError, "The file system under an OSD is full; writes wait.", "free space on that host; see `capstan daemon osd.N store`"},
+	{"OSD_NEARFULL", sevWarn, "An OSD is nearly full.", "delete files or add OSDs; see `capstan osd df`"},
+	{"OSD_DOWN", sevWarn, "An OSD is down.", "read its log and start it (`capstan dev up --dir D` or `capstan osd --id N`), or give it up with `capstan osd out N`"},
+	{"PG_LOST", sevError, "The store of a PG's last member is gone.", "restore the disk, or find an older copy with `capstan pg copies PG` and use it with `capstan pg revive PG osd.N`"},
+	{"OBJECT_DAMAGED", sevError, "An object has no known good replica; reads fail with EIO.", "`capstan pg query PG` names it; start an OSD with a good copy or rewrite the file, then `capstan pg deep-scrub PG` or `pg repair`"},
+	{"PG_STUCK", sevError, "PGs have no primary or are below `min_size`; I/O waits.", "`capstan pg ls` shows what each waits for"},
+	{"PG_DEGRADED", sevWarn, "PGs have too few in-sync replicas.", "recovery starts once the OSDs are up; `capstan pg ls` shows progress"},
+	{"RANK_NONE", sevError, "No MDS has ever joined.", "start a metadata daemon: `capstan dev up --dir D` or `capstan mds`"},
+	{"RANK_FAILED", sevError, "A rank has no daemon; its subtrees are unavailable.", "start a metadata daemon: `capstan dev up --dir D` or `capstan mds`"},
+	{"RANK_DAMAGED", sevError, "A rank stopped at an unreadable object.", "restore the object named in the MDS log, run `capstan fs repaired N` and start the daemon"},
+	{"RANK_SURPLUS", sevWarn, "A stopping rank is still exporting its subtrees.", "`capstan why` and the MDS log show what remains; `capstan fs set ranks N` can keep the rank"},
+	{"RANK_RECOVERING", sevWarn, "A rank is failing over; requests wait.", "`capstan why` shows what it waits for; `capstan pg ls` if PGs are stuck"},
+	{"SLOW_OPS", sevWarn, "Operations exceeded `slow_op` in the last minute (a process's first 5 s excepted).", "`capstan daemon NAME slow` shows the slow stage"},
+	{"WAITING", sevWarn, "A request has waited at a rank for over 5 s.", "`capstan why` shows the cause"},
+	{"CLIENT_SILENT", sevWarn, "A client's session is stale or being evicted.", "find it with `capstan sessions`, then resume or stop it"},
 }
 
 // warn makes a warning of a code; do "" takes the table's.
@@ -305,20 +305,15 @@ func (h *Health) Text() string {
 // WriteHealthDocs writes docs/reference/health.md.
 func WriteHealthDocs(w io.Writer) error {
 	var b strings.Builder
-	b.WriteString(`# Health
-
-<!-- written by make docs from internal/cluster/health.go -->
-
-` + "`capstan health [--json]`" + ` says what is wrong with a cluster, of what, why, and which command helps. It asks the monitors, and
-the daemons and mounts that run on the same machine (` + "`--dir`" + ` or the directory of the configuration finds them). It ends with 0 when
-all is well, 1 when there are warnings, 2 when there are errors, and 3 when no monitor answers: what monitoring plugins expect.
-A *warning* is something that goes on by itself; an *error* means that somebody waits or that data is at risk.
-
-With ` + "`--json`" + `: ` + "`{status: ok|warn|error, warnings: [{code, severity, subject, what, do}]}`" + `. Codes keep their meaning; new ones may come.
-
-| code | severity | what it means | what helps |
-|---|---|---|---|
-`)
+	b.WriteString("# Health codes\n\n" +
+		"<!-- Generated by make docs from internal/cluster/health.go. -->\n\n" +
+		"`capstan health` asks the monitors and this host's daemons and mounts. It exits with 0 if healthy,\n" +
+		"1 on warnings, 2 on errors and 3 if no monitor answers, as monitoring plugins expect. Service\n" +
+		"continues under a warning. An error means that I/O is blocked or data is at risk.\n\n" +
+		"`--json` prints `{status: ok|warn|error, warnings: [{code, severity, subject, what, do}]}`.\n" +
+		"Codes keep their meaning; releases may add new ones.\n\n" +
+		"| code | severity | meaning | action |\n" +
+		"|---|---|---|---|\n")
 	for _, c := range HealthCodes {
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", c.Code, c.Severity, c.Means, c.Do)
 	}

@@ -2,6 +2,8 @@ package conf
 
 import (
 	"strings"
+	"time"
+	"unicode"
 
 	"github.com/spf13/pflag"
 )
@@ -22,16 +24,32 @@ func (f *flagValue) Set(s string) error {
 }
 
 func (k *Knob) kind() string {
-	if k.Unit != "" {
-		return k.Unit
-	}
 	switch k.field(&Config{}).(type) {
+	case *time.Duration:
+		return "duration"
+	case *uint64:
+		return "size"
+	case *int:
+		if k.Unit == "percent" {
+			return k.Unit
+		}
+		return "int"
 	case *bool:
 		return "bool"
 	case *[]string:
 		return "list"
 	}
 	return "string"
+}
+
+// summary is the flag's help: the first sentence of Doc. It has no back quotes, because pflag
+// would take the quoted text as the name of the value.
+func (k *Knob) summary() string {
+	first, _, _ := strings.Cut(strings.ReplaceAll(k.Doc, "`", "")+" ", ". ")
+	if rest := first[1:]; rest != "" && !unicode.IsUpper(rune(rest[0])) { // keep acronyms
+		return strings.ToLower(first[:1]) + rest
+	}
+	return first
 }
 
 // Overrides are settings given on the command line; they win over the file.
@@ -44,7 +62,7 @@ func (o *Overrides) Flags(fs *pflag.FlagSet, names ...string) {
 		if err != nil {
 			panic(err)
 		}
-		doc := k.Doc
+		doc := k.summary()
 		if k.Def != "" {
 			doc += " (default " + k.Def + ")"
 		}

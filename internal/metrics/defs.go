@@ -32,98 +32,98 @@ func d(name string, t Type, of, help string, labels ...string) Def {
 
 // Defs is the table of everything that is shown.
 var Defs = []Def{
-	d("up", Gauge, "all", "1 while the daemon answers; its version and role are labels.", "role"),
-	d("slow_ops_total", Counter, "osd mds mount", "Operations that took longer than slow_op; `capstan daemon NAME slow` names them."),
+	d("up", Gauge, "all", "1 while the daemon responds.", "role"),
+	d("slow_ops_total", Counter, "osd mds mount", "Operations slower than slow_op."),
 
-	d("mon_leader", Gauge, "mon", "1 on the monitor that leads."),
-	d("mon_osdmap_epoch", Gauge, "mon", "Epoch of the newest OSDMap applied here."),
-	d("mon_fsmap_epoch", Gauge, "mon", "Epoch of the newest FSMap applied here."),
-	d("mon_raft_state", Gauge, "mon", "1 for the state that raft is in here.", "state"),
-	d("mon_raft_term", Gauge, "mon", "Raft's term. One that keeps growing means elections."),
+	d("mon_leader", Gauge, "mon", "1 on the leader."),
+	d("mon_osdmap_epoch", Gauge, "mon", "Latest OSDMap epoch applied."),
+	d("mon_fsmap_epoch", Gauge, "mon", "Latest FSMap epoch applied."),
+	d("mon_raft_state", Gauge, "mon", "1 for the current Raft state.", "state"),
+	d("mon_raft_term", Gauge, "mon", "Raft term; growth means elections."),
 	d("mon_raft_commit_index", Gauge, "mon", "Raft's commit index."),
 	d("mon_raft_applied_index", Gauge, "mon", "Raft's applied index."),
-	d("mon_raft_last_contact_seconds", Gauge, "mon", "Since a follower heard its leader; 0 on the leader; -1 when it never did."),
-	d("mon_pgs", Gauge, "mon", "PGs by what the map says of them: clean, degraded, stuck.", "state"),
-	d("mon_osds", Gauge, "mon", "OSDs by state in the map: up, down, out.", "state"),
-	d("mon_blocklist", Gauge, "mon", "Instances that are fenced."),
+	d("mon_raft_last_contact_seconds", Gauge, "mon", "Time since contact with the leader; 0 on the leader, -1 if never."),
+	d("mon_pgs", Gauge, "mon", "PGs: clean, degraded, stuck.", "state"),
+	d("mon_osds", Gauge, "mon", "OSDs: up, down, out.", "state"),
+	d("mon_blocklist", Gauge, "mon", "Fenced instances."),
 
-	d("osd_ops_total", Counter, "osd", "Operations of clients and ranks taken as primary, answered or not.", "op"),
-	d("osd_op_duration_seconds", Histogram, "osd", "From an operation's arrival at the primary until its answer leaves.", "op"),
-	d("osd_ops_in_flight", Gauge, "osd", "Operations that are not answered yet."),
-	d("osd_resent_ops_total", Counter, "osd", "Writes that their client had sent before."),
-	d("osd_dedup_hits_total", Counter, "osd", "Resent writes answered from the table of those done."),
-	d("osd_replications_total", Counter, "osd", "Messages with log entries sent to members."),
-	d("osd_reconciliations_total", Counter, "osd", "New intervals whose logs were made equal by this primary."),
-	d("osd_recovered_objects_total", Counter, "osd", "Objects that this OSD has copied, as a primary, to OSDs that are being filled."),
-	d("osd_recovered_bytes_total", Counter, "osd", "Bytes of these objects."),
-	d("osd_member_reads_total", Counter, "osd", "Reads that came to this OSD as a member that is not the primary: answered, or refused and so left to the primary.", "answer"),
-	d("osd_read_leases_total", Counter, "osd", "Read leases given to members, as primary."),
-	d("osd_filled_by_log_total", Counter, "osd", "Times that an OSD which had been away was filled by the log of this primary."),
-	d("osd_strays_removed_total", Counter, "osd", "PGs removed here that this OSD had left."),
-	d("osd_pgs_split_total", Counter, "osd", "PGs divided here, because pg_num of their pool grew."),
-	d("osd_missing_objects", Gauge, "osd", "Objects listed and not yet copied by PGs that are being filled here."),
+	d("osd_ops_total", Counter, "osd", "Operations received as primary.", "op"),
+	d("osd_op_duration_seconds", Histogram, "osd", "Operation latency at the primary.", "op"),
+	d("osd_ops_in_flight", Gauge, "osd", "Unanswered operations."),
+	d("osd_resent_ops_total", Counter, "osd", "Writes resent by clients."),
+	d("osd_dedup_hits_total", Counter, "osd", "Resent writes answered from the dedup table."),
+	d("osd_replications_total", Counter, "osd", "Replication messages sent."),
+	d("osd_reconciliations_total", Counter, "osd", "Log reconciliations run as primary."),
+	d("osd_recovered_objects_total", Counter, "osd", "Objects copied to learners."),
+	d("osd_recovered_bytes_total", Counter, "osd", "Bytes copied to learners."),
+	d("osd_member_reads_total", Counter, "osd", "Reads received as non-primary, answered or refused.", "answer"),
+	d("osd_read_leases_total", Counter, "osd", "Read leases granted to members."),
+	d("osd_filled_by_log_total", Counter, "osd", "Log-based recoveries run as primary."),
+	d("osd_strays_removed_total", Counter, "osd", "Stray PG copies removed."),
+	d("osd_pgs_split_total", Counter, "osd", "PGs split."),
+	d("osd_missing_objects", Gauge, "osd", "Objects still to be recovered to this OSD."),
 	d("osd_pgs", Gauge, "osd", "PGs here: primary_active, primary_waiting, member, learner, none.", "state"),
-	d("osd_map_epoch", Gauge, "osd", "Epoch of the newest OSDMap that it has."),
+	d("osd_map_epoch", Gauge, "osd", "Latest OSDMap epoch received."),
 	d("osd_store_bytes", Gauge, "osd", "Size of the store."),
-	d("osd_store_used_bytes", Gauge, "osd", "What is taken of it."),
-	d("osd_log_commits_total", Counter, "osd", "Writes of the write-ahead log; each is one fdatasync or two."),
+	d("osd_store_used_bytes", Gauge, "osd", "Space used in the store."),
+	d("osd_log_commits_total", Counter, "osd", "Write-ahead log commits, one or two fdatasyncs each."),
 	d("osd_log_bytes_total", Counter, "osd", "Bytes written to the write-ahead log."),
-	d("osd_log_commit_duration_seconds", Histogram, "osd", "One write of the log with its fdatasync."),
+	d("osd_log_commit_duration_seconds", Histogram, "osd", "Log commit latency, including fdatasync."),
 	d("osd_transactions_total", Counter, "osd", "Transactions submitted to the store."),
 	d("osd_checkpoints_total", Counter, "osd", "Checkpoints of the metadata database."),
 	d("osd_bad_blocks_total", Counter, "osd", "Blocks whose checksum did not match."),
-	d("osd_host_full_total", Counter, "osd", "Writes that the host's file system had no room for, and that were tried again 0.2 s later."),
+	d("osd_host_full_total", Counter, "osd", "Writes retried because the host file system was full."),
 
-	d("mds_state", Gauge, "mds", "1 for the state that the rank is in.", "state"),
-	d("mds_lease_seconds", Gauge, "mds", "How long the rank may still answer without hearing from the monitors."),
-	d("mds_held_messages", Gauge, "mds", "Messages that wait for that lease."),
-	d("mds_requests_total", Counter, "mds", "Requests of clients."),
-	d("mds_request_duration_seconds", Histogram, "mds", "From taking a request to making its answer. An answer may then wait for the journal.", "op"),
-	d("mds_wait_duration_seconds", Histogram, "mds", "The same, of requests that had to wait for a lock, caps, a file lock or an object."),
-	d("mds_requests_waiting", Gauge, "mds", "Requests that wait now; `capstan why` names for whom."),
+	d("mds_state", Gauge, "mds", "1 for the current rank state.", "state"),
+	d("mds_lease_seconds", Gauge, "mds", "Time left on the rank's lease from the monitors."),
+	d("mds_held_messages", Gauge, "mds", "Messages waiting for the rank's lease."),
+	d("mds_requests_total", Counter, "mds", "Client requests."),
+	d("mds_request_duration_seconds", Histogram, "mds", "Request latency, excluding the reply's wait for the journal.", "op"),
+	d("mds_wait_duration_seconds", Histogram, "mds", "Latency of requests that waited for a lock, cap or object."),
+	d("mds_requests_waiting", Gauge, "mds", "Requests currently waiting."),
 	d("mds_requests_parked_total", Counter, "mds", "Requests that had to wait."),
-	d("mds_lock_transitions_total", Counter, "mds", "Moves of locks from state to state."),
-	d("mds_cap_grants_total", Counter, "mds", "Caps granted by a message of their own."),
-	d("mds_cap_revokes_total", Counter, "mds", "Caps asked back."),
-	d("mds_cap_revokes_repeated_total", Counter, "mds", "Caps asked back a second time, after half of revoke_deadline."),
-	d("mds_revokes_open", Gauge, "mds", "Revokes and lease revokes that are not answered."),
-	d("mds_redirects_total", Counter, "mds", "Requests that were sent on to the rank that owns what they name."),
-	d("mds_load", Gauge, "mds", "Part of a processor's time that requests take, 1 is all of it; halves in mds_balance_interval."),
-	d("mds_balance_moves_total", Counter, "mds", "Directories that the balancer moved (rank 0's daemon counts), and those that could not go (docs/internals/balancer.md).", "state"),
-	d("mds_balance_undone_total", Counter, "mds", "Plans of the balancer that did not help and were taken back."),
-	d("mds_handovers_total", Counter, "mds", "Directories that went to another rank, and those that stayed because they would have stood still for longer than mds_freeze_budget (docs/internals/ranks.md).", "state"),
-	d("mds_frozen_seconds_total", Counter, "mds", "For how long directories stood still on their way to other ranks, all together."),
-	d("mds_frozen_longest_seconds", Gauge, "mds", "The longest of these times since the rank's start."),
+	d("mds_lock_transitions_total", Counter, "mds", "Lock state transitions."),
+	d("mds_cap_grants_total", Counter, "mds", "Cap grant messages sent."),
+	d("mds_cap_revokes_total", Counter, "mds", "Cap revokes sent."),
+	d("mds_cap_revokes_repeated_total", Counter, "mds", "Revokes repeated after half of revoke_deadline."),
+	d("mds_revokes_open", Gauge, "mds", "Unanswered cap and lease revokes."),
+	d("mds_redirects_total", Counter, "mds", "Requests redirected to another rank."),
+	d("mds_load", Gauge, "mds", "Estimated request load; 1 is one CPU."),
+	d("mds_balance_moves_total", Counter, "mds", "Balancer migrations by outcome, counted at rank 0.", "state"),
+	d("mds_balance_undone_total", Counter, "mds", "Balancer plans reverted."),
+	d("mds_handovers_total", Counter, "mds", "Subtree exports, completed or abandoned over mds_freeze_budget.", "state"),
+	d("mds_frozen_seconds_total", Counter, "mds", "Time subtrees spent frozen."),
+	d("mds_frozen_longest_seconds", Gauge, "mds", "Longest freeze since the rank started."),
 	d("mds_evictions_total", Counter, "mds", "Clients evicted."),
 	d("mds_sessions", Gauge, "mds", "Sessions by state.", "state"),
 	d("mds_caps", Gauge, "mds", "Caps that clients hold."),
 	d("mds_leases", Gauge, "mds", "Dentry leases that clients hold."),
 	d("mds_inodes", Gauge, "mds", "Inodes in the cache."),
 	d("mds_dentries", Gauge, "mds", "Dentries in the cache."),
-	d("mds_trimmed_total", Counter, "mds", "Inodes dropped from the cache for room."),
+	d("mds_trimmed_total", Counter, "mds", "Inodes trimmed from the cache."),
 	d("mds_fetches_total", Counter, "mds", "Directories read from objects."),
 	d("mds_flushes_total", Counter, "mds", "Directories written to objects."),
-	d("mds_purged_total", Counter, "mds", "Unlinked files whose objects are gone."),
-	d("mds_journal_writes_total", Counter, "mds", "Writes of the journal."),
-	d("mds_journal_entries_total", Counter, "mds", "Entries appended to it."),
-	d("mds_journal_bytes_total", Counter, "mds", "Bytes written to it."),
-	d("mds_journal_write_duration_seconds", Histogram, "mds", "From handing a run of the journal to the OSDs until all replicas have it."),
-	d("mds_journal_live_bytes", Gauge, "mds", "What a replay would have to read."),
-	d("objecter_ops_total", Counter, "mds mount", "Object operations asked of OSDs."),
-	d("objecter_member_reads_total", Counter, "mds mount", "Reads sent to members that are not the primary, those that they refused, and those that were asked of the primary because a member was silent.", "state"),
-	d("objecter_resent_total", Counter, "mds mount", "Object operations sent again: the map or a connection changed."),
-	d("objecter_ops_open", Gauge, "mds mount", "Object operations that are not answered yet."),
-	d("objecter_op_duration_seconds", Histogram, "mds mount", "Object operations, from asking to the answer."),
+	d("mds_purged_total", Counter, "mds", "Unlinked files purged."),
+	d("mds_journal_writes_total", Counter, "mds", "Journal writes."),
+	d("mds_journal_entries_total", Counter, "mds", "Journal entries appended."),
+	d("mds_journal_bytes_total", Counter, "mds", "Journal bytes written."),
+	d("mds_journal_write_duration_seconds", Histogram, "mds", "Journal write latency."),
+	d("mds_journal_live_bytes", Gauge, "mds", "Journal bytes a replay would read."),
+	d("objecter_ops_total", Counter, "mds mount", "Object operations sent."),
+	d("objecter_member_reads_total", Counter, "mds mount", "Reads at non-primaries: sent, refused or timed out.", "state"),
+	d("objecter_resent_total", Counter, "mds mount", "Operations resent after a map or connection change."),
+	d("objecter_ops_open", Gauge, "mds mount", "Unanswered object operations."),
+	d("objecter_op_duration_seconds", Histogram, "mds mount", "Object operation latency."),
 
-	d("mount_requests_total", Counter, "mount", "Requests of the kernel, by FUSE operation (all mounts of the process).", "op"),
-	d("mount_wait_duration_seconds", Histogram, "mount", "How long requests of the kernel waited, by what for: request (the rank), caps, range, safe (the rank's journal), osd, turn, kernel, local. Requests answered from the cache do not wait.", "for"),
+	d("mount_requests_total", Counter, "mount", "FUSE requests, over all mounts of the process.", "op"),
+	d("mount_wait_duration_seconds", Histogram, "mount", "Time FUSE requests waited, by slow-operation stage.", "for"),
 	d("mount_inodes", Gauge, "mount", "Inodes in the client's cache."),
-	d("mount_open_inodes", Gauge, "mount", "Inodes that are open."),
-	d("mount_dirty_inodes", Gauge, "mount", "Inodes with size or times to be told to the rank."),
-	d("mount_unsafe_requests", Gauge, "mount", "Requests and flushes that the rank's journal does not have yet."),
-	d("mount_revokes_open", Gauge, "mount", "Revokes that the mount is working off."),
-	d("mount_caps_valid_seconds", Gauge, "mount", "How long caps may still be used without a renewal; negative: not at all."),
-	d("mount_sessions_total", Counter, "mount", "Sessions so far: more than one after an eviction."),
+	d("mount_open_inodes", Gauge, "mount", "Open inodes."),
+	d("mount_dirty_inodes", Gauge, "mount", "Inodes with unflushed size or times."),
+	d("mount_unsafe_requests", Gauge, "mount", "Requests and flushes not yet journaled."),
+	d("mount_revokes_open", Gauge, "mount", "Revokes in progress."),
+	d("mount_caps_valid_seconds", Gauge, "mount", "Session validity left; negative when expired."),
+	d("mount_sessions_total", Counter, "mount", "Sessions opened; rises after an eviction."),
 }
 
 var byName = func() map[string]*Def {
@@ -141,22 +141,15 @@ var byName = func() map[string]*Def {
 // WriteDocs writes docs/reference/metrics.md.
 func WriteDocs(w io.Writer) error {
 	var b strings.Builder
-	b.WriteString(`# Metrics
-
-<!-- written by make docs from internal/metrics/defs.go -->
-
-Every daemon and mount can serve ` + "`/metrics`" + ` for Prometheus over HTTP: set ` + "`metrics_listen`" + ` to an address of the
-loopback interface, such as ` + "`127.0.0.1:9283`" + ` (port 0 draws one; ` + "`capstan dev status`" + ` and ` + "`capstan daemon NAME status`" + ` show
-it). It is off by default; ` + "`capstan dev up`" + ` switches it on with port 0. There is no password on it, which is why it takes
-no other address; a Prometheus elsewhere reads it through a reverse proxy or an agent of the host's own.
-
-Every sample has the label ` + "`daemon`" + ` (osd.0, mds.a, mount:/mnt), besides those below. The collectors ` + "`go_*`" + ` and ` + "`process_*`" + ` of
-the Prometheus library are there too (memory, CPU, descriptors). Durations are histograms whose bounds are powers of two of 2 µs.
-Nothing is computed before somebody asks; counting costs a daemon an addition.
-
-| metric | type | of | labels | what |
-|---|---|---|---|---|
-`)
+	b.WriteString("# Metrics\n\n" +
+		"<!-- Generated by make docs from internal/metrics/defs.go. -->\n\n" +
+		"Daemons and mounts serve Prometheus metrics at `/metrics` when `metrics_listen` is set.\n" +
+		"`capstan dev up` enables them on free ports, which `capstan dev status` shows. The endpoint has no\n" +
+		"authentication, so it accepts only loopback addresses: scrape it through a proxy or a local agent.\n\n" +
+		"Every sample also has a `daemon` label (`osd.0`, `mds.a`, `mount:/mnt`). The standard `go_*` and\n" +
+		"`process_*` metrics are included. Histogram buckets double from 2 µs.\n\n" +
+		"| metric | type | source | labels | meaning |\n" +
+		"|---|---|---|---|---|\n")
 	for _, x := range Defs {
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", x.Name, x.Type, x.Of, strings.Join(x.Labels, ", "), x.Help)
 	}
