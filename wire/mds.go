@@ -30,6 +30,9 @@ const (
 	TLocksLeave
 	TLocksComing
 	TParted
+	TLockProbe
+	TLockProbeAck
+	TAtimeNotice
 )
 
 func init() {
@@ -99,6 +102,8 @@ type SessionOpen struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Instance Instance
 	Host     string // for people: host name and mountpoint, shown by `capstan sessions`
+
+	Features ClientFeatures `wire:"optional"`
 }
 
 // SessionOpened confirms it; the times are milliseconds (reference 4.7).
@@ -188,10 +193,11 @@ const (
 	OpTmpfile                 // Ino = directory: an inode with nlink 0, open
 	OpStatfs                  // → Reply.Statfs
 	OpGetvxattr               // Ino, Xname: a virtual xattr → Reply.Value
+	OpAtime                   // Atimes, of which the first is of Ino → Reply.Skipped
 )
 
 var opNames = [...]string{"?", "lookup", "getattr", "readdir", "open", "create", "mkdir", "mknod", "symlink", "link",
-	"unlink", "rmdir", "rename", "setattr", "setxattr", "rmxattr", "getxattrs", "setlk", "getlk", "tmpfile", "statfs", "getvxattr"}
+	"unlink", "rmdir", "rename", "setattr", "setxattr", "rmxattr", "getxattrs", "setlk", "getlk", "tmpfile", "statfs", "getvxattr", "atime"}
 
 func (o Op) String() string {
 	if int(o) < len(opNames) {
@@ -239,6 +245,7 @@ const (
 	SetBtime    //
 	SetKillSuid // write or truncate by an unprivileged user: clear setuid, and setgid if group-executable
 	SetSparse   // the file may have holes from now on (st_blocks must be asked from the OSDs)
+	SetKillSgid // the caller is outside the file's group: clear setgid; also in a setxattr of the ACL
 )
 
 // ReqFlags qualify a request.
@@ -255,6 +262,7 @@ const (
 const (
 	RenameNoReplace uint32 = 1 << iota
 	RenameExchange
+	RenameWhiteout
 )
 
 // Request is one metadata operation. Fields that the operation does not name are zero.
@@ -289,6 +297,10 @@ type Request struct {
 	Lock        FileLock
 	Release     []CapUpdate // cap bits given up together with the request (4.3): saves a revoke
 	PartEnd     uint64      // Ino is a part of a directory, and is thought to end here (Frag.To); 0: it is none
+
+	Expect     *Expect       `wire:"optional"` // what the permission check rested on
+	InodeFlags *InodeFlags   `wire:"optional"` // setxattr of InodeFlagsXattr: the new flags
+	Atimes     []AtimeUpdate `wire:"optional"` // atime
 }
 
 // WireType implements Message, as do the methods of the same name below.
@@ -323,6 +335,9 @@ type Reply struct {
 	Dir2     *InodeStat // rename: the other directory
 	Value    []byte     // getvxattr
 	Far      *Far       // lookup, create, link: the name leads to an inode of another rank; no Target then
+
+	Existed bool  `wire:"optional"` // create: the name was there, and nothing was created
+	Skipped []Ino `wire:"optional"` // atime: inodes that the rank did not have at hand
 }
 
 // Attr is what stat shows.
@@ -354,6 +369,8 @@ type InodeStat struct {
 	HasACL     bool
 	Xattrs     []KV
 	Cap        *Cap // nil: no cap with this message
+
+	Flags InodeFlags `wire:"optional"` // valid with MaskAuth
 }
 
 // Cap is the state of the client's cap as the rank last told it.
@@ -560,6 +577,8 @@ type Reconnect struct {
 	Locks    []ReconnectLock
 	Oldest   Tid
 	Last     bool
+
+	Features ClientFeatures `wire:"optional"`
 }
 
 // ReconnectCap names one cap with a path hint: the dentry it was reached by.

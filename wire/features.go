@@ -1,0 +1,11 @@
+package wire
+
+// ClientFeatures are the messages that a client understands beyond those of the first release.
+// A rank sends such a message only to a session that has announced it.
+type ClientFeatures uint32
+
+// Client features.
+const (
+	ClientLockProbe   ClientFeatures = 1 << iota // answers LockProbe
+	ClientAtimeNotice                            // accepts AtimeNotice
+)
