@@ -13,7 +13,10 @@ import (
 
 // filler gives every field of a value another value than its neighbours, the same ones in
 // every run: a field that the encoding forgets, or swaps with another, is seen.
-type filler struct{ n uint64 }
+type filler struct {
+	n        uint64
+	optional bool // fill optional fields too
+}
 
 func (f *filler) next() uint64 {
 	f.n++
@@ -50,7 +53,7 @@ func (f *filler) fill(v reflect.Value) {
 		f.fill(v.Elem())
 	case reflect.Struct:
 		for i := range v.NumField() {
-			if t := v.Type().Field(i); t.IsExported() && t.Tag.Get("msgpack") != "-" {
+			if t := v.Type().Field(i); t.IsExported() && t.Tag.Get("msgpack") != "-" && (f.optional || t.Tag.Get("wire") != "optional") {
 				f.fill(v.Field(i))
 			}
 		}
@@ -69,10 +72,15 @@ type example struct {
 func examples() []example {
 	var all []example
 	for _, t := range slices.Sorted(maps.Keys(Types())) {
-		f := filler{uint64(t)}
+		f := filler{n: uint64(t)}
 		m := Types()[t]()
 		f.fill(reflect.ValueOf(m).Elem())
 		all = append(all, example{"filled", m}, example{"empty", Types()[t]()})
+		f = filler{n: uint64(t), optional: true}
+		whole := Types()[t]()
+		if f.fill(reflect.ValueOf(whole).Elem()); !reflect.DeepEqual(whole, m) {
+			all = append(all, example{"with optional fields", whole})
+		}
 	}
 	all = append(all, handMade()...)
 	slices.SortStableFunc(all, func(a, b example) int { return int(a.msg.WireType()) - int(b.msg.WireType()) })
