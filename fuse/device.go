@@ -31,6 +31,8 @@ type device struct {
 	log  zerolog.Logger
 	max  int // bytes of a request
 
+	protocol protocol
+
 	reading atomic.Bool // one goroutine reads, or is about to
 	failed  func()      // ends the connection, which is not served any more
 	wg      sync.WaitGroup
@@ -91,7 +93,7 @@ func newDevice(fd int, fs fuse.RawFileSystem, opt *fuse.MountOptions, log zerolo
 		unix.Close(fd)
 		return nil, 0, fmt.Errorf("fuse: %w", err)
 	}
-	d = &device{ps: fuse.NewProtocolServer(fs, opt), file: os.NewFile(uintptr(fd), "/dev/fuse"), fd: fd, log: log, max: opt.MaxWrite + maxHead + 4096,
+	d = &device{ps: fuse.NewProtocolServer(fs, logPanics(*opt, log)), file: os.NewFile(uintptr(fd), "/dev/fuse"), fd: fd, log: log, max: opt.MaxWrite + maxHead + 4096,
 		failed: failed, scratch: make([]byte, opt.MaxWrite), open: map[uint64]*job{}}
 	d.bufs.New = func() any { b := make([]byte, d.max); return &b }
 	d.mids.New = func() any { b := make([]byte, midRequest); return &b }
@@ -104,18 +106,15 @@ func newDevice(fd int, fs fuse.RawFileSystem, opt *fuse.MountOptions, log zerolo
 	r := newReading(d)
 	req, err := r.next()
 	if err == nil {
-		if op := opcode(req); op != opInit || len(req) < inHeader+20 {
-			err = fmt.Errorf("the kernel's first request is number %d, not INIT", op)
-		}
+		req, d.protocol, err = readInit(req)
 	}
 	if err != nil {
 		d.file.Close()
 		return nil, 0, fmt.Errorf("fuse: %w", err)
 	}
-	offered = uint64(binary.NativeEndian.Uint32(req[inHeader+12:])) | uint64(binary.NativeEndian.Uint32(req[inHeader+16:]))<<32
 	d.work(d.begin(req), req)
 	d.bufs.Put(r.buf)
-	return d, offered, nil
+	return d, d.protocol.flags, nil
 }
 
 func opcode(req []byte) uint32 { return binary.NativeEndian.Uint32(req[4:]) }

@@ -76,6 +76,9 @@ func (n *notifier) inode(id uint64, off int64) {
 // Prune lets the kernel drop the inode if nobody uses it. Kernels before FUSE 7.45 refuse
 // and keep it until memory is short.
 func (n *notifier) Prune(ino wire.Ino) {
+	if n.dev.protocol.minor < minorPrune {
+		return
+	}
 	const size = 16 + 16 + 8
 	b := make([]byte, size)
 	binary.NativeEndian.PutUint32(b[0:], size)
