@@ -31,7 +31,15 @@ test: build ## everything due on every change; about 15 minutes on 2 cores
 	$(GO) test -race -timeout 20m $(RACE)
 	CAPSTAN_BIN=$(CURDIR)/bin/capstan $(INTEGRATION)
 
-check: ## vet, format, walls between packages, generated pages
+.PHONY: lint compat
+lint: ## golangci-lint on the files added after the release; DIRS="client fuse" for some of them
+	.ci/lint $(DIRS)
+
+compat: ## the Go API, verbs, flags, settings and metrics of the release are all there
+	.ci/apidiff
+	$(GO) test -run ReleasedNames ./cmd/capstan
+
+check: lint compat ## those two, vet, format, import rules, generated pages
 	$(GO) vet ./...
 	@bad=$$(gofmt -l .); if [ -n "$$bad" ]; then echo "not gofmt-ed:"; echo "$$bad"; exit 1; fi
 	$(GO) test ./internal/archtest ./internal/conf ./internal/metrics

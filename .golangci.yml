@@ -1,0 +1,11 @@
+# `make lint` applies this to the files added after the first release.
+version: "2"
+run:
+  allow-parallel-runners: true
+linters:
+  default: standard
+  exclusions:
+    generated: disable
+issues:
+  max-issues-per-linter: 0
+  max-same-issues: 0
