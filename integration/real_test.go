@@ -43,9 +43,7 @@ func tail(b []byte) []byte { return b[max(0, len(b)-4000):] }
 
 func need(t testing.TB, tool string) {
 	t.Helper()
-	if _, err := exec.LookPath(tool); err != nil {
-		t.Skipf("%s is not installed (.ci/run installs it)", tool)
-	}
+	harness.Need(t, tool)
 }
 
 // tree hashes every file, link and mode below dir.

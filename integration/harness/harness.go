@@ -59,10 +59,10 @@ func NeedMount(t testing.TB) {
 	t.Helper()
 	leash.Hold(t, 0, nil)
 	if os.Geteuid() != 0 {
-		t.Skip("needs root to mount")
+		Missing(t, "root to mount", "run the tests with sudo")
 	}
 	if _, err := os.Stat("/dev/fuse"); err != nil {
-		t.Skip("needs /dev/fuse")
+		Missing(t, "/dev/fuse", "modprobe fuse")
 	}
 }
 
@@ -92,6 +92,7 @@ type options struct {
 	args  []string
 	limit time.Duration
 	ranks int
+	bin   string
 }
 
 // Args adds flags to `capstan dev up`.
@@ -104,7 +105,7 @@ func Limit(d time.Duration) Option { return func(o *options) { o.limit = d } }
 func Up(t testing.TB, opts ...Option) *Cluster {
 	t.Helper()
 	NeedMount(t)
-	var o options
+	o := options{bin: Binary(t)}
 	for _, f := range opts {
 		f(&o)
 	}
@@ -114,7 +115,7 @@ func Up(t testing.TB, opts ...Option) *Cluster {
 	if o.ranks > 0 {
 		o.args = append(o.args, "--ranks", fmt.Sprint(o.ranks))
 	}
-	c := &Cluster{Dir: leash.Dir(t, "capstan-test"), points: leash.Dir(t, "capstan-mnt"), bin: Binary(t), t: t}
+	c := &Cluster{Dir: leash.Dir(t, "capstan-test"), points: leash.Dir(t, "capstan-mnt"), bin: o.bin, t: t}
 	_ = os.Chmod(c.points, 0o755) // tests have other users on their mounts
 	leash.Hold(t, o.limit, c.look)
 	t.Cleanup(c.end)
@@ -248,7 +249,8 @@ func (c *Cluster) MountPIDs() []int {
 			continue
 		}
 		b, _ := os.ReadFile(filepath.Join("/proc", e.Name(), "cmdline"))
-		if bytes.HasPrefix(b, []byte(c.bin+"\x00mount\x00")) && bytes.Contains(b, []byte(c.Dir)) {
+		_, args, _ := bytes.Cut(b, []byte{0}) // of any binary: see UseBinary
+		if bytes.HasPrefix(args, []byte("mount\x00")) && bytes.Contains(b, []byte(c.Dir)) {
 			pids = append(pids, pid)
 		}
 	}

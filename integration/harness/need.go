@@ -1,0 +1,48 @@
+package harness
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"os/exec"
+	"testing"
+)
+
+// debianPackages names the package of each program that is not named after its package.
+var debianPackages = map[string]string{
+	"chattr":      "e2fsprogs",
+	"flock":       "util-linux",
+	"fusermount3": "fuse3",
+	"getfacl":     "acl",
+	"getfattr":    "attr",
+	"lsattr":      "e2fsprogs",
+	"mkfs.ext4":   "e2fsprogs",
+	"ping_pong":   "ctdb",
+	"setfacl":     "acl",
+	"setfattr":    "attr",
+	"setpriv":     "util-linux",
+	"stdbuf":      "coreutils",
+	"umount":      "mount",
+	"unshare":     "util-linux",
+}
+
+// Need returns the path of a program. If it is not installed, the test ends as in Missing.
+func Need(t testing.TB, program string) string {
+	t.Helper()
+	path, err := exec.LookPath(program)
+	if err != nil {
+		Missing(t, program, "apt-get install "+cmp.Or(debianPackages[program], program))
+	}
+	return path
+}
+
+// Missing skips a test for lack of a prerequisite and says how to get it. With CI=true the test
+// fails instead, so that CI cannot pass by testing less.
+func Missing(t testing.TB, what, remedy string) {
+	t.Helper()
+	message := fmt.Sprintf("needs %s: %s", what, remedy)
+	if os.Getenv("CI") == "true" {
+		t.Fatal(message)
+	}
+	t.Skip(message)
+}
