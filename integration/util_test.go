@@ -5,6 +5,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/capstan-fs/capstan/integration/leash"
 )
 
 func errnoOf(err error) syscall.Errno {
@@ -19,7 +21,7 @@ func within(t *testing.T, seconds int, what string, cond func() bool) {
 	end := time.Now().Add(time.Duration(seconds) * time.Second)
 	for !cond() {
 		if time.Now().After(end) {
-			t.Fatalf("%s: not within %d s", what, seconds)
+			leash.Timeoutf(t, "%s: not within %d s", what, seconds)
 		}
 		time.Sleep(100 * time.Millisecond)
 	}

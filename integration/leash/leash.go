@@ -126,6 +126,7 @@ func (l *leash) bite() {
 		return
 	}
 	l.bit = true
+	markTimeout(l.t)
 	look, dirs := l.look, l.dirs
 	mu.Unlock()
 

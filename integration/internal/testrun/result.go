@@ -1,0 +1,86 @@
+package main
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/capstan-fs/capstan/integration/leash"
+)
+
+// result is how the process of one top-level test ended.
+type result struct {
+	name   string
+	output string // in the format of go test -v
+	err    error
+	took   time.Duration
+}
+
+var (
+	failLine    = regexp.MustCompile(`(?m)^ *--- FAIL: (\S+)`)
+	skipLine    = regexp.MustCompile(`(?m)^ *--- SKIP: (\S+)`)
+	timeoutLine = regexp.MustCompile(`(?m)^` + leash.TimeoutMark + `(\S+)`)
+	crashLine   = regexp.MustCompile(`(?m)^ *(panic: |fatal error: |WARNING: DATA RACE)`)
+	switchLine  = regexp.MustCompile(`^=== [A-Z]+ +(\S+)`)
+	logLine     = regexp.MustCompile(`^ +\S+\.go:\d+: (.*)`)
+	cleanupLine = regexp.MustCompile(`^ +(among|leash)\.go:`)
+)
+
+// tests returns the names in the lines of one kind.
+func (r result) tests(line *regexp.Regexp) (names []string) {
+	for _, m := range line.FindAllStringSubmatch(r.output, -1) {
+		names = append(names, m[1])
+	}
+	return names
+}
+
+// onlyTimedOut reports whether time-outs account for every failure. A time-out fails its test,
+// the tests above it and the subtests that were still to finish, but no sibling.
+func (r result) onlyTimedOut() bool {
+	failed, timedOut := r.tests(failLine), r.tests(timeoutLine)
+	if r.err == nil || len(failed) == 0 || crashLine.MatchString(r.output) {
+		return false
+	}
+	for _, f := range failed {
+		explains := func(t string) bool {
+			return slices.Contains(failed, t) && (strings.HasPrefix(f+"/", t+"/") || strings.HasPrefix(t, f+"/"))
+		}
+		if !slices.ContainsFunc(timedOut, explains) {
+			return false
+		}
+	}
+	return true
+}
+
+// skips names each skipped test with its reason: the last thing that it logged, apart from the
+// messages of the harness's cleanup.
+func (r result) skips() (lines []string) {
+	reasons, current := map[string]string{}, ""
+	for line := range strings.Lines(r.output) {
+		if m := switchLine.FindStringSubmatch(line); m != nil {
+			current = m[1]
+		} else if m := logLine.FindStringSubmatch(line); m != nil && !cleanupLine.MatchString(line) {
+			reasons[current] = m[1]
+		}
+	}
+	for _, name := range r.tests(skipLine) {
+		lines = append(lines, fmt.Sprintf("skipped %s: %s", name, reasons[name]))
+	}
+	return lines
+}
+
+func (r result) report(verbose bool) string {
+	status, details := "ok", ""
+	if verbose {
+		details = r.output
+	}
+	switch {
+	case r.err != nil:
+		status, details = "FAIL", fmt.Sprintf("%s%v\n", r.output, r.err)
+	case slices.Contains(r.tests(skipLine), r.name):
+		status = "skip"
+	}
+	return fmt.Sprintf("%s%-4s %6.1fs %s", details, status, r.took.Seconds(), r.name)
+}
