@@ -83,6 +83,8 @@ func (e *badValue) Unwrap() error { return ErrCorrupt }
 
 // sort brings the keys into the order of the tree. Of equal keys the last set one wins.
 func (b *batch) sort() {
+	// In ascending order no drop has to cross the leaves that an earlier one emptied.
+	sort.Slice(b.drop, func(i, j int) bool { return bytes.Compare(b.drop[i].key, b.drop[j].key) < 0 })
 	for _, ps := range b.put {
 		sort.SliceStable(ps, func(i, j int) bool { return bytes.Compare(ps[i].key, ps[j].key) < 0 })
 	}
@@ -255,10 +257,8 @@ func (m *boltDB) update(b *batch) (err error) {
 	return m.db.Update(func(tx *bbolt.Tx) error {
 		for _, p := range b.drop {
 			c := tx.Bucket([]byte{p.bucket}).Cursor()
-			for k, _ := c.Seek(p.key); k != nil && bytes.HasPrefix(k, p.key); k, _ = c.Seek(p.key) {
-				if err := c.Delete(); err != nil {
-					return err
-				}
+			if err := dropPrefix(c, p.key); err != nil {
+				return err
 			}
 		}
 		for _, name := range buckets {
@@ -282,6 +282,23 @@ func (m *boltDB) update(b *batch) (err error) {
 		}
 		return nil
 	})
+}
+
+// boltCursor is the part of bbolt.Cursor that dropPrefix uses.
+type boltCursor interface {
+	Seek(key []byte) (k, v []byte)
+	Delete() error
+}
+
+// dropPrefix deletes all keys with a prefix. Emptied leaves stay in the tree until the commit, so
+// each seek starts at the key just deleted: from the prefix it would cross all of them again.
+func dropPrefix(c boltCursor, prefix []byte) error {
+	for k, _ := c.Seek(prefix); k != nil && bytes.HasPrefix(k, prefix); k, _ = c.Seek(k) {
+		if err := c.Delete(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (m *boltDB) close() error { return m.db.Close() }
