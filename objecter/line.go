@@ -38,7 +38,7 @@ func (l *line) dial() {
 	defer o.wg.Done()
 	for wait := 10 * time.Millisecond; ; wait = min(2*wait, 500*time.Millisecond) {
 		ctx, cancel := context.WithTimeout(o.ctx, 5*time.Second)
-		c, err := msgr.Dial(ctx, o.cfg.Net, l.addr, o.cfg.Self, l)
+		c, err := msgr.DialWith(ctx, o.cfg.Net, l.addr, o.cfg.Self, l, msgr.Options{Features: wire.FeatureSpaceGrants})
 		cancel()
 		if err == nil && c.Peer().Instance != l.inst {
 			o.cfg.Log.Info().Stringer("osd", l.inst).Stringer("found", c.Peer().Instance).Msg("another life answers at this address")
@@ -55,6 +55,7 @@ func (l *line) dial() {
 		}
 		if err == nil {
 			l.conn = c
+			o.grants.renewSoon()
 			o.resend(func(q *op) bool { return q.line == l })
 			return
 		}

@@ -48,6 +48,7 @@ type Config struct {
 type Options struct {
 	Barrier wire.Epoch // the OSD must have a map at least this new
 	FullTry bool       // may use the reserve of a full cluster
+	Granted bool       // a Claim covers the write
 }
 
 // Result is the OSD's answer. Errno is the operation's own failure. The data of reads is in
@@ -56,6 +57,8 @@ type Result struct {
 	Errno   uint32
 	Ops     []wire.ObjResult
 	Version wire.Version
+	// LowSpace says that a write went to a PG with a member beyond the full ratio.
+	LowSpace bool
 }
 
 // Objecter is one instance's line to all OSDs.
@@ -73,6 +76,7 @@ type Objecter struct {
 	hedge   *time.Timer
 	blocked bool
 	closed  bool
+	grants  grants
 
 	changing map[wire.ObjectID]int // open mutations, where reads are spread
 	ctx      context.Context
@@ -129,6 +133,15 @@ func New(cfg Config) *Objecter {
 // Submit sends the vector and calls done exactly once with its answer, from a connection's
 // goroutine: done must be short and must not block. Data of ops must not change until then.
 func (o *Objecter) Submit(obj wire.ObjectID, ops []wire.ObjOp, opt Options, done func(Result, error)) {
+	if len(ops) == 1 && ops[0].Kind == wire.ObjList {
+		go func() { done(o.list(obj, ops[0], opt)) }()
+		return
+	}
+	o.submit(obj, ops, opt, done)
+}
+
+// submit is Submit for a vector that concerns one PG.
+func (o *Objecter) submit(obj wire.ObjectID, ops []wire.ObjOp, opt Options, done func(Result, error)) {
 	for i := range ops {
 		ops[i].DataLen = uint32(len(ops[i].Data))
 	}
@@ -309,6 +322,9 @@ func (o *Objecter) sendOp(q *op) {
 	if q.opt.FullTry {
 		flags |= wire.OSDFullTry
 	}
+	if q.opt.Granted {
+		flags |= wire.OSDGranted
+	}
 	if q.atMember {
 		flags |= wire.OSDAnyMember
 		q.sentAt = time.Now()
@@ -434,6 +450,10 @@ func (o *Objecter) armRetry() {
 
 // answered is called for every frame of an OSD.
 func (o *Objecter) answered(l *line, f *msgr.Frame) {
+	if g, ok := f.Msg.(*wire.SpaceGrant); ok {
+		o.granted(l, g)
+		return
+	}
 	r, ok := f.Msg.(*wire.OSDReply)
 	if !ok {
 		return
@@ -472,7 +492,7 @@ func (o *Objecter) answered(l *line, f *msgr.Frame) {
 	if slow {
 		tell(s)
 	}
-	res := Result{Errno: r.Errno, Ops: r.Ops, Version: r.Version}
+	res := Result{Errno: r.Errno, Ops: r.Ops, Version: r.Version, LowSpace: r.LowSpace}
 	if len(f.Data) > 0 {
 		if err := wire.CutResultData(res.Ops, f.Retain()); err != nil {
 			q.done(Result{}, err)

@@ -159,6 +159,8 @@ func (x *exec) step(op *wire.ObjOp, r *wire.ObjResult) uint32 {
 		if !x.fresh {
 			r.Data = wire.PutExtents(clip(st.Extents(id, x.name), op.Off, op.Len))
 		}
+	case wire.ObjList:
+		return x.p.listFile(x.name, op, r)
 	case wire.ObjWrite, wire.ObjAppend:
 		off := op.Off
 		if op.Kind == wire.ObjAppend {

@@ -553,7 +553,7 @@ func (p *pg) onCopyObj(m *wire.CopyObj, data []byte) {
 	}
 	need, miss := l.missing[c.Name]
 	if miss && !m.At.Less(need) {
-		if !p.takes(copyGrowth(c)) {
+		if !p.takesCopy(c) {
 			l.asked, l.askedAt = nil, p.o.now // the next ticks look again
 			return
 		}

@@ -158,13 +158,19 @@ func (p *pg) full(q *op) bool {
 	for i := range q.msg.Ops {
 		size += uint64(len(q.msg.Ops[i].Data))
 	}
-	most := max(o.fullness(), p.membersFull())
+	most := p.fullness()
 	switch try := q.msg.Flags&wire.OSDFullTry != 0; {
+	case try && !slices.ContainsFunc(q.msg.Ops, writesBlocks):
+		return false // directory updates take no blocks, and they let the journal be trimmed
 	case !o.fits(size + 2*storeBlock*uint64(len(q.msg.Ops))):
 	case try && most < isFailsafe:
 		return false
+	case q.msg.Flags&wire.OSDGranted != 0 && most < isFailsafe:
+		if total, used := o.store.Space(); total == 0 || used <= dataLimit(total) {
+			return false
+		}
 	case !o.m.Full && most == hasRoom:
-		if total, used := o.store.Space(); total == 0 || used+4*size <= total/100*fullPct {
+		if total, used := o.store.Space(); total == 0 || used+o.reserved.bytes+4*size <= total/100*fullPct {
 			return false
 		}
 	}
@@ -178,6 +184,10 @@ func (p *pg) full(q *op) bool {
 		}
 	}
 	return false
+}
+
+func writesBlocks(op wire.ObjOp) bool {
+	return op.Kind == wire.ObjWrite || op.Kind == wire.ObjWriteFull || op.Kind == wire.ObjAppend
 }
 
 // read is §5.
@@ -327,7 +337,7 @@ func (x *exec) damaged(after wire.Version) bool {
 
 // answer sends the recorded result.
 func (p *pg) answer(w waiter, h *wire.LogEntry) {
-	r := &wire.OSDReply{Epoch: p.o.m.Epoch, Errno: h.Errno, Version: h.Version, Ops: h.Results}
+	r := &wire.OSDReply{Epoch: p.o.m.Epoch, Errno: h.Errno, Version: h.Version, Ops: h.Results, LowSpace: p.fullness() != hasRoom}
 	if r.Ops == nil && h.NOps > 0 {
 		r.Ops = make([]wire.ObjResult, h.NOps)
 	}

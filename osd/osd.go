@@ -206,29 +206,29 @@ type OSD struct {
 	order []*pg // sorted by id
 	dirty []*pg // with something for Flush to assemble
 
-	leaseSlack int64 // L(1+ε)
-	bootLease  int64 // R2: a lease given at the start
-	fetches    map[uint64]*fetching
-	aheads     map[uint64]*ahead // objects that are being read for learners
-	fetchID    uint64
-	waitMap    []*op // ops whose barrier is ahead of the map
-	later      []Event
-	heard      map[wire.OSDID]int64
-	pinged     int64
-	full       bool // by the own store: the map's flag comes seconds later, and 3 % of a small disk fill faster
-	failsafe   bool
-	room       uint64                  // what the store had left at the last look, less what was submitted since
-	promised   uint64                  // of that, to a transaction that is being made
-	fullPeers  map[wire.OSDID]fullness // those that have said that they are
-	wantLeases bool
-	wantReads  []*pg      // members that want a read lease
-	copying    []copyWait // learners in turn
-	copyLeft   int64      // of recovery's share
-	sharedAt   int64      // when it was filled up
-	clientAt   int64      // of the last client's operation
-	eff        Effects
-	stats      Stats
-	latency    Latency
+	leaseSlack  int64 // L(1+ε)
+	bootLease   int64 // R2: a lease given at the start
+	fetches     map[uint64]*fetching
+	aheads      map[uint64]*ahead // objects that are being read for learners
+	fetchID     uint64
+	waitMap     []*op // ops whose barrier is ahead of the map
+	later       []Event
+	heard       map[wire.OSDID]int64
+	pinged      int64
+	total, used uint64 // of the store at the last look; used includes what was submitted since
+	reserved    reservations
+	room        uint64                  // what the store had left at the last look, less what was submitted since
+	promised    uint64                  // of that, to a transaction that is being made
+	fullPeers   map[wire.OSDID]fullness // those that have said that they are
+	wantLeases  bool
+	wantReads   []*pg      // members that want a read lease
+	copying     []copyWait // learners in turn
+	copyLeft    int64      // of recovery's share
+	sharedAt    int64      // when it was filled up
+	clientAt    int64      // of the last client's operation
+	eff         Effects
+	stats       Stats
+	latency     Latency
 }
 
 // Stats counts what the core did.
@@ -585,8 +585,8 @@ func fromPrimary(m wire.Message) bool {
 
 // tick drives everything that waits for time.
 func (o *OSD) tick() {
-	total, used := o.lookForRoom()
-	o.full, o.failsafe = total > 0 && used > total/100*fullPct, total > 0 && used > total/100*failsafePct
+	o.lookForRoom()
+	o.reserved.expire(o.now, o.m.IsBlocklisted)
 	if !o.lives {
 		return
 	}
@@ -643,6 +643,7 @@ func (o *OSD) heartbeat() {
 }
 
 func (o *OSD) connClosed(c ConnID) {
+	o.reserved.disconnected(c, o.now)
 	gone := func(q *op) bool { return q.conn == c }
 	o.waitMap = slices.DeleteFunc(o.waitMap, gone)
 	maps.DeleteFunc(o.fetches, func(_ uint64, f *fetching) bool { return gone(f.q) })

@@ -5,6 +5,7 @@ import "github.com/capstan-fs/capstan/wire"
 // A store that is asked for blocks it has not got ends, and the OSD with all its PGs. So nothing is
 // submitted that makes data grow before somebody has looked whether there is room:
 //
+//	client's write, before it is accepted ─────▶ ENOSPC without a grant of every member (grant.go)
 //	client's write, at the primary ── full ──▶ ENOSPC, also when a member is full: it says so
 //	entry, at a member             ── takes ─▶ not acknowledged; the primary drops it in the end
 //	entry, at a learner            ── takes ─▶ the object is missing, and copied when there is room
@@ -27,15 +28,43 @@ const (
 	isFailsafe          // and for ranks
 )
 
-// fullness of the own store, as of the last tick.
+// dataLimit is how far granted writes and copies may fill a store: a third into the reserve. The
+// rest belongs to the ranks' journals, without which nothing can be deleted.
+func dataLimit(total uint64) uint64 { return total / 100 * (fullPct + 1) }
+
+// fullness of the own store; reserved space counts as used. The map's flag comes later, and 3 % of a
+// small disk fill faster.
 func (o *OSD) fullness() fullness {
-	switch {
-	case o.failsafe:
-		return isFailsafe
-	case o.full:
-		return isFull
+	level := func() fullness {
+		switch {
+		case o.total == 0:
+		case o.used > o.total/100*failsafePct:
+			return isFailsafe
+		case o.used+o.reserved.bytes > o.total/100*fullPct:
+			return isFull
+		}
+		return hasRoom
 	}
-	return hasRoom
+	if level() != hasRoom { // by an estimate that is too high
+		o.lookForRoom()
+	}
+	return level()
+}
+
+// fullness of the fullest member.
+func (p *pg) fullness() fullness { return max(p.o.fullness(), p.membersFull()) }
+
+// takesCopy is takes for an object that a learner is filled with. Filling leaves granted space and the
+// ranks' reserve alone.
+func (p *pg) takesCopy(c *wire.ObjCopy) bool {
+	o := p.o
+	old, _ := o.store.Stat(p.id, c.Name)
+	total, used := o.lookForRoom()
+	if n := excess(c.DataLen(), old.Allocated); n > 0 && total > 0 && used+o.reserved.bytes+n > dataLimit(total) && !o.fault(FaultNoRoom) {
+		p.crowded = copyGrowth(c)
+		return false
+	}
+	return p.takes(copyGrowth(c))
 }
 
 // heardFull notes how full a peer says that it is.
@@ -112,11 +141,15 @@ func (p *pg) noRoom() bool {
 }
 
 // spend notes that n bytes of what the last look found are gone: between two looks there is time for many writes.
-func (o *OSD) spend(n uint64) { o.room -= min(n, o.room) }
+func (o *OSD) spend(n uint64) {
+	o.room -= min(n, o.room)
+	o.used += n
+}
 
 // lookForRoom asks the store. A fiftieth is left, 2 MiB of a large one, for what gives space back.
 func (o *OSD) lookForRoom() (total, used uint64) {
 	total, used = o.store.Space()
+	o.total, o.used = total, used
 	limit := total - min(total/50, 2<<20)
 	if total == 0 {
 		limit = 1 << 62

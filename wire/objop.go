@@ -33,10 +33,11 @@ const (
 	ObjExtents                            // Off, Len → the parts that hold data, in Data (PutExtents), and Size
 	ObjDamage                             // Off, Len: in transactions of a store only: nobody may see these bytes any more
 	ObjOmapDamage                         // Keys: likewise: what these keys of the omap had cannot be read
+	ObjList                               // Off, Len (indexes), Max → the data objects of a file, in Data (ListObjects)
 )
 
 var objOpNames = [...]string{"?", "read", "stat", "write", "writefull", "append", "truncate", "zero", "remove", "create",
-	"getxattr", "setxattr", "rmxattr", "getxattrs", "omapget", "omaprange", "omapset", "omaprm", "omapclear", "assertver", "cmpxattr", "extents", "damage", "omapdamage"}
+	"getxattr", "setxattr", "rmxattr", "getxattrs", "omapget", "omaprange", "omapset", "omaprm", "omapclear", "assertver", "cmpxattr", "extents", "damage", "omapdamage", "list"}
 
 func (k ObjOpKind) String() string {
 	if int(k) < len(objOpNames) {

@@ -96,6 +96,8 @@ const (
 	OSDResent
 	// OSDAnyMember: a member that is not the primary may answer, if it may; it only reads.
 	OSDAnyMember
+	// OSDGranted: the members have reserved space for this write (SpaceGrant).
+	OSDGranted
 )
 
 // OSDOp is a vector of steps on one object; the frame's tid is the operation's, the instance is
@@ -129,6 +131,7 @@ type OSDReply struct {
 	Errno    uint32
 	Version  Version // the object's, after a write the entry's
 	Ops      []ObjResult
+	LowSpace bool `wire:"optional"` // of a write: a member of the PG is beyond the full ratio
 }
 
 // LogEntry is what every replica's log keeps of an operation (§2). The bytes of the transaction

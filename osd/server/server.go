@@ -50,7 +50,7 @@ const (
 // lineOptions let a whole object of the largest size, or one with a very large omap, pass
 // between OSDs in one frame.
 func lineOptions(log zerolog.Logger) msgr.Options {
-	return msgr.Options{Limits: msgr.Limits{Front: 96 << 20, Data: 96 << 20}, Log: log}
+	return msgr.Options{Limits: msgr.Limits{Front: 96 << 20, Data: 96 << 20}, Features: wire.FeatureSpaceGrants, Log: log}
 }
 
 // Daemon is a running OSD.
@@ -409,12 +409,16 @@ func (d *Daemon) ticks() {
 	defer t.Stop()
 	last := time.Now()
 	var host hostWatch
+	var reported uint64
 	for {
 		select {
 		case <-t.C:
 			d.enter(func(at int64) { d.core.Step(&osd.Event{Kind: osd.EvTick, Now: at}) })
-			if time.Since(last) >= statsEvery {
-				last = time.Now()
+			// In the last tenth a change is reported at once: the full flag depends on it.
+			total, used := d.store.Space()
+			high, low := max(used, reported), min(used, reported)
+			if time.Since(last) >= statsEvery || high > total/10*9 && high-low > total/400 {
+				last, reported = time.Now(), used
 				d.sendStats()
 				host.look(d)
 			}
@@ -453,6 +457,13 @@ func (h *handler) Frames(c *msgr.Conn, batch []msgr.Frame) {
 			if !h.osd {
 				if m, ok := f.Msg.(*wire.PGScrub); ok {
 					_ = c.Send(f.Tid, h.d.scrub(m))
+					h.d.touch(c)
+					continue
+				}
+				if m, ok := f.Msg.(*wire.SpaceRequest); ok {
+					if err := c.Send(f.Tid, h.d.core.Reserve(h.id, ev.From, m)); err != nil {
+						c.Close() // the client asks again on a new connection
+					}
 					h.d.touch(c)
 					continue
 				}

@@ -24,6 +24,9 @@ const eNOENT = 2
 
 // Apply does what a vector of operations says. Err: it has one that is not known here.
 func (s Store) Apply(id wire.ObjectID, ops []wire.ObjOp) (errno uint32, res []wire.ObjResult, err error) {
+	if len(ops) == 1 && ops[0].Kind == wire.ObjList {
+		return 0, s.listFile(id, &ops[0]), nil
+	}
 	res = make([]wire.ObjResult, len(ops))
 	o := s[id]
 	for i := range ops {
@@ -44,6 +47,18 @@ func (s Store) Apply(id wire.ObjectID, ops []wire.ObjOp) (errno uint32, res []wi
 		}
 	}
 	return 0, res, nil
+}
+
+// listFile answers ObjList in one page.
+func (s Store) listFile(first wire.ObjectID, op *wire.ObjOp) []wire.ObjResult {
+	file, _, _ := wire.ParseDataObject(first.Name)
+	l := wire.ObjListing{Next: op.Off + op.Len}
+	for _, o := range s.List(first.Pool) {
+		if ino, i, ok := wire.ParseDataObject(o.Name); ok && ino == file && i >= op.Off && i < l.Next {
+			l.Objects = append(l.Objects, wire.ListedObject{Index: i, Size: o.Size, Allocated: o.Size})
+		}
+	}
+	return l.Results()
 }
 
 func makes(k wire.ObjOpKind) bool {
@@ -69,6 +84,9 @@ func (o *Object) apply(op *wire.ObjOp, r *wire.ObjResult) bool {
 		o.write(int(op.Off), op.Data)
 	case wire.ObjTruncate:
 		o.Data = o.Data[:min(op.Off, uint64(len(o.Data)))]
+	case wire.ObjZero:
+		n := uint64(len(o.Data))
+		clear(o.Data[min(op.Off, n):min(op.Off+op.Len, n)])
 	case wire.ObjSetXattr:
 		o.xattr = set(o.xattr, op.Key, op.Data)
 	case wire.ObjGetXattrs:

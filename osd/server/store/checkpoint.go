@@ -133,7 +133,7 @@ func (s *Store) freeze() *checkpoint {
 		s.freezePG(c, p)
 	}
 	c.batch.set(bktState, []byte("omap"), binary.BigEndian.AppendUint64(nil, s.nextOmap))
-	s.dirtyKeys, s.dirtyBufs = 0, 0
+	s.dirtyKeys, s.dirtyBufs, s.freeing = 0, 0, c.n
 	return c
 }
 
@@ -256,6 +256,7 @@ func (s *Store) finish(c *checkpoint, h journal.Header) {
 	s.count.Checkpoints++
 	s.awaitReaders() // none has a freed block in hand now, and none will get one
 	s.release(c.freed)
+	s.freeing = 0
 	s.giveBack(s.warmLimit())
 	s.preferWarm()
 	s.ckptBusy = false

@@ -62,6 +62,7 @@ func (s *Store) giveBack(keep int) {
 			continue // the header among them
 		}
 		s.alloc.take(e) // nobody is given it while the hole is made
+		s.freeing += e.n
 		if k := len(holes) - 1; k >= 0 && holes[k].phys+holes[k].n == e.phys {
 			holes[k].n += e.n
 		} else {
@@ -81,6 +82,7 @@ func (s *Store) giveBack(keep int) {
 	}
 	for _, e := range holes {
 		s.alloc.release(e)
+		s.freeing -= e.n
 	}
 }
 

@@ -115,6 +115,7 @@ type Store struct {
 	reserved uint32   // blocks promised to dirty buffers
 	freed    []extent // referenced by the last checkpoint or the log: free after the next checkpoint
 	nfreed   uint32
+	freeing  uint32 // blocks that the checkpoint under way makes free
 
 	dirtyBufs int // buffers that are not yet on their way to the block file
 	dirtyKeys int // objects and pairs changed since the last checkpoint began
@@ -299,16 +300,16 @@ func (s *Store) UUID() wire.UUID { return s.uuid }
 func (s *Store) Fresh() bool { return s.fresh }
 
 // Space is the size of the block file, or what its host's file system lets it be, and what is
-// taken or promised of it. Blocks that were freed count as taken until the next checkpoint gives
-// them back.
+// taken or promised of it.
 func (s *Store) Space() (total, used uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	total, used = uint64(s.alloc.total-1)*BlockBytes, uint64(s.alloc.total-1-s.avail()-s.ahead)*BlockBytes
 	if room := s.host.room(); room < total-used {
-		total = used + room
+		return used + room, used
 	}
-	return total, used
+	// Freed blocks count as free: a transaction that needs them waits for a checkpoint (admit).
+	return total, used - min(used, uint64(s.nfreed+s.freeing)*BlockBytes)
 }
 
 // avail is how many blocks can still be promised. Caller holds mu.
