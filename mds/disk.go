@@ -82,13 +82,7 @@ func MetaObject(name string) (kind MetaObjectKind, number uint64, rank wire.Rank
 
 // DataObjectParts reads the name that wire.DataObject makes.
 func DataObjectParts(name string) (ino wire.Ino, block uint64, ok bool) {
-	a, b, found := strings.Cut(name, ".")
-	n, err := strconv.ParseUint(a, 16, 64)
-	i, err2 := strconv.ParseUint(b, 16, 64)
-	if !found || err != nil || err2 != nil || wire.DataObject(0, wire.Ino(n), i).Name != name {
-		return 0, 0, false
-	}
-	return wire.Ino(n), i, true
+	return wire.ParseDataObject(name)
 }
 
 // DirObjectName names the object of a directory.

@@ -48,7 +48,8 @@ type Event struct {
 	Tid     uint64
 	Msg     wire.Message
 
-	Off journal.Pos
+	Off      journal.Pos
+	LowSpace bool // JournalDone: the write went into the OSDs' reserve
 
 	Token uint64
 	Errno uint32

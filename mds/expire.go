@@ -34,7 +34,7 @@ func (r *Rank) journalHead() wire.ObjectID {
 // segmentHead opens a new segment when the last one is full: at the end of a step, so that the
 // head shows nothing that an entry behind it brings, and every cut that was begun.
 func (r *Rank) segmentHead() {
-	if n := len(r.segs); r.jw == nil || n == 0 || r.jw.End()-r.segs[n-1].from < journal.Pos(r.cfg.SegmentBytes) {
+	if n := len(r.segs); r.jw == nil || n == 0 || r.jw.End()-r.segs[n-1].from < journal.Pos(r.segmentBytes()) {
 		return
 	}
 	r.newSegment()
@@ -56,7 +56,7 @@ func (r *Rank) advanceExpire() {
 	if r.jw == nil || len(r.segs) == 0 {
 		return
 	}
-	surplus := r.surplus(r.cfg.MaxSegments)
+	surplus := r.surplus(r.maxSegments())
 	if surplus > 0 {
 		bound := r.segs[surplus].at.Pos
 		for i, n := 0, 0; i < len(r.dirtyDirs) && n < 16; i++ {
@@ -94,6 +94,7 @@ func (r *Rank) advanceExpire() {
 				obj := wire.ObjectID{Pool: r.cfg.MetaPool, Name: journal.ObjectName(r.journalPrefix(), i)}
 				r.object(0, obj, []wire.ObjOp{{Kind: wire.ObjRemove}}, func(uint32, []wire.ObjResult) {}) // gone already is as good
 			}
+			r.freeExpired(at.Pos)
 			r.expire.oldest = at.Pos
 			r.clearGraves(at.Pos)
 			for len(r.segs) > 0 && r.segs[0].at.Pos < at.Pos {
@@ -116,7 +117,7 @@ func (r *Rank) keepSegments() int {
 	if r.expire.stopped != nil {
 		return 1
 	}
-	return r.cfg.MaxSegments
+	return r.maxSegments()
 }
 
 // stop flushes everything and trims the journal to one segment, so that the next holder has

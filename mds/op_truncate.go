@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -18,9 +19,8 @@ import (
 type cut struct {
 	in     *inode
 	q      *request
-	next   uint64
-	end    uint64
-	partly bool // block `next` is cut in its middle
+	intent journal.Pos
+	walk   objectWalk
 	left   int
 }
 
@@ -29,7 +29,7 @@ const cutFlight = 16 // object operations of one cut under way
 // beginCut is called when an entry with CutFrom was submitted. From now on q holds ifile x alone.
 func (r *Rank) beginCut(in *inode, q *request) {
 	size := uint64(in.rec.ObjectSize)
-	c := &cut{in: in, q: q, next: in.rec.Size / size, partly: in.rec.Size%size != 0, end: in.blocksOf(in.rec.CutFrom)}
+	c := &cut{in: in, q: q, intent: in.rest.pos, walk: objectWalk{next: in.rec.Size / size, end: in.blocksOf(in.rec.CutFrom)}}
 	in.pins++
 	if q != nil {
 		q.set.Rest(r.engine, &in.locks[lockFile])
@@ -58,26 +58,31 @@ func (r *Rank) continueCuts() {
 	r.settle()
 }
 
+// cutObject removes one object, or shortens the one in which the file ends.
+func (r *Rank) cutObject(c *cut, index uint64) {
+	in := c.in
+	ops := []wire.ObjOp{{Kind: wire.ObjRemove}}
+	if start := index * uint64(in.rec.ObjectSize); start < in.rec.Size {
+		// A truncate would make an absent object: the stat fails with ENOENT first.
+		ops = []wire.ObjOp{{Kind: wire.ObjStat}, {Kind: wire.ObjTruncate, Off: in.rec.Size - start}}
+	}
+	obj := wire.DataObject(in.rec.Pool, in.ino(), index)
+	c.left++
+	r.object(in.rest.pos, obj, ops, func(e uint32, _ []wire.ObjResult) {
+		c.left--
+		if e != 0 && errno(e) != eNOENT {
+			r.damaged(fmt.Errorf("mds: truncate %v: errno %d", obj, e))
+		}
+	})
+}
+
 func (r *Rank) continueCut(c *cut) (ended bool) {
 	in := c.in
-	for c.next < c.end && c.left < cutFlight {
-		ops := []wire.ObjOp{{Kind: wire.ObjRemove}}
-		if c.partly {
-			// A truncate would make an absent object: the stat fails with ENOENT first.
-			ops = []wire.ObjOp{{Kind: wire.ObjStat}, {Kind: wire.ObjTruncate, Off: in.rec.Size % uint64(in.rec.ObjectSize)}}
-		}
-		c.partly = false
-		obj := wire.DataObject(in.rec.Pool, in.ino(), c.next)
-		c.next++
-		c.left++
-		r.object(in.rest.pos, obj, ops, func(e uint32, _ []wire.ObjResult) {
-			c.left--
-			if e != 0 && errno(e) != eNOENT {
-				r.damaged(fmt.Errorf("mds: truncate %v: errno %d", obj, e))
-			}
-		})
-	}
-	if c.left > 0 || c.next < c.end {
+	resume := func() {} // continueCuts runs after every step
+	r.advanceWalk(in, &c.walk, func() bool { return c.left < cutFlight }, func(i uint64) { r.cutObject(c, i) }, resume)
+	// Even without objects the cut lasts until its entry is durable: a replayed truncate would cut
+	// what was written meanwhile.
+	if c.left > 0 || !c.walk.done() || r.durablePos < c.intent {
 		return false
 	}
 	in.rec.CutFrom = 0

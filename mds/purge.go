@@ -11,13 +11,13 @@ import (
 // all that ended while a journal write was under way.
 
 const (
-	purgeFlight = 32 // object deletions under way
+	purgeFlight = 32 // object deletions and listings under way
 	purgeGroup  = 64 // strays that one entry removes; fewer when the journal has nothing to do
 )
 
 type strayState struct {
 	maybe    []*inode // nlink 0: look whether anybody uses them
-	queue    []*purge // being deleted or waiting for their turn
+	queue    []*purge // they take turns, so that a large file delays no other
 	flight   int
 	finished []*inode // objects gone, entry due
 	guests   int64    // until then nothing is purged: clients may have it open and say so
@@ -25,9 +25,8 @@ type strayState struct {
 
 type purge struct {
 	in   *inode
-	next uint64
-	end  uint64
-	left int
+	walk objectWalk
+	left int // deletions under way
 }
 
 // noteStray says that in may have become purgeable: its last name or its last cap went.
@@ -71,7 +70,7 @@ func (r *Rank) purgeSome() {
 		in.purging = true
 		r.unlist(in)
 		r.counts.Strays++
-		p := &purge{in: in, end: in.blocksOf(r.extent(in))}
+		p := &purge{in: in, walk: objectWalk{end: in.blocksOf(r.extent(in))}}
 		st.queue = append(st.queue, p)
 	}
 	clear(st.maybe)
@@ -88,20 +87,36 @@ func (r *Rank) purgeSome() {
 				r.purgeObject(p, r.dirObject(p.in.ino()))
 			}
 		}
-		for p.next < p.end && st.flight < purgeFlight {
-			p.next++
-			r.purgeObject(p, wire.DataObject(p.in.rec.Pool, p.in.ino(), p.next-1))
-		}
-		if p.next < p.end {
-			break
-		}
 		st.queue = st.queue[1:]
-		if p.left == 0 {
-			st.finished = append(st.finished, p.in)
-		}
+		r.purgeTurn(p)
 	}
 	if n := len(st.finished); n >= purgeGroup || n > 0 && r.jw.InFlight() == 0 {
 		r.removeStrays()
+	}
+}
+
+// purgeTurn starts one operation of p, and queues p again if it has more.
+func (r *Rank) purgeTurn(p *purge) {
+	st := &r.strays
+	switch index, ok := p.walk.take(); {
+	case ok:
+		r.purgeObject(p, wire.DataObject(p.in.rec.Pool, p.in.ino(), index))
+	case !p.walk.done():
+		st.flight++
+		r.listObjects(p.in, &p.walk, func() {
+			st.flight--
+			st.requeue(p)
+		})
+		return
+	}
+	st.requeue(p)
+}
+
+func (st *strayState) requeue(p *purge) {
+	if !p.walk.done() {
+		st.queue = append(st.queue, p)
+	} else if p.left == 0 {
+		st.finished = append(st.finished, p.in)
 	}
 }
 
@@ -116,7 +131,7 @@ func (r *Rank) purgeObject(p *purge, obj wire.ObjectID) {
 			r.damaged(fmt.Errorf("mds: purge %v: errno %d", obj, e))
 			return
 		}
-		if p.left == 0 && p.next == p.end {
+		if p.left == 0 && p.walk.done() {
 			r.strays.finished = append(r.strays.finished, p.in)
 		}
 	})

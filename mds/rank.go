@@ -1,6 +1,7 @@
 package mds
 
 import (
+	"cmp"
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/chain"
 	"github.com/capstan-fs/capstan/internal/must"
@@ -198,6 +199,7 @@ type Rank struct {
 
 	inos      inoTable
 	strays    strayState
+	reserve   reserveState
 	nest      nestState
 	line      int64 // how long answers of clients take, which stand behind what all of them ask for (inLine)
 	heat      heatState
@@ -292,6 +294,7 @@ func (r *Rank) dispatch(ev *Event) {
 	case SessionGone:
 		r.sessionGone(ev.Session)
 	case JournalDone:
+		r.reserve.journaled(ev.LowSpace, r.now)
 		r.onJournalDone(ev)
 	case ObjectDone:
 		r.onObjectDone(ev)
@@ -304,6 +307,7 @@ func (r *Rank) dispatch(ev *Event) {
 		if ev.OSDMap != nil {
 			r.osdmap = ev.OSDMap
 		}
+		r.reserve.resize(r.osdmap, cmp.Or(ev.FSMap, r.fsmap))
 		if ev.FSMap != nil {
 			alone := !r.hadOthers()
 			if r.fsmap = ev.FSMap; alone && r.hadOthers() && r.state == stateActive {

@@ -60,15 +60,14 @@ func (r *Rank) probe(in *inode) {
 	for _, g := range in.rec.Ranges {
 		top = max(top, g.Max)
 	}
-	first, last := in.rec.Size/unit, (top+unit-1)/unit
-	size, left := in.rec.Size, 1
+	walk := &objectWalk{next: in.rec.Size / unit, end: (top + unit - 1) / unit}
+	size, left := in.rec.Size, 0
 	seq := in.rec.TruncSeq
-	var more func()
+	var advance func()
 	var stat func(i uint64)
-	done := func() {
-		left--
-		more()
-		if left > 0 {
+	advance = func() {
+		r.advanceWalk(in, walk, func() bool { return left < probeFlight }, stat, advance)
+		if left > 0 || !walk.done() {
 			return
 		}
 		fs.probing = false
@@ -82,6 +81,7 @@ func (r *Rank) probe(in *inode) {
 		if in.rec.TruncSeq == seq {
 			old := in.rec.Size
 			in.rec.Size = max(in.rec.Size, size)
+			in.rec.Sparse = in.rec.Sparse || size > old // the writer did not say whether it left holes
 			r.resized(in, old)
 		}
 		in.rec.Mtime = wire.MaxTime(in.rec.Mtime, r.wall)
@@ -97,23 +97,18 @@ func (r *Rank) probe(in *inode) {
 		r.engine.Reissue(in)
 		r.recovered()
 	}
-	next := first
-	more = func() {
-		for ; next < last && left < probeFlight; next++ {
-			left++
-			stat(next)
-		}
-	}
 	stat = func(i uint64) {
+		left++
 		r.object(0, wire.DataObject(in.rec.Pool, in.rec.Ino, i), []wire.ObjOp{{Kind: wire.ObjStat}},
 			func(errno uint32, res []wire.ObjResult) {
 				if errno == 0 && len(res) > 0 && res[0].Size > 0 {
 					size = max(size, i*unit+res[0].Size)
 				}
-				done()
+				left--
+				advance()
 			})
 	}
-	done()
+	advance()
 }
 
 const probeFlight = 64 // stats of one recovery under way

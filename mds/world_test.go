@@ -20,6 +20,9 @@ import (
 // end when a seeded coin says so, and clients that answer what they are asked. The seed
 // decides every order, so the same seed gives the same run.
 type world struct {
+	dataOps    int  // requests to the data pool
+	cannotList bool // the OSDs refuse ObjList
+
 	fsmap *clustermap.FSMap // the newest that it has heard of …
 	deaf  bool              // … and it hears of no other
 	t     testing.TB
@@ -362,6 +365,15 @@ func (o *object) write(off int, b []byte) {
 }
 
 func (w *world) apply(id wire.ObjectID, ops []wire.ObjOp) (uint32, []wire.ObjResult) {
+	if id.Pool == 2 {
+		w.dataOps++
+	}
+	if ops[0].Kind == wire.ObjList {
+		if w.cannotList {
+			return uint32(eINVAL), nil
+		}
+		return 0, w.listFile(id, &ops[0])
+	}
 	res := make([]wire.ObjResult, len(ops))
 	o := w.object(id, false)
 	for i := range ops {
@@ -381,6 +393,9 @@ func (w *world) apply(id wire.ObjectID, ops []wire.ObjOp) (uint32, []wire.ObjRes
 			if op.Off < uint64(len(o.data)) {
 				res[i].Data = append([]byte(nil), o.data[op.Off:min(op.Off+op.Len, uint64(len(o.data)))]...)
 			}
+		case wire.ObjZero:
+			n := uint64(len(o.data))
+			clear(o.data[min(op.Off, n):min(op.Off+op.Len, n)])
 		case wire.ObjStat:
 			res[i].Size = uint64(len(o.data))
 		case wire.ObjWriteFull:

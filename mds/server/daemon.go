@@ -77,6 +77,7 @@ type Daemon struct {
 	self   msgr.Peer
 	mon    *monc.Client
 	obj    *objecter.Objecter
+	writer *retryingWriter
 	srv    *msgr.Server
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -150,6 +151,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 		d.self.Cluster = d.mon.OSDMap().Cluster
 	}
 	d.obj = objecter.New(objecter.Config{Net: cfg.Net, Maps: d.mon, Self: d.self, Log: cfg.Log})
+	d.writer = &retryingWriter{submit: d.obj.Submit, pause: d.awaitSpace, lost: func(err error) { go d.lost(err) }}
 	d.srv = msgr.ServeWith(l, d.self, d.accept, msgr.Options{Log: cfg.Log})
 	d.mon.OnMaps(d.onMaps)
 	d.wg.Add(3)

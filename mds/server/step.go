@@ -241,17 +241,17 @@ func (d *Daemon) writeJournal(w *mds.JournalWrite) {
 	off := w.Off
 	pieces := journal.Pieces(off, len(w.Bytes))
 	began := time.Now()
-	done := func() { d.journaled(off, time.Since(began)) }
+	done := func(lowSpace bool) { d.journaled(off, time.Since(began), lowSpace) }
 	if len(pieces) > 1 {
 		left := len(pieces)
 		whole := done
-		done = func() {
+		done = func(lowSpace bool) {
 			d.mu.Lock()
 			left--
 			last := left == 0
 			d.mu.Unlock()
 			if last {
-				whole()
+				whole(lowSpace)
 			}
 		}
 	}
@@ -263,32 +263,31 @@ func (d *Daemon) writeJournal(w *mds.JournalWrite) {
 }
 
 // journaled tells the core that a run of the journal is durable.
-func (d *Daemon) journaled(off journal.Pos, took time.Duration) {
+func (d *Daemon) journaled(off journal.Pos, took time.Duration, lowSpace bool) {
 	d.mu.Lock()
 	d.journalTook.Add(int64(took))
-	d.event(mds.Event{Kind: mds.JournalDone, Off: off})
+	d.event(mds.Event{Kind: mds.JournalDone, Off: off, LowSpace: lowSpace})
 	touched := d.takeTouched()
 	d.mu.Unlock()
 	flush(touched, nil)
 }
 
-// fullRetry is how long a journal write waits that found even the OSDs' reserve used up.
+// fullRetry is how long a write waits that found even the OSDs' reserve used up.
 const fullRetry = 200 * time.Millisecond
 
 // writePiece writes one object's part of the journal. When even the reserve is full it waits for
 // space: what was promised is in memory and in the clients' hands, and purging gives space back.
-func (d *Daemon) writePiece(obj wire.ObjectID, ops []wire.ObjOp, barrier wire.Epoch, done func()) {
+func (d *Daemon) writePiece(obj wire.ObjectID, ops []wire.ObjOp, barrier wire.Epoch, done func(lowSpace bool)) {
 	d.obj.Submit(obj, ops, objecter.Options{FullTry: true, Barrier: barrier}, func(r objecter.Result, err error) {
 		switch {
 		case err != nil:
 			go d.lost(err)
 		case r.Errno == uint32(syscall.ENOSPC):
-			d.log.Warn().Stringer("object", obj).Msg("the OSDs are full beyond their reserve: the journal waits for space; delete files or add OSDs")
-			time.AfterFunc(fullRetry, func() { d.writePiece(obj, ops, barrier, done) })
+			d.awaitSpace(obj, func() { d.writePiece(obj, ops, barrier, done) })
 		case r.Errno != 0:
 			go d.fail(errnoError("write journal", obj, r.Errno))
 		default:
-			done()
+			done(r.LowSpace)
 		}
 	})
 }
@@ -297,13 +296,27 @@ func (d *Daemon) writePiece(obj wire.ObjectID, ops []wire.ObjOp, barrier wire.Ep
 func (d *Daemon) operate(op *mds.ObjectOp) {
 	d.stats.Objects++
 	token := op.Token
-	d.obj.Submit(op.Obj, op.Ops, objecter.Options{FullTry: op.FullTry, Barrier: op.Barrier}, func(r objecter.Result, err error) {
+	opt := objecter.Options{FullTry: op.FullTry, Barrier: op.Barrier}
+	done := func(r objecter.Result) {
+		d.enter(mds.Event{Kind: mds.ObjectDone, Token: token, Errno: r.Errno, Res: r.Ops})
+	}
+	if mutates(op.Ops) {
+		d.writer.write(op.Obj, &objectWrite{ops: op.Ops, opt: opt, done: done})
+		return
+	}
+	d.obj.Submit(op.Obj, op.Ops, opt, func(r objecter.Result, err error) {
 		if err != nil {
 			go d.lost(err)
 			return
 		}
-		d.enter(mds.Event{Kind: mds.ObjectDone, Token: token, Errno: r.Errno, Res: r.Ops})
+		done(r)
 	})
+}
+
+// awaitSpace calls retry after a write to obj was refused with ENOSPC.
+func (d *Daemon) awaitSpace(obj wire.ObjectID, retry func()) {
+	d.log.Warn().Stringer("object", obj).Msg("the OSDs are full beyond their reserve: the rank waits for space; enlarge or add OSDs")
+	time.AfterFunc(fullRetry, retry)
 }
 
 // stateChanged tells the monitors at once.
