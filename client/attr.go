@@ -35,8 +35,9 @@ func (c *Client) lookOf(in *Inode) Attr {
 			a.Blocks = 8
 		}
 	case in.attr.Sparse:
-		if sums = in.blocksFor == in.writes; sums {
-			a.Blocks = in.blocks
+		var n uint64
+		if n, sums = c.cachedBlocks(in); sums {
+			a.Blocks = n
 		}
 	}
 	if sums {
@@ -82,11 +83,11 @@ const statMask = wire.MaskAuth | wire.MaskLink | wire.MaskFile
 // Getattr is what stat shows. By another size or mtime the kernel drops pages that may be older (B3, F9);
 // where both are what it was shown last, teach sees to it.
 func (c *Client) Getattr(k *Caller, ino wire.Ino) (Attr, error) {
-	return c.getattr(k, ino, func(in *Inode) (bool, error) { return in.oldPages && in.shown.is(&in.attr), nil })
+	return c.getattr(k, ino, true, func(in *Inode) (bool, error) { return in.oldPages && in.shown.is(&in.attr), nil })
 }
 
 // getattr asks stale, when the attributes are known, whether the kernel must be taught before the answer.
-func (c *Client) getattr(k *Caller, ino wire.Ino, stale func(*Inode) (bool, error)) (Attr, error) {
+func (c *Client) getattr(k *Caller, ino wire.Ino, forStat bool, stale func(*Inode) (bool, error)) (Attr, error) {
 	c.mu.Lock()
 	defer c.unlockFlush()
 	in, err := c.byIno(ino)
@@ -106,10 +107,9 @@ func (c *Client) getattr(k *Caller, ino wire.Ino, stale func(*Inode) (bool, erro
 			return Attr{}, err
 		}
 	}
-	if in.isReg() && in.attr.Sparse && in.blocksFor != in.writes {
-		if err := c.countBlocks(k, in); err != nil {
-			return Attr{}, err
-		}
+	blocks, err := c.countBlocks(k, in, forStat)
+	if err != nil {
+		return Attr{}, err
 	}
 	if in.isReg() && c.notifier != nil {
 		if must, err := stale(in); err != nil {
@@ -118,10 +118,10 @@ func (c *Client) getattr(k *Caller, ino wire.Ino, stale func(*Inode) (bool, erro
 			err := c.teach(k, in)
 			a := c.lookOf(in)
 			a.TTL, in.attrUntil = 0, 0
-			return a, err
+			return blocks.apply(a), err
 		}
 	}
-	return c.attrOf(in), nil
+	return blocks.apply(c.attrOf(in)), nil
 }
 
 // Modes are the attributes of a directory of which mode and owner alone are sure to be true, without a question to the
@@ -269,7 +269,7 @@ func (c *Client) truncate(k *Caller, in *Inode, r *wire.Request) (*call, error) 
 		r.Set |= wire.SetSparse
 	}
 	cl, err := c.do(k, r)
-	in.writes++
+	in.blocks.forget()
 	if err == nil {
 		in.behind, in.most = false, in.attr.Size // the kernel takes the answer to its own change in, whatever came between
 	}

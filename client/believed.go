@@ -53,7 +53,7 @@ func (in *Inode) kernelRef() {
 // Revalidate is what the kernel asks of an open file before a read() through its pages, and for
 // lseek(SEEK_END): both go by what it believes when it has the answer. seeks tells which it is.
 func (c *Client) Revalidate(k *Caller, f *File, seeks func() bool) (Attr, error) {
-	return c.getattr(k, f.in.ino, func(in *Inode) (bool, error) {
+	return c.getattr(k, f.in.ino, false, func(in *Inode) (bool, error) {
 		for in.teaching.begun > in.teaching.ended {
 			k.why = reason{kind: waitKernel, ino: in.ino}
 			if err := c.await(k, in.teaching.over.wait()); err != nil {

@@ -2,9 +2,10 @@ package client
 
 import (
 	"slices"
-	"time"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/objecter"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // What an inode holds back under Fb: bytes that write() has returned for and the store does
@@ -13,10 +14,11 @@ import (
 
 // buffer is the unflushed data of one inode; it exists only while there is some.
 type buffer struct {
-	objs  []*objBuf // by index
-	since int64     // the oldest write that no flush was begun for; 0: none
-	goal  uint64    // what was written up to this count is to go out without being asked for again
-	sure  uint64    // all that a file of this size had when it had it is in the store
+	granter spaceGranter // of the instance that accepted the writes
+	objs    []*objBuf    // by index
+	since   int64        // the oldest write that no flush was begun for; 0: none
+	goal    uint64       // what was written up to this count is to go out without being asked for again
+	sure    uint64       // all that a file of this size had when it had it is in the store
 	// insist: the next UPDATE hands dirty fields in although newer data is buffered.
 	insist bool
 	kept   bool // a flight was held back: the journal does not hold the file yet
@@ -30,17 +32,28 @@ type objBuf struct {
 	fly   extents // in flight: these bytes do not change
 	bytes int     // of dirty
 	from  uint64  // where the next flight begins: all get their turn
+
+	id        wire.ObjectID
+	claim     objecter.Claim // granted space of dirty
+	flyMemory int
 }
 
 // writeback is the state of the whole mount; guarded by Client.mu.
 type writeback struct {
-	seq    uint64 // counts buffered writes
-	held   int64  // bytes dirty or in flight
-	flying int64  // … of these in flight
-	bufs   map[*Inode]struct{}
-	room   event // held became less
-	outbox []*flight
-	kicked int64 // when all buffers were flushed for want of room
+	seq       uint64 // counts buffered writes
+	held      int64  // bytes dirty or in flight
+	flying    int64  // … of these in flight
+	bufs      map[*Inode]struct{}
+	room      event // held became less
+	outbox    []*flight
+	kicked    int64     // when all buffers were flushed for want of room
+	kickedSeq uint64    // seq at that time
+	refused   []*flight // by a full OSD; sent again with the next tick
+	// What counts against dirty_max (room.go).
+	memory  int64 // of buffered writes and those that go through, with their overhead
+	sending int64 // … of this on its way
+	copying int64 // read for copy_file_range and not yet written
+	peak    int64
 	// full: the store refused bytes for want of space. Writes go through, so that write() says
 	// so itself, until one of them succeeds.
 	full     bool
@@ -59,6 +72,8 @@ type Stats struct {
 	WritesThrough  uint64 `json:"writes_through"`  // … that went to the store before write() returned
 	Flights        uint64 `json:"flights"`         // … that carried buffered bytes
 	Losses         uint64 `json:"flights_lost"`
+	Memory         int64  `json:"dirty_memory_bytes"` // what counts against dirty_max
+	PeakMemory     int64  `json:"dirty_memory_peak_bytes"`
 }
 
 // Stats looks at what is held back.
@@ -66,7 +81,7 @@ func (c *Client) Stats() Stats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w := &c.wb
-	return Stats{w.held, w.flying, len(w.bufs), w.buffered, w.through, w.flights, w.losses}
+	return Stats{w.held, w.flying, len(w.bufs), w.buffered, w.through, w.flights, w.losses, w.memory + w.copying, w.peak}
 }
 
 // mayBuffer: under Fb. While a REVOKE is at work it stays issued until step 2.
@@ -74,23 +89,11 @@ func (c *Client) mayBuffer(in *Inode) bool {
 	return in.cap.issued.Has(caps.FileBuffer|caps.FileWr) && in.usable() && !c.wb.full && c.cfg.DirtyMax > 0
 }
 
-// hasRoom reports whether n more bytes may be held back; if not, everything is on its way out.
-func (c *Client) hasRoom(n int) bool {
-	left := c.wb.held + int64(n)
-	if now := c.now(); left-c.wb.flying > c.cfg.DirtyMax/2 && now-c.wb.kicked > int64(5*time.Millisecond) {
-		c.wb.kicked = now
-		for in := range c.wb.bufs {
-			c.flushData(in)
-		}
-	}
-	return left <= c.cfg.DirtyMax || c.wb.held == 0
-}
-
 // hold buffers data of a write that was admitted.
 func (c *Client) hold(in *Inode, data []byte, off uint64) {
 	b := in.buf
 	if b == nil {
-		b = &buffer{}
+		b = &buffer{granter: c.granter()}
 		in.buf = b
 		c.wb.bufs[in] = struct{}{}
 	}
@@ -99,12 +102,20 @@ func (c *Client) hold(in *Inode, data []byte, off uint64) {
 	}
 	c.wb.seq++
 	c.wb.buffered++
+	in.noteWritten(off, off+uint64(len(data)))
 	for len(data) > 0 {
 		idx, at := off/in.osize, off%in.osize
 		n := min(in.osize-at, uint64(len(data)))
-		ob := b.obj(idx)
+		ob := c.objBuf(in, idx)
+		near := ob.dirty.around(at, at+n)
+		space, memory := near.space(), near.memory()
 		var grew int
 		ob.dirty, grew = ob.dirty.put(at, data[:n], c.wb.seq)
+		near = ob.dirty.around(at, at+n)
+		if more := near.space() - space; more > 0 {
+			b.granter.Charge(&ob.claim, ob.id, more)
+		}
+		c.wb.addMemory(near.memory() - memory)
 		ob.bytes += grew
 		c.wb.held += int64(grew)
 		// An object that is written to its end, or all over, will hardly be written again soon.
@@ -130,21 +141,29 @@ func (b *buffer) at(idx uint64) (int, bool) {
 	})
 }
 
-func (b *buffer) obj(idx uint64) *objBuf {
+// find returns nil if nothing of the object is buffered. b may be nil.
+func (b *buffer) find(idx uint64) *objBuf {
+	if b != nil {
+		if i, ok := b.at(idx); ok {
+			return b.objs[i]
+		}
+	}
+	return nil
+}
+
+func (c *Client) objBuf(in *Inode, idx uint64) *objBuf {
+	b := in.buf
 	i, ok := b.at(idx)
 	if !ok {
-		b.objs = slices.Insert(b.objs, i, &objBuf{idx: idx})
+		b.objs = slices.Insert(b.objs, i, &objBuf{idx: idx, id: wire.DataObject(in.pool, in.ino, idx)})
+		c.wb.addMemory(objectOverhead)
 	}
 	return b.objs[i]
 }
 
-// oldest is the count of the oldest write that is not in the store.
-func (b *buffer) oldest() uint64 {
-	o := ^uint64(0)
-	for _, ob := range b.objs {
-		o = min(o, ob.dirty.oldest(), ob.fly.oldest())
-	}
-	return o
+// holdsUpTo reports whether a write with a count up to seq is not in the store.
+func (b *buffer) holdsUpTo(seq uint64) bool {
+	return slices.ContainsFunc(b.objs, func(ob *objBuf) bool { return min(ob.dirty.oldest(), ob.fly.oldest()) <= seq })
 }
 
 func (b *buffer) flying() bool {

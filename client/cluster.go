@@ -115,3 +115,18 @@ func (n netObjects) Waiting(about func(wire.ObjectID) bool) (wire.PGID, bool) {
 func (n netObjects) Submit(obj wire.ObjectID, ops []wire.ObjOp, barrier wire.Epoch, done ObjDone) {
 	n.o.Submit(obj, ops, objecter.Options{Barrier: barrier}, func(r objecter.Result, err error) { done(r.Errno, r.Ops, err) })
 }
+
+func (n netObjects) SubmitGranted(obj wire.ObjectID, ops []wire.ObjOp, barrier wire.Epoch, done ObjDone) {
+	n.o.Submit(obj, ops, objecter.Options{Barrier: barrier, Granted: true}, func(r objecter.Result, err error) { done(r.Errno, r.Ops, err) })
+}
+
+func (n netObjects) Space(obj wire.ObjectID, bytes, want uint64) (objecter.SpaceState, <-chan struct{}) {
+	return n.o.Space(obj, bytes, want)
+}
+
+func (n netObjects) Charge(c *objecter.Claim, obj wire.ObjectID, bytes uint64) {
+	n.o.Charge(c, obj, bytes)
+}
+func (n netObjects) Release(c *objecter.Claim) { n.o.Release(c) }
+
+var _ spaceGranter = netObjects{}

@@ -17,7 +17,7 @@ type extent struct {
 func (e *extent) end() uint64 { return e.off + uint64(len(e.data)) }
 
 // extents are disjoint and in order. Their bytes may be shared with what a reader has noted
-// (Inode.pieces), so a cut-off part never grows in place.
+// (Inode.pieces).
 type extents []extent
 
 const (
@@ -54,31 +54,22 @@ func (x extents) put(off uint64, data []byte, seq uint64) (extents, int) {
 		copy(x[i].data[off-x[i].off:], data)
 		return x, 0
 	}
-	e := extent{off, bytes.Clone(data), seq}
-	grew := len(data)
-	var few [3]extent
-	mid := few[:0]
-	var right extent
-	j := i
-	for ; j < len(x) && x[j].off < end; j++ {
-		o := &x[j]
-		grew -= len(o.data)
-		e.first = min(e.first, o.first)
-		if o.off < off {
-			n := off - o.off
-			mid = append(mid, extent{o.off, o.data[:n:n], o.first})
-			grew += int(n)
-		}
-		if o.end() > end {
-			right = extent{end, o.data[end-o.off:], o.first}
-			grew += len(right.data)
-		}
+	// An extent that sticks out is overwritten in place: a cut-off rest would keep all its memory.
+	if i < len(x) && x[i].off < off {
+		n := copy(x[i].data[off-x[i].off:], data)
+		off, data = off+uint64(n), data[n:]
+		i++
 	}
-	mid = append(mid, e)
-	if len(right.data) > 0 {
-		mid = append(mid, right)
+	j := x.find(end)
+	if j < len(x) && x[j].off < end {
+		copy(x[j].data, data[x[j].off-off:])
+		data = data[:x[j].off-off]
 	}
-	return slices.Replace(x, i, j, mid...), grew
+	if len(data) == 0 {
+		return x, 0
+	}
+	e, grew := extent{off, bytes.Clone(data), min(seq, x[i:j].oldest())}, len(data)-x[i:j].bytes()
+	return slices.Replace(x, i, j, e), grew
 }
 
 // over copies what lies in [off, off+len(dst)) to dst.
@@ -131,7 +122,7 @@ func (x extents) take(from uint64) (fly, rest extents) {
 			p := &fly[k-1]
 			if p.end() == e.off && len(p.data)+len(e.data) <= joinMax && (len(p.data) < joinSmall || len(e.data) < joinSmall) {
 				if !own {
-					p.data, own = append(make([]byte, 0, min(4*(len(p.data)+len(e.data)), joinMax)), p.data...), true
+					p.data, own = slices.Clip(p.data), true
 				}
 				p.data = append(p.data, e.data...)
 				p.first = min(p.first, e.first)

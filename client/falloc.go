@@ -1,6 +1,7 @@
 package client
 
 import (
+	"slices"
 	"syscall"
 
 	"github.com/capstan-fs/capstan/caps"
@@ -86,26 +87,9 @@ func (c *Client) Fallocate(k *Caller, f *File, off, n uint64, mode uint32) error
 	in.lastWr = c.now()
 	var err error
 	if stop := min(off+n, max(size, in.attr.Size)); mode&(FallocPunch|FallocZero) != 0 && off < stop {
-		spans := in.spans(off, stop-off)
-		o, barrier := c.objects, c.barrier
-		var left *gather // its caller was killed
-		c.unlockFlush()
-		for len(spans) > 0 && err == nil {
-			m := min(len(spans), 128)
-			k.why = reason{kind: waitObjects, ino: in.ino}
-			g := zeroAll(o, spans[:m], barrier)
-			if err = c.sleep(k, g.done); err == nil {
-				err = g.err
-			} else {
-				left = g
-			}
-			spans = spans[m:]
-		}
-		c.mu.Lock()
-		if left != nil {
-			c.outlives(in, left, nil)
-		}
+		err = c.punch(k, in, off, stop)
 	}
+	in.blocks.forget()
 	if err == nil {
 		end := in.attr.Size
 		if grow {
@@ -121,4 +105,32 @@ func (c *Client) Fallocate(k *Caller, f *File, off, n uint64, mode uint32) error
 		in.changed.wake()
 	}
 	return err
+}
+
+// punch makes [off, end) read as zeros and gives its space back. The lock is dropped meanwhile.
+func (c *Client) punch(k *Caller, in *Inode, off, end uint64) error {
+	osize, gen := in.osize, c.gen
+	vector := func(index uint64) []wire.ObjOp {
+		from, to := max(off, index*osize), min(end, (index+1)*osize)
+		if to-from == osize {
+			return []wire.ObjOp{{Kind: wire.ObjRemove}}
+		}
+		return []wire.ObjOp{{Kind: wire.ObjZero, Off: from % osize, Len: to - from}}
+	}
+	for from, to := off/osize, in.objectsBelow(end); from < to; {
+		indexes, next, err := c.objectsWithData(k, in, from, to, wire.MaxListed)
+		if err != nil {
+			return err
+		}
+		for batch := range slices.Chunk(indexes, objectBatch) {
+			if gen != c.gen {
+				return ErrLost // the new instance has no Fw
+			}
+			if _, err := c.callObjects(k, in, batch, vector); err != nil {
+				return err
+			}
+		}
+		from = next
+	}
+	return nil
 }

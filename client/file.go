@@ -81,7 +81,7 @@ func (c *Client) openFile(in *Inode, rd, wr, app bool) *File {
 		// show to other readers of this mount before the store has them, and a read elsewhere
 		// that starts after such a read could still find the old ones.
 		f.Direct = wr || in.cap.issued&(caps.FileShared|caps.FileExcl) == 0 || c.notifier != nil && !c.notifier.Grows()
-		f.Keep = in.cap.issued.Has(caps.FileCache) && !in.oldPages
+		f.Keep = in.cap.issued.Has(caps.FileCache) && !in.oldPages && !(rd && wr && in.blocks.hasHolePages())
 		if !f.Keep && !f.Direct {
 			in.pages, in.oldPages = in.oldPages || in.pages, in.oldPages || in.pages
 		}
@@ -137,7 +137,9 @@ func (c *Client) Release(f *File) {
 		in.opens.rd--
 	}
 	if f.wr {
-		in.opens.wr--
+		if in.opens.wr--; in.opens.wr == 0 {
+			in.blocks.keepTotalOnly()
+		}
 	}
 	if f.rd && f.wr {
 		in.opens.rw--

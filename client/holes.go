@@ -61,10 +61,6 @@ func (c *Client) dataIn(k *Caller, in *Inode, off, n uint64) ([]wire.Extent, err
 	return out, nil
 }
 
-// maxSeekObjects bounds how many objects one lseek asks: what lies behind counts as data,
-// which a file system may always say.
-const maxSeekObjects = 16384
-
 // Lseek finds the first data, or the first hole, at or behind off. The end of the file counts
 // as a hole.
 func (c *Client) Lseek(k *Caller, f *File, off uint64, hole bool) (uint64, error) {
@@ -84,37 +80,65 @@ func (c *Client) Lseek(k *Caller, f *File, off uint64, hole bool) (uint64, error
 		}
 		return off, nil
 	}
-	at, batch := off, uint64(1)
-	for asked := uint64(0); at < size && asked < maxSeekObjects; asked, batch = asked+batch, min(2*batch, 256) {
-		end := min(size, at+batch*in.osize-at%in.osize)
-		es, err := c.dataIn(k, in, at, end-at)
-		if err != nil {
-			return 0, err
-		}
-		if !hole {
-			if len(es) > 0 {
-				return es[0].Off, nil
-			}
-			at = end
-			continue
-		}
-		for _, e := range es {
-			if e.Off > at {
-				return at, nil
-			}
-			at = e.Off + e.Len
-		}
-		if at < end {
-			return at, nil
-		}
+	if hole {
+		return c.nextHole(k, in, off, size)
 	}
-	switch {
-	case hole:
-		return min(at, size), nil
-	case at >= size:
+	at, err := c.nextData(k, in, off, size)
+	if err == nil && at >= size {
 		return 0, syscall.ENXIO
 	}
+	return at, err
+}
+
+// nextHole returns the first offset from at on that holds no data, or size.
+func (c *Client) nextHole(k *Caller, in *Inode, at, size uint64) (uint64, error) {
+	for batch := uint64(1); at < size; batch = min(2*batch, objectBatch) {
+		end := min(size, at+batch*in.osize-at%in.osize)
+		es, err := c.dataIn(k, in, at, end-at)
+		if err != nil || len(es) == 0 || es[0].Off > at {
+			return at, err
+		}
+		if at += es[0].Len; at < end {
+			break
+		}
+	}
 	return at, nil
+}
+
+// nextData returns the first offset from off on that holds data, or size. It remembers the hole,
+// because a copy crosses a long one in many calls.
+func (c *Client) nextData(k *Caller, in *Inode, off, size uint64) (uint64, error) {
+	b := &in.blocks
+	version, cacheable := b.version, in.buf == nil && c.mayAttr(in, wire.MaskFile) != NoRight && size == in.attr.Size
+	if cacheable && off >= b.holeFrom && off < b.holeTo {
+		return b.holeTo, nil
+	}
+	at, err := c.findData(k, in, off, size)
+	if err == nil && cacheable && b.version == version {
+		b.holeFrom, b.holeTo = off, at
+	}
+	return at, err
+}
+
+func (c *Client) findData(k *Caller, in *Inode, off, size uint64) (uint64, error) {
+	indexes, next, last := []uint64{off / in.osize}, off/in.osize+1, in.objectsBelow(size)
+	for perPG := uint32(1); ; perPG = min(4*perPG, wire.MaxListed) {
+		for _, i := range indexes {
+			from, to := max(off, i*in.osize), min(size, (i+1)*in.osize)
+			if es, err := c.dataIn(k, in, from, to-from); err != nil {
+				return 0, err
+			} else if len(es) > 0 {
+				return es[0].Off, nil
+			}
+		}
+		if next >= last {
+			return size, nil
+		}
+		var err error
+		if indexes, next, err = c.objectsWithData(k, in, next, last, perPG); err != nil {
+			return 0, err
+		}
+	}
 }
 
 // settle makes the store tell the truth of f: the caps to look are here, pages that were
@@ -152,76 +176,4 @@ func (c *Client) settle(k *Caller, f *File) (size uint64, err error) {
 		}
 	}
 	return in.attr.Size, nil
-}
-
-// copyChunk is how much is read and written at once, and maxCopy how much one call moves: the
-// kernel calls again, and a signal gets its turn.
-const (
-	copyChunk = 8 << 20
-	maxCopy   = 256 << 20
-)
-
-// CopyRange copies n bytes from one file into another, or to another place of the same one,
-// and says how many it did: fewer at the end of the first. The bytes do not pass the kernel,
-// and what is a hole in the first is one in the second.
-func (c *Client) CopyRange(k *Caller, from *File, fromOff uint64, to *File, toOff, n uint64) (uint64, error) {
-	if !from.rd || !to.wr || to.app {
-		return 0, syscall.EBADF
-	}
-	c.mu.Lock()
-	size, err := c.settle(k, from)
-	c.unlockFlush()
-	if err != nil {
-		return 0, err
-	}
-	if fromOff >= size {
-		return 0, nil
-	}
-	n = min(n, size-fromOff, maxCopy)
-	done := uint64(0)
-	for done < n {
-		m := min(n-done, copyChunk)
-		c.mu.Lock()
-		data, err := c.dataIn(k, from.in, fromOff+done, m)
-		c.unlockFlush()
-		if err == nil {
-			err = c.copyPart(k, from, fromOff+done, to, toOff+done, m, data)
-		}
-		if err != nil {
-			if done > 0 {
-				break // what was done is said; the next call meets the error again
-			}
-			return 0, err
-		}
-		done += m
-	}
-	return done, nil
-}
-
-// copyPart copies the parts that hold data and makes holes of the rest.
-func (c *Client) copyPart(k *Caller, from *File, fromOff uint64, to *File, toOff, n uint64, data []wire.Extent) error {
-	hole := func(at, end uint64) error {
-		if at >= end {
-			return nil
-		}
-		return c.Fallocate(k, to, toOff+at-fromOff, end-at, FallocZero)
-	}
-	at, end := fromOff, fromOff+n
-	for _, e := range data {
-		if err := hole(at, e.Off); err != nil {
-			return err
-		}
-		b, err := c.read(k, from, e.Off, int(e.Len), false)
-		if err != nil {
-			return err
-		}
-		if uint64(len(b)) < e.Len {
-			b = append(b[:len(b):len(b)], make([]byte, e.Len-uint64(len(b)))...) // cut by somebody meanwhile
-		}
-		if _, err := c.Write(k, to, b, toOff+e.Off-fromOff, WriteFlags{Kill: k.UID != 0}); err != nil {
-			return err
-		}
-		at = e.Off + e.Len
-	}
-	return hole(at, end)
 }

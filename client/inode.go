@@ -74,9 +74,7 @@ type Inode struct {
 	errWhat        error  // the last one
 	errTold        bool   // one of them did
 
-	blocks    uint64 // st_blocks of a sparse file, summed over its objects
-	blocksFor uint64 // … as of this change count; 0: not known
-	writes    uint64 // counts changes of the content, from 1
+	blocks blockCache // of a sparse file
 
 	shown    toldAttr // what the kernel was told last
 	most     uint64   // … and the largest size that it may believe in
@@ -99,7 +97,7 @@ type opens struct{ rd, wr, rw, app int }
 func (c *Client) inodeFor(i wire.Ino) *Inode {
 	in := c.inodes[i]
 	if in == nil {
-		in = &Inode{c: c, ino: i, at: c.rank0, writes: 1}
+		in = &Inode{c: c, ino: i, at: c.rank0}
 		c.inodes[i] = in
 	}
 	return in
@@ -245,7 +243,7 @@ func (in *Inode) applyFile(st *wire.InodeStat) {
 		a.Size = max(a.Size, m.Size)
 	default:
 		if a.Size != m.Size {
-			in.writes++
+			in.blocks.forget()
 		}
 		a.Size = m.Size
 	}
@@ -261,15 +259,16 @@ func (in *Inode) applyFile(st *wire.InodeStat) {
 // applyCut takes a truncation in that is newer than those we know of.
 func (in *Inode) applyCut(st *wire.InodeStat) {
 	in.tseq = st.TruncSeq
-	if in.attr.Size != st.Attr.Size {
-		in.writes++
-	}
+	in.blocks.forget()
 	in.attr.Size = st.Attr.Size
 }
 
 // settleFresh keeps fresh true: a group is fresh when its bit was there before and nothing
 // says otherwise, or when its value came with this message.
 func (in *Inode) settleFresh(had caps.Bits, st *wire.InodeStat) {
+	if had&(caps.FileShared|caps.FileExcl) == 0 || in.fresh&wire.MaskFile == 0 {
+		in.blocks.forget() // others may have written
+	}
 	valid := st.Valid
 	if !st.HasXattrs {
 		valid &^= wire.MaskXattr // current, and not shown

@@ -23,6 +23,7 @@ func (c *Client) ReadPage(k *Caller, f *File, off uint64, n int) ([]byte, error)
 	turn := in.teaching.begun
 	c.mu.Unlock()
 	b, err := c.read(k, f, off, n, true)
+	c.notePages(in, b)
 	if err != nil || len(b) == n {
 		return b, err
 	}

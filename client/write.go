@@ -90,15 +90,13 @@ func (c *Client) writeOut(k *Caller, f *File, data []byte, off uint64, app bool)
 		if err != nil {
 			return err
 		}
+		room, err := c.awaitRoom(k, in, off, len(data))
 		switch {
-		case c.mayBuffer(in):
-			if !c.hasRoom(len(data)) {
-				k.why = reason{kind: waitObjects, ino: in.ino}
-				if err := c.await(k, c.wb.room.wait()); err != nil {
-					return err
-				}
-				continue
-			}
+		case err != nil:
+			return err
+		case room == roomAwaited:
+			continue
+		case room == roomGranted && c.mayBuffer(in):
 			in.lastWr = c.now()
 			c.hold(in, data, off)
 			c.wrote(in, off, end)
@@ -114,7 +112,7 @@ func (c *Client) writeOut(k *Caller, f *File, data []byte, off uint64, app bool)
 		}
 		in.nwr++ // from here to the flush of what it changed, w is not given up
 		in.lastWr = c.now()
-		err = c.store(k, in, data, off)
+		err = c.store(k, in, data, off, room)
 		in.lastWr = c.now()
 		if err == nil {
 			c.wb.full = false
@@ -175,21 +173,14 @@ func (c *Client) admit(k *Caller, f *File, off *uint64, n uint64, app bool) (end
 	}
 }
 
-// store writes to the OSDs; the lock is dropped meanwhile. The data is copied, since a
-// caller that is killed leaves its buffer behind while the store may still send it again.
-func (c *Client) store(k *Caller, in *Inode, data []byte, off uint64) error {
-	spans := in.spans(off, uint64(len(data)))
-	o, barrier, gen := c.objects, c.barrier, c.gen
-	c.wb.through++
-	c.unlockFlush()
-	b := buffers.Get().(*[]byte)
-	*b = append((*b)[:0], data...)
-	g := writeAll(o, spans, *b, barrier)
+// store writes to the OSDs; the lock is dropped meanwhile.
+func (c *Client) store(k *Caller, in *Inode, data []byte, off uint64, room writeRoom) error {
+	gen := c.gen
+	g := c.writeThrough(in, data, off, room)
 	k.why = reason{kind: waitObjects, ino: in.ino}
 	err := c.sleep(k, g.done)
 	if err == nil {
 		err = g.err
-		buffers.Put(b)
 	}
 	c.mu.Lock()
 	if gen != c.gen {
@@ -241,7 +232,6 @@ func (c *Client) wrote(in *Inode, off, end uint64) {
 		in.dirtySet |= wire.SetSize
 	}
 	in.touch(wire.TimeOf(time.Now()))
-	in.writes++
 	c.makeDirty(in)
 }
 
@@ -267,26 +257,31 @@ func (c *Client) makeDirty(in *Inode) {
 // the end: bytes there would come to light when the file grows. It may wait for the store.
 func (c *Client) writePages(k *Caller, in *Inode, data []byte, off uint64) (int, error) {
 	n := len(data)
-	if off >= in.attr.Size {
-		return n, nil
-	}
-	data = data[:min(uint64(n), in.attr.Size-off)]
-	end := off + uint64(len(data))
-	if c.mayBuffer(in) && end <= in.cap.maxSize {
-		c.hasRoom(n) // pages that are written back are not held up; they only push
-		c.hold(in, data, off)
-		c.wrote(in, off, end)
-		return n, nil
-	}
-	for in.unborn() || in.holds(off, end) {
-		c.flushData(in)
-		k.why = in.stored()
-		if err := c.await(k, in.changed.wait()); err != nil {
+	var room writeRoom
+	for room == roomAwaited {
+		if off >= in.attr.Size {
+			return n, nil
+		}
+		data = data[:min(uint64(len(data)), in.attr.Size-off)]
+		end := off + uint64(len(data))
+		var err error
+		switch room, err = c.awaitRoom(k, in, off, len(data)); {
+		case room == roomAwaited:
+		case room == roomGranted && c.mayBuffer(in) && end <= in.cap.maxSize:
+			c.hold(in, data, off)
+			c.wrote(in, off, end)
+			return n, nil
+		case in.unborn() || in.holds(off, end):
+			c.flushData(in)
+			k.why = in.stored()
+			room, err = roomAwaited, c.await(k, in.changed.wait())
+		}
+		if err != nil {
 			return 0, err
 		}
 	}
 	in.nwr++
-	err := c.store(k, in, data, off)
+	err := c.store(k, in, data, off, room)
 	switch {
 	case err != nil:
 	case in.cap.implemented&caps.FileWr != 0:
@@ -313,7 +308,6 @@ func (c *Client) lateTimes(in *Inode) {
 		return
 	}
 	in.tellLate()
-	in.writes++
 	c.makeDirty(in)
 }
 

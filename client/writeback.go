@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/capstan-fs/capstan/objecter"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -29,10 +30,13 @@ type flight struct {
 	in      *Inode
 	ob      *objBuf
 	gen     uint64
-	objects Objects
+	granter spaceGranter
+	claim   objecter.Claim
 	barrier wire.Epoch
 	obj     wire.ObjectID
 	ops     []wire.ObjOp
+
+	awaitedSince int64 // refused for lack of space while somebody waited; 0: not
 }
 
 // flushData sends what is buffered of in; what is written later is not meant.
@@ -58,13 +62,18 @@ func (c *Client) launch(in *Inode, ob *objBuf) {
 		return
 	}
 	in.ahead = true
+	memory := ob.dirty.memory()
 	ob.fly, ob.dirty = ob.dirty.take(ob.from)
+	ob.flyMemory = memory - ob.dirty.memory()
+	c.wb.sending += int64(ob.flyMemory)
 	n := ob.fly.bytes()
 	ob.bytes -= n
 	c.wb.flying += int64(n)
 	ob.from = ob.fly[len(ob.fly)-1].end()
-	fl := &flight{in: in, ob: ob, gen: c.gen, objects: c.objects, barrier: c.barrier,
-		obj: wire.DataObject(in.pool, in.ino, ob.idx), ops: make([]wire.ObjOp, len(ob.fly))}
+	fl := &flight{in: in, ob: ob, gen: c.gen, granter: in.buf.granter, barrier: c.barrier,
+		obj: ob.id, ops: make([]wire.ObjOp, len(ob.fly))}
+	rest := ob.claim.Split(ob.dirty.space())
+	fl.claim, ob.claim = ob.claim, rest
 	for i, e := range ob.fly {
 		fl.ops[i] = wire.ObjOp{Kind: wire.ObjWrite, Off: e.off, Len: uint64(len(e.data)), DataLen: uint32(len(e.data)), Data: e.data}
 	}
@@ -73,30 +82,47 @@ func (c *Client) launch(in *Inode, ob *objBuf) {
 }
 
 func (fl *flight) leave(c *Client) {
-	fl.objects.Submit(fl.obj, fl.ops, fl.barrier, func(errno uint32, _ []wire.ObjResult, err error) {
-		land := func() {
-			c.mu.Lock()
-			c.landed(fl, objErr(fl.obj, errno, err))
-			c.unlockFlush()
-		}
-		if err == nil {
-			land()
-			return
-		}
-		// Whoever ends an operation without an answer, such as the map that shows our fence, may hold
-		// a lock that Cluster.Objects takes, and that is called under ours (startAnew).
-		go land()
-	})
+	fl.granter.SubmitGranted(fl.obj, fl.ops, fl.barrier, c.locked(fl.obj, func(err error) { c.landed(fl, err) }))
+}
+
+// refusalPatience is how long a refused flight may keep somebody waiting; below any revoke_deadline.
+const refusalPatience = time.Second
+
+// keepRefused decides whether a flight is sent again that an OSD has refused in spite of its grant:
+// the OSD's host has filled up, or the PG has moved. The data is kept until there is room, unless that
+// would block an fsync, a truncation, a revoke or the file's removal.
+func (c *Client) keepRefused(fl *flight) bool {
+	in := fl.in
+	if _, ungranted := fl.granter.(unmetered); ungranted || in.attr.Nlink == 0 && !in.used() {
+		return false
+	}
+	if in.changed.ch == nil {
+		fl.awaitedSince = 0
+	} else if fl.awaitedSince == 0 {
+		fl.awaitedSince = c.now()
+	} else if c.now()-fl.awaitedSince > int64(refusalPatience) {
+		return false
+	}
+	in.changed.wake() // who still waits registers again
+	c.wb.room.wake()  // a writer may have to be told ENOSPC
+	c.wb.refused = append(c.wb.refused, fl)
+	return true
 }
 
 // landed takes in the end of a flight.
 func (c *Client) landed(fl *flight, err error) {
 	in, ob := fl.in, fl.ob
-	if fl.gen != c.gen || in.buf == nil {
+	dropped := fl.gen != c.gen || in.buf.find(ob.idx) != ob
+	if !dropped && err == syscall.ENOSPC && c.keepRefused(fl) {
+		return
+	}
+	fl.granter.Release(&fl.claim)
+	if dropped {
 		return // of a life that is over: its buffers were dropped
 	}
 	n := int64(ob.fly.bytes())
-	ob.fly = nil
+	c.wb.sent(ob.flyMemory)
+	ob.fly, ob.flyMemory = nil, 0
 	c.wb.held -= n
 	c.wb.flying -= n
 	if err != nil {
@@ -108,25 +134,20 @@ func (c *Client) landed(fl *flight, err error) {
 	if ob.dirty.oldest() <= in.buf.goal {
 		c.launch(in, ob)
 	}
-	c.bufferShrank(in)
+	c.bufferShrank(in, ob)
 }
 
 // bufferShrank ends a buffer that has become empty, and hands size and times in behind the
 // data, if they are due.
-func (c *Client) bufferShrank(in *Inode) {
+func (c *Client) bufferShrank(in *Inode, ob *objBuf) {
 	b := in.buf
-	n := 0
-	for _, ob := range b.objs {
-		if len(ob.dirty) > 0 || ob.fly != nil {
-			b.objs[n] = ob
-			n++
-		}
+	if len(ob.dirty) == 0 && ob.fly == nil {
+		i, _ := b.at(ob.idx)
+		b.objs = slices.Delete(b.objs, i, i+1)
+		c.wb.memory -= objectOverhead
 	}
-	clear(b.objs[n:])
-	b.objs = b.objs[:n]
-	c.wb.room.wake()
 	in.changed.wake()
-	if n > 0 {
+	if len(b.objs) > 0 {
 		return
 	}
 	in.buf = nil
@@ -156,7 +177,7 @@ func (c *Client) partWithWriter(in *Inode) {
 // dropped meanwhile.
 func (c *Client) settleData(k *Caller, in *Inode) error {
 	upTo, size := c.wb.seq, in.attr.Size
-	for in.buf != nil && in.buf.oldest() <= upTo {
+	for in.buf != nil && in.buf.holdsUpTo(upTo) {
 		if in.buf.goal < upTo {
 			c.flushData(in)
 		}
@@ -211,6 +232,7 @@ func (c *Client) dataLost(in *Inode, n uint64, why error) {
 	c.wb.losses++
 	c.wb.lossWhat = why
 	in.lose(why)
+	in.blocks.forget()
 	c.log.Error().Err(why).Stringer("ino", in.ino).Str("file", c.pathHint(in)).Uint64("bytes", n).
 		Msg("buffered writes are lost: fsync and close say so")
 }
@@ -224,6 +246,9 @@ func (c *Client) dropBuffer(in *Inode) (n int64) {
 		f := int64(ob.fly.bytes())
 		c.wb.flying -= f
 		n += f + int64(ob.bytes)
+		c.wb.sent(ob.flyMemory)
+		c.wb.memory -= int64(ob.dirty.memory() + objectOverhead)
+		in.buf.granter.Release(&ob.claim)
 	}
 	c.wb.held -= n
 	in.buf = nil
@@ -252,6 +277,7 @@ func (c *Client) discardUnlinked(in *Inode) bool {
 
 // tickData begins the flushes that are due.
 func (c *Client) tickData(now int64) {
+	c.wb.outbox, c.wb.refused = append(c.wb.outbox, c.wb.refused...), nil
 	for in := range c.wb.bufs {
 		if s := in.buf.since; s != 0 && now-s >= int64(c.cfg.DirtyExpire)/2 {
 			c.flushData(in)

@@ -128,6 +128,12 @@ func (s *Store) apply(id wire.ObjectID, ops []wire.ObjOp) (uint32, []wire.ObjRes
 			for b := (op.Off + block - 1) / block; (b+1)*block <= op.Off+op.Len; b++ {
 				delete(o.blocks, int(b))
 			}
+		case wire.ObjRemove:
+			if o == nil {
+				return uint32(syscall.ENOENT), res
+			}
+			delete(s.objs, id)
+			o = nil
 		default:
 			return uint32(syscall.EOPNOTSUPP), res
 		}
