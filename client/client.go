@@ -136,6 +136,7 @@ type Client struct {
 	wg       sync.WaitGroup
 
 	sleepers sleepers
+	closes   closes
 
 	wrong wrong.Set // seeded bugs: see wrong.go
 	lies  lies

@@ -17,11 +17,14 @@ func (c *Client) Setlk(k *Caller, f *File, l wire.FileLock) error {
 	c.mu.Lock()
 	defer c.unlockFlush()
 	in := f.in
+	c.ref(in)
+	defer c.unref(in)
+	if err := c.awaitUnlocks(k, in.ino); err != nil {
+		return err
+	}
 	if f.gen < in.lostGen {
 		return ErrLost
 	}
-	c.ref(in)
-	defer c.unref(in)
 	cl := c.startLock(in, &wire.Request{Op: wire.OpSetlk, Ino: in.ino, Lock: l, UID: k.UID, GID: k.GID, PID: k.PID})
 	if !l.Wait {
 		return c.finish(k, cl)
@@ -68,6 +71,7 @@ func (c *Client) startLock(in *Inode, r *wire.Request) *call {
 // lockReplied records what the rank answered, in the order of its answers: the next rank
 // hears of a lock from here, or of its waiter, at every moment.
 func (c *Client) lockReplied(cl *call) {
+	c.closes.remove(cl)
 	in := c.inodes[cl.req.Ino]
 	if in == nil {
 		return
@@ -108,13 +112,16 @@ func (c *Client) undoLock(cl *call) {
 	if in := c.inodes[cl.req.Ino]; in != nil {
 		in.lockGranted(l)
 	}
-	c.start(&wire.Request{Op: wire.OpSetlk, Ino: cl.req.Ino, Lock: l})
+	c.closes.add(c.start(&wire.Request{Op: wire.OpSetlk, Ino: cl.req.Ino, Lock: l}))
 }
 
 // Getlk returns the first lock that stands against l; Type Unlock when none does.
 func (c *Client) Getlk(k *Caller, f *File, l wire.FileLock) (wire.FileLock, error) {
 	c.mu.Lock()
 	defer c.unlockFlush()
+	if err := c.awaitUnlocks(k, f.in.ino); err != nil {
+		return wire.FileLock{}, err
+	}
 	cl, err := c.do(k, &wire.Request{Op: wire.OpGetlk, Ino: f.in.ino, Lock: l})
 	if err != nil {
 		return wire.FileLock{}, err
@@ -133,7 +140,7 @@ func (c *Client) UnlockOwner(f *File, owner uint64, flock bool) {
 		held = held || h.Owner == owner && h.Flock == flock
 	}
 	if held {
-		c.startLock(in, &wire.Request{Op: wire.OpSetlk, Ino: in.ino, Lock: l})
+		c.closes.add(c.startLock(in, &wire.Request{Op: wire.OpSetlk, Ino: in.ino, Lock: l}))
 	}
 	c.unlockFlush()
 }

@@ -295,6 +295,8 @@ func (c *Client) handle(s *session, m wire.Message) {
 		s.onRenewAck(m)
 	case *wire.Recall:
 		c.onRecall(s, m)
+	case *wire.LockProbe:
+		s.onLockProbe(m)
 	case *wire.LockQueued:
 		c.onLockQueued(s, m)
 	case *wire.LocksLeave:

@@ -12,6 +12,9 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
+// features are announced to every rank.
+const features = wire.ClientLockProbe
+
 type sessState uint8
 
 const (
@@ -261,7 +264,7 @@ func (s *session) connect(addr string, inst wire.Instance, r *receiver) bool {
 	} else {
 		s.state = sessOpening
 		s.openSent = c.now()
-		s.send(0, &wire.SessionOpen{Instance: c.inst, Host: c.cfg.Host})
+		s.send(0, &wire.SessionOpen{Instance: c.inst, Host: c.cfg.Host, Features: features})
 	}
 	s.rank = inst
 	c.unlockFlush()
@@ -564,5 +567,5 @@ func (s *session) sendReconnect() {
 		s.send(0, m)
 	}
 	s.replayKept()
-	s.send(0, &wire.Reconnect{Instance: c.inst, Oldest: s.oldest(), Last: true})
+	s.send(0, &wire.Reconnect{Instance: c.inst, Oldest: s.oldest(), Last: true, Features: features})
 }

@@ -45,6 +45,8 @@ type device struct {
 	mu   sync.Mutex
 	open map[uint64]*job // by the kernel's number
 	over bool            // the connection has ended: who asks now is told at once
+
+	arrivals arrivals
 }
 
 // job is one request on its way.
@@ -193,6 +195,10 @@ func (d *device) run() {
 			d.ps.HandleRequest([][]byte{req}, nil)
 			d.reading.Store(false)
 			continue
+		case opNotifyReply:
+			d.arrivals.endMarker(binary.NativeEndian.Uint64(req[8:]))
+			d.reading.Store(false)
+			continue
 		case opInterrupt:
 			if len(req) >= inHeader+8 {
 				d.interrupt(binary.NativeEndian.Uint64(req[inHeader:]))
@@ -201,6 +207,7 @@ func (d *device) run() {
 			continue
 		}
 		j := d.begin(req) // before anybody reads on: the next may be its INTERRUPT
+		arrival := d.arrivals.begin(req)
 		var held *[]byte
 		var back *sync.Pool
 		switch { // it may wait for long: what is small does not keep a large buffer
@@ -217,6 +224,7 @@ func (d *device) run() {
 		d.reading.Store(false)
 		go d.run()
 		d.work(j, req)
+		d.arrivals.end(arrival)
 		if held != nil {
 			back.Put(held)
 		}

@@ -2,6 +2,7 @@ package fuse
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/wire"
@@ -11,9 +12,15 @@ import (
 type handle struct {
 	f *client.File
 
-	mu     sync.Mutex
-	flock  uint64          // owner of its flock; 0: none was taken
-	owners map[uint64]bool // of range locks taken through it; true: was seen in a FLUSH (B8)
+	// Page reads and writes, each of which delays the RELEASE; and whether that has been read.
+	pagesBegun, pagesEnded atomic.Uint64
+	releasing              atomic.Bool
+
+	mu       sync.Mutex
+	flock    uint64          // owner of its flock; 0: none was taken
+	closed   bool            // a descriptor of it was closed, perhaps the last
+	owners   map[uint64]bool // of range locks taken through it; true: was seen in a FLUSH (B8)
+	unlocked chan struct{}   // closed when RELEASE has dropped its locks; nil: it never had any
 }
 
 // handles numbers them. Numbers are used again, lowest first is of no use to anybody.
@@ -21,6 +28,8 @@ type handles struct {
 	mu   sync.RWMutex
 	tab  []*handle
 	free []uint64
+
+	lockers lockers
 }
 
 func (t *handles) add(f *client.File) uint64 {
@@ -70,11 +79,26 @@ func (h *handle) took(owner uint64) {
 	}
 }
 
-// flocked notes the owner of the open file's flock.
-func (h *handle) flocked(owner uint64) {
+// flockOwners numbers the open files that take a flock. The kernel's own token derives from the
+// address of the open file, which the next open may get before the RELEASE of this one arrives.
+var flockOwners atomic.Uint64
+
+// flockOwner is the owner of the open file's flock.
+func (h *handle) flockOwner() uint64 {
 	h.mu.Lock()
-	h.flock = owner
+	defer h.mu.Unlock()
+	if h.flock == 0 {
+		h.flock = flockOwners.Add(1)
+	}
+	return h.flock
+}
+
+// mayAwaitRelease reports whether the file may be closed and has locks that only RELEASE drops.
+func (h *handle) mayAwaitRelease() bool {
+	h.mu.Lock()
+	closed, flocked := h.closed, h.flock != 0
 	h.mu.Unlock()
+	return (closed || h.releasing.Load()) && (flocked || len(h.left()) > 0)
 }
 
 // owns reports whether l belongs to the open file, as far as is known: it is its flock, or a
@@ -93,6 +117,7 @@ func (h *handle) owns(l *wire.FileLock) bool {
 func (h *handle) flushed(owner uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.closed = true
 	if _, ok := h.owners[owner]; ok {
 		h.owners[owner] = true
 	}

@@ -33,18 +33,27 @@ func (fs *fileSystem) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	if h == nil {
 		return
 	}
-	const flockUnlock = 1 << 1
-	if fs.wrong.Has(wrong.ReleaseKeeps) {
-		fs.c.Release(h.f)
-		return
-	}
-	if in.ReleaseFlags&flockUnlock != 0 {
-		fs.c.UnlockOwner(h.f, in.LockOwner, true)
-	}
-	for _, o := range h.left() {
-		fs.c.UnlockOwner(h.f, o, false)
+	if fs.fhs.lockers.has(h) {
+		fs.unlockReleased(h)
 	}
 	fs.c.Release(h.f)
+}
+
+// unlockReleased drops the flock and the OFD locks of a file at its last close.
+func (fs *fileSystem) unlockReleased(h *handle) {
+	defer fs.fhs.lockers.remove(h)
+	if fs.wrong.Has(wrong.ReleaseKeeps) {
+		return
+	}
+	fs.c.UnlockOwner(h.f, h.flockOwner(), true)
+	for _, owner := range h.left() {
+		// After a RELEASE that was held back beyond drainLimit a newer file may have the same
+		// token. The locks of both then stay until that one is closed.
+		reused := func(x *handle) bool { return !x.releasing.Load() && x.owns(&wire.FileLock{Owner: owner}) }
+		if len(fs.fhs.lockers.matching(h.f.Ino(), reused)) == 0 {
+			fs.c.UnlockOwner(h.f, owner, false)
+		}
+	}
 }
 
 func lockOf(in *fuse.LkIn) (l wire.FileLock, st fuse.Status) {
@@ -75,6 +84,7 @@ func (fs *fileSystem) GetLk(cancel <-chan struct{}, in *fuse.LkIn, out *fuse.LkO
 		return st
 	}
 	k := fs.caller(&in.InHeader)
+	fs.drainReleases(h.f.Ino(), func(x *handle) bool { return x != h })
 	r, err := fs.c.Getlk(&k, h.f, l)
 	if err != nil {
 		return status(err)
@@ -109,12 +119,30 @@ func (fs *fileSystem) setLk(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fu
 	}
 	l.Wait = wait && l.Type != wire.LockUnlock
 	k := fs.caller(&in.InHeader)
-	switch {
-	case l.Type == wire.LockUnlock:
-	case l.Flock:
-		h.flocked(l.Owner)
-	default:
-		h.took(l.Owner)
+	if l.Flock {
+		l.Owner = h.flockOwner()
+	}
+	if l.Type != wire.LockUnlock {
+		fs.prepareLock(h, &l)
 	}
 	return status(fs.c.Setlk(&k, h.f, l))
+}
+
+// prepareLock drops the locks of closed files that would refuse l or be mistaken for its owner's,
+// and records the owner.
+func (fs *fileSystem) prepareLock(h *handle, l *wire.FileLock) {
+	ino := h.f.Ino()
+	fs.fhs.lockers.add(h)
+	known := h.owns(l)
+	if !l.Wait || !known {
+		fs.drainReleases(ino, func(x *handle) bool { return x != h && (!l.Wait || x.owns(l)) })
+	}
+	if known {
+		return
+	}
+	h.took(l.Owner)
+	// A RELEASE that began before took has not seen that the token is in use again.
+	for _, x := range fs.fhs.lockers.matching(ino, func(x *handle) bool { return x.releasing.Load() && x.owns(l) }) {
+		<-x.unlocked
+	}
 }

@@ -132,6 +132,8 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 		return nil, fmt.Errorf("fuse: %s: %w", dir, err)
 	}
 	s.fs.dev = s.dev
+	s.dev.arrivals.fhs = &s.fs.fhs
+	cfg.Client.SetCloseDrain(s.fs.drainAllReleases)
 	s.granted = offered &^ fuse.CAP_WRITEBACK_CACHE // offered, never taken
 	if miss := uint64(wantCaps) &^ s.granted; miss != 0 {
 		cfg.Log.Info().Str("missing", flagNames(miss)).Msg("this kernel does not offer everything; going without")

@@ -44,6 +44,9 @@ type clients struct {
 
 	hushed      []func() // changes that wait for silentUntil
 	silentUntil int64    // takeover: shared access only before this (section 6, silent sessions)
+
+	lockProbes lockProbes
+	yields     lockYields
 }
 
 // sessionLive is what a session keeps of its client's life (4.7).
@@ -63,6 +66,9 @@ type sessionLive struct {
 	left      []leftCap           // of inodes that are at another rank, until the window has ended
 	coming    []coming            // file locks below directories that may come here
 	late      []*wire.CapUpdate   // with names that are still to be read, and those behind them
+
+	features     wire.ClientFeatures
+	probeOverdue bool // it has not answered a LockProbe in time
 }
 
 // Times of 4.7 that derive from V, in nanoseconds. ε is 1 %.

@@ -19,7 +19,7 @@ import (
 //	and on with those, until nobody new is named. Is there a circle? Then once more, from those in it.
 //
 // What both looks see was all there at one time, between the two: a request keeps its ticket for as long as it waits,
-// a grant its own for as long as it stands, and no new grant gets in the way of who waits already. So nobody is
+// and a grant its own for as long as it stands. So nobody is
 // refused for a circle that never was. Of each circle one is refused, the last to begin waiting, by the rank that has it.
 
 const (

@@ -56,6 +56,9 @@ var opSetlk = opDesc{
 		if r.resumeLock(q, fs.locks) {
 			return r.awaitFileLock(q, id)
 		}
+		if !q.Lock.Wait && r.probeHolders(q) {
+			return parked
+		}
 		out, ticket, woken := fs.locks.Lock(q.Lock, q.sess.client(), id)
 		r.grantFileLocks(in, woken, 0)
 		switch out {
@@ -73,6 +76,9 @@ var opSetlk = opDesc{
 			r.tidyFileLocks(in)
 			return eNOLCK
 		case filelock.Deadlock:
+			if r.probeHolders(q) {
+				return parked
+			}
 			r.tidyFileLocks(in)
 			return eDEADLK
 		}
@@ -100,6 +106,9 @@ var opGetlk = opDesc{
 	apply: func(r *Rank, q *request) errno {
 		rep := &wire.Reply{Tid: q.Tid}
 		if fs := q.in.file; fs != nil && fs.locks != nil {
+			if r.probeHolders(q) {
+				return parked
+			}
 			if h, found := fs.locks.Test(q.Lock, q.sess.client()); found {
 				rep.Lock = wire.FileLock{Type: h.Type, Flock: q.Lock.Flock, Owner: h.Owner.Token, Start: h.Start, End: h.End}
 				if r.sameHost(q.sess, h.Owner.Client) {
@@ -116,6 +125,7 @@ var opGetlk = opDesc{
 // entries (capsHeld), so no pin is needed.
 func (r *Rank) awaitFileLock(q *request, id uint64) errno {
 	r.flocking[id] = q
+	r.yields.changed(q.in, r.now)
 	if q.sess.queued == nil {
 		q.sess.queued = map[wire.Tid]*request{}
 	}
@@ -172,6 +182,7 @@ func (r *Rank) wantedSince(s *session) int64 {
 // grantFileLocks answers the requests whose turn has come. after is the end of a dead
 // holder, durable before anybody hears of it.
 func (r *Rank) grantFileLocks(in *inode, woken []filelock.Waiter, after journal.Pos) {
+	r.yields.changed(in, r.now)
 	for i := range woken {
 		w := &woken[i]
 		q := r.leftQueue(w.Req)
@@ -274,4 +285,15 @@ func (r *Rank) dropFileLocks(s *session, after journal.Pos) {
 		r.grantFileLocks(in, woken, after)
 		r.tidyFileLocks(in)
 	}
+}
+
+// tickFileLocks does what is due at fileLocksTick.
+func (r *Rank) tickFileLocks() {
+	r.lockProbes.expire(r.now)
+	r.endYields()
+	r.seekCircles()
+}
+
+func (r *Rank) fileLocksTick() int64 {
+	return soonest(r.seekTick(), soonest(r.lockProbes.due(), r.yields.due))
 }

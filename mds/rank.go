@@ -279,7 +279,7 @@ func (r *Rank) Step(ev Event) *Effects {
 // nextTick is when something must be looked at that no event is about.
 func (r *Rank) nextTick() (next int64) {
 	for _, at := range [...]int64{r.sessionTick(), r.lingerTick(), r.nestTick(), r.mapTick(), r.guestTick(), r.exportTick(), r.evacuateTick(), r.balanceTick(), r.spreadTick(),
-		r.dirSpreadTick(), r.roundsTick(), r.partsTick(), r.pactTick(), r.copiesTick(), r.replicasTick(), r.riseTick(), r.seekTick(), r.gatherTick(), r.decisionTick()} {
+		r.dirSpreadTick(), r.roundsTick(), r.partsTick(), r.pactTick(), r.copiesTick(), r.replicasTick(), r.riseTick(), r.fileLocksTick(), r.gatherTick(), r.decisionTick()} {
 		next = soonest(next, at)
 	}
 	return next
@@ -450,7 +450,7 @@ func (r *Rank) awaited() bool {
 
 func (r *Rank) tick() {
 	r.tickSessions()
-	r.seekCircles()
+	r.tickFileLocks()
 }
 
 // Wake implements locker.Host: the awaited lock is held.

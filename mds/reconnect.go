@@ -70,6 +70,7 @@ func (r *Rank) onReconnect(s *session, ev *Event, m *wire.Reconnect) {
 	}
 	s.live.lastRenew, r.lastAnswer = r.now, r.now
 	s.announce(m.Oldest)
+	s.live.features |= m.Features
 	s.live.last = s.live.last || m.Last
 	s.live.parts++
 	r.claimLocks(s, m.Locks)

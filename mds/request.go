@@ -144,6 +144,8 @@ type request struct {
 	wish    *wish       // of one of the rank's own
 	strayed int8        // how often the name of a directory had left the rank that was to take it
 
+	lock lockRequest
+
 	pinnedIn [8]*inode
 	pinnedDn [8]*dentry
 	nIn, nDn int

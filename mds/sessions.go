@@ -45,6 +45,8 @@ func (r *Rank) fromSession(s *session, ev *Event) {
 		r.onCapBusy(s, m)
 	case *wire.LeaseAck:
 		r.onLeaseAck(s, m)
+	case *wire.LockProbeAck:
+		r.lockProbes.acked(s, m.Seq)
 	case *wire.LockCancel:
 		r.onLockCancel(s, m)
 	case *wire.LocksComing:
@@ -65,6 +67,7 @@ func (r *Rank) onSessionOpen(s *session, ev *Event, m *wire.SessionOpen) {
 		return
 	}
 	if s != nil {
+		s.live.features = m.Features
 		r.openAgain(s, ev)
 		return
 	}
@@ -79,6 +82,7 @@ func (r *Rank) onSessionOpen(s *session, ev *Event, m *wire.SessionOpen) {
 	r.sessionSeq++
 	s = &session{key: ev.Session, seq: r.sessionSeq, instance: m.Instance, host: m.Host, state: sessOpening}
 	s.live.lastRenew, s.live.lastWork = r.now, r.now
+	s.live.features = m.Features
 	r.addSession(s)
 	e := r.newEntry()
 	e.opened = append(e.opened, s)

@@ -7,12 +7,8 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// What the search for circles of waiting over several ranks asks of one rank's tables (mds/deadlock.go). Here a
-// request waits for *grants*: those in its way, and those in the way of whom it is queued behind. An owner that is
-// merely queued is not waited for by itself, since its turn comes without its doing anything.
-//
-// While a request waits, no new grant comes to be among them: whoever asks later is queued behind it, but for changes of
-// what is held already, and these have new tickets.
+// What the search for circles of waiting over several ranks asks of one rank's tables (mds/deadlock.go). A request
+// waits only for the grants that conflict with it: an earlier waiter does not delay it for ever (overtake.go).
 
 // Awaited lists the owners of fcntl locks that somebody may wait for: all who are waited for, perhaps a few more.
 func (t *Table) Awaited() (out []Owner) {
@@ -64,31 +60,13 @@ func (g *Graph) WaitsOf(o Owner, fn func(w *Waiter, behind []wire.LockGrant)) {
 
 // behind lists the grants that must go before the waiter i is served.
 func (s *space) behind(i int) (out []wire.LockGrant) {
-	first := make([]bool, i+1) // who must be served before it, and itself
-	first[i] = true
 	seen := map[wire.LockGrant]bool{}
-	var wide [][2]uint64 // whatever is in the way of a request within one of these was found already
-	for k := i; k >= 0; k-- {
-		w := &s.wait[k].Held
-		if !first[k] || slices.ContainsFunc(wide, func(r [2]uint64) bool { return r[0] <= w.Start && w.End <= r[1] }) {
-			continue
-		}
-		for j := range s.held {
-			if h := &s.held[j]; clash(h, w) {
-				if g := (wire.LockGrant{Owner: h.Owner.wire(), Ticket: h.Ticket}); !seen[g] {
-					seen[g] = true
-					out = append(out, g)
-				}
+	for j := range s.held {
+		if h := &s.held[j]; clash(h, &s.wait[i].Held) {
+			if g := (wire.LockGrant{Owner: h.Owner.wire(), Ticket: h.Ticket}); !seen[g] {
+				seen[g] = true
+				out = append(out, g)
 			}
-		}
-		if s.covered(w) {
-			continue
-		}
-		for j := range k {
-			first[j] = first[j] || clash(&s.wait[j].Held, w)
-		}
-		if w.Type == wire.LockWrite && !s.holds(w.Owner) && len(s.g.waits[w.Owner]) == 1 {
-			wide = append(wide, [2]uint64{w.Start, w.End})
 		}
 	}
 	return out

@@ -4,7 +4,7 @@
 //	Lock ──▶ granted | conflict | queued | …     Unlock, Cancel, Drop… ──▶ woken waiters
 //
 // Tickets come from one rising counter of the Graph. A waiter's ticket is its place in the
-// queue: a request never overtakes an earlier waiter that it conflicts with. Each grant has a
+// queue: a blocking request yields to earlier waiters within the limits of overtake.go. Each grant has a
 // ticket of its own, drawn when it is given, so that of two conflicting grants the later one
 // has the higher number whoever queued first: it is a fencing token. fcntl ranges of one owner
 // split and merge; flock has a name space of its own. The Graph joins the tables of all files

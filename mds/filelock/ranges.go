@@ -109,7 +109,8 @@ func (s *space) noted(h *Held, n int) {
 	if h.Type == wire.LockWrite {
 		s.writers += n
 	}
-	s.g.counted(h.Owner, s, n)
+	s.g.counted(h.Owner, n)
+	s.g.countHeld(processOf(h), s, n)
 }
 
 // carve takes [start, end] from what the owner holds, splitting what it cuts through.

@@ -17,7 +17,7 @@ type Owner struct {
 
 func (o Owner) String() string { return fmt.Sprintf("c%d/%x", o.Client, o.Token) }
 
-// Held is one granted range. PID is for people only.
+// Held is one granted range. PID tells which owners are of one process.
 type Held struct {
 	Owner      Owner
 	PID        uint32
@@ -45,7 +45,7 @@ type Outcome uint8
 // Outcomes.
 const (
 	Granted  Outcome = iota
-	Conflict         // somebody is in the way and the request would not wait: EAGAIN
+	Conflict         // a held lock is in the way and the request would not wait: EAGAIN
 	Queued           // it waits, and will be among the woken of a later call
 	Deadlock         // it would wait for itself: EDEADLK
 	Full             // its client has as many locks and waiters as it may: ENOLCK
@@ -121,7 +121,7 @@ func (t *Table) Lock(l wire.FileLock, client, req uint64) (out Outcome, ticket u
 	if t.g.full(client) {
 		return Full, 0, nil
 	}
-	if s.free(&h, len(s.wait)) && !s.stands() {
+	if !s.stands() && s.free(&h, 0) && (!l.Wait || s.free(&h, len(s.wait)) || t.g.awaited(processOf(&h))) {
 		h.Ticket = t.g.draw()
 		s.put(h)
 		return Granted, h.Ticket, s.wake()

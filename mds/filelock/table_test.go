@@ -79,11 +79,12 @@ func TestWaitersAreServedInTicketOrder(t *testing.T) {
 	s.is(f, names(unlocked(f.Unlock(lk(1, 0, 0, EOF, false), 3))), " +r4")
 }
 
-func TestARequestDoesNotOvertakeAWaiter(t *testing.T) {
+func TestOnlyABlockingRequestYieldsToAWaiter(t *testing.T) {
 	s, f := newStory(t)
 	s.lock(f, 1, lk(1, rd, 0, 9, true), "granted")
 	s.lock(f, 2, lk(1, wr, 0, 9, true), "queued")
-	s.lock(f, 3, lk(1, rd, 0, 9, false), "conflict")
+	s.lock(f, 3, lk(1, rd, 0, 9, true), "queued")
+	s.lock(f, 4, lk(1, rd, 0, 0, false), "granted")
 	s.lock(f, 1, lk(1, rd, 3, 4, false), "granted") // changes only what it holds
 	s.lock(f, 1, lk(1, wr, 3, 4, false), "granted") // upgrade in place past the waiter
 }
@@ -226,6 +227,17 @@ func (m *model) blocked(h *Held, n int) bool {
 	return false
 }
 
+func (m *model) awaited(o Owner) bool {
+	for _, w := range m.wait {
+		for b := w.Start; b <= w.End; b++ {
+			if ty, holds := m.bytes[b][o]; holds && w.Owner != o && (ty == wr || w.Type == wr) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 func (m *model) put(h Held) {
 	for b := h.Start; b <= h.End; b++ {
 		if h.Type == wire.LockUnlock {
@@ -306,7 +318,7 @@ func TestAgainstANaiveModel(t *testing.T) {
 				wait := rapid.Bool().Draw(t, "wait")
 				h := Held{Owner: o, Type: ty, Start: a, End: b, Ticket: ticket}
 				out, _, woken := f.Lock(lk(o.Token, ty, a, b, wait), o.Client, ticket)
-				if !m.blocked(&h, len(m.wait)) {
+				if !m.blocked(&h, len(m.wait)) || !m.blocked(&h, 0) && (!wait || m.awaited(o)) {
 					m.put(h)
 					if out != Granted {
 						t.Fatalf("%v: %v, model granted", h, out)
@@ -314,7 +326,7 @@ func TestAgainstANaiveModel(t *testing.T) {
 					same("lock", woken, m.wake())
 				} else {
 					switch {
-					case !wait && out == Conflict, out == Deadlock && wait:
+					case !wait && out == Conflict, out == Deadlock && wait && m.blocked(&h, 0):
 					case wait && out == Queued:
 						m.wait = append(m.wait, Waiter{h, ticket})
 					default:

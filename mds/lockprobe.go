@@ -1,0 +1,103 @@
+package mds
+
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// close() returns before the rank hears that its locks are gone. So before the rank refuses a
+// request because of a lock, or reports one, it probes the holders' mounts, which send the
+// unlocks that they owe and then acknowledge. One round is enough: a lock that is granted
+// meanwhile was held during the request.
+
+// probeLimitNs is how long a request waits for a silent mount. That mount is not probed again
+// until it has answered.
+const probeLimitNs = 500e6
+
+// lockRequest is the state of a setlk or getlk between its runs.
+type lockRequest struct {
+	probe      *lockProbe
+	yieldUntil int64 // see maxYieldNs; 0: it has not yielded
+}
+
+// lockProbe is the round of probes of one request.
+type lockProbe struct {
+	silent []*session // have not answered yet
+	until  int64
+	wake   func()
+}
+
+// lockProbes are the rounds of the last probeLimitNs, from the oldest unfinished one on.
+type lockProbes struct {
+	rounds []*lockProbe
+	first  uint64 // Seq of rounds[0]
+}
+
+// probeHolders parks q until the other mounts whose locks conflict with it have been probed, and
+// reports whether it did. A mount looks for its own closed files before it asks.
+func (r *Rank) probeHolders(q *request) bool {
+	if q.lock.probe == nil {
+		var holders []*session
+		q.in.file.locks.Holders(q.Lock, q.sess.client(), func(client uint64) {
+			s := r.sessions[SessionKey(client)]
+			if s != nil && s != q.sess && s.state == sessOpen && s.live.features&wire.ClientLockProbe != 0 && !s.live.probeOverdue {
+				holders = append(holders, s)
+			}
+		})
+		if len(holders) == 0 {
+			return false
+		}
+		p := &r.lockProbes
+		q.lock.probe = &lockProbe{silent: slices.Compact(holders), until: r.now + probeLimitNs, wake: r.waker(q)}
+		for _, s := range q.lock.probe.silent {
+			r.send(s, 0, 0, &wire.LockProbe{Ino: q.Ino, Seq: p.first + uint64(len(p.rounds))})
+		}
+		p.rounds = append(p.rounds, q.lock.probe)
+	}
+	if len(q.lock.probe.silent) == 0 {
+		return false
+	}
+	r.parkFree(q, "holders of a file lock are asked whether they have closed the file")
+	return true
+}
+
+func (p *lockProbes) acked(s *session, seq uint64) {
+	s.live.probeOverdue = false
+	if seq < p.first || seq-p.first >= uint64(len(p.rounds)) {
+		return
+	}
+	round := p.rounds[seq-p.first]
+	if i := slices.Index(round.silent, s); i >= 0 {
+		if round.silent = slices.Delete(round.silent, i, i+1); len(round.silent) == 0 {
+			round.wake()
+		}
+	}
+	p.expire(0)
+}
+
+// expire drops the oldest rounds as far as they are finished or overdue.
+func (p *lockProbes) expire(now int64) {
+	for len(p.rounds) > 0 {
+		if round := p.rounds[0]; len(round.silent) > 0 {
+			if now < round.until {
+				return
+			}
+			for _, s := range round.silent {
+				s.live.probeOverdue = true
+			}
+			round.silent = nil
+			round.wake()
+		}
+		p.rounds[0] = nil
+		p.rounds, p.first = p.rounds[1:], p.first+1
+	}
+}
+
+// due is when expire has work; 0: never.
+func (p *lockProbes) due() int64 {
+	if len(p.rounds) == 0 {
+		return 0
+	}
+	return p.rounds[0].until
+}

@@ -1,0 +1,79 @@
+package mds
+
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/mds/filelock"
+)
+
+const (
+	// maxYieldNs is how long a request for a free range stays behind earlier waiters. It ends
+	// cycles that the rank cannot see: see filelock.Table.Overtake.
+	maxYieldNs = 2e9
+	// yieldRestNs is the pause after a scan for each comparison that it made, which keeps the
+	// scans of long queues to a small share of a processor.
+	yieldRestNs = 500
+)
+
+// lockYields watches the files on which a blocking request may be yielding to earlier waiters.
+type lockYields struct {
+	files  []*inode
+	listed map[*inode]bool
+	due    int64 // of the next scan; 0: none
+	rest   int64 // no scan before this
+}
+
+// changed notes a change of in's lock table. A new waiter there may close a cycle through any
+// of the listed files.
+func (y *lockYields) changed(in *inode, now int64) {
+	if t := in.file.locks; t != nil && t.MayYield() && !y.listed[in] {
+		if y.listed == nil {
+			y.listed = map[*inode]bool{}
+		}
+		y.files, y.listed[in] = append(y.files, in), true
+	}
+	if len(y.files) > 0 {
+		y.due = max(now, y.rest, 1)
+	}
+}
+
+// endYields grants the requests that must yield no longer.
+func (r *Rank) endYields() {
+	y := &r.yields
+	if y.due == 0 || r.now < y.due {
+		return
+	}
+	y.due, y.rest = 0, r.now+1
+	y.files = slices.DeleteFunc(y.files, func(in *inode) bool {
+		keep := in.file != nil && in.file.locks != nil && r.overtakeOn(in)
+		if !keep {
+			delete(y.listed, in)
+		}
+		return !keep
+	})
+}
+
+// overtakeOn scans one file and reports whether it must be scanned again.
+func (r *Rank) overtakeOn(in *inode) (again bool) {
+	y := &r.yields
+	woken, cost := in.file.locks.Overtake(func(w *filelock.Waiter) bool {
+		q := r.flocking[w.Req]
+		if q == nil {
+			return false // its request is still on the way from another rank
+		}
+		if q.lock.yieldUntil == 0 {
+			q.lock.yieldUntil = r.now + maxYieldNs
+		}
+		if r.now >= q.lock.yieldUntil {
+			return true
+		}
+		again, y.due = true, soonest(y.due, q.lock.yieldUntil)
+		return false
+	})
+	y.rest += int64(cost) * yieldRestNs
+	if len(woken) == 0 {
+		return again
+	}
+	r.grantFileLocks(in, woken, 0)
+	return true
+}
