@@ -95,6 +95,7 @@ type Caller struct {
 	UID, GID, PID uint32
 	Cancel        <-chan struct{}
 	Killed        func(pid uint32) bool
+	Request       uint64 // the kernel's number of the request
 
 	Op  string   // for people: the kernel's request …
 	Ino wire.Ino // … and its object

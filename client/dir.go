@@ -252,6 +252,7 @@ func (r *Rows) Entry(e *DirEntry) (out Entry, ok bool) {
 	if ino, right := c.mayName(r.dir, e.Name); ino == e.Ino && in.steady(in.shown) {
 		if t := c.mayTell(r.k, r.dir, e.Name, right); t > 0 {
 			r.tell(e.Name, t)
+			r.dir.dir.told.bind(e.Name, e.Ino)
 			out.TTL = time.Duration(t)
 			if !in.known && in.shownBy == nil {
 				in.shownBy = r.dir // an invalidation of its attributes would miss it until the row is taken in

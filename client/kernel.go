@@ -1,6 +1,7 @@
 package client
 
 import (
+	"slices"
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
@@ -18,8 +19,8 @@ import (
 // revalidates is not waited for and would set its timeout behind the expiry (N3): so the
 // threads that were answered are watched until they have gone on. And it blocks while a
 // CREATE or LOOKUP of this mount is parked in the directory (N4, F5), perhaps behind the very
-// request that waits for our ack: so it is waited for no longer than the timeouts last. That
-// is why timeouts are short, and given only in a directory that has been calm.
+// request that waits for our ack: the names are then revalidated, which takes no lock
+// (expiry.go). Should that fail too, their timeouts are waited for, which is why these are short.
 //
 // NOTIFY_INC_EPOCH would have neither hole, but whatever the next walk meets is thrown out,
 // with all that is mounted on it (N2).
@@ -38,8 +39,8 @@ type Namer interface {
 }
 
 const (
-	// nameTimeout is how long the kernel may trust a name, and so how long a revoke can be held
-	// up by a request of this mount that is parked in the directory.
+	// nameTimeout is how long the kernel may trust a name, and so how long a revoke is held up
+	// if the name can be neither expired nor revalidated.
 	nameTimeout = int64(time.Second)
 	// calmTaken and calmOwn: no timeouts are given for so long after a right to names of the
 	// directory was taken back, and after a change of our own: who makes names beside others
@@ -93,6 +94,8 @@ func (c *Client) tell(k *Caller, dir *Inode, name string, right Right) (ttl time
 	}
 	at = c.now()
 	dir.dir.told.note(name, at+t)
+	ino, _ := c.cover(dir, name)
+	dir.dir.told.bind(name, ino)
 	c.writes(k, dir, name)
 	return time.Duration(t), at
 }
@@ -163,16 +166,13 @@ func (c *Client) expire(dir *Inode, pass func(name string) bool) {
 	if len(names) == 0 {
 		return
 	}
-	after := time.Duration(timeoutOf(n)) + 10*time.Millisecond
 	c.unlockFlush()
 	c.tookIn(n, dir.ino, threads)
-	byTime := !expireNames(n, dir.ino, names, after, c.closed)
+	byTime := !c.expireNames(n, dir, names)
 	c.mu.Lock()
 	t.gone(names, threads, c.now()+timeoutOf(n))
 	dir.changed.wake()
 	if byTime {
-		c.log.Info().Stringer("dir", dir.ino).Strs("names", names).
-			Msg("names expired by time: a request of this mount is parked in the directory")
 		t.stalls++
 		t.stalled = c.now()
 	}
@@ -226,27 +226,6 @@ func (c *Client) tookIn(n Namer, dir wire.Ino, threads []uint32) {
 	}
 }
 
-// expireNames tells the kernel; false: it has forgotten by itself before it heard.
-func expireNames(n Namer, dir wire.Ino, names []string, after time.Duration, closed <-chan struct{}) bool {
-	done := make(chan struct{})
-	go func() {
-		for _, name := range names {
-			n.Name(dir, name)
-		}
-		close(done)
-	}()
-	over := time.NewTimer(after)
-	defer over.Stop()
-	select {
-	case <-done:
-		return true
-	case <-over.C:
-		return false
-	case <-closed:
-		return true
-	}
-}
-
 // unlockedWait waits for ch without the lock; false: the client was closed.
 func (c *Client) unlockedWait(ch <-chan struct{}) bool {
 	c.unlockFlush()
@@ -261,7 +240,7 @@ func (c *Client) unlockedWait(ch <-chan struct{}) bool {
 
 // ownChange notes that a change of names of ours begins; the function that it returns, that it
 // has ended with err. Who was killed while it waits lets the kernel go on, with the names as
-// they were before, while the change may come about: not before their time is over, and there are
+// they were before, while the change may come about: not before they are expired, and there are
 // no new timeouts until the answer has come, since the rank asks the author of a change for nothing.
 func (c *Client) ownChange(dirs ...*Inode) (ended func(err error, cl *call, names ...string)) {
 	for _, d := range dirs {
@@ -300,37 +279,10 @@ func (c *Client) ownChange(dirs ...*Inode) (ended func(err error, cl *call, name
 	}
 }
 
-// outlast waits until the kernel trusts none of the names. It gets no new timeouts meanwhile. A
-// timeout begins when it is taken in, so all of it is waited for.
+// outlast waits until the kernel trusts none of the names. It gets no new timeouts meanwhile.
 func (c *Client) outlast(dirs []*Inode, names []string) {
-	n := c.namer
-	if n == nil {
-		return
-	}
-	trusted := false
 	for _, d := range dirs {
-		t := &d.dir.told
-		trusts := t.trusted(c.now())
-		for _, name := range names {
-			if trusts(name) {
-				trusted = true
-				threads := t.of(name)
-				c.unlockFlush()
-				c.tookIn(n, d.ino, threads)
-				c.mu.Lock()
-			}
-		}
-	}
-	if !trusted {
-		return
-	}
-	t := time.NewTimer(time.Duration(timeoutOf(n)))
-	defer t.Stop()
-	c.unlockFlush()
-	defer c.mu.Lock()
-	select {
-	case <-t.C:
-	case <-c.closed:
+		c.expire(d, func(name string) bool { return slices.Contains(names, name) })
 	}
 }
 

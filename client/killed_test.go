@@ -89,15 +89,26 @@ func TestARenameThatWasGivenUpMovesNoName(t *testing.T) {
 		w.play(t, "lookup l d a", "r2 lookup d/a")
 		w.play(t, "reply lookup ino=a caps=pAsLs", "l: a")
 		w.tells(d, "a")
+		locked := lockedKernel{unlock: make(chan struct{})}
+		defer close(locked.unlock)
+		w.c.SetNotifier(locked)
 		go func() { w.c.Rename(killedCaller(func() {}), d, "a", d, "b", 0) }()
 		synctest.Wait()
 		w.events = nil
 		w.play(t, "reply rename")
 		w.c.mu.Lock()
 		in := w.c.inodes[d]
-		if !in.dir.told.trusted(w.c.now())("a") {
-			t.Error("it is believed that the kernel does not trust the old name any more")
+		if !in.dir.told.tracks("a") || in.dir.told.tracks("b") {
+			t.Error("it is believed that the kernel has moved the name")
 		}
 		w.c.mu.Unlock()
 	})
 }
+
+// lockedKernel expires no name before unlock is closed.
+type lockedKernel struct {
+	kernelOf
+	unlock chan struct{}
+}
+
+func (k lockedKernel) Name(wire.Ino, string) { <-k.unlock }

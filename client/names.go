@@ -91,6 +91,7 @@ func (c *Client) applyReply(cl *call) {
 		c.renamed(dir, cl, m.Lease)
 	case cl.in != nil:
 		c.changedName(cl, dir, r.Name, cl.in.ino, m.Lease)
+		dir.rebind(r.Name, cl.in.ino)
 		if r.Op == wire.OpCreate && m.Far == nil {
 			cl.in.cap.told |= r.Want
 		}
@@ -175,6 +176,9 @@ func (c *Client) renamed(dir *Inode, cl *call, l *wire.Lease) {
 	}
 	if r.RenameFlags&wire.RenameExchange == 0 {
 		to = 0
+	}
+	if okFrom {
+		nd.rebind(r.NewName, from)
 	}
 	set(dir, r.Name, to, nil)
 	set(nd, r.NewName, from, l)
@@ -272,6 +276,7 @@ func (c *Client) Lookup(k *Caller, dir wire.Ino, name string) (e Entry, err erro
 		}
 		return e, eNOENT
 	}
+	d.rebind(name, in.ino)
 	shown := in.shown
 	e, err = c.entry(k, in)
 	// The wait for attributes, if there was one, may have changed what the name leads to.

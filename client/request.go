@@ -258,6 +258,9 @@ func (s *session) unanswered() (out []*call) {
 func (c *Client) do(k *Caller, r *wire.Request) (*call, error) {
 	r.UID, r.GID, r.PID = k.UID, k.GID, k.PID
 	cl := c.start(r)
+	if r.Op == wire.OpRename {
+		c.noteRename(k, r, cl)
+	}
 	return cl, c.finish(k, cl)
 }
 

@@ -34,18 +34,22 @@ func TestWhichTimesAreBelieved(t *testing.T) {
 	}
 }
 
-// Who writes to a file of the future brings it back to now, if nobody else can be writing; that counts as setting its time.
+// A write brings a future mtime back to now, which counts as setting it. Beside other writers it leaves one that comes from a write.
 func TestAWriteEndsAFuture(t *testing.T) {
-	now, future := wire.Time{Sec: 100}, wire.Time{Sec: 900}
-	for _, b := range []caps.Bits{caps.FileWr, caps.FileWr | caps.FileExcl} {
+	past, now, future := wire.Time{Sec: 1}, wire.Time{Sec: 100}, wire.Time{Sec: 900}
+	for _, x := range []struct {
+		bits        caps.Bits
+		ctime, want wire.Time
+		seq         uint32
+	}{
+		{caps.FileWr, past, now, 3},
+		{caps.FileWr, future, future, 2},
+		{caps.FileWr | caps.FileExcl, future, now, 3},
+	} {
 		in := &Inode{c: &Client{}, timeSeq: 2}
-		in.cap.implemented, in.attr.Mtime = b, future
-		want, seq := future, uint32(2)
-		if b.Has(caps.FileExcl) {
-			want, seq = now, 3
-		}
-		if in.touch(now); in.attr.Mtime != want || in.timeSeq != seq || in.attr.Ctime != now {
-			t.Errorf("under %v: mtime %v, ctime %v, seq %d", b, in.attr.Mtime, in.attr.Ctime, in.timeSeq)
+		in.cap.implemented, in.attr.Mtime, in.attr.Ctime = x.bits, future, x.ctime
+		if in.touch(now); in.attr.Mtime != x.want || in.timeSeq != x.seq || in.attr.Ctime != wire.MaxTime(now, x.ctime) {
+			t.Errorf("%+v: mtime %v, ctime %v, seq %d", x, in.attr.Mtime, in.attr.Ctime, in.timeSeq)
 		}
 	}
 }

@@ -1,5 +1,11 @@
 package client
 
+import (
+	"maps"
+
+	"github.com/capstan-fs/capstan/wire"
+)
+
 // toldNames is what the kernel was told of the names of one directory. A timeout begins when it is
 // taken in, at an unknown moment: until it has been seen that the thread has gone on, the name is
 // under way, and from then on it is trusted for one timeout more.
@@ -16,6 +22,9 @@ type toldNames struct {
 	stalls   uint              // that had to wait for the timeouts to end
 	stalled  int64             // when the last of them did
 	swept    int64             // when names that are trusted no more were last looked for
+
+	inos   map[string]wire.Ino // behind the names that exist
+	rename *ownRename
 }
 
 // answer is one that a thread was given, about a name or about rows of a listing.
@@ -83,12 +92,12 @@ func (t *toldNames) of(name string) (threads []uint32) {
 
 // sweep forgets names that are trusted no more, and reports whether nothing is left.
 func (t *toldNames) sweep(now int64) bool {
-	if len(t.threads) > 0 || t.writing > 0 || t.expiring > 0 {
+	if len(t.threads) > 0 || t.writing > 0 || t.expiring > 0 || t.rename != nil && t.changing > 0 {
 		if now-t.swept < 5*nameTimeout {
 			return false
 		}
 	} else if now >= t.last {
-		t.until, t.threads = nil, nil
+		t.until, t.threads, t.inos, t.rename = nil, nil, nil, nil
 		return true
 	}
 	t.swept = now
@@ -98,6 +107,7 @@ func (t *toldNames) sweep(now int64) bool {
 			delete(t.until, name)
 		}
 	}
+	maps.DeleteFunc(t.inos, func(name string, _ wire.Ino) bool { return !t.tracks(name) })
 	return false
 }
 
@@ -191,9 +201,13 @@ func moved(from *dirState, name string, to *dirState, nname string, exchange boo
 			}
 		}
 	}
-	put(to, nname, u, ofName)
-	if exchange {
+	source, target := from.told.inos[name], to.told.inos[nname]
+	if put(to, nname, u, ofName); u != 0 {
+		to.told.bind(nname, source)
+	}
+	if exchange && v != 0 {
 		put(from, name, v, ofOther)
+		from.told.bind(name, target)
 	}
 }
 

@@ -73,6 +73,9 @@ func (c *Client) kernelAttr(in *Inode) int64 {
 	if !in.known && in.shownBy == nil || in.oldPages || c.mayAttr(in, wire.MaskAll) == NoRight || in.cap.job {
 		return 0
 	}
+	if in.dir != nil && len(in.dir.told.leaving) > 0 {
+		return 0 // revalidation of its names begins with a GETATTR (N8)
+	}
 	now := c.now()
 	t := min(c.kernel, in.at.valid-now)
 	if t <= 0 {

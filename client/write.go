@@ -235,10 +235,11 @@ func (c *Client) wrote(in *Inode, off, end uint64) {
 	c.makeDirty(in)
 }
 
-// touch is what a write does to the times. An mtime in the future comes back to now if nobody else can be writing.
+// touch is what a write does to the times. An mtime in the future comes back to now. Beside other
+// writers that holds only for one that was set: theirs may just be from a clock that is ahead.
 func (in *Inode) touch(now wire.Time) {
 	a := &in.attr
-	if now.Before(a.Mtime) && in.cap.implemented.Has(caps.FileExcl) {
+	if a.Ctime.Before(a.Mtime) || now.Before(a.Mtime) && in.cap.implemented.Has(caps.FileExcl) {
 		a.Mtime = now
 		in.timeSeq++
 	}
@@ -318,6 +319,9 @@ func (in *Inode) storedLate(now wire.Time) { in.late, in.lateSeq = now, in.timeS
 func (in *Inode) tellLate() {
 	a := &in.attr
 	if in.timeSeq == in.lateSeq || a.Ctime.Before(in.late) {
+		if a.Ctime.Before(a.Mtime) {
+			in.touch(in.late)
+		}
 		a.Mtime = wire.MaxTime(a.Mtime, in.late)
 	}
 	a.Ctime = wire.MaxTime(a.Ctime, in.late)

@@ -305,6 +305,13 @@ func (d *device) ended() bool {
 	return d.over
 }
 
+// pending reports whether a request has been read and its reply is not written yet.
+func (d *device) pending(unique uint64) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.open[unique] != nil
+}
+
 // work answers one request.
 func (d *device) work(j *job, req []byte) {
 	op := opcode(req)
@@ -312,15 +319,15 @@ func (d *device) work(j *job, req []byte) {
 	out, room := d.answerRoom(j, op, req, two[:0])
 	in := [1][]byte{req}
 	n, st := d.ps.HandleRequest(in[:], out)
-	d.mu.Lock()
-	delete(d.open, j.unique)
-	d.mu.Unlock()
 	if st != fuse.OK {
 		d.log.Error().Str("op", nameOf(op)).Stringer("status", st).Msg("a request of the kernel's that is not understood")
 		d.refuse(j, op)
 	} else if n > 0 && !j.told {
 		d.answer(j, op, out, n)
 	}
+	d.mu.Lock()
+	delete(d.open, j.unique)
+	d.mu.Unlock()
 	if j.after != nil {
 		j.after()
 	}

@@ -22,6 +22,7 @@ type fileSystem struct {
 	wrong              wrong.Set // seeded bugs
 	dev                *device
 	watches            bool // threads can be looked at: see watchable
+	own                revalidator
 }
 
 func newFileSystem(c *client.Client, _ options, log zerolog.Logger) *fileSystem {
@@ -36,13 +37,19 @@ func (fs *fileSystem) String() string { return "capstan" }
 func (fs *fileSystem) caller(h *fuse.InHeader) client.Caller {
 	op := h.Opcode % numOps
 	opCounts[op].Add(1)
-	return client.Caller{UID: h.Uid, GID: h.Gid, PID: h.Pid, Cancel: fs.dev.cancel(h.Unique), Killed: fs.killed, Op: opNames[op], Ino: fs.ino(h.NodeId)}
+	fs.places.used(h.NodeId, h.Pid)
+	return client.Caller{UID: h.Uid, GID: h.Gid, PID: h.Pid, Request: h.Unique, Cancel: fs.dev.cancel(h.Unique), Killed: fs.killed, Op: opNames[op], Ino: fs.ino(h.NodeId)}
 }
 
 func (fs *fileSystem) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
+	if w := fs.own.walkOf(h); w != nil {
+		return fs.own.lookup(w, place{h.NodeId, name}, out)
+	}
 	k := fs.caller(h)
 	e, err := fs.c.Lookup(&k, fs.ino(h.NodeId), name)
-	if e.TTL > 0 {
+	timed := e.TTL > 0
+	fs.follow(place{h.NodeId, name}, &e, h.Pid)
+	if timed {
 		if err == nil {
 			fs.entry(h.NodeId, name, out, &e)
 		} // else node id 0: the absence may be trusted
@@ -53,6 +60,14 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name stri
 	}
 	fs.entry(h.NodeId, name, out, &e)
 	return fuse.OK
+}
+
+// follow lets the kernel move a directory that another host has renamed. The answer then has no
+// timeouts, so that the next request shows whether the move was made.
+func (fs *fileSystem) follow(p place, e *client.Entry, thread uint32) {
+	if e.Attr.Mode&unix.S_IFMT == unix.S_IFDIR && fs.places.follow(p, e.Ino, thread) {
+		e.TTL, e.Attr.TTL = 0, 0
+	}
 }
 
 // entry fills what the kernel is told of a name.
@@ -81,6 +96,9 @@ func (fs *fileSystem) Forget(nodeid, nlookup uint64) {
 }
 
 func (fs *fileSystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
+	if w := fs.own.walkOf(&in.InHeader); w != nil {
+		return fs.own.getAttr(w, in.NodeId, out)
+	}
 	k := fs.caller(&in.InHeader)
 	if a, some := fs.c.Modes(fs.ino(in.NodeId)); some && fs.watches && inCall(in.Pid, walks) {
 		fillAttr(&out.Attr, &a)
@@ -318,6 +336,7 @@ func (fs *fileSystem) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *
 			return false
 		}
 		if x, ok := rows.Entry(e); ok { // the reference is counted only for a row that fits
+			fs.follow(place{in.NodeId, e.Name}, &x, listing)
 			fs.entry(in.NodeId, e.Name, o, &x)
 			o.SetEntryTimeout(x.TTL)
 		}

@@ -18,6 +18,8 @@ type options struct {
 	flags      uintptr
 	max        int
 	names      names
+	noBoost    bool // no_thread_boost
+	noRWCache  bool // no_rw_cache
 }
 
 // names is whether the kernel may be told for how long to trust a name.
@@ -58,6 +60,10 @@ func parseOptions(list []string) (options, error) {
 					return o, fmt.Errorf("mount option %q: want name_cache, name_cache=always or no_name_cache", s)
 				}
 				o.names = n
+			case "no_thread_boost":
+				o.noBoost = true
+			case "no_rw_cache":
+				o.noRWCache = true
 			case "ro":
 				o.flags |= unix.MS_RDONLY
 			case "allow_other":

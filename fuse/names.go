@@ -58,7 +58,9 @@ func clearTimeouts(b []byte) {
 // namer is a notifier of a kernel that can expire names.
 type namer struct {
 	notifier
+	*revalidator
 	always bool
+	boost  bool // a thread that is waited for and gets no processor is given priority
 }
 
 // Always implements client.Namer.

@@ -8,9 +8,7 @@ import (
 
 // places gives directories their node ids. The kernel keeps one dentry per directory inode:
 // when another host has moved a directory, a lookup at its new place makes it move the old
-// dentry, which it can only try (it needs locks out of order), and during a rename(), or
-// while the old parent is busy, the system call fails with ESTALE. So a directory found at
-// a place other than the one the kernel has it at is shown under another node id, and for
+// dentry, which can fail (moves.go). The directory is then shown under another node id, and for
 // the kernel it is another inode; st_ino is the same. The old id goes when it is forgotten.
 //
 // A node id is an inode number with the count of its directory's earlier places in the bits
@@ -22,6 +20,8 @@ type places struct {
 	at  map[place]uint64      // the node id shown there
 	all map[uint64]*shown     // by node id
 	ids map[wire.Ino][]uint64 // of directories that have a node id above 0
+
+	moves moves
 }
 
 type place struct {
@@ -149,6 +149,7 @@ func (t *places) forget(id, n uint64) {
 	}
 	t.unplace(id, s)
 	delete(t.all, id)
+	t.moves.end(id)
 	if id>>inoBits == 0 {
 		return
 	}
@@ -184,6 +185,7 @@ func (t *places) renamed(from, to place, exchange bool) {
 		}
 	}
 	if okA {
+		t.moves.end(a)
 		t.all[a].at = to
 		t.at[to] = a
 	}

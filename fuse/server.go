@@ -111,6 +111,7 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 	}
 	s.fs = newFileSystem(cfg.Client, o, cfg.Log)
 	s.fs.wrong = cfg.Wrong
+	s.fs.own.fs, s.fs.own.mountpoint = s.fs, dir
 	var offered uint64
 	s.dev, offered, err = newDevice(fd, s.fs, &fuse.MountOptions{
 		MaxBackground:        maxBackground,
@@ -152,7 +153,7 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 		if blind != nil {
 			cfg.Log.Info().Err(blind).Msg("the kernel is not trusted with names: it asks for each of them each time")
 		} else {
-			names = &namer{plain, o.names == wheneverOK}
+			names = &namer{plain, &s.fs.own, o.names == wheneverOK, !o.noBoost}
 		}
 	}
 	cfg.Client.SetNotifier(names)

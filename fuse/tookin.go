@@ -78,7 +78,7 @@ func (n *namer) TookIn(threads []uint32, limit time.Duration) []uint32 {
 				delete(of, th)
 				ran = append(ran, th)
 				continue
-			case state == 'R' && at == w.ran && w.ease == nil && time.Since(w.since) > starves:
+			case n.boost && state == 'R' && at == w.ran && w.ease == nil && time.Since(w.since) > starves:
 				w.ease = hurry(th)
 			}
 			late = append(late, th)

@@ -21,18 +21,24 @@ var walks = append([]int{unix.SYS_OPENAT, unix.SYS_OPENAT2, unix.SYS_MKDIRAT, un
 var seeks = []int{unix.SYS_LSEEK}
 
 // inCall reports whether a thread that waits for us is in one of these calls. False: it is not, or that cannot be seen.
-func inCall(thread uint32, calls []int) bool {
+func inCall(thread uint32, calls []int) bool { return isCall(currentCall(thread), calls) }
+
+// currentCall returns a thread's line of /proc/PID/syscall, or nil if it shows no call.
+func currentCall(thread uint32) []byte {
 	if thread == 0 {
-		return false
+		return nil
 	}
 	fd, err := unix.Open("/proc/"+strconv.Itoa(int(thread))+"/syscall", unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return false
+		return nil
 	}
 	defer unix.Close(fd)
-	var b [256]byte
-	n, err := unix.Read(fd, b[:])
-	return err == nil && isCall(b[:n], calls)
+	b := make([]byte, 256)
+	n, err := unix.Read(fd, b)
+	if err != nil || bytes.HasPrefix(b, []byte("running")) {
+		return nil
+	}
+	return b[:n]
 }
 
 // isCall judges a line of /proc/PID/syscall: the number of the call, six arguments, stack pointer, program counter. The
