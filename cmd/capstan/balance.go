@@ -14,7 +14,7 @@ import (
 
 // balanceCmd shows what metadata ranks have to do, and what is done about it.
 func balanceCmd() *cobra.Command {
-	cmd := &cobra.Command{Use: "balance", Short: "Show how busy the metadata ranks are, and which directories go where, and why"}
+	cmd := &cobra.Command{Use: "balance", Short: "Inspect and control the metadata balancer"}
 	sub := func(use, short string, show func(io.Writer, *mds.BalanceState), json func(*mds.BalanceState) any) {
 		var w where
 		c := &cobra.Command{Use: use, Short: short, Args: cobra.NoArgs,
@@ -33,8 +33,8 @@ func balanceCmd() *cobra.Command {
 		cmd.AddCommand(c)
 	}
 	all := func(s *mds.BalanceState) any { return s }
-	sub("status", "Show how busy each rank is, and with which directories", printLoads, all)
-	sub("plan", "Show what is being moved or would be, or why nothing is", printPlan, func(s *mds.BalanceState) any {
+	sub("status", "Show each rank's load and busiest directories", printLoads, all)
+	sub("plan", "Show the current or proposed migration plan", printPlan, func(s *mds.BalanceState) any {
 		return struct {
 			On    bool           `json:"on"`
 			Phase string         `json:"phase"`
@@ -42,7 +42,7 @@ func balanceCmd() *cobra.Command {
 			Plan  *balancer.Plan `json:"plan"`
 		}{s.On, s.Phase, s.Said, planOf(s)}
 	})
-	sub("history", "Show what was moved since rank 0's daemon has the rank, why, and what it brought", printHistory, func(s *mds.BalanceState) any { return s.History })
+	sub("history", "Show past migrations and their effect", printHistory, func(s *mds.BalanceState) any { return s.History })
 	for _, on := range []bool{true, false} {
 		cmd.AddCommand(turnCmd(on))
 	}
@@ -52,9 +52,9 @@ func balanceCmd() *cobra.Command {
 // turnCmd is `capstan balance on|off`.
 func turnCmd(on bool) *cobra.Command {
 	var w where
-	use, short := "off", "Move nothing from now on; what is under way ends where it is"
+	use, short := "off", "Disable the balancer until rank 0 restarts"
 	if on {
-		use, short = "on", "Let directories go to ranks with less to do"
+		use, short = "on", "Enable the balancer until rank 0 restarts"
 	}
 	c := &cobra.Command{Use: use, Short: short, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

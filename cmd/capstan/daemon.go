@@ -79,9 +79,9 @@ func monCmd() *cobra.Command {
 			})
 		}}
 	f.add(cmd, "log_level", "metrics_listen", "slow_op", "osds", "pool_size", "pool_min_size", "pg_num_meta", "pg_num_data")
-	cmd.Flags().StringVar(&name, "name", "a", "its name in the quorum")
-	cmd.Flags().StringVar(&data, "data", "", "data `directory` (else mon_data)")
-	cmd.Flags().StringVar(&listen, "listen", "", "`address` to listen on (else mon_listen)")
+	cmd.Flags().StringVar(&name, "name", "a", "monitor name: a, b, c, in the order of mon_addrs")
+	cmd.Flags().StringVar(&data, "data", "", "data `directory` (default: setting mon_data)")
+	cmd.Flags().StringVar(&listen, "listen", "", "`address` to listen on (default: setting mon_listen)")
 	return cmd
 }
 
@@ -92,7 +92,7 @@ func osdCmd() *cobra.Command {
 	var f confFlags
 	var id int
 	var data, listen string
-	cmd := &cobra.Command{Use: "osd --id N", Short: "Run an object storage daemon in the foreground; or show and steer OSDs", Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "osd --id N", Short: "Run an OSD in the foreground, or manage OSDs", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if id < 0 {
 				return errors.New("osd: name the OSD to run, as in `capstan osd --id 0` (OSDs are numbered from 0)")
@@ -107,10 +107,10 @@ func osdCmd() *cobra.Command {
 			})
 		}}
 	f.add(cmd, "log_level", "metrics_listen", "slow_op", "osd_size", "osd_host", "osd_rack", "osd_class", "osd_lease", "repl_grace", "osd_heartbeat", "scrub_every", "recovery_rate")
-	cmd.Flags().IntVar(&id, "id", -1, "number of the OSD")
+	cmd.Flags().IntVar(&id, "id", -1, "OSD id, counted from 0")
 	cmd.Flags().Lookup("id").DefValue = "0" // it has none: pflag hides a zero
-	cmd.Flags().StringVar(&data, "data", "", "data `directory` (else osd_data)")
-	cmd.Flags().StringVar(&listen, "listen", "", "`address` to listen on (else osd_listen)")
+	cmd.Flags().StringVar(&data, "data", "", "data `directory` (default: setting osd_data)")
+	cmd.Flags().StringVar(&listen, "listen", "", "`address` to listen on (default: setting osd_listen)")
 	return cmd
 }
 
@@ -130,8 +130,8 @@ func mdsCmd() *cobra.Command {
 			})
 		}}
 	f.add(cmd, "log_level", "metrics_listen", "slow_op", "session_validity", "revoke_deadline", "beacon_interval", "mds_recovery_budget", "mds_cache_memory", "mds_max_caps_per_client", "mds_dir_split", "mds_freeze_names", "mds_balance", "mds_balance_names", "mds_balance_interval", "mds_balance_min_gain", "mds_balance_min_load", "object_size")
-	cmd.Flags().StringVar(&name, "name", "a", "its name")
-	cmd.Flags().StringVar(&data, "data", "", "data `directory` (else mds_data)")
-	cmd.Flags().StringVar(&listen, "listen", "", "`address` to listen on (else mds_listen)")
+	cmd.Flags().StringVar(&name, "name", "a", "daemon name, unique in the cluster")
+	cmd.Flags().StringVar(&data, "data", "", "data `directory` (default: setting mds_data)")
+	cmd.Flags().StringVar(&listen, "listen", "", "`address` to listen on (default: setting mds_listen)")
 	return cmd
 }

@@ -20,8 +20,9 @@ import (
 func demoCmd() *cobra.Command {
 	var over conf.Overrides
 	var dir string
-	cmd := &cobra.Command{Use: "demo [MOUNTPOINT]", Short: "Run a whole cluster with a mount in this process", Args: cobra.MaximumNArgs(1),
-		Long: "Starts a monitor, three OSDs, an MDS and a mount in one process, over memory. What you write is kept in\nthe data directory: started again, everything is there. Ctrl-C stops it.",
+	cmd := &cobra.Command{Use: "demo [MOUNTPOINT]", Short: "Run a cluster and a mount in one process", Args: cobra.MaximumNArgs(1),
+		Long: `Runs a monitor, three OSDs, an MDS and a mount in one process until Ctrl-C. The data
+directory persists between runs.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			mnt := filepath.Join(dir, "mnt")
 			if len(args) == 1 {

@@ -19,7 +19,7 @@ import (
 )
 
 func devCmd() *cobra.Command {
-	cmd := &cobra.Command{Use: "dev", Short: "Run a cluster of separate processes on this machine"}
+	cmd := &cobra.Command{Use: "dev", Short: "Manage a test cluster on this host"}
 	cmd.AddCommand(devUpCmd(), devDownCmd(), devKillCmd(), devStatusCmd(), devScoreCmd())
 	return cmd
 }
@@ -33,8 +33,9 @@ func devUpCmd() *cobra.Command {
 	var over conf.Overrides
 	var dir string
 	var wrongs []string
-	cmd := &cobra.Command{Use: "up --dir D", Short: "Make a cluster in D, or start the one that is there", Args: cobra.NoArgs,
-		Long: "Starts every daemon of the cluster that does not run, and returns when a file could be created, fsynced and read back.",
+	cmd := &cobra.Command{Use: "up --dir D", Short: "Create a cluster, or start its stopped daemons", Args: cobra.NoArgs,
+		Long: `Creates a cluster in D, or starts its stopped daemons. Returns once a file can be
+written, synced and read back.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if slices.Contains(wrongs, "list") {
 				return listWrong(cmd.OutOrStdout())
@@ -61,7 +62,7 @@ func devUpCmd() *cobra.Command {
 			return nil
 		}}
 	cmd.Flags().StringVar(&dir, "dir", "", "`directory` of the cluster")
-	cmd.Flags().StringArrayVar(&wrongs, "wrong", nil, "switch on the seeded bug `NAME` in a new cluster, to score a test suite by whether it notices; repeatable; \"list\" names them")
+	cmd.Flags().StringArrayVar(&wrongs, "wrong", nil, "enable the seeded bug `name` (repeatable; \"list\" shows all)")
 	over.Flags(cmd.Flags(), "mons", "ranks", "standbys", "mds_balance", "mds_balance_names", "mds_balance_interval", "mds_balance_min_gain", "mds_balance_min_load", "osds", "osd_size", "pool_size", "pool_min_size", "pg_num_meta", "pg_num_data", "object_size", "log_level",
 		"session_validity", "revoke_deadline", "beacon_interval", "osd_lease", "repl_grace", "osd_heartbeat", "osd_down_grace", "osd_drop_grace", "scrub_every", "recovery_rate", "osd_out_after", "balance_every", "mon_election", "mds_recovery_budget", "dirty_expire", "dirty_max", "read_spread", "caps_wanted_delay", "metrics_listen", "slow_op")
 	over.Flags(cmd.Flags(), "mds_cache_memory", "mds_max_caps_per_client", "mds_dir_split", "mds_freeze_names")
@@ -86,7 +87,7 @@ func listWrong(out io.Writer) error {
 
 func devDownCmd() *cobra.Command {
 	var dir string
-	cmd := &cobra.Command{Use: "down --dir D", Short: "Stop exactly the processes of the cluster in D", Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "down --dir D", Short: "Stop the cluster's daemons", Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			d, err := cluster.OpenDev(dir)
 			if err != nil {
@@ -100,7 +101,7 @@ func devDownCmd() *cobra.Command {
 
 func devKillCmd() *cobra.Command {
 	var dir string
-	cmd := &cobra.Command{Use: "kill --dir D NAME…", Short: "End daemons of the cluster in D as a crash does (SIGKILL); `dev up` starts them again", Args: cobra.MinimumNArgs(1),
+	cmd := &cobra.Command{Use: "kill --dir D NAME…", Short: "Kill daemons with SIGKILL to simulate a crash", Args: cobra.MinimumNArgs(1),
 		RunE: func(_ *cobra.Command, names []string) error {
 			d, err := cluster.OpenDev(dir)
 			if err != nil {
@@ -115,7 +116,7 @@ func devKillCmd() *cobra.Command {
 func devStatusCmd() *cobra.Command {
 	var dir string
 	var asJSON bool
-	cmd := &cobra.Command{Use: "status --dir D", Short: "List the processes of the cluster in D", Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "status --dir D", Short: "List the cluster's processes", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			d, err := cluster.OpenDev(dir)
 			if err != nil {
@@ -134,7 +135,7 @@ func devStatusCmd() *cobra.Command {
 			return w.Flush()
 		}}
 	dirFlag(cmd, &dir)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "as a JSON array of {name, role, pid, addr, state}")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
 
@@ -170,6 +171,6 @@ func statusCmd() *cobra.Command {
 			return nil
 		}}
 	f.add(cmd)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "as JSON")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }

@@ -18,10 +18,11 @@ func fsckCmd() *cobra.Command {
 	var f confFlags
 	var asJSON, docs bool
 	var opt cluster.FsckOptions
-	cmd := &cobra.Command{Use: "fsck", Short: "Prove the tree: names, inodes, links, directories, data, index; exit status 0 clean, 1 repaired, 4 left, 8 failed", Args: cobra.NoArgs,
-		Long: "Reads all metadata objects and the names of all data objects, and says what cannot be. The rank may run or not: the journal is\n" +
-			"followed meanwhile. Nothing is written without --repair, which needs the metadata daemons to be stopped; the old bytes of every\n" +
-			"change go to an undo log first, which --undo puts back. Exit status: 0 clean, 1 all that was found is repaired, 4 something is left, 8 failed.",
+	cmd := &cobra.Command{Use: "fsck", Short: "Check and repair file system consistency", Args: cobra.NoArgs,
+		Long: `Checks all metadata and the names of all data objects. Checking is safe on a running
+cluster. A repair needs all MDS daemons stopped and writes an undo log.
+
+Exit status: 0 clean, 1 repaired, 4 errors remain, 8 the check failed.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if docs {
 				return fsck.WriteCodes(cmd.OutOrStdout())
@@ -34,11 +35,11 @@ func fsckCmd() *cobra.Command {
 			return err
 		}}
 	f.add(cmd)
-	cmd.Flags().BoolVar(&opt.Repair, "repair", false, "mend what can be mended")
-	cmd.Flags().StringVar(&opt.UndoPath, "undo-log", "", "`file` that a repair writes old bytes to (capstan-fsck-DATE.undo in this directory); it must not exist")
-	cmd.Flags().StringVar(&opt.Undo, "undo", "", "put back what the undo log in `file` holds")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "as JSON")
-	cmd.Flags().BoolVar(&docs, "docs", false, "print the table of codes of docs/reference/fsck.md")
+	cmd.Flags().BoolVar(&opt.Repair, "repair", false, "repair the findings; stop all MDS daemons first")
+	cmd.Flags().StringVar(&opt.UndoPath, "undo-log", "", "new `file` for the undo log (default capstan-fsck-DATE.undo)")
+	cmd.Flags().StringVar(&opt.Undo, "undo", "", "revert a repair from its undo `file`")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.Flags().BoolVar(&docs, "docs", false, "print the finding codes as Markdown")
 	cmd.MarkFlagsMutuallyExclusive("repair", "undo")
 	return cmd
 }

@@ -20,7 +20,8 @@ func (e exitError) Error() string { return fmt.Sprintf("exit status %d", int(e))
 func healthCmd() *cobra.Command {
 	var f confFlags
 	var asJSON, docs bool
-	cmd := &cobra.Command{Use: "health", Short: "Say what is wrong, why, and which command helps; exit status 0 ok, 1 warnings, 2 errors, 3 nobody answers", Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "health", Short: "Report problems and how to fix them", Args: cobra.NoArgs,
+		Long: "Reports problems and how to fix them.\n\nExit status: 0 healthy, 1 warnings, 2 errors, 3 no monitor answers.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if docs {
 				return cluster.WriteHealthDocs(cmd.OutOrStdout())
@@ -45,8 +46,8 @@ func healthCmd() *cobra.Command {
 			return err
 		}}
 	f.add(cmd)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "as JSON")
-	cmd.Flags().BoolVar(&docs, "docs", false, "print docs/reference/health.md")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.Flags().BoolVar(&docs, "docs", false, "print the reference page as Markdown")
 	return cmd
 }
 
@@ -54,7 +55,7 @@ func healthCmd() *cobra.Command {
 func pgQueryCmd() *cobra.Command {
 	var f confFlags
 	var asJSON bool
-	cmd := &cobra.Command{Use: "query PG", Short: "Show one placement group as the monitors and each OSD of this machine see it", Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{Use: "query PG", Short: "Show a PG as the monitors and local OSDs see it", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			env, err := f.tool()
 			if err != nil {
@@ -71,14 +72,14 @@ func pgQueryCmd() *cobra.Command {
 			return show(cmd, b, asJSON)
 		}}
 	f.add(cmd)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "as JSON")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
 
 // osdPerfCmd shows how fast the OSDs of this machine are.
 func osdPerfCmd() *cobra.Command {
 	var w where
-	cmd := &cobra.Command{Use: "perf", Short: "Show how long operations and log commits of this machine's OSDs take", Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "perf", Short: "Show operation and commit latency of local OSDs", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var rows []json.RawMessage
 			for _, name := range cluster.DaemonsIn(w.find()) {

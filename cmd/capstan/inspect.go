@@ -19,9 +19,9 @@ type where struct {
 }
 
 func (w *where) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&w.dir, "dir", "", "`directory` of a dev or demo cluster (else the one that the configuration lies in)")
-	cmd.Flags().StringVar(&w.conf, "conf", "", "configuration `file` (else $CAPSTAN_CONF, else "+conf.SystemFile+")")
-	cmd.Flags().BoolVar(&w.json, "json", false, "as JSON")
+	cmd.Flags().StringVar(&w.dir, "dir", "", "`directory` above the daemons' data (default: that of --conf)")
+	cmd.Flags().StringVar(&w.conf, "conf", "", confHelp)
+	cmd.Flags().BoolVar(&w.json, "json", false, "print JSON")
 }
 
 func (w *where) find() string {
@@ -34,7 +34,7 @@ func (w *where) find() string {
 // addRank is add with a choice of rank.
 func (w *where) addRank(cmd *cobra.Command) {
 	w.add(cmd)
-	cmd.Flags().IntVar(&w.num, "rank", 0, "which metadata `rank` to ask")
+	cmd.Flags().IntVar(&w.num, "rank", 0, "metadata `rank` to query")
 }
 
 // rank asks the rank's daemon.
@@ -48,7 +48,7 @@ func (w *where) rank(cmd *cobra.Command, what string, args ...string) (json.RawM
 
 func sessionsCmd() *cobra.Command {
 	var w where
-	cmd := &cobra.Command{Use: "sessions", Short: "List the clients of the rank: where they are, what they hold, who is silent", Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "sessions", Short: "List a rank's client sessions", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			v, err := w.rank(cmd, "sessions")
 			if err != nil {
@@ -60,11 +60,12 @@ func sessionsCmd() *cobra.Command {
 	return cmd
 }
 
-const pathHelp = "PATH lies on a mount of this machine, or is a path in the volume; INO is an inode number (as `ls -i` or `stat` print it, or 0x1a)."
+const pathHelp = "PATH is on a local mount or relative to the volume root. INO is an inode number."
 
 func capsCmd() *cobra.Command {
 	var w where
-	cmd := &cobra.Command{Use: "caps PATH|INO", Short: "Show which client may cache what of a file or directory", Args: cobra.ExactArgs(1), Long: "Shows which client holds which caps on an inode, what it wants, and what it was asked to give back.\n" + pathHelp,
+	cmd := &cobra.Command{Use: "caps PATH|INO", Short: "Show the caps issued on an inode", Args: cobra.ExactArgs(1), Long: `Shows the caps that each client holds, wants and has been asked to release.
+` + pathHelp,
 		RunE: func(cmd *cobra.Command, args []string) error { return w.ofInode(cmd, "caps", args[0]) }}
 	w.addRanks(cmd)
 	return cmd
@@ -73,7 +74,7 @@ func capsCmd() *cobra.Command {
 // addRanks is add with a choice of one rank, where all are asked.
 func (w *where) addRanks(cmd *cobra.Command) {
 	w.add(cmd)
-	cmd.Flags().IntVar(&w.num, "rank", allRanks, "ask this metadata `rank` only (else whichever knows it)")
+	cmd.Flags().IntVar(&w.num, "rank", allRanks, "query only this metadata `rank`")
 	cmd.Flags().Lookup("rank").DefValue = "0" // not shown
 }
 
@@ -98,10 +99,10 @@ func (w *where) ofInode(cmd *cobra.Command, what, arg string) error {
 
 func whyCmd() *cobra.Command {
 	var w where
-	cmd := &cobra.Command{Use: "why [PATH|INO|PID|CLIENT:TID]", Short: "Show what waits, and for whom: from the process down to the owner of the wait", Args: cobra.MaximumNArgs(1),
-		Long: "Follows a wait from a process blocked in a mount over the request, the lock, the client that must give something back, or the\n" +
-			"placement group, down to whoever it is that everybody waits for, with since when, until when, and what helps.\n" +
-			"Without an argument, everything that waits. A decimal number is a process if there is one; CLIENT:TID is a request as `why` prints it.\n" + pathHelp,
+	cmd := &cobra.Command{Use: "why [PATH|INO|PID|CLIENT:TID]", Short: "Explain what a blocked process is waiting for", Args: cobra.MaximumNArgs(1),
+		Long: `Follows a wait from the blocked process through requests, locks and PGs to its cause.
+Without an argument, shows all waits. A decimal number is a PID if that process exists.
+` + pathHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			what := ""
 			if len(args) == 1 {
@@ -123,8 +124,9 @@ func whyCmd() *cobra.Command {
 
 func daemonCmd() *cobra.Command {
 	var w where
-	cmd := &cobra.Command{Use: "daemon NAME|MOUNTPOINT [COMMAND [ARG…]]", Short: "Ask a daemon or a mount of this machine over its admin socket",
-		Long: "Sends COMMAND to the admin socket of a daemon (mon.a, osd.0, mds.a) or of a mount, and prints the answer.\nWithout COMMAND, lists those that it knows.", Args: cobra.MinimumNArgs(1),
+	cmd := &cobra.Command{Use: "daemon NAME|MOUNTPOINT [COMMAND [ARG…]]", Short: "Send an admin command to a local daemon or mount",
+		Long: `Sends COMMAND to the admin socket of a daemon (mon.a, osd.0, mds.a) or a mount. Without
+COMMAND, lists the available commands.`, Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			what := "help"
 			if len(args) > 1 {
@@ -142,8 +144,9 @@ func daemonCmd() *cobra.Command {
 
 func syncCmd() *cobra.Command {
 	var asJSON bool
-	cmd := &cobra.Command{Use: "sync PATH", Short: "Make everything durable that was written through the mount of PATH", Args: cobra.ExactArgs(1),
-		Long: "Returns when everything that was written before through the mount that PATH lies on, data and names, survives the loss of\nany daemon and of power. sync(1) alone is not enough: the kernel does not tell a FUSE file system of it.",
+	cmd := &cobra.Command{Use: "sync PATH", Short: "Make all writes through a mount durable", Args: cobra.ExactArgs(1),
+		Long: `Returns once all earlier changes through the mount of PATH are durable. sync(1) is not
+enough, because the kernel does not pass it to FUSE file systems.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			v, err := cluster.Sync(cmd.Context(), args[0])
 			if err != nil || !asJSON {

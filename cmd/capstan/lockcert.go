@@ -23,13 +23,11 @@ func lockcertCmd() *cobra.Command {
 	var tap, json, listOnly, quiet bool
 	cmd := &cobra.Command{
 		Use:   "lockcert DIR [DIR…]",
-		Short: "Check what a shared file system promises of locks, names and data, on any mounts",
-		Long: `Checks locks (flock, fcntl, OFD), names, listings, attributes and data of the file system
-that is seen under the directories given, with worker processes on each of them. With one
-directory only processes on one mount are compared. Writes into a directory lockcert-* of its
-own and removes it. docs/reference/lockcert.md explains every check and how to read a counter-example.
+		Short: "Test any file system's locking and coherence",
+		Long: `Tests locks, names, listings, attributes and data through one or more mounts of any file
+system. Works in a temporary lockcert-* directory. See docs/guides/conformance.md.
 
-Exit status: 0 conformant, 1 not, 2 could not run.`,
+Exit status: 0 conformant, 1 not conformant, 2 could not run.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			out := c.OutOrStdout()
 			if listOnly {
@@ -55,17 +53,17 @@ Exit status: 0 conformant, 1 not, 2 could not run.`,
 	}
 	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { lockcertExit(lockcertBroken, err); return err })
 	f := cmd.Flags()
-	f.Uint64Var(&cfg.Seed, "seed", 0, "repeat the random choices of a run (0: draw one; every report names its seed)")
-	f.Float64Var(&cfg.Minutes, "minutes", 0, "repeat the races with new seeds for so long (default: each once)")
-	f.DurationVar(&cfg.Slice, "slice", 700*time.Millisecond, "time of one race in one placement")
-	f.DurationVar(&cfg.Patience, "patience", 0, "a call that takes longer counts as lost (default 10s; 2.5s after three checks that lost one)")
-	f.DurationVar(&cfg.Grace, "grace", 40*time.Millisecond, "a lock call that takes longer counts as waiting")
-	f.StringSliceVar(&cfg.Only, "only", nil, "checks to make: names, features or patterns, ! before one leaves it out")
-	f.StringVar(&cfg.Disturb, "disturb", "", "a shell `command` that restarts what serves the file system: the checks */failover run it while locks are held and awaited")
-	f.BoolVar(&listOnly, "list", false, "list the checks and what each promises, and make none")
+	f.Uint64Var(&cfg.Seed, "seed", 0, "random seed of a run to repeat")
+	f.Float64Var(&cfg.Minutes, "minutes", 0, "repeat the races with new seeds for this long")
+	f.DurationVar(&cfg.Slice, "slice", 700*time.Millisecond, "length of each race")
+	f.DurationVar(&cfg.Patience, "patience", 0, "timeout of one call (default 10s, 2.5s after three timeouts)")
+	f.DurationVar(&cfg.Grace, "grace", 40*time.Millisecond, "time after which a lock call counts as blocked")
+	f.StringSliceVar(&cfg.Only, "only", nil, "check names or `patterns`; a leading ! excludes")
+	f.StringVar(&cfg.Disturb, "disturb", "", "shell `command` that restarts the server, for */failover")
+	f.BoolVar(&listOnly, "list", false, "list the checks without running them")
 	f.BoolVar(&tap, "tap", false, "print TAP")
-	f.BoolVar(&json, "json", false, "print JSON, histories of counter-examples included")
-	f.BoolVarP(&quiet, "quiet", "q", false, "do not tell the progress on standard error")
+	f.BoolVar(&json, "json", false, "print JSON, including counterexamples")
+	f.BoolVarP(&quiet, "quiet", "q", false, "do not print progress")
 	return cmd
 }
 

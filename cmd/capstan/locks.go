@@ -14,9 +14,10 @@ func locksCmd() *cobra.Command {
 	var tables bool
 	cmd := &cobra.Command{
 		Use:   "locks PATH|INO | --tables",
-		Short: "Show the locks of a file or directory, or the tables that locks follow",
-		Long:  "Shows the state of each lock of an inode and of the dentry that leads to it, who holds it and who waits.\n" + pathHelp + "\n--tables prints the tables of the four lock classes: states, what they permit, how they move.",
-		Args:  cobra.MaximumNArgs(1),
+		Short: "Show an inode's metadata locks and file locks",
+		Long: `Shows the state, holders and waiters of each lock on an inode and its dentry.
+` + pathHelp,
+		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			switch {
 			case tables && len(args) > 0:

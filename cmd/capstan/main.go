@@ -43,7 +43,7 @@ func main() {
 func root() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:           "capstan",
-		Short:         "A shared POSIX volume: many hosts mount one file system and see one truth",
+		Short:         "Capstan is a distributed POSIX file system",
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		RunE:          func(c *cobra.Command, _ []string) error { return c.Help() },
@@ -57,22 +57,23 @@ func root() *cobra.Command {
 		}
 	}
 	osd := osdCmd()
-	pg := monWords("pg", "Show and examine placement groups", pgWords)
+	pg := monWords("pg", "Inspect and repair placement groups (PGs)", pgWords)
 	pg.AddCommand(scrubCmds()...)
 	osd.AddCommand(monWords("", "", osdWords).Commands()...)
-	osd.AddCommand(osdPerfCmd(), osdDrainCmd(), osdAddCmd(), osdFsckCmd(), monWords("crush", "Say where OSDs stand and what they weigh", crushWords))
+	osd.AddCommand(osdPerfCmd(), osdDrainCmd(), osdAddCmd(), osdFsckCmd(), monWords("crush", "Edit the CRUSH hierarchy", crushWords))
 	pg.AddCommand(pgQueryCmd())
 	pg.AddCommand(reviveCmds()...)
-	fs := monWords("fs", "Show and set the file system's ranks", fsWords)
+	fs := monWords("fs", "Manage metadata ranks", fsWords)
 	fs.AddCommand(subtreesCmd())
 	group("try", "Try it on this machine:", demoCmd(), devCmd())
 	group("use", "Use a volume:", mountCmd(), umountCmd(), syncCmd(), mountHelperCmd())
-	group("run", "Run and steer daemons:", monCmd(), osd, mdsCmd(), pg, poolCmd(),
-		fs, monWords("blocklist", "Show and add fenced clients and daemons", blocklistWords))
-	group("see", "See what goes on:", statusCmd(), healthCmd(), sessionsCmd(), capsCmd(), locksCmd(), whyCmd(), balanceCmd(), traceCmd(), daemonCmd(), metricsCmd(), configCmd(), versionCmd())
-	group("check", "Check a file system, ours or another:", fsckCmd(), lockcertCmd())
+	group("run", "Run and manage daemons:", monCmd(), osd, mdsCmd(), pg, poolCmd(),
+		fs, monWords("blocklist", "Manage fenced clients and daemons", blocklistWords))
+	group("see", "Inspect a cluster:", statusCmd(), healthCmd(), sessionsCmd(), capsCmd(), locksCmd(), whyCmd(), balanceCmd(), traceCmd(), daemonCmd(), metricsCmd(), configCmd(), versionCmd())
+	group("check", "Check a file system:", fsckCmd(), lockcertCmd())
 	cmd.AddCommand(lockcertWorkerCmd())
 	explainArgs(cmd)
+	setUpHelp(cmd)
 	return cmd
 }
 
@@ -120,7 +121,7 @@ type confFlags struct {
 }
 
 func (f *confFlags) add(cmd *cobra.Command, knobs ...string) {
-	cmd.Flags().StringVar(&f.path, "conf", "", "configuration `file` (else $CAPSTAN_CONF, else "+conf.SystemFile+")")
+	cmd.Flags().StringVar(&f.path, "conf", "", confHelp)
 	f.over.Flags(cmd.Flags(), knobs...)
 }
 
@@ -147,7 +148,7 @@ func (f *confFlags) tool() (*cluster.Env, error) {
 
 // later refuses a flag of a piece that is not built yet, unless it asks for what there is.
 func later(cmd *cobra.Command, name string, only int, what string) {
-	cmd.Flags().Int(name, only, what+fmt.Sprintf(" (only %d works so far)", only))
+	cmd.Flags().Int(name, only, fmt.Sprintf("must be %d; use dev up for %s", only, what))
 	check := cmd.PreRunE
 	cmd.PreRunE = func(c *cobra.Command, args []string) error {
 		if n, _ := c.Flags().GetInt(name); n != only {
@@ -161,7 +162,7 @@ func later(cmd *cobra.Command, name string, only int, what string) {
 }
 
 func versionCmd() *cobra.Command {
-	return &cobra.Command{Use: "version", Short: "Say which program this is", Args: cobra.NoArgs,
+	return &cobra.Command{Use: "version", Short: "Print the version", Args: cobra.NoArgs,
 		Run: func(cmd *cobra.Command, _ []string) {
 			version, revision, modified := "unreleased", "unknown", ""
 			if bi, ok := debug.ReadBuildInfo(); ok {
@@ -184,7 +185,7 @@ func versionCmd() *cobra.Command {
 func configCmd() *cobra.Command {
 	var f confFlags
 	var docs bool
-	cmd := &cobra.Command{Use: "config", Short: "Show the settings in force, or explain all of them", Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "config", Short: "Print the effective settings", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if docs {
 				fmt.Fprint(cmd.OutOrStdout(), conf.Docs())
@@ -197,6 +198,6 @@ func configCmd() *cobra.Command {
 			return err
 		}}
 	f.add(cmd)
-	cmd.Flags().BoolVar(&docs, "docs", false, "print docs/reference/config.md")
+	cmd.Flags().BoolVar(&docs, "docs", false, "print the reference page as Markdown")
 	return cmd
 }

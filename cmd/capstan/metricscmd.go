@@ -16,7 +16,7 @@ import (
 func metricsCmd() *cobra.Command {
 	var w where
 	var docs bool
-	cmd := &cobra.Command{Use: "metrics NAME|MOUNTPOINT | --docs", Short: "Show what a daemon or mount serves to Prometheus", Args: cobra.MaximumNArgs(1),
+	cmd := &cobra.Command{Use: "metrics NAME|MOUNTPOINT | --docs", Short: "Print the Prometheus metrics of a daemon or mount", Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case docs && len(args) == 0:
@@ -40,8 +40,8 @@ func metricsCmd() *cobra.Command {
 			_, err = io.Copy(cmd.OutOrStdout(), r.Body)
 			return err
 		}}
-	cmd.Flags().StringVar(&w.dir, "dir", "", "`directory` of a dev or demo cluster (else the one that the configuration lies in)")
-	cmd.Flags().StringVar(&w.conf, "conf", "", "configuration `file` (else $CAPSTAN_CONF)")
-	cmd.Flags().BoolVar(&docs, "docs", false, "print docs/reference/metrics.md")
+	cmd.Flags().StringVar(&w.dir, "dir", "", "`directory` above the daemons' data (default: that of --conf)")
+	cmd.Flags().StringVar(&w.conf, "conf", "", confHelp)
+	cmd.Flags().BoolVar(&docs, "docs", false, "print the reference page as Markdown")
 	return cmd
 }

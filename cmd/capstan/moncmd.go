@@ -50,50 +50,50 @@ func monWords(use, short string, words []word) *cobra.Command {
 				return w.print(cmd.OutOrStdout(), v)
 			}}
 		f.add(sub)
-		sub.Flags().BoolVar(&asJSON, "json", false, "as JSON")
+		sub.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 		cmd.AddCommand(sub)
 	}
 	return cmd
 }
 
 var osdWords = []word{
-	{use: "tree", short: "Show the OSDs under their hosts, with weights", ask: []string{"osd", "tree"}, print: printTree},
+	{use: "tree", short: "Show the CRUSH hierarchy", ask: []string{"osd", "tree"}, print: printTree},
 	{use: "df", short: "Show how full each OSD is", ask: []string{"osd", "df"}, print: printDF},
-	{use: "dump", short: "Show all that the monitors know of pools and OSDs", ask: []string{"osd", "dump"}},
-	{use: "down ID", short: "Mark an OSD down: a live one comes back by itself", ask: []string{"osd", "down"}, args: 1, done: "osd.%s is marked down; if it lives it comes back by itself"},
-	{use: "out ID", short: "Take an OSD out: its data moves to the others", ask: []string{"osd", "out"}, args: 1, done: "osd.%s is out: its data moves to the others, `capstan status` shows how far"},
-	{use: "in ID", short: "Take an OSD back in", ask: []string{"osd", "in"}, args: 1, done: "osd.%s is in: its share of the data moves there, `capstan status` shows how far"},
-	{use: "rm ID", short: "Forget an OSD that is stopped and holds nothing (after `osd drain`)", ask: []string{"osd", "rm"}, args: 1, done: "osd.%[1]s is forgotten, and `capstan dev up` does not start it; delete its directory, or it joins again with `capstan osd --id %[1]s`"},
-	{use: "reweight ID SHARE", short: "Give an OSD a share (0 to 1) of what its weight would bring", ask: []string{"osd", "reweight"}, args: 2, done: "osd.%s has its new share: data moves accordingly, `capstan status` shows how far"},
+	{use: "dump", short: "Print the OSD map", ask: []string{"osd", "dump"}},
+	{use: "down ID", short: "Mark an OSD down; a live one rejoins", ask: []string{"osd", "down"}, args: 1, done: "osd.%s is marked down; if it lives it comes back by itself"},
+	{use: "out ID", short: "Move an OSD's data elsewhere until it restarts", ask: []string{"osd", "out"}, args: 1, done: "osd.%s is out: its data moves to the others, `capstan status` shows how far"},
+	{use: "in ID", short: "Undo out or drain", ask: []string{"osd", "in"}, args: 1, done: "osd.%s is in: its share of the data moves there, `capstan status` shows how far"},
+	{use: "rm ID", short: "Remove a stopped, drained OSD", ask: []string{"osd", "rm"}, args: 1, done: "osd.%[1]s is forgotten, and `capstan dev up` does not start it; delete its directory, or it joins again with `capstan osd --id %[1]s`"},
+	{use: "reweight ID SHARE", short: "Scale an OSD's share of data (0 to 1)", ask: []string{"osd", "reweight"}, args: 2, done: "osd.%s has its new share: data moves accordingly, `capstan status` shows how far"},
 }
 
 var crushWords = []word{
-	{use: "move ID zone=Z|rack=R|host=H …", short: "Move an OSD in the hierarchy; what is not named stays", ask: []string{"osd", "crush", "move"}, args: 2, more: 2},
-	{use: "weight ID WEIGHT", short: "Set what an OSD weighs (1 is a TiB by custom)", ask: []string{"osd", "crush", "weight"}, args: 2},
-	{use: "class ID CLASS|none", short: "Set the class of an OSD's device (ssd, hdd, …)", ask: []string{"osd", "crush", "class"}, args: 2},
+	{use: "move ID zone=Z|rack=R|host=H …", short: "Change an OSD's CRUSH location", ask: []string{"osd", "crush", "move"}, args: 2, more: 2},
+	{use: "weight ID WEIGHT", short: "Set an OSD's CRUSH weight (1 per TiB)", ask: []string{"osd", "crush", "weight"}, args: 2},
+	{use: "class ID CLASS|none", short: "Set an OSD's device class", ask: []string{"osd", "crush", "class"}, args: 2},
 }
 
 var poolWords = []word{
 	{use: "ls", short: "List the pools", ask: []string{"pool", "ls"}},
-	{use: "create NAME [size=N] [min_size=N] [pg_num=N] [class=CLASS]", short: "Make a pool, on devices of a class if one is named", ask: []string{"pool", "create"}, args: 1, more: 4},
-	{use: "set NAME size|min_size|pg_num N", short: "Change how many replicas a pool has, how many a write needs, or split its PGs", ask: []string{"pool", "set"}, args: 3},
+	{use: "create NAME [size=N] [min_size=N] [pg_num=N] [class=CLASS]", short: "Create a pool", ask: []string{"pool", "create"}, args: 1, more: 4},
+	{use: "set NAME size|min_size|pg_num N", short: "Change a pool's replication or PG count", ask: []string{"pool", "set"}, args: 3},
 }
 
 var pgWords = []word{
-	{use: "ls", short: "List the placement groups: who serves, who is in sync, what each waits for", ask: []string{"pg", "dump"}},
-	{use: "give-up PG OSD UUID", short: "Give up a lost member of a PG, and what only it had", ask: []string{"pg", "give-up"}, args: 3},
+	{use: "ls", short: "List PGs with their members and state", ask: []string{"pg", "dump"}},
+	{use: "give-up PG OSD UUID", short: "Abandon a PG's lost member and its data", ask: []string{"pg", "give-up"}, args: 3},
 }
 
 var fsWords = []word{
-	{use: "status", short: "Show the ranks, who holds them and who stands by", ask: []string{"fs", "dump"}, print: printFS},
-	{use: "dump", short: "Show all that the monitors know of ranks", ask: []string{"fs", "dump"}},
-	{use: "set ranks N", short: "Set how many ranks there are: free daemons take new ones, and the highest stop when they own nothing", ask: []string{"fs", "set"}, args: 2},
-	{use: "repaired RANK", short: "Let a damaged rank be started again, after the object was restored", ask: []string{"fs", "repaired"}, args: 1},
+	{use: "status", short: "Show ranks and standbys", ask: []string{"fs", "dump"}, print: printFS},
+	{use: "dump", short: "Print the file system map", ask: []string{"fs", "dump"}},
+	{use: "set ranks N", short: "Set the number of active ranks", ask: []string{"fs", "set"}, args: 2},
+	{use: "repaired RANK", short: "Allow a damaged rank to start again", ask: []string{"fs", "repaired"}, args: 1},
 }
 
 var blocklistWords = []word{
-	{use: "ls", short: "List the fenced clients and daemons, and why", ask: []string{"blocklist", "ls"}},
-	{use: "add INSTANCE", short: "Fence an instance (as `capstan sessions` prints it): nothing of it is accepted any more", ask: []string{"blocklist", "add"}, args: 1},
+	{use: "ls", short: "List fenced instances", ask: []string{"blocklist", "ls"}},
+	{use: "add INSTANCE", short: "Fence an instance listed by sessions", ask: []string{"blocklist", "add"}, args: 1},
 }
 
 // osdState is how people read whether an OSD runs and whether it has a share of the data.

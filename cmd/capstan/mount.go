@@ -23,7 +23,7 @@ func mountCmd() *cobra.Command {
 	var f confFlags
 	var options, logFile, subdir string
 	var foreground bool
-	cmd := &cobra.Command{Use: "mount MOUNTPOINT", Short: "Mount the volume, in the background", Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{Use: "mount MOUNTPOINT", Short: "Mount the volume", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o, err := cluster.ParseMountOptions(options, false)
 			if err != nil {
@@ -56,10 +56,10 @@ func mountCmd() *cobra.Command {
 			return err
 		}}
 	f.add(cmd, "log_level", "dirty_expire", "dirty_max", "read_spread", "caps_wanted_delay", "metrics_listen", "slow_op")
-	cmd.Flags().StringVarP(&options, "options", "o", "", "mount `options`: ro, allow_other, subdir=DIR, … (docs/guides/mounting.md)")
+	cmd.Flags().StringVarP(&options, "options", "o", "", "mount `options`, such as ro,allow_other")
 	cmd.Flags().BoolVarP(&foreground, "foreground", "f", false, "stay in the foreground")
 	cmd.Flags().StringVar(&subdir, "subdir", "", "mount this `directory` of the volume instead of its root")
-	cmd.Flags().StringVar(&logFile, "log", "", "log `file` of a mount in the background (else log/ beside the configuration, if it exists)")
+	cmd.Flags().StringVar(&logFile, "log", "", "log `file` (default: in log/ beside --conf, if it exists)")
 	return cmd
 }
 
@@ -135,7 +135,7 @@ func mountHere(ctx context.Context, c *conf.Config, mnt string, o cluster.MountO
 
 func umountCmd() *cobra.Command {
 	var lazy, force bool
-	cmd := &cobra.Command{Use: "umount MOUNTPOINT", Short: "Take a mount away", Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{Use: "umount MOUNTPOINT", Short: "Unmount a volume", Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			how := cluster.Orderly
 			if lazy {
@@ -146,7 +146,7 @@ func umountCmd() *cobra.Command {
 			}
 			return cluster.Unmount(args[0], how)
 		}}
-	cmd.Flags().BoolVar(&lazy, "lazy", false, "detach now, end when the last open file is closed")
-	cmd.Flags().BoolVar(&force, "force", false, "detach now, and give errors to all who use it or wait for it: for a mount that hangs")
+	cmd.Flags().BoolVar(&lazy, "lazy", false, "detach now and finish at the last close")
+	cmd.Flags().BoolVar(&force, "force", false, "abort a hung mount, losing unwritten data")
 	return cmd
 }

@@ -138,7 +138,7 @@ func mountHelper(args []string) int {
 
 func mountHelperCmd() *cobra.Command {
 	var dir string
-	cmd := &cobra.Command{Use: "mount-helper", Short: "Install the helper of mount(8) and /etc/fstab: links to this program in /sbin", Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "mount-helper", Short: "Install the helper for mount(8) and /etc/fstab", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			exe, err := os.Executable()
 			if err != nil {

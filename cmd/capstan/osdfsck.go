@@ -11,13 +11,10 @@ import (
 // osdFsckCmd reads an OSD's store while the OSD is stopped.
 func osdFsckCmd() *cobra.Command {
 	var asJSON bool
-	cmd := &cobra.Command{Use: "fsck DIR", Short: "Read the whole store of a stopped OSD and say what is wrong with it", Args: cobra.ExactArgs(1),
-		Long: `Reads the database with its structure and checksums, the write-ahead log from where the
-database ends, and every block of every object, and looks for blocks with two owners. DIR is
-the OSD's data directory or the store in it. Nothing is changed. Exit status 1: something is
-wrong, named line by line. What is damaged here has replicas elsewhere: a damaged block is
-replaced when it is next read, written over or scrubbed; with a damaged database or log remove
-the directory and start the OSD again, it is filled anew.`,
+	cmd := &cobra.Command{Use: "fsck DIR", Short: "Check the store of a stopped OSD", Args: cobra.ExactArgs(1),
+		Long: `Verifies the database, log and every block in the data directory of a stopped OSD,
+without changing them. Exits with 1 on damage. Damaged blocks heal from replicas when
+read or scrubbed. For a damaged database or log, restart the OSD on an empty directory.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := store.FsckIn(args[0])
 			if err != nil {
@@ -53,6 +50,6 @@ the directory and start the OSD again, it is filled anew.`,
 			}
 			return nil
 		}}
-	cmd.Flags().BoolVar(&asJSON, "json", false, "as JSON")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }

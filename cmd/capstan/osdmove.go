@@ -15,8 +15,9 @@ import (
 func osdDrainCmd() *cobra.Command {
 	var f confFlags
 	var noWait, asJSON bool
-	cmd := &cobra.Command{Use: "drain ID", Short: "Move everything off an OSD, then say that it may be taken away", Args: cobra.ExactArgs(1),
-		Long: "Gives the OSD no share any more (`osd in ID` takes that back) and waits until no placement group needs it. Refused when too few hosts would be left.",
+	cmd := &cobra.Command{Use: "drain ID", Short: "Move all data off an OSD before removing it", Args: cobra.ExactArgs(1),
+		Long: `Moves all data off an OSD and waits until no PG needs it. Fails if too few hosts would
+remain. To undo it, run osd in.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			env, err := f.tool()
 			if err != nil {
@@ -43,8 +44,8 @@ func osdDrainCmd() *cobra.Command {
 			return nil
 		}}
 	f.add(cmd)
-	cmd.Flags().BoolVar(&noWait, "no-wait", false, "return when it is decided")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "as JSON")
+	cmd.Flags().BoolVar(&noWait, "no-wait", false, "return without waiting for completion")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
 
@@ -53,7 +54,7 @@ func osdAddCmd() *cobra.Command {
 	var f confFlags
 	var dir string
 	var asJSON bool
-	cmd := &cobra.Command{Use: "add", Short: "Add an OSD: to a dev cluster, or the command that does it on another host", Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "add", Short: "Add an OSD to a dev cluster, or print the next free id", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if dir != "" {
 				name, err := cluster.DevAddOSD(cmd.Context(), dir)
@@ -82,7 +83,7 @@ func osdAddCmd() *cobra.Command {
 			return err
 		}}
 	f.add(cmd)
-	cmd.Flags().StringVar(&dir, "dir", "", "`directory` of a dev cluster: start it there")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "as JSON")
+	cmd.Flags().StringVar(&dir, "dir", "", "start the OSD in the dev cluster in this `directory`")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }

@@ -10,7 +10,7 @@ import (
 
 // poolCmd is `pool`.
 func poolCmd() *cobra.Command {
-	cmd := monWords("pool", "Show and change pools", poolWords)
+	cmd := monWords("pool", "Manage pools", poolWords)
 	cmd.AddCommand(poolRmCmd())
 	return cmd
 }
@@ -18,8 +18,8 @@ func poolCmd() *cobra.Command {
 func poolRmCmd() *cobra.Command {
 	var f confFlags
 	var yes, asJSON bool
-	cmd := &cobra.Command{Use: "rm NAME", Short: "Remove a pool with all its objects, for good", Args: cobra.ExactArgs(1),
-		Long: "Remove a pool with all its objects, for good. It says what goes, and does nothing without --yes.\nOSDs delete the objects in the background; one that is away does so when it is back.",
+	cmd := &cobra.Command{Use: "rm NAME", Short: "Delete a pool and its objects", Args: cobra.ExactArgs(1),
+		Long: `Permanently deletes a pool. OSDs remove its objects in the background.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			env, err := f.tool()
 			if err != nil {
@@ -40,7 +40,7 @@ func poolRmCmd() *cobra.Command {
 			return nil
 		}}
 	f.add(cmd)
-	cmd.Flags().BoolVar(&yes, "yes", false, "do it")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "as JSON")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm; without it, only show what would be lost")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }

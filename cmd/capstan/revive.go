@@ -16,7 +16,7 @@ import (
 func reviveCmds() []*cobra.Command {
 	var f, g confFlags
 	var asJSON, listJSON, yes bool
-	copies := &cobra.Command{Use: "copies PG", Short: "Show what every OSD that is up has of a placement group, member or not", Args: cobra.ExactArgs(1),
+	copies := &cobra.Command{Use: "copies PG", Short: "List the copies of a PG on all running OSDs", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			env, err := f.tool()
 			if err != nil {
@@ -33,9 +33,10 @@ func reviveCmds() []*cobra.Command {
 			return nil
 		}}
 	f.add(copies)
-	copies.Flags().BoolVar(&asJSON, "json", false, "as JSON")
-	revive := &cobra.Command{Use: "revive PG|all OSD", Short: "Let a lost placement group go on with the copy of an OSD that had left it", Args: cobra.ExactArgs(2),
-		Long: "Let a placement group, the stores of whose members are all gone, go on with the copy of the named OSD;\nall: every one of which it has a whole copy and no other OSD a newer one.\nIt says what that may lose, and does nothing without --yes.",
+	copies.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	revive := &cobra.Command{Use: "revive PG|all OSD", Short: "Revive a lost PG from an older copy", Args: cobra.ExactArgs(2),
+		Long: `Revives a PG whose members all lost their stores, from the copy on OSD. Later writes are
+lost. With all, revives every lost PG for which OSD has the newest complete copy.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := strconv.ParseInt(strings.TrimPrefix(args[1], "osd."), 10, 32)
 			if err != nil || id < 0 {
@@ -60,8 +61,8 @@ func reviveCmds() []*cobra.Command {
 			return nil
 		}}
 	g.add(revive)
-	revive.Flags().BoolVar(&yes, "yes", false, "do it")
-	revive.Flags().BoolVar(&listJSON, "json", false, "with all: as JSON")
+	revive.Flags().BoolVar(&yes, "yes", false, "confirm; without it, only show what would be lost")
+	revive.Flags().BoolVar(&listJSON, "json", false, "print JSON (with all)")
 	return []*cobra.Command{copies, revive}
 }
 

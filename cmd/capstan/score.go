@@ -41,12 +41,12 @@ type scored struct {
 func devScoreCmd() *cobra.Command {
 	var s scoring
 	var asJSON bool
-	cmd := &cobra.Command{Use: "score [flags] -- SUITE [ARG…]", Short: "Score a test suite by which seeded bugs it notices", Args: cobra.MinimumNArgs(1),
-		Long: `Makes a cluster without seeded bugs and runs SUITE ARG… MOUNT MOUNT… on it, which must succeed. Then
-makes one cluster for each seeded bug (dev up --wrong list names them) and runs the suite again: a
-bug is caught if the suite exits with another status than 0, or does not end within --limit.
-The suite's environment has CAPSTAN_WRONG, the bug's name; CAPSTAN_DIR, the cluster's directory; and
-CAPSTAN_RESTART, a shell command that crashes the metadata rank and starts it again.`,
+	cmd := &cobra.Command{Use: "score [flags] -- SUITE [ARG…]", Short: "Count the seeded bugs that a test suite catches", Args: cobra.MinimumNArgs(1),
+		Long: `Runs SUITE ARG… MOUNT MOUNT… on a correct cluster, where it must pass, and then on one
+cluster per seeded bug. A failure or timeout counts as catching the bug.
+
+The suite gets CAPSTAN_WRONG (the bug), CAPSTAN_DIR (the cluster) and CAPSTAN_RESTART (a
+shell command that crashes and restarts the rank) in its environment.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s.suite = args
 			rows, err := s.run(cmd.Context(), cmd.ErrOrStderr())
@@ -58,10 +58,10 @@ CAPSTAN_RESTART, a shell command that crashes the metadata rank and starts it ag
 			}
 			return writeScore(cmd.OutOrStdout(), rows)
 		}}
-	cmd.Flags().IntVar(&s.mounts, "mounts", 2, "mounts that the suite is given")
-	cmd.Flags().DurationVar(&s.limit, "limit", time.Minute, "a suite that takes longer has caught the bug")
+	cmd.Flags().IntVar(&s.mounts, "mounts", 2, "number of mounts passed to the suite")
+	cmd.Flags().DurationVar(&s.limit, "limit", time.Minute, "suite timeout; a timeout counts as caught")
 	cmd.Flags().StringSliceVar(&s.only, "only", nil, "seeded bugs to try (default: all)")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "as a JSON array of {fault, does, caught, how, seconds}; the first is the cluster without bugs")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
 

@@ -14,8 +14,8 @@ func scrubCmds() []*cobra.Command {
 		deep, repair bool
 	}{
 		{"scrub", "Compare versions and sizes of a PG's replicas", false, false},
-		{"deep-scrub", "Read and compare a PG's replicas; copies whose checksum is wrong are replaced", true, false},
-		{"repair", "As deep-scrub, and replace what differs from the majority", true, true},
+		{"deep-scrub", "Compare a PG's data and replace corrupt copies", true, false},
+		{"repair", "Deep-scrub and resolve differences by majority", true, true},
 	} {
 		var f confFlags
 		var noWait, asJSON bool
@@ -38,8 +38,8 @@ func scrubCmds() []*cobra.Command {
 				return err
 			}}
 		f.add(cmd)
-		cmd.Flags().BoolVar(&noWait, "no-wait", false, "return when it has begun")
-		cmd.Flags().BoolVar(&asJSON, "json", false, "as a JSON array, one object for each PG")
+		cmd.Flags().BoolVar(&noWait, "no-wait", false, "return without waiting for completion")
+		cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 		cmds = append(cmds, cmd)
 	}
 	return cmds

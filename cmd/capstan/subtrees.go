@@ -11,9 +11,10 @@ import (
 // subtreesCmd is `capstan fs subtrees`.
 func subtreesCmd() *cobra.Command {
 	var w where
-	cmd := &cobra.Command{Use: "subtrees", Short: "Show which rank owns which part of the tree", Args: cobra.NoArgs,
-		Long: "Asks every metadata daemon of this machine that holds a rank what it owns of the tree: each line is a directory from which on the rank\nowns what lies below, down to the next directory of another rank. A path is what it is now,\nor was when the directory was handed over while its rank does not know that of a directory above.\n" +
-			"Of a directory that several ranks have together (ceph.dir.pin.shared) each part is a line: its names by their hash, from a number on.",
+	cmd := &cobra.Command{Use: "subtrees", Short: "Show which rank serves each subtree", Args: cobra.NoArgs,
+		Long: `Lists the subtree roots of the ranks on this host. A directory that is spread over ranks
+has one line per fragment. A path may be out of date while a rank is discovering its
+ancestors.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			list, silent, err := cluster.Subtrees(cmd.Context(), w.find())
 			if err != nil {

@@ -19,10 +19,9 @@ func traceCmd() *cobra.Command {
 	var w where
 	var ino string
 	var long time.Duration
-	cmd := &cobra.Command{Use: "trace [MDS]", Short: "Print lock transitions and cap messages of a rank as they happen, as JSON lines", Args: cobra.MaximumNArgs(1),
-		Long: "Switches the trace of a metadata daemon (default: the one that holds the rank) on, prints each event as one line of JSON, and switches it off\n" +
-			"again at the end of --for or at Ctrl-C. A trace that nobody reads for 15 s ends by itself. The daemon keeps 65536 events at most for\n" +
-			"the reader; what comes while they are full is dropped and counted, which is said on standard error. docs/reference/diagnostics.md has the fields.\n" + pathHelp,
+	cmd := &cobra.Command{Use: "trace [MDS]", Short: "Stream a rank's lock and cap events as JSON lines", Args: cobra.MaximumNArgs(1),
+		Long: `Prints one JSON object per lock or cap event. See docs/reference/diagnostics.md.
+` + pathHelp,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			dir := w.find()
 			name := ""
@@ -36,11 +35,11 @@ func traceCmd() *cobra.Command {
 			}
 			return trace(cmd, dir, name, ino, long)
 		}}
-	cmd.Flags().StringVar(&w.dir, "dir", "", "`directory` of a dev or demo cluster (else the one that the configuration lies in)")
-	cmd.Flags().StringVar(&w.conf, "conf", "", "configuration `file` (else $CAPSTAN_CONF)")
-	cmd.Flags().IntVar(&w.num, "rank", 0, "which metadata `rank` to trace")
-	cmd.Flags().StringVar(&ino, "ino", "", "only what concerns this `PATH|INO` and names in it")
-	cmd.Flags().DurationVar(&long, "for", 10*time.Second, "how `long`; 0 is until Ctrl-C")
+	cmd.Flags().StringVar(&w.dir, "dir", "", "`directory` above the daemons' data (default: that of --conf)")
+	cmd.Flags().StringVar(&w.conf, "conf", "", confHelp)
+	cmd.Flags().IntVar(&w.num, "rank", 0, "metadata `rank` to trace")
+	cmd.Flags().StringVar(&ino, "ino", "", "trace only this `PATH|INO` and its entries")
+	cmd.Flags().DurationVar(&long, "for", 10*time.Second, "how long to trace; 0 runs until Ctrl-C")
 	return cmd
 }
 

@@ -1,0 +1,137 @@
+package main
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/capstan-fs/capstan/internal/conf"
+)
+
+const confHelp = "config `file` (default $CAPSTAN_CONF, " + conf.SystemFile + ")"
+
+// exampleArgs holds the arguments of each verb's example. A verb that only groups others shows
+// their examples.
+var exampleArgs = map[string]string{
+	"demo":             "/mnt/a",
+	"dev up":           "--dir /var/tmp/capstan --mons 3 --standbys 1",
+	"dev down":         "--dir /var/tmp/capstan",
+	"dev kill":         "--dir /var/tmp/capstan osd.1",
+	"dev status":       "--dir /var/tmp/capstan",
+	"dev score":        "--only stale-read -- ./suite.sh",
+	"mount":            "-o allow_other /mnt/a",
+	"umount":           "/mnt/a",
+	"sync":             "/mnt/a",
+	"mount-helper":     "",
+	"mon":              "--name a --data /var/lib/capstan/mon.a",
+	"mds":              "--name a --data /var/lib/capstan/mds.a",
+	"osd":              "--id 0 --data /var/lib/capstan/osd.0 --osd-size 4TiB",
+	"osd add":          "--dir /var/tmp/capstan",
+	"osd crush class":  "3 ssd",
+	"osd crush move":   "3 rack=r1 host=node2",
+	"osd crush weight": "3 4",
+	"osd df":           "",
+	"osd down":         "3",
+	"osd drain":        "3",
+	"osd dump":         "--json",
+	"osd fsck":         "/var/lib/capstan/osd.3",
+	"osd in":           "3",
+	"osd out":          "3",
+	"osd perf":         "",
+	"osd reweight":     "3 0.8",
+	"osd rm":           "3",
+	"osd tree":         "",
+	"pg copies":        "2.7",
+	"pg deep-scrub":    "all",
+	"pg give-up":       "2.7 3 $STORE_UUID",
+	"pg ls":            "",
+	"pg query":         "2.7",
+	"pg repair":        "2.7",
+	"pg revive":        "2.7 osd.3 --yes",
+	"pg scrub":         "2.7",
+	"pool create":      "fast size=3 pg_num=64 class=ssd",
+	"pool ls":          "",
+	"pool rm":          "fast --yes",
+	"pool set":         "data pg_num 64",
+	"fs dump":          "--json",
+	"fs repaired":      "0",
+	"fs set":           "ranks 2",
+	"fs status":        "",
+	"fs subtrees":      "",
+	"blocklist add":    "client.13361026/cbdf825223f1637f",
+	"blocklist ls":     "",
+	"status":           "",
+	"health":           "--json",
+	"sessions":         "--rank 1",
+	"caps":             "/mnt/a/file",
+	"locks":            "/mnt/a/file",
+	"why":              "26606",
+	"balance history":  "",
+	"balance off":      "",
+	"balance on":       "",
+	"balance plan":     "",
+	"balance status":   "",
+	"trace":            "--ino /mnt/a/file --for 30s",
+	"daemon":           "mds.a slow",
+	"metrics":          "osd.0",
+	"config":           "",
+	"version":          "",
+	"fsck":             "--repair",
+	"lockcert":         "/mnt/a /mnt/b",
+}
+
+// commonFlags lead the help of any verb that has them, in this order.
+var commonFlags = []string{"id", "name", "data", "listen", "dir", "conf", "options", "repair", "only",
+	"osds", "osd-size", "osd-host", "mons", "ranks", "standbys"}
+
+func init() { cobra.AddTemplateFunc("flagHelp", flagHelp) }
+
+// setUpHelp adds the examples and the flag layout to the command tree.
+func setUpHelp(root *cobra.Command) {
+	root.SetUsageTemplate(strings.Replace(root.UsageTemplate(), ".LocalFlags.FlagUsages", "flagHelp .LocalFlags", 1))
+	for _, c := range root.Commands() {
+		addExamples(c)
+	}
+}
+
+func addExamples(cmd *cobra.Command) {
+	var lines []string
+	for _, c := range cmd.Commands() {
+		addExamples(c)
+		lines = append(lines, c.Example)
+	}
+	if args, ok := exampleArgs[strings.TrimPrefix(cmd.CommandPath(), "capstan ")]; ok {
+		lines = []string{"  " + strings.TrimSpace(cmd.CommandPath()+" "+args)}
+	}
+	cmd.Example = strings.Join(lines, "\n")
+}
+
+// flagHelp lists the common flags, then the verb's other flags, then overrides of settings.
+func flagHelp(all *pflag.FlagSet) string {
+	var own, settings pflag.FlagSet // the zero value keeps the order of insertion
+	for _, name := range commonFlags {
+		if f := all.Lookup(name); f != nil {
+			own.AddFlag(f)
+		}
+	}
+	all.VisitAll(func(f *pflag.Flag) {
+		switch {
+		case slices.Contains(commonFlags, f.Name):
+		case isSetting(f):
+			settings.AddFlag(f)
+		default:
+			own.AddFlag(f)
+		}
+	})
+	if !settings.HasFlags() {
+		return own.FlagUsages()
+	}
+	return own.FlagUsages() + "\nSettings (see capstan config --docs):\n" + settings.FlagUsages()
+}
+
+func isSetting(f *pflag.Flag) bool {
+	_, err := conf.Lookup(strings.ReplaceAll(f.Name, "-", "_"))
+	return err == nil
+}

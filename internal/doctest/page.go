@@ -1,0 +1,75 @@
+// Package doctest reads the manual for the tests that keep it true. Its own tests check links, rule
+// ids and layout; cmd/capstan checks command lines, and integration runs the console sessions.
+package doctest
+
+import (
+	"io/fs"
+	"os"
+	"strings"
+)
+
+// Page is one Markdown file.
+type Page struct {
+	Path  string // relative to the repository root
+	Lines []Line
+}
+
+// Line is a line of a page other than a code fence.
+type Line struct {
+	Number int
+	Text   string
+	Block  string // language of the enclosing code block, "text" if it names none; empty in prose
+}
+
+// Pages reads the manual of the repository at root.
+func Pages(root string) ([]Page, error) {
+	repo := os.DirFS(root)
+	paths := []string{"README.md", "CONTRIBUTING.md"}
+	err := fs.WalkDir(repo, "docs", func(path string, _ fs.DirEntry, err error) error {
+		if strings.HasSuffix(path, ".md") {
+			paths = append(paths, path)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	var pages []Page
+	for _, path := range paths {
+		text, err := fs.ReadFile(repo, path)
+		if err != nil {
+			return nil, err
+		}
+		pages = append(pages, parse(path, string(text)))
+	}
+	return pages, nil
+}
+
+func parse(path, text string) Page {
+	page, block := Page{Path: path}, ""
+	for i, line := range strings.Split(text, "\n") {
+		language, fence := strings.CutPrefix(line, "```")
+		switch {
+		case !fence:
+			page.Lines = append(page.Lines, Line{i + 1, line, block})
+		case block != "":
+			block = ""
+		case language == "":
+			block = "text"
+		default:
+			block = language
+		}
+	}
+	return page
+}
+
+// Prose returns the text outside code blocks.
+func (p Page) Prose() string {
+	var b strings.Builder
+	for _, l := range p.Lines {
+		if l.Block == "" {
+			b.WriteString(l.Text + "\n")
+		}
+	}
+	return b.String()
+}
