@@ -3,8 +3,8 @@
 #
 #   bench/locks.sh [OUT]        (root, ctdb's ping_pong; OUT defaults to /var/tmp/capstan-locks)
 #
-# PEERS (default "capstan") may name "ceph" too, which needs CEPH_BENCH, a directory with ceph-up.sh and
-# ceph-down.sh. SECS is how long each ping_pong runs, WAITERS how many threads queue for one flock, ROUNDS
+# PEERS (default "capstan") may name "ceph" too (bench/peers/install.sh ceph).
+# SECS is how long each ping_pong runs, WAITERS how many threads queue for one flock, ROUNDS
 # how many hand-overs. CPU is that of client, servers and the tool, all in one control group.
 set -euo pipefail
 top=$(cd "$(dirname "$0")/.." && pwd)
@@ -92,7 +92,7 @@ run_ceph() {
 	done
 	measure ceph "$d/mnt-a" "$d/mnt-b" "$d/mnt-c" "$d/mnt-d" || echo "ceph: failed" >&2
 	for m in c d; do umount "$d/mnt-$m" || umount -l "$d/mnt-$m"; done
-	"$CEPH_BENCH/ceph-down.sh" "$d" >>"$out/ceph.log" 2>&1
+	"$top/bench/peers/ceph.sh" down "$d" >>"$out/ceph.log" 2>&1
 }
 
 need_peers $peers

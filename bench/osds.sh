@@ -5,8 +5,8 @@
 #
 #   bench/osds.sh [OUT]        (root; OUT defaults to /var/tmp/capstan-osds)
 #
-# PEERS (default "capstan") may name "ceph" too, which needs CEPH_BENCH, a directory with ceph-up.sh and
-# ceph-down.sh. MIB is the size of a large row, SPAN the seconds of a small one, ROUNDS how often, REST the
+# PEERS (default "capstan") may name "ceph" too (bench/peers/install.sh ceph).
+# MIB is the size of a large row, SPAN the seconds of a small one, ROUNDS how often, REST the
 # seconds that Capstan's OSDs rest before (in 45 they make room ready). CPU is that of client and servers, all in one control group.
 #
 # DISKS="3000 125" gives each OSD and the local file a disk of its own, each with so many operations and MB a second
@@ -31,7 +31,7 @@ cg() { # cg NAME CMD...: run in the control group NAME
 
 end() { # what still runs when we are stopped in the middle
 	[ -z "${up:-}" ] || "$out/capstan" dev down --dir "$up" >/dev/null 2>&1 || true
-	[ -z "${ceph:-}" ] || "$CEPH_BENCH/ceph-down.sh" "$ceph" >>"$out/ceph.log" 2>&1 || true
+	[ -z "${ceph:-}" ] || "$top/bench/peers/ceph.sh" down "$ceph" >>"$out/ceph.log" 2>&1 || true
 	disks_end
 }
 trap end EXIT
@@ -117,7 +117,7 @@ run_ceph() {
 		bench_ceph $p "$span" write -b 4K -O 4M -t 1
 		bench_ceph $p "$span" write -b 4K -O 4M -t 16
 	done
-	"$CEPH_BENCH/ceph-down.sh" "$d" >>"$out/ceph.log" 2>&1
+	"$top/bench/peers/ceph.sh" down "$d" >>"$out/ceph.log" 2>&1
 	ceph=
 	unset CEPH_ARGS
 	disks_end

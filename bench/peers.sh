@@ -2,16 +2,10 @@
 
 # need_peers PEER...: ends the script, with what is missing, unless all of them can be measured here.
 need_peers() {
-	local p c lacks=()
+	local p lacks=()
 	for p; do
 		[ "$(type -t "run_$p")" = function ] || lacks+=("$p: $(basename "$0") does not know how")
-		[ "$p" = ceph ] || continue
-		for c in ceph-up.sh ceph-down.sh; do
-			[ -x "${CEPH_BENCH:-}/$c" ] || lacks+=("ceph: no $c in CEPH_BENCH (${CEPH_BENCH:-not set})")
-		done
-		for c in ceph rados ceph-mon ceph-mgr ceph-osd ceph-mds ceph-fuse; do
-			command -v "$c" >/dev/null || lacks+=("ceph: no program $c (Debian: ceph-common ceph-mon ceph-mgr ceph-osd ceph-mds ceph-fuse)")
-		done
+		[ "$p" != ceph ] || "$top/bench/peers/ceph.sh" check || exit 1
 	done
 	[ ${#lacks[@]} = 0 ] && return
 	printf 'not measured, %s\n' "${lacks[@]}" >&2
@@ -20,7 +14,7 @@ need_peers() {
 
 # ceph_up DIR LOG: starts the cluster in the control group ceph; if it does not come up its last words are told.
 ceph_up() {
-	cg ceph env SIZE=3 "$CEPH_BENCH/ceph-up.sh" "$1" >"$2" 2>&1 && return
+	cg ceph "$top/bench/peers/ceph.sh" up "$1" >"$2" 2>&1 && return
 	echo "ceph did not start ($2):" >&2
 	tail -5 "$2" >&2
 	return 1

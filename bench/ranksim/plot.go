@@ -41,7 +41,7 @@ func draw(points []point) string {
 	for n := 1; n <= most; n *= 2 {
 		fmt.Fprintf(&b, `<text x="%.1f" y="%d" text-anchor="middle">%d</text>`+"\n", x(n), height-bottom+18, n)
 	}
-	fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="middle">ranks</text>`+"\n", (left+width-right)/2, height-8)
+	fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="middle">ranks (simulated)</text>`+"\n", (left+width-right)/2, height-8)
 	for i := 0; len(points) > 0; i++ {
 		var line []point
 		var rest []point

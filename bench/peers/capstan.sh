@@ -1,0 +1,16 @@
+#!/usr/bin/env bash
+# Capstan with three OSDs and one rank. BINARY is the program to run. See common.sh for usage.
+. "$(dirname "$0")/common.sh"
+
+check() { "$BINARY" version >/dev/null; }
+
+up() {
+	"$BINARY" dev up --dir "$dir/cluster" ${OSD_SIZE:+--osd-size "$OSD_SIZE"}
+	remount
+}
+
+mount_client() { start "${1##*/}" "$BINARY" mount -f --conf "$dir/cluster/capstan.conf" "$1"; }
+
+clean_up() { [ ! -e "$dir/cluster/capstan.conf" ] || "$BINARY" dev down --dir "$dir/cluster"; }
+
+main

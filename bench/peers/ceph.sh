@@ -1,0 +1,81 @@
+#!/usr/bin/env bash
+# CephFS on 127.0.0.1: a monitor, a manager, three BlueStore OSDs on sparse files, an active and a
+# standby MDS, and ceph-fuse with CEPH_FUSE_OPTS. See common.sh for usage.
+. "$(dirname "$0")/common.sh"
+conf=$dir/ceph.conf
+monitor='[v2:127.0.0.1:13300,v1:127.0.0.1:16789]'
+
+check() { need ceph rados monmaptool ceph-mon ceph-mgr ceph-osd ceph-mds ceph-fuse; }
+
+admin() { ceph -c "$conf" --connect-timeout 60 "$@"; }
+
+write_conf() { # write_conf FSID
+	cat >"$conf" <<-EOF
+		[global]
+		fsid = $1
+		mon host = $monitor
+		mon initial members = a
+		public network = 127.0.0.0/8
+		cluster network = 127.0.0.0/8
+		auth cluster required = none
+		auth service required = none
+		auth client required = none
+		run dir = $dir/run
+		pid file = $dir/run/\$name.pid
+		admin socket = $dir/run/\$name.\$pid.asok
+		log file = $dir/log/\$name.log
+		osd crush chooseleaf type = 0
+		osd pool default size = 3
+		osd pool default min size = 2
+		osd pool default pg num = 32
+		osd pool default pg autoscale mode = off
+		mon allow pool size one = true
+		mon warn on pool no redundancy = false
+		mon max pg per osd = 500
+		[mon]
+		mon data = $dir/mon
+		mon allow pool delete = true
+		auth allow insecure global id reclaim = false
+		[mgr]
+		mgr data = $dir/mgr
+		[osd]
+		osd data = $dir/osd.\$id
+		osd objectstore = bluestore
+		bluestore block create = true
+		bluestore block size = 16106127360
+		osd memory target = 1610612736
+		[mds]
+		mds data = $dir/mds-\$id
+	EOF
+}
+
+ready() { [[ $(admin mds stat) = *up:active* ]] && grep -Eq '^([0-9]+) pgs: \1 active\+clean' <<<"$(admin pg stat)"; }
+
+up() {
+	local fsid uuid id
+	mkdir "$dir"/{run,mon,mgr,mds-a,mds-b,osd.0,osd.1,osd.2}
+	fsid=$(cat /proc/sys/kernel/random/uuid)
+	write_conf "$fsid"
+	monmaptool --create --fsid "$fsid" --addv a "$monitor" "$dir/monmap"
+	ceph-mon -c "$conf" --mkfs -i a --monmap "$dir/monmap"
+	start mon ceph-mon -c "$conf" -f -i a
+	start mgr ceph-mgr -c "$conf" -f -i x
+	for id in 0 1 2; do
+		uuid=$(cat /proc/sys/kernel/random/uuid)
+		admin osd new "$uuid" $id
+		ceph-osd -c "$conf" -i $id --mkfs --osd-uuid "$uuid"
+		start osd.$id ceph-osd -c "$conf" -f -i $id
+	done
+	for id in a b; do start mds-$id ceph-mds -c "$conf" -f -i $id; done
+	admin osd pool create meta 16 16
+	admin osd pool create data 32 32
+	admin fs new bench meta data
+	admin osd set noscrub
+	admin osd set nodeep-scrub
+	await 180 ready
+	remount
+}
+
+mount_client() { start "${1##*/}" ceph-fuse -c "$conf" -f --client_mountpoint=/ ${CEPH_FUSE_OPTS:-} "$1"; }
+
+main

@@ -1,0 +1,84 @@
+# Sourced by each peer's script, which is run as PEER.sh check|up|remount|down [DIR].
+#
+#   check     fail, naming what to install, unless the peer can run here
+#   up        create DIR, start the servers and mount DIR/mnt-a and DIR/mnt-b
+#   remount   mount both again, with empty client caches; server caches stay warm
+#   down      unmount, stop what up started and delete DIR
+#
+# A peer defines check, up and mount_client MOUNTPOINT, and then calls main.
+set -euo pipefail
+action=${1:-} dir=${2:-}
+peer=$(basename "$0" .sh)
+
+die() {
+	echo "$peer: $*" >&2
+	exit 1
+}
+
+need() { # need PROGRAM...
+	local program
+	for program; do
+		command -v "$program" >/dev/null || die "$program is missing; run: bench/peers/install.sh $peer"
+	done
+}
+
+await() { # await SECONDS COMMAND...: repeats the command until it succeeds
+	local deadline=$((SECONDS + $1))
+	shift
+	until "$@"; do
+		((SECONDS < deadline)) || { echo "$peer: timed out: $*" >&2; return 1; }
+		sleep 0.05
+	done
+}
+
+start() { # start NAME COMMAND...: runs a daemon and records its pid
+	setsid "${@:2}" >>"$dir/log/$1.out" 2>&1 </dev/null &
+	echo $! >"$dir/pids/$1"
+}
+
+ended() { ! grep -qsF "$dir" "/proc/$1/cmdline"; } # also true if the pid was reused
+
+unmount_clients() {
+	local name
+	for name in mnt-a mnt-b; do
+		grep -qF " $dir/$name " /proc/mounts || continue
+		umount "$dir/$name" || umount -fl "$dir/$name"
+		await 30 ended "$(cat "$dir/pids/$name")" || return
+	done
+}
+
+remount() {
+	local name
+	unmount_clients
+	for name in mnt-a mnt-b; do mount_client "$dir/$name"; done
+	for name in mnt-a mnt-b; do await 60 mountpoint -q "$dir/$name"; done
+}
+
+clean_up() { :; } # a peer's own part of down
+
+down() {
+	local file pid status=0
+	[ -d "$dir/pids" ] || die "no cluster in $dir"
+	unmount_clients || status=1
+	shopt -s nullglob
+	for file in "$dir"/pids/*; do # the data is deleted next, so nothing needs a clean stop
+		pid=$(cat "$file")
+		ended "$pid" || kill -KILL "$pid" || status=1
+		await 30 ended "$pid" || status=1
+	done
+	clean_up
+	rm -rf --one-file-system "$dir"
+	return $status
+}
+
+main() {
+	case $action:$dir in
+	check:* | remount:/* | down:/*) "$action" ;;
+	up:/*)
+		mkdir "$dir"
+		mkdir "$dir"/{log,pids,mnt-a,mnt-b}
+		up
+		;;
+	*) die "usage: $0 check | up DIR | remount DIR | down DIR, where DIR is absolute" ;;
+	esac
+}
