@@ -310,7 +310,7 @@ func TestCrowdFaultsAreCaught(t *testing.T) {
 			c := crowd{given: given, reqs: f.reqs, fault: f.fault}
 			states, _, _, err := c.explore(6000)
 			if err == nil || !strings.Contains(err.Error(), f.want) {
-				t.Fatalf("not caught by %q in %d states: %v", f.want, states, err)
+				t.Fatalf("not caught by %q in %d states: %v", f.rule, states, err)
 			}
 			t.Logf("after %d states: %v", states, err)
 			c.fault = ""

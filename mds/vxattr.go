@@ -23,27 +23,27 @@ type vxattr struct {
 
 // vxattrs are all of them.
 var vxattrs = [...]vxattr{
-	{name: "ceph.dir.entries", says: "names in the directory itself", page: "rstats", names: true,
+	{name: "ceph.dir.entries", says: "entries in the directory", page: "rstats", names: true,
 		get: func(b []byte, in *inode, far *wire.CopySays) []byte {
 			return strconv.AppendUint(b, in.dir.hdr.Entries+far.Entries, 10)
 		}},
-	{name: "ceph.dir.files", says: "… those of no directory", page: "rstats", names: true,
+	{name: "ceph.dir.files", says: "non-directories in the directory", page: "rstats", names: true,
 		get: func(b []byte, in *inode, far *wire.CopySays) []byte {
 			return strconv.AppendUint(b, in.dir.hdr.Entries-in.dir.hdr.Subdirs+far.Entries-far.Subdirs, 10)
 		}},
-	{name: "ceph.dir.subdirs", says: "… those of directories", page: "rstats", names: true,
+	{name: "ceph.dir.subdirs", says: "subdirectories in the directory", page: "rstats", names: true,
 		get: func(b []byte, in *inode, far *wire.CopySays) []byte {
 			return strconv.AppendUint(b, in.dir.hdr.Subdirs+far.Subdirs, 10)
 		}},
-	{name: "ceph.dir.rbytes", says: "sizes of all files and symlinks below", page: "rstats", below: true,
+	{name: "ceph.dir.rbytes", says: "total size of files and symlinks in the subtree", page: "rstats", below: true,
 		get: func(b []byte, in *inode, _ *wire.CopySays) []byte {
 			return strconv.AppendUint(b, in.dir.hdr.RBytes, 10)
 		}},
-	{name: "ceph.dir.rfiles", says: "how many there are: everything below that is no directory", page: "rstats", below: true,
+	{name: "ceph.dir.rfiles", says: "non-directories in the subtree", page: "rstats", below: true,
 		get: func(b []byte, in *inode, _ *wire.CopySays) []byte {
 			return strconv.AppendUint(b, in.dir.hdr.RFiles, 10)
 		}},
-	{name: "ceph.dir.rsubdirs", says: "directories below, the directory itself included", page: "rstats", below: true,
+	{name: "ceph.dir.rsubdirs", says: "directories in the subtree, including itself", page: "rstats", below: true,
 		get: func(b []byte, in *inode, _ *wire.CopySays) []byte {
 			return strconv.AppendUint(b, in.dir.hdr.RSubdirs+1, 10)
 		}},
@@ -51,16 +51,16 @@ var vxattrs = [...]vxattr{
 		get: func(b []byte, in *inode, _ *wire.CopySays) []byte {
 			return strconv.AppendUint(b, in.dir.hdr.RFiles+in.dir.hdr.RSubdirs+1, 10)
 		}},
-	{name: "ceph.dir.rctime", says: "seconds.nanoseconds of the newest change below", page: "rstats", below: true, names: true, get: appendRctime},
-	{name: pinXattr, says: "the rank that is to own the directory and what is made below it; -1: whoever owns the one above", page: "ranks",
+	{name: "ceph.dir.rctime", says: "latest ctime in the subtree, as seconds.nanoseconds", page: "rstats", below: true, names: true, get: appendRctime},
+	{name: pinXattr, says: "rank that serves the subtree; -1 follows the parent", page: "ranks",
 		get: func(b []byte, in *inode, _ *wire.CopySays) []byte {
 			return strconv.AppendInt(b, int64(in.pinned())-1, 10)
 		}, set: &opSetPin},
-	{name: distributedXattr, says: "1: each directory in it goes to the rank that its number chooses; 0: not", page: "balancer",
+	{name: distributedXattr, says: "1 hashes the subdirectories over the ranks", page: "balancer",
 		get: func(b []byte, in *inode, _ *wire.CopySays) []byte { return in.rule(b, distributedXattr) }, set: &opSetRule},
-	{name: randomXattr, says: "the part, 0 to 1, of the new directories below it that go to other ranks", page: "balancer",
+	{name: randomXattr, says: "fraction (0 to 1) of new descendant directories to hash over the ranks", page: "balancer",
 		get: func(b []byte, in *inode, _ *wire.CopySays) []byte { return in.rule(b, randomXattr) }, set: &opSetRule},
-	{name: sharedXattr, says: "set to 1 or 0: whether all ranks may have some of its names; read: how many have", page: "frags",
+	{name: sharedXattr, says: "1 spreads the entries over the ranks; reads as the number of ranks", page: "frags",
 		get: func(b []byte, in *inode, _ *wire.CopySays) []byte { return in.shared(b) }, set: &opShare},
 }
 
@@ -95,13 +95,13 @@ func appendRctime(b []byte, in *inode, far *wire.CopySays) []byte {
 // WriteVxattrs writes the table of docs/reference/vxattrs.md.
 func WriteVxattrs(w io.Writer) error {
 	var b strings.Builder
-	b.WriteString("| name | value | set | more |\n|---|---|---|---|\n")
+	b.WriteString("| name | value | writable | design |\n|---|---|---|---|\n")
 	for _, v := range vxattrs {
 		set := "–"
 		if v.set != nil {
 			set = "yes"
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | [%s](%s.md) |\n", v.name, v.says, set, v.page, v.page)
+		fmt.Fprintf(&b, "| `%s` | %s | %s | [%s](../internals/%s.md) |\n", v.name, v.says, set, v.page, v.page)
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
