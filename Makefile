@@ -4,7 +4,7 @@ RACE    := ./mds/server ./osd/server/... ./mon/server ./msgr/... ./monc/... ./ob
 # Cores, leaves and simulations have one thread each (internal/archtest): the race detector has nothing to
 # find there, and costs ten times.
 PLAIN   := ./caps/... ./wire/... ./locker/... ./clustermap/... ./crush/... ./journal/... ./mds ./mds/balancer ./mds/filelock \
-           ./osd ./mon ./fsck/... ./lockcert/... ./sim/...
+           ./osd ./mon ./fsck/... ./lockcert/... ./sim/... ./bench/fsbench
 FUZZTIME ?= 20s
 SHELL := /bin/bash -o pipefail
 # How the tests with real processes and mounts are run; .ci/run gives those that fail a second try.
@@ -42,8 +42,8 @@ compat: ## the Go API, verbs, flags, settings and metrics of the release are all
 check: lint compat ## those two, vet, format, import rules, generated pages
 	$(GO) vet ./...
 	@bad=$$(gofmt -l .); if [ -n "$$bad" ]; then echo "not gofmt-ed:"; echo "$$bad"; exit 1; fi
-	$(GO) test ./internal/archtest ./internal/conf ./internal/metrics
-	$(GO) test -run 'Fresh|Docs|Diagram' ./locker ./osd ./mds ./internal/wrong ./internal/cluster
+	$(GO) test ./internal/archtest ./internal/doctest ./internal/conf ./internal/metrics
+	$(GO) test -run 'Fresh|Docs|Diagram' ./locker ./osd ./mds ./internal/wrong ./internal/cluster ./cmd/capstan
 
 times: build ## make test's packages with the seconds that each takes
 	CAPSTAN_BIN=$(CURDIR)/bin/capstan $(GO) test -count=1 -p 1 -timeout 20m $(RACE) $(PLAIN) ./integration/... | awk '/^(ok|FAIL)/ { print $$3, $$1, $$2 }' | sort -rn
@@ -59,6 +59,10 @@ moved: build ## the suites and storms while three ranks hand all directories aro
 bench:
 	$(GO) test -run '^$$' -bench . -benchmem ./wire ./msgr ./journal ./osd/... ./mds ./locker
 
+.PHONY: compare
+compare: ## fsbench beside other file systems or revisions: PEERS="capstan ceph moosefs HEAD~1"; see bench/compare.sh
+	bench/compare.sh
+
 fuzz: ## every fuzz target for FUZZTIME
 	@for p in $$(grep -rlE '^func Fuzz' --include='*_test.go' . | xargs -n1 dirname | sort -u); do \
 	  for f in $$(grep -hoE '^func Fuzz[A-Za-z0-9_]*' $$p/*_test.go | cut -c6-); do \
@@ -73,7 +77,7 @@ diagrams docs: ## pages that come out of tables
 	$(GO) run ./cmd/capstan config --docs > docs/reference/config.md
 	$(GO) run ./cmd/capstan metrics --docs > docs/reference/metrics.md
 	$(GO) run ./cmd/capstan health --docs > docs/reference/health.md
-	$(GO) test ./locker ./internal/wrong ./mds -run 'Fresh|Docs|Diagram' -rewrite
+	$(GO) test ./locker ./internal/wrong ./mds ./cmd/capstan -run 'Fresh|Docs|Diagram' -rewrite
 
 .PHONY: explore
 explore: ## every state of all lock worlds, with counts: about an hour on one core, 8 GB

@@ -37,6 +37,11 @@ func TestGuides(t *testing.T) {
 			continue
 		}
 		t.Run(filepath.Base(page.Path), func(t *testing.T) {
+			for _, step := range page.Session() {
+				if strings.Contains(step.Command, "etfattr ") { // one package has getfattr and setfattr
+					harness.Need(t, "getfattr")
+				}
+			}
 			sh := newGuideShell(t)
 			if strings.Contains(page.Prose(), "README.md#run") {
 				for _, step := range readme.Session() {
