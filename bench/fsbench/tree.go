@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 )
 
@@ -19,13 +20,13 @@ type treeEntry struct {
 // loadTrees reads the source trees into memory, with their paths below the scratch directory.
 func (b *bench) loadTrees() ([]treeEntry, error) {
 	entries := []treeEntry{{path: b.a + "/tree", dir: true}}
-	for root := range strings.SplitSeq(b.trees, ",") {
+	for i, root := range strings.Split(b.trees, ",") {
 		source := os.DirFS(root)
 		err := fs.WalkDir(source, ".", func(name string, d fs.DirEntry, err error) error {
 			if err != nil || !d.IsDir() && !d.Type().IsRegular() {
 				return err
 			}
-			e := treeEntry{path: filepath.Join(b.a, "tree", filepath.Base(root), name), dir: d.IsDir()}
+			e := treeEntry{path: filepath.Join(b.a, "tree", strconv.Itoa(i), name), dir: d.IsDir()}
 			if !e.dir {
 				e.data, err = fs.ReadFile(source, name)
 			}

@@ -54,6 +54,7 @@ var allowed = map[string][]string{
 	"internal/crashdisk": {},
 	"internal/lean":      {},
 	"internal/archtest":  {},
+	"internal/doctest":   {},
 	"lockcert":           {}, // knows no file system, ours included
 }
 

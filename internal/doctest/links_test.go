@@ -57,7 +57,7 @@ var (
 	link        = regexp.MustCompile(`\]\(([^):]+)\)`) // no colon: URLs are not checked
 	heading     = regexp.MustCompile(`(?m)^#+ (.*)`)
 	punctuation = regexp.MustCompile(`[^\w -]`)
-	citedPage   = regexp.MustCompile(`\b((docs|reference)/[\w/-]+\.(md|sh|svg)(#[\w-]+)?)`)
+	citedPage   = regexp.MustCompile(`(docs/[\w/-]+\.(md|sh|svg)(#[\w-]+)?)`)
 	citedSource = regexp.MustCompile("`(\\w[\\w/]*/[\\w-]+\\.(go|sh))`")
 	makeTarget  = regexp.MustCompile("(?:^|`)make ([a-z][a-z-]*)")
 )

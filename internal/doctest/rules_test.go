@@ -8,8 +8,7 @@ import (
 )
 
 var (
-	comment = regexp.MustCompile(`(?m)(?:^#|//) (.*)`)
-	ruleID  = regexp.MustCompile(`\b((?:[A-Z]|ES|SO|TR|XP)\d\d?s?|Q-[a-z]|ES|FW|LS|WA)\b`)
+	ruleID = regexp.MustCompile(`\b((?:[A-Z]|ES|SO|TR|XP)\d\d?s?|Q-[a-z]|ES|FW|LS|WA)\b`)
 	// A bare number counts as a section where it stands alone in parentheses or opens the comment.
 	sectionID = regexp.MustCompile(`(?:§|\bsection |\breference )(\d+(?:\.\d+)?)|(?:^|\()([1-5]\.\d\d?)[):,]`)
 	boldID    = regexp.MustCompile(`\*\*§?([\w.-]+)\*\*`)
@@ -20,7 +19,14 @@ var (
 var notRules = []string{"4.18"} // a Linux version
 
 func citations(text string) (ids []string) {
-	for _, c := range captures(comment, text) {
+	for line := range strings.Lines(text) {
+		c, ok := strings.CutPrefix(line, "# ")
+		if !ok {
+			_, c, _ = strings.Cut(line, "// ")
+		}
+		if !strings.ContainsAny(c, "0123456789QSW") { // in every id; the patterns are slow
+			continue
+		}
 		ids = append(ids, captures(ruleID, c)...)
 		for _, m := range sectionID.FindAllStringSubmatch(c, -1) {
 			ids = append(ids, m[1]+m[2])
