@@ -30,7 +30,7 @@ peer() { # peer INDEX ACTION
 }
 
 build() { # build PEER BINARY
-	local source
+	local source=$2.source # a fixed path, so that the next run finds the build cached
 	rm -f "$2"
 	case $1 in
 	ceph | moosefs) ;;
@@ -43,7 +43,8 @@ build() { # build PEER BINARY
 		fi
 		git -C "$top" cat-file -e "$1^{commit}" 2>/dev/null ||
 			die "$1 is not capstan, ceph, moosefs, loopback, a file or a git revision"
-		source=$(mktemp -d "$out/source.XXXXXX")
+		rm -rf "$source"
+		mkdir "$source"
 		git -C "$top" archive "$1" | tar -xC "$source"
 		go build -C "$source" -buildvcs=false -o "$2" ./cmd/capstan
 		rm -r "$source"
