@@ -159,6 +159,11 @@ func (c *Client) Setattr(k *Caller, ino wire.Ino, s SetAttr) (Attr, error) {
 	r := &wire.Request{Op: wire.OpSetattr, Ino: ino, Set: s.Set, Attr: s.Attr}
 	var cl *call
 	if s.Set&wire.SetSize != 0 && in.isReg() {
+		if grown, err := c.growMapped(k, in, s); grown || err != nil {
+			a := c.attrOf(in)
+			a.TTL = 0
+			return a, err
+		}
 		cl, err = c.truncate(k, in, r)
 	} else {
 		if s.Set&timeBits != 0 {

@@ -53,6 +53,9 @@ func (in *Inode) kernelRef() {
 // Revalidate is what the kernel asks of an open file before a read() through its pages, and for
 // lseek(SEEK_END): both go by what it believes when it has the answer. seeks tells which it is.
 func (c *Client) Revalidate(k *Caller, f *File, seeks func() bool) (Attr, error) {
+	if a, ok := c.keepPages(f.in); ok {
+		return a, nil
+	}
 	return c.getattr(k, f.in.ino, false, func(in *Inode) (bool, error) {
 		for in.teaching.begun > in.teaching.ended {
 			k.why = reason{kind: waitKernel, ino: in.ino}

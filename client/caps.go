@@ -71,6 +71,9 @@ func (in *Inode) wanted() caps.Bits {
 			w |= caps.FileExcl
 		}
 	}
+	if in.mapping.mayBeDirty() && in.cap.pending.Has(caps.FileBuffer) {
+		w |= wantWrite // giving it up would drop the pages
+	}
 	return w
 }
 
@@ -162,6 +165,9 @@ func (c *Client) applyCap(in *Inode, m *wire.Cap, owe, own bool) {
 		r.askedMax = 0
 	}
 	if added := m.Pending &^ r.pending; added != 0 {
+		if in.mapping != nil && added.Has(caps.FileBuffer) {
+			in.mapping.epoch++
+		}
 		if in.isDir() && added&caps.FileShared != 0 {
 			in.dirState().gen++ // names learned before are not covered
 		}
@@ -288,6 +294,7 @@ func (in *Inode) giveUp(bits caps.Bits) {
 	r.implemented &^= bits
 	r.pending &^= bits
 	r.issued &^= bits
+	in.c.noteShared(in)
 	if r.implemented&(caps.FileExcl|caps.FileShared) == 0 {
 		in.fresh &^= wire.MaskFile
 	}
@@ -322,13 +329,18 @@ func (c *Client) tickInode(in *Inode, now int64) {
 // theirs after it returns, under the same lock. folio: the caller may own a kernel folio
 // that a revoke's invalidation waits for, so the revoke must know of it.
 func (c *Client) need(k *Caller, in *Inode, f *File, b caps.Bits, folio bool) error {
+	return c.needUnless(k, in, f, b, folio, nil)
+}
+
+// needUnless is need that also returns when excused, if there is one, says so.
+func (c *Client) needUnless(k *Caller, in *Inode, f *File, b caps.Bits, folio bool, excused func() bool) error {
 	asked := uint32(0)
 	first := true
 	for {
 		if f != nil && f.gen < in.lostGen {
 			return ErrLost
 		}
-		if in.cap.issued.Has(b) && in.usable() {
+		if in.cap.issued.Has(b) && in.usable() || excused != nil && excused() {
 			return nil
 		}
 		if in.cap.id == 0 && in.at.state == sessOpen {
@@ -390,6 +402,7 @@ func (in *Inode) voidShared(stale bool) {
 	if in.pages {
 		in.oldPages = true
 	}
+	in.c.noteShared(in)
 	if in.dir != nil {
 		in.dir.gen++
 		in.dir.listing = nil

@@ -127,6 +127,7 @@ type Client struct {
 	barrier  wire.Epoch // the highest that any of them named
 	moves    uint64     // our renames into directories of other ranks than the one that answered
 	wb       writeback
+	pages    pageCache
 
 	toldDirs map[*Inode]struct{} // whose names the kernel may trust
 	answers  uint64              // with timeouts of names, so far
@@ -213,6 +214,7 @@ func (c *Client) SetNotifier(n Notifier) {
 	c.mu.Lock()
 	c.notifier = n
 	c.namer, _ = n.(Namer)
+	c.pages.pager, _ = n.(Pager)
 	c.mu.Unlock()
 }
 

@@ -18,7 +18,6 @@ const (
 // Fallocate makes room, punches holes or zeroes. Space itself is not reserved: a store that
 // replicates and copies on write could not keep such a promise.
 func (c *Client) Fallocate(k *Caller, f *File, off, n uint64, mode uint32) error {
-	in := f.in
 	switch mode {
 	case 0, FallocKeepSize, FallocPunch | FallocKeepSize, FallocZero, FallocZero | FallocKeepSize:
 	default:
@@ -41,6 +40,14 @@ func (c *Client) Fallocate(k *Caller, f *File, off, n uint64, mode uint32) error
 	}
 	c.mu.Lock()
 	defer c.unlockFlush()
+	if mode == 0 {
+		return c.fallocate(k, f, off, n, mode)
+	}
+	return c.bypassPages(f.in, byteRange{off, off + n}, func() error { return c.fallocate(k, f, off, n, mode) })
+}
+
+func (c *Client) fallocate(k *Caller, f *File, off, n uint64, mode uint32) error {
+	in := f.in
 	if f.gen < in.lostGen {
 		return ErrLost
 	}

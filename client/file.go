@@ -76,15 +76,7 @@ func (c *Client) openFile(in *Inode, rd, wr, app bool) *File {
 	}
 	if in.isReg() {
 		c.dirty[in] = struct{}{}
-		// Without Fs somebody else may be writing: MIX. A handle cannot change later (F8), so
-		// one that writes is direct from the start: through the page cache its bytes would
-		// show to other readers of this mount before the store has them, and a read elsewhere
-		// that starts after such a read could still find the old ones.
-		f.Direct = wr || in.cap.issued&(caps.FileShared|caps.FileExcl) == 0 || c.notifier != nil && !c.notifier.Grows()
-		f.Keep = in.cap.issued.Has(caps.FileCache) && !in.oldPages && !(rd && wr && in.blocks.hasHolePages())
-		if !f.Keep && !f.Direct {
-			in.pages, in.oldPages = in.oldPages || in.pages, in.oldPages || in.pages
-		}
+		c.choosePageCache(f)
 	}
 	return f
 }
@@ -147,6 +139,7 @@ func (c *Client) Release(f *File) {
 	if f.app {
 		in.opens.app--
 	}
+	c.releasePages(in)
 	switch {
 	case in.at.state != sessOpen || in.cap.job:
 	case in.buf != nil:
@@ -195,6 +188,9 @@ func (c *Client) fsync(k *Caller, f *File) error {
 		return err
 	}
 	if err := c.settleData(k, in); err != nil {
+		return err
+	}
+	if err := c.announcePages(k, in); err != nil {
 		return err
 	}
 	if in.dirty && in.cap.id == 0 { // a rank that lost it must hear of it first

@@ -81,6 +81,7 @@ type Inode struct {
 	behind   bool     // others have changed size or mtime since it was sure to know them
 	paging   paging
 	teaching teaching
+	mapping  *mapping // while it is open for reading and writing
 
 	locks    []wire.FileLock // granted
 	locksVer uint64          // counts changes of locks

@@ -8,10 +8,16 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Read reads n bytes at off for a read() that bypasses the kernel's pages, or, of a handle
-// that does not, for the page cache.
+// Read reads n bytes at off for a read() that bypasses the kernel's pages. Without a Pager, it reads
+// for the page cache if the handle is not direct.
 func (c *Client) Read(k *Caller, f *File, off uint64, n int) ([]byte, error) {
-	return c.read(k, f, off, n, !f.Direct)
+	c.mu.Lock()
+	defer c.unlockFlush()
+	pager := c.pages.pager
+	if pager != nil && f.Direct && f.in.mapping.mayBeDirty() && pager.Policy() == CacheMappable {
+		c.dropPagesBriefly(f.in, byteRange{off, off + uint64(n)}) // newer kernels write them back
+	}
+	return c.readLocked(k, f, off, n, pager == nil && !f.Direct)
 }
 
 // ReadPage is Read for the kernel's page cache, whatever the handle: a page fault of a direct
@@ -21,8 +27,8 @@ func (c *Client) ReadPage(k *Caller, f *File, off uint64, n int) ([]byte, error)
 	c.mu.Lock()
 	in.paging.all++
 	turn := in.teaching.begun
-	c.mu.Unlock()
-	b, err := c.read(k, f, off, n, true)
+	b, err := c.readPages(k, f, off, n)
+	c.unlockFlush()
 	c.notePages(in, b)
 	if err != nil || len(b) == n {
 		return b, err
@@ -66,13 +72,17 @@ type paging struct {
 	waits      bool     // somebody waits for such threads
 }
 
-// read: a READ for the page cache never waits for a cap (B3): without Fc its pages are marked
+// read: a READ for the page cache does not wait for Fc (B3): without Fc its pages are marked
 // as of unknown age, and the next GETATTR sees to it that they go. A direct read may wait,
 // and does, for Fr.
 func (c *Client) read(k *Caller, f *File, off uint64, n int, page bool) ([]byte, error) {
-	in := f.in
 	c.mu.Lock()
 	defer c.unlockFlush()
+	return c.readLocked(k, f, off, n, page)
+}
+
+func (c *Client) readLocked(k *Caller, f *File, off uint64, n int, page bool) ([]byte, error) {
+	in := f.in
 	if f.gen < in.lostGen {
 		return nil, ErrLost
 	}
@@ -85,11 +95,7 @@ func (c *Client) read(k *Caller, f *File, off uint64, n int, page bool) ([]byte,
 			return nil, err
 		}
 	} else {
-		in.pages = true
-		in.paged++
-		if !in.cap.issued.Has(caps.FileCache) || !in.usable() {
-			in.oldPages = true
-		}
+		c.notePageFill(in)
 	}
 	counted := in.cap.issued.Has(caps.FileRd) && in.usable()
 	if counted {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
@@ -9,7 +10,7 @@ import (
 )
 
 // The client's duty on REVOKE (4.5). The order is forced by what the kernel locks: pages are
-// invalidated only when w, b or x goes, and then while WRITEs are still admitted, because
+// invalidated only when some may be dirty and w, b, x or c goes, and then while WRITEs are still admitted, because
 // the invalidation waits for a folio that a partial WRITE owns (F1, B1). An answer is sent
 // from the completion of the steps, never from their start.
 
@@ -24,7 +25,7 @@ func (c *Client) revoke(in *Inode) {
 	}
 	c.keepNames(in, leaving)
 	c.lose(in, leaving)
-	long := !in.isDir() && leaving&writeBits != 0
+	long := in.endsWriting(leaving)
 	drain := long && in.nwr > 0 || in.nrd > 0 && leaving&caps.FileRd != 0
 	flush := leaving&caps.FileBuffer != 0 && in.buf != nil
 	kernel := c.notifier != nil && (in.attrUntil > c.now() || in.known && (long && in.mayBeMapped() ||
@@ -54,6 +55,7 @@ func (c *Client) lose(in *Inode, leaving caps.Bits) {
 	if leaving&caps.FileCache != 0 && in.pages {
 		in.oldPages = true
 	}
+	c.noteShared(in)
 }
 
 // finishRevoke is step 5: the answer, with the dirty fields in the same message.
@@ -109,7 +111,7 @@ func (c *Client) runRevoke(in *Inode) {
 		target := r.pending
 		leaving := r.implemented &^ target
 		c.lose(in, leaving)
-		long := !in.isDir() && leaving&writeBits != 0
+		long := in.endsWriting(leaving)
 		r.issued &= target | leaving&writeBits
 		n := c.notifier
 		switch {
@@ -155,7 +157,12 @@ func (c *Client) runRevoke(in *Inode) {
 // is invalidated: a notification, even one that finds no page, makes the kernel ignore the
 // attributes in the answer to a GETATTR under way, and it is our own GETATTR that most often
 // takes w from us (lseek(SEEK_END) beside another host's writer went by the old size for ever).
-func (in *Inode) mayBeMapped() bool { return in.opens.rw > 0 && in.pages }
+func (in *Inode) mayBeMapped() bool { return in.opens.rw > 0 && in.pages || in.mapping.mayBeDirty() }
+
+// endsWriting reports whether writes, those to a mapping included, must end before bits are given up.
+func (in *Inode) endsWriting(leaving caps.Bits) bool {
+	return !in.isDir() && leaving&writeBits != 0 || leaving.Has(caps.FileCache) && in.mapping.mayBeDirty()
+}
 
 // invalidatePages is step 1: dirty mmap pages come back as WRITE_CACHE, which is served. It
 // is not waited for while a request of this inode that may own a folio waits for the rank:
@@ -166,30 +173,31 @@ func (c *Client) invalidatePages(in *Inode, n Notifier) {
 	if in.pages {
 		in.oldPages = true
 	}
-	done := make(chan struct{})
-	ino, paged := in.ino, in.paged
-	go func() {
-		n.Pages(ino)
-		close(done)
-	}()
-	// A page READ waits for nobody and a WRITE is admitted; the bound is against a kernel
+	ino, m := in.ino, cmp.Or(in.mapping, &mapping{})
+	done, written := c.dropPages(in, wholeFile), m.writeBacks
+	m.revoking = true
+	defer func() { m.revoking = false }()
+	in.changed.wake()
+	// A page READ waits for nobody now and a WRITE is admitted; the bound is against a kernel
 	// that locks more than we know of.
-	limit := time.NewTimer(3 * time.Second)
+	limit := time.NewTimer(dropLimit)
 	defer limit.Stop()
-	for in.cutting == 0 && in.parked == 0 {
+	for in.cutting == 0 && (in.parked <= m.waiting || in.cap.issued.Has(caps.FileWr|caps.FileExcl) && in.usable()) {
 		ch := in.changed.wait()
 		c.unlockFlush()
 		select {
 		case <-done:
 			c.mu.Lock()
-			if in.paged == paged {
-				in.pages, in.oldPages = false, false
-			}
 			return
 		case <-ch:
 			c.mu.Lock()
 		case <-limit.C:
 			c.mu.Lock()
+			if m.hasBaseless() && m.writeBacks > written {
+				written = m.writeBacks
+				limit.Reset(dropLimit)
+				continue
+			}
 			c.log.Warn().Stringer("ino", ino).Msg("page invalidation is stuck in the kernel; the revoke goes on without it")
 			return
 		case <-c.closed:

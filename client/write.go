@@ -11,9 +11,10 @@ import (
 // WriteFlags qualify a write.
 type WriteFlags struct {
 	Append   bool // O_APPEND: the offset is ours to choose (B5)
-	FromMmap bool // WRITE_CACHE: pages written back; waits for no cap
+	FromMmap bool // WRITE_CACHE: pages written back
 	Kill     bool // clear setuid and setgid
 	Sync     bool // O_DSYNC or O_SYNC
+	Cached   bool // the kernel has copied the data into its pages
 
 	torn bool // half of an append that a seeded bug tears
 }
@@ -43,15 +44,11 @@ func (c *Client) Write(k *Caller, f *File, data []byte, off uint64, fl WriteFlag
 			return 0, err
 		}
 	}
-	if !f.Direct || fl.FromMmap {
-		in.pages = true
-		in.paged++
-		if !in.cap.issued.Has(caps.FileCache) || !in.usable() {
-			in.oldPages = true
-		}
-	}
 	if fl.FromMmap {
-		return c.writePages(k, in, data, off)
+		if err := c.writeBack(k, in, data, off); err != nil {
+			return 0, err
+		}
+		return len(data), nil
 	}
 	if err := c.killFileCaps(k, f); err != nil {
 		return 0, err
@@ -70,7 +67,7 @@ func (c *Client) Write(k *Caller, f *File, data []byte, off uint64, fl WriteFlag
 		in.append = true
 		defer func() { in.append = false; in.changed.wake() }()
 	}
-	if err := c.writeOut(k, f, data, off, fl.Append); err != nil {
+	if err := c.writeWithPages(k, f, data, off, fl); err != nil {
 		return 0, err
 	}
 	if fl.Sync {
@@ -283,15 +280,8 @@ func (c *Client) writePages(k *Caller, in *Inode, data []byte, off uint64) (int,
 	}
 	in.nwr++
 	err := c.store(k, in, data, off, room)
-	switch {
-	case err != nil:
-	case in.cap.implemented&caps.FileWr != 0:
-		c.wrote(in, off, off+uint64(len(data)))
-	case in.cap.id != 0:
-		// The time of it can only be told under Fw. It is asked for, which also makes others
-		// drop the bytes that they read before.
-		in.storedLate(wire.TimeOf(time.Now()))
-		c.dirty[in] = struct{}{}
+	if err == nil {
+		c.storedPages(in, off, off+uint64(len(data)))
 	}
 	if in.nwr--; in.nwr == 0 {
 		in.changed.wake()

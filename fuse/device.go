@@ -60,6 +60,8 @@ type job struct {
 	head   [1024]byte    // the answer, but for …
 	data   []byte        // … the bytes that a READ found, which are not copied
 	after  func()        // called when the answer is written; or nil
+
+	writeBack uint64 // see writeBackOf
 }
 
 const (
@@ -196,7 +198,7 @@ func (d *device) run() {
 			d.reading.Store(false)
 			continue
 		case opNotifyReply:
-			d.arrivals.endMarker(binary.NativeEndian.Uint64(req[8:]))
+			d.arrivals.endMarker(binary.NativeEndian.Uint64(req[8:]), req[min(len(req), retrievedAt):])
 			d.reading.Store(false)
 			continue
 		case opInterrupt:
@@ -254,6 +256,7 @@ func (d *device) begin(req []byte) *job {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	j.unique, j.cancel, j.cut, j.told, j.data, j.after = binary.NativeEndian.Uint64(req[8:]), nil, false, false, nil, nil
+	j.writeBack = writeBackOf(req)
 	d.open[j.unique] = j
 	return j
 }

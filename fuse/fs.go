@@ -238,6 +238,7 @@ func (fs *fileSystem) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byt
 	k := fs.caller(&in.InHeader)
 	n, err := fs.c.Write(&k, h.f, data, in.Offset, client.WriteFlags{
 		Append:   in.Flags&syscall.O_APPEND != 0 && in.WriteFlags&fuse.WRITE_CACHE == 0,
+		Cached:   !h.f.Direct && in.WriteFlags&(fuse.WRITE_CACHE|fuse.WRITE_LOCKOWNER) == 0,
 		FromMmap: in.WriteFlags&fuse.WRITE_CACHE != 0,
 		Kill:     in.WriteFlags&fuse.WRITE_KILL_SUIDGID != 0,
 		Sync:     in.Flags&syscall.O_DSYNC != 0 && in.WriteFlags&fuse.WRITE_CACHE == 0,

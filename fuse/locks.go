@@ -17,6 +17,10 @@ func (fs *fileSystem) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 		return fuse.EBADF
 	}
 	h.flushed(in.LockOwner)
+	if fs.c.HoldsWriteLock(h.f) {
+		k := fs.caller(&in.InHeader)
+		fs.syncPages(fs.c.BeforeUnlock(&k))
+	}
 	if !fs.wrong.Has(wrong.CloseKeepsPosix) {
 		fs.c.UnlockOwner(h.f, in.LockOwner, false)
 	}
@@ -125,7 +129,14 @@ func (fs *fileSystem) setLk(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fu
 	if l.Type != wire.LockUnlock {
 		fs.prepareLock(h, &l)
 	}
-	return status(fs.c.Setlk(&k, h.f, l))
+	if l.Type == wire.LockUnlock || l.Type == wire.LockRead && fs.c.HoldsWriteLock(h.f) {
+		fs.syncPages(fs.c.BeforeUnlock(&k))
+	}
+	err := fs.c.Setlk(&k, h.f, l)
+	if err == nil && l.Type != wire.LockUnlock {
+		fs.syncPages(fs.c.AfterLock(&k, h.f))
+	}
+	return status(err)
 }
 
 // prepareLock drops the locks of closed files that would refuse l or be mistaken for its owner's,

@@ -19,6 +19,8 @@ type notifier struct {
 	dev    *device
 	places *places
 	grows  *atomic.Bool // Size works: see Server.warmPoll
+	own    *revalidator
+	policy client.CachePolicy
 }
 
 // Attrs voids attributes; pages stay. It never blocks (F2).
@@ -63,13 +65,17 @@ var nothing = sync.OnceValue(func() []byte {
 })
 
 // inode voids attributes, and what pages lie from off on; below 0: none.
-func (n *notifier) inode(id uint64, off int64) {
+func (n *notifier) inode(id uint64, off int64) { n.inodeRange(id, off, 0) }
+
+// inodeRange is inode for length bytes; 0: to the end.
+func (n *notifier) inodeRange(id uint64, off, length int64) {
 	const size = 16 + 24
 	var b [size]byte
 	binary.NativeEndian.PutUint32(b[0:], size)
 	binary.NativeEndian.PutUint32(b[4:], 2) // FUSE_NOTIFY_INVAL_INODE; unique 0: a notification
 	binary.NativeEndian.PutUint64(b[16:], id)
 	binary.NativeEndian.PutUint64(b[24:], uint64(off))
+	binary.NativeEndian.PutUint64(b[32:], uint64(length))
 	n.dev.notify(b[:]) // ENOENT: it does not have the inode
 }
 

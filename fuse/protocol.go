@@ -12,9 +12,10 @@ import (
 
 // Minor versions of FUSE protocol 7 that the mount tells apart.
 const (
-	minorOldest   = 27 // Linux 4.18
-	minorLongInit = 36 // INIT has a second word of flags
-	minorPrune    = 45 // NOTIFY_PRUNE
+	minorOldest           = 27 // Linux 4.18
+	minorLongInit         = 36 // INIT has a second word of flags
+	minorWritebackInPlace = 44 // write-back keeps the page until it is answered
+	minorPrune            = 45 // NOTIFY_PRUNE
 )
 
 // protocolEnv names the environment variable that makes a mount treat the kernel as if it spoke an

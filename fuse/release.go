@@ -24,6 +24,7 @@ import (
 
 const (
 	opNotifyReply = 41
+	retrievedAt   = inHeader + 40 // where its data begins
 
 	// drainLimit bounds the wait for a RELEASE that may be held back.
 	drainLimit = 400 * time.Millisecond
@@ -83,7 +84,7 @@ type arrivals struct {
 
 	mu      sync.Mutex
 	lastID  uint64
-	markers map[uint64]chan struct{}
+	markers map[uint64]chan []byte
 }
 
 // arrival is what begin has counted for one request.
@@ -121,52 +122,58 @@ func (a *arrivals) end(x arrival) {
 	}
 }
 
-// newMarker returns the id of a marker and a channel that its arrival closes.
-func (a *arrivals) newMarker() (uint64, <-chan struct{}) {
+// newMarker returns the id of a marker and a channel that gets the bytes it arrives with.
+func (a *arrivals) newMarker() (uint64, <-chan []byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.markers == nil {
-		a.markers = map[uint64]chan struct{}{}
+		a.markers = map[uint64]chan []byte{}
 	}
 	a.lastID += 2 // the lowest bit of a request's id marks an INTERRUPT
-	a.markers[a.lastID] = make(chan struct{})
+	a.markers[a.lastID] = make(chan []byte, 1)
 	return a.lastID, a.markers[a.lastID]
 }
 
-func (a *arrivals) endMarker(id uint64) {
+func (a *arrivals) endMarker(id uint64, data []byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if ch := a.markers[id]; ch != nil {
-		close(ch)
+		ch <- slices.Clone(data)
 		delete(a.markers, id)
 	}
 }
 
 // readQueue returns when all requests that the kernel has queued are read. It retrieves no bytes
 // of a regular file, which makes the kernel put a NOTIFY_REPLY at the end of the queue.
-func (d *device) readQueue(file wire.Ino) {
+func (d *device) readQueue(file wire.Ino) { d.retrieve(file, 0, 0) }
+
+// retrieve returns up to n bytes that the page cache has at off.
+func (d *device) retrieve(file wire.Ino, off uint64, n int) []byte {
 	const size, notifyRetrieve = outHeader + 32, 5
 	id, arrived := d.arrivals.newMarker()
-	defer d.arrivals.endMarker(id)
+	defer d.arrivals.endMarker(id, nil)
 	var b [size]byte
 	binary.NativeEndian.PutUint32(b[0:], size)
 	binary.NativeEndian.PutUint32(b[4:], notifyRetrieve)
 	binary.NativeEndian.PutUint64(b[16:], id)
 	binary.NativeEndian.PutUint64(b[24:], uint64(file))
+	binary.NativeEndian.PutUint64(b[32:], off)
+	binary.NativeEndian.PutUint32(b[40:], uint32(n))
 	if err := d.notify(b[:]); err != nil {
 		// ENOENT: the kernel has dropped the inode, so its files are released.
 		if !errors.Is(err, syscall.ENOENT) && !d.ended() {
 			d.log.Warn().Err(err).Stringer("ino", file).Msg("cannot drain the kernel's queue: a file lock may outlive close()")
 		}
-		return
+		return nil
 	}
 	for !d.ended() {
 		select {
-		case <-arrived:
-			return
+		case data := <-arrived:
+			return data
 		case <-time.After(drainLimit):
 		}
 	}
+	return nil
 }
 
 // drainReleases returns when the locks of those matching handles of ino that are closed have been dropped.

@@ -66,11 +66,7 @@ func (r *revalidator) Revalidate(dir wire.Ino, names []string, stop <-chan struc
 }
 
 // AwaitReply implements client.Revalidator.
-func (r *revalidator) AwaitReply(request uint64) {
-	for r.fs.dev.pending(request) {
-		time.Sleep(walkPoll)
-	}
-}
+func (r *revalidator) AwaitReply(request uint64) { r.fs.dev.awaitReply(request) }
 
 func (r *revalidator) revalidateIn(node uint64, names []string, stop <-chan struct{}) error {
 	dir, err := r.openDir(node)
@@ -111,10 +107,12 @@ func (r *revalidator) openDir(node uint64) (fd int, err error) {
 
 // openName looks a name up and sends no OPEN. It follows no symlink and enters no other mount.
 func openName(dir int, name string) (int, error) {
-	return unix.Openat2(dir, name, &unix.OpenHow{
-		Flags:   unix.O_PATH | unix.O_NOFOLLOW | unix.O_CLOEXEC,
-		Resolve: unix.RESOLVE_NO_XDEV,
-	})
+	const flags = unix.O_PATH | unix.O_NOFOLLOW | unix.O_CLOEXEC
+	fd, err := unix.Openat2(dir, name, &unix.OpenHow{Flags: flags, Resolve: unix.RESOLVE_NO_XDEV})
+	if err == unix.ENOSYS { // before Linux 5.6
+		return unix.Openat(dir, name, flags, 0)
+	}
+	return fd, err
 }
 
 func (r *revalidator) revalidateName(dir int, target place, stop <-chan struct{}) error {

@@ -145,7 +145,7 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 			return nil, fmt.Errorf("fuse: this kernel lacks %s, without which two mounts would not stay coherent", flagNames(miss&needCaps))
 		}
 	}
-	plain := notifier{dev: s.dev, places: &s.fs.places, grows: &s.grows}
+	plain := notifier{dev: s.dev, places: &s.fs.places, grows: &s.grows, own: &s.fs.own, policy: cachePolicy(s.dev.protocol, o)}
 	var names client.Notifier = &plain // names are asked for each time
 	blind := watchable()
 	s.fs.watches = blind == nil

@@ -32,7 +32,7 @@ var allowed = map[string][]string{
 	"msgr":               {"wire"},
 	"monc":               {"clustermap", "msgr", "wire"}, // the line to the monitors that daemons and clients share
 	"objecter":           {"clustermap", "msgr", "wire", "monc", "internal/chain", "internal/watch"},
-	"client":             {"caps", "clustermap", "objecter", "monc", "msgr", "wire", "internal/watch", "internal/wrong", "internal/boottime"}, // monc: it dials the monitors itself
+	"client":             {"client/internal/pagebase", "caps", "clustermap", "objecter", "monc", "msgr", "wire", "internal/watch", "internal/wrong", "internal/boottime"}, // monc: it dials the monitors itself
 	"fuse":               {"client", "wire", "internal/wrong", "fuse/guard"},
 	"fuse/guard":         {},                                                                                                                                                              // another process: it begins before the packages of a mount do
 	"fsck":               {"mds", "journal", "wire"},                                                                                                                                      // mds: the records of a rank's objects
@@ -56,6 +56,8 @@ var allowed = map[string][]string{
 	"internal/archtest":  {},
 	"internal/doctest":   {},
 	"lockcert":           {}, // knows no file system, ours included
+
+	"client/internal/pagebase": {"internal/chain"},
 }
 
 // anything: assembly, whole-cluster tests and their tools. internal/cluster is cmd's assembly
