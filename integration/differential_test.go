@@ -1,0 +1,101 @@
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/internal/differ"
+	"github.com/capstan-fs/capstan/integration/leash"
+)
+
+// Random programs give the same results on two mounts as on ext4.
+//
+//	CAPSTAN_DIFFER_FROM    the first seed (1)
+//	CAPSTAN_DIFFER_SCALE   multiplies the number of programs (1)
+//	CAPSTAN_DIFFER_SEED    runs this seed every time, since a race may need several attempts
+//	CAPSTAN_DIFFER_SHRINK  seconds to spend on shortening a failing program (10)
+func TestDifferential(t *testing.T) {
+	local := ext4Dir(t)
+	c := harness.Up(t)
+	var servers []int
+	for _, p := range c.Procs() {
+		if p.Role == "mds" && p.PID > 0 {
+			servers = append(servers, p.PID)
+		}
+	}
+	runDifferential(t, c.Mount("-o", "allow_other"), c.Mount("-o", "allow_other"), local, servers)
+}
+
+// The programs demand nothing that Linux itself does not keep to.
+func TestDifferentialAcceptsExt4(t *testing.T) {
+	subject := ext4Dir(t)
+	runDifferential(t, subject, subject, ext4Dir(t), nil)
+}
+
+func ext4Dir(t *testing.T) string {
+	t.Helper()
+	harness.NeedMount(t)
+	dir := mkdir(t, leash.Dir(t, "capstan-local"))
+	var st unix.Statfs_t
+	must(t, unix.Statfs(dir, &st))
+	if st.Type != unix.EXT4_SUPER_MAGIC || st.Flags&unix.ST_RELATIME == 0 {
+		harness.Missing(t, "ext4 with relatime at /var/tmp", "mount one there, or use make kernel-test")
+	}
+	return dir
+}
+
+func differSetting(t *testing.T, name string, fallback uint64) uint64 {
+	t.Helper()
+	text := os.Getenv("CAPSTAN_DIFFER_" + name)
+	if text == "" {
+		return fallback
+	}
+	n, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		t.Fatalf("CAPSTAN_DIFFER_%s: %v", name, err)
+	}
+	return n
+}
+
+func runDifferential(t *testing.T, a, b, local string, servers []int) {
+	const maxReports = 3 // for each profile
+	from, scale := differSetting(t, "FROM", 1), max(1, differSetting(t, "SCALE", 1))
+	for _, profile := range differ.Profiles {
+		t.Run(profile.Name, func(t *testing.T) {
+			r, err := differ.Start(a, b, local, servers)
+			must(t, err)
+			defer func() { must(t, r.Close()) }()
+			r.Shrink = time.Duration(differSetting(t, "SHRINK", 10)) * time.Second
+			reports := 0
+			for i := range uint64(profile.Programs) * scale {
+				leash.Hold(t, 0, nil)
+				seed := differSetting(t, "SEED", from+i)
+				if err := r.Run(profile, seed); err != nil {
+					t.Errorf("seed %d: %v\nrepeat with: %s", seed, err, differCommand(t, seed))
+					if reports++; reports == maxReports || !errors.Is(err, differ.ErrDiffers) {
+						return
+					}
+				}
+			}
+		})
+	}
+}
+
+func differCommand(t *testing.T, seed uint64) string {
+	line := fmt.Sprint("CAPSTAN_DIFFER_SEED=", seed)
+	for _, name := range []string{"CAPSTAN_BIN", "CAPSTAN_TEST_RANKS", "CAPSTAN_FUSE_PROTOCOL"} {
+		if value := os.Getenv(name); value != "" {
+			line += fmt.Sprintf(" %s=%s", name, value)
+		}
+	}
+	test, profile, _ := strings.Cut(t.Name(), "/")
+	return fmt.Sprintf("%s go test -count=1 -run '^%s$/^%s$' ./integration", line, test, profile)
+}

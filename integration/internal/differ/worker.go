@@ -1,0 +1,92 @@
+package differ
+
+import (
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"runtime/debug"
+	"strconv"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+// workerEnv turns a program that imports this package into the process of the actor named.
+const workerEnv = "CAPSTAN_DIFFER_ACTOR"
+
+func init() {
+	if name := os.Getenv(workerEnv); name != "" {
+		if err := serve(name); err != nil {
+			fmt.Fprintf(os.Stderr, "differ: actor %s: %v\n", name, err)
+			os.Exit(1)
+		}
+		os.Exit(0)
+	}
+}
+
+// worker is the state of an actor's process.
+type worker struct {
+	dir     string
+	fds     map[int]int
+	mapping []byte
+}
+
+// serve executes the steps on standard input until it ends.
+func serve(name string) error {
+	n, err := strconv.Atoi(name)
+	if err != nil {
+		return err
+	}
+	id := identities[n]
+	if err := errors.Join(syscall.Setgroups(id.groups), syscall.Setgid(id.uid), syscall.Setuid(id.uid)); err != nil {
+		return err
+	}
+	unix.Umask(0o002)
+	debug.SetPanicOnFault(true)
+	w := &worker{fds: map[int]int{}}
+	in, out := gob.NewDecoder(os.Stdin), gob.NewEncoder(os.Stdout)
+	for {
+		var c call
+		if err := in.Decode(&c.step); errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		c.worker = w
+		if err := calls[c.Op](&c); err != nil && !errors.As(err, &c.Errno) {
+			return fmt.Errorf("%v: %w", c.step, err)
+		}
+		if err := out.Encode(c.result); err != nil {
+			return err
+		}
+	}
+}
+
+// reset releases all that the last program left open, and sets the directory of the next.
+func (w *worker) reset(dir string) error {
+	err := errors.Join(w.unmap(), unix.Chdir("/"))
+	for index := range w.fds {
+		err = errors.Join(err, w.close(index))
+	}
+	w.dir = dir
+	return err
+}
+
+func (w *worker) close(index int) error {
+	fd, open := w.fds[index]
+	if !open {
+		return nil
+	}
+	delete(w.fds, index)
+	return unix.Close(fd)
+}
+
+func (w *worker) unmap() error {
+	m := w.mapping
+	if w.mapping = nil; m == nil {
+		return nil
+	}
+	return unix.Munmap(m)
+}
