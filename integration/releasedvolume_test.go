@@ -1,0 +1,188 @@
+package integration
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/fsck/walk"
+	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/internal/differ"
+	"github.com/capstan-fs/capstan/integration/internal/sampletree"
+)
+
+// Release c03c92e writes a volume with two ranks and is killed with unflushed journals. This build
+// must show the same tree, change it as a local file system does, and free all of it.
+func TestReleasedVolumeOpensWhole(t *testing.T) {
+	c := harness.Up(t, harness.WithBinary(harness.ReleaseBinary(t)),
+		harness.Args("--ranks", "2", "--mds-dir-split", "100", "--mds-balance=false", "--session-validity", "6s"))
+	v := &releasedVolume{t: t, c: c, local: mkdir(t, t.TempDir()+"/top")}
+	v.mount()
+	mkdir(t, v.root)
+
+	// A migration flushes the exporter's journal, so all of them come before the journaled files.
+	for _, tree := range []string{"flushed", "journaled"} {
+		v.onBoth(tree, sampletree.MakeDirs)
+		v.pin(tree+"/shared", "ceph.dir.pin.shared")
+		v.pin(tree+"/homes", "ceph.dir.pin.distributed")
+	}
+	v.pin("flushed/rank1", "ceph.dir.pin")
+	v.onBoth("flushed", sampletree.Fill)
+	v.matchLocal("before the flush")
+	v.restart()
+	v.pin("journaled/rank1", "ceph.dir.pin")
+	v.onBoth("journaled", sampletree.Fill)
+	v.onBoth("flushed", sampletree.Amend)
+	// Recovery advances the mtime of every file that a dead mount could still have written to.
+	c.Must("sync", v.root)
+	c.Unmount(filepath.Dir(v.root))
+	v.mount()
+	strays := []*os.File{v.unlinkedFile("journaled/rank0"), v.unlinkedFile("journaled/rank1")}
+	written, attributes := v.matchLocal("written by the release"), v.virtualXattrs()
+	c.Must("sync", v.root)
+	for i, n := range v.journalBytes() {
+		if n < 50_000 { // a flushed one has a few thousand
+			t.Fatalf("daemon %d has only %v bytes of journal to replay", i, n)
+		}
+	}
+	c.Kill()
+	c.KillMounts()
+	for _, f := range strays {
+		_ = f.Close() // fails, since the mount is gone
+	}
+
+	c.UseBinary(harness.Binary(t))
+	c.Start()
+	v.mount()
+	v.matchExactly("after the upgrade", written)
+	if got := v.virtualXattrs(); got != attributes {
+		t.Errorf("virtual xattrs after the upgrade:\n%s\nbefore:\n%s", got, attributes)
+	}
+	v.fsck()
+
+	v.onBoth("flushed", sampletree.Change)
+	v.onBoth("journaled", sampletree.Change)
+	changed := v.matchLocal("after the changes")
+	v.restart()
+	v.matchExactly("after a restart", changed)
+
+	must(t, os.RemoveAll(v.root))
+	c.Unmount(filepath.Dir(v.root))
+	within(t, 90, "strays and data objects are purged", func() bool {
+		left := v.fsck().Sum
+		return left.Strays == 0 && left.DataObjects == 0
+	})
+}
+
+// releasedVolume is a tree on a cluster, and its twin on the local file system.
+type releasedVolume struct {
+	t           *testing.T
+	c           *harness.Cluster
+	root, local string
+}
+
+func (v *releasedVolume) mount() { v.root = v.c.Mount() + "/top" }
+
+// restart stops the cluster cleanly, which flushes the journals.
+func (v *releasedVolume) restart() {
+	v.c.Must("sync", v.root)
+	v.c.Unmount(filepath.Dir(v.root))
+	v.c.Stop()
+	v.c.Start()
+	v.mount()
+}
+
+func (v *releasedVolume) onBoth(dir string, do func(dir string) error) {
+	v.t.Helper()
+	must(v.t, do(filepath.Join(v.local, dir)))
+	must(v.t, do(filepath.Join(v.root, dir)))
+}
+
+func (v *releasedVolume) pin(dir, xattr string) {
+	v.t.Helper()
+	must(v.t, unix.Setxattr(filepath.Join(v.root, dir), xattr, []byte("1"), 0))
+}
+
+func (v *releasedVolume) unlinkedFile(dir string) *os.File {
+	f, err := os.Create(filepath.Join(v.root, dir, "unlinked"))
+	must(v.t, err)
+	_, err = f.WriteString("open at the crash")
+	must(v.t, err)
+	must(v.t, f.Sync())
+	must(v.t, os.Remove(f.Name()))
+	return f
+}
+
+func (v *releasedVolume) journalBytes() (sizes []float64) {
+	gauge := regexp.MustCompile(`(?m)^capstan_mds_journal_live_bytes\S* (\S+)`)
+	for _, daemon := range []string{"mds.a", "mds.b"} {
+		m := gauge.FindStringSubmatch(v.c.Must("metrics", daemon))
+		if m == nil {
+			v.t.Fatalf("%s does not report the size of its journal", daemon)
+		}
+		n, err := strconv.ParseFloat(m[1], 64)
+		must(v.t, err)
+		sizes = append(sizes, n)
+	}
+	return sizes
+}
+
+func (v *releasedVolume) virtualXattrs() string {
+	var lines []string
+	for _, tree := range []string{"flushed", "journaled"} {
+		for _, spec := range []string{". rbytes", ". rfiles", ". rsubdirs", "rank1 pin", "rank1 rbytes",
+			"shared pin.shared", "shared entries", "homes pin.distributed"} {
+			dir, name, _ := strings.Cut(spec, " ")
+			lines = append(lines, fmt.Sprintf("%s/%s=%s", tree, spec, vxattr(v.t, filepath.Join(v.root, tree, dir), name)))
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
+func (v *releasedVolume) fsck() (report walk.Report) {
+	v.t.Helper()
+	must(v.t, json.Unmarshal([]byte(v.c.Must("fsck", "--json")), &report))
+	return report
+}
+
+func (v *releasedVolume) matchLocal(when string) map[string]differ.File {
+	v.t.Helper()
+	want, err := differ.Snapshot(v.local)
+	must(v.t, err)
+	return v.match(when, want, func(got, want differ.File) bool { return got.Portable == want.Portable })
+}
+
+func (v *releasedVolume) matchExactly(when string, want map[string]differ.File) {
+	v.t.Helper()
+	v.match(when, want, func(got, want differ.File) bool {
+		want.Allocated = got.Allocated // the release only estimates it
+		return got == want && got.Allocated >= got.DataBytes
+	})
+}
+
+func (v *releasedVolume) match(when string, want map[string]differ.File, same func(got, want differ.File) bool) map[string]differ.File {
+	v.t.Helper()
+	got, err := differ.Snapshot(v.root)
+	must(v.t, err)
+	all, reported := maps.Clone(want), 0
+	maps.Copy(all, got)
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if !same(got[name], want[name]) {
+			v.t.Errorf("%s: %q\n got %+v\nwant %+v", when, name, got[name], want[name])
+			if reported++; reported == 10 {
+				v.t.FailNow()
+			}
+		}
+	}
+	v.t.Logf("%s: compared %d names", when, len(all))
+	return got
+}
