@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/leash"
 )
 
 // fileLock is a row of `capstan locks --json`.
@@ -70,10 +71,7 @@ func ticketOf(t *testing.T, f *os.File) uint64 {
 // would send a thread to the end of the queue.
 func TestLockQueueOutlivesTheRank(t *testing.T) {
 	harness.NeedMount(t)
-	bin, err := exec.LookPath("flock")
-	if err != nil {
-		t.Skip("needs flock(1)")
-	}
+	bin := harness.Need(t, "flock")
 	c := harness.Up(t, harness.Args("--osds", "1"))
 	mnts := []string{c.Mount(), c.Mount(), c.Mount()}
 	path := filepath.Join(mnts[0], "f")
@@ -148,9 +146,6 @@ func TestStoppedHolderIsFenced(t *testing.T) {
 	if took < time.Second {
 		t.Error("granted before the holder can have been fenced")
 	}
-	if took > 8*time.Second { // max(R + fence, V + K) is 4 s; this machine is shared
-		t.Errorf("granted after %v", took)
-	}
 	if now := ticketOf(t, next); now <= old {
 		t.Errorf("ticket %d after %d", now, old)
 	}
@@ -158,6 +153,9 @@ func TestStoppedHolderIsFenced(t *testing.T) {
 	within(t, 20, "the fenced holder's writes fail", func() bool { _, err := f.Write([]byte("y")); return errors.Is(err, syscall.EIO) })
 	f.Close()
 	next.Close()
+	if took > 8*time.Second { // max(R + fence, V + K) is 4 s
+		leash.Timeoutf(t, "granted after %v", took)
+	}
 }
 
 // The holder reads its ticket by xattr (a command under flock(1) too) and by ioctl; nobody else does.
@@ -204,18 +202,14 @@ func TestLockTicket(t *testing.T) {
 			t.Fatalf("after the unlock: %v", err)
 		}
 	}
-	bin, err := exec.LookPath("flock")
-	if err != nil {
-		t.Skip("needs flock(1)")
-	}
+	bin := harness.Need(t, "flock")
 	out, err := exec.Command(bin, pb, "cat", "/dev/null").CombinedOutput()
 	must(t, err)
-	if gf, err := exec.LookPath("getfattr"); err == nil {
-		out, err = exec.Command(bin, pb, gf, "--only-values", "-n", "capstan.lock.ticket", pb).Output()
-		n, perr := strconv.ParseUint(strings.TrimSpace(string(out)), 10, 64)
-		if err != nil || perr != nil || n <= last {
-			t.Fatalf("under flock(1): %q %v", out, err)
-		}
+	gf := harness.Need(t, "getfattr")
+	out, err = exec.Command(bin, pb, gf, "--only-values", "-n", "capstan.lock.ticket", pb).Output()
+	n, perr := strconv.ParseUint(strings.TrimSpace(string(out)), 10, 64)
+	if err != nil || perr != nil || n <= last {
+		t.Fatalf("under flock(1): %q %v", out, err)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/leash"
 )
 
 // The rules of docs/internals/kernel.md that need two real mounts of a real cluster.
@@ -134,11 +135,11 @@ func ruleB2(t *testing.T, a, b string) {
 	}
 	wg.Wait()
 	t.Logf("%d operations, the slowest took %v", ops.Load(), time.Duration(slowest.Load()))
-	if d := time.Duration(slowest.Load()); d > 8*time.Second { // nobody waits for a timeout or a deadline of ours
-		t.Errorf("an operation took %v", d)
-	}
 	if _, err := os.Stat(filepath.Join(place, "inside")); err != nil {
 		t.Error("the bind mount is gone:", err)
+	}
+	if d := time.Duration(slowest.Load()); d > 8*time.Second { // nobody waits for a timeout or a deadline of ours
+		leash.Timeoutf(t, "an operation took %v", d)
 	}
 }
 
@@ -323,10 +324,7 @@ func ruleB9Kill(t *testing.T, a, b string) {
 	must(t, err)
 	defer h.Close()
 	must(t, unix.Flock(int(h.Fd()), unix.LOCK_EX))
-	bin, err := exec.LookPath("flock")
-	if err != nil {
-		t.Skip("needs flock(1)")
-	}
+	bin := harness.Need(t, "flock")
 	cmd := exec.Command(bin, filepath.Join(a, "f"), "true")
 	must(t, cmd.Start())
 	time.Sleep(300 * time.Millisecond)
@@ -334,7 +332,7 @@ func ruleB9Kill(t *testing.T, a, b string) {
 	must(t, cmd.Process.Kill())
 	cmd.Wait()
 	if d := time.Since(start); d > 30*time.Second {
-		t.Errorf("it died after %v", d)
+		leash.Timeoutf(t, "it died after %v", d)
 	}
 	must(t, unix.Flock(int(h.Fd()), unix.LOCK_UN))
 	// The dead one's request may be on its way back still, and be granted for a moment.

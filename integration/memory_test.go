@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -16,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/admin"
 )
 
 // TestLongWalkHoldsTheBudget makes a tree through two mounts and walks it with find -size (a stat
@@ -58,8 +60,10 @@ func TestLongWalkHoldsTheBudget(t *testing.T) {
 					Used   int64 `json:"used_bytes"`
 				} `json:"memory"`
 			}
-			out, err := c.Run("daemon", "mds.a", "rank", "--json")
-			if err != nil || json.Unmarshal([]byte(out), &st) != nil {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			out, err := admin.Call(ctx, filepath.Join(c.Dir, "mds.a", admin.SocketName), "rank", nil)
+			cancel()
+			if err != nil || json.Unmarshal(out, &st) != nil {
 				continue
 			}
 			mu.Lock()

@@ -17,9 +17,7 @@ import (
 func TestMountHelper(t *testing.T) {
 	c := harness.Up(t)
 	for _, bin := range []string{"unshare", "mount", "umount", "findmnt"} {
-		if _, err := exec.LookPath(bin); err != nil {
-			t.Skipf("needs %s", bin)
-		}
+		need(t, bin)
 	}
 	m := c.Mount()
 	mkdir(t, m+"/pods/one")

@@ -142,7 +142,7 @@ func TestDevVerbsBearHaste(t *testing.T) {
 	began := time.Now()
 	refuses(t, c, []string{"no monitor answers", "running"}, "mount", "--conf", c.Conf(), t.TempDir())
 	if d := time.Since(began); d > 20*time.Second {
-		t.Errorf("mount without monitors took %v (mon.a was at %s)", d, mon)
+		leash.Timeoutf(t, "mount without monitors took %v (mon.a was at %s)", d, mon)
 	}
 	var wg sync.WaitGroup
 	var outs [2]string
@@ -267,19 +267,14 @@ func TestDemo(t *testing.T) {
 // Without root the mount goes by way of fusermount3.
 func TestMountWithoutRoot(t *testing.T) {
 	harness.NeedMount(t)
-	helper, err := exec.LookPath("fusermount3")
-	if err != nil {
-		t.Skip("fusermount3 is not installed")
-	}
+	helper := harness.Need(t, "fusermount3")
 	if fi, err := os.Stat(helper); err != nil || fi.Mode()&os.ModeSetuid == 0 {
 		t.Skip("fusermount3 is not setuid root")
 	}
 	if fi, err := os.Stat("/dev/fuse"); err != nil || fi.Mode().Perm()&0o006 != 0o006 {
 		t.Skip("/dev/fuse is for root only")
 	}
-	if _, err := exec.LookPath("setpriv"); err != nil {
-		t.Skip("setpriv is not installed")
-	}
+	need(t, "setpriv")
 	const nobody = 65534
 	home := leash.Dir(t, "capstan-nobody")
 	bin := filepath.Join(home, "capstan")

@@ -35,7 +35,7 @@ func needPostgres(t *testing.T) *postgres {
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/pgbench")
 	u, err := user.Lookup("postgres")
 	if len(found) == 0 || err != nil {
-		t.Skip("PostgreSQL is not installed (.ci/run installs it)")
+		harness.Missing(t, "PostgreSQL", "apt-get install postgresql")
 	}
 	need(t, "setpriv")
 	harness.NeedMount(t)

@@ -138,7 +138,14 @@ func TestSourceTree(t *testing.T) {
 	t.Logf("%d entries copied in %v", len(want), took.Round(time.Millisecond))
 
 	mod := mkdir(t, filepath.Join(m, "mod"))
-	sh(t, mod, `cp -a "$1"/text/tabwriter . && cd tabwriter && rm -f example_test.go && go mod init example.com/tabwriter && GOCACHE=$PWD/../cache GOFLAGS=-mod=mod go build ./... && GOCACHE=$PWD/../cache go test ./...`, src)
+	// An empty build cache means compiling the standard library: the long set does that on the mount.
+	cache := filepath.Join(mod, "cache")
+	if !long() {
+		out, err := exec.Command("go", "env", "GOCACHE").Output()
+		must(t, err)
+		cache = strings.TrimSpace(string(out))
+	}
+	sh(t, mod, `export GOCACHE=$2 GOTMPDIR=$PWD; cp -a "$1"/text/tabwriter . && cd tabwriter && rm -f example_test.go && go mod init example.com/tabwriter && GOFLAGS=-mod=mod go build ./... && go test ./...`, src, cache)
 }
 
 func TestGit(t *testing.T) {

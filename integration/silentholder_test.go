@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/leash"
 )
 
 // A client that is stopped (SIGSTOP), or whose host is cut off, while it may write a file in one
@@ -201,7 +202,7 @@ func silentHolder(s *silentScene, sc silentCase, silence, wake func(string)) {
 		t.Errorf("the wait ended after %v, before the fence can have begun", waited)
 	}
 	if limit := silentBound(); waited > limit {
-		t.Errorf("the wait took %v, the bound is %v: %s", waited, limit, s.c.Why())
+		leash.Timeoutf(t, "the wait took %v, the bound is %v: %s", waited, limit, s.c.Why())
 	}
 	must(t, os.WriteFile(s.theirs, []byte("new"), 0o600))
 	stamp := time.Unix(1.5e9, 0)

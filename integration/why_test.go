@@ -154,9 +154,7 @@ func TestWhyNamesTheOwner(t *testing.T) {
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := exec.LookPath("flock"); err != nil {
-		t.Skip("flock(1) is not installed")
-	}
+	need(t, "flock")
 	whyUntil(t, c, blocked(t, "flock", filepath.Join(b, "l"), "true"), "SETLKW", "file-lock", a, fmt.Sprintf("process %d on", os.Getpid()))
 }
 

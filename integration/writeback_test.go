@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -180,6 +181,11 @@ func TestSyncIsDurableWithinDirtyExpire(t *testing.T) {
 	}
 	unix.Sync()
 	time.Sleep(time.Second) // the promise under test
+	// Late is a time-out. Lost although the mount has nothing left to write is a wrong result.
+	pending := regexp.MustCompile(`(?m)^capstan_mount_(dirty_inodes|unsafe_requests)\S* [1-9].*`).FindString(c.Must("metrics", m))
+	if n := statsOf(t, c, m).Buffered; n > 0 || pending != "" {
+		leash.Timeoutf(t, "not durable after dirty_expire: %d bytes buffered %s", n, pending)
+	}
 	c.KillMounts()
 	c.Kill()
 	c.Start()

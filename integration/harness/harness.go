@@ -400,5 +400,5 @@ func (c *Cluster) WaitClean(limit time.Duration) {
 			return
 		}
 	}
-	c.t.Fatalf("the PGs did not become clean within %v:\n%s", limit, out)
+	leash.Timeoutf(c.t, "the PGs did not become clean within %v:\n%s", limit, out)
 }

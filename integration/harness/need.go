@@ -11,6 +11,7 @@ import (
 // debianPackages names the package of each program that is not named after its package.
 var debianPackages = map[string]string{
 	"chattr":      "e2fsprogs",
+	"findmnt":     "util-linux",
 	"flock":       "util-linux",
 	"fusermount3": "fuse3",
 	"getfacl":     "acl",

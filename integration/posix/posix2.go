@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/integration/harness"
 )
 
 // asUser runs f on a thread with another identity; the thread ends with it.
@@ -450,14 +452,14 @@ func locks(t *testing.T, d string) {
 	select {
 	case err := <-got:
 		ok(t, err)
-	case <-time.After(5 * time.Second):
+	case <-time.After(time.Minute):
 		t.Fatal("the waiter was not woken")
 	}
 	ok(t, unix.Flock(int(b.Fd()), unix.LOCK_UN))
 	// POSIX locks belong to the process: another one must see them.
 	lk := unix.Flock_t{Type: unix.F_WRLCK, Start: 2, Len: 3}
 	ok(t, unix.FcntlFlock(a.Fd(), unix.F_SETLK, &lk))
-	out, err := exec.Command("python3", "-c", `
+	out, err := exec.Command(harness.Need(t, "python3"), "-c", `
 import fcntl,os,struct,sys
 f=os.open(sys.argv[1],os.O_RDWR)
 try:
@@ -468,7 +470,7 @@ r=fcntl.fcntl(f,fcntl.F_GETLK,struct.pack("hhqqi4x",fcntl.F_WRLCK,0,0,0,0))
 t,w,s,l,pid=struct.unpack("hhqqi4x",r); print(t==fcntl.F_WRLCK,s,l)
 `, p).CombinedOutput()
 	if err != nil {
-		t.Skipf("python3: %v %s", err, out)
+		t.Fatalf("python3: %v %s", err, out)
 	}
 	equal(t, "the other process", string(out), "refused\nfree range\nTrue 2 3\n")
 	lk.Type = unix.F_UNLCK

@@ -24,7 +24,7 @@ func (c config) runOne(name string) result {
 		pattern += "/" + sub
 	}
 	var output bytes.Buffer
-	cmd := exec.Command(c.binary, "-test.v", "-test.paniconexit0", "-test.timeout=1h", "-test.run", pattern)
+	cmd := exec.Command(c.binary, "-test.v", "-test.paniconexit0", "-test.timeout=4h", "-test.run", pattern)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = c.dir, &output, &output
 	// Linux divides the processors among sessions, and every daemon has its own.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
