@@ -1,14 +1,18 @@
 # make demo and make test are all that a newcomer needs.
 GO      ?= go
-RACE    := ./mds/server ./osd/server/... ./mon/server ./msgr/... ./monc/... ./objecter/... ./client/... ./fuse/... ./internal/... ./cmd/...
-# Cores, leaves and simulations have one thread each (internal/archtest): the race detector has nothing to
-# find there, and costs ten times.
-PLAIN   := ./caps/... ./wire/... ./locker/... ./clustermap/... ./crush/... ./journal/... ./mds ./mds/balancer ./mds/filelock \
-           ./osd ./mon ./fsck/... ./lockcert/... ./sim/... ./bench/fsbench
 FUZZTIME ?= 20s
 SHELL := /bin/bash -o pipefail
-# How the tests with real processes and mounts are run; .ci/run gives those that fail a second try.
-INTEGRATION ?= $(GO) test -timeout 30m ./integration/...
+
+# Cores and simulations are single-threaded (internal/archtest), so the race detector would find
+# nothing there, at ten times the cost. Every package that is not named here runs with it.
+PLAIN := ./caps/... ./wire/... ./locker/... ./clustermap/... ./crush/... ./journal/... ./mds ./mds/balancer \
+         ./mds/filelock ./osd ./mon ./fsck/... ./lockcert/... ./sim/... ./bench/... ./integration/...
+plain = $(filter-out $(shell $(GO) list ./integration),$(shell $(GO) list -e $(PLAIN)))
+raced = $(filter-out $(shell $(GO) list -e $(PLAIN)),$(shell $(GO) list -e ./...))
+race  = $(if $(shell [ "$$($(GO) env CGO_ENABLED)" = 1 ] && $$($(GO) env CC) -E -include stdlib.h - </dev/null >/dev/null 2>&1 && echo yes),-race)
+
+# The targets that run cluster tests take RUN=regexp to select tests, JOBS=n, and V=1 for all output.
+export RUN JOBS V
 
 .PHONY: demo build test check times real bench fuzz sim diagrams docs
 
@@ -26,10 +30,31 @@ install: build ## the program in PREFIX/bin, and the helper of mount(8) in /sbin
 	ln -sf $(PREFIX)/bin/capstan $(DESTDIR)/sbin/mount.fuse.capstan
 	ln -sf $(PREFIX)/bin/capstan $(DESTDIR)/sbin/mount.capstan
 
-test: build ## everything due on every change; about 15 minutes on 2 cores
-	$(GO) test -timeout 20m $(PLAIN)
-	$(GO) test -race -timeout 20m $(RACE)
-	CAPSTAN_BIN=$(CURDIR)/bin/capstan $(INTEGRATION)
+test: unit integration ## everything due on every change
+
+.NOTPARALLEL:
+.PHONY: unit integration test-binaries differential kernel-test kernel-test-short
+unit: ## every package but the cluster tests
+	$(GO) test -timeout 20m $(plain)
+	@[ -n "$(race)" ] || { echo "skipped the race detector: apt-get install gcc libc6-dev"; [ "$$CI" != true ]; }
+	$(GO) test $(race) -timeout 20m $(raced)
+
+test-binaries: build
+	$(GO) test -c -o bin/integration.test ./integration
+	$(GO) build -o bin/testrun ./integration/internal/testrun
+	.ci/release-binary || [ $$? = 3 ]
+
+integration: test-binaries ## clusters of real processes, through real mounts
+	.ci/integration
+
+differential: test-binaries ## random programs on two mounts and on ext4; SCALE times as many as in make test, from seed FROM
+	CAPSTAN_DIFFER_SCALE=$(or $(SCALE),30) CAPSTAN_DIFFER_FROM=$(or $(FROM),$$(date +%s)) .ci/integration '^TestDifferential$$'
+
+kernel-test: test-binaries ## the mount tests with older FUSE protocols and on Linux 6.1; ON="7.27 7.34 6.1"
+	.ci/kernel-test full $(ON)
+
+kernel-test-short: test-binaries ## the part of it that CI runs
+	.ci/kernel-test short $(ON)
 
 .PHONY: lint compat
 lint: ## golangci-lint on the files added after the release; DIRS="client fuse" for some of them
@@ -45,16 +70,16 @@ check: lint compat ## those two, vet, format, import rules, generated pages
 	$(GO) test ./internal/archtest ./internal/doctest ./internal/conf ./internal/metrics
 	$(GO) test -run 'Fresh|Docs|Diagram' ./locker ./osd ./mds ./internal/wrong ./internal/cluster ./cmd/capstan
 
-times: build ## make test's packages with the seconds that each takes
-	CAPSTAN_BIN=$(CURDIR)/bin/capstan $(GO) test -count=1 -p 1 -timeout 20m $(RACE) $(PLAIN) ./integration/... | awk '/^(ok|FAIL)/ { print $$3, $$1, $$2 }' | sort -rn
+times: ## the packages and cluster tests of make test, slowest first
+	GOFLAGS="$$GOFLAGS -count=1" $(MAKE) -k test | awk '/^(ok|FAIL)/ { print ($$2 ~ /^[0-9]/ ? $$2 " " $$3 : $$3 " " $$2), $$1 }' | sort -rn
 
-real: build ## the long set: 2 GiB file, 100 000 names, git gc, every seeded bug, suites of others (stress-ng, dbench, fio, ping_pong, SQLite, PostgreSQL)
-	CAPSTAN_BIN=$(CURDIR)/bin/capstan CAPSTAN_REAL=1 $(GO) test -timeout 60m -count=1 ./integration/...
+real: test-binaries ## the long set: 2 GiB file, 100 000 names, git gc, every seeded bug, suites of others (stress-ng, dbench, fio, ping_pong, SQLite, PostgreSQL)
+	CAPSTAN_REAL=1 .ci/integration
 
-MOVED := Lockcert$$|TestPosix|GoFuse|StormOf|StormUnder|StormOver|NamesTrusted|Git|SQLite|Dbench|StressNG|Fio|PingPong|RoundTrips
+MOVED := Differential$$|Lockcert$$|TestPosix|GoFuse|StormOf|StormUnder|StormOver|NamesTrusted|Git|SQLite|Dbench|StressNG|Fio|PingPong|RoundTrips
 .PHONY: moved
-moved: build ## the suites and storms while three ranks hand all directories around among themselves
-	CAPSTAN_BIN=$(CURDIR)/bin/capstan CAPSTAN_TEST_RANKS=3 $(GO) test -timeout 60m -count=1 -run '$(MOVED)' ./integration
+moved: test-binaries ## the suites and storms while three ranks hand all directories around among themselves
+	CAPSTAN_TEST_RANKS=3 .ci/integration '$(MOVED)'
 
 bench:
 	$(GO) test -run '^$$' -bench . -benchmem ./wire ./msgr ./journal ./osd/... ./mds ./locker
