@@ -167,7 +167,8 @@ func (c *Client) Setattr(k *Caller, ino wire.Ino, s SetAttr) (Attr, error) {
 		cl, err = c.truncate(k, in, r)
 	} else {
 		if s.Set&timeBits != 0 {
-			if c.setTimes(in, s) {
+			if c.maySetTimes(k, in) && c.setTimes(in, s) {
+				in.carryAtime(s.Set)
 				a := c.attrOf(in)
 				a.TTL = 0
 				return a, nil
@@ -178,7 +179,8 @@ func (c *Client) Setattr(k *Caller, ino wire.Ino, s SetAttr) (Attr, error) {
 				return Attr{}, err
 			}
 		}
-		cl, err = c.do(k, r)
+		cl, err = c.doAsOwner(k, in, r)
+		in.carryAtime(s.Set)
 	}
 	defer c.doneWith(cl)
 	if err != nil {
@@ -247,6 +249,10 @@ func (c *Client) settleWrites(k *Caller, in *Inode) error {
 // ask back: while it is parked the kernel holds write-back of the inode, and an invalidation
 // could block on that (F4, B12).
 func (c *Client) truncate(k *Caller, in *Inode, r *wire.Request) (*call, error) {
+	if err := c.addSetIDLoss(k, in, r); err != nil {
+		return nil, err
+	}
+	defer in.carryAtime(r.Set)
 	in.cutting++
 	in.changed.wake()
 	defer func() { in.cutting-- }()

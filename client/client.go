@@ -95,6 +95,7 @@ type Caller struct {
 	UID, GID, PID uint32
 	Cancel        <-chan struct{}
 	Killed        func(pid uint32) bool
+	Thread        bool   // PID is a thread of this host, whose permissions the kernel has checked: see permit.go
 	Request       uint64 // the kernel's number of the request
 
 	Op  string   // for people: the kernel's request …

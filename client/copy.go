@@ -107,7 +107,7 @@ func (cp *rangeCopy) copyData(n uint64) error {
 	}
 	b = append(slices.Clip(b), make([]byte, n-uint64(len(b)))...) // it may have been truncated meanwhile
 	for part := range slices.Chunk(b, copyWrite) {
-		if _, err := c.Write(cp.k, cp.to, part, cp.at+cp.shift, WriteFlags{Kill: cp.k.UID != 0}); err != nil {
+		if _, err := c.Write(cp.k, cp.to, part, cp.at+cp.shift, WriteFlags{Kill: !cp.k.Thread && cp.k.UID != 0}); err != nil {
 			return err
 		}
 		cp.at += uint64(len(part))

@@ -1,14 +1,39 @@
 package client
 
 import (
+	"cmp"
+	"errors"
 	"syscall"
 
 	"github.com/capstan-fs/capstan/wire"
 )
 
+// ErrUnchecked comes from Create, for a Caller that is a Thread, together with the Entry of an
+// inode that existed and that the kernel itself must check and open.
+var ErrUnchecked = errors.New("client: the name exists, and the kernel has not checked it")
+
+// errVanished: the file that a create found was deleted before it could be opened.
+var errVanished = errors.New("client: the existing file is gone")
+
+// Retain adds a reference of the kernel to an inode that has one.
+func (c *Client) Retain(ino wire.Ino) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if in := c.inodes[ino]; in != nil {
+		in.kernelRef()
+	}
+}
+
 // Create makes a regular file and opens it; one that exists is opened, unless O_EXCL.
 func (c *Client) Create(k *Caller, dir wire.Ino, name string, mode, umask, flags uint32) (e Entry, f *File, err error) {
-	return c.create(k, &wire.Request{Op: wire.OpCreate, Ino: dir, Name: name, Mode: mode, Umask: umask, OpenFlags: flags})
+	const maxTries = 100 // a name whose inode is always missing is damaged
+	for range maxTries {
+		e, f, err = c.create(k, &wire.Request{Op: wire.OpCreate, Ino: dir, Name: name, Mode: mode, Umask: umask, OpenFlags: flags})
+		if !errors.Is(err, errVanished) {
+			return e, f, err
+		}
+	}
+	return e, nil, eSTALE
 }
 
 // Tmpfile makes a file without a name in the file system of dir.
@@ -30,6 +55,7 @@ func (c *Client) create(k *Caller, r *wire.Request) (e Entry, f *File, err error
 	}
 	c.ref(d)
 	defer c.unref(d)
+	r.Mode = modeInDir(k, d, r.Mode)
 	var cl *call
 	ended := c.ownChange(d)
 	defer func() { ended(err, cl, r.Name) }()
@@ -42,29 +68,48 @@ func (c *Client) create(k *Caller, r *wire.Request) (e Entry, f *File, err error
 	if in == nil {
 		return e, nil, eIO
 	}
-	far := cl.reply.Far != nil // it existed, with another rank, which has opened nothing yet
+	opening := c.completeOpen(k, d, cl)
+	switch {
+	case errors.Is(opening, eSTALE) && cl.reply.Existed:
+		return e, nil, errVanished
+	case opening != nil && !errors.Is(opening, ErrUnchecked):
+		return e, nil, opening
+	}
+	if e, err = c.entry(k, in); err != nil || opening != nil {
+		return e, nil, cmp.Or(err, opening)
+	}
+	return e, c.openFile(in, rd, wr, app), nil
+}
+
+// completeOpen does what is left when a create has found a file, or one of another rank.
+func (c *Client) completeOpen(k *Caller, dir *Inode, created *call) error {
+	in, r := created.in, created.req
+	far := created.reply.Far != nil // its rank has opened nothing yet
 	if far {
 		if err := c.fetch(k, in, statMask); err != nil {
-			return e, nil, err
+			return err
 		}
 	}
-	if r.OpenFlags&syscall.O_TRUNC != 0 && in.attr.Size > 0 {
-		// It existed after all.
+	// A rank of the first release does not report Existed.
+	existed := created.reply.Existed || !created.reply.Early && r.OpenFlags&syscall.O_EXCL == 0 &&
+		(in.attr.UID != k.UID || !in.isReg() || in.attr.Size > 0)
+	if existed {
+		c.dirty[in] = struct{}{} // so that the caps of a refused open go back
+		if err := c.permitOpen(k, dir, in, r.OpenFlags); err != nil {
+			return err
+		}
+	}
+	if existed && r.OpenFlags&syscall.O_TRUNC != 0 && in.isReg() {
 		cl, err := c.truncate(k, in, &wire.Request{Op: wire.OpSetattr, Ino: in.ino, Set: wire.SetSize | wire.SetMtimeNow})
 		c.doneWith(cl)
 		if err != nil {
-			return e, nil, err
+			return err
 		}
 	}
-	if far && in.isReg() {
-		cl, err := c.do(k, &wire.Request{Op: wire.OpOpen, Ino: in.ino, Want: r.Want, OpenFlags: r.OpenFlags})
-		c.doneWith(cl)
-		if err != nil {
-			return e, nil, err
-		}
+	if !far || !in.isReg() {
+		return nil
 	}
-	if e, err = c.entry(k, in); err != nil {
-		return e, nil, err
-	}
-	return e, c.openFile(in, rd, wr, app), nil
+	cl, err := c.do(k, &wire.Request{Op: wire.OpOpen, Ino: in.ino, Want: r.Want, OpenFlags: r.OpenFlags})
+	c.doneWith(cl)
+	return err
 }

@@ -416,7 +416,7 @@ func (c *Client) xattrOp(k *Caller, r *wire.Request) error {
 	}
 	c.ref(in)
 	defer c.unref(in)
-	cl, err := c.do(k, r)
+	cl, err := c.doAsOwner(k, in, r)
 	if err == nil && (cl.reply.Target == nil || !cl.reply.Target.HasXattrs) {
 		in.fresh &^= wire.MaskXattr | wire.MaskAuth
 	}

@@ -26,6 +26,9 @@ func (c *Client) Fallocate(k *Caller, f *File, off, n uint64, mode uint32) error
 	if off+n < off || off+n > 1<<63-1 || mode&FallocKeepSize == 0 && off+n > wire.MaxFileBytes {
 		return syscall.EFBIG
 	}
+	if err := c.permitFallocate(k, f, mode); err != nil {
+		return err
+	}
 	if mode == FallocKeepSize {
 		return nil
 	}
@@ -53,11 +56,6 @@ func (c *Client) fallocate(k *Caller, f *File, off, n uint64, mode uint32) error
 	}
 	if err := c.need(k, in, f, caps.FileWr, false); err != nil {
 		return err
-	}
-	if k.UID != 0 { // as before a write; the kernel does not say so here
-		if err := c.killPriv(k, in); err != nil {
-			return err
-		}
 	}
 	if err := c.killFileCaps(k, f); err != nil {
 		return err

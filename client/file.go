@@ -95,6 +95,9 @@ func (c *Client) Open(k *Caller, ino wire.Ino, flags uint32, killPriv bool) (*Fi
 		return c.openFile(in, false, false, false), nil
 	}
 	rd, wr, app := modes(flags)
+	if err := c.permitOpenFlags(k, in, flags); err != nil {
+		return nil, err
+	}
 	if flags&syscall.O_TRUNC != 0 {
 		r := &wire.Request{Op: wire.OpSetattr, Ino: ino, Set: wire.SetSize | wire.SetMtimeNow}
 		if killPriv {

@@ -25,6 +25,7 @@ type Inode struct {
 	timeSeq uint32
 	xattrs  []wire.KV
 	hasACL  bool
+	flags   wire.InodeFlags
 
 	parent wire.Ino // how it was reached last: a hint for a new rank
 	name   string
@@ -189,6 +190,7 @@ func (in *Inode) applyAttr(st *wire.InodeStat) {
 	a, m := &in.attr, &st.Attr
 	was := toldAttr{a.Size, a.Mtime}
 	defer func() { in.changedFrom(was) }()
+	defer in.keepAtime(a.Atime, in.timeSeq)
 	if t := m.Mode & 0170000; t != 0 {
 		a.Mode = a.Mode&07777 | t
 	}
@@ -204,7 +206,7 @@ func (in *Inode) applyAttr(st *wire.InodeStat) {
 	}
 	if st.Valid&wire.MaskAuth != 0 {
 		a.Mode, a.UID, a.GID, a.Btime, a.Rdev = m.Mode, m.UID, m.GID, m.Btime, m.Rdev
-		in.hasACL = st.HasACL
+		in.hasACL, in.flags = st.HasACL, st.Flags
 	}
 	if st.Valid&wire.MaskLink != 0 {
 		a.Nlink = m.Nlink

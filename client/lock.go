@@ -19,7 +19,7 @@ func (c *Client) Setlk(k *Caller, f *File, l wire.FileLock) error {
 	in := f.in
 	c.ref(in)
 	defer c.unref(in)
-	if err := c.awaitUnlocks(k, in.ino); err != nil {
+	if err := c.orderAfterUnlocks(k, in.ino); err != nil {
 		return err
 	}
 	if f.gen < in.lostGen {
@@ -119,7 +119,7 @@ func (c *Client) undoLock(cl *call) {
 func (c *Client) Getlk(k *Caller, f *File, l wire.FileLock) (wire.FileLock, error) {
 	c.mu.Lock()
 	defer c.unlockFlush()
-	if err := c.awaitUnlocks(k, f.in.ino); err != nil {
+	if err := c.orderAfterUnlocks(k, f.in.ino); err != nil {
 		return wire.FileLock{}, err
 	}
 	cl, err := c.do(k, &wire.Request{Op: wire.OpGetlk, Ino: f.in.ino, Lock: l})

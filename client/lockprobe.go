@@ -36,8 +36,16 @@ func (c *Client) SetCloseDrain(drain func(wire.Ino)) {
 	c.closes.drain = drain
 }
 
-// awaitUnlocks waits for the answers to the unlocks of closed files. The session's order is not
-// enough: a later request overtakes one that is redirected to another rank.
+// orderAfterUnlocks keeps a request behind the unlocks of closed files. With several ranks the
+// session's order is not enough: it would overtake an unlock that is redirected.
+func (c *Client) orderAfterUnlocks(k *Caller, ino wire.Ino) error {
+	if len(c.sessions) == 1 {
+		return nil
+	}
+	return c.awaitUnlocks(k, ino)
+}
+
+// awaitUnlocks waits for the answers to the unlocks of closed files.
 func (c *Client) awaitUnlocks(k *Caller, ino wire.Ino) error {
 	for _, cl := range slices.Clone(c.closes.unlocks[ino]) {
 		k.why = reason{kind: waitRequest, call: cl}

@@ -159,7 +159,7 @@ func (c *Client) renamed(dir *Inode, cl *call, l *wire.Lease) {
 	to, okTo := c.cover(nd, r.NewName)
 	// Nor is this answer in order with what the rank of the other directory says: names there may have
 	// changed again since.
-	known := okFrom && okTo && from != 0 && dir.at == nd.at && len(dir.dir.parts)+len(nd.dir.parts) == 0
+	known := r.RenameFlags&wire.RenameWhiteout == 0 && okFrom && okTo && from != 0 && dir.at == nd.at && len(dir.dir.parts)+len(nd.dir.parts) == 0
 	if nd.at != cl.s || len(nd.dir.parts) > 0 {
 		c.moves++
 		nd.moved = c.moves
@@ -276,7 +276,12 @@ func (c *Client) Lookup(k *Caller, dir wire.Ino, name string) (e Entry, err erro
 		}
 		return e, eNOENT
 	}
+	c.ref(in)
+	defer c.unref(in)
 	d.rebind(name, in.ino)
+	if err := c.refreshOwner(k, in); err != nil {
+		return e, err
+	}
 	shown := in.shown
 	e, err = c.entry(k, in)
 	// The wait for attributes, if there was one, may have changed what the name leads to.

@@ -1,6 +1,8 @@
 package client
 
 import (
+	"errors"
+
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/wire"
@@ -11,6 +13,9 @@ func (c *Client) Link(k *Caller, other, dir wire.Ino, name string) (Entry, error
 	if len(name) > wire.MaxName {
 		return Entry{}, errNameTooLong
 	}
+	if err := c.permitLink(k, other); err != nil {
+		return Entry{}, err
+	}
 	return c.nameOp(k, &wire.Request{Op: wire.OpLink, Ino: dir, Name: name, Other: other}, true)
 }
 
@@ -19,14 +24,12 @@ func (c *Client) Unlink(k *Caller, dir wire.Ino, name string) error {
 	if c.wrong.Has(wrong.UnlinkFrees) {
 		c.cutFirst(k, dir, name)
 	}
-	_, err := c.nameOp(k, &wire.Request{Op: wire.OpUnlink, Ino: dir, Name: name}, false)
-	return err
+	return c.removeName(k, wire.Request{Op: wire.OpUnlink, Ino: dir, Name: name})
 }
 
 // Rmdir removes an empty directory.
 func (c *Client) Rmdir(k *Caller, dir wire.Ino, name string) error {
-	_, err := c.nameOp(k, &wire.Request{Op: wire.OpRmdir, Ino: dir, Name: name}, false)
-	return err
+	return c.removeName(k, wire.Request{Op: wire.OpRmdir, Ino: dir, Name: name})
 }
 
 // Rename moves a name; flags are those of wire.
@@ -37,8 +40,36 @@ func (c *Client) Rename(k *Caller, dir wire.Ino, name string, ndir wire.Ino, nna
 	if c.wrong.Has(wrong.RenameGap) && flags == 0 {
 		c.removeFirst(k, ndir, nname)
 	}
-	_, err := c.nameOp(k, &wire.Request{Op: wire.OpRename, Ino: dir, Name: name, NewDir: ndir, NewName: nname, RenameFlags: flags}, false)
-	return err
+	return c.removeName(k, wire.Request{Op: wire.OpRename, Ino: dir, Name: name, NewDir: ndir, NewName: nname, RenameFlags: flags})
+}
+
+// removeName runs an unlink, rmdir or rename until it acts on the inodes that were checked.
+func (c *Client) removeName(k *Caller, r wire.Request) error {
+	for again := false; ; again = true {
+		try := r
+		if err := c.permitNames(k, &try, again); err != nil {
+			return err
+		}
+		if _, err := c.nameOp(k, &try, false); try.Expect == nil || !errors.Is(err, errUnexpected) {
+			return err
+		}
+	}
+}
+
+// CachedLinks returns the inode that a name is believed to lead to, or else guess, and its cached
+// link count. The count is 0 for a directory and when nothing is known.
+func (c *Client) CachedLinks(dir wire.Ino, name string, guess wire.Ino) (wire.Ino, uint32) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if d := c.inodes[dir]; d != nil {
+		if ino, known := c.cover(d, name); known {
+			guess = ino
+		}
+	}
+	if in := c.inodes[guess]; in != nil && !in.isDir() {
+		return guess, in.attr.Nlink
+	}
+	return 0, 0
 }
 
 func (c *Client) nameOp(k *Caller, r *wire.Request, entry bool) (e Entry, err error) {
@@ -66,6 +97,8 @@ func (c *Client) nameOp(k *Caller, r *wire.Request, entry bool) (e Entry, err er
 	switch r.Op {
 	case wire.OpUnlink, wire.OpRmdir, wire.OpRename:
 		c.releaseLink(d, r)
+	case wire.OpMknod:
+		r.Mode = modeInDir(k, d, r.Mode)
 	}
 	cl, err = c.do(k, r)
 	defer c.doneWith(cl)

@@ -37,21 +37,3 @@ func (c *Client) killFileCaps(k *Caller, f *File) error {
 	}
 	return err
 }
-
-// killPriv clears setuid, setgid and file capabilities before a write by somebody who may
-// not keep them.
-func (c *Client) killPriv(k *Caller, in *Inode) error {
-	if c.mayAttr(in, wire.MaskAuth) == NoRight {
-		if err := c.fetch(k, in, wire.MaskAuth); err != nil {
-			return err
-		}
-	}
-	if m := in.attr.Mode; m&04000 != 0 || m&02010 == 02010 {
-		cl, err := c.do(k, &wire.Request{Op: wire.OpSetattr, Ino: in.ino, Set: wire.SetKillSuid})
-		c.doneWith(cl)
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}

@@ -298,6 +298,8 @@ func (c *Client) handle(s *session, m wire.Message) {
 		s.onRenewAck(m)
 	case *wire.Recall:
 		c.onRecall(s, m)
+	case *wire.AtimeNotice:
+		c.onAtimeNotice(m)
 	case *wire.LockProbe:
 		s.onLockProbe(m)
 	case *wire.LockQueued:

@@ -13,7 +13,7 @@ import (
 )
 
 // features are announced to every rank.
-const features = wire.ClientLockProbe
+const features = wire.ClientLockProbe | wire.ClientAtimeNotice
 
 type sessState uint8
 
@@ -51,6 +51,8 @@ type session struct {
 	lastRenew int64
 	openSent  int64
 	evicted   bool
+
+	atimes atimeQueue
 }
 
 // sessionWith is the session with a rank; the first time somebody asks for it, it is begun.

@@ -39,10 +39,8 @@ func (c *Client) Write(k *Caller, f *File, data []byte, off uint64, fl WriteFlag
 	if !in.isReg() || in.osize == 0 {
 		return 0, syscall.EINVAL
 	}
-	if fl.Kill {
-		if err := c.killPriv(k, in); err != nil {
-			return 0, err
-		}
+	if err := c.permitWrite(k, f, fl); err != nil {
+		return 0, err
 	}
 	if fl.FromMmap {
 		if err := c.writeBack(k, in, data, off); err != nil {

@@ -212,6 +212,9 @@ func (c *Client) Sync(ctx context.Context) error {
 			c.update(in, 0)
 		}
 	}
+	if err := c.syncAtimes(k); err != nil {
+		return err
+	}
 	upTo := map[*session]wire.Tid{}
 	for _, s := range c.sessions {
 		upTo[s] = s.unsafeTid()

@@ -23,6 +23,9 @@ type fileSystem struct {
 	dev                *device
 	watches            bool // threads can be looked at: see watchable
 	own                revalidator
+	retries            openRetries
+	drops              linkDrops
+	mounted            mountState
 }
 
 func newFileSystem(c *client.Client, _ options, log zerolog.Logger) *fileSystem {
@@ -38,7 +41,9 @@ func (fs *fileSystem) caller(h *fuse.InHeader) client.Caller {
 	op := h.Opcode % numOps
 	opCounts[op].Add(1)
 	fs.places.used(h.NodeId, h.Pid)
-	return client.Caller{UID: h.Uid, GID: h.Gid, PID: h.Pid, Request: h.Unique, Cancel: fs.dev.cancel(h.Unique), Killed: fs.killed, Op: opNames[op], Ino: fs.ino(h.NodeId)}
+	fs.followRetry(h)
+	fs.drops.threadWentOn(h.Pid)
+	return client.Caller{UID: h.Uid, GID: h.Gid, PID: h.Pid, Thread: true, Request: h.Unique, Cancel: fs.dev.cancel(h.Unique), Killed: fs.killed, Op: opNames[op], Ino: fs.ino(h.NodeId)}
 }
 
 func (fs *fileSystem) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
@@ -46,6 +51,9 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name stri
 		return fs.own.lookup(w, place{h.NodeId, name}, out)
 	}
 	k := fs.caller(h)
+	if fs.retriedLookup(h, name, out) {
+		return fuse.OK
+	}
 	e, err := fs.c.Lookup(&k, fs.ino(h.NodeId), name)
 	timed := e.TTL > 0
 	fs.follow(place{h.NodeId, name}, &e, h.Pid)
@@ -78,6 +86,7 @@ func (fs *fileSystem) entry(dir uint64, name string, out *fuse.EntryOut, e *clie
 		return
 	}
 	if e.Attr.Mode&unix.S_IFMT != unix.S_IFDIR {
+		fs.drops.guardEntry(place{dir, name}, out)
 		return
 	}
 	id, fresh := fs.places.show(dir, name, e.Ino)
@@ -108,6 +117,7 @@ func (fs *fileSystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *f
 	if err != nil {
 		return status(err)
 	}
+	fs.drops.guardAttr(&a)
 	fillAttr(&out.Attr, &a)
 	out.SetTimeout(a.TTL)
 	return fuse.OK
@@ -117,6 +127,7 @@ func (fs *fileSystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *f
 func (fs *fileSystem) getattr(k *client.Caller, in *fuse.GetAttrIn) (client.Attr, error) {
 	if in.Flags()&fuse.FUSE_GETATTR_FH != 0 {
 		if h := fs.fhs.get(in.Fh()); h != nil {
+			fs.revalidated(h)
 			return fs.c.Revalidate(k, h.f, func() bool { return !fs.watches || inCall(in.Pid, seeks) })
 		}
 	}
@@ -129,6 +140,7 @@ func (fs *fileSystem) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.
 	if err != nil {
 		return status(err)
 	}
+	fs.drops.guardAttr(&a)
 	fillStatx(&out.Statx, &a)
 	out.SetTimeout(a.TTL)
 	return fuse.OK
@@ -175,6 +187,7 @@ func (fs *fileSystem) Symlink(cancel <-chan struct{}, h *fuse.InHeader, target, 
 func (fs *fileSystem) Readlink(cancel <-chan struct{}, h *fuse.InHeader) ([]byte, fuse.Status) {
 	k := fs.caller(h)
 	t, err := fs.c.Readlink(&k, fs.ino(h.NodeId))
+	fs.linkRead(fs.ino(h.NodeId))
 	return []byte(t), status(err)
 }
 
@@ -202,6 +215,7 @@ func (fs *fileSystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Op
 		return status(err)
 	}
 	out.Fh = fs.fhs.add(f)
+	fs.opened(out.Fh, in.Flags)
 	out.OpenFlags = openFlags(f)
 	return fuse.OK
 }
@@ -215,6 +229,7 @@ func (fs *fileSystem) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) 
 		return nil, fuse.EBADF
 	}
 	k := fs.caller(&in.InHeader)
+	fs.fileRead(h, in.Flags)
 	if in.ReadFlags&readLockOwner != 0 { // only a read() that bypasses the pages has an owner
 		b, err := fs.c.Read(&k, h.f, in.Offset, int(in.Size))
 		if err != nil {
@@ -297,6 +312,7 @@ func (fs *fileSystem) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRan
 		return 0, fuse.EINVAL
 	}
 	k := fs.caller(&in.InHeader)
+	fs.handleRead(from)
 	n, err := fs.c.CopyRange(&k, from.f, in.OffIn, to.f, in.OffOut, in.Len)
 	return uint32(n), status(err)
 }
@@ -319,6 +335,7 @@ func (fs *fileSystem) ReadDir(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse
 		return fuse.EBADF
 	}
 	k := fs.caller(&in.InHeader)
+	fs.dirRead(h, in.Flags)
 	return status(fs.c.Readdir(&k, h.f, in.Offset, func(e *client.DirEntry) bool {
 		return out.AddDirEntry(fuse.DirEntry{Name: e.Name, Ino: uint64(e.Ino), Mode: e.Mode, Off: e.Cookie})
 	}))
@@ -330,6 +347,7 @@ func (fs *fileSystem) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *
 		return fuse.EBADF
 	}
 	k := fs.caller(&in.InHeader)
+	fs.dirRead(h, in.Flags)
 	rows := fs.c.NewRows(&k, h.f)
 	err := fs.c.Readdir(&k, h.f, in.Offset, func(e *client.DirEntry) bool {
 		o := out.AddDirLookupEntry(fuse.DirEntry{Name: e.Name, Ino: uint64(e.Ino), Mode: e.Mode, Off: e.Cookie})

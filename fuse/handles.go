@@ -10,7 +10,8 @@ import (
 
 // handle is one open file of the kernel.
 type handle struct {
-	f *client.File
+	f     *client.File
+	reads atomic.Bool // it is open for reading, without O_NOATIME
 
 	// Page reads and writes, each of which delays the RELEASE; and whether that has been read.
 	pagesBegun, pagesEnded atomic.Uint64

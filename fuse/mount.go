@@ -18,8 +18,9 @@ type options struct {
 	flags      uintptr
 	max        int
 	names      names
-	noBoost    bool // no_thread_boost
-	noRWCache  bool // no_rw_cache
+	noBoost    bool     // no_thread_boost
+	noRWCache  bool     // no_rw_cache
+	labels     []string // SELinux contexts, as given
 }
 
 // names is whether the kernel may be told for how long to trust a name.
@@ -48,12 +49,12 @@ func parseOptions(list []string) (options, error) {
 		o.flags = 0
 	}
 	for _, arg := range list {
-		for _, s := range strings.Split(arg, ",") {
+		for _, s := range SplitOptions(arg) {
 			key, val, _ := strings.Cut(s, "=")
 			switch key {
 			case "rw":
 				o.flags &^= unix.MS_RDONLY
-			case "", "atime", "diratime", "default_permissions", "defaults", "_netdev":
+			case "", "default_permissions", "defaults", "_netdev":
 			case "name_cache", "no_name_cache":
 				n, ok := namesOf[s]
 				if !ok {
@@ -87,13 +88,30 @@ func parseOptions(list []string) (options, error) {
 			case "exec":
 				o.flags &^= unix.MS_NOEXEC
 			case "noatime":
-				o.flags |= unix.MS_NOATIME
+				o.flags = o.flags&^atimeModes | unix.MS_NOATIME
+			case "atime":
+				o.flags &^= unix.MS_NOATIME
+			case "diratime":
+				o.flags &^= unix.MS_NODIRATIME
 			case "nodiratime":
 				o.flags |= unix.MS_NODIRATIME
 			case "relatime":
-				o.flags |= unix.MS_RELATIME
+				o.flags = o.flags&^atimeModes | unix.MS_RELATIME
+			case "norelatime":
+				o.flags &^= unix.MS_RELATIME
 			case "strictatime":
-				o.flags |= unix.MS_STRICTATIME
+				o.flags = o.flags&^atimeModes | unix.MS_STRICTATIME
+			case "nostrictatime":
+				o.flags &^= unix.MS_STRICTATIME
+			case "lazytime":
+				o.flags |= unix.MS_LAZYTIME
+			case "nolazytime":
+				o.flags &^= unix.MS_LAZYTIME
+			case "context", "fscontext", "defcontext", "rootcontext":
+				if strings.Trim(val, `"`) == "" || strings.Count(val, `"`)%2 != 0 {
+					return o, fmt.Errorf("mount option %q: want an SELinux context, in double quotes if it has commas", s)
+				}
+				o.labels = append(o.labels, s)
 			case "sync":
 				o.flags |= unix.MS_SYNCHRONOUS
 			case "dirsync":
@@ -165,7 +183,7 @@ func direct(dir string, o options) (int, error) {
 	if o.allowOther {
 		data += ",allow_other"
 	}
-	if err := unix.Mount(o.fsname, dir, "fuse.capstan", o.flags, data); err != nil {
+	if err := unix.Mount(o.fsname, dir, "fuse.capstan", o.flags, data+o.labelOptions()); err != nil {
 		unix.Close(fd)
 		return -1, err
 	}
@@ -191,6 +209,10 @@ func helper(bin, dir string, o options) (int, error) {
 	if o.flags&unix.MS_NOEXEC != 0 {
 		opts += ",noexec"
 	}
+	if o.flags&unix.MS_NOATIME != 0 {
+		opts += ",noatime"
+	}
+	opts += o.labelOptions()
 	cmd := exec.Command(bin, "-o", opts, "--", dir)
 	cmd.Env = append(os.Environ(), "_FUSE_COMMFD=3")
 	cmd.ExtraFiles = []*os.File{remote}

@@ -1,6 +1,8 @@
 package fuse
 
 import (
+	"errors"
+
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
@@ -16,6 +18,7 @@ func (fs *fileSystem) Link(cancel <-chan struct{}, in *fuse.LinkIn, name string,
 
 func (fs *fileSystem) Unlink(cancel <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {
 	k := fs.caller(h)
+	fs.dropLink(h, place{h.NodeId, name})
 	return status(fs.c.Unlink(&k, fs.ino(h.NodeId), name))
 }
 
@@ -33,8 +36,14 @@ func (fs *fileSystem) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to
 	if in.Flags&unix.RENAME_EXCHANGE != 0 {
 		fl |= wire.RenameExchange
 	}
-	if in.Flags&^(unix.RENAME_NOREPLACE|unix.RENAME_EXCHANGE) != 0 {
+	if in.Flags&unix.RENAME_WHITEOUT != 0 {
+		fl |= wire.RenameWhiteout
+	}
+	if in.Flags&^(unix.RENAME_NOREPLACE|unix.RENAME_EXCHANGE|unix.RENAME_WHITEOUT) != 0 {
 		return fuse.EINVAL
+	}
+	if fl&^wire.RenameWhiteout == 0 {
+		fs.dropLink(&in.InHeader, place{in.Newdir, to})
 	}
 	err := fs.c.Rename(&k, fs.ino(in.NodeId), from, fs.ino(in.Newdir), to, fl)
 	if err == nil {
@@ -46,6 +55,10 @@ func (fs *fileSystem) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to
 func (fs *fileSystem) Create(cancel <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
 	k := fs.caller(&in.InHeader)
 	e, f, err := fs.c.Create(&k, fs.ino(in.NodeId), name, in.Mode, in.Umask, in.Flags)
+	if errors.Is(err, client.ErrUnchecked) {
+		fs.retryOpen(&in.InHeader, name, e)
+		return fuse.Status(unix.ESTALE)
+	}
 	return fs.created(in.NodeId, name, e, f, err, out)
 }
 

@@ -101,6 +101,10 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+	resolved, err := filepath.EvalSymlinks(dir)
+	if err != nil {
+		resolved = dir // mount says what is wrong with it
+	}
 	fd, err := mount(dir, o)
 	if err != nil {
 		return nil, err
@@ -156,9 +160,12 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 			names = &namer{plain, &s.fs.own, o.names == wheneverOK, !o.noBoost}
 		}
 	}
+	s.fs.drops.expires = s.granted&fuse.CAP_HAS_EXPIRE_ONLY != 0
+	s.fs.mounted.watch(resolved, o.flags, cfg.Log)
 	cfg.Client.SetNotifier(names)
 	go func() {
 		s.dev.serve()
+		s.fs.mounted.close()
 		cfg.Client.SetNotifier(nil)
 		s.guard.End()
 		close(s.done)

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"os"
 	"strconv"
-	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
@@ -67,12 +66,8 @@ func (fs *fileSystem) ticketAt(h *handle, i wire.Ino, pid uint32) (t uint64) {
 	return t
 }
 
-// Ioctl answers for the ticket; there are no others.
-func (fs *fileSystem) Ioctl(_ <-chan struct{}, in *fuse.IoctlIn, _ []byte, out *fuse.IoctlOut, buf []byte) fuse.Status {
-	h := fs.fhs.get(in.Fh)
-	if in.Cmd != ticketIoctl || h == nil {
-		return fuse.Status(syscall.ENOTTY)
-	}
+// getTicket answers ticketIoctl.
+func (fs *fileSystem) getTicket(h *handle, in *fuse.IoctlIn, buf []byte) fuse.Status {
 	t := fs.ticketAt(h, fs.ino(in.NodeId), in.Pid)
 	if t == 0 {
 		return fuse.ENODATA

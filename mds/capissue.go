@@ -245,7 +245,7 @@ func (r *Rank) showStat(in *inode, s *session, st *wire.InodeStat, xattrs bool) 
 	st.Pool, st.ObjectSize, st.TruncSeq, st.TimeSeq = in.rec.Pool, in.rec.ObjectSize, in.rec.TruncSeq, in.rec.TimeSeq
 	_, access := in.xattr(xattrACLAccess)
 	_, def := in.xattr(xattrACLDefault)
-	st.HasACL = access || def
+	st.HasACL, st.Flags = access || def, in.flags()
 	if xattrs {
 		st.HasXattrs, st.Xattrs = true, shownXattrs(in.rec.Xattrs)
 	}

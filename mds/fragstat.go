@@ -181,7 +181,7 @@ func (r *Rank) roundsUp(to wire.Rank) {
 func (in *inode) bequest() *wire.PartAttrs {
 	v := &in.rec
 	a := &wire.PartAttrs{Mode: v.Mode, UID: v.UID, GID: v.GID}
-	for _, name := range [...]string{distributedXattr, randomXattr, xattrACLDefault} {
+	for _, name := range [...]string{distributedXattr, randomXattr, wire.InodeFlagsXattr, xattrACLDefault} {
 		if val, has := in.xattr(name); has {
 			a.Xattrs = append(a.Xattrs, wire.KV{Key: name, Val: val})
 		}

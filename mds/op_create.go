@@ -64,16 +64,20 @@ var opCreate = opDesc{
 		if !dn.isNull() {
 			if q.Op == wire.OpCreate && q.OpenFlags&oEXCL == 0 {
 				if q.far != nil { // its rank has to open it
-					r.reply(q, &wire.Reply{Tid: q.Tid, Far: q.far, Lease: r.leaseFor(dn, q.sess)})
+					r.reply(q, &wire.Reply{Tid: q.Tid, Far: q.far, Lease: r.leaseFor(dn, q.sess), Existed: true})
 					return ok
 				}
 				if q.in.isDir() {
 					return eISDIR
 				}
+				if !q.flagsOf(q.in).AllowsOpen(q.OpenFlags) {
+					q.restOn(&q.in.rest)
+					return ePERM
+				}
 				if !r.mayOpen(q.in, q.sess, q.Want) {
 					return r.parkOpen(q)
 				}
-				r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, q.in, wire.MaskAll), Lease: r.leaseFor(dn, q.sess)})
+				r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, q.in, wire.MaskAll), Lease: r.leaseFor(dn, q.sess), Existed: true})
 				return ok
 			}
 			return eEXIST
@@ -190,6 +194,9 @@ func (r *Rank) newRecord(q *request, dir *inode, ino wire.Ino) (inodeRec, errno)
 	typ := makes(q.Request)
 	if typ == 0 {
 		return inodeRec{}, eINVAL
+	}
+	if q.flagsOf(dir)&wire.InodeImmutable != 0 {
+		return inodeRec{}, ePERM
 	}
 	now := r.wall
 	rec := inodeRec{Ino: ino, Mode: typ | q.Mode&modePerm, UID: q.UID, GID: q.GID, Nlink: 1,

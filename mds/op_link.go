@@ -53,6 +53,9 @@ var opLink = opDesc{
 		if !dn.isNull() {
 			return eEXIST
 		}
+		if e := q.permitName(dn, in); e != ok {
+			return e
+		}
 		switch {
 		case in.purging:
 			return eNOENT

@@ -29,6 +29,10 @@ var opOpen = opDesc{
 	},
 	apply: func(r *Rank, q *request) errno {
 		in := q.in
+		if !q.flagsOf(in).AllowsOpen(q.OpenFlags) {
+			q.restOn(&in.rest)
+			return ePERM
+		}
 		if !r.mayOpen(in, q.sess, q.Want) {
 			return r.parkOpen(q)
 		}

@@ -12,8 +12,8 @@ import (
 var opRename = opDesc{
 	name: "rename",
 	plan: func(r *Rank, q *request) errno {
-		if q.RenameFlags&^(wire.RenameNoReplace|wire.RenameExchange) != 0 ||
-			q.RenameFlags == wire.RenameNoReplace|wire.RenameExchange {
+		if q.RenameFlags&^(wire.RenameNoReplace|wire.RenameExchange|wire.RenameWhiteout) != 0 ||
+			q.RenameFlags&wire.RenameExchange != 0 && q.RenameFlags != wire.RenameExchange {
 			return eINVAL
 		}
 		sd, e := r.dirOfRequest(q, q.Ino)
@@ -57,7 +57,7 @@ var opRename = opDesc{
 			if q.in2, e = r.target(q, q.dn2); e != ok {
 				return e
 			}
-			if q.in2 != q.in && q.RenameFlags == 0 {
+			if q.in2 != q.in && q.RenameFlags&^wire.RenameWhiteout == 0 {
 				if e := r.planLoss(q, q.in2, q.in2.isDir()); e != ok {
 					return e
 				}
@@ -103,6 +103,9 @@ var opRename = opDesc{
 		if old != nil {
 			q.restOn(&old.rest)
 		}
+		if e := q.permitRename(); e != ok {
+			return e
+		}
 		// The shape of the tree cannot change inside this step, so a walk up decides.
 		if in.isDir() && r.isBelow(dst.up(), in) {
 			return eINVAL
@@ -145,6 +148,10 @@ var opRename = opDesc{
 		if in.backBytes() > maxBacks+1<<19 || old != nil && exchange && old.backBytes() > maxBacks+1<<19 {
 			return eMLINK // short names that become long ones
 		}
+		whiteout, e := r.whiteoutIno(q)
+		if e != ok {
+			return e
+		}
 		ent := r.newEntry()
 		ent.by(q.sess, q.Tid, in.ino(), q.rest)
 		if exchange {
@@ -154,6 +161,7 @@ var opRename = opDesc{
 				r.loseName(ent, dst, old)
 			}
 			r.moveName(ent, src, dst)
+			r.leaveWhiteout(ent, q, src, whiteout)
 		}
 		r.touchDir(src.dir)
 		if dst.dir != src.dir {
@@ -180,6 +188,9 @@ var opRename = opDesc{
 		rep.Lease = r.leaseMoved(dst, q.sess)
 		if exchange {
 			r.leaseMoved(src, q.sess) // so that it is asked back before the name changes; the author needs no word of it
+		}
+		if whiteout != 0 {
+			q.rest = max(q.rest, q.pos) // a replay would give the whiteout another number
 		}
 		r.reply(q, rep)
 		if old != nil {

@@ -27,7 +27,7 @@ var opSetattr = opDesc{
 				return eFBIG
 			}
 		}
-		if q.Set&(wire.SetMode|wire.SetUID|wire.SetGID|wire.SetKillSuid|wire.SetBtime) != 0 {
+		if q.Set&(wire.SetMode|wire.SetUID|wire.SetGID|wire.SetKillSuid|wire.SetKillSgid|wire.SetBtime) != 0 {
 			q.set.X(&in.locks[lockAuth])
 		}
 		if q.Set&(wire.SetSize|wire.SetAtime|wire.SetMtime|wire.SetAtimeNow|wire.SetMtimeNow|wire.SetSparse) != 0 {
@@ -48,6 +48,12 @@ var opSetattr = opDesc{
 		if in.isDir() && q.Set&(wire.SetMtime|wire.SetMtimeNow) != 0 {
 			q.restOn(&in.contents)
 		}
+		if !q.flagsOf(in).AllowsSetattr(q.Set) {
+			return ePERM
+		}
+		if q.disowned(in) {
+			return eAGAIN
+		}
 		mode := v.Mode
 		cutting := false
 		if q.Set&(wire.SetUID|wire.SetGID) != 0 {
@@ -66,6 +72,9 @@ var opSetattr = opDesc{
 		}
 		if q.Set&wire.SetKillSuid != 0 && !in.isDir() {
 			mode = killSuid(mode)
+		}
+		if q.Set&wire.SetKillSgid != 0 && !in.isDir() {
+			mode &^= modeSGID
 		}
 		v.Mode = mode
 		if q.Set&wire.SetMode != 0 {

@@ -49,6 +49,12 @@ var opUnlink = opDesc{
 		}
 		q.restOn(&dn.up().rest)
 		q.restOn(&in.rest)
+		if q.rebound(in.ino(), 0) {
+			return eAGAIN
+		}
+		if e := q.permitName(dn, in); e != ok {
+			return e
+		}
 		if q.Op == wire.OpRmdir {
 			if !in.isDir() {
 				return eNOTDIR

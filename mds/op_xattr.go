@@ -16,7 +16,7 @@ const (
 var opSetxattr = opDesc{
 	name: "setxattr",
 	plan: func(r *Rank, q *request) errno {
-		if own := settable(q.Xname); own != nil {
+		if own := q.xattrOp(); own != nil {
 			return own.plan(r, q)
 		}
 		in, e := r.inodeOf(q, q.Ino)
@@ -45,12 +45,18 @@ var opSetxattr = opDesc{
 		return ok
 	},
 	apply: func(r *Rank, q *request) errno {
-		if own := settable(q.Xname); own != nil {
+		if own := q.xattrOp(); own != nil {
 			return own.apply(r, q)
 		}
 		in := q.in
 		v := &in.rec
 		q.restOn(&in.rest)
+		if q.flagsOf(in) != 0 {
+			return ePERM
+		}
+		if q.disowned(in) {
+			return eAGAIN
+		}
 		_, have := in.xattr(q.Xname)
 		mode, list := v.Mode, v.Xattrs
 		remove := q.Op == wire.OpRmxattr
@@ -64,6 +70,9 @@ var opSetxattr = opDesc{
 				}
 				if q.Xname == xattrACLAccess {
 					mode = acl.applyToMode(mode)
+					if q.Set&wire.SetKillSgid != 0 {
+						mode &^= modeSGID
+					}
 					remove = acl.equalsMode()
 					have = have || remove
 				}

@@ -127,8 +127,11 @@ var opPact = opDesc{
 			r.reply(q, &wire.Reply{Tid: q.Tid})
 			return ok
 		}
-		r.seal(q, p)
-		return ok
+		whiteout, e := r.whiteoutIno(q)
+		if e == ok {
+			r.seal(q, p, whiteout)
+		}
+		return e
 	},
 }
 
@@ -321,7 +324,7 @@ func (r *Rank) refuse(q *request, p *pact, e errno) errno {
 }
 
 // seal is the commit point.
-func (r *Rank) seal(q *request, p *pact) {
+func (r *Rank) seal(q *request, p *pact, whiteout wire.Ino) {
 	for i := range p.own.names { // a link learns from who has the inode what it leads to
 		if n := &p.own.names[i]; n.Now.Ino != 0 && n.Now.Type == 0 {
 			for _, a := range p.others {
@@ -340,6 +343,7 @@ func (r *Rank) seal(q *request, p *pact) {
 		ent.by(q.sess, q.Tid, p.about(), q.rest)
 	}
 	r.doPart(ent, &p.own)
+	r.leaveWhiteout(ent, q, p.own.names[0].dn, whiteout)
 	line := &decision{id: p.id, path: p.path}
 	for _, a := range p.others {
 		line.left = append(line.left, a.rank)

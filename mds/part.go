@@ -195,6 +195,9 @@ func (r *Rank) checkPart(p *part) (e errno, name wire.NameAt, found wire.Lead) {
 			found = lead
 		}
 	}
+	if p.forbiddenByFlags() {
+		return ePERM, name, found
+	}
 	return r.checkAscents(p), name, found
 }
 

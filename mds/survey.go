@@ -31,6 +31,7 @@ func (r *Rank) survey(q *request, p *pact) errno {
 	switch q.Op {
 	case wire.OpUnlink:
 		w.verdict(from.Ino == 0, eNOENT)
+		w.verdict(q.rebound(from.Ino, 0), eAGAIN)
 		w.verdict(from.Type == modeDir, eISDIR)
 		w.name(a, from, wire.Lead{})
 		w.inode(from, a, spot{})
@@ -60,6 +61,7 @@ func (r *Rank) surveyRename(q *request, w *draft, a spot, from wire.Lead) errno 
 	dir, old := from.Type == modeDir, to.Type == modeDir
 	w.verdict(from.Ino == 0 || exchange && to.Ino == 0, eNOENT)
 	w.verdict(q.RenameFlags&wire.RenameNoReplace != 0 && to.Ino != 0, eEXIST)
+	w.verdict(q.rebound(from.Ino, to.Ino), eAGAIN)
 	w.p.same = from.Ino == to.Ino
 	if w.p.verdict == ok && !w.p.same && a.known != b.known {
 		if dir {

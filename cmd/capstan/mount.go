@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/fuse"
 	"github.com/capstan-fs/capstan/internal/cluster"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/msgr"
@@ -28,6 +29,9 @@ func mountCmd() *cobra.Command {
 			o, err := cluster.ParseMountOptions(options, false)
 			if err != nil {
 				return err
+			}
+			if o.Remount {
+				return fuse.Remount(args[0], o.Kernel)
 			}
 			if subdir != "" {
 				if o.Subdir, err = cluster.CleanSubdir(subdir); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/fuse"
 	"github.com/capstan-fs/capstan/internal/cluster"
 	"github.com/capstan-fs/capstan/internal/conf"
 )
@@ -106,6 +107,16 @@ func mountHelper(args []string) int {
 	if err != nil {
 		say(err)
 		return mountUsage
+	}
+	if o.Remount {
+		if h.fake {
+			return mountOK
+		}
+		if err := fuse.Remount(h.dir, o.Kernel); err != nil {
+			say(err)
+			return mountFails
+		}
+		return mountOK
 	}
 	path, sub, err := sourceConf(h.source)
 	if err != nil {

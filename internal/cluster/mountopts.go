@@ -3,6 +3,7 @@ package cluster
 import (
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/capstan-fs/capstan/fuse"
@@ -14,13 +15,17 @@ type MountOptions struct {
 	Log    string // log=FILE, of a mount in the background
 	Subdir string // subdir=PATH: this directory of the volume is mounted, not its root
 	Kernel string
+
+	Remount bool // change the flags of an existing mount
 }
 
 // ParseMountOptions splits a list. Words that only mount(8), fstab and systemd read are
 // passed over, a word that nobody knows is an error, or with sloppy (mount -s) passed over too.
 func ParseMountOptions(list string, sloppy bool) (o MountOptions, err error) {
 	var rest []string
-	for _, s := range strings.Split(list, ",") {
+	words := fuse.SplitOptions(list)
+	o.Remount = slices.Contains(words, "remount")
+	for _, s := range words {
 		key, val, has := strings.Cut(s, "=")
 		switch {
 		case key == "conf" && has:
@@ -32,6 +37,7 @@ func ParseMountOptions(list string, sloppy bool) (o MountOptions, err error) {
 				return o, err
 			}
 		case s == "" || fstabWord(key):
+		case o.Remount && (s == "remount" || key == "user_id" || key == "group_id" || s == "seclabel"): // mount(8) repeats the mount table
 		default:
 			if err := fuse.CheckOptions(s); err != nil {
 				if sloppy {

@@ -1,0 +1,120 @@
+// Package perm repeats Linux's permission checks. The kernel checks a FUSE request against the
+// inodes that it has cached; where another host may have changed them since, the client checks
+// again. It also decides what the kernel leaves to the file system: which set-id bits survive.
+package perm
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Creds are the credentials with which a thread uses files.
+type Creds struct {
+	UID, GID uint32
+	Groups   []uint32
+	Caps     uint64 // effective, in its own user namespace
+	// Exact is false when only UID and GID are known. Root is then taken to have all
+	// capabilities, and others to have none.
+	Exact bool
+
+	nested     bool      // its user namespace is not ours
+	uids, gids []idRange // what that namespace maps
+}
+
+type idRange struct{ first, count uint32 }
+
+// Assumed returns the credentials of a caller of whom only the ids are known.
+func Assumed(uid, gid uint32) Creds {
+	c := Creds{UID: uid, GID: gid}
+	if uid == 0 {
+		c.Caps = ^uint64(0)
+	}
+	return c
+}
+
+// OfThread reads the credentials of a thread that acts as uid and gid from /proc. They are
+// Assumed if the thread is invisible, or acts with borrowed credentials as under overlayfs.
+func OfThread(tid, uid, gid uint32) Creds {
+	dir := fmt.Sprintf("/proc/%d/", tid)
+	c := parseStatus(contents(dir + "status"))
+	if !c.Exact || c.UID != uid || c.GID != gid {
+		return Assumed(uid, gid)
+	}
+	if c.Caps != 0 {
+		if uids := contents(dir + "uid_map"); uids != contents("/proc/self/uid_map") {
+			c.nested, c.uids, c.gids = true, parseIDMap(uids), parseIDMap(contents(dir+"gid_map"))
+		}
+	}
+	return c
+}
+
+// contents is empty for a file of /proc that is absent or hidden.
+func contents(path string) string {
+	b, err := os.ReadFile(path)
+	if err != nil {
+		return ""
+	}
+	return string(b)
+}
+
+func parseStatus(status string) Creds {
+	fields := map[string]string{}
+	for line := range strings.Lines(status) {
+		key, value, _ := strings.Cut(line, ":")
+		fields[key] = strings.TrimSpace(value)
+	}
+	const fsID = 3 // after the real, effective and saved ids
+	uids, gids := numbers(fields["Uid"]), numbers(fields["Gid"])
+	caps, err := strconv.ParseUint(fields["CapEff"], 16, 64)
+	if err != nil || len(uids) <= fsID || len(gids) <= fsID {
+		return Creds{}
+	}
+	return Creds{UID: uids[fsID], GID: gids[fsID], Groups: numbers(fields["Groups"]), Caps: caps, Exact: true}
+}
+
+func parseIDMap(text string) (ranges []idRange) {
+	for line := range strings.Lines(text) {
+		if n := numbers(line); len(n) == 3 {
+			ranges = append(ranges, idRange{first: n[1], count: n[2]})
+		}
+	}
+	return ranges
+}
+
+// numbers parses a list of decimal numbers; nil if it is none.
+func numbers(text string) (list []uint32) {
+	for _, word := range strings.Fields(text) {
+		n, err := strconv.ParseUint(word, 10, 32)
+		if err != nil {
+			return nil
+		}
+		list = append(list, uint32(n))
+	}
+	return list
+}
+
+func mapped(ranges []idRange, id uint32) bool {
+	return slices.ContainsFunc(ranges, func(r idRange) bool { return id >= r.first && id-r.first < r.count })
+}
+
+// InGroup reports whether gid is the primary or a supplementary group.
+func (c Creds) InGroup(gid uint32) bool { return c.GID == gid || slices.Contains(c.Groups, gid) }
+
+// Capable reports whether the caller has a capability outside any nested user namespace.
+func (c Creds) Capable(capability int) bool { return c.Caps&(1<<capability) != 0 && !c.nested }
+
+// CapableOver reports whether the caller has a capability that applies to f.
+func (c Creds) CapableOver(capability int, f File) bool {
+	return c.Caps&(1<<capability) != 0 && (!c.nested || mapped(c.uids, f.UID) && mapped(c.gids, f.GID))
+}
+
+// Protection returns the sysctl fs.protected_NAME, or Linux's default of 0 if it is unreadable.
+func Protection(name string) uint32 {
+	if n := numbers(contents("/proc/sys/fs/protected_" + name)); len(n) == 1 {
+		return n[0]
+	}
+	return 0
+}

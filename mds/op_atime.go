@@ -1,0 +1,78 @@
+package mds
+
+import "github.com/capstan-fs/capstan/wire"
+
+func init() { ops[wire.OpAtime] = &opAtime }
+
+// maxAtimeBytes bounds what one request adds to the journal, since records may be large.
+const maxAtimeBytes = 1 << 20
+
+// atime: a batch of reads. It takes no lock and revokes nothing: clients that cache an inode are
+// sent its new access time. Running it twice does no harm, and the answer waits for the journal,
+// so the request needs no place in the completed set. The first inode is fetched or redirected
+// like that of any request; others that are not at hand go back to the client.
+var opAtime = opDesc{
+	name: "atime",
+	plan: func(r *Rank, q *request) errno {
+		switch {
+		case len(q.Atimes) == 0 || len(q.Atimes) > wire.MaxAtimes || q.Atimes[0].Ino != q.Ino:
+			return eINVAL
+		case r.full():
+			return eNOSPC
+		}
+		in, e := r.inodeOf(q, q.Ino)
+		if e == ok && in.isDir() {
+			e = r.header(q, in)
+		}
+		return e
+	},
+	apply: func(r *Rank, q *request) errno {
+		rep, notices, start := &wire.Reply{Tid: q.Tid}, map[*session][]wire.AtimeUpdate{}, r.jw.End()
+		for _, u := range q.Atimes {
+			in := r.inodes[u.Ino]
+			if !r.atHand(in) || r.jw.End()-start > maxAtimeBytes {
+				rep.Skipped = append(rep.Skipped, u.Ino)
+				continue
+			}
+			if !in.takesAtime(&u) {
+				continue
+			}
+			in.rec.Atime, u.TimeSeq = u.Atime, in.rec.TimeSeq
+			ent := r.newEntry()
+			ent.dentry(in.home)
+			r.submit(ent)
+			for _, rec := range in.ledger.All() {
+				if s := r.capOwner(rec); s != nil && s.alive() && s.live.features&wire.ClientAtimeNotice != 0 {
+					notices[s] = append(notices[s], u)
+				}
+			}
+		}
+		for _, s := range r.order {
+			if list := notices[s]; list != nil {
+				r.send(s, 0, 0, &wire.AtimeNotice{Atimes: list})
+			}
+		}
+		// A reply that waited in the session's queue would hold up the reader's lookups behind it.
+		s := q.sess
+		q.replied = true
+		r.whenDurable(r.jw.End(), func() {
+			if s.alive() {
+				r.send(s, 0, uint64(rep.Tid), rep)
+			}
+		})
+		return ok
+	},
+}
+
+// atHand reports whether in's record may be changed in this step.
+func (r *Rank) atHand(in *inode) bool {
+	return in != nil && !in.stub && in.home != nil && !in.isSystem() && !in.purging && !in.isFrag() &&
+		!in.moving && r.exportOf(in) == nil && (!in.isDir() || in.dir != nil && in.dir.loaded)
+}
+
+// takesAtime reports whether the read u moves the access time.
+func (in *inode) takesAtime(u *wire.AtimeUpdate) bool {
+	a := in.attr()
+	setSince := u.TimeSeq < in.rec.TimeSeq && wire.MaxTime(u.Atime, in.rec.Ctime) != u.Atime
+	return !setSince && wire.MaxTime(a.Atime, u.Atime) != a.Atime && (u.Strict || a.AtimeDue(u.Atime))
+}

@@ -1,0 +1,67 @@
+package mds
+
+import (
+	"encoding/binary"
+
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// flags returns the flags of chattr(1), which are stored as a hidden xattr of four bytes.
+func (in *inode) flags() wire.InodeFlags {
+	if val, _ := in.xattr(wire.InodeFlagsXattr); len(val) == 4 {
+		return wire.InodeFlags(binary.BigEndian.Uint32(val))
+	}
+	return 0
+}
+
+// setflags: a setxattr with InodeFlags. Clients cache the flags under iauth. ifile brings
+// buffered writes home first, and with ilink waits for transactions that have checked the flags.
+var opSetflags = opDesc{
+	name: "setflags",
+	plan: func(r *Rank, q *request) errno {
+		in, e := r.inodeOf(q, q.Ino)
+		if e != ok {
+			return e
+		}
+		if *q.InodeFlags&^(wire.InodeImmutable|wire.InodeAppendOnly) != 0 || !in.isDir() && !in.isReg() {
+			return eOPNOTSUPP
+		}
+		q.in = in
+		if in.isDir() {
+			if e := r.header(q, in); e != ok {
+				return e
+			}
+			q.set.X(r.scatterLock(in))
+		}
+		q.set.X(&in.locks[lockFile])
+		q.set.X(&in.locks[lockAuth])
+		q.set.X(&in.locks[lockLink])
+		return ok
+	},
+	apply: func(r *Rank, q *request) errno {
+		in, v := q.in, &q.in.rec
+		q.restOn(&in.rest)
+		v.Xattrs = dropXattr(v.Xattrs, wire.InodeFlagsXattr)
+		if flags := uint32(*q.InodeFlags); flags != 0 {
+			v.Xattrs = setXattr(v.Xattrs, wire.InodeFlagsXattr, binary.BigEndian.AppendUint32(nil, flags))
+		}
+		v.Ctime = wire.MaxTime(v.Ctime, r.wall)
+		ent := r.newEntry()
+		ent.by(q.sess, q.Tid, in.ino(), q.rest)
+		ent.inode(in)
+		q.pos = r.submit(ent)
+		if e := r.tellParts(q, in, false); e != ok {
+			return e
+		}
+		r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll)})
+		return ok
+	},
+}
+
+// xattrOp is the operation for a request that does not set an ordinary xattr; nil: it does.
+func (q *request) xattrOp() *opDesc {
+	if q.InodeFlags != nil {
+		return &opSetflags
+	}
+	return settable(q.Xname)
+}

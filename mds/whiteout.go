@@ -1,0 +1,32 @@
+package mds
+
+import "github.com/capstan-fs/capstan/wire"
+
+// RENAME_WHITEOUT leaves a character device 0:0 at the old name, in the journal entry of the
+// rename. The rank that has the old name runs or coordinates every rename, so no other takes part.
+
+// whiteoutIno allocates the whiteout's number; 0: the request wants none.
+func (r *Rank) whiteoutIno(q *request) (wire.Ino, errno) {
+	switch {
+	case q.Op != wire.OpRename || q.RenameFlags&wire.RenameWhiteout == 0:
+		return 0, ok
+	case r.full():
+		return 0, eNOSPC
+	}
+	return r.allocIno(q)
+}
+
+// leaveWhiteout binds the whiteout ino, if any, to dn, which the rename has just vacated.
+func (r *Rank) leaveWhiteout(ent *entry, q *request, dn *dentry, ino wire.Ino) {
+	if ino == 0 {
+		return
+	}
+	rec := inodeRec{Ino: ino, Mode: modeChar, UID: q.UID, GID: q.GID, Nlink: 1,
+		Atime: r.wall, Mtime: r.wall, Ctime: r.wall, Btime: r.wall, Change: 1}
+	if dir := &dn.up().rec; dir.Mode&modeSGID != 0 {
+		rec.GID = dir.GID
+	}
+	r.bind(dn, dnHome, r.newInode(rec))
+	r.count(dn, +1)
+	ent.dentry(dn)
+}
