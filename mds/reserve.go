@@ -51,8 +51,12 @@ func (r *Rank) full() bool {
 	return r.osdmap != nil && r.osdmap.Full || r.now < r.reserve.refuseUntil
 }
 
-// spaceLow reports whether the journal has to fit into the reserve.
-func (r *Rank) spaceLow() bool { return r.full() || r.now < r.reserve.trimUntil }
+// spaceLow reports whether the journal has to fit into the reserve. On small OSDs that begins when
+// they are nearly full, because one burst of an ordinary journal would use the reserve up.
+func (r *Rank) spaceLow() bool {
+	small := r.reserve.segmentBytes < r.cfg.SegmentBytes
+	return r.full() || r.now < r.reserve.trimUntil || small && r.osdmap != nil && r.osdmap.NearFull
+}
 
 func (r *Rank) segmentBytes() int {
 	if r.spaceLow() {

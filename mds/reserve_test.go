@@ -1,0 +1,27 @@
+package mds
+
+import (
+	"testing"
+
+	"github.com/capstan-fs/capstan/wire"
+)
+
+func TestMetadataGrowthIsRefusedBeforeTheMapSaysFull(t *testing.T) {
+	w := newWorld(t, 1)
+	c := w.client()
+	f := c.create(root, "f")
+	w.quiet()
+	w.hold = true
+	c.create(root, "g")
+	last := w.writes[0]
+	w.writes = w.writes[1:]
+	w.putJournal(last, len(last.Bytes))
+	w.step(Event{Kind: JournalDone, Off: last.Off, LowSpace: true})
+	c.fails(&wire.Request{Op: wire.OpMkdir, Ino: root, Name: "d", Mode: 0o755}, eNOSPC)
+	c.fails(&wire.Request{Op: wire.OpLink, Ino: root, Name: "h", Ino2: f}, eNOSPC)
+	c.fails(&wire.Request{Op: wire.OpSetxattr, Ino: f, Xname: "user.a"}, eNOSPC)
+	w.hold = false
+	c.must(&wire.Request{Op: wire.OpUnlink, Ino: root, Name: "g"})
+	w.quiet() // that write found room
+	c.mkdir(root, "d")
+}
