@@ -158,7 +158,7 @@ func TestSmallOSDAmongLargeOnesKeepsEveryAcceptedWrite(t *testing.T) {
 
 // OSDs of the first release neither grant space nor list objects.
 func TestSpaceAndSparseFilesAcrossAnUpgrade(t *testing.T) {
-	c := harness.Up(t, harness.Limit(5*time.Minute), harness.WithBinary(harness.ReleaseBinary(t)), harness.Args("--osd-size", "256MiB"))
+	c := harness.Up(t, harness.Limit(2*time.Minute), harness.WithBinary(harness.ReleaseBinary(t)), harness.Args("--osd-size", "256MiB"))
 	old := c.Mount()
 	must(t, sparseFile(t, old+"/short", 2<<30, 0, 1<<30).Close())
 	must(t, sparseFile(t, old+"/long", 0, 0, 15<<40).Close())

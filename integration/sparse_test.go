@@ -23,7 +23,7 @@ var dataBlock = bytes.Repeat([]byte("data"), storeBlock/4)
 func inPinnedDir(t *testing.T, args []string, test func(t *testing.T, c *harness.Cluster, a, b string)) {
 	for _, ranks := range []int{1, 3} {
 		t.Run(fmt.Sprint("ranks=", ranks), func(t *testing.T) {
-			c := harness.Up(t, harness.Limit(5*time.Minute), harness.Args(append([]string{"--ranks", fmt.Sprint(ranks)}, args...)...))
+			c := harness.Up(t, harness.Limit(2*time.Minute), harness.Args(append([]string{"--ranks", fmt.Sprint(ranks)}, args...)...))
 			a, b := c.Mount()+"/d", c.Mount()+"/d"
 			must(t, os.Mkdir(a, 0o755))
 			must(t, unix.Setxattr(a, "ceph.dir.pin", fmt.Append(nil, ranks-1), 0))

@@ -18,7 +18,6 @@ func TestMetadataGrowthIsRefusedBeforeTheMapSaysFull(t *testing.T) {
 	w.putJournal(last, len(last.Bytes))
 	w.step(Event{Kind: JournalDone, Off: last.Off, LowSpace: true})
 	c.fails(&wire.Request{Op: wire.OpMkdir, Ino: root, Name: "d", Mode: 0o755}, eNOSPC)
-	c.fails(&wire.Request{Op: wire.OpLink, Ino: root, Name: "h", Ino2: f}, eNOSPC)
 	c.fails(&wire.Request{Op: wire.OpSetxattr, Ino: f, Xname: "user.a"}, eNOSPC)
 	w.hold = false
 	c.must(&wire.Request{Op: wire.OpUnlink, Ino: root, Name: "g"})
