@@ -131,11 +131,12 @@ func (c *Client) countBlocks(k *Caller, in *Inode, forStat bool) (blockCount, er
 
 // collectWrites gets all data of in to where it is counted: to this client's buffer or to the OSDs.
 func (c *Client) collectWrites(k *Caller, in *Inode) error {
-	if n, b := c.notifier, &in.blocks; n != nil && in.mayHaveDirtyHoles() {
+	if b := &in.blocks; in.mayHaveDirtyHoles() {
 		read := b.holePages
-		c.unlockFlush()
-		n.Pages(in.ino) // writes dirty pages back
-		c.mu.Lock()
+		k.why = reason{kind: waitKernel, ino: in.ino}
+		if err := c.await(k, c.dropPages(in, wholeFile)); err != nil {
+			return err
+		}
 		b.holePagesFlushed = max(b.holePagesFlushed, read)
 	}
 	// A writer tells the rank the size without giving up Fb. Each of these bits excludes its Fb.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"slices"
 	"syscall"
 
 	"github.com/capstan-fs/capstan/wire"
@@ -67,7 +68,7 @@ func (c *Client) callObjects(k *Caller, in *Inode, indexes []uint64, vector func
 	g, results, mutates := newGather(len(indexes)), make([][]wire.ObjResult, len(indexes)), false
 	for i, index := range indexes {
 		obj, ops := wire.DataObject(pool, in.ino, index), vector(index)
-		mutates = mutates || ops[0].Kind.Mutates()
+		mutates = mutates || slices.ContainsFunc(ops, func(op wire.ObjOp) bool { return op.Kind.Mutates() })
 		o.Submit(obj, ops, barrier, func(errno uint32, res []wire.ObjResult, err error) {
 			if errno == uint32(syscall.ENOENT) {
 				errno, res = 0, nil

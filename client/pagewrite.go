@@ -166,6 +166,11 @@ func (c *Client) writeChanges(k *Caller, in *Inode, off uint64, s span, changes 
 		}
 		return nil
 	}
+	release, err := c.takeRoom(k, in, off, s)
+	if err != nil {
+		return err
+	}
+	defer release()
 	for in.unborn() || in.holds(off, off+s.len) {
 		c.flushData(in)
 		k.why = in.stored()
@@ -174,7 +179,7 @@ func (c *Client) writeChanges(k *Caller, in *Inode, off uint64, s span, changes 
 		}
 	}
 	gen := c.gen
-	err := storeChanges(s, changes, func(ops ...wire.ObjOp) ([]wire.ObjResult, error) {
+	err = storeChanges(s, changes, func(ops ...wire.ObjOp) ([]wire.ObjResult, error) {
 		res, err := c.callObjects(k, in, []uint64{off / in.osize}, func(uint64) []wire.ObjOp { return ops })
 		if gen != c.gen {
 			return nil, ErrLost

@@ -43,6 +43,25 @@ func (c *Client) writeThrough(in *Inode, data []byte, off uint64, room writeRoom
 	return g
 }
 
+// takeRoom waits for the room to rewrite s, which lies at off in the file, with object operations of
+// the caller's own. The caller calls release, with the lock, when they are answered.
+func (c *Client) takeRoom(k *Caller, in *Inode, off uint64, s span) (release func(), err error) {
+	for room := roomAwaited; room == roomAwaited; {
+		if room, err = c.awaitRoom(k, in, off, int(s.len)); err != nil {
+			return nil, err
+		}
+	}
+	var claim objecter.Claim
+	granter, memory := c.granter(), int(s.len)+objectOverhead
+	granter.Charge(&claim, s.obj, blockSpan(s.off, s.off+s.len))
+	c.wb.addMemory(memory)
+	c.wb.sending += int64(memory)
+	return func() {
+		granter.Release(&claim)
+		c.wb.sent(memory)
+	}, nil
+}
+
 // copyForSending copies data. Large copies use pooled buffers, which recycle gives back.
 func copyForSending(data []byte) (part []byte, recycle func()) {
 	b := buffers.Get().(*[]byte)
