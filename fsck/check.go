@@ -28,6 +28,7 @@ var phases = []func(*Model){
 // Check finds everything that is wrong.
 func (m *Model) Check() []Finding {
 	m.found = nil
+	m.completeRecords()
 	m.link()
 	m.doubt = map[wire.Ino]bool{}
 	for _, p := range m.parts { // the ranks settle it before they serve anybody

@@ -57,6 +57,8 @@ type Model struct {
 	inoMax   wire.Ino
 	names    int
 
+	partial partialRecords
+
 	homes   map[wire.Ino][]*name // by inode; built by each check
 	remotes map[wire.Ino][]*name
 	found   []Finding
@@ -119,7 +121,7 @@ func New(p Params) *Model {
 		others[o.Rank] = &ledger{Other: o}
 	}
 	return &Model{p: p, others: others, dirs: map[wire.Ino]*dir{}, index: map[wire.Ino]indexLine{}, data: map[wire.Ino][]Block{}, touched: map[wire.Ino]bool{}, owing: map[wire.Ino]bool{}, lines: map[lineKey]*mds.MoveRecord{}, parts: map[partKey]*mds.PartRecord{},
-		setIndex: map[wire.Ino]*mds.IndexRecord{}}
+		partial: partialRecords{}, setIndex: map[wire.Ino]*mds.IndexRecord{}}
 }
 
 func (m *Model) dir(ino wire.Ino) *dir {
@@ -180,6 +182,7 @@ func (m *Model) Dentry(ino wire.Ino, key string, val []byte) {
 		m.names++
 		d.names[what] = &name{dir: d, name: what, bad: err.Error()}
 	case err == nil:
+		m.partial.stored(d, what, &rec)
 		m.record(d, what, rec)
 	}
 }
@@ -208,6 +211,9 @@ func (m *Model) Entry(rank wire.Rank, e *mds.EntryRecord) error {
 	for i := range e.Dentries {
 		x := &e.Dentries[i]
 		rec, err := mds.DecodeDentry(x.Rec)
+		if err == nil {
+			err = m.partial.journaled(m.dir(x.Dir), x.Name, &rec, x.Delta)
+		}
 		if err != nil {
 			return fmt.Errorf("record of %v/%q: %w", x.Dir, x.Name, err)
 		}

@@ -36,6 +36,7 @@ type dentry struct {
 	dead    bool   // dropped from the cache
 	idle    bool   // in Rank.idle
 	indexed bool   // the index knows it as its inode's home
+	slot    uint16 // of a remote dentry: its index in fileState.remotes; wire.MaxLink fits
 	typ     uint32 // file type bits, so that a listing needs no remote inode
 	pins    int32
 }

@@ -121,10 +121,7 @@ func (v *inodeRec) put(b []byte) []byte {
 	for _, g := range v.Ranges {
 		b = putUint(putUint(putArray(b, 2), uint64(g.Session)), g.Max)
 	}
-	b = putArray(b, len(v.Backs))
-	for _, k := range v.Backs {
-		b = putString(putUint(putArray(b, 2), uint64(k.Dir)), k.Name)
-	}
+	b = v.putBacks(b)
 	b = putUint(b, v.Reach)
 	return putUint(v.putRoom(b), uint64(v.TimeSeq))
 }

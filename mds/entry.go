@@ -16,7 +16,8 @@ import (
 type entry struct {
 	busy    bool
 	dns     []*dentry
-	dirs    []*dir // whose header goes in
+	deltas  []*recordDelta // one for each of dns; nil: its record is whole
+	dirs    []*dir         // whose header goes in
 	sess    *session
 	tid     wire.Tid
 	ino     wire.Ino
@@ -53,6 +54,8 @@ type entryDentry struct {
 	Dir      wire.Ino
 	Name     string
 	Rec      []byte // dentryRec with its version byte: the same bytes as in the dirfrag object
+
+	Delta *recordDelta `wire:"optional"` // what Rec leaves out
 }
 
 type entryHeader struct {
@@ -88,7 +91,7 @@ func (*entryRec) WireVersion() byte { return 5 }
 func (r *Rank) newEntry() *entry {
 	e := &r.ent
 	must.Holdf(!e.busy, "an entry is open already")
-	*e = entry{busy: true, dns: e.dns[:0], dirs: e.dirs[:0], opened: e.opened[:0], closed: e.closed[:0], moves: e.moves[:0], parts: e.parts[:0]}
+	*e = entry{busy: true, dns: e.dns[:0], deltas: e.deltas[:0], dirs: e.dirs[:0], opened: e.opened[:0], closed: e.closed[:0], moves: e.moves[:0], parts: e.parts[:0]}
 	if len(r.partsOver) > 0 {
 		e.parts = append(e.parts, r.partsOver...)
 		r.partsOver = nil
@@ -144,12 +147,14 @@ func (r *Rank) submit(e *entry) journal.Pos {
 			r.noteChange(dn)
 		}
 		dn.dir.hdr.Version++
+		previous := dn.recordID()
 		dn.version = dn.dir.hdr.Version
+		e.deltas = append(e.deltas, takeDelta(dn, previous))
 	}
 	for _, d := range e.dirs {
 		d.hdr.Version++
 	}
-	pos := r.jw.Commit(e.put(r, r.jw.Begin()))
+	pos := r.jw.CommitSplit(e.put(r, r.jw.Begin()))
 	r.counts.Entries++
 	var by SessionKey
 	if e.sess != nil {
@@ -210,9 +215,8 @@ func (e *entry) put(r *Rank, b []byte) []byte {
 		b = append(b, 0, 0, 0, 0)
 	}
 	b = putArray(b, len(e.dns))
-	for _, dn := range e.dns {
-		b = putString(putUint(putArray(b, 3), uint64(dn.dir.in.rec.Ino)), dn.name)
-		b = putNested(b, func(b []byte) []byte { return putDentry(b, dn) })
+	for i, dn := range e.dns {
+		b = putEntryDentry(b, dn, e.deltas[i])
 	}
 	b = putArray(b, len(e.dirs))
 	for _, d := range e.dirs {

@@ -37,6 +37,9 @@ func (r *Rank) segmentHead() {
 	if n := len(r.segs); r.jw == nil || n == 0 || r.jw.End()-r.segs[n-1].from < journal.Pos(r.segmentBytes()) {
 		return
 	}
+	if s := r.segs[len(r.segs)-1]; r.jw.End()-s.from < s.from-s.at.Pos {
+		return // heads take at most half of the journal, however large the tables are
+	}
 	r.newSegment()
 	r.expire.due = true
 }
@@ -71,7 +74,7 @@ func (r *Rank) advanceExpire() {
 	// Everything before the oldest dirty directory's first entry may go.
 	free := 0
 	for free+1 < len(r.segs) && (len(r.dirtyDirs) == 0 || r.segs[free+1].at.Pos <= r.dirtyDirs[0].since) &&
-		r.segs[free+1].at.Pos < r.durablePos && free < r.surplus(r.keepSegments()) {
+		r.segs[free+1].from <= r.durablePos && free < r.surplus(r.keepSegments()) {
 		free++
 	}
 	if free == 0 || r.expire.busy {

@@ -27,7 +27,7 @@ func (r *Rank) inside(q *request, in *inode, top wire.Ino) (bool, errno) {
 	if len(in.rec.Backs) == 0 {
 		return r.leadsTo(q, in.ino(), top)
 	}
-	for _, b := range in.rec.Backs {
+	for b := range in.rec.allBacks() {
 		if yes, e := r.leadsTo(q, b.Dir, top); yes || e != ok {
 			return yes, e
 		}

@@ -33,6 +33,8 @@ var (
 	leaseCost  = heapSize(unsafe.Sizeof(leaseRec{})) + 8
 	dirCost    = heapSize(unsafe.Sizeof(dir{})) + 512 // the first nodes of its map and tree
 	roomCost   = heapSize(unsafe.Sizeof(inodeRoom{})) + heapSize(unsafe.Sizeof(nestRec{}))
+	listsCost  = heapSize(unsafe.Sizeof(largeLists{}))
+	backCost   = heapSize(unsafe.Sizeof(backNode{})) + 33*3/2
 	fileCost   = heapSize(unsafe.Sizeof(fileState{}))
 )
 
@@ -70,6 +72,9 @@ func (r *Rank) account(in *inode) {
 	n += int64(len(v.Ranges)) * 16
 	for i := range v.Backs {
 		n += int64(unsafe.Sizeof(v.Backs[i])) + byteSize(len(v.Backs[i].Name))
+	}
+	if l := v.large(); l != nil {
+		n += listsCost + int64(len(l.backs.nodes))*backCost + int64(l.backs.bytes)
 	}
 	if v.Room != nil {
 		n += roomCost

@@ -67,6 +67,7 @@ func (r *Rank) evacuateFile(ino wire.Ino) {
 // installFile is the end of the import of a file.
 func (r *Rank) installFile(t *move, dn *dentry, in *inode) {
 	in.dropNest() // its first name is asked to count it anew
+	in.rec.journalWhole()
 	r.bind(dn, dnHome, in)
 	r.count(dn, +1)
 	r.awaitGuests()

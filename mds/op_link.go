@@ -76,10 +76,10 @@ var opLink = opDesc{
 		case q.home != nil:
 			r.settleInLinks(ent, in, q.home)
 			r.bind(dn, dnRemote, in)
-			v.Backs = append(v.Backs, dn.back())
+			v.addBack(dn.back())
 		default:
 			r.bind(dn, dnRemote, in)
-			v.Backs = append(v.Backs[:len(v.Backs):len(v.Backs)], dn.back())
+			v.addBack(dn.back())
 			ent.dentry(in.home)
 		}
 		v.Nlink++
@@ -91,14 +91,4 @@ var opLink = opDesc{
 		r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll), Lease: r.leaseOwn(dn, q.sess)})
 		return ok
 	},
-}
-
-// maxBacks bounds the back-pointers of one inode, for its record must fit into an entry.
-const maxBacks = 1 << 20
-
-func (in *inode) backBytes() (n int) {
-	for i := range in.rec.Backs {
-		n += 16 + len(in.rec.Backs[i].Name)
-	}
-	return n
 }

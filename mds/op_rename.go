@@ -1,8 +1,6 @@
 package mds
 
 import (
-	"slices"
-
 	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -257,15 +255,7 @@ func (r *Rank) bindMoved(dn *dentry, kind dentryKind, in *inode, charge *chargeR
 // moveBack lets a back-pointer follow its name. It keeps its place in the list, for the first
 // one is charged.
 func moveBack(in *inode, from, to *dentry) {
-	old := from.back()
-	in.rec.Backs = slices.Clone(in.rec.Backs) // the journal's encoder and queued replies may look at the old list
-	for i := range in.rec.Backs {
-		if in.rec.Backs[i] == old {
-			in.rec.Backs[i] = to.back()
-			return
-		}
-	}
-	in.rec.Backs = append(in.rec.Backs, to.back()) // it was not listed: damage, which this mends
+	in.rec.replaceBack(from.back(), to.back())
 }
 
 // restOnPath makes the answer wait for what others did to the names above in.

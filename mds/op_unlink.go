@@ -117,7 +117,7 @@ func (r *Rank) loseName(ent *entry, dn *dentry, in *inode) {
 	r.count(dn, -1)
 	if !wasHome {
 		r.loseCharge(in, dn)
-		dropBack(in, dn)
+		in.rec.removeBack(dn.back())
 	}
 	r.unbind(dn)
 	ent.dentry(dn)
@@ -138,15 +138,4 @@ func (r *Rank) loseName(ent *entry, dn *dentry, in *inode) {
 	r.bind(stray, dnHome, in)
 	r.count(stray, +1)
 	ent.dentry(stray)
-}
-
-func dropBack(in *inode, dn *dentry) {
-	was := dn.back()
-	out := make([]backRec, 0, len(in.rec.Backs))
-	for _, b := range in.rec.Backs {
-		if b != was {
-			out = append(out, b)
-		}
-	}
-	in.rec.Backs = out
 }

@@ -185,7 +185,7 @@ func (r *Rank) checkPart(p *part) (e errno, name wire.NameAt, found wire.Lead) {
 	for i := range p.inodes {
 		x := &p.inodes[i]
 		lead := wire.Lead{Ino: x.Ino, Type: x.in.rec.Mode & modeType, At: r.cfg.Rank}
-		if !x.Got.None() && slices.Contains(x.in.rec.Backs, backOf(&x.Got)) {
+		if !x.Got.None() && x.in.rec.hasBack(backOf(&x.Got)) {
 			return eAGAIN, x.Got, lead // two names of one inode; or the Prepare is one that came twice
 		}
 		if e := r.checkPartInode(p, x); e != ok {
@@ -203,7 +203,7 @@ func (r *Rank) checkPart(p *part) (e errno, name wire.NameAt, found wire.Lead) {
 
 func (r *Rank) checkPartInode(p *part, x *partInode) errno {
 	in := x.in
-	if !x.Lost.None() && p.nameOf(in.home) == nil && !slices.Contains(in.rec.Backs, backOf(&x.Lost)) {
+	if !x.Lost.None() && p.nameOf(in.home) == nil && !in.rec.hasBack(backOf(&x.Lost)) {
 		return eAGAIN // another rank has not heard yet of a change that is decided
 	}
 	switch {
@@ -347,18 +347,15 @@ func (r *Rank) shareFile(ent *entry, in *inode, x *partInode) {
 	if len(v.Backs) > 0 {
 		first = v.Backs[0]
 	}
-	backs := slices.Clone(v.Backs)
-	at := slices.Index(backs, backOf(&x.Lost))
 	switch {
-	case at < 0 && !x.Got.None():
-		backs = append(backs, backOf(&x.Got))
-	case at >= 0 && x.Got.None():
-		backs = slices.Delete(backs, at, at+1)
-	case at >= 0:
-		backs[at] = backOf(&x.Got) // it keeps its place, for the first one is charged
+	case x.Got.None():
+		v.removeBack(backOf(&x.Lost))
+	case x.Lost.None():
+		v.addBack(backOf(&x.Got))
+	default:
+		v.replaceBack(backOf(&x.Lost), backOf(&x.Got))
 	}
-	v.Backs = backs
-	if len(backs) == 0 || backs[0] != first {
+	if len(v.Backs) == 0 || v.Backs[0] != first {
 		in.dropNest() // what it was counted at does not lead to it any more
 		r.forgetCharge(in.ino())
 	}

@@ -44,13 +44,21 @@ func (in *inode) remotes() []*dentry {
 
 func (in *inode) addRemote(dn *dentry) {
 	fs := in.fileState()
+	dn.slot = uint16(len(fs.remotes))
 	fs.remotes = append(fs.remotes, dn)
 }
 
 func (in *inode) dropRemote(dn *dentry) {
-	if i := slices.Index(in.remotes(), dn); i >= 0 {
-		in.file.remotes = slices.Delete(in.file.remotes, i, i+1)
+	list, i := in.remotes(), int(dn.slot)
+	if i >= len(list) || list[i] != dn {
+		if i = slices.Index(list, dn); i < 0 {
+			return
+		}
 	}
+	last := len(list) - 1
+	list[last].slot = uint16(i)
+	list[i], list[last] = list[last], nil
+	in.file.remotes = list[:last]
 }
 
 // awaited reports whether an open waits for caps of in.

@@ -20,6 +20,7 @@ type journalReader struct {
 	have   journal.Pos            // what is there without a gap ends here
 	absent int                    // bytes before have in which nothing is stored
 	replay *journal.Replayer
+	join   journal.Joiner
 }
 
 // readJournal begins to read where the header says.
@@ -100,10 +101,14 @@ func (r *Rank) journalRead() {
 	}
 	r.recallPurged()
 	r.recallOwing()
-	r.replayed(end)
+	r.completeRecords(func() { r.replayed(end) })
 }
 
 func (r *Rank) applyRecord(rec journal.Record) error {
+	rec, complete, err := r.replay.reader.join.Add(rec)
+	if !complete {
+		return err
+	}
 	e, err := decodeEntry(rec.Data)
 	if err != nil {
 		return err

@@ -44,6 +44,8 @@ type inodeRec struct {
 // inodeRoom is what few inodes have, and the room that records have from day one: in memory it
 // costs a pointer.
 type inodeRoom struct {
+	lists *largeLists // not stored
+
 	Inline []byte
 	Quota  []uint64
 	Pin    int32 // of a directory: the rank it is pinned to, + 1; 0: none
@@ -52,7 +54,7 @@ type inodeRoom struct {
 }
 
 func (v *inodeRoom) empty() bool {
-	return len(v.Inline) == 0 && len(v.Quota) == 0 && v.Pin == 0 && len(v.Snaps) == 0 && v.Nest == nil
+	return v.lists == nil && len(v.Inline) == 0 && len(v.Quota) == 0 && v.Pin == 0 && len(v.Snaps) == 0 && v.Nest == nil
 }
 
 // inodeDisk is the whole record as the decoder sees it.
@@ -72,6 +74,7 @@ func (v *inodeDisk) memory() inodeRec {
 		rec.Room = &room
 	}
 	rec.tidy()
+	rec.spillBacks()
 	return rec
 }
 

@@ -16,6 +16,7 @@ import (
 // grows with it, by record versions to a cache that knows nothing else. What lies past its end is wiped, a header with this
 // incarnation is written, and only then is anything appended. No dirfrag is read by the
 // replay itself: directories it mentions stay incomplete, their inodes stubs, until asked for.
+// Only single records are read, where the journal holds edits of them (replaydelta.go).
 
 // Rank states that the core itself tells apart.
 const (
@@ -31,6 +32,7 @@ type replayState struct {
 	header    journal.Header
 	found     bool // a header existed
 	reader    journalReader
+	partial   partialRecords
 	end       journal.End
 	held      []heldMsg // requests that came before the rank was active
 	running   bool
@@ -53,7 +55,7 @@ func (r *Rank) setState(s clustermap.RankState) {
 func (r *Rank) start() {
 	must.Holdf(r.replay == nil && r.jw == nil, "rank started twice")
 	r.setState(stateReplay)
-	r.replay = &replayState{}
+	r.replay = &replayState{partial: partialRecords{}}
 	r.makeBase()
 	r.object(0, r.journalHead(), []wire.ObjOp{{Kind: wire.ObjRead, Len: journal.EncodedHeader}}, func(e uint32, res []wire.ObjResult) {
 		rp := r.replay
@@ -145,6 +147,9 @@ func (r *Rank) applyEntry(e *entryRec, at journal.Mark, end journal.Pos) error {
 		dn := r.dentry(d, x.Name)
 		if dn.version >= rec.Version {
 			continue
+		}
+		if err := r.replay.partial.note(dn, &rec, x.Delta); err != nil {
+			return err
 		}
 		if dn.kind != dnNull {
 			if dn.kind == dnHome {

@@ -35,6 +35,7 @@ type tail struct {
 	rank wire.Rank
 	each func(*mds.EntryRecord) error
 
+	join journal.Joiner
 	head journal.Header
 	mark journal.Mark // read up to here
 }
@@ -81,6 +82,13 @@ func (t *tail) follow(ctx context.Context) error {
 		from := h
 		from.Expire = t.mark
 		end, err := journal.Replay(t.read(ctx), from, journal.DefaultLimits, func(rec journal.Record) error {
+			rec, complete, err := t.join.Add(rec)
+			if err != nil {
+				return &damage{t.rank, err}
+			}
+			if !complete {
+				return nil
+			}
 			e, err := mds.DecodeEntry(append([]byte(nil), rec.Data...))
 			if err == nil {
 				err = t.each(e)
