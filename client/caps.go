@@ -25,6 +25,7 @@ type capRec struct {
 	job         bool // a revoke is being worked off
 	owed        bool // … and must be answered
 	unsaid      bool // an UPDATE found no session to be sent in
+	surrendered bool // given back unasked while the kernel knew the inode
 }
 
 // noCap forgets in's cap.
@@ -32,7 +33,7 @@ func (in *Inode) noCap() {
 	if in.cap.id != 0 {
 		in.c.ncaps--
 	}
-	in.cap = capRec{}
+	in.cap = capRec{surrendered: in.cap.surrendered}
 }
 
 // groups of attributes with the bits that guard them.
@@ -159,7 +160,10 @@ func (c *Client) applyCap(in *Inode, m *wire.Cap, owe, own bool) {
 		}
 		*r = capRec{id: m.ID, implemented: r.implemented, issued: r.issued, pending: r.pending, job: r.job, owed: r.owed, told: 0}
 	}
-	r.mseq, r.seq = m.Mseq, m.Seq
+	r.mseq, r.seq, r.surrendered = m.Mseq, m.Seq, false
+	if in.lru == nil && in.refs == 0 && in.nlookup > 0 {
+		c.byKernel.push(in)
+	}
 	r.maxSize = m.MaxSize
 	if r.maxSize < r.askedMax {
 		r.askedMax = 0
@@ -307,6 +311,10 @@ func (c *Client) tellWanted(in *Inode) {
 	}
 }
 
+// maxTickFlushes bounds what a file that stays open adds to a stalled journal: with so many
+// flushes not yet durable, its size and times wait for fsync, close or a revoke.
+const maxTickFlushes = 4
+
 // tickInode flushes what is older than a second and lowers what is no longer wanted.
 func (c *Client) tickInode(in *Inode, now int64) {
 	if in.at.state != sessOpen {
@@ -315,6 +323,9 @@ func (c *Client) tickInode(in *Inode, now int64) {
 	age := int64(c.cfg.DirtyExpire)
 	if in.buf == nil {
 		age /= 2
+	}
+	if in.flushing >= maxTickFlushes {
+		return
 	}
 	if due := in.dirty && !in.homeless; due && now-in.dirtyAt >= age || !due && in.cap.id != 0 && in.wanted() != in.cap.told {
 		c.update(in, 0)

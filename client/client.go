@@ -120,7 +120,10 @@ type Client struct {
 	parts    map[wire.Ino]*Inode // by number of a part: its directory
 	root     *Inode
 	idle     lruList // nobody uses them, and the kernel has forgotten them
-	byKernel lruList // the kernel knows them, and nobody has them open; no directories
+	byKernel lruList // the kernel knows them, and nobody has them open
+
+	dentries   dentryCache
+	linkChecks linkChecks
 
 	rank0    *session
 	sessions []*session // with each rank that was ever asked, by rank

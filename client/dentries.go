@@ -2,6 +2,7 @@ package client
 
 import (
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/internal/chain"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -10,6 +11,7 @@ type dirState struct {
 	gen      uint64 // begins anew whenever Fs comes or goes: names of another gen are not covered by it
 	own      uint64 // counts our own changes of names, so that a listing in progress notices
 	names    map[string]*dentry
+	covered  int             // len(names) after the last dropUncovered
 	complete bool            // under Fs, every name is in names
 	listing  []wire.DirEntry // the same with cookies, in their order; nil when not known
 	told     toldNames       // what the kernel may trust of it
@@ -23,6 +25,11 @@ type dentry struct {
 	ino   wire.Ino
 	gen   uint64 // covered by Fs while dir.gen is the same
 	lease int64  // boottime until which it is covered by a lease
+
+	dir  *dirState
+	name string
+	list *dentryList
+	chain.Links[dentry]
 }
 
 func (in *Inode) dirState() *dirState {
@@ -35,7 +42,7 @@ func (in *Inode) dirState() *dirState {
 // sweep forgets a name that nothing covers.
 func (d *dirState) sweep(name string, e *dentry) {
 	if e.lease == 0 && e.gen != d.gen {
-		delete(d.names, name)
+		d.forget(name)
 	}
 }
 
@@ -47,7 +54,7 @@ func (d *dirState) unlease(name string) {
 	}
 }
 
-const maxNames = 200_000 // of one directory; beyond it those not covered are dropped
+const maxNames = 200_000 // a longer listing is not cached
 
 // learn notes what a reply said of a name, if something covers it.
 func (c *Client) learn(cl *call, dir *Inode, name string, ino wire.Ino, l *wire.Lease) {
@@ -65,24 +72,20 @@ func (c *Client) learn(cl *call, dir *Inode, name string, ino wire.Ino, l *wire.
 			return // heard under Fs, and so newer
 		}
 	}
-	if !fs && l == nil {
-		if e != nil {
-			delete(d.names, name)
-		}
+	if l == nil && (!fs || ino == 0 && d.complete) { // a complete directory needs no negative entries
+		d.forget(name)
 		return
 	}
-	if e == nil {
-		if len(d.names) >= maxNames && !d.complete {
-			clear(d.names)
-		}
-		e = &dentry{}
-		d.names[name] = e
-	}
-	e.ino, e.gen, e.lease = ino, 0, 0
+	learned := dentry{ino: ino}
 	if fs {
-		e.gen = d.gen
+		learned.gen = d.gen
 	}
 	if l != nil {
-		e.lease = cl.sent // counted from when the request that earned it was sent (4.12)
+		learned.lease = cl.sent // counted from when the request that earned it was sent (4.12)
 	}
+	if len(d.names) > 2*d.covered+64 {
+		d.dropUncovered(c.now())
+	}
+	c.dentries.put(d, name, learned)
+	c.dentries.trim()
 }

@@ -139,7 +139,7 @@ func (c *Client) rows(k *Caller, f *File, cookie uint64) ([]wire.DirEntry, bool,
 	if at == 0 {
 		cur.good, cur.age, cur.all, cur.next = cl.shown.fs, cl.shown, nil, 0
 	}
-	if cur.good = cur.good && cl.shown == cur.age && at == cur.next; cur.good {
+	if cur.good = cur.good && cl.shown == cur.age && at == cur.next && len(cur.all) <= maxNames; cur.good {
 		cur.all = append(cur.all, m.Entries...)
 		if n := len(m.Entries); on != 0 {
 			cur.next = on
@@ -191,13 +191,9 @@ func (c *Client) learnAll(in *Inode, all []wire.DirEntry) {
 	for i := range all {
 		r := &all[i]
 		d.listing[i] = wire.DirEntry{Name: r.Name, Ino: r.Ino, Mode: r.Mode, Cookie: r.Cookie}
-		e := d.names[r.Name]
-		if e == nil {
-			e = &dentry{}
-			d.names[r.Name] = e
-		}
-		e.ino, e.gen, e.lease = r.Ino, d.gen, 0
+		c.dentries.put(d, r.Name, dentry{ino: r.Ino, gen: d.gen})
 	}
+	c.dentries.trim()
 }
 
 // learnListing takes in the rows of a reply: names, and the inodes that came with them.

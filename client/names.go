@@ -170,7 +170,7 @@ func (c *Client) renamed(dir *Inode, cl *call, l *wire.Lease) {
 	set := func(d *Inode, name string, ino wire.Ino, l *wire.Lease) {
 		c.changedName(cl, d, name, ino, l)
 		if !known {
-			delete(d.dir.names, name)
+			d.dir.forget(name)
 			d.dir.complete = false // absent from names must mean absent
 		}
 	}

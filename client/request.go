@@ -105,6 +105,7 @@ func (r *requests) trim() {
 // held. Tid and queue are one step, so that the order of tids is the order on the session (Q-j).
 func (c *Client) start(r *wire.Request) *call {
 	cl := &call{req: r, done: make(chan struct{})}
+	c.cancelSurrender(r)
 	s, ino := c.route(r)
 	if s == nil {
 		s = c.rank0
@@ -372,6 +373,7 @@ func (s *session) onReply(m *wire.Reply) {
 		c.askAgain(cl, in.at, in.ino)
 		return
 	}
+	c.answerAsRemoved(cl.req, m)
 	cl.reply = m
 	c.applyReply(cl)
 	if cl.in != nil && m.Early && makesFile(cl.req.Op) {

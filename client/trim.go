@@ -1,6 +1,8 @@
 package client
 
 import (
+	"iter"
+
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -12,19 +14,19 @@ func (c *Client) maybeIdle(in *Inode) {
 		return
 	}
 	if in.nlookup > 0 {
-		if !in.isDir() {
+		if in.cap.id != 0 {
 			c.byKernel.push(in)
-			if in.unlinked {
-				in.unlinked = false
-				c.prune(in.ino)
-			}
+		}
+		if in.unlinked && !in.isDir() {
+			in.unlinked = false
+			c.prune(in.ino)
 		}
 		return
 	}
 	if in.ever&wire.MaskLink != 0 && in.attr.Nlink == 0 && !in.cap.job && !c.discardUnlinked(in) {
 		return
 	}
-	if in.buf != nil || in.dirty || in.late != (wire.Time{}) || in.flushing > 0 || in.cap.job {
+	if in.unsettled() {
 		return
 	}
 	if in.ever&wire.MaskLink != 0 && in.attr.Nlink == 0 || in.cap.id == 0 {
@@ -42,11 +44,21 @@ func (c *Client) maybeIdle(in *Inode) {
 	}
 }
 
+// unsettled reports whether the store or the rank has yet to receive something of in.
+func (in *Inode) unsettled() bool {
+	return in.buf != nil || in.dirty || in.late != (wire.Time{}) || in.flushing > 0 || in.cap.job
+}
+
 // drop forgets an inode and queues the release of its cap.
 func (c *Client) drop(in *Inode) {
 	in.unlist()
 	delete(c.inodes, in.ino)
 	c.dropParts(in)
+	if in.dir != nil {
+		for _, e := range in.dir.names {
+			e.unlist()
+		}
+	}
 	delete(c.dirty, in)
 	delete(c.toldDirs, in)
 	if in.cap.id != 0 {
@@ -82,51 +94,14 @@ func (c *Client) Forget(ino wire.Ino, n uint64) {
 	c.unlockFlush()
 }
 
-// capsOf counts the caps that the rank of s has given.
-func (c *Client) capsOf(s *session) (n int) {
-	for _, in := range c.inodes {
-		if in.cap.id != 0 && in.at == s {
-			n++
-		}
-	}
-	return n
-}
-
-// onRecall trims idle inodes to what the rank would like, and asks the kernel for more: those that
-// were used least recently, of both.
-func (c *Client) onRecall(s *session, m *wire.Recall) {
-	n := c.ncaps
-	if len(c.sessions) > 1 {
-		n = c.capsOf(s)
-	}
-	for left := c.idle.n; left > 0 && n > int(m.Max); left-- {
-		in := c.idle.first()
-		if in.at != s {
-			c.idle.push(in) // of another rank, which has not asked
-			continue
-		}
-		if in.cap.id != 0 {
-			n--
-		}
-		c.drop(in)
-	}
-	if n <= int(m.Max) || c.notifier == nil {
-		return
-	}
-	var inos []wire.Ino
-	for left := c.byKernel.n; left > 0 && n > int(m.Max); left-- {
-		in := c.byKernel.first()
-		c.byKernel.push(in) // the kernel may refuse: another is asked for next time
-		if in.cap.id != 0 && in.at == s {
-			inos = append(inos, in.ino)
-			n--
-		}
-	}
-	c.prune(inos...)
-}
-
 // prune asks the kernel to forget inodes that nobody has open.
 func (c *Client) prune(inos ...wire.Ino) {
+	if c.nameDropper() != nil {
+		for _, ino := range inos {
+			c.checkLinksSoon(ino)
+		}
+		return
+	}
 	if nt := c.notifier; nt != nil && len(inos) > 0 {
 		go func() {
 			for _, i := range inos {
@@ -167,3 +142,16 @@ func (in *Inode) unlist() {
 }
 
 func (l *lruList) first() *Inode { return l.head.lruNext }
+
+// heldFrom yields the inodes with a cap from s, oldest first. The caller may unlist or push each.
+func (l *lruList) heldFrom(s *session) iter.Seq[*Inode] {
+	return func(yield func(*Inode) bool) {
+		for in, left := l.first(), l.n; left > 0; left-- {
+			next := in.lruNext
+			if in.cap.id != 0 && in.at == s && !yield(in) {
+				return
+			}
+			in = next
+		}
+	}
+}

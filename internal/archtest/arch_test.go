@@ -32,7 +32,7 @@ var allowed = map[string][]string{
 	"msgr":               {"wire"},
 	"monc":               {"clustermap", "msgr", "wire"}, // the line to the monitors that daemons and clients share
 	"objecter":           {"clustermap", "msgr", "wire", "monc", "internal/chain", "internal/watch"},
-	"client":             {"client/internal/pagebase", "caps", "clustermap", "objecter", "monc", "msgr", "wire", "internal/watch", "internal/wrong", "internal/boottime", "internal/perm"}, // monc: it dials the monitors itself
+	"client":             {"internal/chain", "client/internal/pagebase", "caps", "clustermap", "objecter", "monc", "msgr", "wire", "internal/watch", "internal/wrong", "internal/boottime", "internal/perm"}, // monc: it dials the monitors itself
 	"fuse":               {"client", "wire", "internal/wrong", "fuse/guard"},
 	"fuse/guard":         {},                                                                                                                                                              // another process: it begins before the packages of a mount do
 	"fsck":               {"mds", "journal", "wire"},                                                                                                                                      // mds: the records of a rank's objects
