@@ -11,6 +11,11 @@ import (
 
 const admitWait = int64(1e9) // the longest that a request is held back
 
+const whyCacheFull = "the cache is full: clients were asked to give up caps"
+
+// crowdedWarning is how long health reports that a request waited for room in vain.
+const crowdedWarning = int64(10e9)
+
 // admit parks q while the cache is too full. It waits once at most.
 func (r *Rank) admit(q *request) errno {
 	if q.admitted || q.replay || r.mem.used <= r.cfg.CacheBytes+r.cfg.CacheBytes/32 || !r.mem.starved {
@@ -22,7 +27,7 @@ func (r *Rank) admit(q *request) errno {
 	}
 	r.mem.crowded = append(r.mem.crowded, r.waker(q))
 	r.counts.Crowded++
-	return r.parkFree(q, "the cache is full: clients were asked to give up caps")
+	return r.parkFree(q, whyCacheFull)
 }
 
 // letIn wakes who waits for room, when there is some or has been none for too long.
@@ -30,6 +35,9 @@ func (r *Rank) letIn() {
 	m := &r.mem
 	if len(m.crowded) == 0 || m.used > r.cfg.CacheBytes && r.now < m.crowdedAt+admitWait {
 		return
+	}
+	if m.used > r.cfg.CacheBytes {
+		m.crowdedUntil = r.now + crowdedWarning
 	}
 	for _, wake := range m.crowded {
 		wake()

@@ -83,6 +83,11 @@ func (r *Rank) fetched(d *dir, h headerRec) {
 		r.logf(LogError, "directory %v has %d entries, its header says %d", d.in.ino(), n, d.hdr.Entries)
 		d.hdr.Entries = n
 	}
+	for _, dn := range d.names {
+		if dn.isNull() {
+			r.noteIdle(dn) // none could be dropped during the fetch
+		}
+	}
 	r.runWaiters(d)
 	if d.in.stub {
 		return

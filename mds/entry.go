@@ -177,7 +177,7 @@ func (r *Rank) submit(e *entry) journal.Pos {
 		r.markDirDirty(d, start, pos)
 	}
 	if e.sess != nil && e.tid != 0 {
-		e.sess.done = append(e.sess.done, doneReq{Tid: e.tid, Ino: e.ino})
+		e.sess.complete(doneReq{Tid: e.tid, Ino: e.ino})
 		r.noteUnsafe(e.sess, e.tid, pos)
 	}
 	e.busy = false

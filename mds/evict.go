@@ -114,6 +114,7 @@ func (r *Rank) overdue(a ask) {
 	switch {
 	case s == nil || s.state == sessEvicting || s.state == sessDead:
 		r.silent = append(r.silent, a)
+	case r.extendDeadline(a, s):
 	case a.owesFence() || s.live.lastRenew > a.since:
 		r.evict(s, "it did not answer a revoke in time")
 		r.silent = append(r.silent, a)
@@ -171,6 +172,8 @@ func (r *Rank) tookBySilence(a *ask) bool {
 		a.back = s.live.lastRenew // what it answers may be right behind
 	}
 	switch {
+	case r.now > a.since && r.extendDeadline(*a, s):
+		return true
 	case a.back != 0 && s.state == sessOpen:
 		if r.now >= a.back+r.deadline()/2 {
 			r.evict(s, "it did not answer a revoke in time") // it came back and still does not answer

@@ -47,6 +47,10 @@ func (r *Rank) unlist(in *inode) {
 	}
 }
 
+// trimFlushes is how many dirfrags are written at a time to make room. Every new directory needs a
+// write of its own before it can leave the cache.
+const trimFlushes = 32
+
 // trim drops inodes that nobody uses, oldest first, while the cache is over its bound: a few
 // per step, so that no step is long, and more than have come.
 func (r *Rank) trim() {
@@ -58,7 +62,7 @@ func (r *Rank) trim() {
 		m.starved = false
 		return
 	}
-	if m.rest > 0 { // nothing could go: look again after a while
+	if m.rest > 0 && len(m.crowded) == 0 { // nothing could go: look again after a while
 		m.rest--
 		return
 	}
@@ -82,8 +86,10 @@ func (r *Rank) trim() {
 	}
 	if m.starved = r.counts.Trimmed == before; m.starved {
 		m.rest = 16
-		// … but not while the journal is being read: nothing may be written yet, and what follows would wait behind it.
-		for i := 0; r.jw != nil && i < len(r.dirtyDirs) && i < 4; i++ {
+	}
+	if m.starved || m.used > r.cfg.CacheBytes {
+		// Flush, but not while the journal is being read: nothing may be written yet, and what follows would wait behind it.
+		for i := 0; r.jw != nil && i < len(r.dirtyDirs) && i < trimFlushes; i++ {
 			r.flush(r.dirtyDirs[i]) // what was changed may go when its directory's object has it
 		}
 	}

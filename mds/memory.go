@@ -23,6 +23,9 @@ type memory struct {
 	nextAsk   int64    // recall looks again
 	crowded   []func() // requests that wait for room …
 	crowdedAt int64    // … the first of them since
+
+	nextLeaseAsk int64 // recallLeases looks again
+	crowdedUntil int64 // health reports throttling until then
 }
 
 // What one of each costs. Maps grow by doubling: their slots are taken as filled to two thirds.

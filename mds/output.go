@@ -235,6 +235,7 @@ func (r *Rank) onJournalDone(ev *Event) {
 	if d <= r.durablePos {
 		return
 	}
+	r.watchJournal()
 	r.durablePos = d
 	r.drain()
 	r.drainPeers()

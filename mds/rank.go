@@ -209,6 +209,7 @@ type Rank struct {
 	replay    *replayState // until active
 	replayEnd journal.Pos  // where this life's journal begins
 	expire    expireState
+	throttle  throttle
 	counts    Counts
 	latency   Latency
 	slow      []SlowOp // ended, not yet asked for
@@ -268,6 +269,7 @@ func (r *Rank) Step(ev Event) *Effects {
 	r.settle()
 	r.background()
 	r.pump()
+	r.watchJournal()
 	r.eff.State = r.state
 	r.eff.NextTick = r.nextTick()
 	if r.cfg.Check {
@@ -356,6 +358,7 @@ func (r *Rank) onMessage(ev *Event) {
 
 // background does what waits for a step to come to rest.
 func (r *Rank) background() {
+	r.releaseThrottled()
 	r.tendBalance()
 	r.tendFrags()
 	r.tendDirSpreads()

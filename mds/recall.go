@@ -10,14 +10,16 @@ import (
 // it; REVOKE is an order.
 
 const (
-	minCaps     = 100         // a session is left so many
-	recallStep  = 10_000      // and gives up so many at a time
-	recallEvery = int64(50e6) // pressure is looked at so often
-	recallAgain = int64(5e9)  // who has not given back half is asked again after
-	recallWarn  = int64(60e9) // and named in the log after
-	recallDecay = int64(1e9)  // half-life of the throttles
-	recallOne   = 32_768      // of one session
-	recallAll   = 65_536      // of all
+	minCaps     = 100          // a session is left so many
+	fewestCaps  = 4            // or so many while the cache overflows: one directory pins all its names
+	recallStep  = 10_000       // and gives up so many at a time
+	recallEvery = int64(50e6)  // pressure is looked at so often
+	recallAgain = int64(5e9)   // who has not given back half is asked again after, at the latest,
+	recallWait  = int64(250e6) // and others are asked in its place after
+	recallWarn  = int64(60e9)  // and named in the log after
+	recallDecay = int64(1e9)   // half-life of the throttles
+	recallOne   = 32_768       // of one session
+	recallAll   = 65_536       // of all
 )
 
 // recallState is what a session was asked to trim.
@@ -55,14 +57,66 @@ func (r *Rank) pressure() int {
 	if over > 0 {
 		over += limit / 16 // a little more, so that it is not asked for cap by cap
 	}
-	if m.starved && m.used > limit {
+	if r.overflowing() {
 		over = max(over, m.used-limit+limit/16)
 	}
-	return int(max(0, over) / capBytes())
+	return max(int(max(0, over)/capBytes()), r.excessPinned())
+}
+
+// excessPinned applies the same rule to inodes of the cache's average size. Directories, with their
+// names, and inodes with xattrs are several times larger than capBytes.
+func (r *Rank) excessPinned() int {
+	m, limit := &r.mem, r.cfg.CacheBytes
+	if m.used <= limit*3/4 {
+		return 0
+	}
+	each := m.used / int64(len(r.inodes))
+	over := int64(min(m.caps, len(r.inodes)-r.lru.Len()))*each - limit*3/4
+	if over <= 0 {
+		return 0
+	}
+	return int((over + limit/16) / each)
+}
+
+// overflowing reports whether the cache is over its bound with nothing to trim.
+func (r *Rank) overflowing() bool { return r.mem.starved && r.mem.used > r.cfg.CacheBytes }
+
+// capFloor is how many caps a recall leaves a session.
+func (r *Rank) capFloor() int {
+	if r.overflowing() {
+		return fewestCaps
+	}
+	return minCaps
+}
+
+// recallLeases revokes each session's oldest leases while all leases may pin more than an eighth of
+// the cache, or the cache overflows. A lease pins its dentry and so the whole dirfrag.
+func (r *Rank) recallLeases() {
+	if r.now < r.mem.nextLeaseAsk || r.state != stateActive || r.mem.used < r.cfg.CacheBytes/2 {
+		return
+	}
+	r.mem.nextLeaseAsk = r.now + recallEvery
+	total := 0
+	for _, s := range r.order {
+		total += s.live.leases.Len()
+	}
+	if !r.overflowing() && int64(total)*(leaseCost+dentryCost+wire.MaxName) < r.cfg.CacheBytes/8 {
+		return
+	}
+	for _, s := range r.order {
+		l := &s.live.leases
+		if s.state != sessOpen || l.Len() <= r.capFloor() {
+			continue
+		}
+		for l.asked < min(l.Len()/4, recallStep/len(r.order)+1) {
+			r.askLease(l.oldest())
+		}
+	}
 }
 
 // recallUnderPressure looks at the end of a step whether caps must come back.
 func (r *Rank) recallUnderPressure() {
+	r.recallLeases()
 	if r.now < r.mem.nextAsk || r.state != stateActive {
 		return
 	}
@@ -77,7 +131,7 @@ func (r *Rank) recall(over int) {
 	most := slices.Clone(r.order)
 	slices.SortStableFunc(most, func(a, b *session) int { return b.caps.Len() - a.caps.Len() })
 	for _, s := range most {
-		if n := s.caps.Len(); over <= 0 || n <= minCaps {
+		if n := s.caps.Len(); over <= 0 || n <= r.capFloor() {
 			break
 		}
 		over -= r.recallFrom(s, over)
@@ -94,13 +148,16 @@ func (r *Rank) recallFrom(s *session, n int) int {
 		if l.since == 0 {
 			l.since = r.now
 		}
-		if r.now-l.at < recallAgain {
+		if r.now-l.at < recallWait {
 			return l.owed
+		}
+		if r.now-l.at < min(r.now-l.since, 2*recallAgain)/2 { // the pause doubles
+			return 0
 		}
 	} else {
 		l.since = 0
 	}
-	n = min(n, recallStep, s.caps.Len()-minCaps, int(recallOne-l.heat.read(r.now)), int(recallAll-r.mem.asked.read(r.now)))
+	n = min(n, recallStep, s.caps.Len()-r.capFloor(), int(recallOne-l.heat.read(r.now)), int(recallAll-r.mem.asked.read(r.now)))
 	if n <= 0 {
 		return 0
 	}

@@ -129,7 +129,7 @@ func (r *Rank) applyEntry(e *entryRec, at journal.Mark, end journal.Pos) error {
 	}
 	if s := r.sessions[e.Session]; s != nil && e.Tid != 0 && !r.fault(FaultDoneLost) {
 		s.announce(e.Oldest)
-		s.done = append(s.done, doneReq{Tid: e.Tid, Ino: e.Ino})
+		s.complete(doneReq{Tid: e.Tid, Ino: e.Ino})
 	}
 	var homeless []*inode
 	type bindRec struct {
@@ -226,7 +226,10 @@ func (r *Rank) replaySession(v *sessionRec) {
 		return
 	}
 	r.sessionSeq++
-	s := &session{key: key, seq: r.sessionSeq, instance: v.Instance, host: v.Host, oldest: v.Oldest, done: v.Done, state: sessReconnect}
+	s := &session{key: key, seq: r.sessionSeq, instance: v.Instance, host: v.Host, oldest: v.Oldest, state: sessReconnect}
+	for _, d := range v.Done {
+		s.complete(d)
+	}
 	r.addSession(s)
 }
 

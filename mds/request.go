@@ -154,7 +154,7 @@ type request struct {
 // request takes a request from the session's FIFO.
 func (r *Rank) request(s *session, m *wire.Request) {
 	s.announce(m.Oldest)
-	if len(s.done) > maxDone {
+	if s.withholdsAcks() {
 		r.evict(s, "it does not say what it has heard of")
 		return
 	}
@@ -181,15 +181,13 @@ func (r *Rank) request(s *session, m *wire.Request) {
 	r.execute(s, m, false)
 }
 
-// maxDone bounds a completed set, which must fit into the head of a segment: half a minute of
-// changes behind one that waits.
-const maxDone = 150_000
-
 // execute makes a request of m and runs it. replay: it belongs to clientreplay.
 func (r *Rank) execute(s *session, m *wire.Request, replay bool) *request {
 	r.releaseInline(s, m.Release)
 	q := r.newRequest(s, m, replay)
-	r.run(q)
+	if !r.throttled(q) {
+		r.run(q)
+	}
 	return q
 }
 

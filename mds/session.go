@@ -29,6 +29,9 @@ type session struct {
 	done     []doneReq // completed set, trimmed below oldest
 	oldest   wire.Tid
 
+	newestDone  wire.Tid // no higher tid is in done
+	excusedDone int      // members of done that the client had no chance to acknowledge
+
 	out     outQueue
 	unsafe  []unsafeTid           // early answered or flushed, entry not durable yet; in order of position
 	safe    wire.Tid              // highest watermark sent, or owed
@@ -66,6 +69,9 @@ type replayItem struct {
 
 // isDone reports whether the request or flush took effect already, and with which inode.
 func (s *session) isDone(tid wire.Tid) (wire.Ino, bool) {
+	if tid > s.newestDone {
+		return 0, false
+	}
 	for i := len(s.done) - 1; i >= 0; i-- {
 		if s.done[i].Tid == tid {
 			return s.done[i].Ino, true
@@ -89,5 +95,8 @@ func (s *session) announce(oldest wire.Tid) {
 			keep = append(keep, d)
 		}
 	}
-	s.done = keep
+	if cap(keep) > minDone && len(keep) < cap(keep)/8 {
+		keep = append([]doneReq(nil), keep...)
+	}
+	s.done, s.excusedDone = keep, min(s.excusedDone, len(keep))
 }

@@ -144,6 +144,8 @@ var stages = map[string]string{
 	"directory header is being read":      "object",
 	"inode is being read":                 "object",
 	"inode is being looked for by number": "object",
+	whyBacklog:                            "journal",
+	whyUntrimmed:                          "object",
 }
 
 func stageOf(why string) string {
@@ -196,6 +198,9 @@ func (r *Rank) waitOf(q *request) Wait {
 		w.On = []On{r.onJournal(r.jw.End())}
 	case "object":
 		w.On = []On{{Kind: "object", Text: "the OSDs: " + q.why, Ino: q.Ino.String()}}
+	}
+	if on := r.throttleOwners(q); len(on) > 0 {
+		w.On = on
 	}
 	if on := r.moveOwners(q); len(on) > 0 {
 		w.On = on

@@ -52,6 +52,7 @@ var HealthCodes = []HealthCode{
 	{"RANK_DAMAGED", sevError, "A rank stopped at an unreadable object.", "restore the object named in the MDS log, run `capstan fs repaired N` and start the daemon"},
 	{"RANK_SURPLUS", sevWarn, "A stopping rank is still exporting its subtrees.", "`capstan why` and the MDS log show what remains; `capstan fs set ranks N` can keep the rank"},
 	{"RANK_RECOVERING", sevWarn, "A rank is failing over; requests wait.", "`capstan why` shows what it waits for; `capstan pg ls` if PGs are stuck"},
+	{"RANK_THROTTLED", sevWarn, "A rank holds requests back to stay within its memory: the OSDs do not keep up with its writes, or its cache is full.", "`capstan why` shows what the requests wait for; check the OSDs, or raise mds_cache_memory"},
 	{"SLOW_OPS", sevWarn, "Operations exceeded `slow_op` in the last minute (a process's first 5 s excepted).", "`capstan daemon NAME slow` shows the slow stage"},
 	{"WAITING", sevWarn, "A request has waited at a rank for over 5 s.", "`capstan why` shows the cause"},
 	{"CLIENT_SILENT", sevWarn, "A client's session is stale or being evicted.", "find it with `capstan sessions`, then resume or stop it"},
@@ -277,6 +278,10 @@ func rankHealth(ask func(path, cmd string, into any) error, name, path string, a
 				add(warn("WAITING", name, "", "%s has waited for %s: %s", x.What, shortTime(x.SinceMs), strings.Join(x.For, "; ")))
 			}
 		}
+	}
+	var causes []string
+	if ask(path, "throttle", &causes) == nil && len(causes) > 0 {
+		add(warn("RANK_THROTTLED", name, "", "%s", strings.Join(causes, "; ")))
 	}
 	var sessions []struct {
 		Host, State string

@@ -46,6 +46,7 @@ func (d *Daemon) Register(reg *admin.Registry) {
 		return on, nil
 	}))
 	reg.Register("balance", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.BalanceState(), nil }))
+	reg.Register("throttle", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.Throttling(), nil }))
 	reg.Register("sessions", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.DumpSessions(), nil }))
 	reg.Register("caps", ask(func(r *mds.Rank, args json.RawMessage) (any, error) { return r.DumpCaps(word(args)) }))
 	reg.Register("locks", ask(func(r *mds.Rank, args json.RawMessage) (any, error) { return r.DumpLocks(word(args)) }))

@@ -1,0 +1,37 @@
+package mds
+
+import (
+	"slices"
+	"unsafe"
+)
+
+// A session's completed set grows until the client acknowledges its oldest request. While the rank
+// has not finished that request, the session's updates are throttled at its share of memory.
+// Otherwise the client is at fault, and is evicted after maxDone more.
+const (
+	maxDone = 150_000
+	minDone = 1024 // the smallest share
+)
+
+// completedShare divides a sixteenth of the cache's size among the sessions.
+func (r *Rank) completedShare() int {
+	all := int(r.cfg.CacheBytes / 16 / int64(unsafe.Sizeof(doneReq{})))
+	return min(max(all/max(len(r.order), 1), minDone), maxDone/2)
+}
+
+// oldestUnfinished reports whether the client cannot acknowledge its oldest request yet.
+func (s *session) oldestUnfinished() bool {
+	return !s.out.empty() ||
+		slices.ContainsFunc(s.parked, func(q *request) bool { return q.Tid <= s.oldest }) ||
+		slices.ContainsFunc(s.unsafe, func(u unsafeTid) bool { return u.tid <= s.oldest })
+}
+
+// complete adds a request or flush to the completed set.
+func (s *session) complete(d doneReq) {
+	s.done, s.newestDone = append(s.done, d), max(s.newestDone, d.Tid)
+	if len(s.done) > maxDone/2 && s.oldestUnfinished() {
+		s.excusedDone = len(s.done) // flushes cannot be throttled
+	}
+}
+
+func (s *session) withholdsAcks() bool { return len(s.done) > maxDone+s.excusedDone }

@@ -1,0 +1,187 @@
+package mds
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Back-pressure. Updates are answered before they are durable, so clients can outrun the OSDs, and
+// an update stays in memory until its entry and its dirfrag are written. New updates therefore
+// wait, before they take any lock, while one of three limits is reached. Reads go on.
+const (
+	whyBacklog   = "too much of the journal is not durable yet"
+	whyUntrimmed = "the journal is too long: directories are not written yet"
+	whyCompleted = "the client has too many completed requests behind an unfinished one"
+)
+
+// throttle holds the updates that wait, and measures how far the journal lags.
+type throttle struct {
+	held []heldUpdate // oldest first; a client has at most one for each calling thread
+
+	probe    journal.Pos // the end of the journal at probedAt
+	probedAt int64
+	laggedAt int64 // when a probe was last seen overdue
+}
+
+type heldUpdate struct {
+	q  *request
+	id uint64 // requests are recycled
+}
+
+func (h heldUpdate) waiting() bool {
+	return h.q.alive && h.q.set.Owner.Req == h.id && h.q.inList &&
+		(h.q.why == whyBacklog || h.q.why == whyUntrimmed || h.q.why == whyCompleted)
+}
+
+// maxBacklog limits the journal bytes that are not durable. An entry pins up to five times its size
+// in the cache.
+func (r *Rank) maxBacklog() journal.Pos {
+	return journal.Pos(min(max(r.cfg.CacheBytes/32, 4<<10), 8<<20))
+}
+
+// maxUntrimmed limits the journal's segments. Requests that free space get twice as many, because
+// on a full volume the dirfrags cannot be written until they have run.
+func (r *Rank) maxUntrimmed(q *request) int {
+	n := max(2*r.cfg.MaxSegments+2, int(r.cfg.CacheBytes/8)/r.cfg.SegmentBytes)
+	if q.Op == wire.OpUnlink || q.Op == wire.OpRmdir || q.Op == wire.OpSetattr && q.Set&wire.SetSize != 0 {
+		return 2 * n
+	}
+	return n
+}
+
+// throttleReason says why q may not start; "" if it may.
+func (r *Rank) throttleReason(q *request) string {
+	switch {
+	case r.jw.End()-r.durablePos > r.maxBacklog():
+		return whyBacklog
+	case len(r.segs) > r.maxUntrimmed(q):
+		return whyUntrimmed
+	case len(q.sess.done) > r.completedShare() && q.Tid > q.sess.oldest && q.sess.oldestUnfinished():
+		return whyCompleted
+	}
+	return ""
+}
+
+// throttled parks a new request if it would add to the journal and a limit is reached. An open for
+// writing counts, since it journals a write range and leads to flushes.
+func (r *Rank) throttled(q *request) bool {
+	if q.replay || q.sess == r.self || !q.Op.Mutates() && (q.Op != wire.OpOpen || q.Want&caps.FileWr == 0 || !q.hasCap(r)) {
+		return false
+	}
+	why := r.throttleReason(q)
+	if why == "" {
+		return false
+	}
+	r.throttle.held = append(r.throttle.held, heldUpdate{q, q.set.Owner.Req})
+	r.park(q, why)
+	return true
+}
+
+// hasCap is false for the open by which a client announces a file that it has open already, after a
+// migration. That one must not wait, or the file could be purged.
+func (q *request) hasCap(r *Rank) bool {
+	in := r.inodes[q.Ino]
+	return in != nil && in.ledger.Get(q.sess.client()) != nil
+}
+
+// releaseThrottled runs the held updates that the limits allow, one by one.
+func (r *Rank) releaseThrottled() {
+	t := &r.throttle
+	if len(t.held) == 0 || r.jw.End()-r.durablePos > r.maxBacklog() {
+		return
+	}
+	r.expire.due = r.expire.due || len(r.segs) > r.cfg.MaxSegments // no new segment would prompt it
+	t.held = slices.DeleteFunc(t.held, func(h heldUpdate) bool {
+		if !h.waiting() {
+			return true
+		}
+		if why := r.throttleReason(h.q); why != "" {
+			h.q.why = why
+			return false
+		}
+		r.again(h.q)
+		r.settle()
+		return true
+	})
+}
+
+// watchJournal notes when entries take longer than a quarter of the revoke deadline to commit.
+func (r *Rank) watchJournal() {
+	t := &r.throttle
+	switch {
+	case r.jw == nil:
+	case t.probe <= r.durablePos:
+		t.probe, t.probedAt = r.jw.End(), r.now
+	case r.now-t.probedAt > r.deadline()/4:
+		t.laggedAt = r.now
+	}
+}
+
+// extendDeadline restarts the deadline of a revoke if the journal lagged while it ran. The revoke
+// may still be queued behind a reply that waits for the journal, and the client's flush needs the
+// same OSDs. A client that does not renew its session gets no extension.
+func (r *Rank) extendDeadline(a ask, s *session) bool {
+	r.watchJournal()
+	if s == nil || s.state != sessOpen || r.throttle.laggedAt < a.since {
+		return false
+	}
+	if a.lease != nil {
+		a.lease.asked = r.now
+	} else {
+		a.rec.RevokedAt = r.now
+	}
+	r.first = append(r.first, ask{rec: a.rec, lease: a.lease, since: r.now})
+	return true
+}
+
+// Throttling says why the rank holds requests back, one sentence for each cause. Short waits are
+// normal under load and are left out.
+func (r *Rank) Throttling() []string {
+	out := []string{}
+	for _, why := range [...]string{whyBacklog, whyUntrimmed, whyCompleted} {
+		n := 0
+		for _, h := range r.throttle.held {
+			if h.waiting() && h.q.why == why && r.now-h.q.began >= admitWait {
+				n++
+			}
+		}
+		if n > 0 {
+			out = append(out, fmt.Sprintf("%d updates wait because %s (%d KiB not durable, %d segments)",
+				n, why, (r.jw.End()-r.durablePos)>>10, len(r.segs)))
+		}
+	}
+	if r.now < r.mem.crowdedUntil {
+		out = append(out, "requests are delayed because "+r.cacheFullText())
+	}
+	return out
+}
+
+func (r *Rank) cacheFullText() string {
+	text := fmt.Sprintf("the cache is full (%d of %d MiB, %d directories to write)", r.mem.used>>20, r.cfg.CacheBytes>>20, len(r.dirtyDirs))
+	if len(r.order) == 0 {
+		return text
+	}
+	s := slices.MaxFunc(r.order, func(a, b *session) int { return a.caps.Len() - b.caps.Len() })
+	return fmt.Sprintf("%s; %s holds %d of the %d caps", text, s.place(), s.caps.Len(), r.mem.caps)
+}
+
+// throttleOwners names what a held request waits for; nil for other requests.
+func (r *Rank) throttleOwners(q *request) []On {
+	switch q.why {
+	case whyBacklog:
+		on := r.onJournal(r.jw.End() - min(r.jw.End(), r.maxBacklog()))
+		on.Text += "; updates are throttled"
+		return []On{on}
+	case whyUntrimmed:
+		return []On{{Kind: "object", Text: "the OSDs: " + q.why}}
+	case whyCompleted:
+		return []On{{Kind: "request", Client: q.sess.instance.String(), Host: q.sess.place(), Tid: uint64(q.sess.oldest), Text: q.why}}
+	case whyCacheFull:
+		return []On{{Kind: "rank", Rank: int32(r.cfg.Rank), Text: "room: " + r.cacheFullText()}}
+	}
+	return nil
+}

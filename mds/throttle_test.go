@@ -1,0 +1,178 @@
+package mds
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// lastRank returns the sessions of two users with the last rank, and a directory of that rank.
+func lastRank(t *testing.T, n int, cacheBytes int64) (w *world, a, b *client, dir wire.Ino) {
+	rk := largeRanks(t, n)
+	u, v := rk.user(), rk.user()
+	dir, w = u.dirPerRank()[n-1], rk.w[n-1]
+	rk.rest()
+	w.r.cfg.CacheBytes = cacheBytes
+	return w, u.c[n-1], v.c[n-1], dir
+}
+
+func chmodRequest(ino wire.Ino) *wire.Request {
+	return &wire.Request{Op: wire.OpSetattr, Ino: ino, Set: wire.SetMode, Attr: wire.SetAttr{Mode: 0o700}}
+}
+
+// updateUntilHeld sends one update after the other until one gets no answer, and returns its tid.
+func (c *client) updateUntilHeld(ino wire.Ino, run func()) wire.Tid {
+	c.w.t.Helper()
+	for range 5000 {
+		tid := c.ask(chmodRequest(ino))
+		if run(); c.replies[tid] == nil {
+			return tid
+		}
+	}
+	c.w.t.Fatalf("5000 updates were accepted: %+v", c.w.r.Journal())
+	return 0
+}
+
+func (w *world) mustReportThrottling(why, ownerKind string) {
+	w.t.Helper()
+	w.tick(admitWait)
+	if got := w.r.Throttling(); len(got) != 1 || !strings.Contains(got[0], why) {
+		w.t.Errorf("health says %q, want %q", got, why)
+	}
+	if !slices.ContainsFunc(w.r.Why(), func(x Wait) bool { return x.Kind == "request" && x.On[0].Kind == ownerKind }) {
+		w.t.Errorf("no request waits for a %s: %+v", ownerKind, w.r.Why())
+	}
+}
+
+func (c *client) mustResume(tid wire.Tid) {
+	c.w.t.Helper()
+	if e := c.wait(tid).Errno; e != 0 || c.w.r.counts.Evictions != 0 || len(c.w.r.Throttling()) != 0 {
+		c.w.t.Errorf("errno %d, %d evictions, health %q", e, c.w.r.counts.Evictions, c.w.r.Throttling())
+	}
+}
+
+func TestUpdatesWaitForAStalledJournal(t *testing.T) {
+	withRanks(t, func(t *testing.T, n int) {
+		for _, cache := range []int64{1 << 20, 10 << 20} {
+			w, a, b, dir := lastRank(t, n, cache)
+			file, other := a.create(dir, "file"), a.create(dir, "other")
+			w.quiet()
+			w.hold = true
+			tid := a.updateUntilHeld(file, w.quiet)
+			if j := w.r.Journal(); int64(j.End-j.Durable) > cache/32+1024 {
+				t.Errorf("%d bytes are not durable with a cache of %d", j.End-j.Durable, cache)
+			}
+			b.stat(other) // reads go on
+			w.mustReportThrottling(whyBacklog, "journal")
+			w.hold = false
+			a.mustResume(tid)
+		}
+	})
+}
+
+func TestUpdatesWaitForStalledDirfragWrites(t *testing.T) {
+	withRanks(t, func(t *testing.T, n int) {
+		w, a, _, dir := lastRank(t, n, 1<<20)
+		w.r.cfg.SegmentBytes = 16 << 10
+		file := a.create(dir, "file")
+		a.create(dir, "other")
+		var stalled []ObjectOp
+		run := func() {
+			for more := true; more; more = w.progress() {
+				stalled, w.ops = append(stalled, w.ops...), nil
+			}
+		}
+		tid := a.updateUntilHeld(file, run)
+		if len(w.r.segs) != 9 {
+			t.Errorf("%d segments, want 9", len(w.r.segs))
+		}
+		w.mustReportThrottling(whyUntrimmed, "object")
+		unlink := a.ask(&wire.Request{Op: wire.OpUnlink, Ino: dir, Name: "other"})
+		if run(); a.replies[unlink] == nil {
+			t.Error("an unlink, which frees space, waits too")
+		}
+		w.ops = stalled
+		a.mustResume(tid)
+	})
+}
+
+func TestCompletedSetIsBoundedBehindAWaitingRequest(t *testing.T) {
+	withRanks(t, func(t *testing.T, n int) {
+		w, a, b, dir := lastRank(t, n, 1<<20)
+		file, shared := a.create(dir, "file"), a.create(dir, "shared")
+		b.stat(shared)
+		b.keeps = shared
+		a.ask(chmodRequest(shared))
+		tid := a.updateUntilHeld(file, w.quiet)
+		if done := len(w.r.sessions[a.key].done); done != 2049 {
+			t.Errorf("%d completed requests, want one more than the share of 2048", done)
+		}
+		w.mustReportThrottling(whyCompleted, "request")
+		b.drop(shared)
+		a.mustResume(tid)
+	})
+}
+
+// The revoke is queued behind a reply that waits for the journal, so the client cannot answer it.
+func TestStalledJournalEvictsNobody(t *testing.T) {
+	withRanks(t, func(t *testing.T, n int) {
+		for _, answers := range []bool{true, false} {
+			w, a, b, dir := lastRank(t, n, 1<<20)
+			file, shared := a.create(dir, "file"), a.create(dir, "shared")
+			b.stat(shared)
+			w.quiet()
+			w.hold, b.passive = true, !answers
+			a.must(chmodRequest(file))
+			b.ask(&wire.Request{Op: wire.OpGetattr, Ino: file, Mask: wire.MaskAll})
+			w.quiet()
+			tid := a.ask(chmodRequest(shared))
+			for range 100 {
+				w.quiet()
+				w.tick(1e9)
+			}
+			if w.r.counts.Evictions != 0 {
+				t.Fatal("a client was evicted while the journal stalled")
+			}
+			w.hold = false
+			if a.wait(tid); b.evicted == answers {
+				t.Errorf("after the stall: answers %v, evicted %v", answers, b.evicted)
+			}
+		}
+	})
+}
+
+func TestMissingNamesStayWithinTheCache(t *testing.T) {
+	withRanks(t, func(t *testing.T, n int) {
+		const cache = 256 << 10
+		w, _, b, dir := lastRank(t, n, cache)
+		var most int64
+		for i := range 5000 {
+			b.lookup(dir, fmt.Sprintf("%0200d", i))
+			if most = max(most, w.r.mem.used); i%50 == 0 {
+				w.tick(recallEvery)
+			}
+		}
+		if most > cache || len(b.leases) == 0 {
+			t.Errorf("the cache took %d of %d bytes; %d leases", most, cache, len(b.leases))
+		}
+	})
+}
+
+func TestMissingNamesAreDroppedDuringAFlush(t *testing.T) {
+	withRanks(t, func(t *testing.T, n int) {
+		w, a, _, dir := lastRank(t, n, 1<<20)
+		a.create(dir, "file")
+		w.quiet()
+		before := w.r.numDentries
+		w.r.flush(w.r.inodes[dir].dir) // outside a step, so its write never ends
+		for i := range 100 {
+			a.fails(&wire.Request{Op: wire.OpUnlink, Ino: dir, Name: fmt.Sprint(i)}, eNOENT)
+		}
+		if grown := w.r.numDentries - before; grown != 0 {
+			t.Errorf("%d more dentries", grown)
+		}
+	})
+}
