@@ -96,6 +96,7 @@ func (c *Client) finishRevoke(in *Inode) {
 		}
 		if !in.isDir() {
 			c.prune(in.ino)
+			c.checkLinksSoon(in.ino)
 		}
 	} else if nlinkUnsure {
 		in.unlinked = true // perhaps, and somebody has it open

@@ -17,6 +17,9 @@ func (c *Client) maybeIdle(in *Inode) {
 		if in.cap.id != 0 {
 			c.byKernel.push(in)
 		}
+		if in.mayBeDeleted() {
+			c.checkLinksSoon(in.ino)
+		}
 		if in.unlinked && !in.isDir() {
 			in.unlinked = false
 			c.prune(in.ino)
@@ -60,6 +63,7 @@ func (c *Client) drop(in *Inode) {
 		}
 	}
 	delete(c.dirty, in)
+	delete(c.linkChecks.due, in.ino)
 	delete(c.toldDirs, in)
 	if in.cap.id != 0 {
 		s := in.at
@@ -96,12 +100,6 @@ func (c *Client) Forget(ino wire.Ino, n uint64) {
 
 // prune asks the kernel to forget inodes that nobody has open.
 func (c *Client) prune(inos ...wire.Ino) {
-	if c.nameDropper() != nil {
-		for _, ino := range inos {
-			c.checkLinksSoon(ino)
-		}
-		return
-	}
 	if nt := c.notifier; nt != nil && len(inos) > 0 {
 		go func() {
 			for _, i := range inos {

@@ -25,9 +25,14 @@ func (c *Client) nameDropper() NameDropper {
 	return nil
 }
 
-// linkChecks are the files that lost Ls on a kernel that cannot prune. Another host may have
-// deleted them, and their space is not freed while we hold a cap. Dropping a name detaches what is
-// mounted on it, so the link count is read first.
+// mayBeDeleted reports whether our cap may be all that keeps a file's space from being freed.
+// Without Ls no revoke announces its last unlink.
+func (in *Inode) mayBeDeleted() bool {
+	return !in.isDir() && in.cap.id != 0 && (in.cap.implemented&caps.LinkShared == 0 || in.attr.Nlink == 0)
+}
+
+// linkChecks are the unused files that the kernel knows and that may be deleted. Their link count
+// is read before the kernel is told anything: dropping a name detaches what is mounted on it.
 type linkChecks struct {
 	due     map[wire.Ino]struct{} // at most one for each cached inode
 	running bool
@@ -70,8 +75,8 @@ func (c *Client) runLinkChecks() {
 
 // checkLinks drops the lock while it waits.
 func (c *Client) checkLinks(ino wire.Ino) error {
-	in, kernel := c.inodes[ino], c.nameDropper()
-	if in == nil || in.cap.id == 0 || kernel == nil || c.closing {
+	in := c.inodes[ino]
+	if in == nil || in.refs > 0 || in.nlookup == 0 || !in.mayBeDeleted() || c.closing {
 		return nil
 	}
 	if c.mayAttr(in, wire.MaskLink) == NoRight {
@@ -79,17 +84,22 @@ func (c *Client) checkLinks(ino wire.Ino) error {
 			return err
 		}
 	}
+	if in.mayBeDeleted() {
+		c.checkLinksSoon(ino) // until the kernel has forgotten it, or Ls is back
+	}
 	if in.attr.Nlink > 0 {
-		if in.cap.issued&caps.LinkShared == 0 { // no revoke would announce the next unlink
-			c.checkLinksSoon(ino)
-		}
+		return nil
+	}
+	kernel := c.nameDropper()
+	if kernel == nil {
+		c.prune(ino)
 		return nil
 	}
 	c.unlockFlush()
 	all := kernel.DropNames(ino)
 	c.mu.Lock()
-	if !all && !c.surrender(in) {
-		c.checkLinksSoon(ino)
+	if !all {
+		c.surrender(in)
 	}
 	return nil
 }

@@ -19,6 +19,7 @@ type fileSystem struct {
 	log                zerolog.Logger
 	fhs                handles
 	places             places
+	aliases            *aliases
 	wrong              wrong.Set // seeded bugs
 	dev                *device
 	watches            bool // threads can be looked at: see watchable
@@ -81,6 +82,7 @@ func (fs *fileSystem) follow(p place, e *client.Entry, thread uint32) {
 // entry fills what the kernel is told of a name.
 func (fs *fileSystem) entry(dir uint64, name string, out *fuse.EntryOut, e *client.Entry) {
 	fillEntry(out, e)
+	fs.aliases.lookedUp(place{dir, name}, out.NodeId, e.Attr.Mode&unix.S_IFMT == unix.S_IFDIR)
 	if name == "." && dir == rootNode {
 		out.NodeId, out.Generation = rootNode, 0
 		return
@@ -101,6 +103,7 @@ func (fs *fileSystem) entry(dir uint64, name string, out *fuse.EntryOut, e *clie
 
 func (fs *fileSystem) Forget(nodeid, nlookup uint64) {
 	fs.places.forget(nodeid, nlookup)
+	fs.aliases.forget(nodeid, nlookup)
 	fs.c.Forget(fs.ino(nodeid), nlookup)
 }
 

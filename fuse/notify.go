@@ -16,6 +16,8 @@ var _ client.Namer = (*namer)(nil)
 // notifier tells the kernel what its caches may not keep. Each notification is a write of
 // its own, so one that blocks (F1) does not hold up the others.
 type notifier struct {
+	aliases *aliases
+
 	dev    *device
 	places *places
 	grows  *atomic.Bool // Size works: see Server.warmPoll

@@ -137,6 +137,7 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 		return nil, fmt.Errorf("fuse: %s: %w", dir, err)
 	}
 	s.fs.dev = s.dev
+	s.fs.aliases = newAliases(s.dev.protocol)
 	s.dev.arrivals.fhs = &s.fs.fhs
 	cfg.Client.SetCloseDrain(s.fs.drainAllReleases)
 	s.granted = offered &^ fuse.CAP_WRITEBACK_CACHE // offered, never taken
@@ -149,7 +150,7 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 			return nil, fmt.Errorf("fuse: this kernel lacks %s, without which two mounts would not stay coherent", flagNames(miss&needCaps))
 		}
 	}
-	plain := notifier{dev: s.dev, places: &s.fs.places, grows: &s.grows, own: &s.fs.own, policy: cachePolicy(s.dev.protocol, o)}
+	plain := notifier{dev: s.dev, places: &s.fs.places, aliases: s.fs.aliases, grows: &s.grows, own: &s.fs.own, policy: cachePolicy(s.dev.protocol, o)}
 	var names client.Notifier = &plain // names are asked for each time
 	blind := watchable()
 	s.fs.watches = blind == nil

@@ -18,12 +18,13 @@ const crowdedWarning = int64(10e9)
 
 // admit parks q while the cache is too full. It waits once at most.
 func (r *Rank) admit(q *request) errno {
-	if q.admitted || q.replay || r.mem.used <= r.cfg.CacheBytes+r.cfg.CacheBytes/32 || !r.mem.starved {
+	excess := r.mem.used - r.cfg.CacheBytes
+	if q.admitted || q.replay || excess <= r.cfg.CacheBytes/32 || !r.mem.starved && excess <= r.cfg.CacheBytes/16 {
 		return ok
 	}
 	q.admitted = true
 	if len(r.mem.crowded) == 0 {
-		r.mem.crowdedAt = r.now
+		r.mem.crowdedAt, r.mem.nextAsk = r.now, 0
 	}
 	r.mem.crowded = append(r.mem.crowded, r.waker(q))
 	r.counts.Crowded++

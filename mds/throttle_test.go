@@ -124,19 +124,28 @@ func TestStalledJournalEvictsNobody(t *testing.T) {
 			file, shared := a.create(dir, "file"), a.create(dir, "shared")
 			b.stat(shared)
 			w.quiet()
-			w.hold, b.passive = true, !answers
+			w.hold = true
+			if !answers {
+				b.keeps = shared
+			}
 			a.must(chmodRequest(file))
 			b.ask(&wire.Request{Op: wire.OpGetattr, Ino: file, Mask: wire.MaskAll})
 			w.quiet()
 			tid := a.ask(chmodRequest(shared))
-			for range 100 {
-				w.quiet()
-				w.tick(1e9)
+			pass := func(seconds uint64) {
+				for i := range seconds {
+					a.post(0, &wire.Renew{Seq: i})
+					b.post(0, &wire.Renew{Seq: i})
+					w.quiet()
+					w.tick(1e9)
+				}
 			}
+			pass(100)
 			if w.r.counts.Evictions != 0 {
 				t.Fatal("a client was evicted while the journal stalled")
 			}
 			w.hold = false
+			pass(25)
 			if a.wait(tid); b.evicted == answers {
 				t.Errorf("after the stall: answers %v, evicted %v", answers, b.evicted)
 			}
