@@ -98,6 +98,10 @@ sim: ## OSDs and monitors (200 000 runs), ranks and clients under faults, from s
 	CAPSTAN_SIM_LONG=1 $(if $(SEEDS),CAPSTAN_SIM_SEEDS=$(SEEDS)) $(if $(FROM),CAPSTAN_SIM_FROM=$(FROM)) $(GO) test -count=1 -v -timeout 0 $(SIM) | \
 	  awk '/^=== /{next} {print} /TOTAL|^(ok|FAIL|--- FAIL)/{all=all "\n" $$0} END{print all}'
 
+.PHONY: sim-seeds
+sim-seeds: ## find and record a new seed for each seeded bug of sim/mdsim that its seed has stopped catching
+	CAPSTAN_SIM_PIN=1 CAPSTAN_SIM_SEEDS=5000 $(GO) test -count=1 -timeout 0 -run TestSeededFaultsAreCaught ./sim/mdsim
+
 diagrams docs: ## pages that come out of tables
 	$(GO) run ./cmd/capstan config --docs > docs/reference/config.md
 	$(GO) run ./cmd/capstan metrics --docs > docs/reference/metrics.md

@@ -204,3 +204,25 @@ func TestSegmentHeadLargerThanAJournalRecord(t *testing.T) {
 		}
 	})
 }
+
+// The rank that takes the file over has no earlier record that edits could apply to.
+func TestEditedListsSurviveAMigration(t *testing.T) {
+	rk := largeRanks(t, 3)
+	m := &listModel{u: rk.user(), xattrs: map[string][]byte{}}
+	m.dirs = m.u.dirPerRank()
+	m.file, m.names = m.u.create(m.dirs[2], "file"), []backRec{{Dir: m.dirs[2], Name: "file"}}
+	for step := range 100 {
+		m.edit(step, 30)
+	}
+	w := rk.w[0]
+	rk.want(1)
+	w.until("rank 0 has the file", func() bool { return w.r.inodes[m.file] != nil })
+	for len(w.writes) > 0 {
+		w.endWrite(0)
+	}
+	w.ops = nil // the links directory is not written
+	w.crash()
+	rk.rest()
+	m.u.at[m.file] = 0
+	m.check(t)
+}

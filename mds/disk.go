@@ -26,6 +26,9 @@ type (
 	DentryKind   = dentryKind
 )
 
+// Format is the version of the metadata that a rank writes. It reads all earlier ones.
+const Format = 2
+
 // Kinds of dentry records.
 const (
 	DentryNull   = dnNull

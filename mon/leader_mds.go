@@ -19,12 +19,17 @@ type mdsWatch struct {
 	asked   []ack // wait for one that is under way
 	next    uint64
 	running uint64
+
+	// formats has the newest metadata format that a holder of each rank has reported to this leader.
+	// An older daemon would take the rank's journal for damaged, so it is not assigned the rank.
+	formats [wire.MaxRanks]uint32
 }
 
 type mdsLife struct {
 	info    clustermap.DaemonInfo
 	conn    ConnID
 	heardAt int64
+	format  uint32
 }
 
 type ack struct {
@@ -78,8 +83,11 @@ func (l *Leader) beacon(ev Message, m *wire.MDSBeacon) {
 		w.daemons = append(w.daemons, d)
 	}
 	d.info = clustermap.DaemonInfo{Name: m.Name, Instance: m.Instance, Addr: m.Addr}
-	d.conn, d.heardAt = ev.From, l.now
+	d.conn, d.heardAt, d.format = ev.From, l.now, m.Format
 	rank, in, holds := l.state.FS.Holder(m.Instance)
+	if holds {
+		w.formats[rank] = max(w.formats[rank], m.Format)
+	}
 	want := clustermap.RankState(m.State)
 	switch {
 	case want == clustermap.RankStopped && holds:
@@ -215,7 +223,7 @@ func (l *Leader) decideRank(r wire.Rank, in clustermap.RankInfo) {
 	if w.decided[holder] != "" {
 		return // it is stopping: its rank is free when that is committed
 	}
-	heir := w.heir(l, in.Daemon)
+	heir := w.heir(l, in.Daemon, w.formats[r])
 	switch {
 	case holder.IsZero() && heir == nil:
 	case holder.IsZero():
@@ -249,11 +257,11 @@ func (l *Leader) assign(key string, r wire.Rank, d clustermap.DaemonInfo, old wi
 
 // heir is who should have the rank next: the newest life of the holder's own name, else the
 // daemon that waits longest.
-func (w *mdsWatch) heir(l *Leader, holder clustermap.DaemonInfo) *mdsLife {
+func (w *mdsWatch) heir(l *Leader, holder clustermap.DaemonInfo, format uint32) *mdsLife {
 	var first *mdsLife
 	for _, d := range slices.Backward(w.daemons) {
 		i := d.info.Instance
-		if _, _, holds := l.state.FS.Holder(i); holds || w.decided[i] != "" || l.assigning(i) {
+		if _, _, holds := l.state.FS.Holder(i); holds || w.decided[i] != "" || l.assigning(i) || d.format < format {
 			continue
 		}
 		if d.info.Name == holder.Name {

@@ -225,6 +225,8 @@ type MDSBeacon struct {
 	Rank     Rank // NoRank: none
 	State    uint8
 	Subtrees uint32 // directories that the rank owns: with any it cannot stop. Behind RankStopped: what it leaves to its next holder
+
+	Format uint32 `wire:"optional"` // the newest metadata format that the daemon reads and writes; 0: format 1
 }
 
 // MDSBeaconAck acks beacon Seq (rule LS: only by a confirmed leader and only to a holder

@@ -18,8 +18,26 @@ import (
 // MetaFile names the file that says whose a data directory is.
 const MetaFile = "capstan.meta"
 
-// Format is the version of data directories that this program writes and reads.
-const Format = 1
+// Format is the newest version of data directories that this program writes and reads.
+const Format = 2
+
+// formatOf is the version that a role's directory gets. Format 2 changed only what ranks store, so
+// monitors and OSDs can still be downgraded.
+func formatOf(role string) int {
+	if role == "mon" || role == "osd" {
+		return 1
+	}
+	return Format
+}
+
+// raiseFormat makes older programs refuse dir, before anything is written that they cannot read.
+func (m *Meta) raiseFormat(dir string) error {
+	if m.Format >= formatOf(m.Role) {
+		return nil
+	}
+	m.Format = formatOf(m.Role)
+	return writeMeta(dir, *m)
+}
 
 // Meta is the content of a MetaFile.
 type Meta struct {
@@ -116,7 +134,7 @@ func (d *DataDir) load(cluster wire.UUID, role, name string) error {
 		if cluster.IsZero() {
 			return fmt.Errorf("%s is empty and no cluster is named: start %s with a configuration that has the cluster's uuid", d.Path, name)
 		}
-		d.Meta = Meta{Cluster: cluster.String(), Role: role, Name: name, Format: Format}
+		d.Meta = Meta{Cluster: cluster.String(), Role: role, Name: name, Format: formatOf(role)}
 		return writeMeta(d.Path, d.Meta)
 	case err != nil:
 		return err
@@ -126,7 +144,7 @@ func (d *DataDir) load(cluster wire.UUID, role, name string) error {
 		return fmt.Errorf("%s belongs to %s (%s), not to %s: choose another directory", d.Path, m.Name, m.Role, name)
 	}
 	d.Meta = m
-	return nil
+	return d.Meta.raiseFormat(d.Path)
 }
 
 // mustBeEmpty guards somebody's home directory against a slip of the keyboard.

@@ -247,6 +247,9 @@ func DevUp(ctx context.Context, dir string, over *conf.Overrides) (*Dev, error) 
 }
 
 func (d *Dev) startAll(ctx context.Context) (started []string, err error) {
+	if err := d.meta.raiseFormat(d.Dir); err != nil {
+		return nil, err
+	}
 	// Monitors first, all of them together: each is ready when there is a quorum, which knows the OSDs.
 	if started, err = d.startMissing(func(name string) bool { return strings.HasPrefix(name, "mon.") }); err != nil {
 		return started, err

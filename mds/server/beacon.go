@@ -65,7 +65,7 @@ func (d *Daemon) word(seq uint64) *wire.MDSBeacon {
 		d.said = nil
 		return nil
 	}
-	d.said = &wire.MDSBeacon{Seq: seq, Name: d.cfg.Name, Instance: d.self.Instance, Addr: d.self.Addr, Rank: d.num, State: uint8(d.reported())}
+	d.said = &wire.MDSBeacon{Seq: seq, Name: d.cfg.Name, Instance: d.self.Instance, Addr: d.self.Addr, Rank: d.num, State: uint8(d.reported()), Format: mds.Format}
 	if d.rank != nil {
 		d.said.Subtrees = uint32(d.rank.Owned())
 	}

@@ -10,7 +10,7 @@ import (
 
 // TestSeededFaultsAreCaught shows that the checkers see, and that the runs reach the places where each rule is
 // needed: each fault switches one rule off, and the seed named here must find it, and pass without it. When the
-// code has moved it, a search finds another one, which belongs here then.
+// code has moved it, a search finds another one, which `make sim-seeds` writes into this table.
 func TestSeededFaultsAreCaught(t *testing.T) {
 	limit, from := number(t, "CAPSTAN_SIM_SEEDS", 600), number(t, "CAPSTAN_SIM_FROM", 1)
 	for _, c := range []struct {
@@ -68,6 +68,7 @@ func TestSeededFaultsAreCaught(t *testing.T) {
 				sound.Faults, sound.Wrong = 0, 0
 				if err := Run(o); err != nil && Run(sound) == nil { // else it found something else
 					t.Logf("now caught by seed %d of %s: %.300v", o.Seed, c.name, err)
+					pinSeed(t, c.name, o.Seed)
 					return
 				}
 			}
