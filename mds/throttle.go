@@ -44,8 +44,11 @@ func (r *Rank) maxBacklog() journal.Pos {
 }
 
 // maxUntrimmed limits the journal's segments. Requests that free space get twice as many, because
-// on a full volume the dirfrags cannot be written until they have run.
+// dirfrag writes may be waiting for space. On a full volume the journal must fit the OSDs' reserve.
 func (r *Rank) maxUntrimmed(q *request) int {
+	if r.spaceLow() {
+		return 2*r.maxSegments() + 1
+	}
 	n := max(2*r.cfg.MaxSegments+2, int(r.cfg.CacheBytes/8)/r.cfg.SegmentBytes)
 	if q.Op == wire.OpUnlink || q.Op == wire.OpRmdir || q.Op == wire.OpSetattr && q.Set&wire.SetSize != 0 {
 		return 2 * n
@@ -94,7 +97,7 @@ func (r *Rank) releaseThrottled() {
 	if len(t.held) == 0 || r.jw.End()-r.durablePos > r.maxBacklog() {
 		return
 	}
-	r.expire.due = r.expire.due || len(r.segs) > r.cfg.MaxSegments // no new segment would prompt it
+	r.expire.due = r.expire.due || len(r.segs) > r.maxSegments() // no new segment would prompt it
 	t.held = slices.DeleteFunc(t.held, func(h heldUpdate) bool {
 		if !h.waiting() {
 			return true
