@@ -118,11 +118,17 @@ func (c *Client) teach(k *Caller, in *Inode) error {
 	return nil
 }
 
+// threadWatcher is the part of a Namer that works on every kernel.
+type threadWatcher interface {
+	TookIn(threads []uint32, limit time.Duration) []uint32
+}
+
 // learned waits until threads whose READs ended early have taken that in. One that gets no processor for
 // long is not waited for: it may show zeros behind the new end.
 func (c *Client) learned(in *Inode) {
 	p := &in.paging
-	threads, n := p.learn, c.namer
+	threads := p.learn
+	n, _ := c.notifier.(threadWatcher)
 	p.learn, p.waits = nil, true
 	c.unlockFlush()
 	if n != nil {

@@ -121,7 +121,9 @@ func (c *Client) Open(k *Caller, ino wire.Ino, flags uint32, killPriv bool) (*Fi
 			return nil, err
 		}
 	}
-	return c.openFile(in, rd, wr, app), nil
+	f := c.openFile(in, rd, wr, app)
+	f.Direct = f.Direct || flags&syscall.O_DIRECT != 0 && c.cachePolicy() != CacheMappable
+	return f, nil
 }
 
 // Release closes f. Nothing is waited for: close promises no more than write did.

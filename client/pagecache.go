@@ -115,13 +115,17 @@ func (m *mapping) end(io *pageIO) {
 	m.ios = slices.DeleteFunc(m.ios, func(x *pageIO) bool { return x == io })
 }
 
+func (c *Client) cachePolicy() CachePolicy {
+	if c.pages.pager == nil {
+		return CacheReaders
+	}
+	return c.pages.pager.Policy()
+}
+
 // choosePageCache decides how a new handle of a regular file uses the page cache. The kernel fixes
 // that at open (F8). Appends are direct, because the page cache splits a write at page boundaries.
 func (c *Client) choosePageCache(f *File) {
-	in, policy := f.in, CacheReaders
-	if c.pages.pager != nil {
-		policy = c.pages.pager.Policy()
-	}
+	in, policy := f.in, c.cachePolicy()
 	switch {
 	case !f.rd || f.app || c.notifier != nil && !c.notifier.Grows():
 		f.Direct = true

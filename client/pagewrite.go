@@ -253,7 +253,7 @@ func (c *Client) growMapped(k *Caller, in *Inode, s SetAttr) (bool, error) {
 		!in.cap.issued.Has(caps.FileExcl|caps.FileWr) || in.attr.Mode&(syscall.S_ISUID|syscall.S_ISGID) != 0 {
 		return false, nil
 	}
-	if _, err := c.admit(k, nil, &size, 0, false); err != nil {
+	if _, err := c.admit(k, &File{in: in, gen: c.gen}, &size, 0, false); err != nil {
 		return false, err
 	}
 	in.blocks.forget()

@@ -13,11 +13,10 @@ import (
 func (c *Client) Read(k *Caller, f *File, off uint64, n int) ([]byte, error) {
 	c.mu.Lock()
 	defer c.unlockFlush()
-	pager := c.pages.pager
-	if pager != nil && f.Direct && f.in.mapping.mayBeDirty() && pager.Policy() == CacheMappable {
+	if f.Direct && f.in.mapping.mayBeDirty() && c.cachePolicy() == CacheMappable {
 		c.dropPagesBriefly(f.in, byteRange{off, off + uint64(n)}) // newer kernels write them back
 	}
-	return c.readLocked(k, f, off, n, pager == nil && !f.Direct)
+	return c.readLocked(k, f, off, n, c.pages.pager == nil && !f.Direct)
 }
 
 // ReadPage is Read for the kernel's page cache, whatever the handle: a page fault of a direct

@@ -55,12 +55,17 @@ func clearTimeouts(b []byte) {
 	}
 }
 
+// watcher is a notifier that can see threads in /proc.
+type watcher struct {
+	notifier
+	boost bool // a thread that is waited for and gets no processor is given priority
+}
+
 // namer is a notifier of a kernel that can expire names.
 type namer struct {
-	notifier
+	watcher
 	*revalidator
 	always bool
-	boost  bool // a thread that is waited for and gets no processor is given priority
 }
 
 // Always implements client.Namer.

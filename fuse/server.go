@@ -153,12 +153,15 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 	plain := notifier{dev: s.dev, places: &s.fs.places, aliases: s.fs.aliases, grows: &s.grows, own: &s.fs.own, policy: cachePolicy(s.dev.protocol, o)}
 	var names client.Notifier = &plain // names are asked for each time
 	blind := watchable()
-	s.fs.watches = blind == nil
+	watching := watcher{plain, !o.noBoost}
+	if s.fs.watches = blind == nil; s.fs.watches {
+		names = &watching
+	}
 	if s.granted&fuse.CAP_HAS_EXPIRE_ONLY != 0 && o.names != never {
 		if blind != nil {
 			cfg.Log.Info().Err(blind).Msg("the kernel is not trusted with names: it asks for each of them each time")
 		} else {
-			names = &namer{plain, &s.fs.own, o.names == wheneverOK, !o.noBoost}
+			names = &namer{watching, &s.fs.own, o.names == wheneverOK}
 		}
 	}
 	s.fs.drops.expires = s.granted&fuse.CAP_HAS_EXPIRE_ONLY != 0

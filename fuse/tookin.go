@@ -52,7 +52,7 @@ type watched struct {
 // has run for a while has taken its answer in. One that burns its processor for us to see has; one
 // that gets none has not, and is helped; nor has one that waits for pages of the inode while it takes
 // the answer in.
-func (n *namer) TookIn(threads []uint32, limit time.Duration) []uint32 {
+func (n *watcher) TookIn(threads []uint32, limit time.Duration) []uint32 {
 	of := map[uint32]*watched{}
 	defer func() {
 		for _, w := range of {
