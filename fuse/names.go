@@ -80,7 +80,7 @@ func (n *namer) Name(dir wire.Ino, name string) {
 	}
 }
 
-func (n *namer) expire(dir uint64, name string) {
+func (n *notifier) expire(dir uint64, name string) {
 	const head = 16 + 16
 	size := head + len(name) + 1
 	b := make([]byte, size)

@@ -64,7 +64,7 @@ func (fs *fileSystem) dropLink(h *fuse.InHeader, at place) {
 		if !t.expires {
 			at.name = "/"
 		}
-		(&namer{notifier: notifier{dev: fs.dev}}).expire(at.dir, at.name)
+		(&notifier{dev: fs.dev}).expire(at.dir, at.name)
 		t.end(func(d *linkDrop) bool { return d == drop })
 	})
 }
