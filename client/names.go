@@ -285,7 +285,7 @@ func (c *Client) Lookup(k *Caller, dir wire.Ino, name string) (e Entry, err erro
 	shown := in.shown
 	e, err = c.entry(k, in)
 	// The wait for attributes, if there was one, may have changed what the name leads to.
-	if at, right := c.mayName(d, name); err == nil && at == in.ino && in.steady(shown) {
+	if at, right := c.mayName(d, name); err == nil && at == in.ino && in.steady(shown) && in.cap.issued.Has(caps.AuthShared) {
 		e.TTL, e.at = c.tell(k, d, name, right)
 	}
 	return e, err

@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/internal/perm"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -198,6 +199,8 @@ func (c *Client) doAsOwner(k *Caller, in *Inode, r *wire.Request) (*call, error)
 	if err := c.addSetIDLoss(k, in, r); err != nil {
 		return nil, err
 	}
+	in.ownChanges++
+	defer func() { in.ownChanges-- }()
 	const reserved = wire.SetMode | wire.SetUID | wire.SetGID | wire.SetAtime | wire.SetMtime
 	if !k.restricted() || r.Set&reserved == 0 && r.Xname != perm.ACLXattr && r.Xname != "system.posix_acl_default" {
 		return c.do(k, r)
@@ -244,4 +247,19 @@ func (c *Client) refreshOwner(k *Caller, in *Inode) error {
 		return err
 	}
 	return nil // deleted since the lookup
+}
+
+// showsOldOwner reports whether the kernel could reach in by a cached entry after leaving is given
+// up. It would then refuse a new owner without asking. Our own changes it sees in their answers.
+func (c *Client) showsOldOwner(in *Inode, leaving caps.Bits) bool {
+	dir := c.inodes[in.parent]
+	return leaving.Has(caps.AuthShared) && in.ownChanges == 0 && in.cutting == 0 &&
+		dir != nil && dir.trustsNames(c.now()) && dir.dir.told.tracks(in.name)
+}
+
+// expireOldOwner makes the kernel look in up again, by the name that it has used last.
+func (c *Client) expireOldOwner(in *Inode, leaving caps.Bits) {
+	if last := in.name; c.showsOldOwner(in, leaving) {
+		c.expire(c.inodes[in.parent], func(name string) bool { return name == last })
+	}
 }

@@ -30,7 +30,7 @@ func (c *Client) revoke(in *Inode) {
 	flush := leaving&caps.FileBuffer != 0 && in.buf != nil
 	kernel := c.notifier != nil && (in.attrUntil > c.now() || in.known && (long && in.mayBeMapped() ||
 		leaving&caps.FileShared != 0 && c.bareNames(in)))
-	if !drain && !flush && !kernel {
+	if !drain && !flush && !kernel && !c.showsOldOwner(in, leaving) {
 		c.finishRevoke(in) // neither we nor the kernel hold anything on the strength of these bits
 		return
 	}
@@ -126,6 +126,7 @@ func (c *Client) runRevoke(in *Inode) {
 		if leaving&caps.FileShared != 0 && c.bareNames(in) {
 			c.expire(in, c.unleased(in))
 		}
+		c.expireOldOwner(in, leaving)
 		r.issued &= target // step 2: no new use
 		for r.pending == target {
 			flush := long && in.nwr == 0 && leaving&caps.FileBuffer != 0 && in.buf != nil

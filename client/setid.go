@@ -32,7 +32,7 @@ func setIDLoss(k *Caller, f perm.File, regardless bool) (loss wire.SetMask) {
 	return loss
 }
 
-// killSetID clears the bits before a write. The mode is current.
+// killSetID clears the bits before a write.
 func (c *Client) killSetID(k *Caller, in *Inode, regardless bool) error {
 	loss := setIDLoss(k, in.permFile(), regardless)
 	if loss == 0 {

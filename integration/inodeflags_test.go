@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -126,7 +127,7 @@ func TestInodeFlagsAndWhiteoutsAcrossRanks(t *testing.T) {
 		if dir == "/shared/" {
 			must(t, unix.Setxattr(a+dir, "ceph.dir.pin.shared", []byte("1"), 0))
 		}
-		flagsBind(t, a+dir, b+dir, "sub/")
+		t.Run(strings.Trim(dir, "/"), func(t *testing.T) { flagsBind(t, a+dir, b+dir, "sub/") })
 		whiteoutsAreLeft(t, a+dir, b+dir, "sub/")
 	}
 	must(t, chattr(a+"/shared", immutableFlag))

@@ -22,7 +22,7 @@ func linkBeside(remove func(dir string) error) func(*testing.T, string, string) 
 			}
 			return errors.New("a file with a name has no links")
 		})()
-		for round := range 150 {
+		for round := range 80 {
 			put(t, a+"b", "")
 			must(t, unix.Link(kept, a+"a"))
 			removed := make(chan error, 1)

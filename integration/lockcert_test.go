@@ -14,7 +14,7 @@ import (
 // minute more.
 func TestLockcert(t *testing.T) {
 	c := harness.Up(t, harness.Limit(15*time.Minute)) // 80 checks of several processes: four minutes on a machine with ten times its work
-	cfg := lockcert.Config{Dirs: []string{c.Mount(), c.Mount()}, Worker: []string{harness.Binary(t), lockcert.Verb},
+	cfg := lockcert.Config{Dirs: []string{c.Mount("-o", "allow_other"), c.Mount("-o", "allow_other")}, Worker: []string{harness.Binary(t), lockcert.Verb},
 		Slice: 40 * time.Millisecond, Grace: 15 * time.Millisecond}
 	if long() {
 		cfg.Slice, cfg.Minutes = 0, 1

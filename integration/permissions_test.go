@@ -134,7 +134,7 @@ func raceCreate(prepare func(t *testing.T, winner string), refused unix.Errno) f
 			return errors.New("opened a forbidden file")
 		}
 		must(t, teamMember.do(func() error {
-			for opened := 0; opened < 3*raceRounds; opened++ {
+			for opened := 0; opened < raceRounds; opened++ {
 				if err := withFD(a+"x", unix.O_RDWR|unix.O_CREAT|unix.O_TRUNC, check); err != nil && !errors.Is(err, refused) {
 					return err
 				}

@@ -42,6 +42,9 @@ func buildChecks() (all []Check) {
 		add(k.name+"/kill-holder", k.killHolder, "a killed or ended process holds nothing, and who waited for it is granted")
 		add(k.name+"/close", k.closes, "locks go at the close their owner rule names: flock and OFD with the open file, POSIX with any close of the file")
 		add(k.name+"/unlinked", k.unlinked, "locks of a renamed or unlinked file work on")
+		add(k.name+"/past-waiter", k.pastWaiter, "only a held lock causes EAGAIN or EDEADLK; a request that waits does not")
+		race(k.name+"/after-close", k.afterClose, "when close has returned, the locks that it dropped are free")
+		race(k.name+"/reopened", k.reopened, "a close does not drop the lock of a later open")
 		race(k.name+"/history", k.history, "a history of random lock calls is one that a register of holders can explain")
 		race(k.name+"/counter", k.counter, "a counter that is read and written under the lock loses no step")
 	}
@@ -82,12 +85,22 @@ func buildChecks() (all []Check) {
 	add("names/rmdir", rmdirs, "rmdir knows of names that others made; nothing is made in a removed directory")
 	add("names/nlink", nlinks, "links and unlinks of others show in the link count")
 
+	race("names/link-count", linkBesideRemoval, "a file can be linked while another of its names is removed")
+
+	race("perm/create", createAsUsers, "O_CREAT does not open for writing what another user has just created with mode 0644")
+	race("perm/create-symlink", createOverSymlink, "O_CREAT follows a symlink that has just been made")
+	add("perm/setid", setIDCleared, "a write or truncate by a user outside the file's group clears setuid and setgid")
+
 	race("dir/list", listRace, "a listing has every name that was there all the time and none that never was")
 	add("dir/coherent", listCoherent, "a listing that starts after a change shows it")
 
 	add("attr/size", attrSize, "the size after writes, truncates and O_TRUNC of others, by name and by open file")
 	add("attr/seek-end", seekEnd, "lseek to the end of a file that others have made longer or shorter finds its end")
 	add("attr/mode-times", attrModeTimes, "mode and mtime after changes of others, by name and by open file")
+	add("attr/blocks", blocksCoverData, "st_blocks covers the data that others have written into a sparse file")
+	add("attr/future-mtime", futureMtime, "a write sets an mtime that lies in the future to the present")
+	add("attr/append-position", appendPosition, "after an O_APPEND write under a lock the position is the end of what was written")
+	add("attr/atime", accessTime, "a read soon renews an old access time, unless the mount says noatime")
 	add("attr/xattr", attrXattr, "extended attributes after changes of others")
 
 	add("data/read-after-write", readAfterWrite, "a read that starts after a write returned sees it, through handles opened long before")
@@ -101,6 +114,8 @@ func buildChecks() (all []Check) {
 	apart("across")
 	add("mmap/grown", mmapGrown, "a mapping of a file that another process has just made longer can be read: no SIGBUS")
 	apart("across")
+	add("mmap/locked-rows", lockedRows, "stores into one page that are made and synced in turn under a lock all last")
+	race("mmap/beside-write", writeBesideMapping, "write-back of a mapped page does not undo a write to other bytes of it")
 	features := map[string]int{} // of one feature stand together, in the order of its first
 	for _, c := range all {
 		f, _, _ := strings.Cut(c.Name, "/")

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
-	"syscall"
 
 	"github.com/anishathalye/porcupine"
 )
@@ -46,8 +45,8 @@ func (l *Lock) span() (from, to int) {
 func (l *Lock) mode() byte { return map[string]byte{"U": 0, "R": 1, "W": 2}[l.Type] }
 
 // lockModel: a lock is a register of its holders. A refusal needs a reason: a conflicting
-// holder, or (contended, computed beforehand) somebody whose waiting request comes first.
-func lockModel(pids map[int]int, contended map[*Event]bool) porcupine.Model {
+// holder. A waiter is none, and the programs make no cycle that would explain EDEADLK.
+func lockModel(pids map[int]int) porcupine.Model {
 	return model(holders{}, func(h holders, e *Event) []holders {
 		me := e.Worker
 		from, to := e.Lock.span()
@@ -63,11 +62,7 @@ func lockModel(pids map[int]int, contended map[*Event]bool) porcupine.Model {
 				return []holders{h.set(me, from, to, e.Lock.mode())}
 			}
 		case busy:
-			if !h.free(me, from, to, e.Lock.mode()) || contended[e] {
-				return []holders{h}
-			}
-		case syscall.EDEADLK: // only a cycle of waits gives a reason, and the model knows no waits
-			if e.Lock.Kind == "posix" && e.Lock.Wait && contended[e] {
+			if !h.free(me, from, to, e.Lock.mode()) {
 				return []holders{h}
 			}
 		}
@@ -116,7 +111,7 @@ func (k kind) history(t *T) {
 			programs[i] = k.program(t, 12)
 		}
 		all := t.race(programs)
-		t.judge(lockModel(pids, contention(all)), all, nil)
+		t.judge(lockModel(pids), all, nil)
 	})
 }
 
@@ -149,30 +144,6 @@ func (k kind) program(t *T, n int) (prog []Step) {
 		}
 	}
 	return append(prog, k.unlock())
-}
-
-// contention marks refusals during which somebody else had a conflicting blocking request
-// on its way: it may have been ahead in the queue.
-func contention(all []Event) map[*Event]bool {
-	m := map[*Event]bool{}
-	for i := range all {
-		e := &all[i]
-		if e.Op != "lock" || e.Errno == 0 {
-			continue
-		}
-		for j := range all {
-			o := &all[j]
-			if o.Worker == e.Worker || o.Op != "lock" || !o.Lock.Wait || o.Call > e.Ret || o.Ret < e.Call {
-				continue
-			}
-			ef, et := e.Lock.span()
-			of, ot := o.Lock.span()
-			if ef < ot && of < et && (e.Lock.Type == "W" || o.Lock.Type == "W") {
-				m[e] = true
-			}
-		}
-	}
-	return m
 }
 
 // counter: each worker adds one under the lock, many times.

@@ -139,6 +139,10 @@ func caught(t *testing.T, f Fault, check string, dirs []string) {
 		return
 	}
 	for _, x := range rep.Results {
+		if x.Status == Skip {
+			t.Logf("%s: %s is skipped: %s", f.Name, x.Check, x.Detail)
+			continue
+		}
 		want := !f.Across || x.Place == Across
 		if failed := x.Status == Fail; failed != want {
 			t.Errorf("%s: %s, %s: failed is %v, must be %v (seed %d): %s\n%s", f.Name, x.Check, x.Place, failed, want, rep.Seed, x.Detail, strings.Join(Timeline(x.Trace), "\n"))

@@ -29,6 +29,8 @@ type Step struct {
 	// If is 1 + the index of an earlier step of the same program: skipped unless that
 	// one succeeded.
 	If int `json:"if,omitempty"`
+	// User, if not 0, is the user and group that the step is made as. The worker must be root.
+	User int `json:"user,omitempty"`
 }
 
 // Lock is what a lock call asks for, or what F_GETLK found.
@@ -49,6 +51,9 @@ type Stat struct {
 	Mode  uint32 `json:"mode"`
 	Nlink uint64 `json:"nlink"`
 	Mtime int64  `json:"mtime"`
+
+	Atime  int64 `json:"atime"`
+	Blocks int64 `json:"blocks"`
 }
 
 // Event is a step that was made: by whom, when, and what came back.
@@ -135,9 +140,16 @@ func (p *player) setFile(h, fd int) {
 
 // play makes one step and fills in what came back. The times enclose the call alone.
 func (p *player) play(s Step) Event {
+	if s.User != 0 {
+		return p.playAsUser(s)
+	}
+	return p.playIn(p.dir, s)
+}
+
+func (p *player) playIn(dir string, s Step) Event {
 	e := Event{Step: s, PID: unix.Getpid()}
 	fd := p.file(s.H)
-	path := func(rel string) string { return p.dir + "/" + rel }
+	path := func(rel string) string { return dir + "/" + rel }
 	var err error
 	e.Call = now()
 	switch s.Op {
@@ -181,6 +193,12 @@ func (p *player) play(s Step) Event {
 		err = p.ops.Ftruncate(fd, s.Len)
 	case "seek-end":
 		e.N, err = p.ops.Seek(fd, 0, unix.SEEK_END)
+	case "tell":
+		e.N, err = p.ops.Seek(fd, 0, unix.SEEK_CUR)
+	case "fsync": // also writes the dirty pages of mappings
+		err = unix.Fsync(fd)
+	case "chgrp":
+		err = unix.Chown(path(s.P), -1, s.Flags)
 	case "stat", "fstat":
 		var st unix.Stat_t
 		if s.Op == "stat" {
@@ -189,7 +207,7 @@ func (p *player) play(s Step) Event {
 			err = p.ops.Fstat(fd, &st)
 		}
 		if err == nil {
-			e.Stat = &Stat{Ino: st.Ino, Size: st.Size, Mode: st.Mode & 0o7777, Nlink: uint64(st.Nlink), Mtime: st.Mtim.Sec}
+			e.Stat = &Stat{Ino: st.Ino, Size: st.Size, Mode: st.Mode & 0o7777, Nlink: uint64(st.Nlink), Mtime: st.Mtim.Sec, Atime: st.Atim.Sec, Blocks: st.Blocks}
 		}
 	case "chmod":
 		err = p.ops.Chmod(path(s.P), uint32(s.Flags))
@@ -365,6 +383,10 @@ func (l *Lock) String() string {
 }
 
 func (s Step) String() string {
+	if user := s.User; user != 0 {
+		s.User = 0
+		return fmt.Sprintf("%s as user %d", s.String(), user)
+	}
 	words := []string{s.Op}
 	switch s.Op {
 	case "lock":
@@ -379,7 +401,7 @@ func (s Step) String() string {
 		if s.Flags != 0 {
 			words[0] = map[int]string{unix.RENAME_NOREPLACE: "rename-noreplace", unix.RENAME_EXCHANGE: "exchange"}[s.Flags]
 		}
-	case "close", "pread", "pwrite", "append", "bump", "ftruncate", "fstat", "seek-end", "mmap", "store", "load", "lend":
+	case "close", "pread", "pwrite", "append", "bump", "ftruncate", "fstat", "seek-end", "tell", "fsync", "mmap", "store", "load", "lend":
 		words = append(words, fmt.Sprintf("h%d", s.H))
 	case "chmod":
 		words = append(words, fmt.Sprintf("%o", s.Flags))
@@ -439,7 +461,7 @@ func (e *Event) result() string {
 	switch e.Op {
 	case "pread", "read", "readlink", "getxattr", "load":
 		return brief(e.Out)
-	case "bump", "seek-end":
+	case "bump", "seek-end", "tell":
 		return fmt.Sprint(e.N)
 	case "stat", "fstat":
 		return fmt.Sprintf("ino %d size %d mode %o nlink %d mtime %d", e.Stat.Ino, e.Stat.Size, e.Stat.Mode, e.Stat.Nlink, e.Stat.Mtime)

@@ -33,7 +33,7 @@ type wrongEnv struct {
 
 // Faults are all wrong implementations.
 var Faults = []Fault{
-	{Name: "two-writers", Does: "a conflicting lock is granted all the same", Catches: []string{"flock/exclusion", "posix/exclusion", "ofd/exclusion", "*/counter", "flock/history", "posix/history", "ofd/history", "flock/unlinked", "posix/unlinked", "ofd/unlinked", "posix/own", "flock/fork"}, make: func(o Ops, _ *wrongEnv) Ops { return &twoWriters{o} }},
+	{Name: "two-writers", Does: "a conflicting lock is granted all the same", Catches: []string{"flock/exclusion", "posix/exclusion", "ofd/exclusion", "*/counter", "flock/history", "posix/history", "ofd/history", "flock/unlinked", "posix/unlinked", "ofd/unlinked", "posix/own", "flock/fork", "*/reopened"}, make: func(o Ops, _ *wrongEnv) Ops { return &twoWriters{o} }},
 	{Name: "local-lock", Does: "locks hold on their own mount only", Catches: []string{"flock/exclusion", "posix/ranges", "ofd/exclusion"}, Across: true, make: func(o Ops, e *wrongEnv) Ops { return &localLock{Ops: o, env: e, shadow: map[int]int{}} }},
 	{Name: "lost-wakeup", Does: "who has to wait for a lock is never woken", Catches: []string{"*/blocking", "*/wake-all", "ofd/fifo", "flock/convert"}, make: func(o Ops, _ *wrongEnv) Ops {
 		return &polling{Ops: o, turn: func(int) bool { return false }}
@@ -48,7 +48,7 @@ var Faults = []Fault{
 	{Name: "any-handle", Does: "an exclusive lock is granted through a read-only handle", Catches: []string{"posix/mode"}, make: func(o Ops, _ *wrongEnv) Ops { return &anyHandle{o} }},
 	{Name: "upgrade-drops", Does: "an upgrade that is refused has lost the shared lock", Catches: []string{"*/upgrade-kept"}, make: func(o Ops, _ *wrongEnv) Ops { return &upgradeDrops{o} }},
 	{Name: "whence-ignored", Does: "a range relative to the end is taken from the start", Catches: []string{"posix/whence"}, make: func(o Ops, _ *wrongEnv) Ops { return &noWhence{o} }},
-	{Name: "close-keeps", Does: "a close does not drop locks", Catches: []string{"flock/close", "posix/close", "ofd/close"}, make: func(o Ops, _ *wrongEnv) Ops { return &leaky{o} }},
+	{Name: "close-keeps", Does: "a close does not drop locks", Catches: []string{"flock/close", "posix/close", "ofd/close", "*/after-close"}, make: func(o Ops, _ *wrongEnv) Ops { return &leaky{o} }},
 	{Name: "blind-getlk", Does: "F_GETLK never finds a lock", Catches: []string{"posix/getlk", "ofd/getlk"}, make: func(o Ops, _ *wrongEnv) Ops { return &blind{o} }},
 	{Name: "whole-file", Does: "a range lock takes the whole file", Catches: []string{"posix/ranges", "ofd/ranges"}, make: func(o Ops, _ *wrongEnv) Ops { return &wholeFile{o} }},
 	{Name: "ofd-as-posix", Does: "OFD locks belong to the process", Catches: []string{"ofd/own"}, make: func(o Ops, _ *wrongEnv) Ops { return &ofdAsPosix{o} }},
@@ -56,7 +56,7 @@ var Faults = []Fault{
 	{Name: "downgrade-drops", Does: "a downgrade gives the lock up", Catches: []string{"posix/convert", "ofd/convert"}, make: func(o Ops, _ *wrongEnv) Ops { return &downgrade{o} }},
 	{Name: "spurious-again", Does: "a lock nobody holds is refused now and then", Catches: []string{"flock/history", "posix/history"}, make: func(o Ops, _ *wrongEnv) Ops { return &spurious{Ops: o} }},
 	{Name: "stale-read", Does: "a mount serves pages from before another process's write", Catches: []string{"data/read-after-write", "data/reader", "data/history", "data/truncate"}, make: func(o Ops, _ *wrongEnv) Ops { return &staleRead{Ops: o, kept: map[string]kept[string]{}} }},
-	{Name: "lost-write", Does: "a write now and then changes nothing", Catches: []string{"data/history", "posix/counter"}, make: func(o Ops, _ *wrongEnv) Ops { return &lostWrite{Ops: o} }},
+	{Name: "lost-write", Does: "a write now and then changes nothing", Catches: []string{"data/history", "posix/counter", "mmap/beside-write"}, make: func(o Ops, _ *wrongEnv) Ops { return &lostWrite{Ops: o} }},
 	{Name: "torn-append", Does: "O_APPEND writes in two parts", Catches: []string{"data/append"}, make: func(o Ops, _ *wrongEnv) Ops { return &tornAppend{o} }},
 	{Name: "append-at-old-end", Does: "O_APPEND writes at the end the mount remembers", Catches: []string{"data/append"}, make: func(o Ops, _ *wrongEnv) Ops { return &oldEnd{Ops: o, path: map[int]string{}} }},
 	{Name: "unlink-truncates", Does: "an unlinked file is emptied for those that have it open", Catches: []string{"data/unlinked"}, make: func(o Ops, _ *wrongEnv) Ops { return &truncating{o} }},
@@ -70,11 +70,16 @@ var Faults = []Fault{
 	{Name: "mkdir-twice", Does: "mkdir of an existing directory succeeds", Catches: []string{"names/mkdir"}, make: func(o Ops, _ *wrongEnv) Ops { return &mkdirTwice{o} }},
 	{Name: "unlink-twice", Does: "unlink of a name that is gone succeeds", Catches: []string{"names/unlink", "names/gone"}, make: func(o Ops, _ *wrongEnv) Ops { return &unlinkTwice{o} }},
 	{Name: "rmdir-all", Does: "rmdir removes what is in the directory", Catches: []string{"names/rmdir"}, make: func(o Ops, _ *wrongEnv) Ops { return &rmdirAll{o} }},
-	{Name: "private-map", Does: "a shared mapping is a copy", Catches: []string{"mmap/same-file"}, make: func(o Ops, _ *wrongEnv) Ops { return &privateMap{o} }},
+	{Name: "private-map", Does: "a shared mapping is a copy", Catches: []string{"mmap/same-file", "mmap/locked-rows"}, make: func(o Ops, _ *wrongEnv) Ops { return &privateMap{o} }},
 	{Name: "empty-map", Does: "a mapping has no pages", Catches: []string{"mmap/grown"}, make: func(o Ops, e *wrongEnv) Ops { return &emptyMap{o, e} }},
 	{Name: "stale-listing", Does: "a directory's listing is kept for a while", Catches: []string{"dir/coherent", "dir/list"}, make: func(o Ops, _ *wrongEnv) Ops { return &staleList{Ops: o, kept: map[string]kept[[]string]{}} }},
 	{Name: "stale-end", Does: "lseek goes by the size at open", Catches: []string{"attr/seek-end"}, make: func(o Ops, _ *wrongEnv) Ops { return &staleEnd{Ops: o, size: map[int]int64{}} }},
 	{Name: "stale-xattr", Does: "an xattr's value is kept for a while", Catches: []string{"attr/xattr"}, make: func(o Ops, _ *wrongEnv) Ops { return &staleXattr{Ops: o, kept: map[string]kept[string]{}} }},
+	{Name: "waiter-refuses", Does: "a waiter makes a free lock EAGAIN", Catches: []string{"*/past-waiter"}, make: func(o Ops, e *wrongEnv) Ops { return &waiterRefuses{o, e} }},
+	{Name: "unchecked-create", Does: "O_CREAT opens an existing file unchecked, and no symlink", Catches: []string{"perm/create", "perm/create-symlink"}, make: func(o Ops, _ *wrongEnv) Ops { return &uncheckedCreate{o} }},
+	{Name: "frozen-attrs", Does: "stat shows set-id bits, times and blocks that no read or write changes", Catches: []string{"perm/setid", "attr/blocks", "attr/future-mtime", "attr/atime"}, make: func(o Ops, _ *wrongEnv) Ops { return &frozenAttrs{o} }},
+	{Name: "own-position", Does: "the position after an append counts this process's writes only", Catches: []string{"attr/append-position"}, make: func(o Ops, _ *wrongEnv) Ops { return &ownPosition{Ops: o} }},
+	{Name: "last-link", Does: "a file that has just lost a link counts as deleted", Catches: []string{"names/link-count"}, make: func(o Ops, _ *wrongEnv) Ops { return &lastLink{Ops: o} }},
 }
 
 func faultNamed(name string) *Fault {
