@@ -57,6 +57,10 @@ func Blocks(ctx context.Context, cfg Config, workersPerMount int) (rounds int, e
 
 func blockRound(cfg Config, round, workersPerMount int) error {
 	const blocks = 4
+	writeMode, err := linearizableWriteMode()
+	if err != nil {
+		return err
+	}
 	file := fmt.Sprintf("blocks-%d-%d", cfg.Seed, round)
 	if err := os.WriteFile(filepath.Join(cfg.Dirs[round%len(cfg.Dirs)], file), make([]byte, blocks*blockSize), 0o644); err != nil {
 		return err
@@ -75,7 +79,7 @@ func blockRound(cfg Config, round, workersPerMount int) error {
 			rng := rand.New(rand.NewPCG(cfg.Seed, uint64(round*100+w+50)))
 			path := filepath.Join(cfg.Dirs[w%len(cfg.Dirs)], file)
 			err := func() error {
-				kept, err := os.OpenFile(path, os.O_RDWR, 0)
+				kept, err := os.OpenFile(path, writeMode, 0)
 				if err != nil {
 					return err
 				}
@@ -91,8 +95,8 @@ func blockRound(cfg Config, round, workersPerMount int) error {
 					call := time.Since(start).Nanoseconds()
 					done := cfg.watch("block")
 					var out uint64
-					flags, f := os.O_RDWR, kept
-					if !in.write && rng.IntN(2) == 0 {
+					flags, f := writeMode, kept
+					if !in.write && (rng.IntN(2) == 0 || writeMode == os.O_WRONLY) {
 						flags, f = os.O_RDONLY, reader
 					}
 					if rng.IntN(4) == 0 {

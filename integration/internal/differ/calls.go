@@ -2,6 +2,7 @@ package differ
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -46,18 +47,19 @@ var calls = map[string]func(*call) error{
 	"removexattr": func(c *call) error { return unix.Removexattr(c.path(), c.Arg) },
 	"xattrs":      func(c *call) (err error) { c.Text, err = readXattrs(c.path()); return err },
 
-	"open":      (*call).open,
-	"close":     func(c *call) error { return c.close(c.FD) },
-	"dup-close": (*call).dupClose,
-	"write":     func(c *call) error { return c.wrote(unix.Write(c.fd(), c.data())) },
-	"pwrite":    func(c *call) error { return c.wrote(unix.Pwrite(c.fd(), c.data(), c.Off)) },
-	"pread":     (*call).pread,
-	"contents":  (*call).contents,
-	"seek-end":  func(c *call) error { _, err := unix.Seek(c.fd(), 0, io.SeekEnd); return c.wrote(0, err) },
-	"truncate":  func(c *call) error { return unix.Truncate(c.path(), c.Off) },
-	"ftruncate": func(c *call) error { return unix.Ftruncate(c.fd(), c.Off) },
-	"fallocate": func(c *call) error { return unix.Fallocate(c.fd(), uint32(c.Flags), c.Off, c.Len) },
-	"fsync":     func(c *call) error { return unix.Fsync(c.fd()) },
+	"open":         (*call).open,
+	"close":        func(c *call) error { return c.close(c.FD) },
+	"dup-close":    (*call).dupClose,
+	"write":        func(c *call) error { return c.wrote(unix.Write(c.fd(), c.data())) },
+	"pwrite":       func(c *call) error { return c.wrote(unix.Pwrite(c.fd(), c.data(), c.Off)) },
+	"pread":        (*call).pread,
+	"contents":     (*call).contents,
+	"seek-end":     func(c *call) error { return c.seek(io.SeekEnd) },
+	"locked-write": (*call).lockedWrite,
+	"truncate":     func(c *call) error { return unix.Truncate(c.path(), c.Off) },
+	"ftruncate":    func(c *call) error { return unix.Ftruncate(c.fd(), c.Off) },
+	"fallocate":    func(c *call) error { return unix.Fallocate(c.fd(), uint32(c.Flags), c.Off, c.Len) },
+	"fsync":        func(c *call) error { return unix.Fsync(c.fd()) },
 
 	"mmap":   (*call).mmap,
 	"munmap": func(c *call) error { return c.unmap() },
@@ -138,12 +140,30 @@ func (c *call) dupClose() error {
 	return unix.Close(fd)
 }
 
+// wrote reports the count and the file position. After an append the kernel may have chosen the
+// position from an old size (P4), so only lockedWrite reports it.
 func (c *call) wrote(n int, err error) error {
 	if err != nil {
 		return err
 	}
-	position, err := unix.Seek(c.fd(), 0, io.SeekCurrent)
-	c.Text = fmt.Sprintf("%d bytes, position %d", n, position)
+	c.Text = fmt.Sprint(n, " bytes ")
+	if flags, err := unix.FcntlInt(uintptr(c.fd()), unix.F_GETFL, 0); err != nil || flags&unix.O_APPEND != 0 {
+		return err
+	}
+	return c.seek(io.SeekCurrent)
+}
+
+func (c *call) lockedWrite() error {
+	if err := unix.Flock(c.fd(), unix.LOCK_EX); err != nil {
+		return err
+	}
+	_, err := unix.Write(c.fd(), c.data())
+	return errors.Join(err, c.seek(io.SeekCurrent), unix.Flock(c.fd(), unix.LOCK_UN))
+}
+
+func (c *call) seek(whence int) error {
+	position, err := unix.Seek(c.fd(), 0, whence)
+	c.Text += fmt.Sprint("position ", position)
 	return err
 }
 

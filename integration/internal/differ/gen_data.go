@@ -30,7 +30,7 @@ func (g *generator) data() {
 		case 0, 1:
 			s.Op, s.Off, s.Len, s.Fill = "pwrite", off, length, g.fill()
 		case 2, 3:
-			s.Op, s.Len, s.Fill = "write", length, g.fill()
+			s.Op, s.Len, s.Fill = pick(g, "write", "locked-write"), length, g.fill()
 		case 4, 5:
 			s.Op, s.Off, s.Len = "pread", off, length
 		case 6:
