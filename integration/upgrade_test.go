@@ -1,0 +1,45 @@
+package integration
+
+import (
+	"context"
+	"os"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/storm"
+)
+
+// The daemons of a released cluster are replaced one at a time, while a released mount and a new one
+// work on the same files.
+func TestRollingUpgradeUnderLoad(t *testing.T) {
+	c := harness.Up(t, harness.WithBinary(harness.ReleaseBinary(t)), harness.Args("--ranks", "2"))
+	old := c.Mount()
+	c.UseBinary(harness.Binary(t))
+	mounts := hostPair{old, c.Mount()}
+
+	ctx, stop := context.WithCancel(t.Context())
+	var g errgroup.Group
+	defer func() { stop(); must(t, g.Wait()) }()
+	for name, run := range map[string]func(storm.Config) (int, error){
+		"sequential": func(cfg storm.Config) (int, error) { return storm.Sequential(ctx, cfg) },
+		"appends":    func(cfg storm.Config) (int, error) { return storm.Appends(ctx, cfg, 1) },
+	} {
+		dir := mounts.join(name)
+		must(t, os.Mkdir(dir[0], 0o755))
+		g.Go(func() error {
+			steps, err := run(storm.Config{Dirs: dir[:], Seed: 1, Duration: time.Hour, Patience: time.Minute})
+			t.Logf("%s: %d steps", name, steps)
+			return err
+		})
+	}
+	must(t, setPin(mounts.join("sequential")[1], "1"))
+	for _, p := range c.Procs() {
+		c.Kill(p.Name)
+		c.Start()
+		c.WaitClean(time.Minute)
+		time.Sleep(500 * time.Millisecond)
+	}
+}
