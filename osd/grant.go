@@ -11,6 +11,8 @@ import "github.com/capstan-fs/capstan/wire"
 // write at a time, so that idle clients hold nothing when the OSD becomes full.
 const (
 	grantTail = 8 << 20
+	// grantGap is left below the full ratio, so that writes are refused before creates are.
+	grantGap = 64 << 10
 	// reconnectNs is how long a reservation outlives its connection.
 	reconnectNs = 2e9
 	// A grant is renewed before the free space can be filled at fillBytesPerNs.
@@ -81,8 +83,7 @@ func (o *OSD) Reserve(conn ConnID, client wire.Instance, m *wire.SpaceRequest) *
 	if o.m.Full {
 		free = 0
 	}
-	// The last write may cross the full ratio a little, so that the cluster reports that it is full.
-	fits := func(free uint64) bool { return free > 0 && m.Need <= free+total/200 }
+	fits := func(free uint64) bool { return m.Need+grantGap <= free }
 	g := &wire.SpaceGrant{
 		Bytes:   min(m.Want, rs.share(free)),
 		Full:    !fits(free),

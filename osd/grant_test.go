@@ -19,7 +19,7 @@ func TestGrantsNeverExceedTheFreeSpace(t *testing.T) {
 			t.Fatal("an empty store is reported as full")
 		}
 	}
-	if granted < 94<<20 || granted > dataLimit(total) {
+	if granted < 93<<20 || granted > dataLimit(total) {
 		t.Errorf("%d MiB of 100 were granted", granted>>20)
 	}
 	write := wire.ObjOp{Kind: wire.ObjWrite, Data: make([]byte, need)}
