@@ -601,7 +601,7 @@ func (r *Rank) awaitGuests() {
 	if r.fault(FaultNoGuests) {
 		return
 	}
-	r.strays.guests = r.now + 2*r.validity()
+	r.strays.guests, r.strays.localFrom = r.now+2*r.validity(), r.inos.next
 }
 
 // indexWait is somebody who waits until the index leads to where an inode is.
@@ -674,8 +674,8 @@ func (r *Rank) tendIndexWaits() {
 
 // guestTick is when purges go on.
 func (r *Rank) guestTick() int64 {
-	if r.now >= r.strays.guests || len(r.strays.maybe) == 0 {
-		return 0
+	if due := r.strays.nextDeferred(); due > r.now {
+		return due
 	}
-	return r.strays.guests
+	return 0
 }

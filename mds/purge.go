@@ -16,11 +16,28 @@ const (
 )
 
 type strayState struct {
-	maybe    []*inode // nlink 0: look whether anybody uses them
-	queue    []*purge // they take turns, so that a large file delays no other
-	flight   int
-	finished []*inode // objects gone, entry due
-	guests   int64    // until then nothing is purged: clients may have it open and say so
+	maybe     []*inode // nlink 0: look whether anybody uses them
+	queue     []*purge // they take turns, so that a large file delays no other
+	flight    int
+	finished  []*inode        // objects gone, entry due
+	guests    int64           // until then clients may say that they have an imported file open
+	localFrom wire.Ino        // this rank has given out the numbers from here on since its last import
+	deferred  []deferredStray // by deadline
+}
+
+// deferredStray may have been imported while it was open. Later imports do not move its deadline, or a
+// rank that imports often would never free any space.
+type deferredStray struct {
+	in    *inode
+	until int64
+}
+
+// nextDeferred is when the first deferred stray is due; 0: there is none.
+func (st *strayState) nextDeferred() int64 {
+	if len(st.deferred) == 0 {
+		return 0
+	}
+	return st.deferred[0].until
 }
 
 type purge struct {
@@ -60,18 +77,19 @@ func (in *inode) blocksOf(n uint64) uint64 {
 // before the reconnect window is over: a client may still have the file open.
 func (r *Rank) purgeSome() {
 	st := &r.strays
-	if r.jw == nil || r.state != stateActive || r.now < st.guests {
+	if r.jw == nil || r.state != stateActive {
 		return
 	}
 	for _, in := range st.maybe {
-		if in.dead || in.purging || in.rec.Nlink != 0 || in.pins != 0 || r.capsHeld(in) || r.fileBusy(in) {
-			continue // whoever lets go last says so
+		if local := in.ino() >= st.localFrom && in.ino() < r.inos.next; local || r.now >= st.guests {
+			r.beginPurge(in)
+		} else if r.purgeable(in) {
+			st.deferred = append(st.deferred, deferredStray{in, st.guests})
 		}
-		in.purging = true
-		r.unlist(in)
-		r.counts.Strays++
-		p := &purge{in: in, walk: objectWalk{end: in.blocksOf(r.extent(in))}}
-		st.queue = append(st.queue, p)
+	}
+	for len(st.deferred) > 0 && r.now >= min(st.nextDeferred(), st.guests) {
+		r.beginPurge(st.deferred[0].in)
+		st.deferred[0], st.deferred = deferredStray{}, st.deferred[1:]
 	}
 	clear(st.maybe)
 	st.maybe = st.maybe[:0]
@@ -93,6 +111,21 @@ func (r *Rank) purgeSome() {
 	if n := len(st.finished); n >= purgeGroup || n > 0 && r.jw.InFlight() == 0 {
 		r.removeStrays()
 	}
+}
+
+// purgeable reports whether nobody uses a stray. Whoever lets go last calls noteStray.
+func (r *Rank) purgeable(in *inode) bool {
+	return !in.dead && !in.purging && in.rec.Nlink == 0 && in.pins == 0 && !r.capsHeld(in) && !r.fileBusy(in)
+}
+
+func (r *Rank) beginPurge(in *inode) {
+	if !r.purgeable(in) {
+		return
+	}
+	in.purging = true
+	r.unlist(in)
+	r.counts.Strays++
+	r.strays.queue = append(r.strays.queue, &purge{in: in, walk: objectWalk{end: in.blocksOf(r.extent(in))}})
 }
 
 // purgeTurn starts one operation of p, and queues p again if it has more.

@@ -24,3 +24,27 @@ func TestMetadataGrowthIsRefusedBeforeTheMapSaysFull(t *testing.T) {
 	w.quiet() // that write found room
 	c.mkdir(root, "d")
 }
+
+func TestFrequentImportsDoNotStopPurging(t *testing.T) {
+	w := newWorld(t, 1)
+	c := w.client()
+	older := w.scatteredFile(c, "older", 1, 0)
+	w.r.awaitGuests()
+	newer := w.scatteredFile(c, "newer", 1, 0)
+	c.must(&wire.Request{Op: wire.OpUnlink, Ino: root, Name: "older"})
+	c.must(&wire.Request{Op: wire.OpUnlink, Ino: root, Name: "newer"})
+	c.drop(older)
+	c.drop(newer)
+	w.quiet()
+	if w.storedBytes(older) == 0 || w.storedBytes(newer) != 0 {
+		t.Fatal("only the file that was created after the import may be purged at once")
+	}
+	for range 5 {
+		w.r.awaitGuests()
+		w.tick(w.r.validity() / 2)
+		w.quiet()
+	}
+	if w.storedBytes(older) != 0 {
+		t.Error("later imports kept the file")
+	}
+}
