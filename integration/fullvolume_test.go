@@ -187,6 +187,32 @@ func TestSpaceAndSparseFilesAcrossAnUpgrade(t *testing.T) {
 	})
 }
 
+// Removals that free no data write several times more journal than the OSDs have in reserve.
+func TestRemovalsOnFullVolumeOutlastTheReserve(t *testing.T) {
+	inPinnedDir(t, smallVolume, func(t *testing.T, c *harness.Cluster, a, _ string) {
+		const files = 200
+		for i := range files {
+			must(t, os.WriteFile(fmt.Sprint(a, "/", i), nil, 0o644))
+			must(t, unix.Setxattr(fmt.Sprint(a, "/", i), "user.ballast", make([]byte, 30_000), 0))
+		}
+		filler := wayOfWriting{size: 200_000, write: writeInPieces(1 << 20)}
+		for round := range 3 { // again into what the journal has given back
+			if _, err := filler.fill(fmt.Sprint(a, "/filler", round, "-")); !errors.Is(err, syscall.ENOSPC) {
+				t.Fatalf("%v, want ENOSPC", err)
+			}
+			for i := range 20 {
+				must(t, os.Chmod(fmt.Sprint(a, "/", i), 0o600))
+			}
+			c.Must("sync", a)
+		}
+		for i := range files {
+			must(t, os.Remove(fmt.Sprint(a, "/", i)))
+		}
+		c.Must("sync", a)
+		emptyAndReuse(t, a)
+	})
+}
+
 func TestDirtyMaxBoundsEveryWayOfWriting(t *testing.T) {
 	const limit = 4 << 20
 	c := harness.Up(t)
