@@ -6,7 +6,7 @@ import (
 )
 
 // Bits is a set of capability bits on one inode. What each allows is in the table of
-// docs/internals/locks.md; the letters are those of CephFS, so that people can read both systems.
+// docs/internals/caps.md; the letters are those of CephFS, so that people can read both systems.
 type Bits uint32
 
 // The bits. A, L and X groups are Simple locks (shared, exclusive); the F group is the File

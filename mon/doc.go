@@ -6,7 +6,7 @@
 //
 // State.Apply is a pure function from maps and a change to the next maps, and the only place
 // that judges whether a change is safe: the rules M1–M6 of docs/internals/replication.md and
-// LS of docs/internals/locks.md are there. Leader only judges when to propose one; what it knows
+// LS of docs/internals/recovery.md are there. Leader only judges when to propose one; what it knows
 // of who is alive is in its memory and dies with its leadership. Neither reads a clock: time
 // comes in with events, in nanoseconds.
 //

@@ -106,7 +106,7 @@ var Knobs = []Knob{
 		field: func(c *Config) any { return &c.ReplGrace }},
 	{Name: "osd_heartbeat", Group: "Times", Unit: "s", Def: "1s", Min: "100ms", Max: "1m", Doc: "Period of pings between OSDs. A peer is reported after four silent periods.",
 		field: func(c *Config) any { return &c.OSDHeartbeat }},
-	{Name: "osd_down_grace", Group: "Times", Unit: "s", Def: "5s", Min: "500ms", Max: "10m", Doc: "Time from failure reports to marking an OSD down.",
+	{Name: "osd_down_grace", Group: "Times", Unit: "s", Def: "5s", Min: "500ms", Max: "10m", Doc: "Silence before the monitors mark an OSD down. Values below 3s count as 3s. Reports from its peers act at once.",
 		field: func(c *Config) any { return &c.DownGrace }},
 	{Name: "osd_drop_grace", Group: "Times", Unit: "s", Def: "2s", Min: "100ms", Max: "10m", Doc: "Time before a down OSD leaves its in-sync sets. Writes wait meanwhile. Longer values avoid recovery after short restarts.",
 		field: func(c *Config) any { return &c.DropGrace }},
@@ -118,7 +118,7 @@ var Knobs = []Knob{
 		field: func(c *Config) any { return &c.BalanceEvery }},
 	{Name: "mon_election", Group: "Times", Unit: "s", Def: "1s", Min: "100ms", Max: "30s", Doc: "Election timeout of the monitors. Allow at least ten round trips.",
 		field: func(c *Config) any { return &c.MonElection }},
-	{Name: "mds_recovery_budget", Group: "Times", Unit: "s", Def: "5s", Min: "1s", Max: "10m", Doc: "Target failover time of a rank. It bounds journal length and dirty state. Only the default is accepted.",
+	{Name: "mds_recovery_budget", Group: "Times", Unit: "s", Def: "5s", Min: "1s", Max: "10m", Doc: "Target failover time of a rank. It has no effect, and only the default is accepted.",
 		field: func(c *Config) any { return &c.RecoveryBudget }},
 
 	{Name: "dirty_expire", Group: "Client", Unit: "s", Def: "1s", Min: "10ms", Max: "1m", Doc: "Longest time a mount buffers a write. Write-back starts at half of it.",

@@ -7,32 +7,57 @@ import (
 	"testing"
 )
 
+const idPattern = `(?:[A-Z]|ES|SO|TR|XP)\d\d?s?|Q-[a-z]|X-\d|ES|FW|LS|WA`
+
 var (
-	ruleID = regexp.MustCompile(`\b((?:[A-Z]|ES|SO|TR|XP)\d\d?s?|Q-[a-z]|ES|FW|LS|WA)\b`)
-	// A bare number counts as a section where it stands alone in parentheses or opens the comment.
-	sectionID = regexp.MustCompile(`(?:§|\bsection |\breference )(\d+(?:\.\d+)?)|(?:^|\()([1-5]\.\d\d?)[):,]`)
+	ruleID = regexp.MustCompile(`\b(` + idPattern + `)\b`)
+	// A message cites a rule at its start or end.
+	messageID = regexp.MustCompile(`"(` + idPattern + `): |\((` + idPattern + `)\)"|§(\d+(?:\.\d+)?)`)
+	sectionID = regexp.MustCompile(`(?:§|\b[Ss]ections? |\breference )(\d+(?:\.\d+)?)` +
+		`(?:(?:–| and )(\d+(?:\.\d+)?))?|(?:^|\()([1-5]\.\d\d?)[):,]`)
+	// In metadata code any number such as 4.7 is a section, unless it is a version or a quantity.
+	bareSection = regexp.MustCompile(`(?:^|[ (])([1-5]\.[1-9]\d?)(?:[\s):,;]|\.\s|\.?$)`)
+	notSection  = regexp.MustCompile(`(?i)\b(linux|kernels?|before|since|go|pg) [\d.]+|` +
+		`[\d.]+ (%|([mµn]?s|[kmg]i?b|times)\b)`)
 	boldID    = regexp.MustCompile(`\*\*§?([\w.-]+)\*\*`)
 	headingID = regexp.MustCompile(`(?m)^#+ .*\(§([\d.]+)\)$`)
 )
 
 // notRules look like ids and are none.
-var notRules = []string{"4.18"} // a Linux version
+var notRules = []string{"4.18", "J2"} // a Linux version; a journal write in a trace
 
-func citations(text string) (ids []string) {
+// groups returns the non-empty groups of every match.
+func groups(re *regexp.Regexp, text string) (found []string) {
+	for _, m := range re.FindAllStringSubmatch(text, -1) {
+		found = append(found, slices.DeleteFunc(m[1:], func(g string) bool { return g == "" })...)
+	}
+	return found
+}
+
+// citations returns the sorted ids and sections that a file's comments and messages cite.
+func citations(file, text string) (ids []string) {
+	dir, _, _ := strings.Cut(file, "/")
+	metadata := slices.Contains([]string{"caps", "client", "locker", "mds", "wire"}, dir)
 	for line := range strings.Lines(text) {
-		c, ok := strings.CutPrefix(line, "# ")
-		if !ok {
-			_, c, _ = strings.Cut(line, "// ")
+		code, comment, _ := strings.Cut(line, "//")
+		if c, ok := strings.CutPrefix(line, "# "); ok {
+			code, comment = "", c
 		}
-		if !strings.ContainsAny(c, "0123456789QSW") { // in every id; the patterns are slow
+		if strings.Contains(code, `"`) {
+			ids = append(ids, groups(messageID, code)...)
+		}
+		if !strings.ContainsAny(comment, "0123456789QSW") { // in every id; the patterns are slow
 			continue
 		}
-		ids = append(ids, captures(ruleID, c)...)
-		for _, m := range sectionID.FindAllStringSubmatch(c, -1) {
-			ids = append(ids, m[1]+m[2])
+		comment = strings.TrimSpace(comment)
+		ids = append(ids, groups(ruleID, comment)...)
+		ids = append(ids, groups(sectionID, comment)...)
+		if metadata {
+			ids = append(ids, groups(bareSection, notSection.ReplaceAllString(comment, ""))...)
 		}
 	}
-	return ids
+	slices.Sort(ids)
+	return slices.Compact(ids)
 }
 
 // rulePages names the pages whose ids a file may cite. Ids such as R1 and M1 exist in more than
@@ -43,6 +68,10 @@ func rulePages(file string) []string {
 		return []string{"replication", "store"}
 	case dir == "locker" || dir == "caps":
 		return []string{"locks", "caps", "recovery", "ranks"}
+	case dir == "mon":
+		return []string{"replication", "recovery"}
+	case dir == "mds" || dir == "client" || dir == "fuse":
+		return []string{"locks", "caps", "recovery", "ranks", "frags", "data", "kernel"}
 	}
 	return nil // any
 }
@@ -59,7 +88,7 @@ func TestCitedRulesAreDefined(t *testing.T) {
 	for file, text := range sources(t) {
 		allowed := rulePages(file)
 		applies := func(page string) bool { return allowed == nil || slices.Contains(allowed, page) }
-		for _, id := range citations(text) {
+		for _, id := range citations(file, text) {
 			if !slices.ContainsFunc(definedIn[id], applies) && !slices.Contains(notRules, id) {
 				t.Errorf("%s cites %s: define it as **%[2]s** under docs/internals %v", file, id, allowed)
 			}
@@ -68,8 +97,16 @@ func TestCitedRulesAreDefined(t *testing.T) {
 }
 
 func TestCitationsAreRecognized(t *testing.T) {
-	got := citations("x := R3 // ES7, Q-e and LS (4.13); see §6.3, for 1.5 s\n# 4.7: B5")
-	if want := []string{"ES7", "Q-e", "LS", "4.13", "6.3", "B5", "4.7"}; !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
+	for text, want := range map[string]string{
+		"x := R3 // ES7, Q-e and LS (4.13)":        "4.13 ES7 LS Q-e",
+		"# 4.7: B5":                                "4.7 B5",
+		"//\tX-1, sections 6 and 7, §2.2–2.7":      "2.2 2.7 6 7 X-1",
+		"// 4.6 counts none; step 4 of 4.5.":       "4.5 4.6",
+		"// for 1.5 s on kernels before 5.13":      "",
+		`f("I1: lost", "stays (M3)", "DESIGN §1")`: "1 I1 M3",
+	} {
+		if got := strings.Join(citations("mds/a.go", text), " "); got != want {
+			t.Errorf("%q cites %q, want %q", text, got, want)
+		}
 	}
 }
