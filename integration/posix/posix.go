@@ -81,7 +81,7 @@ var Beyond = []Check{
 	{"a copy keeps its holes", copyKeepsHoles},
 	{"what shifts bytes is refused", shiftsRefused},
 	{"ioctls are refused", noIoctls},
-	{"RENAME_WHITEOUT is refused", whiteout},
+	{"RENAME_WHITEOUT leaves a whiteout", whiteout},
 }
 
 // Run runs each of the checks in its own directory below dir.

@@ -302,13 +302,13 @@ func birth(t *testing.T, d string) {
 	}
 }
 
-// noIoctls: attributes of chattr and other ioctls are refused in a way that tools understand.
+// noIoctls: unsupported ioctls are refused in a way that tools understand.
 func noIoctls(t *testing.T, d string) {
 	write(t, d+"/f", "x")
 	for _, p := range []string{d + "/f", d} {
 		fd, err := unix.Open(p, unix.O_RDONLY, 0)
 		ok(t, err)
-		for _, req := range []uint{unix.FS_IOC_GETFLAGS, 0x80107601 /* FS_IOC_GETVERSION */, 0x5401 /* TCGETS */, 0x1234} {
+		for _, req := range []uint{0x80107601 /* FS_IOC_GETVERSION */, 0x5401 /* TCGETS */, 0x1234} {
 			var v [64]byte
 			_, _, e := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), uintptr(req), ptr8(&v[0]))
 			if e != syscall.ENOTTY && e != syscall.EOPNOTSUPP && e != syscall.EINVAL {
@@ -502,8 +502,13 @@ func stickyRename(t *testing.T, d string) {
 func whiteout(t *testing.T, d string) {
 	write(t, d+"/a", "A")
 	err := unix.Renameat2(unix.AT_FDCWD, d+"/a", unix.AT_FDCWD, d+"/b", unix.RENAME_WHITEOUT)
-	fails(t, "RENAME_WHITEOUT", err, syscall.EINVAL)
-	equal(t, "nothing moved", read(t, d+"/a"), "A")
+	ok(t, err)
+	equal(t, "the new name", read(t, d+"/b"), "A")
+	var st unix.Stat_t
+	ok(t, unix.Lstat(d+"/a", &st))
+	if st.Mode != unix.S_IFCHR || st.Rdev != 0 {
+		t.Errorf("the old name has mode %#o and device %d, want a whiteout", st.Mode, st.Rdev)
+	}
 }
 
 func tmpfileRules(t *testing.T, d string) {
