@@ -10,6 +10,14 @@ PLAIN := ./caps/... ./wire/... ./locker/... ./clustermap/... ./crush/... ./journ
 plain = $(filter-out $(shell $(GO) list ./integration),$(shell $(GO) list -e $(PLAIN)))
 raced = $(filter-out $(shell $(GO) list -e $(PLAIN)),$(shell $(GO) list -e ./...))
 race  = $(if $(shell [ "$$($(GO) env CGO_ENABLED)" = 1 ] && $$($(GO) env CC) -E -include stdlib.h - </dev/null >/dev/null 2>&1 && echo yes),-race)
+# These sweeps take minutes with the race detector: make test runs them without it, make race with it.
+SWEEPS   := Test(CrashAtEveryIO|ADayOfChurn|WhatIsMadeReady|FsckNamesWhatIsWrong)
+SWEEPS_IN = $(sort $(dir $(shell grep -rlE --include='*_test.go' '^func $(SWEEPS)' .)))
+
+# The compiler and the simulations otherwise spend much of their time collecting small heaps.
+build unit test-binaries lint compat check: export GOGC ?= 400
+# make check runs vet.
+GOTEST = $(GO) test -vet=off -timeout 20m
 
 # The targets that run cluster tests take RUN=regexp to select tests, JOBS=n, and V=1 for all output.
 export RUN JOBS V
@@ -33,14 +41,18 @@ install: build ## the program in PREFIX/bin, and the helper of mount(8) in /sbin
 test: unit integration ## everything due on every change
 
 .NOTPARALLEL:
-.PHONY: unit integration test-binaries differential kernel-test kernel-test-short
+.PHONY: unit race integration test-binaries differential kernel-test kernel-test-short
 unit: ## every package but the cluster tests
-	$(GO) test -timeout 20m $(plain)
+	$(GOTEST) $(plain)
+	$(GOTEST) -run '$(SWEEPS)' $(SWEEPS_IN)
 	@[ -n "$(race)" ] || { echo "skipped the race detector: apt-get install gcc libc6-dev"; [ "$$CI" != true ]; }
-	$(GO) test $(race) -timeout 20m $(raced)
+	$(GOTEST) $(race) -skip '$(SWEEPS)' $(raced)
+
+race: ## the sweeps with the race detector
+	$(GOTEST) -race -run '$(SWEEPS)' $(SWEEPS_IN)
 
 test-binaries: build
-	$(GO) test -c -o bin/integration.test ./integration
+	$(GO) test -vet=off -c -o bin/integration.test ./integration
 	$(GO) build -o bin/testrun ./integration/internal/testrun
 	.ci/release-binary || [ $$? = 3 ]
 
@@ -95,12 +107,12 @@ fuzz: ## every fuzz target for FUZZTIME
 
 SIM ?= ./sim/...
 sim: ## OSDs and monitors (200 000 runs), ranks and clients under faults, from seeds, on all cores; SEEDS=n FROM=n for others, SIM=./sim/mdsim for one
-	CAPSTAN_SIM_LONG=1 $(if $(SEEDS),CAPSTAN_SIM_SEEDS=$(SEEDS)) $(if $(FROM),CAPSTAN_SIM_FROM=$(FROM)) $(GO) test -count=1 -v -timeout 0 $(SIM) | \
+	CAPSTAN_SIM_LONG=1 $(if $(SEEDS),CAPSTAN_SIM_SEEDS=$(SEEDS)) $(if $(FROM),CAPSTAN_SIM_FROM=$(FROM)) $(GO) test -vet=off -count=1 -v -timeout 0 $(SIM) | \
 	  awk '/^=== /{next} {print} /TOTAL|^(ok|FAIL|--- FAIL)/{all=all "\n" $$0} END{print all}'
 
 .PHONY: sim-seeds
 sim-seeds: ## find and record a new seed for each seeded bug of sim/mdsim that its seed has stopped catching
-	CAPSTAN_SIM_PIN=1 CAPSTAN_SIM_SEEDS=5000 $(GO) test -count=1 -timeout 0 -run TestSeededFaultsAreCaught ./sim/mdsim
+	CAPSTAN_SIM_PIN=1 CAPSTAN_SIM_SEEDS=5000 $(GO) test -vet=off -count=1 -timeout 0 -run TestSeededFaultsAreCaught ./sim/mdsim
 
 diagrams docs: ## pages that come out of tables
 	$(GO) run ./cmd/capstan config --docs > docs/reference/config.md
@@ -110,4 +122,4 @@ diagrams docs: ## pages that come out of tables
 
 .PHONY: explore
 explore: ## every state of all lock worlds, with counts: about an hour on one core, 8 GB
-	CAPSTAN_EXPLORE=1 $(GO) test -count=1 -v -timeout 3h -parallel 2 -run 'Explore|Crowd|Ranks' ./locker
+	CAPSTAN_EXPLORE=1 $(GO) test -vet=off -count=1 -v -timeout 3h -parallel 2 -run 'Explore|Crowd|Ranks' ./locker
