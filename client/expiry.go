@@ -99,7 +99,9 @@ func (c *Client) revalidateNames(n Namer, r Revalidator, dir *Inode, names []str
 		mv := c.lastRename(dir)
 		if mv != nil && (slices.Contains(names, mv.names[0]) || slices.Contains(names, mv.names[1])) {
 			for i := 0; i < len(mv.dirs) && !mv.call.ended(); i++ {
-				c.awaitAnswers(n, mv.dirs[i], mv.names[i])
+				if !c.awaitAnswers(n, mv.dirs[i], mv.names[i]) {
+					continue
+				}
 				if err := r.Revalidate(mv.dirs[i].ino, mv.names[i:i+1], stop); err != nil {
 					return err
 				}
@@ -121,17 +123,19 @@ func (c *Client) lastRename(dir *Inode) *ownRename {
 	return dir.dir.told.rename
 }
 
-// awaitAnswers waits until the kernel has applied every timeout that was given for a name.
-func (c *Client) awaitAnswers(n Namer, dir *Inode, name string) {
+// awaitAnswers waits until the kernel has applied every timeout that was given for a name, and
+// reports whether there is one.
+func (c *Client) awaitAnswers(n Namer, dir *Inode, name string) bool {
 	c.mu.Lock()
 	t := &dir.dir.told
 	t.expiring++
 	for t.writing > 0 && c.unlockedWait(dir.changed.wait()) {
 	}
 	t.expiring--
-	threads := t.of(name)
+	threads, timed := t.of(name), t.tracks(name)
 	c.unlockFlush()
 	c.tookIn(n, dir.ino, threads)
+	return timed
 }
 
 // TrustedIno returns the inode that the kernel has under a name with a timeout, or 0.
@@ -171,6 +175,23 @@ func (c *Client) CachedEntry(ino wire.Ino, isDir bool) (Entry, error) {
 	e := Entry{Ino: ino, Attr: c.attrOf(in)}
 	e.Attr.TTL = 0
 	return e, nil
+}
+
+// CachedXattr returns the last known value of an xattr, and whether it is sure to be current.
+func (c *Client) CachedXattr(ino wire.Ino, name string) (value []byte, current bool, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	in := c.inodes[ino]
+	if in == nil {
+		return nil, false, eSTALE
+	}
+	current = c.mayAttr(in, wire.MaskXattr) != NoRight
+	for _, x := range in.xattrs {
+		if x.Key == name {
+			return x.Val, current, nil
+		}
+	}
+	return nil, current, eNODATA
 }
 
 // bind records the inode behind a name that gets a timeout.

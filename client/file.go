@@ -184,6 +184,9 @@ func (f *File) lost() error {
 func (c *Client) Fsync(k *Caller, f *File) error {
 	c.mu.Lock()
 	defer c.unlockFlush()
+	if err := c.syncMapping(k, f.in); err != nil {
+		return err
+	}
 	return c.fsync(k, f)
 }
 

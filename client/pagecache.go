@@ -69,10 +69,10 @@ type mapping struct {
 
 	// Current bases are evicted without their pages, which then must not outlive Fb.
 	baseless    uint64 // fills at the last such eviction
-	baselessGen uint64 // Client.gen then
+	baselessGen uint64 // Client.gen then; 0: they have outlived it
 
-	revoking bool // a revoke waits for the pages
-	waiting  int  // write-backs that wait for Fw
+	waiting int // write-backs that wait for Fw
+	asking  int // writes through the page cache whose permission check waits for the rank
 }
 
 // pageIO is a READ into the page cache, or a change of the file, in progress.
@@ -89,7 +89,7 @@ func (r byteRange) overlaps(o byteRange) bool { return r.off < o.end && o.off < 
 func (m *mapping) mayBeDirty() bool  { return m != nil && m.fills > m.flushed }
 func (m *mapping) hasBaseless() bool { return m != nil && m.baseless > m.flushed }
 
-// lost reports whether pages without a base have outlived the session.
+// lost reports whether pages without a base have outlived Fb.
 func (m *mapping) lost() bool { return m.hasBaseless() && m.baselessGen != m.in.c.gen }
 
 // exclusive returns the present epoch, or 0 if other hosts may change the file.
@@ -173,7 +173,7 @@ func (c *Client) releasePages(in *Inode) {
 
 // notePageFill records that the kernel is about to have new pages.
 func (c *Client) notePageFill(in *Inode) {
-	in.pages = true
+	in.known, in.pages = true, true
 	in.paged++
 	if in.mapping != nil {
 		in.mapping.fills++
@@ -190,7 +190,7 @@ func (c *Client) needForPages(k *Caller, in *Inode, bit caps.Bits) error {
 	if c.pages.pager == nil {
 		return nil
 	}
-	return c.needUnless(k, in, nil, bit, false, func() bool { return in.mapping != nil && in.mapping.revoking })
+	return c.needUnless(k, in, nil, bit, false, func() bool { return in.paging.revoking })
 }
 
 // readPages reads for the page cache and records the bases.

@@ -59,15 +59,14 @@ func (c *Client) AfterLock(k *Caller, f *File) error {
 	c.mu.Lock()
 	defer c.unlockFlush()
 	return c.eachShared(func(in *Inode) error {
+		var err error
 		if (in.opens.app > 0 || in == f.in) && in.hasStaleSize() {
-			if err := c.refreshSize(k, in); err != nil {
-				return err
-			}
+			err = c.refreshSize(k, in)
 		}
-		if !in.hasStalePages() {
-			return nil
+		if in.hasStalePages() {
+			err = errors.Join(err, c.flushPages(k, in))
 		}
-		return c.flushPages(k, in)
+		return err
 	})
 }
 
@@ -89,6 +88,15 @@ func (c *Client) BeforeUnlock(k *Caller) error {
 func (c *Client) flushPages(k *Caller, in *Inode) error {
 	k.why = reason{kind: waitKernel, ino: in.ino}
 	return c.await(k, c.dropPages(in, wholeFile))
+}
+
+// syncMapping drops, at an msync, the pages that other hosts can outdate without notice. A later store
+// that equals such a page would not be seen as a change.
+func (c *Client) syncMapping(k *Caller, in *Inode) error {
+	if !in.mapping.mayBeDirty() || !in.hasStalePages() || in.mapping.writeBacks == 0 {
+		return nil
+	}
+	return c.flushPages(k, in)
 }
 
 // announcePages makes other hosts drop their pages after a write-back without Fw.

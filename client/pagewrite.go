@@ -15,6 +15,34 @@ import (
 // A file changes in three ways, and each keeps the page bases true: past the page cache, through
 // it, and by write-back of mapped pages.
 
+// checkWrite applies the inode's flags to a write and removes the file's privileges. A write through
+// the page cache may hold a page that a revoke waits for, so that one learns if it asks the rank.
+func (c *Client) checkWrite(k *Caller, f *File, fl WriteFlags) error {
+	in := f.in
+	if m := in.mapping; m != nil && fl.Cached {
+		const setID = syscall.S_ISUID | syscall.S_ISGID
+		if in.cap.job && in.cap.implemented.Has(caps.AuthShared) && in.flags == 0 && in.attr.Mode&setID == 0 {
+			return nil // the kernel has removed file capabilities itself
+		}
+		m.asking++
+		defer func() { m.asking-- }()
+		if in.paging.revoking {
+			in.changed.wake()
+		}
+	}
+	if err := c.permitWrite(k, f, fl); err != nil || fl.FromMmap {
+		return err
+	}
+	return c.killFileCaps(k, f)
+}
+
+// pagesWaitForRank reports whether a revoke should leave the pages to their bases, because a write
+// that may hold one waits for the rank.
+func (in *Inode) pagesWaitForRank(m *mapping) bool {
+	admitted := in.cap.issued.Has(caps.FileWr|caps.FileExcl) && in.usable()
+	return in.parked > m.waiting && !admitted || m.asking > 0 && !m.hasBaseless()
+}
+
 // writeWithPages writes the data of a write(), and keeps the kernel's pages and size in step.
 func (c *Client) writeWithPages(k *Caller, f *File, data []byte, off uint64, fl WriteFlags) error {
 	in, end := f.in, off+uint64(len(data))
@@ -249,7 +277,7 @@ func (c *Client) storedPages(in *Inode, off, end uint64) {
 func (c *Client) growMapped(k *Caller, in *Inode, s SetAttr) (bool, error) {
 	const implied = wire.SetMtimeNow | wire.SetKillSuid
 	size := s.Attr.Size
-	if !in.mapping.hasBaseless() || s.Set&^implied != wire.SetSize || size < in.attr.Size ||
+	if !in.mapping.hasBaseless() || s.Set&^implied != wire.SetSize || size < in.attr.Size || in.flags != 0 ||
 		!in.cap.issued.Has(caps.FileExcl|caps.FileWr) || in.attr.Mode&(syscall.S_ISUID|syscall.S_ISGID) != 0 {
 		return false, nil
 	}

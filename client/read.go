@@ -13,8 +13,8 @@ import (
 func (c *Client) Read(k *Caller, f *File, off uint64, n int) ([]byte, error) {
 	c.mu.Lock()
 	defer c.unlockFlush()
-	if f.Direct && f.in.mapping.mayBeDirty() && c.cachePolicy() == CacheMappable {
-		c.dropPagesBriefly(f.in, byteRange{off, off + uint64(n)}) // newer kernels write them back
+	if f.Direct && f.in.mapping.mayBeDirty() && c.cachePolicy() == CacheMappable || c.pages.pager != nil && f.in.oldPages {
+		c.dropPagesBriefly(f.in, byteRange{off, off + uint64(n)}) // mappings then agree with the read
 	}
 	return c.readLocked(k, f, off, n, c.pages.pager == nil && !f.Direct)
 }
@@ -69,6 +69,7 @@ type paging struct {
 	fewer      event
 	learn      []uint32 // threads that were answered that the file is shorter
 	waits      bool     // somebody waits for such threads
+	revoking   bool     // a revoke waits for the pages
 }
 
 // read: a READ for the page cache does not wait for Fc (B3): without Fc its pages are marked

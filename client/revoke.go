@@ -177,14 +177,14 @@ func (c *Client) invalidatePages(in *Inode, n Notifier) {
 	}
 	ino, m := in.ino, cmp.Or(in.mapping, &mapping{})
 	done, written := c.dropPages(in, wholeFile), m.writeBacks
-	m.revoking = true
-	defer func() { m.revoking = false }()
+	in.paging.revoking = true
+	defer func() { in.paging.revoking = false }()
 	in.changed.wake()
 	// A page READ waits for nobody now and a WRITE is admitted; the bound is against a kernel
 	// that locks more than we know of.
 	limit := time.NewTimer(dropLimit)
 	defer limit.Stop()
-	for in.cutting == 0 && (in.parked <= m.waiting || in.cap.issued.Has(caps.FileWr|caps.FileExcl) && in.usable()) {
+	for in.cutting == 0 && !in.pagesWaitForRank(m) {
 		ch := in.changed.wait()
 		c.unlockFlush()
 		select {
@@ -195,11 +195,12 @@ func (c *Client) invalidatePages(in *Inode, n Notifier) {
 			c.mu.Lock()
 		case <-limit.C:
 			c.mu.Lock()
-			if m.hasBaseless() && m.writeBacks > written {
+			if m.hasBaseless() && (m.writeBacks > written || in.nwr > 0) {
 				written = m.writeBacks
 				limit.Reset(dropLimit)
 				continue
 			}
+			m.baselessGen = 0
 			c.log.Warn().Stringer("ino", ino).Msg("page invalidation is stuck in the kernel; the revoke goes on without it")
 			return
 		case <-c.closed:

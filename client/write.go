@@ -39,7 +39,7 @@ func (c *Client) Write(k *Caller, f *File, data []byte, off uint64, fl WriteFlag
 	if !in.isReg() || in.osize == 0 {
 		return 0, syscall.EINVAL
 	}
-	if err := c.permitWrite(k, f, fl); err != nil {
+	if err := c.checkWrite(k, f, fl); err != nil {
 		return 0, err
 	}
 	if fl.FromMmap {
@@ -47,9 +47,6 @@ func (c *Client) Write(k *Caller, f *File, data []byte, off uint64, fl WriteFlag
 			return 0, err
 		}
 		return len(data), nil
-	}
-	if err := c.killFileCaps(k, f); err != nil {
-		return 0, err
 	}
 	if fl.Append {
 		if !f.app { // F_SETFL O_APPEND after the open

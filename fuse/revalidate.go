@@ -206,6 +206,19 @@ func (r *revalidator) getAttr(w *ownWalk, node uint64, out *fuse.AttrOut) fuse.S
 	return status(err)
 }
 
+// getACL serves the permission check of a walk. An invalidation before the reply keeps the kernel
+// from caching an ACL that may be old.
+func (r *revalidator) getACL(node uint64, name string, dest []byte) (uint32, fuse.Status) {
+	acl, current, err := r.fs.c.CachedXattr(r.fs.ino(node), name)
+	if !current {
+		(&notifier{dev: r.fs.dev}).inode(node, -1)
+	}
+	if err != nil {
+		return 0, status(err)
+	}
+	return fit(acl, dest)
+}
+
 // lookup confirms what the kernel has under a name, without a timeout.
 func (r *revalidator) lookup(w *ownWalk, at place, out *fuse.EntryOut) fuse.Status {
 	node, isDir := r.fs.places.nodeAt(at)

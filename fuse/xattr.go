@@ -15,6 +15,9 @@ func fit(val, dest []byte) (uint32, fuse.Status) {
 }
 
 func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, name string, dest []byte) (uint32, fuse.Status) {
+	if fs.own.walkOf(h) != nil {
+		return fs.own.getACL(h.NodeId, name, dest)
+	}
 	if name == ticketXattr {
 		if t := fs.ticketOf(fs.ino(h.NodeId), h.Pid); t != 0 {
 			return fit(strconv.AppendUint(nil, t, 10), dest)

@@ -154,6 +154,32 @@ func TestMappedStoreAfterAnotherChange(t *testing.T) {
 	}
 }
 
+// The file is never opened or stat'ed by name on the host that creates it.
+func TestMappedStoreToANewFile(t *testing.T) {
+	c := harness.Up(t)
+	path := hostPair{c.Mount(), c.Mount()}.join("f")
+	fd, err := unix.Open(path[0], unix.O_CREAT|unix.O_RDWR|unix.O_CLOEXEC, 0o644)
+	must(t, err)
+	defer func() { must(t, unix.Close(fd)) }()
+	_, err = unix.Write(fd, []byte{0})
+	must(t, err)
+	m, err := unix.Mmap(fd, 0, 1, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	must(t, err)
+	defer func() { must(t, unix.Munmap(m)) }()
+	must(t, unix.Flock(fd, unix.LOCK_EX|unix.LOCK_NB))
+	m[0] = 1
+	must(t, unix.Flock(fd, unix.LOCK_UN))
+	other, got := openUntilEnd(t, path[1], os.O_RDWR), make([]byte, 1)
+	for round := range 4 {
+		if _, err := other.ReadAt(got, 0); err != nil || got[0] != 1 {
+			t.Fatalf("round %d: the other host reads %d, %v; want 1", round, got[0], err)
+		}
+		_, err = other.WriteAt([]byte{2}, 0)
+		m[0] = 1
+		must(t, errors.Join(err, unix.Msync(m, unix.MS_SYNC)))
+	}
+}
+
 func TestMappedCounterUnderALock(t *testing.T) {
 	c := harness.Up(t)
 	mounts := hostPair{c.Mount(), c.Mount()}

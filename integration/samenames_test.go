@@ -64,6 +64,7 @@ func TestCrossedChangesWaitForNoTimer(t *testing.T) {
 	for i := range rounds {
 		dir := mounts.join(fmt.Sprint(i))[0]
 		must(t, errors.Join(os.Mkdir(dir, 0o755), os.WriteFile(dir+"/0", nil, 0o644), os.WriteFile(dir+"/1", nil, 0o644)))
+		must(t, os.Chown(dir, i%3, 0)) // the kernel reads the ACL of another user's directory
 	}
 	time.Sleep(time.Second) // names get timeouts only in a quiet directory
 	for i := range rounds {
