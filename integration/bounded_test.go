@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -89,16 +90,23 @@ func TestRecalledCapsComeBackWhileTheKernelKnowsTheInodes(t *testing.T) {
 		a, b := c.Mount(), c.Mount()
 		must(t, errors.Join(os.Mkdir(a+"/kept", 0o755), os.Mkdir(a+"/removed", 0o750)))
 		kept, removed := openOPath(t, a+"/kept"), openOPath(t, a+"/removed")
+		must(t, fill(a+"/files", 1))
 		purged := awaitPurge(t, c, a+"/removed")
-		for i := range 25 {
-			dir := filepath.Join(a, fmt.Sprint(i), strings.Repeat("d/", 45))
-			must(t, os.MkdirAll(dir, 0o755))
-			must(t, fill(dir+"/files", 45))
+		for i := range 370 {
+			must(t, os.MkdirAll(filepath.Join(a, fmt.Sprint(i), "d/d"), 0o755))
 		}
-		limit := 1010 * len(rankUsages(t, c))
 		within(t, 30, "caps are given back", func() bool {
-			return sumOverRanks(t, c, func(u rankUsage) int { return u.Memory.Caps }) <= limit
+			return !slices.ContainsFunc(rankUsages(t, c), func(u rankUsage) bool { return u.Memory.Caps > 1010 })
 		})
+		if os.Getenv("CAPSTAN_TEST_RANKS") == "" { // with several, its rank may be under the limit
+			within(t, 30, "the oldest file's cap is given back", func() bool {
+				return !strings.Contains(c.Must("caps", "/files/file-0"), a)
+			})
+		}
+		must(t, os.WriteFile(b+"/files/file-0", []byte("new"), 0o644))
+		if data, err := os.ReadFile(a + "/files/file-0"); string(data) != "new" {
+			t.Errorf("after another host's write the file reads %q, %v", data, err)
+		}
 
 		must(t, errors.Join(os.Chmod(b+"/kept", 0o711), os.WriteFile(b+"/kept/new", nil, 0o644), os.Remove(b+"/removed")))
 		var st unix.Stat_t

@@ -211,6 +211,7 @@ func (r *Rank) onCapBusy(s *session, m *wire.CapBusy) {
 	}
 	if rec := in.ledger.Get(s.client()); rec != nil && rec.Revoking() && rec.AskedTwice {
 		r.busy[rec] = busy{m.PG, r.now}
+		r.probeJournal()
 		r.nextSession = soonest(r.nextSession, r.now+r.deadline()/20)
 	}
 }

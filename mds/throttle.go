@@ -124,6 +124,14 @@ func (r *Rank) watchJournal() {
 	}
 }
 
+// probeJournal gives an idle journal something to commit, so that watchJournal can confirm a client's
+// report that the OSDs do not answer.
+func (r *Rank) probeJournal() {
+	if r.state == stateActive && r.jw.End() == r.durablePos {
+		r.submit(r.newEntry())
+	}
+}
+
 // extendDeadline restarts the deadline of a revoke if the journal lagged while it ran. The revoke
 // may still be queued behind a reply that waits for the journal, and the client's flush needs the
 // same OSDs. A client that does not renew its session gets no extension.

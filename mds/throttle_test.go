@@ -185,3 +185,25 @@ func TestMissingNamesAreDroppedDuringAFlush(t *testing.T) {
 		}
 	})
 }
+
+// The map still shows the OSDs as up, and the rank has nothing to journal.
+func TestClientWhoseFlushStallsIsNotEvicted(t *testing.T) {
+	withRanks(t, func(t *testing.T, n int) {
+		w, a, b, dir := lastRank(t, n, 1<<20)
+		shared := a.create(dir, "shared")
+		b.stat(shared)
+		w.rk.rest()
+		w.hold, b.keeps = true, shared
+		tid := a.ask(chmodRequest(shared))
+		for i := range uint64(40) {
+			a.post(0, &wire.Renew{Seq: i})
+			b.post(0, &wire.Renew{Seq: i})
+			b.post(0, &wire.CapBusy{Ino: shared})
+			w.quiet()
+			w.tick(1e9)
+		}
+		w.hold = false
+		b.drop(shared)
+		a.mustResume(tid)
+	})
+}
