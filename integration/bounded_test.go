@@ -4,7 +4,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -170,12 +172,21 @@ func TestStoppedOSDsThrottleUpdatesAndEvictNobody(t *testing.T) {
 		"--ranks", max("1", os.Getenv("CAPSTAN_TEST_RANKS"))))
 	a, b := c.Mount(), c.Mount()
 	must(t, os.WriteFile(a+"/updated", nil, 0o644))
-	f, err := os.Create(b + "/buffered")
+	// Files are open in other processes only: a child of this one would flush them when it starts.
+	writer := exec.Command("tee", b+"/buffered")
+	input, err := writer.StdinPipe()
+	must(t, errors.Join(err, writer.Start()))
+	_, err = io.WriteString(input, "da")
 	must(t, err)
-	must(t, f.Sync())
+	within(t, 30, "the first write", func() bool {
+		st, err := os.Stat(b + "/buffered")
+		return err == nil && st.Size() == 2
+	})
+	c.Must("sync", a)
+	c.Must("sync", b)
 	signalOSDs(t, c, syscall.SIGSTOP)
 	defer signalOSDs(t, c, syscall.SIGCONT)
-	_, err = f.WriteString("data")
+	_, err = io.WriteString(input, "ta")
 	must(t, err)
 
 	var done atomic.Int64
@@ -193,7 +204,7 @@ func TestStoppedOSDsThrottleUpdatesAndEvictNobody(t *testing.T) {
 		return err != nil && strings.Contains(out, "RANK_THROTTLED")
 	})
 	work.Go(func() error { // needs a flush by the other mount
-		data, err := os.ReadFile(a + "/buffered")
+		data, err := exec.Command("cat", a+"/buffered").Output()
 		if err == nil && string(data) != "data" {
 			err = fmt.Errorf("read %q", data)
 		}
@@ -207,7 +218,7 @@ func TestStoppedOSDsThrottleUpdatesAndEvictNobody(t *testing.T) {
 		t.Errorf("why does not name the journal:\n%s", why)
 	}
 	signalOSDs(t, c, syscall.SIGCONT)
-	must(t, errors.Join(work.Wait(), f.Close()))
+	must(t, errors.Join(work.Wait(), input.Close(), writer.Wait()))
 	if n := sumOverRanks(t, c, func(u rankUsage) int { return int(u.Core.Evictions) }); n != 0 {
 		t.Errorf("%d evictions", n)
 	}

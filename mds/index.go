@@ -100,6 +100,12 @@ func (r *Rank) openByIno(ino wire.Ino, done func(*inode)) {
 // in the index before that (checkpoint in exporttree.go), and the line of the directory itself before the
 // rank it comes from forgets that it went (indexWait); so a line may be old, but leads to the right rank.
 func (r *Rank) locate(ino wire.Ino, depth int, done func(place)) {
+	r.locateAbove(ino, depth, 0, done)
+}
+
+// locateAbove is one step of locate. Outdated index entries can form a cycle for a while, and a tree
+// can be of any depth, so a long walk ends only if it meets mark again (Brent's algorithm).
+func (r *Rank) locateAbove(ino wire.Ino, depth int, mark wire.Ino, done func(place)) {
 	if in := r.inodes[ino]; in != nil && !in.stub {
 		done(place{in: in})
 		return
@@ -113,7 +119,7 @@ func (r *Rank) locate(ino wire.Ino, depth int, done func(place)) {
 		done(nowhere)
 	}
 	switch m := r.moves[ino]; {
-	case depth > 4096:
+	case depth > 4096 && ino == mark:
 		done(nowhere)
 		return
 	case ino < wire.FirstFreeIno:
@@ -143,7 +149,10 @@ func (r *Rank) locate(ino wire.Ino, depth int, done func(place)) {
 			here()
 			return
 		}
-		r.locate(rec.Dir, depth+1, func(p place) {
+		if depth&(depth-1) == 0 {
+			mark = ino
+		}
+		r.locateAbove(rec.Dir, depth+1, mark, func(p place) {
 			if p.in == nil {
 				done(p)
 				return
