@@ -167,6 +167,9 @@ func signalOSDs(t *testing.T, c *harness.Cluster, sig syscall.Signal) {
 }
 
 func TestStoppedOSDsThrottleUpdatesAndEvictNobody(t *testing.T) {
+	if !long() {
+		t.Skip("long: CAPSTAN_REAL=1")
+	}
 	const deadline, updates = 2 * time.Second, 3000
 	c := harness.Up(t, harness.Args("--mds-cache-memory", "96MiB", "--revoke-deadline", deadline.String(),
 		"--ranks", max("1", os.Getenv("CAPSTAN_TEST_RANKS"))))

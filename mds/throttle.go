@@ -24,7 +24,7 @@ type throttle struct {
 
 	probe    journal.Pos // the end of the journal at probedAt
 	probedAt int64
-	laggedAt int64 // when a probe was last seen overdue
+	lagUntil int64 // when a probe was last seen overdue, plus a grace period
 }
 
 type heldUpdate struct {
@@ -120,7 +120,8 @@ func (r *Rank) watchJournal() {
 	case t.probe <= r.durablePos:
 		t.probe, t.probedAt = r.jw.End(), r.now
 	case r.now-t.probedAt > r.deadline()/4:
-		t.laggedAt = r.now
+		// After an outage the PGs of file data may recover later than those of the journal.
+		t.lagUntil = max(t.lagUntil, r.now+min(r.now-t.probedAt, r.validity()))
 	}
 }
 
@@ -137,7 +138,7 @@ func (r *Rank) probeJournal() {
 // same OSDs. A client that does not renew its session gets no extension.
 func (r *Rank) extendDeadline(a ask, s *session) bool {
 	r.watchJournal()
-	if s == nil || s.state != sessOpen || r.throttle.laggedAt < a.since {
+	if s == nil || s.state != sessOpen || r.throttle.lagUntil < a.since {
 		return false
 	}
 	if a.lease != nil {

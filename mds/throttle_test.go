@@ -145,7 +145,11 @@ func TestStalledJournalEvictsNobody(t *testing.T) {
 				t.Fatal("a client was evicted while the journal stalled")
 			}
 			w.hold = false
-			pass(25)
+			pass(22)
+			if b.evicted {
+				t.Fatal("a client was evicted in the grace period")
+			}
+			pass(20)
 			if a.wait(tid); b.evicted == answers {
 				t.Errorf("after the stall: answers %v, evicted %v", answers, b.evicted)
 			}
