@@ -75,11 +75,22 @@ func statFields(p program, i int, got, want trace) (fields []difference) {
 		add("btime", func(t trace, s stat) string { return t.describe(s.Btime) })
 	}
 	// The access time of a read may arrive late: await-atime checks it. Any lookup reads a symlink.
-	j := want.stepAt(w.Atime)
-	if read := j >= 0 && slices.Contains([]string{"pread", "contents", "readdir"}, p.steps[j].Op); !read && kind != unix.S_IFLNK {
+	if !p.mayRead(want.stepAt(w.Atime)) && !p.mayRead(got.stepAt(g.Atime)) && kind != unix.S_IFLNK {
 		add("atime", func(t trace, s stat) string { return t.describe(s.Atime) })
 	}
 	return fields
+}
+
+// mayRead reports whether step i may count as a read. A mount does not see reads from the page
+// cache, so it counts the open or the request for the size that precedes them.
+func (p program) mayRead(i int) bool {
+	if i < 0 {
+		return false
+	}
+	if s := p.steps[i]; s.Op == "open" {
+		return s.Flags&unix.O_ACCMODE != unix.O_WRONLY
+	}
+	return slices.Contains([]string{"pread", "contents", "readdir", "seek-end"}, p.steps[i].Op)
 }
 
 // mostAllocated bounds the space of any file at step i: a write touches at most two objects, and

@@ -29,6 +29,9 @@ type config struct {
 	verbose      bool
 }
 
+// live reports whether output is shown as it comes, rather than when its test ends.
+func (c config) live() bool { return c.verbose && c.jobs == 1 }
+
 func main() {
 	none := regexp.MustCompile("^$")
 	c := config{first: new(regexp.Regexp), alone: new(regexp.Regexp)}
@@ -122,7 +125,11 @@ func (c config) runEach(out *log.Logger, names []string, jobs int) []result {
 		slots <- struct{}{}
 		wg.Go(func() {
 			results[i] = c.runOne(name)
-			out.Print(results[i].report(c.verbose))
+			report := results[i].summary()
+			if !c.live() && (c.verbose || results[i].err != nil) {
+				report = results[i].output + report
+			}
+			out.Print(report)
 			<-slots
 		})
 	}

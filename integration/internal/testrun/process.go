@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
+	"os"
 	"os/exec"
 	"runtime"
 	"strings"
@@ -25,7 +27,11 @@ func (c config) runOne(name string) result {
 	}
 	var output bytes.Buffer
 	cmd := exec.Command(c.binary, "-test.v", "-test.paniconexit0", "-test.timeout=4h", "-test.run", pattern)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = c.dir, &output, &output
+	var w io.Writer = &output
+	if c.live() {
+		w = io.MultiWriter(&output, os.Stdout)
+	}
+	cmd.Dir, cmd.Stdout, cmd.Stderr = c.dir, w, w
 	// Linux divides the processors among sessions, and every daemon has its own.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 	cmd.WaitDelay = time.Minute // a child that hangs on a mount may hold the output open

@@ -71,16 +71,13 @@ func (r result) skips() (lines []string) {
 	return lines
 }
 
-func (r result) report(verbose bool) string {
-	status, details := "ok", ""
-	if verbose {
-		details = r.output
-	}
+func (r result) summary() string {
+	status, cause := "ok", ""
 	switch {
 	case r.err != nil:
-		status, details = "FAIL", fmt.Sprintf("%s%v\n", r.output, r.err)
+		status, cause = "FAIL", fmt.Sprintf(" (%v)", r.err)
 	case slices.Contains(r.tests(skipLine), r.name):
 		status = "skip"
 	}
-	return fmt.Sprintf("%s%-4s %6.1fs %s", details, status, r.took.Seconds(), r.name)
+	return fmt.Sprintf("%-4s %6.1fs %s%s", status, r.took.Seconds(), r.name, cause)
 }
