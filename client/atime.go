@@ -24,6 +24,7 @@ type atimeQueue struct {
 	pending map[wire.Ino]wire.AtimeUpdate
 	sending bool // sendAtimes runs or is scheduled
 	idle    event
+	timer   *time.Timer // runs sendAtimes
 }
 
 // Accessed records a read of ino: always with strict, else by the relatime rule.
@@ -75,7 +76,7 @@ func (s *session) queueAtime(u wire.AtimeUpdate) bool {
 	}
 	if q.pending[u.Ino] = u; !q.sending {
 		q.sending = true
-		time.AfterFunc(atimeDelay, s.sendAtimes)
+		q.timer = time.AfterFunc(atimeDelay, s.sendAtimes)
 	}
 	return true
 }
@@ -93,7 +94,7 @@ func (s *session) sendAtimes() {
 		}
 	}
 	if q.sending = len(q.pending) > 0; q.sending {
-		time.AfterFunc(atimeDelay, s.sendAtimes)
+		q.timer = time.AfterFunc(atimeDelay, s.sendAtimes)
 	}
 	q.idle.wake()
 }
@@ -125,7 +126,10 @@ func (s *session) sendAtimeBatch(batch []wire.AtimeUpdate) (again []wire.AtimeUp
 // syncAtimes waits for the round of batches under way, and for that of the reads queued so far.
 func (c *Client) syncAtimes(k *Caller) error {
 	for _, s := range slices.Clone(c.sessions) {
-		for round := 0; round < 2 && s.atimes.sending; round++ {
+		for round := 0; round < 2 && s.atimes.sending && s.state == sessOpen; round++ {
+			if s.atimes.timer.Stop() {
+				go s.sendAtimes()
+			}
 			k.why = reason{kind: waitSafe, rank: s.num}
 			if err := c.await(k, s.atimes.idle.wait()); err != nil {
 				return err
