@@ -56,7 +56,7 @@ func (c *Client) fetch(k *Caller, in *Inode, mask wire.AttrMask) error {
 		if err != nil {
 			return err
 		}
-		miss := mask
+		miss := mask & statMask // xattrs are asked for only to get their cap
 		if t := cl.reply.Target; t != nil {
 			miss &^= t.Valid
 		}
@@ -102,8 +102,12 @@ func (c *Client) getattr(k *Caller, ino wire.Ino, forStat bool, stale func(*Inod
 		}
 		defer c.keepAttr(in)
 	}
-	if c.mayAttr(in, statMask) == NoRight {
-		if err := c.fetch(k, in, statMask); err != nil {
+	mask := statMask
+	if !in.cap.issued.Has(caps.XattrShared) {
+		mask |= wire.MaskXattr // a change of xattrs moves ctime
+	}
+	if c.mayAttr(in, mask) == NoRight {
+		if err := c.fetch(k, in, mask); err != nil {
 			return Attr{}, err
 		}
 	}

@@ -227,11 +227,8 @@ func (c *Client) permitStranger(k *Caller, in *Inode, r *wire.Request) error {
 		return err
 	}
 	creds, f := k.creds(), in.permFile()
-	// Without HANDLE_KILLPRIV_V2 the kernel clears set-id bits in the name of whoever writes.
-	changed := (f.Mode ^ r.Attr.Mode) & 0o7777
-	clearsSetID := r.Set&^wire.SetCtime == wire.SetMode && changed&^(f.Mode&setIDBits) == 0
 	chowns := r.Set&(wire.SetUID|wire.SetGID) != 0 && creds.CapableOver(unix.CAP_CHOWN, f)
-	if !creds.Exact || creds.Owns(f) || clearsSetID || chowns {
+	if !creds.Exact || creds.Owns(f) || chowns {
 		return nil
 	}
 	return syscall.EPERM

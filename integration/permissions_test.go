@@ -207,7 +207,8 @@ func TestRemovalRaces(t *testing.T) {
 }
 
 func TestOwnershipRules(t *testing.T) {
-	runOnTwoMounts(t, twoMountCase{"setid", setIDBitsGoAsOnExt4}, twoMountCase{"chown", ownerChangedElsewhere})
+	runOnTwoMounts(t, twoMountCase{"setid", setIDBitsGoAsOnExt4}, twoMountCase{"chown", ownerChangedElsewhere},
+		twoMountCase{"ctime", xattrsMoveCtimeAfterChmod})
 }
 
 func ownerChangedElsewhere(t *testing.T, a, b string) {
@@ -279,4 +280,17 @@ func setIDBitsGoAsOnExt4(t *testing.T, a, b string) {
 	check("chgrp", firstUser, firstUser.id, func(p string) error { return unix.Chown(p, -1, firstUser.id) }, 0o6644, 0o644)
 	check("chgrp", teamMember, teamMember.id, func(p string) error { return unix.Chown(p, -1, teamMember.id) }, 0o6644, 0o2644)
 	check("empty chown", teamMember, teamMember.id, func(p string) error { return unix.Chown(p, -1, -1) }, 0o6755, 0o755)
+}
+
+func xattrsMoveCtimeAfterChmod(t *testing.T, a, b string) {
+	put(t, a+"f", "")
+	lstatOf(t, b+"f")
+	for round := range 3 {
+		must(t, unix.Chmod(b+"f", 0o600))
+		before := lstatOf(t, b+"f").Ctim
+		must(t, unix.Setxattr(a+"f", "user.x", []byte{byte(round)}, 0))
+		if lstatOf(t, b+"f").Ctim == before {
+			t.Errorf("round %d: ctime has not moved", round)
+		}
+	}
 }
