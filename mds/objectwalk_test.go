@@ -8,9 +8,9 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// listFile answers ObjList in short pages.
+// listFile answers ObjList page by page.
 func (w *world) listFile(first wire.ObjectID, op *wire.ObjOp) []wire.ObjResult {
-	const page = 50
+	const page = wire.MaxListed
 	file, _, _ := wire.ParseDataObject(first.Name)
 	l := wire.ObjListing{Next: op.Off + op.Len}
 	for id := range w.store {
