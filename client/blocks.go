@@ -29,11 +29,12 @@ type blockCache struct {
 
 	// A page that the kernel has read from a hole may be dirtied through a mapping without notice.
 	holePages, holePagesFlushed uint64
+	holePageRange               byteRange // covers those that were not flushed
 }
 
 // forget is called when the data has changed in a way that the count does not follow.
 func (b *blockCache) forget() {
-	*b = blockCache{version: b.version + 1, holePages: b.holePages, holePagesFlushed: b.holePagesFlushed}
+	*b = blockCache{version: b.version + 1, holePages: b.holePages, holePagesFlushed: b.holePagesFlushed, holePageRange: b.holePageRange}
 }
 
 // keepTotalOnly drops what only a writer needs.
@@ -134,7 +135,7 @@ func (c *Client) collectWrites(k *Caller, in *Inode) error {
 	if b := &in.blocks; in.mayHaveDirtyHoles() {
 		read := b.holePages
 		k.why = reason{kind: waitKernel, ino: in.ino}
-		if err := c.await(k, c.dropPages(in, wholeFile)); err != nil {
+		if err := c.await(k, c.dropPages(in, b.holePageRange)); err != nil {
 			return err
 		}
 		b.holePagesFlushed = max(b.holePagesFlushed, read)
@@ -196,20 +197,25 @@ func (c *Client) resolveBlocks(k *Caller, in *Inode, m *blockMap, size uint64) e
 var zeroBlock [blockBytes]byte
 
 // notePages looks for holes in what the kernel is about to get for its page cache. It takes the lock.
-func (c *Client) notePages(in *Inode, data []byte) {
+func (c *Client) notePages(in *Inode, off uint64, data []byte) {
 	for block := range slices.Chunk(data, blockBytes) {
 		if bytes.Equal(block, zeroBlock[:len(block)]) {
-			c.noteHolePage(in)
+			c.noteHolePage(in, byteRange{off, off + uint64(len(data))})
 			return
 		}
 	}
 }
 
-func (c *Client) noteHolePage(in *Inode) {
+func (c *Client) noteHolePage(in *Inode, r byteRange) {
 	c.mu.Lock()
 	before := in.mayHaveDirtyHoles()
 	if in.attr.Sparse || c.mayAttr(in, wire.MaskFile) == NoRight {
-		in.blocks.holePages++
+		b := &in.blocks
+		if b.hasHolePages() {
+			r = byteRange{min(r.off, b.holePageRange.off), max(r.end, b.holePageRange.end)}
+		}
+		b.holePageRange = r
+		b.holePages++
 	}
 	n, outdated := c.notifier, !before && in.mayHaveDirtyHoles() && in.attrUntil > c.now()
 	c.mu.Unlock()

@@ -28,7 +28,7 @@ func (c *Client) ReadPage(k *Caller, f *File, off uint64, n int) ([]byte, error)
 	turn := in.teaching.begun
 	b, err := c.readPages(k, f, off, n)
 	c.unlockFlush()
-	c.notePages(in, b)
+	c.notePages(in, off, b)
 	if err != nil || len(b) == n {
 		return b, err
 	}

@@ -80,6 +80,9 @@ func (c *Client) awaitRoom(k *Caller, in *Inode, off uint64, n int) (writeRoom, 
 			c.flushData(in)
 			return wait(c.wb.room.wait())
 		}
+		if ob != nil {
+			memory += min(ob.bytes, growMax) / 2 // spare capacity of an extent that the write extends
+		}
 		state, changed := c.granter().Space(in.objectOf(ob, idx), blockSpan(off, end), 2*uint64(max(c.dirtyLimit(), unbufferedMax)))
 		switch state {
 		case objecter.SpaceFull:
