@@ -240,6 +240,18 @@ func (c *Client) Lookup(k *Caller, dir wire.Ino, name string) (e Entry, err erro
 	if name == "." || name == ".." {
 		return c.lookupByNumber(k, dir, name)
 	}
+	// An inode of another rank may be removed between the name's reply and that rank's.
+	for range maxLookups {
+		if e, err = c.lookupName(k, dir, name); err != eSTALE {
+			break
+		}
+	}
+	return e, err
+}
+
+const maxLookups = 16
+
+func (c *Client) lookupName(k *Caller, dir wire.Ino, name string) (e Entry, err error) {
 	c.mu.Lock()
 	defer c.unlockFlush()
 	d, err := c.byIno(dir)

@@ -16,7 +16,32 @@ func (c *Client) Link(k *Caller, other, dir wire.Ino, name string) (Entry, error
 	if err := c.permitLink(k, other); err != nil {
 		return Entry{}, err
 	}
+	if err := c.stillLinked(k, other); err != nil {
+		return Entry{}, err
+	}
 	return c.nameOp(k, &wire.Request{Op: wire.OpLink, Ino: dir, Name: name, Other: other}, true)
+}
+
+// stillLinked refuses an open file whose last name another host has removed. The kernel would, but
+// goes by its cached link count. A file that never had a name (O_TMPFILE) may get one.
+func (c *Client) stillLinked(k *Caller, ino wire.Ino) error {
+	c.mu.Lock()
+	defer c.unlockFlush()
+	in := c.inodes[ino]
+	if in == nil || in.name == "" || !in.used() {
+		return nil
+	}
+	c.ref(in)
+	defer c.unref(in)
+	if c.mayAttr(in, wire.MaskLink) == NoRight {
+		if err := c.fetch(k, in, wire.MaskLink); err != nil {
+			return err
+		}
+	}
+	if in.attr.Nlink == 0 {
+		return eNOENT
+	}
+	return nil
 }
 
 // Unlink removes a name of anything but a directory.

@@ -65,7 +65,7 @@ func (c *Client) surrender(in *Inode) bool {
 	return true
 }
 
-// answerAsRemoved rewrites ESTALE for an inode whose cap was surrendered. Another host removed it
+// answerAsRemoved rewrites ESTALE for an inode that no cap kept. Another host removed it
 // and the rank purged it, but it may still be a working directory or behind an O_PATH descriptor.
 // As on a local file system it has its attributes, a link count of 0 and no entries.
 func (c *Client) answerAsRemoved(r *wire.Request, m *wire.Reply) {
@@ -73,8 +73,8 @@ func (c *Client) answerAsRemoved(r *wire.Request, m *wire.Reply) {
 		return
 	}
 	in := c.inodes[r.Ino]
-	if !in.surrendered() {
-		if c.inodes[r.NewDir].surrendered() {
+	if !in.mayBePurged() {
+		if c.inodes[r.NewDir].mayBePurged() {
 			m.Errno = uint32(eNOENT)
 		}
 		return
@@ -94,7 +94,10 @@ func (c *Client) answerAsRemoved(r *wire.Request, m *wire.Reply) {
 	}
 }
 
-func (in *Inode) surrendered() bool { return in != nil && in.cap.id == 0 && in.cap.surrendered }
+// mayBePurged: besides a surrendered cap, that of a directory ends with a migration, even if it is open.
+func (in *Inode) mayBePurged() bool {
+	return in != nil && (in.cap.id == 0 && in.cap.surrendered || in.isDir() && in.nlookup > 0)
+}
 
 // cancelSurrender keeps a cap that a request needs before its release was sent. The rank still
 // counts on the cap: it grants no lease for a name that Fs covers.

@@ -102,6 +102,10 @@ func TestRecalledCapsComeBackWhileTheKernelKnowsTheInodes(t *testing.T) {
 		})
 		if os.Getenv("CAPSTAN_TEST_RANKS") == "" { // with several, its rank may be under the limit
 			within(t, 30, "the oldest file's cap is given back", func() bool {
+				for range 50 { // its flush may have made it younger than the first directories
+					_, err := os.MkdirTemp(a, "")
+					must(t, err)
+				}
 				return !strings.Contains(c.Must("caps", "/files/file-0"), a)
 			})
 		}

@@ -138,3 +138,25 @@ func TestDirectoryPathFollowsARemoteRename(t *testing.T) {
 		}
 	})
 }
+
+func TestOpenInodesThatAnotherHostRemoved(t *testing.T) {
+	c := harness.Up(t, harness.Args("--ranks", "2"))
+	a, b := c.Mount(), c.Mount()
+	f := openUntilEnd(t, a+"/f", os.O_RDWR)
+	must(t, os.Remove(b+"/f"))
+	if err := unix.Linkat(int(f.Fd()), "", unix.AT_FDCWD, a+"/g", unix.AT_EMPTY_PATH); err != unix.ENOENT {
+		t.Errorf("a new name for the file: %v, want ENOENT", err)
+	}
+
+	must(t, os.Mkdir(a+"/d", 0o755))
+	dir := openOPath(t, a+"/d")
+	must(t, errors.Join(setPin(b+"/d", "1"), os.Remove(b+"/d")))
+	c.Unmount(b) // its cap would keep the directory
+	var st unix.Stat_t
+	if err := unix.Fstat(dir, &st); err != nil || st.Nlink != 0 {
+		t.Errorf("the directory has %d links, %v; want 0", st.Nlink, err)
+	}
+	if err := unix.Mkdirat(dir, "x", 0o755); err != unix.ENOENT {
+		t.Errorf("mkdir in the directory: %v, want ENOENT", err)
+	}
+}
