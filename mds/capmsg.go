@@ -192,14 +192,26 @@ func (r *Rank) onCapRelease(s *session, m *wire.CapRelease) {
 			continue
 		}
 		rec := in.ledger.Get(s.client())
-		if rec == nil || !rec.Current(c.CapID, c.Mseq) || !rec.Releasable(c.IssueSeq) {
-			continue // Q-d, Q-f: given again meanwhile
+		if rec == nil || !rec.Current(c.CapID, c.Mseq) {
+			continue // Q-d
+		}
+		if !rec.Releasable(c.IssueSeq) { // Q-f: given again meanwhile
+			r.releaseAnswers(in, s, rec, c.IssueSeq)
+			continue
 		}
 		s.live.recall.owed = max(0, s.live.recall.owed-1)
 		if r.trace != nil {
 			r.traced(TraceEvent{Kind: "release", ino: c.Ino, For: s.instance.String(), Host: s.place()})
 		}
 		r.dropCap(in, s, rec)
+	}
+}
+
+// releaseAnswers counts a RELEASE that crossed a reply as the answer to the REVOKE that it has seen.
+// The client takes the cap up again from that reply, and would not answer a second time.
+func (r *Rank) releaseAnswers(in *inode, s *session, rec *caps.Record, seq uint32) {
+	if rec.Revoking() && seq >= rec.NarrowAt && seq < rec.Seq {
+		r.onCapUpdate(s, &wire.CapUpdate{Ino: in.ino(), CapID: rec.ID, Mseq: rec.Mseq, Seq: seq, Wanted: rec.Wanted})
 	}
 }
 

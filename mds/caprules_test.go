@@ -161,6 +161,25 @@ func TestQeABitThatIsFreeAgainWaitsForTheAnswer(t *testing.T) {
 	}
 }
 
+// Q-f: the client answers a REVOKE by a RELEASE, which crosses a reply that shows the cap again.
+func TestQfACrossedReleaseAnswersItsRevoke(t *testing.T) {
+	w := newCapWorld(t)
+	c1, c2 := w.client("c1"), w.client("c2")
+	ino := c2.create("f", 0)
+	lookup := wire.Request{Op: wire.OpLookup, Ino: wire.RootIno, Name: "f"}
+	c1.must(lookup)
+	c1.mute = true
+	tid := c2.request(wire.Request{Op: wire.OpSetattr, Ino: ino, Set: wire.SetMode, Attr: wire.SetAttr{Mode: 0o600}})
+	k := *c1.caps[ino]
+	delete(c1.caps, ino)
+	c1.must(lookup)
+	c1.send(0, &wire.CapRelease{Caps: []wire.ReleasedCap{{Ino: ino, CapID: k.id, Mseq: k.mseq, IssueSeq: k.seq}}})
+	w.run()
+	if c2.reply[tid] == nil || w.bound(c1, ino) == 0 {
+		t.Fatalf("c1 holds %v; waits: %+v", w.bound(c1, ino), w.r.Why())
+	}
+}
+
 // Q-f and Q-g: the client lets a cap go; the rank, which has shown the cap again meanwhile,
 // ignores that, and then asks for it back. The client has none: it says so, and whoever waits
 // gets on at once, not at the deadline.
