@@ -44,6 +44,8 @@ const (
 	minCachedSize = 128 << 10
 	// minBaseBytes is the least limit for page bases, which otherwise is dirty_max.
 	minBaseBytes = 8 << 20
+	// maxWrittenBases is how much is written through the page cache before a sole user stops copying it.
+	maxWrittenBases = 1 << 20
 	// dropLimit ends the wait for an invalidation that makes no progress.
 	dropLimit = 3 * time.Second
 )
@@ -64,6 +66,7 @@ type mapping struct {
 	ios   []*pageIO
 
 	fills, flushed uint64 // pages were filled so often, and of these so many dropped again
+	written        int    // bytes through the page cache
 	writeBacks     uint64
 	lastWrite      uint64 // clock of bases when the last write through the page cache ended
 
@@ -88,6 +91,9 @@ func (r byteRange) overlaps(o byteRange) bool { return r.off < o.end && o.off < 
 
 func (m *mapping) mayBeDirty() bool  { return m != nil && m.fills > m.flushed }
 func (m *mapping) hasBaseless() bool { return m != nil && m.baseless > m.flushed }
+
+func (m *mapping) mayLackBases() bool { return m.exclusive() != 0 && !m.in.cap.job && !m.lost() }
+func (m *mapping) noteBaseless()      { m.baseless, m.baselessGen = m.fills, m.in.c.gen }
 
 // lost reports whether pages without a base have outlived Fb.
 func (m *mapping) lost() bool { return m.hasBaseless() && m.baselessGen != m.in.c.gen }
@@ -236,8 +242,8 @@ func (c *Client) evictBases(n int) {
 			// Its pages may be locked, by our own caller too.
 		case !m.mayBeDirty():
 			ch.Drop(clock)
-		case ch.Current(m.exclusive()) && !m.in.cap.job && !m.lost():
-			m.baseless, m.baselessGen = m.fills, c.gen
+		case ch.Current(m.exclusive()) && m.mayLackBases():
+			m.noteBaseless()
 			ch.Drop(clock)
 		case c.dropPagesBriefly(m.in, r):
 			ch.Drop(clock)

@@ -102,6 +102,8 @@ func (c *Client) throughPages(k *Caller, in *Inode, data []byte, off uint64, wri
 		if end := at + uint64(len(part)); m.bases.ReadByOther(at, m.lastWrite, k.PID) {
 			m.bases.Outdate(at, end)
 			reread = append(reread, byteRange{at, end})
+		} else if m.written += len(part); m.written > maxWrittenBases && m.mayLackBases() && !m.bases.Covers(at, part) {
+			m.noteBaseless()
 		} else {
 			m.bases.Write(at, part, m.exclusive())
 		}
