@@ -35,7 +35,7 @@ type device struct {
 
 	reading atomic.Bool // one goroutine reads, or is about to
 	failed  func()      // ends the connection, which is not served any more
-	wg      sync.WaitGroup
+	workers *workers
 	bufs    sync.Pool // *[]byte of max
 	mids    sync.Pool // *[]byte of midRequest
 	rooms   sync.Pool // *[]byte of midAnswer
@@ -61,7 +61,8 @@ type job struct {
 	data   []byte        // … the bytes that a READ found, which are not copied
 	after  func()        // called when the answer is written; or nil
 
-	writeBack uint64 // see writeBackOf
+	writeBack   uint64 // see classifyWrite
+	cachedWrite bool
 }
 
 const (
@@ -172,16 +173,15 @@ func (r *reading) next() ([]byte, error) {
 
 // serve answers requests until the file system is unmounted and the last of them is answered.
 func (d *device) serve() {
-	d.wg.Add(1)
-	d.run()
-	d.wg.Wait()
+	d.workers = newWorkers(d.run)
+	d.workers.start()
+	d.workers.wait()
 	d.file.Close()
 }
 
 // run reads requests and works them off, as long as nobody else reads. While one is worked on
 // another goroutine reads on.
 func (d *device) run() {
-	defer d.wg.Done()
 	var r *reading
 	for d.reading.CompareAndSwap(false, true) {
 		if r == nil {
@@ -222,9 +222,8 @@ func (d *device) run() {
 			held, back = r.buf, &d.bufs
 			r.buf = d.bufs.Get().(*[]byte)
 		}
-		d.wg.Add(1)
 		d.reading.Store(false)
-		go d.run()
+		d.workers.start()
 		d.work(j, req)
 		d.arrivals.end(arrival)
 		if held != nil {
@@ -256,7 +255,7 @@ func (d *device) begin(req []byte) *job {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	j.unique, j.cancel, j.cut, j.told, j.data, j.after = binary.NativeEndian.Uint64(req[8:]), nil, false, false, nil, nil
-	j.writeBack = writeBackOf(req)
+	j.writeBack, j.cachedWrite = classifyWrite(req)
 	d.open[j.unique] = j
 	return j
 }
@@ -393,7 +392,7 @@ func (d *device) answer(j *job, op uint32, out [][]byte, n int) {
 			n -= len(b)
 		}
 	}
-	if errno := d.write(v, background[op%numOps]); !taken(errno) {
+	if errno := d.write(v, background[op%numOps] && !j.cachedWrite); !taken(errno) {
 		d.log.Error().Str("op", nameOf(op)).Str("error", errno.Error()).Int("bytes", v.bytes).Msg("the kernel does not take an answer: who asked gets EIO")
 		d.refuse(j, op) // or he would wait for ever
 	}

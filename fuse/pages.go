@@ -59,13 +59,18 @@ func (n *notifier) Refresh(dir wire.Ino, name string) error {
 	return nil
 }
 
-// writeBackOf returns the node whose mapped pages a request writes back, or 0.
-func writeBackOf(req []byte) uint64 {
-	const node, flags = 16, inHeader + 20
-	if opcode(req) != opWrite || len(req) < flags+4 || binary.NativeEndian.Uint32(req[flags:])&fuse.WRITE_CACHE == 0 {
-		return 0
+// classifyWrite returns the node whose mapped pages a request writes back, or 0. cached is a write()
+// through the page cache, whose reply does no more than wake its thread.
+func classifyWrite(req []byte) (writeBack uint64, cached bool) {
+	const node, flagsAt = 16, inHeader + 20
+	if opcode(req) != opWrite || len(req) < flagsAt+4 {
+		return 0, false
 	}
-	return binary.NativeEndian.Uint64(req[node:])
+	flags := binary.NativeEndian.Uint32(req[flagsAt:])
+	if flags&fuse.WRITE_CACHE != 0 {
+		return binary.NativeEndian.Uint64(req[node:]), false
+	}
+	return 0, flags&fuse.WRITE_LOCKOWNER == 0
 }
 
 // awaitWriteBack waits for write-back that had begun before an invalidation. Older kernels write
