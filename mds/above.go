@@ -142,7 +142,7 @@ func (r *Rank) pathUnder(up wire.Ino, name, was string, left int) string {
 		if left <= 0 {
 			return was
 		}
-		if in := r.inodes[up]; in != nil && !in.stub && in.home != nil && r.moves[up] == nil {
+		if in := r.inodes[up]; r.hasDir(up) && (in.home != nil || r.moves[up] != nil) {
 			names = append(names, strings.TrimPrefix(r.pathFrom(in, left-1), "/"))
 			break
 		}

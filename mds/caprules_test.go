@@ -173,6 +173,7 @@ func TestQfACrossedReleaseAnswersItsRevoke(t *testing.T) {
 	k := *c1.caps[ino]
 	delete(c1.caps, ino)
 	c1.must(lookup)
+	c1.mute = false
 	c1.send(0, &wire.CapRelease{Caps: []wire.ReleasedCap{{Ino: ino, CapID: k.id, Mseq: k.mseq, IssueSeq: k.seq}}})
 	w.run()
 	if c2.reply[tid] == nil || w.bound(c1, ino) == 0 {
