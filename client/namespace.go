@@ -28,7 +28,7 @@ func (c *Client) stillLinked(k *Caller, ino wire.Ino) error {
 	c.mu.Lock()
 	defer c.unlockFlush()
 	in := c.inodes[ino]
-	if in == nil || in.name == "" || !in.used() {
+	if !k.Thread || in == nil || in.name == "" || !in.used() {
 		return nil
 	}
 	c.ref(in)

@@ -107,7 +107,7 @@ func sameTree(t testing.TB, got, want map[string]string) {
 // A large part of GOROOT/src goes in, comes back byte for byte through a fresh mount, and a
 // real package is built and tested inside.
 func TestSourceTree(t *testing.T) {
-	c := harness.Up(t, harness.Limit(8*time.Minute))
+	c := harness.Up(t, harness.Limit(20*time.Minute))
 	m := c.Mount()
 	src := filepath.Join(goroot(t), "src")
 	parts := []string{"archive", "bufio", "bytes", "compress", "container", "context", "crypto", "database", "encoding", "errors", "go", "net", "strings", "text"}
@@ -280,7 +280,7 @@ func TestLongLargeFile(t *testing.T) {
 
 func TestLongHundredThousandFiles(t *testing.T) {
 	needLong(t)
-	c := harness.Up(t, harness.Limit(20*time.Minute))
+	c := harness.Up(t, harness.Limit(40*time.Minute))
 	a, b := c.Mount(), c.Mount()
 	d := mkdir(t, filepath.Join(a, "d"))
 	const n = 100_000

@@ -54,7 +54,7 @@ func TestDataDirectoryIsOnesOwn(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = Claim(dir, us, "osd", "osd.0")
-	wantError(t, err, dir, "data format 2", "newer capstan")
+	wantError(t, err, dir, "data format 3", "newer capstan")
 	if err := os.WriteFile(filepath.Join(dir, MetaFile), []byte("\x00\x01"), 0o644); err != nil {
 		t.Fatal(err)
 	}
