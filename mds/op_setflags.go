@@ -45,16 +45,7 @@ var opSetflags = opDesc{
 		if flags := uint32(*q.InodeFlags); flags != 0 {
 			v.Xattrs = setXattr(v.Xattrs, wire.InodeFlagsXattr, binary.BigEndian.AppendUint32(nil, flags))
 		}
-		v.Ctime = wire.MaxTime(v.Ctime, r.wall)
-		ent := r.newEntry()
-		ent.by(q.sess, q.Tid, in.ino(), q.rest)
-		ent.inode(in)
-		q.pos = r.submit(ent)
-		if e := r.tellParts(q, in, false); e != ok {
-			return e
-		}
-		r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll)})
-		return ok
+		return r.commitXattrs(q, in)
 	},
 }
 

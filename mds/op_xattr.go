@@ -102,17 +102,22 @@ var opSetxattr = opDesc{
 			return eNOSPC
 		}
 		v.Mode, v.Xattrs = mode, list
-		v.Ctime = wire.MaxTime(v.Ctime, r.wall)
-		ent := r.newEntry()
-		ent.by(q.sess, q.Tid, in.ino(), q.rest)
-		ent.inode(in)
-		q.pos = r.submit(ent)
-		if e := r.tellParts(q, in, false); e != ok {
-			return e
-		}
-		r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll)})
-		return ok
+		return r.commitXattrs(q, in)
 	},
+}
+
+// commitXattrs journals the changed xattrs of in and answers q.
+func (r *Rank) commitXattrs(q *request, in *inode) errno {
+	in.rec.Ctime = wire.MaxTime(in.rec.Ctime, r.wall)
+	ent := r.newEntry()
+	ent.by(q.sess, q.Tid, in.ino(), q.rest)
+	ent.inode(in)
+	q.pos = r.submit(ent)
+	if e := r.tellParts(q, in, false); e != ok {
+		return e
+	}
+	r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll)})
+	return ok
 }
 
 // replyNoChange answers a mutating request that had nothing to do: no entry, nothing unsafe.
