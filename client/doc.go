@@ -16,4 +16,5 @@
 //
 // trust.go is the one place that says whether the cache may answer, and by which cap.
 // revoke.go is the client's duty of reference 4.5. Start with request.go, then caps.go.
+// Mappings and the page cache begin in pagecache.go, the timeouts of names in kernel.go.
 package client

@@ -4,15 +4,18 @@
 //	kernel ── /dev/fuse ──▶ device.go ──▶ go-fuse ──▶ fs.go ──▶ client.Client
 //	kernel ◀─ INVAL_INODE, PRUNE ───── notify.go ◀─ client.Notifier
 //	kernel ◀─ INVAL_ENTRY ──────────── names.go ◀── client.Namer
+//	kernel ◀─ page ranges, RETRIEVE ── pages.go ◀── client.Pager
+//	kernel ◀─ our own lookups ─── revalidate.go ◀── client.Revalidator
 //
 // device.go reads requests without blocking, in Go's network poller, and writes the answers; go-fuse
 // parses the ones and builds the others. Whoever has read a request works it off while another goroutine
 // reads on. INTERRUPT is the device's own: it finds its request by number, also the one just read.
 //
-// A node id is an inode number, and for a directory that other hosts have moved a count
-// besides (places.go).
+// A node id is an inode number, and for a directory whose dentry the kernel could not move a count
+// besides (places.go, moves.go).
 //
 // What the kernel does, and the rules B1–B12 that follow from it, are in
-// docs/internals/kernel.md. RELEASE, FORGET and FLUSH are answered without an RPC; only SETLKW may
+// docs/internals/kernel.md. RELEASE, FORGET and FLUSH are answered without an RPC, unless a FLUSH
+// under a write lock has mapped pages to write back. Only SETLKW may
 // answer EINTR, everything else looks for a pending SIGKILL first (B9, kill.go).
 package fuse
