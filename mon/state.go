@@ -15,6 +15,8 @@ type State struct {
 	OSD *clustermap.OSDMap
 	FS  *clustermap.FSMap
 	Mon *clustermap.MonMap
+
+	Level wire.Level // the highest level of a change in the log; 0 while that is level 1
 }
 
 // Empty is the state before the cluster is made.
@@ -162,11 +164,12 @@ type stateRecord struct {
 	OSD      []byte
 	FS       []byte
 	Mon      []byte
+	Level    wire.Level `wire:"optional"`
 }
 
 // Encode gives the bytes of a snapshot.
 func (s State) Encode() []byte {
-	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode()})
+	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level})
 	must.NoErr(err, "encode monitor state")
 	return b
 }
@@ -177,6 +180,7 @@ func DecodeState(b []byte) (s State, err error) {
 	if err := wire.Unmarshal(b, &rec); err != nil {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)
 	}
+	s.Level = rec.Level
 	if s.OSD, err = clustermap.DecodeOSDMap(rec.OSD); err != nil {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)
 	}

@@ -60,12 +60,15 @@ type Client struct {
 	tid        uint64
 	pending    map[uint64]*call
 
+	mismatch chan error // ends Dial
+
 	heard atomic.Int64 // pings since the last frame
 }
 
 type call struct {
-	m    wire.Message
-	done chan wire.Message // one reply
+	m      wire.Message
+	done   chan wire.Message // one reply
+	failed chan error        // the monitor cannot read m, or we cannot read its answer
 }
 
 // Dial connects and waits for the first maps; ctx bounds only that. The client then lives
@@ -74,13 +77,16 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 	if len(cfg.Addrs) == 0 {
 		return nil, errors.New("monc: no monitor addresses")
 	}
-	c := &Client{cfg: cfg, done: make(chan struct{}), pending: map[uint64]*call{}}
+	c := &Client{cfg: cfg, done: make(chan struct{}), pending: map[uint64]*call{}, mismatch: make(chan error, 1)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.maps.init()
 	go c.run()
 	select {
 	case <-c.maps.first:
 		return c, nil
+	case err := <-c.mismatch:
+		c.Close()
+		return nil, err
 	case <-ctx.Done():
 		c.Close()
 		c.mu.Lock()
@@ -105,7 +111,7 @@ func (c *Client) FSMap() *clustermap.FSMap { return c.fs.Load() }
 // Call sends m to the leading monitor until somebody answers, however long that takes; ctx
 // and Close end it. The reply's own Errno is the caller's to read.
 func (c *Client) Call(ctx context.Context, m wire.Message) (wire.Message, error) {
-	cl := &call{m: m, done: make(chan wire.Message, 1)}
+	cl := &call{m: m, done: make(chan wire.Message, 1), failed: make(chan error, 1)}
 	c.mu.Lock()
 	c.tid++
 	tid := c.tid
@@ -113,7 +119,7 @@ func (c *Client) Call(ctx context.Context, m wire.Message) (wire.Message, error)
 	conn := c.conn
 	c.mu.Unlock()
 	if conn != nil {
-		_ = conn.SendNow(tid, m) // a broken connection: sent again on the next one
+		cl.failOnMismatch(conn.SendNow(tid, m)) // a broken connection: sent again on the next one
 	}
 	defer func() {
 		c.mu.Lock()
@@ -123,6 +129,8 @@ func (c *Client) Call(ctx context.Context, m wire.Message) (wire.Message, error)
 	select {
 	case r := <-cl.done:
 		return r, nil
+	case err := <-cl.failed:
+		return nil, fmt.Errorf("monc: %w", err)
 	case <-ctx.Done():
 		return nil, fmt.Errorf("monc: call %v: %w", m.WireType(), ctx.Err())
 	case <-c.ctx.Done():
@@ -160,6 +168,7 @@ func (c *Client) run() {
 	for c.ctx.Err() == nil {
 		addr := c.target()
 		served, err := c.serve(addr)
+		c.reportMismatch(addr, err)
 		c.mu.Lock()
 		c.conn = nil
 		redirected := c.leader != ""
@@ -232,7 +241,7 @@ func (c *Client) serve(addr string) (served bool, err error) {
 	c.mu.Lock()
 	c.conn = conn
 	for tid, cl := range c.pending { // order does not matter: each has its own caller waiting
-		_ = conn.Send(tid, cl.m)
+		cl.failOnMismatch(conn.Send(tid, cl.m))
 	}
 	c.mu.Unlock()
 	conn.Flush()

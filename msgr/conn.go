@@ -173,7 +173,10 @@ func (c *Conn) sendLocked(h *header, m wire.Message, data [][]byte) error {
 	if c.queued.Load() > int64(c.opt.MaxQueued) {
 		return fmt.Errorf("msgr: send %v to %v: %w: %d bytes", h.typ, c.peer, ErrFull, c.queued.Load())
 	}
-	h.requiredOnly = c.features&wire.FeatureOptionalFields == 0
+	if err := c.checkLevel(h.typ); err != nil {
+		return err
+	}
+	h.level = c.Level()
 	if c.sess != nil {
 		return c.sess.send(c, h, m, data)
 	}

@@ -57,7 +57,7 @@ type header struct {
 	ack      uint64
 	dataCRC  uint32
 
-	requiredOnly bool // not sent: the peer lacks wire.FeatureOptionalFields
+	level wire.Level // not sent: the level to encode for; 0: the current one
 }
 
 func (h *header) size() int { return headerSize + int(h.frontLen) + int(h.dataLen) }

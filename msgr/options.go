@@ -1,6 +1,7 @@
 package msgr
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/rs/zerolog"
@@ -16,11 +17,12 @@ type Options struct {
 	Linger       time.Duration // how long a server keeps a session without a stream; 5 min
 	Features     uint64        // what this side can do
 	Need         uint64        // what the peer must be able to do
+	Level        wire.Level    // the protocol level to announce; wire.CurrentLevel
 	Log          zerolog.Logger
 }
 
 func (o Options) withDefaults() Options {
-	o.Features |= wire.FeatureOptionalFields
+	o.Features |= cmp.Or(o.Level, wire.CurrentLevel).Features()
 	if o.HelloTimeout == 0 {
 		o.HelloTimeout = 10 * time.Second
 	}

@@ -1,6 +1,7 @@
 package msgr
 
 import (
+	"cmp"
 	"hash/crc32"
 
 	"github.com/capstan-fs/capstan/wire"
@@ -91,14 +92,7 @@ func (q *queue) frame(h *header, m wire.Message, data [][]byte) (int, error) {
 
 // encode appends header and front to the empty slice room.
 func encode(room []byte, h *header, m wire.Message) (b []byte, err error) {
-	if room = append(room, zeroHeader[:]...); h.requiredOnly {
-		b, err = wire.AppendRequired(room, m)
-	} else {
-		b, err = wire.Append(room, m)
-	}
-	if err != nil {
-		return nil, err
-	}
+	b = wire.AppendFor(append(room, zeroHeader[:]...), m, cmp.Or(h.level, wire.CurrentLevel))
 	h.frontLen = uint32(len(b) - headerSize)
 	h.seal(b)
 	return b, nil

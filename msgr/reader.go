@@ -1,6 +1,7 @@
 package msgr
 
 import (
+	"errors"
 	"hash/crc32"
 	"io"
 	"net"
@@ -70,7 +71,7 @@ func cut(b []byte, lim Limits, f *Frame, h *header) (n int, err error) {
 
 // decode makes a frame of its checked parts; head is header and front.
 func decode(head, data []byte, f *Frame, h *header) error {
-	m, err := wire.Decode(h.typ, head[headerSize:])
+	m, err := decodeMessage(h.typ, head[headerSize:])
 	if err != nil {
 		return err
 	}
@@ -201,9 +202,10 @@ func (d *reader) release() {
 func (c *Conn) run(l *link) {
 	for {
 		err := c.readAll(l)
+		c.reportMismatch(l, err)
 		l.nc.Close()
 		c.mu.Lock()
-		if l.cause != nil {
+		if l.cause != nil && !errors.Is(err, ErrFeatures) {
 			err = l.cause
 		}
 		c.mu.Unlock()

@@ -110,6 +110,9 @@ func (s *Server) meet(nc net.Conn) {
 // answer reads the peer's hello and answers it. A Conn with an error must be finished.
 func (s *Server) answer(l *link) (*Conn, error) {
 	m, err := hear(l)
+	if r := mismatchReport(s.self, err); r != nil {
+		return nil, s.refuse(l, r)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -183,6 +186,9 @@ func (s *Server) resume(l *link, hello *wire.Hello) (*Conn, error) {
 }
 
 func (s *Server) refuse(l *link, r *wire.HelloRefused) error {
+	if r.Code == wire.RefusedFeatures {
+		s.opt.Log.Error().Err(refusal(r)).Msg("incompatible peer")
+	}
 	if err := say(l.nc, r); err != nil {
 		return err
 	}

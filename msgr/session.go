@@ -179,7 +179,7 @@ func (s *session) lost(c *Conn, l *link, err error) *link {
 	c.link = nil
 	s.broken = true
 	c.out.reset() // all of it is in unacked
-	over := c.closed || c.ended || errors.Is(err, ErrGoodbye)
+	over := c.closed || c.ended || errors.Is(err, ErrGoodbye) || errors.Is(err, ErrFeatures)
 	if !over && !s.dialed {
 		s.linger = time.AfterFunc(c.opt.Linger, func() { s.expire(c) })
 	}

@@ -53,7 +53,7 @@ func (f *filler) fill(v reflect.Value) {
 		f.fill(v.Elem())
 	case reflect.Struct:
 		for i := range v.NumField() {
-			if t := v.Type().Field(i); t.IsExported() && t.Tag.Get("msgpack") != "-" && (f.optional || t.Tag.Get("wire") != "optional") {
+			if t := v.Type().Field(i); t.IsExported() && t.Tag.Get("msgpack") != "-" && (f.optional || fieldLevel(t) == Level1) {
 				f.fill(v.Field(i))
 			}
 		}

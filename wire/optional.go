@@ -2,49 +2,74 @@ package wire
 
 import (
 	"fmt"
+	"math"
 	"reflect"
+	"strconv"
+	"strings"
 	"unsafe"
 )
 
-// A struct grows without a new version by fields at its end that carry the tag `wire:"optional"`.
+// A struct grows without a new version by optional fields at its end. Their tag names the level
+// that added them: `wire:"optional"` for level 2, `wire:"optional,3"` for level 3, and so on.
 // Trailing optional fields that are zero are left out of the encoding, and absent ones decode as
 // zero. Zero must therefore mean what the struct meant without the field.
 
-// FeatureOptionalFields in a Hello says that the sender decodes optional fields. A peer without
-// it is sent the encoding of AppendRequired.
-const FeatureOptionalFields uint64 = 1 << 32
-
-// AppendRequired is Append without any optional field, at any depth.
-func AppendRequired(dst []byte, m Message) ([]byte, error) {
-	return appendFields(dst, m, requiredFields), nil
+// AppendFor is Append without the fields above level, at any depth.
+func AppendFor(dst []byte, m Message, level Level) []byte {
+	return appendFields(dst, m, fieldSet(level))
 }
 
-// fieldSet selects the fields of each struct that are encoded.
-type fieldSet uint8
+// LevelOfFields returns the lowest level that can decode what Append makes of record.
+func LevelOfFields(record any) Level {
+	size, level := len(appendFields(nil, record, usedFields)), Level1
+	for len(appendFields(nil, record, fieldSet(level))) < size {
+		level++
+	}
+	return level
+}
+
+// fieldSet selects the fields of each struct that are encoded: those up to a Level, or one of the
+// sets below.
+type fieldSet Level
 
 const (
-	usedFields     fieldSet = iota // up to the last optional field that is not zero
-	requiredFields                 // no optional field
-	allFields                      // as the msgpack library encodes the struct
+	usedFields fieldSet = math.MaxUint8 - 1 // up to the last optional field that is not zero
+	allFields  fieldSet = math.MaxUint8     // as the msgpack library encodes the struct
 )
 
-// countRequired accounts for field f, which was just added to the struct's shape.
-func (s *shape) countRequired(f reflect.StructField) {
-	if f.Tag.Get("wire") == "optional" {
-		return
+// fieldLevel parses the tag of f.
+func fieldLevel(f reflect.StructField) Level {
+	tag := f.Tag.Get("wire")
+	switch tag {
+	case "":
+		return Level1
+	case "optional":
+		return Level2
 	}
-	if s.required++; s.required != len(s.fields) {
-		panic(fmt.Sprintf("wire: %v: required field %s follows an optional one", s.typ, f.Name))
+	number, ok := strings.CutPrefix(tag, "optional,")
+	n, err := strconv.ParseUint(number, 10, 5)
+	if !ok || err != nil || Level(n) < Level2 {
+		panic(fmt.Sprintf("wire: field %s has the invalid tag %q", f.Name, tag))
+	}
+	return Level(n)
+}
+
+// addLevel accounts for field f, which was just added to the struct's shape.
+func (s *shape) addLevel(f reflect.StructField) {
+	level := fieldLevel(f)
+	if n := len(s.levels); n > 0 && s.levels[n-1] > level {
+		panic(fmt.Sprintf("wire: %v: field %s follows one of a higher level", s.typ, f.Name))
+	}
+	s.levels = append(s.levels, level)
+	if level == Level1 {
+		s.required++
 	}
 }
 
 // encodedFields returns how many fields of the struct at p belong to set.
 func (s *shape) encodedFields(p unsafe.Pointer, set fieldSet) int {
-	if set == requiredFields {
-		return s.required
-	}
 	n := len(s.fields)
-	for set == usedFields && n > s.required && s.field(p, n-1).IsZero() {
+	for n > s.required && set != allFields && (s.levels[n-1] > Level(set) || s.field(p, n-1).IsZero()) {
 		n--
 	}
 	return n

@@ -31,8 +31,8 @@ func TestOptionalFields(t *testing.T) {
 	if got := encoded(t, unused); !bytes.Equal(got, old) {
 		t.Errorf("zero optional fields: %x, want %x", got, old)
 	}
-	if got, err := AppendRequired(nil, used); err != nil || !bytes.Equal(got, old) {
-		t.Errorf("AppendRequired: %x, %v, want %x", got, err, old)
+	if got := AppendFor(nil, used, Level1); !bytes.Equal(got, old) {
+		t.Errorf("level 1: %x, want %x", got, old)
 	}
 	got := &newList{}
 	for _, want := range []*newList{used, unused} { // the second must clear what the first set

@@ -24,7 +24,8 @@ type shape struct {
 	elem   *shape   // of a slice or pointer
 	fields []*shape // of a struct
 
-	required int // leading fields that are not optional
+	levels   []Level // of the fields, ascending
+	required int     // leading fields that are not optional
 
 	size    uintptr // of the type in memory
 	gokind  reflect.Kind
@@ -109,7 +110,7 @@ func (s *shape) addFields(t reflect.Type, at uintptr) {
 		case f.IsExported():
 			s.fields = append(s.fields, makeShape(f.Type))
 			s.offsets = append(s.offsets, at+f.Offset)
-			s.countRequired(f)
+			s.addLevel(f)
 		}
 	}
 }

@@ -172,7 +172,7 @@ func (e *Env) StartMon(ctx context.Context, name, dir, listen string) (*Daemon, 
 			Net: e.Net, Dir: d.dir.File("store"), Name: name, Addr: listen, Cluster: e.Conf.Cluster, Mons: mons, RaftTimeout: e.Conf.MonElection,
 			Instance: instance(wire.KindMon, 0), Size: e.Conf.PoolSize, MinSize: e.Conf.MinSize(),
 			MetaPGs: uint32(e.Conf.PGNumMeta), DataPGs: uint32(e.Conf.PGNumData),
-			Settings: settings, Log: e.Log.With().Str("daemon", "mon."+name).Logger(),
+			Settings: settings, LevelRaised: d.dir.requireNewestFormat, Log: e.Log.With().Str("daemon", "mon."+name).Logger(),
 		})
 		if err != nil {
 			return explain("mon."+name, listen, "mon_listen", err)

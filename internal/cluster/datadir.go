@@ -39,6 +39,16 @@ func (m *Meta) raiseFormat(dir string) error {
 	return writeMeta(dir, *m)
 }
 
+// requireNewestFormat makes older programs refuse the directory, whatever its role.
+func (d *DataDir) requireNewestFormat() error {
+	m, err := ReadMeta(d.Path)
+	if err != nil || m.Format == Format {
+		return err
+	}
+	m.Format = Format
+	return writeMeta(d.Path, m)
+}
+
 // Meta is the content of a MetaFile.
 type Meta struct {
 	Cluster string `toml:"cluster"`

@@ -18,8 +18,9 @@ const historyLen = 256
 
 // fsm holds the state on which raft's log has been applied.
 type fsm struct {
-	changed func()      // tells the pusher
-	fatal   func(error) // a record this program cannot read
+	changed func()       // tells the pusher
+	fatal   func(error)  // a record this program cannot read
+	raised  func() error // Config.LevelRaised
 
 	mu      sync.Mutex
 	state   mon.State
@@ -50,6 +51,9 @@ func (f *fsm) Apply(l *raft.Log) any {
 		return applied{f.state, f.broken}
 	}
 	next, err := f.state.Apply(c)
+	if level := mon.LevelOf(c); !next.Requires(level) {
+		next.Level = level // also when c was refused: it stays in the log
+	}
 	if next == f.state {
 		return applied{f.state, err}
 	}
@@ -58,6 +62,11 @@ func (f *fsm) Apply(l *raft.Log) any {
 }
 
 func (f *fsm) take(s mon.State) {
+	if s.Level > f.state.Level && f.raised != nil {
+		if err := f.raised(); err != nil {
+			f.fatal(err)
+		}
+	}
 	if s.OSD != f.state.OSD {
 		f.history = append(f.history, s.OSD)
 		if len(f.history) > historyLen {

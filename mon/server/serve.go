@@ -72,6 +72,10 @@ func (h handler) quorum(c *msgr.Conn, f *msgr.Frame) bool {
 		if h.d.leader == nil {
 			return false
 		}
+		if no := h.d.refuseOldJoiner(c, m); no != nil {
+			_ = c.Send(f.Tid, no)
+			break
+		}
 		tid := f.Tid
 		h.d.loop(func() { _ = c.SendNow(tid, h.d.admit(m)) })
 	default:
@@ -171,7 +175,7 @@ func (d *Daemon) proposer() {
 		fs := make([]future, len(ps))
 		for i, p := range ps {
 			d.log.Debug().Stringer("change", p.Change).Msg("proposed")
-			fs[i] = d.raft.Load().Apply(mon.EncodeChange(p.Change), 0)
+			fs[i] = d.propose(p.Change)
 		}
 		for i, f := range fs {
 			ev := mon.Committed{ID: ps[i].ID}

@@ -39,6 +39,9 @@ type Config struct {
 	Settings    mon.Settings  // zero: mon.Defaults
 	RaftTimeout time.Duration // heartbeat of a larger quorum; zero: 1 s
 	Log         zerolog.Logger
+
+	// LevelRaised, if set, is called when the store holds what older releases cannot read.
+	LevelRaised func() error
 }
 
 func (c *Config) complete() error {
@@ -139,7 +142,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 		push: make(chan struct{}, 1), verify: make(chan struct{}, 1), lead: make(chan struct{}), conns: map[mon.ConnID]*conn{}, queued: make(chan struct{}, 1), flush: map[*conn]struct{}{}}
 	d.ctx, d.cancel = context.WithCancel(context.Background())
 	d.fsm.changed = func() { poke(d.push) }
-	d.fsm.fatal = d.fatal
+	d.fsm.fatal, d.fsm.raised = d.fatal, cfg.LevelRaised
 	fail := func(err error) (*Daemon, error) {
 		l.Close()
 		d.cancel()
@@ -293,7 +296,7 @@ func (d *Daemon) takeOffice() error {
 
 // commit proposes a change and waits for it.
 func (d *Daemon) commit(c mon.Change) error {
-	f := d.raft.Load().Apply(mon.EncodeChange(c), 0)
+	f := d.propose(c)
 	if err := f.Error(); err != nil {
 		return err
 	}

@@ -1,0 +1,50 @@
+package wire
+
+import (
+	"math/bits"
+	"slices"
+)
+
+// Level numbers the releases that extended the protocol. Every message type and every field
+// belongs to the level that added it. A connection uses the lower level of its two ends.
+type Level uint8
+
+// Protocol levels.
+const (
+	Level1 Level = 1 + iota // release c03c92e
+	Level2
+
+	// CurrentLevel is the level of this program.
+	CurrentLevel = Level2
+)
+
+// levelShift is the first bit of Hello.Features that announces levels. There is one bit for each
+// level above 1, so the features that two ends have in common give the lower of their levels.
+const levelShift = 32
+
+// Features returns the bits of Hello.Features that announce l.
+func (l Level) Features() uint64 { return (1<<(l-1) - 1) << levelShift }
+
+// LevelOfFeatures returns the level that the bits of Hello.Features announce.
+func LevelOfFeatures(features uint64) Level {
+	return Level1 + Level(bits.TrailingZeros64(^(features >> levelShift)))
+}
+
+type typeRange struct{ first, last Type }
+
+// releasedTypes lists the message types that each level below CurrentLevel added.
+var releasedTypes = [CurrentLevel][]typeRange{
+	Level1: {{0x001, 0x004}, {0x100, 0x115}, {0x200, 0x220}, {0x300, 0x318}, {0x400, 0x40a},
+		{0x440, 0x443}, {0x460, 0x467}, {0x480, 0x481}, {0x490, 0x491}, {0x4a0, 0x4a1},
+		{0x4b0, 0x4b1}, {0x4c0, 0x4c2}},
+}
+
+// Level returns the level that added t.
+func (t Type) Level() Level {
+	for level, ranges := range releasedTypes {
+		if slices.ContainsFunc(ranges, func(r typeRange) bool { return r.first <= t && t <= r.last }) {
+			return Level(level)
+		}
+	}
+	return CurrentLevel
+}
