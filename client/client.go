@@ -190,8 +190,11 @@ func New(ctx context.Context, cfg Config) (*Client, error) {
 	go c.runTicks()
 	for {
 		c.mu.Lock()
-		ch, ok := c.rank0.sess.wait(), c.rank0.state == sessOpen
+		ch, ok, err := c.rank0.sess.wait(), c.rank0.state == sessOpen, c.rank0.mismatch
 		c.mu.Unlock()
+		if err != nil {
+			return nil, err
+		}
 		if ok {
 			return c, nil
 		}

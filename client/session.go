@@ -51,6 +51,7 @@ type session struct {
 	lastRenew int64
 	openSent  int64
 	evicted   bool
+	mismatch  error // the rank is incompatible
 
 	atimes atimeQueue
 }
@@ -185,7 +186,10 @@ func (r *receiver) Messages(batch []wire.Message) {
 	s.c.unlockFlush()
 }
 
-func (r *receiver) Closed(error) { close(r.done) }
+func (r *receiver) Closed(err error) {
+	r.s.endOnMismatch(err)
+	close(r.done)
+}
 
 // run keeps a session with whoever holds the rank.
 func (s *session) run() {
@@ -251,6 +255,7 @@ func (s *session) connect(addr string, inst wire.Instance, r *receiver) bool {
 	l, err := c.cfg.Cluster.Dial(ctx, addr, self, r)
 	if err != nil {
 		c.log.Debug().Err(err).Int32("rank", int32(s.num)).Str("addr", addr).Msg("dial rank")
+		s.endOnMismatch(err)
 		return false
 	}
 	c.mu.Lock()

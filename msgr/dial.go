@@ -3,6 +3,7 @@ package msgr
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	mrand "math/rand/v2"
 	"time"
@@ -58,6 +59,9 @@ func connect(ctx context.Context, net Network, addr string, self Peer, opt Optio
 	hello, err := greet(ctx, l, self, opt, sh)
 	if err != nil {
 		nc.Close()
+		if errors.Is(err, ErrFeatures) {
+			opt.Log.Error().Err(err).Str("peer", addr).Msg("incompatible peer")
+		}
 		return nil, nil, fmt.Errorf("msgr: hello with %s: %w", addr, err)
 	}
 	l.rd.known(opt.Limits)

@@ -2,6 +2,7 @@ package objecter
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/capstan-fs/capstan/clustermap"
@@ -59,6 +60,10 @@ func (l *line) dial() {
 			o.resend(func(q *op) bool { return q.line == l })
 			return
 		}
+		if errors.Is(err, msgr.ErrFeatures) {
+			l.fail(err)
+			return
+		}
 		o.mu.Unlock()
 		o.cfg.Log.Debug().Err(err).Stringer("osd", l.inst).Str("addr", l.addr).Msg("dial")
 		select {
@@ -86,9 +91,13 @@ func (l *line) Frames(_ *msgr.Conn, batch []msgr.Frame) {
 }
 
 // Closed implements msgr.Handler: whatever was on this connection goes to a new one.
-func (l *line) Closed(c *msgr.Conn, _ error) {
+func (l *line) Closed(c *msgr.Conn, err error) {
 	o := l.o
 	o.mu.Lock()
+	if errors.Is(err, msgr.ErrFeatures) {
+		l.fail(err)
+		return
+	}
 	if l.conn != c || o.closed {
 		o.mu.Unlock()
 		return

@@ -1,7 +1,6 @@
 package wire
 
-// Admin commands over the network. A tool sends them to a daemon, and a rank relays some of them
-// to a mount. The reply has the tid of its command.
+// Admin commands over the network. A tool sends them to a daemon. The reply has their tid.
 const (
 	TAdminCommand Type = BaseCommon + 24 + iota
 	TAdminReply

@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds"
+	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/objecter"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -289,10 +290,12 @@ func (d *Daemon) blocklist(b mds.BlocklistAsk) {
 	}
 }
 
-// lost: the objecter gave up, which it does only at its end or ours.
+// lost: the objecter gave up, which it does at its end or ours, or at an incompatible OSD.
 func (d *Daemon) lost(err error) {
 	if errors.Is(err, objecter.ErrBlocklisted) {
 		d.fail(ErrReplaced)
+	} else if errors.Is(err, msgr.ErrFeatures) {
+		d.fail(err)
 	}
 }
 
