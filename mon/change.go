@@ -43,6 +43,12 @@ var kinds = map[byte]func() Change{
 	25: func() Change { return &PoolSplit{} },
 	26: func() Change { return &PGRevive{} },
 	27: func() Change { return &PoolRemove{} },
+	37: func() Change { return &MonAdd{} },
+	38: func() Change { return &MonRemove{} },
+	39: func() Change { return &ServerRegister{} },
+	40: func() Change { return &ServerRemove{} },
+	41: func() Change { return &PoolGrow{} },
+	42: func() Change { return &PoolSpread{} },
 }
 
 func kindOf(c Change) byte {

@@ -137,7 +137,7 @@ func (c *PGCAS) apply(e *edit) error {
 		if !cfg.Has(mb) {
 			return refuse(EINVAL, "osd.%d is not in sync in pg %v", mb.ID, c.PG)
 		}
-		if err := mayDrop(m, c.PG, cfg, mb); err != nil {
+		if err := mayDrop(e.old, c.PG, cfg, mb); err != nil {
 			return err
 		}
 		inSync = without(inSync, mb)
@@ -161,11 +161,12 @@ func (c *PGCAS) apply(e *edit) error {
 }
 
 // mayDrop judges rules M3 and M5 for one member, the cold start excepted, which is the leader's.
-func mayDrop(m *clustermap.OSDMap, pg wire.PGID, cfg clustermap.PGConfig, mb clustermap.Member) error {
+func mayDrop(s State, pg wire.PGID, cfg clustermap.PGConfig, mb clustermap.Member) error {
+	m := s.OSD
 	if !slices.ContainsFunc(cfg.InSync, func(o clustermap.Member) bool { return o != mb && m.IsUp(o) }) {
 		return refuse(EPERM, "pg %v: osd.%d stays, no other member is up (M3)", pg, mb.ID)
 	}
-	if ManyDown(m) {
+	if s.tooManyDown() {
 		return refuse(EAGAIN, "pg %v: osd.%d stays, more than 1/3 of the OSDs are down (M5)", pg, mb.ID)
 	}
 	return nil
@@ -227,7 +228,7 @@ func (c *PGDrop) drop(e *edit, at PGAt) error {
 	if !cfg.Has(c.Member) {
 		return refuse(EINVAL, "osd.%d is not in sync in pg %v", c.Member.ID, at.PG)
 	}
-	if err := mayDrop(m, at.PG, cfg, c.Member); err != nil {
+	if err := mayDrop(e.old, at.PG, cfg, c.Member); err != nil {
 		return err
 	}
 	switch {

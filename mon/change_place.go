@@ -139,9 +139,11 @@ func (c *PoolSet) apply(e *edit) error {
 		}
 		if c.Size != 0 {
 			p.Size = c.Size
+			e.pin(p, "size")
 		}
 		if c.MinSize != 0 {
 			p.MinSize = c.MinSize
+			e.pin(p, "min_size")
 		}
 		if p.MinSize > p.Size {
 			return refuse(EINVAL, "pool %q: min_size %d above size %d: no write would ever be allowed", c.Name, p.MinSize, p.Size)

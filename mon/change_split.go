@@ -50,6 +50,9 @@ func (c *PoolSplit) apply(e *edit) error {
 	if target <= c.PGNum {
 		target = 0
 	}
+	if !c.Step {
+		e.pin(pool, "pg_num")
+	}
 	switch {
 	case !ok:
 		return refuse(ENOENT, "no pool %q", c.Name)

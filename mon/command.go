@@ -144,6 +144,8 @@ var verbs = []verb{
 		}
 		return l.placeable(c, a[0])
 	}},
+	{"mon add", "NAME [ADDR RAFT_ADDR]", 1, 3, (*Leader).monAdd},
+	{"server register", "JSON", 1, 1, (*Leader).serverRegister},
 	{"pool rm", "NAME", 1, 1, (*Leader).poolRemove},
 	{"fs repaired", "RANK", 1, 1, func(_ *Leader, a []string) (Change, error) {
 		r, err := strconv.ParseInt(a[0], 10, 32)
@@ -235,6 +237,9 @@ func (l *Leader) drain(a []string) (Change, error) {
 // poolCreate reads the settings of a new pool; a class gets a rule of its own.
 func (l *Leader) poolCreate(a []string) (Change, error) {
 	c := &PoolCreate{Name: a[0], Size: 3, PGNum: 16, Rule: RuleName}
+	if l.state.OSD.Pools[DataPool].Rule == singleHostRule {
+		c.Rule = singleHostRule
+	}
 	for _, w := range a[1:] {
 		k, v, _ := strings.Cut(w, "=")
 		n, err := strconv.ParseUint(v, 10, 16)
@@ -305,6 +310,7 @@ func init() {
 		"pg dump":      (*Leader).showPGs,
 		"fs dump":      (*Leader).showFS,
 		"blocklist ls": (*Leader).showBlocklist,
+		"server ls":    (*Leader).showServers,
 		"pool ls":      (*Leader).showPools,
 		"mon dump":     func(l *Leader) any { return l.state.Mon },
 	}

@@ -110,6 +110,8 @@ type Leader struct {
 	balanceAt int64
 	upAt      int64 // when the first OSD was seen up, for CreateWait; 0: none
 
+	nextSpread int64 // decideSpread waits until then
+
 	surplusOf *clustermap.OSDMap // of which surplus is worked out
 	surplus   []*PGDrop
 }
@@ -221,6 +223,10 @@ func (l *Leader) message(ev Message) {
 	}
 	switch m := ev.Msg.(type) {
 	case *wire.OSDBoot:
+		if no := l.refuseDuplicate(m); no != nil {
+			l.send(ev.From, ev.Tid, no)
+			return
+		}
 		if wait := l.flapping(m); wait > 0 {
 			l.send(ev.From, ev.Tid, &wire.OSDBooted{Errno: EAGAIN, WaitMs: uint32(min(wait, flapAsk) / 1e6), Epoch: l.state.OSD.Epoch,
 				Text: fmt.Sprintf("osd.%d went up and down %d times in %d s: kept down for %d s more", m.ID, l.set.FlapBoots, l.set.FlapWindow/second, wait/second)})
@@ -289,7 +295,11 @@ func (l *Leader) isCold() bool {
 		l.cold = false
 		return false
 	}
+	oneDown := l.state.oneServerDown() // perhaps that of the previous leader: writes must go on
 	for id, o := range l.state.OSD.OSDs {
+		if !o.Up && oneDown {
+			continue
+		}
 		if o.In && (!o.Up || l.osds[id] == nil || l.osds[id].heardAt == 0) {
 			return true
 		}
@@ -326,6 +336,8 @@ func (l *Leader) decideSlow() {
 	}
 	l.decideUsage()
 	l.decideSurplus()
+	l.decideSpread()
+	l.decideGrowth()
 	l.decideSplit()
 	l.decideBalance()
 	l.decideOut()

@@ -23,6 +23,7 @@ type osdLife struct {
 	gone     uint64  // objects of removed pools that it has
 	boots    []int64 // of one life after it was marked down, within FlapWindow
 	heldAt   int64   // kept down since; 0: not
+	rival    rival
 }
 
 func (l *Leader) life(id wire.OSDID) *osdLife {
@@ -129,7 +130,7 @@ func (l *Leader) decideDown() {
 // decideDrops takes OSDs that are down out of in-sync sets, all PGs of one in one change.
 func (l *Leader) decideDrops() {
 	m := l.state.OSD
-	if l.isCold() || ManyDown(m) {
+	if l.isCold() || l.state.tooManyDown() {
 		return
 	}
 	drops := map[clustermap.Member][]PGAt{}
@@ -137,7 +138,7 @@ func (l *Leader) decideDrops() {
 	for _, pg := range m.PGIDs() {
 		cfg := m.PGs[pg]
 		for _, mb := range cfg.InSync {
-			if m.IsUp(mb) || len(cfg.InSync) == 1 || mayDrop(m, pg, cfg, mb) != nil {
+			if m.IsUp(mb) || len(cfg.InSync) == 1 || mayDrop(l.state, pg, cfg, mb) != nil {
 				continue
 			}
 			life := l.osds[mb.ID]
@@ -158,7 +159,7 @@ func (l *Leader) decideDrops() {
 // decideSurplus lets members go that the up set does not want, one a time of each PG.
 func (l *Leader) decideSurplus() {
 	m := l.state.OSD
-	if l.isCold() || ManyDown(m) {
+	if l.isCold() || l.state.tooManyDown() {
 		return
 	}
 	if l.surplusOf != m { // a map says the same for as long as it is the newest: to place every PG at every tick costs
@@ -190,7 +191,7 @@ func surpluses(m *clustermap.OSDMap) (out []*PGDrop) {
 // it returns (a boot sets In).
 func (l *Leader) decideOut() {
 	m := l.state.OSD
-	if ManyDown(m) {
+	if l.state.tooManyDown() {
 		return
 	}
 	for _, id := range m.OSDIDs() {

@@ -16,7 +16,8 @@ type State struct {
 	FS  *clustermap.FSMap
 	Mon *clustermap.MonMap
 
-	Level wire.Level // the highest level of a change in the log; 0 while that is level 1
+	Level   wire.Level   // the highest level of a change in the log; 0 while that is level 1
+	Servers *ServerTable // nil until a server registers
 }
 
 // Empty is the state before the cluster is made.
@@ -75,6 +76,8 @@ type edit struct {
 	osd *clustermap.OSDMap
 	fs  *clustermap.FSMap
 	mon *clustermap.MonMap
+
+	servers *ServerTable
 }
 
 // osdMap is the OSDMap to change, one epoch on.
@@ -99,6 +102,9 @@ func (e *edit) done() State {
 	n := e.old
 	if e.osd != nil {
 		n.OSD = withoutUnsafe(e.old.OSD, e.osd.Seal())
+	}
+	if e.servers != nil {
+		n.Servers = e.servers
 	}
 	if e.fs != nil {
 		n.FS = e.fs
@@ -165,11 +171,13 @@ type stateRecord struct {
 	FS       []byte
 	Mon      []byte
 	Level    wire.Level `wire:"optional"`
+
+	Servers *ServerTable `wire:"optional"`
 }
 
 // Encode gives the bytes of a snapshot.
 func (s State) Encode() []byte {
-	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level})
+	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level, Servers: s.Servers})
 	must.NoErr(err, "encode monitor state")
 	return b
 }
@@ -184,6 +192,7 @@ func DecodeState(b []byte) (s State, err error) {
 	if s.OSD, err = clustermap.DecodeOSDMap(rec.OSD); err != nil {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)
 	}
+	s.Servers = rec.Servers
 	if s.FS, err = clustermap.DecodeFSMap(rec.FS); err != nil {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)
 	}

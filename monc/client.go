@@ -36,6 +36,9 @@ type Config struct {
 	Addrs []string  // monitors, for the first contact
 	Self  msgr.Peer // its Cluster may be zero
 	Log   zerolog.Logger
+
+	// OnMonMap, if set, is called with each MonMap received, on the connection's reader.
+	OnMonMap func(*clustermap.MonMap)
 }
 
 // Client is safe for use by any number of goroutines.
@@ -107,6 +110,9 @@ func (c *Client) OSDMap() *clustermap.OSDMap { return c.osd.Load() }
 
 // FSMap is the newest one known.
 func (c *Client) FSMap() *clustermap.FSMap { return c.fs.Load() }
+
+// MonMap is the newest one known.
+func (c *Client) MonMap() *clustermap.MonMap { return c.mon.Load() }
 
 // Call sends m to the leading monitor until somebody answers, however long that takes; ctx
 // and Close end it. The reply's own Errno is the caller's to read.

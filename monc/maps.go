@@ -68,6 +68,9 @@ func (c *Client) takeMaps(m *wire.MonMaps) error {
 	if len(m.MonMap) > 0 {
 		if mm, err := clustermap.DecodeMonMap(m.MonMap); err == nil {
 			c.mon.Store(mm)
+			if c.cfg.OnMonMap != nil {
+				c.cfg.OnMonMap(mm)
+			}
 		}
 	}
 	if !osd.Cluster.IsZero() && nextOSD.Cluster != osd.Cluster {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/cluster"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/lean"
+	"github.com/capstan-fs/capstan/internal/netaddr"
 	"github.com/capstan-fs/capstan/msgr"
 )
 
@@ -25,7 +27,7 @@ func serve(ctx context.Context, c *conf.Config, start func(e *cluster.Env, at st
 	if err != nil {
 		return err
 	}
-	env := &cluster.Env{Net: msgr.TCP(), Conf: c, Log: log}
+	env := &cluster.Env{Net: netaddr.Network{Network: msgr.TCP(), Monitors: c.MonAddrs, Host: c.Advertise}, Conf: c, Log: log}
 	env.ServeMetrics()
 	cluster.WarnWrong(log, c)
 	for at := ""; ; {
@@ -68,18 +70,22 @@ func orSetting(flag, setting string) string {
 func monCmd() *cobra.Command {
 	var f confFlags
 	var name, data, listen string
-	cmd := &cobra.Command{Use: "mon", Short: "Run a monitor in the foreground", Args: cobra.NoArgs,
+	var join bool
+	cmd := &cobra.Command{Use: "mon", Short: "Run a monitor in the foreground, or manage monitors", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := f.load()
 			if err != nil {
 				return err
 			}
 			return serve(cmd.Context(), c, func(e *cluster.Env, at string) (*cluster.Daemon, error) {
+				e.JoinOnly = join
 				return e.StartMon(cmd.Context(), name, orSetting(data, c.MonData), orSetting(at, listen))
 			})
 		}}
-	f.add(cmd, "log_level", "metrics_listen", "slow_op", "osds", "pool_size", "pool_min_size", "pg_num_meta", "pg_num_data")
-	cmd.Flags().StringVar(&name, "name", "a", "monitor name: a, b, c, in the order of mon_addrs")
+	f.add(cmd, "advertise", "log_level", "metrics_listen", "slow_op", "osds", "pool_size", "pool_min_size", "pg_num_meta", "pg_num_data")
+	cmd.Flags().StringVar(&name, "name", "a", "monitor name: a, b, c, in the order of mon_addrs, or as given to mon add")
+	cmd.Flags().BoolVar(&join, "join", false, "join the running monitors; never create a cluster")
+	cmd.AddCommand(monListCmd(), monAddCmd(), monRemoveCmd())
 	cmd.Flags().StringVar(&data, "data", "", "data `directory` (default: setting mon_data)")
 	cmd.Flags().StringVar(&listen, "listen", "", "`address` to listen on (default: setting mon_listen)")
 	return cmd
@@ -101,12 +107,17 @@ func osdCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if c.OSDHost == "" {
+				if c.OSDHost, err = os.Hostname(); err != nil {
+					return err
+				}
+			}
 			lean.Run(cmd.Context(), osdProcs)
 			return serve(cmd.Context(), c, func(e *cluster.Env, at string) (*cluster.Daemon, error) {
-				return e.StartOSD(cmd.Context(), id, orSetting(data, c.OSDData), orSetting(at, orSetting(listen, c.OSDListen)))
+				return e.StartOSD(cmd.Context(), id, orSetting(data, c.OSDData), cmp.Or(at, listen, c.OSDListen, netaddr.ForOSD(id)))
 			})
 		}}
-	f.add(cmd, "log_level", "metrics_listen", "slow_op", "osd_size", "osd_host", "osd_rack", "osd_class", "osd_lease", "repl_grace", "osd_heartbeat", "scrub_every", "recovery_rate")
+	f.add(cmd, "advertise", "log_level", "metrics_listen", "slow_op", "osd_size", "osd_host", "osd_rack", "osd_class", "osd_lease", "repl_grace", "osd_heartbeat", "scrub_every", "recovery_rate")
 	cmd.Flags().IntVar(&id, "id", -1, "OSD id, counted from 0")
 	cmd.Flags().Lookup("id").DefValue = "0" // it has none: pflag hides a zero
 	cmd.Flags().StringVar(&data, "data", "", "data `directory` (default: setting osd_data)")
@@ -126,10 +137,10 @@ func mdsCmd() *cobra.Command {
 			lean.Run(cmd.Context(), 0)
 			lean.Memory(int64(c.MDSMemory))
 			return serve(cmd.Context(), c, func(e *cluster.Env, at string) (*cluster.Daemon, error) {
-				return e.StartMDS(cmd.Context(), name, orSetting(data, c.MDSData), orSetting(at, orSetting(listen, c.MDSListen)))
+				return e.StartMDS(cmd.Context(), name, orSetting(data, c.MDSData), cmp.Or(at, listen, c.MDSListen, netaddr.ForMDS()))
 			})
 		}}
-	f.add(cmd, "log_level", "metrics_listen", "slow_op", "session_validity", "revoke_deadline", "beacon_interval", "mds_recovery_budget", "mds_cache_memory", "mds_max_caps_per_client", "mds_dir_split", "mds_freeze_names", "mds_balance", "mds_balance_names", "mds_balance_interval", "mds_balance_min_gain", "mds_balance_min_load", "object_size")
+	f.add(cmd, "advertise", "log_level", "metrics_listen", "slow_op", "session_validity", "revoke_deadline", "beacon_interval", "mds_recovery_budget", "mds_cache_memory", "mds_max_caps_per_client", "mds_dir_split", "mds_freeze_names", "mds_balance", "mds_balance_names", "mds_balance_interval", "mds_balance_min_gain", "mds_balance_min_load", "object_size")
 	cmd.Flags().StringVar(&name, "name", "a", "daemon name, unique in the cluster")
 	cmd.Flags().StringVar(&data, "data", "", "data `directory` (default: setting mds_data)")
 	cmd.Flags().StringVar(&listen, "listen", "", "`address` to listen on (default: setting mds_listen)")

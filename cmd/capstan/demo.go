@@ -70,7 +70,7 @@ func demo(cmd *cobra.Command, dir, mnt string, over *conf.Overrides) error {
 		case failed = <-l.Failed():
 		}
 	} else if ctx.Err() == nil {
-		err = fmt.Errorf("%w\n%s says why; if it names an unknown record version, the directory is of another capstan: give --dir, or remove %s", err, filepath.Join(dir, "demo.log"), dir)
+		err = fmt.Errorf("%w\n%s says why; if it names an unknown record version, the directory is of another capstan: use that one, or give another --dir", err, filepath.Join(dir, "demo.log"))
 	}
 	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 20*time.Second)
 	defer cancel()

@@ -40,23 +40,28 @@ var allowed = map[string][]string{
 	"mds/server":         {"mds", "mds/balancer", "objecter", "monc", "msgr", "wire", "clustermap", "journal", "internal/admin", "internal/watch", "internal/wrong", "internal/boottime"}, // journal: it does the core's I/O on the rank's journal objects
 	"osd/server":         {"osd", "osd/server/store", "objecter", "monc", "msgr", "wire", "clustermap", "internal/admin", "internal/watch", "internal/boottime"},
 	"osd/server/store":   {"osd", "journal", "wire", "internal/chain", "internal/crashdisk", "internal/watch"}, // osd: the Store interface it implements
-	"mon/server":         {"mon", "msgr", "wire", "clustermap", "internal/admin"},
+	"mon/server":         {"internal/netaddr", "mon", "msgr", "wire", "clustermap", "internal/admin"},
 	"internal/must":      {},
 	"internal/agenda":    {},
 	"internal/chain":     {},
 	"internal/watch":     {}, // histograms and slow operations: plain values that a core may fill
 	"internal/metrics":   {"internal/watch"},
 	"internal/scene":     {},
-	"internal/conf":      {"wire", "internal/wrong"}, // the UUID's text form; names of seeded bugs
+	"internal/conf":      {"internal/atomicfile", "wire", "internal/wrong"}, // the UUID's text form; names of seeded bugs
 	"internal/wrong":     {},
 	"internal/admin":     {},
 	"internal/boottime":  {},
 	"internal/crashdisk": {},
 	"internal/perm":      {},
+	"internal/netaddr":   {"msgr"},
 	"internal/lean":      {},
 	"internal/archtest":  {},
 	"internal/doctest":   {},
 	"lockcert":           {}, // knows no file system, ours included
+
+	"internal/atomicfile": {},
+	"internal/supervise":  {},
+	"internal/monlist":    {"clustermap", "internal/atomicfile", "internal/conf"},
 
 	"client/internal/pagebase": {"internal/chain"},
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/admin"
+	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -45,7 +46,7 @@ func monCommand(ctx context.Context, m *monc.Client, words ...string) (json.RawM
 	case !ok:
 		return nil, fmt.Errorf("%s: the monitors answered with %v", strings.Join(words, " "), r.WireType())
 	case rep.Text != "":
-		return nil, errors.New(rep.Text)
+		return nil, &mon.Refused{Errno: rep.Errno, Text: rep.Text}
 	case rep.Errno != 0:
 		return nil, fmt.Errorf("%s: %w", strings.Join(words, " "), syscall.Errno(rep.Errno))
 	}

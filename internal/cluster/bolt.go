@@ -10,10 +10,12 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
 	"go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
 )
 
 // bbolt maps its file and trusts its pages: a file that lost its end is a SIGBUS in the middle
@@ -104,6 +106,9 @@ const (
 func checkMonStore(d *DataDir, several bool) error {
 	db := d.File("store/raft.db")
 	err := checkBolt(db)
+	if errno := syscall.Errno(0); errors.As(err, &errno) || errors.Is(err, bolterrors.ErrTimeout) {
+		return err // it could not be read, which says nothing about its content
+	}
 	if fi, serr := os.Stat(db); serr != nil || fi.Size() == 0 {
 		if _, merr := os.Stat(d.File(madeFile)); merr != nil {
 			return nil // it never led: nothing can be lost

@@ -7,13 +7,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
 
-	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/admin"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/metrics"
@@ -34,6 +34,8 @@ type Env struct {
 	Log  zerolog.Logger
 
 	Metrics *metrics.Server // nil: off
+
+	JoinOnly bool // StartMon never creates a cluster
 }
 
 // Daemon is a running one.
@@ -83,12 +85,17 @@ func NewClusterID() (u wire.UUID) {
 
 // explain says what to do about an error of a daemon's start.
 func explain(name, addr, setting string, err error) error {
+	var op *net.OpError
+	listening := errors.As(err, &op) && op.Op == "listen"
+	if listening && op.Addr != nil {
+		addr = op.Addr.String()
+	}
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf("%s: the address %s is in use by another process: stop that one (`ss -ltnp` shows it), or choose another %s", name, addr, setting)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return fmt.Errorf("%s: %s is no address of this machine: correct %s", name, addr, setting)
-	case errors.Is(err, syscall.EACCES):
+	case listening && errors.Is(err, syscall.EACCES):
 		return fmt.Errorf("%s: this user may not listen on %s: choose a port above 1023 in %s", name, addr, setting)
 	case errors.Is(err, msgr.ErrOtherCluster):
 		return fmt.Errorf("%w: correct mon_addrs or cluster in the configuration", err)
@@ -130,36 +137,18 @@ func (e *Env) start(ctx context.Context, dir, role, name string, run func(d *Dae
 	return d, nil
 }
 
-// quorum lists the monitors, and where `name` listens; nil for a quorum of one.
-func (e *Env) quorum(name string) (mons []clustermap.MonInfo, at string, err error) {
-	c := e.Conf
-	if len(c.MonAddrs) < 2 {
-		return nil, c.MonListen, nil
-	}
-	for i, addr := range c.MonAddrs {
-		mons = append(mons, clustermap.MonInfo{Name: conf.MonName(i), Addr: addr, RaftAddr: c.MonRaftAddrs[i]})
-		if conf.MonName(i) == name {
-			at = addr
-		}
-	}
-	if at == "" {
-		return nil, "", fmt.Errorf("mon_addrs has %d monitors, named a to %s: there is no mon.%s", len(mons), mons[len(mons)-1].Name, name)
-	}
-	return mons, at, nil
-}
-
 // StartMon starts monitor `name` on its directory, listening where the configuration says
 // unless listen is given; an empty directory makes the cluster, or joins it.
 func (e *Env) StartMon(ctx context.Context, name, dir, listen string) (*Daemon, error) {
 	return e.start(ctx, dir, "mon", "mon."+name, func(d *Daemon) error {
-		mons, at, err := e.quorum(name)
+		mons, at, err := e.quorum(ctx, name, d.dir)
 		if err != nil {
 			return err
 		}
 		if listen == "" {
 			listen = at
 		}
-		if err := checkMonStore(d.dir, len(mons) > 1); err != nil {
+		if err := checkMonStore(d.dir, len(mons) > 1 || len(e.Conf.MonAddrs) > 1); err != nil {
 			return err
 		}
 		settings := mon.Defaults()
@@ -202,7 +191,7 @@ func (e *Env) StartOSD(ctx context.Context, id int, dir, listen string) (*Daemon
 			return err
 		}
 		run, err := osdserver.Start(ctx, osdserver.Config{
-			Net: e.Net, Dir: d.dir.File("store"), ID: wire.OSDID(id), Listen: listen, MonAddrs: e.Conf.MonAddrs,
+			Net: e.Net, Dir: d.dir.File("store"), ID: wire.OSDID(id), Listen: listen, MonAddrs: e.monitors().Addrs(), OnMonMap: e.monitors().Remember,
 			Cluster: e.Conf.Cluster, Log: e.Log.With().Str("daemon", name).Logger(),
 			Host: e.Conf.OSDHost, Rack: e.Conf.OSDRack, Class: e.Conf.OSDClass,
 			Store: store.Options{Bytes: int64(e.Conf.OSDSize)},
@@ -224,7 +213,7 @@ func (e *Env) StartOSD(ctx context.Context, id int, dir, listen string) (*Daemon
 func (e *Env) StartMDS(ctx context.Context, name, dir, listen string) (*Daemon, error) {
 	return e.start(ctx, dir, "mds", "mds."+name, func(d *Daemon) error {
 		run, err := mdsserver.Start(ctx, mdsserver.Config{
-			Net: e.Net, Name: name, Listen: listen, MonAddrs: e.Conf.MonAddrs, Cluster: e.Conf.Cluster,
+			Net: e.Net, Name: name, Listen: listen, MonAddrs: e.monitors().Addrs(), OnMonMap: e.monitors().Remember, Cluster: e.Conf.Cluster,
 			Validity: e.Conf.SessionValidity, Revoke: e.Conf.RevokeDeadline, MaxFileLocks: e.Conf.MaxFileLocks, RstatLag: e.Conf.RstatLag,
 			FreezeBudget: e.Conf.FreezeBudget, FreezeNames: e.Conf.FreezeNames, Balance: e.Conf.Balance, BalanceNames: e.Conf.BalanceNames, BalanceInterval: e.Conf.BalanceInterval, BalanceGain: float64(e.Conf.BalanceGain) / 100, BalanceLoad: float64(e.Conf.BalanceLoad) / 100, Beacon: e.Conf.BeaconInterval,
 			CacheBytes: mdsserver.CacheShare(e.Conf.MDSMemory), MaxCaps: e.Conf.MDSMaxCaps, DirSplit: e.Conf.MDSDirSplit,

@@ -77,7 +77,7 @@ func ReadMeta(dir string) (Meta, error) {
 		return m, err
 	}
 	if err := toml.Unmarshal(b, &m); err != nil {
-		return m, fmt.Errorf("%s is damaged (%w): restore it, or empty the directory and let the daemon be rebuilt from its peers", path, err)
+		return m, fmt.Errorf("%s is damaged (%w): restore it, or correct it after that of another daemon; the data beside it is not affected", path, err)
 	}
 	if m.Format > Format {
 		return m, fmt.Errorf("%s has data format %d, this program knows up to %d: use the newer capstan that wrote it", dir, m.Format, Format)
@@ -108,6 +108,12 @@ func Claim(dir string, cluster wire.UUID, role, name string) (*DataDir, error) {
 	}
 	return d, nil
 }
+
+// LockDir keeps other capstan processes from dir until the result is closed.
+func LockDir(dir string) (*os.File, error) { return lockDir(dir) }
+
+// CheckEmpty fails if dir holds anything that a new daemon would refuse.
+func CheckEmpty(dir string) error { return mustBeEmpty(dir) }
 
 // lockDir takes the directory for this process; the kernel gives it back when we die.
 func lockDir(dir string) (*os.File, error) {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -134,7 +135,9 @@ func freePorts(n int) (addrs []string, err error) {
 func (d *Dev) names() []string {
 	var names []string
 	for i := range max(1, len(d.Conf.MonAddrs)) {
-		names = append(names, "mon."+conf.MonName(i))
+		if !d.monitorRemoved(conf.MonName(i)) {
+			names = append(names, "mon."+conf.MonName(i))
+		}
 	}
 	for i := range d.Conf.OSDs {
 		if !slices.Contains(d.meta.Removed, i) {
@@ -282,7 +285,7 @@ func (d *Dev) spawn(name string) error {
 	role, id, _ := strings.Cut(name, ".")
 	args := []string{role, "--conf", d.ConfPath(), "--data", filepath.Join(d.Dir, name)}
 	if role == "osd" {
-		args = append(args, "--id", id)
+		args = append(args, "--id", id, "--osd-host", cmp.Or(d.Conf.OSDHost, "host-"+name))
 	} else {
 		args = append(args, "--name", id)
 	}

@@ -38,15 +38,18 @@ const (
 // HealthCodes lists every code that `capstan health` can show.
 var HealthCodes = []HealthCode{
 	{"WRONG", sevError, "The cluster runs with seeded bugs.", "store nothing of value here; create another cluster with `capstan dev up` without --wrong"},
-	{"MON_DOWN", sevWarn, "A monitor is unreachable.", "start it: `capstan dev up --dir D` or `capstan mon --name X`"},
+	{"MON_DOWN", sevWarn, "A monitor is unreachable.", "start it: `capstan server`, `capstan dev up --dir D` or `capstan mon --name X`"},
 	{"OSD_FULL", sevError, "An OSD is full; writes fail.", "delete files; `capstan osd df` shows which OSD is full"},
 	{"OSD_HOST_FULL", sevError, "The file system under an OSD is full; writes wait.", "free space on that host; see `capstan daemon osd.N store`"},
 	{"OSD_NEARFULL", sevWarn, "An OSD is nearly full.", "delete files or add OSDs; see `capstan osd df`"},
-	{"OSD_DOWN", sevWarn, "An OSD is down.", "read its log and start it (`capstan dev up --dir D` or `capstan osd --id N`), or give it up with `capstan osd out N`"},
+	{"OSD_DOWN", sevWarn, "An OSD is down.", "read its log and start it (`capstan server`, `capstan dev up --dir D` or `capstan osd --id N`), or give it up with `capstan osd out N`"},
 	{"PG_LOST", sevError, "The store of a PG's last member is gone.", "restore the disk, or find an older copy with `capstan pg copies PG` and use it with `capstan pg revive PG osd.N`"},
 	{"OBJECT_DAMAGED", sevError, "An object has no known good replica; reads fail with EIO.", "`capstan pg query PG` names it; start an OSD with a good copy or rewrite the file, then `capstan pg deep-scrub PG` or `pg repair`"},
 	{"PG_STUCK", sevError, "PGs have no primary or are below `min_size`; I/O waits.", "`capstan pg ls` shows what each waits for"},
 	{"PG_DEGRADED", sevWarn, "PGs have too few in-sync replicas.", "recovery starts once the OSDs are up; `capstan pg ls` shows progress"},
+	{"POOL_SIZE_ONE", sevWarn, "A pool has one replica (an open cluster of one OSD on loopback excepted).", "join more servers, or run `capstan pool set NAME size 3`"},
+	{"REPLICAS_SHARE_HOST", sevWarn, "Replicas of a PG share a CRUSH host, or an IP address other than loopback.", "add hosts, or give each OSD its real host with `capstan osd crush move N host=NAME`"},
+	{"CLUSTER_OPEN", sevWarn, "A daemon listens beyond loopback, and no key is required.", "secure the cluster, starting with `capstan auth enable`"},
 	{"RANK_NONE", sevError, "No MDS has ever joined.", "start a metadata daemon: `capstan dev up --dir D` or `capstan mds`"},
 	{"RANK_FAILED", sevError, "A rank has no daemon; its subtrees are unavailable.", "start a metadata daemon: `capstan dev up --dir D` or `capstan mds`"},
 	{"RANK_DAMAGED", sevError, "A rank stopped at an unreadable object.", "restore the object named in the MDS log, run `capstan fs repaired N` and start the daemon"},
@@ -117,7 +120,7 @@ func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus) []Warni
 		if (!o.In || o.Reweight == 0) && !needed(om, id) {
 			gone = fmt.Sprintf("no PG needs it: `capstan osd rm %d` when it will not come back", id)
 		}
-		add("OSD_DOWN", fmt.Sprintf("osd.%d", id), fmt.Sprintf("start it (`capstan dev up --dir D` or `capstan osd --id %d`); its log says why it ended; %s", id, gone), "osd.%d is down", id)
+		add("OSD_DOWN", fmt.Sprintf("osd.%d", id), fmt.Sprintf("start it (`capstan server`, `capstan dev up --dir D` or `capstan osd --id %d`); its log says why it ended; %s", id, gone), "osd.%d is down", id)
 	}
 	for _, pg := range om.PGIDs() {
 		if cfg := om.PGs[pg]; om.Lost(cfg) {

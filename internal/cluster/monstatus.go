@@ -10,7 +10,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/netaddr"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -31,13 +32,17 @@ const (
 	monSilent  = "silent"
 )
 
-// askMons asks each configured monitor by itself, all at once: one that died or is cut off is nowhere in the maps.
-func (e *Env) askMons(ctx context.Context) []MonStatus {
-	out := make([]MonStatus, len(e.Conf.MonAddrs))
+// askMons asks each monitor by itself, all at once: one that died or is cut off is nowhere in the maps.
+func (e *Env) askMons(ctx context.Context, m *clustermap.MonMap) []MonStatus {
+	out := make([]MonStatus, len(m.Mons))
 	var wg sync.WaitGroup
-	for i, addr := range e.Conf.MonAddrs {
+	for i, in := range m.Mons {
+		addr := in.Addr
+		if netaddr.IsWildcard(addr) && i < len(e.Conf.MonAddrs) { // as an older monitor advertises it
+			addr = e.Conf.MonAddrs[i]
+		}
 		wg.Go(func() {
-			out[i] = MonStatus{Name: "mon." + conf.MonName(i), Addr: addr}
+			out[i] = MonStatus{Name: "mon." + in.Name, Addr: addr}
 			out[i].State, out[i].Why = e.askMon(ctx, addr)
 		})
 	}
@@ -88,7 +93,7 @@ func (s *Status) addMons(mons []MonStatus) {
 	for _, m := range mons {
 		switch m.State {
 		case monSilent:
-			s.warn(warn("MON_DOWN", m.Name, fmt.Sprintf("start it (`capstan dev up --dir D` or `capstan mon --name %s`)", strings.TrimPrefix(m.Name, "mon.")), "%s at %s does not answer: %s", m.Name, m.Addr, m.Why))
+			s.warn(warn("MON_DOWN", m.Name, fmt.Sprintf("start it (`capstan server`, `capstan dev up --dir D` or `capstan mon --name %s`)", strings.TrimPrefix(m.Name, "mon.")), "%s at %s does not answer: %s", m.Name, m.Addr, m.Why))
 		case monAlone:
 			s.warn(warn("MON_DOWN", m.Name, "it joins by itself when the other monitors reach it; its log says whom it misses", "%s at %s is not in the quorum: %s", m.Name, m.Addr, m.Why))
 		}

@@ -137,7 +137,7 @@ type PGStatus struct {
 func (e *Env) dialMons(ctx context.Context, self wire.Instance) (*monc.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	m, err := monc.Dial(ctx, monc.Config{Net: e.Net, Addrs: e.Conf.MonAddrs,
+	m, err := monc.Dial(ctx, monc.Config{Net: e.Net, Addrs: e.monitors().Addrs(), OnMonMap: e.monitors().Remember,
 		Self: msgr.Peer{Instance: self, Cluster: e.Conf.Cluster}, Log: e.Log})
 	if errors.Is(err, msgr.ErrFeatures) {
 		return nil, err
@@ -173,7 +173,10 @@ func (e *Env) Status(ctx context.Context) (*Status, error) {
 	if err := s.addGone(dump); err != nil {
 		return nil, err
 	}
-	s.addMons(e.askMons(ctx))
+	s.addMons(e.askMons(ctx, m.MonMap()))
+	for _, w := range setupWarnings(m.OSDMap(), m.FSMap(), m.MonMap(), false) {
+		s.warn(w)
+	}
 	if s.PGs.Filling > 0 {
 		if err := e.addRecovery(ctx, s); err != nil {
 			return nil, err

@@ -28,7 +28,7 @@ func TestEveryDefaultIsInItsRange(t *testing.T) {
 			t.Errorf("%s is not explained", k.Name)
 		}
 	}
-	if n := reflect.TypeFor[Config]().NumField(); n != len(Knobs) {
+	if n := reflect.TypeFor[Config]().NumField() - 1; n != len(Knobs) { // Path is not a setting
 		t.Errorf("%d fields, %d rows", n, len(Knobs))
 	}
 }
@@ -48,6 +48,7 @@ func TestWhatIsSavedIsRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	c.Path = path
 	if !reflect.DeepEqual(got, c) {
 		t.Errorf("got  %+v\nwant %+v", got, c)
 	}

@@ -11,6 +11,7 @@ type Config struct {
 	Cluster      wire.UUID
 	MonAddrs     []string
 	MonRaftAddrs []string
+	Advertise    string
 
 	MonData, OSDData, MDSData       string
 	MonListen, OSDListen, MDSListen string
@@ -67,6 +68,8 @@ type Config struct {
 	SlowOp        time.Duration
 
 	Wrong []string // names of seeded bugs, see internal/wrong
+
+	Path string // of the file that Load read; not a setting
 }
 
 // KernelTimeout is K: how long the kernel may trust an attribute (V/3).

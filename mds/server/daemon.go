@@ -53,6 +53,8 @@ type Config struct {
 	Wrong       wrong.Set
 	Slow        time.Duration // operations that take longer are logged and kept; 0: none
 	Log         zerolog.Logger
+
+	OnMonMap func(*clustermap.MonMap) // see monc.Config
 }
 
 // baseMemory is what a daemon takes besides its cache: code, connections, journal buffers, maps.
@@ -142,7 +144,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 		return nil, fmt.Errorf("mds.%s: listen on %s: %w", cfg.Name, cfg.Listen, err)
 	}
 	d.self = msgr.Peer{Instance: newInstance(cfg.Name), Addr: l.Addr().String(), Cluster: cfg.Cluster}
-	d.mon, err = monc.Dial(ctx, monc.Config{Net: cfg.Net, Addrs: cfg.MonAddrs, Self: d.self, Log: cfg.Log})
+	d.mon, err = monc.Dial(ctx, monc.Config{Net: cfg.Net, Addrs: cfg.MonAddrs, OnMonMap: cfg.OnMonMap, Self: d.self, Log: cfg.Log})
 	if err != nil {
 		l.Close()
 		return nil, fmt.Errorf("mds.%s: monitors: %w", cfg.Name, err)

@@ -64,19 +64,14 @@ func (d *Daemon) begin() error {
 	for _, loop := range []func(){d.watchLeadership, d.proposer, d.verifier, d.pusher, d.ticker} {
 		d.loop(loop)
 	}
-	if len(d.cfg.Mons) > 1 {
-		defer d.loop(d.watchQuorum)
-	}
-	if how == join || d.listens() { // also one that was stopped before it voted
-		d.joining.Store(true)
-		d.loop(d.join)
-	}
+	d.joining.Store(!d.votes()) // also one that was stopped before it voted
+	d.loop(d.watchQuorum)
 	return nil
 }
 
-// listens reports whether this monitor is in the quorum without a vote.
-func (d *Daemon) listens() bool {
-	return slices.ContainsFunc(d.Quorum(), func(m QuorumMember) bool { return m.Member == d.member && !m.Voter })
+// votes reports whether this monitor has a vote in the newest quorum that it knows of.
+func (d *Daemon) votes() bool {
+	return slices.ContainsFunc(d.Quorum(), func(m QuorumMember) bool { return m.Member == d.member && m.Voter })
 }
 
 func (d *Daemon) loop(f func()) {
@@ -124,8 +119,15 @@ func (d *Daemon) settle() (beginning, error) {
 	}
 }
 
+// others lists the other monitors of the configuration and of the MonMap.
 func (d *Daemon) others() []clustermap.MonInfo {
-	return slices.DeleteFunc(slices.Clone(d.cfg.Mons), func(in clustermap.MonInfo) bool { return in.Name == d.cfg.Name })
+	mons := slices.Clone(d.cfg.Mons)
+	for _, in := range d.fsm.now().Mon.Mons {
+		if !slices.ContainsFunc(mons, func(o clustermap.MonInfo) bool { return o.Addr == in.Addr }) {
+			mons = append(mons, in)
+		}
+	}
+	return slices.DeleteFunc(mons, func(in clustermap.MonInfo) bool { return in.Name == d.cfg.Name })
 }
 
 // sleep is false when the monitor is being closed.
@@ -195,22 +197,29 @@ func (d *Daemon) standing() *wire.MonStanding {
 
 // join asks the leader until this monitor votes.
 func (d *Daemon) join() {
-	me := d.cfg.self()
+	me := d.info()
 	m := &wire.MonJoin{Name: d.cfg.Name, Member: d.member, Addr: d.addr, RaftAddr: me.RaftAddr}
 	said := ""
 	for {
 		m.Applied = d.raft.Load().AppliedIndex()
 		r, err := d.askLeader(m)
 		switch {
-		case err == nil && r.Errno == 0 && r.Voter:
+		case err == nil && r.Errno == 0 && r.Voter, d.Leading():
 			d.joining.Store(false)
-			d.log.Info().Str("member", d.member).Msg("in the quorum again")
+			d.log.Info().Str("member", d.member).Msg("in the quorum")
+			return
+		case err == nil && r.Errno == mon.EPERM && d.raft.Load().LastIndex() > 0:
+			d.fatal(fmt.Errorf("%w: %s; `capstan mon add` adds it again", ErrRemoved, r.Text))
 			return
 		case err == nil && r.Errno != 0 && r.Text != said:
 			said = r.Text
 			d.log.Warn().Msg("not let in yet: " + said)
 		}
-		if !d.sleep(askAgain) {
+		pause := askAgain
+		if err == nil && r.Text != "" {
+			pause = time.Second
+		}
+		if !d.sleep(pause) {
 			return
 		}
 	}
@@ -240,6 +249,9 @@ func (d *Daemon) admit(m *wire.MonJoin) *wire.MonJoined {
 	if !known || nameOf(m.Member) != m.Name || m.RaftAddr == "" {
 		return no(mon.EPERM, fmt.Errorf("mon.%s is none of this cluster's monitors", m.Name))
 	}
+	if err := d.expectPeers(); err != nil {
+		return no(mon.EAGAIN, err)
+	}
 	r := d.raft.Load()
 	f := r.GetConfiguration()
 	if err := f.Error(); err != nil {
@@ -254,6 +266,13 @@ func (d *Daemon) admit(m *wire.MonJoin) *wire.MonJoined {
 		case srv.ID == id:
 			if m.Applied+caughtUpLogs < r.AppliedIndex() {
 				return &wire.MonJoined{}
+			}
+			// Two voters stop when either fails, and could then not even remove the dead one.
+			if len(f.Configuration().Servers) == 2 && d.fsm.now().Servers != nil {
+				return &wire.MonJoined{Text: "the second monitor votes once there is a third"}
+			}
+			if err := d.promoteOthers(m.Name); err != nil {
+				return no(mon.EAGAIN, err)
 			}
 			if err := r.AddVoter(id, addr, 0, 0).Error(); err != nil {
 				return no(mon.EAGAIN, err)
@@ -299,6 +318,9 @@ func (d *Daemon) hello(addr string) (*wire.MonStanding, error) {
 // watchQuorum looks after a monitor that hears of no leader: it may have been left out, its
 // name given to another store. And it tells the leader's core who is silent.
 func (d *Daemon) watchQuorum() {
+	if d.joining.Load() {
+		d.join()
+	}
 	lost := time.Now()
 	for d.sleep(askAgain) {
 		if d.Leader() != "" {
@@ -314,6 +336,10 @@ func (d *Daemon) watchQuorum() {
 			if err == nil && d.leftOut(s) {
 				d.fatal(fmt.Errorf("%w by %v: remove %s and start again, it will be filled from the others", ErrReplaced, s.Members, d.cfg.Dir))
 				return
+			}
+			if err == nil && s.Index > d.raft.Load().LastIndex() && !slices.Contains(s.Members, d.member) {
+				d.join() // it was removed, and the leader knows whether it has been added again
+				break
 			}
 		}
 	}

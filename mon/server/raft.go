@@ -28,7 +28,8 @@ type raftParts struct {
 	store *raftboltdb.BoltStore
 	snaps *raft.FileSnapshotStore
 	trans raft.Transport
-	peers *streams // below trans; nil in a quorum of one
+	peers *streams  // below trans
+	port  *raftPort // below peers
 }
 
 // openStore opens raft's files and reports whether anything is in them.
@@ -63,24 +64,11 @@ func (d *Daemon) openRaft(how beginning) error {
 	rc.SnapshotThreshold, rc.SnapshotInterval, rc.TrailingLogs = snapshotAfter, snapshotEvery, trailingLogs
 	rc.BatchApplyCh = true
 	rc.NoLegacyTelemetry = true
-	// A quorum of one has nobody to wait for, so its election may be as quick as it likes.
-	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout, rc.CommitTimeout = 50*time.Millisecond, 50*time.Millisecond, 50*time.Millisecond, 5*time.Millisecond
-	if len(cfg.Mons) > 1 {
-		t := cfg.RaftTimeout
-		rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout, rc.CommitTimeout = t, t, t/2, max(t/20, time.Millisecond)
-	}
-	self := raftAddress(d.member, cfg.self().RaftAddr)
-	if len(cfg.Mons) > 1 {
-		at := cfg.self().RaftAddr
-		l, err := cfg.Net.Listen(at)
-		if err != nil {
-			return fmt.Errorf("listen for other monitors on %s: %w", at, err)
-		}
-		p.peers = &streams{Listener: l, net: cfg.Net, self: self, cluster: cfg.Cluster, open: map[*greeted]struct{}{}}
-		p.trans = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: p.peers, MaxPool: 3, Timeout: 5 * time.Second, Logger: logger})
-	} else {
-		_, p.trans = raft.NewInmemTransport(self)
-	}
+	t := cfg.RaftTimeout
+	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout, rc.CommitTimeout = t, t, t/2, max(t/20, time.Millisecond)
+	p.port = &raftPort{ready: make(chan struct{})}
+	p.peers = &streams{Listener: p.port, net: cfg.Net, self: raftAddress(d.member, cfg.self().RaftAddr), cluster: cfg.Cluster, open: map[*greeted]struct{}{}}
+	p.trans = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: p.peers, MaxPool: 3, Timeout: 5 * time.Second, Logger: logger})
 	if !d.has && how == bootstrap {
 		var servers []raft.Server
 		for _, in := range cfg.Mons {
@@ -96,7 +84,14 @@ func (d *Daemon) openRaft(how beginning) error {
 	}
 	p.raft = r
 	d.raft.Store(r)
-	return nil
+	if q := d.Quorum(); len(q) != 1 || q[0].Member != d.member {
+		return d.openRaftPort()
+	}
+	// A quorum of one has nobody to wait for. Raft checks for a leader at once when its heartbeat
+	// timeout is lowered, by however little.
+	sooner := r.ReloadableConfig()
+	sooner.HeartbeatTimeout--
+	return r.ReloadConfig(sooner)
 }
 
 func (p *raftParts) close() error {

@@ -78,6 +78,13 @@ func (h handler) quorum(c *msgr.Conn, f *msgr.Frame) bool {
 		}
 		tid := f.Tid
 		h.d.loop(func() { _ = c.SendNow(tid, h.d.admit(m)) })
+	case *wire.MonCommand:
+		r, ok := parseRemoval(m)
+		if !ok || h.d.leader == nil {
+			return false
+		}
+		tid := f.Tid
+		h.d.loop(func() { _ = c.SendNow(tid, h.d.answerRemoval(r)) })
 	default:
 		return false
 	}

@@ -278,9 +278,7 @@ func (d *Daemon) takeOffice() error {
 		d.fatal(err)
 		return err
 	}
-	me := d.cfg.self()
-	me.Addr = d.addr // it may listen on another port than last time
-	if err := d.commit(&mon.MonSet{Info: me}); err != nil {
+	if err := d.commit(&mon.MonSet{Info: d.info()}); err != nil {
 		return err
 	}
 	d.mu.Lock()

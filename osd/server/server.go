@@ -40,6 +40,8 @@ type Config struct {
 	Core     osd.Config    // timings; ID, Instance and Stored are filled in
 	Slow     time.Duration // operations that take longer are logged and kept; 0: none
 	Log      zerolog.Logger
+
+	OnMonMap func(*clustermap.MonMap) // see monc.Config
 }
 
 const (
@@ -137,7 +139,7 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 	core.ID, core.Instance, core.Stored, core.SlowNs, core.Buffer = cfg.ID, inst, d.stored, int64(cfg.Slow), msgr.Buffer
 	d.core = osd.New(core, d.store, now())
 	d.srv = msgr.ServeWith(l, d.self, d.accept, lineOptions(cfg.Log))
-	if d.mon, err = monc.Dial(ctx, monc.Config{Net: cfg.Net, Addrs: cfg.MonAddrs, Self: d.self, Log: cfg.Log}); err != nil {
+	if d.mon, err = monc.Dial(ctx, monc.Config{Net: cfg.Net, Addrs: cfg.MonAddrs, OnMonMap: cfg.OnMonMap, Self: d.self, Log: cfg.Log}); err != nil {
 		return nil, fmt.Errorf("osd.%d: %w", cfg.ID, err)
 	}
 	d.wg.Add(4)

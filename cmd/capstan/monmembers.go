@@ -1,0 +1,91 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/netaddr"
+)
+
+func monListCmd() *cobra.Command {
+	var f confFlags
+	var asJSON bool
+	cmd := &cobra.Command{Use: "ls", Short: "List the monitors", Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			env, err := f.tool()
+			if err != nil {
+				return err
+			}
+			status, err := env.Status(cmd.Context())
+			if err != nil {
+				return err
+			}
+			rows, err := json.Marshal(status.Mons)
+			if err != nil {
+				return err
+			}
+			return show(cmd, rows, asJSON)
+		}}
+	f.add(cmd)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	return cmd
+}
+
+func monAddCmd() *cobra.Command {
+	var f confFlags
+	cmd := &cobra.Command{Use: "add NAME [HOST[:PORT] [RAFT_ADDR]]", Short: "Add a monitor on a server, or at an address", Args: cobra.RangeArgs(1, 3),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			env, err := f.tool()
+			if err != nil {
+				return err
+			}
+			name := strings.TrimPrefix(args[0], "mon.")
+			if len(args) == 1 {
+				return changeMonitors(cmd, env, "mon."+name+" is added; its server starts it", "add", name)
+			}
+			addr, err := netaddr.Monitor(args[1])
+			if err != nil {
+				return err
+			}
+			raftAddr, err := netaddr.NextPort(addr)
+			if len(args) == 3 {
+				raftAddr, err = netaddr.Monitor(args[2])
+			}
+			if err != nil {
+				return err
+			}
+			done := fmt.Sprintf("mon.%s is added; on %s, run `capstan mon --name %[1]s --join --data DIR`", name, netaddr.Host(addr))
+			return changeMonitors(cmd, env, done, "add", name, addr, raftAddr)
+		}}
+	f.add(cmd)
+	return cmd
+}
+
+func monRemoveCmd() *cobra.Command {
+	var f confFlags
+	cmd := &cobra.Command{Use: "rm NAME", Short: "Remove a monitor, running or not", Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			env, err := f.tool()
+			if err != nil {
+				return err
+			}
+			return changeMonitors(cmd, env, "mon."+strings.TrimPrefix(args[0], "mon.")+" is removed", "rm", args[0])
+		}}
+	f.add(cmd)
+	return cmd
+}
+
+func changeMonitors(cmd *cobra.Command, env *cluster.Env, done string, words ...string) error {
+	if _, err := env.MonCommand(cmd.Context(), append([]string{"mon"}, words...)...); err != nil {
+		return err
+	}
+	if _, err := fmt.Fprintln(cmd.OutOrStdout(), done); err != nil {
+		return err
+	}
+	_, err := env.MonCommand(cmd.Context(), "mon", "dump") // connecting makes this host remember the change
+	return err
+}

@@ -1,0 +1,62 @@
+package conf
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+
+	"github.com/BurntSushi/toml"
+
+	"github.com/capstan-fs/capstan/internal/atomicfile"
+)
+
+// ServerDir is the default directory of `capstan init`, `join` and `server`.
+const ServerDir = "/var/lib/capstan"
+
+// defaultFile is SystemFile, or the file of this host's server if only that exists.
+func defaultFile() string {
+	for _, path := range []string{SystemFile, filepath.Join(ServerDir, "capstan.conf")} {
+		if _, err := os.Stat(path); err == nil {
+			return path
+		}
+	}
+	return SystemFile
+}
+
+// Defines reports whether the file has a setting, be it with the default value.
+func Defines(path, name string) (bool, error) {
+	keys, err := toml.DecodeFile(path, &struct{}{})
+	return err == nil && keys.IsDefined(name), err
+}
+
+// Update writes one setting to the file that c was loaded from, and keeps the rest of its text.
+func (c *Config) Update(name string) error {
+	k, err := Lookup(name)
+	if err != nil {
+		return err
+	}
+	path, err := filepath.EvalSymlinks(c.Path)
+	if err != nil {
+		return err
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	line := fmt.Appendf(nil, "%s = %s", name, k.text(c))
+	entry := regexp.MustCompile(`(?m)^[ \t]*` + name + `\s*=\s*(\[("[^"]*"|[^\]"])*\]|"[^"]*"|\S+)`)
+	if entry.Match(text) {
+		text = entry.ReplaceAllLiteral(text, line)
+	} else {
+		text = fmt.Appendf(text, "\n%s\n", line)
+	}
+	if _, err := Parse(string(text)); err != nil {
+		return fmt.Errorf("cannot set %s in %s: %w", line, path, err)
+	}
+	return atomicfile.Write(path, text, info.Mode().Perm())
+}

@@ -1,0 +1,93 @@
+package mon
+
+import (
+	"fmt"
+	"math/bits"
+	"slices"
+
+	"github.com/capstan-fs/capstan/clustermap"
+)
+
+// What the pools of a cluster made by `capstan init` grow to.
+const (
+	autoReplicas  = 3
+	dataPGsPerOSD = 16
+	maxAutoPGs    = 2048
+	dataPerMetaPG = 4
+)
+
+// pin records that an administrator chose a pool's setting, so that it stops growing.
+func (e *edit) pin(pool clustermap.Pool, setting string) {
+	if t := e.old.table(); t.Grow && pool.ID <= DataPool && !t.pinned(pool, setting) {
+		t := e.serverTable()
+		t.Pinned = append(t.Pinned, pool.Name+"/"+setting)
+	}
+}
+
+func (t ServerTable) pinned(pool clustermap.Pool, setting string) bool {
+	return slices.Contains(t.Pinned, pool.Name+"/"+setting)
+}
+
+// PoolGrow raises those of a pool's settings that no administrator has set. It lowers none.
+type PoolGrow struct {
+	_msgpack      struct{} `msgpack:",as_array"`
+	Pool          uint32
+	Size, MinSize int
+	PGNum         uint32
+}
+
+func (c *PoolGrow) String() string {
+	return fmt.Sprintf("grow pool %d to size %d, min_size %d, %d pgs", c.Pool, c.Size, c.MinSize, c.PGNum)
+}
+
+func (c *PoolGrow) apply(e *edit) error {
+	if p, ok := e.old.OSD.Pools[c.Pool]; ok && c.grown(e.old) != p {
+		e.osdMap().Pools[c.Pool] = c.grown(e.old)
+	}
+	return nil
+}
+
+func (c *PoolGrow) grown(s State) clustermap.Pool {
+	p, t := s.OSD.Pools[c.Pool], s.table()
+	if !t.pinned(p, "size") {
+		p.Size = max(p.Size, c.Size)
+	}
+	if !t.pinned(p, "min_size") && c.MinSize < p.Size {
+		p.MinSize = max(p.MinSize, c.MinSize)
+	}
+	if !t.pinned(p, "pg_num") && c.PGNum > max(p.PGNum, p.PGTarget) {
+		p.PGTarget = c.PGNum
+	}
+	return p
+}
+
+// decideGrowth gives the file system's pools a replica for each host, up to three, and PGs in
+// proportion to the OSDs.
+func (l *Leader) decideGrowth() {
+	if !l.state.table().Grow {
+		return
+	}
+	m := l.state.OSD
+	osds, hosts := countPlaces(m, takesData)
+	if osds == 0 {
+		return
+	}
+	pgs := uint32(1) << (bits.Len(uint(min(osds*dataPGsPerOSD, maxAutoPGs))) - 1)
+	for _, c := range []*PoolGrow{{Pool: MetaPool, PGNum: pgs / dataPerMetaPG}, {Pool: DataPool, PGNum: pgs}} {
+		c.Size = min(hosts, autoReplicas)
+		c.MinSize = fewestInSync(m, c.Pool, autoReplicas-1) // more would block writes during the copy
+		if c.grown(l.state) != m.Pools[c.Pool] {
+			l.decideOnce(fmt.Sprintf("grow pool %d", c.Pool), c)
+		}
+	}
+}
+
+// fewestInSync is the size of the pool's smallest in-sync set, or limit if that is less.
+func fewestInSync(m *clustermap.OSDMap, pool uint32, limit int) int {
+	for pg, cfg := range m.PGs {
+		if pg.Pool == pool {
+			limit = min(limit, len(cfg.InSync))
+		}
+	}
+	return limit
+}

@@ -1,0 +1,141 @@
+package server
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mon"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// ErrRemoved ends a monitor that `mon rm` has removed.
+var ErrRemoved = errors.New("this monitor was removed from the cluster")
+
+func (m QuorumMember) hostPort() string {
+	_, addr := splitRaftAddress(raft.ServerAddress(m.Addr))
+	return addr
+}
+
+// info is this monitor's entry for the MonMap.
+func (d *Daemon) info() clustermap.MonInfo {
+	me := d.cfg.self()
+	me.Addr = d.addr // it may listen on another port than last time
+	me.RaftAddr = cmp.Or(d.parts.port.Addr().String(), me.RaftAddr)
+	return me
+}
+
+// expectPeers makes a monitor that has been alone reachable for a second one.
+func (d *Daemon) expectPeers() error {
+	if len(d.Quorum()) > 1 {
+		return nil
+	}
+	if err := d.openRaftPort(); err != nil {
+		return err
+	}
+	me := d.info()
+	if err := d.raft.Load().AddVoter(raft.ServerID(d.member), raftAddress(d.member, me.RaftAddr), 0, 0).Error(); err != nil {
+		return err
+	}
+	return d.commit(&mon.MonSet{Info: me})
+}
+
+// isCurrent reports whether a member answers and has nearly all of the log.
+func (d *Daemon) isCurrent(m QuorumMember) bool {
+	if m.Member == d.member {
+		return true
+	}
+	index := d.raft.Load().LastIndex()
+	in, _ := d.fsm.now().Mon.ByName(nameOf(m.Member))
+	s, err := d.hello(in.Addr)
+	return err == nil && s.Member == m.Member && s.Index+caughtUpLogs >= index
+}
+
+// promoteOthers gives a vote to each current member without one, except the monitor named.
+func (d *Daemon) promoteOthers(except string) error {
+	for _, m := range d.Quorum() {
+		if !m.Voter && nameOf(m.Member) != except && d.isCurrent(m) {
+			if err := d.raft.Load().AddVoter(raft.ServerID(m.Member), raft.ServerAddress(m.Addr), 0, 0).Error(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// removal is `mon rm NAME` or `server rm NAME`. The core cannot answer these, because they also
+// change the Raft configuration.
+type removal struct {
+	name   string
+	change mon.Change
+}
+
+func parseRemoval(m *wire.MonCommand) (removal, bool) {
+	var args []string
+	if json.Unmarshal(m.Args, &args) != nil || len(args) != 3 || args[1] != "rm" {
+		return removal{}, false
+	}
+	if args[0] == "server" {
+		return removal{args[2], &mon.ServerRemove{Name: args[2]}}, true
+	}
+	name := strings.TrimPrefix(args[2], "mon.")
+	return removal{name, &mon.MonRemove{Name: name}}, args[0] == "mon"
+}
+
+func (d *Daemon) answerRemoval(r removal) wire.Message {
+	var refused *mon.Refused
+	switch err := d.remove(r); {
+	case errors.As(err, &refused):
+		return &wire.MonCommandReply{Errno: refused.Errno, Text: refused.Text}
+	case err != nil:
+		d.log.Info().Err(err).Stringer("change", r.change).Msg("left to the next leader")
+		return &wire.MonNotLeader{Leader: d.leaderAddr()}
+	}
+	return &wire.MonCommandReply{JSON: fmt.Appendf(nil, `{"done":%q}`, r.change)}
+}
+
+// remove changes Raft before the MonMap: a server stops its monitor as soon as the map lacks it,
+// and by then its vote must not be needed.
+func (d *Daemon) remove(r removal) error {
+	d.admitting.Lock()
+	defer d.admitting.Unlock()
+	if _, err := d.fsm.now().Apply(r.change); err != nil {
+		return err
+	}
+	if err := d.requireLevel(wire.Level2, r.name); err != nil {
+		return err
+	}
+	members := d.Quorum()
+	if i := slices.IndexFunc(members, func(m QuorumMember) bool { return nameOf(m.Member) == r.name }); i >= 0 {
+		if err := d.removeMember(members[i]); err != nil {
+			return err
+		}
+	}
+	return d.commit(r.change)
+}
+
+func (d *Daemon) removeMember(leaving QuorumMember) error {
+	name, r := nameOf(leaving.Member), d.raft.Load()
+	if leaving.Member == d.member {
+		if err := d.promoteOthers(name); err != nil {
+			return err
+		}
+	}
+	rest := slices.DeleteFunc(d.Quorum(), func(m QuorumMember) bool { return m == leaving || !m.Voter })
+	current := slices.DeleteFunc(slices.Clone(rest), func(m QuorumMember) bool { return !d.isCurrent(m) })
+	if 2*len(current) <= len(rest) {
+		return &mon.Refused{Errno: mon.EAGAIN, Text: fmt.Sprintf(
+			"without mon.%s there would be no quorum, since %d of the other %d voters answer: first start or remove the monitors that are down", name, len(current), len(rest))}
+	}
+	if leaving.Member != d.member {
+		return r.RemoveServer(raft.ServerID(leaving.Member), 0, 0).Error()
+	}
+	heir := current[0]
+	return cmp.Or(r.LeadershipTransferToServer(raft.ServerID(heir.Member), raft.ServerAddress(heir.Addr)).Error(), raft.ErrNotLeader)
+}
