@@ -2,7 +2,7 @@
 # Runs fsbench on several file systems and prints medians and ratios: `make compare`. Needs root.
 #
 #   PEERS    what to measure (default "capstan loopback"); ratios are the first divided by each other
-#              capstan                   the working tree
+#              capstan, capstan-tls      the working tree, open or with `dev up --secure`
 #              ceph, moosefs, loopback   see peers/
 #              PATH or REVISION          another capstan binary, or a git revision to build
 #   ROUNDS   runs of each peer, each on a new cluster, with the order reversed every round (3)
@@ -25,7 +25,7 @@ die() {
 peer() { # peer INDEX ACTION
 	local script=capstan
 	case ${peers[$1]} in ceph | moosefs | loopback) script=${peers[$1]} ;; esac
-	export BINARY=$out/peer$1.bin PEER_SCRIPT=$top/bench/peers/$script.sh PEER_DIR=$out/running
+	export PEER=${peers[$1]} BINARY=$out/peer$1.bin PEER_SCRIPT=$top/bench/peers/$script.sh PEER_DIR=$out/running
 	"$PEER_SCRIPT" "$2" "$PEER_DIR"
 }
 
@@ -34,7 +34,7 @@ build() { # build PEER BINARY
 	rm -f "$2"
 	case $1 in
 	ceph | moosefs) ;;
-	capstan) go build -C "$top" -o "$2" ./cmd/capstan ;;
+	capstan | capstan-tls) go build -C "$top" -o "$2" ./cmd/capstan ;;
 	loopback) go build -C "$top" -o "$2" github.com/hanwen/go-fuse/v2/example/loopback ;;
 	*)
 		if [ -f "$1" ]; then
@@ -42,7 +42,7 @@ build() { # build PEER BINARY
 			return
 		fi
 		git -C "$top" cat-file -e "$1^{commit}" 2>/dev/null ||
-			die "$1 is not capstan, ceph, moosefs, loopback, a file or a git revision"
+			die "$1 is not capstan, capstan-tls, ceph, moosefs, loopback, a file or a git revision"
 		rm -rf "$source"
 		mkdir "$source"
 		git -C "$top" archive "$1" | tar -xC "$source"

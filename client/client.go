@@ -143,6 +143,7 @@ type Client struct {
 
 	sleepers sleepers
 	closes   closes
+	denial   denial
 
 	wrong wrong.Set // seeded bugs: see wrong.go
 	lies  lies
@@ -176,6 +177,7 @@ func New(ctx context.Context, cfg Config) (*Client, error) {
 		wrong:    cfg.Wrong,
 		wb:       writeback{bufs: map[*Inode]struct{}{}},
 	}
+	c.denial.done = make(chan struct{})
 	c.idle.init()
 	c.byKernel.init()
 	c.sleepers.init()
@@ -200,6 +202,9 @@ func New(ctx context.Context, cfg Config) (*Client, error) {
 		}
 		select {
 		case <-ch:
+		case <-c.denial.done:
+			c.abandon()
+			return nil, c.denial.cause
 		case <-ctx.Done():
 			c.abandon()
 			return nil, ctx.Err()
@@ -380,6 +385,8 @@ func (c *Client) sleep(k *Caller, ch <-chan struct{}) error {
 	case <-ch:
 		return nil
 	case <-k.Cancel:
+	case <-c.denial.done:
+		return errDenied
 	case <-c.closed:
 		return ErrClosed
 	}
@@ -396,6 +403,9 @@ func (c *Client) sleep(k *Caller, ch <-chan struct{}) error {
 		case <-c.closed:
 			t.Stop()
 			return ErrClosed
+		case <-c.denial.done:
+			t.Stop()
+			return errDenied
 		case <-t.C:
 		}
 	}

@@ -129,6 +129,11 @@ func (c *Client) startOn(s *session, ino wire.Ino, cl *call) {
 	r := cl.req
 	r.Flags |= wire.ReqParted
 	cl.s, cl.sent, cl.said, cl.moves, cl.under = s, s.valid, false, c.moves, c.heldFs(r.Ino)
+	if c.denial.cause != nil {
+		cl.err = errDenied
+		close(cl.done)
+		return
+	}
 	if r.Op.Mutates() {
 		if c.wrong != 0 {
 			c.lies = lies{}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -201,7 +203,7 @@ func (s *session) run() {
 		addr, inst, state := c.cfg.Cluster.Rank(s.num)
 		c.mu.Lock()
 		known := s.known
-		if c.closing {
+		if c.closing || c.denial.cause != nil {
 			c.mu.Unlock()
 			return // what Close has ended does not begin again, or it would stay open when we are gone
 		}
@@ -253,6 +255,9 @@ func (s *session) connect(addr string, inst wire.Instance, r *receiver) bool {
 	c.mu.Unlock()
 	c.expireLeased()
 	l, err := c.cfg.Cluster.Dial(ctx, addr, self, r)
+	if errors.Is(err, msgr.ErrDenied) {
+		c.deny(err)
+	}
 	if err != nil {
 		c.log.Debug().Err(err).Int32("rank", int32(s.num)).Str("addr", addr).Msg("dial rank")
 		s.endOnMismatch(err)

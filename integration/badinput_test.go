@@ -239,7 +239,7 @@ func TestGarbageAtEveryPortHarmsNobody(t *testing.T) {
 			}
 			conn.Close()
 		}
-		wellSpoken(t, p)
+		wellSpoken(t, c.Network(), p)
 	}
 	halt()
 	alive(t, c, before)
@@ -261,13 +261,13 @@ func (m mute) Frames(*msgr.Conn, []msgr.Frame) {}
 func (m mute) Closed(_ *msgr.Conn, err error)  { m.closed <- err }
 
 // wellSpoken says a right hello, then sends messages that the daemon never expects.
-func wellSpoken(t *testing.T, p harness.Proc) {
+func wellSpoken(t *testing.T, network msgr.Network, p harness.Proc) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	h := mute{make(chan error, 1)}
 	self := msgr.Peer{Instance: wire.Instance{Kind: wire.KindTool, Nonce: 99}}
-	conn, err := msgr.Dial(ctx, msgr.TCP(), p.Addr, self, h)
+	conn, err := msgr.Dial(ctx, network, p.Addr, self, h)
 	if err != nil {
 		t.Errorf("%s: %v", p.Name, err)
 		return
@@ -411,12 +411,12 @@ func TestDamagedJournalStopsTheRankByName(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	self := msgr.Peer{Instance: wire.Instance{Kind: wire.KindTool, Nonce: 4711}, Cluster: cfg.Cluster}
-	mons, err := monc.Dial(ctx, monc.Config{Net: msgr.TCP(), Addrs: cfg.MonAddrs, Self: self, Log: zerolog.Nop()})
+	mons, err := monc.Dial(ctx, monc.Config{Net: c.Network(), Addrs: cfg.MonAddrs, Self: self, Log: zerolog.Nop()})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer mons.Close()
-	obj := objecter.New(objecter.Config{Net: msgr.TCP(), Maps: mons, Self: self, Log: zerolog.Nop()})
+	obj := objecter.New(objecter.Config{Net: c.Network(), Maps: mons, Self: self, Log: zerolog.Nop()})
 	defer obj.Close()
 	head := wire.ObjectID{Pool: mons.FSMap().MetaPool, Name: journal.HeadName("journal.0")}
 	r, err := obj.Do(ctx, head, []wire.ObjOp{{Kind: wire.ObjRead, Len: 4096}}, objecter.Options{})

@@ -67,12 +67,12 @@ func fillPool(t *testing.T, c *harness.Cluster, name string, objects, size int) 
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	t.Cleanup(cancel)
 	self := msgr.Peer{Instance: wire.Instance{Kind: wire.KindTool, Nonce: 4712}, Cluster: cfg.Cluster}
-	mons, err := monc.Dial(ctx, monc.Config{Net: msgr.TCP(), Addrs: cfg.MonAddrs, Self: self, Log: zerolog.Nop()})
+	mons, err := monc.Dial(ctx, monc.Config{Net: c.Network(), Addrs: cfg.MonAddrs, Self: self, Log: zerolog.Nop()})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { mons.Close() })
-	obj := objecter.New(objecter.Config{Net: msgr.TCP(), Maps: mons, Self: self, Log: zerolog.Nop()})
+	obj := objecter.New(objecter.Config{Net: c.Network(), Maps: mons, Self: self, Log: zerolog.Nop()})
 	t.Cleanup(obj.Close)
 	id := uint32(0)
 	within(t, 20, "the new pool is in the map", func() bool {

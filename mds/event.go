@@ -37,6 +37,8 @@ const (
 	PeerUp
 	// Start: the first event; the rank reads its journal, or makes it.
 	Start
+	// SessionDenied: the key of Session was revoked.
+	SessionDenied
 )
 
 // Event is one thing that happened. It is a flat value so that the hot path makes no garbage.

@@ -295,6 +295,10 @@ func (r *Rank) dispatch(ev *Event) {
 		r.onMessage(ev)
 	case SessionGone:
 		r.sessionGone(ev.Session)
+	case SessionDenied:
+		if s := r.sessions[ev.Session]; s != nil && r.state >= clustermap.RankReconnect {
+			r.evict(s, "it has no valid key")
+		}
 	case JournalDone:
 		r.reserve.journaled(ev.LowSpace, r.now)
 		r.onJournalDone(ev)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/auth/keyring"
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -16,8 +17,9 @@ type State struct {
 	FS  *clustermap.FSMap
 	Mon *clustermap.MonMap
 
-	Level   wire.Level   // the highest level of a change in the log; 0 while that is level 1
-	Servers *ServerTable // nil until a server registers
+	Level   wire.Level    // the highest level of a change in the log; 0 while that is level 1
+	Servers *ServerTable  // nil until a server registers
+	Keys    *keyring.Ring // nil: an open cluster
 }
 
 // Empty is the state before the cluster is made.
@@ -78,6 +80,7 @@ type edit struct {
 	mon *clustermap.MonMap
 
 	servers *ServerTable
+	keys    *keyring.Ring
 }
 
 // osdMap is the OSDMap to change, one epoch on.
@@ -111,6 +114,9 @@ func (e *edit) done() State {
 	}
 	if e.mon != nil {
 		n.Mon = e.mon
+	}
+	if e.keys != nil {
+		n.Keys = e.keys
 	}
 	return n
 }
@@ -172,12 +178,13 @@ type stateRecord struct {
 	Mon      []byte
 	Level    wire.Level `wire:"optional"`
 
-	Servers *ServerTable `wire:"optional"`
+	Servers *ServerTable  `wire:"optional"`
+	Keys    *keyring.Ring `wire:"optional"`
 }
 
 // Encode gives the bytes of a snapshot.
 func (s State) Encode() []byte {
-	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level, Servers: s.Servers})
+	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level, Servers: s.Servers, Keys: s.Keys})
 	must.NoErr(err, "encode monitor state")
 	return b
 }
@@ -189,6 +196,7 @@ func DecodeState(b []byte) (s State, err error) {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)
 	}
 	s.Level = rec.Level
+	s.Keys = rec.Keys
 	if s.OSD, err = clustermap.DecodeOSDMap(rec.OSD); err != nil {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)
 	}

@@ -53,6 +53,7 @@ type Client struct {
 	mon atomic.Pointer[clustermap.MonMap]
 
 	maps mapState
+	auth authWatch
 
 	mu         sync.Mutex
 	conn       *msgr.Conn
@@ -83,11 +84,15 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 	c := &Client{cfg: cfg, done: make(chan struct{}), pending: map[uint64]*call{}, mismatch: make(chan error, 1)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.maps.init()
+	c.auth.failed = make(chan error, 1)
 	go c.run()
 	select {
 	case <-c.maps.first:
 		return c, nil
 	case err := <-c.mismatch:
+		c.Close()
+		return nil, err
+	case err := <-c.auth.failed:
 		c.Close()
 		return nil, err
 	case <-ctx.Done():
@@ -238,6 +243,7 @@ func (c *Client) serve(addr string) (served bool, err error) {
 	defer cancel()
 	h := &handler{c: c, closed: make(chan struct{})}
 	conn, err := msgr.Dial(ctx, c.cfg.Net, addr, c.cfg.Self, h)
+	c.auth.dialled(err, len(c.cfg.Addrs))
 	if err != nil {
 		return false, fmt.Errorf("monc: %s: %w", addr, err)
 	}

@@ -38,6 +38,9 @@ func (c *Client) OnMaps(f func(*clustermap.OSDMap, *clustermap.FSMap)) {
 // takeMaps brings the maps up to date with what a monitor sent; older ones are ignored, for
 // a monitor that has just become leader may still send what an earlier one sent before.
 func (c *Client) takeMaps(m *wire.MonMaps) error {
+	if o, ok := c.cfg.Net.(mapObserver); ok { // also when the other maps are unusable: keys are sent once
+		defer func() { o.ObserveMaps(m.Keys, c.mon.Load()) }()
+	}
 	c.maps.mu.Lock()
 	defer c.maps.mu.Unlock()
 	osd, fs := c.OSDMap(), c.FSMap()

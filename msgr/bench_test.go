@@ -9,6 +9,7 @@ import (
 
 func benchNetworks(b *testing.B, fn func(b *testing.B, n Network, addr string)) {
 	b.Run("tcp", func(b *testing.B) { fn(b, TCP(), "127.0.0.1:0") })
+	b.Run("tls", func(b *testing.B) { fn(b, newTLSNetwork(b), "127.0.0.1:0") })
 	b.Run("mem", func(b *testing.B) { fn(b, NewMemory(), "mem:") })
 }
 

@@ -1,6 +1,7 @@
 package msgr
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -50,6 +51,8 @@ type Conn struct {
 	handler  Handler
 	user     atomic.Pointer[any]
 	queued   atomic.Int64
+
+	admission admission // a dialled connection has only the identity
 
 	mu     sync.Mutex
 	link   *link // nil: a session between two streams
@@ -256,6 +259,9 @@ func (c *Conn) writeRest(l *link, q *queue) {
 
 // writeBlocking writes the first segments, up to a large one.
 func writeBlocking(l *link, segs [][]byte) (int, error) {
+	if g, ok := l.nc.(*Guarded); ok && g.tls != nil {
+		return g.tls.write(segs)
+	}
 	if l.wr != nil {
 		k := 1
 		for k < len(segs) && k < maxIovecs && len(segs[k-1]) < quick {
@@ -347,5 +353,5 @@ func (c *Conn) finish(err error) {
 	if c.sess != nil {
 		c.sess.end(c)
 	}
-	c.handler.Closed(c, err)
+	c.handler.Closed(c, cmp.Or(c.admission.withdrawn(), err))
 }

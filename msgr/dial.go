@@ -25,6 +25,7 @@ func DialWith(ctx context.Context, net Network, addr string, self Peer, h Handle
 	}
 	c := newConn(self, peerOf(hello), opt.Features&hello.Features, opt)
 	c.handler, c.link = h, l
+	c.admission.identity = admissionOf(l.nc).identity
 	go c.run(l)
 	return c, nil
 }
@@ -43,6 +44,7 @@ func DialSession(ctx context.Context, net Network, addr string, self Peer, h Han
 	}
 	c := newConn(self, peerOf(hello), opt.Features&hello.Features, opt)
 	c.handler, c.link = h, l
+	c.admission.identity = admissionOf(l.nc).identity
 	c.sess = newSession(id)
 	c.sess.dialed, c.sess.net, c.sess.addr = true, net, addr
 	go c.run(l)

@@ -19,6 +19,8 @@
 // until acknowledged and sent again after a break. It has the same surface. A peer that no
 // longer knows the session says so, and Handler.Closed gets ErrUnknownSession.
 //
+// A Network that authenticates returns Guarded streams, which add TLS and the peer's identity.
+//
 // Words: stream (a net.Conn), link (one stream of a Conn with its buffers), front, data, batch.
 //
 // Locks: Conn.mu guards the output queue and the session; it is never held during a system

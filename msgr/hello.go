@@ -22,7 +22,7 @@ var (
 // Refused reports whether err is the peer's own decision and not an accident of the network.
 func Refused(err error) bool {
 	return errors.Is(err, ErrOtherCluster) || errors.Is(err, ErrFeatures) ||
-		errors.Is(err, ErrUnknownSession) || errors.Is(err, ErrRefused)
+		errors.Is(err, ErrUnknownSession) || errors.Is(err, ErrRefused) || errors.Is(err, ErrDenied)
 }
 
 func refusal(r *wire.HelloRefused) error {
@@ -34,6 +34,8 @@ func refusal(r *wire.HelloRefused) error {
 		err = ErrFeatures
 	case wire.RefusedUnknownSession:
 		err = ErrUnknownSession
+	case wire.RefusedNoKey:
+		err = ErrDenied
 	}
 	return fmt.Errorf("%w: %s", err, r.Reason)
 }

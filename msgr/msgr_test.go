@@ -49,6 +49,7 @@ var clientSelf = Peer{Instance: instance(wire.KindClient, 1)}
 // networks runs fn over TCP and over memory.
 func networks(t *testing.T, fn func(t *testing.T, n Network, addr string)) {
 	t.Run("tcp", func(t *testing.T) { fn(t, TCP(), "127.0.0.1:0") })
+	t.Run("tls", func(t *testing.T) { fn(t, newTLSNetwork(t), "127.0.0.1:0") })
 	t.Run("mem", func(t *testing.T) { fn(t, NewMemory(), "mem:") })
 }
 

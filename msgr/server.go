@@ -30,6 +30,7 @@ type Server struct {
 type sessionKey struct {
 	instance wire.Instance
 	id       wire.UUID
+	key      wire.KeyID // only the key that opened a session can resume it
 }
 
 // Serve accepts on l until Close. accept is called when a peer has said who it is, before it
@@ -129,6 +130,7 @@ func (s *Server) answer(l *link) (*Conn, error) {
 		return s.resume(l, hello)
 	}
 	c := newConn(s.self, peerOf(hello), s.opt.Features&hello.Features, s.opt)
+	c.admission = admissionOf(l.nc)
 	if !sh.ID.IsZero() {
 		c.sess = newSession(sh.ID)
 		c.sess.server = s
@@ -143,6 +145,7 @@ func (s *Server) answer(l *link) (*Conn, error) {
 		return c, err
 	}
 	if c.sess != nil {
+		c.closeOnWithdrawal()
 		return c, c.sess.resume(c, l, 0)
 	}
 	return c, nil
@@ -153,7 +156,7 @@ func (s *Server) answer(l *link) (*Conn, error) {
 // error the session lives on and waits for the next stream.
 func (s *Server) resume(l *link, hello *wire.Hello) (*Conn, error) {
 	s.mu.Lock()
-	c := s.sessions[sessionKey{hello.Instance, hello.Session.ID}]
+	c := s.sessions[sessionKey{hello.Instance, hello.Session.ID, admissionOf(l.nc).key()}]
 	s.mu.Unlock()
 	unknown := &wire.HelloRefused{Code: wire.RefusedUnknownSession,
 		Reason: s.self.String() + " does not know session " + hello.Session.ID.String()}
@@ -203,7 +206,7 @@ func (s *Server) add(c *Conn) bool {
 	}
 	s.conns[c] = struct{}{}
 	if c.sess != nil {
-		s.sessions[sessionKey{c.peer.Instance, c.sess.id}] = c
+		s.sessions[sessionKey{c.peer.Instance, c.sess.id, c.admission.key()}] = c
 	}
 	return true
 }
@@ -213,7 +216,7 @@ func (s *Server) drop(c *Conn) {
 	defer s.mu.Unlock()
 	delete(s.conns, c)
 	if c.sess != nil {
-		delete(s.sessions, sessionKey{c.peer.Instance, c.sess.id})
+		delete(s.sessions, sessionKey{c.peer.Instance, c.sess.id, c.admission.key()})
 	}
 }
 

@@ -14,7 +14,7 @@ type tryWriter interface {
 	tryWrite(segs [][]byte) (int, error)
 }
 
-// tryWriterOf finds the way to write to nc without waiting; nil when there is none (TLS).
+// tryWriterOf finds the way to write to nc without waiting; nil when there is none.
 func tryWriterOf(nc net.Conn) tryWriter {
 	if w, ok := nc.(tryWriter); ok {
 		return w

@@ -64,6 +64,10 @@ func (l *line) dial() {
 			l.fail(err)
 			return
 		}
+		if errors.Is(err, msgr.ErrDenied) {
+			o.fence()
+			return
+		}
 		o.mu.Unlock()
 		o.cfg.Log.Debug().Err(err).Stringer("osd", l.inst).Str("addr", l.addr).Msg("dial")
 		select {

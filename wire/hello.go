@@ -48,9 +48,10 @@ const (
 	RefusedUnknownSession                       // resume of a session that this side does not know
 	RefusedByUser                               // the daemon does not want this peer (closing, blocklisted)
 	RefusedProtocol                             // the hello made no sense
+	RefusedNoKey                                // the cluster requires TLS with a key
 )
 
-var refuseNames = [...]string{"?", "another cluster", "features", "unknown session", "not accepted", "protocol"}
+var refuseNames = [...]string{"?", "another cluster", "features", "unknown session", "not accepted", "protocol", "no key"}
 
 func (c RefuseCode) String() string {
 	if int(c) < len(refuseNames) {

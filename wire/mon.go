@@ -73,6 +73,8 @@ type MonMaps struct {
 	OSDDelta []byte
 	FSMap    []byte
 	MonMap   []byte
+
+	Keys *KeyMap `wire:"optional"`
 }
 
 // MonNotLeader answers any request to a monitor that does not lead.

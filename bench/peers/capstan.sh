@@ -5,7 +5,9 @@
 check() { "$BINARY" version >/dev/null; }
 
 up() {
-	"$BINARY" dev up --dir "$dir/cluster" ${OSD_SIZE:+--osd-size "$OSD_SIZE"}
+	local secure=
+	[ "${PEER:-}" != capstan-tls ] || secure=1
+	"$BINARY" dev up --dir "$dir/cluster" ${secure:+--secure} ${OSD_SIZE:+--osd-size "$OSD_SIZE"}
 	remount
 }
 

@@ -10,11 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/internal/auth"
 	"github.com/capstan-fs/capstan/internal/cluster"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/lean"
 	"github.com/capstan-fs/capstan/internal/netaddr"
-	"github.com/capstan-fs/capstan/msgr"
 )
 
 // returnAfter is how long a daemon that ended by itself waits before its next life.
@@ -27,7 +27,11 @@ func serve(ctx context.Context, c *conf.Config, start func(e *cluster.Env, at st
 	if err != nil {
 		return err
 	}
-	env := &cluster.Env{Net: netaddr.Network{Network: msgr.TCP(), Monitors: c.MonAddrs, Host: c.Advertise}, Conf: c, Log: log}
+	env, err := cluster.DaemonEnv(c, log)
+	if err != nil {
+		return err
+	}
+	revoked := auth.Revocation(env.Net)
 	env.ServeMetrics()
 	cluster.WarnWrong(log, c)
 	for at := ""; ; {
@@ -43,6 +47,8 @@ func serve(ctx context.Context, c *conf.Config, start func(e *cluster.Env, at st
 		case <-ctx.Done():
 			log.Info().Str("daemon", d.Name).Msg("stopping")
 			return d.Close()
+		case <-revoked.Done():
+			err = context.Cause(revoked)
 		case err = <-d.Failed:
 		}
 		returns := d.Returns != nil && d.Returns(ctx, err)

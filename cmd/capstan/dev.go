@@ -33,6 +33,7 @@ func devUpCmd() *cobra.Command {
 	var over conf.Overrides
 	var dir string
 	var wrongs []string
+	var secure bool
 	cmd := &cobra.Command{Use: "up --dir D", Short: "Create a cluster, or start its stopped daemons", Args: cobra.NoArgs,
 		Long: `Creates a cluster in D, or starts its stopped daemons. Returns once a file can be
 written, synced and read back.`,
@@ -49,7 +50,7 @@ written, synced and read back.`,
 				}
 			}
 			began := time.Now()
-			d, err := cluster.DevUp(cmd.Context(), dir, &over)
+			d, err := cluster.DevUp(cmd.Context(), dir, &over, secure)
 			if err != nil {
 				return err
 			}
@@ -62,10 +63,11 @@ written, synced and read back.`,
 			return nil
 		}}
 	cmd.Flags().StringVar(&dir, "dir", "", "`directory` of the cluster")
+	cmd.Flags().BoolVar(&secure, "secure", false, "require TLS and a key on every connection")
 	cmd.Flags().StringArrayVar(&wrongs, "wrong", nil, "enable the seeded bug `name` (repeatable; \"list\" shows all)")
 	over.Flags(cmd.Flags(), "mons", "ranks", "standbys", "mds_balance", "mds_balance_names", "mds_balance_interval", "mds_balance_min_gain", "mds_balance_min_load", "osds", "osd_size", "pool_size", "pool_min_size", "pg_num_meta", "pg_num_data", "object_size", "log_level",
 		"session_validity", "revoke_deadline", "beacon_interval", "osd_lease", "repl_grace", "osd_heartbeat", "osd_down_grace", "osd_drop_grace", "scrub_every", "recovery_rate", "osd_out_after", "balance_every", "mon_election", "mds_recovery_budget", "dirty_expire", "dirty_max", "read_spread", "caps_wanted_delay", "metrics_listen", "slow_op")
-	over.Flags(cmd.Flags(), "mds_cache_memory", "mds_max_caps_per_client", "mds_dir_split", "mds_freeze_names")
+	over.Flags(cmd.Flags(), "mds_cache_memory", "mds_max_caps_per_client", "mds_dir_split", "mds_freeze_names", "auth_cert_lifetime")
 	return cmd
 }
 

@@ -68,7 +68,7 @@ func root() *cobra.Command {
 	group("try", "Try it on this machine:", demoCmd(), devCmd())
 	group("use", "Use a volume:", mountCmd(), umountCmd(), syncCmd(), mountHelperCmd())
 	group("run", "Run and manage daemons:", monCmd(), osd, mdsCmd(), pg, poolCmd(),
-		fs, monWords("blocklist", "Manage fenced clients and daemons", blocklistWords))
+		fs, authCmd(), monWords("blocklist", "Manage fenced clients and daemons", blocklistWords))
 	group("see", "Inspect a cluster:", statusCmd(), healthCmd(), sessionsCmd(), capsCmd(), locksCmd(), whyCmd(), balanceCmd(), traceCmd(), daemonCmd(), metricsCmd(), configCmd(), versionCmd())
 	group("check", "Check a file system:", fsckCmd(), lockcertCmd())
 	cmd.AddCommand(lockcertWorkerCmd())

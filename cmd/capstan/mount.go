@@ -13,7 +13,6 @@ import (
 	"github.com/capstan-fs/capstan/fuse"
 	"github.com/capstan-fs/capstan/internal/cluster"
 	"github.com/capstan-fs/capstan/internal/conf"
-	"github.com/capstan-fs/capstan/msgr"
 )
 
 // mountLimit bounds how long a mount in the background may take to come up. A cluster that is
@@ -115,7 +114,10 @@ func mountHere(ctx context.Context, c *conf.Config, mnt string, o cluster.MountO
 	if err != nil {
 		return err
 	}
-	env := &cluster.Env{Net: msgr.TCP(), Conf: c, Log: log}
+	env, err := cluster.NewEnv(c, log)
+	if err != nil {
+		return err
+	}
 	env.ServeMetrics()
 	m, err := env.MountSubdir(ctx, mnt, o.Subdir, o.Kernel)
 	if err != nil {

@@ -93,6 +93,8 @@ type options struct {
 	limit time.Duration
 	ranks int
 	bin   string
+
+	secure bool
 }
 
 // Args adds flags to `capstan dev up`.
@@ -105,9 +107,12 @@ func Limit(d time.Duration) Option { return func(o *options) { o.limit = d } }
 func Up(t testing.TB, opts ...Option) *Cluster {
 	t.Helper()
 	NeedMount(t)
-	o := options{bin: Binary(t)}
+	o := options{bin: Binary(t), secure: os.Getenv("CAPSTAN_TEST_SECURE") != ""}
 	for _, f := range opts {
 		f(&o)
+	}
+	if o.secure && o.bin == Binary(t) {
+		o.args = append(o.args, "--secure")
 	}
 	if o.ranks == 0 {
 		o.ranks = amongAll(t, o.args)

@@ -28,7 +28,7 @@ var allowed = map[string][]string{
 	"mds/filelock":       {"wire", "internal/wrong"},
 	"mds/balancer":       {"wire"},
 	"osd":                {"journal", "clustermap", "wire", "internal/watch"},
-	"mon":                {"clustermap", "crush", "wire"}, // crush: it builds the CRUSH tree that clustermap carries
+	"mon":                {"clustermap", "crush", "wire", "internal/auth/keyring"}, // crush: it builds the CRUSH tree that clustermap carries
 	"msgr":               {"wire"},
 	"monc":               {"clustermap", "msgr", "wire"}, // the line to the monitors that daemons and clients share
 	"objecter":           {"clustermap", "msgr", "wire", "monc", "internal/chain", "internal/watch"},
@@ -40,7 +40,7 @@ var allowed = map[string][]string{
 	"mds/server":         {"mds", "mds/balancer", "objecter", "monc", "msgr", "wire", "clustermap", "journal", "internal/admin", "internal/watch", "internal/wrong", "internal/boottime"}, // journal: it does the core's I/O on the rank's journal objects
 	"osd/server":         {"osd", "osd/server/store", "objecter", "monc", "msgr", "wire", "clustermap", "internal/admin", "internal/watch", "internal/boottime"},
 	"osd/server/store":   {"osd", "journal", "wire", "internal/chain", "internal/crashdisk", "internal/watch"}, // osd: the Store interface it implements
-	"mon/server":         {"internal/netaddr", "mon", "msgr", "wire", "clustermap", "internal/admin"},
+	"mon/server":         {"internal/netaddr", "mon", "internal/auth", "internal/auth/keyring", "msgr", "wire", "clustermap", "internal/admin"},
 	"internal/must":      {},
 	"internal/agenda":    {},
 	"internal/chain":     {},
@@ -64,6 +64,9 @@ var allowed = map[string][]string{
 	"internal/monlist":    {"clustermap", "internal/atomicfile", "internal/conf"},
 
 	"client/internal/pagebase": {"internal/chain"},
+
+	"internal/auth":         {"internal/auth/keyring", "internal/conf", "internal/atomicfile", "internal/monlist", "clustermap", "msgr", "wire"},
+	"internal/auth/keyring": {"wire"},
 }
 
 // anything: assembly, whole-cluster tests and their tools. internal/cluster is cmd's assembly
@@ -73,7 +76,7 @@ var anything = []string{"cmd/", "integration", "osd/server/store/storetest", "cl
 
 // cores are pure: no sockets, files, clocks or goroutines. wire may use time for
 // conversions; so may they, for time.Duration and constants (see noClock).
-var cores = []string{"mds", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "clustermap", "fsck"}
+var cores = []string{"mds", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "clustermap", "fsck", "internal/auth/keyring"}
 
 var impure = []string{"net", "os", "os/exec", "syscall", "math/rand", "math/rand/v2", "crypto/rand", "io/ioutil",
 	"golang.org/x/sys/unix", "sync/atomic", "github.com/rs/zerolog", "log", "log/slog"}

@@ -9,12 +9,14 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"syscall"
 	"time"
 
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/internal/admin"
+	"github.com/capstan-fs/capstan/internal/auth"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/metrics"
 	mdsserver "github.com/capstan-fs/capstan/mds/server"
@@ -161,6 +163,7 @@ func (e *Env) StartMon(ctx context.Context, name, dir, listen string) (*Daemon, 
 			Net: e.Net, Dir: d.dir.File("store"), Name: name, Addr: listen, Cluster: e.Conf.Cluster, Mons: mons, RaftTimeout: e.Conf.MonElection,
 			Instance: instance(wire.KindMon, 0), Size: e.Conf.PoolSize, MinSize: e.Conf.MinSize(),
 			MetaPGs: uint32(e.Conf.PGNumMeta), DataPGs: uint32(e.Conf.PGNumData),
+			KeySeed: filepath.Join(dir, "..", auth.SeedFile), CertLifetime: e.Conf.AuthCertLifetime,
 			Settings: settings, LevelRaised: d.dir.requireNewestFormat, Log: e.Log.With().Str("daemon", "mon."+name).Logger(),
 		})
 		if err != nil {

@@ -188,7 +188,7 @@ func (d *Dev) setRanks(ctx context.Context) error {
 
 // DevUp makes a cluster in dir, or starts the one that is there: every daemon that does not
 // run. Settings of an existing cluster stay as they are in its file.
-func DevUp(ctx context.Context, dir string, over *conf.Overrides) (*Dev, error) {
+func DevUp(ctx context.Context, dir string, over *conf.Overrides, secure bool) (*Dev, error) {
 	d, err := OpenDev(dir)
 	if _, serr := os.Stat(filepath.Join(dir, MetaFile)); errors.Is(serr, fs.ErrNotExist) {
 		d, err = newDev(dir, over)
@@ -220,6 +220,11 @@ func DevUp(ctx context.Context, dir string, over *conf.Overrides) (*Dev, error) 
 		return nil, err
 	}
 	defer lock.Close()
+	if secure {
+		if err := d.secure(); err != nil {
+			return nil, err
+		}
+	}
 	if over.Given("standbys") {
 		if err := d.moreStandbys(want.Standbys); err != nil {
 			return nil, err

@@ -9,7 +9,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/internal/conf"
-	"github.com/capstan-fs/capstan/msgr"
 )
 
 // Logger writes lines for people to a terminal and JSON elsewhere.
@@ -36,5 +35,5 @@ func ToolEnv(c *conf.Config) (*Env, error) {
 	if len(c.MonAddrs) == 0 {
 		return nil, fmt.Errorf("the configuration names no monitors: set mon_addrs")
 	}
-	return &Env{Net: msgr.TCP(), Conf: c, Log: log}, nil
+	return NewEnv(c, log)
 }

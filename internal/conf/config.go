@@ -13,6 +13,10 @@ type Config struct {
 	MonRaftAddrs []string
 	Advertise    string
 
+	AuthKey, AuthDaemonKey string // PEM
+	AuthOptional           bool
+	AuthCertLifetime       time.Duration
+
 	MonData, OSDData, MDSData       string
 	MonListen, OSDListen, MDSListen string
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/BurntSushi/toml"
 
+	"github.com/capstan-fs/capstan/internal/atomicfile"
 	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -159,7 +160,7 @@ func (c *Config) Text() string {
 func (c *Config) All() string {
 	var b strings.Builder
 	for i := range Knobs {
-		fmt.Fprintf(&b, "%s = %s\n", Knobs[i].Name, Knobs[i].text(c))
+		fmt.Fprintf(&b, "%s = %s\n", Knobs[i].Name, Knobs[i].shown(c))
 	}
 	return b.String()
 }
@@ -168,6 +169,9 @@ func (c *Config) All() string {
 func (k *Knob) text(c *Config) string {
 	switch f := k.field(c).(type) {
 	case *string:
+		if k.Secret && strings.Contains(*f, "\n") && !strings.Contains(*f, "'") {
+			return "'''\n" + *f + "'''"
+		}
 		return fmt.Sprintf("%q", *f)
 	case *[]string:
 		q := make([]string, len(*f))
@@ -197,25 +201,7 @@ func (k *Knob) text(c *Config) string {
 // Save writes the file so that a crash leaves the old one or the new one.
 func (c *Config) Save(path string) error {
 	text := "# Settings of this cluster. `capstan config --docs` explains each; what is not here has its default.\n" + c.Text()
-	tmp := path + ".new"
-	f, err := os.OpenFile(tmp, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o644)
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteString(text)
-	err = errors.Join(err, f.Sync(), f.Close())
-	if err == nil {
-		err = os.Rename(tmp, path)
-	}
-	if err != nil {
-		return err
-	}
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	return dir.Sync()
+	return atomicfile.Write(path, []byte(text), c.fileMode())
 }
 
 // Docs is docs/reference/config.md.

@@ -12,6 +12,8 @@ type Knob struct {
 	OneOf []string
 	Doc   string
 	field func(*Config) any
+
+	Secret bool // never displayed
 }
 
 // Knobs is the table.
@@ -22,6 +24,15 @@ var Knobs = []Knob{
 		field: func(c *Config) any { return &c.MonAddrs }},
 	{Name: "mon_raft_addrs", Group: "Cluster", Doc: "Raft addresses of the monitors, in the same order. Needed only to create a cluster by hand with several monitors, which are named a, b, c in this order.",
 		field: func(c *Config) any { return &c.MonRaftAddrs }},
+
+	{Name: "auth_key", Group: "Security", Secret: true, Doc: "Key of mounts and tools. It is PEM: the private key, its certificate and the CA's. Without it they use `auth_daemon_key`.",
+		field: func(c *Config) any { return &c.AuthKey }},
+	{Name: "auth_daemon_key", Group: "Security", Secret: true, Doc: "Key of this server's daemons, in the same form.",
+		field: func(c *Config) any { return &c.AuthDaemonKey }},
+	{Name: "auth_optional", Group: "Security", Def: "false", Doc: "Also talk to peers without a key. `capstan auth enable` sets it and `capstan auth require` clears it.",
+		field: func(c *Config) any { return &c.AuthOptional }},
+	{Name: "auth_cert_lifetime", Group: "Security", Unit: "s", Def: "720h", Min: "2s", Max: "8760h", Doc: "Lifetime of the certificates that a monitor signs. They are renewed after half of it.",
+		field: func(c *Config) any { return &c.AuthCertLifetime }},
 
 	{Name: "mon_data", Group: "Daemons", Doc: "Data directory of the monitor. `--data` overrides it.",
 		field: func(c *Config) any { return &c.MonData }},

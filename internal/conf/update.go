@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 
 	"github.com/BurntSushi/toml"
 
@@ -30,12 +31,8 @@ func Defines(path, name string) (bool, error) {
 	return err == nil && keys.IsDefined(name), err
 }
 
-// Update writes one setting to the file that c was loaded from, and keeps the rest of its text.
-func (c *Config) Update(name string) error {
-	k, err := Lookup(name)
-	if err != nil {
-		return err
-	}
+// Update writes settings to the file that c was loaded from, and keeps the rest of its text.
+func (c *Config) Update(names ...string) error {
 	path, err := filepath.EvalSymlinks(c.Path)
 	if err != nil {
 		return err
@@ -48,15 +45,25 @@ func (c *Config) Update(name string) error {
 	if err != nil {
 		return err
 	}
-	line := fmt.Appendf(nil, "%s = %s", name, k.text(c))
-	entry := regexp.MustCompile(`(?m)^[ \t]*` + name + `\s*=\s*(\[("[^"]*"|[^\]"])*\]|"[^"]*"|\S+)`)
-	if entry.Match(text) {
-		text = entry.ReplaceAllLiteral(text, line)
-	} else {
-		text = fmt.Appendf(text, "\n%s\n", line)
+	mode := info.Mode().Perm()
+	for _, name := range names {
+		k, err := Lookup(name)
+		if err != nil {
+			return err
+		}
+		if k.Secret {
+			mode &= c.fileMode()
+		}
+		line := fmt.Appendf(nil, "%s = %s", name, k.text(c))
+		entry := regexp.MustCompile(`(?m)^[ \t]*` + name + `\s*=\s*(\[("[^"]*"|[^\]"])*\]|"[^"]*"|\S+)`)
+		if entry.Match(text) {
+			text = entry.ReplaceAllLiteral(text, line)
+		} else {
+			text = fmt.Appendf(text, "\n%s\n", line)
+		}
 	}
 	if _, err := Parse(string(text)); err != nil {
-		return fmt.Errorf("cannot set %s in %s: %w", line, path, err)
+		return fmt.Errorf("cannot set %s in %s: %w", strings.Join(names, ", "), path, err)
 	}
-	return atomicfile.Write(path, text, info.Mode().Perm())
+	return atomicfile.Write(path, text, mode)
 }

@@ -15,6 +15,9 @@ import (
 // Set gives the knob a value from the file or the command line: a string, or TOML's own types.
 func (k *Knob) Set(c *Config, v any) error {
 	if err := k.set(c, v); err != nil {
+		if k.Secret {
+			return fmt.Errorf("%s: %w", k.Name, err)
+		}
 		return fmt.Errorf("%s = %v: %w", k.Name, quote(v), err)
 	}
 	return nil

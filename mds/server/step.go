@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"syscall"
 	"time"
 
@@ -54,6 +55,9 @@ func (d *Daemon) Closed(c *msgr.Conn, err error) {
 	d.mu.Lock()
 	if d.conns[key] == c {
 		delete(d.conns, key)
+		if errors.Is(err, msgr.ErrDenied) {
+			d.event(mds.Event{Kind: mds.SessionDenied, Session: key})
+		}
 		d.event(mds.Event{Kind: mds.SessionGone, Session: key})
 	}
 	touched := d.takeTouched()

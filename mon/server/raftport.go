@@ -6,6 +6,7 @@ import (
 	"net"
 	"sync"
 
+	"github.com/capstan-fs/capstan/internal/auth"
 	"github.com/capstan-fs/capstan/internal/netaddr"
 	"github.com/capstan-fs/capstan/msgr"
 )
@@ -29,7 +30,7 @@ func (p *raftPort) open(network msgr.Network, addr string) error {
 	if p.inner != nil {
 		return nil
 	}
-	l, err := network.Listen(addr)
+	l, err := auth.DaemonsOnly(network).Listen(addr)
 	if err != nil {
 		return fmt.Errorf("listen for other monitors on %s: %w", addr, err)
 	}

@@ -21,6 +21,7 @@ type conn struct {
 	osd        wire.Epoch // newest sent
 	fs         wire.Epoch
 	mon        wire.Epoch
+	keys       uint64
 }
 
 // ConnID names a connection to the core.
@@ -55,6 +56,9 @@ func (h handler) Frames(c *msgr.Conn, batch []msgr.Frame) {
 		cn := d.known(c)
 		if m, ok := f.Msg.(*wire.MonSubscribe); ok {
 			d.subscribe(cn, m, f.Tid)
+			continue
+		}
+		if d.keyCommand(c, f) {
 			continue
 		}
 		d.step(mon.Message{From: cn.id, Peer: c.Peer().Instance, Tid: f.Tid, Msg: f.Msg})
@@ -243,6 +247,9 @@ func (d *Daemon) pusher() {
 			return
 		case <-d.push:
 		}
+		if err := d.keys.Refresh(); err != nil {
+			d.fatal(err)
+		}
 		d.mu.Lock()
 		if d.leader != nil {
 			s := d.fsm.now()
@@ -286,8 +293,15 @@ func (d *Daemon) sendMaps(cn *conn, s mon.State, deltas map[wire.Epoch][]byte, a
 		m.MonMap = s.Mon.Encode()
 		always = true
 	}
+	if s.Keys != nil && s.Keys.Epoch > cn.keys {
+		m.Keys = d.keys.KeyMap(s.Keys, cn.c.Identity())
+		always = true
+	}
 	if !always || cn.c.Send(tid, m) != nil {
 		return false
+	}
+	if m.Keys != nil {
+		cn.keys = m.Keys.Epoch
 	}
 	cn.osd, cn.fs, cn.mon = max(cn.osd, s.OSD.Epoch), max(cn.fs, s.FS.Epoch), max(cn.mon, s.Mon.Epoch)
 	return true

@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/auth"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
@@ -35,6 +36,9 @@ type Config struct {
 	// How a new cluster begins; ignored later. Zeros: 3, what is left of a majority, 8, 16.
 	Size, MinSize    int
 	MetaPGs, DataPGs uint32
+
+	KeySeed      string        // file with the keyring of a new secure cluster
+	CertLifetime time.Duration // of the certificates that it signs; zero: 30 days
 
 	Settings    mon.Settings  // zero: mon.Defaults
 	RaftTimeout time.Duration // heartbeat of a larger quorum; zero: 1 s
@@ -84,6 +88,7 @@ type Daemon struct {
 	start   time.Time
 	log     zerolog.Logger
 	fsm     *fsm
+	keys    *auth.Authority
 	has     bool   // the store held something when we started
 	member  string // identity in the quorum; set before raft is
 	parts   raftParts
@@ -125,6 +130,9 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, wrap(err)
 	}
+	d := &Daemon{start: time.Now(), log: cfg.Log, fsm: newFSM(), failed: make(chan error, 1),
+		push: make(chan struct{}, 1), verify: make(chan struct{}, 1), lead: make(chan struct{}), conns: map[mon.ConnID]*conn{}, queued: make(chan struct{}, 1), flush: map[*conn]struct{}{}}
+	d.keys, cfg.Net = auth.NewAuthority(cfg.Net, auth.AuthorityConfig{Monitor: keyStore{d}, Cluster: cfg.Cluster, Seed: cfg.KeySeed, Lifetime: cfg.CertLifetime, Log: cfg.Log})
 	l := cfg.Listener
 	if l == nil {
 		var err error
@@ -138,8 +146,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 		l.Close()
 		return nil, wrap(errors.New("it is not in the list of monitors"))
 	}
-	d := &Daemon{cfg: cfg, addr: l.Addr().String(), start: time.Now(), log: cfg.Log, fsm: newFSM(), failed: make(chan error, 1),
-		push: make(chan struct{}, 1), verify: make(chan struct{}, 1), lead: make(chan struct{}), conns: map[mon.ConnID]*conn{}, queued: make(chan struct{}, 1), flush: map[*conn]struct{}{}}
+	d.cfg, d.addr = cfg, l.Addr().String()
 	d.ctx, d.cancel = context.WithCancel(context.Background())
 	d.fsm.changed = func() { poke(d.push) }
 	d.fsm.fatal, d.fsm.raised = d.fatal, cfg.LevelRaised
@@ -279,6 +286,9 @@ func (d *Daemon) takeOffice() error {
 		return err
 	}
 	if err := d.commit(&mon.MonSet{Info: d.info()}); err != nil {
+		return err
+	}
+	if err := d.leadKeys(); err != nil {
 		return err
 	}
 	d.mu.Lock()

@@ -1,0 +1,219 @@
+package auth
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/ed25519"
+	"crypto/sha256"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/auth/keyring"
+	"github.com/capstan-fs/capstan/msgr"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// ErrNotLeader means that an edit may or may not have been committed: ask the next leader.
+var ErrNotLeader = errors.New("no monitor leads")
+
+// Monitor is what an Authority needs of the monitor that it runs in.
+type Monitor interface {
+	Ring() *keyring.Ring // the newest applied; nil: none
+	Mons() []clustermap.MonInfo
+	Leading() bool
+	// Commit returns when the edit is applied, with ErrNotLeader or a refusal.
+	Commit(keyring.Edit) error
+	// MonitorKeys returns the identities of the running monitors by name, nil for one without a key.
+	MonitorKeys() map[string]*wire.Identity
+	// PlainPeers describes the daemons and mounts that are connected without a key.
+	PlainPeers() []string
+}
+
+// AuthorityConfig configures an Authority.
+type AuthorityConfig struct {
+	Monitor  Monitor
+	Cluster  wire.UUID
+	Seed     string        // path of the SeedFile, which need not exist
+	Lifetime time.Duration // of certificates; 0: 30 days
+	Log      zerolog.Logger
+}
+
+// Authority is the part of a monitor that manages keys and signs certificates.
+type Authority struct {
+	cfg  AuthorityConfig
+	mon  Monitor
+	net  *Network // nil: the monitor has no key
+	maps atomic.Pointer[keyMaps]
+
+	editing sync.Mutex // held from the checks of an edit to its commit
+}
+
+// keyMaps caches the two public views of a ring.
+type keyMaps struct {
+	ring         *keyring.Ring
+	all, daemons *wire.KeyMap
+}
+
+// NewAuthority also returns the network that the monitor must use in place of its own.
+func NewAuthority(network msgr.Network, cfg AuthorityConfig) (*Authority, msgr.Network) {
+	cfg.Lifetime = cmp.Or(cfg.Lifetime, defaultLifetime)
+	a := &Authority{cfg: cfg, mon: cfg.Monitor}
+	n, ok := network.(*Network)
+	if !ok {
+		return a, network
+	}
+	a.net = new(*n)
+	a.net.authority = a
+	return a, a.net
+}
+
+// Lead prepares a new leader: it commits the seed if the cluster has no keyring. After an error
+// the monitor must not serve.
+func (a *Authority) Lead() error {
+	if a.net == nil {
+		return a.Refresh()
+	}
+	seed, err := readSeed(a.cfg.Seed)
+	if err == nil && !bytes.Equal(seed.CACert, a.net.trust.ca.Raw) {
+		err = fmt.Errorf("%s holds another CA", a.cfg.Seed)
+	}
+	if a.mon.Ring() == nil {
+		if err != nil {
+			return fmt.Errorf("the configuration has a key, but the monitors' state has no CA, and none can be loaded: %w", err)
+		}
+		if err := a.mon.Commit(keyring.Edit{Init: seed}); err != nil {
+			return err
+		}
+	}
+	if err := a.Refresh(); err != nil {
+		return err
+	}
+	if err == nil {
+		if err := os.Remove(a.cfg.Seed); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			a.cfg.Log.Warn().Err(err).Msg("a spare copy of the CA key remains: delete it")
+		}
+	}
+	return nil
+}
+
+// Refresh applies the newest keyring to the monitor's own connections. An error means that the
+// monitor must stop.
+func (a *Authority) Refresh() error {
+	switch ring := a.mon.Ring(); {
+	case ring == nil:
+	case a.net == nil && ring.Required:
+		return errors.New("the cluster requires keys, and this monitor's configuration has no auth_daemon_key")
+	case a.net == nil:
+	case !bytes.Equal(ring.CACert, a.net.trust.ca.Raw):
+		return errors.New("auth_daemon_key is not from this cluster's CA")
+	default:
+		a.net.ObserveMaps(a.KeyMap(ring, nil), nil)
+	}
+	return nil
+}
+
+// KeyMap is what a subscriber with this identity is told of ring.
+func (a *Authority) KeyMap(ring *keyring.Ring, to *wire.Identity) *wire.KeyMap {
+	m := a.maps.Load()
+	if m == nil || m.ring != ring {
+		m = &keyMaps{ring: ring, all: ring.Map(false), daemons: ring.Map(true)}
+		a.maps.Store(m)
+	}
+	if to != nil && to.Role != wire.RoleDaemon {
+		return m.daemons
+	}
+	return m.all
+}
+
+func (a *Authority) commit(e keyring.Edit) error {
+	e.Now = time.Now().UnixMicro()
+	if _, err := a.mon.Ring().Apply(&e); err != nil { // keeps refused edits out of the log
+		return err
+	}
+	if err := a.mon.Commit(e); err != nil {
+		return err
+	}
+	return a.Refresh()
+}
+
+func (a *Authority) addKey(id wire.Identity, public []byte) (Issued, error) {
+	if len(public) != ed25519.PublicKeySize {
+		return Issued{}, fmt.Errorf("a public key has %d bytes, not %d", ed25519.PublicKeySize, len(public))
+	}
+	if err := a.commit(keyring.Edit{AddKey: &keyring.Key{Identity: id, Public: public}}); err != nil {
+		return Issued{}, err
+	}
+	return issue(a.mon.Ring(), public, a.cfg.Lifetime)
+}
+
+// addHostKey is addKey under a free name. Hosts may share a name, and one may be enrolled again.
+func (a *Authority) addHostKey(id *wire.Identity, public []byte) (Issued, error) {
+	if k, ok := a.mon.Ring().ByPublic(public); ok {
+		id.Name = k.Identity.Name // the request was sent again
+	} else {
+		id.Name = a.mon.Ring().FreeName(id.Name)
+	}
+	return a.addKey(*id, public)
+}
+
+// renew signs a new certificate for a verified one. Any monitor that knows the key can.
+func (a *Authority) renew(id *wire.Identity, old *x509.Certificate) verdict {
+	leading, ring := a.mon.Leading(), a.mon.Ring()
+	if ring == nil {
+		return refuse(busy, "%v", ErrNotLeader)
+	}
+	public := old.PublicKey.(ed25519.PublicKey)
+	if k, ok := ring.ByPublic(public); !ok || k.Identity.Key != id.Key {
+		if leading {
+			return refuse(untrusted, "the monitors do not know key %q", id.Name)
+		}
+		return refuse(busy, "%v", ErrNotLeader)
+	}
+	issued, err := issue(ring, public, a.cfg.Lifetime)
+	if err != nil {
+		return refuse(busy, "%v", err)
+	}
+	return verdict{Outcome: accepted, Issued: issued}
+}
+
+// enrol trades a join token for a key.
+func (a *Authority) enrol(req request, from net.Addr) verdict {
+	notLeader := verdict{Outcome: busy, Reason: ErrNotLeader.Error(), Mons: a.mon.Mons()}
+	if !a.mon.Leading() {
+		return notLeader
+	}
+	a.editing.Lock()
+	defer a.editing.Unlock()
+	tokens, hash := a.mon.Ring().Tokens, sha256.Sum256(req.Secret)
+	i := slices.IndexFunc(tokens, func(t keyring.Token) bool { return t.Hash == hash })
+	switch {
+	case i < 0 || tokens[i].Expires <= time.Now().UnixMicro():
+		return refuse(denied, "the join token has expired or was revoked: `capstan auth token` on a server prints a new one")
+	case tokens[i].ClientOnly && req.Role != wire.RoleClient:
+		return refuse(denied, "the join token is for clients only: join with --client")
+	case req.Role == wire.RoleAdmin:
+		return refuse(denied, "a join token enrols servers and clients, not administrators")
+	}
+	id := wire.Identity{Name: req.Name, Role: req.Role}
+	issued, err := a.addHostKey(&id, req.Public)
+	switch {
+	case errors.Is(err, ErrNotLeader):
+		return notLeader
+	case err != nil:
+		return refuse(denied, "%v", err)
+	}
+	a.cfg.Log.Log().Str("command", "join").Str("key", id.Name).Stringer("role", id.Role).
+		Str("token", tokens[i].Name()).Stringer("from", from).Msg("audit")
+	return verdict{Outcome: accepted, Issued: issued, Mons: a.mon.Mons()}
+}

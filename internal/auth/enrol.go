@@ -1,0 +1,119 @@
+package auth
+
+import (
+	"context"
+	"crypto/sha256"
+	"crypto/x509"
+	"errors"
+	"fmt"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/msgr"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Enrolment is what a host needs for its configuration.
+type Enrolment struct {
+	Cluster wire.UUID
+	Mons    []clustermap.MonInfo
+	Name    string // of the key: a number is appended to a name that was taken
+	Key     string // the value of auth_key or auth_daemon_key
+}
+
+// Enrol obtains a key with a join token. It tries again until ctx ends while no monitor leads.
+func Enrol(ctx context.Context, inner msgr.Network, token, name string, role wire.Role) (*Enrolment, error) {
+	t, err := ParseToken(token)
+	if err != nil {
+		return nil, err
+	}
+	e := &Enrolment{}
+	e.Key, err = newKey(func(public []byte) (Issued, error) {
+		req := request{Secret: t.secret[:], Name: name, Role: role, Public: public}
+		var backoff msgr.Backoff
+		for addrs := t.Addrs; ; {
+			v, err := askMonitors(ctx, inner, addrs, nil, req, t.checkServer)
+			if err == nil || msgr.AuthFailed(err) || !backoff.Wait(ctx) {
+				e.Mons = v.Mons
+				return v.Issued, err
+			}
+			addrs = withMons(addrs, v.Mons)
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	cred, err := parseCredential(e.Key)
+	if err != nil {
+		return nil, err
+	}
+	e.Cluster, e.Name = cred.cluster, cred.identity.Name
+	return e, nil
+}
+
+// checkServer keeps the token's secret from all but the daemons of the token's cluster.
+func (t Token) checkServer(chain []*x509.Certificate) error {
+	ca := chain[len(chain)-1]
+	if sha256.Sum256(ca.Raw) != t.caHash {
+		return fmt.Errorf("%w: the join token is for another cluster", msgr.ErrUntrusted)
+	}
+	_, err := verifyServer(chain[0], ca)
+	return err
+}
+
+// askMonitors asks all monitors at once, so that a dead one delays nothing. It returns the first
+// final verdict, or else the most telling failure.
+func askMonitors(ctx context.Context, inner msgr.Network, addrs []string, own *credential, req request, check serverCheck) (verdict, error) {
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	type answer struct {
+		verdict
+		err error
+	}
+	answers := make(chan answer, len(addrs))
+	for _, addr := range addrs {
+		go func() {
+			v, err := askMonitor(ctx, inner, addr, own, req, check)
+			if err != nil {
+				err = fmt.Errorf("monitor at %s: %w", addr, err)
+			}
+			answers <- answer{v, err}
+		}()
+	}
+	best := answer{err: errors.New("no monitor address is known")}
+	for range addrs {
+		switch a := <-answers; {
+		case a.Outcome == accepted || a.Outcome == denied || len(withMons(addrs, a.Mons)) > len(addrs):
+			return a.verdict, a.err
+		case a.Outcome == busy || best.Outcome != busy && !msgr.AuthFailed(best.err):
+			best = a
+		}
+	}
+	return best.verdict, best.err
+}
+
+func askMonitor(ctx context.Context, inner msgr.Network, addr string, own *credential, req request, check serverCheck) (v verdict, err error) {
+	nc, err := inner.Dial(ctx, addr)
+	if err != nil {
+		// Not wrapped: an OSD takes ECONNREFUSED from a dial as proof that its peer is gone.
+		return v, errors.New(err.Error())
+	}
+	g := msgr.Guard(nc)
+	err = bounded(ctx, nc, func() (err error) {
+		if err := startClient(g, own, protoCertify, check); err != nil {
+			return err
+		}
+		if err := send(g, req); err != nil {
+			return err
+		}
+		v, err = receive[verdict](g)
+		return err
+	})
+	switch {
+	case errors.Is(err, errHungUp):
+		return v, explainHangUp(ctx, inner, addr, err)
+	case err != nil:
+		return verdict{}, err
+	}
+	_ = nc.Close()
+	return v, v.err()
+}

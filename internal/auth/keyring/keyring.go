@@ -1,0 +1,117 @@
+// Package keyring is the monitors' record of a cluster's CA, keys and join tokens. A Ring is an
+// immutable value that Raft replicates as a series of edits. The package does no cryptography and
+// reads no clock.
+package keyring
+
+import (
+	"bytes"
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Limits of a ring.
+const (
+	MaxKeys   = 20000
+	MaxTokens = 1000 // that have not expired
+	MaxName   = 128
+	MaxPath   = 4095
+)
+
+// Ring holds secrets: it must never be sent to a client or logged.
+type Ring struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	// Epoch rises with every edit, at least to the time in Unix microseconds. Key ids are epochs, so
+	// they stay unique after the monitors are restored from a backup.
+	Epoch    uint64
+	CACert   []byte // DER
+	CAKey    []byte // Ed25519 seed
+	Required bool   // false while an open cluster is being secured
+	Keys     []Key  // by ascending id
+	Tokens   []Token
+}
+
+// Key is a key in force. The monitors never see its private half.
+type Key struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Identity wire.Identity
+	Public   []byte // Ed25519
+	Created  int64  // Unix microseconds
+}
+
+// Token lets hosts enrol until it expires.
+type Token struct {
+	_msgpack   struct{} `msgpack:",as_array"`
+	Hash       [32]byte // SHA-256 of its secret
+	ClientOnly bool
+	Created    int64 // Unix microseconds
+	Expires    int64
+}
+
+// Name identifies the token in listings. The colon sets it apart from the names of keys.
+func (t Token) Name() string { return fmt.Sprintf("token:%x", t.Hash[:6]) }
+
+// ByName finds a key.
+func (r *Ring) ByName(name string) (Key, bool) {
+	return r.find(func(k Key) bool { return k.Identity.Name == name })
+}
+
+// ByPublic finds a key.
+func (r *Ring) ByPublic(public []byte) (Key, bool) {
+	return r.find(func(k Key) bool { return bytes.Equal(k.Public, public) })
+}
+
+func (r *Ring) find(match func(Key) bool) (Key, bool) {
+	if i := slices.IndexFunc(r.Keys, match); i >= 0 {
+		return r.Keys[i], true
+	}
+	return Key{}, false
+}
+
+// FreeName returns name, with a number appended if a key has that name.
+func (r *Ring) FreeName(name string) string {
+	taken := make(map[string]bool, len(r.Keys))
+	for _, k := range r.Keys {
+		taken[k.Identity.Name] = true
+	}
+	free := name
+	for n := 2; taken[free]; n++ {
+		free = fmt.Sprintf("%s-%d", name, n)
+	}
+	return free
+}
+
+// Map is the public part of the ring.
+func (r *Ring) Map(daemonsOnly bool) *wire.KeyMap {
+	m := &wire.KeyMap{Epoch: r.Epoch, Required: r.Required, DaemonsOnly: daemonsOnly}
+	for i := range r.Keys {
+		if id := &r.Keys[i].Identity; !daemonsOnly || id.Role == wire.RoleDaemon {
+			m.Keys = append(m.Keys, id.Key)
+		}
+	}
+	return m
+}
+
+var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@-]*$`)
+
+// Check reports whether a key may have this identity.
+func Check(id wire.Identity) error {
+	if _, err := wire.ParseRole(id.Role.String()); err != nil {
+		return err
+	}
+	switch p := id.Path; {
+	case len(id.Name) > MaxName || !validName.MatchString(id.Name):
+		return fmt.Errorf("key name %.150q: use 1 to %d letters, digits and . _ @ -, starting with a letter or digit", id.Name, MaxName)
+	case len(p) > MaxPath:
+		return fmt.Errorf("the path has %d bytes; the limit is %d", len(p), MaxPath)
+	case p != "" && (p == "/" || p[0] != '/' || path.Clean(p) != p || strings.ContainsRune(p, 0)):
+		return fmt.Errorf("path %q: give a directory from the root of the file system, such as /projects/a, without . or .. in it", p)
+	case id.Role != wire.RoleClient && (p != "" || id.ReadOnly || id.RootSquash):
+		return fmt.Errorf("only a client key can be restricted: with role %v it could create an unrestricted one", id.Role)
+	}
+	return nil
+}

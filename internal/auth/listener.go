@@ -1,0 +1,227 @@
+package auth
+
+import (
+	"cmp"
+	"container/list"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/capstan-fs/capstan/msgr"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// maxHandshakes bounds the connections of a listener that have not authenticated. One more closes
+// the oldest, so that idle connections cannot lock anybody out.
+const maxHandshakes = 1024
+
+const tlsHandshakeRecord = 0x16
+
+var errAnswered = errors.New("the request was answered")
+
+// listener authenticates connections concurrently. Accept returns only admitted ones.
+type listener struct {
+	net.Listener
+	n        *Network
+	refusals zerolog.Logger
+	ctx      context.Context
+	cancel   context.CancelFunc
+	results  chan acceptResult
+
+	mu      sync.Mutex
+	pending list.List // of net.Conn, oldest first
+}
+
+type acceptResult struct {
+	conn net.Conn
+	err  error
+}
+
+// Listen implements msgr.Network. Outside a monitor, peers wait until ObserveMaps has told which
+// keys are revoked.
+func (n *Network) Listen(addr string) (net.Listener, error) {
+	inner, err := n.inner.Listen(addr)
+	if err != nil {
+		return nil, err
+	}
+	l := &listener{Listener: inner, n: n, results: make(chan acceptResult),
+		refusals: n.log.Sample(&zerolog.BurstSampler{Burst: 10, Period: time.Minute})}
+	l.ctx, l.cancel = context.WithCancel(context.Background())
+	go l.acceptLoop()
+	go l.keepRenewed()
+	return l, nil
+}
+
+func (l *listener) Accept() (net.Conn, error) {
+	select {
+	case r := <-l.results:
+		return r.conn, r.err
+	case <-l.ctx.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+func (l *listener) Close() error {
+	l.cancel()
+	return l.Listener.Close()
+}
+
+// keepRenewed renews the certificate of a server that nobody dials, while the monitors are there.
+func (l *listener) keepRenewed() {
+	for {
+		select {
+		case <-l.ctx.Done():
+			return
+		case <-time.After(retryInterval(l.n.own.current())):
+			_, _ = l.n.credential(l.ctx) // the renewer logs failures
+		}
+	}
+}
+
+func (l *listener) acceptLoop() {
+	for l.ctx.Err() == nil {
+		nc, err := l.Listener.Accept()
+		if err != nil {
+			l.deliver(acceptResult{err: err}) // the caller backs off
+			continue
+		}
+		l.mu.Lock()
+		if l.pending.Len() >= maxHandshakes {
+			_ = l.pending.Remove(l.pending.Front()).(net.Conn).Close()
+		}
+		entry := l.pending.PushBack(nc)
+		l.mu.Unlock()
+		go func() {
+			l.serve(nc)
+			l.mu.Lock()
+			l.pending.Remove(entry)
+			l.mu.Unlock()
+		}()
+	}
+}
+
+func (l *listener) deliver(r acceptResult) bool {
+	select {
+	case l.results <- r:
+		return true
+	case <-l.ctx.Done():
+		return false
+	}
+}
+
+func (l *listener) serve(nc net.Conn) {
+	ctx, cancel := context.WithTimeout(l.ctx, handshakeTimeout)
+	defer cancel()
+	g := msgr.Guard(nc)
+	err := bounded(ctx, nc, func() error { return l.open(ctx, g) })
+	if err == nil && l.deliver(acceptResult{conn: g}) {
+		return
+	}
+	_ = g.Close()
+	if msgr.AuthFailed(err) {
+		l.refusals.Warn().Err(err).Stringer("from", nc.RemoteAddr()).Msg("connection refused")
+	} else if err != nil && !errors.Is(err, errAnswered) {
+		l.n.log.Debug().Err(err).Stringer("from", nc.RemoteAddr()).Msg("TLS handshake failed")
+	}
+}
+
+// open admits g, or returns why it is to be closed.
+func (l *listener) open(ctx context.Context, g *msgr.Guarded) error {
+	n := l.n
+	first, err := g.Peek()
+	if err != nil {
+		return err
+	}
+	if n.authority == nil {
+		select {
+		case <-n.trust.known:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	if first != tlsHandshakeRecord {
+		return n.admitPlain(g)
+	}
+	own, err := n.credential(ctx)
+	if err != nil {
+		own = n.own.current() // the dialler then reports that it has expired
+	}
+	cfg := tlsConfig(own, protoStream, protoCertify)
+	cfg.ClientAuth = tls.RequestClientCert // crypto/tls verifies possession of the key, judge the rest
+	state, err := g.StartTLS(tls.Server, cfg)
+	if err != nil {
+		return err
+	}
+	if state.NegotiatedProtocol == protoCertify {
+		return n.answerRequest(g, state.PeerCertificates)
+	}
+	peer, v := n.judge(state.PeerCertificates)
+	if err := errors.Join(v.err(), send(g, v)); err != nil {
+		return err
+	}
+	g.Admit(peer, n.trust.validity(peer))
+	return nil
+}
+
+func (n *Network) admitPlain(g *msgr.Guarded) error {
+	plain := n.trust.plain.ctx
+	if plain.Err() != nil {
+		return errors.Join(context.Cause(plain), g.Deny(n.own.current().cluster, needKey))
+	}
+	g.Admit(nil, plain)
+	return nil
+}
+
+// identify verifies a dialler's certificate, except for its dates.
+func (n *Network) identify(chain []*x509.Certificate) (*wire.Identity, verdict) {
+	if len(chain) == 0 {
+		return nil, refuse(denied, needKey)
+	}
+	id, err := verify(chain[0], n.trust.ca)
+	switch {
+	case err != nil:
+		return nil, refuse(untrusted, "%v", err)
+	case n.trust.validity(id).Err() != nil:
+		return nil, revokedVerdict(id)
+	}
+	return id, verdict{Outcome: accepted}
+}
+
+// judge decides whether a dialler gets a stream.
+func (n *Network) judge(chain []*x509.Certificate) (*wire.Identity, verdict) {
+	id, v := n.identify(chain)
+	if id == nil {
+		return nil, v
+	}
+	if n.daemonsOnly && id.Role != wire.RoleDaemon {
+		return nil, refuse(untrusted, "this port is for daemons, and key %q has the role %v", id.Name, id.Role)
+	}
+	if err := checkDates(chain[0], "the server's"); err != nil && !n.ignoresDates(id) {
+		return nil, refuse(untrusted, "%v", err)
+	}
+	return id, v
+}
+
+// answerRequest serves an enrolment or a renewal. It never returns nil.
+func (n *Network) answerRequest(g *msgr.Guarded, chain []*x509.Certificate) error {
+	req, err := receive[request](g)
+	if err != nil {
+		return err
+	}
+	id, v := n.identify(chain)
+	switch {
+	case n.authority == nil || n.daemonsOnly:
+		v = refuse(busy, "this is not a monitor's port")
+	case req.Secret != nil:
+		v = n.authority.enrol(req, g.RemoteAddr())
+	case id != nil:
+		v = n.authority.renew(id, chain[0])
+	}
+	return cmp.Or(send(g, v), v.err(), errAnswered)
+}
