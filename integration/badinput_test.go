@@ -481,15 +481,21 @@ func TestFullHostDiskUnderOneOSD(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := unix.Fallocate(int(f.Fd()), 0, 0, int64(free(t, dir))-(8<<20)); err != nil { // less than the OSD keeps for its log and its metadata
-		t.Fatal(err)
-	}
-	f.Close()
+	c.Unmount(m) // the OSD gives the host the space that it holds for this mount
+	d = filepath.Join(c.Mount(), "d")
 	health := func() string {
 		out, _ := c.Run("health", "--json") // fails when something is wrong
 		return out
 	}
-	within(t, 60, "osd.1 to be full", func() bool { return strings.Contains(health(), `"OSD_FULL"`) })
+	filled := int64(0)
+	within(t, 60, "osd.1 to be full", func() bool {
+		if n := int64(free(t, dir)) - 8<<20; n > 0 { // leaves less than the OSD keeps for its log and its metadata
+			must(t, unix.Fallocate(int(f.Fd()), 0, filled, n))
+			filled += n
+		}
+		return strings.Contains(health(), `"OSD_FULL"`)
+	})
+	f.Close()
 	if h := health(); !strings.Contains(h, `"osd.1"`) {
 		t.Errorf("who is full? %s", h)
 	}

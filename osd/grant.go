@@ -74,6 +74,7 @@ func (rs *reservations) share(free uint64) uint64 {
 // Reserve replaces the reservation of a client and returns its grant.
 func (o *OSD) Reserve(conn ConnID, client wire.Instance, m *wire.SpaceRequest) *wire.SpaceGrant {
 	rs := &o.reserved
+	before := rs.byClient[client].bytes
 	rs.remove(client)
 	total, used := o.lookForRoom()
 	if total == 0 { // a store without a size
@@ -92,7 +93,9 @@ func (o *OSD) Reserve(conn ConnID, client wire.Instance, m *wire.SpaceRequest) *
 	if m.Held == 0 && fits(excess(free, rs.bytes)) {
 		g.Bytes = max(g.Bytes, m.Need)
 	}
-	rs.add(client, reservation{bytes: max(g.Bytes, min(m.Held+m.Credit, total)), conn: conn, expires: o.now + wire.SpaceLeaseNs})
+	held := min(m.Held+m.Credit, max(total, before))
+	g.Bytes = min(g.Bytes, excess(o.setAside(rs.bytes+max(g.Bytes, held)), rs.bytes))
+	rs.add(client, reservation{bytes: max(g.Bytes, held), conn: conn, expires: o.now + wire.SpaceLeaseNs})
 	return g
 }
 

@@ -217,6 +217,7 @@ type OSD struct {
 	pinged      int64
 	total, used uint64 // of the store at the last look; used includes what was submitted since
 	reserved    reservations
+	headroom    uint64                  // of a thinStore at the last look, less what was submitted since
 	room        uint64                  // what the store had left at the last look, less what was submitted since
 	promised    uint64                  // of that, to a transaction that is being made
 	fullPeers   map[wire.OSDID]fullness // those that have said that they are
@@ -587,6 +588,7 @@ func fromPrimary(m wire.Message) bool {
 func (o *OSD) tick() {
 	o.lookForRoom()
 	o.reserved.expire(o.now, o.m.IsBlocklisted)
+	o.setAside(o.reserved.bytes)
 	if !o.lives {
 		return
 	}

@@ -38,7 +38,7 @@ func (o *OSD) fullness() fullness {
 	level := func() fullness {
 		switch {
 		case o.total == 0:
-		case o.used > o.total/100*failsafePct:
+		case o.used > o.total/100*failsafePct && o.headroom < minHeadroom:
 			return isFailsafe
 		case o.used+o.reserved.bytes > o.total/100*fullPct:
 			return isFull
@@ -143,6 +143,7 @@ func (p *pg) noRoom() bool {
 // spend notes that n bytes of what the last look found are gone: between two looks there is time for many writes.
 func (o *OSD) spend(n uint64) {
 	o.room -= min(n, o.room)
+	o.headroom = excess(o.headroom, n)
 	o.used += n
 }
 
@@ -154,6 +155,7 @@ func (o *OSD) lookForRoom() (total, used uint64) {
 	if total == 0 {
 		limit = 1 << 62
 	}
-	o.room = limit - min(limit, used+o.promised)
+	o.headroom = o.storeHeadroom(used)
+	o.room = excess(max(limit, used+o.headroom), used+o.promised)
 	return total, used
 }

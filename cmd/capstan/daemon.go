@@ -123,7 +123,7 @@ func osdCmd() *cobra.Command {
 				return e.StartOSD(cmd.Context(), id, orSetting(data, c.OSDData), cmp.Or(at, listen, c.OSDListen, netaddr.ForOSD(id)))
 			})
 		}}
-	f.add(cmd, "advertise", "log_level", "metrics_listen", "slow_op", "osd_size", "osd_host", "osd_rack", "osd_class", "osd_lease", "repl_grace", "osd_heartbeat", "scrub_every", "recovery_rate")
+	f.add(cmd, "advertise", "log_level", "metrics_listen", "slow_op", "osd_size", "osd_device", "osd_host", "osd_rack", "osd_class", "osd_lease", "repl_grace", "osd_heartbeat", "scrub_every", "recovery_rate")
 	cmd.Flags().IntVar(&id, "id", -1, "OSD id, counted from 0")
 	cmd.Flags().Lookup("id").DefValue = "0" // it has none: pflag hides a zero
 	cmd.Flags().StringVar(&data, "data", "", "data `directory` (default: setting osd_data)")

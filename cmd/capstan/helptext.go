@@ -46,6 +46,7 @@ var exampleArgs = map[string]string{
 	"osd reweight":     "3 0.8",
 	"osd rm":           "3",
 	"osd tree":         "",
+	"osd wipe":         "/dev/sdb --yes",
 	"pg copies":        "2.7",
 	"pg deep-scrub":    "all",
 	"pg give-up":       "2.7 3 $STORE_UUID",
@@ -93,7 +94,7 @@ var exampleArgs = map[string]string{
 
 // commonFlags lead the help of any verb that has them, in this order.
 var commonFlags = []string{"id", "name", "data", "listen", "dir", "conf", "options", "repair", "only",
-	"osds", "osd-size", "osd-host", "mons", "ranks", "standbys"}
+	"osds", "osd-size", "osd-device", "osd-host", "mons", "ranks", "standbys"}
 
 func init() { cobra.AddTemplateFunc("flagHelp", flagHelp) }
 

@@ -39,7 +39,7 @@ var allowed = map[string][]string{
 	"fsck/walk":          {"fsck", "mds", "journal", "clustermap", "wire"},                                                                                                                // mds, clustermap: it lets a rank's core bring the journal into the objects
 	"mds/server":         {"mds", "mds/balancer", "objecter", "monc", "msgr", "wire", "clustermap", "journal", "internal/admin", "internal/watch", "internal/wrong", "internal/boottime"}, // journal: it does the core's I/O on the rank's journal objects
 	"osd/server":         {"osd", "osd/server/store", "objecter", "monc", "msgr", "wire", "clustermap", "internal/admin", "internal/watch", "internal/boottime"},
-	"osd/server/store":   {"osd", "journal", "wire", "internal/chain", "internal/crashdisk", "internal/watch"}, // osd: the Store interface it implements
+	"osd/server/store":   {"osd", "journal", "wire", "internal/blockdev", "internal/chain", "internal/crashdisk", "internal/watch"}, // osd: the Store interface it implements
 	"mon/server":         {"internal/netaddr", "mon", "internal/auth", "internal/auth/keyring", "msgr", "wire", "clustermap", "internal/admin"},
 	"internal/must":      {},
 	"internal/agenda":    {},
@@ -50,6 +50,7 @@ var allowed = map[string][]string{
 	"internal/conf":      {"internal/atomicfile", "wire", "internal/wrong"}, // the UUID's text form; names of seeded bugs
 	"internal/wrong":     {},
 	"internal/admin":     {},
+	"internal/blockdev":  {},
 	"internal/boottime":  {},
 	"internal/crashdisk": {},
 	"internal/perm":      {},

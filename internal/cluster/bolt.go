@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"runtime/debug"
 	"syscall"
 	"time"
@@ -97,7 +96,6 @@ func guarded(dir string, log zerolog.Logger, run func() error) (err error) {
 
 const (
 	rejoin  = "remove %s and start this monitor again, it is filled from the others"
-	refill  = "remove %s and start this OSD again, it is refilled from its replicas"
 	restore = "restore %s from a copy; without it the cluster's maps are lost (a monitor that never came up may start on an empty directory)"
 )
 
@@ -133,18 +131,4 @@ func noteMade(d *DataDir) error {
 		return nil
 	}
 	return os.WriteFile(d.File(madeFile), []byte("This monitor's store holds a cluster.\n"), 0o644)
-}
-
-// checkOSDStore refuses an OSD's metadata database that lost its end.
-func checkOSDStore(d *DataDir) error {
-	if _, err := os.Stat(d.File("store/store.making")); err == nil {
-		return nil // it was never finished and is made again
-	}
-	if _, err := os.Stat(filepath.Join(d.Path, "store", "store.json")); err != nil {
-		return nil // the store says it better, or there is none
-	}
-	if err := checkBolt(d.File("store/meta.db")); err != nil {
-		return fmt.Errorf("%w: "+refill, err, d.Path)
-	}
-	return nil
 }

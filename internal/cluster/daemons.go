@@ -190,14 +190,11 @@ func (e *Env) StartMon(ctx context.Context, name, dir, listen string) (*Daemon, 
 func (e *Env) StartOSD(ctx context.Context, id int, dir, listen string) (*Daemon, error) {
 	name := fmt.Sprintf("osd.%d", id)
 	return e.start(ctx, dir, "osd", name, func(d *Daemon) error {
-		if err := checkOSDStore(d.dir); err != nil {
-			return err
-		}
 		run, err := osdserver.Start(ctx, osdserver.Config{
 			Net: e.Net, Dir: d.dir.File("store"), ID: wire.OSDID(id), Listen: listen, MonAddrs: e.monitors().Addrs(), OnMonMap: e.monitors().Remember,
 			Cluster: e.Conf.Cluster, Log: e.Log.With().Str("daemon", name).Logger(),
 			Host: e.Conf.OSDHost, Rack: e.Conf.OSDRack, Class: e.Conf.OSDClass,
-			Store: store.Options{Bytes: int64(e.Conf.OSDSize)},
+			Store: store.Options{Bytes: int64(e.Conf.OSDSize), Device: e.Conf.OSDDevice},
 			Slow:  e.Conf.SlowOp,
 			Core: osd.Config{LeaseNs: int64(e.Conf.OSDLease), GraceNs: int64(e.Conf.ReplGrace), HeartbeatNs: int64(e.Conf.OSDHeartbeat), ScrubNs: int64(e.Conf.ScrubEvery),
 				RecoveryBytes: int64(e.Conf.RecoveryRate)},

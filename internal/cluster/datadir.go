@@ -94,6 +94,9 @@ func Claim(dir string, cluster wire.UUID, role, name string) (*DataDir, error) {
 	if dir == "" {
 		return nil, fmt.Errorf("%s needs a data directory: give --data DIR or set %s_data", name, role)
 	}
+	if st, err := os.Stat(dir); err == nil && st.Mode()&os.ModeDevice != 0 {
+		return nil, fmt.Errorf("%s is a device, not a directory: an OSD takes a raw disk with --data DIR --osd-device %[1]s", dir)
+	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, fmt.Errorf("data directory of %s: %w", name, err)
 	}

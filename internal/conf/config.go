@@ -25,6 +25,7 @@ type Config struct {
 	Ranks        int
 	Standbys     int
 	OSDSize      uint64
+	OSDDevice    string
 	RecoveryRate uint64
 	MDSMemory    uint64 // mds_cache_memory
 	MDSMaxCaps   int    // mds_max_caps_per_client

@@ -78,6 +78,8 @@ var Knobs = []Knob{
 	{Name: "osd_size", Group: "Storage", Unit: "bytes", Def: "1GiB", Min: "64MiB", Max: "64TiB",
 		Doc:   "Size of an OSD's sparse block file. A larger value takes effect at the next start. The file never shrinks.",
 		field: func(c *Config) any { return &c.OSDSize }},
+	{Name: "osd_device", Group: "Storage", Doc: "Raw block device for an OSD's data. It replaces the block file and `osd_size`. A new OSD needs a blank one.",
+		field: func(c *Config) any { return &c.OSDDevice }},
 	{Name: "recovery_rate", Group: "Storage", Unit: "bytes", Def: "24MiB", Min: "0B", Max: "64GiB", Doc: "Recovery traffic per OSD and second under load. It does not limit idle OSDs or PGs below `min_size`. 0 means no limit.",
 		field: func(c *Config) any { return &c.RecoveryRate }},
 	{Name: "osd_host", Group: "Storage", Doc: "CRUSH host of a new OSD. The default is the host name; `dev up` and `demo` give each OSD its own.",

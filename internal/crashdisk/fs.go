@@ -96,6 +96,17 @@ func (d osFS) SyncDir() error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
+// CachedFile is a real file, with control over its page cache.
+type CachedFile interface {
+	File
+	ReadCached(p []byte, off int64) bool
+	NoReadAhead()
+	Forget(off, n int64)
+}
+
+// Wrap adapts an open file.
+func Wrap(f *os.File) CachedFile { return osFile{f} }
+
 type osFile struct{ *os.File }
 
 // Sync is fdatasync: size and bytes, not the times, which would cost a journal commit.

@@ -120,6 +120,9 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 			return nil, fmt.Errorf("osd.%d: %w", cfg.ID, err)
 		}
 		d.store = s
+		if o.Device != "" && s.Device() != o.Device {
+			d.log.Warn().Str("osd_device", o.Device).Str("found", s.Device()).Msg("this OSD's device has another name")
+		}
 	}
 	var nonce [8]byte
 	if _, err := crand.Read(nonce[:]); err != nil {

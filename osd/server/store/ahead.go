@@ -37,7 +37,7 @@ func (s *Store) writeAhead() {
 		if zero == nil {
 			zero = make([]byte, aheadBlocks*BlockBytes)
 		}
-		s.alloc.take(e)
+		s.alloc.hold(e)
 		s.ahead = e.n
 		s.mu.Unlock()
 		back, err := s.canPunch(e), error(nil)
@@ -65,12 +65,12 @@ func (s *Store) writeAhead() {
 func (s *Store) nextAhead() (at int, e extent) {
 	for range aheadLook {
 		e = extent{s.aheadAt, aheadBlocks}
-		if uint64(e.phys)+uint64(e.n) > uint64(s.alloc.total) {
+		if e.phys+e.n > s.alloc.total {
 			s.aheadAt = 0
 			break
 		}
 		s.aheadAt += aheadBlocks
-		if s.alloc.chunk[e.phys/chunkBlocks] < aheadBlocks || s.alloc.anyTaken(e) {
+		if s.alloc.anyTaken(e) {
 			continue
 		}
 		at, _ = slices.BinarySearch(s.warm, e.phys/punchBlocks)

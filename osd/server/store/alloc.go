@@ -1,8 +1,6 @@
 package store
 
 import (
-	"math/bits"
-
 	"github.com/capstan-fs/capstan/internal/must"
 )
 
@@ -15,11 +13,10 @@ import (
 // cursor of their own: they fill what churn has left and leave long runs whole. What no single
 // run holds is put together of the longest ones seen. frag_test.go says what that comes to.
 type allocator struct {
-	words  []uint64
-	chunk  []uint16 // free blocks of each chunk: full ones are skipped without a look
-	total  uint32   // blocks, the header block among them
-	free   uint32
-	cursor [2]uint32 // where the last large and the last small run ended
+	bitmap
+	total  uint64 // blocks, the header block among them
+	free   uint64
+	cursor [2]uint64 // where the last large and the last small run ended
 }
 
 const (
@@ -30,26 +27,19 @@ const (
 )
 
 // extent is a run of blocks.
-type extent struct{ phys, n uint32 }
+type extent struct{ phys, n uint64 }
 
-func newAllocator(blocks uint32) *allocator {
-	chunks := (uint64(blocks) + chunkBlocks - 1) / chunkBlocks
-	a := &allocator{words: make([]uint64, chunks*(chunkBlocks/64)), chunk: make([]uint16, chunks), total: blocks, free: blocks}
-	for c := range a.chunk {
-		a.chunk[c] = uint16(min(chunkBlocks, uint64(blocks)-uint64(c)*chunkBlocks))
-	}
-	for b := uint64(blocks); b < uint64(len(a.words))*64; b++ {
-		a.words[b/64] |= 1 << (b % 64) // behind the end: never free
-	}
+func newAllocator(blocks uint64) *allocator {
+	a := &allocator{bitmap: newBitmap(blocks), total: blocks, free: blocks}
 	a.take(extent{0, 1}) // the header
 	return a
 }
 
-func (a *allocator) taken(b uint32) bool { return a.words[b/64]>>(b%64)&1 == 1 }
+func (a *allocator) taken(b uint64) bool { return a.anyTaken(extent{b, 1}) }
 
 // valid reports whether e lies in the file, behind the header.
 func (a *allocator) valid(e extent) bool {
-	return e.phys > 0 && e.n > 0 && uint64(e.phys)+uint64(e.n) <= uint64(a.total)
+	return e.phys > 0 && e.n > 0 && e.phys+e.n <= a.total
 }
 
 // anyTaken reports whether a block of e is in use already.
@@ -57,33 +47,33 @@ func (a *allocator) anyTaken(e extent) bool {
 	return a.next(e.phys, e.phys+e.n, ^uint64(0)) < e.phys+e.n
 }
 
+// take gives e to an object.
 func (a *allocator) take(e extent) {
-	for b := e.phys; b < e.phys+e.n; b++ {
-		if a.taken(b) {
-			must.Holdf(false, "block %d is taken twice", b)
-		}
-		a.words[b/64] |= 1 << (b % 64)
-		a.chunk[b/chunkBlocks]--
-	}
+	a.hold(e)
+	e.byGroup(func(index, _, _ uint64) { a.dirty[index] = true })
+}
+
+// hold takes e for the checkpointer, which releases it before the next checkpoint.
+func (a *allocator) hold(e extent) {
+	a.set(e, true)
 	a.free -= e.n
 }
 
+// release frees blocks that were held, or that a checkpoint has stored as free.
 func (a *allocator) release(e extent) {
-	for b := e.phys; b < e.phys+e.n; b++ {
-		if b == 0 || !a.taken(b) {
-			must.Holdf(false, "block %d is released but was not taken", b)
-		}
-		a.words[b/64] &^= 1 << (b % 64)
-		a.chunk[b/chunkBlocks]++
-	}
+	a.set(e, false)
 	a.free += e.n
 }
 
 // alloc takes n blocks in few runs and appends them to dst. The caller made sure that n are free.
-func (a *allocator) alloc(dst []extent, n uint32) []extent {
+// It takes fewer if err gets set.
+func (a *allocator) alloc(dst []extent, n uint64) []extent {
 	must.Holdf(n <= a.free, "allocate %d blocks, %d free", n, a.free)
 	for n > 0 {
 		e := a.find(n)
+		if a.err != nil {
+			break
+		}
 		must.Holdf(e.n > 0, "%d blocks are free but none is found", a.free)
 		e.n = min(e.n, n)
 		a.take(e)
@@ -95,28 +85,32 @@ func (a *allocator) alloc(dst []extent, n uint32) []extent {
 
 // find looks for a run of n: the first one that is long enough, or the smallest such one when
 // n is small; without one the longest that it has seen.
-func (a *allocator) find(n uint32) (best extent) {
+func (a *allocator) find(n uint64) (best extent) {
 	cur, look := &a.cursor[0], largeLook
 	if n < largeRun {
 		cur, look = &a.cursor[1], smallLook
 	}
-	chunks := uint32(len(a.chunk))
+	chunks := (a.total + chunkBlocks - 1) / chunkBlocks
 	first := *cur / chunkBlocks % chunks
-	for k := range chunks + 1 { // the first chunk once more: what lies before the cursor
+	for k := uint64(0); k <= chunks; k++ { // the first chunk once more: what lies before the cursor
 		c := (first + k) % chunks
-		if a.chunk[c] == 0 {
+		at, end := c*chunkBlocks, min((c+1)*chunkBlocks, a.total)
+		if a.counts[at/groupBlocks] == groupBlocks {
+			k += (groupBlocks-at%groupBlocks)/chunkBlocks - 1
 			continue
 		}
-		at, end := uint64(c)*chunkBlocks, min(uint64(c+1)*chunkBlocks, uint64(a.total))
+		if a.next(at, end, 0) == end {
+			continue
+		}
 		if k == 0 {
-			at = max(at, uint64(*cur)%uint64(a.total))
+			at = max(at, *cur%a.total)
 		}
 		for at < end {
-			e := a.run(uint32(at), uint32(end), n)
+			e := a.run(at, end, n)
 			if e.n == 0 {
 				break
 			}
-			at = uint64(e.phys) + uint64(e.n)
+			at = e.phys + e.n
 			switch {
 			case e.n < n && best.n < n && e.n > best.n, e.n >= n && best.n < n, e.n >= n && e.n < best.n:
 				best = e
@@ -136,27 +130,11 @@ func (a *allocator) find(n uint32) (best extent) {
 
 // run returns the first run of free blocks at or behind from and before end. It is cut where it
 // is longer than need be known: behind n for large ones, a little later for small ones.
-func (a *allocator) run(from, end, n uint32) extent {
+func (a *allocator) run(from, end, n uint64) extent {
 	b := a.next(from, end, 0)
 	if b == end {
 		return extent{}
 	}
-	limit := uint32(min(uint64(b)+uint64(max(n, largeRun)), uint64(a.total)))
+	limit := min(b+max(n, largeRun), a.total)
 	return extent{b, a.next(b, limit, ^uint64(0)) - b}
-}
-
-// next finds the first block in [from, end) that is free (flip 0) or taken (flip ^0), or end.
-func (a *allocator) next(from, end uint32, flip uint64) uint32 {
-	if from >= end {
-		return end
-	}
-	w := int(from / 64)
-	x := ^(a.words[w] ^ flip) >> (from % 64) << (from % 64)
-	for x == 0 {
-		if w++; w*64 >= int(end) {
-			return end
-		}
-		x = ^(a.words[w] ^ flip)
-	}
-	return uint32(min(w*64+bits.TrailingZeros64(x), int(end)))
 }

@@ -179,7 +179,7 @@ func (s *Store) dropBlock(o *object, i uint32) {
 
 // free promises a block back. The last checkpoint or the log may still lead to it, so it is
 // not to be overwritten before the next checkpoint is durable.
-func (s *Store) free(phys uint32) {
+func (s *Store) free(phys uint64) {
 	s.nfreed++
 	if n := len(s.freed); n > 0 && s.freed[n-1].phys+s.freed[n-1].n == phys {
 		s.freed[n-1].n++

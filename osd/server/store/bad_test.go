@@ -80,8 +80,8 @@ func TestBadInputIsRefusedByName(t *testing.T) {
 			})
 		}, ErrCorrupt, "wal: journal: log has lost"},
 		{"description of a newer format", func(d *crashdisk.Disk) error {
-			return d.Corrupt(superName, func(b []byte) []byte { return bytes.Replace(b, []byte(`"format": 2`), []byte(`"format": 3`), 1) })
-		}, ErrFormat, "store.json says format 3"},
+			return d.Corrupt(superName, func(b []byte) []byte { return bytes.Replace(b, []byte(`"format": 2`), []byte(`"format": 4`), 1) })
+		}, ErrFormat, "store.json says format 4"},
 		{"description of something else", func(d *crashdisk.Disk) error {
 			return d.Corrupt(superName, func([]byte) []byte { return []byte("hello") })
 		}, ErrForeign, "store.json"},
@@ -170,7 +170,7 @@ func TestForeignDirectories(t *testing.T) {
 func TestFlippedDataIsNeverReturned(t *testing.T) {
 	disk, o := used(t)
 	s := mustOpen(t, "sim", o)
-	phys := map[string]uint32{}
+	phys := map[string]uint64{}
 	for _, name := range []string{"old small", "old large", "new small", "new large"} {
 		s.mu.Lock()
 		obj, err := s.object(s.pg(pgA), name)
@@ -192,7 +192,7 @@ func TestFlippedDataIsNeverReturned(t *testing.T) {
 			if other != name && err != nil {
 				t.Errorf("%s is bad and reading %s gives %v", name, other, err)
 			}
-			if other == name && (!errors.As(err, &bad) || !errors.Is(err, ErrBadBlock) || bad.Object != name || bad.Block != b) {
+			if other == name && (!errors.As(err, &bad) || !errors.Is(err, ErrBadBlock) || bad.Object != name || uint64(bad.Block) != b) {
 				t.Errorf("reading %s: %v", name, err)
 			}
 		}

@@ -13,7 +13,7 @@ import (
 
 // base is a verified block that a change is about to need.
 type base struct {
-	phys uint32
+	phys uint64
 	b    *buf
 }
 
@@ -90,7 +90,7 @@ func (s *Store) baseIsGood(o *object, i uint32) bool {
 	return true
 }
 
-func (s *Store) findBase(phys uint32) int {
+func (s *Store) findBase(phys uint64) int {
 	for k := range s.bases {
 		if s.bases[k].phys == phys {
 			return k
@@ -100,7 +100,7 @@ func (s *Store) findBase(phys uint32) int {
 }
 
 // takeBase hands the kept base of a block out, nil: none is. Caller holds mu.
-func (s *Store) takeBase(phys uint32) *buf {
+func (s *Store) takeBase(phys uint64) *buf {
 	k := s.findBase(phys)
 	if k < 0 {
 		return nil

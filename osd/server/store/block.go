@@ -17,8 +17,10 @@ import (
 // BlockBytes is the unit of allocation and of checksums.
 const BlockBytes = 4096
 
-// maxBlocks keeps block numbers in 32 bits: 16 TiB.
-const maxBlocks = 1<<32 - 1
+const (
+	maxStoreBytes = 256 << 40
+	maxBlocks     = maxStoreBytes/BlockBytes + 1 // with the header
+)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -89,7 +91,6 @@ func growBlockFile(f crashdisk.File, made, want int64) (int64, error) {
 		return 0, err
 	}
 	size := max(made, (have-BlockBytes)/BlockBytes*BlockBytes)
-	want = min(want/BlockBytes, maxBlocks-1) * BlockBytes
 	if want <= size {
 		return size, nil
 	}
@@ -101,10 +102,7 @@ func growBlockFile(f crashdisk.File, made, want int64) (int64, error) {
 }
 
 func makeBlockFile(f crashdisk.File, id wire.UUID, size int64) error {
-	size = max(size/BlockBytes, 2) * BlockBytes
-	if size/BlockBytes > maxBlocks {
-		return fmt.Errorf("block file of %d bytes: at most 16 TiB", size)
-	}
+	size = min(max(size/BlockBytes, 2)*BlockBytes, segmentBytes) // openFiles adds the rest
 	if err := f.Truncate(size + BlockBytes); err != nil {
 		return err
 	}
@@ -126,22 +124,28 @@ type blockFile struct {
 }
 
 // ref is where a block's durable content lies; phys 0 is a hole.
-type ref struct{ phys, crc uint32 }
+type ref struct {
+	phys uint64
+	crc  uint32
+}
 
 // BadBlock reports data that does not match its checksum.
 type BadBlock struct {
 	PG     wire.PGID
 	Object string
 	Off    uint64 // in the object
-	Block  uint32 // in the block file
+	Block  uint32 // in the block file: the low half of Block64
 	Err    error  // of the disk; nil: it returned wrong bytes
+
+	Block64 uint64
 }
 
 func (e *BadBlock) Error() string {
+	block := max(e.Block64, uint64(e.Block))
 	if e.Err != nil {
-		return fmt.Sprintf("store: pg %v object %q at %d: block %d cannot be read: %v", e.PG, e.Object, e.Off, e.Block, e.Err)
+		return fmt.Sprintf("store: pg %v object %q at %d: block %d cannot be read: %v", e.PG, e.Object, e.Off, block, e.Err)
 	}
-	return fmt.Sprintf("store: pg %v object %q at %d: block %d has a bad checksum", e.PG, e.Object, e.Off, e.Block)
+	return fmt.Sprintf("store: pg %v object %q at %d: block %d has a bad checksum", e.PG, e.Object, e.Off, block)
 }
 
 // Unwrap makes errors.Is(err, ErrBadBlock) true.
@@ -196,14 +200,15 @@ func (b *blockFile) write(e extent, p []byte) error {
 
 // openDirect looks for a way past the page cache: a large write is then copied once less, and
 // does not push out what is read. Without one everything works the same.
-func (b *blockFile) openDirect(fs crashdisk.FS) {
+func openDirect(fs crashdisk.FS, name string) crashdisk.File {
 	if d, ok := fs.(interface {
 		OpenDirect(string) (crashdisk.File, error)
 	}); ok {
-		if f, err := d.OpenDirect(blockName); err == nil {
-			b.direct = f
+		if f, err := d.OpenDirect(name); err == nil {
+			return f
 		}
 	}
+	return nil
 }
 
 // writeDirect is write, past the page cache if the system takes these bytes so.

@@ -32,7 +32,7 @@ type checkpoint struct {
 	batch *batch
 	objs  []*object
 	freed []extent
-	n     uint32 // blocks in freed
+	n     uint64 // blocks in freed
 	wrote int    // bytes of small writes, and of objects put together
 	busy  bool   // it was asked for, by who needs the room that it makes, before the clock did
 }
@@ -73,6 +73,7 @@ func (s *Store) checkpoint() error {
 		if s.idle++; s.idle > 2 { // nothing was submitted since the last ones
 			s.ckptBusy = true
 			s.rest()
+			s.alloc.trim(s.o.cachedGroups)
 			s.ckptBusy = false
 		}
 		s.ckptCount++
@@ -89,7 +90,11 @@ func (s *Store) checkpoint() error {
 	s.ckptBusy, s.idle = true, 0
 	c, h := s.freeze(), s.header
 	c.busy = asked && c.mark.Pos != h.Expire.Pos
+	err := s.alloc.err
 	s.mu.Unlock()
+	if err != nil {
+		return err
+	}
 
 	if err := s.writeFrozen(); err != nil {
 		return fmt.Errorf("%s: %w", blockName, err)
@@ -131,7 +136,9 @@ func (s *Store) freeze() *checkpoint {
 	s.omapOld, s.omap = s.omap, newOmapTree()
 	for _, p := range s.pgs {
 		s.freezePG(c, p)
+		p.saveUsage(c.batch)
 	}
+	s.alloc.save(c.batch, c.freed)
 	c.batch.set(bktState, []byte("omap"), binary.BigEndian.AppendUint64(nil, s.nextOmap))
 	s.dirtyKeys, s.dirtyBufs, s.freeing = 0, 0, c.n
 	return c
@@ -187,8 +194,11 @@ func (s *Store) freezeBufs(c *checkpoint, o *object) {
 		idx = append(idx, i)
 	}
 	sort.Slice(idx, func(a, b int) bool { return idx[a] < idx[b] })
-	extents := s.alloc.alloc(nil, uint32(len(idx)))
-	s.reserved -= uint32(len(idx))
+	extents := s.alloc.alloc(nil, uint64(len(idx)))
+	if s.alloc.err != nil {
+		return
+	}
+	s.reserved -= uint64(len(idx))
 	for k, e := 0, 0; k < len(idx); e++ {
 		for n := range extents[e].n {
 			i := idx[k]
@@ -219,11 +229,11 @@ func (s *Store) writeFrozen() error {
 	for a := 0; a < len(fs); {
 		run = append(run[:0], fs[a].b.b[:]...)
 		b := a + 1
-		for b < len(fs) && b-a < 64 && fs[b].ref.phys == fs[a].ref.phys+uint32(b-a) {
+		for b < len(fs) && b-a < 64 && fs[b].ref.phys == fs[a].ref.phys+uint64(b-a) {
 			run = append(run, fs[b].b.b[:]...)
 			b++
 		}
-		if err := s.data.write(extent{fs[a].ref.phys, uint32(b - a)}, run); err != nil {
+		if err := s.data.write(extent{fs[a].ref.phys, uint64(b - a)}, run); err != nil {
 			return err
 		}
 		a = b
@@ -259,6 +269,7 @@ func (s *Store) finish(c *checkpoint, h journal.Header) {
 	s.freeing = 0
 	s.giveBack(s.warmLimit())
 	s.preferWarm()
+	s.alloc.trim(s.o.cachedGroups)
 	s.ckptBusy = false
 	s.room.Broadcast()
 	s.noteScattered(c.objs)

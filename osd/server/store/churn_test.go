@@ -64,7 +64,7 @@ func TestADayOfChurnLeavesPiecesLong(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			n, last := 0, uint32(0)
+			n, last := 0, uint64(0)
 			for _, r := range y.refs {
 				if r.phys != 0 {
 					blocks++

@@ -19,6 +19,9 @@
 //	DIR/wal          header block, then a ring that holds the log (package journal)
 //	DIR/meta.db      what the last checkpoint stored, and where the log begins
 //
+// A raw device (device.go) or several files (segments.go) can take the place of DIR/block. Open
+// reads a summary of the object records (summary.go) and checks them afterwards (audit.go).
+//
 // Words. A ref leads to a durable block and carries its crc32c; a buffer is a block's newer
 // content in memory, put there by a small write. A direct write goes to fresh blocks before
 // its record is logged. A checkpoint brings meta.db up to the end that the log had when it

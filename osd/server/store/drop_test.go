@@ -6,8 +6,6 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-
-	"go.etcd.io/bbolt"
 )
 
 // countingCursor crosses deleted keys one by one, as bbolt crosses emptied leaves before a commit.
@@ -49,7 +47,7 @@ func BenchmarkDropOmap(b *testing.B) {
 					b.Fatal(err)
 				}
 			}
-			db, err := openBolt(filepath.Join(b.TempDir(), metaName), &bbolt.Options{NoSync: true})
+			db, err := openBolt(filepath.Join(b.TempDir(), metaName))
 			check(err)
 			fill := newBatch()
 			for i := range n {

@@ -28,10 +28,10 @@ func (s *Store) launch(pl *plan) {
 		o := &pl.ops[i]
 		for a := 0; a < len(o.refs); {
 			b := a + 1
-			for b < len(o.refs) && o.refs[b].phys == o.refs[a].phys+uint32(b-a) {
+			for b < len(o.refs) && o.refs[b].phys == o.refs[a].phys+uint64(b-a) {
 				b++
 			}
-			s.flights = append(s.flights, &flight{at: extent{o.refs[a].phys, uint32(b - a)}, data: o.data[a*BlockBytes : b*BlockBytes]})
+			s.flights = append(s.flights, &flight{at: extent{o.refs[a].phys, uint64(b - a)}, data: o.data[a*BlockBytes : b*BlockBytes]})
 			s.launched++
 			s.aloft += (b - a) * BlockBytes
 			s.fly.Signal()
@@ -107,7 +107,7 @@ func (s *Store) awaitLanding(n uint64) error {
 
 // inFlight is the newest content of a block that may not be in the block file yet; nil: it is.
 // Caller holds mu.
-func (s *Store) inFlight(phys uint32) []byte {
+func (s *Store) inFlight(phys uint64) []byte {
 	for _, f := range s.flights {
 		if i := phys - f.at.phys; phys >= f.at.phys && i < f.at.n {
 			return f.data[i*BlockBytes : (i+1)*BlockBytes]

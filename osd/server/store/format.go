@@ -27,6 +27,9 @@ const (
 // end with a checksum.
 const FormatVersion = 2
 
+// extendedFormat is the format in store.json if the data is on a raw device or in several files.
+const extendedFormat = 3
+
 // super is store.json: text, so that a person can tell what the directory is.
 type super struct {
 	What    string `json:"what"`
@@ -34,6 +37,10 @@ type super struct {
 	UUID    string `json:"uuid"`
 	Cluster string `json:"cluster,omitempty"`
 	Owner   string `json:"owner,omitempty"`
+
+	Device     string `json:"device,omitempty"`      // where it was last found
+	Bytes      int64  `json:"bytes,omitempty"`       // of the device, or of the data in all segments
+	FirstBytes int64  `json:"first_bytes,omitempty"` // of the data in the first segment
 }
 
 const superWhat = "capstan object store"
@@ -49,6 +56,11 @@ func makeStore(dir crashdisk.FS, makeMeta func() error, o Options) (super, error
 	if !o.Cluster.IsZero() {
 		sp.Cluster = hex.EncodeToString(o.Cluster[:])
 	}
+	if o.Device != "" {
+		if err := checkNewDevice(o.Device); err != nil {
+			return super{}, err
+		}
+	}
 	if f, err := dir.Create(makingName); err != nil {
 		return super{}, err
 	} else if err := f.Close(); err != nil {
@@ -57,7 +69,9 @@ func makeStore(dir crashdisk.FS, makeMeta func() error, o Options) (super, error
 	if err := dir.SyncDir(); err != nil {
 		return super{}, err
 	}
-	if err := makeFile(dir, blockName, func(f crashdisk.File) error { return makeBlockFile(f, id, o.Bytes) }); err != nil {
+	if o.Device != "" {
+		sp.Format, sp.Device = extendedFormat, o.Device
+	} else if err := makeFile(dir, blockName, func(f crashdisk.File) error { return makeBlockFile(f, id, o.Bytes) }); err != nil {
 		return super{}, err
 	}
 	if err := makeFile(dir, walName, func(f crashdisk.File) error { return makeWAL(f, id, o.WALBytes) }); err != nil {
@@ -66,29 +80,34 @@ func makeStore(dir crashdisk.FS, makeMeta func() error, o Options) (super, error
 	if err := makeMeta(); err != nil {
 		return super{}, err
 	}
-	text, err := json.MarshalIndent(sp, "", "  ")
-	if err != nil {
-		return super{}, err
-	}
-	if err := makeFile(dir, superName+".tmp", func(f crashdisk.File) error {
-		_, err := f.WriteAt(append(text, '\n'), 0)
-		return err
-	}); err != nil {
-		return super{}, err
-	}
-	if err := dir.SyncDir(); err != nil {
-		return super{}, err
-	}
-	if err := dir.Rename(superName+".tmp", superName); err != nil {
-		return super{}, err
-	}
-	if err := dir.SyncDir(); err != nil {
+	if err := writeSuper(dir, sp); err != nil {
 		return super{}, err
 	}
 	if err := dir.Remove(makingName); err != nil {
 		return super{}, err
 	}
 	return sp, dir.SyncDir()
+}
+
+// writeSuper replaces store.json atomically, after the files made before it are durable.
+func writeSuper(dir crashdisk.FS, sp super) error {
+	text, err := json.MarshalIndent(sp, "", "  ")
+	if err != nil {
+		return err
+	}
+	if err := remakeFile(dir, superName+".tmp", func(f crashdisk.File) error {
+		_, err := f.WriteAt(append(text, '\n'), 0)
+		return err
+	}); err != nil {
+		return err
+	}
+	if err := dir.SyncDir(); err != nil {
+		return err
+	}
+	if err := dir.Rename(superName+".tmp", superName); err != nil {
+		return err
+	}
+	return dir.SyncDir()
 }
 
 func makeFile(dir crashdisk.FS, name string, fill func(crashdisk.File) error) error {
@@ -112,7 +131,7 @@ func prepare(dir crashdisk.FS, makeMeta func() error, o Options) (sp super, made
 	}
 	if !has[superName] {
 		for _, n := range names {
-			ours := n == blockName || n == walName || n == metaName || n == superName+".tmp" || n == makingName
+			ours := n == blockName || n == walName || n == metaName || n == freeSumName || n == superName+".tmp" || n == makingName
 			switch {
 			case !ours:
 				return sp, false, fmt.Errorf("%w: it holds %q but no %s; give an empty directory", ErrForeign, n, superName)
@@ -164,9 +183,9 @@ func readSuper(dir crashdisk.FS) (sp super, err error) {
 	if err := json.Unmarshal(text, &sp); err != nil || sp.What != superWhat {
 		return sp, fmt.Errorf("%w: %s is no description of an object store (%v)", ErrForeign, superName, err)
 	}
-	if sp.Format != FormatVersion {
+	if sp.Format != FormatVersion && sp.Format != extendedFormat {
 		return sp, fmt.Errorf("%w: %s says format %d, this program knows %d; use the version of Capstan that made it or a newer one",
-			ErrFormat, superName, sp.Format, FormatVersion)
+			ErrFormat, superName, sp.Format, extendedFormat)
 	}
 	return sp, nil
 }

@@ -21,7 +21,7 @@ func TestFragmentationIsBoundedByTheAllocator(t *testing.T) {
 		const total, writes = 16 << 10, 20 // blocks; times the disk
 		rng := rand.New(rand.NewPCG(seed, 5))
 		a := newAllocator(total)
-		var objs [][]uint32
+		var objs [][]uint64
 		var freed []extent
 		live, written := 0, 0
 		checkpoint := func() {
@@ -30,11 +30,11 @@ func TestFragmentationIsBoundedByTheAllocator(t *testing.T) {
 			}
 			freed = freed[:0]
 		}
-		alloc := func(o []uint32, n int) []uint32 {
-			if a.free < uint32(n) {
+		alloc := func(o []uint64, n int) []uint64 {
+			if a.free < uint64(n) {
 				checkpoint()
 			}
-			for _, e := range a.alloc(nil, uint32(n)) {
+			for _, e := range a.alloc(nil, uint64(n)) {
 				for i := range e.n {
 					o = append(o, e.phys+i)
 				}
@@ -56,7 +56,7 @@ func TestFragmentationIsBoundedByTheAllocator(t *testing.T) {
 			for live+want > total*9/10-512 {
 				drop()
 			}
-			var o []uint32
+			var o []uint64
 			for len(o) < want {
 				o = alloc(o, min(16<<rng.IntN(5), want-len(o)))
 			}

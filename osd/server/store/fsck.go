@@ -1,13 +1,11 @@
 package store
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/crashdisk"
@@ -37,7 +35,7 @@ type Finding struct {
 	PG     string `json:"pg,omitempty"`
 	Object string `json:"object,omitempty"`
 	Off    uint64 `json:"offset,omitempty"` // in the object
-	Block  uint32 `json:"block,omitempty"`  // in the block file
+	Block  uint32 `json:"block,omitempty"`  // in the block file, modulo 2^32; Text has the whole number
 	Text   string `json:"text"`
 }
 
@@ -110,6 +108,9 @@ func Fsck(dir string) (*Check, error) {
 		return nil, fmt.Errorf("store %s: %w: none of %s, %s, %s, %s is there", dir, ErrNoStore, superName, blockName, walName, metaName)
 	}
 	sp, err := readSuper(fs)
+	if isEnvironmental(err) {
+		return nil, fmt.Errorf("store %s: %w", dir, err)
+	}
 	if err != nil {
 		c.add(Finding{File: superName, Kind: BadFile, Text: err.Error()})
 		return c, nil // nothing says what the rest should be
@@ -123,7 +124,10 @@ func Fsck(dir string) (*Check, error) {
 	c.UUID = id.String()
 	k := &checker{Check: c, s: &Store{o: o, dir: dir, uuid: id, pgs: map[wire.PGID]*pgState{}}, omaps: map[uint64]*object{}, pgNum: map[wire.PGID]uint32{}}
 	defer k.s.closeFiles()
-	if err := k.openBlock(); err != nil {
+	if err := k.openBlock(sp); isEnvironmental(err) || err != nil && sp.Device != "" {
+		return nil, fmt.Errorf("store %s: %w", dir, err)
+	} else if err != nil {
+		c.add(Finding{File: blockName, Kind: BadFile, Text: err.Error()})
 		return c, nil
 	}
 	if err := k.readMeta(); err != nil {
@@ -153,23 +157,28 @@ type checker struct {
 	pgNum map[wire.PGID]uint32
 }
 
-func (k *checker) openBlock() (err error) {
-	bad := func(err error) error {
-		k.add(Finding{File: blockName, Kind: BadFile, Text: err.Error()})
-		return err
+func (k *checker) openBlock(sp super) (err error) {
+	var size int64
+	if sp.Device != "" {
+		size, err = k.s.data.openDevice(&sp, "", os.O_RDONLY)
+	} else {
+		size, err = k.s.data.openFiles(k.s.o.FS, &sp, 0)
 	}
-	if k.s.data.f, err = open(k.s.o.FS, blockName); err != nil {
-		return bad(err)
+	if err == nil {
+		k.s.alloc = newAllocator(uint64(size/BlockBytes) + 1)
 	}
-	size, err := checkHeader(k.s.data.f, blockName, blockMagic, k.s.uuid)
+	return err
+}
+
+// checkSummary compares the summary with the records.
+func (k *checker) checkSummary() {
+	current, err := k.s.summaryIsCurrent()
+	if current {
+		err = newAudit(k.s.meta).finish()
+	}
 	if err != nil {
-		return bad(err)
+		k.add(Finding{File: metaName, Kind: BadValue, Text: err.Error()})
 	}
-	if size, err = growBlockFile(k.s.data.f, size, 0); err != nil {
-		return bad(err)
-	}
-	k.s.alloc = newAllocator(uint32(size/BlockBytes) + 1)
-	return nil
 }
 
 // readMeta checks the database. Its error: another process has it.
@@ -177,6 +186,9 @@ func (k *checker) readMeta() (err error) {
 	m, err := openBoltReadOnly(k.s.dir + "/" + metaName)
 	if errors.Is(err, bolterrors.ErrTimeout) {
 		return fmt.Errorf("%w: stop the OSD first", ErrBusy)
+	}
+	if isEnvironmental(err) {
+		return err
 	}
 	if err != nil {
 		k.add(Finding{File: metaName, Kind: BadFile, Text: err.Error()})
@@ -194,7 +206,7 @@ func (k *checker) readMeta() (err error) {
 			}
 			if err != nil {
 				f := Finding{File: metaName, Kind: BadValue, Text: err.Error()}
-				if len(key) >= 8 && b != bktOmap && b != bktState {
+				if len(key) >= 8 && b != bktOmap && b != bktState && b != bktSummary {
 					f.PG = pgOfKey(key).String()
 				}
 				if b == bktObj && len(key) > 8 {
@@ -208,6 +220,12 @@ func (k *checker) readMeta() (err error) {
 				k.add(f)
 			}
 		})
+		if b == bktSummary && errors.Is(err, errNoBucket) {
+			continue // release c03c92e keeps none
+		}
+		if b == bktSummary && err == nil && k.Found == 0 {
+			k.checkSummary()
+		}
 		if err != nil {
 			k.add(Finding{File: metaName, Kind: BadPage, Text: err.Error()})
 		}
@@ -277,7 +295,7 @@ func (k *checker) value(bucket byte, key, v []byte, pairs map[uint64]int) error 
 // refs takes and reads the blocks that a record leads to, side by side ones together.
 func (k *checker) refs(pg wire.PGID, name string, first uint64, refs []ref, file string) {
 	find := func(i int, file, kind, text string) {
-		k.add(Finding{File: file, Kind: kind, PG: pg.String(), Object: name, Off: (first + uint64(i)) * BlockBytes, Block: refs[i].phys, Text: text})
+		k.add(Finding{File: file, Kind: kind, PG: pg.String(), Object: name, Off: (first + uint64(i)) * BlockBytes, Block: uint32(refs[i].phys), Text: text})
 	}
 	buf := make([]byte, 64*BlockBytes)
 	for i := 0; i < len(refs); {
@@ -292,13 +310,13 @@ func (k *checker) refs(pg wire.PGID, name string, first uint64, refs []ref, file
 			continue
 		}
 		n := 1
-		for i+n < len(refs) && n < 64 && refs[i+n].phys == r.phys+uint32(n) {
+		for i+n < len(refs) && n < 64 && refs[i+n].phys == r.phys+uint64(n) {
 			if e := (extent{refs[i+n].phys, 1}); !k.s.alloc.valid(e) || k.s.alloc.anyTaken(e) {
 				break
 			}
 			n++
 		}
-		k.s.alloc.take(extent{r.phys, uint32(n)})
+		k.s.alloc.take(extent{r.phys, uint64(n)})
 		for at := 0; at < n; {
 			bad, err := k.s.data.read(buf[:(n-at)*BlockBytes], refs[i+at:i+n])
 			if bad < 0 {
@@ -381,7 +399,7 @@ func openBoltReadOnly(path string) (_ *boltDB, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return &boltDB{db}, nil
+	return &boltDB{db: db}, nil
 }
 
 // errOrder: bbolt's search would miss the key, or find another.
@@ -390,15 +408,7 @@ var errOrder = errors.New("out of order")
 // walkable goes over every page of an existing database before bbolt is given it to write. bbolt
 // itself does so when it opens one, to find the free pages, but in a goroutine that goes on, or
 // panics, where nobody can catch it when a page is bad: the daemon would die without a word of why.
-func walkable(path string) error {
-	if st, err := os.Stat(path); err != nil || st.Size() == 0 {
-		return nil // to be made
-	}
-	m, err := openBoltReadOnly(path)
-	if err != nil {
-		return err
-	}
-	defer m.close()
+func (m *boltDB) walkable() error {
 	for _, bucket := range buckets {
 		var bad error
 		err := m.each(bucket, func(_, _ []byte, err error) {
@@ -419,27 +429,10 @@ func walkable(path string) error {
 // errNoBucket is of a database that was about to be made.
 var errNoBucket = errors.New("is missing")
 
-// each calls fn for every pair of a bucket, also of those whose checksum is wrong. It goes over
-// every page of the bucket; bbolt's own check would do so in a goroutine whose panic at a bad
-// page nobody can catch.
-func (m *boltDB) each(bucket byte, fn func(k, v []byte, err error)) (err error) {
-	defer asError(&err)
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	return m.db.View(func(tx *bbolt.Tx) error {
-		bk := tx.Bucket([]byte{bucket})
-		if bk == nil {
-			return fmt.Errorf("%w: %s: bucket %c %w", ErrCorrupt, metaName, bucket, errNoBucket)
-		}
-		c := bk.Cursor()
-		var last []byte
-		for k, v := c.First(); k != nil; k, v = c.Next() {
-			v, err := unsum(bucket, k, v)
-			if last != nil && bytes.Compare(last, k) >= 0 {
-				err = errors.Join(err, fmt.Errorf("%w: %s: %s is %w", ErrCorrupt, metaName, describeKey(bucket, k), errOrder))
-			}
-			fn(k, v, err)
-			last = append(last[:0], k...)
-		}
-		return nil
+// each calls fn for every pair of a bucket, also of those whose checksum is wrong.
+func (m *boltDB) each(bucket byte, fn func(k, v []byte, err error)) error {
+	return m.walk(bucket, nil, func(k, v []byte, err error) bool {
+		fn(k, v, err)
+		return true
 	})
 }

@@ -20,6 +20,9 @@ import (
 // hostReserve is what is left to the log and the metadata, which grow on deletes too.
 const hostReserve = 64 << 20
 
+// dataPerMetaByte is how much data in large objects a byte of meta.db describes.
+const dataPerMetaByte = 512
+
 const hostEvery = 200 * time.Millisecond // between two looks
 
 // host is the file system that the store's directory is in.
@@ -31,6 +34,10 @@ type host struct {
 	once    sync.Once
 	waited  atomic.Uint64 // Counters.HostFull
 	lastAt  atomic.Int64  // of the newest of them
+
+	ballast  ballast
+	tight    atomic.Bool // nearly full: writes draw on the ballast
+	metaOnly bool        // the data is on a raw device
 }
 
 // room is what the host has for the block file; more than any disk has where that is not known.
@@ -43,13 +50,27 @@ func (h *host) room() uint64 {
 }
 
 func (h *host) look() uint64 {
-	var st unix.Statfs_t
-	if h.dir == "" || unix.Statfs(h.dir, &st) != nil {
+	free, reserve, ok := h.statfs()
+	if !ok {
 		return 1 << 62
 	}
+	room := excess(free+h.ballast.bytes.Load(), reserve)
+	if h.metaOnly {
+		return min(room, maxStoreBytes) * dataPerMetaByte
+	}
+	return room
+}
+
+// statfs returns the host's free bytes and how many of them to leave alone, if it has a size.
+func (h *host) statfs() (free, reserve uint64, ok bool) {
+	var st unix.Statfs_t
+	if h.dir == "" || unix.Statfs(h.dir, &st) != nil || st.Blocks == 0 {
+		return 0, 0, false
+	}
 	// A small file system has a small reserve: a quarter at most.
-	free, reserve := st.Bavail*uint64(st.Bsize), min(hostReserve, st.Blocks*uint64(st.Bsize)/4)
-	return free - min(free, reserve)
+	free, reserve = st.Bavail*uint64(st.Bsize), min(hostReserve, st.Blocks*uint64(st.Bsize)/4)
+	h.tight.Store(free < reserve/2)
+	return free, reserve, true
 }
 
 func noRoom(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
@@ -58,6 +79,9 @@ func noRoom(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is
 func (h *host) waits(err error) bool {
 	if !noRoom(err) {
 		return false
+	}
+	if h.tight.Store(true); h.ballast.release(ballastStep) {
+		return true
 	}
 	h.waited.Add(1)
 	h.lastAt.Store(time.Now().UnixNano())
@@ -87,10 +111,15 @@ func (h *host) leave() { h.once.Do(func() { close(h.leaving) }) }
 // system has forgotten, and the next one would succeed without it.
 type patientFile struct {
 	crashdisk.File
-	h *host
+	h      *host
+	sparse bool
 }
 
 func (f patientFile) WriteAt(p []byte, off int64) (n int, err error) {
+	if f.sparse && f.h.tight.Load() {
+		// In advance, so as not to take what another OSD on this file system has just released.
+		f.h.ballast.release(uint64(len(p)))
+	}
 	for {
 		if n, err = f.File.WriteAt(p, off); err == nil || !f.h.waits(err) {
 			return n, err
@@ -100,8 +129,12 @@ func (f patientFile) WriteAt(p []byte, off int64) (n int, err error) {
 
 // updateMeta is meta.update, which changes nothing when it fails.
 func (s *Store) updateMeta(b *batch) error {
+	update := s.meta.update
+	if s.audit != nil {
+		update = s.audit.update
+	}
 	for {
-		if err := s.meta.update(b); err == nil || !s.host.waits(err) {
+		if err := update(b); err == nil || !s.host.waits(err) {
 			return err
 		}
 	}

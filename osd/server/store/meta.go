@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io/fs"
 	"os"
+	"runtime/debug"
 	"sort"
 	"sync/atomic"
 
@@ -25,6 +25,8 @@ type metaDB interface {
 	get(bucket byte, key []byte) ([]byte, error)
 	// scan calls fn for keys >= from until it returns false; the slices die with the call.
 	scan(bucket byte, from []byte, fn func(k, v []byte) bool) error
+	// walk is scan that also checks the structure, and passes damaged records on with their error.
+	walk(bucket byte, from []byte, fn func(k, v []byte, err error) bool) error
 	update(b *batch) error
 	close() error
 }
@@ -37,9 +39,11 @@ const (
 	bktLog   = byte('l') // pg, version: log record
 	bktObj   = byte('o') // pg, object name: object record
 	bktOmap  = byte('k') // omap number, key: value
+
+	bktSummary = byte('a') // see summary.go
 )
 
-var buckets = []byte{bktState, bktPG, bktMeta, bktLog, bktObj, bktOmap}
+var buckets = []byte{bktState, bktPG, bktMeta, bktLog, bktObj, bktOmap, bktSummary}
 
 // batch is one checkpoint's changes. Ranges are removed first.
 type batch struct {
@@ -114,7 +118,11 @@ func omapKey(id uint64, key string) []byte {
 // boltDB adds what bbolt lacks: a checksum on every value, of its bucket and key too, so that
 // a flipped bit is an error that names them and not another value; and an error instead of a
 // panic where a page makes no sense.
-type boltDB struct{ db *bbolt.DB }
+type boltDB struct {
+	db      *bbolt.DB
+	file    *os.File // db's own; nil if read-only
+	sumFile *os.File // freeSumName; likewise
+}
 
 const sumBytes = 4
 
@@ -138,6 +146,8 @@ func describeKey(bucket byte, k []byte) string {
 		return fmt.Sprintf("the store's %q", k)
 	case bucket == bktOmap && len(k) >= 8:
 		return fmt.Sprintf("key %q of omap %d", k[8:], binary.BigEndian.Uint64(k))
+	case bucket == bktSummary:
+		return fmt.Sprintf("record %x of the allocation summary", k)
 	case len(k) < 8:
 	case bucket == bktPG:
 		return fmt.Sprintf("the head of pg %v", pgOfKey(k))
@@ -190,40 +200,14 @@ func metaFits(path string) error {
 	return nil
 }
 
-// openBolt opens or makes meta.db; its file lock also keeps a second process out of the store.
-func openBolt(path string, o *bbolt.Options) (_ metaDB, err error) {
-	defer asError(&err)
-	if err := metaFits(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
-	if err := walkable(path); err != nil {
-		return nil, err
-	}
-	db, err := bbolt.Open(path, 0o600, o)
-	if err != nil {
-		return nil, err
-	}
-	err = db.Update(func(tx *bbolt.Tx) error {
-		for _, b := range buckets {
-			if _, err := tx.CreateBucketIfNotExists([]byte{b}); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		db.Close()
-		return nil, err
-	}
-	return &boltDB{db}, nil
-}
-
 func (m *boltDB) get(bucket byte, key []byte) (val []byte, err error) {
 	defer asError(&err)
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	err = m.db.View(func(tx *bbolt.Tx) error {
-		v := tx.Bucket([]byte{bucket}).Get(key)
+		bk := tx.Bucket([]byte{bucket})
+		v := bk.Get(key)
 		if v == nil {
-			return nil
+			return checkSearch(bk.Cursor(), bucket, key)
 		}
 		v, err := unsum(bucket, key, v)
 		if err == nil {
@@ -236,9 +220,18 @@ func (m *boltDB) get(bucket byte, key []byte) (val []byte, err error) {
 
 func (m *boltDB) scan(bucket byte, from []byte, fn func(k, v []byte) bool) (err error) {
 	defer asError(&err)
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	return m.db.View(func(tx *bbolt.Tx) error {
 		c := tx.Bucket([]byte{bucket}).Cursor()
+		if err := checkSearch(c, bucket, from); err != nil {
+			return err
+		}
+		var last []byte
 		for k, v := c.Seek(from); k != nil; k, v = c.Next() {
+			if bytes.Compare(last, k) >= 0 {
+				return outOfOrder(bucket, k)
+			}
+			last = k
 			v, err := unsum(bucket, k, v)
 			if err != nil {
 				return err
@@ -253,8 +246,9 @@ func (m *boltDB) scan(bucket byte, from []byte, fn func(k, v []byte) bool) (err 
 
 func (m *boltDB) update(b *batch) (err error) {
 	defer asError(&err)
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	b.sort()
-	return m.db.Update(func(tx *bbolt.Tx) error {
+	return m.commit(func(tx *bbolt.Tx) error {
 		for _, p := range b.drop {
 			c := tx.Bucket([]byte{p.bucket}).Cursor()
 			if err := dropPrefix(c, p.key); err != nil {
@@ -301,7 +295,12 @@ func dropPrefix(c boltCursor, prefix []byte) error {
 	return nil
 }
 
-func (m *boltDB) close() error { return m.db.Close() }
+func (m *boltDB) close() (err error) {
+	if m.sumFile != nil {
+		err = m.sumFile.Close()
+	}
+	return errors.Join(err, m.db.Close())
+}
 
 // ---- cell ------------------------------------------------------------------------------
 

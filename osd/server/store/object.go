@@ -123,7 +123,7 @@ func (o *object) encode() []byte {
 			continue
 		}
 		n := 1
-		for i+n < len(o.refs) && o.refs[i+n].phys == o.refs[i].phys+uint32(n) {
+		for i+n < len(o.refs) && o.refs[i+n].phys == o.refs[i].phys+uint64(n) {
 			n++
 		}
 		runs = append(runs, run{hole, i, n})
@@ -175,7 +175,7 @@ func (o *object) decode(b []byte) error {
 	}
 	for range runs {
 		hole, phys, n := d.uvarint(), d.uvarint(), d.uvarint()
-		if d.bad || hole > MaxObjectBytes/BlockBytes || n > MaxObjectBytes/BlockBytes || uint64(len(o.refs))+hole+n > MaxObjectBytes/BlockBytes || phys == 0 || phys+n > maxBlocks {
+		if d.bad || hole > MaxObjectBytes/BlockBytes || n > MaxObjectBytes/BlockBytes || uint64(len(o.refs))+hole+n > MaxObjectBytes/BlockBytes || phys == 0 || phys > maxBlocks || phys+n > maxBlocks {
 			return bad("block run")
 		}
 		for range hole {
@@ -186,7 +186,7 @@ func (o *object) decode(b []byte) error {
 			if d.bad {
 				return bad("block run")
 			}
-			o.refs = append(o.refs, ref{uint32(phys + i), binary.LittleEndian.Uint32(c)})
+			o.refs = append(o.refs, ref{phys + i, binary.LittleEndian.Uint32(c)})
 			o.used++
 		}
 	}
@@ -292,7 +292,7 @@ func (s *Store) object(p *pgState, name string) (*object, error) {
 }
 
 func (s *Store) evict() {
-	for s.lru.Len() > s.o.CacheObjects {
+	for s.lru.Len() > s.o.CacheObjects || s.lru.refs > maxCachedRefs {
 		old := s.lru.First()
 		s.lru.Remove(old)
 		delete(old.pg.objs, old.name)

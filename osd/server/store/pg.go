@@ -22,6 +22,7 @@ type pgState struct {
 	dirty     *btree.BTreeG[*object] // by name: those that differ from the last checkpoint
 	count     int                    // objects that exist
 	used      int64                  // blocks that these have
+	saved     pgUsage                // count and used in the summary
 	headDirty bool                   // tail, committed
 	metaDirty map[string]struct{}    // names changed since the last checkpoint
 	logGone   []wire.Version         // dropped entries that a checkpoint had stored

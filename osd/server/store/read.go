@@ -173,7 +173,7 @@ func (r *reading) look(n uint64, room func(int) []byte) error {
 		x := o.ref(i)
 		if b := o.bufs[i]; b != nil && b.bad {
 			s.data.bad.Add(1)
-			return &BadBlock{PG: r.pg, Object: r.name, Off: uint64(i) * BlockBytes, Block: x.phys}
+			return &BadBlock{PG: r.pg, Object: r.name, Off: uint64(i) * BlockBytes, Block: uint32(x.phys), Block64: x.phys}
 		} else if b != nil {
 			copyBlock(dst(), r.off, i, b.b[:])
 		} else if x.phys == 0 {
@@ -217,7 +217,7 @@ func (r *reading) fill() error {
 	for _, p := range r.todo {
 		into, whole := r.into(p)
 		if bad, err := r.s.data.read(into, p.refs); bad >= 0 {
-			return &BadBlock{PG: r.pg, Object: r.name, Off: (uint64(p.block) + uint64(bad)) * BlockBytes, Block: p.refs[bad].phys, Err: err}
+			return &BadBlock{PG: r.pg, Object: r.name, Off: (uint64(p.block) + uint64(bad)) * BlockBytes, Block: uint32(p.refs[bad].phys), Block64: p.refs[bad].phys, Err: err}
 		}
 		if !whole {
 			r.cut(p, into)

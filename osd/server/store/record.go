@@ -100,7 +100,7 @@ func appendOp(b []byte, o *op) []byte {
 		b = binary.AppendUvarint(b, uint64(len(o.refs)))
 		for i := 0; i < len(o.refs); {
 			n := 1
-			for i+n < len(o.refs) && o.refs[i+n].phys == o.refs[i].phys+uint32(n) {
+			for i+n < len(o.refs) && o.refs[i+n].phys == o.refs[i].phys+uint64(n) {
 				n++
 			}
 			b = binary.AppendUvarint(b, uint64(o.refs[i].phys))
@@ -189,13 +189,13 @@ func (d *decoder) op() op {
 		n := d.count(4)
 		for len(o.refs) < n && !d.bad {
 			phys, k := d.uvarint(), d.uvarint()
-			if k == 0 || k > uint64(n-len(o.refs)) || phys == 0 || phys+k > maxBlocks {
+			if k == 0 || k > uint64(n-len(o.refs)) || phys == 0 || phys > maxBlocks || phys+k > maxBlocks {
 				d.bad = true
 				break
 			}
 			crcs := d.take(4 * k)
 			for i := range uint64(len(crcs) / 4) {
-				o.refs = append(o.refs, ref{uint32(phys + i), binary.LittleEndian.Uint32(crcs[4*i:])})
+				o.refs = append(o.refs, ref{phys + i, binary.LittleEndian.Uint32(crcs[4*i:])})
 			}
 		}
 		if o.off > MaxObjectBytes/BlockBytes || o.off+uint64(n) > MaxObjectBytes/BlockBytes {

@@ -10,9 +10,9 @@ import (
 	"github.com/capstan-fs/capstan/osd"
 )
 
-// load reads what the last checkpoint stored: PGs with logs and values, and from every object
-// record the blocks that are taken.
-func (s *Store) load() error {
+// load reads what the last checkpoint stored: PGs with logs and values, and the blocks that are
+// taken. Those come from the summary, or from every object record if it is outdated or to be rebuilt.
+func (s *Store) load(rebuild bool) error {
 	rec, err := s.meta.get(bktState, []byte("header"))
 	if err != nil {
 		return err
@@ -57,6 +57,12 @@ func (s *Store) load() error {
 	}); err != nil {
 		return err
 	}
+	if !rebuild {
+		if ok, err := s.loadSummary(); ok || err != nil {
+			return err
+		}
+	}
+	s.rebuilt = true
 	return each(bktObj, 8, func(p *pgState, k, v []byte) error {
 		o := object{pg: p, name: string(k)}
 		if err := o.decode(v); err != nil {
@@ -64,11 +70,9 @@ func (s *Store) load() error {
 		}
 		p.count++
 		p.used += int64(o.used)
-		for _, r := range o.refs {
-			if r.phys != 0 {
-				if err := s.claim(&o, extent{r.phys, 1}); err != nil {
-					return err
-				}
+		for e := range o.extents {
+			if err := s.claim(&o, e); err != nil {
+				return err
 			}
 		}
 		return nil
@@ -120,6 +124,10 @@ func (s *Store) recover() error {
 	inc := max(end.Inc, s.header.Inc) + 1
 	s.w = journal.NewWriter(end.Mark, inc, s.o.Limits)
 	c := s.freeze()
+	if s.alloc.err != nil {
+		return s.alloc.err
+	}
+	s.stampSummary(c.batch, uint64(inc))
 	c.mark = end.Mark
 	h := journal.Header{Expire: end.Mark, Inc: inc, Start: end.Pos, Durable: end.Pos}
 	if err := s.writeFrozen(); err != nil {

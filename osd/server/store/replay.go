@@ -59,10 +59,10 @@ func (s *Store) arrived(pl *plan) bool {
 	for i := range pl.ops {
 		for refs := pl.ops[i].refs; len(refs) > 0; {
 			n := 1
-			for n < min(len(refs), most) && refs[n].phys == refs[0].phys+uint32(n) {
+			for n < min(len(refs), most) && refs[n].phys == refs[0].phys+uint64(n) {
 				n++
 			}
-			e := extent{refs[0].phys, uint32(n)}
+			e := extent{refs[0].phys, uint64(n)}
 			if !s.alloc.valid(e) {
 				return true // who applies it refuses it by name
 			}

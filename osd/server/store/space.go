@@ -24,14 +24,14 @@ const (
 
 // warmLimit is how many chunks are kept while the store is busy. Caller holds mu.
 func (s *Store) warmLimit() int {
-	return int(min(uint64(s.alloc.total)*BlockBytes/warmShare, s.host.room()/warmShare, warmMax) / (punchBlocks * BlockBytes))
+	return int(min(s.alloc.total*BlockBytes/warmShare, s.host.room()/warmShare, warmMax) / (punchBlocks * BlockBytes))
 }
 
 // restLimit is how many are kept, or made, at rest. Caller holds mu.
 func (s *Store) restLimit() int { return s.warmLimit() / restShare }
 
 // warmAt is chunk c.
-func (s *Store) warmAt(c uint32) extent {
+func (s *Store) warmAt(c uint64) extent {
 	return extent{c * punchBlocks, min(punchBlocks, s.alloc.total-c*punchBlocks)}
 }
 
@@ -61,7 +61,7 @@ func (s *Store) giveBack(keep int) {
 		if s.alloc.anyTaken(e) {
 			continue // the header among them
 		}
-		s.alloc.take(e) // nobody is given it while the hole is made
+		s.alloc.hold(e) // nobody is given it while the hole is made
 		s.freeing += e.n
 		if k := len(holes) - 1; k >= 0 && holes[k].phys+holes[k].n == e.phys {
 			holes[k].n += e.n
@@ -89,15 +89,15 @@ func (s *Store) giveBack(keep int) {
 // rest gives back what is more than a store at rest keeps. Caller holds mu, and is the checkpoint.
 func (s *Store) rest() {
 	slices.Sort(s.warm)
-	s.warm = slices.DeleteFunc(slices.Compact(s.warm), func(c uint32) bool { return s.alloc.anyTaken(s.warmAt(c)) })
+	s.warm = slices.DeleteFunc(slices.Compact(s.warm), func(c uint64) bool { return s.alloc.anyTaken(s.warmAt(c)) })
 	if keep := s.restLimit(); len(s.warm) > keep {
 		s.giveBack(keep)
 		return
 	}
 	// The last life has left what it had kept: all that is free is looked at once, some at a time. Mostly there are
 	// holes already, so nothing is counted.
-	var left []uint32
-	for !s.noPunch && uint64(s.swept)*punchBlocks < uint64(s.alloc.total) && len(left) < sweepChunks {
+	var left []uint64
+	for !s.noPunch && s.swept*punchBlocks < s.alloc.total && len(left) < sweepChunks {
 		if _, known := slices.BinarySearch(s.warm, s.swept); !known {
 			left = append(left, s.swept)
 		}
@@ -139,7 +139,7 @@ func (s *Store) punch(holes []extent) (bytes uint64, ok bool) {
 		if err := s.data.f.Punch(int64(e.phys)*BlockBytes, int64(e.n)*BlockBytes); err != nil {
 			return bytes, false
 		}
-		bytes += uint64(e.n) * BlockBytes
+		bytes += e.n * BlockBytes
 	}
 	return bytes, true
 }
@@ -234,7 +234,7 @@ func (s *Store) gather(o *object) {
 	s.mu.Lock()
 	defer s.unpin(s.pin())
 	room := s.o.DirtyBytes/2 - s.dirtyBufs*BlockBytes
-	if o.exists && int(o.used)*BlockBytes <= room && s.avail() >= o.used+s.reserveBlocks() && s.failed == nil && !s.closing {
+	if o.exists && int(o.used)*BlockBytes <= room && s.avail() >= uint64(o.used)+s.reserveBlocks() && s.failed == nil && !s.closing {
 		for i, r := range o.refs {
 			if r.phys != 0 && o.bufs[uint32(i)] == nil && s.inFlight(r.phys) == nil {
 				todo = append(todo, block{i: uint32(i), r: r, b: s.newBuf()})

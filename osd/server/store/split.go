@@ -82,15 +82,17 @@ func (s *Store) split(d *osd.Split) error {
 		}
 		b.set(bktMeta, append(pgKey(p.id), kv.Key...), kv.Val)
 	}
+	for _, c := range into {
+		p.count -= c.count
+		p.used -= c.used
+		c.saveUsage(b)
+	}
+	p.saveUsage(b)
 	if err := s.updateMeta(b); err != nil {
 		return fmt.Errorf("%s: %w", metaName, err)
 	}
 	for _, kv := range d.Meta {
 		p.meta[kv.Key] = kv.Val
-	}
-	for _, c := range into {
-		p.count -= c.count
-		p.used -= c.used
 	}
 	for _, name := range moved { // the next to ask reads it under its new PG
 		if o := p.objs[name]; o != nil {

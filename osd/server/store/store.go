@@ -2,24 +2,18 @@ package store
 
 import (
 	"errors"
-	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"sort"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/capstan-fs/capstan/internal/chain"
 	"github.com/capstan-fs/capstan/internal/crashdisk"
 	"github.com/capstan-fs/capstan/internal/watch"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/wire"
 	"github.com/google/btree"
-	"go.etcd.io/bbolt"
-	bolterrors "go.etcd.io/bbolt/errors"
 )
 
 // What callers act on.
@@ -52,6 +46,13 @@ type Options struct {
 	CheckpointMax time.Duration  // a checkpoint at least this often while something changed; default 5 s, < 0: never
 	FS            crashdisk.FS   // default: the directory itself
 	Rand          io.Reader      // default: crypto/rand
+
+	// Device is a raw block device to use in place of the block file; Bytes is then ignored. A new
+	// store needs a blank one. An existing store finds its own device even under another name.
+	Device string
+
+	inlineAudit  int64 // default inlineAuditBytes
+	cachedGroups int   // default maxCachedGroups
 }
 
 func (o *Options) fill(dir string) {
@@ -75,6 +76,10 @@ func (o *Options) fill(dir string) {
 	o.CacheObjects = max(o.CacheObjects, 16)
 	def(&o.DirectBytes, osd.LendBelow)
 	def(&o.MaxRuns, 64)
+	def(&o.cachedGroups, maxCachedGroups)
+	if o.inlineAudit == 0 {
+		o.inlineAudit = inlineAuditBytes
+	}
 	if o.CheckpointMax == 0 {
 		o.CheckpointMax = 5 * time.Second
 	}
@@ -96,6 +101,9 @@ type Store struct {
 	data  blockFile
 	wal   walFile
 
+	rebuilt bool   // Open computed the summary from the object records
+	audit   *audit // nil if none runs in the background
+
 	pins pins
 
 	mu   sync.Mutex
@@ -105,17 +113,17 @@ type Store struct {
 	down sync.Cond // for committers: a flight has landed
 
 	pgs      map[wire.PGID]*pgState
-	lru      chain.List[object, *object] // clean ones, oldest first
-	omap     *btree.BTreeG[omapItem]     // newest pairs, not yet in a checkpoint
-	omapOld  *btree.BTreeG[omapItem]     // those of the checkpoint under way
+	lru      objectLRU
+	omap     *btree.BTreeG[omapItem] // newest pairs, not yet in a checkpoint
+	omapOld  *btree.BTreeG[omapItem] // those of the checkpoint under way
 	nextOmap uint64
 	deadOmap []uint64 // omaps that no object has any more; their pairs go with the next checkpoint
 
 	alloc    *allocator
-	reserved uint32   // blocks promised to dirty buffers
+	reserved uint64   // blocks promised to dirty buffers
 	freed    []extent // referenced by the last checkpoint or the log: free after the next checkpoint
-	nfreed   uint32
-	freeing  uint32 // blocks that the checkpoint under way makes free
+	nfreed   uint64
+	freeing  uint64 // blocks that the checkpoint under way makes free
 
 	dirtyBufs int // buffers that are not yet on their way to the block file
 	dirtyKeys int // objects and pairs changed since the last checkpoint began
@@ -139,16 +147,17 @@ type Store struct {
 	kick      chan struct{}
 	stop      chan struct{}
 	host      *host
+	promised  uint64 // see Headroom
 	wg        sync.WaitGroup
 	frozen    []*frozenBuf
 	spareBufs []*buf
 	bases     []base           // read by Damaged for the next Submit
 	noPunch   bool             // the file system makes no holes
 	idle      int              // checkpoints without anything new
-	swept     uint32           // chunks from the first that were looked at since the store was opened, to make holes of what is free
-	warm      []uint32         // chunks that were freed, the first one first, and may not be holes yet (space.go)
-	ahead     uint32           // blocks that are taken only while zeros are written there (ahead.go)
-	aheadAt   uint32           // where the next ones are looked for
+	swept     uint64           // chunks from the first that were looked at since the store was opened, to make holes of what is free
+	warm      []uint64         // chunks that were freed, the first one first, and may not be holes yet (space.go)
+	ahead     uint64           // blocks that are taken only while zeros are written there (ahead.go)
+	aheadAt   uint64           // where the next ones are looked for
 	noAhead   bool             // the disk refused some
 	punches   bool             // the file system makes holes, as far as the checkpointer has tried
 	scattered map[place]uint32 // objects in so many pieces, to be put together
@@ -181,118 +190,6 @@ type Counters struct {
 	CommitTook  watch.Hist // a write of the log with its fdatasync, and with the large writes that it waits for
 }
 
-// Open opens the store in dir, or makes one when the directory is empty and o.Create is set.
-// What the log holds is applied; when Open returns everything is in the metadata database.
-func Open(dir string, o Options) (*Store, error) {
-	o.fill(dir)
-	s, err := openStore(dir, o)
-	if err != nil {
-		return nil, fmt.Errorf("store %s: %w", dir, err)
-	}
-	return s, nil
-}
-
-func openStore(dir string, o Options) (_ *Store, err error) {
-	_, simulated := o.FS.(cells)
-	if !simulated && o.Create {
-		if err := os.MkdirAll(dir, 0o700); err != nil {
-			return nil, err
-		}
-	}
-	sp, made, err := prepare(o.FS, func() error {
-		if simulated {
-			return nil
-		}
-		m, err := openMeta(dir, true)
-		if err != nil {
-			return err
-		}
-		return m.close()
-	}, o)
-	if err != nil {
-		return nil, err
-	}
-	s := &Store{o: o, dir: dir, fresh: made, pgs: map[wire.PGID]*pgState{}, scattered: map[place]uint32{}, kick: make(chan struct{}, 1), stop: make(chan struct{}), host: &host{leaving: make(chan struct{})}}
-	s.work.L, s.room.L, s.fly.L, s.down.L = &s.mu, &s.mu, &s.mu, &s.mu
-	s.omap = newOmapTree()
-	if s.uuid, err = sp.uuid(); err != nil {
-		return nil, err
-	}
-	defer func() {
-		if err != nil {
-			s.closeFiles()
-		}
-	}()
-	if !simulated {
-		s.host.dir = dir
-	}
-	if simulated {
-		s.meta = openCells(o.FS.(cells))
-	} else if s.meta, err = openMeta(dir, false); err != nil {
-		return nil, err
-	}
-	if s.data.f, err = open(o.FS, blockName); err != nil {
-		return nil, err
-	}
-	s.data.hints()
-	size, err := checkHeader(s.data.f, blockName, blockMagic, s.uuid)
-	if err != nil {
-		return nil, err
-	}
-	if size, err = growBlockFile(s.data.f, size, o.Bytes); err != nil {
-		return nil, err
-	}
-	s.alloc = newAllocator(uint32(size/BlockBytes) + 1)
-	if made {
-		s.swept = s.alloc.total // it is one hole
-	}
-	if s.wal.f, err = open(o.FS, walName); err != nil {
-		return nil, err
-	}
-	s.data.f, s.wal.f = patientFile{s.data.f, s.host}, patientFile{s.wal.f, s.host}
-	ring, err := checkHeader(s.wal.f, walName, walMagic, s.uuid)
-	if err != nil {
-		return nil, err
-	}
-	s.wal.ring = journal.Ring{Base: BlockBytes, Size: ring}
-	if min := int64(o.Limits.Window()) + int64(journal.FrameBytes(o.Limits.Record)); ring < min {
-		return nil, fmt.Errorf("%w: %s holds %d bytes, %d are needed with these limits", ErrCorrupt, walName, ring, min)
-	}
-	if err = s.load(); err != nil {
-		return nil, err
-	}
-	if err = s.recover(); err != nil {
-		return nil, err
-	}
-	if s.data.openDirect(o.FS); s.data.direct != nil {
-		s.data.direct = patientFile{s.data.direct, s.host}
-	}
-	s.wg.Add(3 + maxFlyers)
-	for range maxFlyers {
-		go s.flyLoop()
-	}
-	go s.commitLoop()
-	go s.commitLoop()
-	go s.checkpointLoop()
-	return s, nil
-}
-
-// openMeta opens meta.db, which must be there unless the store is being made.
-func openMeta(dir string, create bool) (metaDB, error) {
-	path := filepath.Join(dir, metaName)
-	if _, err := os.Stat(path); err != nil && !create {
-		return nil, fmt.Errorf("%w: %s: %v; %s", ErrCorrupt, metaName, err, giveUp)
-	}
-	m, err := openBolt(path, &bbolt.Options{Timeout: time.Second, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType, InitialMmapSize: 16 << 20})
-	switch {
-	case errors.Is(err, bolterrors.ErrTimeout):
-		return nil, fmt.Errorf("%w: %s is locked", ErrBusy, metaName)
-	case err != nil:
-		return nil, fmt.Errorf("%w: %s: %v; %s", ErrCorrupt, metaName, err, giveUp)
-	}
-	return m, nil
-}
-
 // UUID names the store for ever.
 func (s *Store) UUID() wire.UUID { return s.uuid }
 
@@ -304,16 +201,20 @@ func (s *Store) Fresh() bool { return s.fresh }
 func (s *Store) Space() (total, used uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	total, used = uint64(s.alloc.total-1)*BlockBytes, uint64(s.alloc.total-1-s.avail()-s.ahead)*BlockBytes
-	if room := s.host.room(); room < total-used {
+	total, used = (s.alloc.total-1)*BlockBytes, (s.alloc.total-1-s.avail()-s.ahead)*BlockBytes
+	unwritten := uint64(s.dirtyBufs*BlockBytes + s.aloft)
+	if room := excess(s.host.room(), unwritten); room < total-used {
+		if room == 0 {
+			used = max(used, BlockBytes) // a total of 0 would mean no limit
+		}
 		return used + room, used
 	}
 	// Freed blocks count as free: a transaction that needs them waits for a checkpoint (admit).
-	return total, used - min(used, uint64(s.nfreed+s.freeing)*BlockBytes)
+	return total, used - min(used, (s.nfreed+s.freeing)*BlockBytes)
 }
 
 // avail is how many blocks can still be promised. Caller holds mu.
-func (s *Store) avail() uint32 {
+func (s *Store) avail() uint64 {
 	if s.reserved < s.alloc.free {
 		return s.alloc.free - s.reserved
 	}
@@ -344,6 +245,9 @@ func (s *Store) Failed() bool { return s.dead.Load() }
 // Caller holds mu.
 func (s *Store) fail(err error) {
 	if s.failed == nil {
+		if errors.Is(err, ErrCorrupt) {
+			err = errors.Join(err, s.markSuspect())
+		}
 		s.failed = err
 		s.dead.Store(true)
 	}
@@ -405,6 +309,9 @@ func (s *Store) Close() error {
 
 func (s *Store) closeFiles() error {
 	var errs []error
+	if s.host != nil {
+		errs = append(errs, s.host.ballast.close())
+	}
 	if s.meta != nil {
 		errs = append(errs, s.meta.close())
 	}

@@ -27,10 +27,13 @@ func (s *Store) Submit(t *osd.Txn, done func(error)) {
 	if err == nil {
 		err = s.admit(pl)
 	}
+	avail := s.avail()
 	if err == nil && pl.direct > 0 {
-		pl.extents = s.alloc.alloc(pl.extents, uint32(pl.direct))
-		pl.place()
-		s.launch(pl)
+		pl.extents = s.alloc.alloc(pl.extents, uint64(pl.direct))
+		if err = s.alloc.err; err == nil {
+			pl.place()
+			s.launch(pl)
+		}
 	}
 	if err == nil {
 		err = s.pg(t.PG).checkLog(t)
@@ -48,6 +51,9 @@ func (s *Store) Submit(t *osd.Txn, done func(error)) {
 		s.ready = append(s.ready, completion{done: done, err: s.failed})
 		s.work.Signal()
 		return
+	}
+	if s.host.tight.Load() {
+		s.promised = excess(s.promised, excess(avail, s.avail())*BlockBytes)
 	}
 	s.count.Txns++
 	s.waiting = append(s.waiting, completion{pos: s.log(pl), done: done})
@@ -96,7 +102,7 @@ func (s *Store) logBytes(pl *plan) int64 {
 func (s *Store) maxLogged() int64 { return (s.wal.ring.Size - int64(s.o.Limits.Window())) / 2 }
 
 // reserveBlocks are kept for transactions that give space back but need a block to do so.
-func (s *Store) reserveBlocks() uint32 { return min(256, s.alloc.total/64) }
+func (s *Store) reserveBlocks() uint64 { return min(256, s.alloc.total/64) }
 
 // admit waits until there is room for the transaction: in memory, in the log, in the block
 // file. Caller holds mu.
@@ -122,8 +128,8 @@ func (s *Store) admit(pl *plan) error {
 			s.room.Wait()
 			continue
 		}
-		need := uint32(pl.direct + pl.small)
-		keep := uint32(0)
+		need := uint64(pl.direct + pl.small)
+		keep := uint64(0)
 		if pl.grows {
 			keep = s.reserveBlocks()
 		}
@@ -146,5 +152,5 @@ func (s *Store) wantsCheckpoint() bool {
 	room := s.wal.ring.Room(s.header.Expire.Pos, s.w.End(), s.o.Limits)
 	return s.dirtyBufs*BlockBytes > s.o.DirtyBytes/2 || s.dirtyKeys > s.o.DirtyObjects ||
 		room < (s.wal.ring.Size-int64(s.o.Limits.Window()))/2 ||
-		s.nfreed > s.alloc.total/8
+		s.nfreed > s.alloc.total/8 || s.alloc.cached > 2*maxCachedGroups
 }

@@ -8,8 +8,8 @@ import "fmt"
 func (s *Store) verify() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	owner := make(map[uint32]string, s.alloc.total)
-	own := func(b uint32, who string) error {
+	owner := map[uint64]string{}
+	own := func(b uint64, who string) error {
 		if !s.alloc.taken(b) {
 			return fmt.Errorf("block %d of %s is not taken", b, who)
 		}
