@@ -63,7 +63,7 @@ func TestOSDOnRawDevice(t *testing.T) {
 	image := diskImage(t, 128)
 	device, detach := attachDisk(t, image)
 	c := harness.Up(t, harness.Args("--osds", "1", "--osd-lease", "500ms"))
-	dir, data := t.TempDir(), bytes.Repeat([]byte("raw device "), 900_000)
+	dir, data := t.TempDir()+"/osd.1", bytes.Repeat([]byte("raw device "), 900_000)
 	args := func(id, dir, device string) []string {
 		return []string{"osd", "--conf", c.Conf(), "--id", id, "--data", dir, "--osd-device", device}
 	}
@@ -74,7 +74,7 @@ func TestOSDOnRawDevice(t *testing.T) {
 		kill = sync.OnceFunc(func() { t.Log(cmd.Process.Kill(), cmd.Wait()) })
 		t.Cleanup(kill)
 		within(t, 60, "osd.1 to start", func() bool {
-			_, err := c.Run("daemon", filepath.Join(dir, "admin.sock"), "status")
+			_, err := c.Run("daemon", "--dir", filepath.Dir(dir), "osd.1", "status")
 			return err == nil
 		})
 		return kill

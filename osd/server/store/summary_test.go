@@ -184,13 +184,13 @@ func TestFirstSummarySurvivesACrashAtEveryStep(t *testing.T) {
 	for step := 1; ; step++ {
 		disk, o := used(t)
 		noError(t, openCells(disk).update(&batch{drop: []prefix{{bucket: bktSummary}}}))
-		disk.CrashAt(disk.IOs() + step)
+		disk.CrashAt(step)
 		s, crash := Open("sim", o)
 		if crash != nil {
 			if !errors.Is(crash, crashdisk.ErrCrashed) {
 				t.Fatal(crash)
 			}
-			disk.Crash()
+			disk.Recover()
 			s = mustOpen(t, "sim", o)
 		}
 		disk.CrashAt(0)
