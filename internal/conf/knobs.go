@@ -149,7 +149,7 @@ var Knobs = []Knob{
 		field: func(c *Config) any { return &c.LogLevel }},
 	{Name: "admin_socket", Group: "Observing", Doc: "Path of the admin socket. The default is admin.sock in the data directory.",
 		field: func(c *Config) any { return &c.AdminSocket }},
-	{Name: "metrics_listen", Group: "Observing", Doc: "Loopback host:port for Prometheus metrics. Empty disables them; port 0 picks a free port.",
+	{Name: "metrics_listen", Group: "Observing", Doc: "Address (host:port) for Prometheus metrics. They have no authentication. Empty disables them; port 0 picks a free port.",
 		field: func(c *Config) any { return &c.MetricsListen }},
 	{Name: "slow_op", Group: "Observing", Unit: "s", Def: "1s", Min: "10ms", Max: "10m", Doc: "Threshold for logging an operation as slow.",
 		field: func(c *Config) any { return &c.SlowOp }},

@@ -63,10 +63,14 @@ func (k *Knob) set(c *Config, v any) error {
 	text, isText := v.(string)
 	switch f := k.field(c).(type) {
 	case *string:
+		if len(k.OneOf) > 0 {
+			text = choice(text)
+		}
 		if !isText || len(k.OneOf) > 0 && !slices.Contains(k.OneOf, text) {
 			return bad
 		}
 		*f = text
+		return k.checkAddrs(text)
 	case *bool:
 		b, ok := v.(bool)
 		if isText {
@@ -84,6 +88,7 @@ func (k *Knob) set(c *Config, v any) error {
 			return bad
 		}
 		*f = list
+		return k.checkAddrs(list...)
 	case *wire.UUID:
 		u, err := ParseUUID(text)
 		if !isText || err != nil {
@@ -135,7 +140,7 @@ func (k *Knob) number(v any) (int64, bool) {
 			if x, err := strconv.ParseFloat(s, 64); err == nil {
 				return seconds(x)
 			}
-			d, err := time.ParseDuration(s)
+			d, err := ParseDuration(s)
 			return int64(d), err == nil && d >= 0
 		}
 		if isSize {
@@ -180,23 +185,7 @@ func stringList(v any) ([]string, bool) {
 var byteUnits = []struct {
 	name string
 	n    uint64
-}{{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}, {"T", 1 << 40}, {"G", 1 << 30}, {"M", 1 << 20}, {"K", 1 << 10}, {"B", 1}, {"", 1}}
-
-// ParseBytes reads a size: 4096, 64KiB, 1G. Units are powers of 1024.
-func ParseBytes(s string) (uint64, error) {
-	for _, u := range byteUnits {
-		num, ok := strings.CutSuffix(s, u.name)
-		if !ok {
-			continue
-		}
-		n, err := strconv.ParseUint(strings.TrimSpace(num), 10, 64)
-		if err != nil || n > math.MaxUint64/u.n {
-			break
-		}
-		return n * u.n, nil
-	}
-	return 0, fmt.Errorf("%q is no size: write 4096, 64KiB, 2GiB", s)
-}
+}{{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}}
 
 // ParseUUID reads what UUID.String prints, with or without the dashes.
 func ParseUUID(s string) (u wire.UUID, err error) {
