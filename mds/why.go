@@ -35,6 +35,8 @@ type Wait struct {
 	SinceMs int64    `json:"since_ms"`
 	On      []On     `json:"on"`
 
+	ForRanks []int32 `json:"for_ranks,omitempty"` // other ranks that may be waiting for it
+
 	about []wire.Ino // inodes it concerns, for asking by one
 }
 
@@ -180,7 +182,7 @@ func (q *request) String() string {
 func (r *Rank) waitOf(q *request) Wait {
 	s := q.sess
 	w := Wait{Kind: "request", What: q.String(), Who: r.nameOfClient(s.client()), Client: s.instance.String(), Host: s.place(), Tid: uint64(q.Tid), PID: q.PID,
-		Op: q.verb(), Ino: q.Ino.String(), Name: q.Name, Stage: stageOf(q.why), SinceMs: (r.now - q.began) / 1e6, about: r.about(q)}
+		Op: q.verb(), Ino: q.Ino.String(), Name: q.Name, Stage: stageOf(q.why), SinceMs: (r.now - q.began) / 1e6, about: r.about(q), ForRanks: r.ranksBehind(q)}
 	switch w.Stage {
 	case "lock":
 		if l := q.set.WaitingOn(); l != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/printable"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/mds/balancer"
 )
@@ -18,8 +19,8 @@ func balanceCmd() *cobra.Command {
 	sub := func(use, short string, show func(io.Writer, *mds.BalanceState), json func(*mds.BalanceState) any) {
 		var w where
 		c := &cobra.Command{Use: use, Short: short, Args: cobra.NoArgs,
-			RunE: func(cmd *cobra.Command, _ []string) error {
-				s, err := cluster.Balance(cmd.Context(), w.find())
+			RunE: w.run(func(cmd *cobra.Command, _ []string) error {
+				s, err := cluster.Balance(cmd.Context(), w.admin)
 				if err != nil {
 					return err
 				}
@@ -28,7 +29,7 @@ func balanceCmd() *cobra.Command {
 				}
 				show(cmd.OutOrStdout(), s)
 				return nil
-			}}
+			})}
 		w.add(c)
 		cmd.AddCommand(c)
 	}
@@ -57,16 +58,16 @@ func turnCmd(on bool) *cobra.Command {
 		use, short = "on", "Enable the balancer until rank 0 restarts"
 	}
 	c := &cobra.Command{Use: use, Short: short, Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := cluster.TurnBalancer(cmd.Context(), w.find(), on); err != nil {
+		RunE: w.run(func(cmd *cobra.Command, _ []string) error {
+			if _, err := w.admin.CallRank(cmd.Context(), 0, "balance-turn", use); err != nil {
 				return err
 			}
 			if w.json {
 				return printJSON(cmd, map[string]bool{"on": on})
 			}
-			fmt.Fprintf(cmd.OutOrStdout(), "the balancer is %s until another daemon gets rank 0, or this one starts again; `mds_balance = %v` in capstan.conf is for good\n", use, on)
+			printable.Fprintf(cmd.OutOrStdout(), "the balancer is %s until another daemon gets rank 0, or this one starts again; `mds_balance = %v` in capstan.conf is for good\n", use, on)
 			return nil
-		}}
+		})}
 	w.add(c)
 	return c
 }
@@ -82,7 +83,7 @@ func planOf(s *mds.BalanceState) *balancer.Plan {
 func printLoads(out io.Writer, s *mds.BalanceState) {
 	const most = 8
 	for _, r := range s.Ranks {
-		fmt.Fprintf(out, "rank %-3d %3.0f %%\n", r.Rank, 100*r.Load)
+		printable.Fprintf(out, "rank %-3d %3.0f %%\n", r.Rank, 100*r.Load)
 		shown := 0
 		for _, d := range r.Dirs {
 			if d.Load < 0.01 || shown == most {
@@ -93,14 +94,14 @@ func printLoads(out io.Writer, s *mds.BalanceState) {
 			if d.Stays != "" {
 				note = "  (stays: " + d.Stays + ")"
 			}
-			fmt.Fprintf(out, "         %3.0f %%  %s%s\n", 100*d.Load, d.Path, note)
+			printable.Fprintf(out, "         %3.0f %%  %s%s\n", 100*d.Load, d.Path, note)
 		}
 	}
 	fmt.Fprintln(out, cluster.BalanceLine(s))
 }
 
 func printPlan(out io.Writer, s *mds.BalanceState) {
-	fmt.Fprintln(out, s.Said)
+	fmt.Fprintln(out, printable.Escape(s.Said))
 	if p := planOf(s); p != nil {
 		printMoves(out, p)
 	}
@@ -115,9 +116,9 @@ func printMoves(out io.Writer, p *balancer.Plan) {
 		if m.Over != nil {
 			where = "names with " + balancer.Ranks(m.Over)
 		}
-		fmt.Fprintf(out, "  %s  %s: %s", m.Path, where, m.Why)
+		printable.Fprintf(out, "  %s  %s: %s", m.Path, where, m.Why)
 		if m.End != "" {
-			fmt.Fprintf(out, "  [%s]", m.End)
+			printable.Fprintf(out, "  [%s]", m.End)
 		}
 		fmt.Fprintln(out)
 	}
@@ -125,12 +126,12 @@ func printMoves(out io.Writer, p *balancer.Plan) {
 
 func printHistory(out io.Writer, s *mds.BalanceState) {
 	if len(s.History) == 0 {
-		fmt.Fprintln(out, "nothing was moved so far:", s.Said)
+		fmt.Fprintln(out, "nothing was moved so far:", printable.Escape(s.Said))
 	}
 	for i := range s.History {
 		p := &s.History[i]
-		fmt.Fprintf(out, "%s  plan %d: %s\n", time.Unix(p.At.Sec, 0).Format(time.DateTime), p.Number, p.Why)
+		printable.Fprintf(out, "%s  plan %d: %s\n", time.Unix(p.At.Sec, 0).Format(time.DateTime), p.Number, p.Why)
 		printMoves(out, p)
-		fmt.Fprintf(out, "  → %s\n", p.Outcome)
+		printable.Fprintf(out, "  → %s\n", p.Outcome)
 	}
 }

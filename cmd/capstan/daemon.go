@@ -94,6 +94,7 @@ func monCmd() *cobra.Command {
 	cmd.AddCommand(monListCmd(), monAddCmd(), monRemoveCmd())
 	cmd.Flags().StringVar(&data, "data", "", "data `directory` (default: setting mon_data)")
 	cmd.Flags().StringVar(&listen, "listen", "", "`address` to listen on (default: setting mon_listen)")
+	cmd.AddCommand(monBackupCmd(), monRestoreCmd())
 	return cmd
 }
 

@@ -166,7 +166,7 @@ func statusCmd() *cobra.Command {
 			}
 			fmt.Fprint(cmd.OutOrStdout(), s.Text())
 			if len(s.Ranks) > 1 {
-				if b, err := cluster.Balance(cmd.Context(), filepath.Dir(conf.Find(f.path))); err == nil { // else it is on another machine
+				if b, err := cluster.Balance(cmd.Context(), env.Admin(cmd.Context(), filepath.Dir(conf.Find(f.path)))); err == nil { // else the status says why
 					fmt.Fprintln(cmd.OutOrStdout(), cluster.BalanceLine(b))
 				}
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/fsck"
 	"github.com/capstan-fs/capstan/fsck/walk"
 	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/printable"
 )
 
 func fsckCmd() *cobra.Command {
@@ -29,7 +30,7 @@ Exit status: 0 clean, 1 repaired, 4 errors remain, 8 the check failed.`,
 			}
 			err := runFsck(cmd, &f, opt, asJSON)
 			if _, has := err.(exitError); err != nil && !has {
-				fmt.Fprintf(cmd.ErrOrStderr(), "capstan: %v\n", err)
+				fmt.Fprintf(cmd.ErrOrStderr(), "capstan: %s\n", printable.Message(err.Error(), os.Args))
 				err = exitError(walk.ExitFailed)
 			}
 			return err
@@ -88,7 +89,7 @@ func printFsck(out io.Writer, rep *walk.Report) error {
 		if !rep.Findings[i].Repaired {
 			left++
 		}
-		fmt.Fprintln(out, rep.Findings[i].Text())
+		fmt.Fprintln(out, printable.Escape(rep.Findings[i].Text()))
 	}
 	how := "the rank down"
 	if rep.Live {

@@ -2,12 +2,13 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"path/filepath"
-	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/internal/adminc"
 	"github.com/capstan-fs/capstan/internal/cluster"
 	"github.com/capstan-fs/capstan/internal/conf"
 )
@@ -51,11 +52,11 @@ func healthCmd() *cobra.Command {
 	return cmd
 }
 
-// pgQueryCmd shows one PG as the monitors and every OSD of this machine see it.
+// pgQueryCmd shows one PG as the monitors and every OSD see it.
 func pgQueryCmd() *cobra.Command {
 	var f confFlags
 	var asJSON bool
-	cmd := &cobra.Command{Use: "query PG", Short: "Show a PG as the monitors and local OSDs see it", Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{Use: "query PG", Short: "Show a PG as the monitors and OSDs see it", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			env, err := f.tool()
 			if err != nil {
@@ -76,23 +77,27 @@ func pgQueryCmd() *cobra.Command {
 	return cmd
 }
 
-// osdPerfCmd shows how fast the OSDs of this machine are.
+// osdPerfCmd shows how fast the OSDs are.
 func osdPerfCmd() *cobra.Command {
 	var w where
-	cmd := &cobra.Command{Use: "perf", Short: "Show operation and commit latency of local OSDs", Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "perf", Short: "Show operation and commit latency of the OSDs", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var rows []json.RawMessage
-			for _, name := range cluster.DaemonsIn(w.find()) {
-				if !strings.HasPrefix(name, "osd.") {
-					continue
-				}
-				v, err := cluster.CallDaemon(cmd.Context(), w.find(), name, "perf", nil)
-				if err != nil {
-					fmt.Fprintf(cmd.ErrOrStderr(), "capstan: %v\n", err)
-					continue
-				}
-				rows = append(rows, v)
+			if err := w.open(cmd); err != nil {
+				return err
 			}
+			var rows []json.RawMessage
+			var missing []error
+			for _, a := range adminc.Survey[json.RawMessage](cmd.Context(), w.admin, w.admin.Names("osd."), "perf") {
+				if a.Err != nil {
+					missing = append(missing, a.Err)
+				} else {
+					rows = append(rows, a.Value)
+				}
+			}
+			if err := errors.Join(append(missing, w.admin.Maps().Err)...); err != nil && rows == nil {
+				return err
+			}
+			sayMissing(cmd, missing...)
 			b, err := json.Marshal(rows)
 			if err != nil {
 				return err

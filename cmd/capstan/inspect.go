@@ -1,21 +1,27 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/internal/adminc"
 	"github.com/capstan-fs/capstan/internal/cluster"
 	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/internal/printable"
+	"github.com/capstan-fs/capstan/mds"
 )
 
-// where finds the daemons of this machine: --dir, else beside the configuration file.
+// where holds the flags of a verb that sends admin commands.
 type where struct {
 	dir, conf string
 	json      bool
-	num       int // of the rank
+	num       int            // of the rank
+	admin     *adminc.Client // set by open
 }
 
 func (w *where) add(cmd *cobra.Command) {
@@ -24,39 +30,83 @@ func (w *where) add(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&w.json, "json", false, "print JSON")
 }
 
-func (w *where) find() string {
-	if w.dir != "" {
-		return w.dir
+// open finds the cluster. Without a usable configuration, as in a demo, the daemons in the
+// directory can still be asked.
+func (w *where) open(cmd *cobra.Command) error {
+	f := confFlags{path: w.conf}
+	if w.dir != "" && w.conf == "" {
+		f.path = filepath.Join(w.dir, "capstan.conf")
 	}
-	return filepath.Dir(conf.Find(w.conf))
-}
-
-// addRank is add with a choice of rank.
-func (w *where) addRank(cmd *cobra.Command) {
-	w.add(cmd)
-	cmd.Flags().IntVar(&w.num, "rank", 0, "metadata `rank` to query")
-}
-
-// rank asks the rank's daemon.
-func (w *where) rank(cmd *cobra.Command, what string, args ...string) (json.RawMessage, error) {
-	name, err := cluster.RankDaemon(cmd.Context(), w.find(), w.num)
+	dir := cmp.Or(w.dir, filepath.Dir(conf.Find(f.path)))
+	env, err := f.tool()
 	if err != nil {
-		return nil, err
+		w.admin, err = cluster.LocalAdmin(dir, err)
+		return err
 	}
-	return cluster.CallDaemon(cmd.Context(), w.find(), name, what, args)
+	if w.dir == "" && env.Conf.Secure() && filepath.Base(conf.Find(f.path)) != "capstan.conf" {
+		dir = "" // a key's file has the key's rights wherever it lies
+	}
+	w.admin = env.Admin(cmd.Context(), dir)
+	return nil
+}
+
+// openFor is open, unless name is a mountpoint.
+func (w *where) openFor(cmd *cobra.Command, name string) error {
+	if strings.Contains(name, "/") {
+		return nil
+	}
+	return w.open(cmd)
+}
+
+// run makes a verb call open first.
+func (w *where) run(verb func(*cobra.Command, []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		if err := w.open(cmd); err != nil {
+			return err
+		}
+		return verb(cmd, args)
+	}
+}
+
+// sayMissing names what an answer lacks.
+func sayMissing(cmd *cobra.Command, missing ...error) {
+	for _, err := range missing {
+		printable.Fprintf(cmd.ErrOrStderr(), "capstan: %v\n", err)
+	}
 }
 
 func sessionsCmd() *cobra.Command {
 	var w where
-	cmd := &cobra.Command{Use: "sessions", Short: "List a rank's client sessions", Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			v, err := w.rank(cmd, "sessions")
+	var all bool
+	type row struct {
+		mds.SessionInfo
+		Rank int `json:"rank"`
+	}
+	cmd := &cobra.Command{Use: "sessions", Short: "List client sessions", Args: cobra.NoArgs,
+		Long: "Lists the sessions of every rank. --json lists those of rank 0, one for each client, unless\n--rank or --all is given.",
+		RunE: w.run(func(cmd *cobra.Command, _ []string) error {
+			if w.json && !all && w.num == adminc.AllRanks {
+				w.num = 0
+			}
+			ranks, missing, err := adminc.SurveyRanks[[]mds.SessionInfo](cmd.Context(), w.admin, w.num, "sessions")
+			if err != nil {
+				return err
+			}
+			sayMissing(cmd, missing...)
+			rows := []row{}
+			for _, r := range ranks {
+				for _, s := range r.Value {
+					rows = append(rows, row{s, r.Rank})
+				}
+			}
+			v, err := json.Marshal(rows)
 			if err != nil {
 				return err
 			}
 			return show(cmd, v, w.json)
-		}}
-	w.addRank(cmd)
+		})}
+	w.addRanks(cmd)
+	cmd.Flags().BoolVar(&all, "all", false, "query every rank with --json, too")
 	return cmd
 }
 
@@ -74,22 +124,23 @@ func capsCmd() *cobra.Command {
 // addRanks is add with a choice of one rank, where all are asked.
 func (w *where) addRanks(cmd *cobra.Command) {
 	w.add(cmd)
-	cmd.Flags().IntVar(&w.num, "rank", allRanks, "query only this metadata `rank`")
+	cmd.Flags().IntVar(&w.num, "rank", adminc.AllRanks, "query only this metadata `rank`")
 	cmd.Flags().Lookup("rank").DefValue = "0" // not shown
 }
 
-const allRanks = -1
-
 func (w *where) ofInode(cmd *cobra.Command, what, arg string) error {
-	ino, err := cluster.InodeOf(arg)
+	if err := w.open(cmd); err != nil {
+		return err
+	}
+	ino, err := cluster.InodeOf(cmd.Context(), w.admin, arg)
 	if err != nil {
 		return err
 	}
 	var v json.RawMessage
-	if w.num == allRanks {
-		v, err = cluster.AskInode(cmd.Context(), w.find(), what, ino)
+	if w.num == adminc.AllRanks {
+		v, err = cluster.AskInode(cmd.Context(), w.admin, what, ino)
 	} else {
-		v, err = w.rank(cmd, what, ino)
+		v, err = w.admin.CallRank(cmd.Context(), w.num, what, ino)
 	}
 	if err != nil {
 		return err
@@ -108,7 +159,10 @@ Without an argument, shows all waits. A decimal number is a PID if that process 
 			if len(args) == 1 {
 				what = args[0]
 			}
-			c, err := cluster.Why(cmd.Context(), w.find(), what)
+			if err := w.open(cmd); err != nil {
+				return err
+			}
+			c, err := cluster.Why(cmd.Context(), w.admin, what)
 			if err != nil {
 				return err
 			}
@@ -124,15 +178,18 @@ Without an argument, shows all waits. A decimal number is a PID if that process 
 
 func daemonCmd() *cobra.Command {
 	var w where
-	cmd := &cobra.Command{Use: "daemon NAME|MOUNTPOINT [COMMAND [ARG…]]", Short: "Send an admin command to a local daemon or mount",
-		Long: `Sends COMMAND to the admin socket of a daemon (mon.a, osd.0, mds.a) or a mount. Without
+	cmd := &cobra.Command{Use: "daemon NAME|MOUNTPOINT [COMMAND [ARG…]]", Short: "Send an admin command to a daemon or local mount",
+		Long: `Sends COMMAND to a daemon (mon.a, osd.0, mds.a) or to a mount on this host. Without
 COMMAND, lists the available commands.`, Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			what := "help"
 			if len(args) > 1 {
 				what = args[1]
 			}
-			v, err := cluster.CallDaemon(cmd.Context(), w.find(), args[0], what, args[min(2, len(args)):])
+			if err := w.openFor(cmd, args[0]); err != nil {
+				return err
+			}
+			v, err := cluster.CallDaemon(cmd.Context(), w.admin, args[0], what, args[min(2, len(args)):])
 			if err != nil {
 				return err
 			}

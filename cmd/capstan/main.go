@@ -18,6 +18,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/cluster"
 	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/internal/printable"
 )
 
 func main() {
@@ -34,7 +35,7 @@ func main() {
 			os.Exit(int(code))
 		}
 		if !errors.Is(err, context.Canceled) {
-			fmt.Fprintf(os.Stderr, "capstan: %v\n", err)
+			fmt.Fprintf(os.Stderr, "capstan: %s\n", printable.Message(err.Error(), os.Args))
 		}
 		os.Exit(1)
 	}
@@ -69,7 +70,7 @@ func root() *cobra.Command {
 	group("use", "Use a volume:", mountCmd(), umountCmd(), syncCmd(), mountHelperCmd())
 	group("run", "Run and manage daemons:", monCmd(), osd, mdsCmd(), pg, poolCmd(),
 		fs, authCmd(), monWords("blocklist", "Manage fenced clients and daemons", blocklistWords))
-	group("see", "Inspect a cluster:", statusCmd(), healthCmd(), sessionsCmd(), capsCmd(), locksCmd(), whyCmd(), balanceCmd(), traceCmd(), daemonCmd(), metricsCmd(), configCmd(), versionCmd())
+	group("see", "Inspect a cluster:", statusCmd(), healthCmd(), sessionsCmd(), capsCmd(), locksCmd(), whyCmd(), balanceCmd(), traceCmd(), daemonCmd(), metricsCmd(), versionsCmd(), configCmd(), versionCmd())
 	group("check", "Check a file system:", fsckCmd(), lockcertCmd())
 	cmd.AddCommand(lockcertWorkerCmd())
 	explainArgs(cmd)

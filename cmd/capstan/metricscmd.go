@@ -2,10 +2,7 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"io"
-	"net/http"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -24,20 +21,14 @@ func metricsCmd() *cobra.Command {
 			case docs || len(args) == 0:
 				return errors.New("metrics: name a daemon (osd.0) or a mountpoint, or give --docs")
 			}
-			addr, err := cluster.MetricsOf(cmd.Context(), w.find(), args[0])
+			if err := w.openFor(cmd, args[0]); err != nil {
+				return err
+			}
+			text, err := cluster.MetricsOf(cmd.Context(), w.admin, args[0])
 			if err != nil {
 				return err
 			}
-			c := http.Client{Timeout: 10 * time.Second}
-			r, err := c.Get("http://" + addr + "/metrics")
-			if err != nil {
-				return err
-			}
-			defer r.Body.Close()
-			if r.StatusCode != http.StatusOK {
-				return fmt.Errorf("%s: %s", addr, r.Status)
-			}
-			_, err = io.Copy(cmd.OutOrStdout(), r.Body)
+			_, err = io.WriteString(cmd.OutOrStdout(), text)
 			return err
 		}}
 	cmd.Flags().StringVar(&w.dir, "dir", "", "`directory` above the daemons' data (default: that of --conf)")

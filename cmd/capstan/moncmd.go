@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/printable"
 )
 
 // word is one command of the monitors: words of ours, words of theirs.
@@ -146,13 +147,13 @@ func printTree(out io.Writer, v json.RawMessage) error {
 	walk = func(n node, depth int) {
 		name := strings.Repeat("  ", depth) + n.Name
 		if n.Type != "osd" {
-			fmt.Fprintf(out, "%-24s %-9s weight %.4g\n", name, n.Type, n.Weight)
+			printable.Fprintf(out, "%-24s %-9s weight %.4g\n", name, n.Type, n.Weight)
 		} else {
 			class := ""
 			if n.Class != "" {
 				class = ", " + n.Class
 			}
-			fmt.Fprintf(out, "%-24s %-9s weight %.4g, reweight %.4g%s\n", name, osdState(n.Up, n.Out), n.Weight, n.Reweight, class)
+			printable.Fprintf(out, "%-24s %-9s weight %.4g, reweight %.4g%s\n", name, osdState(n.Up, n.Out), n.Weight, n.Reweight, class)
 		}
 		slices.SortFunc(n.Children, func(a, b int32) int { return cmp.Compare(first(a), first(b)) })
 		for _, c := range n.Children {
@@ -183,7 +184,7 @@ func printFS(out io.Writer, v json.RawMessage) error {
 	for _, r := range fs.Ranks {
 		switch {
 		case r.Name != "":
-			fmt.Fprintf(out, "rank %-3d %-13s mds.%s at %s\n", r.Rank, r.State, r.Name, r.Addr)
+			printable.Fprintf(out, "rank %-3d %-13s mds.%s at %s\n", r.Rank, r.State, r.Name, r.Addr)
 		case r.Wanted:
 			fmt.Fprintf(out, "rank %-3d %-13s nobody holds it\n", r.Rank, r.State)
 		}
@@ -192,7 +193,7 @@ func printFS(out io.Writer, v json.RawMessage) error {
 	if len(fs.Standbys) > 0 {
 		standbys = "mds." + strings.Join(fs.Standbys, ", mds.")
 	}
-	_, err := fmt.Fprintf(out, "wanted   %d ranks\nstandbys %s\n", fs.MaxRanks, standbys)
+	_, err := printable.Fprintf(out, "wanted   %d ranks\nstandbys %s\n", fs.MaxRanks, standbys)
 	return err
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/fuse"
 	"github.com/capstan-fs/capstan/internal/cluster"
 	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/internal/logs"
 )
 
 // mountLimit bounds how long a mount in the background may take to come up. A cluster that is
@@ -62,7 +62,7 @@ func mountCmd() *cobra.Command {
 	cmd.Flags().StringVarP(&options, "options", "o", "", "mount `options`, such as ro,allow_other")
 	cmd.Flags().BoolVarP(&foreground, "foreground", "f", false, "stay in the foreground")
 	cmd.Flags().StringVar(&subdir, "subdir", "", "mount this `directory` of the volume instead of its root")
-	cmd.Flags().StringVar(&logFile, "log", "", "log `file` (default: in log/ beside --conf, if it exists)")
+	cmd.Flags().StringVar(&logFile, "log", "", "log `file` (default: in log/ beside --conf, or /var/log/capstan)")
 	return cmd
 }
 
@@ -85,7 +85,9 @@ func mountSpawn(f *confFlags, c *conf.Config, mnt, source string, o cluster.Moun
 		return err
 	}
 	if o.Log == "" {
-		o.Log = defaultLog(path)
+		if o.Log, err = logs.MountFile(path, mnt); err != nil {
+			return err
+		}
 	}
 	kernel := o.Kernel
 	if source != "" && !strings.Contains(source, ",") {
@@ -98,15 +100,6 @@ func mountSpawn(f *confFlags, c *conf.Config, mnt, source string, o cluster.Moun
 	again = append(again, f.over.Args()...)
 	_, _, err = cluster.Spawn(o.Log, mountLimit, append(again, mnt)...)
 	return err
-}
-
-// defaultLog is a file in the log directory beside a dev cluster's configuration, or nowhere.
-func defaultLog(confPath string) string {
-	dir := filepath.Join(filepath.Dir(confPath), "log")
-	if fi, err := os.Stat(dir); err == nil && fi.IsDir() {
-		return filepath.Join(dir, "mount-"+strconv.Itoa(os.Getpid())+".log")
-	}
-	return os.DevNull
 }
 
 func mountHere(ctx context.Context, c *conf.Config, mnt string, o cluster.MountOptions) error {

@@ -14,6 +14,7 @@ import (
 	"github.com/capstan-fs/capstan/fuse"
 	"github.com/capstan-fs/capstan/internal/cluster"
 	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/internal/printable"
 )
 
 // helperNames are what mount(8) looks for in /sbin: `mount -t fuse.capstan` the first,
@@ -97,7 +98,7 @@ func sourceConf(source string) (confPath, subdir string, err error) {
 // mountHelper is mount(8)'s helper; it returns when the file system is there, with mount(8)'s
 // statuses.
 func mountHelper(args []string) int {
-	say := func(err error) { fmt.Fprintf(os.Stderr, "mount.capstan: %v\n", err) }
+	say := func(err error) { fmt.Fprintf(os.Stderr, "mount.capstan: %s\n", printable.Message(err.Error(), args)) }
 	h, err := parseHelperArgs(args)
 	if err != nil {
 		say(err)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/internal/printable"
 	"github.com/capstan-fs/capstan/osd/server/store"
 )
 
@@ -34,7 +35,7 @@ read or scrubbed. For a damaged database or log, restart the OSD on an empty dir
 					if f.Object != "" {
 						where += fmt.Sprintf("object %q at %d ", f.Object, f.Off)
 					}
-					fmt.Fprintf(out, "%s: %s: %s%s\n", f.File, f.Kind, where, f.Text)
+					printable.Fprintf(out, "%s: %s: %s%s\n", f.File, f.Kind, where, f.Text)
 				}
 				if more := c.Found - len(c.Findings); more > 0 {
 					fmt.Fprintf(out, "and %d more\n", more)

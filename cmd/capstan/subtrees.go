@@ -1,25 +1,25 @@
 package main
 
 import (
-	"fmt"
-
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/printable"
 )
 
 // subtreesCmd is `capstan fs subtrees`.
 func subtreesCmd() *cobra.Command {
 	var w where
 	cmd := &cobra.Command{Use: "subtrees", Short: "Show which rank serves each subtree", Args: cobra.NoArgs,
-		Long: `Lists the subtree roots of the ranks on this host. A directory that is spread over ranks
+		Long: `Lists the subtree roots of all ranks. A directory that is spread over ranks
 has one line per fragment. A path may be out of date while a rank is discovering its
 ancestors.`,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			list, silent, err := cluster.Subtrees(cmd.Context(), w.find())
+		RunE: w.run(func(cmd *cobra.Command, _ []string) error {
+			list, silent, err := cluster.Subtrees(cmd.Context(), w.admin)
 			if err != nil {
 				return err
 			}
+			sayMissing(cmd, silent...)
 			if w.json {
 				return printJSON(cmd, list)
 			}
@@ -30,17 +30,14 @@ ancestors.`,
 					if s.From != "" {
 						part = "  names from " + s.From + " on"
 					}
-					fmt.Fprintf(out, "rank %-3d %s%s  (ino %s, %s, works %.0f %% of the time for it)\n", r.Rank, s.Path, part, s.Ino, r.Daemon, 100*s.Load)
+					printable.Fprintf(out, "rank %-3d %s%s  (ino %s, %s, works %.0f %% of the time for it)\n", r.Rank, s.Path, part, s.Ino, r.Daemon, 100*s.Load)
 				}
 				if len(r.Subtrees) == 0 {
-					fmt.Fprintf(out, "rank %-3d nothing  (%s)\n", r.Rank, r.Daemon)
+					printable.Fprintf(out, "rank %-3d nothing  (%s)\n", r.Rank, r.Daemon)
 				}
 			}
-			for _, name := range silent {
-				fmt.Fprintf(cmd.ErrOrStderr(), "%s does not answer\n", name)
-			}
 			return nil
-		}}
+		})}
 	w.add(cmd)
 	return cmd
 }

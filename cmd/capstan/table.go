@@ -8,6 +8,8 @@ import (
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
+
+	"github.com/capstan-fs/capstan/internal/printable"
 )
 
 // field is one pair of a JSON object, in the order in which it was written.
@@ -32,7 +34,7 @@ func fields(v json.RawMessage) []field {
 		if dec.Decode(&val) != nil {
 			return nil
 		}
-		out = append(out, field{k.(string), val})
+		out = append(out, field{printable.Escape(k.(string)), val})
 	}
 	return out
 }
@@ -41,7 +43,7 @@ func fields(v json.RawMessage) []field {
 func cell(v json.RawMessage) string {
 	var s string
 	if json.Unmarshal(v, &s) == nil {
-		return s
+		return printable.Escape(s)
 	}
 	var list []json.RawMessage
 	if json.Unmarshal(v, &list) == nil {

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/printable"
 )
 
 // SocketName is the socket's name in a daemon's data directory.
@@ -70,12 +72,17 @@ type reply struct {
 	Error string          `json:"error,omitempty"`
 }
 
-// answer runs one request; a command that panics ends its request, not the daemon.
-func (r *Registry) answer(line []byte) (rep reply) {
+// answer runs the request on one line.
+func (r *Registry) answer(line []byte) reply {
 	var req request
 	if err := json.Unmarshal(line, &req); err != nil {
 		return reply{Error: `the request is no JSON object {"cmd":…,"args":…}: ` + err.Error()}
 	}
+	return r.run(req)
+}
+
+// run runs one request; a command that panics ends its request, not the daemon.
+func (r *Registry) run(req request) (rep reply) {
 	r.mu.Lock()
 	fn := r.cmds[req.Cmd]
 	r.mu.Unlock()
@@ -224,7 +231,7 @@ func Call(ctx context.Context, path, cmd string, args any) (json.RawMessage, err
 		return nil, fmt.Errorf("admin socket %s: %s: %w", path, cmd, err)
 	}
 	if !rep.OK {
-		return nil, fmt.Errorf("%s: %s", cmd, rep.Error)
+		return nil, fmt.Errorf("%s: %s", cmd, printable.Escape(rep.Error))
 	}
 	return rep.Value, nil
 }

@@ -38,7 +38,7 @@ var allowed = map[string][]string{
 	"fsck":               {"mds", "journal", "wire"},                                                                                                                                      // mds: the records of a rank's objects
 	"fsck/walk":          {"fsck", "mds", "journal", "clustermap", "wire"},                                                                                                                // mds, clustermap: it lets a rank's core bring the journal into the objects
 	"mds/server":         {"mds", "mds/balancer", "objecter", "monc", "msgr", "wire", "clustermap", "journal", "internal/admin", "internal/watch", "internal/wrong", "internal/boottime"}, // journal: it does the core's I/O on the rank's journal objects
-	"osd/server":         {"osd", "osd/server/store", "objecter", "monc", "msgr", "wire", "clustermap", "internal/admin", "internal/watch", "internal/boottime"},
+	"osd/server":         {"osd", "osd/server/store", "internal/mapfile", "objecter", "monc", "msgr", "wire", "clustermap", "internal/admin", "internal/watch", "internal/boottime"},
 	"osd/server/store":   {"osd", "journal", "wire", "internal/blockdev", "internal/chain", "internal/crashdisk", "internal/watch"}, // osd: the Store interface it implements
 	"mon/server":         {"internal/netaddr", "mon", "internal/auth", "internal/auth/keyring", "msgr", "wire", "clustermap", "internal/admin"},
 	"internal/must":      {},
@@ -49,7 +49,12 @@ var allowed = map[string][]string{
 	"internal/scene":     {},
 	"internal/conf":      {"internal/atomicfile", "wire", "internal/wrong"}, // the UUID's text form; names of seeded bugs
 	"internal/wrong":     {},
-	"internal/admin":     {},
+	"internal/admin":     {"msgr", "wire", "internal/printable"},
+	"internal/adminc":    {"internal/admin", "clustermap", "msgr", "wire"},
+	"internal/mapfile":   {"internal/atomicfile", "clustermap", "wire"},
+	"internal/monbackup": {"internal/adminc", "internal/mapfile", "mon", "wire"},
+	"internal/logs":      {"internal/printable"},
+	"internal/printable": {},
 	"internal/blockdev":  {},
 	"internal/boottime":  {},
 	"internal/crashdisk": {},

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/internal/admin"
+	"github.com/capstan-fs/capstan/internal/metrics"
 )
 
 // A mount has a control socket as a daemon has an admin socket. It is found by the number of
@@ -58,7 +59,7 @@ func mountsOf(ctx context.Context, cluster string) []MountInfo {
 	var wg sync.WaitGroup
 	theirs := make([]bool, len(all))
 	for i, m := range all {
-		if m.ours() {
+		if m.mayBeOf(cluster) {
 			wg.Go(func() {
 				var st struct{ Cluster string }
 				theirs[i] = askInto(ctx, controlPath(m.Dev), "status", &st) == nil && st.Cluster == cluster
@@ -98,6 +99,9 @@ func (m *Mounted) serveControl() (*admin.Server, error) {
 	if err := ownDir(controlDir()); err != nil {
 		return nil, err
 	}
+	if err := writeMountLabel(at.Dev, m.mons.OSDMap().Cluster.String()); err != nil {
+		return nil, err
+	}
 	reg, started := admin.NewRegistry(), time.Now()
 	reg.Register("sync", func(json.RawMessage) (any, error) {
 		began := time.Now()
@@ -114,6 +118,7 @@ func (m *Mounted) serveControl() (*admin.Server, error) {
 			"fs_epoch": fm.Epoch, "kernel_features": strings.Fields(m.server.Negotiated()),
 			"client": m.client.Instance().String(), "metrics": m.env.Metrics.Addr(), "data": m.client.Stats(), "local_locks": m.LocalLocks()}, nil
 	})
+	reg.Register("metrics", func(json.RawMessage) (any, error) { return metrics.Text("mount:"+m.Point, mountMetrics(m.client)) })
 	reg.Register("waits", func(json.RawMessage) (any, error) { return m.client.Waits(), nil })
 	reg.Register("slow", func(json.RawMessage) (any, error) { return m.client.Slow(), nil })
 	return admin.Serve(controlPath(at.Dev), reg)

@@ -18,7 +18,9 @@ import (
 	"github.com/capstan-fs/capstan/internal/admin"
 	"github.com/capstan-fs/capstan/internal/auth"
 	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/internal/mapfile"
 	"github.com/capstan-fs/capstan/internal/metrics"
+	"github.com/capstan-fs/capstan/internal/monbackup"
 	mdsserver "github.com/capstan-fs/capstan/mds/server"
 	"github.com/capstan-fs/capstan/mon"
 	monserver "github.com/capstan-fs/capstan/mon/server"
@@ -93,6 +95,8 @@ func explain(name, addr, setting string, err error) error {
 		addr = op.Addr.String()
 	}
 	switch {
+	case addr != "" && conf.CheckAddr(addr) != nil:
+		return fmt.Errorf("%s: %w", name, conf.CheckAddr(addr))
 	case errors.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf("%s: the address %s is in use by another process: stop that one (`ss -ltnp` shows it), or choose another %s", name, addr, setting)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
@@ -119,6 +123,8 @@ func (e *Env) start(ctx context.Context, dir, role, name string, run func(d *Dae
 			return map[string]any{"name": name, "role": role, "addr": d.Addr, "pid": os.Getpid(), "cluster": data.Meta.Cluster, "wrong": e.wrong().Names(), "started": started,
 				"metrics": e.Metrics.Addr()}, nil
 		})
+		d.admin.Register("metrics", func(json.RawMessage) (any, error) { return metrics.Text(name, d.source) })
+		d.admin.Register("version", func(json.RawMessage) (any, error) { return Release(), nil })
 		e.Metrics.Add(name, d.source)
 		path := e.Conf.AdminSocket
 		if path == "" {
@@ -160,7 +166,8 @@ func (e *Env) StartMon(ctx context.Context, name, dir, listen string) (*Daemon, 
 		settings.MDSLease = int64(e.Conf.RankLease())
 		settings.DropGrace, settings.OutAfter, settings.BalanceWait = int64(e.Conf.DropGrace), int64(e.Conf.OutAfter), int64(e.Conf.BalanceEvery)
 		run, err := monserver.Start(ctx, monserver.Config{
-			Net: e.Net, Dir: d.dir.File("store"), Name: name, Addr: listen, Cluster: e.Conf.Cluster, Mons: mons, RaftTimeout: e.Conf.MonElection,
+			Admin: d.admin,
+			Net:   e.Net, Dir: d.dir.File("store"), Name: name, Addr: listen, Cluster: e.Conf.Cluster, Mons: mons, RaftTimeout: e.Conf.MonElection,
 			Instance: instance(wire.KindMon, 0), Size: e.Conf.PoolSize, MinSize: e.Conf.MinSize(),
 			MetaPGs: uint32(e.Conf.PGNumMeta), DataPGs: uint32(e.Conf.PGNumData),
 			KeySeed: filepath.Join(dir, "..", auth.SeedFile), CertLifetime: e.Conf.AuthCertLifetime,
@@ -178,6 +185,9 @@ func (e *Env) StartMon(ctx context.Context, name, dir, listen string) (*Daemon, 
 			return map[string]any{"member": run.Member(), "leader": run.Leader(), "members": run.Quorum()}, nil
 		})
 		d.admin.Register("raft", func(json.RawMessage) (any, error) { return run.RaftState(), nil })
+		d.admin.Register("backup", func(json.RawMessage) (any, error) {
+			return monbackup.Snapshot{Index: run.RaftState().Applied, State: run.State().Encode()}, nil
+		})
 		d.source = monMetrics(run)
 		if err := run.WaitQuorum(ctx); err != nil {
 			return err
@@ -191,11 +201,11 @@ func (e *Env) StartOSD(ctx context.Context, id int, dir, listen string) (*Daemon
 	name := fmt.Sprintf("osd.%d", id)
 	return e.start(ctx, dir, "osd", name, func(d *Daemon) error {
 		run, err := osdserver.Start(ctx, osdserver.Config{
-			Net: e.Net, Dir: d.dir.File("store"), ID: wire.OSDID(id), Listen: listen, MonAddrs: e.monitors().Addrs(), OnMonMap: e.monitors().Remember,
+			Net: e.Net, Dir: d.dir.File("store"), ID: wire.OSDID(id), Listen: listen, MonAddrs: e.monitors().Addrs(), OnMonMap: e.monitors().Remember, Admin: d.admin,
 			Cluster: e.Conf.Cluster, Log: e.Log.With().Str("daemon", name).Logger(),
 			Host: e.Conf.OSDHost, Rack: e.Conf.OSDRack, Class: e.Conf.OSDClass,
 			Store: store.Options{Bytes: int64(e.Conf.OSDSize), Device: e.Conf.OSDDevice},
-			Slow:  e.Conf.SlowOp,
+			Slow:  e.Conf.SlowOp, MapsFile: d.dir.File(mapfile.Name),
 			Core: osd.Config{LeaseNs: int64(e.Conf.OSDLease), GraceNs: int64(e.Conf.ReplGrace), HeartbeatNs: int64(e.Conf.OSDHeartbeat), ScrubNs: int64(e.Conf.ScrubEvery),
 				RecoveryBytes: int64(e.Conf.RecoveryRate)},
 		})
@@ -213,7 +223,7 @@ func (e *Env) StartOSD(ctx context.Context, id int, dir, listen string) (*Daemon
 func (e *Env) StartMDS(ctx context.Context, name, dir, listen string) (*Daemon, error) {
 	return e.start(ctx, dir, "mds", "mds."+name, func(d *Daemon) error {
 		run, err := mdsserver.Start(ctx, mdsserver.Config{
-			Net: e.Net, Name: name, Listen: listen, MonAddrs: e.monitors().Addrs(), OnMonMap: e.monitors().Remember, Cluster: e.Conf.Cluster,
+			Net: e.Net, Name: name, Listen: listen, MonAddrs: e.monitors().Addrs(), OnMonMap: e.monitors().Remember, Cluster: e.Conf.Cluster, Admin: d.admin,
 			Validity: e.Conf.SessionValidity, Revoke: e.Conf.RevokeDeadline, MaxFileLocks: e.Conf.MaxFileLocks, RstatLag: e.Conf.RstatLag,
 			FreezeBudget: e.Conf.FreezeBudget, FreezeNames: e.Conf.FreezeNames, Balance: e.Conf.Balance, BalanceNames: e.Conf.BalanceNames, BalanceInterval: e.Conf.BalanceInterval, BalanceGain: float64(e.Conf.BalanceGain) / 100, BalanceLoad: float64(e.Conf.BalanceLoad) / 100, Beacon: e.Conf.BeaconInterval,
 			CacheBytes: mdsserver.CacheShare(e.Conf.MDSMemory), MaxCaps: e.Conf.MDSMaxCaps, DirSplit: e.Conf.MDSDirSplit,

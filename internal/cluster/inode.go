@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"github.com/capstan-fs/capstan/internal/adminc"
 )
 
-// AskInode asks the metadata ranks of dir for "caps" or "locks" of an inode, given as InodeOf says it. Each rank
+// AskInode asks the metadata ranks for "caps" or "locks" of an inode, given as InodeOf says it. Each rank
 // knows those that it owns, so that one answers; what is being handed over just now may be known to none.
-func AskInode(ctx context.Context, dir, what, inode string) (json.RawMessage, error) {
-	ranks, silent, err := Subtrees(ctx, dir)
+func AskInode(ctx context.Context, c *adminc.Client, what, inode string) (json.RawMessage, error) {
+	ranks, silent, err := Subtrees(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -20,19 +22,28 @@ func AskInode(ctx context.Context, dir, what, inode string) (json.RawMessage, er
 	}
 	var errs []error
 	for _, r := range ranks {
-		v, err := CallDaemon(ctx, dir, r.Daemon, what, []string{inode})
+		v, err := c.Call(ctx, r.Daemon, what, inode)
 		if err == nil {
 			return v, nil
 		}
 		errs = append(errs, fmt.Errorf("rank %d: %w", r.Rank, err))
 	}
-	for _, name := range silent {
-		errs = append(errs, fmt.Errorf("%s does not answer", name))
+	return nil, errors.Join(append(errs, silent...)...)
+}
+
+// InodeNumber is InodeOf, with a path in the volume resolved by the rank that owns it.
+func InodeNumber(ctx context.Context, c *adminc.Client, what string) (string, error) {
+	inode, err := InodeOf(ctx, c, what)
+	if err != nil || !strings.HasPrefix(inode, "/") {
+		return inode, err
 	}
-	if len(errs) == 0 {
-		return nil, fmt.Errorf("no metadata daemon in %s holds a rank", dir)
+	v, err := AskInode(ctx, c, "caps", inode)
+	if err != nil {
+		return "", err
 	}
-	return nil, errors.Join(errs...)
+	var found struct{ Ino string }
+	err = json.Unmarshal(v, &found)
+	return found.Ino, err
 }
 
 // belowSubtree finds the rank that owns a path of the volume: the one with the longest subtree above

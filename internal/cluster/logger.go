@@ -4,31 +4,26 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"time"
 
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/internal/logs"
 )
 
-// Logger writes lines for people to a terminal and JSON elsewhere.
+// Logger returns the logger of a long-running process. From then on SIGHUP reopens its file.
 func Logger(level string, w io.Writer) (zerolog.Logger, error) {
-	l, err := zerolog.ParseLevel(level)
-	if err != nil {
-		return zerolog.Nop(), fmt.Errorf("log_level: %w", err)
+	log, err := logs.New(level, w)
+	if f, ok := w.(*os.File); ok && err == nil {
+		logs.ReopenOnHangup(f, log)
 	}
-	if f, ok := w.(*os.File); ok {
-		if fi, err := f.Stat(); err == nil && fi.Mode()&os.ModeCharDevice != 0 {
-			w = zerolog.ConsoleWriter{Out: w, TimeFormat: time.TimeOnly}
-		}
-	}
-	return zerolog.New(w).Level(l).With().Timestamp().Logger(), nil
+	return log, err
 }
 
 // ToolEnv is the environment of a verb that only talks to a cluster: it logs to stderr what
 // is at least a warning.
 func ToolEnv(c *conf.Config) (*Env, error) {
-	log, err := Logger("warn", os.Stderr)
+	log, err := logs.New("warn", os.Stderr)
 	if err != nil {
 		return nil, err
 	}

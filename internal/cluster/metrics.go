@@ -4,10 +4,15 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"time"
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/fuse"
+	"github.com/capstan-fs/capstan/internal/adminc"
 	"github.com/capstan-fs/capstan/internal/metrics"
 	"github.com/capstan-fs/capstan/mds"
 	mdsserver "github.com/capstan-fs/capstan/mds/server"
@@ -42,6 +47,14 @@ func monMetrics(run *monserver.Daemon) metrics.Source {
 		k.Put("mon_osds", float64(up), "up")
 		k.Put("mon_osds", float64(down), "down")
 		k.Put("mon_osds", float64(out), "out")
+		var inactive uint64
+		for r, in := range s.FS.Ranks {
+			if s.FS.Wanted(r) && in.State != clustermap.RankActive && in.State != clustermap.RankStopping {
+				inactive++
+			}
+		}
+		k.Count("mon_ranks_inactive", inactive)
+		k.Put("mon_standbys", float64(len(s.FS.Standbys)))
 	}
 }
 
@@ -189,20 +202,41 @@ func mountMetrics(cl *client.Client) metrics.Source {
 	}
 }
 
-// MetricsOf asks a daemon or mount of this machine where it serves its metrics.
-func MetricsOf(ctx context.Context, dir, name string) (string, error) {
-	v, err := CallDaemon(ctx, dir, name, "status", nil)
+// MetricsOf returns the metrics of a daemon or mount in the Prometheus text format.
+func MetricsOf(ctx context.Context, c *adminc.Client, name string) (text string, err error) {
+	v, err := CallDaemon(ctx, c, name, "metrics", nil)
+	if err == nil {
+		err = json.Unmarshal(v, &text)
+		return text, err
+	}
+	// A local process of release c03c92e serves them over HTTP only.
+	var s struct{ Metrics string }
+	if v, serr := CallDaemon(ctx, c, name, "status", nil); serr != nil || json.Unmarshal(v, &s) != nil || s.Metrics == "" {
+		return "", err
+	}
+	r, err := (&http.Client{Timeout: 10 * time.Second}).Get("http://" + s.Metrics + "/metrics")
 	if err != nil {
 		return "", err
 	}
-	var s struct{ Metrics string }
-	if err := json.Unmarshal(v, &s); err != nil {
-		return "", err
+	defer r.Body.Close()
+	if r.StatusCode != http.StatusOK {
+		return "", fmt.Errorf("%s: %s", s.Metrics, r.Status)
 	}
-	if s.Metrics == "" {
-		return "", fmt.Errorf("%s serves no metrics: set metrics_listen (127.0.0.1:0 will do) and start it again", name)
-	}
-	return s.Metrics, nil
+	b, err := io.ReadAll(r.Body)
+	return string(b), err
+}
+
+// ServeHostMetrics serves the metrics of all daemons whose data directories are in dir.
+func ServeHostMetrics(ctx context.Context, addr, dir string) (*metrics.Server, error) {
+	return metrics.ListenHost(addr, func() map[string]string {
+		texts := map[string]string{}
+		if c, err := LocalAdmin(dir, fs.ErrNotExist); err == nil {
+			for _, a := range adminc.Survey[string](ctx, c, c.Names(""), "metrics") {
+				texts[a.Daemon] = a.Value
+			}
+		}
+		return texts
+	})
 }
 
 // ServeMetrics begins to serve the metrics of this process's daemons and mounts, as the knob

@@ -4,23 +4,20 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"strings"
 
+	"github.com/capstan-fs/capstan/internal/adminc"
 	"github.com/capstan-fs/capstan/osd"
 )
 
-// PGQuery is one placement group: the monitors' row, and what each OSD of this machine says.
+// PGQuery is one placement group: the monitors' row, and what each OSD says.
 type PGQuery struct {
 	PG       string          `json:"pg"`
 	Monitors json.RawMessage `json:"monitors"`
 	OSDs     []osd.PGState   `json:"osds"`
-	Silent   []string        `json:"not_asked"` // members that are elsewhere or do not answer
+	Silent   []string        `json:"not_asked"` // members that do not answer
 }
 
-// DaemonsIn names the daemons whose directories lie in dir.
-func DaemonsIn(dir string) []string { return daemonsIn(dir) }
-
-// PGQuery asks the monitors and the OSDs whose directories lie in dir.
+// PGQuery asks the monitors and the OSDs.
 func (e *Env) PGQuery(ctx context.Context, dir, pg string) (*PGQuery, error) {
 	v, err := e.MonCommand(ctx, "pg", "dump")
 	if err != nil {
@@ -49,20 +46,10 @@ func (e *Env) PGQuery(ctx context.Context, dir, pg string) (*PGQuery, error) {
 		return nil, fmt.Errorf("there is no pg %s: `capstan pg ls` lists them", pg)
 	}
 	asked := map[string]bool{}
-	for _, name := range daemonsIn(dir) {
-		if !strings.HasPrefix(name, "osd.") {
-			continue
-		}
-		v, err := CallDaemon(ctx, dir, name, "pgs", nil)
-		if err != nil {
-			continue
-		}
-		var all []osd.PGState
-		if err := json.Unmarshal(v, &all); err != nil {
-			return nil, fmt.Errorf("%s: %w", name, err)
-		}
-		asked[name] = true
-		for _, s := range all {
+	c := e.Admin(ctx, dir)
+	for _, a := range adminc.Survey[[]osd.PGState](ctx, c, c.Names("osd."), "pgs") {
+		asked[a.Daemon] = a.Err == nil
+		for _, s := range a.Value {
 			if s.PG == pg {
 				q.OSDs = append(q.OSDs, s)
 			}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/printable"
 	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
@@ -294,25 +295,25 @@ func countPGs(om *clustermap.OSDMap) (n PGStatus) {
 // Text is the status for people.
 func (s *Status) Text() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "cluster  %s\n", s.Cluster)
+	printable.Fprintf(&b, "cluster  %s\n", s.Cluster)
 	if len(s.Warnings) == 0 {
 		b.WriteString("health   ok\n")
 	}
 	for _, w := range s.Warnings {
-		fmt.Fprintf(&b, "%-8s %s (%s)\n         → %s\n", map[string]string{sevWarn: "warning", sevError: "ERROR"}[w.Severity], w.What, w.Code, w.Do)
+		printable.Fprintf(&b, "%-8s %s (%s)\n         → %s\n", map[string]string{sevWarn: "warning", sevError: "ERROR"}[w.Severity], w.What, w.Code, w.Do)
 	}
 	if len(s.Mons) > 0 {
-		fmt.Fprintf(&b, "mons     %s\n", monsText(s.Mons))
+		printable.Fprintf(&b, "mons     %s\n", monsText(s.Mons))
 	}
 	for _, r := range s.Ranks {
 		if r.Name == "" {
-			fmt.Fprintf(&b, "rank %d   %s: nobody holds it\n", r.Rank, r.State)
+			printable.Fprintf(&b, "rank %d   %s: nobody holds it\n", r.Rank, r.State)
 			continue
 		}
-		fmt.Fprintf(&b, "rank %d   %s %s at %s\n", r.Rank, r.State, r.Name, r.Addr)
+		printable.Fprintf(&b, "rank %d   %s %s at %s\n", r.Rank, r.State, r.Name, r.Addr)
 	}
 	if len(s.Standbys) > 0 {
-		fmt.Fprintf(&b, "standby  %s\n", strings.Join(s.Standbys, ", "))
+		printable.Fprintf(&b, "standby  %s\n", strings.Join(s.Standbys, ", "))
 	}
 	for _, o := range s.OSDs {
 		state := "up"
@@ -322,7 +323,7 @@ func (s *Status) Text() string {
 		if !o.In {
 			state += ", out"
 		}
-		fmt.Fprintf(&b, "%-8s %s at %s, %s of %s used\n", o.Name, state, o.Addr, SizeText(o.Used), SizeText(o.Total))
+		printable.Fprintf(&b, "%-8s %s at %s, %s of %s used\n", o.Name, state, o.Addr, SizeText(o.Used), SizeText(o.Total))
 	}
 	fmt.Fprintf(&b, "pgs      %d, %d clean", s.PGs.Total, s.PGs.Clean)
 	if s.PGs.Stuck > 0 {
@@ -338,13 +339,13 @@ func (s *Status) Text() string {
 		}
 	}
 	for _, g := range s.Growing {
-		fmt.Fprintf(&b, "\ngrowing  pool %s has %d of %d PGs", g.Pool, g.PGNum, g.Target)
+		printable.Fprintf(&b, "\ngrowing  pool %s has %d of %d PGs", g.Pool, g.PGNum, g.Target)
 	}
 	if s.Gone > 0 {
 		fmt.Fprintf(&b, "\nremoving %d copies of objects of removed pools are left to delete", s.Gone)
 	}
 	if len(s.Here) > 0 {
-		fmt.Fprintf(&b, "\nhere     mounted at %s", strings.Join(s.Here, ", "))
+		printable.Fprintf(&b, "\nhere     mounted at %s", strings.Join(s.Here, ", "))
 	}
 	fmt.Fprintf(&b, "\nmaps     osd %d, fs %d; %d instances fenced\n", s.OSDEpoch, s.FSEpoch, s.Fenced)
 	return b.String()

@@ -2,13 +2,8 @@ package cluster
 
 import (
 	"context"
-	"fmt"
-	"path/filepath"
-	"slices"
-	"sort"
-	"strings"
 
-	"github.com/capstan-fs/capstan/internal/admin"
+	"github.com/capstan-fs/capstan/internal/adminc"
 	"github.com/capstan-fs/capstan/mds"
 )
 
@@ -19,31 +14,11 @@ type RankSubtrees struct {
 	Subtrees []mds.Subtree `json:"subtrees"`
 }
 
-// Subtrees asks the metadata daemons of dir that hold a rank what they own. Daemons that do not
-// answer are named in silent.
-func Subtrees(ctx context.Context, dir string) (list []RankSubtrees, silent []string, err error) {
-	names := slices.DeleteFunc(daemonsIn(dir), func(n string) bool { return !strings.HasPrefix(n, "mds.") })
-	if len(names) == 0 {
-		return nil, nil, fmt.Errorf("%s holds no metadata daemon: name the cluster's directory with --dir D, or its file with --conf D/capstan.conf", dir)
+// Subtrees asks every rank what it owns. The errors in silent name those that do not answer.
+func Subtrees(ctx context.Context, c *adminc.Client) (list []RankSubtrees, silent []error, err error) {
+	answers, silent, err := adminc.SurveyRanks[[]mds.Subtree](ctx, c, adminc.AllRanks, "subtrees")
+	for _, a := range answers {
+		list = append(list, RankSubtrees{Rank: a.Rank, Daemon: a.Daemon, Subtrees: a.Value})
 	}
-	list = []RankSubtrees{}
-	for _, name := range names {
-		path := filepath.Join(dir, name, admin.SocketName)
-		var held struct{ Rank int }
-		if askInto(ctx, path, "rank", &held) != nil {
-			silent = append(silent, name)
-			continue
-		}
-		row := RankSubtrees{Rank: held.Rank, Daemon: name}
-		if held.Rank < 0 {
-			continue // it stands by
-		}
-		if askInto(ctx, path, "subtrees", &row.Subtrees) != nil {
-			silent = append(silent, name)
-			continue
-		}
-		list = append(list, row)
-	}
-	sort.Slice(list, func(i, j int) bool { return list[i].Rank < list[j].Rank })
-	return list, silent, nil
+	return list, silent, err
 }

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/capstan-fs/capstan/internal/printable"
 )
 
 // usersOf names the processes that keep a mount busy: a file open below it, or a directory of
@@ -22,7 +24,7 @@ func usersOf(point string) []string {
 			continue
 		}
 		comm, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
-		out = append(out, fmt.Sprintf("%s (pid %d)", bytes.TrimSpace(comm), pid))
+		out = append(out, fmt.Sprintf("%s (pid %d)", printable.Escape(string(bytes.TrimSpace(comm))), pid))
 	}
 	return out
 }

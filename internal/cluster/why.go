@@ -1,19 +1,21 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"strconv"
 	"strings"
 
+	"github.com/capstan-fs/capstan/internal/adminc"
 	mdsserver "github.com/capstan-fs/capstan/mds/server"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // `capstan why` strings the waits of processes, mounts, ranks, OSDs and monitors together until
-// it arrives at somebody who waits for nobody: the owner. It asks everybody on this machine once,
+// it arrives at somebody who waits for nobody: the owner. It asks daemons and local mounts once,
 // at about one moment, and then only follows links.
 
 // Link is one step of a chain: At waits, or is waited for; On is whom it waits for in turn. A link
@@ -35,8 +37,14 @@ type Chains struct {
 }
 
 // Why answers for everything (what ""), a path or inode, a process, or a request (CLIENT:TID).
-func Why(ctx context.Context, dir, what string) (*Chains, error) {
-	s := look(ctx, dir)
+func Why(ctx context.Context, c *adminc.Client, what string) (*Chains, error) {
+	s := look(ctx, c)
+	if names := c.Names(""); len(s.mounts) == 0 && len(c.Sockets) == 0 && len(s.silent) == len(names) {
+		return nil, cmp.Or(s.monErr, s.silent[names[0]])
+	}
+	if s.monErr != nil && c.Net != nil {
+		s.notes = append(s.notes, s.monErr.Error())
+	}
 	out := &Chains{Question: what, Chains: []*Link{}}
 	switch pid, perr := strconv.Atoi(what); {
 	case what == "":
@@ -46,7 +54,7 @@ func Why(ctx context.Context, dir, what string) (*Chains, error) {
 	case requestName(what):
 		s.whyRequest(out, what)
 	default:
-		ino, err := InodeOf(what)
+		ino, err := InodeNumber(ctx, c, what)
 		if err != nil {
 			return nil, err
 		}
@@ -70,13 +78,13 @@ func (s *scene) whyAll(out *Chains) {
 	for _, m := range s.mounts {
 		for i := range m.Waits {
 			w := &m.Waits[i]
-			told[fmt.Sprint(m.Report.Client, w.Tid)] = w.Tid != 0
+			told[fmt.Sprint(m.Report.Client, w.Tid, rankOf(w))] = w.Tid != 0
 			out.Chains = append(out.Chains, s.process(int(w.PID), s.mountWait(m, w)))
 		}
 	}
 	for _, r := range s.ranks {
 		for i := range r.Waits {
-			if w := &r.Waits[i]; !told[fmt.Sprint(w.Client, w.Tid)] && !(w.Kind == "ask" && s.asked(r, w)) {
+			if w := &r.Waits[i]; !told[fmt.Sprint(w.Client, w.Tid, r.Rank)] && !(w.Kind == "ask" && s.asked(r, w)) {
 				out.Chains = append(out.Chains, s.rankWait(r, w, nil))
 			}
 		}
@@ -157,7 +165,6 @@ func (s *scene) whyRequest(out *Chains, what string) {
 }
 
 func (s *scene) whyInode(ctx context.Context, out *Chains, ino string) error {
-	number := ino
 	for _, m := range s.mounts {
 		for i := range m.Waits {
 			if w := &m.Waits[i]; w.Ino == ino || w.On2 == ino {
@@ -165,25 +172,22 @@ func (s *scene) whyInode(ctx context.Context, out *Chains, ino string) error {
 			}
 		}
 	}
+	var unknown []error
 	for _, r := range s.ranks {
-		v, err := CallDaemon(ctx, s.dir, r.Daemon, "why", []string{number})
-		if err != nil {
-			if len(out.Chains) > 0 {
-				break
-			}
-			return err
-		}
 		var of mdsserver.Waits
-		if err := json.Unmarshal(v, &of); err != nil {
-			return err
+		if err := s.admin.Ask(ctx, r.Daemon, "why", &of, ino); err != nil {
+			unknown = append(unknown, err)
 		}
 		for i := range of.Waits {
 			w := &of.Waits[i]
-			if s.covered(out, w) || w.Kind == "ask" && s.asked(&of, w) {
+			if s.covered(out, r.Rank, w) || w.Kind == "ask" && s.asked(&of, w) {
 				continue
 			}
 			out.Chains = append(out.Chains, s.rankWait(&of, w, nil))
 		}
+	}
+	if len(out.Chains) == 0 && len(unknown) == len(s.ranks) {
+		return errors.Join(unknown...)
 	}
 	return nil
 }

@@ -36,14 +36,22 @@ func (s *scene) monitors() []*Link {
 	return []*Link{l}
 }
 
-// daemon says what is wrong with the process of a daemon of this machine; nothing when it runs.
+// daemon says what is wrong with a daemon; nothing when it answers.
 func (s *scene) daemon(name string) []*Link {
-	p, err := loadProcess(filepath.Join(s.dir, "run", name+".json"))
-	if err != nil {
+	if links := s.devProcess(name); links != nil || s.silent[name] == nil {
+		return links
+	}
+	return []*Link{{At: name, What: "does not answer: " + strings.TrimPrefix(s.silent[name].Error(), name+": "), Do: "check its host and its log"}}
+}
+
+// devProcess says what is wrong with the process of a daemon that `dev up` started here.
+func (s *scene) devProcess(name string) []*Link {
+	p, err := loadProcess(filepath.Join(s.admin.Dir, "run", name+".json"))
+	if err != nil || s.admin.Sockets[name] == "" {
 		return nil
 	}
 	if !p.Alive() {
-		return []*Link{{At: name, What: "does not run (its process " + strconv.Itoa(p.PID) + " has ended)", Do: "`capstan dev up --dir " + s.dir + "` starts it; its log says why it ended"}}
+		return []*Link{{At: name, What: "does not run (its process " + strconv.Itoa(p.PID) + " has ended)", Do: "`capstan dev up --dir " + s.admin.Dir + "` starts it; its log says why it ended"}}
 	}
 	return s.stopped(p.PID)
 }

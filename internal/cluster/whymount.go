@@ -30,7 +30,7 @@ func (s *scene) mountWait(m *mountSeen, w *client.Waiting) *Link {
 	case "caps", "range":
 		l.On = s.capsOf(m, w)
 	case "safe":
-		for _, r := range s.ranks {
+		if r := s.rank(rankOf(w)); r != nil {
 			l.On = append(l.On, s.journal(r, ""))
 		}
 	case "osd":
@@ -48,42 +48,34 @@ func (s *scene) mountWait(m *mountSeen, w *client.Waiting) *Link {
 		}
 	}
 	if len(l.On) == 0 && w.For != "turn" {
-		l.On = s.noRank(m)
+		l.On = s.noRank(m, rankOf(w))
 	}
 	return l
 }
 
 // request follows a request to the rank.
 func (s *scene) request(m *mountSeen, w *client.Waiting) []*Link {
-	for _, r := range s.ranks {
+	if r := s.rank(rankOf(w)); r != nil { // each session counts its own tids
 		for i := range r.Waits {
 			if x := &r.Waits[i]; x.Client == m.Report.Client && x.Tid == w.Tid && x.Kind != "ask" {
 				return []*Link{s.rankWait(r, x, nil)}
 			}
 		}
 	}
-	return s.noRank(m)
+	return s.noRank(m, rankOf(w))
 }
 
 // noRank says why a rank does not answer although nothing is parked there.
-func (s *scene) noRank(m *mountSeen) (out []*Link) {
-	if m.Session != "open" {
-		l := &Link{At: "mount " + m.Point, What: "has no session with the rank (" + m.Session + ")"}
-		l.On = s.rankState()
-		return []*Link{l}
-	}
-	for _, r := range s.ranks {
-		if r.LeaseMs <= 0 || r.Held > 0 {
-			l := &Link{At: r.Daemon, What: fmt.Sprintf("may not answer: the monitors have not acknowledged its beacons, its lease ended %d ms ago; %d messages are held", -r.LeaseMs, r.Held)}
-			l.On = s.monitors()
-			return []*Link{l}
+func (s *scene) noRank(m *mountSeen, rank int32) []*Link {
+	for _, x := range m.Sessions {
+		if x.Rank == rank && x.State != "open" {
+			return []*Link{{At: "mount " + m.Point, What: "has no session with the rank (" + x.State + ")", On: s.rankState(rank)}}
 		}
-		out = append(out, &Link{At: r.Daemon, What: "has it on its way: nothing is parked there for it"})
 	}
-	if len(out) == 0 {
-		out = s.rankState()
+	if stalled := s.rankStalled(rank); stalled != nil {
+		return stalled
 	}
-	return out
+	return []*Link{{At: s.rank(rank).Daemon, What: "has it on its way: nothing is parked there for it"}}
 }
 
 // capsOf names who has the caps that a mount waits for.

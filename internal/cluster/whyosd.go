@@ -47,11 +47,9 @@ func (s *scene) object(o *objecter.OpenOp) *Link {
 	name := fmt.Sprintf("osd.%d", o.OSD)
 	l.What += " at its primary " + name
 	ops, asked := s.osds[name]
-	switch {
-	case !asked || ops == nil:
-		l.On = s.daemon(name)
-		if len(l.On) == 0 {
-			l.On = []*Link{{At: name, What: "is not on this machine: ask there, or `capstan pg query " + o.PG + "`"}}
+	if !asked {
+		if l.On = s.daemon(name); len(l.On) == 0 {
+			l.On = s.monitors() // they did not say where it is
 		}
 		return l
 	}

@@ -11,17 +11,21 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// rankState is what the monitors say of rank 0, or that they say nothing.
-func (s *scene) rankState() []*Link {
+// rankState is what the monitors say of a rank, or that they say nothing.
+func (s *scene) rankState(n int32) []*Link {
 	if s.fm == nil {
 		return s.monitors()
 	}
-	in, ok := s.fm.Ranks[0]
+	at := fmt.Sprintf("mds rank %d", n)
+	in, ok := s.fm.Ranks[wire.Rank(n)]
 	if !ok {
-		return []*Link{{At: "mds rank 0", What: "does not exist: no metadata daemon has joined", Do: "start one: `capstan dev up --dir D` or `capstan mds`"}}
+		return []*Link{{At: at, What: "does not exist: no metadata daemon has joined", Do: "start one: `capstan dev up --dir D` or `capstan mds`"}}
 	}
 	name := "mds." + strings.TrimPrefix(in.Daemon.Name, "mds.")
-	l := &Link{At: "mds rank 0", What: fmt.Sprintf("is %v, held by %s at %s", in.State, name, in.Daemon.Addr)}
+	l := &Link{At: at, What: fmt.Sprintf("is %v, held by %s at %s", in.State, name, in.Daemon.Addr)}
+	if in.Daemon.Name == "" {
+		l.What = fmt.Sprintf("is %v: no daemon holds it", in.State)
+	}
 	if in.State != clustermap.RankActive {
 		l.Do = "`capstan health` says what helps"
 	}
@@ -75,7 +79,11 @@ func (s *scene) owners(r *mdsserver.Waits, w *mds.Wait, seen []*mds.Wait) (out [
 			}
 			out = append(out, l)
 		default:
-			out = append(out, &Link{At: r.Daemon, What: "waits for " + on.Text, SinceMs: on.SinceMs, DeadlineMs: on.DeadlineMs})
+			l := &Link{At: r.Daemon, What: "waits for " + on.Text, SinceMs: on.SinceMs, DeadlineMs: on.DeadlineMs}
+			if on.Kind == "rank" && on.Rank != r.Rank {
+				l.On = s.acrossRanks(r.Rank, on.Rank, w, seen)
+			}
+			out = append(out, l)
 		}
 	}
 	return out

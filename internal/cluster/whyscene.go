@@ -1,30 +1,29 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/internal/admin"
-	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/internal/adminc"
 	"github.com/capstan-fs/capstan/mds"
 	mdsserver "github.com/capstan-fs/capstan/mds/server"
 	"github.com/capstan-fs/capstan/osd"
-	"github.com/capstan-fs/capstan/wire"
 )
 
 // scene is what everybody said.
 type scene struct {
-	dir     string
+	admin   *adminc.Client
+	silent  map[string]error // daemons that did not answer
 	host    string
 	mounts  []*mountSeen
 	ranks   []*mdsserver.Waits
-	osds    map[string][]osd.OpState // by name; nil: it did not answer
+	osds    map[string][]osd.OpState // of those that answered, by name
 	mons    map[string]*monSeen
 	om      *clustermap.OSDMap // nil: no monitor answered
 	fm      *clustermap.FSMap
@@ -46,70 +45,24 @@ type monSeen struct {
 	err    error
 }
 
-// look asks everybody on this machine.
-func look(ctx context.Context, dir string) *scene {
-	s := &scene{dir: dir, osds: map[string][]osd.OpState{}, mons: map[string]*monSeen{}}
+// look asks all daemons, and the cluster's mounts on this machine.
+func look(ctx context.Context, c *adminc.Client) *scene {
+	maps, cluster := c.Maps(), clusterID(c)
+	s := &scene{admin: c, om: maps.OSD, fm: maps.FS, monErr: maps.Err, silent: map[string]error{}, osds: map[string][]osd.OpState{}, mons: map[string]*monSeen{}}
 	s.host, _ = os.Hostname()
 	var wg sync.WaitGroup
-	var mu sync.Mutex
-	ask := func(path, cmd string, into any) error { return askInto(ctx, path, cmd, into) }
 	all, err := Mounts()
 	if err != nil {
 		s.notes = append(s.notes, err.Error())
 	}
 	for _, m := range all {
-		if !m.ours() {
-			continue
+		if m.mayBeOf(cluster) {
+			seen := &mountSeen{MountInfo: m}
+			s.mounts = append(s.mounts, seen)
+			wg.Go(func() { seen.ask(ctx, cluster) })
 		}
-		seen := &mountSeen{MountInfo: m}
-		s.mounts = append(s.mounts, seen)
-		wg.Go(func() {
-			var st struct {
-				PID     int
-				Cluster string
-			}
-			if seen.err = ask(controlPath(seen.Dev), "waits", &seen.Report); seen.err == nil {
-				_ = ask(controlPath(seen.Dev), "status", &st)
-				seen.pid, seen.cluster = st.PID, st.Cluster
-			}
-		})
 	}
-	for _, name := range daemonsIn(dir) {
-		path := filepath.Join(dir, name, admin.SocketName)
-		wg.Go(func() {
-			switch {
-			case strings.HasPrefix(name, "mds."):
-				w := &mdsserver.Waits{}
-				var list []mds.SessionInfo
-				err := ask(path, "why", w)
-				if err == nil {
-					err = ask(path, "sessions", &list)
-				}
-				mu.Lock()
-				defer mu.Unlock()
-				if err != nil {
-					s.notes = append(s.notes, s.daemonState(name, err))
-					return
-				}
-				s.ranks, s.session = append(s.ranks, w), append(s.session, list...)
-			case strings.HasPrefix(name, "osd."):
-				ops := []osd.OpState{}
-				err := ask(path, "ops", &ops)
-				mu.Lock()
-				defer mu.Unlock()
-				if s.osds[name] = ops; err != nil {
-					s.osds[name] = nil
-				}
-			case strings.HasPrefix(name, "mon."):
-				m := &monSeen{}
-				m.err = ask(path, "quorum", m)
-				mu.Lock()
-				defer mu.Unlock()
-				s.mons[name] = m
-			}
-		})
-	}
-	wg.Go(func() { s.askMons(ctx, dir) })
+	s.askDaemons(ctx)
 	wg.Wait()
 	slices.Sort(s.notes)
 	for _, m := range s.mounts { // one that does not answer is known to the rank
@@ -121,34 +74,60 @@ func look(ctx context.Context, dir string) *scene {
 		}
 	}
 	// Mounts of other clusters are none of ours; of one that does not answer the rank knows.
-	if meta, err := ReadMeta(dir); err == nil {
-		s.mounts = slices.DeleteFunc(s.mounts, func(m *mountSeen) bool {
-			return m.err == nil && m.cluster != "" && m.cluster != meta.Cluster || m.err != nil && m.pid == 0 && len(s.ranks) > 0
-		})
-	}
+	s.mounts = slices.DeleteFunc(s.mounts, func(m *mountSeen) bool {
+		return m.cluster != "" && m.cluster != cluster || m.err != nil && m.pid == 0 && len(s.ranks) > 0
+	})
 	return s
 }
 
-func (s *scene) askMons(ctx context.Context, dir string) {
-	c, err := conf.Load(filepath.Join(dir, "capstan.conf"))
-	if err != nil {
-		s.monErr = err
-		return
+func (m *mountSeen) ask(ctx context.Context, cluster string) {
+	var st struct {
+		PID     int
+		Cluster string
 	}
-	e, err := ToolEnv(c)
-	if err != nil {
-		s.monErr = err
-		return
+	if m.err = askInto(ctx, controlPath(m.Dev), "status", &st); m.err == nil && st.Cluster == cluster {
+		m.err = askInto(ctx, controlPath(m.Dev), "waits", &m.Report)
 	}
-	ctx, cancel := context.WithTimeout(ctx, oneAsk)
-	defer cancel()
-	m, err := e.dialMons(ctx, instance(wire.KindTool, 0))
-	if err != nil {
-		s.monErr = err
-		return
-	}
-	s.om, s.fm = m.OSDMap(), m.FSMap()
-	m.Close()
+	m.pid, m.cluster = st.PID, st.Cluster
+}
+
+func (s *scene) askDaemons(ctx context.Context) {
+	var mu sync.Mutex
+	adminc.Each(s.admin.Names(""), func(_ int, name string) {
+		var err error
+		var waits *mdsserver.Waits
+		var sessions []mds.SessionInfo
+		var ops []osd.OpState
+		var mon monSeen
+		role, _, _ := strings.Cut(name, ".")
+		switch role {
+		case "mds":
+			var held adminc.Holder
+			if err = s.admin.Ask(ctx, name, "rank", &held); err == nil && held.Rank >= 0 {
+				err = cmp.Or(s.admin.Ask(ctx, name, "why", &waits), s.admin.Ask(ctx, name, "sessions", &sessions))
+			}
+		case "osd":
+			err = s.admin.Ask(ctx, name, "ops", &ops)
+		case "mon":
+			err = s.admin.Ask(ctx, name, "quorum", &mon)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if err != nil {
+			s.silent[name] = err
+		}
+		switch {
+		case role == "mon":
+			mon.err, s.mons[name] = err, &mon
+		case role == "osd" && err == nil:
+			s.osds[name] = ops
+		case role == "mds" && err != nil:
+			s.notes = append(s.notes, s.daemonState(name, err))
+		case waits != nil:
+			s.ranks, s.session = append(s.ranks, waits), append(s.session, sessions...)
+		}
+	})
+	slices.SortFunc(s.ranks, func(a, b *mdsserver.Waits) int { return cmp.Compare(a.Rank, b.Rank) })
 }
 
 // asked: a request waits for this ask, so that its chain tells of it.
@@ -164,10 +143,10 @@ func (s *scene) asked(r *mdsserver.Waits, a *mds.Wait) bool {
 }
 
 // covered: a chain of a mount of this machine tells of it already.
-func (s *scene) covered(out *Chains, w *mds.Wait) bool {
+func (s *scene) covered(out *Chains, rank int32, w *mds.Wait) bool {
 	for _, m := range s.mounts {
 		for i := range m.Waits {
-			if m.Report.Client == w.Client && m.Waits[i].Tid == w.Tid && w.Tid != 0 && len(out.Chains) > 0 {
+			if m.Report.Client == w.Client && m.Waits[i].Tid == w.Tid && w.Tid != 0 && rankOf(&m.Waits[i]) == rank && len(out.Chains) > 0 {
 				return true
 			}
 		}

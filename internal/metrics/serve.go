@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"golang.org/x/net/netutil"
 
 	"github.com/capstan-fs/capstan/internal/watch"
 )
@@ -86,6 +86,9 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
+// maxConns keeps scrapers from using up the descriptors of a daemon.
+const maxConns = 64
+
 // Server serves the metrics of all daemons of a process on one address. Nil serves nothing.
 type Server struct {
 	c    *collector
@@ -94,41 +97,29 @@ type Server struct {
 	done chan struct{}
 }
 
-// Listen begins to serve on addr, which must be one of the loopback interface; "" is off, and gives nil.
+// Listen begins to serve on addr; "" is off, and gives nil.
 func Listen(addr string) (*Server, error) {
+	c := &collector{sources: map[string]Source{}}
+	return listen(addr, c, newRegistry(c))
+}
+
+func listen(addr string, c *collector, reg prometheus.Gatherer) (*Server, error) {
 	if addr == "" {
 		return nil, nil
-	}
-	if err := CheckAddr(addr); err != nil {
-		return nil, err
 	}
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("metrics_listen: %w", err)
 	}
-	s := &Server{c: &collector{sources: map[string]Source{}}, addr: l.Addr().String(), done: make(chan struct{})}
-	reg := prometheus.NewRegistry()
-	reg.MustRegister(s.c, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	s := &Server{c: c, addr: l.Addr().String(), done: make(chan struct{})}
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(reg, promhttp.HandlerOpts{MaxRequestsInFlight: 4}))
-	s.http = &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second, WriteTimeout: 30 * time.Second}
+	s.http = &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second, MaxHeaderBytes: 16 << 10}
 	go func() {
 		defer close(s.done)
-		_ = s.http.Serve(l) // ends with Close
+		_ = s.http.Serve(netutil.LimitListener(l, maxConns)) // ends with Close
 	}()
 	return s, nil
-}
-
-// CheckAddr says what is wrong with an address to serve metrics on.
-func CheckAddr(addr string) error {
-	host, _, err := net.SplitHostPort(addr)
-	if err != nil {
-		return fmt.Errorf("metrics_listen = %q: %w", addr, err)
-	}
-	if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-		return fmt.Errorf("metrics_listen = %q: it has no password, so it takes an address of the loopback interface only, such as 127.0.0.1:0", addr)
-	}
-	return nil
 }
 
 // Addr is where it listens; "" when it does not.

@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/admin"
 	"github.com/capstan-fs/capstan/internal/boottime"
 	"github.com/capstan-fs/capstan/internal/watch"
 	"github.com/capstan-fs/capstan/internal/wrong"
@@ -55,6 +56,7 @@ type Config struct {
 	Log         zerolog.Logger
 
 	OnMonMap func(*clustermap.MonMap) // see monc.Config
+	Admin    *admin.Registry          // commands that tools may run over the network; nil: none
 }
 
 // baseMemory is what a daemon takes besides its cache: code, connections, journal buffers, maps.
@@ -154,7 +156,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	}
 	d.obj = objecter.New(objecter.Config{Net: cfg.Net, Maps: d.mon, Self: d.self, Log: cfg.Log})
 	d.writer = &retryingWriter{submit: d.obj.Submit, pause: d.awaitSpace, lost: func(err error) { go d.lost(err) }}
-	d.srv = msgr.ServeWith(l, d.self, d.accept, msgr.Options{Log: cfg.Log})
+	d.srv = msgr.ServeWith(l, d.self, cfg.Admin.Accept(d.accept), msgr.Options{Log: cfg.Log})
 	d.mon.OnMaps(d.onMaps)
 	d.wg.Add(3)
 	go d.follow()

@@ -50,7 +50,7 @@ func (d *Daemon) requireLevel(level wire.Level, except ...string) error {
 		}
 		wg.Go(func() {
 			info, _ := state.Mon.ByName(name) // without an address the dial fails
-			if has, err := d.levelAt(info.Addr); err != nil {
+			if has, err := d.levelOf(name, info.Addr); err != nil {
 				problems[i] = fmt.Sprintf("start mon.%s, whose level is unknown (%v)", name, err)
 			} else if has < level {
 				problems[i] = fmt.Sprintf("upgrade mon.%s, which has level %d", name, has)
@@ -65,7 +65,7 @@ func (d *Daemon) requireLevel(level wire.Level, except ...string) error {
 		Text: fmt.Sprintf("this needs protocol level %d on every monitor: %s", level, strings.Join(problems, "; "))}
 }
 
-func (d *Daemon) levelAt(addr string) (wire.Level, error) {
+func (d *Daemon) levelOf(name, addr string) (wire.Level, error) {
 	ctx, cancel := context.WithTimeout(d.ctx, askTimeout)
 	defer cancel()
 	c, err := msgr.DialCaller(ctx, d.cfg.Net, addr, d.self, nil)
@@ -73,6 +73,14 @@ func (d *Daemon) levelAt(addr string) (wire.Level, error) {
 		return 0, err
 	}
 	defer c.Close()
+	reply, _, err := c.Call(ctx, &wire.MonHello{Name: d.cfg.Name})
+	if err != nil {
+		return 0, err
+	}
+	// An older monitor may advertise a wildcard address, which leads to this one.
+	if s, ok := reply.(*wire.MonStanding); !ok || s.Name != name {
+		return 0, fmt.Errorf("another daemon answers at %s", addr)
+	}
 	return c.Conn().Level(), nil
 }
 

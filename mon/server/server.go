@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/admin"
 	"github.com/capstan-fs/capstan/internal/auth"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/msgr"
@@ -43,6 +44,8 @@ type Config struct {
 	Settings    mon.Settings  // zero: mon.Defaults
 	RaftTimeout time.Duration // heartbeat of a larger quorum; zero: 1 s
 	Log         zerolog.Logger
+
+	Admin *admin.Registry // commands that tools may run over the network; nil: none
 
 	// LevelRaised, if set, is called when the store holds what older releases cannot read.
 	LevelRaised func() error
@@ -164,7 +167,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 		return fail(err)
 	}
 	d.self = msgr.Peer{Instance: cfg.Instance, Addr: d.addr, Cluster: cfg.Cluster}
-	d.srv = msgr.Serve(l, d.self, d.accept, cfg.Log)
+	d.srv = msgr.Serve(l, d.self, cfg.Admin.Accept(d.accept), cfg.Log)
 	if !d.has && len(cfg.Mons) > 1 { // has to ask the others first, who may start after us
 		d.begun.Go(func() {
 			if err := d.begin(); err != nil && d.ctx.Err() == nil {

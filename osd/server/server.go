@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/admin"
 	"github.com/capstan-fs/capstan/internal/boottime"
 	"github.com/capstan-fs/capstan/internal/watch"
 	"github.com/capstan-fs/capstan/monc"
@@ -32,6 +33,7 @@ type Config struct {
 	Announce string // address that others dial; empty: the listener's
 	MonAddrs []string
 	Cluster  wire.UUID
+	MapsFile string        // where it keeps a copy of the newest maps; empty: nowhere
 	Host     string        // failure domain; empty: its own
 	Rack     string        // empty: none
 	Class    string        // of device: "ssd", "hdd", or empty
@@ -42,6 +44,7 @@ type Config struct {
 	Log      zerolog.Logger
 
 	OnMonMap func(*clustermap.MonMap) // see monc.Config
+	Admin    *admin.Registry          // commands that tools may run over the network; nil: none
 }
 
 const (
@@ -141,9 +144,13 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 	core := cfg.Core
 	core.ID, core.Instance, core.Stored, core.SlowNs, core.Buffer = cfg.ID, inst, d.stored, int64(cfg.Slow), msgr.Buffer
 	d.core = osd.New(core, d.store, now())
-	d.srv = msgr.ServeWith(l, d.self, d.accept, lineOptions(cfg.Log))
+	d.srv = msgr.ServeWith(l, d.self, cfg.Admin.Accept(d.accept), lineOptions(cfg.Log))
 	if d.mon, err = monc.Dial(ctx, monc.Config{Net: cfg.Net, Addrs: cfg.MonAddrs, OnMonMap: cfg.OnMonMap, Self: d.self, Log: cfg.Log}); err != nil {
 		return nil, fmt.Errorf("osd.%d: %w", cfg.ID, err)
+	}
+	keeper := &mapKeeper{d: d}
+	if err = keeper.checkMonitors(ctx); err != nil {
+		return nil, err
 	}
 	d.wg.Add(4)
 	go d.commits()
@@ -153,7 +160,7 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 	if err = d.boot(ctx); err != nil {
 		return nil, err
 	}
-	d.mon.OnMaps(func(m *clustermap.OSDMap, _ *clustermap.FSMap) { d.newMap(m) })
+	keeper.follow()
 	return d, nil
 }
 

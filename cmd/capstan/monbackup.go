@@ -1,0 +1,72 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/monbackup"
+	"github.com/capstan-fs/capstan/internal/printable"
+)
+
+func monBackupCmd() *cobra.Command {
+	var w where
+	cmd := &cobra.Command{Use: "backup FILE", Short: "Save the monitors' maps and keys", Args: cobra.ExactArgs(1),
+		Long: "Saves the monitors' state. The file includes the key of the cluster's CA: keep it secret.",
+		RunE: w.run(func(cmd *cobra.Command, args []string) error {
+			s, err := monbackup.Save(cmd.Context(), w.admin, args[0])
+			if err != nil {
+				return err
+			}
+			_, err = printable.Fprintf(cmd.OutOrStdout(), "saved epoch %d of cluster %v to %s\n", s.OSD.Epoch, s.OSD.Cluster, args[0])
+			return err
+		})}
+	cmd.Flags().StringVar(&w.conf, "conf", "", confHelp)
+	return cmd
+}
+
+func monRestoreCmd() *cobra.Command {
+	var f confFlags
+	var o cluster.RestoreOptions
+	cmd := &cobra.Command{Use: "restore FILE --data DIR", Short: "Rebuild a monitor after the quorum is lost", Args: cobra.ExactArgs(1),
+		Long: `Fills an empty data directory from a backup and from the newest maps that the OSDs hold.
+All monitors must be stopped. See docs/guides/operations.md.`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			env, err := f.tool()
+			if err != nil {
+				return err
+			}
+			if o.Backup, o.Data = args[0], cmp.Or(o.Data, env.Conf.MonData); o.Data == "" {
+				return errors.New("mon restore: name the monitor's data directory with --data")
+			}
+			if name, ok := strings.CutPrefix(filepath.Base(o.Data), "mon."); ok && o.Name == "" {
+				o.Name = name
+			}
+			o.Name = cmp.Or(o.Name, "a")
+			state, missing, err := env.RestoreMonitor(cmd.Context(), o)
+			if err != nil {
+				return err
+			}
+			text := fmt.Sprintf("restored mon.%s at epoch %d; start it, then any other monitors on empty directories\n", o.Name, state.OSD.Epoch)
+			if len(missing) > 0 {
+				text += fmt.Sprintf("warning: writes that only %s had are lost; run `capstan fsck`\n", strings.Join(missing, ", "))
+			}
+			if state.Keys != nil {
+				text += "keys are as in the backup: revoke again those revoked since, and replace those created since\n"
+			}
+			_, err = io.WriteString(cmd.OutOrStdout(), text)
+			return err
+		}}
+	f.add(cmd)
+	cmd.Flags().StringVar(&o.Data, "data", "", "data `directory` to fill (default: setting mon_data)")
+	cmd.Flags().StringVar(&o.Name, "name", "", "monitor name (default: NAME of a directory mon.NAME, or a)")
+	cmd.Flags().StringSliceVar(&o.Maps, "maps", nil, "`list` of maps files of OSDs that cannot be asked")
+	cmd.Flags().StringSliceVar(&o.Without, "without", nil, "`list` of OSDs whose maps may be missing")
+	return cmd
+}

@@ -1,0 +1,23 @@
+# Run with: promtool test rules alerts_test.yml
+rule_files: [alerts.yml]
+tests:
+  - name: only the leader's view of the OSDs counts
+    interval: 1m
+    input_series:
+      - {series: 'capstan_mon_leader{job="capstan",daemon="mon.a"}', values: 1x10 0x5}
+      - {series: 'capstan_mon_leader{job="capstan",daemon="mon.b"}', values: 0x15}
+      - {series: 'capstan_mon_osds{job="capstan",daemon="mon.a",state="down"}', values: 0x4 2x10}
+      - {series: 'capstan_mon_osds{job="capstan",daemon="mon.b",state="down"}', values: 3x15}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: CapstanOSDDown}
+      - {eval_time: 4m, alertname: CapstanNoQuorum}
+      - eval_time: 9m
+        alertname: CapstanOSDDown
+        exp_alerts:
+          - exp_labels: {job: capstan, severity: warning}
+            exp_annotations: {summary: 2 OSDs are down.}
+      - eval_time: 14m
+        alertname: CapstanNoQuorum
+        exp_alerts:
+          - exp_labels: {job: capstan, severity: critical}
+            exp_annotations: {summary: No monitor leads; the file system is unavailable.}

@@ -1,0 +1,46 @@
+package integration
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+)
+
+func TestNewChangesWaitForTheLastMonitor(t *testing.T) {
+	release := harness.ReleaseBinary(t)
+	c := harness.Up(t, harness.WithBinary(release), harness.Args("--mons", "3", "--osds", "1"))
+	old := c.Mount()
+	c.UseBinary(harness.Binary(t))
+	remote := confElsewhere(t, c)
+	refuses(t, c, []string{"mds.a", "upgrade"}, "sessions", remote)
+	says(t, c, []string{old}, "sessions")
+
+	// With a long election timeout, the old mon.c follows a new leader.
+	c.Kill("mon.a", "mon.b", "mon.c", "mds.a")
+	b, err := os.ReadFile(c.Conf())
+	must(t, err)
+	slow := filepath.Join(t.TempDir(), "slow.conf")
+	must(t, os.WriteFile(slow, append(b, "mon_election = \"30s\"\n"...), 0o600))
+	oldMonitor := []string{"mon", "--name", "c", "--data", filepath.Join(c.Dir, "mon.c"), "--conf", slow}
+	c.Start()
+	c.Kill("mon.c")
+	saysEventually(t, c, []string{"start mon.c"}, "mon", "rm", "b")
+	pid := blocked(t, release, oldMonitor...)
+	saysEventually(t, c, []string{"upgrade mon.c"}, "mon", "rm", "b")
+	saysEventually(t, c, []string{"3 of 3"}, "status")
+	saysEventually(t, c, []string{"mon.c", "c03c92e", "osd.0", "c03c92e", old, "needs upgrade"}, "versions", remote)
+
+	must(t, syscall.Kill(pid, syscall.SIGKILL))
+	c.Start()
+	saysEventually(t, c, []string{"3 of 3"}, "status")
+	c.Must("mon", "rm", "b")
+	must(t, durable(old, "f", []byte("still served")))
+	within(t, 20, "format 2 for mon.c", func() bool {
+		meta, err := os.ReadFile(filepath.Join(c.Dir, "mon.c", "capstan.meta"))
+		return err == nil && bytes.Contains(meta, []byte("format = 2"))
+	})
+}

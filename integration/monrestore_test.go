@@ -1,0 +1,76 @@
+package integration
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+)
+
+// The backup predates a PG split, a second rank and writes that osd.0 missed. Its own maps would
+// make osd.0 the primary of some PGs again.
+func TestRestoreFromAnOldBackupLosesNothing(t *testing.T) {
+	c := harness.Up(t, harness.Args("--secure", "--mons", "3", "--standbys", "1"))
+	m, backup := c.Mount(), filepath.Join(t.TempDir(), "backup")
+	files := map[string][]byte{}
+	write := func(dir, text string) {
+		for i := range 16 {
+			name := fmt.Sprint(dir, "/f", i)
+			files[name] = []byte(name + text)
+			must(t, os.WriteFile(filepath.Join(m, name), files[name], 0o644))
+		}
+		c.Must("sync", m)
+	}
+	write(".", "old")
+	c.Must("mon", "backup", backup)
+	refuses(t, c, []string{"another file"}, "mon", "backup", c.Conf())
+	restore := []string{"mon", "restore", backup, "--data", filepath.Join(c.Dir, "mon.b")}
+	refuses(t, c, []string{"monitor is running"}, restore...)
+
+	saysEventually(t, c, []string{"done"}, "pool", "set", "data", "pg_num", "32")
+	c.Must("fs", "set", "ranks", "2")
+	saysEventually(t, c, []string{"rank 1   active", "40, 40 clean"}, "status")
+	must(t, setPin(mkdir(t, m+"/d"), "1"))
+	c.Kill("osd.0")
+	write(".", "new")
+	write("d", "new")
+
+	c.Kill("mon.a", "mon.b", "mon.c", "osd.1")
+	refuses(t, c, []string{"holds a store"}, restore...)
+	for _, name := range []string{"mon.a", "mon.b", "mon.c"} {
+		must(t, os.RemoveAll(filepath.Join(c.Dir, name)))
+	}
+	// Away from the OSDs' directories, only the running osd.2 can be asked.
+	elsewhere := []string{"mon", "restore", backup, "--data", filepath.Join(t.TempDir(), "mon.a")}
+	refuses(t, c, []string{"osd.0,osd.1", "--without"}, elsewhere...)
+	says(t, c, []string{"only osd.0", "lost"}, append(elsewhere, "--maps", filepath.Join(c.Dir, "osd.1"), "--without", "osd.0,osd.2")...)
+
+	c.Must(restore...)
+	c.Start()
+	c.WaitClean(time.Minute)
+	saysEventually(t, c, []string{"3 of 3"}, "status")
+	fresh := c.Mount()
+	for name, want := range files {
+		if got, err := os.ReadFile(filepath.Join(fresh, name)); err != nil || !bytes.Equal(got, want) {
+			t.Errorf("%s: %q, %v, want %q", name, got, err, want)
+		}
+	}
+	write("d", "through the mount from before")
+}
+
+func TestOSDRefusesMonitorsThatWentBack(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	c.Stop()
+	store, old := filepath.Join(c.Dir, "mon.a", "store"), t.TempDir()
+	must(t, os.CopyFS(old, os.DirFS(store)))
+	c.Start()
+	c.Stop()
+	must(t, os.RemoveAll(store))
+	must(t, os.CopyFS(store, os.DirFS(old)))
+	refuses(t, c, []string{"osd.0", "mon restore"}, "dev", "up", "--dir", c.Dir)
+	c.Kill() // a rank without OSDs is slow to stop
+}

@@ -1,0 +1,115 @@
+package integration
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+)
+
+// confElsewhere copies the configuration to a directory without daemons, as on another host.
+func confElsewhere(t *testing.T, c *harness.Cluster) (flag string) {
+	t.Helper()
+	b, err := os.ReadFile(c.Conf())
+	must(t, err)
+	path := filepath.Join(t.TempDir(), "laptop.toml")
+	must(t, os.WriteFile(path, b, 0o600))
+	return "--conf=" + path
+}
+
+func pidOfMount(t *testing.T, c *harness.Cluster, mnt string) int {
+	t.Helper()
+	var status struct{ PID int }
+	must(t, json.Unmarshal([]byte(c.Must("daemon", mnt, "status", "--json")), &status))
+	return status.PID
+}
+
+// saysEventually repeats a command until its output has the words in order.
+func saysEventually(t *testing.T, c *harness.Cluster, words []string, args ...string) {
+	t.Helper()
+	var out string
+	defer func() {
+		if t.Failed() {
+			t.Logf("capstan %q:\n%s", args, out)
+		}
+	}()
+	within(t, 40, fmt.Sprintf("%q", words), func() bool {
+		out, _ = c.Run(args...) // an error shows in the output
+		rest, found := out, true
+		for i := 0; found && i < len(words); i++ {
+			_, rest, found = strings.Cut(rest, words[i])
+		}
+		return found
+	})
+}
+
+func TestOperateOverTheNetwork(t *testing.T) {
+	c := harness.Up(t, harness.Args("--secure", "--osds", "1", "--ranks", "2", "--revoke-deadline", "60s", "--session-validity", "60s"))
+	a, b, remote := c.Mount(), c.Mount(), confElsewhere(t, c)
+	const dir, escaped = "/d\nforged\x1b", `/d\nforged\x1b`
+	must(t, setPin(mkdir(t, a+dir), "1"))
+	saysEventually(t, c, []string{"rank 1   " + escaped}, "fs", "subtrees", remote)
+	holder(t, a+dir+"/f")
+
+	key := filepath.Join(c.Dir, "client.conf")
+	c.Must("auth", "create", "user", "--out", key)
+	for want, args := range map[string][]string{
+		`"rank": 1`:        {"sessions", "--json", "--all"},
+		escaped[1:] + "/f": {"caps", dir + "/f"},
+		"ifile":            {"locks", a + dir + "/f"},
+		"nothing wait":     {"why", dir + "/f"},
+		"balancer is":      {"balance", "off"},
+		"OSD":              {"osd", "perf"},
+		"capstan_up":       {"metrics", "osd.0"},
+		"Leader":           {"daemon", "mon.a", "raft"},
+		"saved":            {"mon", "backup", filepath.Join(t.TempDir(), "backup")},
+	} {
+		saysEventually(t, c, []string{want}, append(args, remote)...)
+		refuses(t, c, []string{"key"}, append(args, "--conf", key)...)
+	}
+	says(t, c, []string{"primary"}, "pg", "query", "2.0", remote)
+	within(t, 40, "an event of rank 1 in the trace", func() bool {
+		blocked(t, "sh", "-c", `for i in 1 2 3 4; do sleep 0.1; chmod 60$i "$0"; done`, b+dir+"/f")
+		return strings.Contains(c.Must("trace", "--for", "500ms", "--ino", dir+"/f", remote), `"daemon":"mds.`)
+	})
+	saysEventually(t, c, []string{"mds.b", "mon.a", "osd.0", b}, "versions", remote)
+
+	// The stopped mount has caps of rank 1, which a link from a directory of rank 0 needs.
+	mkdir(t, b+"/e")
+	must(t, os.Symlink("f", b+dir+"/g"))
+	for _, m := range []string{a, b} {
+		_, err := os.Lstat(m + dir + "/g")
+		must(t, err)
+	}
+	stopped := pidOfMount(t, c, a)
+	must(t, syscall.Kill(stopped, syscall.SIGSTOP))
+	defer func() { must(t, syscall.Kill(stopped, syscall.SIGCONT)) }()
+	pid := blocked(t, "link", b+dir+"/g", b+"/e/link")
+	saysEventually(t, c, []string{"mount " + b, "mds rank 0", "mds rank 1", a, "is stopped"}, "why", strconv.Itoa(pid), remote)
+}
+
+func TestHangupReopensLogs(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	mountLog := filepath.Join(t.TempDir(), "mount.log")
+	m := c.Mount("--log", mountLog)
+	pids := map[string]int{mountLog: pidOfMount(t, c, m)}
+	for _, p := range c.Procs() {
+		pids[filepath.Join(c.Dir, "log", p.Name+".log")] = p.PID
+	}
+	for path, pid := range pids {
+		must(t, os.Rename(path, path+".1"))
+		must(t, syscall.Kill(pid, syscall.SIGHUP))
+		within(t, 20, "a new "+path, func() bool {
+			b, err := os.ReadFile(path)
+			return err == nil && bytes.Contains(b, []byte("log reopened"))
+		})
+	}
+	must(t, durable(m, "f", []byte("still served")))
+}

@@ -1,0 +1,79 @@
+package adminc
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/capstan-fs/capstan/msgr"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Version says which release a daemon or mount runs.
+type Version struct {
+	Name    string     `json:"name"`
+	At      string     `json:"at"`
+	Level   wire.Level `json:"level"` // 0: unknown
+	Release string     `json:"release"`
+	Note    string     `json:"note"`
+}
+
+func (v *Version) setLevel(level wire.Level) {
+	v.Level = level
+	if level == wire.Level1 {
+		v.Release = "c03c92e"
+	}
+	if level < wire.CurrentLevel {
+		v.Note = "needs upgrade"
+	}
+}
+
+// Versions lists all daemons, and then the mounts that are connected to rank 0, as every mount is.
+func (c *Client) Versions(ctx context.Context) ([]Version, error) {
+	m := c.Maps()
+	if m.Err != nil {
+		return nil, m.Err
+	}
+	addrs := m.Addrs()
+	names := slices.Sorted(maps.Keys(addrs))
+	list := make([]Version, len(names))
+	Each(names, func(i int, name string) {
+		list[i] = Version{Name: name, At: addrs[name]}
+		if err := c.askVersion(ctx, &list[i]); err != nil {
+			list[i].Note = err.Error()
+		}
+	})
+	if slices.ContainsFunc(list, func(v Version) bool {
+		return v.Name == "mds."+m.FS.Ranks[0].Daemon.Name && v.Level == wire.Level1
+	}) {
+		return append(list, Version{Name: "mounts", Note: "unknown until rank 0 is upgraded"}), nil
+	}
+	ranks, _, err := SurveyRanks[[]Version](ctx, c, 0, "client-levels")
+	if err != nil {
+		return append(list, Version{Name: "mounts", Note: err.Error()}), nil
+	}
+	for _, v := range ranks[0].Value {
+		v.setLevel(v.Level)
+		list = append(list, v)
+	}
+	return list, nil
+}
+
+// askVersion takes the level from the daemon's hello, which every release sends.
+func (c *Client) askVersion(ctx context.Context, v *Version) error {
+	if v.At == "" {
+		return fmt.Errorf("%s is marked down", v.Name)
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	caller, err := msgr.DialCaller(ctx, c.Net, v.At, c.Self, nil)
+	if err != nil {
+		return err
+	}
+	caller.Close()
+	if v.setLevel(caller.Conn().Level()); v.Level == wire.Level1 {
+		return nil
+	}
+	return c.Ask(ctx, v.Name, "version", &v.Release)
+}

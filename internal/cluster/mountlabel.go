@@ -1,0 +1,43 @@
+package cluster
+
+import (
+	"encoding/json"
+	"os"
+	"strings"
+)
+
+// mountLabel lies beside a mount's control socket. It lets tools pass over the mounts of other
+// clusters without asking them, so that one which hangs delays nobody else.
+type mountLabel struct {
+	Cluster string `json:"cluster"`
+	PID     int    `json:"pid"`
+	Start   uint64 `json:"start"` // as in Process: device numbers are reused
+}
+
+func labelPath(dev string) string { return strings.TrimSuffix(controlPath(dev), ".sock") + ".json" }
+
+func writeMountLabel(dev, cluster string) error {
+	b, err := json.Marshal(mountLabel{cluster, os.Getpid(), startTime(os.Getpid())})
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(labelPath(dev), b, 0o600)
+}
+
+// label returns the mount's label. A mount of release c03c92e or of another user has none.
+func (m *MountInfo) label() (l mountLabel, ok bool) {
+	b, err := os.ReadFile(labelPath(m.Dev))
+	if err != nil || json.Unmarshal(b, &l) != nil || !(Process{PID: l.PID, Start: l.Start}).Alive() {
+		return mountLabel{}, false
+	}
+	return l, true
+}
+
+// mayBeOf reports whether this is a Capstan mount that is not labelled as another cluster's.
+func (m *MountInfo) mayBeOf(cluster string) bool {
+	if !m.ours() {
+		return false
+	}
+	l, ok := m.label()
+	return !ok || l.Cluster == cluster
+}

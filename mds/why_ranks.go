@@ -1,0 +1,21 @@
+package mds
+
+// ranksBehind lists the other ranks that may be waiting for q.
+func (r *Rank) ranksBehind(q *request) (ranks []int32) {
+	if q.prep != nil {
+		ranks = append(ranks, int32(q.prep.by))
+	}
+	if q.pact != nil {
+		for _, a := range q.pact.others {
+			if a.prepared {
+				ranks = append(ranks, int32(a.rank))
+			}
+		}
+	}
+	for _, x := range r.sortedExports() {
+		if x.q == q {
+			ranks = append(ranks, int32(x.to))
+		}
+	}
+	return ranks
+}

@@ -1,0 +1,45 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/capstan-fs/capstan/mon"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// restoredIndex is the log index of a restored state. It is far enough from an empty log that a
+// joining monitor gets no vote before it has the snapshot.
+const restoredIndex = 2 * caughtUpLogs
+
+// Restore creates the store dir, in which the named monitor holds state and is the only voter. It
+// has a new identity, so that no survivor of the old quorum can take it for a member. The other
+// monitors of the MonMap join it from empty directories.
+func Restore(dir, name string, state mon.State) error {
+	info, ok := state.Mon.ByName(name)
+	if !ok {
+		return fmt.Errorf("the state has no mon.%s", name)
+	}
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
+	d := &Daemon{cfg: Config{Dir: dir, Name: name, Instance: wire.Instance{Nonce: uint64(time.Now().UnixNano())}}}
+	if err := d.newMember(); err != nil {
+		return err
+	}
+	parts, _, err := openStore(&d.cfg)
+	if err != nil {
+		return err
+	}
+	addr, transport := raft.NewInmemTransport(raftAddress(d.member, info.RaftAddr))
+	quorum := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(d.member), Address: addr}}}
+	sink, err := parts.snaps.Create(raft.SnapshotVersionMax, restoredIndex, 1, quorum, 1, transport)
+	if err == nil {
+		err = snapshot{state}.Persist(sink)
+	}
+	return errors.Join(err, parts.close())
+}

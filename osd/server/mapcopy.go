@@ -1,0 +1,98 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"time"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/mapfile"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// staleLeaderWait is how long monitors get to show the saved epoch: one that has just lost the
+// leadership may still serve an older map.
+const staleLeaderWait = 5 * time.Second
+
+// mapKeeper stores each map before the core acts on it. The newest copy among all OSDs therefore
+// names in-sync sets that hold every acknowledged write, which a restore of the monitors relies on.
+type mapKeeper struct {
+	d    *Daemon
+	last mapfile.Copy
+}
+
+// checkMonitors loads the copy and compares the monitors' map with it.
+func (k *mapKeeper) checkMonitors(ctx context.Context) error {
+	d := k.d
+	saved, err := mapfile.ReadCopy(d.cfg.MapsFile)
+	if err != nil {
+		if !errors.Is(err, fs.ErrNotExist) {
+			d.log.Warn().Err(err).Msg("replacing the copy of the maps")
+		}
+		return nil
+	}
+	k.last = saved
+	wait, cancel := context.WithTimeout(ctx, staleLeaderWait)
+	defer cancel()
+	if _, err := d.mon.WaitOSDEpoch(wait, saved.OSD.Epoch); err != nil && ctx.Err() != nil {
+		return err
+	}
+	return saved.CheckSuccessor(d.mon.OSDMap())
+}
+
+// follow passes the monitors' maps to the core. It stores them on a goroutine of its own, so that
+// a slow disk does not stall the connection to the monitors.
+func (k *mapKeeper) follow() {
+	d := k.d
+	if d.cfg.MapsFile == "" {
+		d.mon.OnMaps(func(m *clustermap.OSDMap, _ *clustermap.FSMap) { d.newMap(m) })
+		return
+	}
+	newest := make(chan mapfile.Copy, 1)
+	owner := wire.Member{ID: d.cfg.ID, UUID: d.store.UUID()}
+	d.mon.OnMaps(func(m *clustermap.OSDMap, f *clustermap.FSMap) {
+		select {
+		case <-newest:
+		default:
+		}
+		newest <- mapfile.Copy{Owner: owner, OSD: m, FS: f}
+	})
+	d.wg.Go(func() {
+		for {
+			select {
+			case c := <-newest:
+				if err := k.store(c); err != nil {
+					d.fail(err)
+					return
+				}
+				d.newMap(c.OSD)
+			case <-d.ctx.Done():
+				return
+			}
+		}
+	})
+}
+
+func (k *mapKeeper) store(c mapfile.Copy) error {
+	if err := k.last.CheckSuccessor(c.OSD); err != nil {
+		return err
+	}
+	k.last = c
+	path := k.d.cfg.MapsFile
+	err := c.Write(path)
+	if err == nil {
+		return nil
+	}
+	// On a full host the OSD must go on, so that files can be deleted. A restore notices a missing
+	// copy, but it would trust an outdated one.
+	switch removeErr := os.Remove(path); {
+	case removeErr == nil:
+		k.d.log.Warn().Err(err).Msg("no copy of the maps is kept for a restore of the monitors")
+	case !errors.Is(removeErr, fs.ErrNotExist):
+		return fmt.Errorf("copy of the maps: %w", errors.Join(err, removeErr))
+	}
+	return nil
+}
