@@ -42,7 +42,9 @@ func TestRevocationEndsSessionsAndSurvivesRestart(t *testing.T) {
 		}
 		successor := q.create(web)
 		q.stop("a", "b", "c")
-		q.start("a", "b", "c")
+		q.launch("a")
+		wantError(t, q.connect(key), `key "web" was revoked`)
+		q.start("b", "c")
 		check(t, q.connect(successor))
 		wantError(t, q.connect(key), `key "web" was revoked`)
 		wantError(t, q.session(q.network(key), revoked), `key "web" was revoked`)

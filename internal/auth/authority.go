@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"net"
 	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -44,6 +45,7 @@ type Monitor interface {
 type AuthorityConfig struct {
 	Monitor  Monitor
 	Cluster  wire.UUID
+	Dir      string        // of the monitor's store
 	Seed     string        // path of the SeedFile, which need not exist
 	Lifetime time.Duration // of certificates; 0: 30 days
 	Log      zerolog.Logger
@@ -55,6 +57,7 @@ type Authority struct {
 	mon  Monitor
 	net  *Network // nil: the monitor has no key
 	maps atomic.Pointer[keyMaps]
+	file keyMapFile
 
 	editing sync.Mutex // held from the checks of an edit to its commit
 }
@@ -68,13 +71,14 @@ type keyMaps struct {
 // NewAuthority also returns the network that the monitor must use in place of its own.
 func NewAuthority(network msgr.Network, cfg AuthorityConfig) (*Authority, msgr.Network) {
 	cfg.Lifetime = cmp.Or(cfg.Lifetime, defaultLifetime)
-	a := &Authority{cfg: cfg, mon: cfg.Monitor}
+	a := &Authority{cfg: cfg, mon: cfg.Monitor, file: keyMapFile{path: filepath.Join(cfg.Dir, "keymap"), log: cfg.Log}}
 	n, ok := network.(*Network)
 	if !ok {
 		return a, network
 	}
 	a.net = new(*n)
 	a.net.authority = a
+	a.net.ObserveMaps(a.file.load(), nil)
 	return a, a.net
 }
 
@@ -118,7 +122,9 @@ func (a *Authority) Refresh() error {
 	case !bytes.Equal(ring.CACert, a.net.trust.ca.Raw):
 		return errors.New("auth_daemon_key is not from this cluster's CA")
 	default:
-		a.net.ObserveMaps(a.KeyMap(ring, nil), nil)
+		keys := a.KeyMap(ring, nil)
+		a.net.ObserveMaps(keys, nil)
+		a.file.save(keys)
 	}
 	return nil
 }

@@ -80,13 +80,18 @@ func (q *quorum) ctx() context.Context {
 	return ctx
 }
 
-func (q *quorum) start(names ...string) {
+// launch starts monitors without waiting for a quorum.
+func (q *quorum) launch(names ...string) {
 	for _, name := range names {
 		d, err := server.Start(q.ctx(), server.Config{Net: q.network(q.keys[name]), Dir: filepath.Join(q.dir, name), Name: name,
 			Addr: "mem:" + name, Cluster: clusterID, Mons: q.mons, KeySeed: filepath.Join(q.dir, auth.SeedFile), Log: zerolog.Nop()})
 		check(q.t, err)
 		q.running[name] = d
 	}
+}
+
+func (q *quorum) start(names ...string) {
+	q.launch(names...)
 	for _, d := range q.running {
 		check(q.t, d.WaitQuorum(q.ctx()))
 	}

@@ -127,6 +127,9 @@ func (n *Network) ignoresDates(peer *wire.Identity) bool {
 
 // Dial implements msgr.Network.
 func (n *Network) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	if err := context.Cause(Revocation(n)); err != nil {
+		return nil, err
+	}
 	conn, err := n.dialTLS(ctx, addr)
 	switch {
 	case errors.Is(err, msgr.ErrDenied):

@@ -175,7 +175,7 @@ func (e *Env) Status(ctx context.Context) (*Status, error) {
 		return nil, err
 	}
 	s.addMons(e.askMons(ctx, m.MonMap()))
-	for _, w := range setupWarnings(m.OSDMap(), m.FSMap(), m.MonMap(), false) {
+	for _, w := range setupWarnings(m.OSDMap(), m.FSMap(), m.MonMap(), e.Conf.Secure()) {
 		s.warn(w)
 	}
 	if s.PGs.Filling > 0 {

@@ -135,7 +135,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	}
 	d := &Daemon{start: time.Now(), log: cfg.Log, fsm: newFSM(), failed: make(chan error, 1),
 		push: make(chan struct{}, 1), verify: make(chan struct{}, 1), lead: make(chan struct{}), conns: map[mon.ConnID]*conn{}, queued: make(chan struct{}, 1), flush: map[*conn]struct{}{}}
-	d.keys, cfg.Net = auth.NewAuthority(cfg.Net, auth.AuthorityConfig{Monitor: keyStore{d}, Cluster: cfg.Cluster, Seed: cfg.KeySeed, Lifetime: cfg.CertLifetime, Log: cfg.Log})
+	d.keys, cfg.Net = auth.NewAuthority(cfg.Net, auth.AuthorityConfig{Monitor: keyStore{d}, Cluster: cfg.Cluster, Dir: cfg.Dir, Seed: cfg.KeySeed, Lifetime: cfg.CertLifetime, Log: cfg.Log})
 	l := cfg.Listener
 	if l == nil {
 		var err error
