@@ -79,6 +79,7 @@ func TestReleasedClusterIsSecuredUnderLoad(t *testing.T) {
 	text, err := os.ReadFile(c.Conf())
 	must(t, errors.Join(err, os.WriteFile(keyless, text, 0o644)))
 	c.UseBinary(harness.Binary(t))
+	authRefused(t, c, "upgrade and restart", "auth", "enable")
 	c.Stop()
 	c.Start()
 	forgotten := c.Mount("--conf", keyless)

@@ -5,6 +5,8 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
+	"strings"
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/auth/keyring"
@@ -18,6 +20,9 @@ type Admin func(ctx context.Context, words ...string) (json.RawMessage, error)
 
 func (a Admin) call(ctx context.Context, words ...string) (reply commandReply, err error) {
 	b, err := a(ctx, append([]string{"auth"}, words...)...)
+	if err != nil && strings.HasPrefix(err.Error(), `unknown command "auth `) { // the answer of release c03c92e
+		return reply, errors.New("the monitors run a release without keys: upgrade and restart them first")
+	}
 	if err == nil {
 		err = json.Unmarshal(b, &reply)
 	}
