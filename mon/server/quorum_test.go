@@ -380,6 +380,7 @@ func TestQuorumStorm(t *testing.T) {
 	w.watch("reader", reader)
 	ctx, cancel := context.WithCancel(t.Context())
 	answered := map[uint64]wire.Epoch{}
+	progress := make(chan struct{})
 	var writing sync.WaitGroup
 	writing.Go(func() {
 		for n := uint64(100); ctx.Err() == nil; n++ {
@@ -387,11 +388,25 @@ func TestQuorumStorm(t *testing.T) {
 				t.Log(err)
 			} else if err == nil {
 				answered[n] = e
+				select {
+				case progress <- struct{}{}:
+				default:
+				}
 			}
 			time.Sleep(2 * time.Millisecond)
 		}
 	})
-	for range rounds {
+	defer writing.Wait()
+	defer cancel()
+	for round := range rounds {
+		// Faults can follow each other faster than elections end, so every third one waits for a reply.
+		for i := 0; i < 3 && round%3 == 0; i++ {
+			select {
+			case <-progress:
+			case <-time.After(time.Minute):
+				t.Fatalf("round %d: all monitors run, but no call is answered", round)
+			}
+		}
 		victim := q.mons[rng.IntN(3)].Name
 		if rng.IntN(3) == 0 {
 			victim = q.leader()
