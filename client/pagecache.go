@@ -302,3 +302,10 @@ func (c *Client) dropPagesBriefly(in *Inode, r byteRange) bool {
 	}
 	return false
 }
+
+// KernelSize returns the largest size that the kernel may have for f's inode.
+func (c *Client) KernelSize(f *File) uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return max(f.in.most, f.in.attr.Size)
+}

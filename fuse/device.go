@@ -61,8 +61,8 @@ type job struct {
 	data   []byte        // … the bytes that a READ found, which are not copied
 	after  func()        // called when the answer is written; or nil
 
-	writeBack   uint64 // see classifyWrite
-	cachedWrite bool
+	writeBack uint64 // see writtenBack
+	mayBlock  bool   // see replyMayBlock
 }
 
 const (
@@ -255,7 +255,7 @@ func (d *device) begin(req []byte) *job {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	j.unique, j.cancel, j.cut, j.told, j.data, j.after = binary.NativeEndian.Uint64(req[8:]), nil, false, false, nil, nil
-	j.writeBack, j.cachedWrite = classifyWrite(req)
+	j.writeBack, j.mayBlock = writtenBack(req), replyMayBlock(req)
 	d.open[j.unique] = j
 	return j
 }
@@ -392,7 +392,7 @@ func (d *device) answer(j *job, op uint32, out [][]byte, n int) {
 			n -= len(b)
 		}
 	}
-	if errno := d.write(v, background[op%numOps] && !j.cachedWrite); !taken(errno) {
+	if errno := d.write(v, j.mayBlock); !taken(errno) {
 		d.log.Error().Str("op", nameOf(op)).Str("error", errno.Error()).Int("bytes", v.bytes).Msg("the kernel does not take an answer: who asked gets EIO")
 		d.refuse(j, op) // or he would wait for ever
 	}

@@ -40,6 +40,9 @@ func (fs *fileSystem) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	if fs.fhs.lockers.has(h) {
 		fs.unlockReleased(h)
 	}
+	if fs.c.KernelSize(h.f) <= maxQuickEviction {
+		fs.dev.quickRelease(in.Unique)
+	}
 	fs.c.Release(h.f)
 }
 

@@ -59,18 +59,13 @@ func (n *notifier) Refresh(dir wire.Ino, name string) error {
 	return nil
 }
 
-// classifyWrite returns the node whose mapped pages a request writes back, or 0. cached is a write()
-// through the page cache, whose reply does no more than wake its thread.
-func classifyWrite(req []byte) (writeBack uint64, cached bool) {
+// writtenBack returns the node whose mapped pages a request writes back, or 0.
+func writtenBack(req []byte) uint64 {
 	const node, flagsAt = 16, inHeader + 20
-	if opcode(req) != opWrite || len(req) < flagsAt+4 {
-		return 0, false
+	if opcode(req) != opWrite || len(req) < flagsAt+4 || binary.NativeEndian.Uint32(req[flagsAt:])&fuse.WRITE_CACHE == 0 {
+		return 0
 	}
-	flags := binary.NativeEndian.Uint32(req[flagsAt:])
-	if flags&fuse.WRITE_CACHE != 0 {
-		return binary.NativeEndian.Uint64(req[node:]), false
-	}
-	return 0, flags&fuse.WRITE_LOCKOWNER == 0
+	return binary.NativeEndian.Uint64(req[node:])
 }
 
 // awaitWriteBack waits for write-back that had begun before an invalidation. Older kernels write
