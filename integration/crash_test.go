@@ -51,6 +51,16 @@ func (l *ledger) fill(dir string, worker int, stop <-chan struct{}) {
 	}
 }
 
+// await waits until n files are durable.
+func (l *ledger) await(t *testing.T, n int) {
+	t.Helper()
+	within(t, 60, "files become durable", func() bool {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return len(l.want) >= n
+	})
+}
+
 func durable(dir, name string, b []byte) error {
 	f, err := os.Create(filepath.Join(dir, name))
 	if err != nil {
@@ -116,6 +126,7 @@ func TestKillEverythingLosesNothingFsynced(t *testing.T) {
 		}
 		l, halt := load(d, 4)
 		time.Sleep(span(4*time.Second) / 2)
+		l.await(t, 30)
 		c.Kill()
 		c.KillMounts()
 		halt()
@@ -169,6 +180,7 @@ func TestOSDWithAnEmptyDiskIsFilledAgain(t *testing.T) {
 	time.Sleep(time.Second)
 	c.Start()
 	time.Sleep(time.Second)
+	l.await(t, 20)
 	halt()
 	c.WaitClean(60 * time.Second)
 	// The others go: what is read now comes from the one that was filled.
