@@ -102,6 +102,9 @@ func (c *Client) getattr(k *Caller, ino wire.Ino, forStat bool, stale func(*Inod
 		}
 		defer c.keepAttr(in)
 	}
+	if err := c.awaitTruncate(k, in); err != nil {
+		return Attr{}, err
+	}
 	mask := statMask
 	if !in.cap.issued.Has(caps.XattrShared) {
 		mask |= wire.MaskXattr // a change of xattrs moves ctime
@@ -160,6 +163,9 @@ func (c *Client) Setattr(k *Caller, ino wire.Ino, s SetAttr) (Attr, error) {
 	}
 	c.ref(in)
 	defer c.unref(in)
+	if err := c.awaitTruncate(k, in); err != nil {
+		return Attr{}, err
+	}
 	r := &wire.Request{Op: wire.OpSetattr, Ino: ino, Set: s.Set, Attr: s.Attr}
 	var cl *call
 	if s.Set&wire.SetSize != 0 && in.isReg() {
@@ -168,7 +174,11 @@ func (c *Client) Setattr(k *Caller, ino wire.Ino, s SetAttr) (Attr, error) {
 			a.TTL = 0
 			return a, err
 		}
-		cl, err = c.truncate(k, in, r)
+		if cl, err = c.truncate(k, in, r); cl == nil && err == nil {
+			a := c.attrOf(in)
+			a.TTL = 0
+			return a, nil
+		}
 	} else {
 		if s.Set&timeBits != 0 {
 			if c.maySetTimes(k, in) && c.setTimes(in, s) {
@@ -257,6 +267,9 @@ func (c *Client) truncate(k *Caller, in *Inode, r *wire.Request) (*call, error) 
 		return nil, err
 	}
 	defer in.carryAtime(r.Set)
+	if in.mapping != nil {
+		in.mapping.keepsData = r.Attr.Size > 0
+	}
 	in.cutting++
 	in.changed.wake()
 	defer func() { in.cutting-- }()
@@ -283,9 +296,12 @@ func (c *Client) truncate(k *Caller, in *Inode, r *wire.Request) (*call, error) 
 	if r.Attr.Size > in.attr.Size {
 		r.Set |= wire.SetSparse
 	}
-	cl, err := c.do(k, r)
+	cl, err := c.sendTruncate(k, in, r)
 	in.blocks.forget()
 	if err == nil {
+		if cl == nil {
+			in.attr.Size = r.Attr.Size
+		}
 		in.behind, in.most = false, in.attr.Size // the kernel takes the answer to its own change in, whatever came between
 	}
 	return cl, err

@@ -351,7 +351,7 @@ func (c *Client) needUnless(k *Caller, in *Inode, f *File, b caps.Bits, folio bo
 		if f != nil && f.gen < in.lostGen {
 			return ErrLost
 		}
-		if in.cap.issued.Has(b) && in.usable() || excused != nil && excused() {
+		if in.cap.issued.Has(b) && in.usable() && !in.truncating || excused != nil && excused() {
 			return nil
 		}
 		if in.cap.id == 0 && in.at.state == sessOpen {

@@ -192,6 +192,9 @@ func (c *Client) Fsync(k *Caller, f *File) error {
 
 func (c *Client) fsync(k *Caller, f *File) error {
 	in := f.in
+	if err := c.awaitTruncate(k, in); err != nil {
+		return err
+	}
 	if err := f.lost(); err != nil {
 		return err
 	}

@@ -56,6 +56,8 @@ type Inode struct {
 	parkedRd int // reads that wait for Fr
 	cutting  int // our own SETATTR(size) is at the rank
 
+	truncating bool // see sendTruncate
+
 	jobAt time.Time // when the revoke that is worked off came
 
 	redo           int     // changes of ours that the next rank has yet to make again

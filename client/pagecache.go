@@ -74,6 +74,8 @@ type mapping struct {
 	baseless    uint64 // fills at the last such eviction
 	baselessGen uint64 // Client.gen then; 0: they have outlived it
 
+	keepsData bool // the truncation in progress is not to size 0
+
 	waiting int // write-backs that wait for Fw
 	asking  int // writes through the page cache whose permission check waits for the rank
 }

@@ -168,7 +168,7 @@ func (in *Inode) endsWriting(leaving caps.Bits) bool {
 
 // invalidatePages is step 1: dirty mmap pages come back as WRITE_CACHE, which is served. It
 // is not waited for while a request of this inode that may own a folio waits for the rank:
-// our own SETATTR(size) (B12), or a WRITE whose bits are not there. Reads stay right either
+// our own SETATTR(size) (B12, but see truncate.go), or a WRITE whose bits are not there. Reads stay right either
 // way: without s and c the next one asks for attributes first (F9) and finds oldPages.
 func (c *Client) invalidatePages(in *Inode, n Notifier) {
 	in.attrUntil = 0
@@ -184,7 +184,7 @@ func (c *Client) invalidatePages(in *Inode, n Notifier) {
 	// that locks more than we know of.
 	limit := time.NewTimer(dropLimit)
 	defer limit.Stop()
-	for in.cutting == 0 && !in.pagesWaitForRank(m) {
+	for (in.cutting == 0 || m.revokeAwaitsTruncate()) && !in.pagesWaitForRank(m) {
 		ch := in.changed.wait()
 		c.unlockFlush()
 		select {

@@ -217,7 +217,7 @@ func TestMappedCounterUnderALock(t *testing.T) {
 func TestMappedFilesBeyondTheBaseLimit(t *testing.T) {
 	const size = 10 << 20
 	c := harness.Up(t)
-	mounts := hostPair{c.Mount("--dirty-max", "1MiB"), c.Mount("--dirty-max", "1MiB")}
+	mounts := hostPair{c.Mount("--dirty-max", "1MiB"), c.Mount("--dirty-max", "1MiB", "--caps-wanted-delay", "100ms")}
 	mounts.run(t, "alternate bytes", func(t *testing.T, dir hostPair) {
 		path, want := dir.join("f"), make([]byte, size)
 		must(t, os.WriteFile(path[0], want, 0o644))
@@ -238,6 +238,26 @@ func TestMappedFilesBeyondTheBaseLimit(t *testing.T) {
 		}
 		must(t, g.Wait())
 		path.expectContent(t, want)
+	})
+	mounts.run(t, "shrunk while another host begins to write", func(t *testing.T, dir hostPair) {
+		for _, delay := range []time.Duration{time.Millisecond, 4 * time.Millisecond} {
+			path, want := dir.join(delay.String()), make([]byte, size)
+			other := openUntilEnd(t, path[1], os.O_WRONLY)
+			must(t, other.Truncate(2*size))
+			time.Sleep(1500 * time.Millisecond) // it gives its caps up
+			f := openUntilEnd(t, path[0], os.O_RDWR)
+			m := mapUntilEnd(t, f, 2*size)
+			for i := 0; i < 2*size; i += 32 << 10 {
+				m[i], want[i%size] = 1, 1
+			}
+			const at = size - 32<<10 + 1
+			want[at] = 2
+			var g errgroup.Group
+			g.Go(func() error { time.Sleep(delay); return f.Truncate(size) })
+			_, err := other.WriteAt([]byte{2}, at)
+			must(t, errors.Join(err, g.Wait(), f.Sync()))
+			path.expectContent(t, want)
+		}
 	})
 	mounts.run(t, "writes into dirty pages", func(t *testing.T, dir hostPair) {
 		path, want := dir.join("f"), make([]byte, size+1)
