@@ -21,6 +21,7 @@ type handle struct {
 	flock    uint64          // owner of its flock; 0: none was taken
 	closed   bool            // a descriptor of it was closed, perhaps the last
 	owners   map[uint64]bool // of range locks taken through it; true: was seen in a FLUSH (B8)
+	ofd      map[uint64]bool // see isOFD
 	unlocked chan struct{}   // closed when RELEASE has dropped its locks; nil: it never had any
 }
 

@@ -128,6 +128,8 @@ func (fs *fileSystem) setLk(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fu
 	k := fs.caller(&in.InHeader)
 	if l.Flock {
 		l.Owner = h.flockOwner()
+	} else if l.Wait && fs.watches {
+		l.OFD = h.isOFD(l.Owner, in.Pid)
 	}
 	if l.Type != wire.LockUnlock {
 		fs.prepareLock(h, &l)

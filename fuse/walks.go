@@ -25,20 +25,25 @@ func inCall(thread uint32, calls []int) bool { return isCall(currentCall(thread)
 
 // currentCall returns a thread's line of /proc/PID/syscall, or nil if it shows no call.
 func currentCall(thread uint32) []byte {
+	line, _ := readCall(thread)
+	return line
+}
+
+func readCall(thread uint32) (line []byte, running bool) {
 	if thread == 0 {
-		return nil
+		return nil, false
 	}
 	fd, err := unix.Open("/proc/"+strconv.Itoa(int(thread))+"/syscall", unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return nil
+		return nil, false
 	}
 	defer unix.Close(fd)
 	b := make([]byte, 256)
 	n, err := unix.Read(fd, b)
-	if err != nil || bytes.HasPrefix(b, []byte("running")) {
-		return nil
+	if running = bytes.HasPrefix(b, []byte("running")); err != nil || running {
+		return nil, running
 	}
-	return b[:n]
+	return b[:n], false
 }
 
 // isCall judges a line of /proc/PID/syscall: the number of the call, six arguments, stack pointer, program counter. The

@@ -546,6 +546,7 @@ type FileLock struct {
 	End      uint64 // inclusive; 1<<63-1: to the end of the file
 	Wait     bool
 	Ticket   uint64 // set by the rank on grants; by the client when it re-declares: of a waiter, its LockQueued's, 0 when that has not come
+	OFD      bool   `wire:"optional"` // with Wait: the owner is an open file, whose waits make no deadlock
 }
 
 // LockQueued tells a client that its OpSetlk has waited for a while, and the place of the waiter

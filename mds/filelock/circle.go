@@ -51,7 +51,7 @@ func (t *Table) Crowd() (held, awaited int) { return len(t.spaces[0].held), len(
 // WaitsOf calls fn for each fcntl lock that o is queued for, with what it waits for.
 func (g *Graph) WaitsOf(o Owner, fn func(w *Waiter, behind []wire.LockGrant)) {
 	for _, at := range g.waits[o] {
-		if !at.s.flock {
+		if !at.s.flock && !g.ofd[o] {
 			i := at.s.find(at.ticket)
 			fn(&at.s.wait[i], at.s.behind(i))
 		}

@@ -13,6 +13,7 @@ import (
 // only: EDEADLK).
 type Graph struct {
 	waits  map[Owner][]place
+	ofd    map[Owner]bool             // of waits: see noteOFD
 	has    map[process]map[*space]int // how many ranges it holds in each space
 	count  map[uint64]int             // ranges held and waiters, by client
 	limit  int                        // of count; 0: none
@@ -30,6 +31,13 @@ type place struct {
 	ticket uint64
 }
 
+// noteOFD leaves an owner that waits for an OFD lock out of deadlock detection, as Linux does.
+func (g *Graph) noteOFD(l wire.FileLock, o Owner) {
+	if l.OFD {
+		g.ofd[o] = true
+	}
+}
+
 // ticketBits is how many tickets one incarnation of a rank has.
 const ticketBits = 40
 
@@ -40,7 +48,7 @@ const ticketBits = 40
 // cluster that is to have them.
 func NewGraph(epoch wire.Epoch, limit int, bugs wrong.Set) *Graph {
 	base := uint64(epoch) << ticketBits
-	return &Graph{waits: map[Owner][]place{}, has: map[process]map[*space]int{}, count: map[uint64]int{}, limit: limit, ticket: base, base: base, last: base + 1<<ticketBits - 1, wrong: bugs}
+	return &Graph{waits: map[Owner][]place{}, ofd: map[Owner]bool{}, has: map[process]map[*space]int{}, count: map[uint64]int{}, limit: limit, ticket: base, base: base, last: base + 1<<ticketBits - 1, wrong: bugs}
 }
 
 // draw is the next ticket. After 2^40 (a year of 30 000 a second) the rank must start anew.
@@ -81,6 +89,7 @@ func (g *Graph) remove(s *space, w *Waiter) {
 	g.counted(w.Owner, -1)
 	if len(l) == 1 {
 		delete(g.waits, w.Owner)
+		delete(g.ofd, w.Owner)
 		return
 	}
 	g.waits[w.Owner] = slices.Delete(l, i, i+1)
@@ -106,7 +115,7 @@ func (g *Graph) deadlock(s *space, w *Waiter) (found bool) {
 		o := todo[len(todo)-1]
 		todo = todo[:len(todo)-1]
 		for _, at := range g.waits[o] {
-			if !at.s.flock && !found {
+			if !at.s.flock && !g.ofd[o] && !found {
 				at.s.inTheWay(&at.s.wait[at.s.find(at.ticket)].Held, 0, visit)
 			}
 		}

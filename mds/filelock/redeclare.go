@@ -80,5 +80,6 @@ func (t *Table) declareWaiter(l wire.FileLock, client, req uint64) error {
 		return fmt.Errorf("filelock: ticket %d re-declared twice", w.Ticket)
 	}
 	s.enqueue(w)
+	t.g.noteOFD(l, w.Owner)
 	return nil
 }

@@ -138,11 +138,12 @@ func (t *Table) Lock(l wire.FileLock, client, req uint64) (out Outcome, ticket u
 		return Conflict, 0, woken
 	}
 	w := Waiter{Held: h, Req: req}
-	if !l.Flock && t.g.deadlock(s, &w) {
+	if !l.Flock && !l.OFD && t.g.deadlock(s, &w) {
 		return Deadlock, 0, woken
 	}
 	w.Ticket = t.g.draw()
 	s.enqueue(w)
+	t.g.noteOFD(l, w.Owner)
 	return Queued, w.Ticket, woken
 }
 
