@@ -1,9 +1,11 @@
 package fuse_test
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
+	"runtime"
 	"slices"
 	"sync"
 	"testing"
@@ -16,13 +18,14 @@ import (
 )
 
 // What no FUSE daemon can do, shown with a scripted file system that lets the kernel cache no name
-// and no attribute (docs/internals/kernel.md, P1-P5).
+// and no attribute (docs/internals/kernel.md, P1-P7).
 
 // recorder has a directory "d" and a file "f" of two pages, and records the requests about them.
 type recorder struct {
 	raw.RawFileSystem
 	dir       string
 	openFlags uint32
+	options   []string
 	onWrite   func()
 
 	mu       sync.Mutex
@@ -37,7 +40,7 @@ func runRecorder(t *testing.T, r *recorder) *recorder {
 		t.Skip("needs /dev/fuse and root")
 	}
 	r.RawFileSystem, r.dir = raw.NewDefaultRawFileSystem(), leash.Dir(t, "mnt")
-	srv, err := raw.NewServer(r, r.dir, &raw.MountOptions{DirectMountStrict: true})
+	srv, err := raw.NewServer(r, r.dir, &raw.MountOptions{DirectMountStrict: true, Options: r.options})
 	must(t, err)
 	go srv.Serve()
 	g, err := guard.Start(r.dir)
@@ -172,4 +175,38 @@ func TestFactP5GetcwdSendsNoRequest(t *testing.T) {
 		must(t, err)
 		expect(t, "getcwd", cwd, r.dir+"/d")
 	})
+}
+
+func TestFactP6FchmodGoesByTheCachedOwner(t *testing.T) {
+	r := runRecorder(t, &recorder{options: []string{"default_permissions"}})
+	fd, result := r.open(t, unix.O_RDONLY), make(chan error)
+	r.expectRequests(t, func() {
+		go func() {
+			runtime.LockOSThread() // the thread ends with the goroutine
+			result <- cmp.Or(unix.Setfsuid(1000), unix.Fchmod(fd, 0o600))
+		}()
+		expect(t, "fchmod with expired attributes", <-result, error(unix.EPERM))
+	})
+}
+
+func TestFactP7SpliceAndCopyDoNotRevalidate(t *testing.T) {
+	r := runRecorder(t, &recorder{})
+	fd, pipe := r.open(t, unix.O_RDWR), make([]int, 2)
+	must(t, unix.Pipe2(pipe, unix.O_CLOEXEC))
+	defer func() { must(t, cmp.Or(unix.Close(pipe[0]), unix.Close(pipe[1]))) }()
+	_, err := unix.Pread(fd, make([]byte, 8192), 0)
+	must(t, err)
+	var start, end int64 = 0, 8192
+	r.expectRequests(t, func() {
+		n, err := unix.CopyFileRange(fd, &end, fd, &start, 1, 0)
+		must(t, err)
+		expect(t, "bytes copied from the cached end", n, 0)
+	})
+	_, err = unix.Splice(fd, &start, pipe[1], nil, 1, 0)
+	must(t, err)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.requests) > 0 {
+		t.Skipf("this kernel revalidates before a splice, as those before 6.5 do: %q", r.requests)
+	}
 }
