@@ -31,6 +31,8 @@ func TestRestoreFromAnOldBackupLosesNothing(t *testing.T) {
 	restore := []string{"mon", "restore", backup, "--data", filepath.Join(c.Dir, "mon.b")}
 	refuses(t, c, []string{"monitor is running"}, restore...)
 
+	lateKey := filepath.Join(t.TempDir(), "late.conf")
+	c.Must("auth", "create", "late", "--role", "admin", "--out", lateKey)
 	saysEventually(t, c, []string{"done"}, "pool", "set", "data", "pg_num", "32")
 	c.Must("fs", "set", "ranks", "2")
 	saysEventually(t, c, []string{"rank 1   active", "40, 40 clean"}, "status")
@@ -53,6 +55,7 @@ func TestRestoreFromAnOldBackupLosesNothing(t *testing.T) {
 	c.Start()
 	c.WaitClean(time.Minute)
 	saysEventually(t, c, []string{"3 of 3"}, "status")
+	refuses(t, c, []string{"revoked"}, "status", "--conf", lateKey)
 	fresh := c.Mount()
 	for name, want := range files {
 		if got, err := os.ReadFile(filepath.Join(fresh, name)); err != nil || !bytes.Equal(got, want) {
@@ -71,6 +74,6 @@ func TestOSDRefusesMonitorsThatWentBack(t *testing.T) {
 	c.Stop()
 	must(t, os.RemoveAll(store))
 	must(t, os.CopyFS(store, os.DirFS(old)))
-	refuses(t, c, []string{"osd.0", "mon restore"}, "dev", "up", "--dir", c.Dir)
-	c.Kill() // a rank without OSDs is slow to stop
+	blocked(t, harness.Binary(t), "mon", "--conf", c.Conf(), "--data", filepath.Dir(store))
+	refuses(t, c, []string{"osd.0", "mon restore"}, "osd", "--id", "0", "--data", filepath.Join(c.Dir, "osd.0"))
 }

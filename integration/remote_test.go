@@ -8,10 +8,13 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/admin"
+	"github.com/capstan-fs/capstan/internal/cluster"
 )
 
 // confElsewhere copies the configuration to a directory without daemons, as on another host.
@@ -93,6 +96,32 @@ func TestOperateOverTheNetwork(t *testing.T) {
 	defer func() { must(t, syscall.Kill(stopped, syscall.SIGCONT)) }()
 	pid := blocked(t, "link", b+dir+"/g", b+"/e/link")
 	saysEventually(t, c, []string{"mount " + b, "mds rank 0", "mds rank 1", a, "is stopped"}, "why", strconv.Itoa(pid), remote)
+}
+
+func TestMountsOfOtherClustersAreNotAsked(t *testing.T) {
+	ours, other := harness.Up(t, harness.Args("--osds", "1")), harness.Up(t, harness.Args("--osds", "1"))
+	m := other.Mount()
+	refuses(t, ours, []string{"another cluster"}, "caps", m)
+
+	path, err := cluster.MountControl(m)
+	must(t, err)
+	must(t, os.Remove(path))
+	reg := admin.NewRegistry()
+	var asked atomic.Bool
+	reg.Register("status", func(json.RawMessage) (any, error) { return asked.Swap(true), nil })
+	spy, err := admin.Serve(path, reg)
+	must(t, err)
+	defer spy.Close()
+	// A released tool of another test asks every mount, so one quiet round is enough.
+	within(t, 20, "a round that does not ask the other cluster's mount", func() bool {
+		asked.Store(false)
+		ours.Must("status")
+		ours.Must("why")
+		return !asked.Load()
+	})
+	if other.Must("status"); !asked.Load() {
+		t.Error("its own cluster did not ask the mount")
+	}
 }
 
 func TestHangupReopensLogs(t *testing.T) {

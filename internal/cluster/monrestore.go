@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/capstan-fs/capstan/internal/mapfile"
 	"github.com/capstan-fs/capstan/internal/monbackup"
@@ -41,6 +42,12 @@ func (e *Env) RestoreMonitor(ctx context.Context, o RestoreOptions) (state mon.S
 	}
 	if state, err = r.State(o.Without); err != nil {
 		return state, nil, err
+	}
+	if state.Keys != nil {
+		// Running daemons ignore a list of keys that is not newer than theirs.
+		keys := *state.Keys
+		keys.Epoch = max(keys.Epoch+1, uint64(time.Now().UnixMicro()))
+		state.Keys = &keys
 	}
 	dir, err := Claim(o.Data, state.OSD.Cluster, "mon", "mon."+o.Name)
 	if err != nil {
