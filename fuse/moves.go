@@ -59,7 +59,7 @@ func (t *places) follow(p place, dir wire.Ino, thread uint32) bool {
 		}
 	}
 	s, m := t.all[id], t.moves.open[id]
-	if s == nil || s.at.dir == 0 || s.at == p && m == nil || p.name == "." || p.name == ".." {
+	if s == nil || s.at.dir == 0 || s.at == nowhere || s.at == p && m == nil || p.name == "." || p.name == ".." {
 		return false
 	}
 	if m != nil || s.at.dir != p.dir {
@@ -74,6 +74,20 @@ func (t *places) follow(p place, dir wire.Ino, thread uint32) bool {
 	t.unplace(id, s)
 	s.at, t.at[p] = p, id
 	return true
+}
+
+// nowhere is the place of a directory that the kernel takes for removed, and refuses all use of. If
+// another host had just rebound the name, that directory lives on and needs a new node id.
+var nowhere = place{dir: ^uint64(0)}
+
+func (t *places) removed(id uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s := t.all[id]; s != nil {
+		t.unplace(id, s)
+		t.moves.end(id)
+		s.at = nowhere
+	}
 }
 
 // attempt records that a thread is to move node id. It refuses a call that has failed once.

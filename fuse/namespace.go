@@ -24,7 +24,12 @@ func (fs *fileSystem) Unlink(cancel <-chan struct{}, h *fuse.InHeader, name stri
 
 func (fs *fileSystem) Rmdir(cancel <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {
 	k := fs.caller(h)
-	return status(fs.c.Rmdir(&k, fs.ino(h.NodeId), name))
+	victim, _ := fs.places.nodeAt(place{h.NodeId, name})
+	err := fs.c.Rmdir(&k, fs.ino(h.NodeId), name)
+	if err == nil {
+		fs.places.removed(victim)
+	}
+	return status(err)
 }
 
 func (fs *fileSystem) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to string) fuse.Status {

@@ -178,7 +178,8 @@ func (t *places) renamed(from, to place, exchange bool) {
 	delete(t.at, to)
 	if okB {
 		s := t.all[b]
-		s.at = place{}
+		s.at = nowhere
+		t.moves.end(b)
 		if exchange {
 			s.at = from
 			t.at[from] = b
