@@ -33,6 +33,7 @@ type Server struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	ID       string   `json:"id"` // drawn by the server, so that a repeated request is recognized
 	Name     string   `json:"name"`
+	Key      string   `json:"key"`  // the name of its daemon key
 	Addr     string   `json:"addr"` // of its monitor, should it run one
 	RaftAddr string   `json:"raft_addr"`
 	Started  bool     `json:"started"` // false between `join` and the first `server`

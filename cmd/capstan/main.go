@@ -67,6 +67,7 @@ func root() *cobra.Command {
 	fs := monWords("fs", "Manage metadata ranks", fsWords)
 	fs.AddCommand(subtreesCmd())
 	group("try", "Try it on this machine:", demoCmd(), devCmd())
+	group("setup", "Set up a cluster:", initCmd(), joinCmd(), serverCmd())
 	group("use", "Use a volume:", mountCmd(), umountCmd(), syncCmd(), mountHelperCmd())
 	group("run", "Run and manage daemons:", monCmd(), osd, mdsCmd(), pg, poolCmd(),
 		fs, authCmd(), monWords("blocklist", "Manage fenced clients and daemons", blocklistWords))

@@ -17,6 +17,8 @@ var debianPackages = map[string]string{
 	"getfacl":     "acl",
 	"getfattr":    "attr",
 	"losetup":     "mount",
+	"ip":          "iproute2",
+	"nsenter":     "util-linux",
 	"lsattr":      "e2fsprogs",
 	"mkfs.ext4":   "e2fsprogs",
 	"mkswap":      "util-linux",

@@ -1,0 +1,11 @@
+// Package node sets up and runs one host of a cluster: `capstan init`, `join` and `server`.
+//
+//	D/capstan.conf   settings and keys; written last, so without it a set-up can start over
+//	D/server.json    the server's identity and disks
+//	D/mon.NAME/  D/mds.NAME/  D/osd.N/   the daemons' directories, or links to them
+//
+// The monitors decide a server's name, its OSD ids and whether it runs a monitor (mon/servers.go).
+// The server asks with keys that it has saved first, so every step can be repeated.
+//
+// Start at setup.go, then server.go.
+package node
