@@ -66,7 +66,7 @@ var allowed = map[string][]string{
 	"lockcert":           {}, // knows no file system, ours included
 
 	"internal/atomicfile": {},
-	"internal/node":       {"clustermap", "mon", "monc", "msgr", "wire", "osd/server/store", "internal/atomicfile", "internal/auth", "internal/blockdev", "internal/cluster", "internal/conf", "internal/monlist", "internal/netaddr", "internal/supervise"},
+	"internal/node":       {"clustermap", "mon", "monc", "msgr", "wire", "osd/server/store", "internal/atomicfile", "internal/auth", "internal/blockdev", "internal/cluster", "internal/conf", "internal/adminc", "internal/metrics", "internal/monlist", "internal/netaddr", "internal/supervise"},
 	"internal/supervise":  {},
 	"internal/monlist":    {"clustermap", "internal/atomicfile", "internal/conf"},
 

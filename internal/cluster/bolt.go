@@ -96,7 +96,7 @@ func guarded(dir string, log zerolog.Logger, run func() error) (err error) {
 
 const (
 	rejoin  = "remove %s and start this monitor again, it is filled from the others"
-	restore = "restore %s from a copy; without it the cluster's maps are lost (a monitor that never came up may start on an empty directory)"
+	restore = "move %s aside and rebuild it with `capstan mon restore` (a monitor that never came up may start on an empty directory)"
 )
 
 // checkMonStore refuses a monitor's store that lost its database: an empty one would become

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"io/fs"
 	"net/http"
 	"time"
 
@@ -224,19 +223,6 @@ func MetricsOf(ctx context.Context, c *adminc.Client, name string) (text string,
 	}
 	b, err := io.ReadAll(r.Body)
 	return string(b), err
-}
-
-// ServeHostMetrics serves the metrics of all daemons whose data directories are in dir.
-func ServeHostMetrics(ctx context.Context, addr, dir string) (*metrics.Server, error) {
-	return metrics.ListenHost(addr, func() map[string]string {
-		texts := map[string]string{}
-		if c, err := LocalAdmin(dir, fs.ErrNotExist); err == nil {
-			for _, a := range adminc.Survey[string](ctx, c, c.Names(""), "metrics") {
-				texts[a.Daemon] = a.Value
-			}
-		}
-		return texts
-	})
 }
 
 // ServeMetrics begins to serve the metrics of this process's daemons and mounts, as the knob

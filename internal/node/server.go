@@ -58,11 +58,12 @@ func Serve(ctx context.Context, o Options) error {
 			return err
 		}
 		defer s.forwardHangups()()
+		exporter := s.serveMetrics(ctx)
 		if err = s.run(ctx); ctx.Err() != nil {
 			err = nil
 		}
 		// An MDS needs the OSDs to stop cleanly, and both need a monitor.
-		return errors.Join(err, s.stop("mds"), s.stop("osd"), s.stop("mon"))
+		return errors.Join(err, exporter.Close(), s.stop("mds"), s.stop("osd"), s.stop("mon"))
 	})
 }
 
