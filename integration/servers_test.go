@@ -96,6 +96,24 @@ func TestHandStartedDaemonsHaveSafeDefaults(t *testing.T) {
 	}
 }
 
+func TestServerFindsItsDisksAfterAReboot(t *testing.T) {
+	one, _ := attachDisk(t, diskImage(t, 80))
+	two, _ := attachDisk(t, diskImage(t, 80))
+	h := harness.NewLAN(t).Add("solo")
+	h.Must(fmt.Sprintf("ln -s %s sda && ln -s %s sdb && mkdir disk && mount -t tmpfs tmpfs disk", one, two))
+	h.Must("capstan init --advertise 10.0.0.1 --osd sda --osd sdb --osd disk" + serverDir)
+	h.Must(startServer)
+	awaitOutput(t, h, "cat log", `(?s)("osd\.\d"[^\n]*"started".*){3}`)
+	h.SwitchOff()
+
+	// The devices swap names, and the file system fails to mount.
+	h.Must(fmt.Sprintf("ln -sf %s sda && ln -sf %s sdb && umount -l disk && rm log", two, one))
+	h.Must(startServer)
+	awaitOutput(t, h, "cat log", `(?s)("osd\.[01]"[^\n]*"started".*){2}`)
+	awaitOutput(t, h, "cat log", "nothing is mounted at")
+	h.Must("rmdir disk") // fails if an OSD has written there
+}
+
 func TestLongServersJoinAndAreReplaced(t *testing.T) {
 	if os.Getenv("CAPSTAN_REAL") == "" {
 		t.Skip("takes a minute: make real")

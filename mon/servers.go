@@ -78,7 +78,8 @@ func (e *edit) serverTable() *ServerTable {
 type ServerRegister struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Server   Server   `json:"server"`
-	Founder  bool     `json:"founder"` // it created the cluster, and its monitor has its name already
+	Founder  bool     `json:"founder"` // it created the cluster
+	Named    bool     `json:"named"`   // its daemons use the name already: the founder, or after a restore
 }
 
 func (c *ServerRegister) String() string { return "register server " + c.Server.Name }
@@ -93,7 +94,7 @@ func (c *ServerRegister) apply(e *edit) error {
 		if len(t.Servers) == maxServers {
 			return refuse(EINVAL, "a cluster has at most %d servers", maxServers)
 		}
-		for n := 2; !c.Founder && e.old.nameTaken(s.Name); n++ {
+		for n := 2; t.named(s.Name) >= 0 || !c.Named && e.old.nameTaken(s.Name); n++ {
 			s.Name = fmt.Sprintf("%s-%d", c.Server.Name, n)
 		}
 		i, t.Servers = len(t.Servers), append(t.Servers, Server{Name: s.Name})
@@ -152,8 +153,7 @@ func (t *ServerTable) numberDisks(disks, before []Disk, m *clustermap.OSDMap) []
 
 func (s State) nameTaken(name string) bool {
 	_, monitor := s.Mon.ByName(name)
-	return monitor || s.table().named(name) >= 0 ||
-		slices.ContainsFunc(s.OSD.Crush.Buckets, func(b crush.Bucket) bool { return b.Name == name })
+	return monitor || slices.ContainsFunc(s.OSD.Crush.Buckets, func(b crush.Bucket) bool { return b.Name == name })
 }
 
 // offerMonitor gives s a monitor if the cluster has too few.

@@ -15,7 +15,7 @@ func registration(n int, name string, disks ...string) *ServerRegister {
 	for _, key := range disks {
 		s.Disks = append(s.Disks, Disk{Key: key, OSD: wire.NoOSD})
 	}
-	return &ServerRegister{Server: s, Founder: n == 0}
+	return &ServerRegister{Server: s, Founder: n == 0, Named: n == 0}
 }
 
 func (g *stage) force(changes ...Change) {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,7 +13,17 @@ import (
 
 // setupWarnings lists what is unsafe about a cluster even while all of it works.
 func setupWarnings(om *clustermap.OSDMap, fm *clustermap.FSMap, mm *clustermap.MonMap, secure bool) (out []Warning) {
-	exposed := exposedAddr(om, fm, mm)
+	var exposed, local string
+	for _, addr := range daemonAddrs(om, fm, mm) {
+		if netaddr.IsLoopback(addr) {
+			local = cmp.Or(local, addr)
+		} else {
+			exposed = cmp.Or(exposed, addr)
+		}
+	}
+	if exposed != "" && local != "" {
+		out = append(out, warn("LOOPBACK_ADDRESS", "cluster", "", "a daemon advertises %s, which other hosts cannot reach, and another %s", local, exposed))
+	}
 	if exposed != "" && !secure {
 		out = append(out, warn("CLUSTER_OPEN", "cluster", "", "the cluster is open: it listens on %s without authentication", exposed))
 	}
@@ -36,8 +47,8 @@ func setupWarnings(om *clustermap.OSDMap, fm *clustermap.FSMap, mm *clustermap.M
 	return out
 }
 
-// exposedAddr returns the address of some daemon that other hosts can reach, or "".
-func exposedAddr(om *clustermap.OSDMap, fm *clustermap.FSMap, mm *clustermap.MonMap) string {
+// daemonAddrs lists the advertised addresses. That of a rank without a daemon is empty.
+func daemonAddrs(om *clustermap.OSDMap, fm *clustermap.FSMap, mm *clustermap.MonMap) []string {
 	addrs := monlist.AddrsOf(mm.Mons)
 	for _, id := range om.OSDIDs() {
 		addrs = append(addrs, om.OSDs[id].Addr)
@@ -48,12 +59,7 @@ func exposedAddr(om *clustermap.OSDMap, fm *clustermap.FSMap, mm *clustermap.Mon
 	for _, d := range fm.Standbys {
 		addrs = append(addrs, d.Addr)
 	}
-	for _, addr := range addrs {
-		if addr != "" && !netaddr.IsLoopback(addr) {
-			return addr
-		}
-	}
-	return ""
+	return addrs
 }
 
 // distinctHosts counts the hosts of a PG's members. OSDs with one IP address other than loopback

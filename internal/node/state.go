@@ -74,7 +74,7 @@ func (s *state) register(ctx context.Context, env *cluster.Env, started bool) er
 	for _, d := range s.Disks {
 		self.Disks = append(self.Disks, d.Disk)
 	}
-	request, err := json.Marshal(mon.ServerRegister{Server: self, Founder: s.Founder})
+	request, err := json.Marshal(mon.ServerRegister{Server: self, Founder: s.Founder, Named: s.Joined})
 	if err != nil {
 		return err
 	}
