@@ -347,6 +347,8 @@ func (c *Client) need(k *Caller, in *Inode, f *File, b caps.Bits, folio bool) er
 func (c *Client) needUnless(k *Caller, in *Inode, f *File, b caps.Bits, folio bool, excused func() bool) error {
 	asked := uint32(0)
 	first := true
+	var probe *accessProbe
+	defer func() { probe.stop() }()
 	for {
 		if f != nil && f.gen < in.lostGen {
 			return ErrLost
@@ -362,6 +364,11 @@ func (c *Client) needUnless(k *Caller, in *Inode, f *File, b caps.Bits, folio bo
 				return err
 			}
 			continue
+		}
+		if probe == nil {
+			probe = c.probeAccess(in, b)
+		} else if probe.err != nil {
+			return probe.err
 		}
 		write := b&writeBits != 0
 		if write {

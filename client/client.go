@@ -87,6 +87,8 @@ type Config struct {
 	WantedDelay time.Duration // an open file without I/O for so long wants no caps any more; 0: 5 s
 
 	Now func() int64 // nil: CLOCK_BOOTTIME in ns; scenes bring their own
+
+	Identity *wire.Identity // of the key with which Cluster dials; nil: none
 }
 
 // Caller says for whom a call is made and how it may be given up: Cancel is closed when a
@@ -101,6 +103,8 @@ type Caller struct {
 	Op  string   // for people: the kernel's request …
 	Ino wire.Ino // … and its object
 	why reason   // what it is about to sleep for
+
+	squashed squashedIDs
 }
 
 // Client is one mount's sessions, cache and I/O. Its methods may be called from any goroutine.
@@ -181,7 +185,7 @@ func New(ctx context.Context, cfg Config) (*Client, error) {
 	c.idle.init()
 	c.byKernel.init()
 	c.sleepers.init()
-	c.inst = newInstance()
+	c.inst = c.cfg.Identity.Bind(newInstance())
 	c.objects = cfg.Cluster.Objects(c.inst)
 	c.mu.Lock()
 	c.rank0 = c.sessionWith(0)

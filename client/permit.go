@@ -20,6 +20,9 @@ import (
 const errUnexpected = syscall.EAGAIN
 
 func (k *Caller) creds() perm.Creds {
+	if k.squashed.active {
+		return k.squashedCreds()
+	}
 	if !k.Thread {
 		return perm.Assumed(k.UID, k.GID)
 	}

@@ -471,7 +471,7 @@ func (c *Client) startAnew() {
 		clear(s.renewSent)
 		s.releases, s.coming = nil, nil
 	}
-	c.inst = newInstance()
+	c.inst = c.cfg.Identity.Bind(newInstance())
 	old := c.objects
 	c.objects = c.cfg.Cluster.Objects(c.inst)
 	go old.Close()

@@ -27,10 +27,11 @@ type fileSystem struct {
 	retries            openRetries
 	drops              linkDrops
 	mounted            mountState
+	squash             bool // see squashing
 }
 
 func newFileSystem(c *client.Client, _ options, log zerolog.Logger) *fileSystem {
-	return &fileSystem{RawFileSystem: fuse.NewDefaultRawFileSystem(), c: c, log: log, places: newPlaces(c.Root())}
+	return &fileSystem{RawFileSystem: fuse.NewDefaultRawFileSystem(), c: c, log: log, places: newPlaces(c.Root()), squash: c.SquashesRoot()}
 }
 
 func (fs *fileSystem) ino(n uint64) wire.Ino { return fs.places.ino(n) }
@@ -44,7 +45,16 @@ func (fs *fileSystem) caller(h *fuse.InHeader) client.Caller {
 	fs.places.used(h.NodeId, h.Pid)
 	fs.followRetry(h)
 	fs.drops.threadWentOn(h.Pid)
-	return client.Caller{UID: h.Uid, GID: h.Gid, PID: h.Pid, Thread: true, Request: h.Unique, Cancel: fs.dev.cancel(h.Unique), Killed: fs.killed, Op: opNames[op], Ino: fs.ino(h.NodeId)}
+	return fs.callerOf(h)
+}
+
+// callerOf is caller without its bookkeeping.
+func (fs *fileSystem) callerOf(h *fuse.InHeader) client.Caller {
+	k := client.Caller{UID: h.Uid, GID: h.Gid, PID: h.Pid, Thread: true, Request: h.Unique, Cancel: fs.dev.cancel(h.Unique), Killed: fs.killed, Op: opNames[h.Opcode%numOps], Ino: fs.ino(h.NodeId)}
+	if fs.squash {
+		k.Squash()
+	}
+	return k
 }
 
 func (fs *fileSystem) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {

@@ -117,7 +117,7 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 	s.fs.wrong = cfg.Wrong
 	s.fs.own.fs, s.fs.own.mountpoint = s.fs, dir
 	var offered uint64
-	s.dev, offered, err = newDevice(fd, s.fs, &fuse.MountOptions{
+	s.dev, offered, err = newDevice(fd, s.fs.served(), &fuse.MountOptions{
 		MaxBackground:        maxBackground,
 		MaxWrite:             maxWrite,
 		MaxReadAhead:         maxWrite,
@@ -157,7 +157,7 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 	if s.fs.watches = blind == nil; s.fs.watches {
 		names = &watching
 	}
-	if s.granted&fuse.CAP_HAS_EXPIRE_ONLY != 0 && o.names != never {
+	if s.granted&fuse.CAP_HAS_EXPIRE_ONLY != 0 && o.names != never && !s.fs.squash {
 		if blind != nil {
 			cfg.Log.Info().Err(blind).Msg("the kernel is not trusted with names: it asks for each of them each time")
 		} else {

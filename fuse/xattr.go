@@ -55,7 +55,7 @@ func (fs *fileSystem) ListXAttr(cancel <-chan struct{}, h *fuse.InHeader, dest [
 	if err != nil {
 		return 0, status(err)
 	}
-	if h.Uid != 0 {
+	if k.UID != 0 {
 		v = withoutTrusted(v)
 	}
 	return fit(v, dest)

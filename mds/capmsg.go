@@ -70,7 +70,7 @@ func (r *Rank) onCapUpdate(s *session, m *wire.CapUpdate) {
 	if flush {
 		r.applyFlush(s, in, m)
 	}
-	r.wanted(in, rec, m.Wanted)
+	r.wanted(in, rec, m.Wanted&rec.Wanted|r.permittedCaps(s, in, m.Wanted&^rec.Wanted))
 	if m.WantMax > rec.MaxSize && rec.MaxSize != 0 {
 		r.growRange(s, in, rec, m.WantMax)
 	}

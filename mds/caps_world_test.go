@@ -79,6 +79,7 @@ type testObj struct {
 
 // capClient is a client that answers by itself unless told to be mute.
 type capClient struct {
+	id      *wire.Identity
 	queued  map[wire.Tid]uint64 // places of waiting file locks
 	w       *capWorld
 	name    string
@@ -393,7 +394,7 @@ func (c *capClient) send(tid wire.Tid, m wire.Message) {
 		if c.w.spy.fromClient != nil {
 			c.w.spy.fromClient(c, tid, m2)
 		}
-		c.w.step(Event{Kind: FromSession, Session: c.key, Tid: uint64(tid), Msg: m2, Instance: c.inst})
+		c.w.step(Event{Kind: FromSession, Session: c.key, Tid: uint64(tid), Msg: m2, Instance: c.inst, Identity: c.id})
 	}
 	if c.w.hold {
 		c.w.later("from "+c.name, deliver)
@@ -493,8 +494,9 @@ func (c *capClient) receive(tid wire.Tid, m wire.Message) {
 	switch m := m.(type) {
 	case *wire.SessionOpened:
 		c.open = m
-		c.install(&m.RootStat)
-		c.caps[m.RootStat.Ino].bits = m.RootStat.Cap.Pending
+		if k := c.install(&m.RootStat); k != nil {
+			k.bits = m.RootStat.Cap.Pending
+		}
 	case *wire.Reply:
 		if c.reply[m.Tid] != nil {
 			return // of a resent request: its caller went home long ago

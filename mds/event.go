@@ -63,4 +63,6 @@ type Event struct {
 
 	OSDMap *clustermap.OSDMap
 	FSMap  *clustermap.FSMap
+
+	Identity *wire.Identity // FromSession: the key of its connection; nil: none
 }

@@ -225,7 +225,7 @@ func (r *Rank) tellParts(q *request, in *inode, mtime bool) errno {
 // of it know. True: m is answered when they do.
 func (r *Rank) tellAgain(s *session, m *wire.Request, ino wire.Ino) bool {
 	in := r.inodes[ino]
-	if m.Flags&wire.ReqReplay != 0 || m.Op != wire.OpSetattr && m.Op != wire.OpSetxattr && m.Op != wire.OpRmxattr || in == nil || !in.scattered() {
+	if m.Flags&wire.ReqReplay != 0 || m.Op != wire.OpSetattr && m.Op != wire.OpSetxattr && m.Op != wire.OpRmxattr || in == nil || ino != m.Ino || !in.scattered() {
 		return false
 	}
 	q := r.newRequest(s, m, false)

@@ -132,6 +132,10 @@ func (b *babble) request(c *capClient) *wire.Request {
 		OpenFlags: uint32(b.oneOf(0, oEXCL, 1, 2, 3, 1<<32-1)), Want: b.bits(), Mask: wire.AttrMask(b.Intn(256)), Set: b.set(), Attr: b.attr(),
 		Xname: []string{"user.a", "user.", "trusted.x", "security.y", "system.posix_acl_access", "system.posix_acl_default", "", "nonsense", strings.Repeat("x", 256)}[b.Intn(9)],
 		Xval:  b.bytes(), Cookie: b.oneOf(0, 3, b.Uint64(), ^uint64(0)), Max: uint32(b.oneOf(0, 1, 5, 1<<32-1)), Lock: b.lock(), Oldest: wire.Tid(b.oneOf(0, 1, uint64(c.tid), 1<<62, ^uint64(0)))}
+	if b.Intn(4) == 0 {
+		q.Atimes = []wire.AtimeUpdate{{Ino: q.Ino, Atime: b.time()}, {Ino: b.ino(), Atime: b.time(), Strict: true}}
+		q.Expect, q.PartEnd = &wire.Expect{Name: new(b.ino()), Owner: true}, b.little()
+	}
 	if b.Intn(12) == 0 {
 		q.Target = strings.Repeat("t", wire.MaxSymlink+b.Intn(2))
 	}
@@ -166,6 +170,8 @@ func (b *babble) message(c *capClient) wire.Message {
 		return &wire.LeaseAck{Dir: b.ino(), Name: b.name(), Seq: b.Uint32() % 99}
 	case 8, 9:
 		return &wire.LockCancel{Tid: wire.ReadTid | (c.read - wire.Tid(b.Intn(4))), Ino: b.ino(), Lock: b.lock()}
+	case 13:
+		return &wire.LocksComing{Dir: b.ino(), Part: b.Uint32() % 2, Last: b.Intn(2) == 0, Locks: b.reconnect(c).Locks}
 	case 10:
 		return &wire.Renew{Seq: b.Uint64()}
 	case 11:
@@ -202,6 +208,9 @@ func sayAnything(t *testing.T, seed int64, steps int) {
 	for i := range 3 {
 		mad = append(mad, w.client(fmt.Sprint("mad", i)))
 		mad[i].loose = true
+		if seed%2 == 1 {
+			mad[i].id = []*wire.Identity{{Path: "/home"}, {ReadOnly: true}, {Path: "/home", RootSquash: true}}[i]
+		}
 	}
 	b.inos = []wire.Ino{wire.RootIno, home}
 	epoch := wire.Epoch(6)

@@ -257,14 +257,14 @@ func (r *Rank) arriveLocks(dir wire.Ino, attempt uint64) {
 	left := len(list)
 	for i := range list {
 		a := &list[i]
-		r.openByIno(a.l.Ino, func(in *inode) {
-			if a.in = in; in != nil {
-				in.pins++
+		r.locate(a.l.Ino, 0, r.withinScope(a.s, func(p place) {
+			if a.in = p.in; a.in != nil {
+				a.in.pins++
 			}
 			if left--; left == 0 {
 				r.installLocks(list)
 			}
-		})
+		}))
 	}
 }
 

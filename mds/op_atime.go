@@ -30,7 +30,7 @@ var opAtime = opDesc{
 		rep, notices, start := &wire.Reply{Tid: q.Tid}, map[*session][]wire.AtimeUpdate{}, r.jw.End()
 		for _, u := range q.Atimes {
 			in := r.inodes[u.Ino]
-			if !r.atHand(in) || r.jw.End()-start > maxAtimeBytes {
+			if !r.atHand(in) || u.Ino != q.Ino && !r.inScope(q.sess, in) || r.jw.End()-start > maxAtimeBytes {
 				rep.Skipped = append(rep.Skipped, u.Ino)
 				continue
 			}

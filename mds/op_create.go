@@ -149,6 +149,9 @@ var opTmpfile = opDesc{
 		}
 		rec.Nlink = 0
 		in := r.newInode(rec)
+		if policy := q.sess.policy; policy.HasPath() {
+			in.setScopes(policy.Scope.String())
+		}
 		r.bind(stray, dnHome, in)
 		r.count(stray, +1)
 		r.rangeForNew(in, q.sess, q.Want)

@@ -68,6 +68,7 @@ var opLink = opDesc{
 		v.Ctime = wire.MaxTime(v.Ctime, r.wall)
 		switch {
 		case v.Nlink == 0:
+			in.setScopes()
 			stray := in.home
 			r.count(stray, -1)
 			r.unbind(stray)

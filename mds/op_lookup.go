@@ -2,6 +2,7 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -76,6 +77,9 @@ func (r *Rank) show(q *request, in *inode, mask wire.AttrMask) *wire.InodeStat {
 	if q.replay {
 		return nil // nobody waits for this answer: a cap given in it would be given to nobody
 	}
+	if q.access.ancestor {
+		return confine.AncestorStat(in.ino(), in.rec.Mode)
+	}
 	st, stamp := r.statFor(in, q.sess, mask, q.Want)
 	q.rest = max(q.rest, stamp)
 	return st
@@ -125,8 +129,8 @@ func (r *Rank) answerDone(s *session, m *wire.Request, ino wire.Ino) {
 			stamp = u.pos // not early this time: what the first answer rested on is not known any more
 		}
 	}
-	if in := r.inodes[ino]; in != nil && !in.stub && !in.purging && m.Flags&wire.ReqReplay == 0 && m.Op != wire.OpUnlink && m.Op != wire.OpRmdir {
-		st, at := r.statFor(in, s, wire.MaskAll, m.Want)
+	if in := r.inodes[ino]; in != nil && !in.stub && !in.purging && m.Flags&wire.ReqReplay == 0 && m.Op != wire.OpUnlink && m.Op != wire.OpRmdir && !r.leftScope(s, in) {
+		st, at := r.statFor(in, s, wire.MaskAll, r.permittedCaps(s, in, m.Want))
 		rep.Target, stamp = st, max(stamp, at)
 	}
 	if rep.Target == nil && ino != 0 && m.Flags&wire.ReqReplay == 0 && (m.Op == wire.OpLink || makes(m) != 0) {

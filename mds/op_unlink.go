@@ -134,6 +134,7 @@ func (r *Rank) loseName(ent *entry, dn *dentry, in *inode) {
 		r.unbind(home)
 		ent.dentry(home)
 	}
+	r.scopes.unlinked(in, dn.up())
 	stray := r.dentry(r.strayDir(in.ino()), strayName(in.ino()))
 	r.bind(stray, dnHome, in)
 	r.count(stray, +1)

@@ -298,6 +298,7 @@ func (r *Rank) placeInode(ent *entry, p *part, x *partInode) {
 	here := !x.Got.None() && x.Got.At == r.cfg.Rank
 	switch {
 	case v.Nlink == 0:
+		r.scopes.unlinked(in, nil)
 		r.leaveHome(ent, in)
 		v.Backs = nil
 		if !in.isDir() {

@@ -70,7 +70,7 @@ func (r *Rank) fromPeer(ev *Event) {
 	if r.state == stateStopped { // perhaps before it had read what it needs: it is said to the next holder again
 		return
 	}
-	if r.aboutLoad(ev) || r.aboutLocks(ev) || r.aboutSums(ev) {
+	if r.aboutLoad(ev) || r.aboutLocks(ev) || r.aboutSums(ev) || r.scopes.fromPeer(ev) {
 		return
 	}
 	starts := false

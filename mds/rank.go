@@ -209,6 +209,7 @@ type Rank struct {
 	replay    *replayState // until active
 	replayEnd journal.Pos  // where this life's journal begins
 	expire    expireState
+	scopes    scopeFinder
 	throttle  throttle
 	counts    Counts
 	latency   Latency
@@ -241,6 +242,7 @@ func New(cfg Config) *Rank {
 		self:       &session{state: sessDead},
 	}
 	r.seek = &dentry{}
+	r.scopes.r = r
 	r.engine = locker.New(r)
 	r.initCaps()
 	return r
@@ -281,7 +283,7 @@ func (r *Rank) Step(ev Event) *Effects {
 // nextTick is when something must be looked at that no event is about.
 func (r *Rank) nextTick() (next int64) {
 	for _, at := range [...]int64{r.sessionTick(), r.lingerTick(), r.nestTick(), r.mapTick(), r.guestTick(), r.exportTick(), r.evacuateTick(), r.balanceTick(), r.spreadTick(),
-		r.dirSpreadTick(), r.roundsTick(), r.partsTick(), r.pactTick(), r.copiesTick(), r.replicasTick(), r.riseTick(), r.fileLocksTick(), r.gatherTick(), r.decisionTick()} {
+		r.dirSpreadTick(), r.roundsTick(), r.partsTick(), r.pactTick(), r.copiesTick(), r.replicasTick(), r.riseTick(), r.fileLocksTick(), r.gatherTick(), r.decisionTick(), r.scopes.due()} {
 		next = soonest(next, at)
 	}
 	return next
@@ -341,6 +343,7 @@ func (r *Rank) onMessage(ev *Event) {
 		return
 	}
 	s := r.sessions[ev.Session]
+	r.identify(s, ev.Identity)
 	if q, ok := ev.Msg.(*wire.Request); ok {
 		if s != nil && s.state == sessClosing && r.state == clustermap.RankStopping {
 			return // a rank that retires: the client hears so, and asks whoever owns it now
@@ -458,6 +461,7 @@ func (r *Rank) awaited() bool {
 func (r *Rank) tick() {
 	r.tickSessions()
 	r.tickFileLocks()
+	r.scopes.tick()
 }
 
 // Wake implements locker.Host: the awaited lock is held.

@@ -220,11 +220,13 @@ type user struct {
 	mute    bool // it does not say to other ranks what locks come
 }
 
-func (rk *ranks) user() *user {
+func (rk *ranks) user() *user { return rk.userWith(nil) }
+
+func (rk *ranks) userWith(id *wire.Identity) *user {
 	u := &user{rk: rk, num: len(rk.users), at: map[wire.Ino]wire.Rank{}, of: map[wire.Ino][]userPart{}}
 	rk.users = append(rk.users, u)
 	for _, w := range rk.w {
-		c := w.client()
+		c := w.clientWith(id)
 		c.user = u
 		u.c = append(u.c, c)
 	}

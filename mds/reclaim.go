@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -25,7 +26,7 @@ func (r *Rank) claimLocks(s *session, locks []wire.ReconnectLock) {
 	for _, l := range locks {
 		s.live.parts++
 		asked := r.now - int64(min(l.WaitedUs, 1<<40))*1000
-		r.locate(l.Ino, 0, func(p place) {
+		r.locate(l.Ino, 0, r.withinScope(s, func(p place) {
 			s.live.parts--
 			in := p.in
 			if in == nil && s.state != sessDead && said == s.live.said && r.claimMoved(s, &l, p) {
@@ -42,7 +43,7 @@ func (r *Rank) claimLocks(s *session, locks []wire.ReconnectLock) {
 				s.live.claims = append(s.live.claims, lockClaim{l, in, asked})
 			} // else it was fenced meanwhile, or says so again
 			r.maybeReconnected()
-		})
+		}))
 	}
 }
 
@@ -80,8 +81,8 @@ func (r *Rank) reclaimLocks() {
 		for _, c := range claims {
 			if c.in != nil {
 				defer r.unpinInode(c.in)
-			} else {
-				c.in = r.inodes[c.Ino] // clientreplay may have made it
+			} else if in := r.inodes[c.Ino]; in != nil && r.permittedCaps(s, in, caps.Pin) != 0 {
+				c.in = in // clientreplay may have made it
 			}
 			switch {
 			case s.state == sessDead || s.state == sessClosing:

@@ -6,6 +6,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -78,7 +79,7 @@ func (r *Rank) onReconnect(s *session, ev *Event, m *wire.Reconnect) {
 	for i := range m.Caps {
 		c := m.Caps[i]
 		s.live.parts++
-		r.openByHint(c.Ino, c.Parent, c.Name, func(p place) {
+		r.openByHint(c.Ino, c.Parent, c.Name, r.withinScope(s, func(p place) {
 			if said != s.live.said {
 				// it says so again
 			} else if p.in == nil && p.rank != wire.NoRank {
@@ -88,7 +89,7 @@ func (r *Rank) onReconnect(s *session, ev *Event, m *wire.Reconnect) {
 			}
 			s.live.parts--
 			r.maybeReconnected()
-		})
+		}))
 	}
 	s.live.parts--
 	r.maybeReconnected()
@@ -143,6 +144,9 @@ func (r *Rank) place(s *session, in *inode, c *wire.ReconnectCap) {
 		return
 	}
 	rec.Wanted = c.Wanted & in.issuable()
+	if s.policy != nil && !s.policy.MayWrite(in.facts(confine.Unknown)) {
+		rec.Wanted &^= confine.WriteCaps
+	}
 	if rec.Issued&caps.FileWr != 0 {
 		rec.MaxSize = in.rangeRec(s)
 	}
@@ -212,6 +216,10 @@ func (r *Rank) replayFlush(s *session, m *wire.CapUpdate) {
 	in := r.inodes[m.Ino]
 	if in == nil || in.stub || in.home == nil {
 		r.refuseFlush(s, m, "it is not here any more")
+		return
+	}
+	if !r.mayReplayFlush(s, in) {
+		r.refuseFlush(s, m, "its key may not write to the file")
 		return
 	}
 	// That the bound allowed it was seen when it came first; the bits may have been given up

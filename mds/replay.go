@@ -483,6 +483,7 @@ func (r *Rank) hold(s *session, m *wire.Request) {
 	}
 	if m.Flags&wire.ReqReplay != 0 && r.state == stateReconnect && m.Op.Mutates() {
 		s.replay = append(s.replay, replayItem{tid: m.Tid, req: m})
+		r.checkGivenIno(s, m)
 		return
 	}
 	r.replay.held = append(r.replay.held, heldMsg{s, m})

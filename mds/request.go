@@ -144,7 +144,8 @@ type request struct {
 	wish    *wish       // of one of the rank's own
 	strayed int8        // how often the name of a directory had left the rank that was to take it
 
-	lock lockRequest
+	lock   lockRequest
+	access requestAccess
 
 	pinnedIn [8]*inode
 	pinnedDn [8]*dentry
@@ -224,7 +225,7 @@ func (r *Rank) run(q *request) {
 		r.parkFree(q, "sessions of before are silent: what they cache must not change yet")
 		return
 	}
-	e := q.op.plan(r, q)
+	e := r.plan(q)
 	if e == ok {
 		if done, _ := q.set.Acquire(r.engine); !done {
 			r.recheckLeases(q) // it may have left a queue for one that comes before

@@ -3,6 +3,7 @@ package mds
 import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -46,6 +47,8 @@ type session struct {
 	caps   caps.List
 	live   sessionLive  // F2
 	replay []replayItem // resent during reconnect, run in clientreplay
+
+	policy *confine.Policy // nil: its key is unrestricted
 }
 
 // doneReq is one member of the completed set: the request took effect, with this inode.

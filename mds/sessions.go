@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/filelock"
+	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -83,6 +84,7 @@ func (r *Rank) onSessionOpen(s *session, ev *Event, m *wire.SessionOpen) {
 	s = &session{key: ev.Session, seq: r.sessionSeq, instance: m.Instance, host: m.Host, state: sessOpening}
 	s.live.lastRenew, s.live.lastWork = r.now, r.now
 	s.live.features = m.Features
+	r.identify(s, ev.Identity)
 	r.addSession(s)
 	e := r.newEntry()
 	e.opened = append(e.opened, s)
@@ -127,7 +129,9 @@ func (r *Rank) sendOpened(s *session, tid uint64, pos journal.Pos) {
 		Barrier:    r.barrier,
 		LayoutPool: r.cfg.DataPool, ObjectSize: r.cfg.ObjectSize,
 	}
-	if r.root != nil { // only rank 0 has it
+	if r.root != nil && s.policy.HasPath() {
+		m.RootStat = *confine.AncestorStat(wire.RootIno, modeDir)
+	} else if r.root != nil { // only rank 0 has it
 		st, stamp := r.statFor(r.root, s, wire.MaskAll, 0)
 		m.RootStat = *st
 		pos = max(pos, stamp)

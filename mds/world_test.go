@@ -76,6 +76,8 @@ type client struct {
 	msgs    []wire.Message
 	known   bool
 	user    *user // whose session with one of several ranks it is
+
+	id *wire.Identity
 }
 
 type hint struct {
@@ -462,8 +464,10 @@ func keys(m map[string][]byte) []string {
 
 // ---- clients ---------------------------------------------------------------------------
 
-func (w *world) client() *client {
-	c := &client{w: w, key: SessionKey(100 + len(w.clients)), replies: map[wire.Tid]*wire.Reply{}, early: map[wire.Tid]*wire.Reply{},
+func (w *world) client() *client { return w.clientWith(nil) }
+
+func (w *world) clientWith(id *wire.Identity) *client {
+	c := &client{w: w, id: id, key: SessionKey(100 + len(w.clients)), replies: map[wire.Tid]*wire.Reply{}, early: map[wire.Tid]*wire.Reply{},
 		caps: map[wire.Ino]*wire.Cap{}, names: map[wire.Ino]hint{}, leases: map[string]wire.Ino{}}
 	c.inst = wire.Instance{Kind: wire.KindClient, Num: uint32(len(w.clients)), Nonce: uint64(c.key)}
 	w.clients = append(w.clients, c)
@@ -473,7 +477,7 @@ func (w *world) client() *client {
 }
 
 func (c *client) post(tid wire.Tid, m wire.Message) {
-	c.w.inbox = append(c.w.inbox, Event{Kind: FromSession, Session: c.key, Tid: uint64(tid), Msg: m})
+	c.w.inbox = append(c.w.inbox, Event{Kind: FromSession, Session: c.key, Tid: uint64(tid), Msg: m, Identity: c.id})
 }
 
 func (c *client) receive(tid uint64, m wire.Message) {

@@ -77,7 +77,9 @@ func (k *Caller) Frames(c *Conn, batch []Frame) {
 		ch := k.calls[f.Tid]
 		delete(k.calls, f.Tid)
 		k.mu.Unlock()
-		if ch != nil {
+		if r, refused := f.Msg.(*wire.Refusal); refused && ch != nil {
+			ch <- answer{err: fmt.Errorf("%v: %s", c.Peer(), r.Reason)}
+		} else if ch != nil {
 			ch <- answer{f.Msg, f.Retain(), nil}
 		} else if k.Push != nil {
 			k.Push(c, f)

@@ -49,6 +49,7 @@ type Conn struct {
 	features uint64
 	opt      Options
 	handler  Handler
+	filter   Filter // nil: none
 	user     atomic.Pointer[any]
 	queued   atomic.Int64
 
@@ -170,6 +171,9 @@ func (c *Conn) sendOwned(h *header, m wire.Message, data [][]byte) error {
 }
 
 func (c *Conn) sendLocked(h *header, m wire.Message, data [][]byte) error {
+	if c.filter != nil {
+		c.filter.Sending(h.tid, m)
+	}
 	if c.closed || c.ended {
 		return fmt.Errorf("msgr: send %v to %v: %w", h.typ, c.peer, ErrClosed)
 	}
@@ -352,6 +356,9 @@ func (c *Conn) finish(err error) {
 	c.mu.Unlock()
 	if c.sess != nil {
 		c.sess.end(c)
+	}
+	if c.filter != nil {
+		c.filter.Closed()
 	}
 	c.handler.Closed(c, cmp.Or(c.admission.withdrawn(), err))
 }

@@ -139,6 +139,7 @@ type Frame struct {
 	Data  []byte
 	Sums  []uint32 // of the whole blocks of Data, when it is large: see wire.SumBlocks. They are the receiver's to keep
 
+	size   int
 	pooled bool // Data is a buffer of its own and not part of the reader's
 }
 

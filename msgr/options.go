@@ -18,6 +18,7 @@ type Options struct {
 	Features     uint64        // what this side can do
 	Need         uint64        // what the peer must be able to do
 	Level        wire.Level    // the protocol level to announce; wire.CurrentLevel
+	Screen       Screen        // of a server; nil: every peer and frame passes
 	Log          zerolog.Logger
 }
 

@@ -75,7 +75,7 @@ func decode(head, data []byte, f *Frame, h *header) error {
 	if err != nil {
 		return err
 	}
-	*f = Frame{Type: h.typ, Flags: h.flags, Tid: h.tid, Msg: m}
+	*f = Frame{Type: h.typ, Flags: h.flags, Tid: h.tid, Msg: m, size: h.size()}
 	if len(data) > 0 {
 		f.Data = data
 	}
@@ -230,8 +230,8 @@ func (c *Conn) readAll(l *link) error {
 				err = serr
 			}
 		}
-		if d.n > 0 {
-			c.handler.Frames(c, d.batch[:d.n])
+		if batch := c.filtered(d.batch[:d.n]); len(batch) > 0 {
+			c.handler.Frames(c, batch)
 		}
 		d.release()
 		if err != nil {

@@ -20,6 +20,7 @@ type Server struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup // accept loop and readers
+	hellos awaitedHellos
 
 	mu       sync.Mutex
 	closed   bool
@@ -102,6 +103,7 @@ func (s *Server) meet(nc net.Conn) {
 		c.mu.Unlock()
 		c.Flush() // what accept has queued
 	}
+	l.rd.known(c.receiveLimits())
 	c.run(l)
 	if c.sess == nil {
 		s.drop(c)
@@ -110,7 +112,7 @@ func (s *Server) meet(nc net.Conn) {
 
 // answer reads the peer's hello and answers it. A Conn with an error must be finished.
 func (s *Server) answer(l *link) (*Conn, error) {
-	m, err := hear(l)
+	m, err := s.hellos.hear(l)
 	if r := mismatchReport(s.self, err); r != nil {
 		return nil, s.refuse(l, r)
 	}
@@ -124,7 +126,6 @@ func (s *Server) answer(l *link) (*Conn, error) {
 	if r := check(s.self, s.opt, hello); r != nil {
 		return nil, s.refuse(l, r)
 	}
-	l.rd.known(s.opt.Limits)
 	sh := hello.Session
 	if sh.Resume {
 		return s.resume(l, hello)
@@ -135,8 +136,8 @@ func (s *Server) answer(l *link) (*Conn, error) {
 		c.sess = newSession(sh.ID)
 		c.sess.server = s
 	}
-	if c.handler = s.accept(c); c.handler == nil {
-		return nil, s.refuse(l, &wire.HelloRefused{Code: wire.RefusedByUser, Reason: s.self.String() + " does not accept " + c.peer.String()})
+	if r := s.screen(c, l.nc.RemoteAddr()); r != nil {
+		return nil, s.refuse(l, r)
 	}
 	if !s.add(c) {
 		return c, ErrClosed

@@ -24,7 +24,7 @@ var allowed = map[string][]string{
 	"locker":             {"caps", "wire"},
 	"clustermap":         {"crush", "wire"},
 	"journal":            {"wire"},
-	"mds":                {"locker", "caps", "journal", "clustermap", "wire", "mds/filelock", "mds/balancer", "internal/agenda", "internal/chain", "internal/wrong", "internal/watch"}, // wrong: seeded bugs, a value in the configuration of whoever has them
+	"mds":                {"mds/internal/confine", "locker", "caps", "journal", "clustermap", "wire", "mds/filelock", "mds/balancer", "internal/agenda", "internal/chain", "internal/wrong", "internal/watch"}, // wrong: seeded bugs, a value in the configuration of whoever has them
 	"mds/filelock":       {"wire", "internal/wrong"},
 	"mds/balancer":       {"wire"},
 	"osd":                {"journal", "clustermap", "wire", "internal/watch"},
@@ -33,14 +33,14 @@ var allowed = map[string][]string{
 	"monc":               {"clustermap", "msgr", "wire"}, // the line to the monitors that daemons and clients share
 	"objecter":           {"clustermap", "msgr", "wire", "monc", "internal/chain", "internal/watch"},
 	"client":             {"internal/chain", "client/internal/pagebase", "caps", "clustermap", "objecter", "monc", "msgr", "wire", "internal/watch", "internal/wrong", "internal/boottime", "internal/perm"}, // monc: it dials the monitors itself
-	"fuse":               {"client", "wire", "internal/wrong", "fuse/guard"},
-	"fuse/guard":         {},                                                                                                                                                              // another process: it begins before the packages of a mount do
-	"fsck":               {"mds", "journal", "wire"},                                                                                                                                      // mds: the records of a rank's objects
-	"fsck/walk":          {"fsck", "mds", "journal", "clustermap", "wire"},                                                                                                                // mds, clustermap: it lets a rank's core bring the journal into the objects
-	"mds/server":         {"mds", "mds/balancer", "objecter", "monc", "msgr", "wire", "clustermap", "journal", "internal/admin", "internal/watch", "internal/wrong", "internal/boottime"}, // journal: it does the core's I/O on the rank's journal objects
-	"osd/server":         {"osd", "osd/server/store", "internal/mapfile", "objecter", "monc", "msgr", "wire", "clustermap", "internal/admin", "internal/watch", "internal/boottime"},
+	"fuse":               {"internal/perm", "client", "wire", "internal/wrong", "fuse/guard"},
+	"fuse/guard":         {},                                                                                                                                                                                 // another process: it begins before the packages of a mount do
+	"fsck":               {"mds", "journal", "wire"},                                                                                                                                                         // mds: the records of a rank's objects
+	"fsck/walk":          {"fsck", "mds", "journal", "clustermap", "wire"},                                                                                                                                   // mds, clustermap: it lets a rank's core bring the journal into the objects
+	"mds/server":         {"internal/access", "mds", "mds/balancer", "objecter", "monc", "msgr", "wire", "clustermap", "journal", "internal/admin", "internal/watch", "internal/wrong", "internal/boottime"}, // journal: it does the core's I/O on the rank's journal objects
+	"osd/server":         {"internal/access", "osd", "osd/server/store", "internal/mapfile", "objecter", "monc", "msgr", "wire", "clustermap", "internal/admin", "internal/watch", "internal/boottime"},
 	"osd/server/store":   {"osd", "journal", "wire", "internal/blockdev", "internal/chain", "internal/crashdisk", "internal/watch"}, // osd: the Store interface it implements
-	"mon/server":         {"internal/netaddr", "mon", "internal/auth", "internal/auth/keyring", "msgr", "wire", "clustermap", "internal/admin"},
+	"mon/server":         {"internal/access", "internal/netaddr", "mon", "internal/auth", "internal/auth/keyring", "msgr", "wire", "clustermap", "internal/admin"},
 	"internal/must":      {},
 	"internal/agenda":    {},
 	"internal/chain":     {},
@@ -72,6 +72,9 @@ var allowed = map[string][]string{
 
 	"client/internal/pagebase": {"internal/chain"},
 
+	"internal/access":      {"msgr", "wire"},
+	"mds/internal/confine": {"caps", "wire"},
+
 	"internal/auth":         {"internal/auth/keyring", "internal/conf", "internal/atomicfile", "internal/monlist", "clustermap", "msgr", "wire"},
 	"internal/auth/keyring": {"wire"},
 }
@@ -83,7 +86,7 @@ var anything = []string{"cmd/", "integration", "osd/server/store/storetest", "cl
 
 // cores are pure: no sockets, files, clocks or goroutines. wire may use time for
 // conversions; so may they, for time.Duration and constants (see noClock).
-var cores = []string{"mds", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "clustermap", "fsck", "internal/auth/keyring"}
+var cores = []string{"mds", "mds/internal/confine", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "clustermap", "fsck", "internal/auth/keyring"}
 
 var impure = []string{"net", "os", "os/exec", "syscall", "math/rand", "math/rand/v2", "crypto/rand", "io/ioutil",
 	"golang.org/x/sys/unix", "sync/atomic", "github.com/rs/zerolog", "log", "log/slog"}

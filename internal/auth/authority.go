@@ -220,6 +220,6 @@ func (a *Authority) enrol(req request, from net.Addr) verdict {
 		return refuse(denied, "%v", err)
 	}
 	a.cfg.Log.Log().Str("command", "join").Str("key", id.Name).Stringer("role", id.Role).
-		Str("token", tokens[i].Name()).Stringer("from", from).Msg("audit")
+		Str("token", tokens[i].Name()).Stringer("from", from).Str("result", "ok").Msg("audit")
 	return verdict{Outcome: accepted, Issued: issued, Mons: a.mon.Mons()}
 }

@@ -12,7 +12,9 @@ import (
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/fuse"
+	"github.com/capstan-fs/capstan/internal/access"
 	"github.com/capstan-fs/capstan/internal/admin"
+	"github.com/capstan-fs/capstan/internal/auth"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/wire"
@@ -53,6 +55,7 @@ func (e *Env) dialClient(ctx context.Context, what string) (*client.Client, *mon
 		Cluster: client.NewCluster(client.ClusterConfig{Net: e.Net, Maps: mons, Cluster: mons.OSDMap().Cluster, Log: e.Log, SpreadReads: e.Conf.ReadSpread}),
 		Host:    fmt.Sprintf("%s:%s pid %d", host, what, os.Getpid()), Log: e.Log, Wrong: e.wrong(),
 		DirtyExpire: e.Conf.DirtyExpire, DirtyMax: dirtyMax(e.Conf), WantedDelay: e.Conf.WantedDelay,
+		Identity: auth.IdentityOf(e.Net),
 	})
 	opened.Store(true)
 	if err == nil {
@@ -95,6 +98,10 @@ func (e *Env) MountSubdir(ctx context.Context, dir, subdir string, options ...st
 		return nil, err
 	} else if cleared {
 		e.Log.Info().Str("mountpoint", dir).Msg("took away a mount whose process is gone")
+	}
+	subdir, options, err := access.MountArgs(auth.IdentityOf(e.Net), subdir, options)
+	if err != nil {
+		return nil, err
 	}
 	cl, mons, err := e.dialClient(ctx, dir)
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/access"
 	"github.com/capstan-fs/capstan/internal/admin"
 	"github.com/capstan-fs/capstan/internal/boottime"
 	"github.com/capstan-fs/capstan/internal/watch"
@@ -156,7 +157,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	}
 	d.obj = objecter.New(objecter.Config{Net: cfg.Net, Maps: d.mon, Self: d.self, Log: cfg.Log})
 	d.writer = &retryingWriter{submit: d.obj.Submit, pause: d.awaitSpace, lost: func(err error) { go d.lost(err) }}
-	d.srv = msgr.ServeWith(l, d.self, cfg.Admin.Accept(d.accept), msgr.Options{Log: cfg.Log})
+	d.srv = msgr.ServeWith(l, d.self, cfg.Admin.Accept(d.accept), msgr.Options{Log: cfg.Log, Screen: access.NewGuard(wire.KindMDS, cfg.Log).Screen})
 	d.mon.OnMaps(d.onMaps)
 	d.wg.Add(3)
 	go d.follow()

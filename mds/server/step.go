@@ -41,7 +41,7 @@ func (d *Daemon) Frames(c *msgr.Conn, batch []msgr.Frame) {
 	for i := range batch {
 		f := &batch[i]
 		d.stats.Frames++
-		d.event(mds.Event{Kind: mds.FromSession, Session: key, Tid: f.Tid, Msg: f.Msg, Instance: inst})
+		d.event(mds.Event{Kind: mds.FromSession, Session: key, Tid: f.Tid, Msg: f.Msg, Instance: inst, Identity: c.Identity()})
 	}
 	touched := d.takeTouched()
 	d.mu.Unlock()

@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/access"
 	"github.com/capstan-fs/capstan/internal/admin"
 	"github.com/capstan-fs/capstan/internal/auth"
 	"github.com/capstan-fs/capstan/mon"
@@ -167,7 +168,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 		return fail(err)
 	}
 	d.self = msgr.Peer{Instance: cfg.Instance, Addr: d.addr, Cluster: cfg.Cluster}
-	d.srv = msgr.Serve(l, d.self, cfg.Admin.Accept(d.accept), cfg.Log)
+	d.srv = msgr.ServeWith(l, d.self, cfg.Admin.Accept(d.accept), msgr.Options{Log: cfg.Log, Screen: access.NewGuard(wire.KindMon, cfg.Log).Screen})
 	if !d.has && len(cfg.Mons) > 1 { // has to ask the others first, who may start after us
 		d.begun.Go(func() {
 			if err := d.begin(); err != nil && d.ctx.Err() == nil {

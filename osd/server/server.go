@@ -14,6 +14,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/access"
 	"github.com/capstan-fs/capstan/internal/admin"
 	"github.com/capstan-fs/capstan/internal/boottime"
 	"github.com/capstan-fs/capstan/internal/watch"
@@ -144,7 +145,9 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 	core := cfg.Core
 	core.ID, core.Instance, core.Stored, core.SlowNs, core.Buffer = cfg.ID, inst, d.stored, int64(cfg.Slow), msgr.Buffer
 	d.core = osd.New(core, d.store, now())
-	d.srv = msgr.ServeWith(l, d.self, cfg.Admin.Accept(d.accept), lineOptions(cfg.Log))
+	guard, opt := access.NewGuard(wire.KindOSD, cfg.Log), lineOptions(cfg.Log)
+	opt.Screen = guard.Screen
+	d.srv = msgr.ServeWith(l, d.self, cfg.Admin.Accept(d.accept), opt)
 	if d.mon, err = monc.Dial(ctx, monc.Config{Net: cfg.Net, Addrs: cfg.MonAddrs, OnMonMap: cfg.OnMonMap, Self: d.self, Log: cfg.Log}); err != nil {
 		return nil, fmt.Errorf("osd.%d: %w", cfg.ID, err)
 	}
@@ -152,6 +155,7 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 	if err = keeper.checkMonitors(ctx); err != nil {
 		return nil, err
 	}
+	d.mon.OnMaps(func(_ *clustermap.OSDMap, fs *clustermap.FSMap) { guard.SetDataPool(fs.DataPool) })
 	d.wg.Add(4)
 	go d.commits()
 	go d.arrivals()

@@ -1,0 +1,130 @@
+package access
+
+import (
+	"fmt"
+	"strings"
+	"syscall"
+
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// maxHostBytes bounds the description of a mount, which ranks keep in every journal segment.
+const maxHostBytes = 8 << 10
+
+// denial is why a message is refused.
+type denial struct {
+	errno  syscall.Errno
+	reason string
+}
+
+func (p *peer) deny(errno syscall.Errno, format string, args ...any) *denial {
+	return &denial{errno, fmt.Sprintf("permission denied: %v key %q ", p.id.Role, p.id.Name) + fmt.Sprintf(format, args...)}
+}
+
+// reply is the answer that the sender of m expects.
+func (d *denial) reply(tid uint64, m wire.Message) wire.Message {
+	switch m.(type) {
+	case *wire.MonCommand:
+		return &wire.MonCommandReply{Errno: uint32(d.errno), Text: d.reason}
+	case *wire.AdminCommand:
+		return &wire.AdminReply{Error: d.reason}
+	case *wire.OSDOp:
+		return &wire.OSDReply{Errno: uint32(d.errno)}
+	case *wire.Request:
+		return &wire.Reply{Tid: wire.Tid(tid), Errno: uint32(d.errno)}
+	}
+	return &wire.Refusal{Reason: d.reason}
+}
+
+// checkHello keeps a key from posing as a daemon or as a client of another key. Monitors keep
+// nothing by a client's instance.
+func (p *peer) checkHello() error {
+	switch kind := p.instance.Kind; {
+	case p.id == nil, p.id.Role == wire.RoleDaemon, kind == wire.KindTool:
+	case kind != wire.KindClient:
+		return fmt.Errorf("permission denied: %v key %q cannot act as %v", p.id.Role, p.id.Name, p.instance)
+	case p.isClient() && p.guard.daemon != wire.KindMon && p.id.Bind(p.instance) != p.instance:
+		return fmt.Errorf("permission denied: %v is not an instance of key %q", p.instance, p.id.Name)
+	}
+	return nil
+}
+
+// check returns nil if the peer may send m. Only an open cluster admits peers without a key.
+func (p *peer) check(m wire.Message) *denial {
+	if p.id == nil {
+		return nil
+	}
+	to := p.guard.daemon
+	switch least, listed := leastRole[route{to, m.WireType()}]; {
+	case !listed:
+		return p.deny(syscall.EACCES, "sent %v, which no %v accepts", m.WireType(), to)
+	case p.id.Role < least:
+		return p.needs(least, m)
+	case !p.isClient():
+		return nil
+	case to != wire.KindMon && p.instance.Kind != wire.KindClient:
+		return p.needs(wire.RoleAdmin, m)
+	}
+	return p.checkContents(m)
+}
+
+func (p *peer) needs(role wire.Role, m wire.Message) *denial {
+	return p.deny(syscall.EACCES, "may not send %q: that takes a key with the role %v", describe(m), role)
+}
+
+// checkContents looks into the message of a client key.
+func (p *peer) checkContents(m wire.Message) *denial {
+	switch m := m.(type) {
+	case *wire.MonCommand:
+		if monQueries[monCommandLine(m)] != wire.RoleClient {
+			return p.needs(wire.RoleAdmin, m)
+		}
+	case *wire.OSDOp:
+		return p.checkObjectOp(m)
+	case *wire.SpaceRequest:
+		if p.id.ReadOnly {
+			return p.deny(syscall.EROFS, "is read-only")
+		}
+	case *wire.SessionOpen:
+		if len(m.Host) > maxHostBytes {
+			return p.deny(syscall.EINVAL, "sent a host name of over %d bytes", maxHostBytes)
+		}
+		return p.checkInstance(m.Instance)
+	case *wire.Reconnect:
+		return p.checkInstance(m.Instance)
+	case *wire.Request:
+		if (m.Op == wire.OpSetxattr || m.Op == wire.OpRmxattr) && m.InodeFlags == nil && strings.HasPrefix(m.Xname, "ceph.") {
+			return p.deny(syscall.EPERM, "may not change ceph.* xattrs")
+		}
+	}
+	return nil
+}
+
+// checkInstance matters because a rank blocklists the instance that a session has named.
+func (p *peer) checkInstance(named wire.Instance) *denial {
+	if named != p.instance {
+		return p.deny(syscall.EACCES, "connected as %v and cannot act as %v", p.instance, named)
+	}
+	return nil
+}
+
+func (p *peer) checkObjectOp(m *wire.OSDOp) *denial {
+	if _, _, ok := wire.ParseDataObject(m.Object); !ok || m.PG.Pool != *p.guard.dataPool.Load() {
+		return p.deny(syscall.EACCES, "may use only file data in the data pool")
+	}
+	if m.Flags&wire.OSDFullTry != 0 {
+		return p.deny(syscall.EACCES, "may not use the space reserved for metadata")
+	}
+	for i := range m.Ops {
+		switch kind := m.Ops[i].Kind; kind {
+		case wire.ObjRead, wire.ObjStat, wire.ObjExtents, wire.ObjList, wire.ObjAssertVersion:
+		case wire.ObjWrite, wire.ObjZero, wire.ObjRemove:
+			if p.id.ReadOnly {
+				return p.deny(syscall.EROFS, "is read-only")
+			}
+		default:
+			return p.deny(syscall.EACCES, "may not use the object operation %v", kind)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,74 @@
+package access
+
+import "github.com/capstan-fs/capstan/wire"
+
+// route is a message type at the kind of daemon that receives it.
+type route struct {
+	to  wire.Kind
+	typ wire.Type
+}
+
+// table names the least role that may send each message. Whatever it lacks is refused.
+var table = []struct {
+	to    wire.Kind
+	least wire.Role
+	types []wire.Type
+}{
+	{wire.KindMon, wire.RoleClient, []wire.Type{wire.TMonSubscribe, wire.TMonCommand}},
+	{wire.KindMon, wire.RoleAdmin, []wire.Type{wire.TAdminCommand, wire.TMonHello}},
+	{wire.KindMon, wire.RoleDaemon, []wire.Type{
+		wire.TOSDBoot, wire.TOSDStopping, wire.TOSDStats, wire.TOSDFailure, wire.TPGCAS,
+		wire.TBlocklistAdd, wire.TMDSBeacon, wire.TInoRange, wire.TMonJoin}},
+
+	{wire.KindOSD, wire.RoleClient, []wire.Type{wire.TOSDOp, wire.TSpaceRequest}},
+	{wire.KindOSD, wire.RoleAdmin, []wire.Type{wire.TAdminCommand, wire.TPGScrub, wire.TPGList, wire.TPGLook}},
+	{wire.KindOSD, wire.RoleDaemon, []wire.Type{
+		wire.TRepl, wire.TReplAck, wire.TReplNack, wire.TRecon, wire.TReconState, wire.TReconFix,
+		wire.TLearnReq, wire.TLearnStart, wire.TCopyNext, wire.TCopyRange, wire.TCopyGet, wire.TCopyObj,
+		wire.TScrubReq, wire.TScrubMap, wire.TObjFetch, wire.TObjFetched, wire.TObjMend, wire.TObjBad,
+		wire.TLeaseReq, wire.TLeaseGrant, wire.TLeaseReleased, wire.TReadLeaseReq, wire.TReadLease,
+		wire.TOSDPing, wire.TOSDPong}},
+
+	{wire.KindMDS, wire.RoleClient, []wire.Type{
+		wire.TSessionOpen, wire.TSessionClose, wire.TRenew, wire.TReconnect, wire.TRequest,
+		wire.TCapUpdate, wire.TCapRelease, wire.TCapBusy, wire.TLeaseAck,
+		wire.TLockCancel, wire.TLocksComing, wire.TLockProbeAck}},
+	{wire.KindMDS, wire.RoleAdmin, []wire.Type{wire.TAdminCommand}},
+	{wire.KindMDS, wire.RoleDaemon, []wire.Type{
+		wire.TPeerHello, wire.TExport, wire.TImported, wire.TExportEnd, wire.TExportAsk, wire.TImportEnded,
+		wire.TGiveBack, wire.TKept, wire.THandOn, wire.TSums, wire.TSumsTaken, wire.TSumsAsk, wire.TSumsSaid,
+		wire.TRankLoad, wire.TMoveDir, wire.TMoveEnded, wire.TSpreadDir, wire.TLocksAsk, wire.TLocksSaid,
+		wire.TPrepare, wire.TPrepared, wire.TDecided, wire.TPartDone, wire.TClimb, wire.TClimbed,
+		wire.TCharge, wire.TCharged, wire.TPartAsk, wire.TPartSays, wire.TCopy, wire.TCopySays,
+		wire.TDiscover, wire.TReplica, wire.TReplicaSays, wire.TScopeQuery, wire.TScopeReply}},
+}
+
+var leastRole = func() map[route]wire.Role {
+	index := map[route]wire.Role{}
+	for _, row := range table {
+		for _, typ := range row.types {
+			index[route{row.to, typ}] = row.least
+		}
+	}
+	return index
+}()
+
+// monQueries are the monitor commands that change nothing, with their least role. Client keys get
+// what `capstan status` needs. Any other command takes an admin key and is audited.
+var monQueries = map[string]wire.Role{
+	"status":       wire.RoleClient,
+	"mon dump":     wire.RoleClient,
+	"osd df":       wire.RoleClient,
+	"pg dump":      wire.RoleClient,
+	"osd tree":     wire.RoleAdmin,
+	"osd dump":     wire.RoleAdmin,
+	"fs dump":      wire.RoleAdmin,
+	"pool ls":      wire.RoleAdmin,
+	"blocklist ls": wire.RoleAdmin,
+	"server ls":    wire.RoleAdmin,
+}
+
+// daemonQueries are the AdminCommands that change nothing and show no secret. All others are audited.
+var daemonQueries = []string{"balance", "caps", "client-levels", "health", "help", "locks", "maps", "metrics", "objects",
+	"ops", "perf", "pgs", "quorum", "raft", "rank", "saved-maps", "sessions", "slow", "stats", "status", "store",
+	"subtrees", "throttle", "trace-read", "version", "why"}

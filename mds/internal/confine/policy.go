@@ -1,0 +1,132 @@
+package confine
+
+import (
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Verdict is a Linux error number, or Allowed.
+type Verdict uint32
+
+// Verdicts.
+const (
+	Allowed      Verdict = 0
+	NotPermitted Verdict = 1   // EPERM
+	Denied       Verdict = 13  // EACCES
+	ReadOnly     Verdict = 30  // EROFS
+	Stale        Verdict = 116 // ESTALE
+)
+
+// WriteCaps let their holder change a file.
+const WriteCaps = caps.AnyWrite | caps.FileAppend
+
+// Inode is what the rules need to know of an inode.
+type Inode struct {
+	Position Position
+	Mode     uint32
+	UID, GID uint32
+	HasACL   bool
+}
+
+// Policy is what a restricted key may do.
+type Policy struct {
+	Scope      Scope
+	readOnly   bool
+	rootSquash bool
+}
+
+// For returns the policy of a key, or nil if it is unrestricted.
+func For(id *wire.Identity) *Policy {
+	if !id.Restricted() {
+		return nil
+	}
+	return &Policy{Scope: ParseScope(id.Path), readOnly: id.ReadOnly, rootSquash: id.RootSquash}
+}
+
+// HasPath reports whether the key is limited to a directory. p may be nil.
+func (p *Policy) HasPath() bool { return p != nil && len(p.Scope) > 0 }
+
+func opens(m *wire.Request) bool {
+	return m.Op == wire.OpOpen || m.Op == wire.OpCreate || m.Op == wire.OpTmpfile
+}
+
+func opensForWriting(m *wire.Request) bool {
+	const oAccMode = 3
+	return opens(m) && (m.Want&WriteCaps != 0 || m.OpenFlags&oAccMode != 0)
+}
+
+// Screen applies the rules that need no inode. It squashes the ids in m, and leaves write caps to
+// the requests that open a file.
+func (p *Policy) Screen(m *wire.Request) Verdict {
+	if !opens(m) {
+		m.Want &^= WriteCaps
+	}
+	if p.readOnly && (m.Op.Mutates() || m.Op == wire.OpAtime || opensForWriting(m)) {
+		return ReadOnly
+	}
+	if p.rootSquash {
+		m.UID, m.GID = wire.SquashID(m.UID), wire.SquashID(m.GID)
+		if needsPrivilege(m) {
+			return NotPermitted
+		}
+	}
+	return Allowed
+}
+
+// Exempt reports whether m is allowed on any inode. A lock on a file that has left the scope must
+// not stay for ever.
+func Exempt(m *wire.Request) bool {
+	return m.Op == wire.OpStatfs || m.Op == wire.OpSetlk && m.Lock.Type == wire.LockUnlock
+}
+
+// Check judges m by the inode m.Ino. If ancestor is set, the reply is about a directory above the
+// scope and must show AncestorStat.
+func (p *Policy) Check(m *wire.Request, in Inode) (v Verdict, ancestor bool) {
+	lookup := m.Op == wire.OpLookup
+	switch at := in.Position; {
+	case at == Gone, lookup && m.Name == "." && at < Root,
+		lookup && m.Name == ".." && at != p.Scope.Below():
+		return Stale, false
+	case p.Scope.Contains(at) && p.rootSquash:
+		return checkSquashed(m, in), false
+	case p.Scope.Contains(at):
+		return Allowed, false
+	case at < Root:
+	case m.Op == wire.OpGetattr, lookup && m.Name == ".":
+		return Allowed, true
+	case lookup && p.Scope.Child(at, m.Name) != Outside:
+		return Allowed, !p.Scope.Contains(at + 1)
+	}
+	return Denied, false
+}
+
+// Second returns the other inode that m names by number, if there is one.
+func Second(m *wire.Request) (wire.Ino, bool) {
+	if m.Op == wire.OpRename {
+		return m.NewDir, true
+	}
+	return m.Other, m.Op == wire.OpLink
+}
+
+// CheckSecond judges m by the inode that Second names.
+func (p *Policy) CheckSecond(m *wire.Request, in Inode) Verdict {
+	switch {
+	case in.Position == Gone:
+		return Stale
+	case !p.Scope.Contains(in.Position):
+		return Denied
+	case p.rootSquash && m.Op == wire.OpRename:
+		return in.require(write | search)
+	}
+	return Allowed
+}
+
+// MayWrite reports whether the key may change the contents of an inode in its scope.
+func (p *Policy) MayWrite(in Inode) bool {
+	return !p.readOnly && (!p.rootSquash || in.require(write) == Allowed)
+}
+
+// AncestorStat is all that a key sees of an inode above its scope. It comes without a cap.
+func AncestorStat(ino wire.Ino, mode uint32) *wire.InodeStat {
+	return &wire.InodeStat{Ino: ino, Valid: wire.MaskAll, Attr: wire.Attr{Mode: mode&modeType | 0o111, Nlink: 1}}
+}

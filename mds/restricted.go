@@ -1,0 +1,186 @@
+package mds
+
+import (
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/confine"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// The points at which a rank applies the policy of a restricted key: requests, cap updates, and
+// what a client claims after a failover or a migration.
+
+// requestAccess is what the checks of one request have found.
+type requestAccess struct {
+	found    [2]*confine.Inode // the inodes that it names, if the cache did not tell
+	finding  bool
+	ancestor bool // its reply is about a directory above the key's path
+}
+
+// identify gives s the policy of its key. The journal need not store it: only that key can reach
+// the session (wire.Identity.Bind).
+func (r *Rank) identify(s *session, id *wire.Identity) {
+	if s != nil && s.policy == nil && id.Restricted() {
+		s.policy = confine.For(id)
+		r.scopes.inUse = r.scopes.inUse || s.policy.HasPath()
+	}
+}
+
+// plan runs the plan of q's operation between the checks of its key. They are repeated after every
+// wait, until q becomes a transaction of several ranks.
+func (r *Rank) plan(q *request) errno {
+	policy := q.sess.policy
+	if policy == nil || q.pact != nil {
+		return q.op.plan(r, q)
+	}
+	if e := r.authorise(q, policy); e != ok {
+		return e
+	}
+	if e := q.op.plan(r, q); e != ok || q.pact != nil {
+		return e
+	}
+	if e := q.authoriseEntry(q.dn, q.in); e != ok {
+		return e
+	}
+	return q.authoriseEntry(q.dn2, q.in2)
+}
+
+func (r *Rank) authorise(q *request, policy *confine.Policy) errno {
+	if v := policy.Screen(q.Request); v != confine.Allowed || confine.Exempt(q.Request) {
+		return errno(v)
+	}
+	if _, e := r.inodeOf(q, q.Ino); e != ok {
+		return e
+	}
+	in, e := r.namedInode(q, 0, q.Ino)
+	if e != ok {
+		return e
+	}
+	r.unpinLast(q)
+	v, ancestor := policy.Check(q.Request, in)
+	if q.access.ancestor = ancestor; ancestor {
+		q.Mask = 0 // it recalls nobody's caps
+	}
+	second, has := confine.Second(q.Request)
+	if v != confine.Allowed || !has {
+		return errno(v)
+	}
+	if in, e = r.namedInode(q, 1, second); e != ok {
+		return e
+	}
+	return errno(policy.CheckSecond(q.Request, in))
+}
+
+func (q *request) authoriseEntry(dn *dentry, in *inode) errno {
+	if dn == nil || in == nil {
+		return ok
+	}
+	return errno(q.sess.policy.CheckEntry(q.Request, dn.up().facts(confine.Unknown), in.facts(confine.Unknown)))
+}
+
+// namedInode describes the first or second inode of q, which waits if the cache does not tell.
+func (r *Rank) namedInode(q *request, slot int, ino wire.Ino) (confine.Inode, errno) {
+	scope, found := q.sess.policy.Scope, q.access.found[slot]
+	if in := r.inodes[ino]; in != nil && !in.stub {
+		if at, _ := r.scopes.cached(scope, in); at != confine.Unknown {
+			return in.facts(at), ok
+		}
+		if found != nil {
+			return in.facts(found.Position), ok
+		}
+	}
+	if found != nil {
+		return *found, ok
+	}
+	if !q.access.finding {
+		q.access.finding = true
+		id := q.set.Owner.Req
+		waits := func() bool { return q.alive && q.set.Owner.Req == id }
+		r.scopes.find(scope, ino, waits, func(in confine.Inode) {
+			if waits() {
+				q.access.found[slot], q.access.finding = &in, false
+				r.again(q)
+			}
+		})
+	}
+	return confine.Inode{}, r.parkFree(q, whyAbove)
+}
+
+// inScope reports whether the cache shows in to lie within the path of s.
+func (r *Rank) inScope(s *session, in *inode) bool {
+	if !s.policy.HasPath() {
+		return true
+	}
+	at, _ := r.scopes.cached(s.policy.Scope, in)
+	return s.policy.Scope.Contains(at)
+}
+
+// leftScope reports whether the cache shows in to lie outside the path of s.
+func (r *Rank) leftScope(s *session, in *inode) bool {
+	if !s.policy.HasPath() {
+		return false
+	}
+	at, _ := r.scopes.cached(s.policy.Scope, in)
+	return at != confine.Unknown && !s.policy.Scope.Contains(at)
+}
+
+// permittedCaps removes from want what s may not acquire on in. If only other ranks know the
+// position, a cap shows that it was checked before.
+func (r *Rank) permittedCaps(s *session, in *inode, want caps.Bits) caps.Bits {
+	if s.policy == nil || want == 0 {
+		return want
+	}
+	at, _ := r.scopes.cached(s.policy.Scope, in)
+	switch {
+	case !s.policy.Scope.Contains(at) && (at != confine.Unknown || in.ledger.Get(s.client()) == nil):
+		return 0
+	case !s.policy.MayWrite(in.facts(at)):
+		return want &^ confine.WriteCaps
+	}
+	return want
+}
+
+// mayReplayFlush checks a flush that no cap covers. A write range proves that s had one.
+func (r *Rank) mayReplayFlush(s *session, in *inode) bool {
+	return s.policy == nil || in.isReg() && (in.rangeRec(s) != 0 || r.permittedCaps(s, in, caps.FileWr) != 0)
+}
+
+// withinScope wraps the callback of a search for an inode on which s claims a cap or a lock. An
+// inode outside its path is reported as missing.
+func (r *Rank) withinScope(s *session, done func(place)) func(place) {
+	if !s.policy.HasPath() {
+		return done
+	}
+	return func(p place) {
+		if p.in == nil {
+			done(p)
+			return
+		}
+		p.in.pins++
+		r.scopes.find(s.policy.Scope, p.in.ino(), func() bool { return s.state != sessDead }, func(in confine.Inode) {
+			if s.policy.Scope.Contains(in.Position) {
+				done(p)
+			} else {
+				done(place{rank: wire.NoRank})
+			}
+			r.unpinInode(p.in)
+		})
+	}
+}
+
+// checkGivenIno lets a replayed create keep its inode number only if no inode has it. A restricted
+// key could otherwise take over a file that is not in the cache. The reconnect phase waits for it.
+func (r *Rank) checkGivenIno(s *session, m *wire.Request) {
+	ino := m.GivenIno
+	if s.policy == nil || ino == 0 {
+		return
+	}
+	m.GivenIno = 0
+	s.live.parts++
+	r.locate(ino, 0, func(p place) {
+		if p == (place{rank: wire.NoRank}) {
+			m.GivenIno = ino
+		}
+		s.live.parts--
+		r.maybeReconnected()
+	})
+}

@@ -1,0 +1,258 @@
+package mds
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/capstan-fs/capstan/mds/internal/confine"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// scopeFinder finds where an inode lies relative to the path of a key. The cache and the replicas
+// of ancestors usually tell. Otherwise it asks other ranks, which answer from their reconnect phase
+// on, so ranks that recover together do not wait for each other.
+type scopeFinder struct {
+	r        *Rank
+	inUse    bool // a key with a path has had a session here
+	queries  confine.Queries
+	retries  []func()
+	retryAt  int64
+	giveUp   int64    // when a recovering rank stops waiting for other ranks; 0: it has not waited
+	names    []string // scratch
+	changing bool     // the last walk met an inode of a prepared transaction
+}
+
+const (
+	scopeRetryNs    = 20e6
+	scopeRecoveryNs = 10e9
+	scopeMisses     = 3 // the index may lag behind an inode that moves
+)
+
+// scopesXattr is a hidden xattr of an unlinked inode: the paths whose keys may still use it,
+// separated by NUL. It is stored so that the rank's successor can check reconnecting clients.
+const scopesXattr = hiddenXattrs + "unlinked.scopes"
+
+func (in *inode) facts(at confine.Position) confine.Inode {
+	_, acl := in.xattr(xattrACLAccess)
+	return confine.Inode{Position: at, Mode: in.rec.Mode, UID: in.rec.UID, GID: in.rec.GID, HasACL: acl}
+}
+
+// scopeGap is the first ancestor of which this rank knows too little.
+type scopeGap struct {
+	dir      wire.Ino
+	names    []string // from the inode up to dir
+	changing bool
+}
+
+// cached is the position of in as far as the cache tells. If that is Unknown, the gaps decide.
+func (f *scopeFinder) cached(scope confine.Scope, in *inode) (confine.Position, []scopeGap) {
+	if len(scope) == 0 {
+		return scope.Below(), nil
+	}
+	f.changing = f.r.promised[in] > 0
+	at, gaps := f.walkLinks(scope, in)
+	return unlessChanging(at, f.changing), gaps
+}
+
+// unlessChanging defers a refusal. Another rank may have acknowledged a link or a rename into the
+// scope, of whose commit this rank has yet to hear.
+func unlessChanging(at confine.Position, changing bool) confine.Position {
+	if changing && at < confine.Root {
+		return confine.Unknown
+	}
+	return at
+}
+
+// walkLinks places a file with several links in the scope if one of them lies there.
+func (f *scopeFinder) walkLinks(scope confine.Scope, in *inode) (confine.Position, []scopeGap) {
+	if len(in.rec.Backs) == 0 || in.isDir() || in.isStray() {
+		f.names = f.names[:0]
+		return f.walk(scope, in.ino(), nil)
+	}
+	var gaps []scopeGap
+	for link := range in.rec.allBacks() {
+		var at confine.Position
+		f.names = append(f.names[:0], link.Name)
+		if at, gaps = f.walk(scope, link.Dir, gaps); scope.Contains(at) {
+			return at, nil
+		}
+	}
+	if len(gaps) > 0 {
+		return confine.Unknown, gaps
+	}
+	return confine.Outside, nil
+}
+
+// walk adds the names from ino up to the root to f.names and matches them, or appends a gap.
+func (f *scopeFinder) walk(scope confine.Scope, ino wire.Ino, gaps []scopeGap) (confine.Position, []scopeGap) {
+	r := f.r
+	// What is known of several ranks is of different moments and may form a cycle.
+	for steps := len(r.inodes) + len(r.replicas); ino != wire.RootIno; steps-- {
+		in, m := r.inodes[ino], r.moves[ino]
+		f.changing = f.changing || r.promised[in] > 0
+		switch {
+		case steps < 0:
+			return confine.Unknown, gaps
+		case ino < wire.FirstFreeIno:
+			return confine.Gone, gaps
+		case m != nil && m.Taken() && f.gaveUp():
+			return scope.Descend(scope.Locate(m.Path), f.names), gaps
+		case m != nil && m.Taken():
+			if ino = m.Parent; !m.ofPart() {
+				f.names = append(f.names, m.Name)
+			}
+		case in == nil || in.stub || in.home == nil:
+			c := r.replicas[ino]
+			if c == nil || !c.readable() {
+				return confine.Unknown, append(gaps, scopeGap{ino, slices.Clone(f.names), f.changing})
+			}
+			ino, f.names = c.v.Up, append(f.names, c.v.Name)
+		case in.partUnited() != nil:
+			ino = in.partUnited().ino()
+		case in.isStray():
+			return unlinkedPosition(scope, in), gaps
+		default:
+			ino, f.names = in.parent().ino(), append(f.names, in.home.name)
+		}
+	}
+	return scope.Descend(confine.Root, f.names), gaps
+}
+
+// gaveUp reports whether recovery has waited too long for another rank. It then goes by the paths
+// that its subtrees had when they were imported.
+func (f *scopeFinder) gaveUp() bool {
+	return f.r.state < stateActive && f.giveUp != 0 && f.r.now >= f.giveUp
+}
+
+// find calls done, perhaps at once, with an inode of any rank. It keeps trying while wanted is true.
+func (f *scopeFinder) find(scope confine.Scope, ino wire.Ino, wanted func() bool, done func(confine.Inode)) {
+	misses := 0
+	var try func()
+	try = func() {
+		last := f.gaveUp()
+		f.findOnce(scope, ino, 0, func(in confine.Inode) {
+			if in.Position == confine.Gone {
+				misses++
+			}
+			again := in.Position == confine.Unknown || in.Position == confine.Gone && misses < scopeMisses
+			if !again || last || !wanted() {
+				done(in)
+				return
+			}
+			if in.Position == confine.Unknown {
+				f.giveUp = soonest(f.giveUp, f.r.now+scopeRecoveryNs)
+			}
+			f.retries, f.retryAt = append(f.retries, try), soonest(f.retryAt, f.r.now+scopeRetryNs)
+		})
+	}
+	try()
+}
+
+func (f *scopeFinder) findOnce(scope confine.Scope, ino wire.Ino, hops uint32, done func(confine.Inode)) {
+	r := f.r
+	r.locate(ino, 0, func(p place) {
+		switch {
+		case p.m != nil:
+			done(confine.Inode{Position: confine.Unknown})
+		case hops > maxAscents, p.in == nil && (p.rank == wire.NoRank || p.rank == r.cfg.Rank):
+			done(confine.Inode{Position: confine.Gone})
+		case p.in != nil:
+			at, gaps := f.cached(scope, p.in)
+			f.closeGaps(scope, p.in.facts(at), gaps, hops, done)
+		default:
+			question := confine.Question{To: p.rank, Query: wire.ScopeQuery{Ino: ino, Path: scope.String(), Hops: hops + 1}}
+			if r.fsmap != nil && !r.fsmap.Wanted(p.rank) {
+				question.To = 0 // it inherits from a rank that has stopped
+			}
+			if question.To == r.cfg.Rank {
+				done(confine.Inode{Position: confine.Gone})
+			} else if m := f.queries.Ask(question, r.cfg.Epoch, r.now, done); m != nil {
+				r.tellPeer(question.To, 0, m)
+			}
+		}
+	})
+}
+
+// closeGaps completes the position of in. It stops at the first link that lies in the scope.
+func (f *scopeFinder) closeGaps(scope confine.Scope, in confine.Inode, gaps []scopeGap, hops uint32, done func(confine.Inode)) {
+	if len(gaps) == 0 {
+		done(in)
+		return
+	}
+	f.findOnce(scope, gaps[0].dir, hops+1, func(dir confine.Inode) {
+		in.Position = scope.Descend(dir.Position, gaps[0].names)
+		if len(gaps) == 1 {
+			in.Position = unlessChanging(in.Position, gaps[0].changing)
+		}
+		if scope.Contains(in.Position) || in.Position == confine.Unknown {
+			done(in)
+			return
+		}
+		f.closeGaps(scope, in, gaps[1:], hops, done)
+	})
+}
+
+// fromPeer reports whether ev was a query or its reply. A query that comes too early is repeated.
+func (f *scopeFinder) fromPeer(ev *Event) bool {
+	switch m := ev.Msg.(type) {
+	case *wire.ScopeReply:
+		f.queries.Answer(m)
+	case *wire.ScopeQuery:
+		if from := ev.Rank; f.r.jw != nil && f.r.state >= stateReconnect {
+			f.findOnce(confine.ParseScope(m.Path), m.Ino, m.Hops, func(in confine.Inode) { f.r.tellPeer(from, 0, in.Reply(m.ID)) })
+		}
+	default:
+		return false
+	}
+	return true
+}
+
+func (f *scopeFinder) due() int64 { return soonest(f.retryAt, f.queries.Due()) }
+
+func (f *scopeFinder) tick() {
+	f.queries.Expire(f.r.now)
+	if f.r.now < f.retryAt {
+		return
+	}
+	retries := f.retries
+	f.retries, f.retryAt = nil, 0
+	for _, try := range retries {
+		try()
+	}
+}
+
+// unlinked records who may still use in, which has lost its last name: the keys that hold caps on
+// it. After an import its users may have none yet, so the path of dir counts too. dir may be nil.
+func (f *scopeFinder) unlinked(in, dir *inode) {
+	var paths []string
+	if f.inUse {
+		for _, rec := range in.ledger.All() {
+			if s := f.r.capOwner(rec); s != nil && s.policy.HasPath() {
+				paths = append(paths, s.policy.Scope.String())
+			}
+		}
+		if dir != nil && f.r.now < f.r.strays.guests {
+			paths = append(paths, f.r.pathOf(dir))
+		}
+	}
+	slices.Sort(paths)
+	in.setScopes(slices.Compact(paths)...)
+}
+
+func (in *inode) setScopes(paths ...string) {
+	if len(paths) > 0 {
+		in.rec.Xattrs = setXattr(in.rec.Xattrs, scopesXattr, []byte(strings.Join(paths, "\x00")))
+	} else if _, has := in.xattr(scopesXattr); has {
+		in.rec.Xattrs = dropXattr(in.rec.Xattrs, scopesXattr)
+	}
+}
+
+func unlinkedPosition(scope confine.Scope, in *inode) confine.Position {
+	paths, _ := in.xattr(scopesXattr)
+	for path := range strings.SplitSeq(string(paths), "\x00") {
+		if scope.Contains(scope.Locate(path)) {
+			return scope.Below()
+		}
+	}
+	return confine.Gone
+}

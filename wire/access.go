@@ -1,0 +1,75 @@
+package wire
+
+// Messages that enforce what a key may do.
+const (
+	TRefusal    Type = BaseCommon + 34
+	TScopeQuery Type = BasePeer + 0xe0
+	TScopeReply Type = BasePeer + 0xe1
+)
+
+func init() {
+	Register[Refusal]()
+	Register[ScopeQuery]()
+	Register[ScopeReply]()
+}
+
+// Refusal answers a message that its sender may not send, if no reply of its own can say so.
+type Refusal struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Reason   string
+}
+
+// ScopeQuery asks a rank where an inode lies relative to the path of a key.
+type ScopeQuery struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	ID       uint64
+	Ino      Ino
+	Path     string
+	Hops     uint32 // ranks that were asked on the way here
+}
+
+// ScopeReply answers ScopeQuery.
+type ScopeReply struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	ID       uint64
+	Position int32 // see confine.Position
+	Mode     uint32
+	UID, GID uint32
+	HasACL   bool
+}
+
+// WireType implements Message.
+func (*Refusal) WireType() Type { return TRefusal }
+
+// WireType implements Message.
+func (*ScopeQuery) WireType() Type { return TScopeQuery }
+
+// WireType implements Message.
+func (*ScopeReply) WireType() Type { return TScopeReply }
+
+// Restricted reports whether the key has a path, is read-only or squashes root. id may be nil.
+func (id *Identity) Restricted() bool {
+	return id != nil && (id.Path != "" || id.ReadOnly || id.RootSquash)
+}
+
+// Bind returns the instance with the key's id in the top 24 bits of its nonce. Daemons accept only
+// such instances from a client key, so no key can use the sessions of another, and no daemon has
+// to remember who opened them. id may be nil.
+func (id *Identity) Bind(i Instance) Instance {
+	const randomBits = 40
+	if id != nil {
+		i.Nonce = uint64(id.Key)<<randomBits | i.Nonce&(1<<randomBits-1)
+	}
+	return i
+}
+
+// Nobody is the user and the group as which a squashed root acts.
+const Nobody = 65534
+
+// SquashID maps the user or group id of root to Nobody.
+func SquashID(id uint32) uint32 {
+	if id == 0 {
+		return Nobody
+	}
+	return id
+}
