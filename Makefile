@@ -110,7 +110,10 @@ sim: ## OSDs and monitors (200 000 runs), ranks and clients under faults, from s
 	CAPSTAN_SIM_LONG=1 $(if $(SEEDS),CAPSTAN_SIM_SEEDS=$(SEEDS)) $(if $(FROM),CAPSTAN_SIM_FROM=$(FROM)) $(GO) test -vet=off -count=1 -v -timeout 0 $(SIM) | \
 	  awk '/^=== /{next} {print} /TOTAL|^(ok|FAIL|--- FAIL)/{all=all "\n" $$0} END{print all}'
 
-.PHONY: sim-seeds
+.PHONY: sim-seeds sim-digests
+sim-digests: ## a digest of all effects of all ranks for each seed of sim/mdsim; SEEDS=n FROM=n for others
+	@CAPSTAN_SIM_DIGESTS=$(or $(SEEDS),45) CAPSTAN_SIM_FROM=$(FROM) $(GO) test -vet=off -count=1 -v -run TestPrintDigests ./sim/mdsim
+
 sim-seeds: ## find and record a new seed for each seeded bug of sim/mdsim that its seed has stopped catching
 	CAPSTAN_SIM_PIN=1 CAPSTAN_SIM_SEEDS=5000 $(GO) test -vet=off -count=1 -timeout 0 -run TestSeededFaultsAreCaught ./sim/mdsim
 

@@ -199,6 +199,7 @@ func (d *daemon) step(ev mds.Event) {
 	life := d.life
 	before := d.core.Freezes().Pieces
 	eff := d.core.Step(ev)
+	w.traceEffects(d.rank, eff)
 	if w.res.Steps%16 == 0 {
 		w.judgeReplicas(d)
 	}

@@ -2,6 +2,7 @@ package mdsim
 
 import (
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"runtime/debug"
 	"slices"
@@ -23,7 +24,8 @@ type Options struct {
 	NoLease bool      // daemons answer whether their lease holds or not (rule LS)
 	Walk    bool      // the ranks walk their own invariants after every step: several times slower
 	Verbose func(format string, args ...any)
-	Result  *Result // filled in when not nil
+	Result  *Result   // filled in when not nil
+	Trace   io.Writer // gets every effect of every rank when not nil
 }
 
 const (
