@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -37,7 +38,10 @@ func TestNewChangesWaitForTheLastMonitor(t *testing.T) {
 	must(t, syscall.Kill(pid, syscall.SIGKILL))
 	c.Start()
 	saysEventually(t, c, []string{"3 of 3"}, "status")
-	c.Must("mon", "rm", "b")
+	within(t, 60, "the removal of mon.b", func() bool {
+		out, err := c.Run("mon", "rm", "b")
+		return err == nil || strings.Contains(out, `no monitor "b"`) // a retry after a change of leader
+	})
 	must(t, durable(old, "f", []byte("still served")))
 	within(t, 20, "format 2 for mon.c", func() bool {
 		meta, err := os.ReadFile(filepath.Join(c.Dir, "mon.c", "capstan.meta"))

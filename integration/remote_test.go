@@ -124,6 +124,15 @@ func TestMountsOfOtherClustersAreNotAsked(t *testing.T) {
 	}
 }
 
+func TestServerMetricsReachAnotherHost(t *testing.T) {
+	lan := harness.NewLAN(t)
+	server, scraper := lan.Add("solo"), lan.Add("scraper")
+	server.Must("capstan init --advertise 10.0.0.1" + serverDir)
+	server.Must("capstan server --osd-size 1g --metrics-listen :9283" + serverDir + " &")
+	awaitOutput(t, scraper, `bash -c 'exec 3<>/dev/tcp/10.0.0.1/9283 && printf "GET /metrics HTTP/1.0\r\n\r\n" >&3 && grep ^capstan_up <&3'`,
+		`mds.solo.* 1\n.*mon.solo.* 1\n.*osd.0.* 1\n`)
+}
+
 func TestHangupReopensLogs(t *testing.T) {
 	c := harness.Up(t, harness.Args("--osds", "1"))
 	mountLog := filepath.Join(t.TempDir(), "mount.log")
