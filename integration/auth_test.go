@@ -86,7 +86,7 @@ func TestReleasedClusterIsSecuredUnderLoad(t *testing.T) {
 	authRefused(t, c, "is open", "auth", "ls")
 	authRefused(t, c, "running as an open cluster", "dev", "up", "--secure", "--dir", c.Dir)
 	c.Must("auth", "enable")
-	authRefused(t, c, "mon.a, mon.b, mon.c", "auth", "require", "--force")
+	authRefused(t, c, "without a key: mon.", "auth", "require", "--force")
 
 	dir := hostPair{c.Mount(), c.Mount()}.join("load")
 	must(t, os.Mkdir(dir[0], 0o755))

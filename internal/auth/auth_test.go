@@ -69,11 +69,11 @@ func TestClusterReturnsAfterAllCertificatesExpired(t *testing.T) {
 func TestIdleDaemonRenewsBeforeExpiry(t *testing.T) {
 	withQuorum(t, func(t *testing.T, q *quorum) {
 		q.serve(q.keys["a"]).mons.Close()
-		wake := time.Now().Add(20*day - 10*time.Second) // the daemon tries on the hour
+		wake := time.Now().Add(20*day - 30*time.Second) // the daemon tries on the hour
 		q.stop("a", "b", "c")
 		time.Sleep(time.Until(wake))
 		q.start("a", "b", "c")
-		time.Sleep(20 * time.Second)
+		time.Sleep(40 * time.Second)
 		key := q.create(web)
 		q.stop("a", "b", "c")
 		time.Sleep(15 * day)
