@@ -53,6 +53,11 @@ func (n *Network) Listen(addr string) (net.Listener, error) {
 	l := &listener{Listener: inner, n: n, results: make(chan acceptResult),
 		refusals: n.log.Sample(&zerolog.BurstSampler{Burst: 10, Period: time.Minute})}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
+	if n.trust.allowsPlain() && !n.daemonsOnly {
+		context.AfterFunc(n.trust.plain.ctx, func() {
+			n.log.Warn().Msg("the cluster requires keys: run `capstan auth require` on this host, if auth_optional is still set in its configuration")
+		})
+	}
 	go l.acceptLoop()
 	go l.keepRenewed()
 	return l, nil

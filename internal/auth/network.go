@@ -106,8 +106,8 @@ func (n *Network) ObserveMaps(keys *wire.KeyMap, mons *clustermap.MonMap) {
 	if mons != nil {
 		n.own.setMons(mons.Mons)
 	}
-	if keys != nil && n.trust.update(keys) && IdentityOf(n).Role == wire.RoleDaemon {
-		n.log.Warn().Msg("the cluster requires keys: run `capstan auth require` on this host, if auth_optional is still set in its configuration")
+	if keys != nil {
+		n.trust.update(keys)
 	}
 }
 

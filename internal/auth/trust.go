@@ -52,12 +52,12 @@ func (t *trust) required() bool {
 	return t.keys.Required
 }
 
-// update applies a key map if it is newer, and reports whether it ended plain connections.
-func (t *trust) update(keys *wire.KeyMap) (endedPlain bool) {
+// update applies a key map if it is newer.
+func (t *trust) update(keys *wire.KeyMap) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if keys.Epoch <= t.keys.Epoch {
-		return false
+		return
 	}
 	if t.keys.Epoch == 0 {
 		defer close(t.known)
@@ -69,11 +69,9 @@ func (t *trust) update(keys *wire.KeyMap) (endedPlain bool) {
 			delete(t.grants, id)
 		}
 	}
-	if !keys.Required || !t.allowsPlain() {
-		return false
+	if keys.Required {
+		t.endPlain()
 	}
-	t.endPlain()
-	return true
 }
 
 // validity returns a context that ends when the key is revoked.
