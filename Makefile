@@ -31,12 +31,22 @@ build:
 	$(GO) build -o bin/capstan ./cmd/capstan
 
 PREFIX ?= /usr/local
-.PHONY: install
-install: build ## the program in PREFIX/bin, and the helper of mount(8) in /sbin
+SBINDIR ?= /sbin
+.PHONY: install package package-test
+install: build ## the program, units, man pages and completions in PREFIX, and the helper of mount(8) in SBINDIR
 	install -D -m 755 bin/capstan $(DESTDIR)$(PREFIX)/bin/capstan
-	install -d $(DESTDIR)/sbin
-	ln -sf $(PREFIX)/bin/capstan $(DESTDIR)/sbin/mount.fuse.capstan
-	ln -sf $(PREFIX)/bin/capstan $(DESTDIR)/sbin/mount.capstan
+	install -d $(DESTDIR)$(SBINDIR)
+	ln -sf $(PREFIX)/bin/capstan $(DESTDIR)$(SBINDIR)/mount.fuse.capstan
+	ln -sf $(PREFIX)/bin/capstan $(DESTDIR)$(SBINDIR)/mount.capstan
+	deploy/stage.sh bin/capstan "$(PREFIX)" "$(DESTDIR)"
+
+ARCHES ?= amd64 arm64
+package: ## static binaries, .deb and .rpm in dist/
+	deploy/package/build.sh $(ARCHES)
+
+package-test: ARCHES = $(shell $(GO) env GOHOSTARCH)
+package-test: package test-binaries ## the unpacked packages and make install each run a cluster
+	CAPSTAN_DIST=$(CURDIR)/dist .ci/integration '^TestPackages'
 
 test: unit integration ## everything due on every change
 

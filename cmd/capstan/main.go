@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"runtime/debug"
 	"strings"
 	"syscall"
 
@@ -73,7 +72,7 @@ func root() *cobra.Command {
 		fs, authCmd(), monWords("blocklist", "Manage fenced clients and daemons", blocklistWords))
 	group("see", "Inspect a cluster:", statusCmd(), healthCmd(), sessionsCmd(), capsCmd(), locksCmd(), whyCmd(), balanceCmd(), traceCmd(), daemonCmd(), metricsCmd(), versionsCmd(), configCmd(), versionCmd())
 	group("check", "Check a file system:", fsckCmd(), lockcertCmd())
-	cmd.AddCommand(lockcertWorkerCmd())
+	cmd.AddCommand(lockcertWorkerCmd(), manPagesCmd())
 	explainArgs(cmd)
 	setUpHelp(cmd)
 	return cmd
@@ -161,27 +160,6 @@ func later(cmd *cobra.Command, name string, only int, what string) {
 		}
 		return nil
 	}
-}
-
-func versionCmd() *cobra.Command {
-	return &cobra.Command{Use: "version", Short: "Print the version", Args: cobra.NoArgs,
-		Run: func(cmd *cobra.Command, _ []string) {
-			version, revision, modified := "unreleased", "unknown", ""
-			if bi, ok := debug.ReadBuildInfo(); ok {
-				if bi.Main.Version != "" && bi.Main.Version != "(devel)" {
-					version = bi.Main.Version
-				}
-				for _, s := range bi.Settings {
-					switch {
-					case s.Key == "vcs.revision":
-						revision = s.Value
-					case s.Key == "vcs.modified" && s.Value == "true":
-						modified = ", changed"
-					}
-				}
-			}
-			fmt.Fprintf(cmd.OutOrStdout(), "capstan %s (revision %s%s), data format %d\n", version, revision, modified, cluster.Format)
-		}}
 }
 
 func configCmd() *cobra.Command {
