@@ -93,6 +93,6 @@ func timeOpen(b *testing.B, dir string, prepare func()) {
 		runtime.GC()
 		runtime.ReadMemStats(&m)
 		b.ReportMetric(float64(m.HeapAlloc>>20), "heap-MiB")
-		noError(b, s.Close())
+		noError(b, errors.Join(s.audit.finish(), s.Close()))
 	}
 }

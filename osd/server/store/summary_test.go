@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/capstan-fs/capstan/internal/crashdisk"
+	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/osd/server/store/storetest"
 )
 
@@ -204,4 +205,26 @@ func TestFirstSummarySurvivesACrashAtEveryStep(t *testing.T) {
 			return
 		}
 	}
+}
+
+// Full and empty groups have a count but no bitmap.
+func TestGroupsFillAndEmpty(t *testing.T) {
+	dir, o := t.TempDir(), Options{Create: true, inlineAudit: -1}
+	s := mustOpen(t, dir, o)
+	refs := make([]ref, 3*groupBlocks)
+	for i := range refs {
+		refs[i].phys = uint64(i + 1)
+	}
+	s.mu.Lock()
+	err := s.replay(&plan{t: put("large", 1, 0, nil), ops: []op{{kind: opBlocks, refs: refs}}, ends: []int{1}})
+	s.mu.Unlock()
+	noError(t, err)
+	for _, tx := range []*osd.Txn{put("small", 2, 0, fill(9, 's')), put("large", 3, 100<<20, fill(8192, 'l')), del("large", 4)} {
+		noError(t, errors.Join(storetest.Do(s, tx), s.Close()))
+		if s = mustOpen(t, dir, o); s.rebuilt {
+			t.Error("the summary was rebuilt")
+		}
+		noError(t, errors.Join(s.audit.finish(), s.verify()))
+	}
+	noError(t, s.Close())
 }
