@@ -45,13 +45,22 @@ func TestRestrictedKeys(t *testing.T) {
 	t.Run("path", func(t *testing.T) {
 		key := createKey(c, "tenant", "--path", "/home/a")
 		authRefused(t, c, "is limited to /home/a", "mount", "--conf", key, "--subdir", "/home/ab", c.Point())
-		mnt := c.Mount("--conf", key)
+		mnt := c.Mount("--conf", key, "--caps-wanted-delay", "100ms")
 		shellIn(t, mnt, "", "grep -q hello f; ln f far/l; mkdir d; mv d far; df .; ls -lR; echo x > leaves/f")
 		expectErrno(t, "pin", syscall.Setxattr(mnt, "ceph.dir.pin", []byte("1"), 0), syscall.EPERM)
 
 		left, err := os.Open(filepath.Join(mnt, "leaves"))
 		must(t, err)
+		file, err := os.OpenFile(filepath.Join(mnt, "leaves/f"), os.O_WRONLY, 0)
+		must(t, err)
 		shellIn(t, admin, "", "mv home/a/leaves home")
+		within(t, 60, "an open file that has left is refused its next cap", func() bool {
+			time.Sleep(time.Second) // idle for long enough that the mount stops wanting its caps
+			shellIn(t, admin, "", "echo y > home/leaves/f")
+			_, err := file.WriteString("z")
+			return errors.Is(err, syscall.EACCES)
+		})
+		must(t, file.Close())
 		expectErrno(t, "mkdir in a directory that has left", syscall.Mkdirat(int(left.Fd()), "d", 0o755), syscall.EACCES)
 		must(t, left.Close())
 
