@@ -19,6 +19,7 @@ func TestClientsThatSayAnything(t *testing.T) {
 	if testing.Short() {
 		seeds = 8
 	}
+	t.Run("replayed create of an existing file", func(t *testing.T) { sayAnything(t, 38, steps) })
 	for seed := int64(1); seed <= seeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { sayAnything(t, seed, steps) })
 	}

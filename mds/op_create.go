@@ -74,7 +74,7 @@ var opCreate = opDesc{
 					q.restOn(&q.in.rest)
 					return ePERM
 				}
-				if !r.mayOpen(q.in, q.sess, q.Want) {
+				if !q.replay && !r.mayOpen(q.in, q.sess, q.Want) { // a replay gets no caps, and the whole rank waits for it
 					return r.parkOpen(q)
 				}
 				r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, q.in, wire.MaskAll), Lease: r.leaseFor(dn, q.sess), Existed: true})
