@@ -158,6 +158,7 @@ func TestRoles(t *testing.T) {
 
 	t.Run("commands", func(t *testing.T) {
 		c.Must("status", "--conf", webKey)
+		authRefused(t, c, "role admin", "fsck", "--conf", webKey)
 		authRefused(t, c, `client key "web" may not`, "pool", "set", "data", "size", "1", "--conf", webKey)
 		for _, line := range []string{"auth ls", "auth revoke admin", "blocklist add client.1/1", "osd out 0", "mon rm a", "status x", ""} {
 			if !web.refusals(t, "mon", rawMonCommand(t, line))[0] {

@@ -24,7 +24,7 @@ func (w *authWatch) dialled(err error, monitors int) {
 	if err == nil {
 		w.failures = 0
 	}
-	if !msgr.AuthFailed(err) {
+	if !msgr.AuthFailed(err) && !errors.Is(err, msgr.ErrRefused) {
 		return
 	}
 	if w.failures++; w.failures >= monitors || errors.Is(err, msgr.ErrDenied) {

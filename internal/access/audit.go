@@ -95,7 +95,7 @@ func describe(m wire.Message) string {
 	case *wire.MonCommand:
 		return clip(monCommandLine(m))
 	case *wire.AdminCommand:
-		return clip(strings.TrimSpace(m.Cmd + " " + string(m.Args)))
+		return clip(strings.TrimSpace(m.Cmd + " " + strings.TrimPrefix(string(m.Args), "null")))
 	case *wire.PGScrub:
 		return fmt.Sprintf("scrub %v deep=%t repair=%t", m.PG, m.Deep, m.Repair)
 	case *wire.OSDOp:

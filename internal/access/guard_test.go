@@ -14,6 +14,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -94,6 +95,11 @@ func TestConnectionLimits(t *testing.T) {
 		first := s.connect(web)
 		s.connect(web)
 		refused(web, `key "web" has reached its limit of 2`)
+		s.next <- web
+		self := msgr.Peer{Instance: wire.Instance{Kind: wire.KindTool}}
+		if _, err := monc.Dial(t.Context(), monc.Config{Net: s.net, Addrs: []string{"mem:mds"}, Self: self}); !msgr.Refused(err) {
+			t.Errorf("a monitor's client does not give up with the refusal: %v", err)
+		}
 		s.connect(other)
 		refused(other, "limit of 3 client connections")
 		refused(nil, "limit of 3 client connections")

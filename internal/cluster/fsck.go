@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/fsck"
 	"github.com/capstan-fs/capstan/fsck/walk"
+	"github.com/capstan-fs/capstan/internal/auth"
 	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/objecter"
@@ -30,6 +31,9 @@ const fsckRank wire.Rank = 0
 // Fsck proves the tree of the rank from its objects. The rank may run, unless something is to be
 // written. Undone counts the changes that an undo put back; the report is nil then.
 func (e *Env) Fsck(ctx context.Context, opt FsckOptions) (rep *walk.Report, undone int, err error) {
+	if id := auth.IdentityOf(e.Net); id != nil && id.Role == wire.RoleClient { // refused reads would pass for damage
+		return nil, 0, fmt.Errorf("permission denied: fsck takes a key with the role admin, and %q is a client key", id.Name)
+	}
 	self := instance(wire.KindTool, 0)
 	m, err := e.dialMons(ctx, self)
 	if err != nil {

@@ -140,7 +140,7 @@ func (e *Env) dialMons(ctx context.Context, self wire.Instance) (*monc.Client, e
 	defer cancel()
 	m, err := monc.Dial(ctx, monc.Config{Net: e.Net, Addrs: e.monitors().Addrs(), OnMonMap: e.monitors().Remember,
 		Self: msgr.Peer{Instance: self, Cluster: e.Conf.Cluster}, Log: e.Log})
-	if errors.Is(err, msgr.ErrFeatures) || msgr.AuthFailed(err) {
+	if errors.Is(err, msgr.ErrFeatures) || errors.Is(err, msgr.ErrRefused) || msgr.AuthFailed(err) {
 		return nil, err
 	}
 	if errors.Is(err, monc.ErrNoLeader) {
