@@ -82,7 +82,7 @@ func TestOperateOverTheNetwork(t *testing.T) {
 		blocked(t, "sh", "-c", `for i in 1 2 3 4; do sleep 0.1; chmod 60$i "$0"; done`, b+dir+"/f")
 		return strings.Contains(c.Must("trace", "--for", "500ms", "--ino", dir+"/f", remote), `"daemon":"mds.`)
 	})
-	saysEventually(t, c, []string{"mds.b", "mon.a", "osd.0", b}, "versions", remote)
+	saysEventually(t, c, []string{"mds.b", strings.Fields(c.Must("version"))[1], "mon.a", "osd.0", b}, "versions", remote)
 
 	// The stopped mount has caps of rank 1, which a link from a directory of rank 0 needs.
 	mkdir(t, b+"/e")

@@ -18,6 +18,8 @@ var versionFile string
 
 func release() string { return strings.TrimSpace(versionFile) }
 
+func init() { cluster.Release = release() }
+
 func revision() string {
 	commit, modified := "unknown", ""
 	if info, ok := debug.ReadBuildInfo(); ok {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -86,13 +85,8 @@ func (e *Env) fetchMaps(ctx context.Context) adminc.Maps {
 	return adminc.Maps{OSD: m.OSDMap(), FS: m.FSMap(), Mons: m.MonMap().Mons}
 }
 
-// Release names the release of this program.
-func Release() string {
-	if info, ok := debug.ReadBuildInfo(); ok {
-		return info.Main.Version
-	}
-	return "unknown"
-}
+// Release is what daemons report to `capstan versions`. The program sets it at start-up.
+var Release = "unknown"
 
 // clusterID returns the UUID of the cluster that c talks to.
 func clusterID(c *adminc.Client) string {

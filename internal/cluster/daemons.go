@@ -124,7 +124,7 @@ func (e *Env) start(ctx context.Context, dir, role, name string, run func(d *Dae
 				"metrics": e.Metrics.Addr()}, nil
 		})
 		d.admin.Register("metrics", func(json.RawMessage) (any, error) { return metrics.Text(name, d.source) })
-		d.admin.Register("version", func(json.RawMessage) (any, error) { return Release(), nil })
+		d.admin.Register("version", func(json.RawMessage) (any, error) { return Release, nil })
 		e.Metrics.Add(name, d.source)
 		path := e.Conf.AdminSocket
 		if path == "" {
