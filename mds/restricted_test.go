@@ -206,6 +206,7 @@ func TestReconnectClaimsAreConfined(t *testing.T) {
 func TestRankRecoversPathKeysWhileAnotherIsDown(t *testing.T) {
 	withTenancy(t, func(t *testing.T, w *tenancy) {
 		w.w[0].quiet()
+		w.w[0].alone = true // it gets no successor
 		w.w[0].crash()
 		w.w[1].crash()
 		w.w[1].restart()
