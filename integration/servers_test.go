@@ -30,6 +30,14 @@ func pidOn(t *testing.T, h *harness.Node, text string) (found int) {
 	return found
 }
 
+// unmountAndWait returns once the mount's process has ended, which closes its session after umount.
+func unmountAndWait(t *testing.T, h *harness.Node) {
+	t.Helper()
+	pid := pidOn(t, h, " mount ")
+	h.Must("capstan umount mnt")
+	within(t, 60, "the mount's process ends", func() bool { return h.Processes()[pid] == "" })
+}
+
 func TestOneServerSupervisesItsDaemons(t *testing.T) {
 	h := harness.NewLAN(t).Add("solo")
 	refusedOn(t, h, "capstan server"+serverDir, "capstan init")
@@ -54,14 +62,16 @@ func TestOneServerSupervisesItsDaemons(t *testing.T) {
 	awaitOutput(t, h, fmt.Sprintf("readlink /proc/%d/fd/2", osd), `/log\n`)
 	h.Must(fmt.Sprint("kill -9 ", osd))
 	files.add(t, h)
-	h.Must("capstan umount mnt && kill -9 " + server)
+	unmountAndWait(t, h)
+	h.Must("kill -9 " + server)
 	gone := func() bool { return len(h.Processes()) == 0 }
 	within(t, 60, "the daemons die with the server", gone)
 
 	server = h.Must(startServer)
 	awaitOutput(t, h, "capstan mount mnt && echo done", "done\n$")
 	files.check(t, h)
-	h.Must("capstan umount mnt && kill " + server)
+	unmountAndWait(t, h)
+	h.Must("kill " + server)
 	within(t, 90, "the server stops", gone)
 	awaitOutput(t, h, "grep stopping log", `(?s)mds\.solo.*osd\.0.*mon\.solo`)
 }
