@@ -131,7 +131,8 @@ func (r *Rank) climbed(q *request, p *pact, at wire.Rank, ino, look wire.Ino) (c
 	}
 	r.exportSeq++
 	p.ask = &wire.Climb{ID: uint64(r.cfg.Epoch)<<32 | r.exportSeq, Ino: ino, Look: look}
-	p.askOf, p.askedAt = at, r.now
+	p.askOf = at
+	r.timers.Set(&p.retry, r.now+askAgain)
 	r.tellPeer(at, 0, p.ask)
 	return c, r.parkFree(q, whyAllies)
 }

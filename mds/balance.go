@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/capstan-fs/capstan/mds/balancer"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -20,8 +21,8 @@ const decider wire.Rank = 0
 
 // balance is what a rank knows of it.
 type balance struct {
-	due    int64 // next report
-	active int64 // since when the rank is, 0: it is not
+	due    timer.Timer // next report
+	active int64       // since when the rank is, 0: it is not
 
 	leaving int      // hand-overs that the balancer wants and that are under way …
 	queue   []func() // … and the next ones
@@ -50,11 +51,11 @@ func (r *Rank) hadOthers() bool { return r.fsmap != nil && len(r.fsmap.Ranks) > 
 
 // tendBalance reports, and decides, when it is time.
 func (r *Rank) tendBalance() {
-	if r.now < r.bal.due || r.state != stateActive {
+	if r.now < r.bal.due.At() || r.state != stateActive {
 		return
 	}
 	b, long := &r.bal, r.cfg.BalanceNs
-	b.due = r.now + long
+	r.timers.Set(&b.due, r.now+long)
 	if b.active == 0 {
 		b.active = r.now
 	}
@@ -73,14 +74,6 @@ func (r *Rank) tendBalance() {
 	r.onRankLoad(decider, m)
 	r.decide()
 	r.settle() // hand-overs of our own begin
-}
-
-// balanceTick is when tendBalance must look again.
-func (r *Rank) balanceTick() int64 {
-	if r.state != stateActive || !r.several() {
-		return 0
-	}
-	return r.bal.due
 }
 
 // loadReport is what this rank has to do.

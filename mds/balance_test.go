@@ -16,7 +16,7 @@ func balanced(t *testing.T, seed int64, n int) *ranks {
 	for _, w := range rk.w {
 		w.cfg.Balance, w.cfg.BalanceNs, w.cfg.BalanceGain = true, 1e8, 0.2
 		w.r.cfg.Balance, w.r.cfg.BalanceNs, w.r.cfg.BalanceGain = true, 1e8, 0.2
-		w.r.bal.due = w.r.now
+		w.r.timers.Set(&w.r.bal.due, w.r.now)
 	}
 	return rk
 }

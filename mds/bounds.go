@@ -164,7 +164,7 @@ func (r *Rank) nameAway(q *request, x *export) errno {
 		r.ready = append(r.ready, q)
 	} else {
 		t.waiters = append(t.waiters, r.waker(q))
-		r.mapWaits = append(r.mapWaits, mapWait{r.now + mapPatience, r.waker(q)})
+		r.wakeOnMap(q, r.now+mapPatience)
 	}
 	return r.parkFree(q, whyArriving)
 }

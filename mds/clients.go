@@ -6,6 +6,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/internal/agenda"
 	"github.com/capstan-fs/capstan/mds/filelock"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -45,8 +46,9 @@ type clients struct {
 	hushed      []func() // changes that wait for silentUntil
 	silentUntil int64    // takeover: shared access only before this (section 6, silent sessions)
 
-	lockProbes lockProbes
-	yields     lockYields
+	sessionTimer timer.Timer
+	lockProbes   lockProbes
+	yields       lockYields
 }
 
 // sessionLive is what a session keeps of its client's life (4.7).

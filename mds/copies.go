@@ -303,10 +303,10 @@ func (r *Rank) copyShift(ino wire.Ino) {
 
 // tendCopies gives copies to ranks that lack one, and forgets ours that are of no use.
 func (r *Rank) tendCopies() {
-	if r.copiesDue == 0 || r.now < r.copiesDue || r.state != stateActive {
+	if !r.copiesDue.Due(r.now) || r.state != stateActive {
 		return
 	}
-	r.copiesDue = 0
+	r.timers.Stop(&r.copiesDue)
 	for _, ino := range slices.Sorted(maps.Keys(r.partsAway)) { // who waited for an old copy goes on in an order that repeats
 		r.makeCopy(ino, true)
 	}
@@ -321,7 +321,7 @@ func (r *Rank) tendCopies() {
 		}
 		idle := c.lock[0].Idle() && c.next == nil && !c.busy
 		if !idle {
-			r.copiesDue = soonest(r.copiesDue, r.now+copyAgain)
+			r.timers.Advance(&r.copiesDue, r.now+copyAgain)
 		}
 		return idle
 	})
@@ -329,7 +329,7 @@ func (r *Rank) tendCopies() {
 }
 
 // lookAtCopies: tendCopies has something to do at the end of the step.
-func (r *Rank) lookAtCopies() { r.copiesDue = max(r.now, 1) }
+func (r *Rank) lookAtCopies() { r.timers.Set(&r.copiesDue, max(r.now, 1)) }
 
 func (r *Rank) giveCopies(c *dirCopy) {
 	parts := r.partsAway[c.ino]
@@ -353,13 +353,13 @@ func (r *Rank) giveCopies(c *dirCopy) {
 		}
 	}
 	if c.before != nil && c.before.lock[0].Held(locker.Wr) {
-		r.copiesDue = soonest(r.copiesDue, r.now+copyAgain/100)
+		r.timers.Advance(&r.copiesDue, r.now+copyAgain/100)
 	} else {
 		c.before = nil
 	}
 	for i := range c.others {
 		if f := &c.others[i]; f.has == nil {
-			r.copiesDue = soonest(r.copiesDue, f.asked+copyAgain)
+			r.timers.Advance(&r.copiesDue, f.asked+copyAgain)
 		}
 	}
 	if len(c.waiters) > 0 && c.ready() {
@@ -386,14 +386,6 @@ func (r *Rank) endCopy(c *dirCopy, f *farCopy) {
 	c.others, c.ranks = slices.Delete(c.others, i, i+1), slices.Delete(slices.Clone(c.ranks), i, i+1)
 	r.engine.ReplicaGone(&c.lock[0], gone)
 	r.lookAtCopies()
-}
-
-// copiesTick is when tendCopies must look again.
-func (r *Rank) copiesTick() int64 {
-	if r.state != stateActive {
-		return 0
-	}
-	return r.copiesDue
 }
 
 func (c *dirCopy) wake() {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/mds/filelock"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -32,6 +33,7 @@ const (
 
 // chase is what a rank remembers of it.
 type chase struct {
+	timer timer.Timer
 	due   int64 // of the next look; 0: nobody waits
 	rest  int64 // none sooner
 	seq   uint64
@@ -63,27 +65,30 @@ type lockWait struct {
 }
 
 // seekLater has the rank look when somebody has waited for a moment.
-func (r *Rank) seekLater() { r.chase.due = soonest(r.chase.due, r.now+lookAfter) }
+func (r *Rank) seekLater() {
+	r.chase.due = soonest(r.chase.due, r.now+lookAfter)
+	r.armSeek()
+}
 
-// seekTick is when seekCircles has something to do.
-func (r *Rank) seekTick() int64 {
+// armSeek sets when seekCircles has something to do.
+func (r *Rank) armSeek() {
 	switch c := &r.chase; {
-	case r.state != stateActive:
-		return 0
 	case c.look != nil:
-		return c.look.until
+		r.timers.Set(&c.timer, c.look.until)
 	case c.due != 0:
-		return max(c.due, c.rest)
+		r.timers.Set(&c.timer, max(c.due, c.rest))
+	default:
+		r.timers.Stop(&c.timer)
 	}
-	return 0
 }
 
 // seekCircles begins a look that is due, or gives up waiting for answers.
 func (r *Rank) seekCircles() {
 	c := &r.chase
-	if at := r.seekTick(); at == 0 || r.now < at {
+	if r.state != stateActive || !c.timer.Due(r.now) {
 		return
 	}
+	defer r.armSeek()
 	if l := c.look; l != nil {
 		l.silent, l.open = append(l.silent, l.open...), nil
 		r.lookOn(l)
@@ -159,6 +164,7 @@ func (l *look) take(w *lockWait) {
 
 // lookOn asks about those who were named, until nobody is left.
 func (r *Rank) lookOn(l *look) {
+	defer r.armSeek()
 	r.chase.look = l
 	for len(l.open) == 0 {
 		n := min(len(l.todo), wire.MaxLockOwners)

@@ -3,6 +3,7 @@ package mds
 import (
 	"fmt"
 
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -15,7 +16,7 @@ import (
 
 // evacuation is what a rank that is to stop has tried.
 type evacuation struct {
-	next  int64 // when what stayed is tried again
+	next  timer.Timer // when what stayed is tried again
 	tries map[wire.Ino]int
 	seeks map[wire.Ino]bool // files that are on their way to be handed over
 	busy  int               // hand-overs under way
@@ -31,13 +32,14 @@ const (
 func (r *Rank) evacuate() {
 	ev := &r.evac
 	if !r.retiring || r.state != stateActive {
+		r.timers.Stop(&ev.next)
 		r.evac = evacuation{}
 		return
 	}
-	if r.now < ev.next {
+	if r.now < ev.next.At() {
 		return
 	}
-	ev.next = r.now + evacuateEvery
+	r.timers.Set(&ev.next, r.now+evacuateEvery)
 	if ev.tries == nil {
 		ev.tries, ev.seeks = map[wire.Ino]int{}, map[wire.Ino]bool{}
 	}
@@ -67,7 +69,7 @@ func (r *Rank) sendTo(ino wire.Ino, path string, to wire.Rank) {
 		delete(ev.seeks, ino)
 		if e == ok {
 			delete(ev.tries, ino)
-			ev.next = 0
+			r.timers.Set(&ev.next, r.now)
 		} else if n%60 == evacuatePatient { // it is tried again all the time: the log hears of it once a minute
 			r.logf(LogWarn, "rank %d is to stop, and %s does not go to rank %d yet: %s", r.cfg.Rank, path, to, stays(e))
 		}
@@ -94,12 +96,4 @@ func stays(e errno) string {
 		return "it would have stood still for longer than the freeze budget (mds_freeze_budget)"
 	}
 	return fmt.Sprintf("errno %d", e)
-}
-
-// evacuateTick is when evacuate must look again.
-func (r *Rank) evacuateTick() int64 {
-	if !r.retiring || r.state != stateActive {
-		return 0
-	}
-	return max(r.evac.next, r.now+1e6)
 }

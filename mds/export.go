@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -38,6 +39,7 @@ type export struct {
 	tree    exportTree
 	cut     pieces
 	lockers lockerState
+	timer   timer.Timer
 }
 
 func (x *export) alive() bool { return x.q.alive && x.q.set.Owner.Req == x.req }
@@ -113,7 +115,7 @@ func (r *Rank) mayTake(q *request, in *inode, to wire.Rank, begins bool) errno {
 	if !begins {
 		return ok
 	}
-	r.mapWaits = append(r.mapWaits, mapWait{r.now + mapPatience, r.waker(q)})
+	r.wakeOnMap(q, r.now+mapPatience)
 	return r.parkFree(q, whyNotActive)
 }
 
@@ -226,6 +228,7 @@ func (r *Rank) commitExport(q *request, x *export) {
 // dropExport ends an attempt here.
 func (r *Rank) dropExport(x *export) {
 	delete(r.exports, x.in.ino())
+	r.timers.Stop(&x.timer)
 	gone := slices.Contains(r.gone, x.in)
 	if x.in.moving {
 		r.thawed(x, gone)
@@ -263,7 +266,7 @@ func (r *Rank) tendExports() {
 		if due := r.freezeDue(x); due != 0 && due <= r.now && !x.late {
 			x.late = true
 		}
-		if x.alive() && (x.late || r.now >= r.freezeTick(x) && x.tree.phase < treeDrain && x.tree.phase > treeRead || r.treeMoves(x) || !r.mayHave(x.in, x.to) && x.to != r.cfg.Rank) {
+		if x.alive() && (x.late || r.now >= r.exportDeadline(x) && x.tree.phase < treeDrain && x.tree.phase > treeRead || r.treeMoves(x) || !r.mayHave(x.in, x.to) && x.to != r.cfg.Rank) {
 			r.ready = append(r.ready, x.q)
 		}
 	}

@@ -87,7 +87,7 @@ func (r *Rank) divideToGo(q *request, x *export) errno {
 			return e2BIG
 		}
 		if later := r.split(d, f); later {
-			r.mapWaits = append(r.mapWaits, mapWait{r.now + 1e7, r.waker(q)})
+			r.wakeOnMap(q, r.now+1e7)
 			return r.parkFree(q, "inode numbers are being taken")
 		}
 		if d.hdr.From == 0 {

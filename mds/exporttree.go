@@ -671,11 +671,3 @@ func (r *Rank) tendIndexWaits() {
 		r.whenIndexed(w.dn, w.fn)
 	}
 }
-
-// guestTick is when purges go on.
-func (r *Rank) guestTick() int64 {
-	if due := r.strays.nextDeferred(); due > r.now {
-		return due
-	}
-	return 0
-}

@@ -1,5 +1,7 @@
 package mds
 
+import "github.com/capstan-fs/capstan/mds/internal/timer"
+
 // A part of another rank's directory that we have goes home when nobody has used it for long, so that the directory can
 // become whole again. While it is here it is divided like any directory that grows: its fragments are within its range.
 // It must be whole before it goes, as a directory's fragments have none themselves.
@@ -8,16 +10,16 @@ const partIdle = 30 // looks, one each Config.BalanceNs, in which nobody wanted 
 
 // partHomes is what a rank remembers of it.
 type partHomes struct {
-	due  int64 // next look
-	busy bool  // one is on its way
+	due  timer.Timer // next look
+	busy bool        // one is on its way
 }
 
 // tendParts looks after our parts of other ranks' directories.
 func (r *Rank) tendParts() {
-	if r.parts == 0 || r.now < r.partHomes.due || r.state != stateActive || r.retiring {
+	if r.parts == 0 || r.now < r.partHomes.due.At() || r.state != stateActive || r.retiring {
 		return // who retires hands over everything (evacuate.go)
 	}
-	r.partHomes.due = r.now + r.cfg.BalanceNs
+	r.timers.Set(&r.partHomes.due, r.now+r.cfg.BalanceNs)
 	for _, m := range r.sortedMoves() {
 		if !m.ofPart() || r.apart(m) {
 			continue
@@ -70,12 +72,4 @@ func (r *Rank) planWhole(q *request, in *inode) errno {
 	t.whole = true
 	r.weigh(d)
 	return eBUSY
-}
-
-// partsTick is when tendParts must look again.
-func (r *Rank) partsTick() int64 {
-	if r.parts == 0 || r.state != stateActive || r.retiring {
-		return 0
-	}
-	return max(r.partHomes.due, r.now+1e6)
 }

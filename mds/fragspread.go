@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -20,7 +21,7 @@ type dirSpread struct {
 	done  func(errno)
 	busy  bool
 	tries int
-	at    int64 // not sooner
+	at    timer.Timer // not sooner
 }
 
 const (
@@ -33,7 +34,9 @@ const (
 // part is where it is to be; or why the last one that could not go stays, or the errno of handOver for the directory. With our
 // rank alone all parts come home.
 func (r *Rank) spreadDir(ino wire.Ino, over []wire.Rank, why string, done func(errno)) {
-	r.dirSpreads = append(r.dirSpreads, &dirSpread{ino: ino, over: over, why: why, done: done})
+	s := &dirSpread{ino: ino, over: over, why: why, done: done}
+	r.dirSpreads = append(r.dirSpreads, s)
+	r.resumeSpread(s)
 }
 
 // spreading reports whether d is to be divided though it has few names.
@@ -53,8 +56,8 @@ func (r *Rank) tendDirSpreads() {
 		return
 	}
 	for _, s := range slices.Clone(r.dirSpreads) {
-		if !s.busy && r.now >= s.at {
-			s.at = r.now + 10e6 // when it waits for the end of something
+		if !s.busy && s.at.Due(r.now) {
+			r.timers.Set(&s.at, r.now+10e6) // when it waits for the end of something
 			r.spreadOn(s)
 		}
 	}
@@ -66,7 +69,7 @@ func (r *Rank) spreadOn(s *dirSpread) {
 	if in == nil || in.stub {
 		s.busy = true
 		r.openByIno(s.ino, func(in *inode) {
-			if s.busy = false; in == nil {
+			if r.resumeSpread(s); in == nil {
 				r.endSpread(s, eSTALE)
 			}
 		})
@@ -80,13 +83,13 @@ func (r *Rank) spreadOn(s *dirSpread) {
 	switch {
 	case !d.complete:
 		s.busy = true
-		r.whenComplete(d, func() { s.busy = false })
+		r.whenComplete(d, func() { r.resumeSpread(s) })
 	case r.exportOf(in) != nil:
 		r.spreadLater(s, eBUSY)
 	case d.hdr.From != 0 || r.partsMove(d): // its end is waited for
 		if wait := r.movesOn(d); wait != nil { // a life before has left it
 			s.busy = true
-			wait(func() { s.busy = false })
+			wait(func() { r.resumeSpread(s) })
 		}
 	case len(s.over) == 1:
 		r.askHome(s, d)
@@ -109,7 +112,7 @@ func (r *Rank) divideMore(s *dirSpread, d *dir) {
 	switch _, wait := r.fragDir(d, at); {
 	case wait != nil:
 		s.busy = true
-		wait(func() { s.busy = false })
+		wait(func() { r.resumeSpread(s) })
 	case len(d.frags) > 0 && most < fragSplit:
 		r.endSpread(s, eBUSY)
 	default:
@@ -205,7 +208,8 @@ func (r *Rank) handOutParts(s *dirSpread, d *dir) {
 			if left--; left > 0 {
 				return
 			}
-			if s.busy, s.at = false, r.now; why != ok {
+			r.timers.Stop(&s.at)
+			if r.resumeSpread(s); why != ok {
 				r.spreadLater(s, why)
 			}
 		})
@@ -239,7 +243,7 @@ func (r *Rank) spreadLater(s *dirSpread, e errno) {
 		r.endSpread(s, e)
 		return
 	}
-	s.at = r.now + partPause
+	r.timers.Set(&s.at, r.now+partPause)
 }
 
 // stopSpread ends it for a directory that is to be made whole: each part that came back would go away again.
@@ -252,6 +256,7 @@ func (r *Rank) stopSpread(ino wire.Ino) {
 }
 
 func (r *Rank) forgetSpread(s *dirSpread, e errno) {
+	r.timers.Stop(&s.at)
 	n := len(r.dirSpreads)
 	r.dirSpreads = slices.DeleteFunc(r.dirSpreads, func(x *dirSpread) bool { return x == s })
 	if len(r.dirSpreads) < n && s.done != nil {
@@ -266,12 +271,8 @@ func (r *Rank) endSpread(s *dirSpread, e errno) {
 	}
 }
 
-// dirSpreadTick is when tendDirSpreads must look again.
-func (r *Rank) dirSpreadTick() (next int64) {
-	for _, s := range r.dirSpreads {
-		if !s.busy {
-			next = soonest(next, max(s.at, r.now+1e6))
-		}
-	}
-	return next
+// resumeSpread lets s go on when its pause, if any, is over.
+func (r *Rank) resumeSpread(s *dirSpread) {
+	s.busy = false
+	r.timers.Set(&s.at, max(s.at.At(), r.now, 1))
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -16,14 +17,14 @@ import (
 
 // round is a word to all ranks that have a part of a directory, and their answers.
 type round struct {
-	ino  wire.Ino
-	set  *wire.PartAttrs
-	seq  uint64
-	left []*move // parts whose ranks have not answered
-	at   int64   // when these were told last
-	over uint64  // how often parts had changed hands when they were told
-	done bool
-	wake []func()
+	ino   wire.Ino
+	set   *wire.PartAttrs
+	seq   uint64
+	left  []*move     // parts whose ranks have not answered
+	retry timer.Timer // when these are told again
+	over  uint64      // how often parts had changed hands when they were told
+	done  bool
+	wake  []func()
 }
 
 // nothing is what a rank has in no part.
@@ -77,21 +78,13 @@ func (r *Rank) tendRounds() {
 			r.setAgain(x)
 			r.askRound(x)
 		}
-		if !x.done && r.now >= x.at+roundAgain {
+		if !x.done && x.retry.Due(r.now) {
 			for _, m := range x.left {
 				r.askPart(x, m)
 			}
 		}
 	}
 	r.settle()
-}
-
-// roundsTick is when tendRounds must look again.
-func (r *Rank) roundsTick() (next int64) {
-	for _, x := range r.rounds {
-		next = soonest(next, x.at+roundAgain)
-	}
-	return next
 }
 
 // setAgain: a part has come back with its own time while all were being told of a new one.
@@ -121,7 +114,8 @@ func (r *Rank) askRound(x *round) {
 const roundAgain = 1e9
 
 func (r *Rank) askPart(x *round, m *move) {
-	if x.at = r.now; r.apart(m) {
+	r.timers.Set(&x.retry, r.now+roundAgain)
+	if r.apart(m) {
 		return // nobody is asked when it is in there
 	}
 	r.tellPeer(m.Rank, r.jw.End(), &wire.PartAsk{Ino: m.Ino, Seq: x.seq, Set: x.set})
@@ -132,6 +126,7 @@ func (r *Rank) endRound(x *round) {
 	if len(x.left) > 0 {
 		return
 	}
+	r.timers.Stop(&x.retry)
 	if x.done = true; x.set.SetMtime {
 		r.timesSet(x.ino, x.set.Mtime)
 	}

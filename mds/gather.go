@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -29,12 +30,12 @@ type gathering struct {
 	steps  []gatherStep
 	at     int
 	begun  bool
-	until  int64 // then it gives up …
-	part   int64 // … and what comes before the directories below sooner
+	until  timer.Timer // then it gives up …
+	part   timer.Timer // … and what comes before the directories below sooner
 	done   bool
 	wake   []func()
 	asked  []sumsAsked  // without an answer
-	again  int64        // when these are asked again
+	again  timer.Timer  // when these are asked again
 	lines  uint64       // which lines of the table of moves it has seen …
 	todo   []*move      // … which of these may lie below …
 	places int          // … of how many that is being found out, or whose they are …
@@ -130,7 +131,8 @@ func (r *Rank) gatherFor(ino wire.Ino) *gathering {
 }
 
 func (r *Rank) beginGather(g *gathering, patience int64) {
-	g.until, g.part = r.now+patience, r.now+patience/2
+	r.timers.Set(&g.until, r.now+patience)
+	r.timers.Set(&g.part, r.now+patience/2)
 	r.nest.gathers = append(r.nest.gathers, g)
 	r.goThrough(g)
 }
@@ -154,6 +156,7 @@ func (r *Rank) endGather(g *gathering) {
 	n := &r.nest
 	n.gathers = slices.DeleteFunc(n.gathers, func(x *gathering) bool { return x == g })
 	g.done = true
+	r.timers.Stop(&g.until, &g.part, &g.again)
 	for _, fn := range g.wake {
 		fn()
 	}
@@ -172,12 +175,12 @@ func (r *Rank) tendGathers() {
 	}
 	for _, g := range slices.Clone(r.nest.gathers) {
 		switch {
-		case r.now >= g.until:
+		case g.until.Due(r.now):
 			r.endGather(g)
 			continue
-		case g.asker == wire.NoRank && g.at < readBounds && r.now >= g.part:
+		case g.asker == wire.NoRank && g.at < readBounds && g.part.Due(r.now):
 			g.at, g.begun, g.asked = readBounds, false, nil
-		case len(g.asked) > 0 && r.now >= g.again:
+		case len(g.asked) > 0 && g.again.Due(r.now):
 			for _, a := range g.asked {
 				r.askSums(g, a)
 			}
@@ -185,23 +188,6 @@ func (r *Rank) tendGathers() {
 		r.goThrough(g)
 	}
 	r.settle()
-}
-
-// gatherTick is when tendGathers must look again.
-func (r *Rank) gatherTick() (next int64) {
-	if r.state != stateActive {
-		return 0
-	}
-	for _, g := range r.nest.gathers {
-		next = soonest(next, g.until)
-		if g.asker == wire.NoRank && g.at < readBounds {
-			next = soonest(next, g.part)
-		}
-		if len(g.asked) > 0 {
-			next = soonest(next, g.again)
-		}
-	}
-	return next
 }
 
 // ---- steps: what is here ---------------------------------------------------------------------
@@ -220,7 +206,7 @@ func (r *Rank) settleSoon(g *gathering) {
 	case len(n.owing) <= nestBatch:
 		r.settleBatch()
 	default:
-		n.due = max(r.now, 1)
+		r.timers.Set(&n.due, max(r.now, 1))
 	}
 }
 
@@ -260,10 +246,10 @@ func (r *Rank) ask(g *gathering, to wire.Rank, below []wire.Ino) {
 }
 
 func (r *Rank) askSums(g *gathering, a sumsAsked) {
-	g.again = r.now + gatherNs/4
-	until := g.until
+	r.timers.Set(&g.again, r.now+gatherNs/4)
+	until := g.until.At()
 	if g.asker == wire.NoRank && a.below == nil {
-		until = g.part
+		until = g.part.At()
 	}
 	r.tellPeer(a.to, 0, &wire.SumsAsk{Seq: a.seq, Below: a.below, Left: until - r.now})
 }

@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -16,7 +17,7 @@ type rise struct {
 	wake  func()
 	ask   wire.Climb // ID 0: none, there is only a pause
 	of    wire.Rank
-	until int64 // then it begins again: the answer, or who had it, may be lost
+	until timer.Timer // then it begins again: the answer, or who had it, may be lost
 }
 
 const risePause = 20e6 // ns, before a way is looked for again of which a part was on its way to another rank
@@ -54,7 +55,7 @@ func (r *Rank) leadsTo(q *request, ino, top wire.Ino) (bool, errno) {
 			continue
 		case e == eAGAIN || e == eXDEV && c.At != wire.NoRank:
 			q.risen = nil
-			return false, r.riseLater(q, &rise{until: r.now + risePause})
+			return false, r.riseLater(q, &rise{}, risePause)
 		case e != ok || c.Up == 0 || c.Met:
 			return c.Met, ok
 		}
@@ -72,9 +73,9 @@ func (r *Rank) pieceOf(q *request, at wire.Rank, ino, top wire.Ino) (wire.Climbe
 	}
 	if at != r.cfg.Rank {
 		r.exportSeq++
-		x := &rise{ask: wire.Climb{ID: uint64(r.cfg.Epoch)<<32 | r.exportSeq, Ino: ino, Look: top}, of: at, until: r.now + askAgain}
+		x := &rise{ask: wire.Climb{ID: uint64(r.cfg.Epoch)<<32 | r.exportSeq, Ino: ino, Look: top}, of: at}
 		r.tellPeer(at, 0, &x.ask)
-		return wire.Climbed{}, r.riseLater(q, x)
+		return wire.Climbed{}, r.riseLater(q, x, askAgain)
 	}
 	in := r.inodes[ino]
 	if in == nil || in.stub && in.home == nil {
@@ -98,7 +99,8 @@ func (r *Rank) pieceOf(q *request, at wire.Rank, ino, top wire.Ino) (wire.Climbe
 }
 
 // riseLater parks q until x is answered, or over.
-func (r *Rank) riseLater(q *request, x *rise) errno {
+func (r *Rank) riseLater(q *request, x *rise, waitNs int64) errno {
+	r.timers.Set(&x.until, r.now+waitNs)
 	x.q, x.wake = q, r.waker(q)
 	r.rises = append(r.rises, x)
 	return r.parkFree(q, whyAbove)
@@ -113,6 +115,7 @@ func (r *Rank) risen(m *wire.Climbed) bool {
 		return false
 	}
 	x := r.rises[i]
+	r.timers.Stop(&x.until)
 	r.rises = slices.Delete(r.rises, i, i+1)
 	x.q.risen = append(x.q.risen, climb{x.of, *m})
 	x.wake()
@@ -125,7 +128,7 @@ func (r *Rank) tendRises() {
 		return
 	}
 	r.rises = slices.DeleteFunc(r.rises, func(x *rise) bool {
-		if r.now < x.until {
+		if r.now < x.until.At() {
 			return false
 		}
 		x.q.risen = nil
@@ -133,12 +136,4 @@ func (r *Rank) tendRises() {
 		return true
 	})
 	r.settle()
-}
-
-// riseTick is when tendRises must look again.
-func (r *Rank) riseTick() (next int64) {
-	for _, x := range r.rises {
-		next = soonest(next, x.until)
-	}
-	return next
 }

@@ -17,7 +17,7 @@ func TestEarlyUpdatesShareAWriteUntilSomebodyWaits(t *testing.T) {
 
 	a.create(root, "x")
 	w.quiet()
-	if !queued() || w.r.lingerTick() == 0 {
+	if !queued() || w.r.linger.At() == 0 {
 		t.Fatal("a create that nobody waits for was written by itself, or is forgotten")
 	}
 	look := b.ask(&wire.Request{Op: wire.OpLookup, Ino: root, Name: "x"})

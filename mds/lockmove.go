@@ -153,17 +153,6 @@ func (r *Rank) lockersDue(x *export) int64 {
 	return x.since + r.deadline()
 }
 
-// exportTick is when tendExports and tellEnded must look again.
-func (r *Rank) exportTick() (next int64) {
-	if len(r.ended)+len(r.ready) > 0 {
-		return r.now + 1e6
-	}
-	for _, x := range r.exports {
-		next = soonest(next, r.freezeTick(x))
-	}
-	return next
-}
-
 // ---- the importer's side ------------------------------------------------------------------
 
 // coming is what a client has said that it has of files below dir.

@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -24,7 +25,7 @@ type lockRequest struct {
 // lockProbe is the round of probes of one request.
 type lockProbe struct {
 	silent []*session // have not answered yet
-	until  int64
+	until  timer.Timer
 	wake   func()
 }
 
@@ -49,7 +50,8 @@ func (r *Rank) probeHolders(q *request) bool {
 			return false
 		}
 		p := &r.lockProbes
-		q.lock.probe = &lockProbe{silent: slices.Compact(holders), until: r.now + probeLimitNs, wake: r.waker(q)}
+		q.lock.probe = &lockProbe{silent: slices.Compact(holders), wake: r.waker(q)}
+		r.timers.Set(&q.lock.probe.until, r.now+probeLimitNs)
 		for _, s := range q.lock.probe.silent {
 			r.send(s, 0, 0, &wire.LockProbe{Ino: q.Ino, Seq: p.first + uint64(len(p.rounds))})
 		}
@@ -62,7 +64,7 @@ func (r *Rank) probeHolders(q *request) bool {
 	return true
 }
 
-func (p *lockProbes) acked(s *session, seq uint64) {
+func (p *lockProbes) acked(timers *timer.Queue, s *session, seq uint64) {
 	s.live.probeOverdue = false
 	if seq < p.first || seq-p.first >= uint64(len(p.rounds)) {
 		return
@@ -73,14 +75,14 @@ func (p *lockProbes) acked(s *session, seq uint64) {
 			round.wake()
 		}
 	}
-	p.expire(0)
+	p.expire(timers, 0)
 }
 
 // expire drops the oldest rounds as far as they are finished or overdue.
-func (p *lockProbes) expire(now int64) {
+func (p *lockProbes) expire(timers *timer.Queue, now int64) {
 	for len(p.rounds) > 0 {
 		if round := p.rounds[0]; len(round.silent) > 0 {
-			if now < round.until {
+			if !round.until.Due(now) {
 				return
 			}
 			for _, s := range round.silent {
@@ -89,15 +91,8 @@ func (p *lockProbes) expire(now int64) {
 			round.silent = nil
 			round.wake()
 		}
+		timers.Stop(&p.rounds[0].until)
 		p.rounds[0] = nil
 		p.rounds, p.first = p.rounds[1:], p.first+1
 	}
-}
-
-// due is when expire has work; 0: never.
-func (p *lockProbes) due() int64 {
-	if len(p.rounds) == 0 {
-		return 0
-	}
-	return p.rounds[0].until
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/filelock"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 )
 
 const (
@@ -19,13 +20,13 @@ const (
 type lockYields struct {
 	files  []*inode
 	listed map[*inode]bool
-	due    int64 // of the next scan; 0: none
-	rest   int64 // no scan before this
+	due    timer.Timer // of the next scan
+	rest   int64       // no scan before this
 }
 
 // changed notes a change of in's lock table. A new waiter there may close a cycle through any
 // of the listed files.
-func (y *lockYields) changed(in *inode, now int64) {
+func (y *lockYields) changed(timers *timer.Queue, in *inode, now int64) {
 	if t := in.file.locks; t != nil && t.MayYield() && !y.listed[in] {
 		if y.listed == nil {
 			y.listed = map[*inode]bool{}
@@ -33,17 +34,18 @@ func (y *lockYields) changed(in *inode, now int64) {
 		y.files, y.listed[in] = append(y.files, in), true
 	}
 	if len(y.files) > 0 {
-		y.due = max(now, y.rest, 1)
+		timers.Set(&y.due, max(now, y.rest, 1))
 	}
 }
 
 // endYields grants the requests that must yield no longer.
 func (r *Rank) endYields() {
 	y := &r.yields
-	if y.due == 0 || r.now < y.due {
+	if !y.due.Due(r.now) {
 		return
 	}
-	y.due, y.rest = 0, r.now+1
+	r.timers.Stop(&y.due)
+	y.rest = r.now + 1
 	y.files = slices.DeleteFunc(y.files, func(in *inode) bool {
 		keep := in.file != nil && in.file.locks != nil && r.overtakeOn(in)
 		if !keep {
@@ -67,7 +69,8 @@ func (r *Rank) overtakeOn(in *inode) (again bool) {
 		if r.now >= q.lock.yieldUntil {
 			return true
 		}
-		again, y.due = true, soonest(y.due, q.lock.yieldUntil)
+		again = true
+		r.timers.Advance(&y.due, q.lock.yieldUntil)
 		return false
 	})
 	y.rest += int64(cost) * yieldRestNs

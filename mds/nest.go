@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -33,13 +34,13 @@ import (
 
 // nestState is who owes.
 type nestState struct {
-	owing []*inode   // in order of their coming
-	due   int64      // when they are settled; 0: nobody owes
-	seek  []wire.Ino // who may owe since before this life, or is being read in order to know …
-	order []uint64   // … numbered as they came; seekNo is the last one's
-	found int        // of seek, how many are being read
-	held  []wire.Ino // files that will be counted when their name is not frozen any more
-	told  []wire.Ino // directories of which the rank that has their name was told, and has not answered
+	owing []*inode    // in order of their coming
+	due   timer.Timer // when they are settled; 0: nobody owes
+	seek  []wire.Ino  // who may owe since before this life, or is being read in order to know …
+	order []uint64    // … numbered as they came; seekNo is the last one's
+	found int         // of seek, how many are being read
+	held  []wire.Ino  // files that will be counted when their name is not frozen any more
+	told  []wire.Ino  // directories of which the rank that has their name was told, and has not answered
 	pos   journal.Pos
 	by    [][]*inode // scratch: one batch by depth
 
@@ -208,8 +209,8 @@ func (r *Rank) owes(in *inode) {
 	in.owes = true
 	n := &r.nest
 	n.owing = append(n.owing, in)
-	if n.due == 0 {
-		n.due = r.now + r.cfg.NestLagNs
+	if n.due.At() == 0 {
+		r.timers.Set(&n.due, r.now+r.cfg.NestLagNs)
 	}
 }
 
@@ -229,7 +230,7 @@ const (
 // settleNests brings the sums of a batch up to the root, when it is time.
 func (r *Rank) settleNests() {
 	n := &r.nest
-	if n.due == 0 || r.now < n.due || r.state != stateActive || r.jw == nil {
+	if !n.due.Due(r.now) || r.state != stateActive || r.jw == nil {
 		return
 	}
 	r.settleBatch()
@@ -265,7 +266,9 @@ func (r *Rank) settleBatch() {
 	n.owing = n.owing[:rest]
 	n.settled += uint64(k)
 	if rest == 0 {
-		n.due = 0 // the first that comes sets it; with a rest the next step goes on
+		r.timers.Stop(&n.due) // the first that comes sets it; with a rest the next step goes on
+	} else {
+		r.timers.Set(&n.due, n.due.At())
 	}
 }
 
@@ -411,14 +414,6 @@ func (b *settling) submit() {
 	}
 	b.r.nest.pos = b.r.submit(b.ent)
 	b.ent = nil
-}
-
-// nestTick is when settleNests must look again.
-func (r *Rank) nestTick() int64 {
-	if r.state != stateActive {
-		return 0
-	}
-	return r.nest.due
 }
 
 // ---- those of before -------------------------------------------------------------------
@@ -583,7 +578,7 @@ func (r *Rank) sought(ino wire.Ino, in *inode) {
 			r.owesIfDifferent(in)
 		} else {
 			r.owes(in)
-			n.due = r.now // before the directory with its name can leave the cache
+			r.timers.Set(&n.due, r.now) // before the directory with its name can leave the cache
 		}
 	}
 	r.seekMore()

@@ -125,7 +125,7 @@ var opGetlk = opDesc{
 // entries (capsHeld), so no pin is needed.
 func (r *Rank) awaitFileLock(q *request, id uint64) errno {
 	r.flocking[id] = q
-	r.yields.changed(q.in, r.now)
+	r.yields.changed(&r.timers, q.in, r.now)
 	if q.sess.queued == nil {
 		q.sess.queued = map[wire.Tid]*request{}
 	}
@@ -182,7 +182,7 @@ func (r *Rank) wantedSince(s *session) int64 {
 // grantFileLocks answers the requests whose turn has come. after is the end of a dead
 // holder, durable before anybody hears of it.
 func (r *Rank) grantFileLocks(in *inode, woken []filelock.Waiter, after journal.Pos) {
-	r.yields.changed(in, r.now)
+	r.yields.changed(&r.timers, in, r.now)
 	for i := range woken {
 		w := &woken[i]
 		q := r.leftQueue(w.Req)
@@ -287,13 +287,9 @@ func (r *Rank) dropFileLocks(s *session, after journal.Pos) {
 	}
 }
 
-// tickFileLocks does what is due at fileLocksTick.
+// tickFileLocks does what is due for file locks.
 func (r *Rank) tickFileLocks() {
-	r.lockProbes.expire(r.now)
+	r.lockProbes.expire(&r.timers, r.now)
 	r.endYields()
 	r.seekCircles()
-}
-
-func (r *Rank) fileLocksTick() int64 {
-	return soonest(r.seekTick(), soonest(r.lockProbes.due(), r.yields.due))
 }

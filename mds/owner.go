@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -38,7 +39,7 @@ func (r *Rank) giver(ino wire.Ino) wire.Rank {
 
 // mapWait is a request that names a number of which our map does not say whose it is.
 type mapWait struct {
-	until int64
+	until timer.Timer
 	wake  func()
 }
 
@@ -53,14 +54,21 @@ func (r *Rank) awaitMap(q *request) errno {
 	if r.now-q.mapped >= mapPatience {
 		return eSTALE
 	}
-	r.mapWaits = append(r.mapWaits, mapWait{q.mapped + mapPatience, r.waker(q)})
+	r.wakeOnMap(q, q.mapped+mapPatience)
 	return r.parkFree(q, "a newer map is waited for: no rank of ours has given the number out")
+}
+
+// wakeOnMap runs q again at the next FSMap, or at the deadline.
+func (r *Rank) wakeOnMap(q *request, until int64) {
+	w := &mapWait{wake: r.waker(q)}
+	r.timers.Set(&w.until, until)
+	r.mapWaits = append(r.mapWaits, w)
 }
 
 // wakeMapWaits lets those look again for whom there is a newer map, or no hope of one.
 func (r *Rank) wakeMapWaits(newer bool) {
 	n := 0
-	for n < len(r.mapWaits) && (newer || r.mapWaits[n].until <= r.now) {
+	for n < len(r.mapWaits) && (newer || r.mapWaits[n].until.Due(r.now)) {
 		n++
 	}
 	if n == 0 {
@@ -69,18 +77,12 @@ func (r *Rank) wakeMapWaits(newer bool) {
 	due := r.mapWaits[:n]
 	r.mapWaits = slices.Clone(r.mapWaits[n:])
 	for _, w := range due {
+		r.timers.Stop(&w.until)
 		w.wake()
 	}
 	if !newer {
 		r.settle()
 	}
-}
-
-func (r *Rank) mapTick() int64 {
-	if len(r.mapWaits) == 0 {
-		return 0
-	}
-	return r.mapWaits[0].until
 }
 
 // elsewhere refuses a request that names ino, of another rank: the answer tells the client whom to

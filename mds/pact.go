@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -38,9 +39,9 @@ type pact struct {
 	climbs  []climb
 	ask     *wire.Climb // … the next of these is awaited …
 	askOf   wire.Rank   // … from there …
-	askedAt int64       // … since then
+	retry   timer.Timer // … and asked for again then
 	tries   int
-	until   int64 // it rests till then
+	until   timer.Timer // it rests till then
 	path    string
 }
 
@@ -69,7 +70,7 @@ var opPact = opDesc{
 		switch {
 		case p.answer != ok:
 			return p.answer
-		case r.now < p.until:
+		case r.now < p.until.At():
 			return r.parkFree(q, whyAgain)
 		}
 		if p.id == 0 {
@@ -189,7 +190,7 @@ func (r *Rank) withdraw(p *pact) {
 func (r *Rank) beginAgain(q *request, p *pact, pause bool) errno {
 	r.withdraw(p)
 	if p.tries++; pause || p.tries%pactTries == 0 {
-		p.until = r.now + pactPause
+		r.timers.Set(&p.until, r.now+pactPause)
 		clear(p.at) // looked for again: what was told may be old
 		p.dst, p.part = wire.Lead{}, wire.Lead{}
 	} else {
@@ -218,13 +219,13 @@ func (r *Rank) tendPacts() {
 		return
 	}
 	for _, p := range r.pacts {
-		if p.until != 0 && p.until <= r.now && p.alive() {
-			p.until = 0
+		if p.until.Due(r.now) && p.alive() {
+			r.timers.Stop(&p.until)
 			r.ready = append(r.ready, p.q)
 		}
-		if p.ask != nil && p.alive() && r.now >= p.askedAt+askAgain {
+		if p.ask != nil && p.alive() && p.retry.Due(r.now) {
 			// What had it may have left the other rank's cache with whoever waited for it.
-			p.askedAt = r.now
+			r.timers.Set(&p.retry, r.now+askAgain)
 			r.tellPeer(p.askOf, 0, p.ask)
 		}
 		if p.alive() && r.waitsForNobody(p) {
@@ -237,6 +238,7 @@ func (r *Rank) tendPacts() {
 		if p.alive() {
 			keep = append(keep, p)
 		} else {
+			r.timers.Stop(&p.until, &p.retry)
 			r.withdraw(p)
 		}
 	}
@@ -250,16 +252,6 @@ func (r *Rank) waitsForNobody(p *pact) bool {
 		return r.fsmap != nil && (r.fsmap.Ranks[n].State == clustermap.RankStopped || r.fsmap.Ranks[n].State == clustermap.RankNone)
 	}
 	return p.ask != nil && gone(p.askOf) || slices.ContainsFunc(p.others, func(a ally) bool { return a.asked && !a.prepared && gone(a.rank) })
-}
-
-func (r *Rank) pactTick() (next int64) {
-	for _, p := range r.pacts {
-		next = soonest(next, p.until)
-		if p.ask != nil {
-			next = soonest(next, p.askedAt+askAgain)
-		}
-	}
-	return next
 }
 
 func (r *Rank) pactOf(id uint64) *pact {

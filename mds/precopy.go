@@ -217,8 +217,8 @@ func (r *Rank) patient(x *export) bool {
 	return x.q.wish == nil || x.q.wish.patient || r.cfg.FreezeNs == 0
 }
 
-// freezeTick is when x must be looked at though nothing has happened.
-func (r *Rank) freezeTick(x *export) int64 {
+// exportDeadline is when x must be looked at though nothing has happened.
+func (r *Rank) exportDeadline(x *export) int64 {
 	switch x.tree.phase {
 	case treeEase:
 		if x.tree.missed {

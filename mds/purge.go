@@ -3,6 +3,7 @@ package mds
 import (
 	"fmt"
 
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -23,6 +24,7 @@ type strayState struct {
 	guests    int64           // until then clients may say that they have an imported file open
 	localFrom wire.Ino        // this rank has given out the numbers from here on since its last import
 	deferred  []deferredStray // by deadline
+	timer     timer.Timer
 }
 
 // deferredStray may have been imported while it was open. Later imports do not move its deadline, or a
@@ -91,6 +93,7 @@ func (r *Rank) purgeSome() {
 		r.beginPurge(st.deferred[0].in)
 		st.deferred[0], st.deferred = deferredStray{}, st.deferred[1:]
 	}
+	r.timers.Set(&st.timer, st.nextDeferred())
 	clear(st.maybe)
 	st.maybe = st.maybe[:0]
 	for len(st.queue) > 0 && st.flight < purgeFlight {

@@ -2,12 +2,14 @@ package mds
 
 import (
 	"cmp"
+
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/chain"
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -110,6 +112,9 @@ type Rank struct {
 	fsmap  *clustermap.FSMap
 	state  clustermap.RankState
 
+	timers   timer.Queue
+	nextStep timer.Timer
+
 	moves      map[wire.Ino]*move   // directories of other ranks, or from them (moves.go) …
 	lines      uint64               // … how often one changed
 	parts      int                  // … how many of them are fragments of another rank's directory (fragfar.go)
@@ -119,11 +124,11 @@ type Rank struct {
 	roundSeq   uint64
 	copies     []*dirCopy // of directories that several ranks have names of, in the order of their numbers (copies.go) …
 	copySeq    uint64
-	copiesDue  int64
+	copiesDue  timer.Timer
 	begins     []*dirCopy // … that can begin now
 
 	replicas    map[wire.Ino]*replica // directories of other ranks above ours (replica.go) …
-	replicasDue int64
+	replicasDue timer.Timer
 	replicaLook uint64
 	taken       []wire.Ino              // … directories that have come, of which those above are to be known
 	published   map[wire.Ino]*published // ours, of which others have replicas (publish.go)
@@ -152,7 +157,7 @@ type Rank struct {
 	earlyPeers []Event
 	self       *session // requests of the rank's own
 	ended      []func() // who wanted hand-overs that have ended
-	mapWaits   []mapWait
+	mapWaits   []*mapWait
 
 	retiring bool // there should be fewer ranks: this one stops when it owns nothing
 
@@ -165,6 +170,7 @@ type Rank struct {
 	handedAt     int64       // … and when
 	urgent       journal.Pos // end of the newest entry whose author may be waiting for it
 	urgentBefore journal.Pos
+	linger       timer.Timer
 	ent          entry
 	segs         []segment
 	waiting      []*session // with queued messages
@@ -273,21 +279,29 @@ func (r *Rank) Step(ev Event) *Effects {
 	r.pump()
 	r.watchJournal()
 	r.eff.State = r.state
-	r.eff.NextTick = r.nextTick()
+	r.armTimers()
+	r.eff.NextTick = r.timers.Next()
 	if r.cfg.Check {
 		r.mustHold()
 	}
 	return &r.eff
 }
 
-// nextTick is when something must be looked at that no event is about.
-func (r *Rank) nextTick() (next int64) {
-	for _, at := range [...]int64{r.sessionTick(), r.lingerTick(), r.nestTick(), r.mapTick(), r.guestTick(), r.exportTick(), r.evacuateTick(), r.balanceTick(), r.spreadTick(),
-		r.dirSpreadTick(), r.roundsTick(), r.partsTick(), r.pactTick(), r.copiesTick(), r.replicasTick(), r.riseTick(), r.fileLocksTick(), r.gatherTick(), r.decisionTick(), r.scopes.due()} {
-		next = soonest(next, at)
+// armTimers sets the deadlines that follow from the state in which a step ends.
+func (r *Rank) armTimers() {
+	r.timers.Set(&r.sessionTimer, r.sessionDeadline())
+	r.timers.Set(&r.spread.timer, r.spreadDeadline())
+	r.timers.Set(&r.scopes.timer, r.scopes.due())
+	for _, x := range r.exports {
+		r.timers.Set(&x.timer, r.exportDeadline(x))
 	}
-	return next
+	if len(r.ended)+len(r.ready) > 0 {
+		r.stepSoon()
+	}
 }
+
+// stepSoon asks for another step, for background work whose turn in this one may have passed.
+func (r *Rank) stepSoon() { r.timers.Set(&r.nextStep, r.now+1e6) }
 
 func (r *Rank) dispatch(ev *Event) {
 	switch ev.Kind {
@@ -433,10 +447,15 @@ func (r *Rank) pump() {
 	for r.jw.InFlight() == 0 && !r.lingers() || r.awaited() {
 		off, b, ok := r.jw.Next()
 		if !ok {
-			return
+			break
 		}
 		r.eff.Journal = append(r.eff.Journal, JournalWrite{off, b})
 		r.handedAt, r.handed = r.now, r.jw.End()
+	}
+	if r.jw.End() > r.handed && r.jw.InFlight() == 0 {
+		r.timers.Set(&r.linger, r.handedAt+r.cfg.LingerNs)
+	} else {
+		r.timers.Stop(&r.linger)
 	}
 }
 
@@ -445,20 +464,13 @@ func (r *Rank) lingers() bool {
 	return r.urgent <= r.handed && r.now-r.handedAt < r.cfg.LingerNs
 }
 
-// lingerTick is when pump must look again.
-func (r *Rank) lingerTick() int64 {
-	if r.jw == nil || r.jw.End() <= r.handed || r.jw.InFlight() > 0 {
-		return 0
-	}
-	return r.handedAt + r.cfg.LingerNs
-}
-
 // awaited reports whether an effect waits for the journal.
 func (r *Rank) awaited() bool {
 	return len(r.waiting) > 0 || len(r.peers) > 0 && r.peersWait() || r.objectHead < len(r.objects) || len(r.afters) > 0 || r.state != stateActive
 }
 
 func (r *Rank) tick() {
+	r.timers.Tick(r.now)
 	r.tickSessions()
 	r.tickFileLocks()
 	r.scopes.tick()

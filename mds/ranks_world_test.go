@@ -137,7 +137,7 @@ func (rk *ranks) progress() bool {
 	}
 	if len(acts) == 0 {
 		for _, w := range rk.w {
-			if at := w.r.pactTick(); at != 0 { // a pause before it is tried again
+			if at := transactionDeadline(w.r); at != 0 { // a pause before it is tried again
 				w.tick(max(0, at-w.now))
 				return true
 			}
@@ -436,4 +436,15 @@ func (rk *ranks) rest() {
 		}
 		rk.w[0].tick(100e6)
 	}
+}
+
+// transactionDeadline is when the first transaction of r retries something, or 0.
+func transactionDeadline(r *Rank) (next int64) {
+	for _, p := range r.pacts {
+		next = soonest(next, p.until.At())
+		if p.ask != nil {
+			next = soonest(next, p.retry.At())
+		}
+	}
+	return next
 }

@@ -454,6 +454,7 @@ func (r *Rank) goActive() {
 	held := r.replay.held
 	r.replay = nil
 	r.setState(stateActive)
+	r.stepSoon()
 	r.expire.due = true
 	if r.hadOthers() {
 		r.awaitGuests() // of what was handed over just before the life before ended

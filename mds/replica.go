@@ -98,7 +98,7 @@ func policyState(name string) locker.State {
 }
 
 // lookAbove: tendReplicas has something to do in a while.
-func (r *Rank) lookAbove() { r.replicasDue = soonest(r.replicasDue, r.now+discoverAgain) }
+func (r *Rank) lookAbove() { r.timers.Advance(&r.replicasDue, r.now+discoverAgain) }
 
 // tendReplicas discovers what is above directories that have just come, and now and then looks whether all is there and needed.
 func (r *Rank) tendReplicas() {
@@ -112,12 +112,12 @@ func (r *Rank) tendReplicas() {
 	}
 	r.taken = r.taken[:0]
 	if r.retiring && len(r.moves) == 0 && len(r.replicas) > 0 {
-		r.replicasDue = r.now // others need not wait for us to let go
+		r.timers.Set(&r.replicasDue, r.now) // others need not wait for us to let go
 	}
-	if r.replicasDue == 0 || r.now < r.replicasDue {
+	if !r.replicasDue.Due(r.now) {
 		return
 	}
-	r.replicasDue = 0
+	r.timers.Stop(&r.replicasDue)
 	r.replicaLook++
 	for _, m := range r.sortedMoves() {
 		if m.State == moveTaken {
@@ -162,14 +162,6 @@ func (r *Rank) need(ino wire.Ino, at wire.Rank) {
 		}
 		ino, at = c.v.Up, c.v.At
 	}
-}
-
-// replicasTick is when tendReplicas must look again.
-func (r *Rank) replicasTick() int64 {
-	if r.state != stateActive {
-		return 0
-	}
-	return r.replicasDue
 }
 
 // replicasUp asks a rank again whose session begins anew.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -90,10 +91,10 @@ func (x *prep) line(s partState) partRec {
 
 // decision is a pact of ours that has happened.
 type decision struct {
-	id   uint64
-	path string
-	left []wire.Rank // who has not said that its part is done
-	told int64       // when they were told again last
+	id    uint64
+	path  string
+	left  []wire.Rank // who has not said that its part is done
+	retry timer.Timer // when they are told again
 }
 
 func (r *Rank) lineOf(d *decision, s partState) partRec {
@@ -138,28 +139,15 @@ func (r *Rank) tendDecisions() {
 		return
 	}
 	for _, d := range r.decisions {
-		if d.told == 0 {
-			d.told = r.now
-		}
-		if r.now < d.told+askAgain {
+		if !d.retry.Due(r.now) {
+			r.timers.Advance(&d.retry, r.now+askAgain)
 			continue
 		}
-		d.told = r.now
+		r.timers.Set(&d.retry, r.now+askAgain)
 		for _, n := range d.left {
 			r.tellDecision(n, d.id)
 		}
 	}
-}
-
-// decisionTick is when tendDecisions must look again.
-func (r *Rank) decisionTick() (next int64) {
-	if r.state != stateActive {
-		return 0
-	}
-	for _, d := range r.decisions {
-		next = soonest(next, max(d.told, 1)+askAgain)
-	}
-	return next
 }
 
 // onPartDone: a rank will not ask again. The line goes with whatever is journaled next.
@@ -171,6 +159,7 @@ func (r *Rank) onPartDone(from wire.Rank, m *wire.PartDone) {
 	d := r.decisions[i]
 	d.left = slices.DeleteFunc(d.left, func(n wire.Rank) bool { return n == from })
 	if len(d.left) == 0 {
+		r.timers.Stop(&d.retry)
 		r.decisions = slices.Delete(r.decisions, i, i+1)
 		r.partsOver = append(r.partsOver, r.lineOf(d, partOver))
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/mds/internal/confine"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -17,6 +18,7 @@ type scopeFinder struct {
 	queries  confine.Queries
 	retries  []func()
 	retryAt  int64
+	timer    timer.Timer
 	giveUp   int64    // when a recovering rank stops waiting for other ranks; 0: it has not waited
 	names    []string // scratch
 	changing bool     // the last walk met an inode of a prepared transaction

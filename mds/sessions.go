@@ -47,7 +47,7 @@ func (r *Rank) fromSession(s *session, ev *Event) {
 	case *wire.LeaseAck:
 		r.onLeaseAck(s, m)
 	case *wire.LockProbeAck:
-		r.lockProbes.acked(s, m.Seq)
+		r.lockProbes.acked(&r.timers, s, m.Seq)
 	case *wire.LockCancel:
 		r.onLockCancel(s, m)
 	case *wire.LocksComing:
@@ -270,10 +270,10 @@ func (r *Rank) tickStale(s *session) (next int64) {
 	return min(due, since+r.deadline())
 }
 
-// sessionTick is when tickSessions has something to do, as far as is known: what a step adds
+// sessionDeadline is when tickSessions has something to do, as far as is known: what a step adds
 // is due no sooner than the quantum of a turn, so a coarse clock is added while somebody is
 // asked.
-func (r *Rank) sessionTick() int64 {
+func (r *Rank) sessionDeadline() int64 {
 	next := r.nextSession
 	if next == 0 && len(r.order) > 0 {
 		next = r.now + r.validity()/5

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -32,6 +33,7 @@ const (
 
 // spread is what a rank has to do for them.
 type spread struct {
+	timer  timer.Timer
 	rules  map[wire.Ino]bool // directories with one that were in the cache
 	pins   map[wire.Ino]bool // … that are pinned
 	grown  bool              // there are more ranks than there were in this life: what was pinned to them may be here
@@ -371,8 +373,8 @@ func (r *Rank) sweepAll() {
 	}
 }
 
-// spreadTick is when tendSpread must look again.
-func (r *Rank) spreadTick() int64 {
+// spreadDeadline is when tendSpread must look again.
+func (r *Rank) spreadDeadline() int64 {
 	s := &r.spread
 	switch {
 	case r.state != stateActive || !r.several() || r.retiring:

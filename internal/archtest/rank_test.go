@@ -1,0 +1,15 @@
+package archtest
+
+// rankComponents lists the packages of a rank and what each may import. All are pure cores, and
+// package mds may import them.
+var rankComponents = map[string][]string{
+	"mds/internal/timer": {},
+}
+
+func init() {
+	for name, imports := range rankComponents {
+		allowed[name] = imports
+		allowed["mds"] = append(allowed["mds"], name)
+		cores = append(cores, name)
+	}
+}
