@@ -1,10 +1,6 @@
 package mds
 
-import (
-	"slices"
-
-	"github.com/capstan-fs/capstan/wire"
-)
+import "github.com/capstan-fs/capstan/mds/internal/objio"
 
 // Admission: what would bring more into a cache that is over its bound, with nothing left to
 // trim, waits until clients have given up caps (4.8), but not for ever: recall is a hint.
@@ -118,33 +114,12 @@ func (r *Rank) readBare(d *dir, bare []*dentry, then func()) {
 		keys[i] = dn.name + headSuffix
 	}
 	got := map[string][]byte{}
-	r.readKeys(r.dirObject(d.in.ino()), keys, got, func(e uint32) {
+	objio.ReadKeys(r.store, r.dirObject(d.in.ino()), keys, got, func(e uint32) {
 		for i, dn := range bare {
 			if !r.loadedInode(dn, e, got[keys[i]]) {
 				return
 			}
 		}
 		then()
-	})
-}
-
-// readKeys puts what an object's omap has of keys into got. Files with large xattrs do not fit into one answer together: the
-// rest is asked for again.
-func (r *Rank) readKeys(o wire.ObjectID, keys []string, got map[string][]byte, then func(errno uint32)) {
-	r.object(0, o, []wire.ObjOp{{Kind: wire.ObjOmapGet, Keys: keys}}, func(e uint32, res []wire.ObjResult) {
-		if e != 0 || len(res) != 1 {
-			then(e)
-			return
-		}
-		for _, kv := range res[0].Pairs {
-			got[kv.Key] = kv.Val
-		}
-		if n := len(res[0].Pairs); res[0].More && n > 0 {
-			if i := slices.Index(keys, res[0].Pairs[n-1].Key); i >= 0 {
-				r.readKeys(o, keys[i+1:], got, then)
-				return
-			}
-		}
-		then(0)
 	})
 }

@@ -133,7 +133,7 @@ func (r *Rank) climbed(q *request, p *pact, at wire.Rank, ino, look wire.Ino) (c
 	p.ask = &wire.Climb{ID: uint64(r.cfg.Epoch)<<32 | r.exportSeq, Ino: ino, Look: look}
 	p.askOf = at
 	r.timers.Set(&p.retry, r.now+askAgain)
-	r.tellPeer(at, 0, p.ask)
+	r.peers.Send(at, 0, p.ask)
 	return c, r.parkFree(q, whyAllies)
 }
 
@@ -141,7 +141,7 @@ func (r *Rank) climbed(q *request, p *pact, at wire.Rank, ino, look wire.Ino) (c
 func (r *Rank) onClimb(from wire.Rank, m *wire.Climb) {
 	say := func(c wire.Climbed) {
 		c.ID, c.Ino, c.Look = m.ID, m.Ino, m.Look
-		r.tellPeer(from, r.jw.End(), &c)
+		r.peers.Send(from, r.jw.End(), &c)
 	}
 	r.locate(m.Ino, 0, func(p place) {
 		switch {

@@ -68,7 +68,7 @@ func (r *Rank) tendBalance() {
 	}
 	m := r.loadReport()
 	if r.cfg.Rank != decider {
-		r.tellPeer(decider, 0, m)
+		r.peers.Send(decider, 0, m)
 		return
 	}
 	r.onRankLoad(decider, m)
@@ -224,7 +224,7 @@ func (r *Rank) decide() {
 		}
 		r.logf(LogInfo, "balancer: %s goes from rank %d to rank %d: %s", m.Path, m.From, m.To, m.Why)
 		if m.From != r.cfg.Rank {
-			r.tellPeer(m.From, 0, &wire.MoveDir{Ino: m.Ino, To: m.To, Why: m.Why})
+			r.peers.Send(m.From, 0, &wire.MoveDir{Ino: m.Ino, To: m.To, Why: m.Why})
 			continue
 		}
 		if in := r.inodes[m.Ino]; in != nil {
@@ -236,7 +236,7 @@ func (r *Rank) decide() {
 
 // onMoveDir does what the decider wants, or the rank that has the directory's name.
 func (r *Rank) onMoveDir(from wire.Rank, m *wire.MoveDir) {
-	answer := func(e errno) { r.tellPeer(from, r.jw.End(), &wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) }
+	answer := func(e errno) { r.peers.Send(from, r.jw.End(), &wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) }
 	r.openByIno(m.Ino, func(in *inode) {
 		switch {
 		case in == nil:
@@ -264,7 +264,7 @@ func (r *Rank) onMoveDir(from wire.Rank, m *wire.MoveDir) {
 // decideSpread has the rank that has a directory do so.
 func (r *Rank) decideSpread(m *wire.SpreadDir, at wire.Rank) {
 	if at != r.cfg.Rank {
-		r.tellPeer(at, 0, m)
+		r.peers.Send(at, 0, m)
 		return
 	}
 	r.spreadDir(m.Ino, m.Over, m.Why, func(e errno) { r.onMoveEnded(&wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) })
@@ -272,7 +272,7 @@ func (r *Rank) decideSpread(m *wire.SpreadDir, at wire.Rank) {
 
 // onSpreadDir does what the decider wants with a directory that is too busy for one rank.
 func (r *Rank) onSpreadDir(from wire.Rank, m *wire.SpreadDir) {
-	answer := func(e errno) { r.tellPeer(from, r.jw.End(), &wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) }
+	answer := func(e errno) { r.peers.Send(from, r.jw.End(), &wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) }
 	for _, to := range m.Over {
 		if to < 0 || uint32(to) >= r.fsmap.MaxRanks {
 			answer(eINVAL) // there are fewer by now

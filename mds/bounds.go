@@ -56,7 +56,7 @@ func (r *Rank) atRest(far []*dentry) bool {
 func (r *Rank) askBounds(far []*dentry) {
 	for _, dn := range far {
 		if m := r.moves[dn.ino]; m != nil && m.State == moveGiven && !m.settled {
-			r.tellPeer(m.Rank, r.jw.End(), r.given(m))
+			r.peers.Send(m.Rank, r.jw.End(), r.given(m))
 		}
 	}
 }
@@ -122,7 +122,7 @@ func (r *Rank) tellBounds(list []wire.Bound) {
 		if m := r.moves[list[i].Ino]; r.apart(m) {
 			r.unite(m.Ino)
 		} else {
-			r.tellPeer(m.Rank, r.jw.End(), r.given(m))
+			r.peers.Send(m.Rank, r.jw.End(), r.given(m))
 		}
 	}
 }
@@ -144,7 +144,7 @@ func (r *Rank) renewBound(from wire.Rank, t *move, m *wire.ExportEnd) {
 	n.told = t.told
 	pos := r.submit(ent)
 	if n.told != nil {
-		r.tellPeer(from, pos, n.told) // the other one did not count it any more
+		r.peers.Send(from, pos, n.told) // the other one did not count it any more
 	}
 	t.wake()
 	r.sayImported(from, m)

@@ -125,7 +125,7 @@ func (r *Rank) issue(in *inode, s *session, wanted, like caps.Bits) (*wire.Cap, 
 }
 
 func (r *Rank) capOf(rec *caps.Record) *wire.Cap {
-	return &wire.Cap{ID: rec.ID, Seq: rec.Seq, Mseq: rec.Mseq, Pending: rec.Pending, MaxSize: rec.MaxSize, Barrier: r.barrier}
+	return &wire.Cap{ID: rec.ID, Seq: rec.Seq, Mseq: rec.Mseq, Pending: rec.Pending, MaxSize: rec.MaxSize, Barrier: r.store.Barrier()}
 }
 
 // groups of attributes, with the lock and the shared bit of each.
@@ -279,7 +279,7 @@ func (r *Rank) sendCap(s *session, in *inode, rec *caps.Record, op wire.CapOp, g
 			stamp = max(stamp, in.rangeStamp())
 		}
 	}
-	r.send(s, stamp, 0, m)
+	r.out.Send(s, stamp, 0, m)
 }
 
 // reissue brings what the clients of in are told in line with the rows: REVOKE what is not

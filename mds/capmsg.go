@@ -112,8 +112,7 @@ func (r *Rank) refuseFlush(s *session, m *wire.CapUpdate, why any) {
 	}
 	r.logf(LogWarn, "session %v: flush of %v on ino %v refused: %v", s.instance, m.Dirty, m.Ino, why)
 	if m.FlushTid != 0 {
-		r.noteUnsafe(s, m.FlushTid, r.durablePos)
-		r.advanceSafe()
+		r.ackFlush(s, m.FlushTid)
 	}
 }
 
@@ -122,8 +121,7 @@ func (r *Rank) refuseFlush(s *session, m *wire.CapUpdate, why any) {
 func (r *Rank) applyFlush(s *session, in *inode, m *wire.CapUpdate) {
 	if m.FlushTid != 0 {
 		if _, done := s.isDone(m.FlushTid); done {
-			r.noteUnsafe(s, m.FlushTid, r.durablePos)
-			r.advanceSafe()
+			r.ackFlush(s, m.FlushTid)
 			return
 		}
 	}

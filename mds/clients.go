@@ -25,7 +25,6 @@ type clients struct {
 	silent []ask // the deadline passed, but nothing that a fence must take back is owed
 	busy   map[*caps.Record]busy
 	loners agenda.Agenda[*inode] // whose ideal loner changes by time alone
-	owing  []*session            // in order of owedAt: with a watermark that waits for a reply to ride on
 
 	flocks    *filelock.Graph
 	lockFiles []*inode            // those with a table of file locks

@@ -21,9 +21,9 @@ func (r *Rank) completedShare() int {
 
 // oldestUnfinished reports whether the client cannot acknowledge its oldest request yet.
 func (s *session) oldestUnfinished() bool {
-	return !s.out.empty() ||
+	return s.Queued() > 0 ||
 		slices.ContainsFunc(s.parked, func(q *request) bool { return q.Tid <= s.oldest }) ||
-		slices.ContainsFunc(s.unsafe, func(u unsafeTid) bool { return u.tid <= s.oldest })
+		s.UnsafeUpTo(s.oldest)
 }
 
 // complete adds a request or flush to the completed set.

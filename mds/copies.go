@@ -376,7 +376,7 @@ func (r *Rank) giveCopy(c *dirCopy, to wire.Rank) {
 	f := farCopy{rank: to, id: uint64(r.cfg.Epoch)<<32 | r.copySeq, asked: r.now}
 	i, _ := slices.BinarySearch(c.ranks, to)
 	c.others, c.ranks = slices.Insert(c.others, i, f), slices.Insert(slices.Clone(c.ranks), i, to)
-	r.tellPeer(to, 0, &wire.Copy{Ino: c.ino, ID: f.id, State: locker.IFile.Table().Row(c.lock[0].Born()).Name})
+	r.peers.Send(to, 0, &wire.Copy{Ino: c.ino, ID: f.id, State: locker.IFile.Table().Row(c.lock[0].Born()).Name})
 }
 
 // endCopy: what that rank says of it means nothing any more.
@@ -403,7 +403,7 @@ func (r *Rank) copiesUp(with wire.Rank) {
 			r.endCopy(c, f)
 		}
 		if !c.own && c.of == with && c.id != 0 {
-			r.tellPeer(with, 0, &wire.CopySays{Ino: c.ino, ID: c.id, Lost: true})
+			r.peers.Send(with, 0, &wire.CopySays{Ino: c.ino, ID: c.id, Lost: true})
 		}
 	}
 }
@@ -476,7 +476,7 @@ func (r *Rank) onCopy(from wire.Rank, m *wire.Copy) {
 func (r *Rank) hearWord(c *dirCopy, word locker.Msg) {
 	if err := r.engine.Receive(&c.lock[0], c.of, word); err != nil {
 		r.logf(LogError, "mds.%d: %v", c.of, err)
-		r.tellPeer(c.of, 0, &wire.CopySays{Ino: c.ino, ID: c.id, Lost: true})
+		r.peers.Send(c.of, 0, &wire.CopySays{Ino: c.ino, ID: c.id, Lost: true})
 	}
 }
 
@@ -564,7 +564,7 @@ func (r *Rank) knownPart(dir wire.Ino, name string) (l wire.Lead) {
 // sayCopy says a word, with what we have of the directory where that counts.
 func (r *Rank) sayCopy(c *dirCopy, word locker.Msg) {
 	if !word.Sums() && word != copyBegins && len(c.says) == 0 {
-		r.tellPeer(c.of, 0, &wire.CopySays{Ino: c.ino, ID: c.id, Word: uint8(word)})
+		r.peers.Send(c.of, 0, &wire.CopySays{Ino: c.ino, ID: c.id, Word: uint8(word)})
 		return
 	}
 	if c.says = append(c.says, word); !c.busy {
@@ -601,7 +601,7 @@ func (r *Rank) sumCopy(c *dirCopy) {
 	for _, w := range words {
 		m := sum
 		m.Ino, m.ID, m.Word = c.ino, c.id, uint8(w)
-		r.tellPeer(c.of, stamp, &m)
+		r.peers.Send(c.of, stamp, &m)
 	}
 }
 
@@ -619,7 +619,7 @@ func (r *Rank) Tell(to wire.Rank, l *locker.Lock, m locker.Msg) {
 	case *published:
 		r.tellReplica(to, o, m)
 	case *replica:
-		r.tellPeer(o.of, 0, &wire.ReplicaSays{Ino: o.ino, ID: o.id, Word: uint8(m)})
+		r.peers.Send(o.of, 0, &wire.ReplicaSays{Ino: o.ino, ID: o.id, Word: uint8(m)})
 	case *dirCopy:
 		r.tellCopy(to, l, o, m)
 	}
@@ -628,7 +628,7 @@ func (r *Rank) Tell(to wire.Rank, l *locker.Lock, m locker.Msg) {
 func (r *Rank) tellCopy(to wire.Rank, l *locker.Lock, c *dirCopy, m locker.Msg) {
 	switch {
 	case c.own:
-		r.tellPeer(to, 0, &wire.Copy{Ino: c.ino, ID: c.at(to).id, Word: uint8(m)})
+		r.peers.Send(to, 0, &wire.Copy{Ino: c.ino, ID: c.at(to).id, Word: uint8(m)})
 	case c.next != nil:
 		if m.Ack() { // those who changed names under the copy before have ended
 			r.engine.Touch(l)

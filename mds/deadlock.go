@@ -182,7 +182,7 @@ func (r *Rank) lookOn(l *look) {
 		for _, to := range r.otherRanks() {
 			if !slices.Contains(l.silent, to) {
 				l.open = append(l.open, to)
-				r.tellPeer(to, 0, m)
+				r.peers.Send(to, 0, m)
 			}
 		}
 		l.until = r.now + lookPatience
@@ -299,7 +299,7 @@ func (r *Rank) refuseCircle(w *lockWait) {
 		return
 	}
 	r.logf(LogInfo, "%s (pid %d) gets EDEADLK: it waits for a file lock of ino %v in a circle over several ranks", q.sess.place(), q.Lock.PID, q.Ino)
-	r.send(q.sess, 0, uint64(q.Tid), &wire.Reply{Tid: q.Tid, Errno: uint32(eDEADLK)})
+	r.out.Send(q.sess, 0, uint64(q.Tid), &wire.Reply{Tid: q.Tid, Errno: uint32(eDEADLK)})
 	r.stopWaiting(q)
 }
 
@@ -333,7 +333,7 @@ func (r *Rank) aboutLocks(ev *Event) bool {
 				r.seekLater()
 			}
 		}
-		r.tellPeer(ev.Rank, 0, said)
+		r.peers.Send(ev.Rank, 0, said)
 	case *wire.LocksSaid:
 		l := r.chase.look
 		if l == nil || l.asked != m.Look || !slices.Contains(l.open, ev.Rank) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/stamp"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -28,7 +29,7 @@ type dentry struct {
 	version uint64 // of its last change; numbers are the dir's
 	locks   [1]locker.Lock
 	leases  []*leaseRec // by session key
-	stamp   stamps
+	stamp   stamp.Object
 	more    *dentryMore // nil with nearly all
 
 	kind    dentryKind

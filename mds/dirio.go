@@ -36,7 +36,7 @@ func (r *Rank) fetchFrom(d *dir, from string, round int) {
 	if round == 0 {
 		ops = append(ops, wire.ObjOp{Kind: wire.ObjGetXattrs})
 	}
-	r.object(0, r.dirObject(d.in.ino()), ops, func(e uint32, res []wire.ObjResult) {
+	r.store.Do(0, r.dirObject(d.in.ino()), ops, func(e uint32, res []wire.ObjResult) {
 		if errno(e) == eNOENT {
 			r.fetched(d, headerRec{}) // never flushed: all there is was journaled
 			return
@@ -113,7 +113,7 @@ func (r *Rank) fetchHeader(d *dir) {
 	d.fetchingHeader = true
 	d.in.pins++
 	ops := []wire.ObjOp{{Kind: wire.ObjGetXattrs}}
-	r.object(0, r.dirObject(d.in.ino()), ops, func(e uint32, res []wire.ObjResult) {
+	r.store.Do(0, r.dirObject(d.in.ino()), ops, func(e uint32, res []wire.ObjResult) {
 		d.fetchingHeader = false
 		d.in.pins--
 		var h headerRec
@@ -317,12 +317,12 @@ func (r *Rank) flush(d *dir) {
 			left++
 		}
 		set, del, size = nil, nil, 0
-		r.object(d.last, obj, ops, done) // WA: it shows d as of d.last
+		r.store.Do(d.last, obj, ops, done) // WA: it shows d as of d.last
 	}
 	objs, lines := r.indexOps(d)
 	for i := range objs {
 		left++
-		r.object(d.last, objs[i], lines[i], done)
+		r.store.Do(d.last, objs[i], lines[i], done)
 	}
 	for _, dn := range d.dirty {
 		marks = append(marks, mark{dn, dn.version})

@@ -9,7 +9,7 @@
 // One value exists, the newest. An update takes its locks, changes the cache, submits one
 // journal entry with whole new records and drops its locks, all in one step. What leaves
 // the rank carries a stamp, the journal position it rests on, and waits in its session's
-// FIFO until the journal is durable that far (rules ES, ES1–ES7 in output.go).
+// FIFO until the journal is durable that far (rules ES, ES1–ES7 in internal/output).
 //
 // The core opens nothing, reads no clock and starts no goroutine; time comes with events.
 //

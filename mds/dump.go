@@ -12,7 +12,7 @@ import (
 // Dumps show a running rank to people; values that encode as JSON.
 
 // Barrier is the OSDMap epoch that everything given from now on carries (K1).
-func (r *Rank) Barrier() wire.Epoch { return r.barrier }
+func (r *Rank) Barrier() wire.Epoch { return r.store.Barrier() }
 
 // SessionInfo is one row of `capstan sessions`.
 type SessionInfo struct {
@@ -47,8 +47,8 @@ func (r *Rank) DumpSessions() []SessionInfo {
 	}
 	show := func(s *session) {
 		out = append(out, SessionInfo{Client: s.instance.String(), Key: fmt.Sprintf("%x", uint64(s.key)), Host: s.place(), PID: s.pid(), State: s.state.String(),
-			Caps: s.caps.Len(), Leases: s.live.leases.Len(), Parked: len(s.parked), Unsafe: len(s.unsafe), Asked: asked[s.client()],
-			RenewSec: (r.now - s.live.lastRenew) / 1e9, Queued: len(s.out.items) - s.out.head})
+			Caps: s.caps.Len(), Leases: s.live.leases.Len(), Parked: len(s.parked), Unsafe: s.Unsafe(), Asked: asked[s.client()],
+			RenewSec: (r.now - s.live.lastRenew) / 1e9, Queued: s.Queued()})
 	}
 	for _, s := range r.order {
 		show(s)

@@ -156,9 +156,9 @@ func (r *Rank) submit(e *entry) journal.Pos {
 	}
 	pos := r.jw.CommitSplit(e.put(r, r.jw.Begin()))
 	r.counts.Entries++
-	var by SessionKey
+	var by uint64
 	if e.sess != nil {
-		by = e.sess.key
+		by = e.sess.client()
 	}
 	if e.sums {
 		r.submitted(e, start, pos)
@@ -166,19 +166,19 @@ func (r *Rank) submit(e *entry) journal.Pos {
 	}
 	for _, dn := range e.dns {
 		r.markDirty(dn)
-		dn.stamp.update(pos, by, e.rest)
+		dn.stamp.Update(pos, by, e.rest)
 		if dn.kind == dnHome {
-			dn.in.rest.update(pos, by, e.rest)
+			dn.in.rest.Update(pos, by, e.rest)
 			r.account(dn.in)
 		}
 	}
 	for _, d := range e.dirs {
-		d.in.contents.update(pos, by, e.rest)
+		d.in.contents.Update(pos, by, e.rest)
 		r.markDirDirty(d, start, pos)
 	}
 	if e.sess != nil && e.tid != 0 {
 		e.sess.complete(doneReq{Tid: e.tid, Ino: e.ino})
-		r.noteUnsafe(e.sess, e.tid, pos)
+		r.out.NoteUnsafe(e.sess, e.tid, pos)
 	}
 	e.busy = false
 	r.urgentBefore, r.urgent = r.urgent, pos

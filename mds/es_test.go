@@ -147,30 +147,6 @@ func TestSafeWatermarkFollowsTheJournal(t *testing.T) {
 	}
 }
 
-// Revokes are not behind the journal's back: they pass no held message of their session, but
-// rest on nothing themselves (ES3, ES4).
-func TestOneFifoPerSession(t *testing.T) {
-	w := newWorld(t, 6)
-	c := w.client()
-	s := w.r.sessions[c.key]
-	r := w.r
-	w.quiet()
-	n := len(c.msgs)
-	end := r.jw.End()
-	r.eff.reset()
-	r.send(s, end+1000, 1, &wire.Safe{Tid: 1})
-	r.send(s, 0, 2, &wire.Safe{Tid: 2})
-	r.send(s, end+500, 3, &wire.Safe{Tid: 3})
-	if len(r.eff.Sends) != 0 || n != len(c.msgs) {
-		t.Fatal("a message overtook")
-	}
-	r.durablePos = end + 1000
-	r.drain()
-	if len(r.eff.Sends) != 3 || r.eff.Sends[0].Tid != 1 || r.eff.Sends[2].Tid != 3 {
-		t.Fatalf("sent %+v", r.eff.Sends)
-	}
-}
-
 // The same seed gives the same run: every effect in the same order with the same content.
 func TestSameSeedSameTrace(t *testing.T) {
 	run := func() []string {

@@ -208,7 +208,7 @@ func (r *Rank) evict(s *session, why string) {
 		r.traced(TraceEvent{Kind: "evict", For: s.instance.String(), Host: s.place(), What: why})
 	}
 	r.logf(LogWarn, "session %v (%s): evicted: %s", s.instance, s.host, why)
-	r.send(s, 0, 0, &wire.Evicted{Reason: why})
+	r.out.Send(s, 0, 0, &wire.Evicted{Reason: why})
 	s.state = sessEvicting
 	for rec := s.caps.First(); rec != nil; rec = rec.Next() {
 		rec.Stale = true
@@ -221,7 +221,7 @@ func (r *Rank) evict(s *session, why string) {
 // onBlocklisted is the fence's completion at the monitors: everything given from now on
 // carries the barrier; then the end of the session is made durable, then its hold ends.
 func (r *Rank) onBlocklisted(inst wire.Instance, e wire.Epoch) {
-	r.barrier = max(r.barrier, e)
+	r.store.RaiseBarrier(e)
 	s := r.sessions[SessionKey(inst.Nonce)]
 	if s == nil || s.state != sessEvicting || s.instance != inst {
 		return
@@ -229,7 +229,7 @@ func (r *Rank) onBlocklisted(inst wire.Instance, e wire.Epoch) {
 	// What has no barrier of its own is given behind this: file locks (K1).
 	for _, o := range r.order {
 		if o.alive() {
-			r.send(o, 0, 0, &wire.RenewAck{Barrier: r.barrier})
+			r.out.Send(o, 0, 0, &wire.RenewAck{Barrier: r.store.Barrier()})
 		}
 	}
 	if s.caches() {

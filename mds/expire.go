@@ -85,7 +85,7 @@ func (r *Rank) advanceExpire() {
 	r.expire.busy = true
 	h := journal.Header{Expire: at, Inc: r.jw.Incarnation(), Start: r.replayEnd, Durable: max(r.jw.Durable(), r.replayEnd)}
 	b := h.Encode()
-	r.object(r.durablePos, r.journalHead(), []wire.ObjOp{{Kind: wire.ObjWriteFull, Data: b, DataLen: uint32(len(b))}},
+	r.store.Do(r.durablePos, r.journalHead(), []wire.ObjOp{{Kind: wire.ObjWriteFull, Data: b, DataLen: uint32(len(b))}},
 		func(e uint32, _ []wire.ObjResult) {
 			r.expire.busy = false
 			if e != 0 {
@@ -95,7 +95,7 @@ func (r *Rank) advanceExpire() {
 			first, end := journal.Trimmable(r.expire.oldest, at.Pos)
 			for i := first; i < end; i++ {
 				obj := wire.ObjectID{Pool: r.cfg.MetaPool, Name: journal.ObjectName(r.journalPrefix(), i)}
-				r.object(0, obj, []wire.ObjOp{{Kind: wire.ObjRemove}}, func(uint32, []wire.ObjResult) {}) // gone already is as good
+				r.store.Do(0, obj, []wire.ObjOp{{Kind: wire.ObjRemove}}, func(uint32, []wire.ObjResult) {}) // gone already is as good
 			}
 			r.freeExpired(at.Pos)
 			r.expire.oldest = at.Pos

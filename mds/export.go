@@ -175,7 +175,7 @@ func (r *Rank) offer(x *export) {
 	if t := r.moves[in.ino()]; t != nil {
 		m.Parent, m.Name, m.Path, m.Back = t.Parent, t.Name, t.Path, true
 	}
-	r.tellPeer(x.to, r.jw.End(), m)
+	r.peers.Send(x.to, r.jw.End(), m)
 }
 
 // commitExport is the commit point: the name becomes a remote one, or the home in links/ goes, and
@@ -221,7 +221,7 @@ func (r *Rank) commitExport(q *request, x *export) {
 	}
 	q.pos = r.submit(ent)
 	r.forgetTree(x, list, q.pos)
-	r.tellPeer(x.to, q.pos, r.given(r.moves[in.ino()]))
+	r.peers.Send(x.to, q.pos, r.given(r.moves[in.ino()]))
 	r.dropExport(x)
 }
 
@@ -248,7 +248,7 @@ func (r *Rank) dropExport(x *export) {
 // cancelExport ends an attempt that has not come to its commit: nothing has happened.
 func (r *Rank) cancelExport(x *export) {
 	if x.attempt != 0 {
-		r.tellPeer(x.to, 0, &wire.ExportEnd{Ino: x.in.ino(), Attempt: x.attempt})
+		r.peers.Send(x.to, 0, &wire.ExportEnd{Ino: x.in.ino(), Attempt: x.attempt})
 	}
 	r.dropExport(x)
 }
@@ -306,7 +306,7 @@ func (r *Rank) onExportAsk(from wire.Rank, m *wire.ExportAsk) {
 	}
 	t := r.moves[m.Ino]
 	won := t != nil && t.State == moveGiven && t.Rank == from && t.Attempt == m.Attempt
-	r.tellPeer(from, r.jw.End(), &wire.ExportEnd{Ino: m.Ino, Attempt: m.Attempt, Won: won})
+	r.peers.Send(from, r.jw.End(), &wire.ExportEnd{Ino: m.Ino, Attempt: m.Attempt, Won: won})
 }
 
 // onImportEnded: the other side will not ask again. A directory that went back to where its name is
@@ -338,7 +338,7 @@ func (r *Rank) wantBack(q *request, dn *dentry) errno {
 	}
 	first := len(m.waiters) == 0
 	if first {
-		r.tellPeer(m.Rank, 0, &wire.GiveBack{Ino: dn.ino})
+		r.peers.Send(m.Rank, 0, &wire.GiveBack{Ino: dn.ino})
 	}
 	wake, id := r.waker(q), q.set.Owner.Req
 	m.waiters = append(m.waiters, func() {
@@ -369,7 +369,7 @@ func (r *Rank) onGiveBack(from wire.Rank, m *wire.GiveBack) {
 	t := r.moves[m.Ino]
 	switch {
 	case t == nil || t.Rank != from:
-		r.tellPeer(from, r.jw.End(), &wire.Kept{Ino: m.Ino, Errno: uint32(eSTALE)})
+		r.peers.Send(from, r.jw.End(), &wire.Kept{Ino: m.Ino, Errno: uint32(eSTALE)})
 		return
 	case t.State == movePending: // asked before we know that it is ours
 		t.waiters = append(t.waiters, func() { r.onGiveBack(from, m) })
@@ -414,7 +414,7 @@ var opGiveBack = opDesc{
 // one who asked hears of it from whoever has it.
 func (r *Rank) sayKept(q *request, e errno) errno {
 	if t := r.moves[q.Ino]; e != ok && e != parked && e != redirected && t != nil {
-		r.tellPeer(t.Rank, r.jw.End(), &wire.Kept{Ino: q.Ino, Errno: uint32(e)})
+		r.peers.Send(t.Rank, r.jw.End(), &wire.Kept{Ino: q.Ino, Errno: uint32(e)})
 	}
 	return e
 }

@@ -546,7 +546,7 @@ func (r *Rank) leave(in *inode, told map[*session]*wire.CapGrant) {
 		if m := told[s]; m != nil {
 			m.With = append(m.With, in.ino())
 		} else if s != nil && s.alive() {
-			told[s] = &wire.CapGrant{Op: wire.CapExport, Stat: wire.InodeStat{Ino: in.ino(), Cap: &wire.Cap{ID: rec.ID, Seq: rec.Seq, Mseq: rec.Mseq, Barrier: r.barrier}}}
+			told[s] = &wire.CapGrant{Op: wire.CapExport, Stat: wire.InodeStat{Ino: in.ino(), Cap: &wire.Cap{ID: rec.ID, Seq: rec.Seq, Mseq: rec.Mseq, Barrier: r.store.Barrier()}}}
 		}
 		r.loseCap(in, s, rec)
 	}
@@ -565,7 +565,7 @@ func (r *Rank) forgetTree(x *export, list []*inode, pos journal.Pos) {
 	for _, s := range r.order {
 		if m := told[s]; m != nil {
 			m.To = x.to
-			r.send(s, pos, 0, m)
+			r.out.Send(s, pos, 0, m)
 		}
 	}
 }

@@ -33,7 +33,7 @@ func (r *Rank) tellCharge(in *inode, to wire.Rank, hops int) {
 	r.forgetCharge(in.ino())
 	r.charges = append(r.charges, toldCharge{to, m, hops, since})
 	r.nest.told = append(r.nest.told, in.ino())
-	r.tellPeer(to, r.jw.End(), m)
+	r.peers.Send(to, r.jw.End(), m)
 }
 
 func (r *Rank) forgetCharge(ino wire.Ino) {
@@ -48,7 +48,7 @@ const maxHops = 4
 func (r *Rank) chargesUp(to wire.Rank) {
 	for _, c := range r.charges {
 		if c.to == to {
-			r.tellPeer(to, r.jw.End(), c.m)
+			r.peers.Send(to, r.jw.End(), c.m)
 		}
 	}
 }
@@ -72,7 +72,7 @@ func (r *Rank) chargeIn(from wire.Rank, m *wire.Charge) {
 			if up != nil {
 				at.rank = wire.NoRank
 			}
-			r.tellPeer(from, r.jw.End(), &wire.Charged{Charge: *m, Gone: true, At: at.rank})
+			r.peers.Send(from, r.jw.End(), &wire.Charged{Charge: *m, Gone: true, At: at.rank})
 			return
 		}
 		up.pins++
@@ -84,7 +84,7 @@ func (r *Rank) chargeIn(from wire.Rank, m *wire.Charge) {
 					t.waiters = append(t.waiters, func() { r.onCharge(from, m) })
 					return
 				}
-				r.tellPeer(from, r.jw.End(), &wire.Charged{Charge: *m, Gone: true, At: t.Rank})
+				r.peers.Send(from, r.jw.End(), &wire.Charged{Charge: *m, Gone: true, At: t.Rank})
 				return
 			}
 			r.countFar(from, m, d)
@@ -103,7 +103,7 @@ func (r *Rank) countFar(from wire.Rank, m *wire.Charge, d *dir) {
 		if r.afterNaming(m.Ino, func() { r.onCharge(from, m) }) {
 			return
 		}
-		r.tellPeer(from, r.jw.End(), &wire.Charged{Charge: *m, Gone: true, At: wire.NoRank}) // not yet, or not any more
+		r.peers.Send(from, r.jw.End(), &wire.Charged{Charge: *m, Gone: true, At: wire.NoRank}) // not yet, or not any more
 		return
 	}
 	if !dn.farFile() {
@@ -121,7 +121,7 @@ func (r *Rank) countFar(from wire.Rank, m *wire.Charge, d *dir) {
 		pos = r.submit(ent)
 		r.nest.pos = pos
 	}
-	r.tellPeer(from, pos, &wire.Charged{Charge: *m})
+	r.peers.Send(from, pos, &wire.Charged{Charge: *m})
 }
 
 // onCharged: another rank counts a file of ours, as it was told.

@@ -467,7 +467,7 @@ func (r *Rank) takeNulls(m *fragMove) {
 // usedNulls are the absent names that something depends on, in an order that no map decides.
 func (r *Rank) usedNulls(d *dir) (list []*dentry) {
 	for _, dn := range d.names {
-		if dn.isNull() && (dn.pins > 0 || len(dn.leases) > 0 || !dn.locks[0].Idle() || dn.stamp.pos > r.durablePos) {
+		if dn.isNull() && (dn.pins > 0 || len(dn.leases) > 0 || !dn.locks[0].Idle() || dn.stamp.Pos() > r.durablePos) {
 			list = append(list, dn)
 		}
 	}

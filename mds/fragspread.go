@@ -233,7 +233,7 @@ func (r *Rank) askHome(s *dirSpread, d *dir) {
 
 func (r *Rank) askPartHome(f *dentry, why string) {
 	if m := r.moves[f.ino]; f.away() && m != nil && m.State == moveGiven {
-		r.tellPeer(m.Rank, 0, &wire.HandOn{Ino: f.ino, To: r.cfg.Rank, Why: why})
+		r.peers.Send(m.Rank, 0, &wire.HandOn{Ino: f.ino, To: r.cfg.Rank, Why: why})
 	}
 }
 

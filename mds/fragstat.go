@@ -118,7 +118,7 @@ func (r *Rank) askPart(x *round, m *move) {
 	if r.apart(m) {
 		return // nobody is asked when it is in there
 	}
-	r.tellPeer(m.Rank, r.jw.End(), &wire.PartAsk{Ino: m.Ino, Seq: x.seq, Set: x.set})
+	r.peers.Send(m.Rank, r.jw.End(), &wire.PartAsk{Ino: m.Ino, Seq: x.seq, Set: x.set})
 }
 
 // endRound ends it when all have answered.
@@ -166,7 +166,7 @@ func (r *Rank) roundsUp(to wire.Rank) {
 		}
 		r.openByIno(m.Parent, func(in *inode) {
 			if in != nil && r.jw != nil {
-				r.tellPeer(to, r.jw.End(), &wire.PartAsk{Ino: m.Ino, Set: in.bequest()})
+				r.peers.Send(to, r.jw.End(), &wire.PartAsk{Ino: m.Ino, Set: in.bequest()})
 			}
 		})
 	}
@@ -225,11 +225,7 @@ func (r *Rank) tellAgain(s *session, m *wire.Request, ino wire.Ino) bool {
 	}
 	q := r.newRequest(s, m, false)
 	q.again = true
-	for _, u := range s.unsafe {
-		if u.tid == m.Tid {
-			q.pos = u.pos
-		}
-	}
+	q.pos = s.SafeAt(m.Tid)
 	r.run(q)
 	return true
 }
@@ -273,7 +269,7 @@ func (r *Rank) onPartAsk(from wire.Rank, m *wire.PartAsk) {
 	}
 	r.openByIno(m.Ino, func(in *inode) {
 		if in == nil || r.partOf(in) == nil {
-			r.tellPeer(from, 0, &wire.PartSays{Ino: m.Ino, Seq: m.Seq, Errno: uint32(eSTALE)})
+			r.peers.Send(from, 0, &wire.PartSays{Ino: m.Ino, Seq: m.Seq, Errno: uint32(eSTALE)})
 			return
 		}
 		if x := r.exportOf(in); x != nil {
@@ -297,6 +293,6 @@ func (r *Rank) onPartAsk(from wire.Rank, m *wire.PartAsk) {
 			stamp = r.submit(ent)
 			r.noteRule(in)
 		}
-		r.tellPeer(from, stamp, &wire.PartSays{Ino: m.Ino, Seq: m.Seq})
+		r.peers.Send(from, stamp, &wire.PartSays{Ino: m.Ino, Seq: m.Seq})
 	})
 }

@@ -161,7 +161,7 @@ func (r *Rank) endGather(g *gathering) {
 		fn()
 	}
 	if g.asker != wire.NoRank {
-		r.tellPeer(g.asker, 0, &wire.SumsSaid{Seq: g.seq})
+		r.peers.Send(g.asker, 0, &wire.SumsSaid{Seq: g.seq})
 	} else if next := n.next; next != nil {
 		n.next = nil
 		r.beginGather(next, gatherNs)
@@ -251,7 +251,7 @@ func (r *Rank) askSums(g *gathering, a sumsAsked) {
 	if g.asker == wire.NoRank && a.below == nil {
 		until = g.part.At()
 	}
-	r.tellPeer(a.to, 0, &wire.SumsAsk{Seq: a.seq, Below: a.below, Left: until - r.now})
+	r.peers.Send(a.to, 0, &wire.SumsAsk{Seq: a.seq, Below: a.below, Left: until - r.now})
 }
 
 // awaitComing waits for the directories that the asker is just giving to us.

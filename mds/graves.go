@@ -45,7 +45,7 @@ func (r *Rank) clearGraves(at journal.Pos) {
 		for ; n < len(gone) && r.indexObject(gone[n]) == obj; n++ {
 			keys = append(keys, indexKey(gone[n]))
 		}
-		r.object(0, obj, []wire.ObjOp{{Kind: wire.ObjOmapRemove, Keys: keys}}, func(uint32, []wire.ObjResult) {}) // a line that stays harms nobody
+		r.store.Do(0, obj, []wire.ObjOp{{Kind: wire.ObjOmapRemove, Keys: keys}}, func(uint32, []wire.ObjResult) {}) // a line that stays harms nobody
 		gone = gone[n:]
 	}
 }

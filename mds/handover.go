@@ -67,7 +67,7 @@ var opHandOver = opDesc{
 		x := r.exports[q.Ino]
 		gone, e := r.export(q, q.in)
 		if gone && x.to != q.wish.to {
-			r.tellPeer(x.to, q.pos, &wire.HandOn{Ino: q.Ino, To: q.wish.to, Why: q.wish.why})
+			r.peers.Send(x.to, q.pos, &wire.HandOn{Ino: q.Ino, To: q.wish.to, Why: q.wish.why})
 		}
 		return r.endWish(q, e)
 	},

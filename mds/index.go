@@ -140,7 +140,7 @@ func (r *Rank) locateAbove(ino wire.Ino, depth int, mark wire.Ino, done func(pla
 		return
 	}
 	get := []wire.ObjOp{{Kind: wire.ObjOmapGet, Keys: []string{indexKey(ino)}}}
-	r.object(0, r.indexObject(ino), get, func(e uint32, res []wire.ObjResult) {
+	r.store.Do(0, r.indexObject(ino), get, func(e uint32, res []wire.ObjResult) {
 		var rec indexRec
 		if e != 0 || len(res) != 1 || len(res[0].Pairs) != 1 || wire.Unmarshal(res[0].Pairs[0].Val, &rec) != nil {
 			if at := r.giver(ino); at != r.cfg.Rank {

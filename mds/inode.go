@@ -6,6 +6,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/internal/chain"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/stamp"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -37,8 +38,8 @@ type inode struct {
 	ledger caps.Ledger
 	file   *fileState // what only inodes in use have
 
-	rest     stamps // of everything but a directory's contents
-	contents stamps // of a directory's contents: ifile
+	rest     stamp.Object // of everything but a directory's contents
+	contents stamp.Object // of a directory's contents: ifile
 
 	chain.Links[inode] // of what may be trimmed
 

@@ -318,7 +318,7 @@ func (r *Rank) askLease(l *leaseRec) {
 
 // sendAsk names the directory as its users know it: a part may have been divided since the lease was given.
 func (r *Rank) sendAsk(l *leaseRec) {
-	r.send(l.sess, 0, 0, &wire.LeaseRevoke{Dir: l.dn.up().known(), Name: l.dn.name, Seq: l.seq})
+	r.out.Send(l.sess, 0, 0, &wire.LeaseRevoke{Dir: l.dn.up().known(), Name: l.dn.name, Seq: l.seq})
 }
 
 // maxLeases bounds the names that one session keeps in the cache, absent ones above all.

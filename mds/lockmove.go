@@ -54,7 +54,7 @@ func (r *Rank) holdLocks(x *export, list []*inode) errno {
 	for _, s := range r.order {
 		if list := inos[s.client()]; list != nil {
 			l.who = append(l.who, s.client())
-			r.send(s, 0, 0, &wire.LocksLeave{Dir: x.in.ino(), Attempt: x.attempt, To: x.to, Inos: list})
+			r.out.Send(s, 0, 0, &wire.LocksLeave{Dir: x.in.ino(), Attempt: x.attempt, To: x.to, Inos: list})
 		}
 	}
 	return ok
@@ -66,7 +66,7 @@ func (r *Rank) tellPlacesOf(in *inode) {
 		for _, w := range in.file.locks.Waiting(flock) {
 			if q := r.flocking[w.Req]; q != nil && !q.told {
 				q.told = true
-				r.send(q.sess, 0, 0, &wire.LockQueued{Tid: q.Tid, Ticket: q.place})
+				r.out.Send(q.sess, 0, 0, &wire.LockQueued{Tid: q.Tid, Ticket: q.place})
 			}
 		}
 	}
@@ -133,7 +133,7 @@ func (r *Rank) leaveLocks(in *inode, to wire.Rank, pos journal.Pos) {
 	t := in.file.locks
 	for _, c := range t.Clients() {
 		if s := r.sessionOf(c); s != nil && s.alive() && in.ledger.Get(c) == nil {
-			r.send(s, pos, 0, &wire.CapGrant{Op: wire.CapExport, To: to, Stat: wire.InodeStat{Ino: in.ino(), Cap: &wire.Cap{Barrier: r.barrier}}})
+			r.out.Send(s, pos, 0, &wire.CapGrant{Op: wire.CapExport, To: to, Stat: wire.InodeStat{Ino: in.ino(), Cap: &wire.Cap{Barrier: r.store.Barrier()}}})
 		}
 		_, dropped := t.DropClient(c)
 		for _, w := range dropped {
@@ -355,7 +355,7 @@ func (r *Rank) resumeLock(q *request, t *filelock.Table) bool {
 	place, kept := t.Resume(q.Lock, q.sess.client(), q.set.Owner.Req)
 	if kept {
 		q.place, q.told = place, true
-		r.send(q.sess, 0, 0, &wire.LockQueued{Tid: q.Tid, Ticket: place})
+		r.out.Send(q.sess, 0, 0, &wire.LockQueued{Tid: q.Tid, Ticket: place})
 	}
 	return kept
 }

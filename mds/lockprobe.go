@@ -53,7 +53,7 @@ func (r *Rank) probeHolders(q *request) bool {
 		q.lock.probe = &lockProbe{silent: slices.Compact(holders), wake: r.waker(q)}
 		r.timers.Set(&q.lock.probe.until, r.now+probeLimitNs)
 		for _, s := range q.lock.probe.silent {
-			r.send(s, 0, 0, &wire.LockProbe{Ino: q.Ino, Seq: p.first + uint64(len(p.rounds))})
+			r.out.Send(s, 0, 0, &wire.LockProbe{Ino: q.Ino, Seq: p.first + uint64(len(p.rounds))})
 		}
 		p.rounds = append(p.rounds, q.lock.probe)
 	}

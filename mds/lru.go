@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/capstan-fs/capstan/internal/must"
-	"github.com/capstan-fs/capstan/wire"
+	"github.com/capstan-fs/capstan/mds/internal/objio"
 )
 
 func (r *Rank) unpinInode(in *inode) {
@@ -99,7 +99,7 @@ func (r *Rank) trim() {
 // inode below.
 func (r *Rank) mayTrim(in *inode) bool {
 	if in.dead || in.pins != 0 || in.owes || in.stub || in.home == nil || in.home.dir.in == r.base || r.capsHeld(in) || r.fileBusy(in) ||
-		in.purging || in.rec.Nlink == 0 || r.staysCached(in) || in.rest.pos > r.durablePos || in.home.dirty || in.home.pins != 0 || in.home.dir.flushing {
+		in.purging || in.rec.Nlink == 0 || r.staysCached(in) || in.rest.Pos() > r.durablePos || in.home.dirty || in.home.pins != 0 || in.home.dir.flushing {
 		return false
 	}
 	for i := range in.locks {
@@ -111,11 +111,11 @@ func (r *Rank) mayTrim(in *inode) bool {
 	if d == nil {
 		return true
 	}
-	if d.resident != 0 || d.held != 0 || d.isDirty || d.fetching || d.fetchingHeader || d.flushing || len(d.waiters) != 0 || in.contents.pos > r.durablePos {
+	if d.resident != 0 || d.held != 0 || d.isDirty || d.fetching || d.fetchingHeader || d.flushing || len(d.waiters) != 0 || in.contents.Pos() > r.durablePos {
 		return false
 	}
 	for _, dn := range d.names {
-		if dn.pins != 0 || dn.idle || len(dn.leases) != 0 || !dn.locks[0].Idle() || dn.stamp.pos > r.durablePos {
+		if dn.pins != 0 || dn.idle || len(dn.leases) != 0 || !dn.locks[0].Idle() || dn.stamp.Pos() > r.durablePos {
 			return false
 		}
 	}
@@ -152,14 +152,7 @@ func (r *Rank) loadInode(dn *dentry, fn func()) {
 	}
 	dn.more = &dentryMore{fns: []func(){fn}}
 	dn.pins++
-	get := []wire.ObjOp{{Kind: wire.ObjOmapGet, Keys: []string{dn.name + headSuffix}}}
-	r.object(0, r.dirObject(dn.dir.in.ino()), get, func(e uint32, res []wire.ObjResult) {
-		var val []byte
-		if e == 0 && len(res) == 1 && len(res[0].Pairs) == 1 {
-			val = res[0].Pairs[0].Val
-		}
-		r.loadedInode(dn, e, val)
-	})
+	objio.ReadKey(r.store, r.dirObject(dn.dir.in.ino()), dn.name+headSuffix, func(e uint32, val []byte) { r.loadedInode(dn, e, val) })
 }
 
 // loadedInode takes the record in that was read for a bare dentry, and wakes who waits for it.

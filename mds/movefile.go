@@ -76,7 +76,7 @@ func (r *Rank) installFile(t *move, dn *dentry, in *inode) {
 	ent.dentry(dn)
 	r.setMove(ent, moveRec{Ino: t.Ino})
 	pos := r.submit(ent)
-	r.whenIndexed(dn, func() { r.tellPeer(t.Rank, pos, &wire.ImportEnded{Ino: t.Ino, Attempt: t.Attempt}) })
+	r.whenIndexed(dn, func() { r.peers.Send(t.Rank, pos, &wire.ImportEnded{Ino: t.Ino, Attempt: t.Attempt}) })
 	r.used(in)
 	if r.state == stateActive {
 		r.arriveLocks(t.Ino, t.Attempt)

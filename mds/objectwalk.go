@@ -36,7 +36,7 @@ func (w *objectWalk) done() bool { return len(w.listed) == 0 && w.next >= w.end 
 func (r *Rank) listObjects(in *inode, w *objectWalk, resume func()) {
 	w.listing = true
 	first := wire.DataObject(in.rec.Pool, in.ino(), w.next)
-	r.object(0, first, wire.ListObjects(w.next, w.end, wire.MaxListed), func(e uint32, res []wire.ObjResult) {
+	r.store.Do(0, first, wire.ListObjects(w.next, w.end, wire.MaxListed), func(e uint32, res []wire.ObjResult) {
 		w.listing = false
 		if l, err := wire.DecodeListing(res, w.next, w.end); e == 0 && err == nil {
 			for _, o := range l.Objects {

@@ -49,7 +49,7 @@ var opAtime = opDesc{
 		}
 		for _, s := range r.order {
 			if list := notices[s]; list != nil {
-				r.send(s, 0, 0, &wire.AtimeNotice{Atimes: list})
+				r.out.Send(s, 0, 0, &wire.AtimeNotice{Atimes: list})
 			}
 		}
 		// A reply that waited in the session's queue would hold up the reader's lookups behind it.
@@ -57,7 +57,7 @@ var opAtime = opDesc{
 		q.replied = true
 		r.whenDurable(r.jw.End(), func() {
 			if s.alive() {
-				r.send(s, 0, uint64(rep.Tid), rep)
+				r.out.Send(s, 0, uint64(rep.Tid), rep)
 			}
 		})
 		return ok

@@ -65,7 +65,7 @@ var opSetlk = opDesc{
 		case filelock.Granted:
 			lock := q.Lock
 			lock.Ticket = ticket
-			q.rest = max(q.rest, in.rest.toward(q.sess.key))
+			q.rest = max(q.rest, in.rest.For(q.sess.client()))
 			r.reply(q, &wire.Reply{Tid: q.Tid, Lock: lock})
 			return ok
 		case filelock.Conflict:
@@ -192,7 +192,7 @@ func (r *Rank) grantFileLocks(in *inode, woken []filelock.Waiter, after journal.
 		r.forgetPlaces()
 		lock := q.Lock
 		lock.Ticket = w.Ticket
-		r.send(q.sess, max(after, in.rest.toward(q.sess.key)), uint64(q.Tid), &wire.Reply{Tid: q.Tid, Lock: lock})
+		r.out.Send(q.sess, max(after, in.rest.For(q.sess.client())), uint64(q.Tid), &wire.Reply{Tid: q.Tid, Lock: lock})
 		r.finish(q)
 	}
 }
@@ -267,7 +267,7 @@ func (r *Rank) cancelled(s *session, m *wire.LockCancel, q *wire.Request) bool {
 	if q.Tid != m.Tid || q.Op != wire.OpSetlk {
 		return false
 	}
-	r.send(s, 0, uint64(q.Tid), &wire.Reply{Tid: q.Tid, Errno: uint32(eINTR)})
+	r.out.Send(s, 0, uint64(q.Tid), &wire.Reply{Tid: q.Tid, Errno: uint32(eINTR)})
 	return true
 }
 

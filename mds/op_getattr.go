@@ -100,13 +100,13 @@ func (in *inode) attr() wire.Attr {
 
 // stampFor is what a message to s (nil: to anybody) rests on that shows these groups of in.
 func (r *Rank) stampFor(in *inode, s *session, mask wire.AttrMask) journal.Pos {
-	var key SessionKey
+	var key uint64
 	if s != nil {
-		key = s.key
+		key = s.client()
 	}
-	p := in.rest.toward(key)
+	p := in.rest.For(key)
 	if in.isDir() && mask&(wire.MaskFile|wire.MaskLink) != 0 {
-		p = max(p, in.contents.toward(key))
+		p = max(p, in.contents.For(key))
 	}
 	return p
 }

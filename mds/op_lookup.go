@@ -112,23 +112,18 @@ func (r *Rank) reply(q *request, rep *wire.Reply) {
 	}
 	q.replied = true
 	if stamp <= r.durablePos {
-		r.ride(q.sess, rep)
+		q.sess.Piggyback(rep, r.now)
 		if rep.Early && r.urgent == q.pos {
 			r.urgent = r.urgentBefore // nobody waits for this entry
 		}
 	}
-	r.send(q.sess, stamp, uint64(q.Tid), rep)
+	r.out.Send(q.sess, stamp, uint64(q.Tid), rep)
 }
 
 // answerDone answers a resent request whose effect is in the completed set.
 func (r *Rank) answerDone(s *session, m *wire.Request, ino wire.Ino) {
 	rep := &wire.Reply{Tid: m.Tid}
-	stamp := r.durablePos
-	for _, u := range s.unsafe {
-		if u.tid == m.Tid {
-			stamp = u.pos // not early this time: what the first answer rested on is not known any more
-		}
-	}
+	stamp := s.SafeAt(m.Tid) // not early this time: what the first answer rested on is not known any more
 	if in := r.inodes[ino]; in != nil && !in.stub && !in.purging && m.Flags&wire.ReqReplay == 0 && m.Op != wire.OpUnlink && m.Op != wire.OpRmdir && !r.leftScope(s, in) {
 		st, at := r.statFor(in, s, wire.MaskAll, r.permittedCaps(s, in, m.Want))
 		rep.Target, stamp = st, max(stamp, at)
@@ -136,5 +131,5 @@ func (r *Rank) answerDone(s *session, m *wire.Request, ino wire.Ino) {
 	if rep.Target == nil && ino != 0 && m.Flags&wire.ReqReplay == 0 && (m.Op == wire.OpLink || makes(m) != 0) {
 		rep.Far = &wire.Far{Ino: ino, Rank: max(0, r.giver(ino)), Type: makes(m)} // it is another rank's, or not in the cache: whoever is asked knows
 	}
-	r.send(s, stamp, uint64(m.Tid), rep)
+	r.out.Send(s, stamp, uint64(m.Tid), rep)
 }

@@ -29,7 +29,7 @@ const cutFlight = 16 // object operations of one cut under way
 // beginCut is called when an entry with CutFrom was submitted. From now on q holds ifile x alone.
 func (r *Rank) beginCut(in *inode, q *request) {
 	size := uint64(in.rec.ObjectSize)
-	c := &cut{in: in, q: q, intent: in.rest.pos, walk: objectWalk{next: in.rec.Size / size, end: in.blocksOf(in.rec.CutFrom)}}
+	c := &cut{in: in, q: q, intent: in.rest.Pos(), walk: objectWalk{next: in.rec.Size / size, end: in.blocksOf(in.rec.CutFrom)}}
 	in.pins++
 	if q != nil {
 		q.set.Rest(r.engine, &in.locks[lockFile])
@@ -68,7 +68,7 @@ func (r *Rank) cutObject(c *cut, index uint64) {
 	}
 	obj := wire.DataObject(in.rec.Pool, in.ino(), index)
 	c.left++
-	r.object(in.rest.pos, obj, ops, func(e uint32, _ []wire.ObjResult) {
+	r.store.Do(in.rest.Pos(), obj, ops, func(e uint32, _ []wire.ObjResult) {
 		c.left--
 		if e != 0 && errno(e) != eNOENT {
 			r.damaged(fmt.Errorf("mds: truncate %v: errno %d", obj, e))

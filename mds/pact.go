@@ -165,7 +165,7 @@ func (r *Rank) askAllies(q *request, p *pact, which func(*ally) bool) errno {
 		if !a.asked {
 			a.asked = true
 			a.m.First = i == 0 && a.rank < r.cfg.Rank
-			r.tellPeer(a.rank, 0, a.m)
+			r.peers.Send(a.rank, 0, a.m)
 		}
 		if r.fault(FaultDecideEarly) {
 			continue
@@ -179,7 +179,7 @@ func (r *Rank) askAllies(q *request, p *pact, which func(*ally) bool) errno {
 func (r *Rank) withdraw(p *pact) {
 	for i := range p.others {
 		if a := &p.others[i]; a.asked && !r.fault(FaultAbortUntold) {
-			r.tellPeer(a.rank, 0, &wire.Decided{ID: p.id})
+			r.peers.Send(a.rank, 0, &wire.Decided{ID: p.id})
 		}
 	}
 	p.id, p.own, p.others, p.verdict, p.same = 0, part{}, nil, ok, false
@@ -226,7 +226,7 @@ func (r *Rank) tendPacts() {
 		if p.ask != nil && p.alive() && p.retry.Due(r.now) {
 			// What had it may have left the other rank's cache with whoever waited for it.
 			r.timers.Set(&p.retry, r.now+askAgain)
-			r.tellPeer(p.askOf, 0, p.ask)
+			r.peers.Send(p.askOf, 0, p.ask)
 		}
 		if p.alive() && r.waitsForNobody(p) {
 			r.beginAgain(p.q, p, true)
@@ -345,7 +345,7 @@ func (r *Rank) seal(q *request, p *pact, whiteout wire.Ino) {
 	}
 	q.pos = r.submit(ent)
 	for _, a := range p.others {
-		r.tellPeer(a.rank, q.pos, &wire.Decided{ID: p.id, Do: true, Path: p.path})
+		r.peers.Send(a.rank, q.pos, &wire.Decided{ID: p.id, Do: true, Path: p.path})
 	}
 	r.afterPart(&p.own)
 	p.others, p.id = nil, 0
@@ -356,7 +356,7 @@ func (r *Rank) seal(q *request, p *pact, whiteout wire.Ino) {
 	}
 	rep := r.pactReply(q, p)
 	q.replied = true
-	r.send(q.sess, max(q.pos, q.rest), uint64(q.Tid), rep) // never early: other ranks will have it whatever becomes of us
+	r.out.Send(q.sess, max(q.pos, q.rest), uint64(q.Tid), rep) // never early: other ranks will have it whatever becomes of us
 }
 
 // about is the inode that a pact moves, links or takes a name from.

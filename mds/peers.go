@@ -1,68 +1,12 @@
 package mds
 
-import (
-	"github.com/capstan-fs/capstan/journal"
-	"github.com/capstan-fs/capstan/wire"
-)
+import "github.com/capstan-fs/capstan/wire"
 
 // Conversations with other ranks. What is said to one is an effect like any other: it carries the
 // journal position that it rests on, and leaves in order (ES, ES4). The shell opens a session toward
 // a rank when there is something to say, and says PeerUp whenever it begins anew: then everything
 // that waits for an answer of that rank is said again, since what was said before may be lost with
 // the life of the peer that heard it.
-
-// peer is another rank as this one speaks to it.
-type peer struct {
-	rank wire.Rank
-	out  outQueue
-}
-
-// tellPeer queues m for a rank. With nothing queued and a durable stamp it leaves in this step.
-func (r *Rank) tellPeer(to wire.Rank, stamp journal.Pos, m wire.Message) {
-	if r.fault(FaultPeerUnstamp) {
-		stamp = 0
-	}
-	var p *peer
-	for _, x := range r.peers {
-		if x.rank == to {
-			p = x
-		}
-	}
-	if p == nil {
-		p = &peer{rank: to}
-		r.peers = append(r.peers, p)
-	}
-	p.out.items = append(p.out.items, queued{stamp: stamp, msg: m})
-	r.drainPeer(p)
-}
-
-func (r *Rank) drainPeer(p *peer) {
-	o := &p.out
-	for !o.empty() && o.items[o.head].stamp <= r.durablePos {
-		r.eff.Peers = append(r.eff.Peers, PeerSend{p.rank, o.items[o.head].msg})
-		o.items[o.head] = queued{}
-		o.head++
-	}
-	if o.empty() {
-		o.items, o.head = o.items[:0], 0
-	}
-}
-
-func (r *Rank) drainPeers() {
-	for _, p := range r.peers {
-		r.drainPeer(p)
-	}
-}
-
-// peersWait reports whether something for another rank waits for the journal.
-func (r *Rank) peersWait() bool {
-	for _, p := range r.peers {
-		if !p.out.empty() {
-			return true
-		}
-	}
-	return false
-}
 
 // fromPeer takes a message of another rank. Before the journal has been read nothing can be
 // answered, and nothing new is begun before the rank is active.
@@ -169,11 +113,7 @@ func (r *Rank) peerUp(to wire.Rank) {
 	if r.jw == nil || r.state < stateReconnect && r.resolved == nil {
 		return // asked when the journal has been read
 	}
-	for _, p := range r.peers {
-		if p.rank == to { // what was queued is said again by what follows, or is an answer to a life that is over
-			p.out = outQueue{}
-		}
-	}
+	r.peers.Discard(to) // what was queued is said again by what follows, or is an answer to a life that is over
 	if r.partsUp(to); r.resolved != nil {
 		return
 	}
@@ -198,15 +138,15 @@ func (r *Rank) peerUp(to wire.Rank) {
 		}
 		switch {
 		case m.State == movePending && !m.ending:
-			r.tellPeer(to, r.jw.End(), &wire.Imported{Ino: m.Ino, Attempt: m.Attempt})
-			r.tellPeer(to, r.jw.End(), &wire.ExportAsk{Ino: m.Ino, Attempt: m.Attempt})
+			r.peers.Send(to, r.jw.End(), &wire.Imported{Ino: m.Ino, Attempt: m.Attempt})
+			r.peers.Send(to, r.jw.End(), &wire.ExportAsk{Ino: m.Ino, Attempt: m.Attempt})
 		case m.State == moveGiven && !m.settled:
-			r.tellPeer(to, r.jw.End(), r.given(m))
+			r.peers.Send(to, r.jw.End(), r.given(m))
 		case m.State == moveTaken && m.told != nil:
-			r.tellPeer(to, r.jw.End(), m.told)
+			r.peers.Send(to, r.jw.End(), m.told)
 		}
 		if m.State == moveGiven && len(m.waiters) > 0 {
-			r.tellPeer(to, 0, &wire.GiveBack{Ino: m.Ino})
+			r.peers.Send(to, 0, &wire.GiveBack{Ino: m.Ino})
 		}
 	}
 }

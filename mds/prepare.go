@@ -139,7 +139,7 @@ func (r *Rank) refusePart(x *prep, no *wire.Prepared) errno {
 	}
 	r.forgetPrep(x)
 	no.ID = x.m.ID
-	r.tellPeer(x.by, r.jw.End(), no)
+	r.peers.Send(x.by, r.jw.End(), no)
 	return e
 }
 
@@ -187,7 +187,7 @@ func (r *Rank) onDecided(from wire.Rank, m *wire.Decided) {
 			p, is := ev.Msg.(*wire.Prepare)
 			return is && ev.Rank == from && p.ID == m.ID
 		})
-		r.tellPeer(from, r.jw.End(), &wire.PartDone{ID: m.ID})
+		r.peers.Send(from, r.jw.End(), &wire.PartDone{ID: m.ID})
 	case x == nil || x.do:
 	case !m.Do:
 		r.dropPart(x)
@@ -287,5 +287,5 @@ func (r *Rank) donePart(x *prep) {
 	ent.parts = append(ent.parts, x.line(partOver))
 	pos := r.submit(ent)
 	r.afterPart(&x.part)
-	r.tellPeer(x.by, pos, &wire.PartDone{ID: x.m.ID})
+	r.peers.Send(x.by, pos, &wire.PartDone{ID: x.m.ID})
 }

@@ -101,7 +101,7 @@ func (r *Rank) onDiscover(from wire.Rank, life wire.Instance, m *wire.Discover) 
 		switch {
 		case at.m != nil: // it is on its way: the other one asks again
 		case at.in == nil:
-			r.tellPeer(from, 0, &wire.Replica{Ino: m.Ino, At: int32(at.rank) + 1, Ask: m.Ask})
+			r.peers.Send(from, 0, &wire.Replica{Ino: m.Ino, At: int32(at.rank) + 1, Ask: m.Ask})
 		case at.in.mayPublish(): // else it asks again, too
 			r.publish(at.in, from, life, m.Ask)
 		}
@@ -136,7 +136,7 @@ func (r *Rank) publish(in *inode, to wire.Rank, life wire.Instance, ask uint64) 
 	if m.State == "sync" {
 		m.Upper = in.upper()
 	}
-	r.tellPeer(to, r.jw.End(), m)
+	r.peers.Send(to, r.jw.End(), m)
 }
 
 // end forgets a rank's replica, if it has one.
@@ -159,7 +159,7 @@ func (r *Rank) unpublish(ino wire.Ino) {
 	}
 	for len(p.ranks) > 0 {
 		to := p.ranks[0]
-		r.tellPeer(to, r.jw.End(), &wire.Replica{Ino: ino, ID: p.end(to), Over: true})
+		r.peers.Send(to, r.jw.End(), &wire.Replica{Ino: ino, ID: p.end(to), Over: true})
 	}
 	delete(r.published, ino)
 }
@@ -170,10 +170,10 @@ func (r *Rank) tellReplica(to wire.Rank, p *published, word locker.Msg) {
 	m := &wire.Replica{Ino: p.ino, ID: p.others[i].id, Word: uint8(word)}
 	if in := r.inodes[p.ino]; word.Data() && in != nil {
 		m.Upper = in.upper()
-		r.tellPeer(to, r.jw.End(), m)
+		r.peers.Send(to, r.jw.End(), m)
 		return
 	}
-	r.tellPeer(to, 0, m)
+	r.peers.Send(to, 0, m)
 }
 
 // onReplicaSays hears of a rank's replica of a directory of ours.
@@ -193,7 +193,7 @@ func (r *Rank) onReplicaSays(from wire.Rank, m *wire.ReplicaSays) {
 	}
 	if err := r.engine.Receive(&p.lock[0], from, locker.Msg(m.Word)); err != nil {
 		r.logf(LogError, "mds.%d: %v", from, err)
-		r.tellPeer(from, 0, &wire.Replica{Ino: p.ino, ID: m.ID, Over: true})
+		r.peers.Send(from, 0, &wire.Replica{Ino: p.ino, ID: m.ID, Over: true})
 	}
 }
 
@@ -215,7 +215,7 @@ func (r *Rank) tidyPublished(p *published) {
 func (r *Rank) publishedUp(to wire.Rank) {
 	for _, ino := range slices.Sorted(maps.Keys(r.published)) {
 		if i, has := slices.BinarySearch(r.published[ino].ranks, to); has {
-			r.tellPeer(to, 0, &wire.Replica{Ino: ino, ID: r.published[ino].others[i].id, Over: true})
+			r.peers.Send(to, 0, &wire.Replica{Ino: ino, ID: r.published[ino].others[i].id, Over: true})
 		}
 	}
 }

@@ -160,7 +160,7 @@ func (r *Rank) purgeObject(p *purge, obj wire.ObjectID) {
 	r.strays.flight++
 	p.left++
 	// ES3: the deletion rests on the unlink.
-	r.object(p.in.rest.pos, obj, []wire.ObjOp{{Kind: wire.ObjRemove}}, func(e uint32, _ []wire.ObjResult) {
+	r.store.Do(p.in.rest.Pos(), obj, []wire.ObjOp{{Kind: wire.ObjRemove}}, func(e uint32, _ []wire.ObjResult) {
 		r.strays.flight--
 		p.left--
 		if e != 0 && errno(e) != eNOENT {

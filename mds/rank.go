@@ -9,6 +9,8 @@ import (
 	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/objio"
+	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -153,15 +155,13 @@ type Rank struct {
 	resolved   func() // goes on with the start when no part is in doubt any more
 	charges    []toldCharge
 
-	peers      []*peer
+	peers      *output.Peers
 	earlyPeers []Event
 	self       *session // requests of the rank's own
 	ended      []func() // who wanted hand-overs that have ended
 	mapWaits   []*mapWait
 
 	retiring bool // there should be fewer ranks: this one stops when it owns nothing
-
-	barrier wire.Epoch
 
 	// journal and output
 	jw           *journal.Writer // nil before replay ended
@@ -173,13 +173,9 @@ type Rank struct {
 	linger       timer.Timer
 	ent          entry
 	segs         []segment
-	waiting      []*session // with queued messages
-	unsafe       []*session // with undurable tids
 	afters       []after
-	objects      []objectEffect
-	objectHead   int
-	objectDone   map[uint64]func(uint32, []wire.ObjResult)
-	token        uint64
+	out          *output.Clients[*session]
+	store        *objio.Client
 
 	// cache
 	inodes      map[wire.Ino]*inode
@@ -236,20 +232,19 @@ type Counts struct {
 func New(cfg Config) *Rank {
 	cfg.fill()
 	r := &Rank{
-		cfg:        cfg,
-		state:      clustermap.RankBoot,
-		barrier:    cfg.Barrier,
-		inodes:     map[wire.Ino]*inode{},
-		sessions:   map[SessionKey]*session{},
-		objectDone: map[uint64]func(uint32, []wire.ObjResult){},
-		moves:      map[wire.Ino]*move{},
-		promised:   map[*inode]int{},
-		exports:    map[wire.Ino]*export{},
-		self:       &session{state: sessDead},
+		cfg:      cfg,
+		state:    clustermap.RankBoot,
+		inodes:   map[wire.Ino]*inode{},
+		sessions: map[SessionKey]*session{},
+		moves:    map[wire.Ino]*move{},
+		promised: map[*inode]int{},
+		exports:  map[wire.Ino]*export{},
+		self:     &session{state: sessDead},
 	}
 	r.seek = &dentry{}
 	r.scopes.r = r
 	r.engine = locker.New(r)
+	r.initOutput()
 	r.initCaps()
 	return r
 }
@@ -319,11 +314,10 @@ func (r *Rank) dispatch(ev *Event) {
 		r.reserve.journaled(ev.LowSpace, r.now)
 		r.onJournalDone(ev)
 	case ObjectDone:
-		r.onObjectDone(ev)
+		r.store.Answer(ev.Token, ev.Errno, ev.Res)
 	case Tick:
 		r.tick()
 	case Blocklisted:
-		r.barrier = max(r.barrier, ev.Epoch)
 		r.onBlocklisted(ev.Instance, ev.Epoch)
 	case Maps:
 		if ev.OSDMap != nil {
@@ -466,7 +460,7 @@ func (r *Rank) lingers() bool {
 
 // awaited reports whether an effect waits for the journal.
 func (r *Rank) awaited() bool {
-	return len(r.waiting) > 0 || len(r.peers) > 0 && r.peersWait() || r.objectHead < len(r.objects) || len(r.afters) > 0 || r.state != stateActive
+	return r.out.Waiting() || r.peers.Waiting() || r.store.Waiting() || len(r.afters) > 0 || r.state != stateActive
 }
 
 func (r *Rank) tick() {

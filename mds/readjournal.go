@@ -42,7 +42,7 @@ func (r *Rank) readChunk() {
 	jr.asked += replayRead
 	obj := wire.ObjectID{Pool: r.cfg.MetaPool, Name: journal.ObjectName(r.journalPrefix(), uint64(at)/journal.ObjectBytes)}
 	ops := []wire.ObjOp{{Kind: wire.ObjRead, Off: uint64(at) % journal.ObjectBytes, Len: replayRead}}
-	r.object(0, obj, ops, func(e uint32, res []wire.ObjResult) {
+	r.store.Do(0, obj, ops, func(e uint32, res []wire.ObjResult) {
 		if jr.chunks == nil {
 			return // behind the end
 		}

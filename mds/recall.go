@@ -168,7 +168,7 @@ func (r *Rank) recallFrom(s *session, n int) int {
 	l.asked, l.owed, l.at = n, n, r.now
 	l.heat.add(r.now, int64(n))
 	r.mem.asked.add(r.now, int64(n))
-	r.send(s, 0, 0, &wire.Recall{Max: uint32(s.caps.Len() - n)})
+	r.out.Send(s, 0, 0, &wire.Recall{Max: uint32(s.caps.Len() - n)})
 	return n
 }
 

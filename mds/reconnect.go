@@ -20,7 +20,6 @@ const (
 
 // startReconnect waits for the sessions of before; without any there is nothing to wait for.
 func (r *Rank) startReconnect() {
-	r.barrier = max(r.barrier, r.cfg.Barrier)
 	r.flocks.Freeze()
 	r.window, r.lastAnswer = r.now, r.now
 	for _, s := range r.order {
@@ -62,7 +61,7 @@ func (r *Rank) onReconnect(s *session, ev *Event, m *wire.Reconnect) {
 			// we think may differ, and nothing tells which messages it saw.
 			r.evict(s, "it lost the thread of its session")
 		}
-		r.eff.Sends = append(r.eff.Sends, Send{ev.Session, ev.Tid, &wire.Reconnected{RankInstance: r.cfg.Instance, Barrier: r.barrier}})
+		r.eff.Sends = append(r.eff.Sends, Send{ev.Session, ev.Tid, &wire.Reconnected{RankInstance: r.cfg.Instance, Barrier: r.store.Barrier()}})
 		return
 	}
 	if r.osdmap != nil && r.osdmap.IsBlocklisted(s.instance) {
@@ -185,7 +184,7 @@ func (r *Rank) dropUnplaced() {
 		for _, c := range s.live.unplaced {
 			r.logf(LogWarn, "session %v: cap on %v cannot be placed", s.instance, c.Ino)
 			r.capID++
-			r.send(s, 0, 0, &wire.CapGrant{Op: wire.CapRevoke, Stat: wire.InodeStat{Ino: c.Ino, Cap: &wire.Cap{ID: r.capID, Seq: 1, Barrier: r.barrier}}})
+			r.out.Send(s, 0, 0, &wire.CapGrant{Op: wire.CapRevoke, Stat: wire.InodeStat{Ino: c.Ino, Cap: &wire.Cap{ID: r.capID, Seq: 1, Barrier: r.store.Barrier()}}})
 		}
 		s.live.unplaced = nil
 	}
@@ -208,8 +207,7 @@ func (r *Rank) collectFlush(s *session, m *wire.CapUpdate) {
 func (r *Rank) replayFlush(s *session, m *wire.CapUpdate) {
 	if m.FlushTid != 0 {
 		if _, done := s.isDone(m.FlushTid); done {
-			r.noteUnsafe(s, m.FlushTid, r.durablePos)
-			r.advanceSafe()
+			r.ackFlush(s, m.FlushTid)
 			return
 		}
 	}
@@ -283,9 +281,9 @@ func (r *Rank) maybeReconnected() {
 		for rec := s.caps.First(); rec != nil; rec = rec.Next() {
 			r.sendCap(s, r.inodes[wire.Ino(rec.Ino)], rec, wire.CapGrantOp, 0, false)
 		}
-		r.send(s, 0, 0, &wire.Reconnected{Known: true, RankInstance: r.cfg.Instance, Barrier: r.barrier})
+		r.out.Send(s, 0, 0, &wire.Reconnected{Known: true, RankInstance: r.cfg.Instance, Barrier: r.store.Barrier()})
 		for _, l := range s.live.left {
-			r.send(s, 0, 0, &wire.CapGrant{Op: wire.CapExport, To: l.to, Stat: wire.InodeStat{Ino: l.ino, Cap: &wire.Cap{Barrier: r.barrier}}})
+			r.out.Send(s, 0, 0, &wire.CapGrant{Op: wire.CapExport, To: l.to, Stat: wire.InodeStat{Ino: l.ino, Cap: &wire.Cap{Barrier: r.store.Barrier()}}})
 		}
 		s.live.left = nil
 	}

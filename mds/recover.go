@@ -99,7 +99,7 @@ func (r *Rank) probe(in *inode) {
 	}
 	stat = func(i uint64) {
 		left++
-		r.object(0, wire.DataObject(in.rec.Pool, in.rec.Ino, i), []wire.ObjOp{{Kind: wire.ObjStat}},
+		r.store.Do(0, wire.DataObject(in.rec.Pool, in.rec.Ino, i), []wire.ObjOp{{Kind: wire.ObjStat}},
 			func(errno uint32, res []wire.ObjResult) {
 				if errno == 0 && len(res) > 0 && res[0].Size > 0 {
 					size = max(size, i*unit+res[0].Size)

@@ -57,7 +57,7 @@ func (r *Rank) start() {
 	r.setState(stateReplay)
 	r.replay = &replayState{partial: partialRecords{}}
 	r.makeBase()
-	r.object(0, r.journalHead(), []wire.ObjOp{{Kind: wire.ObjRead, Len: journal.EncodedHeader}}, func(e uint32, res []wire.ObjResult) {
+	r.store.Do(0, r.journalHead(), []wire.ObjOp{{Kind: wire.ObjRead, Len: journal.EncodedHeader}}, func(e uint32, res []wire.ObjResult) {
 		rp := r.replay
 		switch {
 		case errno(e) == eNOENT && r.cfg.Create:
@@ -269,7 +269,7 @@ func (r *Rank) replayed(end journal.End) {
 				op = wire.ObjOp{Kind: wire.ObjTruncate, Off: uint64(p.Off)}
 			}
 			left++
-			r.object(0, obj, []wire.ObjOp{op}, step)
+			r.store.Do(0, obj, []wire.ObjOp{op}, step)
 		}
 	}
 	step(0, nil)
@@ -280,7 +280,7 @@ func (r *Rank) writeFirstHeader() {
 	inc := max(r.cfg.Incarnation, rp.header.Inc+1, rp.end.Inc+1)
 	h := journal.Header{Expire: rp.header.Expire, Inc: inc, Start: rp.end.Pos, Durable: rp.end.Pos}
 	b := h.Encode()
-	r.object(0, r.journalHead(), []wire.ObjOp{{Kind: wire.ObjWriteFull, Data: b, DataLen: uint32(len(b))}}, func(e uint32, _ []wire.ObjResult) {
+	r.store.Do(0, r.journalHead(), []wire.ObjOp{{Kind: wire.ObjWriteFull, Data: b, DataLen: uint32(len(b))}}, func(e uint32, _ []wire.ObjResult) {
 		if e != 0 {
 			r.damaged(fmt.Errorf("mds: write journal header: errno %d", e))
 			return

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -69,7 +70,7 @@ func (r *Rank) completeRecords(done func()) {
 
 func (r *Rank) readBase(dn *dentry, done func()) {
 	key, got := dn.name+headSuffix, map[string][]byte{}
-	r.readKeys(r.dirObject(dn.dir.in.ino()), []string{key}, got, func(e uint32) {
+	objio.ReadKeys(r.store, r.dirObject(dn.dir.in.ino()), []string{key}, got, func(e uint32) {
 		rec, err := decodeBase(e, got[key], dn.ino)
 		switch {
 		case err == nil:

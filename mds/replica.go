@@ -87,7 +87,7 @@ func (r *Rank) askReplica(c *replica, at wire.Rank) {
 	r.copySeq++
 	c.of, c.id, c.ask, c.asked = at, 0, uint64(r.cfg.Epoch)<<32|r.copySeq, r.now
 	c.lock[0].BeginReplica(policyState("lock"))
-	r.tellPeer(at, 0, &wire.Discover{Ino: c.ino, Ask: c.ask})
+	r.peers.Send(at, 0, &wire.Discover{Ino: c.ino, Ask: c.ask})
 	r.lookAbove()
 	r.spread.above = true
 }
@@ -127,7 +127,7 @@ func (r *Rank) tendReplicas() {
 	for _, ino := range slices.Sorted(maps.Keys(r.replicas)) {
 		if c := r.replicas[ino]; c.look != r.replicaLook {
 			if c.id != 0 {
-				r.tellPeer(c.of, 0, &wire.ReplicaSays{Ino: ino, ID: c.id, Over: true})
+				r.peers.Send(c.of, 0, &wire.ReplicaSays{Ino: ino, ID: c.id, Over: true})
 			}
 			delete(r.replicas, ino)
 		}
@@ -186,7 +186,7 @@ func (r *Rank) onReplica(from wire.Rank, by wire.Instance, m *wire.Replica) {
 			r.askReplica(c, at)
 		}
 	case m.Over:
-		r.tellPeer(from, 0, over)
+		r.peers.Send(from, 0, over)
 		if known && m.ID == c.id {
 			r.askReplica(c, from)
 		}
@@ -195,7 +195,7 @@ func (r *Rank) onReplica(from wire.Rank, by wire.Instance, m *wire.Replica) {
 	case known && m.ID == c.id && m.Word != 0:
 		r.hearReplica(c, m)
 	default:
-		r.tellPeer(from, 0, over)
+		r.peers.Send(from, 0, over)
 	}
 }
 
@@ -231,7 +231,7 @@ func (r *Rank) hearReplica(c *replica, m *wire.Replica) {
 
 // refuseReplica has a replica begin anew of which something was said that makes no sense.
 func (r *Rank) refuseReplica(c *replica) {
-	r.tellPeer(c.of, 0, &wire.ReplicaSays{Ino: c.ino, ID: c.id, Over: true})
+	r.peers.Send(c.of, 0, &wire.ReplicaSays{Ino: c.ino, ID: c.id, Over: true})
 	r.askReplica(c, c.of)
 }
 

@@ -4,6 +4,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/stamp"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -163,7 +164,7 @@ func (r *Rank) request(s *session, m *wire.Request) {
 	s.live.lastWork = r.now
 	op := ops[m.Op]
 	if op == nil || m.Op >= firstOwnOp {
-		r.send(s, 0, uint64(m.Tid), &wire.Reply{Tid: m.Tid, Errno: uint32(eNOSYS)})
+		r.out.Send(s, 0, uint64(m.Tid), &wire.Reply{Tid: m.Tid, Errno: uint32(eNOSYS)})
 		return
 	}
 	if m.Flags&(wire.ReqReplay|wire.ReqRetry) != 0 && m.Op.Mutates() {
@@ -254,7 +255,7 @@ func (r *Rank) run(q *request) {
 	if e == redirected {
 		// It waits for what is under way: a client takes the other rank for the only one that it needs to
 		// ask whether what it did to the inode is safe.
-		r.send(q.sess, r.jw.End(), uint64(q.Tid), r.sendOn(q))
+		r.out.Send(q.sess, r.jw.End(), uint64(q.Tid), r.sendOn(q))
 		r.counts.Redirects++
 		r.finish(q)
 		return
@@ -262,7 +263,7 @@ func (r *Rank) run(q *request) {
 	if e != ok {
 		// A refusal shows state like any other answer: it rests on what it saw.
 		must.Holdf(!q.replied, "%v answered twice", q.Op)
-		r.send(q.sess, q.rest, uint64(q.Tid), &wire.Reply{Tid: q.Tid, Errno: uint32(e)})
+		r.out.Send(q.sess, q.rest, uint64(q.Tid), &wire.Reply{Tid: q.Tid, Errno: uint32(e)})
 	}
 	r.finish(q)
 }
@@ -396,7 +397,7 @@ func (r *Rank) unpin(q *request) {
 }
 
 // restOn makes the answer wait for what others did to dn (toward the asking session).
-func (q *request) restOn(t *stamps) { q.rest = max(q.rest, t.toward(q.sess.key)) }
+func (q *request) restOn(t *stamp.Object) { q.rest = max(q.rest, t.For(q.sess.client())) }
 
 // ---- what plans are made of ------------------------------------------------------------
 

@@ -81,7 +81,7 @@ func (r *Rank) freeExpired(start journal.Pos) {
 		return
 	}
 	obj := wire.ObjectID{Pool: r.cfg.MetaPool, Name: journal.ObjectName(r.journalPrefix(), uint64(start)/journal.ObjectBytes)}
-	r.object(0, obj, []wire.ObjOp{{Kind: wire.ObjZero, Len: n}}, func(e uint32, _ []wire.ObjResult) {
+	r.store.Do(0, obj, []wire.ObjOp{{Kind: wire.ObjZero, Len: n}}, func(e uint32, _ []wire.ObjResult) {
 		if e != 0 && errno(e) != eNOENT {
 			r.logf(LogWarn, "free the expired part of %v: errno %d", obj, e)
 		}

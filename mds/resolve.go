@@ -130,7 +130,7 @@ func (r *Rank) tellDecision(to wire.Rank, id uint64) {
 			m.Do, m.Path = true, d.path
 		}
 	}
-	r.tellPeer(to, r.jw.End(), m)
+	r.peers.Send(to, r.jw.End(), m)
 }
 
 // tendDecisions tells those again who have not answered for long: an answer is lost when the session toward us begins anew just then.
@@ -207,7 +207,7 @@ func (r *Rank) resolve(then func()) {
 	}
 	for _, d := range r.decisions {
 		for _, n := range d.left {
-			r.tellPeer(n, r.jw.End(), &wire.Decided{ID: d.id, Do: true, Path: d.path})
+			r.peers.Send(n, r.jw.End(), &wire.Decided{ID: d.id, Do: true, Path: d.path})
 		}
 	}
 	r.answerForStopped()
@@ -225,7 +225,7 @@ func (r *Rank) endResolve() {
 
 // sayPrepared says, or says again, that a part is promised.
 func (r *Rank) sayPrepared(x *prep) {
-	r.tellPeer(x.by, x.pos, &wire.Prepared{ID: x.m.ID, Found: x.found, Path: x.path, Asks: x.q == nil})
+	r.peers.Send(x.by, x.pos, &wire.Prepared{ID: x.m.ID, Found: x.found, Path: x.path, Asks: x.q == nil})
 }
 
 // partsUp says everything about pacts again that waits for an answer of a rank.
@@ -237,16 +237,16 @@ func (r *Rank) partsUp(to wire.Rank) {
 	}
 	for _, d := range r.decisions {
 		if slices.Contains(d.left, to) {
-			r.tellPeer(to, r.jw.End(), &wire.Decided{ID: d.id, Do: true, Path: d.path})
+			r.peers.Send(to, r.jw.End(), &wire.Decided{ID: d.id, Do: true, Path: d.path})
 		}
 	}
 	for _, p := range r.pacts {
 		if p.ask != nil && p.askOf == to && p.alive() {
-			r.tellPeer(to, 0, p.ask)
+			r.peers.Send(to, 0, p.ask)
 		}
 		for i := range p.others {
 			if a := &p.others[i]; a.rank == to && a.asked && !a.prepared && p.alive() {
-				r.tellPeer(to, 0, a.m)
+				r.peers.Send(to, 0, a.m)
 			}
 		}
 	}

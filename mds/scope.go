@@ -169,7 +169,7 @@ func (f *scopeFinder) findOnce(scope confine.Scope, ino wire.Ino, hops uint32, d
 			if question.To == r.cfg.Rank {
 				done(confine.Inode{Position: confine.Gone})
 			} else if m := f.queries.Ask(question, r.cfg.Epoch, r.now, done); m != nil {
-				r.tellPeer(question.To, 0, m)
+				r.peers.Send(question.To, 0, m)
 			}
 		}
 	})
@@ -201,7 +201,7 @@ func (f *scopeFinder) fromPeer(ev *Event) bool {
 		f.queries.Answer(m)
 	case *wire.ScopeQuery:
 		if from := ev.Rank; f.r.jw != nil && f.r.state >= stateReconnect {
-			f.findOnce(confine.ParseScope(m.Path), m.Ino, m.Hops, func(in confine.Inode) { f.r.tellPeer(from, 0, in.Reply(m.ID)) })
+			f.findOnce(confine.ParseScope(m.Path), m.Ino, m.Hops, func(in confine.Inode) { f.r.peers.Send(from, 0, in.Reply(m.ID)) })
 		}
 	default:
 		return false

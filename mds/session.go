@@ -2,8 +2,8 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
+	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -33,15 +33,9 @@ type session struct {
 	newestDone  wire.Tid // no higher tid is in done
 	excusedDone int      // members of done that the client had no chance to acknowledge
 
-	out     outQueue
-	unsafe  []unsafeTid           // early answered or flushed, entry not durable yet; in order of position
-	safe    wire.Tid              // highest watermark sent, or owed
-	owed    wire.Tid              // watermark that rides on the next reply; 0: none
-	owedAt  int64                 // … or leaves alone at this time
-	replied int64                 // when the last reply left
-	durable wire.Tid              // highest tid known durable
-	parked  []*request            // in no order that means something
-	queued  map[wire.Tid]*request // of those, who stand in the queue of a file lock
+	output.Outbox
+	parked []*request            // in no order that means something
+	queued map[wire.Tid]*request // of those, who stand in the queue of a file lock
 
 	state  sessionState
 	caps   caps.List
@@ -56,11 +50,6 @@ type doneReq struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Tid      wire.Tid
 	Ino      wire.Ino
-}
-
-type unsafeTid struct {
-	tid wire.Tid
-	pos journal.Pos
 }
 
 // replayItem is a request or a flush of clientreplay.

@@ -126,7 +126,7 @@ func (r *Rank) sendOpened(s *session, tid uint64, pos journal.Pos) {
 	m := &wire.SessionOpened{
 		RankInstance: r.cfg.Instance,
 		ValidityMs:   uint32(r.validity() / 1e6), KernelMs: uint32(r.kernel() / 1e6),
-		Barrier:    r.barrier,
+		Barrier:    r.store.Barrier(),
 		LayoutPool: r.cfg.DataPool, ObjectSize: r.cfg.ObjectSize,
 	}
 	if r.root != nil && s.policy.HasPath() {
@@ -136,7 +136,7 @@ func (r *Rank) sendOpened(s *session, tid uint64, pos journal.Pos) {
 		m.RootStat = *st
 		pos = max(pos, stamp)
 	}
-	r.send(s, pos, tid, m)
+	r.out.Send(s, pos, tid, m)
 }
 
 // replayOpens takes the opens that came before the rank was active.
@@ -153,15 +153,15 @@ func (r *Rank) replayOpens() {
 // taken meanwhile is granted again.
 func (r *Rank) onRenew(s *session, m *wire.Renew) {
 	s.live.lastRenew = r.now
-	ack := &wire.RenewAck{Seq: m.Seq, Barrier: r.barrier}
+	ack := &wire.RenewAck{Seq: m.Seq, Barrier: r.store.Barrier()}
 	if s.state != sessStale {
-		r.send(s, 0, 0, ack)
+		r.out.Send(s, 0, 0, ack)
 		return
 	}
 	s.state = sessOpen
 	s.live.refused = 0
 	ack.Stale = true
-	r.send(s, 0, 0, ack)
+	r.out.Send(s, 0, 0, ack)
 	for rec := s.caps.First(); rec != nil; rec = rec.Next() {
 		rec.Stale = false
 		// What was taken by silence the client may still believe in: it hears what it has.
@@ -194,13 +194,13 @@ func (r *Rank) onSessionClose(s *session, tid uint64) {
 	r.dropFileLocks(s, 0)
 	r.dropAll(s)
 	pos := r.submitClose(s)
-	r.send(s, pos, tid, &wire.SessionClosed{})
+	r.out.Send(s, pos, tid, &wire.SessionClosed{})
 	s.state = sessClosing
 	r.whenDurable(pos, func() { r.goodbye(s) })
 }
 
 func (r *Rank) goodbye(s *session) {
-	r.drain() // its SessionClosed leaves first
+	r.out.Release() // its SessionClosed leaves first
 	s.state = sessDead
 	r.removeSession(s)
 	r.eff.Hangup = append(r.eff.Hangup, s.key)
@@ -225,7 +225,7 @@ func (r *Rank) sessionGone(key SessionKey) {
 // tickSessions does what is due: stale sessions, the ladder, silence, turns, reconnect.
 func (r *Rank) tickSessions() {
 	var next int64
-	r.paySafe()
+	r.out.SendDelayed(r.now)
 	r.tellPlaces()
 	for i := 0; i < len(r.order); i++ {
 		s := r.order[i]
@@ -285,9 +285,7 @@ func (r *Rank) sessionDeadline() int64 {
 		next = soonest(next, r.second[0].since+r.deadline())
 	}
 	next = soonest(next, r.nextLoner())
-	if len(r.owing) > 0 {
-		next = soonest(next, r.owing[0].owedAt)
-	}
+	next = soonest(next, r.out.Deadline())
 	if len(r.untold) > 0 {
 		next = soonest(next, r.untold[0].due)
 	}

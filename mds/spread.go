@@ -489,7 +489,7 @@ func (r *Rank) placeOne(p placing) {
 			r.sweepLater(p.up, r.now+sweepWait)
 		default:
 			s.now, s.until, s.asked, s.of = dn.ino, r.now+placeWait, p, m.Rank
-			r.tellPeer(m.Rank, 0, &wire.MoveDir{Ino: dn.ino, To: to, Why: why, Rule: true})
+			r.peers.Send(m.Rank, 0, &wire.MoveDir{Ino: dn.ino, To: to, Why: why, Rule: true})
 		}
 		return
 	}

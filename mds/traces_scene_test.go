@@ -239,9 +239,9 @@ func (w *traceWorld) Do(c scene.Command) ([]string, error) {
 	}
 	for _, cl := range w.order {
 		if s := w.r.sessions[cl.key]; s != nil {
-			for _, q := range s.out.items[s.out.head:] {
-				if m := w.message(q.msg); m != "" {
-					w.say("%s held: %s behind %s", cl.name, m, w.at(q.stamp))
+			for pos, q := range s.Held {
+				if m := w.message(q.Body); m != "" {
+					w.say("%s held: %s behind %s", cl.name, m, w.at(pos))
 				}
 			}
 		}

@@ -406,13 +406,12 @@ func (r *Rank) onFileLock(in *inode, client uint64, pid uint32, how string) On {
 
 // heldAnswers are the replies to s that wait for the journal.
 func (r *Rank) heldAnswers(s *session) (out []Wait) {
-	for i := s.out.head; i < len(s.out.items); i++ {
-		it := &s.out.items[i]
-		rep, ok := it.msg.(*wire.Reply)
+	for pos, m := range s.Held {
+		rep, ok := m.Body.(*wire.Reply)
 		if !ok {
 			continue
 		}
-		on := r.onJournal(it.stamp)
+		on := r.onJournal(pos)
 		out = append(out, Wait{Kind: "answer", What: fmt.Sprintf("the answer to tid %d", rep.Tid&^wire.ReadTid), Who: r.nameOfClient(s.client()), Client: s.instance.String(),
 			Host: s.place(), Tid: uint64(rep.Tid), Stage: "journal", SinceMs: on.SinceMs, On: []On{on}})
 	}

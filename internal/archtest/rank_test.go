@@ -3,7 +3,10 @@ package archtest
 // rankComponents lists the packages of a rank and what each may import. All are pure cores, and
 // package mds may import them.
 var rankComponents = map[string][]string{
-	"mds/internal/timer": {},
+	"mds/internal/timer":  {},
+	"mds/internal/stamp":  {"journal"},
+	"mds/internal/objio":  {"journal", "wire", "mds/internal/stamp"},
+	"mds/internal/output": {"journal", "wire", "mds/internal/stamp"},
 }
 
 func init() {
