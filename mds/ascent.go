@@ -141,7 +141,7 @@ func (r *Rank) climbed(q *request, p *pact, at wire.Rank, ino, look wire.Ino) (c
 func (r *Rank) onClimb(from wire.Rank, m *wire.Climb) {
 	say := func(c wire.Climbed) {
 		c.ID, c.Ino, c.Look = m.ID, m.Ino, m.Look
-		r.peers.Send(from, r.jw.End(), &c)
+		r.peers.Send(from, r.log.End(), &c)
 	}
 	r.locate(m.Ino, 0, func(p place) {
 		switch {

@@ -236,7 +236,7 @@ func (r *Rank) decide() {
 
 // onMoveDir does what the decider wants, or the rank that has the directory's name.
 func (r *Rank) onMoveDir(from wire.Rank, m *wire.MoveDir) {
-	answer := func(e errno) { r.peers.Send(from, r.jw.End(), &wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) }
+	answer := func(e errno) { r.peers.Send(from, r.log.End(), &wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) }
 	r.openByIno(m.Ino, func(in *inode) {
 		switch {
 		case in == nil:
@@ -272,7 +272,7 @@ func (r *Rank) decideSpread(m *wire.SpreadDir, at wire.Rank) {
 
 // onSpreadDir does what the decider wants with a directory that is too busy for one rank.
 func (r *Rank) onSpreadDir(from wire.Rank, m *wire.SpreadDir) {
-	answer := func(e errno) { r.peers.Send(from, r.jw.End(), &wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) }
+	answer := func(e errno) { r.peers.Send(from, r.log.End(), &wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) }
 	for _, to := range m.Over {
 		if to < 0 || uint32(to) >= r.fsmap.MaxRanks {
 			answer(eINVAL) // there are fewer by now

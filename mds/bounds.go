@@ -56,7 +56,7 @@ func (r *Rank) atRest(far []*dentry) bool {
 func (r *Rank) askBounds(far []*dentry) {
 	for _, dn := range far {
 		if m := r.moves[dn.ino]; m != nil && m.State == moveGiven && !m.settled {
-			r.peers.Send(m.Rank, r.jw.End(), r.given(m))
+			r.peers.Send(m.Rank, r.log.End(), r.given(m))
 		}
 	}
 }
@@ -122,7 +122,7 @@ func (r *Rank) tellBounds(list []wire.Bound) {
 		if m := r.moves[list[i].Ino]; r.apart(m) {
 			r.unite(m.Ino)
 		} else {
-			r.peers.Send(m.Rank, r.jw.End(), r.given(m))
+			r.peers.Send(m.Rank, r.log.End(), r.given(m))
 		}
 	}
 }

@@ -198,7 +198,7 @@ func (in *inode) newestBut(c uint64) wire.AttrMask {
 // new bits, and whatever may be read at no cost. The stamp covers all that it shows.
 func (r *Rank) statFor(in *inode, s *session, mask wire.AttrMask, wanted caps.Bits) (*wire.InodeStat, journal.Pos) {
 	like := caps.AllShared
-	if in.isDir() && mask&wire.MaskFile == 0 && r.stampFor(in, s, wire.MaskFile) > r.durablePos {
+	if in.isDir() && mask&wire.MaskFile == 0 && r.stampFor(in, s, wire.MaskFile) > r.log.Durable() {
 		// The contents rest on somebody else's entry that is still on its way. Nobody asked
 		// for them, so nobody shall wait for it.
 		like &^= caps.FileShared
@@ -211,7 +211,7 @@ func (r *Rank) statFor(in *inode, s *session, mask wire.AttrMask, wanted caps.Bi
 		show &^= wire.MaskFile // only when it is asked for, or comes with a bit: it rests on more
 	}
 	show |= groupsOf(gain)
-	if s != nil && in.isDir() && r.stampFor(in, s, wire.MaskFile) <= r.durablePos {
+	if s != nil && in.isDir() && r.stampFor(in, s, wire.MaskFile) <= r.log.Durable() {
 		show |= wire.MaskFile
 	}
 	st.Valid = show & (in.newestFor(s) | groupsOf(gain))

@@ -241,7 +241,7 @@ func (r *Rank) capsGone(in *inode) {
 	}
 	if in.isStray() {
 		r.noteStray(in)
-	} else if n := len(in.rec.Ranges); n > 0 && in.home != nil && r.jw != nil {
+	} else if n := len(in.rec.Ranges); n > 0 && in.home != nil && r.log.Writable() {
 		// Nobody can write any more: without ranges the inode may leave the cache.
 		if r.tidyRanges(in); len(in.rec.Ranges) < n {
 			e := r.newEntry()

@@ -202,8 +202,8 @@ func TestCrashAtAnyMomentLosesNothingAnswered(t *testing.T) {
 			}
 			w.quiet()
 			w.fsck("at rest")
-			if w.r.segs == nil || len(w.r.segs) > w.cfg.MaxSegments+2 {
-				t.Errorf("%d segments are kept", len(w.r.segs))
+			if w.r.log.Segments() == 0 || w.r.log.Segments() > w.cfg.MaxSegments+2 {
+				t.Errorf("%d segments are kept", w.r.log.Segments())
 			}
 		})
 	}
@@ -461,10 +461,10 @@ func TestJournalIsTrimmedAndDirectoriesRead(t *testing.T) {
 	}
 	c.must(&wire.Request{Op: wire.OpLink, Ino: root, Name: "hard", Other: c.lookup(d, "f7")})
 	w.quiet()
-	if n := len(w.r.segs); n > w.cfg.MaxSegments+1 {
+	if n := w.r.log.Segments(); n > w.cfg.MaxSegments+1 {
 		t.Fatalf("%d segments", n)
 	}
-	if w.r.segs[0].at.Pos == 0 {
+	if w.r.log.Start() == 0 {
 		t.Fatal("nothing was trimmed")
 	}
 	want := w.tree()

@@ -59,7 +59,7 @@ func TestStopAfterReplayKeepsTheCuts(t *testing.T) {
 		c.must(&wire.Request{Op: wire.OpSetattr, Ino: f, Set: wire.SetSize, Attr: wire.SetAttr{Size: 4096}})
 		w.crash()
 		w.nextLife()
-		w.until("journal open", func() bool { return w.r.jw != nil })
+		w.until("journal open", func() bool { return w.r.log.Writable() })
 		if len(w.r.cuts) == 0 && w.r.inodes[f] != nil && w.r.inodes[f].rec.CutFrom != 0 {
 			stopped++
 		}

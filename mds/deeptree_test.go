@@ -15,9 +15,9 @@ func TestDeepDirectoryIsFoundByNumber(t *testing.T) {
 	}
 	w.rk.rest()
 	w.r.newSegment()
-	w.r.expire.upto = w.r.jw.End()
+	w.r.log.ExpireBefore(w.r.log.End())
 	w.rk.rest()
-	w.r.expire.due = true
+	w.r.log.ExpireSoon()
 	w.rk.rest()
 	w.crash()
 	w.rk.rest()

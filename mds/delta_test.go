@@ -45,7 +45,7 @@ func (u *user) dirPerRank() (dirs []wire.Ino) {
 func (rk *ranks) journalPerOp(n int, op func(i int)) int {
 	total := func() (sum int) {
 		for _, w := range rk.w {
-			sum += int(w.r.jw.End())
+			sum += int(w.r.log.End())
 		}
 		return sum
 	}
@@ -177,16 +177,16 @@ func TestSegmentHeadLargerThanAJournalRecord(t *testing.T) {
 		}
 		for _, torn := range []bool{false, true} {
 			w.r.newSegment()
-			head := w.r.segs[len(w.r.segs)-1]
-			if size := int(head.from - head.at.Pos); size <= journal.DefaultLimits.Record {
+			head := w.r.log.LastSegment()
+			if size := int(w.r.log.End() - head); size <= journal.DefaultLimits.Record {
 				t.Fatalf("the head has only %d bytes", size)
 			}
-			w.r.expire.upto = head.at.Pos
+			w.r.log.ExpireBefore(head)
 			w.tick(1e6)
 			w.endWrite(0)
 			w.hold = torn
 			w.quiet()
-			w.r.expire.due = true
+			w.r.log.ExpireSoon()
 			w.tick(1e6)
 			w.quiet()
 			w.writes, w.hold = nil, false

@@ -235,7 +235,7 @@ func (r *Rank) dropIdle() {
 
 func (r *Rank) mayDrop(dn *dentry) bool {
 	return dn.kind == dnNull && !dn.dead && !dn.dirty && dn.pins == 0 && len(dn.leases) == 0 && !dn.dir.fetching &&
-		dn.stamp.Pos() <= r.durablePos && dn.locks[0].Idle()
+		dn.stamp.Pos() <= r.log.Durable() && dn.locks[0].Idle()
 }
 
 func (r *Rank) dropDentry(dn *dentry) {

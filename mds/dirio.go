@@ -369,7 +369,7 @@ func (r *Rank) flushed(d *dir) {
 		r.fetch(d)
 	}
 	r.used(d.in)
-	r.advanceExpire()
+	r.log.Expire()
 }
 
 // sortedNames is every cached dentry of d in an order that no map decides.

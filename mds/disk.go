@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -92,7 +93,7 @@ func DataObjectParts(name string) (ino wire.Ino, block uint64, ok bool) {
 func DirObjectName(ino wire.Ino) string { return fmt.Sprintf("%x.00000000.dir", uint64(ino)) }
 
 // JournalPrefix begins the names of a rank's journal objects.
-func JournalPrefix(r wire.Rank) string { return fmt.Sprintf("journal.%d", r) }
+func JournalPrefix(r wire.Rank) string { return mdlog.Prefix(r) }
 
 // IndexObjectName names the object with the index line of ino; IndexKey is the line's key.
 func IndexObjectName(ino wire.Ino) string { return fmt.Sprintf("index.%x", uint64(ino)>>indexShift) }

@@ -93,3 +93,9 @@ func (r *Rank) logf(l LogLevel, format string, args ...any) {
 	}
 	r.eff.Logs = append(r.eff.Logs, LogLine{l, fmt.Sprintf(format, args...)})
 }
+
+// reporter gives components the rank's log. The hosts of the components embed it.
+type reporter struct{ *Rank }
+
+func (r reporter) Warnf(format string, args ...any) { r.logf(LogWarn, format, args...) }
+func (r reporter) Fail(err error)                   { r.damaged(err) }

@@ -140,8 +140,8 @@ func (e *entry) header(d *dir) {
 // submit journals e and stamps what it touched; the position is what effects of the update
 // wait for.
 func (r *Rank) submit(e *entry) journal.Pos {
-	must.Holdf(e.busy && r.jw != nil, "no entry to submit, or no journal")
-	start := r.jw.End()
+	must.Holdf(e.busy && r.log.Writable(), "no entry to submit, or no journal")
+	start := r.log.End()
 	for _, dn := range e.dns {
 		if dn.kind == dnHome && !e.sums {
 			r.noteChange(dn)
@@ -154,7 +154,7 @@ func (r *Rank) submit(e *entry) journal.Pos {
 	for _, d := range e.dirs {
 		d.hdr.Version++
 	}
-	pos := r.jw.CommitSplit(e.put(r, r.jw.Begin()))
+	pos := r.log.Commit(e.put(r, r.log.Begin()), !e.sums)
 	r.counts.Entries++
 	var by uint64
 	if e.sess != nil {
@@ -181,7 +181,6 @@ func (r *Rank) submit(e *entry) journal.Pos {
 		r.out.NoteUnsafe(e.sess, e.tid, pos)
 	}
 	e.busy = false
-	r.urgentBefore, r.urgent = r.urgent, pos
 	if len(r.fragMoves) > 0 {
 		r.settleNulls(e)
 	}

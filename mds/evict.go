@@ -240,7 +240,7 @@ func (r *Rank) onBlocklisted(inst wire.Instance, e wire.Epoch) {
 		return
 	}
 	pos := r.submitClose(s)
-	r.whenDurable(pos, func() { r.evicted(s, pos) })
+	r.log.WhenDurable(pos, func() { r.evicted(s, pos) })
 }
 
 // fenced are the bits that the fence takes back: writes, and reads from the OSDs.

@@ -175,7 +175,7 @@ func (r *Rank) offer(x *export) {
 	if t := r.moves[in.ino()]; t != nil {
 		m.Parent, m.Name, m.Path, m.Back = t.Parent, t.Name, t.Path, true
 	}
-	r.peers.Send(x.to, r.jw.End(), m)
+	r.peers.Send(x.to, r.log.End(), m)
 }
 
 // commitExport is the commit point: the name becomes a remote one, or the home in links/ goes, and
@@ -306,7 +306,7 @@ func (r *Rank) onExportAsk(from wire.Rank, m *wire.ExportAsk) {
 	}
 	t := r.moves[m.Ino]
 	won := t != nil && t.State == moveGiven && t.Rank == from && t.Attempt == m.Attempt
-	r.peers.Send(from, r.jw.End(), &wire.ExportEnd{Ino: m.Ino, Attempt: m.Attempt, Won: won})
+	r.peers.Send(from, r.log.End(), &wire.ExportEnd{Ino: m.Ino, Attempt: m.Attempt, Won: won})
 }
 
 // onImportEnded: the other side will not ask again. A directory that went back to where its name is
@@ -369,7 +369,7 @@ func (r *Rank) onGiveBack(from wire.Rank, m *wire.GiveBack) {
 	t := r.moves[m.Ino]
 	switch {
 	case t == nil || t.Rank != from:
-		r.peers.Send(from, r.jw.End(), &wire.Kept{Ino: m.Ino, Errno: uint32(eSTALE)})
+		r.peers.Send(from, r.log.End(), &wire.Kept{Ino: m.Ino, Errno: uint32(eSTALE)})
 		return
 	case t.State == movePending: // asked before we know that it is ours
 		t.waiters = append(t.waiters, func() { r.onGiveBack(from, m) })
@@ -414,7 +414,7 @@ var opGiveBack = opDesc{
 // one who asked hears of it from whoever has it.
 func (r *Rank) sayKept(q *request, e errno) errno {
 	if t := r.moves[q.Ino]; e != ok && e != parked && e != redirected && t != nil {
-		r.peers.Send(t.Rank, r.jw.End(), &wire.Kept{Ino: q.Ino, Errno: uint32(e)})
+		r.peers.Send(t.Rank, r.log.End(), &wire.Kept{Ino: q.Ino, Errno: uint32(e)})
 	}
 	return e
 }

@@ -450,7 +450,7 @@ func (r *Rank) driveTree(q *request, x *export) (bool, errno) {
 		case treeHead:
 			return false, r.park(q, "the journal begins anew")
 		case treeTrim:
-			if r.expire.oldest < t.mark {
+			if r.log.Start() < t.mark {
 				return false, r.park(q, "the directories are being written")
 			}
 			t.phase = treeOffer
@@ -483,15 +483,15 @@ func (r *Rank) beginAnew() {
 	}
 	begun := journal.Pos(0)
 	anew := func() journal.Pos { // several that begin together need one beginning
-		if r.jw.End() != begun {
+		if r.log.End() != begun {
 			r.newSegment()
-			begun = r.jw.End()
+			begun = r.log.End()
 		}
-		return r.segs[len(r.segs)-1].at.Pos
+		return r.log.LastSegment()
 	}
 	for _, x := range r.sortedExports() {
 		if x.tree.phase == treeTrim || x.tree.phase == treeWarm {
-			r.expire.due = true // the new beginning may be durable now
+			r.log.ExpireSoon() // the new beginning may be durable now
 		}
 		warm := x.tree.phase == treeWarmHead
 		if x.tree.phase != treeHead && !warm || !x.alive() {
@@ -500,8 +500,7 @@ func (r *Rank) beginAnew() {
 		r.settleAll()
 		if warm {
 			x.tree.phase, x.tree.mark = treeWarm, anew()
-			r.expire.upto = max(r.expire.upto, x.tree.mark)
-			r.expire.due = true
+			r.log.ExpireBefore(x.tree.mark)
 			continue
 		}
 		if len(r.nest.seek) > 0 {
@@ -515,8 +514,7 @@ func (r *Rank) beginAnew() {
 		}
 		x.tree.phase, x.tree.mark = treeTrim, anew()
 		x.q.why = "the directories are being written"
-		r.expire.upto = max(r.expire.upto, x.tree.mark)
-		r.expire.due = true
+		r.log.ExpireBefore(x.tree.mark)
 	}
 }
 
@@ -528,9 +526,9 @@ func (r *Rank) treeMoves(x *export) bool {
 	case treeDrain:
 		return r.drained(x)
 	case treeWarm:
-		return r.expire.oldest >= x.tree.mark && r.atRest(x.tree.far)
+		return r.log.Start() >= x.tree.mark && r.atRest(x.tree.far)
 	case treeTrim:
-		return r.expire.oldest >= x.tree.mark
+		return r.log.Start() >= x.tree.mark
 	case treeOffer:
 		return x.acked || !x.offered
 	}

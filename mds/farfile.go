@@ -33,7 +33,7 @@ func (r *Rank) tellCharge(in *inode, to wire.Rank, hops int) {
 	r.forgetCharge(in.ino())
 	r.charges = append(r.charges, toldCharge{to, m, hops, since})
 	r.nest.told = append(r.nest.told, in.ino())
-	r.peers.Send(to, r.jw.End(), m)
+	r.peers.Send(to, r.log.End(), m)
 }
 
 func (r *Rank) forgetCharge(ino wire.Ino) {
@@ -48,7 +48,7 @@ const maxHops = 4
 func (r *Rank) chargesUp(to wire.Rank) {
 	for _, c := range r.charges {
 		if c.to == to {
-			r.peers.Send(to, r.jw.End(), c.m)
+			r.peers.Send(to, r.log.End(), c.m)
 		}
 	}
 }
@@ -72,7 +72,7 @@ func (r *Rank) chargeIn(from wire.Rank, m *wire.Charge) {
 			if up != nil {
 				at.rank = wire.NoRank
 			}
-			r.peers.Send(from, r.jw.End(), &wire.Charged{Charge: *m, Gone: true, At: at.rank})
+			r.peers.Send(from, r.log.End(), &wire.Charged{Charge: *m, Gone: true, At: at.rank})
 			return
 		}
 		up.pins++
@@ -84,7 +84,7 @@ func (r *Rank) chargeIn(from wire.Rank, m *wire.Charge) {
 					t.waiters = append(t.waiters, func() { r.onCharge(from, m) })
 					return
 				}
-				r.peers.Send(from, r.jw.End(), &wire.Charged{Charge: *m, Gone: true, At: t.Rank})
+				r.peers.Send(from, r.log.End(), &wire.Charged{Charge: *m, Gone: true, At: t.Rank})
 				return
 			}
 			r.countFar(from, m, d)
@@ -103,13 +103,13 @@ func (r *Rank) countFar(from wire.Rank, m *wire.Charge, d *dir) {
 		if r.afterNaming(m.Ino, func() { r.onCharge(from, m) }) {
 			return
 		}
-		r.peers.Send(from, r.jw.End(), &wire.Charged{Charge: *m, Gone: true, At: wire.NoRank}) // not yet, or not any more
+		r.peers.Send(from, r.log.End(), &wire.Charged{Charge: *m, Gone: true, At: wire.NoRank}) // not yet, or not any more
 		return
 	}
 	if !dn.farFile() {
 		r.hasNow(dn, from) // it was ours
 	}
-	pos := r.jw.End()
+	pos := r.log.End()
 	if c := dn.charge(); c == nil || c.Bytes != m.Bytes || d.hdr.RCtime.Before(m.Ctime) {
 		d.loses(dn.counted())
 		dn.more.charged, dn.more.charge = true, chargeRec{Bytes: m.Bytes}

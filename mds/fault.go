@@ -49,7 +49,7 @@ func (r *Rank) journalUnless(f Fault) stamp.Journal {
 	if r.fault(f) {
 		return allDurable{}
 	}
-	return durability{r}
+	return &r.log
 }
 
 type allDurable struct{}

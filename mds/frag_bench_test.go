@@ -39,7 +39,7 @@ func largeDirectory(b *testing.B, names, split int) {
 	b.ReportMetric(float64(br.inCore.Microseconds())/float64(names), "µs/create")
 	b.ReportMetric(float64(br.longest.Microseconds())/1000, "ms/longest-step")
 	b.ReportMetric(float64(br.longestMove.Microseconds())/1000, "ms/longest-move")
-	b.ReportMetric(float64(br.r.jw.End())/float64(names), "journal-B/create")
+	b.ReportMetric(float64(br.r.log.End())/float64(names), "journal-B/create")
 	b.ReportMetric(float64(br.r.counts.MovedNames)/float64(names), "moved/create")
 	br.writes = true
 	br.step(Event{Kind: FromSession, Session: br.key, Msg: &wire.SessionClose{}})

@@ -156,7 +156,7 @@ func (r *Rank) dropMove(m *fragMove) {
 // tendFrags moves names on, one entry at a time and not before the last one is durable, so that a busy journal
 // goes first; and looks at directories whose size has changed. What clients send again to a new life may wait for such a move.
 func (r *Rank) tendFrags() {
-	if len(r.fragMoves)+len(r.heavy) == 0 || r.state != stateActive && r.state != stateClientReplay || r.jw == nil || r.expire.stopped != nil {
+	if len(r.fragMoves)+len(r.heavy) == 0 || r.state != stateActive && r.state != stateClientReplay || !r.log.Writable() || r.log.Draining() {
 		return
 	}
 	for _, m := range slices.Clone(r.fragMoves) {
@@ -166,7 +166,7 @@ func (r *Rank) tendFrags() {
 			r.dropMove(m) // whoever gets the directory goes on
 		case !m.ready:
 			r.readyMove(m)
-		case m.pos > r.durablePos || r.full(): // the reserve of a full cluster is for what gives space back
+		case m.pos > r.log.Durable() || r.full(): // the reserve of a full cluster is for what gives space back
 		case r.mem.used > r.cfg.CacheBytes && r.flushMoved(m):
 		default:
 			r.moveSome(m)
@@ -467,7 +467,7 @@ func (r *Rank) takeNulls(m *fragMove) {
 // usedNulls are the absent names that something depends on, in an order that no map decides.
 func (r *Rank) usedNulls(d *dir) (list []*dentry) {
 	for _, dn := range d.names {
-		if dn.isNull() && (dn.pins > 0 || len(dn.leases) > 0 || !dn.locks[0].Idle() || dn.stamp.Pos() > r.durablePos) {
+		if dn.isNull() && (dn.pins > 0 || len(dn.leases) > 0 || !dn.locks[0].Idle() || dn.stamp.Pos() > r.log.Durable()) {
 			list = append(list, dn)
 		}
 	}

@@ -118,7 +118,7 @@ func (r *Rank) askPart(x *round, m *move) {
 	if r.apart(m) {
 		return // nobody is asked when it is in there
 	}
-	r.peers.Send(m.Rank, r.jw.End(), &wire.PartAsk{Ino: m.Ino, Seq: x.seq, Set: x.set})
+	r.peers.Send(m.Rank, r.log.End(), &wire.PartAsk{Ino: m.Ino, Seq: x.seq, Set: x.set})
 }
 
 // endRound ends it when all have answered.
@@ -165,8 +165,8 @@ func (r *Rank) roundsUp(to wire.Rank) {
 			continue
 		}
 		r.openByIno(m.Parent, func(in *inode) {
-			if in != nil && r.jw != nil {
-				r.peers.Send(to, r.jw.End(), &wire.PartAsk{Ino: m.Ino, Set: in.bequest()})
+			if in != nil && r.log.Writable() {
+				r.peers.Send(to, r.log.End(), &wire.PartAsk{Ino: m.Ino, Set: in.bequest()})
 			}
 		})
 	}

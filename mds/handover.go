@@ -122,7 +122,7 @@ func (r *Rank) endWish(q *request, e errno) errno {
 		e = eSTALE // it went to another rank since it was wished for
 	}
 	if done := q.wish.done; done != nil {
-		r.whenDurable(q.pos, func() { r.ended = append(r.ended, func() { done(e) }) }) // a crash must not take it back
+		r.log.WhenDurable(q.pos, func() { r.ended = append(r.ended, func() { done(e) }) }) // a crash must not take it back
 	}
 	return e
 }

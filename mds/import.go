@@ -14,14 +14,14 @@ func (r *Rank) onExport(from wire.Rank, m *wire.Export) {
 	t := r.moves[m.Ino]
 	if t != nil && t.Rank == from && t.Attempt >= m.Attempt && t.State != moveGiven {
 		if t.State == movePending && t.Attempt == m.Attempt {
-			r.peers.Send(from, r.jw.End(), &wire.Imported{Ino: m.Ino, Attempt: m.Attempt})
+			r.peers.Send(from, r.log.End(), &wire.Imported{Ino: m.Ino, Attempt: m.Attempt})
 		}
 		return // said again, or of a life before
 	}
 	if t != nil && t.State == moveGiven && !t.Named && t.Rank == from && !m.Back {
 		// We gave it back, and were not told that it arrived; it did, or it would not be offered again.
 		// But an offer may be of a life before: our line goes by the proper answer only.
-		r.peers.Send(from, r.jw.End(), r.given(t))
+		r.peers.Send(from, r.log.End(), r.given(t))
 		t.waiters = append(t.waiters, func() { r.onExport(from, m) })
 		return
 	}
@@ -32,7 +32,7 @@ func (r *Rank) onExport(from wire.Rank, m *wire.Export) {
 		if e == eBUSY && m.Back {
 			t.denied = true
 		}
-		r.peers.Send(from, r.jw.End(), &wire.Imported{Ino: m.Ino, Attempt: m.Attempt, Errno: uint32(e)})
+		r.peers.Send(from, r.log.End(), &wire.Imported{Ino: m.Ino, Attempt: m.Attempt, Errno: uint32(e)})
 		return
 	}
 	if r.awaitLockers(from, m) {
@@ -139,7 +139,7 @@ func (r *Rank) onExportEnd(from wire.Rank, m *wire.ExportEnd) {
 // sayImported says that we shall not ask again. The index must lead to the directory before its other rank forgets
 // where it went.
 func (r *Rank) sayImported(to wire.Rank, m *wire.ExportEnd) {
-	end := func() { r.peers.Send(to, r.jw.End(), &wire.ImportEnded{Ino: m.Ino, Attempt: m.Attempt}) }
+	end := func() { r.peers.Send(to, r.log.End(), &wire.ImportEnded{Ino: m.Ino, Attempt: m.Attempt}) }
 	if in := r.inodes[m.Ino]; in != nil && in.home != nil {
 		r.whenIndexed(in.home, end)
 	} else {
@@ -257,7 +257,7 @@ func (r *Rank) tellSums(in *inode) {
 	h := &in.dir.hdr.nestRec
 	t.told = &wire.Sums{Ino: in.ino(), Bytes: h.RBytes, Files: h.RFiles, Subdirs: h.RSubdirs, Ctime: h.RCtime}
 	r.nest.told = append(r.nest.told, in.ino())
-	r.peers.Send(t.Rank, r.jw.End(), t.told)
+	r.peers.Send(t.Rank, r.log.End(), t.told)
 }
 
 // forgetTold forgets that an answer is waited for.
@@ -304,7 +304,7 @@ func (r *Rank) onSums(from wire.Rank, m *wire.Sums) {
 			if dn == nil || !dn.far() || dn.ino != m.Ino {
 				return
 			}
-			pos := r.jw.End()
+			pos := r.log.End()
 			if want := sumsOf(m); dn.farNest() != want {
 				dn.dir.loses(dn.counted())
 				dn.more = &dentryMore{nest: want}

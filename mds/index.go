@@ -52,7 +52,7 @@ func (r *Rank) indexOps(d *dir) (objs []wire.ObjectID, ops [][]wire.ObjOp) {
 	}
 	for _, ino := range d.buried {
 		lines = append(lines, line{ino, indexLine(d.in.ino(), strayName(ino))})
-		r.graves = append(r.graves, grave{ino, r.jw.End()})
+		r.graves = append(r.graves, grave{ino, r.log.End()})
 	}
 	d.buried = nil
 	for _, ino := range d.purged {

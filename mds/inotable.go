@@ -30,7 +30,7 @@ func (r *Rank) extendInos() {
 	e.inoEnd = t.end
 	end := t.end
 	t.endPos = r.submit(e)
-	r.whenDurable(t.endPos, func() { t.durableEnd = end })
+	r.log.WhenDurable(t.endPos, func() { t.durableEnd = end })
 }
 
 // allocIno is a number nobody ever had, or the one that a resent create was given.
@@ -48,7 +48,7 @@ func (r *Rank) allocIno(q *request) (wire.Ino, errno) {
 		return 0, eNOSPC
 	}
 	wake := r.waker(q)
-	r.whenDurable(t.endPos, wake)
+	r.log.WhenDurable(t.endPos, wake)
 	return 0, r.park(q, "inode numbers are being journaled")
 }
 

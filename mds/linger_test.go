@@ -13,11 +13,11 @@ func TestEarlyUpdatesShareAWriteUntilSomebodyWaits(t *testing.T) {
 	a, b := w.client(), w.client()
 	w.quiet()
 	w.r.cfg.LingerNs = 1e9 // a step of this world takes a microsecond
-	queued := func() bool { return w.r.jw.End() > w.r.handed }
+	queued := func() bool { return w.r.log.End() > w.r.log.Durable() }
 
 	a.create(root, "x")
 	w.quiet()
-	if !queued() || w.r.linger.At() == 0 {
+	if !queued() || w.r.eff.NextTick > w.r.log.LastWrite()+1e9 {
 		t.Fatal("a create that nobody waits for was written by itself, or is forgotten")
 	}
 	look := b.ask(&wire.Request{Op: wire.OpLookup, Ino: root, Name: "x"})
@@ -34,7 +34,7 @@ func TestEarlyUpdatesShareAWriteUntilSomebodyWaits(t *testing.T) {
 	w.now += 1e9
 	w.step(Event{Kind: Tick})
 	w.quiet()
-	if queued() || w.r.durablePos != w.r.jw.End() {
+	if queued() || w.r.log.Durable() != w.r.log.End() {
 		t.Fatal("time passed, and it is not written")
 	}
 }

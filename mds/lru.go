@@ -89,7 +89,7 @@ func (r *Rank) trim() {
 	}
 	if m.starved || m.used > r.cfg.CacheBytes {
 		// Flush, but not while the journal is being read: nothing may be written yet, and what follows would wait behind it.
-		for i := 0; r.jw != nil && i < len(r.dirtyDirs) && i < trimFlushes; i++ {
+		for i := 0; r.log.Writable() && i < len(r.dirtyDirs) && i < trimFlushes; i++ {
 			r.flush(r.dirtyDirs[i]) // what was changed may go when its directory's object has it
 		}
 	}
@@ -99,7 +99,7 @@ func (r *Rank) trim() {
 // inode below.
 func (r *Rank) mayTrim(in *inode) bool {
 	if in.dead || in.pins != 0 || in.owes || in.stub || in.home == nil || in.home.dir.in == r.base || r.capsHeld(in) || r.fileBusy(in) ||
-		in.purging || in.rec.Nlink == 0 || r.staysCached(in) || in.rest.Pos() > r.durablePos || in.home.dirty || in.home.pins != 0 || in.home.dir.flushing {
+		in.purging || in.rec.Nlink == 0 || r.staysCached(in) || in.rest.Pos() > r.log.Durable() || in.home.dirty || in.home.pins != 0 || in.home.dir.flushing {
 		return false
 	}
 	for i := range in.locks {
@@ -111,11 +111,11 @@ func (r *Rank) mayTrim(in *inode) bool {
 	if d == nil {
 		return true
 	}
-	if d.resident != 0 || d.held != 0 || d.isDirty || d.fetching || d.fetchingHeader || d.flushing || len(d.waiters) != 0 || in.contents.Pos() > r.durablePos {
+	if d.resident != 0 || d.held != 0 || d.isDirty || d.fetching || d.fetchingHeader || d.flushing || len(d.waiters) != 0 || in.contents.Pos() > r.log.Durable() {
 		return false
 	}
 	for _, dn := range d.names {
-		if dn.pins != 0 || dn.idle || len(dn.leases) != 0 || !dn.locks[0].Idle() || dn.stamp.Pos() > r.durablePos {
+		if dn.pins != 0 || dn.idle || len(dn.leases) != 0 || !dn.locks[0].Idle() || dn.stamp.Pos() > r.log.Durable() {
 			return false
 		}
 	}

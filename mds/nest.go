@@ -230,7 +230,7 @@ const (
 // settleNests brings the sums of a batch up to the root, when it is time.
 func (r *Rank) settleNests() {
 	n := &r.nest
-	if !n.due.Due(r.now) || r.state != stateActive || r.jw == nil {
+	if !n.due.Due(r.now) || r.state != stateActive || !r.log.Writable() {
 		return
 	}
 	r.settleBatch()

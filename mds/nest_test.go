@@ -308,8 +308,8 @@ func owedBefore(t *testing.T, seed int64) {
 	busy := c.mkdir(root, "busy")
 	c.create(deep, "f")
 	w.quiet()
-	at := w.r.jw.End()
-	for i := 0; w.r.expire.oldest <= at; i++ {
+	at := w.r.log.End()
+	for i := 0; w.r.log.Start() <= at; i++ {
 		if i == 2000 {
 			t.Fatal("the journal is not trimmed")
 		}

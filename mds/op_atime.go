@@ -27,10 +27,10 @@ var opAtime = opDesc{
 		return e
 	},
 	apply: func(r *Rank, q *request) errno {
-		rep, notices, start := &wire.Reply{Tid: q.Tid}, map[*session][]wire.AtimeUpdate{}, r.jw.End()
+		rep, notices, start := &wire.Reply{Tid: q.Tid}, map[*session][]wire.AtimeUpdate{}, r.log.End()
 		for _, u := range q.Atimes {
 			in := r.inodes[u.Ino]
-			if !r.atHand(in) || u.Ino != q.Ino && !r.inScope(q.sess, in) || r.jw.End()-start > maxAtimeBytes {
+			if !r.atHand(in) || u.Ino != q.Ino && !r.inScope(q.sess, in) || r.log.End()-start > maxAtimeBytes {
 				rep.Skipped = append(rep.Skipped, u.Ino)
 				continue
 			}
@@ -55,7 +55,7 @@ var opAtime = opDesc{
 		// A reply that waited in the session's queue would hold up the reader's lookups behind it.
 		s := q.sess
 		q.replied = true
-		r.whenDurable(r.jw.End(), func() {
+		r.log.WhenDurable(r.log.End(), func() {
 			if s.alive() {
 				r.out.Send(s, 0, uint64(rep.Tid), rep)
 			}

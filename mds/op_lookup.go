@@ -93,7 +93,7 @@ func (r *Rank) showDir(q *request, in *inode) *wire.InodeStat {
 	if rec == nil || rec.Pending&caps.FileShared == 0 || rec.Revoking() || rec.Stale {
 		return nil
 	}
-	if r.stampFor(in, q.sess, wire.MaskFile) > max(q.rest, r.durablePos) {
+	if r.stampFor(in, q.sess, wire.MaskFile) > max(q.rest, r.log.Durable()) {
 		return nil
 	}
 	st := &wire.InodeStat{Ino: in.ino(), Valid: wire.MaskFile | wire.MaskLink, Attr: in.attr()}
@@ -111,10 +111,10 @@ func (r *Rank) reply(q *request, rep *wire.Reply) {
 		}
 	}
 	q.replied = true
-	if stamp <= r.durablePos {
+	if stamp <= r.log.Durable() {
 		q.sess.Piggyback(rep, r.now)
-		if rep.Early && r.urgent == q.pos {
-			r.urgent = r.urgentBefore // nobody waits for this entry
+		if rep.Early {
+			r.log.RepliedEarly(q.pos)
 		}
 	}
 	r.out.Send(q.sess, stamp, uint64(q.Tid), rep)

@@ -40,7 +40,7 @@ func (r *Rank) beginCut(in *inode, q *request) {
 
 // continueCuts moves every truncate on, after a step came to rest.
 func (r *Rank) continueCuts() {
-	if len(r.cuts) == 0 || r.jw == nil {
+	if len(r.cuts) == 0 || !r.log.Writable() {
 		return
 	}
 	cuts := r.cuts
@@ -82,7 +82,7 @@ func (r *Rank) continueCut(c *cut) (ended bool) {
 	r.advanceWalk(in, &c.walk, func() bool { return c.left < cutFlight }, func(i uint64) { r.cutObject(c, i) }, resume)
 	// Even without objects the cut lasts until its entry is durable: a replayed truncate would cut
 	// what was written meanwhile.
-	if c.left > 0 || !c.walk.done() || r.durablePos < c.intent {
+	if c.left > 0 || !c.walk.done() || r.log.Durable() < c.intent {
 		return false
 	}
 	in.rec.CutFrom = 0

@@ -142,8 +142,8 @@ func TestASurplusRankStops(t *testing.T) {
 		_, is := m.(*wire.SessionClosed)
 		closed = closed || is
 	}
-	if !closed || c.evicted || len(w.r.segs) != 1 {
-		t.Fatalf("closed %v, evicted %v, %d segments", closed, c.evicted, len(w.r.segs))
+	if !closed || c.evicted || w.r.log.Segments() != 1 {
+		t.Fatalf("closed %v, evicted %v, %d segments", closed, c.evicted, w.r.log.Segments())
 	}
 	c.gone = true
 	w.cfg.Create, w.cfg.Incarnation = false, w.cfg.Incarnation+1

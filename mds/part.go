@@ -435,10 +435,10 @@ func (r *Rank) afterPart(p *part) {
 	}
 	for i := range p.names {
 		if t := r.moves[p.names[i].Was.Ino]; t != nil && t.State == moveGiven && !t.Named && t.Attempt == p.id {
-			r.peers.Send(t.Rank, r.jw.End(), r.given(t))
+			r.peers.Send(t.Rank, r.log.End(), r.given(t))
 		}
 		if t := r.moves[p.names[i].Now.Ino]; t != nil && t.State == moveGiven && t.Named && t.Attempt == p.id {
-			r.peers.Send(t.Rank, r.jw.End(), r.given(t)) // its answer says that the index leads there
+			r.peers.Send(t.Rank, r.log.End(), r.given(t)) // its answer says that the index leads there
 		}
 	}
 }

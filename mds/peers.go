@@ -22,7 +22,7 @@ func (r *Rank) fromPeer(ev *Event) {
 	case *wire.Copy, *wire.Discover, *wire.Export, *wire.GiveBack, *wire.Sums, *wire.HandOn, *wire.Prepare, *wire.Climb, *wire.Charge:
 		starts = true
 	}
-	if r.jw == nil || r.state < stateReconnect && !r.resolves(ev.Msg) || starts && r.state != stateActive {
+	if !r.log.Writable() || r.state < stateReconnect && !r.resolves(ev.Msg) || starts && r.state != stateActive {
 		if r.state <= stateActive && !(len(r.earlyPeers) >= earlyAsked && asksOn(ev.Msg)) {
 			r.earlyPeers = append(r.earlyPeers, *ev)
 		}
@@ -110,7 +110,7 @@ func (r *Rank) replayPeers() {
 
 // peerUp says everything again that waits for an answer of a rank.
 func (r *Rank) peerUp(to wire.Rank) {
-	if r.jw == nil || r.state < stateReconnect && r.resolved == nil {
+	if !r.log.Writable() || r.state < stateReconnect && r.resolved == nil {
 		return // asked when the journal has been read
 	}
 	r.peers.Discard(to) // what was queued is said again by what follows, or is an answer to a life that is over
@@ -138,12 +138,12 @@ func (r *Rank) peerUp(to wire.Rank) {
 		}
 		switch {
 		case m.State == movePending && !m.ending:
-			r.peers.Send(to, r.jw.End(), &wire.Imported{Ino: m.Ino, Attempt: m.Attempt})
-			r.peers.Send(to, r.jw.End(), &wire.ExportAsk{Ino: m.Ino, Attempt: m.Attempt})
+			r.peers.Send(to, r.log.End(), &wire.Imported{Ino: m.Ino, Attempt: m.Attempt})
+			r.peers.Send(to, r.log.End(), &wire.ExportAsk{Ino: m.Ino, Attempt: m.Attempt})
 		case m.State == moveGiven && !m.settled:
-			r.peers.Send(to, r.jw.End(), r.given(m))
+			r.peers.Send(to, r.log.End(), r.given(m))
 		case m.State == moveTaken && m.told != nil:
-			r.peers.Send(to, r.jw.End(), m.told)
+			r.peers.Send(to, r.log.End(), m.told)
 		}
 		if m.State == moveGiven && len(m.waiters) > 0 {
 			r.peers.Send(to, 0, &wire.GiveBack{Ino: m.Ino})

@@ -187,7 +187,7 @@ func (r *Rank) precopy(q *request, x *export) errno {
 		}
 		t.phase = treeWarmHead // beginAnew goes on
 	}
-	if t.phase == treeWarmHead || r.expire.oldest < t.mark && r.now-t.eased < 2*easePatience {
+	if t.phase == treeWarmHead || r.log.Start() < t.mark && r.now-t.eased < 2*easePatience {
 		return r.parkFree(q, "the directories are being written")
 	}
 	return ok

@@ -139,7 +139,7 @@ func (r *Rank) refusePart(x *prep, no *wire.Prepared) errno {
 	}
 	r.forgetPrep(x)
 	no.ID = x.m.ID
-	r.peers.Send(x.by, r.jw.End(), no)
+	r.peers.Send(x.by, r.log.End(), no)
 	return e
 }
 
@@ -187,7 +187,7 @@ func (r *Rank) onDecided(from wire.Rank, m *wire.Decided) {
 			p, is := ev.Msg.(*wire.Prepare)
 			return is && ev.Rank == from && p.ID == m.ID
 		})
-		r.peers.Send(from, r.jw.End(), &wire.PartDone{ID: m.ID})
+		r.peers.Send(from, r.log.End(), &wire.PartDone{ID: m.ID})
 	case x == nil || x.do:
 	case !m.Do:
 		r.dropPart(x)

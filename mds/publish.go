@@ -136,7 +136,7 @@ func (r *Rank) publish(in *inode, to wire.Rank, life wire.Instance, ask uint64) 
 	if m.State == "sync" {
 		m.Upper = in.upper()
 	}
-	r.peers.Send(to, r.jw.End(), m)
+	r.peers.Send(to, r.log.End(), m)
 }
 
 // end forgets a rank's replica, if it has one.
@@ -159,7 +159,7 @@ func (r *Rank) unpublish(ino wire.Ino) {
 	}
 	for len(p.ranks) > 0 {
 		to := p.ranks[0]
-		r.peers.Send(to, r.jw.End(), &wire.Replica{Ino: ino, ID: p.end(to), Over: true})
+		r.peers.Send(to, r.log.End(), &wire.Replica{Ino: ino, ID: p.end(to), Over: true})
 	}
 	delete(r.published, ino)
 }
@@ -170,7 +170,7 @@ func (r *Rank) tellReplica(to wire.Rank, p *published, word locker.Msg) {
 	m := &wire.Replica{Ino: p.ino, ID: p.others[i].id, Word: uint8(word)}
 	if in := r.inodes[p.ino]; word.Data() && in != nil {
 		m.Upper = in.upper()
-		r.peers.Send(to, r.jw.End(), m)
+		r.peers.Send(to, r.log.End(), m)
 		return
 	}
 	r.peers.Send(to, 0, m)

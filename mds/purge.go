@@ -79,7 +79,7 @@ func (in *inode) blocksOf(n uint64) uint64 {
 // before the reconnect window is over: a client may still have the file open.
 func (r *Rank) purgeSome() {
 	st := &r.strays
-	if r.jw == nil || r.state != stateActive {
+	if !r.log.Writable() || r.state != stateActive {
 		return
 	}
 	for _, in := range st.maybe {
@@ -111,7 +111,7 @@ func (r *Rank) purgeSome() {
 		st.queue = st.queue[1:]
 		r.purgeTurn(p)
 	}
-	if n := len(st.finished); n >= purgeGroup || n > 0 && r.jw.InFlight() == 0 {
+	if n := len(st.finished); n >= purgeGroup || n > 0 && r.log.InFlight() == 0 {
 		r.removeStrays()
 	}
 }

@@ -111,7 +111,7 @@ func (r *Rank) rangeOf(in *inode, s *session, rec *caps.Record) bool {
 	if rec.MaxSize != 0 {
 		return true
 	}
-	if r.jw == nil {
+	if !r.log.Writable() {
 		return false
 	}
 	old := in.rangeRec(s)

@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
@@ -164,18 +165,10 @@ type Rank struct {
 	retiring bool // there should be fewer ranks: this one stops when it owns nothing
 
 	// journal and output
-	jw           *journal.Writer // nil before replay ended
-	durablePos   journal.Pos
-	handed       journal.Pos // end of what was handed to the shell to write …
-	handedAt     int64       // … and when
-	urgent       journal.Pos // end of the newest entry whose author may be waiting for it
-	urgentBefore journal.Pos
-	linger       timer.Timer
-	ent          entry
-	segs         []segment
-	afters       []after
-	out          *output.Clients[*session]
-	store        *objio.Client
+	log   mdlog.Log
+	ent   entry
+	out   *output.Clients[*session]
+	store *objio.Client
 
 	// cache
 	inodes      map[wire.Ino]*inode
@@ -199,25 +192,23 @@ type Rank struct {
 	reqSeq     uint64
 	freeReqs   []*request
 
-	inos      inoTable
-	strays    strayState
-	reserve   reserveState
-	nest      nestState
-	line      int64 // how long answers of clients take, which stand behind what all of them ask for (inLine)
-	heat      heatState
-	bal       balance
-	spread    spread
-	cuts      []*cut
-	replay    *replayState // until active
-	replayEnd journal.Pos  // where this life's journal begins
-	expire    expireState
-	scopes    scopeFinder
-	throttle  throttle
-	counts    Counts
-	latency   Latency
-	slow      []SlowOp // ended, not yet asked for
-	trace     *tracer  // nil: off
-	clients            // sessions, caps and leases as a whole (F2)
+	inos     inoTable
+	strays   strayState
+	reserve  reserveState
+	nest     nestState
+	line     int64 // how long answers of clients take, which stand behind what all of them ask for (inLine)
+	heat     heatState
+	bal      balance
+	spread   spread
+	cuts     []*cut
+	replay   *replayState // until active
+	scopes   scopeFinder
+	throttle throttle
+	counts   Counts
+	latency  Latency
+	slow     []SlowOp // ended, not yet asked for
+	trace    *tracer  // nil: off
+	clients           // sessions, caps and leases as a whole (F2)
 }
 
 // Counts are totals for `capstan status` and tests.
@@ -245,6 +236,9 @@ func New(cfg Config) *Rank {
 	r.scopes.r = r
 	r.engine = locker.New(r)
 	r.initOutput()
+	report := reporter{r}
+	r.log.Init(mdlog.Config{Rank: cfg.Rank, Pool: cfg.MetaPool, Incarnation: cfg.Incarnation, Create: cfg.Create,
+		SlowNs: cfg.RevokeNs / 4, MaxLagGraceNs: cfg.ValidityNs}, logHost{report}, r.store, &r.timers)
 	r.initCaps()
 	return r
 }
@@ -271,8 +265,7 @@ func (r *Rank) Step(ev Event) *Effects {
 	}
 	r.settle()
 	r.background()
-	r.pump()
-	r.watchJournal()
+	r.log.Pump(r.now, r.cfg.LingerNs, r.awaited())
 	r.eff.State = r.state
 	r.armTimers()
 	r.eff.NextTick = r.timers.Next()
@@ -312,7 +305,7 @@ func (r *Rank) dispatch(ev *Event) {
 		}
 	case JournalDone:
 		r.reserve.journaled(ev.LowSpace, r.now)
-		r.onJournalDone(ev)
+		r.log.Written(ev.Off, r.now, r.releaseOutput)
 	case ObjectDone:
 		r.store.Answer(ev.Token, ev.Errno, ev.Res)
 	case Tick:
@@ -397,10 +390,7 @@ func (r *Rank) background() {
 	r.beginAnew()
 	r.tendIndexWaits()
 	r.segmentHead()
-	if r.expire.due {
-		r.expire.due = false
-		r.advanceExpire()
-	}
+	r.log.ExpireIfDue()
 	r.trim()
 	r.dropIdle()
 	r.recallUnderPressure()
@@ -428,39 +418,9 @@ func (r *Rank) settle() {
 	}
 }
 
-// pump hands the journal's next runs out, all that is queued in each: at once while none is
-// under way, and beside one under way if an effect waits for what is queued. What nobody waits
-// for goes when the write before it ends (ES7), in one group with what has come meanwhile; and
-// when it is nothing but updates that were answered early, not sooner than LingerNs after that
-// write began. A write costs every OSD a commit, whatever its size, and with few clients on a
-// fast disk each create would pay for one of its own.
-func (r *Rank) pump() {
-	if r.jw == nil {
-		return
-	}
-	for r.jw.InFlight() == 0 && !r.lingers() || r.awaited() {
-		off, b, ok := r.jw.Next()
-		if !ok {
-			break
-		}
-		r.eff.Journal = append(r.eff.Journal, JournalWrite{off, b})
-		r.handedAt, r.handed = r.now, r.jw.End()
-	}
-	if r.jw.End() > r.handed && r.jw.InFlight() == 0 {
-		r.timers.Set(&r.linger, r.handedAt+r.cfg.LingerNs)
-	} else {
-		r.timers.Stop(&r.linger)
-	}
-}
-
-// lingers: all that is queued was answered early, and the last write began only just now.
-func (r *Rank) lingers() bool {
-	return r.urgent <= r.handed && r.now-r.handedAt < r.cfg.LingerNs
-}
-
 // awaited reports whether an effect waits for the journal.
 func (r *Rank) awaited() bool {
-	return r.out.Waiting() || r.peers.Waiting() || r.store.Waiting() || len(r.afters) > 0 || r.state != stateActive
+	return r.out.Waiting() || r.peers.Waiting() || r.store.Waiting() || r.state != stateActive
 }
 
 func (r *Rank) tick() {

@@ -12,9 +12,7 @@ import (
 
 // Start of a rank: replay → reconnect → clientreplay → active (section 6).
 //
-// The journal is read piece by piece and applied as it comes, so that neither memory nor a step
-// grows with it, by record versions to a cache that knows nothing else. What lies past its end is wiped, a header with this
-// incarnation is written, and only then is anything appended. No dirfrag is read by the
+// Entries are applied by record versions to a cache that knows nothing else. No dirfrag is read by the
 // replay itself: directories it mentions stay incomplete, their inodes stubs, until asked for.
 // Only single records are read, where the journal holds edits of them (replaydelta.go).
 
@@ -29,11 +27,7 @@ const (
 
 // replayState is alive until the rank is active.
 type replayState struct {
-	header    journal.Header
-	found     bool // a header existed
-	reader    journalReader
 	partial   partialRecords
-	end       journal.End
 	held      []heldMsg // requests that came before the rank was active
 	running   bool
 	waits     bool // the request whose turn it is has parked
@@ -53,28 +47,11 @@ func (r *Rank) setState(s clustermap.RankState) {
 }
 
 func (r *Rank) start() {
-	must.Holdf(r.replay == nil && r.jw == nil, "rank started twice")
+	must.Holdf(r.replay == nil && !r.log.Writable(), "rank started twice")
 	r.setState(stateReplay)
 	r.replay = &replayState{partial: partialRecords{}}
 	r.makeBase()
-	r.store.Do(0, r.journalHead(), []wire.ObjOp{{Kind: wire.ObjRead, Len: journal.EncodedHeader}}, func(e uint32, res []wire.ObjResult) {
-		rp := r.replay
-		switch {
-		case errno(e) == eNOENT && r.cfg.Create:
-			r.replayed(journal.End{})
-			return
-		case e != 0 || len(res) != 1:
-			r.damaged(fmt.Errorf("mds: read journal header: errno %d", e))
-			return
-		}
-		h, err := journal.DecodeHeader(res[0].Data)
-		if err != nil {
-			r.damaged(fmt.Errorf("mds: rank %d: %w", r.cfg.Rank, err))
-			return
-		}
-		rp.header, rp.found = h, true
-		r.readJournal(h)
-	})
+	r.log.Replay(applier{r})
 }
 
 // recallPurged finds the inodes whose purge the journal ends: the index may have their lines
@@ -97,8 +74,8 @@ func (r *Rank) recallPurged() {
 // applyEntry brings the cache to what it was after the entry (ES5).
 func (r *Rank) applyEntry(e *entryRec, at journal.Mark, end journal.Pos) error {
 	if t := e.Tables; t != nil {
-		r.segs = append(r.segs, segment{at: journal.Mark{Pos: at.Pos, Seq: at.Seq, Inc: at.Inc}})
-		if len(r.segs) == 1 {
+		r.log.ReplayedHead(at)
+		if r.log.Segments() == 1 {
 			for i := range t.Sessions {
 				r.replaySession(&t.Sessions[i])
 			}
@@ -245,62 +222,37 @@ func (r *Rank) stubInode(ino wire.Ino) *inode {
 
 func (r *Rank) stubDir(ino wire.Ino) *dir { return r.dirOf(r.stubInode(ino)) }
 
-// replayed: the journal is in the cache. Wipe what lies past its end, write a header of this
-// incarnation, then begin to append.
-func (r *Rank) replayed(end journal.End) {
-	rp := r.replay
-	rp.end = end
-	off, n := journal.Wipe(end.Pos, journal.DefaultLimits)
-	left := 1
-	step := func(e uint32, _ []wire.ObjResult) {
-		if e != 0 && errno(e) != eNOENT {
-			r.damaged(fmt.Errorf("mds: wipe journal at %d: errno %d", off, e))
-			return
-		}
-		if left--; left == 0 {
-			r.writeFirstHeader()
-		}
+// applier implements mdlog.Applier.
+type applier struct{ *Rank }
+
+func (r applier) Apply(rec journal.Record) error {
+	e, err := decodeEntry(rec.Data)
+	if err != nil {
+		return err
 	}
-	if rp.found {
-		for _, p := range journal.Pieces(off, n) {
-			obj := wire.ObjectID{Pool: r.cfg.MetaPool, Name: journal.ObjectName(r.journalPrefix(), p.Index)}
-			op := wire.ObjOp{Kind: wire.ObjRemove}
-			if p.Off > 0 {
-				op = wire.ObjOp{Kind: wire.ObjTruncate, Off: uint64(p.Off)}
-			}
-			left++
-			r.store.Do(0, obj, []wire.ObjOp{op}, step)
-		}
+	if err := r.applyEntry(e, journal.Mark{Pos: rec.Pos, Seq: rec.Seq, Inc: rec.Inc}, rec.End); err != nil {
+		return fmt.Errorf("mds: journal entry at %d: %w", rec.Pos, err)
 	}
-	step(0, nil)
+	return nil
 }
 
-func (r *Rank) writeFirstHeader() {
-	rp := r.replay
-	inc := max(r.cfg.Incarnation, rp.header.Inc+1, rp.end.Inc+1)
-	h := journal.Header{Expire: rp.header.Expire, Inc: inc, Start: rp.end.Pos, Durable: rp.end.Pos}
-	b := h.Encode()
-	r.store.Do(0, r.journalHead(), []wire.ObjOp{{Kind: wire.ObjWriteFull, Data: b, DataLen: uint32(len(b))}}, func(e uint32, _ []wire.ObjResult) {
-		if e != 0 {
-			r.damaged(fmt.Errorf("mds: write journal header: errno %d", e))
-			return
-		}
-		r.jw = journal.NewWriter(rp.end.Mark, inc, journal.DefaultLimits)
-		r.durablePos = rp.end.Pos
-		r.replayEnd = rp.end.Pos
-		r.expire.oldest = h.Expire.Pos
-		r.burn()
-		r.newSegment()
-		if r.cfg.FlushOnly {
-			r.flushOnly()
-			return
-		}
-		if !r.baseDir().complete && rp.end.Records == 0 {
-			r.makeTree()
-			return
-		}
+func (r applier) Finish(resume func()) {
+	r.recallPurged()
+	r.recallOwing()
+	r.completeRecords(resume)
+}
+
+func (r applier) Opened(empty bool) {
+	r.burn()
+	r.newSegment()
+	switch {
+	case r.cfg.FlushOnly:
+		r.flushOnly()
+	case !r.baseDir().complete && empty:
+		r.makeTree()
+	default:
 		r.loadSystem()
-	})
+	}
 }
 
 // burn gives up every number that was journaled before this life (4.15).
@@ -347,7 +299,7 @@ func (r *Rank) makeTree() {
 	}
 	pos := r.submit(ent)
 	r.extendInos()
-	r.whenDurable(pos, r.systemLoaded)
+	r.log.WhenDurable(pos, r.systemLoaded)
 }
 
 // loadSystem reads the base directory, then the stray directories: what is in them must be
@@ -455,7 +407,7 @@ func (r *Rank) goActive() {
 	r.replay = nil
 	r.setState(stateActive)
 	r.stepSoon()
-	r.expire.due = true
+	r.log.ExpireSoon()
 	if r.hadOthers() {
 		r.awaitGuests() // of what was handed over just before the life before ended
 		r.indexDirs()

@@ -255,7 +255,7 @@ func (r *Rank) run(q *request) {
 	if e == redirected {
 		// It waits for what is under way: a client takes the other rank for the only one that it needs to
 		// ask whether what it did to the inode is safe.
-		r.out.Send(q.sess, r.jw.End(), uint64(q.Tid), r.sendOn(q))
+		r.out.Send(q.sess, r.log.End(), uint64(q.Tid), r.sendOn(q))
 		r.counts.Redirects++
 		r.finish(q)
 		return

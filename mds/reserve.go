@@ -4,8 +4,6 @@ import (
 	"math"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/journal"
-	"github.com/capstan-fs/capstan/wire"
 )
 
 // On a full volume the journals of all ranks live in the 2 % of each OSD that file data cannot take.
@@ -58,32 +56,9 @@ func (r *Rank) spaceLow() bool {
 	return r.full() || r.now < r.reserve.trimUntil || small && r.osdmap != nil && r.osdmap.NearFull
 }
 
-func (r *Rank) segmentBytes() int {
-	if r.spaceLow() {
-		return min(r.cfg.SegmentBytes, max(r.reserve.segmentBytes, minSegmentBytes))
-	}
-	return r.cfg.SegmentBytes
-}
-
 func (r *Rank) maxSegments() int {
 	if r.spaceLow() {
 		return min(r.cfg.MaxSegments, lowSpaceSegments)
 	}
 	return r.cfg.MaxSegments
-}
-
-// freeExpired gives back the part of the journal's first object that lies before start. A whole
-// object can be larger than the reserve.
-func (r *Rank) freeExpired(start journal.Pos) {
-	const block = 4096
-	n := uint64(start) % journal.ObjectBytes / block * block
-	if n == 0 || !r.spaceLow() {
-		return
-	}
-	obj := wire.ObjectID{Pool: r.cfg.MetaPool, Name: journal.ObjectName(r.journalPrefix(), uint64(start)/journal.ObjectBytes)}
-	r.store.Do(0, obj, []wire.ObjOp{{Kind: wire.ObjZero, Len: n}}, func(e uint32, _ []wire.ObjResult) {
-		if e != 0 && errno(e) != eNOENT {
-			r.logf(LogWarn, "free the expired part of %v: errno %d", obj, e)
-		}
-	})
 }

@@ -130,7 +130,7 @@ func (r *Rank) tellDecision(to wire.Rank, id uint64) {
 			m.Do, m.Path = true, d.path
 		}
 	}
-	r.peers.Send(to, r.jw.End(), m)
+	r.peers.Send(to, r.log.End(), m)
 }
 
 // tendDecisions tells those again who have not answered for long: an answer is lost when the session toward us begins anew just then.
@@ -207,7 +207,7 @@ func (r *Rank) resolve(then func()) {
 	}
 	for _, d := range r.decisions {
 		for _, n := range d.left {
-			r.peers.Send(n, r.jw.End(), &wire.Decided{ID: d.id, Do: true, Path: d.path})
+			r.peers.Send(n, r.log.End(), &wire.Decided{ID: d.id, Do: true, Path: d.path})
 		}
 	}
 	r.answerForStopped()
@@ -237,7 +237,7 @@ func (r *Rank) partsUp(to wire.Rank) {
 	}
 	for _, d := range r.decisions {
 		if slices.Contains(d.left, to) {
-			r.peers.Send(to, r.jw.End(), &wire.Decided{ID: d.id, Do: true, Path: d.path})
+			r.peers.Send(to, r.log.End(), &wire.Decided{ID: d.id, Do: true, Path: d.path})
 		}
 	}
 	for _, p := range r.pacts {

@@ -200,7 +200,7 @@ func (f *scopeFinder) fromPeer(ev *Event) bool {
 	case *wire.ScopeReply:
 		f.queries.Answer(m)
 	case *wire.ScopeQuery:
-		if from := ev.Rank; f.r.jw != nil && f.r.state >= stateReconnect {
+		if from := ev.Rank; f.r.log.Writable() && f.r.state >= stateReconnect {
 			f.findOnce(confine.ParseScope(m.Path), m.Ino, m.Hops, func(in confine.Inode) { f.r.peers.Send(from, 0, in.Reply(m.ID)) })
 		}
 	default:

@@ -90,7 +90,7 @@ func (r *Rank) onSessionOpen(s *session, ev *Event, m *wire.SessionOpen) {
 	e.opened = append(e.opened, s)
 	pos := r.submit(e)
 	tid := ev.Tid
-	r.whenDurable(pos, func() {
+	r.log.WhenDurable(pos, func() {
 		if s.state == sessOpening {
 			s.state = sessOpen
 			r.sendOpened(s, tid, pos)
@@ -196,7 +196,7 @@ func (r *Rank) onSessionClose(s *session, tid uint64) {
 	pos := r.submitClose(s)
 	r.out.Send(s, pos, tid, &wire.SessionClosed{})
 	s.state = sessClosing
-	r.whenDurable(pos, func() { r.goodbye(s) })
+	r.log.WhenDurable(pos, func() { r.goodbye(s) })
 }
 
 func (r *Rank) goodbye(s *session) {

@@ -107,9 +107,7 @@ func (r *Rank) Gauges() Gauges {
 			}
 		}
 	}
-	if r.jw != nil && len(r.segs) > 0 {
-		g.JournalBytes = uint64(r.jw.End() - r.segs[0].at.Pos)
-	}
+	g.JournalBytes = r.log.Size()
 	return g
 }
 

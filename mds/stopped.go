@@ -15,7 +15,7 @@ func (r *Rank) hasStopped(n wire.Rank) bool {
 // answerForStopped takes for answered what a rank that has stopped will not answer. It had done so before it stopped, and
 // this one, or its life before, did not hear of it.
 func (r *Rank) answerForStopped() {
-	if r.jw == nil || r.state < stateReconnect && r.resolved == nil {
+	if !r.log.Writable() || r.state < stateReconnect && r.resolved == nil {
 		return // it is not known yet what has no answer
 	}
 	for _, x := range slices.Clone(r.preps) {

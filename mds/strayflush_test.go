@@ -22,7 +22,7 @@ func TestADirectoryIsPurgedThatWasBeingWritten(t *testing.T) {
 		rk.rest()
 		u.create(d, "g")
 		u.must(&wire.Request{Op: wire.OpUnlink, Ino: d, Name: "g"})
-		w.r.expire.upto, w.r.expire.due = w.r.jw.End(), true
+		w.r.log.ExpireBefore(w.r.log.End())
 		w.step(Event{Kind: Tick})
 		in := w.r.inodes[d]
 		tid := u.c[0].ask(&wire.Request{Op: wire.OpRmdir, Ino: root, Name: "d"})

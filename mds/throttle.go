@@ -18,13 +18,10 @@ const (
 	whyCompleted = "the client has too many completed requests behind an unfinished one"
 )
 
-// throttle holds the updates that wait, and measures how far the journal lags.
+// throttle holds the updates that wait.
 type throttle struct {
 	held []heldUpdate // oldest first; a client has at most one for each calling thread
 
-	probe    journal.Pos // the end of the journal at probedAt
-	probedAt int64
-	lagUntil int64 // when a probe was last seen overdue, plus a grace period
 }
 
 type heldUpdate struct {
@@ -59,9 +56,9 @@ func (r *Rank) maxUntrimmed(q *request) int {
 // throttleReason says why q may not start; "" if it may.
 func (r *Rank) throttleReason(q *request) string {
 	switch {
-	case r.jw.End()-r.durablePos > r.maxBacklog():
+	case r.log.End()-r.log.Durable() > r.maxBacklog():
 		return whyBacklog
-	case len(r.segs) > r.maxUntrimmed(q):
+	case r.log.Segments() > r.maxUntrimmed(q):
 		return whyUntrimmed
 	case len(q.sess.done) > r.completedShare() && q.Tid > q.sess.oldest && q.sess.oldestUnfinished():
 		return whyCompleted
@@ -94,10 +91,12 @@ func (q *request) hasCap(r *Rank) bool {
 // releaseThrottled runs the held updates that the limits allow, one by one.
 func (r *Rank) releaseThrottled() {
 	t := &r.throttle
-	if len(t.held) == 0 || r.jw.End()-r.durablePos > r.maxBacklog() {
+	if len(t.held) == 0 || r.log.End()-r.log.Durable() > r.maxBacklog() {
 		return
 	}
-	r.expire.due = r.expire.due || len(r.segs) > r.maxSegments() // no new segment would prompt it
+	if r.log.Segments() > r.maxSegments() {
+		r.log.ExpireSoon() // no new segment would prompt it
+	}
 	t.held = slices.DeleteFunc(t.held, func(h heldUpdate) bool {
 		if !h.waiting() {
 			return true
@@ -112,23 +111,10 @@ func (r *Rank) releaseThrottled() {
 	})
 }
 
-// watchJournal notes when entries take longer than a quarter of the revoke deadline to commit.
-func (r *Rank) watchJournal() {
-	t := &r.throttle
-	switch {
-	case r.jw == nil:
-	case t.probe <= r.durablePos:
-		t.probe, t.probedAt = r.jw.End(), r.now
-	case r.now-t.probedAt > r.deadline()/4:
-		// After an outage the PGs of file data may recover later than those of the journal.
-		t.lagUntil = max(t.lagUntil, r.now+min(r.now-t.probedAt, r.validity()))
-	}
-}
-
-// probeJournal gives an idle journal something to commit, so that watchJournal can confirm a client's
+// probeJournal gives an idle journal something to commit, so that its lag can confirm a client's
 // report that the OSDs do not answer.
 func (r *Rank) probeJournal() {
-	if r.state == stateActive && r.jw.End() == r.durablePos {
+	if r.state == stateActive && r.log.End() == r.log.Durable() {
 		r.submit(r.newEntry())
 	}
 }
@@ -137,8 +123,7 @@ func (r *Rank) probeJournal() {
 // may still be queued behind a reply that waits for the journal, and the client's flush needs the
 // same OSDs. A client that does not renew its session gets no extension.
 func (r *Rank) extendDeadline(a ask, s *session) bool {
-	r.watchJournal()
-	if s == nil || s.state != sessOpen || r.throttle.lagUntil < a.since {
+	if !r.log.Lagged(a.since, r.now) || s == nil || s.state != sessOpen {
 		return false
 	}
 	if a.lease != nil {
@@ -163,7 +148,7 @@ func (r *Rank) Throttling() []string {
 		}
 		if n > 0 {
 			out = append(out, fmt.Sprintf("%d updates wait because %s (%d KiB not durable, %d segments)",
-				n, why, (r.jw.End()-r.durablePos)>>10, len(r.segs)))
+				n, why, (r.log.End()-r.log.Durable())>>10, r.log.Segments()))
 		}
 	}
 	if r.now < r.mem.crowdedUntil {
@@ -185,7 +170,7 @@ func (r *Rank) cacheFullText() string {
 func (r *Rank) throttleOwners(q *request) []On {
 	switch q.why {
 	case whyBacklog:
-		on := r.onJournal(r.jw.End() - min(r.jw.End(), r.maxBacklog()))
+		on := r.onJournal(r.log.End() - min(r.log.End(), r.maxBacklog()))
 		on.Text += "; updates are throttled"
 		return []On{on}
 	case whyUntrimmed:

@@ -86,8 +86,8 @@ func TestUpdatesWaitForStalledDirfragWrites(t *testing.T) {
 			}
 		}
 		tid := a.updateUntilHeld(file, run)
-		if len(w.r.segs) != 9 {
-			t.Errorf("%d segments, want 9", len(w.r.segs))
+		if w.r.log.Segments() != 9 {
+			t.Errorf("%d segments, want 9", w.r.log.Segments())
 		}
 		w.mustReportThrottling(whyUntrimmed, "object")
 		unlink := a.ask(&wire.Request{Op: wire.OpUnlink, Ino: dir, Name: "other"})

@@ -64,12 +64,12 @@ type JournalInfo struct {
 
 // Journal shows it; zero before there is one.
 func (r *Rank) Journal() (j JournalInfo) {
-	if r.jw == nil {
+	if !r.log.Writable() {
 		return j
 	}
-	j = JournalInfo{Durable: uint64(r.durablePos), End: uint64(r.jw.End()), InFlight: r.jw.InFlight()}
+	j = JournalInfo{Durable: uint64(r.log.Durable()), End: uint64(r.log.End()), InFlight: r.log.InFlight()}
 	if j.InFlight > 0 {
-		j.SinceMs = (r.now - r.handedAt) / 1e6
+		j.SinceMs = (r.now - r.log.LastWrite()) / 1e6
 	}
 	return j
 }
@@ -197,7 +197,7 @@ func (r *Rank) waitOf(q *request) Wait {
 	case "quiet":
 		w.On = []On{{Kind: "silence", Text: "sessions of before the take-over to be silent long enough", DeadlineMs: max(0, (r.silentUntil-r.now)/1e6)}}
 	case "numbers":
-		w.On = []On{r.onJournal(r.jw.End())}
+		w.On = []On{r.onJournal(r.log.End())}
 	case "object":
 		w.On = []On{{Kind: "object", Text: "the OSDs: " + q.why, Ino: q.Ino.String()}}
 	}

@@ -91,7 +91,7 @@ func (r *Rank) exportOwners(x *export) (out []On) {
 	case x.offered && !x.acked:
 		return []On{onRank(x.to, "to take "+r.pathOf(x.in))}
 	case x.tree.phase == treeTrim:
-		text := fmt.Sprintf("the OSDs: what is below %s is being written; %d directories are dirty, the journal begins at %d, not yet at %d", r.pathOf(x.in), len(r.dirtyDirs), r.expire.oldest, x.tree.mark)
+		text := fmt.Sprintf("the OSDs: what is below %s is being written; %d directories are dirty, the journal begins at %d, not yet at %d", r.pathOf(x.in), len(r.dirtyDirs), r.log.Start(), x.tree.mark)
 		return []On{{Kind: "object", Ino: x.in.ino().String(), Text: text}}
 	case x.tree.phase == treeDrain && len(x.tree.todo) == 0 && len(r.nest.seek) > 0:
 		return []On{{Kind: "object", Ino: r.nest.seek[0].String(), Text: fmt.Sprintf("the OSDs: %d directories are read for the sums above them, ino %v first", len(r.nest.seek), r.nest.seek[0])}}

@@ -253,7 +253,7 @@ func (w *world) endWrite(i int) {
 
 func (w *world) putJournal(j JournalWrite, n int) {
 	for _, p := range journal.Pieces(j.Off, n) {
-		o := w.object(wire.ObjectID{Pool: 1, Name: journal.ObjectName(w.r.journalPrefix(), p.Index)}, true)
+		o := w.object(wire.ObjectID{Pool: 1, Name: journal.ObjectName(JournalPrefix(w.r.cfg.Rank), p.Index)}, true)
 		o.write(p.Off, j.Bytes[p.Skip:p.Skip+p.Len])
 	}
 }
@@ -331,7 +331,7 @@ func (w *world) restart() {
 
 func (w *world) dump() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "state %d durable %d, %d writes, %d ops, %d afters\n", w.r.state, w.r.durablePos, len(w.writes), len(w.ops), len(w.r.afters))
+	fmt.Fprintf(&b, "state %d durable %d, %d writes, %d ops\n", w.r.state, w.r.log.Durable(), len(w.writes), len(w.ops))
 	for _, q := range w.r.self.parked {
 		fmt.Fprintf(&b, "%v: %s %+v\n", q, q.why, w.r.waitOf(q).On)
 	}

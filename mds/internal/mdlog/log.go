@@ -1,0 +1,212 @@
+// Package mdlog keeps a rank's journal in objects. It replays it (replay.go), groups entries into
+// writes (log.go) and expires old segments (expire.go). Entries are opaque to it.
+//
+//	Start()                          Durable()       End()
+//	│ head, entries │ head, entries  │  in flight, queued │
+//	└─── segment ───┴────────────── segment ──────────────┘
+//
+// A segment's head holds all state that is not in dirfrag objects, so replay may begin at any head.
+package mdlog
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/objio"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Config is fixed for the life of a Log.
+type Config struct {
+	Rank          wire.Rank
+	Pool          uint32
+	Incarnation   journal.Incarnation // the least that this writer may use
+	Create        bool                // a missing journal is an empty one
+	SlowNs        int64               // a commit that takes longer counts as lag
+	MaxLagGraceNs int64               // the longest that lag counts after its end
+}
+
+// Host is what a Log needs from its rank.
+type Host interface {
+	// Write starts a journal write, which Log.Written completes.
+	Write(off journal.Pos, b []byte)
+	// Limits returns the journal's current size limits.
+	Limits() Limits
+	// OldestDirty returns the start of the oldest entry whose changes the objects lack.
+	OldestDirty() (pos journal.Pos, dirty bool)
+	// FlushBefore starts to write back changes from before pos, and calls Log.Expire afterwards.
+	FlushBefore(pos journal.Pos)
+	// FlushAll does so for all changes, and reports whether there were any.
+	FlushAll() bool
+	// Expired says that no replay will read entries before pos.
+	Expired(pos journal.Pos)
+	Warnf(format string, args ...any)
+	// Fail stops the rank.
+	Fail(err error)
+}
+
+// Log is the journal of one rank. Replay opens it for writing.
+type Log struct {
+	cfg    Config
+	host   Host
+	store  objio.Store
+	timers *timer.Queue
+
+	reader     *reader         // during replay
+	w          *journal.Writer // after replay
+	firstWrite journal.Pos     // where this incarnation began
+	durable    journal.Pos
+	waiters    []waiter
+
+	sent               journal.Pos // end of what the host was asked to write
+	sentAt             int64
+	urgent, prevUrgent journal.Pos // ends of the last two entries whose authors may be waiting
+	linger             timer.Timer
+
+	probe    journal.Pos // the end of the journal at probedAt
+	probedAt int64
+	lagUntil int64 // when a probe was last overdue, plus a grace period
+
+	expiry
+}
+
+type waiter struct {
+	pos journal.Pos
+	fn  func()
+}
+
+// Init prepares the zero Log. The store may depend on l.Durable.
+func (l *Log) Init(cfg Config, host Host, store objio.Store, timers *timer.Queue) {
+	*l = Log{cfg: cfg, host: host, store: store, timers: timers}
+}
+
+// Prefix begins the names of a rank's journal objects.
+func Prefix(r wire.Rank) string { return fmt.Sprintf("journal.%d", r) }
+
+func (l *Log) object(index uint64) wire.ObjectID {
+	return wire.ObjectID{Pool: l.cfg.Pool, Name: journal.ObjectName(Prefix(l.cfg.Rank), index)}
+}
+
+func (l *Log) headerObject() wire.ObjectID {
+	return wire.ObjectID{Pool: l.cfg.Pool, Name: journal.HeadName(Prefix(l.cfg.Rank))}
+}
+
+func (l *Log) writeHeader(h journal.Header, then func()) {
+	b := h.Encode()
+	ops := []wire.ObjOp{{Kind: wire.ObjWriteFull, Data: b, DataLen: uint32(len(b))}}
+	l.store.Do(0, l.headerObject(), ops, func(e uint32, _ []wire.ObjResult) {
+		if e != 0 {
+			l.host.Fail(fmt.Errorf("mds: write journal header: errno %d", e))
+			return
+		}
+		then()
+	})
+}
+
+// Writable reports whether replay has ended.
+func (l *Log) Writable() bool { return l.w != nil }
+
+// End returns the end of the last entry of a writable log.
+func (l *Log) End() journal.Pos { return l.w.End() }
+
+// Durable returns how far the journal is durable.
+func (l *Log) Durable() journal.Pos { return l.durable }
+
+// InFlight counts the unanswered writes.
+func (l *Log) InFlight() int { return l.w.InFlight() }
+
+// LastWrite returns when the latest write began.
+func (l *Log) LastWrite() int64 { return l.sentAt }
+
+// Begin returns a buffer to which the caller appends one entry for Commit.
+func (l *Log) Begin() []byte { return l.w.Begin() }
+
+// Commit queues the entry and returns its end. An urgent entry does not linger.
+func (l *Log) Commit(b []byte, urgent bool) journal.Pos {
+	pos := l.w.CommitSplit(b)
+	if urgent {
+		l.prevUrgent, l.urgent = l.urgent, pos
+	}
+	return pos
+}
+
+// RepliedEarly says that the author of the entry at pos does not wait for it.
+func (l *Log) RepliedEarly(pos journal.Pos) {
+	if l.urgent == pos {
+		l.urgent = l.prevUrgent
+	}
+}
+
+// Pump writes the queued entries. If an effect waits for them, it does so even beside a write in
+// flight. Otherwise they go as one group when that write ends (ES7), and if none is urgent, no
+// sooner than lingerNs after it began. A write of any size costs every OSD a commit, so without
+// lingering each create of a single client on a fast disk would pay for its own.
+func (l *Log) Pump(now, lingerNs int64, awaited bool) {
+	if l.w == nil {
+		return
+	}
+	for awaited || len(l.waiters) > 0 || l.InFlight() == 0 && (l.urgent > l.sent || now-l.sentAt >= lingerNs) {
+		off, b, ok := l.w.Next()
+		if !ok {
+			break
+		}
+		l.host.Write(off, b)
+		l.sentAt, l.sent = now, l.End()
+	}
+	if l.End() > l.sent && l.InFlight() == 0 {
+		l.timers.Set(&l.linger, l.sentAt+lingerNs)
+	} else {
+		l.timers.Stop(&l.linger)
+	}
+	l.watchLag(now)
+}
+
+// Written completes the write at off. If more is durable, it calls release and then the waiters.
+func (l *Log) Written(off journal.Pos, now int64, release func()) {
+	durable := l.w.Done(off)
+	if durable <= l.durable {
+		return
+	}
+	l.watchLag(now)
+	l.durable = durable
+	release()
+	for i := 0; i < len(l.waiters); {
+		if w := l.waiters[i]; w.pos <= durable {
+			l.waiters = slices.Delete(l.waiters, i, i+1)
+			w.fn() // may add waiters
+		} else {
+			i++
+		}
+	}
+	if l.Draining() {
+		l.ExpireSoon() // with nothing dirty, no flush would prompt it
+	}
+}
+
+// WhenDurable runs fn as soon as the journal is durable up to pos, which may be at once.
+func (l *Log) WhenDurable(pos journal.Pos, fn func()) {
+	if pos <= l.durable {
+		fn()
+		return
+	}
+	l.waiters = append(l.waiters, waiter{pos, fn})
+}
+
+// Lagged reports whether commits were slow at any time since the given one.
+func (l *Log) Lagged(since, now int64) bool {
+	l.watchLag(now)
+	return l.lagUntil >= since
+}
+
+func (l *Log) watchLag(now int64) {
+	switch {
+	case l.w == nil:
+	case l.probe <= l.durable:
+		l.probe, l.probedAt = l.End(), now
+	case now-l.probedAt > l.cfg.SlowNs:
+		// After an outage the PGs of file data may recover later than those of the journal.
+		l.lagUntil = max(l.lagUntil, now+min(now-l.probedAt, l.cfg.MaxLagGraceNs))
+	}
+}

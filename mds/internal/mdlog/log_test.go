@@ -1,0 +1,193 @@
+package mdlog
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/objio"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// fixture is the host, store and applier of a log. An entry is known by its first byte.
+type fixture struct {
+	log         Log
+	ticks       timer.Queue
+	objects     map[string][]byte
+	pending     []func()
+	dirty       []journal.Pos
+	flushBefore journal.Pos
+	applied     string
+	err         error
+}
+
+func start(objects map[string][]byte, create bool) *fixture {
+	f := &fixture{objects: objects}
+	f.log.Init(Config{Create: create, SlowNs: 100, MaxLagGraceNs: 50}, f, f, &f.ticks)
+	f.log.Replay(f)
+	return f
+}
+
+func created() *fixture { return start(map[string][]byte{}, true).settle() }
+
+func (f *fixture) step() {
+	next := f.pending[0]
+	f.pending = f.pending[1:]
+	next()
+	f.log.ExpireIfDue()
+	f.log.Pump(0, 0, false)
+}
+
+func (f *fixture) settle() *fixture {
+	for f.pending = append(f.pending, func() {}); len(f.pending) > 0; {
+		f.step()
+	}
+	return f
+}
+
+func (f *fixture) add(entry string) journal.Pos {
+	return f.log.Commit(append(f.log.Begin(), entry...), true)
+}
+func (f *fixture) head() { f.log.StartSegment(func() journal.Pos { return f.add("|") }) }
+
+func (f *fixture) Do(_ journal.Pos, obj wire.ObjectID, ops []wire.ObjOp, done objio.Done) {
+	f.pending = append(f.pending, func() {
+		b, exists := f.objects[obj.Name]
+		switch op, size := ops[0], uint64(len(b)); {
+		case op.Kind == wire.ObjWriteFull:
+			f.objects[obj.Name] = op.Data
+		case !exists:
+			done(objio.NotFound, nil)
+			return
+		case op.Kind == wire.ObjRemove:
+			delete(f.objects, obj.Name)
+		case op.Kind == wire.ObjTruncate:
+			f.objects[obj.Name] = b[:op.Off]
+		default:
+			b = b[min(op.Off, size):min(op.Off+op.Len, size)]
+		}
+		done(0, []wire.ObjResult{{Data: b}})
+	})
+}
+
+// Write appends, so it corrupts a journal whose tail was not wiped.
+func (f *fixture) Write(off journal.Pos, b []byte) {
+	f.pending = append(f.pending, func() {
+		for at := uint64(off); len(b) > 0; {
+			name, n := f.log.object(at/journal.ObjectBytes).Name, min(uint64(len(b)), journal.ObjectBytes-at%journal.ObjectBytes)
+			f.objects[name] = append(f.objects[name], b[:n]...)
+			b, at = b[n:], at+n
+		}
+		f.log.Written(off, 0, func() {})
+	})
+}
+
+func (f *fixture) Limits() Limits                   { return Limits{SegmentBytes: 1000, Segments: 2} }
+func (f *fixture) OldestDirty() (journal.Pos, bool) { return cmp.Or(f.dirty...), len(f.dirty) > 0 }
+func (f *fixture) FlushBefore(pos journal.Pos)      { f.flushBefore = pos }
+func (f *fixture) FlushAll() bool                   { return len(f.dirty) > 0 }
+func (f *fixture) Expired(journal.Pos)              {}
+func (f *fixture) Warnf(format string, args ...any) { f.err = fmt.Errorf(format, args...) }
+func (f *fixture) Fail(err error)                   { f.err = err }
+func (f *fixture) Finish(resume func())             { resume() }
+func (f *fixture) Opened(bool)                      { f.head() }
+
+func (f *fixture) Apply(rec journal.Record) error {
+	f.applied += string(rec.Data[:1])
+	return nil
+}
+
+func (f *fixture) mustReplay(t *testing.T, want string) {
+	t.Helper()
+	objects := map[string][]byte{}
+	for name, b := range f.settle().objects {
+		objects[name] = slices.Clone(b)
+	}
+	if next := start(objects, false).settle(); next.applied != want || next.err != nil {
+		t.Fatalf("replayed %q, %v; want %q", next.applied, next.err, want)
+	}
+}
+
+func TestMissingJournalIsAnError(t *testing.T) {
+	if f := start(map[string][]byte{}, false).settle(); f.err == nil || f.log.Writable() {
+		t.Error("a journal was created without Config.Create")
+	}
+}
+
+func TestTornTailIsWiped(t *testing.T) {
+	f := created()
+	end := f.add("a")
+	f.add("b")
+	name := f.settle().log.object(0).Name
+	f.objects[name] = f.objects[name][:end+5]
+	f = start(f.objects, false).settle()
+	f.add("c")
+	f.mustReplay(t, "|a|c")
+}
+
+// A long journal takes more steps, not longer ones: between them the daemon sends its beacons.
+func TestReplayGoesInPieces(t *testing.T) {
+	const entries, size = 80, 60 << 10
+	f := created()
+	for range entries {
+		f.add(strings.Repeat("a", size))
+	}
+	for f = start(f.settle().objects, false); !f.log.Writable(); {
+		before := len(f.applied)
+		if f.step(); (len(f.applied)-before-2)*size > 2*chunkBytes {
+			t.Fatalf("%d entries in one step", len(f.applied)-before)
+		}
+	}
+	if len(f.applied) != 1+entries {
+		t.Errorf("%d entries replayed", len(f.applied))
+	}
+}
+
+func TestSegmentsExpireOnlyWhenClean(t *testing.T) {
+	f := created()
+	for _, entry := range []string{"a", "b", "c"} {
+		f.dirty = append(f.dirty, f.log.End())
+		f.add(entry)
+		f.head()
+	}
+	f.settle().log.Expire()
+	f.mustReplay(t, "|a|b|c|")
+	if f.flushBefore <= f.dirty[1] || f.flushBefore > f.dirty[2] {
+		t.Errorf("asked to flush before %d, entries at %v", f.flushBefore, f.dirty)
+	}
+	f.dirty = f.dirty[1:]
+	f.log.Expire()
+	f.mustReplay(t, "|b|c|")
+	f.dirty = nil
+	f.log.Expire()
+	f.mustReplay(t, "|c|")
+	drained := false
+	f.head()
+	f.log.Drain(func() { drained = true })
+	if f.mustReplay(t, "|"); !drained {
+		t.Error("the drain did not end")
+	}
+}
+
+func TestEntryLingersUntilItIsAwaited(t *testing.T) {
+	f := created()
+	pos, ran := f.add("a"), false
+	f.log.RepliedEarly(pos)
+	if f.log.Pump(5, 10, false); f.log.InFlight() != 0 || f.ticks.Next() != 10 {
+		t.Fatalf("%d writes, next tick at %d", f.log.InFlight(), f.ticks.Next())
+	}
+	f.log.WhenDurable(pos, func() { ran = true })
+	if f.log.Pump(5, 10, false); f.log.InFlight() != 1 || ran {
+		t.Fatalf("%d writes, waiter ran: %v", f.log.InFlight(), ran)
+	}
+	if f.log.Lagged(1, 105) || !f.log.Lagged(1, 106) {
+		t.Error("lag does not begin after SlowNs")
+	}
+	if f.settle(); !ran {
+		t.Error("the waiter did not run")
+	}
+}

@@ -1,0 +1,168 @@
+package mdlog
+
+import (
+	"fmt"
+
+	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/objio"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const (
+	chunkBytes = 256 << 10 // per read; divides journal.ObjectBytes
+	readAhead  = 8         // reads in flight
+)
+
+// Applier rebuilds a rank's state from its journal.
+type Applier interface {
+	// Apply takes the next entry.
+	Apply(rec journal.Record) error
+	// Finish follows the last entry. Nothing is written before it calls resume.
+	Finish(resume func())
+	// Opened says that the log is writable. The first entry must start a segment.
+	Opened(empty bool)
+}
+
+// reader applies the journal as it arrives, so neither memory nor a step grows with its length.
+type reader struct {
+	to     Applier
+	header journal.Header
+	frames *journal.Replayer
+	join   journal.Joiner
+	chunks map[journal.Pos][]byte // read and still needed; empty where nothing is stored
+	first  journal.Pos            // the oldest chunk kept
+	have   journal.Pos            // end of the chunks that have arrived without a gap
+	asked  journal.Pos            // end of the chunks requested
+	absent int                    // bytes just before have in which nothing is stored
+}
+
+// Replay applies all entries, wipes what lies past the last one, and writes a header with a new
+// incarnation. Only then is the log writable (section 6).
+func (l *Log) Replay(to Applier) {
+	ops := []wire.ObjOp{{Kind: wire.ObjRead, Len: journal.EncodedHeader}}
+	l.store.Do(0, l.headerObject(), ops, func(e uint32, res []wire.ObjResult) {
+		switch {
+		case e == objio.NotFound && l.cfg.Create:
+			l.open(to, journal.Header{}, journal.End{})
+			return
+		case e != 0 || len(res) != 1:
+			l.host.Fail(fmt.Errorf("mds: read journal header: errno %d", e))
+			return
+		}
+		h, err := journal.DecodeHeader(res[0].Data)
+		if err != nil {
+			l.host.Fail(fmt.Errorf("mds: rank %d: %w", l.cfg.Rank, err))
+			return
+		}
+		at := h.Expire.Pos / chunkBytes * chunkBytes
+		l.reader = &reader{to: to, header: h, chunks: map[journal.Pos][]byte{}, first: at, have: at, asked: at}
+		l.reader.frames = journal.NewReplayer(l.reader.read, h, journal.DefaultLimits)
+		l.readChunks()
+	})
+}
+
+func (l *Log) readChunks() {
+	for r := l.reader; r.asked < r.have+readAhead*chunkBytes; r.asked += chunkBytes {
+		at := r.asked
+		ops := []wire.ObjOp{{Kind: wire.ObjRead, Off: uint64(at) % journal.ObjectBytes, Len: chunkBytes}}
+		l.store.Do(0, l.object(uint64(at)/journal.ObjectBytes), ops, func(e uint32, res []wire.ObjResult) {
+			switch {
+			case l.reader == nil: // past the end
+			case e == objio.NotFound:
+				l.applyChunk(at, nil)
+			case e != 0 || len(res) != 1:
+				l.host.Fail(fmt.Errorf("mds: read journal at %d: errno %d", at, e))
+			default:
+				l.applyChunk(at, res[0].Data)
+			}
+		})
+	}
+}
+
+// applyChunk continues the replay. It ends after a whole write window in which nothing is stored;
+// the reads of that window let the replay catch up with all before it.
+func (l *Log) applyChunk(at journal.Pos, data []byte) {
+	r := l.reader
+	r.chunks[at] = data
+	for b, ok := r.chunks[r.have]; ok; b, ok = r.chunks[r.have] {
+		r.have += chunkBytes
+		if r.absent += chunkBytes; len(b) > 0 {
+			r.absent = 0
+		}
+	}
+	if r.absent > journal.DefaultLimits.Window()+chunkBytes {
+		l.reader = nil
+		if end, err := r.frames.Finish(r.apply); err != nil {
+			l.host.Fail(err)
+		} else {
+			r.to.Finish(func() { l.wipe(end.Pos, func() { l.open(r.to, r.header, end) }) })
+		}
+		return
+	}
+	if ahead := journal.Pos(journal.DefaultLimits.Ahead()); r.have > ahead {
+		// At most two chunks, so that answers out of order do not add up to one long step.
+		if err := r.frames.Until(min(r.have-ahead, r.frames.Pos()+2*chunkBytes), r.apply); err != nil {
+			l.host.Fail(err)
+			return
+		}
+		for ; r.first+chunkBytes <= r.frames.Pos(); r.first += chunkBytes {
+			delete(r.chunks, r.first)
+		}
+	}
+	l.readChunks()
+}
+
+func (r *reader) apply(rec journal.Record) error {
+	rec, complete, err := r.join.Add(rec)
+	if !complete {
+		return err
+	}
+	return r.to.Apply(rec)
+}
+
+// read is the replay's journal.ReadFunc.
+func (r *reader) read(off journal.Pos, n int) ([]byte, error) {
+	var out []byte
+	for len(out) < n {
+		at := off / chunkBytes * chunkBytes
+		c := r.chunks[at]
+		skip := int(off - at)
+		if skip >= len(c) {
+			break
+		}
+		part := c[skip:min(len(c), skip+n-len(out))]
+		out = append(out, part...)
+		off += journal.Pos(len(part))
+		if skip+len(part) < chunkBytes {
+			break
+		}
+	}
+	return out, nil
+}
+
+func (l *Log) wipe(end journal.Pos, then func()) {
+	left := 0
+	for _, p := range journal.Pieces(journal.Wipe(end, journal.DefaultLimits)) {
+		op := wire.ObjOp{Kind: wire.ObjRemove}
+		if p.Off > 0 {
+			op = wire.ObjOp{Kind: wire.ObjTruncate, Off: uint64(p.Off)}
+		}
+		left++
+		l.store.Do(0, l.object(p.Index), []wire.ObjOp{op}, func(e uint32, _ []wire.ObjResult) {
+			if e != 0 && e != objio.NotFound {
+				l.host.Fail(fmt.Errorf("mds: wipe journal at %d: errno %d", end, e))
+			} else if left--; left == 0 {
+				then()
+			}
+		})
+	}
+}
+
+func (l *Log) open(to Applier, old journal.Header, end journal.End) {
+	inc := max(l.cfg.Incarnation, old.Inc+1, end.Inc+1)
+	l.writeHeader(journal.Header{Expire: old.Expire, Inc: inc, Start: end.Pos, Durable: end.Pos}, func() {
+		l.w = journal.NewWriter(end.Mark, inc, journal.DefaultLimits)
+		l.start, l.firstWrite, l.durable = old.Expire.Pos, end.Pos, end.Pos
+		to.Opened(end.Records == 0)
+	})
+}
