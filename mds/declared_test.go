@@ -156,7 +156,7 @@ func TestACreateIsAskedForAgainWhileItsFileIsPurged(t *testing.T) {
 	}
 	w.hold = true
 	c2.request(wire.Request{Op: wire.OpUnlink, Ino: wire.RootIno, Name: "f"})
-	for i := 0; len(w.r.strays.queue)+w.r.strays.flight == 0; i++ {
+	for i := 0; !w.r.strays.Busy(); i++ {
 		if !w.one(func(int) int { return 0 }) || i > 1000 {
 			t.Fatal("nothing is purged")
 		}

@@ -97,5 +97,6 @@ func (r *Rank) logf(l LogLevel, format string, args ...any) {
 // reporter gives components the rank's log. The hosts of the components embed it.
 type reporter struct{ *Rank }
 
-func (r reporter) Warnf(format string, args ...any) { r.logf(LogWarn, format, args...) }
-func (r reporter) Fail(err error)                   { r.damaged(err) }
+func (r reporter) Debugf(format string, args ...any) { r.logf(LogDebug, format, args...) }
+func (r reporter) Warnf(format string, args ...any)  { r.logf(LogWarn, format, args...) }
+func (r reporter) Fail(err error)                    { r.damaged(err) }

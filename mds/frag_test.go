@@ -203,7 +203,7 @@ func TestListingsOfADividedDirectory(t *testing.T) {
 				}
 			}
 			w.quiet()
-			w.until("all is purged", func() bool { return len(w.r.strays.queue)+len(w.r.strays.maybe)+w.r.strays.flight == 0 })
+			w.until("all is purged", func() bool { return !w.r.strays.Busy() })
 			w.fsck("at rest")
 			ended += f.ended
 		})

@@ -21,7 +21,7 @@ func TestWhatLeftARemovedDirectoryIsFound(t *testing.T) {
 		u.must(&wire.Request{Op: wire.OpRename, Ino: b, Name: name, NewDir: a, NewName: name})
 	}
 	r := rk.w[0].r
-	r.strays.guests = 0 // else it purges nothing for a while
+	r.strays.Hold(0, 0) // else it purges nothing for a while
 	u.must(&wire.Request{Op: wire.OpRmdir, Ino: a, Name: "b"})
 	rk.rest()
 

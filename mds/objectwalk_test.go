@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/purge"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -68,7 +69,7 @@ func TestTruncateWithOSDsThatCannotList(t *testing.T) {
 	w := newWorld(t, 1)
 	w.cannotList = true
 	c := w.client()
-	f := w.scatteredFile(c, "f", 2*blindWalk+5, 0, blindWalk-1, blindWalk, 2*blindWalk+4)
+	f := w.scatteredFile(c, "f", 2*purge.BlindWalk+5, 0, purge.BlindWalk-1, purge.BlindWalk, 2*purge.BlindWalk+4)
 	c.must(&wire.Request{Op: wire.OpSetattr, Ino: f, Set: wire.SetSize, Attr: wire.SetAttr{Size: 10}})
 	w.quiet()
 	if n := w.storedBytes(f); n != 10 {
@@ -87,7 +88,7 @@ func TestLargePurgeDelaysNoOther(t *testing.T) {
 		w.until("the large purge", func() bool { return w.dataOps > 1 })
 		c.drop(small)
 		w.until("the small purge", func() bool { return w.object(wire.DataObject(2, small, 0), false) == nil })
-		if t.Logf("behind %d objects: purged after %d requests", objects, w.dataOps); w.dataOps > 5*purgeFlight {
+		if t.Logf("behind %d objects: purged after %d requests", objects, w.dataOps); w.dataOps > 5*purge.MaxInFlight {
 			t.Error("the small file had to wait")
 		}
 		w.quiet()

@@ -234,7 +234,7 @@ func TestTruncateCutsObjects(t *testing.T) {
 		if a := c.stat(f); a.Size != 2*4096+10 {
 			t.Fatalf("size %d", a.Size)
 		}
-		w.until("cut", func() bool { return len(w.r.cuts) == 0 })
+		w.until("cut", func() bool { return w.r.cuts.Len() == 0 })
 		if o := w.object(wire.DataObject(2, f, 2), false); len(o.data) != 10 {
 			t.Fatalf("block 2 has %d bytes", len(o.data))
 		}

@@ -53,7 +53,7 @@ func TestTheWayUpChangesWhileARenameWaits(t *testing.T) {
 		}
 		w.rk.w[0].hold = true // so that it is being removed all the while
 		o.create(w.d[0], "more")
-		w.rk.w[0].r.strays.guests = 0
+		w.rk.w[0].r.strays.Hold(0, 0)
 		w.u.c[0].drop(x)
 		w.rk.w[0].until("it to be removed", func() bool { in := w.rk.w[0].r.inodes[x]; return in == nil || in.purging })
 		w.v.c[0].wakes()
@@ -96,7 +96,7 @@ func TestAFileIsRemovedWhileItsExchangeIsSurveyed(t *testing.T) {
 	if len(r.pacts) != 1 || r.pacts[0].ask == nil {
 		t.Fatal("it does not wait")
 	}
-	r.strays.guests = 0
+	r.strays.Hold(0, 0)
 	o := w.rk.user()
 	o.at = w.u.at
 	o.must(&wire.Request{Op: wire.OpUnlink, Ino: h, Name: "f"})

@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/output"
+	"github.com/capstan-fs/capstan/mds/internal/purge"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -193,14 +194,15 @@ type Rank struct {
 	freeReqs   []*request
 
 	inos     inoTable
-	strays   strayState
+	data     purge.IO
+	strays   *purge.Queue[*inode]
 	reserve  reserveState
 	nest     nestState
 	line     int64 // how long answers of clients take, which stand behind what all of them ask for (inLine)
 	heat     heatState
 	bal      balance
 	spread   spread
-	cuts     []*cut
+	cuts     *purge.Truncator[cut]
 	replay   *replayState // until active
 	scopes   scopeFinder
 	throttle throttle
@@ -239,6 +241,9 @@ func New(cfg Config) *Rank {
 	report := reporter{r}
 	r.log.Init(mdlog.Config{Rank: cfg.Rank, Pool: cfg.MetaPool, Incarnation: cfg.Incarnation, Create: cfg.Create,
 		SlowNs: cfg.RevokeNs / 4, MaxLagGraceNs: cfg.ValidityNs}, logHost{report}, r.store, &r.timers)
+	r.data = purge.IO{Store: r.store, Report: report}
+	r.strays = purge.NewQueue(r.data, purgeHost{r}, &r.timers)
+	r.cuts = purge.NewTruncator[cut](r.data)
 	r.initCaps()
 	return r
 }
@@ -383,7 +388,9 @@ func (r *Rank) background() {
 	r.tendPreps()
 	r.replayPeers()
 	r.wakeMapWaits(false)
-	r.purgeSome()
+	if r.state == stateActive { // earlier, a client may still report that it has a stray open
+		r.strays.Run(r.now, r.inos.next, r.log.InFlight() == 0)
+	}
 	r.continueCuts()
 	r.tendGathers()
 	r.settleNests()

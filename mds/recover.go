@@ -55,21 +55,12 @@ func (r *Rank) probe(in *inode) {
 	fs.probing = true
 	r.probing++
 	in.pins++
-	unit := uint64(in.rec.ObjectSize)
 	var top uint64
 	for _, g := range in.rec.Ranges {
 		top = max(top, g.Max)
 	}
-	walk := &objectWalk{next: in.rec.Size / unit, end: (top + unit - 1) / unit}
-	size, left := in.rec.Size, 0
 	seq := in.rec.TruncSeq
-	var advance func()
-	var stat func(i uint64)
-	advance = func() {
-		r.advanceWalk(in, walk, func() bool { return left < probeFlight }, stat, advance)
-		if left > 0 || !walk.done() {
-			return
-		}
+	r.data.ProbeSize(in.Layout(), top, func(size uint64) {
 		fs.probing = false
 		r.probing--
 		if fs.again {
@@ -96,19 +87,5 @@ func (r *Rank) probe(in *inode) {
 		r.engine.Changed(in)
 		r.engine.Reissue(in)
 		r.recovered()
-	}
-	stat = func(i uint64) {
-		left++
-		r.store.Do(0, wire.DataObject(in.rec.Pool, in.rec.Ino, i), []wire.ObjOp{{Kind: wire.ObjStat}},
-			func(errno uint32, res []wire.ObjResult) {
-				if errno == 0 && len(res) > 0 && res[0].Size > 0 {
-					size = max(size, i*unit+res[0].Size)
-				}
-				left--
-				advance()
-			})
-	}
-	advance()
+	})
 }
-
-const probeFlight = 64 // stats of one recovery under way

@@ -233,7 +233,7 @@ func (f *scopeFinder) unlinked(in, dir *inode) {
 				paths = append(paths, s.policy.Scope.String())
 			}
 		}
-		if dir != nil && f.r.now < f.r.strays.guests {
+		if dir != nil && f.r.now < f.r.strays.HeldUntil() {
 			paths = append(paths, f.r.pathOf(dir))
 		}
 	}

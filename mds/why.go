@@ -280,9 +280,9 @@ func (r *Rank) onRequest(o locker.Owner, how string) On {
 			return On{Kind: "request", Client: s.instance.String(), Host: s.place(), Tid: uint64(q.Tid), SinceMs: (r.now - q.began) / 1e6, Text: fmt.Sprintf("%v of %s %s", q, s.place(), how)}
 		}
 	}
-	for _, c := range r.cuts {
+	for _, c := range r.cuts.Files() {
 		if c.q != nil && c.q.set.Owner == o {
-			return On{Kind: "object", Ino: c.in.rec.Ino.String(), Text: fmt.Sprintf("the OSDs: objects of ino %v are being cut after a truncate by %s", c.in.rec.Ino, s.place())}
+			return On{Kind: "object", Ino: c.rec.Ino.String(), Text: fmt.Sprintf("the OSDs: objects of ino %v are being cut after a truncate by %s", c.rec.Ino, s.place())}
 		}
 	}
 	return On{Kind: "request", Client: s.instance.String(), Host: s.place(), Text: fmt.Sprintf("a request of %s (%v) %s", s.place(), o, how)}

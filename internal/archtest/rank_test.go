@@ -8,6 +8,7 @@ var rankComponents = map[string][]string{
 	"mds/internal/objio":  {"journal", "wire", "mds/internal/stamp"},
 	"mds/internal/output": {"journal", "wire", "mds/internal/stamp"},
 	"mds/internal/mdlog":  {"journal", "wire", "mds/internal/objio", "mds/internal/timer"},
+	"mds/internal/purge":  {"journal", "wire", "mds/internal/objio", "mds/internal/timer"},
 }
 
 func init() {

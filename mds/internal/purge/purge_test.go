@@ -1,0 +1,138 @@
+package purge
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/objio"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+type file struct {
+	ino  wire.Ino
+	size uint64
+	used bool
+}
+
+func (f *file) Layout() Layout { return Layout{Ino: f.ino, ObjectSize: 10, Size: f.size, Stamp: 7} }
+
+// fixture is the store and the host. Its OSDs cannot list.
+type fixture struct {
+	t       *testing.T
+	sizes   map[wire.ObjectID]uint64
+	pending []func()
+	errno   uint32 // of removals
+	removed []wire.Ino
+	err     error
+}
+
+func setup(t *testing.T) (*fixture, IO) {
+	f := &fixture{t: t, sizes: map[wire.ObjectID]uint64{}}
+	return f, IO{f, f}
+}
+
+func (f *fixture) write(ino wire.Ino, size uint64) *file {
+	for at := uint64(0); at < size; at += 10 {
+		f.sizes[wire.DataObject(0, ino, at/10)] = min(10, size-at)
+	}
+	return &file{ino: ino, size: size}
+}
+
+func (f *fixture) Do(after journal.Pos, obj wire.ObjectID, ops []wire.ObjOp, done objio.Done) {
+	op := ops[len(ops)-1]
+	if op.Kind.Mutates() && (after != 7 || len(f.pending) >= MaxInFlight) {
+		f.t.Errorf("%v changed after position %d, with %d operations in flight", obj, after, len(f.pending))
+	}
+	f.pending = append(f.pending, func() {
+		switch size, exists := f.sizes[obj]; {
+		case !exists || op.Kind == wire.ObjList:
+			done(objio.NotFound, nil)
+		case op.Kind == wire.ObjRemove:
+			delete(f.sizes, obj)
+			done(f.errno, nil)
+		case op.Kind == wire.ObjTruncate:
+			f.sizes[obj] = op.Off
+			done(0, nil)
+		default:
+			done(0, []wire.ObjResult{{Size: size}})
+		}
+	})
+}
+
+func (f *fixture) settle(run func()) {
+	for run(); len(f.pending) > 0; run() {
+		next := f.pending[0]
+		f.pending = f.pending[1:]
+		next()
+	}
+}
+
+func (f *fixture) Debugf(string, ...any)                    {}
+func (f *fixture) Fail(err error)                           { f.err = err }
+func (f *fixture) Unused(x *file) bool                      { return !x.used }
+func (f *fixture) DropContents(*file) (wire.ObjectID, bool) { return wire.ObjectID{}, true }
+
+func (f *fixture) Claim(x *file) uint64 {
+	x.used = true
+	return x.size
+}
+
+func (f *fixture) Remove(purged []*file) {
+	for _, x := range purged {
+		f.removed = append(f.removed, x.ino)
+	}
+}
+
+func TestLargeFileDelaysNoOtherAndOpenFileStays(t *testing.T) {
+	f, io := setup(t)
+	q := NewQueue(io, f, &timer.Queue{})
+	large, small, open := f.write(1, 20_000), f.write(2, 25), f.write(3, 5)
+	open.used = true
+	for _, x := range []*file{large, small, small, open} {
+		q.Consider(x)
+	}
+	f.settle(func() { q.Run(1, 0, true) })
+	if !slices.Equal(f.removed, []wire.Ino{2, 1}) || len(f.sizes) != 1 || q.Busy() {
+		t.Errorf("removed %v, %d objects left", f.removed, len(f.sizes))
+	}
+}
+
+func TestHoldSparesNewFilesAndIsNotExtended(t *testing.T) {
+	f, io := setup(t)
+	var ticks timer.Queue
+	q := NewQueue(io, f, &ticks)
+	q.Hold(100, 5)
+	q.Consider(f.write(4, 1))
+	q.Consider(f.write(5, 1))
+	f.settle(func() { q.Run(1, 6, true) })
+	q.Hold(200, 6)
+	f.settle(func() { q.Run(ticks.Next(), 6, true) })
+	if !slices.Equal(f.removed, []wire.Ino{5, 4}) || ticks.Next() != 0 {
+		t.Errorf("removed %v, next tick at %d", f.removed, ticks.Next())
+	}
+}
+
+func TestFailedDeletionKeepsTheStray(t *testing.T) {
+	f, io := setup(t)
+	q := NewQueue(io, f, &timer.Queue{})
+	f.errno = 5
+	q.Consider(f.write(1, 1))
+	if f.settle(func() { q.Run(1, 0, true) }); f.err == nil || len(f.removed) > 0 {
+		t.Errorf("removed %v, error %v", f.removed, f.err)
+	}
+}
+
+func TestTruncationWaitsForItsIntentAndProbeFindsTheEnd(t *testing.T) {
+	f, io := setup(t)
+	x, tr := f.write(1, 1000), NewTruncator[*file](io)
+	x.size = 25
+	tr.Start(x, 1000)
+	f.settle(func() { tr.Run(6, func(*file) { t.Error("done before the intent is durable") }) })
+	var size uint64
+	tr.Run(7, func(*file) { io.ProbeSize(Layout{Ino: 1, ObjectSize: 10}, 2000, func(n uint64) { size = n }) })
+	if f.settle(func() {}); size != 25 || tr.Len() != 0 {
+		t.Errorf("size %d, %d truncations", size, tr.Len())
+	}
+}

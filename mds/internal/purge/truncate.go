@@ -1,0 +1,74 @@
+package purge
+
+import (
+	"fmt"
+
+	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/objio"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const truncateFlight = 16 // operations in flight for one truncation
+
+// Truncator removes the data past the new end of files (4.15).
+type Truncator[F File] struct {
+	io   IO
+	jobs []*truncation[F]
+}
+
+type truncation[F File] struct {
+	job[F]
+	intent journal.Pos
+}
+
+// NewTruncator returns an idle truncator.
+func NewTruncator[F File](io IO) *Truncator[F] { return &Truncator[F]{io: io} }
+
+// Start truncates f, whose last update journaled the intent and which has no data past oldEnd.
+func (t *Truncator[F]) Start(f F, oldEnd uint64) {
+	l := f.Layout()
+	t.jobs = append(t.jobs, &truncation[F]{job[F]{f, l.walk(l.Size, oldEnd)}, l.Stamp})
+}
+
+// Len counts the truncations in progress.
+func (t *Truncator[F]) Len() int { return len(t.jobs) }
+
+// Files lists them.
+func (t *Truncator[F]) Files() (files []F) {
+	for _, j := range t.jobs {
+		files = append(files, j.file)
+	}
+	return files
+}
+
+// Run continues all truncations at the end of each step. done may start new ones.
+func (t *Truncator[F]) Run(durable journal.Pos, done func(F)) {
+	jobs := t.jobs
+	t.jobs = nil
+	for _, j := range jobs {
+		finished := t.io.advance(j.file.Layout(), &j.walk, truncateFlight, func(i uint64) { t.cut(j, i) }, func() {})
+		// Even without objects the intent must be durable. Otherwise the client could replay the
+		// request and truncate what was written since.
+		if finished && durable >= j.intent {
+			done(j.file)
+		} else {
+			t.jobs = append(t.jobs, j)
+		}
+	}
+}
+
+// cut removes one object, or shortens the one in which the file ends.
+func (t *Truncator[F]) cut(j *truncation[F], index uint64) {
+	l := j.file.Layout()
+	obj, ops := l.object(index), []wire.ObjOp{{Kind: wire.ObjRemove}}
+	if start := index * l.ObjectSize; start < l.Size {
+		// A truncate alone would create an absent object. The stat fails first.
+		ops = []wire.ObjOp{{Kind: wire.ObjStat}, {Kind: wire.ObjTruncate, Off: l.Size - start}}
+	}
+	t.io.Store.Do(l.Stamp, obj, ops, func(e uint32, _ []wire.ObjResult) {
+		j.inFlight--
+		if e != 0 && e != objio.NotFound {
+			t.io.Report.Fail(fmt.Errorf("mds: truncate %v: errno %d", obj, e))
+		}
+	})
+}
