@@ -319,11 +319,7 @@ func (r *Rank) flush(d *dir) {
 		set, del, size = nil, nil, 0
 		r.store.Do(d.last, obj, ops, done) // WA: it shows d as of d.last
 	}
-	objs, lines := r.indexOps(d)
-	for i := range objs {
-		left++
-		r.store.Do(d.last, objs[i], lines[i], done)
-	}
+	left += r.index.Update(d.last, r.indexEntries(d), done)
 	for _, dn := range d.dirty {
 		marks = append(marks, mark{dn, dn.version})
 		key := dn.name + headSuffix

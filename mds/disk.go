@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -96,10 +97,10 @@ func DirObjectName(ino wire.Ino) string { return fmt.Sprintf("%x.00000000.dir", 
 func JournalPrefix(r wire.Rank) string { return mdlog.Prefix(r) }
 
 // IndexObjectName names the object with the index line of ino; IndexKey is the line's key.
-func IndexObjectName(ino wire.Ino) string { return fmt.Sprintf("index.%x", uint64(ino)>>indexShift) }
+func IndexObjectName(ino wire.Ino) string { return inonum.ObjectName(ino) }
 
 // IndexKey is the key of an inode's line in the index.
-func IndexKey(ino wire.Ino) string { return indexKey(ino) }
+func IndexKey(ino wire.Ino) string { return inonum.Key(ino) }
 
 // ShardOf says which of a rank's stray and links directories is an inode's.
 func ShardOf(ino wire.Ino) int { return int(uint64(ino) % wire.SystemShards) }

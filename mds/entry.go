@@ -250,8 +250,8 @@ func (e *entry) put(r *Rank, b []byte) []byte {
 	for _, s := range r.ghosts {
 		b = s.put(b)
 	}
-	b = putUint(b, uint64(r.inos.end))
-	b = putUint(b, uint64(r.inos.max))
+	b = putUint(b, uint64(r.inos.Reserved()))
+	b = putUint(b, uint64(r.inos.Limit()))
 	b = r.nest.put(b)
 	lines := r.sortedMoves()
 	if r.fault(FaultHeadNoMoves) {

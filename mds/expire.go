@@ -44,7 +44,7 @@ func (r logHost) FlushAll() bool {
 	return len(r.dirtyDirs) > 0
 }
 
-func (r logHost) Expired(pos journal.Pos) { r.clearGraves(pos) }
+func (r logHost) Expired(pos journal.Pos) { r.index.Expired(pos) }
 
 // segmentHead opens a new segment when the last one is full: at the end of a step, so that the
 // head shows nothing that an entry behind it brings, and every cut that was begun.

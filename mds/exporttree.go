@@ -599,7 +599,7 @@ func (r *Rank) awaitGuests() {
 	if r.fault(FaultNoGuests) {
 		return
 	}
-	r.strays.Hold(r.now+2*r.validity(), r.inos.next)
+	r.strays.Hold(r.now+2*r.validity(), r.inos.Next())
 }
 
 // indexWait is somebody who waits until the index leads to where an inode is.

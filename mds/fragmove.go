@@ -269,8 +269,8 @@ func (r *Rank) split(d *dir, f *dentry) (later bool) {
 	if step == 0 {
 		return false // so many names and so few hashes: it stays as it is
 	}
-	if r.inos.next+2*fragSplit > r.inos.durableEnd {
-		r.extendInos()
+	if r.inos.Available() < 2*fragSplit {
+		r.inos.Refill()
 		return true
 	}
 	ent := r.newEntry()
@@ -299,8 +299,7 @@ func (r *Rank) split(d *dir, f *dentry) (later bool) {
 // newFrag makes an empty fragment that begins at n.
 func (r *Rank) newFrag(d *dir, n uint64) *inode {
 	v := &d.in.rec
-	r.inos.next++
-	in := r.newInode(inodeRec{Ino: r.inos.next - 1, Mode: v.Mode, UID: v.UID, GID: v.GID, Nlink: 1, Atime: r.wall, Mtime: r.wall, Ctime: r.wall, Btime: r.wall, Change: 1})
+	in := r.newInode(inodeRec{Ino: r.inos.Take(), Mode: v.Mode, UID: v.UID, GID: v.GID, Nlink: 1, Atime: r.wall, Mtime: r.wall, Ctime: r.wall, Btime: r.wall, Change: 1})
 	dn := r.dentry(d, fragName(n))
 	r.bind(dn, dnHome, in)
 	r.bornEmpty(in)

@@ -1,11 +1,7 @@
 package mds
 
 import (
-	"cmp"
-	"fmt"
-	"slices"
-	"strconv"
-
+	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -21,66 +17,32 @@ type indexRec struct {
 	Name     string
 }
 
-const indexShift = 12
-
-func (r *Rank) indexObject(ino wire.Ino) wire.ObjectID {
-	return wire.ObjectID{Pool: r.cfg.MetaPool, Name: fmt.Sprintf("index.%x", uint64(ino)>>indexShift)}
-}
-
-func indexKey(ino wire.Ino) string { return strconv.FormatUint(uint64(ino), 16) }
-
 // indexLine says that an inode is in a directory under a name.
 func indexLine(dir wire.Ino, name string) []byte {
 	return putString(putUint(putArray([]byte{recordVersion}, 2), uint64(dir)), name)
 }
 
-// indexOps are the operations that bring the index up to date with what a flush of d writes.
-func (r *Rank) indexOps(d *dir) (objs []wire.ObjectID, ops [][]wire.ObjOp) {
-	type line struct {
-		ino wire.Ino
-		val []byte // nil: the inode is gone
-	}
-	var lines []line
+// indexEntries bring the index up to date with what a flush of d writes.
+func (r *Rank) indexEntries(d *dir) (lines []inonum.Entry) {
 	for _, dn := range d.dirty {
 		if dn.kind == dnHome && !dn.indexed && dn.ino >= wire.FirstFreeIno {
 			dn.indexed = true
 			if r.fault(FaultNoIndex) {
 				continue
 			}
-			lines = append(lines, line{dn.ino, indexLine(d.in.ino(), dn.name)})
+			lines = append(lines, inonum.Entry{Ino: dn.ino, Location: indexLine(d.in.ino(), dn.name)})
 		}
 	}
 	for _, ino := range d.buried {
-		lines = append(lines, line{ino, indexLine(d.in.ino(), strayName(ino))})
-		r.graves = append(r.graves, grave{ino, r.log.End()})
+		lines = append(lines, inonum.Entry{Ino: ino, Location: indexLine(d.in.ino(), strayName(ino))})
+		r.index.RemoveAfter(ino, r.log.End())
 	}
 	d.buried = nil
 	for _, ino := range d.purged {
-		lines = append(lines, line{ino, nil})
+		lines = append(lines, inonum.Entry{Ino: ino})
 	}
 	d.purged = nil
-	slices.SortFunc(lines, func(a, b line) int { return cmp.Compare(a.ino, b.ino) })
-	for i := 0; i < len(lines); {
-		var set []wire.KV
-		var del []string
-		first := lines[i].ino
-		for ; i < len(lines) && lines[i].ino>>indexShift == first>>indexShift; i++ {
-			if lines[i].val != nil {
-				set = append(set, wire.KV{Key: indexKey(lines[i].ino), Val: lines[i].val})
-			} else {
-				del = append(del, indexKey(lines[i].ino))
-			}
-		}
-		op := []wire.ObjOp{{Kind: wire.ObjCreate}} // harmless when it is there
-		if len(set) > 0 {
-			op = append(op, wire.ObjOp{Kind: wire.ObjOmapSet, Pairs: set})
-		}
-		if len(del) > 0 {
-			op = append(op, wire.ObjOp{Kind: wire.ObjOmapRemove, Keys: del})
-		}
-		objs, ops = append(objs, r.indexObject(first)), append(ops, op)
-	}
-	return objs, ops
+	return lines
 }
 
 // place is where an inode is, as far as this rank can tell.
@@ -139,10 +101,9 @@ func (r *Rank) locateAbove(ino wire.Ino, depth int, mark wire.Ino, done func(pla
 		r.openIn(r.linksDir(ino), ino, strayName(ino), here)
 		return
 	}
-	get := []wire.ObjOp{{Kind: wire.ObjOmapGet, Keys: []string{indexKey(ino)}}}
-	r.store.Do(0, r.indexObject(ino), get, func(e uint32, res []wire.ObjResult) {
+	r.index.Lookup(ino, func(_ uint32, location []byte) {
 		var rec indexRec
-		if e != 0 || len(res) != 1 || len(res[0].Pairs) != 1 || wire.Unmarshal(res[0].Pairs[0].Val, &rec) != nil {
+		if location == nil || wire.Unmarshal(location, &rec) != nil {
 			if at := r.giver(ino); at != r.cfg.Rank {
 				nowhere.rank = at
 			}

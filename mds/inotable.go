@@ -5,50 +5,31 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// inoTable gives inode numbers out. [next, durableEnd) may be shown; end is what the journal
-// was told, max the end of the rank's range. After a replay next is the journaled end: what
-// lay before it is burned, except for creates that are resent with the number they had (4.15).
-type inoTable struct {
-	next       wire.Ino
-	durableEnd wire.Ino
-	end        wire.Ino
-	endPos     journal.Pos
-	max        wire.Ino
-	burned     wire.Ino // resent creates may use numbers below, if nobody else does
-}
+// inoJournal implements inonum.Journal.
+type inoJournal struct{ *Rank }
 
-const inoChunk = 8192
-
-// extendInos journals the next numbers before any is shown: durable, not merely stamped.
-func (r *Rank) extendInos() {
-	t := &r.inos
-	if t.end != t.durableEnd || t.end-t.next > inoChunk/2 || t.end >= t.max {
-		return
-	}
-	t.end = min(t.end+inoChunk, t.max)
+func (r inoJournal) Reserve(end wire.Ino, durable func()) journal.Pos {
 	e := r.newEntry()
-	e.inoEnd = t.end
-	end := t.end
-	t.endPos = r.submit(e)
-	r.log.WhenDurable(t.endPos, func() { t.durableEnd = end })
+	e.inoEnd = end
+	pos := r.submit(e)
+	r.log.WhenDurable(pos, durable)
+	return pos
 }
 
 // allocIno is a number nobody ever had, or the one that a resent create was given.
 func (r *Rank) allocIno(q *request) (wire.Ino, errno) {
 	t := &r.inos
-	if g := q.GivenIno; q.replay && g >= wire.FirstFreeIno && g < t.burned && !r.fault(FaultGivenIgnored) && r.mayReuse(g) {
+	if g := q.GivenIno; q.replay && t.Burned(g) && !r.fault(FaultGivenIgnored) && r.mayReuse(g) {
 		return g, ok
 	}
-	r.extendInos()
-	if t.next < t.durableEnd {
-		t.next++
-		return t.next - 1, ok
+	reserved := t.Refill()
+	if t.Available() > 0 {
+		return t.Take(), ok
 	}
-	if t.end >= t.max && t.next >= t.end {
+	if t.Exhausted() {
 		return 0, eNOSPC
 	}
-	wake := r.waker(q)
-	r.log.WhenDurable(t.endPos, wake)
+	r.log.WhenDurable(reserved, r.waker(q))
 	return 0, r.park(q, "inode numbers are being journaled")
 }
 

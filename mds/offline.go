@@ -9,12 +9,10 @@ import "github.com/capstan-fs/capstan/wire"
 
 func (r *Rank) flushOnly() {
 	r.redoCuts(func() {
-		if floor := r.cfg.InoFloor; floor > r.inos.end {
-			r.inos.end = min(floor, r.inos.max)
-		}
+		r.inos.Replay(min(r.cfg.InoFloor, r.inos.Limit()), 0)
 		r.stop()
 	})
 }
 
 // InoEnd is the number below which inode numbers may have been given out.
-func (r *Rank) InoEnd() wire.Ino { return r.inos.end }
+func (r *Rank) InoEnd() wire.Ino { return r.inos.Reserved() }

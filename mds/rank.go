@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/output"
@@ -145,7 +146,6 @@ type Rank struct {
 	evac       evacuation
 	gone       []*inode // given away in this step
 	indexWaits []indexWait
-	graves     []grave
 
 	rises      []*rise        // questions about the way up
 	pacts      []*pact        // operations that several ranks do together, and ours has been asked for …
@@ -193,7 +193,8 @@ type Rank struct {
 	reqSeq     uint64
 	freeReqs   []*request
 
-	inos     inoTable
+	inos     inonum.Table
+	index    *inonum.Index
 	data     purge.IO
 	strays   *purge.Queue[*inode]
 	reserve  reserveState
@@ -244,6 +245,7 @@ func New(cfg Config) *Rank {
 	r.data = purge.IO{Store: r.store, Report: report}
 	r.strays = purge.NewQueue(r.data, purgeHost{r}, &r.timers)
 	r.cuts = purge.NewTruncator[cut](r.data)
+	r.index = inonum.NewIndex(r.store, cfg.MetaPool)
 	r.initCaps()
 	return r
 }
@@ -389,7 +391,7 @@ func (r *Rank) background() {
 	r.replayPeers()
 	r.wakeMapWaits(false)
 	if r.state == stateActive { // earlier, a client may still report that it has a stray open
-		r.strays.Run(r.now, r.inos.next, r.log.InFlight() == 0)
+		r.strays.Run(r.now, r.inos.Next(), r.log.InFlight() == 0)
 	}
 	r.continueCuts()
 	r.tendGathers()

@@ -79,7 +79,6 @@ func (r *Rank) applyEntry(e *entryRec, at journal.Mark, end journal.Pos) error {
 			for i := range t.Sessions {
 				r.replaySession(&t.Sessions[i])
 			}
-			r.inos.max = t.InoMax
 			r.nest.seek = t.Owing
 			for i := range t.Moves {
 				r.replayMove(&t.Moves[i])
@@ -90,7 +89,7 @@ func (r *Rank) applyEntry(e *entryRec, at journal.Mark, end journal.Pos) error {
 				}
 			}
 		}
-		r.inos.end = max(r.inos.end, t.InoEnd)
+		r.inos.Replay(t.InoEnd, t.InoMax)
 	}
 	for i := range e.Opened {
 		r.replaySession(&e.Opened[i])
@@ -102,7 +101,7 @@ func (r *Rank) applyEntry(e *entryRec, at journal.Mark, end journal.Pos) error {
 		}
 	}
 	if !r.fault(FaultInosLost) {
-		r.inos.end = max(r.inos.end, e.InoEnd)
+		r.inos.Replay(e.InoEnd, 0)
 	}
 	if s := r.sessions[e.Session]; s != nil && e.Tid != 0 && !r.fault(FaultDoneLost) {
 		s.announce(e.Oldest)
@@ -243,7 +242,7 @@ func (r applier) Finish(resume func()) {
 }
 
 func (r applier) Opened(empty bool) {
-	r.burn()
+	r.inos.Start(inoJournal(r), r.cfg.InoRanges)
 	r.newSegment()
 	switch {
 	case r.cfg.FlushOnly:
@@ -253,19 +252,6 @@ func (r applier) Opened(empty bool) {
 	default:
 		r.loadSystem()
 	}
-}
-
-// burn gives up every number that was journaled before this life (4.15).
-func (r *Rank) burn() {
-	t := &r.inos
-	if t.max == 0 {
-		lo := wire.FirstFreeIno
-		if len(r.cfg.InoRanges) > 0 {
-			lo = wire.Ino(r.cfg.InoRanges[0] << 40)
-		}
-		t.end, t.max = lo, lo+1<<40
-	}
-	t.next, t.durableEnd, t.burned = t.end, t.end, t.end
 }
 
 func (r *Rank) baseDir() *dir { return r.dirOf(r.base) }
@@ -298,7 +284,7 @@ func (r *Rank) makeTree() {
 		add(linksDirName(i), wire.LinksDir(r.cfg.Rank, i), 0o700)
 	}
 	pos := r.submit(ent)
-	r.extendInos()
+	r.inos.Refill()
 	r.log.WhenDurable(pos, r.systemLoaded)
 }
 
@@ -310,7 +296,7 @@ func (r *Rank) loadSystem() {
 		for i := 0; i < wire.SystemShards; i++ {
 			r.whenComplete(r.systemDir(wire.StrayDir(r.cfg.Rank, i)), func() {
 				if left--; left == 0 {
-					r.extendInos()
+					r.inos.Refill()
 					r.systemLoaded()
 				}
 			})

@@ -335,7 +335,7 @@ func (w *traceWorld) clientDoes(cl *capClient, c scene.Command) error {
 		q := wire.Request{Ino: dir, Name: name, Mode: 0o644, Want: words[c.Opt("want")]}
 		q.Op = map[string]wire.Op{"create": wire.OpCreate, "mkdir": wire.OpMkdir, "lookup": wire.OpLookup, "unlink": wire.OpUnlink}[verb]
 		if q.Op == wire.OpCreate || q.Op == wire.OpMkdir { // its number is the next one of the session
-			next := w.r.inos.next
+			next := w.r.inos.Next()
 			w.names[next], cl.want[next] = arg[0], q.Want
 		}
 		ask(q)

@@ -9,6 +9,7 @@ var rankComponents = map[string][]string{
 	"mds/internal/output": {"journal", "wire", "mds/internal/stamp"},
 	"mds/internal/mdlog":  {"journal", "wire", "mds/internal/objio", "mds/internal/timer"},
 	"mds/internal/purge":  {"journal", "wire", "mds/internal/objio", "mds/internal/timer"},
+	"mds/internal/inonum": {"journal", "wire", "mds/internal/objio"},
 }
 
 func init() {
