@@ -1,10 +1,12 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"sync/atomic"
 	"syscall"
 
@@ -44,6 +46,9 @@ func (b *blockFile) openFiles(dir crashdisk.FS, sp *super, want int64) (size int
 	if size, err = growBlockFile(b.f, size, 0); err != nil {
 		return 0, err
 	}
+	if err := sp.adoptSegments(dir, size, want); err != nil {
+		return 0, err
+	}
 	if sp.FirstBytes == 0 {
 		if want <= max(size, maxFileBytes) {
 			if grown, err := growBlockFile(b.f, size, want); !errors.Is(err, syscall.EFBIG) {
@@ -60,6 +65,37 @@ func (b *blockFile) openFiles(dir crashdisk.FS, sp *super, want int64) (size int
 	return sp.Bytes, err
 }
 
+// adoptSegments extends sp over complete segments that it does not list. An interrupted growth
+// leaves empty ones, but they hold data if store.json was restored or rewritten by hand.
+func (sp *super) adoptSegments(dir crashdisk.FS, blockBytes, want int64) error {
+	names, err := dir.List()
+	if err != nil {
+		return err
+	}
+	first := cmp.Or(sp.FirstBytes, blockBytes)
+	for i := maxStoreBytes / segmentBytes; i > 0; i-- {
+		at := first + int64(i-1)*segmentBytes
+		if at < sp.Bytes || !slices.Contains(names, segmentName(i)) {
+			continue
+		}
+		f, err := dir.Open(segmentName(i))
+		if err != nil {
+			return err
+		}
+		size, err := f.Size()
+		if err = errors.Join(err, f.Close()); err != nil {
+			return err
+		}
+		if size >= segmentBytes {
+			sp.Format, sp.FirstBytes, sp.Bytes = extendedFormat, first, min(at+segmentBytes, maxStoreBytes)
+			if want > at {
+				sp.Bytes = min(sp.Bytes, want)
+			}
+		}
+	}
+	return nil
+}
+
 func (b *blockFile) openSegments(dir crashdisk.FS, sp *super, want int64) error {
 	all := &segments{first: sp.FirstBytes + BlockBytes, files: []crashdisk.File{b.f}}
 	b.f = all
@@ -67,6 +103,9 @@ func (b *blockFile) openSegments(dir crashdisk.FS, sp *super, want int64) error 
 		name := segmentName(len(all.files))
 		if at >= sp.Bytes {
 			err := remakeFile(dir, name, func(f crashdisk.File) error { return f.Truncate(segmentBytes) })
+			if err == nil {
+				err = dir.SyncDir() // a crash must leave no gap among the segments
+			}
 			if err != nil {
 				return err
 			}

@@ -62,3 +62,35 @@ func abandon(t testing.TB, s *Store) {
 		t.Fatal(err)
 	}
 }
+
+// store.json may have been written by hand after a loss, or restored from before the store grew.
+func TestSegmentsSurviveAnOutdatedDescription(t *testing.T) {
+	dir, o := t.TempDir(), tight()
+	noError(t, mustOpen(t, dir, o).Close())
+	path := filepath.Join(dir, superName)
+	outdated, err := os.ReadFile(path)
+	noError(t, err)
+	o.Bytes = 17 << 40
+	s, data := mustOpen(t, dir, o), fill(largeRun*BlockBytes, 'd')
+	allocateAt(s, 1<<20)
+	noError(t, errors.Join(storetest.Do(s, put("far", 1, 0, data)), s.Close()))
+	for _, o.Bytes = range []int64{17 << 40, 1 << 40, 0} {
+		noError(t, os.WriteFile(path, outdated, 0o600))
+		s = mustOpen(t, dir, o)
+		wantData(t, s, "far", data)
+		noError(t, s.Close())
+	}
+}
+
+func TestInterruptedGrowthLeavesAUsableStore(t *testing.T) {
+	dir, o := t.TempDir(), tight()
+	noError(t, mustOpen(t, dir, o).Close())
+	noError(t, os.WriteFile(filepath.Join(dir, "block.1"), nil, 0o600))
+	for _, o.Bytes = range []int64{o.Bytes, 17 << 40} {
+		s := mustOpen(t, dir, o)
+		if got := int64(s.alloc.total-1) * BlockBytes; got != o.Bytes {
+			t.Errorf("%d bytes, want %d", got, o.Bytes)
+		}
+		noError(t, s.Close())
+	}
+}
