@@ -90,7 +90,7 @@ check: lint compat ## those two, vet, format, import rules, generated pages
 	$(GO) vet ./...
 	@bad=$$(gofmt -l .); if [ -n "$$bad" ]; then echo "not gofmt-ed:"; echo "$$bad"; exit 1; fi
 	$(GO) test ./internal/archtest ./internal/doctest ./internal/conf ./internal/metrics
-	$(GO) test -run 'Fresh|Docs|Diagram' ./locker ./osd ./mds ./internal/wrong ./internal/cluster ./cmd/capstan
+	$(GO) test -run 'Fresh|Docs|Diagram' ./locker ./osd ./mds ./internal/wrong ./internal/cluster/health ./cmd/capstan
 
 times: ## the packages and cluster tests of make test, slowest first
 	GOFLAGS="$$GOFLAGS -count=1" $(MAKE) -k test | awk '/^(ok|FAIL)/ { print ($$2 ~ /^[0-9]/ ? $$2 " " $$3 : $$3 " " $$2), $$1 }' | sort -rn

@@ -15,7 +15,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/health"
 	"github.com/capstan-fs/capstan/internal/doctest"
 )
 
@@ -136,7 +136,7 @@ func awaitOutput(t *testing.T, h *harness.Node, command, pattern string) {
 func awaitHealthy(t *testing.T, h *harness.Node, servers int) {
 	t.Helper()
 	awaitCommand(t, h, "capstan status --json", func(out string) bool {
-		var s cluster.Status
+		var s health.Status
 		return json.Unmarshal([]byte(out), &s) == nil && s.Health == "ok" && len(s.Mons) == 3 &&
 			len(s.Standbys) == servers-1 && s.PGs.Filling == 0 && s.Growing == nil
 	})

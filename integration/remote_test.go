@@ -14,7 +14,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/admin"
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/localmount"
 )
 
 // confElsewhere copies the configuration to a directory without daemons, as on another host.
@@ -103,7 +103,7 @@ func TestMountsOfOtherClustersAreNotAsked(t *testing.T) {
 	m := other.Mount()
 	refuses(t, ours, []string{"another cluster"}, "caps", m)
 
-	path, err := cluster.MountControl(m)
+	path, err := localmount.ControlSocketOf(m)
 	must(t, err)
 	must(t, os.Remove(path))
 	reg := admin.NewRegistry()

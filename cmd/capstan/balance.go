@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/inspect"
 	"github.com/capstan-fs/capstan/internal/printable"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/mds/balancer"
@@ -20,7 +20,7 @@ func balanceCmd() *cobra.Command {
 		var w where
 		c := &cobra.Command{Use: use, Short: short, Args: cobra.NoArgs,
 			RunE: w.run(func(cmd *cobra.Command, _ []string) error {
-				s, err := cluster.Balance(cmd.Context(), w.admin)
+				s, err := inspect.Balance(cmd.Context(), w.admin)
 				if err != nil {
 					return err
 				}
@@ -97,7 +97,7 @@ func printLoads(out io.Writer, s *mds.BalanceState) {
 			printable.Fprintf(out, "         %3.0f %%  %s%s\n", 100*d.Load, d.Path, note)
 		}
 	}
-	fmt.Fprintln(out, cluster.BalanceLine(s))
+	fmt.Fprintln(out, inspect.BalanceLine(s))
 }
 
 func printPlan(out io.Writer, s *mds.BalanceState) {

@@ -11,7 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/internal/auth"
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/cluster/daemon"
+	"github.com/capstan-fs/capstan/internal/cluster/dev"
+	"github.com/capstan-fs/capstan/internal/cluster/proc"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/lean"
 	"github.com/capstan-fs/capstan/internal/netaddr"
@@ -22,18 +25,18 @@ const returnAfter = time.Second
 
 // serve runs one daemon in the foreground until a signal, or until it ends by itself for good. A
 // next life listens where the one before did: at is "" only for the first.
-func serve(ctx context.Context, c *conf.Config, start func(e *cluster.Env, at string) (*cluster.Daemon, error)) error {
-	log, err := cluster.Logger(c.LogLevel, os.Stderr)
+func serve(ctx context.Context, c *conf.Config, start func(e *connect.Env, at string) (*daemon.Daemon, error)) error {
+	log, err := connect.Logger(c.LogLevel, os.Stderr)
 	if err != nil {
 		return err
 	}
-	env, err := cluster.DaemonEnv(c, log)
+	env, err := connect.DaemonEnv(c, log)
 	if err != nil {
 		return err
 	}
 	revoked := auth.Revocation(env.Net)
 	env.ServeMetrics()
-	cluster.WarnWrong(log, c)
+	dev.LogSeededBugs(log, c)
 	for at := ""; ; {
 		d, err := start(env, at)
 		if err != nil {
@@ -41,7 +44,7 @@ func serve(ctx context.Context, c *conf.Config, start func(e *cluster.Env, at st
 		}
 		log.Info().Str("daemon", d.Name).Str("addr", d.Addr).Int("pid", os.Getpid()).Msg("started")
 		if at == "" {
-			cluster.TellParent(d.Addr, nil)
+			proc.NotifyParent(d.Addr, nil)
 		}
 		select {
 		case <-ctx.Done():
@@ -83,9 +86,9 @@ func monCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return serve(cmd.Context(), c, func(e *cluster.Env, at string) (*cluster.Daemon, error) {
+			return serve(cmd.Context(), c, func(e *connect.Env, at string) (*daemon.Daemon, error) {
 				e.JoinOnly = join
-				return e.StartMon(cmd.Context(), name, orSetting(data, c.MonData), orSetting(at, listen))
+				return daemon.StartMon(cmd.Context(), e, name, orSetting(data, c.MonData), orSetting(at, listen))
 			})
 		}}
 	f.add(cmd, "advertise", "log_level", "metrics_listen", "slow_op", "osds", "pool_size", "pool_min_size", "pg_num_meta", "pg_num_data")
@@ -120,8 +123,8 @@ func osdCmd() *cobra.Command {
 				}
 			}
 			lean.Run(cmd.Context(), osdProcs)
-			return serve(cmd.Context(), c, func(e *cluster.Env, at string) (*cluster.Daemon, error) {
-				return e.StartOSD(cmd.Context(), id, orSetting(data, c.OSDData), cmp.Or(at, listen, c.OSDListen, netaddr.ForOSD(id)))
+			return serve(cmd.Context(), c, func(e *connect.Env, at string) (*daemon.Daemon, error) {
+				return daemon.StartOSD(cmd.Context(), e, id, orSetting(data, c.OSDData), cmp.Or(at, listen, c.OSDListen, netaddr.ForOSD(id)))
 			})
 		}}
 	f.add(cmd, "advertise", "log_level", "metrics_listen", "slow_op", "osd_size", "osd_device", "osd_host", "osd_rack", "osd_class", "osd_lease", "repl_grace", "osd_heartbeat", "scrub_every", "recovery_rate")
@@ -143,8 +146,8 @@ func mdsCmd() *cobra.Command {
 			}
 			lean.Run(cmd.Context(), 0)
 			lean.Memory(int64(c.MDSMemory))
-			return serve(cmd.Context(), c, func(e *cluster.Env, at string) (*cluster.Daemon, error) {
-				return e.StartMDS(cmd.Context(), name, orSetting(data, c.MDSData), cmp.Or(at, listen, c.MDSListen, netaddr.ForMDS()))
+			return serve(cmd.Context(), c, func(e *connect.Env, at string) (*daemon.Daemon, error) {
+				return daemon.StartMDS(cmd.Context(), e, name, orSetting(data, c.MDSData), cmp.Or(at, listen, c.MDSListen, netaddr.ForMDS()))
 			})
 		}}
 	f.add(cmd, "advertise", "log_level", "metrics_listen", "slow_op", "session_validity", "revoke_deadline", "beacon_interval", "mds_recovery_budget", "mds_cache_memory", "mds_max_caps_per_client", "mds_dir_split", "mds_freeze_names", "mds_balance", "mds_balance_names", "mds_balance_interval", "mds_balance_min_gain", "mds_balance_min_load", "object_size")

@@ -13,7 +13,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/cluster/demo"
+	"github.com/capstan-fs/capstan/internal/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/cluster/proc"
 	"github.com/capstan-fs/capstan/internal/conf"
 )
 
@@ -28,9 +31,9 @@ directory persists between runs.`,
 			if len(args) == 1 {
 				mnt = args[0]
 			}
-			return demo(cmd, dir, mnt, &over)
+			return runDemo(cmd, dir, mnt, &over)
 		}}
-	cmd.Flags().StringVar(&dir, "dir", cluster.DemoDir(), "data `directory`")
+	cmd.Flags().StringVar(&dir, "dir", demo.DefaultDir(), "data `directory`")
 	over.Flags(cmd.Flags(), "osds", "osd_size", "log_level", "metrics_listen", "slow_op")
 	later(cmd, "ranks", 1, "several ranks")
 	later(cmd, "standbys", 0, "standbys")
@@ -38,7 +41,7 @@ directory persists between runs.`,
 	return cmd
 }
 
-func demo(cmd *cobra.Command, dir, mnt string, over *conf.Overrides) error {
+func runDemo(cmd *cobra.Command, dir, mnt string, over *conf.Overrides) error {
 	ctx, began := cmd.Context(), time.Now()
 	// A reader of our output that goes away (`capstan demo | head`) must not take us away: the
 	// mount would stay behind, dead.
@@ -47,7 +50,7 @@ func demo(cmd *cobra.Command, dir, mnt string, over *conf.Overrides) error {
 	if err := over.Apply(c); err != nil {
 		return err
 	}
-	if err := cluster.CheckFUSE(); err != nil {
+	if err := localmount.CheckFUSE(); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -61,7 +64,7 @@ func demo(cmd *cobra.Command, dir, mnt string, over *conf.Overrides) error {
 	m, err := l.Mount(ctx, mnt, "fsname=capstan-demo")
 	if err == nil {
 		printDemo(cmd, l, dir, mnt, time.Since(began))
-		cluster.TellParent(mnt, nil)
+		proc.NotifyParent(mnt, nil)
 		select {
 		case <-ctx.Done():
 			fmt.Fprintln(cmd.OutOrStdout(), "\nstopping …")
@@ -82,17 +85,17 @@ func demo(cmd *cobra.Command, dir, mnt string, over *conf.Overrides) error {
 }
 
 // startDemo starts the daemons; their log goes to a file, so that the screen stays readable.
-func startDemo(ctx context.Context, dir, mnt string, c *conf.Config) (*cluster.Local, error) {
-	l, err := cluster.OpenLocal(dir, c)
+func startDemo(ctx context.Context, dir, mnt string, c *conf.Config) (*demo.Cluster, error) {
+	l, err := demo.Open(dir, c)
 	if err != nil {
 		return nil, err
 	}
 	f, err := os.OpenFile(filepath.Join(dir, "demo.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err == nil {
-		l.Env.Log, err = cluster.Logger(c.LogLevel, f)
+		l.Env.Log, err = connect.Logger(c.LogLevel, f)
 	}
 	if err == nil { // one that was killed could not unmount
-		_, err = cluster.ClearDead(mnt)
+		_, err = localmount.ClearDead(mnt)
 	}
 	if err == nil {
 		err = os.MkdirAll(mnt, 0o755)
@@ -101,7 +104,7 @@ func startDemo(ctx context.Context, dir, mnt string, c *conf.Config) (*cluster.L
 		}
 	}
 	if err == nil {
-		err = cluster.CheckMountpoint(mnt)
+		err = localmount.CheckMountpoint(mnt)
 	}
 	if err == nil {
 		err = l.Start(ctx)
@@ -113,7 +116,7 @@ func startDemo(ctx context.Context, dir, mnt string, c *conf.Config) (*cluster.L
 	return l, nil
 }
 
-func printDemo(cmd *cobra.Command, l *cluster.Local, dir, mnt string, took time.Duration) {
+func printDemo(cmd *cobra.Command, l *demo.Cluster, dir, mnt string, took time.Duration) {
 	var names []string
 	for _, d := range l.Daemons() {
 		names = append(names, d.Name)

@@ -13,7 +13,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/dev"
+	"github.com/capstan-fs/capstan/internal/cluster/health"
+	"github.com/capstan-fs/capstan/internal/cluster/inspect"
+	"github.com/capstan-fs/capstan/internal/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/wrong"
 )
@@ -50,7 +53,7 @@ written, synced and read back.`,
 				}
 			}
 			began := time.Now()
-			d, err := cluster.DevUp(cmd.Context(), dir, &over, secure)
+			d, err := dev.Up(cmd.Context(), dir, &over, secure)
 			if err != nil {
 				return err
 			}
@@ -73,7 +76,7 @@ written, synced and read back.`,
 
 // sayWrong tells on standard error of seeded bugs, if there are any.
 func sayWrong(cmd *cobra.Command, c *conf.Config) {
-	if text := cluster.WrongText(c); text != "" {
+	if text := dev.SeededBugsWarning(c); text != "" {
 		fmt.Fprintln(cmd.ErrOrStderr(), text)
 	}
 }
@@ -91,7 +94,7 @@ func devDownCmd() *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{Use: "down --dir D", Short: "Stop the cluster's daemons", Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			d, err := cluster.OpenDev(dir)
+			d, err := dev.Open(dir)
 			if err != nil {
 				return err
 			}
@@ -105,7 +108,7 @@ func devKillCmd() *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{Use: "kill --dir D NAME…", Short: "Kill daemons with SIGKILL to simulate a crash", Args: cobra.MinimumNArgs(1),
 		RunE: func(_ *cobra.Command, names []string) error {
-			d, err := cluster.OpenDev(dir)
+			d, err := dev.Open(dir)
 			if err != nil {
 				return err
 			}
@@ -120,7 +123,7 @@ func devStatusCmd() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{Use: "status --dir D", Short: "List the cluster's processes", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			d, err := cluster.OpenDev(dir)
+			d, err := dev.Open(dir)
 			if err != nil {
 				return err
 			}
@@ -156,18 +159,18 @@ func statusCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			s, err := env.Status(cmd.Context())
+			s, err := health.FetchStatus(cmd.Context(), env)
 			if err != nil {
 				return err
 			}
-			s.Here = cluster.MountsHere(cmd.Context(), s.Cluster)
+			s.Here = localmount.Points(cmd.Context(), s.Cluster)
 			if asJSON {
 				return printJSON(cmd, s)
 			}
 			fmt.Fprint(cmd.OutOrStdout(), s.Text())
 			if len(s.Ranks) > 1 {
-				if b, err := cluster.Balance(cmd.Context(), env.Admin(cmd.Context(), filepath.Dir(conf.Find(f.path)))); err == nil { // else the status says why
-					fmt.Fprintln(cmd.OutOrStdout(), cluster.BalanceLine(b))
+				if b, err := inspect.Balance(cmd.Context(), env.Admin(cmd.Context(), filepath.Dir(conf.Find(f.path)))); err == nil { // else the status says why
+					fmt.Fprintln(cmd.OutOrStdout(), inspect.BalanceLine(b))
 				}
 			}
 			return nil

@@ -11,14 +11,15 @@ import (
 
 	"github.com/capstan-fs/capstan/fsck"
 	"github.com/capstan-fs/capstan/fsck/walk"
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/cluster/repair"
 	"github.com/capstan-fs/capstan/internal/printable"
 )
 
 func fsckCmd() *cobra.Command {
 	var f confFlags
 	var asJSON, docs bool
-	var opt cluster.FsckOptions
+	var opt repair.FsckOptions
 	cmd := &cobra.Command{Use: "fsck", Short: "Check and repair file system consistency", Args: cobra.NoArgs,
 		Long: `Checks all metadata and the names of all data objects. Checking is safe on a running
 cluster. A repair needs all MDS daemons stopped and writes an undo log.
@@ -45,12 +46,12 @@ Exit status: 0 clean, 1 repaired, 4 errors remain, 8 the check failed.`,
 	return cmd
 }
 
-func runFsck(cmd *cobra.Command, f *confFlags, opt cluster.FsckOptions, asJSON bool) error {
+func runFsck(cmd *cobra.Command, f *confFlags, opt repair.FsckOptions, asJSON bool) error {
 	c, err := f.load()
 	if err != nil {
 		return err
 	}
-	env, err := cluster.ToolEnv(c)
+	env, err := connect.ToolEnv(c)
 	if err != nil {
 		return err
 	}
@@ -59,7 +60,7 @@ func runFsck(cmd *cobra.Command, f *confFlags, opt cluster.FsckOptions, asJSON b
 	}
 	meter := newMeter(cmd.ErrOrStderr())
 	opt.Progress = meter.show
-	rep, undone, err := env.Fsck(cmd.Context(), opt)
+	rep, undone, err := repair.Fsck(cmd.Context(), env, opt)
 	meter.end()
 	if err != nil {
 		return err

@@ -9,7 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/internal/adminc"
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/health"
+	"github.com/capstan-fs/capstan/internal/cluster/inspect"
 	"github.com/capstan-fs/capstan/internal/conf"
 )
 
@@ -25,13 +26,13 @@ func healthCmd() *cobra.Command {
 		Long: "Reports problems and how to fix them.\n\nExit status: 0 healthy, 1 warnings, 2 errors, 3 no monitor answers.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if docs {
-				return cluster.WriteHealthDocs(cmd.OutOrStdout())
+				return health.WriteDocs(cmd.OutOrStdout())
 			}
 			env, err := f.tool()
 			if err != nil {
 				return err
 			}
-			h, err := env.CheckHealth(cmd.Context(), filepath.Dir(conf.Find(f.path)))
+			h, err := health.Check(cmd.Context(), env, filepath.Dir(conf.Find(f.path)))
 			if err != nil {
 				fmt.Fprintf(cmd.ErrOrStderr(), "capstan: %v\n", err)
 				return exitError(3)
@@ -62,7 +63,7 @@ func pgQueryCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			q, err := env.PGQuery(cmd.Context(), filepath.Dir(conf.Find(f.path)), args[0])
+			q, err := inspect.QueryPG(cmd.Context(), env, filepath.Dir(conf.Find(f.path)), args[0])
 			if err != nil {
 				return err
 			}

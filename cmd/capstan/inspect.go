@@ -10,7 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/internal/adminc"
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/cluster/inspect"
+	"github.com/capstan-fs/capstan/internal/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/cluster/why"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/printable"
 	"github.com/capstan-fs/capstan/mds"
@@ -40,7 +43,7 @@ func (w *where) open(cmd *cobra.Command) error {
 	dir := cmp.Or(w.dir, filepath.Dir(conf.Find(f.path)))
 	env, err := f.tool()
 	if err != nil {
-		w.admin, err = cluster.LocalAdmin(dir, err)
+		w.admin, err = connect.LocalAdmin(dir, err)
 		return err
 	}
 	if w.dir == "" && env.Conf.Secure() && filepath.Base(conf.Find(f.path)) != "capstan.conf" {
@@ -132,13 +135,13 @@ func (w *where) ofInode(cmd *cobra.Command, what, arg string) error {
 	if err := w.open(cmd); err != nil {
 		return err
 	}
-	ino, err := cluster.InodeOf(cmd.Context(), w.admin, arg)
+	ino, err := inspect.InodeOf(cmd.Context(), w.admin, arg)
 	if err != nil {
 		return err
 	}
 	var v json.RawMessage
 	if w.num == adminc.AllRanks {
-		v, err = cluster.AskInode(cmd.Context(), w.admin, what, ino)
+		v, err = inspect.AskInode(cmd.Context(), w.admin, what, ino)
 	} else {
 		v, err = w.admin.CallRank(cmd.Context(), w.num, what, ino)
 	}
@@ -162,7 +165,7 @@ Without an argument, shows all waits. A decimal number is a PID if that process 
 			if err := w.open(cmd); err != nil {
 				return err
 			}
-			c, err := cluster.Why(cmd.Context(), w.admin, what)
+			c, err := why.Explain(cmd.Context(), w.admin, what)
 			if err != nil {
 				return err
 			}
@@ -189,7 +192,7 @@ COMMAND, lists the available commands.`, Args: cobra.MinimumNArgs(1),
 			if err := w.openFor(cmd, args[0]); err != nil {
 				return err
 			}
-			v, err := cluster.CallDaemon(cmd.Context(), w.admin, args[0], what, args[min(2, len(args)):])
+			v, err := inspect.CallDaemon(cmd.Context(), w.admin, args[0], what, args[min(2, len(args)):])
 			if err != nil {
 				return err
 			}
@@ -205,7 +208,7 @@ func syncCmd() *cobra.Command {
 		Long: `Returns once all earlier changes through the mount of PATH are durable. sync(1) is not
 enough, because the kernel does not pass it to FUSE file systems.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			v, err := cluster.Sync(cmd.Context(), args[0])
+			v, err := localmount.Sync(cmd.Context(), args[0])
 			if err != nil || !asJSON {
 				return err
 			}

@@ -1,6 +1,6 @@
 // Command capstan is the whole of Capstan: daemons, mounts and tools, one verb each.
 //
-// The verbs parse flags and hand over to internal/cluster; start there to see how daemons
+// The verbs parse flags and hand over to internal/cluster/*; start there to see how daemons
 // are put together.
 package main
 
@@ -15,7 +15,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/cluster/dev"
+	"github.com/capstan-fs/capstan/internal/cluster/proc"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/printable"
 )
@@ -29,7 +31,7 @@ func main() {
 	err := root().ExecuteContext(ctx)
 	stop()
 	if err != nil {
-		cluster.TellParent("", err)
+		proc.NotifyParent("", err)
 		if code := exitError(0); errors.As(err, &code) {
 			os.Exit(int(code))
 		}
@@ -130,7 +132,7 @@ func (f *confFlags) load() (*conf.Config, error) {
 	path := conf.Find(f.path)
 	c, err := conf.Load(path)
 	if err == nil {
-		err = cluster.CheckWrong(c, path)
+		err = dev.CheckSeededBugs(c, path)
 	}
 	if err != nil {
 		return nil, err
@@ -139,12 +141,12 @@ func (f *confFlags) load() (*conf.Config, error) {
 }
 
 // tool loads the configuration and opens what a verb asks the cluster through.
-func (f *confFlags) tool() (*cluster.Env, error) {
+func (f *confFlags) tool() (*connect.Env, error) {
 	c, err := f.load()
 	if err != nil {
 		return nil, err
 	}
-	return cluster.ToolEnv(c)
+	return connect.ToolEnv(c)
 }
 
 // later refuses a flag of a piece that is not built yet, unless it asks for what there is.

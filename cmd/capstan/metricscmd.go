@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/inspect"
 	"github.com/capstan-fs/capstan/internal/metrics"
 )
 
@@ -24,7 +24,7 @@ func metricsCmd() *cobra.Command {
 			if err := w.openFor(cmd, args[0]); err != nil {
 				return err
 			}
-			text, err := cluster.MetricsOf(cmd.Context(), w.admin, args[0])
+			text, err := inspect.MetricsOf(cmd.Context(), w.admin, args[0])
 			if err != nil {
 				return err
 			}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster"
-	"github.com/capstan-fs/capstan/internal/monbackup"
+	"github.com/capstan-fs/capstan/internal/cluster/monbackup"
+	"github.com/capstan-fs/capstan/internal/cluster/repair"
 	"github.com/capstan-fs/capstan/internal/printable"
 )
 
@@ -33,7 +33,7 @@ func monBackupCmd() *cobra.Command {
 
 func monRestoreCmd() *cobra.Command {
 	var f confFlags
-	var o cluster.RestoreOptions
+	var o repair.RestoreOptions
 	cmd := &cobra.Command{Use: "restore FILE --data DIR", Short: "Rebuild a monitor after the quorum is lost", Args: cobra.ExactArgs(1),
 		Long: `Fills an empty data directory from a backup and from the newest maps that the OSDs hold.
 All monitors must be stopped. See docs/guides/operations.md.`,
@@ -49,7 +49,7 @@ All monitors must be stopped. See docs/guides/operations.md.`,
 				o.Name = name
 			}
 			o.Name = cmp.Or(o.Name, "a")
-			state, missing, err := env.RestoreMonitor(cmd.Context(), o)
+			state, missing, err := repair.RestoreMonitor(cmd.Context(), env, o)
 			if err != nil {
 				return err
 			}

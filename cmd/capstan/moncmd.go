@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/report"
 	"github.com/capstan-fs/capstan/internal/printable"
 )
 
@@ -213,7 +213,7 @@ func printDF(out io.Writer, v json.RawMessage) error {
 		if r.Total > 0 {
 			percent = 100 * float64(r.Used) / float64(r.Total)
 		}
-		fmt.Fprintf(out, "osd.%-3d %-9s %9s of %9s used (%.0f%%), %d PGs", r.ID, osdState(r.Up, r.Out), cluster.SizeText(r.Used), cluster.SizeText(r.Total), percent, r.PGs)
+		fmt.Fprintf(out, "osd.%-3d %-9s %9s of %9s used (%.0f%%), %d PGs", r.ID, osdState(r.Up, r.Out), report.Size(r.Used), report.Size(r.Total), percent, r.PGs)
 		if r.Gone > 0 {
 			fmt.Fprintf(out, ", %d objects of removed pools to delete", r.Gone)
 		}

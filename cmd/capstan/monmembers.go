@@ -7,7 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/cluster/health"
 	"github.com/capstan-fs/capstan/internal/netaddr"
 )
 
@@ -20,7 +21,7 @@ func monListCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			status, err := env.Status(cmd.Context())
+			status, err := health.FetchStatus(cmd.Context(), env)
 			if err != nil {
 				return err
 			}
@@ -79,7 +80,7 @@ func monRemoveCmd() *cobra.Command {
 	return cmd
 }
 
-func changeMonitors(cmd *cobra.Command, env *cluster.Env, done string, words ...string) error {
+func changeMonitors(cmd *cobra.Command, env *connect.Env, done string, words ...string) error {
 	if _, err := env.MonCommand(cmd.Context(), append([]string{"mon"}, words...)...); err != nil {
 		return err
 	}

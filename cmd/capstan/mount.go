@@ -10,7 +10,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/fuse"
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/cluster/dev"
+	"github.com/capstan-fs/capstan/internal/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/cluster/mount"
+	"github.com/capstan-fs/capstan/internal/cluster/proc"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/logs"
 )
@@ -25,7 +29,7 @@ func mountCmd() *cobra.Command {
 	var foreground bool
 	cmd := &cobra.Command{Use: "mount MOUNTPOINT", Short: "Mount the volume", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			o, err := cluster.ParseMountOptions(options, false)
+			o, err := mount.ParseOptions(options, false)
 			if err != nil {
 				return err
 			}
@@ -33,7 +37,7 @@ func mountCmd() *cobra.Command {
 				return fuse.Remount(args[0], o.Kernel)
 			}
 			if subdir != "" {
-				if o.Subdir, err = cluster.CleanSubdir(subdir); err != nil {
+				if o.Subdir, err = mount.CleanSubdir(subdir); err != nil {
 					return err
 				}
 			}
@@ -68,16 +72,16 @@ func mountCmd() *cobra.Command {
 
 // mountSpawn mounts in a process of its own and returns when the mount is there. source, when
 // not empty, is shown as what is mounted. dry stops short of mounting.
-func mountSpawn(f *confFlags, c *conf.Config, mnt, source string, o cluster.MountOptions, dry bool) error {
+func mountSpawn(f *confFlags, c *conf.Config, mnt, source string, o mount.Options, dry bool) error {
 	// Mistakes that can be seen from here are told without a second process.
 	mnt, err := filepath.Abs(mnt)
 	if err != nil {
 		return err
 	}
-	if err := cluster.CheckMountpoint(mnt); err != nil {
+	if err := localmount.CheckMountpoint(mnt); err != nil {
 		return err
 	}
-	if err := cluster.CheckFUSE(); err != nil {
+	if err := localmount.CheckFUSE(); err != nil {
 		return err
 	}
 	path, err := filepath.Abs(conf.Find(f.path))
@@ -98,27 +102,27 @@ func mountSpawn(f *confFlags, c *conf.Config, mnt, source string, o cluster.Moun
 		again = append(again, "--subdir", o.Subdir)
 	}
 	again = append(again, f.over.Args()...)
-	_, _, err = cluster.Spawn(o.Log, mountLimit, append(again, mnt)...)
+	_, _, err = proc.Spawn(o.Log, mountLimit, append(again, mnt)...)
 	return err
 }
 
-func mountHere(ctx context.Context, c *conf.Config, mnt string, o cluster.MountOptions) error {
-	log, err := cluster.Logger(c.LogLevel, os.Stderr)
+func mountHere(ctx context.Context, c *conf.Config, mnt string, o mount.Options) error {
+	log, err := connect.Logger(c.LogLevel, os.Stderr)
 	if err != nil {
 		return err
 	}
-	env, err := cluster.NewEnv(c, log)
+	env, err := connect.NewEnv(c, log)
 	if err != nil {
 		return err
 	}
 	env.ServeMetrics()
-	m, err := env.MountSubdir(ctx, mnt, o.Subdir, o.Kernel)
+	m, err := mount.StartSubdir(ctx, env, mnt, o.Subdir, o.Kernel)
 	if err != nil {
 		return err
 	}
-	cluster.WarnWrong(log, c)
+	dev.LogSeededBugs(log, c)
 	log.Info().Str("mountpoint", mnt).Int("pid", os.Getpid()).Msg("mounted")
-	cluster.TellParent(mnt, nil)
+	proc.NotifyParent(mnt, nil)
 	select {
 	case <-ctx.Done():
 	case <-m.Done:
@@ -136,14 +140,14 @@ func umountCmd() *cobra.Command {
 	var lazy, force bool
 	cmd := &cobra.Command{Use: "umount MOUNTPOINT", Short: "Unmount a volume", Args: cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
-			how := cluster.Orderly
+			how := localmount.Normal
 			if lazy {
-				how = cluster.Lazily
+				how = localmount.Lazy
 			}
 			if force {
-				how = cluster.Forcibly
+				how = localmount.Force
 			}
-			return cluster.Unmount(args[0], how)
+			return localmount.Unmount(args[0], how)
 		}}
 	cmd.Flags().BoolVar(&lazy, "lazy", false, "detach now and finish at the last close")
 	cmd.Flags().BoolVar(&force, "force", false, "abort a hung mount, losing unwritten data")

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/fuse"
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/mount"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/printable"
 )
@@ -85,7 +85,7 @@ func parseHelperArgs(args []string) (h helperArgs, err error) {
 func sourceConf(source string) (confPath, subdir string, err error) {
 	name, sub, has := strings.Cut(source, ":/")
 	if has {
-		if subdir, err = cluster.CleanSubdir(sub); err != nil {
+		if subdir, err = mount.CleanSubdir(sub); err != nil {
 			return "", "", err
 		}
 	}
@@ -104,7 +104,7 @@ func mountHelper(args []string) int {
 		say(err)
 		return mountUsage
 	}
-	o, err := cluster.ParseMountOptions(strings.Join(h.options, ","), h.sloppy)
+	o, err := mount.ParseOptions(strings.Join(h.options, ","), h.sloppy)
 	if err != nil {
 		say(err)
 		return mountUsage

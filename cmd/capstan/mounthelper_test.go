@@ -6,7 +6,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/mount"
 )
 
 func TestHelperArgs(t *testing.T) {
@@ -57,18 +57,18 @@ func TestMountSources(t *testing.T) {
 }
 
 func TestMountOptionList(t *testing.T) {
-	o, err := cluster.ParseMountOptions("rw,noauto,_netdev,x-systemd.automount,conf=/c,subdir=/a/b,allow_other,noexec,log=/l", false)
-	want := cluster.MountOptions{Conf: "/c", Log: "/l", Subdir: "a/b", Kernel: "rw,allow_other,noexec"}
+	o, err := mount.ParseOptions("rw,noauto,_netdev,x-systemd.automount,conf=/c,subdir=/a/b,allow_other,noexec,log=/l", false)
+	want := mount.Options{Conf: "/c", Log: "/l", Subdir: "a/b", Kernel: "rw,allow_other,noexec"}
 	if err != nil || o != want {
 		t.Errorf("%+v, %v", o, err)
 	}
-	if _, err := cluster.ParseMountOptions("rw,frobnicate", false); err == nil {
+	if _, err := mount.ParseOptions("rw,frobnicate", false); err == nil {
 		t.Error("an unknown option is taken")
 	}
-	if o, err := cluster.ParseMountOptions("rw,frobnicate", true); err != nil || o.Kernel != "rw" {
+	if o, err := mount.ParseOptions("rw,frobnicate", true); err != nil || o.Kernel != "rw" {
 		t.Errorf("sloppy: %+v, %v", o, err)
 	}
-	if _, err := cluster.ParseMountOptions("subdir=/a/../../b", false); err == nil {
+	if _, err := mount.ParseOptions("subdir=/a/../../b", false); err == nil {
 		t.Error("a sub-directory leads out")
 	}
 }

@@ -8,7 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/dev"
+	"github.com/capstan-fs/capstan/internal/cluster/repair"
 )
 
 // osdDrainCmd moves everything off an OSD and waits until it is gone.
@@ -31,7 +32,7 @@ remain. To undo it, run osd in.`,
 				return nil
 			}
 			out := cmd.ErrOrStderr()
-			err = env.WaitDrained(cmd.Context(), id, func(left int, waited time.Duration) {
+			err = repair.WaitDrained(cmd.Context(), env, id, func(left int, waited time.Duration) {
 				fmt.Fprintf(out, "%4.0f s: %d PGs are still on osd.%s\n", waited.Seconds(), left, id)
 			})
 			if err != nil {
@@ -57,7 +58,7 @@ func osdAddCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "add", Short: "Add an OSD to a dev cluster, or print the next free id", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if dir != "" {
-				name, err := cluster.DevAddOSD(cmd.Context(), dir)
+				name, err := dev.AddOSD(cmd.Context(), dir)
 				switch {
 				case err != nil:
 					return err

@@ -5,7 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/repair"
+	"github.com/capstan-fs/capstan/internal/cluster/report"
 )
 
 // poolCmd is `pool`.
@@ -25,11 +26,11 @@ func poolRmCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			r, err := env.RemovePool(cmd.Context(), args[0], yes)
+			r, err := repair.RemovePool(cmd.Context(), env, args[0], yes)
 			if err != nil {
 				return err
 			}
-			what := fmt.Sprintf("pool %q with %d objects (%s)", r.Pool, r.Objects, cluster.SizeText(r.Bytes))
+			what := fmt.Sprintf("pool %q with %d objects (%s)", r.Pool, r.Objects, report.Size(r.Bytes))
 			if !yes {
 				return fmt.Errorf("%s would be deleted for good\nnothing was done; --yes does it", what)
 			}

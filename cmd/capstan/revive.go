@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/repair"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -22,7 +22,7 @@ func reviveCmds() []*cobra.Command {
 			if err != nil {
 				return err
 			}
-			c, err := env.PGCopies(cmd.Context(), args[0])
+			c, err := repair.FindCopies(cmd.Context(), env, args[0])
 			if err != nil {
 				return err
 			}
@@ -47,10 +47,10 @@ lost. With all, revives every lost PG for which OSD has the newest complete copy
 				return err
 			}
 			if args[0] == "all" {
-				list, err := env.ReviveAll(cmd.Context(), wire.OSDID(id), yes)
+				list, err := repair.ReviveAll(cmd.Context(), env, wire.OSDID(id), yes)
 				return showRevived(cmd, list, err, yes, listJSON)
 			}
-			loss, err := env.Revive(cmd.Context(), args[0], wire.OSDID(id), yes)
+			loss, err := repair.Revive(cmd.Context(), env, args[0], wire.OSDID(id), yes)
 			if err != nil {
 				return err
 			}
@@ -67,7 +67,7 @@ lost. With all, revives every lost PG for which OSD has the newest complete copy
 }
 
 // showRevived prints what was done, or would be. Without --yes that is an error: nothing was done.
-func showRevived(cmd *cobra.Command, list []cluster.Revived, err error, done, asJSON bool) error {
+func showRevived(cmd *cobra.Command, list []repair.Revived, err error, done, asJSON bool) error {
 	n, out := 0, cmd.OutOrStdout()
 	for _, r := range list {
 		if r.Left == "" {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+
+	"github.com/capstan-fs/capstan/internal/cluster/repair"
 )
 
 // scrubCmds are `pg scrub`, `pg deep-scrub` and `pg repair`.
@@ -25,7 +27,7 @@ func scrubCmds() []*cobra.Command {
 				if err != nil {
 					return err
 				}
-				sums, err := env.Scrub(cmd.Context(), args[0], k.deep, k.repair, !noWait)
+				sums, err := repair.Scrub(cmd.Context(), env, args[0], k.deep, k.repair, !noWait)
 				if asJSON {
 					if perr := printJSON(cmd, sums); perr != nil {
 						return perr

@@ -14,9 +14,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/internal/auth"
+	"github.com/capstan-fs/capstan/internal/cluster/node"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/netaddr"
-	"github.com/capstan-fs/capstan/internal/node"
 	"github.com/capstan-fs/capstan/mon"
 )
 

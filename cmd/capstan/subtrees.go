@@ -3,7 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/inspect"
 	"github.com/capstan-fs/capstan/internal/printable"
 )
 
@@ -15,7 +15,7 @@ func subtreesCmd() *cobra.Command {
 has one line per fragment. A path may be out of date while a rank is discovering its
 ancestors.`,
 		RunE: w.run(func(cmd *cobra.Command, _ []string) error {
-			list, silent, err := cluster.Subtrees(cmd.Context(), w.admin)
+			list, silent, err := inspect.Subtrees(cmd.Context(), w.admin)
 			if err != nil {
 				return err
 			}

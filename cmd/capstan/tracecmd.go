@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/internal/adminc"
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/inspect"
 )
 
 // traceEvery is how often a running trace is read out.
@@ -57,7 +57,7 @@ type traceBatch struct {
 // traceAll traces the named daemons at once. With an inode, those that do not have it are left out.
 func traceAll(cmd *cobra.Command, c *adminc.Client, names []string, ino string, long time.Duration) (err error) {
 	if ino != "" {
-		if ino, err = cluster.InodeNumber(cmd.Context(), c, ino); err != nil {
+		if ino, err = inspect.InodeNumber(cmd.Context(), c, ino); err != nil {
 			return err
 		}
 	}

@@ -8,7 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster"
+	"github.com/capstan-fs/capstan/internal/cluster/daemon"
+	"github.com/capstan-fs/capstan/internal/cluster/datadir"
 )
 
 // versionFile is in the source, so that a build without tags or git knows its release too.
@@ -18,7 +19,7 @@ var versionFile string
 
 func release() string { return strings.TrimSpace(versionFile) }
 
-func init() { cluster.Release = release() }
+func init() { daemon.Release = release() }
 
 func revision() string {
 	commit, modified := "unknown", ""
@@ -38,7 +39,7 @@ func revision() string {
 func versionCmd() *cobra.Command {
 	return &cobra.Command{Use: "version", Short: "Print the version", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "capstan %s (revision %s), data format %d\n", release(), revision(), cluster.Format)
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "capstan %s (revision %s), data format %d\n", release(), revision(), datadir.Format)
 			return err
 		}}
 }

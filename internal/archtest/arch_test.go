@@ -52,7 +52,6 @@ var allowed = map[string][]string{
 	"internal/admin":     {"msgr", "wire", "internal/printable"},
 	"internal/adminc":    {"internal/admin", "clustermap", "msgr", "wire"},
 	"internal/mapfile":   {"internal/atomicfile", "clustermap", "wire"},
-	"internal/monbackup": {"internal/adminc", "internal/mapfile", "mon", "wire"},
 	"internal/logs":      {"internal/printable"},
 	"internal/printable": {},
 	"internal/blockdev":  {},
@@ -66,7 +65,6 @@ var allowed = map[string][]string{
 	"lockcert":           {}, // knows no file system, ours included
 
 	"internal/atomicfile": {},
-	"internal/node":       {"clustermap", "mon", "monc", "msgr", "wire", "osd/server/store", "internal/atomicfile", "internal/auth", "internal/blockdev", "internal/cluster", "internal/conf", "internal/adminc", "internal/metrics", "internal/monlist", "internal/netaddr", "internal/supervise"},
 	"internal/supervise":  {},
 	"internal/monlist":    {"clustermap", "internal/atomicfile", "internal/conf"},
 
@@ -77,12 +75,74 @@ var allowed = map[string][]string{
 
 	"internal/auth":         {"internal/auth/keyring", "internal/conf", "internal/atomicfile", "internal/monlist", "clustermap", "msgr", "wire"},
 	"internal/auth/keyring": {"wire"},
+
+	"internal/errtest": {},
+
+	// The assembly behind cmd/capstan, from the top down. No package outside it imports it.
+	"internal/cluster/node": {
+		"internal/cluster/connect", "internal/cluster/datadir", "clustermap", "internal/adminc",
+		"internal/atomicfile", "internal/auth", "internal/blockdev", "internal/conf",
+		"internal/metrics", "internal/monlist", "internal/netaddr", "internal/supervise", "mon",
+		"monc", "msgr", "osd/server/store", "wire",
+	},
+	"internal/cluster/dev": {
+		"internal/cluster/connect", "internal/cluster/datadir", "internal/cluster/mount",
+		"internal/cluster/proc", "clustermap", "internal/admin", "internal/auth", "internal/conf",
+		"internal/monlist", "wire",
+	},
+	"internal/cluster/demo": {
+		"internal/cluster/connect", "internal/cluster/daemon", "internal/cluster/datadir",
+		"internal/cluster/mount", "internal/conf", "msgr",
+	},
+	"internal/cluster/daemon": {
+		"internal/cluster/connect", "internal/cluster/datadir", "internal/cluster/health",
+		"internal/cluster/monbackup", "internal/cluster/report", "clustermap", "internal/admin",
+		"internal/atomicfile", "internal/auth", "internal/conf", "internal/mapfile",
+		"internal/metrics", "mds", "mds/server", "mon", "mon/server", "msgr", "osd", "osd/server",
+		"osd/server/store", "wire",
+	},
+	"internal/cluster/mount": {
+		"internal/cluster/connect", "internal/cluster/health", "internal/cluster/localmount",
+		"internal/cluster/report", "client", "clustermap", "fuse", "internal/access",
+		"internal/admin", "internal/auth", "internal/conf", "internal/metrics", "monc", "wire",
+	},
+	"internal/cluster/repair": {
+		"internal/cluster/connect", "internal/cluster/datadir", "internal/cluster/health",
+		"internal/cluster/monbackup", "internal/cluster/report", "clustermap", "fsck", "fsck/walk",
+		"internal/auth", "internal/mapfile", "mon", "mon/server", "monc", "msgr", "objecter", "osd",
+		"wire",
+	},
+	"internal/cluster/why": {
+		"internal/cluster/connect", "internal/cluster/inspect", "internal/cluster/localmount",
+		"internal/cluster/proc", "internal/cluster/report", "client", "clustermap",
+		"internal/adminc", "internal/printable", "mds", "mds/server", "objecter", "osd", "wire",
+	},
+	"internal/cluster/health": {
+		"internal/cluster/connect", "internal/cluster/localmount", "internal/cluster/report",
+		"clustermap", "internal/adminc", "internal/monlist", "internal/netaddr",
+		"internal/printable", "internal/watch", "internal/wrong", "msgr", "osd/server", "wire",
+	},
+	"internal/cluster/inspect": {
+		"internal/cluster/connect", "internal/cluster/localmount", "internal/admin",
+		"internal/adminc", "internal/printable", "mds", "osd", "wire",
+	},
+	"internal/cluster/connect": {
+		"internal/cluster/datadir", "clustermap", "internal/admin", "internal/adminc",
+		"internal/auth", "internal/conf", "internal/logs", "internal/metrics", "internal/monlist",
+		"internal/netaddr", "internal/wrong", "mon", "monc", "msgr", "wire",
+	},
+	"internal/cluster/localmount": {
+		"internal/cluster/proc", "fuse/guard", "internal/admin", "internal/printable",
+	},
+	"internal/cluster/datadir":   {"wire"},
+	"internal/cluster/proc":      {},
+	"internal/cluster/monbackup": {"internal/adminc", "internal/mapfile", "mon", "wire"},
+	"internal/cluster/report":    {"internal/metrics", "objecter"},
 }
 
-// anything: assembly, whole-cluster tests and their tools. internal/cluster is cmd's assembly
-// of daemons, shared with integration tests. storetest is a conformance test of any
+// anything: assembly, whole-cluster tests and their tools. storetest is a conformance test of any
 // osd.Store, fakerank a rank to test the client against.
-var anything = []string{"cmd/", "integration", "osd/server/store/storetest", "client/fakerank", "sim", "bench/", "internal/cluster", "explore", "locker/explore"}
+var anything = []string{"cmd/", "integration", "osd/server/store/storetest", "client/fakerank", "sim", "bench/", "explore", "locker/explore"}
 
 // cores are pure: no sockets, files, clocks or goroutines. wire may use time for
 // conversions; so may they, for time.Duration and constants (see noClock).

@@ -1,0 +1,105 @@
+package connect
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/capstan-fs/capstan/internal/monlist"
+	"github.com/capstan-fs/capstan/mon"
+	"github.com/capstan-fs/capstan/monc"
+	"github.com/capstan-fs/capstan/msgr"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// MonCommand asks the monitors' leader, in words as a person would say them: "osd", "tree".
+func (e *Env) MonCommand(ctx context.Context, words ...string) (json.RawMessage, error) {
+	m, err := e.DialMonitorsAs(ctx, NewInstance(wire.KindTool, 0))
+	if err != nil {
+		return nil, err
+	}
+	defer m.Close()
+	return MonCommand(ctx, m, words...)
+}
+
+func MonCommand(ctx context.Context, m *monc.Client, words ...string) (json.RawMessage, error) {
+	args, err := json.Marshal(words)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	r, err := m.Call(ctx, &wire.MonCommand{Args: args})
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", strings.Join(words, " "), err)
+	}
+	rep, ok := r.(*wire.MonCommandReply)
+	switch {
+	case !ok:
+		return nil, fmt.Errorf("%s: the monitors answered with %v", strings.Join(words, " "), r.WireType())
+	case rep.Text != "":
+		return nil, &mon.Refused{Errno: rep.Errno, Text: rep.Text}
+	case rep.Errno != 0:
+		return nil, fmt.Errorf("%s: %w", strings.Join(words, " "), syscall.Errno(rep.Errno))
+	}
+	return rep.JSON, nil
+}
+
+// OSDIDs lists the OSDs that the monitors know.
+func (e *Env) OSDIDs(ctx context.Context) (ids []int, err error) {
+	v, err := e.MonCommand(ctx, "osd", "df")
+	if err != nil {
+		return nil, err
+	}
+	var rows []struct{ ID int }
+	if err := json.Unmarshal(v, &rows); err != nil {
+		return nil, fmt.Errorf("osd df: %w", err)
+	}
+	for _, r := range rows {
+		ids = append(ids, r.ID)
+	}
+	return ids, nil
+}
+
+func (e *Env) Monitors() monlist.List { return monlist.List{Conf: e.Conf, Log: e.Log} }
+
+// DialMonitors opens a connection that follows the maps until it is closed.
+func (e *Env) DialMonitors(ctx context.Context) (*monc.Client, error) {
+	return e.DialMonitorsAs(ctx, NewInstance(wire.KindTool, 0))
+}
+
+// FreeOSD is the lowest number that no OSD has.
+func (e *Env) FreeOSD(ctx context.Context) (int, error) {
+	ids, err := e.OSDIDs(ctx)
+	if err != nil {
+		return 0, err
+	}
+	id := 0
+	for slices.Contains(ids, id) {
+		id++
+	}
+	return id, nil
+}
+
+// DialMonitorsAs connects a tool to the monitors.
+func (e *Env) DialMonitorsAs(ctx context.Context, self wire.Instance) (*monc.Client, error) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	m, err := monc.Dial(ctx, monc.Config{Net: e.Net, Addrs: e.Monitors().Addrs(), OnMonMap: e.Monitors().Remember,
+		Self: msgr.Peer{Instance: self, Cluster: e.Conf.Cluster}, Log: e.Log})
+	if errors.Is(err, msgr.ErrFeatures) || errors.Is(err, msgr.ErrRefused) || msgr.AuthFailed(err) {
+		return nil, err
+	}
+	if errors.Is(err, monc.ErrNoLeader) {
+		return nil, fmt.Errorf("no monitor leads: of %s less than half answer each other; start the missing ones (%w)", strings.Join(e.Conf.MonAddrs, ", "), err)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("no monitor answers at %s within 10 s: is the cluster running? (%w)", strings.Join(e.Conf.MonAddrs, ", "), err)
+	}
+	return m, nil
+}

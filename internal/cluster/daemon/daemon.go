@@ -1,0 +1,126 @@
+// Package daemon starts a monitor, OSD or MDS from the configuration, with its data directory,
+// admin socket and metrics.
+package daemon
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"runtime/debug"
+	"syscall"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/capstan-fs/capstan/internal/admin"
+	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/cluster/datadir"
+	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/internal/metrics"
+	"github.com/capstan-fs/capstan/msgr"
+)
+
+// Daemon is a running one.
+type Daemon struct {
+	Name, Role string
+	Addr       string
+	Failed     <-chan error // it ended by itself; nil: it never does
+	// Returns says whether it should begin a new life after it ended by itself with err, before
+	// Close; nil: never.
+	Returns func(ctx context.Context, err error) bool
+	close   func() error
+	dir     *datadir.Dir
+	admin   *admin.Registry
+	socket  *admin.Server
+	source  metrics.Source
+	env     *connect.Env
+}
+
+// Close stops the daemon cleanly and gives its directory up.
+func (d *Daemon) Close() error {
+	d.env.Metrics.Remove(d.Name)
+	d.socket.Close()
+	err := d.close()
+	d.dir.Close()
+	if err != nil {
+		return fmt.Errorf("stop %s: %w", d.Name, err)
+	}
+	return nil
+}
+
+// start is what the three kinds of daemon have in common: the directory and its cleanup.
+func start(ctx context.Context, e *connect.Env, dir, role, name string, run func(d *Daemon) error) (*Daemon, error) {
+	data, err := datadir.Claim(dir, e.Conf.Cluster, role, name)
+	if err != nil {
+		return nil, err
+	}
+	d := &Daemon{Name: name, Role: role, dir: data, admin: admin.NewRegistry(), env: e}
+	err = recoverDamage(dir, e.Log, func() error { return run(d) })
+	if err == nil {
+		started := time.Now()
+		d.admin.Register("status", func(json.RawMessage) (any, error) {
+			return map[string]any{"name": name, "role": role, "addr": d.Addr, "pid": os.Getpid(), "cluster": data.Meta.Cluster, "wrong": e.SeededBugs().Names(), "started": started,
+				"metrics": e.Metrics.Addr()}, nil
+		})
+		d.admin.Register("metrics", func(json.RawMessage) (any, error) { return metrics.Text(name, d.source) })
+		d.admin.Register("version", func(json.RawMessage) (any, error) { return Release, nil })
+		e.Metrics.Add(name, d.source)
+		path := e.Conf.AdminSocket
+		if path == "" {
+			path = data.File(admin.SocketName)
+		}
+		d.socket, err = admin.Serve(path, d.admin)
+	}
+	if err != nil {
+		if d.socket == nil && d.close != nil {
+			_ = d.close() // it ran, but came to nothing
+		}
+		data.Close()
+		if ctx.Err() != nil {
+			err = ctx.Err()
+		}
+		return nil, fmt.Errorf("start %s: %w", name, err)
+	}
+	return d, nil
+}
+
+// Release is what daemons report to `capstan versions`. The program sets it at start-up.
+var Release = "unknown"
+
+// recoverDamage runs a start that reads what may be damaged: what panics over it, or touches a page
+// of a file that is not there, is an error that names the directory.
+func recoverDamage(dir string, log zerolog.Logger, run func() error) (err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		if p := recover(); p != nil {
+			log.Error().Str("dir", dir).Bytes("stack", debug.Stack()).Msgf("start: %v", p)
+			err = fmt.Errorf("what is in %s is damaged: %v", dir, p)
+		}
+	}()
+	return run()
+}
+
+// explainStartError says what to do about an error of a daemon's start.
+func explainStartError(name, addr, setting string, err error) error {
+	var op *net.OpError
+	listening := errors.As(err, &op) && op.Op == "listen"
+	if listening && op.Addr != nil {
+		addr = op.Addr.String()
+	}
+	switch {
+	case addr != "" && conf.CheckAddr(addr) != nil:
+		return fmt.Errorf("%s: %w", name, conf.CheckAddr(addr))
+	case errors.Is(err, syscall.EADDRINUSE):
+		return fmt.Errorf("%s: the address %s is in use by another process: stop that one (`ss -ltnp` shows it), or choose another %s", name, addr, setting)
+	case errors.Is(err, syscall.EADDRNOTAVAIL):
+		return fmt.Errorf("%s: %s is no address of this machine: correct %s", name, addr, setting)
+	case listening && errors.Is(err, syscall.EACCES):
+		return fmt.Errorf("%s: this user may not listen on %s: choose a port above 1023 in %s", name, addr, setting)
+	case errors.Is(err, msgr.ErrOtherCluster):
+		return fmt.Errorf("%w: correct mon_addrs or cluster in the configuration", err)
+	}
+	return err
+}

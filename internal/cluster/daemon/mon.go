@@ -1,0 +1,134 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/atomicfile"
+	"github.com/capstan-fs/capstan/internal/auth"
+	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/cluster/datadir"
+	"github.com/capstan-fs/capstan/internal/cluster/monbackup"
+	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/mon"
+	monserver "github.com/capstan-fs/capstan/mon/server"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// joinedFile, in the directory of a monitor that was added, lists the monitors at its first start.
+const joinedFile = "joined.json"
+
+// quorum returns the monitors that `name` starts with and its own address. Without monitors, an
+// empty store creates a cluster, and a used one knows its peers by itself.
+func quorum(ctx context.Context, e *connect.Env, name string, dir *datadir.Dir) (mons []clustermap.MonInfo, addr string, err error) {
+	c := e.Conf
+	_, err = os.Stat(dir.File("store/raft.db"))
+	empty := errors.Is(err, fs.ErrNotExist)
+	configured := &clustermap.MonMap{}
+	for i := range min(len(c.MonAddrs), len(c.MonRaftAddrs)) {
+		configured.Mons = append(configured.Mons, clustermap.MonInfo{Name: conf.MonName(i), Addr: c.MonAddrs[i], RaftAddr: c.MonRaftAddrs[i]})
+	}
+	_, listed := configured.ByName(name)
+	learned := &clustermap.MonMap{Mons: e.Monitors().Learned()}
+
+	switch joined, err := os.ReadFile(dir.File(joinedFile)); {
+	case err == nil:
+		if err := json.Unmarshal(joined, &mons); err != nil {
+			return nil, "", fmt.Errorf("%s: %w", dir.File(joinedFile), err)
+		}
+	case !errors.Is(err, fs.ErrNotExist):
+		return nil, "", err
+	case listed && len(c.MonAddrs) > 1 && (!empty || !e.JoinOnly):
+		mons = configured.Mons
+	case empty && (e.JoinOnly || len(c.MonAddrs) > 1 || len(learned.Mons) > 1):
+		if mons, err = monitorsToJoin(ctx, e, name, dir); err != nil {
+			return nil, "", err
+		}
+	case len(c.MonAddrs) == 0:
+		return nil, cmp.Or(c.MonListen, "127.0.0.1:0"), nil
+	default:
+		return nil, cmp.Or(c.MonListen, c.MonAddrs[0]), nil
+	}
+	self, _ := (&clustermap.MonMap{Mons: mons}).ByName(name)
+	return mons, self.Addr, nil
+}
+
+// monitorsToJoin asks the running cluster, and saves the answer for starts without a quorum.
+func monitorsToJoin(ctx context.Context, e *connect.Env, name string, dir *datadir.Dir) ([]clustermap.MonInfo, error) {
+	m, err := e.DialMonitors(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("mon.%s can only join a running cluster (a new cluster's monitors are a, b, c of mon_addrs and mon_raft_addrs): %w", name, err)
+	}
+	defer m.Close()
+	current := m.MonMap()
+	if _, ok := current.ByName(name); !ok {
+		return nil, fmt.Errorf("there is no mon.%s: add it with `capstan mon add %[1]s HOST`", name)
+	}
+	if len(current.Mons) == 1 {
+		return nil, fmt.Errorf("mon.%s is already running at %s", name, current.Mons[0].Addr)
+	}
+	b, err := json.Marshal(current.Mons)
+	if err != nil {
+		return nil, err
+	}
+	return current.Mons, atomicfile.Write(dir.File(joinedFile), b, 0o644)
+}
+
+// StartMon starts monitor `name` on its directory, listening where the configuration says
+// unless listen is given; an empty directory makes the cluster, or joins it.
+func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*Daemon, error) {
+	return start(ctx, e, dir, "mon", "mon."+name, func(d *Daemon) error {
+		mons, at, err := quorum(ctx, e, name, d.dir)
+		if err != nil {
+			return err
+		}
+		if listen == "" {
+			listen = at
+		}
+		if err := checkMonStore(d.dir, len(mons) > 1 || len(e.Conf.MonAddrs) > 1); err != nil {
+			return err
+		}
+		settings := mon.Defaults()
+		// Peers' reports count as soon as the setting says; for silence alone an OSD, which speaks
+		// once a second, may miss two words.
+		settings.OSDSilence = int64(max(e.Conf.DownGrace, 3*time.Second))
+		settings.MDSLease = int64(e.Conf.RankLease())
+		settings.DropGrace, settings.OutAfter, settings.BalanceWait = int64(e.Conf.DropGrace), int64(e.Conf.OutAfter), int64(e.Conf.BalanceEvery)
+		run, err := monserver.Start(ctx, monserver.Config{
+			Admin: d.admin,
+			Net:   e.Net, Dir: d.dir.File("store"), Name: name, Addr: listen, Cluster: e.Conf.Cluster, Mons: mons, RaftTimeout: e.Conf.MonElection,
+			Instance: connect.NewInstance(wire.KindMon, 0), Size: e.Conf.PoolSize, MinSize: e.Conf.MinSize(),
+			MetaPGs: uint32(e.Conf.PGNumMeta), DataPGs: uint32(e.Conf.PGNumData),
+			KeySeed: filepath.Join(dir, "..", auth.SeedFile), CertLifetime: e.Conf.AuthCertLifetime,
+			Settings: settings, LevelRaised: d.dir.RequireNewestFormat, Log: e.Log.With().Str("daemon", "mon."+name).Logger(),
+		})
+		if err != nil {
+			return explainStartError("mon."+name, listen, "mon_listen", err)
+		}
+		d.Addr, d.close, d.Failed = run.Addr(), run.Close, run.Failed()
+		d.admin.Register("maps", func(json.RawMessage) (any, error) {
+			s := run.State()
+			return map[string]any{"leading": run.Leading(), "osd": s.OSD.Epoch, "fs": s.FS.Epoch}, nil
+		})
+		d.admin.Register("quorum", func(json.RawMessage) (any, error) {
+			return map[string]any{"member": run.Member(), "leader": run.Leader(), "members": run.Quorum()}, nil
+		})
+		d.admin.Register("raft", func(json.RawMessage) (any, error) { return run.RaftState(), nil })
+		d.admin.Register("backup", func(json.RawMessage) (any, error) {
+			return monbackup.Snapshot{Index: run.RaftState().Applied, State: run.State().Encode()}, nil
+		})
+		d.source = monMetrics(run)
+		if err := run.WaitQuorum(ctx); err != nil {
+			return err
+		}
+		return datadir.MarkServed(d.dir)
+	})
+}

@@ -1,0 +1,41 @@
+package dev
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/internal/errtest"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+func TestDevDirectoryMessages(t *testing.T) {
+	_, err := Open(t.TempDir())
+	errtest.Contains(t, err, "holds no cluster", "capstan dev up")
+	var over conf.Overrides
+	d, err := create(filepath.Join(t.TempDir(), "d"), &over)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d, err = Open(d.Dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.MkdirAll(filepath.Dir(d.runPath("x")), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	rows := d.Status()
+	if len(rows) != 5 || rows[0].Name != "mds.a" || rows[4] != (DaemonStatus{Name: "osd.2", Role: "osd", State: "down"}) {
+		t.Errorf("%+v", rows)
+	}
+	if err := d.Down(); err != nil {
+		t.Errorf("down of what is down: %v", err)
+	}
+	d.Conf.Cluster = wire.UUID{9}
+	if err := d.Conf.Save(d.ConfPath()); err != nil {
+		t.Fatal(err)
+	}
+	_, err = Open(d.Dir)
+	errtest.Contains(t, err, d.ConfPath(), "restore one of the two")
+}

@@ -1,0 +1,118 @@
+package health
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/capstan-fs/capstan/internal/adminc"
+	"github.com/capstan-fs/capstan/internal/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/cluster/report"
+	"github.com/capstan-fs/capstan/internal/watch"
+	osdserver "github.com/capstan-fs/capstan/osd/server"
+)
+
+// daemonHealth asks daemons and local mounts what the maps do not say.
+func daemonHealth(ctx context.Context, c *adminc.Client, cluster string) []Warning {
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	out := []Warning{}
+	add := func(w Warning) {
+		mu.Lock()
+		out = append(out, w)
+		mu.Unlock()
+	}
+	ask := func(path, cmd string, into any) error {
+		if filepath.IsAbs(path) { // a mount's socket; else the name of a daemon
+			return localmount.Ask(ctx, path, cmd, into)
+		}
+		return c.Ask(ctx, path, cmd, into)
+	}
+	slow := func(name, path string) (answers bool) {
+		var r watch.Report
+		var st struct{ Started time.Time }
+		if ask(path, "slow", &r) != nil || ask(path, "status", &st) != nil {
+			return false
+		}
+		if n, o := recentSlowOps(r.Ops, st.Started, time.Now()); n > 0 {
+			add(warn("SLOW_OPS", name, fmt.Sprintf("`capstan daemon %s slow` names the stages", name), "slow operations in the last minute: %d; the newest took %.1f s: %s, %s: %s", n, o.Ms/1000, o.What, o.Stage, o.Owner))
+		}
+		return true
+	}
+	for _, name := range c.Names("") {
+		wg.Go(func() {
+			switch {
+			case strings.HasPrefix(name, "osd.") && slow(name, name):
+				var st osdserver.StoreState
+				if ask(name, "store", &st) == nil && st.HostFull {
+					add(warn("OSD_HOST_FULL", name, fmt.Sprintf("make room in the file system of %s, or delete files of Capstan", st.Dir), "writes of %s wait: the file system of %s has no room", name, st.Dir))
+				}
+			case strings.HasPrefix(name, "mds.") && slow(name, name):
+				rankHealth(ask, name, name, add)
+			}
+		})
+	}
+	wg.Go(func() {
+		for _, m := range localmount.OfCluster(ctx, cluster) {
+			slow(m.Point, localmount.ControlSocket(m.Dev))
+		}
+	})
+	wg.Wait()
+	slices.SortFunc(out, func(a, b Warning) int { return strings.Compare(a.Code+a.Subject, b.Code+b.Subject) })
+	return out
+}
+
+// warmUp is how long a daemon or mount may be slow after its start: it waits for others that start as well.
+const warmUp = 5 * time.Second
+
+// recentSlowOps counts the slow operations of the last minute that began when their daemon had warmed up, and
+// picks the newest.
+func recentSlowOps(ops []watch.Slow, started, now time.Time) (n int, newest watch.Slow) {
+	for _, o := range ops { // the newest first
+		began := o.At.Add(-time.Duration(o.Ms * float64(time.Millisecond)))
+		if now.Sub(o.At) >= time.Minute || began.Before(started.Add(warmUp)) {
+			continue
+		}
+		if n++; n == 1 {
+			newest = o
+		}
+	}
+	return n, newest
+}
+
+func rankHealth(ask func(path, cmd string, into any) error, name, path string, add func(Warning)) {
+	var w struct {
+		Waits []struct {
+			Kind, What string
+			For        []string
+			SinceMs    int64 `json:"since_ms"`
+		}
+	}
+	if ask(path, "why", &w) == nil {
+		for _, x := range w.Waits {
+			if x.Kind == "request" && x.SinceMs > 5000 {
+				add(warn("WAITING", name, "", "%s has waited for %s: %s", x.What, report.Millis(x.SinceMs), strings.Join(x.For, "; ")))
+			}
+		}
+	}
+	var causes []string
+	if ask(path, "throttle", &causes) == nil && len(causes) > 0 {
+		add(warn("RANK_THROTTLED", name, "", "%s", strings.Join(causes, "; ")))
+	}
+	var sessions []struct {
+		Host, State string
+		PID         int
+		Renewed     int64 `json:"renewed_seconds_ago"`
+	}
+	if ask(path, "sessions", &sessions) == nil {
+		for _, s := range sessions {
+			if s.State == "stale" || s.State == "evicting" {
+				add(warn("CLIENT_SILENT", s.Host, "", "%s (pid %d) is %s: not heard of for %d s", s.Host, s.PID, s.State, s.Renewed))
+			}
+		}
+	}
+}

@@ -1,0 +1,61 @@
+// Package health implements `capstan status` and `capstan health`. Start at the table in codes.go.
+package health
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/printable"
+)
+
+// Warning is something that is wrong with a cluster, and the command that helps.
+type Warning struct {
+	Code     string `json:"code"`     // of HealthCodes
+	Severity string `json:"severity"` // warn: it goes on; error: somebody waits, or data is at risk
+	Subject  string `json:"subject"`  // osd.1, rank 0, mon.b, cluster
+	What     string `json:"what"`     // the cause, in a sentence
+	Do       string `json:"do"`       // what helps
+}
+
+// Report is what `capstan health` shows.
+type Report struct {
+	Status   string    `json:"status"` // ok, warn, error
+	Warnings []Warning `json:"warnings"`
+}
+
+// Exit is the status to end with, as monitoring plugins do: 0 ok, 1 warn, 2 error.
+func (h *Report) Exit() int {
+	return slices.Index([]string{"ok", sevWarn, sevError}, h.Status)
+}
+
+// Check asks the monitors, the daemons, and the mounts of this machine. Dir is as for Admin.
+func Check(ctx context.Context, e *connect.Env, dir string) (*Report, error) {
+	s, err := FetchStatus(ctx, e)
+	if err != nil {
+		return nil, err
+	}
+	return healthOf(append(s.Warnings, daemonHealth(ctx, e.Admin(ctx, dir), s.Cluster)...)), nil
+}
+
+func healthOf(list []Warning) *Report {
+	h := &Report{Status: "ok", Warnings: list}
+	for _, w := range list {
+		if h.Status != sevError {
+			h.Status = w.Severity
+		}
+	}
+	return h
+}
+
+// Text is the health for people.
+func (h *Report) Text() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s\n", h.Status)
+	for _, w := range h.Warnings {
+		printable.Fprintf(&b, "%-5s %-15s %s: %s\n      → %s\n", w.Severity, w.Code, w.Subject, w.What, w.Do)
+	}
+	return b.String()
+}

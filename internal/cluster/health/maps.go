@@ -1,0 +1,103 @@
+package health
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// warnings lists what is wrong by the maps, the worst first.
+func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus) []Warning {
+	out := []Warning{}
+	add := func(code, subject, do, format string, a ...any) {
+		out = append(out, warn(code, subject, do, format, a...))
+	}
+	if om.Full {
+		add("OSD_FULL", fullest(om), "", "%s is full: nothing can be written until something is deleted", fullest(om))
+	}
+	if len(fm.Ranks) == 0 {
+		add("RANK_NONE", "rank 0", "", "no rank")
+	}
+	for _, r := range slices.Sorted(maps.Keys(fm.Ranks)) {
+		subject := fmt.Sprintf("rank %d", r)
+		in := fm.Ranks[r]
+		if !fm.Wanted(r) {
+			continue // it has stopped, as it should
+		}
+		if in.State == clustermap.RankStopping && uint32(r) >= fm.MaxRanks {
+			continue // … or is about to
+		}
+		switch in.State {
+		case clustermap.RankActive:
+			if uint32(r) >= fm.MaxRanks {
+				add("RANK_SURPLUS", subject, "", "rank %d is to stop, and still owns directories: it hands them over", r)
+			}
+		case clustermap.RankDamaged:
+			add("RANK_DAMAGED", subject, fmt.Sprintf("the log of the metadata daemon names the object; restore it, then `capstan fs repaired %d` and start the daemon", r), "rank %d is damaged: it found an object that it cannot read, and stopped", r)
+		case clustermap.RankFailed, clustermap.RankStopped:
+			add("RANK_FAILED", subject, "", "rank %d is %v: no daemon holds it", r, in.State)
+		case clustermap.RankNone:
+			if r > 0 {
+				add("RANK_FAILED", subject, fmt.Sprintf("start a metadata daemon (`capstan dev up --dir D --ranks %d` or `capstan mds`), or ask for fewer ranks: `capstan fs set ranks %d`", fm.MaxRanks, r),
+					"rank %d was never held: no daemon is free for it", r)
+				break
+			}
+			fallthrough
+		default:
+			add("RANK_RECOVERING", subject, "", "rank %d is %v", r, in.State)
+		}
+	}
+	for _, id := range om.OSDIDs() {
+		o := om.OSDs[id]
+		if o.Up {
+			continue
+		}
+		gone := fmt.Sprintf("`capstan osd out %d` when it will not come back", id)
+		if (!o.In || o.Reweight == 0) && !needed(om, id) {
+			gone = fmt.Sprintf("no PG needs it: `capstan osd rm %d` when it will not come back", id)
+		}
+		add("OSD_DOWN", fmt.Sprintf("osd.%d", id), fmt.Sprintf("start it (`capstan server`, `capstan dev up --dir D` or `capstan osd --id %d`); its log says why it ended; %s", id, gone), "osd.%d is down", id)
+	}
+	for _, pg := range om.PGIDs() {
+		if cfg := om.PGs[pg]; om.Lost(cfg) {
+			mb := cfg.InSync[0]
+			add("PG_LOST", fmt.Sprintf("pg %v", pg), fmt.Sprintf("bring that disk back; else `capstan pg copies %v` shows who has an older copy, and `capstan pg revive %v osd.N` goes on with it", pg, pg),
+				"pg %v is lost: its last member was osd.%d with store %v, which is gone", pg, mb.ID, mb.UUID)
+		}
+	}
+	if pgs.Stuck > 0 {
+		add("PG_STUCK", "cluster", "", "%d of %d PGs stuck: reads or writes of their objects wait", pgs.Stuck, pgs.Total)
+	}
+	if n := pgs.Total - pgs.Clean - pgs.Stuck; n > 0 {
+		add("PG_DEGRADED", "cluster", "", "%d of %d PGs with too few replicas", n, pgs.Total)
+	}
+	if om.NearFull && !om.Full {
+		add("OSD_NEARFULL", fullest(om), "", "%s is nearly full", fullest(om))
+	}
+	return out
+}
+
+// needed reports whether any PG names the OSD.
+func needed(om *clustermap.OSDMap, id wire.OSDID) bool {
+	is := func(m clustermap.Member) bool { return m.ID == id }
+	for _, pg := range om.PGs {
+		if slices.ContainsFunc(pg.InSync, is) || slices.ContainsFunc(pg.Learners, is) {
+			return true
+		}
+	}
+	return false
+}
+
+// fullest names the OSD that has the least room, for its size.
+func fullest(om *clustermap.OSDMap) string {
+	name, most := "an OSD", -1.0
+	for _, id := range om.OSDIDs() {
+		if o := om.OSDs[id]; o.Up && o.Total > 0 && float64(o.Used)/float64(o.Total) > most {
+			name, most = fmt.Sprintf("osd.%d", id), float64(o.Used)/float64(o.Total)
+		}
+	}
+	return name
+}

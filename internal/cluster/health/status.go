@@ -1,0 +1,223 @@
+package health
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sort"
+	"strings"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/wrong"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Status is what `capstan status` shows: the monitors' view.
+type Status struct {
+	Cluster  string       `json:"cluster"`
+	Health   string       `json:"health"` // ok, or what is wrong
+	Warnings []Warning    `json:"warnings"`
+	OSDEpoch wire.Epoch   `json:"osd_epoch"`
+	FSEpoch  wire.Epoch   `json:"fs_epoch"`
+	Mons     []MonStatus  `json:"mons"`
+	OSDs     []OSDStatus  `json:"osds"`
+	Ranks    []RankStatus `json:"ranks"`
+	Standbys []string     `json:"standbys"` // metadata daemons that wait for a rank
+	PGs      PGStatus     `json:"pgs"`
+	Fenced   int          `json:"fenced"` // instances in the blocklist
+
+	Recovery *Recovery `json:"recovery,omitempty"` // nil: nothing is being filled
+	Growing  []Growing `json:"growing,omitempty"`
+	Gone     uint64    `json:"gone,omitempty"` // copies of objects of removed pools that OSDs have yet to delete
+	Here     []string  `json:"here"`           // MountsHere, for who adds it
+}
+
+// Growing is a pool whose PGs are split in steps.
+type Growing struct {
+	Pool   string `json:"pool"`
+	PGNum  uint32 `json:"pg_num"`
+	Target uint32 `json:"pg_num_target"`
+}
+
+// OSDStatus is one OSD.
+type OSDStatus struct {
+	Name  string `json:"name"`
+	Up    bool   `json:"up"`
+	In    bool   `json:"in"`
+	Addr  string `json:"addr"`
+	Total uint64 `json:"total"`
+	Used  uint64 `json:"used"`
+}
+
+// RankStatus is one rank.
+type RankStatus struct {
+	Rank  int    `json:"rank"`
+	Name  string `json:"name"`
+	State string `json:"state"`
+	Addr  string `json:"addr"`
+}
+
+// PGStatus counts placement groups. Clean: as many in-sync members as replicas are wanted.
+// Stuck: no primary, or fewer members than writes need. Filling: an OSD is being filled, for one that
+// is missing or because data moves, so any of them may be.
+type PGStatus struct {
+	Total   int `json:"total"`
+	Clean   int `json:"clean"`
+	Stuck   int `json:"stuck"`
+	Filling int `json:"filling"`
+}
+
+// FetchStatus asks the monitors.
+func FetchStatus(ctx context.Context, e *connect.Env) (*Status, error) {
+	m, err := e.DialMonitorsAs(ctx, connect.NewInstance(wire.KindTool, 0))
+	if err != nil {
+		return nil, err
+	}
+	defer m.Close()
+	s := StatusOf(m.OSDMap(), m.FSMap())
+	s.addSeededBugs(e.SeededBugs())
+	dump, err := connect.MonCommand(ctx, m, "pg", "dump")
+	if err != nil {
+		return nil, err
+	}
+	if err := s.addDamaged(dump); err != nil {
+		return nil, err
+	}
+	if dump, err = connect.MonCommand(ctx, m, "osd", "df"); err != nil {
+		return nil, err
+	}
+	if err := s.addPendingDeletes(dump); err != nil {
+		return nil, err
+	}
+	s.addMons(askMons(ctx, e, m.MonMap()))
+	for _, w := range setupWarnings(m.OSDMap(), m.FSMap(), m.MonMap(), e.Conf.Secure()) {
+		s.warn(w)
+	}
+	if s.PGs.Filling > 0 {
+		if err := addRecovery(ctx, e, s); err != nil {
+			return nil, err
+		}
+	}
+	return s, nil
+}
+
+// addDamaged warns of objects of which primaries say that no copy is good.
+func (s *Status) addDamaged(dump json.RawMessage) error {
+	var rows []struct {
+		PG     string
+		Broken uint64
+		Names  []string `json:"broken_names"`
+	}
+	if err := json.Unmarshal(dump, &rows); err != nil {
+		return err
+	}
+	for _, r := range rows {
+		if r.Broken == 0 {
+			continue
+		}
+		w := warn("OBJECT_DAMAGED", "pg "+r.PG, fmt.Sprintf("`capstan pg query %s` names the objects; start an OSD that may have a good copy; else write the damaged part anew or remove the file, then `capstan pg deep-scrub %s`", r.PG, r.PG),
+			"pg %s: no good copy of %d objects: %s", r.PG, r.Broken, strings.Join(r.Names, ", "))
+		s.Warnings = append([]Warning{w}, s.Warnings...)
+		if s.Health == "ok" {
+			s.Health = w.What
+		} else {
+			s.Health = w.What + ", " + s.Health
+		}
+	}
+	return nil
+}
+
+// addPendingDeletes sums up what is left of removed pools on OSDs that are up.
+func (s *Status) addPendingDeletes(df json.RawMessage) error {
+	var rows []struct {
+		Up   bool
+		Gone uint64
+	}
+	if err := json.Unmarshal(df, &rows); err != nil {
+		return err
+	}
+	for _, r := range rows {
+		if r.Up {
+			s.Gone += r.Gone
+		}
+	}
+	return nil
+}
+
+func StatusOf(om *clustermap.OSDMap, fm *clustermap.FSMap) *Status {
+	s := &Status{Cluster: om.Cluster.String(), OSDEpoch: om.Epoch, FSEpoch: fm.Epoch, Fenced: len(om.Blocklist),
+		Here: []string{}, Mons: []MonStatus{}, OSDs: []OSDStatus{}, Ranks: []RankStatus{}, Standbys: []string{}}
+	for _, o := range om.OSDs {
+		s.OSDs = append(s.OSDs, OSDStatus{Name: fmt.Sprintf("osd.%d", o.ID), Up: o.Up, In: o.In, Addr: o.Addr, Total: o.Total, Used: o.Used})
+	}
+	sort.Slice(s.OSDs, func(i, j int) bool { return s.OSDs[i].Name < s.OSDs[j].Name })
+	for r, info := range fm.Ranks {
+		if !fm.Wanted(r) {
+			continue
+		}
+		name := ""
+		if info.Daemon.Name != "" {
+			name = "mds." + strings.TrimPrefix(info.Daemon.Name, "mds.")
+		}
+		s.Ranks = append(s.Ranks, RankStatus{Rank: int(r), Name: name, State: info.State.String(), Addr: info.Daemon.Addr})
+	}
+	sort.Slice(s.Ranks, func(i, j int) bool { return s.Ranks[i].Rank < s.Ranks[j].Rank })
+	for _, d := range fm.Standbys {
+		s.Standbys = append(s.Standbys, "mds."+strings.TrimPrefix(d.Name, "mds."))
+	}
+	sort.Strings(s.Standbys)
+	for _, p := range om.Pools {
+		if p.Grows() {
+			s.Growing = append(s.Growing, Growing{p.Name, p.PGNum, p.PGTarget})
+		}
+	}
+	sort.Slice(s.Growing, func(i, j int) bool { return s.Growing[i].Pool < s.Growing[j].Pool })
+	s.PGs = CountPGs(om)
+	s.Warnings = warnings(om, fm, s.PGs)
+	s.Health = "ok"
+	if len(s.Warnings) > 0 {
+		var wrong []string
+		for _, w := range s.Warnings {
+			wrong = append(wrong, w.What)
+		}
+		s.Health = strings.Join(wrong, ", ")
+	}
+	return s
+}
+
+func CountPGs(om *clustermap.OSDMap) (n PGStatus) {
+	for id, pg := range om.PGs {
+		pool := om.Pools[id.Pool]
+		n.Total++
+		if len(pg.Learners) > 0 {
+			n.Filling++
+		}
+		up := 0
+		for _, m := range pg.InSync {
+			if om.OSDs[m.ID].Up {
+				up++
+			}
+		}
+		if pg.Primary == wire.NoOSD || up < pool.MinSize {
+			n.Stuck++
+		} else if len(pg.InSync) >= pool.Size && !slices.ContainsFunc(pg.InSync, func(m clustermap.Member) bool { return !om.OSDs[m.ID].Up }) {
+			n.Clean++
+		}
+	}
+	return n
+}
+
+func (s *Status) addSeededBugs(bugs wrong.Set) {
+	if bugs == 0 {
+		return
+	}
+	w := warn("WRONG", "cluster", "", "seeded bugs are on: %v", bugs)
+	s.Warnings = append([]Warning{w}, s.Warnings...)
+	if s.Health == "ok" {
+		s.Health = w.What
+	} else {
+		s.Health = w.What + ", " + s.Health
+	}
+}

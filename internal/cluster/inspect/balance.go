@@ -1,0 +1,28 @@
+package inspect
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/capstan-fs/capstan/internal/adminc"
+	"github.com/capstan-fs/capstan/internal/printable"
+	"github.com/capstan-fs/capstan/mds"
+)
+
+// Balance asks rank 0 what ranks have to do and what is done about it.
+func Balance(ctx context.Context, c *adminc.Client) (*mds.BalanceState, error) {
+	answers, _, err := adminc.SurveyRanks[mds.BalanceState](ctx, c, 0, "balance")
+	if err != nil {
+		return nil, err
+	}
+	return &answers[0].Value, nil
+}
+
+// BalanceLine is the balancer in a line, for `capstan status`.
+func BalanceLine(s *mds.BalanceState) string {
+	on := "off"
+	if s.On {
+		on = "on"
+	}
+	return fmt.Sprintf("balance  %s, moves so far: %d; %s", on, s.Counts.Moves, printable.Escape(s.Said))
+}

@@ -1,0 +1,154 @@
+package localmount
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/fuse/guard"
+)
+
+// CheckMountpoint says in plain words why dir cannot be mounted on. A mount there that does not
+// answer cannot hang it; one whose process is gone is in nobody's way: Mount takes it away.
+func CheckMountpoint(dir string) error {
+	if m, err := At(dir); err == nil && m != nil {
+		switch m.probe() {
+		case mountDead:
+			return nil
+		case mountUnresponsive:
+			return fmt.Errorf("mountpoint %s holds a mount that does not answer: `capstan umount --force %s` gives it up", dir, dir)
+		}
+		return fmt.Errorf("mountpoint %s is busy: %s is mounted there already (capstan umount %s)", dir, m.Type, dir)
+	}
+	fi, err := os.Stat(dir)
+	switch {
+	case errors.Is(err, os.ErrNotExist):
+		return fmt.Errorf("mountpoint %s does not exist: make it first (mkdir -p %s)", dir, dir)
+	case err != nil:
+		return fmt.Errorf("mountpoint %s: %w", dir, err)
+	case !fi.IsDir():
+		return fmt.Errorf("mountpoint %s is no directory", dir)
+	}
+	return nil
+}
+
+type mountState int
+
+const (
+	mountAlive        mountState = iota // or it is none of ours
+	mountDead                           // its process is gone
+	mountUnresponsive                   // nobody answers for it, for now or for ever
+)
+
+// probeTimeout is how long a mount may take to open its root before it counts as silent.
+const probeTimeout = 5 * time.Second
+
+// probe finds out how one of our mounts is. The kernel may still know the root's attributes, so that
+// stat succeeds; a directory that is opened asks.
+func (m *Info) probe() mountState {
+	if !m.isCapstan() {
+		return mountAlive
+	}
+	said := make(chan error, 1)
+	go func() { // it may hang; it does not keep this process from ending
+		f, err := os.Open(m.Point)
+		if err == nil {
+			f.Close()
+		}
+		said <- err
+	}()
+	select {
+	case err := <-said:
+		if errors.Is(err, unix.ENOTCONN) || errors.Is(err, unix.ECONNABORTED) {
+			return mountDead
+		}
+		return mountAlive
+	case <-time.After(probeTimeout):
+		return mountUnresponsive
+	}
+}
+
+// ClearDead detaches a mount at dir whose process is gone, and leaves any other alone.
+func ClearDead(dir string) (cleared bool, err error) {
+	m, err := At(dir)
+	if err != nil || m == nil || m.probe() != mountDead {
+		return false, err
+	}
+	return true, Unmount(dir, Lazy)
+}
+
+// CheckFUSE says what this machine lacks for a mount.
+func CheckFUSE() error {
+	if _, err := os.Stat("/dev/fuse"); err != nil {
+		return errors.New("/dev/fuse is missing: load the kernel's fuse module (modprobe fuse), or run the container with --device /dev/fuse --cap-add SYS_ADMIN")
+	}
+	if os.Geteuid() == 0 {
+		return nil
+	}
+	if _, err := exec.LookPath("fusermount3"); err != nil {
+		return errors.New("only root can mount by itself, and fusermount3 is not there: install the package fuse3, or run as root")
+	}
+	return nil
+}
+
+// UnmountMode a mount is taken away.
+type UnmountMode int
+
+const (
+	Normal UnmountMode = iota // refused while it is busy
+	Lazy                      // at once; it ends when the last open file is closed
+	Force                     // at once, and who waits for an answer of it gets an error: also when its process hangs
+)
+
+// Unmount takes the mount at dir away. It asks the mount nothing.
+func Unmount(dir string, how UnmountMode) error {
+	m, err := At(dir)
+	if err != nil {
+		return err
+	}
+	if m == nil {
+		return fmt.Errorf("%s: nothing is mounted there", dir)
+	}
+	if !strings.HasPrefix(m.Type, "fuse") {
+		return fmt.Errorf("%s: a %s is mounted there, no Capstan volume", dir, m.Type)
+	}
+	if how == Force {
+		if err := guard.Abort(m.Point); err != nil {
+			return fmt.Errorf("umount --force %s: %w", dir, err)
+		}
+	}
+	if os.Geteuid() == 0 {
+		flags := unix.UMOUNT_NOFOLLOW
+		if how != Normal {
+			flags |= unix.MNT_DETACH
+		}
+		err := unix.Unmount(m.Point, flags)
+		if errors.Is(err, unix.EBUSY) {
+			return busyError(dir, m.Point)
+		}
+		if err != nil {
+			return fmt.Errorf("umount %s: %w", dir, err)
+		}
+		return nil
+	}
+	args := []string{"-u"}
+	if how != Normal {
+		args = append(args, "-z")
+	}
+	if out, err := exec.Command("fusermount3", append(args, m.Point)...).CombinedOutput(); err != nil {
+		if strings.Contains(strings.ToLower(string(out)), "busy") {
+			return busyError(dir, m.Point)
+		}
+		return fmt.Errorf("umount %s: %s", dir, strings.TrimSpace(string(out)+" ("+err.Error()+")"))
+	}
+	return nil
+}
+
+func busyError(dir, point string) error {
+	return fmt.Errorf("%s is busy%s: close what uses it, or detach it now with capstan umount --lazy %s", dir, UsedBy(point), dir)
+}

@@ -1,0 +1,87 @@
+// Package localmount finds, queries and unmounts this host's mounts from outside their processes.
+// Any of them may be dead or hung.
+package localmount
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// Containing finds our mount that path lies on, by name only: no file system is asked.
+func Containing(path string) (*Info, error) {
+	abs, err := filepath.Abs(path)
+	if err != nil {
+		return nil, err
+	}
+	all, err := List()
+	if err != nil {
+		return nil, err
+	}
+	var best *Info
+	for i := range all {
+		m := &all[i]
+		if (abs == m.Point || m.Point == "/" || strings.HasPrefix(abs, m.Point+"/")) && (best == nil || len(m.Point) >= len(best.Point)) {
+			best = m
+		}
+	}
+	if best == nil || !best.isCapstan() {
+		return nil, fmt.Errorf("%s lies on no Capstan mount (symbolic links to one are not followed)", path)
+	}
+	return best, nil
+}
+
+func (m *Info) isCapstan() bool { return m.Type == "fuse.capstan" }
+
+// Info is one line of /proc/self/mountinfo.
+type Info struct {
+	Point, Type, Source string
+	Dev                 string // major:minor of st_dev
+}
+
+// List lists what is mounted in our name space.
+func List() ([]Info, error) {
+	b, err := os.ReadFile("/proc/self/mountinfo")
+	if err != nil {
+		return nil, err
+	}
+	var out []Info
+	for line := range strings.Lines(string(b)) {
+		// 36 35 98:0 /root /point options … - type source super-options
+		left, right, ok := strings.Cut(strings.TrimSpace(line), " - ")
+		l, r := strings.Fields(left), strings.Fields(right)
+		if ok && len(l) >= 5 && len(r) >= 2 {
+			out = append(out, Info{Point: unescape(l[4]), Type: r[0], Source: unescape(r[1]), Dev: l[2]})
+		}
+	}
+	return out, nil
+}
+
+// unescape undoes the octal escapes of blanks in mountinfo.
+func unescape(s string) string {
+	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(s)
+}
+
+// At finds the top mount at exactly dir.
+func At(dir string) (*Info, error) {
+	abs, err := filepath.Abs(dir)
+	if err != nil {
+		return nil, err
+	}
+	// The directory itself cannot be resolved when its mount is dead; its parent can.
+	if parent, err := filepath.EvalSymlinks(filepath.Dir(abs)); err == nil {
+		abs = filepath.Join(parent, filepath.Base(abs))
+	}
+	all, err := List()
+	if err != nil {
+		return nil, err
+	}
+	var found *Info
+	for i := range all {
+		if all[i].Point == abs {
+			found = &all[i]
+		}
+	}
+	return found, nil
+}

@@ -1,0 +1,158 @@
+// Package mount serves a mount in this process: the client, the FUSE server, the control socket and
+// metrics.
+package mount
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync/atomic"
+
+	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/fuse"
+	"github.com/capstan-fs/capstan/internal/access"
+	"github.com/capstan-fs/capstan/internal/admin"
+	"github.com/capstan-fs/capstan/internal/auth"
+	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/cluster/health"
+	"github.com/capstan-fs/capstan/internal/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/monc"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Mounted is a mount served by this process.
+type Mounted struct {
+	Point  string
+	Done   <-chan struct{} // unmounted, by us or by somebody else
+	server *fuse.Server
+	client *client.Client
+	mons   *monc.Client
+	env    *connect.Env
+
+	dev     string        // major:minor; empty: unknown
+	control *admin.Server // nil: no place for its socket
+}
+
+// DialClient connects a client of its own: instance, session and caches.
+func DialClient(ctx context.Context, e *connect.Env, what string) (*client.Client, *monc.Client, error) {
+	self := connect.NewInstance(wire.KindClient, 0)
+	mons, err := e.DialMonitorsAs(ctx, self)
+	if err != nil {
+		return nil, nil, err
+	}
+	host, _ := os.Hostname()
+	// Waiting for a damaged rank would be in vain: it stays so until somebody mends it.
+	open, giveUp := context.WithCancelCause(ctx)
+	var opened atomic.Bool
+	mons.OnMaps(func(_ *clustermap.OSDMap, f *clustermap.FSMap) {
+		for r, in := range f.Ranks {
+			if in.State == clustermap.RankDamaged && !opened.Load() {
+				giveUp(fmt.Errorf("rank %d is damaged", r))
+			}
+		}
+	})
+	cl, err := client.New(open, client.Config{
+		Cluster: client.NewCluster(client.ClusterConfig{Net: e.Net, Maps: mons, Cluster: mons.OSDMap().Cluster, Log: e.Log, SpreadReads: e.Conf.ReadSpread}),
+		Host:    fmt.Sprintf("%s:%s pid %d", host, what, os.Getpid()), Log: e.Log, Wrong: e.SeededBugs(),
+		DirtyExpire: e.Conf.DirtyExpire, DirtyMax: dirtyMax(e.Conf), WantedDelay: e.Conf.WantedDelay,
+		Identity: auth.IdentityOf(e.Net),
+	})
+	opened.Store(true)
+	if err == nil {
+		cl.SetSlow(e.Conf.SlowOp)
+	} else {
+		if ctx.Err() == nil && open.Err() != nil {
+			err = context.Cause(open)
+		}
+		waits := health.StatusOf(mons.OSDMap(), mons.FSMap()).Health
+		mons.Close()
+		giveUp(nil)
+		return nil, nil, fmt.Errorf("no session with the MDS: %w (the monitors say: %s; `capstan status` says what helps)", err, waits)
+	}
+	return cl, mons, nil
+}
+
+// dirtyMax is what client.Config calls it: 0 stands for its default there.
+func dirtyMax(c *conf.Config) int64 {
+	if c.DirtyMax == 0 {
+		return -1
+	}
+	return int64(c.DirtyMax)
+}
+
+// Start dials the cluster, opens a session and mounts it at dir. Options are those of -o.
+func Start(ctx context.Context, e *connect.Env, dir string, options ...string) (*Mounted, error) {
+	return StartSubdir(ctx, e, dir, "", options...)
+}
+
+// StartSubdir mounts the directory subdir of the volume at dir, "" being its root.
+func StartSubdir(ctx context.Context, e *connect.Env, dir, subdir string, options ...string) (*Mounted, error) {
+	if err := localmount.CheckMountpoint(dir); err != nil {
+		return nil, err
+	}
+	if err := localmount.CheckFUSE(); err != nil {
+		return nil, err
+	}
+	// A pod that is started again finds the mount of its last life.
+	if cleared, err := localmount.ClearDead(dir); err != nil {
+		return nil, err
+	} else if cleared {
+		e.Log.Info().Str("mountpoint", dir).Msg("took away a mount whose process is gone")
+	}
+	subdir, options, err := access.MountArgs(auth.IdentityOf(e.Net), subdir, options)
+	if err != nil {
+		return nil, err
+	}
+	cl, mons, err := DialClient(ctx, e, dir)
+	if err != nil {
+		return nil, err
+	}
+	if subdir != "" {
+		if err := cl.SetRoot(callerOf(ctx), subdir); err != nil {
+			_ = cl.Close(ctx)
+			mons.Close()
+			return nil, fmt.Errorf("sub-directory /%s of the volume: %w", subdir, err)
+		}
+	}
+	s, err := fuse.Mount(ctx, fuse.Config{Client: cl, Mountpoint: dir, Options: options, Log: e.Log, Wrong: e.SeededBugs()})
+	if err != nil {
+		_ = cl.Close(ctx)
+		mons.Close()
+		return nil, err
+	}
+	m := &Mounted{Point: dir, Done: s.Done(), server: s, client: cl, mons: mons, env: e}
+	e.Metrics.Add("mount:"+dir, mountMetrics(cl))
+	if at, err := localmount.At(dir); err == nil && at != nil {
+		m.dev = at.Dev
+		go m.watchLocalLocks(e.Log.With().Str("mountpoint", dir).Logger())
+	}
+	if m.control, err = m.serveControl(); err != nil {
+		e.Log.Warn().Err(err).Msg("no control socket: `capstan sync` will not find this mount")
+	}
+	return m, nil
+}
+
+// Unmount takes the mount away, writes everything back and ends the session. A mount that is
+// in use is detached, which is no error: note says so, and who uses it. Its files answer
+// errors from then on.
+func (m *Mounted) Unmount(ctx context.Context) (note string, err error) {
+	if err = m.server.Unmount(); err != nil {
+		used := localmount.UsedBy(m.Point)
+		if derr := m.server.Detach(); derr == nil {
+			err, note = nil, fmt.Sprintf("%s was busy%s: it is detached, and what is open there fails from now on", m.Point, used)
+		}
+	}
+	m.env.Metrics.Remove("mount:" + m.Point)
+	m.control.Close()
+	err = errors.Join(err, m.client.Close(ctx))
+	m.mons.Close()
+	return note, err
+}
+
+// callerOf is us as a caller, who gives up when ctx ends.
+func callerOf(ctx context.Context) *client.Caller {
+	return &client.Caller{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), Cancel: ctx.Done(), Killed: func(uint32) bool { return true }}
+}

@@ -1,0 +1,160 @@
+package why
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/adminc"
+	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/cluster/proc"
+	"github.com/capstan-fs/capstan/mds"
+	mdsserver "github.com/capstan-fs/capstan/mds/server"
+	"github.com/capstan-fs/capstan/osd"
+)
+
+// snapshot is what everybody said.
+type snapshot struct {
+	admin   *adminc.Client
+	silent  map[string]error // daemons that did not answer
+	host    string
+	mounts  []*mountState
+	ranks   []*mdsserver.Waits
+	osds    map[string][]osd.OpState // of those that answered, by name
+	mons    map[string]*monState
+	om      *clustermap.OSDMap // nil: no monitor answered
+	fm      *clustermap.FSMap
+	monErr  error
+	notes   []string
+	session []mds.SessionInfo
+}
+
+type mountState struct {
+	localmount.Info
+	client.Report
+	cluster string
+	pid     int // of its process; 0: not known
+	err     error
+}
+
+type monState struct {
+	Leader string
+	err    error
+}
+
+// takeSnapshot asks all daemons, and the cluster's mounts on this machine.
+func takeSnapshot(ctx context.Context, c *adminc.Client) *snapshot {
+	maps, cluster := c.Maps(), connect.ClusterID(c)
+	s := &snapshot{admin: c, om: maps.OSD, fm: maps.FS, monErr: maps.Err, silent: map[string]error{}, osds: map[string][]osd.OpState{}, mons: map[string]*monState{}}
+	s.host, _ = os.Hostname()
+	var wg sync.WaitGroup
+	all, err := localmount.List()
+	if err != nil {
+		s.notes = append(s.notes, err.Error())
+	}
+	for _, m := range all {
+		if m.MayBelongTo(cluster) {
+			seen := &mountState{Info: m}
+			s.mounts = append(s.mounts, seen)
+			wg.Go(func() { seen.ask(ctx, cluster) })
+		}
+	}
+	s.askDaemons(ctx)
+	wg.Wait()
+	slices.Sort(s.notes)
+	for _, m := range s.mounts { // one that does not answer is known to the rank
+		for _, x := range s.session {
+			if m.pid == 0 && x.Host == s.host+":"+m.Point && proc.StartTime(int(x.PID)) != 0 {
+				m.pid = int(x.PID)
+				m.Report.Client = x.Client
+			}
+		}
+	}
+	// Mounts of other clusters are none of ours; of one that does not answer the rank knows.
+	s.mounts = slices.DeleteFunc(s.mounts, func(m *mountState) bool {
+		return m.cluster != "" && m.cluster != cluster || m.err != nil && m.pid == 0 && len(s.ranks) > 0
+	})
+	return s
+}
+
+func (m *mountState) ask(ctx context.Context, cluster string) {
+	var st struct {
+		PID     int
+		Cluster string
+	}
+	if m.err = localmount.Ask(ctx, localmount.ControlSocket(m.Dev), "status", &st); m.err == nil && st.Cluster == cluster {
+		m.err = localmount.Ask(ctx, localmount.ControlSocket(m.Dev), "waits", &m.Report)
+	}
+	m.pid, m.cluster = st.PID, st.Cluster
+}
+
+func (s *snapshot) askDaemons(ctx context.Context) {
+	var mu sync.Mutex
+	adminc.Each(s.admin.Names(""), func(_ int, name string) {
+		var err error
+		var waits *mdsserver.Waits
+		var sessions []mds.SessionInfo
+		var ops []osd.OpState
+		var mon monState
+		role, _, _ := strings.Cut(name, ".")
+		switch role {
+		case "mds":
+			var held adminc.Holder
+			if err = s.admin.Ask(ctx, name, "rank", &held); err == nil && held.Rank >= 0 {
+				err = cmp.Or(s.admin.Ask(ctx, name, "why", &waits), s.admin.Ask(ctx, name, "sessions", &sessions))
+			}
+		case "osd":
+			err = s.admin.Ask(ctx, name, "ops", &ops)
+		case "mon":
+			err = s.admin.Ask(ctx, name, "quorum", &mon)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if err != nil {
+			s.silent[name] = err
+		}
+		switch {
+		case role == "mon":
+			mon.err, s.mons[name] = err, &mon
+		case role == "osd" && err == nil:
+			s.osds[name] = ops
+		case role == "mds" && err != nil:
+			s.notes = append(s.notes, s.daemonState(name, err))
+		case waits != nil:
+			s.ranks, s.session = append(s.ranks, waits), append(s.session, sessions...)
+		}
+	})
+	slices.SortFunc(s.ranks, func(a, b *mdsserver.Waits) int { return cmp.Compare(a.Rank, b.Rank) })
+}
+
+// blocksRequest: a request waits for this ask, so that its chain tells of it.
+func (s *snapshot) blocksRequest(r *mdsserver.Waits, a *mds.Wait) bool {
+	for _, w := range r.Waits {
+		for _, on := range w.On {
+			if w.Kind != "ask" && on.Kind == "client" && on.Client == a.Client && on.Ino == a.Ino {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// covered: a chain of a mount of this machine tells of it already.
+func (s *snapshot) covered(out *Chains, rank int32, w *mds.Wait) bool {
+	for _, m := range s.mounts {
+		for i := range m.Waits {
+			if m.Report.Client == w.Client && m.Waits[i].Tid == w.Tid && w.Tid != 0 && rankOf(&m.Waits[i]) == rank && len(out.Chains) > 0 {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (s *snapshot) isLocal(host string) bool { return strings.HasPrefix(host, s.host+":") }
