@@ -54,7 +54,7 @@ func serve(ctx context.Context, c *conf.Config, start func(e *connect.Env, at st
 			err = context.Cause(revoked)
 		case err = <-d.Failed:
 		}
-		returns := d.Returns != nil && d.Returns(ctx, err)
+		returns := d.ShouldRestart != nil && d.ShouldRestart(ctx, err)
 		_ = d.Close() // it has said why it ended
 		if !returns {
 			return fmt.Errorf("%s: %w", d.Name, err)

@@ -92,7 +92,7 @@ var allowed = map[string][]string{
 	},
 	"internal/cluster/demo": {
 		"internal/cluster/connect", "internal/cluster/daemon", "internal/cluster/datadir",
-		"internal/cluster/mount", "internal/conf", "msgr",
+		"internal/cluster/mount", "internal/conf", "msgr", "wire",
 	},
 	"internal/cluster/daemon": {
 		"internal/cluster/connect", "internal/cluster/datadir", "internal/cluster/health",

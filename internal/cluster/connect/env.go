@@ -51,7 +51,7 @@ type Env struct {
 	JoinOnly bool // StartMon never creates a cluster
 }
 
-// NewInstance draws a new life of a process.
+// NewInstance returns a random identity for one run of a daemon, client or tool.
 func NewInstance(kind wire.Kind, num uint32) wire.Instance {
 	var b [8]byte
 	if _, err := rand.Read(b[:]); err != nil {
@@ -60,7 +60,7 @@ func NewInstance(kind wire.Kind, num uint32) wire.Instance {
 	return wire.Instance{Kind: kind, Num: num, Nonce: binary.LittleEndian.Uint64(b[:])}
 }
 
-// NewClusterID draws the uuid of a cluster.
+// NewClusterID returns a random cluster UUID.
 func NewClusterID() (u wire.UUID) {
 	if _, err := rand.Read(u[:]); err != nil {
 		panic(err)
@@ -77,8 +77,8 @@ func Logger(level string, w io.Writer) (zerolog.Logger, error) {
 	return log, err
 }
 
-// ToolEnv is the environment of a verb that only talks to a cluster: it logs to stderr what
-// is at least a warning.
+// ToolEnv is the environment of a command that only talks to a cluster. It logs warnings and errors
+// to stderr.
 func ToolEnv(c *conf.Config) (*Env, error) {
 	log, err := logs.New("warn", os.Stderr)
 	if err != nil {
@@ -90,9 +90,8 @@ func ToolEnv(c *conf.Config) (*Env, error) {
 	return NewEnv(c, log)
 }
 
-// ServeMetrics begins to serve the metrics of this process's daemons and mounts, as the knob
-// metrics_listen says. Those that start later join by themselves. An address that is taken is
-// said and borne: nobody shall lose data service for want of a figure.
+// ServeMetrics serves the metrics of this process's daemons and mounts at metrics_listen, including
+// those that start later. A failure to listen is only logged: metrics are not worth an outage.
 func (e *Env) ServeMetrics() {
 	var err error
 	if e.Metrics, err = metrics.Listen(e.Conf.MetricsListen); err != nil {
@@ -102,7 +101,7 @@ func (e *Env) ServeMetrics() {
 	}
 }
 
-// SeededBugs is the seeded bugs of this cluster; conf.Check has seen their names.
+// SeededBugs returns the configured seeded bugs. conf.Check has validated their names.
 func (e *Env) SeededBugs() wrong.Set {
 	s, err := wrong.Parse(e.Conf.Wrong)
 	must.Holdf(err == nil, "%v", err)

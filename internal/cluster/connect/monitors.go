@@ -1,10 +1,12 @@
 package connect
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"syscall"
@@ -17,7 +19,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// MonCommand asks the monitors' leader, in words as a person would say them: "osd", "tree".
+// MonCommand sends a command such as "osd", "tree" to the leading monitor.
 func (e *Env) MonCommand(ctx context.Context, words ...string) (json.RawMessage, error) {
 	m, err := e.DialMonitorsAs(ctx, NewInstance(wire.KindTool, 0))
 	if err != nil {
@@ -27,6 +29,7 @@ func (e *Env) MonCommand(ctx context.Context, words ...string) (json.RawMessage,
 	return MonCommand(ctx, m, words...)
 }
 
+// MonCommand is Env.MonCommand on an open connection.
 func MonCommand(ctx context.Context, m *monc.Client, words ...string) (json.RawMessage, error) {
 	args, err := json.Marshal(words)
 	if err != nil {
@@ -66,6 +69,7 @@ func (e *Env) OSDIDs(ctx context.Context) (ids []int, err error) {
 	return ids, nil
 }
 
+// Monitors is the list of configured and learned monitors.
 func (e *Env) Monitors() monlist.List { return monlist.List{Conf: e.Conf, Log: e.Log} }
 
 // DialMonitors opens a connection that follows the maps until it is closed.
@@ -86,7 +90,7 @@ func (e *Env) FreeOSD(ctx context.Context) (int, error) {
 	return id, nil
 }
 
-// DialMonitorsAs connects a tool to the monitors.
+// DialMonitorsAs is DialMonitors for a caller that has its own instance.
 func (e *Env) DialMonitorsAs(ctx context.Context, self wire.Instance) (*monc.Client, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -96,10 +100,18 @@ func (e *Env) DialMonitorsAs(ctx context.Context, self wire.Instance) (*monc.Cli
 		return nil, err
 	}
 	if errors.Is(err, monc.ErrNoLeader) {
-		return nil, fmt.Errorf("no monitor leads: of %s less than half answer each other; start the missing ones (%w)", strings.Join(e.Conf.MonAddrs, ", "), err)
+		return nil, fmt.Errorf("%w: there is no quorum among %s; start the missing ones", monc.ErrNoLeader, strings.Join(e.Conf.MonAddrs, ", "))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("no monitor answers at %s within 10 s: is the cluster running? (%w)", strings.Join(e.Conf.MonAddrs, ", "), err)
+		return nil, fmt.Errorf("no monitor answers at %s within 10 s: is the cluster running? (%w)", strings.Join(e.Conf.MonAddrs, ", "), dialCause(err))
 	}
 	return m, nil
+}
+
+// dialCause strips the layers of a monc.Dial error that only repeat the monitors' addresses.
+func dialCause(err error) error {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
+		return op
+	}
+	return cmp.Or(errors.Unwrap(err), err)
 }

@@ -23,23 +23,23 @@ import (
 	"github.com/capstan-fs/capstan/msgr"
 )
 
-// Daemon is a running one.
+// Daemon is a running monitor, OSD or MDS.
 type Daemon struct {
 	Name, Role string
 	Addr       string
-	Failed     <-chan error // it ended by itself; nil: it never does
-	// Returns says whether it should begin a new life after it ended by itself with err, before
-	// Close; nil: never.
-	Returns func(ctx context.Context, err error) bool
-	close   func() error
-	dir     *datadir.Dir
-	admin   *admin.Registry
-	socket  *admin.Server
-	source  metrics.Source
-	env     *connect.Env
+	Failed     <-chan error // receives the cause if it stops by itself; nil if it never does
+	// ShouldRestart reports whether to start the daemon again after it failed with err. Call it
+	// before Close. Nil means never.
+	ShouldRestart func(ctx context.Context, err error) bool
+	close         func() error
+	dir           *datadir.Dir
+	admin         *admin.Registry
+	socket        *admin.Server
+	source        metrics.Source
+	env           *connect.Env
 }
 
-// Close stops the daemon cleanly and gives its directory up.
+// Close stops the daemon cleanly and unlocks its directory.
 func (d *Daemon) Close() error {
 	d.env.Metrics.Remove(d.Name)
 	d.socket.Close()
@@ -51,7 +51,7 @@ func (d *Daemon) Close() error {
 	return nil
 }
 
-// start is what the three kinds of daemon have in common: the directory and its cleanup.
+// start claims the directory, calls run and serves the admin socket. On failure it undoes all that.
 func start(ctx context.Context, e *connect.Env, dir, role, name string, run func(d *Daemon) error) (*Daemon, error) {
 	data, err := datadir.Claim(dir, e.Conf.Cluster, role, name)
 	if err != nil {
@@ -62,8 +62,10 @@ func start(ctx context.Context, e *connect.Env, dir, role, name string, run func
 	if err == nil {
 		started := time.Now()
 		d.admin.Register("status", func(json.RawMessage) (any, error) {
-			return map[string]any{"name": name, "role": role, "addr": d.Addr, "pid": os.Getpid(), "cluster": data.Meta.Cluster, "wrong": e.SeededBugs().Names(), "started": started,
-				"metrics": e.Metrics.Addr()}, nil
+			return statusReply{
+				Name: name, Role: role, Addr: d.Addr, PID: os.Getpid(), Cluster: data.Meta.Cluster,
+				SeededBugs: e.SeededBugs().Names(), Started: started, Metrics: e.Metrics.Addr(),
+			}, nil
 		})
 		d.admin.Register("metrics", func(json.RawMessage) (any, error) { return metrics.Text(name, d.source) })
 		d.admin.Register("version", func(json.RawMessage) (any, error) { return Release, nil })
@@ -90,8 +92,8 @@ func start(ctx context.Context, e *connect.Env, dir, role, name string, run func
 // Release is what daemons report to `capstan versions`. The program sets it at start-up.
 var Release = "unknown"
 
-// recoverDamage runs a start that reads what may be damaged: what panics over it, or touches a page
-// of a file that is not there, is an error that names the directory.
+// recoverDamage calls run, which reads files that may be damaged. It turns a panic or a fault on a
+// mapped file into an error that names the directory.
 func recoverDamage(dir string, log zerolog.Logger, run func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -103,7 +105,7 @@ func recoverDamage(dir string, log zerolog.Logger, run func() error) (err error)
 	return run()
 }
 
-// explainStartError says what to do about an error of a daemon's start.
+// explainStartError adds advice to the error of a failed start.
 func explainStartError(name, addr, setting string, err error) error {
 	var op *net.OpError
 	listening := errors.As(err, &op) && op.Op == "listen"
@@ -116,11 +118,23 @@ func explainStartError(name, addr, setting string, err error) error {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf("%s: the address %s is in use by another process: stop that one (`ss -ltnp` shows it), or choose another %s", name, addr, setting)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		return fmt.Errorf("%s: %s is no address of this machine: correct %s", name, addr, setting)
+		return fmt.Errorf("%s: %s is not an address of this machine: correct %s", name, addr, setting)
 	case listening && errors.Is(err, syscall.EACCES):
 		return fmt.Errorf("%s: this user may not listen on %s: choose a port above 1023 in %s", name, addr, setting)
 	case errors.Is(err, msgr.ErrOtherCluster):
 		return fmt.Errorf("%w: correct mon_addrs or cluster in the configuration", err)
 	}
 	return err
+}
+
+// statusReply answers the admin command "status".
+type statusReply struct {
+	Addr       string    `json:"addr"`
+	Cluster    string    `json:"cluster"`
+	Metrics    string    `json:"metrics"`
+	Name       string    `json:"name"`
+	PID        int       `json:"pid"`
+	Role       string    `json:"role"`
+	Started    time.Time `json:"started"`
+	SeededBugs []string  `json:"wrong"`
 }

@@ -12,17 +12,22 @@ import (
 func StartMDS(ctx context.Context, e *connect.Env, name, dir, listen string) (*Daemon, error) {
 	return start(ctx, e, dir, "mds", "mds."+name, func(d *Daemon) error {
 		run, err := mdsserver.Start(ctx, mdsserver.Config{
-			Net: e.Net, Name: name, Listen: listen, MonAddrs: e.Monitors().Addrs(), OnMonMap: e.Monitors().Remember, Cluster: e.Conf.Cluster, Admin: d.admin,
+			Net: e.Net, Name: name, Listen: listen,
+			MonAddrs: e.Monitors().Addrs(), OnMonMap: e.Monitors().Remember, Cluster: e.Conf.Cluster, Admin: d.admin,
 			Validity: e.Conf.SessionValidity, Revoke: e.Conf.RevokeDeadline, MaxFileLocks: e.Conf.MaxFileLocks, RstatLag: e.Conf.RstatLag,
-			FreezeBudget: e.Conf.FreezeBudget, FreezeNames: e.Conf.FreezeNames, Balance: e.Conf.Balance, BalanceNames: e.Conf.BalanceNames, BalanceInterval: e.Conf.BalanceInterval, BalanceGain: float64(e.Conf.BalanceGain) / 100, BalanceLoad: float64(e.Conf.BalanceLoad) / 100, Beacon: e.Conf.BeaconInterval,
+			FreezeBudget: e.Conf.FreezeBudget, FreezeNames: e.Conf.FreezeNames,
+			Balance: e.Conf.Balance, BalanceNames: e.Conf.BalanceNames, BalanceInterval: e.Conf.BalanceInterval,
+			BalanceGain: float64(e.Conf.BalanceGain) / 100, BalanceLoad: float64(e.Conf.BalanceLoad) / 100,
+			Beacon:     e.Conf.BeaconInterval,
 			CacheBytes: mdsserver.CacheShare(e.Conf.MDSMemory), MaxCaps: e.Conf.MDSMaxCaps, DirSplit: e.Conf.MDSDirSplit,
-			ObjectSize: uint32(e.Conf.ObjectSize), Log: e.Log.With().Str("daemon", "mds."+name).Logger(), Wrong: e.SeededBugs(), Slow: e.Conf.SlowOp,
+			ObjectSize: uint32(e.Conf.ObjectSize), Log: e.Log.With().Str("daemon", "mds."+name).Logger(),
+			Wrong: e.SeededBugs(), Slow: e.Conf.SlowOp,
 		})
 		if err != nil {
 			return explainStartError("mds."+name, listen, "mds_listen", err)
 		}
 		d.Addr, d.close, d.Failed = run.Addr(), run.Close, run.Failed()
-		d.Returns = func(ctx context.Context, err error) bool {
+		d.ShouldRestart = func(ctx context.Context, err error) bool {
 			return errors.Is(err, mdsserver.ErrRetired) || errors.Is(err, mdsserver.ErrReplaced) && !run.NameTaken(ctx)
 		}
 		d.source = mdsMetrics(run)

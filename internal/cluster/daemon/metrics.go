@@ -11,7 +11,7 @@ import (
 	osdserver "github.com/capstan-fs/capstan/osd/server"
 )
 
-// What each sort of daemon shows to Prometheus. The names are those of metrics.Defs.
+// The Prometheus metrics of each kind of daemon. metrics.Defs defines their names.
 
 func monMetrics(run *monserver.Daemon) metrics.Source {
 	return func(k *metrics.Sink) {

@@ -82,8 +82,8 @@ func monitorsToJoin(ctx context.Context, e *connect.Env, name string, dir *datad
 	return current.Mons, atomicfile.Write(dir.File(joinedFile), b, 0o644)
 }
 
-// StartMon starts monitor `name` on its directory, listening where the configuration says
-// unless listen is given; an empty directory makes the cluster, or joins it.
+// StartMon starts a monitor on its directory. A non-empty listen overrides the configured address.
+// With an empty directory the monitor creates the cluster or joins it.
 func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*Daemon, error) {
 	return start(ctx, e, dir, "mon", "mon."+name, func(d *Daemon) error {
 		mons, at, err := quorum(ctx, e, name, d.dir)
@@ -97,8 +97,8 @@ func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 			return err
 		}
 		settings := mon.Defaults()
-		// Peers' reports count as soon as the setting says; for silence alone an OSD, which speaks
-		// once a second, may miss two words.
+		// Failure reports from peers count after DownGrace. Without such reports, an OSD may miss
+		// two of the messages that it sends every second.
 		settings.OSDSilence = int64(max(e.Conf.DownGrace, 3*time.Second))
 		settings.MDSLease = int64(e.Conf.RankLease())
 		settings.DropGrace, settings.OutAfter, settings.BalanceWait = int64(e.Conf.DropGrace), int64(e.Conf.OutAfter), int64(e.Conf.BalanceEvery)
@@ -116,10 +116,10 @@ func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 		d.Addr, d.close, d.Failed = run.Addr(), run.Close, run.Failed()
 		d.admin.Register("maps", func(json.RawMessage) (any, error) {
 			s := run.State()
-			return map[string]any{"leading": run.Leading(), "osd": s.OSD.Epoch, "fs": s.FS.Epoch}, nil
+			return mapsReply{Leading: run.Leading(), OSD: s.OSD.Epoch, FS: s.FS.Epoch}, nil
 		})
 		d.admin.Register("quorum", func(json.RawMessage) (any, error) {
-			return map[string]any{"member": run.Member(), "leader": run.Leader(), "members": run.Quorum()}, nil
+			return quorumReply{Member: run.Member(), Leader: run.Leader(), Members: run.Quorum()}, nil
 		})
 		d.admin.Register("raft", func(json.RawMessage) (any, error) { return run.RaftState(), nil })
 		d.admin.Register("backup", func(json.RawMessage) (any, error) {
@@ -131,4 +131,18 @@ func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 		}
 		return datadir.MarkServed(d.dir)
 	})
+}
+
+// mapsReply answers the admin command "maps".
+type mapsReply struct {
+	FS      wire.Epoch `json:"fs"`
+	Leading bool       `json:"leading"`
+	OSD     wire.Epoch `json:"osd"`
+}
+
+// quorumReply answers the admin command "quorum".
+type quorumReply struct {
+	Leader  string                   `json:"leader"`
+	Member  string                   `json:"member"`
+	Members []monserver.QuorumMember `json:"members"`
 }

@@ -17,11 +17,11 @@ import (
 	"github.com/capstan-fs/capstan/internal/cluster/datadir"
 )
 
-// bbolt maps its file and trusts its pages: a file that lost its end is a SIGBUS in the middle
-// of some later read, and an empty one is quietly made anew. So daemons look before they open.
+// bbolt maps its file and trusts the pages: a truncated file causes SIGBUS in a later read, and an
+// empty one is silently initialized. So the file is checked before it is opened.
 
-// checkBolt reads the two meta pages of a bbolt file and compares the length that the newer
-// one tells with the file's. A file that is not there is the opener's matter.
+// checkBolt compares the length of a bbolt file with that recorded in the newer of its two meta
+// pages. A missing file is left to the caller.
 func checkBolt(path string) error {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -30,7 +30,7 @@ func checkBolt(path string) error {
 	if err != nil {
 		return err
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }()
 	fi, err := f.Stat()
 	if err != nil {
 		return err
@@ -59,21 +59,21 @@ func checkBolt(path string) error {
 	}
 	switch {
 	case pages == 0:
-		return fmt.Errorf("%s is damaged: it is no database, or neither of its heads is whole", path)
+		return fmt.Errorf("%s is damaged: it is not a database, or both its meta pages are corrupt", path)
 	case uint64(fi.Size()) < pages*pageSize:
-		return fmt.Errorf("%s is damaged: it is truncated: %d bytes, its head says %d", path, fi.Size(), pages*pageSize)
+		return fmt.Errorf("%s is damaged: it is truncated: %d bytes, its meta page says %d", path, fi.Size(), pages*pageSize)
 	}
 	return walkBolt(path)
 }
 
-// walkBolt reads every page that a key leads to. bbolt does so too when it opens the file, but
-// in a goroutine of its own, whose panic over a bad page nobody could catch.
+// walkBolt reads every reachable page. bbolt does so too when it opens the file, but in its own
+// goroutine, where a panic over a bad page cannot be recovered.
 func walkBolt(path string) error {
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: 2 * time.Second})
 	if err != nil {
 		return fmt.Errorf("%s is damaged or in use: %w", path, err)
 	}
-	defer db.Close()
+	defer func() { _ = db.Close() }()
 	return db.View(func(tx *bbolt.Tx) error {
 		return tx.ForEach(func(_ []byte, b *bbolt.Bucket) error {
 			return b.ForEach(func(_, _ []byte) error { return nil })

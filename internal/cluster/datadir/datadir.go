@@ -17,7 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// MetaFile names the file that says whose a data directory is.
+// MetaFile is the file that names the owner of a data directory.
 const MetaFile = "capstan.meta"
 
 // Format is the newest version of data directories that this program writes and reads.
@@ -63,7 +63,7 @@ type Meta struct {
 	Removed []int `toml:"removed,omitempty"`
 }
 
-// Dir is a directory that this process has claimed; nobody else may until Close.
+// Dir is a data directory that this process has locked until Close.
 type Dir struct {
 	Path string
 	Meta Meta
@@ -90,8 +90,8 @@ func ReadMeta(dir string) (Meta, error) {
 	return m, nil
 }
 
-// Claim opens dir for one daemon, and makes it when it does not exist or is empty. A zero
-// cluster takes what the directory says.
+// Claim locks dir for one daemon, and initializes it if it is missing or empty. A zero cluster
+// accepts the one recorded in the directory.
 func Claim(dir string, cluster wire.UUID, role, name string) (*Dir, error) {
 	if dir == "" {
 		return nil, fmt.Errorf("%s needs a data directory: give --data DIR or set %s_data", name, role)
@@ -108,20 +108,20 @@ func Claim(dir string, cluster wire.UUID, role, name string) (*Dir, error) {
 	}
 	d := &Dir{Path: dir, lock: lock}
 	if err := d.load(cluster, role, name); err != nil {
-		lock.Close()
+		_ = lock.Close()
 		return nil, err
 	}
 	return d, nil
 }
 
-// Lock takes the directory for this process; the kernel gives it back when we die.
+// Lock keeps other capstan processes from dir until the result is closed or this process exits.
 func Lock(dir string) (*os.File, error) {
 	f, err := os.Open(dir)
 	if err != nil {
 		return nil, err
 	}
 	err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-	// A killed process is a zombie a moment before the last of its threads lets go.
+	// A killed process shows as a zombie shortly before its last thread releases the lock.
 	for range 100 {
 		if !errors.Is(err, unix.EWOULDBLOCK) {
 			break
@@ -130,7 +130,7 @@ func Lock(dir string) (*os.File, error) {
 		err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	}
 	if err != nil {
-		f.Close()
+		_ = f.Close()
 		if errors.Is(err, unix.EWOULDBLOCK) {
 			return nil, fmt.Errorf("%s is in use by another capstan process: stop that one first", dir)
 		}
@@ -162,7 +162,7 @@ func (d *Dir) load(cluster wire.UUID, role, name string) error {
 	return d.Meta.RaiseFormat(d.Path)
 }
 
-// CheckEmpty guards somebody's home directory against a slip of the keyboard.
+// CheckEmpty fails if dir holds foreign files, so that a mistyped path harms nothing.
 func CheckEmpty(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -170,12 +170,13 @@ func CheckEmpty(dir string) error {
 	}
 	for _, e := range entries {
 		if e.Name() != "lost+found" && !strings.HasSuffix(e.Name(), ".new") {
-			return fmt.Errorf("%s is not empty and is no data directory of Capstan (no %s): choose an empty one", dir, MetaFile)
+			return fmt.Errorf("%s is not empty and is not a Capstan data directory (no %s): choose an empty one", dir, MetaFile)
 		}
 	}
 	return nil
 }
 
+// WriteMeta replaces the meta file of dir atomically and durably.
 func WriteMeta(dir string, m Meta) error {
 	b, err := toml.Marshal(m)
 	if err != nil {
@@ -198,15 +199,15 @@ func WriteMeta(dir string, m Meta) error {
 	if err != nil {
 		return err
 	}
-	defer d.Close()
+	defer func() { _ = d.Close() }()
 	return d.Sync()
 }
 
 // File is a path in the directory.
 func (d *Dir) File(name string) string { return filepath.Join(d.Path, name) }
 
-// Close gives the directory up.
-func (d *Dir) Close() { d.lock.Close() }
+// Close unlocks the directory.
+func (d *Dir) Close() { _ = d.lock.Close() }
 
 // Sync makes changes to the entries of the directory durable.
 func (d *Dir) Sync() error { return d.lock.Sync() }

@@ -11,8 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// A directory belongs to one daemon of one cluster; every mix-up is told by name, and nothing
-// in it is touched.
+// Every mix-up of directories is reported by name, and changes nothing in the directory.
 func TestDirectoryBelongsToOneDaemon(t *testing.T) {
 	us, them := wire.UUID{1}, wire.UUID{2}
 	dir := filepath.Join(t.TempDir(), "osd.0")

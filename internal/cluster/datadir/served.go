@@ -2,9 +2,10 @@ package datadir
 
 import "os"
 
-// ServedFile says that a monitor has led once.
+// ServedFile marks a monitor's directory whose store has held a cluster.
 const ServedFile = "served"
 
+// MarkServed creates ServedFile, after which a missing store counts as damage.
 func MarkServed(d *Dir) error {
 	if _, err := os.Stat(d.File(ServedFile)); err == nil {
 		return nil

@@ -19,6 +19,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/cluster/mount"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/msgr"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // Cluster is a cluster in this process.
@@ -31,7 +32,7 @@ type Cluster struct {
 	failed  chan error
 }
 
-// Open claims dir for a cluster in this process, over memory.
+// Open claims dir for a cluster in this process.
 func Open(dir string, c *conf.Config) (*Cluster, error) {
 	var err error
 	if c.Cluster, err = clusterOf(dir, c); err != nil {
@@ -43,8 +44,8 @@ func Open(dir string, c *conf.Config) (*Cluster, error) {
 	}
 	c.MonAddrs = []string{"mem:mon.a"}
 	c.PoolSize = min(c.PoolSize, c.OSDs)
-	// The one client lives and dies with its rank: after a kill the next demo waits for nobody
-	// who may live on, so it should not wait long.
+	// The only client dies with its rank, so after a kill the next run need not wait long for it to
+	// reconnect.
 	c.SessionValidity = min(c.SessionValidity, 5*time.Second)
 	env := &connect.Env{Net: msgr.NewMemory(), Conf: c, Log: zerolog.Nop()}
 	return &Cluster{Env: env, Dir: dir, claim: claim, failed: make(chan error, 1)}, nil
@@ -85,7 +86,7 @@ func (l *Cluster) Start(ctx context.Context) error {
 	return err
 }
 
-// watch passes on that a daemon ended by itself; it ends with the daemon.
+// watch forwards a daemon's failure to Failed.
 func (l *Cluster) watch(d *daemon.Daemon) {
 	if err, ok := <-d.Failed; ok && err != nil {
 		select {
@@ -95,11 +96,11 @@ func (l *Cluster) watch(d *daemon.Daemon) {
 	}
 }
 
-// Failed tells when a daemon has ended by itself.
+// Failed receives an error when a daemon stops by itself.
 func (l *Cluster) Failed() <-chan error { return l.failed }
 
-// clusterOf is the cluster whose directory dir is, or the configured one, or a new one.
-func clusterOf(dir string, c *conf.Config) (id [16]byte, err error) {
+// clusterOf returns the configured cluster ID, else that recorded in dir, else a new one.
+func clusterOf(dir string, c *conf.Config) (id wire.UUID, err error) {
 	m, err := datadir.ReadMeta(dir)
 	switch {
 	case err == nil && c.Cluster.IsZero():
@@ -112,7 +113,7 @@ func clusterOf(dir string, c *conf.Config) (id [16]byte, err error) {
 	return c.Cluster, nil
 }
 
-// Mount mounts the cluster at dir; Close takes it away.
+// Mount mounts the cluster at dir until Close.
 func (l *Cluster) Mount(ctx context.Context, dir string, options ...string) (*mount.Mounted, error) {
 	m, err := mount.Start(ctx, l.Env, dir, options...)
 	if err == nil {
@@ -121,11 +122,10 @@ func (l *Cluster) Mount(ctx context.Context, dir string, options ...string) (*mo
 	return m, err
 }
 
-// Daemons lists what runs.
+// Daemons lists the running daemons.
 func (l *Cluster) Daemons() []*daemon.Daemon { return l.daemons }
 
-// Close unmounts and stops everything: mounts first, then what serves them. Notes are for
-// the user, and no errors.
+// Close unmounts, then stops the daemons. Notes are informational messages for the user.
 func (l *Cluster) Close(ctx context.Context) (notes []string, err error) {
 	var errs []error
 	for _, m := range l.mounts {

@@ -67,7 +67,7 @@ func Open(dir string) (*Cluster, error) {
 		return nil, err
 	}
 	if m.Role != "dev" {
-		return nil, fmt.Errorf("%s belongs to %s (%s) and is no directory of `capstan dev`", dir, m.Name, m.Role)
+		return nil, fmt.Errorf("%s belongs to %s (%s) and is not a directory of `capstan dev`", dir, m.Name, m.Role)
 	}
 	d := &Cluster{Dir: dir, meta: m}
 	if d.Conf, err = conf.Load(d.ConfPath()); err != nil {
@@ -94,7 +94,7 @@ func create(dir string, over *conf.Overrides) (*Cluster, error) {
 	}
 	c.PoolSize = min(c.PoolSize, c.OSDs)
 	if !over.Given("metrics_listen") {
-		c.MetricsListen = "127.0.0.1:0" // all daemons share the file: each draws a port
+		c.MetricsListen = "127.0.0.1:0" // all daemons share the file, so each needs a free port
 	}
 	ports, err := freePorts(2 * c.Mons)
 	if err != nil {
@@ -127,7 +127,7 @@ func freePorts(n int) (addrs []string, err error) {
 		if err != nil {
 			return nil, err
 		}
-		defer l.Close() // together, or one could be drawn twice
+		defer func() { _ = l.Close() }() // hold all until the end, or a port could be returned twice
 		addrs = append(addrs, l.Addr().String())
 	}
 	return addrs, nil
@@ -152,7 +152,7 @@ func (d *Cluster) names() []string {
 	return names
 }
 
-// known lists all that ever ran here, daemons of an edited configuration too.
+// known lists the configured daemons, and any others that have a process record.
 func (d *Cluster) known() []string {
 	names := d.names()
 	files, _ := filepath.Glob(d.runPath("*"))

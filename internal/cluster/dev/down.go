@@ -20,11 +20,11 @@ func (d *Cluster) Down() error {
 	if err != nil {
 		return err
 	}
-	defer lock.Close()
+	defer func() { _ = lock.Close() }()
 	return d.stopNamed(d.known())
 }
 
-// Kill ends daemons as a crash does, and returns when they have let go of their files.
+// Kill sends SIGKILL to daemons and waits until they have released their files.
 func (d *Cluster) Kill(names ...string) error {
 	var ps []proc.Process
 	for _, name := range names {
@@ -49,7 +49,7 @@ func (d *Cluster) Kill(names ...string) error {
 		return errors.New("a process survived SIGKILL: it hangs in the kernel")
 	}
 	for _, p := range ps {
-		// The first thread is a zombie before the others have let go of what is locked.
+		// The main thread becomes a zombie before the others have released the file locks.
 		for end := time.Now().Add(5 * time.Second); threads(p.PID) > 1 && time.Now().Before(end); {
 			time.Sleep(10 * time.Millisecond)
 		}

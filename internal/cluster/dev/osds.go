@@ -16,8 +16,8 @@ import (
 
 func osdName(id int) string { return fmt.Sprintf("osd.%d", id) }
 
-// findRemovedOSDs finds out which OSDs `capstan osd rm` has removed: they have joined once, and the monitors
-// do not know them. One that never came so far, since its first start failed, is started again.
+// findRemovedOSDs records the OSDs that `capstan osd rm` removed: they joined once and the monitors
+// no longer know them. An OSD whose first start failed never joined, so it is started again.
 func (d *Cluster) findRemovedOSDs(ctx context.Context) error {
 	if len(d.meta.Joined) == 0 {
 		return nil
@@ -30,7 +30,7 @@ func (d *Cluster) findRemovedOSDs(ctx context.Context) error {
 	defer cancel()
 	there, err := env.OSDIDs(ctx)
 	if err != nil {
-		return fmt.Errorf("which OSDs there are: %w", err)
+		return fmt.Errorf("list OSDs: %w", err)
 	}
 	removed := slices.DeleteFunc(slices.Clone(d.meta.Joined), func(id int) bool { return slices.Contains(there, id) })
 	for _, id := range removed {
@@ -41,7 +41,7 @@ func (d *Cluster) findRemovedOSDs(ctx context.Context) error {
 	return d.saveOSDs(d.meta.Joined, removed)
 }
 
-// markJoined notes that every OSD of the cluster's, or those given, have joined it.
+// markJoined records that the given OSDs, or by default all, have joined the cluster.
 func (d *Cluster) markJoined(ids ...int) error {
 	if len(ids) == 0 {
 		for id := range d.Conf.OSDs {
@@ -82,7 +82,7 @@ func AddOSD(ctx context.Context, dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	defer lock.Close()
+	defer func() { _ = lock.Close() }()
 	name := osdName(d.Conf.OSDs)
 	d.Conf.OSDs++
 	if err := d.Conf.Save(d.ConfPath()); err != nil {

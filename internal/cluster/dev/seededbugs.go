@@ -28,14 +28,14 @@ func CheckSeededBugs(c *conf.Config, path string) error {
 	return fmt.Errorf("%s switches on seeded bugs (wrong = %q), and is not the configuration of a `capstan dev` cluster: take the line out", path, c.Wrong)
 }
 
-// LogSeededBugs says in a log, and WrongText to a person, that this is no cluster to trust.
+// LogSeededBugs logs a warning if seeded bugs are enabled.
 func LogSeededBugs(log zerolog.Logger, c *conf.Config) {
 	if len(c.Wrong) > 0 {
 		log.Warn().Strs("wrong", c.Wrong).Msg("WRONG ON PURPOSE: seeded bugs are on; this cluster breaks its promises")
 	}
 }
 
-// SeededBugsWarning is empty for a cluster without seeded bugs.
+// SeededBugsWarning returns the warning for a terminal, or "" without seeded bugs.
 func SeededBugsWarning(c *conf.Config) string {
 	if len(c.Wrong) == 0 {
 		return ""

@@ -28,7 +28,7 @@ func (d *Cluster) growStandbys(n int) error {
 	case n == d.Conf.Standbys:
 		return nil
 	case n < d.Conf.Standbys:
-		return fmt.Errorf("%s is a cluster with %d standbys, not %d: leave --standbys away, or lower standbys in %s while it is down", d.Dir, d.Conf.Standbys, n, d.ConfPath())
+		return fmt.Errorf("%s is a cluster with %d standbys, not %d: omit --standbys, or lower standbys in %s while it is down", d.Dir, d.Conf.Standbys, n, d.ConfPath())
 	}
 	d.Conf.Standbys = n
 	return d.Conf.Save(d.ConfPath())
@@ -40,7 +40,7 @@ func (d *Cluster) growRanks(n int) error {
 	case n == d.Conf.Ranks:
 		return nil
 	case n < d.Conf.Ranks:
-		return fmt.Errorf("%s is a cluster with daemons for %d ranks, not %d: leave --ranks away; `capstan fs set ranks %d` stops ranks, and their daemons stand by", d.Dir, d.Conf.Ranks, n, n)
+		return fmt.Errorf("%s is a cluster with daemons for %d ranks, not %d: omit --ranks; `capstan fs set ranks %d` stops ranks, and their daemons stand by", d.Dir, d.Conf.Ranks, n, n)
 	}
 	d.Conf.Ranks = n
 	return d.Conf.Save(d.ConfPath())
@@ -58,8 +58,8 @@ func (d *Cluster) setRanks(ctx context.Context) error {
 	return err
 }
 
-// Up makes a cluster in dir, or starts the one that is there: every daemon that does not
-// run. Settings of an existing cluster stay as they are in its file.
+// Up creates a cluster in dir if there is none, and starts every daemon that is not running. An
+// existing cluster keeps its settings.
 func Up(ctx context.Context, dir string, over *conf.Overrides, secure bool) (*Cluster, error) {
 	d, err := Open(dir)
 	if _, serr := os.Stat(filepath.Join(dir, datadir.MetaFile)); errors.Is(serr, fs.ErrNotExist) {
@@ -73,10 +73,10 @@ func Up(ctx context.Context, dir string, over *conf.Overrides, secure bool) (*Cl
 		return nil, err
 	}
 	if over.Given("osds") && want.OSDs != d.Conf.OSDs {
-		return nil, fmt.Errorf("%s is a cluster of %d OSDs, not %d: leave --osds away, or choose another directory", d.Dir, d.Conf.OSDs, want.OSDs)
+		return nil, fmt.Errorf("%s is a cluster of %d OSDs, not %d: omit --osds, or choose another directory", d.Dir, d.Conf.OSDs, want.OSDs)
 	}
 	if over.Given("mons") && want.Mons != len(d.Conf.MonAddrs) {
-		return nil, fmt.Errorf("%s is a cluster of %d monitors, not %d: leave --mons away, or choose another directory", d.Dir, len(d.Conf.MonAddrs), want.Mons)
+		return nil, fmt.Errorf("%s is a cluster of %d monitors, not %d: omit --mons, or choose another directory", d.Dir, len(d.Conf.MonAddrs), want.Mons)
 	}
 	if over.Given("wrong") {
 		want := conf.Default()
@@ -84,14 +84,14 @@ func Up(ctx context.Context, dir string, over *conf.Overrides, secure bool) (*Cl
 			return nil, err
 		}
 		if !slices.Equal(want.Wrong, d.Conf.Wrong) {
-			return nil, fmt.Errorf("%s is a cluster with the seeded bugs %q, not %q: they are chosen when a cluster is made; leave --wrong away, or choose another directory", d.Dir, d.Conf.Wrong, want.Wrong)
+			return nil, fmt.Errorf("%s is a cluster with the seeded bugs %q, not %q: they are chosen when a cluster is made; omit --wrong, or choose another directory", d.Dir, d.Conf.Wrong, want.Wrong)
 		}
 	}
 	lock, err := datadir.Lock(d.Dir)
 	if err != nil {
 		return nil, err
 	}
-	defer lock.Close()
+	defer func() { _ = lock.Close() }()
 	if secure {
 		if err := d.secure(); err != nil {
 			return nil, err
@@ -120,7 +120,7 @@ func Up(ctx context.Context, dir string, over *conf.Overrides, secure bool) (*Cl
 		err = d.waitProbe(ctx)
 	}
 	if err != nil {
-		// What we started and what does not work is not left running behind an error.
+		// Leave none of the daemons running that this failed call started.
 		return nil, errors.Join(err, d.stopNamed(started))
 	}
 	return d, nil
@@ -130,7 +130,8 @@ func (d *Cluster) startAll(ctx context.Context) (started []string, err error) {
 	if err := d.meta.RaiseFormat(d.Dir); err != nil {
 		return nil, err
 	}
-	// Monitors first, all of them together: each is ready when there is a quorum, which knows the OSDs.
+	// Start all monitors together, since each waits for a quorum. They come first because they know
+	// which OSDs were removed.
 	if started, err = d.startMissing(func(name string) bool { return strings.HasPrefix(name, "mon.") }); err != nil {
 		return started, err
 	}
@@ -144,7 +145,7 @@ func (d *Cluster) startAll(ctx context.Context) (started []string, err error) {
 	return append(started, more...), err
 }
 
-// startMissing starts those of some daemons that do not run.
+// startMissing starts the selected daemons that are not running.
 func (d *Cluster) startMissing(some func(name string) bool) (started []string, err error) {
 	var g errgroup.Group
 	for _, name := range d.names() {
@@ -157,7 +158,7 @@ func (d *Cluster) startMissing(some func(name string) bool) (started []string, e
 	return started, g.Wait()
 }
 
-// spawn starts one daemon and writes down who it is.
+// spawn starts one daemon and records its process.
 func (d *Cluster) spawn(name string) error {
 	role, id, _ := strings.Cut(name, ".")
 	args := []string{role, "--conf", d.ConfPath(), "--data", filepath.Join(d.Dir, name)}

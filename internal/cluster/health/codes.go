@@ -43,7 +43,7 @@ var codes = []codeInfo{
 	{"CLIENT_SILENT", sevWarn, "A client's session is stale or being evicted.", "find it with `capstan sessions`, then resume or stop it"},
 }
 
-// warn makes a warning of a code; do "" takes the table's.
+// warn builds a warning. An empty do selects the code's default advice.
 func warn(code, subject, do, format string, a ...any) Warning {
 	i := slices.IndexFunc(codes, func(h codeInfo) bool { return h.Code == code })
 	if do == "" {

@@ -52,7 +52,7 @@ func daemonHealth(ctx context.Context, c *adminc.Client, cluster string) []Warni
 					add(warn("OSD_HOST_FULL", name, fmt.Sprintf("make room in the file system of %s, or delete files of Capstan", st.Dir), "writes of %s wait: the file system of %s has no room", name, st.Dir))
 				}
 			case strings.HasPrefix(name, "mds.") && slow(name, name):
-				rankHealth(ask, name, name, add)
+				rankHealth(ctx, c, name, add)
 			}
 		})
 	}
@@ -66,11 +66,11 @@ func daemonHealth(ctx context.Context, c *adminc.Client, cluster string) []Warni
 	return out
 }
 
-// warmUp is how long a daemon or mount may be slow after its start: it waits for others that start as well.
+// warmUp is how long a process may be slow after it starts, while it waits for others to start.
 const warmUp = 5 * time.Second
 
-// recentSlowOps counts the slow operations of the last minute that began when their daemon had warmed up, and
-// picks the newest.
+// recentSlowOps counts the last minute's slow operations that began after warmUp, and returns the
+// newest.
 func recentSlowOps(ops []watch.Slow, started, now time.Time) (n int, newest watch.Slow) {
 	for _, o := range ops { // the newest first
 		began := o.At.Add(-time.Duration(o.Ms * float64(time.Millisecond)))
@@ -84,7 +84,7 @@ func recentSlowOps(ops []watch.Slow, started, now time.Time) (n int, newest watc
 	return n, newest
 }
 
-func rankHealth(ask func(path, cmd string, into any) error, name, path string, add func(Warning)) {
+func rankHealth(ctx context.Context, c *adminc.Client, name string, add func(Warning)) {
 	var w struct {
 		Waits []struct {
 			Kind, What string
@@ -92,7 +92,7 @@ func rankHealth(ask func(path, cmd string, into any) error, name, path string, a
 			SinceMs    int64 `json:"since_ms"`
 		}
 	}
-	if ask(path, "why", &w) == nil {
+	if c.Ask(ctx, name, "why", &w) == nil {
 		for _, x := range w.Waits {
 			if x.Kind == "request" && x.SinceMs > 5000 {
 				add(warn("WAITING", name, "", "%s has waited for %s: %s", x.What, report.Millis(x.SinceMs), strings.Join(x.For, "; ")))
@@ -100,7 +100,7 @@ func rankHealth(ask func(path, cmd string, into any) error, name, path string, a
 		}
 	}
 	var causes []string
-	if ask(path, "throttle", &causes) == nil && len(causes) > 0 {
+	if c.Ask(ctx, name, "throttle", &causes) == nil && len(causes) > 0 {
 		add(warn("RANK_THROTTLED", name, "", "%s", strings.Join(causes, "; ")))
 	}
 	var sessions []struct {
@@ -108,7 +108,7 @@ func rankHealth(ask func(path, cmd string, into any) error, name, path string, a
 		PID         int
 		Renewed     int64 `json:"renewed_seconds_ago"`
 	}
-	if ask(path, "sessions", &sessions) == nil {
+	if c.Ask(ctx, name, "sessions", &sessions) == nil {
 		for _, s := range sessions {
 			if s.State == "stale" || s.State == "evicting" {
 				add(warn("CLIENT_SILENT", s.Host, "", "%s (pid %d) is %s: not heard of for %d s", s.Host, s.PID, s.State, s.Renewed))

@@ -11,10 +11,10 @@ import (
 	"github.com/capstan-fs/capstan/internal/printable"
 )
 
-// Warning is something that is wrong with a cluster, and the command that helps.
+// Warning is one problem of a cluster, with its remedy.
 type Warning struct {
-	Code     string `json:"code"`     // of HealthCodes
-	Severity string `json:"severity"` // warn: it goes on; error: somebody waits, or data is at risk
+	Code     string `json:"code"`     // see codes.go
+	Severity string `json:"severity"` // warn: service continues; error: I/O is blocked or data is at risk
 	Subject  string `json:"subject"`  // osd.1, rank 0, mon.b, cluster
 	What     string `json:"what"`     // the cause, in a sentence
 	Do       string `json:"do"`       // what helps
@@ -26,12 +26,12 @@ type Report struct {
 	Warnings []Warning `json:"warnings"`
 }
 
-// Exit is the status to end with, as monitoring plugins do: 0 ok, 1 warn, 2 error.
+// Exit returns the exit status that monitoring plugins expect: 0 ok, 1 warn, 2 error.
 func (h *Report) Exit() int {
 	return slices.Index([]string{"ok", sevWarn, sevError}, h.Status)
 }
 
-// Check asks the monitors, the daemons, and the mounts of this machine. Dir is as for Admin.
+// Check asks the monitors, the daemons and this host's mounts. Dir is as for connect.Env.Admin.
 func Check(ctx context.Context, e *connect.Env, dir string) (*Report, error) {
 	s, err := FetchStatus(ctx, e)
 	if err != nil {
@@ -50,12 +50,12 @@ func healthOf(list []Warning) *Report {
 	return h
 }
 
-// Text is the health for people.
+// Text formats the report for a terminal.
 func (h *Report) Text() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s\n", h.Status)
 	for _, w := range h.Warnings {
-		printable.Fprintf(&b, "%-5s %-15s %s: %s\n      → %s\n", w.Severity, w.Code, w.Subject, w.What, w.Do)
+		printable.Writef(&b, "%-5s %-15s %s: %s\n      → %s\n", w.Severity, w.Code, w.Subject, w.What, w.Do)
 	}
 	return b.String()
 }

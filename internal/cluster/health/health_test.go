@@ -147,7 +147,7 @@ func TestEachProblemHasACode(t *testing.T) {
 // A monitor that is silent, or hears of no leader, is named with what helps; the others are the quorum.
 func TestMonitorsThatAreMissingAreNamed(t *testing.T) {
 	s := &Status{Health: "ok"}
-	s.addMons([]MonStatus{{"mon.a", "h1:1", monFollows, ""}, {"mon.b", "h2:1", MonSilent, "refused"}, {"mon.c", "h3:1", monLeads, ""}, {"mon.d", "h4:1", monAlone, "it hears of no leader"}})
+	s.addMons([]MonStatus{{"mon.a", "h1:1", MonFollows, ""}, {"mon.b", "h2:1", MonSilent, "refused"}, {"mon.c", "h3:1", MonLeads, ""}, {"mon.d", "h4:1", MonAlone, "it hears of no leader"}})
 	h := healthOf(s.Warnings)
 	if len(h.Warnings) != 2 || h.Exit() != 1 || h.Warnings[0].Subject != "mon.b" || !strings.Contains(h.Warnings[0].Do, "mon --name b") || h.Warnings[1].Subject != "mon.d" || s.Health == "ok" {
 		t.Errorf("%+v", h)

@@ -9,7 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// warnings lists what is wrong by the maps, the worst first.
+// warnings lists the problems that the maps show, worst first.
 func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus) []Warning {
 	out := []Warning{}
 	add := func(code, subject, do, format string, a ...any) {
@@ -91,7 +91,7 @@ func needed(om *clustermap.OSDMap, id wire.OSDID) bool {
 	return false
 }
 
-// fullest names the OSD that has the least room, for its size.
+// fullest names the OSD with the highest utilization.
 func fullest(om *clustermap.OSDMap) string {
 	name, most := "an OSD", -1.0
 	for _, id := range om.OSDIDs() {

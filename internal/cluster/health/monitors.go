@@ -17,7 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// MonStatus is one monitor, as it answers for itself.
+// MonStatus is the state that one monitor reports.
 type MonStatus struct {
 	Name  string `json:"name"`
 	Addr  string `json:"addr"`
@@ -27,13 +27,13 @@ type MonStatus struct {
 
 // States of a monitor.
 const (
-	monLeads   = "leads"
-	monFollows = "follows"
-	monAlone   = "alone"
+	MonLeads   = "leads"
+	MonFollows = "follows"
+	MonAlone   = "alone"
 	MonSilent  = "silent"
 )
 
-// askMons asks each monitor by itself, all at once: one that died or is cut off is nowhere in the maps.
+// askMons asks all monitors in parallel, since the maps do not show which are unreachable.
 func askMons(ctx context.Context, e *connect.Env, m *clustermap.MonMap) []MonStatus {
 	out := make([]MonStatus, len(m.Mons))
 	var wg sync.WaitGroup
@@ -51,7 +51,8 @@ func askMons(ctx context.Context, e *connect.Env, m *clustermap.MonMap) []MonSta
 	return out
 }
 
-// AskMon asks what only a leader answers; anybody else says who leads.
+// AskMon finds a monitor's state by sending a command that only the leader executes. The others
+// reply with the leader's address.
 func AskMon(ctx context.Context, e *connect.Env, addr string) (state, why string) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -69,14 +70,14 @@ func AskMon(ctx context.Context, e *connect.Env, addr string) (state, why string
 		return MonSilent, shortCause(err)
 	}
 	if no, is := r.(*wire.MonNotLeader); !is {
-		return monLeads, ""
+		return MonLeads, ""
 	} else if no.Leader == "" {
-		return monAlone, "it hears of no leader"
+		return MonAlone, "it hears of no leader"
 	}
-	return monFollows, ""
+	return MonFollows, ""
 }
 
-// shortCause is the end of an error whose beginning the reader has been told.
+// shortCause returns the cause of err without the operation and address.
 func shortCause(err error) string {
 	var errno syscall.Errno
 	switch {
@@ -88,20 +89,20 @@ func shortCause(err error) string {
 	return err.Error()
 }
 
-// addMons warns of monitors that do not take part.
+// addMons warns of monitors outside the quorum.
 func (s *Status) addMons(mons []MonStatus) {
 	s.Mons = mons
 	for _, m := range mons {
 		switch m.State {
 		case MonSilent:
 			s.warn(warn("MON_DOWN", m.Name, fmt.Sprintf("start it (`capstan server`, `capstan dev up --dir D` or `capstan mon --name %s`)", strings.TrimPrefix(m.Name, "mon.")), "%s at %s does not answer: %s", m.Name, m.Addr, m.Why))
-		case monAlone:
-			s.warn(warn("MON_DOWN", m.Name, "it joins by itself when the other monitors reach it; its log says whom it misses", "%s at %s is not in the quorum: %s", m.Name, m.Addr, m.Why))
+		case MonAlone:
+			s.warn(warn("MON_DOWN", m.Name, "it joins by itself when the other monitors reach it; its log names those that it cannot reach", "%s at %s is not in the quorum: %s", m.Name, m.Addr, m.Why))
 		}
 	}
 }
 
-// warn adds what the maps do not say.
+// warn appends a warning.
 func (s *Status) warn(w Warning) {
 	s.Warnings = append(s.Warnings, w)
 	if s.Health == "ok" {
@@ -111,14 +112,14 @@ func (s *Status) warn(w Warning) {
 	}
 }
 
-// monsText is the monitors in a line.
+// monsText summarizes the quorum in one line.
 func monsText(mons []MonStatus) string {
 	var in []string
 	for _, m := range mons {
 		switch m.State {
-		case monLeads:
+		case MonLeads:
 			in = append(in, m.Name+" (leads)")
-		case monFollows:
+		case MonFollows:
 			in = append(in, m.Name)
 		}
 	}

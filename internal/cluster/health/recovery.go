@@ -8,7 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
 )
 
-// Recovery is how far the filling of new members is, as their primaries report it.
+// Recovery is the progress of recovery and backfill, as the primaries report it.
 type Recovery struct {
 	PGs     int    `json:"pgs"`     // with members being filled
 	Objects uint64 `json:"objects"` // in them
@@ -44,7 +44,7 @@ func recovery(ctx context.Context, e *connect.Env) (*Recovery, error) {
 	return r, nil
 }
 
-// addRecovery looks twice, OSDs reporting every second, so that it can say how fast it goes.
+// addRecovery takes two samples to estimate the rate. OSDs report once a second.
 func addRecovery(ctx context.Context, e *connect.Env, s *Status) error {
 	r, err := recovery(ctx, e)
 	if err != nil || r == nil || r.Missing == 0 {

@@ -28,10 +28,10 @@ type Status struct {
 	PGs      PGStatus     `json:"pgs"`
 	Fenced   int          `json:"fenced"` // instances in the blocklist
 
-	Recovery *Recovery `json:"recovery,omitempty"` // nil: nothing is being filled
+	Recovery *Recovery `json:"recovery,omitempty"` // nil if no PG is recovering
 	Growing  []Growing `json:"growing,omitempty"`
 	Gone     uint64    `json:"gone,omitempty"` // copies of objects of removed pools that OSDs have yet to delete
-	Here     []string  `json:"here"`           // MountsHere, for who adds it
+	Here     []string  `json:"here"`           // local mountpoints, filled in by the caller
 }
 
 // Growing is a pool whose PGs are split in steps.
@@ -59,9 +59,8 @@ type RankStatus struct {
 	Addr  string `json:"addr"`
 }
 
-// PGStatus counts placement groups. Clean: as many in-sync members as replicas are wanted.
-// Stuck: no primary, or fewer members than writes need. Filling: an OSD is being filled, for one that
-// is missing or because data moves, so any of them may be.
+// PGStatus counts placement groups. A clean PG has all its replicas in sync. A stuck one has no
+// primary or is below min_size. Filling counts PGs in any state that are copying data to an OSD.
 type PGStatus struct {
 	Total   int `json:"total"`
 	Clean   int `json:"clean"`
@@ -103,7 +102,7 @@ func FetchStatus(ctx context.Context, e *connect.Env) (*Status, error) {
 	return s, nil
 }
 
-// addDamaged warns of objects of which primaries say that no copy is good.
+// addDamaged warns of objects that have no good copy.
 func (s *Status) addDamaged(dump json.RawMessage) error {
 	var rows []struct {
 		PG     string
@@ -117,14 +116,9 @@ func (s *Status) addDamaged(dump json.RawMessage) error {
 		if r.Broken == 0 {
 			continue
 		}
-		w := warn("OBJECT_DAMAGED", "pg "+r.PG, fmt.Sprintf("`capstan pg query %s` names the objects; start an OSD that may have a good copy; else write the damaged part anew or remove the file, then `capstan pg deep-scrub %s`", r.PG, r.PG),
+		w := warn("OBJECT_DAMAGED", "pg "+r.PG, fmt.Sprintf("`capstan pg query %s` names the objects; start an OSD that may have a good copy; else rewrite the damaged part or remove the file, then `capstan pg deep-scrub %s`", r.PG, r.PG),
 			"pg %s: no good copy of %d objects: %s", r.PG, r.Broken, strings.Join(r.Names, ", "))
-		s.Warnings = append([]Warning{w}, s.Warnings...)
-		if s.Health == "ok" {
-			s.Health = w.What
-		} else {
-			s.Health = w.What + ", " + s.Health
-		}
+		s.warnFirst(w)
 	}
 	return nil
 }
@@ -146,6 +140,7 @@ func (s *Status) addPendingDeletes(df json.RawMessage) error {
 	return nil
 }
 
+// StatusOf is the part of the status that the maps alone show.
 func StatusOf(om *clustermap.OSDMap, fm *clustermap.FSMap) *Status {
 	s := &Status{Cluster: om.Cluster.String(), OSDEpoch: om.Epoch, FSEpoch: fm.Epoch, Fenced: len(om.Blocklist),
 		Here: []string{}, Mons: []MonStatus{}, OSDs: []OSDStatus{}, Ranks: []RankStatus{}, Standbys: []string{}}
@@ -187,6 +182,7 @@ func StatusOf(om *clustermap.OSDMap, fm *clustermap.FSMap) *Status {
 	return s
 }
 
+// CountPGs counts the PGs of a map by state.
 func CountPGs(om *clustermap.OSDMap) (n PGStatus) {
 	for id, pg := range om.PGs {
 		pool := om.Pools[id.Pool]
@@ -214,6 +210,11 @@ func (s *Status) addSeededBugs(bugs wrong.Set) {
 		return
 	}
 	w := warn("WRONG", "cluster", "", "seeded bugs are on: %v", bugs)
+	s.warnFirst(w)
+}
+
+// warnFirst puts a warning before all others.
+func (s *Status) warnFirst(w Warning) {
 	s.Warnings = append([]Warning{w}, s.Warnings...)
 	if s.Health == "ok" {
 		s.Health = w.What

@@ -9,28 +9,28 @@ import (
 	"github.com/capstan-fs/capstan/internal/printable"
 )
 
-// Text is the status for people.
+// Text formats the status for a terminal.
 func (s *Status) Text() string {
 	var b strings.Builder
-	printable.Fprintf(&b, "cluster  %s\n", s.Cluster)
+	printable.Writef(&b, "cluster  %s\n", s.Cluster)
 	if len(s.Warnings) == 0 {
 		b.WriteString("health   ok\n")
 	}
 	for _, w := range s.Warnings {
-		printable.Fprintf(&b, "%-8s %s (%s)\n         → %s\n", map[string]string{sevWarn: "warning", sevError: "ERROR"}[w.Severity], w.What, w.Code, w.Do)
+		printable.Writef(&b, "%-8s %s (%s)\n         → %s\n", map[string]string{sevWarn: "warning", sevError: "ERROR"}[w.Severity], w.What, w.Code, w.Do)
 	}
 	if len(s.Mons) > 0 {
-		printable.Fprintf(&b, "mons     %s\n", monsText(s.Mons))
+		printable.Writef(&b, "mons     %s\n", monsText(s.Mons))
 	}
 	for _, r := range s.Ranks {
 		if r.Name == "" {
-			printable.Fprintf(&b, "rank %d   %s: nobody holds it\n", r.Rank, r.State)
+			printable.Writef(&b, "rank %d   %s: nobody holds it\n", r.Rank, r.State)
 			continue
 		}
-		printable.Fprintf(&b, "rank %d   %s %s at %s\n", r.Rank, r.State, r.Name, r.Addr)
+		printable.Writef(&b, "rank %d   %s %s at %s\n", r.Rank, r.State, r.Name, r.Addr)
 	}
 	if len(s.Standbys) > 0 {
-		printable.Fprintf(&b, "standby  %s\n", strings.Join(s.Standbys, ", "))
+		printable.Writef(&b, "standby  %s\n", strings.Join(s.Standbys, ", "))
 	}
 	for _, o := range s.OSDs {
 		state := "up"
@@ -40,7 +40,7 @@ func (s *Status) Text() string {
 		if !o.In {
 			state += ", out"
 		}
-		printable.Fprintf(&b, "%-8s %s at %s, %s of %s used\n", o.Name, state, o.Addr, report.Size(o.Used), report.Size(o.Total))
+		printable.Writef(&b, "%-8s %s at %s, %s of %s used\n", o.Name, state, o.Addr, report.Size(o.Used), report.Size(o.Total))
 	}
 	fmt.Fprintf(&b, "pgs      %d, %d clean", s.PGs.Total, s.PGs.Clean)
 	if s.PGs.Stuck > 0 {
@@ -56,13 +56,13 @@ func (s *Status) Text() string {
 		}
 	}
 	for _, g := range s.Growing {
-		printable.Fprintf(&b, "\ngrowing  pool %s has %d of %d PGs", g.Pool, g.PGNum, g.Target)
+		printable.Writef(&b, "\ngrowing  pool %s has %d of %d PGs", g.Pool, g.PGNum, g.Target)
 	}
 	if s.Gone > 0 {
 		fmt.Fprintf(&b, "\nremoving %d copies of objects of removed pools are left to delete", s.Gone)
 	}
 	if len(s.Here) > 0 {
-		printable.Fprintf(&b, "\nhere     mounted at %s", strings.Join(s.Here, ", "))
+		printable.Writef(&b, "\nhere     mounted at %s", strings.Join(s.Here, ", "))
 	}
 	fmt.Fprintf(&b, "\nmaps     osd %d, fs %d; %d instances fenced\n", s.OSDEpoch, s.FSEpoch, s.Fenced)
 	return b.String()

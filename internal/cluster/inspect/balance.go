@@ -9,7 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/mds"
 )
 
-// Balance asks rank 0 what ranks have to do and what is done about it.
+// Balance asks rank 0 for the load of all ranks and the balancer's decisions.
 func Balance(ctx context.Context, c *adminc.Client) (*mds.BalanceState, error) {
 	answers, _, err := adminc.SurveyRanks[mds.BalanceState](ctx, c, 0, "balance")
 	if err != nil {
@@ -18,7 +18,7 @@ func Balance(ctx context.Context, c *adminc.Client) (*mds.BalanceState, error) {
 	return &answers[0].Value, nil
 }
 
-// BalanceLine is the balancer in a line, for `capstan status`.
+// BalanceLine summarizes the balancer for `capstan status`.
 func BalanceLine(s *mds.BalanceState) string {
 	on := "off"
 	if s.On {

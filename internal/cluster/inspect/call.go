@@ -31,7 +31,7 @@ func CallDaemon(ctx context.Context, c *adminc.Client, name, cmd string, args []
 	defer cancel()
 	v, err := admin.Call(ctx, path, cmd, args)
 	if errors.Is(err, os.ErrPermission) {
-		return nil, fmt.Errorf("%s: %s is its owner's alone: ask as that user", name, path)
+		return nil, fmt.Errorf("%s: %s is accessible only to its owner: run the command as that user", name, path)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
@@ -55,7 +55,7 @@ func MetricsOf(ctx context.Context, c *adminc.Client, name string) (text string,
 	if err != nil {
 		return "", err
 	}
-	defer r.Body.Close()
+	defer func() { _ = r.Body.Close() }()
 	if r.StatusCode != http.StatusOK {
 		return "", fmt.Errorf("%s: %s", s.Metrics, r.Status)
 	}

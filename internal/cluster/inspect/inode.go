@@ -18,8 +18,8 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// AskInode asks the metadata ranks for "caps" or "locks" of an inode, given as InodeOf says it. Each rank
-// knows those that it owns, so that one answers; what is being handed over just now may be known to none.
+// AskInode asks the ranks for the "caps" or "locks" of an inode, named as by InodeOf. Only the
+// authoritative rank answers; during an export there may be none.
 func AskInode(ctx context.Context, c *adminc.Client, what, inode string) (json.RawMessage, error) {
 	ranks, silent, err := Subtrees(ctx, c)
 	if err != nil {
@@ -54,8 +54,8 @@ func InodeNumber(ctx context.Context, c *adminc.Client, what string) (string, er
 	return found.Ino, err
 }
 
-// belowSubtree finds the rank that owns a path of the volume: the one with the longest subtree above
-// it. It knows the path by the subtree's number and what is below.
+// belowSubtree finds the rank whose subtree is the nearest ancestor of path. It returns the path as
+// that rank knows it: the subtree root's inode number followed by the rest.
 func belowSubtree(ranks []RankSubtrees, path string) ([]RankSubtrees, string) {
 	best, in, owner := -1, path, ranks
 	for i, r := range ranks {
@@ -69,9 +69,9 @@ func belowSubtree(ranks []RankSubtrees, path string) ([]RankSubtrees, string) {
 	return owner, in
 }
 
-// InodeOf turns what a person says into what a rank's dumps take: a number stays; a path on a
-// mount here becomes its inode's number, or its path in the volume when the mount does not
-// answer, as may be the very reason for asking; any other path is one in the volume.
+// InodeOf converts a user's argument into what a rank's admin commands accept. An inode number is
+// kept. A path on a local mount becomes its inode number, or its path in the volume if the mount
+// hangs, which may be why the user asks. Any other path is taken as a path in the volume.
 func InodeOf(ctx context.Context, c *adminc.Client, what string) (string, error) {
 	if n, err := strconv.ParseUint(what, 0, 64); err == nil {
 		return wire.Ino(n).String(), nil

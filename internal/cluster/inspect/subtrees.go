@@ -7,7 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/mds"
 )
 
-// RankSubtrees is what one rank owns of the tree.
+// RankSubtrees lists the subtrees of one rank.
 type RankSubtrees struct {
 	Rank     int           `json:"rank"`
 	Daemon   string        `json:"daemon"`

@@ -15,8 +15,8 @@ import (
 	"github.com/capstan-fs/capstan/internal/admin"
 )
 
-// A mount has a control socket as a daemon has an admin socket. It is found by the number of
-// the mounted device, which stat of any file on the mount tells.
+// A mount's control socket corresponds to a daemon's admin socket. It is named after the mount's
+// device number.
 
 // ControlDir holds the control sockets of this user's mounts.
 func ControlDir() string {
@@ -29,12 +29,13 @@ func ControlDir() string {
 	return fmt.Sprintf("/tmp/capstan-%d", os.Geteuid())
 }
 
+// ControlSocket is the socket of the mount with device number dev (major:minor).
 func ControlSocket(dev string) string {
 	return filepath.Join(ControlDir(), "mount-"+strings.ReplaceAll(dev, ":", "-")+".sock")
 }
 
-// MakePrivateDir makes a directory that only this user may look into, or refuses one that somebody
-// else has put there.
+// MakePrivateDir creates a directory for this user alone. It refuses an existing one that another
+// user owns or can write to.
 func MakePrivateDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
@@ -49,7 +50,7 @@ func MakePrivateDir(dir string) error {
 	return nil
 }
 
-// OfCluster asks all mounts here, as far as this user may, which are a cluster's.
+// OfCluster returns the cluster's mounts on this host that answer this user.
 func OfCluster(ctx context.Context, cluster string) []Info {
 	all, err := List()
 	if err != nil {
@@ -84,11 +85,11 @@ func Points(ctx context.Context, cluster string) []string {
 	return at
 }
 
-// SyncTimeout bounds one `capstan sync`; what cannot be made durable by then is an error.
+// SyncTimeout bounds one `capstan sync`, which fails if data is not durable by then.
 const SyncTimeout = 60 * time.Second
 
-// Sync makes everything durable that was written through the mount that path lies on, before
-// it returns: first the kernel hands its dirty pages over, then the client's buffers go.
+// Sync makes all writes durable on the mount that contains path. It flushes the kernel's dirty
+// pages, then the client's buffers.
 func Sync(ctx context.Context, path string) (json.RawMessage, error) {
 	m, err := Containing(path)
 	if err != nil {
@@ -99,7 +100,7 @@ func Sync(ctx context.Context, path string) (json.RawMessage, error) {
 		return nil, err
 	}
 	err = unix.Syncfs(int(f.Fd()))
-	f.Close()
+	_ = f.Close()
 	if err != nil {
 		return nil, fmt.Errorf("syncfs %s: %w", path, err)
 	}
@@ -115,10 +116,10 @@ func ControlSocketOf(path string) (string, error) {
 	return ControlSocket(m.Dev), nil
 }
 
-// askTimeout bounds each question: whoever is stopped must not stop us.
+// askTimeout keeps a stopped mount from blocking the caller.
 const askTimeout = time.Second
 
-// Ask asks an admin socket, no longer than oneAsk.
+// Ask runs a command on a control socket and decodes the result.
 func Ask(ctx context.Context, path, cmd string, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()

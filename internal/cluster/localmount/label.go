@@ -18,6 +18,7 @@ type mountLabel struct {
 
 func labelPath(dev string) string { return strings.TrimSuffix(ControlSocket(dev), ".sock") + ".json" }
 
+// WriteLabel records that this process serves the mount dev of a cluster.
 func WriteLabel(dev, cluster string) error {
 	b, err := json.Marshal(mountLabel{cluster, os.Getpid(), proc.StartTime(os.Getpid())})
 	if err != nil {

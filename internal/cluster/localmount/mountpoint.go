@@ -13,8 +13,8 @@ import (
 	"github.com/capstan-fs/capstan/fuse/guard"
 )
 
-// CheckMountpoint says in plain words why dir cannot be mounted on. A mount there that does not
-// answer cannot hang it; one whose process is gone is in nobody's way: Mount takes it away.
+// CheckMountpoint reports why dir cannot be mounted on. An unresponsive mount there does not hang
+// it. A dead one is accepted, because mounting calls ClearDead.
 func CheckMountpoint(dir string) error {
 	if m, err := At(dir); err == nil && m != nil {
 		switch m.probe() {
@@ -32,7 +32,7 @@ func CheckMountpoint(dir string) error {
 	case err != nil:
 		return fmt.Errorf("mountpoint %s: %w", dir, err)
 	case !fi.IsDir():
-		return fmt.Errorf("mountpoint %s is no directory", dir)
+		return fmt.Errorf("mountpoint %s is not a directory", dir)
 	}
 	return nil
 }
@@ -40,30 +40,30 @@ func CheckMountpoint(dir string) error {
 type mountState int
 
 const (
-	mountAlive        mountState = iota // or it is none of ours
+	mountAlive        mountState = iota // or not a Capstan mount
 	mountDead                           // its process is gone
-	mountUnresponsive                   // nobody answers for it, for now or for ever
+	mountUnresponsive                   // no answer within probeTimeout
 )
 
-// probeTimeout is how long a mount may take to open its root before it counts as silent.
+// probeTimeout is how long a mount may take to open its root.
 const probeTimeout = 5 * time.Second
 
-// probe finds out how one of our mounts is. The kernel may still know the root's attributes, so that
-// stat succeeds; a directory that is opened asks.
+// probe determines the state of a mount by opening its root. A stat would not do: the kernel may
+// answer it from cached attributes.
 func (m *Info) probe() mountState {
 	if !m.isCapstan() {
 		return mountAlive
 	}
-	said := make(chan error, 1)
+	opened := make(chan error, 1)
 	go func() { // it may hang; it does not keep this process from ending
 		f, err := os.Open(m.Point)
 		if err == nil {
-			f.Close()
+			_ = f.Close()
 		}
-		said <- err
+		opened <- err
 	}()
 	select {
-	case err := <-said:
+	case err := <-opened:
 		if errors.Is(err, unix.ENOTCONN) || errors.Is(err, unix.ECONNABORTED) {
 			return mountDead
 		}
@@ -82,7 +82,7 @@ func ClearDead(dir string) (cleared bool, err error) {
 	return true, Unmount(dir, Lazy)
 }
 
-// CheckFUSE says what this machine lacks for a mount.
+// CheckFUSE reports what this host lacks for a FUSE mount.
 func CheckFUSE() error {
 	if _, err := os.Stat("/dev/fuse"); err != nil {
 		return errors.New("/dev/fuse is missing: load the kernel's fuse module (modprobe fuse), or run the container with --device /dev/fuse --cap-add SYS_ADMIN")
@@ -96,16 +96,16 @@ func CheckFUSE() error {
 	return nil
 }
 
-// UnmountMode a mount is taken away.
+// UnmountMode says what Unmount does with a busy mount.
 type UnmountMode int
 
 const (
 	Normal UnmountMode = iota // refused while it is busy
 	Lazy                      // at once; it ends when the last open file is closed
-	Force                     // at once, and who waits for an answer of it gets an error: also when its process hangs
+	Force                     // at once; pending requests fail, even if its process hangs
 )
 
-// Unmount takes the mount at dir away. It asks the mount nothing.
+// Unmount removes the mount at dir without sending it a request.
 func Unmount(dir string, how UnmountMode) error {
 	m, err := At(dir)
 	if err != nil {
@@ -115,7 +115,7 @@ func Unmount(dir string, how UnmountMode) error {
 		return fmt.Errorf("%s: nothing is mounted there", dir)
 	}
 	if !strings.HasPrefix(m.Type, "fuse") {
-		return fmt.Errorf("%s: a %s is mounted there, no Capstan volume", dir, m.Type)
+		return fmt.Errorf("%s: a %s is mounted there, not a Capstan volume", dir, m.Type)
 	}
 	if how == Force {
 		if err := guard.Abort(m.Point); err != nil {

@@ -17,11 +17,11 @@ func TestMountpointMessages(t *testing.T) {
 	if err := CheckMountpoint(dir); err != nil {
 		t.Error(err)
 	}
-	errtest.Contains(t, CheckMountpoint(file), file, "no directory")
+	errtest.Contains(t, CheckMountpoint(file), file, "not a directory")
 	errtest.Contains(t, CheckMountpoint(dir+"/none"), "does not exist", "mkdir -p")
 	errtest.Contains(t, CheckMountpoint("/proc"), "/proc", "busy", "proc is mounted there")
 	errtest.Contains(t, Unmount(dir, Normal), dir, "nothing is mounted there")
-	errtest.Contains(t, Unmount("/proc", Normal), "no Capstan volume")
+	errtest.Contains(t, Unmount("/proc", Normal), "not a Capstan volume")
 	if got := unescape(`/a\040b\134c`); got != `/a b\c` {
 		t.Errorf("unescaped %q", got)
 	}

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Containing finds our mount that path lies on, by name only: no file system is asked.
+// Containing finds the Capstan mount that contains path. It only compares names, so it cannot hang.
 func Containing(path string) (*Info, error) {
 	abs, err := filepath.Abs(path)
 	if err != nil {

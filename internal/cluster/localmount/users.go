@@ -42,7 +42,7 @@ func uses(pid int, point string) bool {
 	})
 }
 
-// UsedBy is usersOf as the end of a message.
+// UsedBy names the processes that keep a mount busy, as a suffix for a message.
 func UsedBy(point string) string {
 	users := usersOf(point)
 	switch {

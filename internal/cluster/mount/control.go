@@ -8,9 +8,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/admin"
 	"github.com/capstan-fs/capstan/internal/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/metrics"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 func (m *Mounted) serveControl() (*admin.Server, error) {
@@ -35,16 +37,40 @@ func (m *Mounted) serveControl() (*admin.Server, error) {
 		if err := m.client.Sync(ctx); err != nil {
 			return nil, fmt.Errorf("%s: %w", m.Point, err)
 		}
-		return map[string]any{"mountpoint": m.Point, "ms": float64(time.Since(began).Microseconds()) / 1000}, nil
+		return syncReply{Mountpoint: m.Point, Millis: float64(time.Since(began).Microseconds()) / 1000}, nil
 	})
 	reg.Register("status", func(json.RawMessage) (any, error) {
 		om, fm := m.mons.OSDMap(), m.mons.FSMap()
-		return map[string]any{"mountpoint": m.Point, "pid": os.Getpid(), "started": started, "cluster": om.Cluster.String(), "osd_epoch": om.Epoch,
-			"fs_epoch": fm.Epoch, "kernel_features": strings.Fields(m.server.Negotiated()),
-			"client": m.client.Instance().String(), "metrics": m.env.Metrics.Addr(), "data": m.client.Stats(), "local_locks": m.LocalLocks()}, nil
+		return statusReply{
+			Mountpoint: m.Point, PID: os.Getpid(), Started: started, Cluster: om.Cluster.String(),
+			OSDEpoch: om.Epoch, FSEpoch: fm.Epoch, KernelFeatures: strings.Fields(m.server.Negotiated()),
+			Client: m.client.Instance().String(), Metrics: m.env.Metrics.Addr(),
+			Data: m.client.Stats(), LocalLocks: m.LocalLocks(),
+		}, nil
 	})
 	reg.Register("metrics", func(json.RawMessage) (any, error) { return metrics.Text("mount:"+m.Point, mountMetrics(m.client)) })
 	reg.Register("waits", func(json.RawMessage) (any, error) { return m.client.Waits(), nil })
 	reg.Register("slow", func(json.RawMessage) (any, error) { return m.client.Slow(), nil })
 	return admin.Serve(localmount.ControlSocket(at.Dev), reg)
+}
+
+// syncReply answers the control command "sync".
+type syncReply struct {
+	Mountpoint string  `json:"mountpoint"`
+	Millis     float64 `json:"ms"`
+}
+
+// statusReply answers the control command "status".
+type statusReply struct {
+	Client         string       `json:"client"`
+	Cluster        string       `json:"cluster"`
+	Data           client.Stats `json:"data"`
+	FSEpoch        wire.Epoch   `json:"fs_epoch"`
+	KernelFeatures []string     `json:"kernel_features"`
+	LocalLocks     []LocalLock  `json:"local_locks"`
+	Metrics        string       `json:"metrics"`
+	Mountpoint     string       `json:"mountpoint"`
+	OSDEpoch       wire.Epoch   `json:"osd_epoch"`
+	PID            int          `json:"pid"`
+	Started        time.Time    `json:"started"`
 }

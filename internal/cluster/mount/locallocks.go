@@ -10,10 +10,9 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// Some locks on a FUSE mount never reach it: leases, and flock on a directory. The kernel
-// keeps them itself, on this host only, and asks nobody whether they may be had. They cannot
-// be refused, but they need not be silent: what of our mounts stands in /proc/locks is such a
-// lock, for those that we serve are not there.
+// The kernel never passes leases, or flock on a directory, to a FUSE server. They hold on this host
+// only and cannot be refused, so the mount warns of them. They are the only locks of the mount that
+// appear in /proc/locks.
 
 // localLockInterval is how often /proc/locks is read.
 const localLockInterval = 10 * time.Second
@@ -46,7 +45,7 @@ func localLocks(text, dev string) []LocalLock {
 		if err1 != nil || err2 != nil || err3 != nil || fmt.Sprintf("%d:%d", major, minor) != dev {
 			continue
 		}
-		pid, _ := strconv.Atoi(f[4]) // -1 of an OFD lock is no process
+		pid, _ := strconv.Atoi(f[4]) // -1 for an OFD lock
 		out = append(out, LocalLock{Kind: f[1], PID: pid, Ino: ino})
 	}
 	return out
@@ -61,9 +60,9 @@ func (m *Mounted) LocalLocks() []LocalLock {
 	return localLocks(string(b), m.dev)
 }
 
-// watchLocalLocks warns of each once, until the mount ends.
+// watchLocalLocks warns once of each local lock, until the mount ends.
 func (m *Mounted) watchLocalLocks(log zerolog.Logger) {
-	said := map[LocalLock]bool{}
+	warned := map[LocalLock]bool{}
 	t := time.NewTicker(localLockInterval)
 	defer t.Stop()
 	for {
@@ -71,16 +70,16 @@ func (m *Mounted) watchLocalLocks(log zerolog.Logger) {
 		case <-m.Done:
 			return
 		case <-t.C:
-			said = warnNewLocks(log, m.LocalLocks(), said)
+			warned = warnNewLocks(log, m.LocalLocks(), warned)
 		}
 	}
 }
 
-func warnNewLocks(log zerolog.Logger, now []LocalLock, said map[LocalLock]bool) map[LocalLock]bool {
+func warnNewLocks(log zerolog.Logger, now []LocalLock, warned map[LocalLock]bool) map[LocalLock]bool {
 	next := make(map[LocalLock]bool, len(now))
 	for _, l := range now {
 		next[l] = true
-		if !said[l] {
+		if !warned[l] {
 			log.Warn().Str("kind", l.Kind).Int("pid", l.PID).Uint64("ino", l.Ino).Msg("this lock holds on this host only: the kernel does not ask a FUSE file system for leases, nor for flock on a directory (docs/reference/filelocks.md)")
 		}
 	}

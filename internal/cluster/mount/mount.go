@@ -33,10 +33,10 @@ type Mounted struct {
 	env    *connect.Env
 
 	dev     string        // major:minor; empty: unknown
-	control *admin.Server // nil: no place for its socket
+	control *admin.Server // nil if the socket could not be created
 }
 
-// DialClient connects a client of its own: instance, session and caches.
+// DialClient connects a new client, with its own instance, session and caches.
 func DialClient(ctx context.Context, e *connect.Env, what string) (*client.Client, *monc.Client, error) {
 	self := connect.NewInstance(wire.KindClient, 0)
 	mons, err := e.DialMonitorsAs(ctx, self)
@@ -44,7 +44,7 @@ func DialClient(ctx context.Context, e *connect.Env, what string) (*client.Clien
 		return nil, nil, err
 	}
 	host, _ := os.Hostname()
-	// Waiting for a damaged rank would be in vain: it stays so until somebody mends it.
+	// Do not wait for a damaged rank: it stays down until an operator repairs it.
 	open, giveUp := context.WithCancelCause(ctx)
 	var opened atomic.Bool
 	mons.OnMaps(func(_ *clustermap.OSDMap, f *clustermap.FSMap) {
@@ -75,7 +75,7 @@ func DialClient(ctx context.Context, e *connect.Env, what string) (*client.Clien
 	return cl, mons, nil
 }
 
-// dirtyMax is what client.Config calls it: 0 stands for its default there.
+// dirtyMax converts the setting for client.Config, where 0 selects the default.
 func dirtyMax(c *conf.Config) int64 {
 	if c.DirtyMax == 0 {
 		return -1
@@ -96,11 +96,11 @@ func StartSubdir(ctx context.Context, e *connect.Env, dir, subdir string, option
 	if err := localmount.CheckFUSE(); err != nil {
 		return nil, err
 	}
-	// A pod that is started again finds the mount of its last life.
+	// A restarted pod finds the dead mount of its previous run.
 	if cleared, err := localmount.ClearDead(dir); err != nil {
 		return nil, err
 	} else if cleared {
-		e.Log.Info().Str("mountpoint", dir).Msg("took away a mount whose process is gone")
+		e.Log.Info().Str("mountpoint", dir).Msg("detached a mount whose process is gone")
 	}
 	subdir, options, err := access.MountArgs(auth.IdentityOf(e.Net), subdir, options)
 	if err != nil {
@@ -135,9 +135,8 @@ func StartSubdir(ctx context.Context, e *connect.Env, dir, subdir string, option
 	return m, nil
 }
 
-// Unmount takes the mount away, writes everything back and ends the session. A mount that is
-// in use is detached, which is no error: note says so, and who uses it. Its files answer
-// errors from then on.
+// Unmount unmounts, flushes all writes and closes the session. A busy mount is detached, and its
+// open files fail from then on. That is not an error: note reports it and names the users.
 func (m *Mounted) Unmount(ctx context.Context) (note string, err error) {
 	if err = m.server.Unmount(); err != nil {
 		used := localmount.UsedBy(m.Point)
@@ -152,7 +151,7 @@ func (m *Mounted) Unmount(ctx context.Context) (note string, err error) {
 	return note, err
 }
 
-// callerOf is us as a caller, who gives up when ctx ends.
+// callerOf returns this process as a caller whose requests are interrupted when ctx ends.
 func callerOf(ctx context.Context) *client.Caller {
 	return &client.Caller{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), Cancel: ctx.Done(), Killed: func(uint32) bool { return true }}
 }

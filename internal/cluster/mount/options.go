@@ -9,7 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/fuse"
 )
 
-// Options is what a list after -o says to us; Kernel is the rest, for the mount itself.
+// Options is a parsed -o list. Kernel holds the options that are passed on to the FUSE mount.
 type Options struct {
 	Conf   string // conf=FILE
 	Log    string // log=FILE, of a mount in the background
@@ -19,8 +19,8 @@ type Options struct {
 	Remount bool // change the flags of an existing mount
 }
 
-// ParseOptions splits a list. Words that only mount(8), fstab and systemd read are
-// passed over, a word that nobody knows is an error, or with sloppy (mount -s) passed over too.
+// ParseOptions parses a -o list. It skips options meant for mount(8), fstab and systemd. An unknown
+// option is an error unless sloppy is set (mount -s).
 func ParseOptions(list string, sloppy bool) (o Options, err error) {
 	var rest []string
 	words := fuse.SplitOptions(list)
@@ -52,7 +52,7 @@ func ParseOptions(list string, sloppy bool) (o Options, err error) {
 	return o, nil
 }
 
-// isFstabOption reports whether an option is for mount(8) and its friends alone.
+// isFstabOption reports whether an option concerns only mount(8) or systemd.
 func isFstabOption(key string) bool {
 	switch key {
 	case "auto", "noauto", "nofail", "fail", "user", "nouser", "users", "owner", "group", "comment", "_netdev", "loud", "silent", "async":
@@ -61,12 +61,12 @@ func isFstabOption(key string) bool {
 	return strings.HasPrefix(key, "x-") || strings.HasPrefix(key, "X-")
 }
 
-// CleanSubdir is the directory of the volume that p names, from its root; "" is the root. No
-// p leads out of the volume, so ".." is refused, not guessed at.
+// CleanSubdir returns p relative to the volume's root, which is "". It refuses "..", so that no
+// path leaves the volume.
 func CleanSubdir(p string) (string, error) {
 	for _, name := range strings.Split(p, "/") {
 		if name == ".." {
-			return "", fmt.Errorf("sub-directory %q: .. has no place in it", p)
+			return "", fmt.Errorf("sub-directory %q must not contain a .. component", p)
 		}
 	}
 	return strings.TrimPrefix(path.Clean("/"+p), "/"), nil

@@ -14,22 +14,22 @@ import (
 	"time"
 )
 
-// Process is one process of a dev cluster, as its file in D/run says.
+// Process identifies a process. A dev cluster saves one for each daemon in its run directory.
 type Process struct {
 	Name  string `json:"name"`
 	Role  string `json:"role"`
 	PID   int    `json:"pid"`
 	Addr  string `json:"addr"`
-	Start uint64 `json:"start"` // clock ticks after boot, from /proc: pid and start name one life
+	Start uint64 `json:"start"` // clock ticks after boot; tells apart processes with one pid
 }
 
-// StartTime is field 22 of /proc/PID/stat; 0: no such process, or only its zombie.
+// StartTime returns field 22 of /proc/PID/stat, or 0 if the process is gone or a zombie.
 func StartTime(pid int) uint64 {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return 0
 	}
-	// The command in parentheses may hold anything; fields are counted from behind it.
+	// The command name in parentheses may contain anything, so count fields after it.
 	i := bytes.LastIndexByte(b, ')')
 	if i < 0 {
 		return 0
@@ -42,9 +42,10 @@ func StartTime(pid int) uint64 {
 	return n
 }
 
-// Alive reports whether this very process still runs.
+// Alive reports whether the process runs and its pid has not been reused.
 func (p Process) Alive() bool { return p.PID > 0 && p.Start != 0 && StartTime(p.PID) == p.Start }
 
+// Signal sends sig if the process is still alive.
 func (p Process) Signal(sig syscall.Signal) error {
 	if !p.Alive() {
 		return nil
@@ -56,7 +57,7 @@ func (p Process) Signal(sig syscall.Signal) error {
 	return err
 }
 
-// Stop asks the processes to end, and ends those that have not after grace.
+// Stop sends SIGTERM to the processes, and SIGKILL to those that outlive grace.
 func Stop(ps []Process, grace time.Duration) error {
 	var errs []error
 	for _, p := range ps {
@@ -78,6 +79,7 @@ func Stop(ps []Process, grace time.Duration) error {
 	return errors.Join(errs...)
 }
 
+// WaitGone reports whether all the processes exit within d.
 func WaitGone(ps []Process, d time.Duration) bool {
 	for end := time.Now().Add(d); ; time.Sleep(10 * time.Millisecond) {
 		alive := false
@@ -93,6 +95,7 @@ func WaitGone(ps []Process, d time.Duration) bool {
 	}
 }
 
+// Save writes the record to path.
 func (p Process) Save(path string) error {
 	b, err := json.Marshal(p)
 	if err != nil {
@@ -104,6 +107,7 @@ func (p Process) Save(path string) error {
 	return os.Rename(path+".new", path)
 }
 
+// Load reads a record that Save wrote.
 func Load(path string) (p Process, err error) {
 	b, err := os.ReadFile(path)
 	if err != nil {

@@ -39,7 +39,7 @@ func TestReusedPIDIsNotSignalled(t *testing.T) {
 	}
 }
 
-// One that ignores SIGTERM is killed, and nobody waits for it for ever.
+// Stop must not wait for ever.
 func TestProcessIgnoringSIGTERMIsKilled(t *testing.T) {
 	cmd := exec.Command("sh", "-c", "trap '' TERM; echo deaf; while :; do sleep 1; done")
 	out, err := cmd.StdoutPipe()

@@ -26,17 +26,17 @@ func NotifyParent(addr string, err error) {
 	if aerr != nil {
 		return
 	}
-	os.Unsetenv(readyEnv)
+	_ = os.Unsetenv(readyEnv)
 	f := os.NewFile(uintptr(fd), "ready")
-	defer f.Close()
+	defer func() { _ = f.Close() }()
 	if err != nil {
-		fmt.Fprintf(f, "error %s\n", strings.ReplaceAll(err.Error(), "\n", "; "))
+		_, _ = fmt.Fprintf(f, "error %s\n", strings.ReplaceAll(err.Error(), "\n", "; ")) // the parent may have given up
 		return
 	}
-	fmt.Fprintf(f, "ready %s\n", addr)
+	_, _ = fmt.Fprintf(f, "ready %s\n", addr) // the parent may have given up
 }
 
-// ChildError is what a child said when it failed; it is meant to be shown as it is.
+// ChildError is the start-up error that a child reported. It is shown unchanged.
 type ChildError string
 
 func (e ChildError) Error() string { return string(e) }
@@ -52,26 +52,27 @@ func Spawn(logPath string, wait time.Duration, args ...string) (pid int, addr st
 	if err != nil {
 		return 0, "", err
 	}
-	defer log.Close()
+	defer func() { _ = log.Close() }()
 	r, w, err := os.Pipe()
 	if err != nil {
 		return 0, "", err
 	}
-	defer r.Close()
+	defer func() { _ = r.Close() }()
 	cmd := exec.Command(exe, args...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.ExtraFiles = []*os.File{w} // descriptor 3
 	cmd.Env = append(os.Environ(), readyEnv+"=3")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	// Nor does it get what our parent left open: who reads such a pipe to its end would wait for a daemon's.
+	// Do not pass on inherited descriptors: the reader of such a pipe would see no EOF until the
+	// daemon exits.
 	_ = unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC)
 	err = cmd.Start()
-	w.Close()
+	_ = w.Close()
 	if err != nil {
 		return 0, "", err
 	}
 	pid = cmd.Process.Pid
-	go func() { _ = cmd.Wait() }() // so that it leaves no zombie while we live
+	go func() { _ = cmd.Wait() }() // reap the child
 	_ = r.SetReadDeadline(time.Now().Add(wait))
 	line, err := bufio.NewReader(r).ReadString('\n')
 	line = strings.TrimSuffix(line, "\n")
@@ -82,7 +83,7 @@ func Spawn(logPath string, wait time.Duration, args ...string) (pid int, addr st
 		return pid, addr, nil
 	}
 	if errors.Is(err, io.EOF) {
-		return pid, "", fmt.Errorf("`capstan %s` died at its start; the end of %s:\n%s", strings.Join(args, " "), logPath, tail(logPath, 1000))
+		return pid, "", fmt.Errorf("`capstan %s` exited during start-up; the end of %s:\n%s", strings.Join(args, " "), logPath, tail(logPath, 1000))
 	}
 	return pid, "", fmt.Errorf("`capstan %s` is not ready after %v; see %s", strings.Join(args, " "), wait, logPath)
 }
@@ -92,7 +93,7 @@ func tail(path string, n int64) string {
 	if err != nil {
 		return err.Error()
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }()
 	if fi, err := f.Stat(); err == nil && fi.Size() > n {
 		_, _ = f.Seek(-n, io.SeekEnd)
 	}

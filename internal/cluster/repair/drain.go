@@ -11,15 +11,15 @@ import (
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
 )
 
-// pgRow is what "pg dump" says of one PG, as far as moving needs it.
+// pgRow is the part of a "pg dump" row that a drain needs.
 type pgRow struct {
 	PG       string `json:"pg"`
 	InSync   []int  `json:"in_sync"`
 	Learners []int  `json:"learners"`
 }
 
-// WaitDrained waits until no PG needs OSD id any more; said hears of progress.
-func WaitDrained(ctx context.Context, e *connect.Env, id string, said func(left int, waited time.Duration)) error {
+// WaitDrained waits until no PG needs the OSD. It calls progress when the count changes.
+func WaitDrained(ctx context.Context, e *connect.Env, id string, progress func(left int, waited time.Duration)) error {
 	n, err := strconv.Atoi(id)
 	if err != nil {
 		return fmt.Errorf("no OSD %q", id)
@@ -45,7 +45,7 @@ func WaitDrained(ctx context.Context, e *connect.Env, id string, said func(left 
 		}
 		if left != last {
 			last = left
-			said(left, time.Since(began))
+			progress(left, time.Since(began))
 		}
 		select {
 		case <-ctx.Done():

@@ -22,19 +22,19 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// FsckOptions of one run.
+// FsckOptions selects a check, a repair or an undo.
 type FsckOptions struct {
 	Repair   bool
 	UndoPath string // of a repair
-	Undo     string // undo log to put back; nothing else is done
+	Undo     string // undo log to apply; nothing else is done
 	Progress walk.Progress
 }
 
-// fsckRank is the rank with the root. The others are read beside it.
+// fsckRank is the rank that holds the root. The other ranks are checked along with it.
 const fsckRank wire.Rank = 0
 
-// Fsck proves the tree of the rank from its objects. The rank may run, unless something is to be
-// written. Undone counts the changes that an undo put back; the report is nil then.
+// Fsck checks the file system's consistency from its objects. Ranks may run during a check, but not
+// during a repair or undo. An undo returns the number of reverted changes and no report.
 func Fsck(ctx context.Context, e *connect.Env, opt FsckOptions) (rep *walk.Report, undone int, err error) {
 	if id := auth.IdentityOf(e.Net); id != nil && id.Role == wire.RoleClient { // refused reads would pass for damage
 		return nil, 0, fmt.Errorf("permission denied: fsck takes a key with the role admin, and %q is a client key", id.Name)
@@ -78,7 +78,7 @@ func Fsck(ctx context.Context, e *connect.Env, opt FsckOptions) (rep *walk.Repor
 		if err != nil {
 			return nil, 0, err
 		}
-		defer f.Close()
+		defer func() { _ = f.Close() }()
 		if err := down(); err != nil {
 			return nil, 0, err
 		}
@@ -106,7 +106,7 @@ type objectStore struct {
 	mon     *monc.Client
 	peer    msgr.Peer
 	obj     *objecter.Objecter
-	barrier wire.Epoch // nothing of the rank's holder before lands behind what we read
+	barrier wire.Epoch // keeps a fenced MDS from writing after we have read
 }
 
 // Do implements walk.Objects.
@@ -121,15 +121,15 @@ const (
 	listPause   = 200 * time.Millisecond
 )
 
-// listing is what is left of a PG to list: what it held behind a name when its pool had so many PGs.
+// listing is a position in a PG: the last name listed, and the pool's PG count at that time.
 type listing struct {
 	id    wire.PGID
 	after string
 	pgNum uint32
 }
 
-// List implements walk.Objects: PG by PG, each from its primary. Of a PG that divides meanwhile
-// the parts follow, from where it was.
+// List implements walk.Objects by asking each PG's primary. If a PG splits meanwhile, its children
+// are listed from the position reached.
 func (s *objectStore) List(ctx context.Context, pool uint32, each func([]wire.PGObject, int, int)) error {
 	var pgs []listing
 	m := s.mon.OSDMap()
@@ -196,7 +196,7 @@ func (s *objectStore) page(ctx context.Context, id wire.PGID, after string) (*wi
 	return l, nil
 }
 
-// caller is a connection of its own, as that of the objecter passes no listings.
+// caller opens a separate connection, because the objecter does not carry listings.
 func (s *objectStore) caller(ctx context.Context, o clustermap.OSD) (*msgr.Caller, error) {
 	return msgr.DialCaller(ctx, s.env.Net, o.Addr, msgr.Peer{Instance: connect.NewInstance(wire.KindTool, 0), Cluster: s.peer.Cluster}, nil)
 }

@@ -208,7 +208,7 @@ func (pt *fixture) index(ino wire.Ino) wire.ObjectID {
 	return wire.ObjectID{Pool: pt.p.MetaPool, Name: mds.IndexObjectName(ino)}
 }
 
-// object is what one holds.
+// object is the content of an object.
 type object struct {
 	data []byte
 	x    []wire.KV
@@ -242,7 +242,7 @@ func (pt *fixture) image() map[wire.ObjectID]object {
 
 func (o object) String() string { return fmt.Sprintf("%x %x %x", o.data, o.x, o.omap) }
 
-// differ lists the objects that two images have otherwise.
+// differ lists the objects in which two images differ.
 func differ(a, b map[wire.ObjectID]object) (out []wire.ObjectID) {
 	for id, o := range a {
 		if p, ok := b[id]; !ok || p.String() != o.String() {
@@ -293,13 +293,13 @@ func (pt *fixture) undo(path string) {
 	if err != nil {
 		pt.Fatal(err)
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }()
 	if _, err := walk.Undo(pt.Context(), pt.s, pt.p, pt.s.peer.Cluster.String(), f); err != nil {
 		pt.Fatal(err)
 	}
 }
 
-// damages is one of each kind that fsck repairs, done to the objects behind everybody's back.
+// damages has one case for each kind of damage that fsck repairs, written directly to the objects.
 var damages = []struct {
 	code fsck.Code
 	do   func(pt *fixture)
@@ -454,7 +454,7 @@ func TestFsckFindsRepairsAndUndoes(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				defer f.Close()
+				defer func() { _ = f.Close() }()
 				_, err = walk.Undo(t.Context(), pt.s, pt.p, pt.s.peer.Cluster.String(), f)
 				errtest.Contains(t, err, "has run since")
 			}

@@ -11,7 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// RemovedPool is what goes with a pool.
+// RemovedPool describes the data that is deleted with a pool.
 type RemovedPool struct {
 	Pool    string `json:"pool"`
 	Objects uint64 `json:"objects"`
@@ -19,8 +19,8 @@ type RemovedPool struct {
 	Removed bool   `json:"removed"`
 }
 
-// RemovePool removes a pool with all its objects; with do false it only says what that would be.
-func RemovePool(ctx context.Context, e *connect.Env, name string, do bool) (*RemovedPool, error) {
+// RemovePool removes a pool with all its objects. Without apply it only reports them.
+func RemovePool(ctx context.Context, e *connect.Env, name string, apply bool) (*RemovedPool, error) {
 	m, err := e.DialMonitorsAs(ctx, connect.NewInstance(wire.KindTool, 0))
 	if err != nil {
 		return nil, err
@@ -41,20 +41,20 @@ func RemovePool(ctx context.Context, e *connect.Env, name string, do bool) (*Rem
 	if err := json.Unmarshal(dump, &rows); err != nil {
 		return nil, fmt.Errorf("pg dump: %w", err)
 	}
-	r := &RemovedPool{Pool: name, Removed: do}
+	r := &RemovedPool{Pool: name, Removed: apply}
 	for _, pg := range rows {
 		if strings.HasPrefix(pg.PG, fmt.Sprintf("%d.", pool.ID)) {
 			r.Objects += pg.Objects
 			r.Bytes += pg.Bytes
 		}
 	}
-	if do {
+	if apply {
 		_, err = connect.MonCommand(ctx, m, "pool", "rm", name)
 	}
 	return r, err
 }
 
-// removable finds a pool that nobody needs.
+// removable finds a pool by name, and fails if the file system uses it.
 func removable(om *clustermap.OSDMap, fm *clustermap.FSMap, name string) (clustermap.Pool, error) {
 	for id, p := range om.Pools {
 		if p.Name != name {

@@ -13,7 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// PGCopies is who has a copy of a PG, for whoever must choose one when the members are lost.
+// PGCopies lists the surviving copies of a PG, from which an operator chooses if it is lost.
 type PGCopies struct {
 	PG     string              `json:"pg"`
 	Lost   bool                `json:"lost"` // the stores of all members are gone
@@ -28,7 +28,7 @@ type PGCopies struct {
 type PGCopy struct {
 	OSD       wire.OSDID `json:"osd"`
 	Role      string     `json:"role"`
-	Whole     bool       `json:"whole"` // no copying to it was begun and not ended
+	Whole     bool       `json:"whole"` // false after an unfinished backfill
 	Last      string     `json:"log_last"`
 	Committed string     `json:"committed"`
 	Objects   uint64     `json:"objects"`
@@ -36,7 +36,7 @@ type PGCopy struct {
 	last wire.Version
 }
 
-// Text is a line of each for people.
+// Text formats one line for each copy.
 func (c *PGCopies) Text() string {
 	var b strings.Builder
 	state := "is served by its members"
@@ -123,9 +123,9 @@ func queryCopy(ctx context.Context, e *connect.Env, om *clustermap.OSDMap, self 
 	return a, nil
 }
 
-// Revive makes the copy of an OSD the only member of a PG that is lost. It returns what that may
-// lose; with do false it does no more than that.
-func Revive(ctx context.Context, e *connect.Env, pg string, osd wire.OSDID, do bool) (loss string, err error) {
+// Revive makes an OSD's copy the only member of a lost PG, and describes what may be lost. Without
+// apply it changes nothing.
+func Revive(ctx context.Context, e *connect.Env, pg string, osd wire.OSDID, apply bool) (loss string, err error) {
 	self := connect.NewInstance(wire.KindTool, 0)
 	m, err := e.DialMonitorsAs(ctx, self)
 	if err != nil {
@@ -143,13 +143,13 @@ func Revive(ctx context.Context, e *connect.Env, pg string, osd wire.OSDID, do b
 			}
 		}
 	}
-	if loss, err = c.loss(osd); err != nil || !do {
+	if loss, err = c.loss(osd); err != nil || !apply {
 		return loss, err
 	}
 	return loss, revive(ctx, m, pg, osd)
 }
 
-// loss is what may be lost when the PG goes on with the copy of an OSD; an error: it has none.
+// loss describes what reviving the PG from an OSD may lose. It fails if the OSD has no copy.
 func (c *PGCopies) loss(osd wire.OSDID) (string, error) {
 	i := slices.IndexFunc(c.Copies, func(x PGCopy) bool { return x.OSD == osd })
 	if i < 0 {
@@ -169,8 +169,7 @@ func (c *PGCopies) loss(osd wire.OSDID) (string, error) {
 	return loss, nil
 }
 
-// skipReason says why a PG is not to go on with the copy of an OSD when all are meant that this one is
-// best for; empty: it is.
+// skipReason says why ReviveAll must not use the OSD's copy, or returns "" if it may.
 func (c *PGCopies) skipReason(osd wire.OSDID) string {
 	i := slices.IndexFunc(c.Copies, func(x PGCopy) bool { return x.OSD == osd })
 	switch {
@@ -188,16 +187,16 @@ func (c *PGCopies) skipReason(osd wire.OSDID) string {
 	return ""
 }
 
-// Revived is a lost PG that goes on with an OSD's copy, or would, or why it does not.
+// Revived is the outcome of ReviveAll for one lost PG.
 type Revived struct {
 	PG   string `json:"pg"`
 	Loss string `json:"may_lose,omitempty"`
 	Left string `json:"left_out,omitempty"`
 }
 
-// ReviveAll is Revive for every lost PG of which the OSD has a whole copy and nobody a newer one.
-// With an error it says how far it came.
-func ReviveAll(ctx context.Context, e *connect.Env, osd wire.OSDID, do bool) ([]Revived, error) {
+// ReviveAll revives every lost PG of which the OSD has the newest complete copy. On error it also
+// returns the PGs handled so far.
+func ReviveAll(ctx context.Context, e *connect.Env, osd wire.OSDID, apply bool) ([]Revived, error) {
 	self := connect.NewInstance(wire.KindTool, 0)
 	m, err := e.DialMonitorsAs(ctx, self)
 	if err != nil {
@@ -215,7 +214,7 @@ func ReviveAll(ctx context.Context, e *connect.Env, osd wire.OSDID, do bool) ([]
 		}
 		r := Revived{PG: c.PG, Left: c.skipReason(osd)}
 		if r.Left == "" {
-			if r.Loss, err = c.loss(osd); err == nil && do {
+			if r.Loss, err = c.loss(osd); err == nil && apply {
 				err = revive(ctx, m, c.PG, osd)
 			}
 			if err != nil {

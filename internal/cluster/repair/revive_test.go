@@ -7,7 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// `pg revive all osd.N` takes the copies of that OSD that nobody has better, and no part of one.
+// `pg revive all osd.N` uses only copies that are complete and the newest.
 func TestWhichLostPGsAnOSDCanRevive(t *testing.T) {
 	v := func(n uint64) wire.Version { return wire.Version{Interval: 3, N: n} }
 	for _, c := range []struct {

@@ -17,11 +17,11 @@ import (
 // PGScrubbed is what a scrub found in one PG.
 type PGScrubbed struct {
 	PG  string     `json:"pg"`
-	OSD wire.OSDID `json:"osd"` // that led it
+	OSD wire.OSDID `json:"osd"` // the primary
 	osd.ScrubSum
 }
 
-// Text is the sum for people.
+// Text formats the result in one line.
 func (s *PGScrubbed) Text() string {
 	if s.Running {
 		return fmt.Sprintf("pg %s: begun on osd.%d", s.PG, s.OSD)
@@ -42,8 +42,8 @@ func (s *PGScrubbed) Text() string {
 	return t
 }
 
-// Scrub has the primaries examine one PG, or "all" of them one after the other; wait: until
-// each is done. An error says that something could not be examined, or is not whole.
+// Scrub scrubs one PG, or "all" in turn. With wait it waits for each to finish. It fails if a PG
+// could not be scrubbed or has an object without a known good copy.
 func Scrub(ctx context.Context, e *connect.Env, pg string, deep, repair, wait bool) (sums []PGScrubbed, err error) {
 	self := connect.NewInstance(wire.KindTool, 0)
 	m, err := e.DialMonitorsAs(ctx, self)
@@ -60,7 +60,7 @@ func Scrub(ctx context.Context, e *connect.Env, pg string, deep, repair, wait bo
 		found = true
 		ask := &wire.PGScrub{PG: id, Deep: deep, Repair: repair}
 		s, err := scrubOne(ctx, e, m, self, id, ask, wait)
-		for end := time.Now().Add(scrubRetryTime); errors.Is(err, errScrubLater) && time.Now().Before(end) && ctx.Err() == nil; { // it changes members just now
+		for end := time.Now().Add(scrubRetryTime); errors.Is(err, errScrubLater) && time.Now().Before(end) && ctx.Err() == nil; { // the PG may be peering
 			time.Sleep(200 * time.Millisecond)
 			s, err = scrubOne(ctx, e, m, self, id, ask, wait)
 		}
@@ -79,7 +79,8 @@ func Scrub(ctx context.Context, e *connect.Env, pg string, deep, repair, wait bo
 	return sums, errors.Join(errs...)
 }
 
-// A PG that has no active primary, or is being scrubbed, mostly has one, or is done, a little later.
+// scrubRetryTime is how long to retry a PG that has no active primary or is already being scrubbed.
+// Both usually pass quickly.
 const scrubRetryTime = 10 * time.Second
 
 var errScrubLater = errors.New("try again later")

@@ -5,6 +5,7 @@ import (
 	"github.com/capstan-fs/capstan/objecter"
 )
 
+// ObjecterMetrics adds the object I/O metrics of an MDS or mount.
 func ObjecterMetrics(k *metrics.Sink, s *objecter.Stats) {
 	k.Count("objecter_ops_total", s.Ops)
 	k.Count("objecter_resent_total", s.Resent)

@@ -3,7 +3,7 @@ package report
 
 import "fmt"
 
-// Size writes a number of bytes for people.
+// Size formats a number of bytes with a binary unit.
 func Size(n uint64) string {
 	units := []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB"}
 	x, i := float64(n), 0
@@ -14,6 +14,7 @@ func Size(n uint64) string {
 	return fmt.Sprintf("%.4g %s", x, units[i])
 }
 
+// Millis formats a duration given in milliseconds.
 func Millis(ms int64) string {
 	if ms < 1000 {
 		return fmt.Sprintf("%d ms", ms)

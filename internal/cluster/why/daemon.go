@@ -38,7 +38,7 @@ func (s *snapshot) monitors() []*Link {
 	return []*Link{l}
 }
 
-// daemon says what is wrong with a daemon; nothing when it answers.
+// daemon explains why a daemon does not answer. It returns nil if it does.
 func (s *snapshot) daemon(name string) []*Link {
 	if links := s.devProcess(name); links != nil || s.silent[name] == nil {
 		return links
@@ -65,7 +65,7 @@ func (s *snapshot) daemonState(name string, err error) string {
 	return name + ": " + err.Error()
 }
 
-// stopped tells of a process that cannot answer because somebody stopped it, or has ended.
+// stopped reports a process that is stopped, gone or in uninterruptible sleep.
 func (s *snapshot) stopped(pid int) []*Link {
 	switch st := procState(pid); st {
 	case "T", "t":
@@ -78,7 +78,7 @@ func (s *snapshot) stopped(pid int) []*Link {
 	return nil
 }
 
-// processState is stopped, or that it runs and does not answer.
+// processState explains why a mount's process does not answer.
 func (s *snapshot) processState(pid int) []*Link {
 	if pid == 0 {
 		return []*Link{{At: "its process", What: "is not known: no rank has a session of it"}}

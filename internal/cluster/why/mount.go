@@ -8,11 +8,11 @@ import (
 	"github.com/capstan-fs/capstan/mds"
 )
 
-// process is the first link of a chain that begins at one; on is what it does in a mount.
+// process starts a chain at a process. On is its operation in a mount.
 func (s *snapshot) process(pid int, on *Link) *Link {
 	l := &Link{At: fmt.Sprintf("process %d", pid), What: comm(pid)}
 	if pid == 0 {
-		l.At, l.What = "a mount of this machine", "for its own sake"
+		l.At, l.What = "a mount of this machine", "background work"
 	}
 	if on != nil {
 		l.On = []*Link{on}
@@ -57,7 +57,7 @@ func (s *snapshot) mountWait(m *mountState, w *client.Waiting) *Link {
 func (s *snapshot) request(m *mountState, w *client.Waiting) []*Link {
 	if r := s.rank(rankOf(w)); r != nil { // each session counts its own tids
 		for i := range r.Waits {
-			if x := &r.Waits[i]; x.Client == m.Report.Client && x.Tid == w.Tid && x.Kind != "ask" {
+			if x := &r.Waits[i]; x.Client == m.Client && x.Tid == w.Tid && x.Kind != "ask" {
 				return []*Link{s.rankWait(r, x, nil)}
 			}
 		}
@@ -75,20 +75,20 @@ func (s *snapshot) noRank(m *mountState, rank int32) []*Link {
 	if stalled := s.rankStalled(rank); stalled != nil {
 		return stalled
 	}
-	return []*Link{{At: s.rank(rank).Daemon, What: "has it on its way: nothing is parked there for it"}}
+	return []*Link{{At: s.rank(rank).Daemon, What: "has not parked it: the request or its reply is in transit"}}
 }
 
 // capsOf names who has the caps that a mount waits for.
 func (s *snapshot) capsOf(m *mountState, w *client.Waiting) (out []*Link) {
 	for i := range m.Giving {
 		if g := &m.Giving[i]; g.Ino == w.On2 {
-			out = append(out, s.revoke(m, g)) // it gives them up itself first
+			out = append(out, s.revoke(m, g)) // its own revoke must finish first
 		}
 	}
 	for _, r := range s.ranks {
 		l := &Link{At: r.Daemon, What: fmt.Sprintf("has not granted %s of ino %s", w.Bits, w.On2)}
 		for i := range r.Waits {
-			if x := &r.Waits[i]; x.Kind == "ask" && x.Ino == w.On2 && x.Client != m.Report.Client {
+			if x := &r.Waits[i]; x.Kind == "ask" && x.Ino == w.On2 && x.Client != m.Client {
 				l.On = append(l.On, s.owners(r, x, nil)...)
 			}
 		}
@@ -99,15 +99,15 @@ func (s *snapshot) capsOf(m *mountState, w *client.Waiting) (out []*Link) {
 	return out
 }
 
-// clientOwner is a client that must give something back; what it waits for itself is followed
-// when its mount is here.
+// clientOwner describes a client that must release caps. If its mount is local, the chain continues
+// with what the mount waits for.
 func (s *snapshot) clientOwner(on *mds.On) *Link {
 	l := &Link{At: fmt.Sprintf("client %s (pid %d)", on.Host, on.PID), What: mustGive(on.Text), SinceMs: on.SinceMs, DeadlineMs: on.DeadlineMs}
 	if !s.isLocal(on.Host) {
 		return l
 	}
 	for _, m := range s.mounts {
-		if m.Report.Client != on.Client {
+		if m.Client != on.Client {
 			continue
 		}
 		if m.err != nil {
@@ -135,7 +135,7 @@ func mustGive(text string) string {
 	return "is waited for: " + text
 }
 
-// revoke is a revoke that a mount of this machine works off.
+// revoke describes a cap revoke in progress on a local mount.
 func (s *snapshot) revoke(m *mountState, g *client.Giving) *Link {
 	l := &Link{At: "mount " + m.Point, What: fmt.Sprintf("gives up %s of ino %s and waits for %s", g.Caps, g.Ino, g.On), SinceMs: g.SinceMs}
 	l.On = s.objectsOf(m.Objects, g.Ino)

@@ -13,7 +13,7 @@ import (
 var osdStages = map[string]string{"map": "waits for a newer map", "peering": "waits until the PG is active", "min_size": "waits for min_size",
 	"queue": "is queued", "lease": "waits for a read lease", "log": "waits for the log", "replica": "waits for replicas"}
 
-// objectsOf are the open operations on objects of an inode, of all when ino is "".
+// objectsOf follows the pending operations on an inode's objects, or on all if ino is "".
 func (s *snapshot) objectsOf(list []objecter.OpenOp, ino string) (out []*Link) {
 	n, err := strconv.ParseUint(ino, 0, 64)
 	for i := range list {
@@ -90,7 +90,7 @@ func (s *snapshot) members(pg string) (out []*Link) {
 	return out
 }
 
-// osdOp is an operation at an OSD with its owners.
+// osdOp describes an operation at an OSD and what blocks it.
 func (s *snapshot) osdOp(name string, x *osd.OpState) *Link {
 	l := &Link{At: name, What: fmt.Sprintf("the operation on %q %s [%s tid %d]", x.Object, osdStages[x.Stage], x.Client, x.Tid), SinceMs: x.SinceMs}
 	for _, on := range x.On {

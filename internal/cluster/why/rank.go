@@ -11,7 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// rankState is what the monitors say of a rank, or that they say nothing.
+// rankState describes a rank from the FS map, or the monitors if they did not answer.
 func (s *snapshot) rankState(n int32) []*Link {
 	if s.fm == nil {
 		return s.monitors()
@@ -33,7 +33,7 @@ func (s *snapshot) rankState(n int32) []*Link {
 	return []*Link{l}
 }
 
-// rankWait is a wait of the rank with its owners. seen guards against a ring.
+// rankWait describes a wait at a rank and what blocks it. Seen guards against cycles.
 func (s *snapshot) rankWait(r *mdsserver.Waits, w *mds.Wait, seen []*mds.Wait) *Link {
 	what := w.What
 	if w.Lock != "" {
@@ -46,7 +46,7 @@ func (s *snapshot) rankWait(r *mdsserver.Waits, w *mds.Wait, seen []*mds.Wait) *
 	}
 	l := &Link{At: r.Daemon, What: what, SinceMs: w.SinceMs}
 	if slices.Contains(seen, w) {
-		l.What += " (a ring of waits: this is a bug)"
+		l.What += " (a cycle of waits: this is a bug)"
 		return l
 	}
 	l.On = s.owners(r, w, append(seen, w))

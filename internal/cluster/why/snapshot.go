@@ -19,7 +19,7 @@ import (
 	"github.com/capstan-fs/capstan/osd"
 )
 
-// snapshot is what everybody said.
+// snapshot holds the answers of all daemons and local mounts.
 type snapshot struct {
 	admin   *adminc.Client
 	silent  map[string]error // daemons that did not answer
@@ -68,15 +68,15 @@ func takeSnapshot(ctx context.Context, c *adminc.Client) *snapshot {
 	s.askDaemons(ctx)
 	wg.Wait()
 	slices.Sort(s.notes)
-	for _, m := range s.mounts { // one that does not answer is known to the rank
+	for _, m := range s.mounts { // identify unresponsive mounts by their sessions
 		for _, x := range s.session {
 			if m.pid == 0 && x.Host == s.host+":"+m.Point && proc.StartTime(int(x.PID)) != 0 {
 				m.pid = int(x.PID)
-				m.Report.Client = x.Client
+				m.Client = x.Client
 			}
 		}
 	}
-	// Mounts of other clusters are none of ours; of one that does not answer the rank knows.
+	// Drop mounts of other clusters, and unresponsive ones that have no session here.
 	s.mounts = slices.DeleteFunc(s.mounts, func(m *mountState) bool {
 		return m.cluster != "" && m.cluster != cluster || m.err != nil && m.pid == 0 && len(s.ranks) > 0
 	})
@@ -133,7 +133,7 @@ func (s *snapshot) askDaemons(ctx context.Context) {
 	slices.SortFunc(s.ranks, func(a, b *mdsserver.Waits) int { return cmp.Compare(a.Rank, b.Rank) })
 }
 
-// blocksRequest: a request waits for this ask, so that its chain tells of it.
+// blocksRequest reports whether a request waits for the revoke a, which its chain then shows.
 func (s *snapshot) blocksRequest(r *mdsserver.Waits, a *mds.Wait) bool {
 	for _, w := range r.Waits {
 		for _, on := range w.On {
@@ -145,11 +145,11 @@ func (s *snapshot) blocksRequest(r *mdsserver.Waits, a *mds.Wait) bool {
 	return false
 }
 
-// covered: a chain of a mount of this machine tells of it already.
+// covered reports whether the chain of a local mount already shows w.
 func (s *snapshot) covered(out *Chains, rank int32, w *mds.Wait) bool {
 	for _, m := range s.mounts {
 		for i := range m.Waits {
-			if m.Report.Client == w.Client && m.Waits[i].Tid == w.Tid && w.Tid != 0 && rankOf(&m.Waits[i]) == rank && len(out.Chains) > 0 {
+			if m.Client == w.Client && m.Waits[i].Tid == w.Tid && w.Tid != 0 && rankOf(&m.Waits[i]) == rank && len(out.Chains) > 0 {
 				return true
 			}
 		}

@@ -19,13 +19,13 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Link is one step of a chain: At waits, or is waited for; On is whom it waits for in turn. A link
-// without On is the owner of the wait.
+// Link is one step of a chain of waits. At names a party and On what it waits for. A link without
+// On is a root cause.
 type Link struct {
 	At         string  `json:"at"`
 	What       string  `json:"what"`
 	SinceMs    int64   `json:"since_ms,omitempty"`
-	DeadlineMs int64   `json:"deadline_ms,omitempty"` // the wait ends by force then
+	DeadlineMs int64   `json:"deadline_ms,omitempty"` // time left until the wait is ended by force
 	Do         string  `json:"do,omitempty"`          // what helps
 	On         []*Link `json:"on,omitempty"`
 }
@@ -34,10 +34,11 @@ type Link struct {
 type Chains struct {
 	Question string   `json:"question"`
 	Chains   []*Link  `json:"chains"`
-	Notes    []string `json:"notes,omitempty"` // whom it could not ask
+	Notes    []string `json:"notes,omitempty"` // daemons that could not be asked
 }
 
-// Explain answers for everything (what ""), a path or inode, a process, or a request (CLIENT:TID).
+// Explain returns the waits of a path, inode, process or request (CLIENT:TID), or all if what is
+// "".
 func Explain(ctx context.Context, c *adminc.Client, what string) (*Chains, error) {
 	s := takeSnapshot(ctx, c)
 	if names := c.Names(""); len(s.mounts) == 0 && len(c.Sockets) == 0 && len(s.silent) == len(names) {
@@ -67,7 +68,7 @@ func Explain(ctx context.Context, c *adminc.Client, what string) (*Chains, error
 	return out, nil
 }
 
-// isRequestID: client.3/89ab:12
+// isRequestID reports whether w has the form client.3/89ab:12.
 func isRequestID(w string) bool {
 	c, tid, ok := strings.Cut(w, ":")
 	_, err := strconv.ParseUint(tid, 10, 64)
@@ -79,13 +80,13 @@ func (s *snapshot) whyAll(out *Chains) {
 	for _, m := range s.mounts {
 		for i := range m.Waits {
 			w := &m.Waits[i]
-			told[fmt.Sprint(m.Report.Client, w.Tid, rankOf(w))] = w.Tid != 0
+			told[fmt.Sprint(m.Client, w.Tid, rankOf(w))] = w.Tid != 0
 			out.Chains = append(out.Chains, s.process(int(w.PID), s.mountWait(m, w)))
 		}
 	}
 	for _, r := range s.ranks {
 		for i := range r.Waits {
-			if w := &r.Waits[i]; !told[fmt.Sprint(w.Client, w.Tid, r.Rank)] && !(w.Kind == "ask" && s.blocksRequest(r, w)) {
+			if w := &r.Waits[i]; !told[fmt.Sprint(w.Client, w.Tid, r.Rank)] && (w.Kind != "ask" || !s.blocksRequest(r, w)) {
 				out.Chains = append(out.Chains, s.rankWait(r, w, nil))
 			}
 		}
@@ -110,7 +111,7 @@ func (s *snapshot) whyPID(out *Chains, pid int) {
 	if len(out.Chains) > 0 {
 		return
 	}
-	// Not asleep in a mount that answers. Perhaps in one that does not.
+	// No responsive mount knows the process. It may be blocked in an unresponsive one.
 	wchan := ""
 	for t := range tids {
 		b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/wchan", pid, t))
@@ -141,7 +142,7 @@ func (s *snapshot) whyRequest(out *Chains, what string) {
 	same := func(tid uint64) bool { return uint64(wire.Tid(tid)&^wire.ReadTid) == uint64(wire.Tid(n)&^wire.ReadTid) }
 	for _, m := range s.mounts {
 		for j := range m.Waits {
-			if w := &m.Waits[j]; m.Report.Client == client && w.Tid != 0 && same(w.Tid) {
+			if w := &m.Waits[j]; m.Client == client && w.Tid != 0 && same(w.Tid) {
 				out.Chains = append(out.Chains, s.process(int(w.PID), s.mountWait(m, w)))
 			}
 		}
