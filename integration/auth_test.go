@@ -113,3 +113,34 @@ func TestReleasedClusterIsSecuredUnderLoad(t *testing.T) {
 	}
 	authRefused(t, c, "requires a key", "pool", "set", "data", "size", "1", "--conf", keyless)
 }
+
+func TestReportsWithAClientKeyAskNoDaemon(t *testing.T) {
+	c := harness.Up(t, harness.Secure(), harness.Args("--osds", "1", "--ranks", "2"))
+	key := filepath.Join(t.TempDir(), "web.conf")
+	c.Must("auth", "create", "web", "--out", key)
+	c.Mount()
+	const note = "daemon checks need an admin key"
+	for _, verb := range []string{"health", "status", "why"} {
+		if out, err := c.Run(verb, "--conf", key); strings.Count(out, note) != 1 {
+			t.Errorf("%s with a client key: %v: %s", verb, err, out)
+		}
+		if out, err := c.Run(verb); strings.Contains(out, note) {
+			t.Errorf("%s with the admin key: %v: %s", verb, err, out)
+		}
+	}
+	refusals := func() (n int) {
+		logs, err := filepath.Glob(filepath.Join(c.Dir, "log", "*.log"))
+		must(t, err)
+		for _, path := range logs {
+			text, err := os.ReadFile(path)
+			must(t, err)
+			n += strings.Count(string(text), `"key":"web"`)
+		}
+		return n
+	}
+	if n := refusals(); n != 0 {
+		t.Errorf("the daemons logged %d refusals", n)
+	}
+	authRefused(t, c, "admin", "daemon", "osd.0", "status", "--conf", key)
+	within(t, 60, "an explicit admin command is logged as refused", func() bool { return refusals() > 0 })
+}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/internal/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/cluster/dev"
 	"github.com/capstan-fs/capstan/internal/cluster/health"
 	"github.com/capstan-fs/capstan/internal/cluster/inspect"
@@ -168,8 +169,10 @@ func statusCmd() *cobra.Command {
 				return printJSON(cmd, s)
 			}
 			fmt.Fprint(cmd.OutOrStdout(), s.Text())
-			if len(s.Ranks) > 1 {
-				if b, err := inspect.Balance(cmd.Context(), env.Admin(cmd.Context(), filepath.Dir(conf.Find(f.path)))); err == nil { // else the status says why
+			if admin := env.Admin(cmd.Context(), filepath.Dir(conf.Find(f.path))); admin.ClientKey {
+				fmt.Fprintln(cmd.OutOrStdout(), "note     "+connect.DaemonsNotChecked)
+			} else if len(s.Ranks) > 1 {
+				if b, err := inspect.Balance(cmd.Context(), admin); err == nil { // else the status says why
 					fmt.Fprintln(cmd.OutOrStdout(), inspect.BalanceLine(b))
 				}
 			}

@@ -69,6 +69,10 @@ type Client struct {
 	Maps    func() Maps       // called often: it should fetch once
 	Sockets map[string]string // admin sockets on this host, by daemon
 	Dir     string            // above the data directories of those daemons
+
+	// ClientKey is set if Net has a client key. Daemons refuse and log its admin commands, so
+	// callers that can do without an answer should not ask.
+	ClientKey bool
 }
 
 // Names lists the daemons whose names have the prefix, in order.

@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/admin"
 	"github.com/capstan-fs/capstan/internal/adminc"
+	"github.com/capstan-fs/capstan/internal/auth"
 	"github.com/capstan-fs/capstan/internal/cluster/datadir"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/msgr"
@@ -26,6 +27,8 @@ const quorumTimeout = 2 * time.Second
 func (e *Env) Admin(ctx context.Context, dir string) *adminc.Client {
 	c := localAdmin(dir, e.Conf.Cluster)
 	c.Net = e.Net
+	id := auth.IdentityOf(e.Net)
+	c.ClientKey = id != nil && id.Role == wire.RoleClient
 	c.Maps = sync.OnceValue(func() adminc.Maps {
 		if len(c.Sockets) == 0 {
 			return e.fetchMaps(ctx)
@@ -93,3 +96,6 @@ func ClusterID(c *adminc.Client) string {
 	}
 	return c.Self.Cluster.String()
 }
+
+// DaemonsNotChecked is the note of a report that was made with a client key.
+const DaemonsNotChecked = "daemon checks need an admin key"

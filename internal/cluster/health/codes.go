@@ -61,6 +61,7 @@ func WriteDocs(w io.Writer) error {
 		"1 on warnings, 2 on errors and 3 if no monitor answers, as monitoring plugins expect. Service\n" +
 		"continues under a warning. An error means that I/O is blocked or data is at risk.\n\n" +
 		"`--json` prints `{status: ok|warn|error, warnings: [{code, severity, subject, what, do}]}`.\n" +
+		"With a client key, daemons are not asked, and a `note` says so.\n" +
 		"Codes keep their meaning; releases may add new ones.\n\n" +
 		"| code | severity | meaning | action |\n" +
 		"|---|---|---|---|\n")

@@ -43,7 +43,11 @@ func daemonHealth(ctx context.Context, c *adminc.Client, cluster string) []Warni
 		}
 		return true
 	}
-	for _, name := range c.Names("") {
+	var daemons []string
+	if !c.ClientKey {
+		daemons = c.Names("")
+	}
+	for _, name := range daemons {
 		wg.Go(func() {
 			switch {
 			case strings.HasPrefix(name, "osd.") && slow(name, name):

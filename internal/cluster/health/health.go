@@ -24,6 +24,7 @@ type Warning struct {
 type Report struct {
 	Status   string    `json:"status"` // ok, warn, error
 	Warnings []Warning `json:"warnings"`
+	Note     string    `json:"note,omitempty"` // what was not checked
 }
 
 // Exit returns the exit status that monitoring plugins expect: 0 ok, 1 warn, 2 error.
@@ -37,7 +38,12 @@ func Check(ctx context.Context, e *connect.Env, dir string) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	return healthOf(append(s.Warnings, daemonHealth(ctx, e.Admin(ctx, dir), s.Cluster)...)), nil
+	c := e.Admin(ctx, dir)
+	h := healthOf(append(s.Warnings, daemonHealth(ctx, c, s.Cluster)...))
+	if c.ClientKey {
+		h.Note = connect.DaemonsNotChecked
+	}
+	return h, nil
 }
 
 func healthOf(list []Warning) *Report {
@@ -56,6 +62,9 @@ func (h *Report) Text() string {
 	fmt.Fprintf(&b, "%s\n", h.Status)
 	for _, w := range h.Warnings {
 		printable.Writef(&b, "%-5s %-15s %s: %s\n      → %s\n", w.Severity, w.Code, w.Subject, w.What, w.Do)
+	}
+	if h.Note != "" {
+		fmt.Fprintf(&b, "note: %s\n", h.Note)
 	}
 	return b.String()
 }

@@ -24,6 +24,9 @@ func (s *snapshot) process(pid int, on *Link) *Link {
 // mountWait is what an operation of a mount waits for.
 func (s *snapshot) mountWait(m *mountState, w *client.Waiting) *Link {
 	l := &Link{At: "mount " + m.Point, What: fmt.Sprintf("%s of ino %s waits for %s", w.Op, w.Ino, w.On), SinceMs: w.SinceMs}
+	if s.admin.ClientKey && w.For != "kernel" {
+		return l // the rest of the chain is in daemons that were not asked
+	}
 	switch w.For {
 	case "request":
 		l.On = s.request(m, w)

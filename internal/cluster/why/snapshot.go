@@ -65,7 +65,11 @@ func takeSnapshot(ctx context.Context, c *adminc.Client) *snapshot {
 			wg.Go(func() { seen.ask(ctx, cluster) })
 		}
 	}
-	s.askDaemons(ctx)
+	if c.ClientKey {
+		s.notes = append(s.notes, connect.DaemonsNotChecked)
+	} else {
+		s.askDaemons(ctx)
+	}
 	wg.Wait()
 	slices.Sort(s.notes)
 	for _, m := range s.mounts { // identify unresponsive mounts by their sessions

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/internal/adminc"
+	"github.com/capstan-fs/capstan/internal/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/cluster/inspect"
 	"github.com/capstan-fs/capstan/internal/cluster/proc"
 	mdsserver "github.com/capstan-fs/capstan/mds/server"
@@ -41,6 +42,9 @@ type Chains struct {
 // "".
 func Explain(ctx context.Context, c *adminc.Client, what string) (*Chains, error) {
 	s := takeSnapshot(ctx, c)
+	if c.ClientKey && len(s.mounts) == 0 {
+		return nil, cmp.Or(s.monErr, errors.New("permission denied: the cluster has no mount on this host, and "+connect.DaemonsNotChecked))
+	}
 	if names := c.Names(""); len(s.mounts) == 0 && len(c.Sockets) == 0 && len(s.silent) == len(names) {
 		return nil, cmp.Or(s.monErr, s.silent[names[0]])
 	}
