@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -118,19 +117,6 @@ func create(dir string, over *conf.Overrides) (*Cluster, error) {
 		return nil, err
 	}
 	return d, datadir.WriteMeta(dir, d.meta)
-}
-
-// freePorts finds ports for the monitors, which have to keep their addresses.
-func freePorts(n int) (addrs []string, err error) {
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer func() { _ = l.Close() }() // hold all until the end, or a port could be returned twice
-		addrs = append(addrs, l.Addr().String())
-	}
-	return addrs, nil
 }
 
 // names lists the daemons that belong to the cluster.

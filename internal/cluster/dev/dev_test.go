@@ -1,8 +1,10 @@
 package dev
 
 import (
+	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/capstan-fs/capstan/internal/conf"
@@ -38,4 +40,17 @@ func TestDevDirectoryMessages(t *testing.T) {
 	}
 	_, err = Open(d.Dir)
 	errtest.Contains(t, err, d.ConfPath(), "restore one of the two")
+}
+
+func TestMonitorPortsAreDistinctAndNotEphemeral(t *testing.T) {
+	addrs, err := freePorts(6)
+	slices.Sort(addrs)
+	if err != nil || len(slices.Compact(addrs)) != 6 {
+		t.Fatal(addrs, err)
+	}
+	for _, addr := range addrs {
+		if netip.MustParseAddrPort(addr).Port() >= 32768 {
+			t.Errorf("%s is in the default ephemeral range", addr)
+		}
+	}
 }
