@@ -164,6 +164,11 @@ func (c *Client) Release(f *File) {
 func (c *Client) CloseError(f *File) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if f.in.truncating {
+		if err := c.awaitTruncate(&Caller{Op: "FLUSH", Ino: f.in.ino}, f.in); err != nil {
+			return err
+		}
+	}
 	return f.lost()
 }
 

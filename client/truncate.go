@@ -4,8 +4,8 @@ import "github.com/capstan-fs/capstan/wire"
 
 // Pages without a base must be written back before another host may write. But the kernel writes
 // none back while a truncation is unanswered (F4), and the rank may have queued that truncation
-// behind the other host's revoke. The kernel then gets its reply first. The request is with the rank
-// by then, and local calls on the file wait for its result.
+// behind the other host's revoke. The kernel then gets its reply first. The request is queued ahead
+// of the revoke's answer, and local calls on the file wait for its result.
 
 // revokeAwaitsTruncate reports whether a revoke may wait for the pages despite a truncation.
 func (m *mapping) revokeAwaitsTruncate() bool { return m.hasBaseless() && m.keepsData }
@@ -16,7 +16,7 @@ func (c *Client) sendTruncate(k *Caller, in *Inode, r *wire.Request) (*call, err
 		return c.do(k, r)
 	}
 	r.UID, r.GID, r.PID = k.UID, k.GID, k.PID
-	cl := c.start(r)
+	cl, oldSize := c.start(r), in.attr.Size
 	var result error
 	waiting := true
 	in.truncating = true
@@ -34,7 +34,8 @@ func (c *Client) sendTruncate(k *Caller, in *Inode, r *wire.Request) (*call, err
 		}
 		c.doneWith(cl)
 		if result != nil {
-			in.behind = true
+			in.attr.Size, in.behind = oldSize, true
+			in.fresh &^= wire.MaskFile
 			in.lose(result)
 			c.log.Error().Err(result).Stringer("ino", in.ino).Msg("a truncation failed after its reply: fsync and close say so")
 		}

@@ -120,6 +120,7 @@ func (h *handle) flushed(owner uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.closed = true
+	delete(h.ofd, owner)
 	if _, ok := h.owners[owner]; ok {
 		h.owners[owner] = true
 	}

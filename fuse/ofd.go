@@ -18,9 +18,12 @@ func (h *handle) isOFD(owner uint64, thread uint32) bool {
 		return ofd
 	}
 	line, running := readCall(thread)
-	for pause := 20 * time.Microsecond; running && pause < 100*time.Millisecond; pause *= 2 {
+	for pause := 20 * time.Microsecond; running && pause < time.Second; pause *= 2 {
 		time.Sleep(pause) // it has sent the request and is about to sleep
 		line, running = readCall(thread)
+	}
+	if running {
+		return false
 	}
 	if isCall(line, []int{unix.SYS_FCNTL}) {
 		command, err := strconv.ParseUint(string(bytes.Fields(line)[2]), 0, 64)
