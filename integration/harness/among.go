@@ -49,7 +49,7 @@ type mover struct {
 func (c *Cluster) move(ranks int) {
 	seed := uint64(time.Now().UnixNano())
 	c.t.Logf("directories are handed around among %d ranks, seed %d", ranks, seed)
-	c.mover = &mover{c: c, root: c.Mount(), ranks: ranks, rng: rand.New(rand.NewPCG(seed, 0)), stop: make(chan struct{}), done: make(chan struct{})}
+	c.mover = &mover{c: c, root: c.Mount("-o", "noatime"), ranks: ranks, rng: rand.New(rand.NewPCG(seed, 0)), stop: make(chan struct{}), done: make(chan struct{})}
 	go c.mover.run()
 }
 
