@@ -26,7 +26,10 @@ func TestRestrictedKeys(t *testing.T) {
 	c := harness.Up(t, harness.Secure(), harness.Args("--ranks", "2"))
 	admin := c.Mount()
 	shellIn(t, admin, "", "mkdir -p home/a/far home/a/leaves home/b; chmod 700 home; echo hello > home/a/f")
-	must(t, syscall.Setxattr(filepath.Join(admin, "home/a/far"), "ceph.dir.pin", []byte("1"), 0))
+	whole := c.Mount("--conf", createKey(c, "whole"))
+	must(t, syscall.Setxattr(filepath.Join(whole, "home/a/far"), "ceph.dir.pin", []byte("1"), 0))
+	expectErrno(t, "internal xattr", syscall.Setxattr(whole, "ceph.dir.part.end", []byte("1"), 0), syscall.EPERM)
+	c.Unmount(whole)
 
 	t.Run("read-only", func(t *testing.T) {
 		mnt := c.Mount("--conf", createKey(c, "reader", "--ro"), "-o", "rw")

@@ -93,11 +93,20 @@ func (p *peer) checkContents(m wire.Message) *denial {
 	case *wire.Reconnect:
 		return p.checkInstance(m.Instance)
 	case *wire.Request:
-		if (m.Op == wire.OpSetxattr || m.Op == wire.OpRmxattr) && m.InodeFlags == nil && strings.HasPrefix(m.Xname, "ceph.") {
-			return p.deny(syscall.EPERM, "may not change ceph.* xattrs")
+		if (m.Op == wire.OpSetxattr || m.Op == wire.OpRmxattr) && m.InodeFlags == nil && !p.maySet(m.Xname) {
+			return p.deny(syscall.EPERM, "may not change the xattr %.64q", m.Xname)
 		}
 	}
 	return nil
+}
+
+// maySet leaves pins to the keys that may change the whole tree, and other ceph.* xattrs to none.
+func (p *peer) maySet(xattr string) bool {
+	switch xattr {
+	case "ceph.dir.pin", "ceph.dir.pin.distributed", "ceph.dir.pin.random", "ceph.dir.pin.shared":
+		return p.id.Path == "" && !p.id.RootSquash && !p.id.ReadOnly
+	}
+	return !strings.HasPrefix(xattr, "ceph.")
 }
 
 // checkInstance matters because a rank blocklists the instance that a session has named.
