@@ -96,12 +96,10 @@ func (c *Client) getattr(k *Caller, ino wire.Ino, forStat bool, stale func(*Inod
 	}
 	c.ref(in)
 	defer c.unref(in)
-	if c.wrong != 0 {
-		if a, lied := c.lieOfAttr(in); lied {
-			return a, nil
-		}
-		defer c.keepAttr(in)
+	if a, ok := c.bugs.staleAttr(in); ok {
+		return a, nil
 	}
+	defer c.bugs.sawAttr(in)
 	if err := c.awaitTruncate(k, in); err != nil {
 		return Attr{}, err
 	}
@@ -137,7 +135,7 @@ func (c *Client) Modes(ino wire.Ino) (Attr, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	in := c.inodes[ino]
-	if in == nil || !in.isDir() || c.wrong != 0 || in.ever&statMask != statMask || c.mayAttr(in, statMask) != NoRight || c.mayAttr(in, wire.MaskAuth) == NoRight {
+	if in == nil || !in.isDir() || c.bugs != nil || in.ever&statMask != statMask || c.mayAttr(in, statMask) != NoRight || c.mayAttr(in, wire.MaskAuth) == NoRight {
 		return Attr{}, false
 	}
 	return Attr{Attr: in.attr, Ino: ino, Blocks: 8}, true

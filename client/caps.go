@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -202,12 +201,7 @@ func (in *Inode) dirtyFields(u *wire.CapUpdate, size uint64) {
 	u.Dirty = caps.FileWr
 	u.Set = in.dirtySet
 	u.TruncSeq, u.TimeSeq = in.tseq, in.timeSeq
-	if in.c.wrong.Has(wrong.SizeUnflushed) && u.Set&wire.SetSize != 0 {
-		if in.sizeSaid {
-			u.Set &^= wire.SetSize
-		}
-		in.sizeSaid = true
-	}
+	in.c.bugs.beforeFlush(in, u)
 	u.Attr = wire.SetAttr{Size: size, Mtime: in.attr.Mtime, Ctime: in.attr.Ctime, Atime: in.attr.Atime}
 }
 

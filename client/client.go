@@ -149,8 +149,7 @@ type Client struct {
 	closes   closes
 	denial   denial
 
-	wrong wrong.Set // seeded bugs: see wrong.go
-	lies  lies
+	bugs *seededBugs // nil in production
 }
 
 // New makes a client and opens its session; it returns when the rank has answered.
@@ -178,9 +177,9 @@ func New(ctx context.Context, cfg Config) (*Client, error) {
 		toldDirs: map[*Inode]struct{}{},
 		closed:   make(chan struct{}),
 		gen:      1,
-		wrong:    cfg.Wrong,
 		wb:       writeback{bufs: map[*Inode]struct{}{}},
 	}
+	c.bugs = seedBugs(c, cfg.Wrong)
 	c.denial.done = make(chan struct{})
 	c.idle.init()
 	c.byKernel.init()

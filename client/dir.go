@@ -104,13 +104,11 @@ func (c *Client) rows(k *Caller, f *File, cookie uint64) ([]wire.DirEntry, bool,
 	after := func(rows []wire.DirEntry) []wire.DirEntry {
 		return rows[sort.Search(len(rows), func(i int) bool { return rows[i].Cookie > cookie }):]
 	}
-	if c.wrong != 0 {
-		if all, lied := c.lieOfListing(in); lied {
-			return after(all), true, nil
-		}
+	if all, ok := c.bugs.staleListing(in); ok {
+		return after(all), true, nil
 	}
 	if all, right := c.mayList(in); right != NoRight {
-		c.keepListing(in, all, true)
+		c.bugs.sawListing(in, all, true)
 		return after(all), true, nil
 	}
 	if cookie > cookieDotDot && cookie >= cur.from && len(cur.rows) > 0 {
@@ -132,7 +130,7 @@ func (c *Client) rows(k *Caller, f *File, cookie uint64) ([]wire.DirEntry, bool,
 		return nil, false, err
 	}
 	m := cl.reply
-	c.keepListing(in, m.Entries, at == 0 && m.End && on == 0)
+	c.bugs.sawListing(in, m.Entries, at == 0 && m.End && on == 0)
 	end := m.End && on == 0
 	*cur = listing{rows: m.Entries, from: at, end: end, on: on, all: cur.all, next: cur.next, age: cur.age, good: cur.good}
 	// Its age is that of the answer: what came behind that, before we went on, it does not show.
@@ -313,13 +311,11 @@ func (c *Client) xattrsOf(k *Caller, ino wire.Ino) ([]wire.KV, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c.wrong != 0 {
-		if all, lied := c.lieOfXattrs(in); lied {
-			return all, nil
-		}
+	if all, ok := c.bugs.staleXattrs(in); ok {
+		return all, nil
 	}
 	if c.mayAttr(in, wire.MaskXattr) != NoRight {
-		c.keepXattrs(in, in.xattrs)
+		c.bugs.sawXattrs(in, in.xattrs)
 		return in.xattrs, nil
 	}
 	c.ref(in)
@@ -332,7 +328,7 @@ func (c *Client) xattrsOf(k *Caller, ino wire.Ino) ([]wire.KV, error) {
 	if cl.reply.Target == nil {
 		return nil, eIO
 	}
-	c.keepXattrs(in, cl.reply.Target.Xattrs)
+	c.bugs.sawXattrs(in, cl.reply.Target.Xattrs)
 	return cl.reply.Target.Xattrs, nil
 }
 

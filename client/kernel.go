@@ -55,7 +55,7 @@ const (
 // long: min(nameTimeout, K, what is left of the validity).
 func (c *Client) mayTell(k *Caller, dir *Inode, name string, right Right) int64 {
 	d := dir.dir
-	if right == NoRight || c.namer == nil || d == nil || dir.cap.job || c.wrong != 0 || k.PID == 0 || dir.at.state != sessOpen || name == ".." {
+	if right == NoRight || c.namer == nil || d == nil || dir.cap.job || c.bugs != nil || k.PID == 0 || dir.at.state != sessOpen || name == ".." {
 		return 0
 	}
 	if len(d.parts) > 0 {

@@ -1,9 +1,6 @@
 package client
 
-import (
-	"github.com/capstan-fs/capstan/internal/wrong"
-	"github.com/capstan-fs/capstan/wire"
-)
+import "github.com/capstan-fs/capstan/wire"
 
 // File locks are the rank's; the client keeps what it was granted, to declare it again to a
 // new incarnation and to know which owners still hold something (B8).
@@ -45,7 +42,7 @@ func (c *Client) Setlk(k *Caller, f *File, l wire.FileLock) error {
 		return ErrClosed
 	}
 	c.mu.Lock()
-	if cancelled && c.wrong.Has(wrong.InterruptLost) {
+	if cancelled && c.bugs.skipsLockCancel() {
 		return ErrInterrupted
 	}
 	if cancelled && cl.reply == nil && cl.err == nil {

@@ -258,12 +258,10 @@ func (c *Client) lookupName(k *Caller, dir wire.Ino, name string) (e Entry, err 
 	if err != nil {
 		return e, err
 	}
-	if c.wrong != 0 {
-		if e, lied, err := c.lieOfName(k, dir, name); lied {
-			return e, err
-		}
-		defer func() { c.keepName(dir, name, &e, err) }()
+	if e, ok, err := c.bugs.staleEntry(dir, name); ok {
+		return e, err
 	}
+	defer func() { c.bugs.sawEntry(dir, name, &e, err) }()
 	ino, right := c.mayName(d, name)
 	in := c.inodes[ino]
 	if right == NoRight || ino != 0 && (in == nil || in.cap.id == 0) {

@@ -4,7 +4,6 @@ import (
 	"errors"
 
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -46,9 +45,7 @@ func (c *Client) stillLinked(k *Caller, ino wire.Ino) error {
 
 // Unlink removes a name of anything but a directory.
 func (c *Client) Unlink(k *Caller, dir wire.Ino, name string) error {
-	if c.wrong.Has(wrong.UnlinkFrees) {
-		c.cutFirst(k, dir, name)
-	}
+	c.bugs.beforeUnlink(k, dir, name)
 	return c.removeName(k, wire.Request{Op: wire.OpUnlink, Ino: dir, Name: name})
 }
 
@@ -62,9 +59,7 @@ func (c *Client) Rename(k *Caller, dir wire.Ino, name string, ndir wire.Ino, nna
 	if len(nname) > wire.MaxName {
 		return errNameTooLong
 	}
-	if c.wrong.Has(wrong.RenameGap) && flags == 0 {
-		c.removeFirst(k, ndir, nname)
-	}
+	c.bugs.beforeRename(k, ndir, nname, flags)
 	return c.removeName(k, wire.Request{Op: wire.OpRename, Ino: dir, Name: name, NewDir: ndir, NewName: nname, RenameFlags: flags})
 }
 

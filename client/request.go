@@ -135,9 +135,7 @@ func (c *Client) startOn(s *session, ino wire.Ino, cl *call) {
 		return
 	}
 	if r.Op.Mutates() {
-		if c.wrong != 0 {
-			c.lies = lies{}
-		}
+		c.bugs.beforeMutation()
 		s.lastTid++
 		r.Tid = s.lastTid
 		s.kept = append(s.kept, &kept{tid: r.Tid, call: cl})

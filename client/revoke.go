@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -18,9 +17,7 @@ import (
 func (c *Client) revoke(in *Inode) {
 	r := &in.cap
 	leaving := r.implemented &^ r.pending
-	if c.wrong.Has(wrong.StaleRead) && leaving&writeBits == 0 && r.pending != 0 && !in.isDir() {
-		c.finishRevoke(in)
-		r.issued |= leaving // what was answered as given up is used on
+	if c.bugs.fakesRevoke(in, leaving) {
 		return
 	}
 	c.keepNames(in, leaving)

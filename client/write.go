@@ -15,22 +15,22 @@ type WriteFlags struct {
 	Kill     bool // clear setuid and setgid
 	Sync     bool // O_DSYNC or O_SYNC
 	Cached   bool // the kernel has copied the data into its pages
-
-	torn bool // half of an append that a seeded bug tears
 }
 
 // Write writes data at off, or at the true end: under Fb into the buffer, else to every in-sync
 // replica before it returns. What it changes of size and mtime is dirty until flushed.
 func (c *Client) Write(k *Caller, f *File, data []byte, off uint64, fl WriteFlags) (int, error) {
-	in := f.in
 	if len(data) == 0 {
 		return 0, nil
 	}
-	if c.wrong != 0 {
-		if n, lied, err := c.writeWrongly(k, f, data, &off, &fl); lied {
-			return n, err
-		}
+	if c.bugs != nil {
+		return c.bugs.write(k, f, data, off, fl)
 	}
+	return c.writeData(k, f, data, off, fl)
+}
+
+func (c *Client) writeData(k *Caller, f *File, data []byte, off uint64, fl WriteFlags) (int, error) {
+	in := f.in
 	c.mu.Lock()
 	defer c.unlockFlush()
 	if f.gen < in.lostGen {

@@ -8,7 +8,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client"
-	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -20,7 +19,7 @@ type fileSystem struct {
 	fhs                handles
 	places             places
 	aliases            *aliases
-	wrong              wrong.Set // seeded bugs
+	unlocker           unlocker // the fileSystem itself, unless seedBugs wraps it
 	dev                *device
 	watches            bool // threads can be looked at: see watchable
 	own                revalidator
@@ -31,7 +30,9 @@ type fileSystem struct {
 }
 
 func newFileSystem(c *client.Client, _ options, log zerolog.Logger) *fileSystem {
-	return &fileSystem{RawFileSystem: fuse.NewDefaultRawFileSystem(), c: c, log: log, places: newPlaces(c.Root()), squash: c.SquashesRoot()}
+	fs := &fileSystem{RawFileSystem: fuse.NewDefaultRawFileSystem(), c: c, log: log, places: newPlaces(c.Root()), squash: c.SquashesRoot()}
+	fs.unlocker = fs
+	return fs
 }
 
 func (fs *fileSystem) ino(n uint64) wire.Ino { return fs.places.ino(n) }

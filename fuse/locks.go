@@ -6,7 +6,6 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/capstan-fs/capstan/client"
-	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -21,14 +20,7 @@ func (fs *fileSystem) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 		k := fs.caller(&in.InHeader)
 		fs.syncPages(fs.c.BeforeUnlock(&k))
 	}
-	if !fs.wrong.Has(wrong.CloseKeepsPosix) {
-		fs.c.UnlockOwner(h.f, in.LockOwner, false)
-	}
-	if fs.wrong.Has(wrong.CloseDropsOFD) {
-		for _, o := range h.left() {
-			fs.c.UnlockOwner(h.f, o, false)
-		}
-	}
+	fs.unlocker.unlockClosed(h, in.LockOwner)
 	return status(fs.c.CloseError(h.f))
 }
 
@@ -38,7 +30,8 @@ func (fs *fileSystem) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 		return
 	}
 	if fs.fhs.lockers.has(h) {
-		fs.unlockReleased(h)
+		fs.unlocker.unlockReleased(h)
+		fs.fhs.lockers.remove(h)
 	}
 	if fs.c.KernelSize(h.f) <= maxQuickEviction {
 		fs.dev.quickRelease(in.Unique)
@@ -46,12 +39,17 @@ func (fs *fileSystem) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	fs.c.Release(h.f)
 }
 
+// unlocker drops the locks that end when a file is closed.
+type unlocker interface {
+	unlockClosed(h *handle, owner uint64)
+	unlockReleased(h *handle)
+}
+
+// unlockClosed drops the POSIX locks of a process that closed a descriptor.
+func (fs *fileSystem) unlockClosed(h *handle, owner uint64) { fs.c.UnlockOwner(h.f, owner, false) }
+
 // unlockReleased drops the flock and the OFD locks of a file at its last close.
 func (fs *fileSystem) unlockReleased(h *handle) {
-	defer fs.fhs.lockers.remove(h)
-	if fs.wrong.Has(wrong.ReleaseKeeps) {
-		return
-	}
 	fs.c.UnlockOwner(h.f, h.flockOwner(), true)
 	for _, owner := range h.left() {
 		// After a RELEASE that was held back beyond drainLimit a newer file may have the same

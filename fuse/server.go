@@ -114,7 +114,7 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 		cfg.Log.Warn().Err(err).Msg("the mount has no guard: should this process be killed and hang in the kernel, then `capstan umount --force` ends the mount")
 	}
 	s.fs = newFileSystem(cfg.Client, o, cfg.Log)
-	s.fs.wrong = cfg.Wrong
+	s.fs.seedBugs(cfg.Wrong)
 	s.fs.own.fs, s.fs.own.mountpoint = s.fs, dir
 	var offered uint64
 	s.dev, offered, err = newDevice(fd, s.fs.served(), &fuse.MountOptions{
