@@ -69,7 +69,7 @@ func TestInstallGuideSurvivesTheLossOfEachServer(t *testing.T) {
 	awaitOutput(t, servers[0].Node, "capstan osd tree", `(?s)(node\d +host.*){3}`)
 	for _, server := range servers {
 		awaitHealthy(t, server.Node, 3)
-		reader.Must("capstan umount mnt") // so that it has no cache, and must find a monitor
+		unmountAndWait(t, reader.Node) // so that it has no cache, and must find a monitor
 		server.SwitchOff()
 		began := time.Now()
 		files.add(t, writer.Node)
