@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -46,6 +47,38 @@ func (d *Daemon) expectPeers() error {
 	return d.commit(&mon.MonSet{Info: me})
 }
 
+// unreachableAfter is how long a new member may be without the log before it is told why.
+const unreachableAfter = 5 * time.Second
+
+// addition is the log entry with which this monitor last added a member.
+type addition struct {
+	index uint64
+	at    time.Time
+}
+
+// reached reports whether a member whose log ends at index has received that entry. Being near the
+// leader's index does not prove that its Raft port is reachable: in a young cluster an empty log is.
+func (a addition) reached(index uint64) bool { return index >= max(a.index, 1) }
+
+// withholdVote answers a member that may not vote yet, and returns nil for any other.
+func (d *Daemon) withholdVote(m *wire.MonJoin) *wire.MonJoined {
+	switch reached := d.lastAdded.reached(m.Applied); {
+	case !reached && time.Since(d.lastAdded.at) > unreachableAfter:
+		return &wire.MonJoined{Errno: mon.EAGAIN, Text: fmt.Sprintf(
+			"the log has not arrived: check that mon.%s can connect to %s", d.cfg.Name, m.RaftAddr)}
+	case !reached || m.Applied+caughtUpLogs < d.raft.Load().AppliedIndex():
+		return &wire.MonJoined{}
+	}
+	// Two voters stop when either fails, and could then not even remove the dead one.
+	isThird := func(o QuorumMember) bool {
+		return o.Member != d.member && o.Member != m.Member && (o.Voter || d.isCurrent(o))
+	}
+	if d.fsm.now().Servers != nil && !slices.ContainsFunc(d.Quorum(), isThird) {
+		return &wire.MonJoined{Text: "the second monitor votes once there is a third"}
+	}
+	return nil
+}
+
 // isCurrent reports whether a member answers and has nearly all of the log.
 func (d *Daemon) isCurrent(m QuorumMember) bool {
 	if m.Member == d.member {
@@ -54,7 +87,7 @@ func (d *Daemon) isCurrent(m QuorumMember) bool {
 	index := d.raft.Load().LastIndex()
 	in, _ := d.fsm.now().Mon.ByName(nameOf(m.Member))
 	s, err := d.hello(in.Addr)
-	return err == nil && s.Member == m.Member && s.Index+caughtUpLogs >= index
+	return err == nil && s.Member == m.Member && s.Index+caughtUpLogs >= index && (m.Voter || d.lastAdded.reached(s.Index))
 }
 
 // promoteOthers gives a vote to each current member without one, except the monitor named.

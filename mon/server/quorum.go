@@ -264,12 +264,8 @@ func (d *Daemon) admit(m *wire.MonJoin) *wire.MonJoined {
 		case srv.ID == id && srv.Suffrage == raft.Voter:
 			return &wire.MonJoined{Voter: true}
 		case srv.ID == id:
-			if m.Applied+caughtUpLogs < r.AppliedIndex() {
-				return &wire.MonJoined{}
-			}
-			// Two voters stop when either fails, and could then not even remove the dead one.
-			if len(f.Configuration().Servers) == 2 && d.fsm.now().Servers != nil {
-				return &wire.MonJoined{Text: "the second monitor votes once there is a third"}
+			if wait := d.withholdVote(m); wait != nil {
+				return wait
 			}
 			if err := d.promoteOthers(m.Name); err != nil {
 				return no(mon.EAGAIN, err)
@@ -292,9 +288,11 @@ func (d *Daemon) admit(m *wire.MonJoin) *wire.MonJoined {
 		}
 		d.log.Info().Str("member", string(old)).Msg("left the quorum: its store is lost")
 	}
-	if err := r.AddNonvoter(id, addr, 0, 0).Error(); err != nil {
+	added := r.AddNonvoter(id, addr, 0, 0)
+	if err := added.Error(); err != nil {
 		return no(mon.EAGAIN, err)
 	}
+	d.lastAdded = addition{added.Index(), time.Now()}
 	if err := d.commit(&mon.MonSet{Info: clustermap.MonInfo{Name: m.Name, Addr: m.Addr, RaftAddr: m.RaftAddr}}); err != nil {
 		return no(mon.EAGAIN, err)
 	}

@@ -101,6 +101,7 @@ type Daemon struct {
 	joining atomic.Bool               // it does not vote yet
 
 	begun     sync.WaitGroup // a begin that runs beside Start
+	lastAdded addition       // under admitting
 	admitting sync.Mutex     // one joiner at a time; before mu
 	self      msgr.Peer
 	srv       *msgr.Server
