@@ -37,13 +37,11 @@ func (c *OSDBoot) apply(e *edit) error {
 		o.Reweight = old.Reweight
 	}
 	m.OSDs[c.ID] = o
-	if _, ok := m.Crush.Device(int32(c.ID)); !ok {
-		cm, err := m.Crush.WithDevice(crush.Device{ID: int32(c.ID), Weight: c.weight(), Class: c.Class}, c.location())
-		if err != nil {
-			return refuse(EINVAL, "%v", err)
-		}
-		m.Crush = cm
+	cm, err := e.old.placeOSD(c)
+	if err != nil {
+		return refuse(EINVAL, "%v", err)
 	}
+	m.Crush = cm
 	if err := m.Seal().Check(); err != nil {
 		return refuse(EINVAL, "%v", err)
 	}

@@ -184,7 +184,7 @@ func (c *ServerRemove) apply(e *edit) error {
 	}
 	for _, d := range t.Servers[i].Disks {
 		switch o, exists := e.old.OSD.OSDs[d.OSD]; {
-		case !exists:
+		case !exists, e.old.movedAway(d.OSD, c.Name):
 		case o.Up:
 			return refuse(EAGAIN, "server %s is running, osd.%d is up: stop it first", c.Name, d.OSD)
 		default:
