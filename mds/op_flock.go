@@ -124,6 +124,12 @@ var opGetlk = opDesc{
 // awaitFileLock parks q, which the table has queued. The inode stays while its table has
 // entries (capsHeld), so no pin is needed.
 func (r *Rank) awaitFileLock(q *request, id uint64) errno {
+	if q.cancel {
+		_, _, woken := q.in.file.locks.Cancel(q.sess.client(), id, q.place)
+		r.grantFileLocks(q.in, woken, 0)
+		r.tidyFileLocks(q.in)
+		return eINTR
+	}
 	r.flocking[id] = q
 	r.yields.changed(&r.timers, q.in, r.now)
 	if q.sess.queued == nil {
@@ -235,6 +241,10 @@ func (r *Rank) onLockCancel(s *session, m *wire.LockCancel) {
 		return
 	}
 	for _, q := range s.parked { // it waits for the inode, or for iflock
+		if q.Tid == m.Tid && q.Op == wire.OpSetlk && q.Lock.Ticket != 0 {
+			q.cancel = true // a place may be kept for it, which would later get the lock
+			return
+		}
 		if r.cancelled(s, m, q.Request) {
 			r.finish(q)
 			return

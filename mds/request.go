@@ -142,6 +142,7 @@ type request struct {
 	queued  wire.Time   // … by the clock that ranks share
 	place   uint64      // … its ticket
 	told    bool        // … and its client knows it
+	cancel  bool        // it was cancelled before it took over the place that it had at another rank
 	wish    *wish       // of one of the rank's own
 	strayed int8        // how often the name of a directory had left the rank that was to take it
 
