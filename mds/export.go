@@ -166,6 +166,7 @@ func (r *Rank) offer(x *export) {
 		hdr := in.dir.hdr
 		if d := x.part(); d != nil {
 			in.inherit(d)
+			hdr.Mtime, hdr.Ctime = nothing.Mtime, d.hdr.Ctime // the newest mtime of all parts counts, and utimes may lower that of d
 			hdr.Of = 0 // to the other rank it is a directory of its own
 		}
 		header = hdr.put(nil)

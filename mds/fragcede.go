@@ -91,7 +91,7 @@ func (r *Rank) ceded(ent *entry, in *inode, name string) {
 	r.linesFollow(ent, from.in, n<<fragShift, in)
 	from.hdr.take(from.partLeaves(in.dir))
 	from.hdr.Frags = uint32(len(from.frags))
-	in.dir.hdr.Of = 0
+	in.dir.hdr.Of, in.dir.hdr.Mtime, in.dir.hdr.Ctime = 0, from.hdr.Mtime, from.hdr.Ctime
 	r.owes(from.in)
 	ent.inode(from.in)
 	ent.header(from)
