@@ -139,15 +139,14 @@ func mountHere(ctx context.Context, c *conf.Config, mnt string, o mount.Options)
 func umountCmd() *cobra.Command {
 	var lazy, force bool
 	cmd := &cobra.Command{Use: "umount MOUNTPOINT", Short: "Unmount a volume", Args: cobra.ExactArgs(1),
-		RunE: func(_ *cobra.Command, args []string) error {
-			how := localmount.Normal
-			if lazy {
-				how = localmount.Lazy
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case force:
+				return localmount.Unmount(args[0], localmount.Force)
+			case lazy:
+				return localmount.Unmount(args[0], localmount.Lazy)
 			}
-			if force {
-				how = localmount.Force
-			}
-			return localmount.Unmount(args[0], how)
+			return localmount.FlushAndUnmount(cmd.Context(), args[0], func(err error) { cmd.PrintErrln("warning:", err) })
 		}}
 	cmd.Flags().BoolVar(&lazy, "lazy", false, "detach now and finish at the last close")
 	cmd.Flags().BoolVar(&force, "force", false, "abort a hung mount, losing unwritten data")
