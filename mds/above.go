@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -31,13 +32,15 @@ func (x rung) rule(name string) []byte {
 	if x.c != nil {
 		return x.c.rule(name)
 	}
-	if v, has := x.in.xattr(name); has {
+	if v, has := x.in.rec.Xattr(name); has {
 		return v
 	}
 	return nil
 }
 
-func (x rung) pinned() bool { return x.in != nil && x.in.pinned() != 0 || x.c != nil && x.c.v.Pin != 0 }
+func (x rung) pinned() bool {
+	return x.in != nil && x.in.rec.ExportPin() != 0 || x.c != nil && x.c.v.Pin != 0
+}
 
 // rungAt is directory ino. Not known: its replica is not here, or about to change.
 func (r *Rank) rungAt(ino wire.Ino) (x rung, known bool) {
@@ -60,14 +63,14 @@ func (r *Rank) hasDir(ino wire.Ino) bool {
 }
 
 // here reports whether a directory with such a line is ours.
-func (m *move) here() bool { return m == nil || m.State == moveTaken }
+func (m *move) here() bool { return m == nil || m.State == record.Imported }
 
 // above is the next rung up.
 func (r *Rank) above(x rung) (up rung, known bool) {
 	if x.c != nil {
 		return r.rungAt(x.c.v.Up)
 	}
-	if m := r.moves[x.in.ino()]; m != nil && m.State == moveTaken {
+	if m := r.moves[x.in.ino()]; m != nil && m.State == record.Imported {
 		return r.rungAt(m.Parent)
 	}
 	switch in := x.in.parent(); {
@@ -99,7 +102,7 @@ func (r *Rank) pathOf(in *inode) string { return r.pathFrom(in, maxAscents) }
 func (r *Rank) pathFrom(in *inode, left int) string {
 	var names []string
 	for at := in; at != nil && at.ino() != wire.RootIno; at = at.parent() {
-		if t := r.moves[at.ino()]; t != nil && t.State == moveTaken {
+		if t := r.moves[at.ino()]; t != nil && t.State == record.Imported {
 			names = append(names, strings.TrimPrefix(r.lineFrom(t, left), "/"))
 			break
 		}

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -122,7 +123,7 @@ func chmodACL(list []wire.KV, mode uint32) []wire.KV {
 				return list
 			}
 			a.setMode(mode)
-			return setXattr(list, xattrACLAccess, a.encode())
+			return record.SetXattr(list, xattrACLAccess, a.encode())
 		}
 	}
 	return list
@@ -130,8 +131,8 @@ func chmodACL(list []wire.KV, mode uint32) []wire.KV {
 
 // inheritACL gives a new inode the default ACL of its directory, masked by the mode that was
 // asked for; without one the umask counts.
-func inheritACL(rec *inodeRec, dir *inode, umask uint32) {
-	val, have := dir.xattr(xattrACLDefault)
+func inheritACL(rec *record.Inode, dir *inode, umask uint32) {
+	val, have := dir.rec.Xattr(xattrACLDefault)
 	var a acl
 	if have {
 		var err error
@@ -143,8 +144,8 @@ func inheritACL(rec *inodeRec, dir *inode, umask uint32) {
 		rec.Mode &^= umask & 0o777
 		return
 	}
-	if rec.Mode&modeType == modeDir {
-		rec.Xattrs = setXattr(rec.Xattrs, xattrACLDefault, val)
+	if rec.Mode&record.ModeType == record.ModeDir {
+		rec.Xattrs = record.SetXattr(rec.Xattrs, xattrACLDefault, val)
 	}
 	u, g, o := a.entry(aclUserObj), a.groupClass(), a.entry(aclOther)
 	u.perm &= uint16(rec.Mode >> 6 & 7)
@@ -152,6 +153,6 @@ func inheritACL(rec *inodeRec, dir *inode, umask uint32) {
 	o.perm &= uint16(rec.Mode & 7)
 	rec.Mode = a.applyToMode(rec.Mode)
 	if !a.equalsMode() {
-		rec.Xattrs = setXattr(rec.Xattrs, xattrACLAccess, a.encode())
+		rec.Xattrs = record.SetXattr(rec.Xattrs, xattrACLAccess, a.encode())
 	}
 }

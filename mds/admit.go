@@ -1,6 +1,9 @@
 package mds
 
-import "github.com/capstan-fs/capstan/mds/internal/objio"
+import (
+	"github.com/capstan-fs/capstan/mds/internal/objio"
+	"github.com/capstan-fs/capstan/mds/internal/record"
+)
 
 // Admission: what would bring more into a cache that is over its bound, with nothing left to
 // trim, waits until clients have given up caps (4.8), but not for ever: recall is a hint.
@@ -62,7 +65,7 @@ func (r *Rank) loadWindow(q *request, w *window) errno {
 	q.windowed = true
 	var bare []*dentry
 	for _, dn := range w.names(r, r.listMax(q.Max)) {
-		if dn.kind == dnHome && dn.in == nil && dn.more == nil {
+		if dn.kind == record.Primary && dn.in == nil && dn.more == nil {
 			bare = append(bare, dn)
 		}
 	}
@@ -111,7 +114,7 @@ func (r *Rank) readBare(d *dir, bare []*dentry, then func()) {
 	for i, dn := range bare {
 		dn.pins++
 		dn.more = &dentryMore{}
-		keys[i] = dn.name + headSuffix
+		keys[i] = dn.name + record.KeySuffix
 	}
 	got := map[string][]byte{}
 	objio.ReadKeys(r.store, r.dirObject(d.in.ino()), keys, got, func(e uint32) {

@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -32,9 +33,9 @@ func (r *Rank) ascend(in *inode, look wire.Ino) (c wire.Climbed, next *inode, e 
 		}
 		if m := r.moves[in.ino()]; m != nil {
 			switch m.State {
-			case movePending:
+			case record.Importing:
 				return c, nil, eAGAIN
-			case moveTaken:
+			case record.Imported:
 				c.Up, c.At = m.Parent, m.Rank
 				return c, nil, ok
 			}

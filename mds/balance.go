@@ -124,11 +124,11 @@ func (r *Rank) mustStay(in *inode) string {
 			return why
 		}
 		switch {
-		case at.pinned() == 0:
+		case at.rec.ExportPin() == 0:
 		case at == in:
-			return fmt.Sprintf("it is pinned to rank %d", at.pinned()-1)
+			return fmt.Sprintf("it is pinned to rank %d", at.rec.ExportPin()-1)
 		default:
-			return fmt.Sprintf("%s above it is pinned to rank %d", r.pathOf(at), at.pinned()-1)
+			return fmt.Sprintf("%s above it is pinned to rank %d", r.pathOf(at), at.rec.ExportPin()-1)
 		}
 	}
 	return ""
@@ -243,8 +243,8 @@ func (r *Rank) onMoveDir(from wire.Rank, m *wire.MoveDir) {
 			answer(eSTALE)
 			return
 		case m.Rule:
-			_, placed := in.xattr(placedXattr)
-			if t := r.moves[m.Ino]; in.pinned() != 0 || t == nil || t.Rank != from || !placed && m.To == from {
+			_, placed := in.rec.Xattr(placedXattr)
+			if t := r.moves[m.Ino]; in.rec.ExportPin() != 0 || t == nil || t.Rank != from || !placed && m.To == from {
 				answer(eINVAL) // a person's word, or the balancer's, has brought it here
 				return
 			}

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -61,7 +62,7 @@ func TestANameGoesOnAfterItsDirectoryDidNotComeBack(t *testing.T) {
 	u.c[2].forget(func(q *wire.Request) bool { return q.Op == wire.OpSetxattr })
 	rk.crash = nil
 	rk.rest()
-	if m := rk.w[1].r.moves[d]; m == nil || m.State != moveGiven || m.Rank != 2 {
+	if m := rk.w[1].r.moves[d]; m == nil || m.State != record.Exported || m.Rank != 2 {
 		t.Fatalf("it came back: %+v", m)
 	}
 	u.pin(g, 0)

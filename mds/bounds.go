@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -45,7 +46,7 @@ func (r *Rank) apart(m *move) bool { return m.Apart(r.cfg.Rank) }
 // atRest reports whether both sides know the line of each of these names.
 func (r *Rank) atRest(far []*dentry) bool {
 	for _, dn := range far {
-		if m := r.moves[dn.ino]; !dn.dead && dn.far() && m != nil && (m.State != moveGiven || !m.settled) {
+		if m := r.moves[dn.ino]; !dn.dead && dn.far() && m != nil && (m.State != record.Exported || !m.settled) {
 			return false
 		}
 	}
@@ -55,7 +56,7 @@ func (r *Rank) atRest(far []*dentry) bool {
 // askBounds asks the ranks that have not said that they know of their lines.
 func (r *Rank) askBounds(far []*dentry) {
 	for _, dn := range far {
-		if m := r.moves[dn.ino]; m != nil && m.State == moveGiven && !m.settled {
+		if m := r.moves[dn.ino]; m != nil && m.State == record.Exported && !m.settled {
 			r.peers.Send(m.Rank, r.log.End(), r.given(m))
 		}
 	}
@@ -101,16 +102,16 @@ func (r *Rank) takeBounds(ent *entry, list []wire.Bound) {
 	for i := range list {
 		b := &list[i]
 		if b.Rank != r.cfg.Rank {
-			r.turnMove(ent, moveRec{Ino: b.Ino, State: moveGiven, Rank: b.Rank, Attempt: b.Attempt, Named: true, Parent: b.Parent, Name: b.Name, Path: b.Path})
+			r.turnMove(ent, record.Subtree{Ino: b.Ino, State: record.Exported, Rank: b.Rank, Attempt: b.Attempt, Named: true, Parent: b.Parent, Name: b.Name, Path: b.Path})
 			continue
 		}
 		t := r.moves[b.Ino]
-		if t == nil || t.State != moveTaken {
+		if t == nil || t.State != record.Imported {
 			r.damaged(fmt.Errorf("mds: the name of %v, %s, has come, and the table does not say that it is ours", b.Ino, b.Path))
 			return
 		}
 		r.forgetTold(t) // it owes until it is at home under its name
-		line := t.moveRec
+		line := t.Subtree
 		line.Rank, line.Attempt, line.Parent = r.cfg.Rank, b.Attempt, b.Parent
 		r.turnMove(ent, line)
 	}
@@ -132,12 +133,12 @@ func (r *Rank) tellBounds(list []wire.Bound) {
 // hasMoved reports whether m says that the name of a directory of ours has come to another rank. What is said late,
 // by a rank that had it before, has a lower number.
 func (m *move) hasMoved(by *wire.ExportEnd) bool {
-	return m.State == moveTaken && by.Attempt > m.Attempt && by.Parent == m.Parent && by.Name == m.Name
+	return m.State == record.Imported && by.Attempt > m.Attempt && by.Parent == m.Parent && by.Name == m.Name
 }
 
 // renewBound notes who has the name now.
 func (r *Rank) renewBound(from wire.Rank, t *move, m *wire.ExportEnd) {
-	line := t.moveRec
+	line := t.Subtree
 	line.Rank, line.Attempt = from, m.Attempt
 	ent := r.newEntry()
 	n := r.setMove(ent, line)
@@ -177,9 +178,9 @@ func (r *Rank) settleUnder(dn *dentry, in *inode) {
 	r.count(dn, -1)
 	r.unbind(dn)
 	dn.hash = hash
-	r.setNest(in, nest)
+	in.rec.SetRstat(nest)
 	in.rec.Backs = nil
-	r.bind(dn, dnHome, in)
+	r.bind(dn, record.Primary, in)
 	r.count(dn, +1)
 }
 

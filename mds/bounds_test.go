@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -108,18 +109,18 @@ func playBoundMove(t *testing.T, sc boundMove, seed int64, n int, victims []wire
 			switch {
 			case i == sc.below && i == sc.to:
 				if m != nil {
-					t.Errorf("%s e is at home at mds.%d, and its table has %+v", when, i, m.moveRec)
+					t.Errorf("%s e is at home at mds.%d, and its table has %+v", when, i, m.Subtree)
 				}
 			case i == sc.below:
-				if m == nil || m.State != moveTaken || m.Rank != wire.Rank(sc.to) {
+				if m == nil || m.State != record.Imported || m.Rank != wire.Rank(sc.to) {
 					t.Errorf("%s mds.%d, which has e, does not know who has its name", when, i)
 				}
 			case i == sc.to:
-				if m == nil || m.State != moveGiven || m.Rank != wire.Rank(sc.below) || !m.Named {
+				if m == nil || m.State != record.Exported || m.Rank != wire.Rank(sc.below) || !m.Named {
 					t.Errorf("%s mds.%d, which has the name of e, does not know who has it", when, i)
 				}
 			case m != nil:
-				t.Errorf("%s mds.%d, which has nothing to do with e any more, has %+v", when, i, m.moveRec)
+				t.Errorf("%s mds.%d, which has nothing to do with e any more, has %+v", when, i, m.Subtree)
 			}
 		}
 		for _, x := range []*user{u, v} {
@@ -163,7 +164,7 @@ func TestANameBetweenFragmentsIsFrozen(t *testing.T) {
 	r := rk.w[0].r
 	rk.w[0].until("the offer", func() bool { return r.exports[d] != nil && r.exports[d].offered })
 	thawed := false
-	if !r.whenThawed(&move{moveRec: moveRec{State: moveGiven, Named: true, Parent: sub, Name: "between"}}, func() { thawed = true }) || thawed {
+	if !r.whenThawed(&move{Subtree: record.Subtree{State: record.Exported, Named: true, Parent: sub, Name: "between"}}, func() { thawed = true }) || thawed {
 		t.Error("it is not frozen")
 	}
 	held = false

@@ -243,9 +243,9 @@ func (r *Rank) showStat(in *inode, s *session, st *wire.InodeStat, xattrs bool) 
 	in.addParts(&st.Attr)
 	st.Target = in.rec.Target
 	st.Pool, st.ObjectSize, st.TruncSeq, st.TimeSeq = in.rec.Pool, in.rec.ObjectSize, in.rec.TruncSeq, in.rec.TimeSeq
-	_, access := in.xattr(xattrACLAccess)
-	_, def := in.xattr(xattrACLDefault)
-	st.HasACL, st.Flags = access || def, in.flags()
+	_, access := in.rec.Xattr(xattrACLAccess)
+	_, def := in.rec.Xattr(xattrACLDefault)
+	st.HasACL, st.Flags = access || def, in.rec.Flags()
 	if xattrs {
 		st.HasXattrs, st.Xattrs = true, shownXattrs(in.rec.Xattrs)
 	}

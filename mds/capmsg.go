@@ -134,7 +134,7 @@ func (r *Rank) applyFlush(s *session, in *inode, m *wire.CapUpdate) {
 		v.Size = max(v.Size, min(m.Attr.Size, v.Reach))
 		r.resized(in, old)
 	}
-	v.mergeTimes(m)
+	v.MergeTimes(m)
 	if m.Set&wire.SetCtime != 0 {
 		v.Ctime = wire.MaxTime(v.Ctime, m.Attr.Ctime)
 	}
@@ -149,24 +149,6 @@ func (r *Rank) applyFlush(s *session, in *inode, m *wire.CapUpdate) {
 	if forced {
 		r.engine.Unforce(l, s.client())
 	}
-}
-
-// mergeTimes takes a flush's mtime and atime in. By TimeSeq it does not matter when the flush comes, nor what its client still
-// holds: one that was made before somebody set the times changes none, and one that sets them does so although they go back.
-func (v *inodeRec) mergeTimes(m *wire.CapUpdate) {
-	if m.TimeSeq < v.TimeSeq {
-		return
-	}
-	if m.Set&wire.SetMtime != 0 {
-		if m.TimeSeq > v.TimeSeq {
-			v.Mtime = m.Attr.Mtime
-		}
-		v.Mtime = wire.MaxTime(v.Mtime, m.Attr.Mtime)
-	}
-	if m.Set&wire.SetAtime != 0 {
-		v.Atime = m.Attr.Atime
-	}
-	v.TimeSeq = m.TimeSeq
 }
 
 // wanted takes the client's present wishes, which replace the old ones.

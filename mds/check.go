@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -21,12 +22,12 @@ func (r *Rank) mustHold() {
 		}
 		must.Holdf(in.home != nil || in == r.base || in.stub, "%v has no home", in)
 		if in.home != nil {
-			must.Holdf(in.home.in == in && in.home.kind == dnHome && !in.home.dead, "%v: home %v leads elsewhere", in, in.home)
+			must.Holdf(in.home.in == in && in.home.kind == record.Primary && !in.home.dead, "%v: home %v leads elsewhere", in, in.home)
 			must.Holdf(in.home.dir.in.rec.Ino != ino, "%v is its own parent", in)
 		}
 		must.Holdf(in.rec.Nlink != 0 || in.home == nil || in.home.dir.in == r.inodes[r.strayIno(in)], "%v has nlink 0 outside of strays", in)
 		for _, rem := range in.remotes() {
-			must.Holdf(rem.in == in && rem.kind == dnRemote && !rem.dead, "%v: remote %v leads elsewhere", in, rem)
+			must.Holdf(rem.in == in && rem.kind == record.Remote && !rem.dead, "%v: remote %v leads elsewhere", in, rem)
 		}
 		if in.dir != nil {
 			dentries += r.checkDir(in.dir)
@@ -45,12 +46,12 @@ func (r *Rank) checkDir(d *dir) int {
 		if dn.name != name || dn.dir != d || dn.dead {
 			must.Failf("%v is filed under %q", dn, name)
 		}
-		if dn.kind == dnNull {
+		if dn.kind == record.Null {
 			must.Holdf(dn.in == nil && dn.ino == 0, "null %v leads somewhere", dn)
 			continue
 		}
 		present++
-		if dn.typ == modeDir && !dn.isFrag() {
+		if dn.typ == record.ModeDir && !dn.isFrag() {
 			subdirs++
 		}
 		got, has := d.order.Get(dn)
@@ -58,7 +59,7 @@ func (r *Rank) checkDir(d *dir) int {
 		if dn.version > d.hdr.Version {
 			must.Failf("%v version %d, directory %d", dn, dn.version, d.hdr.Version)
 		}
-		if dn.kind == dnHome {
+		if dn.kind == record.Primary {
 			must.Holdf(dn.in != nil || !dn.dirty, "%v is dirty and bare", dn)
 			must.Holdf(dn.in == nil || dn.in.home == dn && !dn.in.dead, "home %v: its inode lives elsewhere", dn)
 			if dn.in != nil {
@@ -127,34 +128,34 @@ func (r *Rank) checkNest(d *dir) {
 		return
 	}
 	in := d.in
-	if in.rec.Ino != wire.RootIno && d.of == nil && d.hdr.nestRec != in.nest() {
-		must.Holdf(in.owes || slices.Contains(r.nest.seek, in.rec.Ino), "%v holds %v, above it counts as %v, and nobody knows", in, &d.hdr.nestRec, in.nest())
+	if in.rec.Ino != wire.RootIno && d.of == nil && d.hdr.Rstat != in.rec.Rstat() {
+		must.Holdf(in.owes || slices.Contains(r.nest.seek, in.rec.Ino), "%v holds %v, above it counts as %v, and nobody knows", in, &d.hdr.Rstat, in.rec.Rstat())
 	}
-	var sum nestRec
+	var sum record.Rstat
 	for _, dn := range d.names {
-		if dn.kind == dnHome && dn.in == nil {
+		if dn.kind == record.Primary && dn.in == nil {
 			return // bare: its record is in the object
 		}
 		if dn.isFrag() && dn.in != nil {
 			if dn.in.dir == nil || !dn.in.dir.loaded {
 				return // not read: it is counted, and nobody knows for how much
 			}
-			sum.add(dn.in.dir.hdr.nestRec)
+			sum.Add(dn.in.dir.hdr.Rstat)
 			continue
 		}
-		if dn.kind == dnNull {
+		if dn.kind == record.Null {
 			continue
 		}
 		n := dn.counted()
-		if dn.kind == dnHome {
+		if dn.kind == record.Primary {
 			n.RCtime = wire.MaxTime(n.RCtime, dn.in.rec.Ctime)
 		}
-		sum.add(n)
+		sum.Add(n)
 		if c := dn.charge(); c != nil && dn.in != nil && !(r.hadOthers() && r.nest.lists(dn.in)) { // it may have come with its directory
-			must.Holdf(dn.in.nest().RBytes == c.Bytes && dn.in.rec.Backs[0] == dn.back(), "%v is charged at %v, which its inode does not say", dn.in, dn)
+			must.Holdf(dn.in.rec.Rstat().RBytes == c.Bytes && dn.in.rec.Backs[0] == dn.back(), "%v is charged at %v, which its inode does not say", dn.in, dn)
 		}
 	}
-	h := d.hdr.nestRec
+	h := d.hdr.Rstat
 	if !d.complete {
 		return
 	}

@@ -3,6 +3,8 @@ package mds
 import (
 	"slices"
 	"unsafe"
+
+	"github.com/capstan-fs/capstan/mds/internal/record"
 )
 
 // A session's completed set grows until the client acknowledges its oldest request. While the rank
@@ -15,7 +17,7 @@ const (
 
 // completedShare divides a sixteenth of the cache's size among the sessions.
 func (r *Rank) completedShare() int {
-	all := int(r.cfg.CacheBytes / 16 / int64(unsafe.Sizeof(doneReq{})))
+	all := int(r.cfg.CacheBytes / 16 / int64(unsafe.Sizeof(record.Completed{})))
 	return min(max(all/max(len(r.order), 1), minDone), maxDone/2)
 }
 
@@ -27,7 +29,7 @@ func (s *session) oldestUnfinished() bool {
 }
 
 // complete adds a request or flush to the completed set.
-func (s *session) complete(d doneReq) {
+func (s *session) complete(d record.Completed) {
 	s.done, s.newestDone = append(s.done, d), max(s.newestDone, d.Tid)
 	if len(s.done) > maxDone/2 && s.oldestUnfinished() {
 		s.excusedDone = len(s.done) // flushes cannot be throttled

@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -216,7 +217,7 @@ func (c *dirCopy) ready() bool {
 	}
 	for _, m := range c.r.partsAway[c.ino] {
 		f := c.at(m.Rank)
-		if m.State != moveGiven || f == nil || f.has == nil {
+		if m.State != record.Exported || f == nil || f.has == nil {
 			return false
 		}
 	}
@@ -508,7 +509,7 @@ func (r *Rank) offered(from wire.Rank, m *wire.Copy) {
 // partComing is the line of a part of a directory that is about to be ours, perhaps; nil: there is none.
 func (r *Rank) partComing(of wire.Ino) *move {
 	for _, t := range r.sortedMoves() {
-		if t.Parent == of && t.State == movePending && !t.Named && strings.HasPrefix(t.Name, "/") {
+		if t.Parent == of && t.State == record.Importing && !t.Named && strings.HasPrefix(t.Name, "/") {
 			return t
 		}
 	}
@@ -554,7 +555,7 @@ func (r *Rank) knownPart(dir wire.Ino, name string) (l wire.Lead) {
 		cookie := wire.NameCookie(name)
 		for i := range c.parts {
 			if p := &c.parts[i]; p.Frag.Has(cookie) && p.Frag.Ino >= wire.FirstFreeIno && p.Rank >= 0 && p.Rank < wire.MaxRanks {
-				return wire.Lead{Ino: p.Frag.Ino, Type: modeDir, At: p.Rank}
+				return wire.Lead{Ino: p.Frag.Ino, Type: record.ModeDir, At: p.Rank}
 			}
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -230,7 +231,7 @@ type model struct {
 }
 
 func newModel() *model {
-	return &model{kids: map[wire.Ino]map[string]wire.Ino{root: {}}, mode: map[wire.Ino]uint32{root: modeDir}}
+	return &model{kids: map[wire.Ino]map[string]wire.Ino{root: {}}, mode: map[wire.Ino]uint32{root: record.ModeDir}}
 }
 
 // apply checks an answer against the model and follows it.
@@ -608,7 +609,7 @@ func TestDirectoryLargerThanTheCache(t *testing.T) {
 			t.Fatalf("%s is %v", name, got)
 		}
 	}
-	if a := c.stat(first); a.Mode != modeReg|0o600 || a.Nlink != 2 {
+	if a := c.stat(first); a.Mode != record.ModeReg|0o600 || a.Nlink != 2 {
 		t.Fatalf("%+v", a)
 	}
 	c.must(&wire.Request{Op: wire.OpUnlink, Ino: root, Name: "f5"})

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -96,14 +97,14 @@ type listModel struct {
 	u      *user
 	dirs   []wire.Ino
 	file   wire.Ino
-	names  []backRec
+	names  []record.Backpointer
 	xattrs map[string][]byte
 }
 
 func (m *listModel) edit(step, wantNames int) {
 	rng := m.u.rk.rng
 	i, key := rng.Intn(len(m.names)), fmt.Sprint("user.", rng.Intn(12))
-	from, to := m.names[i], backRec{Dir: m.dirs[rng.Intn(len(m.dirs))], Name: fmt.Sprint("n", step)}
+	from, to := m.names[i], record.Backpointer{Dir: m.dirs[rng.Intn(len(m.dirs))], Name: fmt.Sprint("n", step)}
 	switch op := rng.Intn(10); {
 	case op < 4 && len(m.names) < wantNames:
 		m.u.must(&wire.Request{Op: wire.OpLink, Ino: to.Dir, Name: to.Name, Other: m.file})
@@ -132,9 +133,9 @@ func (m *listModel) check(t *testing.T) {
 	if !maps.EqualFunc(got, m.xattrs, bytes.Equal) {
 		t.Fatalf("xattrs differ: have %v, want %v", keys(got), keys(m.xattrs))
 	}
-	byName := func(a, b backRec) int { return strings.Compare(a.Name, b.Name) }
+	byName := func(a, b record.Backpointer) int { return strings.Compare(a.Name, b.Name) }
 	in := m.u.rk.w[m.u.said].r.inodes[m.file]
-	have, want := slices.SortedFunc(in.rec.allBacks(), byName), slices.SortedFunc(slices.Values(m.names), byName)
+	have, want := slices.SortedFunc(in.rec.AllBacks(), byName), slices.SortedFunc(slices.Values(m.names), byName)
 	if in.linked() && !slices.Equal(have, want) {
 		t.Fatalf("back-pointers %v, want %v", have, want)
 	}
@@ -148,9 +149,9 @@ func TestEditedListsSurviveCrashes(t *testing.T) {
 			rk := newRanks(t, seed, ranks)
 			m := &listModel{u: rk.user(), xattrs: map[string][]byte{}}
 			m.dirs = m.u.dirPerRank()
-			m.file, m.names = m.u.create(m.dirs[0], "file"), []backRec{{Dir: m.dirs[0], Name: "file"}}
+			m.file, m.names = m.u.create(m.dirs[0], "file"), []record.Backpointer{{Dir: m.dirs[0], Name: "file"}}
 			for step := range 400 {
-				m.edit(step, []int{1, 30, 30, inlineBacks}[step/100])
+				m.edit(step, []int{1, 30, 30, record.InlineBacks}[step/100])
 				if rk.rng.Intn(25) == 0 {
 					rk.w[0].crash()
 					rk.w[0].fsck("after a crash")
@@ -172,7 +173,7 @@ func TestSegmentHeadLargerThanAJournalRecord(t *testing.T) {
 		w := rk.w[ranks-1]
 		for _, s := range w.r.order {
 			for tid := range wire.Tid(each) {
-				s.done = append(s.done, doneReq{Tid: tid + 1, Ino: wire.FirstFreeIno})
+				s.done = append(s.done, record.Completed{Tid: tid + 1, Ino: wire.FirstFreeIno})
 			}
 		}
 		for _, torn := range []bool{false, true} {
@@ -210,7 +211,7 @@ func TestEditedListsSurviveAMigration(t *testing.T) {
 	rk := largeRanks(t, 3)
 	m := &listModel{u: rk.user(), xattrs: map[string][]byte{}}
 	m.dirs = m.u.dirPerRank()
-	m.file, m.names = m.u.create(m.dirs[2], "file"), []backRec{{Dir: m.dirs[2], Name: "file"}}
+	m.file, m.names = m.u.create(m.dirs[2], "file"), []record.Backpointer{{Dir: m.dirs[2], Name: "file"}}
 	for step := range 100 {
 		m.edit(step, 30)
 	}

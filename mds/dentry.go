@@ -4,17 +4,9 @@ import (
 	"fmt"
 
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/stamp"
 	"github.com/capstan-fs/capstan/wire"
-)
-
-// dentryKind says what a name leads to.
-type dentryKind uint8
-
-const (
-	dnNull   dentryKind = iota // the name is known to be absent (kept until durable and flushed: ES2)
-	dnHome                     // the inode is embedded here
-	dnRemote                   // the inode's home is elsewhere (links/)
 )
 
 // dentry is one name in a dir. in is set when the inode is cached; a home dentry without it is
@@ -32,7 +24,7 @@ type dentry struct {
 	stamp   stamp.Object
 	more    *dentryMore // nil with nearly all
 
-	kind    dentryKind
+	kind    record.Kind
 	dirty   bool   // in dir.dirty
 	dead    bool   // dropped from the cache
 	idle    bool   // in Rank.idle
@@ -48,39 +40,39 @@ type dentry struct {
 type dentryMore struct {
 	fns     []func()
 	charged bool
-	charge  chargeRec
-	nest    nestRec
+	charge  record.Charge
+	nest    record.Rstat
 	at      int32 // it leads to a file of another rank: which one, + 1
 }
 
 // far reports whether the name leads to a directory that is another rank's (moves.go).
-func (d *dentry) far() bool { return d.kind == dnRemote && d.typ == modeDir }
+func (d *dentry) far() bool { return d.kind == record.Remote && d.typ == record.ModeDir }
 
 // farFile reports whether the name leads to a file that is another rank's (farfile.go).
-func (d *dentry) farFile() bool { return d.kind == dnRemote && d.more != nil && d.more.at != 0 }
+func (d *dentry) farFile() bool { return d.kind == record.Remote && d.more != nil && d.more.at != 0 }
 
 // owner is who has the inode of a remote name that leads to no directory, + 1.
 func (d *dentry) owner() int32 {
 	switch {
 	case d.farFile():
 		return d.more.at
-	case d.kind != dnRemote || d.far() || d.dir == nil:
+	case d.kind != record.Remote || d.far() || d.dir == nil:
 		return 0
 	}
 	return int32(d.dir.in.rank.cfg.Rank) + 1
 }
 
 // farNest is what is counted for a far name, itself left out.
-func (d *dentry) farNest() nestRec {
+func (d *dentry) farNest() record.Rstat {
 	if d.more == nil {
-		return nestRec{}
+		return record.Rstat{}
 	}
 	return d.more.nest
 }
 
 // charge is what the directory counts for a remote name; nil: nothing.
-func (d *dentry) charge() *chargeRec {
-	if d.kind != dnRemote || d.more == nil || !d.more.charged {
+func (d *dentry) charge() *record.Charge {
+	if d.kind != record.Remote || d.more == nil || !d.more.charged {
 		return nil
 	}
 	return &d.more.charge
@@ -89,5 +81,18 @@ func (d *dentry) charge() *chargeRec {
 // isFrag reports whether this is no name of the directory, but the place of one of its fragments.
 func (d *dentry) isFrag() bool { return d.hash >= fragCookie }
 
-func (d *dentry) isNull() bool   { return d.kind == dnNull }
+func (d *dentry) isNull() bool   { return d.kind == record.Null }
 func (d *dentry) String() string { return fmt.Sprintf("dn %v/%s", d.up().rec.Ino, d.name) }
+
+// linkage is the dentry's record.
+func (d *dentry) linkage() record.Linkage {
+	l := record.Linkage{Version: d.version, Hash: d.hash, Kind: d.kind, Ino: d.ino, Type: d.typ, Charge: d.charge(), At: d.owner()}
+	if d.kind == record.Primary {
+		l.Inode = &d.in.rec
+	} else if d.far() {
+		l.Nest = new(d.farNest())
+	}
+	return l
+}
+
+func (d *dentry) encode() []byte { return new(d.linkage()).Append(nil) }

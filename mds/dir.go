@@ -6,6 +6,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -17,7 +18,7 @@ import (
 // dir may hold journaled dentries and a header without being complete.
 type dir struct {
 	in    *inode
-	hdr   headerRec
+	hdr   record.Header
 	names map[string]*dentry
 	order *btree.BTreeG[*dentry]
 
@@ -27,7 +28,7 @@ type dir struct {
 	fetching bool
 	waiters  []func() // for loaded or complete
 	owing    map[*session]*owing
-	fetchHdr headerRec
+	fetchHdr record.Header
 
 	fetchingHeader bool
 	purged         []wire.Ino // of a stray directory: their index lines go with the next flush
@@ -114,8 +115,8 @@ func (r *Rank) dentry(d *dir, name string) *dentry {
 }
 
 // bind makes a null dentry lead to in. Counts of the header are the caller's.
-func (r *Rank) bind(dn *dentry, kind dentryKind, in *inode) {
-	must.Holdf(dn.kind == dnNull && kind != dnNull, "bind %v: kind %d to %d", dn, dn.kind, kind)
+func (r *Rank) bind(dn *dentry, kind record.Kind, in *inode) {
+	must.Holdf(dn.kind == record.Null && kind != record.Null, "bind %v: kind %d to %d", dn, dn.kind, kind)
 	if dn.hash == 0 || dn.dir.hasCookie(dn) {
 		dn.hash = dn.dir.cookieFor(dn.name)
 	}
@@ -123,10 +124,10 @@ func (r *Rank) bind(dn *dentry, kind dentryKind, in *inode) {
 }
 
 // attach is bind for a dentry whose cookie is decided.
-func (r *Rank) attach(dn *dentry, kind dentryKind, in *inode) {
-	dn.kind, dn.in, dn.ino, dn.typ = kind, in, in.rec.Ino, in.rec.Mode&modeType
+func (r *Rank) attach(dn *dentry, kind record.Kind, in *inode) {
+	dn.kind, dn.in, dn.ino, dn.typ = kind, in, in.rec.Ino, in.rec.Mode&record.ModeType
 	dn.dir.insert(dn)
-	if kind == dnHome {
+	if kind == record.Primary {
 		in.home = dn
 		dn.dir.resident++
 		if in.dir != nil && (in.dir.of != nil || dn.isFrag()) {
@@ -142,10 +143,10 @@ func (r *Rank) attach(dn *dentry, kind dentryKind, in *inode) {
 
 // unbind makes dn null. The inode keeps existing; a home dentry's must find another one.
 func (r *Rank) unbind(dn *dentry) {
-	must.Holdf(dn.kind != dnNull, "unbind %v: null", dn)
+	must.Holdf(dn.kind != record.Null, "unbind %v: null", dn)
 	dn.dir.remove(dn)
 	if dn.in != nil {
-		if dn.kind == dnHome {
+		if dn.kind == record.Primary {
 			if dn.dir.resident--; dn.dir.resident == 0 {
 				r.used(dn.dir.in)
 			}
@@ -156,10 +157,10 @@ func (r *Rank) unbind(dn *dentry) {
 			dn.in.dropRemote(dn)
 		}
 	}
-	if dn.kind == dnRemote {
+	if dn.kind == record.Remote {
 		dn.more = nil
 	}
-	dn.kind, dn.in, dn.ino, dn.typ, dn.indexed = dnNull, nil, 0, 0, false
+	dn.kind, dn.in, dn.ino, dn.typ, dn.indexed = record.Null, nil, 0, 0, false
 	r.noteIdle(dn)
 }
 
@@ -180,7 +181,7 @@ func (in *inode) Key() locker.Key { return locker.Key{Ino: in.rec.Ino} }
 func (in *inode) Locks() []locker.Lock { return in.locks[:] }
 
 // newInode makes a cached inode of a record.
-func (r *Rank) newInode(rec inodeRec) *inode {
+func (r *Rank) newInode(rec record.Inode) *inode {
 	in := &inode{rec: rec, rank: r}
 	for i := range in.locks {
 		in.locks[i].Init(inodeLockTypes[i], in)
@@ -234,7 +235,7 @@ func (r *Rank) dropIdle() {
 }
 
 func (r *Rank) mayDrop(dn *dentry) bool {
-	return dn.kind == dnNull && !dn.dead && !dn.dirty && dn.pins == 0 && len(dn.leases) == 0 && !dn.dir.fetching &&
+	return dn.kind == record.Null && !dn.dead && !dn.dirty && dn.pins == 0 && len(dn.leases) == 0 && !dn.dir.fetching &&
 		dn.stamp.Pos() <= r.log.Durable() && dn.locks[0].Idle()
 }
 
@@ -249,7 +250,7 @@ func (r *Rank) dropDentry(dn *dentry) {
 func (r *Rank) unpinDentry(dn *dentry) {
 	dn.pins--
 	must.Holdf(dn.pins >= 0, "%v: unpinned too often", dn)
-	if dn.pins == 0 && dn.kind == dnNull {
+	if dn.pins == 0 && dn.kind == record.Null {
 		r.noteIdle(dn)
 	}
 }

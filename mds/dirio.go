@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -38,17 +39,17 @@ func (r *Rank) fetchFrom(d *dir, from string, round int) {
 	}
 	r.store.Do(0, r.dirObject(d.in.ino()), ops, func(e uint32, res []wire.ObjResult) {
 		if errno(e) == eNOENT {
-			r.fetched(d, headerRec{}) // never flushed: all there is was journaled
+			r.fetched(d, record.Header{}) // never flushed: all there is was journaled
 			return
 		}
 		if e != 0 || len(res) != len(ops) {
 			r.damaged(fmt.Errorf("mds: read directory %v: errno %d", d.in.ino(), e))
 			return
 		}
-		var h headerRec
+		var h record.Header
 		if round == 0 {
 			var err error
-			if h, err = decodeHeader(res[1].Pairs); err != nil {
+			if h, err = record.HeaderOf(res[1].Pairs); err != nil {
 				r.damaged(fmt.Errorf("mds: directory %v: %w", d.in.ino(), err))
 				return
 			}
@@ -57,7 +58,7 @@ func (r *Rank) fetchFrom(d *dir, from string, round int) {
 		last := from
 		for _, kv := range res[0].Pairs {
 			last = kv.Key
-			name, ok := strings.CutSuffix(kv.Key, headSuffix)
+			name, ok := strings.CutSuffix(kv.Key, record.KeySuffix)
 			if !ok {
 				continue // a snapshot's: not of this version
 			}
@@ -75,7 +76,7 @@ func (r *Rank) fetchFrom(d *dir, from string, round int) {
 }
 
 // fetched ends a fetch; h is the object's header.
-func (r *Rank) fetched(d *dir, h headerRec) {
+func (r *Rank) fetched(d *dir, h record.Header) {
 	r.loadHeader(d, h)
 	d.fetching, d.complete = false, true
 	d.in.pins--
@@ -116,13 +117,13 @@ func (r *Rank) fetchHeader(d *dir) {
 	r.store.Do(0, r.dirObject(d.in.ino()), ops, func(e uint32, res []wire.ObjResult) {
 		d.fetchingHeader = false
 		d.in.pins--
-		var h headerRec
+		var h record.Header
 		if errno(e) != eNOENT {
 			var err error
 			if e != 0 || len(res) != 1 {
 				err = fmt.Errorf("errno %d", e)
 			} else {
-				h, err = decodeHeader(res[0].Pairs)
+				h, err = record.HeaderOf(res[0].Pairs)
 			}
 			if err != nil {
 				r.damaged(fmt.Errorf("mds: header of directory %v: %w", d.in.ino(), err))
@@ -136,16 +137,7 @@ func (r *Rank) fetchHeader(d *dir) {
 	})
 }
 
-func decodeHeader(xattrs []wire.KV) (h headerRec, err error) {
-	for _, kv := range xattrs {
-		if kv.Key == headerXattr {
-			return decodeHeaderRec(kv.Val)
-		}
-	}
-	return h, fmt.Errorf("no header")
-}
-
-func (r *Rank) loadHeader(d *dir, h headerRec) {
+func (r *Rank) loadHeader(d *dir, h record.Header) {
 	if !d.loaded || h.Version > d.hdr.Version {
 		d.hdr = h
 	}
@@ -160,14 +152,14 @@ func (r *Rank) loadHeader(d *dir, h headerRec) {
 
 // loadDentry fills the cache with a record of a dirfrag object, unless what is cached is newer.
 func (r *Rank) loadDentry(d *dir, name string, b []byte) error {
-	if dn := d.names[name]; dn != nil && (dn.dirty || dn.version > 0 || dn.kind != dnNull) {
+	if dn := d.names[name]; dn != nil && (dn.dirty || dn.version > 0 || dn.kind != record.Null) {
 		return nil // journaled or loaded before; never older than the object
 	}
-	rec, err := decodeDentryRec(b)
+	rec, err := record.DecodeDentry(b)
 	if err != nil {
 		return err
 	}
-	if rec.Kind != dnHome && rec.Kind != dnRemote || rec.Kind == dnHome && (rec.Inode == nil || rec.Inode.Ino != rec.Ino) {
+	if rec.Kind != record.Primary && rec.Kind != record.Remote || rec.Kind == record.Primary && (rec.Inode == nil || rec.Inode.Ino != rec.Ino) {
 		return fmt.Errorf("record of kind %d without its inode", rec.Kind)
 	}
 	dn := r.dentry(d, name)
@@ -175,7 +167,7 @@ func (r *Rank) loadDentry(d *dir, name string, b []byte) error {
 	if d.order.Has(dn) {
 		return fmt.Errorf("two names have cookie %#x", rec.Hash)
 	}
-	if rec.Kind == dnRemote {
+	if rec.Kind == record.Remote {
 		r.attachRemote(dn, &rec)
 		return nil
 	}
@@ -184,14 +176,14 @@ func (r *Rank) loadDentry(d *dir, name string, b []byte) error {
 	case in == nil && r.mem.used > r.cfg.CacheBytes && !d.in.isSystem():
 		// The cache is full, so only the name comes in: a directory larger than the cache must
 		// not push out all else. Who asks for the inode gets it (loadInode).
-		dn.kind, dn.ino, dn.typ = dnHome, rec.Ino, rec.Type
+		dn.kind, dn.ino, dn.typ = record.Primary, rec.Ino, rec.Type
 		d.insert(dn)
 		return nil
 	case in == nil:
-		in = r.newInode(rec.Inode.memory())
+		in = r.newInode(rec.Inode.Cached())
 		r.used(in)
 	case in.stub:
-		in.rec, in.stub = rec.Inode.memory(), false
+		in.rec, in.stub = rec.Inode.Cached(), false
 		r.account(in)
 		r.used(in)
 	default:
@@ -200,14 +192,14 @@ func (r *Rank) loadDentry(d *dir, name string, b []byte) error {
 		return fmt.Errorf("ino %v is at home in %v as well", rec.Ino, in.home)
 	}
 	dn.indexed = true
-	r.attach(dn, dnHome, in)
+	r.attach(dn, record.Primary, in)
 	r.loaded(in)
 	return nil
 }
 
 // attachRemote makes a null dentry a remote one whose inode may not be cached.
-func (r *Rank) attachRemote(dn *dentry, rec *dentryRec) {
-	dn.kind, dn.ino, dn.typ = dnRemote, rec.Ino, rec.Type
+func (r *Rank) attachRemote(dn *dentry, rec *record.Dentry) {
+	dn.kind, dn.ino, dn.typ = record.Remote, rec.Ino, rec.Type
 	if at := rec.At; rec.Charge != nil || rec.Nest != nil || at != 0 && at != int32(r.cfg.Rank)+1 {
 		dn.more = &dentryMore{at: at}
 		if at == int32(r.cfg.Rank)+1 {
@@ -286,7 +278,7 @@ func (r *Rank) flush(d *dir) {
 		for _, m := range marks {
 			if m.dn.version == m.version && m.dn.dir == d {
 				m.dn.dirty = false
-				if m.dn.kind == dnNull {
+				if m.dn.kind == record.Null {
 					r.noteIdle(m.dn)
 				}
 			}
@@ -311,8 +303,8 @@ func (r *Rank) flush(d *dir) {
 			ops = append(ops, wire.ObjOp{Kind: wire.ObjCreate}, wire.ObjOp{Kind: wire.ObjOmapRemove, Keys: del})
 		}
 		if last {
-			h := d.hdr.put(nil)
-			ops = append(ops, setXattrOp(headerXattr, h))
+			h := d.hdr.Append(nil)
+			ops = append(ops, setXattrOp(record.HeaderXattr, h))
 		} else {
 			left++
 		}
@@ -322,12 +314,12 @@ func (r *Rank) flush(d *dir) {
 	left += r.index.Update(d.last, r.indexEntries(d), done)
 	for _, dn := range d.dirty {
 		marks = append(marks, mark{dn, dn.version})
-		key := dn.name + headSuffix
-		if dn.kind == dnNull {
+		key := dn.name + record.KeySuffix
+		if dn.kind == record.Null {
 			del = append(del, key)
 			size += len(key)
 		} else {
-			v := putDentry(nil, dn)
+			v := dn.encode()
 			set = append(set, wire.KV{Key: key, Val: v})
 			size += len(key) + len(v)
 		}
@@ -382,4 +374,9 @@ func (d *dir) sortedNames() []*dentry {
 func (r *Rank) damaged(err error) {
 	r.logf(LogError, "%v", err)
 	r.eff.Exit = err
+}
+
+// dirObject names the object of directory or fragment ino.
+func (r *Rank) dirObject(ino wire.Ino) wire.ObjectID {
+	return wire.ObjectID{Pool: r.cfg.MetaPool, Name: record.DirObjectName(ino)}
 }

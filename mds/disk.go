@@ -7,11 +7,12 @@ import (
 
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // What tools read and write of a rank's objects (capstan fsck). The records themselves are in
-// record.go, entry.go and index.go; nothing of the rank uses this file.
+// internal/record; nothing of the rank uses this file.
 
 // Records on disk, for those who look at them without a rank.
 type (
@@ -33,16 +34,16 @@ const Format = 2
 
 // Kinds of dentry records.
 const (
-	DentryNull   = dnNull
-	DentryHome   = dnHome
-	DentryRemote = dnRemote
+	DentryNull   = DentryKind(record.Null)
+	DentryHome   = DentryKind(record.Primary)
+	DentryRemote = DentryKind(record.Remote)
 )
 
 // Names of what a directory's object has.
 const (
 	BaseIno     = baseIno
 	RootName    = rootName
-	HeaderXattr = headerXattr
+	HeaderXattr = record.HeaderXattr
 )
 
 // MetaObjectKind says what an object of the metadata pool is.
@@ -91,7 +92,7 @@ func DataObjectParts(name string) (ino wire.Ino, block uint64, ok bool) {
 }
 
 // DirObjectName names the object of a directory.
-func DirObjectName(ino wire.Ino) string { return fmt.Sprintf("%x.00000000.dir", uint64(ino)) }
+func DirObjectName(ino wire.Ino) string { return record.DirObjectName(ino) }
 
 // JournalPrefix begins the names of a rank's journal objects.
 func JournalPrefix(r wire.Rank) string { return mdlog.Prefix(r) }
@@ -121,10 +122,10 @@ func SystemDirs(r wire.Rank) (names []string, inos []wire.Ino) {
 }
 
 // DentryKey is a name's key in its directory's omap; DentryName undoes it.
-func DentryKey(name string) string { return name + headSuffix }
+func DentryKey(name string) string { return name + record.KeySuffix }
 
 // DentryName is the name of an omap key; false: the key is not of the present version.
-func DentryName(key string) (string, bool) { return strings.CutSuffix(key, headSuffix) }
+func DentryName(key string) (string, bool) { return strings.CutSuffix(key, record.KeySuffix) }
 
 // HashName is the cookie that a name wants.
 func HashName(name string) uint64 { return hashName(name) }
@@ -137,26 +138,40 @@ func FragPlace(name string) uint64 { return hashName(name) >> fragShift }
 
 // DecodeDentry reads a dentry's record; a record that no rank would take is an error.
 func DecodeDentry(b []byte) (rec DentryRecord, err error) {
-	if rec, err = decodeDentryRec(b); err != nil {
+	if rec, err = decodeView[DentryRecord](b, record.DecodeDentry); err != nil {
 		return rec, err
 	}
 	switch {
-	case rec.Kind > dnRemote:
+	case rec.Kind > DentryRemote:
 		return rec, fmt.Errorf("record of kind %d", rec.Kind)
-	case rec.Kind == dnHome && (rec.Inode == nil || rec.Inode.Ino != rec.Ino):
+	case rec.Kind == DentryKind(record.Primary) && (rec.Inode == nil || rec.Inode.Ino != rec.Ino):
 		return rec, fmt.Errorf("a home without its inode")
 	}
 	return rec, nil
 }
 
 // DecodeHeader reads a directory's header out of its object's xattrs.
-func DecodeHeader(xattrs []wire.KV) (HeaderRecord, error) { return decodeHeader(xattrs) }
+func DecodeHeader(xattrs []wire.KV) (HeaderRecord, error) {
+	h, err := record.HeaderOf(xattrs)
+	if err != nil {
+		return HeaderRecord{}, err
+	}
+	return DecodeHeaderBytes(h.Append(nil))
+}
 
 // DecodeHeaderBytes reads the header as a journal entry has it.
-func DecodeHeaderBytes(b []byte) (HeaderRecord, error) { return decodeHeaderRec(b) }
+func DecodeHeaderBytes(b []byte) (HeaderRecord, error) {
+	return decodeView[HeaderRecord](b, record.DecodeHeader)
+}
 
 // DecodeEntry reads a journal entry.
-func DecodeEntry(b []byte) (*EntryRecord, error) { return decodeEntry(b) }
+func DecodeEntry(b []byte) (*EntryRecord, error) {
+	e, err := decodeView[EntryRecord](b, record.DecodeEntry)
+	if err != nil {
+		return nil, err
+	}
+	return &e, nil
+}
 
 // DecodeIndex reads a line of the index.
 func DecodeIndex(b []byte) (rec IndexRecord, err error) {

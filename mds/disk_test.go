@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -18,31 +19,31 @@ func onDisk(t testing.TB) map[string][]byte {
 		}
 		return b
 	}
-	in := &inodeRec{Ino: 1 << 40, Mode: 0o100644, Nlink: 1, Xattrs: []wire.KV{{Key: "user.a", Val: []byte("1")}},
-		Ranges: []rangeRec{{Session: 7, Max: 4096}}, Backs: []backRec{{Dir: 1, Name: "b"}}}
-	dn := put(&dentryRec{Version: 9, Kind: dnHome, Ino: in.Ino, Type: modeReg, Inode: &inodeDisk{inodeRec: *in}})
-	hdr := put(&headerRec{Version: 5, Entries: 2, Frags: 1})
-	sess := sessionRec{Instance: wire.Instance{Kind: wire.KindClient, Nonce: 3}, Host: "h", Oldest: 2}
+	in := &record.Inode{Ino: 1 << 40, Mode: 0o100644, Nlink: 1, Xattrs: []wire.KV{{Key: "user.a", Val: []byte("1")}},
+		Ranges: []record.Range{{Session: 7, Max: 4096}}, Backs: []record.Backpointer{{Dir: 1, Name: "b"}}}
+	dn := put(&record.Dentry{Version: 9, Kind: record.Primary, Ino: in.Ino, Type: record.ModeReg, Inode: &record.StoredInode{Inode: *in}})
+	hdr := put(&record.Header{Version: 5, Entries: 2, Frags: 1})
+	sess := record.Session{Instance: wire.Instance{Kind: wire.KindClient, Nonce: 3}, Host: "h", Oldest: 2}
 	return map[string][]byte{
-		"dentryRec": dn,
-		"headerRec": hdr,
-		"indexRec":  put(&indexRec{}),
-		"entryRec": put(&entryRec{Session: 7, Tid: 3, Dentries: []entryDentry{{Dir: 1, Name: "a", Rec: dn}}, Headers: []entryHeader{{Dir: 1, Rec: hdr}},
-			Opened: []sessionRec{sess}, Closed: []SessionKey{4}, Tables: &tablesRec{Sessions: []sessionRec{sess}, InoEnd: 5, InoMax: 6}}),
+		"Dentry": dn,
+		"Header": hdr,
+		"Location":  put(&record.Location{}),
+		"Entry": put(&record.Entry{Session: 7, Tid: 3, Dentries: []record.EntryDentry{{Dir: 1, Name: "a", Rec: dn}}, Headers: []record.EntryHeader{{Dir: 1, Rec: hdr}},
+			Opened: []record.Session{sess}, Closed: []uint64{4}, Tables: &record.Tables{Sessions: []record.Session{sess}, InoEnd: 5, InoMax: 6}}),
 	}
 }
 
 func readRecord(name string, b []byte) error {
 	switch name {
-	case "dentryRec":
-		return wire.Unmarshal(b, &dentryRec{})
-	case "headerRec":
-		_, err := decodeHeader([]wire.KV{{Key: headerXattr, Val: b}})
+	case "Dentry":
+		return wire.Unmarshal(b, &record.Dentry{})
+	case "Header":
+		_, err := record.HeaderOf([]wire.KV{{Key: record.HeaderXattr, Val: b}})
 		return err
-	case "indexRec":
-		return wire.Unmarshal(b, &indexRec{})
+	case "Location":
+		return wire.Unmarshal(b, &record.Location{})
 	}
-	_, err := decodeEntry(b)
+	_, err := record.DecodeEntry(b)
 	return err
 }
 
@@ -78,14 +79,14 @@ func FuzzRecords(f *testing.F) {
 		f.Add(b)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		for _, name := range []string{"dentryRec", "headerRec", "indexRec", "entryRec"} {
+		for _, name := range []string{"Dentry", "Header", "Location", "Entry"} {
 			readRecord(name, b)
 		}
 		// Records are encoded by hand: what is read must be written as it was.
-		var h headerRec
+		var h record.Header
 		if wire.Unmarshal(b, &h) == nil {
-			var again headerRec
-			if err := wire.Unmarshal(h.put(nil), &again); err != nil {
+			var again record.Header
+			if err := wire.Unmarshal(h.Append(nil), &again); err != nil {
 				t.Fatal(err)
 			}
 		}

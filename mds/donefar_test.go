@@ -3,6 +3,7 @@ package mds
 import (
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -15,7 +16,7 @@ func TestWhatWasMadeIsFoundAtAnotherRank(t *testing.T) {
 	for _, m := range []*wire.Request{
 		{Op: wire.OpCreate, Name: "f", Mode: 0o644, OpenFlags: oEXCL},
 		{Op: wire.OpMkdir, Name: "sub", Mode: 0o755},
-		{Op: wire.OpMknod, Name: "fifo", Mode: modeFifo | 0o600},
+		{Op: wire.OpMknod, Name: "fifo", Mode: record.ModeFifo | 0o600},
 		{Op: wire.OpSymlink, Name: "link", Target: "f"},
 	} {
 		m.Ino = d
@@ -33,7 +34,7 @@ func TestWhatWasMadeIsFoundAtAnotherRank(t *testing.T) {
 		c.post(m.Tid, &again)
 		rep := c.wait(m.Tid)
 		switch {
-		case rep.Errno != 0 || rep.Far == nil || rep.Far.Ino != made.Ino || rep.Far.Type != made.Attr.Mode&modeType:
+		case rep.Errno != 0 || rep.Far == nil || rep.Far.Ino != made.Ino || rep.Far.Type != made.Attr.Mode&record.ModeType:
 			t.Fatalf("%v is answered again: errno %d, target %v, far %+v; it made %v", m.Op, rep.Errno, rep.Target, rep.Far, made.Ino)
 		case u.lookup(d, m.Name) != made.Ino:
 			t.Fatalf("%v/%s is another one now", d, m.Name)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -126,7 +127,7 @@ func (r *Rank) find(name string) (*inode, error) {
 func (in *inode) path() string {
 	var parts []string
 	for p := in; p != nil && p.home != nil; p = p.parent() {
-		if m := in.rank.moves[p.ino()]; m != nil && m.State == moveTaken {
+		if m := in.rank.moves[p.ino()]; m != nil && m.State == record.Imported {
 			parts = append([]string{strings.TrimPrefix(in.rank.pathOfLine(m), "/")}, parts...)
 			break
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -31,7 +32,7 @@ func (r *Rank) Replicas() []ReplicaInfo {
 // Lost lists what this rank was given and does not know the place of: it is being found out.
 func (r *Rank) Lost() (list []string) {
 	for _, m := range r.sortedMoves() {
-		if m.State != moveTaken {
+		if m.State != record.Imported {
 			continue
 		}
 		if _, known := r.liesIn(m.Parent, 0); !known {

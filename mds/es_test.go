@@ -3,6 +3,7 @@ package mds
 import (
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -124,7 +125,7 @@ func TestStatOfForeignChangeWaits(t *testing.T) {
 		t.Fatal("author must not wait, others must")
 	}
 	w.hold = false
-	if rep := b.wait(st); rep.Target.Attr.Mode != modeReg|0o600 {
+	if rep := b.wait(st); rep.Target.Attr.Mode != record.ModeReg|0o600 {
 		t.Fatalf("mode %o", rep.Target.Attr.Mode)
 	}
 }

@@ -3,6 +3,7 @@ package mds
 import (
 	"fmt"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -44,7 +45,7 @@ func (r *Rank) evacuate() {
 		ev.tries, ev.seeks = map[wire.Ino]int{}, map[wire.Ino]bool{}
 	}
 	for _, m := range r.sortedMoves() {
-		if m.State == moveTaken && !r.apart(m) && ev.busy < evacuateAtOnce && r.exports[m.Ino] == nil {
+		if m.State == record.Imported && !r.apart(m) && ev.busy < evacuateAtOnce && r.exports[m.Ino] == nil {
 			r.sendTo(m.Ino, m.Path, m.Rank)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -132,7 +133,7 @@ func (r *Rank) there(n wire.Rank) bool {
 // removes that asks for it (wantBack), and the rank cannot stop before the name is gone.
 func (r *Rank) mayHave(in *inode, to wire.Rank) bool {
 	t := r.moves[in.ino()]
-	return r.there(to) || t != nil && t.State == moveTaken && t.Rank == to && r.fsmap.Wanted(to)
+	return r.there(to) || t != nil && t.State == record.Imported && t.Rank == to && r.fsmap.Wanted(to)
 }
 
 // export drives the attempt of q, all locks held. gone: it is done, the directory is the other
@@ -169,10 +170,10 @@ func (r *Rank) offer(x *export) {
 			hdr.Mtime, hdr.Ctime = nothing.Mtime, d.hdr.Ctime // the newest mtime of all parts counts, and utimes may lower that of d
 			hdr.Of = 0 // to the other rank it is a directory of its own
 		}
-		header = hdr.put(nil)
+		header = hdr.Append(nil)
 	}
 	m := &wire.Export{Ino: in.ino(), Attempt: x.attempt, Pin: x.pin, Parent: in.home.up().known(), Name: in.home.name,
-		Path: r.pathOf(in), Dentry: putDentry(nil, in.home), Header: header, Lockers: x.lockers.who, Bounds: r.boundsOf(x)}
+		Path: r.pathOf(in), Dentry: in.home.encode(), Header: header, Lockers: x.lockers.who, Bounds: r.boundsOf(x)}
 	if t := r.moves[in.ino()]; t != nil {
 		m.Parent, m.Name, m.Path, m.Back = t.Parent, t.Name, t.Path, true
 	}
@@ -185,7 +186,7 @@ func (r *Rank) commitExport(q *request, x *export) {
 	in, home := x.in, x.in.home
 	list, far, e := r.treeOf(in)
 	must.Holdf(e == ok, "%v: errno %d of what is below it", in, e)
-	line := moveRec{Ino: in.ino(), State: moveGiven, Rank: x.to, Attempt: x.attempt, Named: in.isDir(), Parent: home.up().ino(), Name: home.name, Path: r.pathOf(in)}
+	line := record.Subtree{Ino: in.ino(), State: record.Exported, Rank: x.to, Attempt: x.attempt, Named: in.isDir(), Parent: home.up().ino(), Name: home.name, Path: r.pathOf(in)}
 	if t := r.moves[in.ino()]; t != nil {
 		line.Named, line.Parent, line.Name, line.Path = false, t.Parent, t.Name, t.Path
 		r.forgetTold(t)
@@ -198,7 +199,7 @@ func (r *Rank) commitExport(q *request, x *export) {
 		ent.by(q.sess, q.Tid, in.ino(), q.rest) // else the client is sent on: its request is not done
 	}
 	r.count(home, -1)
-	nest, hash := in.nest(), home.hash
+	nest, hash := in.rec.Rstat(), home.hash
 	if d := x.part(); d != nil {
 		nest = d.partLeaves(in.dir)
 	}
@@ -212,13 +213,13 @@ func (r *Rank) commitExport(q *request, x *export) {
 	r.gone = append(r.gone, in)
 	if line.Named {
 		home.hash = hash
-		r.attachRemote(home, &dentryRec{Kind: dnRemote, Ino: in.ino(), Type: modeDir, Nest: &nest})
+		r.attachRemote(home, &record.Dentry{Kind: record.Remote, Ino: in.ino(), Type: record.ModeDir, Nest: &nest})
 		r.count(home, +1)
 	}
 	ent.dentry(home)
 	r.setMove(ent, line)
 	for _, dn := range far {
-		r.turnMove(ent, moveRec{Ino: dn.ino}) // its name goes along
+		r.turnMove(ent, record.Subtree{Ino: dn.ino}) // its name goes along
 	}
 	q.pos = r.submit(ent)
 	r.forgetTree(x, list, q.pos)
@@ -306,7 +307,7 @@ func (r *Rank) onExportAsk(from wire.Rank, m *wire.ExportAsk) {
 		return
 	}
 	t := r.moves[m.Ino]
-	won := t != nil && t.State == moveGiven && t.Rank == from && t.Attempt == m.Attempt
+	won := t != nil && t.State == record.Exported && t.Rank == from && t.Attempt == m.Attempt
 	r.peers.Send(from, r.log.End(), &wire.ExportEnd{Ino: m.Ino, Attempt: m.Attempt, Won: won})
 }
 
@@ -314,13 +315,13 @@ func (r *Rank) onExportAsk(from wire.Rank, m *wire.ExportAsk) {
 // leaves our table: its number tells whose it is.
 func (r *Rank) onImportEnded(from wire.Rank, m *wire.ImportEnded) {
 	t := r.moves[m.Ino]
-	if t == nil || t.State != moveGiven || t.Rank != from || t.Attempt != m.Attempt {
+	if t == nil || t.State != record.Exported || t.Rank != from || t.Attempt != m.Attempt {
 		return
 	}
 	t.settled = true
 	if !t.Named {
 		ent := r.newEntry()
-		r.setMove(ent, moveRec{Ino: m.Ino})
+		r.setMove(ent, record.Subtree{Ino: m.Ino})
 		r.submit(ent)
 		t.wake()
 	}
@@ -353,7 +354,7 @@ func (r *Rank) wantBack(q *request, dn *dentry) errno {
 
 // onKept: it stays where it is.
 func (r *Rank) onKept(m *wire.Kept) {
-	if t := r.moves[m.Ino]; t != nil && t.State == moveGiven {
+	if t := r.moves[m.Ino]; t != nil && t.State == record.Exported {
 		if t.kept = errno(m.Errno); t.denied { // who asked for it asks again, when what stood against it is over
 			t.kept, t.denied = ok, false
 		}
@@ -372,10 +373,10 @@ func (r *Rank) onGiveBack(from wire.Rank, m *wire.GiveBack) {
 	case t == nil || t.Rank != from:
 		r.peers.Send(from, r.log.End(), &wire.Kept{Ino: m.Ino, Errno: uint32(eSTALE)})
 		return
-	case t.State == movePending: // asked before we know that it is ours
+	case t.State == record.Importing: // asked before we know that it is ours
 		t.waiters = append(t.waiters, func() { r.onGiveBack(from, m) })
 		return
-	case t.State != moveTaken:
+	case t.State != record.Imported:
 		return // on its way there: its end is told
 	}
 	for _, q := range r.self.parked {

@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -161,7 +162,7 @@ func (r *Rank) sizesOf(x *export) []pieceNode {
 		list[i].n = d.order.Len() - len(d.frags)
 		seen += list[i].n
 		d.order.Ascend(func(dn *dentry) bool {
-			if dn.kind == dnHome && dn.typ == modeDir {
+			if dn.kind == record.Primary && dn.typ == record.ModeDir {
 				if dn.in == nil {
 					list[i].part = true
 				} else {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -174,11 +175,11 @@ func (r *Rank) readTree(q *request, x *export) errno {
 		var subs []*inode
 		d.order.Ascend(func(dn *dentry) bool {
 			switch {
-			case dn.kind == dnRemote: // the name goes, its inode stays where it is: the record or the table says whose
-			case dn.typ != modeDir:
+			case dn.kind == record.Remote: // the name goes, its inode stays where it is: the record or the table says whose
+			case dn.typ != record.ModeDir:
 			case dn.in == nil:
 				bare = append(bare, dn)
-			case dn.in.pinned() != 0 && q.wish != nil && q.wish.unpinned:
+			case dn.in.rec.ExportPin() != 0 && q.wish != nil && q.wish.unpinned:
 				e = ePERM
 			default:
 				subs = append(subs, dn.in)
@@ -247,10 +248,10 @@ func (r *Rank) treeOf(in *inode) (list []*inode, far []*dentry, e errno) {
 					r.logf(LogError, "%v leads to a directory of another rank, and nobody knows of which", dn)
 					e = eIO
 				}
-			case dn.kind == dnRemote:
+			case dn.kind == record.Remote:
 			case dn.in != nil:
 				list = append(list, dn.in)
-			case dn.typ == modeDir:
+			case dn.typ == record.ModeDir:
 				e = unread
 			}
 			return e == ok
@@ -581,7 +582,7 @@ func (r *Rank) unfreeze(x *export) {
 		r.engine.Reissue(list[i])
 		if d := list[i].dir; d != nil {
 			d.order.Ascend(func(dn *dentry) bool {
-				if dn.kind == dnHome && dn.in != nil {
+				if dn.kind == record.Primary && dn.in != nil {
 					list = append(list, dn.in)
 				}
 				return true
@@ -631,7 +632,7 @@ func (r *Rank) indexSoon(in *inode) {
 func (r *Rank) indexDirs() {
 	for _, d := range slices.Clone(r.dirtyDirs) {
 		for _, dn := range d.dirty {
-			if dn.kind == dnHome && dn.typ == modeDir {
+			if dn.kind == record.Primary && dn.typ == record.ModeDir {
 				r.whenIndexed(dn, func() {})
 				break // they are written together
 			}
@@ -649,7 +650,7 @@ func (r *Rank) indexNames(in []*inode, fn func()) {
 	}
 	for _, at := range in {
 		for _, dn := range slices.Clone(at.dir.dirty) {
-			if dn.kind == dnHome && !dn.indexed {
+			if dn.kind == record.Primary && !dn.indexed {
 				left++
 				r.whenIndexed(dn, done)
 			}

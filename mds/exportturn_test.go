@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -88,7 +89,7 @@ func TestAFileLeavesWhatIsHandedOver(t *testing.T) {
 	rk.w[1].until("an answer", func() bool {
 		has.look()
 		wish.look()
-		return r.moves[s] != nil && r.moves[s].State == moveGiven
+		return r.moves[s] != nil && r.moves[s].State == record.Exported
 	})
 	c.forget(func(q *wire.Request) bool { return q.Tid == tid })
 	rk.rest()

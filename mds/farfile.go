@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -112,8 +113,8 @@ func (r *Rank) countFar(from wire.Rank, m *wire.Charge, d *dir) {
 	pos := r.log.End()
 	if c := dn.charge(); c == nil || c.Bytes != m.Bytes || d.hdr.RCtime.Before(m.Ctime) {
 		d.loses(dn.counted())
-		dn.more.charged, dn.more.charge = true, chargeRec{Bytes: m.Bytes}
-		d.gains(nestRec{RBytes: m.Bytes, RFiles: 1, RCtime: m.Ctime})
+		dn.more.charged, dn.more.charge = true, record.Charge{Bytes: m.Bytes}
+		d.gains(record.Rstat{RBytes: m.Bytes, RFiles: 1, RCtime: m.Ctime})
 		r.owes(dn.up())
 		ent := r.newEntry()
 		ent.sums = true
@@ -141,7 +142,7 @@ func (r *Rank) onCharged(m *wire.Charged) {
 		return
 	case in.purging || in.rec.Nlink == 0:
 		return
-	case len(in.rec.Backs) == 0 || in.rec.Backs[0] != backRec{Dir: c.Dir, Name: c.Name}, m.Gone && (m.At == wire.NoRank || m.At == r.cfg.Rank || hops > maxHops):
+	case len(in.rec.Backs) == 0 || in.rec.Backs[0] != record.Backpointer{Dir: c.Dir, Name: c.Name}, m.Gone && (m.At == wire.NoRank || m.At == r.cfg.Rank || hops > maxHops):
 		r.owes(in) // its name is on its way
 		return
 	case m.Gone:
@@ -149,12 +150,12 @@ func (r *Rank) onCharged(m *wire.Charged) {
 		r.charges[len(r.charges)-1].since = since
 		return
 	}
-	r.setNest(in, nestRec{RBytes: c.Bytes, RFiles: 1, RCtime: c.Ctime})
+	in.rec.SetRstat(record.Rstat{RBytes: c.Bytes, RFiles: 1, RCtime: c.Ctime})
 	ent := r.newEntry()
 	ent.sums = true
 	ent.dentry(in.home)
 	r.nest.pos = r.submit(ent)
-	if in.nest() != chargeOf(in) {
+	if in.rec.Rstat() != chargeOf(in) {
 		r.owes(in)
 	}
 }

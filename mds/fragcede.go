@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -57,7 +58,7 @@ func (r *Rank) surveyCede(q *request, p *pact) errno {
 	w.id = uint64(r.cfg.Epoch)<<32 | r.exportSeq
 	from := spot{wire.NameAt{Dir: q.Ino, Name: f.name, At: r.cfg.Rank}, t.Parent}
 	to := spot{wire.NameAt{Dir: t.Parent, Name: f.name, At: t.Rank}, t.Parent}
-	it := wire.Lead{Ino: f.ino, Type: modeDir, At: r.cfg.Rank}
+	it := wire.Lead{Ino: f.ino, Type: record.ModeDir, At: r.cfg.Rank}
 	w.name(from, it, wire.Lead{})
 	w.inode(it, from, to)
 	w.name(to, wire.Lead{}, it)
@@ -89,7 +90,7 @@ func (r *Rank) ceded(ent *entry, in *inode, name string) {
 	n, _ := fragNumber(name)
 	from.in.endPart(n << fragShift)
 	r.linesFollow(ent, from.in, n<<fragShift, in)
-	from.hdr.take(from.partLeaves(in.dir))
+	from.hdr.Sub(from.partLeaves(in.dir))
 	from.hdr.Frags = uint32(len(from.frags))
 	in.dir.hdr.Of, in.dir.hdr.Mtime, in.dir.hdr.Ctime = 0, from.hdr.Mtime, from.hdr.Ctime
 	r.owes(from.in)
@@ -99,5 +100,5 @@ func (r *Rank) ceded(ent *entry, in *inode, name string) {
 
 // endPart notes where the names of a part end.
 func (in *inode) endPart(cookie uint64) {
-	in.rec.Xattrs = setXattr(in.rec.Xattrs, partEndXattr, binary.BigEndian.AppendUint64(nil, cookie))
+	in.rec.Xattrs = record.SetXattr(in.rec.Xattrs, partEndXattr, binary.BigEndian.AppendUint64(nil, cookie))
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -99,7 +100,7 @@ func (r *Rank) sendOn(q *request) wire.Message {
 func (r *Rank) partsOfOthers(d *dir) []wire.PartAt {
 	list := make([]wire.PartAt, 0, d.away)
 	for i, f := range d.frags {
-		if m := r.moves[f.ino]; f.away() && m != nil && m.State == moveGiven {
+		if m := r.moves[f.ino]; f.away() && m != nil && m.State == record.Exported {
 			list = append(list, wire.PartAt{Frag: *d.fragRange(i), Rank: m.Rank})
 		}
 	}
@@ -185,7 +186,7 @@ const partEndXattr = "ceph.dir.part.end"
 
 // partEnd is that cookie; behind all names for what is no part.
 func (in *inode) partEnd() uint64 {
-	if end, has := in.xattr(partEndXattr); has && len(end) == 8 {
+	if end, has := in.rec.Xattr(partEndXattr); has && len(end) == 8 {
 		return binary.BigEndian.Uint64(end)
 	}
 	return fragCookie
@@ -211,29 +212,29 @@ func (q *request) otherPart(in *inode) bool {
 
 // wasPart reports whether another rank has, or had, in as a part of a directory: only then may clients know its number.
 func (in *inode) wasPart() bool {
-	_, has := in.xattr(partEndXattr)
+	_, has := in.rec.Xattr(partEndXattr)
 	return has
 }
 
 // partLeaves takes what a fragment holds out of the counts of its directory, which show what is here. What lies
 // below it is counted at its name on.
-func (d *dir) partLeaves(f *dir) nestRec {
+func (d *dir) partLeaves(f *dir) record.Rstat {
 	d.hdr.Entries -= f.hdr.Entries
 	d.hdr.Subdirs -= f.hdr.Subdirs
 	d.hdr.Change -= f.hdr.Change
-	return f.hdr.nestRec
+	return f.hdr.Rstat
 }
 
 // partReturns is the reverse; nest is what was counted at its name.
-func (d *dir) partReturns(f *dir, nest nestRec) {
+func (d *dir) partReturns(f *dir, nest record.Rstat) {
 	h := &d.hdr
 	h.Entries += f.hdr.Entries
 	h.Subdirs += f.hdr.Subdirs
 	h.Change += f.hdr.Change
 	h.Mtime = wire.MaxTime(h.Mtime, f.hdr.Mtime)
 	h.Ctime = wire.MaxTime(h.Ctime, f.hdr.Ctime)
-	h.take(nest)
-	h.add(f.hdr.nestRec)
+	h.Sub(nest)
+	h.Add(f.hdr.Rstat)
 	f.hdr.Of = d.in.ino()
 }
 
@@ -251,7 +252,7 @@ func (r *Rank) partOf(in *inode) *move {
 }
 
 // ofPart reports whether the line is of a fragment of another rank's directory.
-func (m *move) ofPart() bool { return m.State == moveTaken && strings.HasPrefix(m.Name, "/") }
+func (m *move) ofPart() bool { return m.State == record.Imported && strings.HasPrefix(m.Name, "/") }
 
 // turnLine files a line of the table of moves; nil takes it away.
 func (r *Rank) turnLine(ino wire.Ino, m *move) {
@@ -261,7 +262,7 @@ func (r *Rank) turnLine(ino wire.Ino, m *move) {
 		r.lookAtCopies() // ours may be of no use any more
 	}
 	r.partsShift(old, m)
-	if old != nil && old.State == moveTaken || len(r.replicas) > 0 {
+	if old != nil && old.State == record.Imported || len(r.replicas) > 0 {
 		r.lookAbove() // those above it may not be needed any more; or it is above ours itself, and not here any more
 		r.spread.above = true
 	}
@@ -273,7 +274,7 @@ func (r *Rank) turnLine(ino wire.Ino, m *move) {
 	if r.moves[ino] = m; m.ofPart() {
 		r.parts++
 	}
-	if m.State == moveTaken {
+	if m.State == record.Imported {
 		r.taken, r.spread.above = append(r.taken, ino), true
 	}
 }
@@ -288,7 +289,9 @@ func (in *inode) known() wire.Ino {
 
 // back is what an inode notes of a name of its: the directory is the one that users know, so that it stays true
 // while fragments go from rank to rank.
-func (d *dentry) back() backRec { return backRec{Dir: d.up().known(), Name: d.name} }
+func (d *dentry) back() record.Backpointer {
+	return record.Backpointer{Dir: d.up().known(), Name: d.name}
+}
 
 // partsHere are our fragments of a directory of another rank, in the order of their numbers.
 func (r *Rank) partsHere(of wire.Ino) (list []wire.Ino) {
@@ -305,7 +308,7 @@ func (r *Rank) partsHere(of wire.Ino) (list []wire.Ino) {
 }
 
 // partWith is the fragment here of a directory of another rank that has a name, as far as the cache knows; nil: none.
-func (r *Rank) partWith(b *backRec) *inode {
+func (r *Rank) partWith(b *record.Backpointer) *inode {
 	for _, ino := range r.partsHere(b.Dir) {
 		if in := r.inodes[ino]; in != nil {
 			if dn, _ := in.cachedName(b.Name); dn != nil && !dn.isNull() {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -299,9 +300,9 @@ func (r *Rank) split(d *dir, f *dentry) (later bool) {
 // newFrag makes an empty fragment that begins at n.
 func (r *Rank) newFrag(d *dir, n uint64) *inode {
 	v := &d.in.rec
-	in := r.newInode(inodeRec{Ino: r.inos.Take(), Mode: v.Mode, UID: v.UID, GID: v.GID, Nlink: 1, Atime: r.wall, Mtime: r.wall, Ctime: r.wall, Btime: r.wall, Change: 1})
+	in := r.newInode(record.Inode{Ino: r.inos.Take(), Mode: v.Mode, UID: v.UID, GID: v.GID, Nlink: 1, Atime: r.wall, Mtime: r.wall, Ctime: r.wall, Btime: r.wall, Change: 1})
 	dn := r.dentry(d, fragName(n))
-	r.bind(dn, dnHome, in)
+	r.bind(dn, record.Primary, in)
 	r.bornEmpty(in)
 	in.dir.hdr.Of = d.in.ino()
 	return in
@@ -356,7 +357,7 @@ func (r *Rank) moveSome(m *fragMove) {
 			size += 300
 			if dn.in != nil {
 				size += int(dn.in.extra)
-			} else if dn.kind == dnHome {
+			} else if dn.kind == record.Primary {
 				bare = append(bare, dn)
 			}
 		}
@@ -382,7 +383,7 @@ func (r *Rank) moveSome(m *fragMove) {
 	if len(bare) > 0 {
 		// First those that are here, the others in the next round: in a small cache the inodes of a whole
 		// batch push each other out again.
-		list = slices.DeleteFunc(list, func(dn *dentry) bool { return dn.kind == dnHome && dn.in == nil })
+		list = slices.DeleteFunc(list, func(dn *dentry) bool { return dn.kind == record.Primary && dn.in == nil })
 	}
 	ent := r.newEntry()
 	ent.sums = true
@@ -407,17 +408,17 @@ func (r *Rank) moveTo(ent *entry, dn *dentry, to *dir) {
 			continue // the directory counts it in any case
 		}
 		x.d.hdr.Entries += x.by
-		if dn.typ == modeDir {
+		if dn.typ == record.ModeDir {
 			x.d.hdr.Subdirs += x.by
 		}
 		if x.by == 1 {
-			x.d.hdr.add(n)
+			x.d.hdr.Add(n)
 			x.d.hdr.RCtime = wire.MaxTime(x.d.hdr.RCtime, from.hdr.RCtime)
 		} else {
-			x.d.hdr.take(n)
+			x.d.hdr.Sub(n)
 		}
 	}
-	if dn.kind == dnHome {
+	if dn.kind == record.Primary {
 		to.resident++
 		if from.resident--; from.resident == 0 {
 			r.used(from.in)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -232,7 +233,7 @@ func (r *Rank) askHome(s *dirSpread, d *dir) {
 }
 
 func (r *Rank) askPartHome(f *dentry, why string) {
-	if m := r.moves[f.ino]; f.away() && m != nil && m.State == moveGiven {
+	if m := r.moves[f.ino]; f.away() && m != nil && m.State == record.Exported {
 		r.peers.Send(m.Rank, 0, &wire.HandOn{Ino: f.ino, To: r.cfg.Rank, Why: why})
 	}
 }

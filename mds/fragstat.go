@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -65,7 +66,7 @@ func (r *Rank) partsShift(old, m *move) {
 // gavePart reports whether the line is of a part that another rank has of a directory of ours, or gives back: until that
 // is decided it is there. So is one that we had when the directory came, until it is in there (bounds.go).
 func (r *Rank) gavePart(m *move) bool {
-	return m != nil && ((m.State == moveGiven || m.State == movePending) && m.Named || r.apart(m)) && strings.HasPrefix(m.Name, "/")
+	return m != nil && ((m.State == record.Exported || m.State == record.Importing) && m.Named || r.apart(m)) && strings.HasPrefix(m.Name, "/")
 }
 
 // tendRounds begins those again during which parts have changed hands.
@@ -177,7 +178,7 @@ func (in *inode) bequest() *wire.PartAttrs {
 	v := &in.rec
 	a := &wire.PartAttrs{Mode: v.Mode, UID: v.UID, GID: v.GID}
 	for _, name := range [...]string{distributedXattr, randomXattr, wire.InodeFlagsXattr, xattrACLDefault} {
-		if val, has := in.xattr(name); has {
+		if val, has := in.rec.Xattr(name); has {
 			a.Xattrs = append(a.Xattrs, wire.KV{Key: name, Val: val})
 		}
 	}
@@ -187,12 +188,12 @@ func (in *inode) bequest() *wire.PartAttrs {
 // heed makes a part follow its directory.
 func (in *inode) heed(a *wire.PartAttrs) {
 	v := &in.rec
-	end, away := in.xattr(partEndXattr)
+	end, away := in.rec.Xattr(partEndXattr)
 	if v.Mode, v.UID, v.GID, v.Xattrs = a.Mode, a.UID, a.GID, nil; away {
-		v.Xattrs = setXattr(nil, partEndXattr, end)
+		v.Xattrs = record.SetXattr(nil, partEndXattr, end)
 	}
 	for _, x := range a.Xattrs {
-		v.Xattrs = setXattr(v.Xattrs, x.Key, x.Val)
+		v.Xattrs = record.SetXattr(v.Xattrs, x.Key, x.Val)
 	}
 	if a.SetMtime {
 		in.dir.hdr.Mtime = a.Mtime
@@ -263,7 +264,7 @@ func (r *Rank) onPartAsk(from wire.Rank, m *wire.PartAsk) {
 		r.logf(LogError, "mds.%d says nothing of the directory that %v is a part of", from, m.Ino)
 		return
 	}
-	if t := r.moves[m.Ino]; t != nil && t.State == movePending {
+	if t := r.moves[m.Ino]; t != nil && t.State == record.Importing {
 		t.waiters = append(t.waiters, func() { r.onPartAsk(from, m) })
 		return
 	}

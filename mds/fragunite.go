@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -30,7 +31,7 @@ func (r *Rank) resting(q *request, in *inode) (*dir, errno) {
 		return nil, r.whenMoved(q, d)
 	}
 	for _, m := range r.namedIn(in) {
-		if m.State != moveGiven {
+		if m.State != record.Exported {
 			return nil, r.undecided(q, m)
 		}
 	}
@@ -82,7 +83,7 @@ func (r *Rank) linesFollow(ent *entry, part *inode, from uint64, to *inode) {
 		if hashName(m.Name) < from {
 			continue
 		}
-		line := m.moveRec
+		line := m.Subtree
 		line.Parent = to.ino()
 		r.setMove(ent, line).settled = m.settled
 		m.wake()
@@ -96,10 +97,10 @@ func (r *Rank) unitePart(dn *dentry, in *inode) {
 	r.leaveHome(ent, in)
 	r.unbind(dn)
 	d.partReturns(part, nest)
-	in.dropNest()
+	in.rec.DropRstat()
 	in.rec.Backs = nil
 	if len(part.frags) == 0 {
-		r.bind(dn, dnHome, in)
+		r.bind(dn, record.Primary, in)
 	} else {
 		r.replacePart(ent, d, in)
 	}
@@ -133,14 +134,14 @@ func (r *Rank) replacePart(ent *entry, d *dir, in *inode) {
 		r.unbind(f)
 		ent.dentry(f)
 		to := r.dentry(d, f.name)
-		r.bind(to, dnHome, at)
+		r.bind(to, record.Primary, at)
 		at.dir.hdr.Of = d.in.ino()
 		ent.dentry(to)
 		ent.header(at.dir)
 	}
 	d.hdr.Frags = uint32(len(d.frags))
 	h := &part.hdr
-	h.Frags, h.Entries, h.Subdirs, h.nestRec = 0, 0, 0, nestRec{RCtime: h.RCtime}
+	h.Frags, h.Entries, h.Subdirs, h.Rstat = 0, 0, 0, record.Rstat{RCtime: h.RCtime}
 	in.rec.Nlink = 0
 	in.rec.Ctime = wire.MaxTime(in.rec.Ctime, r.wall)
 	r.moveIn(ent, in, r.strayDir(in.ino()))

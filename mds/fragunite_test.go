@@ -134,13 +134,13 @@ func TestAnAttemptThatHasEndedKeepsNoPartAway(t *testing.T) {
 	r.exports[f.d] = x
 	for _, m := range r.sortedMoves() {
 		if !r.leavesFor(1, m) {
-			t.Errorf("%+v may come back before its directory has gone", m.moveRec)
+			t.Errorf("%+v may come back before its directory has gone", m.Subtree)
 		}
 	}
 	x.q = &request{}
 	for _, m := range r.sortedMoves() {
 		if r.leavesFor(1, m) {
-			t.Errorf("%+v may not come back", m.moveRec)
+			t.Errorf("%+v may not come back", m.Subtree)
 		}
 	}
 	delete(r.exports, f.d)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -257,7 +258,7 @@ func (r *Rank) askSums(g *gathering, a sumsAsked) {
 // awaitComing waits for the directories that the asker is just giving to us.
 func (r *Rank) awaitComing(g *gathering) {
 	for _, ino := range g.below {
-		if t := r.moves[ino]; t != nil && t.State == movePending {
+		if t := r.moves[ino]; t != nil && t.State == record.Importing {
 			g.await(t)
 		}
 	}
@@ -343,7 +344,7 @@ func (r *Rank) askBelow(g *gathering) {
 	for _, m := range g.found {
 		switch {
 		case r.moves[m.Ino] != m: // the new line will be seen
-		case m.State != moveGiven:
+		case m.State != record.Exported:
 			g.await(m)
 		default:
 			if of[m.Rank] == nil {
@@ -416,18 +417,18 @@ func (r *Rank) allTold(g *gathering) bool {
 func (r *Rank) hasTold(g *gathering, i int, ino wire.Ino) bool {
 	t, in := r.moves[ino], r.inodes[ino]
 	switch {
-	case t == nil || t.State != moveTaken || t.Rank != g.asker:
+	case t == nil || t.State != record.Imported || t.Rank != g.asker:
 		return true // it has gone on: the asker finds out by its own line
 	case g.told[i] != nil && t.told != g.told[i]:
 		return true
 	case in == nil || in.dir == nil || !in.dir.loaded:
 		return true // nothing has changed there
-	case t.told == nil && in.dir.hdr.nestRec == in.nest():
+	case t.told == nil && in.dir.hdr.Rstat == in.rec.Rstat():
 		return true
 	case t.told == nil:
 		r.tellSums(in)
 		g.told[i] = t.told
-	case sumsOf(t.told) == in.dir.hdr.nestRec:
+	case sumsOf(t.told) == in.dir.hdr.Rstat:
 		g.told[i] = t.told
 	}
 	return false

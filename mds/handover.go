@@ -1,6 +1,7 @@
 package mds
 
 import (
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -110,7 +111,7 @@ func (r *Rank) planHandOver(q *request) errno {
 			return e
 		}
 	}
-	return r.planExport(q, in, to, in.pinned())
+	return r.planExport(q, in, to, in.rec.ExportPin())
 }
 
 // endWish notes how a hand-over has ended, for who wanted it.
@@ -142,7 +143,7 @@ func (r *Rank) tellEnded() {
 
 // onHandOn: a directory that came back is to go on to another rank.
 func (r *Rank) onHandOn(from wire.Rank, m *wire.HandOn) {
-	if t := r.moves[m.Ino]; t != nil && t.State == movePending { // it is not quite here
+	if t := r.moves[m.Ino]; t != nil && t.State == record.Importing { // it is not quite here
 		t.waiters = append(t.waiters, func() { r.onHandOn(from, m) })
 		return
 	}

@@ -2,16 +2,21 @@ package mds
 
 import (
 	"testing"
+
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // asOf1 is a header as programs wrote it before directories were divided.
-func asOf1(h *headerRec) []byte {
-	b := putArray([]byte{1}, 11)
-	for _, n := range []uint64{h.Version, h.Entries, h.Subdirs} {
-		b = putUint(b, n)
-	}
-	b = putUint(putTime(putTime(b, h.Mtime), h.Ctime), h.Change)
-	return putArray(h.nestRec.put(b), 0)
+func asOf1(h *record.Header) []byte {
+	return EncodeRecord(&struct {
+		_msgpack                  struct{} `msgpack:",as_array"`
+		Version, Entries, Subdirs uint64
+		Mtime, Ctime              wire.Time
+		Change                    uint64
+		record.Rstat
+		Frags []uint32
+	}{Version: h.Version, Entries: h.Entries, Subdirs: h.Subdirs, Mtime: h.Mtime, Ctime: h.Ctime, Change: h.Change, Rstat: h.Rstat, Frags: []uint32{}})
 }
 
 // A volume that was made before directories were divided is used as it is: its headers are of version 1.
@@ -26,12 +31,12 @@ func TestAVolumeOfBeforeFragments(t *testing.T) {
 	w.crash()
 	n := 0
 	for name, o := range w.store {
-		if b := o.x[headerXattr]; b != nil {
-			h, err := decodeHeaderRec(b)
+		if b := o.x[record.HeaderXattr]; b != nil {
+			h, err := record.DecodeHeader(b)
 			if err != nil {
 				t.Fatalf("%s: %v", name, err)
 			}
-			o.x[headerXattr] = asOf1(&h)
+			o.x[record.HeaderXattr] = asOf1(&h)
 			n++
 		}
 	}
@@ -53,7 +58,7 @@ func TestAVolumeOfBeforeFragments(t *testing.T) {
 		t.Fatalf("%d names", got)
 	}
 	w.fsck("used")
-	if _, err := decodeHeaderRec([]byte{0, 0x9b}); err == nil {
+	if _, err := record.DecodeHeader([]byte{0, 0x9b}); err == nil {
 		t.Error("version 0 was read")
 	}
 }

@@ -3,6 +3,7 @@ package mds
 import (
 	"fmt"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -12,13 +13,13 @@ import (
 // onExport journals that the directory may be ours, and says so when that is durable.
 func (r *Rank) onExport(from wire.Rank, m *wire.Export) {
 	t := r.moves[m.Ino]
-	if t != nil && t.Rank == from && t.Attempt >= m.Attempt && t.State != moveGiven {
-		if t.State == movePending && t.Attempt == m.Attempt {
+	if t != nil && t.Rank == from && t.Attempt >= m.Attempt && t.State != record.Exported {
+		if t.State == record.Importing && t.Attempt == m.Attempt {
 			r.peers.Send(from, r.log.End(), &wire.Imported{Ino: m.Ino, Attempt: m.Attempt})
 		}
 		return // said again, or of a life before
 	}
-	if t != nil && t.State == moveGiven && !t.Named && t.Rank == from && !m.Back {
+	if t != nil && t.State == record.Exported && !t.Named && t.Rank == from && !m.Back {
 		// We gave it back, and were not told that it arrived; it did, or it would not be offered again.
 		// But an offer may be of a life before: our line goes by the proper answer only.
 		r.peers.Send(from, r.log.End(), r.given(t))
@@ -38,7 +39,7 @@ func (r *Rank) onExport(from wire.Rank, m *wire.Export) {
 	if r.awaitLockers(from, m) {
 		return
 	}
-	line := moveRec{Ino: m.Ino, State: movePending, Rank: from, Attempt: m.Attempt, Named: m.Back, Parent: m.Parent, Name: m.Name, Path: m.Path,
+	line := record.Subtree{Ino: m.Ino, State: record.Importing, Rank: from, Attempt: m.Attempt, Named: m.Back, Parent: m.Parent, Name: m.Name, Path: m.Path,
 		Pin: m.Pin, Dentry: m.Dentry, Header: m.Header, Bounds: m.Bounds}
 	if m.Back { // we know best where we have its name: the directory may be a fragment of the one that users know
 		line.Parent, line.Name = t.Parent, t.Name
@@ -59,7 +60,7 @@ func (r *Rank) onExport(from wire.Rank, m *wire.Export) {
 
 // asGiven is the line of a directory that we gave and have the name of. While the directory is on its way back, the first of its
 // bounds says so: its rank heeds only a higher number, should it stay there and the name go on.
-func (m *moveRec) asGiven() wire.Bound {
+func (m *move) asGiven() wire.Bound {
 	if len(m.Bounds) > 0 && m.Bounds[0].Ino == m.Ino {
 		return m.Bounds[0]
 	}
@@ -75,9 +76,9 @@ func (r *Rank) refuses(from wire.Rank, t *move, m *wire.Export) errno {
 		return eIO
 	case m.Back && r.leavesFor(from, t):
 		return eBUSY
-	case m.Back && (t == nil || t.State == moveTaken || t.Rank != from || !t.Named):
+	case m.Back && (t == nil || t.State == record.Imported || t.Rank != from || !t.Named):
 		return eSTALE // its name is not ours
-	case !m.Back && t != nil && (t.State != movePending || t.Rank != from):
+	case !m.Back && t != nil && (t.State != record.Importing || t.Rank != from):
 		return eBUSY
 	case !m.Back && r.retiring:
 		return eBUSY // there should be fewer ranks
@@ -97,12 +98,12 @@ func (r *Rank) leavesFor(to wire.Rank, t *move) bool {
 	return x != nil && x.alive() && x.to == to && x.q.Op != opGiveBackNum
 }
 
-func decodeMoved(ino wire.Ino, dentry, header []byte) (rec dentryRec, hdr headerRec, err error) {
+func decodeMoved(ino wire.Ino, dentry, header []byte) (rec record.Dentry, hdr record.Header, err error) {
 	file := len(header) == 0
-	if rec, err = decodeDentryRec(dentry); err == nil && !file {
-		hdr, err = decodeHeaderRec(header)
+	if rec, err = record.DecodeDentry(dentry); err == nil && !file {
+		hdr, err = record.DecodeHeader(header)
 	}
-	if err == nil && (rec.Kind != dnHome || rec.Inode == nil || rec.Ino != ino || rec.Inode.Ino != ino || (rec.Inode.Mode&modeType != modeDir) != file || ino < wire.FirstFreeIno) {
+	if err == nil && (rec.Kind != record.Primary || rec.Inode == nil || rec.Ino != ino || rec.Inode.Ino != ino || (rec.Inode.Mode&record.ModeType != record.ModeDir) != file || ino < wire.FirstFreeIno) {
 		err = fmt.Errorf("the record of %v is neither a directory's nor a file's", ino)
 	}
 	return rec, hdr, err
@@ -125,9 +126,9 @@ func (r *Rank) onExportEnd(from wire.Rank, m *wire.ExportEnd) {
 			// We had it and gave it on, or back: whoever asks for it is told by the table. Or it is home again.
 			r.sayImported(from, m)
 		}
-	case t.State == moveTaken:
+	case t.State == record.Imported:
 		r.sayImported(from, m)
-	case t.State != movePending || t.ending:
+	case t.State != record.Importing || t.ending:
 	case !m.Won:
 		r.abandonImport(t)
 	default:
@@ -150,9 +151,9 @@ func (r *Rank) sayImported(to wire.Rank, m *wire.ExportEnd) {
 // abandonImport: the exporter kept it.
 func (r *Rank) abandonImport(t *move) {
 	ent := r.newEntry()
-	line := moveRec{Ino: t.Ino}
+	line := record.Subtree{Ino: t.Ino}
 	if t.Named {
-		line = moveRec{Ino: t.Ino, State: moveGiven, Rank: t.Rank, Attempt: t.asGiven().Attempt, Named: true, Parent: t.Parent, Name: t.Name, Path: t.Path}
+		line = record.Subtree{Ino: t.Ino, State: record.Exported, Rank: t.Rank, Attempt: t.asGiven().Attempt, Named: true, Parent: t.Parent, Name: t.Name, Path: t.Path}
 	}
 	n := r.setMove(ent, line)
 	n.settled = true
@@ -194,29 +195,29 @@ func (r *Rank) install(t *move, at *dir, name string) {
 	if stub := r.inodes[t.Ino]; stub != nil {
 		r.forget(stub) // a client that reconnected named it
 	}
-	in := r.newInode(rec.Inode.memory())
+	in := r.newInode(rec.Inode.Cached())
 	if !in.isDir() {
 		r.installFile(t, dn, in)
 		return
 	}
-	in.dropNest()
+	in.rec.DropRstat()
 	ent := r.newEntry()
-	line := moveRec{Ino: t.Ino, State: moveTaken, Rank: t.Rank, Attempt: t.Attempt, Parent: t.Parent, Name: t.Name, Path: t.Path}
+	line := record.Subtree{Ino: t.Ino, State: record.Imported, Rank: t.Rank, Attempt: t.Attempt, Parent: t.Parent, Name: t.Name, Path: t.Path}
 	r.setPin(in, t.Pin)
 	if t.Named {
-		line = moveRec{Ino: t.Ino}
+		line = record.Subtree{Ino: t.Ino}
 		r.settleUnder(dn, in)
 	} else {
-		in.rec.Backs = []backRec{{Dir: t.Parent, Name: t.Name}}
-		r.bind(dn, dnHome, in)
+		in.rec.Backs = []record.Backpointer{{Dir: t.Parent, Name: t.Name}}
+		r.bind(dn, record.Primary, in)
 		r.count(dn, +1)
 		r.spread.grown = true // something below may be pinned to a rank that its giver did not have for long
 	}
 	d := r.newDir(in)
 	d.loaded, d.complete, d.hdr = true, hdr.Entries == 0 && hdr.Frags == 0, hdr
 	if d.of != nil {
-		d.of.partReturns(d, in.nest())
-		in.dropNest()
+		d.of.partReturns(d, in.rec.Rstat())
+		in.rec.DropRstat()
 		r.weigh(d)
 	}
 	if !d.complete {
@@ -247,14 +248,14 @@ func (r *Rank) install(t *move, at *dir, name string) {
 func (r *Rank) tellSums(in *inode) {
 	in.owes = true
 	t := r.moves[in.ino()]
-	if t == nil || t.State != moveTaken {
+	if t == nil || t.State != record.Imported {
 		r.logf(LogError, "%v is at home in %v, and no rank has its name", in, in.home)
 		return
 	}
 	if t.told != nil || r.apart(t) {
 		return // the answer looks again, or comeHome
 	}
-	h := &in.dir.hdr.nestRec
+	h := &in.dir.hdr.Rstat
 	t.told = &wire.Sums{Ino: in.ino(), Bytes: h.RBytes, Files: h.RFiles, Subdirs: h.RSubdirs, Ctime: h.RCtime}
 	r.nest.told = append(r.nest.told, in.ino())
 	r.peers.Send(t.Rank, r.log.End(), t.told)
@@ -272,8 +273,8 @@ func (r *Rank) forgetTold(t *move) {
 	r.nest.told = keep
 }
 
-func sumsOf(m *wire.Sums) nestRec {
-	return nestRec{RBytes: m.Bytes, RFiles: m.Files, RSubdirs: m.Subdirs, RCtime: m.Ctime}
+func sumsOf(m *wire.Sums) record.Rstat {
+	return record.Rstat{RBytes: m.Bytes, RFiles: m.Files, RSubdirs: m.Subdirs, RCtime: m.Ctime}
 }
 
 // onSums counts what another rank says at the directory's name.
@@ -282,11 +283,11 @@ func (r *Rank) onSums(from wire.Rank, m *wire.Sums) {
 	if r.afterNaming(m.Ino, func() { r.onSums(from, m) }) {
 		return
 	}
-	if t != nil && t.State == movePending && t.Rank == from { // it may stay there after all
+	if t != nil && t.State == record.Importing && t.Rank == from { // it may stay there after all
 		t.waiters = append(t.waiters, func() { r.onSums(from, m) })
 		return
 	}
-	if t == nil || t.State != moveGiven || t.Rank != from || !t.Named {
+	if t == nil || t.State != record.Exported || t.Rank != from || !t.Named {
 		return // what it holds has come with it; or the name has gone on, and its new rank hears of it
 	}
 	if r.whenThawed(t, func() { r.onSums(from, m) }) {
@@ -333,7 +334,7 @@ func (r *Rank) onSumsTaken(from wire.Rank, m *wire.SumsTaken) {
 		r.seekNest(m.Sums.Ino)
 		return
 	}
-	r.setNest(in, sumsOf(&m.Sums))
+	in.rec.SetRstat(sumsOf(&m.Sums))
 	ent := r.newEntry()
 	ent.sums = true
 	ent.dentry(in.home)

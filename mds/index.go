@@ -2,6 +2,7 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -10,31 +11,19 @@ import (
 // directory's flush, never per operation; what the journal holds is newer and in the cache
 // after every replay, so a stale line is never asked for. A purge takes its line out.
 
-// indexRec is one line.
-type indexRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Dir      wire.Ino
-	Name     string
-}
-
-// indexLine says that an inode is in a directory under a name.
-func indexLine(dir wire.Ino, name string) []byte {
-	return putString(putUint(putArray([]byte{recordVersion}, 2), uint64(dir)), name)
-}
-
 // indexEntries bring the index up to date with what a flush of d writes.
 func (r *Rank) indexEntries(d *dir) (lines []inonum.Entry) {
 	for _, dn := range d.dirty {
-		if dn.kind == dnHome && !dn.indexed && dn.ino >= wire.FirstFreeIno {
+		if dn.kind == record.Primary && !dn.indexed && dn.ino >= wire.FirstFreeIno {
 			dn.indexed = true
 			if r.fault(FaultNoIndex) {
 				continue
 			}
-			lines = append(lines, inonum.Entry{Ino: dn.ino, Location: indexLine(d.in.ino(), dn.name)})
+			lines = append(lines, inonum.Entry{Ino: dn.ino, Location: record.EncodeLocation(d.in.ino(), dn.name)})
 		}
 	}
 	for _, ino := range d.buried {
-		lines = append(lines, inonum.Entry{Ino: ino, Location: indexLine(d.in.ino(), strayName(ino))})
+		lines = append(lines, inonum.Entry{Ino: ino, Location: record.EncodeLocation(d.in.ino(), strayName(ino))})
 		r.index.RemoveAfter(ino, r.log.End())
 	}
 	d.buried = nil
@@ -91,18 +80,18 @@ func (r *Rank) locateAbove(ino wire.Ino, depth int, mark wire.Ino, done func(pla
 		done(nowhere)
 		return
 	case m == nil:
-	case m.State == moveGiven:
+	case m.State == record.Exported:
 		done(place{rank: m.Rank})
 		return
-	case m.State == movePending:
+	case m.State == record.Importing:
 		done(place{rank: wire.NoRank, m: m})
 		return
-	case m.State == moveTaken:
+	case m.State == record.Imported:
 		r.openIn(r.linksDir(ino), ino, strayName(ino), here)
 		return
 	}
 	r.index.Lookup(ino, func(_ uint32, location []byte) {
-		var rec indexRec
+		var rec record.Location
 		if location == nil || wire.Unmarshal(location, &rec) != nil {
 			if at := r.giver(ino); at != r.cfg.Rank {
 				nowhere.rank = at

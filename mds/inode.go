@@ -6,30 +6,15 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/internal/chain"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/stamp"
 	"github.com/capstan-fs/capstan/wire"
-)
-
-// File type bits of a mode.
-const (
-	modeType   = 0o170000
-	modeSocket = 0o140000
-	modeLink   = 0o120000
-	modeReg    = 0o100000
-	modeBlock  = 0o060000
-	modeDir    = 0o040000
-	modeChar   = 0o020000
-	modeFifo   = 0o010000
-	modeSUID   = 0o4000
-	modeSGID   = 0o2000
-	modeSticky = 0o1000
-	modePerm   = 0o7777
 )
 
 // inode is one cached inode. rec is what the journal and the dirfrag objects hold of it; for
 // a directory its contents' part (entries, mtime) is the header of its dir.
 type inode struct {
-	rec  inodeRec
+	rec  record.Inode
 	rank *Rank
 	home *dentry // the dentry that embeds it; nil only for the base directory and a stub
 	dir  *dir    // of a directory, once something asked for its contents
@@ -68,9 +53,9 @@ const (
 var inodeLockTypes = [numInodeLocks]locker.Type{locker.IFile, locker.IAuth, locker.ILink, locker.IXattr, locker.IFlock}
 
 func (in *inode) ino() wire.Ino { return in.rec.Ino }
-func (in *inode) isDir() bool   { return in.rec.Mode&modeType == modeDir }
-func (in *inode) isReg() bool   { return in.rec.Mode&modeType == modeReg }
-func (in *inode) isLink() bool  { return in.rec.Mode&modeType == modeLink }
+func (in *inode) isDir() bool   { return in.rec.Mode&record.ModeType == record.ModeDir }
+func (in *inode) isReg() bool   { return in.rec.Mode&record.ModeType == record.ModeReg }
+func (in *inode) isLink() bool  { return in.rec.Mode&record.ModeType == record.ModeLink }
 
 func (in *inode) String() string { return fmt.Sprintf("ino %v", in.rec.Ino) }
 

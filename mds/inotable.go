@@ -10,7 +10,7 @@ type inoJournal struct{ *Rank }
 
 func (r inoJournal) Reserve(end wire.Ino, durable func()) journal.Pos {
 	e := r.newEntry()
-	e.inoEnd = end
+	e.InoEnd = end
 	pos := r.submit(e)
 	r.log.WhenDurable(pos, durable)
 	return pos

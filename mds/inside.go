@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -28,7 +29,7 @@ func (r *Rank) inside(q *request, in *inode, top wire.Ino) (bool, errno) {
 	if len(in.rec.Backs) == 0 {
 		return r.leadsTo(q, in.ino(), top)
 	}
-	for b := range in.rec.allBacks() {
+	for b := range in.rec.AllBacks() {
 		if yes, e := r.leadsTo(q, b.Dir, top); yes || e != ok {
 			return yes, e
 		}
@@ -80,7 +81,7 @@ func (r *Rank) pieceOf(q *request, at wire.Rank, ino, top wire.Ino) (wire.Climbe
 	in := r.inodes[ino]
 	if in == nil || in.stub && in.home == nil {
 		c := wire.Climbed{Ino: ino, Errno: uint32(eXDEV), At: wire.NoRank}
-		if m := r.moves[ino]; m != nil && m.State == moveGiven {
+		if m := r.moves[ino]; m != nil && m.State == record.Exported {
 			c.At = m.Rank
 		} else if e := r.lookFor(q, ino); e != eSTALE {
 			return c, e

@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/chain"
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -282,7 +283,7 @@ func (r *Rank) dropLease(l *leaseRec) {
 	if l.forFs {
 		r.owesLess(l)
 	}
-	if l.dn.kind == dnNull {
+	if l.dn.kind == record.Null {
 		r.noteIdle(l.dn) // nothing else may hold it any more
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 )
 
 func (r *Rank) unpinInode(in *inode) {
@@ -128,7 +129,7 @@ func (r *Rank) mayTrim(in *inode) bool {
 func (r *Rank) trimInode(in *inode) {
 	if d := in.dir; d != nil {
 		for _, dn := range d.sortedNames() {
-			if dn.kind != dnNull {
+			if dn.kind != record.Null {
 				r.unbind(dn)
 			}
 			r.dropDentry(dn)
@@ -152,7 +153,7 @@ func (r *Rank) loadInode(dn *dentry, fn func()) {
 	}
 	dn.more = &dentryMore{fns: []func(){fn}}
 	dn.pins++
-	objio.ReadKey(r.store, r.dirObject(dn.dir.in.ino()), dn.name+headSuffix, func(e uint32, val []byte) { r.loadedInode(dn, e, val) })
+	objio.ReadKey(r.store, r.dirObject(dn.dir.in.ino()), dn.name+record.KeySuffix, func(e uint32, val []byte) { r.loadedInode(dn, e, val) })
 }
 
 // loadedInode takes the record in that was read for a bare dentry, and wakes who waits for it.
@@ -162,17 +163,17 @@ func (r *Rank) loadedInode(dn *dentry, e uint32, val []byte) bool {
 		r.damaged(fmt.Errorf("mds: read %v: errno %d", dn, e))
 		return false
 	}
-	if dn.kind == dnHome && dn.in == nil {
-		rec, err := decodeDentryRec(val)
-		if err != nil || rec.Kind != dnHome || rec.Ino != dn.ino || rec.Inode == nil {
+	if dn.kind == record.Primary && dn.in == nil {
+		rec, err := record.DecodeDentry(val)
+		if err != nil || rec.Kind != record.Primary || rec.Ino != dn.ino || rec.Inode == nil {
 			r.damaged(fmt.Errorf("mds: record of %v is not its inode %v: %v", dn, dn.ino, err))
 			return false
 		}
 		in := r.inodes[rec.Ino]
 		if in == nil {
-			in = r.newInode(rec.Inode.memory())
+			in = r.newInode(rec.Inode.Cached())
 		} else {
-			in.rec, in.stub = rec.Inode.memory(), false
+			in.rec, in.stub = rec.Inode.Cached(), false
 			r.account(in)
 			r.noteRule(in)
 		}

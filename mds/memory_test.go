@@ -7,6 +7,7 @@ import (
 	"unsafe"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -15,13 +16,13 @@ import (
 func fill(r *Rank, s *session, n int, leases bool) {
 	var d *dir
 	ino := wire.Ino(1 << 41)
-	next := func(typ uint32) dentryRec {
+	next := func(typ uint32) record.Dentry {
 		ino++
-		in := inodeDisk{inodeRec: inodeRec{Ino: ino, Mode: typ | 0o644, UID: 1000, GID: 1000, Nlink: 1, Size: 4096, Change: 7, Pool: 2, ObjectSize: 4 << 20,
-			Xattrs: []wire.KV{}, Ranges: []rangeRec{}, Backs: []backRec{}}}
-		return dentryRec{Version: 3, Kind: dnHome, Ino: ino, Type: typ, Inode: &in}
+		in := record.StoredInode{Inode: record.Inode{Ino: ino, Mode: typ | 0o644, UID: 1000, GID: 1000, Nlink: 1, Size: 4096, Change: 7, Pool: 2, ObjectSize: 4 << 20,
+			Xattrs: []wire.KV{}, Ranges: []record.Range{}, Backs: []record.Backpointer{}}}
+		return record.Dentry{Version: 3, Kind: record.Primary, Ino: ino, Type: typ, Inode: &in}
 	}
-	load := func(d *dir, name string, rec dentryRec) *inode {
+	load := func(d *dir, name string, rec record.Dentry) *inode {
 		rec.Hash = d.cookieFor(name)
 		b, err := wire.Append(nil, &rec)
 		if err == nil {
@@ -35,11 +36,11 @@ func fill(r *Rank, s *session, n int, leases bool) {
 	root := r.dirOf(r.root)
 	for i := range n {
 		if i%100 == 0 {
-			in := load(root, fmt.Sprintf("directory-%d", i/100), next(modeDir))
+			in := load(root, fmt.Sprintf("directory-%d", i/100), next(record.ModeDir))
 			d = r.dirOf(in)
 			d.loaded, d.complete = true, true
 		}
-		in := load(d, fmt.Sprintf("file-name-%d.c", i), next(modeReg))
+		in := load(d, fmt.Sprintf("file-name-%d.c", i), next(record.ModeReg))
 		rec := r.capFor(in, s)
 		rec.Show(caps.AllShared)
 		if leases {

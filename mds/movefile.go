@@ -1,6 +1,9 @@
 package mds
 
-import "github.com/capstan-fs/capstan/wire"
+import (
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/wire"
+)
 
 // Files whose rank is to stop (docs/internals/ranks.md). A file with several names, or whose name is another rank's, is at home
 // in a links directory, which goes nowhere with a directory of the tree. So it is handed over by itself, as a
@@ -27,7 +30,7 @@ func (r *Rank) evacuateFiles() {
 			if r.evac.busy >= filesAtOnce {
 				return
 			}
-			if dn.kind == dnHome && dn.typ != modeDir && r.exports[dn.ino] == nil && !r.evac.seeks[dn.ino] {
+			if dn.kind == record.Primary && dn.typ != record.ModeDir && r.exports[dn.ino] == nil && !r.evac.seeks[dn.ino] {
 				r.evacuateFile(dn.ino)
 			}
 		}
@@ -66,15 +69,15 @@ func (r *Rank) evacuateFile(ino wire.Ino) {
 
 // installFile is the end of the import of a file.
 func (r *Rank) installFile(t *move, dn *dentry, in *inode) {
-	in.dropNest() // its first name is asked to count it anew
-	in.rec.journalWhole()
-	r.bind(dn, dnHome, in)
+	in.rec.DropRstat() // its first name is asked to count it anew
+	in.rec.JournalWhole()
+	r.bind(dn, record.Primary, in)
 	r.count(dn, +1)
 	r.awaitGuests()
 	r.owes(in)
 	ent := r.newEntry()
 	ent.dentry(dn)
-	r.setMove(ent, moveRec{Ino: t.Ino})
+	r.setMove(ent, record.Subtree{Ino: t.Ino})
 	pos := r.submit(ent)
 	r.whenIndexed(dn, func() { r.peers.Send(t.Rank, pos, &wire.ImportEnded{Ino: t.Ino, Attempt: t.Attempt}) })
 	r.used(in)
@@ -124,5 +127,5 @@ func (r *Rank) fileAt(dn *dentry) wire.Rank {
 
 // leadsFar reports whether dn is a name of file ino, which is another rank's.
 func (dn *dentry) leadsFar(ino wire.Ino) bool {
-	return dn.kind == dnRemote && !dn.far() && dn.ino == ino && dn.in == nil
+	return dn.kind == record.Remote && !dn.far() && dn.ino == ino && dn.in == nil
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -21,36 +22,9 @@ import (
 // changes, and the head of a segment all (XP6), so that a replay knows whom the rank is auth for
 // before it reads a directory.
 
-// moveState says what a line of the table means.
-type moveState uint8
-
-const (
-	moveNone    moveState = iota // no line: the number's range says whose it is
-	moveGiven                    // the directory is rank's
-	moveTaken                    // it is ours, its name is rank's
-	movePending                  // rank gives it to us, perhaps
-)
-
-// moveRec is a line as the journal has it.
-type moveRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Ino      wire.Ino
-	State    moveState
-	Rank     wire.Rank
-	Attempt  uint64
-	Named    bool // the name is ours
-	Parent   wire.Ino
-	Name     string
-	Path     string // as it was when it was handed over; for people
-	Pin      int32  // while pending: rank + 1
-	Dentry   []byte // while pending: what is to be installed, as the exporter sent it
-	Header   []byte
-	Bounds   []wire.Bound // while pending: directories of others whose names come along
-}
-
 // move is a line and what is not durable of it.
 type move struct {
-	moveRec
+	record.Subtree
 	line    uint64     // which change of the table it came with
 	settled bool       // given: the other side is known to have ended it
 	kept    errno      // given: why its rank does not give it back, while it is told …
@@ -62,49 +36,6 @@ type move struct {
 	idle    int        // … of a part of a directory: how long nobody has used it (fraghome.go)
 	whole   bool       // … it is to go home, and not to be divided for that
 	cedes   bool       // … or its fragments are, each by itself (fragcede.go)
-}
-
-func (m *moveRec) put(b []byte) []byte {
-	b = putArray(b, 12)
-	b = putUint(b, uint64(m.Ino))
-	b = putUint(b, uint64(m.State))
-	b = putInt(b, int64(m.Rank))
-	b = putUint(b, m.Attempt)
-	b = putBool(b, m.Named)
-	b = putUint(b, uint64(m.Parent))
-	b = putString(b, m.Name)
-	b = putString(b, m.Path)
-	b = putInt(b, int64(m.Pin))
-	b = putBytes(b, m.Dentry)
-	b = putArray(putBytes(b, m.Header), len(m.Bounds))
-	for i := range m.Bounds {
-		x := &m.Bounds[i]
-		b = putInt(putUint(putArray(b, 6), uint64(x.Ino)), int64(x.Rank))
-		b = putUint(putUint(b, x.Attempt), uint64(x.Parent))
-		b = putString(putString(b, x.Name), x.Path)
-	}
-	return b
-}
-
-// Over reports whether the line takes another one away.
-func (m *moveRec) Over() bool { return m.State == moveNone }
-
-// Taken reports whether the line says that the directory is here, and its name another rank's.
-func (m *moveRec) Taken() bool { return m.State == moveTaken }
-
-// Pending reports whether the line says that the directory is on its way.
-func (m *moveRec) Pending() bool { return m.State == movePending }
-
-// Apart reports whether, in the table of rank by, the line says that the directory has come to the rank that has its
-// name and is not at home under it yet (bounds.go). Its sums are settled then.
-func (m *moveRec) Apart(by wire.Rank) bool { return m.State == moveTaken && m.Rank == by }
-
-func putMoves(b []byte, list []*move) []byte {
-	b = putArray(b, len(list))
-	for _, m := range list {
-		b = m.moveRec.put(b)
-	}
-	return b
 }
 
 // sortedMoves is the table in an order that no map decides.
@@ -123,26 +54,26 @@ func (r *Rank) sortedMoves() []*move {
 }
 
 // setMove changes the line of a directory, in the cache and in ent.
-func (r *Rank) setMove(ent *entry, rec moveRec) *move {
-	m := &move{moveRec: rec}
-	if rec.State == moveNone {
+func (r *Rank) setMove(ent *entry, rec record.Subtree) *move {
+	m := &move{Subtree: rec}
+	if rec.State == record.NoSubtree {
 		r.turnLine(rec.Ino, nil)
 	} else {
 		r.turnLine(rec.Ino, m)
 	}
-	ent.moves = append(ent.moves, m)
+	ent.Moves = append(ent.Moves, rec)
 	return m
 }
 
 // replayMove takes a line of the journal in. What was given away is not ours to flush, whatever the
 // journal said of it before.
-func (r *Rank) replayMove(rec *moveRec) {
+func (r *Rank) replayMove(rec *record.Subtree) {
 	r.turnLine(rec.Ino, nil)
-	if rec.State == moveNone {
+	if rec.State == record.NoSubtree {
 		return
 	}
-	r.turnLine(rec.Ino, &move{moveRec: *rec})
-	if rec.State == moveGiven {
+	r.turnLine(rec.Ino, &move{Subtree: *rec})
+	if rec.State == record.Exported {
 		if in := r.inodes[rec.Ino]; in != nil && in.home == nil {
 			r.forget(in)
 		}
@@ -178,8 +109,8 @@ func (r *Rank) mustHoldMoves() {
 	for ino, m := range r.moves {
 		in := r.inodes[ino]
 		switch m.State {
-		case moveGiven, movePending:
-			if m.State == moveGiven && !m.Named {
+		case record.Exported, record.Importing:
+			if m.State == record.Exported && !m.Named {
 				continue // it only shows the way until the index does, and may come back below something else meanwhile
 			}
 			must.Holdf(in == nil || in.stub && (in.dir == nil || !in.dir.isDirty), "%v is in the cache, and the table says %d", ino, m.State)
@@ -187,7 +118,7 @@ func (r *Rank) mustHoldMoves() {
 				dn, known := up.cachedName(m.Name)
 				must.Holdf(!known || dn != nil && dn.ino == ino, "the name of %v is to be %v/%q, which leads elsewhere", ino, up, m.Name)
 			}
-		case moveTaken:
+		case record.Imported:
 			must.Holdf(in == nil || in.stub || in.home == nil || in.home.dir.in.ino().IsLinksDir(), "%v was taken, and is at home in %v", ino, in)
 		}
 	}
@@ -200,7 +131,7 @@ func (r *Rank) moveOf(q *request, dn *dentry) (*move, errno) {
 	case m == nil:
 		r.logf(LogError, "%v leads to a directory of another rank, and nobody knows of which", dn)
 		return nil, eIO
-	case m.State == movePending || r.apart(m):
+	case m.State == record.Importing || r.apart(m):
 		return nil, r.undecided(q, m)
 	}
 	return m, ok

@@ -1,10 +1,10 @@
 package mds
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -50,51 +50,8 @@ type nestState struct {
 	next    *gathering   // … and the one that begins when there are fewer
 }
 
-func (n *nestRec) add(b nestRec) {
-	n.RBytes += b.RBytes
-	n.RFiles += b.RFiles
-	n.RSubdirs += b.RSubdirs
-	n.RCtime = wire.MaxTime(n.RCtime, b.RCtime)
-}
-
-// take is the reverse of add, but for time, which never goes back.
-func (n *nestRec) take(b nestRec) {
-	n.RBytes -= b.RBytes
-	n.RFiles -= b.RFiles
-	n.RSubdirs -= b.RSubdirs
-}
-
-// nest is what the directory above counts of in.
-func (in *inode) nest() nestRec {
-	if in.rec.Room == nil || in.rec.Room.Nest == nil {
-		return nestRec{}
-	}
-	return *in.rec.Room.Nest
-}
-
-// setNest changes it; the caller's entry has the inode's home.
-func (r *Rank) setNest(in *inode, v nestRec) {
-	if in.rec.Room == nil {
-		in.rec.Room = &inodeRoom{}
-	}
-	if in.rec.Room.Nest == nil {
-		in.rec.Room.Nest = &nestRec{}
-	}
-	*in.rec.Room.Nest = v
-}
-
-// dropNest says that nothing is charged for a file with several names.
-func (in *inode) dropNest() {
-	if in.rec.Room == nil {
-		return
-	}
-	if in.rec.Room.Nest = nil; in.rec.Room.empty() {
-		in.rec.Room = nil
-	}
-}
-
 // counted is what the header of dn's directory counts for it.
-func (dn *dentry) counted() nestRec {
+func (dn *dentry) counted() record.Rstat {
 	switch {
 	case dn.far():
 		n := dn.farNest()
@@ -102,17 +59,17 @@ func (dn *dentry) counted() nestRec {
 			n.RSubdirs++
 		}
 		return n
-	case dn.kind == dnRemote:
+	case dn.kind == record.Remote:
 		if c := dn.charge(); c != nil {
-			return nestRec{RBytes: c.Bytes, RFiles: 1}
+			return record.Rstat{RBytes: c.Bytes, RFiles: 1}
 		}
-		return nestRec{}
+		return record.Rstat{}
 	case dn.in.isDir():
-		n := dn.in.nest()
+		n := dn.in.rec.Rstat()
 		n.RSubdirs++
 		return n
 	}
-	return nestRec{RBytes: dn.in.rec.Size, RFiles: 1}
+	return record.Rstat{RBytes: dn.in.rec.Size, RFiles: 1}
 }
 
 // count adjusts a directory's totals: after dn was bound (+1), before it is unbound (-1).
@@ -123,7 +80,7 @@ func (r *Rank) count(dn *dentry, by int) {
 	}
 	for at := d; at != nil; at = at.of {
 		at.hdr.Entries += uint64(by)
-		if dn.typ == modeDir && !d.in.isSystem() {
+		if dn.typ == record.ModeDir && !d.in.isSystem() {
 			at.hdr.Subdirs += uint64(by)
 		}
 	}
@@ -140,16 +97,16 @@ func (r *Rank) count(dn *dentry, by int) {
 }
 
 // gains takes what a name is counted for into the sums of the directory, and of its fragment.
-func (d *dir) gains(n nestRec) {
+func (d *dir) gains(n record.Rstat) {
 	for ; d != nil; d = d.of {
-		d.hdr.add(n)
+		d.hdr.Add(n)
 	}
 }
 
 // loses is the reverse of gains.
-func (d *dir) loses(n nestRec) {
+func (d *dir) loses(n record.Rstat) {
 	for ; d != nil; d = d.of {
-		d.hdr.take(n)
+		d.hdr.Sub(n)
 	}
 }
 
@@ -157,7 +114,7 @@ func (d *dir) loses(n nestRec) {
 // the file's home. One with several names owes (noteChange).
 func (r *Rank) resized(in *inode, old uint64) {
 	if d := in.home.dir; !d.in.isSystem() && old != in.rec.Size {
-		d.gains(nestRec{RBytes: in.rec.Size - old})
+		d.gains(record.Rstat{RBytes: in.rec.Size - old})
 		r.owes(d.whole().in)
 	}
 }
@@ -167,28 +124,28 @@ func (r *Rank) resized(in *inode, old uint64) {
 func (r *Rank) noteChange(dn *dentry) {
 	in, d := dn.in, dn.dir
 	if d.in.isSystem() {
-		if !in.isDir() && in.rec.Nlink != 0 && in.nest() != chargeOf(in) {
+		if !in.isDir() && in.rec.Nlink != 0 && in.rec.Rstat() != chargeOf(in) {
 			r.owes(in)
 		}
 		return
 	}
 	if !dn.isFrag() && d.hdr.RCtime.Before(in.rec.Ctime) {
-		d.gains(nestRec{RCtime: in.rec.Ctime})
+		d.gains(record.Rstat{RCtime: in.rec.Ctime})
 		r.owes(d.whole().in)
 	}
 }
 
 // chargeOf is what a file with several names is to be counted for.
-func chargeOf(in *inode) nestRec {
-	return nestRec{RBytes: in.rec.Size, RFiles: 1, RCtime: in.rec.Ctime}
+func chargeOf(in *inode) record.Rstat {
+	return record.Rstat{RBytes: in.rec.Size, RFiles: 1, RCtime: in.rec.Ctime}
 }
 
 // charge makes dn, for which nothing is counted now, the name that in is counted at.
 func (r *Rank) charge(dn *dentry, in *inode) {
 	want := chargeOf(in)
-	dn.more = &dentryMore{charged: true, charge: chargeRec{Bytes: want.RBytes}}
+	dn.more = &dentryMore{charged: true, charge: record.Charge{Bytes: want.RBytes}}
 	dn.dir.gains(want)
-	r.setNest(in, want)
+	in.rec.SetRstat(want)
 	r.owes(dn.up())
 }
 
@@ -196,7 +153,7 @@ func (r *Rank) charge(dn *dentry, in *inode) {
 // is on no name then.
 func (r *Rank) loseCharge(in *inode, dn *dentry) {
 	if dn.charge() != nil {
-		in.dropNest()
+		in.rec.DropRstat()
 		r.owes(in)
 	}
 }
@@ -217,7 +174,7 @@ func (r *Rank) owes(in *inode) {
 // owesIfDifferent looks at a directory whose header and home are known.
 func (r *Rank) owesIfDifferent(in *inode) {
 	d := in.dir
-	if d != nil && d.loaded && d.of == nil && !in.stub && in.rec.Nlink != 0 && !in.isSystem() && d.hdr.nestRec != in.nest() {
+	if d != nil && d.loaded && d.of == nil && !in.stub && in.rec.Nlink != 0 && !in.isSystem() && d.hdr.Rstat != in.rec.Rstat() {
 		r.owes(in)
 	}
 }
@@ -330,8 +287,8 @@ func (b *settling) dir(in *inode, depth int) {
 	if d.of != nil {
 		return // it was a part of another rank's directory, which has come here: that one owes
 	}
-	was := in.nest()
-	if was == d.hdr.nestRec {
+	was := in.rec.Rstat()
+	if was == d.hdr.Rstat {
 		return
 	}
 	up := in.home.dir
@@ -340,9 +297,9 @@ func (b *settling) dir(in *inode, depth int) {
 		return
 	}
 	e := b.entry()
-	r.setNest(in, d.hdr.nestRec)
+	in.rec.SetRstat(d.hdr.Rstat)
 	up.loses(was)
-	up.gains(d.hdr.nestRec)
+	up.gains(d.hdr.Rstat)
 	e.dentry(in.home)
 	if above := up.whole().in; !above.owes && above.ino() != wire.RootIno {
 		above.owes = true
@@ -354,7 +311,7 @@ func (b *settling) dir(in *inode, depth int) {
 func (b *settling) file(in *inode) {
 	r := b.r
 	want := chargeOf(in)
-	if !in.home.dir.in.ino().IsLinksDir() || len(in.rec.Backs) == 0 || in.nest() == want {
+	if !in.home.dir.in.ino().IsLinksDir() || len(in.rec.Backs) == 0 || in.rec.Rstat() == want {
 		return
 	}
 	back := in.rec.Backs[0]
@@ -367,7 +324,7 @@ func (b *settling) file(in *inode) {
 	if at != nil && at.dir != nil && at.dir.loaded {
 		dn, known = at.cachedName(back.Name)
 	}
-	if dn == nil || dn.kind != dnRemote || dn.ino != in.ino() {
+	if dn == nil || dn.kind != record.Remote || dn.ino != in.ino() {
 		if known {
 			r.uncounted(in)
 			return
@@ -456,13 +413,13 @@ func (r *Rank) mayOwe(ino wire.Ino, listed bool) bool {
 	case in.rec.Nlink == 0:
 		return false
 	case !in.isDir():
-		return in.home.dir.in.ino().IsLinksDir() && in.nest() != chargeOf(in)
+		return in.home.dir.in.ino().IsLinksDir() && in.rec.Rstat() != chargeOf(in)
 	case in.dir == nil || !in.dir.loaded:
 		return listed
 	case in.dir.of != nil:
 		return false
 	}
-	return in.stub || in.dir.hdr.nestRec != in.nest()
+	return in.stub || in.dir.hdr.Rstat != in.rec.Rstat()
 }
 
 // seekNest reads what is missing to settle an inode, in the background.
@@ -549,7 +506,7 @@ func (r *Rank) readFirst(in *inode, done func()) {
 			}
 			if f := d.whole().ownerAway(first.Name); f != nil && r.moves[f.ino] != nil {
 				m := r.moves[f.ino]
-				if m.State == movePending || r.apart(m) {
+				if m.State == record.Importing || r.apart(m) {
 					m.waiters = append(m.waiters, done)
 					return
 				}
@@ -588,26 +545,4 @@ func (r *Rank) sought(ino wire.Ino, in *inode) {
 func (n *nestState) lists(in *inode) bool {
 	ino := in.rec.Ino
 	return in.owes || slices.Contains(n.seek, ino) || slices.Contains(n.held, ino) || slices.Contains(n.told, ino)
-}
-
-// put appends who owes, for the head of a segment.
-func (n *nestState) put(b []byte) []byte {
-	b = putArray(b, len(n.owing)+len(n.seek)+len(n.held)+len(n.told))
-	for _, in := range n.owing {
-		b = putUint(b, uint64(in.rec.Ino))
-	}
-	for _, ino := range n.seek {
-		b = putUint(b, uint64(ino))
-	}
-	for _, ino := range n.held {
-		b = putUint(b, uint64(ino))
-	}
-	for _, ino := range n.told {
-		b = putUint(b, uint64(ino))
-	}
-	return b
-}
-
-func (v *nestRec) String() string {
-	return fmt.Sprintf("%d bytes, %d files, %d directories, changed at %d.%09d", v.RBytes, v.RFiles, v.RSubdirs, v.RCtime.Sec, v.RCtime.Nsec)
 }

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -82,7 +83,7 @@ func (s *sums) check(when string) {
 	s.walk(s.w.r.root, when, "")
 }
 
-func (s *sums) walk(in *inode, when, path string) (n nestRec) {
+func (s *sums) walk(in *inode, when, path string) (n record.Rstat) {
 	s.w.t.Helper()
 	entries, subdirs := 0, 0
 	all := s.w.names(in)
@@ -95,9 +96,9 @@ func (s *sums) walk(in *inode, when, path string) (n nestRec) {
 			subdirs++
 			below := s.walk(x, when, path+"/"+dn.name)
 			below.RSubdirs++
-			n.add(below)
-		case dn.kind == dnHome || x.rec.Backs[0] == backRec{Dir: in.ino(), Name: dn.name}:
-			n.add(nestRec{RBytes: x.rec.Size, RFiles: 1})
+			n.Add(below)
+		case dn.kind == record.Primary || x.rec.Backs[0] == record.Backpointer{Dir: in.ino(), Name: dn.name}:
+			n.Add(record.Rstat{RBytes: x.rec.Size, RFiles: 1})
 		default:
 			continue
 		}
@@ -278,11 +279,11 @@ func TestSumsBearWrongBackPointers(t *testing.T) {
 	good := in.rec.Backs
 	in.rec.Backs = good[:1]
 	c.must(&wire.Request{Op: wire.OpRename, Ino: d, Name: "g", NewDir: d, NewName: "h"})
-	if len(in.rec.Backs) != 2 || in.rec.Backs[1] != (backRec{Dir: d, Name: "h"}) {
+	if len(in.rec.Backs) != 2 || in.rec.Backs[1] != (record.Backpointer{Dir: d, Name: "h"}) {
 		t.Fatalf("%+v", in.rec.Backs)
 	}
-	for _, bad := range []backRec{{Dir: d, Name: "nobody"}, {Dir: 1<<40 + 12345, Name: "x"}} {
-		in.rec.Backs = []backRec{bad}
+	for _, bad := range []record.Backpointer{{Dir: d, Name: "nobody"}, {Dir: 1<<40 + 12345, Name: "x"}} {
+		in.rec.Backs = []record.Backpointer{bad}
 		w.r.owes(in)
 		w.until("given up", func() bool { return len(w.r.nest.owing)+len(w.r.nest.seek) == 0 })
 		if in.owes || in.pins != 0 {

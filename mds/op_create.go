@@ -2,6 +2,7 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/internal/wrong"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -92,7 +93,7 @@ var opCreate = opDesc{
 			return e
 		}
 		in := r.newInode(rec)
-		r.bind(dn, dnHome, in)
+		r.bind(dn, record.Primary, in)
 		r.count(dn, +1)
 		if in.isDir() {
 			r.bornEmpty(in)
@@ -152,7 +153,7 @@ var opTmpfile = opDesc{
 		if policy := q.sess.policy; policy.HasPath() {
 			in.setScopes(policy.Scope.String())
 		}
-		r.bind(stray, dnHome, in)
+		r.bind(stray, record.Primary, in)
 		r.count(stray, +1)
 		r.rangeForNew(in, q.sess, q.Want)
 		r.claim(q, in)
@@ -175,16 +176,16 @@ const (
 func makes(m *wire.Request) uint32 {
 	switch m.Op {
 	case wire.OpCreate, wire.OpTmpfile:
-		return modeReg
+		return record.ModeReg
 	case wire.OpMkdir:
-		return modeDir
+		return record.ModeDir
 	case wire.OpSymlink:
-		return modeLink
+		return record.ModeLink
 	case wire.OpMknod:
-		switch typ := m.Mode & modeType; typ {
+		switch typ := m.Mode & record.ModeType; typ {
 		case 0:
-			return modeReg
-		case modeReg, modeFifo, modeSocket, modeChar, modeBlock:
+			return record.ModeReg
+		case record.ModeReg, record.ModeFifo, record.ModeSocket, record.ModeChar, record.ModeBlock:
 			return typ
 		}
 	}
@@ -193,32 +194,32 @@ func makes(m *wire.Request) uint32 {
 
 // newRecord is the record of an inode made by q in dir: owner, setgid directories, the mode
 // through umask or default ACL.
-func (r *Rank) newRecord(q *request, dir *inode, ino wire.Ino) (inodeRec, errno) {
+func (r *Rank) newRecord(q *request, dir *inode, ino wire.Ino) (record.Inode, errno) {
 	typ := makes(q.Request)
 	if typ == 0 {
-		return inodeRec{}, eINVAL
+		return record.Inode{}, eINVAL
 	}
 	if q.flagsOf(dir)&wire.InodeImmutable != 0 {
-		return inodeRec{}, ePERM
+		return record.Inode{}, ePERM
 	}
 	now := r.wall
-	rec := inodeRec{Ino: ino, Mode: typ | q.Mode&modePerm, UID: q.UID, GID: q.GID, Nlink: 1,
+	rec := record.Inode{Ino: ino, Mode: typ | q.Mode&record.ModePerm, UID: q.UID, GID: q.GID, Nlink: 1,
 		Atime: now, Mtime: now, Ctime: now, Btime: now, Change: 1}
 	switch typ {
-	case modeReg:
+	case record.ModeReg:
 		rec.Pool, rec.ObjectSize = r.cfg.DataPool, r.cfg.ObjectSize
-	case modeLink:
-		rec.Target, rec.Size, rec.Mode = q.Target, uint64(len(q.Target)), modeLink|0o777
-	case modeChar, modeBlock:
+	case record.ModeLink:
+		rec.Target, rec.Size, rec.Mode = q.Target, uint64(len(q.Target)), record.ModeLink|0o777
+	case record.ModeChar, record.ModeBlock:
 		rec.Rdev = q.Rdev
 	}
-	if dir.rec.Mode&modeSGID != 0 {
+	if dir.rec.Mode&record.ModeSGID != 0 {
 		rec.GID = dir.rec.GID
-		if typ == modeDir {
-			rec.Mode |= modeSGID
+		if typ == record.ModeDir {
+			rec.Mode |= record.ModeSGID
 		}
 	}
-	if typ != modeLink {
+	if typ != record.ModeLink {
 		inheritACL(&rec, dir, q.Umask)
 	}
 	return rec, ok

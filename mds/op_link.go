@@ -1,6 +1,9 @@
 package mds
 
-import "github.com/capstan-fs/capstan/wire"
+import (
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/wire"
+)
 
 // link: another name. At the second one the inode moves to links/ and every name becomes
 // remote; it never moves back (5.1). A tmpfile gets its first name by moving out of strays.
@@ -59,7 +62,7 @@ var opLink = opDesc{
 		switch {
 		case in.purging:
 			return eNOENT
-		case in.rec.Nlink >= wire.MaxLink || in.backBytes() > maxBacks:
+		case in.rec.Nlink >= wire.MaxLink || in.rec.BackBytes() > record.MaxBackBytes:
 			return eMLINK
 		}
 		ent := r.newEntry()
@@ -73,14 +76,14 @@ var opLink = opDesc{
 			r.count(stray, -1)
 			r.unbind(stray)
 			ent.dentry(stray)
-			r.bind(dn, dnHome, in)
+			r.bind(dn, record.Primary, in)
 		case q.home != nil:
 			r.settleInLinks(ent, in, q.home)
-			r.bind(dn, dnRemote, in)
-			v.addBack(dn.back())
+			r.bind(dn, record.Remote, in)
+			v.AddBack(dn.back())
 		default:
-			r.bind(dn, dnRemote, in)
-			v.addBack(dn.back())
+			r.bind(dn, record.Remote, in)
+			v.AddBack(dn.back())
 			ent.dentry(in.home)
 		}
 		v.Nlink++

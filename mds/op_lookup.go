@@ -3,6 +3,7 @@ package mds
 import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -68,7 +69,7 @@ func (r *Rank) planFar(q *request, dn *dentry) errno {
 	if e != ok {
 		return e
 	}
-	q.far = &wire.Far{Ino: dn.ino, Rank: m.Rank, Type: modeDir}
+	q.far = &wire.Far{Ino: dn.ino, Rank: m.Rank, Type: record.ModeDir}
 	return ok
 }
 

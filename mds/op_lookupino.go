@@ -1,6 +1,9 @@
 package mds
 
-import "github.com/capstan-fs/capstan/wire"
+import (
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/wire"
+)
 
 // Lookup of "." and ".." finds an inode by number: what a file handle holds
 // (name_to_handle_at, knfsd) when no cache knows the inode any more. The index says where it
@@ -53,7 +56,7 @@ func (r *Rank) planByNumber(q *request) errno {
 
 // aboveFar is how a directory came here, when the one above it, p, is another rank's.
 func (r *Rank) aboveFar(in, p *inode) *move {
-	if m := r.moves[in.ino()]; m != nil && m.State == moveTaken {
+	if m := r.moves[in.ino()]; m != nil && m.State == record.Imported {
 		return m
 	}
 	if p != nil {

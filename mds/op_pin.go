@@ -94,7 +94,7 @@ func (r *Rank) notePin(q *request, in *inode) errno {
 	} else if in.home != nil {
 		r.placeMoved(in.home) // without a pin it is a matter of ephemeral ones again
 	}
-	if in.pinned() == pin {
+	if in.rec.ExportPin() == pin {
 		r.replyNoChange(q)
 		return ok
 	}
@@ -107,22 +107,7 @@ func (r *Rank) notePin(q *request, in *inode) errno {
 	return ok
 }
 
-// pinned is the rank that a directory is pinned to, + 1.
-func (in *inode) pinned() int32 {
-	if in.rec.Room == nil {
-		return 0
-	}
-	return in.rec.Room.Pin
-}
-
 func (r *Rank) setPin(in *inode, pin int32) {
-	if in.pinned() != pin {
-		if in.rec.Room == nil {
-			in.rec.Room = &inodeRoom{}
-		}
-		if in.rec.Room.Pin = pin; in.rec.Room.empty() {
-			in.rec.Room = nil
-		}
-	}
+	in.rec.SetExportPin(pin)
 	r.notePinned(in)
 }

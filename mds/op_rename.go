@@ -2,6 +2,7 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/internal/wrong"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -143,7 +144,7 @@ var opRename = opDesc{
 			r.replyNoChange(q)
 			return ok
 		}
-		if in.backBytes() > maxBacks+1<<19 || old != nil && exchange && old.backBytes() > maxBacks+1<<19 {
+		if in.rec.BackBytes() > record.MaxBackBytes+1<<19 || old != nil && exchange && old.rec.BackBytes() > record.MaxBackBytes+1<<19 {
 			return eMLINK // short names that become long ones
 		}
 		whiteout, e := r.whiteoutIno(q)
@@ -201,7 +202,7 @@ var opRename = opDesc{
 // moveName gives what src leads to the name dst, which is null.
 func (r *Rank) moveName(ent *entry, src, dst *dentry) {
 	in, kind, charge := src.in, src.kind, src.charge()
-	if kind == dnRemote {
+	if kind == record.Remote {
 		moveBack(in, src, dst)
 	}
 	r.count(src, -1)
@@ -218,10 +219,10 @@ func (r *Rank) moveName(ent *entry, src, dst *dentry) {
 func (r *Rank) exchange(ent *entry, a, b *dentry) {
 	ia, ka, ca := a.in, a.kind, a.charge()
 	ib, kb, cb := b.in, b.kind, b.charge()
-	if ka == dnRemote {
+	if ka == record.Remote {
 		moveBack(ia, a, b)
 	}
-	if kb == dnRemote {
+	if kb == record.Remote {
 		moveBack(ib, b, a)
 	}
 	r.count(a, -1)
@@ -242,11 +243,11 @@ func (r *Rank) exchange(ent *entry, a, b *dentry) {
 }
 
 // bindMoved is bind for what has left another name, whose charge comes along.
-func (r *Rank) bindMoved(dn *dentry, kind dentryKind, in *inode, charge *chargeRec) {
+func (r *Rank) bindMoved(dn *dentry, kind record.Kind, in *inode, charge *record.Charge) {
 	r.bind(dn, kind, in)
 	if charge != nil {
 		dn.more = &dentryMore{charged: true, charge: *charge}
-		dn.dir.gains(nestRec{RCtime: in.nest().RCtime}) // by another rank's clock, perhaps
+		dn.dir.gains(record.Rstat{RCtime: in.rec.Rstat().RCtime}) // by another rank's clock, perhaps
 	}
 	r.count(dn, +1)
 	r.placeMoved(dn)
@@ -255,7 +256,7 @@ func (r *Rank) bindMoved(dn *dentry, kind dentryKind, in *inode, charge *chargeR
 // moveBack lets a back-pointer follow its name. It keeps its place in the list, for the first
 // one is charged.
 func moveBack(in *inode, from, to *dentry) {
-	in.rec.replaceBack(from.back(), to.back())
+	in.rec.ReplaceBack(from.back(), to.back())
 }
 
 // restOnPath makes the answer wait for what others did to the names above in.

@@ -1,6 +1,9 @@
 package mds
 
-import "github.com/capstan-fs/capstan/wire"
+import (
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/wire"
+)
 
 // setattr: mode, owner under iauth x; size and times under ifile x.
 var opSetattr = opDesc{
@@ -68,13 +71,13 @@ var opSetattr = opDesc{
 			}
 		}
 		if q.Set&wire.SetMode != 0 {
-			mode = mode&modeType | q.Attr.Mode&modePerm
+			mode = mode&record.ModeType | q.Attr.Mode&record.ModePerm
 		}
 		if q.Set&wire.SetKillSuid != 0 && !in.isDir() {
 			mode = killSuid(mode)
 		}
 		if q.Set&wire.SetKillSgid != 0 && !in.isDir() {
-			mode &^= modeSGID
+			mode &^= record.ModeSGID
 		}
 		v.Mode = mode
 		if q.Set&wire.SetMode != 0 {
@@ -89,9 +92,9 @@ var opSetattr = opDesc{
 		}
 		switch {
 		case q.Set&wire.SetAtimeNow != 0:
-			v.setAtime(r.wall)
+			v.SetAtime(r.wall)
 		case q.Set&wire.SetAtime != 0:
-			v.setAtime(q.Attr.Atime)
+			v.SetAtime(q.Attr.Atime)
 		}
 		switch {
 		case q.Set&wire.SetMtimeNow != 0:
@@ -156,17 +159,12 @@ func (r *Rank) setMtime(in *inode, t wire.Time) {
 	in.rec.TimeSeq++
 }
 
-func (v *inodeRec) setAtime(t wire.Time) {
-	v.Atime = t
-	v.TimeSeq++
-}
-
 // killSuid clears setuid, and setgid of what its group may execute (without that it means
 // mandatory locking and stays).
 func killSuid(mode uint32) uint32 {
-	mode &^= modeSUID
+	mode &^= record.ModeSUID
 	if mode&0o010 != 0 {
-		mode &^= modeSGID
+		mode &^= record.ModeSGID
 	}
 	return mode
 }

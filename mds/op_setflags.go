@@ -3,16 +3,9 @@ package mds
 import (
 	"encoding/binary"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
-
-// flags returns the flags of chattr(1), which are stored as a hidden xattr of four bytes.
-func (in *inode) flags() wire.InodeFlags {
-	if val, _ := in.xattr(wire.InodeFlagsXattr); len(val) == 4 {
-		return wire.InodeFlags(binary.BigEndian.Uint32(val))
-	}
-	return 0
-}
 
 // setflags: a setxattr with InodeFlags. Clients cache the flags under iauth. ifile brings
 // buffered writes home first, and with ilink waits for transactions that have checked the flags.
@@ -41,9 +34,9 @@ var opSetflags = opDesc{
 	apply: func(r *Rank, q *request) errno {
 		in, v := q.in, &q.in.rec
 		q.restOn(&in.rest)
-		v.Xattrs = dropXattr(v.Xattrs, wire.InodeFlagsXattr)
+		v.Xattrs = record.DropXattr(v.Xattrs, wire.InodeFlagsXattr)
 		if flags := uint32(*q.InodeFlags); flags != 0 {
-			v.Xattrs = setXattr(v.Xattrs, wire.InodeFlagsXattr, binary.BigEndian.AppendUint32(nil, flags))
+			v.Xattrs = record.SetXattr(v.Xattrs, wire.InodeFlagsXattr, binary.BigEndian.AppendUint32(nil, flags))
 		}
 		return r.commitXattrs(q, in)
 	},

@@ -1,6 +1,9 @@
 package mds
 
-import "github.com/capstan-fs/capstan/wire"
+import (
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/wire"
+)
 
 // unlink, rmdir: the name goes; at nlink 0 the inode becomes a stray until nobody uses it.
 var opUnlink = opDesc{
@@ -113,11 +116,11 @@ func (r *Rank) planLoss(q *request, in *inode, asDir bool) errno {
 // loseName takes dn from in and puts both into ent. At nlink 0 the inode moves to its stray
 // dentry; an inode with other names loses a back-pointer.
 func (r *Rank) loseName(ent *entry, dn *dentry, in *inode) {
-	wasHome := dn.kind == dnHome
+	wasHome := dn.kind == record.Primary
 	r.count(dn, -1)
 	if !wasHome {
 		r.loseCharge(in, dn)
-		in.rec.removeBack(dn.back())
+		in.rec.RemoveBack(dn.back())
 	}
 	r.unbind(dn)
 	ent.dentry(dn)
@@ -136,7 +139,7 @@ func (r *Rank) loseName(ent *entry, dn *dentry, in *inode) {
 	}
 	r.scopes.unlinked(in, dn.up())
 	stray := r.dentry(r.strayDir(in.ino()), strayName(in.ino()))
-	r.bind(stray, dnHome, in)
+	r.bind(stray, record.Primary, in)
 	r.count(stray, +1)
 	ent.dentry(stray)
 }

@@ -3,6 +3,7 @@ package mds
 import (
 	"strings"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -57,7 +58,7 @@ var opSetxattr = opDesc{
 		if q.disowned(in) {
 			return eAGAIN
 		}
-		_, have := in.xattr(q.Xname)
+		_, have := in.rec.Xattr(q.Xname)
 		mode, list := v.Mode, v.Xattrs
 		remove := q.Op == wire.OpRmxattr
 		if isACL(q.Xname) && !remove {
@@ -71,7 +72,7 @@ var opSetxattr = opDesc{
 				if q.Xname == xattrACLAccess {
 					mode = acl.applyToMode(mode)
 					if q.Set&wire.SetKillSgid != 0 {
-						mode &^= modeSGID
+						mode &^= record.ModeSGID
 					}
 					remove = acl.equalsMode()
 					have = have || remove
@@ -86,13 +87,13 @@ var opSetxattr = opDesc{
 			}
 			return eNODATA
 		case remove:
-			list = dropXattr(list, q.Xname)
+			list = record.DropXattr(list, q.Xname)
 		case q.OpenFlags&xattrCREATE != 0 && have:
 			return eEXIST
 		case q.OpenFlags&xattrREPLACE != 0 && !have:
 			return eNODATA
 		default:
-			list = setXattr(list, q.Xname, q.Xval)
+			list = record.SetXattr(list, q.Xname, q.Xval)
 		}
 		size := 0
 		for i := range list {

@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -154,7 +155,7 @@ func TestHardLinksMoveHomeOnce(t *testing.T) {
 		}
 		c.must(&wire.Request{Op: wire.OpRename, Ino: d, Name: "g", NewDir: root, NewName: "g"})
 		c.must(&wire.Request{Op: wire.OpUnlink, Ino: root, Name: "f"})
-		if in := w.r.inodes[f]; len(in.rec.Backs) != 2 || in.rec.Backs[0] != (backRec{Dir: root, Name: "g"}) {
+		if in := w.r.inodes[f]; len(in.rec.Backs) != 2 || in.rec.Backs[0] != (record.Backpointer{Dir: root, Name: "g"}) {
 			t.Fatalf("back-pointers %+v", in.rec.Backs)
 		}
 		c.must(&wire.Request{Op: wire.OpUnlink, Ino: root, Name: "g"})
@@ -195,15 +196,15 @@ func TestSetattrRules(t *testing.T) {
 		t.Helper()
 		return c.must(&wire.Request{Op: wire.OpSetattr, Ino: f, Set: mask, Attr: a}).Target.Attr
 	}
-	if a := set(wire.SetMode, wire.SetAttr{Mode: 0o6755}); a.Mode != modeReg|0o6755 {
+	if a := set(wire.SetMode, wire.SetAttr{Mode: 0o6755}); a.Mode != record.ModeReg|0o6755 {
 		t.Fatalf("mode %o", a.Mode)
 	}
 	before := c.stat(f).Ctime
-	if a := set(wire.SetUID, wire.SetAttr{UID: 7}); a.Mode != modeReg|0o755 || a.UID != 7 || !before.Before(a.Ctime) {
+	if a := set(wire.SetUID, wire.SetAttr{UID: 7}); a.Mode != record.ModeReg|0o755 || a.UID != 7 || !before.Before(a.Ctime) {
 		t.Fatalf("chown: %+v", a)
 	}
 	set(wire.SetMode, wire.SetAttr{Mode: 0o6745})
-	if a := set(wire.SetKillSuid, wire.SetAttr{}); a.Mode != modeReg|0o2745 {
+	if a := set(wire.SetKillSuid, wire.SetAttr{}); a.Mode != record.ModeReg|0o2745 {
 		t.Fatalf("kill suid: %o", a.Mode)
 	}
 	at := wire.Time{Sec: -5, Nsec: 123456789}
@@ -273,16 +274,16 @@ func TestXattrsAndACLs(t *testing.T) {
 	// An access ACL shows in the mode, and chmod in the ACL's mask.
 	a := acl{{aclUserObj, 7, ^uint32(0)}, {aclUser, 6, 1000}, {aclGroupObj, 4, ^uint32(0)}, {aclMask, 6, ^uint32(0)}, {aclOther, 0, ^uint32(0)}}
 	c.must(set(f, xattrACLAccess, a.encode(), 0))
-	if at := c.stat(f); at.Mode != modeReg|0o760 {
+	if at := c.stat(f); at.Mode != record.ModeReg|0o760 {
 		t.Fatalf("mode %o", at.Mode)
 	}
 	c.must(&wire.Request{Op: wire.OpSetattr, Ino: f, Set: wire.SetMode, Attr: wire.SetAttr{Mode: 0o700}})
-	v, _ := w.r.inodes[f].xattr(xattrACLAccess)
+	v, _ := w.r.inodes[f].rec.Xattr(xattrACLAccess)
 	if b, err := parseACL(v); err != nil || b.entry(aclMask).perm != 0 || b.entry(aclGroupObj).perm != 4 {
 		t.Fatalf("after chmod: %v %v", b, err)
 	}
 	c.must(set(f, xattrACLAccess, acl{{aclUserObj, 6, 0}, {aclGroupObj, 4, 0}, {aclOther, 4, 0}}.encode(), 0))
-	if _, have := w.r.inodes[f].xattr(xattrACLAccess); have || c.stat(f).Mode != modeReg|0o644 {
+	if _, have := w.r.inodes[f].rec.Xattr(xattrACLAccess); have || c.stat(f).Mode != record.ModeReg|0o644 {
 		t.Fatal("an ACL that is only a mode is stored")
 	}
 	c.fails(set(f, xattrACLDefault, a.encode(), 0), eACCES)
@@ -291,15 +292,15 @@ func TestXattrsAndACLs(t *testing.T) {
 	c.must(set(d, xattrACLDefault, a.encode(), 0))
 	m := &wire.Request{Op: wire.OpCreate, Ino: d, Name: "x", Mode: 0o666, Umask: 0o077, OpenFlags: oEXCL}
 	x := c.must(m).Target
-	if x.Attr.Mode != modeReg|0o660 || !x.HasACL {
+	if x.Attr.Mode != record.ModeReg|0o660 || !x.HasACL {
 		t.Fatalf("inherited: %+v", x)
 	}
 	sub := c.must(&wire.Request{Op: wire.OpMkdir, Ino: d, Name: "sub", Mode: 0o777, Umask: 0o077}).Target
-	if _, have := w.r.inodes[sub.Ino].xattr(xattrACLDefault); !have || sub.Attr.Mode != modeDir|0o760 {
+	if _, have := w.r.inodes[sub.Ino].rec.Xattr(xattrACLDefault); !have || sub.Attr.Mode != record.ModeDir|0o760 {
 		t.Fatalf("inherited by a directory: %+v", sub)
 	}
 	y := c.must(&wire.Request{Op: wire.OpCreate, Ino: root, Name: "y", Mode: 0o666, Umask: 0o027, OpenFlags: oEXCL}).Target
-	if y.Attr.Mode != modeReg|0o640 {
+	if y.Attr.Mode != record.ModeReg|0o640 {
 		t.Fatalf("umask: %o", y.Attr.Mode)
 	}
 }
@@ -310,7 +311,7 @@ func TestSetgidDirectoriesPassTheirGroupOn(t *testing.T) {
 	d := c.must(&wire.Request{Op: wire.OpMkdir, Ino: root, Name: "d", Mode: 0o2775, GID: 50}).Target.Ino
 	f := c.must(&wire.Request{Op: wire.OpCreate, Ino: d, Name: "f", Mode: 0o644, GID: 7}).Target.Attr
 	s := c.must(&wire.Request{Op: wire.OpMkdir, Ino: d, Name: "s", Mode: 0o755, GID: 7}).Target.Attr
-	if f.GID != 50 || f.Mode != modeReg|0o644 || s.GID != 50 || s.Mode != modeDir|0o2755 {
+	if f.GID != 50 || f.Mode != record.ModeReg|0o644 || s.GID != 50 || s.Mode != record.ModeDir|0o2755 {
 		t.Fatalf("f %+v s %+v", f, s)
 	}
 }
@@ -319,14 +320,14 @@ func TestSymlinksAndDevices(t *testing.T) {
 	w := newWorld(t, 6)
 	c := w.client()
 	l := c.must(&wire.Request{Op: wire.OpSymlink, Ino: root, Name: "l", Target: "a/b"}).Target
-	if l.Target != "a/b" || l.Attr.Mode != modeLink|0o777 || l.Attr.Size != 3 {
+	if l.Target != "a/b" || l.Attr.Mode != record.ModeLink|0o777 || l.Attr.Size != 3 {
 		t.Fatalf("%+v", l)
 	}
-	n := c.must(&wire.Request{Op: wire.OpMknod, Ino: root, Name: "n", Mode: modeChar | 0o600, Rdev: 0x103}).Target
-	if n.Attr.Mode != modeChar|0o600 || n.Attr.Rdev != 0x103 {
+	n := c.must(&wire.Request{Op: wire.OpMknod, Ino: root, Name: "n", Mode: record.ModeChar | 0o600, Rdev: 0x103}).Target
+	if n.Attr.Mode != record.ModeChar|0o600 || n.Attr.Rdev != 0x103 {
 		t.Fatalf("%+v", n)
 	}
-	c.fails(&wire.Request{Op: wire.OpMknod, Ino: root, Name: "bad", Mode: modeDir | 0o600}, eINVAL)
+	c.fails(&wire.Request{Op: wire.OpMknod, Ino: root, Name: "bad", Mode: record.ModeDir | 0o600}, eINVAL)
 	c.fails(&wire.Request{Op: wire.OpCreate, Ino: n.Ino, Name: "x"}, eNOTDIR)
 	c.fails(&wire.Request{Op: wire.OpCreate, Ino: root, Name: string(make([]byte, 300))}, eNAMETOOLONG)
 	c.fails(&wire.Request{Op: wire.OpCreate, Ino: root, Name: "a/b"}, eINVAL)

@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -112,7 +113,7 @@ func (r *Rank) Subtrees() []Subtree {
 		list = append(list, Subtree{Ino: wire.RootIno.String(), Path: "/"})
 	}
 	for _, m := range r.sortedMoves() {
-		if m.State == moveTaken || m.State == movePending && !m.Named {
+		if m.State == record.Imported || m.State == record.Importing && !m.Named {
 			s := Subtree{Ino: m.Ino.String(), Path: r.pathOfLine(m)}
 			if _, part := fragNumber(m.Name); part {
 				s.From = m.Name[1:]

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -108,11 +109,11 @@ func (w *pactWorld) view(u *user) string {
 				e.Name, _, _ = strings.Cut(e.Name, "_")
 			}
 			st := u.must(&wire.Request{Op: wire.OpGetattr, Ino: e.Ino, Mask: wire.MaskAll}).Target
-			if st.Attr.Mode&modeType != e.Mode {
+			if st.Attr.Mode&record.ModeType != e.Mode {
 				w.rk.t.Errorf("d%d/%s: type %o, in the listing %o", i, e.Name, st.Attr.Mode, e.Mode)
 			}
 			n := ""
-			if e.Mode != modeDir {
+			if e.Mode != record.ModeDir {
 				n = fmt.Sprint("×", st.Attr.Nlink)
 			}
 			out = append(out, fmt.Sprintf("d%d/%s=%s%s", i, e.Name, by[e.Ino], n))

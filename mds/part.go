@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -155,7 +156,7 @@ func (r *Rank) leadNow(dn *dentry) (wire.Lead, bool) {
 		return wire.Lead{}, true
 	case dn.far():
 		m := r.moves[dn.ino]
-		if m == nil || m.State != moveGiven {
+		if m == nil || m.State != record.Exported {
 			return l, false
 		}
 		l.At = m.Rank
@@ -184,8 +185,8 @@ func (r *Rank) checkPart(p *part) (e errno, name wire.NameAt, found wire.Lead) {
 	}
 	for i := range p.inodes {
 		x := &p.inodes[i]
-		lead := wire.Lead{Ino: x.Ino, Type: x.in.rec.Mode & modeType, At: r.cfg.Rank}
-		if !x.Got.None() && x.in.rec.hasBack(backOf(&x.Got)) {
+		lead := wire.Lead{Ino: x.Ino, Type: x.in.rec.Mode & record.ModeType, At: r.cfg.Rank}
+		if !x.Got.None() && x.in.rec.HasBack(backOf(&x.Got)) {
 			return eAGAIN, x.Got, lead // two names of one inode; or the Prepare is one that came twice
 		}
 		if e := r.checkPartInode(p, x); e != ok {
@@ -203,7 +204,7 @@ func (r *Rank) checkPart(p *part) (e errno, name wire.NameAt, found wire.Lead) {
 
 func (r *Rank) checkPartInode(p *part, x *partInode) errno {
 	in := x.in
-	if !x.Lost.None() && p.nameOf(in.home) == nil && !in.rec.hasBack(backOf(&x.Lost)) {
+	if !x.Lost.None() && p.nameOf(in.home) == nil && !in.rec.HasBack(backOf(&x.Lost)) {
 		return eAGAIN // another rank has not heard yet of a change that is decided
 	}
 	switch {
@@ -215,7 +216,7 @@ func (r *Rank) checkPartInode(p *part, x *partInode) errno {
 		}
 	case x.Lost.None() && in.isDir():
 		return ePERM
-	case x.Lost.None() && (in.rec.Nlink >= wire.MaxLink || in.backBytes() > maxBacks), in.backBytes() > maxBacks+1<<19:
+	case x.Lost.None() && (in.rec.Nlink >= wire.MaxLink || in.rec.BackBytes() > record.MaxBackBytes), in.rec.BackBytes() > record.MaxBackBytes+1<<19:
 		return eMLINK
 	case x.Lost.None() && r.full() && !p.decided:
 		return eNOSPC
@@ -223,7 +224,7 @@ func (r *Rank) checkPartInode(p *part, x *partInode) errno {
 	return ok
 }
 
-func backOf(n *wire.NameAt) backRec { return backRec{Dir: n.Dir, Name: n.Name} }
+func backOf(n *wire.NameAt) record.Backpointer { return record.Backpointer{Dir: n.Dir, Name: n.Name} }
 
 // doPart changes the cache; ent gets all that it touched. First the names let go, then the inodes find
 // their new places, then names lead to what they are to.
@@ -258,19 +259,19 @@ func (r *Rank) lead(ent *entry, p *part, n *partName) {
 		return
 	}
 	if i := slices.IndexFunc(p.inodes, func(x partInode) bool { return x.Ino == to.Ino }); i >= 0 {
-		in, kind := p.inodes[i].in, dnRemote
+		in, kind := p.inodes[i].in, record.Remote
 		if in.home == nil {
-			kind = dnHome
+			kind = record.Primary
 		}
 		r.bind(dn, kind, in)
 	} else {
 		if dn.hash == 0 || dn.dir.hasCookie(dn) {
 			dn.hash = dn.dir.cookieFor(dn.name)
 		}
-		rec := dentryRec{Ino: to.Ino, Type: to.Type}
-		if to.Type == modeDir {
-			rec.Nest = &nestRec{} // its rank tells what is in it
-			r.turnMove(ent, moveRec{Ino: to.Ino, State: moveGiven, Rank: to.At, Attempt: p.id, Named: true, Parent: dn.up().ino(), Name: dn.name, Path: r.pathOfName(dn)})
+		rec := record.Dentry{Ino: to.Ino, Type: to.Type}
+		if to.Type == record.ModeDir {
+			rec.Nest = &record.Rstat{} // its rank tells what is in it
+			r.turnMove(ent, record.Subtree{Ino: to.Ino, State: record.Exported, Rank: to.At, Attempt: p.id, Named: true, Parent: dn.up().ino(), Name: dn.name, Path: r.pathOfName(dn)})
 		} else {
 			rec.At = int32(to.At) + 1
 		}
@@ -302,7 +303,7 @@ func (r *Rank) placeInode(ent *entry, p *part, x *partInode) {
 		r.leaveHome(ent, in)
 		v.Backs = nil
 		if !in.isDir() {
-			in.dropNest()
+			in.rec.DropRstat()
 			r.forgetCharge(in.ino())
 		}
 		r.comeHome(ent, in)
@@ -320,10 +321,10 @@ func (r *Rank) placeInode(ent *entry, p *part, x *partInode) {
 		if in.home == nil {
 			r.moveIn(ent, in, r.linksDir(in.ino()))
 		}
-		v.Backs = []backRec{backOf(&x.Got)}
+		v.Backs = []record.Backpointer{backOf(&x.Got)}
 		r.comeHome(ent, in)
-		r.turnMove(ent, moveRec{Ino: in.ino(), State: moveTaken, Rank: x.Got.At, Attempt: p.id, Parent: x.Got.Dir, Name: x.Got.Name, Path: joinPath(p.path, x.Got.Name)})
-		r.setNest(in, nestRec{}) // the new name counts nothing yet
+		r.turnMove(ent, record.Subtree{Ino: in.ino(), State: record.Imported, Rank: x.Got.At, Attempt: p.id, Parent: x.Got.Dir, Name: x.Got.Name, Path: joinPath(p.path, x.Got.Name)})
+		in.rec.SetRstat(record.Rstat{}) // the new name counts nothing yet
 		r.owes(in)
 		ent.dentry(in.home)
 		ent.header(in.dir)
@@ -344,20 +345,20 @@ func (r *Rank) shareFile(ent *entry, in *inode, x *partInode) {
 	default:
 		r.settleInLinks(ent, in, r.dentry(r.linksDir(in.ino()), strayName(in.ino())))
 	}
-	var first backRec
+	var first record.Backpointer
 	if len(v.Backs) > 0 {
 		first = v.Backs[0]
 	}
 	switch {
 	case x.Got.None():
-		v.removeBack(backOf(&x.Lost))
+		v.RemoveBack(backOf(&x.Lost))
 	case x.Lost.None():
-		v.addBack(backOf(&x.Got))
+		v.AddBack(backOf(&x.Got))
 	default:
-		v.replaceBack(backOf(&x.Lost), backOf(&x.Got))
+		v.ReplaceBack(backOf(&x.Lost), backOf(&x.Got))
 	}
 	if len(v.Backs) == 0 || v.Backs[0] != first {
-		in.dropNest() // what it was counted at does not lead to it any more
+		in.rec.DropRstat() // what it was counted at does not lead to it any more
 		r.forgetCharge(in.ino())
 	}
 	r.owes(in)
@@ -368,11 +369,11 @@ func (r *Rank) shareFile(ent *entry, in *inode, x *partInode) {
 func (r *Rank) settleInLinks(ent *entry, in *inode, links *dentry) {
 	old := in.home
 	r.unbind(old)
-	r.bind(links, dnHome, in)
+	r.bind(links, record.Primary, in)
 	r.count(links, +1)
-	r.bind(old, dnRemote, in)
-	in.rec.Backs = []backRec{old.back()}
-	old.dir.loses(nestRec{RBytes: in.rec.Size, RFiles: 1}) // its own bytes become its charge
+	r.bind(old, record.Remote, in)
+	in.rec.Backs = []record.Backpointer{old.back()}
+	old.dir.loses(record.Rstat{RBytes: in.rec.Size, RFiles: 1}) // its own bytes become its charge
 	r.charge(old, in)
 	ent.dentry(old)
 	ent.dentry(links)
@@ -390,7 +391,7 @@ func (r *Rank) leaveHome(ent *entry, in *inode) {
 // moveIn gives in a home in a stray or links directory.
 func (r *Rank) moveIn(ent *entry, in *inode, d *dir) {
 	dn := r.dentry(d, strayName(in.ino()))
-	r.bind(dn, dnHome, in)
+	r.bind(dn, record.Primary, in)
 	r.count(dn, +1)
 	ent.dentry(dn)
 }
@@ -402,12 +403,12 @@ func (r *Rank) comeHome(ent *entry, in *inode) {
 			in.owes = false // it did until that was answered; now it does like any other
 		}
 		r.forgetTold(t)
-		r.turnMove(ent, moveRec{Ino: in.ino()})
+		r.turnMove(ent, record.Subtree{Ino: in.ino()})
 	}
 }
 
 // turnMove changes a line of the table of moves; who waits for the old one looks again.
-func (r *Rank) turnMove(ent *entry, rec moveRec) {
+func (r *Rank) turnMove(ent *entry, rec record.Subtree) {
 	old := r.moves[rec.Ino]
 	r.setMove(ent, rec)
 	if old != nil {
@@ -419,11 +420,11 @@ func (r *Rank) turnMove(ent *entry, rec moveRec) {
 // number is sent on until the index can tell (onExportEnd says when).
 func (r *Rank) nameLeft(ent *entry, p *part, n *partName) {
 	was := &n.Was
-	if !n.changes() || was.Type != modeDir || was.At == r.cfg.Rank || was.Ino == 0 ||
+	if !n.changes() || was.Type != record.ModeDir || was.At == r.cfg.Rank || was.Ino == 0 ||
 		slices.ContainsFunc(p.names, func(x partName) bool { return x.Now.Ino == was.Ino }) {
 		return
 	}
-	r.turnMove(ent, moveRec{Ino: was.Ino, State: moveGiven, Rank: was.At, Attempt: p.id, Parent: n.Name.Dir, Name: n.Name.Name, Path: r.pathOfName(n.dn)})
+	r.turnMove(ent, record.Subtree{Ino: was.Ino, State: record.Exported, Rank: was.At, Attempt: p.id, Parent: n.Name.Dir, Name: n.Name.Name, Path: r.pathOfName(n.dn)})
 }
 
 // afterPart is what follows the entry at pos that did p.
@@ -434,10 +435,10 @@ func (r *Rank) afterPart(p *part) {
 		r.indexSoon(in)
 	}
 	for i := range p.names {
-		if t := r.moves[p.names[i].Was.Ino]; t != nil && t.State == moveGiven && !t.Named && t.Attempt == p.id {
+		if t := r.moves[p.names[i].Was.Ino]; t != nil && t.State == record.Exported && !t.Named && t.Attempt == p.id {
 			r.peers.Send(t.Rank, r.log.End(), r.given(t))
 		}
-		if t := r.moves[p.names[i].Now.Ino]; t != nil && t.State == moveGiven && t.Named && t.Attempt == p.id {
+		if t := r.moves[p.names[i].Now.Ino]; t != nil && t.State == record.Exported && t.Named && t.Attempt == p.id {
 			r.peers.Send(t.Rank, r.log.End(), r.given(t)) // its answer says that the index leads there
 		}
 	}

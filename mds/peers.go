@@ -1,6 +1,9 @@
 package mds
 
-import "github.com/capstan-fs/capstan/wire"
+import (
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/wire"
+)
 
 // Conversations with other ranks. What is said to one is an effect like any other: it carries the
 // journal position that it rests on, and leaves in order (ES, ES4). The shell opens a session toward
@@ -137,15 +140,15 @@ func (r *Rank) peerUp(to wire.Rank) {
 			continue
 		}
 		switch {
-		case m.State == movePending && !m.ending:
+		case m.State == record.Importing && !m.ending:
 			r.peers.Send(to, r.log.End(), &wire.Imported{Ino: m.Ino, Attempt: m.Attempt})
 			r.peers.Send(to, r.log.End(), &wire.ExportAsk{Ino: m.Ino, Attempt: m.Attempt})
-		case m.State == moveGiven && !m.settled:
+		case m.State == record.Exported && !m.settled:
 			r.peers.Send(to, r.log.End(), r.given(m))
-		case m.State == moveTaken && m.told != nil:
+		case m.State == record.Imported && m.told != nil:
 			r.peers.Send(to, r.log.End(), m.told)
 		}
-		if m.State == moveGiven && len(m.waiters) > 0 {
+		if m.State == record.Exported && len(m.waiters) > 0 {
 			r.peers.Send(to, 0, &wire.GiveBack{Ino: m.Ino})
 		}
 	}
@@ -158,7 +161,7 @@ func (r *Rank) askEnds() {
 	}
 	asked := map[wire.Rank]bool{}
 	for _, m := range r.sortedMoves() {
-		if (m.State == movePending || m.State == moveGiven && !m.Named) && !asked[m.Rank] {
+		if (m.State == record.Importing || m.State == record.Exported && !m.Named) && !asked[m.Rank] {
 			asked[m.Rank] = true
 			r.peerUp(m.Rank)
 		}

@@ -22,7 +22,7 @@ func (q *request) flagsOf(in *inode) wire.InodeFlags {
 	if in == nil || q.replay {
 		return 0
 	}
-	return in.flags()
+	return in.rec.Flags()
 }
 
 // permitName checks a change of dn: an append-only directory takes new entries only.
@@ -35,7 +35,7 @@ func (q *request) permitName(dn *dentry, in *inode) errno {
 }
 
 func (d *dentry) frozenByFlags() bool {
-	flags := d.up().flags()
+	flags := d.up().rec.Flags()
 	return flags&wire.InodeImmutable != 0 || flags != 0 && !d.isNull()
 }
 
@@ -69,7 +69,7 @@ func (p *part) forbiddenByFlags() bool {
 	}
 	for i := range p.inodes {
 		x := &p.inodes[i]
-		if _, fragment := fragNumber(x.Got.Name); !fragment && x.in.flags() != 0 {
+		if _, fragment := fragNumber(x.Got.Name); !fragment && x.in.rec.Flags() != 0 {
 			return true
 		}
 	}

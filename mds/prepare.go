@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -39,7 +40,7 @@ var opPart = opDesc{
 		}
 		if e == redirected { // a third rank has that part of the directory
 			name := x.m.Names[len(x.m.Names)-1].Name
-			no := &wire.Prepared{Errno: uint32(eXDEV), Name: name, Found: wire.Lead{Ino: q.part.Ino, Type: modeDir, At: q.to}}
+			no := &wire.Prepared{Errno: uint32(eXDEV), Name: name, Found: wire.Lead{Ino: q.part.Ino, Type: record.ModeDir, At: q.to}}
 			if in := r.inodes[name.Dir]; in != nil && in.dir != nil {
 				no.Parts = r.partsOfOthers(in.dir)
 			}
@@ -58,7 +59,7 @@ var opPart = opDesc{
 			return ok
 		}
 		ent := r.newEntry()
-		ent.parts = append(ent.parts, x.line(partPrepared))
+		ent.Parts = append(ent.Parts, x.line(record.Prepared))
 		x.pos, x.found = r.submit(ent), found
 		x.durable, q.replied = true, true
 		r.promise(&x.part, +1)
@@ -271,7 +272,7 @@ func (r *Rank) dropPart(x *prep) {
 	}
 	if x.durable {
 		ent := r.newEntry()
-		ent.parts = append(ent.parts, x.line(partOver))
+		ent.Parts = append(ent.Parts, x.line(record.Finished))
 		r.submit(ent)
 	}
 	if x.q != nil {
@@ -284,7 +285,7 @@ func (r *Rank) donePart(x *prep) {
 	r.forgetPrep(x)
 	ent := r.newEntry()
 	r.doPart(ent, &x.part)
-	ent.parts = append(ent.parts, x.line(partOver))
+	ent.Parts = append(ent.Parts, x.line(record.Finished))
 	pos := r.submit(ent)
 	r.afterPart(&x.part)
 	r.peers.Send(x.by, pos, &wire.PartDone{ID: x.m.ID})

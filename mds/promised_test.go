@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -180,11 +181,11 @@ func TestAStopWhileOthersAreAsked(t *testing.T) {
 	s := w.ino["d0/s"]
 	w.u.c[0].ask(&wire.Request{Op: wire.OpSetxattr, Ino: s, Xname: pinXattr, Xval: []byte("1")})
 	r := rk.w[1].r
-	rk.w[0].until("a directory on its way", func() bool { return r.moves[s] != nil && r.moves[s].State == movePending })
+	rk.w[0].until("a directory on its way", func() bool { return r.moves[s] != nil && r.moves[s].State == record.Importing })
 	attempt := r.moves[s].Attempt
 	r.preps = append(r.preps, &prep{by: 0, m: &wire.Prepare{ID: 1, Op: wire.OpUnlink}, durable: true}) // its word is behind the other one
 	ent := r.newEntry()
-	ent.parts = r.openParts()
+	ent.Parts = r.openParts()
 	r.submit(ent)
 	rk.w[1].step(Event{Kind: Tick})
 	for range 100 {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -76,16 +77,16 @@ func (r *Rank) holds(in, at *inode) bool {
 // upper is what other ranks know of in.
 func (in *inode) upper() *wire.Upper {
 	r := in.rank
-	v := &wire.Upper{At: r.cfg.Rank, Pin: in.pinned()}
+	v := &wire.Upper{At: r.cfg.Rank, Pin: in.rec.ExportPin()}
 	for _, name := range [...]string{distributedXattr, randomXattr} {
-		if val, has := in.xattr(name); has {
+		if val, has := in.rec.Xattr(name); has {
 			v.Rules = append(v.Rules, wire.KV{Key: name, Val: val})
 		}
 	}
 	up := in.parent()
 	switch m := r.moves[in.ino()]; {
 	case in == r.root || up == nil || in.isStray():
-	case m != nil && m.State == moveTaken:
+	case m != nil && m.State == record.Imported:
 		v.Up, v.Name, v.At = r.knownDir(m.Parent), m.Name, m.Rank
 	default:
 		if v.Up, v.Name = r.knownDir(up.ino()), in.home.name; v.Up != up.ino() { // it is another rank's

@@ -2,6 +2,7 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/purge"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -21,7 +22,7 @@ func (r *Rank) noteStray(in *inode) {
 func (r *Rank) extent(in *inode) uint64 {
 	n := max(in.rec.Size, in.rec.CutFrom)
 	for _, g := range in.rec.Ranges {
-		if s := r.sessions[g.Session]; s == nil || !s.alive() {
+		if s := r.sessions[SessionKey(g.Session)]; s == nil || !s.alive() {
 			n = max(n, g.Max)
 		}
 	}
@@ -95,7 +96,7 @@ func (r *Rank) forgetDir(in *inode) {
 		return
 	}
 	for _, dn := range d.sortedNames() {
-		if dn.kind != dnNull {
+		if dn.kind != record.Null {
 			r.unbind(dn)
 		}
 		dn.dirty = false

@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -82,16 +83,16 @@ func (r *Rank) rangeForNew(in *inode, s *session, want caps.Bits) {
 
 func (r *Rank) setRange(in *inode, s *session, top uint64) {
 	// A new slice: queued replies and the journal's encoder may still look at the old one.
-	out := make([]rangeRec, 0, len(in.rec.Ranges)+1)
+	out := make([]record.Range, 0, len(in.rec.Ranges)+1)
 	found := false
 	for _, g := range in.rec.Ranges {
-		if g.Session == s.key {
+		if g.Session == s.client() {
 			g.Max, found = max(g.Max, top), true
 		}
 		out = append(out, g)
 	}
 	if !found {
-		out = append(out, rangeRec{Session: s.key, Max: top})
+		out = append(out, record.Range{Session: s.client(), Max: top})
 	}
 	in.rec.Ranges = out
 	in.rec.Reach = max(in.rec.Reach, top)
@@ -99,7 +100,7 @@ func (r *Rank) setRange(in *inode, s *session, top uint64) {
 
 func (in *inode) rangeRec(s *session) uint64 {
 	for _, g := range in.rec.Ranges {
-		if g.Session == s.key {
+		if g.Session == s.client() {
 			return g.Max
 		}
 	}
@@ -154,8 +155,8 @@ func (r *Rank) tidyRanges(in *inode) {
 	if in.file != nil && in.file.probing {
 		return // the ranges of the dead bound the probe
 	}
-	gone := func(g rangeRec) bool {
-		rec := in.ledger.Get(uint64(g.Session))
+	gone := func(g record.Range) bool {
+		rec := in.ledger.Get(g.Session)
 		return rec == nil || rec.MaxSize == 0
 	}
 	if slices.ContainsFunc(in.rec.Ranges, gone) {

@@ -14,6 +14,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/purge"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -147,12 +148,12 @@ type Rank struct {
 	gone       []*inode // given away in this step
 	indexWaits []indexWait
 
-	rises      []*rise        // questions about the way up
-	pacts      []*pact        // operations that several ranks do together, and ours has been asked for …
-	preps      []*prep        // … parts of ours in others' …
-	promised   map[*inode]int // … how many of these will change it, perhaps have by now …
-	decisions  []*decision    // … and what not all have carried out yet
-	partsOver  []partRec      // lines whose end the next entry brings
+	rises      []*rise              // questions about the way up
+	pacts      []*pact              // operations that several ranks do together, and ours has been asked for …
+	preps      []*prep              // … parts of ours in others' …
+	promised   map[*inode]int       // … how many of these will change it, perhaps have by now …
+	decisions  []*decision          // … and what not all have carried out yet
+	partsOver  []record.Transaction // lines whose end the next entry brings
 	afterPreps []func()
 	resolved   func() // goes on with the start when no part is in doubt any more
 	charges    []toldCharge

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -251,7 +252,7 @@ func (rk *ranks) oneOwner(u *user, ino wire.Ino) {
 		if in := w.r.inodes[ino]; in != nil && !in.stub && w.cfg.Rank != own {
 			rk.t.Errorf("%v is mds.%d's, and in the cache of mds.%d", ino, own, w.cfg.Rank)
 		}
-		if m := w.r.moves[ino]; m != nil && m.State == movePending || len(w.r.exports) > 0 {
+		if m := w.r.moves[ino]; m != nil && m.State == record.Importing || len(w.r.exports) > 0 {
 			rk.t.Errorf("%v is pending at mds.%d, or that is exporting", ino, w.cfg.Rank)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -388,7 +389,7 @@ func (u *user) vxattr(ino wire.Ino, name string) string {
 func (r *Rank) whose(ino wire.Ino) wire.Rank {
 	m, in := r.moves[ino], r.inodes[ino]
 	switch {
-	case m != nil && m.State == moveGiven:
+	case m != nil && m.State == record.Exported:
 		return m.Rank
 	case m != nil || in != nil && !in.stub:
 		return r.cfg.Rank
@@ -419,7 +420,7 @@ func (rk *ranks) owner(ino wire.Ino) wire.Rank {
 		if in := w.r.inodes[ino]; in != nil && !in.stub && w.cfg.Rank != own {
 			rk.t.Fatalf("%v is mds.%d's, and in the cache of mds.%d", ino, own, w.cfg.Rank)
 		}
-		if m := w.r.moves[ino]; m != nil && m.State == movePending {
+		if m := w.r.moves[ino]; m != nil && m.State == record.Importing {
 			rk.t.Fatalf("%v is pending at mds.%d", ino, w.cfg.Rank)
 		}
 		if len(w.r.exports) > 0 {

@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -25,7 +26,7 @@ func (r *Rank) recoverRange(in *inode, s *session) {
 // recoverUnknown does the same after a restart for ranges of sessions that are no more.
 func (r *Rank) recoverUnknown(in *inode) {
 	for _, g := range in.rec.Ranges {
-		if r.sessions[g.Session] == nil {
+		if r.sessions[SessionKey(g.Session)] == nil {
 			r.probe(in)
 			return
 		}
@@ -76,8 +77,8 @@ func (r *Rank) probe(in *inode) {
 			r.resized(in, old)
 		}
 		in.rec.Mtime = wire.MaxTime(in.rec.Mtime, r.wall)
-		in.rec.Ranges = slices.DeleteFunc(slices.Clone(in.rec.Ranges), func(g rangeRec) bool {
-			return r.sessions[g.Session] == nil
+		in.rec.Ranges = slices.DeleteFunc(slices.Clone(in.rec.Ranges), func(g record.Range) bool {
+			return r.sessions[SessionKey(g.Session)] == nil
 		})
 		e := r.newEntry()
 		e.inode(in)

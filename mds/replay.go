@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -64,7 +65,7 @@ func (r *Rank) recallPurged() {
 		}
 		for _, dn := range in.dir.sortedNames() {
 			ino, err := strconv.ParseUint(dn.name, 16, 64)
-			if dn.kind == dnNull && err == nil && r.inodes[wire.Ino(ino)] == nil {
+			if dn.kind == record.Null && err == nil && r.inodes[wire.Ino(ino)] == nil {
 				r.bury(in.dir, wire.Ino(ino)) // it may have been a directory
 			}
 		}
@@ -72,7 +73,7 @@ func (r *Rank) recallPurged() {
 }
 
 // applyEntry brings the cache to what it was after the entry (ES5).
-func (r *Rank) applyEntry(e *entryRec, at journal.Mark, end journal.Pos) error {
+func (r *Rank) applyEntry(e *record.Entry, at journal.Mark, end journal.Pos) error {
 	if t := e.Tables; t != nil {
 		r.log.ReplayedHead(at)
 		if r.log.Segments() == 1 {
@@ -95,7 +96,7 @@ func (r *Rank) applyEntry(e *entryRec, at journal.Mark, end journal.Pos) error {
 		r.replaySession(&e.Opened[i])
 	}
 	for _, k := range e.Closed {
-		if s := r.sessions[k]; s != nil {
+		if s := r.sessions[SessionKey(k)]; s != nil {
 			r.removeSession(s)
 			s.state = sessDead
 		}
@@ -103,19 +104,19 @@ func (r *Rank) applyEntry(e *entryRec, at journal.Mark, end journal.Pos) error {
 	if !r.fault(FaultInosLost) {
 		r.inos.Replay(e.InoEnd, 0)
 	}
-	if s := r.sessions[e.Session]; s != nil && e.Tid != 0 && !r.fault(FaultDoneLost) {
+	if s := r.sessions[SessionKey(e.Session)]; s != nil && e.Tid != 0 && !r.fault(FaultDoneLost) {
 		s.announce(e.Oldest)
-		s.complete(doneReq{Tid: e.Tid, Ino: e.Ino})
+		s.complete(record.Completed{Tid: e.Tid, Ino: e.Ino})
 	}
 	var homeless []*inode
 	type bindRec struct {
 		dn  *dentry
-		rec dentryRec
+		rec record.Dentry
 	}
 	var binds []bindRec
 	for i := range e.Dentries {
 		x := &e.Dentries[i]
-		rec, err := decodeDentryRec(x.Rec)
+		rec, err := record.DecodeDentry(x.Rec)
 		if err != nil {
 			return err
 		}
@@ -127,8 +128,8 @@ func (r *Rank) applyEntry(e *entryRec, at journal.Mark, end journal.Pos) error {
 		if err := r.replay.partial.note(dn, &rec, x.Delta); err != nil {
 			return err
 		}
-		if dn.kind != dnNull {
-			if dn.kind == dnHome {
+		if dn.kind != record.Null {
+			if dn.kind == record.Primary {
 				homeless = append(homeless, dn.in)
 			}
 			r.unbind(dn)
@@ -141,24 +142,24 @@ func (r *Rank) applyEntry(e *entryRec, at journal.Mark, end journal.Pos) error {
 	for i := range binds {
 		dn, rec := binds[i].dn, &binds[i].rec
 		switch rec.Kind {
-		case dnNull:
-		case dnRemote:
+		case record.Null:
+		case record.Remote:
 			r.attachRemote(dn, rec)
-		case dnHome:
+		case record.Primary:
 			if rec.Inode == nil || rec.Inode.Ino != rec.Ino {
 				return fmt.Errorf("%v: home without its inode", dn)
 			}
 			in := r.inodes[rec.Ino]
 			if in == nil {
-				in = r.newInode(rec.Inode.memory())
+				in = r.newInode(rec.Inode.Cached())
 			} else {
 				if in.home != nil {
 					return fmt.Errorf("%v: %v is at home in %v", dn, in, in.home)
 				}
-				in.rec, in.stub = rec.Inode.memory(), false
+				in.rec, in.stub = rec.Inode.Cached(), false
 				r.account(in)
 			}
-			r.attach(dn, dnHome, in)
+			r.attach(dn, record.Primary, in)
 		default:
 			return fmt.Errorf("%v: kind %d", dn, rec.Kind)
 		}
@@ -170,7 +171,7 @@ func (r *Rank) applyEntry(e *entryRec, at journal.Mark, end journal.Pos) error {
 	}
 	for i := range e.Headers {
 		x := &e.Headers[i]
-		h, err := decodeHeaderRec(x.Rec)
+		h, err := record.DecodeHeader(x.Rec)
 		if err != nil {
 			return err
 		}
@@ -196,7 +197,7 @@ func (r *Rank) applyEntry(e *entryRec, at journal.Mark, end journal.Pos) error {
 	return nil
 }
 
-func (r *Rank) replaySession(v *sessionRec) {
+func (r *Rank) replaySession(v *record.Session) {
 	key := SessionKey(v.Instance.Nonce)
 	if r.sessions[key] != nil {
 		return
@@ -213,7 +214,7 @@ func (r *Rank) replaySession(v *sessionRec) {
 func (r *Rank) stubInode(ino wire.Ino) *inode {
 	in := r.inodes[ino]
 	if in == nil {
-		in = r.newInode(inodeRec{Ino: ino, Mode: modeDir, Nlink: 1})
+		in = r.newInode(record.Inode{Ino: ino, Mode: record.ModeDir, Nlink: 1})
 		in.stub = true
 	}
 	return in
@@ -225,11 +226,11 @@ func (r *Rank) stubDir(ino wire.Ino) *dir { return r.dirOf(r.stubInode(ino)) }
 type applier struct{ *Rank }
 
 func (r applier) Apply(rec journal.Record) error {
-	e, err := decodeEntry(rec.Data)
+	e, err := record.DecodeEntry(rec.Data)
 	if err != nil {
 		return err
 	}
-	if err := r.applyEntry(e, journal.Mark{Pos: rec.Pos, Seq: rec.Seq, Inc: rec.Inc}, rec.End); err != nil {
+	if err := r.applyEntry(&e, journal.Mark{Pos: rec.Pos, Seq: rec.Seq, Inc: rec.Inc}, rec.End); err != nil {
 		return fmt.Errorf("mds: journal entry at %d: %w", rec.Pos, err)
 	}
 	return nil
@@ -258,7 +259,7 @@ func (r *Rank) baseDir() *dir { return r.dirOf(r.base) }
 
 // makeBase makes up the base directory's inode.
 func (r *Rank) makeBase() {
-	r.base = r.newInode(inodeRec{Ino: wire.BaseDir(r.cfg.Rank), Mode: modeDir | 0o700, Nlink: 1})
+	r.base = r.newInode(record.Inode{Ino: wire.BaseDir(r.cfg.Rank), Mode: record.ModeDir | 0o700, Nlink: 1})
 }
 
 // makeTree makes an empty file system, or what a further rank of one has of its own: one entry.
@@ -267,9 +268,9 @@ func (r *Rank) makeTree() {
 	b.loaded, b.complete = true, true
 	ent := r.newEntry()
 	add := func(name string, ino wire.Ino, mode uint32) {
-		in := r.newInode(inodeRec{Ino: ino, Mode: modeDir | mode, Nlink: 1, Atime: r.wall, Mtime: r.wall, Ctime: r.wall, Btime: r.wall, Change: 1})
+		in := r.newInode(record.Inode{Ino: ino, Mode: record.ModeDir | mode, Nlink: 1, Atime: r.wall, Mtime: r.wall, Ctime: r.wall, Btime: r.wall, Change: 1})
 		dn := r.dentry(b, name)
-		r.bind(dn, dnHome, in)
+		r.bind(dn, record.Primary, in)
 		b.hdr.Entries++
 		b.hdr.Subdirs++
 		r.bornEmpty(in)
@@ -448,7 +449,7 @@ func (r *Rank) openIn(d *dir, ino wire.Ino, name string, then func()) {
 		switch {
 		case dn == nil || dn.ino != ino || dn.in != nil:
 			then()
-		case dn.kind == dnHome:
+		case dn.kind == record.Primary:
 			r.loadInode(dn, then)
 		case d == r.linksDir(ino):
 			then()

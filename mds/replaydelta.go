@@ -8,14 +8,15 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/objio"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // partialRecords are the dentries whose newest replayed record leaves out a large list.
-type partialRecords map[*dentry]*RecordHistory
+type partialRecords map[*dentry]*record.History
 
 // note takes a record that is about to replace that of dn. d is nil for a whole one.
-func (p partialRecords) note(dn *dentry, rec *dentryRec, d *recordDelta) error {
+func (p partialRecords) note(dn *dentry, rec *record.Dentry, d *record.Delta) error {
 	if d == nil {
 		delete(p, dn)
 		return nil
@@ -25,14 +26,13 @@ func (p partialRecords) note(dn *dentry, rec *dentryRec, d *recordDelta) error {
 	}
 	h := p[dn]
 	if h == nil {
-		h = &RecordHistory{}
+		h = &record.History{}
 		p[dn] = h
-		if dn.kind == dnHome && dn.ino == rec.Ino {
-			h.backs.offer(slices.Collect(dn.in.rec.allBacks()), dn.version)
-			h.xattrs.offer(dn.in.rec.Xattrs, dn.version)
+		if dn.kind == record.Primary && dn.ino == rec.Ino {
+			h.Base(&dn.in.rec, dn.version)
 		}
 	}
-	h.Add(rec, d)
+	h.Add(&rec.Inode.Inode, rec.Version, d)
 	return nil
 }
 
@@ -43,7 +43,7 @@ const baseReads = 32
 // has no whole record, the dirfrag object has one.
 func (r *Rank) completeRecords(done func()) {
 	p := r.replay.partial
-	maps.DeleteFunc(p, func(dn *dentry, _ *RecordHistory) bool { return dn.dead || dn.in == nil })
+	maps.DeleteFunc(p, func(dn *dentry, _ *record.History) bool { return dn.dead || dn.in == nil })
 	todo := slices.SortedFunc(maps.Keys(p), func(a, b *dentry) int { return cmp.Compare(a.ino, b.ino) })
 	reading := 0
 	var next func()
@@ -69,12 +69,12 @@ func (r *Rank) completeRecords(done func()) {
 }
 
 func (r *Rank) readBase(dn *dentry, done func()) {
-	key, got := dn.name+headSuffix, map[string][]byte{}
+	key, got := dn.name+record.KeySuffix, map[string][]byte{}
 	objio.ReadKeys(r.store, r.dirObject(dn.dir.in.ino()), []string{key}, got, func(e uint32) {
 		rec, err := decodeBase(e, got[key], dn.ino)
 		switch {
 		case err == nil:
-			r.replay.partial[dn].Base(&rec)
+			r.replay.partial[dn].Base(&rec.Inode.Inode, rec.Version)
 		case r.cfg.FlushOnly: // a repair must get past damage; it rebuilds the back-pointers
 			r.logf(LogError, "%v keeps only the xattrs and back-pointers that the journal has: %v", dn, err)
 		default:
@@ -85,23 +85,21 @@ func (r *Rank) readBase(dn *dentry, done func()) {
 	})
 }
 
-func decodeBase(e uint32, val []byte, ino wire.Ino) (rec dentryRec, err error) {
+func decodeBase(e uint32, val []byte, ino wire.Ino) (rec record.Dentry, err error) {
 	if e != 0 {
 		return rec, fmt.Errorf("errno %d", e)
 	}
 	if val == nil {
 		return rec, errors.New("it is missing")
 	}
-	if rec, err = decodeDentryRec(val); err == nil && (rec.Inode == nil || rec.Ino != ino) {
+	if rec, err = record.DecodeDentry(val); err == nil && (rec.Inode == nil || rec.Ino != ino) {
 		err = fmt.Errorf("it does not hold inode %v", ino)
 	}
 	return rec, err
 }
 
 func (r *Rank) completeRecord(dn *dentry) {
-	v := &dn.in.rec
-	v.Backs, v.Xattrs = r.replay.partial[dn].Lists()
-	v.spillBacks()
+	r.replay.partial[dn].Restore(&dn.in.rec)
 	delete(r.replay.partial, dn)
 	r.account(dn.in)
 	r.noteRule(dn.in)

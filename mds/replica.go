@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -106,7 +107,7 @@ func (r *Rank) tendReplicas() {
 		return
 	}
 	for _, ino := range r.taken {
-		if m := r.moves[ino]; m != nil && m.State == moveTaken {
+		if m := r.moves[ino]; m != nil && m.State == record.Imported {
 			r.discover(m.Parent, m.Rank)
 		}
 	}
@@ -120,7 +121,7 @@ func (r *Rank) tendReplicas() {
 	r.timers.Stop(&r.replicasDue)
 	r.replicaLook++
 	for _, m := range r.sortedMoves() {
-		if m.State == moveTaken {
+		if m.State == record.Imported {
 			r.need(m.Parent, m.Rank)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -26,7 +27,7 @@ func (rk *ranks) mustKnowAbove() {
 			if in == nil && c.v.Up == 0 {
 				continue // removed, as it says
 			}
-			if in == nil || of.r.moves[ino] != nil && of.r.moves[ino].State != moveTaken {
+			if in == nil || of.r.moves[ino] != nil && of.r.moves[ino].State != record.Imported {
 				rk.t.Fatalf("mds.%d has a readable replica of %v, which mds.%d has not", w.cfg.Rank, ino, c.of)
 			}
 			is := in.upper()
@@ -61,7 +62,7 @@ func (rk *ranks) knownAs(ino wire.Ino, path string) {
 	rk.t.Helper()
 	for n, w := range rk.w {
 		m := w.r.moves[ino]
-		if m == nil || m.State != moveTaken {
+		if m == nil || m.State != record.Imported {
 			continue
 		}
 		if got := w.r.pathOfLine(m); got != path {

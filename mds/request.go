@@ -4,6 +4,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/stamp"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -427,9 +428,9 @@ func (r *Rank) inodeOf(q *request, ino wire.Ino) (*inode, errno) {
 func (r *Rank) absent(q *request, ino wire.Ino) errno {
 	if m := r.moves[ino]; m != nil {
 		switch m.State {
-		case movePending:
+		case record.Importing:
 			return r.undecided(q, m)
-		case moveGiven:
+		case record.Exported:
 			return r.elsewhere(q, ino, m.Rank)
 		}
 		return r.lookFor(q, ino)
@@ -503,7 +504,7 @@ func (r *Rank) target(q *request, dn *dentry) (*inode, errno) {
 		return nil, eNOENT
 	}
 	if dn.in == nil {
-		if dn.kind == dnHome {
+		if dn.kind == record.Primary {
 			if e := r.admit(q); e != ok {
 				return nil, e
 			}
@@ -520,7 +521,7 @@ func (r *Rank) target(q *request, dn *dentry) (*inode, errno) {
 				_, e := r.complete(q, d.in)
 				return nil, e
 			}
-			if home := d.names[strayName(dn.ino)]; home != nil && home.kind == dnHome && home.in == nil {
+			if home := d.names[strayName(dn.ino)]; home != nil && home.kind == record.Primary && home.in == nil {
 				r.loadInode(home, r.waker(q))
 				return nil, r.parkFree(q, "inode is being read")
 			}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -20,68 +21,10 @@ import (
 // touches must not be seen as it was. The one that it asks needs no more than its own journal to answer, so two
 // that come back together answer each other.
 
-// partState says what a line means.
-type partState uint8
-
-const (
-	partOver partState = iota // the line goes
-	partPrepared
-	partDecided
-)
-
-// partRec is a line.
-type partRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	State    partState
-	By       wire.Rank   // the coordinator
-	ID       uint64      // … its number for it
-	Left     []wire.Rank // decided: who has not said that its part is done
-	Path     string      // … for people
-	Part     []byte      // prepared: what was asked for
-}
-
-// Promised reports whether the line says that it is not known what became of the part.
-func (v *partRec) Promised() bool { return v.State == partPrepared }
-
-// About lists the inodes that a promised part is about.
-func (v *partRec) About() (out []wire.Ino) {
-	m := &wire.Prepare{}
-	if wire.Unmarshal(v.Part, m) != nil {
-		return nil
-	}
-	for _, n := range m.Names {
-		out = append(out, n.Was.Ino, n.Now.Ino)
-	}
-	for _, x := range m.Inodes {
-		out = append(out, x.Ino)
-	}
-	return out
-}
-
-func (v *partRec) put(b []byte) []byte {
-	b = putArray(b, 6)
-	b = putUint(b, uint64(v.State))
-	b = putInt(b, int64(v.By))
-	b = putUint(b, v.ID)
-	b = putArray(b, len(v.Left))
-	for _, n := range v.Left {
-		b = putInt(b, int64(n))
-	}
-	return putBytes(putString(b, v.Path), v.Part)
-}
-
-func putParts(b []byte, list []partRec) []byte {
-	b = putArray(b, len(list))
-	for i := range list {
-		b = list[i].put(b)
-	}
-	return b
-}
-
 // line is what the journal has of a part.
-func (x *prep) line(s partState) partRec {
-	rec := partRec{State: s, By: x.by, ID: x.m.ID}
-	if s == partPrepared {
+func (x *prep) line(s record.TransactionState) record.Transaction {
+	rec := record.Transaction{State: s, By: x.by, ID: x.m.ID}
+	if s == record.Prepared {
 		b, err := wire.Append(nil, x.m)
 		must.NoErr(err, "part of mds.%d's %d", x.by, x.m.ID)
 		rec.Part = b
@@ -97,29 +40,29 @@ type decision struct {
 	retry timer.Timer // when they are told again
 }
 
-func (r *Rank) lineOf(d *decision, s partState) partRec {
-	return partRec{State: s, By: r.cfg.Rank, ID: d.id, Left: d.left, Path: d.path}
+func (r *Rank) lineOf(d *decision, s record.TransactionState) record.Transaction {
+	return record.Transaction{State: s, By: r.cfg.Rank, ID: d.id, Left: d.left, Path: d.path}
 }
 
 // openParts are all lines, in the order in which they came.
-func (r *Rank) openParts() (out []partRec) {
+func (r *Rank) openParts() (out []record.Transaction) {
 	if r.fault(FaultHeadNoParts) {
 		return nil
 	}
 	for _, x := range r.preps {
 		if x.durable {
-			out = append(out, x.line(partPrepared))
+			out = append(out, x.line(record.Prepared))
 		}
 	}
 	for _, d := range r.decisions {
-		out = append(out, r.lineOf(d, partDecided))
+		out = append(out, r.lineOf(d, record.Committed))
 	}
 	return out
 }
 
 func (r *Rank) setDecision(ent *entry, d *decision) {
 	r.decisions = append(r.decisions, d)
-	ent.parts = append(ent.parts, r.lineOf(d, partDecided))
+	ent.Parts = append(ent.Parts, r.lineOf(d, record.Committed))
 }
 
 // tellDecision answers who does not know what became of a part.
@@ -161,22 +104,22 @@ func (r *Rank) onPartDone(from wire.Rank, m *wire.PartDone) {
 	if len(d.left) == 0 {
 		r.timers.Stop(&d.retry)
 		r.decisions = slices.Delete(r.decisions, i, i+1)
-		r.partsOver = append(r.partsOver, r.lineOf(d, partOver))
+		r.partsOver = append(r.partsOver, r.lineOf(d, record.Finished))
 	}
 }
 
 // replayPart takes a line of the journal in.
-func (r *Rank) replayPart(v *partRec) error {
-	if v.State == partOver && r.fault(FaultPartTwice) {
+func (r *Rank) replayPart(v *record.Transaction) error {
+	if v.State == record.Finished && r.fault(FaultPartTwice) {
 		return nil
 	}
 	r.preps = slices.DeleteFunc(r.preps, func(x *prep) bool { return x.by == v.By && x.m.ID == v.ID })
 	r.decisions = slices.DeleteFunc(r.decisions, func(d *decision) bool { return v.By == r.cfg.Rank && d.id == v.ID })
 	switch v.State {
-	case partOver:
-	case partDecided:
+	case record.Finished:
+	case record.Committed:
 		r.decisions = append(r.decisions, &decision{id: v.ID, path: v.Path, left: slices.Clone(v.Left)})
-	case partPrepared:
+	case record.Prepared:
 		m := &wire.Prepare{}
 		if err := wire.Unmarshal(v.Part, m); err != nil {
 			return fmt.Errorf("mds: part %d of mds.%d: %w", v.ID, v.By, err)

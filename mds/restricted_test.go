@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -114,7 +115,7 @@ func TestAncestorsShowOnlyTheWayToThePath(t *testing.T) {
 		for _, m := range append(everyOperation(root), everyOperation(w.home)...) {
 			if m.Op != wire.OpGetattr {
 				w.tenant.fails(m, eACCES)
-			} else if st := w.tenant.must(m).Target; st.Attr != confine.AncestorStat(m.Ino, modeDir).Attr {
+			} else if st := w.tenant.must(m).Target; st.Attr != confine.AncestorStat(m.Ino, record.ModeDir).Attr {
 				t.Errorf("ancestor shows %+v", st)
 			}
 		}
@@ -242,7 +243,7 @@ func TestRankSquashesRoot(t *testing.T) {
 	private := admin.must(&wire.Request{Op: wire.OpMkdir, Ino: root, Name: "private", Mode: 0o770}).Target.Ino
 	secret := admin.must(&wire.Request{Op: wire.OpCreate, Ino: tmp, Name: "secret", Mode: 0o600}).Target.Ino
 	own := c.must(&wire.Request{Op: wire.OpCreate, Ino: tmp, Name: "own", Mode: 0o6755}).Target
-	if own.Attr.UID != wire.Nobody || own.Attr.Mode&modeSGID != 0 {
+	if own.Attr.UID != wire.Nobody || own.Attr.Mode&record.ModeSGID != 0 {
 		t.Errorf("root created %+v", own.Attr)
 	}
 	for _, m := range []*wire.Request{
@@ -262,7 +263,7 @@ func TestRankSquashesRoot(t *testing.T) {
 		{Op: wire.OpSetxattr, Ino: secret, Xname: xattrACLAccess},
 		{Op: wire.OpSetxattr, Ino: own.Ino, Xname: "security.capability"},
 		{Op: wire.OpSetxattr, Ino: own.Ino, InodeFlags: new(wire.InodeImmutable)},
-		{Op: wire.OpMknod, Ino: tmp, Name: "disk", Mode: modeBlock},
+		{Op: wire.OpMknod, Ino: tmp, Name: "disk", Mode: record.ModeBlock},
 		{Op: wire.OpUnlink, Ino: tmp, Name: "secret"},
 		{Op: wire.OpRename, Ino: tmp, Name: "own", NewDir: tmp, NewName: "secret"},
 	} {

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/mds/internal/confine"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -35,7 +36,7 @@ const (
 const scopesXattr = hiddenXattrs + "unlinked.scopes"
 
 func (in *inode) facts(at confine.Position) confine.Inode {
-	_, acl := in.xattr(xattrACLAccess)
+	_, acl := in.rec.Xattr(xattrACLAccess)
 	return confine.Inode{Position: at, Mode: in.rec.Mode, UID: in.rec.UID, GID: in.rec.GID, HasACL: acl}
 }
 
@@ -72,7 +73,7 @@ func (f *scopeFinder) walkLinks(scope confine.Scope, in *inode) (confine.Positio
 		return f.walk(scope, in.ino(), nil)
 	}
 	var gaps []scopeGap
-	for link := range in.rec.allBacks() {
+	for link := range in.rec.AllBacks() {
 		var at confine.Position
 		f.names = append(f.names[:0], link.Name)
 		if at, gaps = f.walk(scope, link.Dir, gaps); scope.Contains(at) {
@@ -243,14 +244,14 @@ func (f *scopeFinder) unlinked(in, dir *inode) {
 
 func (in *inode) setScopes(paths ...string) {
 	if len(paths) > 0 {
-		in.rec.Xattrs = setXattr(in.rec.Xattrs, scopesXattr, []byte(strings.Join(paths, "\x00")))
-	} else if _, has := in.xattr(scopesXattr); has {
-		in.rec.Xattrs = dropXattr(in.rec.Xattrs, scopesXattr)
+		in.rec.Xattrs = record.SetXattr(in.rec.Xattrs, scopesXattr, []byte(strings.Join(paths, "\x00")))
+	} else if _, has := in.rec.Xattr(scopesXattr); has {
+		in.rec.Xattrs = record.DropXattr(in.rec.Xattrs, scopesXattr)
 	}
 }
 
 func unlinkedPosition(scope confine.Scope, in *inode) confine.Position {
-	paths, _ := in.xattr(scopesXattr)
+	paths, _ := in.rec.Xattr(scopesXattr)
 	for path := range strings.SplitSeq(string(paths), "\x00") {
 		if scope.Contains(scope.Locate(path)) {
 			return scope.Below()

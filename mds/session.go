@@ -4,6 +4,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/mds/internal/output"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -27,7 +28,7 @@ type session struct {
 	seq      uint64 // order of opening: the deterministic order of sessions everywhere
 	instance wire.Instance
 	host     string
-	done     []doneReq // completed set, trimmed below oldest
+	done     []record.Completed // completed set, trimmed below oldest
 	oldest   wire.Tid
 
 	newestDone  wire.Tid // no higher tid is in done
@@ -43,13 +44,6 @@ type session struct {
 	replay []replayItem // resent during reconnect, run in clientreplay
 
 	policy *confine.Policy // nil: its key is unrestricted
-}
-
-// doneReq is one member of the completed set: the request took effect, with this inode.
-type doneReq struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Tid      wire.Tid
-	Ino      wire.Ino
 }
 
 // replayItem is a request or a flush of clientreplay.
@@ -88,7 +82,7 @@ func (s *session) announce(oldest wire.Tid) {
 		}
 	}
 	if cap(keep) > minDone && len(keep) < cap(keep)/8 {
-		keep = append([]doneReq(nil), keep...)
+		keep = append([]record.Completed(nil), keep...)
 	}
 	s.done, s.excusedDone = keep, min(s.excusedDone, len(keep))
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/filelock"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -87,7 +88,7 @@ func (r *Rank) onSessionOpen(s *session, ev *Event, m *wire.SessionOpen) {
 	r.identify(s, ev.Identity)
 	r.addSession(s)
 	e := r.newEntry()
-	e.opened = append(e.opened, s)
+	e.Opened = append(e.Opened, s.record())
 	pos := r.submit(e)
 	tid := ev.Tid
 	r.log.WhenDurable(pos, func() {
@@ -130,7 +131,7 @@ func (r *Rank) sendOpened(s *session, tid uint64, pos journal.Pos) {
 		LayoutPool: r.cfg.DataPool, ObjectSize: r.cfg.ObjectSize,
 	}
 	if r.root != nil && s.policy.HasPath() {
-		m.RootStat = *confine.AncestorStat(wire.RootIno, modeDir)
+		m.RootStat = *confine.AncestorStat(wire.RootIno, record.ModeDir)
 	} else if r.root != nil { // only rank 0 has it
 		st, stamp := r.statFor(r.root, s, wire.MaskAll, 0)
 		m.RootStat = *st
@@ -209,7 +210,7 @@ func (r *Rank) goodbye(s *session) {
 // submitClose journals the end of a session: its completed set may be dropped.
 func (r *Rank) submitClose(s *session) journal.Pos {
 	e := r.newEntry()
-	e.closed = append(e.closed, s.key)
+	e.Closed = append(e.Closed, s.client())
 	return r.submit(e)
 }
 

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -78,8 +79,8 @@ func (r *Rank) noteRule(in *inode) {
 	if len(in.rec.Xattrs) == 0 || !strings.HasPrefix(in.rec.Xattrs[0].Key, hiddenXattrs) {
 		return
 	}
-	_, all := in.xattr(distributedXattr)
-	if _, some := in.xattr(randomXattr); !all && !some {
+	_, all := in.rec.Xattr(distributedXattr)
+	if _, some := in.rec.Xattr(randomXattr); !all && !some {
 		return
 	}
 	if r.spread.rules == nil {
@@ -94,7 +95,7 @@ func (r *Rank) noteRule(in *inode) {
 // notePinned remembers a pinned directory. Here it may be because its rank was to stop, or was not there: it goes back when
 // there is that rank again, or when it is read after that. What has just come does not: somebody wants to remove it.
 func (r *Rank) notePinned(in *inode) {
-	if in.pinned() == 0 {
+	if in.rec.ExportPin() == 0 {
 		return
 	}
 	if r.spread.pins == nil {
@@ -112,7 +113,7 @@ func (r *Rank) heedPin(in *inode) {
 
 // pinnedAway reports whether a directory of ours is pinned to another rank that there is.
 func (r *Rank) pinnedAway(in *inode) bool {
-	to := in.pinned() - 1
+	to := in.rec.ExportPin() - 1
 	return to >= 0 && r.several() && uint32(to) < r.fsmap.MaxRanks && wire.Rank(to) != r.cfg.Rank && in.home != nil && r.moves[in.ino()] == nil && in.parent() != nil && !in.isStray()
 }
 
@@ -153,14 +154,14 @@ var opSetRule = opDesc{
 		in := q.in
 		q.restOn(&in.rest)
 		val, _ := ruleValue(q)
-		if old, _ := in.xattr(q.Xname); string(old) == val {
+		if old, _ := in.rec.Xattr(q.Xname); string(old) == val {
 			r.replyNoChange(q)
 			return ok
 		}
 		if val == "" {
-			in.rec.Xattrs = dropXattr(in.rec.Xattrs, q.Xname)
+			in.rec.Xattrs = record.DropXattr(in.rec.Xattrs, q.Xname)
 		} else {
-			in.rec.Xattrs = setXattr(in.rec.Xattrs, q.Xname, []byte(val))
+			in.rec.Xattrs = record.SetXattr(in.rec.Xattrs, q.Xname, []byte(val))
 		}
 		ent := r.newEntry()
 		ent.by(q.sess, q.Tid, in.ino(), q.rest)
@@ -199,7 +200,7 @@ func ruleValue(q *request) (string, errno) {
 
 // rule shows what is set, for getfattr.
 func (in *inode) rule(b []byte, name string) []byte {
-	if v, there := in.xattr(name); there {
+	if v, there := in.rec.Xattr(name); there {
 		return append(b, v...)
 	}
 	return append(b, '0')
@@ -298,10 +299,10 @@ func (r *Rank) heardAbove() {
 
 // placeMoved does so with one that was renamed; random rules are about new ones only.
 func (r *Rank) placeMoved(dn *dentry) {
-	if !r.rulesAnywhere() || dn.typ != modeDir {
+	if !r.rulesAnywhere() || dn.typ != record.ModeDir {
 		return
 	}
-	if _, all := dn.up().xattr(distributedXattr); all {
+	if _, all := dn.up().rec.Xattr(distributedXattr); all {
 		r.placeNew(dn)
 	}
 }
@@ -350,7 +351,7 @@ func (r *Rank) sweepAll() {
 	s := &r.spread
 	s.grown = s.grown || s.ranks != 0 && r.fsmap.MaxRanks > s.ranks
 	for _, ino := range slices.Sorted(maps.Keys(s.pins)) {
-		if in := r.inodes[ino]; in == nil || in.pinned() == 0 {
+		if in := r.inodes[ino]; in == nil || in.rec.ExportPin() == 0 {
 			delete(s.pins, ino)
 		} else {
 			r.heedPin(in)
@@ -367,7 +368,7 @@ func (r *Rank) sweepAll() {
 		r.sweepLater(ino, r.now)
 	}
 	for _, m := range r.sortedMoves() {
-		if m.State == moveGiven && m.Named {
+		if m.State == record.Exported && m.Named {
 			r.sweepLater(m.Parent, r.now)
 		}
 	}
@@ -422,7 +423,7 @@ func (r *Rank) sweepNames(up *inode, part int) {
 			}
 		}
 		at.order.Ascend(func(dn *dentry) bool {
-			if dn.typ == modeDir && !dn.isFrag() && r.misplaced(dn) {
+			if dn.typ == record.ModeDir && !dn.isFrag() && r.misplaced(dn) {
 				s.todo = append(s.todo, placing{up.ino(), dn.name})
 			}
 			return true
@@ -441,19 +442,19 @@ func (r *Rank) misplaced(dn *dentry) bool {
 	to, why, known := r.ruleFor(dn.up(), dn.ino)
 	m := r.moves[dn.ino]
 	switch {
-	case dn.in != nil && dn.in.pinned() != 0:
+	case dn.in != nil && dn.in.rec.ExportPin() != 0:
 		return r.pinnedAway(dn.in)
 	case !known:
 		r.sweepLater(dn.up().ino(), r.now+sweepWait)
 		return false
-	case dn.far() && (m == nil || m.State != moveGiven):
+	case dn.far() && (m == nil || m.State != record.Exported):
 		return false
 	case dn.far() && why == "":
 		return true // its rank knows whether it went by a rule
 	case dn.far():
 		return m.Rank != to
 	}
-	_, all := dn.up().xattr(distributedXattr)
+	_, all := dn.up().rec.Xattr(distributedXattr)
 	return all && to != r.cfg.Rank
 }
 
@@ -465,15 +466,15 @@ func (r *Rank) placeOne(p placing) {
 		return // it left the cache, or us: it is looked at when it is read again
 	}
 	dn, _ := up.cachedName(p.name)
-	if dn == nil || dn.isNull() || dn.typ != modeDir {
+	if dn == nil || dn.isNull() || dn.typ != record.ModeDir {
 		return
 	}
 	to, why, known := r.ruleFor(up, dn.ino)
-	if dn.in != nil && dn.in.pinned() != 0 {
+	if dn.in != nil && dn.in.rec.ExportPin() != 0 {
 		if !r.pinnedAway(dn.in) {
 			return
 		}
-		to, why = wire.Rank(dn.in.pinned()-1), "it is pinned to that rank"
+		to, why = wire.Rank(dn.in.rec.ExportPin()-1), "it is pinned to that rank"
 	}
 	if why == "" {
 		if !known {
@@ -484,7 +485,7 @@ func (r *Rank) placeOne(p placing) {
 	}
 	if dn.far() {
 		switch m := r.moves[dn.ino]; {
-		case m == nil || m.State != moveGiven || m.Rank == to:
+		case m == nil || m.State != record.Exported || m.Rank == to:
 		case r.fsmap.Ranks[m.Rank].State != stateActive: // it would not listen, and others need not wait for it
 			r.sweepLater(p.up, r.now+sweepWait)
 		default:
@@ -518,7 +519,7 @@ func (r *Rank) spreadUp(of wire.Rank) {
 // placeHome hands over a directory of ours; a pin of its own goes first.
 func (r *Rank) placeHome(up wire.Ino, dn *dentry, to wire.Rank, why string) {
 	in := dn.in
-	if in == nil || in.dead || in.pinned() != 0 && wire.Rank(in.pinned()-1) != to {
+	if in == nil || in.dead || in.rec.ExportPin() != 0 && wire.Rank(in.rec.ExportPin()-1) != to {
 		r.spread.now = 0
 		return
 	}
@@ -527,7 +528,7 @@ func (r *Rank) placeHome(up wire.Ino, dn *dentry, to wire.Rank, why string) {
 		r.sweepLater(up, r.now+sweepWait)
 		return
 	}
-	if in.pinned() == 0 {
+	if in.rec.ExportPin() == 0 {
 		r.markPlaced(in, true)
 	}
 	r.handOver(in.ino(), to, why, func(e errno) { r.placed(in.ino(), up, e) })
@@ -546,13 +547,13 @@ func (r *Rank) placed(ino, up wire.Ino, e errno) {
 
 // markPlaced notes on a directory that it is where it is because of a rule.
 func (r *Rank) markPlaced(in *inode, yes bool) {
-	if _, is := in.xattr(placedXattr); is == yes {
+	if _, is := in.rec.Xattr(placedXattr); is == yes {
 		return
 	}
 	if yes {
-		in.rec.Xattrs = setXattr(in.rec.Xattrs, placedXattr, []byte("1"))
+		in.rec.Xattrs = record.SetXattr(in.rec.Xattrs, placedXattr, []byte("1"))
 	} else {
-		in.rec.Xattrs = dropXattr(in.rec.Xattrs, placedXattr)
+		in.rec.Xattrs = record.DropXattr(in.rec.Xattrs, placedXattr)
 	}
 	ent := r.newEntry()
 	ent.inode(in)
@@ -562,7 +563,7 @@ func (r *Rank) markPlaced(in *inode, yes bool) {
 // ruled says why a directory is where ephemeral pins want it; empty: they do not care.
 func (r *Rank) ruled(in *inode) string {
 	if m := r.moves[in.ino()]; m != nil {
-		if _, placed := in.xattr(placedXattr); placed {
+		if _, placed := in.rec.Xattr(placedXattr); placed {
 			return "an ephemeral pin placed it there"
 		}
 		return ""

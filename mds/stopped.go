@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -36,9 +37,9 @@ func (r *Rank) answerForStopped() {
 	for _, m := range r.sortedMoves() {
 		switch {
 		case !r.hasStopped(m.Rank):
-		case m.State == moveGiven:
+		case m.State == record.Exported:
 			r.onImportEnded(m.Rank, &wire.ImportEnded{Ino: m.Ino, Attempt: m.Attempt})
-		case m.State == movePending: // what it had given it would have waited for
+		case m.State == record.Importing: // what it had given it would have waited for
 			r.onExportEnd(m.Rank, &wire.ExportEnd{Ino: m.Ino, Attempt: m.Attempt})
 		}
 	}

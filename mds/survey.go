@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -32,7 +33,7 @@ func (r *Rank) survey(q *request, p *pact) errno {
 	case wire.OpUnlink:
 		w.verdict(from.Ino == 0, eNOENT)
 		w.verdict(q.rebound(from.Ino, 0), eAGAIN)
-		w.verdict(from.Type == modeDir, eISDIR)
+		w.verdict(from.Type == record.ModeDir, eISDIR)
 		w.name(a, from, wire.Lead{})
 		w.inode(from, a, spot{})
 	case wire.OpLink:
@@ -58,7 +59,7 @@ func (r *Rank) surveyRename(q *request, w *draft, a spot, from wire.Lead) errno 
 		return e
 	}
 	exchange := q.RenameFlags&wire.RenameExchange != 0
-	dir, old := from.Type == modeDir, to.Type == modeDir
+	dir, old := from.Type == record.ModeDir, to.Type == record.ModeDir
 	w.verdict(from.Ino == 0 || exchange && to.Ino == 0, eNOENT)
 	w.verdict(q.RenameFlags&wire.RenameNoReplace != 0 && to.Ino != 0, eEXIST)
 	w.verdict(q.rebound(from.Ino, to.Ino), eAGAIN)
@@ -133,7 +134,7 @@ func (r *Rank) newName(q *request, p *pact) (b spot, to wire.Lead, e errno) {
 			return b, to, r.beginAgain(q, p, true)
 		}
 	case redirected:
-		p.part = wire.Lead{Ino: q.part.Ino, Type: modeDir, At: q.to}
+		p.part = wire.Lead{Ino: q.part.Ino, Type: record.ModeDir, At: q.to}
 		q.part = nil
 		return r.newName(q, p)
 	}

@@ -54,7 +54,7 @@ var vxattrs = [...]vxattr{
 	{name: "ceph.dir.rctime", says: "latest ctime in the subtree, as seconds.nanoseconds", page: "rstats", below: true, names: true, get: appendRctime},
 	{name: pinXattr, says: "rank that serves the subtree; -1 follows the parent", page: "ranks",
 		get: func(b []byte, in *inode, _ *wire.CopySays) []byte {
-			return strconv.AppendInt(b, int64(in.pinned())-1, 10)
+			return strconv.AppendInt(b, int64(in.rec.ExportPin())-1, 10)
 		}, set: &opSetPin},
 	{name: distributedXattr, says: "1 hashes the subdirectories over the ranks", page: "balancer",
 		get: func(b []byte, in *inode, _ *wire.CopySays) []byte { return in.rule(b, distributedXattr) }, set: &opSetRule},

@@ -1,6 +1,9 @@
 package mds
 
-import "github.com/capstan-fs/capstan/wire"
+import (
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/wire"
+)
 
 // RENAME_WHITEOUT leaves a character device 0:0 at the old name, in the journal entry of the
 // rename. The rank that has the old name runs or coordinates every rename, so no other takes part.
@@ -21,12 +24,12 @@ func (r *Rank) leaveWhiteout(ent *entry, q *request, dn *dentry, ino wire.Ino) {
 	if ino == 0 {
 		return
 	}
-	rec := inodeRec{Ino: ino, Mode: modeChar, UID: q.UID, GID: q.GID, Nlink: 1,
+	rec := record.Inode{Ino: ino, Mode: record.ModeChar, UID: q.UID, GID: q.GID, Nlink: 1,
 		Atime: r.wall, Mtime: r.wall, Ctime: r.wall, Btime: r.wall, Change: 1}
-	if dir := &dn.up().rec; dir.Mode&modeSGID != 0 {
+	if dir := &dn.up().rec; dir.Mode&record.ModeSGID != 0 {
 		rec.GID = dir.GID
 	}
-	r.bind(dn, dnHome, r.newInode(rec))
+	r.bind(dn, record.Primary, r.newInode(rec))
 	r.count(dn, +1)
 	ent.dentry(dn)
 }

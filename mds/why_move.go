@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strconv"
 
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -35,7 +36,7 @@ func (r *Rank) moveOwners(q *request) []On {
 		}
 	case whyArriving:
 		for _, m := range r.sortedMoves() {
-			if m.State == movePending {
+			if m.State == record.Importing {
 				return []On{onRank(m.Rank, fmt.Sprintf("to say whether %s is ours now", m.Path))}
 			}
 		}

@@ -10,6 +10,7 @@ var rankComponents = map[string][]string{
 	"mds/internal/mdlog":  {"journal", "wire", "mds/internal/objio", "mds/internal/timer"},
 	"mds/internal/purge":  {"journal", "wire", "mds/internal/objio", "mds/internal/timer"},
 	"mds/internal/inonum": {"journal", "wire", "mds/internal/objio"},
+	"mds/internal/record": {"wire", "internal/chain"},
 }
 
 func init() {

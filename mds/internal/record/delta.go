@@ -1,4 +1,4 @@
-package mds
+package record
 
 import (
 	"bytes"
@@ -13,8 +13,8 @@ import (
 // largeXattrs is the size from which an inode's xattrs are journaled as edits.
 const largeXattrs = 2 << 10
 
-// recordDelta says what an entry's record of a dentry leaves out.
-type recordDelta struct {
+// Delta says what an entry's record of a dentry leaves out.
+type Delta struct {
 	PartialBacks  bool // the record has the leading back-pointers only
 	Backs         []backEdit
 	PartialXattrs bool // the record has no xattrs
@@ -22,7 +22,7 @@ type recordDelta struct {
 }
 
 type backEdit struct {
-	Back    backRec
+	Back    Backpointer
 	Removed bool
 }
 
@@ -39,42 +39,30 @@ type largeLists struct {
 	backsStored bool       // this rank's journal or links directory has the list that they apply to
 
 	xattrs   []wire.KV // as journaled last; xattr lists are never changed in place
-	xattrsIn recordID  // the record that journaled them
+	xattrsIn ID        // the record that journaled them
 }
 
-// recordID names one version of one dentry.
-type recordID struct {
-	dir     wire.Ino
-	version uint64
+// ID names one version of one dentry.
+type ID struct {
+	Dir     wire.Ino
+	Version uint64
 }
 
-func (d *dentry) recordID() recordID { return recordID{d.dir.in.ino(), d.version} }
-
-func (v *inodeRec) large() *largeLists {
-	if v.Room == nil {
+func (v *Inode) large() *largeLists {
+	if v.extra == nil {
 		return nil
 	}
-	return v.Room.lists
+	return v.extra.lists
 }
 
-func (v *inodeRec) ensureLarge() *largeLists {
-	if v.Room == nil {
-		v.Room = &inodeRoom{}
-	}
-	if v.Room.lists == nil {
-		v.Room.lists = &largeLists{}
-	}
-	return v.Room.lists
-}
-
-// journalWhole makes the next entry carry the whole record: the inode came from another rank.
-func (v *inodeRec) journalWhole() {
+// JournalWhole makes the next entry carry the whole record: the inode came from another rank.
+func (v *Inode) JournalWhole() {
 	if l := v.large(); l != nil {
 		l.backsStored = false
 	}
 }
 
-func (v *inodeRec) hasLargeXattrs() bool {
+func (v *Inode) hasLargeXattrs() bool {
 	n := 0
 	for i := 0; i < len(v.Xattrs) && n < largeXattrs; i++ {
 		n += len(v.Xattrs[i].Key) + len(v.Xattrs[i].Val)
@@ -82,28 +70,24 @@ func (v *inodeRec) hasLargeXattrs() bool {
 	return n >= largeXattrs
 }
 
-// takeDelta returns what the new record of dn may leave out, or nil. previous is the record that
-// it replaces.
-func takeDelta(dn *dentry, previous recordID) *recordDelta {
-	if dn.kind != dnHome {
-		return nil
-	}
-	v := &dn.in.rec
+// TakeDelta returns what record next may leave out, or nil. previous is the record that it replaces.
+// linked says that the inode is a file in a links directory.
+func (v *Inode) TakeDelta(previous, next ID, linked bool) *Delta {
 	backs, xattrs := v.spilledBacks() > 0, v.hasLargeXattrs()
 	if !backs && !xattrs {
 		if v.large() != nil {
-			v.Room.lists = nil
+			v.extra.lists = nil
 		}
 		return nil
 	}
-	l, d := v.ensureLarge(), &recordDelta{}
-	if backs && l.backsStored && dn.in.linked() {
+	l, d := v.ensureLarge(), &Delta{}
+	if backs && l.backsStored && linked {
 		d.PartialBacks, d.Backs = true, l.backEdits
 	}
 	if xattrs && l.xattrsIn == previous {
 		d.PartialXattrs, d.Xattrs = true, diffXattrs(l.xattrs, v.Xattrs)
 	}
-	l.backEdits, l.backsStored, l.xattrs, l.xattrsIn = nil, dn.in.linked(), v.Xattrs, dn.recordID()
+	l.backEdits, l.backsStored, l.xattrs, l.xattrsIn = nil, linked, v.Xattrs, next
 	if !d.PartialBacks && !d.PartialXattrs {
 		return nil
 	}
@@ -128,30 +112,7 @@ func diffXattrs(from, to []wire.KV) (edits []xattrEdit) {
 	return edits
 }
 
-// putEntryDentry appends an entryDentry. d is nil for a whole record.
-func putEntryDentry(b []byte, dn *dentry, d *recordDelta) []byte {
-	if d == nil {
-		return putNamedRecord(putArray(b, 3), dn)
-	}
-	v := &dn.in.rec
-	lists, xattrs := v.Room.lists, v.Xattrs
-	if d.PartialBacks {
-		v.Room.lists = nil
-	}
-	if d.PartialXattrs {
-		v.Xattrs = nil
-	}
-	b = putNamedRecord(putArray(b, 4), dn)
-	v.Room.lists, v.Xattrs = lists, xattrs
-	return d.put(b)
-}
-
-func putNamedRecord(b []byte, dn *dentry) []byte {
-	b = putString(putUint(b, uint64(dn.dir.in.ino())), dn.name)
-	return putNested(b, func(b []byte) []byte { return putDentry(b, dn) })
-}
-
-func (d *recordDelta) put(b []byte) []byte {
+func (d *Delta) put(b []byte) []byte {
 	b = putArray(putBool(putArray(b, 4), d.PartialBacks), len(d.Backs))
 	for _, e := range d.Backs {
 		b = putBool(e.Back.put(putArray(b, 2)), e.Removed)
@@ -161,4 +122,11 @@ func (d *recordDelta) put(b []byte) []byte {
 		b = putBool(putBytes(putString(putArray(b, 3), e.Key), e.Val), e.Removed)
 	}
 	return b
+}
+
+func (v *Inode) ensureLarge() *largeLists {
+	if v.ensureExtra().lists == nil {
+		v.extra.lists = &largeLists{}
+	}
+	return v.extra.lists
 }

@@ -1,47 +1,55 @@
-package mds
+package record
 
 import (
 	"iter"
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/chain"
+	"github.com/capstan-fs/capstan/wire"
 )
 
-// An inode's back-pointers are the first inlineBacks in inodeRec.Backs and the others in a backSet,
+// Backpointer names one remote dentry of an inode.
+type Backpointer struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Dir      wire.Ino
+	Name     string
+}
+
+// An inode's back-pointers are the first InlineBacks in Inode.Backs and the others in a backSet,
 // so adding, removing and finding one takes constant time. A dirfrag object stores all of them as
 // one list. The journal stores the inline ones and the edits (delta.go).
 const (
-	inlineBacks = 8
-	maxBacks    = 1 << 20 // bytes of one inode's back-pointers: its record is one omap value
+	InlineBacks  = 8
+	MaxBackBytes = 1 << 20 // bytes of one inode's back-pointers: its record is one omap value
 )
 
 // backSet is a set of back-pointers in order of insertion.
 type backSet struct {
-	nodes map[backRec]*backNode
+	nodes map[Backpointer]*backNode
 	order chain.List[backNode, *backNode]
 	bytes int
 }
 
 type backNode struct {
-	backRec
+	Backpointer
 	chain.Links[backNode]
 }
 
-func (b backRec) size() int { return 16 + len(b.Name) }
+func (b Backpointer) size() int { return 16 + len(b.Name) }
 
 // add puts b at the end, also when it is a member already.
-func (s *backSet) add(b backRec) {
+func (s *backSet) add(b Backpointer) {
 	s.remove(b)
 	if s.nodes == nil {
-		s.nodes = map[backRec]*backNode{}
+		s.nodes = map[Backpointer]*backNode{}
 	}
-	n := &backNode{backRec: b}
+	n := &backNode{Backpointer: b}
 	s.nodes[b] = n
 	s.order.Add(n)
 	s.bytes += b.size()
 }
 
-func (s *backSet) remove(b backRec) {
+func (s *backSet) remove(b Backpointer) {
 	if n := s.nodes[b]; n != nil {
 		delete(s.nodes, b)
 		s.order.Remove(n)
@@ -49,17 +57,17 @@ func (s *backSet) remove(b backRec) {
 	}
 }
 
-func (s *backSet) all(yield func(backRec) bool) {
+func (s *backSet) all(yield func(Backpointer) bool) {
 	for n := s.order.First(); n != nil; n = n.Next() {
-		if !yield(n.backRec) {
+		if !yield(n.Backpointer) {
 			return
 		}
 	}
 }
 
-// allBacks yields every back-pointer. The first is the one that the inode is charged to.
-func (v *inodeRec) allBacks() iter.Seq[backRec] {
-	return func(yield func(backRec) bool) {
+// AllBacks yields every back-pointer. The first is the one that the inode is charged to.
+func (v *Inode) AllBacks() iter.Seq[Backpointer] {
+	return func(yield func(Backpointer) bool) {
 		for _, b := range v.Backs {
 			if !yield(b) {
 				return
@@ -71,7 +79,7 @@ func (v *inodeRec) allBacks() iter.Seq[backRec] {
 	}
 }
 
-func (v *inodeRec) putBacks(b []byte) []byte {
+func (v *Inode) putBacks(b []byte) []byte {
 	b = putArray(b, len(v.Backs)+v.spilledBacks())
 	for _, back := range v.Backs {
 		b = back.put(b)
@@ -84,12 +92,12 @@ func (v *inodeRec) putBacks(b []byte) []byte {
 	return b
 }
 
-func (b backRec) put(dst []byte) []byte {
+func (b Backpointer) put(dst []byte) []byte {
 	return putString(putUint(putArray(dst, 2), uint64(b.Dir)), b.Name)
 }
 
 // spilledBacks counts the back-pointers that are not inline.
-func (v *inodeRec) spilledBacks() int {
+func (v *Inode) spilledBacks() int {
 	if l := v.large(); l != nil {
 		return len(l.backs.nodes)
 	}
@@ -97,49 +105,52 @@ func (v *inodeRec) spilledBacks() int {
 }
 
 // spillBacks moves the excess back-pointers of a decoded record to the set.
-func (v *inodeRec) spillBacks() {
-	if len(v.Backs) <= inlineBacks {
+func (v *Inode) spillBacks() {
+	if len(v.Backs) <= InlineBacks {
 		return
 	}
 	l := v.ensureLarge()
-	for _, b := range v.Backs[inlineBacks:] {
+	for _, b := range v.Backs[InlineBacks:] {
 		l.backs.add(b)
 	}
-	v.Backs, l.backsStored = slices.Clone(v.Backs[:inlineBacks]), true
+	v.Backs, l.backsStored = slices.Clone(v.Backs[:InlineBacks]), true
 }
 
-func (v *inodeRec) hasBack(b backRec) bool {
+// HasBack reports whether the inode has b.
+func (v *Inode) HasBack(b Backpointer) bool {
 	return slices.Contains(v.Backs, b) || v.spilledBacks() > 0 && v.large().backs.nodes[b] != nil
 }
 
-func (v *inodeRec) addBack(b backRec) {
+// AddBack appends b.
+func (v *Inode) AddBack(b Backpointer) {
 	v.noteBackEdit(b, false)
-	if len(v.Backs) < inlineBacks {
+	if len(v.Backs) < InlineBacks {
 		v.Backs = append(slices.Clip(v.Backs), b)
 		return
 	}
 	v.ensureLarge().backs.add(b)
 }
 
-func (v *inodeRec) removeBack(b backRec) {
+// RemoveBack removes b.
+func (v *Inode) RemoveBack(b Backpointer) {
 	v.noteBackEdit(b, true)
-	v.Backs = slices.DeleteFunc(slices.Clone(v.Backs), func(x backRec) bool { return x == b })
+	v.Backs = slices.DeleteFunc(slices.Clone(v.Backs), func(x Backpointer) bool { return x == b })
 	if l := v.large(); l != nil {
 		l.backs.remove(b)
-		if next := l.backs.order.First(); next != nil && len(v.Backs) < inlineBacks {
-			v.Backs = append(v.Backs, next.backRec)
-			l.backs.remove(next.backRec)
+		if next := l.backs.order.First(); next != nil && len(v.Backs) < InlineBacks {
+			v.Backs = append(v.Backs, next.Backpointer)
+			l.backs.remove(next.Backpointer)
 		}
 	}
 }
 
-// replaceBack follows a rename. An inline back-pointer keeps its place, because the first one is
+// ReplaceBack follows a rename. An inline back-pointer keeps its place, because the first one is
 // charged. If from is missing, which is damage, to is added all the same.
-func (v *inodeRec) replaceBack(from, to backRec) {
+func (v *Inode) ReplaceBack(from, to Backpointer) {
 	i := slices.Index(v.Backs, from)
 	if i < 0 {
-		v.removeBack(from)
-		v.addBack(to)
+		v.RemoveBack(from)
+		v.AddBack(to)
 		return
 	}
 	v.noteBackEdit(from, true)
@@ -148,18 +159,18 @@ func (v *inodeRec) replaceBack(from, to backRec) {
 	v.Backs[i] = to
 }
 
-func (v *inodeRec) noteBackEdit(b backRec, removed bool) {
+func (v *Inode) noteBackEdit(b Backpointer, removed bool) {
 	if l := v.large(); l != nil {
 		l.backEdits = append(l.backEdits, backEdit{Back: b, Removed: removed})
 	}
 }
 
-// backBytes is what counts against maxBacks.
-func (in *inode) backBytes() (n int) {
-	for _, b := range in.rec.Backs {
+// BackBytes is what counts against MaxBackBytes.
+func (v *Inode) BackBytes() (n int) {
+	for _, b := range v.Backs {
 		n += b.size()
 	}
-	if l := in.rec.large(); l != nil {
+	if l := v.large(); l != nil {
 		n += l.backs.bytes
 	}
 	return n

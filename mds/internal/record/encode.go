@@ -1,0 +1,227 @@
+package record
+
+import "github.com/capstan-fs/capstan/wire"
+
+// Linkage is a Dentry to be encoded. It points into the cache and copies nothing.
+type Linkage struct {
+	Version, Hash uint64
+	Ino           wire.Ino
+	Inode         *Inode
+	Charge        *Charge
+	Nest          *Rstat
+	Type          uint32
+	At            int32
+	Kind          Kind
+}
+
+// Update is an Entry to be encoded.
+type Update struct {
+	Session     uint64
+	Tid, Oldest wire.Tid
+	Ino, InoEnd wire.Ino
+	Dentries    []DentryUpdate
+	Headers     []HeaderUpdate
+	Opened      []Session
+	Closed      []uint64
+	Tables      *Tables
+	Moves       []Subtree
+	Parts       []Transaction
+}
+
+// DentryUpdate is an EntryDentry to be encoded.
+type DentryUpdate struct {
+	Dir   wire.Ino
+	Name  string
+	Link  Linkage
+	Delta *Delta // nil for a whole record
+}
+
+// HeaderUpdate is an EntryHeader to be encoded.
+type HeaderUpdate struct {
+	Dir    wire.Ino
+	Header *Header
+}
+
+// Append encodes the entry.
+func (u *Update) Append(b []byte) []byte {
+	b = putArray(append(b, EntryVersion), 12)
+	b = putUint(putUint(b, u.Session), uint64(u.Tid))
+	b = putUint(putUint(b, uint64(u.Ino)), uint64(u.Oldest))
+	b = putList(b, u.Dentries, (*DentryUpdate).put)
+	b = putList(b, u.Headers, (*HeaderUpdate).put)
+	b = putList(b, u.Opened, (*Session).put)
+	b = putUint(putUints(b, u.Closed), uint64(u.InoEnd))
+	if t := u.Tables; t == nil {
+		b = append(b, 0xc0)
+	} else {
+		b = putList(putArray(b, 6), t.Sessions, (*Session).put)
+		b = putUints(putUint(putUint(b, uint64(t.InoEnd)), uint64(t.InoMax)), t.Owing)
+		b = putList(putList(b, t.Moves, (*Subtree).put), t.Parts, (*Transaction).put)
+	}
+	return putList(putList(b, u.Moves, (*Subtree).put), u.Parts, (*Transaction).put)
+}
+
+func (u *HeaderUpdate) put(b []byte) []byte {
+	return putNested(putUint(putArray(b, 2), uint64(u.Dir)), u.Header.Append)
+}
+
+func (u *DentryUpdate) put(b []byte) []byte {
+	if u.Delta == nil {
+		return u.putRecord(putArray(b, 3))
+	}
+	v := u.Link.Inode
+	lists, xattrs := v.extra.lists, v.Xattrs
+	if u.Delta.PartialBacks {
+		v.extra.lists = nil
+	}
+	if u.Delta.PartialXattrs {
+		v.Xattrs = nil
+	}
+	b = u.putRecord(putArray(b, 4))
+	v.extra.lists, v.Xattrs = lists, xattrs
+	return u.Delta.put(b)
+}
+
+func (u *DentryUpdate) putRecord(b []byte) []byte {
+	return putNested(putString(putUint(b, uint64(u.Dir)), u.Name), u.Link.Append)
+}
+
+// Append encodes the dentry.
+func (l *Linkage) Append(b []byte) []byte {
+	b = putArray(append(b, DentryVersion), 9)
+	b = putUint(putUint(b, l.Version), l.Hash)
+	b = putUint(putUint(putUint(b, uint64(l.Kind)), uint64(l.Ino)), uint64(l.Type))
+	if l.Kind == Primary {
+		return append(l.Inode.put(b), 0xc0, 0xc0, 0)
+	}
+	if b = append(b, 0xc0); l.Charge == nil {
+		b = append(b, 0xc0)
+	} else {
+		b = putUint(putArray(b, 1), l.Charge.Bytes)
+	}
+	return putUint(l.Nest.putOptional(b), uint64(l.At))
+}
+
+func (v *Inode) put(b []byte) []byte {
+	b = putArray(b, 28)
+	b = putUint(b, uint64(v.Ino))
+	b = putUint(b, uint64(v.Mode))
+	b = putUint(b, uint64(v.UID))
+	b = putUint(b, uint64(v.GID))
+	b = putUint(b, uint64(v.Nlink))
+	b = putUint(b, uint64(v.Rdev))
+	b = putUint(b, v.Size)
+	b = putBool(b, v.Sparse)
+	b = putUint(b, uint64(v.TruncSeq))
+	b = putUint(b, v.CutFrom)
+	b = putTime(b, v.Atime)
+	b = putTime(b, v.Mtime)
+	b = putTime(b, v.Ctime)
+	b = putTime(b, v.Btime)
+	b = putUint(b, v.Change)
+	b = putString(b, v.Target)
+	b = putUint(b, uint64(v.Pool))
+	b = putUint(b, uint64(v.ObjectSize))
+	b = putKVs(b, v.Xattrs)
+	b = putArray(b, len(v.Ranges))
+	for _, g := range v.Ranges {
+		b = putUint(putUint(putArray(b, 2), g.Session), g.Max)
+	}
+	b = v.putBacks(b)
+	b = putUint(b, v.Reach)
+	return putUint(v.putExtra(b), uint64(v.TimeSeq))
+}
+
+func (v *Inode) putExtra(b []byte) []byte {
+	x := v.extra
+	if x == nil {
+		return append(b, 0xc0, 0x90, 0, 0xc0, 0xc0)
+	}
+	b = putUints(putBytes(b, x.Inline), x.Quota)
+	return x.Nest.putOptional(putBytes(putInt(b, int64(x.Pin)), x.Snaps))
+}
+
+// Append encodes the header.
+func (v *Header) Append(b []byte) []byte {
+	b = append(b, HeaderVersion)
+	b = putArray(b, 14)
+	b = putUint(b, v.Version)
+	b = putUint(b, v.Entries)
+	b = putUint(b, v.Subdirs)
+	b = putTime(b, v.Mtime)
+	b = putTime(b, v.Ctime)
+	b = putUint(b, v.Change)
+	b = v.putFields(b)
+	b = putUint(b, uint64(v.Of))
+	b = putUint(b, uint64(v.Frags))
+	b = putUint(b, uint64(v.From))
+	return putBool(b, v.Whole)
+}
+
+func (v *Rstat) putFields(b []byte) []byte {
+	b = putUint(b, v.RBytes)
+	b = putUint(b, v.RFiles)
+	b = putUint(b, v.RSubdirs)
+	return putTime(b, v.RCtime)
+}
+
+func (v *Rstat) putOptional(b []byte) []byte {
+	if v == nil {
+		return append(b, 0xc0)
+	}
+	return v.putFields(putArray(b, 4))
+}
+
+func (s *Session) put(b []byte) []byte {
+	b = putArray(b, 4)
+	b = putArray(b, 3)
+	b = putUint(b, uint64(s.Instance.Kind))
+	b = putUint(b, uint64(s.Instance.Num))
+	b = putUint(b, s.Instance.Nonce)
+	b = putString(b, s.Host)
+	b = putUint(b, uint64(s.Oldest))
+	b = putArray(b, len(s.Done))
+	for _, d := range s.Done {
+		b = putUint(putUint(putArray(b, 2), uint64(d.Tid)), uint64(d.Ino))
+	}
+	return b
+}
+
+func (m *Subtree) put(b []byte) []byte {
+	b = putArray(b, 12)
+	b = putUint(b, uint64(m.Ino))
+	b = putUint(b, uint64(m.State))
+	b = putInt(b, int64(m.Rank))
+	b = putUint(b, m.Attempt)
+	b = putBool(b, m.Named)
+	b = putUint(b, uint64(m.Parent))
+	b = putString(b, m.Name)
+	b = putString(b, m.Path)
+	b = putInt(b, int64(m.Pin))
+	b = putBytes(b, m.Dentry)
+	b = putArray(putBytes(b, m.Header), len(m.Bounds))
+	for i := range m.Bounds {
+		x := &m.Bounds[i]
+		b = putInt(putUint(putArray(b, 6), uint64(x.Ino)), int64(x.Rank))
+		b = putUint(putUint(b, x.Attempt), uint64(x.Parent))
+		b = putString(putString(b, x.Name), x.Path)
+	}
+	return b
+}
+
+func (v *Transaction) put(b []byte) []byte {
+	b = putArray(b, 6)
+	b = putUint(b, uint64(v.State))
+	b = putInt(b, int64(v.By))
+	b = putUint(b, v.ID)
+	b = putArray(b, len(v.Left))
+	for _, n := range v.Left {
+		b = putInt(b, int64(n))
+	}
+	return putBytes(putString(b, v.Path), v.Part)
+}
+
+// EncodeLocation encodes a Location.
+func EncodeLocation(dir wire.Ino, name string) []byte {
+	return putString(putUint(putArray([]byte{locationVersion}, 2), uint64(dir)), name)
+}

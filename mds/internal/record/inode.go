@@ -1,0 +1,222 @@
+// Package record defines what a rank stores in its journal, its dirfrag objects and the inode index,
+// and reads the older versions. A record is a version byte and a msgpack array (docs/formats.md).
+//
+//	object <ino>.00000000.dir   xattr "header"      Header
+//	                            omap "<name>_head"  Dentry, with the Inode if it is primary
+//	object index.<ino/4096>     omap "<ino>"        Location
+//	journal                                         Entry
+//
+// Package mds declares the same layouts for tools. A new field goes into both, and into encode.go.
+package record
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// File type bits of a mode.
+const (
+	ModeType   = 0o170000
+	ModeSocket = 0o140000
+	ModeLink   = 0o120000
+	ModeReg    = 0o100000
+	ModeBlock  = 0o060000
+	ModeDir    = 0o040000
+	ModeChar   = 0o020000
+	ModeFifo   = 0o010000
+	ModeSUID   = 0o4000
+	ModeSGID   = 0o2000
+	ModeSticky = 0o1000
+	ModePerm   = 0o7777
+)
+
+// Inode is the durable state of an inode. A directory's entry count, mtime and change counter are
+// in its Header instead, so that a create does not rewrite the parent's inode.
+type Inode struct {
+	_msgpack   struct{} `msgpack:",as_array"`
+	Ino        wire.Ino
+	Mode       uint32
+	UID, GID   uint32
+	Nlink      uint32 // of a directory: 1, or 0 once removed; stat shows a computed count
+	Rdev       uint32
+	TimeSeq    uint32 `msgpack:"-"` // rises when mtime or atime is set; stored last, but fills padding here
+	Size       uint64
+	Sparse     bool
+	TruncSeq   uint32
+	CutFrom    uint64 // if not 0, objects between Size and here must still be truncated (4.15)
+	Atime      wire.Time
+	Mtime      wire.Time
+	Ctime      wire.Time
+	Btime      wire.Time
+	Change     uint64
+	Target     string // of a symlink
+	Pool       uint32
+	ObjectSize uint32
+	Xattrs     []wire.KV // sorted by key; includes ACLs
+	Ranges     []Range
+	Backs      []Backpointer // the first InlineBacks of AllBacks
+	Reach      uint64        // no data lies at or past this offset
+	extra      *Extra
+}
+
+// Extra holds the fields that few inodes use. In the cache the others pay one pointer for them.
+type Extra struct {
+	lists *largeLists // not stored
+
+	Inline []byte   // reserved
+	Quota  []uint64 // reserved
+	Pin    int32
+	Snaps  []byte // reserved
+	Nest   *Rstat
+}
+
+// Range is a client's write range [0, Max) (4.9).
+type Range struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Session  uint64
+	Max      uint64
+}
+
+// StoredInode is an inode as it is decoded.
+type StoredInode struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Inode
+	Extra
+	TimeSeq uint32
+}
+
+// Cached returns the compact form that the cache keeps.
+func (v *StoredInode) Cached() Inode {
+	in := v.Inode
+	in.TimeSeq = v.TimeSeq
+	if !v.empty() {
+		in.extra = new(v.Extra)
+	}
+	in.Xattrs, in.Ranges, in.Backs = orNil(in.Xattrs), orNil(in.Ranges), orNil(in.Backs)
+	in.spillBacks()
+	return in
+}
+
+func orNil[T any](list []T) []T {
+	if len(list) == 0 {
+		return nil
+	}
+	return list
+}
+
+func (v *Extra) empty() bool {
+	return v.lists == nil && len(v.Inline) == 0 && len(v.Quota) == 0 && v.Pin == 0 && len(v.Snaps) == 0 && v.Nest == nil
+}
+
+func (v *Inode) ensureExtra() *Extra {
+	if v.extra == nil {
+		v.extra = &Extra{}
+	}
+	return v.extra
+}
+
+func (v *Inode) dropEmptyExtra() {
+	if v.extra.empty() {
+		v.extra = nil
+	}
+}
+
+// Rstat returns what the parent counts for a directory, or the charged dentry for a linked file.
+func (v *Inode) Rstat() Rstat {
+	if v.extra == nil || v.extra.Nest == nil {
+		return Rstat{}
+	}
+	return *v.extra.Nest
+}
+
+// SetRstat changes it.
+func (v *Inode) SetRstat(n Rstat) {
+	if v.ensureExtra().Nest == nil {
+		v.extra.Nest = &Rstat{}
+	}
+	*v.extra.Nest = n
+}
+
+// DropRstat records that the inode is counted nowhere.
+func (v *Inode) DropRstat() {
+	if v.extra != nil {
+		v.extra.Nest = nil
+		v.dropEmptyExtra()
+	}
+}
+
+// ExportPin returns the rank that a directory is pinned to, plus 1; 0 if it has no pin.
+func (v *Inode) ExportPin() int32 {
+	if v.extra == nil {
+		return 0
+	}
+	return v.extra.Pin
+}
+
+// SetExportPin changes it.
+func (v *Inode) SetExportPin(pin int32) {
+	if v.ExportPin() != pin {
+		v.ensureExtra().Pin = pin
+		v.dropEmptyExtra()
+	}
+}
+
+// SetAtime sets the access time, overriding earlier flushes.
+func (v *Inode) SetAtime(t wire.Time) {
+	v.Atime = t
+	v.TimeSeq++
+}
+
+// MergeTimes applies the times of a cap flush. TimeSeq makes the order of arrival irrelevant: a
+// flush from before the times were set changes none, and one that sets them may move them back.
+func (v *Inode) MergeTimes(m *wire.CapUpdate) {
+	if m.TimeSeq < v.TimeSeq {
+		return
+	}
+	if m.Set&wire.SetMtime != 0 {
+		if m.TimeSeq > v.TimeSeq {
+			v.Mtime = m.Attr.Mtime
+		}
+		v.Mtime = wire.MaxTime(v.Mtime, m.Attr.Mtime)
+	}
+	if m.Set&wire.SetAtime != 0 {
+		v.Atime = m.Attr.Atime
+	}
+	v.TimeSeq = m.TimeSeq
+}
+
+// Xattr returns the value of an xattr.
+func (v *Inode) Xattr(key string) ([]byte, bool) {
+	for i := range v.Xattrs {
+		if v.Xattrs[i].Key == key {
+			return v.Xattrs[i].Val, true
+		}
+	}
+	return nil, false
+}
+
+// Flags returns the flags of chattr(1), which are stored as a hidden xattr of four bytes.
+func (v *Inode) Flags() wire.InodeFlags {
+	if val, _ := v.Xattr(wire.InodeFlagsXattr); len(val) == 4 {
+		return wire.InodeFlags(binary.BigEndian.Uint32(val))
+	}
+	return 0
+}
+
+// SetXattr returns a new list, because queued replies may still show the old one.
+func SetXattr(list []wire.KV, key string, val []byte) []wire.KV {
+	i, found := slices.BinarySearchFunc(list, key, func(kv wire.KV, key string) int { return cmp.Compare(kv.Key, key) })
+	rest := list[i:]
+	if found {
+		rest = rest[1:]
+	}
+	return slices.Concat(list[:i], []wire.KV{{Key: key, Val: val}}, rest)
+}
+
+// DropXattr returns a new list without key.
+func DropXattr(list []wire.KV, key string) []wire.KV {
+	return slices.DeleteFunc(append([]wire.KV{}, list...), func(kv wire.KV) bool { return kv.Key == key })
+}
