@@ -60,7 +60,7 @@ func (r *Rank) tendBalance() {
 		b.active = r.now
 	}
 	if !r.several() {
-		r.hottest(0) // it forgets what has cooled
+		r.heat.Hottest(r.now, 0) // it forgets what has cooled
 		return
 	}
 	if r.now-b.active < warmUp*long {
@@ -78,18 +78,17 @@ func (r *Rank) tendBalance() {
 
 // loadReport is what this rank has to do.
 func (r *Rank) loadReport() *wire.RankLoad {
-	list := r.hottest(wire.MaxLoadDirs)
-	r.heat.made.fade(r.heat.epoch)
-	m := &wire.RankLoad{Load: r.millionths(r.heat.all.sum), Changes: r.millionths(r.heat.made.sum), Dirs: make([]wire.DirLoad, 0, len(list))}
-	for _, d := range list {
+	list := r.heat.Hottest(r.now, wire.MaxLoadDirs)
+	all, changes := r.heat.Total(r.now)
+	m := &wire.RankLoad{Load: uint64(all * 1e6), Changes: uint64(changes * 1e6), Dirs: make([]wire.DirLoad, 0, len(list))}
+	for _, ino := range list {
+		d := r.inodes[ino].dir
 		if d.in == r.root {
 			continue
 		}
-		l := wire.DirLoad{Ino: d.in.ino(), Path: r.pathOf(d.in), Load: r.millionths(d.heat.below), Own: r.millionths(d.heat.sum), Users: d.heat.users.count(r.heat.epoch),
+		own, below := r.heat.Of(&d.heat)
+		l := wire.DirLoad{Ino: d.in.ino(), Path: r.pathOf(d.in), Load: uint64(below * 1e6), Own: uint64(own * 1e6), Users: r.heat.Clients(&d.heat),
 			Names: d.hdr.RFiles + d.hdr.RSubdirs, Stays: r.mustStay(d.in)}
-		if d.heat.epoch != r.heat.epoch {
-			l.Own = 0 // nothing of its own lately: hottest has not looked at it
-		}
 		if up := d.in.parent(); up != nil && !wire.ValidName(d.in.home.name) { // a part of the directory above, which clients see as one
 			if i := slices.IndexFunc(m.Dirs, func(x wire.DirLoad) bool { return x.Ino == up.ino() }); i >= 0 {
 				m.Dirs[i].Own += l.Own
@@ -97,7 +96,7 @@ func (r *Rank) loadReport() *wire.RankLoad {
 			continue
 		}
 		for at := d.in.parent(); at != nil && l.Up == 0; at = at.parent() {
-			if at != r.root && slices.ContainsFunc(list, func(x *dir) bool { return x.in == at }) {
+			if at != r.root && slices.Contains(list, at.ino()) {
 				l.Up = at.ino()
 			}
 		}
@@ -105,8 +104,6 @@ func (r *Rank) loadReport() *wire.RankLoad {
 	}
 	return m
 }
-
-func (r *Rank) millionths(us float32) uint64 { return uint64(r.share(us) * 1e6) }
 
 // mustStay says why the balancer may not move a directory: a person's word goes first.
 func (r *Rank) mustStay(in *inode) string {
@@ -151,7 +148,7 @@ func (r *Rank) aboutLoad(ev *Event) bool {
 			r.onSpreadDir(ev.Rank, m)
 		}
 	case *wire.MoveEnded:
-		if active && r.spread.now == m.Ino {
+		if active && r.spread.Current() == m.Ino {
 			r.placed(m.Ino, 0, errno(m.Errno))
 		} else if active && r.bal.b != nil {
 			r.onMoveEnded(m)
@@ -358,11 +355,11 @@ func (r *Rank) BalanceState() BalanceState {
 // SubtreeLoads lists what the rank owns of the tree, and what each part gives it to do.
 func (r *Rank) SubtreeLoads() []Subtree {
 	list := r.Subtrees()
-	r.hottest(0)
+	r.heat.Hottest(r.now, 0)
 	for i := range list {
 		ino, err := strconv.ParseUint(list[i].Ino, 0, 64)
-		if in := r.inodes[wire.Ino(ino)]; err == nil && in != nil && in.dir != nil && in.dir.heat.round == r.heat.round {
-			list[i].Load = r.share(in.dir.heat.below)
+		if in := r.inodes[wire.Ino(ino)]; err == nil && in != nil && in.dir != nil {
+			_, list[i].Load = r.heat.Of(&in.dir.heat)
 		}
 	}
 	return list
@@ -370,12 +367,9 @@ func (r *Rank) SubtreeLoads() []Subtree {
 
 // Load is the part of a processor that requests take, and what the balancer did, at the rank that decides.
 func (r *Rank) Load() (load float64, did balancer.Counts) {
-	if r.now >= r.heat.next {
-		r.turnHeat()
-	}
-	r.heat.all.fade(r.heat.epoch)
+	load, _ = r.heat.Total(r.now)
 	if r.bal.b != nil {
 		did = r.bal.b.Counts()
 	}
-	return r.share(r.heat.all.sum), did
+	return load, did
 }

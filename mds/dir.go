@@ -6,6 +6,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/load"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -36,7 +37,7 @@ type dir struct {
 	wantFetch      bool       // a flush is under way: fetch when it ends
 
 	resident int // home dentries whose inode is cached
-	heat     heat
+	heat     load.Counter
 
 	of    *dir      // of a fragment: the directory that it is a part of
 	held  int       // of a divided directory: fragments with contents in the cache

@@ -26,8 +26,7 @@ func (r *Rank) tendParts() {
 		}
 		m.idle++
 		if in := r.inodes[m.Ino]; in != nil && in.dir != nil {
-			h := in.dir.heat
-			if h.fade(r.heat.epoch); h.sum >= coolest || in.dir.hdr.Entries > 2*uint64(r.cfg.DirSplit) {
+			if !r.heat.Idle(&in.dir.heat) || in.dir.hdr.Entries > 2*uint64(r.cfg.DirSplit) {
 				m.idle = 0 // large ones stay: who has the directory would only have to divide them
 			}
 		}

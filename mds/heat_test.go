@@ -43,7 +43,7 @@ func TestLoadIsCountedWhereItIs(t *testing.T) {
 		t.Errorf("after a half-life %d of %d is left", again.Dirs[0].Load, m.Dirs[0].Load)
 	}
 	w.tick(5e9)
-	if m := w.r.loadReport(); m.Load != 0 || len(m.Dirs)+len(w.r.heat.hot) != 0 {
+	if m := w.r.loadReport(); m.Load != 0 || len(m.Dirs) != 0 {
 		t.Errorf("it is never forgotten: %+v", m)
 	}
 	c.do(&wire.Request{Op: wire.OpSetxattr, Ino: a, Xname: pinXattr, Xval: []byte("0")})
@@ -57,7 +57,7 @@ func TestLoadIsCountedWhereItIs(t *testing.T) {
 func BenchmarkHeat(b *testing.B) {
 	br := newBench(b)
 	r := br.r
-	q := &request{Request: &wire.Request{Op: wire.OpLookup}, in: r.root}
+	q := &request{Request: &wire.Request{Op: wire.OpLookup}, in: r.root, sess: r.self}
 	b.ReportAllocs()
 	b.ResetTimer()
 	for i := 0; i < b.N; i++ {

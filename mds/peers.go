@@ -129,7 +129,7 @@ func (r *Rank) peerUp(to wire.Rank) {
 	r.copiesUp(to)
 	r.publishedUp(to)
 	r.replicasUp(to)
-	r.spreadUp(to)
+	r.spread.PeerUp(to)
 	for _, x := range r.sortedExports() {
 		if x.to == to && x.offered && !x.acked {
 			r.offer(x)

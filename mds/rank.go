@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
+	"github.com/capstan-fs/capstan/mds/internal/load"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/output"
@@ -201,7 +202,7 @@ type Rank struct {
 	reserve  reserveState
 	nest     nestState
 	line     int64 // how long answers of clients take, which stand behind what all of them ask for (inLine)
-	heat     heatState
+	heat     *load.Tracker
 	bal      balance
 	spread   spread
 	cuts     *purge.Truncator[cut]
@@ -247,6 +248,7 @@ func New(cfg Config) *Rank {
 	r.strays = purge.NewQueue(r.data, purgeHost{r}, &r.timers)
 	r.cuts = purge.NewTruncator[cut](r.data)
 	r.index = inonum.NewIndex(r.store, cfg.MetaPool)
+	r.heat = load.New(loadHost{r})
 	r.initCaps()
 	return r
 }

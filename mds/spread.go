@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/capstan-fs/capstan/mds/internal/placement"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -34,34 +35,16 @@ const (
 
 // spread is what a rank has to do for them.
 type spread struct {
-	timer  timer.Timer
-	rules  map[wire.Ino]bool // directories with one that were in the cache
-	pins   map[wire.Ino]bool // … that are pinned
-	grown  bool              // there are more ranks than there were in this life: what was pinned to them may be here
-	ranks  uint32            // for how many of them all was looked at last; 0: in this life not yet
-	sweep  []sweep           // directories whose children are to be looked at
-	todo   []placing         // … and children that are not where they belong
-	above  bool              // other ranks have rules above what is ours, perhaps …
-	unsure []placing         // … so of these it is not known where they belong
-	now    wire.Ino          // the one under way, 0: none
-	until  int64             // … for how long it is waited for
-	asked  placing           // it is the one that another rank was asked for …
-	of     wire.Rank         // … which is this one
-}
-
-type sweep struct {
-	ino wire.Ino
-	at  int64 // not sooner
-}
-
-// placing is a directory that is to go to another rank.
-type placing struct {
-	up   wire.Ino
-	name string
+	timer timer.Timer
+	rules map[wire.Ino]bool // directories with one that were in the cache
+	pins  map[wire.Ino]bool // … that are pinned
+	grown bool              // there are more ranks than there were in this life: what was pinned to them may be here
+	ranks uint32            // for how many of them all was looked at last; 0: in this life not yet
+	above bool              // other ranks have rules above what is ours, perhaps
+	placement.Queue
 }
 
 const (
-	placeWait = 60e9 // for the end of a hand-over that another rank was asked for
 	sweepWait = 10e9 // before what could not be moved is tried again
 	maxGiven  = 4000 // directories that a rank gives away: the head of each segment of the journal lists them
 )
@@ -88,7 +71,7 @@ func (r *Rank) noteRule(in *inode) {
 	}
 	r.spread.rules[in.ino()] = true
 	if all {
-		r.sweepLater(in.ino(), r.now)
+		r.spread.ScanAt(in.ino(), r.now)
 	}
 }
 
@@ -107,7 +90,7 @@ func (r *Rank) notePinned(in *inode) {
 // heedPin has a directory go where its pin says: what is above it is looked through, when it has been read.
 func (r *Rank) heedPin(in *inode) {
 	if r.spread.grown && r.pinnedAway(in) {
-		r.sweepLater(in.parent().ino(), r.now)
+		r.spread.ScanAt(in.parent().ino(), r.now)
 	}
 }
 
@@ -115,17 +98,6 @@ func (r *Rank) heedPin(in *inode) {
 func (r *Rank) pinnedAway(in *inode) bool {
 	to := in.rec.ExportPin() - 1
 	return to >= 0 && r.several() && uint32(to) < r.fsmap.MaxRanks && wire.Rank(to) != r.cfg.Rank && in.home != nil && r.moves[in.ino()] == nil && in.parent() != nil && !in.isStray()
-}
-
-func (r *Rank) sweepLater(ino wire.Ino, at int64) {
-	s := &r.spread
-	for i := range s.sweep {
-		if s.sweep[i].ino == ino {
-			s.sweep[i].at = min(s.sweep[i].at, at)
-			return
-		}
-	}
-	s.sweep = append(s.sweep, sweep{ino, at})
 }
 
 // opSetRule sets ceph.dir.pin.distributed or ceph.dir.pin.random.
@@ -169,7 +141,7 @@ var opSetRule = opDesc{
 		q.pos = r.submit(ent)
 		r.noteRule(in)
 		if q.Xname == distributedXattr {
-			r.sweepLater(in.ino(), r.now) // also what went by it and is to come back
+			r.spread.ScanAt(in.ino(), r.now) // also what went by it and is to come back
 		}
 		if e := r.tellParts(q, in, false); e != ok {
 			return e
@@ -206,33 +178,6 @@ func (in *inode) rule(b []byte, name string) []byte {
 	return append(b, '0')
 }
 
-// mix spreads the bits of a number.
-func mix(h uint64) uint64 {
-	h ^= h >> 33
-	h *= 0xff51afd7ed558ccd
-	h ^= h >> 33
-	h *= 0xc4ceb9fe1a85ec53
-	return h ^ h>>33
-}
-
-// hashRank is the rank of n that an inode number chooses: the one that it goes best with. A further rank takes
-// only those that go best with it.
-func hashRank(ino wire.Ino, n uint32) (best wire.Rank) {
-	most := uint64(0)
-	for i := range n {
-		if h := mix(uint64(ino) ^ mix(uint64(i)+1)); h > most {
-			most, best = h, wire.Rank(i)
-		}
-	}
-	return best
-}
-
-// drawn says whether a new directory is one of those that ceph.dir.pin.random is about.
-func drawn(ino wire.Ino, p []byte) bool {
-	x, err := strconv.ParseFloat(string(p), 64)
-	return err == nil && float64(mix(uint64(ino)^0x72616e646f6d)>>11)/(1<<53) < x
-}
-
 // ruleFor is the rank that a rule above wants directory ino of up to be at; why is empty when there is none. The
 // nearest word counts, a pin's included. Not known: another rank has a directory above, and we have not heard yet what that says.
 func (r *Rank) ruleFor(up *inode, ino wire.Ino) (to wire.Rank, why string, known bool) {
@@ -241,14 +186,14 @@ func (r *Rank) ruleFor(up *inode, ino wire.Ino) (to wire.Rank, why string, known
 	}
 	x, placed := rung{in: up}, false
 	if x.rule(distributedXattr) != nil {
-		return hashRank(ino, r.fsmap.MaxRanks), fmt.Sprintf("%s of %s places it", distributedXattr, r.pathOf(up)), true
+		return placement.RankFor(ino, r.fsmap.MaxRanks), fmt.Sprintf("%s of %s places it", distributedXattr, r.pathOf(up)), true
 	}
 	for n := 0; !placed && n < maxAscents; n++ {
 		if p := x.rule(randomXattr); p != nil {
-			if !drawn(ino, p) {
+			if !placement.Drawn(ino, p) {
 				break
 			}
-			return hashRank(ino, r.fsmap.MaxRanks), fmt.Sprintf("%s of %s places it", randomXattr, r.pathOfRung(x)), true
+			return placement.RankFor(ino, r.fsmap.MaxRanks), fmt.Sprintf("%s of %s places it", randomXattr, r.pathOfRung(x)), true
 		}
 		if x.pinned() {
 			break
@@ -272,18 +217,11 @@ func (r *Rank) placeNew(dn *dentry) {
 		return
 	}
 	to, why, known := r.ruleFor(dn.up(), dn.ino)
-	switch p := (placing{dn.up().ino(), dn.name}); {
+	switch p := (placement.Dentry{Parent: dn.up().ino(), Name: dn.name}); {
 	case !known:
-		r.unsure(p)
+		r.spread.Defer(p)
 	case why != "" && to != r.cfg.Rank:
-		r.spread.todo = append(r.spread.todo, p)
-	}
-}
-
-// unsure keeps a directory of which it is not known where it belongs until more is heard of those above. With very many they stay where they are.
-func (r *Rank) unsure(p placing) {
-	if s := &r.spread; len(s.unsure) < maxGiven {
-		s.unsure = append(s.unsure, p)
+		r.spread.Add(p)
 	}
 }
 
@@ -294,7 +232,7 @@ func (r *Rank) heardAbove() {
 	for _, c := range r.replicas {
 		s.above = s.above || !c.readable() || !c.lock[0].Steady() || len(c.v.Rules) > 0 || c.v.Up != 0 && !r.hasDir(c.v.Up) && r.replicas[c.v.Up] == nil
 	}
-	s.todo, s.unsure = append(s.todo, s.unsure...), s.unsure[:0]
+	s.RetryDeferred()
 }
 
 // placeMoved does so with one that was renamed; random rules are about new ones only.
@@ -326,23 +264,9 @@ func (r *Rank) tendSpread() {
 	if s.ranks != r.fsmap.MaxRanks {
 		r.sweepAll()
 	}
-	if s.now != 0 && r.now < s.until {
-		return
+	if s.Run(r.now, r.placeOne, r.sweepDir) {
+		r.settle()
 	}
-	s.now = 0
-	for s.now == 0 && len(s.todo) > 0 {
-		p := s.todo[0]
-		s.todo = s.todo[1:]
-		r.placeOne(p)
-	}
-	for i := 0; s.now == 0 && len(s.todo) == 0 && i < len(s.sweep); i++ {
-		if w := s.sweep[i]; w.at <= r.now {
-			s.sweep = slices.Delete(s.sweep, i, i+1)
-			r.sweepDir(w.ino)
-			break
-		}
-	}
-	r.settle()
 }
 
 // sweepAll looks after all that rules are about, when there is another number of ranks, or a new life of this one:
@@ -358,48 +282,37 @@ func (r *Rank) sweepAll() {
 		}
 	}
 	s.ranks = r.fsmap.MaxRanks
-	s.now = 0 // what another rank was asked for may have had to do with ranks that are no more
+	s.Skip() // what another rank was asked for may have had to do with ranks that are no more
 	var rules []wire.Ino
 	for ino := range s.rules {
 		rules = append(rules, ino)
 	}
 	slices.Sort(rules)
 	for _, ino := range rules {
-		r.sweepLater(ino, r.now)
+		r.spread.ScanAt(ino, r.now)
 	}
 	for _, m := range r.sortedMoves() {
 		if m.State == record.Exported && m.Named {
-			r.sweepLater(m.Parent, r.now)
+			r.spread.ScanAt(m.Parent, r.now)
 		}
 	}
 }
 
 // spreadDeadline is when tendSpread must look again.
 func (r *Rank) spreadDeadline() int64 {
-	s := &r.spread
-	switch {
-	case r.state != stateActive || !r.several() || r.retiring:
+	if r.state != stateActive || !r.several() || r.retiring {
 		return 0
-	case s.now != 0:
-		return s.until
-	case len(s.todo) > 0:
-		return r.now + 1e6
 	}
-	next := int64(0)
-	for i := range s.sweep {
-		next = soonest(next, max(s.sweep[i].at, r.now+1e6))
-	}
-	return next
+	return r.spread.Deadline(r.now)
 }
 
 // sweepDir finds the directories in one, or with a random rule at any depth, that are not where they belong.
 func (r *Rank) sweepDir(ino wire.Ino) {
 	s := &r.spread
-	s.now, s.until, s.asked = ino, r.now+placeWait, placing{}
 	r.openByIno(ino, func(up *inode) {
 		if up == nil || !up.isDir() || up.purging {
 			delete(s.rules, ino)
-			s.now = 0
+			s.Skip()
 			return
 		}
 		up.pins++
@@ -424,15 +337,13 @@ func (r *Rank) sweepNames(up *inode, part int) {
 		}
 		at.order.Ascend(func(dn *dentry) bool {
 			if dn.typ == record.ModeDir && !dn.isFrag() && r.misplaced(dn) {
-				s.todo = append(s.todo, placing{up.ino(), dn.name})
+				s.Add(placement.Dentry{Parent: up.ino(), Name: dn.name})
 			}
 			return true
 		})
 	}
 	r.unpinInode(up)
-	if s.now == up.ino() {
-		s.now = 0
-	}
+	s.End(up.ino())
 }
 
 // misplaced reports whether a directory should be moved for a rule, or for one that there is not any more. What is
@@ -445,7 +356,7 @@ func (r *Rank) misplaced(dn *dentry) bool {
 	case dn.in != nil && dn.in.rec.ExportPin() != 0:
 		return r.pinnedAway(dn.in)
 	case !known:
-		r.sweepLater(dn.up().ino(), r.now+sweepWait)
+		r.spread.ScanAt(dn.up().ino(), r.now+sweepWait)
 		return false
 	case dn.far() && (m == nil || m.State != record.Exported):
 		return false
@@ -459,13 +370,13 @@ func (r *Rank) misplaced(dn *dentry) bool {
 }
 
 // placeOne hands one directory over, or asks the rank that has it to.
-func (r *Rank) placeOne(p placing) {
+func (r *Rank) placeOne(p placement.Dentry) {
 	s := &r.spread
-	up := r.inodes[p.up]
+	up := r.inodes[p.Parent]
 	if up == nil {
 		return // it left the cache, or us: it is looked at when it is read again
 	}
-	dn, _ := up.cachedName(p.name)
+	dn, _ := up.cachedName(p.Name)
 	if dn == nil || dn.isNull() || dn.typ != record.ModeDir {
 		return
 	}
@@ -478,7 +389,7 @@ func (r *Rank) placeOne(p placing) {
 	}
 	if why == "" {
 		if !known {
-			r.unsure(p)
+			r.spread.Defer(p)
 			return
 		}
 		to, why = r.cfg.Rank, "no ephemeral pin places it any more"
@@ -487,9 +398,10 @@ func (r *Rank) placeOne(p placing) {
 		switch m := r.moves[dn.ino]; {
 		case m == nil || m.State != record.Exported || m.Rank == to:
 		case r.fsmap.Ranks[m.Rank].State != stateActive: // it would not listen, and others need not wait for it
-			r.sweepLater(p.up, r.now+sweepWait)
+			r.spread.ScanAt(p.Parent, r.now+sweepWait)
 		default:
-			s.now, s.until, s.asked, s.of = dn.ino, r.now+placeWait, p, m.Rank
+			s.Begin(dn.ino, r.now)
+			s.Requested(p, m.Rank)
 			r.peers.Send(m.Rank, 0, &wire.MoveDir{Ino: dn.ino, To: to, Why: why, Rule: true})
 		}
 		return
@@ -498,10 +410,10 @@ func (r *Rank) placeOne(p placing) {
 		return
 	}
 	if len(r.moves) >= maxGiven {
-		r.logf(LogWarn, "%s/%s stays: %d directories are at other ranks already, which is all that ephemeral pins may give away", r.pathOf(up), p.name, len(r.moves))
+		r.logf(LogWarn, "%s/%s stays: %d directories are at other ranks already, which is all that ephemeral pins may give away", r.pathOf(up), p.Name, len(r.moves))
 		return
 	}
-	s.now, s.until, s.asked = dn.ino, r.now+placeWait, placing{}
+	s.Begin(dn.ino, r.now)
 	if dn.in == nil {
 		r.loadInode(dn, func() { r.placeHome(up.ino(), dn, to, why) })
 		return
@@ -509,23 +421,16 @@ func (r *Rank) placeOne(p placing) {
 	r.placeHome(up.ino(), dn, to, why)
 }
 
-// spreadUp asks a rank again that begins anew.
-func (r *Rank) spreadUp(of wire.Rank) {
-	if s := &r.spread; s.now != 0 && s.of == of && s.asked.up != 0 {
-		s.now, s.todo = 0, append([]placing{s.asked}, s.todo...)
-	}
-}
-
 // placeHome hands over a directory of ours; a pin of its own goes first.
 func (r *Rank) placeHome(up wire.Ino, dn *dentry, to wire.Rank, why string) {
 	in := dn.in
 	if in == nil || in.dead || in.rec.ExportPin() != 0 && wire.Rank(in.rec.ExportPin()-1) != to {
-		r.spread.now = 0
+		r.spread.Skip()
 		return
 	}
 	if !r.there(to) { // nobody has taken that rank yet
-		r.spread.now = 0
-		r.sweepLater(up, r.now+sweepWait)
+		r.spread.Skip()
+		r.spread.ScanAt(up, r.now+sweepWait)
 		return
 	}
 	if in.rec.ExportPin() == 0 {
@@ -536,12 +441,9 @@ func (r *Rank) placeHome(up wire.Ino, dn *dentry, to wire.Rank, why string) {
 
 // placed goes on with the next one; what could not go now is tried again.
 func (r *Rank) placed(ino, up wire.Ino, e errno) {
-	s := &r.spread
-	if s.now == ino {
-		s.now = 0
-	}
+	r.spread.End(ino)
 	if (e == eBUSY || e == eAGAIN || e == eTIMEDOUT) && up != 0 {
-		r.sweepLater(up, r.now+sweepWait)
+		r.spread.ScanAt(up, r.now+sweepWait)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/placement"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -76,7 +77,7 @@ func distributed(t *testing.T, split int) {
 		rk.settled()
 		for i, d := range dirs {
 			at = append(at, rk.owner(d))
-			if want := hashRank(d, n); at[i] != want {
+			if want := placement.RankFor(d, n); at[i] != want {
 				t.Errorf("directory %d is at mds.%d, belongs to mds.%d", i, at[i], want)
 			}
 		}
@@ -146,8 +147,8 @@ func TestRandomPins(t *testing.T) {
 	away := 0
 	for i, d := range dirs {
 		want := wire.Rank(0)
-		if drawn(d, []byte("0.5")) {
-			want = hashRank(d, 2)
+		if placement.Drawn(d, []byte("0.5")) {
+			want = placement.RankFor(d, 2)
 		}
 		if got := rk.owner(d); got != want {
 			t.Errorf("directory %d is at mds.%d, belongs to mds.%d", i, got, want)
@@ -208,7 +209,7 @@ func TestRandomPinsOverOtherRanks(t *testing.T) {
 		if rk.owner(before[i]) != 2 || rk.owner(after[i]) != 2 {
 			t.Errorf("directory %d was made without a rule, before or after it, and went away", i)
 		}
-		if got, want := rk.owner(ruled[i]), hashRank(ruled[i], 3); got != want {
+		if got, want := rk.owner(ruled[i]), placement.RankFor(ruled[i], 3); got != want {
 			t.Errorf("directory %d is at mds.%d, belongs to mds.%d", i, got, want)
 		}
 	}
@@ -246,7 +247,7 @@ func TestTheClosestWordDecides(t *testing.T) {
 	set(bar1, distributedXattr, "1")
 	rk.settled()
 	for i, d := range baz {
-		at(fmt.Sprint("foo/bar1/baz", i), d, hashRank(d, 3))
+		at(fmt.Sprint("foo/bar1/baz", i), d, placement.RankFor(d, 3))
 	}
 	at("foo/bar2", bar2, 1)
 	at("foo/bar1", bar1, 1)
@@ -261,15 +262,15 @@ func TestTheClosestWordDecides(t *testing.T) {
 	}
 	rk.settled()
 	for i, d := range anna {
-		at(fmt.Sprint("home/anna, ", i), d, hashRank(anna[i&^1], 3)) // what is below stays with it: distributed is closer than random
+		at(fmt.Sprint("home/anna, ", i), d, placement.RankFor(anna[i&^1], 3)) // what is below stays with it: distributed is closer than random
 	}
-	away := (hashRank(anna[0], 3) + 1) % 3
+	away := (placement.RankFor(anna[0], 3) + 1) % 3
 	u.pin(anna[0], int(away))
 	rk.settled()
 	at("a home with a pin", anna[0], away)
 	u.pin(anna[0], -1)
 	rk.settled()
-	at("a home whose pin was taken back", anna[0], hashRank(anna[0], 3))
+	at("a home whose pin was taken back", anna[0], placement.RankFor(anna[0], 3))
 	u.must(&wire.Request{Op: wire.OpRmxattr, Ino: home, Xname: randomXattr})
 	u.must(&wire.Request{Op: wire.OpRmxattr, Ino: home, Xname: distributedXattr})
 	rk.settled()
@@ -299,7 +300,7 @@ func TestEphemeralPinsOutliveARank(t *testing.T) {
 	rk.settled()
 	for i, d := range dirs {
 		own := rk.owner(d)
-		if want := hashRank(d, 2); own != want {
+		if want := placement.RankFor(d, 2); own != want {
 			t.Errorf("directory %d is at mds.%d, belongs to mds.%d", i, own, want)
 		}
 		if in := rk.w[own].r.inodes[d]; in != nil && !strings.Contains(rk.w[own].r.mustStay(in), "place") {
@@ -328,12 +329,12 @@ func TestPlacingWaitsForNoLostWord(t *testing.T) {
 		return asks
 	}
 	w := rk.w[0]
-	w.r.sweepLater(root, w.now) // as after a start
+	w.r.spread.ScanAt(root, w.now) // as after a start
 	for range 3 {
 		w.tick(1e6)
 		rk.quiet()
 	}
-	if lost == 0 || w.r.spread.now == 0 {
+	if lost == 0 || w.r.spread.Current() == 0 {
 		t.Fatal("mds.1 was not asked whether a rule has placed /far")
 	}
 	rk.dial[[2]wire.Rank{0, 1}] = true
@@ -345,32 +346,12 @@ func TestPlacingWaitsForNoLostWord(t *testing.T) {
 	for i := range 6 {
 		dirs = append(dirs, u.mkdir(top, fmt.Sprint(i)))
 	}
-	for end := w.now + placeWait/4; w.now < end; rk.quiet() {
+	for end := w.now + placement.TimeoutNs/4; w.now < end; rk.quiet() {
 		w.tick(1e9)
 	}
 	for _, d := range dirs {
-		if got, want := rk.owner(d), hashRank(d, 3); got != want {
+		if got, want := rk.owner(d), placement.RankFor(d, 3); got != want {
 			t.Errorf("%v is at mds.%d, belongs to mds.%d", d, got, want)
-		}
-	}
-}
-
-// A further rank takes its share from all others alike, and nothing moves between those.
-func TestTheHashIsConsistent(t *testing.T) {
-	const n = 20000
-	for ranks := uint32(1); ranks < 9; ranks++ {
-		got := 0
-		for i := range wire.Ino(n) {
-			a, b := hashRank(1<<40+i, ranks), hashRank(1<<40+i, ranks+1)
-			switch {
-			case b == wire.Rank(ranks):
-				got++
-			case a != b:
-				t.Fatalf("%d goes from %d to %d", i, a, b)
-			}
-		}
-		if want := n / int(ranks+1); got < want*9/10 || got > want*11/10 {
-			t.Errorf("rank %d gets %d of %d", ranks, got, n)
 		}
 	}
 }

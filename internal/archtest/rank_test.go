@@ -3,14 +3,16 @@ package archtest
 // rankComponents lists the packages of a rank and what each may import. All are pure cores, and
 // package mds may import them.
 var rankComponents = map[string][]string{
-	"mds/internal/timer":  {},
-	"mds/internal/stamp":  {"journal"},
-	"mds/internal/objio":  {"journal", "wire", "mds/internal/stamp"},
-	"mds/internal/output": {"journal", "wire", "mds/internal/stamp"},
-	"mds/internal/mdlog":  {"journal", "wire", "mds/internal/objio", "mds/internal/timer"},
-	"mds/internal/purge":  {"journal", "wire", "mds/internal/objio", "mds/internal/timer"},
-	"mds/internal/inonum": {"journal", "wire", "mds/internal/objio"},
-	"mds/internal/record": {"wire", "internal/chain"},
+	"mds/internal/timer":     {},
+	"mds/internal/stamp":     {"journal"},
+	"mds/internal/objio":     {"journal", "wire", "mds/internal/stamp"},
+	"mds/internal/output":    {"journal", "wire", "mds/internal/stamp"},
+	"mds/internal/mdlog":     {"journal", "wire", "mds/internal/objio", "mds/internal/timer"},
+	"mds/internal/purge":     {"journal", "wire", "mds/internal/objio", "mds/internal/timer"},
+	"mds/internal/inonum":    {"journal", "wire", "mds/internal/objio"},
+	"mds/internal/record":    {"wire", "internal/chain"},
+	"mds/internal/placement": {"wire"},
+	"mds/internal/load":      {"wire", "mds/internal/placement"},
 }
 
 func init() {
