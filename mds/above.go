@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -13,14 +14,14 @@ import (
 
 // rung is one directory on it. The zero rung is above the root.
 type rung struct {
-	in *inode   // ours …
-	c  *replica // … or another rank's
+	in *cache.Inode // ours …
+	c  *replica     // … or another rank's
 }
 
 func (x rung) ino() wire.Ino {
 	switch {
 	case x.in != nil:
-		return x.in.ino()
+		return x.in.Ino()
 	case x.c != nil:
 		return x.c.ino
 	}
@@ -32,14 +33,14 @@ func (x rung) rule(name string) []byte {
 	if x.c != nil {
 		return x.c.rule(name)
 	}
-	if v, has := x.in.rec.Xattr(name); has {
+	if v, has := x.in.Rec.Xattr(name); has {
 		return v
 	}
 	return nil
 }
 
 func (x rung) pinned() bool {
-	return x.in != nil && x.in.rec.ExportPin() != 0 || x.c != nil && x.c.v.Pin != 0
+	return x.in != nil && x.in.Rec.ExportPin() != 0 || x.c != nil && x.c.v.Pin != 0
 }
 
 // rungAt is directory ino. Not known: its replica is not here, or about to change.
@@ -48,7 +49,7 @@ func (r *Rank) rungAt(ino wire.Ino) (x rung, known bool) {
 		return x, true
 	}
 	if r.hasDir(ino) {
-		return rung{in: r.inodes[ino]}, true
+		return rung{in: r.cache.Inode(ino)}, true
 	}
 	if c := r.replicas[ino]; c != nil && c.readable() {
 		return rung{c: c}, true
@@ -58,8 +59,8 @@ func (r *Rank) rungAt(ino wire.Ino) (x rung, known bool) {
 
 // hasDir reports whether directory ino is ours, and in the cache. It is when another rank has a replica of it.
 func (r *Rank) hasDir(ino wire.Ino) bool {
-	in := r.inodes[ino]
-	return in != nil && !in.stub && r.moves[ino].here()
+	in := r.cache.Inode(ino)
+	return in != nil && !in.IsStub() && r.moves[ino].here()
 }
 
 // here reports whether a directory with such a line is ours.
@@ -70,13 +71,13 @@ func (r *Rank) above(x rung) (up rung, known bool) {
 	if x.c != nil {
 		return r.rungAt(x.c.v.Up)
 	}
-	if m := r.moves[x.in.ino()]; m != nil && m.State == record.Imported {
+	if m := r.moves[x.in.Ino()]; m != nil && m.State == record.Imported {
 		return r.rungAt(m.Parent)
 	}
-	switch in := x.in.parent(); {
-	case x.in == r.root || in == nil || in.isSystem(): // the root, or removed
+	switch in := x.in.Parent(); {
+	case x.in == r.root || in == nil || in.IsSystem(): // the root, or removed
 		return up, true
-	case in.stub:
+	case in.IsStub():
 		return up, false
 	default:
 		return rung{in: in}, true
@@ -97,21 +98,21 @@ func (r *Rank) liesIn(ino, top wire.Ino) (yes, known bool) {
 
 // pathOf is where in is, for people, as far as we know. What is known of two ranks may be of different moments, and lead in a circle: so a path
 // is followed over so many directories of others only (maxAscents).
-func (r *Rank) pathOf(in *inode) string { return r.pathFrom(in, maxAscents) }
+func (r *Rank) pathOf(in *cache.Inode) string { return r.pathFrom(in, maxAscents) }
 
-func (r *Rank) pathFrom(in *inode, left int) string {
+func (r *Rank) pathFrom(in *cache.Inode, left int) string {
 	var names []string
-	for at := in; at != nil && at.ino() != wire.RootIno; at = at.parent() {
-		if t := r.moves[at.ino()]; t != nil && t.State == record.Imported {
+	for at := in; at != nil && at.Ino() != wire.RootIno; at = at.Parent() {
+		if t := r.moves[at.Ino()]; t != nil && t.State == record.Imported {
 			names = append(names, strings.TrimPrefix(r.lineFrom(t, left), "/"))
 			break
 		}
-		if at.home == nil {
+		if at.Primary() == nil {
 			names = append(names, "…")
 			break
 		}
-		if !at.home.isFrag() { // people know the directory
-			names = append(names, at.home.name)
+		if !at.Primary().IsFrag() { // people know the directory
+			names = append(names, at.Primary().Name())
 		}
 	}
 	slices.Reverse(names)
@@ -145,7 +146,7 @@ func (r *Rank) pathUnder(up wire.Ino, name, was string, left int) string {
 		if left <= 0 {
 			return was
 		}
-		if in := r.inodes[up]; r.hasDir(up) && (in.home != nil || r.moves[up] != nil) {
+		if in := r.cache.Inode(up); r.hasDir(up) && (in.Primary() != nil || r.moves[up] != nil) {
 			names = append(names, strings.TrimPrefix(r.pathFrom(in, left-1), "/"))
 			break
 		}

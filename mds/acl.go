@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -131,8 +132,8 @@ func chmodACL(list []wire.KV, mode uint32) []wire.KV {
 
 // inheritACL gives a new inode the default ACL of its directory, masked by the mode that was
 // asked for; without one the umask counts.
-func inheritACL(rec *record.Inode, dir *inode, umask uint32) {
-	val, have := dir.rec.Xattr(xattrACLDefault)
+func inheritACL(rec *record.Inode, dir *cache.Inode, umask uint32) {
+	val, have := dir.Rec.Xattr(xattrACLDefault)
 	var a acl
 	if have {
 		var err error

@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -22,16 +23,16 @@ type climb struct {
 
 // ascend walks up from in: to the root, or to a directory whose name is another rank's. eAGAIN: that is not
 // decided; next, if not nil, is a directory above of which only the contents are known as yet.
-func (r *Rank) ascend(in *inode, look wire.Ino) (c wire.Climbed, next *inode, e errno) {
-	for ; in != nil && !in.isSystem(); in = in.parent() {
-		if in.ino() == look {
+func (r *Rank) ascend(in *cache.Inode, look wire.Ino) (c wire.Climbed, next *cache.Inode, e errno) {
+	for ; in != nil && !in.IsSystem(); in = in.Parent() {
+		if in.Ino() == look {
 			c.Met = true
 			return c, nil, ok
 		}
-		if in.stub && in.home == nil {
+		if in.IsStub() && in.Primary() == nil {
 			return c, in, ok
 		}
-		if m := r.moves[in.ino()]; m != nil {
+		if m := r.moves[in.Ino()]; m != nil {
 			switch m.State {
 			case record.Importing:
 				return c, nil, eAGAIN
@@ -46,21 +47,21 @@ func (r *Rank) ascend(in *inode, look wire.Ino) (c wire.Climbed, next *inode, e 
 
 // leaves reports whether the way from in to the root, which must not have what lies in beside, leads over another rank; q waits while
 // that is not known. Up to a directory of ours that both lie below a walk decides, and nothing above that can lie in one of them.
-func (r *Rank) leaves(q *request, in, beside *inode) (bool, errno) {
+func (r *Rank) leaves(q *request, in, beside *cache.Inode) (bool, errno) {
 	if len(r.moves) == 0 {
 		return false, ok
 	}
 	c, next, e := r.ascend(in, 0)
 	if next != nil {
-		return false, r.lookFor(q, next.ino())
+		return false, r.lookFor(q, next.Ino())
 	}
 	return e != ok || c.Up != 0 && r.topOf(in) != r.topOf(beside), ok
 }
 
 // topOf is the highest directory above in, or in itself, that is known to be ours.
-func (r *Rank) topOf(in *inode) *inode {
-	for !in.stub && r.moves[in.ino()] == nil && in.parent() != nil {
-		in = in.parent()
+func (r *Rank) topOf(in *cache.Inode) *cache.Inode {
+	for !in.IsStub() && r.moves[in.Ino()] == nil && in.Parent() != nil {
+		in = in.Parent()
 	}
 	return in
 }
@@ -125,7 +126,7 @@ func (r *Rank) climbed(q *request, p *pact, at wire.Rank, ino, look wire.Ino) (c
 		r.unpinLast(q)
 		c, next, e := r.ascend(in, look)
 		if next != nil {
-			return c, r.lookFor(q, next.ino())
+			return c, r.lookFor(q, next.Ino())
 		}
 		c.Errno = uint32(e)
 		return c, ok
@@ -150,7 +151,7 @@ func (r *Rank) onClimb(from wire.Rank, m *wire.Climb) {
 			say(wire.Climbed{Errno: uint32(eAGAIN)})
 		case p.in == nil:
 			say(wire.Climbed{Errno: uint32(eXDEV), At: p.rank})
-		case !p.in.isDir():
+		case !p.in.IsDir():
 			say(wire.Climbed{Errno: uint32(eNOTDIR)})
 		default:
 			r.climbOn(p.in, m.Look, say)
@@ -158,15 +159,15 @@ func (r *Rank) onClimb(from wire.Rank, m *wire.Climb) {
 	})
 }
 
-func (r *Rank) climbOn(in *inode, look wire.Ino, say func(wire.Climbed)) {
+func (r *Rank) climbOn(in *cache.Inode, look wire.Ino, say func(wire.Climbed)) {
 	c, next, e := r.ascend(in, look)
 	if next == nil {
 		c.Errno = uint32(e)
 		say(c)
 		return
 	}
-	r.locate(next.ino(), 0, func(p place) {
-		if p.in == nil || in.dead {
+	r.locate(next.Ino(), 0, func(p place) {
+		if p.in == nil || in.Dropped() {
 			say(wire.Climbed{Errno: uint32(eAGAIN)})
 			return
 		}
@@ -206,14 +207,14 @@ func (r *Rank) planAscent(q *request, from wire.Ino) errno {
 		return e
 	}
 	r.unpinLast(q) // there may be many
-	for ; in != nil && !in.isSystem() && in != r.root; in = in.parent() {
-		if in.stub && in.home == nil {
-			return r.lookFor(q, in.ino())
+	for ; in != nil && !in.IsSystem() && in != r.root; in = in.Parent() {
+		if in.IsStub() && in.Primary() == nil {
+			return r.lookFor(q, in.Ino())
 		}
-		if in.moving {
+		if in.Frozen {
 			return eAGAIN
 		}
-		q.set.Rd(&in.home.locks[0])
+		q.set.Rd(&in.Primary().Lock[0])
 	}
 	return ok
 }
@@ -221,7 +222,7 @@ func (r *Rank) planAscent(q *request, from wire.Ino) errno {
 // checkAscents sees whether the ways are still as the survey had them.
 func (r *Rank) checkAscents(p *part) errno {
 	for _, a := range p.ascents {
-		in := r.inodes[a.From]
+		in := r.cache.Inode(a.From)
 		if in == nil {
 			return eAGAIN
 		}

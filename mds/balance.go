@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/capstan-fs/capstan/mds/balancer"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -82,22 +83,22 @@ func (r *Rank) loadReport() *wire.RankLoad {
 	all, changes := r.heat.Total(r.now)
 	m := &wire.RankLoad{Load: uint64(all * 1e6), Changes: uint64(changes * 1e6), Dirs: make([]wire.DirLoad, 0, len(list))}
 	for _, ino := range list {
-		d := r.inodes[ino].dir
-		if d.in == r.root {
+		d := r.cache.Inode(ino).Dir()
+		if d.Inode() == r.root {
 			continue
 		}
-		own, below := r.heat.Of(&d.heat)
-		l := wire.DirLoad{Ino: d.in.ino(), Path: r.pathOf(d.in), Load: uint64(below * 1e6), Own: uint64(own * 1e6), Users: r.heat.Clients(&d.heat),
-			Names: d.hdr.RFiles + d.hdr.RSubdirs, Stays: r.mustStay(d.in)}
-		if up := d.in.parent(); up != nil && !wire.ValidName(d.in.home.name) { // a part of the directory above, which clients see as one
-			if i := slices.IndexFunc(m.Dirs, func(x wire.DirLoad) bool { return x.Ino == up.ino() }); i >= 0 {
+		own, below := r.heat.Of(&d.Load)
+		l := wire.DirLoad{Ino: d.Inode().Ino(), Path: r.pathOf(d.Inode()), Load: uint64(below * 1e6), Own: uint64(own * 1e6), Users: r.heat.Clients(&d.Load),
+			Names: d.Header.RFiles + d.Header.RSubdirs, Stays: r.mustStay(d.Inode())}
+		if up := d.Inode().Parent(); up != nil && !wire.ValidName(d.Inode().Primary().Name()) { // a part of the directory above, which clients see as one
+			if i := slices.IndexFunc(m.Dirs, func(x wire.DirLoad) bool { return x.Ino == up.Ino() }); i >= 0 {
 				m.Dirs[i].Own += l.Own
 			}
 			continue
 		}
-		for at := d.in.parent(); at != nil && l.Up == 0; at = at.parent() {
-			if at != r.root && slices.Contains(list, at.ino()) {
-				l.Up = at.ino()
+		for at := d.Inode().Parent(); at != nil && l.Up == 0; at = at.Parent() {
+			if at != r.root && slices.Contains(list, at.Ino()) {
+				l.Up = at.Ino()
 			}
 		}
 		m.Dirs = append(m.Dirs, l)
@@ -106,26 +107,26 @@ func (r *Rank) loadReport() *wire.RankLoad {
 }
 
 // mustStay says why the balancer may not move a directory: a person's word goes first.
-func (r *Rank) mustStay(in *inode) string {
-	if r.exports[in.ino()] != nil {
+func (r *Rank) mustStay(in *cache.Inode) string {
+	if r.exports[in.Ino()] != nil {
 		return "it is on its way already"
 	}
 	if r.partOf(in) != nil {
 		return "it is a part of a directory that ranks have together"
 	}
-	if d := in.dir; d != nil && d.away > 0 && 2*d.away >= len(d.frags) { // else parts have come home to be divided
+	if d := in.Dir(); d != nil && d.ForeignFrags() > 0 && 2*d.ForeignFrags() >= len(d.Frags()) { // else parts have come home to be divided
 		return "ranks have its names together"
 	}
-	for at := in; at != nil; at = at.parent() {
+	for at := in; at != nil; at = at.Parent() {
 		if why := r.ruled(at); why != "" {
 			return why
 		}
 		switch {
-		case at.rec.ExportPin() == 0:
+		case at.Rec.ExportPin() == 0:
 		case at == in:
-			return fmt.Sprintf("it is pinned to rank %d", at.rec.ExportPin()-1)
+			return fmt.Sprintf("it is pinned to rank %d", at.Rec.ExportPin()-1)
 		default:
-			return fmt.Sprintf("%s above it is pinned to rank %d", r.pathOf(at), at.rec.ExportPin()-1)
+			return fmt.Sprintf("%s above it is pinned to rank %d", r.pathOf(at), at.Rec.ExportPin()-1)
 		}
 	}
 	return ""
@@ -224,7 +225,7 @@ func (r *Rank) decide() {
 			r.peers.Send(m.From, 0, &wire.MoveDir{Ino: m.Ino, To: m.To, Why: m.Why})
 			continue
 		}
-		if in := r.inodes[m.Ino]; in != nil {
+		if in := r.cache.Inode(m.Ino); in != nil {
 			r.markPlaced(in, false)
 		}
 		r.offload(m.Ino, m.To, m.Why, func(e errno) { r.onMoveEnded(&wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) })
@@ -234,14 +235,14 @@ func (r *Rank) decide() {
 // onMoveDir does what the decider wants, or the rank that has the directory's name.
 func (r *Rank) onMoveDir(from wire.Rank, m *wire.MoveDir) {
 	answer := func(e errno) { r.peers.Send(from, r.log.End(), &wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) }
-	r.openByIno(m.Ino, func(in *inode) {
+	r.openByIno(m.Ino, func(in *cache.Inode) {
 		switch {
 		case in == nil:
 			answer(eSTALE)
 			return
 		case m.Rule:
-			_, placed := in.rec.Xattr(placedXattr)
-			if t := r.moves[m.Ino]; in.rec.ExportPin() != 0 || t == nil || t.Rank != from || !placed && m.To == from {
+			_, placed := in.Rec.Xattr(placedXattr)
+			if t := r.moves[m.Ino]; in.Rec.ExportPin() != 0 || t == nil || t.Rank != from || !placed && m.To == from {
 				answer(eINVAL) // a person's word, or the balancer's, has brought it here
 				return
 			}
@@ -358,8 +359,8 @@ func (r *Rank) SubtreeLoads() []Subtree {
 	r.heat.Hottest(r.now, 0)
 	for i := range list {
 		ino, err := strconv.ParseUint(list[i].Ino, 0, 64)
-		if in := r.inodes[wire.Ino(ino)]; err == nil && in != nil && in.dir != nil {
-			_, list[i].Load = r.heat.Of(&in.dir.heat)
+		if in := r.cache.Inode(wire.Ino(ino)); err == nil && in != nil && in.Dir() != nil {
+			_, list[i].Load = r.heat.Of(&in.Dir().Load)
 		}
 	}
 	return list

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -44,9 +45,9 @@ func (r *Rank) apart(m *move) bool { return m.Apart(r.cfg.Rank) }
 // ---- the rank that has the names -------------------------------------------------------------
 
 // atRest reports whether both sides know the line of each of these names.
-func (r *Rank) atRest(far []*dentry) bool {
+func (r *Rank) atRest(far []*cache.Dentry) bool {
 	for _, dn := range far {
-		if m := r.moves[dn.ino]; !dn.dead && dn.far() && m != nil && (m.State != record.Exported || !m.settled) {
+		if m := r.moves[dn.Ino()]; !dn.Dropped() && dn.IsForeignDir() && m != nil && (m.State != record.Exported || !m.settled) {
 			return false
 		}
 	}
@@ -54,9 +55,9 @@ func (r *Rank) atRest(far []*dentry) bool {
 }
 
 // askBounds asks the ranks that have not said that they know of their lines.
-func (r *Rank) askBounds(far []*dentry) {
+func (r *Rank) askBounds(far []*cache.Dentry) {
 	for _, dn := range far {
-		if m := r.moves[dn.ino]; m != nil && m.State == record.Exported && !m.settled {
+		if m := r.moves[dn.Ino()]; m != nil && m.State == record.Exported && !m.settled {
 			r.peers.Send(m.Rank, r.log.End(), r.given(m))
 		}
 	}
@@ -65,10 +66,10 @@ func (r *Rank) askBounds(far []*dentry) {
 // boundsOf are the lines that go along with x.in.
 func (r *Rank) boundsOf(x *export) (out []wire.Bound) {
 	for _, dn := range x.tree.far {
-		m, up := r.moves[dn.ino], dn.up().ino()
-		if dn.dir.in == x.in { // a fragment is a directory of its own to a rank that has not the whole
-			if up = x.in.ino(); r.partOf(x.in) != nil {
-				up = x.in.known()
+		m, up := r.moves[dn.Ino()], dn.Parent().Ino()
+		if dn.Dir().Inode() == x.in { // a fragment is a directory of its own to a rank that has not the whole
+			if up = x.in.Ino(); r.partOf(x.in) != nil {
+				up = r.knownIno(x.in)
 			}
 		}
 		out = append(out, wire.Bound{Ino: m.Ino, Rank: m.Rank, Attempt: max(m.Attempt+1, x.attempt), Parent: up, Name: m.Name, Path: m.Path})
@@ -81,12 +82,12 @@ func (r *Rank) whenThawed(t *move, fn func()) bool {
 	if t == nil || !t.Named || len(r.exports) == 0 {
 		return false
 	}
-	up := r.inodes[t.Parent]
+	up := r.cache.Inode(t.Parent)
 	if up == nil {
 		return false
 	}
-	if dn, _ := up.cachedName(t.Name); dn != nil { // else it may be on its way between fragments
-		up = dn.dir.in
+	if dn, _ := up.CachedName(t.Name); dn != nil { // else it may be on its way between fragments
+		up = dn.Dir().Inode()
 	}
 	x := r.exportOf(up)
 	if x != nil {
@@ -159,7 +160,7 @@ func (r *Rank) nameAway(q *request, x *export) errno {
 	if q.strayed++; q.wish != nil || q.strayed > maxAway {
 		return eBUSY
 	}
-	t, to := r.moves[x.in.ino()], x.to
+	t, to := r.moves[x.in.Ino()], x.to
 	r.cancelExport(x)
 	if t.Rank != to {
 		r.ready = append(r.ready, q)
@@ -173,14 +174,13 @@ func (r *Rank) nameAway(q *request, x *export) errno {
 // ---- a directory that has come home ----------------------------------------------------------------
 
 // settleUnder gives a directory that was another rank's, or lived apart, its home under its name.
-func (r *Rank) settleUnder(dn *dentry, in *inode) {
-	nest, hash := dn.farNest(), dn.hash
+func (r *Rank) settleUnder(dn *cache.Dentry, in *cache.Inode) {
+	nest := dn.ForeignRstat()
 	r.count(dn, -1)
-	r.unbind(dn)
-	dn.hash = hash
-	in.rec.SetRstat(nest)
-	in.rec.Backs = nil
-	r.bind(dn, record.Primary, in)
+	r.cache.Unbind(dn)
+	in.Rec.SetRstat(nest)
+	in.Rec.Backs = nil
+	r.cache.Bind(dn, record.Primary, in)
 	r.count(dn, +1)
 }
 
@@ -211,12 +211,12 @@ var opUnite = opDesc{
 		return e
 	},
 	apply: func(r *Rank, q *request) errno {
-		in, dn, links := q.in, q.dn, q.in.home
-		if !dn.far() || dn.ino != in.ino() || !links.dir.in.ino().IsLinksDir() {
-			r.damaged(fmt.Errorf("mds: %v has come home to %v, which leads to %v", in, dn, dn.ino))
+		in, dn, links := q.in, q.dn, q.in.Primary()
+		if !dn.IsForeignDir() || dn.Ino() != in.Ino() || !links.Dir().Inode().Ino().IsLinksDir() {
+			r.damaged(fmt.Errorf("mds: %v has come home to %v, which leads to %v", in, dn, dn.Ino()))
 			return eIO
 		}
-		if dn.isFrag() {
+		if dn.IsFrag() {
 			r.unitePart(dn, in)
 			return ok
 		}
@@ -225,8 +225,8 @@ var opUnite = opDesc{
 		r.settleUnder(dn, in)
 		r.comeHome(ent, in)
 		r.owes(in)
-		ent.dentry(dn)
-		ent.header(in.dir) // so that a replay finds that it owes
+		ent.AddDentry(dn)
+		ent.AddHeader(in.Dir()) // so that a replay finds that it owes
 		r.submit(ent)
 		return ok
 	},
@@ -250,8 +250,8 @@ func (r *Rank) planUnite(q *request, t *move) errno {
 	}
 	q.in, q.dn = in, dn
 	q.set.Owner.Client = nobody
-	q.set.X(&dn.locks[0])
-	q.set.X(&q.pinDentry(in.home).locks[0])
+	q.set.X(&dn.Lock[0])
+	q.set.X(&q.pinDentry(in.Primary()).Lock[0])
 	return r.header(q, in)
 }
 

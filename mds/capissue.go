@@ -4,6 +4,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -17,49 +18,49 @@ const issuable = caps.Pin | caps.AuthShared | caps.LinkShared | caps.XattrShared
 
 const issuableDir = caps.Pin | caps.AuthShared | caps.LinkShared | caps.XattrShared | caps.FileShared
 
-func (in *inode) issuable() caps.Bits {
-	if in.isReg() {
+func issuableOn(in *cache.Inode) caps.Bits {
+	if in.IsReg() {
 		return issuable
 	}
 	return issuableDir
 }
 
 // allowed is what client c may hold of in, by the present rows.
-func (in *inode) allowed(c uint64) caps.Bits {
-	if in.rank.exportOf(in) != nil {
+func (r *Rank) allowed(in *cache.Inode, c uint64) caps.Bits {
+	if r.exportOf(in) != nil {
 		return caps.Pin // on its way to another rank, it and all above it
 	}
 	b := locker.Allowed(in, c)
 	if b.Has(caps.FileWr) {
 		b |= caps.FileAppend // a travels with w
 	}
-	if in.rank.now < in.rank.silentUntil {
+	if r.now < r.silentUntil {
 		// Silent sessions of before may cache what would change. Who had w all along keeps it:
 		// beside it nobody cached anything (C2).
 		var had caps.Bits
-		if rec := in.ledger.Get(c); rec != nil {
+		if rec := in.Caps.Get(c); rec != nil {
 			had = rec.Issued
 		}
 		b &^= (caps.AnyWrite | caps.FileAppend) &^ had
 	}
-	if in.isDir() && in.rank.eased(in) {
+	if in.IsDir() && r.eased(in) {
 		// A kernel forgets a name only when no change of its own mount waits in the directory, and in the freeze they all wait.
 		b &^= caps.FileShared
 	}
-	if in.scattered() {
-		b &^= wholeBits &^ in.trustedWhole(c)
+	if r.scattered(in) {
+		b &^= wholeBits &^ r.trustedWhole(in, c)
 	}
-	return b&in.issuable() | caps.Pin
+	return b&issuableOn(in) | caps.Pin
 }
 
 // likes is what a record is to have of what is allowed: what the client wants, and for the
 // loner that writes everything there is, since nobody else can use it meanwhile.
-func (in *inode) likes(rec *caps.Record) caps.Bits {
+func (r *Rank) likes(in *cache.Inode, rec *caps.Record) caps.Bits {
 	b := rec.Pending | rec.Wanted
-	if rec.Issued&^idle == 0 && in.rank.eased(in) {
+	if rec.Issued&^idle == 0 && r.eased(in) {
 		b = rec.Wanted
 	}
-	if in.ledger.LonerOf() == rec.Client && rec.Wanted&(caps.FileWr|caps.FileExcl|caps.FileBuffer) != 0 {
+	if in.Caps.LonerOf() == rec.Client && rec.Wanted&(caps.FileWr|caps.FileExcl|caps.FileBuffer) != 0 {
 		b |= caps.FileMask
 	}
 	return b
@@ -68,9 +69,9 @@ func (in *inode) likes(rec *caps.Record) caps.Bits {
 // settleFor adds to what a client wants of in and lets the locks move at once, as far as
 // they can without an answer from anybody: a reply should carry what a GRANT would bring a
 // moment later.
-func (r *Rank) settleFor(in *inode, rec *caps.Record, wanted caps.Bits) {
+func (r *Rank) settleFor(in *cache.Inode, rec *caps.Record, wanted caps.Bits) {
 	r.wanted(in, rec, rec.Wanted|wanted)
-	if rec.Wanted&^in.allowed(rec.Client) == 0 || r.ent.busy {
+	if rec.Wanted&^r.allowed(in, rec.Client) == 0 || r.ent.busy {
 		return
 	}
 	r.showing = rec
@@ -79,30 +80,20 @@ func (r *Rank) settleFor(in *inode, rec *caps.Record, wanted caps.Bits) {
 }
 
 // capFor is the record of s on in, made when missing.
-func (r *Rank) capFor(in *inode, s *session) *caps.Record {
-	rec := in.ledger.Get(s.client())
+func (r *Rank) capFor(in *cache.Inode, s *session) *caps.Record {
+	rec := in.Caps.Get(s.client())
 	if rec == nil {
 		r.capID++
-		rec = &caps.Record{Client: s.client(), Ino: uint64(in.rec.Ino), ID: r.capID, Stale: s.state == sessStale}
-		r.unlist(in) // what a client holds does not go
-		in.ledger.Put(rec)
+		rec = &caps.Record{Client: s.client(), Ino: uint64(in.Rec.Ino), ID: r.capID, Stale: s.state == sessStale}
+		r.cache.AddCap(in, rec)
 		s.caps.Add(rec)
-		r.mem.caps++
-		r.mem.used += capCost
 		r.engine.Changed(in)
 	}
 	return rec
 }
 
-// issueCaps adds or refreshes the cap of s on in for a reply: at least p, what it wants, and
-// the shared bits that the rows allow at no cost. nil for the rank itself.
-func (r *Rank) issueCaps(in *inode, s *session, wanted caps.Bits) *wire.Cap {
-	c, _ := r.issue(in, s, wanted, caps.AllShared)
-	return c
-}
-
 // issue returns the cap and the bits that this reply adds to it.
-func (r *Rank) issue(in *inode, s *session, wanted, like caps.Bits) (*wire.Cap, caps.Bits) {
+func (r *Rank) issue(in *cache.Inode, s *session, wanted, like caps.Bits) (*wire.Cap, caps.Bits) {
 	if s == nil || !s.alive() {
 		return nil, 0
 	}
@@ -110,15 +101,15 @@ func (r *Rank) issue(in *inode, s *session, wanted, like caps.Bits) (*wire.Cap, 
 	if wanted != 0 {
 		r.settleFor(in, rec, wanted)
 	}
-	may := (in.likes(rec) | like) & in.allowed(rec.Client)
+	may := (r.likes(in, rec) | like) & r.allowed(in, rec.Client)
 	gain := may &^ rec.Pending
 	if gain.Has(caps.FileWr) && !r.rangeOf(in, s, rec) {
 		gain &^= caps.FileWr | caps.FileAppend
 	}
-	if rec.Revoking() || rec.Stale || in.moving {
+	if rec.Revoking() || rec.Stale || in.Frozen {
 		gain = 0
 	}
-	gain &^= in.unheard()
+	gain &^= r.unheard(in)
 	rec.Show(gain)
 	r.served(in, rec)
 	return r.capOf(rec), gain
@@ -153,30 +144,30 @@ func groupsOf(b caps.Bits) (m wire.AttrMask) {
 
 // newest are the groups whose newest value this rank has, toward client c: nobody may have
 // changed it locally. What c itself may change it knows better than we.
-func (in *inode) newest(c uint64) wire.AttrMask {
-	if in.rank.promised[in] > 0 || !in.summed() {
-		return in.newestBut(c) &^ (wire.MaskLink | wire.MaskFile)
+func (r *Rank) newest(in *cache.Inode, c uint64) wire.AttrMask {
+	if r.promised[in] > 0 || !r.summed(in) {
+		return newestBut(in, c) &^ (wire.MaskLink | wire.MaskFile)
 	}
-	return in.newestBut(c)
+	return newestBut(in, c)
 }
 
 // unheard are the bits that nobody gets now: they come with what we have promised to change, and who asked for that, whom the lock
 // allows them, may have been answered before we hear that it is decided.
-func (in *inode) unheard() caps.Bits {
-	if in.rank.promised[in] == 0 {
+func (r *Rank) unheard(in *cache.Inode) caps.Bits {
+	if r.promised[in] == 0 {
 		return 0
 	}
 	return caps.FileShared | caps.FileExcl | caps.LinkShared | caps.LinkExcl
 }
 
 // newestBut is newest but for what we have promised to another rank.
-func (in *inode) newestBut(c uint64) wire.AttrMask {
+func newestBut(in *cache.Inode, c uint64) wire.AttrMask {
 	var out caps.Bits
-	for _, rec := range in.ledger.All() {
+	for _, rec := range in.Caps.All() {
 		out |= rec.Issued
 	}
 	m := wire.MaskAll
-	if out&caps.AnyWrite == 0 && (in.file == nil || !in.file.probing) {
+	if out&caps.AnyWrite == 0 && (in.File() == nil || !in.File().Probing) {
 		return m
 	}
 	if out&caps.AuthExcl != 0 {
@@ -188,7 +179,7 @@ func (in *inode) newestBut(c uint64) wire.AttrMask {
 	if out&caps.XattrExcl != 0 {
 		m &^= wire.MaskXattr
 	}
-	if out&(caps.FileExcl|caps.FileWr|caps.FileBuffer) != 0 || in.file != nil && in.file.probing {
+	if out&(caps.FileExcl|caps.FileWr|caps.FileBuffer) != 0 || in.File() != nil && in.File().Probing {
 		m &^= wire.MaskFile
 	}
 	return m
@@ -196,9 +187,9 @@ func (in *inode) newestBut(c uint64) wire.AttrMask {
 
 // statFor shows in to s in a reply, with its cap: the groups of mask, those that come with
 // new bits, and whatever may be read at no cost. The stamp covers all that it shows.
-func (r *Rank) statFor(in *inode, s *session, mask wire.AttrMask, wanted caps.Bits) (*wire.InodeStat, journal.Pos) {
+func (r *Rank) statFor(in *cache.Inode, s *session, mask wire.AttrMask, wanted caps.Bits) (*wire.InodeStat, journal.Pos) {
 	like := caps.AllShared
-	if in.isDir() && mask&wire.MaskFile == 0 && r.stampFor(in, s, wire.MaskFile) > r.log.Durable() {
+	if in.IsDir() && mask&wire.MaskFile == 0 && r.stampFor(in, s, wire.MaskFile) > r.log.Durable() {
 		// The contents rest on somebody else's entry that is still on its way. Nobody asked
 		// for them, so nobody shall wait for it.
 		like &^= caps.FileShared
@@ -207,53 +198,53 @@ func (r *Rank) statFor(in *inode, s *session, mask wire.AttrMask, wanted caps.Bi
 	var gain caps.Bits
 	st.Cap, gain = r.issue(in, s, wanted, like)
 	show := mask
-	if in.isDir() && mask == wire.MaskAll {
+	if in.IsDir() && mask == wire.MaskAll {
 		show &^= wire.MaskFile // only when it is asked for, or comes with a bit: it rests on more
 	}
 	show |= groupsOf(gain)
-	if s != nil && in.isDir() && r.stampFor(in, s, wire.MaskFile) <= r.log.Durable() {
+	if s != nil && in.IsDir() && r.stampFor(in, s, wire.MaskFile) <= r.log.Durable() {
 		show |= wire.MaskFile
 	}
-	st.Valid = show & (in.newestFor(s) | groupsOf(gain))
+	st.Valid = show & (r.newestFor(in, s) | groupsOf(gain))
 	stamp := r.showStat(in, s, st, gain.Has(caps.XattrShared))
 	if st.Cap != nil && st.Cap.Pending&caps.FileWr != 0 {
-		stamp = max(stamp, in.rangeStamp())
+		stamp = max(stamp, rangeStamp(in))
 	}
 	return st, stamp
 }
 
-func (in *inode) newestFor(s *session) wire.AttrMask {
+func (r *Rank) newestFor(in *cache.Inode, s *session) wire.AttrMask {
 	if s == nil {
-		return in.newest(0)
+		return r.newest(in, 0)
 	}
-	return in.newest(s.client())
+	return r.newest(in, s.client())
 }
 
 // showStat fills the facts and the attributes of st.Valid; the stamp is what they rest on.
-func (r *Rank) showStat(in *inode, s *session, st *wire.InodeStat, xattrs bool) journal.Pos {
-	st.Ino = in.rec.Ino
-	st.Attr = in.attr()
+func (r *Rank) showStat(in *cache.Inode, s *session, st *wire.InodeStat, xattrs bool) journal.Pos {
+	st.Ino = in.Rec.Ino
+	st.Attr = in.Attr()
 	switch {
-	case !in.isDir():
-	case in.dir == nil || !in.dir.loaded || !in.summed(): // after a takeover: its entries are not counted yet
+	case !in.IsDir():
+	case in.Dir() == nil || !in.Dir().HasHeader() || !r.summed(in): // after a takeover: its entries are not counted yet
 		st.Valid &^= wire.MaskFile | wire.MaskLink
 	case st.Valid&wire.MaskFile != 0:
 		st.Valid |= wire.MaskLink // the link count of a directory is a count of its entries: Fs covers it
 	}
-	in.addParts(&st.Attr)
-	st.Target = in.rec.Target
-	st.Pool, st.ObjectSize, st.TruncSeq, st.TimeSeq = in.rec.Pool, in.rec.ObjectSize, in.rec.TruncSeq, in.rec.TimeSeq
-	_, access := in.rec.Xattr(xattrACLAccess)
-	_, def := in.rec.Xattr(xattrACLDefault)
-	st.HasACL, st.Flags = access || def, in.rec.Flags()
+	r.addParts(in, &st.Attr)
+	st.Target = in.Rec.Target
+	st.Pool, st.ObjectSize, st.TruncSeq, st.TimeSeq = in.Rec.Pool, in.Rec.ObjectSize, in.Rec.TruncSeq, in.Rec.TimeSeq
+	_, access := in.Rec.Xattr(xattrACLAccess)
+	_, def := in.Rec.Xattr(xattrACLDefault)
+	st.HasACL, st.Flags = access || def, in.Rec.Flags()
 	if xattrs {
-		st.HasXattrs, st.Xattrs = true, shownXattrs(in.rec.Xattrs)
+		st.HasXattrs, st.Xattrs = true, shownXattrs(in.Rec.Xattrs)
 	}
 	return r.stampFor(in, s, st.Valid)
 }
 
 // sendCap sends a cap message. gain are the bits it adds: attributes come with them.
-func (r *Rank) sendCap(s *session, in *inode, rec *caps.Record, op wire.CapOp, gain caps.Bits, again bool) {
+func (r *Rank) sendCap(s *session, in *cache.Inode, rec *caps.Record, op wire.CapOp, gain caps.Bits, again bool) {
 	if r.trace != nil {
 		r.traceCap(s, rec, op, again)
 	}
@@ -265,18 +256,18 @@ func (r *Rank) sendCap(s *session, in *inode, rec *caps.Record, op wire.CapOp, g
 	case op == wire.CapGrantOp:
 		r.counts.Grants++
 	}
-	m := &wire.CapGrant{Op: op, Again: again, Shared: in.scattered() && !r.fault(FaultCopyUntold)}
-	m.Stat.Ino = in.rec.Ino
+	m := &wire.CapGrant{Op: op, Again: again, Shared: r.scattered(in) && !r.fault(FaultCopyUntold)}
+	m.Stat.Ino = in.Rec.Ino
 	m.Stat.Cap = r.capOf(rec)
 	var stamp journal.Pos
 	if op != wire.CapRevoke { // a REVOKE shows nothing and waits for nothing (ES3)
-		m.Stat.Valid = in.newest(rec.Client) | groupsOf(gain)
-		if in.isDir() {
+		m.Stat.Valid = r.newest(in, rec.Client) | groupsOf(gain)
+		if in.IsDir() {
 			m.Stat.Valid &^= wire.MaskFile &^ groupsOf(gain)
 		}
 		stamp = r.showStat(in, s, &m.Stat, gain.Has(caps.XattrShared))
 		if rec.Pending.Has(caps.FileWr) {
-			stamp = max(stamp, in.rangeStamp())
+			stamp = max(stamp, rangeStamp(in))
 		}
 	}
 	r.out.Send(s, stamp, 0, m)
@@ -284,33 +275,33 @@ func (r *Rank) sendCap(s *session, in *inode, rec *caps.Record, op wire.CapOp, g
 
 // reissue brings what the clients of in are told in line with the rows: REVOKE what is not
 // allowed any more, GRANT what they want and may have now.
-func (r *Rank) reissue(in *inode) {
-	for _, rec := range in.ledger.All() {
+func (r *Rank) reissue(in *cache.Inode) {
+	for _, rec := range in.Caps.All() {
 		s := r.capOwner(rec)
 		r.reissueOne(in, s, rec)
 	}
 	r.wakeOpens(in)
 }
 
-func (r *Rank) reissueOne(in *inode, s *session, rec *caps.Record) {
+func (r *Rank) reissueOne(in *cache.Inode, s *session, rec *caps.Record) {
 	if rec.IssueSeq == 0 {
 		return // a reply will be the first that the client hears of this cap
 	}
 	if s != nil && s.state == sessReconnect {
 		return // others still say what they hold: the rows are chosen when all have spoken
 	}
-	allowed := in.allowed(rec.Client)
-	may := in.likes(rec) & allowed
+	allowed := r.allowed(in, rec.Client)
+	may := r.likes(in, rec) & allowed
 	if s == nil || !s.alive() || r.state < stateActive { // before: what it would show may be older than a flush to come
 		may &= rec.Pending
 	}
 	if (may &^ rec.Pending).Has(caps.FileWr) && (s == nil || rec.Revoking() || rec.Pending&^allowed != 0 || !r.rangeOf(in, s, rec)) {
 		may &^= caps.FileWr | caps.FileAppend
 	}
-	if rec == r.showing || in.moving || in.opensBy(rec.Client) {
+	if rec == r.showing || in.Frozen || opensBy(in, rec.Client) {
 		may &= rec.Pending // a reply carries the rest in a moment
 	}
-	may &^= in.unheard() &^ rec.Pending
+	may &^= r.unheard(in) &^ rec.Pending
 	before := rec.Pending
 	open := rec.Revoking()
 	switch rec.Tell(may|caps.Pin, r.now) {
@@ -340,13 +331,8 @@ func (r *Rank) reissueOne(in *inode, s *session, rec *caps.Record) {
 }
 
 // served: rec was told what it has. If that ends the loner's wait, its quantum begins.
-func (r *Rank) served(in *inode, rec *caps.Record) {
-	if rec.Client == in.ledger.LonerOf() && in.isReg() && in.ledger.Served(r.now) {
+func (r *Rank) served(in *cache.Inode, rec *caps.Record) {
+	if rec.Client == in.Caps.LonerOf() && in.IsReg() && in.Caps.Served(r.now) {
 		r.engine.Changed(in)
 	}
-}
-
-// capsHeld reports whether a client holds anything of in: it may not leave the cache then.
-func (r *Rank) capsHeld(in *inode) bool {
-	return in.ledger.Len() > 0 || in.file != nil && in.file.locks != nil && !in.file.locks.Empty()
 }

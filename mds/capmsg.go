@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -19,12 +20,12 @@ func (r *Rank) onCapUpdate(s *session, m *wire.CapUpdate) {
 		r.collectFlush(s, m)
 		return
 	}
-	in := r.inodes[m.Ino]
+	in := r.cache.Inode(m.Ino)
 	if in == nil {
 		r.refuseFlush(s, m, "it is not here")
 		return // Q-g: we forgot it only after the client gave it up
 	}
-	rec := in.ledger.Get(s.client())
+	rec := in.Caps.Get(s.client())
 	if rec == nil || !rec.Current(m.CapID, m.Mseq) {
 		// Q-d: it speaks of another cap. But a flush whose tid a later watermark would cover must
 		// not be dropped in silence: sent between the client's reconnect and its hearing of the
@@ -40,7 +41,7 @@ func (r *Rank) onCapUpdate(s *session, m *wire.CapUpdate) {
 		s.live.late = append(s.live.late, m)
 		return
 	}
-	if len(m.Names) > 0 && in.isDir() {
+	if len(m.Names) > 0 && in.IsDir() {
 		s.live.late = append(s.live.late, m)
 		if !r.placesKnown(in, m.Names[:min(len(m.Names), wire.MaxKept)], func() { r.hearLate(s, m.Ino) }) {
 			return // Fs counts as held until the names can be looked at
@@ -53,7 +54,7 @@ func (r *Rank) onCapUpdate(s *session, m *wire.CapUpdate) {
 		r.refuseFlush(s, m, rec.Issued)
 	}
 	still := caps.Pin
-	if in.isDir() && before.Has(caps.FileShared) && !m.Retained.Has(caps.FileShared) {
+	if in.IsDir() && before.Has(caps.FileShared) && !m.Retained.Has(caps.FileShared) {
 		still |= r.keepNames(s, in, m)
 	}
 	asked := rec.Revoking()
@@ -77,7 +78,7 @@ func (r *Rank) onCapUpdate(s *session, m *wire.CapUpdate) {
 	if rec.Issued != before {
 		r.engine.Changed(in)
 	}
-	if rec.Wanted&^rec.Pending != 0 || in.awaited() {
+	if rec.Wanted&^rec.Pending != 0 || openWaits(in) {
 		r.engine.Reissue(in)
 	}
 }
@@ -118,17 +119,17 @@ func (r *Rank) refuseFlush(s *session, m *wire.CapUpdate, why any) {
 
 // applyFlush writes dirty fields back under a forced wr (FW). It is applied once per (session,
 // tid) (Q-h), and a size of before a truncate changes no size.
-func (r *Rank) applyFlush(s *session, in *inode, m *wire.CapUpdate) {
+func (r *Rank) applyFlush(s *session, in *cache.Inode, m *wire.CapUpdate) {
 	if m.FlushTid != 0 {
 		if _, done := s.isDone(m.FlushTid); done {
 			r.ackFlush(s, m.FlushTid)
 			return
 		}
 	}
-	l := &in.locks[lockFile]
+	l := &in.Lock[cache.LockFile]
 	forced := r.engine.Force(l, s.client())
-	v := &in.rec
-	if m.Set&wire.SetSize != 0 && m.TruncSeq == v.TruncSeq && in.isReg() {
+	v := &in.Rec
+	if m.Set&wire.SetSize != 0 && m.TruncSeq == v.TruncSeq && in.IsReg() {
 		// Nobody was given leave to write behind Reach.
 		old := v.Size
 		v.Size = max(v.Size, min(m.Attr.Size, v.Reach))
@@ -144,7 +145,7 @@ func (r *Rank) applyFlush(s *session, in *inode, m *wire.CapUpdate) {
 	r.tidyRanges(in)
 	e := r.newEntry()
 	e.by(s, m.FlushTid, v.Ino, 0)
-	e.inode(in)
+	e.AddInode(in)
 	r.submit(e)
 	if forced {
 		r.engine.Unforce(l, s.client())
@@ -152,10 +153,10 @@ func (r *Rank) applyFlush(s *session, in *inode, m *wire.CapUpdate) {
 }
 
 // wanted takes the client's present wishes, which replace the old ones.
-func (r *Rank) wanted(in *inode, rec *caps.Record, w caps.Bits) {
-	w &= in.issuable()
+func (r *Rank) wanted(in *cache.Inode, rec *caps.Record, w caps.Bits) {
+	w &= issuableOn(in)
 	if w&^rec.Pending != 0 {
-		in.ledger.Ask(rec.Client)
+		in.Caps.Ask(rec.Client)
 	}
 	if w != rec.Wanted {
 		rec.Wanted = w
@@ -167,11 +168,11 @@ func (r *Rank) wanted(in *inode, rec *caps.Record, w caps.Bits) {
 func (r *Rank) onCapRelease(s *session, m *wire.CapRelease) {
 	for i := range m.Caps {
 		c := &m.Caps[i]
-		in := r.inodes[c.Ino]
+		in := r.cache.Inode(c.Ino)
 		if in == nil {
 			continue
 		}
-		rec := in.ledger.Get(s.client())
+		rec := in.Caps.Get(s.client())
 		if rec == nil || !rec.Current(c.CapID, c.Mseq) {
 			continue // Q-d
 		}
@@ -189,19 +190,19 @@ func (r *Rank) onCapRelease(s *session, m *wire.CapRelease) {
 
 // releaseAnswers counts a RELEASE that crossed a reply as the answer to the REVOKE that it has seen.
 // The client takes the cap up again from that reply, and would not answer a second time.
-func (r *Rank) releaseAnswers(in *inode, s *session, rec *caps.Record, seq uint32) {
+func (r *Rank) releaseAnswers(in *cache.Inode, s *session, rec *caps.Record, seq uint32) {
 	if rec.Revoking() && seq >= rec.NarrowAt && seq < rec.Seq {
-		r.onCapUpdate(s, &wire.CapUpdate{Ino: in.ino(), CapID: rec.ID, Mseq: rec.Mseq, Seq: seq, Wanted: rec.Wanted})
+		r.onCapUpdate(s, &wire.CapUpdate{Ino: in.Ino(), CapID: rec.ID, Mseq: rec.Mseq, Seq: seq, Wanted: rec.Wanted})
 	}
 }
 
 // onCapBusy: the flush that a revoke waits for waits itself, for a PG.
 func (r *Rank) onCapBusy(s *session, m *wire.CapBusy) {
-	in := r.inodes[m.Ino]
+	in := r.cache.Inode(m.Ino)
 	if in == nil {
 		return
 	}
-	if rec := in.ledger.Get(s.client()); rec != nil && rec.Revoking() && rec.AskedTwice {
+	if rec := in.Caps.Get(s.client()); rec != nil && rec.Revoking() && rec.AskedTwice {
 		r.busy[rec] = busy{m.PG, r.now}
 		r.probeJournal()
 		r.nextSession = soonest(r.nextSession, r.now+r.deadline()/20)
@@ -217,21 +218,21 @@ func (r *Rank) releaseInline(s *session, list []wire.CapUpdate) {
 }
 
 // capsGone looks whether an inode that lost a cap can go.
-func (r *Rank) capsGone(in *inode) {
-	if in.ledger.Len() > 0 {
+func (r *Rank) capsGone(in *cache.Inode) {
+	if in.Caps.Len() > 0 {
 		return
 	}
-	if in.isStray() {
+	if in.IsStray() {
 		r.noteStray(in)
-	} else if n := len(in.rec.Ranges); n > 0 && in.home != nil && r.log.Writable() {
+	} else if n := len(in.Rec.Ranges); n > 0 && in.Primary() != nil && r.log.Writable() {
 		// Nobody can write any more: without ranges the inode may leave the cache.
-		if r.tidyRanges(in); len(in.rec.Ranges) < n {
+		if r.tidyRanges(in); len(in.Rec.Ranges) < n {
 			e := r.newEntry()
-			e.inode(in)
+			e.AddInode(in)
 			r.submit(e)
 		}
 	}
-	r.used(in) // it may be trimmed from now on
+	r.cache.Touch(in) // it may be trimmed from now on
 }
 
 var _ = locker.None
@@ -239,8 +240,8 @@ var _ = locker.None
 // sizeChanged tells those who may keep clean pages that the file was cut: what lies behind
 // is not the file's any more (4.3, TRUNC). Nobody holds r or w now; who gets them next hears
 // of it with the grant.
-func (r *Rank) sizeChanged(in *inode) {
-	for _, rec := range in.ledger.All() {
+func (r *Rank) sizeChanged(in *cache.Inode) {
+	for _, rec := range in.Caps.All() {
 		s := r.capOwner(rec)
 		if s == nil || !s.alive() || rec.Issued&caps.FileCache == 0 {
 			continue

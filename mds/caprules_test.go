@@ -41,7 +41,7 @@ func (c *capClient) raw(ino wire.Ino, change func(u *wire.CapUpdate)) {
 }
 
 func (w *capWorld) bound(c *capClient, ino wire.Ino) caps.Bits {
-	if rec := w.r.inodes[ino].ledger.Get(uint64(c.key)); rec != nil {
+	if rec := w.r.cache.Inode(ino).Caps.Get(uint64(c.key)); rec != nil {
 		return rec.Issued
 	}
 	return 0
@@ -92,7 +92,7 @@ func TestQdWordsAboutAnotherCapAreIgnored(t *testing.T) {
 			w := newCapWorld(t)
 			c1 := w.client("c1")
 			ino := c1.create("f", wW)
-			rec := w.r.inodes[ino].ledger.Get(uint64(c1.key))
+			rec := w.r.cache.Inode(ino).Caps.Get(uint64(c1.key))
 			rec.Mseq++
 			c1.caps[ino].mseq++
 			bound, wanted, max := rec.Issued, rec.Wanted, rec.MaxSize
@@ -115,7 +115,7 @@ func TestQeNothingIsAddedWhileARevokeIsOpen(t *testing.T) {
 	ino := c1.create("f", wW)
 	c1.mute = true
 	stat := c2.request(wire.Request{Op: wire.OpGetattr, Ino: ino, Mask: wire.MaskFile})
-	rec := w.r.inodes[ino].ledger.Get(uint64(c1.key))
+	rec := w.r.cache.Inode(ino).Caps.Get(uint64(c1.key))
 	if !rec.Revoking() {
 		t.Fatal("nothing is asked back")
 	}
@@ -150,7 +150,7 @@ func TestQeABitThatIsFreeAgainWaitsForTheAnswer(t *testing.T) {
 	if c2.reply[set] == nil || !w.bound(c1, ino).Has(caps.FileWr) {
 		t.Fatalf("the xattr is not set, or w is gone: %v", w.bound(c1, ino))
 	}
-	rec := w.r.inodes[ino].ledger.Get(uint64(c1.key))
+	rec := w.r.cache.Inode(ino).Caps.Get(uint64(c1.key))
 	if rec.Pending.Has(caps.XattrShared) {
 		t.Fatalf("%v: given while a REVOKE is unanswered", rec)
 	}
@@ -227,7 +227,7 @@ func TestQhAFlushIsAppliedOnce(t *testing.T) {
 	}
 	flush()
 	flushed := c1.tid
-	rec := &w.r.inodes[ino].rec
+	rec := &w.r.cache.Inode(ino).Rec
 	if rec.Size != 100 || rec.Mtime.Sec != 500 || c1.safe < flushed {
 		t.Fatalf("size %d mtime %d safe %d", rec.Size, rec.Mtime.Sec, c1.safe)
 	}
@@ -249,7 +249,7 @@ func TestQhAFlushIsAppliedOnce(t *testing.T) {
 	if w.r.state != stateActive {
 		t.Fatal(w.r.state)
 	}
-	if got := w.r.inodes[ino].rec.Mtime.Sec; got != 7 {
+	if got := w.r.cache.Inode(ino).Rec.Mtime.Sec; got != 7 {
 		t.Fatalf("applied again by the next rank: mtime %d", got)
 	}
 }
@@ -264,7 +264,7 @@ func TestQhASizeOfBeforeATruncationChangesNone(t *testing.T) {
 	before := c1.caps[ino].tseq
 	c1.must(wire.Request{Op: wire.OpSetattr, Ino: ino, Set: wire.SetSize})
 	c1.openFile(ino, wW)
-	if rec := &w.r.inodes[ino].rec; rec.Size != 0 || rec.TruncSeq == before {
+	if rec := &w.r.cache.Inode(ino).Rec; rec.Size != 0 || rec.TruncSeq == before {
 		t.Fatalf("size %d seq %d", rec.Size, rec.TruncSeq)
 	}
 	c1.tid++
@@ -272,7 +272,7 @@ func TestQhASizeOfBeforeATruncationChangesNone(t *testing.T) {
 		u.Dirty, u.FlushTid, u.TruncSeq = caps.FileWr, c1.tid, before
 		u.Set, u.Attr = wire.SetSize, wire.SetAttr{Size: 100}
 	})
-	if got := w.r.inodes[ino].rec.Size; got != 0 {
+	if got := w.r.cache.Inode(ino).Rec.Size; got != 0 {
 		t.Fatalf("size %d came back", got)
 	}
 }
@@ -296,7 +296,7 @@ func TestQhAFlushThatComesToNothingIsNotWaitedFor(t *testing.T) {
 			t.Errorf("%d: safe up to %d, not %d", i, c1.safe, u.FlushTid)
 		}
 	}
-	if got := w.r.inodes[ino].rec.Mtime.Sec; got == 500 {
+	if got := w.r.cache.Inode(ino).Rec.Mtime.Sec; got == 500 {
 		t.Error("it was taken")
 	}
 }
@@ -333,7 +333,7 @@ func TestQiAFlushNeedsNoGrant(t *testing.T) {
 		u.Dirty, u.FlushTid = caps.FileWr, c1.tid
 		u.Set, u.Attr = wire.SetSize, wire.SetAttr{Size: 4321}
 	})
-	if got := w.r.inodes[ino].rec.Size; got != 4321 {
+	if got := w.r.cache.Inode(ino).Rec.Size; got != 4321 {
 		t.Fatalf("size %d: the flush was not taken", got)
 	}
 	if c2.reply[stat] != nil {
@@ -372,7 +372,7 @@ func TestQjWhatWasSaidBeforeAnAnswerIsSeenByWhoWaitsForIt(t *testing.T) {
 				return
 			}
 			order = append(order, m.FlushTid)
-			if w.r.inodes[d].dir.names["g"] == nil {
+			if w.r.cache.Inode(d).Dir().Lookup("g") == nil {
 				t.Error("the answer overtook what was asked before it")
 			}
 		}
@@ -428,7 +428,7 @@ func TestBusyStopsTheDeadlineWhileThePGServesNobody(t *testing.T) {
 				c1.send(0, &wire.CapBusy{Ino: ino, PG: pg})
 			}
 			w.pass(w.r.deadline()/2 + 1e8)
-			if !w.r.inodes[ino].ledger.Get(uint64(c1.key)).AskedTwice {
+			if !w.r.cache.Inode(ino).Caps.Get(uint64(c1.key)).AskedTwice {
 				t.Fatal("not asked again")
 			}
 			if !c.unasked {
@@ -475,7 +475,7 @@ func TestAutocloseEvictsAfterTwentyValidities(t *testing.T) {
 		t.Fatalf("evicted after %d s: %s\n%s", took/1e9, c1.gone, w.log.String())
 	}
 	w.pass(w.r.silence())
-	if c2.gone != "" || len(w.r.sessions) != 1 || w.r.inodes[ino] != nil && w.r.inodes[ino].ledger.Get(uint64(c1.key)) != nil {
+	if c2.gone != "" || len(w.r.sessions) != 1 || w.r.cache.Inode(ino) != nil && w.r.cache.Inode(ino).Caps.Get(uint64(c1.key)) != nil {
 		t.Fatalf("c2 %q, %d sessions", c2.gone, len(w.r.sessions))
 	}
 	if rep := c2.must(wire.Request{Op: wire.OpLookup, Ino: wire.RootIno, Name: "f"}); rep.Target.Attr.Size != 4096 {

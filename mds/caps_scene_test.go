@@ -383,12 +383,12 @@ func TestRangesGoWithTheLastCap(t *testing.T) {
 	c1 := w.client("c1")
 	ino := c1.create("f", wW)
 	c1.write(ino, 10)
-	if len(w.r.inodes[ino].rec.Ranges) != 1 {
+	if len(w.r.cache.Inode(ino).Rec.Ranges) != 1 {
 		t.Fatal("no range")
 	}
 	c1.send(0, &wire.SessionClose{})
-	in := w.r.inodes[ino]
-	if len(in.rec.Ranges) != 0 || in.ledger.Len() != 0 || c1.gone != "closed" {
-		t.Fatalf("%v %v %q", in.rec.Ranges, in.ledger.All(), c1.gone)
+	in := w.r.cache.Inode(ino)
+	if len(in.Rec.Ranges) != 0 || in.Caps.Len() != 0 || c1.gone != "closed" {
+		t.Fatalf("%v %v %q", in.Rec.Ranges, in.Caps.All(), c1.gone)
 	}
 }

@@ -51,13 +51,13 @@ func stormOfCaps(t *testing.T, seed int64) {
 	w.hold = true
 	check := func() {
 		for _, ino := range inos {
-			in := w.r.inodes[ino]
+			in := w.r.cache.Inode(ino)
 			for _, a := range cs {
 				ka := a.caps[ino]
 				if ka == nil {
 					continue
 				}
-				if rec := in.ledger.Get(uint64(a.key)); rec != nil && rec.ID == ka.id && ka.bits&^rec.Issued != 0 {
+				if rec := in.Caps.Get(uint64(a.key)); rec != nil && rec.ID == ka.id && ka.bits&^rec.Issued != 0 {
 					t.Fatalf("B0: %s uses %v of %v, bound %v", a.name, ka.bits, ino, rec.Issued)
 				}
 				for _, b := range cs {

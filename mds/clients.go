@@ -6,6 +6,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/internal/agenda"
 	"github.com/capstan-fs/capstan/mds/filelock"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -19,15 +20,16 @@ type clients struct {
 
 	capID    uint64
 	leaseSeq uint32
+	fsOwed   map[*cache.Dir]map[*session]*owing
 
 	first  []ask // unanswered REVOKEs in the order they were sent: asked again at R/2
 	second []ask // asked twice: the deadline is R
 	silent []ask // the deadline passed, but nothing that a fence must take back is owed
 	busy   map[*caps.Record]busy
-	loners agenda.Agenda[*inode] // whose ideal loner changes by time alone
+	loners agenda.Agenda[*cache.Inode] // whose ideal loner changes by time alone
 
 	flocks    *filelock.Graph
-	lockFiles []*inode            // those with a table of file locks
+	lockFiles []*cache.Inode      // those with a table of file locks
 	offers    map[wire.Ino]*offer // directories of which clients have not said yet what locks they have there
 	arriving  int                 // directories whose file locks are being installed …
 	lockWaits []func()            // … and who waits for that
@@ -36,8 +38,8 @@ type clients struct {
 	chase     chase               // the search for circles of them over ranks
 	probing   int                 // size probes under way
 
-	reclaimed   []*inode // reconnect: with caps that clients said they have
-	window      int64    // reconnect: end of the window, 0: not in it
+	reclaimed   []*cache.Inode // reconnect: with caps that clients said they have
+	window      int64          // reconnect: end of the window, 0: not in it
 	lastAnswer  int64
 	nextSession int64        // when tickSessions is due, as it said last
 	showing     *caps.Record // a reply with this cap is being built: no GRANT for it

@@ -17,7 +17,7 @@ const (
 
 // completedShare divides a sixteenth of the cache's size among the sessions.
 func (r *Rank) completedShare() int {
-	all := int(r.cfg.CacheBytes / 16 / int64(unsafe.Sizeof(record.Completed{})))
+	all := int(r.cache.Limit() / 16 / int64(unsafe.Sizeof(record.Completed{})))
 	return min(max(all/max(len(r.order), 1), minDone), maxDone/2)
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -91,14 +92,14 @@ func (c *dirCopy) Traits() locker.Traits {
 // what they may have, and who still waits here must not wait for them.
 func (c *dirCopy) Clients() int {
 	if in := c.dir(); in != nil && len(c.r.partsAway[c.ino]) > 0 && !c.r.fault(FaultCopyAlone) {
-		return in.ledger.Len()
+		return in.Caps.Len()
 	}
 	return 0
 }
 
 // Client is the i-th: only Fs depends on copies.
 func (c *dirCopy) Client(i int) locker.ClientCaps {
-	rec := c.dir().ledger.All()[i]
+	rec := c.dir().Caps.All()[i]
 	return locker.ClientCaps{Client: rec.Client, Issued: rec.Issued & caps.FileShared}
 }
 
@@ -109,8 +110,8 @@ func (c *dirCopy) SetLoner(uint64)       {}
 func (c *dirCopy) Replicas() []wire.Rank { return c.ranks }
 
 // dir is the directory, when it is ours and in the cache.
-func (c *dirCopy) dir() *inode {
-	if in := c.r.inodes[c.ino]; c.own && in != nil && !in.stub {
+func (c *dirCopy) dir() *cache.Inode {
+	if in := c.r.cache.Inode(c.ino); c.own && in != nil && !in.IsStub() {
 		return in
 	}
 	return nil
@@ -172,7 +173,7 @@ func stateNamed(name string) locker.State {
 
 // scatterLock is what must be held to change names of directory up, or of a part of one, beside its own lock; nil: nobody else has
 // names of it. What a life before has promised or answered early is done before there are copies.
-func (r *Rank) scatterLock(up *inode) *locker.Lock {
+func (r *Rank) scatterLock(up *cache.Inode) *locker.Lock {
 	if r.parts == 0 && len(r.partsAway) == 0 || r.state != stateActive {
 		return nil
 	}
@@ -182,26 +183,26 @@ func (r *Rank) scatterLock(up *inode) *locker.Lock {
 		}
 		return &r.makeCopy(t.Parent, r.apart(t)).lock[0] // apart: the directory has come here, and the part is about to be in it
 	}
-	if len(r.partsAway[up.ino()]) > 0 {
-		return &r.makeCopy(up.ino(), true).lock[0]
+	if len(r.partsAway[up.Ino()]) > 0 {
+		return &r.makeCopy(up.Ino(), true).lock[0]
 	}
 	return nil
 }
 
 // wrNames names the locks that a change of names in up needs.
-func (r *Rank) wrNames(q *request, up *inode) {
-	q.set.Wr(&up.locks[lockFile])
+func (r *Rank) wrNames(q *request, up *cache.Inode) {
+	q.set.Wr(&up.Lock[cache.LockFile])
 	q.set.Wr(r.scatterLock(up))
 }
 
 // ---- the rank that has the directory -----------------------------------------------------------------
 
 // whole makes q wait until it is known what all parts of a directory have, and names the lock under which that stays so.
-func (r *Rank) whole(q *request, in *inode) errno {
-	if len(r.partsAway[in.ino()]) == 0 {
+func (r *Rank) whole(q *request, in *cache.Inode) errno {
+	if len(r.partsAway[in.Ino()]) == 0 {
 		return ok
 	}
-	c := r.makeCopy(in.ino(), true)
+	c := r.makeCopy(in.Ino(), true)
 	if !c.ready() {
 		c.waiters = append(c.waiters, r.waker(q))
 		return r.parkFree(q, whyCopies)
@@ -234,21 +235,21 @@ func (c *dirCopy) at(rank wire.Rank) *farCopy {
 }
 
 // summed reports whether our newest counts and times of a directory are the truth: no other rank changes names of it.
-func (in *inode) summed() bool {
-	if !in.isDir() || len(in.rank.partsAway) == 0 || len(in.rank.partsAway[in.ino()]) == 0 {
+func (r *Rank) summed(in *cache.Inode) bool {
+	if !in.IsDir() || len(r.partsAway) == 0 || len(r.partsAway[in.Ino()]) == 0 {
 		return true
 	}
-	c := in.rank.copyOf(in.ino())
+	c := r.copyOf(in.Ino())
 	return c != nil && c.ready() && locker.Readable(&c.lock[0], 0)
 }
 
 // farParts is what other ranks have of a directory, while it is summed.
-func (in *inode) farParts() wire.CopySays {
+func (r *Rank) farParts(in *cache.Inode) wire.CopySays {
 	sum := nothing
-	if len(in.rank.partsAway[in.ino()]) == 0 {
+	if len(r.partsAway[in.Ino()]) == 0 {
 		return sum
 	}
-	if c := in.rank.copyOf(in.ino()); c != nil {
+	if c := r.copyOf(in.Ino()); c != nil {
 		for i := range c.others {
 			if s := c.others[i].has; s != nil {
 				sum.Entries += s.Entries
@@ -265,11 +266,11 @@ func (in *inode) farParts() wire.CopySays {
 const wholeBits = caps.FileShared | caps.LinkShared
 
 // addParts completes the attributes of a directory by what other ranks have of it.
-func (in *inode) addParts(a *wire.Attr) {
-	if !in.isDir() || len(in.rank.partsAway) == 0 {
+func (r *Rank) addParts(in *cache.Inode, a *wire.Attr) {
+	if !in.IsDir() || len(r.partsAway) == 0 {
 		return
 	}
-	s := in.farParts()
+	s := r.farParts(in)
 	a.Size += s.Entries
 	a.Nlink += uint32(s.Subdirs)
 	a.Change += s.Change
@@ -277,16 +278,16 @@ func (in *inode) addParts(a *wire.Attr) {
 }
 
 // trustedWhole is what client c may have of wholeBits, of a directory that several ranks have names of.
-func (in *inode) trustedWhole(c uint64) caps.Bits {
-	if in.partLeaving() {
+func (r *Rank) trustedWhole(in *cache.Inode, c uint64) caps.Bits {
+	if r.partLeaving(in) {
 		return 0
 	}
-	x := in.rank.copyOf(in.ino())
+	x := r.copyOf(in.Ino())
 	if x == nil || locker.Allowed(x, c)&caps.FileShared == 0 {
 		return 0
 	}
 	if !x.ready() { // who has had it all along may keep it: nobody changes names before it comes back
-		if rec := in.ledger.Get(c); rec != nil {
+		if rec := in.Caps.Get(c); rec != nil {
 			return rec.Issued & wholeBits
 		}
 		return 0
@@ -577,20 +578,20 @@ func (r *Rank) sayCopy(c *dirCopy, word locker.Msg) {
 func (r *Rank) sumCopy(c *dirCopy) {
 	sum, stamp := nothing, journal.Pos(0)
 	for _, ino := range r.partsHere(c.ino) {
-		in := r.inodes[ino]
-		if in == nil || in.stub {
+		in := r.cache.Inode(ino)
+		if in == nil || in.IsStub() {
 			c.busy = true
-			r.openByIno(ino, func(*inode) { r.summedOn(c) })
+			r.openByIno(ino, func(*cache.Inode) { r.summedOn(c) })
 			return
 		}
-		d := r.dirOf(in)
-		if !d.loaded {
+		d := r.cache.DirOf(in)
+		if !d.HasHeader() {
 			c.busy = true
-			r.fetchHeader(d)
-			d.waiters = append(d.waiters, func() { r.summedOn(c) })
+			r.cache.FetchHeader(d)
+			d.OnRead(func() { r.summedOn(c) })
 			return
 		}
-		h := &d.hdr
+		h := &d.Header
 		sum.Entries += h.Entries
 		sum.Subdirs += h.Subdirs
 		sum.Change += h.Change

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -78,27 +79,27 @@ func randomOp(w *world, dirs []wire.Ino) *wire.Request {
 // tree draws everything that is under root, from the cache alone: all must be complete.
 func (w *world) tree() string {
 	var b strings.Builder
-	var walk func(in *inode, path string)
-	walk = func(in *inode, path string) {
+	var walk func(in *cache.Inode, path string)
+	walk = func(in *cache.Inode, path string) {
 		all := w.names(in)
 		for _, n := range slices.Sorted(maps.Keys(all)) {
 			dn := all[n]
-			x := dn.in
+			x := dn.Inode()
 			if x == nil {
-				x = w.r.inodes[dn.ino]
+				x = w.r.cache.Inode(dn.Ino())
 			}
 			if x == nil {
-				w.r.whenComplete(w.r.linksDir(dn.ino), func() {})
+				w.r.cache.WhenComplete(w.r.cache.LinksDir(dn.Ino()), func() {})
 				w.r.settle()
 				w.collect()
-				w.until("links", func() bool { return w.r.linksDir(dn.ino).complete })
-				x = w.r.inodes[dn.ino]
+				w.until("links", func() bool { return w.r.cache.LinksDir(dn.Ino()).Complete() })
+				x = w.r.cache.Inode(dn.Ino())
 			}
 			if x == nil {
-				w.t.Fatalf("%s/%s leads to %v, which is nowhere", path, n, dn.ino)
+				w.t.Fatalf("%s/%s leads to %v, which is nowhere", path, n, dn.Ino())
 			}
-			fmt.Fprintf(&b, "%s/%s %v %o nlink=%d size=%d\n", path, n, x.ino(), x.rec.Mode, x.rec.Nlink, x.rec.Size)
-			if x.isDir() {
+			fmt.Fprintf(&b, "%s/%s %v %o nlink=%d size=%d\n", path, n, x.Ino(), x.Rec.Mode, x.Rec.Nlink, x.Rec.Size)
+			if x.IsDir() {
 				walk(x, path+"/"+n)
 			}
 		}
@@ -108,13 +109,13 @@ func (w *world) tree() string {
 }
 
 // names are those of a directory, wherever they are, as they are at one moment.
-func (w *world) names(in *inode) map[string]*dentry {
-	d := w.r.dirOf(in)
+func (w *world) names(in *cache.Inode) map[string]*cache.Dentry {
+	d := w.r.cache.DirOf(in)
 	for {
 		wait := w.r.completing(d)
-		if d.complete {
+		if d.Complete() {
 			wait = nil
-			for _, f := range d.frags {
+			for _, f := range d.Frags() {
 				if _, fw := w.r.fragDir(d, f); fw != nil {
 					wait = fw
 				}
@@ -129,20 +130,20 @@ func (w *world) names(in *inode) map[string]*dentry {
 		w.collect()
 		w.until("fetch", func() bool { return read })
 	}
-	out := map[string]*dentry{}
-	add := func(d *dir) {
-		for n, dn := range d.names {
-			if out[n] != nil && !dn.isNull() {
+	out := map[string]*cache.Dentry{}
+	add := func(d *cache.Dir) {
+		for n, dn := range d.All {
+			if out[n] != nil && !dn.IsNull() {
 				w.t.Fatalf("%v has %q twice", in, n)
 			}
-			if !dn.isNull() && !dn.isFrag() {
+			if !dn.IsNull() && !dn.IsFrag() {
 				out[n] = dn
 			}
 		}
 	}
 	add(d)
-	for _, f := range d.frags {
-		add(f.in.dir)
+	for _, f := range d.Frags() {
+		add(f.Inode().Dir())
 	}
 	return out
 }
@@ -512,13 +513,13 @@ func TestCacheIsTrimmed(t *testing.T) {
 		}
 	}
 	w.quiet()
-	w.r.flushAll()
+	w.r.cache.FlushAll()
 	w.collect()
 	for i := 0; i < 500; i++ {
 		w.quiet()
 		w.step(Event{Kind: Tick})
 	}
-	if m := w.r.Memory(); m.Used > m.Budget || w.r.counts.Trimmed == 0 {
+	if m := w.r.Memory(); m.Used > m.Budget || w.r.Counts().Trimmed == 0 {
 		t.Fatalf("%+v", m)
 	}
 	for _, d := range dirs {
@@ -555,7 +556,7 @@ func TestStopLeavesNothingToReplay(t *testing.T) {
 		if got := b.lookup(root, "d"); got != d {
 			t.Fatalf("d is %v", got)
 		}
-		if a := b.stat(d); a.Size != 41 || a.Nlink != 3 || w.r.inodes[d].dir.complete {
+		if a := b.stat(d); a.Size != 41 || a.Nlink != 3 || w.r.cache.Inode(d).Dir().Complete() {
 			t.Fatalf("cold stat: %+v", a)
 		}
 		b.lookup(d, "empty")
@@ -573,9 +574,9 @@ func TestStopLeavesNothingToReplay(t *testing.T) {
 }
 
 // replayedDirs are dirty directories other than what the start itself touched.
-func (r *Rank) replayedDirs() (out []*dir) {
-	for _, d := range r.dirtyDirs {
-		if !d.in.isSystem() {
+func (r *Rank) replayedDirs() (out []*cache.Dir) {
+	for _, d := range r.cache.DirtyDirs() {
+		if !d.Inode().IsSystem() {
 			out = append(out, d)
 		}
 	}
@@ -598,8 +599,8 @@ func TestDirectoryLargerThanTheCache(t *testing.T) {
 		c.drop(c.create(root, fmt.Sprintf("f%d", i)))
 	}
 	w.quiet()
-	fetches := w.r.counts.Fetches
-	if n := len(w.r.inodes); n > 400 || w.r.inodes[first] != nil {
+	fetches := w.r.Counts().Fetches
+	if n := w.r.cache.Len(); n > 400 || w.r.cache.Inode(first) != nil {
 		t.Fatalf("%d inodes are cached", n)
 	}
 	c.create(root, "one-more")
@@ -617,7 +618,7 @@ func TestDirectoryLargerThanTheCache(t *testing.T) {
 	if got := len(c.list(root)); got != 600 {
 		t.Fatalf("%d names", got)
 	}
-	if w.r.counts.Fetches != fetches {
+	if w.r.Counts().Fetches != fetches {
 		t.Fatal("the directory was read again")
 	}
 	w.crash()

@@ -37,7 +37,7 @@ func TestTruncateIsRedoneAfterACrash(t *testing.T) {
 		if a := c.stat(f); a.Size != 4097 {
 			t.Fatalf("seed %d: size %d", seed, a.Size)
 		}
-		w.until("cut", func() bool { return w.r.cuts.Len() == 0 && w.r.inodes[f].rec.CutFrom == 0 })
+		w.until("cut", func() bool { return w.r.cuts.Len() == 0 && w.r.cache.Inode(f).Rec.CutFrom == 0 })
 		for i := uint64(1); i < 20; i++ {
 			o := w.object(wire.DataObject(2, f, i), false)
 			if i == 1 && len(o.data) != 1 || i > 1 && o != nil {
@@ -60,7 +60,7 @@ func TestStopAfterReplayKeepsTheCuts(t *testing.T) {
 		w.crash()
 		w.nextLife()
 		w.until("journal open", func() bool { return w.r.log.Writable() })
-		if w.r.cuts.Len() == 0 && w.r.inodes[f] != nil && w.r.inodes[f].rec.CutFrom != 0 {
+		if w.r.cuts.Len() == 0 && w.r.cache.Inode(f) != nil && w.r.cache.Inode(f).Rec.CutFrom != 0 {
 			stopped++
 		}
 		w.step(Event{Kind: Stop})
@@ -99,7 +99,7 @@ func TestPurgeIsRedoneAfterACrash(t *testing.T) {
 				t.Fatalf("seed %d: block %d is left\n%s", seed, i, w.dump())
 			}
 		}
-		if w.r.inodes[f] != nil {
+		if w.r.cache.Inode(f) != nil {
 			t.Fatalf("seed %d: the inode is left", seed)
 		}
 	}

@@ -100,7 +100,7 @@ func (r *Rank) seekCircles() {
 	}
 	l, crowd, n := newLook(nil), 0, len(r.lockFiles)
 	for i := range n {
-		t := r.lockFiles[(c.first+i)%n].file.locks
+		t := r.lockFiles[(c.first+i)%n].File().Locks
 		if held, waits := t.Crowd(); waits > 0 {
 			crowd += held + waits
 			for _, o := range t.Awaited() {

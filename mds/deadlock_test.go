@@ -122,8 +122,8 @@ func (lr *lockRanks) see() {
 // holder is who has a file, by what the ranks say.
 func (lr *lockRanks) holder(ino wire.Ino) *process {
 	for _, w := range lr.w {
-		if in := w.r.inodes[ino]; !w.dead && in != nil && in.file != nil && in.file.locks != nil {
-			for _, h := range in.file.locks.Held(false) {
+		if in := w.r.cache.Inode(ino); !w.dead && in != nil && in.File() != nil && in.File().Locks != nil {
+			for _, h := range in.File().Locks.Held(false) {
 				return lr.process(h.Owner)
 			}
 		}
@@ -139,8 +139,8 @@ func (lr *lockRanks) process(o filelock.Owner) *process {
 // queued reports whether a rank knows that p waits.
 func (lr *lockRanks) queued(p *process) bool {
 	for _, w := range lr.w {
-		if in := w.r.inodes[p.waits.ino]; !w.dead && in != nil && in.file != nil && in.file.locks != nil {
-			for _, x := range in.file.locks.Waiting(false) {
+		if in := w.r.cache.Inode(p.waits.ino); !w.dead && in != nil && in.File() != nil && in.File().Locks != nil {
+			for _, x := range in.File().Locks.Waiting(false) {
 				if lr.process(x.Owner) == p {
 					return true
 				}

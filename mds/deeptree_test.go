@@ -21,7 +21,7 @@ func TestDeepDirectoryIsFoundByNumber(t *testing.T) {
 	w.rk.rest()
 	w.crash()
 	w.rk.rest()
-	if n := len(w.r.inodes); n > 100 {
+	if n := w.r.cache.Len(); n > 100 {
 		t.Fatalf("%d inodes are cached after the restart", n)
 	}
 	a.must(&wire.Request{Op: wire.OpGetattr, Ino: dir, Mask: wire.MaskAll})

@@ -134,9 +134,9 @@ func (m *listModel) check(t *testing.T) {
 		t.Fatalf("xattrs differ: have %v, want %v", keys(got), keys(m.xattrs))
 	}
 	byName := func(a, b record.Backpointer) int { return strings.Compare(a.Name, b.Name) }
-	in := m.u.rk.w[m.u.said].r.inodes[m.file]
-	have, want := slices.SortedFunc(in.rec.AllBacks(), byName), slices.SortedFunc(slices.Values(m.names), byName)
-	if in.linked() && !slices.Equal(have, want) {
+	in := m.u.rk.w[m.u.said].r.cache.Inode(m.file)
+	have, want := slices.SortedFunc(in.Rec.AllBacks(), byName), slices.SortedFunc(slices.Values(m.names), byName)
+	if in.InLinksDir() && !slices.Equal(have, want) {
 		t.Fatalf("back-pointers %v, want %v", have, want)
 	}
 }
@@ -217,7 +217,7 @@ func TestEditedListsSurviveAMigration(t *testing.T) {
 	}
 	w := rk.w[0]
 	rk.want(1)
-	w.until("rank 0 has the file", func() bool { return w.r.inodes[m.file] != nil })
+	w.until("rank 0 has the file", func() bool { return w.r.cache.Inode(m.file) != nil })
 	for len(w.writes) > 0 {
 		w.endWrite(0)
 	}

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/record"
@@ -107,7 +108,7 @@ func IndexKey(ino wire.Ino) string { return inonum.Key(ino) }
 func ShardOf(ino wire.Ino) int { return int(uint64(ino) % wire.SystemShards) }
 
 // StrayName names an inode in its stray or links directory.
-func StrayName(ino wire.Ino) string { return strayName(ino) }
+func StrayName(ino wire.Ino) string { return cache.StrayName(ino) }
 
 // SystemDirs lists the names in a rank's base directory and their inode numbers.
 func SystemDirs(r wire.Rank) (names []string, inos []wire.Ino) {
@@ -128,13 +129,13 @@ func DentryKey(name string) string { return name + record.KeySuffix }
 func DentryName(key string) (string, bool) { return strings.CutSuffix(key, record.KeySuffix) }
 
 // HashName is the cookie that a name wants.
-func HashName(name string) uint64 { return hashName(name) }
+func HashName(name string) uint64 { return cache.Cookie(name) }
 
 // FragNumber reads the name under which a directory has a fragment: what the fragment begins at (frag.go).
-func FragNumber(name string) (uint64, bool) { return fragNumber(name) }
+func FragNumber(name string) (uint64, bool) { return cache.FragNumber(name) }
 
 // FragPlace is the number that decides to which fragment a name belongs.
-func FragPlace(name string) uint64 { return hashName(name) >> fragShift }
+func FragPlace(name string) uint64 { return cache.Cookie(name) >> cache.FragShift }
 
 // DecodeDentry reads a dentry's record; a record that no rank would take is an error.
 func DecodeDentry(b []byte) (rec DentryRecord, err error) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -96,11 +97,11 @@ type LockInfo struct {
 }
 
 // find takes a number (0x…, decimal), a path from the root, or one from the directory of a number (0x…/d/f).
-func (r *Rank) find(name string) (*inode, error) {
+func (r *Rank) find(name string) (*cache.Inode, error) {
 	in, below := r.root, name
 	if first, rest, _ := strings.Cut(name, "/"); first != "" {
 		if n, err := strconv.ParseUint(first, 0, 64); err == nil {
-			if in, below = r.inodes[wire.Ino(n)], rest; in == nil {
+			if in, below = r.cache.Inode(wire.Ino(n)), rest; in == nil {
 				return nil, fmt.Errorf("no inode %s in the cache", first)
 			}
 		}
@@ -112,33 +113,33 @@ func (r *Rank) find(name string) (*inode, error) {
 		if part == "" || part == "." {
 			continue
 		}
-		if in.dir == nil {
+		if in.Dir() == nil {
 			return nil, fmt.Errorf("%s: not in the cache", name)
 		}
-		dn, _ := in.cachedName(part)
-		if dn == nil || dn.in == nil {
+		dn, _ := in.CachedName(part)
+		if dn == nil || dn.Inode() == nil {
 			return nil, fmt.Errorf("%s: no such name in the cache", name)
 		}
-		in = dn.in
+		in = dn.Inode()
 	}
 	return in, nil
 }
 
-func (in *inode) path() string {
+func (r *Rank) dumpPath(in *cache.Inode) string {
 	var parts []string
-	for p := in; p != nil && p.home != nil; p = p.parent() {
-		if m := in.rank.moves[p.ino()]; m != nil && m.State == record.Imported {
-			parts = append([]string{strings.TrimPrefix(in.rank.pathOfLine(m), "/")}, parts...)
+	for p := in; p != nil && p.Primary() != nil; p = p.Parent() {
+		if m := r.moves[p.Ino()]; m != nil && m.State == record.Imported {
+			parts = append([]string{strings.TrimPrefix(r.pathOfLine(m), "/")}, parts...)
 			break
 		}
-		parts = append([]string{p.home.name}, parts...)
+		parts = append([]string{p.Primary().Name()}, parts...)
 	}
 	return strings.Join(parts, "/")
 }
 
-func (r *Rank) info(in *inode) *InodeInfo {
-	out := &InodeInfo{Ino: in.rec.Ino.String(), Rank: int32(r.cfg.Rank), Path: in.path(), Size: in.rec.Size, Loner: in.ledger.LonerOf(), Caps: []CapInfo{}}
-	for _, rec := range in.ledger.All() {
+func (r *Rank) info(in *cache.Inode) *InodeInfo {
+	out := &InodeInfo{Ino: in.Rec.Ino.String(), Rank: int32(r.cfg.Rank), Path: r.dumpPath(in), Size: in.Rec.Size, Loner: in.Caps.LonerOf(), Caps: []CapInfo{}}
+	for _, rec := range in.Caps.All() {
 		c := CapInfo{Client: fmt.Sprintf("%x", rec.Client), Pending: rec.Pending.String(), Issued: rec.Issued.String(), Wanted: rec.Wanted.String(),
 			Seq: rec.Seq, MaxSize: rec.MaxSize, Stale: rec.Stale}
 		if s := r.sessionOf(rec.Client); s != nil {
@@ -174,13 +175,13 @@ func (r *Rank) DumpLocks(name string) (*InodeInfo, error) {
 		return nil, err
 	}
 	out := r.info(in)
-	if in.home != nil {
-		out.Locks = append(out.Locks, r.lockInfo(&in.home.locks[0]))
+	if in.Primary() != nil {
+		out.Locks = append(out.Locks, r.lockInfo(&in.Primary().Lock[0]))
 	}
-	for i := range in.locks {
-		out.Locks = append(out.Locks, r.lockInfo(&in.locks[i]))
+	for i := range in.Lock {
+		out.Locks = append(out.Locks, r.lockInfo(&in.Lock[i]))
 	}
-	for _, l := range r.sharedLocks(in.ino()) {
+	for _, l := range r.sharedLocks(in.Ino()) {
 		out.Locks = append(out.Locks, r.lockInfo(l))
 	}
 	out.FileLocks = r.fileLocks(in)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/capstan-fs/capstan/mds/filelock"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 )
 
 // FileLockInfo is one flock or fcntl lock that is held or awaited. The ticket is the grant's,
@@ -25,8 +26,8 @@ type FileLockInfo struct {
 }
 
 // fileLocks lists grants and queues.
-func (r *Rank) fileLocks(in *inode) (out []FileLockInfo) {
-	if in.file == nil || in.file.locks == nil {
+func (r *Rank) fileLocks(in *cache.Inode) (out []FileLockInfo) {
+	if in.File() == nil || in.File().Locks == nil {
 		return nil
 	}
 	add := func(kind string, h filelock.Held) *FileLockInfo {
@@ -39,10 +40,10 @@ func (r *Rank) fileLocks(in *inode) (out []FileLockInfo) {
 		return &out[len(out)-1]
 	}
 	for i, kind := range []string{"fcntl", "flock"} {
-		for _, h := range in.file.locks.Held(i == 1) {
+		for _, h := range in.File().Locks.Held(i == 1) {
 			add(kind, h)
 		}
-		for _, w := range in.file.locks.Waiting(i == 1) {
+		for _, w := range in.File().Locks.Waiting(i == 1) {
 			f := add(kind, w.Held)
 			f.Waiting = true
 			if q := r.flocking[w.Req]; q != nil {

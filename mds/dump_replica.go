@@ -44,11 +44,11 @@ func (r *Rank) Lost() (list []string) {
 
 // KnownAs is what other ranks are to know of a directory; nil: it is not ours.
 func (r *Rank) KnownAs(ino wire.Ino) *wire.Upper {
-	in := r.inodes[ino]
-	if in == nil || in.stub || !in.isDir() || !r.moves[ino].here() {
+	in := r.cache.Inode(ino)
+	if in == nil || in.IsStub() || !in.IsDir() || !r.moves[ino].here() {
 		return nil
 	}
-	return in.upper()
+	return r.upper(in)
 }
 
 // sharedLocks are the locks of what other ranks have of a directory of ours, or we of theirs.

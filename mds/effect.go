@@ -100,3 +100,11 @@ type reporter struct{ *Rank }
 func (r reporter) Debugf(format string, args ...any) { r.logf(LogDebug, format, args...) }
 func (r reporter) Warnf(format string, args ...any)  { r.logf(LogWarn, format, args...) }
 func (r reporter) Fail(err error)                    { r.damaged(err) }
+
+func (r reporter) Errorf(format string, args ...any) { r.logf(LogError, format, args...) }
+
+// damaged stops the rank: what it cannot read it must not guess.
+func (r *Rank) damaged(err error) {
+	r.logf(LogError, "%v", err)
+	r.eff.Exit = err
+}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -16,9 +17,8 @@ import (
 // entry collects what an update touched.
 type entry struct {
 	record.Update
-	busy   bool
-	dns    []*dentry
-	dirs   []*dir // whose header goes in
+	busy bool
+	cache.Change
 	sess   *session
 	rest   journal.Pos // stamp of the early reply
 	tables bool        // head of a segment
@@ -29,7 +29,8 @@ type entry struct {
 func (r *Rank) newEntry() *entry {
 	e := &r.ent
 	must.Holdf(!e.busy, "an entry is open already")
-	*e = entry{busy: true, dns: e.dns[:0], dirs: e.dirs[:0], Update: record.Update{Dentries: e.Dentries[:0], Headers: e.Headers[:0]}}
+	e.Reset()
+	*e = entry{busy: true, Change: e.Change, Update: record.Update{Dentries: e.Dentries[:0], Headers: e.Headers[:0]}}
 	if len(r.partsOver) > 0 {
 		e.Parts = append(e.Parts, r.partsOver...)
 		r.partsOver = nil
@@ -43,60 +44,17 @@ func (e *entry) by(s *session, tid wire.Tid, ino wire.Ino, rest journal.Pos) {
 	e.sess, e.Tid, e.Ino, e.rest = s, tid, ino, rest
 }
 
-// dentry: the name's new record goes in, with the inode when it is at home here.
-func (e *entry) dentry(dn *dentry) {
-	for _, x := range e.dns {
-		if x == dn {
-			return
-		}
-	}
-	e.dns = append(e.dns, dn)
-	e.header(dn.dir)
-}
-
-// inode: the record of in goes in, with its home dentry.
-func (e *entry) inode(in *inode) {
-	must.Holdf(in.home != nil, "%v has no home", in)
-	in.rec.Change++
-	e.dentry(in.home)
-}
-
-// header: the directory's counts and times go in; a fragment's with those of the directory, which
-// counts all.
-func (e *entry) header(d *dir) {
-	for _, x := range e.dirs {
-		if x == d {
-			return
-		}
-	}
-	e.dirs = append(e.dirs, d)
-	if d.of != nil {
-		e.header(d.of)
-	}
-}
-
 // submit journals e and stamps what it touched; the position is what effects of the update
 // wait for.
 func (r *Rank) submit(e *entry) journal.Pos {
 	must.Holdf(e.busy && r.log.Writable(), "no entry to submit, or no journal")
 	start := r.log.End()
-	for _, dn := range e.dns {
-		if dn.kind == record.Primary && !e.sums {
+	for _, dn := range e.Changed() {
+		if dn.Kind() == record.Primary && !e.sums {
 			r.noteChange(dn)
 		}
-		dn.dir.hdr.Version++
-		previous := record.ID{Dir: dn.dir.in.ino(), Version: dn.version}
-		dn.version = dn.dir.hdr.Version
-		u := record.DentryUpdate{Dir: previous.Dir, Name: dn.name, Link: dn.linkage()}
-		if dn.kind == record.Primary {
-			u.Delta = dn.in.rec.TakeDelta(previous, record.ID{Dir: u.Dir, Version: dn.version}, dn.in.linked())
-		}
-		e.Dentries = append(e.Dentries, u)
 	}
-	for _, d := range e.dirs {
-		d.hdr.Version++
-		e.Headers = append(e.Headers, record.HeaderUpdate{Dir: d.in.ino(), Header: &d.hdr})
-	}
+	e.Fill(&e.Update)
 	if e.sess != nil {
 		e.Session, e.Oldest = e.sess.client(), e.sess.oldest
 	}
@@ -105,22 +63,14 @@ func (r *Rank) submit(e *entry) journal.Pos {
 	}
 	pos := r.log.Commit(e.Append(r.log.Begin()), !e.sums)
 	r.counts.Entries++
+	r.cache.Journaled(&e.Change, start, pos)
 	if e.sums {
-		r.submitted(e, start, pos)
+		// Nothing is stamped: no answer shows what is new here but that to a question for sums, which
+		// rests on nestState.pos; others need not wait for it.
+		e.busy = false
 		return pos
 	}
-	for _, dn := range e.dns {
-		r.markDirty(dn)
-		dn.stamp.Update(pos, e.Session, e.rest)
-		if dn.kind == record.Primary {
-			dn.in.rest.Update(pos, e.Session, e.rest)
-			r.account(dn.in)
-		}
-	}
-	for _, d := range e.dirs {
-		d.in.contents.Update(pos, e.Session, e.rest)
-		r.markDirDirty(d, start, pos)
-	}
+	e.Stamp(pos, e.Session, e.rest)
 	if e.sess != nil && e.Tid != 0 {
 		e.sess.complete(record.Completed{Tid: e.Tid, Ino: e.Ino})
 		r.out.NoteUnsafe(e.sess, e.Tid, pos)
@@ -130,21 +80,6 @@ func (r *Rank) submit(e *entry) journal.Pos {
 		r.settleNulls(e)
 	}
 	return pos
-}
-
-// submitted ends the submission of sums. Nothing is stamped: no answer shows what is new here
-// but that to a question for sums, which rests on nestState.pos; others need not wait for it.
-func (r *Rank) submitted(e *entry, start, pos journal.Pos) {
-	for _, dn := range e.dns {
-		r.markDirty(dn)
-		if dn.kind == record.Primary {
-			r.account(dn.in)
-		}
-	}
-	for _, d := range e.dirs {
-		r.markDirDirty(d, start, pos)
-	}
-	e.busy = false
 }
 
 // tables is the head of a segment.
@@ -159,7 +94,7 @@ func (r *Rank) tables() *record.Tables {
 		t.Sessions = append(t.Sessions, s.record())
 	}
 	for _, in := range r.nest.owing {
-		t.Owing = append(t.Owing, in.ino())
+		t.Owing = append(t.Owing, in.Ino())
 	}
 	t.Owing = slices.Concat(t.Owing, r.nest.seek, r.nest.held, r.nest.told)
 	if !r.fault(FaultHeadNoMoves) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -15,7 +16,7 @@ import (
 // ask is one REVOKE or LeaseRevoke that is not answered yet.
 type ask struct {
 	rec   *caps.Record
-	lease *leaseRec
+	lease *cache.Lease
 	since int64
 	back  int64 // when its client renewed again after the deadline; 0: not yet
 }
@@ -23,15 +24,15 @@ type ask struct {
 // open reports whether the answer is still awaited.
 func (r *Rank) askOpen(a *ask) bool {
 	if a.lease != nil {
-		return !a.lease.gone && a.lease.asked == a.since
+		return !a.lease.Dropped() && a.lease.RevokedAt == a.since
 	}
-	in := r.inodes[wire.Ino(a.rec.Ino)]
-	return a.rec.Revoking() && a.rec.RevokedAt == a.since && in != nil && in.ledger.Get(a.rec.Client) == a.rec
+	in := r.cache.Inode(wire.Ino(a.rec.Ino))
+	return a.rec.Revoking() && a.rec.RevokedAt == a.since && in != nil && in.Caps.Get(a.rec.Client) == a.rec
 }
 
 func (a *ask) client() uint64 {
 	if a.lease != nil {
-		return a.lease.sess.client()
+		return lessee(a.lease).client()
 	}
 	return a.rec.Client
 }
@@ -102,7 +103,7 @@ func (r *Rank) askAgain(a *ask) {
 		return
 	}
 	a.rec.AskedTwice = true
-	in := r.inodes[wire.Ino(a.rec.Ino)]
+	in := r.cache.Inode(wire.Ino(a.rec.Ino))
 	r.sendCap(s, in, a.rec, wire.CapRevoke, 0, true) // same seq: it is the same question
 }
 
@@ -189,7 +190,7 @@ func (r *Rank) tookBySilence(a *ask) bool {
 		return true
 	}
 	a.rec.Seize(a.rec.Owed() &^ (caps.AnyWrite | caps.FileAppend))
-	if in := r.inodes[wire.Ino(a.rec.Ino)]; in != nil {
+	if in := r.cache.Inode(wire.Ino(a.rec.Ino)); in != nil {
 		r.engine.Changed(in)
 	}
 	return !a.rec.Revoking()
@@ -270,7 +271,7 @@ func (r *Rank) evicted(s *session, pos journal.Pos) {
 	r.dropFileLocks(s, pos)
 	for rec := s.caps.First(); rec != nil; {
 		next := rec.Next()
-		in := r.inodes[wire.Ino(rec.Ino)]
+		in := r.cache.Inode(wire.Ino(rec.Ino))
 		r.recoverRange(in, s)
 		rec.Seize(fenced)
 		rec.Wanted = 0
@@ -311,23 +312,21 @@ func (r *Rank) dropAll(s *session) {
 		r.dropLease(s.live.leases.First())
 	}
 	for rec := s.caps.First(); rec != nil; rec = s.caps.First() {
-		r.dropCap(r.inodes[wire.Ino(rec.Ino)], s, rec)
+		r.dropCap(r.cache.Inode(wire.Ino(rec.Ino)), s, rec)
 	}
 }
 
 // dropCap removes one record.
-func (r *Rank) dropCap(in *inode, s *session, rec *caps.Record) {
+func (r *Rank) dropCap(in *cache.Inode, s *session, rec *caps.Record) {
 	r.loseCap(in, s, rec)
 	r.engine.Changed(in)
 	r.capsGone(in)
 }
 
 // loseCap is dropCap for an inode that leaves the cache: its locks do not matter any more.
-func (r *Rank) loseCap(in *inode, s *session, rec *caps.Record) {
+func (r *Rank) loseCap(in *cache.Inode, s *session, rec *caps.Record) {
 	delete(r.busy, rec)
 	s.caps.Remove(rec)
-	in.ledger.Remove(rec.Client)
-	r.mem.caps--
-	r.mem.used -= capCost
+	r.cache.RemoveCap(in, rec.Client)
 	r.wakeOpens(in) // some may be of requests that died with the session
 }

@@ -25,23 +25,23 @@ func (r logHost) Limits() mdlog.Limits {
 }
 
 func (r logHost) OldestDirty() (journal.Pos, bool) {
-	if len(r.dirtyDirs) == 0 {
+	if len(r.cache.DirtyDirs()) == 0 {
 		return 0, false
 	}
-	return r.dirtyDirs[0].since, true
+	return r.cache.DirtyDirs()[0].DirtySince(), true
 }
 
 func (r logHost) FlushBefore(pos journal.Pos) {
 	const atOnce = 16
-	for i := 0; i < min(len(r.dirtyDirs), atOnce) && r.dirtyDirs[i].since < pos; i++ {
-		r.flush(r.dirtyDirs[i])
+	for i := 0; i < min(len(r.cache.DirtyDirs()), atOnce) && r.cache.DirtyDirs()[i].DirtySince() < pos; i++ {
+		r.cache.Flush(r.cache.DirtyDirs()[i])
 	}
 }
 
 func (r logHost) FlushAll() bool {
 	r.settleAll()
-	r.flushAll()
-	return len(r.dirtyDirs) > 0
+	r.cache.FlushAll()
+	return len(r.cache.DirtyDirs()) > 0
 }
 
 func (r logHost) Expired(pos journal.Pos) { r.index.Expired(pos) }
@@ -59,7 +59,7 @@ func (r *Rank) newSegment() {
 	e := r.newEntry()
 	e.tables = true
 	for _, in := range r.cutting() { // replay must find the intents
-		e.dentry(in.home)
+		e.AddDentry(in.Primary())
 	}
 	r.log.StartSegment(func() journal.Pos { return r.submit(e) })
 }
@@ -75,10 +75,4 @@ func (r *Rank) stop() {
 		r.newSegment()
 	}
 	r.log.Drain(func() { r.setState(stateStopped) })
-}
-
-func (r *Rank) flushAll() {
-	for _, d := range append([]*dir(nil), r.dirtyDirs...) {
-		r.flush(d)
-	}
 }

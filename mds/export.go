@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -22,7 +23,7 @@ import (
 
 // export is an attempt under way.
 type export struct {
-	in      *inode
+	in      *cache.Inode
 	q       *request
 	req     uint64 // … as which it is known: request structs are used again
 	to      wire.Rank
@@ -31,8 +32,8 @@ type export struct {
 	since   int64 // … then
 	frozen  int64 // since when
 	path    string
-	of      *dir // … it is a part of this one
-	late    bool // it would be frozen for too long
+	of      *cache.Dir // … it is a part of this one
+	late    bool       // it would be frozen for too long
 	pin     int32
 	acked   bool
 	refused errno
@@ -51,7 +52,7 @@ func (r *Rank) sortedExports() []*export {
 		out = append(out, x)
 	}
 	slices.SortFunc(out, func(a, b *export) int {
-		if a.in.ino() < b.in.ino() {
+		if a.in.Ino() < b.in.Ino() {
 			return -1
 		}
 		return 1
@@ -73,9 +74,9 @@ func (r *Rank) inTransit(q *request, x *export) errno {
 const nobody = ^uint64(0)
 
 // planExport makes q give in to rank to.
-func (r *Rank) planExport(q *request, in *inode, to wire.Rank, pin int32) errno {
-	if t := r.moves[in.ino()]; t != nil && r.apart(t) {
-		if x := r.exports[in.ino()]; x != nil && x.req == q.set.Owner.Req {
+func (r *Rank) planExport(q *request, in *cache.Inode, to wire.Rank, pin int32) errno {
+	if t := r.moves[in.Ino()]; t != nil && r.apart(t) {
+		if x := r.exports[in.Ino()]; x != nil && x.req == q.set.Owner.Req {
 			r.cancelExport(x) // its name has come here while it was on its way there: what unites them waits for that
 		}
 		return r.undecided(q, t)
@@ -95,15 +96,15 @@ func (r *Rank) planExport(q *request, in *inode, to wire.Rank, pin int32) errno 
 }
 
 // lockAll names the locks of in: nobody else is about to do anything with it.
-func (q *request) lockAll(in *inode) {
-	for _, l := range []int{lockFile, lockAuth, lockLink, lockXattr, lockFlock} {
-		q.set.X(&in.locks[l])
+func (q *request) lockAll(in *cache.Inode) {
+	for _, l := range []int{cache.LockFile, cache.LockAuth, cache.LockLink, cache.LockXattr, cache.LockFlock} {
+		q.set.X(&in.Lock[l])
 	}
 }
 
 // mayTake reports whether a directory may be given to a rank. One that is failing over is waited for: before an
 // attempt begins here, later like any peer. (EAGAIN would not do: the kernel makes EOPNOTSUPP of it.)
-func (r *Rank) mayTake(q *request, in *inode, to wire.Rank, begins bool) errno {
+func (r *Rank) mayTake(q *request, in *cache.Inode, to wire.Rank, begins bool) errno {
 	switch {
 	case to == r.cfg.Rank:
 		return ok
@@ -131,15 +132,15 @@ func (r *Rank) there(n wire.Rank) bool {
 
 // mayHave: a rank that there should not be any more is given nothing, but for what it has the name of: who
 // removes that asks for it (wantBack), and the rank cannot stop before the name is gone.
-func (r *Rank) mayHave(in *inode, to wire.Rank) bool {
-	t := r.moves[in.ino()]
+func (r *Rank) mayHave(in *cache.Inode, to wire.Rank) bool {
+	t := r.moves[in.Ino()]
 	return r.there(to) || t != nil && t.State == record.Imported && t.Rank == to && r.fsmap.Wanted(to)
 }
 
 // export drives the attempt of q, all locks held. gone: it is done, the directory is the other
 // rank's, and the entry at q.pos says so.
-func (r *Rank) export(q *request, in *inode) (gone bool, e errno) {
-	x := r.exports[in.ino()]
+func (r *Rank) export(q *request, in *cache.Inode) (gone bool, e errno) {
+	x := r.exports[in.Ino()]
 	if done, e := r.driveTree(q, x); !done {
 		return false, e
 	}
@@ -150,7 +151,7 @@ func (r *Rank) export(q *request, in *inode) (gone bool, e errno) {
 		fallthrough
 	case !x.acked:
 		return false, r.park(q, "another rank is asked to take the directory")
-	case x.refused == eSTALE && r.moves[in.ino()] != nil:
+	case x.refused == eSTALE && r.moves[in.Ino()] != nil:
 		return false, r.nameAway(q, x)
 	case x.refused != ok:
 		return false, x.refused
@@ -163,18 +164,19 @@ func (r *Rank) export(q *request, in *inode) (gone bool, e errno) {
 func (r *Rank) offer(x *export) {
 	in := x.in
 	var header []byte
-	if in.isDir() {
-		hdr := in.dir.hdr
+	if in.IsDir() {
+		hdr := in.Dir().Header
 		if d := x.part(); d != nil {
-			in.inherit(d)
-			hdr.Mtime, hdr.Ctime = nothing.Mtime, d.hdr.Ctime // the newest mtime of all parts counts, and utimes may lower that of d
+			inherit(in, d)
+			// The newest mtime of all parts counts, and utimes may lower that of d.
+			hdr.Mtime, hdr.Ctime = nothing.Mtime, d.Header.Ctime
 			hdr.Of = 0 // to the other rank it is a directory of its own
 		}
 		header = hdr.Append(nil)
 	}
-	m := &wire.Export{Ino: in.ino(), Attempt: x.attempt, Pin: x.pin, Parent: in.home.up().known(), Name: in.home.name,
-		Path: r.pathOf(in), Dentry: in.home.encode(), Header: header, Lockers: x.lockers.who, Bounds: r.boundsOf(x)}
-	if t := r.moves[in.ino()]; t != nil {
+	m := &wire.Export{Ino: in.Ino(), Attempt: x.attempt, Pin: x.pin, Parent: r.knownIno(in.Primary().Parent()), Name: in.Primary().Name(),
+		Path: r.pathOf(in), Dentry: in.Primary().Encode(), Header: header, Lockers: x.lockers.who, Bounds: r.boundsOf(x)}
+	if t := r.moves[in.Ino()]; t != nil {
 		m.Parent, m.Name, m.Path, m.Back = t.Parent, t.Name, t.Path, true
 	}
 	r.peers.Send(x.to, r.log.End(), m)
@@ -183,60 +185,54 @@ func (r *Rank) offer(x *export) {
 // commitExport is the commit point: the name becomes a remote one, or the home in links/ goes, and
 // the table says whose the directory is, in one entry.
 func (r *Rank) commitExport(q *request, x *export) {
-	in, home := x.in, x.in.home
+	in, home := x.in, x.in.Primary()
 	list, far, e := r.treeOf(in)
 	must.Holdf(e == ok, "%v: errno %d of what is below it", in, e)
-	line := record.Subtree{Ino: in.ino(), State: record.Exported, Rank: x.to, Attempt: x.attempt, Named: in.isDir(), Parent: home.up().ino(), Name: home.name, Path: r.pathOf(in)}
-	if t := r.moves[in.ino()]; t != nil {
+	line := record.Subtree{Ino: in.Ino(), State: record.Exported, Rank: x.to, Attempt: x.attempt, Named: in.IsDir(), Parent: home.Parent().Ino(), Name: home.Name(), Path: r.pathOf(in)}
+	if t := r.moves[in.Ino()]; t != nil {
 		line.Named, line.Parent, line.Name, line.Path = false, t.Parent, t.Name, t.Path
 		r.forgetTold(t)
 	}
-	if !in.isDir() {
-		r.forgetCharge(in.ino())
+	if !in.IsDir() {
+		r.forgetCharge(in.Ino())
 	}
 	ent := r.newEntry()
 	if line.Named && q.sess != r.self {
-		ent.by(q.sess, q.Tid, in.ino(), q.rest) // else the client is sent on: its request is not done
+		ent.by(q.sess, q.Tid, in.Ino(), q.rest) // else the client is sent on: its request is not done
 	}
 	r.count(home, -1)
-	nest, hash := in.rec.Rstat(), home.hash
+	nest := in.Rec.Rstat()
 	if d := x.part(); d != nil {
-		nest = d.partLeaves(in.dir)
+		nest = partLeaves(d, in.Dir())
 	}
-	r.unbind(home)
-	r.unpublish(in.ino())
-	delete(r.inodes, in.ino()) // nobody finds it any more …
-	for _, dn := range slices.Clone(in.remotes()) {
-		in.dropRemote(dn) // … by a name of a file either
-		dn.in = nil
-	}
+	r.cache.Unbind(home)
+	r.cache.Hide(in)
 	r.gone = append(r.gone, in)
 	if line.Named {
-		home.hash = hash
-		r.attachRemote(home, &record.Dentry{Kind: record.Remote, Ino: in.ino(), Type: record.ModeDir, Nest: &nest})
+		r.cache.BindRemote(home, &record.Dentry{Kind: record.Remote, Ino: in.Ino(), Type: record.ModeDir, Nest: &nest})
 		r.count(home, +1)
 	}
-	ent.dentry(home)
+	ent.AddDentry(home)
 	r.setMove(ent, line)
 	for _, dn := range far {
-		r.turnMove(ent, record.Subtree{Ino: dn.ino}) // its name goes along
+		r.turnMove(ent, record.Subtree{Ino: dn.Ino()}) // its name goes along
 	}
 	q.pos = r.submit(ent)
 	r.forgetTree(x, list, q.pos)
-	r.peers.Send(x.to, q.pos, r.given(r.moves[in.ino()]))
+	r.peers.Send(x.to, q.pos, r.given(r.moves[in.Ino()]))
 	r.dropExport(x)
 }
 
 // dropExport ends an attempt here.
 func (r *Rank) dropExport(x *export) {
-	delete(r.exports, x.in.ino())
+	delete(r.exports, x.in.Ino())
 	r.timers.Stop(&x.timer)
 	gone := slices.Contains(r.gone, x.in)
-	if x.in.moving {
+	if x.in.Frozen {
 		r.thawed(x, gone)
 		r.thawPart(x)
 	}
-	x.in.moving = false
+	x.in.Frozen = false
 	if !gone {
 		r.unfreeze(x)
 	}
@@ -250,7 +246,7 @@ func (r *Rank) dropExport(x *export) {
 // cancelExport ends an attempt that has not come to its commit: nothing has happened.
 func (r *Rank) cancelExport(x *export) {
 	if x.attempt != 0 {
-		r.peers.Send(x.to, 0, &wire.ExportEnd{Ino: x.in.ino(), Attempt: x.attempt})
+		r.peers.Send(x.to, 0, &wire.ExportEnd{Ino: x.in.Ino(), Attempt: x.attempt})
 	}
 	r.dropExport(x)
 }
@@ -280,8 +276,7 @@ func (r *Rank) tendExports() {
 	}
 	r.settle()
 	for _, in := range r.gone {
-		r.forgetDir(in)
-		r.dropInode(in)
+		r.cache.Forget(in)
 	}
 	clear(r.gone)
 	r.gone = r.gone[:0]
@@ -330,7 +325,7 @@ func (r *Rank) onImportEnded(from wire.Rank, m *wire.ImportEnded) {
 // ---- giving back -------------------------------------------------------------------------
 
 // wantBack parks q until the directory that dn, a far name, leads to is ours, or its rank says why not.
-func (r *Rank) wantBack(q *request, dn *dentry) errno {
+func (r *Rank) wantBack(q *request, dn *cache.Dentry) errno {
 	if q.kept != ok {
 		return q.kept
 	}
@@ -340,7 +335,7 @@ func (r *Rank) wantBack(q *request, dn *dentry) errno {
 	}
 	first := len(m.waiters) == 0
 	if first {
-		r.peers.Send(m.Rank, 0, &wire.GiveBack{Ino: dn.ino})
+		r.peers.Send(m.Rank, 0, &wire.GiveBack{Ino: dn.Ino()})
 	}
 	wake, id := r.waker(q), q.set.Owner.Req
 	m.waiters = append(m.waiters, func() {
@@ -394,7 +389,7 @@ var opGiveBack = opDesc{
 		if e == ok {
 			q.in = in
 			q.set.Owner.Client = nobody
-			if _, e = r.complete(q, in); e == ok && in.dir.hdr.Entries != 0 {
+			if _, e = r.complete(q, in); e == ok && in.Dir().Header.Entries != 0 {
 				e = eNOTEMPTY // it is asked for in order to be removed
 			} else if t := r.moves[q.Ino]; e == ok && t == nil {
 				e = eSTALE // renamed meanwhile to a directory of ours: its name is no other rank's any more

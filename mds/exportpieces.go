@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -79,19 +80,19 @@ func (x *export) fromTop() {
 
 // divideToGo makes pieces of a directory that has none: its names, or very many small directories, are too much to go at once.
 func (r *Rank) divideToGo(q *request, x *export) errno {
-	d, f := x.in.dir, (*dentry)(nil)
+	d, f := x.in.Dir(), (*cache.Dentry)(nil)
 	if at := x.part(); at != nil {
-		d, f = at, x.in.home
+		d, f = at, x.in.Primary()
 	}
-	if d.hdr.From == 0 {
-		if f == nil && len(d.frags) > 0 {
+	if d.Header.From == 0 {
+		if f == nil && len(d.Frags()) > 0 {
 			return e2BIG
 		}
 		if later := r.split(d, f); later {
 			r.wakeOnMap(q, r.now+1e7)
 			return r.parkFree(q, "inode numbers are being taken")
 		}
-		if d.hdr.From == 0 {
+		if d.Header.From == 0 {
 			return e2BIG // so many names and so few hashes
 		}
 	}
@@ -104,7 +105,7 @@ func (r *Rank) divideToGo(q *request, x *export) errno {
 
 // pieceNode is a directory below one that is to go.
 type pieceNode struct {
-	in   *inode
+	in   *cache.Inode
 	up   int  // where the one above it is
 	n    int  // names below
 	part bool // there is more below than is known
@@ -113,10 +114,10 @@ type pieceNode struct {
 
 // piecesOf are the largest directories below x.in with few enough names, all of them read, that have as many together
 // as may go at once; else the smallest that can go at all, if it makes a difference.
-func (r *Rank) piecesOf(x *export) (out []*inode) {
+func (r *Rank) piecesOf(x *export) (out []*cache.Inode) {
 	list := r.sizesOf(x)
 	var fit []*pieceNode
-	var large *inode
+	var large *cache.Inode
 	worth, least := max(1, (x.tree.names-r.cfg.ExportNames)/maxPieces), x.tree.names/2+1
 	if x.tree.names > r.most() {
 		least = x.tree.names // one that has nearly all of them is divided itself, if need be
@@ -124,8 +125,8 @@ func (r *Rank) piecesOf(x *export) (out []*inode) {
 	for i := 1; i < len(list); i++ {
 		at := &list[i]
 		switch at.goes = list[at.up].goes; {
-		case at.goes || x.cut.gone >= maxPieces && !at.in.isFrag() || slices.Contains(x.cut.refused, at.in.ino()):
-		case at.in.isFrag() && large == nil && at.n > 0 && (at.part || at.n > r.cfg.ExportNames):
+		case at.goes || x.cut.gone >= maxPieces && !at.in.IsFrag() || slices.Contains(x.cut.refused, at.in.Ino()):
+		case at.in.IsFrag() && large == nil && at.n > 0 && (at.part || at.n > r.cfg.ExportNames):
 			large = at.in // it can be divided itself
 		case at.part:
 		case at.n > r.cfg.ExportNames && at.n < least:
@@ -154,19 +155,19 @@ func (r *Rank) sizesOf(x *export) []pieceNode {
 	list, seen := []pieceNode{{in: x.in}}, 0
 	for i := 0; i < len(list); i++ {
 		in := list[i].in
-		d := in.dir
-		if d == nil || !d.complete || seen > 2*maxExport || i > 0 && r.exports[in.ino()] != nil { // that one goes by itself
+		d := in.Dir()
+		if d == nil || !d.Complete() || seen > 2*maxExport || i > 0 && r.exports[in.Ino()] != nil { // that one goes by itself
 			list[i].part = true
 			continue
 		}
-		list[i].n = d.order.Len() - len(d.frags)
+		list[i].n = d.Len() - len(d.Frags())
 		seen += list[i].n
-		d.order.Ascend(func(dn *dentry) bool {
-			if dn.kind == record.Primary && dn.typ == record.ModeDir {
-				if dn.in == nil {
+		d.Ascend(func(dn *cache.Dentry) bool {
+			if dn.Kind() == record.Primary && dn.Type() == record.ModeDir {
+				if dn.Inode() == nil {
 					list[i].part = true
 				} else {
-					list = append(list, pieceNode{in: dn.in, up: i})
+					list = append(list, pieceNode{in: dn.Inode(), up: i})
 				}
 			}
 			return true
@@ -181,8 +182,8 @@ func (r *Rank) sizesOf(x *export) []pieceNode {
 }
 
 // sendPiece hands p over. When all that are on their way have ended, however they did, the attempt begins anew.
-func (r *Rank) sendPiece(q *request, x *export, p *inode) {
-	ino, frag, wake, c := p.ino(), p.isFrag(), r.waker(q), &x.cut
+func (r *Rank) sendPiece(q *request, x *export, p *cache.Inode) {
+	ino, frag, wake, c := p.Ino(), p.IsFrag(), r.waker(q), &x.cut
 	c.out++
 	w := r.handOver(ino, x.to, "it is a part of "+r.pathOf(x.in), func(e errno) {
 		c.out--

@@ -7,6 +7,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -45,9 +46,9 @@ func TestALargeTreeGoesInPieces(t *testing.T) {
 		most, at := 0, wire.Rank(0)
 		rk.crash = func(int) bool {
 			for _, x := range rk.w[at].r.exports {
-				if x.in.moving {
+				if x.in.Frozen {
 					list, _, _ := rk.w[at].r.treeOf(x.in)
-					list = slices.DeleteFunc(list, func(in *inode) bool { return in.isFrag() })
+					list = slices.DeleteFunc(list, func(in *cache.Inode) bool { return in.IsFrag() })
 					most = max(most, len(list)-1)
 				}
 			}
@@ -93,7 +94,7 @@ func TestARefusedPieceHoldsNothingUp(t *testing.T) {
 	v.c[0].passive = true
 	w := rk.w[0]
 	first := u.c[0].ask(&wire.Request{Op: wire.OpSetxattr, Ino: all[0], Xname: pinXattr, Xval: []byte("2")})
-	w.until("a directory that is stuck", func() bool { x := w.r.exports[all[0]]; return x != nil && x.in.moving })
+	w.until("a directory that is stuck", func() bool { x := w.r.exports[all[0]]; return x != nil && x.in.Frozen })
 	second := rk.user()
 	tid := second.c[0].ask(&wire.Request{Op: wire.OpSetxattr, Ino: d, Xname: pinXattr, Xval: []byte("1")})
 	w.until("an answer", func() bool { return second.c[0].replies[tid] != nil })
@@ -133,7 +134,7 @@ func TestATreeThatIsLargerThanTheCacheGoes(t *testing.T) {
 		u.c[1].drop(ino)
 	}
 	rk.rest()
-	w.r.flushAll() // what is dirty could not leave the cache
+	w.r.cache.FlushAll() // what is dirty could not leave the cache
 	rk.rest()
 	w.cfg.CacheBytes = 60 << 10
 	w.crash()

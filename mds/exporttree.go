@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -43,22 +44,22 @@ const (
 // exportTree is what an export knows of what is below.
 type exportTree struct {
 	phase  treePhase
-	unread []*inode    // directories below that are still to be read
-	names  int         // … names in those that were
-	rounds int         // how often it was read
-	bare   *inode      // what was in this one was read last
-	todo   []*inode    // drain: who may still be in use
-	leased []*dentry   // … and names with leases
-	mark   journal.Pos // trim: where the journal is to begin
-	pace   paced       // ease: how many may be asked for …
-	eased  int64       // … and when the last idle cap came
-	asked  []*inode    // … of whom more are to come
-	look   int64       // … what has come is not looked at sooner …
-	missed bool        // … and something may have
-	named  []*dentry   // … names with leases that are asked for next
-	list   []*inode    // … what is looked at again …
-	again  bool        // … and is now
-	far    []*dentry   // names below of directories that others have (bounds.go)
+	unread []*cache.Inode  // directories below that are still to be read
+	names  int             // … names in those that were
+	rounds int             // how often it was read
+	bare   *cache.Inode    // what was in this one was read last
+	todo   []*cache.Inode  // drain: who may still be in use
+	leased []*cache.Dentry // … and names with leases
+	mark   journal.Pos     // trim: where the journal is to begin
+	pace   paced           // ease: how many may be asked for …
+	eased  int64           // … and when the last idle cap came
+	asked  []*cache.Inode  // … of whom more are to come
+	look   int64           // … what has come is not looked at sooner …
+	missed bool            // … and something may have
+	named  []*cache.Dentry // … names with leases that are asked for next
+	list   []*cache.Inode  // … what is looked at again …
+	again  bool            // … and is now
+	far    []*cache.Dentry // names below of directories that others have (bounds.go)
 }
 
 // Names below a directory that is handed over at once: all are looked at in one step, several times. With more it goes
@@ -69,29 +70,29 @@ const (
 )
 
 // exportOf is the attempt that in is frozen for, itself or a directory above it, a fragment included; nil: none.
-func (r *Rank) exportOf(in *inode) *export {
+func (r *Rank) exportOf(in *cache.Inode) *export {
 	if len(r.exports) == 0 {
 		return nil
 	}
-	for at := in; at != nil; at = at.holder() {
-		if at.moving {
-			return r.exports[at.ino()]
+	for at := in; at != nil; at = at.Container() {
+		if at.Frozen {
+			return r.exports[at.Ino()]
 		}
 	}
 	return nil
 }
 
-// staysCached reports whether in must not leave the cache because other ranks know it, or because it, or a directory above it, is on its way to
+// Retains reports whether in must not leave the cache because other ranks know it, or because it, or a directory above it, is on its way to
 // another rank: frozen, or so large for this cache that what was read pushed out what had been read before.
-func (r *Rank) staysCached(in *inode) bool {
-	if r.published[in.ino()] != nil {
+func (r cacheHost) Retains(in *cache.Inode) bool {
+	if r.published[in.Ino()] != nil {
 		return true
 	}
 	if len(r.exports) == 0 {
 		return false
 	}
-	for at := in; at != nil; at = at.holder() {
-		if x := r.exports[at.ino()]; x != nil && (at.moving || in.isDir() && x.tree.rounds > 0) {
+	for at := in; at != nil; at = at.Container() {
+		if x := r.exports[at.Ino()]; x != nil && (at.Frozen || in.IsDir() && x.tree.rounds > 0) {
 			return true
 		}
 	}
@@ -100,8 +101,8 @@ func (r *Rank) staysCached(in *inode) bool {
 
 // planTree brings the export of a directory with contents as far as it comes without its locks: all below is
 // read, then frozen.
-func (r *Rank) planTree(q *request, in *inode, to wire.Rank, pin int32) errno {
-	x := r.exports[in.ino()]
+func (r *Rank) planTree(q *request, in *cache.Inode, to wire.Rank, pin int32) errno {
+	x := r.exports[in.Ino()]
 	if x != nil && x.req == q.set.Owner.Req && (x.to != to || x.pin != pin) {
 		// Its name has gone to another rank since, or has come here, while below it everything went on.
 		r.cancelExport(x)
@@ -112,12 +113,12 @@ func (r *Rank) planTree(q *request, in *inode, to wire.Rank, pin int32) errno {
 	}
 	if x == nil {
 		if q.wish == nil || !q.wish.unpinned {
-			r.stopSpread(in.ino())
+			r.stopSpread(in.Ino())
 		}
 		x = &export{in: in, q: q, req: q.set.Owner.Req, to: to, pin: pin}
 		x.tree.phase = treeRead
-		x.tree.unread = []*inode{in}
-		r.exports[in.ino()] = x
+		x.tree.unread = []*cache.Inode{in}
+		r.exports[in.Ino()] = x
 	}
 	if x.req != q.set.Owner.Req { // another wish for the same directory, which is being read
 		x.waiters = append(x.waiters, r.waker(q))
@@ -160,10 +161,10 @@ func (r *Rank) readTree(q *request, x *export) errno {
 	t := &x.tree
 	for len(t.unread) > 0 {
 		in := t.unread[len(t.unread)-1]
-		if in.dead { // removed, or pushed out of the cache
+		if in.Dropped() { // removed, or pushed out of the cache
 			return r.readAgain(x)
 		}
-		if !in.isDir() { // a file by itself (movefile.go)
+		if !in.IsDir() { // a file by itself (movefile.go)
 			t.unread = t.unread[:len(t.unread)-1]
 			continue
 		}
@@ -171,18 +172,18 @@ func (r *Rank) readTree(q *request, x *export) errno {
 		if e != ok {
 			return e
 		}
-		var bare []*dentry
-		var subs []*inode
-		d.order.Ascend(func(dn *dentry) bool {
+		var bare []*cache.Dentry
+		var subs []*cache.Inode
+		d.Ascend(func(dn *cache.Dentry) bool {
 			switch {
-			case dn.kind == record.Remote: // the name goes, its inode stays where it is: the record or the table says whose
-			case dn.typ != record.ModeDir:
-			case dn.in == nil:
+			case dn.Kind() == record.Remote: // the name goes, its inode stays where it is: the record or the table says whose
+			case dn.Type() != record.ModeDir:
+			case dn.Inode() == nil:
 				bare = append(bare, dn)
-			case dn.in.rec.ExportPin() != 0 && q.wish != nil && q.wish.unpinned:
+			case dn.Inode().Rec.ExportPin() != 0 && q.wish != nil && q.wish.unpinned:
 				e = ePERM
 			default:
-				subs = append(subs, dn.in)
+				subs = append(subs, dn.Inode())
 			}
 			return e == ok
 		})
@@ -196,10 +197,10 @@ func (r *Rank) readTree(q *request, x *export) errno {
 			if t.bare = in; t.rounds > maxRounds {
 				return eBUSY
 			}
-			r.loadBare(bare, r.waker(q))
+			r.cache.LoadInodes(bare, r.waker(q))
 			return r.parkFree(q, "inodes are being read")
 		}
-		t.names += d.order.Len() - len(d.frags)
+		t.names += d.Len() - len(d.Frags())
 		t.unread = append(t.unread[:len(t.unread)-1], subs...)
 		if t.names > r.most() && len(t.unread) > 0 {
 			if e := r.inPieces(q, x); e != ok {
@@ -228,30 +229,30 @@ const unread = eAGAIN
 
 // treeOf lists the cached inodes below in, itself first, and the names there that lead to directories of others.
 // e: something of it is not as readTree left it.
-func (r *Rank) treeOf(in *inode) (list []*inode, far []*dentry, e errno) {
-	list = []*inode{in}
+func (r *Rank) treeOf(in *cache.Inode) (list []*cache.Inode, far []*cache.Dentry, e errno) {
+	list = []*cache.Inode{in}
 	for i := 0; i < len(list); i++ {
-		d := list[i].dir
+		d := list[i].Dir()
 		if d == nil {
-			if list[i].isDir() {
+			if list[i].IsDir() {
 				return nil, nil, unread
 			}
 			continue
 		}
-		if !d.complete {
+		if !d.Complete() {
 			return nil, nil, unread
 		}
-		d.order.Ascend(func(dn *dentry) bool {
+		d.Ascend(func(dn *cache.Dentry) bool {
 			switch {
-			case dn.far():
-				if far = append(far, dn); r.moves[dn.ino] == nil {
+			case dn.IsForeignDir():
+				if far = append(far, dn); r.moves[dn.Ino()] == nil {
 					r.logf(LogError, "%v leads to a directory of another rank, and nobody knows of which", dn)
 					e = eIO
 				}
-			case dn.kind == record.Remote:
-			case dn.in != nil:
-				list = append(list, dn.in)
-			case dn.typ == record.ModeDir:
+			case dn.Kind() == record.Remote:
+			case dn.Inode() != nil:
+				list = append(list, dn.Inode())
+			case dn.Type() == record.ModeDir:
 				e = unread
 			}
 			return e == ok
@@ -264,9 +265,9 @@ func (r *Rank) treeOf(in *inode) (list []*inode, far []*dentry, e errno) {
 }
 
 // inodesOf counts what users have of a list, as names are counted: a directory may have very many fragments that are empty.
-func inodesOf(list []*inode) (n int) {
+func inodesOf(list []*cache.Inode) (n int) {
 	for _, in := range list {
-		if !in.isFrag() {
+		if !in.IsFrag() {
 			n++
 		}
 	}
@@ -289,25 +290,25 @@ func (r *Rank) freeze(x *export) errno {
 		return r.parkFree(x.q, whyBounds)
 	}
 	for _, in := range list {
-		if o := r.exports[in.ino()]; o != nil && o != x {
+		if o := r.exports[in.Ino()]; o != nil && o != x {
 			return eBUSY
 		}
 	}
 	r.exportSeq++
 	x.attempt = uint64(r.cfg.Epoch)<<32 | r.exportSeq
 	x.tree.phase, x.tree.todo = treeDrain, list
-	x.in.moving, x.in.easing, x.frozen, x.path = true, false, r.now, r.pathOf(x.in)
+	x.in.Frozen, x.in.Freezing, x.frozen, x.path = true, false, r.now, r.pathOf(x.in)
 	r.freezePart(x)
 	if e := r.holdLocks(x, list); e != ok {
 		return e
 	}
 	for _, in := range list {
-		if in == x.in || in.used() {
+		if in == x.in || capsInUse(in) {
 			r.engine.Changed(in)
 			r.engine.Reissue(in)
 		}
-		if in.dir != nil {
-			r.takeLeases(x, in.dir)
+		if in.Dir() != nil {
+			r.takeLeases(x, in.Dir())
 		}
 	}
 	// Requests that are below already hold locks there, or wait for some: run again they find it frozen.
@@ -321,18 +322,18 @@ func (r *Rank) freeze(x *export) errno {
 	return ok
 }
 
-// used reports whether a client has more than p of in.
-func (in *inode) used() bool {
-	return slices.ContainsFunc(in.ledger.All(), func(rec *caps.Record) bool { return (rec.Issued|rec.Pending)&^caps.Pin != 0 })
+// capsInUse reports whether a client has more than p of in.
+func capsInUse(in *cache.Inode) bool {
+	return slices.ContainsFunc(in.Caps.All(), func(rec *caps.Record) bool { return (rec.Issued|rec.Pending)&^caps.Pin != 0 })
 }
 
 // drained looks whether nothing below is in use any more; it asks for what is.
 func (r *Rank) drained(x *export) bool {
 	t := &x.tree
 	for len(t.leased) > 0 && !r.fault(FaultLeasesStay) {
-		if dn := t.leased[len(t.leased)-1]; !dn.dead && len(dn.leases) > 0 {
-			for _, l := range dn.leases {
-				if l.asked == 0 { // given since: its client kept the name when Fs came back (keepNames)
+		if dn := t.leased[len(t.leased)-1]; !dn.Dropped() && len(dn.Leases()) > 0 {
+			for _, l := range dn.Leases() {
+				if l.RevokedAt == 0 { // given since: its client kept the name when Fs came back (keepNames)
 					r.askLease(l)
 				}
 			}
@@ -342,9 +343,9 @@ func (r *Rank) drained(x *export) bool {
 	}
 	for len(t.todo) > 0 {
 		in := t.todo[len(t.todo)-1]
-		if !in.dead && r.exportOf(in) != x {
+		if !in.Dropped() && r.exportOf(in) != x {
 			r.freeTable(x, in) // what was under way at the freeze took it away: to links/, at its second name
-		} else if !in.dead && !r.still(x, in) {
+		} else if !in.Dropped() && !r.still(x, in) {
 			return false
 		}
 		t.todo = t.todo[:len(t.todo)-1]
@@ -353,43 +354,43 @@ func (r *Rank) drained(x *export) bool {
 }
 
 // still reports whether nobody uses in, which is below x.in or that itself, and clients have no more than p of it.
-func (r *Rank) still(x *export, in *inode) bool {
-	idle := in == x.in || in.pins == 0 // the request that drives it has x.in, and its locks
-	for i := range in.locks {
-		idle = idle && (in == x.in || in.locks[i].Idle())
+func (r *Rank) still(x *export, in *cache.Inode) bool {
+	idle := in == x.in || in.Pins() == 0 // the request that drives it has x.in, and its locks
+	for i := range in.Lock {
+		idle = idle && (in == x.in || in.Lock[i].Idle())
 	}
-	for _, rec := range in.ledger.All() {
+	for _, rec := range in.Caps.All() {
 		if rec.Issued&^caps.Pin != 0 {
 			if idle = false; !rec.Revoking() {
 				r.engine.Reissue(in) // what was under way at the freeze has brought it here since
 			}
 		}
 	}
-	if !idle || in.stub || in.purging || r.fileBusy(in) {
+	if !idle || in.IsStub() || in.Purging || in.Busy() {
 		return false
 	}
-	if len(in.rec.Ranges) > 0 {
-		n := len(in.rec.Ranges)
-		if r.tidyRanges(in); len(in.rec.Ranges) < n {
+	if len(in.Rec.Ranges) > 0 {
+		n := len(in.Rec.Ranges)
+		if r.tidyRanges(in); len(in.Rec.Ranges) < n {
 			ent := r.newEntry()
-			ent.inode(in)
+			ent.AddInode(in)
 			r.submit(ent)
 		}
-		if len(in.rec.Ranges) > 0 {
+		if len(in.Rec.Ranges) > 0 {
 			return false
 		}
 	}
-	d := in.dir
+	d := in.Dir()
 	if d == nil {
 		return true
 	}
-	if d.fetching || d.fetchingHeader || d.wantFetch || len(d.waiters) > 0 || len(d.owing) > 0 {
+	if d.Reading() || len(r.fsOwed[d]) > 0 {
 		return false
 	}
 	leased := false
-	for _, dn := range d.names { // all of them: which name the map shows first decides nothing
-		leased = leased || len(dn.leases) > 0
-		idle = idle && dn.pins == 0 && dn.locks[0].Idle()
+	for _, dn := range d.All { // all of them: which name the map shows first decides nothing
+		leased = leased || len(dn.Leases()) > 0
+		idle = idle && dn.Pins() == 0 && dn.Lock[0].Idle()
 	}
 	if leased && !r.fault(FaultLeasesStay) {
 		r.takeLeases(x, d) // names kept when Fs came back (keepNames)
@@ -399,22 +400,22 @@ func (r *Rank) still(x *export, in *inode) bool {
 }
 
 // takeLeases asks all leases on d's names back.
-func (r *Rank) takeLeases(x *export, d *dir) {
+func (r *Rank) takeLeases(x *export, d *cache.Dir) {
 	if r.fault(FaultLeasesStay) {
 		return
 	}
-	for _, dn := range d.sortedNames() {
+	for _, dn := range d.Sorted() {
 		r.takeLease(x, dn)
 	}
 }
 
-func (r *Rank) takeLease(x *export, dn *dentry) {
-	if dn.dead || len(dn.leases) == 0 || r.fault(FaultLeasesStay) {
+func (r *Rank) takeLease(x *export, dn *cache.Dentry) {
+	if dn.Dropped() || len(dn.Leases()) == 0 || r.fault(FaultLeasesStay) {
 		return
 	}
 	x.tree.leased = append(x.tree.leased, dn)
-	for _, l := range dn.leases {
-		if l.asked == 0 {
+	for _, l := range dn.Leases() {
+		if l.RevokedAt == 0 {
 			r.askLease(l)
 		}
 	}
@@ -429,11 +430,11 @@ func (r *Rank) trimmed(x *export) (done, changed bool, e errno) {
 	}
 	x.tree.far = far
 	x.tree.todo = append(x.tree.todo[:0], list...)
-	done = r.drained(x) && !x.in.home.dir.flushing
+	done = r.drained(x) && !x.in.Primary().Dir().Flushing()
 	for _, in := range list {
-		d := in.dir
-		done = done && !(d != nil && d.flushing)
-		changed = changed || d != nil && d.isDirty || in.owes && in != x.in // what that one owes goes along
+		d := in.Dir()
+		done = done && !(d != nil && d.Flushing())
+		changed = changed || d != nil && d.Dirty() || in.RstatDirty && in != x.in // what that one owes goes along
 	}
 	return done && !changed, changed, ok
 }
@@ -509,7 +510,7 @@ func (r *Rank) beginAnew() {
 			continue
 		}
 		if r.fault(FaultOldJournal) {
-			r.flushAll()
+			r.cache.FlushAll()
 			x.tree.phase, x.tree.mark = treeTrim, 0
 			continue
 		}
@@ -538,27 +539,27 @@ func (r *Rank) treeMoves(x *export) bool {
 
 // leave ends what clients have of in, which is another rank's now. They are told whom to ask: of all together, for
 // what they ask next waits behind that word.
-func (r *Rank) leave(in *inode, told map[*session]*wire.CapGrant) {
-	for in.ledger.Len() > 0 {
-		rec := in.ledger.All()[0]
+func (r *Rank) leave(in *cache.Inode, told map[*session]*wire.CapGrant) {
+	for in.Caps.Len() > 0 {
+		rec := in.Caps.All()[0]
 		s := r.sessionOf(rec.Client)
 		if m := told[s]; m != nil {
-			m.With = append(m.With, in.ino())
+			m.With = append(m.With, in.Ino())
 		} else if s != nil && s.alive() {
-			told[s] = &wire.CapGrant{Op: wire.CapExport, Stat: wire.InodeStat{Ino: in.ino(), Cap: &wire.Cap{ID: rec.ID, Seq: rec.Seq, Mseq: rec.Mseq, Barrier: r.store.Barrier()}}}
+			told[s] = &wire.CapGrant{Op: wire.CapExport, Stat: wire.InodeStat{Ino: in.Ino(), Cap: &wire.Cap{ID: rec.ID, Seq: rec.Seq, Mseq: rec.Mseq, Barrier: r.store.Barrier()}}}
 		}
 		r.loseCap(in, s, rec)
 	}
 }
 
 // forgetTree drops what is below x.in, which is another rank's as of pos.
-func (r *Rank) forgetTree(x *export, list []*inode, pos journal.Pos) {
+func (r *Rank) forgetTree(x *export, list []*cache.Inode, pos journal.Pos) {
 	told := map[*session]*wire.CapGrant{}
 	for _, in := range slices.Backward(list) {
 		r.leaveLocks(in, x.to, pos)
 		r.leave(in, told)
 		if in != x.in { // that one goes when the request that holds it is done
-			r.forget(in)
+			r.cache.Forget(in)
 		}
 	}
 	for _, s := range r.order {
@@ -571,19 +572,19 @@ func (r *Rank) forgetTree(x *export, list []*inode, pos journal.Pos) {
 
 // unfreeze lets what is below go on: it stays.
 func (r *Rank) unfreeze(x *export) {
-	x.in.easing = false
+	x.in.Freezing = false
 	if x.tree.phase < treeDrain {
 		return
 	}
 	r.freeLocks(x)
-	list := []*inode{x.in}
+	list := []*cache.Inode{x.in}
 	for i := 0; i < len(list); i++ {
 		r.engine.Changed(list[i])
 		r.engine.Reissue(list[i])
-		if d := list[i].dir; d != nil {
-			d.order.Ascend(func(dn *dentry) bool {
-				if dn.kind == record.Primary && dn.in != nil {
-					list = append(list, dn.in)
+		if d := list[i].Dir(); d != nil {
+			d.Ascend(func(dn *cache.Dentry) bool {
+				if dn.Kind() == record.Primary && dn.Inode() != nil {
+					list = append(list, dn.Inode())
 				}
 				return true
 			})
@@ -603,37 +604,21 @@ func (r *Rank) awaitGuests() {
 	r.strays.Hold(r.now+2*r.validity(), r.inos.Next())
 }
 
-// indexWait is somebody who waits until the index leads to where an inode is.
-type indexWait struct {
-	dn *dentry
-	fn func()
-}
-
-// whenIndexed runs fn when the objects have dn, its line in the index included.
-func (r *Rank) whenIndexed(dn *dentry, fn func()) {
-	if !dn.dirty || dn.dead {
-		fn()
-		return
-	}
-	r.indexWaits = append(r.indexWaits, indexWait{dn, fn})
-	r.flush(dn.dir)
-}
-
 // indexSoon lets the index have where a directory is that has come to lie below another one. Other ranks find
 // theirs by it: an old line of this directory and a new one of one that was above it would lead to each other.
-func (r *Rank) indexSoon(in *inode) {
-	if in.isDir() && in.home != nil && r.hadOthers() {
-		r.whenIndexed(in.home, func() {})
+func (r *Rank) indexSoon(in *cache.Inode) {
+	if in.IsDir() && in.Primary() != nil && r.hadOthers() {
+		r.cache.WhenIndexed(in.Primary(), func() {})
 	}
 }
 
 // indexDirs does that for all directories of which the objects do not have where they are: of a life before, or
 // of a time when nobody else looked.
 func (r *Rank) indexDirs() {
-	for _, d := range slices.Clone(r.dirtyDirs) {
-		for _, dn := range d.dirty {
-			if dn.kind == record.Primary && dn.typ == record.ModeDir {
-				r.whenIndexed(dn, func() {})
+	for _, d := range slices.Clone(r.cache.DirtyDirs()) {
+		for _, dn := range d.DirtyDentries() {
+			if dn.Kind() == record.Primary && dn.Type() == record.ModeDir {
+				r.cache.WhenIndexed(dn, func() {})
 				break // they are written together
 			}
 		}
@@ -641,7 +626,7 @@ func (r *Rank) indexDirs() {
 }
 
 // indexNames runs fn when the index has all names that are in these directories now.
-func (r *Rank) indexNames(in []*inode, fn func()) {
+func (r *Rank) indexNames(in []*cache.Inode, fn func()) {
 	left := 1
 	done := func() {
 		if left--; left == 0 {
@@ -649,24 +634,12 @@ func (r *Rank) indexNames(in []*inode, fn func()) {
 		}
 	}
 	for _, at := range in {
-		for _, dn := range slices.Clone(at.dir.dirty) {
-			if dn.kind == record.Primary && !dn.indexed {
+		for _, dn := range slices.Clone(at.Dir().DirtyDentries()) {
+			if dn.Kind() == record.Primary && !dn.Indexed() {
 				left++
-				r.whenIndexed(dn, done)
+				r.cache.WhenIndexed(dn, done)
 			}
 		}
 	}
 	done()
-}
-
-// tendIndexWaits looks whose wait is over.
-func (r *Rank) tendIndexWaits() {
-	if len(r.indexWaits) == 0 {
-		return
-	}
-	list := r.indexWaits
-	r.indexWaits = nil
-	for _, w := range list {
-		r.whenIndexed(w.dn, w.fn)
-	}
 }

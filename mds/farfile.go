@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -23,17 +24,17 @@ type toldCharge struct {
 }
 
 // tellCharge tells rank to, which has in's first name, what in is to be counted for.
-func (r *Rank) tellCharge(in *inode, to wire.Rank, hops int) {
-	first, want := in.rec.Backs[0], chargeOf(in)
+func (r *Rank) tellCharge(in *cache.Inode, to wire.Rank, hops int) {
+	first, want := in.Rec.Backs[0], chargeOf(in)
 	r.exportSeq++
-	m := &wire.Charge{Seq: uint64(r.cfg.Epoch)<<32 | r.exportSeq, Ino: in.ino(), Dir: first.Dir, Name: first.Name, Bytes: want.RBytes, Ctime: want.RCtime}
+	m := &wire.Charge{Seq: uint64(r.cfg.Epoch)<<32 | r.exportSeq, Ino: in.Ino(), Dir: first.Dir, Name: first.Name, Bytes: want.RBytes, Ctime: want.RCtime}
 	since := m.Seq
-	if i := slices.IndexFunc(r.charges, func(c toldCharge) bool { return c.m.Ino == in.ino() }); i >= 0 {
+	if i := slices.IndexFunc(r.charges, func(c toldCharge) bool { return c.m.Ino == in.Ino() }); i >= 0 {
 		since = r.charges[i].since
 	}
-	r.forgetCharge(in.ino())
+	r.forgetCharge(in.Ino())
 	r.charges = append(r.charges, toldCharge{to, m, hops, since})
-	r.nest.told = append(r.nest.told, in.ino())
+	r.nest.told = append(r.nest.told, in.Ino())
 	r.peers.Send(to, r.log.End(), m)
 }
 
@@ -56,7 +57,7 @@ func (r *Rank) chargesUp(to wire.Rank) {
 
 // onCharge counts a file of another rank at its name here.
 func (r *Rank) onCharge(from wire.Rank, m *wire.Charge) {
-	r.inParts(m.Dir, m.Name, func(d *dir) {
+	r.inParts(m.Dir, m.Name, func(d *cache.Dir) {
 		if d != nil {
 			r.countFar(from, m, d)
 			return
@@ -69,18 +70,18 @@ func (r *Rank) onCharge(from wire.Rank, m *wire.Charge) {
 func (r *Rank) chargeIn(from wire.Rank, m *wire.Charge) {
 	r.locate(m.Dir, 0, func(at place) {
 		up := at.in
-		if up == nil || !up.isDir() {
+		if up == nil || !up.IsDir() {
 			if up != nil {
 				at.rank = wire.NoRank
 			}
 			r.peers.Send(from, r.log.End(), &wire.Charged{Charge: *m, Gone: true, At: at.rank})
 			return
 		}
-		up.pins++
-		r.whenNamed(up, m.Name, func(d *dir) {
-			r.unpinInode(up)
-			if f := d.whole().ownerAway(m.Name); f != nil && r.moves[f.ino] != nil {
-				t := r.moves[f.ino]
+		up.Pin()
+		r.whenNamed(up, m.Name, func(d *cache.Dir) {
+			r.cache.Unpin(up)
+			if f := d.Whole().ForeignFragFor(m.Name); f != nil && r.moves[f.Ino()] != nil {
+				t := r.moves[f.Ino()]
 				if r.apart(t) {
 					t.waiters = append(t.waiters, func() { r.onCharge(from, m) })
 					return
@@ -94,31 +95,33 @@ func (r *Rank) chargeIn(from wire.Rank, m *wire.Charge) {
 }
 
 // countFar counts it in d, if the name there leads to it.
-func (r *Rank) countFar(from wire.Rank, m *wire.Charge, d *dir) {
-	if x := r.exportOf(d.in); x != nil { // what is frozen must not change, and may be another rank's soon
+func (r *Rank) countFar(from wire.Rank, m *wire.Charge, d *cache.Dir) {
+	if x := r.exportOf(d.Inode()); x != nil { // what is frozen must not change, and may be another rank's soon
 		x.waiters = append(x.waiters, func() { r.onCharge(from, m) })
 		return
 	}
-	dn := d.names[m.Name]
-	if dn == nil || !dn.leadsFar(m.Ino) {
+	dn := d.Lookup(m.Name)
+	if dn == nil || !leadsFar(dn, m.Ino) {
 		if r.afterNaming(m.Ino, func() { r.onCharge(from, m) }) {
 			return
 		}
 		r.peers.Send(from, r.log.End(), &wire.Charged{Charge: *m, Gone: true, At: wire.NoRank}) // not yet, or not any more
 		return
 	}
-	if !dn.farFile() {
-		r.hasNow(dn, from) // it was ours
+	if !dn.IsForeignFile() {
+		dn.SetFileRank(from) // it was ours
 	}
 	pos := r.log.End()
-	if c := dn.charge(); c == nil || c.Bytes != m.Bytes || d.hdr.RCtime.Before(m.Ctime) {
-		d.loses(dn.counted())
-		dn.more.charged, dn.more.charge = true, record.Charge{Bytes: m.Bytes}
-		d.gains(record.Rstat{RBytes: m.Bytes, RFiles: 1, RCtime: m.Ctime})
-		r.owes(dn.up())
+	if c := dn.Charge(); c == nil || c.Bytes != m.Bytes || d.Header.RCtime.Before(m.Ctime) {
+		d.SubRstat(dn.Counted())
+		at := dn.FileRank()
+		dn.SetCharge(m.Bytes)
+		dn.SetFileRank(at)
+		d.AddRstat(record.Rstat{RBytes: m.Bytes, RFiles: 1, RCtime: m.Ctime})
+		r.owes(dn.Parent())
 		ent := r.newEntry()
 		ent.sums = true
-		ent.dentry(dn)
+		ent.AddDentry(dn)
 		pos = r.submit(ent)
 		r.nest.pos = pos
 	}
@@ -135,14 +138,14 @@ func (r *Rank) onCharged(m *wire.Charged) {
 	hops := r.charges[i].hops + 1
 	since := r.charges[i].since
 	r.forgetCharge(c.Ino)
-	in := r.inodes[c.Ino]
+	in := r.cache.Inode(c.Ino)
 	switch {
-	case in == nil || in.stub || in.home == nil:
+	case in == nil || in.IsStub() || in.Primary() == nil:
 		r.seekNest(c.Ino)
 		return
-	case in.purging || in.rec.Nlink == 0:
+	case in.Purging || in.Rec.Nlink == 0:
 		return
-	case len(in.rec.Backs) == 0 || in.rec.Backs[0] != record.Backpointer{Dir: c.Dir, Name: c.Name}, m.Gone && (m.At == wire.NoRank || m.At == r.cfg.Rank || hops > maxHops):
+	case len(in.Rec.Backs) == 0 || in.Rec.Backs[0] != record.Backpointer{Dir: c.Dir, Name: c.Name}, m.Gone && (m.At == wire.NoRank || m.At == r.cfg.Rank || hops > maxHops):
 		r.owes(in) // its name is on its way
 		return
 	case m.Gone:
@@ -150,12 +153,12 @@ func (r *Rank) onCharged(m *wire.Charged) {
 		r.charges[len(r.charges)-1].since = since
 		return
 	}
-	in.rec.SetRstat(record.Rstat{RBytes: c.Bytes, RFiles: 1, RCtime: c.Ctime})
+	in.Rec.SetRstat(record.Rstat{RBytes: c.Bytes, RFiles: 1, RCtime: c.Ctime})
 	ent := r.newEntry()
 	ent.sums = true
-	ent.dentry(in.home)
+	ent.AddDentry(in.Primary())
 	r.nest.pos = r.submit(ent)
-	if in.rec.Rstat() != chargeOf(in) {
+	if in.Rec.Rstat() != chargeOf(in) {
 		r.owes(in)
 	}
 }

@@ -320,7 +320,7 @@ func TestCancelThatCrossesAGrant(t *testing.T) {
 	w.is("other", fmt.Sprint("errno ", eINTR))
 	w.is("up", "holds")
 	w.unlock("up")
-	if l := w.r.inodes[w.inos[0]].file.locks; l != nil {
+	if l := w.r.cache.Inode(w.inos[0]).File().Locks; l != nil {
 		t.Fatalf("held %v, waiting %v", l.Held(false), l.Waiting(false))
 	}
 }

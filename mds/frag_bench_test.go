@@ -58,5 +58,5 @@ func largeDirectory(b *testing.B, names, split int) {
 	next.do(&wire.Request{Op: wire.OpLookup, Ino: wire.RootIno, Name: "file-77"})
 	b.ReportMetric(float64(next.inCore.Microseconds())/1000, "ms/cold-lookup")
 	b.ReportMetric(float64(next.asked), "reads/cold-lookup")
-	b.ReportMetric(float64(next.r.mem.used)/1e6, "MB/cold-lookup")
+	b.ReportMetric(float64(next.r.cache.Used())/1e6, "MB/cold-lookup")
 }

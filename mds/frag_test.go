@@ -228,17 +228,17 @@ func TestAnAbsentNameGoesAlong(t *testing.T) {
 	b.create(d, "g") // both change names here, so nobody keeps the whole listing
 	w.quiet()
 	w.hold = true
-	for i := 0; w.r.inodes[d].dir.move == nil; i++ {
+	for i := 0; w.r.fragMoveOf(w.r.cache.Inode(d).Dir()) == nil; i++ {
 		if i == 20 {
 			t.Fatal("no names are on their way")
 		}
 		a.create(d, fmt.Sprint("h", i))
 	}
-	in := w.r.inodes[d]
+	in := w.r.cache.Inode(d)
 	x := ""
-	for _, dn := range in.dir.move.src.sortedNames() {
-		if !dn.isNull() && !dn.isFrag() && in.dir.move.dirOf(dn.hash) != dn.dir {
-			x = dn.name
+	for _, dn := range w.r.fragMoveOf(in.Dir()).src.Sorted() {
+		if !dn.IsNull() && !dn.IsFrag() && w.r.fragMoveOf(in.Dir()).dirOf(dn.Cookie()) != dn.Dir() {
+			x = dn.Name()
 		}
 	}
 	if rep := a.must(&wire.Request{Op: wire.OpUnlink, Ino: d, Name: x}); rep.Lease == nil {
@@ -247,7 +247,7 @@ func TestAnAbsentNameGoesAlong(t *testing.T) {
 	a.passive = true
 	tid := b.ask(&wire.Request{Op: wire.OpCreate, Ino: d, Name: x, Mode: 0o644, OpenFlags: oEXCL})
 	w.quiet()
-	if in.dir.move == nil || b.replies[tid] != nil {
+	if w.r.fragMoveOf(in.Dir()) == nil || b.replies[tid] != nil {
 		t.Fatal("it was made while a client trusts that it is absent")
 	}
 	for _, m := range a.msgs {

@@ -22,8 +22,8 @@ func TestALeaseComesBackWhileNamesAreAboutToMove(t *testing.T) {
 		b.create(d, fmt.Sprint("g", i)) // both change names here, so nobody keeps the whole listing
 	}
 	w.quiet()
-	in := w.r.inodes[d]
-	for in.dir.move != nil {
+	in := w.r.cache.Inode(d)
+	for w.r.fragMoveOf(in.Dir()) != nil {
 		w.tick(1e6)
 		w.quiet()
 	}
@@ -44,12 +44,12 @@ func TestALeaseComesBackWhileNamesAreAboutToMove(t *testing.T) {
 	}
 	w.r.cfg.DirMerge = 100
 	b.ask(&wire.Request{Op: wire.OpUnlink, Ino: d, Name: "g4"})
-	for i := 0; in.dir.move == nil; i++ {
+	for i := 0; w.r.fragMoveOf(in.Dir()) == nil; i++ {
 		if i == 1000 || !w.progress() {
 			t.Fatal("no fragments are joined")
 		}
 	}
-	if in.dir.move.ready {
+	if w.r.fragMoveOf(in.Dir()).ready {
 		t.Fatal("too late")
 	}
 	a.passive = false

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -46,19 +47,19 @@ func (r *Rank) surveyCede(q *request, p *pact) errno {
 	if e != ok {
 		return e
 	}
-	if len(d.frags) < 2 {
+	if len(d.Frags()) < 2 {
 		t.cedes, t.whole = false, true
 		r.weigh(d)
 		return eINVAL
 	}
-	f := d.frags[len(d.frags)-1]
+	f := d.Frags()[len(d.Frags())-1]
 	r.exportSeq++
 	p.verdict, p.same = ok, false
 	w := &draft{r: r, p: p, at: map[wire.Rank]*wire.Prepare{}}
 	w.id = uint64(r.cfg.Epoch)<<32 | r.exportSeq
-	from := spot{wire.NameAt{Dir: q.Ino, Name: f.name, At: r.cfg.Rank}, t.Parent}
-	to := spot{wire.NameAt{Dir: t.Parent, Name: f.name, At: t.Rank}, t.Parent}
-	it := wire.Lead{Ino: f.ino, Type: record.ModeDir, At: r.cfg.Rank}
+	from := spot{wire.NameAt{Dir: q.Ino, Name: f.Name(), At: r.cfg.Rank}, t.Parent}
+	to := spot{wire.NameAt{Dir: t.Parent, Name: f.Name(), At: t.Rank}, t.Parent}
+	it := wire.Lead{Ino: f.Ino(), Type: record.ModeDir, At: r.cfg.Rank}
 	w.name(from, it, wire.Lead{})
 	w.inode(it, from, to)
 	w.name(to, wire.Lead{}, it)
@@ -71,7 +72,7 @@ func (r *Rank) surveyCede(q *request, p *pact) errno {
 
 // planFragName looks up the place of a fragment, for a part of such a pact. had: it is here, and those who are about to change names in it
 // do so under the locks of what it is in.
-func (r *Rank) planFragName(q *request, up *inode, name string, had bool) (*dentry, errno) {
+func (r *Rank) planFragName(q *request, up *cache.Inode, name string, had bool) (*cache.Dentry, errno) {
 	d, e := r.complete(q, up)
 	if e != ok {
 		return nil, e
@@ -79,26 +80,27 @@ func (r *Rank) planFragName(q *request, up *inode, name string, had bool) (*dent
 	if had {
 		q.lockAll(up)
 	}
-	return q.pinDentry(r.dentry(d, name)), ok
+	return q.pinDentry(r.cache.Dentry(d, name)), ok
 }
 
 // ceded makes a fragment, which has let go of its place already, a part by itself; what it was in ends where it begins.
-func (r *Rank) ceded(ent *entry, in *inode, name string) {
-	from := in.dir.of
-	in.heed(from.in.bequest())
-	in.endPart(from.in.partEnd())
-	n, _ := fragNumber(name)
-	from.in.endPart(n << fragShift)
-	r.linesFollow(ent, from.in, n<<fragShift, in)
-	from.hdr.Sub(from.partLeaves(in.dir))
-	from.hdr.Frags = uint32(len(from.frags))
-	in.dir.hdr.Of, in.dir.hdr.Mtime, in.dir.hdr.Ctime = 0, from.hdr.Mtime, from.hdr.Ctime
-	r.owes(from.in)
-	ent.inode(from.in)
-	ent.header(from)
+func (r *Rank) ceded(ent *entry, in *cache.Inode, name string) {
+	from := in.Dir().FragOf()
+	heed(in, bequest(from.Inode()))
+	endPart(in, partEnd(from.Inode()))
+	n, _ := cache.FragNumber(name)
+	endPart(from.Inode(), n<<cache.FragShift)
+	r.linesFollow(ent, from.Inode(), n<<cache.FragShift, in)
+	from.Header.Sub(partLeaves(from, in.Dir()))
+	from.Header.Frags = uint32(len(from.Frags()))
+	h := &in.Dir().Header
+	h.Of, h.Mtime, h.Ctime = 0, from.Header.Mtime, from.Header.Ctime
+	r.owes(from.Inode())
+	ent.AddInode(from.Inode())
+	ent.AddHeader(from)
 }
 
 // endPart notes where the names of a part end.
-func (in *inode) endPart(cookie uint64) {
-	in.rec.Xattrs = record.SetXattr(in.rec.Xattrs, partEndXattr, binary.BigEndian.AppendUint64(nil, cookie))
+func endPart(in *cache.Inode, cookie uint64) {
+	in.Rec.Xattrs = record.SetXattr(in.Rec.Xattrs, partEndXattr, binary.BigEndian.AppendUint64(nil, cookie))
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -25,7 +26,7 @@ func TestACrashAmongTheLastFragments(t *testing.T) {
 			c.must(&wire.Request{Op: wire.OpUnlink, Ino: d, Name: fmt.Sprint("f", k)})
 		}
 		w.quiet()
-		had := len(w.r.inodes[d].dir.frags)
+		had := len(w.r.cache.Inode(d).Dir().Frags())
 		if had <= fragStrays {
 			t.Fatalf("%d fragments", had)
 		}
@@ -41,11 +42,11 @@ func TestACrashAmongTheLastFragments(t *testing.T) {
 			continue
 		}
 		c.lookup(d, "x")
-		dir := w.r.inodes[d].dir
-		if n := len(dir.frags); n > 0 && n < had {
+		dir := w.r.cache.Inode(d).Dir()
+		if n := len(dir.Frags()); n > 0 && n < had {
 			partly++
-			if dir.frags[0].number() != 0 {
-				t.Fatalf("%d of %d fragments are left, the first begins at %#x", n, had, dir.frags[0].number())
+			if dir.Frags()[0].FragNumber() != 0 {
+				t.Fatalf("%d of %d fragments are left, the first begins at %#x", n, had, dir.Frags()[0].FragNumber())
 			}
 		}
 		c.gone = true
@@ -79,10 +80,10 @@ func TestARemovedDirectoryIsNotJoined(t *testing.T) {
 	w.crash()
 	w.restart()
 	c.lookup(d, "x")
-	at := w.r.inodes[d].dir
-	w.until("names are to be moved", func() bool { return at.move != nil && !at.move.ready })
+	at := w.r.cache.Inode(d).Dir()
+	w.until("names are to be moved", func() bool { return w.r.fragMoveOf(at) != nil && !w.r.fragMoveOf(at).ready })
 	found := false
-	w.r.whenNamed(at.in, "x", func(*dir) { found = true })
+	w.r.whenNamed(at.Inode(), "x", func(*cache.Dir) { found = true })
 	c.must(&wire.Request{Op: wire.OpRmdir, Ino: root, Name: "d"})
 	w.quiet()
 	if !found {

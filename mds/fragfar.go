@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -19,29 +20,8 @@ import (
 // Clients are told by a Redirect which names are where (wire/frag.go) and name the fragment in place of the
 // directory there. So B creates, finds, lists, links and removes names in it as in any directory of its own.
 
-// away reports whether d is the name of a fragment that another rank has.
-func (d *dentry) away() bool { return d.isFrag() && d.far() }
-
-// ownerAway is the fragment of d that a name belongs to, when another rank has it; nil: it is here.
-func (d *dir) ownerAway(name string) *dentry {
-	if d.away == 0 {
-		return nil
-	}
-	if f := d.owner(hashName(name)); f != nil && f.away() {
-		return f
-	}
-	return nil
-}
-
-// countAway keeps dir.away.
-func (d *dentry) countAway(by int) {
-	if d.away() {
-		d.dir.away += by
-	}
-}
-
 // partsMove reports whether a fragment of d is being handed over, or about to be.
-func (r *Rank) partsMove(d *dir) bool {
+func (r *Rank) partsMove(d *cache.Dir) bool {
 	for _, x := range r.exports {
 		if x.part() == d {
 			return true
@@ -51,78 +31,69 @@ func (r *Rank) partsMove(d *dir) bool {
 }
 
 // part is the divided directory that x gives a fragment of; nil: x is about a directory that users know.
-func (x *export) part() *dir {
-	if home := x.in.home; home != nil && home.isFrag() {
-		return home.dir
+func (x *export) part() *cache.Dir {
+	if home := x.in.Primary(); home != nil && home.IsFrag() {
+		return home.Dir()
 	}
 	return nil
 }
 
 // frozenPart is the attempt that the fragment with a name of d is frozen for; nil: none.
-func (r *Rank) frozenPart(at *dir) *export {
-	if at.of == nil || !at.in.moving {
+func (r *Rank) frozenPart(at *cache.Dir) *export {
+	if at.FragOf() == nil || !at.Inode().Frozen {
 		return nil
 	}
-	return r.exports[at.in.ino()]
+	return r.exports[at.Inode().Ino()]
 }
 
 // nameFrozen reports whether a name of directory in is in a fragment on its way to another rank.
-func (r *Rank) nameFrozen(in *inode, name string) bool {
-	if len(r.exports) == 0 || in.dir == nil {
+func (r *Rank) nameFrozen(in *cache.Inode, name string) bool {
+	if len(r.exports) == 0 || in.Dir() == nil {
 		return false
 	}
-	at := in.dir.cachedDir(name)
+	at := in.Dir().CachedDir(name)
 	return at != nil && r.frozenPart(at) != nil
 }
 
 // sendToPart refuses a request for names of d from a cookie on, which another rank has, and tells whose they are.
-func (r *Rank) sendToPart(q *request, d *dir, cookie uint64) errno {
-	f := d.owner(cookie)
+func (r *Rank) sendToPart(q *request, d *cache.Dir, cookie uint64) errno {
+	f := d.FragFor(cookie)
 	m, e := r.moveOf(q, f)
 	if e != ok {
 		return e
 	}
-	q.to, q.away, q.part = m.Rank, f.ino, d.fragRange(d.fragAfter(f.hash)-1)
+	q.to, q.away, q.part = m.Rank, f.Ino(), d.FragRange(d.FragAfter(f.Cookie())-1)
 	return redirected
 }
 
 // sendOn is the answer to a request that another rank is to be asked.
 func (r *Rank) sendOn(q *request) wire.Message {
 	m := wire.Redirect{Tid: q.Tid, Ino: q.Ino, Rank: q.to, Frag: q.part}
-	in := r.inodes[q.Ino]
-	if q.part == nil || q.Flags&wire.ReqParted == 0 || in == nil || in.dir == nil || in.dir.away < 2 {
+	in := r.cache.Inode(q.Ino)
+	if q.part == nil || q.Flags&wire.ReqParted == 0 || in == nil || in.Dir() == nil || in.Dir().ForeignFrags() < 2 {
 		return &m
 	}
-	return &wire.Parted{Redirect: m, Parts: r.partsOfOthers(in.dir)}
+	return &wire.Parted{Redirect: m, Parts: r.partsOfOthers(in.Dir())}
 }
 
 // partsOfOthers lists the parts of d that other ranks have. What is under way is asked of us.
-func (r *Rank) partsOfOthers(d *dir) []wire.PartAt {
-	list := make([]wire.PartAt, 0, d.away)
-	for i, f := range d.frags {
-		if m := r.moves[f.ino]; f.away() && m != nil && m.State == record.Exported {
-			list = append(list, wire.PartAt{Frag: *d.fragRange(i), Rank: m.Rank})
+func (r *Rank) partsOfOthers(d *cache.Dir) []wire.PartAt {
+	list := make([]wire.PartAt, 0, d.ForeignFrags())
+	for i, f := range d.Frags() {
+		if m := r.moves[f.Ino()]; f.IsForeignFrag() && m != nil && m.State == record.Exported {
+			list = append(list, wire.PartAt{Frag: *d.FragRange(i), Rank: m.Rank})
 		}
 	}
 	return list
-}
-
-// fragRange is the i-th fragment of d as clients know it.
-func (d *dir) fragRange(i int) *wire.Frag {
-	p := &wire.Frag{Ino: d.frags[i].ino, From: d.frags[i].hash &^ fragCookie, To: fragCookie}
-	if i+1 < len(d.frags) {
-		p.To = d.frags[i+1].hash &^ fragCookie
-	}
-	return p
 }
 
 // freezePart: while a fragment is on its way clients have no bits that cover all names of its directory.
 func (r *Rank) freezePart(x *export) {
 	if d := x.part(); d != nil {
 		x.of = d
-		d.away++
-		r.engine.Changed(d.in)
-		r.engine.Reissue(d.in)
+		d.AddFrozenFrags(+1)
+		r.engine.Changed(d.Inode())
+		r.engine.Reissue(d.Inode())
 	}
 }
 
@@ -130,16 +101,16 @@ func (r *Rank) freezePart(x *export) {
 func (r *Rank) thawPart(x *export) {
 	if d := x.of; d != nil {
 		x.of = nil
-		d.away--
-		r.engine.Changed(d.in)
-		r.engine.Reissue(d.in)
+		d.AddFrozenFrags(-1)
+		r.engine.Changed(d.Inode())
+		r.engine.Reissue(d.Inode())
 	}
 }
 
 // partLeaving reports whether a fragment of directory in is on its way to another rank.
-func (in *inode) partLeaving() bool {
-	for _, x := range in.rank.exports {
-		if x.of != nil && x.of == in.dir {
+func (r *Rank) partLeaving(in *cache.Inode) bool {
+	for _, x := range r.exports {
+		if x.of != nil && x.of == in.Dir() {
 			return true
 		}
 	}
@@ -152,7 +123,7 @@ func (x *export) partStill() bool {
 	if d == nil {
 		return true
 	}
-	for _, rec := range d.in.ledger.All() {
+	for _, rec := range d.Inode().Caps.All() {
 		if rec.Issued&wholeBits != 0 {
 			return false
 		}
@@ -161,22 +132,22 @@ func (x *export) partStill() bool {
 }
 
 // planLeave holds what new names inherit from the directory as it is, until the other rank has the fragment.
-func (r *Rank) planLeave(q *request, in *inode) errno {
-	if !in.isFrag() {
+func (r *Rank) planLeave(q *request, in *cache.Inode) errno {
+	if !in.IsFrag() {
 		return ok
 	}
-	d := in.home.dir
-	if d.in.stub {
-		return r.lookFor(q, d.in.ino())
+	d := in.Primary().Dir()
+	if d.Inode().IsStub() {
+		return r.lookFor(q, d.Inode().Ino())
 	}
-	if _, e := r.complete(q, d.in); e != ok {
+	if _, e := r.complete(q, d.Inode()); e != ok {
 		return e
 	}
-	if d.hdr.From != 0 {
+	if d.Header.From != 0 {
 		return r.whenMoved(q, d)
 	}
-	q.set.Rd(&d.in.locks[lockAuth])
-	q.set.Rd(&d.in.locks[lockXattr])
+	q.set.Rd(&d.Inode().Lock[cache.LockAuth])
+	q.set.Rd(&d.Inode().Lock[cache.LockXattr])
 	return ok
 }
 
@@ -185,67 +156,67 @@ func (r *Rank) planLeave(q *request, in *inode) errno {
 const partEndXattr = "ceph.dir.part.end"
 
 // partEnd is that cookie; behind all names for what is no part.
-func (in *inode) partEnd() uint64 {
-	if end, has := in.rec.Xattr(partEndXattr); has && len(end) == 8 {
+func partEnd(in *cache.Inode) uint64 {
+	if end, has := in.Rec.Xattr(partEndXattr); has && len(end) == 8 {
 		return binary.BigEndian.Uint64(end)
 	}
-	return fragCookie
+	return cache.FragCookie
 }
 
 // inherit gives a fragment that is about to go what new names take from their directory, and its end.
-func (in *inode) inherit(d *dir) {
-	end := fragCookie
-	if i := d.fragAfter(in.home.hash); i < len(d.frags) {
-		end = d.frags[i].hash &^ fragCookie
+func inherit(in *cache.Inode, d *cache.Dir) {
+	end := cache.FragCookie
+	if i := d.FragAfter(in.Primary().Cookie()); i < len(d.Frags()) {
+		end = d.Frags()[i].Cookie() &^ cache.FragCookie
 	}
-	in.heed(d.in.bequest())
-	in.endPart(end)
+	heed(in, bequest(d.Inode()))
+	endPart(in, end)
 }
 
 // otherPart reports whether q names a part of a directory by what it was before it was divided.
-func (q *request) otherPart(in *inode) bool {
-	if q.PartEnd == 0 || in.ino() != q.Ino {
+func (q *request) otherPart(in *cache.Inode) bool {
+	if q.PartEnd == 0 || in.Ino() != q.Ino {
 		return false
 	}
-	return in.wasPart() && in.partEnd() != q.PartEnd
+	return wasPart(in) && partEnd(in) != q.PartEnd
 }
 
 // wasPart reports whether another rank has, or had, in as a part of a directory: only then may clients know its number.
-func (in *inode) wasPart() bool {
-	_, has := in.rec.Xattr(partEndXattr)
+func wasPart(in *cache.Inode) bool {
+	_, has := in.Rec.Xattr(partEndXattr)
 	return has
 }
 
 // partLeaves takes what a fragment holds out of the counts of its directory, which show what is here. What lies
 // below it is counted at its name on.
-func (d *dir) partLeaves(f *dir) record.Rstat {
-	d.hdr.Entries -= f.hdr.Entries
-	d.hdr.Subdirs -= f.hdr.Subdirs
-	d.hdr.Change -= f.hdr.Change
-	return f.hdr.Rstat
+func partLeaves(d *cache.Dir, f *cache.Dir) record.Rstat {
+	d.Header.Entries -= f.Header.Entries
+	d.Header.Subdirs -= f.Header.Subdirs
+	d.Header.Change -= f.Header.Change
+	return f.Header.Rstat
 }
 
 // partReturns is the reverse; nest is what was counted at its name.
-func (d *dir) partReturns(f *dir, nest record.Rstat) {
-	h := &d.hdr
-	h.Entries += f.hdr.Entries
-	h.Subdirs += f.hdr.Subdirs
-	h.Change += f.hdr.Change
-	h.Mtime = wire.MaxTime(h.Mtime, f.hdr.Mtime)
-	h.Ctime = wire.MaxTime(h.Ctime, f.hdr.Ctime)
+func partReturns(d *cache.Dir, f *cache.Dir, nest record.Rstat) {
+	h := &d.Header
+	h.Entries += f.Header.Entries
+	h.Subdirs += f.Header.Subdirs
+	h.Change += f.Header.Change
+	h.Mtime = wire.MaxTime(h.Mtime, f.Header.Mtime)
+	h.Ctime = wire.MaxTime(h.Ctime, f.Header.Ctime)
 	h.Sub(nest)
-	h.Add(f.hdr.Rstat)
-	f.hdr.Of = d.in.ino()
+	h.Add(f.Header.Rstat)
+	f.Header.Of = d.Inode().Ino()
 }
 
 // ---- the other rank ------------------------------------------------------------------------
 
 // partOf is the line of a directory of ours that is a fragment of one of another rank; nil: it is none.
-func (r *Rank) partOf(in *inode) *move {
+func (r *Rank) partOf(in *cache.Inode) *move {
 	if r.parts == 0 {
 		return nil
 	}
-	if m := r.moves[in.ino()]; m != nil && m.ofPart() {
+	if m := r.moves[in.Ino()]; m != nil && m.ofPart() {
 		return m
 	}
 	return nil
@@ -279,18 +250,18 @@ func (r *Rank) turnLine(ino wire.Ino, m *move) {
 	}
 }
 
-// known is the number by which users know a directory.
-func (in *inode) known() wire.Ino {
-	if m := in.rank.partOf(in); m != nil {
+// knownIno is the number by which users know a directory.
+func (r *Rank) knownIno(in *cache.Inode) wire.Ino {
+	if m := r.partOf(in); m != nil {
 		return m.Parent
 	}
-	return in.ino()
+	return in.Ino()
 }
 
-// back is what an inode notes of a name of its: the directory is the one that users know, so that it stays true
+// backpointer is what an inode notes of a name of its: the directory is the one that users know, so that it stays true
 // while fragments go from rank to rank.
-func (d *dentry) back() record.Backpointer {
-	return record.Backpointer{Dir: d.up().known(), Name: d.name}
+func (r *Rank) backpointer(d *cache.Dentry) record.Backpointer {
+	return record.Backpointer{Dir: r.knownIno(d.Parent()), Name: d.Name()}
 }
 
 // partsHere are our fragments of a directory of another rank, in the order of their numbers.
@@ -308,10 +279,10 @@ func (r *Rank) partsHere(of wire.Ino) (list []wire.Ino) {
 }
 
 // partWith is the fragment here of a directory of another rank that has a name, as far as the cache knows; nil: none.
-func (r *Rank) partWith(b *record.Backpointer) *inode {
+func (r *Rank) partWith(b *record.Backpointer) *cache.Inode {
 	for _, ino := range r.partsHere(b.Dir) {
-		if in := r.inodes[ino]; in != nil {
-			if dn, _ := in.cachedName(b.Name); dn != nil && !dn.isNull() {
+		if in := r.cache.Inode(ino); in != nil {
+			if dn, _ := in.CachedName(b.Name); dn != nil && !dn.IsNull() {
 				return in
 			}
 		}
@@ -319,27 +290,23 @@ func (r *Rank) partWith(b *record.Backpointer) *inode {
 	return nil
 }
 
-func (d *dir) has(name string) bool {
-	return d != nil && d.names[name] != nil && !d.names[name].isNull()
-}
-
 // inParts runs fn with the dir of our fragment of a directory of another rank that has a name; nil: none of ours has.
-func (r *Rank) inParts(of wire.Ino, name string, fn func(*dir)) {
+func (r *Rank) inParts(of wire.Ino, name string, fn func(*cache.Dir)) {
 	r.lookIn(r.partsHere(of), name, fn)
 }
 
-func (r *Rank) lookIn(parts []wire.Ino, name string, fn func(*dir)) {
+func (r *Rank) lookIn(parts []wire.Ino, name string, fn func(*cache.Dir)) {
 	if len(parts) == 0 {
 		fn(nil)
 		return
 	}
-	r.openByIno(parts[0], func(in *inode) {
-		if in == nil || !in.isDir() {
+	r.openByIno(parts[0], func(in *cache.Inode) {
+		if in == nil || !in.IsDir() {
 			r.lookIn(parts[1:], name, fn)
 			return
 		}
-		r.whenNamed(in, name, func(d *dir) {
-			if dn := d.names[name]; dn != nil && !dn.isNull() {
+		r.whenNamed(in, name, func(d *cache.Dir) {
+			if dn := d.Lookup(name); dn != nil && !dn.IsNull() {
 				fn(d)
 				return
 			}

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -105,8 +106,8 @@ func (rk *ranks) spread(ino wire.Ino, over ...wire.Rank) bool {
 
 // away counts the parts of a directory that others have than who has the directory.
 func (rk *ranks) away(ino wire.Ino) int {
-	if in := rk.w[rk.ownerNow(ino)].r.inodes[ino]; in != nil && in.dir != nil {
-		return in.dir.away
+	if in := rk.w[rk.ownerNow(ino)].r.cache.Inode(ino); in != nil && in.Dir() != nil {
+		return in.Dir().ForeignFrags()
 	}
 	return 0
 }
@@ -344,7 +345,7 @@ func TestAPartGoesWhenNobodyTrustsAllNames(t *testing.T) {
 		}
 		rk.w[0].tick(10e6)
 	}
-	if rec := rk.w[0].r.inodes[d].ledger.Get(v.c[0].w.r.sessions[v.c[0].key].client()); done || len(rk.w[1].r.moves) > 0 || rec.Issued&wholeBits == 0 {
+	if rec := rk.w[0].r.cache.Inode(d).Caps.Get(v.c[0].w.r.sessions[v.c[0].key].client()); done || len(rk.w[1].r.moves) > 0 || rec.Issued&wholeBits == 0 {
 		t.Fatalf("it went on: %v, %d parts are at the other rank, the client has %v", done, len(rk.w[1].r.moves), rec.Issued)
 	}
 	v.c[0].keeps = 0
@@ -378,9 +379,9 @@ func (rk *ranks) oneDirectory(u *user, n int) *rankParts {
 		rk.t.Fatal("it does not go")
 	}
 	r := rk.w[0].r
-	for _, f := range r.inodes[p.dir].dir.frags {
-		p.from, p.at = append(p.from, f.hash&^fragCookie), append(p.at, 0)
-		if m := r.moves[f.ino]; m != nil {
+	for _, f := range r.cache.Inode(p.dir).Dir().Frags() {
+		p.from, p.at = append(p.from, f.Cookie()&^cache.FragCookie), append(p.at, 0)
+		if m := r.moves[f.Ino()]; m != nil {
 			p.at[len(p.at)-1] = m.Rank
 		}
 	}
@@ -506,8 +507,8 @@ func TestPartsComeHome(t *testing.T) {
 		end  func(rk *ranks, d wire.Ino) bool
 	}{
 		{"unused", 0, nil, func(rk *ranks, d wire.Ino) bool {
-			in := rk.w[0].r.inodes[d]
-			return in != nil && in.dir != nil && in.dir.away == 0 && len(in.dir.frags) < 4
+			in := rk.w[0].r.cache.Inode(d)
+			return in != nil && in.Dir() != nil && in.Dir().ForeignFrags() == 0 && len(in.Dir().Frags()) < 4
 		}},
 		{"grown", 0, func(rk *ranks, u *user, d wire.Ino, names map[string]wire.Ino) {
 			for i := range 300 {
@@ -517,7 +518,7 @@ func TestPartsComeHome(t *testing.T) {
 		}, func(rk *ranks, d wire.Ino) bool {
 			for _, w := range rk.w[1:] {
 				for _, m := range w.r.moves {
-					if in := w.r.inodes[m.Ino]; in == nil || len(in.dir.frags) == 0 || in.dir.hdr.From != 0 {
+					if in := w.r.cache.Inode(m.Ino); in == nil || len(in.Dir().Frags()) == 0 || in.Dir().Header.From != 0 {
 						return false
 					}
 				}

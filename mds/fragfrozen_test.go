@@ -24,21 +24,21 @@ func TestAFrozenDirectoryKeepsItsFragments(t *testing.T) {
 			u.must(&wire.Request{Op: wire.OpUnlink, Ino: d, Name: fmt.Sprint("f", i)})
 		}
 		rk.rest()
-		in := r.inodes[d]
-		had := len(in.dir.frags)
+		in := r.cache.Inode(d)
+		had := len(in.Dir().Frags())
 		if had == 0 {
 			t.Fatal("it is not divided")
 		}
 		u.c[0].ask(&wire.Request{Op: wire.OpSetxattr, Ino: d, Xname: pinXattr, Xval: []byte("1")})
-		for !in.moving {
+		for !in.Frozen {
 			if !rk.progress() {
 				rk.w[0].tick(100e6)
 			}
 		}
 		tid := v.c[0].ask(&wire.Request{Op: wire.OpRmdir, Ino: root, Name: "d"})
-		for i := 0; in.moving; i++ {
-			if len(in.dir.frags) != had {
-				t.Fatalf("seed %d: %d of %d fragments are left of a frozen directory", seed, len(in.dir.frags), had)
+		for i := 0; in.Frozen; i++ {
+			if len(in.Dir().Frags()) != had {
+				t.Fatalf("seed %d: %d of %d fragments are left of a frozen directory", seed, len(in.Dir().Frags()), had)
 			}
 			if !rk.progress() {
 				rk.w[0].tick(100e6)

@@ -47,7 +47,7 @@ func TestNoDirectoryIsDividedWhileTheClusterIsFull(t *testing.T) {
 	}
 	full(false)
 	w.quiet()
-	if h := w.r.inodes[d].dir.hdr; h.From != 0 || h.Frags < 8 {
+	if h := w.r.cache.Inode(d).Dir().Header; h.From != 0 || h.Frags < 8 {
 		t.Fatalf("%+v", h)
 	}
 	w.fsck("in the end")

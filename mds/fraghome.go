@@ -1,6 +1,9 @@
 package mds
 
-import "github.com/capstan-fs/capstan/mds/internal/timer"
+import (
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
+)
 
 // A part of another rank's directory that we have goes home when nobody has used it for long, so that the directory can
 // become whole again. While it is here it is divided like any directory that grows: its fragments are within its range.
@@ -25,8 +28,8 @@ func (r *Rank) tendParts() {
 			continue
 		}
 		m.idle++
-		if in := r.inodes[m.Ino]; in != nil && in.dir != nil {
-			if !r.heat.Idle(&in.dir.heat) || in.dir.hdr.Entries > 2*uint64(r.cfg.DirSplit) {
+		if in := r.cache.Inode(m.Ino); in != nil && in.Dir() != nil {
+			if !r.heat.Idle(&in.Dir().Load) || in.Dir().Header.Entries > 2*uint64(r.cfg.DirSplit) {
 				m.idle = 0 // large ones stay: who has the directory would only have to divide them
 			}
 		}
@@ -44,28 +47,28 @@ func (r *Rank) tendParts() {
 }
 
 // wantedWhole reports whether d is a part that is to go home, and can if it is not divided.
-func (d *dir) wantedWhole() bool {
-	t := d.in.rank.partOf(d.in)
-	return t != nil && t.whole && d.hdr.Entries <= maxExport
+func (r *Rank) wantedWhole(d *cache.Dir) bool {
+	t := r.partOf(d.Inode())
+	return t != nil && t.whole && d.Header.Entries <= maxExport
 }
 
 // planWhole refuses to hand over a part that is divided, and has it made whole.
-func (r *Rank) planWhole(q *request, in *inode) errno {
-	t, d := r.partOf(in), in.dir
+func (r *Rank) planWhole(q *request, in *cache.Inode) errno {
+	t, d := r.partOf(in), in.Dir()
 	switch {
 	case t == nil || d == nil:
 		return ok
-	case d.hdr.From != 0:
+	case d.Header.From != 0:
 		return r.whenMoved(q, d)
-	case len(d.frags) == 0:
+	case len(d.Frags()) == 0:
 		t.whole = true // it stays so on its way
 		return ok
-	case d.hdr.Entries == 0:
+	case d.Header.Entries == 0:
 		return r.dissolve(q, in)
 	}
-	if t.cedes = t.cedes || d.hdr.Entries > uint64(r.cfg.ExportNames); t.cedes {
+	if t.cedes = t.cedes || d.Header.Entries > uint64(r.cfg.ExportNames); t.cedes {
 		t.whole = false
-		r.cede(in.ino())
+		r.cede(in.Ino())
 		return eBUSY
 	}
 	t.whole = true

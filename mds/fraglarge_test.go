@@ -29,15 +29,15 @@ func TestADirectoryLargerThanTheCacheIsDivided(t *testing.T) {
 		t.Helper()
 		for i := 0; !cond(); i++ {
 			if i == 1000 {
-				t.Fatalf("%s: %+v, %+v, %+v", what, w.r.Memory(), w.r.counts, w.r.inodes[d].dir.hdr)
+				t.Fatalf("%s: %+v, %+v, %+v", what, w.r.Memory(), w.r.counts, w.r.cache.Inode(d).Dir().Header)
 			}
 			c.post(0, &wire.Renew{Seq: uint64(w.now)})
 			w.tick(10e6)
 			w.quiet()
 		}
 	}
-	rest("it is not divided", func() bool { h := &w.r.inodes[d].dir.hdr; return h.From == 0 && h.Frags >= 8 })
-	rest("it stays in the cache", func() bool { return w.r.mem.used <= w.cfg.CacheBytes })
+	rest("it is not divided", func() bool { h := &w.r.cache.Inode(d).Dir().Header; return h.From == 0 && h.Frags >= 8 })
+	rest("it stays in the cache", func() bool { return w.r.cache.Used() <= w.cfg.CacheBytes })
 	w.fsck("after it was divided")
 	for i := 0; i < n; i += 7 {
 		c.post(0, &wire.Renew{Seq: uint64(w.now)})

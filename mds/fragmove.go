@@ -2,12 +2,11 @@ package mds
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
-	"github.com/capstan-fs/capstan/wire"
 )
 
 // Names move between a directory and its fragments in the background, some hundred to an entry, while
@@ -26,10 +25,10 @@ const (
 
 // fragMove is what is known of names on their way, as long as the directory is in use.
 type fragMove struct {
-	d, src *dir
-	into   []*inode    // pinned, and src.in and d.in with them
-	pos    journal.Pos // of the last entry
-	at     uint64      // names before this cookie have gone, or stay
+	d, src *cache.Dir
+	into   []*cache.Inode // pinned, and src.in and d.in with them
+	pos    journal.Pos    // of the last entry
+	at     uint64         // names before this cookie have gone, or stay
 	ready  bool
 	busy   bool // something is being read for it
 	ended  bool
@@ -38,23 +37,30 @@ type fragMove struct {
 	wakes   []func()
 }
 
+// fragMoveOf is the move within directory d, or nil.
+func (r *Rank) fragMoveOf(d *cache.Dir) *fragMove {
+	if i := slices.IndexFunc(r.fragMoves, func(m *fragMove) bool { return m.d == d }); i >= 0 {
+		return r.fragMoves[i]
+	}
+	return nil
+}
+
 // movesOn makes sure that names on their way in d can be found; nil: they can.
-func (r *Rank) movesOn(d *dir) waiter {
-	if d.hdr.From == 0 || d.move != nil && d.move.ready {
+func (r *Rank) movesOn(d *cache.Dir) waiter {
+	if d.Header.From == 0 || r.fragMoveOf(d) != nil && r.fragMoveOf(d).ready {
 		return nil
 	}
 	return func(then func()) {
-		if d.move == nil {
+		if r.fragMoveOf(d) == nil {
 			r.addMove(&fragMove{d: d})
 		}
-		d.move.wakes = append(d.move.wakes, then)
-		r.readyMove(d.move)
+		r.fragMoveOf(d).wakes = append(r.fragMoveOf(d).wakes, then)
+		r.readyMove(r.fragMoveOf(d))
 	}
 }
 
 func (r *Rank) addMove(m *fragMove) {
-	m.d.move = m
-	m.d.in.pins++
+	m.d.Inode().Pin()
 	r.fragMoves = append(r.fragMoves, m)
 }
 
@@ -68,11 +74,11 @@ func (r *Rank) readyMove(m *fragMove) {
 		r.readyMove(m)
 	}
 	if m.src == nil {
-		var at *dentry
-		if m.d.hdr.From != m.d.in.ino() {
-			i := slices.IndexFunc(m.d.frags, func(f *dentry) bool { return f.ino == m.d.hdr.From })
-			must.Holdf(i >= 0, "%v: names are moved out of %v, which is none of its fragments", m.d.in, m.d.hdr.From)
-			at = m.d.frags[i]
+		var at *cache.Dentry
+		if m.d.Header.From != m.d.Inode().Ino() {
+			i := slices.IndexFunc(m.d.Frags(), func(f *cache.Dentry) bool { return f.Ino() == m.d.Header.From })
+			must.Holdf(i >= 0, "%v: names are moved out of %v, which is none of its fragments", m.d.Inode(), m.d.Header.From)
+			at = m.d.Frags()[i]
 		}
 		src, wait := r.fragDir(m.d, at)
 		if wait != nil {
@@ -81,7 +87,7 @@ func (r *Rank) readyMove(m *fragMove) {
 			return
 		}
 		m.src = src
-		src.in.pins++
+		src.Inode().Pin()
 	}
 	for _, f := range m.targets() {
 		at, wait := r.fragDir(m.d, f)
@@ -90,12 +96,13 @@ func (r *Rank) readyMove(m *fragMove) {
 			wait(again)
 			return
 		}
-		if !slices.Contains(m.into, at.in) {
-			at.in.pins++
-			m.into = append(m.into, at.in)
+		if !slices.Contains(m.into, at.Inode()) {
+			at.Inode().Pin()
+			m.into = append(m.into, at.Inode())
 		}
 	}
 	m.ready = true
+	m.d.SetSource(m.src)
 	r.takeNulls(m)
 	for _, fn := range m.wakes {
 		fn()
@@ -104,32 +111,32 @@ func (r *Rank) readyMove(m *fragMove) {
 }
 
 // targets are the owners of what is to be moved; nil is the directory itself.
-func (m *fragMove) targets() (list []*dentry) {
-	add := func(f *dentry) {
+func (m *fragMove) targets() (list []*cache.Dentry) {
+	add := func(f *cache.Dentry) {
 		if !slices.Contains(list, f) {
 			list = append(list, f)
 		}
 	}
-	m.src.order.Ascend(func(dn *dentry) bool {
-		if dn.isFrag() {
+	m.src.Ascend(func(dn *cache.Dentry) bool {
+		if dn.IsFrag() {
 			return false
 		}
-		add(m.d.owner(dn.hash))
+		add(m.d.FragFor(dn.Cookie()))
 		return true
 	})
-	if home := m.src.in.home; m.d.hdr.Whole && m.src != m.d {
-		add(m.d.owner(home.hash &^ fragCookie))
+	if home := m.src.Inode().Primary(); m.d.Header.Whole && m.src != m.d {
+		add(m.d.FragFor(home.Cookie() &^ cache.FragCookie))
 	}
 	return list
 }
 
 // dirOf is the dir that owns a name by its cookie.
-func (m *fragMove) dirOf(hash uint64) *dir {
-	if f := m.d.owner(hash); f != nil {
-		if f.in == nil {
+func (m *fragMove) dirOf(hash uint64) *cache.Dir {
+	if f := m.d.FragFor(hash); f != nil {
+		if f.Inode() == nil {
 			return nil
 		}
-		return f.in.dir
+		return f.Inode().Dir()
 	}
 	return m.d
 }
@@ -140,13 +147,13 @@ func (r *Rank) dropMove(m *fragMove) {
 		return
 	}
 	m.ended = true
-	m.d.move = nil
-	r.unpinInode(m.d.in)
+	m.d.SetSource(nil)
+	r.cache.Unpin(m.d.Inode())
 	if m.src != nil {
-		r.unpinInode(m.src.in)
+		r.cache.Unpin(m.src.Inode())
 	}
 	for _, in := range m.into {
-		r.unpinInode(in)
+		r.cache.Unpin(in)
 	}
 	r.fragMoves = slices.DeleteFunc(r.fragMoves, func(x *fragMove) bool { return x == m })
 	for _, fn := range m.wakes {
@@ -163,12 +170,12 @@ func (r *Rank) tendFrags() {
 	for _, m := range slices.Clone(r.fragMoves) {
 		switch {
 		case m.ended || m.busy:
-		case r.exportOf(m.d.in) != nil:
+		case r.exportOf(m.d.Inode()) != nil:
 			r.dropMove(m) // whoever gets the directory goes on
 		case !m.ready:
 			r.readyMove(m)
 		case m.pos > r.log.Durable() || r.full(): // the reserve of a full cluster is for what gives space back
-		case r.mem.used > r.cfg.CacheBytes && r.flushMoved(m):
+		case r.cache.Used() > r.cache.Limit() && r.flushMoved(m):
 		default:
 			r.moveSome(m)
 			r.settle() // who waited for the names on their way
@@ -191,9 +198,9 @@ func (r *Rank) tendFrags() {
 // flushMoved writes what was moved last, so that it may leave a cache that is full; false: the objects have it. More
 // is not waited for: a directory whose names alone are larger than the cache needs to be divided most of all.
 func (r *Rank) flushMoved(m *fragMove) (later bool) {
-	for _, in := range append(slices.Clone(m.into), m.src.in) {
-		if d := in.dir; d.isDirty && d.since < m.pos {
-			r.flush(d)
+	for _, in := range append(slices.Clone(m.into), m.src.Inode()) {
+		if d := in.Dir(); d.Dirty() && d.DirtySince() < m.pos {
+			r.cache.Flush(d)
 			later = true
 		}
 	}
@@ -201,70 +208,70 @@ func (r *Rank) flushMoved(m *fragMove) (later bool) {
 }
 
 // weigh notes that a dir may have too many names now, or a directory too many fragments.
-func (r *Rank) weigh(d *dir) {
-	if d.tooBig() || d.whole().tooThin() {
-		if d = d.whole(); !slices.Contains(r.heavy, d) {
+func (r *Rank) weigh(d *cache.Dir) {
+	if r.tooBig(d) || r.tooThin(d.Whole()) {
+		if d = d.Whole(); !slices.Contains(r.heavy, d) {
 			r.heavy = append(r.heavy, d)
 		}
 	}
 }
 
-func (d *dir) tooBig() bool {
-	return d.order.Len()-len(d.frags) > d.in.rank.cfg.DirSplit && !d.in.isSystem()
+func (r *Rank) tooBig(d *cache.Dir) bool {
+	return d.Len()-len(d.Frags()) > r.cfg.DirSplit && !d.Inode().IsSystem()
 }
 
 // tooThin goes by the mean: names are spread evenly by their hash.
-func (d *dir) tooThin() bool {
-	if len(d.frags) > 0 && d.wantedWhole() {
+func (r *Rank) tooThin(d *cache.Dir) bool {
+	if len(d.Frags()) > 0 && r.wantedWhole(d) {
 		return true
 	}
-	return len(d.frags) > 0 && d.away == 0 && !d.in.rank.spreading(d) && d.hdr.Entries < uint64(len(d.frags)*d.in.rank.cfg.DirMerge)
+	return len(d.Frags()) > 0 && d.ForeignFrags() == 0 && !r.spreading(d) && d.Header.Entries < uint64(len(d.Frags())*r.cfg.DirMerge)
 }
 
 // reshape begins to divide or to join what needs it in directory d; true: it is to be looked at again.
-func (r *Rank) reshape(d *dir) (later bool) {
-	if d.in.dead || d.in.stub || d.in.home == nil || d.in.rec.Nlink == 0 || !d.complete || r.exportOf(d.in) != nil {
+func (r *Rank) reshape(d *cache.Dir) (later bool) {
+	if d.Inode().Dropped() || d.Inode().IsStub() || d.Inode().Primary() == nil || d.Inode().Rec.Nlink == 0 || !d.Complete() || r.exportOf(d.Inode()) != nil {
 		return false // who reads it next weighs it again
 	}
-	if d.of != nil {
+	if d.FragOf() != nil {
 		return false // it has become a fragment since (fragunite.go)
 	}
-	if d.hdr.From != 0 {
+	if d.Header.From != 0 {
 		return false // the end of that looks again
 	}
 	if r.partsMove(d) {
 		return true
 	}
-	if len(d.frags) > 0 && d.wantedWhole() {
+	if len(d.Frags()) > 0 && r.wantedWhole(d) {
 		r.join(d)
 		return false
 	}
-	if d.tooBig() && !d.wantedWhole() {
+	if r.tooBig(d) && !r.wantedWhole(d) {
 		return r.split(d, nil)
 	}
-	for _, f := range d.frags {
-		if f.in != nil && f.in.dir != nil && f.in.dir.complete && f.in.dir.tooBig() {
+	for _, f := range d.Frags() {
+		if f.Inode() != nil && f.Inode().Dir() != nil && f.Inode().Dir().Complete() && r.tooBig(f.Inode().Dir()) {
 			return r.split(d, f)
 		}
 	}
-	if d.tooThin() {
+	if r.tooThin(d) {
 		r.join(d)
 	}
 	return false
 }
 
 // split makes new fragments in the range of f, or of all with nil, and begins to move names to them.
-func (r *Rank) split(d *dir, f *dentry) (later bool) {
-	src, begin, end := d, uint64(0), d.in.partEnd()>>fragShift
+func (r *Rank) split(d *cache.Dir, f *cache.Dentry) (later bool) {
+	src, begin, end := d, uint64(0), partEnd(d.Inode())>>cache.FragShift
 	if f != nil {
-		src, begin = f.in.dir, f.number()
-		if i := d.fragAfter(f.hash); i < len(d.frags) {
-			end = d.frags[i].number()
+		src, begin = f.Inode().Dir(), f.FragNumber()
+		if i := d.FragAfter(f.Cookie()); i < len(d.Frags()) {
+			end = d.Frags()[i].FragNumber()
 		}
-	} else if len(d.frags) > 0 {
-		must.Holdf(false, "%v: divided, and has names of its own", d.in)
-	} else if t := r.partOf(d.in); t != nil { // its names are in a range already
-		begin, _ = fragNumber(t.Name)
+	} else if len(d.Frags()) > 0 {
+		must.Holdf(false, "%v: divided, and has names of its own", d.Inode())
+	} else if t := r.partOf(d.Inode()); t != nil { // its names are in a range already
+		begin, _ = cache.FragNumber(t.Name)
 	}
 	step := (end - begin) / fragSplit
 	if step == 0 {
@@ -277,20 +284,21 @@ func (r *Rank) split(d *dir, f *dentry) (later bool) {
 	ent := r.newEntry()
 	ent.sums = true
 	m := &fragMove{d: d, src: src, ready: true}
-	src.in.pins++
+	d.SetSource(src)
+	src.Inode().Pin()
 	r.addMove(m)
 	for n := begin; n+step <= end; n += step {
 		if f != nil && n == begin {
 			continue
 		}
 		in := r.newFrag(d, n)
-		in.pins++
+		in.Pin()
 		m.into = append(m.into, in)
-		ent.dentry(in.home)
-		ent.header(in.dir)
+		ent.AddDentry(in.Primary())
+		ent.AddHeader(in.Dir())
 	}
-	d.hdr.Frags, d.hdr.From, d.hdr.Whole = uint32(len(d.frags)), src.in.ino(), src == d
-	ent.header(d)
+	d.Header.Frags, d.Header.From, d.Header.Whole = uint32(len(d.Frags())), src.Inode().Ino(), src == d
+	ent.AddHeader(d)
 	m.pos = r.submit(ent)
 	r.takeNulls(m)
 	r.counts.Splits++
@@ -298,66 +306,65 @@ func (r *Rank) split(d *dir, f *dentry) (later bool) {
 }
 
 // newFrag makes an empty fragment that begins at n.
-func (r *Rank) newFrag(d *dir, n uint64) *inode {
-	v := &d.in.rec
-	in := r.newInode(record.Inode{Ino: r.inos.Take(), Mode: v.Mode, UID: v.UID, GID: v.GID, Nlink: 1, Atime: r.wall, Mtime: r.wall, Ctime: r.wall, Btime: r.wall, Change: 1})
-	dn := r.dentry(d, fragName(n))
-	r.bind(dn, record.Primary, in)
-	r.bornEmpty(in)
-	in.dir.hdr.Of = d.in.ino()
+func (r *Rank) newFrag(d *cache.Dir, n uint64) *cache.Inode {
+	v := &d.Inode().Rec
+	in := r.cache.Add(record.Inode{Ino: r.inos.Take(), Mode: v.Mode, UID: v.UID, GID: v.GID, Nlink: 1, Atime: r.wall, Mtime: r.wall, Ctime: r.wall, Btime: r.wall, Change: 1})
+	dn := r.cache.Dentry(d, cache.FragName(n))
+	r.cache.Bind(dn, record.Primary, in)
+	r.cache.CreateDir(in)
+	in.Dir().Header.Of = d.Inode().Ino()
 	return in
 }
 
 // join begins to empty the fragment that with the one before it has the smallest range; the last one's names go
 // to the directory itself.
-func (r *Rank) join(d *dir) {
-	best, width := 0, uint64(maxFrags)+1
-	for i := 1; i < len(d.frags); i++ {
-		end := uint64(maxFrags)
-		if i+1 < len(d.frags) {
-			end = d.frags[i+1].number()
+func (r *Rank) join(d *cache.Dir) {
+	best, width := 0, uint64(cache.MaxFrags)+1
+	for i := 1; i < len(d.Frags()); i++ {
+		end := uint64(cache.MaxFrags)
+		if i+1 < len(d.Frags()) {
+			end = d.Frags()[i+1].FragNumber()
 		}
-		if w := end - d.frags[i-1].number(); w < width && (d.wantedWhole() || !crowded(d.frags[i-1], d.frags[i])) {
+		if w := end - d.Frags()[i-1].FragNumber(); w < width && (r.wantedWhole(d) || !r.crowded(d.Frags()[i-1], d.Frags()[i])) {
 			best, width = i, w
 		}
 	}
-	if best == 0 && len(d.frags) > 1 {
+	if best == 0 && len(d.Frags()) > 1 {
 		return
 	}
-	d.hdr.From, d.hdr.Whole = d.frags[best].ino, true
+	d.Header.From, d.Header.Whole = d.Frags()[best].Ino(), true
 	ent := r.newEntry()
 	ent.sums = true
-	ent.header(d)
+	ent.AddHeader(d)
 	r.addMove(&fragMove{d: d, pos: r.submit(ent)})
 	r.counts.Joins++
 }
 
 // crowded reports whether two fragments would have to be divided again soon.
-func crowded(a, b *dentry) bool {
+func (r *Rank) crowded(a, b *cache.Dentry) bool {
 	n := uint64(0)
-	for _, f := range []*dentry{a, b} {
-		if f.in != nil && f.in.dir != nil && f.in.dir.loaded {
-			n += f.in.dir.hdr.Entries
+	for _, f := range []*cache.Dentry{a, b} {
+		if f.Inode() != nil && f.Inode().Dir() != nil && f.Inode().Dir().HasHeader() {
+			n += f.Inode().Dir().Header.Entries
 		}
 	}
-	return n > uint64(a.dir.in.rank.cfg.DirSplit/2)
+	return n > uint64(r.cfg.DirSplit/2)
 }
 
 // moveSome moves the next names, or ends the move.
 func (r *Rank) moveSome(m *fragMove) {
-	var list, bare []*dentry
+	var list, bare []*cache.Dentry
 	size := 0
-	r.seek.hash = m.at
-	m.src.order.AscendGreaterOrEqual(r.seek, func(dn *dentry) bool {
-		if dn.isFrag() || len(list) == moveNames || size > moveBytes {
+	m.src.AscendFrom(m.at, func(dn *cache.Dentry) bool {
+		if dn.IsFrag() || len(list) == moveNames || size > moveBytes {
 			return false
 		}
-		if m.dirOf(dn.hash) != m.src {
+		if m.dirOf(dn.Cookie()) != m.src {
 			list = append(list, dn)
 			size += 300
-			if dn.in != nil {
-				size += int(dn.in.extra)
-			} else if dn.kind == record.Primary {
+			if dn.Inode() != nil {
+				size += int(dn.Inode().ExtraBytes())
+			} else if dn.Kind() == record.Primary {
 				bare = append(bare, dn)
 			}
 		}
@@ -367,7 +374,7 @@ func (r *Rank) moveSome(m *fragMove) {
 	case len(list) == 0 && m.at > 0:
 		m.at = 0 // to be sure
 		return
-	case len(list) == 0 && m.d.hdr.Whole && m.src != m.d && r.hadOthers() && !m.indexed:
+	case len(list) == 0 && m.d.Header.Whole && m.src != m.d && r.hadOthers() && !m.indexed:
 		m.busy = true
 		r.indexNames(m.into, func() { m.busy, m.indexed = false, true })
 		return
@@ -376,118 +383,38 @@ func (r *Rank) moveSome(m *fragMove) {
 		return
 	case len(bare) == len(list): // their records go into the journal
 		m.busy = true
-		r.loadBare(bare, func() { m.busy = false })
+		r.cache.LoadInodes(bare, func() { m.busy = false })
 		return
 	}
-	m.at = list[len(list)-1].hash + 1
+	m.at = list[len(list)-1].Cookie() + 1
 	if len(bare) > 0 {
 		// First those that are here, the others in the next round: in a small cache the inodes of a whole
 		// batch push each other out again.
-		list = slices.DeleteFunc(list, func(dn *dentry) bool { return dn.kind == record.Primary && dn.in == nil })
+		list = slices.DeleteFunc(list, func(dn *cache.Dentry) bool { return dn.Kind() == record.Primary && dn.Inode() == nil })
 	}
 	ent := r.newEntry()
 	ent.sums = true
 	for _, dn := range list {
-		r.moveTo(ent, dn, m.dirOf(dn.hash))
+		r.cache.Move(&ent.Change, dn, m.dirOf(dn.Cookie()))
 	}
 	m.pos = r.submit(ent)
 	r.counts.MovedNames += uint64(len(list))
 }
 
-// moveTo lets another dir of the same directory have dn, which leads somewhere.
-func (r *Rank) moveTo(ent *entry, dn *dentry, to *dir) {
-	from, n := dn.dir, dn.counted()
-	from.remove(dn)
-	r.takeOver(dn, to)
-	to.insert(dn)
-	for _, x := range [...]struct {
-		d  *dir
-		by uint64
-	}{{from, ^uint64(0)}, {to, 1}} {
-		if x.d.of == nil {
-			continue // the directory counts it in any case
-		}
-		x.d.hdr.Entries += x.by
-		if dn.typ == record.ModeDir {
-			x.d.hdr.Subdirs += x.by
-		}
-		if x.by == 1 {
-			x.d.hdr.Add(n)
-			x.d.hdr.RCtime = wire.MaxTime(x.d.hdr.RCtime, from.hdr.RCtime)
-		} else {
-			x.d.hdr.Sub(n)
-		}
-	}
-	if dn.kind == record.Primary {
-		to.resident++
-		if from.resident--; from.resident == 0 {
-			r.used(from.in)
-		}
-	}
-	dn.indexed = false
-	ent.dns = append(ent.dns, from.names[dn.name], dn) // neither is in it: no search
-	ent.header(from)
-	ent.header(to)
-}
-
-// takeOver files dn under another dir. What stays is a null dentry that nobody but the next flush knows of;
-// one like that may be there already, from an earlier move the other way.
-func (r *Rank) takeOver(dn *dentry, to *dir) {
-	from := dn.dir
-	delete(from.names, dn.name)
-	old := to.names[dn.name]
-	if old != nil {
-		must.Holdf(old.isNull() && old.pins == 0 && len(old.leases) == 0, "%v is in use in two places", dn)
-		r.dropDentry(old)
-		if old.dirty {
-			to.dirty = slices.DeleteFunc(to.dirty, func(x *dentry) bool { return x == old })
-		}
-	}
-	if !dn.isNull() || dn.dirty {
-		left := r.dentry(from, dn.name)
-		left.version, left.hash = dn.version, dn.hash
-		r.markDirty(left)
-	}
-	dn.dir, dn.dirty, dn.version = to, false, 0 // flush takes it out of from's list
-	to.names[dn.name] = dn
-	if old != nil && old.dirty { // the object there may still have the name
-		dn.version = old.version
-		r.markDirty(dn)
-	}
-}
-
 // takeNulls lets the owners have the absent names that clients trust, or requests wait for, where names move out
 // of. The others there are left from before and mean nothing.
 func (r *Rank) takeNulls(m *fragMove) {
-	for _, dn := range r.usedNulls(m.src) {
-		r.takeNull(dn, m.dirOf(hashName(dn.name)))
-	}
-}
-
-// usedNulls are the absent names that something depends on, in an order that no map decides.
-func (r *Rank) usedNulls(d *dir) (list []*dentry) {
-	for _, dn := range d.names {
-		if dn.isNull() && (dn.pins > 0 || len(dn.leases) > 0 || !dn.locks[0].Idle() || dn.stamp.Pos() > r.log.Durable()) {
-			list = append(list, dn)
-		}
-	}
-	slices.SortFunc(list, func(a, b *dentry) int { return strings.Compare(a.name, b.name) })
-	return list
-}
-
-func (r *Rank) takeNull(dn *dentry, to *dir) {
-	if to != nil && to != dn.dir && !dn.isFrag() {
-		r.takeOver(dn, to)
-		r.noteIdle(dn)
+	for _, dn := range r.cache.UsedNulls(m.src) {
+		r.cache.MoveNull(dn, m.dirOf(cache.Cookie(dn.Name())))
 	}
 }
 
 // settleNulls does the same for names that an entry has just taken away.
 func (r *Rank) settleNulls(e *entry) {
-	for _, dn := range e.dns {
-		if dn.isNull() && !dn.isFrag() && !e.sums {
-			if m := dn.dir.whole().move; m != nil && m.ready && dn.dir == m.src {
-				r.takeNull(dn, m.dirOf(hashName(dn.name)))
+	for _, dn := range e.Changed() {
+		if dn.IsNull() && !dn.IsFrag() && !e.sums {
+			if m := r.fragMoveOf(dn.Dir().Whole()); m != nil && m.ready && dn.Dir() == m.src {
+				r.cache.MoveNull(dn, m.dirOf(cache.Cookie(dn.Name())))
 			}
 		}
 	}
@@ -496,89 +423,89 @@ func (r *Rank) settleNulls(e *entry) {
 // endMove: the last name has gone.
 func (r *Rank) endMove(m *fragMove) {
 	d, src := m.d, m.src
-	whole := d.hdr.Whole && src != d
+	whole := d.Header.Whole && src != d
 	r.takeNulls(m)
-	d.hdr.From, d.hdr.Whole = 0, false
+	d.Header.From, d.Header.Whole = 0, false
 	r.dropMove(m)
 	ent := r.newEntry()
 	if whole {
-		r.loseFrag(ent, src.in)
+		r.loseFrag(ent, src.Inode())
 	} else {
 		ent.sums = true
 	}
-	ent.header(d)
+	ent.AddHeader(d)
 	r.submit(ent)
 	if whole {
-		r.noteStray(src.in)
+		r.noteStray(src.Inode())
 	}
 	r.weighAll(d)
 }
 
 // weighAll weighs a directory and its fragments.
-func (r *Rank) weighAll(d *dir) {
+func (r *Rank) weighAll(d *cache.Dir) {
 	r.weigh(d)
-	for _, f := range d.frags {
-		if f.in != nil && f.in.dir != nil {
-			r.weigh(f.in.dir)
+	for _, f := range d.Frags() {
+		if f.Inode() != nil && f.Inode().Dir() != nil {
+			r.weigh(f.Inode().Dir())
 		}
 	}
 }
 
 // loseFrag makes an empty fragment a stray, which is purged like any other directory. Who knows its number from a time when
 // another rank had it is told that it is no more (dirOfRequest).
-func (r *Rank) loseFrag(ent *entry, in *inode) {
-	d := in.home.dir
-	r.loseName(ent, in.home, in)
-	d.hdr.Frags = uint32(len(d.frags))
+func (r *Rank) loseFrag(ent *entry, in *cache.Inode) {
+	d := in.Primary().Dir()
+	r.loseName(ent, in.Primary(), in)
+	d.Header.Frags = uint32(len(d.Frags()))
 }
 
 // dissolve makes an empty directory whole, so that it can be removed.
-func (r *Rank) dissolve(q *request, in *inode) errno {
-	d := in.dir
-	r.stopSpread(in.ino())
+func (r *Rank) dissolve(q *request, in *cache.Inode) errno {
+	d := in.Dir()
+	r.stopSpread(in.Ino())
 	if x := r.exportOf(in); x != nil { // frozen: it may be another rank's in a moment
 		if e := r.inTransit(q, x); e != ok {
 			return e
 		}
 	}
-	var bare []*dentry
-	for _, f := range d.frags {
-		if f.away() {
-			if x := r.exports[in.ino()]; x != nil && x.req != q.set.Owner.Req {
+	var bare []*cache.Dentry
+	for _, f := range d.Frags() {
+		if f.IsForeignFrag() {
+			if x := r.exports[in.Ino()]; x != nil && x.req != q.set.Owner.Req {
 				return r.inTransit(q, x) // its parts go before it, and do not come back meanwhile
 			}
 			return r.wantBack(q, f) // its rank says whether it is empty
 		}
-		if f.in != nil && f.in.moving {
-			return r.inTransit(q, r.exports[f.in.ino()])
+		if f.Inode() != nil && f.Inode().Frozen {
+			return r.inTransit(q, r.exports[f.Inode().Ino()])
 		}
-		if f.in == nil {
+		if f.Inode() == nil {
 			bare = append(bare, f)
 		}
 	}
 	if len(bare) > 0 { // all at once: one by one, each could push another out of a full cache
-		r.loadBare(bare, r.waker(q))
+		r.cache.LoadInodes(bare, r.waker(q))
 		return r.parkFree(q, "inodes are being read")
 	}
 	var wakes []func()
-	if m := d.move; m != nil {
+	if m := r.fragMoveOf(d); m != nil {
 		wakes, m.wakes = m.wakes, nil // who waits for it begins another one, unless there is nothing to move any more
 		r.dropMove(m)
 	}
-	d.hdr.From, d.hdr.Whole = 0, false
-	for len(d.frags) > 0 {
+	d.Header.From, d.Header.Whole = 0, false
+	for len(d.Frags()) > 0 {
 		ent := r.newEntry()
-		var gone []*inode
-		for _, f := range slices.Clone(d.frags[max(0, len(d.frags)-fragStrays):]) { // the first one goes last: a crash leaves each name its fragment
-			gone = append(gone, f.in)
-			if at := f.in.dir; at != nil {
-				for _, dn := range r.usedNulls(at) {
-					r.takeNull(dn, d)
+		var gone []*cache.Inode
+		for _, f := range slices.Clone(d.Frags()[max(0, len(d.Frags())-fragStrays):]) { // the first one goes last: a crash leaves each name its fragment
+			gone = append(gone, f.Inode())
+			if at := f.Inode().Dir(); at != nil {
+				for _, dn := range r.cache.UsedNulls(at) {
+					r.cache.MoveNull(dn, d)
 				}
 			}
-			r.loseFrag(ent, f.in)
+			r.loseFrag(ent, f.Inode())
 		}
-		ent.header(d)
+		ent.AddHeader(d)
 		r.submit(ent)
 		for _, in := range gone {
 			r.noteStray(in)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -41,14 +42,14 @@ func (r *Rank) spreadDir(ino wire.Ino, over []wire.Rank, why string, done func(e
 }
 
 // spreading reports whether d is to be divided though it has few names.
-func (r *Rank) spreading(d *dir) bool {
-	if r.exports[d.in.ino()] != nil || r.partsMove(d) {
+func (r *Rank) spreading(d *cache.Dir) bool {
+	if r.exports[d.Inode().Ino()] != nil || r.partsMove(d) {
 		return true // in pieces
 	}
-	if t := r.partOf(d.in); t != nil && t.cedes {
+	if t := r.partOf(d.Inode()); t != nil && t.cedes {
 		return true
 	}
-	return slices.ContainsFunc(r.dirSpreads, func(s *dirSpread) bool { return s.ino == d.in.ino() })
+	return slices.ContainsFunc(r.dirSpreads, func(s *dirSpread) bool { return s.ino == d.Inode().Ino() })
 }
 
 // tendDirSpreads takes each on as far as it can go now.
@@ -66,35 +67,35 @@ func (r *Rank) tendDirSpreads() {
 }
 
 func (r *Rank) spreadOn(s *dirSpread) {
-	in := r.inodes[s.ino]
-	if in == nil || in.stub {
+	in := r.cache.Inode(s.ino)
+	if in == nil || in.IsStub() {
 		s.busy = true
-		r.openByIno(s.ino, func(in *inode) {
+		r.openByIno(s.ino, func(in *cache.Inode) {
 			if r.resumeSpread(s); in == nil {
 				r.endSpread(s, eSTALE)
 			}
 		})
 		return
 	}
-	if !in.isDir() || in.isStray() || r.partOf(in) != nil || in.isFrag() {
+	if !in.IsDir() || in.IsStray() || r.partOf(in) != nil || in.IsFrag() {
 		r.endSpread(s, eINVAL)
 		return
 	}
-	d := r.dirOf(in)
+	d := r.cache.DirOf(in)
 	switch {
-	case !d.complete:
+	case !d.Complete():
 		s.busy = true
-		r.whenComplete(d, func() { r.resumeSpread(s) })
+		r.cache.WhenComplete(d, func() { r.resumeSpread(s) })
 	case r.exportOf(in) != nil:
 		r.spreadLater(s, eBUSY)
-	case d.hdr.From != 0 || r.partsMove(d): // its end is waited for
+	case d.Header.From != 0 || r.partsMove(d): // its end is waited for
 		if wait := r.movesOn(d); wait != nil { // a life before has left it
 			s.busy = true
 			wait(func() { r.resumeSpread(s) })
 		}
 	case len(s.over) == 1:
 		r.askHome(s, d)
-	case !evenly(d.widths(), len(s.over)) && d.widest()*uint64(len(s.over)) > maxFrags/fragSplit:
+	case !evenly(fragWidths(d), len(s.over)) && widest(d)*uint64(len(s.over)) > cache.MaxFrags/fragSplit:
 		r.divideMore(s, d) // a rank with more than its share would be the busiest, and all clients wait for it
 	default:
 		r.handOutParts(s, d)
@@ -102,11 +103,11 @@ func (r *Rank) spreadOn(s *dirSpread) {
 }
 
 // divideMore divides the part with the largest range.
-func (r *Rank) divideMore(s *dirSpread, d *dir) {
-	var at *dentry
+func (r *Rank) divideMore(s *dirSpread, d *cache.Dir) {
+	var at *cache.Dentry
 	most := uint64(0)
-	for i, f := range d.frags {
-		if n := d.widthOf(i); n > most && !f.away() {
+	for i, f := range d.Frags() {
+		if n := d.FragWidth(i); n > most && !f.IsForeignFrag() {
 			at, most = f, n
 		}
 	}
@@ -114,40 +115,31 @@ func (r *Rank) divideMore(s *dirSpread, d *dir) {
 	case wait != nil:
 		s.busy = true
 		wait(func() { r.resumeSpread(s) })
-	case len(d.frags) > 0 && most < fragSplit:
+	case len(d.Frags()) > 0 && most < fragSplit:
 		r.endSpread(s, eBUSY)
 	default:
 		r.split(d, at)
 	}
 }
 
-// widthOf is how much of a directory the i-th of its parts is, of maxFrags.
-func (d *dir) widthOf(i int) uint64 {
-	end := uint64(maxFrags)
-	if i+1 < len(d.frags) {
-		end = d.frags[i+1].number()
-	}
-	return end - d.frags[i].number()
-}
-
 // widest is how much the largest of those here is. With others away that are larger than a rank's share no dividing makes it even.
-func (d *dir) widest() (most uint64) {
-	if len(d.frags) == 0 {
-		return maxFrags
+func widest(d *cache.Dir) (most uint64) {
+	if len(d.Frags()) == 0 {
+		return cache.MaxFrags
 	}
-	for i, f := range d.frags {
-		if !f.away() {
-			most = max(most, d.widthOf(i))
+	for i, f := range d.Frags() {
+		if !f.IsForeignFrag() {
+			most = max(most, d.FragWidth(i))
 		}
 	}
 	return most
 }
 
-// widths are those of all its parts.
-func (d *dir) widths() []uint64 {
-	out := make([]uint64, len(d.frags))
-	for i := range d.frags {
-		out[i] = d.widthOf(i)
+// fragWidths are those of all its parts.
+func fragWidths(d *cache.Dir) []uint64 {
+	out := make([]uint64, len(d.Frags()))
+	for i := range d.Frags() {
+		out[i] = d.FragWidth(i)
 	}
 	return out
 }
@@ -169,28 +161,28 @@ func evenly(widths []uint64, n int) bool {
 		has[least] += w
 		most = max(most, has[least])
 	}
-	return most*uint64(n) <= maxFrags*uneven/100
+	return most*uint64(n) <= cache.MaxFrags*uneven/100
 }
 
 // handOutParts hands parts to the ranks that have least, the largest first, until nobody would have less by it, or all, when ours is
 // not to have any. They go together: each waits for answers of the clients, which a busy rank hears late, and until the last part has
 // gone all clients wait for that rank.
-func (r *Rank) handOutParts(s *dirSpread, d *dir) {
+func (r *Rank) handOutParts(s *dirSpread, d *cache.Dir) {
 	has := map[wire.Rank]uint64{}
 	var ours []int
-	for i, f := range d.frags {
+	for i, f := range d.Frags() {
 		at := r.cfg.Rank
-		if m := r.moves[f.ino]; f.away() && m != nil {
+		if m := r.moves[f.Ino()]; f.IsForeignFrag() && m != nil {
 			at = m.Rank
-		} else if !f.away() {
+		} else if !f.IsForeignFrag() {
 			ours = append(ours, i)
 		}
-		has[at] += d.widthOf(i)
+		has[at] += d.FragWidth(i)
 	}
-	slices.SortStableFunc(ours, func(i, j int) int { return cmp.Compare(d.widthOf(j), d.widthOf(i)) })
+	slices.SortStableFunc(ours, func(i, j int) int { return cmp.Compare(d.FragWidth(j), d.FragWidth(i)) })
 	left, why := 0, ok
 	for _, i := range ours {
-		n, to := d.widthOf(i), s.over[0]
+		n, to := d.FragWidth(i), s.over[0]
 		for _, x := range s.over {
 			if has[x] < has[to] {
 				to = x
@@ -202,7 +194,7 @@ func (r *Rank) handOutParts(s *dirSpread, d *dir) {
 		has[to] += n
 		has[r.cfg.Rank] -= n
 		left++
-		r.handOver(d.frags[i].ino, to, s.why, func(e errno) {
+		r.handOver(d.Frags()[i].Ino(), to, s.why, func(e errno) {
 			if e != ok {
 				why = e
 			}
@@ -221,20 +213,20 @@ func (r *Rank) handOutParts(s *dirSpread, d *dir) {
 }
 
 // askHome asks the ranks that have parts to give them back.
-func (r *Rank) askHome(s *dirSpread, d *dir) {
-	if d.away == 0 {
+func (r *Rank) askHome(s *dirSpread, d *cache.Dir) {
+	if d.ForeignFrags() == 0 {
 		r.endSpread(s, ok)
 		return
 	}
-	for _, f := range d.frags {
+	for _, f := range d.Frags() {
 		r.askPartHome(f, s.why)
 	}
 	r.spreadLater(s, eBUSY)
 }
 
-func (r *Rank) askPartHome(f *dentry, why string) {
-	if m := r.moves[f.ino]; f.away() && m != nil && m.State == record.Exported {
-		r.peers.Send(m.Rank, 0, &wire.HandOn{Ino: f.ino, To: r.cfg.Rank, Why: why})
+func (r *Rank) askPartHome(f *cache.Dentry, why string) {
+	if m := r.moves[f.Ino()]; f.IsForeignFrag() && m != nil && m.State == record.Exported {
+		r.peers.Send(m.Rank, 0, &wire.HandOn{Ino: f.Ino(), To: r.cfg.Rank, Why: why})
 	}
 }
 
@@ -267,8 +259,8 @@ func (r *Rank) forgetSpread(s *dirSpread, e errno) {
 
 func (r *Rank) endSpread(s *dirSpread, e errno) {
 	r.forgetSpread(s, e)
-	if in := r.inodes[s.ino]; in != nil && in.dir != nil && in.dir.complete {
-		r.weigh(in.dir) // it may have been divided for nothing
+	if in := r.cache.Inode(s.ino); in != nil && in.Dir() != nil && in.Dir().Complete() {
+		r.weigh(in.Dir()) // it may have been divided for nothing
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -12,10 +13,10 @@ import (
 // many more parts than that takes.
 func TestADirectoryIsDealtOutEvenly(t *testing.T) {
 	for n := 2; n <= mostSharing; n++ {
-		widths := []uint64{maxFrags}
+		widths := []uint64{cache.MaxFrags}
 		for !evenly(slices.Clone(widths), n) {
 			i := slices.Index(widths, slices.Max(widths)) // as divideMore does
-			if widths[i]*uint64(n) <= maxFrags/fragSplit {
+			if widths[i]*uint64(n) <= cache.MaxFrags/fragSplit {
 				t.Fatalf("%d ranks: parts of %d are not small enough", n, widths[i])
 			}
 			part := widths[i] / fragSplit
@@ -72,8 +73,8 @@ func TestAllNamesWithOthers(t *testing.T) {
 		}
 	})
 	rk.w[0].until("the parts to go", func() bool { return done })
-	if in := r.inodes[d]; in.dir.away != len(in.dir.frags) || r.sharing(d) != 3 {
-		t.Errorf("%d of %d parts are away", in.dir.away, len(in.dir.frags))
+	if in := r.cache.Inode(d); in.Dir().ForeignFrags() != len(in.Dir().Frags()) || r.sharing(d) != 3 {
+		t.Errorf("%d of %d parts are away", in.Dir().ForeignFrags(), len(in.Dir().Frags()))
 	}
 	names["new"] = u.create(d, "new")
 	for n, ino := range names {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -34,8 +35,8 @@ var nothing = wire.CopySays{Mtime: wire.Time{Sec: math.MinInt64}, Ctime: wire.Ti
 const whyParts = "other ranks take over what new names inherit"
 
 // scattered reports whether names of a directory are with other ranks, or on their way there.
-func (in *inode) scattered() bool {
-	return in.isDir() && (in.dir != nil && in.dir.away > 0 || len(in.rank.partsAway[in.ino()]) > 0)
+func (r *Rank) scattered(in *cache.Inode) bool {
+	return in.IsDir() && (in.Dir() != nil && in.Dir().ForeignFrags() > 0 || len(r.partsAway[in.Ino()]) > 0)
 }
 
 // partsShift notes a change of the table of moves, from old to m: a part that went, or came back. Who tells
@@ -90,13 +91,13 @@ func (r *Rank) tendRounds() {
 
 // setAgain: a part has come back with its own time while all were being told of a new one.
 func (r *Rank) setAgain(x *round) {
-	in := r.inodes[x.ino]
-	if !x.set.SetMtime || in == nil || in.dir == nil || in.dir.hdr.Mtime == x.set.Mtime {
+	in := r.cache.Inode(x.ino)
+	if !x.set.SetMtime || in == nil || in.Dir() == nil || in.Dir().Header.Mtime == x.set.Mtime {
 		return
 	}
-	in.dir.hdr.Mtime = x.set.Mtime
+	in.Dir().Header.Mtime = x.set.Mtime
 	ent := r.newEntry()
-	ent.header(in.dir)
+	ent.AddHeader(in.Dir())
 	r.submit(ent)
 }
 
@@ -165,20 +166,20 @@ func (r *Rank) roundsUp(to wire.Rank) {
 		if m.Rank != to || !r.gavePart(m) {
 			continue
 		}
-		r.openByIno(m.Parent, func(in *inode) {
+		r.openByIno(m.Parent, func(in *cache.Inode) {
 			if in != nil && r.log.Writable() {
-				r.peers.Send(to, r.log.End(), &wire.PartAsk{Ino: m.Ino, Set: in.bequest()})
+				r.peers.Send(to, r.log.End(), &wire.PartAsk{Ino: m.Ino, Set: bequest(in)})
 			}
 		})
 	}
 }
 
 // bequest is what new names in a directory take from it.
-func (in *inode) bequest() *wire.PartAttrs {
-	v := &in.rec
+func bequest(in *cache.Inode) *wire.PartAttrs {
+	v := &in.Rec
 	a := &wire.PartAttrs{Mode: v.Mode, UID: v.UID, GID: v.GID}
 	for _, name := range [...]string{distributedXattr, randomXattr, wire.InodeFlagsXattr, xattrACLDefault} {
-		if val, has := in.rec.Xattr(name); has {
+		if val, has := in.Rec.Xattr(name); has {
 			a.Xattrs = append(a.Xattrs, wire.KV{Key: name, Val: val})
 		}
 	}
@@ -186,9 +187,9 @@ func (in *inode) bequest() *wire.PartAttrs {
 }
 
 // heed makes a part follow its directory.
-func (in *inode) heed(a *wire.PartAttrs) {
-	v := &in.rec
-	end, away := in.rec.Xattr(partEndXattr)
+func heed(in *cache.Inode, a *wire.PartAttrs) {
+	v := &in.Rec
+	end, away := in.Rec.Xattr(partEndXattr)
 	if v.Mode, v.UID, v.GID, v.Xattrs = a.Mode, a.UID, a.GID, nil; away {
 		v.Xattrs = record.SetXattr(nil, partEndXattr, end)
 	}
@@ -196,19 +197,19 @@ func (in *inode) heed(a *wire.PartAttrs) {
 		v.Xattrs = record.SetXattr(v.Xattrs, x.Key, x.Val)
 	}
 	if a.SetMtime {
-		in.dir.hdr.Mtime = a.Mtime
+		in.Dir().Header.Mtime = a.Mtime
 	}
 }
 
 // tellParts lets all ranks with parts of a directory know what q has changed of it. Not ok: q is answered
 // when they do, and its locks are held until then.
-func (r *Rank) tellParts(q *request, in *inode, mtime bool) errno {
-	if len(r.partsAway[in.ino()]) == 0 {
+func (r *Rank) tellParts(q *request, in *cache.Inode, mtime bool) errno {
+	if len(r.partsAway[in.Ino()]) == 0 {
 		return ok
 	}
-	x := &round{ino: in.ino(), set: in.bequest()}
+	x := &round{ino: in.Ino(), set: bequest(in)}
 	if mtime {
-		x.set.SetMtime, x.set.Mtime = true, in.dir.hdr.Mtime
+		x.set.SetMtime, x.set.Mtime = true, in.Dir().Header.Mtime
 	}
 	r.rounds = append(r.rounds, x)
 	r.askRound(x)
@@ -220,8 +221,8 @@ func (r *Rank) tellParts(q *request, in *inode, mtime bool) errno {
 // tellAgain: a life before this one has changed a directory for m and not answered, so perhaps not all ranks with parts
 // of it know. True: m is answered when they do.
 func (r *Rank) tellAgain(s *session, m *wire.Request, ino wire.Ino) bool {
-	in := r.inodes[ino]
-	if m.Flags&wire.ReqReplay != 0 || m.Op != wire.OpSetattr && m.Op != wire.OpSetxattr && m.Op != wire.OpRmxattr || in == nil || ino != m.Ino || !in.scattered() {
+	in := r.cache.Inode(ino)
+	if m.Flags&wire.ReqReplay != 0 || m.Op != wire.OpSetattr && m.Op != wire.OpSetxattr && m.Op != wire.OpRmxattr || in == nil || ino != m.Ino || !r.scattered(in) {
 		return false
 	}
 	q := r.newRequest(s, m, false)
@@ -268,7 +269,7 @@ func (r *Rank) onPartAsk(from wire.Rank, m *wire.PartAsk) {
 		t.waiters = append(t.waiters, func() { r.onPartAsk(from, m) })
 		return
 	}
-	r.openByIno(m.Ino, func(in *inode) {
+	r.openByIno(m.Ino, func(in *cache.Inode) {
 		if in == nil || r.partOf(in) == nil {
 			r.peers.Send(from, 0, &wire.PartSays{Ino: m.Ino, Seq: m.Seq, Errno: uint32(eSTALE)})
 			return
@@ -277,20 +278,20 @@ func (r *Rank) onPartAsk(from wire.Rank, m *wire.PartAsk) {
 			x.waiters = append(x.waiters, func() { r.onPartAsk(from, m) })
 			return
 		}
-		d := r.dirOf(in)
-		if !d.loaded {
-			r.fetchHeader(d)
-			d.waiters = append(d.waiters, func() { r.onPartAsk(from, m) })
+		d := r.cache.DirOf(in)
+		if !d.HasHeader() {
+			r.cache.FetchHeader(d)
+			d.OnRead(func() { r.onPartAsk(from, m) })
 			return
 		}
 		stamp := r.stampFor(in, nil, wire.MaskFile)
 		if t := r.moves[m.Ino]; m.Seq == 0 || m.Seq > t.heard { // else it was told twice, and names may have changed since
 			t.heard = max(t.heard, m.Seq)
-			in.heed(m.Set)
+			heed(in, m.Set)
 			r.unpublish(m.Ino)
 			ent := r.newEntry()
-			ent.inode(in)
-			ent.header(d)
+			ent.AddInode(in)
+			ent.AddHeader(d)
 			stamp = r.submit(ent)
 			r.noteRule(in)
 		}

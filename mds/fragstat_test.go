@@ -166,7 +166,7 @@ func TestAChangeOfASharedDirectoryIsMadeOnce(t *testing.T) {
 		t.Fatal("its names are one rank's")
 	}
 	r := rk.w[0].r
-	before, woken := r.inodes[d].rec.Change, 0
+	before, woken := r.cache.Inode(d).Rec.Change, 0
 	rk.lose = func(m wire.Message) bool {
 		if _, says := m.(*wire.PartSays); says && woken < 20 {
 			for _, s := range r.sessions {
@@ -179,7 +179,7 @@ func TestAChangeOfASharedDirectoryIsMadeOnce(t *testing.T) {
 		return false
 	}
 	u.must(&wire.Request{Op: wire.OpSetattr, Ino: d, Set: wire.SetMode, Attr: wire.SetAttr{Mode: 0o711}})
-	if made := r.inodes[d].rec.Change - before; made != 1 || woken == 0 {
+	if made := r.cache.Inode(d).Rec.Change - before; made != 1 || woken == 0 {
 		t.Errorf("the change was made %d times; woken %d times", made, woken)
 	}
 }

@@ -114,7 +114,7 @@ func TestEmptyFragmentsHoldNoRankUp(t *testing.T) {
 		f.u.must(&wire.Request{Op: wire.OpUnlink, Ino: f.d, Name: name})
 		delete(f.names, name)
 	}
-	if n := len(f.rk.w[1].r.inodes[f.d].dir.frags); n < 20 {
+	if n := len(f.rk.w[1].r.cache.Inode(f.d).Dir().Frags()); n < 20 {
 		t.Fatalf("only %d fragments are left", n)
 	}
 	f.rk.names(1)
@@ -130,7 +130,7 @@ func TestAnAttemptThatHasEndedKeepsNoPartAway(t *testing.T) {
 		t.Fatal("it does not go")
 	}
 	r := f.rk.w[0].r
-	x := &export{in: r.inodes[f.d], q: &request{Request: &wire.Request{Op: opHandOverNum}, alive: true}, to: 1}
+	x := &export{in: r.cache.Inode(f.d), q: &request{Request: &wire.Request{Op: opHandOverNum}, alive: true}, to: 1}
 	r.exports[f.d] = x
 	for _, m := range r.sortedMoves() {
 		if !r.leavesFor(1, m) {

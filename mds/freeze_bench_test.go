@@ -28,7 +28,8 @@ func benchHandOver(b *testing.B, files int) {
 	defer runtime.UnlockOSThread()
 	rk := newRanks(b, 1, 2)
 	for _, w := range rk.w {
-		w.r.cfg.Check, w.r.cfg.SegmentBytes, w.r.cfg.CacheBytes = false, 2<<20, 1<<40
+		w.r.cfg.Check, w.r.cfg.SegmentBytes = false, 2<<20
+		w.r.cache.SetLimit(1 << 40)
 	}
 	u := rk.user()
 	d := u.mkdir(root, "d")

@@ -27,7 +27,7 @@ func TestFsckWhileTheTreeMoves(t *testing.T) {
 					}
 				}
 				if w.rng.Intn(3) == 0 {
-					w.r.flushAll() // objects show the moves as well, some of them
+					w.r.cache.FlushAll() // objects show the moves as well, some of them
 					w.r.settle()
 					w.collect()
 				}

@@ -217,8 +217,8 @@ func sayAnything(t *testing.T, seed int64, steps int) {
 	epoch := wire.Epoch(6)
 	w.hold = true
 	learn := func() {
-		for ino, in := range w.r.inodes { // order does not matter: it is sorted before use
-			if !in.isSystem() && len(b.inos) < 40 && !has(b.inos, ino) {
+		for ino, in := range w.r.cache.All { // order does not matter: it is sorted before use
+			if !in.IsSystem() && len(b.inos) < 40 && !has(b.inos, ino) {
 				b.inos = append(b.inos, ino)
 			}
 		}

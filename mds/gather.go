@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -96,9 +97,9 @@ func init() {
 const whySums = "what lies below is being added up"
 
 // gather lets q wait until the sums of a directory have all that was answered by now.
-func (r *Rank) gather(q *request, in *inode) errno {
+func (r *Rank) gather(q *request, in *cache.Inode) errno {
 	if q.sums == nil {
-		q.sums = r.gatherFor(in.ino())
+		q.sums = r.gatherFor(in.Ino())
 	}
 	if q.sums.done {
 		return ok
@@ -317,14 +318,14 @@ func (r *Rank) placeBounds(g *gathering) {
 // the same reason, and go round.
 func (r *Rank) whenBelow(ino wire.Ino, tops []wire.Ino, fn func(bool)) {
 	for !slices.Contains(tops, ino) {
-		in := r.inodes[ino]
+		in := r.cache.Inode(ino)
 		if ino < wire.FirstFreeIno {
 			fn(false)
 			return
 		}
-		if in == nil || in.home == nil {
+		if in == nil || in.Primary() == nil {
 			r.locate(ino, 0, func(p place) {
-				if p.in == nil || p.in.home == nil { // on its way: its line will be another one
+				if p.in == nil || p.in.Primary() == nil { // on its way: its line will be another one
 					fn(false)
 					return
 				}
@@ -332,7 +333,7 @@ func (r *Rank) whenBelow(ino wire.Ino, tops []wire.Ino, fn func(bool)) {
 			})
 			return
 		}
-		ino = in.parent().ino()
+		ino = in.Parent().Ino()
 	}
 	fn(true)
 }
@@ -415,20 +416,20 @@ func (r *Rank) allTold(g *gathering) bool {
 }
 
 func (r *Rank) hasTold(g *gathering, i int, ino wire.Ino) bool {
-	t, in := r.moves[ino], r.inodes[ino]
+	t, in := r.moves[ino], r.cache.Inode(ino)
 	switch {
 	case t == nil || t.State != record.Imported || t.Rank != g.asker:
 		return true // it has gone on: the asker finds out by its own line
 	case g.told[i] != nil && t.told != g.told[i]:
 		return true
-	case in == nil || in.dir == nil || !in.dir.loaded:
+	case in == nil || in.Dir() == nil || !in.Dir().HasHeader():
 		return true // nothing has changed there
-	case t.told == nil && in.dir.hdr.Rstat == in.rec.Rstat():
+	case t.told == nil && in.Dir().Header.Rstat == in.Rec.Rstat():
 		return true
 	case t.told == nil:
 		r.tellSums(in)
 		g.told[i] = t.told
-	case sumsOf(t.told) == in.dir.hdr.Rstat:
+	case sumsOf(t.told) == in.Dir().Header.Rstat:
 		g.told[i] = t.told
 	}
 	return false

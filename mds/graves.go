@@ -1,6 +1,9 @@
 package mds
 
-import "github.com/capstan-fs/capstan/wire"
+import (
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/wire"
+)
 
 // Graves. The index leads from a number to the directory that its inode is in, and on from there (index.go). A line is
 // written when its directory is, so it may lead to one that the inode has left, and that was removed since: whoever asks
@@ -11,10 +14,6 @@ import "github.com/capstan-fs/capstan/wire"
 // where it is now. A crash may leave some behind; they lead nowhere wrong, and nobody asks for them.
 
 // bury has the index keep a removed directory's line for now, else lets it go.
-func (r *Rank) bury(stray *dir, ino wire.Ino) {
-	if r.fsmap != nil && len(r.fsmap.Ranks) > 1 { // one that is to stop may still be asked
-		stray.buried = append(stray.buried, ino)
-	} else {
-		stray.purged = append(stray.purged, ino)
-	}
+func (r *Rank) bury(stray *cache.Dir, ino wire.Ino) {
+	stray.NotePurged(ino, r.hadOthers()) // a rank that is to stop may still be asked
 }

@@ -26,10 +26,12 @@ func TestWhatLeftARemovedDirectoryIsFound(t *testing.T) {
 	rk.rest()
 
 	for i := range wire.SystemShards { // only this is written: the index loses its line, and does not have the new one of what was in it
-		for _, dn := range r.systemDir(wire.StrayDir(0, i)).dirty {
-			r.indexWaits = append(r.indexWaits, indexWait{dn, func() {}})
+		for _, dn := range r.cache.SystemDir(wire.StrayDir(0, i)).DirtyDentries() {
+			r.log.WhenDurable(r.log.End()+1, func() { r.cache.WhenIndexed(dn, func() {}) })
 		}
 	}
+	r.submit(r.newEntry()) // the flushes begin in the step in which this is durable
+	rk.w[0].step(Event{Kind: Tick})
 	rk.rest()
 	for _, ino := range []wire.Ino{f} {
 		rk.oneOwner(u, ino)

@@ -81,9 +81,9 @@ func (r *Rank) planHandOver(q *request) errno {
 	}
 	to := q.wish.to
 	switch {
-	case in.isStray():
+	case in.IsStray():
 		return eSTALE
-	case !in.isDir() && !in.linked() || in == r.root:
+	case !in.IsDir() && !in.InLinksDir() || in == r.root:
 		return eINVAL
 	}
 	q.in = in
@@ -106,12 +106,12 @@ func (r *Rank) planHandOver(q *request) errno {
 	if r.full() {
 		return eNOSPC
 	}
-	if in.isDir() {
+	if in.IsDir() {
 		if _, e := r.complete(q, in); e != ok {
 			return e
 		}
 	}
-	return r.planExport(q, in, to, in.rec.ExportPin())
+	return r.planExport(q, in, to, in.Rec.ExportPin())
 }
 
 // endWish notes how a hand-over has ended, for who wanted it.

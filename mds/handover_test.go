@@ -107,7 +107,7 @@ func TestAHandOverSaysWhatItIsFor(t *testing.T) {
 	w := rk.w[0]
 	w.r.handOver(d, 1, "rank 0 is busier", nil)
 	w.step(Event{Kind: Tick})
-	w.until("the freeze", func() bool { return w.r.exportOf(w.r.inodes[d]) != nil })
+	w.until("the freeze", func() bool { return w.r.exportOf(w.r.cache.Inode(d)) != nil })
 	u.c[0].ask(&wire.Request{Op: wire.OpGetattr, Ino: d})
 	w.until("a stat that waits", func() bool { return len(w.r.Why()) > 1 && w.r.Why()[0].Op == "getattr" })
 	if got := w.r.Why()[0].On[0].Text; !strings.Contains(got, "to mds.1: rank 0 is busier") {
@@ -134,16 +134,16 @@ func TestIdleCapsComeBackBeforeTheFreeze(t *testing.T) {
 	rk.w[0].until("ease", func() bool { return r.exports[d] != nil && r.exports[d].tree.phase == treeEase })
 	v.must(&wire.Request{Op: wire.OpGetattr, Ino: files[7], Mask: wire.MaskAll}) // all goes on
 	v.must(&wire.Request{Op: wire.OpSetattr, Ino: files[7], Set: wire.SetMode, Attr: wire.SetAttr{Mode: 0o600}})
-	rk.w[0].until("freeze", func() bool { return r.inodes[d] == nil || r.inodes[d].moving })
+	rk.w[0].until("freeze", func() bool { return r.cache.Inode(d) == nil || r.cache.Inode(d).Frozen })
 	for _, ino := range files {
-		for _, rec := range r.inodes[ino].ledger.All() {
+		for _, rec := range r.cache.Inode(ino).Caps.All() {
 			if rec.Issued&^idle == 0 && rec.Issued&^caps.Pin&^rec.Wanted != 0 {
 				t.Fatalf("%v is frozen, and client %d has %v of it", ino, rec.Client, rec.Issued)
 			}
 		}
 	}
-	if len(r.dirtyDirs) > 3 {
-		t.Errorf("%d directories are dirty", len(r.dirtyDirs))
+	if len(r.cache.DirtyDirs()) > 3 {
+		t.Errorf("%d directories are dirty", len(r.cache.DirtyDirs()))
 	}
 	rk.rest()
 	in.check(v, 1)
@@ -165,7 +165,7 @@ func TestNoNameIsTrustedWhenTheFreezeBegins(t *testing.T) {
 	w.r.handOver(d, 1, "a test", nil)
 	w.step(Event{Kind: Tick})
 	dirs := []wire.Ino{d, sub}
-	frozen := func() bool { return w.r.inodes[d] == nil || w.r.inodes[d].moving }
+	frozen := func() bool { return w.r.cache.Inode(d) == nil || w.r.cache.Inode(d).Frozen }
 	w.until("Fs to be asked for", func() bool { return !c.caps[sub].Pending.Has(caps.FileShared) })
 	for range 20 { // its answer takes a while, and keeps a name of which the kernel was told
 		w.tick(1e6)
@@ -194,15 +194,15 @@ func TestNoNameIsTrustedWhenTheFreezeBegins(t *testing.T) {
 		t.Fatal("nothing was asked for before the freeze")
 	}
 	for _, ino := range dirs {
-		in := w.r.inodes[ino]
-		for _, rec := range in.ledger.All() {
+		in := w.r.cache.Inode(ino)
+		for _, rec := range in.Caps.All() {
 			if rec.Issued.Has(caps.FileShared) {
 				t.Errorf("client %d has %v of %v", rec.Client, rec.Issued, in)
 			}
 		}
-		for _, dn := range in.dir.names {
-			if len(dn.leases) > 0 {
-				t.Errorf("%v has %d leases", dn, len(dn.leases))
+		for _, dn := range in.Dir().All {
+			if len(dn.Leases()) > 0 {
+				t.Errorf("%v has %d leases", dn, len(dn.Leases()))
 			}
 		}
 	}
@@ -228,7 +228,7 @@ func TestAHandOverKeepsToTheFreezeBudget(t *testing.T) {
 	if c := r.Freezes(); c.GaveUp != 1 || c.Moved != 0 || c.LongestNs > 400e6 || rk.w[0].now-began > 12e9 {
 		t.Errorf("%+v after %d ms", c, (rk.w[0].now-began)/1e6)
 	}
-	if rk.owner(d) != 0 || r.inodes[d].moving || r.inodes[d].easing {
+	if rk.owner(d) != 0 || r.cache.Inode(d).Frozen || r.cache.Inode(d).Freezing {
 		t.Error("it does not go on")
 	}
 	u.c[0].passive = false
@@ -253,7 +253,7 @@ func TestALongFreezeBeginsAnew(t *testing.T) {
 	w := rk.w[0]
 	u.c[0].passive = true // its client does not give back what it has open
 	pin := v.c[0].ask(&wire.Request{Op: wire.OpSetxattr, Ino: d, Xname: pinXattr, Xval: []byte("1")})
-	w.until("the freeze", func() bool { return w.r.inodes[d].moving })
+	w.until("the freeze", func() bool { return w.r.cache.Inode(d).Frozen })
 	at := w.now
 	made := v.c[0].ask(&wire.Request{Op: wire.OpMkdir, Ino: d, Name: "g", Mode: 0o755})
 	w.until("a change below it", func() bool {
@@ -348,7 +348,7 @@ func TestAFileMadeBeforeTheFreezeKeepsItsSize(t *testing.T) {
 	w.until("ease", func() bool { return w.r.exports[d] != nil && w.r.exports[d].tree.phase == treeEase })
 	const want = caps.AuthShared | caps.XattrShared | caps.FileShared | caps.FileWr | caps.FileAppend
 	f := v.made(&wire.Request{Op: wire.OpCreate, Ino: d, Name: "f", Mode: 0o644, Want: want})
-	if !w.r.eased(w.r.inodes[f]) || !c.caps[f].Pending.Has(caps.FileWr) {
+	if !w.r.eased(w.r.cache.Inode(f)) || !c.caps[f].Pending.Has(caps.FileWr) {
 		t.Fatalf("it is made too late, or cannot be written: %v", c.caps[f].Pending)
 	}
 	c.keeps = f

@@ -48,7 +48,7 @@ func TestLoadIsCountedWhereItIs(t *testing.T) {
 	}
 	c.do(&wire.Request{Op: wire.OpSetxattr, Ino: a, Xname: pinXattr, Xval: []byte("0")})
 	c.do(&wire.Request{Op: wire.OpLookup, Ino: sub, Name: "f"})
-	if got := w.r.mustStay(w.r.inodes[sub]); !strings.Contains(got, "/a above it is pinned to rank 0") {
+	if got := w.r.mustStay(w.r.cache.Inode(sub)); !strings.Contains(got, "/a above it is pinned to rank 0") {
 		t.Error(got)
 	}
 }

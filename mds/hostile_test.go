@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -35,7 +36,7 @@ func TestSessionEndsWhileItsTruncateCuts(t *testing.T) {
 			break
 		}
 	}
-	if got := w.r.inodes[ino].locks[lockFile].State(); got != "xlockdone" {
+	if got := w.r.cache.Inode(ino).Lock[cache.LockFile].State(); got != "xlockdone" {
 		t.Fatalf("ifile is %s while objects are cut", got)
 	}
 	w.hold = false
@@ -78,7 +79,7 @@ func TestLockWaiterIsEvicted(t *testing.T) {
 	}
 	w.fence(c2.inst)
 	lock(c3, wire.LockUnlock)
-	if l := w.r.inodes[ino].file.locks; l != nil {
+	if l := w.r.cache.Inode(ino).File().Locks; l != nil {
 		t.Fatalf("held: %v, waiting: %v", l.Held(false), l.Waiting(false))
 	}
 }
@@ -96,7 +97,7 @@ func TestNothingRunsBehindASessionClose(t *testing.T) {
 	c2.request(wire.Request{Op: wire.OpMkdir, Ino: wire.RootIno, Name: "late", Mode: 0o755})
 	w.hold = false
 	w.run()
-	if rec := w.r.inodes[ino].ledger.Get(uint64(c2.key)); rec != nil {
+	if rec := w.r.cache.Inode(ino).Caps.Get(uint64(c2.key)); rec != nil {
 		t.Fatalf("a cap of nobody: %v", rec)
 	}
 	if tid := c1.request(wire.Request{Op: wire.OpSetlk, Ino: ino, Lock: wire.FileLock{Type: wire.LockWrite, Owner: 1, End: 9}}); c1.reply[tid].Errno != 0 {
@@ -114,11 +115,11 @@ func TestSystemDirectoriesAreNotForClients(t *testing.T) {
 	ino := c1.create("f", wR)
 	d := c1.must(wire.Request{Op: wire.OpMkdir, Ino: wire.RootIno, Name: "d", Mode: 0o755}).Target.Ino
 	c1.must(wire.Request{Op: wire.OpUnlink, Ino: wire.RootIno, Name: "f"})
-	shard := w.r.strayIno(w.r.inodes[ino])
+	shard := wire.StrayDir(0, ShardOf(ino))
 	for _, sys := range []wire.Ino{baseIno, shard, wire.LinksDir(0, 0)} {
 		for _, q := range []wire.Request{
-			{Op: wire.OpLookup, Ino: sys, Name: strayName(ino)}, {Op: wire.OpUnlink, Ino: sys, Name: strayName(ino)},
-			{Op: wire.OpRename, Ino: sys, Name: strayName(ino), NewDir: wire.RootIno, NewName: "x"},
+			{Op: wire.OpLookup, Ino: sys, Name: cache.StrayName(ino)}, {Op: wire.OpUnlink, Ino: sys, Name: cache.StrayName(ino)},
+			{Op: wire.OpRename, Ino: sys, Name: cache.StrayName(ino), NewDir: wire.RootIno, NewName: "x"},
 			{Op: wire.OpRename, Ino: wire.RootIno, Name: "d", NewDir: sys, NewName: "x"},
 			{Op: wire.OpCreate, Ino: sys, Name: "x"}, {Op: wire.OpReaddir, Ino: sys}, {Op: wire.OpGetattr, Ino: sys},
 			{Op: wire.OpSetattr, Ino: sys, Set: wire.SetMode}, {Op: wire.OpOpen, Ino: sys, Want: caps.FileRd},
@@ -178,21 +179,21 @@ func TestAbsentNamesAreForgotten(t *testing.T) {
 	c1.must(wire.Request{Op: wire.OpCreate, Ino: d, Name: "x"})
 	c2.must(wire.Request{Op: wire.OpLookup, Ino: wire.RootIno, Name: "d"})
 	c1.quiet, c2.quiet = true, true
-	before := w.r.numDentries
-	in := w.r.inodes[d]
-	rec := in.ledger.Get(uint64(c2.key))
+	before := w.r.cache.NumDentries()
+	in := w.r.cache.Inode(d)
+	rec := in.Caps.Get(uint64(c2.key))
 	rec.Seize(caps.FileShared) // without Fs it gets leases
 	c2.caps[d].bits &^= caps.FileShared
 	w.r.cfg.Check = false
 	for i := 0; i < maxLeases+2000; i++ {
 		rec.Seize(caps.FileShared)
-		c2.call(wire.Request{Op: wire.OpLookup, Ino: d, Name: strayName(wire.Ino(i))})
+		c2.call(wire.Request{Op: wire.OpLookup, Ino: d, Name: cache.StrayName(wire.Ino(i))})
 	}
-	if n := w.r.numDentries - before; n > maxLeases+10 || n < maxLeases-10 {
+	if n := w.r.cache.NumDentries() - before; n > maxLeases+10 || n < maxLeases-10 {
 		t.Fatalf("%d dentries more, %d leases", n, w.r.sessions[c2.key].live.leases.Len())
 	}
 	c2.send(0, &wire.SessionClose{})
-	if n := w.r.numDentries - before; n > 10 {
+	if n := w.r.cache.NumDentries() - before; n > 10 {
 		t.Fatalf("%d dentries are left", n)
 	}
 }

@@ -3,6 +3,7 @@ package mds
 import (
 	"fmt"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -82,7 +83,7 @@ func (r *Rank) refuses(from wire.Rank, t *move, m *wire.Export) errno {
 		return eBUSY
 	case !m.Back && r.retiring:
 		return eBUSY // there should be fewer ranks
-	case !m.Back && (r.inodes[m.Ino] != nil || r.linksDir(m.Ino).has(strayName(m.Ino))): // a file has no line any more when it is offered again
+	case !m.Back && (r.cache.Inode(m.Ino) != nil || r.cache.LinksDir(m.Ino).Has(cache.StrayName(m.Ino))): // a file has no line any more when it is offered again
 		return eBUSY
 	}
 	return ok
@@ -141,8 +142,8 @@ func (r *Rank) onExportEnd(from wire.Rank, m *wire.ExportEnd) {
 // where it went.
 func (r *Rank) sayImported(to wire.Rank, m *wire.ExportEnd) {
 	end := func() { r.peers.Send(to, r.log.End(), &wire.ImportEnded{Ino: m.Ino, Attempt: m.Attempt}) }
-	if in := r.inodes[m.Ino]; in != nil && in.home != nil {
-		r.whenIndexed(in.home, end)
+	if in := r.cache.Inode(m.Ino); in != nil && in.Primary() != nil {
+		r.cache.WhenIndexed(in.Primary(), end)
 	} else {
 		end()
 	}
@@ -164,17 +165,17 @@ func (r *Rank) abandonImport(t *move) {
 // finishImport installs the directory: under its name if that is ours, else in links/.
 func (r *Rank) finishImport(t *move) {
 	if !t.Named {
-		r.whenComplete(r.linksDir(t.Ino), func() { r.install(t, r.linksDir(t.Ino), strayName(t.Ino)) })
+		r.cache.WhenComplete(r.cache.LinksDir(t.Ino), func() { r.install(t, r.cache.LinksDir(t.Ino), cache.StrayName(t.Ino)) })
 		return
 	}
-	r.openByIno(t.Parent, func(up *inode) {
-		if up == nil || !up.isDir() {
+	r.openByIno(t.Parent, func(up *cache.Inode) {
+		if up == nil || !up.IsDir() {
 			r.damaged(fmt.Errorf("mds: directory %v, which has the name %q of %v, is nowhere", t.Parent, t.Name, t.Ino))
 			return
 		}
-		up.pins++
-		r.whenNamed(up, t.Name, func(d *dir) {
-			r.unpinInode(up)
+		up.Pin()
+		r.whenNamed(up, t.Name, func(d *cache.Dir) {
+			r.cache.Unpin(up)
 			r.install(t, d, t.Name)
 		})
 	})
@@ -182,25 +183,25 @@ func (r *Rank) finishImport(t *move) {
 
 // install is the end of an import: one entry with the inode's home, its contents' header and the
 // table's line. The flush of what that entry makes dirty writes the directory's object.
-func (r *Rank) install(t *move, at *dir, name string) {
+func (r *Rank) install(t *move, at *cache.Dir, name string) {
 	rec, hdr, err := decodeMoved(t.Ino, t.Dentry, t.Header)
-	dn := r.dentry(at, name)
-	if err == nil && (t.Named != dn.far() || t.Named && dn.ino != t.Ino || !t.Named && !dn.isNull()) {
-		err = fmt.Errorf("%v leads to %v", dn, dn.ino)
+	dn := r.cache.Dentry(at, name)
+	if err == nil && (t.Named != dn.IsForeignDir() || t.Named && dn.Ino() != t.Ino || !t.Named && !dn.IsNull()) {
+		err = fmt.Errorf("%v leads to %v", dn, dn.Ino())
 	}
 	if err != nil {
 		r.damaged(fmt.Errorf("mds: import of %v: %w", t.Ino, err))
 		return
 	}
-	if stub := r.inodes[t.Ino]; stub != nil {
-		r.forget(stub) // a client that reconnected named it
+	if stub := r.cache.Inode(t.Ino); stub != nil {
+		r.cache.Forget(stub) // a client that reconnected named it
 	}
-	in := r.newInode(rec.Inode.Cached())
-	if !in.isDir() {
+	in := r.cache.Add(rec.Inode.Cached())
+	if !in.IsDir() {
 		r.installFile(t, dn, in)
 		return
 	}
-	in.rec.DropRstat()
+	in.Rec.DropRstat()
 	ent := r.newEntry()
 	line := record.Subtree{Ino: t.Ino, State: record.Imported, Rank: t.Rank, Attempt: t.Attempt, Parent: t.Parent, Name: t.Name, Path: t.Path}
 	r.setPin(in, t.Pin)
@@ -208,24 +209,23 @@ func (r *Rank) install(t *move, at *dir, name string) {
 		line = record.Subtree{Ino: t.Ino}
 		r.settleUnder(dn, in)
 	} else {
-		in.rec.Backs = []record.Backpointer{{Dir: t.Parent, Name: t.Name}}
-		r.bind(dn, record.Primary, in)
+		in.Rec.Backs = []record.Backpointer{{Dir: t.Parent, Name: t.Name}}
+		r.cache.Bind(dn, record.Primary, in)
 		r.count(dn, +1)
 		r.spread.grown = true // something below may be pinned to a rank that its giver did not have for long
 	}
-	d := r.newDir(in)
-	d.loaded, d.complete, d.hdr = true, hdr.Entries == 0 && hdr.Frags == 0, hdr
-	if d.of != nil {
-		d.of.partReturns(d, in.rec.Rstat())
-		in.rec.DropRstat()
+	d := r.cache.ImportDir(in, hdr)
+	if d.FragOf() != nil {
+		partReturns(d.FragOf(), d, in.Rec.Rstat())
+		in.Rec.DropRstat()
 		r.weigh(d)
 	}
-	if !d.complete {
+	if !d.Complete() {
 		r.awaitGuests()
 	}
-	r.owes(d.whole().in)
-	ent.dentry(dn)
-	ent.header(d)
+	r.owes(d.Whole().Inode())
+	ent.AddDentry(dn)
+	ent.AddHeader(d)
 	r.setMove(ent, line)
 	bounds := t.Bounds
 	if t.Named && len(bounds) > 0 && bounds[0].Ino == t.Ino {
@@ -234,8 +234,8 @@ func (r *Rank) install(t *move, at *dir, name string) {
 	r.takeBounds(ent, bounds)
 	pos := r.submit(ent)
 	r.tellBounds(bounds)
-	r.whenIndexed(dn, func() { r.peers.Send(t.Rank, pos, &wire.ImportEnded{Ino: t.Ino, Attempt: t.Attempt}) })
-	r.used(in)
+	r.cache.WhenIndexed(dn, func() { r.peers.Send(t.Rank, pos, &wire.ImportEnded{Ino: t.Ino, Attempt: t.Attempt}) })
+	r.cache.Touch(in)
 	if r.state == stateActive { // else when all clients have said what they have: reclaimLocks
 		r.arriveLocks(t.Ino, t.Attempt)
 	}
@@ -245,19 +245,19 @@ func (r *Rank) install(t *move, at *dir, name string) {
 // ---- sums ----------------------------------------------------------------------------------
 
 // tellSums tells the rank that has in's name what lies below; in owes until that rank has it.
-func (r *Rank) tellSums(in *inode) {
-	in.owes = true
-	t := r.moves[in.ino()]
+func (r *Rank) tellSums(in *cache.Inode) {
+	in.RstatDirty = true
+	t := r.moves[in.Ino()]
 	if t == nil || t.State != record.Imported {
-		r.logf(LogError, "%v is at home in %v, and no rank has its name", in, in.home)
+		r.logf(LogError, "%v is at home in %v, and no rank has its name", in, in.Primary())
 		return
 	}
 	if t.told != nil || r.apart(t) {
 		return // the answer looks again, or comeHome
 	}
-	h := &in.dir.hdr.Rstat
-	t.told = &wire.Sums{Ino: in.ino(), Bytes: h.RBytes, Files: h.RFiles, Subdirs: h.RSubdirs, Ctime: h.RCtime}
-	r.nest.told = append(r.nest.told, in.ino())
+	h := &in.Dir().Header.Rstat
+	t.told = &wire.Sums{Ino: in.Ino(), Bytes: h.RBytes, Files: h.RFiles, Subdirs: h.RSubdirs, Ctime: h.RCtime}
+	r.nest.told = append(r.nest.told, in.Ino())
 	r.peers.Send(t.Rank, r.log.End(), t.told)
 }
 
@@ -293,27 +293,27 @@ func (r *Rank) onSums(from wire.Rank, m *wire.Sums) {
 	if r.whenThawed(t, func() { r.onSums(from, m) }) {
 		return
 	}
-	r.openByIno(t.Parent, func(up *inode) {
-		if up == nil || !up.isDir() {
+	r.openByIno(t.Parent, func(up *cache.Inode) {
+		if up == nil || !up.IsDir() {
 			r.logf(LogError, "directory %v, which has the name %q of %v, is nowhere", t.Parent, t.Name, m.Ino)
 			return
 		}
-		up.pins++
-		r.whenNamed(up, t.Name, func(d *dir) {
-			r.unpinInode(up)
-			dn := d.names[t.Name]
-			if dn == nil || !dn.far() || dn.ino != m.Ino {
+		up.Pin()
+		r.whenNamed(up, t.Name, func(d *cache.Dir) {
+			r.cache.Unpin(up)
+			dn := d.Lookup(t.Name)
+			if dn == nil || !dn.IsForeignDir() || dn.Ino() != m.Ino {
 				return
 			}
 			pos := r.log.End()
-			if want := sumsOf(m); dn.farNest() != want {
-				dn.dir.loses(dn.counted())
-				dn.more = &dentryMore{nest: want}
-				dn.dir.gains(dn.counted())
+			if want := sumsOf(m); dn.ForeignRstat() != want {
+				dn.Dir().SubRstat(dn.Counted())
+				dn.SetForeignRstat(want)
+				dn.Dir().AddRstat(dn.Counted())
 				r.owes(up)
 				ent := r.newEntry()
 				ent.sums = true
-				ent.dentry(dn)
+				ent.AddDentry(dn)
 				pos = r.submit(ent)
 				r.nest.pos = pos
 			}
@@ -329,16 +329,16 @@ func (r *Rank) onSumsTaken(from wire.Rank, m *wire.SumsTaken) {
 		return
 	}
 	r.forgetTold(t)
-	in := r.inodes[m.Sums.Ino]
-	if in == nil || in.stub || in.home == nil {
+	in := r.cache.Inode(m.Sums.Ino)
+	if in == nil || in.IsStub() || in.Primary() == nil {
 		r.seekNest(m.Sums.Ino)
 		return
 	}
-	in.rec.SetRstat(sumsOf(&m.Sums))
+	in.Rec.SetRstat(sumsOf(&m.Sums))
 	ent := r.newEntry()
 	ent.sums = true
-	ent.dentry(in.home)
+	ent.AddDentry(in.Primary())
 	r.nest.pos = r.submit(ent)
-	in.owes = false
+	in.RstatDirty = false
 	r.owesIfDifferent(in)
 }

@@ -1,7 +1,7 @@
 package mds
 
 import (
-	"github.com/capstan-fs/capstan/mds/internal/inonum"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -11,38 +11,15 @@ import (
 // directory's flush, never per operation; what the journal holds is newer and in the cache
 // after every replay, so a stale line is never asked for. A purge takes its line out.
 
-// indexEntries bring the index up to date with what a flush of d writes.
-func (r *Rank) indexEntries(d *dir) (lines []inonum.Entry) {
-	for _, dn := range d.dirty {
-		if dn.kind == record.Primary && !dn.indexed && dn.ino >= wire.FirstFreeIno {
-			dn.indexed = true
-			if r.fault(FaultNoIndex) {
-				continue
-			}
-			lines = append(lines, inonum.Entry{Ino: dn.ino, Location: record.EncodeLocation(d.in.ino(), dn.name)})
-		}
-	}
-	for _, ino := range d.buried {
-		lines = append(lines, inonum.Entry{Ino: ino, Location: record.EncodeLocation(d.in.ino(), strayName(ino))})
-		r.index.RemoveAfter(ino, r.log.End())
-	}
-	d.buried = nil
-	for _, ino := range d.purged {
-		lines = append(lines, inonum.Entry{Ino: ino})
-	}
-	d.purged = nil
-	return lines
-}
-
 // place is where an inode is, as far as this rank can tell.
 type place struct {
-	in   *inode    // here
-	rank wire.Rank // in nil: another rank's; NoRank: nowhere, or on its way
-	m    *move     // it is on its way, at or below this directory, and it is not decided whose it is
+	in   *cache.Inode // here
+	rank wire.Rank    // in nil: another rank's; NoRank: nowhere, or on its way
+	m    *move        // it is on its way, at or below this directory, and it is not decided whose it is
 }
 
 // openByIno finds an inode of ours by number, and what lies above it; done gets nil when it is nowhere here.
-func (r *Rank) openByIno(ino wire.Ino, done func(*inode)) {
+func (r *Rank) openByIno(ino wire.Ino, done func(*cache.Inode)) {
 	r.locate(ino, 0, func(p place) { done(p.in) })
 }
 
@@ -57,13 +34,13 @@ func (r *Rank) locate(ino wire.Ino, depth int, done func(place)) {
 // locateAbove is one step of locate. Outdated index entries can form a cycle for a while, and a tree
 // can be of any depth, so a long walk ends only if it meets mark again (Brent's algorithm).
 func (r *Rank) locateAbove(ino wire.Ino, depth int, mark wire.Ino, done func(place)) {
-	if in := r.inodes[ino]; in != nil && !in.stub {
+	if in := r.cache.Inode(ino); in != nil && !in.IsStub() {
 		done(place{in: in})
 		return
 	}
 	nowhere := place{rank: wire.NoRank}
 	here := func() {
-		if in := r.inodes[ino]; in != nil && !in.stub {
+		if in := r.cache.Inode(ino); in != nil && !in.IsStub() {
 			done(place{in: in})
 			return
 		}
@@ -87,7 +64,7 @@ func (r *Rank) locateAbove(ino wire.Ino, depth int, mark wire.Ino, done func(pla
 		done(place{rank: wire.NoRank, m: m})
 		return
 	case m.State == record.Imported:
-		r.openIn(r.linksDir(ino), ino, strayName(ino), here)
+		r.cache.OpenIn(r.cache.LinksDir(ino), ino, cache.StrayName(ino), here)
 		return
 	}
 	r.index.Lookup(ino, func(_ uint32, location []byte) {
@@ -107,11 +84,11 @@ func (r *Rank) locateAbove(ino wire.Ino, depth int, mark wire.Ino, done func(pla
 				done(p)
 				return
 			}
-			if !p.in.isDir() {
+			if !p.in.IsDir() {
 				done(nowhere)
 				return
 			}
-			r.whenNamed(p.in, rec.Name, func(d *dir) { r.openIn(d, ino, rec.Name, here) })
+			r.whenNamed(p.in, rec.Name, func(d *cache.Dir) { r.cache.OpenIn(d, ino, rec.Name, here) })
 		})
 	})
 }

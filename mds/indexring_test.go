@@ -19,7 +19,7 @@ func TestDirectoriesThatChangePlacesAreFound(t *testing.T) {
 		w, u := rk.w[0], rk.user()
 		a := u.mkdir(root, "a")
 		b := u.mkdir(a, "b")
-		w.r.flushAll()
+		w.r.cache.FlushAll()
 		w.collect()
 		rk.rest()
 		if sc.alone {
@@ -27,7 +27,7 @@ func TestDirectoriesThatChangePlacesAreFound(t *testing.T) {
 		}
 		u.must(&wire.Request{Op: wire.OpRename, Ino: a, Name: "b", NewDir: root, NewName: "b"})
 		u.must(&wire.Request{Op: wire.OpRename, Ino: root, Name: "a", NewDir: b, NewName: "a"})
-		w.r.flush(w.r.inodes[b].dir) // as it happens
+		w.r.cache.Flush(w.r.cache.Inode(b).Dir()) // as it happens
 		w.collect()
 		if sc.dies {
 			w.crash()

@@ -36,13 +36,13 @@ func (r *Rank) allocIno(q *request) (wire.Ino, errno) {
 // mayReuse reports whether a resent create may have its number back. A reconnecting client may
 // have named it as a directory already; what that left behind goes.
 func (r *Rank) mayReuse(ino wire.Ino) bool {
-	in := r.inodes[ino]
+	in := r.cache.Inode(ino)
 	if in == nil {
 		return true
 	}
-	if !in.stub || in.home != nil || in.pins != 0 || in.dir != nil && (in.dir.isDirty || in.dir.order.Len() > 0) {
+	if !in.IsStub() || in.Primary() != nil || in.Pins() != 0 || in.Dir() != nil && (in.Dir().Dirty() || in.Dir().Len() > 0) {
 		return false
 	}
-	r.forget(in)
+	r.cache.Forget(in)
 	return true
 }

@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -25,11 +26,11 @@ const risePause = 20e6 // ns, before a way is looked for again of which a part w
 
 // inside reports whether in has a name at or below directory top. The home of an inode with several names says
 // nothing of where they are; its back-pointers do.
-func (r *Rank) inside(q *request, in *inode, top wire.Ino) (bool, errno) {
-	if len(in.rec.Backs) == 0 {
-		return r.leadsTo(q, in.ino(), top)
+func (r *Rank) inside(q *request, in *cache.Inode, top wire.Ino) (bool, errno) {
+	if len(in.Rec.Backs) == 0 {
+		return r.leadsTo(q, in.Ino(), top)
 	}
-	for b := range in.rec.AllBacks() {
+	for b := range in.Rec.AllBacks() {
 		if yes, e := r.leadsTo(q, b.Dir, top); yes || e != ok {
 			return yes, e
 		}
@@ -78,8 +79,8 @@ func (r *Rank) pieceOf(q *request, at wire.Rank, ino, top wire.Ino) (wire.Climbe
 		r.peers.Send(at, 0, &x.ask)
 		return wire.Climbed{}, r.riseLater(q, x, askAgain)
 	}
-	in := r.inodes[ino]
-	if in == nil || in.stub && in.home == nil {
+	in := r.cache.Inode(ino)
+	if in == nil || in.IsStub() && in.Primary() == nil {
 		c := wire.Climbed{Ino: ino, Errno: uint32(eXDEV), At: wire.NoRank}
 		if m := r.moves[ino]; m != nil && m.State == record.Exported {
 			c.At = m.Rank
@@ -93,7 +94,7 @@ func (r *Rank) pieceOf(q *request, at wire.Rank, ino, top wire.Ino) (wire.Climbe
 	}
 	c, next, e := r.ascend(in, top)
 	if next != nil {
-		return c, r.lookFor(q, next.ino())
+		return c, r.lookFor(q, next.Ino())
 	}
 	c.Errno = uint32(e)
 	return c, ok

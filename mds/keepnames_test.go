@@ -90,8 +90,8 @@ func TestALeaseThatIsAskedForDoesNotHoldItsOwnerUp(t *testing.T) {
 	if rep := c1.must(wire.Request{Op: wire.OpLookup, Ino: d, Name: "f"}); rep.Lease == nil {
 		t.Fatalf("c1 has no lease: %+v", rep)
 	}
-	in := w.r.inodes[d]
-	_, l := in.dir.names["f"].leaseOf(w.r.sessions[c1.key])
+	in := w.r.cache.Inode(d)
+	l := in.Dir().Lookup("f").LeaseOf(w.r.sessions[c1.key])
 	w.r.askLease(l) // outside of a step nobody hears it: c1 is slow
 	tid := c1.request(wire.Request{Op: wire.OpUnlink, Ino: d, Name: "f"})
 	if rep := c1.reply[tid]; rep == nil || rep.Errno != 0 || rep.Lease != nil {
@@ -101,7 +101,7 @@ func TestALeaseThatIsAskedForDoesNotHoldItsOwnerUp(t *testing.T) {
 	if c2.reply[tid] != nil {
 		t.Fatalf("c2 makes a name of which c1 may trust that it is not there\n%s", w.log.String())
 	}
-	c1.send(0, &wire.LeaseAck{Dir: d, Name: "f", Seq: l.seq})
+	c1.send(0, &wire.LeaseAck{Dir: d, Name: "f", Seq: l.Seq})
 	if rep := c2.reply[tid]; rep == nil || rep.Errno != 0 {
 		t.Fatalf("c2 still waits: %+v\n%s", rep, w.log.String())
 	}

@@ -61,7 +61,7 @@ func TestWhoComesBackMayAnswer(t *testing.T) {
 			c1.stuck = false
 			for i, k := range c1.caps {
 				if k.pendingAnswer {
-					c1.answer(i, k, w.r.inodes[i].ledger.Get(uint64(c1.key)).Pending)
+					c1.answer(i, k, w.r.cache.Inode(i).Caps.Get(uint64(c1.key)).Pending)
 				}
 			}
 			c1.send(0, &wire.LeaseAck{Dir: wire.RootIno, Name: "f", Seq: c1.lastRevoked})

@@ -2,44 +2,32 @@ package mds
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/internal/chain"
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/locker"
-	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// leaseRec is one dentry lease (4.12): the client may trust the name's binding, or its
-// absence, while its session is valid. It ends with the client's answer or its silence.
-type leaseRec struct {
-	dn   *dentry
-	sess *session
-	seq  uint32
+// ClientID implements cache.Holder.
+func (s *session) ClientID() uint64 { return uint64(s.key) }
 
-	asked int64 // when LeaseRevoke was sent, 0: not
-	twice bool
-	gone  bool
-	kept  bool // given with a change of the holder's own, whose xlock has not come to rest yet
-	forFs bool // Fs of the directory counts as held until this has ended (owing)
-
-	chain.Links[leaseRec] // of the session's
-}
+func lessee(l *cache.Lease) *session { return l.Holder.(*session) }
 
 // leaseList is the leases of a session, oldest first.
 type leaseList struct {
-	chain.List[leaseRec, *leaseRec]
+	chain.List[cache.Lease, *cache.Lease]
 	asked int // of them, back
 }
 
 // oldest is the one that was given first and is not asked back yet. Those that are asked back
 // make room at the head: a client that is slow to answer must not make each lease dearer.
-func (l *leaseList) oldest() *leaseRec {
+func (l *leaseList) oldest() *cache.Lease {
 	for range l.Len() {
 		x := l.First()
-		if x.asked == 0 {
+		if x.RevokedAt == 0 {
 			return x
 		}
 		l.List.Remove(x)
@@ -49,84 +37,60 @@ func (l *leaseList) oldest() *leaseRec {
 }
 
 // Remove takes x out, whether it was asked back or not.
-func (l *leaseList) Remove(x *leaseRec) {
+func (l *leaseList) Remove(x *cache.Lease) {
 	l.List.Remove(x)
-	if x.asked != 0 {
+	if x.RevokedAt != 0 {
 		l.asked--
 	}
 }
 
-func (d *dentry) leaseOf(s *session) (int, *leaseRec) {
-	i, ok := slices.BinarySearchFunc(d.leases, s.key, func(l *leaseRec, k SessionKey) int { return cmp.Compare(l.sess.key, k) })
-	if ok {
-		return i, d.leases[i]
-	}
-	return i, nil
-}
-
 // leaseFor gives s a lease on the name, or nil: the row of dn must allow it, and a client
 // that holds Fs on the directory needs none. A reply that repeats a lease repeats its seq.
-func (r *Rank) leaseFor(dn *dentry, s *session) *wire.Lease {
-	if s == nil || dn.hasFs(s) || locker.Allowed(dn, s.client())&locker.Lease == 0 || r.eased(dn.dir.in) {
+func (r *Rank) leaseFor(dn *cache.Dentry, s *session) *wire.Lease {
+	if s == nil || hasFs(dn, s) || locker.Allowed(dn, s.client())&locker.Lease == 0 || r.eased(dn.Dir().Inode()) {
 		return nil
 	}
 	return r.lease(dn, s, false)
 }
 
 // hasFs: s may trust every name of the directory.
-func (d *dentry) hasFs(s *session) bool {
-	rec := d.up().ledger.Get(s.client())
+func hasFs(d *cache.Dentry, s *session) bool {
+	rec := d.Parent().Caps.Get(s.client())
 	return rec != nil && rec.Pending.Has(caps.FileShared)
 }
 
 // lease is a lease whatever the row says; with own it does not count until the row is at rest.
-func (r *Rank) lease(dn *dentry, s *session, own bool) *wire.Lease {
-	if s == nil || s.state != sessOpen || dn.dead {
+func (r *Rank) lease(dn *cache.Dentry, s *session, own bool) *wire.Lease {
+	if s == nil || s.state != sessOpen || dn.Dropped() {
 		return nil
 	}
-	i, l := dn.leaseOf(s)
-	if l != nil && l.asked != 0 {
+	l := dn.LeaseOf(s)
+	if l != nil && l.RevokedAt != 0 {
 		return nil
 	}
 	// A seq per reply: an ack of an earlier revoke must not end a lease given later.
 	r.leaseSeq++
 	if l == nil {
-		l = &leaseRec{dn: dn, sess: s}
-		dn.leases = slices.Insert(dn.leases, i, l)
+		l = r.cache.AddLease(dn, s)
 		s.live.leases.Add(l)
-		r.mem.used += leaseCost
 		r.engine.Changed(dn)
 		if s.live.leases.Len()-s.live.leases.asked > maxLeases {
 			r.askLease(s.live.leases.oldest())
 		}
 	}
-	l.seq = r.leaseSeq
-	l.kept = own
-	out := &wire.Lease{Dir: dn.up().known(), Name: dn.name, Seq: l.seq}
-	if !dn.isNull() {
-		out.Ino = dn.ino
+	l.Seq = r.leaseSeq
+	l.Kept = own
+	out := &wire.Lease{Dir: r.knownIno(dn.Parent()), Name: dn.Name(), Seq: l.Seq}
+	if !dn.IsNull() {
+		out.Ino = dn.Ino()
 	}
 	return out
 }
 
-// mine reports whether the next to change the name is who has the lease: it need not be asked
-// back for that. The change is the holder's own, nobody else's can come before it, and the
-// answer tells the holder what the name leads to from then on. Asking would cost a round trip
-// of every create whose name was looked up before, and a kernel that trusts names could not
-// give this one up while the request is parked (F5). So it is when the lease was asked back before, for
-// another reason: what comes after the change waits for the answer to that.
-func (l *leaseRec) mine() bool {
-	by, ok := l.dn.locks[0].NextX()
-	if !ok {
-		return l.kept // on the way from the xlock to a row that allows it; nobody comes before
-	}
-	return by.Client == l.sess.client()
-}
-
 // leaseOwn is leaseFor for the author of a change that was just made: the row will allow it
 // when the xlock is gone. Not when somebody waits for the name, who would ask for it at once.
-func (r *Rank) leaseOwn(dn *dentry, s *session) *wire.Lease {
-	if dn.locks[0].Contended() || r.eased(dn.dir.in) {
+func (r *Rank) leaseOwn(dn *cache.Dentry, s *session) *wire.Lease {
+	if dn.Lock[0].Contended() || r.eased(dn.Dir().Inode()) {
 		return nil
 	}
 	return r.leaseMoved(dn, s)
@@ -134,8 +98,8 @@ func (r *Rank) leaseOwn(dn *dentry, s *session) *wire.Lease {
 
 // leaseMoved is leaseOwn for the new name of a rename, in any case: the author's kernel may
 // trust the new name as it did the old one.
-func (r *Rank) leaseMoved(dn *dentry, s *session) *wire.Lease {
-	if s == nil || dn.hasFs(s) {
+func (r *Rank) leaseMoved(dn *cache.Dentry, s *session) *wire.Lease {
+	if s == nil || hasFs(dn, s) {
 		return nil
 	}
 	return r.lease(dn, s, true)
@@ -155,31 +119,31 @@ type owing struct {
 // without a gap. What a row does not allow is asked back like any other lease. A kernel that
 // was told of the names need not hear of the change, and an author of changes keeps what it
 // knows of a directory that others work in. It returns the bits that count as held still.
-func (r *Rank) keepNames(s *session, in *inode, m *wire.CapUpdate) caps.Bits {
-	o := r.dirOf(in).owing[s]
+func (r *Rank) keepNames(s *session, in *cache.Inode, m *wire.CapUpdate) caps.Bits {
+	o := r.fsOwed[r.cache.DirOf(in)][s]
 	for _, n := range m.Names[:min(len(m.Names), wire.MaxKept)] {
 		if !wire.ValidName(n) || len(n) > wire.MaxName {
 			continue
 		}
-		at, wait := r.dirFor(in.dir, n)
+		at, wait := r.dirFor(in.Dir(), n)
 		must.Holdf(wait == nil, "%v: the place of %q is not known", in, n)
 		if at == nil {
 			continue // another rank's by now
 		}
-		dn := r.dentry(at, n)
+		dn := r.cache.Dentry(at, n)
 		r.lease(dn, s, true)
-		if _, l := dn.leaseOf(s); l != nil && !l.forFs {
-			if by, ok := dn.locks[0].NextX(); ok && by.Client != s.client() {
-				l.forFs = true
-				if l.asked == 0 {
+		if l := dn.LeaseOf(s); l != nil && !l.HoldsFs {
+			if by, ok := dn.Lock[0].NextX(); ok && by.Client != s.client() {
+				l.HoldsFs = true
+				if l.RevokedAt == 0 {
 					r.askLease(l)
 				}
 				if o == nil {
 					o = &owing{}
-					if in.dir.owing == nil {
-						in.dir.owing = map[*session]*owing{}
+					if r.fsOwed[in.Dir()] == nil {
+						r.fsOwed[in.Dir()] = map[*session]*owing{}
 					}
-					in.dir.owing[s] = o
+					r.fsOwed[in.Dir()][s] = o
 				}
 				o.n++
 			}
@@ -195,14 +159,16 @@ func (r *Rank) keepNames(s *session, in *inode, m *wire.CapUpdate) caps.Bits {
 }
 
 // owesLess ends what one lease had to do with Fs of its directory.
-func (r *Rank) owesLess(l *leaseRec) {
-	in := l.dn.up()
-	o := in.dir.owing[l.sess]
+func (r *Rank) owesLess(l *cache.Lease) {
+	in := l.Dentry().Parent()
+	o := r.fsOwed[in.Dir()][lessee(l)]
 	if o.n--; o.n > 0 {
 		return
 	}
-	delete(in.dir.owing, l.sess)
-	rec := in.ledger.Get(l.sess.client())
+	if delete(r.fsOwed[in.Dir()], lessee(l)); len(r.fsOwed[in.Dir()]) == 0 {
+		delete(r.fsOwed, in.Dir())
+	}
+	rec := in.Caps.Get(lessee(l).client())
 	if rec == nil || !rec.Current(o.capID, o.mseq) {
 		return
 	}
@@ -226,9 +192,9 @@ func (q *request) author() *session {
 // at rest they stand in nobody's way, and then it most often allows them.
 func (q *request) keepLeases() {
 	for _, dn := range q.pinnedDn[:q.nDn] {
-		if len(dn.leases) > 0 && dn.locks[0].HeldBy(q.set.Owner) == locker.X {
-			if _, l := dn.leaseOf(q.author()); l != nil && l.asked == 0 {
-				l.kept = true
+		if len(dn.Leases()) > 0 && dn.Lock[0].HeldBy(q.set.Owner) == locker.X {
+			if l := dn.LeaseOf(q.author()); l != nil && l.RevokedAt == 0 {
+				l.Kept = true
 			}
 		}
 	}
@@ -238,8 +204,8 @@ func (q *request) keepLeases() {
 // counted for nothing meanwhile counts again.
 func (r *Rank) recheckLeases(q *request) {
 	for _, dn := range q.pinnedDn[:q.nDn] {
-		if len(dn.leases) > 0 {
-			if _, l := dn.leaseOf(q.author()); l != nil {
+		if len(dn.Leases()) > 0 {
+			if l := dn.LeaseOf(q.author()); l != nil {
 				r.engine.Changed(dn)
 				r.engine.Reissue(dn)
 			}
@@ -251,17 +217,17 @@ func (r *Rank) recheckLeases(q *request) {
 // since the other directory is on its way to another rank, say: its author's leases count again then, too.
 func (r *Rank) runAgain(q *request) {
 	q.woken = false
-	var names [8]*dentry
+	var names [8]*cache.Dentry
 	n := 0
 	for i := 0; q.alive && i < q.set.Len(); i++ {
-		if dn, is := q.set.At(i).Object().(*dentry); is && len(dn.leases) > 0 && n < len(names) {
+		if dn, is := q.set.At(i).Object().(*cache.Dentry); is && len(dn.Leases()) > 0 && n < len(names) {
 			names[n] = dn
 			n++
 		}
 	}
 	r.run(q)
 	for _, dn := range names[:n] {
-		if !dn.dead {
+		if !dn.Dropped() {
 			r.engine.Changed(dn)
 			r.engine.Reissue(dn)
 		}
@@ -269,34 +235,27 @@ func (r *Rank) runAgain(q *request) {
 }
 
 // dropLease forgets a lease and lets the name's lock know.
-func (r *Rank) dropLease(l *leaseRec) {
-	if l.gone {
+func (r *Rank) dropLease(l *cache.Lease) {
+	if l.Dropped() {
 		return
 	}
-	l.gone = true
-	if i, at := l.dn.leaseOf(l.sess); at == l {
-		l.dn.leases = slices.Delete(l.dn.leases, i, i+1)
-	}
-	l.sess.live.leases.Remove(l)
-	r.mem.used -= leaseCost
-	r.engine.Changed(l.dn)
-	if l.forFs {
+	r.cache.RemoveLease(l)
+	lessee(l).live.leases.Remove(l)
+	r.engine.Changed(l.Dentry())
+	if l.HoldsFs {
 		r.owesLess(l)
-	}
-	if l.dn.kind == record.Null {
-		r.noteIdle(l.dn) // nothing else may hold it any more
 	}
 }
 
 // reissueDentry asks back the leases that the row of dn no longer allows.
-func (r *Rank) reissueDentry(dn *dentry) {
-	if _, ok := dn.locks[0].NextX(); !ok {
-		for _, l := range dn.leases {
-			l.kept = false // the row is at rest: it allows the lease, or it does not
+func (r *Rank) reissueDentry(dn *cache.Dentry) {
+	if _, ok := dn.Lock[0].NextX(); !ok {
+		for _, l := range dn.Leases() {
+			l.Kept = false // the row is at rest: it allows the lease, or it does not
 		}
 	}
-	for _, l := range dn.leases {
-		if l.asked != 0 || l.mine() || locker.Allowed(dn, l.sess.client())&locker.Lease != 0 {
+	for _, l := range dn.Leases() {
+		if l.RevokedAt != 0 || l.HolderIsNext() || locker.Allowed(dn, lessee(l).client())&locker.Lease != 0 {
 			continue
 		}
 		r.askLease(l)
@@ -304,22 +263,22 @@ func (r *Rank) reissueDentry(dn *dentry) {
 }
 
 // askLease asks one back.
-func (r *Rank) askLease(l *leaseRec) {
+func (r *Rank) askLease(l *cache.Lease) {
 	if l == nil {
 		return
 	}
-	l.asked = r.now
-	l.sess.live.leases.asked++
+	l.RevokedAt = r.now
+	lessee(l).live.leases.asked++
 	if r.trace != nil {
-		r.traced(TraceEvent{Kind: "lease-revoke", ino: l.dn.up().rec.Ino, Name: l.dn.name, For: l.sess.instance.String(), Host: l.sess.place()})
+		r.traced(TraceEvent{Kind: "lease-revoke", ino: l.Dentry().Parent().Rec.Ino, Name: l.Dentry().Name(), For: lessee(l).instance.String(), Host: lessee(l).place()})
 	}
 	r.sendAsk(l)
 	r.first = append(r.first, ask{lease: l, since: r.now})
 }
 
 // sendAsk names the directory as its users know it: a part may have been divided since the lease was given.
-func (r *Rank) sendAsk(l *leaseRec) {
-	r.out.Send(l.sess, 0, 0, &wire.LeaseRevoke{Dir: l.dn.up().known(), Name: l.dn.name, Seq: l.seq})
+func (r *Rank) sendAsk(l *cache.Lease) {
+	r.out.Send(lessee(l), 0, 0, &wire.LeaseRevoke{Dir: r.knownIno(l.Dentry().Parent()), Name: l.Dentry().Name(), Seq: l.Seq})
 }
 
 // maxLeases bounds the names that one session keeps in the cache, absent ones above all.
@@ -328,8 +287,8 @@ const maxLeases = 10_000
 // onLeaseAck ends a lease, unless the client speaks of an earlier one.
 func (r *Rank) onLeaseAck(s *session, m *wire.LeaseAck) {
 	for _, ino := range append(r.partsHere(m.Dir), m.Dir) {
-		if in := r.inodes[ino]; in != nil {
-			if l := in.leaseOn(m.Name, s); l != nil && l.seq == m.Seq {
+		if in := r.cache.Inode(ino); in != nil {
+			if l := leaseOn(in, m.Name, s); l != nil && l.Seq == m.Seq {
 				r.dropLease(l)
 				return
 			}
@@ -339,19 +298,18 @@ func (r *Rank) onLeaseAck(s *session, m *wire.LeaseAck) {
 
 // leaseOn is the lease of s on a name of directory in; nil: it has none. Names may be about to move between fragments,
 // with what that needs not read yet: then nobody can say where this one belongs, but the lease is in one of them.
-func (in *inode) leaseOn(name string, s *session) *leaseRec {
-	dn, _ := in.cachedName(name)
-	if dn == nil && in.dir != nil && in.dir.hdr.From != 0 {
-		dn = in.dir.names[name]
-		for _, f := range in.dir.frags {
-			if f.in != nil && f.in.dir != nil && (dn == nil || len(dn.leases) == 0) {
-				dn = cmp.Or(f.in.dir.names[name], dn)
+func leaseOn(in *cache.Inode, name string, s *session) *cache.Lease {
+	dn, _ := in.CachedName(name)
+	if dn == nil && in.Dir() != nil && in.Dir().Header.From != 0 {
+		dn = in.Dir().Lookup(name)
+		for _, f := range in.Dir().Frags() {
+			if f.Inode() != nil && f.Inode().Dir() != nil && (dn == nil || len(dn.Leases()) == 0) {
+				dn = cmp.Or(f.Inode().Dir().Lookup(name), dn)
 			}
 		}
 	}
 	if dn == nil {
 		return nil
 	}
-	_, l := dn.leaseOf(s)
-	return l
+	return dn.LeaseOf(s)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/filelock"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -19,8 +20,8 @@ import (
 
 // lockerState is what an export knows of file locks below.
 type lockerState struct {
-	files   []*inode // with locks: their tables stand still
-	who     []uint64 // sessions that have them
+	files   []*cache.Inode // with locks: their tables stand still
+	who     []uint64       // sessions that have them
 	cancels []lockCancel
 }
 
@@ -32,38 +33,38 @@ type lockCancel struct {
 
 // holdLocks stops the tables of list, and lets the clients tell the other rank. It is refused while somebody
 // who has a lock there is being fenced.
-func (r *Rank) holdLocks(x *export, list []*inode) errno {
+func (r *Rank) holdLocks(x *export, list []*cache.Inode) errno {
 	l := &x.lockers
 	inos := map[uint64][]wire.Ino{}
 	for _, in := range list {
-		if in.file == nil || in.file.locks == nil {
+		if in.File() == nil || in.File().Locks == nil {
 			continue
 		}
-		for _, c := range in.file.locks.Clients() {
+		for _, c := range in.File().Locks.Clients() {
 			if s := r.sessions[SessionKey(c)]; s == nil || !s.alive() {
 				return eBUSY
 			}
-			inos[c] = append(inos[c], in.ino())
+			inos[c] = append(inos[c], in.Ino())
 		}
 		l.files = append(l.files, in)
 	}
 	for _, in := range l.files {
-		in.file.locks.Hold(true)
+		in.File().Locks.Hold(true)
 		r.tellPlacesOf(in)
 	}
 	for _, s := range r.order {
 		if list := inos[s.client()]; list != nil {
 			l.who = append(l.who, s.client())
-			r.out.Send(s, 0, 0, &wire.LocksLeave{Dir: x.in.ino(), Attempt: x.attempt, To: x.to, Inos: list})
+			r.out.Send(s, 0, 0, &wire.LocksLeave{Dir: x.in.Ino(), Attempt: x.attempt, To: x.to, Inos: list})
 		}
 	}
 	return ok
 }
 
 // tellPlacesOf tells all who wait for a lock on in their places, now.
-func (r *Rank) tellPlacesOf(in *inode) {
+func (r *Rank) tellPlacesOf(in *cache.Inode) {
 	for _, flock := range []bool{false, true} {
-		for _, w := range in.file.locks.Waiting(flock) {
+		for _, w := range in.File().Locks.Waiting(flock) {
 			if q := r.flocking[w.Req]; q != nil && !q.told {
 				q.told = true
 				r.out.Send(q.sess, 0, 0, &wire.LockQueued{Tid: q.Tid, Ticket: q.place})
@@ -87,7 +88,7 @@ func (r *Rank) freeLocks(x *export) {
 }
 
 // freeTable is freeLocks for a file that is not below the directory any more.
-func (r *Rank) freeTable(x *export, in *inode) {
+func (r *Rank) freeTable(x *export, in *cache.Inode) {
 	l := &x.lockers
 	i := slices.Index(l.files, in)
 	if i < 0 {
@@ -105,17 +106,17 @@ func (r *Rank) freeTable(x *export, in *inode) {
 }
 
 // release lets a table go on that stood still.
-func (r *Rank) release(in *inode) {
-	if !in.dead && in.file.locks != nil {
-		in.file.locks.Hold(false)
-		r.grantFileLocks(in, in.file.locks.Settle(), 0)
+func (r *Rank) release(in *cache.Inode) {
+	if !in.Dropped() && in.File().Locks != nil {
+		in.File().Locks.Hold(false)
+		r.grantFileLocks(in, in.File().Locks.Settle(), 0)
 		r.tidyFileLocks(in)
 	}
 }
 
 // cancelLater keeps a cancel for the rank that will have the lock's table in the end: its client says it again
 // to the other one when its request is sent on.
-func (r *Rank) cancelLater(s *session, m *wire.LockCancel, in *inode) bool {
+func (r *Rank) cancelLater(s *session, m *wire.LockCancel, in *cache.Inode) bool {
 	x := r.exportOf(in)
 	if x == nil || !slices.Contains(x.lockers.files, in) {
 		return false
@@ -126,14 +127,14 @@ func (r *Rank) cancelLater(s *session, m *wire.LockCancel, in *inode) bool {
 
 // leaveLocks drops the locks of in, which is rank to's as of pos. Who holds one without a cap is told, too; who
 // waits runs again and is sent on.
-func (r *Rank) leaveLocks(in *inode, to wire.Rank, pos journal.Pos) {
-	if in.file == nil || in.file.locks == nil {
+func (r *Rank) leaveLocks(in *cache.Inode, to wire.Rank, pos journal.Pos) {
+	if in.File() == nil || in.File().Locks == nil {
 		return
 	}
-	t := in.file.locks
+	t := in.File().Locks
 	for _, c := range t.Clients() {
-		if s := r.sessionOf(c); s != nil && s.alive() && in.ledger.Get(c) == nil {
-			r.out.Send(s, pos, 0, &wire.CapGrant{Op: wire.CapExport, To: to, Stat: wire.InodeStat{Ino: in.ino(), Cap: &wire.Cap{Barrier: r.store.Barrier()}}})
+		if s := r.sessionOf(c); s != nil && s.alive() && in.Caps.Get(c) == nil {
+			r.out.Send(s, pos, 0, &wire.CapGrant{Op: wire.CapExport, To: to, Stat: wire.InodeStat{Ino: in.Ino(), Cap: &wire.Cap{Barrier: r.store.Barrier()}}})
 		}
 		_, dropped := t.DropClient(c)
 		for _, w := range dropped {
@@ -219,7 +220,7 @@ func (r *Rank) forgetComing(dir wire.Ino, attempt uint64) {
 type arrived struct {
 	s  *session
 	l  wire.ReconnectLock
-	in *inode
+	in *cache.Inode
 }
 
 // arriveLocks installs what clients have said of files below dir, which is ours now by that attempt (0: by any, after
@@ -248,7 +249,7 @@ func (r *Rank) arriveLocks(dir wire.Ino, attempt uint64) {
 		a := &list[i]
 		r.locate(a.l.Ino, 0, r.withinScope(a.s, func(p place) {
 			if a.in = p.in; a.in != nil {
-				a.in.pins++
+				a.in.Pin()
 			}
 			if left--; left == 0 {
 				r.installLocks(list)
@@ -267,30 +268,30 @@ func (r *Rank) installLocks(list []arrived) {
 		}
 		return cmp.Compare(a.l.Lock.Ticket, b.l.Lock.Ticket)
 	})
-	var files []*inode
+	var files []*cache.Inode
 	for _, a := range list {
-		if a.in == nil || a.in.isSystem() || a.in.purging || a.s.state == sessDead || a.s.state == sessClosing || a.l.Waiting && a.l.Lock.Ticket == 0 {
+		if a.in == nil || a.in.IsSystem() || a.in.Purging || a.s.state == sessDead || a.s.state == sessClosing || a.l.Waiting && a.l.Lock.Ticket == 0 {
 			continue // a waiter without a place asks like a new one
 		}
-		if a.in.fileState().locks == nil {
+		if a.in.EnsureFile().Locks == nil {
 			r.newLockTable(a.in)
 		}
-		a.in.file.locks.Hold(true)
-		if err := a.in.file.locks.Arrive(a.l.Lock, a.s.client(), a.l.Waiting); err != nil {
+		a.in.File().Locks.Hold(true)
+		if err := a.in.File().Locks.Arrive(a.l.Lock, a.s.client(), a.l.Waiting); err != nil {
 			r.logf(LogError, "session %v, %v, which has come from another rank: %v", a.s.instance, a.in, err)
 		}
 		files = append(files, a.in)
 	}
 	for _, in := range files {
-		if in.file.locks != nil {
-			in.file.locks.Hold(false)
-			r.grantFileLocks(in, in.file.locks.Settle(), 0)
+		if in.File().Locks != nil {
+			in.File().Locks.Hold(false)
+			r.grantFileLocks(in, in.File().Locks.Settle(), 0)
 			r.tidyFileLocks(in)
 		}
 	}
 	for _, a := range list {
 		if a.in != nil {
-			r.unpinInode(a.in)
+			r.cache.Unpin(a.in)
 		}
 	}
 	r.endArrival()
@@ -328,7 +329,7 @@ func (r *Rank) reclaimArrived() {
 	slices.Sort(dirs)
 	for _, dir := range slices.Compact(dirs) {
 		r.arriving++
-		r.openByIno(dir, func(in *inode) {
+		r.openByIno(dir, func(in *cache.Inode) {
 			if in != nil {
 				r.arriveLocks(dir, 0)
 			}

@@ -40,7 +40,7 @@ type lockProbes struct {
 func (r *Rank) probeHolders(q *request) bool {
 	if q.lock.probe == nil {
 		var holders []*session
-		q.in.file.locks.Holders(q.Lock, q.sess.client(), func(client uint64) {
+		q.in.File().Locks.Holders(q.Lock, q.sess.client(), func(client uint64) {
 			s := r.sessions[SessionKey(client)]
 			if s != nil && s != q.sess && s.state == sessOpen && s.live.features&wire.ClientLockProbe != 0 && !s.live.probeOverdue {
 				holders = append(holders, s)

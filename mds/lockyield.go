@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/filelock"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 )
 
@@ -18,18 +19,18 @@ const (
 
 // lockYields watches the files on which a blocking request may be yielding to earlier waiters.
 type lockYields struct {
-	files  []*inode
-	listed map[*inode]bool
+	files  []*cache.Inode
+	listed map[*cache.Inode]bool
 	due    timer.Timer // of the next scan
 	rest   int64       // no scan before this
 }
 
 // changed notes a change of in's lock table. A new waiter there may close a cycle through any
 // of the listed files.
-func (y *lockYields) changed(timers *timer.Queue, in *inode, now int64) {
-	if t := in.file.locks; t != nil && t.MayYield() && !y.listed[in] {
+func (y *lockYields) changed(timers *timer.Queue, in *cache.Inode, now int64) {
+	if t := in.File().Locks; t != nil && t.MayYield() && !y.listed[in] {
 		if y.listed == nil {
-			y.listed = map[*inode]bool{}
+			y.listed = map[*cache.Inode]bool{}
 		}
 		y.files, y.listed[in] = append(y.files, in), true
 	}
@@ -46,8 +47,8 @@ func (r *Rank) endYields() {
 	}
 	r.timers.Stop(&y.due)
 	y.rest = r.now + 1
-	y.files = slices.DeleteFunc(y.files, func(in *inode) bool {
-		keep := in.file != nil && in.file.locks != nil && r.overtakeOn(in)
+	y.files = slices.DeleteFunc(y.files, func(in *cache.Inode) bool {
+		keep := in.File() != nil && in.File().Locks != nil && r.overtakeOn(in)
 		if !keep {
 			delete(y.listed, in)
 		}
@@ -56,9 +57,9 @@ func (r *Rank) endYields() {
 }
 
 // overtakeOn scans one file and reports whether it must be scanned again.
-func (r *Rank) overtakeOn(in *inode) (again bool) {
+func (r *Rank) overtakeOn(in *cache.Inode) (again bool) {
 	y := &r.yields
-	woken, cost := in.file.locks.Overtake(func(w *filelock.Waiter) bool {
+	woken, cost := in.File().Locks.Overtake(func(w *filelock.Waiter) bool {
 		q := r.flocking[w.Req]
 		if q == nil {
 			return false // its request is still on the way from another rank

@@ -1,13 +1,16 @@
 package mds
 
-import "github.com/capstan-fs/capstan/internal/agenda"
+import (
+	"github.com/capstan-fs/capstan/internal/agenda"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+)
 
-// watchLoner remembers an inode whose ideal loner changes by time alone. A rank that makes thousands of files a
+// WatchLoner remembers an inode whose ideal loner changes by time alone. A rank that makes thousands of files a
 // second has as many of them: each new file's only client is its loner for a second.
-func (r *Rank) watchLoner(in *inode, at int64) {
-	fs := in.fileState()
-	if fs.lonerAt == 0 || at < fs.lonerAt { // the turn that it has later counts no more
-		fs.lonerAt = at
+func (r cacheHost) WatchLoner(in *cache.Inode, at int64) {
+	fs := in.EnsureFile()
+	if fs.LonerAt == 0 || at < fs.LonerAt { // the turn that it has later counts no more
+		fs.LonerAt = at
 		r.loners.Add(at, in)
 	}
 }
@@ -16,11 +19,11 @@ func (r *Rank) watchLoner(in *inode, at int64) {
 func (r *Rank) turnLoners() (next int64) {
 	for r.loners.Next() <= r.now {
 		at, in := r.loners.Take()
-		if in.file == nil || in.file.lonerAt != at {
+		if in.File() == nil || in.File().LonerAt != at {
 			continue
 		}
-		in.file.lonerAt = 0
-		if !in.dead {
+		in.File().LonerAt = 0
+		if !in.Dropped() {
 			r.engine.Changed(in)
 		}
 	}

@@ -51,7 +51,7 @@ func TestNumbersFindTheirInodes(t *testing.T) {
 				switch w.rng.Intn(3) {
 				case 0: // goes on living; what is clean leaves the cache
 					w.quiet()
-					w.r.flushAll()
+					w.r.cache.FlushAll()
 					w.collect()
 					for range 50 {
 						w.quiet()
@@ -64,7 +64,7 @@ func TestNumbersFindTheirInodes(t *testing.T) {
 				order := sortedInos(ever)
 				w.rng.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
 				for _, ino := range order {
-					if w.r.inodes[ino] == nil {
+					if w.r.cache.Inode(ino) == nil {
 						looked++
 					}
 					asked++

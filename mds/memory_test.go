@@ -7,6 +7,7 @@ import (
 	"unsafe"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -14,7 +15,7 @@ import (
 // fill puts n files in directories of a hundred into the cache, as reading them from the
 // objects does, each with one cap.
 func fill(r *Rank, s *session, n int, leases bool) {
-	var d *dir
+	var d *cache.Dir
 	ino := wire.Ino(1 << 41)
 	next := func(typ uint32) record.Dentry {
 		ino++
@@ -22,29 +23,28 @@ func fill(r *Rank, s *session, n int, leases bool) {
 			Xattrs: []wire.KV{}, Ranges: []record.Range{}, Backs: []record.Backpointer{}}}
 		return record.Dentry{Version: 3, Kind: record.Primary, Ino: ino, Type: typ, Inode: &in}
 	}
-	load := func(d *dir, name string, rec record.Dentry) *inode {
-		rec.Hash = d.cookieFor(name)
+	load := func(d *cache.Dir, name string, rec record.Dentry) *cache.Inode {
+		rec.Hash = cache.Cookie(name)
 		b, err := wire.Append(nil, &rec)
 		if err == nil {
-			err = r.loadDentry(d, name, b)
+			err = r.cache.LoadDentry(d, name, b)
 		}
 		if err != nil {
 			panic(err)
 		}
-		return r.inodes[rec.Ino]
+		return r.cache.Inode(rec.Ino)
 	}
-	root := r.dirOf(r.root)
+	root := r.cache.DirOf(r.root)
 	for i := range n {
 		if i%100 == 0 {
 			in := load(root, fmt.Sprintf("directory-%d", i/100), next(record.ModeDir))
-			d = r.dirOf(in)
-			d.loaded, d.complete = true, true
+			d = r.cache.ImportDir(in, record.Header{})
 		}
 		in := load(d, fmt.Sprintf("file-name-%d.c", i), next(record.ModeReg))
 		rec := r.capFor(in, s)
 		rec.Show(caps.AllShared)
 		if leases {
-			r.leaseFor(in.home, s)
+			r.leaseFor(in.Primary(), s)
 		}
 		if i%1000 == 0 {
 			r.engine.Settle()
@@ -73,12 +73,12 @@ func TestAccountOfMemoryIsTheHeaps(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			br := newBench(t)
 			s := br.r.sessions[br.key]
-			before, had := heap(), br.r.mem.used
+			before, had := heap(), br.r.cache.Used()
 			fill(br.r, s, tc.n, tc.leases)
-			grew, said := heap()-before, br.r.mem.used-had
+			grew, said := heap()-before, br.r.cache.Used()-had
 			per := float64(grew) / float64(tc.n)
 			t.Logf("%d files: %.0f bytes of heap each, %.0f accounted (inode %d+, dentry %d+, cap %d, lease %d)",
-				tc.n, per, float64(said)/float64(tc.n), unsafe.Sizeof(inode{}), unsafe.Sizeof(dentry{}), capCost, leaseCost)
+				tc.n, per, float64(said)/float64(tc.n), unsafe.Sizeof(cache.Inode{}), unsafe.Sizeof(cache.Dentry{}), unsafe.Sizeof(caps.Record{}), unsafe.Sizeof(cache.Lease{}))
 			if d := float64(said-grew) / float64(grew); d < -0.1 || d > 0.1 {
 				t.Errorf("accounted %d bytes, the heap grew by %d: %+.0f %%", said, grew, 100*d)
 			}
@@ -88,14 +88,12 @@ func TestAccountOfMemoryIsTheHeaps(t *testing.T) {
 			// And all of it goes again.
 			br.r.dropAll(s)
 			br.r.engine.Settle()
-			br.r.dropIdle()
-			br.r.cfg.CacheBytes = 1
-			br.r.mem.grown = tc.n
-			for range 4 {
-				br.r.mem.rest, br.r.mem.grown = 0, tc.n
-				br.r.trim()
+			br.r.cache.DropIdle()
+			br.r.cache.SetLimit(1)
+			for range tc.n / 16 {
+				br.r.cache.Trim(true)
 			}
-			if left := br.r.mem.used - had; left > int64(tc.n)*5 {
+			if left := br.r.cache.Used() - had; left > int64(tc.n)*5 {
 				t.Errorf("%d bytes are left accounted after everything was trimmed", left)
 			}
 			runtime.KeepAlive(br)

@@ -51,7 +51,7 @@ func TestCancelBeforeAMigratedWaiterResumes(t *testing.T) {
 	if rep := v.c[1].replies[ls[1].tid]; rep == nil || rep.Errno != uint32(eINTR) {
 		t.Fatalf("reply to the cancelled request: %+v", rep)
 	}
-	if waiting := importer.inodes[file].file.locks.Waiting(false); len(waiting) != 1 {
+	if waiting := importer.cache.Inode(file).File().Locks.Waiting(false); len(waiting) != 1 {
 		t.Fatalf("waiters %v, want only the one that was not cancelled", waiting)
 	}
 	lockers{ls[0], ls[2]}.serve(rk)

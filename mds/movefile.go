@@ -1,6 +1,7 @@
 package mds
 
 import (
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -10,11 +11,6 @@ import (
 // directory is (export.go), to the rank that has its first name. Its names stay as they are: what they say of whose it
 // is may be old, and who follows them is sent on by the index.
 
-// linked reports whether in is a file that lives in a links directory.
-func (in *inode) linked() bool {
-	return !in.isDir() && in.home != nil && in.home.dir.in.ino().IsLinksDir()
-}
-
 // ---- the rank that has it -----------------------------------------------------------------------
 
 const filesAtOnce = 64
@@ -22,16 +18,16 @@ const filesAtOnce = 64
 // evacuateFiles hands over the files of a rank that has no directory of the tree any more.
 func (r *Rank) evacuateFiles() {
 	for i := range wire.SystemShards {
-		in := r.inodes[wire.LinksDir(r.cfg.Rank, i)]
-		if in == nil || !r.dirOf(in).complete {
+		in := r.cache.Inode(wire.LinksDir(r.cfg.Rank, i))
+		if in == nil || !r.cache.DirOf(in).Complete() {
 			continue // retire reads it
 		}
-		for _, dn := range in.dir.sortedNames() {
+		for _, dn := range in.Dir().Sorted() {
 			if r.evac.busy >= filesAtOnce {
 				return
 			}
-			if dn.kind == record.Primary && dn.typ != record.ModeDir && r.exports[dn.ino] == nil && !r.evac.seeks[dn.ino] {
-				r.evacuateFile(dn.ino)
+			if dn.Kind() == record.Primary && dn.Type() != record.ModeDir && r.exports[dn.Ino()] == nil && !r.evac.seeks[dn.Ino()] {
+				r.evacuateFile(dn.Ino())
 			}
 		}
 	}
@@ -51,12 +47,12 @@ func (r *Rank) evacuateFile(ino wire.Ino) {
 		}
 		r.sendTo(ino, "file "+ino.String(), to)
 	}
-	r.openByIno(ino, func(in *inode) {
-		if in == nil || len(in.rec.Backs) == 0 {
+	r.openByIno(ino, func(in *cache.Inode) {
+		if in == nil || len(in.Rec.Backs) == 0 {
 			found(0)
 			return
 		}
-		r.locate(in.rec.Backs[0].Dir, 0, func(p place) {
+		r.locate(in.Rec.Backs[0].Dir, 0, func(p place) {
 			if p.in != nil {
 				p.rank = r.cfg.Rank
 			}
@@ -68,19 +64,19 @@ func (r *Rank) evacuateFile(ino wire.Ino) {
 // ---- the rank that takes it ---------------------------------------------------------------------
 
 // installFile is the end of the import of a file.
-func (r *Rank) installFile(t *move, dn *dentry, in *inode) {
-	in.rec.DropRstat() // its first name is asked to count it anew
-	in.rec.JournalWhole()
-	r.bind(dn, record.Primary, in)
+func (r *Rank) installFile(t *move, dn *cache.Dentry, in *cache.Inode) {
+	in.Rec.DropRstat() // its first name is asked to count it anew
+	in.Rec.JournalWhole()
+	r.cache.Bind(dn, record.Primary, in)
 	r.count(dn, +1)
 	r.awaitGuests()
 	r.owes(in)
 	ent := r.newEntry()
-	ent.dentry(dn)
+	ent.AddDentry(dn)
 	r.setMove(ent, record.Subtree{Ino: t.Ino})
 	pos := r.submit(ent)
-	r.whenIndexed(dn, func() { r.peers.Send(t.Rank, pos, &wire.ImportEnded{Ino: t.Ino, Attempt: t.Attempt}) })
-	r.used(in)
+	r.cache.WhenIndexed(dn, func() { r.peers.Send(t.Rank, pos, &wire.ImportEnded{Ino: t.Ino, Attempt: t.Attempt}) })
+	r.cache.Touch(in)
 	if r.state == stateActive {
 		r.arriveLocks(t.Ino, t.Attempt)
 	}
@@ -90,35 +86,25 @@ func (r *Rank) installFile(t *move, dn *dentry, in *inode) {
 // ---- names that say what was --------------------------------------------------------------------
 
 // fileLeft finds the rank of a file that dn has here, by a record of before, and runs q again.
-func (r *Rank) fileLeft(q *request, dn *dentry) errno {
-	if at := q.seen - 1; q.sought == dn.ino && at >= 0 && at != r.cfg.Rank {
+func (r *Rank) fileLeft(q *request, dn *cache.Dentry) errno {
+	if at := q.seen - 1; q.sought == dn.Ino() && at >= 0 && at != r.cfg.Rank {
 		q.sought = 0
-		r.hasNow(dn, at)
+		dn.SetFileRank(at)
 		r.ready = append(r.ready, q)
 		return r.parkFree(q, "inode is being looked for by number")
 	}
-	e := r.lookFor(q, dn.ino)
+	e := r.lookFor(q, dn.Ino())
 	if e == eSTALE {
-		r.logf(LogError, "%v leads to ino %v, which is nowhere", dn, dn.ino)
+		r.logf(LogError, "%v leads to ino %v, which is nowhere", dn, dn.Ino())
 		return eIO
 	}
 	return e
 }
 
-// hasNow notes which rank has the file that dn leads to.
-func (r *Rank) hasNow(dn *dentry, at wire.Rank) {
-	more := dentryMore{}
-	if dn.more != nil {
-		more = *dn.more
-	}
-	more.at = int32(at) + 1
-	dn.more = &more
-}
-
 // fileAt is the rank that has the file of a far name, as far as the name can tell: rank 0 finds what a rank that has
 // stopped left.
-func (r *Rank) fileAt(dn *dentry) wire.Rank {
-	at := wire.Rank(dn.more.at) - 1
+func (r *Rank) fileAt(dn *cache.Dentry) wire.Rank {
+	at := dn.FileRank()
 	if r.fsmap != nil && !r.fsmap.Wanted(at) {
 		return 0
 	}
@@ -126,6 +112,6 @@ func (r *Rank) fileAt(dn *dentry) wire.Rank {
 }
 
 // leadsFar reports whether dn is a name of file ino, which is another rank's.
-func (dn *dentry) leadsFar(ino wire.Ino) bool {
-	return dn.kind == record.Remote && !dn.far() && dn.ino == ino && dn.in == nil
+func leadsFar(dn *cache.Dentry, ino wire.Ino) bool {
+	return dn.Kind() == record.Remote && !dn.IsForeignDir() && dn.Ino() == ino && dn.Inode() == nil
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -74,8 +75,8 @@ func (r *Rank) replayMove(rec *record.Subtree) {
 	}
 	r.turnLine(rec.Ino, &move{Subtree: *rec})
 	if rec.State == record.Exported {
-		if in := r.inodes[rec.Ino]; in != nil && in.home == nil {
-			r.forget(in)
+		if in := r.cache.Inode(rec.Ino); in != nil && in.Primary() == nil {
+			r.cache.Forget(in)
 		}
 	}
 }
@@ -107,26 +108,26 @@ func (m *move) wake() {
 // mustHoldMoves: a directory is in the cache of its owner only, and at home where the table says.
 func (r *Rank) mustHoldMoves() {
 	for ino, m := range r.moves {
-		in := r.inodes[ino]
+		in := r.cache.Inode(ino)
 		switch m.State {
 		case record.Exported, record.Importing:
 			if m.State == record.Exported && !m.Named {
 				continue // it only shows the way until the index does, and may come back below something else meanwhile
 			}
-			must.Holdf(in == nil || in.stub && (in.dir == nil || !in.dir.isDirty), "%v is in the cache, and the table says %d", ino, m.State)
-			if up := r.inodes[m.Parent]; m.Named && up != nil && !up.stub {
-				dn, known := up.cachedName(m.Name)
-				must.Holdf(!known || dn != nil && dn.ino == ino, "the name of %v is to be %v/%q, which leads elsewhere", ino, up, m.Name)
+			must.Holdf(in == nil || in.IsStub() && (in.Dir() == nil || !in.Dir().Dirty()), "%v is in the cache, and the table says %d", ino, m.State)
+			if up := r.cache.Inode(m.Parent); m.Named && up != nil && !up.IsStub() {
+				dn, known := up.CachedName(m.Name)
+				must.Holdf(!known || dn != nil && dn.Ino() == ino, "the name of %v is to be %v/%q, which leads elsewhere", ino, up, m.Name)
 			}
 		case record.Imported:
-			must.Holdf(in == nil || in.stub || in.home == nil || in.home.dir.in.ino().IsLinksDir(), "%v was taken, and is at home in %v", ino, in)
+			must.Holdf(in == nil || in.IsStub() || in.Primary() == nil || in.Primary().Dir().Inode().Ino().IsLinksDir(), "%v was taken, and is at home in %v", ino, in)
 		}
 	}
 }
 
 // moveOf is the line of the directory that dn, a far name, leads to, decided; q waits until it is.
-func (r *Rank) moveOf(q *request, dn *dentry) (*move, errno) {
-	m := r.moves[dn.ino]
+func (r *Rank) moveOf(q *request, dn *cache.Dentry) (*move, errno) {
+	m := r.moves[dn.Ino()]
 	switch {
 	case m == nil:
 		r.logf(LogError, "%v leads to a directory of another rank, and nobody knows of which", dn)

@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -10,19 +11,16 @@ import (
 // replies and paths, and its mode, group, ACLs and locks count. What is read, flushed and versioned as one
 // is the dir that stores the name (dentry.dir). Operations speak of the first, and find names here only.
 
-// up is the directory that clients know the name in.
-func (d *dentry) up() *inode { return d.dir.whole().in }
-
 // dirOfRequest is the directory that the request names.
-func (r *Rank) dirOfRequest(q *request, ino wire.Ino) (*inode, errno) {
+func (r *Rank) dirOfRequest(q *request, ino wire.Ino) (*cache.Inode, errno) {
 	in, e := r.inodeOf(q, ino)
 	if e != ok {
 		return nil, e
 	}
-	if !in.isDir() {
+	if !in.IsDir() {
 		return nil, eNOTDIR
 	}
-	if in.isStray() && in.wasPart() || q.otherPart(in) {
+	if in.IsStray() && wasPart(in) || q.otherPart(in) {
 		return nil, eSTALE // its client asks who has the directory
 	}
 	return in, ok
@@ -30,52 +28,40 @@ func (r *Rank) dirOfRequest(q *request, ino wire.Ino) (*inode, errno) {
 
 // nameOf is the dentry of a name in directory up, a null one when the name is absent. q waits until
 // what would have it was read. redirected: it is in a fragment that another rank has.
-func (r *Rank) nameOf(q *request, up *inode, name string) (*dentry, errno) {
+func (r *Rank) nameOf(q *request, up *cache.Inode, name string) (*cache.Dentry, errno) {
 	if len(name) > wire.MaxName {
 		return nil, eNAMETOOLONG
 	}
 	if !wire.ValidName(name) {
 		return nil, eINVAL
 	}
-	if r.partOf(up) != nil && hashName(name) >= up.partEnd() {
+	if r.partOf(up) != nil && cache.Cookie(name) >= partEnd(up) {
 		return nil, eSTALE // a rank that knew the part when it had more names: one beside it has this one (fragcede.go)
 	}
-	d, wait := r.dirFor(r.dirOf(up), name)
+	d, wait := r.dirFor(r.cache.DirOf(up), name)
 	switch {
 	case wait != nil:
 		return nil, r.parkFor(q, wait)
 	case d == nil:
-		return nil, r.sendToPart(q, up.dir, hashName(name))
+		return nil, r.sendToPart(q, up.Dir(), cache.Cookie(name))
 	}
 	if x := r.frozenPart(d); x != nil {
 		return nil, r.inTransit(q, x)
 	}
-	return q.pinDentry(r.dentry(d, name)), ok
-}
-
-// cachedName is the dentry of a name in directory in, nil when the cache has none. known: then the name is absent.
-func (in *inode) cachedName(name string) (dn *dentry, known bool) {
-	if in.dir == nil {
-		return nil, false
-	}
-	d := in.dir.cachedDir(name)
-	if d == nil {
-		return nil, false
-	}
-	return d.names[name], d.complete
+	return q.pinDentry(r.cache.Dentry(d, name)), ok
 }
 
 // placesKnown reports whether all these names of directory in can be looked at; if not, then runs when one dir more was
 // read. What was read before stays in the cache until then, however full that is: names may lie in many fragments.
-func (r *Rank) placesKnown(in *inode, names []string, then func()) bool {
-	var held []*inode
+func (r *Rank) placesKnown(in *cache.Inode, names []string, then func()) bool {
+	var held []*cache.Inode
 	free := func() {
 		for _, at := range held {
-			r.unpinInode(at)
+			r.cache.Unpin(at)
 		}
 	}
 	for _, n := range names {
-		at, wait := r.dirFor(r.dirOf(in), n)
+		at, wait := r.dirFor(r.cache.DirOf(in), n)
 		if wait != nil {
 			wait(func() {
 				then()
@@ -83,9 +69,9 @@ func (r *Rank) placesKnown(in *inode, names []string, then func()) bool {
 			})
 			return false
 		}
-		if at != nil && !slices.Contains(held, at.in) {
-			at.in.pins++
-			held = append(held, at.in)
+		if at != nil && !slices.Contains(held, at.Inode()) {
+			at.Inode().Pin()
+			held = append(held, at.Inode())
 		}
 	}
 	free()
@@ -94,18 +80,18 @@ func (r *Rank) placesKnown(in *inode, names []string, then func()) bool {
 
 // whenNamed runs fn with the dir that has a name of directory up, or would have it, when that was read. up may be
 // a fragment, which old lines of the index lead to. What another rank has is not in the dir that fn gets.
-func (r *Rank) whenNamed(up *inode, name string, fn func(d *dir)) {
-	d, wait := r.dirFor(r.dirOf(up).whole(), name)
+func (r *Rank) whenNamed(up *cache.Inode, name string, fn func(d *cache.Dir)) {
+	d, wait := r.dirFor(r.cache.DirOf(up).Whole(), name)
 	if wait != nil {
-		up.pins++
+		up.Pin()
 		wait(func() {
-			r.unpinInode(up)
+			r.cache.Unpin(up)
 			r.whenNamed(up, name, fn)
 		})
 		return
 	}
 	if d == nil {
-		d = up.dir.whole()
+		d = up.Dir().Whole()
 	}
 	fn(d)
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -34,15 +35,15 @@ import (
 
 // nestState is who owes.
 type nestState struct {
-	owing []*inode    // in order of their coming
-	due   timer.Timer // when they are settled; 0: nobody owes
-	seek  []wire.Ino  // who may owe since before this life, or is being read in order to know …
-	order []uint64    // … numbered as they came; seekNo is the last one's
-	found int         // of seek, how many are being read
-	held  []wire.Ino  // files that will be counted when their name is not frozen any more
-	told  []wire.Ino  // directories of which the rank that has their name was told, and has not answered
+	owing []*cache.Inode // in order of their coming
+	due   timer.Timer    // when they are settled; 0: nobody owes
+	seek  []wire.Ino     // who may owe since before this life, or is being read in order to know …
+	order []uint64       // … numbered as they came; seekNo is the last one's
+	found int            // of seek, how many are being read
+	held  []wire.Ino     // files that will be counted when their name is not frozen any more
+	told  []wire.Ino     // directories of which the rank that has their name was told, and has not answered
 	pos   journal.Pos
-	by    [][]*inode // scratch: one batch by depth
+	by    [][]*cache.Inode // scratch: one batch by depth
 
 	settled uint64 // of owing, in this life
 	seekNo  uint64
@@ -50,120 +51,84 @@ type nestState struct {
 	next    *gathering   // … and the one that begins when there are fewer
 }
 
-// counted is what the header of dn's directory counts for it.
-func (dn *dentry) counted() record.Rstat {
-	switch {
-	case dn.far():
-		n := dn.farNest()
-		if !dn.isFrag() {
-			n.RSubdirs++
-		}
-		return n
-	case dn.kind == record.Remote:
-		if c := dn.charge(); c != nil {
-			return record.Rstat{RBytes: c.Bytes, RFiles: 1}
-		}
-		return record.Rstat{}
-	case dn.in.isDir():
-		n := dn.in.rec.Rstat()
-		n.RSubdirs++
-		return n
-	}
-	return record.Rstat{RBytes: dn.in.rec.Size, RFiles: 1}
-}
-
 // count adjusts a directory's totals: after dn was bound (+1), before it is unbound (-1).
-func (r *Rank) count(dn *dentry, by int) {
-	d := dn.dir
-	if dn.isFrag() {
+func (r *Rank) count(dn *cache.Dentry, by int) {
+	d := dn.Dir()
+	if dn.IsFrag() {
 		return // its names are the directory's own
 	}
-	for at := d; at != nil; at = at.of {
-		at.hdr.Entries += uint64(by)
-		if dn.typ == record.ModeDir && !d.in.isSystem() {
-			at.hdr.Subdirs += uint64(by)
+	for at := d; at != nil; at = at.FragOf() {
+		at.Header.Entries += uint64(by)
+		if dn.Type() == record.ModeDir && !d.Inode().IsSystem() {
+			at.Header.Subdirs += uint64(by)
 		}
 	}
-	if d.in.isSystem() {
+	if d.Inode().IsSystem() {
 		return // nobody asks for sums there
 	}
 	if by > 0 {
-		d.gains(dn.counted())
+		d.AddRstat(dn.Counted())
 	} else {
-		d.loses(dn.counted())
+		d.SubRstat(dn.Counted())
 	}
-	r.owes(d.whole().in)
+	r.owes(d.Whole().Inode())
 	r.weigh(d)
-}
-
-// gains takes what a name is counted for into the sums of the directory, and of its fragment.
-func (d *dir) gains(n record.Rstat) {
-	for ; d != nil; d = d.of {
-		d.hdr.Add(n)
-	}
-}
-
-// loses is the reverse of gains.
-func (d *dir) loses(n record.Rstat) {
-	for ; d != nil; d = d.of {
-		d.hdr.Sub(n)
-	}
 }
 
 // resized takes a file's change of size, from old, into the sums; the entry that follows has
 // the file's home. One with several names owes (noteChange).
-func (r *Rank) resized(in *inode, old uint64) {
-	if d := in.home.dir; !d.in.isSystem() && old != in.rec.Size {
-		d.gains(record.Rstat{RBytes: in.rec.Size - old})
-		r.owes(d.whole().in)
+func (r *Rank) resized(in *cache.Inode, old uint64) {
+	if d := in.Primary().Dir(); !d.Inode().IsSystem() && old != in.Rec.Size {
+		d.AddRstat(record.Rstat{RBytes: in.Rec.Size - old})
+		r.owes(d.Whole().Inode())
 	}
 }
 
 // noteChange takes the time of an inode's change, about to be journaled with its home dn, into
 // the sums; so every kind of update does without knowing it.
-func (r *Rank) noteChange(dn *dentry) {
-	in, d := dn.in, dn.dir
-	if d.in.isSystem() {
-		if !in.isDir() && in.rec.Nlink != 0 && in.rec.Rstat() != chargeOf(in) {
+func (r *Rank) noteChange(dn *cache.Dentry) {
+	in, d := dn.Inode(), dn.Dir()
+	if d.Inode().IsSystem() {
+		if !in.IsDir() && in.Rec.Nlink != 0 && in.Rec.Rstat() != chargeOf(in) {
 			r.owes(in)
 		}
 		return
 	}
-	if !dn.isFrag() && d.hdr.RCtime.Before(in.rec.Ctime) {
-		d.gains(record.Rstat{RCtime: in.rec.Ctime})
-		r.owes(d.whole().in)
+	if !dn.IsFrag() && d.Header.RCtime.Before(in.Rec.Ctime) {
+		d.AddRstat(record.Rstat{RCtime: in.Rec.Ctime})
+		r.owes(d.Whole().Inode())
 	}
 }
 
 // chargeOf is what a file with several names is to be counted for.
-func chargeOf(in *inode) record.Rstat {
-	return record.Rstat{RBytes: in.rec.Size, RFiles: 1, RCtime: in.rec.Ctime}
+func chargeOf(in *cache.Inode) record.Rstat {
+	return record.Rstat{RBytes: in.Rec.Size, RFiles: 1, RCtime: in.Rec.Ctime}
 }
 
 // charge makes dn, for which nothing is counted now, the name that in is counted at.
-func (r *Rank) charge(dn *dentry, in *inode) {
+func (r *Rank) charge(dn *cache.Dentry, in *cache.Inode) {
 	want := chargeOf(in)
-	dn.more = &dentryMore{charged: true, charge: record.Charge{Bytes: want.RBytes}}
-	dn.dir.gains(want)
-	in.rec.SetRstat(want)
-	r.owes(dn.up())
+	dn.SetCharge(want.RBytes)
+	dn.Dir().AddRstat(want)
+	in.Rec.SetRstat(want)
+	r.owes(dn.Parent())
 }
 
 // loseCharge is to be called when dn, a name of in, is about to go for good: a charge on it
 // is on no name then.
-func (r *Rank) loseCharge(in *inode, dn *dentry) {
-	if dn.charge() != nil {
-		in.rec.DropRstat()
+func (r *Rank) loseCharge(in *cache.Inode, dn *cache.Dentry) {
+	if dn.Charge() != nil {
+		in.Rec.DropRstat()
 		r.owes(in)
 	}
 }
 
 // owes notes that the directory above may count in for something else than it is.
-func (r *Rank) owes(in *inode) {
-	if in.owes || in.rec.Ino == wire.RootIno {
+func (r *Rank) owes(in *cache.Inode) {
+	if in.RstatDirty || in.Rec.Ino == wire.RootIno {
 		return
 	}
-	in.owes = true
+	in.RstatDirty = true
 	n := &r.nest
 	n.owing = append(n.owing, in)
 	if n.due.At() == 0 {
@@ -172,9 +137,9 @@ func (r *Rank) owes(in *inode) {
 }
 
 // owesIfDifferent looks at a directory whose header and home are known.
-func (r *Rank) owesIfDifferent(in *inode) {
-	d := in.dir
-	if d != nil && d.loaded && d.of == nil && !in.stub && in.rec.Nlink != 0 && !in.isSystem() && d.hdr.Rstat != in.rec.Rstat() {
+func (r *Rank) owesIfDifferent(in *cache.Inode) {
+	d := in.Dir()
+	if d != nil && d.HasHeader() && d.FragOf() == nil && !in.IsStub() && in.Rec.Nlink != 0 && !in.IsSystem() && d.Header.Rstat != in.Rec.Rstat() {
 		r.owes(in)
 	}
 }
@@ -237,24 +202,24 @@ type settling struct {
 
 // add takes one that owes: a directory is filed by its depth, a file is settled at once, since
 // it can make a directory owe and not the other way round.
-func (b *settling) add(in *inode) {
+func (b *settling) add(in *cache.Inode) {
 	r := b.r
-	in.owes = false
+	in.RstatDirty = false
 	switch {
-	case in.dead || in.purging || in.rec.Nlink == 0:
+	case in.Dropped() || in.Purging || in.Rec.Nlink == 0:
 		return
-	case !in.isDir():
+	case !in.IsDir():
 		b.file(in)
 		return
 	}
 	depth := 0
-	for at := in; at.home != nil; at = at.parent() {
-		if at.stub {
+	for at := in; at.Primary() != nil; at = at.Parent() {
+		if at.IsStub() {
 			break
 		}
 		depth++
 	}
-	in.owes = true
+	in.RstatDirty = true
 	for len(r.nest.by) <= depth {
 		r.nest.by = append(r.nest.by, nil)
 	}
@@ -267,7 +232,7 @@ func (b *settling) addCounting(from int) {
 	late := n.owing[from:]
 	n.owing = n.owing[:from]
 	for _, in := range late {
-		if in.isDir() {
+		if in.IsDir() {
 			b.add(in)
 		} else {
 			n.owing = append(n.owing, in)
@@ -277,63 +242,63 @@ func (b *settling) addCounting(from int) {
 }
 
 // dir tells the directory above what in holds.
-func (b *settling) dir(in *inode, depth int) {
-	r, d := b.r, in.dir
-	in.owes = false
-	if in.stub || in.home == nil || d == nil || !d.loaded {
-		r.seekNest(in.ino()) // its home was not read yet in this life
+func (b *settling) dir(in *cache.Inode, depth int) {
+	r, d := b.r, in.Dir()
+	in.RstatDirty = false
+	if in.IsStub() || in.Primary() == nil || d == nil || !d.HasHeader() {
+		r.seekNest(in.Ino()) // its home was not read yet in this life
 		return
 	}
-	if d.of != nil {
+	if d.FragOf() != nil {
 		return // it was a part of another rank's directory, which has come here: that one owes
 	}
-	was := in.rec.Rstat()
-	if was == d.hdr.Rstat {
+	was := in.Rec.Rstat()
+	if was == d.Header.Rstat {
 		return
 	}
-	up := in.home.dir
-	if up.in.ino().IsLinksDir() {
+	up := in.Primary().Dir()
+	if up.Inode().Ino().IsLinksDir() {
 		r.tellSums(in) // its name is another rank's, which counts it
 		return
 	}
 	e := b.entry()
-	in.rec.SetRstat(d.hdr.Rstat)
-	up.loses(was)
-	up.gains(d.hdr.Rstat)
-	e.dentry(in.home)
-	if above := up.whole().in; !above.owes && above.ino() != wire.RootIno {
-		above.owes = true
+	in.Rec.SetRstat(d.Header.Rstat)
+	up.SubRstat(was)
+	up.AddRstat(d.Header.Rstat)
+	e.AddDentry(in.Primary())
+	if above := up.Whole().Inode(); !above.RstatDirty && above.Ino() != wire.RootIno {
+		above.RstatDirty = true
 		r.nest.by[depth-1] = append(r.nest.by[depth-1], above)
 	}
 }
 
 // file charges a file with several names to the first of them.
-func (b *settling) file(in *inode) {
+func (b *settling) file(in *cache.Inode) {
 	r := b.r
 	want := chargeOf(in)
-	if !in.home.dir.in.ino().IsLinksDir() || len(in.rec.Backs) == 0 || in.rec.Rstat() == want {
+	if !in.Primary().Dir().Inode().Ino().IsLinksDir() || len(in.Rec.Backs) == 0 || in.Rec.Rstat() == want {
 		return
 	}
-	back := in.rec.Backs[0]
-	var dn *dentry
+	back := in.Rec.Backs[0]
+	var dn *cache.Dentry
 	known := false
-	at := r.inodes[back.Dir]
+	at := r.cache.Inode(back.Dir)
 	if part := r.partWith(&back); part != nil {
 		at = part
 	}
-	if at != nil && at.dir != nil && at.dir.loaded {
-		dn, known = at.cachedName(back.Name)
+	if at != nil && at.Dir() != nil && at.Dir().HasHeader() {
+		dn, known = at.CachedName(back.Name)
 	}
-	if dn == nil || dn.kind != record.Remote || dn.ino != in.ino() {
+	if dn == nil || dn.Kind() != record.Remote || dn.Ino() != in.Ino() {
 		if known {
 			r.uncounted(in)
 			return
 		}
-		r.seekNest(in.ino())
+		r.seekNest(in.Ino())
 		return
 	}
-	if x := r.exportOf(dn.dir.in); x != nil { // what is frozen must not change: the other rank has its sums already
-		ino := in.ino()
+	if x := r.exportOf(dn.Dir().Inode()); x != nil { // what is frozen must not change: the other rank has its sums already
+		ino := in.Ino()
 		r.nest.held = append(r.nest.held, ino)
 		x.waiters = append(x.waiters, func() {
 			r.nest.held = slices.DeleteFunc(r.nest.held, func(i wire.Ino) bool { return i == ino })
@@ -342,20 +307,20 @@ func (b *settling) file(in *inode) {
 		return
 	}
 	e := b.entry()
-	dn.dir.loses(dn.counted())
+	dn.Dir().SubRstat(dn.Counted())
 	r.charge(dn, in)
-	e.dentry(dn)
-	e.dentry(in.home)
+	e.AddDentry(dn)
+	e.AddDentry(in.Primary())
 }
 
 // uncounted gives up on a file whose first name is nowhere: damage, which fsck finds.
-func (r *Rank) uncounted(in *inode) {
-	r.logf(LogError, "%v lists a first name %v/%q that does not lead to it: it is counted nowhere", in, in.rec.Backs[0].Dir, in.rec.Backs[0].Name)
+func (r *Rank) uncounted(in *cache.Inode) {
+	r.logf(LogError, "%v lists a first name %v/%q that does not lead to it: it is counted nowhere", in, in.Rec.Backs[0].Dir, in.Rec.Backs[0].Name)
 }
 
 // entry is the one under way; a long batch takes several.
 func (b *settling) entry() *entry {
-	if b.ent != nil && len(b.ent.dns) >= nestEntry {
+	if b.ent != nil && len(b.ent.Changed()) >= nestEntry {
 		b.submit()
 	}
 	if b.ent == nil {
@@ -381,10 +346,10 @@ const nestSeeks = 8 // inodes being read at a time in order to know whether they
 // are in seek already) and whom the journal speaks of, but for those that are seen to be settled.
 func (r *Rank) recallOwing() {
 	listed := map[wire.Ino]bool{}
-	all := r.sortedInos()
+	all := r.cache.SortedInos()
 	for _, ino := range r.nest.seek {
 		listed[ino] = true
-		if r.inodes[ino] == nil {
+		if r.cache.Inode(ino) == nil {
 			all = append(all, ino)
 		}
 	}
@@ -404,22 +369,22 @@ func (n *nestState) seeks(ino wire.Ino) {
 
 // mayOwe judges by what the journal showed.
 func (r *Rank) mayOwe(ino wire.Ino, listed bool) bool {
-	in := r.inodes[ino]
+	in := r.cache.Inode(ino)
 	switch {
 	case ino < wire.FirstFreeIno:
 		return false
 	case in == nil:
 		return listed
-	case in.rec.Nlink == 0:
+	case in.Rec.Nlink == 0:
 		return false
-	case !in.isDir():
-		return in.home.dir.in.ino().IsLinksDir() && in.rec.Rstat() != chargeOf(in)
-	case in.dir == nil || !in.dir.loaded:
+	case !in.IsDir():
+		return in.Primary().Dir().Inode().Ino().IsLinksDir() && in.Rec.Rstat() != chargeOf(in)
+	case in.Dir() == nil || !in.Dir().HasHeader():
 		return listed
-	case in.dir.of != nil:
+	case in.Dir().FragOf() != nil:
 		return false
 	}
-	return in.stub || in.dir.hdr.Rstat != in.rec.Rstat()
+	return in.IsStub() || in.Dir().Header.Rstat != in.Rec.Rstat()
 }
 
 // seekNest reads what is missing to settle an inode, in the background.
@@ -433,8 +398,8 @@ func (r *Rank) seekMore() {
 	for r.state == stateActive && n.found < len(n.seek) && n.found < nestSeeks {
 		ino := n.seek[n.found]
 		n.found++
-		r.openByIno(ino, func(in *inode) {
-			if in == nil || in.rec.Nlink == 0 {
+		r.openByIno(ino, func(in *cache.Inode) {
+			if in == nil || in.Rec.Nlink == 0 {
 				r.sought(ino, nil)
 				return
 			}
@@ -444,28 +409,28 @@ func (r *Rank) seekMore() {
 }
 
 // readNest reads the header of a directory, or the directory that has the first name of a file.
-func (r *Rank) readNest(in *inode) {
-	in.pins++
+func (r *Rank) readNest(in *cache.Inode) {
+	in.Pin()
 	done := func() {
-		r.unpinInode(in)
-		r.sought(in.ino(), in)
+		r.cache.Unpin(in)
+		r.sought(in.Ino(), in)
 	}
-	if in.isDir() {
-		d := r.dirOf(in)
-		if d.loaded {
+	if in.IsDir() {
+		d := r.cache.DirOf(in)
+		if d.HasHeader() {
 			done()
 			return
 		}
-		d.waiters = append(d.waiters, done)
-		r.fetchHeader(d)
+		d.OnRead(done)
+		r.cache.FetchHeader(d)
 		return
 	}
-	if len(in.rec.Backs) == 0 {
+	if len(in.Rec.Backs) == 0 {
 		done()
 		return
 	}
-	first := in.rec.Backs[0]
-	r.inParts(first.Dir, first.Name, func(d *dir) {
+	first := in.Rec.Backs[0]
+	r.inParts(first.Dir, first.Name, func(d *cache.Dir) {
 		if d != nil {
 			done()
 			return
@@ -475,23 +440,23 @@ func (r *Rank) readNest(in *inode) {
 }
 
 // readFirst reads the directory that has the first name of a file, or tells its rank what to count there.
-func (r *Rank) readFirst(in *inode, done func()) {
-	if len(in.rec.Backs) == 0 {
+func (r *Rank) readFirst(in *cache.Inode, done func()) {
+	if len(in.Rec.Backs) == 0 {
 		done()
 		return
 	}
-	first := in.rec.Backs[0]
+	first := in.Rec.Backs[0]
 	r.locate(first.Dir, 0, func(at place) {
 		up := at.in
 		if at.m != nil { // whose the name is will be decided; until then the inode is being looked for
 			at.m.waiters = append(at.m.waiters, done)
 			return
 		}
-		if up == nil || !up.isDir() || len(in.rec.Backs) == 0 {
-			r.unpinInode(in)
-			r.sought(in.ino(), nil)
+		if up == nil || !up.IsDir() || len(in.Rec.Backs) == 0 {
+			r.cache.Unpin(in)
+			r.sought(in.Ino(), nil)
 			switch {
-			case len(in.rec.Backs) == 0 || in.rec.Nlink == 0:
+			case len(in.Rec.Backs) == 0 || in.Rec.Nlink == 0:
 			case up == nil && at.rank != wire.NoRank:
 				r.tellCharge(in, at.rank, 0)
 			default:
@@ -499,19 +464,19 @@ func (r *Rank) readFirst(in *inode, done func()) {
 			}
 			return
 		}
-		r.whenNamed(up, first.Name, func(d *dir) {
-			if len(in.rec.Backs) == 0 || in.rec.Backs[0] != first {
+		r.whenNamed(up, first.Name, func(d *cache.Dir) {
+			if len(in.Rec.Backs) == 0 || in.Rec.Backs[0] != first {
 				r.readFirst(in, done) // renamed while its directory was read
 				return
 			}
-			if f := d.whole().ownerAway(first.Name); f != nil && r.moves[f.ino] != nil {
-				m := r.moves[f.ino]
+			if f := d.Whole().ForeignFragFor(first.Name); f != nil && r.moves[f.Ino()] != nil {
+				m := r.moves[f.Ino()]
 				if m.State == record.Importing || r.apart(m) {
 					m.waiters = append(m.waiters, done)
 					return
 				}
-				r.unpinInode(in)
-				r.sought(in.ino(), nil)
+				r.cache.Unpin(in)
+				r.sought(in.Ino(), nil)
 				r.tellCharge(in, m.Rank, 0)
 				return
 			}
@@ -521,7 +486,7 @@ func (r *Rank) readFirst(in *inode, done func()) {
 }
 
 // sought ends the search for one; in is nil when it is no more.
-func (r *Rank) sought(ino wire.Ino, in *inode) {
+func (r *Rank) sought(ino wire.Ino, in *cache.Inode) {
 	n := &r.nest
 	for i, x := range n.seek[:n.found] {
 		if x == ino {
@@ -530,8 +495,8 @@ func (r *Rank) sought(ino wire.Ino, in *inode) {
 			break
 		}
 	}
-	if in != nil && !in.dead {
-		if in.isDir() {
+	if in != nil && !in.Dropped() {
+		if in.IsDir() {
 			r.owesIfDifferent(in)
 		} else {
 			r.owes(in)
@@ -542,7 +507,7 @@ func (r *Rank) sought(ino wire.Ino, in *inode) {
 }
 
 // lists reports whether in is known to owe, perhaps.
-func (n *nestState) lists(in *inode) bool {
-	ino := in.rec.Ino
-	return in.owes || slices.Contains(n.seek, ino) || slices.Contains(n.held, ino) || slices.Contains(n.told, ino)
+func (n *nestState) lists(in *cache.Inode) bool {
+	ino := in.Rec.Ino
+	return in.RstatDirty || slices.Contains(n.seek, ino) || slices.Contains(n.held, ino) || slices.Contains(n.told, ino)
 }

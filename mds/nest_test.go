@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -83,29 +84,29 @@ func (s *sums) check(when string) {
 	s.walk(s.w.r.root, when, "")
 }
 
-func (s *sums) walk(in *inode, when, path string) (n record.Rstat) {
+func (s *sums) walk(in *cache.Inode, when, path string) (n record.Rstat) {
 	s.w.t.Helper()
 	entries, subdirs := 0, 0
 	all := s.w.names(in)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		dn := all[name]
 		entries++
-		x := s.w.r.inodes[dn.ino]
+		x := s.w.r.cache.Inode(dn.Ino())
 		switch {
-		case x.isDir():
+		case x.IsDir():
 			subdirs++
-			below := s.walk(x, when, path+"/"+dn.name)
+			below := s.walk(x, when, path+"/"+dn.Name())
 			below.RSubdirs++
 			n.Add(below)
-		case dn.kind == record.Primary || x.rec.Backs[0] == record.Backpointer{Dir: in.ino(), Name: dn.name}:
-			n.Add(record.Rstat{RBytes: x.rec.Size, RFiles: 1})
+		case dn.Kind() == record.Primary || x.Rec.Backs[0] == record.Backpointer{Dir: in.Ino(), Name: dn.Name()}:
+			n.Add(record.Rstat{RBytes: x.Rec.Size, RFiles: 1})
 		default:
 			continue
 		}
-		n.RCtime = wire.MaxTime(n.RCtime, x.rec.Ctime)
+		n.RCtime = wire.MaxTime(n.RCtime, x.Rec.Ctime)
 	}
 	show := func(name string) string {
-		rep := s.c.must(&wire.Request{Op: wire.OpGetvxattr, Ino: in.ino(), Xname: "ceph.dir." + name})
+		rep := s.c.must(&wire.Request{Op: wire.OpGetvxattr, Ino: in.Ino(), Xname: "ceph.dir." + name})
 		return string(rep.Value)
 	}
 	for name, want := range map[string]uint64{"entries": uint64(entries), "subdirs": uint64(subdirs), "files": uint64(entries - subdirs),
@@ -115,10 +116,10 @@ func (s *sums) walk(in *inode, when, path string) (n record.Rstat) {
 		}
 	}
 	var at wire.Time
-	if _, err := fmt.Sscanf(show("rctime"), "%d.%09d", &at.Sec, &at.Nsec); err != nil || at.Before(n.RCtime) || at.Before(s.seen[in.ino()]) {
-		s.w.t.Errorf("%s: %s/ rctime %v, a change below at %v, seen before %v (%v)", when, path, at, n.RCtime, s.seen[in.ino()], err)
+	if _, err := fmt.Sscanf(show("rctime"), "%d.%09d", &at.Sec, &at.Nsec); err != nil || at.Before(n.RCtime) || at.Before(s.seen[in.Ino()]) {
+		s.w.t.Errorf("%s: %s/ rctime %v, a change below at %v, seen before %v (%v)", when, path, at, n.RCtime, s.seen[in.Ino()], err)
 	}
-	s.seen[in.ino()] = at
+	s.seen[in.Ino()] = at
 	return n
 }
 
@@ -139,7 +140,7 @@ func TestSumsAreThoseOfTheTree(t *testing.T) {
 						s.c.dropSome(slices.Concat(s.dirs, s.files))
 					}
 					if w.rng.Intn(20) == 0 {
-						w.r.flushAll()
+						w.r.cache.FlushAll()
 						w.collect()
 					}
 				}
@@ -191,7 +192,7 @@ func TestSumsAfterACrashAtEachJournalWrite(t *testing.T) {
 			func() {
 				c.must(&wire.Request{Op: wire.OpSetattr, Ino: s.files[0], Set: wire.SetSize, Attr: wire.SetAttr{Size: 9}})
 			},
-			func() { w.r.flushAll(); w.r.settle(); w.collect() },
+			func() { w.r.cache.FlushAll(); w.r.settle(); w.collect() },
 			func() { c.must(&wire.Request{Op: wire.OpUnlink, Ino: s.dirs[3], Name: "f"}) },
 			s.settle,
 			func() { c.must(&wire.Request{Op: wire.OpRmdir, Ino: s.dirs[2], Name: "c"}) },
@@ -243,7 +244,7 @@ func TestSumsCostAncestorsOneRecordPerLag(t *testing.T) {
 		t.Fatalf("%d entries for 1000 creates", n)
 	}
 	s := newSums(w, c)
-	if got := w.r.root.dir.hdr.RFiles; got != 0 {
+	if got := w.r.root.Dir().Header.RFiles; got != 0 {
 		t.Fatalf("the root counts %d files before it is told", got)
 	}
 	before = w.r.counts.Entries
@@ -274,20 +275,20 @@ func TestSumsBearWrongBackPointers(t *testing.T) {
 	f := c.create(root, "f")
 	c.must(&wire.Request{Op: wire.OpLink, Ino: d, Name: "g", Other: f})
 	w.quiet()
-	in := w.r.inodes[f]
+	in := w.r.cache.Inode(f)
 	w.r.cfg.Check = false // this is damage
-	good := in.rec.Backs
-	in.rec.Backs = good[:1]
+	good := in.Rec.Backs
+	in.Rec.Backs = good[:1]
 	c.must(&wire.Request{Op: wire.OpRename, Ino: d, Name: "g", NewDir: d, NewName: "h"})
-	if len(in.rec.Backs) != 2 || in.rec.Backs[1] != (record.Backpointer{Dir: d, Name: "h"}) {
-		t.Fatalf("%+v", in.rec.Backs)
+	if len(in.Rec.Backs) != 2 || in.Rec.Backs[1] != (record.Backpointer{Dir: d, Name: "h"}) {
+		t.Fatalf("%+v", in.Rec.Backs)
 	}
 	for _, bad := range []record.Backpointer{{Dir: d, Name: "nobody"}, {Dir: 1<<40 + 12345, Name: "x"}} {
-		in.rec.Backs = []record.Backpointer{bad}
+		in.Rec.Backs = []record.Backpointer{bad}
 		w.r.owes(in)
 		w.until("given up", func() bool { return len(w.r.nest.owing)+len(w.r.nest.seek) == 0 })
-		if in.owes || in.pins != 0 {
-			t.Fatalf("owes %v, %d pins", in.owes, in.pins)
+		if in.RstatDirty || in.Pins() != 0 {
+			t.Fatalf("owes %v, %d pins", in.RstatDirty, in.Pins())
 		}
 	}
 }
@@ -317,7 +318,7 @@ func owedBefore(t *testing.T, seed int64) {
 		c.create(busy, fmt.Sprint("g", i))
 		w.quiet()
 	}
-	if !w.r.inodes[deep].owes {
+	if !w.r.cache.Inode(deep).RstatDirty {
 		t.Fatal("it was settled too early to show anything")
 	}
 	for _, ino := range sortedInos(c.caps) {
@@ -354,15 +355,15 @@ func TestAFirstNameGoesWhileItsDirectoryIsRead(t *testing.T) {
 	c.gone = true
 	w.restart()
 	w.client().lookup(root, "g")
-	in := w.r.inodes[f]
-	if len(in.rec.Backs) == 0 {
+	in := w.r.cache.Inode(f)
+	if len(in.Rec.Backs) == 0 {
 		t.Fatal("it has one name")
 	}
-	backs, ended := in.rec.Backs, false
+	backs, ended := in.Rec.Backs, false
 	w.r.ended = append(w.r.ended, func() { // in a step
-		in.pins++
+		in.Pin()
 		w.r.readFirst(in, func() {
-			w.r.unpinInode(in)
+			w.r.cache.Unpin(in)
 			ended = true
 		})
 	})
@@ -371,9 +372,9 @@ func TestAFirstNameGoesWhileItsDirectoryIsRead(t *testing.T) {
 		t.Fatal("its directory was in the cache")
 	}
 	w.r.cfg.Check = false // what was counted for the name would go with it
-	in.rec.Backs = nil
+	in.Rec.Backs = nil
 	w.step(Event{Kind: Tick})
-	w.until("an end", func() bool { return ended || in.pins == 0 })
-	in.rec.Backs, w.r.cfg.Check = backs, true
+	w.until("an end", func() bool { return ended || in.Pins() == 0 })
+	in.Rec.Backs, w.r.cfg.Check = backs, true
 	w.step(Event{Kind: Tick})
 }

@@ -1,6 +1,9 @@
 package mds
 
-import "github.com/capstan-fs/capstan/wire"
+import (
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/wire"
+)
 
 func init() { ops[wire.OpAtime] = &opAtime }
 
@@ -21,7 +24,7 @@ var opAtime = opDesc{
 			return eNOSPC
 		}
 		in, e := r.inodeOf(q, q.Ino)
-		if e == ok && in.isDir() {
+		if e == ok && in.IsDir() {
 			e = r.header(q, in)
 		}
 		return e
@@ -29,19 +32,19 @@ var opAtime = opDesc{
 	apply: func(r *Rank, q *request) errno {
 		rep, notices, start := &wire.Reply{Tid: q.Tid}, map[*session][]wire.AtimeUpdate{}, r.log.End()
 		for _, u := range q.Atimes {
-			in := r.inodes[u.Ino]
+			in := r.cache.Inode(u.Ino)
 			if !r.atHand(in) || u.Ino != q.Ino && !r.inScope(q.sess, in) || r.log.End()-start > maxAtimeBytes {
 				rep.Skipped = append(rep.Skipped, u.Ino)
 				continue
 			}
-			if !in.takesAtime(&u) {
+			if !takesAtime(in, &u) {
 				continue
 			}
-			in.rec.Atime, u.TimeSeq = u.Atime, in.rec.TimeSeq
+			in.Rec.Atime, u.TimeSeq = u.Atime, in.Rec.TimeSeq
 			ent := r.newEntry()
-			ent.dentry(in.home)
+			ent.AddDentry(in.Primary())
 			r.submit(ent)
-			for _, rec := range in.ledger.All() {
+			for _, rec := range in.Caps.All() {
 				if s := r.capOwner(rec); s != nil && s.alive() && s.live.features&wire.ClientAtimeNotice != 0 {
 					notices[s] = append(notices[s], u)
 				}
@@ -65,14 +68,14 @@ var opAtime = opDesc{
 }
 
 // atHand reports whether in's record may be changed in this step.
-func (r *Rank) atHand(in *inode) bool {
-	return in != nil && !in.stub && in.home != nil && !in.isSystem() && !in.purging && !in.isFrag() &&
-		!in.moving && r.exportOf(in) == nil && (!in.isDir() || in.dir != nil && in.dir.loaded)
+func (r *Rank) atHand(in *cache.Inode) bool {
+	return in != nil && !in.IsStub() && in.Primary() != nil && !in.IsSystem() && !in.Purging && !in.IsFrag() &&
+		!in.Frozen && r.exportOf(in) == nil && (!in.IsDir() || in.Dir() != nil && in.Dir().HasHeader())
 }
 
 // takesAtime reports whether the read u moves the access time.
-func (in *inode) takesAtime(u *wire.AtimeUpdate) bool {
-	a := in.attr()
-	setSince := u.TimeSeq < in.rec.TimeSeq && wire.MaxTime(u.Atime, in.rec.Ctime) != u.Atime
+func takesAtime(in *cache.Inode, u *wire.AtimeUpdate) bool {
+	a := in.Attr()
+	setSince := u.TimeSeq < in.Rec.TimeSeq && wire.MaxTime(u.Atime, in.Rec.Ctime) != u.Atime
 	return !setSince && wire.MaxTime(a.Atime, u.Atime) != a.Atime && (u.Strict || a.AtimeDue(u.Atime))
 }

@@ -2,6 +2,7 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/internal/wrong"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -14,9 +15,9 @@ var opCreate = opDesc{
 		if e != ok {
 			return e
 		}
-		if up.isStray() {
-			q.restOn(&up.rest) // so is the removal, if it is another's
-			return eNOENT      // a removed directory takes no names
+		if up.IsStray() {
+			q.restOn(&up.Stamp) // so is the removal, if it is another's
+			return eNOENT       // a removed directory takes no names
 		}
 		if q.Op == wire.OpSymlink && (q.Target == "" || len(q.Target) > wire.MaxSymlink) {
 			if q.Target == "" {
@@ -32,47 +33,47 @@ var opCreate = opDesc{
 		if r.cfg.Wrong.Has(wrong.ExclTwice) {
 			q.OpenFlags &^= oEXCL
 		}
-		if q.Op == wire.OpCreate && !dn.isNull() && q.OpenFlags&oEXCL == 0 {
+		if q.Op == wire.OpCreate && !dn.IsNull() && q.OpenFlags&oEXCL == 0 {
 			// Somebody else was faster: an open of what is there. It changes nothing, so a
 			// resend may run again.
-			q.set.Rd(&dn.locks[0])
-			if dn.far() {
-				q.restOn(&dn.stamp)
+			q.set.Rd(&dn.Lock[0])
+			if dn.IsForeignDir() {
+				q.restOn(&dn.Stamp)
 				return eISDIR
 			}
-			if q.far = nil; dn.farFile() {
+			if q.far = nil; dn.IsForeignFile() {
 				return r.planFar(q, dn)
 			}
 			q.in, e = r.target(q, dn)
 			return e
 		}
-		if r.full() && dn.isNull() {
+		if r.full() && dn.IsNull() {
 			return eNOSPC
 		}
 		if e := r.admit(q); e != ok {
 			return e
 		}
-		q.set.X(&dn.locks[0])
-		q.set.Rd(&up.locks[lockAuth])
+		q.set.X(&dn.Lock[0])
+		q.set.Rd(&up.Lock[cache.LockAuth])
 		r.wrNames(q, up)
 		q.in = nil
 		return ok
 	},
 	apply: func(r *Rank, q *request) errno {
 		dn := q.dn
-		dir := dn.up()
-		q.restOn(&dn.stamp)
-		if !dn.isNull() {
+		dir := dn.Parent()
+		q.restOn(&dn.Stamp)
+		if !dn.IsNull() {
 			if q.Op == wire.OpCreate && q.OpenFlags&oEXCL == 0 {
 				if q.far != nil { // its rank has to open it
 					r.reply(q, &wire.Reply{Tid: q.Tid, Far: q.far, Lease: r.leaseFor(dn, q.sess), Existed: true})
 					return ok
 				}
-				if q.in.isDir() {
+				if q.in.IsDir() {
 					return eISDIR
 				}
 				if !q.flagsOf(q.in).AllowsOpen(q.OpenFlags) {
-					q.restOn(&q.in.rest)
+					q.restOn(&q.in.Stamp)
 					return ePERM
 				}
 				if !q.replay && !r.mayOpen(q.in, q.sess, q.Want) { // a replay gets no caps, and the whole rank waits for it
@@ -87,31 +88,31 @@ var opCreate = opDesc{
 		if e != ok {
 			return e
 		}
-		q.restOn(&dir.rest)
+		q.restOn(&dir.Stamp)
 		rec, e := r.newRecord(q, dir, ino)
 		if e != ok {
 			return e
 		}
-		in := r.newInode(rec)
-		r.bind(dn, record.Primary, in)
+		in := r.cache.Add(rec)
+		r.cache.Bind(dn, record.Primary, in)
 		r.count(dn, +1)
-		if in.isDir() {
-			r.bornEmpty(in)
+		if in.IsDir() {
+			r.cache.CreateDir(in)
 		}
-		r.touchDir(dn.dir)
+		r.touchDir(dn.Dir())
 		if q.Op == wire.OpCreate {
 			r.rangeForNew(in, q.sess, q.Want)
 		}
 		r.claim(q, in)
 		ent := r.newEntry()
 		ent.by(q.sess, q.Tid, ino, q.rest)
-		ent.dentry(dn)
-		if in.dir != nil {
-			ent.header(in.dir) // its times; and an object for every directory
+		ent.AddDentry(dn)
+		if in.Dir() != nil {
+			ent.AddHeader(in.Dir()) // its times; and an object for every directory
 		}
 		q.pos = r.submit(ent)
 		r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll), Lease: r.leaseOwn(dn, q.sess), Dir: r.showDir(q, dir)})
-		if in.isDir() {
+		if in.IsDir() {
 			r.placeNew(dn)
 		}
 		return ok
@@ -131,7 +132,7 @@ var opTmpfile = opDesc{
 			return eNOSPC
 		}
 		q.in = up
-		q.set.Rd(&up.locks[lockAuth])
+		q.set.Rd(&up.Lock[cache.LockAuth])
 		return ok
 	},
 	apply: func(r *Rank, q *request) errno {
@@ -143,23 +144,23 @@ var opTmpfile = opDesc{
 		if e != ok {
 			return e
 		}
-		q.restOn(&q.in.rest)
+		q.restOn(&q.in.Stamp)
 		rec, e := r.newRecord(q, q.in, ino)
 		if e != ok {
 			return e
 		}
 		rec.Nlink = 0
-		in := r.newInode(rec)
+		in := r.cache.Add(rec)
 		if policy := q.sess.policy; policy.HasPath() {
-			in.setScopes(policy.Scope.String())
+			setScopes(in, policy.Scope.String())
 		}
-		r.bind(stray, record.Primary, in)
+		r.cache.Bind(stray, record.Primary, in)
 		r.count(stray, +1)
 		r.rangeForNew(in, q.sess, q.Want)
 		r.claim(q, in)
 		ent := r.newEntry()
 		ent.by(q.sess, q.Tid, ino, q.rest)
-		ent.dentry(stray)
+		ent.AddDentry(stray)
 		q.pos = r.submit(ent)
 		r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll)})
 		r.noteStray(in)
@@ -194,7 +195,7 @@ func makes(m *wire.Request) uint32 {
 
 // newRecord is the record of an inode made by q in dir: owner, setgid directories, the mode
 // through umask or default ACL.
-func (r *Rank) newRecord(q *request, dir *inode, ino wire.Ino) (record.Inode, errno) {
+func (r *Rank) newRecord(q *request, dir *cache.Inode, ino wire.Ino) (record.Inode, errno) {
 	typ := makes(q.Request)
 	if typ == 0 {
 		return record.Inode{}, eINVAL
@@ -213,8 +214,8 @@ func (r *Rank) newRecord(q *request, dir *inode, ino wire.Ino) (record.Inode, er
 	case record.ModeChar, record.ModeBlock:
 		rec.Rdev = q.Rdev
 	}
-	if dir.rec.Mode&record.ModeSGID != 0 {
-		rec.GID = dir.rec.GID
+	if dir.Rec.Mode&record.ModeSGID != 0 {
+		rec.GID = dir.Rec.GID
 		if typ == record.ModeDir {
 			rec.Mode |= record.ModeSGID
 		}
@@ -226,20 +227,13 @@ func (r *Rank) newRecord(q *request, dir *inode, ino wire.Ino) (record.Inode, er
 }
 
 // touchDir notes a change of the directory's set of entries.
-func (r *Rank) touchDir(d *dir) {
-	for at := d; at != nil; at = at.of {
-		h := &at.hdr
+func (r *Rank) touchDir(d *cache.Dir) {
+	for at := d; at != nil; at = at.FragOf() {
+		h := &at.Header
 		h.Mtime = r.wall
 		h.Ctime = wire.MaxTime(h.Ctime, r.wall)
 		h.Change++
 		h.RCtime = wire.MaxTime(h.RCtime, h.Ctime)
 	}
-	r.owes(d.whole().in)
-}
-
-// bornEmpty gives a new directory its contents: none, and that is all there is to know.
-func (r *Rank) bornEmpty(in *inode) {
-	d := r.newDir(in)
-	d.loaded, d.complete, d.unborn = true, true, true
-	d.hdr.Mtime, d.hdr.Ctime = in.rec.Mtime, in.rec.Ctime
+	r.owes(d.Whole().Inode())
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/filelock"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -13,9 +14,6 @@ func init() {
 	ops[wire.OpSetlk] = &opSetlk
 	ops[wire.OpGetlk] = &opGetlk
 }
-
-// flockTable is the file locks of one inode.
-type flockTable = filelock.Table
 
 // setlk: take or drop a range (4.13). iflock guards the table, for the moment of the change
 // only: a request that waits is a ticket in the table and holds nothing.
@@ -33,17 +31,17 @@ var opSetlk = opDesc{
 			return parked
 		}
 		q.in = in
-		q.set.X(&in.locks[lockFlock])
+		q.set.X(&in.Lock[cache.LockFlock])
 		return ok
 	},
 	apply: func(r *Rank, q *request) errno {
 		in := q.in
-		fs := in.fileState()
-		if fs.locks == nil {
+		fs := in.EnsureFile()
+		if fs.Locks == nil {
 			r.newLockTable(in)
 		}
 		if q.Lock.Type == wire.LockUnlock {
-			woken, full := fs.locks.Unlock(q.Lock, q.sess.client())
+			woken, full := fs.Locks.Unlock(q.Lock, q.sess.client())
 			if full {
 				return eNOLCK
 			}
@@ -53,19 +51,19 @@ var opSetlk = opDesc{
 			return ok
 		}
 		id := q.set.Owner.Req
-		if r.resumeLock(q, fs.locks) {
+		if r.resumeLock(q, fs.Locks) {
 			return r.awaitFileLock(q, id)
 		}
 		if !q.Lock.Wait && r.probeHolders(q) {
 			return parked
 		}
-		out, ticket, woken := fs.locks.Lock(q.Lock, q.sess.client(), id)
+		out, ticket, woken := fs.Locks.Lock(q.Lock, q.sess.client(), id)
 		r.grantFileLocks(in, woken, 0)
 		switch out {
 		case filelock.Granted:
 			lock := q.Lock
 			lock.Ticket = ticket
-			q.rest = max(q.rest, in.rest.For(q.sess.client()))
+			q.rest = max(q.rest, in.Stamp.For(q.sess.client()))
 			r.reply(q, &wire.Reply{Tid: q.Tid, Lock: lock})
 			return ok
 		case filelock.Conflict:
@@ -100,16 +98,16 @@ var opGetlk = opDesc{
 			return parked
 		}
 		q.in = in
-		q.set.Rd(&in.locks[lockFlock])
+		q.set.Rd(&in.Lock[cache.LockFlock])
 		return ok
 	},
 	apply: func(r *Rank, q *request) errno {
 		rep := &wire.Reply{Tid: q.Tid}
-		if fs := q.in.file; fs != nil && fs.locks != nil {
+		if fs := q.in.File(); fs != nil && fs.Locks != nil {
 			if r.probeHolders(q) {
 				return parked
 			}
-			if h, found := fs.locks.Test(q.Lock, q.sess.client()); found {
+			if h, found := fs.Locks.Test(q.Lock, q.sess.client()); found {
 				rep.Lock = wire.FileLock{Type: h.Type, Flock: q.Lock.Flock, Owner: h.Owner.Token, Start: h.Start, End: h.End}
 				if r.sameHost(q.sess, h.Owner.Client) {
 					rep.Lock.PID = h.PID // of another host's it would name a process that is not meant
@@ -122,10 +120,10 @@ var opGetlk = opDesc{
 }
 
 // awaitFileLock parks q, which the table has queued. The inode stays while its table has
-// entries (capsHeld), so no pin is needed.
+// entries (Inode.Held), so no pin is needed.
 func (r *Rank) awaitFileLock(q *request, id uint64) errno {
 	if q.cancel {
-		_, _, woken := q.in.file.locks.Cancel(q.sess.client(), id, q.place)
+		_, _, woken := q.in.File().Locks.Cancel(q.sess.client(), id, q.place)
 		r.grantFileLocks(q.in, woken, 0)
 		r.tidyFileLocks(q.in)
 		return eINTR
@@ -158,8 +156,8 @@ func (r *Rank) sameHost(s *session, client uint64) bool {
 
 // refusedFileLock notes that a lock of a stale session was in somebody's way who would not
 // wait: who asks again and again waits too.
-func (r *Rank) refusedFileLock(in *inode, q *request) {
-	in.file.locks.Holders(q.Lock, q.sess.client(), func(client uint64) {
+func (r *Rank) refusedFileLock(in *cache.Inode, q *request) {
+	in.File().Locks.Holders(q.Lock, q.sess.client(), func(client uint64) {
 		if s := r.sessions[SessionKey(client)]; s != nil && s.state == sessStale && s.live.refused == 0 {
 			s.live.refused = r.now
 			r.nextSession = soonest(r.nextSession, r.now+r.deadline())
@@ -173,7 +171,7 @@ func (r *Rank) refusedFileLock(in *inode, q *request) {
 func (r *Rank) wantedSince(s *session) int64 {
 	since := s.live.refused
 	for _, in := range r.lockFiles {
-		in.file.locks.Blocked(s.client(), func(w *filelock.Waiter) bool {
+		in.File().Locks.Blocked(s.client(), func(w *filelock.Waiter) bool {
 			q := r.flocking[w.Req]
 			if q == nil || q.sess == s {
 				return false
@@ -187,7 +185,7 @@ func (r *Rank) wantedSince(s *session) int64 {
 
 // grantFileLocks answers the requests whose turn has come. after is the end of a dead
 // holder, durable before anybody hears of it.
-func (r *Rank) grantFileLocks(in *inode, woken []filelock.Waiter, after journal.Pos) {
+func (r *Rank) grantFileLocks(in *cache.Inode, woken []filelock.Waiter, after journal.Pos) {
 	r.yields.changed(&r.timers, in, r.now)
 	for i := range woken {
 		w := &woken[i]
@@ -198,27 +196,27 @@ func (r *Rank) grantFileLocks(in *inode, woken []filelock.Waiter, after journal.
 		r.forgetPlaces()
 		lock := q.Lock
 		lock.Ticket = w.Ticket
-		r.out.Send(q.sess, max(after, in.rest.For(q.sess.client())), uint64(q.Tid), &wire.Reply{Tid: q.Tid, Lock: lock})
+		r.out.Send(q.sess, max(after, in.Stamp.For(q.sess.client())), uint64(q.Tid), &wire.Reply{Tid: q.Tid, Lock: lock})
 		r.finish(q)
 	}
 }
 
-func (r *Rank) tidyFileLocks(in *inode) {
-	if in.file != nil && in.file.locks != nil && in.file.locks.Empty() {
-		in.file.locks = nil
-		i, last := in.file.lockAt, len(r.lockFiles)-1
+func (r *Rank) tidyFileLocks(in *cache.Inode) {
+	if in.File() != nil && in.File().Locks != nil && in.File().Locks.Empty() {
+		in.File().Locks = nil
+		i, last := in.File().LockIndex, len(r.lockFiles)-1
 		r.lockFiles[i], r.lockFiles[last] = r.lockFiles[last], nil
 		r.lockFiles = r.lockFiles[:last]
 		if i < last {
-			r.lockFiles[i].file.lockAt = i
+			r.lockFiles[i].File().LockIndex = i
 		}
-		r.used(in)
+		r.cache.Touch(in)
 		r.noteStray(in)
 	}
 }
 
-func (r *Rank) newLockTable(in *inode) {
-	in.file.locks, in.file.lockAt = r.flocks.NewTable(), len(r.lockFiles)
+func (r *Rank) newLockTable(in *cache.Inode) {
+	in.File().Locks, in.File().LockIndex = r.flocks.NewTable(), len(r.lockFiles)
 	r.lockFiles = append(r.lockFiles, in)
 }
 
@@ -257,7 +255,7 @@ func (r *Rank) stopWaiting(q *request) {
 	in, id, place, client := q.in, q.set.Owner.Req, q.place, q.sess.client()
 	r.leftQueue(id)
 	r.finish(q)
-	_, _, woken := in.file.locks.Cancel(client, id, place)
+	_, _, woken := in.File().Locks.Cancel(client, id, place)
 	r.grantFileLocks(in, woken, 0)
 	r.tidyFileLocks(in)
 }
@@ -285,10 +283,10 @@ func (r *Rank) cancelled(s *session, m *wire.LockCancel, q *wire.Request) bool {
 // behind the position that ends it, which follows its fence.
 func (r *Rank) dropFileLocks(s *session, after journal.Pos) {
 	for _, in := range slices.Clone(r.lockFiles) { // also where it has no cap any more
-		if in.file.locks == nil || !in.file.locks.Holds(s.client()) {
+		if in.File().Locks == nil || !in.File().Locks.Holds(s.client()) {
 			continue
 		}
-		woken, dropped := in.file.locks.DropClient(s.client())
+		woken, dropped := in.File().Locks.DropClient(s.client())
 		for _, w := range dropped {
 			r.leftQueue(w.Req)
 		}

@@ -2,6 +2,7 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -15,7 +16,7 @@ var opGetattr = opDesc{
 			return e
 		}
 		q.in = in
-		if in.isDir() {
+		if in.IsDir() {
 			if e := r.header(q, in); e != ok {
 				return e
 			}
@@ -44,7 +45,7 @@ var opGetxattrs = opDesc{
 	},
 	apply: func(r *Rank, q *request) errno {
 		st := r.show(q, q.in, wire.MaskAll)
-		st.HasXattrs, st.Xattrs = true, shownXattrs(q.in.rec.Xattrs)
+		st.HasXattrs, st.Xattrs = true, shownXattrs(q.in.Rec.Xattrs)
 		r.reply(q, &wire.Reply{Tid: q.Tid, Target: st})
 		return ok
 	},
@@ -52,61 +53,41 @@ var opGetxattrs = opDesc{
 
 // rdGroups names the locks that cover the attribute groups of mask. A directory's link count
 // is a sum over its contents, which ifile covers.
-func (q *request) rdGroups(in *inode, mask wire.AttrMask) {
-	if mask&wire.MaskFile != 0 || mask&wire.MaskLink != 0 && in.isDir() {
-		q.set.Rd(&in.locks[lockFile])
+func (q *request) rdGroups(in *cache.Inode, mask wire.AttrMask) {
+	if mask&wire.MaskFile != 0 || mask&wire.MaskLink != 0 && in.IsDir() {
+		q.set.Rd(&in.Lock[cache.LockFile])
 	}
 	if mask&wire.MaskAuth != 0 {
-		q.set.Rd(&in.locks[lockAuth])
+		q.set.Rd(&in.Lock[cache.LockAuth])
 	}
 	if mask&wire.MaskLink != 0 {
-		q.set.Rd(&in.locks[lockLink])
+		q.set.Rd(&in.Lock[cache.LockLink])
 	}
 	if mask&wire.MaskXattr != 0 {
-		q.set.Rd(&in.locks[lockXattr])
+		q.set.Rd(&in.Lock[cache.LockXattr])
 	}
 }
 
 // header makes sure that a directory's counts and times are known.
-func (r *Rank) header(q *request, in *inode) errno {
-	d := r.dirOf(in)
-	if d.loaded {
+func (r *Rank) header(q *request, in *cache.Inode) errno {
+	d := r.cache.DirOf(in)
+	if d.HasHeader() {
 		return ok
 	}
-	r.fetchHeader(d)
-	d.waiters = append(d.waiters, r.waker(q))
+	r.cache.FetchHeader(d)
+	d.OnRead(r.waker(q))
 	return r.parkFree(q, "directory header is being read")
 }
 
-// attr shows the newest value of every attribute; which of them the reader may rely on is
-// the caller's to say.
-func (in *inode) attr() wire.Attr {
-	v := &in.rec
-	a := wire.Attr{Mode: v.Mode, UID: v.UID, GID: v.GID, Nlink: v.Nlink, Rdev: v.Rdev, Size: v.Size, Sparse: v.Sparse,
-		Atime: v.Atime, Mtime: v.Mtime, Ctime: v.Ctime, Btime: v.Btime, Change: v.Change}
-	if !in.isDir() || in.dir == nil {
-		return a
-	}
-	h := &in.dir.hdr
-	a.Size = h.Entries
-	a.Mtime = h.Mtime
-	a.Ctime = wire.MaxTime(v.Ctime, h.Ctime)
-	a.Change += h.Change
-	if v.Nlink != 0 {
-		a.Nlink = 2 + uint32(h.Subdirs)
-	}
-	return a
-}
-
 // stampFor is what a message to s (nil: to anybody) rests on that shows these groups of in.
-func (r *Rank) stampFor(in *inode, s *session, mask wire.AttrMask) journal.Pos {
+func (r *Rank) stampFor(in *cache.Inode, s *session, mask wire.AttrMask) journal.Pos {
 	var key uint64
 	if s != nil {
 		key = s.client()
 	}
-	p := in.rest.For(key)
-	if in.isDir() && mask&(wire.MaskFile|wire.MaskLink) != 0 {
-		p = max(p, in.contents.For(key))
+	p := in.Stamp.For(key)
+	if in.IsDir() && mask&(wire.MaskFile|wire.MaskLink) != 0 {
+		p = max(p, in.ContentsStamp.For(key))
 	}
 	return p
 }

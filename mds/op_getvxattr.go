@@ -13,7 +13,7 @@ var opGetvxattr = opDesc{
 		}
 		q.in = in
 		v := vxattrOf(q.Xname)
-		if !in.isDir() || v == nil {
+		if !in.IsDir() || v == nil {
 			return eNODATA
 		}
 		if v.below {
@@ -30,11 +30,11 @@ var opGetvxattr = opDesc{
 		return r.whole(q, in)
 	},
 	apply: func(r *Rank, q *request) errno {
-		q.restOn(&q.in.rest)
-		q.restOn(&q.in.contents)
+		q.restOn(&q.in.Stamp)
+		q.restOn(&q.in.ContentsStamp)
 		q.rest = max(q.rest, r.nest.pos)
-		far := q.in.farParts()
-		r.reply(q, &wire.Reply{Tid: q.Tid, Value: vxattrOf(q.Xname).get(nil, q.in, &far)})
+		far := r.farParts(q.in)
+		r.reply(q, &wire.Reply{Tid: q.Tid, Value: vxattrOf(q.Xname).get(r, nil, q.in, &far)})
 		return ok
 	},
 }

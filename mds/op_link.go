@@ -1,6 +1,7 @@
 package mds
 
 import (
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -14,8 +15,8 @@ var opLink = opDesc{
 		if e != ok {
 			return e
 		}
-		if up.isStray() {
-			q.restOn(&up.rest) // so is the removal, if it is another's
+		if up.IsStray() {
+			q.restOn(&up.Stamp) // so is the removal, if it is another's
 			return eNOENT
 		}
 		in, e := r.inodeOf(q, q.Other)
@@ -25,7 +26,7 @@ var opLink = opDesc{
 		if e != ok {
 			return e
 		}
-		if in.isDir() {
+		if in.IsDir() {
 			return ePERM
 		}
 		if r.full() {
@@ -36,61 +37,61 @@ var opLink = opDesc{
 			return e
 		}
 		q.dn, q.in, q.home = dn, in, nil
-		q.set.X(&dn.locks[0])
+		q.set.X(&dn.Lock[0])
 		r.wrNames(q, up)
-		q.set.X(&in.locks[lockLink])
-		if in.rec.Nlink == 1 && !isLinksDir(in.home.dir.in.ino()) {
+		q.set.X(&in.Lock[cache.LockLink])
+		if in.Rec.Nlink == 1 && !isLinksDir(in.Primary().Dir().Inode().Ino()) {
 			// Re-homing changes no binding; the x on the old name only keeps others out.
-			q.pinDentry(in.home)
-			q.set.X(&in.home.locks[0])
-			q.home, e = r.linksDentry(q, in.ino())
+			q.pinDentry(in.Primary())
+			q.set.X(&in.Primary().Lock[0])
+			q.home, e = r.linksDentry(q, in.Ino())
 			return e
 		}
 		return ok
 	},
 	apply: func(r *Rank, q *request) errno {
 		dn, in := q.dn, q.in
-		q.restOn(&dn.stamp)
-		q.restOn(&dn.up().rest)
-		q.restOn(&in.rest)
-		if !dn.isNull() {
+		q.restOn(&dn.Stamp)
+		q.restOn(&dn.Parent().Stamp)
+		q.restOn(&in.Stamp)
+		if !dn.IsNull() {
 			return eEXIST
 		}
 		if e := q.permitName(dn, in); e != ok {
 			return e
 		}
 		switch {
-		case in.purging:
+		case in.Purging:
 			return eNOENT
-		case in.rec.Nlink >= wire.MaxLink || in.rec.BackBytes() > record.MaxBackBytes:
+		case in.Rec.Nlink >= wire.MaxLink || in.Rec.BackBytes() > record.MaxBackBytes:
 			return eMLINK
 		}
 		ent := r.newEntry()
-		ent.by(q.sess, q.Tid, in.ino(), q.rest)
-		v := &in.rec
+		ent.by(q.sess, q.Tid, in.Ino(), q.rest)
+		v := &in.Rec
 		v.Ctime = wire.MaxTime(v.Ctime, r.wall)
 		switch {
 		case v.Nlink == 0:
-			in.setScopes()
-			stray := in.home
+			setScopes(in)
+			stray := in.Primary()
 			r.count(stray, -1)
-			r.unbind(stray)
-			ent.dentry(stray)
-			r.bind(dn, record.Primary, in)
+			r.cache.Unbind(stray)
+			ent.AddDentry(stray)
+			r.cache.Bind(dn, record.Primary, in)
 		case q.home != nil:
 			r.settleInLinks(ent, in, q.home)
-			r.bind(dn, record.Remote, in)
-			v.AddBack(dn.back())
+			r.cache.Bind(dn, record.Remote, in)
+			v.AddBack(r.backpointer(dn))
 		default:
-			r.bind(dn, record.Remote, in)
-			v.AddBack(dn.back())
-			ent.dentry(in.home)
+			r.cache.Bind(dn, record.Remote, in)
+			v.AddBack(r.backpointer(dn))
+			ent.AddDentry(in.Primary())
 		}
 		v.Nlink++
 		v.Change++
 		r.count(dn, +1)
-		r.touchDir(dn.dir)
-		ent.dentry(dn)
+		r.touchDir(dn.Dir())
+		ent.AddDentry(dn)
 		q.pos = r.submit(ent)
 		r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll), Lease: r.leaseOwn(dn, q.sess)})
 		return ok

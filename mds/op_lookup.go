@@ -2,6 +2,7 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
@@ -25,15 +26,15 @@ var opLookup = opDesc{
 			return e
 		}
 		q.dn = dn
-		q.set.Rd(&dn.locks[0])
+		q.set.Rd(&dn.Lock[0])
 		q.far = nil
-		if dn.far() || dn.farFile() {
+		if dn.IsForeignDir() || dn.IsForeignFile() {
 			q.in = nil
 			return r.planFar(q, dn)
 		}
-		if !dn.isNull() {
+		if !dn.IsNull() {
 			q.in, e = r.target(q, dn)
-			if e == ok && q.in.isDir() {
+			if e == ok && q.in.IsDir() {
 				e = r.header(q, q.in)
 			}
 			return e
@@ -44,7 +45,7 @@ var opLookup = opDesc{
 	apply: func(r *Rank, q *request) errno {
 		rep := &wire.Reply{Tid: q.Tid}
 		if q.dn != nil {
-			q.restOn(&q.dn.stamp)
+			q.restOn(&q.dn.Stamp)
 			rep.Lease = r.leaseFor(q.dn, q.sess)
 		}
 		if q.far != nil {
@@ -60,26 +61,26 @@ var opLookup = opDesc{
 }
 
 // planFar finds whose the inode is that a name leads to, which is another rank's.
-func (r *Rank) planFar(q *request, dn *dentry) errno {
-	if dn.farFile() {
-		q.far = &wire.Far{Ino: dn.ino, Rank: r.fileAt(dn), Type: dn.typ}
+func (r *Rank) planFar(q *request, dn *cache.Dentry) errno {
+	if dn.IsForeignFile() {
+		q.far = &wire.Far{Ino: dn.Ino(), Rank: r.fileAt(dn), Type: dn.Type()}
 		return ok
 	}
 	m, e := r.moveOf(q, dn)
 	if e != ok {
 		return e
 	}
-	q.far = &wire.Far{Ino: dn.ino, Rank: m.Rank, Type: record.ModeDir}
+	q.far = &wire.Far{Ino: dn.Ino(), Rank: m.Rank, Type: record.ModeDir}
 	return ok
 }
 
 // show is a's InodeStat for the asker, with what caps cost nothing; the answer rests on it.
-func (r *Rank) show(q *request, in *inode, mask wire.AttrMask) *wire.InodeStat {
+func (r *Rank) show(q *request, in *cache.Inode, mask wire.AttrMask) *wire.InodeStat {
 	if q.replay {
 		return nil // nobody waits for this answer: a cap given in it would be given to nobody
 	}
 	if q.access.ancestor {
-		return confine.AncestorStat(in.ino(), in.rec.Mode)
+		return confine.AncestorStat(in.Ino(), in.Rec.Mode)
 	}
 	st, stamp := r.statFor(in, q.sess, mask, q.Want)
 	q.rest = max(q.rest, stamp)
@@ -89,15 +90,15 @@ func (r *Rank) show(q *request, in *inode, mask wire.AttrMask) *wire.InodeStat {
 // showDir shows a directory's new size, link count and times to the author of the change that
 // q has just submitted, if it holds Fs and so needs not ask for what it can know. Nothing is
 // waited for: with others' changes on their way the reply shows no directory (ES2).
-func (r *Rank) showDir(q *request, in *inode) *wire.InodeStat {
-	rec := in.ledger.Get(q.sess.client())
+func (r *Rank) showDir(q *request, in *cache.Inode) *wire.InodeStat {
+	rec := in.Caps.Get(q.sess.client())
 	if rec == nil || rec.Pending&caps.FileShared == 0 || rec.Revoking() || rec.Stale {
 		return nil
 	}
 	if r.stampFor(in, q.sess, wire.MaskFile) > max(q.rest, r.log.Durable()) {
 		return nil
 	}
-	st := &wire.InodeStat{Ino: in.ino(), Valid: wire.MaskFile | wire.MaskLink, Attr: in.attr()}
+	st := &wire.InodeStat{Ino: in.Ino(), Valid: wire.MaskFile | wire.MaskLink, Attr: in.Attr()}
 	return st
 }
 
@@ -125,7 +126,7 @@ func (r *Rank) reply(q *request, rep *wire.Reply) {
 func (r *Rank) answerDone(s *session, m *wire.Request, ino wire.Ino) {
 	rep := &wire.Reply{Tid: m.Tid}
 	stamp := s.SafeAt(m.Tid) // not early this time: what the first answer rested on is not known any more
-	if in := r.inodes[ino]; in != nil && !in.stub && !in.purging && m.Flags&wire.ReqReplay == 0 && m.Op != wire.OpUnlink && m.Op != wire.OpRmdir && !r.leftScope(s, in) {
+	if in := r.cache.Inode(ino); in != nil && !in.IsStub() && !in.Purging && m.Flags&wire.ReqReplay == 0 && m.Op != wire.OpUnlink && m.Op != wire.OpRmdir && !r.leftScope(s, in) {
 		st, at := r.statFor(in, s, wire.MaskAll, r.permittedCaps(s, in, m.Want))
 		rep.Target, stamp = st, max(stamp, at)
 	}

@@ -1,6 +1,7 @@
 package mds
 
 import (
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -20,13 +21,13 @@ func (r *Rank) planByNumber(q *request) errno {
 	}
 	q.far = nil
 	if q.Name == ".." {
-		if !in.isDir() {
+		if !in.IsDir() {
 			return eNOTDIR
 		}
-		if in.ino() == q.Other {
+		if in.Ino() == q.Other {
 			return eSTALE // nothing is above the root of a mount
 		}
-		p := in.parent()
+		p := in.Parent()
 		if m := r.aboveFar(in, p); m != nil {
 			if e := r.mustBeInside(q, in); e != ok {
 				return e
@@ -34,13 +35,13 @@ func (r *Rank) planByNumber(q *request) errno {
 			q.far, q.dn, q.in = &wire.Far{Ino: m.Parent, Rank: m.Rank}, nil, nil
 			return ok
 		}
-		if p != nil && !p.isSystem() { // else the root's, or of one that is removed
-			if in, e = r.inodeOf(q, p.ino()); e != ok {
+		if p != nil && !p.IsSystem() { // else the root's, or of one that is removed
+			if in, e = r.inodeOf(q, p.Ino()); e != ok {
 				return e
 			}
 		}
 	}
-	if in.isStray() {
+	if in.IsStray() {
 		q.rest = max(q.rest, r.stampFor(in, q.sess, wire.MaskLink))
 		return eSTALE
 	}
@@ -48,15 +49,15 @@ func (r *Rank) planByNumber(q *request) errno {
 		return e
 	}
 	q.dn, q.in = nil, in
-	if in.isDir() {
+	if in.IsDir() {
 		return r.header(q, in)
 	}
 	return ok
 }
 
 // aboveFar is how a directory came here, when the one above it, p, is another rank's.
-func (r *Rank) aboveFar(in, p *inode) *move {
-	if m := r.moves[in.ino()]; m != nil && m.State == record.Imported {
+func (r *Rank) aboveFar(in, p *cache.Inode) *move {
+	if m := r.moves[in.Ino()]; m != nil && m.State == record.Imported {
 		return m
 	}
 	if p != nil {
@@ -66,7 +67,7 @@ func (r *Rank) aboveFar(in, p *inode) *move {
 }
 
 // mustBeInside refuses what lies outside of the asker's mount.
-func (r *Rank) mustBeInside(q *request, in *inode) errno {
+func (r *Rank) mustBeInside(q *request, in *cache.Inode) errno {
 	if q.Other == 0 {
 		return ok
 	}

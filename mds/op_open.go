@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -19,18 +20,18 @@ var opOpen = opDesc{
 			return e
 		}
 		q.in = in
-		if in.isDir() {
+		if in.IsDir() {
 			if e := r.header(q, in); e != ok {
 				return e
 			}
 		}
-		q.set.Rd(&in.locks[lockAuth])
+		q.set.Rd(&in.Lock[cache.LockAuth])
 		return ok
 	},
 	apply: func(r *Rank, q *request) errno {
 		in := q.in
 		if !q.flagsOf(in).AllowsOpen(q.OpenFlags) {
-			q.restOn(&in.rest)
+			q.restOn(&in.Stamp)
 			return ePERM
 		}
 		if !r.mayOpen(in, q.sess, q.Want) {
@@ -43,21 +44,15 @@ var opOpen = opDesc{
 
 // parkOpen lets q, an open of q.in or a create that found the file there, wait for its caps.
 func (r *Rank) parkOpen(q *request) errno {
-	fs := q.in.fileState()
-	fs.opens = append(fs.opens, waitingOpen{q.sess.client(), r.waker(q)})
+	fs := q.in.EnsureFile()
+	fs.Opens = append(fs.Opens, cache.WaitingOpen{Client: q.sess.client(), Wake: r.waker(q)})
 	return r.parkFree(q, "caps of others must come back")
-}
-
-// waitingOpen is an open that waits for its caps.
-type waitingOpen struct {
-	client uint64
-	wake   func()
 }
 
 // mayOpen notes the wish and reports whether a reply can carry the bits that an open cannot
 // do without.
-func (r *Rank) mayOpen(in *inode, s *session, wanted caps.Bits) bool {
-	need := wanted & (caps.FileRd | caps.FileWr) & in.issuable()
+func (r *Rank) mayOpen(in *cache.Inode, s *session, wanted caps.Bits) bool {
+	need := wanted & (caps.FileRd | caps.FileWr) & issuableOn(in)
 	if need == 0 {
 		return true
 	}
@@ -66,22 +61,22 @@ func (r *Rank) mayOpen(in *inode, s *session, wanted caps.Bits) bool {
 	if rec.Pending.Has(need) {
 		return true
 	}
-	return !rec.Revoking() && !rec.Stale && in.allowed(rec.Client).Has(need)
+	return !rec.Revoking() && !rec.Stale && r.allowed(in, rec.Client).Has(need)
 }
 
 // wakeOpens runs the opens of in again: the rows or the caps changed.
-func (r *Rank) wakeOpens(in *inode) {
-	if !in.awaited() {
+func (r *Rank) wakeOpens(in *cache.Inode) {
+	if !openWaits(in) {
 		return
 	}
-	list := in.file.opens
-	in.file.opens = nil
+	list := in.File().Opens
+	in.File().Opens = nil
 	for i := range list {
-		list[i].wake()
+		list[i].Wake()
 	}
 }
 
 // opensBy reports whether an open of client waits: its reply will carry what a GRANT would.
-func (in *inode) opensBy(client uint64) bool {
-	return in.file != nil && slices.ContainsFunc(in.file.opens, func(w waitingOpen) bool { return w.client == client })
+func opensBy(in *cache.Inode, client uint64) bool {
+	return in.File() != nil && slices.ContainsFunc(in.File().Opens, func(w cache.WaitingOpen) bool { return w.Client == client })
 }

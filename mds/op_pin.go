@@ -3,6 +3,7 @@ package mds
 import (
 	"strconv"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -24,13 +25,13 @@ var opSetPin = opDesc{
 		}
 		q.in = in
 		q.set.Owner.Client = nobody
-		taken := r.moves[in.ino()]
+		taken := r.moves[in.Ino()]
 		if taken == nil && (want < 0 || want == r.cfg.Rank) || taken != nil && want == r.cfg.Rank {
-			if x := r.exports[in.ino()]; x != nil && x.req == q.set.Owner.Req {
+			if x := r.exports[in.Ino()]; x != nil && x.req == q.set.Owner.Req {
 				r.cancelExport(x) // it was to go to where its name was, which has come here meanwhile
 			}
 			q.set.X(r.policy(in))
-			q.set.X(&in.locks[lockXattr])
+			q.set.X(&in.Lock[cache.LockXattr])
 			return ok // nothing moves
 		}
 		if r.full() {
@@ -47,12 +48,12 @@ var opSetPin = opDesc{
 	},
 	apply: func(r *Rank, q *request) errno {
 		in := q.in
-		q.restOn(&in.rest)
-		x := r.exports[in.ino()]
+		q.restOn(&in.Stamp)
+		x := r.exports[in.Ino()]
 		if x == nil || x.req != q.set.Owner.Req { // somebody else's wish, for which all below is still being read
 			return r.notePin(q, in)
 		}
-		back := r.moves[in.ino()] != nil
+		back := r.moves[in.Ino()] != nil
 		gone, e := r.export(q, in)
 		switch {
 		case !gone:
@@ -68,13 +69,13 @@ var opSetPin = opDesc{
 }
 
 // pinWanted reads the rank that a directory is to be pinned to.
-func (r *Rank) pinWanted(q *request, in *inode) (wire.Rank, errno) {
+func (r *Rank) pinWanted(q *request, in *cache.Inode) (wire.Rank, errno) {
 	switch {
-	case !in.isDir():
+	case !in.IsDir():
 		return 0, eNOTDIR
 	case in == r.root:
 		return 0, eINVAL // there is nothing above it that it could be handed back to
-	case in.isStray():
+	case in.IsStray():
 		return 0, eNOENT // removed, though somebody may have it open
 	case q.Op == wire.OpRmxattr:
 		return wire.NoRank, ok
@@ -87,27 +88,27 @@ func (r *Rank) pinWanted(q *request, in *inode) (wire.Rank, errno) {
 }
 
 // notePin keeps the wish for a directory that stays.
-func (r *Rank) notePin(q *request, in *inode) errno {
+func (r *Rank) notePin(q *request, in *cache.Inode) errno {
 	pin := int32(0)
 	if want, _ := r.pinWanted(q, in); want >= 0 {
 		pin = int32(want) + 1
-	} else if in.home != nil {
-		r.placeMoved(in.home) // without a pin it is a matter of ephemeral ones again
+	} else if in.Primary() != nil {
+		r.placeMoved(in.Primary()) // without a pin it is a matter of ephemeral ones again
 	}
-	if in.rec.ExportPin() == pin {
+	if in.Rec.ExportPin() == pin {
 		r.replyNoChange(q)
 		return ok
 	}
 	r.setPin(in, pin)
 	ent := r.newEntry()
-	ent.by(q.sess, q.Tid, in.ino(), q.rest)
-	ent.inode(in)
+	ent.by(q.sess, q.Tid, in.Ino(), q.rest)
+	ent.AddInode(in)
 	q.pos = r.submit(ent)
 	r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll)})
 	return ok
 }
 
-func (r *Rank) setPin(in *inode, pin int32) {
-	in.rec.SetExportPin(pin)
+func (r *Rank) setPin(in *cache.Inode, pin int32) {
+	in.Rec.SetExportPin(pin)
 	r.notePinned(in)
 }

@@ -1,6 +1,9 @@
 package mds
 
-import "github.com/capstan-fs/capstan/wire"
+import (
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/wire"
+)
 
 const (
 	readdirMax   = 1024
@@ -20,11 +23,11 @@ var opReaddir = opDesc{
 			return e
 		}
 		q.list.from = max(q.Cookie+1, q.list.from)
-		if wait := r.listFrom(r.dirOf(up), &q.list, r.listMax(q.Max)); wait != nil {
+		if wait := r.listFrom(r.cache.DirOf(up), &q.list, r.listMax(q.Max)); wait != nil {
 			return r.parkFor(q, wait)
 		}
 		if q.list.isFar() && q.list.to == q.Cookie+1 {
-			return r.sendToPart(q, up.dir, q.list.to)
+			return r.sendToPart(q, up.Dir(), q.list.to)
 		}
 		for _, d := range q.list.dirs {
 			if x := r.frozenPart(d); x != nil {
@@ -35,11 +38,11 @@ var opReaddir = opDesc{
 			return e
 		}
 		q.in = up
-		q.set.Rd(&up.locks[lockFile])
+		q.set.Rd(&up.Lock[cache.LockFile])
 		return ok
 	},
 	apply: func(r *Rank, q *request) errno {
-		if q.list.passed && q.list.change != q.in.dir.hdr.Change {
+		if q.list.passed && q.list.change != q.in.Dir().Header.Change {
 			// Fragments without names were left behind, and the next ones read. A name may have come there since, and
 			// who gets Fs with the listing takes it for all there is.
 			q.list.from, q.list.passed = 0, false
@@ -47,28 +50,28 @@ var opReaddir = opDesc{
 			return r.parkFree(q, "directory is being read")
 		}
 		if q.list.isFar() { // fragments here that come before it have no names
-			return r.sendToPart(q, q.in.dir, q.list.to)
+			return r.sendToPart(q, q.in.Dir(), q.list.to)
 		}
 		n := r.listMax(q.Max)
 		list := q.list.names(r, n+1)
 		rep := &wire.Reply{Tid: q.Tid, End: q.list.last, Entries: make([]wire.DirEntry, 0, min(n, len(list)))}
-		q.restOn(&q.in.contents) // the set: names that are not there any more included
-		q.restOn(&q.in.rest)
+		q.restOn(&q.in.ContentsStamp) // the set: names that are not there any more included
+		q.restOn(&q.in.Stamp)
 		size := 0
 		for _, dn := range list {
 			if len(rep.Entries) == n || size > readdirBytes {
 				rep.End = false
 				break
 			}
-			q.restOn(&dn.stamp)
-			e := wire.DirEntry{Name: dn.name, Ino: dn.ino, Mode: dn.typ, Cookie: dn.hash}
-			in := dn.in
+			q.restOn(&dn.Stamp)
+			e := wire.DirEntry{Name: dn.Name(), Ino: dn.Ino(), Mode: dn.Type(), Cookie: dn.Cookie()}
+			in := dn.Inode()
 			if in == nil {
-				if in = r.inodes[dn.ino]; in != nil && in.stub {
+				if in = r.cache.Inode(dn.Ino()); in != nil && in.IsStub() {
 					in = nil
 				}
 			}
-			if in != nil && (!in.isDir() || in.dir != nil && in.dir.loaded) {
+			if in != nil && (!in.IsDir() || in.Dir() != nil && in.Dir().HasHeader()) {
 				st, stamp := r.statFor(in, q.sess, wire.MaskAll, 0)
 				e.Stat = st
 				for i := range st.Xattrs {
@@ -79,7 +82,7 @@ var opReaddir = opDesc{
 				e.Lease = r.leaseFor(dn, q.sess)
 			}
 			rep.Entries = append(rep.Entries, e)
-			size += 40 + 2*len(dn.name)
+			size += 40 + 2*len(dn.Name())
 		}
 		q.listed = len(rep.Entries)
 		if r.partOf(q.in) == nil { // users do not know a fragment, and have no caps on one

@@ -2,6 +2,7 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/internal/wrong"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -36,43 +37,43 @@ var opRename = opDesc{
 			return e
 		}
 		q.in, q.in2 = nil, nil
-		q.set.X(&q.dn.locks[0])
-		q.set.X(&q.dn2.locks[0])
-		if q.dn.isNull() {
+		q.set.X(&q.dn.Lock[0])
+		q.set.X(&q.dn2.Lock[0])
+		if q.dn.IsNull() {
 			return ok
 		}
-		if q.dn.far() || q.dn.farFile() || q.dn2.far() || q.dn2.farFile() {
+		if q.dn.IsForeignDir() || q.dn.IsForeignFile() || q.dn2.IsForeignDir() || q.dn2.IsForeignFile() {
 			return r.together(q, 0)
 		}
 		if q.in, e = r.target(q, q.dn); e != ok {
-			q.restOn(&q.dn.stamp)
+			q.restOn(&q.dn.Stamp)
 			return e
 		}
 		r.wrNames(q, sd)
 		r.wrNames(q, dd)
 		q.set.X(r.policy(q.in))
-		q.set.X(&q.in.locks[lockLink])
-		if !q.dn2.isNull() {
+		q.set.X(&q.in.Lock[cache.LockLink])
+		if !q.dn2.IsNull() {
 			if q.in2, e = r.target(q, q.dn2); e != ok {
 				return e
 			}
 			if q.in2 != q.in && q.RenameFlags&^wire.RenameWhiteout == 0 {
-				if e := r.planLoss(q, q.in2, q.in2.isDir()); e != ok {
+				if e := r.planLoss(q, q.in2, q.in2.IsDir()); e != ok {
 					return e
 				}
 			} else if q.in2 != q.in {
 				q.set.X(r.policy(q.in2))
-				q.set.X(&q.in2.locks[lockLink])
+				q.set.X(&q.in2.Lock[cache.LockLink])
 			}
 		}
 		if sd == dd {
 			return ok
 		}
 		over := false // the way up that must not have what is moved
-		if q.in.isDir() {
+		if q.in.IsDir() {
 			over, e = r.leaves(q, dd, sd)
 		}
-		if e == ok && !over && q.RenameFlags&wire.RenameExchange != 0 && q.in2 != nil && q.in2.isDir() {
+		if e == ok && !over && q.RenameFlags&wire.RenameExchange != 0 && q.in2 != nil && q.in2.IsDir() {
 			over, e = r.leaves(q, sd, dd)
 		}
 		if e == ok && over {
@@ -82,38 +83,38 @@ var opRename = opDesc{
 	},
 	apply: func(r *Rank, q *request) errno {
 		src, dst, in, old := q.dn, q.dn2, q.in, q.in2
-		q.restOn(&src.stamp)
-		q.restOn(&dst.stamp)
-		q.restOn(&src.up().rest)
-		q.restOn(&dst.up().rest)
-		if src.isNull() {
+		q.restOn(&src.Stamp)
+		q.restOn(&dst.Stamp)
+		q.restOn(&src.Parent().Stamp)
+		q.restOn(&dst.Parent().Stamp)
+		if src.IsNull() {
 			return eNOENT
 		}
-		q.restOn(&in.rest)
-		if dst.up().isStray() {
+		q.restOn(&in.Stamp)
+		if dst.Parent().IsStray() {
 			return eNOENT
 		}
-		if in.isDir() || old != nil && old.isDir() {
+		if in.IsDir() || old != nil && old.IsDir() {
 			// That nothing moves below itself rests on where the directories above are.
-			q.restOnPath(dst.up())
-			q.restOnPath(src.up())
+			q.restOnPath(dst.Parent())
+			q.restOnPath(src.Parent())
 		}
 		exchange := q.RenameFlags&wire.RenameExchange != 0
 		if old != nil {
-			q.restOn(&old.rest)
+			q.restOn(&old.Stamp)
 		}
 		if e := q.permitRename(); e != ok {
 			return e
 		}
 		// The shape of the tree cannot change inside this step, so a walk up decides.
-		if in.isDir() && r.isBelow(dst.up(), in) {
+		if in.IsDir() && r.isBelow(dst.Parent(), in) {
 			return eINVAL
 		}
 		if exchange {
 			if old == nil {
 				return eNOENT
 			}
-			if old.isDir() && r.isBelow(src.up(), old) {
+			if old.IsDir() && r.isBelow(src.Parent(), old) {
 				return eINVAL
 			}
 		} else if old != nil {
@@ -122,15 +123,15 @@ var opRename = opDesc{
 			}
 			if old != in {
 				switch {
-				case old.isDir() && r.isBelow(src.up(), old):
+				case old.IsDir() && r.isBelow(src.Parent(), old):
 					return eNOTEMPTY
-				case in.isDir() && !old.isDir():
+				case in.IsDir() && !old.IsDir():
 					return eNOTDIR
-				case !in.isDir() && old.isDir():
+				case !in.IsDir() && old.IsDir():
 					return eISDIR
-				case old.isDir():
-					q.restOn(&old.contents)
-					if old.dir.hdr.Entries != 0 {
+				case old.IsDir():
+					q.restOn(&old.ContentsStamp)
+					if old.Dir().Header.Entries != 0 {
 						return eNOTEMPTY
 					}
 				}
@@ -144,7 +145,7 @@ var opRename = opDesc{
 			r.replyNoChange(q)
 			return ok
 		}
-		if in.rec.BackBytes() > record.MaxBackBytes+1<<19 || old != nil && exchange && old.rec.BackBytes() > record.MaxBackBytes+1<<19 {
+		if in.Rec.BackBytes() > record.MaxBackBytes+1<<19 || old != nil && exchange && old.Rec.BackBytes() > record.MaxBackBytes+1<<19 {
 			return eMLINK // short names that become long ones
 		}
 		whiteout, e := r.whiteoutIno(q)
@@ -152,7 +153,7 @@ var opRename = opDesc{
 			return e
 		}
 		ent := r.newEntry()
-		ent.by(q.sess, q.Tid, in.ino(), q.rest)
+		ent.by(q.sess, q.Tid, in.Ino(), q.rest)
 		if exchange {
 			r.exchange(ent, src, dst)
 		} else {
@@ -162,26 +163,26 @@ var opRename = opDesc{
 			r.moveName(ent, src, dst)
 			r.leaveWhiteout(ent, q, src, whiteout)
 		}
-		r.touchDir(src.dir)
-		if dst.dir != src.dir {
-			r.touchDir(dst.dir)
+		r.touchDir(src.Dir())
+		if dst.Dir() != src.Dir() {
+			r.touchDir(dst.Dir())
 		}
 		q.pos = r.submit(ent)
-		if src.up() != dst.up() {
+		if src.Parent() != dst.Parent() {
 			r.indexSoon(in)
 			if exchange {
 				r.indexSoon(old)
 			}
 		}
-		rep := &wire.Reply{Tid: q.Tid, Dir: r.showDir(q, src.up())}
-		if dst.up() != src.up() {
-			rep.Dir2 = r.showDir(q, dst.up())
+		rep := &wire.Reply{Tid: q.Tid, Dir: r.showDir(q, src.Parent())}
+		if dst.Parent() != src.Parent() {
+			rep.Dir2 = r.showDir(q, dst.Parent())
 		}
 		shown := in
 		if old != nil && !exchange {
 			shown = old
 		}
-		if shown.ledger.Get(uint64(q.sess.key)) != nil {
+		if shown.Caps.Get(uint64(q.sess.key)) != nil {
 			rep.Target = r.show(q, shown, wire.MaskAll)
 		}
 		rep.Lease = r.leaseMoved(dst, q.sess)
@@ -200,54 +201,54 @@ var opRename = opDesc{
 }
 
 // moveName gives what src leads to the name dst, which is null.
-func (r *Rank) moveName(ent *entry, src, dst *dentry) {
-	in, kind, charge := src.in, src.kind, src.charge()
+func (r *Rank) moveName(ent *entry, src, dst *cache.Dentry) {
+	in, kind, charge := src.Inode(), src.Kind(), src.Charge()
 	if kind == record.Remote {
-		moveBack(in, src, dst)
+		r.moveBack(in, src, dst)
 	}
 	r.count(src, -1)
-	r.unbind(src)
+	r.cache.Unbind(src)
 	r.bindMoved(dst, kind, in, charge)
-	in.rec.Ctime = wire.MaxTime(in.rec.Ctime, r.wall)
-	in.rec.Change++
-	ent.dentry(src)
-	ent.dentry(dst)
-	ent.dentry(in.home) // the back-pointers of one that lives in links/
+	in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, r.wall)
+	in.Rec.Change++
+	ent.AddDentry(src)
+	ent.AddDentry(dst)
+	ent.AddDentry(in.Primary()) // the back-pointers of one that lives in links/
 }
 
 // exchange swaps what two names lead to.
-func (r *Rank) exchange(ent *entry, a, b *dentry) {
-	ia, ka, ca := a.in, a.kind, a.charge()
-	ib, kb, cb := b.in, b.kind, b.charge()
+func (r *Rank) exchange(ent *entry, a, b *cache.Dentry) {
+	ia, ka, ca := a.Inode(), a.Kind(), a.Charge()
+	ib, kb, cb := b.Inode(), b.Kind(), b.Charge()
 	if ka == record.Remote {
-		moveBack(ia, a, b)
+		r.moveBack(ia, a, b)
 	}
 	if kb == record.Remote {
-		moveBack(ib, b, a)
+		r.moveBack(ib, b, a)
 	}
 	r.count(a, -1)
 	r.count(b, -1)
-	r.unbind(a)
-	r.unbind(b)
+	r.cache.Unbind(a)
+	r.cache.Unbind(b)
 	r.bindMoved(b, ka, ia, ca)
 	r.bindMoved(a, kb, ib, cb)
 	for _, x := range [...]struct {
-		in *inode
-		dn *dentry
+		in *cache.Inode
+		dn *cache.Dentry
 	}{{ia, b}, {ib, a}} {
-		x.in.rec.Ctime = wire.MaxTime(x.in.rec.Ctime, r.wall)
-		x.in.rec.Change++
-		ent.dentry(x.dn)
-		ent.dentry(x.in.home)
+		x.in.Rec.Ctime = wire.MaxTime(x.in.Rec.Ctime, r.wall)
+		x.in.Rec.Change++
+		ent.AddDentry(x.dn)
+		ent.AddDentry(x.in.Primary())
 	}
 }
 
 // bindMoved is bind for what has left another name, whose charge comes along.
-func (r *Rank) bindMoved(dn *dentry, kind record.Kind, in *inode, charge *record.Charge) {
-	r.bind(dn, kind, in)
+func (r *Rank) bindMoved(dn *cache.Dentry, kind record.Kind, in *cache.Inode, charge *record.Charge) {
+	r.cache.Bind(dn, kind, in)
 	if charge != nil {
-		dn.more = &dentryMore{charged: true, charge: *charge}
-		dn.dir.gains(record.Rstat{RCtime: in.rec.Rstat().RCtime}) // by another rank's clock, perhaps
+		dn.SetCharge(charge.Bytes)
+		dn.Dir().AddRstat(record.Rstat{RCtime: in.Rec.Rstat().RCtime}) // by another rank's clock, perhaps
 	}
 	r.count(dn, +1)
 	r.placeMoved(dn)
@@ -255,20 +256,20 @@ func (r *Rank) bindMoved(dn *dentry, kind record.Kind, in *inode, charge *record
 
 // moveBack lets a back-pointer follow its name. It keeps its place in the list, for the first
 // one is charged.
-func moveBack(in *inode, from, to *dentry) {
-	in.rec.ReplaceBack(from.back(), to.back())
+func (r *Rank) moveBack(in *cache.Inode, from, to *cache.Dentry) {
+	in.Rec.ReplaceBack(r.backpointer(from), r.backpointer(to))
 }
 
 // restOnPath makes the answer wait for what others did to the names above in.
-func (q *request) restOnPath(in *inode) {
-	for ; in != nil && in.home != nil; in = in.parent() {
-		q.restOn(&in.home.stamp)
+func (q *request) restOnPath(in *cache.Inode) {
+	for ; in != nil && in.Primary() != nil; in = in.Parent() {
+		q.restOn(&in.Primary().Stamp)
 	}
 }
 
 // isBelow reports whether in is dir or lies below it.
-func (r *Rank) isBelow(in, dir *inode) bool {
-	for ; in != nil; in = in.parent() {
+func (r *Rank) isBelow(in, dir *cache.Inode) bool {
+	for ; in != nil; in = in.Parent() {
 		if in == dir {
 			return true
 		}

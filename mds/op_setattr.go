@@ -1,6 +1,7 @@
 package mds
 
 import (
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -14,16 +15,16 @@ var opSetattr = opDesc{
 			return e
 		}
 		q.in = in
-		if in.isDir() {
+		if in.IsDir() {
 			if e := r.header(q, in); e != ok {
 				return e
 			}
 		}
 		if q.Set&wire.SetSize != 0 {
-			if in.isDir() {
+			if in.IsDir() {
 				return eISDIR
 			}
-			if !in.isReg() {
+			if !in.IsReg() {
 				return eINVAL
 			}
 			if q.Attr.Size > wire.MaxFileBytes {
@@ -31,25 +32,25 @@ var opSetattr = opDesc{
 			}
 		}
 		if q.Set&(wire.SetMode|wire.SetUID|wire.SetGID|wire.SetKillSuid|wire.SetKillSgid|wire.SetBtime) != 0 {
-			q.set.X(&in.locks[lockAuth])
+			q.set.X(&in.Lock[cache.LockAuth])
 		}
 		if q.Set&(wire.SetSize|wire.SetAtime|wire.SetMtime|wire.SetAtimeNow|wire.SetMtimeNow|wire.SetSparse) != 0 {
-			q.set.X(&in.locks[lockFile])
+			q.set.X(&in.Lock[cache.LockFile])
 		}
-		if in.isDir() && q.Set&(wire.SetMtime|wire.SetMtimeNow) != 0 {
+		if in.IsDir() && q.Set&(wire.SetMtime|wire.SetMtimeNow) != 0 {
 			q.set.X(r.scatterLock(in))
 		}
 		if q.Set&wire.SetMode != 0 {
-			q.set.X(&in.locks[lockXattr]) // the ACL's mask is in the mode
+			q.set.X(&in.Lock[cache.LockXattr]) // the ACL's mask is in the mode
 		}
 		return ok
 	},
 	apply: func(r *Rank, q *request) errno {
 		in := q.in
-		v := &in.rec
-		q.restOn(&in.rest)
-		if in.isDir() && q.Set&(wire.SetMtime|wire.SetMtimeNow) != 0 {
-			q.restOn(&in.contents)
+		v := &in.Rec
+		q.restOn(&in.Stamp)
+		if in.IsDir() && q.Set&(wire.SetMtime|wire.SetMtimeNow) != 0 {
+			q.restOn(&in.ContentsStamp)
 		}
 		if !q.flagsOf(in).AllowsSetattr(q.Set) {
 			return ePERM
@@ -66,17 +67,17 @@ var opSetattr = opDesc{
 			if q.Set&wire.SetGID != 0 {
 				v.GID = q.Attr.GID
 			}
-			if !in.isDir() && q.Set&wire.SetMode == 0 {
+			if !in.IsDir() && q.Set&wire.SetMode == 0 {
 				mode = killSuid(mode)
 			}
 		}
 		if q.Set&wire.SetMode != 0 {
 			mode = mode&record.ModeType | q.Attr.Mode&record.ModePerm
 		}
-		if q.Set&wire.SetKillSuid != 0 && !in.isDir() {
+		if q.Set&wire.SetKillSuid != 0 && !in.IsDir() {
 			mode = killSuid(mode)
 		}
-		if q.Set&wire.SetKillSgid != 0 && !in.isDir() {
+		if q.Set&wire.SetKillSgid != 0 && !in.IsDir() {
 			mode &^= record.ModeSGID
 		}
 		v.Mode = mode
@@ -107,10 +108,10 @@ var opSetattr = opDesc{
 			v.Ctime = wire.MaxTime(v.Ctime, q.Attr.Ctime)
 		}
 		ent := r.newEntry()
-		ent.by(q.sess, q.Tid, in.ino(), q.rest)
-		ent.inode(in)
-		if in.isDir() {
-			ent.header(in.dir)
+		ent.by(q.sess, q.Tid, in.Ino(), q.rest)
+		ent.AddInode(in)
+		if in.IsDir() {
+			ent.AddHeader(in.Dir())
 		}
 		q.pos = r.submit(ent)
 		if q.Set&wire.SetSize != 0 {
@@ -130,8 +131,8 @@ var opSetattr = opDesc{
 
 // setSize changes the size under ifile x and reports whether objects must be cut: nobody
 // holds w or b, so what was written is below the ranges that were given.
-func (r *Rank) setSize(in *inode, size uint64) (cutting bool) {
-	v := &in.rec
+func (r *Rank) setSize(in *cache.Inode, size uint64) (cutting bool) {
+	v := &in.Rec
 	if size > v.Size {
 		v.Sparse = true
 	}
@@ -150,13 +151,13 @@ func (r *Rank) setSize(in *inode, size uint64) (cutting bool) {
 	return cutting
 }
 
-func (r *Rank) setMtime(in *inode, t wire.Time) {
-	if in.isDir() {
-		in.dir.hdr.Mtime = t
+func (r *Rank) setMtime(in *cache.Inode, t wire.Time) {
+	if in.IsDir() {
+		in.Dir().Header.Mtime = t
 		return
 	}
-	in.rec.Mtime = t
-	in.rec.TimeSeq++
+	in.Rec.Mtime = t
+	in.Rec.TimeSeq++
 }
 
 // killSuid clears setuid, and setgid of what its group may execute (without that it means

@@ -3,6 +3,7 @@ package mds
 import (
 	"encoding/binary"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -16,24 +17,24 @@ var opSetflags = opDesc{
 		if e != ok {
 			return e
 		}
-		if *q.InodeFlags&^(wire.InodeImmutable|wire.InodeAppendOnly) != 0 || !in.isDir() && !in.isReg() {
+		if *q.InodeFlags&^(wire.InodeImmutable|wire.InodeAppendOnly) != 0 || !in.IsDir() && !in.IsReg() {
 			return eOPNOTSUPP
 		}
 		q.in = in
-		if in.isDir() {
+		if in.IsDir() {
 			if e := r.header(q, in); e != ok {
 				return e
 			}
 			q.set.X(r.scatterLock(in))
 		}
-		q.set.X(&in.locks[lockFile])
-		q.set.X(&in.locks[lockAuth])
-		q.set.X(&in.locks[lockLink])
+		q.set.X(&in.Lock[cache.LockFile])
+		q.set.X(&in.Lock[cache.LockAuth])
+		q.set.X(&in.Lock[cache.LockLink])
 		return ok
 	},
 	apply: func(r *Rank, q *request) errno {
-		in, v := q.in, &q.in.rec
-		q.restOn(&in.rest)
+		in, v := q.in, &q.in.Rec
+		q.restOn(&in.Stamp)
 		v.Xattrs = record.DropXattr(v.Xattrs, wire.InodeFlagsXattr)
 		if flags := uint32(*q.InodeFlags); flags != 0 {
 			v.Xattrs = record.SetXattr(v.Xattrs, wire.InodeFlagsXattr, binary.BigEndian.AppendUint32(nil, flags))

@@ -1,10 +1,6 @@
 package mds
 
-import (
-	"strconv"
-
-	"github.com/capstan-fs/capstan/wire"
-)
+import "github.com/capstan-fs/capstan/wire"
 
 // ceph.dir.pin.shared: 1 lets all ranks have the names of a directory together (fragspread.go), 0 brings them back to its own. It is
 // begun at once, and goes on in the background; read, it says how many ranks have some. Nothing is kept: parts that nobody uses go
@@ -20,7 +16,7 @@ var opShare = opDesc{
 		if e != ok {
 			return e
 		}
-		if !in.isDir() {
+		if !in.IsDir() {
 			return eNOTDIR
 		}
 		if v := string(q.Xval); q.Op == wire.OpSetxattr && v != "0" && v != "1" {
@@ -37,7 +33,7 @@ var opShare = opDesc{
 		if q.Op == wire.OpSetxattr && string(q.Xval) == "1" {
 			over = r.sharers()
 		}
-		ino := q.in.ino()
+		ino := q.in.Ino()
 		r.spreadDir(ino, over, sharedXattr+" is set", func(e errno) {
 			if e != ok {
 				r.logf(LogWarn, "%v: %d ranks have its names and %d should, but of the rest %s", ino, r.sharing(ino), len(over), stays(e))
@@ -66,8 +62,4 @@ func (r *Rank) sharing(ino wire.Ino) int {
 		at[m.Rank] = true
 	}
 	return len(at)
-}
-
-func (in *inode) shared(b []byte) []byte {
-	return strconv.AppendInt(b, int64(in.rank.sharing(in.ino())), 10)
 }

@@ -7,7 +7,7 @@ var opStatfs = opDesc{
 	name: "statfs",
 	plan: func(*Rank, *request) errno { return ok },
 	apply: func(r *Rank, q *request) errno {
-		st := &wire.Statfs{Inodes: uint64(len(r.inodes))}
+		st := &wire.Statfs{Inodes: uint64(r.cache.Len())}
 		if m := r.osdmap; m != nil {
 			var total, used uint64
 			for _, o := range m.OSDs {

@@ -3,6 +3,8 @@ package mds
 import (
 	"cmp"
 	"slices"
+
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 )
 
 // Truncation (4.15). The entry holds the new size and CutFrom, the byte up to which objects
@@ -13,18 +15,18 @@ import (
 // cut is one truncate under way. q is the request that asked for it and keeps ifile x, long
 // after its early answer and, if need be, after its session; nil when a replay found the cut.
 type cut struct {
-	*inode
+	dataFile
 	q *request
 }
 
 // beginCut is called when an entry with CutFrom was submitted. From now on q holds ifile x alone.
-func (r *Rank) beginCut(in *inode, q *request) {
-	in.pins++
+func (r *Rank) beginCut(in *cache.Inode, q *request) {
+	in.Pin()
 	if q != nil {
-		q.set.Rest(r.engine, &in.locks[lockFile])
-		q.set.ReleaseBut(r.engine, &in.locks[lockFile])
+		q.set.Rest(r.engine, &in.Lock[cache.LockFile])
+		q.set.ReleaseBut(r.engine, &in.Lock[cache.LockFile])
 	}
-	r.cuts.Start(cut{in, q}, in.rec.CutFrom)
+	r.cuts.Start(cut{dataFile{in}, q}, in.Rec.CutFrom)
 }
 
 // continueCuts moves every truncate on, after a step came to rest.
@@ -42,13 +44,13 @@ func (r *Rank) continueCuts() {
 }
 
 func (r *Rank) endCut(c cut) {
-	in := c.inode
-	in.rec.CutFrom = 0
-	in.rec.Reach = in.rec.Size
+	in := c.Inode
+	in.Rec.CutFrom = 0
+	in.Rec.Reach = in.Rec.Size
 	ent := r.newEntry()
-	ent.inode(in)
+	ent.AddInode(in)
 	r.submit(ent)
-	in.pins--
+	r.cache.Unpin(in)
 	if c.q != nil {
 		r.finish(c.q)
 	}
@@ -57,19 +59,19 @@ func (r *Rank) endCut(c cut) {
 
 // cutting lists the files of which a truncate has begun: also those that replay has found and
 // not taken up yet, or a stop at that moment would trim the intents away.
-func (r *Rank) cutting() (list []*inode) {
+func (r *Rank) cutting() (list []*cache.Inode) {
 	if r.replay == nil {
 		for _, c := range r.cuts.Files() {
-			list = append(list, c.inode)
+			list = append(list, c.Inode)
 		}
 		return list
 	}
-	for _, in := range r.inodes {
-		if in.rec.CutFrom != 0 && in.home != nil {
+	for _, in := range r.cache.All {
+		if in.Rec.CutFrom != 0 && in.Primary() != nil {
 			list = append(list, in)
 		}
 	}
-	slices.SortFunc(list, func(a, b *inode) int { return cmp.Compare(a.ino(), b.ino()) })
+	slices.SortFunc(list, func(a, b *cache.Inode) int { return cmp.Compare(a.Ino(), b.Ino()) })
 	return list
 }
 

@@ -1,6 +1,7 @@
 package mds
 
 import (
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -18,20 +19,20 @@ var opUnlink = opDesc{
 			return e
 		}
 		q.dn, q.in = dn, nil
-		q.set.X(&dn.locks[0])
-		if dn.isNull() {
+		q.set.X(&dn.Lock[0])
+		if dn.IsNull() {
 			return ok
 		}
-		if dn.far() {
-			q.restOn(&dn.stamp)
+		if dn.IsForeignDir() {
+			q.restOn(&dn.Stamp)
 			if q.Op == wire.OpUnlink {
 				return eISDIR
 			}
 			return r.wantBack(q, dn) // its owner knows whether it is empty
 		}
-		if dn.farFile() {
+		if dn.IsForeignFile() {
 			if q.Op == wire.OpRmdir {
-				q.restOn(&dn.stamp)
+				q.restOn(&dn.Stamp)
 				return eNOTDIR
 			}
 			return r.together(q, 0)
@@ -46,36 +47,36 @@ var opUnlink = opDesc{
 	},
 	apply: func(r *Rank, q *request) errno {
 		dn, in := q.dn, q.in
-		q.restOn(&dn.stamp)
-		if dn.isNull() {
+		q.restOn(&dn.Stamp)
+		if dn.IsNull() {
 			return eNOENT
 		}
-		q.restOn(&dn.up().rest)
-		q.restOn(&in.rest)
-		if q.rebound(in.ino(), 0) {
+		q.restOn(&dn.Parent().Stamp)
+		q.restOn(&in.Stamp)
+		if q.rebound(in.Ino(), 0) {
 			return eAGAIN
 		}
 		if e := q.permitName(dn, in); e != ok {
 			return e
 		}
 		if q.Op == wire.OpRmdir {
-			if !in.isDir() {
+			if !in.IsDir() {
 				return eNOTDIR
 			}
-			q.restOn(&in.contents)
-			if in.dir.hdr.Entries != 0 {
+			q.restOn(&in.ContentsStamp)
+			if in.Dir().Header.Entries != 0 {
 				return eNOTEMPTY
 			}
-		} else if in.isDir() {
+		} else if in.IsDir() {
 			return eISDIR
 		}
 		ent := r.newEntry()
-		ent.by(q.sess, q.Tid, in.ino(), q.rest)
+		ent.by(q.sess, q.Tid, in.Ino(), q.rest)
 		r.loseName(ent, dn, in)
-		r.touchDir(dn.dir)
+		r.touchDir(dn.Dir())
 		q.pos = r.submit(ent)
-		rep := &wire.Reply{Tid: q.Tid, Dir: r.showDir(q, dn.up()), Lease: r.leaseOwn(dn, q.sess)}
-		if in.ledger.Get(uint64(q.sess.key)) != nil {
+		rep := &wire.Reply{Tid: q.Tid, Dir: r.showDir(q, dn.Parent()), Lease: r.leaseOwn(dn, q.sess)}
+		if in.Caps.Get(uint64(q.sess.key)) != nil {
 			rep.Target = r.show(q, in, wire.MaskAll)
 		}
 		r.reply(q, rep)
@@ -86,9 +87,9 @@ var opUnlink = opDesc{
 
 // planLoss names what taking one name from in needs: its link count, and when it was the
 // last name the dentries of its old and new home. A directory must be known whole.
-func (r *Rank) planLoss(q *request, in *inode, asDir bool) errno {
-	q.set.X(&in.locks[lockLink])
-	if in.isDir() {
+func (r *Rank) planLoss(q *request, in *cache.Inode, asDir bool) errno {
+	q.set.X(&in.Lock[cache.LockLink])
+	if in.IsDir() {
 		if !asDir {
 			return ok // apply answers EISDIR
 		}
@@ -96,50 +97,50 @@ func (r *Rank) planLoss(q *request, in *inode, asDir bool) errno {
 		if _, e := r.complete(q, in); e != ok {
 			return e
 		}
-		if in.dir.hdr.Entries == 0 && len(in.dir.frags) > 0 {
+		if in.Dir().Header.Entries == 0 && len(in.Dir().Frags()) > 0 {
 			if e := r.dissolve(q, in); e != ok {
 				return e
 			}
 		}
-		q.set.Rd(&in.locks[lockFile])
+		q.set.Rd(&in.Lock[cache.LockFile])
 	}
-	if in.rec.Nlink > 1 {
+	if in.Rec.Nlink > 1 {
 		return ok
 	}
-	if in.home.dir.in != r.base && isLinksDir(in.home.dir.in.ino()) {
-		q.set.X(&in.home.locks[0])
+	if in.Primary().Dir().Inode() != r.cache.Base() && isLinksDir(in.Primary().Dir().Inode().Ino()) {
+		q.set.X(&in.Primary().Lock[0])
 	}
-	_, e := r.strayDentry(q, in.ino())
+	_, e := r.strayDentry(q, in.Ino())
 	return e
 }
 
 // loseName takes dn from in and puts both into ent. At nlink 0 the inode moves to its stray
 // dentry; an inode with other names loses a back-pointer.
-func (r *Rank) loseName(ent *entry, dn *dentry, in *inode) {
-	wasHome := dn.kind == record.Primary
+func (r *Rank) loseName(ent *entry, dn *cache.Dentry, in *cache.Inode) {
+	wasHome := dn.Kind() == record.Primary
 	r.count(dn, -1)
 	if !wasHome {
 		r.loseCharge(in, dn)
-		in.rec.RemoveBack(dn.back())
+		in.Rec.RemoveBack(r.backpointer(dn))
 	}
-	r.unbind(dn)
-	ent.dentry(dn)
-	in.rec.Ctime = wire.MaxTime(in.rec.Ctime, r.wall)
-	in.rec.Nlink--
-	in.rec.Change++
-	if in.rec.Nlink > 0 {
-		ent.dentry(in.home)
+	r.cache.Unbind(dn)
+	ent.AddDentry(dn)
+	in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, r.wall)
+	in.Rec.Nlink--
+	in.Rec.Change++
+	if in.Rec.Nlink > 0 {
+		ent.AddDentry(in.Primary())
 		return
 	}
 	if !wasHome {
-		home := in.home
+		home := in.Primary()
 		r.count(home, -1)
-		r.unbind(home)
-		ent.dentry(home)
+		r.cache.Unbind(home)
+		ent.AddDentry(home)
 	}
-	r.scopes.unlinked(in, dn.up())
-	stray := r.dentry(r.strayDir(in.ino()), strayName(in.ino()))
-	r.bind(stray, record.Primary, in)
+	r.scopes.unlinked(in, dn.Parent())
+	stray := r.cache.Dentry(r.cache.StrayDir(in.Ino()), cache.StrayName(in.Ino()))
+	r.cache.Bind(stray, record.Primary, in)
 	r.count(stray, +1)
-	ent.dentry(stray)
+	ent.AddDentry(stray)
 }

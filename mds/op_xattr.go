@@ -3,6 +3,7 @@ package mds
 import (
 	"strings"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -34,14 +35,14 @@ var opSetxattr = opDesc{
 		if r.full() && q.Op == wire.OpSetxattr {
 			return eNOSPC
 		}
-		if in.isDir() {
+		if in.IsDir() {
 			if e := r.header(q, in); e != ok {
 				return e
 			}
 		}
-		q.set.X(&in.locks[lockXattr])
+		q.set.X(&in.Lock[cache.LockXattr])
 		if q.Xname == xattrACLAccess {
-			q.set.X(&in.locks[lockAuth])
+			q.set.X(&in.Lock[cache.LockAuth])
 		}
 		return ok
 	},
@@ -50,15 +51,15 @@ var opSetxattr = opDesc{
 			return own.apply(r, q)
 		}
 		in := q.in
-		v := &in.rec
-		q.restOn(&in.rest)
+		v := &in.Rec
+		q.restOn(&in.Stamp)
 		if q.flagsOf(in) != 0 {
 			return ePERM
 		}
 		if q.disowned(in) {
 			return eAGAIN
 		}
-		_, have := in.rec.Xattr(q.Xname)
+		_, have := in.Rec.Xattr(q.Xname)
 		mode, list := v.Mode, v.Xattrs
 		remove := q.Op == wire.OpRmxattr
 		if isACL(q.Xname) && !remove {
@@ -108,11 +109,11 @@ var opSetxattr = opDesc{
 }
 
 // commitXattrs journals the changed xattrs of in and answers q.
-func (r *Rank) commitXattrs(q *request, in *inode) errno {
-	in.rec.Ctime = wire.MaxTime(in.rec.Ctime, r.wall)
+func (r *Rank) commitXattrs(q *request, in *cache.Inode) errno {
+	in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, r.wall)
 	ent := r.newEntry()
-	ent.by(q.sess, q.Tid, in.ino(), q.rest)
-	ent.inode(in)
+	ent.by(q.sess, q.Tid, in.Ino(), q.rest)
+	ent.AddInode(in)
 	q.pos = r.submit(ent)
 	if e := r.tellParts(q, in, false); e != ok {
 		return e
@@ -126,21 +127,21 @@ func (r *Rank) replyNoChange(q *request) {
 	r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, q.in, wire.MaskAll)})
 }
 
-func checkXattrName(in *inode, name string) errno {
+func checkXattrName(in *cache.Inode, name string) errno {
 	if len(name) > wire.MaxXattrName {
 		return eRANGE
 	}
 	switch {
 	case isACL(name):
-		if in.isLink() || name == xattrACLDefault && !in.isDir() {
-			if in.isLink() {
+		if in.IsLink() || name == xattrACLDefault && !in.IsDir() {
+			if in.IsLink() {
 				return eOPNOTSUPP
 			}
 			return eACCES
 		}
 		return ok
 	case strings.HasPrefix(name, "user."):
-		if !in.isDir() && !in.isReg() {
+		if !in.IsDir() && !in.IsReg() {
 			return ePERM
 		}
 		if name == "user." {

@@ -43,7 +43,7 @@ func TestNamesAppearAndDisappear(t *testing.T) {
 		c.fails(&wire.Request{Op: wire.OpCreate, Ino: d, Name: "x"}, eNOENT)
 		c.drop(d)
 		w.quiet()
-		if n := len(w.r.inodes); n != 2+2*wire.SystemShards {
+		if n := w.r.cache.Len(); n != 2+2*wire.SystemShards {
 			t.Fatalf("%d inodes are left in the cache", n)
 		}
 		if got := c.list(root); len(got) != 0 {
@@ -155,8 +155,8 @@ func TestHardLinksMoveHomeOnce(t *testing.T) {
 		}
 		c.must(&wire.Request{Op: wire.OpRename, Ino: d, Name: "g", NewDir: root, NewName: "g"})
 		c.must(&wire.Request{Op: wire.OpUnlink, Ino: root, Name: "f"})
-		if in := w.r.inodes[f]; len(in.rec.Backs) != 2 || in.rec.Backs[0] != (record.Backpointer{Dir: root, Name: "g"}) {
-			t.Fatalf("back-pointers %+v", in.rec.Backs)
+		if in := w.r.cache.Inode(f); len(in.Rec.Backs) != 2 || in.Rec.Backs[0] != (record.Backpointer{Dir: root, Name: "g"}) {
+			t.Fatalf("back-pointers %+v", in.Rec.Backs)
 		}
 		c.must(&wire.Request{Op: wire.OpUnlink, Ino: root, Name: "g"})
 		c.must(&wire.Request{Op: wire.OpUnlink, Ino: d, Name: "h"})
@@ -165,7 +165,7 @@ func TestHardLinksMoveHomeOnce(t *testing.T) {
 		}
 		c.drop(f)
 		w.quiet()
-		if w.r.inodes[f] != nil {
+		if w.r.cache.Inode(f) != nil {
 			t.Fatal("f was not purged")
 		}
 	})
@@ -180,7 +180,7 @@ func TestTmpfileLivesUntilLinkedOrDropped(t *testing.T) {
 	c.drop(a)
 	c.drop(b)
 	w.quiet()
-	if w.r.inodes[b] != nil || c.lookup(root, "kept") != a {
+	if w.r.cache.Inode(b) != nil || c.lookup(root, "kept") != a {
 		t.Fatal("tmpfile")
 	}
 	if at := c.stat(a); at.Nlink != 1 {
@@ -244,7 +244,7 @@ func TestTruncateCutsObjects(t *testing.T) {
 				t.Fatalf("block %d is still there", i)
 			}
 		}
-		if w.r.inodes[f].rec.CutFrom != 0 {
+		if w.r.cache.Inode(f).Rec.CutFrom != 0 {
 			t.Fatal("cut was not ended")
 		}
 	})
@@ -278,12 +278,12 @@ func TestXattrsAndACLs(t *testing.T) {
 		t.Fatalf("mode %o", at.Mode)
 	}
 	c.must(&wire.Request{Op: wire.OpSetattr, Ino: f, Set: wire.SetMode, Attr: wire.SetAttr{Mode: 0o700}})
-	v, _ := w.r.inodes[f].rec.Xattr(xattrACLAccess)
+	v, _ := w.r.cache.Inode(f).Rec.Xattr(xattrACLAccess)
 	if b, err := parseACL(v); err != nil || b.entry(aclMask).perm != 0 || b.entry(aclGroupObj).perm != 4 {
 		t.Fatalf("after chmod: %v %v", b, err)
 	}
 	c.must(set(f, xattrACLAccess, acl{{aclUserObj, 6, 0}, {aclGroupObj, 4, 0}, {aclOther, 4, 0}}.encode(), 0))
-	if _, have := w.r.inodes[f].rec.Xattr(xattrACLAccess); have || c.stat(f).Mode != record.ModeReg|0o644 {
+	if _, have := w.r.cache.Inode(f).Rec.Xattr(xattrACLAccess); have || c.stat(f).Mode != record.ModeReg|0o644 {
 		t.Fatal("an ACL that is only a mode is stored")
 	}
 	c.fails(set(f, xattrACLDefault, a.encode(), 0), eACCES)
@@ -296,7 +296,7 @@ func TestXattrsAndACLs(t *testing.T) {
 		t.Fatalf("inherited: %+v", x)
 	}
 	sub := c.must(&wire.Request{Op: wire.OpMkdir, Ino: d, Name: "sub", Mode: 0o777, Umask: 0o077}).Target
-	if _, have := w.r.inodes[sub.Ino].rec.Xattr(xattrACLDefault); !have || sub.Attr.Mode != record.ModeDir|0o760 {
+	if _, have := w.r.cache.Inode(sub.Ino).Rec.Xattr(xattrACLDefault); !have || sub.Attr.Mode != record.ModeDir|0o760 {
 		t.Fatalf("inherited by a directory: %+v", sub)
 	}
 	y := c.must(&wire.Request{Op: wire.OpCreate, Ino: root, Name: "y", Mode: 0o666, Umask: 0o027, OpenFlags: oEXCL}).Target

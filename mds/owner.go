@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -115,7 +116,7 @@ func (r *Rank) Subtrees() []Subtree {
 	for _, m := range r.sortedMoves() {
 		if m.State == record.Imported || m.State == record.Importing && !m.Named {
 			s := Subtree{Ino: m.Ino.String(), Path: r.pathOfLine(m)}
-			if _, part := fragNumber(m.Name); part {
+			if _, part := cache.FragNumber(m.Name); part {
 				s.From = m.Name[1:]
 			}
 			list = append(list, s)

@@ -118,8 +118,8 @@ var opPact = opDesc{
 			return e
 		}
 		for i := range p.own.names {
-			q.restOn(&p.own.names[i].dn.stamp)
-			q.restOn(&p.own.names[i].dn.up().rest)
+			q.restOn(&p.own.names[i].dn.Stamp)
+			q.restOn(&p.own.names[i].dn.Parent().Stamp)
 		}
 		switch {
 		case p.verdict != ok:
@@ -327,7 +327,7 @@ func (r *Rank) seal(q *request, p *pact, whiteout wire.Ino) {
 		}
 	}
 	if p.path == "" {
-		p.path = r.pathOf(p.own.names[len(p.own.names)-1].dn.up())
+		p.path = r.pathOf(p.own.names[len(p.own.names)-1].dn.Parent())
 	}
 	p.own.path = p.path
 	ent := r.newEntry()
@@ -369,13 +369,13 @@ func (p *pact) about() wire.Ino {
 
 // pactReply is what the author hears: of our own names and directories.
 func (r *Rank) pactReply(q *request, p *pact) *wire.Reply {
-	rep := &wire.Reply{Tid: q.Tid, Dir: r.showDir(q, p.own.names[0].dn.up())}
+	rep := &wire.Reply{Tid: q.Tid, Dir: r.showDir(q, p.own.names[0].dn.Parent())}
 	dn := p.own.names[0].dn
 	switch q.Op {
 	case wire.OpRename:
 		if len(p.own.names) > 1 {
-			if to := p.own.names[1].dn; to.up() != dn.up() {
-				rep.Dir2 = r.showDir(q, to.up())
+			if to := p.own.names[1].dn; to.Parent() != dn.Parent() {
+				rep.Dir2 = r.showDir(q, to.Parent())
 			}
 			rep.Lease = r.leaseMoved(p.own.names[1].dn, q.sess)
 		}
@@ -384,10 +384,10 @@ func (r *Rank) pactReply(q *request, p *pact) *wire.Reply {
 		}
 		return rep
 	case wire.OpLink:
-		if dn.in != nil {
-			rep.Target = r.show(q, dn.in, wire.MaskAll)
+		if dn.Inode() != nil {
+			rep.Target = r.show(q, dn.Inode(), wire.MaskAll)
 		} else {
-			rep.Far = &wire.Far{Ino: dn.ino, Rank: p.own.names[0].Now.At, Type: dn.typ}
+			rep.Far = &wire.Far{Ino: dn.Ino(), Rank: p.own.names[0].Now.At, Type: dn.Type()}
 		}
 	}
 	rep.Lease = r.leaseOwn(dn, q.sess)

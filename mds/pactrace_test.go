@@ -55,7 +55,7 @@ func TestTheWayUpChangesWhileARenameWaits(t *testing.T) {
 		o.create(w.d[0], "more")
 		w.rk.w[0].r.strays.Hold(0, 0)
 		w.u.c[0].drop(x)
-		w.rk.w[0].until("it to be removed", func() bool { in := w.rk.w[0].r.inodes[x]; return in == nil || in.purging })
+		w.rk.w[0].until("it to be removed", func() bool { in := w.rk.w[0].r.cache.Inode(x); return in == nil || in.Purging })
 		w.v.c[0].wakes()
 		for w.rk.progress() {
 		}
@@ -101,7 +101,7 @@ func TestAFileIsRemovedWhileItsExchangeIsSurveyed(t *testing.T) {
 	o.at = w.u.at
 	o.must(&wire.Request{Op: wire.OpUnlink, Ino: h, Name: "f"})
 	c.drop(f)
-	for i := 0; r.inodes[f] != nil; i++ {
+	for i := 0; r.cache.Inode(f) != nil; i++ {
 		if i == 5000 {
 			t.Fatal("it stays")
 		}

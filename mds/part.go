@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -27,25 +28,25 @@ type part struct {
 	names   []partName
 	inodes  []partInode
 	ascents []wire.Ascent
-	decided bool      // a life before had promised it: whether there is room is not asked any more
-	first   bool      // no other rank has prepared its part yet
-	way     []*dentry // the names on them, pinned
+	decided bool            // a life before had promised it: whether there is room is not asked any more
+	first   bool            // no other rank has prepared its part yet
+	way     []*cache.Dentry // the names on them, pinned
 }
 
 type partName struct {
 	wire.NameChange
-	dn *dentry
+	dn *cache.Dentry
 }
 
 type partInode struct {
 	wire.InodeChange
-	in *inode
+	in *cache.Inode
 }
 
 func (n *partName) changes() bool { return n.Was != n.Now }
 
 // nameOf is the name of the part that is dn; nil: none.
-func (p *part) nameOf(dn *dentry) *partName {
+func (p *part) nameOf(dn *cache.Dentry) *partName {
 	for i := range p.names {
 		if p.names[i].dn == dn {
 			return &p.names[i]
@@ -59,14 +60,14 @@ func (p *part) nameOf(dn *dentry) *partName {
 func (r *Rank) planPart(q *request, p *part) errno {
 	for i := range p.names {
 		n := &p.names[i]
-		if in := r.inodes[n.Name.Dir]; in != nil && (r.exportOf(in) != nil || r.nameFrozen(in, n.Name.Name)) {
+		if in := r.cache.Inode(n.Name.Dir); in != nil && (r.exportOf(in) != nil || r.nameFrozen(in, n.Name.Name)) {
 			return eAGAIN
 		}
 		d, e := r.dirOfRequest(q, n.Name.Dir)
 		if e != ok {
 			return e
 		}
-		_, frag := fragNumber(n.Name.Name)
+		_, frag := cache.FragNumber(n.Name.Name)
 		if frag {
 			n.dn, e = r.planFragName(q, d, n.Name.Name, n.Was.Ino != 0)
 		} else {
@@ -75,7 +76,7 @@ func (r *Rank) planPart(q *request, p *part) errno {
 		if e != ok {
 			return e
 		}
-		q.set.X(&n.dn.locks[0])
+		q.set.X(&n.dn.Lock[0])
 		if n.changes() && !frag {
 			r.wrNames(q, d)
 			if l := r.scatterLock(d); l != nil && !p.first && !q.set.Holds(l, locker.Wr) && !l.Free(locker.Wr, q.set.Owner) {
@@ -93,16 +94,16 @@ func (r *Rank) planPart(q *request, p *part) errno {
 }
 
 func (r *Rank) planPartInode(q *request, p *part, x *partInode) errno {
-	var in *inode
+	var in *cache.Inode
 	e := ok
 	for i := range p.names { // a name is the shorter way, and the only one to what was never flushed
-		if dn := p.names[i].dn; dn.ino == x.Ino && !dn.far() && !dn.farFile() {
+		if dn := p.names[i].dn; dn.Ino() == x.Ino && !dn.IsForeignDir() && !dn.IsForeignFile() {
 			in, e = r.target(q, dn)
 			break
 		}
 	}
 	if in == nil && e == ok {
-		if in = r.inodes[x.Ino]; in != nil && r.exportOf(in) != nil {
+		if in = r.cache.Inode(x.Ino); in != nil && r.exportOf(in) != nil {
 			return eAGAIN
 		}
 		in, e = r.inodeOf(q, x.Ino)
@@ -110,57 +111,57 @@ func (r *Rank) planPartInode(q *request, p *part, x *partInode) errno {
 	if e != ok {
 		return e
 	}
-	if in.moving {
+	if in.Frozen {
 		return eAGAIN
 	}
 	x.in = in
 	q.set.X(r.policy(in))
-	q.set.X(&in.locks[lockLink])
-	if p.nameOf(in.home) == nil {
-		q.pinDentry(in.home)
-		q.set.X(&in.home.locks[0]) // that it is at home there stays so
+	q.set.X(&in.Lock[cache.LockLink])
+	if p.nameOf(in.Primary()) == nil {
+		q.pinDentry(in.Primary())
+		q.set.X(&in.Primary().Lock[0]) // that it is at home there stays so
 	}
-	if in.isDir() {
+	if in.IsDir() {
 		if e := r.header(q, in); e != ok { // its sums go to the new name
 			return e
 		}
 	}
 	if !x.Got.None() {
-		if !in.home.dir.in.ino().IsLinksDir() {
-			_, e = r.linksDentry(q, in.ino())
+		if !in.Primary().Dir().Inode().Ino().IsLinksDir() {
+			_, e = r.linksDentry(q, in.Ino())
 		}
 		return e
 	}
-	if in.isDir() {
+	if in.IsDir() {
 		if _, e := r.complete(q, in); e != ok {
 			return e
 		}
-		if in.dir.hdr.Entries == 0 && len(in.dir.frags) > 0 {
+		if in.Dir().Header.Entries == 0 && len(in.Dir().Frags()) > 0 {
 			if e := r.dissolve(q, in); e != ok {
 				return e
 			}
 		}
-		q.set.Rd(&in.locks[lockFile])
+		q.set.Rd(&in.Lock[cache.LockFile])
 	}
-	if in.rec.Nlink <= 1 {
-		_, e = r.strayDentry(q, in.ino())
+	if in.Rec.Nlink <= 1 {
+		_, e = r.strayDentry(q, in.Ino())
 	}
 	return e
 }
 
 // leadNow is what a name leads to; false: it is not decided whose that is.
-func (r *Rank) leadNow(dn *dentry) (wire.Lead, bool) {
-	l := wire.Lead{Ino: dn.ino, Type: dn.typ, At: r.cfg.Rank}
+func (r *Rank) leadNow(dn *cache.Dentry) (wire.Lead, bool) {
+	l := wire.Lead{Ino: dn.Ino(), Type: dn.Type(), At: r.cfg.Rank}
 	switch {
-	case dn.isNull():
+	case dn.IsNull():
 		return wire.Lead{}, true
-	case dn.far():
-		m := r.moves[dn.ino]
+	case dn.IsForeignDir():
+		m := r.moves[dn.Ino()]
 		if m == nil || m.State != record.Exported {
 			return l, false
 		}
 		l.At = m.Rank
-	case dn.farFile():
+	case dn.IsForeignFile():
 		l.At = r.fileAt(dn)
 	}
 	return l, true
@@ -177,16 +178,16 @@ func (r *Rank) checkPart(p *part) (e errno, name wire.NameAt, found wire.Lead) {
 			return eAGAIN, name, found
 		case lead.Ino != n.Was.Ino:
 			return eAGAIN, n.Name, lead
-		case n.dn.isFrag() && n.Was.Ino != 0 && n.dn.dir.hdr.From != 0:
+		case n.dn.IsFrag() && n.Was.Ino != 0 && n.dn.Dir().Header.From != 0:
 			return eAGAIN, name, found // names are on their way there since it was put down
-		case n.changes() && n.Now.Ino != 0 && n.dn.up().isStray():
+		case n.changes() && n.Now.Ino != 0 && n.dn.Parent().IsStray():
 			return eNOENT, name, found // a removed directory takes no names
 		}
 	}
 	for i := range p.inodes {
 		x := &p.inodes[i]
-		lead := wire.Lead{Ino: x.Ino, Type: x.in.rec.Mode & record.ModeType, At: r.cfg.Rank}
-		if !x.Got.None() && x.in.rec.HasBack(backOf(&x.Got)) {
+		lead := wire.Lead{Ino: x.Ino, Type: x.in.Rec.Mode & record.ModeType, At: r.cfg.Rank}
+		if !x.Got.None() && x.in.Rec.HasBack(backOf(&x.Got)) {
 			return eAGAIN, x.Got, lead // two names of one inode; or the Prepare is one that came twice
 		}
 		if e := r.checkPartInode(p, x); e != ok {
@@ -204,19 +205,19 @@ func (r *Rank) checkPart(p *part) (e errno, name wire.NameAt, found wire.Lead) {
 
 func (r *Rank) checkPartInode(p *part, x *partInode) errno {
 	in := x.in
-	if !x.Lost.None() && p.nameOf(in.home) == nil && !in.rec.HasBack(backOf(&x.Lost)) {
+	if !x.Lost.None() && p.nameOf(in.Primary()) == nil && !in.Rec.HasBack(backOf(&x.Lost)) {
 		return eAGAIN // another rank has not heard yet of a change that is decided
 	}
 	switch {
-	case in.purging:
+	case in.Purging:
 		return eNOENT
 	case x.Got.None():
-		if in.isDir() && in.dir.hdr.Entries != 0 {
+		if in.IsDir() && in.Dir().Header.Entries != 0 {
 			return eNOTEMPTY
 		}
-	case x.Lost.None() && in.isDir():
+	case x.Lost.None() && in.IsDir():
 		return ePERM
-	case x.Lost.None() && (in.rec.Nlink >= wire.MaxLink || in.rec.BackBytes() > record.MaxBackBytes), in.rec.BackBytes() > record.MaxBackBytes+1<<19:
+	case x.Lost.None() && (in.Rec.Nlink >= wire.MaxLink || in.Rec.BackBytes() > record.MaxBackBytes), in.Rec.BackBytes() > record.MaxBackBytes+1<<19:
 		return eMLINK
 	case x.Lost.None() && r.full() && !p.decided:
 		return eNOSPC
@@ -230,10 +231,10 @@ func backOf(n *wire.NameAt) record.Backpointer { return record.Backpointer{Dir: 
 // their new places, then names lead to what they are to.
 func (r *Rank) doPart(ent *entry, p *part) {
 	for i := range p.names {
-		if n := &p.names[i]; n.changes() && !n.dn.isNull() {
+		if n := &p.names[i]; n.changes() && !n.dn.IsNull() {
 			r.count(n.dn, -1)
-			r.unbind(n.dn)
-			ent.dentry(n.dn)
+			r.cache.Unbind(n.dn)
+			ent.AddDentry(n.dn)
 		}
 	}
 	for i := range p.inodes {
@@ -242,8 +243,8 @@ func (r *Rank) doPart(ent *entry, p *part) {
 	for i := range p.names {
 		if n := &p.names[i]; n.changes() {
 			r.lead(ent, p, n)
-			if !n.dn.isFrag() {
-				r.touchDir(n.dn.dir)
+			if !n.dn.IsFrag() {
+				r.touchDir(n.dn.Dir())
 			}
 		}
 	}
@@ -260,34 +261,31 @@ func (r *Rank) lead(ent *entry, p *part, n *partName) {
 	}
 	if i := slices.IndexFunc(p.inodes, func(x partInode) bool { return x.Ino == to.Ino }); i >= 0 {
 		in, kind := p.inodes[i].in, record.Remote
-		if in.home == nil {
+		if in.Primary() == nil {
 			kind = record.Primary
 		}
-		r.bind(dn, kind, in)
+		r.cache.Bind(dn, kind, in)
 	} else {
-		if dn.hash == 0 || dn.dir.hasCookie(dn) {
-			dn.hash = dn.dir.cookieFor(dn.name)
-		}
 		rec := record.Dentry{Ino: to.Ino, Type: to.Type}
 		if to.Type == record.ModeDir {
 			rec.Nest = &record.Rstat{} // its rank tells what is in it
-			r.turnMove(ent, record.Subtree{Ino: to.Ino, State: record.Exported, Rank: to.At, Attempt: p.id, Named: true, Parent: dn.up().ino(), Name: dn.name, Path: r.pathOfName(dn)})
+			r.turnMove(ent, record.Subtree{Ino: to.Ino, State: record.Exported, Rank: to.At, Attempt: p.id, Named: true, Parent: dn.Parent().Ino(), Name: dn.Name(), Path: r.pathOfName(dn)})
 		} else {
 			rec.At = int32(to.At) + 1
 		}
-		r.attachRemote(dn, &rec)
+		r.cache.BindRemote(dn, &rec)
 	}
-	if dn.isFrag() {
-		dn.dir.hdr.Frags = uint32(len(dn.dir.frags))
+	if dn.IsFrag() {
+		dn.Dir().Header.Frags = uint32(len(dn.Dir().Frags()))
 	}
 	r.count(dn, +1)
-	ent.dentry(dn)
+	ent.AddDentry(dn)
 }
 
 // placeInode lets an inode live where it is to after p, which its names here have let go of: at home under
 // a name that it is about to get here, in links/, or among the strays.
 func (r *Rank) placeInode(ent *entry, p *part, x *partInode) {
-	in, v := x.in, &x.in.rec
+	in, v := x.in, &x.in.Rec
 	v.Ctime = wire.MaxTime(v.Ctime, p.now)
 	v.Change++
 	if x.Lost.None() || r.fault(FaultLinkTwice) && !x.Got.None() && x.Got.At != x.Lost.At {
@@ -302,48 +300,48 @@ func (r *Rank) placeInode(ent *entry, p *part, x *partInode) {
 		r.scopes.unlinked(in, nil)
 		r.leaveHome(ent, in)
 		v.Backs = nil
-		if !in.isDir() {
-			in.rec.DropRstat()
-			r.forgetCharge(in.ino())
+		if !in.IsDir() {
+			in.Rec.DropRstat()
+			r.forgetCharge(in.Ino())
 		}
 		r.comeHome(ent, in)
-		r.moveIn(ent, in, r.strayDir(in.ino()))
-	case in.isDir() && here:
+		r.moveIn(ent, in, r.cache.StrayDir(in.Ino()))
+	case in.IsDir() && here:
 		r.leaveHome(ent, in) // it comes home, or changes its name
 		v.Backs = nil
 		r.comeHome(ent, in)
 		r.owes(in)
-		ent.header(in.dir) // so that a replay finds that it owes
-	case in.isDir():
-		if in.dir.of != nil {
+		ent.AddHeader(in.Dir()) // so that a replay finds that it owes
+	case in.IsDir():
+		if in.Dir().FragOf() != nil {
 			r.ceded(ent, in, x.Got.Name)
 		}
-		if in.home == nil {
-			r.moveIn(ent, in, r.linksDir(in.ino()))
+		if in.Primary() == nil {
+			r.moveIn(ent, in, r.cache.LinksDir(in.Ino()))
 		}
 		v.Backs = []record.Backpointer{backOf(&x.Got)}
 		r.comeHome(ent, in)
-		r.turnMove(ent, record.Subtree{Ino: in.ino(), State: record.Imported, Rank: x.Got.At, Attempt: p.id, Parent: x.Got.Dir, Name: x.Got.Name, Path: joinPath(p.path, x.Got.Name)})
-		in.rec.SetRstat(record.Rstat{}) // the new name counts nothing yet
+		r.turnMove(ent, record.Subtree{Ino: in.Ino(), State: record.Imported, Rank: x.Got.At, Attempt: p.id, Parent: x.Got.Dir, Name: x.Got.Name, Path: joinPath(p.path, x.Got.Name)})
+		in.Rec.SetRstat(record.Rstat{}) // the new name counts nothing yet
 		r.owes(in)
-		ent.dentry(in.home)
-		ent.header(in.dir)
-	case in.home == nil && here: // a file that has only changed its name
+		ent.AddDentry(in.Primary())
+		ent.AddHeader(in.Dir())
+	case in.Primary() == nil && here: // a file that has only changed its name
 	default:
 		r.shareFile(ent, in, x)
 	}
 }
 
 // shareFile changes the names of a file that lives in links/, now at the latest.
-func (r *Rank) shareFile(ent *entry, in *inode, x *partInode) {
-	v := &in.rec
+func (r *Rank) shareFile(ent *entry, in *cache.Inode, x *partInode) {
+	v := &in.Rec
 	switch {
-	case in.home != nil && in.home.dir.in.ino().IsLinksDir():
-	case in.home == nil || in.home.dir.in.ino().IsStrayDir():
+	case in.Primary() != nil && in.Primary().Dir().Inode().Ino().IsLinksDir():
+	case in.Primary() == nil || in.Primary().Dir().Inode().Ino().IsStrayDir():
 		r.leaveHome(ent, in)
-		r.moveIn(ent, in, r.linksDir(in.ino()))
+		r.moveIn(ent, in, r.cache.LinksDir(in.Ino()))
 	default:
-		r.settleInLinks(ent, in, r.dentry(r.linksDir(in.ino()), strayName(in.ino())))
+		r.settleInLinks(ent, in, r.cache.Dentry(r.cache.LinksDir(in.Ino()), cache.StrayName(in.Ino())))
 	}
 	var first record.Backpointer
 	if len(v.Backs) > 0 {
@@ -358,52 +356,52 @@ func (r *Rank) shareFile(ent *entry, in *inode, x *partInode) {
 		v.ReplaceBack(backOf(&x.Lost), backOf(&x.Got))
 	}
 	if len(v.Backs) == 0 || v.Backs[0] != first {
-		in.rec.DropRstat() // what it was counted at does not lead to it any more
-		r.forgetCharge(in.ino())
+		in.Rec.DropRstat() // what it was counted at does not lead to it any more
+		r.forgetCharge(in.Ino())
 	}
 	r.owes(in)
-	ent.dentry(in.home)
+	ent.AddDentry(in.Primary())
 }
 
 // settleInLinks gives a file its home in links/ at its second name; the first becomes a remote one.
-func (r *Rank) settleInLinks(ent *entry, in *inode, links *dentry) {
-	old := in.home
-	r.unbind(old)
-	r.bind(links, record.Primary, in)
+func (r *Rank) settleInLinks(ent *entry, in *cache.Inode, links *cache.Dentry) {
+	old := in.Primary()
+	r.cache.Unbind(old)
+	r.cache.Bind(links, record.Primary, in)
 	r.count(links, +1)
-	r.bind(old, record.Remote, in)
-	in.rec.Backs = []record.Backpointer{old.back()}
-	old.dir.loses(record.Rstat{RBytes: in.rec.Size, RFiles: 1}) // its own bytes become its charge
+	r.cache.Bind(old, record.Remote, in)
+	in.Rec.Backs = []record.Backpointer{r.backpointer(old)}
+	old.Dir().SubRstat(record.Rstat{RBytes: in.Rec.Size, RFiles: 1}) // its own bytes become its charge
 	r.charge(old, in)
-	ent.dentry(old)
-	ent.dentry(links)
+	ent.AddDentry(old)
+	ent.AddDentry(links)
 }
 
 // leaveHome takes in from where it lives, unless the name has let go of it already.
-func (r *Rank) leaveHome(ent *entry, in *inode) {
-	if home := in.home; home != nil {
+func (r *Rank) leaveHome(ent *entry, in *cache.Inode) {
+	if home := in.Primary(); home != nil {
 		r.count(home, -1)
-		r.unbind(home)
-		ent.dentry(home)
+		r.cache.Unbind(home)
+		ent.AddDentry(home)
 	}
 }
 
 // moveIn gives in a home in a stray or links directory.
-func (r *Rank) moveIn(ent *entry, in *inode, d *dir) {
-	dn := r.dentry(d, strayName(in.ino()))
-	r.bind(dn, record.Primary, in)
+func (r *Rank) moveIn(ent *entry, in *cache.Inode, d *cache.Dir) {
+	dn := r.cache.Dentry(d, cache.StrayName(in.Ino()))
+	r.cache.Bind(dn, record.Primary, in)
 	r.count(dn, +1)
-	ent.dentry(dn)
+	ent.AddDentry(dn)
 }
 
 // comeHome ends the line of a directory of ours whose name was another rank's.
-func (r *Rank) comeHome(ent *entry, in *inode) {
-	if t := r.moves[in.ino()]; t != nil {
+func (r *Rank) comeHome(ent *entry, in *cache.Inode) {
+	if t := r.moves[in.Ino()]; t != nil {
 		if t.told != nil || r.apart(t) {
-			in.owes = false // it did until that was answered; now it does like any other
+			in.RstatDirty = false // it did until that was answered; now it does like any other
 		}
 		r.forgetTold(t)
-		r.turnMove(ent, record.Subtree{Ino: in.ino()})
+		r.turnMove(ent, record.Subtree{Ino: in.Ino()})
 	}
 }
 
@@ -447,4 +445,4 @@ func (r *Rank) afterPart(p *part) {
 func joinPath(dir, name string) string { return strings.TrimSuffix(dir, "/") + "/" + name }
 
 // pathOfName is where a name is, for people.
-func (r *Rank) pathOfName(dn *dentry) string { return joinPath(r.pathOf(dn.up()), dn.name) }
+func (r *Rank) pathOfName(dn *cache.Dentry) string { return joinPath(r.pathOf(dn.Parent()), dn.Name()) }

@@ -45,8 +45,8 @@ func TestAPartThatIsNoMoreIsNotARemovedDirectory(t *testing.T) {
 	var part userPart
 	home.until("a part to be half removed", func() bool {
 		i := slices.IndexFunc(parts, func(p userPart) bool {
-			in := home.r.inodes[p.Ino]
-			return in != nil && in.purging && home.store[home.r.dirObject(p.Ino)] == nil
+			in := home.r.cache.Inode(p.Ino)
+			return in != nil && in.Purging && home.store[wire.ObjectID{Pool: home.cfg.MetaPool, Name: DirObjectName(p.Ino)}] == nil
 		})
 		if i >= 0 {
 			part = parts[i]

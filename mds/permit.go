@@ -1,6 +1,9 @@
 package mds
 
-import "github.com/capstan-fs/capstan/wire"
+import (
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/wire"
+)
 
 // Clients check permissions. The rank checks that the facts they relied on still hold
 // (wire.Expect), and enforces the immutable and append-only flags. A replayed request has passed
@@ -13,40 +16,40 @@ func (q *request) rebound(name, newName wire.Ino) bool {
 }
 
 // disowned reports whether the client wrongly expects the caller to own in.
-func (q *request) disowned(in *inode) bool {
-	return q.Expect != nil && !q.replay && q.Expect.Owner && in.rec.UID != q.UID
+func (q *request) disowned(in *cache.Inode) bool {
+	return q.Expect != nil && !q.replay && q.Expect.Owner && in.Rec.UID != q.UID
 }
 
 // flagsOf returns the flags of in, which may be nil, that bind the request.
-func (q *request) flagsOf(in *inode) wire.InodeFlags {
+func (q *request) flagsOf(in *cache.Inode) wire.InodeFlags {
 	if in == nil || q.replay {
 		return 0
 	}
-	return in.rec.Flags()
+	return in.Rec.Flags()
 }
 
 // permitName checks a change of dn: an append-only directory takes new entries only.
-func (q *request) permitName(dn *dentry, in *inode) errno {
-	if !q.replay && dn.frozenByFlags() || q.flagsOf(in) != 0 {
-		q.restOn(&dn.up().rest)
+func (q *request) permitName(dn *cache.Dentry, in *cache.Inode) errno {
+	if !q.replay && frozenByFlags(dn) || q.flagsOf(in) != 0 {
+		q.restOn(&dn.Parent().Stamp)
 		return ePERM
 	}
 	return ok
 }
 
-func (d *dentry) frozenByFlags() bool {
-	flags := d.up().rec.Flags()
-	return flags&wire.InodeImmutable != 0 || flags != 0 && !d.isNull()
+func frozenByFlags(d *cache.Dentry) bool {
+	flags := d.Parent().Rec.Flags()
+	return flags&wire.InodeImmutable != 0 || flags != 0 && !d.IsNull()
 }
 
 // permitRename checks a rename within one rank.
 func (q *request) permitRename() errno {
 	var replaced wire.Ino
 	if q.in2 != nil {
-		replaced = q.in2.ino()
+		replaced = q.in2.Ino()
 	}
 	switch {
-	case q.rebound(q.in.ino(), replaced):
+	case q.rebound(q.in.Ino(), replaced):
 		return eAGAIN
 	case q.in == q.in2:
 		return ok
@@ -63,13 +66,13 @@ func (p *part) forbiddenByFlags() bool {
 		return false
 	}
 	for i := range p.names {
-		if n := &p.names[i]; n.changes() && !n.dn.isFrag() && n.dn.frozenByFlags() {
+		if n := &p.names[i]; n.changes() && !n.dn.IsFrag() && frozenByFlags(n.dn) {
 			return true
 		}
 	}
 	for i := range p.inodes {
 		x := &p.inodes[i]
-		if _, fragment := fragNumber(x.Got.Name); !fragment && x.in.rec.Flags() != 0 {
+		if _, fragment := cache.FragNumber(x.Got.Name); !fragment && x.in.Rec.Flags() != 0 {
 			return true
 		}
 	}

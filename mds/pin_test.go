@@ -192,7 +192,7 @@ func (c *contents) check(u *user, owner wire.Rank) {
 			}
 		}
 		for _, w := range u.rk.w {
-			if in := w.r.inodes[x.ino]; in != nil && !in.stub && w.cfg.Rank != owner {
+			if in := w.r.cache.Inode(x.ino); in != nil && !in.IsStub() && w.cfg.Rank != owner {
 				t.Errorf("%v is in the cache of mds.%d", x.ino, w.cfg.Rank)
 			}
 		}
@@ -333,7 +333,7 @@ func TestAHandOverSaysWhomItWaitsFor(t *testing.T) {
 	v.c[0].passive, u.c[0].passive = true, true
 	u.c[0].ask(&wire.Request{Op: wire.OpSetxattr, Ino: d, Xname: pinXattr, Xval: []byte("1")})
 	r := rk.w[0].r
-	rk.w[0].until("the freeze", func() bool { return r.exportOf(r.inodes[in.h]) != nil })
+	rk.w[0].until("the freeze", func() bool { return r.exportOf(r.cache.Inode(in.h)) != nil })
 	u.c[0].ask(&wire.Request{Op: wire.OpLookup, Ino: in.deep, Name: "h"})
 	rk.w[0].until("a lookup that waits", func() bool { return slices.ContainsFunc(r.Why(), func(w Wait) bool { return w.Op == "lookup" }) })
 	var driver, below string
@@ -379,7 +379,7 @@ func TestAnOpenFileOutlivesAHandOver(t *testing.T) {
 			t.Errorf("of %v the client was told %v", ino, told)
 		}
 	}
-	purged := func() bool { return rk.w[1].r.inodes[in.h] == nil }
+	purged := func() bool { return rk.w[1].r.cache.Inode(in.h) == nil }
 	v.lookup(d, "sub")
 	v.lookup(in.sub, "deep")
 	v.must(&wire.Request{Op: wire.OpUnlink, Ino: in.deep, Name: "h"})

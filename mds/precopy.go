@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 )
 
 // Before a directory is frozen for its way to another rank, most of what the freeze would wait for is done while
@@ -26,12 +27,12 @@ const idle = caps.Pin | caps.AllShared | caps.FileRd | caps.FileCache
 
 // eased reports whether clients are to give back what they do not use of in: it, or a directory above it, is about
 // to be frozen.
-func (r *Rank) eased(in *inode) bool {
+func (r *Rank) eased(in *cache.Inode) bool {
 	if len(r.exports) == 0 {
 		return false
 	}
-	for at := in; at != nil; at = at.holder() {
-		if at.easing {
+	for at := in; at != nil; at = at.Container() {
+		if at.Freezing {
 			return true
 		}
 	}
@@ -96,7 +97,7 @@ func (r *Rank) ease(x *export) errno {
 	t := &x.tree
 	t.phase, t.todo, t.list, t.far, t.pace, t.eased, t.again = treeEase, list, slices.Clone(list), far, r.pace(), r.now, false
 	r.askBounds(far)
-	x.in.easing = true
+	x.in.Freezing = true
 	return ok
 }
 
@@ -104,16 +105,16 @@ func (r *Rank) ease(x *export) errno {
 func (r *Rank) idleCame(x *export) bool {
 	t := &x.tree
 	n := len(t.asked) + len(t.leased)
-	for len(t.asked) > 0 && !t.asked[0].owed() {
+	for len(t.asked) > 0 && !capsOwed(t.asked[0]) {
 		t.asked = t.asked[1:]
 	}
-	for len(t.leased) > 0 && !t.leased[0].owed() {
+	for len(t.leased) > 0 && !leasesOwed(t.leased[0]) {
 		t.leased = t.leased[1:]
 	}
 	if t.missed = len(t.asked)+len(t.leased) > lookOften && r.now < t.look; !t.missed {
 		t.look = r.now + int64(n)*lookPause
-		t.asked = slices.DeleteFunc(t.asked, func(in *inode) bool { return !in.owed() })
-		t.leased = slices.DeleteFunc(t.leased, func(dn *dentry) bool { return !dn.owed() })
+		t.asked = slices.DeleteFunc(t.asked, func(in *cache.Inode) bool { return !capsOwed(in) })
+		t.leased = slices.DeleteFunc(t.leased, func(dn *cache.Dentry) bool { return !leasesOwed(dn) })
 	}
 	if came := n - len(t.asked) - len(t.leased); came > 0 {
 		t.eased = r.now
@@ -142,40 +143,40 @@ func (r *Rank) idleCame(x *export) bool {
 	return r.now-t.eased >= easePatience
 }
 
-func (r *Rank) easeOne(x *export, in *inode) {
+func (r *Rank) easeOne(x *export, in *cache.Inode) {
 	t := &x.tree
-	if in.dead {
+	if in.Dropped() {
 		return
 	}
-	if !t.again && in.ledger.Len() > 0 {
-		if r.reissue(in); in.revoking() {
+	if !t.again && in.Caps.Len() > 0 {
+		if r.reissue(in); revoking(in) {
 			t.asked = append(t.asked, in)
 		}
 	}
-	if in.dir == nil {
+	if in.Dir() == nil {
 		return
 	}
-	for _, dn := range in.dir.names {
-		if len(dn.leases) > 0 {
+	for _, dn := range in.Dir().All {
+		if len(dn.Leases()) > 0 {
 			t.named = append(t.named, dn)
 		}
 	}
-	slices.SortFunc(t.named, func(a, b *dentry) int { return cmp.Compare(a.name, b.name) }) // of this directory: all others are done
+	slices.SortFunc(t.named, func(a, b *cache.Dentry) int { return cmp.Compare(a.Name(), b.Name()) }) // of this directory: all others are done
 }
 
-// owed reports whether an answer about in is still to come.
-func (in *inode) owed() bool { return !in.dead && in.revoking() }
+// capsOwed reports whether an answer about in is still to come.
+func capsOwed(in *cache.Inode) bool { return !in.Dropped() && revoking(in) }
 
-func (d *dentry) owed() bool { return !d.dead && d.asked() }
+func leasesOwed(d *cache.Dentry) bool { return !d.Dropped() && leasesAsked(d) }
 
 // revoking reports whether a client was asked for something of in and has not answered.
-func (in *inode) revoking() bool {
-	return slices.ContainsFunc(in.ledger.All(), (*caps.Record).Revoking)
+func revoking(in *cache.Inode) bool {
+	return slices.ContainsFunc(in.Caps.All(), (*caps.Record).Revoking)
 }
 
-// asked is the same of the leases on a name.
-func (d *dentry) asked() bool {
-	return slices.ContainsFunc(d.leases, func(l *leaseRec) bool { return l.asked != 0 })
+// leasesAsked is the same of the leases on a name.
+func leasesAsked(d *cache.Dentry) bool {
+	return slices.ContainsFunc(d.Leases(), func(l *cache.Lease) bool { return l.RevokedAt != 0 })
 }
 
 // precopy takes an attempt that is not frozen yet further. ok: it is time to freeze.
@@ -198,7 +199,7 @@ func (r *Rank) precopy(q *request, x *export) errno {
 // asked for what they have of x answer from its end, twice perhaps: that is no longer than others wait.
 func (r *Rank) freezeDue(x *export) int64 {
 	switch {
-	case !x.in.moving:
+	case !x.in.Frozen:
 		return 0
 	case r.patient(x) && (x.acked || r.lockersDue(x) != 0):
 		return 0 // it ends at once, or waits for clients with a bound of its own
@@ -253,7 +254,7 @@ func (r *Rank) thawed(x *export, gone bool) {
 		c.Moved++
 	}
 	level := LogInfo
-	if !x.in.isDir() {
+	if !x.in.IsDir() {
 		level = LogDebug // there may be many
 	}
 	r.logf(level, "%s was frozen for %d ms on its way to mds.%d; it went: %v", x.path, took/1e6, x.to, gone)

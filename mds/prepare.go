@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -41,8 +42,8 @@ var opPart = opDesc{
 		if e == redirected { // a third rank has that part of the directory
 			name := x.m.Names[len(x.m.Names)-1].Name
 			no := &wire.Prepared{Errno: uint32(eXDEV), Name: name, Found: wire.Lead{Ino: q.part.Ino, Type: record.ModeDir, At: q.to}}
-			if in := r.inodes[name.Dir]; in != nil && in.dir != nil {
-				no.Parts = r.partsOfOthers(in.dir)
+			if in := r.cache.Inode(name.Dir); in != nil && in.Dir() != nil {
+				no.Parts = r.partsOfOthers(in.Dir())
 			}
 			return r.refusePart(x, no)
 		}
@@ -64,7 +65,7 @@ var opPart = opDesc{
 		x.durable, q.replied = true, true
 		r.promise(&x.part, +1)
 		for i := range x.part.names {
-			x.path = r.pathOf(x.part.names[i].dn.up())
+			x.path = r.pathOf(x.part.names[i].dn.Parent())
 		}
 		r.sayPrepared(x)
 		if r.fault(FaultPromiseFree) {
@@ -112,7 +113,7 @@ func (r *Rank) onPrepare(from wire.Rank, m *wire.Prepare) {
 func (r *Rank) sound(m *wire.Prepare) bool {
 	fine := len(m.Names) <= 2 && len(m.Inodes) <= 2 && len(m.Ascents) <= 2*maxAscents
 	for _, n := range m.Names {
-		_, frag := fragNumber(n.Name.Name)
+		_, frag := cache.FragNumber(n.Name.Name)
 		fine = fine && n.Name.At == r.cfg.Rank && (frag || wire.ValidName(n.Name.Name)) && len(n.Name.Name) <= wire.MaxName
 	}
 	for _, x := range m.Inodes {
@@ -207,14 +208,14 @@ func (r *Rank) onDecided(from wire.Rank, m *wire.Decided) {
 // promise notes that what p changes may be decided, and shown by others, before we hear of it: until then our
 // newest value of it is nobody's to see. Its locks keep out who asks for it, not who is shown it by the way.
 func (r *Rank) promise(p *part, by int) {
-	count := func(in *inode) {
+	count := func(in *cache.Inode) {
 		if r.promised[in] += by; r.promised[in] == 0 {
 			delete(r.promised, in)
 		}
 	}
 	for i := range p.names {
 		if p.names[i].changes() {
-			count(p.names[i].dn.up())
+			count(p.names[i].dn.Parent())
 		}
 	}
 	for i := range p.inodes {
@@ -233,7 +234,7 @@ func (r *Rank) looksTooEarly(q *request) bool {
 		}
 		for i := range x.part.names {
 			n := &x.part.names[i]
-			if n.changes() && n.dn.up().locks[lockFile].HeldBy(q.set.Owner) == locker.Rd {
+			if n.changes() && n.dn.Parent().Lock[cache.LockFile].HeldBy(q.set.Owner) == locker.Rd {
 				x.after = append(x.after, r.waker(q))
 				r.parkFree(q, whyPromised)
 				return true
@@ -241,22 +242,9 @@ func (r *Rank) looksTooEarly(q *request) bool {
 		}
 		for i := range x.part.inodes {
 			n := &x.part.inodes[i]
-			if n.Got.None() && n.in.isDir() && n.in.locks[lockFile].HeldBy(q.set.Owner) == locker.Wr {
+			if n.Got.None() && n.in.IsDir() && n.in.Lock[cache.LockFile].HeldBy(q.set.Owner) == locker.Wr {
 				x.after = append(x.after, r.waker(q))
 				r.parkFree(q, whyGoes)
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// afterPromises runs fn when it is decided what becomes of a promised change of names in a directory; false: there is none.
-func (r *Rank) afterPromises(dir *inode, fn func()) bool {
-	for _, x := range r.preps {
-		for i := range x.part.names {
-			if n := &x.part.names[i]; x.durable && n.changes() && n.dn != nil && n.dn.up() == dir {
-				x.after = append(x.after, fn)
 				return true
 			}
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -43,21 +44,21 @@ func (p *published) Traits() locker.Traits { return locker.IsDir }
 func (p *published) Replicas() []wire.Rank { return p.ranks }
 
 // policy is the lock of what other ranks know of a directory; nil: they know nothing of it.
-func (r *Rank) policy(in *inode) *locker.Lock {
+func (r *Rank) policy(in *cache.Inode) *locker.Lock {
 	if len(r.published) == 0 || r.fault(FaultReplicaStays) {
 		return nil
 	}
-	if p := r.published[in.ino()]; p != nil {
+	if p := r.published[in.Ino()]; p != nil {
 		return &p.lock[0]
 	}
 	return nil
 }
 
 // policyBelow names these locks of in and of all below it: it goes to another rank.
-func (r *Rank) policyBelow(q *request, in *inode) {
+func (r *Rank) policyBelow(q *request, in *cache.Inode) {
 	var below []wire.Ino
 	for ino := range r.published {
-		if at := r.inodes[ino]; at != nil && r.holds(in, at) {
+		if at := r.cache.Inode(ino); at != nil && r.holds(in, at) {
 			below = append(below, ino)
 		}
 	}
@@ -68,29 +69,28 @@ func (r *Rank) policyBelow(q *request, in *inode) {
 }
 
 // holds reports whether in, a directory or a fragment of one, is at or above at.
-func (r *Rank) holds(in, at *inode) bool {
-	for ; at != nil && at != in; at = at.holder() {
+func (r *Rank) holds(in, at *cache.Inode) bool {
+	for ; at != nil && at != in; at = at.Container() {
 	}
 	return at != nil
 }
 
 // upper is what other ranks know of in.
-func (in *inode) upper() *wire.Upper {
-	r := in.rank
-	v := &wire.Upper{At: r.cfg.Rank, Pin: in.rec.ExportPin()}
+func (r *Rank) upper(in *cache.Inode) *wire.Upper {
+	v := &wire.Upper{At: r.cfg.Rank, Pin: in.Rec.ExportPin()}
 	for _, name := range [...]string{distributedXattr, randomXattr} {
-		if val, has := in.rec.Xattr(name); has {
+		if val, has := in.Rec.Xattr(name); has {
 			v.Rules = append(v.Rules, wire.KV{Key: name, Val: val})
 		}
 	}
-	up := in.parent()
-	switch m := r.moves[in.ino()]; {
-	case in == r.root || up == nil || in.isStray():
+	up := in.Parent()
+	switch m := r.moves[in.Ino()]; {
+	case in == r.root || up == nil || in.IsStray():
 	case m != nil && m.State == record.Imported:
 		v.Up, v.Name, v.At = r.knownDir(m.Parent), m.Name, m.Rank
 	default:
-		if v.Up, v.Name = r.knownDir(up.ino()), in.home.name; v.Up != up.ino() { // it is another rank's
-			v.At = r.moves[up.ino()].Rank
+		if v.Up, v.Name = r.knownDir(up.Ino()), in.Primary().Name(); v.Up != up.Ino() { // it is another rank's
+			v.At = r.moves[up.Ino()].Rank
 		}
 	}
 	return v
@@ -103,7 +103,7 @@ func (r *Rank) onDiscover(from wire.Rank, life wire.Instance, m *wire.Discover) 
 		case at.m != nil: // it is on its way: the other one asks again
 		case at.in == nil:
 			r.peers.Send(from, 0, &wire.Replica{Ino: m.Ino, At: int32(at.rank) + 1, Ask: m.Ask})
-		case at.in.mayPublish(): // else it asks again, too
+		case r.mayPublish(at.in): // else it asks again, too
 			r.publish(at.in, from, life, m.Ask)
 		}
 	})
@@ -111,17 +111,17 @@ func (r *Rank) onDiscover(from wire.Rank, life wire.Instance, m *wire.Discover) 
 
 // mayPublish reports whether in is a directory of which nobody is about to change what others would know: a rename by several ranks, say, that
 // was promised when nobody knew it.
-func (in *inode) mayPublish() bool {
-	return in.isDir() && !in.isSystem() && !in.isFrag() && in.rank.partOf(in) == nil && !in.isStray() && in.rank.exportOf(in) == nil && !in.locks[lockLink].Held(locker.X) && !in.locks[lockXattr].Held(locker.X)
+func (r *Rank) mayPublish(in *cache.Inode) bool {
+	return in.IsDir() && !in.IsSystem() && !in.IsFrag() && r.partOf(in) == nil && !in.IsStray() && r.exportOf(in) == nil && !in.Lock[cache.LockLink].Held(locker.X) && !in.Lock[cache.LockXattr].Held(locker.X)
 }
 
-func (r *Rank) publish(in *inode, to wire.Rank, life wire.Instance, ask uint64) {
-	p := r.published[in.ino()]
+func (r *Rank) publish(in *cache.Inode, to wire.Rank, life wire.Instance, ask uint64) {
+	p := r.published[in.Ino()]
 	if p == nil {
 		if r.published == nil {
 			r.published = map[wire.Ino]*published{}
 		}
-		p = &published{r: r, ino: in.ino()}
+		p = &published{r: r, ino: in.Ino()}
 		p.lock[0].Init(locker.IPolicy, p)
 		r.published[p.ino] = p
 	}
@@ -135,7 +135,7 @@ func (r *Rank) publish(in *inode, to wire.Rank, life wire.Instance, ask uint64) 
 	p.others, p.ranks = slices.Insert(p.others, i, f), slices.Insert(slices.Clone(p.ranks), i, to)
 	m := &wire.Replica{Ino: p.ino, ID: f.id, Ask: ask, State: locker.IPolicy.Table().Row(p.lock[0].Born()).Name}
 	if m.State == "sync" {
-		m.Upper = in.upper()
+		m.Upper = r.upper(in)
 	}
 	r.peers.Send(to, r.log.End(), m)
 }
@@ -169,8 +169,8 @@ func (r *Rank) unpublish(ino wire.Ino) {
 func (r *Rank) tellReplica(to wire.Rank, p *published, word locker.Msg) {
 	i, _ := slices.BinarySearch(p.ranks, to)
 	m := &wire.Replica{Ino: p.ino, ID: p.others[i].id, Word: uint8(word)}
-	if in := r.inodes[p.ino]; word.Data() && in != nil {
-		m.Upper = in.upper()
+	if in := r.cache.Inode(p.ino); word.Data() && in != nil {
+		m.Upper = r.upper(in)
 		r.peers.Send(to, r.log.End(), m)
 		return
 	}

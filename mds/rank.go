@@ -4,11 +4,11 @@ import (
 	"cmp"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/internal/chain"
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/load"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
@@ -48,7 +48,7 @@ type Config struct {
 	BalanceGain  float64 // how much less busy the busiest rank must become for it; 0: 0.2
 	BalanceLoad  float64 // how busy it must be; 0: 0.25
 
-	CacheBytes   int64 // what the cache may take of the heap (memory.go); 0: 256 MiB
+	CacheBytes   int64 // what the cache may take of the heap (internal/cache); 0: 256 MiB
 	MaxCaps      int   // caps of one session beyond which it is asked to trim; 0: 1 000 000
 	MaxFileLocks int   // file locks held and awaited by one client; beyond it ENOLCK; 0: 100 000
 	SegmentBytes int   // 0: 2 MiB
@@ -146,13 +146,12 @@ type Rank struct {
 	exportSeq  uint64
 	freezes    FreezeCounts
 	evac       evacuation
-	gone       []*inode // given away in this step
-	indexWaits []indexWait
+	gone       []*cache.Inode // given away in this step
 
 	rises      []*rise              // questions about the way up
 	pacts      []*pact              // operations that several ranks do together, and ours has been asked for …
 	preps      []*prep              // … parts of ours in others' …
-	promised   map[*inode]int       // … how many of these will change it, perhaps have by now …
+	promised   map[*cache.Inode]int // … how many of these will change it, perhaps have by now …
 	decisions  []*decision          // … and what not all have carried out yet
 	partsOver  []record.Transaction // lines whose end the next entry brings
 	afterPreps []func()
@@ -174,18 +173,12 @@ type Rank struct {
 	store *objio.Client
 
 	// cache
-	inodes      map[wire.Ino]*inode
-	base        *inode
-	root        *inode
-	numDentries int
-	idle        []*dentry
-	seek        *dentry // for searches by cookie
-	dirtyDirs   []*dir  // by since, oldest first
-	fragMoves   []*fragMove
-	listed      []*dentry                 // scratch: a piece of a listing
-	heavy       []*dir                    // that may have too many names, or too few
-	lru         chain.List[inode, *inode] // what may be trimmed, least recently used first
-	mem         memory
+	cache     *cache.Cache
+	root      *cache.Inode
+	fragMoves []*fragMove
+	listed    []*cache.Dentry // scratch: a piece of a listing
+	heavy     []*cache.Dir    // that may have too many names, or too few
+	mem       memory
 
 	// sessions and requests
 	sessions   map[SessionKey]*session // in deterministic order: clients.order
@@ -198,7 +191,7 @@ type Rank struct {
 	inos     inonum.Table
 	index    *inonum.Index
 	data     purge.IO
-	strays   *purge.Queue[*inode]
+	strays   *purge.Queue[dataFile]
 	reserve  reserveState
 	nest     nestState
 	line     int64 // how long answers of clients take, which stand behind what all of them ask for (inLine)
@@ -230,14 +223,12 @@ func New(cfg Config) *Rank {
 	r := &Rank{
 		cfg:      cfg,
 		state:    clustermap.RankBoot,
-		inodes:   map[wire.Ino]*inode{},
 		sessions: map[SessionKey]*session{},
 		moves:    map[wire.Ino]*move{},
-		promised: map[*inode]int{},
+		promised: map[*cache.Inode]int{},
 		exports:  map[wire.Ino]*export{},
 		self:     &session{state: sessDead},
 	}
-	r.seek = &dentry{}
 	r.scopes.r = r
 	r.engine = locker.New(r)
 	r.initOutput()
@@ -249,6 +240,9 @@ func New(cfg Config) *Rank {
 	r.cuts = purge.NewTruncator[cut](r.data)
 	r.index = inonum.NewIndex(r.store, cfg.MetaPool)
 	r.heat = load.New(loadHost{r})
+	r.cache = cache.New(cache.Config{Rank: cfg.Rank, Pool: cfg.MetaPool, Repair: cfg.FlushOnly, NoIndex: r.fault(FaultNoIndex)},
+		cacheHost{report}, &r.log, r.store, r.index)
+	r.cache.SetLimit(cfg.CacheBytes)
 	r.initCaps()
 	return r
 }
@@ -257,7 +251,11 @@ func New(cfg Config) *Rank {
 func (r *Rank) State() clustermap.RankState { return r.state }
 
 // Counts shows the totals.
-func (r *Rank) Counts() Counts { return r.counts }
+func (r *Rank) Counts() Counts {
+	c, s := r.counts, r.cache.Stats()
+	c.Fetches, c.Flushes, c.Trimmed = s.Fetches, s.Flushes, s.Trimmed
+	return c
+}
 
 // Step applies one event and returns what the shell must now do. The effects belong to the
 // rank and are valid until the next Step.
@@ -400,11 +398,11 @@ func (r *Rank) background() {
 	r.tendGathers()
 	r.settleNests()
 	r.beginAnew()
-	r.tendIndexWaits()
+	r.cache.RunIndexWaits()
 	r.segmentHead()
 	r.log.ExpireIfDue()
-	r.trim()
-	r.dropIdle()
+	r.cache.Trim(len(r.mem.crowded) > 0)
+	r.cache.DropIdle()
 	r.recallUnderPressure()
 	r.letIn()
 	r.evacuate()

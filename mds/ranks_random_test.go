@@ -249,7 +249,7 @@ func (rk *ranks) oneOwner(u *user, ino wire.Ino) {
 		own = u.at[ino]
 	}
 	for _, w := range rk.w {
-		if in := w.r.inodes[ino]; in != nil && !in.stub && w.cfg.Rank != own {
+		if in := w.r.cache.Inode(ino); in != nil && !in.IsStub() && w.cfg.Rank != own {
 			rk.t.Errorf("%v is mds.%d's, and in the cache of mds.%d", ino, own, w.cfg.Rank)
 		}
 		if m := w.r.moves[ino]; m != nil && m.State == record.Importing || len(w.r.exports) > 0 {

@@ -387,11 +387,11 @@ func (u *user) vxattr(ino wire.Ino, name string) string {
 
 // whose is who has a directory, as far as a rank can tell without asking the index.
 func (r *Rank) whose(ino wire.Ino) wire.Rank {
-	m, in := r.moves[ino], r.inodes[ino]
+	m, in := r.moves[ino], r.cache.Inode(ino)
 	switch {
 	case m != nil && m.State == record.Exported:
 		return m.Rank
-	case m != nil || in != nil && !in.stub:
+	case m != nil || in != nil && !in.IsStub():
 		return r.cfg.Rank
 	}
 	return r.giver(ino)
@@ -417,7 +417,7 @@ func (rk *ranks) owner(ino wire.Ino) wire.Rank {
 		if o := rk.sentTo(w.cfg.Rank, ino); o != own {
 			rk.t.Fatalf("%v: who asks mds.%d is sent to mds.%d, who asks mds.0 to mds.%d", ino, w.cfg.Rank, o, own)
 		}
-		if in := w.r.inodes[ino]; in != nil && !in.stub && w.cfg.Rank != own {
+		if in := w.r.cache.Inode(ino); in != nil && !in.IsStub() && w.cfg.Rank != own {
 			rk.t.Fatalf("%v is mds.%d's, and in the cache of mds.%d", ino, own, w.cfg.Rank)
 		}
 		if m := w.r.moves[ino]; m != nil && m.State == record.Importing {

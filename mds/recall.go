@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -46,44 +47,9 @@ func (d *decay) read(now int64) int64 {
 	return n - n*(age%recallDecay)/(2*recallDecay) // straight between two halvings
 }
 
-// capBytes is what a cap keeps in the cache: itself and all that it pins.
-func capBytes() int64 { return inodeCost + dentryCost + capCost + 16 }
-
-// pressure is how many caps must come back: those that fill more than three quarters of the
-// cache, before it is full; and whatever is over the bound when nothing else can go.
-func (r *Rank) pressure() int {
-	m, limit := &r.mem, r.cfg.CacheBytes
-	over := int64(m.caps)*capBytes() - limit*3/4
-	if over > 0 {
-		over += limit / 16 // a little more, so that it is not asked for cap by cap
-	}
-	if r.overflowing() {
-		over = max(over, m.used-limit+limit/16)
-	}
-	return max(int(max(0, over)/capBytes()), r.excessPinned())
-}
-
-// excessPinned applies the same rule to inodes of the cache's average size. Directories, with their
-// names, and inodes with xattrs are several times larger than capBytes.
-func (r *Rank) excessPinned() int {
-	m, limit := &r.mem, r.cfg.CacheBytes
-	if m.used <= limit*3/4 {
-		return 0
-	}
-	each := m.used / int64(len(r.inodes))
-	over := int64(min(m.caps, len(r.inodes)-r.lru.Len()))*each - limit*3/4
-	if over <= 0 {
-		return 0
-	}
-	return int((over + limit/16) / each)
-}
-
-// overflowing reports whether the cache is over its bound with nothing to trim.
-func (r *Rank) overflowing() bool { return r.mem.starved && r.mem.used > r.cfg.CacheBytes }
-
 // capFloor is how many caps a recall leaves a session.
 func (r *Rank) capFloor() int {
-	if r.overflowing() {
+	if r.cache.Overflowing() {
 		return fewestCaps
 	}
 	return minCaps
@@ -92,7 +58,7 @@ func (r *Rank) capFloor() int {
 // recallLeases revokes each session's oldest leases while all leases may pin more than an eighth of
 // the cache, or the cache overflows. A lease pins its dentry and so the whole dirfrag.
 func (r *Rank) recallLeases() {
-	if r.now < r.mem.nextLeaseAsk || r.state != stateActive || r.mem.used < r.cfg.CacheBytes/2 {
+	if r.now < r.mem.nextLeaseAsk || r.state != stateActive || r.cache.Used() < r.cache.Limit()/2 {
 		return
 	}
 	r.mem.nextLeaseAsk = r.now + recallEvery
@@ -100,7 +66,7 @@ func (r *Rank) recallLeases() {
 	for _, s := range r.order {
 		total += s.live.leases.Len()
 	}
-	if !r.overflowing() && int64(total)*(leaseCost+dentryCost+wire.MaxName) < r.cfg.CacheBytes/8 {
+	if !r.cache.Overflowing() && int64(total)*cache.LeaseBytes() < r.cache.Limit()/8 {
 		return
 	}
 	for _, s := range r.order {
@@ -120,7 +86,7 @@ func (r *Rank) recallUnderPressure() {
 	if r.now < r.mem.nextAsk || r.state != stateActive {
 		return
 	}
-	if over := r.pressure(); over > 0 {
+	if over := r.cache.ExcessCaps(); over > 0 {
 		r.mem.nextAsk = r.now + recallEvery
 		r.recall(over)
 	}
@@ -192,7 +158,7 @@ func (r *Rank) tickRecall() (next int64) {
 		}
 		next = soonest(next, due)
 	}
-	if r.pressure() > 0 {
+	if r.cache.ExcessCaps() > 0 {
 		next = soonest(next, r.now+recallEvery)
 	}
 	return next

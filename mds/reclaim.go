@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/internal/wrong"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -16,7 +17,7 @@ import (
 // lockClaim is one declaration. The inode is pinned from when it was found.
 type lockClaim struct {
 	wire.ReconnectLock
-	in    *inode
+	in    *cache.Inode
 	asked int64 // of a waiter: when it asked, as far as its client can tell
 }
 
@@ -33,12 +34,12 @@ func (r *Rank) claimLocks(s *session, locks []wire.ReconnectLock) {
 				r.maybeReconnected()
 				return
 			}
-			if in != nil && (in.isSystem() || in.purging) {
+			if in != nil && (in.IsSystem() || in.Purging) {
 				in = nil
 			}
 			if s.state != sessDead && said == s.live.said {
 				if in != nil {
-					in.pins++
+					in.Pin()
 				}
 				s.live.claims = append(s.live.claims, lockClaim{l, in, asked})
 			} // else it was fenced meanwhile, or says so again
@@ -80,8 +81,8 @@ func (r *Rank) reclaimLocks() {
 		s.live.claims = nil
 		for _, c := range claims {
 			if c.in != nil {
-				defer r.unpinInode(c.in)
-			} else if in := r.inodes[c.Ino]; in != nil && r.permittedCaps(s, in, caps.Pin) != 0 {
+				defer r.cache.Unpin(c.in)
+			} else if in := r.cache.Inode(c.Ino); in != nil && r.permittedCaps(s, in, caps.Pin) != 0 {
 				c.in = in // clientreplay may have made it
 			}
 			switch {
@@ -115,7 +116,7 @@ func (r *Rank) reclaimLocks() {
 	r.whenLocksArrived(func() {
 		r.flocks.Thaw()
 		for _, in := range slices.Clone(r.lockFiles) {
-			r.grantFileLocks(in, in.file.locks.Settle(), 0)
+			r.grantFileLocks(in, in.File().Locks.Settle(), 0)
 			r.tidyFileLocks(in)
 		}
 	})
@@ -134,7 +135,7 @@ func (r *Rank) dropClaims(s *session, which func(*lockClaim) bool) {
 			return false
 		}
 		if c.in != nil {
-			r.unpinInode(c.in)
+			r.cache.Unpin(c.in)
 		}
 		return true
 	})
@@ -145,14 +146,14 @@ func (r *Rank) redeclare(s *session, c *lockClaim) {
 	if r.cfg.Wrong.Has(wrong.LockLostOnRestart) {
 		return
 	}
-	if c.in == nil || c.in.stub {
+	if c.in == nil || c.in.IsStub() {
 		r.logf(LogError, "session %v: its file lock on %v, which is not there, is lost", s.instance, c.Ino)
 		return
 	}
-	if c.in.fileState().locks == nil {
+	if c.in.EnsureFile().Locks == nil {
 		r.newLockTable(c.in)
 	}
-	if err := c.in.file.locks.Redeclare(c.Lock, s.client()); err != nil {
+	if err := c.in.File().Locks.Redeclare(c.Lock, s.client()); err != nil {
 		r.logf(LogError, "session %v, %v: %v", s.instance, c.Ino, err)
 	}
 	r.tidyFileLocks(c.in)
@@ -161,17 +162,17 @@ func (r *Rank) redeclare(s *session, c *lockClaim) {
 // requeue puts a waiter back at the place of its ticket; false: it has none, and is asked for
 // as if it were new.
 func (r *Rank) requeue(s *session, c *lockClaim) bool {
-	if c.Lock.Ticket == 0 || c.in == nil || c.in.stub {
+	if c.Lock.Ticket == 0 || c.in == nil || c.in.IsStub() {
 		return false
 	}
 	c.Lock.Wait = true
 	q := r.newRequest(s, &wire.Request{Tid: c.Tid, Op: wire.OpSetlk, Ino: c.Ino, Lock: c.Lock, Oldest: s.oldest}, false)
 	q.in = c.in
-	if c.in.fileState().locks == nil {
+	if c.in.EnsureFile().Locks == nil {
 		r.newLockTable(c.in)
 	}
 	id := q.set.Owner.Req
-	if err := c.in.file.locks.RedeclareWaiter(c.Lock, s.client(), id); err != nil {
+	if err := c.in.File().Locks.RedeclareWaiter(c.Lock, s.client(), id); err != nil {
 		r.logf(LogError, "session %v, %v: %v", s.instance, c.Ino, err)
 		r.tidyFileLocks(c.in)
 		r.finish(q)

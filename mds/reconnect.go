@@ -6,6 +6,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -110,7 +111,7 @@ type leftCap struct {
 
 // reclaim installs a cap that the client says it has, under a new id. What the rows do not
 // allow it is asked back as soon as they are known.
-func (r *Rank) reclaim(s *session, in *inode, c *wire.ReconnectCap) {
+func (r *Rank) reclaim(s *session, in *cache.Inode, c *wire.ReconnectCap) {
 	if s.state != sessReconnect || c.Ino != wire.RootIno && c.Ino < wire.FirstFreeIno {
 		return
 	}
@@ -123,17 +124,17 @@ func (r *Rank) reclaim(s *session, in *inode, c *wire.ReconnectCap) {
 	r.place(s, in, c)
 }
 
-func (r *Rank) place(s *session, in *inode, c *wire.ReconnectCap) {
-	if in.ledger.Get(s.client()) != nil {
+func (r *Rank) place(s *session, in *cache.Inode, c *wire.ReconnectCap) {
+	if in.Caps.Get(s.client()) != nil {
 		return
 	}
 	rec := r.capFor(in, s)
-	has := c.Issued&in.issuable() | caps.Pin
-	if in.rangeRec(s) == 0 {
+	has := c.Issued&issuableOn(in) | caps.Pin
+	if rangeEnd(in, s) == 0 {
 		has &^= caps.AnyWrite | caps.FileAppend // nobody is told of w before its range is durable
 	}
 	rec.Show(has)
-	if err := in.ledger.Exclusive(); err != nil {
+	if err := in.Caps.Exclusive(); err != nil {
 		// One of two does not speak the truth. The fence ends what it may write, and the quiet
 		// what it may cache.
 		r.logf(LogError, "session %v claims %v: %v", s.instance, has, err)
@@ -142,35 +143,35 @@ func (r *Rank) place(s *session, in *inode, c *wire.ReconnectCap) {
 		r.evict(s, "what it says it holds others hold")
 		return
 	}
-	rec.Wanted = c.Wanted & in.issuable()
-	if s.policy != nil && !s.policy.MayWrite(in.facts(confine.Unknown)) {
+	rec.Wanted = c.Wanted & issuableOn(in)
+	if s.policy != nil && !s.policy.MayWrite(accessFacts(in, confine.Unknown)) {
 		rec.Wanted &^= confine.WriteCaps
 	}
 	if rec.Issued&caps.FileWr != 0 {
-		rec.MaxSize = in.rangeRec(s)
+		rec.MaxSize = rangeEnd(in, s)
 	}
 	r.reclaimed = append(r.reclaimed, in)
 }
 
 // claim gives the client that has made in again, with the number it had, the cap that it says
 // it had on it all along.
-func (r *Rank) claim(q *request, in *inode) {
+func (r *Rank) claim(q *request, in *cache.Inode) {
 	if !q.replay {
 		return
 	}
 	s := q.sess
-	i := slices.IndexFunc(s.live.unplaced, func(c wire.ReconnectCap) bool { return c.Ino == in.ino() })
+	i := slices.IndexFunc(s.live.unplaced, func(c wire.ReconnectCap) bool { return c.Ino == in.Ino() })
 	if i < 0 {
 		return
 	}
 	c := s.live.unplaced[i]
 	s.live.unplaced = slices.Delete(s.live.unplaced, i, i+1)
-	if c.Issued&caps.FileWr != 0 && in.rangeRec(s) == 0 {
-		r.setRange(in, s, roundUp(1, uint64(in.rec.ObjectSize))) // what the lost entry gave it
+	if c.Issued&caps.FileWr != 0 && rangeEnd(in, s) == 0 {
+		r.setRange(in, s, roundUp(1, uint64(in.Rec.ObjectSize))) // what the lost entry gave it
 	}
 	r.place(s, in, &c)
 	r.chooseRows()
-	r.sendCap(s, in, in.ledger.Get(s.client()), wire.CapGrantOp, 0, false)
+	r.sendCap(s, in, in.Caps.Get(s.client()), wire.CapGrantOp, 0, false)
 }
 
 // unplaced reports whether a cap that s says it has on ino has found no place yet.
@@ -211,8 +212,8 @@ func (r *Rank) replayFlush(s *session, m *wire.CapUpdate) {
 			return
 		}
 	}
-	in := r.inodes[m.Ino]
-	if in == nil || in.stub || in.home == nil {
+	in := r.cache.Inode(m.Ino)
+	if in == nil || in.IsStub() || in.Primary() == nil {
 		r.refuseFlush(s, m, "it is not here any more")
 		return
 	}
@@ -223,7 +224,7 @@ func (r *Rank) replayFlush(s *session, m *wire.CapUpdate) {
 	// That the bound allowed it was seen when it came first; the bits may have been given up
 	// in the same message. What they went to then rests on this flush, so nobody has it.
 	var had caps.Bits
-	rec := in.ledger.Get(s.client())
+	rec := in.Caps.Get(s.client())
 	if rec != nil {
 		had = rec.Issued
 	}
@@ -279,7 +280,7 @@ func (r *Rank) maybeReconnected() {
 		}
 		s.state = sessOpen
 		for rec := s.caps.First(); rec != nil; rec = rec.Next() {
-			r.sendCap(s, r.inodes[wire.Ino(rec.Ino)], rec, wire.CapGrantOp, 0, false)
+			r.sendCap(s, r.cache.Inode(wire.Ino(rec.Ino)), rec, wire.CapGrantOp, 0, false)
 		}
 		r.out.Send(s, 0, 0, &wire.Reconnected{Known: true, RankInstance: r.cfg.Instance, Barrier: r.store.Barrier()})
 		for _, l := range s.live.left {
@@ -287,8 +288,8 @@ func (r *Rank) maybeReconnected() {
 		}
 		s.live.left = nil
 	}
-	for _, ino := range r.sortedInos() {
-		if in := r.inodes[ino]; len(in.rec.Ranges) > 0 && in.home != nil {
+	for _, ino := range r.cache.SortedInos() {
+		if in := r.cache.Inode(ino); len(in.Rec.Ranges) > 0 && in.Primary() != nil {
 			r.recoverUnknown(in)
 		}
 	}
@@ -302,15 +303,6 @@ func (r *Rank) recovered() {
 	}
 }
 
-func (r *Rank) sortedInos() []wire.Ino {
-	list := make([]wire.Ino, 0, len(r.inodes))
-	for ino := range r.inodes {
-		list = append(list, ino)
-	}
-	slices.Sort(list)
-	return list
-}
-
 // chooseRows sets the file locks of reclaimed inodes to rows that hold what clients say they
 // have (5.7): exclusive or caching beside writing means a loner, several writers mean mix.
 func (r *Rank) chooseRows() {
@@ -318,12 +310,12 @@ func (r *Rank) chooseRows() {
 	excl, _ := table.State("excl")
 	mix, _ := table.State("mix")
 	for _, in := range r.reclaimed {
-		if in.dead {
+		if in.Dropped() {
 			continue
 		}
 		var loner uint64
 		writers, others := 0, 0
-		for _, rec := range in.ledger.All() {
+		for _, rec := range in.Caps.All() {
 			f := rec.Issued & caps.FileMask
 			switch {
 			case f&(caps.FileExcl|caps.FileBuffer) != 0, f&caps.FileWr != 0:
@@ -336,10 +328,10 @@ func (r *Rank) chooseRows() {
 		switch {
 		case writers == 0:
 		case writers == 1 && others == 0:
-			in.ledger.SetLoner(loner, r.now)
-			in.locks[lockFile].BeginReplica(excl)
+			in.Caps.SetLoner(loner, r.now)
+			in.Lock[cache.LockFile].BeginReplica(excl)
 		default:
-			in.locks[lockFile].BeginReplica(mix)
+			in.Lock[cache.LockFile].BeginReplica(mix)
 		}
 		r.engine.Changed(in)
 		r.engine.Reissue(in)
@@ -378,8 +370,8 @@ func (r *Rank) endQuiet() (next int64) {
 
 // reissueAll looks again at what every client may have.
 func (r *Rank) reissueAll() {
-	for _, ino := range r.sortedInos() {
-		if in := r.inodes[ino]; in.ledger.Len() > 0 {
+	for _, ino := range r.cache.SortedInos() {
+		if in := r.cache.Inode(ino); in.Caps.Len() > 0 {
 			r.engine.Changed(in)
 			r.engine.Reissue(in)
 		}

@@ -22,7 +22,7 @@ func TestWhatAReplayBringsIsTrimmed(t *testing.T) {
 	w.cfg.CacheBytes = 150 << 10
 	w.crash()
 	w.restart()
-	for i := 0; w.r.mem.used > w.cfg.CacheBytes; i++ {
+	for i := 0; w.r.cache.Used() > w.cfg.CacheBytes; i++ {
 		if i == 300 {
 			t.Fatalf("%+v", w.r.Memory())
 		}

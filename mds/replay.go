@@ -7,15 +7,12 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // Start of a rank: replay → reconnect → clientreplay → active (section 6).
-//
-// Entries are applied by record versions to a cache that knows nothing else. No dirfrag is read by the
-// replay itself: directories it mentions stay incomplete, their inodes stubs, until asked for.
-// Only single records are read, where the journal holds edits of them (replaydelta.go).
 
 // Rank states that the core itself tells apart.
 const (
@@ -28,7 +25,6 @@ const (
 
 // replayState is alive until the rank is active.
 type replayState struct {
-	partial   partialRecords
 	held      []heldMsg // requests that came before the rank was active
 	running   bool
 	waits     bool // the request whose turn it is has parked
@@ -50,8 +46,7 @@ func (r *Rank) setState(s clustermap.RankState) {
 func (r *Rank) start() {
 	must.Holdf(r.replay == nil && !r.log.Writable(), "rank started twice")
 	r.setState(stateReplay)
-	r.replay = &replayState{partial: partialRecords{}}
-	r.makeBase()
+	r.replay = &replayState{}
 	r.log.Replay(applier{r})
 }
 
@@ -59,14 +54,14 @@ func (r *Rank) start() {
 // still, since these go only with the flush of the stray directory.
 func (r *Rank) recallPurged() {
 	for i := range wire.SystemShards {
-		in := r.inodes[wire.StrayDir(r.cfg.Rank, i)]
-		if in == nil || in.dir == nil {
+		in := r.cache.Inode(wire.StrayDir(r.cfg.Rank, i))
+		if in == nil || in.Dir() == nil {
 			continue
 		}
-		for _, dn := range in.dir.sortedNames() {
-			ino, err := strconv.ParseUint(dn.name, 16, 64)
-			if dn.kind == record.Null && err == nil && r.inodes[wire.Ino(ino)] == nil {
-				r.bury(in.dir, wire.Ino(ino)) // it may have been a directory
+		for _, dn := range in.Dir().Sorted() {
+			ino, err := strconv.ParseUint(dn.Name(), 16, 64)
+			if dn.Kind() == record.Null && err == nil && r.cache.Inode(wire.Ino(ino)) == nil {
+				r.bury(in.Dir(), wire.Ino(ino)) // it may have been a directory
 			}
 		}
 	}
@@ -108,83 +103,8 @@ func (r *Rank) applyEntry(e *record.Entry, at journal.Mark, end journal.Pos) err
 		s.announce(e.Oldest)
 		s.complete(record.Completed{Tid: e.Tid, Ino: e.Ino})
 	}
-	var homeless []*inode
-	type bindRec struct {
-		dn  *dentry
-		rec record.Dentry
-	}
-	var binds []bindRec
-	for i := range e.Dentries {
-		x := &e.Dentries[i]
-		rec, err := record.DecodeDentry(x.Rec)
-		if err != nil {
-			return err
-		}
-		d := r.stubDir(x.Dir)
-		dn := r.dentry(d, x.Name)
-		if dn.version >= rec.Version {
-			continue
-		}
-		if err := r.replay.partial.note(dn, &rec, x.Delta); err != nil {
-			return err
-		}
-		if dn.kind != record.Null {
-			if dn.kind == record.Primary {
-				homeless = append(homeless, dn.in)
-			}
-			r.unbind(dn)
-		}
-		dn.version, dn.hash = rec.Version, rec.Hash
-		r.markDirty(dn)
-		r.markDirDirty(d, at.Pos, end)
-		binds = append(binds, bindRec{dn, rec})
-	}
-	for i := range binds {
-		dn, rec := binds[i].dn, &binds[i].rec
-		switch rec.Kind {
-		case record.Null:
-		case record.Remote:
-			r.attachRemote(dn, rec)
-		case record.Primary:
-			if rec.Inode == nil || rec.Inode.Ino != rec.Ino {
-				return fmt.Errorf("%v: home without its inode", dn)
-			}
-			in := r.inodes[rec.Ino]
-			if in == nil {
-				in = r.newInode(rec.Inode.Cached())
-			} else {
-				if in.home != nil {
-					return fmt.Errorf("%v: %v is at home in %v", dn, in, in.home)
-				}
-				in.rec, in.stub = rec.Inode.Cached(), false
-				r.account(in)
-			}
-			r.attach(dn, record.Primary, in)
-		default:
-			return fmt.Errorf("%v: kind %d", dn, rec.Kind)
-		}
-	}
-	for _, in := range homeless {
-		if in.home == nil && !in.dead {
-			r.forget(in)
-		}
-	}
-	for i := range e.Headers {
-		x := &e.Headers[i]
-		h, err := record.DecodeHeader(x.Rec)
-		if err != nil {
-			return err
-		}
-		d := r.stubDir(x.Dir)
-		if !d.loaded || h.Version > d.hdr.Version {
-			d.hdr, d.loaded = h, true
-			r.markDirDirty(d, at.Pos, end)
-			if h.Of != 0 {
-				d.partOf(r.stubDir(h.Of)) // the entry brings its header too
-			} else {
-				d.partOf(nil)
-			}
-		}
+	if err := r.cache.Replay(e, at.Pos, end); err != nil {
+		return err
 	}
 	for i := range e.Moves {
 		r.replayMove(&e.Moves[i])
@@ -210,18 +130,6 @@ func (r *Rank) replaySession(v *record.Session) {
 	r.addSession(s)
 }
 
-// stubInode is the cached inode of a directory, a stub when its home was not read yet.
-func (r *Rank) stubInode(ino wire.Ino) *inode {
-	in := r.inodes[ino]
-	if in == nil {
-		in = r.newInode(record.Inode{Ino: ino, Mode: record.ModeDir, Nlink: 1})
-		in.stub = true
-	}
-	return in
-}
-
-func (r *Rank) stubDir(ino wire.Ino) *dir { return r.dirOf(r.stubInode(ino)) }
-
 // applier implements mdlog.Applier.
 type applier struct{ *Rank }
 
@@ -239,7 +147,7 @@ func (r applier) Apply(rec journal.Record) error {
 func (r applier) Finish(resume func()) {
 	r.recallPurged()
 	r.recallOwing()
-	r.completeRecords(resume)
+	r.cache.FinishReplay(resume)
 }
 
 func (r applier) Opened(empty bool) {
@@ -248,34 +156,28 @@ func (r applier) Opened(empty bool) {
 	switch {
 	case r.cfg.FlushOnly:
 		r.flushOnly()
-	case !r.baseDir().complete && empty:
+	case !r.baseDir().Complete() && empty:
 		r.makeTree()
 	default:
 		r.loadSystem()
 	}
 }
 
-func (r *Rank) baseDir() *dir { return r.dirOf(r.base) }
-
-// makeBase makes up the base directory's inode.
-func (r *Rank) makeBase() {
-	r.base = r.newInode(record.Inode{Ino: wire.BaseDir(r.cfg.Rank), Mode: record.ModeDir | 0o700, Nlink: 1})
-}
+func (r *Rank) baseDir() *cache.Dir { return r.cache.DirOf(r.cache.Base()) }
 
 // makeTree makes an empty file system, or what a further rank of one has of its own: one entry.
 func (r *Rank) makeTree() {
-	b := r.baseDir()
-	b.loaded, b.complete = true, true
+	b := r.cache.ImportDir(r.cache.Base(), record.Header{})
 	ent := r.newEntry()
 	add := func(name string, ino wire.Ino, mode uint32) {
-		in := r.newInode(record.Inode{Ino: ino, Mode: record.ModeDir | mode, Nlink: 1, Atime: r.wall, Mtime: r.wall, Ctime: r.wall, Btime: r.wall, Change: 1})
-		dn := r.dentry(b, name)
-		r.bind(dn, record.Primary, in)
-		b.hdr.Entries++
-		b.hdr.Subdirs++
-		r.bornEmpty(in)
-		ent.dentry(dn)
-		ent.header(in.dir)
+		in := r.cache.Add(record.Inode{Ino: ino, Mode: record.ModeDir | mode, Nlink: 1, Atime: r.wall, Mtime: r.wall, Ctime: r.wall, Btime: r.wall, Change: 1})
+		dn := r.cache.Dentry(b, name)
+		r.cache.Bind(dn, record.Primary, in)
+		b.Header.Entries++
+		b.Header.Subdirs++
+		r.cache.CreateDir(in)
+		ent.AddDentry(dn)
+		ent.AddHeader(in.Dir())
 	}
 	if r.cfg.Rank == 0 {
 		add(rootName, wire.RootIno, 0o755)
@@ -292,10 +194,10 @@ func (r *Rank) makeTree() {
 // loadSystem reads the base directory, then the stray directories: what is in them must be
 // purged, and a client may name it by number.
 func (r *Rank) loadSystem() {
-	r.whenComplete(r.baseDir(), func() {
+	r.cache.WhenComplete(r.baseDir(), func() {
 		left := wire.SystemShards
 		for i := 0; i < wire.SystemShards; i++ {
-			r.whenComplete(r.systemDir(wire.StrayDir(r.cfg.Rank, i)), func() {
+			r.cache.WhenComplete(r.cache.SystemDir(wire.StrayDir(r.cfg.Rank, i)), func() {
 				if left--; left == 0 {
 					r.inos.Refill()
 					r.systemLoaded()
@@ -305,26 +207,16 @@ func (r *Rank) loadSystem() {
 	})
 }
 
-func (r *Rank) whenComplete(d *dir, fn func()) {
-	if d.complete {
-		fn()
-		return
-	}
-	// Asked again: a header that was being read wakes those who wait for the names, too.
-	d.waiters = append(d.waiters, func() { r.whenComplete(d, fn) })
-	r.fetch(d)
-}
-
 func (r *Rank) systemLoaded() {
-	r.root = r.inodes[wire.RootIno]
+	r.root = r.cache.Inode(wire.RootIno)
 	if r.root == nil && r.cfg.Rank == 0 {
 		r.damaged(fmt.Errorf("mds: the base directory has no root"))
 		return
 	}
 	for i := 0; i < wire.SystemShards; i++ {
-		r.strayDir(wire.Ino(i)).order.Ascend(func(dn *dentry) bool {
-			if dn.in != nil {
-				r.noteStray(dn.in)
+		r.cache.StrayDir(wire.Ino(i)).Ascend(func(dn *cache.Dentry) bool {
+			if dn.Inode() != nil {
+				r.noteStray(dn.Inode())
 			}
 			return true
 		})
@@ -402,8 +294,8 @@ func (r *Rank) goActive() {
 	r.dropUnplaced()
 	r.seekMore()
 	r.reissueAll()
-	for _, ino := range r.sortedInos() {
-		r.used(r.inodes[ino]) // what the journal brought may be trimmed like all else
+	for _, ino := range r.cache.SortedInos() {
+		r.cache.Touch(r.cache.Inode(ino)) // what the journal brought may be trimmed like all else
 	}
 	r.reclaimLocks()
 	r.answerForStopped()
@@ -432,29 +324,12 @@ func (r *Rank) hold(s *session, m *wire.Request) {
 // openByHint finds an inode that a client names with the dentry it was reached by. A hint may
 // be wrong (a rename that was not durable); then the index knows.
 func (r *Rank) openByHint(ino, parent wire.Ino, name string, done func(place)) {
-	p := r.inodes[parent]
-	if in := r.inodes[ino]; in != nil && !in.stub || p == nil || p.stub || !p.isDir() {
+	p := r.cache.Inode(parent)
+	if in := r.cache.Inode(ino); in != nil && !in.IsStub() || p == nil || p.IsStub() || !p.IsDir() {
 		r.locate(ino, 0, done)
 		return
 	}
-	r.whenNamed(p, name, func(d *dir) {
-		r.openIn(d, ino, name, func() { r.locate(ino, 0, done) })
-	})
-}
-
-// openIn makes sure that d is read, and the inode if its home may be there under name.
-func (r *Rank) openIn(d *dir, ino wire.Ino, name string, then func()) {
-	r.whenComplete(d, func() {
-		dn := d.names[name]
-		switch {
-		case dn == nil || dn.ino != ino || dn.in != nil:
-			then()
-		case dn.kind == record.Primary:
-			r.loadInode(dn, then)
-		case d == r.linksDir(ino):
-			then()
-		default:
-			r.openIn(r.linksDir(ino), ino, strayName(ino), then)
-		}
+	r.whenNamed(p, name, func(d *cache.Dir) {
+		r.cache.OpenIn(d, ino, name, func() { r.locate(ino, 0, done) })
 	})
 }

@@ -23,14 +23,14 @@ func (rk *ranks) mustKnowAbove() {
 			if !c.readable() || of.dead || of.r.State() != stateActive || wire.Epoch(c.id>>32) != of.cfg.Epoch {
 				continue // a life before has given it: the next one's session ends it
 			}
-			in := of.r.inodes[ino]
+			in := of.r.cache.Inode(ino)
 			if in == nil && c.v.Up == 0 {
 				continue // removed, as it says
 			}
 			if in == nil || of.r.moves[ino] != nil && of.r.moves[ino].State != record.Imported {
 				rk.t.Fatalf("mds.%d has a readable replica of %v, which mds.%d has not", w.cfg.Rank, ino, c.of)
 			}
-			is := in.upper()
+			is := of.r.upper(in)
 			if is.At = c.v.At; !reflect.DeepEqual(*is, c.v) {
 				rk.t.Fatalf("mds.%d reads of %v: %+v, and it is %+v at mds.%d %v %v\n%s", w.cfg.Rank, ino, c.v, *is, c.of, of.r.published[ino].lock[0].Describe(), rk.mail, strings.Join(rk.log, "\n"))
 			}
@@ -210,13 +210,13 @@ func TestAWayUpThatLeadsInACircleEnds(t *testing.T) {
 	rk.rest()
 	u.create(in, "f") // so that it is in the cache
 	r := rk.w[1].r
-	r.setPin(r.inodes[d], 0)
+	r.setPin(r.cache.Inode(d), 0)
 	r.replicas[up].v.Up = in
 	r.spread.above = true
-	if path := r.pathOf(r.inodes[in]); len(path) > 1<<16 {
+	if path := r.pathOf(r.cache.Inode(in)); len(path) > 1<<16 {
 		t.Errorf("%d bytes", len(path))
 	}
-	if _, why, _ := r.ruleFor(r.inodes[in], in); why != "" {
+	if _, why, _ := r.ruleFor(r.cache.Inode(in), in); why != "" {
 		t.Errorf("a rule that nobody has set: %s", why)
 	}
 	if yes, _ := r.liesIn(up, 12345); yes {

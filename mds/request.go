@@ -4,6 +4,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/stamp"
 	"github.com/capstan-fs/capstan/wire"
@@ -116,12 +117,11 @@ type request struct {
 	list     window
 
 	// What plan found, for apply.
-	in      *inode
-	in2     *inode
-	dn      *dentry
-	dn2     *dentry
-	home    *dentry
-	home2   *dentry
+	in      *cache.Inode
+	in2     *cache.Inode
+	dn      *cache.Dentry
+	dn2     *cache.Dentry
+	home    *cache.Dentry
 	rest    journal.Pos // what an early reply rests on besides its own entry
 	sought  wire.Ino    // the number that is looked for in the index
 	misses  int         // … how often in vain
@@ -150,8 +150,8 @@ type request struct {
 	lock   lockRequest
 	access requestAccess
 
-	pinnedIn [8]*inode
-	pinnedDn [8]*dentry
+	pinnedIn [8]*cache.Inode
+	pinnedDn [8]*cache.Dentry
 	nIn, nDn int
 }
 
@@ -350,8 +350,8 @@ func (r *Rank) killRequests(s *session) {
 		if id := q.set.Owner.Req; r.flocking[id] == q {
 			// Its place in the queue goes with it: a grant would look for a request that is no more.
 			r.leftQueue(id)
-			if in := q.in; in.file != nil && in.file.locks != nil {
-				_, _, woken := in.file.locks.Cancel(s.client(), id, q.place)
+			if in := q.in; in.File() != nil && in.File().Locks != nil {
+				_, _, woken := in.File().Locks.Cancel(s.client(), id, q.place)
 				r.grantFileLocks(in, woken, 0)
 				r.tidyFileLocks(in)
 			}
@@ -365,15 +365,15 @@ func (r *Rank) killRequests(s *session) {
 }
 
 // pinInode keeps in in the cache until q's run ends or starts again.
-func (q *request) pinInode(in *inode) *inode {
-	in.pins++
+func (q *request) pinInode(in *cache.Inode) *cache.Inode {
+	in.Pin()
 	q.pinnedIn[q.nIn] = in
 	q.nIn++
 	return in
 }
 
-func (q *request) pinDentry(dn *dentry) *dentry {
-	dn.pins++
+func (q *request) pinDentry(dn *cache.Dentry) *cache.Dentry {
+	dn.Pin()
 	q.pinnedDn[q.nDn] = dn
 	q.nDn++
 	return dn
@@ -382,17 +382,17 @@ func (q *request) pinDentry(dn *dentry) *dentry {
 // unpinLast lets go of the inode that was pinned last.
 func (r *Rank) unpinLast(q *request) {
 	q.nIn--
-	r.unpinInode(q.pinnedIn[q.nIn])
+	r.cache.Unpin(q.pinnedIn[q.nIn])
 	q.pinnedIn[q.nIn] = nil
 }
 
 func (r *Rank) unpin(q *request) {
 	for i := range q.pinnedIn[:q.nIn] {
-		r.unpinInode(q.pinnedIn[i])
+		r.cache.Unpin(q.pinnedIn[i])
 		q.pinnedIn[i] = nil
 	}
 	for i := range q.pinnedDn[:q.nDn] {
-		r.unpinDentry(q.pinnedDn[i])
+		r.cache.UnpinDentry(q.pinnedDn[i])
 		q.pinnedDn[i] = nil
 	}
 	q.nIn, q.nDn = 0, 0
@@ -404,15 +404,15 @@ func (q *request) restOn(t *stamp.Object) { q.rest = max(q.rest, t.For(q.sess.cl
 // ---- what plans are made of ------------------------------------------------------------
 
 // inodeOf is the inode that the request names by number.
-func (r *Rank) inodeOf(q *request, ino wire.Ino) (*inode, errno) {
-	in := r.inodes[ino]
-	if in == nil || in.stub {
+func (r *Rank) inodeOf(q *request, ino wire.Ino) (*cache.Inode, errno) {
+	in := r.cache.Inode(ino)
+	if in == nil || in.IsStub() {
 		return nil, r.absent(q, ino)
 	}
-	if up := in.partUnited(); up != nil && q.replay {
+	if up := r.partUnited(in); up != nil && q.replay {
 		in = up // it was a part of its own when that was done first
 	}
-	if in.isSystem() || in.purging || in.isFrag() && q.wish == nil {
+	if in.IsSystem() || in.Purging || in.IsFrag() && q.wish == nil {
 		return nil, eSTALE // strays, links/ and fragments are not for clients
 	}
 	if x := r.exportOf(in); x != nil {
@@ -485,52 +485,49 @@ func (r *Rank) parkFor(q *request, wait waiter) errno {
 }
 
 // complete is the dir of a directory, all of its names in the cache.
-func (r *Rank) complete(q *request, in *inode) (*dir, errno) {
-	d := r.dirOf(in)
-	if d.complete {
+func (r *Rank) complete(q *request, in *cache.Inode) (*cache.Dir, errno) {
+	d := r.cache.DirOf(in)
+	if d.Complete() {
 		return d, ok
 	}
 	if e := r.admit(q); e != ok {
 		return nil, e
 	}
-	r.fetch(d)
-	d.waiters = append(d.waiters, r.waker(q))
+	r.cache.Fetch(d)
+	d.OnRead(r.waker(q))
 	return nil, r.parkFree(q, "directory is being read")
 }
 
 // target is the inode that dn leads to; a remote one may have to be read from links/ first.
-func (r *Rank) target(q *request, dn *dentry) (*inode, errno) {
-	if dn.isNull() {
+func (r *Rank) target(q *request, dn *cache.Dentry) (*cache.Inode, errno) {
+	if dn.IsNull() {
 		return nil, eNOENT
 	}
-	if dn.in == nil {
-		if dn.kind == record.Primary {
+	if dn.Inode() == nil {
+		if dn.Kind() == record.Primary {
 			if e := r.admit(q); e != ok {
 				return nil, e
 			}
-			r.loadInode(dn, r.waker(q))
+			r.cache.LoadInode(dn, r.waker(q))
 			return nil, r.parkFree(q, "inode is being read")
 		}
-		if dn.far() || dn.farFile() {
+		if dn.IsForeignDir() || dn.IsForeignFile() {
 			return nil, eXDEV
 		}
-		in := r.inodes[dn.ino]
-		if in == nil || in.stub {
-			d := r.linksDir(dn.ino)
-			if !d.complete {
-				_, e := r.complete(q, d.in)
+		in := r.cache.Inode(dn.Ino())
+		if in == nil || in.IsStub() {
+			d := r.cache.LinksDir(dn.Ino())
+			if !d.Complete() {
+				_, e := r.complete(q, d.Inode())
 				return nil, e
 			}
-			if home := d.names[strayName(dn.ino)]; home != nil && home.kind == record.Primary && home.in == nil {
-				r.loadInode(home, r.waker(q))
+			if home := d.Lookup(cache.StrayName(dn.Ino())); home != nil && home.Kind() == record.Primary && home.Inode() == nil {
+				r.cache.LoadInode(home, r.waker(q))
 				return nil, r.parkFree(q, "inode is being read")
 			}
 			return nil, r.fileLeft(q, dn)
 		}
-		dn.in = in
-		in.addRemote(dn)
+		dn.Resolve(in)
 	}
-	return q.pinInode(dn.in), ok
+	return q.pinInode(dn.Inode()), ok
 }
-
-func (r *Rank) shard(ino wire.Ino) int { return int(uint64(ino) % wire.SystemShards) }

@@ -2,6 +2,7 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -70,22 +71,22 @@ func (r *Rank) authorise(q *request, policy *confine.Policy) errno {
 	return errno(policy.CheckSecond(q.Request, in))
 }
 
-func (q *request) authoriseEntry(dn *dentry, in *inode) errno {
+func (q *request) authoriseEntry(dn *cache.Dentry, in *cache.Inode) errno {
 	if dn == nil || in == nil {
 		return ok
 	}
-	return errno(q.sess.policy.CheckEntry(q.Request, dn.up().facts(confine.Unknown), in.facts(confine.Unknown)))
+	return errno(q.sess.policy.CheckEntry(q.Request, accessFacts(dn.Parent(), confine.Unknown), accessFacts(in, confine.Unknown)))
 }
 
 // namedInode describes the first or second inode of q, which waits if the cache does not tell.
 func (r *Rank) namedInode(q *request, slot int, ino wire.Ino) (confine.Inode, errno) {
 	scope, found := q.sess.policy.Scope, q.access.found[slot]
-	if in := r.inodes[ino]; in != nil && !in.stub {
+	if in := r.cache.Inode(ino); in != nil && !in.IsStub() {
 		if at, _ := r.scopes.cached(scope, in); at != confine.Unknown {
-			return in.facts(at), ok
+			return accessFacts(in, at), ok
 		}
 		if found != nil {
-			return in.facts(found.Position), ok
+			return accessFacts(in, found.Position), ok
 		}
 	}
 	if found != nil {
@@ -106,7 +107,7 @@ func (r *Rank) namedInode(q *request, slot int, ino wire.Ino) (confine.Inode, er
 }
 
 // inScope reports whether the cache shows in to lie within the path of s.
-func (r *Rank) inScope(s *session, in *inode) bool {
+func (r *Rank) inScope(s *session, in *cache.Inode) bool {
 	if !s.policy.HasPath() {
 		return true
 	}
@@ -115,7 +116,7 @@ func (r *Rank) inScope(s *session, in *inode) bool {
 }
 
 // leftScope reports whether the cache shows in to lie outside the path of s.
-func (r *Rank) leftScope(s *session, in *inode) bool {
+func (r *Rank) leftScope(s *session, in *cache.Inode) bool {
 	if !s.policy.HasPath() {
 		return false
 	}
@@ -125,23 +126,23 @@ func (r *Rank) leftScope(s *session, in *inode) bool {
 
 // permittedCaps removes from want what s may not acquire on in. If only other ranks know the
 // position, a cap shows that it was checked before.
-func (r *Rank) permittedCaps(s *session, in *inode, want caps.Bits) caps.Bits {
+func (r *Rank) permittedCaps(s *session, in *cache.Inode, want caps.Bits) caps.Bits {
 	if s.policy == nil || want == 0 {
 		return want
 	}
 	at, _ := r.scopes.cached(s.policy.Scope, in)
 	switch {
-	case !s.policy.Scope.Contains(at) && (at != confine.Unknown || in.ledger.Get(s.client()) == nil):
+	case !s.policy.Scope.Contains(at) && (at != confine.Unknown || in.Caps.Get(s.client()) == nil):
 		return 0
-	case !s.policy.MayWrite(in.facts(at)):
+	case !s.policy.MayWrite(accessFacts(in, at)):
 		return want &^ confine.WriteCaps
 	}
 	return want
 }
 
 // mayReplayFlush checks a flush that no cap covers. A write range proves that s had one.
-func (r *Rank) mayReplayFlush(s *session, in *inode) bool {
-	return s.policy == nil || in.isReg() && (in.rangeRec(s) != 0 || r.permittedCaps(s, in, caps.FileWr) != 0)
+func (r *Rank) mayReplayFlush(s *session, in *cache.Inode) bool {
+	return s.policy == nil || in.IsReg() && (rangeEnd(in, s) != 0 || r.permittedCaps(s, in, caps.FileWr) != 0)
 }
 
 // withinScope wraps the callback of a search for an inode on which s claims a cap or a lock. An
@@ -155,14 +156,14 @@ func (r *Rank) withinScope(s *session, done func(place)) func(place) {
 			done(p)
 			return
 		}
-		p.in.pins++
-		r.scopes.find(s.policy.Scope, p.in.ino(), func() bool { return s.state != sessDead }, func(in confine.Inode) {
+		p.in.Pin()
+		r.scopes.find(s.policy.Scope, p.in.Ino(), func() bool { return s.state != sessDead }, func(in confine.Inode) {
 			if s.policy.Scope.Contains(in.Position) {
 				done(p)
 			} else {
 				done(place{rank: wire.NoRank})
 			}
-			r.unpinInode(p.in)
+			r.cache.Unpin(p.in)
 		})
 	}
 }

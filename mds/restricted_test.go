@@ -195,7 +195,7 @@ func TestReconnectClaimsAreConfined(t *testing.T) {
 			}
 			for j, ino := range []wire.Ino{w.own[i], w.foreign[i]} {
 				locked := w.admin.must(&wire.Request{Op: wire.OpGetlk, Ino: ino, Lock: lock}).Lock.Type != wire.LockUnlock
-				hasCap := c.w.r.inodes[ino].ledger.Get(uint64(c.key)) != nil
+				hasCap := c.w.r.cache.Inode(ino).Caps.Get(uint64(c.key)) != nil
 				if inside := j == 0; locked != inside || hasCap != inside {
 					t.Errorf("rank %d, inside %v: lock %v, cap %v", i, inside, locked, hasCap)
 				}
@@ -211,7 +211,7 @@ func TestRankRecoversPathKeysWhileAnotherIsDown(t *testing.T) {
 		w.w[0].crash()
 		w.w[1].crash()
 		w.w[1].restart()
-		if in := w.w[1].r.inodes[w.own[1]]; in == nil || in.ledger.Get(uint64(w.tenant.c[1].key)) == nil {
+		if in := w.w[1].r.cache.Inode(w.own[1]); in == nil || in.Caps.Get(uint64(w.tenant.c[1].key)) == nil {
 			t.Error("the key has lost its cap")
 		}
 	})

@@ -42,14 +42,14 @@ func (r *Rank) answersOnTheirWay() bool {
 func (r *Rank) empty() bool {
 	for i := range wire.SystemShards {
 		for _, ino := range []wire.Ino{wire.StrayDir(r.cfg.Rank, i), wire.LinksDir(r.cfg.Rank, i)} {
-			in := r.inodes[ino]
+			in := r.cache.Inode(ino)
 			if in == nil {
 				return false // the base directory is still being read
 			}
-			if d := r.dirOf(in); !d.complete {
-				r.fetch(d) // its end looks again
+			if d := r.cache.DirOf(in); !d.Complete() {
+				r.cache.Fetch(d) // its end looks again
 				return false
-			} else if d.order.Len() > 0 {
+			} else if d.Len() > 0 {
 				return false
 			}
 		}
@@ -65,10 +65,10 @@ func (r *Rank) Left() int {
 	n := r.Owned() + len(r.moves)
 	for i := range wire.SystemShards {
 		for _, ino := range []wire.Ino{wire.StrayDir(r.cfg.Rank, i), wire.LinksDir(r.cfg.Rank, i)} {
-			if in := r.inodes[ino]; in == nil || in.dir == nil || !in.dir.complete {
+			if in := r.cache.Inode(ino); in == nil || in.Dir() == nil || !in.Dir().Complete() {
 				n++ // nobody has looked
 			} else {
-				n += in.dir.order.Len()
+				n += in.Dir().Len()
 			}
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
@@ -35,9 +36,9 @@ const (
 // separated by NUL. It is stored so that the rank's successor can check reconnecting clients.
 const scopesXattr = hiddenXattrs + "unlinked.scopes"
 
-func (in *inode) facts(at confine.Position) confine.Inode {
-	_, acl := in.rec.Xattr(xattrACLAccess)
-	return confine.Inode{Position: at, Mode: in.rec.Mode, UID: in.rec.UID, GID: in.rec.GID, HasACL: acl}
+func accessFacts(in *cache.Inode, at confine.Position) confine.Inode {
+	_, acl := in.Rec.Xattr(xattrACLAccess)
+	return confine.Inode{Position: at, Mode: in.Rec.Mode, UID: in.Rec.UID, GID: in.Rec.GID, HasACL: acl}
 }
 
 // scopeGap is the first ancestor of which this rank knows too little.
@@ -48,7 +49,7 @@ type scopeGap struct {
 }
 
 // cached is the position of in as far as the cache tells. If that is Unknown, the gaps decide.
-func (f *scopeFinder) cached(scope confine.Scope, in *inode) (confine.Position, []scopeGap) {
+func (f *scopeFinder) cached(scope confine.Scope, in *cache.Inode) (confine.Position, []scopeGap) {
 	if len(scope) == 0 {
 		return scope.Below(), nil
 	}
@@ -67,13 +68,13 @@ func unlessChanging(at confine.Position, changing bool) confine.Position {
 }
 
 // walkLinks places a file with several links in the scope if one of them lies there.
-func (f *scopeFinder) walkLinks(scope confine.Scope, in *inode) (confine.Position, []scopeGap) {
-	if len(in.rec.Backs) == 0 || in.isDir() || in.isStray() {
+func (f *scopeFinder) walkLinks(scope confine.Scope, in *cache.Inode) (confine.Position, []scopeGap) {
+	if len(in.Rec.Backs) == 0 || in.IsDir() || in.IsStray() {
 		f.names = f.names[:0]
-		return f.walk(scope, in.ino(), nil)
+		return f.walk(scope, in.Ino(), nil)
 	}
 	var gaps []scopeGap
-	for link := range in.rec.AllBacks() {
+	for link := range in.Rec.AllBacks() {
 		var at confine.Position
 		f.names = append(f.names[:0], link.Name)
 		if at, gaps = f.walk(scope, link.Dir, gaps); scope.Contains(at) {
@@ -90,8 +91,8 @@ func (f *scopeFinder) walkLinks(scope confine.Scope, in *inode) (confine.Positio
 func (f *scopeFinder) walk(scope confine.Scope, ino wire.Ino, gaps []scopeGap) (confine.Position, []scopeGap) {
 	r := f.r
 	// What is known of several ranks is of different moments and may form a cycle.
-	for steps := len(r.inodes) + len(r.replicas); ino != wire.RootIno; steps-- {
-		in, m := r.inodes[ino], r.moves[ino]
+	for steps := r.cache.Len() + len(r.replicas); ino != wire.RootIno; steps-- {
+		in, m := r.cache.Inode(ino), r.moves[ino]
 		f.changing = f.changing || r.promised[in] > 0
 		switch {
 		case steps < 0:
@@ -104,18 +105,18 @@ func (f *scopeFinder) walk(scope confine.Scope, ino wire.Ino, gaps []scopeGap) (
 			if ino = m.Parent; !m.ofPart() {
 				f.names = append(f.names, m.Name)
 			}
-		case in == nil || in.stub || in.home == nil:
+		case in == nil || in.IsStub() || in.Primary() == nil:
 			c := r.replicas[ino]
 			if c == nil || !c.readable() {
 				return confine.Unknown, append(gaps, scopeGap{ino, slices.Clone(f.names), f.changing})
 			}
 			ino, f.names = c.v.Up, append(f.names, c.v.Name)
-		case in.partUnited() != nil:
-			ino = in.partUnited().ino()
-		case in.isStray():
+		case r.partUnited(in) != nil:
+			ino = r.partUnited(in).Ino()
+		case in.IsStray():
 			return unlinkedPosition(scope, in), gaps
 		default:
-			ino, f.names = in.parent().ino(), append(f.names, in.home.name)
+			ino, f.names = in.Parent().Ino(), append(f.names, in.Primary().Name())
 		}
 	}
 	return scope.Descend(confine.Root, f.names), gaps
@@ -161,7 +162,7 @@ func (f *scopeFinder) findOnce(scope confine.Scope, ino wire.Ino, hops uint32, d
 			done(confine.Inode{Position: confine.Gone})
 		case p.in != nil:
 			at, gaps := f.cached(scope, p.in)
-			f.closeGaps(scope, p.in.facts(at), gaps, hops, done)
+			f.closeGaps(scope, accessFacts(p.in, at), gaps, hops, done)
 		default:
 			question := confine.Question{To: p.rank, Query: wire.ScopeQuery{Ino: ino, Path: scope.String(), Hops: hops + 1}}
 			if r.fsmap != nil && !r.fsmap.Wanted(p.rank) {
@@ -226,10 +227,10 @@ func (f *scopeFinder) tick() {
 
 // unlinked records who may still use in, which has lost its last name: the keys that hold caps on
 // it. After an import its users may have none yet, so the path of dir counts too. dir may be nil.
-func (f *scopeFinder) unlinked(in, dir *inode) {
+func (f *scopeFinder) unlinked(in, dir *cache.Inode) {
 	var paths []string
 	if f.inUse {
-		for _, rec := range in.ledger.All() {
+		for _, rec := range in.Caps.All() {
 			if s := f.r.capOwner(rec); s != nil && s.policy.HasPath() {
 				paths = append(paths, s.policy.Scope.String())
 			}
@@ -239,19 +240,19 @@ func (f *scopeFinder) unlinked(in, dir *inode) {
 		}
 	}
 	slices.Sort(paths)
-	in.setScopes(slices.Compact(paths)...)
+	setScopes(in, slices.Compact(paths)...)
 }
 
-func (in *inode) setScopes(paths ...string) {
+func setScopes(in *cache.Inode, paths ...string) {
 	if len(paths) > 0 {
-		in.rec.Xattrs = record.SetXattr(in.rec.Xattrs, scopesXattr, []byte(strings.Join(paths, "\x00")))
-	} else if _, has := in.rec.Xattr(scopesXattr); has {
-		in.rec.Xattrs = record.DropXattr(in.rec.Xattrs, scopesXattr)
+		in.Rec.Xattrs = record.SetXattr(in.Rec.Xattrs, scopesXattr, []byte(strings.Join(paths, "\x00")))
+	} else if _, has := in.Rec.Xattr(scopesXattr); has {
+		in.Rec.Xattrs = record.DropXattr(in.Rec.Xattrs, scopesXattr)
 	}
 }
 
-func unlinkedPosition(scope confine.Scope, in *inode) confine.Position {
-	paths, _ := in.rec.Xattr(scopesXattr)
+func unlinkedPosition(scope confine.Scope, in *cache.Inode) confine.Position {
+	paths, _ := in.Rec.Xattr(scopesXattr)
 	for path := range strings.SplitSeq(string(paths), "\x00") {
 		if scope.Contains(scope.Locate(path)) {
 			return scope.Below()

@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/filelock"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
@@ -14,6 +15,7 @@ import (
 
 func (r *Rank) initCaps() {
 	r.busy = map[*caps.Record]busy{}
+	r.fsOwed = map[*cache.Dir]map[*session]*owing{}
 	r.flocking = map[uint64]*request{}
 	r.offers = map[wire.Ino]*offer{}
 	r.flocks = filelock.NewGraph(r.cfg.Epoch, r.cfg.MaxFileLocks, r.cfg.Wrong)
@@ -113,7 +115,7 @@ func (r *Rank) openAgain(s *session, ev *Event) {
 	s.live.lastRenew, s.live.lastWork, s.live.refused = r.now, r.now, 0
 	for rec := s.caps.First(); rec != nil; rec = rec.Next() {
 		rec.Stale = false
-		r.engine.Changed(r.inodes[wire.Ino(rec.Ino)])
+		r.engine.Changed(r.cache.Inode(wire.Ino(rec.Ino)))
 	}
 	if r.state != clustermap.RankActive {
 		r.opens = append(r.opens, *ev)
@@ -167,7 +169,7 @@ func (r *Rank) onRenew(s *session, m *wire.Renew) {
 		rec.Stale = false
 		// What was taken by silence the client may still believe in: it hears what it has.
 		rec.Seq++
-		in := r.inodes[wire.Ino(rec.Ino)]
+		in := r.cache.Inode(wire.Ino(rec.Ino))
 		op := wire.CapGrantOp
 		if rec.Revoking() {
 			op = wire.CapRevoke
@@ -185,7 +187,7 @@ func (r *Rank) becomeStale(s *session) {
 	r.logf(LogInfo, "session %v (%s) is stale", s.instance, s.host)
 	for rec := s.caps.First(); rec != nil; rec = rec.Next() {
 		rec.Stale = true
-		r.engine.Changed(r.inodes[wire.Ino(rec.Ino)])
+		r.engine.Changed(r.cache.Inode(wire.Ino(rec.Ino)))
 	}
 }
 

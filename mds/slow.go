@@ -90,7 +90,7 @@ type Gauges struct {
 
 // Gauges counts what the rank has in memory.
 func (r *Rank) Gauges() Gauges {
-	g := Gauges{Inodes: len(r.inodes), Dentries: r.numDentries, Ghosts: len(r.ghosts), Sessions: map[string]int{}}
+	g := Gauges{Inodes: r.cache.Len(), Dentries: r.cache.NumDentries(), Ghosts: len(r.ghosts), Sessions: map[string]int{}}
 	for _, n := range sessionStates {
 		g.Sessions[n] = 0
 	}

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/placement"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
@@ -58,46 +59,46 @@ func shownXattrs(list []wire.KV) []wire.KV {
 }
 
 // noteRule remembers a directory that has come into the cache with a rule, and looks after it.
-func (r *Rank) noteRule(in *inode) {
-	if len(in.rec.Xattrs) == 0 || !strings.HasPrefix(in.rec.Xattrs[0].Key, hiddenXattrs) {
+func (r *Rank) noteRule(in *cache.Inode) {
+	if len(in.Rec.Xattrs) == 0 || !strings.HasPrefix(in.Rec.Xattrs[0].Key, hiddenXattrs) {
 		return
 	}
-	_, all := in.rec.Xattr(distributedXattr)
-	if _, some := in.rec.Xattr(randomXattr); !all && !some {
+	_, all := in.Rec.Xattr(distributedXattr)
+	if _, some := in.Rec.Xattr(randomXattr); !all && !some {
 		return
 	}
 	if r.spread.rules == nil {
 		r.spread.rules = map[wire.Ino]bool{}
 	}
-	r.spread.rules[in.ino()] = true
+	r.spread.rules[in.Ino()] = true
 	if all {
-		r.spread.ScanAt(in.ino(), r.now)
+		r.spread.ScanAt(in.Ino(), r.now)
 	}
 }
 
 // notePinned remembers a pinned directory. Here it may be because its rank was to stop, or was not there: it goes back when
 // there is that rank again, or when it is read after that. What has just come does not: somebody wants to remove it.
-func (r *Rank) notePinned(in *inode) {
-	if in.rec.ExportPin() == 0 {
+func (r *Rank) notePinned(in *cache.Inode) {
+	if in.Rec.ExportPin() == 0 {
 		return
 	}
 	if r.spread.pins == nil {
 		r.spread.pins = map[wire.Ino]bool{}
 	}
-	r.spread.pins[in.ino()] = true
+	r.spread.pins[in.Ino()] = true
 }
 
 // heedPin has a directory go where its pin says: what is above it is looked through, when it has been read.
-func (r *Rank) heedPin(in *inode) {
+func (r *Rank) heedPin(in *cache.Inode) {
 	if r.spread.grown && r.pinnedAway(in) {
-		r.spread.ScanAt(in.parent().ino(), r.now)
+		r.spread.ScanAt(in.Parent().Ino(), r.now)
 	}
 }
 
 // pinnedAway reports whether a directory of ours is pinned to another rank that there is.
-func (r *Rank) pinnedAway(in *inode) bool {
-	to := in.rec.ExportPin() - 1
-	return to >= 0 && r.several() && uint32(to) < r.fsmap.MaxRanks && wire.Rank(to) != r.cfg.Rank && in.home != nil && r.moves[in.ino()] == nil && in.parent() != nil && !in.isStray()
+func (r *Rank) pinnedAway(in *cache.Inode) bool {
+	to := in.Rec.ExportPin() - 1
+	return to >= 0 && r.several() && uint32(to) < r.fsmap.MaxRanks && wire.Rank(to) != r.cfg.Rank && in.Primary() != nil && r.moves[in.Ino()] == nil && in.Parent() != nil && !in.IsStray()
 }
 
 // opSetRule sets ceph.dir.pin.distributed or ceph.dir.pin.random.
@@ -108,7 +109,7 @@ var opSetRule = opDesc{
 		if e != ok {
 			return e
 		}
-		if !in.isDir() {
+		if !in.IsDir() {
 			return eNOTDIR
 		}
 		if _, e := ruleValue(q); e != ok {
@@ -119,29 +120,29 @@ var opSetRule = opDesc{
 		}
 		q.in = in
 		q.set.X(r.policy(in))
-		q.set.X(&in.locks[lockXattr])
+		q.set.X(&in.Lock[cache.LockXattr])
 		return r.header(q, in)
 	},
 	apply: func(r *Rank, q *request) errno {
 		in := q.in
-		q.restOn(&in.rest)
+		q.restOn(&in.Stamp)
 		val, _ := ruleValue(q)
-		if old, _ := in.rec.Xattr(q.Xname); string(old) == val {
+		if old, _ := in.Rec.Xattr(q.Xname); string(old) == val {
 			r.replyNoChange(q)
 			return ok
 		}
 		if val == "" {
-			in.rec.Xattrs = record.DropXattr(in.rec.Xattrs, q.Xname)
+			in.Rec.Xattrs = record.DropXattr(in.Rec.Xattrs, q.Xname)
 		} else {
-			in.rec.Xattrs = record.SetXattr(in.rec.Xattrs, q.Xname, []byte(val))
+			in.Rec.Xattrs = record.SetXattr(in.Rec.Xattrs, q.Xname, []byte(val))
 		}
 		ent := r.newEntry()
-		ent.by(q.sess, q.Tid, in.ino(), q.rest)
-		ent.inode(in)
+		ent.by(q.sess, q.Tid, in.Ino(), q.rest)
+		ent.AddInode(in)
 		q.pos = r.submit(ent)
 		r.noteRule(in)
 		if q.Xname == distributedXattr {
-			r.spread.ScanAt(in.ino(), r.now) // also what went by it and is to come back
+			r.spread.ScanAt(in.Ino(), r.now) // also what went by it and is to come back
 		}
 		if e := r.tellParts(q, in, false); e != ok {
 			return e
@@ -170,9 +171,9 @@ func ruleValue(q *request) (string, errno) {
 	return strconv.FormatFloat(x, 'g', -1, 64), ok
 }
 
-// rule shows what is set, for getfattr.
-func (in *inode) rule(b []byte, name string) []byte {
-	if v, there := in.rec.Xattr(name); there {
+// appendRule shows what is set, for getfattr.
+func appendRule(in *cache.Inode, b []byte, name string) []byte {
+	if v, there := in.Rec.Xattr(name); there {
 		return append(b, v...)
 	}
 	return append(b, '0')
@@ -180,7 +181,7 @@ func (in *inode) rule(b []byte, name string) []byte {
 
 // ruleFor is the rank that a rule above wants directory ino of up to be at; why is empty when there is none. The
 // nearest word counts, a pin's included. Not known: another rank has a directory above, and we have not heard yet what that says.
-func (r *Rank) ruleFor(up *inode, ino wire.Ino) (to wire.Rank, why string, known bool) {
+func (r *Rank) ruleFor(up *cache.Inode, ino wire.Ino) (to wire.Rank, why string, known bool) {
 	if !r.rulesAnywhere() {
 		return wire.NoRank, "", true
 	}
@@ -212,12 +213,12 @@ func (r *Rank) rulesAnywhere() bool {
 }
 
 // placeNew looks where a new directory belongs.
-func (r *Rank) placeNew(dn *dentry) {
+func (r *Rank) placeNew(dn *cache.Dentry) {
 	if !r.rulesAnywhere() {
 		return
 	}
-	to, why, known := r.ruleFor(dn.up(), dn.ino)
-	switch p := (placement.Dentry{Parent: dn.up().ino(), Name: dn.name}); {
+	to, why, known := r.ruleFor(dn.Parent(), dn.Ino())
+	switch p := (placement.Dentry{Parent: dn.Parent().Ino(), Name: dn.Name()}); {
 	case !known:
 		r.spread.Defer(p)
 	case why != "" && to != r.cfg.Rank:
@@ -236,11 +237,11 @@ func (r *Rank) heardAbove() {
 }
 
 // placeMoved does so with one that was renamed; random rules are about new ones only.
-func (r *Rank) placeMoved(dn *dentry) {
-	if !r.rulesAnywhere() || dn.typ != record.ModeDir {
+func (r *Rank) placeMoved(dn *cache.Dentry) {
+	if !r.rulesAnywhere() || dn.Type() != record.ModeDir {
 		return
 	}
-	if _, all := dn.up().rec.Xattr(distributedXattr); all {
+	if _, all := dn.Parent().Rec.Xattr(distributedXattr); all {
 		r.placeNew(dn)
 	}
 }
@@ -252,9 +253,9 @@ func (r *Rank) tendSpread() {
 		return
 	}
 	if s.ranks == 0 {
-		for _, ino := range r.sortedInos() { // what the replay brought
-			r.noteRule(r.inodes[ino])
-			r.notePinned(r.inodes[ino])
+		for _, ino := range r.cache.SortedInos() { // what the replay brought
+			r.noteRule(r.cache.Inode(ino))
+			r.notePinned(r.cache.Inode(ino))
 		}
 	}
 	if !r.several() {
@@ -275,7 +276,7 @@ func (r *Rank) sweepAll() {
 	s := &r.spread
 	s.grown = s.grown || s.ranks != 0 && r.fsmap.MaxRanks > s.ranks
 	for _, ino := range slices.Sorted(maps.Keys(s.pins)) {
-		if in := r.inodes[ino]; in == nil || in.rec.ExportPin() == 0 {
+		if in := r.cache.Inode(ino); in == nil || in.Rec.ExportPin() == 0 {
 			delete(s.pins, ino)
 		} else {
 			r.heedPin(in)
@@ -309,25 +310,25 @@ func (r *Rank) spreadDeadline() int64 {
 // sweepDir finds the directories in one, or with a random rule at any depth, that are not where they belong.
 func (r *Rank) sweepDir(ino wire.Ino) {
 	s := &r.spread
-	r.openByIno(ino, func(up *inode) {
-		if up == nil || !up.isDir() || up.purging {
+	r.openByIno(ino, func(up *cache.Inode) {
+		if up == nil || !up.IsDir() || up.Purging {
 			delete(s.rules, ino)
 			s.Skip()
 			return
 		}
-		up.pins++
-		r.whenComplete(r.dirOf(up), func() { r.sweepNames(up, 0) })
+		up.Pin()
+		r.cache.WhenComplete(r.cache.DirOf(up), func() { r.sweepNames(up, 0) })
 	})
 }
 
 // sweepNames does so for the names that the directory stores itself (part 0), then for one fragment after the other.
-func (r *Rank) sweepNames(up *inode, part int) {
-	s, d := &r.spread, up.dir
-	for ; part <= len(d.frags); part++ {
+func (r *Rank) sweepNames(up *cache.Inode, part int) {
+	s, d := &r.spread, up.Dir()
+	for ; part <= len(d.Frags()); part++ {
 		at := d
 		if part > 0 {
 			var wait waiter
-			if at, wait = r.fragDir(d, d.frags[part-1]); wait != nil {
+			if at, wait = r.fragDir(d, d.Frags()[part-1]); wait != nil {
 				wait(func() { r.sweepNames(up, part) })
 				return
 			}
@@ -335,57 +336,57 @@ func (r *Rank) sweepNames(up *inode, part int) {
 				continue // its rank looks after it
 			}
 		}
-		at.order.Ascend(func(dn *dentry) bool {
-			if dn.typ == record.ModeDir && !dn.isFrag() && r.misplaced(dn) {
-				s.Add(placement.Dentry{Parent: up.ino(), Name: dn.name})
+		at.Ascend(func(dn *cache.Dentry) bool {
+			if dn.Type() == record.ModeDir && !dn.IsFrag() && r.misplaced(dn) {
+				s.Add(placement.Dentry{Parent: up.Ino(), Name: dn.Name()})
 			}
 			return true
 		})
 	}
-	r.unpinInode(up)
-	s.End(up.ino())
+	r.cache.Unpin(up)
+	s.End(up.Ino())
 }
 
 // misplaced reports whether a directory should be moved for a rule, or for one that there is not any more. What is
 // here for no rule stays; of those that are elsewhere a random rule is asked for none, since the balancer
 // may have moved them.
-func (r *Rank) misplaced(dn *dentry) bool {
-	to, why, known := r.ruleFor(dn.up(), dn.ino)
-	m := r.moves[dn.ino]
+func (r *Rank) misplaced(dn *cache.Dentry) bool {
+	to, why, known := r.ruleFor(dn.Parent(), dn.Ino())
+	m := r.moves[dn.Ino()]
 	switch {
-	case dn.in != nil && dn.in.rec.ExportPin() != 0:
-		return r.pinnedAway(dn.in)
+	case dn.Inode() != nil && dn.Inode().Rec.ExportPin() != 0:
+		return r.pinnedAway(dn.Inode())
 	case !known:
-		r.spread.ScanAt(dn.up().ino(), r.now+sweepWait)
+		r.spread.ScanAt(dn.Parent().Ino(), r.now+sweepWait)
 		return false
-	case dn.far() && (m == nil || m.State != record.Exported):
+	case dn.IsForeignDir() && (m == nil || m.State != record.Exported):
 		return false
-	case dn.far() && why == "":
+	case dn.IsForeignDir() && why == "":
 		return true // its rank knows whether it went by a rule
-	case dn.far():
+	case dn.IsForeignDir():
 		return m.Rank != to
 	}
-	_, all := dn.up().rec.Xattr(distributedXattr)
+	_, all := dn.Parent().Rec.Xattr(distributedXattr)
 	return all && to != r.cfg.Rank
 }
 
 // placeOne hands one directory over, or asks the rank that has it to.
 func (r *Rank) placeOne(p placement.Dentry) {
 	s := &r.spread
-	up := r.inodes[p.Parent]
+	up := r.cache.Inode(p.Parent)
 	if up == nil {
 		return // it left the cache, or us: it is looked at when it is read again
 	}
-	dn, _ := up.cachedName(p.Name)
-	if dn == nil || dn.isNull() || dn.typ != record.ModeDir {
+	dn, _ := up.CachedName(p.Name)
+	if dn == nil || dn.IsNull() || dn.Type() != record.ModeDir {
 		return
 	}
-	to, why, known := r.ruleFor(up, dn.ino)
-	if dn.in != nil && dn.in.rec.ExportPin() != 0 {
-		if !r.pinnedAway(dn.in) {
+	to, why, known := r.ruleFor(up, dn.Ino())
+	if dn.Inode() != nil && dn.Inode().Rec.ExportPin() != 0 {
+		if !r.pinnedAway(dn.Inode()) {
 			return
 		}
-		to, why = wire.Rank(dn.in.rec.ExportPin()-1), "it is pinned to that rank"
+		to, why = wire.Rank(dn.Inode().Rec.ExportPin()-1), "it is pinned to that rank"
 	}
 	if why == "" {
 		if !known {
@@ -394,15 +395,15 @@ func (r *Rank) placeOne(p placement.Dentry) {
 		}
 		to, why = r.cfg.Rank, "no ephemeral pin places it any more"
 	}
-	if dn.far() {
-		switch m := r.moves[dn.ino]; {
+	if dn.IsForeignDir() {
+		switch m := r.moves[dn.Ino()]; {
 		case m == nil || m.State != record.Exported || m.Rank == to:
 		case r.fsmap.Ranks[m.Rank].State != stateActive: // it would not listen, and others need not wait for it
 			r.spread.ScanAt(p.Parent, r.now+sweepWait)
 		default:
-			s.Begin(dn.ino, r.now)
+			s.Begin(dn.Ino(), r.now)
 			s.Requested(p, m.Rank)
-			r.peers.Send(m.Rank, 0, &wire.MoveDir{Ino: dn.ino, To: to, Why: why, Rule: true})
+			r.peers.Send(m.Rank, 0, &wire.MoveDir{Ino: dn.Ino(), To: to, Why: why, Rule: true})
 		}
 		return
 	}
@@ -413,18 +414,18 @@ func (r *Rank) placeOne(p placement.Dentry) {
 		r.logf(LogWarn, "%s/%s stays: %d directories are at other ranks already, which is all that ephemeral pins may give away", r.pathOf(up), p.Name, len(r.moves))
 		return
 	}
-	s.Begin(dn.ino, r.now)
-	if dn.in == nil {
-		r.loadInode(dn, func() { r.placeHome(up.ino(), dn, to, why) })
+	s.Begin(dn.Ino(), r.now)
+	if dn.Inode() == nil {
+		r.cache.LoadInode(dn, func() { r.placeHome(up.Ino(), dn, to, why) })
 		return
 	}
-	r.placeHome(up.ino(), dn, to, why)
+	r.placeHome(up.Ino(), dn, to, why)
 }
 
 // placeHome hands over a directory of ours; a pin of its own goes first.
-func (r *Rank) placeHome(up wire.Ino, dn *dentry, to wire.Rank, why string) {
-	in := dn.in
-	if in == nil || in.dead || in.rec.ExportPin() != 0 && wire.Rank(in.rec.ExportPin()-1) != to {
+func (r *Rank) placeHome(up wire.Ino, dn *cache.Dentry, to wire.Rank, why string) {
+	in := dn.Inode()
+	if in == nil || in.Dropped() || in.Rec.ExportPin() != 0 && wire.Rank(in.Rec.ExportPin()-1) != to {
 		r.spread.Skip()
 		return
 	}
@@ -433,10 +434,10 @@ func (r *Rank) placeHome(up wire.Ino, dn *dentry, to wire.Rank, why string) {
 		r.spread.ScanAt(up, r.now+sweepWait)
 		return
 	}
-	if in.rec.ExportPin() == 0 {
+	if in.Rec.ExportPin() == 0 {
 		r.markPlaced(in, true)
 	}
-	r.handOver(in.ino(), to, why, func(e errno) { r.placed(in.ino(), up, e) })
+	r.handOver(in.Ino(), to, why, func(e errno) { r.placed(in.Ino(), up, e) })
 }
 
 // placed goes on with the next one; what could not go now is tried again.
@@ -448,30 +449,30 @@ func (r *Rank) placed(ino, up wire.Ino, e errno) {
 }
 
 // markPlaced notes on a directory that it is where it is because of a rule.
-func (r *Rank) markPlaced(in *inode, yes bool) {
-	if _, is := in.rec.Xattr(placedXattr); is == yes {
+func (r *Rank) markPlaced(in *cache.Inode, yes bool) {
+	if _, is := in.Rec.Xattr(placedXattr); is == yes {
 		return
 	}
 	if yes {
-		in.rec.Xattrs = record.SetXattr(in.rec.Xattrs, placedXattr, []byte("1"))
+		in.Rec.Xattrs = record.SetXattr(in.Rec.Xattrs, placedXattr, []byte("1"))
 	} else {
-		in.rec.Xattrs = record.DropXattr(in.rec.Xattrs, placedXattr)
+		in.Rec.Xattrs = record.DropXattr(in.Rec.Xattrs, placedXattr)
 	}
 	ent := r.newEntry()
-	ent.inode(in)
+	ent.AddInode(in)
 	r.submit(ent)
 }
 
 // ruled says why a directory is where ephemeral pins want it; empty: they do not care.
-func (r *Rank) ruled(in *inode) string {
-	if m := r.moves[in.ino()]; m != nil {
-		if _, placed := in.rec.Xattr(placedXattr); placed {
+func (r *Rank) ruled(in *cache.Inode) string {
+	if m := r.moves[in.Ino()]; m != nil {
+		if _, placed := in.Rec.Xattr(placedXattr); placed {
 			return "an ephemeral pin placed it there"
 		}
 		return ""
 	}
-	if up := in.parent(); up != nil && !up.isSystem() {
-		_, why, _ := r.ruleFor(up, in.ino())
+	if up := in.Parent(); up != nil && !up.IsSystem() {
+		_, why, _ := r.ruleFor(up, in.Ino())
 		return why
 	}
 	return ""

@@ -226,8 +226,8 @@ func TestTheClosestWordDecides(t *testing.T) {
 		t.Helper()
 		rk.user().must(&wire.Request{Op: wire.OpGetattr, Ino: d, Mask: wire.MaskAll}) // so that it is in the cache
 		for _, w := range rk.w {                                                      // owner asks no index, which who has been through three hands needs
-			if in := w.r.inodes[d]; (in != nil && !in.stub) != (w.cfg.Rank == want) {
-				t.Errorf("%s belongs to mds.%d; mds.%d has it: %v", what, want, w.cfg.Rank, in != nil && !in.stub)
+			if in := w.r.cache.Inode(d); (in != nil && !in.IsStub()) != (w.cfg.Rank == want) {
+				t.Errorf("%s belongs to mds.%d; mds.%d has it: %v", what, want, w.cfg.Rank, in != nil && !in.IsStub())
 			}
 		}
 	}
@@ -303,7 +303,7 @@ func TestEphemeralPinsOutliveARank(t *testing.T) {
 		if want := placement.RankFor(d, 2); own != want {
 			t.Errorf("directory %d is at mds.%d, belongs to mds.%d", i, own, want)
 		}
-		if in := rk.w[own].r.inodes[d]; in != nil && !strings.Contains(rk.w[own].r.mustStay(in), "place") {
+		if in := rk.w[own].r.cache.Inode(d); in != nil && !strings.Contains(rk.w[own].r.mustStay(in), "place") {
 			t.Errorf("directory %d may be moved on: %q", i, rk.w[own].r.mustStay(in))
 		}
 	}

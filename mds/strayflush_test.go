@@ -24,10 +24,10 @@ func TestADirectoryIsPurgedThatWasBeingWritten(t *testing.T) {
 		u.must(&wire.Request{Op: wire.OpUnlink, Ino: d, Name: "g"})
 		w.r.log.ExpireBefore(w.r.log.End())
 		w.step(Event{Kind: Tick})
-		in := w.r.inodes[d]
+		in := w.r.cache.Inode(d)
 		tid := u.c[0].ask(&wire.Request{Op: wire.OpRmdir, Ino: root, Name: "d"})
 		w.until("rmdir", func() bool {
-			if in.rec.Nlink == 0 && in.dir != nil && in.dir.flushing {
+			if in.Rec.Nlink == 0 && in.Dir() != nil && in.Dir().Flushing() {
 				met++
 			}
 			return u.c[0].replies[tid] != nil
@@ -36,7 +36,7 @@ func TestADirectoryIsPurgedThatWasBeingWritten(t *testing.T) {
 			u.c[0].drop(d)
 		}
 		rk.rest()
-		if w.r.inodes[d] != nil {
+		if w.r.cache.Inode(d) != nil {
 			t.Fatalf("seed %d: it is still there", seed)
 		}
 	}

@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -28,7 +29,7 @@ func (r *Rank) survey(q *request, p *pact) errno {
 	p.verdict, p.same = ok, false
 	w := &draft{r: r, p: p, at: map[wire.Rank]*wire.Prepare{}}
 	w.id = uint64(r.cfg.Epoch)<<32 | r.exportSeq
-	a := spot{wire.NameAt{Dir: q.Ino, Name: q.Name, At: r.cfg.Rank}, d.known()}
+	a := spot{wire.NameAt{Dir: q.Ino, Name: q.Name, At: r.cfg.Rank}, r.knownIno(d)}
 	switch q.Op {
 	case wire.OpUnlink:
 		w.verdict(from.Ino == 0, eNOENT)
@@ -142,14 +143,14 @@ func (r *Rank) newName(q *request, p *pact) (b spot, to wire.Lead, e errno) {
 }
 
 // leadOf is what a name of ours leads to.
-func (r *Rank) leadOf(q *request, p *pact, dn *dentry) (wire.Lead, errno) {
-	if dn.far() {
+func (r *Rank) leadOf(q *request, p *pact, dn *cache.Dentry) (wire.Lead, errno) {
+	if dn.IsForeignDir() {
 		if _, e := r.moveOf(q, dn); e != ok {
 			return wire.Lead{}, e
 		}
 	}
 	l, _ := r.leadNow(dn)
-	if at, known := p.at[l.Ino]; known && dn.farFile() {
+	if at, known := p.at[l.Ino]; known && dn.IsForeignFile() {
 		l.At = at // what the record says is old
 	}
 	return l, ok

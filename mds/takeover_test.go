@@ -115,7 +115,7 @@ func TestCapOnAFileWhoseCreateWasLost(t *testing.T) {
 	if w.r.state != stateActive || c1.gone != "" {
 		t.Fatal(w.r.state, c1.gone)
 	}
-	k, rec := c1.caps[ino], w.r.inodes[ino].ledger.Get(uint64(c1.key))
+	k, rec := c1.caps[ino], w.r.cache.Inode(ino).Caps.Get(uint64(c1.key))
 	if rec == nil || k.id == old || k.id != rec.ID || rec.Issued&^rec.Pending != 0 || k.bits != rec.Issued || !k.bits.Has(caps.FileWr) || k.max == 0 {
 		t.Fatalf("the client has %+v, the rank %v", k, rec)
 	}
@@ -191,13 +191,13 @@ func TestSizeOfAFileThatTheJournalForgot(t *testing.T) {
 	w.crash(6)
 	c2.send(0, c2.claims(nil))
 	w.pass(4e9)
-	if w.r.State() != stateActive || w.r.inodes[ino] != nil {
-		t.Fatal(w.r.State(), w.r.inodes[ino])
+	if w.r.State() != stateActive || w.r.cache.Inode(ino) != nil {
+		t.Fatal(w.r.State(), w.r.cache.Inode(ino))
 	}
 	c2.must(wire.Request{Op: wire.OpLookup, Ino: wire.RootIno, Name: "f"})
 	rep := c2.must(wire.Request{Op: wire.OpGetattr, Ino: ino, Mask: wire.MaskFile})
-	if rep.Target.Attr.Size != 1000 || len(w.r.inodes[ino].rec.Ranges) != 0 {
-		t.Fatalf("size %d, ranges %v", rep.Target.Attr.Size, w.r.inodes[ino].rec.Ranges)
+	if rep.Target.Attr.Size != 1000 || len(w.r.cache.Inode(ino).Rec.Ranges) != 0 {
+		t.Fatalf("size %d, ranges %v", rep.Target.Attr.Size, w.r.cache.Inode(ino).Rec.Ranges)
 	}
 }
 
@@ -248,7 +248,7 @@ func TestNobodyIsAskedBeforeAllHaveSpoken(t *testing.T) {
 	if w.r.state != stateActive {
 		t.Fatalf("state %v", w.r.state)
 	}
-	if rec := w.r.inodes[ino].ledger.Get(uint64(c1.inst.Nonce)); rec == nil || rec.Revoking() || !rec.Pending.Has(k.bits) {
+	if rec := w.r.cache.Inode(ino).Caps.Get(uint64(c1.inst.Nonce)); rec == nil || rec.Revoking() || !rec.Pending.Has(k.bits) {
 		t.Fatalf("it held %v and has %v", k.bits, rec)
 	}
 	w.pass(3e9)
@@ -279,12 +279,12 @@ func TestADirectoryThatTheNextRankHasNotRead(t *testing.T) {
 	}
 	w.crash(6)
 	c1.send(0, c1.claims(map[wire.Ino]string{d: "d"}))
-	in, k := w.r.inodes[d], c1.caps[d]
-	if grants == 0 || !k.bits.Has(caps.FileShared) || in.dir != nil && in.dir.loaded {
-		t.Fatalf("%d grants, c1 has %+v, %+v: the test shows nothing", grants, k, in.dir)
+	in, k := w.r.cache.Inode(d), c1.caps[d]
+	if grants == 0 || !k.bits.Has(caps.FileShared) || in.Dir() != nil && in.Dir().HasHeader() {
+		t.Fatalf("%d grants, c1 has %+v, %+v: the test shows nothing", grants, k, in.Dir())
 	}
 	c1.send(0, &wire.CapUpdate{Ino: d, CapID: k.id, Mseq: k.mseq, Seq: k.seq, Retained: k.bits &^ caps.FileShared})
-	if rec := in.ledger.Get(uint64(c1.key)); rec.Issued.Has(caps.FileShared) {
+	if rec := in.Caps.Get(uint64(c1.key)); rec.Issued.Has(caps.FileShared) {
 		t.Fatalf("c1 has given up Fs, the rank has %v", rec)
 	}
 	if rep := c1.must(wire.Request{Op: wire.OpGetattr, Ino: d, Mask: wire.MaskAll}); rep.Target.Valid&wire.MaskLink == 0 || rep.Target.Attr.Nlink != 3 {
@@ -360,7 +360,7 @@ func TestQdAFlushUnderAnOldIdIsNotLostBehindALaterWatermark(t *testing.T) {
 	if c1.safe < flushed {
 		t.Fatalf("safe %d: the watermark does not come, so this shows nothing", c1.safe)
 	}
-	if got := w.r.inodes[ino].rec.Size; got != 77 {
+	if got := w.r.cache.Inode(ino).Rec.Size; got != 77 {
 		t.Fatalf("safe up to %d, and the flush %d of size 77 was dropped: size %d", c1.safe, flushed, got)
 	}
 }

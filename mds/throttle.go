@@ -37,7 +37,7 @@ func (h heldUpdate) waiting() bool {
 // maxBacklog limits the journal bytes that are not durable. An entry pins up to five times its size
 // in the cache.
 func (r *Rank) maxBacklog() journal.Pos {
-	return journal.Pos(min(max(r.cfg.CacheBytes/32, 4<<10), 8<<20))
+	return journal.Pos(min(max(r.cache.Limit()/32, 4<<10), 8<<20))
 }
 
 // maxUntrimmed limits the journal's segments. Requests that free space get twice as many, because
@@ -46,7 +46,7 @@ func (r *Rank) maxUntrimmed(q *request) int {
 	if r.spaceLow() {
 		return 2*r.maxSegments() + 1
 	}
-	n := max(2*r.cfg.MaxSegments+2, int(r.cfg.CacheBytes/8)/r.cfg.SegmentBytes)
+	n := max(2*r.cfg.MaxSegments+2, int(r.cache.Limit()/8)/r.cfg.SegmentBytes)
 	if q.Op == wire.OpUnlink || q.Op == wire.OpRmdir || q.Op == wire.OpSetattr && q.Set&wire.SetSize != 0 {
 		return 2 * n
 	}
@@ -84,8 +84,8 @@ func (r *Rank) throttled(q *request) bool {
 // hasCap is false for the open by which a client announces a file that it has open already, after a
 // migration. That one must not wait, or the file could be purged.
 func (q *request) hasCap(r *Rank) bool {
-	in := r.inodes[q.Ino]
-	return in != nil && in.ledger.Get(q.sess.client()) != nil
+	in := r.cache.Inode(q.Ino)
+	return in != nil && in.Caps.Get(q.sess.client()) != nil
 }
 
 // releaseThrottled runs the held updates that the limits allow, one by one.
@@ -127,7 +127,7 @@ func (r *Rank) extendDeadline(a ask, s *session) bool {
 		return false
 	}
 	if a.lease != nil {
-		a.lease.asked = r.now
+		a.lease.RevokedAt = r.now
 	} else {
 		a.rec.RevokedAt = r.now
 	}
@@ -158,12 +158,12 @@ func (r *Rank) Throttling() []string {
 }
 
 func (r *Rank) cacheFullText() string {
-	text := fmt.Sprintf("the cache is full (%d of %d MiB, %d directories to write)", r.mem.used>>20, r.cfg.CacheBytes>>20, len(r.dirtyDirs))
+	text := fmt.Sprintf("the cache is full (%d of %d MiB, %d directories to write)", r.cache.Used()>>20, r.cache.Limit()>>20, len(r.cache.DirtyDirs()))
 	if len(r.order) == 0 {
 		return text
 	}
 	s := slices.MaxFunc(r.order, func(a, b *session) int { return a.caps.Len() - b.caps.Len() })
-	return fmt.Sprintf("%s; %s holds %d of the %d caps", text, s.place(), s.caps.Len(), r.mem.caps)
+	return fmt.Sprintf("%s; %s holds %d of the %d caps", text, s.place(), s.caps.Len(), r.cache.NumCaps())
 }
 
 // throttleOwners names what a held request waits for; nil for other requests.

@@ -15,7 +15,7 @@ func lastRank(t *testing.T, n int, cacheBytes int64) (w *world, a, b *client, di
 	u, v := rk.user(), rk.user()
 	dir, w = u.dirPerRank()[n-1], rk.w[n-1]
 	rk.rest()
-	w.r.cfg.CacheBytes = cacheBytes
+	w.r.cache.SetLimit(cacheBytes)
 	return w, u.c[n-1], v.c[n-1], dir
 }
 
@@ -164,7 +164,7 @@ func TestMissingNamesStayWithinTheCache(t *testing.T) {
 		var most int64
 		for i := range 5000 {
 			b.lookup(dir, fmt.Sprintf("%0200d", i))
-			if most = max(most, w.r.mem.used); i%50 == 0 {
+			if most = max(most, w.r.cache.Used()); i%50 == 0 {
 				w.tick(recallEvery)
 			}
 		}
@@ -179,12 +179,12 @@ func TestMissingNamesAreDroppedDuringAFlush(t *testing.T) {
 		w, a, _, dir := lastRank(t, n, 1<<20)
 		a.create(dir, "file")
 		w.quiet()
-		before := w.r.numDentries
-		w.r.flush(w.r.inodes[dir].dir) // outside a step, so its write never ends
+		before := w.r.cache.NumDentries()
+		w.r.cache.Flush(w.r.cache.Inode(dir).Dir()) // outside a step, so its write never ends
 		for i := range 100 {
 			a.fails(&wire.Request{Op: wire.OpUnlink, Ino: dir, Name: fmt.Sprint(i)}, eNOENT)
 		}
-		if grown := w.r.numDentries - before; grown != 0 {
+		if grown := w.r.cache.NumDentries() - before; grown != 0 {
 			t.Errorf("%d more dentries", grown)
 		}
 	})

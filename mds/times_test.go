@@ -23,7 +23,7 @@ func TestTimesThatWereSetOutliveTheRank(t *testing.T) {
 		FlushTid: c1.tid, Dirty: caps.FileWr, Set: wire.SetMtime | wire.SetAtime, TimeSeq: 1, Attr: wire.SetAttr{Mtime: wire.Time{Sec: 7}, Atime: wire.Time{Sec: 8}}}
 	c1.send(0, &flush)
 	w.runButJournal()
-	if rec := &w.r.inodes[ino].rec; rec.Mtime.Sec != 7 || rec.Atime.Sec != 8 {
+	if rec := &w.r.cache.Inode(ino).Rec; rec.Mtime.Sec != 7 || rec.Atime.Sec != 8 {
 		t.Fatalf("mtime %v atime %v", rec.Mtime, rec.Atime)
 	}
 	w.crash(6)
@@ -35,7 +35,7 @@ func TestTimesThatWereSetOutliveTheRank(t *testing.T) {
 	if w.r.state != stateActive {
 		t.Fatal(w.r.state)
 	}
-	if rec := &w.r.inodes[ino].rec; rec.Mtime.Sec != 7 || rec.Atime.Sec != 8 {
+	if rec := &w.r.cache.Inode(ino).Rec; rec.Mtime.Sec != 7 || rec.Atime.Sec != 8 {
 		t.Fatalf("after the rank died: mtime %v atime %v", rec.Mtime, rec.Atime)
 	}
 }
@@ -59,7 +59,7 @@ func TestWhatIsDoneAgainKeepsItsTime(t *testing.T) {
 	q.Flags, q.Attr.Ctime = wire.ReqReplay, was.Ctime
 	c1.send(q.Tid, &q)
 	c1.send(0, c1.claims(map[wire.Ino]string{ino: "f"}))
-	if rec := &w.r.inodes[ino].rec; w.r.state != stateActive || rec.Mode != was.Mode || rec.Mtime != was.Mtime || rec.Ctime != was.Ctime {
+	if rec := &w.r.cache.Inode(ino).Rec; w.r.state != stateActive || rec.Mode != was.Mode || rec.Mtime != was.Mtime || rec.Ctime != was.Ctime {
 		t.Fatalf("state %v, mode %o, mtime %v, ctime %v; its author was shown %+v", w.r.state, rec.Mode, rec.Mtime, rec.Ctime, was)
 	}
 }
@@ -80,7 +80,7 @@ func TestAnOlderWriteDoesNotUndoSetTimes(t *testing.T) {
 		c1.raw(ino, func(u *wire.CapUpdate) {
 			u.Dirty, u.FlushTid, u.TimeSeq, u.Set, u.Attr = caps.FileWr, c1.tid, x.seq, wire.SetMtime, wire.SetAttr{Mtime: wire.Time{Sec: 500}}
 		})
-		if got := w.r.inodes[ino].rec.Mtime.Sec; got != x.want {
+		if got := w.r.cache.Inode(ino).Rec.Mtime.Sec; got != x.want {
 			t.Errorf("under %d, and the file has %d: mtime %d, want %d", x.seq, st.TimeSeq, got, x.want)
 		}
 	}

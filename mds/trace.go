@@ -52,7 +52,7 @@ func (r *Rank) TraceOn(name string) error {
 		if err != nil {
 			return err
 		}
-		t.ino = in.rec.Ino
+		t.ino = in.Rec.Ino
 	}
 	r.trace = t
 	r.engine.Trace = r.traceLock

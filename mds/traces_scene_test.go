@@ -412,7 +412,7 @@ func (w *traceWorld) withInode(cl *capClient, c scene.Command, ino wire.Ino, ask
 		n, _ := strconv.Atoi(c.Opt("max"))
 		q := wire.Request{Op: wire.OpReaddir, Ino: ino, Max: uint32(n)}
 		if after := c.Opt("after"); after != "" {
-			q.Cookie = w.r.inodes[ino].dir.names[after].hash
+			q.Cookie = w.r.cache.Inode(ino).Dir().Lookup(after).Cookie()
 		}
 		ask(q)
 	case "wants":
@@ -422,7 +422,7 @@ func (w *traceWorld) withInode(cl *capClient, c scene.Command, ino wire.Ino, ask
 		w.say("%s writes up to %d under %v", cl.name, size, cl.caps[ino].bits)
 	case "answers": // of a mute client: the open revoke
 		cl.mute = false
-		cl.answer(ino, cl.caps[ino], cl.caps[ino].bits&w.r.inodes[ino].ledger.Get(uint64(cl.key)).Pending)
+		cl.answer(ino, cl.caps[ino], cl.caps[ino].bits&w.r.cache.Inode(ino).Caps.Get(uint64(cl.key)).Pending)
 	default:
 		return fmt.Errorf("no such command")
 	}

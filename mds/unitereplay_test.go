@@ -25,7 +25,7 @@ func TestANameIsMadeAgainInAPartThatHadComeHome(t *testing.T) {
 			t.Fatal("it does not go")
 		}
 		rk.rest()
-		parts := rk.w[0].r.partsOfOthers(rk.w[0].r.inodes[d].dir)
+		parts := rk.w[0].r.partsOfOthers(rk.w[0].r.cache.Inode(d).Dir())
 		in := func(name string) string { // a name like this one in that part
 			for !parts[0].Frag.Has(wire.NameCookie(name)) {
 				name += "n"
@@ -41,7 +41,7 @@ func TestANameIsMadeAgainInAPartThatHadComeHome(t *testing.T) {
 		for i := range 40 {
 			o.c[1].ask(&wire.Request{Op: wire.OpCreate, Ino: parts[0].Frag.Ino, Name: in(fmt.Sprint("p", i)), Mode: 0o644, PartEnd: parts[0].Frag.To})
 		}
-		to.until("it to come", func() bool { in := to.r.inodes[d]; return in != nil && !in.stub })
+		to.until("it to come", func() bool { in := to.r.cache.Inode(d); return in != nil && !in.IsStub() })
 		v.at[d] = 1
 		ino := v.create(d, in("v"))
 		to.writes = nil
@@ -50,7 +50,7 @@ func TestANameIsMadeAgainInAPartThatHadComeHome(t *testing.T) {
 		if m := to.r.moves[parts[0].Frag.Ino]; m == nil || !to.r.apart(m) {
 			continue // the journal has it
 		}
-		if p := to.r.inodes[parts[0].Frag.Ino]; p != nil && p.dir != nil && p.dir.hdr.From != 0 {
+		if p := to.r.cache.Inode(parts[0].Frag.Ino); p != nil && p.Dir() != nil && p.Dir().Header.From != 0 {
 			moving++
 		}
 		tried++

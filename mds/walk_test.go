@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -19,7 +20,8 @@ type walker struct {
 
 func newWalker(t *testing.T, budget int64) *walker {
 	w := &walker{benchRank: newBench(t), caps: map[wire.Ino]wire.ReleasedCap{}}
-	w.r.cfg.CacheBytes, w.r.cfg.SegmentBytes, w.r.cfg.MaxSegments = budget, 256<<10, 4
+	w.r.cache.SetLimit(budget)
+	w.r.cfg.SegmentBytes, w.r.cfg.MaxSegments = 256<<10, 4
 	w.onMsg = w.hear
 	return w
 }
@@ -35,7 +37,7 @@ func (w *walker) hold(st *wire.InodeStat) {
 }
 
 func (w *walker) hear(m wire.Message) {
-	w.top = max(w.top, w.r.mem.used)
+	w.top = max(w.top, w.r.cache.Used())
 	switch m := m.(type) {
 	case *wire.Reply:
 		w.hold(m.Target)
@@ -114,7 +116,7 @@ func (w *walker) ask(m *wire.Request) *wire.Reply {
 	if w.last.Errno != 0 {
 		w.b.Fatalf("%v %q: errno %d", m.Op, m.Name, w.last.Errno)
 	}
-	w.top = max(w.top, w.r.mem.used)
+	w.top = max(w.top, w.r.cache.Used())
 	return w.last
 }
 
@@ -139,8 +141,8 @@ func (w *walker) walk(dirs, files int) {
 
 func (w *walker) within(t *testing.T, what string) {
 	t.Helper()
-	budget := w.r.cfg.CacheBytes
-	t.Logf("%s: most %d %% of the budget, %d waited for room, %d trimmed, %d caps now", what, w.top*100/budget, w.r.counts.Crowded, w.r.counts.Trimmed, w.r.mem.caps)
+	budget := w.r.cache.Limit()
+	t.Logf("%s: most %d %% of the budget, %d waited for room, %d trimmed, %d caps now", what, w.top*100/budget, w.r.counts.Crowded, w.r.Counts().Trimmed, w.r.cache.NumCaps())
 	if w.top > budget*11/10 {
 		t.Errorf("%s: the cache took %d bytes, %d %% of its budget", what, w.top, w.top*100/budget)
 	}
@@ -156,7 +158,7 @@ func TestBudgetHoldsWhileATreeIsWalked(t *testing.T) {
 	w.within(t, "create")
 	w.walk(dirs, files)
 	w.within(t, "walk")
-	if w.r.mem.caps > int(w.r.cfg.CacheBytes/capBytes()) || w.r.counts.Trimmed < dirs*files {
+	if w.r.cache.NumCaps() > int(w.r.cache.Limit()/cache.CapBytes()) || w.r.Counts().Trimmed < dirs*files {
 		t.Errorf("%+v", w.r.Memory())
 	}
 }

@@ -1,6 +1,7 @@
 package mds
 
 import (
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -20,16 +21,16 @@ func (r *Rank) whiteoutIno(q *request) (wire.Ino, errno) {
 }
 
 // leaveWhiteout binds the whiteout ino, if any, to dn, which the rename has just vacated.
-func (r *Rank) leaveWhiteout(ent *entry, q *request, dn *dentry, ino wire.Ino) {
+func (r *Rank) leaveWhiteout(ent *entry, q *request, dn *cache.Dentry, ino wire.Ino) {
 	if ino == 0 {
 		return
 	}
 	rec := record.Inode{Ino: ino, Mode: record.ModeChar, UID: q.UID, GID: q.GID, Nlink: 1,
 		Atime: r.wall, Mtime: r.wall, Ctime: r.wall, Btime: r.wall, Change: 1}
-	if dir := &dn.up().rec; dir.Mode&record.ModeSGID != 0 {
+	if dir := &dn.Parent().Rec; dir.Mode&record.ModeSGID != 0 {
 		rec.GID = dir.GID
 	}
-	r.bind(dn, record.Primary, r.newInode(rec))
+	r.cache.Bind(dn, record.Primary, r.cache.Add(rec))
 	r.count(dn, +1)
-	ent.dentry(dn)
+	ent.AddDentry(dn)
 }

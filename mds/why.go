@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -129,7 +130,7 @@ func (r *Rank) WhyOf(name string) ([]Wait, error) {
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(r.waits(math.MaxInt), func(w Wait) bool { return !slices.Contains(w.about, in.rec.Ino) }), nil
+	return slices.DeleteFunc(r.waits(math.MaxInt), func(w Wait) bool { return !slices.Contains(w.about, in.Rec.Ino) }), nil
 }
 
 // Clock is the time of the newest event, as SinceMs counts; the shell sets it before it asks.
@@ -219,9 +220,9 @@ func (r *Rank) waitOf(q *request) Wait {
 // about lists the inodes that a request concerns, as far as the cache knows them.
 func (r *Rank) about(q *request) []wire.Ino {
 	list := []wire.Ino{q.Ino, q.NewDir}
-	if in := r.inodes[q.Ino]; in != nil {
-		if dn, _ := in.cachedName(q.Name); dn != nil && dn.in != nil {
-			list = append(list, dn.in.rec.Ino)
+	if in := r.cache.Inode(q.Ino); in != nil {
+		if dn, _ := in.CachedName(q.Name); dn != nil && dn.Inode() != nil {
+			list = append(list, dn.Inode().Rec.Ino)
 		}
 	}
 	return list
@@ -232,8 +233,8 @@ func (r *Rank) about(q *request) []wire.Ino {
 func (r *Rank) ownersOf(l *locker.Lock, q *request) (out []On) {
 	obj := l.Object()
 	if mask := l.Type().Mask(); mask != 0 {
-		in, _ := obj.(*inode)
-		dn, _ := obj.(*dentry)
+		in, _ := obj.(*cache.Inode)
+		dn, _ := obj.(*cache.Dentry)
 		if c, is := obj.(*dirCopy); is {
 			in = c.dir()
 		}
@@ -282,44 +283,44 @@ func (r *Rank) onRequest(o locker.Owner, how string) On {
 	}
 	for _, c := range r.cuts.Files() {
 		if c.q != nil && c.q.set.Owner == o {
-			return On{Kind: "object", Ino: c.rec.Ino.String(), Text: fmt.Sprintf("the OSDs: objects of ino %v are being cut after a truncate by %s", c.rec.Ino, s.place())}
+			return On{Kind: "object", Ino: c.Rec.Ino.String(), Text: fmt.Sprintf("the OSDs: objects of ino %v are being cut after a truncate by %s", c.Rec.Ino, s.place())}
 		}
 	}
 	return On{Kind: "request", Client: s.instance.String(), Host: s.place(), Text: fmt.Sprintf("a request of %s (%v) %s", s.place(), o, how)}
 }
 
 // asksOn names the clients but one that owe something of in.
-func (r *Rank) asksOn(in *inode, but uint64) (out []On) {
-	for _, rec := range in.ledger.All() {
+func (r *Rank) asksOn(in *cache.Inode, but uint64) (out []On) {
+	for _, rec := range in.Caps.All() {
 		if rec.Client != but && rec.Revoking() {
 			out = append(out, r.askOf(rec.Client, in, nil))
 		}
 	}
 	if len(out) == 0 {
-		for i := range in.locks {
-			out = append(out, r.ownersOf(&in.locks[i], nil)...)
+		for i := range in.Lock {
+			out = append(out, r.ownersOf(&in.Lock[i], nil)...)
 		}
 	}
 	return out
 }
 
 // askOf names a client that owes caps of in, or a lease of dn, with since when and until when.
-func (r *Rank) askOf(client uint64, in *inode, dn *dentry) On {
+func (r *Rank) askOf(client uint64, in *cache.Inode, dn *cache.Dentry) On {
 	a, rung := r.openAsk(client, in, dn)
 	return r.owed(client, in, dn, a, rung)
 }
 
 // openAsk is what a client was asked for and has not answered, and how often; nil: nothing.
-func (r *Rank) openAsk(client uint64, in *inode, dn *dentry) (found *ask, rung string) {
+func (r *Rank) openAsk(client uint64, in *cache.Inode, dn *cache.Dentry) (found *ask, rung string) {
 	var rec *caps.Record
 	if in != nil {
-		if rec = in.ledger.Get(client); rec == nil || !rec.Revoking() {
+		if rec = in.Caps.Get(client); rec == nil || !rec.Revoking() {
 			return nil, ""
 		}
 	}
 	for i, list := range [...][]ask{r.first, r.second, r.silent} {
 		for j := range list {
-			if x := &list[j]; (in == nil || x.rec == rec) && (dn == nil || x.lease != nil && x.lease.dn == dn) && x.client() == client && r.askOpen(x) {
+			if x := &list[j]; (in == nil || x.rec == rec) && (dn == nil || x.lease != nil && x.lease.Dentry() == dn) && x.client() == client && r.askOpen(x) {
 				found, rung = x, rungs[i]
 			}
 		}
@@ -328,7 +329,7 @@ func (r *Rank) openAsk(client uint64, in *inode, dn *dentry) (found *ask, rung s
 }
 
 // owed is askOf for what is known already.
-func (r *Rank) owed(client uint64, in *inode, dn *dentry, a *ask, rung string) On {
+func (r *Rank) owed(client uint64, in *cache.Inode, dn *cache.Dentry, a *ask, rung string) On {
 	on := On{Kind: "client", Client: fmt.Sprintf("%x", client)}
 	s := r.sessionOf(client)
 	if s != nil {
@@ -336,8 +337,8 @@ func (r *Rank) owed(client uint64, in *inode, dn *dentry, a *ask, rung string) O
 	}
 	what := "its answer"
 	if in != nil {
-		on.Ino = in.rec.Ino.String()
-		what = fmt.Sprintf("caps of ino %v", in.rec.Ino)
+		on.Ino = in.Rec.Ino.String()
+		what = fmt.Sprintf("caps of ino %v", in.Rec.Ino)
 	}
 	if dn != nil {
 		what = fmt.Sprintf("the lease of %v", dn)
@@ -376,17 +377,17 @@ func (r *Rank) owed(client uint64, in *inode, dn *dentry, a *ask, rung string) O
 // fileLockOwners names the holders that a waiting setlk is behind.
 func (r *Rank) fileLockOwners(q *request) (out []On) {
 	in := q.in
-	if in == nil || in.file == nil || in.file.locks == nil {
+	if in == nil || in.File() == nil || in.File().Locks == nil {
 		return nil
 	}
-	for _, h := range in.file.locks.Held(q.Lock.Flock) {
+	for _, h := range in.File().Locks.Held(q.Lock.Flock) {
 		if h.Start > q.Lock.End || q.Lock.Start > h.End || h.Type != wire.LockWrite && q.Lock.Type != wire.LockWrite ||
 			h.Owner.Client == q.sess.client() && h.Owner.Token == q.Lock.Owner {
 			continue
 		}
 		out = append(out, r.onFileLock(in, h.Owner.Client, h.PID, fmt.Sprintf("holds it since ticket %d", h.Ticket)))
 	}
-	for _, w := range in.file.locks.Waiting(q.Lock.Flock) {
+	for _, w := range in.File().Locks.Waiting(q.Lock.Flock) {
 		if w.Req == q.set.Owner.Req && w.Owner.Client == q.sess.client() || len(out) > 0 {
 			break
 		}
@@ -395,8 +396,8 @@ func (r *Rank) fileLockOwners(q *request) (out []On) {
 	return out
 }
 
-func (r *Rank) onFileLock(in *inode, client uint64, pid uint32, how string) On {
-	on := On{Kind: "file-lock", Client: fmt.Sprintf("%x", client), PID: pid, Ino: in.rec.Ino.String()}
+func (r *Rank) onFileLock(in *cache.Inode, client uint64, pid uint32, how string) On {
+	on := On{Kind: "file-lock", Client: fmt.Sprintf("%x", client), PID: pid, Ino: in.Rec.Ino.String()}
 	if s := r.sessionOf(client); s != nil {
 		on.Client, on.Host = s.instance.String(), s.place()
 	}
@@ -424,18 +425,18 @@ func (r *Rank) onJournal(pos journal.Pos) On {
 }
 
 func (r *Rank) waitOfAsk(a *ask, rung string) Wait {
-	var in *inode
-	var dn *dentry
+	var in *cache.Inode
+	var dn *cache.Dentry
 	w := Wait{Kind: "ask", Stage: "answer", SinceMs: (r.now - a.since) / 1e6, Who: r.nameOfClient(a.client())}
 	if a.lease != nil {
-		dn = a.lease.dn
-		w.What, w.Ino, w.Name = fmt.Sprintf("lease of %v", dn), dn.up().rec.Ino.String(), dn.name
-		w.about = []wire.Ino{dn.up().rec.Ino}
-		if dn.in != nil {
-			w.about = append(w.about, dn.in.rec.Ino)
+		dn = a.lease.Dentry()
+		w.What, w.Ino, w.Name = fmt.Sprintf("lease of %v", dn), dn.Parent().Rec.Ino.String(), dn.Name()
+		w.about = []wire.Ino{dn.Parent().Rec.Ino}
+		if dn.Inode() != nil {
+			w.about = append(w.about, dn.Inode().Rec.Ino)
 		}
 	} else {
-		in = r.inodes[wire.Ino(a.rec.Ino)]
+		in = r.cache.Inode(wire.Ino(a.rec.Ino))
 		w.What, w.Ino, w.about = fmt.Sprintf("%v of ino %v", a.rec.Owed(), wire.Ino(a.rec.Ino)), wire.Ino(a.rec.Ino).String(), []wire.Ino{wire.Ino(a.rec.Ino)}
 	}
 	on := r.owed(a.client(), in, dn, a, rung)

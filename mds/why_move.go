@@ -24,12 +24,12 @@ func (r *Rank) moveOwners(q *request) []On {
 	switch q.why {
 	case whyLeaving:
 		for _, ino := range []wire.Ino{q.Ino, q.NewDir, q.Other} {
-			in := r.inodes[ino]
+			in := r.cache.Inode(ino)
 			if in == nil {
 				continue
 			}
 			if x := r.exportOf(in); x != nil {
-				on := On{Kind: "request", Client: x.q.sess.instance.String(), Host: x.q.sess.place(), Tid: uint64(x.q.Tid), Ino: x.in.ino().String(), SinceMs: (r.now - x.q.began) / 1e6}
+				on := On{Kind: "request", Client: x.q.sess.instance.String(), Host: x.q.sess.place(), Tid: uint64(x.q.Tid), Ino: x.in.Ino().String(), SinceMs: (r.now - x.q.began) / 1e6}
 				on.Text = fmt.Sprintf("%v of %s, which hands %s to mds rank %d: %s", x.q, r.asker(x.q), r.pathOf(x.in), x.to, x.q.why)
 				return []On{on}
 			}
@@ -56,15 +56,15 @@ func (r *Rank) moveOwners(q *request) []On {
 		if m := r.moves[q.Ino]; m != nil {
 			return []On{onRank(m.Rank, "to be active again")}
 		}
-		if in := r.inodes[q.Ino]; in != nil {
+		if in := r.cache.Inode(q.Ino); in != nil {
 			if to, e := r.pinWanted(q, in); e == ok {
 				return []On{onRank(to, "to be active again")}
 			}
 		}
 	case whyAskedBack:
-		if in := r.inodes[q.Ino]; in != nil {
-			if dn, _ := in.cachedName(q.Name); dn != nil && r.moves[dn.ino] != nil {
-				return []On{onRank(r.moves[dn.ino].Rank, fmt.Sprintf("to give %s back", r.moves[dn.ino].Path))}
+		if in := r.cache.Inode(q.Ino); in != nil {
+			if dn, _ := in.CachedName(q.Name); dn != nil && r.moves[dn.Ino()] != nil {
+				return []On{onRank(r.moves[dn.Ino()].Rank, fmt.Sprintf("to give %s back", r.moves[dn.Ino()].Path))}
 			}
 		}
 	}
@@ -92,8 +92,8 @@ func (r *Rank) exportOwners(x *export) (out []On) {
 	case x.offered && !x.acked:
 		return []On{onRank(x.to, "to take "+r.pathOf(x.in))}
 	case x.tree.phase == treeTrim:
-		text := fmt.Sprintf("the OSDs: what is below %s is being written; %d directories are dirty, the journal begins at %d, not yet at %d", r.pathOf(x.in), len(r.dirtyDirs), r.log.Start(), x.tree.mark)
-		return []On{{Kind: "object", Ino: x.in.ino().String(), Text: text}}
+		text := fmt.Sprintf("the OSDs: what is below %s is being written; %d directories are dirty, the journal begins at %d, not yet at %d", r.pathOf(x.in), len(r.cache.DirtyDirs()), r.log.Start(), x.tree.mark)
+		return []On{{Kind: "object", Ino: x.in.Ino().String(), Text: text}}
 	case x.tree.phase == treeDrain && len(x.tree.todo) == 0 && len(r.nest.seek) > 0:
 		return []On{{Kind: "object", Ino: r.nest.seek[0].String(), Text: fmt.Sprintf("the OSDs: %d directories are read for the sums above them, ino %v first", len(r.nest.seek), r.nest.seek[0])}}
 	case x.tree.phase != treeDrain || len(x.tree.todo) == 0:
@@ -101,15 +101,15 @@ func (r *Rank) exportOwners(x *export) (out []On) {
 	}
 	if n := len(x.tree.leased); n > 0 {
 		dn := x.tree.leased[n-1]
-		for _, l := range dn.leases {
-			out = append(out, r.askOf(l.sess.client(), nil, dn))
+		for _, l := range dn.Leases() {
+			out = append(out, r.askOf(lessee(l).client(), nil, dn))
 		}
 		return out
 	}
 	in := x.tree.todo[len(x.tree.todo)-1]
 	out = r.asksOn(in, nobody)
 	if len(out) == 0 {
-		out = []On{onRank(r.cfg.Rank, fmt.Sprintf("to end what it does with ino %v", in.ino()))}
+		out = []On{onRank(r.cfg.Rank, fmt.Sprintf("to end what it does with ino %v", in.Ino()))}
 	}
 	return out
 }

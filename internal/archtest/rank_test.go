@@ -13,6 +13,7 @@ var rankComponents = map[string][]string{
 	"mds/internal/record":    {"wire", "internal/chain"},
 	"mds/internal/placement": {"wire"},
 	"mds/internal/load":      {"wire", "mds/internal/placement"},
+	"mds/internal/cache":     {"caps", "journal", "locker", "wire", "internal/chain", "mds/filelock", "mds/internal/inonum", "mds/internal/load", "mds/internal/objio", "mds/internal/record", "mds/internal/stamp"},
 }
 
 func init() {

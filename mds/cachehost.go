@@ -1,0 +1,22 @@
+package mds
+
+import (
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// cacheHost implements cache.Host.
+type cacheHost struct{ reporter }
+
+func (r cacheHost) Now() int64               { return r.now }
+func (r cacheHost) Added(in *cache.Inode)    { r.noteRule(in) }
+func (r cacheHost) Dropped(ino wire.Ino)     { r.unpublish(ino) }
+func (r cacheHost) Fetched(d *cache.Dir)     { r.weigh(d) }
+func (r cacheHost) Released(in *cache.Inode) { r.noteStray(in) }
+func (r cacheHost) EndLease(l *cache.Lease)  { r.dropLease(l) }
+
+func (r cacheHost) HeaderLoaded(d *cache.Dir) {
+	if r.state == stateActive {
+		r.owesIfDifferent(d.Inode())
+	}
+}

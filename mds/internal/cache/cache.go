@@ -1,0 +1,222 @@
+package cache
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/inonum"
+	"github.com/capstan-fs/capstan/mds/internal/objio"
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Config is fixed for the life of a Cache.
+type Config struct {
+	Rank    wire.Rank
+	Pool    uint32
+	Repair  bool // replay continues past a damaged base record
+	NoIndex bool // seeded fault: index entries are not written
+}
+
+// Journal is what a Cache needs of mdlog.Log.
+type Journal interface {
+	Writable() bool
+	End() journal.Pos
+	Durable() journal.Pos
+	Expire()
+}
+
+// Host is the rest of the rank.
+type Host interface {
+	// Added, Loaded and Dropped report a new record in the cache, an inode that was read from its
+	// dirfrag, and an inode that has left.
+	Added(in *Inode)
+	Loaded(in *Inode)
+	Dropped(ino wire.Ino)
+	// HeaderLoaded and Fetched report that a dirfrag's header, or all of it, was read.
+	HeaderLoaded(d *Dir)
+	Fetched(d *Dir)
+	// Released reports that in may have lost its last pin.
+	Released(in *Inode)
+	// Retains reports whether an unused inode must stay cached.
+	Retains(in *Inode) bool
+	// EndLease must call Cache.RemoveLease, without asking the client.
+	EndLease(l *Lease)
+	// WatchLoner asks for a new choice of the inode's loner at the given time.
+	WatchLoner(in *Inode, at int64)
+	Now() int64
+	Errorf(format string, args ...any)
+	// Fail stops the rank.
+	Fail(err error)
+}
+
+// Stats are totals since the start.
+type Stats struct{ Fetches, Flushes, Trimmed uint64 }
+
+// Cache is the metadata that one rank has in memory.
+type Cache struct {
+	cfg   Config
+	host  Host
+	log   Journal
+	store objio.Store
+	index *inonum.Index
+	stats Stats
+
+	inodes     map[wire.Ino]*Inode
+	base       *Inode
+	dentries   int
+	idle       []*Dentry // null dentries that may be unused
+	dirty      []*Dir    // by since
+	indexWaits []indexWait
+	partial    map[*Dentry]*record.History // replayed records that lack a large list
+	seek       *Dentry                     // the key of searches by cookie, which would otherwise be allocated
+
+	budget
+}
+
+// New returns a cache with only the base directory's inode, which is not stored.
+func New(cfg Config, host Host, log Journal, store objio.Store, index *inonum.Index) *Cache {
+	c := &Cache{cfg: cfg, host: host, log: log, store: store, index: index, seek: &Dentry{},
+		inodes: map[wire.Ino]*Inode{}, partial: map[*Dentry]*record.History{}}
+	c.base = c.Add(record.Inode{Ino: wire.BaseDir(cfg.Rank), Mode: record.ModeDir | 0o700, Nlink: 1})
+	return c
+}
+
+// Stats returns the totals.
+func (c *Cache) Stats() Stats { return c.stats }
+
+// Base returns the directory that holds the root and the stray and links directories.
+func (c *Cache) Base() *Inode { return c.base }
+
+// NumDentries counts the cached dentries.
+func (c *Cache) NumDentries() int { return c.dentries }
+
+// Len counts the cached inodes.
+func (c *Cache) Len() int { return len(c.inodes) }
+
+// Inode returns a cached inode, or nil.
+func (c *Cache) Inode(ino wire.Ino) *Inode { return c.inodes[ino] }
+
+// All yields the cached inodes in no fixed order.
+func (c *Cache) All(yield func(wire.Ino, *Inode) bool) { maps.All(c.inodes)(yield) }
+
+// SortedInos lists the numbers of the cached inodes.
+func (c *Cache) SortedInos() []wire.Ino { return slices.Sorted(maps.Keys(c.inodes)) }
+
+// Add caches an inode, which the caller then binds.
+func (c *Cache) Add(rec record.Inode) *Inode {
+	in := &Inode{Rec: rec, cache: c}
+	for i := range in.Lock {
+		in.Lock[i].Init(inodeLockTypes[i], in)
+	}
+	if c.inodes[rec.Ino] != nil {
+		must.Holdf(false, "%v is in the cache twice", in)
+	}
+	c.inodes[rec.Ino] = in
+	c.used += inodeCost
+	c.grown++
+	c.account(in)
+	c.host.Added(in)
+	return in
+}
+
+// install gives a stub its record, or adds the inode.
+func (c *Cache) install(rec *record.Dentry) *Inode {
+	in := c.inodes[rec.Ino]
+	if in == nil {
+		return c.Add(rec.Inode.Cached())
+	}
+	in.Rec, in.stub = rec.Inode.Cached(), false
+	c.account(in)
+	return in
+}
+
+// Hide makes an inode unreachable by number and by remote dentries. Forget must follow.
+func (c *Cache) Hide(in *Inode) {
+	for _, dn := range in.remotes() {
+		dn.in = nil
+	}
+	if in.file != nil {
+		in.file.remotes = nil
+	}
+	delete(c.inodes, in.Ino())
+	c.host.Dropped(in.Ino())
+}
+
+// Forget drops an inode and its contents. Its primary dentry is the caller's concern.
+func (c *Cache) Forget(in *Inode) {
+	c.ForgetDir(in)
+	c.Hide(in)
+	if in.dir != nil {
+		in.dir.partOf(nil)
+	}
+	c.unlist(in)
+	c.used -= inodeCost + int64(in.extra)
+	in.dropped, in.extra = true, 0
+}
+
+// ForgetDir drops a directory's contents without writing them. Nobody has a cap on it, so
+// its leases just end. A request that still has one of its dentries restarts and does not find it.
+func (c *Cache) ForgetDir(in *Inode) {
+	d := in.dir
+	if d == nil {
+		return
+	}
+	for _, dn := range d.Sorted() {
+		if dn.kind != record.Null {
+			c.Unbind(dn)
+		}
+		dn.dirty = false
+		for len(dn.leases) > 0 {
+			c.host.EndLease(dn.leases[0])
+		}
+		c.dropDentry(dn)
+	}
+	d.changed = nil
+	c.markClean(d)
+}
+
+// BeginPurge takes a stray out of use.
+func (c *Cache) BeginPurge(in *Inode) {
+	in.Purging = true
+	c.unlist(in)
+}
+
+// DropContents is ForgetDir for a stray. It returns the directory's object, if it has one, or false
+// while I/O on that object is in flight.
+func (c *Cache) DropContents(in *Inode) (obj wire.ObjectID, ready bool) {
+	d := in.dir
+	if d != nil && (d.flushing || d.fetching) {
+		return obj, false
+	}
+	if in.IsDir() && (d == nil || !d.unborn) {
+		obj = c.dirObject(in.Ino())
+	}
+	c.ForgetDir(in)
+	return obj, true
+}
+
+// StrayName names an inode in its stray or links directory.
+func StrayName(ino wire.Ino) string { return strconv.FormatUint(uint64(ino), 16) }
+
+// SystemDir returns the contents of a stray or links directory.
+func (c *Cache) SystemDir(ino wire.Ino) *Dir {
+	in := c.inodes[ino]
+	if in == nil || !in.IsDir() {
+		must.Holdf(false, "system directory %v is missing", ino)
+	}
+	return c.DirOf(in)
+}
+
+// StrayDir returns the directory that keeps ino once it has no link.
+func (c *Cache) StrayDir(ino wire.Ino) *Dir {
+	return c.SystemDir(wire.StrayDir(c.cfg.Rank, int(ino%wire.SystemShards)))
+}
+
+// LinksDir returns the directory that keeps ino if its links are remote.
+func (c *Cache) LinksDir(ino wire.Ino) *Dir {
+	return c.SystemDir(wire.LinksDir(c.cfg.Rank, int(ino%wire.SystemShards)))
+}

@@ -1,0 +1,162 @@
+package cache
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/internal/chain"
+	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// AddCap records a client's cap, which keeps in cached.
+func (c *Cache) AddCap(in *Inode, rec *caps.Record) {
+	c.unlist(in)
+	in.Caps.Put(rec)
+	c.caps++
+	c.used += capCost
+}
+
+// RemoveCap undoes AddCap. After the last one, Touch lets the inode be trimmed.
+func (c *Cache) RemoveCap(in *Inode, client uint64) {
+	in.Caps.Remove(client)
+	c.caps--
+	c.used -= capCost
+}
+
+// Holder is the session of a lease.
+type Holder interface{ ClientID() uint64 }
+
+// Lease lets a client trust a dentry, or its absence, while its session is valid (4.12).
+type Lease struct {
+	Holder             Holder
+	RevokedAt          int64 // 0: not revoked
+	Seq                uint32
+	Kept               bool // it came with the holder's own change, whose xlock has not settled yet
+	HoldsFs            bool // the directory's Fs counts as held until the lease ends
+	dropped            bool
+	dn                 *Dentry
+	chain.Links[Lease] // in the holder's list
+}
+
+// Dentry returns the leased dentry.
+func (l *Lease) Dentry() *Dentry { return l.dn }
+
+// Dropped reports whether the lease has ended.
+func (l *Lease) Dropped() bool { return l.dropped }
+
+// Leases lists the leases by client. The caller must not change the list.
+func (dn *Dentry) Leases() []*Lease { return dn.leases }
+
+func (dn *Dentry) findLease(h Holder) (int, bool) {
+	return slices.BinarySearchFunc(dn.leases, h.ClientID(), func(l *Lease, id uint64) int { return cmp.Compare(l.Holder.ClientID(), id) })
+}
+
+// LeaseOf returns a client's lease, or nil.
+func (dn *Dentry) LeaseOf(h Holder) *Lease {
+	if i, found := dn.findLease(h); found {
+		return dn.leases[i]
+	}
+	return nil
+}
+
+// AddLease gives a lease to a client that has none on dn.
+func (c *Cache) AddLease(dn *Dentry, h Holder) *Lease {
+	i, _ := dn.findLease(h)
+	dn.leases = slices.Insert(dn.leases, i, &Lease{Holder: h, dn: dn})
+	c.used += leaseCost
+	return dn.leases[i]
+}
+
+// RemoveLease ends a lease.
+func (c *Cache) RemoveLease(l *Lease) {
+	i, _ := l.dn.findLease(l.Holder)
+	l.dropped, l.dn.leases = true, slices.Delete(l.dn.leases, i, i+1)
+	c.used -= leaseCost
+	if l.dn.IsNull() {
+		c.noteIdle(l.dn)
+	}
+}
+
+// HolderIsNext reports whether the next change of the dentry is the holder's own. Its reply
+// updates the holder, so the lease need not be revoked. A revoke would cost each create after a
+// lookup a round trip, and the kernel could not drop the name while the request is parked (F5).
+// An earlier revoke makes no difference: what follows the change waits for its answer.
+func (l *Lease) HolderIsNext() bool {
+	by, ok := l.dn.Lock[0].NextX()
+	if !ok {
+		return l.Kept
+	}
+	return by.Client == l.Holder.ClientID()
+}
+
+// The remaining methods implement locker.Object. A dentry's clients are its leases (F2).
+
+func (in *Inode) Key() locker.Key        { return locker.Key{Ino: in.Rec.Ino} }
+func (in *Inode) Locks() []locker.Lock   { return in.Lock[:] }
+func (in *Inode) Clients() int           { return in.Caps.Len() }
+func (in *Inode) Loner() uint64          { return in.Caps.LonerOf() }
+func (in *Inode) SetLoner(client uint64) { in.Caps.SetLoner(client, in.cache.host.Now()) }
+
+// Replicas is empty: the state that ranks share of a directory has its own locks.
+func (in *Inode) Replicas() []wire.Rank { return nil }
+
+// Client returns cap i. While appenders take turns, only the loner's wanted bits count,
+// because MIX is of no use to an appender (T6).
+func (in *Inode) Client(i int) locker.ClientCaps {
+	rec := in.Caps.All()[i]
+	cc := locker.ClientCaps{Client: rec.Client, Issued: rec.Issued}
+	if !rec.Stale || in.Caps.LeftAlone(rec) {
+		cc.Wanted = rec.Wanted
+		if in.Caps.LonerOf() != rec.Client && in.IsReg() && in.Caps.Turns() {
+			cc.Wanted = 0
+		}
+	}
+	return cc
+}
+
+var lonerTimes = caps.LonerTimes{Linger: 1e9, Quantum: 10e6}
+
+// IdealLoner returns the client that should be the loner (4.6).
+func (in *Inode) IdealLoner() uint64 {
+	if in.Caps.Len() == 0 {
+		return 0
+	}
+	c, again := in.Caps.Ideal(in.IsDir(), in.cache.host.Now(), lonerTimes)
+	if again != 0 {
+		in.cache.host.WatchLoner(in, again)
+	}
+	return c
+}
+
+func (in *Inode) Traits() locker.Traits {
+	var t locker.Traits
+	if in.IsDir() {
+		t |= locker.IsDir
+	}
+	if in.file != nil && in.file.Probing {
+		t |= locker.Recovering
+	}
+	return t
+}
+
+func (dn *Dentry) Key() locker.Key {
+	return locker.Key{Dentry: true, Ino: dn.Parent().Rec.Ino, Hash: Cookie(dn.name), Name: dn.name}
+}
+
+func (dn *Dentry) Client(i int) locker.ClientCaps {
+	l := dn.leases[i]
+	if l.HolderIsNext() {
+		return locker.ClientCaps{Client: l.Holder.ClientID()}
+	}
+	return locker.ClientCaps{Client: l.Holder.ClientID(), Issued: locker.Lease}
+}
+
+func (dn *Dentry) Locks() []locker.Lock  { return dn.Lock[:] }
+func (dn *Dentry) Clients() int          { return len(dn.leases) }
+func (dn *Dentry) Loner() uint64         { return 0 }
+func (dn *Dentry) IdealLoner() uint64    { return 0 }
+func (dn *Dentry) SetLoner(uint64)       {}
+func (dn *Dentry) Traits() locker.Traits { return 0 }
+func (dn *Dentry) Replicas() []wire.Rank { return nil }

@@ -1,0 +1,221 @@
+package cache
+
+import (
+	"fmt"
+	"slices"
+	"sort"
+
+	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/inonum"
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const flushBytes = 512 << 10 // of records per operation
+
+// Dirty reports whether the object lacks changes.
+func (d *Dir) Dirty() bool { return d.dirty }
+
+// DirtySince returns the start of the oldest journal entry with such a change.
+func (d *Dir) DirtySince() journal.Pos { return d.since }
+
+// DirtyDentries lists the changed dentries. The caller must not change the list.
+func (d *Dir) DirtyDentries() []*Dentry { return d.changed }
+
+// Flushing reports whether the object is being written.
+func (d *Dir) Flushing() bool { return d.flushing }
+
+// Indexed reports whether the index has, or is being sent, this primary dentry.
+func (dn *Dentry) Indexed() bool { return dn.indexed }
+
+// DirtyDirs lists the dirty dirfrags, oldest first. The caller must not change the list.
+func (c *Cache) DirtyDirs() []*Dir { return c.dirty }
+
+func (c *Cache) markDirty(dn *Dentry) {
+	if !dn.dirty {
+		dn.dirty = true
+		dn.dir.changed = append(dn.dir.changed, dn)
+	}
+}
+
+// markDirDirty records that the entry from start to end changed d.
+func (c *Cache) markDirDirty(d *Dir, start, end journal.Pos) {
+	d.last = end
+	if d.flushing && d.again == 0 {
+		d.again = start + 1
+	}
+	if !d.dirty {
+		d.dirty, d.since = true, start
+		c.dirty = append(c.dirty, d)
+	}
+}
+
+func (c *Cache) markClean(d *Dir) {
+	if d.dirty {
+		i := slices.Index(c.dirty, d)
+		d.dirty, c.dirty = false, slices.Delete(c.dirty, i, i+1)
+	}
+}
+
+// FlushAll flushes every dirty dirfrag.
+func (c *Cache) FlushAll() {
+	for _, d := range append([]*Dir(nil), c.dirty...) {
+		c.Flush(d)
+	}
+}
+
+// Flush writes the changes of d once they are durable in the journal (WA). The header goes last, and
+// d stays dirty until all is written, so an interrupted flush is just repeated (5.8).
+func (c *Cache) Flush(d *Dir) {
+	if d.flushing || d.fetching || !d.dirty {
+		return
+	}
+	d.flushing, d.again, d.unborn = true, 0, false
+	d.in.pins++
+	c.stats.Flushes++
+	d.changed = slices.DeleteFunc(d.changed, func(dn *Dentry) bool { return dn.dir != d || dn.dropped })
+	slices.SortFunc(d.changed, byName)
+	d.changed = slices.Compact(d.changed)
+	written := make([]dentryVersion, len(d.changed))
+	for i, dn := range d.changed {
+		written[i] = dentryVersion{dn, dn.version}
+	}
+	writes := d.writes()
+	left, failed := len(writes), uint32(0)
+	done := func(e uint32, _ []wire.ObjResult) {
+		failed = max(failed, e)
+		if left--; left == 0 {
+			c.flushed(d, written, failed)
+		}
+	}
+	left += c.index.Update(d.last, c.indexEntries(d), done)
+	for _, ops := range writes {
+		c.store.Do(d.last, c.dirObject(d.in.Ino()), ops, done)
+	}
+}
+
+type dentryVersion struct {
+	dn      *Dentry
+	version uint64
+}
+
+// writes returns the operations of a flush.
+func (d *Dir) writes() (all [][]wire.ObjOp) {
+	for rest := d.changed; ; {
+		var set []wire.KV
+		var remove []string
+		var ops []wire.ObjOp
+		size := 0
+		for ; len(rest) > 0 && size <= flushBytes; rest = rest[1:] {
+			kv := wire.KV{Key: rest[0].name + record.KeySuffix}
+			if rest[0].IsNull() {
+				remove = append(remove, kv.Key)
+			} else {
+				kv.Val = rest[0].Encode()
+				set = append(set, kv)
+			}
+			size += len(kv.Key) + len(kv.Val)
+		}
+		if len(set) > 0 {
+			ops = append(ops, wire.ObjOp{Kind: wire.ObjOmapSet, Pairs: set})
+		}
+		if len(remove) > 0 { // an OSD refuses to remove keys of an object that was never written
+			ops = append(ops, wire.ObjOp{Kind: wire.ObjCreate}, wire.ObjOp{Kind: wire.ObjOmapRemove, Keys: remove})
+		}
+		if size <= flushBytes {
+			h := d.Header.Append(nil)
+			header := wire.ObjOp{Kind: wire.ObjSetXattr, Key: record.HeaderXattr, Data: h, DataLen: uint32(len(h))}
+			return append(all, append(ops, header))
+		}
+		all = append(all, ops)
+	}
+}
+
+func (c *Cache) flushed(d *Dir, written []dentryVersion, errno uint32) {
+	d.flushing = false
+	c.Unpin(d.in) // it may have become a stray meanwhile
+	if errno != 0 {
+		c.host.Fail(fmt.Errorf("mds: write directory %v: errno %d", d.in.Ino(), errno))
+		return
+	}
+	for _, w := range written {
+		if w.dn.version == w.version && w.dn.dir == d {
+			if w.dn.dirty = false; w.dn.IsNull() {
+				c.noteIdle(w.dn)
+			}
+		}
+	}
+	d.changed = slices.DeleteFunc(d.changed, func(dn *Dentry) bool { return !dn.dirty || dn.dir != d })
+	c.markClean(d)
+	if d.again != 0 {
+		d.dirty, d.since, d.again = true, d.again-1, 0
+		at := sort.Search(len(c.dirty), func(i int) bool { return c.dirty[i].since > d.since })
+		c.dirty = slices.Insert(c.dirty, at, d)
+	}
+	if d.wantFetch {
+		d.wantFetch = false
+		c.Fetch(d)
+	}
+	c.Touch(d.in)
+	c.log.Expire()
+}
+
+// NotePurged makes the next flush of a stray directory remove the index entry of ino. A tombstone
+// points to that directory instead, until the journal has expired.
+func (d *Dir) NotePurged(ino wire.Ino, tombstone bool) {
+	if tombstone {
+		d.tombstones = append(d.tombstones, ino)
+	} else {
+		d.purged = append(d.purged, ino)
+	}
+}
+
+// indexEntries returns the index changes that go with a flush of d.
+func (c *Cache) indexEntries(d *Dir) (entries []inonum.Entry) {
+	for _, dn := range d.changed {
+		if dn.kind == record.Primary && !dn.indexed && dn.ino >= wire.FirstFreeIno {
+			dn.indexed = true
+			if c.cfg.NoIndex {
+				continue
+			}
+			entries = append(entries, inonum.Entry{Ino: dn.ino, Location: record.EncodeLocation(d.in.Ino(), dn.name)})
+		}
+	}
+	for _, ino := range d.tombstones {
+		entries = append(entries, inonum.Entry{Ino: ino, Location: record.EncodeLocation(d.in.Ino(), StrayName(ino))})
+		c.index.RemoveAfter(ino, c.log.End())
+	}
+	d.tombstones = nil
+	for _, ino := range d.purged {
+		entries = append(entries, inonum.Entry{Ino: ino})
+	}
+	d.purged = nil
+	return entries
+}
+
+type indexWait struct {
+	dn *Dentry
+	fn func()
+}
+
+// WhenIndexed flushes dn and runs fn once its dirfrag and the index have it.
+func (c *Cache) WhenIndexed(dn *Dentry, fn func()) {
+	if !dn.dirty || dn.dropped {
+		fn()
+		return
+	}
+	c.indexWaits = append(c.indexWaits, indexWait{dn, fn})
+	c.Flush(dn.dir)
+}
+
+// RunIndexWaits continues those waits at the end of a step.
+func (c *Cache) RunIndexWaits() {
+	if len(c.indexWaits) == 0 {
+		return
+	}
+	list := c.indexWaits
+	c.indexWaits = nil
+	for _, w := range list {
+		c.WhenIndexed(w.dn, w.fn)
+	}
+}

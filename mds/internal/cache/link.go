@@ -1,0 +1,190 @@
+package cache
+
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Dentry returns the cached dentry of a name, or a new null one. d must be complete, unless
+// a record is about to fill the dentry.
+func (c *Cache) Dentry(d *Dir, name string) *Dentry {
+	if dn := d.names[name]; dn != nil {
+		return dn
+	}
+	dn := &Dentry{dir: d, name: name}
+	dn.Lock[0].Init(locker.Dn, dn)
+	d.names[name] = dn
+	c.dentries++
+	c.used += dentryBytes(name)
+	c.noteIdle(dn)
+	return dn
+}
+
+// Cookie returns the cookie that a name gets unless another name has it.
+func Cookie(name string) uint64 {
+	if n, ok := FragNumber(name); ok {
+		return FragCookie | n<<FragShift
+	}
+	return wire.NameCookie(name)
+}
+
+// chooseCookie keeps the cookie of dn if it is free. Collisions probe within the smallest fragment.
+func (dn *Dentry) chooseCookie() {
+	if dn.cookie != 0 && !dn.cookieTaken() {
+		return
+	}
+	const low = 1<<FragShift - 1
+	for dn.cookie = Cookie(dn.name); dn.cookieTaken(); {
+		dn.cookie = max(dn.cookie&^low|(dn.cookie+1)&low, 3)
+	}
+}
+
+func (dn *Dentry) cookieTaken() bool {
+	source := dn.dir.Whole().source
+	return dn.dir.order.Has(dn) || source != nil && source.order.Has(dn)
+}
+
+// Bind links a null dentry to in. The caller updates the header.
+func (c *Cache) Bind(dn *Dentry, kind record.Kind, in *Inode) {
+	must.Holdf(dn.kind == record.Null && kind != record.Null, "bind %v: kind %d to %d", dn, dn.kind, kind)
+	dn.chooseCookie()
+	c.attach(dn, kind, in)
+}
+
+// BindRemote links a null dentry to an inode that need not be cached.
+func (c *Cache) BindRemote(dn *Dentry, rec *record.Dentry) {
+	dn.chooseCookie()
+	c.attachRemote(dn, rec)
+}
+
+// Resolve connects a remote dentry to its inode, which has been cached since.
+func (dn *Dentry) Resolve(in *Inode) {
+	dn.in = in
+	in.addRemote(dn)
+}
+
+func (c *Cache) attach(dn *Dentry, kind record.Kind, in *Inode) {
+	dn.kind, dn.in, dn.ino, dn.typ = kind, in, in.Rec.Ino, in.Rec.Mode&record.ModeType
+	dn.dir.insert(dn)
+	if kind == record.Primary {
+		in.primary = dn
+		dn.dir.resident++
+		if in.dir != nil && (in.dir.of != nil || dn.IsFrag()) {
+			in.dir.partOf(nil)
+			if dn.IsFrag() {
+				in.dir.partOf(dn.dir)
+			}
+		}
+	} else {
+		in.addRemote(dn)
+	}
+}
+
+func (c *Cache) attachRemote(dn *Dentry, rec *record.Dentry) {
+	dn.kind, dn.ino, dn.typ = record.Remote, rec.Ino, rec.Type
+	if rec.Charge != nil {
+		dn.SetCharge(rec.Charge.Bytes)
+	}
+	if rec.Nest != nil {
+		dn.SetForeignRstat(*rec.Nest)
+	}
+	if at := wire.Rank(rec.At - 1); rec.At != 0 && at != c.cfg.Rank {
+		dn.SetFileRank(at)
+	}
+	dn.dir.insert(dn)
+	if in := c.inodes[rec.Ino]; in != nil && !in.stub && !dn.IsForeignDir() && !dn.IsForeignFile() {
+		dn.Resolve(in)
+	}
+}
+
+// Unbind makes a dentry null. If it was primary, the caller rebinds or forgets the inode.
+func (c *Cache) Unbind(dn *Dentry) {
+	must.Holdf(dn.kind != record.Null, "unbind %v: null", dn)
+	dn.dir.remove(dn)
+	if dn.in != nil {
+		if dn.kind == record.Primary {
+			if dn.dir.resident--; dn.dir.resident == 0 {
+				c.Touch(dn.dir.in)
+			}
+			if dn.in.primary == dn {
+				dn.in.primary = nil
+			}
+		} else {
+			dn.in.dropRemote(dn)
+		}
+	}
+	if dn.kind == record.Remote {
+		dn.more = nil
+	}
+	dn.kind, dn.in, dn.ino, dn.typ, dn.indexed = record.Null, nil, 0, 0, false
+	c.noteIdle(dn)
+}
+
+func (d *Dir) insert(dn *Dentry) {
+	if _, taken := d.order.ReplaceOrInsert(dn); taken {
+		must.Holdf(false, "%v: cookie %#x taken", dn, dn.cookie)
+	}
+	if dn.IsFrag() {
+		d.frags = slices.Insert(d.frags, d.FragAfter(dn.cookie), dn)
+		if dn.IsForeignDir() {
+			d.foreign++
+		}
+	}
+}
+
+func (d *Dir) remove(dn *Dentry) {
+	if _, there := d.order.Delete(dn); !there {
+		must.Holdf(false, "%v: not in order", dn)
+	}
+	if dn.IsFrag() {
+		if dn.IsForeignDir() {
+			d.foreign--
+		}
+		i := d.FragAfter(dn.cookie)
+		d.frags = append(d.frags[:i-1], d.frags[i:]...)
+	}
+}
+
+// UnpinDentry undoes Dentry.Pin.
+func (c *Cache) UnpinDentry(dn *Dentry) {
+	dn.pins--
+	must.Holdf(dn.pins >= 0, "%v: unpinned too often", dn)
+	if dn.pins == 0 && dn.kind == record.Null {
+		c.noteIdle(dn)
+	}
+}
+
+func (c *Cache) noteIdle(dn *Dentry) {
+	if !dn.idle {
+		dn.idle = true
+		c.idle = append(c.idle, dn)
+	}
+}
+
+// DropIdle ends a step by dropping unused null dentries. A dirty one stays, because the object may
+// still have the name.
+func (c *Cache) DropIdle() {
+	for _, dn := range c.idle {
+		dn.idle = false
+		if dn.IsNull() && !dn.dropped && !dn.dirty && !dn.dir.fetching && !c.inUse(dn) {
+			c.dropDentry(dn)
+		}
+	}
+	c.idle = slices.Delete(c.idle, 0, len(c.idle))
+}
+
+// inUse reports whether a request, a lease or an update that is not durable (ES2) needs dn.
+func (c *Cache) inUse(dn *Dentry) bool {
+	return dn.pins > 0 || len(dn.leases) > 0 || !dn.Lock[0].Idle() || dn.Stamp.Pos() > c.log.Durable()
+}
+
+func (c *Cache) dropDentry(dn *Dentry) {
+	delete(dn.dir.names, dn.name)
+	dn.dropped = true
+	c.dentries--
+	c.used -= dentryBytes(dn.name)
+}
