@@ -2,6 +2,7 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 )
 
@@ -57,13 +58,13 @@ func (r *Rank) listMax(asked uint32) int {
 
 // loadWindow reads the inodes that a part of a listing shows and that are not cached, in one
 // operation: a walk of a directory larger than the cache does not read them one by one.
-func (r *Rank) loadWindow(q *request, w *window) errno {
+func (r *Rank) loadWindow(q *request, w *dirfrag.Listing) errno {
 	if q.windowed {
 		return ok
 	}
 	q.windowed = true
 	var bare []*cache.Dentry
-	for _, dn := range w.names(r, r.listMax(q.Max)) {
+	for _, dn := range r.frags.Entries(w, r.listMax(q.Max)) {
 		if dn.Kind() == record.Primary && dn.Inode() == nil && !dn.Loading() {
 			bare = append(bare, dn)
 		}

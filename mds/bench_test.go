@@ -48,7 +48,7 @@ func (br *benchRank) step(ev Event) {
 	br.now += 1000
 	ev.Now, ev.Wall = br.now, wire.Time{Sec: br.now}
 	var at time.Duration
-	moved := br.r.counts.MovedNames
+	moved := br.r.Counts().MovedNames
 	if br.timed {
 		at = threadTime()
 	}
@@ -56,7 +56,7 @@ func (br *benchRank) step(ev Event) {
 	if br.timed {
 		n := threadTime() - at
 		br.inCore, br.longest = br.inCore+n, max(br.longest, n)
-		if br.r.counts.MovedNames != moved {
+		if br.r.Counts().MovedNames != moved {
 			br.longestMove = max(br.longestMove, n)
 		}
 		br.asked += len(e.Objects)

@@ -11,7 +11,7 @@ type cacheHost struct{ reporter }
 func (r cacheHost) Now() int64               { return r.now }
 func (r cacheHost) Added(in *cache.Inode)    { r.noteRule(in) }
 func (r cacheHost) Dropped(ino wire.Ino)     { r.unpublish(ino) }
-func (r cacheHost) Fetched(d *cache.Dir)     { r.weigh(d) }
+func (r cacheHost) Fetched(d *cache.Dir)     { r.frags.Consider(d) }
 func (r cacheHost) Released(in *cache.Inode) { r.noteStray(in) }
 func (r cacheHost) EndLease(l *cache.Lease)  { r.dropLease(l) }
 

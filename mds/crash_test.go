@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -112,11 +113,11 @@ func (w *world) tree() string {
 func (w *world) names(in *cache.Inode) map[string]*cache.Dentry {
 	d := w.r.cache.DirOf(in)
 	for {
-		wait := w.r.completing(d)
+		wait := dirfrag.Wait(func(then func()) { w.r.cache.WhenComplete(d, then) })
 		if d.Complete() {
 			wait = nil
 			for _, f := range d.Frags() {
-				if _, fw := w.r.fragDir(d, f); fw != nil {
+				if _, fw := w.r.frags.FragDir(d, f); fw != nil {
 					wait = fw
 				}
 			}

@@ -76,9 +76,7 @@ func (r *Rank) submit(e *entry) journal.Pos {
 		r.out.NoteUnsafe(e.sess, e.Tid, pos)
 	}
 	e.busy = false
-	if len(r.fragMoves) > 0 {
-		r.settleNulls(e)
-	}
+	r.frags.Updated(&e.Change)
 	return pos
 }
 

@@ -88,7 +88,7 @@ func (r *Rank) divideToGo(q *request, x *export) errno {
 		if f == nil && len(d.Frags()) > 0 {
 			return e2BIG
 		}
-		if later := r.split(d, f); later {
+		if later := r.frags.Split(d, f); later {
 			r.wakeOnMap(q, r.now+1e7)
 			return r.parkFree(q, "inode numbers are being taken")
 		}

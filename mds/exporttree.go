@@ -624,22 +624,3 @@ func (r *Rank) indexDirs() {
 		}
 	}
 }
-
-// indexNames runs fn when the index has all names that are in these directories now.
-func (r *Rank) indexNames(in []*cache.Inode, fn func()) {
-	left := 1
-	done := func() {
-		if left--; left == 0 {
-			fn()
-		}
-	}
-	for _, at := range in {
-		for _, dn := range slices.Clone(at.Dir().DirtyDentries()) {
-			if dn.Kind() == record.Primary && !dn.Indexed() {
-				left++
-				r.cache.WhenIndexed(dn, done)
-			}
-		}
-	}
-	done()
-}

@@ -40,7 +40,7 @@ func largeDirectory(b *testing.B, names, split int) {
 	b.ReportMetric(float64(br.longest.Microseconds())/1000, "ms/longest-step")
 	b.ReportMetric(float64(br.longestMove.Microseconds())/1000, "ms/longest-move")
 	b.ReportMetric(float64(br.r.log.End())/float64(names), "journal-B/create")
-	b.ReportMetric(float64(br.r.counts.MovedNames)/float64(names), "moved/create")
+	b.ReportMetric(float64(br.r.Counts().MovedNames)/float64(names), "moved/create")
 	br.writes = true
 	br.step(Event{Kind: FromSession, Session: br.key, Msg: &wire.SessionClose{}})
 	br.step(Event{Kind: Stop})

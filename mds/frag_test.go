@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -177,9 +178,9 @@ func TestListingsOfADividedDirectory(t *testing.T) {
 						t.Fatalf("round %d: %q is %v, want %v", round, n, got, f.names[n])
 					}
 				}
-				sum.Splits += w.r.counts.Splits
-				sum.Joins += w.r.counts.Joins
-				sum.MovedNames += w.r.counts.MovedNames
+				sum.Splits += w.r.Counts().Splits
+				sum.Joins += w.r.Counts().Joins
+				sum.MovedNames += w.r.Counts().MovedNames
 				if w.rng.Intn(3) == 0 {
 					w.quiet()
 				}
@@ -228,7 +229,7 @@ func TestAnAbsentNameGoesAlong(t *testing.T) {
 	b.create(d, "g") // both change names here, so nobody keeps the whole listing
 	w.quiet()
 	w.hold = true
-	for i := 0; w.r.fragMoveOf(w.r.cache.Inode(d).Dir()) == nil; i++ {
+	for i := 0; !w.moving(w.r.cache.Inode(d).Dir()); i++ {
 		if i == 20 {
 			t.Fatal("no names are on their way")
 		}
@@ -236,8 +237,8 @@ func TestAnAbsentNameGoesAlong(t *testing.T) {
 	}
 	in := w.r.cache.Inode(d)
 	x := ""
-	for _, dn := range w.r.fragMoveOf(in.Dir()).src.Sorted() {
-		if !dn.IsNull() && !dn.IsFrag() && w.r.fragMoveOf(in.Dir()).dirOf(dn.Cookie()) != dn.Dir() {
+	for _, dn := range w.r.cache.Inode(in.Dir().Header.From).Dir().Sorted() {
+		if !dn.IsNull() && !dn.IsFrag() && in.Dir().FragFor(dn.Cookie()).Inode().Dir() != dn.Dir() {
 			x = dn.Name()
 		}
 	}
@@ -247,7 +248,7 @@ func TestAnAbsentNameGoesAlong(t *testing.T) {
 	a.passive = true
 	tid := b.ask(&wire.Request{Op: wire.OpCreate, Ino: d, Name: x, Mode: 0o644, OpenFlags: oEXCL})
 	w.quiet()
-	if w.r.fragMoveOf(in.Dir()) == nil || b.replies[tid] != nil {
+	if !w.moving(in.Dir()) || b.replies[tid] != nil {
 		t.Fatal("it was made while a client trusts that it is absent")
 	}
 	for _, m := range a.msgs {
@@ -256,4 +257,14 @@ func TestAnAbsentNameGoesAlong(t *testing.T) {
 		}
 	}
 	t.Errorf("nobody asked for the lease on %q", x)
+}
+
+func (w *world) moving(d *cache.Dir) bool {
+	moving, _ := w.r.frags.State(d)
+	return moving
+}
+
+func (w *world) moveReady(d *cache.Dir) bool {
+	_, ready := w.r.frags.State(d)
+	return ready
 }

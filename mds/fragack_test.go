@@ -23,7 +23,7 @@ func TestALeaseComesBackWhileNamesAreAboutToMove(t *testing.T) {
 	}
 	w.quiet()
 	in := w.r.cache.Inode(d)
-	for w.r.fragMoveOf(in.Dir()) != nil {
+	for w.moving(in.Dir()) {
 		w.tick(1e6)
 		w.quiet()
 	}
@@ -44,12 +44,12 @@ func TestALeaseComesBackWhileNamesAreAboutToMove(t *testing.T) {
 	}
 	w.r.cfg.DirMerge = 100
 	b.ask(&wire.Request{Op: wire.OpUnlink, Ino: d, Name: "g4"})
-	for i := 0; w.r.fragMoveOf(in.Dir()) == nil; i++ {
+	for i := 0; !w.moving(in.Dir()); i++ {
 		if i == 1000 || !w.progress() {
 			t.Fatal("no fragments are joined")
 		}
 	}
-	if w.r.fragMoveOf(in.Dir()).ready {
+	if w.moveReady(in.Dir()) {
 		t.Fatal("too late")
 	}
 	a.passive = false

@@ -49,7 +49,7 @@ func (r *Rank) surveyCede(q *request, p *pact) errno {
 	}
 	if len(d.Frags()) < 2 {
 		t.cedes, t.whole = false, true
-		r.weigh(d)
+		r.frags.Consider(d)
 		return eINVAL
 	}
 	f := d.Frags()[len(d.Frags())-1]

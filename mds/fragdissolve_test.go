@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -27,7 +28,7 @@ func TestACrashAmongTheLastFragments(t *testing.T) {
 		}
 		w.quiet()
 		had := len(w.r.cache.Inode(d).Dir().Frags())
-		if had <= fragStrays {
+		if had <= dirfrag.DissolveBatch {
 			t.Fatalf("%d fragments", had)
 		}
 		w.hold = true
@@ -81,7 +82,7 @@ func TestARemovedDirectoryIsNotJoined(t *testing.T) {
 	w.restart()
 	c.lookup(d, "x")
 	at := w.r.cache.Inode(d).Dir()
-	w.until("names are to be moved", func() bool { return w.r.fragMoveOf(at) != nil && !w.r.fragMoveOf(at).ready })
+	w.until("names are to be moved", func() bool { return w.moving(at) && !w.moveReady(at) })
 	found := false
 	w.r.whenNamed(at.Inode(), "x", func(*cache.Dir) { found = true })
 	c.must(&wire.Request{Op: wire.OpRmdir, Ino: root, Name: "d"})

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -14,7 +15,7 @@ func TestNoDirectoryIsDividedWhileTheClusterIsFull(t *testing.T) {
 	w := newWorld(t, 1)
 	c := w.client()
 	d := c.mkdir(root, "d")
-	const n = 3 * moveNames
+	const n = 3 * dirfrag.BatchEntries
 	for i := range n {
 		c.create(d, fmt.Sprint("f", i))
 	}
@@ -24,21 +25,21 @@ func TestNoDirectoryIsDividedWhileTheClusterIsFull(t *testing.T) {
 	w.r.cfg.DirSplit, w.r.cfg.DirMerge = 300, 0
 	c.must(&wire.Request{Op: wire.OpUnlink, Ino: d, Name: "f0"})
 	w.quiet()
-	if w.r.counts.Splits != 0 {
+	if w.r.Counts().Splits != 0 {
 		t.Fatal("it was divided")
 	}
 	full(false)
-	for w.r.counts.MovedNames == 0 {
+	for w.r.Counts().MovedNames == 0 {
 		if !w.progress() {
 			t.Fatal("it is not divided when there is room")
 		}
 	}
 	full(true)
-	moved := w.r.counts.MovedNames
+	moved := w.r.Counts().MovedNames
 	c.must(&wire.Request{Op: wire.OpUnlink, Ino: d, Name: "f1"})
 	w.quiet()
-	if w.r.counts.MovedNames != moved || moved >= n-2 {
-		t.Fatalf("%d names were moved, then %d", moved, w.r.counts.MovedNames)
+	if w.r.Counts().MovedNames != moved || moved >= n-2 {
+		t.Fatalf("%d names were moved, then %d", moved, w.r.Counts().MovedNames)
 	}
 	for i := range n {
 		if got := c.lookup(d, fmt.Sprint("f", i)); (got == 0) != (i < 2) {

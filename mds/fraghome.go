@@ -46,8 +46,8 @@ func (r *Rank) tendParts() {
 	r.settle()
 }
 
-// wantedWhole reports whether d is a part that is to go home, and can if it is not divided.
-func (r *Rank) wantedWhole(d *cache.Dir) bool {
+// MustMerge reports whether d is a part that is to go home, and can if it is not divided.
+func (r fragHost) MustMerge(d *cache.Dir) bool {
 	t := r.partOf(d.Inode())
 	return t != nil && t.whole && d.Header.Entries <= maxExport
 }
@@ -72,6 +72,6 @@ func (r *Rank) planWhole(q *request, in *cache.Inode) errno {
 		return eBUSY
 	}
 	t.whole = true
-	r.weigh(d)
+	r.frags.Consider(d)
 	return eBUSY
 }

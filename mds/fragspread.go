@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -41,8 +42,8 @@ func (r *Rank) spreadDir(ino wire.Ino, over []wire.Rank, why string, done func(e
 	r.resumeSpread(s)
 }
 
-// spreading reports whether d is to be divided though it has few names.
-func (r *Rank) spreading(d *cache.Dir) bool {
+// MustStaySplit reports whether d is to be divided though it has few names.
+func (r fragHost) MustStaySplit(d *cache.Dir) bool {
 	if r.exports[d.Inode().Ino()] != nil || r.partsMove(d) {
 		return true // in pieces
 	}
@@ -89,13 +90,13 @@ func (r *Rank) spreadOn(s *dirSpread) {
 	case r.exportOf(in) != nil:
 		r.spreadLater(s, eBUSY)
 	case d.Header.From != 0 || r.partsMove(d): // its end is waited for
-		if wait := r.movesOn(d); wait != nil { // a life before has left it
+		if wait := r.frags.Resume(d); wait != nil { // a life before has left it
 			s.busy = true
 			wait(func() { r.resumeSpread(s) })
 		}
 	case len(s.over) == 1:
 		r.askHome(s, d)
-	case !evenly(fragWidths(d), len(s.over)) && widest(d)*uint64(len(s.over)) > cache.MaxFrags/fragSplit:
+	case !evenly(fragWidths(d), len(s.over)) && widest(d)*uint64(len(s.over)) > cache.MaxFrags/dirfrag.Fanout:
 		r.divideMore(s, d) // a rank with more than its share would be the busiest, and all clients wait for it
 	default:
 		r.handOutParts(s, d)
@@ -111,14 +112,14 @@ func (r *Rank) divideMore(s *dirSpread, d *cache.Dir) {
 			at, most = f, n
 		}
 	}
-	switch _, wait := r.fragDir(d, at); {
+	switch _, wait := r.frags.FragDir(d, at); {
 	case wait != nil:
 		s.busy = true
 		wait(func() { r.resumeSpread(s) })
-	case len(d.Frags()) > 0 && most < fragSplit:
+	case len(d.Frags()) > 0 && most < dirfrag.Fanout:
 		r.endSpread(s, eBUSY)
 	default:
-		r.split(d, at)
+		r.frags.Split(d, at)
 	}
 }
 
@@ -260,7 +261,7 @@ func (r *Rank) forgetSpread(s *dirSpread, e errno) {
 func (r *Rank) endSpread(s *dirSpread, e errno) {
 	r.forgetSpread(s, e)
 	if in := r.cache.Inode(s.ino); in != nil && in.Dir() != nil && in.Dir().Complete() {
-		r.weigh(in.Dir()) // it may have been divided for nothing
+		r.frags.Consider(in.Dir()) // it may have been divided for nothing
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -16,12 +17,12 @@ func TestADirectoryIsDealtOutEvenly(t *testing.T) {
 		widths := []uint64{cache.MaxFrags}
 		for !evenly(slices.Clone(widths), n) {
 			i := slices.Index(widths, slices.Max(widths)) // as divideMore does
-			if widths[i]*uint64(n) <= cache.MaxFrags/fragSplit {
+			if widths[i]*uint64(n) <= cache.MaxFrags/dirfrag.Fanout {
 				t.Fatalf("%d ranks: parts of %d are not small enough", n, widths[i])
 			}
-			part := widths[i] / fragSplit
+			part := widths[i] / dirfrag.Fanout
 			widths[i] = part
-			for range fragSplit - 1 {
+			for range dirfrag.Fanout - 1 {
 				widths = append(widths, part)
 			}
 			if len(widths) > 8*n {

@@ -15,10 +15,10 @@ const whyMoved = "names are on their way between the fragments of the directory"
 
 // whenMoved makes q wait until no names are on their way between fragments of d.
 func (r *Rank) whenMoved(q *request, d *cache.Dir) errno {
-	if wait := r.movesOn(d); wait != nil { // a life before has left it
+	if wait := r.frags.Resume(d); wait != nil { // a life before has left it
 		return r.parkFor(q, wait)
 	}
-	r.fragMoveOf(d).wakes = append(r.fragMoveOf(d).wakes, r.waker(q))
+	r.frags.AfterMove(d, r.waker(q))
 	return r.parkFree(q, whyMoved)
 }
 
@@ -113,7 +113,7 @@ func (r *Rank) unitePart(dn *cache.Dentry, in *cache.Inode) {
 	ent.AddHeader(in.Dir())
 	r.submit(ent)
 	r.noteStray(in)
-	r.weighAll(d)
+	r.frags.ConsiderAll(d)
 }
 
 // partUnited is the directory that in has come home to: as a fragment of it, or by giving it the fragments that it had itself.

@@ -218,7 +218,7 @@ func (r *Rank) install(t *move, at *cache.Dir, name string) {
 	if d.FragOf() != nil {
 		partReturns(d.FragOf(), d, in.Rec.Rstat())
 		in.Rec.DropRstat()
-		r.weigh(d)
+		r.frags.Consider(d)
 	}
 	if !d.Complete() {
 		r.awaitGuests()

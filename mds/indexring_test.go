@@ -57,7 +57,7 @@ func TestNamesOfFragmentsThatWentAreFound(t *testing.T) {
 	}
 	rk.rest()
 	u.pin(d, -1)
-	if rk.rest(); rk.w[1].r.counts.Splits == 0 {
+	if rk.rest(); rk.w[1].r.Counts().Splits == 0 {
 		t.Fatal("it was not divided")
 	}
 	for i := range files {
@@ -66,11 +66,11 @@ func TestNamesOfFragmentsThatWentAreFound(t *testing.T) {
 		for _, ino := range files[i+1:] {
 			u.at[ino] = 2
 			if rep := u.ask(&wire.Request{Op: wire.OpGetattr, Ino: ino}); rep.Errno != 0 || u.at[ino] != 0 {
-				t.Fatalf("%d have gone, and %d fragments: who asks rank 2 for %v hears errno %d of rank %d", i+1, w.r.counts.Joins, ino, rep.Errno, u.at[ino])
+				t.Fatalf("%d have gone, and %d fragments: who asks rank 2 for %v hears errno %d of rank %d", i+1, w.r.Counts().Joins, ino, rep.Errno, u.at[ino])
 			}
 		}
 	}
-	if w.r.counts.Joins == 0 {
+	if w.r.Counts().Joins == 0 {
 		t.Fatal("no fragment went")
 	}
 	rk.fsck("in the end")

@@ -125,7 +125,7 @@ func (r *Rank) keepNames(s *session, in *cache.Inode, m *wire.CapUpdate) caps.Bi
 		if !wire.ValidName(n) || len(n) > wire.MaxName {
 			continue
 		}
-		at, wait := r.dirFor(in.Dir(), n)
+		at, wait := r.frags.DirFor(in.Dir(), n)
 		must.Holdf(wait == nil, "%v: the place of %q is not known", in, n)
 		if at == nil {
 			continue // another rank's by now

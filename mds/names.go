@@ -38,7 +38,7 @@ func (r *Rank) nameOf(q *request, up *cache.Inode, name string) (*cache.Dentry, 
 	if r.partOf(up) != nil && cache.Cookie(name) >= partEnd(up) {
 		return nil, eSTALE // a rank that knew the part when it had more names: one beside it has this one (fragcede.go)
 	}
-	d, wait := r.dirFor(r.cache.DirOf(up), name)
+	d, wait := r.frags.DirFor(r.cache.DirOf(up), name)
 	switch {
 	case wait != nil:
 		return nil, r.parkFor(q, wait)
@@ -61,7 +61,7 @@ func (r *Rank) placesKnown(in *cache.Inode, names []string, then func()) bool {
 		}
 	}
 	for _, n := range names {
-		at, wait := r.dirFor(r.cache.DirOf(in), n)
+		at, wait := r.frags.DirFor(r.cache.DirOf(in), n)
 		if wait != nil {
 			wait(func() {
 				then()
@@ -81,7 +81,7 @@ func (r *Rank) placesKnown(in *cache.Inode, names []string, then func()) bool {
 // whenNamed runs fn with the dir that has a name of directory up, or would have it, when that was read. up may be
 // a fragment, which old lines of the index lead to. What another rank has is not in the dir that fn gets.
 func (r *Rank) whenNamed(up *cache.Inode, name string, fn func(d *cache.Dir)) {
-	d, wait := r.dirFor(r.cache.DirOf(up).Whole(), name)
+	d, wait := r.frags.DirFor(r.cache.DirOf(up).Whole(), name)
 	if wait != nil {
 		up.Pin()
 		wait(func() {

@@ -72,7 +72,7 @@ func (r *Rank) count(dn *cache.Dentry, by int) {
 		d.SubRstat(dn.Counted())
 	}
 	r.owes(d.Whole().Inode())
-	r.weigh(d)
+	r.frags.Consider(d)
 }
 
 // resized takes a file's change of size, from old, into the sums; the entry that follows has

@@ -22,14 +22,13 @@ var opReaddir = opDesc{
 		if e := r.admit(q); e != ok {
 			return e
 		}
-		q.list.from = max(q.Cookie+1, q.list.from)
-		if wait := r.listFrom(r.cache.DirOf(up), &q.list, r.listMax(q.Max)); wait != nil {
+		if wait := r.frags.List(r.cache.DirOf(up), &q.list, q.Cookie+1, r.listMax(q.Max)); wait != nil {
 			return r.parkFor(q, wait)
 		}
-		if q.list.isFar() && q.list.to == q.Cookie+1 {
-			return r.sendToPart(q, up.Dir(), q.list.to)
+		if q.list.Foreign() && q.list.End() == q.Cookie+1 {
+			return r.sendToPart(q, up.Dir(), q.list.End())
 		}
-		for _, d := range q.list.dirs {
+		for _, d := range q.list.Dirs() {
 			if x := r.frozenPart(d); x != nil {
 				return r.inTransit(q, x)
 			}
@@ -42,19 +41,18 @@ var opReaddir = opDesc{
 		return ok
 	},
 	apply: func(r *Rank, q *request) errno {
-		if q.list.passed && q.list.change != q.in.Dir().Header.Change {
+		if q.list.Restart(q.in.Dir()) {
 			// Fragments without names were left behind, and the next ones read. A name may have come there since, and
 			// who gets Fs with the listing takes it for all there is.
-			q.list.from, q.list.passed = 0, false
 			r.ready = append(r.ready, q)
 			return r.parkFree(q, "directory is being read")
 		}
-		if q.list.isFar() { // fragments here that come before it have no names
-			return r.sendToPart(q, q.in.Dir(), q.list.to)
+		if q.list.Foreign() { // fragments here that come before it have no names
+			return r.sendToPart(q, q.in.Dir(), q.list.End())
 		}
 		n := r.listMax(q.Max)
-		list := q.list.names(r, n+1)
-		rep := &wire.Reply{Tid: q.Tid, End: q.list.last, Entries: make([]wire.DirEntry, 0, min(n, len(list)))}
+		list := r.frags.Entries(&q.list, n+1)
+		rep := &wire.Reply{Tid: q.Tid, End: q.list.Last(), Entries: make([]wire.DirEntry, 0, min(n, len(list)))}
 		q.restOn(&q.in.ContentsStamp) // the set: names that are not there any more included
 		q.restOn(&q.in.Stamp)
 		size := 0

@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/load"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
@@ -173,12 +174,10 @@ type Rank struct {
 	store *objio.Client
 
 	// cache
-	cache     *cache.Cache
-	root      *cache.Inode
-	fragMoves []*fragMove
-	listed    []*cache.Dentry // scratch: a piece of a listing
-	heavy     []*cache.Dir    // that may have too many names, or too few
-	mem       memory
+	cache *cache.Cache
+	root  *cache.Inode
+	frags *dirfrag.Fragmenter
+	mem   memory
 
 	// sessions and requests
 	sessions   map[SessionKey]*session // in deterministic order: clients.order
@@ -243,6 +242,7 @@ func New(cfg Config) *Rank {
 	r.cache = cache.New(cache.Config{Rank: cfg.Rank, Pool: cfg.MetaPool, Repair: cfg.FlushOnly, NoIndex: r.fault(FaultNoIndex)},
 		cacheHost{report}, &r.log, r.store, r.index)
 	r.cache.SetLimit(cfg.CacheBytes)
+	r.frags = dirfrag.New(fragHost{r}, r.cache, &r.inos)
 	r.initCaps()
 	return r
 }
@@ -252,7 +252,8 @@ func (r *Rank) State() clustermap.RankState { return r.state }
 
 // Counts shows the totals.
 func (r *Rank) Counts() Counts {
-	c, s := r.counts, r.cache.Stats()
+	c, s, f := r.counts, r.cache.Stats(), r.frags.Stats()
+	c.Splits, c.Joins, c.MovedNames = f.Splits, f.Merges, f.MovedNames
 	c.Fetches, c.Flushes, c.Trimmed = s.Fetches, s.Flushes, s.Trimmed
 	return c
 }

@@ -5,6 +5,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/stamp"
 	"github.com/capstan-fs/capstan/wire"
@@ -114,7 +115,7 @@ type request struct {
 	admitted bool // it has waited for room in the cache
 	windowed bool // the inodes of its part of a listing were read
 	listed   int  // entries that it was answered
-	list     window
+	list     dirfrag.Listing
 
 	// What plan found, for apply.
 	in      *cache.Inode
@@ -476,7 +477,7 @@ func (r *Rank) lookFor(q *request, ino wire.Ino) errno {
 }
 
 // parkFor parks q until what it needs was read.
-func (r *Rank) parkFor(q *request, wait waiter) errno {
+func (r *Rank) parkFor(q *request, wait dirfrag.Wait) errno {
 	if e := r.admit(q); e != ok {
 		return e
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/placement"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
@@ -327,8 +328,8 @@ func (r *Rank) sweepNames(up *cache.Inode, part int) {
 	for ; part <= len(d.Frags()); part++ {
 		at := d
 		if part > 0 {
-			var wait waiter
-			if at, wait = r.fragDir(d, d.Frags()[part-1]); wait != nil {
+			var wait dirfrag.Wait
+			if at, wait = r.frags.FragDir(d, d.Frags()[part-1]); wait != nil {
 				wait(func() { r.sweepNames(up, part) })
 				return
 			}

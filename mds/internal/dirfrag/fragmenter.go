@@ -1,0 +1,268 @@
+// Package dirfrag splits large directories into fragments by hash, merges them again, and finds
+// entries in them (docs/internals/frags.md).
+//
+//	/big         its header counts the entries of all local fragments
+//	  "/00000"   a fragment: the cookies from 00000 (20 bits) up to the next fragment's
+//	  "/20000"   ...
+//
+// A fragment is a directory under a name with a slash, which no client can use, so it is journaled,
+// flushed and indexed like any other. Clients see only the directory, with its locks and caps.
+//
+// Entries move in the background, a few hundred per journal entry. Header.From names their source
+// from the start of a split or merge until the last has moved. After a crash, the next holder of
+// the rank resumes the move when the directory is used.
+package dirfrag
+
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/inonum"
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const (
+	// Fanout is the number of fragments that a split makes of one.
+	Fanout = 8
+	// DissolveBatch is the number of empty fragments that one journal entry removes.
+	DissolveBatch = 64
+)
+
+// Limits are the entry counts above which a dirfrag is split and, on average, below which two merge.
+type Limits struct{ Split, Merge int }
+
+// Host is what a Fragmenter needs from its rank.
+type Host interface {
+	Limits() Limits
+	// Frozen reports whether d is being exported, FragExporting whether one of its fragments is.
+	Frozen(d *cache.Dir) bool
+	FragExporting(d *cache.Dir) bool
+	// MustMerge and MustStaySplit override the limits for a migration.
+	MustMerge(d *cache.Dir) bool
+	MustStaySplit(d *cache.Dir) bool
+	// Range returns the fragment numbers of d: fewer than all if it is an imported fragment.
+	Range(d *cache.Dir) (begin, end uint64)
+	// IndexShared reports whether other ranks use the inode index.
+	IndexShared() bool
+	// BeginEntry and CommitEntry journal a change that clients cannot see.
+	BeginEntry() *cache.Change
+	CommitEntry() journal.Pos
+	// RemoveFrags journals the header of d, and that empty fragments have become strays.
+	RemoveFrags(d *cache.Dir, frags ...*cache.Inode)
+	Wall() wire.Time
+}
+
+// Stats are totals since the start.
+type Stats struct{ Splits, Merges, MovedNames uint64 }
+
+// Fragmenter keeps the dirfrags of a rank within their limits.
+type Fragmenter struct {
+	host       Host
+	cache      *cache.Cache
+	inos       *inonum.Table
+	moves      []*move
+	candidates []*cache.Dir    // may need a split or merge
+	listed     []*cache.Dentry // the result of Entries
+	stats      Stats
+}
+
+// New returns an idle Fragmenter.
+func New(host Host, c *cache.Cache, inos *inonum.Table) *Fragmenter {
+	return &Fragmenter{host: host, cache: c, inos: inos}
+}
+
+// Stats returns the totals.
+func (f *Fragmenter) Stats() Stats { return f.stats }
+
+// Idle reports whether MoveBatch and Reshape have nothing to do.
+func (f *Fragmenter) Idle() bool { return len(f.moves)+len(f.candidates) == 0 }
+
+// Consider notes for Reshape that the size of d has changed.
+func (f *Fragmenter) Consider(d *cache.Dir) {
+	if f.tooBig(d) || f.tooThin(d.Whole()) {
+		if d = d.Whole(); !slices.Contains(f.candidates, d) {
+			f.candidates = append(f.candidates, d)
+		}
+	}
+}
+
+// ConsiderAll considers a directory and its fragments.
+func (f *Fragmenter) ConsiderAll(d *cache.Dir) {
+	f.Consider(d)
+	for _, frag := range d.Frags() {
+		if frag.Inode() != nil && frag.Inode().Dir() != nil {
+			f.Consider(frag.Inode().Dir())
+		}
+	}
+}
+
+func (f *Fragmenter) tooBig(d *cache.Dir) bool {
+	return d.Len()-len(d.Frags()) > f.host.Limits().Split && !d.Inode().IsSystem()
+}
+
+// tooThin goes by the mean, because hashes spread entries evenly.
+func (f *Fragmenter) tooThin(d *cache.Dir) bool {
+	if len(d.Frags()) > 0 && f.host.MustMerge(d) {
+		return true
+	}
+	return len(d.Frags()) > 0 && d.ForeignFrags() == 0 && !f.host.MustStaySplit(d) && d.Header.Entries < uint64(len(d.Frags())*f.host.Limits().Merge)
+}
+
+// Reshape starts the splits and merges that are due.
+func (f *Fragmenter) Reshape() {
+	list := f.candidates
+	f.candidates = nil
+	for _, d := range list {
+		if f.reshape(d) {
+			f.candidates = append(f.candidates, d)
+		}
+	}
+}
+
+// reshape reports whether d must be tried again. The next fetch of d, and the end of a move in
+// it, consider it anyway.
+func (f *Fragmenter) reshape(d *cache.Dir) (later bool) {
+	if d.Inode().Dropped() || d.Inode().IsStub() || d.Inode().Primary() == nil || d.Inode().Rec.Nlink == 0 || !d.Complete() || f.host.Frozen(d) {
+		return false
+	}
+	if d.FragOf() != nil {
+		return false
+	}
+	if d.Header.From != 0 {
+		return false
+	}
+	if f.host.FragExporting(d) {
+		return true
+	}
+	if len(d.Frags()) > 0 && f.host.MustMerge(d) {
+		f.merge(d)
+		return false
+	}
+	if f.tooBig(d) && !f.host.MustMerge(d) {
+		return f.Split(d, nil)
+	}
+	for _, frag := range d.Frags() {
+		if frag.Inode() != nil && frag.Inode().Dir() != nil && frag.Inode().Dir().Complete() && f.tooBig(frag.Inode().Dir()) {
+			return f.Split(d, frag)
+		}
+	}
+	if f.tooThin(d) {
+		f.merge(d)
+	}
+	return false
+}
+
+// Split starts to split a fragment of d, or d itself if frag is nil. A range that is too narrow
+// stays as it is. later says that no inode numbers are available yet.
+func (f *Fragmenter) Split(d *cache.Dir, frag *cache.Dentry) (later bool) {
+	src := d
+	begin, end := f.host.Range(d)
+	if frag != nil {
+		src, begin = frag.Inode().Dir(), frag.FragNumber()
+		if i := d.FragAfter(frag.Cookie()); i < len(d.Frags()) {
+			end = d.Frags()[i].FragNumber()
+		}
+	} else if len(d.Frags()) > 0 {
+		must.Holdf(false, "%v: divided, and has names of its own", d.Inode())
+	}
+	step := (end - begin) / Fanout
+	if step == 0 {
+		return false
+	}
+	if f.inos.Available() < 2*Fanout {
+		f.inos.Refill()
+		return true
+	}
+	ch := f.host.BeginEntry()
+	m := &move{d: d, src: src, ready: true}
+	d.SetSource(src)
+	src.Inode().Pin()
+	f.addMove(m)
+	for n := begin; n+step <= end; n += step {
+		if frag != nil && n == begin {
+			continue
+		}
+		in := f.newFrag(d, n)
+		in.Pin()
+		m.into = append(m.into, in)
+		ch.AddDentry(in.Primary())
+		ch.AddHeader(in.Dir())
+	}
+	d.Header.Frags, d.Header.From, d.Header.Whole = uint32(len(d.Frags())), src.Inode().Ino(), src == d
+	ch.AddHeader(d)
+	m.pos = f.host.CommitEntry()
+	f.takeNulls(m)
+	f.stats.Splits++
+	return false
+}
+
+// newFrag makes an empty fragment that begins at n.
+func (f *Fragmenter) newFrag(d *cache.Dir, n uint64) *cache.Inode {
+	v, now := &d.Inode().Rec, f.host.Wall()
+	in := f.cache.Add(record.Inode{Ino: f.inos.Take(), Mode: v.Mode, UID: v.UID, GID: v.GID, Nlink: 1,
+		Atime: now, Mtime: now, Ctime: now, Btime: now, Change: 1})
+	dn := f.cache.Dentry(d, cache.FragName(n))
+	f.cache.Bind(dn, record.Primary, in)
+	f.cache.CreateDir(in)
+	in.Dir().Header.Of = d.Inode().Ino()
+	return in
+}
+
+// merge starts to empty a fragment into its predecessor, choosing the pair with the smallest range.
+// The last fragment is emptied into the directory itself.
+func (f *Fragmenter) merge(d *cache.Dir) {
+	best, width := 0, uint64(cache.MaxFrags)+1
+	for i := 1; i < len(d.Frags()); i++ {
+		if w := d.FragWidth(i-1) + d.FragWidth(i); w < width && (f.host.MustMerge(d) || !f.crowded(d.Frags()[i-1], d.Frags()[i])) {
+			best, width = i, w
+		}
+	}
+	if best == 0 && len(d.Frags()) > 1 {
+		return
+	}
+	d.Header.From, d.Header.Whole = d.Frags()[best].Ino(), true
+	ch := f.host.BeginEntry()
+	ch.AddHeader(d)
+	f.addMove(&move{d: d, pos: f.host.CommitEntry()})
+	f.stats.Merges++
+}
+
+// crowded reports whether the union of two fragments would soon be split again.
+func (f *Fragmenter) crowded(a, b *cache.Dentry) bool {
+	n := uint64(0)
+	for _, frag := range []*cache.Dentry{a, b} {
+		if frag.Inode() != nil && frag.Inode().Dir() != nil && frag.Inode().Dir().HasHeader() {
+			n += frag.Inode().Dir().Header.Entries
+		}
+	}
+	return n > uint64(f.host.Limits().Split/2)
+}
+
+// Dissolve removes all fragments of an empty directory. Their inodes must be cached.
+func (f *Fragmenter) Dissolve(d *cache.Dir) {
+	var waiters []func()
+	if m := f.moveOf(d); m != nil {
+		waiters, m.waiters = m.waiters, nil // woken sooner, they would resume the move
+		f.dropMove(m)
+	}
+	d.Header.From, d.Header.Whole = 0, false
+	// The first fragment goes last, so that after a crash every name still has a fragment.
+	for n := len(d.Frags()); n > 0; n = len(d.Frags()) {
+		var gone []*cache.Inode
+		for _, frag := range d.Frags()[max(0, n-DissolveBatch):] {
+			gone = append(gone, frag.Inode())
+			if at := frag.Inode().Dir(); at != nil {
+				for _, dn := range f.cache.UsedNulls(at) {
+					f.cache.MoveNull(dn, d)
+				}
+			}
+		}
+		f.host.RemoveFrags(d, gone...)
+	}
+	for _, fn := range waiters {
+		fn()
+	}
+}
