@@ -5,6 +5,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -309,14 +310,14 @@ func (r *Rank) reissueOne(in *cache.Inode, s *session, rec *caps.Record) {
 		r.sendCap(s, in, rec, wire.CapGrantOp, rec.Pending&^before, false)
 		r.served(in, rec)
 	case caps.Revoke:
-		a := ask{rec: rec, since: rec.RevokedAt}
+		a, since := ask{rec: rec}, rec.RevokedAt
 		if s == nil || !s.alive() {
-			r.silent = append(r.silent, a)
+			r.revokes.Add(sessions.Overdue, a, since)
 			return
 		}
 		if s.state == sessStale && r.now >= s.live.lastRenew+r.silence() && !open {
 			// Silent for long: what silence takes back is taken at the next tick.
-			r.silent = append(r.silent, a)
+			r.revokes.Add(sessions.Overdue, a, since)
 			r.nextSession = r.now + 1
 		}
 		r.sendCap(s, in, rec, wire.CapRevoke, 0, false)
@@ -325,7 +326,7 @@ func (r *Rank) reissueOne(in *cache.Inode, s *session, rec *caps.Record) {
 			r.engine.Changed(in)
 		}
 		if !open {
-			r.first = append(r.first, a)
+			r.revokes.Add(sessions.Sent, a, since)
 		}
 	}
 }

@@ -6,13 +6,14 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // onCapUpdate is the client's side of a cap: the answer to a REVOKE, what it wants now, dirty
 // fields to be written back, a wish for a larger write range; any of them, in one message.
 func (r *Rank) onCapUpdate(s *session, m *wire.CapUpdate) {
-	s.announce(m.Oldest)
+	s.done.Acknowledge(m.Oldest)
 	if r.trace != nil {
 		r.traceUpdate(s, m)
 	}
@@ -63,7 +64,7 @@ func (r *Rank) onCapUpdate(s *session, m *wire.CapUpdate) {
 		if asked {
 			r.inLine(r.now - rec.RevokedAt)
 		}
-		delete(r.busy, rec)
+		r.revokes.Unblock(ask{rec: rec})
 	}
 	if rec.Issued&(caps.FileWr|caps.FileBuffer) == 0 {
 		rec.MaxSize = 0 // its range goes with the next entry of the inode
@@ -121,7 +122,7 @@ func (r *Rank) refuseFlush(s *session, m *wire.CapUpdate, why any) {
 // tid) (Q-h), and a size of before a truncate changes no size.
 func (r *Rank) applyFlush(s *session, in *cache.Inode, m *wire.CapUpdate) {
 	if m.FlushTid != 0 {
-		if _, done := s.isDone(m.FlushTid); done {
+		if _, done := s.done.Find(m.FlushTid); done {
 			r.ackFlush(s, m.FlushTid)
 			return
 		}
@@ -180,7 +181,7 @@ func (r *Rank) onCapRelease(s *session, m *wire.CapRelease) {
 			r.releaseAnswers(in, s, rec, c.IssueSeq)
 			continue
 		}
-		s.live.recall.owed = max(0, s.live.recall.owed-1)
+		s.live.recall.Released()
 		if r.trace != nil {
 			r.traced(TraceEvent{Kind: "release", ino: c.Ino, For: s.instance.String(), Host: s.place()})
 		}
@@ -203,9 +204,9 @@ func (r *Rank) onCapBusy(s *session, m *wire.CapBusy) {
 		return
 	}
 	if rec := in.Caps.Get(s.client()); rec != nil && rec.Revoking() && rec.AskedTwice {
-		r.busy[rec] = busy{m.PG, r.now}
+		r.revokes.Block(ask{rec: rec}, m.PG, r.now)
 		r.probeJournal()
-		r.nextSession = soonest(r.nextSession, r.now+r.deadline()/20)
+		r.nextSession = timer.Earliest(r.nextSession, r.now+r.deadline()/20)
 	}
 }
 

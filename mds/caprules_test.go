@@ -313,7 +313,7 @@ func TestQhTheCompletedSetIsTrimmed(t *testing.T) {
 			u.Set, u.Attr = wire.SetMtime, wire.SetAttr{Mtime: wire.Time{Sec: int64(c1.tid)}}
 		})
 	}
-	if n := len(w.r.sessions[c1.key].done); n > 64 {
+	if n := w.r.sessions[c1.key].done.Len(); n > 64 {
 		t.Fatalf("%d tids are remembered of a client that waits for one", n)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/agenda"
 	"github.com/capstan-fs/capstan/mds/filelock"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -22,11 +23,8 @@ type clients struct {
 	leaseSeq uint32
 	fsOwed   map[*cache.Dir]map[*session]*owing
 
-	first  []ask // unanswered REVOKEs in the order they were sent: asked again at R/2
-	second []ask // asked twice: the deadline is R
-	silent []ask // the deadline passed, but nothing that a fence must take back is owed
-	busy   map[*caps.Record]busy
-	loners agenda.Agenda[*cache.Inode] // whose ideal loner changes by time alone
+	revokes *sessions.Revokes[ask]
+	loners  agenda.Agenda[*cache.Inode] // whose ideal loner changes by time alone
 
 	flocks    *filelock.Graph
 	lockFiles []*cache.Inode      // those with a table of file locks
@@ -56,7 +54,7 @@ type clients struct {
 type sessionLive struct {
 	lastRenew int64     // when the last renewal came (monotonic ns)
 	leases    leaseList // every dentry lease, oldest first
-	recall    recallState
+	recall    sessions.Recall
 	lastWork  int64               // when its last request came
 	goodbye   string              // why it is evicted
 	mute      bool                // … without having said what it has of the life before: its close waits until that is forgotten
@@ -107,12 +105,4 @@ func (r *Rank) removeSession(s *session) {
 	if i := slices.Index(r.order, s); i >= 0 {
 		r.order = slices.Delete(r.order, i, i+1)
 	}
-}
-
-// soonest keeps the earlier of two deadlines; 0 is none.
-func soonest(a, b int64) int64 {
-	if a == 0 || b != 0 && b < a {
-		return b
-	}
-	return a
 }

@@ -66,7 +66,7 @@ type lockWait struct {
 
 // seekLater has the rank look when somebody has waited for a moment.
 func (r *Rank) seekLater() {
-	r.chase.due = soonest(r.chase.due, r.now+lookAfter)
+	r.chase.due = timer.Earliest(r.chase.due, r.now+lookAfter)
 	r.armSeek()
 }
 

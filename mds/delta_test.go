@@ -173,7 +173,7 @@ func TestSegmentHeadLargerThanAJournalRecord(t *testing.T) {
 		w := rk.w[ranks-1]
 		for _, s := range w.r.order {
 			for tid := range wire.Tid(each) {
-				s.done = append(s.done, record.Completed{Tid: tid + 1, Ino: wire.FirstFreeIno})
+				s.done.Add(record.Completed{Tid: tid + 1, Ino: wire.FirstFreeIno}, s.oldestUnfinished)
 			}
 		}
 		for _, torn := range []bool{false, true} {
@@ -198,8 +198,8 @@ func TestSegmentHeadLargerThanAJournalRecord(t *testing.T) {
 				t.Fatalf("torn %v: %d sessions after the replay", torn, len(w.r.order))
 			}
 			for _, s := range w.r.order {
-				if len(s.done) != each {
-					t.Fatalf("torn %v: %d completed requests after the replay, want %d", torn, len(s.done), each)
+				if s.done.Len() != each {
+					t.Fatalf("torn %v: %d completed requests after the replay, want %d", torn, s.done.Len(), each)
 				}
 			}
 		}

@@ -40,12 +40,8 @@ func (s sessionState) String() string { return sessionStates[s] }
 func (r *Rank) DumpSessions() []SessionInfo {
 	out := []SessionInfo{}
 	asked := map[uint64]int{}
-	for _, list := range [][]ask{r.first, r.second, r.silent} {
-		for i := range list {
-			if r.askOpen(&list[i]) {
-				asked[list[i].client()]++
-			}
-		}
+	for _, a := range r.revokes.Pending {
+		asked[a.Of.client()]++
 	}
 	show := func(s *session) {
 		out = append(out, SessionInfo{Client: s.instance.String(), Key: fmt.Sprintf("%x", uint64(s.key)), Host: s.place(), PID: s.pid(), State: s.state.String(),

@@ -56,7 +56,7 @@ func (r *Rank) submit(e *entry) journal.Pos {
 	}
 	e.Fill(&e.Update)
 	if e.sess != nil {
-		e.Session, e.Oldest = e.sess.client(), e.sess.oldest
+		e.Session, e.Oldest = e.sess.client(), e.sess.done.Oldest()
 	}
 	if e.tables {
 		e.Tables = r.tables()
@@ -72,7 +72,7 @@ func (r *Rank) submit(e *entry) journal.Pos {
 	}
 	e.Stamp(pos, e.Session, e.rest)
 	if e.sess != nil && e.Tid != 0 {
-		e.sess.complete(record.Completed{Tid: e.Tid, Ino: e.Ino})
+		e.sess.done.Add(record.Completed{Tid: e.Tid, Ino: e.Ino}, e.sess.oldestUnfinished)
 		r.out.NoteUnsafe(e.sess, e.Tid, pos)
 	}
 	e.busy = false
@@ -104,7 +104,7 @@ func (r *Rank) tables() *record.Tables {
 }
 
 func (s *session) record() record.Session {
-	return record.Session{Instance: s.instance, Host: s.host, Oldest: s.oldest, Done: s.done}
+	return record.Session{Instance: s.instance, Host: s.host, Oldest: s.done.Oldest(), Done: s.done.Records()}
 }
 
 // durableSession: the session's open was submitted and its close was not.

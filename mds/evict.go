@@ -1,12 +1,13 @@
 package mds
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -17,17 +18,17 @@ import (
 type ask struct {
 	rec   *caps.Record
 	lease *cache.Lease
-	since int64
-	back  int64 // when its client renewed again after the deadline; 0: not yet
 }
 
-// open reports whether the answer is still awaited.
-func (r *Rank) askOpen(a *ask) bool {
+// revokeHost implements sessions.RevokeHost.
+type revokeHost struct{ *Rank }
+
+func (r revokeHost) Pending(a ask, since int64) bool {
 	if a.lease != nil {
-		return !a.lease.Dropped() && a.lease.RevokedAt == a.since
+		return !a.lease.Dropped() && a.lease.RevokedAt == since
 	}
 	in := r.cache.Inode(wire.Ino(a.rec.Ino))
-	return a.rec.Revoking() && a.rec.RevokedAt == a.since && in != nil && in.Caps.Get(a.rec.Client) == a.rec
+	return a.rec.Revoking() && a.rec.RevokedAt == since && in != nil && in.Caps.Get(a.rec.Client) == a.rec
 }
 
 func (a *ask) client() uint64 {
@@ -36,9 +37,6 @@ func (a *ask) client() uint64 {
 	}
 	return a.rec.Client
 }
-
-// owesFence reports whether only a fence can take back what is owed (K2).
-func (a *ask) owesFence() bool { return a.rec != nil && a.rec.Owed()&caps.AnyWrite != 0 }
 
 // sessionOf is the session of the ask, ghosts included.
 func (r *Rank) sessionOf(client uint64) *session {
@@ -53,47 +51,39 @@ func (r *Rank) sessionOf(client uint64) *session {
 	return nil
 }
 
-// climb takes every due step of the ladder and returns when the next one is due.
-func (r *Rank) climb() (next int64) {
-	c := &r.clients
-	for len(c.first) > 0 {
-		a := c.first[0]
-		if r.askOpen(&a) {
-			if due := a.since + r.deadline()/2; due > r.now {
-				next = soonest(next, due)
-				break
-			}
-			r.askAgain(&a)
-			c.second = append(c.second, a)
-		}
-		c.first = c.first[1:]
+func (r revokeHost) Evict(a ask) {
+	r.evict(r.sessionOf(a.client()), "it did not answer a revoke in time")
+}
+func (r revokeHost) JournalLagged(since int64) bool { return r.log.Lagged(since, r.now) }
+
+func (r revokeHost) Redate(a ask, since int64) {
+	if a.lease != nil {
+		a.lease.RevokedAt = since
+	} else {
+		a.rec.RevokedAt = since
 	}
-	next = soonest(next, r.standStill())
-	for len(c.second) > 0 {
-		a := c.second[0]
-		if r.askOpen(&a) {
-			if due := a.since + r.deadline(); due > r.now {
-				next = soonest(next, due)
-				break
-			}
-			r.overdue(a)
-		}
-		c.second = c.second[1:]
-	}
-	keep := c.silent[:0]
-	for _, a := range c.silent {
-		if r.askOpen(&a) && !r.tookBySilence(&a) {
-			keep = append(keep, a)
-			if s := r.sessionOf(a.client()); s != nil {
-				next = soonest(next, min(max(s.live.lastRenew+r.silence(), r.now+r.deadline()/20), r.now+r.deadline()/4))
-			}
-		}
-	}
-	c.silent = keep
-	return next
 }
 
-func (r *Rank) askAgain(a *ask) {
+func (r revokeHost) Holder(a ask) sessions.Holder {
+	s := r.sessionOf(a.client())
+	if s == nil {
+		return sessions.Holder{}
+	}
+	return sessions.Holder{Known: true, Open: s.state == sessOpen, Evicted: s.state == sessEvicting || s.state == sessDead,
+		LastRenew: s.live.lastRenew, NeedsFence: a.rec != nil && a.rec.Owed()&caps.AnyWrite != 0}
+}
+
+func (r revokeHost) Seize(a ask) bool {
+	if a.lease != nil {
+		r.dropLease(a.lease)
+		return true
+	}
+	a.rec.Seize(a.rec.Owed() &^ (caps.AnyWrite | caps.FileAppend))
+	r.engine.Changed(r.cache.Inode(wire.Ino(a.rec.Ino)))
+	return !a.rec.Revoking()
+}
+
+func (r revokeHost) Repeat(a ask) {
 	s := r.sessions[SessionKey(a.client())]
 	if s == nil || !s.alive() {
 		return
@@ -107,93 +97,13 @@ func (r *Rank) askAgain(a *ask) {
 	r.sendCap(s, in, a.rec, wire.CapRevoke, 0, true) // same seq: it is the same question
 }
 
-// overdue decides at R. A session that owes what only a fence takes back is evicted; so is
-// one that renews but does not answer. One that is silent and owes only what silence takes
-// back gets that time: evicting it would free nothing sooner.
-func (r *Rank) overdue(a ask) {
-	s := r.sessionOf(a.client())
-	switch {
-	case s == nil || s.state == sessEvicting || s.state == sessDead:
-		r.silent = append(r.silent, a)
-	case r.extendDeadline(a, s):
-	case a.owesFence() || s.live.lastRenew > a.since:
-		r.evict(s, "it did not answer a revoke in time")
-		r.silent = append(r.silent, a)
-	default:
-		r.silent = append(r.silent, a)
-	}
-}
-
-// busy is what a client said that answers BUSY: its flush waits for pg.
-type busy struct {
-	pg wire.PGID
-	at int64 // until when it was looked at
-}
-
-// standStill keeps the deadline of who said BUSY where it is while the PG it named is inactive in the
-// map that this rank sees: it cannot answer, and evicting it would not help anybody. What was left
-// when it said so is left when the PG serves again. That is looked at 20 times per deadline.
-func (r *Rank) standStill() (next int64) {
-	if len(r.busy) == 0 {
-		return 0
-	}
-	for i := range r.second {
-		a := &r.second[i]
-		b, ok := r.busy[a.rec]
-		if !ok || !r.askOpen(a) {
-			continue
-		}
-		if r.servesNobody(b.pg) {
-			a.since += r.now - b.at
-			a.rec.RevokedAt = a.since
-		}
-		r.busy[a.rec] = busy{b.pg, r.now}
-		next = r.now + r.deadline()/20
-	}
-	slices.SortStableFunc(r.second, func(a, b ask) int { return cmp.Compare(a.since, b.since) })
-	return next
-}
-
-func (r *Rank) servesNobody(pg wire.PGID) bool {
+func (r revokeHost) PGInactive(pg wire.PGID) bool {
 	if r.osdmap == nil {
 		return false
 	}
 	cfg, ok := r.osdmap.PGs[pg]
 	pool := r.osdmap.Pools[pg.Pool]
 	return ok && (cfg.Primary == wire.NoOSD || len(cfg.InSync) < pool.MinSize)
-}
-
-// tookBySilence takes back what is owed when the client has been silent long enough (K2).
-func (r *Rank) tookBySilence(a *ask) bool {
-	s := r.sessionOf(a.client())
-	if s == nil {
-		return true
-	}
-	if a.back == 0 && s.live.lastRenew > a.since+r.deadline() {
-		a.back = s.live.lastRenew // what it answers may be right behind
-	}
-	switch {
-	case r.now > a.since && r.extendDeadline(*a, s):
-		return true
-	case a.back != 0 && s.state == sessOpen:
-		if r.now >= a.back+r.deadline()/2 {
-			r.evict(s, "it did not answer a revoke in time") // it came back and still does not answer
-		}
-	case a.owesFence() && r.now >= a.since+r.deadline(): // it was asked for that behind the first question, which was a matter of silence
-		r.evict(s, "it did not answer a revoke in time")
-	}
-	if r.now < s.live.lastRenew+r.silence() {
-		return false
-	}
-	if a.lease != nil {
-		r.dropLease(a.lease)
-		return true
-	}
-	a.rec.Seize(a.rec.Owed() &^ (caps.AnyWrite | caps.FileAppend))
-	if in := r.cache.Inode(wire.Ino(a.rec.Ino)); in != nil {
-		r.engine.Changed(in)
-	}
-	return !a.rec.Revoking()
 }
 
 // evict starts the fence of a session. From now on nothing it says counts; what it holds
@@ -296,7 +206,7 @@ func (r *Rank) layGhosts() (next int64) {
 			due = max(due, r.silentUntil)
 		}
 		if r.now < due {
-			next = soonest(next, due)
+			next = timer.Earliest(next, due)
 			return false
 		}
 		r.dropAll(s)
@@ -325,7 +235,7 @@ func (r *Rank) dropCap(in *cache.Inode, s *session, rec *caps.Record) {
 
 // loseCap is dropCap for an inode that leaves the cache: its locks do not matter any more.
 func (r *Rank) loseCap(in *cache.Inode, s *session, rec *caps.Record) {
-	delete(r.busy, rec)
+	r.revokes.Unblock(ask{rec: rec})
 	s.caps.Remove(rec)
 	r.cache.RemoveCap(in, rec.Client)
 	r.wakeOpens(in) // some may be of requests that died with the session

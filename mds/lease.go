@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -174,7 +175,7 @@ func (r *Rank) owesLess(l *cache.Lease) {
 	}
 	rec.Answer(o.seq, rec.Issued&^caps.FileShared)
 	if !rec.Revoking() {
-		delete(r.busy, rec)
+		r.revokes.Unblock(ask{rec: rec})
 	}
 	r.engine.Changed(in)
 	r.engine.Reissue(in)
@@ -273,7 +274,7 @@ func (r *Rank) askLease(l *cache.Lease) {
 		r.traced(TraceEvent{Kind: "lease-revoke", ino: l.Dentry().Parent().Rec.Ino, Name: l.Dentry().Name(), For: lessee(l).instance.String(), Host: lessee(l).place()})
 	}
 	r.sendAsk(l)
-	r.first = append(r.first, ask{lease: l, since: r.now})
+	r.revokes.Add(sessions.Sent, ask{lease: l}, r.now)
 }
 
 // sendAsk names the directory as its users know it: a part may have been divided since the lease was given.

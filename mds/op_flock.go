@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/filelock"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -138,8 +139,8 @@ func (r *Rank) awaitFileLock(q *request, id uint64) errno {
 	if !q.Lock.Flock {
 		r.seekLater()
 	}
-	r.nextSession = soonest(r.nextSession, r.now+r.deadline()) // who is in its way may be silent: see wantedSince
-	r.unpin(q)                                                 // so that the file can go to another rank meanwhile
+	r.nextSession = timer.Earliest(r.nextSession, r.now+r.deadline()) // who is in its way may be silent: see wantedSince
+	r.unpin(q)                                                        // so that the file can go to another rank meanwhile
 	return r.parkFree(q, "a file lock is held by others")
 }
 
@@ -160,7 +161,7 @@ func (r *Rank) refusedFileLock(in *cache.Inode, q *request) {
 	in.File().Locks.Holders(q.Lock, q.sess.client(), func(client uint64) {
 		if s := r.sessions[SessionKey(client)]; s != nil && s.state == sessStale && s.live.refused == 0 {
 			s.live.refused = r.now
-			r.nextSession = soonest(r.nextSession, r.now+r.deadline())
+			r.nextSession = timer.Earliest(r.nextSession, r.now+r.deadline())
 		}
 	})
 }
@@ -176,7 +177,7 @@ func (r *Rank) wantedSince(s *session) int64 {
 			if q == nil || q.sess == s {
 				return false
 			}
-			since = soonest(since, max(q.since, 1)) // those behind it came later
+			since = timer.Earliest(since, max(q.since, 1)) // those behind it came later
 			return true
 		})
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 )
 
 // Before a directory is frozen for its way to another rank, most of what the freeze would wait for is done while
@@ -232,7 +233,7 @@ func (r *Rank) exportDeadline(x *export) int64 {
 	case treeWarm:
 		return x.tree.eased + 2*easePatience
 	}
-	return soonest(r.lockersDue(x), r.freezeDue(x))
+	return timer.Earliest(r.lockersDue(x), r.freezeDue(x))
 }
 
 // FreezeCounts are what hand-overs have cost, since the rank's start.

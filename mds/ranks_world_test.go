@@ -7,6 +7,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -442,9 +443,9 @@ func (rk *ranks) rest() {
 // transactionDeadline is when the first transaction of r retries something, or 0.
 func transactionDeadline(r *Rank) (next int64) {
 	for _, p := range r.pacts {
-		next = soonest(next, p.until.At())
+		next = timer.Earliest(next, p.until.At())
 		if p.ask != nil {
-			next = soonest(next, p.retry.At())
+			next = timer.Earliest(next, p.retry.At())
 		}
 	}
 	return next

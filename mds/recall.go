@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -11,41 +13,10 @@ import (
 // it; REVOKE is an order.
 
 const (
-	minCaps     = 100          // a session is left so many
-	fewestCaps  = 4            // or so many while the cache overflows: one directory pins all its names
-	recallStep  = 10_000       // and gives up so many at a time
-	recallEvery = int64(50e6)  // pressure is looked at so often
-	recallAgain = int64(5e9)   // who has not given back half is asked again after, at the latest,
-	recallWait  = int64(250e6) // and others are asked in its place after
-	recallWarn  = int64(60e9)  // and named in the log after
-	recallDecay = int64(1e9)   // half-life of the throttles
-	recallOne   = 32_768       // of one session
-	recallAll   = 65_536       // of all
+	minCaps     = 100         // a session is left so many
+	fewestCaps  = 4           // or so many while the cache overflows: one directory pins all its names
+	recallEvery = int64(50e6) // pressure is looked at so often
 )
-
-// recallState is what a session was asked to trim.
-type recallState struct {
-	asked int   // caps asked back by the last RECALL
-	owed  int   // those of them not released yet
-	at    int64 // when it was sent
-	since int64 // since when it gives back less than half, 0: it does not
-	heat  decay // caps asked back lately
-}
-
-// decay is a counter that halves every recallDecay.
-type decay struct{ n, at int64 }
-
-func (d *decay) add(now, n int64) { d.n, d.at = d.read(now)+n, now }
-
-func (d *decay) read(now int64) int64 {
-	age := now - d.at
-	halves := age / recallDecay
-	if halves > 40 {
-		return 0
-	}
-	n := d.n >> halves
-	return n - n*(age%recallDecay)/(2*recallDecay) // straight between two halvings
-}
 
 // capFloor is how many caps a recall leaves a session.
 func (r *Rank) capFloor() int {
@@ -74,7 +45,7 @@ func (r *Rank) recallLeases() {
 		if s.state != sessOpen || l.Len() <= r.capFloor() {
 			continue
 		}
-		for l.asked < min(l.Len()/4, recallStep/len(r.order)+1) {
+		for l.asked < min(l.Len()/4, sessions.RecallStep/len(r.order)+1) {
 			r.askLease(l.oldest())
 		}
 	}
@@ -106,36 +77,17 @@ func (r *Rank) recall(over int) {
 
 // recallFrom asks s to trim up to n and returns how many are awaited of it now.
 func (r *Rank) recallFrom(s *session, n int) int {
-	l := &s.live.recall
 	if s.state != sessOpen {
 		return 0
 	}
-	if l.owed > l.asked/2 { // the release rate
-		if l.since == 0 {
-			l.since = r.now
-		}
-		if r.now-l.at < recallWait {
-			return l.owed
-		}
-		if r.now-l.at < min(r.now-l.since, 2*recallAgain)/2 { // the pause doubles
-			return 0
-		}
-	} else {
-		l.since = 0
-	}
-	n = min(n, recallStep, s.caps.Len()-r.capFloor(), int(recallOne-l.heat.read(r.now)), int(recallAll-r.mem.asked.read(r.now)))
-	if n <= 0 {
-		return 0
-	}
-	if l.since != 0 && r.now-l.since >= recallWarn {
+	v := r.mem.recaller.Ask(&s.live.recall, min(n, s.caps.Len()-r.capFloor()), r.now)
+	if v.Warn {
 		r.logf(LogWarn, "session %v (%s) holds %d caps and does not give up what it is asked for", s.instance, s.host, s.caps.Len())
-		l.since = r.now
 	}
-	l.asked, l.owed, l.at = n, n, r.now
-	l.heat.add(r.now, int64(n))
-	r.mem.asked.add(r.now, int64(n))
-	r.out.Send(s, 0, 0, &wire.Recall{Max: uint32(s.caps.Len() - n)})
-	return n
+	if v.Send {
+		r.out.Send(s, 0, 0, &wire.Recall{Max: uint32(s.caps.Len() - v.Expected)})
+	}
+	return v.Expected
 }
 
 // tickRecall asks who holds more than a session may, and who was idle for long: an idle
@@ -156,10 +108,10 @@ func (r *Rank) tickRecall() (next int64) {
 			r.recallFrom(s, n-minCaps)
 			due = r.now + 1e9
 		}
-		next = soonest(next, due)
+		next = timer.Earliest(next, due)
 	}
 	if r.cache.ExcessCaps() > 0 {
-		next = soonest(next, r.now+recallEvery)
+		next = timer.Earliest(next, r.now+recallEvery)
 	}
 	return next
 }

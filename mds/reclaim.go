@@ -123,7 +123,7 @@ func (r *Rank) reclaimLocks() {
 	for _, w := range late {
 		if w.s.alive() {
 			w.c.Lock.Wait = true
-			r.request(w.s, &wire.Request{Tid: w.c.Tid, Op: wire.OpSetlk, Ino: w.c.Ino, Lock: w.c.Lock, Oldest: w.s.oldest})
+			r.request(w.s, &wire.Request{Tid: w.c.Tid, Op: wire.OpSetlk, Ino: w.c.Ino, Lock: w.c.Lock, Oldest: w.s.done.Oldest()})
 		}
 	}
 }
@@ -166,7 +166,7 @@ func (r *Rank) requeue(s *session, c *lockClaim) bool {
 		return false
 	}
 	c.Lock.Wait = true
-	q := r.newRequest(s, &wire.Request{Tid: c.Tid, Op: wire.OpSetlk, Ino: c.Ino, Lock: c.Lock, Oldest: s.oldest}, false)
+	q := r.newRequest(s, &wire.Request{Tid: c.Tid, Op: wire.OpSetlk, Ino: c.Ino, Lock: c.Lock, Oldest: s.done.Oldest()}, false)
 	q.in = c.in
 	if c.in.EnsureFile().Locks == nil {
 		r.newLockTable(c.in)

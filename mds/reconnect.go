@@ -70,7 +70,7 @@ func (r *Rank) onReconnect(s *session, ev *Event, m *wire.Reconnect) {
 		return
 	}
 	s.live.lastRenew, r.lastAnswer = r.now, r.now
-	s.announce(m.Oldest)
+	s.done.Acknowledge(m.Oldest)
 	s.live.features |= m.Features
 	s.live.last = s.live.last || m.Last
 	s.live.parts++
@@ -207,7 +207,7 @@ func (r *Rank) collectFlush(s *session, m *wire.CapUpdate) {
 // replayFlush applies a resent flush. Its cap id is of another life; the bound is ours (FW).
 func (r *Rank) replayFlush(s *session, m *wire.CapUpdate) {
 	if m.FlushTid != 0 {
-		if _, done := s.isDone(m.FlushTid); done {
+		if _, done := s.done.Find(m.FlushTid); done {
 			r.ackFlush(s, m.FlushTid)
 			return
 		}

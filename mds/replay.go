@@ -100,8 +100,8 @@ func (r *Rank) applyEntry(e *record.Entry, at journal.Mark, end journal.Pos) err
 		r.inos.Replay(e.InoEnd, 0)
 	}
 	if s := r.sessions[SessionKey(e.Session)]; s != nil && e.Tid != 0 && !r.fault(FaultDoneLost) {
-		s.announce(e.Oldest)
-		s.complete(record.Completed{Tid: e.Tid, Ino: e.Ino})
+		s.done.Acknowledge(e.Oldest)
+		s.done.Add(record.Completed{Tid: e.Tid, Ino: e.Ino}, s.oldestUnfinished)
 	}
 	if err := r.cache.Replay(e, at.Pos, end); err != nil {
 		return err
@@ -123,9 +123,10 @@ func (r *Rank) replaySession(v *record.Session) {
 		return
 	}
 	r.sessionSeq++
-	s := &session{key: key, seq: r.sessionSeq, instance: v.Instance, host: v.Host, oldest: v.Oldest, state: sessReconnect}
+	s := &session{key: key, seq: r.sessionSeq, instance: v.Instance, host: v.Host, state: sessReconnect}
+	s.done.Acknowledge(v.Oldest)
 	for _, d := range v.Done {
-		s.complete(d)
+		s.done.Add(d, s.oldestUnfinished)
 	}
 	r.addSession(s)
 }
@@ -258,7 +259,7 @@ func (r *Rank) replayNext() {
 				r.replayFlush(s, it.flush)
 				continue
 			}
-			if ino, done := s.isDone(it.tid); done {
+			if ino, done := s.done.Find(it.tid); done {
 				r.answerDone(s, it.req, ino)
 				continue
 			}

@@ -158,8 +158,8 @@ type request struct {
 
 // request takes a request from the session's FIFO.
 func (r *Rank) request(s *session, m *wire.Request) {
-	s.announce(m.Oldest)
-	if s.withholdsAcks() {
+	s.done.Acknowledge(m.Oldest)
+	if s.done.Overfull() {
 		r.evict(s, "it does not say what it has heard of")
 		return
 	}
@@ -176,7 +176,7 @@ func (r *Rank) request(s *session, m *wire.Request) {
 				return // it is on its way already
 			}
 		}
-		if ino, done := s.isDone(m.Tid); done {
+		if ino, done := s.done.Find(m.Tid); done {
 			if !r.tellAgain(s, m, ino) {
 				r.answerDone(s, m, ino)
 			}

@@ -34,7 +34,7 @@ const retireRest = 1e9
 // answersOnTheirWay reports whether somebody may not have heard yet what came of a change.
 func (r *Rank) answersOnTheirWay() bool {
 	return slices.ContainsFunc(r.order, func(s *session) bool {
-		return s.alive() && len(s.done) > 0 && (s.Queued() > 0 || r.now < s.LastReply()+retireRest)
+		return s.alive() && s.done.Len() > 0 && (s.Queued() > 0 || r.now < s.LastReply()+retireRest)
 	})
 }
 

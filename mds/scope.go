@@ -144,9 +144,9 @@ func (f *scopeFinder) find(scope confine.Scope, ino wire.Ino, wanted func() bool
 				return
 			}
 			if in.Position == confine.Unknown {
-				f.giveUp = soonest(f.giveUp, f.r.now+scopeRecoveryNs)
+				f.giveUp = timer.Earliest(f.giveUp, f.r.now+scopeRecoveryNs)
 			}
-			f.retries, f.retryAt = append(f.retries, try), soonest(f.retryAt, f.r.now+scopeRetryNs)
+			f.retries, f.retryAt = append(f.retries, try), timer.Earliest(f.retryAt, f.r.now+scopeRetryNs)
 		})
 	}
 	try()
@@ -211,7 +211,7 @@ func (f *scopeFinder) fromPeer(ev *Event) bool {
 	return true
 }
 
-func (f *scopeFinder) due() int64 { return soonest(f.retryAt, f.queries.Due()) }
+func (f *scopeFinder) due() int64 { return timer.Earliest(f.retryAt, f.queries.Due()) }
 
 func (f *scopeFinder) tick() {
 	f.queries.Expire(f.r.now)

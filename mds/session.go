@@ -1,10 +1,12 @@
 package mds
 
 import (
+	"slices"
+
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/mds/internal/output"
-	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -28,11 +30,7 @@ type session struct {
 	seq      uint64 // order of opening: the deterministic order of sessions everywhere
 	instance wire.Instance
 	host     string
-	done     []record.Completed // completed set, trimmed below oldest
-	oldest   wire.Tid
-
-	newestDone  wire.Tid // no higher tid is in done
-	excusedDone int      // members of done that the client had no chance to acknowledge
+	done     sessions.Completed
 
 	output.Outbox
 	parked []*request            // in no order that means something
@@ -53,36 +51,9 @@ type replayItem struct {
 	flush *wire.CapUpdate
 }
 
-// isDone reports whether the request or flush took effect already, and with which inode.
-func (s *session) isDone(tid wire.Tid) (wire.Ino, bool) {
-	if tid > s.newestDone {
-		return 0, false
-	}
-	for i := len(s.done) - 1; i >= 0; i-- {
-		if s.done[i].Tid == tid {
-			return s.done[i].Ino, true
-		}
-	}
-	return 0, false
-}
-
-// announce takes the client's oldest un-acked tid: what it finished below that is forgotten.
-func (s *session) announce(oldest wire.Tid) {
-	if oldest <= s.oldest || oldest >= wire.ReadTid {
-		return
-	}
-	s.oldest = oldest
-	if len(s.done) < 32 {
-		return // cheaper to keep a few than to sift every time
-	}
-	keep := s.done[:0]
-	for _, d := range s.done {
-		if d.Tid >= oldest {
-			keep = append(keep, d)
-		}
-	}
-	if cap(keep) > minDone && len(keep) < cap(keep)/8 {
-		keep = append([]record.Completed(nil), keep...)
-	}
-	s.done, s.excusedDone = keep, min(s.excusedDone, len(keep))
+// oldestUnfinished reports whether the client cannot acknowledge its oldest request yet.
+func (s *session) oldestUnfinished() bool {
+	return s.Queued() > 0 ||
+		slices.ContainsFunc(s.parked, func(q *request) bool { return q.Tid <= s.done.Oldest() }) ||
+		s.UnsafeUpTo(s.done.Oldest())
 }

@@ -3,18 +3,19 @@ package mds
 import (
 	"slices"
 
-	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/filelock"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 func (r *Rank) initCaps() {
-	r.busy = map[*caps.Record]busy{}
+	r.revokes = sessions.NewRevokes(revokeHost{r}, r.deadline(), r.silence())
 	r.fsOwed = map[*cache.Dir]map[*session]*owing{}
 	r.flocking = map[uint64]*request{}
 	r.offers = map[wire.Ino]*offer{}
@@ -237,20 +238,20 @@ func (r *Rank) tickSessions() {
 			due := s.live.lastRenew + r.staleAfter()
 			if due <= r.now {
 				r.becomeStale(s)
-				next = soonest(next, r.tickStale(s))
+				next = timer.Earliest(next, r.tickStale(s))
 				continue
 			}
-			next = soonest(next, due)
+			next = timer.Earliest(next, due)
 		case sessStale:
-			next = soonest(next, r.tickStale(s))
+			next = timer.Earliest(next, r.tickStale(s))
 		}
 	}
-	next = soonest(next, r.climb())
-	next = soonest(next, r.layGhosts())
-	next = soonest(next, r.turnLoners())
-	next = soonest(next, r.tickReconnect())
-	next = soonest(next, r.tickRecall())
-	next = soonest(next, r.endQuiet())
+	next = timer.Earliest(next, r.revokes.Tick(r.now))
+	next = timer.Earliest(next, r.layGhosts())
+	next = timer.Earliest(next, r.turnLoners())
+	next = timer.Earliest(next, r.tickReconnect())
+	next = timer.Earliest(next, r.tickRecall())
+	next = timer.Earliest(next, r.endQuiet())
 	r.nextSession = next
 }
 
@@ -281,25 +282,20 @@ func (r *Rank) sessionDeadline() int64 {
 	if next == 0 && len(r.order) > 0 {
 		next = r.now + r.validity()/5
 	}
-	if len(r.first) > 0 {
-		next = soonest(next, r.first[0].since+r.deadline()/2)
-	}
-	if len(r.second) > 0 {
-		next = soonest(next, r.second[0].since+r.deadline())
-	}
-	next = soonest(next, r.nextLoner())
-	next = soonest(next, r.out.Deadline())
+	next = timer.Earliest(next, r.revokes.Deadline())
+	next = timer.Earliest(next, r.nextLoner())
+	next = timer.Earliest(next, r.out.Deadline())
 	if len(r.untold) > 0 {
-		next = soonest(next, r.untold[0].due)
+		next = timer.Earliest(next, r.untold[0].due)
 	}
 	if r.window != 0 {
-		next = soonest(next, r.windowEnd())
+		next = timer.Earliest(next, r.windowEnd())
 	}
 	if len(r.mem.crowded) > 0 {
-		next = soonest(next, r.now+recallEvery)
+		next = timer.Earliest(next, r.now+recallEvery)
 	}
 	if r.silentUntil > r.now {
-		next = soonest(next, r.silentUntil)
+		next = timer.Earliest(next, r.silentUntil)
 	}
 	if next == 0 {
 		next = r.now + 1e9 // nobody is here: a look now and then (it was one each millisecond, 7 % of a processor)

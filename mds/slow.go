@@ -100,12 +100,8 @@ func (r *Rank) Gauges() Gauges {
 		g.Parked += len(s.parked)
 		g.Sessions[s.state.String()]++
 	}
-	for _, list := range [][]ask{r.first, r.second, r.silent} {
-		for i := range list {
-			if r.askOpen(&list[i]) {
-				g.Asks++
-			}
-		}
+	for range r.revokes.Pending {
+		g.Asks++
 	}
 	g.JournalBytes = r.log.Size()
 	return g

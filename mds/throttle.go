@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -60,7 +61,7 @@ func (r *Rank) throttleReason(q *request) string {
 		return whyBacklog
 	case r.log.Segments() > r.maxUntrimmed(q):
 		return whyUntrimmed
-	case len(q.sess.done) > r.completedShare() && q.Tid > q.sess.oldest && q.sess.oldestUnfinished():
+	case q.sess.done.Len() > sessions.Share(r.cache.Limit(), len(r.order)) && q.Tid > q.sess.done.Oldest() && q.sess.oldestUnfinished():
 		return whyCompleted
 	}
 	return ""
@@ -119,22 +120,6 @@ func (r *Rank) probeJournal() {
 	}
 }
 
-// extendDeadline restarts the deadline of a revoke if the journal lagged while it ran. The revoke
-// may still be queued behind a reply that waits for the journal, and the client's flush needs the
-// same OSDs. A client that does not renew its session gets no extension.
-func (r *Rank) extendDeadline(a ask, s *session) bool {
-	if !r.log.Lagged(a.since, r.now) || s == nil || s.state != sessOpen {
-		return false
-	}
-	if a.lease != nil {
-		a.lease.RevokedAt = r.now
-	} else {
-		a.rec.RevokedAt = r.now
-	}
-	r.first = append(r.first, ask{rec: a.rec, lease: a.lease, since: r.now})
-	return true
-}
-
 // Throttling says why the rank holds requests back, one sentence for each cause. Short waits are
 // normal under load and are left out.
 func (r *Rank) Throttling() []string {
@@ -176,7 +161,7 @@ func (r *Rank) throttleOwners(q *request) []On {
 	case whyUntrimmed:
 		return []On{{Kind: "object", Text: "the OSDs: " + q.why}}
 	case whyCompleted:
-		return []On{{Kind: "request", Client: q.sess.instance.String(), Host: q.sess.place(), Tid: uint64(q.sess.oldest), Text: q.why}}
+		return []On{{Kind: "request", Client: q.sess.instance.String(), Host: q.sess.place(), Tid: uint64(q.sess.done.Oldest()), Text: q.why}}
 	case whyCacheFull:
 		return []On{{Kind: "rank", Rank: int32(r.cfg.Rank), Text: "room: " + r.cacheFullText()}}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -81,9 +82,6 @@ func (r *Rank) Why() []Wait { return r.waits(asksShown) }
 // asksShown bounds how many of the caps and leases that clients are asked for are shown one by one: there may be tens of thousands.
 const asksShown = 200
 
-// rungs are those of the ladder (4.7).
-var rungs = [...]string{"asked", "asked twice", "silent"}
-
 func (r *Rank) waits(asks int) []Wait {
 	out := []Wait{}
 	if on := r.Resolving(); len(on) > 0 {
@@ -102,14 +100,14 @@ func (r *Rank) waits(asks int) []Wait {
 	for _, s := range r.order {
 		out = append(out, r.heldAnswers(s)...)
 	}
-	for i, list := range [...][]ask{r.first, r.second, r.silent} {
+	for stage := range sessions.Overdue + 1 {
 		n := 0
-		for j := range list {
-			if !r.askOpen(&list[j]) {
+		for at, a := range r.revokes.Pending {
+			if at != stage {
 				continue
 			}
 			if n++; n <= asks {
-				out = append(out, r.waitOfAsk(&list[j], rungs[i]))
+				out = append(out, r.waitOfAsk(&a, stage.String()))
 			}
 		}
 		if n > asks {
@@ -311,25 +309,23 @@ func (r *Rank) askOf(client uint64, in *cache.Inode, dn *cache.Dentry) On {
 }
 
 // openAsk is what a client was asked for and has not answered, and how often; nil: nothing.
-func (r *Rank) openAsk(client uint64, in *cache.Inode, dn *cache.Dentry) (found *ask, rung string) {
+func (r *Rank) openAsk(client uint64, in *cache.Inode, dn *cache.Dentry) (found *sessions.Revoke[ask], rung string) {
 	var rec *caps.Record
 	if in != nil {
 		if rec = in.Caps.Get(client); rec == nil || !rec.Revoking() {
 			return nil, ""
 		}
 	}
-	for i, list := range [...][]ask{r.first, r.second, r.silent} {
-		for j := range list {
-			if x := &list[j]; (in == nil || x.rec == rec) && (dn == nil || x.lease != nil && x.lease.Dentry() == dn) && x.client() == client && r.askOpen(x) {
-				found, rung = x, rungs[i]
-			}
+	for stage, a := range r.revokes.Pending {
+		if x := a.Of; (in == nil || x.rec == rec) && (dn == nil || x.lease != nil && x.lease.Dentry() == dn) && x.client() == client {
+			found, rung = new(a), stage.String()
 		}
 	}
 	return found, rung
 }
 
 // owed is askOf for what is known already.
-func (r *Rank) owed(client uint64, in *cache.Inode, dn *cache.Dentry, a *ask, rung string) On {
+func (r *Rank) owed(client uint64, in *cache.Inode, dn *cache.Dentry, a *sessions.Revoke[ask], rung string) On {
 	on := On{Kind: "client", Client: fmt.Sprintf("%x", client)}
 	s := r.sessionOf(client)
 	if s != nil {
@@ -344,11 +340,11 @@ func (r *Rank) owed(client uint64, in *cache.Inode, dn *cache.Dentry, a *ask, ru
 		what = fmt.Sprintf("the lease of %v", dn)
 	}
 	if a != nil {
-		on.SinceMs = (r.now - a.since) / 1e6
-		if a.rec != nil {
-			what = fmt.Sprintf("%v of ino %v", a.rec.Owed(), wire.Ino(a.rec.Ino))
+		on.SinceMs = (r.now - a.Since) / 1e6
+		if a.Of.rec != nil {
+			what = fmt.Sprintf("%v of ino %v", a.Of.rec.Owed(), wire.Ino(a.Of.rec.Ino))
 		}
-		due := a.since + r.deadline()
+		due := a.Since + r.deadline()
 		if rung == "silent" && s != nil {
 			due = s.live.lastRenew + r.silence()
 		}
@@ -367,8 +363,8 @@ func (r *Rank) owed(client uint64, in *cache.Inode, dn *cache.Dentry, a *ask, ru
 	default:
 		on.Text = fmt.Sprintf("%s (pid %d) to give back %s: %s %d ms ago, renewed %d ms ago, %s in %d ms", s.place(), s.pid(), what, rung, on.SinceMs,
 			(r.now-s.live.lastRenew)/1e6, map[bool]string{true: "taken back", false: "evicted"}[rung == "silent"], on.DeadlineMs)
-		if b, busy := r.busy[a.rec]; busy {
-			on.Text += fmt.Sprintf("; it says that its flush waits for pg %v", b.pg)
+		if b, busy := r.revokes.BlockedBy(a.Of); busy {
+			on.Text += fmt.Sprintf("; it says that its flush waits for pg %v", b)
 		}
 	}
 	return on
@@ -424,22 +420,22 @@ func (r *Rank) onJournal(pos journal.Pos) On {
 	return On{Kind: "journal", SinceMs: j.SinceMs, Text: fmt.Sprintf("the journal of rank %d: durable up to %d, %d is needed; %d writes under way, the newest for %d ms", r.cfg.Rank, j.Durable, pos, j.InFlight, j.SinceMs)}
 }
 
-func (r *Rank) waitOfAsk(a *ask, rung string) Wait {
+func (r *Rank) waitOfAsk(a *sessions.Revoke[ask], rung string) Wait {
 	var in *cache.Inode
 	var dn *cache.Dentry
-	w := Wait{Kind: "ask", Stage: "answer", SinceMs: (r.now - a.since) / 1e6, Who: r.nameOfClient(a.client())}
-	if a.lease != nil {
-		dn = a.lease.Dentry()
+	w := Wait{Kind: "ask", Stage: "answer", SinceMs: (r.now - a.Since) / 1e6, Who: r.nameOfClient(a.Of.client())}
+	if a.Of.lease != nil {
+		dn = a.Of.lease.Dentry()
 		w.What, w.Ino, w.Name = fmt.Sprintf("lease of %v", dn), dn.Parent().Rec.Ino.String(), dn.Name()
 		w.about = []wire.Ino{dn.Parent().Rec.Ino}
 		if dn.Inode() != nil {
 			w.about = append(w.about, dn.Inode().Rec.Ino)
 		}
 	} else {
-		in = r.cache.Inode(wire.Ino(a.rec.Ino))
-		w.What, w.Ino, w.about = fmt.Sprintf("%v of ino %v", a.rec.Owed(), wire.Ino(a.rec.Ino)), wire.Ino(a.rec.Ino).String(), []wire.Ino{wire.Ino(a.rec.Ino)}
+		in = r.cache.Inode(wire.Ino(a.Of.rec.Ino))
+		w.What, w.Ino, w.about = fmt.Sprintf("%v of ino %v", a.Of.rec.Owed(), wire.Ino(a.Of.rec.Ino)), wire.Ino(a.Of.rec.Ino).String(), []wire.Ino{wire.Ino(a.Of.rec.Ino)}
 	}
-	on := r.owed(a.client(), in, dn, a, rung)
+	on := r.owed(a.Of.client(), in, dn, a, rung)
 	w.Client, w.Host, w.On = on.Client, on.Host, []On{on}
 	return w
 }

@@ -89,3 +89,11 @@ func (h *byDeadline) Pop() any {
 	*h = (*h)[:last]
 	return t
 }
+
+// Earliest returns the earlier of two deadlines; 0 is none.
+func Earliest(a, b int64) int64 {
+	if a == 0 || b != 0 && b < a {
+		return b
+	}
+	return a
+}

@@ -1,0 +1,77 @@
+// Package sessions bounds what a client can make a rank keep or wait for: its completed requests
+// (Completed), its unanswered revokes (Revokes) and its unused caps (Recaller).
+package sessions
+
+import (
+	"slices"
+	"unsafe"
+
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// A completed set grows until the client acknowledges its oldest request. While the rank has not
+// finished that request, it throttles the session at its Share. Otherwise the client is at fault,
+// and is evicted after maxCompleted more.
+const (
+	maxCompleted = 150_000
+	minShare     = 1024
+)
+
+// Share divides a sixteenth of the cache's size among the completed sets of n sessions.
+func Share(cacheBytes int64, n int) int {
+	all := int(cacheBytes / 16 / int64(unsafe.Sizeof(record.Completed{})))
+	return min(max(all/max(n, 1), minShare), maxCompleted/2)
+}
+
+// Completed is the requests and flushes of a session that took effect and may be resent.
+type Completed struct {
+	list           []record.Completed
+	oldest, newest wire.Tid
+	excused        int // members that the client had no chance to acknowledge
+}
+
+// Len counts the members.
+func (c *Completed) Len() int { return len(c.list) }
+
+// Records lists them for the journal. The caller must not change the list.
+func (c *Completed) Records() []record.Completed { return c.list }
+
+// Oldest returns the lowest tid that the client has not acknowledged.
+func (c *Completed) Oldest() wire.Tid { return c.oldest }
+
+// Overfull reports whether the client withholds its acknowledgements.
+func (c *Completed) Overfull() bool { return len(c.list) > maxCompleted+c.excused }
+
+// Add adds a member. oldestUnfinished says whether the rank keeps the client from acknowledging.
+func (c *Completed) Add(done record.Completed, oldestUnfinished func() bool) {
+	c.list, c.newest = append(c.list, done), max(c.newest, done.Tid)
+	if len(c.list) > maxCompleted/2 && oldestUnfinished() {
+		c.excused = len(c.list) // flushes cannot be throttled
+	}
+}
+
+// Find reports whether tid took effect, and on which inode.
+func (c *Completed) Find(tid wire.Tid) (wire.Ino, bool) {
+	for i := len(c.list) - 1; i >= 0 && tid <= c.newest; i-- {
+		if c.list[i].Tid == tid {
+			return c.list[i].Ino, true
+		}
+	}
+	return 0, false
+}
+
+// Acknowledge allows the members below oldest to be forgotten.
+func (c *Completed) Acknowledge(oldest wire.Tid) {
+	if oldest <= c.oldest || oldest >= wire.ReadTid {
+		return
+	}
+	if c.oldest = oldest; len(c.list) < 32 {
+		return // cheaper to keep a few than to filter every time
+	}
+	c.list = slices.DeleteFunc(c.list, func(d record.Completed) bool { return d.Tid < oldest })
+	if cap(c.list) > minShare && len(c.list) < cap(c.list)/8 {
+		c.list = append([]record.Completed(nil), c.list...)
+	}
+	c.excused = min(c.excused, len(c.list))
+}
