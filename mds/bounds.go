@@ -257,9 +257,9 @@ func (r *Rank) planUnite(q *request, t *move) errno {
 
 // partNumbered is a part that is promised and not done yet.
 func (r *Rank) partNumbered(id uint64) *prep {
-	i := slices.IndexFunc(r.preps, func(x *prep) bool { return x.m.ID == id && x.durable })
+	i := slices.IndexFunc(r.participant.Parts(), func(x *prep) bool { return x.Request.ID == id && x.Prepared() })
 	if i < 0 {
 		return nil
 	}
-	return r.preps[i]
+	return r.participant.Parts()[i]
 }

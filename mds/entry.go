@@ -31,10 +31,7 @@ func (r *Rank) newEntry() *entry {
 	must.Holdf(!e.busy, "an entry is open already")
 	e.Reset()
 	*e = entry{busy: true, Change: e.Change, Update: record.Update{Dentries: e.Dentries[:0], Headers: e.Headers[:0]}}
-	if len(r.partsOver) > 0 {
-		e.Parts = append(e.Parts, r.partsOver...)
-		r.partsOver = nil
-	}
+	e.Parts = r.coordinator.TakeFinished()
 	return e
 }
 

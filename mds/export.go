@@ -360,7 +360,7 @@ func (r *Rank) onKept(m *wire.Kept) {
 
 // onGiveBack hands a directory to the rank that has its name, as a request of our own would.
 func (r *Rank) onGiveBack(from wire.Rank, m *wire.GiveBack) {
-	if r.afterNaming(m.Ino, func() { r.onGiveBack(from, m) }) {
+	if r.participant.AfterLinking(m.Ino, func() { r.onGiveBack(from, m) }) {
 		return
 	}
 	t := r.moves[m.Ino]

@@ -102,7 +102,7 @@ func (r *Rank) countFar(from wire.Rank, m *wire.Charge, d *cache.Dir) {
 	}
 	dn := d.Lookup(m.Name)
 	if dn == nil || !leadsFar(dn, m.Ino) {
-		if r.afterNaming(m.Ino, func() { r.onCharge(from, m) }) {
+		if r.participant.AfterLinking(m.Ino, func() { r.onCharge(from, m) }) {
 			return
 		}
 		r.peers.Send(from, r.log.End(), &wire.Charged{Charge: *m, Gone: true, At: wire.NoRank}) // not yet, or not any more

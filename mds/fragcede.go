@@ -64,8 +64,8 @@ func (r *Rank) surveyCede(q *request, p *pact) errno {
 	w.inode(it, from, to)
 	w.name(to, wire.Lead{}, it)
 	w.divide(q)
-	for _, a := range p.others {
-		a.m.Op, a.m.Host = wire.OpRename, fmt.Sprintf("mds.%d", r.cfg.Rank) // for people
+	for _, m := range w.at {
+		m.Op, m.Host = wire.OpRename, fmt.Sprintf("mds.%d", r.cfg.Rank) // for people
 	}
 	return ok
 }

@@ -78,7 +78,7 @@ func init() {
 	thaw := gatherStep{func(r *Rank, g *gathering) { g.held = slices.Clone(r.nest.held) }, (*Rank).heldOver}
 	seek := gatherStep{func(r *Rank, g *gathering) { g.mark = r.nest.seekNo }, (*Rank).foundAll}
 	gatherFiles = []gatherStep{
-		{func(r *Rank, g *gathering) { g.preps = slices.Clone(r.preps) }, (*Rank).pactsOver},
+		{func(r *Rank, g *gathering) { g.preps = slices.Clone(r.participant.Parts()) }, (*Rank).pactsOver},
 		settle, thaw, seek, settle,
 		{func(r *Rank, g *gathering) { g.mark = r.chargeNo() }, (*Rank).allCharged},
 	}
@@ -196,7 +196,7 @@ func (r *Rank) tendGathers() {
 
 // pactsOver: what another rank may have decided, and told its client, is done here too.
 func (r *Rank) pactsOver(g *gathering) bool {
-	return !slices.ContainsFunc(g.preps, func(x *prep) bool { return x.durable && slices.Contains(r.preps, x) })
+	return !slices.ContainsFunc(g.preps, func(x *prep) bool { return x.Prepared() && slices.Contains(r.participant.Parts(), x) })
 }
 
 // settleSoon has all settled that owe now: at once, or when they are many a batch with every step.
@@ -446,8 +446,8 @@ func (r *Rank) sumsOwners(g *gathering) (out []On) {
 		out = append(out, onRank(a.to, "to say what it has that is counted above"))
 	}
 	for _, x := range g.preps {
-		if len(out) == 0 && x.durable && slices.Contains(r.preps, x) {
-			out = append(out, onRank(x.by, "to decide about names that it changes together with this rank"))
+		if len(out) == 0 && x.Prepared() && slices.Contains(r.participant.Parts(), x) {
+			out = append(out, onRank(x.Coordinator, "to decide about names that it changes together with this rank"))
 		}
 	}
 	if len(out) == 0 && len(r.charges) > 0 {

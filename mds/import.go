@@ -27,7 +27,7 @@ func (r *Rank) onExport(from wire.Rank, m *wire.Export) {
 		t.waiters = append(t.waiters, func() { r.onExport(from, m) })
 		return
 	}
-	if again := func() { r.onExport(from, m) }; m.Back && (r.afterNaming(m.Ino, again) || r.whenThawed(t, again)) {
+	if again := func() { r.onExport(from, m) }; m.Back && (r.participant.AfterLinking(m.Ino, again) || r.whenThawed(t, again)) {
 		return
 	}
 	if e := r.refuses(from, t, m); e != ok {
@@ -116,7 +116,7 @@ func (r *Rank) onExportEnd(from wire.Rank, m *wire.ExportEnd) {
 	if !m.Won {
 		r.forgetComing(m.Ino, m.Attempt)
 	} else if x := r.partNumbered(m.Attempt); x != nil { // it has to do with what we are about to hear of
-		x.after = append(x.after, func() { r.onExportEnd(from, m) })
+		x.After(func() { r.onExportEnd(from, m) })
 		return
 	}
 	switch {
@@ -280,7 +280,7 @@ func sumsOf(m *wire.Sums) record.Rstat {
 // onSums counts what another rank says at the directory's name.
 func (r *Rank) onSums(from wire.Rank, m *wire.Sums) {
 	t := r.moves[m.Ino]
-	if r.afterNaming(m.Ino, func() { r.onSums(from, m) }) {
+	if r.participant.AfterLinking(m.Ino, func() { r.onSums(from, m) }) {
 		return
 	}
 	if t != nil && t.State == record.Importing && t.Rank == from { // it may stay there after all

@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/mds/internal/twophase"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -15,7 +16,7 @@ import (
 //	prepare    each rank locks its part and journals that it will do it when told (prepare.go); in the
 //	           order of their numbers, our own locks in their turn, so that no two pacts wait for each other
 //	decide     our own part, the tid of who asked and "decided" in one entry: from here on it has happened
-//	           (resolve.go has the table of decisions and what becomes of it after a crash)
+//	           (internal/twophase has the table of decisions and what becomes of it after a crash)
 //
 // Whatever ends the request before that ends the attempt: the others are told, or hear it when they ask. What
 // is not as the survey had it, or on its way to another rank, ends it too, and it begins again.
@@ -26,9 +27,9 @@ type pact struct {
 	// What the survey found.
 	id      uint64
 	own     part
-	others  []ally // in the order of their ranks
-	verdict errno  // how it will be refused, once the names that this rests on are held
-	same    bool   // two names of one inode: nothing happens
+	others  twophase.Ballot
+	verdict errno // how it will be refused, once the names that this rests on are held
+	same    bool  // two names of one inode: nothing happens
 
 	// What others have told, for the next survey.
 	at      map[wire.Ino]wire.Rank
@@ -43,15 +44,6 @@ type pact struct {
 	tries   int
 	until   timer.Timer // it rests till then
 	path    string
-}
-
-// ally is another rank with a part.
-type ally struct {
-	rank     wire.Rank
-	m        *wire.Prepare
-	asked    bool
-	prepared bool
-	found    wire.Lead
 }
 
 const (
@@ -79,7 +71,7 @@ var opPact = opDesc{
 			}
 			r.unpin(q) // what it looked at; the same is looked up for the locks
 		}
-		p.own.first = len(p.others) == 0 || p.others[0].rank > r.cfg.Rank
+		p.own.first = p.others.First(r.cfg.Rank)
 		switch e := r.planPart(q, &p.own); e {
 		case ok:
 		case parked: // others must not wait with their locks for what this waits for
@@ -102,7 +94,7 @@ var opPact = opDesc{
 		default:
 			return r.refuse(q, p, e)
 		}
-		return r.askAllies(q, p, func(a *ally) bool { return a.rank < r.cfg.Rank })
+		return r.askAllies(q, p, r.cfg.Rank)
 	},
 	apply: func(r *Rank, q *request) errno {
 		p := q.pact
@@ -114,7 +106,7 @@ var opPact = opDesc{
 		case e != ok:
 			return r.refuse(q, p, e)
 		}
-		if e := r.askAllies(q, p, func(*ally) bool { return true }); e != ok {
+		if e := r.askAllies(q, p, wire.MaxRanks); e != ok {
 			return e
 		}
 		for i := range p.own.names {
@@ -155,34 +147,24 @@ func (r *Rank) together(q *request, away wire.Ino) errno {
 
 func (p *pact) alive() bool { return p.q.alive && p.q.set.Owner.Req == p.req }
 
-// askAllies asks the next of those ranks to prepare, if one has not, and parks q till then.
-func (r *Rank) askAllies(q *request, p *pact, which func(*ally) bool) errno {
-	for i := range p.others {
-		a := &p.others[i]
-		if a.prepared || !which(a) {
-			continue
+// askAllies asks the next of the ranks below one to prepare, if one has not, and parks q till then.
+func (r *Rank) askAllies(q *request, p *pact, below wire.Rank) errno {
+	for !p.others.Ask(r.peers, r.cfg.Rank, below) {
+		if !r.fault(FaultDecideEarly) {
+			return r.park(q, whyAllies)
 		}
-		if !a.asked {
-			a.asked = true
-			a.m.First = i == 0 && a.rank < r.cfg.Rank
-			r.peers.Send(a.rank, 0, a.m)
-		}
-		if r.fault(FaultDecideEarly) {
-			continue
-		}
-		return r.park(q, whyAllies)
+		rank, _ := p.others.Awaited()
+		p.others.Vote(rank, &wire.Prepared{})
 	}
 	return ok
 }
 
 // withdraw ends an attempt: nothing has happened.
 func (r *Rank) withdraw(p *pact) {
-	for i := range p.others {
-		if a := &p.others[i]; a.asked && !r.fault(FaultAbortUntold) {
-			r.peers.Send(a.rank, 0, &wire.Decided{ID: p.id})
-		}
+	if !r.fault(FaultAbortUntold) {
+		p.others.Abort(r.peers)
 	}
-	p.id, p.own, p.others, p.verdict, p.same = 0, part{}, nil, ok, false
+	p.id, p.own, p.others, p.verdict, p.same = 0, part{}, twophase.Ballot{}, ok, false
 	p.climbs, p.ask = nil, nil
 }
 
@@ -214,7 +196,9 @@ func (r *Rank) learn(p *pact, name wire.NameAt, found wire.Lead) {
 
 // tendPacts looks after those whose request has ended, and those that have rested.
 func (r *Rank) tendPacts() {
-	r.tendDecisions()
+	if r.state == stateActive {
+		r.coordinator.Run(r.now)
+	}
 	if len(r.pacts) == 0 {
 		return
 	}
@@ -251,7 +235,8 @@ func (r *Rank) waitsForNobody(p *pact) bool {
 	gone := func(n wire.Rank) bool {
 		return r.fsmap != nil && (r.fsmap.Ranks[n].State == clustermap.RankStopped || r.fsmap.Ranks[n].State == clustermap.RankNone)
 	}
-	return p.ask != nil && gone(p.askOf) || slices.ContainsFunc(p.others, func(a ally) bool { return a.asked && !a.prepared && gone(a.rank) })
+	rank, m := p.others.Awaited()
+	return p.ask != nil && gone(p.askOf) || m != nil && gone(rank)
 }
 
 func (r *Rank) pactOf(id uint64) *pact {
@@ -267,38 +252,33 @@ func (r *Rank) onPrepared(from wire.Rank, m *wire.Prepared) {
 	p := r.pactOf(m.ID)
 	if p == nil {
 		if errno(m.Errno) == ok {
-			r.tellDecision(from, m.ID)
+			r.coordinator.Answer(from, m.ID)
 		}
 		return
 	}
-	i := slices.IndexFunc(p.others, func(a ally) bool { return a.rank == from })
-	if i < 0 || !p.others[i].asked {
+	if !p.others.Vote(from, m) {
 		return
 	}
-	a := &p.others[i]
 	switch e := errno(m.Errno); {
 	case e == ok && m.Asks:
 		r.beginAgain(p.q, p, true)
-	case e == ok && a.prepared: // said again
 	case e == ok:
-		a.prepared, a.found = true, m.Found
 		if m.Path != "" {
 			p.path = m.Path
 		}
 		r.ready = append(r.ready, p.q)
 	case e == eXDEV && !m.Name.None():
-		a.asked, p.part = false, m.Found // a third rank has that part of the directory
+		p.part = m.Found // a third rank has that part of the directory
 		r.learnParts(p.q.NewDir, m.Parts)
 		r.beginAgain(p.q, p, false)
 	case e == eSTALE && p.part.Ino != 0 && p.part.At == from:
-		a.asked, p.part = false, wire.Lead{} // it is no more, or not there
+		p.part = wire.Lead{} // it is no more, or not there
 		r.beginAgain(p.q, p, true)
 	case e == eAGAIN || e == eXDEV:
-		a.asked = false // it holds nothing any more
 		r.learn(p, m.Name, m.Found)
 		r.beginAgain(p.q, p, m.Name.None() && m.Found.Ino == 0)
 	default:
-		if a.asked = false; r.refuse(p.q, p, e) != parked {
+		if r.refuse(p.q, p, e) != parked {
 			p.answer = e
 			r.ready = append(r.ready, p.q)
 		}
@@ -319,9 +299,9 @@ func (r *Rank) refuse(q *request, p *pact, e errno) errno {
 func (r *Rank) seal(q *request, p *pact, whiteout wire.Ino) {
 	for i := range p.own.names { // a link learns from who has the inode what it leads to
 		if n := &p.own.names[i]; n.Now.Ino != 0 && n.Now.Type == 0 {
-			for _, a := range p.others {
-				if a.found.Ino == n.Now.Ino {
-					n.Now.Type = a.found.Type
+			for _, found := range p.others.Prepared {
+				if found.Ino == n.Now.Ino {
+					n.Now.Type = found.Type
 				}
 			}
 		}
@@ -336,19 +316,11 @@ func (r *Rank) seal(q *request, p *pact, whiteout wire.Ino) {
 	}
 	r.doPart(ent, &p.own)
 	r.leaveWhiteout(ent, q, p.own.names[0].dn, whiteout)
-	line := &decision{id: p.id, path: p.path}
-	for _, a := range p.others {
-		line.left = append(line.left, a.rank)
-	}
-	if len(line.left) > 0 {
-		r.setDecision(ent, line)
-	}
+	r.coordinator.Commit(&ent.Update, p.id, p.path, &p.others)
 	q.pos = r.submit(ent)
-	for _, a := range p.others {
-		r.peers.Send(a.rank, q.pos, &wire.Decided{ID: p.id, Do: true, Path: p.path})
-	}
+	r.coordinator.Announce(p.id)
 	r.afterPart(&p.own)
-	p.others, p.id = nil, 0
+	p.others, p.id = twophase.Ballot{}, 0
 	r.counts.Pacts++
 	if q.sess == r.self {
 		r.cede(q.Ino) // the next one

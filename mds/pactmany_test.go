@@ -25,8 +25,8 @@ func TestManyMovesIntoOneDirectory(t *testing.T) {
 	for w.rk.progress() {
 	}
 	r := w.rk.w[1].r
-	if len(r.preps) != n {
-		t.Fatalf("%d parts are prepared", len(r.preps))
+	if len(r.participant.Parts()) != n {
+		t.Fatalf("%d parts are prepared", len(r.participant.Parts()))
 	}
 	if shown := r.newest(r.cache.Inode(w.d[1]), uint64(w.v.c[1].key)); shown&wire.MaskFile != 0 {
 		t.Error("the directory's counts are shown")

@@ -53,13 +53,15 @@ func (r *Rank) fromPeer(ev *Event) {
 	case *wire.HandOn:
 		r.onHandOn(ev.Rank, m)
 	case *wire.Prepare:
-		r.onPrepare(ev.Rank, m)
+		if !r.hasStopped(ev.Rank) { // else it was said by a life before, and nobody is left to decide
+			r.participant.OnPrepare(ev.Rank, m)
+		}
 	case *wire.Prepared:
 		r.onPrepared(ev.Rank, m)
 	case *wire.Decided:
 		r.onDecided(ev.Rank, m)
 	case *wire.PartDone:
-		r.onPartDone(ev.Rank, m)
+		r.coordinator.Acknowledged(ev.Rank, m.ID)
 	case *wire.Climb:
 		r.onClimb(ev.Rank, m)
 	case *wire.Climbed:

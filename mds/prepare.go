@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/twophase"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -17,30 +18,24 @@ import (
 
 // prep is a part of ours in another rank's pact.
 type prep struct {
-	by      wire.Rank
-	m       *wire.Prepare
-	author  *session // who asked for it, as we know it; nil: not
-	part    part
-	q       *request // nil: of a life before
-	durable bool     // it is journaled, and so promised …
-	pos     journal.Pos
-	found   wire.Lead // … with that
-	path    string
-	do      bool // decided, after a life before had promised it
-	after   []func()
+	twophase.Part
+	author   *session // who asked for it, as we know it; nil: not
+	part     part
+	q        *request // nil: of a life before
+	promised bool     // it counts in Rank.promised
 }
 
 var opPart = opDesc{
 	name: "part",
 	plan: func(r *Rank, q *request) errno {
 		x := q.prep
-		q.set.Owner.Client = x.m.Client // who asked keeps what it has of names that it changes itself (4.12)
+		q.set.Owner.Client = x.Request.Client // who asked keeps what it has of names that it changes itself (4.12)
 		e := r.planPart(q, &x.part)
 		if e == ok || e == parked {
 			return e
 		}
 		if e == redirected { // a third rank has that part of the directory
-			name := x.m.Names[len(x.m.Names)-1].Name
+			name := x.Request.Names[len(x.Request.Names)-1].Name
 			no := &wire.Prepared{Errno: uint32(eXDEV), Name: name, Found: wire.Lead{Ino: q.part.Ino, Type: record.ModeDir, At: q.to}}
 			if in := r.cache.Inode(name.Dir); in != nil && in.Dir() != nil {
 				no.Parts = r.partsOfOthers(in.Dir())
@@ -55,19 +50,15 @@ var opPart = opDesc{
 		if e != ok {
 			return r.refusePart(x, &wire.Prepared{Errno: uint32(e), Name: name, Found: found})
 		}
-		if x.do {
-			r.donePart(x)
+		path := ""
+		for i := range x.part.names {
+			path = r.pathOf(x.part.names[i].dn.Parent())
+		}
+		if r.participant.Locked(x, found, path); x.Redo() {
 			return ok
 		}
-		ent := r.newEntry()
-		ent.Parts = append(ent.Parts, x.line(record.Prepared))
-		x.pos, x.found = r.submit(ent), found
-		x.durable, q.replied = true, true
-		r.promise(&x.part, +1)
-		for i := range x.part.names {
-			x.path = r.pathOf(x.part.names[i].dn.Parent())
-		}
-		r.sayPrepared(x)
+		q.replied = true
+		r.promise(x, true)
 		if r.fault(FaultPromiseFree) {
 			q.set.Release(r.engine)
 		}
@@ -80,33 +71,31 @@ const (
 	whyGoes     = "another rank is to decide whether the directory is removed"
 )
 
-func (r *Rank) prepOf(by wire.Rank, id uint64) *prep {
-	i := slices.IndexFunc(r.preps, func(x *prep) bool { return x.by == by && x.m.ID == id })
-	if i < 0 {
-		return nil
-	}
-	return r.preps[i]
+// partHost implements twophase.Host.
+type partHost struct{ *Rank }
+
+func (partHost) New() *prep { return &prep{} }
+
+func (r partHost) Journal(rec record.Transaction) journal.Pos {
+	ent := r.newEntry()
+	ent.Parts = append(ent.Parts, rec)
+	return r.submit(ent)
 }
 
-// onPrepare takes a part on.
-func (r *Rank) onPrepare(from wire.Rank, m *wire.Prepare) {
-	if x := r.prepOf(from, m.ID); x != nil {
-		if x.durable {
-			r.sayPrepared(x)
-		}
-		return // said again
-	}
-	if r.hasStopped(from) {
-		return // it was said by a life before, and nobody is left to decide
-	}
-	x := &prep{by: from, m: m}
-	r.preps = append(r.preps, x)
-	if !r.sound(m) {
-		r.logf(LogError, "mds.%d wants a part done that makes no sense: %+v", from, m)
-		r.refusePart(x, &wire.Prepared{Errno: uint32(eIO)})
-		return
-	}
-	r.runPart(x)
+func (r partHost) Apply(x *prep, rec record.Transaction) journal.Pos {
+	r.promise(x, false)
+	x.part.path = x.Path()
+	ent := r.newEntry()
+	r.doPart(ent, &x.part)
+	ent.Parts = append(ent.Parts, rec)
+	pos := r.submit(ent)
+	r.afterPart(&x.part)
+	return pos
+}
+
+func (r partHost) Unlock(x *prep) {
+	r.promise(x, false)
+	r.finish(x.q)
 }
 
 // sound reports whether a part is one of ours at all.
@@ -122,92 +111,52 @@ func (r *Rank) sound(m *wire.Prepare) bool {
 	return fine
 }
 
-func (r *Rank) runPart(x *prep) {
-	x.part = part{id: x.m.ID, now: x.m.Now, path: x.path, decided: x.do, first: x.m.First}
-	if x.part.take(x.m); x.do {
+func (r partHost) Lock(x *prep) {
+	if !r.sound(x.Request) {
+		r.logf(LogError, "mds.%d wants a part done that makes no sense: %+v", x.Coordinator, x.Request)
+		r.refusePart(x, &wire.Prepared{Errno: uint32(eIO)})
+		return
+	}
+	x.part = part{id: x.Request.ID, now: x.Request.Now, decided: x.Redo(), first: x.Request.First}
+	if x.part.take(x.Request); x.Redo() {
 		x.part.ascents = nil // that was seen to before
 	}
 	x.q = r.newRequest(r.self, &wire.Request{Op: opPartNum}, false)
-	x.q.prep, x.author = x, r.sessions[SessionKey(x.m.Client)]
+	x.q.prep, x.author = x, r.sessions[SessionKey(x.Request.Client)]
 	r.run(x.q)
 }
 
 // refusePart lets go of a part that was not promised; the request ends with it.
 func (r *Rank) refusePart(x *prep, no *wire.Prepared) errno {
 	e := errno(no.Errno)
-	if x.do {
+	if x.Redo() {
 		r.damaged(partLost(x, e))
 		return e
 	}
-	r.forgetPrep(x)
-	no.ID = x.m.ID
-	r.peers.Send(x.by, r.log.End(), no)
+	r.participant.Refuse(x, no)
 	return e
-}
-
-func (r *Rank) forgetPrep(x *prep) {
-	if i := slices.Index(r.preps, x); i >= 0 {
-		r.preps = slices.Delete(r.preps, i, i+1)
-		r.afterPreps = append(r.afterPreps, x.after...)
-	}
-}
-
-// afterNaming reports whether a part is promised that gives an inode another name, here or elsewhere, and runs fn
-// when that has ended: other ranks may have heard before us that it is decided, and speak of it.
-func (r *Rank) afterNaming(ino wire.Ino, fn func()) bool {
-	for _, x := range r.preps {
-		if x.durable && (slices.ContainsFunc(x.m.Names, func(n wire.NameChange) bool { return n.Now.Ino == ino }) ||
-			slices.ContainsFunc(x.m.Inodes, func(i wire.InodeChange) bool { return i.Ino == ino })) {
-			x.after = append(x.after, fn)
-			return true
-		}
-	}
-	return false
-}
-
-// tendPreps does what waited for the end of a part.
-func (r *Rank) tendPreps() {
-	for len(r.afterPreps) > 0 {
-		fns := r.afterPreps
-		r.afterPreps = nil
-		for _, fn := range fns {
-			fn()
-		}
-		r.settle()
-	}
 }
 
 // onDecided ends a part, one way or the other.
 func (r *Rank) onDecided(from wire.Rank, m *wire.Decided) {
-	x := r.prepOf(from, m.ID)
-	switch {
-	case m.Do && (x == nil || !x.durable): // done before, and perhaps durable only now; a Prepare may have come twice
-		if x != nil {
-			r.dropPart(x)
-		}
+	if r.participant.OnDecided(from, m) {
 		r.earlyPeers = slices.DeleteFunc(r.earlyPeers, func(ev Event) bool {
 			p, is := ev.Msg.(*wire.Prepare)
 			return is && ev.Rank == from && p.ID == m.ID
 		})
-		r.peers.Send(from, r.log.End(), &wire.PartDone{ID: m.ID})
-	case x == nil || x.do:
-	case !m.Do:
-		r.dropPart(x)
-	case x.q == nil:
-		x.do, x.path = true, m.Path
-		r.runPart(x)
-	default:
-		r.promise(&x.part, -1)
-		x.path, x.part.path = m.Path, m.Path
-		q := x.q
-		r.donePart(x)
-		r.finish(q)
 	}
 }
 
-// promise notes that what p changes may be decided, and shown by others, before we hear of it: until then our
+// promise notes that what x changes may be decided, and shown by others, before we hear of it: until then our
 // newest value of it is nobody's to see. Its locks keep out who asks for it, not who is shown it by the way.
-func (r *Rank) promise(p *part, by int) {
+func (r *Rank) promise(x *prep, on bool) {
+	if x.promised == on {
+		return
+	}
+	p, by := &x.part, -1
+	if x.promised = on; on {
+		by = 1
+	}
 	count := func(in *cache.Inode) {
 		if r.promised[in] += by; r.promised[in] == 0 {
 			delete(r.promised, in)
@@ -228,14 +177,14 @@ func (r *Rank) promise(p *part, by int) {
 // answered by now, while we still have to hear of it. In the same way it might still make a name in a directory that we have
 // promised to remove, because it was empty.
 func (r *Rank) looksTooEarly(q *request) bool {
-	for _, x := range r.preps {
-		if !x.durable || x.q == nil || x.q == q || x.do { // do: nobody is served before that is done
+	for _, x := range r.participant.Parts() {
+		if !x.Prepared() || x.q == nil || x.q == q || x.Redo() { // do: nobody is served before that is done
 			continue
 		}
 		for i := range x.part.names {
 			n := &x.part.names[i]
 			if n.changes() && n.dn.Parent().Lock[cache.LockFile].HeldBy(q.set.Owner) == locker.Rd {
-				x.after = append(x.after, r.waker(q))
+				x.After(r.waker(q))
 				r.parkFree(q, whyPromised)
 				return true
 			}
@@ -243,38 +192,11 @@ func (r *Rank) looksTooEarly(q *request) bool {
 		for i := range x.part.inodes {
 			n := &x.part.inodes[i]
 			if n.Got.None() && n.in.IsDir() && n.in.Lock[cache.LockFile].HeldBy(q.set.Owner) == locker.Wr {
-				x.after = append(x.after, r.waker(q))
+				x.After(r.waker(q))
 				r.parkFree(q, whyGoes)
 				return true
 			}
 		}
 	}
 	return false
-}
-
-// dropPart: the coordinator has not decided, and will not.
-func (r *Rank) dropPart(x *prep) {
-	r.forgetPrep(x)
-	if x.q != nil && x.durable {
-		r.promise(&x.part, -1)
-	}
-	if x.durable {
-		ent := r.newEntry()
-		ent.Parts = append(ent.Parts, x.line(record.Finished))
-		r.submit(ent)
-	}
-	if x.q != nil {
-		r.finish(x.q)
-	}
-}
-
-// donePart does a part, its locks held.
-func (r *Rank) donePart(x *prep) {
-	r.forgetPrep(x)
-	ent := r.newEntry()
-	r.doPart(ent, &x.part)
-	ent.Parts = append(ent.Parts, x.line(record.Finished))
-	pos := r.submit(ent)
-	r.afterPart(&x.part)
-	r.peers.Send(x.by, pos, &wire.PartDone{ID: x.m.ID})
 }

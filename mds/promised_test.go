@@ -146,7 +146,7 @@ func TestTwoPromisesAreKeptByTheNextLife(t *testing.T) {
 		for range 300 {
 			w.rk.progress()
 		}
-		if r := w.rk.w[1].r; len(r.preps) == 2 && r.preps[0].durable && r.preps[1].durable && len(w.rk.w[0].r.decisions) == 2 {
+		if r := w.rk.w[1].r; len(r.participant.Parts()) == 2 && r.participant.Parts()[0].Prepared() && r.participant.Parts()[1].Prepared() && w.rk.w[0].r.coordinator.Len() == 2 {
 			both++
 		}
 		w.rk.w[1].crash()
@@ -183,7 +183,10 @@ func TestAStopWhileOthersAreAsked(t *testing.T) {
 	r := rk.w[1].r
 	rk.w[0].until("a directory on its way", func() bool { return r.moves[s] != nil && r.moves[s].State == record.Importing })
 	attempt := r.moves[s].Attempt
-	r.preps = append(r.preps, &prep{by: 0, m: &wire.Prepare{ID: 1, Op: wire.OpUnlink}, durable: true}) // its word is behind the other one
+	part := EncodeRecord(&wire.Prepare{ID: 1, Op: wire.OpUnlink}) // its word is behind the other one
+	if err := r.replayPart(&record.Transaction{State: record.Prepared, ID: 1, Part: part}); err != nil {
+		t.Fatal(err)
+	}
 	ent := r.newEntry()
 	ent.Parts = r.openParts()
 	r.submit(ent)

@@ -16,8 +16,8 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/purge"
-	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/mds/internal/twophase"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -149,15 +149,13 @@ type Rank struct {
 	evac       evacuation
 	gone       []*cache.Inode // given away in this step
 
-	rises      []*rise              // questions about the way up
-	pacts      []*pact              // operations that several ranks do together, and ours has been asked for …
-	preps      []*prep              // … parts of ours in others' …
-	promised   map[*cache.Inode]int // … how many of these will change it, perhaps have by now …
-	decisions  []*decision          // … and what not all have carried out yet
-	partsOver  []record.Transaction // lines whose end the next entry brings
-	afterPreps []func()
-	resolved   func() // goes on with the start when no part is in doubt any more
-	charges    []toldCharge
+	rises       []*rise                      // questions about the way up
+	pacts       []*pact                      // operations that several ranks do together, and ours has been asked for …
+	participant *twophase.Participant[*prep] // … parts of ours in others' …
+	promised    map[*cache.Inode]int         // … how many of these will change it, perhaps have by now …
+	coordinator *twophase.Coordinator        // … and what not all have carried out yet
+	resolved    func()                       // goes on with the start when no part is in doubt any more
+	charges     []toldCharge
 
 	peers      *output.Peers
 	earlyPeers []Event
@@ -243,6 +241,8 @@ func New(cfg Config) *Rank {
 		cacheHost{report}, &r.log, r.store, r.index)
 	r.cache.SetLimit(cfg.CacheBytes)
 	r.frags = dirfrag.New(fragHost{r}, r.cache, &r.inos)
+	r.coordinator = twophase.NewCoordinator(cfg.Rank, r.peers, &r.log, &r.timers)
+	r.participant = twophase.NewParticipant(partHost{r}, r.peers, &r.log)
 	r.initCaps()
 	return r
 }
@@ -389,7 +389,9 @@ func (r *Rank) background() {
 	r.endResolve()
 	r.tendPacts()
 	r.tendRises()
-	r.tendPreps()
+	for r.participant.RunWaiters() {
+		r.settle()
+	}
 	r.replayPeers()
 	r.wakeMapWaits(false)
 	if r.state == stateActive { // earlier, a client may still report that it has a stray open

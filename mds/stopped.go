@@ -19,18 +19,8 @@ func (r *Rank) answerForStopped() {
 	if !r.log.Writable() || r.state < stateReconnect && r.resolved == nil {
 		return // it is not known yet what has no answer
 	}
-	for _, x := range slices.Clone(r.preps) {
-		if r.hasStopped(x.by) { // what it had decided it would have waited for
-			r.onDecided(x.by, &wire.Decided{ID: x.m.ID})
-		}
-	}
-	for _, d := range slices.Clone(r.decisions) {
-		for _, n := range slices.Clone(d.left) {
-			if r.hasStopped(n) {
-				r.onPartDone(n, &wire.PartDone{ID: d.id})
-			}
-		}
-	}
+	r.participant.AbortFrom(r.hasStopped) // what it had decided it would have waited for
+	r.coordinator.Release(func(n wire.Rank, _ uint64) bool { return r.hasStopped(n) })
 	if r.state != stateActive {
 		return
 	}

@@ -228,7 +228,7 @@ func (w *draft) divide(q *request) {
 			continue
 		}
 		m.Op, m.Host, m.Client, m.Now = q.Op, q.sess.place(), q.sess.client(), r.wall
-		p.others = append(p.others, ally{rank: n, m: m})
+		p.others.Add(n, m)
 	}
 }
 

@@ -166,7 +166,7 @@ func (q *request) verb() string {
 
 func (q *request) String() string {
 	if q.prep != nil {
-		return fmt.Sprintf("our part of the %v of %s for mds rank %d", q.prep.m.Op, q.prep.m.Host, q.prep.by)
+		return fmt.Sprintf("our part of the %v of %s for mds rank %d", q.prep.Request.Op, q.prep.Request.Host, q.prep.Coordinator)
 	}
 	if q.wish != nil {
 		return fmt.Sprintf("%s ino %v to mds.%d: %s", q.verb(), q.Ino, q.wish.to, q.wish.why)

@@ -21,9 +21,9 @@ func (r *Rank) pactOwners(q *request) (out []On) {
 		}
 		return out
 	case q.why == whyPromised || q.why == whyGoes:
-		for _, x := range r.preps {
-			if x.q != nil && x.durable {
-				out = append(out, onRank(x.by, fmt.Sprintf("to decide about the %v of %s (%s)", x.m.Op, x.m.Host, partText(x.m))))
+		for _, x := range r.participant.Parts() {
+			if x.q != nil && x.Prepared() {
+				out = append(out, onRank(x.Coordinator, fmt.Sprintf("to decide about the %v of %s (%s)", x.Request.Op, x.Request.Host, partText(x.Request))))
 			}
 		}
 		return out
@@ -37,10 +37,8 @@ func (r *Rank) pactOwners(q *request) (out []On) {
 	if q.pact.ask != nil {
 		return []On{onRank(q.pact.askOf, fmt.Sprintf("to say what is above ino %v", q.pact.ask.Ino))}
 	}
-	for _, a := range q.pact.others {
-		if a.asked && !a.prepared {
-			out = append(out, onRank(a.rank, fmt.Sprintf("to prepare its part: %s", partText(a.m))))
-		}
+	if rank, m := q.pact.others.Awaited(); m != nil {
+		out = append(out, onRank(rank, fmt.Sprintf("to prepare its part: %s", partText(m))))
 	}
 	return out
 }
@@ -62,9 +60,9 @@ func partText(m *wire.Prepare) string {
 
 // prepHolding names the rank for which locks are held, when o holds them for a part.
 func (r *Rank) prepHolding(o locker.Owner, how string) (On, bool) {
-	for _, x := range r.preps {
+	for _, x := range r.participant.Parts() {
 		if x.q != nil && x.q.set.Owner == o {
-			return onRank(x.by, fmt.Sprintf("to decide about the %v of %s: our part of it %s (%s)", x.m.Op, x.m.Host, how, partText(x.m))), true
+			return onRank(x.Coordinator, fmt.Sprintf("to decide about the %v of %s: our part of it %s (%s)", x.Request.Op, x.Request.Host, how, partText(x.Request))), true
 		}
 	}
 	return On{}, false
@@ -76,8 +74,8 @@ func (r *Rank) Resolving() (out []On) {
 	if r.resolved == nil {
 		return nil
 	}
-	for _, x := range r.preps {
-		out = append(out, onRank(x.by, fmt.Sprintf("to say what became of the %v of %s (%s)", x.m.Op, x.m.Host, partText(x.m))))
+	for _, x := range r.participant.Parts() {
+		out = append(out, onRank(x.Coordinator, fmt.Sprintf("to say what became of the %v of %s (%s)", x.Request.Op, x.Request.Host, partText(x.Request))))
 	}
 	return out
 }

@@ -3,13 +3,11 @@ package mds
 // ranksBehind lists the other ranks that may be waiting for q.
 func (r *Rank) ranksBehind(q *request) (ranks []int32) {
 	if q.prep != nil {
-		ranks = append(ranks, int32(q.prep.by))
+		ranks = append(ranks, int32(q.prep.Coordinator))
 	}
 	if q.pact != nil {
-		for _, a := range q.pact.others {
-			if a.prepared {
-				ranks = append(ranks, int32(a.rank))
-			}
+		for rank := range q.pact.others.Prepared {
+			ranks = append(ranks, int32(rank))
 		}
 	}
 	for _, x := range r.sortedExports() {
