@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/agenda"
 	"github.com/capstan-fs/capstan/mds/filelock"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/deadlock"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -33,7 +34,7 @@ type clients struct {
 	lockWaits []func()            // … and who waits for that
 	flocking  map[uint64]*request // parked Setlk by the handle that filelock knows
 	untold    []untold            // of those, whose clients do not know their places yet, as they were queued
-	chase     chase               // the search for circles of them over ranks
+	deadlocks *deadlock.Detector  // the search for circles of them over ranks
 	probing   int                 // size probes under way
 
 	reclaimed   []*cache.Inode // reconnect: with caps that clients said they have

@@ -242,8 +242,7 @@ func (r *Rank) arriveLocks(dir wire.Ino, attempt uint64) {
 		return
 	}
 	r.arriving++
-	r.chase.came = true
-	r.seekLater()
+	r.deadlocks.Imported(r.now)
 	left := len(list)
 	for i := range list {
 		a := &list[i]

@@ -137,7 +137,7 @@ func (r *Rank) awaitFileLock(q *request, id uint64) errno {
 	q.sess.queued[q.Tid] = q
 	q.since, q.queued = r.now, r.wall
 	if !q.Lock.Flock {
-		r.seekLater()
+		r.deadlocks.Schedule(r.now)
 	}
 	r.nextSession = timer.Earliest(r.nextSession, r.now+r.deadline()) // who is in its way may be silent: see wantedSince
 	r.unpin(q)                                                        // so that the file can go to another rank meanwhile
@@ -300,5 +300,7 @@ func (r *Rank) dropFileLocks(s *session, after journal.Pos) {
 func (r *Rank) tickFileLocks() {
 	r.lockProbes.expire(&r.timers, r.now)
 	r.endYields()
-	r.seekCircles()
+	if r.state == stateActive {
+		r.deadlocks.Tick(r.now)
+	}
 }

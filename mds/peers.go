@@ -122,9 +122,7 @@ func (r *Rank) peerUp(to wire.Rank) {
 	if r.partsUp(to); r.resolved != nil {
 		return
 	}
-	if r.chase.due != 0 { // what it was asked may be lost
-		r.seekLater()
-	}
+	r.deadlocks.PeerUp(r.now)
 	r.chargesUp(to)
 	r.roundsUp(to)
 	r.sumsUp(to)

@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/filelock"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
+	"github.com/capstan-fs/capstan/mds/internal/deadlock"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
@@ -17,6 +18,7 @@ import (
 func (r *Rank) initCaps() {
 	r.revokes = sessions.NewRevokes(revokeHost{r}, r.deadline(), r.silence())
 	r.fsOwed = map[*cache.Dir]map[*session]*owing{}
+	r.deadlocks = deadlock.New(waitGraph{r}, &r.timers, r.cfg.Epoch)
 	r.flocking = map[uint64]*request{}
 	r.offers = map[wire.Ino]*offer{}
 	r.flocks = filelock.NewGraph(r.cfg.Epoch, r.cfg.MaxFileLocks, r.cfg.Wrong)

@@ -17,6 +17,7 @@ var rankComponents = map[string][]string{
 	"mds/internal/dirfrag":   {"journal", "wire", "mds/internal/cache", "mds/internal/inonum", "mds/internal/record"},
 	"mds/internal/sessions":  {"wire", "mds/internal/record", "mds/internal/timer"},
 	"mds/internal/twophase":  {"journal", "wire", "mds/internal/record", "mds/internal/timer"},
+	"mds/internal/deadlock":  {"wire", "mds/filelock", "mds/internal/timer"},
 }
 
 func init() {
