@@ -9,7 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Directories that one rank has and another one the name of (mds/moves.go). Both ranks have a line of it in their
+// Directories that one rank has and another one the name of (mds/internal/subtree). Both ranks have a line of it in their
 // journals, which no repair writes: it mends names and homes to what the lines say, and what it moves stays with the rank
 // that has the names in it (lost.go).
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -60,18 +61,15 @@ func (r *Rank) rungAt(ino wire.Ino) (x rung, known bool) {
 // hasDir reports whether directory ino is ours, and in the cache. It is when another rank has a replica of it.
 func (r *Rank) hasDir(ino wire.Ino) bool {
 	in := r.cache.Inode(ino)
-	return in != nil && !in.IsStub() && r.moves[ino].here()
+	return in != nil && !in.IsStub() && r.subtrees.Get(ino).Local()
 }
-
-// here reports whether a directory with such a line is ours.
-func (m *move) here() bool { return m == nil || m.State == record.Imported }
 
 // above is the next rung up.
 func (r *Rank) above(x rung) (up rung, known bool) {
 	if x.c != nil {
 		return r.rungAt(x.c.v.Up)
 	}
-	if m := r.moves[x.in.Ino()]; m != nil && m.State == record.Imported {
+	if m := r.subtrees.Get(x.in.Ino()); m != nil && m.State == record.Imported {
 		return r.rungAt(m.Parent)
 	}
 	switch in := x.in.Parent(); {
@@ -103,7 +101,7 @@ func (r *Rank) pathOf(in *cache.Inode) string { return r.pathFrom(in, maxAscents
 func (r *Rank) pathFrom(in *cache.Inode, left int) string {
 	var names []string
 	for at := in; at != nil && at.Ino() != wire.RootIno; at = at.Parent() {
-		if t := r.moves[at.Ino()]; t != nil && t.State == record.Imported {
+		if t := r.subtrees.Get(at.Ino()); t != nil && t.State == record.Imported {
 			names = append(names, strings.TrimPrefix(r.lineFrom(t, left), "/"))
 			break
 		}
@@ -130,10 +128,10 @@ func (r *Rank) pathOfRung(x rung) string {
 }
 
 // pathOfLine is where a directory is that has come from another rank.
-func (r *Rank) pathOfLine(t *move) string { return r.lineFrom(t, maxAscents) }
+func (r *Rank) pathOfLine(t *subtree.Row) string { return r.lineFrom(t, maxAscents) }
 
-func (r *Rank) lineFrom(t *move, left int) string {
-	if t.ofPart() { // people know the directory
+func (r *Rank) lineFrom(t *subtree.Row, left int) string {
+	if t.ImportedFrag() { // people know the directory
 		return r.pathUnder(t.Parent, "", t.Path, left)
 	}
 	return r.pathUnder(t.Parent, t.Name, t.Path, left)
@@ -146,7 +144,7 @@ func (r *Rank) pathUnder(up wire.Ino, name, was string, left int) string {
 		if left <= 0 {
 			return was
 		}
-		if in := r.cache.Inode(up); r.hasDir(up) && (in.Primary() != nil || r.moves[up] != nil) {
+		if in := r.cache.Inode(up); r.hasDir(up) && (in.Primary() != nil || r.subtrees.Get(up) != nil) {
 			names = append(names, strings.TrimPrefix(r.pathFrom(in, left-1), "/"))
 			break
 		}

@@ -32,7 +32,7 @@ func (r *Rank) ascend(in *cache.Inode, look wire.Ino) (c wire.Climbed, next *cac
 		if in.IsStub() && in.Primary() == nil {
 			return c, in, ok
 		}
-		if m := r.moves[in.Ino()]; m != nil {
+		if m := r.subtrees.Get(in.Ino()); m != nil {
 			switch m.State {
 			case record.Importing:
 				return c, nil, eAGAIN
@@ -48,7 +48,7 @@ func (r *Rank) ascend(in *cache.Inode, look wire.Ino) (c wire.Climbed, next *cac
 // leaves reports whether the way from in to the root, which must not have what lies in beside, leads over another rank; q waits while
 // that is not known. Up to a directory of ours that both lie below a walk decides, and nothing above that can lie in one of them.
 func (r *Rank) leaves(q *request, in, beside *cache.Inode) (bool, errno) {
-	if len(r.moves) == 0 {
+	if r.subtrees.Len() == 0 {
 		return false, ok
 	}
 	c, next, e := r.ascend(in, 0)
@@ -60,7 +60,7 @@ func (r *Rank) leaves(q *request, in, beside *cache.Inode) (bool, errno) {
 
 // topOf is the highest directory above in, or in itself, that is known to be ours.
 func (r *Rank) topOf(in *cache.Inode) *cache.Inode {
-	for !in.IsStub() && r.moves[in.Ino()] == nil && in.Parent() != nil {
+	for !in.IsStub() && r.subtrees.Get(in.Ino()) == nil && in.Parent() != nil {
 		in = in.Parent()
 	}
 	return in

@@ -39,7 +39,7 @@ func TestTheWayUpLeadsTwiceOverAnOldAnswer(t *testing.T) {
 	untold = append(untold, q)
 	u.pin(s, 1) // … and nobody rank 2 that q has its name at rank 1
 	rk.quiet()
-	if up := []wire.Rank{rk.w[1].r.moves[x].Rank, rk.w[2].r.moves[q].Rank}; lost < 2 || up[0] != 0 || up[1] != 0 {
+	if up := []wire.Rank{rk.w[1].r.subtrees.Get(x).Rank, rk.w[2].r.subtrees.Get(q).Rank}; lost < 2 || up[0] != 0 || up[1] != 0 {
 		t.Fatalf("%d messages were lost, and rank 1 has the name of x at mds.%d, rank 2 that of q at mds.%d", lost, up[0], up[1])
 	}
 	u.must(&wire.Request{Op: wire.OpRename, Ino: root, Name: "m", NewDir: x, NewName: "m"})

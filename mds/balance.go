@@ -111,7 +111,7 @@ func (r *Rank) mustStay(in *cache.Inode) string {
 	if r.exports[in.Ino()] != nil {
 		return "it is on its way already"
 	}
-	if r.partOf(in) != nil {
+	if r.subtrees.FragRow(in) != nil {
 		return "it is a part of a directory that ranks have together"
 	}
 	if d := in.Dir(); d != nil && d.ForeignFrags() > 0 && 2*d.ForeignFrags() >= len(d.Frags()) { // else parts have come home to be divided
@@ -242,7 +242,7 @@ func (r *Rank) onMoveDir(from wire.Rank, m *wire.MoveDir) {
 			return
 		case m.Rule:
 			_, placed := in.Rec.Xattr(placedXattr)
-			if t := r.moves[m.Ino]; in.Rec.ExportPin() != 0 || t == nil || t.Rank != from || !placed && m.To == from {
+			if t := r.subtrees.Get(m.Ino); in.Rec.ExportPin() != 0 || t == nil || t.Rank != from || !placed && m.To == from {
 				answer(eINVAL) // a person's word, or the balancer's, has brought it here
 				return
 			}

@@ -62,12 +62,12 @@ func TestANameGoesOnAfterItsDirectoryDidNotComeBack(t *testing.T) {
 	u.c[2].forget(func(q *wire.Request) bool { return q.Op == wire.OpSetxattr })
 	rk.crash = nil
 	rk.rest()
-	if m := rk.w[1].r.moves[d]; m == nil || m.State != record.Exported || m.Rank != 2 {
+	if m := rk.w[1].r.subtrees.Get(d); m == nil || m.State != record.Exported || m.Rank != 2 {
 		t.Fatalf("it came back: %+v", m)
 	}
 	u.pin(g, 0)
 	rk.rest()
-	if m := rk.w[2].r.moves[d]; m == nil || m.Rank != 0 {
+	if m := rk.w[2].r.subtrees.Get(d); m == nil || m.Rank != 0 {
 		t.Errorf("mds.2 has %+v", m)
 	}
 	rk.fsck("in the end")

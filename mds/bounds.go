@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -22,43 +23,13 @@ import (
 // Where K is I, the directory comes home: its name and its inode are at one rank, but still apart, the line says
 // "taken" from that rank itself, and a request of its own (opUnite) puts the inode where the name is.
 
-// given is what the rank that has a directory of ours, or will have it, is told.
-func (r *Rank) given(m *move) *wire.ExportEnd {
-	out := &wire.ExportEnd{Ino: m.Ino, Attempt: m.Attempt, Won: true}
-	if m.Named {
-		out.Parent, out.Name = r.knownDir(m.Parent), m.Name
-	}
-	return out
-}
-
-// knownDir is the directory that users know where a line has a name in directory up, which may be our part of it.
-func (r *Rank) knownDir(up wire.Ino) wire.Ino {
-	if t := r.moves[up]; t != nil && t.ofPart() {
-		return t.Parent
-	}
-	return up
-}
-
-// apart reports whether the name and the inode of a directory are both ours, and not yet in one place.
-func (r *Rank) apart(m *move) bool { return m.Apart(r.cfg.Rank) }
-
 // ---- the rank that has the names -------------------------------------------------------------
-
-// atRest reports whether both sides know the line of each of these names.
-func (r *Rank) atRest(far []*cache.Dentry) bool {
-	for _, dn := range far {
-		if m := r.moves[dn.Ino()]; !dn.Dropped() && dn.IsForeignDir() && m != nil && (m.State != record.Exported || !m.settled) {
-			return false
-		}
-	}
-	return true
-}
 
 // askBounds asks the ranks that have not said that they know of their lines.
 func (r *Rank) askBounds(far []*cache.Dentry) {
 	for _, dn := range far {
-		if m := r.moves[dn.Ino()]; m != nil && m.State == record.Exported && !m.settled {
-			r.peers.Send(m.Rank, r.log.End(), r.given(m))
+		if m := r.subtrees.Get(dn.Ino()); m != nil && m.State == record.Exported && !m.Acknowledged {
+			r.peers.Send(m.Rank, r.log.End(), r.subtrees.Outcome(m))
 		}
 	}
 }
@@ -66,9 +37,9 @@ func (r *Rank) askBounds(far []*cache.Dentry) {
 // boundsOf are the lines that go along with x.in.
 func (r *Rank) boundsOf(x *export) (out []wire.Bound) {
 	for _, dn := range x.tree.far {
-		m, up := r.moves[dn.Ino()], dn.Parent().Ino()
+		m, up := r.subtrees.Get(dn.Ino()), dn.Parent().Ino()
 		if dn.Dir().Inode() == x.in { // a fragment is a directory of its own to a rank that has not the whole
-			if up = x.in.Ino(); r.partOf(x.in) != nil {
+			if up = x.in.Ino(); r.subtrees.FragRow(x.in) != nil {
 				up = r.knownIno(x.in)
 			}
 		}
@@ -78,7 +49,7 @@ func (r *Rank) boundsOf(x *export) (out []wire.Bound) {
 }
 
 // whenThawed runs fn when the name of line t is not frozen any more, if it is: then it may be another rank's.
-func (r *Rank) whenThawed(t *move, fn func()) bool {
+func (r *Rank) whenThawed(t *subtree.Row, fn func()) bool {
 	if t == nil || !t.Named || len(r.exports) == 0 {
 		return false
 	}
@@ -106,7 +77,7 @@ func (r *Rank) takeBounds(ent *entry, list []wire.Bound) {
 			r.turnMove(ent, record.Subtree{Ino: b.Ino, State: record.Exported, Rank: b.Rank, Attempt: b.Attempt, Named: true, Parent: b.Parent, Name: b.Name, Path: b.Path})
 			continue
 		}
-		t := r.moves[b.Ino]
+		t := r.subtrees.Get(b.Ino)
 		if t == nil || t.State != record.Imported {
 			r.damaged(fmt.Errorf("mds: the name of %v, %s, has come, and the table does not say that it is ours", b.Ino, b.Path))
 			return
@@ -121,34 +92,28 @@ func (r *Rank) takeBounds(ent *entry, list []wire.Bound) {
 // tellBounds tells the ranks of those directories who has their names now.
 func (r *Rank) tellBounds(list []wire.Bound) {
 	for i := range list {
-		if m := r.moves[list[i].Ino]; r.apart(m) {
+		if m := r.subtrees.Get(list[i].Ino); r.subtrees.Apart(m) {
 			r.unite(m.Ino)
 		} else {
-			r.peers.Send(m.Rank, r.log.End(), r.given(m))
+			r.peers.Send(m.Rank, r.log.End(), r.subtrees.Outcome(m))
 		}
 	}
 }
 
 // ---- the rank that has such a directory ----------------------------------------------------------
 
-// hasMoved reports whether m says that the name of a directory of ours has come to another rank. What is said late,
-// by a rank that had it before, has a lower number.
-func (m *move) hasMoved(by *wire.ExportEnd) bool {
-	return m.State == record.Imported && by.Attempt > m.Attempt && by.Parent == m.Parent && by.Name == m.Name
-}
-
 // renewBound notes who has the name now.
-func (r *Rank) renewBound(from wire.Rank, t *move, m *wire.ExportEnd) {
+func (r *Rank) renewBound(from wire.Rank, t *subtree.Row, m *wire.ExportEnd) {
 	line := t.Subtree
 	line.Rank, line.Attempt = from, m.Attempt
 	ent := r.newEntry()
 	n := r.setMove(ent, line)
-	n.told = t.told
+	n.SentRstat = t.SentRstat
 	pos := r.submit(ent)
-	if n.told != nil {
-		r.peers.Send(from, pos, n.told) // the other one did not count it any more
+	if n.SentRstat != nil {
+		r.peers.Send(from, pos, n.SentRstat) // the other one did not count it any more
 	}
-	t.wake()
+	t.Wake()
 	r.sayImported(from, m)
 }
 
@@ -160,12 +125,12 @@ func (r *Rank) nameAway(q *request, x *export) errno {
 	if q.strayed++; q.wish != nil || q.strayed > maxAway {
 		return eBUSY
 	}
-	t, to := r.moves[x.in.Ino()], x.to
+	t, to := r.subtrees.Get(x.in.Ino()), x.to
 	r.cancelExport(x)
 	if t.Rank != to {
 		r.ready = append(r.ready, q)
 	} else {
-		t.waiters = append(t.waiters, r.waker(q))
+		t.Wait(r.waker(q))
 		r.wakeOnMap(q, r.now+mapPatience)
 	}
 	return r.parkFree(q, whyArriving)
@@ -190,8 +155,8 @@ func (r *Rank) unite(ino wire.Ino) {
 
 // uniteAll goes on with what a life before has left apart.
 func (r *Rank) uniteAll() {
-	for _, m := range r.sortedMoves() {
-		if r.apart(m) {
+	for _, m := range r.subtrees.Sorted() {
+		if r.subtrees.Apart(m) {
 			r.unite(m.Ino)
 		}
 	}
@@ -200,8 +165,8 @@ func (r *Rank) uniteAll() {
 var opUnite = opDesc{
 	name: "unite",
 	plan: func(r *Rank, q *request) errno {
-		t := r.moves[q.Ino]
-		if t == nil || !r.apart(t) {
+		t := r.subtrees.Get(q.Ino)
+		if t == nil || !r.subtrees.Apart(t) {
 			return eSTALE
 		}
 		e := r.planUnite(q, t)
@@ -232,7 +197,7 @@ var opUnite = opDesc{
 	},
 }
 
-func (r *Rank) planUnite(q *request, t *move) errno {
+func (r *Rank) planUnite(q *request, t *subtree.Row) errno {
 	in, e := r.inodeOf(q, t.Ino)
 	if e != ok {
 		return e
@@ -241,7 +206,7 @@ func (r *Rank) planUnite(q *request, t *move) errno {
 	if e != ok {
 		return e
 	}
-	if t.ofPart() {
+	if t.ImportedFrag() {
 		return r.planUnitePart(q, t, in, up)
 	}
 	dn, e := r.nameOf(q, up, t.Name)

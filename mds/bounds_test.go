@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -105,7 +106,7 @@ func playBoundMove(t *testing.T, sc boundMove, seed int64, n int, victims []wire
 			t.Fatalf("%s mds.%d has d, mds.%d has e", when, u.at[d], u.at[e])
 		}
 		for i, w := range rk.w {
-			m := w.r.moves[e]
+			m := w.r.subtrees.Get(e)
 			switch {
 			case i == sc.below && i == sc.to:
 				if m != nil {
@@ -164,7 +165,7 @@ func TestANameBetweenFragmentsIsFrozen(t *testing.T) {
 	r := rk.w[0].r
 	rk.w[0].until("the offer", func() bool { return r.exports[d] != nil && r.exports[d].offered })
 	thawed := false
-	if !r.whenThawed(&move{Subtree: record.Subtree{State: record.Exported, Named: true, Parent: sub, Name: "between"}}, func() { thawed = true }) || thawed {
+	if !r.whenThawed(&subtree.Row{Subtree: record.Subtree{State: record.Exported, Named: true, Parent: sub, Name: "between"}}, func() { thawed = true }) || thawed {
 		t.Error("it is not frozen")
 	}
 	held = false

@@ -62,7 +62,7 @@ func (r *Rank) onCapUpdate(s *session, m *wire.CapUpdate) {
 	rec.Answer(m.Seq, m.Retained|still)
 	if !rec.Revoking() {
 		if asked {
-			r.inLine(r.now - rec.RevokedAt)
+			r.delay.Observe(r.now - rec.RevokedAt)
 		}
 		r.revokes.Unblock(ask{rec: rec})
 	}

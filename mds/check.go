@@ -14,7 +14,7 @@ func (r *Rank) mustHold() {
 	must.Holdf(!r.ent.busy, "an entry was begun and not submitted")
 	must.Holdf(len(r.ready) == 0, "requests are ready after a step: %v", r.ready)
 	r.mustHoldCaps()
-	r.mustHoldMoves()
+	r.subtrees.Check(r.cache)
 	r.cache.Check(r.replay == nil)
 	for _, in := range r.cache.All {
 		if in.Dir() != nil {

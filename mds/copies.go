@@ -2,9 +2,7 @@ package mds
 
 import (
 	"cmp"
-	"maps"
 	"slices"
-	"strings"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
@@ -91,7 +89,7 @@ func (c *dirCopy) Traits() locker.Traits {
 // Clients are those of the directory: they have their caps from its rank. When all parts have come home its own lock alone says
 // what they may have, and who still waits here must not wait for them.
 func (c *dirCopy) Clients() int {
-	if in := c.dir(); in != nil && len(c.r.partsAway[c.ino]) > 0 && !c.r.fault(FaultCopyAlone) {
+	if in := c.dir(); in != nil && len(c.r.subtrees.ExportedFrags(c.ino)) > 0 && !c.r.fault(FaultCopyAlone) {
 		return in.Caps.Len()
 	}
 	return 0
@@ -174,16 +172,16 @@ func stateNamed(name string) locker.State {
 // scatterLock is what must be held to change names of directory up, or of a part of one, beside its own lock; nil: nobody else has
 // names of it. What a life before has promised or answered early is done before there are copies.
 func (r *Rank) scatterLock(up *cache.Inode) *locker.Lock {
-	if r.parts == 0 && len(r.partsAway) == 0 || r.state != stateActive {
+	if r.subtrees.NumImportedFrags() == 0 && r.subtrees.NumDistributed() == 0 || r.state != stateActive {
 		return nil
 	}
-	if t := r.partOf(up); t != nil {
+	if t := r.subtrees.FragRow(up); t != nil {
 		if r.fault(FaultCopyIgnored) {
 			return nil
 		}
-		return &r.makeCopy(t.Parent, r.apart(t)).lock[0] // apart: the directory has come here, and the part is about to be in it
+		return &r.makeCopy(t.Parent, r.subtrees.Apart(t)).lock[0] // apart: the directory has come here, and the part is about to be in it
 	}
-	if len(r.partsAway[up.Ino()]) > 0 {
+	if len(r.subtrees.ExportedFrags(up.Ino())) > 0 {
 		return &r.makeCopy(up.Ino(), true).lock[0]
 	}
 	return nil
@@ -199,7 +197,7 @@ func (r *Rank) wrNames(q *request, up *cache.Inode) {
 
 // whole makes q wait until it is known what all parts of a directory have, and names the lock under which that stays so.
 func (r *Rank) whole(q *request, in *cache.Inode) errno {
-	if len(r.partsAway[in.Ino()]) == 0 {
+	if len(r.subtrees.ExportedFrags(in.Ino())) == 0 {
 		return ok
 	}
 	c := r.makeCopy(in.Ino(), true)
@@ -216,7 +214,7 @@ func (c *dirCopy) ready() bool {
 	if c.stale || c.before != nil && c.before.lock[0].Held(locker.Wr) {
 		return false
 	}
-	for _, m := range c.r.partsAway[c.ino] {
+	for _, m := range c.r.subtrees.ExportedFrags(c.ino) {
 		f := c.at(m.Rank)
 		if m.State != record.Exported || f == nil || f.has == nil {
 			return false
@@ -236,7 +234,7 @@ func (c *dirCopy) at(rank wire.Rank) *farCopy {
 
 // summed reports whether our newest counts and times of a directory are the truth: no other rank changes names of it.
 func (r *Rank) summed(in *cache.Inode) bool {
-	if !in.IsDir() || len(r.partsAway) == 0 || len(r.partsAway[in.Ino()]) == 0 {
+	if !in.IsDir() || r.subtrees.NumDistributed() == 0 || len(r.subtrees.ExportedFrags(in.Ino())) == 0 {
 		return true
 	}
 	c := r.copyOf(in.Ino())
@@ -246,7 +244,7 @@ func (r *Rank) summed(in *cache.Inode) bool {
 // farParts is what other ranks have of a directory, while it is summed.
 func (r *Rank) farParts(in *cache.Inode) wire.CopySays {
 	sum := nothing
-	if len(r.partsAway[in.Ino()]) == 0 {
+	if len(r.subtrees.ExportedFrags(in.Ino())) == 0 {
 		return sum
 	}
 	if c := r.copyOf(in.Ino()); c != nil {
@@ -267,7 +265,7 @@ const wholeBits = caps.FileShared | caps.LinkShared
 
 // addParts completes the attributes of a directory by what other ranks have of it.
 func (r *Rank) addParts(in *cache.Inode, a *wire.Attr) {
-	if !in.IsDir() || len(r.partsAway) == 0 {
+	if !in.IsDir() || r.subtrees.NumDistributed() == 0 {
 		return
 	}
 	s := r.farParts(in)
@@ -309,7 +307,7 @@ func (r *Rank) tendCopies() {
 		return
 	}
 	r.timers.Stop(&r.copiesDue)
-	for _, ino := range slices.Sorted(maps.Keys(r.partsAway)) { // who waited for an old copy goes on in an order that repeats
+	for _, ino := range r.subtrees.Distributed() { // who waited for an old copy goes on in an order that repeats
 		r.makeCopy(ino, true)
 	}
 	for _, c := range slices.Clone(r.copies) {
@@ -318,7 +316,7 @@ func (r *Rank) tendCopies() {
 		}
 	}
 	r.copies = slices.DeleteFunc(r.copies, func(c *dirCopy) bool {
-		if c.own && len(r.partsAway[c.ino]) > 0 || !c.own && len(r.partsHere(c.ino)) > 0 {
+		if c.own && len(r.subtrees.ExportedFrags(c.ino)) > 0 || !c.own && len(r.subtrees.ImportedFrags(c.ino)) > 0 {
 			return false
 		}
 		idle := c.lock[0].Idle() && c.next == nil && !c.busy
@@ -334,7 +332,7 @@ func (r *Rank) tendCopies() {
 func (r *Rank) lookAtCopies() { r.timers.Set(&r.copiesDue, max(r.now, 1)) }
 
 func (r *Rank) giveCopies(c *dirCopy) {
-	parts := r.partsAway[c.ino]
+	parts := r.subtrees.ExportedFrags(c.ino)
 	if c.stale || len(parts) == 0 {
 		c.stale = false
 		for len(c.others) > 0 {
@@ -342,7 +340,7 @@ func (r *Rank) giveCopies(c *dirCopy) {
 		}
 	}
 	for _, m := range parts {
-		if r.apart(m) {
+		if r.subtrees.Apart(m) {
 			continue
 		}
 		f := c.at(m.Rank)
@@ -491,11 +489,11 @@ func (r *Rank) offered(from wire.Rank, m *wire.Copy) {
 		r.logf(LogError, "mds.%d gives a copy of %v in state %q", from, m.Ino, m.State)
 		return
 	}
-	if c := r.copyOf(m.Ino); c != nil && c.own && !c.lock[0].Idle() || len(r.partsHere(m.Ino)) == 0 && r.partComing(m.Ino) == nil {
+	if c := r.copyOf(m.Ino); c != nil && c.own && !c.lock[0].Idle() || len(r.subtrees.ImportedFrags(m.Ino)) == 0 && r.subtrees.IncomingFrag(m.Ino) == nil {
 		return // it is on its way between us: the directory's rank will see
 	}
-	for _, ino := range r.partsHere(m.Ino) {
-		if r.moves[ino].Rank != from {
+	for _, ino := range r.subtrees.ImportedFrags(m.Ino) {
+		if r.subtrees.Get(ino).Rank != from {
 			return // it does not have the directory any more, or we have not heard yet that it has
 		}
 	}
@@ -507,20 +505,10 @@ func (r *Rank) offered(from wire.Rank, m *wire.Copy) {
 	r.beginCopy(c)
 }
 
-// partComing is the line of a part of a directory that is about to be ours, perhaps; nil: there is none.
-func (r *Rank) partComing(of wire.Ino) *move {
-	for _, t := range r.sortedMoves() {
-		if t.Parent == of && t.State == record.Importing && !t.Named && strings.HasPrefix(t.Name, "/") {
-			return t
-		}
-	}
-	return nil
-}
-
 // beginCopy goes on when all that we are to have of the directory is here, and nobody changes names under the copy that was before.
 func (r *Rank) beginCopy(c *dirCopy) {
-	if t := r.partComing(c.ino); t != nil {
-		t.waiters = append(t.waiters, func() { r.begins = append(r.begins, c) })
+	if t := r.subtrees.IncomingFrag(c.ino); t != nil {
+		t.Wait(func() { r.begins = append(r.begins, c) })
 		return
 	}
 	l := &c.lock[0]
@@ -577,7 +565,7 @@ func (r *Rank) sayCopy(c *dirCopy, word locker.Msg) {
 // sumCopy counts what our parts have, and says what was to be said.
 func (r *Rank) sumCopy(c *dirCopy) {
 	sum, stamp := nothing, journal.Pos(0)
-	for _, ino := range r.partsHere(c.ino) {
+	for _, ino := range r.subtrees.ImportedFrags(c.ino) {
 		in := r.cache.Inode(ino)
 		if in == nil || in.IsStub() {
 			c.busy = true

@@ -124,7 +124,7 @@ func (r *Rank) find(name string) (*cache.Inode, error) {
 func (r *Rank) dumpPath(in *cache.Inode) string {
 	var parts []string
 	for p := in; p != nil && p.Primary() != nil; p = p.Parent() {
-		if m := r.moves[p.Ino()]; m != nil && m.State == record.Imported {
+		if m := r.subtrees.Get(p.Ino()); m != nil && m.State == record.Imported {
 			parts = append([]string{strings.TrimPrefix(r.pathOfLine(m), "/")}, parts...)
 			break
 		}

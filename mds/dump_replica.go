@@ -31,7 +31,7 @@ func (r *Rank) Replicas() []ReplicaInfo {
 
 // Lost lists what this rank was given and does not know the place of: it is being found out.
 func (r *Rank) Lost() (list []string) {
-	for _, m := range r.sortedMoves() {
+	for _, m := range r.subtrees.Sorted() {
 		if m.State != record.Imported {
 			continue
 		}
@@ -45,7 +45,7 @@ func (r *Rank) Lost() (list []string) {
 // KnownAs is what other ranks are to know of a directory; nil: it is not ours.
 func (r *Rank) KnownAs(ino wire.Ino) *wire.Upper {
 	in := r.cache.Inode(ino)
-	if in == nil || in.IsStub() || !in.IsDir() || !r.moves[ino].here() {
+	if in == nil || in.IsStub() || !in.IsDir() || !r.subtrees.Get(ino).Local() {
 		return nil
 	}
 	return r.upper(in)

@@ -93,7 +93,7 @@ func (r *Rank) tables() *record.Tables {
 	}
 	t.Owing = slices.Concat(t.Owing, r.nest.seek, r.nest.held, r.nest.told)
 	if !r.fault(FaultHeadNoMoves) {
-		for _, m := range r.sortedMoves() {
+		for _, m := range r.subtrees.Sorted() {
 			t.Moves = append(t.Moves, m.Subtree)
 		}
 	}

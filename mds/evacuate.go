@@ -44,8 +44,8 @@ func (r *Rank) evacuate() {
 	if ev.tries == nil {
 		ev.tries, ev.seeks = map[wire.Ino]int{}, map[wire.Ino]bool{}
 	}
-	for _, m := range r.sortedMoves() {
-		if m.State == record.Imported && !r.apart(m) && ev.busy < evacuateAtOnce && r.exports[m.Ino] == nil {
+	for _, m := range r.subtrees.Sorted() {
+		if m.State == record.Imported && !r.subtrees.Apart(m) && ev.busy < evacuateAtOnce && r.exports[m.Ino] == nil {
 			r.sendTo(m.Ino, m.Path, m.Rank)
 		}
 	}

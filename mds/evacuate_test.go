@@ -53,7 +53,7 @@ func TestRanksThatAreToStopHandOverWhatTheyHave(t *testing.T) {
 		rk.want(1)
 		rk.w[0].until("the others have stopped", func() bool {
 			for _, w := range rk.w[1:] {
-				if w.dead || w.r.Owned()+len(w.r.moves) > 0 || w.r.State() != clustermap.RankStopping && w.r.State() != stateStopped {
+				if w.dead || w.r.Owned()+w.r.subtrees.Len() > 0 || w.r.State() != clustermap.RankStopping && w.r.State() != stateStopped {
 					return false
 				}
 			}
@@ -86,7 +86,7 @@ func TestPinsCountAgainWhenTheirRankIsThereAgain(t *testing.T) {
 		rk.rest()
 		rk.want(1)
 		one := rk.w[1]
-		one.until("rank 1 has stopped", func() bool { return one.r.Owned()+len(one.r.moves) == 0 && one.r.State() == stateStopped })
+		one.until("rank 1 has stopped", func() bool { return one.r.Owned()+one.r.subtrees.Len() == 0 && one.r.State() == stateStopped })
 		u.at[d] = 0
 		if rk.owner(d) != 0 {
 			t.Fatalf("the directory is at mds.%d", rk.owner(d))

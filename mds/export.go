@@ -75,7 +75,7 @@ const nobody = ^uint64(0)
 
 // planExport makes q give in to rank to.
 func (r *Rank) planExport(q *request, in *cache.Inode, to wire.Rank, pin int32) errno {
-	if t := r.moves[in.Ino()]; t != nil && r.apart(t) {
+	if t := r.subtrees.Get(in.Ino()); t != nil && r.subtrees.Apart(t) {
 		if x := r.exports[in.Ino()]; x != nil && x.req == q.set.Owner.Req {
 			r.cancelExport(x) // its name has come here while it was on its way there: what unites them waits for that
 		}
@@ -133,7 +133,7 @@ func (r *Rank) there(n wire.Rank) bool {
 // mayHave: a rank that there should not be any more is given nothing, but for what it has the name of: who
 // removes that asks for it (wantBack), and the rank cannot stop before the name is gone.
 func (r *Rank) mayHave(in *cache.Inode, to wire.Rank) bool {
-	t := r.moves[in.Ino()]
+	t := r.subtrees.Get(in.Ino())
 	return r.there(to) || t != nil && t.State == record.Imported && t.Rank == to && r.fsmap.Wanted(to)
 }
 
@@ -151,7 +151,7 @@ func (r *Rank) export(q *request, in *cache.Inode) (gone bool, e errno) {
 		fallthrough
 	case !x.acked:
 		return false, r.park(q, "another rank is asked to take the directory")
-	case x.refused == eSTALE && r.moves[in.Ino()] != nil:
+	case x.refused == eSTALE && r.subtrees.Get(in.Ino()) != nil:
 		return false, r.nameAway(q, x)
 	case x.refused != ok:
 		return false, x.refused
@@ -176,7 +176,7 @@ func (r *Rank) offer(x *export) {
 	}
 	m := &wire.Export{Ino: in.Ino(), Attempt: x.attempt, Pin: x.pin, Parent: r.knownIno(in.Primary().Parent()), Name: in.Primary().Name(),
 		Path: r.pathOf(in), Dentry: in.Primary().Encode(), Header: header, Lockers: x.lockers.who, Bounds: r.boundsOf(x)}
-	if t := r.moves[in.Ino()]; t != nil {
+	if t := r.subtrees.Get(in.Ino()); t != nil {
 		m.Parent, m.Name, m.Path, m.Back = t.Parent, t.Name, t.Path, true
 	}
 	r.peers.Send(x.to, r.log.End(), m)
@@ -189,7 +189,7 @@ func (r *Rank) commitExport(q *request, x *export) {
 	list, far, e := r.treeOf(in)
 	must.Holdf(e == ok, "%v: errno %d of what is below it", in, e)
 	line := record.Subtree{Ino: in.Ino(), State: record.Exported, Rank: x.to, Attempt: x.attempt, Named: in.IsDir(), Parent: home.Parent().Ino(), Name: home.Name(), Path: r.pathOf(in)}
-	if t := r.moves[in.Ino()]; t != nil {
+	if t := r.subtrees.Get(in.Ino()); t != nil {
 		line.Named, line.Parent, line.Name, line.Path = false, t.Parent, t.Name, t.Path
 		r.forgetTold(t)
 	}
@@ -219,7 +219,7 @@ func (r *Rank) commitExport(q *request, x *export) {
 	}
 	q.pos = r.submit(ent)
 	r.forgetTree(x, list, q.pos)
-	r.peers.Send(x.to, q.pos, r.given(r.moves[in.Ino()]))
+	r.peers.Send(x.to, q.pos, r.subtrees.Outcome(r.subtrees.Get(in.Ino())))
 	r.dropExport(x)
 }
 
@@ -301,7 +301,7 @@ func (r *Rank) onExportAsk(from wire.Rank, m *wire.ExportAsk) {
 	if x := r.exports[m.Ino]; x != nil && x.attempt == m.Attempt {
 		return
 	}
-	t := r.moves[m.Ino]
+	t := r.subtrees.Get(m.Ino)
 	won := t != nil && t.State == record.Exported && t.Rank == from && t.Attempt == m.Attempt
 	r.peers.Send(from, r.log.End(), &wire.ExportEnd{Ino: m.Ino, Attempt: m.Attempt, Won: won})
 }
@@ -309,16 +309,16 @@ func (r *Rank) onExportAsk(from wire.Rank, m *wire.ExportAsk) {
 // onImportEnded: the other side will not ask again. A directory that went back to where its name is
 // leaves our table: its number tells whose it is.
 func (r *Rank) onImportEnded(from wire.Rank, m *wire.ImportEnded) {
-	t := r.moves[m.Ino]
+	t := r.subtrees.Get(m.Ino)
 	if t == nil || t.State != record.Exported || t.Rank != from || t.Attempt != m.Attempt {
 		return
 	}
-	t.settled = true
+	t.Acknowledged = true
 	if !t.Named {
 		ent := r.newEntry()
 		r.setMove(ent, record.Subtree{Ino: m.Ino})
 		r.submit(ent)
-		t.wake()
+		t.Wake()
 	}
 }
 
@@ -333,14 +333,14 @@ func (r *Rank) wantBack(q *request, dn *cache.Dentry) errno {
 	if e != ok {
 		return e
 	}
-	first := len(m.waiters) == 0
+	first := !m.Awaited()
 	if first {
 		r.peers.Send(m.Rank, 0, &wire.GiveBack{Ino: dn.Ino()})
 	}
 	wake, id := r.waker(q), q.set.Owner.Req
-	m.waiters = append(m.waiters, func() {
+	m.Wait(func() {
 		if first && q.alive && q.set.Owner.Req == id { // who came later asks again: the answer may be older than his wish
-			q.kept = m.kept
+			q.kept = errno(m.Refusal)
 		}
 		wake()
 	})
@@ -349,12 +349,12 @@ func (r *Rank) wantBack(q *request, dn *cache.Dentry) errno {
 
 // onKept: it stays where it is.
 func (r *Rank) onKept(m *wire.Kept) {
-	if t := r.moves[m.Ino]; t != nil && t.State == record.Exported {
-		if t.kept = errno(m.Errno); t.denied { // who asked for it asks again, when what stood against it is over
-			t.kept, t.denied = ok, false
+	if t := r.subtrees.Get(m.Ino); t != nil && t.State == record.Exported {
+		if t.Refusal = m.Errno; t.Denied { // who asked for it asks again, when what stood against it is over
+			t.Refusal, t.Denied = 0, false
 		}
-		t.wake()
-		t.kept = ok
+		t.Wake()
+		t.Refusal = 0
 	}
 }
 
@@ -363,13 +363,13 @@ func (r *Rank) onGiveBack(from wire.Rank, m *wire.GiveBack) {
 	if r.participant.AfterLinking(m.Ino, func() { r.onGiveBack(from, m) }) {
 		return
 	}
-	t := r.moves[m.Ino]
+	t := r.subtrees.Get(m.Ino)
 	switch {
 	case t == nil || t.Rank != from:
 		r.peers.Send(from, r.log.End(), &wire.Kept{Ino: m.Ino, Errno: uint32(eSTALE)})
 		return
 	case t.State == record.Importing: // asked before we know that it is ours
-		t.waiters = append(t.waiters, func() { r.onGiveBack(from, m) })
+		t.Wait(func() { r.onGiveBack(from, m) })
 		return
 	case t.State != record.Imported:
 		return // on its way there: its end is told
@@ -391,7 +391,7 @@ var opGiveBack = opDesc{
 			q.set.Owner.Client = nobody
 			if _, e = r.complete(q, in); e == ok && in.Dir().Header.Entries != 0 {
 				e = eNOTEMPTY // it is asked for in order to be removed
-			} else if t := r.moves[q.Ino]; e == ok && t == nil {
+			} else if t := r.subtrees.Get(q.Ino); e == ok && t == nil {
 				e = eSTALE // renamed meanwhile to a directory of ours: its name is no other rank's any more
 			} else if e == ok {
 				if e = r.dissolve(q, in); e == ok { // other ranks may have parts of it, with names
@@ -410,7 +410,7 @@ var opGiveBack = opDesc{
 // sayKept tells who asked that a directory is not given back. Where it was not ours any more the
 // one who asked hears of it from whoever has it.
 func (r *Rank) sayKept(q *request, e errno) errno {
-	if t := r.moves[q.Ino]; e != ok && e != parked && e != redirected && t != nil {
+	if t := r.subtrees.Get(q.Ino); e != ok && e != parked && e != redirected && t != nil {
 		r.peers.Send(t.Rank, r.log.End(), &wire.Kept{Ino: q.Ino, Errno: uint32(e)})
 	}
 	return e

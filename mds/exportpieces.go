@@ -96,8 +96,8 @@ func (r *Rank) divideToGo(q *request, x *export) errno {
 			return e2BIG // so many names and so few hashes
 		}
 	}
-	if t := r.partOf(x.in); t != nil {
-		t.cedes, t.whole = true, false
+	if t := r.subtrees.FragRow(x.in); t != nil {
+		t.MustDetach, t.MustMerge = true, false
 	}
 	x.fromTop()
 	return r.whenMoved(q, d)

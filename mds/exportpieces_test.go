@@ -69,7 +69,7 @@ func TestALargeTreeGoesInPieces(t *testing.T) {
 					t.Fatalf("%v is rank %d's", ino, v.at[ino])
 				}
 			}
-			if n := len(rk.w[0].r.moves) + len(rk.w[1].r.moves); n > 2 {
+			if n := rk.w[0].r.subtrees.Len() + rk.w[1].r.subtrees.Len(); n > 2 {
 				t.Errorf("%d lines are left", n)
 			}
 			v.create(all[1], fmt.Sprint("new", to))

@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -51,7 +52,7 @@ type exportTree struct {
 	todo   []*cache.Inode  // drain: who may still be in use
 	leased []*cache.Dentry // … and names with leases
 	mark   journal.Pos     // trim: where the journal is to begin
-	pace   paced           // ease: how many may be asked for …
+	pace   subtree.Window  // ease: how many may be asked for …
 	eased  int64           // … and when the last idle cap came
 	asked  []*cache.Inode  // … of whom more are to come
 	look   int64           // … what has come is not looked at sooner …
@@ -245,7 +246,7 @@ func (r *Rank) treeOf(in *cache.Inode) (list []*cache.Inode, far []*cache.Dentry
 		d.Ascend(func(dn *cache.Dentry) bool {
 			switch {
 			case dn.IsForeignDir():
-				if far = append(far, dn); r.moves[dn.Ino()] == nil {
+				if far = append(far, dn); r.subtrees.Get(dn.Ino()) == nil {
 					r.logf(LogError, "%v leads to a directory of another rank, and nobody knows of which", dn)
 					e = eIO
 				}
@@ -283,7 +284,7 @@ func (r *Rank) freeze(x *export) errno {
 	if e != ok {
 		return e
 	}
-	if x.tree.far = far; !r.atRest(far) {
+	if x.tree.far = far; !r.subtrees.Acknowledged(far) {
 		if r.now-x.tree.eased >= 2*easePatience {
 			return eBUSY
 		}
@@ -528,7 +529,7 @@ func (r *Rank) treeMoves(x *export) bool {
 	case treeDrain:
 		return r.drained(x)
 	case treeWarm:
-		return r.log.Start() >= x.tree.mark && r.atRest(x.tree.far)
+		return r.log.Start() >= x.tree.mark && r.subtrees.Acknowledged(x.tree.far)
 	case treeTrim:
 		return r.log.Start() >= x.tree.mark
 	case treeOffer:

@@ -89,7 +89,7 @@ func TestAFileLeavesWhatIsHandedOver(t *testing.T) {
 	rk.w[1].until("an answer", func() bool {
 		has.look()
 		wish.look()
-		return r.moves[s] != nil && r.moves[s].State == record.Exported
+		return r.subtrees.Get(s) != nil && r.subtrees.Get(s).State == record.Exported
 	})
 	c.forget(func(q *wire.Request) bool { return q.Tid == tid })
 	rk.rest()

@@ -80,10 +80,10 @@ func (r *Rank) chargeIn(from wire.Rank, m *wire.Charge) {
 		up.Pin()
 		r.whenNamed(up, m.Name, func(d *cache.Dir) {
 			r.cache.Unpin(up)
-			if f := d.Whole().ForeignFragFor(m.Name); f != nil && r.moves[f.Ino()] != nil {
-				t := r.moves[f.Ino()]
-				if r.apart(t) {
-					t.waiters = append(t.waiters, func() { r.onCharge(from, m) })
+			if f := d.Whole().ForeignFragFor(m.Name); f != nil && r.subtrees.Get(f.Ino()) != nil {
+				t := r.subtrees.Get(f.Ino())
+				if r.subtrees.Apart(t) {
+					t.Wait(func() { r.onCharge(from, m) })
 					return
 				}
 				r.peers.Send(from, r.log.End(), &wire.Charged{Charge: *m, Gone: true, At: t.Rank})

@@ -26,7 +26,7 @@ func (r fragHost) BeginEntry() *cache.Change {
 }
 
 func (r fragHost) Range(d *cache.Dir) (begin, end uint64) {
-	if t := r.partOf(d.Inode()); t != nil {
+	if t := r.subtrees.FragRow(d.Inode()); t != nil {
 		begin, _ = cache.FragNumber(t.Name)
 	}
 	return begin, partEnd(d.Inode()) >> cache.FragShift

@@ -39,8 +39,8 @@ func (r *Rank) surveyCede(q *request, p *pact) errno {
 	if e != ok {
 		return e
 	}
-	t := r.partOf(in)
-	if t == nil || r.apart(t) {
+	t := r.subtrees.FragRow(in)
+	if t == nil || r.subtrees.Apart(t) {
 		return eSTALE
 	}
 	d, e := r.resting(q, in)
@@ -48,7 +48,7 @@ func (r *Rank) surveyCede(q *request, p *pact) errno {
 		return e
 	}
 	if len(d.Frags()) < 2 {
-		t.cedes, t.whole = false, true
+		t.MustDetach, t.MustMerge = false, true
 		r.frags.Consider(d)
 		return eINVAL
 	}

@@ -2,11 +2,10 @@ package mds
 
 import (
 	"encoding/binary"
-	"slices"
-	"strings"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -80,7 +79,7 @@ func (r *Rank) sendOn(q *request) wire.Message {
 func (r *Rank) partsOfOthers(d *cache.Dir) []wire.PartAt {
 	list := make([]wire.PartAt, 0, d.ForeignFrags())
 	for i, f := range d.Frags() {
-		if m := r.moves[f.Ino()]; f.IsForeignFrag() && m != nil && m.State == record.Exported {
+		if m := r.subtrees.Get(f.Ino()); f.IsForeignFrag() && m != nil && m.State == record.Exported {
 			list = append(list, wire.PartAt{Frag: *d.FragRange(i), Rank: m.Rank})
 		}
 	}
@@ -211,48 +210,30 @@ func partReturns(d *cache.Dir, f *cache.Dir, nest record.Rstat) {
 
 // ---- the other rank ------------------------------------------------------------------------
 
-// partOf is the line of a directory of ours that is a fragment of one of another rank; nil: it is none.
-func (r *Rank) partOf(in *cache.Inode) *move {
-	if r.parts == 0 {
-		return nil
-	}
-	if m := r.moves[in.Ino()]; m != nil && m.ofPart() {
-		return m
-	}
-	return nil
-}
-
-// ofPart reports whether the line is of a fragment of another rank's directory.
-func (m *move) ofPart() bool { return m.State == record.Imported && strings.HasPrefix(m.Name, "/") }
-
-// turnLine files a line of the table of moves; nil takes it away.
-func (r *Rank) turnLine(ino wire.Ino, m *move) {
-	old := r.moves[ino]
-	if old != nil && old.ofPart() {
-		r.parts--
+// turnLine files a line of the table of moves.
+func (r *Rank) turnLine(rec record.Subtree) *subtree.Row {
+	old, m := r.subtrees.Set(rec)
+	if old != nil && old.ImportedFrag() {
 		r.lookAtCopies() // ours may be of no use any more
 	}
-	r.partsShift(old, m)
+	for _, x := range [...]*subtree.Row{old, m} {
+		if r.subtrees.IsExportedFrag(x) {
+			r.copyShift(x.Parent)
+		}
+	}
 	if old != nil && old.State == record.Imported || len(r.replicas) > 0 {
 		r.lookAbove() // those above it may not be needed any more; or it is above ours itself, and not here any more
 		r.spread.above = true
 	}
-	if r.lines++; m == nil {
-		delete(r.moves, ino)
-		return
-	}
-	m.line = r.lines
-	if r.moves[ino] = m; m.ofPart() {
-		r.parts++
-	}
 	if m.State == record.Imported {
-		r.taken, r.spread.above = append(r.taken, ino), true
+		r.taken, r.spread.above = append(r.taken, m.Ino), true
 	}
+	return m
 }
 
 // knownIno is the number by which users know a directory.
 func (r *Rank) knownIno(in *cache.Inode) wire.Ino {
-	if m := r.partOf(in); m != nil {
+	if m := r.subtrees.FragRow(in); m != nil {
 		return m.Parent
 	}
 	return in.Ino()
@@ -264,23 +245,9 @@ func (r *Rank) backpointer(d *cache.Dentry) record.Backpointer {
 	return record.Backpointer{Dir: r.knownIno(d.Parent()), Name: d.Name()}
 }
 
-// partsHere are our fragments of a directory of another rank, in the order of their numbers.
-func (r *Rank) partsHere(of wire.Ino) (list []wire.Ino) {
-	if r.parts == 0 {
-		return nil
-	}
-	for _, m := range r.moves {
-		if m.Parent == of && m.ofPart() {
-			list = append(list, m.Ino)
-		}
-	}
-	slices.Sort(list)
-	return list
-}
-
 // partWith is the fragment here of a directory of another rank that has a name, as far as the cache knows; nil: none.
 func (r *Rank) partWith(b *record.Backpointer) *cache.Inode {
-	for _, ino := range r.partsHere(b.Dir) {
+	for _, ino := range r.subtrees.ImportedFrags(b.Dir) {
 		if in := r.cache.Inode(ino); in != nil {
 			if dn, _ := in.CachedName(b.Name); dn != nil && !dn.IsNull() {
 				return in
@@ -292,7 +259,7 @@ func (r *Rank) partWith(b *record.Backpointer) *cache.Inode {
 
 // inParts runs fn with the dir of our fragment of a directory of another rank that has a name; nil: none of ours has.
 func (r *Rank) inParts(of wire.Ino, name string, fn func(*cache.Dir)) {
-	r.lookIn(r.partsHere(of), name, fn)
+	r.lookIn(r.subtrees.ImportedFrags(of), name, fn)
 }
 
 func (r *Rank) lookIn(parts []wire.Ino, name string, fn func(*cache.Dir)) {

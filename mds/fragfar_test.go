@@ -345,8 +345,8 @@ func TestAPartGoesWhenNobodyTrustsAllNames(t *testing.T) {
 		}
 		rk.w[0].tick(10e6)
 	}
-	if rec := rk.w[0].r.cache.Inode(d).Caps.Get(v.c[0].w.r.sessions[v.c[0].key].client()); done || len(rk.w[1].r.moves) > 0 || rec.Issued&wholeBits == 0 {
-		t.Fatalf("it went on: %v, %d parts are at the other rank, the client has %v", done, len(rk.w[1].r.moves), rec.Issued)
+	if rec := rk.w[0].r.cache.Inode(d).Caps.Get(v.c[0].w.r.sessions[v.c[0].key].client()); done || rk.w[1].r.subtrees.Len() > 0 || rec.Issued&wholeBits == 0 {
+		t.Fatalf("it went on: %v, %d parts are at the other rank, the client has %v", done, rk.w[1].r.subtrees.Len(), rec.Issued)
 	}
 	v.c[0].keeps = 0
 	cp := v.c[0].caps[d]
@@ -381,7 +381,7 @@ func (rk *ranks) oneDirectory(u *user, n int) *rankParts {
 	r := rk.w[0].r
 	for _, f := range r.cache.Inode(p.dir).Dir().Frags() {
 		p.from, p.at = append(p.from, f.Cookie()&^cache.FragCookie), append(p.at, 0)
-		if m := r.moves[f.Ino()]; m != nil {
+		if m := r.subtrees.Get(f.Ino()); m != nil {
 			p.at[len(p.at)-1] = m.Rank
 		}
 	}
@@ -491,8 +491,8 @@ func TestDirectoriesInPartsOfOtherRanks(t *testing.T) {
 	rk.rest()
 	rk.fsck("in the end")
 	for _, w := range rk.w {
-		if len(w.r.moves) != 0 {
-			t.Errorf("mds.%d has %v", w.cfg.Rank, w.r.sortedMoves())
+		if w.r.subtrees.Len() != 0 {
+			t.Errorf("mds.%d has %v", w.cfg.Rank, w.r.subtrees.Sorted())
 		}
 	}
 }
@@ -517,7 +517,7 @@ func TestPartsComeHome(t *testing.T) {
 			}
 		}, func(rk *ranks, d wire.Ino) bool {
 			for _, w := range rk.w[1:] {
-				for _, m := range w.r.moves {
+				for _, m := range w.r.subtrees.All {
 					if in := w.r.cache.Inode(m.Ino); in == nil || len(in.Dir().Frags()) == 0 || in.Dir().Header.From != 0 {
 						return false
 					}
@@ -532,7 +532,7 @@ func TestPartsComeHome(t *testing.T) {
 			}
 			rk.want(1)
 		}, func(rk *ranks, d wire.Ino) bool {
-			return len(rk.w[1].r.moves)+len(rk.w[2].r.moves) == 0 && rk.w[1].r.Owned()+rk.w[2].r.Owned() == 0
+			return rk.w[1].r.subtrees.Len()+rk.w[2].r.subtrees.Len() == 0 && rk.w[1].r.Owned()+rk.w[2].r.Owned() == 0
 		}},
 		{"fewer ranks and parts that do not go at once", 1, func(rk *ranks, u *user, d wire.Ino, names map[string]wire.Ino) {
 			for i := range 300 {
@@ -548,7 +548,7 @@ func TestPartsComeHome(t *testing.T) {
 			rk.names(12)
 			rk.want(2)
 		}, func(rk *ranks, d wire.Ino) bool {
-			return len(rk.w[2].r.moves) == 0 && rk.w[2].r.Owned() == 0
+			return rk.w[2].r.subtrees.Len() == 0 && rk.w[2].r.Owned() == 0
 		}},
 	} {
 		t.Run(sc.name, func(t *testing.T) {

@@ -47,7 +47,7 @@ func (r fragHost) MustStaySplit(d *cache.Dir) bool {
 	if r.exports[d.Inode().Ino()] != nil || r.partsMove(d) {
 		return true // in pieces
 	}
-	if t := r.partOf(d.Inode()); t != nil && t.cedes {
+	if t := r.subtrees.FragRow(d.Inode()); t != nil && t.MustDetach {
 		return true
 	}
 	return slices.ContainsFunc(r.dirSpreads, func(s *dirSpread) bool { return s.ino == d.Inode().Ino() })
@@ -78,7 +78,7 @@ func (r *Rank) spreadOn(s *dirSpread) {
 		})
 		return
 	}
-	if !in.IsDir() || in.IsStray() || r.partOf(in) != nil || in.IsFrag() {
+	if !in.IsDir() || in.IsStray() || r.subtrees.FragRow(in) != nil || in.IsFrag() {
 		r.endSpread(s, eINVAL)
 		return
 	}
@@ -173,7 +173,7 @@ func (r *Rank) handOutParts(s *dirSpread, d *cache.Dir) {
 	var ours []int
 	for i, f := range d.Frags() {
 		at := r.cfg.Rank
-		if m := r.moves[f.Ino()]; f.IsForeignFrag() && m != nil {
+		if m := r.subtrees.Get(f.Ino()); f.IsForeignFrag() && m != nil {
 			at = m.Rank
 		} else if !f.IsForeignFrag() {
 			ours = append(ours, i)
@@ -226,7 +226,7 @@ func (r *Rank) askHome(s *dirSpread, d *cache.Dir) {
 }
 
 func (r *Rank) askPartHome(f *cache.Dentry, why string) {
-	if m := r.moves[f.Ino()]; f.IsForeignFrag() && m != nil && m.State == record.Exported {
+	if m := r.subtrees.Get(f.Ino()); f.IsForeignFrag() && m != nil && m.State == record.Exported {
 		r.peers.Send(m.Rank, 0, &wire.HandOn{Ino: f.Ino(), To: r.cfg.Rank, Why: why})
 	}
 }

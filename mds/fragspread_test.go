@@ -35,28 +35,6 @@ func TestADirectoryIsDealtOutEvenly(t *testing.T) {
 	}
 }
 
-// How long clients wait for a rank is what most of them wait, not the one that is slow to answer, and it is forgotten soon.
-func TestTheLineOfARank(t *testing.T) {
-	r := &Rank{}
-	for i := range 100 {
-		if r.inLine(2e6); i%20 == 0 {
-			r.inLine(9e9)
-		}
-	}
-	if r.line != 2e6 {
-		t.Errorf("one in twenty is slow, and the line counts as %d ms", r.line/1e6)
-	}
-	for range 40 {
-		r.inLine(8e8)
-	}
-	if r.line < 7e8 || r.line > 8e8 {
-		t.Errorf("everybody waits 800 ms, and the line counts as %d ms", r.line/1e6)
-	}
-	if r.inLine(1e6); r.line != 1e6 {
-		t.Errorf("it is over, and counts as %d ms", r.line/1e6)
-	}
-}
-
 // A rank may give away all names of a directory and keep what the directory itself is. Who uses it misses nothing.
 func TestAllNamesWithOthers(t *testing.T) {
 	rk := newRanks(t, 1, 3)

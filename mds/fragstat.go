@@ -3,10 +3,10 @@ package mds
 import (
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -22,9 +22,9 @@ type round struct {
 	ino   wire.Ino
 	set   *wire.PartAttrs
 	seq   uint64
-	left  []*move     // parts whose ranks have not answered
-	retry timer.Timer // when these are told again
-	over  uint64      // how often parts had changed hands when they were told
+	left  []*subtree.Row // parts whose ranks have not answered
+	retry timer.Timer    // when these are told again
+	over  uint64         // how often parts had changed hands when they were told
 	done  bool
 	wake  []func()
 }
@@ -36,38 +36,7 @@ const whyParts = "other ranks take over what new names inherit"
 
 // scattered reports whether names of a directory are with other ranks, or on their way there.
 func (r *Rank) scattered(in *cache.Inode) bool {
-	return in.IsDir() && (in.Dir() != nil && in.Dir().ForeignFrags() > 0 || len(r.partsAway[in.Ino()]) > 0)
-}
-
-// partsShift notes a change of the table of moves, from old to m: a part that went, or came back. Who tells
-// its directory's ranks something begins again, when they have been told whose it is.
-func (r *Rank) partsShift(old, m *move) {
-	if r.gavePart(old) {
-		list := slices.DeleteFunc(r.partsAway[old.Parent], func(x *move) bool { return x == old })
-		if r.partsAway[old.Parent] = list; len(list) == 0 {
-			delete(r.partsAway, old.Parent)
-		}
-	}
-	if r.gavePart(m) {
-		if r.partsAway == nil {
-			r.partsAway = map[wire.Ino][]*move{}
-		}
-		r.partsAway[m.Parent] = append(r.partsAway[m.Parent], m)
-	}
-	if r.gavePart(old) || r.gavePart(m) {
-		r.partShifts++
-	}
-	for _, x := range [...]*move{old, m} {
-		if r.gavePart(x) {
-			r.copyShift(x.Parent)
-		}
-	}
-}
-
-// gavePart reports whether the line is of a part that another rank has of a directory of ours, or gives back: until that
-// is decided it is there. So is one that we had when the directory came, until it is in there (bounds.go).
-func (r *Rank) gavePart(m *move) bool {
-	return m != nil && ((m.State == record.Exported || m.State == record.Importing) && m.Named || r.apart(m)) && strings.HasPrefix(m.Name, "/")
+	return in.IsDir() && (in.Dir() != nil && in.Dir().ForeignFrags() > 0 || len(r.subtrees.ExportedFrags(in.Ino())) > 0)
 }
 
 // tendRounds begins those again during which parts have changed hands.
@@ -76,7 +45,7 @@ func (r *Rank) tendRounds() {
 		return
 	}
 	for _, x := range slices.Clone(r.rounds) {
-		if !x.done && x.over != r.partShifts {
+		if !x.done && x.over != r.subtrees.FragVersion() {
 			r.setAgain(x)
 			r.askRound(x)
 		}
@@ -104,8 +73,8 @@ func (r *Rank) setAgain(x *round) {
 // askRound tells, or tells anew, every rank that has a part now.
 func (r *Rank) askRound(x *round) {
 	r.roundSeq++
-	x.over = r.partShifts
-	x.seq, x.left = uint64(r.cfg.Epoch)<<32|r.roundSeq, slices.Clone(r.partsAway[x.ino])
+	x.over = r.subtrees.FragVersion()
+	x.seq, x.left = uint64(r.cfg.Epoch)<<32|r.roundSeq, slices.Clone(r.subtrees.ExportedFrags(x.ino))
 	for _, m := range x.left {
 		r.askPart(x, m)
 	}
@@ -115,9 +84,9 @@ func (r *Rank) askRound(x *round) {
 // roundAgain is after how long a rank is told again: its answer is lost when the session toward us begins anew just then.
 const roundAgain = 1e9
 
-func (r *Rank) askPart(x *round, m *move) {
+func (r *Rank) askPart(x *round, m *subtree.Row) {
 	r.timers.Set(&x.retry, r.now+roundAgain)
-	if r.apart(m) {
+	if r.subtrees.Apart(m) {
 		return // nobody is asked when it is in there
 	}
 	r.peers.Send(m.Rank, r.log.End(), &wire.PartAsk{Ino: m.Ino, Seq: x.seq, Set: x.set})
@@ -138,14 +107,14 @@ func (r *Rank) endRound(x *round) {
 	}
 }
 
-// onPartSays takes an answer. A rank that has the part no more is passed over: it is on its way, and partsShift asks again.
+// onPartSays takes an answer. A rank that has the part no more is passed over: it is on its way, and tendRounds asks again.
 func (r *Rank) onPartSays(from wire.Rank, m *wire.PartSays) {
 	for _, x := range r.rounds {
 		if x.seq != m.Seq || m.Errno != 0 {
 			continue
 		}
 		n := len(x.left)
-		if x.left = slices.DeleteFunc(x.left, func(p *move) bool { return p.Ino == m.Ino && p.Rank == from }); len(x.left) < n {
+		if x.left = slices.DeleteFunc(x.left, func(p *subtree.Row) bool { return p.Ino == m.Ino && p.Rank == from }); len(x.left) < n {
 			r.endRound(x)
 		}
 		return
@@ -162,8 +131,8 @@ func (r *Rank) roundsUp(to wire.Rank) {
 			}
 		}
 	}
-	for _, m := range r.sortedMoves() {
-		if m.Rank != to || !r.gavePart(m) {
+	for _, m := range r.subtrees.Sorted() {
+		if m.Rank != to || !r.subtrees.IsExportedFrag(m) {
 			continue
 		}
 		r.openByIno(m.Parent, func(in *cache.Inode) {
@@ -204,7 +173,7 @@ func heed(in *cache.Inode, a *wire.PartAttrs) {
 // tellParts lets all ranks with parts of a directory know what q has changed of it. Not ok: q is answered
 // when they do, and its locks are held until then.
 func (r *Rank) tellParts(q *request, in *cache.Inode, mtime bool) errno {
-	if len(r.partsAway[in.Ino()]) == 0 {
+	if len(r.subtrees.ExportedFrags(in.Ino())) == 0 {
 		return ok
 	}
 	x := &round{ino: in.Ino(), set: bequest(in)}
@@ -265,12 +234,12 @@ func (r *Rank) onPartAsk(from wire.Rank, m *wire.PartAsk) {
 		r.logf(LogError, "mds.%d says nothing of the directory that %v is a part of", from, m.Ino)
 		return
 	}
-	if t := r.moves[m.Ino]; t != nil && t.State == record.Importing {
-		t.waiters = append(t.waiters, func() { r.onPartAsk(from, m) })
+	if t := r.subtrees.Get(m.Ino); t != nil && t.State == record.Importing {
+		t.Wait(func() { r.onPartAsk(from, m) })
 		return
 	}
 	r.openByIno(m.Ino, func(in *cache.Inode) {
-		if in == nil || r.partOf(in) == nil {
+		if in == nil || r.subtrees.FragRow(in) == nil {
 			r.peers.Send(from, 0, &wire.PartSays{Ino: m.Ino, Seq: m.Seq, Errno: uint32(eSTALE)})
 			return
 		}
@@ -285,8 +254,8 @@ func (r *Rank) onPartAsk(from wire.Rank, m *wire.PartAsk) {
 			return
 		}
 		stamp := r.stampFor(in, nil, wire.MaskFile)
-		if t := r.moves[m.Ino]; m.Seq == 0 || m.Seq > t.heard { // else it was told twice, and names may have changed since
-			t.heard = max(t.heard, m.Seq)
+		if t := r.subtrees.Get(m.Ino); m.Seq == 0 || m.Seq > t.AttrSeq { // else it was told twice, and names may have changed since
+			t.AttrSeq = max(t.AttrSeq, m.Seq)
 			heed(in, m.Set)
 			r.unpublish(m.Ino)
 			ent := r.newEntry()

@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -31,7 +32,7 @@ func (r *Rank) resting(q *request, in *cache.Inode) (*cache.Dir, errno) {
 	if d.Header.From != 0 {
 		return nil, r.whenMoved(q, d)
 	}
-	for _, m := range r.namedIn(in) {
+	for _, m := range r.subtrees.NamedIn(in) {
 		if m.State != record.Exported {
 			return nil, r.undecided(q, m)
 		}
@@ -39,7 +40,7 @@ func (r *Rank) resting(q *request, in *cache.Inode) (*cache.Dir, errno) {
 	return d, ok
 }
 
-func (r *Rank) planUnitePart(q *request, t *move, in, up *cache.Inode) errno {
+func (r *Rank) planUnitePart(q *request, t *subtree.Row, in, up *cache.Inode) errno {
 	d, e := r.complete(q, up)
 	if e != ok {
 		return e
@@ -68,26 +69,16 @@ func (r *Rank) planUnitePart(q *request, t *move, in, up *cache.Inode) errno {
 	return ok
 }
 
-// namedIn are the lines of directories whose names are in a part and that are not at home there.
-func (r *Rank) namedIn(part *cache.Inode) (list []*move) {
-	for _, m := range r.sortedMoves() {
-		if m.Parent == part.Ino() && (m.Named || r.apart(m)) {
-			list = append(list, m)
-		}
-	}
-	return list
-}
-
 // linesFollow notes that the names of a part from a cookie on have gone to another directory, in the lines of what these lead to.
 func (r *Rank) linesFollow(ent *entry, part *cache.Inode, from uint64, to *cache.Inode) {
-	for _, m := range r.namedIn(part) {
+	for _, m := range r.subtrees.NamedIn(part) {
 		if cache.Cookie(m.Name) < from {
 			continue
 		}
 		line := m.Subtree
 		line.Parent = to.Ino()
-		r.setMove(ent, line).settled = m.settled
-		m.wake()
+		r.setMove(ent, line).Acknowledged = m.Acknowledged
+		m.Wake()
 	}
 }
 

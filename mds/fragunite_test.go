@@ -132,13 +132,13 @@ func TestAnAttemptThatHasEndedKeepsNoPartAway(t *testing.T) {
 	r := f.rk.w[0].r
 	x := &export{in: r.cache.Inode(f.d), q: &request{Request: &wire.Request{Op: opHandOverNum}, alive: true}, to: 1}
 	r.exports[f.d] = x
-	for _, m := range r.sortedMoves() {
+	for _, m := range r.subtrees.Sorted() {
 		if !r.leavesFor(1, m) {
 			t.Errorf("%+v may come back before its directory has gone", m.Subtree)
 		}
 	}
 	x.q = &request{}
-	for _, m := range r.sortedMoves() {
+	for _, m := range r.subtrees.Sorted() {
 		if r.leavesFor(1, m) {
 			t.Errorf("%+v may not come back", m.Subtree)
 		}

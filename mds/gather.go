@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -36,16 +37,16 @@ type gathering struct {
 	part   timer.Timer // … and what comes before the directories below sooner
 	done   bool
 	wake   []func()
-	asked  []sumsAsked  // without an answer
-	again  timer.Timer  // when these are asked again
-	lines  uint64       // which lines of the table of moves it has seen …
-	todo   []*move      // … which of these may lie below …
-	places int          // … of how many that is being found out, or whose they are …
-	found  []*move      // … and which do, and are to be asked for
-	preps  []*prep      // what had begun when its step did: changes of several ranks …
-	held   []wire.Ino   // … files whose name was frozen …
-	mark   uint64       // … or all up to a number
-	told   []*wire.Sums // by below: what the asker is to have counted before it is answered
+	asked  []sumsAsked    // without an answer
+	again  timer.Timer    // when these are asked again
+	lines  uint64         // which lines of the table of moves it has seen …
+	todo   []*subtree.Row // … which of these may lie below …
+	places int            // … of how many that is being found out, or whose they are …
+	found  []*subtree.Row // … and which do, and are to be asked for
+	preps  []*prep        // what had begun when its step did: changes of several ranks …
+	held   []wire.Ino     // … files whose name was frozen …
+	mark   uint64         // … or all up to a number
+	told   []*wire.Sums   // by below: what the asker is to have counted before it is answered
 }
 
 type sumsAsked struct {
@@ -259,16 +260,16 @@ func (r *Rank) askSums(g *gathering, a sumsAsked) {
 // awaitComing waits for the directories that the asker is just giving to us.
 func (r *Rank) awaitComing(g *gathering) {
 	for _, ino := range g.below {
-		if t := r.moves[ino]; t != nil && t.State == record.Importing {
+		if t := r.subtrees.Get(ino); t != nil && t.State == record.Importing {
 			g.await(t)
 		}
 	}
 }
 
 // await has g wait until it is decided whose t is.
-func (g *gathering) await(t *move) {
+func (g *gathering) await(t *subtree.Row) {
 	g.places++
-	t.waiters = append(t.waiters, func() { g.places-- })
+	t.Wait(func() { g.places-- })
 }
 
 // boundsSaid asks for the directories of other ranks below, also for those that come to be there meanwhile.
@@ -280,7 +281,7 @@ func (r *Rank) boundsSaid(g *gathering) bool {
 			return false
 		case len(g.found) > 0:
 			r.askBelow(g)
-		case g.lines == r.lines || r.fault(FaultSumsAlone):
+		case g.lines == r.subtrees.Version() || r.fault(FaultSumsAlone):
 			return true
 		default:
 			r.newBounds(g)
@@ -290,13 +291,13 @@ func (r *Rank) boundsSaid(g *gathering) bool {
 
 // newBounds are the directories of others in the lines that g has not seen.
 func (r *Rank) newBounds(g *gathering) {
-	for _, m := range r.moves {
-		if m.line > g.lines && (m.Named || r.apart(m)) {
+	for _, m := range r.subtrees.All {
+		if m.Version() > g.lines && (m.Named || r.subtrees.Apart(m)) {
 			g.todo = append(g.todo, m)
 		}
 	}
-	slices.SortFunc(g.todo, func(a, b *move) int { return cmp.Compare(a.Ino, b.Ino) })
-	g.lines = r.lines
+	slices.SortFunc(g.todo, func(a, b *subtree.Row) int { return cmp.Compare(a.Ino, b.Ino) })
+	g.lines = r.subtrees.Version()
 }
 
 // placeBounds finds out which of them lie below g's directories.
@@ -344,7 +345,7 @@ func (r *Rank) askBelow(g *gathering) {
 	var ranks []wire.Rank
 	for _, m := range g.found {
 		switch {
-		case r.moves[m.Ino] != m: // the new line will be seen
+		case r.subtrees.Get(m.Ino) != m: // the new line will be seen
 		case m.State != record.Exported:
 			g.await(m)
 		default:
@@ -416,21 +417,21 @@ func (r *Rank) allTold(g *gathering) bool {
 }
 
 func (r *Rank) hasTold(g *gathering, i int, ino wire.Ino) bool {
-	t, in := r.moves[ino], r.cache.Inode(ino)
+	t, in := r.subtrees.Get(ino), r.cache.Inode(ino)
 	switch {
 	case t == nil || t.State != record.Imported || t.Rank != g.asker:
 		return true // it has gone on: the asker finds out by its own line
-	case g.told[i] != nil && t.told != g.told[i]:
+	case g.told[i] != nil && t.SentRstat != g.told[i]:
 		return true
 	case in == nil || in.Dir() == nil || !in.Dir().HasHeader():
 		return true // nothing has changed there
-	case t.told == nil && in.Dir().Header.Rstat == in.Rec.Rstat():
+	case t.SentRstat == nil && in.Dir().Header.Rstat == in.Rec.Rstat():
 		return true
-	case t.told == nil:
+	case t.SentRstat == nil:
 		r.tellSums(in)
-		g.told[i] = t.told
-	case sumsOf(t.told) == in.Dir().Header.Rstat:
-		g.told[i] = t.told
+		g.told[i] = t.SentRstat
+	case sumsOf(t.SentRstat) == in.Dir().Header.Rstat:
+		g.told[i] = t.SentRstat
 	}
 	return false
 }

@@ -92,7 +92,7 @@ func (r *Rank) planHandOver(q *request) errno {
 		return ok
 	}
 	x := r.exports[q.Ino]
-	switch t := r.moves[q.Ino]; {
+	switch t := r.subtrees.Get(q.Ino); {
 	case !r.mayHave(in, to):
 		return eINVAL
 	case x != nil && x.req != q.set.Owner.Req:
@@ -143,8 +143,8 @@ func (r *Rank) tellEnded() {
 
 // onHandOn: a directory that came back is to go on to another rank.
 func (r *Rank) onHandOn(from wire.Rank, m *wire.HandOn) {
-	if t := r.moves[m.Ino]; t != nil && t.State == record.Importing { // it is not quite here
-		t.waiters = append(t.waiters, func() { r.onHandOn(from, m) })
+	if t := r.subtrees.Get(m.Ino); t != nil && t.State == record.Importing { // it is not quite here
+		t.Wait(func() { r.onHandOn(from, m) })
 		return
 	}
 	r.handOver(m.Ino, m.To, m.Why, func(e errno) {

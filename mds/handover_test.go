@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -285,7 +286,7 @@ func TestAClientIsNotAskedForAllAtOnce(t *testing.T) {
 	d := u.mkdir(root, "d")
 	sub := u.mkdir(d, "sub")
 	var f wire.Ino
-	for i := range 3 * easeAtOnce {
+	for i := range 3 * subtree.MinWindow {
 		f = u.create(sub, fmt.Sprint("f", i))
 		v.at[f] = 0
 		v.must(&wire.Request{Op: wire.OpGetattr, Ino: f, Mask: wire.MaskAll})
@@ -295,7 +296,7 @@ func TestAClientIsNotAskedForAllAtOnce(t *testing.T) {
 		x.c[0].passive, x.c[0].msgs = true, nil
 	}
 	w := rk.w[0]
-	w.r.line = 0 // there is no line of requests before this rank
+	w.r.delay = subtree.Delay{} // there is no line of requests before this rank
 	w.r.handOver(d, 1, "a test", nil)
 	w.step(Event{Kind: Tick})
 	w.until("ease", func() bool { return w.r.exports[d] != nil && w.r.exports[d].tree.phase == treeEase })
@@ -314,7 +315,7 @@ func TestAClientIsNotAskedForAllAtOnce(t *testing.T) {
 			}
 		}
 	}
-	if asked < easeAtOnce || asked > 2*easeAtOnce { // each inode may have two clients
+	if asked < subtree.MinWindow || asked > 2*subtree.MinWindow { // each inode may have two clients
 		t.Errorf("%d caps and leases are asked for, and nobody has answered", asked)
 	}
 	if rep := v.must(&wire.Request{Op: wire.OpLookup, Ino: sub, Name: "f7"}); rep.Lease != nil || rep.Dir != nil && rep.Dir.Cap != nil && rep.Dir.Cap.Pending&^caps.Pin != 0 {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -13,7 +14,7 @@ import (
 
 // onExport journals that the directory may be ours, and says so when that is durable.
 func (r *Rank) onExport(from wire.Rank, m *wire.Export) {
-	t := r.moves[m.Ino]
+	t := r.subtrees.Get(m.Ino)
 	if t != nil && t.Rank == from && t.Attempt >= m.Attempt && t.State != record.Exported {
 		if t.State == record.Importing && t.Attempt == m.Attempt {
 			r.peers.Send(from, r.log.End(), &wire.Imported{Ino: m.Ino, Attempt: m.Attempt})
@@ -23,8 +24,8 @@ func (r *Rank) onExport(from wire.Rank, m *wire.Export) {
 	if t != nil && t.State == record.Exported && !t.Named && t.Rank == from && !m.Back {
 		// We gave it back, and were not told that it arrived; it did, or it would not be offered again.
 		// But an offer may be of a life before: our line goes by the proper answer only.
-		r.peers.Send(from, r.log.End(), r.given(t))
-		t.waiters = append(t.waiters, func() { r.onExport(from, m) })
+		r.peers.Send(from, r.log.End(), r.subtrees.Outcome(t))
+		t.Wait(func() { r.onExport(from, m) })
 		return
 	}
 	if again := func() { r.onExport(from, m) }; m.Back && (r.participant.AfterLinking(m.Ino, again) || r.whenThawed(t, again)) {
@@ -32,7 +33,7 @@ func (r *Rank) onExport(from wire.Rank, m *wire.Export) {
 	}
 	if e := r.refuses(from, t, m); e != ok {
 		if e == eBUSY && m.Back {
-			t.denied = true
+			t.Denied = true
 		}
 		r.peers.Send(from, r.log.End(), &wire.Imported{Ino: m.Ino, Attempt: m.Attempt, Errno: uint32(e)})
 		return
@@ -44,32 +45,23 @@ func (r *Rank) onExport(from wire.Rank, m *wire.Export) {
 		Pin: m.Pin, Dentry: m.Dentry, Header: m.Header, Bounds: m.Bounds}
 	if m.Back { // we know best where we have its name: the directory may be a fragment of the one that users know
 		line.Parent, line.Name = t.Parent, t.Name
-		line.Bounds = append([]wire.Bound{t.asGiven()}, m.Bounds...)
+		line.Bounds = append([]wire.Bound{t.ExportedBound()}, m.Bounds...)
 	}
 	ent := r.newEntry()
 	n := r.setMove(ent, line)
 	if t != nil {
-		n.waiters = t.waiters
+		n.TakeWaiters(t)
 	}
 	pos := r.submit(ent)
 	r.peers.Send(from, pos, &wire.Imported{Ino: m.Ino, Attempt: m.Attempt})
 	if r.fault(FaultServePending) {
-		n.ending = true
+		n.Installing = true
 		r.finishImport(n)
 	}
 }
 
-// asGiven is the line of a directory that we gave and have the name of. While the directory is on its way back, the first of its
-// bounds says so: its rank heeds only a higher number, should it stay there and the name go on.
-func (m *move) asGiven() wire.Bound {
-	if len(m.Bounds) > 0 && m.Bounds[0].Ino == m.Ino {
-		return m.Bounds[0]
-	}
-	return wire.Bound{Ino: m.Ino, Rank: m.Rank, Attempt: m.Attempt, Parent: m.Parent, Name: m.Name, Path: m.Path}
-}
-
 // refuses says why a directory is not taken.
-func (r *Rank) refuses(from wire.Rank, t *move, m *wire.Export) errno {
+func (r *Rank) refuses(from wire.Rank, t *subtree.Row, m *wire.Export) errno {
 	_, _, err := decodeMoved(m.Ino, m.Dentry, m.Header)
 	switch {
 	case err != nil:
@@ -91,8 +83,8 @@ func (r *Rank) refuses(from wire.Rank, t *move, m *wire.Export) errno {
 
 // leavesFor reports whether t is a part that has gone before its directory: it is not to come back meanwhile. One that
 // is given back in order to be removed takes all parts home first.
-func (r *Rank) leavesFor(to wire.Rank, t *move) bool {
-	if !r.gavePart(t) {
+func (r *Rank) leavesFor(to wire.Rank, t *subtree.Row) bool {
+	if !r.subtrees.IsExportedFrag(t) {
 		return false
 	}
 	x := r.exports[t.Parent]
@@ -112,7 +104,7 @@ func decodeMoved(ino wire.Ino, dentry, header []byte) (rec record.Dentry, hdr re
 
 // onExportEnd: the exporter has decided.
 func (r *Rank) onExportEnd(from wire.Rank, m *wire.ExportEnd) {
-	t := r.moves[m.Ino]
+	t := r.subtrees.Get(m.Ino)
 	if !m.Won {
 		r.forgetComing(m.Ino, m.Attempt)
 	} else if x := r.partNumbered(m.Attempt); x != nil { // it has to do with what we are about to hear of
@@ -120,7 +112,7 @@ func (r *Rank) onExportEnd(from wire.Rank, m *wire.ExportEnd) {
 		return
 	}
 	switch {
-	case m.Won && t != nil && t.hasMoved(m):
+	case m.Won && t != nil && t.DentryMoved(m):
 		r.renewBound(from, t, m)
 	case t == nil || t.Rank != from || t.Attempt != m.Attempt:
 		if m.Won {
@@ -129,11 +121,11 @@ func (r *Rank) onExportEnd(from wire.Rank, m *wire.ExportEnd) {
 		}
 	case t.State == record.Imported:
 		r.sayImported(from, m)
-	case t.State != record.Importing || t.ending:
+	case t.State != record.Importing || t.Installing:
 	case !m.Won:
 		r.abandonImport(t)
 	default:
-		t.ending = true
+		t.Installing = true
 		r.finishImport(t)
 	}
 }
@@ -150,20 +142,20 @@ func (r *Rank) sayImported(to wire.Rank, m *wire.ExportEnd) {
 }
 
 // abandonImport: the exporter kept it.
-func (r *Rank) abandonImport(t *move) {
+func (r *Rank) abandonImport(t *subtree.Row) {
 	ent := r.newEntry()
 	line := record.Subtree{Ino: t.Ino}
 	if t.Named {
-		line = record.Subtree{Ino: t.Ino, State: record.Exported, Rank: t.Rank, Attempt: t.asGiven().Attempt, Named: true, Parent: t.Parent, Name: t.Name, Path: t.Path}
+		line = record.Subtree{Ino: t.Ino, State: record.Exported, Rank: t.Rank, Attempt: t.ExportedBound().Attempt, Named: true, Parent: t.Parent, Name: t.Name, Path: t.Path}
 	}
 	n := r.setMove(ent, line)
-	n.settled = true
+	n.Acknowledged = true
 	r.submit(ent)
-	t.wake()
+	t.Wake()
 }
 
 // finishImport installs the directory: under its name if that is ours, else in links/.
-func (r *Rank) finishImport(t *move) {
+func (r *Rank) finishImport(t *subtree.Row) {
 	if !t.Named {
 		r.cache.WhenComplete(r.cache.LinksDir(t.Ino), func() { r.install(t, r.cache.LinksDir(t.Ino), cache.StrayName(t.Ino)) })
 		return
@@ -183,7 +175,7 @@ func (r *Rank) finishImport(t *move) {
 
 // install is the end of an import: one entry with the inode's home, its contents' header and the
 // table's line. The flush of what that entry makes dirty writes the directory's object.
-func (r *Rank) install(t *move, at *cache.Dir, name string) {
+func (r *Rank) install(t *subtree.Row, at *cache.Dir, name string) {
 	rec, hdr, err := decodeMoved(t.Ino, t.Dentry, t.Header)
 	dn := r.cache.Dentry(at, name)
 	if err == nil && (t.Named != dn.IsForeignDir() || t.Named && dn.Ino() != t.Ino || !t.Named && !dn.IsNull()) {
@@ -239,7 +231,7 @@ func (r *Rank) install(t *move, at *cache.Dir, name string) {
 	if r.state == stateActive { // else when all clients have said what they have: reclaimLocks
 		r.arriveLocks(t.Ino, t.Attempt)
 	}
-	t.wake()
+	t.Wake()
 }
 
 // ---- sums ----------------------------------------------------------------------------------
@@ -247,23 +239,23 @@ func (r *Rank) install(t *move, at *cache.Dir, name string) {
 // tellSums tells the rank that has in's name what lies below; in owes until that rank has it.
 func (r *Rank) tellSums(in *cache.Inode) {
 	in.RstatDirty = true
-	t := r.moves[in.Ino()]
+	t := r.subtrees.Get(in.Ino())
 	if t == nil || t.State != record.Imported {
 		r.logf(LogError, "%v is at home in %v, and no rank has its name", in, in.Primary())
 		return
 	}
-	if t.told != nil || r.apart(t) {
+	if t.SentRstat != nil || r.subtrees.Apart(t) {
 		return // the answer looks again, or comeHome
 	}
 	h := &in.Dir().Header.Rstat
-	t.told = &wire.Sums{Ino: in.Ino(), Bytes: h.RBytes, Files: h.RFiles, Subdirs: h.RSubdirs, Ctime: h.RCtime}
+	t.SentRstat = &wire.Sums{Ino: in.Ino(), Bytes: h.RBytes, Files: h.RFiles, Subdirs: h.RSubdirs, Ctime: h.RCtime}
 	r.nest.told = append(r.nest.told, in.Ino())
-	r.peers.Send(t.Rank, r.log.End(), t.told)
+	r.peers.Send(t.Rank, r.log.End(), t.SentRstat)
 }
 
 // forgetTold forgets that an answer is waited for.
-func (r *Rank) forgetTold(t *move) {
-	t.told = nil
+func (r *Rank) forgetTold(t *subtree.Row) {
+	t.SentRstat = nil
 	keep := r.nest.told[:0]
 	for _, ino := range r.nest.told {
 		if ino != t.Ino {
@@ -279,12 +271,12 @@ func sumsOf(m *wire.Sums) record.Rstat {
 
 // onSums counts what another rank says at the directory's name.
 func (r *Rank) onSums(from wire.Rank, m *wire.Sums) {
-	t := r.moves[m.Ino]
+	t := r.subtrees.Get(m.Ino)
 	if r.participant.AfterLinking(m.Ino, func() { r.onSums(from, m) }) {
 		return
 	}
 	if t != nil && t.State == record.Importing && t.Rank == from { // it may stay there after all
-		t.waiters = append(t.waiters, func() { r.onSums(from, m) })
+		t.Wait(func() { r.onSums(from, m) })
 		return
 	}
 	if t == nil || t.State != record.Exported || t.Rank != from || !t.Named {
@@ -324,8 +316,8 @@ func (r *Rank) onSums(from wire.Rank, m *wire.Sums) {
 
 // onSumsTaken: the name counts it.
 func (r *Rank) onSumsTaken(from wire.Rank, m *wire.SumsTaken) {
-	t := r.moves[m.Sums.Ino]
-	if t == nil || t.told == nil || t.Rank != from || *t.told != m.Sums {
+	t := r.subtrees.Get(m.Sums.Ino)
+	if t == nil || t.SentRstat == nil || t.Rank != from || *t.SentRstat != m.Sums {
 		return
 	}
 	r.forgetTold(t)

@@ -3,6 +3,7 @@ package mds
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -15,7 +16,7 @@ import (
 type place struct {
 	in   *cache.Inode // here
 	rank wire.Rank    // in nil: another rank's; NoRank: nowhere, or on its way
-	m    *move        // it is on its way, at or below this directory, and it is not decided whose it is
+	m    *subtree.Row // it is on its way, at or below this directory, and it is not decided whose it is
 }
 
 // openByIno finds an inode of ours by number, and what lies above it; done gets nil when it is nowhere here.
@@ -46,7 +47,7 @@ func (r *Rank) locateAbove(ino wire.Ino, depth int, mark wire.Ino, done func(pla
 		}
 		done(nowhere)
 	}
-	switch m := r.moves[ino]; {
+	switch m := r.subtrees.Get(ino); {
 	case depth > 4096 && ino == mark:
 		done(nowhere)
 		return

@@ -82,7 +82,7 @@ func (r *Rank) pieceOf(q *request, at wire.Rank, ino, top wire.Ino) (wire.Climbe
 	in := r.cache.Inode(ino)
 	if in == nil || in.IsStub() && in.Primary() == nil {
 		c := wire.Climbed{Ino: ino, Errno: uint32(eXDEV), At: wire.NoRank}
-		if m := r.moves[ino]; m != nil && m.State == record.Exported {
+		if m := r.subtrees.Get(ino); m != nil && m.State == record.Exported {
 			c.At = m.Rank
 		} else if e := r.lookFor(q, ino); e != eSTALE {
 			return c, e

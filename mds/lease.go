@@ -287,7 +287,7 @@ const maxLeases = 10_000
 
 // onLeaseAck ends a lease, unless the client speaks of an earlier one.
 func (r *Rank) onLeaseAck(s *session, m *wire.LeaseAck) {
-	for _, ino := range append(r.partsHere(m.Dir), m.Dir) {
+	for _, ino := range append(r.subtrees.ImportedFrags(m.Dir), m.Dir) {
 		if in := r.cache.Inode(ino); in != nil {
 			if l := leaseOn(in, m.Name, s); l != nil && l.Seq == m.Seq {
 				r.dropLease(l)

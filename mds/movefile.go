@@ -3,6 +3,7 @@ package mds
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -64,7 +65,7 @@ func (r *Rank) evacuateFile(ino wire.Ino) {
 // ---- the rank that takes it ---------------------------------------------------------------------
 
 // installFile is the end of the import of a file.
-func (r *Rank) installFile(t *move, dn *cache.Dentry, in *cache.Inode) {
+func (r *Rank) installFile(t *subtree.Row, dn *cache.Dentry, in *cache.Inode) {
 	in.Rec.DropRstat() // its first name is asked to count it anew
 	in.Rec.JournalWhole()
 	r.cache.Bind(dn, record.Primary, in)
@@ -80,7 +81,7 @@ func (r *Rank) installFile(t *move, dn *cache.Dentry, in *cache.Inode) {
 	if r.state == stateActive {
 		r.arriveLocks(t.Ino, t.Attempt)
 	}
-	t.wake()
+	t.Wake()
 }
 
 // ---- names that say what was --------------------------------------------------------------------

@@ -63,7 +63,7 @@ func playFilesLeave(t *testing.T, n int, victims []wire.Rank) int {
 	rk.want(1)
 	rk.w[0].until("the others have stopped", func() bool {
 		for _, w := range rk.w[1:] {
-			if w.dead || w.r.Owned()+len(w.r.moves) > 0 || w.r.State() != clustermap.RankStopping && w.r.State() != stateStopped {
+			if w.dead || w.r.Owned()+w.r.subtrees.Len() > 0 || w.r.State() != clustermap.RankStopping && w.r.State() != stateStopped {
 				return false
 			}
 		}

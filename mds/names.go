@@ -35,7 +35,7 @@ func (r *Rank) nameOf(q *request, up *cache.Inode, name string) (*cache.Dentry, 
 	if !wire.ValidName(name) {
 		return nil, eINVAL
 	}
-	if r.partOf(up) != nil && cache.Cookie(name) >= partEnd(up) {
+	if r.subtrees.FragRow(up) != nil && cache.Cookie(name) >= partEnd(up) {
 		return nil, eSTALE // a rank that knew the part when it had more names: one beside it has this one (fragcede.go)
 	}
 	d, wait := r.frags.DirFor(r.cache.DirOf(up), name)

@@ -449,7 +449,7 @@ func (r *Rank) readFirst(in *cache.Inode, done func()) {
 	r.locate(first.Dir, 0, func(at place) {
 		up := at.in
 		if at.m != nil { // whose the name is will be decided; until then the inode is being looked for
-			at.m.waiters = append(at.m.waiters, done)
+			at.m.Wait(done)
 			return
 		}
 		if up == nil || !up.IsDir() || len(in.Rec.Backs) == 0 {
@@ -469,10 +469,10 @@ func (r *Rank) readFirst(in *cache.Inode, done func()) {
 				r.readFirst(in, done) // renamed while its directory was read
 				return
 			}
-			if f := d.Whole().ForeignFragFor(first.Name); f != nil && r.moves[f.Ino()] != nil {
-				m := r.moves[f.Ino()]
-				if m.State == record.Importing || r.apart(m) {
-					m.waiters = append(m.waiters, done)
+			if f := d.Whole().ForeignFragFor(first.Name); f != nil && r.subtrees.Get(f.Ino()) != nil {
+				m := r.subtrees.Get(f.Ino())
+				if m.State == record.Importing || r.subtrees.Apart(m) {
+					m.Wait(done)
 					return
 				}
 				r.cache.Unpin(in)

@@ -3,6 +3,7 @@ package mds
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -56,12 +57,12 @@ func (r *Rank) planByNumber(q *request) errno {
 }
 
 // aboveFar is how a directory came here, when the one above it, p, is another rank's.
-func (r *Rank) aboveFar(in, p *cache.Inode) *move {
-	if m := r.moves[in.Ino()]; m != nil && m.State == record.Imported {
+func (r *Rank) aboveFar(in, p *cache.Inode) *subtree.Row {
+	if m := r.subtrees.Get(in.Ino()); m != nil && m.State == record.Imported {
 		return m
 	}
 	if p != nil {
-		return r.partOf(p)
+		return r.subtrees.FragRow(p)
 	}
 	return nil
 }

@@ -25,7 +25,7 @@ var opSetPin = opDesc{
 		}
 		q.in = in
 		q.set.Owner.Client = nobody
-		taken := r.moves[in.Ino()]
+		taken := r.subtrees.Get(in.Ino())
 		if taken == nil && (want < 0 || want == r.cfg.Rank) || taken != nil && want == r.cfg.Rank {
 			if x := r.exports[in.Ino()]; x != nil && x.req == q.set.Owner.Req {
 				r.cancelExport(x) // it was to go to where its name was, which has come here meanwhile
@@ -53,7 +53,7 @@ var opSetPin = opDesc{
 		if x == nil || x.req != q.set.Owner.Req { // somebody else's wish, for which all below is still being read
 			return r.notePin(q, in)
 		}
-		back := r.moves[in.Ino()] != nil
+		back := r.subtrees.Get(in.Ino()) != nil
 		gone, e := r.export(q, in)
 		switch {
 		case !gone:

@@ -83,7 +83,7 @@ var opReaddir = opDesc{
 			size += 40 + 2*len(dn.Name())
 		}
 		q.listed = len(rep.Entries)
-		if r.partOf(q.in) == nil { // users do not know a fragment, and have no caps on one
+		if r.subtrees.FragRow(q.in) == nil { // users do not know a fragment, and have no caps on one
 			rep.Dir = r.show(q, q.in, wire.MaskAll)
 		}
 		// The client knows whether it held Fs since cookie 0; the rank only says that this

@@ -58,7 +58,7 @@ func (r *Rank) sharers() []wire.Rank {
 // sharing counts the ranks that have names of a directory of ours.
 func (r *Rank) sharing(ino wire.Ino) int {
 	at := map[wire.Rank]bool{r.cfg.Rank: true}
-	for _, m := range r.partsAway[ino] {
+	for _, m := range r.subtrees.ExportedFrags(ino) {
 		at[m.Rank] = true
 	}
 	return len(at)

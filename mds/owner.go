@@ -113,7 +113,7 @@ func (r *Rank) Subtrees() []Subtree {
 	if r.cfg.Rank == 0 && r.root != nil {
 		list = append(list, Subtree{Ino: wire.RootIno.String(), Path: "/"})
 	}
-	for _, m := range r.sortedMoves() {
+	for _, m := range r.subtrees.Sorted() {
 		if m.State == record.Imported || m.State == record.Importing && !m.Named {
 			s := Subtree{Ino: m.Ino.String(), Path: r.pathOfLine(m)}
 			if _, part := cache.FragNumber(m.Name); part {

@@ -21,8 +21,8 @@ func (w *pactWorld) stops() {
 	rk.want(2)
 	one.until("mds.1 to be back", func() bool { return !one.dead && one.r.State() == clustermap.RankActive })
 	rk.rest()
-	if one := one.r; one.coordinator.Len()+len(one.participant.Parts()) > 0 || len(one.moves) != 1 { // its own directory's name is mds.0's
-		rk.t.Errorf("mds.1 still has %d decisions, %d parts and %d moves", one.coordinator.Len(), len(one.participant.Parts()), len(one.moves))
+	if one := one.r; one.coordinator.Len()+len(one.participant.Parts()) > 0 || one.subtrees.Len() != 1 { // its own directory's name is mds.0's
+		rk.t.Errorf("mds.1 still has %d decisions, %d parts and %d moves", one.coordinator.Len(), len(one.participant.Parts()), one.subtrees.Len())
 	}
 }
 

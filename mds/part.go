@@ -156,7 +156,7 @@ func (r *Rank) leadNow(dn *cache.Dentry) (wire.Lead, bool) {
 	case dn.IsNull():
 		return wire.Lead{}, true
 	case dn.IsForeignDir():
-		m := r.moves[dn.Ino()]
+		m := r.subtrees.Get(dn.Ino())
 		if m == nil || m.State != record.Exported {
 			return l, false
 		}
@@ -396,8 +396,8 @@ func (r *Rank) moveIn(ent *entry, in *cache.Inode, d *cache.Dir) {
 
 // comeHome ends the line of a directory of ours whose name was another rank's.
 func (r *Rank) comeHome(ent *entry, in *cache.Inode) {
-	if t := r.moves[in.Ino()]; t != nil {
-		if t.told != nil || r.apart(t) {
+	if t := r.subtrees.Get(in.Ino()); t != nil {
+		if t.SentRstat != nil || r.subtrees.Apart(t) {
 			in.RstatDirty = false // it did until that was answered; now it does like any other
 		}
 		r.forgetTold(t)
@@ -407,10 +407,10 @@ func (r *Rank) comeHome(ent *entry, in *cache.Inode) {
 
 // turnMove changes a line of the table of moves; who waits for the old one looks again.
 func (r *Rank) turnMove(ent *entry, rec record.Subtree) {
-	old := r.moves[rec.Ino]
+	old := r.subtrees.Get(rec.Ino)
 	r.setMove(ent, rec)
 	if old != nil {
-		old.wake()
+		old.Wake()
 	}
 }
 
@@ -433,11 +433,11 @@ func (r *Rank) afterPart(p *part) {
 		r.indexSoon(in)
 	}
 	for i := range p.names {
-		if t := r.moves[p.names[i].Was.Ino]; t != nil && t.State == record.Exported && !t.Named && t.Attempt == p.id {
-			r.peers.Send(t.Rank, r.log.End(), r.given(t))
+		if t := r.subtrees.Get(p.names[i].Was.Ino); t != nil && t.State == record.Exported && !t.Named && t.Attempt == p.id {
+			r.peers.Send(t.Rank, r.log.End(), r.subtrees.Outcome(t))
 		}
-		if t := r.moves[p.names[i].Now.Ino]; t != nil && t.State == record.Exported && t.Named && t.Attempt == p.id {
-			r.peers.Send(t.Rank, r.log.End(), r.given(t)) // its answer says that the index leads there
+		if t := r.subtrees.Get(p.names[i].Now.Ino); t != nil && t.State == record.Exported && t.Named && t.Attempt == p.id {
+			r.peers.Send(t.Rank, r.log.End(), r.subtrees.Outcome(t)) // its answer says that the index leads there
 		}
 	}
 }

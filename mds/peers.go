@@ -135,20 +135,20 @@ func (r *Rank) peerUp(to wire.Rank) {
 			r.offer(x)
 		}
 	}
-	for _, m := range r.sortedMoves() {
+	for _, m := range r.subtrees.Sorted() {
 		if m.Rank != to {
 			continue
 		}
 		switch {
-		case m.State == record.Importing && !m.ending:
+		case m.State == record.Importing && !m.Installing:
 			r.peers.Send(to, r.log.End(), &wire.Imported{Ino: m.Ino, Attempt: m.Attempt})
 			r.peers.Send(to, r.log.End(), &wire.ExportAsk{Ino: m.Ino, Attempt: m.Attempt})
-		case m.State == record.Exported && !m.settled:
-			r.peers.Send(to, r.log.End(), r.given(m))
-		case m.State == record.Imported && m.told != nil:
-			r.peers.Send(to, r.log.End(), m.told)
+		case m.State == record.Exported && !m.Acknowledged:
+			r.peers.Send(to, r.log.End(), r.subtrees.Outcome(m))
+		case m.State == record.Imported && m.SentRstat != nil:
+			r.peers.Send(to, r.log.End(), m.SentRstat)
 		}
-		if m.State == record.Exported && len(m.waiters) > 0 {
+		if m.State == record.Exported && m.Awaited() {
 			r.peers.Send(to, 0, &wire.GiveBack{Ino: m.Ino})
 		}
 	}
@@ -160,7 +160,7 @@ func (r *Rank) askEnds() {
 		return
 	}
 	asked := map[wire.Rank]bool{}
-	for _, m := range r.sortedMoves() {
+	for _, m := range r.subtrees.Sorted() {
 		if (m.State == record.Importing || m.State == record.Exported && !m.Named) && !asked[m.Rank] {
 			asked[m.Rank] = true
 			r.peerUp(m.Rank)

@@ -58,8 +58,8 @@ func TestAPinnedDirectoryIsAnotherRanks(t *testing.T) {
 	u.must(&wire.Request{Op: wire.OpUnlink, Ino: d, Name: "f"})
 	u.must(&wire.Request{Op: wire.OpSetxattr, Ino: d, Xname: pinXattr, Xval: []byte("-1")})
 	rk.rest()
-	if rk.owner(d) != 0 || u.vxattr(d, pinXattr) != "-1" || len(rk.w[0].r.moves)+len(rk.w[1].r.moves) != 0 {
-		t.Errorf("owner %d, tables %v %v", rk.owner(d), rk.w[0].r.sortedMoves(), rk.w[1].r.sortedMoves())
+	if rk.owner(d) != 0 || u.vxattr(d, pinXattr) != "-1" || rk.w[0].r.subtrees.Len()+rk.w[1].r.subtrees.Len() != 0 {
+		t.Errorf("owner %d, tables %v %v", rk.owner(d), rk.w[0].r.subtrees.Sorted(), rk.w[1].r.subtrees.Sorted())
 	}
 	u.create(d, "h")
 	u.must(&wire.Request{Op: wire.OpUnlink, Ino: d, Name: "h"})
@@ -311,7 +311,7 @@ func TestTheExportersJournalDecides(t *testing.T) {
 	w := rk.w[0]
 	w.crash()
 	rk.rest()
-	for attempt, won := range map[uint64]bool{w.r.moves[d].Attempt: true, w.r.moves[d].Attempt + 1: false} {
+	for attempt, won := range map[uint64]bool{w.r.subtrees.Get(d).Attempt: true, w.r.subtrees.Get(d).Attempt + 1: false} {
 		line := [2]wire.Rank{0, 1}
 		rk.mail[line] = nil
 		rk.open[line] = true

@@ -40,42 +40,6 @@ func (r *Rank) eased(in *cache.Inode) bool {
 	return false
 }
 
-// easeAtOnce is how many caps and leases are asked for at a time, at first: what a client wants itself waits behind its answers,
-// and behind what its kernel is told for them. As long as these come within easeLag there may be twice as many the next time, else half:
-// so clients go on, however much they have to give back. Before a rank with much to do all answers stand in a long line, which is no
-// reason to ask for less.
-const (
-	easeAtOnce = 64
-	easeMost   = 16384
-	easeLag    = 5e7
-)
-
-// paced is a number of caps and leases that may be out, which follows how fast answers come.
-type paced struct {
-	most int
-	lag  int64
-	came int   // … since
-	at   int64 // … then
-}
-
-// pace begins with what the line before this rank holds anyway.
-func (r *Rank) pace() paced {
-	return paced{most: min(int(easeAtOnce*(1+r.line/easeLag)), easeMost), lag: easeLag + 2*r.line, at: r.now}
-}
-
-func (p *paced) note(came int, now int64) {
-	if p.came += came; p.came < p.most {
-		return
-	}
-	switch took := now - p.at; {
-	case took <= p.lag:
-		p.most = min(2*p.most, easeMost)
-	case took > 2*p.lag:
-		p.most = max(p.most/2, easeAtOnce)
-	}
-	p.came, p.at = 0, now
-}
-
 // Answers come about in the order in which they were asked for, so each step looks at the first ones. With more than lookOften out it looks at those
 // behind a late one only after so many ns for each of all: there may be tens of thousands, of several directories at a time.
 const (
@@ -96,7 +60,7 @@ func (r *Rank) ease(x *export) errno {
 		return e
 	}
 	t := &x.tree
-	t.phase, t.todo, t.list, t.far, t.pace, t.eased, t.again = treeEase, list, slices.Clone(list), far, r.pace(), r.now, false
+	t.phase, t.todo, t.list, t.far, t.pace, t.eased, t.again = treeEase, list, slices.Clone(list), far, r.delay.Window(r.now), r.now, false
 	r.askBounds(far)
 	x.in.Freezing = true
 	return ok
@@ -119,9 +83,9 @@ func (r *Rank) idleCame(x *export) bool {
 	}
 	if came := n - len(t.asked) - len(t.leased); came > 0 {
 		t.eased = r.now
-		t.pace.note(came, r.now)
+		t.pace.Answered(came, r.now)
 	}
-	for n := 0; len(t.asked)+len(t.leased) < t.pace.most && n < easeTurn; n++ {
+	for n := 0; len(t.asked)+len(t.leased) < t.pace.Size() && n < easeTurn; n++ {
 		switch {
 		case len(t.named) > 0:
 			dn := t.named[len(t.named)-1]
@@ -207,7 +171,7 @@ func (r *Rank) freezeDue(x *export) int64 {
 	case r.patient(x):
 		return x.frozen + longFreeze
 	}
-	return x.frozen + r.cfg.FreezeNs + 2*r.line
+	return x.frozen + r.cfg.FreezeNs + 2*r.delay.Ns()
 }
 
 // longFreeze is when a freeze is given up that may take as long as it takes: what it waits for may be waiting for it, by way of
@@ -226,7 +190,7 @@ func (r *Rank) exportDeadline(x *export) int64 {
 		if x.tree.missed {
 			return x.tree.look
 		}
-		if t := &x.tree; len(t.todo)+len(t.named) > 0 && len(t.asked)+len(t.leased) < t.pace.most {
+		if t := &x.tree; len(t.todo)+len(t.named) > 0 && len(t.asked)+len(t.leased) < t.pace.Size() {
 			return r.now + 1e5 // after what others want meanwhile
 		}
 		return x.tree.eased + easePatience
@@ -263,9 +227,3 @@ func (r *Rank) thawed(x *export, gone bool) {
 
 // Freezes shows the totals.
 func (r *Rank) Freezes() FreezeCounts { return r.freezes }
-
-// inLine notes how long a client took to answer. It is about how long everybody waits for this rank: who answers late himself
-// counts little.
-func (r *Rank) inLine(took int64) {
-	r.line += min(took-r.line, max(took-r.line, 0)/8)
-}

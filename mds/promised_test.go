@@ -181,8 +181,8 @@ func TestAStopWhileOthersAreAsked(t *testing.T) {
 	s := w.ino["d0/s"]
 	w.u.c[0].ask(&wire.Request{Op: wire.OpSetxattr, Ino: s, Xname: pinXattr, Xval: []byte("1")})
 	r := rk.w[1].r
-	rk.w[0].until("a directory on its way", func() bool { return r.moves[s] != nil && r.moves[s].State == record.Importing })
-	attempt := r.moves[s].Attempt
+	rk.w[0].until("a directory on its way", func() bool { return r.subtrees.Get(s) != nil && r.subtrees.Get(s).State == record.Importing })
+	attempt := r.subtrees.Get(s).Attempt
 	part := EncodeRecord(&wire.Prepare{ID: 1, Op: wire.OpUnlink}) // its word is behind the other one
 	if err := r.replayPart(&record.Transaction{State: record.Prepared, ID: 1, Part: part}); err != nil {
 		t.Fatal(err)

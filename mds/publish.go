@@ -84,13 +84,13 @@ func (r *Rank) upper(in *cache.Inode) *wire.Upper {
 		}
 	}
 	up := in.Parent()
-	switch m := r.moves[in.Ino()]; {
+	switch m := r.subtrees.Get(in.Ino()); {
 	case in == r.root || up == nil || in.IsStray():
 	case m != nil && m.State == record.Imported:
-		v.Up, v.Name, v.At = r.knownDir(m.Parent), m.Name, m.Rank
+		v.Up, v.Name, v.At = r.subtrees.KnownDir(m.Parent), m.Name, m.Rank
 	default:
-		if v.Up, v.Name = r.knownDir(up.Ino()), in.Primary().Name(); v.Up != up.Ino() { // it is another rank's
-			v.At = r.moves[up.Ino()].Rank
+		if v.Up, v.Name = r.subtrees.KnownDir(up.Ino()), in.Primary().Name(); v.Up != up.Ino() { // it is another rank's
+			v.At = r.subtrees.Get(up.Ino()).Rank
 		}
 	}
 	return v
@@ -112,7 +112,7 @@ func (r *Rank) onDiscover(from wire.Rank, life wire.Instance, m *wire.Discover) 
 // mayPublish reports whether in is a directory of which nobody is about to change what others would know: a rename by several ranks, say, that
 // was promised when nobody knew it.
 func (r *Rank) mayPublish(in *cache.Inode) bool {
-	return in.IsDir() && !in.IsSystem() && !in.IsFrag() && r.partOf(in) == nil && !in.IsStray() && r.exportOf(in) == nil && !in.Lock[cache.LockLink].Held(locker.X) && !in.Lock[cache.LockXattr].Held(locker.X)
+	return in.IsDir() && !in.IsSystem() && !in.IsFrag() && r.subtrees.FragRow(in) == nil && !in.IsStray() && r.exportOf(in) == nil && !in.Lock[cache.LockLink].Held(locker.X) && !in.Lock[cache.LockXattr].Held(locker.X)
 }
 
 func (r *Rank) publish(in *cache.Inode, to wire.Rank, life wire.Instance, ask uint64) {

@@ -16,6 +16,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/purge"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/mds/internal/twophase"
 	"github.com/capstan-fs/capstan/wire"
@@ -123,17 +124,13 @@ type Rank struct {
 	timers   timer.Queue
 	nextStep timer.Timer
 
-	moves      map[wire.Ino]*move   // directories of other ranks, or from them (moves.go) …
-	lines      uint64               // … how often one changed
-	parts      int                  // … how many of them are fragments of another rank's directory (fragfar.go)
-	partsAway  map[wire.Ino][]*move // parts that others have of directories of ours (fragstat.go) …
-	partShifts uint64               // … how often one went or came back
-	rounds     []*round
-	roundSeq   uint64
-	copies     []*dirCopy // of directories that several ranks have names of, in the order of their numbers (copies.go) …
-	copySeq    uint64
-	copiesDue  timer.Timer
-	begins     []*dirCopy // … that can begin now
+	subtrees  *subtree.Table
+	rounds    []*round
+	roundSeq  uint64
+	copies    []*dirCopy // of directories that several ranks have names of, in the order of their numbers (copies.go) …
+	copySeq   uint64
+	copiesDue timer.Timer
+	begins    []*dirCopy // … that can begin now
 
 	replicas    map[wire.Ino]*replica // directories of other ranks above ours (replica.go) …
 	replicasDue timer.Timer
@@ -191,7 +188,7 @@ type Rank struct {
 	strays   *purge.Queue[dataFile]
 	reserve  reserveState
 	nest     nestState
-	line     int64 // how long answers of clients take, which stand behind what all of them ask for (inLine)
+	delay    subtree.Delay
 	heat     *load.Tracker
 	bal      balance
 	spread   spread
@@ -221,7 +218,7 @@ func New(cfg Config) *Rank {
 		cfg:      cfg,
 		state:    clustermap.RankBoot,
 		sessions: map[SessionKey]*session{},
-		moves:    map[wire.Ino]*move{},
+		subtrees: subtree.NewTable(cfg.Rank),
 		promised: map[*cache.Inode]int{},
 		exports:  map[wire.Ino]*export{},
 		self:     &session{state: sessDead},

@@ -388,7 +388,7 @@ func (u *user) vxattr(ino wire.Ino, name string) string {
 
 // whose is who has a directory, as far as a rank can tell without asking the index.
 func (r *Rank) whose(ino wire.Ino) wire.Rank {
-	m, in := r.moves[ino], r.cache.Inode(ino)
+	m, in := r.subtrees.Get(ino), r.cache.Inode(ino)
 	switch {
 	case m != nil && m.State == record.Exported:
 		return m.Rank
@@ -421,7 +421,7 @@ func (rk *ranks) owner(ino wire.Ino) wire.Rank {
 		if in := w.r.cache.Inode(ino); in != nil && !in.IsStub() && w.cfg.Rank != own {
 			rk.t.Fatalf("%v is mds.%d's, and in the cache of mds.%d", ino, own, w.cfg.Rank)
 		}
-		if m := w.r.moves[ino]; m != nil && m.State == record.Importing {
+		if m := w.r.subtrees.Get(ino); m != nil && m.State == record.Importing {
 			rk.t.Fatalf("%v is pending at mds.%d", ino, w.cfg.Rank)
 		}
 		if len(w.r.exports) > 0 {

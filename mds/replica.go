@@ -107,12 +107,12 @@ func (r *Rank) tendReplicas() {
 		return
 	}
 	for _, ino := range r.taken {
-		if m := r.moves[ino]; m != nil && m.State == record.Imported {
+		if m := r.subtrees.Get(ino); m != nil && m.State == record.Imported {
 			r.discover(m.Parent, m.Rank)
 		}
 	}
 	r.taken = r.taken[:0]
-	if r.retiring && len(r.moves) == 0 && len(r.replicas) > 0 {
+	if r.retiring && r.subtrees.Len() == 0 && len(r.replicas) > 0 {
 		r.timers.Set(&r.replicasDue, r.now) // others need not wait for us to let go
 	}
 	if !r.replicasDue.Due(r.now) {
@@ -120,7 +120,7 @@ func (r *Rank) tendReplicas() {
 	}
 	r.timers.Stop(&r.replicasDue)
 	r.replicaLook++
-	for _, m := range r.sortedMoves() {
+	for _, m := range r.subtrees.Sorted() {
 		if m.State == record.Imported {
 			r.need(m.Parent, m.Rank)
 		}

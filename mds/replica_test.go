@@ -27,7 +27,7 @@ func (rk *ranks) mustKnowAbove() {
 			if in == nil && c.v.Up == 0 {
 				continue // removed, as it says
 			}
-			if in == nil || of.r.moves[ino] != nil && of.r.moves[ino].State != record.Imported {
+			if in == nil || of.r.subtrees.Get(ino) != nil && of.r.subtrees.Get(ino).State != record.Imported {
 				rk.t.Fatalf("mds.%d has a readable replica of %v, which mds.%d has not", w.cfg.Rank, ino, c.of)
 			}
 			is := of.r.upper(in)
@@ -61,7 +61,7 @@ func (rk *ranks) lookAbove() {
 func (rk *ranks) knownAs(ino wire.Ino, path string) {
 	rk.t.Helper()
 	for n, w := range rk.w {
-		m := w.r.moves[ino]
+		m := w.r.subtrees.Get(ino)
 		if m == nil || m.State != record.Imported {
 			continue
 		}

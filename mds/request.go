@@ -427,7 +427,7 @@ func (r *Rank) inodeOf(q *request, ino wire.Ino) (*cache.Inode, errno) {
 // absent is what becomes of a request that names an inode that is not in the cache: another rank has it, or
 // it is read. Its number comes from a file handle, from a time when it was ours, from a resent request.
 func (r *Rank) absent(q *request, ino wire.Ino) errno {
-	if m := r.moves[ino]; m != nil {
+	if m := r.subtrees.Get(ino); m != nil {
 		switch m.State {
 		case record.Importing:
 			return r.undecided(q, m)
@@ -464,7 +464,7 @@ func (r *Rank) lookFor(q *request, ino wire.Ino) errno {
 	r.locate(ino, 0, func(p place) {
 		if p.in == nil && q.alive && q.set.Owner.Req == id && q.sought == ino {
 			if p.m != nil { // decided, it is looked for again
-				p.m.waiters = append(p.m.waiters, wake)
+				p.m.Wait(wake)
 				q.why = whyArriving
 				return
 			}

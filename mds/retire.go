@@ -14,7 +14,7 @@ import (
 
 // retire stops a rank that there should not be, once it can.
 func (r *Rank) retire() {
-	if !r.retiring || r.state != clustermap.RankActive || r.Owned() > 0 || len(r.moves)+len(r.exports)+len(r.participant.Parts())+r.coordinator.Len()+len(r.pacts) > 0 || !r.empty() || r.answersOnTheirWay() {
+	if !r.retiring || r.state != clustermap.RankActive || r.Owned() > 0 || r.subtrees.Len()+len(r.exports)+len(r.participant.Parts())+r.coordinator.Len()+len(r.pacts) > 0 || !r.empty() || r.answersOnTheirWay() {
 		return
 	}
 	r.logf(LogInfo, "rank %d stops: there should be %d ranks, and it owns nothing", r.cfg.Rank, r.fsmap.MaxRanks)
@@ -62,7 +62,7 @@ func (r *Rank) Owned() int { return len(r.Subtrees()) }
 
 // Left counts what a rank that has stopped leaves: with any, somebody must hold it, however many ranks there should be.
 func (r *Rank) Left() int {
-	n := r.Owned() + len(r.moves)
+	n := r.Owned() + r.subtrees.Len()
 	for i := range wire.SystemShards {
 		for _, ino := range []wire.Ino{wire.StrayDir(r.cfg.Rank, i), wire.LinksDir(r.cfg.Rank, i)} {
 			if in := r.cache.Inode(ino); in == nil || in.Dir() == nil || !in.Dir().Complete() {

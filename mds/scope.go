@@ -92,7 +92,7 @@ func (f *scopeFinder) walk(scope confine.Scope, ino wire.Ino, gaps []scopeGap) (
 	r := f.r
 	// What is known of several ranks is of different moments and may form a cycle.
 	for steps := r.cache.Len() + len(r.replicas); ino != wire.RootIno; steps-- {
-		in, m := r.cache.Inode(ino), r.moves[ino]
+		in, m := r.cache.Inode(ino), r.subtrees.Get(ino)
 		f.changing = f.changing || r.promised[in] > 0
 		switch {
 		case steps < 0:
@@ -102,7 +102,7 @@ func (f *scopeFinder) walk(scope confine.Scope, ino wire.Ino, gaps []scopeGap) (
 		case m != nil && m.Taken() && f.gaveUp():
 			return scope.Descend(scope.Locate(m.Path), f.names), gaps
 		case m != nil && m.Taken():
-			if ino = m.Parent; !m.ofPart() {
+			if ino = m.Parent; !m.ImportedFrag() {
 				f.names = append(f.names, m.Name)
 			}
 		case in == nil || in.IsStub() || in.Primary() == nil:

@@ -99,7 +99,7 @@ func (r *Rank) heedPin(in *cache.Inode) {
 // pinnedAway reports whether a directory of ours is pinned to another rank that there is.
 func (r *Rank) pinnedAway(in *cache.Inode) bool {
 	to := in.Rec.ExportPin() - 1
-	return to >= 0 && r.several() && uint32(to) < r.fsmap.MaxRanks && wire.Rank(to) != r.cfg.Rank && in.Primary() != nil && r.moves[in.Ino()] == nil && in.Parent() != nil && !in.IsStray()
+	return to >= 0 && r.several() && uint32(to) < r.fsmap.MaxRanks && wire.Rank(to) != r.cfg.Rank && in.Primary() != nil && r.subtrees.Get(in.Ino()) == nil && in.Parent() != nil && !in.IsStray()
 }
 
 // opSetRule sets ceph.dir.pin.distributed or ceph.dir.pin.random.
@@ -293,7 +293,7 @@ func (r *Rank) sweepAll() {
 	for _, ino := range rules {
 		r.spread.ScanAt(ino, r.now)
 	}
-	for _, m := range r.sortedMoves() {
+	for _, m := range r.subtrees.Sorted() {
 		if m.State == record.Exported && m.Named {
 			r.spread.ScanAt(m.Parent, r.now)
 		}
@@ -353,7 +353,7 @@ func (r *Rank) sweepNames(up *cache.Inode, part int) {
 // may have moved them.
 func (r *Rank) misplaced(dn *cache.Dentry) bool {
 	to, why, known := r.ruleFor(dn.Parent(), dn.Ino())
-	m := r.moves[dn.Ino()]
+	m := r.subtrees.Get(dn.Ino())
 	switch {
 	case dn.Inode() != nil && dn.Inode().Rec.ExportPin() != 0:
 		return r.pinnedAway(dn.Inode())
@@ -397,7 +397,7 @@ func (r *Rank) placeOne(p placement.Dentry) {
 		to, why = r.cfg.Rank, "no ephemeral pin places it any more"
 	}
 	if dn.IsForeignDir() {
-		switch m := r.moves[dn.Ino()]; {
+		switch m := r.subtrees.Get(dn.Ino()); {
 		case m == nil || m.State != record.Exported || m.Rank == to:
 		case r.fsmap.Ranks[m.Rank].State != stateActive: // it would not listen, and others need not wait for it
 			r.spread.ScanAt(p.Parent, r.now+sweepWait)
@@ -411,8 +411,8 @@ func (r *Rank) placeOne(p placement.Dentry) {
 	if to == r.cfg.Rank {
 		return
 	}
-	if len(r.moves) >= maxGiven {
-		r.logf(LogWarn, "%s/%s stays: %d directories are at other ranks already, which is all that ephemeral pins may give away", r.pathOf(up), p.Name, len(r.moves))
+	if r.subtrees.Len() >= maxGiven {
+		r.logf(LogWarn, "%s/%s stays: %d directories are at other ranks already, which is all that ephemeral pins may give away", r.pathOf(up), p.Name, r.subtrees.Len())
 		return
 	}
 	s.Begin(dn.Ino(), r.now)
@@ -466,7 +466,7 @@ func (r *Rank) markPlaced(in *cache.Inode, yes bool) {
 
 // ruled says why a directory is where ephemeral pins want it; empty: they do not care.
 func (r *Rank) ruled(in *cache.Inode) string {
-	if m := r.moves[in.Ino()]; m != nil {
+	if m := r.subtrees.Get(in.Ino()); m != nil {
 		if _, placed := in.Rec.Xattr(placedXattr); placed {
 			return "an ephemeral pin placed it there"
 		}

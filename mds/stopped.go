@@ -24,7 +24,7 @@ func (r *Rank) answerForStopped() {
 	if r.state != stateActive {
 		return
 	}
-	for _, m := range r.sortedMoves() {
+	for _, m := range r.subtrees.Sorted() {
 		switch {
 		case !r.hasStopped(m.Rank):
 		case m.State == record.Exported:

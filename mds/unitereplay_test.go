@@ -47,7 +47,7 @@ func TestANameIsMadeAgainInAPartThatHadComeHome(t *testing.T) {
 		to.writes = nil
 		to.crash()
 		to.until("the next life", func() bool { return !to.dead && to.r.State() == stateReconnect })
-		if m := to.r.moves[parts[0].Frag.Ino]; m == nil || !to.r.apart(m) {
+		if m := to.r.subtrees.Get(parts[0].Frag.Ino); m == nil || !to.r.subtrees.Apart(m) {
 			continue // the journal has it
 		}
 		if p := to.r.cache.Inode(parts[0].Frag.Ino); p != nil && p.Dir() != nil && p.Dir().Header.From != 0 {

@@ -35,13 +35,13 @@ func (r *Rank) moveOwners(q *request) []On {
 			}
 		}
 	case whyArriving:
-		for _, m := range r.sortedMoves() {
+		for _, m := range r.subtrees.Sorted() {
 			if m.State == record.Importing {
 				return []On{onRank(m.Rank, fmt.Sprintf("to say whether %s is ours now", m.Path))}
 			}
 		}
 	case whyCopies:
-		for _, m := range r.partsAway[q.Ino] {
+		for _, m := range r.subtrees.ExportedFrags(q.Ino) {
 			if f := r.makeCopy(q.Ino, true).at(m.Rank); f == nil || f.has == nil {
 				return []On{onRank(m.Rank, fmt.Sprintf("to say what it has of ino %v", q.Ino))}
 			}
@@ -53,7 +53,7 @@ func (r *Rank) moveOwners(q *request) []On {
 			return []On{onRank(x.left[0].Rank, fmt.Sprintf("to let its part of ino %v follow", x.ino))}
 		}
 	case whyNotActive:
-		if m := r.moves[q.Ino]; m != nil {
+		if m := r.subtrees.Get(q.Ino); m != nil {
 			return []On{onRank(m.Rank, "to be active again")}
 		}
 		if in := r.cache.Inode(q.Ino); in != nil {
@@ -63,8 +63,8 @@ func (r *Rank) moveOwners(q *request) []On {
 		}
 	case whyAskedBack:
 		if in := r.cache.Inode(q.Ino); in != nil {
-			if dn, _ := in.CachedName(q.Name); dn != nil && r.moves[dn.Ino()] != nil {
-				return []On{onRank(r.moves[dn.Ino()].Rank, fmt.Sprintf("to give %s back", r.moves[dn.Ino()].Path))}
+			if dn, _ := in.CachedName(q.Name); dn != nil && r.subtrees.Get(dn.Ino()) != nil {
+				return []On{onRank(r.subtrees.Get(dn.Ino()).Rank, fmt.Sprintf("to give %s back", r.subtrees.Get(dn.Ino()).Path))}
 			}
 		}
 	}

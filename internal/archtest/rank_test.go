@@ -18,6 +18,7 @@ var rankComponents = map[string][]string{
 	"mds/internal/sessions":  {"wire", "mds/internal/record", "mds/internal/timer"},
 	"mds/internal/twophase":  {"journal", "wire", "mds/internal/record", "mds/internal/timer"},
 	"mds/internal/deadlock":  {"wire", "mds/filelock", "mds/internal/timer"},
+	"mds/internal/subtree":   {"wire", "mds/internal/cache", "mds/internal/record"},
 }
 
 func init() {
