@@ -7,7 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/mds"
 )
 
-// Fragments (mds/frag.go): a divided directory's names are in directories of their own that it has under names
+// Fragments (mds/internal/dirfrag): a divided directory's names are in directories of their own that it has under names
 // with a slash. What is said of a directory is said of all its names; what an object must say, of its own.
 // A fragment that another rank has (mds/fragfar.go) is a directory there: its own header counts its names, and the name
 // that it has here what lies below it.

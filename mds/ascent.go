@@ -131,8 +131,7 @@ func (r *Rank) climbed(q *request, p *pact, at wire.Rank, ino, look wire.Ino) (c
 		c.Errno = uint32(e)
 		return c, ok
 	}
-	r.exportSeq++
-	p.ask = &wire.Climb{ID: uint64(r.cfg.Epoch)<<32 | r.exportSeq, Ino: ino, Look: look}
+	p.ask = &wire.Climb{ID: r.newID(), Ino: ino, Look: look}
 	p.askOf = at
 	r.timers.Set(&p.retry, r.now+askAgain)
 	r.peers.Send(at, 0, p.ask)

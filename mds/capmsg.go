@@ -228,9 +228,7 @@ func (r *Rank) capsGone(in *cache.Inode) {
 	} else if n := len(in.Rec.Ranges); n > 0 && in.Primary() != nil && r.log.Writable() {
 		// Nobody can write any more: without ranges the inode may leave the cache.
 		if r.tidyRanges(in); len(in.Rec.Ranges) < n {
-			e := r.newEntry()
-			e.AddInode(in)
-			r.submit(e)
+			r.journalInode(in)
 		}
 	}
 	r.cache.Touch(in) // it may be trimmed from now on

@@ -131,7 +131,7 @@ func DentryName(key string) (string, bool) { return strings.CutSuffix(key, recor
 // HashName is the cookie that a name wants.
 func HashName(name string) uint64 { return cache.Cookie(name) }
 
-// FragNumber reads the name under which a directory has a fragment: what the fragment begins at (frag.go).
+// FragNumber reads the name under which a directory has a fragment: what the fragment begins at (internal/dirfrag).
 func FragNumber(name string) (uint64, bool) { return cache.FragNumber(name) }
 
 // FragPlace is the number that decides to which fragment a name belongs.

@@ -14,12 +14,16 @@
 // The core opens nothing, reads no clock and starts no goroutine; time comes with events.
 //
 // Words: entry (one journal record), stamp (a journal position), dir (the contents of a
-// directory, or of one of its fragments: frag.go), home dentry (the dentry that embeds the
+// directory, or of one of its fragments: internal/dirfrag), home or primary dentry (the dentry that embeds the
 // inode), null dentry (a name known to be absent), base directory (where root, links and stray
 // directories have their dentries).
 //
-// Start at rank.go, then request.go and op_lookup.go, entry.go, output.go, replay.go.
+// The journal, the cache and the other components are packages under internal/, listed in
+// docs/internals/architecture.md. New wires them up. What one needs from the rest of the rank is a
+// small adapter here, such as logHost or cacheHost.
 //
-// Several ranks (docs/internals/ranks.md): moves.go says who has what, export.go and import.go hand it over, pact.go changes names together; what a
+// Start at rank.go, then request.go and op_lookup.go, entry.go, internal/cache, internal/mdlog.
+//
+// Several ranks (docs/internals/ranks.md): internal/subtree says who has what, export.go and import.go hand it over, pact.go changes names together; what a
 // rank knows of others' directories is in replica.go (those above its own), copies.go (those it has names of) and gather.go (sums).
 package mds

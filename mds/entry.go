@@ -77,6 +77,13 @@ func (r *Rank) submit(e *entry) journal.Pos {
 	return pos
 }
 
+// journalInode submits an entry with the record of in alone.
+func (r *Rank) journalInode(in *cache.Inode) journal.Pos {
+	e := r.newEntry()
+	e.AddInode(in)
+	return r.submit(e)
+}
+
 // tables is the head of a segment.
 func (r *Rank) tables() *record.Tables {
 	t := &record.Tables{InoEnd: r.inos.Reserved(), InoMax: r.inos.Limit(), Parts: r.openParts()}

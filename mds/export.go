@@ -1,6 +1,8 @@
 package mds
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/must"
@@ -47,17 +49,7 @@ type export struct {
 func (x *export) alive() bool { return x.q.alive && x.q.set.Owner.Req == x.req }
 
 func (r *Rank) sortedExports() []*export {
-	out := make([]*export, 0, len(r.exports))
-	for _, x := range r.exports {
-		out = append(out, x)
-	}
-	slices.SortFunc(out, func(a, b *export) int {
-		if a.in.Ino() < b.in.Ino() {
-			return -1
-		}
-		return 1
-	})
-	return out
+	return slices.SortedFunc(maps.Values(r.exports), func(a, b *export) int { return cmp.Compare(a.in.Ino(), b.in.Ino()) })
 }
 
 // inTransit parks a request that names a directory on its way to another rank by number; the one

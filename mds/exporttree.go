@@ -295,8 +295,7 @@ func (r *Rank) freeze(x *export) errno {
 			return eBUSY
 		}
 	}
-	r.exportSeq++
-	x.attempt = uint64(r.cfg.Epoch)<<32 | r.exportSeq
+	x.attempt = r.newID()
 	x.tree.phase, x.tree.todo = treeDrain, list
 	x.in.Frozen, x.in.Freezing, x.frozen, x.path = true, false, r.now, r.pathOf(x.in)
 	r.freezePart(x)
@@ -373,9 +372,7 @@ func (r *Rank) still(x *export, in *cache.Inode) bool {
 	if len(in.Rec.Ranges) > 0 {
 		n := len(in.Rec.Ranges)
 		if r.tidyRanges(in); len(in.Rec.Ranges) < n {
-			ent := r.newEntry()
-			ent.AddInode(in)
-			r.submit(ent)
+			r.journalInode(in)
 		}
 		if len(in.Rec.Ranges) > 0 {
 			return false

@@ -26,8 +26,7 @@ type toldCharge struct {
 // tellCharge tells rank to, which has in's first name, what in is to be counted for.
 func (r *Rank) tellCharge(in *cache.Inode, to wire.Rank, hops int) {
 	first, want := in.Rec.Backs[0], chargeOf(in)
-	r.exportSeq++
-	m := &wire.Charge{Seq: uint64(r.cfg.Epoch)<<32 | r.exportSeq, Ino: in.Ino(), Dir: first.Dir, Name: first.Name, Bytes: want.RBytes, Ctime: want.RCtime}
+	m := &wire.Charge{Seq: r.newID(), Ino: in.Ino(), Dir: first.Dir, Name: first.Name, Bytes: want.RBytes, Ctime: want.RCtime}
 	since := m.Seq
 	if i := slices.IndexFunc(r.charges, func(c toldCharge) bool { return c.m.Ino == in.Ino() }); i >= 0 {
 		since = r.charges[i].since

@@ -53,10 +53,9 @@ func (r *Rank) surveyCede(q *request, p *pact) errno {
 		return eINVAL
 	}
 	f := d.Frags()[len(d.Frags())-1]
-	r.exportSeq++
 	p.verdict, p.same = ok, false
 	w := &draft{r: r, p: p, at: map[wire.Rank]*wire.Prepare{}}
-	w.id = uint64(r.cfg.Epoch)<<32 | r.exportSeq
+	w.id = r.newID()
 	from := spot{wire.NameAt{Dir: q.Ino, Name: f.Name(), At: r.cfg.Rank}, t.Parent}
 	to := spot{wire.NameAt{Dir: t.Parent, Name: f.Name(), At: t.Rank}, t.Parent}
 	it := wire.Lead{Ino: f.Ino(), Type: record.ModeDir, At: r.cfg.Rank}

@@ -242,8 +242,7 @@ func (r *Rank) askForFiles(g *gathering) {
 func (r *Rank) allHaveSaid(g *gathering) bool { return len(g.asked) == 0 }
 
 func (r *Rank) ask(g *gathering, to wire.Rank, below []wire.Ino) {
-	r.exportSeq++
-	a := sumsAsked{to, uint64(r.cfg.Epoch)<<32 | r.exportSeq, below}
+	a := sumsAsked{to, r.newID(), below}
 	g.asked = append(g.asked, a)
 	r.askSums(g, a)
 }

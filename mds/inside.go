@@ -74,8 +74,7 @@ func (r *Rank) pieceOf(q *request, at wire.Rank, ino, top wire.Ino) (wire.Climbe
 		}
 	}
 	if at != r.cfg.Rank {
-		r.exportSeq++
-		x := &rise{ask: wire.Climb{ID: uint64(r.cfg.Epoch)<<32 | r.exportSeq, Ino: ino, Look: top}, of: at}
+		x := &rise{ask: wire.Climb{ID: r.newID(), Ino: ino, Look: top}, of: at}
 		r.peers.Send(at, 0, &x.ask)
 		return wire.Climbed{}, r.riseLater(q, x, askAgain)
 	}

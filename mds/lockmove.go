@@ -282,11 +282,7 @@ func (r *Rank) installLocks(list []arrived) {
 		files = append(files, a.in)
 	}
 	for _, in := range files {
-		if in.File().Locks != nil {
-			in.File().Locks.Hold(false)
-			r.grantFileLocks(in, in.File().Locks.Settle(), 0)
-			r.tidyFileLocks(in)
-		}
+		r.release(in)
 	}
 	for _, a := range list {
 		if a.in != nil {

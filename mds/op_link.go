@@ -73,10 +73,7 @@ var opLink = opDesc{
 		switch {
 		case v.Nlink == 0:
 			setScopes(in)
-			stray := in.Primary()
-			r.count(stray, -1)
-			r.cache.Unbind(stray)
-			ent.AddDentry(stray)
+			r.leaveHome(ent, in)
 			r.cache.Bind(dn, record.Primary, in)
 		case q.home != nil:
 			r.settleInLinks(ent, in, q.home)

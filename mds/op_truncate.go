@@ -47,9 +47,7 @@ func (r *Rank) endCut(c cut) {
 	in := c.Inode
 	in.Rec.CutFrom = 0
 	in.Rec.Reach = in.Rec.Size
-	ent := r.newEntry()
-	ent.AddInode(in)
-	r.submit(ent)
+	r.journalInode(in)
 	r.cache.Unpin(in)
 	if c.q != nil {
 		r.finish(c.q)

@@ -132,15 +132,7 @@ func (r *Rank) loseName(ent *entry, dn *cache.Dentry, in *cache.Inode) {
 		ent.AddDentry(in.Primary())
 		return
 	}
-	if !wasHome {
-		home := in.Primary()
-		r.count(home, -1)
-		r.cache.Unbind(home)
-		ent.AddDentry(home)
-	}
+	r.leaveHome(ent, in)
 	r.scopes.unlinked(in, dn.Parent())
-	stray := r.cache.Dentry(r.cache.StrayDir(in.Ino()), cache.StrayName(in.Ino()))
-	r.cache.Bind(stray, record.Primary, in)
-	r.count(stray, +1)
-	ent.AddDentry(stray)
+	r.moveIn(ent, in, r.cache.StrayDir(in.Ino()))
 }

@@ -103,7 +103,7 @@ func (r *Rank) elsewhere(q *request, ino wire.Ino, at wire.Rank) errno {
 type Subtree struct {
 	Ino  string  `json:"ino"`
 	Path string  `json:"path"`
-	From string  `json:"from,omitempty"` // only names whose hash begins with it or more, up to the next part (frag.go)
+	From string  `json:"from,omitempty"` // only names whose hash begins with it or more, up to the next part (internal/dirfrag)
 	Load float64 `json:"load"`           // part of a processor's time that it takes; of SubtreeLoads only
 }
 

@@ -20,7 +20,7 @@ import (
 //
 // Names move, inodes stay where they are: one whose name goes to another rank is at home in links/ from
 // then on, as one with several names is (5.1). A directory's home there goes with a line of the table of
-// moves, exactly as if it had been handed over (moves.go).
+// moves, exactly as if it had been handed over (internal/subtree).
 type part struct {
 	id      uint64
 	now     wire.Time

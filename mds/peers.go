@@ -167,3 +167,9 @@ func (r *Rank) askEnds() {
 		}
 	}
 }
+
+// newID numbers a message or an attempt, above those of all earlier incarnations.
+func (r *Rank) newID() uint64 {
+	r.exportSeq++
+	return uint64(r.cfg.Epoch)<<32 | r.exportSeq
+}

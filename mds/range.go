@@ -88,9 +88,7 @@ func (r *Rank) growRange(s *session, in *cache.Inode, rec *caps.Record, wish uin
 
 func (r *Rank) journalRange(in *cache.Inode, s *session, top uint64) {
 	r.setRange(in, s, top)
-	e := r.newEntry()
-	e.AddInode(in)
-	in.EnsureFile().RangePos = r.submit(e)
+	in.EnsureFile().RangePos = r.journalInode(in)
 }
 
 // rangeStamp is what a message that shows a range waits for.

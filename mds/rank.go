@@ -67,48 +67,20 @@ type Config struct {
 }
 
 func (c *Config) fill() {
-	if c.ValidityNs == 0 {
-		c.ValidityNs = 15e9
-	}
-	if c.RevokeNs == 0 {
-		c.RevokeNs = 10e9
-	}
-	if c.GraceNs == 0 {
-		c.GraceNs = 3e9
-	}
-	if c.NestLagNs == 0 {
-		c.NestLagNs = 1e9
-	}
-	if c.BalanceNs == 0 {
-		c.BalanceNs = 10e9
-	}
-	if c.ObjectSize == 0 {
-		c.ObjectSize = 4 << 20
-	}
-	if c.CacheBytes == 0 {
-		c.CacheBytes = 256 << 20
-	}
-	if c.MaxCaps == 0 {
-		c.MaxCaps = 1_000_000
-	}
-	if c.MaxFileLocks == 0 {
-		c.MaxFileLocks = 100_000
-	}
-	if c.SegmentBytes == 0 {
-		c.SegmentBytes = 2 << 20
-	}
-	if c.ExportNames == 0 {
-		c.ExportNames = exportNames
-	}
-	if c.DirSplit == 0 {
-		c.DirSplit = 10_000
-	}
-	if c.DirMerge == 0 {
-		c.DirMerge = c.DirSplit / 64
-	}
-	if c.MaxSegments == 0 {
-		c.MaxSegments = 8
-	}
+	c.ValidityNs = cmp.Or(c.ValidityNs, 15e9)
+	c.RevokeNs = cmp.Or(c.RevokeNs, 10e9)
+	c.GraceNs = cmp.Or(c.GraceNs, 3e9)
+	c.NestLagNs = cmp.Or(c.NestLagNs, 1e9)
+	c.BalanceNs = cmp.Or(c.BalanceNs, 10e9)
+	c.ObjectSize = cmp.Or(c.ObjectSize, 4<<20)
+	c.CacheBytes = cmp.Or(c.CacheBytes, 256<<20)
+	c.MaxCaps = cmp.Or(c.MaxCaps, 1_000_000)
+	c.MaxFileLocks = cmp.Or(c.MaxFileLocks, 100_000)
+	c.SegmentBytes = cmp.Or(c.SegmentBytes, 2<<20)
+	c.ExportNames = cmp.Or(c.ExportNames, exportNames)
+	c.DirSplit = cmp.Or(c.DirSplit, 10_000)
+	c.DirMerge = cmp.Or(c.DirMerge, c.DirSplit/64)
+	c.MaxSegments = cmp.Or(c.MaxSegments, 8)
 }
 
 // Rank is one metadata rank. It is passive: Step is the only way in.
@@ -121,10 +93,31 @@ type Rank struct {
 	fsmap  *clustermap.FSMap
 	state  clustermap.RankState
 
-	timers   timer.Queue
-	nextStep timer.Timer
+	// components
+	timers      timer.Queue
+	log         mdlog.Log
+	store       *objio.Client
+	out         *output.Clients[*session]
+	peers       *output.Peers
+	inos        inonum.Table
+	index       *inonum.Index
+	cache       *cache.Cache
+	frags       *dirfrag.Fragmenter
+	subtrees    *subtree.Table
+	delay       subtree.Delay
+	data        purge.IO
+	strays      *purge.Queue[dataFile]
+	cuts        *purge.Truncator[cut]
+	heat        *load.Tracker
+	coordinator *twophase.Coordinator
+	participant *twophase.Participant[*prep]
+	engine      *locker.Engine
 
-	subtrees  *subtree.Table
+	nextStep timer.Timer
+	ent      entry
+	root     *cache.Inode
+	mem      memory
+
 	rounds    []*round
 	roundSeq  uint64
 	copies    []*dirCopy // of directories that several ranks have names of, in the order of their numbers (copies.go) …
@@ -146,15 +139,12 @@ type Rank struct {
 	evac       evacuation
 	gone       []*cache.Inode // given away in this step
 
-	rises       []*rise                      // questions about the way up
-	pacts       []*pact                      // operations that several ranks do together, and ours has been asked for …
-	participant *twophase.Participant[*prep] // … parts of ours in others' …
-	promised    map[*cache.Inode]int         // … how many of these will change it, perhaps have by now …
-	coordinator *twophase.Coordinator        // … and what not all have carried out yet
-	resolved    func()                       // goes on with the start when no part is in doubt any more
-	charges     []toldCharge
+	rises    []*rise              // questions about the way up
+	pacts    []*pact              // operations that several ranks do together, and ours has been asked for
+	promised map[*cache.Inode]int // how many parts of ours in others' will change it, perhaps have by now
+	resolved func()               // goes on with the start when no part is in doubt any more
+	charges  []toldCharge
 
-	peers      *output.Peers
 	earlyPeers []Event
 	self       *session // requests of the rank's own
 	ended      []func() // who wanted hand-overs that have ended
@@ -162,37 +152,17 @@ type Rank struct {
 
 	retiring bool // there should be fewer ranks: this one stops when it owns nothing
 
-	// journal and output
-	log   mdlog.Log
-	ent   entry
-	out   *output.Clients[*session]
-	store *objio.Client
-
-	// cache
-	cache *cache.Cache
-	root  *cache.Inode
-	frags *dirfrag.Fragmenter
-	mem   memory
-
 	// sessions and requests
 	sessions   map[SessionKey]*session // in deterministic order: clients.order
 	sessionSeq uint64
-	engine     *locker.Engine
 	ready      []*request
 	reqSeq     uint64
 	freeReqs   []*request
 
-	inos     inonum.Table
-	index    *inonum.Index
-	data     purge.IO
-	strays   *purge.Queue[dataFile]
 	reserve  reserveState
 	nest     nestState
-	delay    subtree.Delay
-	heat     *load.Tracker
 	bal      balance
 	spread   spread
-	cuts     *purge.Truncator[cut]
 	replay   *replayState // until active
 	scopes   scopeFinder
 	throttle throttle

@@ -81,9 +81,7 @@ func (r *Rank) probe(in *cache.Inode) {
 		in.Rec.Ranges = slices.DeleteFunc(slices.Clone(in.Rec.Ranges), func(g record.Range) bool {
 			return r.sessions[SessionKey(g.Session)] == nil
 		})
-		e := r.newEntry()
-		e.AddInode(in)
-		r.submit(e)
+		r.journalInode(in)
 		r.cache.Unpin(in)
 		r.noteStray(in)
 		r.engine.Changed(in)

@@ -23,7 +23,7 @@ const (
 	sessDead                          // gone; a stale pointer may still name it
 )
 
-// session is one client. The first block is durable (tables.go), the second is about output
+// session is one client. The first block is durable (entry.go), the second is about output
 // and requests, the third about liveness and caps.
 type session struct {
 	key      SessionKey

@@ -459,9 +459,7 @@ func (r *Rank) markPlaced(in *cache.Inode, yes bool) {
 	} else {
 		in.Rec.Xattrs = record.DropXattr(in.Rec.Xattrs, placedXattr)
 	}
-	ent := r.newEntry()
-	ent.AddInode(in)
-	r.submit(ent)
+	r.journalInode(in)
 }
 
 // ruled says why a directory is where ephemeral pins want it; empty: they do not care.

@@ -25,10 +25,9 @@ func (r *Rank) survey(q *request, p *pact) errno {
 	if e != ok {
 		return e
 	}
-	r.exportSeq++
 	p.verdict, p.same = ok, false
 	w := &draft{r: r, p: p, at: map[wire.Rank]*wire.Prepare{}}
-	w.id = uint64(r.cfg.Epoch)<<32 | r.exportSeq
+	w.id = r.newID()
 	a := spot{wire.NameAt{Dir: q.Ino, Name: q.Name, At: r.cfg.Rank}, r.knownIno(d)}
 	switch q.Op {
 	case wire.OpUnlink:

@@ -7,7 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// What the search for circles of waiting over several ranks asks of one rank's tables (mds/deadlock.go). A request
+// What the search for circles of waiting over several ranks asks of one rank's tables (mds/internal/deadlock). A request
 // waits only for the grants that conflict with it: an earlier waiter does not delay it for ever (overtake.go).
 
 // Awaited lists the owners of fcntl locks that somebody may wait for: all who are waited for, perhaps a few more.
