@@ -3,6 +3,7 @@ package integration
 import (
 	"bytes"
 	"os"
+	"strconv"
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
@@ -13,13 +14,18 @@ func TestUmountLeavesNothingBuffered(t *testing.T) {
 	writer := c.Mount()
 	process, err := os.FindProcess(c.MountPIDs()[0])
 	must(t, err)
-	mounts, want := hostPair{writer, c.Mount()}, bytes.Repeat([]byte("data"), 6<<20)
-	must(t, os.WriteFile(mounts.join("f")[0], want, 0o644))
+	mounts, want := hostPair{writer, c.Mount()}, bytes.Repeat([]byte("data"), 16<<10)
+	const files = 200
+	for i := range files {
+		must(t, os.WriteFile(mounts.join(strconv.Itoa(i))[0], want, 0o644))
+	}
 	c.Unmount(mounts[0])
 	if err := process.Kill(); err != os.ErrProcessDone {
 		must(t, err)
 	}
-	if got, err := os.ReadFile(mounts.join("f")[1]); !bytes.Equal(got, want) {
-		t.Errorf("read %d bytes, %v; they differ from the %d written", len(got), err, len(want))
+	for i := range files {
+		if got, err := os.ReadFile(mounts.join(strconv.Itoa(i))[1]); !bytes.Equal(got, want) {
+			t.Fatalf("file %d: read %d bytes, %v; they differ from the %d written", i, len(got), err, len(want))
+		}
 	}
 }

@@ -25,9 +25,9 @@ func onDisk(t testing.TB) map[string][]byte {
 	hdr := put(&record.Header{Version: 5, Entries: 2, Frags: 1})
 	sess := record.Session{Instance: wire.Instance{Kind: wire.KindClient, Nonce: 3}, Host: "h", Oldest: 2}
 	return map[string][]byte{
-		"Dentry": dn,
-		"Header": hdr,
-		"Location":  put(&record.Location{}),
+		"Dentry":   dn,
+		"Header":   hdr,
+		"Location": put(&record.Location{}),
 		"Entry": put(&record.Entry{Session: 7, Tid: 3, Dentries: []record.EntryDentry{{Dir: 1, Name: "a", Rec: dn}}, Headers: []record.EntryHeader{{Dir: 1, Rec: hdr}},
 			Opened: []record.Session{sess}, Closed: []uint64{4}, Tables: &record.Tables{Sessions: []record.Session{sess}, InoEnd: 5, InoMax: 6}}),
 	}
