@@ -174,8 +174,16 @@ func TestForgottenSessionIsToldToTheUser(t *testing.T) {
 	// A crash: no goodbye, the streams just end.
 	first.mu.Lock()
 	for fc := range first.conns {
-		fc.sess = func() *session { fc.mu.Lock(); defer fc.mu.Unlock(); fc.closed = true; return fc.sess }()
-		fc.link.nc.Close()
+		fc.mu.Lock()
+		for fc.link == nil { // the server attaches the stream after it has answered the hello
+			fc.mu.Unlock()
+			time.Sleep(time.Millisecond)
+			fc.mu.Lock()
+		}
+		fc.closed = true
+		stream := fc.link
+		fc.mu.Unlock()
+		stream.nc.Close()
 	}
 	first.mu.Unlock()
 	first.Close()
