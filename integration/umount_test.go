@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"os"
 	"strconv"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
 )
@@ -19,6 +21,10 @@ func TestUmountLeavesNothingBuffered(t *testing.T) {
 	for i := range files {
 		must(t, os.WriteFile(mounts.join(strconv.Itoa(i))[0], want, 0o644))
 	}
+	osd, resumed := c.Proc("osd.0").PID, make(chan error, 1)
+	must(t, syscall.Kill(osd, syscall.SIGSTOP)) // makes the flush slower than the unmount
+	time.AfterFunc(time.Second, func() { resumed <- syscall.Kill(osd, syscall.SIGCONT) })
+	defer func() { must(t, <-resumed) }()
 	c.Unmount(mounts[0])
 	if err := process.Kill(); err != os.ErrProcessDone {
 		must(t, err)
