@@ -17,14 +17,16 @@ func TestUmountLeavesNothingBuffered(t *testing.T) {
 	process, err := os.FindProcess(c.MountPIDs()[0])
 	must(t, err)
 	mounts, want := hostPair{writer, c.Mount()}, bytes.Repeat([]byte("data"), 16<<10)
-	const files = 200
-	for i := range files {
-		must(t, os.WriteFile(mounts.join(strconv.Itoa(i))[0], want, 0o644))
-	}
+	must(t, os.WriteFile(mounts.join("first")[0], want, 0o644))
+	c.Must("sync", writer)
 	osd, resumed := c.Proc("osd.0").PID, make(chan error, 1)
 	must(t, syscall.Kill(osd, syscall.SIGSTOP)) // makes the flush slower than the unmount
 	time.AfterFunc(time.Second, func() { resumed <- syscall.Kill(osd, syscall.SIGCONT) })
 	defer func() { must(t, <-resumed) }()
+	const files = 20
+	for i := range files {
+		must(t, os.WriteFile(mounts.join(strconv.Itoa(i))[0], want, 0o644))
+	}
 	c.Unmount(mounts[0])
 	if err := process.Kill(); err != os.ErrProcessDone {
 		must(t, err)
