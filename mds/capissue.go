@@ -81,21 +81,21 @@ func (r *Rank) settleFor(in *cache.Inode, rec *caps.Record, wanted caps.Bits) {
 }
 
 // capFor is the record of s on in, made when missing.
-func (r *Rank) capFor(in *cache.Inode, s *session) *caps.Record {
-	rec := in.Caps.Get(s.client())
+func (r *Rank) capFor(in *cache.Inode, s *sessions.Session) *caps.Record {
+	rec := in.Caps.Get(s.ID())
 	if rec == nil {
 		r.capID++
-		rec = &caps.Record{Client: s.client(), Ino: uint64(in.Rec.Ino), ID: r.capID, Stale: s.state == sessStale}
+		rec = &caps.Record{Client: s.ID(), Ino: uint64(in.Rec.Ino), ID: r.capID, Stale: s.State() == sessions.Stale}
 		r.cache.AddCap(in, rec)
-		s.caps.Add(rec)
+		s.Caps.Add(rec)
 		r.engine.Changed(in)
 	}
 	return rec
 }
 
 // issue returns the cap and the bits that this reply adds to it.
-func (r *Rank) issue(in *cache.Inode, s *session, wanted, like caps.Bits) (*wire.Cap, caps.Bits) {
-	if s == nil || !s.alive() {
+func (r *Rank) issue(in *cache.Inode, s *sessions.Session, wanted, like caps.Bits) (*wire.Cap, caps.Bits) {
+	if s == nil || !s.Alive() {
 		return nil, 0
 	}
 	rec := r.capFor(in, s)
@@ -188,7 +188,7 @@ func newestBut(in *cache.Inode, c uint64) wire.AttrMask {
 
 // statFor shows in to s in a reply, with its cap: the groups of mask, those that come with
 // new bits, and whatever may be read at no cost. The stamp covers all that it shows.
-func (r *Rank) statFor(in *cache.Inode, s *session, mask wire.AttrMask, wanted caps.Bits) (*wire.InodeStat, journal.Pos) {
+func (r *Rank) statFor(in *cache.Inode, s *sessions.Session, mask wire.AttrMask, wanted caps.Bits) (*wire.InodeStat, journal.Pos) {
 	like := caps.AllShared
 	if in.IsDir() && mask&wire.MaskFile == 0 && r.stampFor(in, s, wire.MaskFile) > r.log.Durable() {
 		// The contents rest on somebody else's entry that is still on its way. Nobody asked
@@ -214,15 +214,15 @@ func (r *Rank) statFor(in *cache.Inode, s *session, mask wire.AttrMask, wanted c
 	return st, stamp
 }
 
-func (r *Rank) newestFor(in *cache.Inode, s *session) wire.AttrMask {
+func (r *Rank) newestFor(in *cache.Inode, s *sessions.Session) wire.AttrMask {
 	if s == nil {
 		return r.newest(in, 0)
 	}
-	return r.newest(in, s.client())
+	return r.newest(in, s.ID())
 }
 
 // showStat fills the facts and the attributes of st.Valid; the stamp is what they rest on.
-func (r *Rank) showStat(in *cache.Inode, s *session, st *wire.InodeStat, xattrs bool) journal.Pos {
+func (r *Rank) showStat(in *cache.Inode, s *sessions.Session, st *wire.InodeStat, xattrs bool) journal.Pos {
 	st.Ino = in.Rec.Ino
 	st.Attr = in.Attr()
 	switch {
@@ -245,7 +245,7 @@ func (r *Rank) showStat(in *cache.Inode, s *session, st *wire.InodeStat, xattrs 
 }
 
 // sendCap sends a cap message. gain are the bits it adds: attributes come with them.
-func (r *Rank) sendCap(s *session, in *cache.Inode, rec *caps.Record, op wire.CapOp, gain caps.Bits, again bool) {
+func (r *Rank) sendCap(s *sessions.Session, in *cache.Inode, rec *caps.Record, op wire.CapOp, gain caps.Bits, again bool) {
 	if r.trace != nil {
 		r.traceCap(s, rec, op, again)
 	}
@@ -271,29 +271,29 @@ func (r *Rank) sendCap(s *session, in *cache.Inode, rec *caps.Record, op wire.Ca
 			stamp = max(stamp, rangeStamp(in))
 		}
 	}
-	r.out.Send(s, stamp, 0, m)
+	r.sessions.Send(s, stamp, 0, m)
 }
 
 // reissue brings what the clients of in are told in line with the rows: REVOKE what is not
 // allowed any more, GRANT what they want and may have now.
 func (r *Rank) reissue(in *cache.Inode) {
 	for _, rec := range in.Caps.All() {
-		s := r.capOwner(rec)
+		s := r.sessions.Get(rec.Client)
 		r.reissueOne(in, s, rec)
 	}
 	r.wakeOpens(in)
 }
 
-func (r *Rank) reissueOne(in *cache.Inode, s *session, rec *caps.Record) {
+func (r *Rank) reissueOne(in *cache.Inode, s *sessions.Session, rec *caps.Record) {
 	if rec.IssueSeq == 0 {
 		return // a reply will be the first that the client hears of this cap
 	}
-	if s != nil && s.state == sessReconnect {
+	if s != nil && s.State() == sessions.Reconnecting {
 		return // others still say what they hold: the rows are chosen when all have spoken
 	}
 	allowed := r.allowed(in, rec.Client)
 	may := r.likes(in, rec) & allowed
-	if s == nil || !s.alive() || r.state < stateActive { // before: what it would show may be older than a flush to come
+	if s == nil || !s.Alive() || r.state < stateActive { // before: what it would show may be older than a flush to come
 		may &= rec.Pending
 	}
 	if (may &^ rec.Pending).Has(caps.FileWr) && (s == nil || rec.Revoking() || rec.Pending&^allowed != 0 || !r.rangeOf(in, s, rec)) {
@@ -311,11 +311,11 @@ func (r *Rank) reissueOne(in *cache.Inode, s *session, rec *caps.Record) {
 		r.served(in, rec)
 	case caps.Revoke:
 		a, since := ask{rec: rec}, rec.RevokedAt
-		if s == nil || !s.alive() {
+		if s == nil || !s.Alive() {
 			r.revokes.Add(sessions.Overdue, a, since)
 			return
 		}
-		if s.state == sessStale && r.now >= s.live.lastRenew+r.silence() && !open {
+		if s.State() == sessions.Stale && r.now >= s.LastRenew+r.sessions.Times.Silence() && !open {
 			// Silent for long: what silence takes back is taken at the next tick.
 			r.revokes.Add(sessions.Overdue, a, since)
 			r.nextSession = r.now + 1

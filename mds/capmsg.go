@@ -6,18 +6,19 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // onCapUpdate is the client's side of a cap: the answer to a REVOKE, what it wants now, dirty
 // fields to be written back, a wish for a larger write range; any of them, in one message.
-func (r *Rank) onCapUpdate(s *session, m *wire.CapUpdate) {
-	s.done.Acknowledge(m.Oldest)
+func (r *Rank) onCapUpdate(s *sessions.Session, m *wire.CapUpdate) {
+	s.Done.Acknowledge(m.Oldest)
 	if r.trace != nil {
 		r.traceUpdate(s, m)
 	}
-	if s.state == sessReconnect || m.Replay || s.unplaced(m.Ino) {
+	if s.State() == sessions.Reconnecting || m.Replay || unplaced(s, m.Ino) {
 		r.collectFlush(s, m)
 		return
 	}
@@ -26,7 +27,7 @@ func (r *Rank) onCapUpdate(s *session, m *wire.CapUpdate) {
 		r.refuseFlush(s, m, "it is not here")
 		return // Q-g: we forgot it only after the client gave it up
 	}
-	rec := in.Caps.Get(s.client())
+	rec := in.Caps.Get(s.ID())
 	if rec == nil || !rec.Current(m.CapID, m.Mseq) {
 		// Q-d: it speaks of another cap. But a flush whose tid a later watermark would cover must
 		// not be dropped in silence: sent between the client's reconnect and its hearing of the
@@ -38,16 +39,16 @@ func (r *Rank) onCapUpdate(s *session, m *wire.CapUpdate) {
 		}
 		return
 	}
-	if s.waitsWithNames(m.Ino) {
-		s.live.late = append(s.live.late, m)
+	if waitsWithNames(s, m.Ino) {
+		live(s).late = append(live(s).late, m)
 		return
 	}
 	if len(m.Names) > 0 && in.IsDir() {
-		s.live.late = append(s.live.late, m)
+		live(s).late = append(live(s).late, m)
 		if !r.placesKnown(in, m.Names[:min(len(m.Names), wire.MaxKept)], func() { r.hearLate(s, m.Ino) }) {
 			return // Fs counts as held until the names can be looked at
 		}
-		s.live.late = s.live.late[:len(s.live.late)-1]
+		live(s).late = live(s).late[:len(live(s).late)-1]
 	}
 	before := rec.Issued
 	flush := m.Dirty != 0 && rec.MayFlush(m.Dirty) // FW: by the bound before this message shrinks it
@@ -86,21 +87,21 @@ func (r *Rank) onCapUpdate(s *session, m *wire.CapUpdate) {
 
 // waitsWithNames reports whether an update of ino waits for the names in it to be read. Behind the next one, in
 // which Fs is given up as well, it would keep none of them.
-func (s *session) waitsWithNames(ino wire.Ino) bool {
-	return slices.ContainsFunc(s.live.late, func(x *wire.CapUpdate) bool { return x.Ino == ino })
+func waitsWithNames(s *sessions.Session, ino wire.Ino) bool {
+	return slices.ContainsFunc(live(s).late, func(x *wire.CapUpdate) bool { return x.Ino == ino })
 }
 
 // hearLate takes in what has waited, in its order.
-func (r *Rank) hearLate(s *session, ino wire.Ino) {
+func (r *Rank) hearLate(s *sessions.Session, ino wire.Ino) {
 	var list []*wire.CapUpdate
-	s.live.late = slices.DeleteFunc(s.live.late, func(x *wire.CapUpdate) bool {
+	live(s).late = slices.DeleteFunc(live(s).late, func(x *wire.CapUpdate) bool {
 		if x.Ino == ino {
 			list = append(list, x)
 		}
 		return x.Ino == ino
 	})
 	for _, m := range list {
-		if s.alive() {
+		if s.Alive() {
 			r.onCapUpdate(s, m)
 		}
 	}
@@ -108,11 +109,11 @@ func (r *Rank) hearLate(s *session, ino wire.Ino) {
 
 // refuseFlush is the end of a flush, if m is one, that cannot be taken. Its client hears that it is over: an fsync
 // would wait for it until something else is safe.
-func (r *Rank) refuseFlush(s *session, m *wire.CapUpdate, why any) {
+func (r *Rank) refuseFlush(s *sessions.Session, m *wire.CapUpdate, why any) {
 	if m.Dirty == 0 {
 		return
 	}
-	r.logf(LogWarn, "session %v: flush of %v on ino %v refused: %v", s.instance, m.Dirty, m.Ino, why)
+	r.logf(LogWarn, "session %v: flush of %v on ino %v refused: %v", s.Instance, m.Dirty, m.Ino, why)
 	if m.FlushTid != 0 {
 		r.ackFlush(s, m.FlushTid)
 	}
@@ -120,15 +121,15 @@ func (r *Rank) refuseFlush(s *session, m *wire.CapUpdate, why any) {
 
 // applyFlush writes dirty fields back under a forced wr (FW). It is applied once per (session,
 // tid) (Q-h), and a size of before a truncate changes no size.
-func (r *Rank) applyFlush(s *session, in *cache.Inode, m *wire.CapUpdate) {
+func (r *Rank) applyFlush(s *sessions.Session, in *cache.Inode, m *wire.CapUpdate) {
 	if m.FlushTid != 0 {
-		if _, done := s.done.Find(m.FlushTid); done {
+		if _, done := s.Done.Find(m.FlushTid); done {
 			r.ackFlush(s, m.FlushTid)
 			return
 		}
 	}
 	l := &in.Lock[cache.LockFile]
-	forced := r.engine.Force(l, s.client())
+	forced := r.engine.Force(l, s.ID())
 	v := &in.Rec
 	if m.Set&wire.SetSize != 0 && m.TruncSeq == v.TruncSeq && in.IsReg() {
 		// Nobody was given leave to write behind Reach.
@@ -149,7 +150,7 @@ func (r *Rank) applyFlush(s *session, in *cache.Inode, m *wire.CapUpdate) {
 	e.AddInode(in)
 	r.submit(e)
 	if forced {
-		r.engine.Unforce(l, s.client())
+		r.engine.Unforce(l, s.ID())
 	}
 }
 
@@ -166,14 +167,14 @@ func (r *Rank) wanted(in *cache.Inode, rec *caps.Record, w caps.Bits) {
 }
 
 // onCapRelease drops caps under which nothing is dirty.
-func (r *Rank) onCapRelease(s *session, m *wire.CapRelease) {
+func (r *Rank) onCapRelease(s *sessions.Session, m *wire.CapRelease) {
 	for i := range m.Caps {
 		c := &m.Caps[i]
 		in := r.cache.Inode(c.Ino)
 		if in == nil {
 			continue
 		}
-		rec := in.Caps.Get(s.client())
+		rec := in.Caps.Get(s.ID())
 		if rec == nil || !rec.Current(c.CapID, c.Mseq) {
 			continue // Q-d
 		}
@@ -181,9 +182,9 @@ func (r *Rank) onCapRelease(s *session, m *wire.CapRelease) {
 			r.releaseAnswers(in, s, rec, c.IssueSeq)
 			continue
 		}
-		s.live.recall.Released()
+		s.Recall.Released()
 		if r.trace != nil {
-			r.traced(TraceEvent{Kind: "release", ino: c.Ino, For: s.instance.String(), Host: s.place()})
+			r.traced(TraceEvent{Kind: "release", ino: c.Ino, For: s.Instance.String(), Host: s.Mount()})
 		}
 		r.dropCap(in, s, rec)
 	}
@@ -191,28 +192,28 @@ func (r *Rank) onCapRelease(s *session, m *wire.CapRelease) {
 
 // releaseAnswers counts a RELEASE that crossed a reply as the answer to the REVOKE that it has seen.
 // The client takes the cap up again from that reply, and would not answer a second time.
-func (r *Rank) releaseAnswers(in *cache.Inode, s *session, rec *caps.Record, seq uint32) {
+func (r *Rank) releaseAnswers(in *cache.Inode, s *sessions.Session, rec *caps.Record, seq uint32) {
 	if rec.Revoking() && seq >= rec.NarrowAt && seq < rec.Seq {
 		r.onCapUpdate(s, &wire.CapUpdate{Ino: in.Ino(), CapID: rec.ID, Mseq: rec.Mseq, Seq: seq, Wanted: rec.Wanted})
 	}
 }
 
 // onCapBusy: the flush that a revoke waits for waits itself, for a PG.
-func (r *Rank) onCapBusy(s *session, m *wire.CapBusy) {
+func (r *Rank) onCapBusy(s *sessions.Session, m *wire.CapBusy) {
 	in := r.cache.Inode(m.Ino)
 	if in == nil {
 		return
 	}
-	if rec := in.Caps.Get(s.client()); rec != nil && rec.Revoking() && rec.AskedTwice {
+	if rec := in.Caps.Get(s.ID()); rec != nil && rec.Revoking() && rec.AskedTwice {
 		r.revokes.Block(ask{rec: rec}, m.PG, r.now)
 		r.probeJournal()
-		r.nextSession = timer.Earliest(r.nextSession, r.now+r.deadline()/20)
+		r.nextSession = timer.Earliest(r.nextSession, r.now+r.sessions.Times.Revoke/20)
 	}
 }
 
 // releaseInline takes the bits that a client gives up with a request, before the request's
 // locks are taken: that saves the revoke.
-func (r *Rank) releaseInline(s *session, list []wire.CapUpdate) {
+func (r *Rank) releaseInline(s *sessions.Session, list []wire.CapUpdate) {
 	for i := range list {
 		r.onCapUpdate(s, &list[i])
 	}
@@ -241,8 +242,8 @@ var _ = locker.None
 // of it with the grant.
 func (r *Rank) sizeChanged(in *cache.Inode) {
 	for _, rec := range in.Caps.All() {
-		s := r.capOwner(rec)
-		if s == nil || !s.alive() || rec.Issued&caps.FileCache == 0 {
+		s := r.sessions.Get(rec.Client)
+		if s == nil || !s.Alive() || rec.Issued&caps.FileCache == 0 {
 			continue
 		}
 		rec.Seq++

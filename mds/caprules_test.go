@@ -131,7 +131,7 @@ func TestQeNothingIsAddedWhileARevokeIsOpen(t *testing.T) {
 	if rec.Pending.Has(caps.AuthShared) || rec.RevokedAt != since || c2.reply[stat] != nil {
 		t.Fatalf("a narrower REVOKE: %v, asked at %d, first at %d", rec, rec.RevokedAt, since)
 	}
-	w.pass(w.r.deadline() - 1e9)
+	w.pass(w.r.sessions.Times.Revoke - 1e9)
 	if w.fenced[c1.inst] == 0 {
 		t.Fatal("the deadline moved with the second REVOKE")
 	}
@@ -313,7 +313,7 @@ func TestQhTheCompletedSetIsTrimmed(t *testing.T) {
 			u.Set, u.Attr = wire.SetMtime, wire.SetAttr{Mtime: wire.Time{Sec: int64(c1.tid)}}
 		})
 	}
-	if n := w.r.sessions[c1.key].done.Len(); n > 64 {
+	if n := w.r.sessions.Get(uint64(c1.key)).Done.Len(); n > 64 {
 		t.Fatalf("%d tids are remembered of a client that waits for one", n)
 	}
 }
@@ -326,7 +326,7 @@ func TestQiAFlushNeedsNoGrant(t *testing.T) {
 	ino := c1.create("f", wW)
 	c1.mute = true
 	stat := c2.request(wire.Request{Op: wire.OpGetattr, Ino: ino, Mask: wire.MaskFile})
-	w.r.becomeStale(w.r.sessions[c1.key])
+	w.r.becomeStale(w.r.sessions.Get(uint64(c1.key)))
 	c1.tid++
 	c1.raw(ino, func(u *wire.CapUpdate) { // not the answer: it still uses all of it
 		u.Seq = 1
@@ -427,14 +427,14 @@ func TestBusyStopsTheDeadlineWhileThePGServesNobody(t *testing.T) {
 			if c.unasked {
 				c1.send(0, &wire.CapBusy{Ino: ino, PG: pg})
 			}
-			w.pass(w.r.deadline()/2 + 1e8)
+			w.pass(w.r.sessions.Times.Revoke/2 + 1e8)
 			if !w.r.cache.Inode(ino).Caps.Get(uint64(c1.key)).AskedTwice {
 				t.Fatal("not asked again")
 			}
 			if !c.unasked {
 				c1.send(0, &wire.CapBusy{Ino: ino, PG: pg})
 			}
-			w.pass(10 * w.r.deadline())
+			w.pass(10 * w.r.sessions.Times.Revoke)
 			if got := w.fenced[c1.inst] != 0; got != c.evicted {
 				t.Fatalf("evicted: %v", got)
 			}
@@ -446,7 +446,7 @@ func TestBusyStopsTheDeadlineWhileThePGServesNobody(t *testing.T) {
 			}
 			// The PG serves again: the flush gets through, or the deadline runs on, with what was left of it.
 			maps(w, 1)
-			left, seen := w.r.deadline()/2-1e8, w.r.deadline()/20
+			left, seen := w.r.sessions.Times.Revoke/2-1e8, w.r.sessions.Times.Revoke/20
 			w.pass(left - seen)
 			if w.fenced[c1.inst] != 0 {
 				t.Fatal("evicted before the deadline was over")
@@ -468,20 +468,20 @@ func TestAutocloseEvictsAfterTwentyValidities(t *testing.T) {
 	c1.write(ino, 4096)
 	c1.mute = true
 	heard := w.now
-	for w.fenced[c1.inst] == 0 && w.now < heard+60*w.r.validity() {
+	for w.fenced[c1.inst] == 0 && w.now < heard+60*w.r.sessions.Times.Validity {
 		w.pass(1e9)
 	}
-	if took := w.now - heard; took < 20*w.r.validity() || took > 20*w.r.validity()+6e9 { // it renews every 5 s here
+	if took := w.now - heard; took < 20*w.r.sessions.Times.Validity || took > 20*w.r.sessions.Times.Validity+6e9 { // it renews every 5 s here
 		t.Fatalf("evicted after %d s: %s\n%s", took/1e9, c1.gone, w.log.String())
 	}
-	w.pass(w.r.silence())
-	if c2.gone != "" || len(w.r.sessions) != 1 || w.r.cache.Inode(ino) != nil && w.r.cache.Inode(ino).Caps.Get(uint64(c1.key)) != nil {
-		t.Fatalf("c2 %q, %d sessions", c2.gone, len(w.r.sessions))
+	w.pass(w.r.sessions.Times.Silence())
+	if c2.gone != "" || w.r.sessions.Len() != 1 || w.r.cache.Inode(ino) != nil && w.r.cache.Inode(ino).Caps.Get(uint64(c1.key)) != nil {
+		t.Fatalf("c2 %q, %d sessions", c2.gone, w.r.sessions.Len())
 	}
 	if rep := c2.must(wire.Request{Op: wire.OpLookup, Ino: wire.RootIno, Name: "f"}); rep.Target.Attr.Size != 4096 {
 		t.Fatalf("size %d is not what its range was probed for", rep.Target.Attr.Size)
 	}
-	w.pass(2 * w.r.autoclose())
+	w.pass(2 * w.r.sessions.Times.Autoclose())
 	if c2.gone != "" {
 		t.Fatal("a session that renews was closed")
 	}
@@ -500,7 +500,7 @@ func TestAStaleWriterIsLeftAloneUntilSomebodyAsks(t *testing.T) {
 			c1.mute = true
 			held := c1.caps[ino].bits
 			w.log.Reset()
-			w.pass(5 * w.r.validity())
+			w.pass(5 * w.r.sessions.Times.Validity)
 			if w.story(""); w.bound(c1, ino) != held {
 				t.Fatalf("bound %v, was %v", w.bound(c1, ino), held)
 			}
@@ -517,7 +517,7 @@ func TestAStaleWriterIsLeftAloneUntilSomebodyAsks(t *testing.T) {
 			for c2.reply[tid] == nil && w.now < start+60e9 {
 				w.pass(1e8)
 			}
-			if took := w.now - start; took < w.r.deadline() || took > w.r.deadline()+2e8 || w.fenced[c1.inst] == 0 {
+			if took := w.now - start; took < w.r.sessions.Times.Revoke || took > w.r.sessions.Times.Revoke+2e8 || w.fenced[c1.inst] == 0 {
 				t.Fatalf("c2 waited %d ms", took/1e6)
 			}
 		})

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -165,18 +166,18 @@ func TestStaleSessionRenews(t *testing.T) {
 	ino := c1.create("f", wR)
 	c1.mute = true
 	w.pass(16e9)
-	if s := w.r.sessions[c1.key]; s.state != sessStale {
-		t.Fatal(s.state)
+	if s := w.r.sessions.Get(uint64(c1.key)); s.State() != sessions.Stale {
+		t.Fatal(s.State())
 	}
 	c1.mute = false
 	w.log.Reset()
 	c1.send(0, &wire.Renew{Seq: 99})
-	if s := w.r.sessions[c1.key]; s.state != sessOpen || c1.caps[ino].bits == 0 {
-		t.Fatal(s.state)
+	if s := w.r.sessions.Get(uint64(c1.key)); s.State() != sessions.Open || c1.caps[ino].bits == 0 {
+		t.Fatal(s.State())
 	}
 	c1.mute = true
 	w.pass(301e9)
-	if c1.gone == "" || len(w.r.sessions) != 0 {
+	if c1.gone == "" || w.r.sessions.Len() != 0 {
 		t.Fatal("autoclose")
 	}
 }

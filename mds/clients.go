@@ -1,8 +1,6 @@
 package mds
 
 import (
-	"slices"
-
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/internal/agenda"
 	"github.com/capstan-fs/capstan/mds/filelock"
@@ -15,14 +13,12 @@ import (
 
 // clients is what a Rank keeps for its sessions and caps as a whole.
 type clients struct {
-	order  []*session // by seq: the deterministic order of sessions
-	ghosts []*session // evicted and fenced; what they cache ends by silence (K2)
-	early  []Event    // what came before the journal was read
-	opens  []Event    // SessionOpens that came before the rank was active
+	early []Event // what came before the journal was read
+	opens []Event // SessionOpens that came before the rank was active
 
 	capID    uint64
 	leaseSeq uint32
-	fsOwed   map[*cache.Dir]map[*session]*owing
+	fsOwed   map[*cache.Dir]map[*sessions.Session]*owing
 
 	revokes *sessions.Revokes[ask]
 	loners  agenda.Agenda[*cache.Inode] // whose ideal loner changes by time alone
@@ -53,57 +49,27 @@ type clients struct {
 
 // sessionLive is what a session keeps of its client's life (4.7).
 type sessionLive struct {
-	lastRenew int64     // when the last renewal came (monotonic ns)
-	leases    leaseList // every dentry lease, oldest first
-	recall    sessions.Recall
-	lastWork  int64               // when its last request came
-	goodbye   string              // why it is evicted
-	mute      bool                // … without having said what it has of the life before: its close waits until that is forgotten
-	last      bool                // reconnect: it has said everything
-	parts     int                 // reconnect: inodes that are still being opened
-	said      int                 // reconnect: how often it had to begin anew
-	claims    []lockClaim         // reconnect: file locks, until active
-	refused   int64               // stale: when a file lock of it was first in the way of one who would not wait; 0: not yet
-	unplaced  []wire.ReconnectCap // of inodes that are not there, until clientreplay has ended
-	left      []leftCap           // of inodes that are at another rank, until the window has ended
-	coming    []coming            // file locks below directories that may come here
-	late      []*wire.CapUpdate   // with names that are still to be read, and those behind them
+	mute     bool                // … without having said what it has of the life before: its close waits until that is forgotten
+	last     bool                // reconnect: it has said everything
+	parts    int                 // reconnect: inodes that are still being opened
+	said     int                 // reconnect: how often it had to begin anew
+	claims   []lockClaim         // reconnect: file locks, until active
+	refused  int64               // stale: when a file lock of it was first in the way of one who would not wait; 0: not yet
+	unplaced []wire.ReconnectCap // of inodes that are not there, until clientreplay has ended
+	left     []leftCap           // of inodes that are at another rank, until the window has ended
+	coming   []coming            // file locks below directories that may come here
+	late     []*wire.CapUpdate   // with names that are still to be read, and those behind them
 
-	features     wire.ClientFeatures
+	queued       map[wire.Tid]*request
+	replay       []replayItem
 	probeOverdue bool // it has not answered a LockProbe in time
 }
 
-// Times of 4.7 that derive from V, in nanoseconds. ε is 1 %.
-func (r *Rank) validity() int64   { return r.cfg.ValidityNs }
-func (r *Rank) kernel() int64     { return r.cfg.ValidityNs / 3 }
-func (r *Rank) staleAfter() int64 { return slack(r.validity()) }
-func (r *Rank) silence() int64    { return slack(r.validity() + r.kernel()) }
-func (r *Rank) autoclose() int64  { return 20 * r.validity() }
-func (r *Rank) deadline() int64   { return r.cfg.RevokeNs }
+func (r *Rank) staleAfter() int64 { return slack(r.sessions.Times.Validity) }
 
 func slack(d int64) int64 { return d + d/100 }
 
-func (s *session) client() uint64 { return uint64(s.key) }
-
-// live reports whether the session may be sent caps and answers.
-func (s *session) alive() bool {
-	return s.state == sessOpen || s.state == sessOpening || s.state == sessStale
-}
-
-// capOwner is the session of a record, nil when only its silence is awaited.
-func (r *Rank) capOwner(rec *caps.Record) *session { return r.sessions[SessionKey(rec.Client)] }
-
-func (r *Rank) addSession(s *session) {
-	r.sessions[s.key] = s
-	r.order = append(r.order, s)
-}
-
-func (r *Rank) removeSession(s *session) {
-	if r.sessions[s.key] == s {
-		delete(r.sessions, s.key)
-	}
+func (r *Rank) removeSession(s *sessions.Session) {
+	r.sessions.Remove(s)
 	r.dropClaims(s, func(*lockClaim) bool { return true })
-	if i := slices.Index(r.order, s); i >= 0 {
-		r.order = slices.Delete(r.order, i, i+1)
-	}
 }

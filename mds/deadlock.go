@@ -46,8 +46,8 @@ func (r waitGraph) Refuse(w *deadlock.Wait) bool {
 	if x := r.exportOf(q.in); x != nil && slices.Contains(x.lockers.files, q.in) {
 		return false // the table is on its way to another rank
 	}
-	r.logf(LogInfo, "%s (pid %d) gets EDEADLK: it waits for a file lock of ino %v in a circle over several ranks", q.sess.place(), q.Lock.PID, q.Ino)
-	r.out.Send(q.sess, 0, uint64(q.Tid), &wire.Reply{Tid: q.Tid, Errno: uint32(eDEADLK)})
+	r.logf(LogInfo, "%s (pid %d) gets EDEADLK: it waits for a file lock of ino %v in a circle over several ranks", q.sess.Mount(), q.Lock.PID, q.Ino)
+	r.sessions.Send(q.sess, 0, uint64(q.Tid), &wire.Reply{Tid: q.Tid, Errno: uint32(eDEADLK)})
 	r.stopWaiting(q)
 	return true
 }

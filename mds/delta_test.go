@@ -171,9 +171,9 @@ func TestSegmentHeadLargerThanAJournalRecord(t *testing.T) {
 			rk.user()
 		}
 		w := rk.w[ranks-1]
-		for _, s := range w.r.order {
+		for _, s := range w.r.sessions.All() {
 			for tid := range wire.Tid(each) {
-				s.done.Add(record.Completed{Tid: tid + 1, Ino: wire.FirstFreeIno}, s.oldestUnfinished)
+				s.Done.Add(record.Completed{Tid: tid + 1, Ino: wire.FirstFreeIno}, s.OldestUnfinished)
 			}
 		}
 		for _, torn := range []bool{false, true} {
@@ -194,12 +194,12 @@ func TestSegmentHeadLargerThanAJournalRecord(t *testing.T) {
 			w.crash()
 			rk.w[0].fsck("after the crash")
 			rk.rest()
-			if len(w.r.order) != sessions {
-				t.Fatalf("torn %v: %d sessions after the replay", torn, len(w.r.order))
+			if w.r.sessions.Len() != sessions {
+				t.Fatalf("torn %v: %d sessions after the replay", torn, w.r.sessions.Len())
 			}
-			for _, s := range w.r.order {
-				if s.done.Len() != each {
-					t.Fatalf("torn %v: %d completed requests after the replay, want %d", torn, s.done.Len(), each)
+			for _, s := range w.r.sessions.All() {
+				if s.Done.Len() != each {
+					t.Fatalf("torn %v: %d completed requests after the replay, want %d", torn, s.Done.Len(), each)
 				}
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -32,10 +33,6 @@ type SessionInfo struct {
 	Queued   int    `json:"queued"` // messages that wait for the journal
 }
 
-var sessionStates = [...]string{"opening", "open", "stale", "evicting", "closing", "reconnect", "dead"}
-
-func (s sessionState) String() string { return sessionStates[s] }
-
 // DumpSessions lists the sessions, evicted ones whose caches may live on included.
 func (r *Rank) DumpSessions() []SessionInfo {
 	out := []SessionInfo{}
@@ -43,15 +40,15 @@ func (r *Rank) DumpSessions() []SessionInfo {
 	for _, a := range r.revokes.Pending {
 		asked[a.Of.client()]++
 	}
-	show := func(s *session) {
-		out = append(out, SessionInfo{Client: s.instance.String(), Key: fmt.Sprintf("%x", uint64(s.key)), Host: s.place(), PID: s.pid(), State: s.state.String(),
-			Caps: s.caps.Len(), Leases: s.live.leases.Len(), Parked: len(s.parked), Unsafe: s.Unsafe(), Asked: asked[s.client()],
-			RenewSec: (r.now - s.live.lastRenew) / 1e9, Queued: s.Queued()})
+	show := func(s *sessions.Session) {
+		out = append(out, SessionInfo{Client: s.Instance.String(), Key: fmt.Sprintf("%x", s.ID()), Host: s.Mount(), PID: s.PID(), State: s.State().String(),
+			Caps: s.Caps.Len(), Leases: s.Leases.Len(), Parked: len(s.Parked), Unsafe: s.Unsafe(), Asked: asked[s.ID()],
+			RenewSec: (r.now - s.LastRenew) / 1e9, Queued: s.Queued()})
 	}
-	for _, s := range r.order {
+	for _, s := range r.sessions.All() {
 		show(s)
 	}
-	for _, s := range r.ghosts {
+	for _, s := range r.sessions.Fenced() {
 		show(s)
 	}
 	return out
@@ -138,8 +135,8 @@ func (r *Rank) info(in *cache.Inode) *InodeInfo {
 	for _, rec := range in.Caps.All() {
 		c := CapInfo{Client: fmt.Sprintf("%x", rec.Client), Pending: rec.Pending.String(), Issued: rec.Issued.String(), Wanted: rec.Wanted.String(),
 			Seq: rec.Seq, MaxSize: rec.MaxSize, Stale: rec.Stale}
-		if s := r.sessionOf(rec.Client); s != nil {
-			c.Client, c.Host, c.PID = s.instance.String(), s.place(), s.pid()
+		if s := r.sessions.Find(rec.Client); s != nil {
+			c.Client, c.Host, c.PID = s.Instance.String(), s.Mount(), s.PID()
 		}
 		if rec.Revoking() {
 			c.Revoking, c.Since = rec.Owed().String(), (r.now-rec.RevokedAt)/1e6

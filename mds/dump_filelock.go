@@ -33,8 +33,8 @@ func (r *Rank) fileLocks(in *cache.Inode) (out []FileLockInfo) {
 	add := func(kind string, h filelock.Held) *FileLockInfo {
 		f := FileLockInfo{Kind: kind, Client: fmt.Sprintf("%x", h.Owner.Client), Owner: fmt.Sprintf("%x", h.Owner.Token), PID: h.PID,
 			Type: filelock.TypeName(h.Type), Start: h.Start, End: h.End, Ticket: h.Ticket}
-		if s := r.sessionOf(h.Owner.Client); s != nil {
-			f.Client, f.Host = s.instance.String(), s.host
+		if s := r.sessions.Find(h.Owner.Client); s != nil {
+			f.Client, f.Host = s.Instance.String(), s.Host
 		}
 		out = append(out, f)
 		return &out[len(out)-1]

@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -19,7 +20,7 @@ type entry struct {
 	record.Update
 	busy bool
 	cache.Change
-	sess   *session
+	sess   *sessions.Session
 	rest   journal.Pos // stamp of the early reply
 	tables bool        // head of a segment
 	sums   bool        // it only brings sums up the tree: nothing that a client is shown of the objects changes
@@ -37,7 +38,7 @@ func (r *Rank) newEntry() *entry {
 
 // by says whose request or flush this is: its tid joins the completed set in the same entry
 // and counts for the watermark. rest is the stamp of the early reply.
-func (e *entry) by(s *session, tid wire.Tid, ino wire.Ino, rest journal.Pos) {
+func (e *entry) by(s *sessions.Session, tid wire.Tid, ino wire.Ino, rest journal.Pos) {
 	e.sess, e.Tid, e.Ino, e.rest = s, tid, ino, rest
 }
 
@@ -53,7 +54,7 @@ func (r *Rank) submit(e *entry) journal.Pos {
 	}
 	e.Fill(&e.Update)
 	if e.sess != nil {
-		e.Session, e.Oldest = e.sess.client(), e.sess.done.Oldest()
+		e.Session, e.Oldest = e.sess.ID(), e.sess.Done.Oldest()
 	}
 	if e.tables {
 		e.Tables = r.tables()
@@ -69,8 +70,8 @@ func (r *Rank) submit(e *entry) journal.Pos {
 	}
 	e.Stamp(pos, e.Session, e.rest)
 	if e.sess != nil && e.Tid != 0 {
-		e.sess.done.Add(record.Completed{Tid: e.Tid, Ino: e.Ino}, e.sess.oldestUnfinished)
-		r.out.NoteUnsafe(e.sess, e.Tid, pos)
+		e.sess.Complete(e.Tid, e.Ino)
+		r.sessions.NoteUnsafe(e.sess, e.Tid, pos)
 	}
 	e.busy = false
 	r.frags.Updated(&e.Change)
@@ -87,14 +88,7 @@ func (r *Rank) journalInode(in *cache.Inode) journal.Pos {
 // tables is the head of a segment.
 func (r *Rank) tables() *record.Tables {
 	t := &record.Tables{InoEnd: r.inos.Reserved(), InoMax: r.inos.Limit(), Parts: r.openParts()}
-	for _, s := range r.order {
-		if s.durableSession() {
-			t.Sessions = append(t.Sessions, s.record())
-		}
-	}
-	for _, s := range r.ghosts { // their close comes when they are laid
-		t.Sessions = append(t.Sessions, s.record())
-	}
+	t.Sessions = r.sessions.Records()
 	for _, in := range r.nest.owing {
 		t.Owing = append(t.Owing, in.Ino())
 	}
@@ -105,13 +99,4 @@ func (r *Rank) tables() *record.Tables {
 		}
 	}
 	return t
-}
-
-func (s *session) record() record.Session {
-	return record.Session{Instance: s.instance, Host: s.host, Oldest: s.done.Oldest(), Done: s.done.Records()}
-}
-
-// durableSession: the session's open was submitted and its close was not.
-func (s *session) durableSession() bool {
-	return s.state != sessDead && s.state != sessClosing
 }

@@ -33,26 +33,13 @@ func (r revokeHost) Pending(a ask, since int64) bool {
 
 func (a *ask) client() uint64 {
 	if a.lease != nil {
-		return lessee(a.lease).client()
+		return lessee(a.lease).ID()
 	}
 	return a.rec.Client
 }
 
-// sessionOf is the session of the ask, ghosts included.
-func (r *Rank) sessionOf(client uint64) *session {
-	if s := r.sessions[SessionKey(client)]; s != nil {
-		return s
-	}
-	for _, g := range r.ghosts {
-		if g.client() == client {
-			return g
-		}
-	}
-	return nil
-}
-
 func (r revokeHost) Evict(a ask) {
-	r.evict(r.sessionOf(a.client()), "it did not answer a revoke in time")
+	r.evict(r.sessions.Find(a.client()), "it did not answer a revoke in time")
 }
 func (r revokeHost) JournalLagged(since int64) bool { return r.log.Lagged(since, r.now) }
 
@@ -65,12 +52,12 @@ func (r revokeHost) Redate(a ask, since int64) {
 }
 
 func (r revokeHost) Holder(a ask) sessions.Holder {
-	s := r.sessionOf(a.client())
+	s := r.sessions.Find(a.client())
 	if s == nil {
 		return sessions.Holder{}
 	}
-	return sessions.Holder{Known: true, Open: s.state == sessOpen, Evicted: s.state == sessEvicting || s.state == sessDead,
-		LastRenew: s.live.lastRenew, NeedsFence: a.rec != nil && a.rec.Owed()&caps.AnyWrite != 0}
+	return sessions.Holder{Known: true, Open: s.State() == sessions.Open, Evicted: s.State() == sessions.Evicting || s.State() == sessions.Dead,
+		LastRenew: s.LastRenew, NeedsFence: a.rec != nil && a.rec.Owed()&caps.AnyWrite != 0}
 }
 
 func (r revokeHost) Seize(a ask) bool {
@@ -84,8 +71,8 @@ func (r revokeHost) Seize(a ask) bool {
 }
 
 func (r revokeHost) Repeat(a ask) {
-	s := r.sessions[SessionKey(a.client())]
-	if s == nil || !s.alive() {
+	s := r.sessions.Get(a.client())
+	if s == nil || !s.Alive() {
 		return
 	}
 	if a.lease != nil {
@@ -108,42 +95,42 @@ func (r revokeHost) PGInactive(pg wire.PGID) bool {
 
 // evict starts the fence of a session. From now on nothing it says counts; what it holds
 // goes in evicted, when the fence is complete.
-func (r *Rank) evict(s *session, why string) {
-	if s.state == sessEvicting || s.state == sessDead || s.state == sessClosing {
+func (r *Rank) evict(s *sessions.Session, why string) {
+	if s.State() == sessions.Evicting || s.State() == sessions.Dead || s.State() == sessions.Closing {
 		return
 	}
-	s.live.goodbye = why
-	s.live.mute = s.state == sessReconnect && !s.live.last
+	s.SetEvictReason(why)
+	live(s).mute = s.State() == sessions.Reconnecting && !live(s).last
 	r.counts.Evictions++
 	if r.trace != nil {
-		r.traced(TraceEvent{Kind: "evict", For: s.instance.String(), Host: s.place(), What: why})
+		r.traced(TraceEvent{Kind: "evict", For: s.Instance.String(), Host: s.Mount(), What: why})
 	}
-	r.logf(LogWarn, "session %v (%s): evicted: %s", s.instance, s.host, why)
-	r.out.Send(s, 0, 0, &wire.Evicted{Reason: why})
-	s.state = sessEvicting
-	for rec := s.caps.First(); rec != nil; rec = rec.Next() {
+	r.logf(LogWarn, "session %v (%s): evicted: %s", s.Instance, s.Host, why)
+	r.sessions.Send(s, 0, 0, &wire.Evicted{Reason: why})
+	s.SetState(sessions.Evicting)
+	for rec := s.Caps.First(); rec != nil; rec = rec.Next() {
 		rec.Stale = true
 	}
 	r.killRequests(s)
-	r.eff.Blocklist = append(r.eff.Blocklist, BlocklistAsk{s.instance, why})
-	r.eff.Hangup = append(r.eff.Hangup, s.key)
+	r.eff.Blocklist = append(r.eff.Blocklist, BlocklistAsk{s.Instance, why})
+	r.eff.Hangup = append(r.eff.Hangup, SessionKey(s.ID()))
 }
 
 // onBlocklisted is the fence's completion at the monitors: everything given from now on
 // carries the barrier; then the end of the session is made durable, then its hold ends.
 func (r *Rank) onBlocklisted(inst wire.Instance, e wire.Epoch) {
 	r.store.RaiseBarrier(e)
-	s := r.sessions[SessionKey(inst.Nonce)]
-	if s == nil || s.state != sessEvicting || s.instance != inst {
+	s := r.sessions.Get(inst.Nonce)
+	if s == nil || s.State() != sessions.Evicting || s.Instance != inst {
 		return
 	}
 	// What has no barrier of its own is given behind this: file locks (K1).
-	for _, o := range r.order {
-		if o.alive() {
-			r.out.Send(o, 0, 0, &wire.RenewAck{Barrier: r.store.Barrier()})
+	for _, o := range r.sessions.All() {
+		if o.Alive() {
+			r.sessions.Send(o, 0, 0, &wire.RenewAck{Barrier: r.store.Barrier()})
 		}
 	}
-	if s.caches() {
+	if caches(s) {
 		// Its close is journaled when its kernel has forgotten what it cached (layGhosts): until
 		// then a successor must know that somebody may still look at it. It will not believe
 		// what the session says it holds: the fence is older than its maps.
@@ -158,11 +145,11 @@ func (r *Rank) onBlocklisted(inst wire.Instance, e wire.Epoch) {
 const fenced = caps.AnyWrite | caps.FileAppend | caps.FileRd | caps.FileLazy
 
 // caches reports whether s has something that its kernel may show without asking anybody.
-func (s *session) caches() bool {
-	if s.live.leases.Len() > 0 || s.live.mute {
+func caches(s *sessions.Session) bool {
+	if s.Leases.Len() > 0 || live(s).mute {
 		return true
 	}
-	for rec := s.caps.First(); rec != nil; rec = rec.Next() {
+	for rec := s.Caps.First(); rec != nil; rec = rec.Next() {
 		if rec.Issued&^(fenced|caps.Pin) != 0 {
 			return true
 		}
@@ -172,14 +159,14 @@ func (s *session) caches() bool {
 
 // evicted frees what the fence covers: w, b, x and file locks at once, c, s and leases only
 // when the client's own kernel has forgotten them (K2).
-func (r *Rank) evicted(s *session, pos journal.Pos) {
-	if s.state == sessDead {
+func (r *Rank) evicted(s *sessions.Session, pos journal.Pos) {
+	if s.State() == sessions.Dead {
 		return
 	}
-	s.state = sessDead
+	s.SetState(sessions.Dead)
 	r.removeSession(s)
 	r.dropFileLocks(s, pos)
-	for rec := s.caps.First(); rec != nil; {
+	for rec := s.Caps.First(); rec != nil; {
 		next := rec.Next()
 		in := r.cache.Inode(wire.Ino(rec.Ino))
 		r.recoverRange(in, s)
@@ -192,17 +179,17 @@ func (r *Rank) evicted(s *session, pos journal.Pos) {
 		}
 		rec = next
 	}
-	if s.caps.Len() == 0 && s.live.leases.Len() == 0 && !s.live.mute {
+	if s.Caps.Len() == 0 && s.Leases.Len() == 0 && !live(s).mute {
 		return
 	}
-	r.ghosts = append(r.ghosts, s)
+	r.sessions.SetFenced(append(r.sessions.Fenced(), s))
 }
 
 // layGhosts drops what evicted sessions cached once they have been silent long enough.
 func (r *Rank) layGhosts() (next int64) {
-	r.ghosts = slices.DeleteFunc(r.ghosts, func(s *session) bool {
-		due := s.live.lastRenew + r.silence()
-		if s.live.mute {
+	r.sessions.SetFenced(slices.DeleteFunc(r.sessions.Fenced(), func(s *sessions.Session) bool {
+		due := s.LastRenew + r.sessions.Times.Silence()
+		if live(s).mute {
 			due = max(due, r.silentUntil)
 		}
 		if r.now < due {
@@ -212,31 +199,31 @@ func (r *Rank) layGhosts() (next int64) {
 		r.dropAll(s)
 		r.submitClose(s)
 		return true
-	})
+	}))
 	return next
 }
 
 // dropAll ends every cap and lease of a session without asking.
-func (r *Rank) dropAll(s *session) {
-	for s.live.leases.First() != nil {
-		r.dropLease(s.live.leases.First())
+func (r *Rank) dropAll(s *sessions.Session) {
+	for s.Leases.First() != nil {
+		r.dropLease(s.Leases.First())
 	}
-	for rec := s.caps.First(); rec != nil; rec = s.caps.First() {
+	for rec := s.Caps.First(); rec != nil; rec = s.Caps.First() {
 		r.dropCap(r.cache.Inode(wire.Ino(rec.Ino)), s, rec)
 	}
 }
 
 // dropCap removes one record.
-func (r *Rank) dropCap(in *cache.Inode, s *session, rec *caps.Record) {
+func (r *Rank) dropCap(in *cache.Inode, s *sessions.Session, rec *caps.Record) {
 	r.loseCap(in, s, rec)
 	r.engine.Changed(in)
 	r.capsGone(in)
 }
 
 // loseCap is dropCap for an inode that leaves the cache: its locks do not matter any more.
-func (r *Rank) loseCap(in *cache.Inode, s *session, rec *caps.Record) {
+func (r *Rank) loseCap(in *cache.Inode, s *sessions.Session, rec *caps.Record) {
 	r.revokes.Unblock(ask{rec: rec})
-	s.caps.Remove(rec)
+	s.Caps.Remove(rec)
 	r.cache.RemoveCap(in, rec.Client)
 	r.wakeOpens(in) // some may be of requests that died with the session
 }

@@ -366,7 +366,7 @@ func (r *Rank) onGiveBack(from wire.Rank, m *wire.GiveBack) {
 	case t.State != record.Imported:
 		return // on its way there: its end is told
 	}
-	for _, q := range r.self.parked {
+	for _, q := range parkedOf(r.self) {
 		if q.Op == opGiveBackNum && q.Ino == m.Ino {
 			return
 		}

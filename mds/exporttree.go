@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -312,8 +313,8 @@ func (r *Rank) freeze(x *export) errno {
 		}
 	}
 	// Requests that are below already hold locks there, or wait for some: run again they find it frozen.
-	for _, s := range r.order {
-		for _, q := range s.parked {
+	for _, s := range r.sessions.All() {
+		for _, q := range parkedOf(s) {
 			if q != x.q && r.flocking[q.set.Owner.Req] != q {
 				r.again(q)
 			}
@@ -537,13 +538,13 @@ func (r *Rank) treeMoves(x *export) bool {
 
 // leave ends what clients have of in, which is another rank's now. They are told whom to ask: of all together, for
 // what they ask next waits behind that word.
-func (r *Rank) leave(in *cache.Inode, told map[*session]*wire.CapGrant) {
+func (r *Rank) leave(in *cache.Inode, told map[*sessions.Session]*wire.CapGrant) {
 	for in.Caps.Len() > 0 {
 		rec := in.Caps.All()[0]
-		s := r.sessionOf(rec.Client)
+		s := r.sessions.Find(rec.Client)
 		if m := told[s]; m != nil {
 			m.With = append(m.With, in.Ino())
-		} else if s != nil && s.alive() {
+		} else if s != nil && s.Alive() {
 			told[s] = &wire.CapGrant{Op: wire.CapExport, Stat: wire.InodeStat{Ino: in.Ino(), Cap: &wire.Cap{ID: rec.ID, Seq: rec.Seq, Mseq: rec.Mseq, Barrier: r.store.Barrier()}}}
 		}
 		r.loseCap(in, s, rec)
@@ -552,7 +553,7 @@ func (r *Rank) leave(in *cache.Inode, told map[*session]*wire.CapGrant) {
 
 // forgetTree drops what is below x.in, which is another rank's as of pos.
 func (r *Rank) forgetTree(x *export, list []*cache.Inode, pos journal.Pos) {
-	told := map[*session]*wire.CapGrant{}
+	told := map[*sessions.Session]*wire.CapGrant{}
 	for _, in := range slices.Backward(list) {
 		r.leaveLocks(in, x.to, pos)
 		r.leave(in, told)
@@ -560,10 +561,10 @@ func (r *Rank) forgetTree(x *export, list []*cache.Inode, pos journal.Pos) {
 			r.cache.Forget(in)
 		}
 	}
-	for _, s := range r.order {
+	for _, s := range r.sessions.All() {
 		if m := told[s]; m != nil {
 			m.To = x.to
-			r.out.Send(s, pos, 0, m)
+			r.sessions.Send(s, pos, 0, m)
 		}
 	}
 }
@@ -599,7 +600,7 @@ func (r *Rank) awaitGuests() {
 	if r.fault(FaultNoGuests) {
 		return
 	}
-	r.strays.Hold(r.now+2*r.validity(), r.inos.Next())
+	r.strays.Hold(r.now+2*r.sessions.Times.Validity, r.inos.Next())
 }
 
 // indexSoon lets the index have where a directory is that has come to lie below another one. Other ranks find

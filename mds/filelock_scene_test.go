@@ -258,7 +258,7 @@ func TestSilentHolderIsFencedForItsWaiters(t *testing.T) {
 		x.mute, x.deaf = true, true
 	}
 	w.noFence = true
-	bound := slack(max(w.r.deadline(), w.r.validity()+w.r.kernel()))
+	bound := slack(max(w.r.sessions.Times.Revoke, w.r.sessions.Times.Validity+w.r.sessions.Times.Kernel()))
 	for len(w.blocks) == 0 && w.now < silent+bound {
 		w.pass(1e9)
 	}
@@ -274,7 +274,7 @@ func TestSilentHolderIsFencedForItsWaiters(t *testing.T) {
 	w.fence(c[1].inst)
 	w.is("next", "holds")
 	w.is("last", "waits")
-	if w.now > silent+slack(w.r.validity()+w.r.kernel())+6e9 {
+	if w.now > silent+slack(w.r.sessions.Times.Validity+w.r.sessions.Times.Kernel())+6e9 {
 		t.Fatalf("after %d s", (w.now-silent)/1e9)
 	}
 	w.unlock("next")

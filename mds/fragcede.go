@@ -20,7 +20,7 @@ import (
 
 // cede has the fragments of part ino become parts beside it, in steps to come.
 func (r *Rank) cede(ino wire.Ino) {
-	for _, q := range r.self.parked {
+	for _, q := range parkedOf(r.self) {
 		if q.Op == opCedeNum && q.Ino == ino {
 			return
 		}

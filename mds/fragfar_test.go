@@ -345,7 +345,7 @@ func TestAPartGoesWhenNobodyTrustsAllNames(t *testing.T) {
 		}
 		rk.w[0].tick(10e6)
 	}
-	if rec := rk.w[0].r.cache.Inode(d).Caps.Get(v.c[0].w.r.sessions[v.c[0].key].client()); done || rk.w[1].r.subtrees.Len() > 0 || rec.Issued&wholeBits == 0 {
+	if rec := rk.w[0].r.cache.Inode(d).Caps.Get(v.c[0].w.r.sessions.Get(uint64(v.c[0].key)).ID()); done || rk.w[1].r.subtrees.Len() > 0 || rec.Issued&wholeBits == 0 {
 		t.Fatalf("it went on: %v, %d parts are at the other rank, the client has %v", done, rk.w[1].r.subtrees.Len(), rec.Issued)
 	}
 	v.c[0].keeps = 0

@@ -86,7 +86,7 @@ func TestKeptNamesAreNotOvertaken(t *testing.T) {
 	}
 	a.passive = false
 	w.quiet()
-	if leaseOn(w.r.cache.Inode(d), "no", w.r.sessions[a.key]) == nil {
+	if leaseOn(w.r.cache.Inode(d), "no", w.r.sessions.Get(uint64(a.key))) == nil {
 		t.Error("the rank does not know that the client keeps the name")
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -189,7 +190,7 @@ func (r *Rank) tellParts(q *request, in *cache.Inode, mtime bool) errno {
 
 // tellAgain: a life before this one has changed a directory for m and not answered, so perhaps not all ranks with parts
 // of it know. True: m is answered when they do.
-func (r *Rank) tellAgain(s *session, m *wire.Request, ino wire.Ino) bool {
+func (r *Rank) tellAgain(s *sessions.Session, m *wire.Request, ino wire.Ino) bool {
 	in := r.cache.Inode(ino)
 	if m.Flags&wire.ReqReplay != 0 || m.Op != wire.OpSetattr && m.Op != wire.OpSetxattr && m.Op != wire.OpRmxattr || in == nil || ino != m.Ino || !r.scattered(in) {
 		return false

@@ -136,8 +136,8 @@ func TestAStatIsNotPutOffForEver(t *testing.T) {
 	rk.lose = func(m wire.Message) bool {
 		r := rk.w[0].r
 		if begins(m) {
-			for _, s := range r.sessions {
-				for _, q := range s.parked {
+			for _, s := range r.sessions.All() {
+				for _, q := range parkedOf(s) {
 					woken++
 					r.ready = append(r.ready, q)
 				}
@@ -169,8 +169,8 @@ func TestAChangeOfASharedDirectoryIsMadeOnce(t *testing.T) {
 	before, woken := r.cache.Inode(d).Rec.Change, 0
 	rk.lose = func(m wire.Message) bool {
 		if _, says := m.(*wire.PartSays); says && woken < 20 {
-			for _, s := range r.sessions {
-				for _, q := range s.parked {
+			for _, s := range r.sessions.All() {
+				for _, q := range parkedOf(s) {
 					woken++
 					r.ready = append(r.ready, q)
 				}

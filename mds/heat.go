@@ -37,7 +37,7 @@ func (r *Rank) warm(q *request) {
 	case q.in.Primary() != nil:
 		d = q.in.Primary().Dir()
 	}
-	cost := load.Request{Mutates: q.Op.Mutates(), Listed: q.listed, Client: q.sess.client()}
+	cost := load.Request{Mutates: q.Op.Mutates(), Listed: q.listed, Client: q.sess.ID()}
 	if d != nil {
 		d = d.Whole() // of fragments nobody knows
 		cost.Dir, cost.Counter = d.Inode().Ino(), &d.Load

@@ -190,7 +190,7 @@ func TestAbsentNamesAreForgotten(t *testing.T) {
 		c2.call(wire.Request{Op: wire.OpLookup, Ino: d, Name: cache.StrayName(wire.Ino(i))})
 	}
 	if n := w.r.cache.NumDentries() - before; n > maxLeases+10 || n < maxLeases-10 {
-		t.Fatalf("%d dentries more, %d leases", n, w.r.sessions[c2.key].live.leases.Len())
+		t.Fatalf("%d dentries more, %d leases", n, w.r.sessions.Get(uint64(c2.key)).Leases.Len())
 	}
 	c2.send(0, &wire.SessionClose{})
 	if n := w.r.cache.NumDentries() - before; n > 10 {

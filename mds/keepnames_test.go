@@ -91,7 +91,7 @@ func TestALeaseThatIsAskedForDoesNotHoldItsOwnerUp(t *testing.T) {
 		t.Fatalf("c1 has no lease: %+v", rep)
 	}
 	in := w.r.cache.Inode(d)
-	l := in.Dir().Lookup("f").LeaseOf(w.r.sessions[c1.key])
+	l := in.Dir().Lookup("f").LeaseOf(w.r.sessions.Get(uint64(c1.key)))
 	w.r.askLease(l) // outside of a step nobody hears it: c1 is slow
 	tid := c1.request(wire.Request{Op: wire.OpUnlink, Ino: d, Name: "f"})
 	if rep := c1.reply[tid]; rep == nil || rep.Errno != 0 || rep.Lease != nil {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/internal/chain"
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
@@ -12,57 +11,26 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// ClientID implements cache.Holder.
-func (s *session) ClientID() uint64 { return uint64(s.key) }
-
-func lessee(l *cache.Lease) *session { return l.Holder.(*session) }
-
-// leaseList is the leases of a session, oldest first.
-type leaseList struct {
-	chain.List[cache.Lease, *cache.Lease]
-	asked int // of them, back
-}
-
-// oldest is the one that was given first and is not asked back yet. Those that are asked back
-// make room at the head: a client that is slow to answer must not make each lease dearer.
-func (l *leaseList) oldest() *cache.Lease {
-	for range l.Len() {
-		x := l.First()
-		if x.RevokedAt == 0 {
-			return x
-		}
-		l.List.Remove(x)
-		l.Add(x)
-	}
-	return nil
-}
-
-// Remove takes x out, whether it was asked back or not.
-func (l *leaseList) Remove(x *cache.Lease) {
-	l.List.Remove(x)
-	if x.RevokedAt != 0 {
-		l.asked--
-	}
-}
+func lessee(l *cache.Lease) *sessions.Session { return l.Holder.(*sessions.Session) }
 
 // leaseFor gives s a lease on the name, or nil: the row of dn must allow it, and a client
 // that holds Fs on the directory needs none. A reply that repeats a lease repeats its seq.
-func (r *Rank) leaseFor(dn *cache.Dentry, s *session) *wire.Lease {
-	if s == nil || hasFs(dn, s) || locker.Allowed(dn, s.client())&locker.Lease == 0 || r.eased(dn.Dir().Inode()) {
+func (r *Rank) leaseFor(dn *cache.Dentry, s *sessions.Session) *wire.Lease {
+	if s == nil || hasFs(dn, s) || locker.Allowed(dn, s.ID())&locker.Lease == 0 || r.eased(dn.Dir().Inode()) {
 		return nil
 	}
 	return r.lease(dn, s, false)
 }
 
 // hasFs: s may trust every name of the directory.
-func hasFs(d *cache.Dentry, s *session) bool {
-	rec := d.Parent().Caps.Get(s.client())
+func hasFs(d *cache.Dentry, s *sessions.Session) bool {
+	rec := d.Parent().Caps.Get(s.ID())
 	return rec != nil && rec.Pending.Has(caps.FileShared)
 }
 
 // lease is a lease whatever the row says; with own it does not count until the row is at rest.
-func (r *Rank) lease(dn *cache.Dentry, s *session, own bool) *wire.Lease {
-	if s == nil || s.state != sessOpen || dn.Dropped() {
+func (r *Rank) lease(dn *cache.Dentry, s *sessions.Session, own bool) *wire.Lease {
+	if s == nil || s.State() != sessions.Open || dn.Dropped() {
 		return nil
 	}
 	l := dn.LeaseOf(s)
@@ -73,10 +41,10 @@ func (r *Rank) lease(dn *cache.Dentry, s *session, own bool) *wire.Lease {
 	r.leaseSeq++
 	if l == nil {
 		l = r.cache.AddLease(dn, s)
-		s.live.leases.Add(l)
+		s.Leases.Add(l)
 		r.engine.Changed(dn)
-		if s.live.leases.Len()-s.live.leases.asked > maxLeases {
-			r.askLease(s.live.leases.oldest())
+		if s.Leases.Len()-s.Leases.Revoking > maxLeases {
+			r.askLease(s.Leases.Oldest())
 		}
 	}
 	l.Seq = r.leaseSeq
@@ -90,7 +58,7 @@ func (r *Rank) lease(dn *cache.Dentry, s *session, own bool) *wire.Lease {
 
 // leaseOwn is leaseFor for the author of a change that was just made: the row will allow it
 // when the xlock is gone. Not when somebody waits for the name, who would ask for it at once.
-func (r *Rank) leaseOwn(dn *cache.Dentry, s *session) *wire.Lease {
+func (r *Rank) leaseOwn(dn *cache.Dentry, s *sessions.Session) *wire.Lease {
 	if dn.Lock[0].Contended() || r.eased(dn.Dir().Inode()) {
 		return nil
 	}
@@ -99,7 +67,7 @@ func (r *Rank) leaseOwn(dn *cache.Dentry, s *session) *wire.Lease {
 
 // leaseMoved is leaseOwn for the new name of a rename, in any case: the author's kernel may
 // trust the new name as it did the old one.
-func (r *Rank) leaseMoved(dn *cache.Dentry, s *session) *wire.Lease {
+func (r *Rank) leaseMoved(dn *cache.Dentry, s *sessions.Session) *wire.Lease {
 	if s == nil || hasFs(dn, s) {
 		return nil
 	}
@@ -120,7 +88,7 @@ type owing struct {
 // without a gap. What a row does not allow is asked back like any other lease. A kernel that
 // was told of the names need not hear of the change, and an author of changes keeps what it
 // knows of a directory that others work in. It returns the bits that count as held still.
-func (r *Rank) keepNames(s *session, in *cache.Inode, m *wire.CapUpdate) caps.Bits {
+func (r *Rank) keepNames(s *sessions.Session, in *cache.Inode, m *wire.CapUpdate) caps.Bits {
 	o := r.fsOwed[r.cache.DirOf(in)][s]
 	for _, n := range m.Names[:min(len(m.Names), wire.MaxKept)] {
 		if !wire.ValidName(n) || len(n) > wire.MaxName {
@@ -134,7 +102,7 @@ func (r *Rank) keepNames(s *session, in *cache.Inode, m *wire.CapUpdate) caps.Bi
 		dn := r.cache.Dentry(at, n)
 		r.lease(dn, s, true)
 		if l := dn.LeaseOf(s); l != nil && !l.HoldsFs {
-			if by, ok := dn.Lock[0].NextX(); ok && by.Client != s.client() {
+			if by, ok := dn.Lock[0].NextX(); ok && by.Client != s.ID() {
 				l.HoldsFs = true
 				if l.RevokedAt == 0 {
 					r.askLease(l)
@@ -142,7 +110,7 @@ func (r *Rank) keepNames(s *session, in *cache.Inode, m *wire.CapUpdate) caps.Bi
 				if o == nil {
 					o = &owing{}
 					if r.fsOwed[in.Dir()] == nil {
-						r.fsOwed[in.Dir()] = map[*session]*owing{}
+						r.fsOwed[in.Dir()] = map[*sessions.Session]*owing{}
 					}
 					r.fsOwed[in.Dir()][s] = o
 				}
@@ -169,7 +137,7 @@ func (r *Rank) owesLess(l *cache.Lease) {
 	if delete(r.fsOwed[in.Dir()], lessee(l)); len(r.fsOwed[in.Dir()]) == 0 {
 		delete(r.fsOwed, in.Dir())
 	}
-	rec := in.Caps.Get(lessee(l).client())
+	rec := in.Caps.Get(lessee(l).ID())
 	if rec == nil || !rec.Current(o.capID, o.mseq) {
 		return
 	}
@@ -182,7 +150,7 @@ func (r *Rank) owesLess(l *cache.Lease) {
 }
 
 // author is the session of who asked for q, perhaps by way of another rank.
-func (q *request) author() *session {
+func (q *request) author() *sessions.Session {
 	if q.prep != nil && q.prep.author != nil {
 		return q.prep.author
 	}
@@ -241,7 +209,10 @@ func (r *Rank) dropLease(l *cache.Lease) {
 		return
 	}
 	r.cache.RemoveLease(l)
-	lessee(l).live.leases.Remove(l)
+	lessee(l).Leases.Remove(l)
+	if l.RevokedAt != 0 {
+		lessee(l).Leases.Revoking--
+	}
 	r.engine.Changed(l.Dentry())
 	if l.HoldsFs {
 		r.owesLess(l)
@@ -256,7 +227,7 @@ func (r *Rank) reissueDentry(dn *cache.Dentry) {
 		}
 	}
 	for _, l := range dn.Leases() {
-		if l.RevokedAt != 0 || l.HolderIsNext() || locker.Allowed(dn, lessee(l).client())&locker.Lease != 0 {
+		if l.RevokedAt != 0 || l.HolderIsNext() || locker.Allowed(dn, lessee(l).ID())&locker.Lease != 0 {
 			continue
 		}
 		r.askLease(l)
@@ -269,9 +240,9 @@ func (r *Rank) askLease(l *cache.Lease) {
 		return
 	}
 	l.RevokedAt = r.now
-	lessee(l).live.leases.asked++
+	lessee(l).Leases.Revoking++
 	if r.trace != nil {
-		r.traced(TraceEvent{Kind: "lease-revoke", ino: l.Dentry().Parent().Rec.Ino, Name: l.Dentry().Name(), For: lessee(l).instance.String(), Host: lessee(l).place()})
+		r.traced(TraceEvent{Kind: "lease-revoke", ino: l.Dentry().Parent().Rec.Ino, Name: l.Dentry().Name(), For: lessee(l).Instance.String(), Host: lessee(l).Mount()})
 	}
 	r.sendAsk(l)
 	r.revokes.Add(sessions.Sent, ask{lease: l}, r.now)
@@ -279,14 +250,14 @@ func (r *Rank) askLease(l *cache.Lease) {
 
 // sendAsk names the directory as its users know it: a part may have been divided since the lease was given.
 func (r *Rank) sendAsk(l *cache.Lease) {
-	r.out.Send(lessee(l), 0, 0, &wire.LeaseRevoke{Dir: r.knownIno(l.Dentry().Parent()), Name: l.Dentry().Name(), Seq: l.Seq})
+	r.sessions.Send(lessee(l), 0, 0, &wire.LeaseRevoke{Dir: r.knownIno(l.Dentry().Parent()), Name: l.Dentry().Name(), Seq: l.Seq})
 }
 
 // maxLeases bounds the names that one session keeps in the cache, absent ones above all.
 const maxLeases = 10_000
 
 // onLeaseAck ends a lease, unless the client speaks of an earlier one.
-func (r *Rank) onLeaseAck(s *session, m *wire.LeaseAck) {
+func (r *Rank) onLeaseAck(s *sessions.Session, m *wire.LeaseAck) {
 	for _, ino := range append(r.subtrees.ImportedFrags(m.Dir), m.Dir) {
 		if in := r.cache.Inode(ino); in != nil {
 			if l := leaseOn(in, m.Name, s); l != nil && l.Seq == m.Seq {
@@ -299,7 +270,7 @@ func (r *Rank) onLeaseAck(s *session, m *wire.LeaseAck) {
 
 // leaseOn is the lease of s on a name of directory in; nil: it has none. Names may be about to move between fragments,
 // with what that needs not read yet: then nobody can say where this one belongs, but the lease is in one of them.
-func leaseOn(in *cache.Inode, name string, s *session) *cache.Lease {
+func leaseOn(in *cache.Inode, name string, s *sessions.Session) *cache.Lease {
 	dn, _ := in.CachedName(name)
 	if dn == nil && in.Dir() != nil && in.Dir().Header.From != 0 {
 		dn = in.Dir().Lookup(name)

@@ -49,11 +49,11 @@ func (r *Rank) mustHoldCaps() {
 			must.Holdf(rec.Issued == 0 || rec.Pending.Has(caps.Pin), "%v: %v has no p", in, rec)
 		}
 	}
-	for _, s := range r.order {
-		n -= s.caps.Len()
+	for _, s := range r.sessions.All() {
+		n -= s.Caps.Len()
 	}
-	for _, s := range r.ghosts {
-		n -= s.caps.Len()
+	for _, s := range r.sessions.Fenced() {
+		n -= s.Caps.Len()
 	}
 	must.Holdf(n == 0, "%d caps are in no session's list, or in no ledger", n)
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/filelock"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -27,7 +28,7 @@ type lockerState struct {
 
 // lockCancel came while the table stood still.
 type lockCancel struct {
-	s *session
+	s *sessions.Session
 	m *wire.LockCancel
 }
 
@@ -41,7 +42,7 @@ func (r *Rank) holdLocks(x *export, list []*cache.Inode) errno {
 			continue
 		}
 		for _, c := range in.File().Locks.Clients() {
-			if s := r.sessions[SessionKey(c)]; s == nil || !s.alive() {
+			if s := r.sessions.Get(c); s == nil || !s.Alive() {
 				return eBUSY
 			}
 			inos[c] = append(inos[c], in.Ino())
@@ -52,10 +53,10 @@ func (r *Rank) holdLocks(x *export, list []*cache.Inode) errno {
 		in.File().Locks.Hold(true)
 		r.tellPlacesOf(in)
 	}
-	for _, s := range r.order {
-		if list := inos[s.client()]; list != nil {
-			l.who = append(l.who, s.client())
-			r.out.Send(s, 0, 0, &wire.LocksLeave{Dir: x.in.Ino(), Attempt: x.attempt, To: x.to, Inos: list})
+	for _, s := range r.sessions.All() {
+		if list := inos[s.ID()]; list != nil {
+			l.who = append(l.who, s.ID())
+			r.sessions.Send(s, 0, 0, &wire.LocksLeave{Dir: x.in.Ino(), Attempt: x.attempt, To: x.to, Inos: list})
 		}
 	}
 	return ok
@@ -67,7 +68,7 @@ func (r *Rank) tellPlacesOf(in *cache.Inode) {
 		for _, w := range in.File().Locks.Waiting(flock) {
 			if q := r.flocking[w.Req]; q != nil && !q.told {
 				q.told = true
-				r.out.Send(q.sess, 0, 0, &wire.LockQueued{Tid: q.Tid, Ticket: q.place})
+				r.sessions.Send(q.sess, 0, 0, &wire.LockQueued{Tid: q.Tid, Ticket: q.place})
 			}
 		}
 	}
@@ -81,7 +82,7 @@ func (r *Rank) freeLocks(x *export) {
 		r.release(in)
 	}
 	for _, c := range l.cancels {
-		if c.s.alive() {
+		if c.s.Alive() {
 			r.onLockCancel(c.s, c.m)
 		}
 	}
@@ -99,7 +100,7 @@ func (r *Rank) freeTable(x *export, in *cache.Inode) {
 	list := l.cancels
 	l.cancels = nil
 	for _, c := range list {
-		if c.s.alive() {
+		if c.s.Alive() {
 			r.onLockCancel(c.s, c.m) // which keeps those of other files again
 		}
 	}
@@ -116,7 +117,7 @@ func (r *Rank) release(in *cache.Inode) {
 
 // cancelLater keeps a cancel for the rank that will have the lock's table in the end: its client says it again
 // to the other one when its request is sent on.
-func (r *Rank) cancelLater(s *session, m *wire.LockCancel, in *cache.Inode) bool {
+func (r *Rank) cancelLater(s *sessions.Session, m *wire.LockCancel, in *cache.Inode) bool {
 	x := r.exportOf(in)
 	if x == nil || !slices.Contains(x.lockers.files, in) {
 		return false
@@ -133,8 +134,8 @@ func (r *Rank) leaveLocks(in *cache.Inode, to wire.Rank, pos journal.Pos) {
 	}
 	t := in.File().Locks
 	for _, c := range t.Clients() {
-		if s := r.sessionOf(c); s != nil && s.alive() && in.Caps.Get(c) == nil {
-			r.out.Send(s, pos, 0, &wire.CapGrant{Op: wire.CapExport, To: to, Stat: wire.InodeStat{Ino: in.Ino(), Cap: &wire.Cap{Barrier: r.store.Barrier()}}})
+		if s := r.sessions.Find(c); s != nil && s.Alive() && in.Caps.Get(c) == nil {
+			r.sessions.Send(s, pos, 0, &wire.CapGrant{Op: wire.CapExport, To: to, Stat: wire.InodeStat{Ino: in.Ino(), Cap: &wire.Cap{Barrier: r.store.Barrier()}}})
 		}
 		_, dropped := t.DropClient(c)
 		for _, w := range dropped {
@@ -151,7 +152,7 @@ func (r *Rank) lockersDue(x *export) int64 {
 	if !x.offered || x.acked || len(x.lockers.who) == 0 {
 		return 0
 	}
-	return x.since + r.deadline()
+	return x.since + r.sessions.Times.Revoke
 }
 
 // ---- the importer's side ------------------------------------------------------------------
@@ -165,17 +166,17 @@ type coming struct {
 }
 
 // onLocksComing notes it; an offer may wait for it.
-func (r *Rank) onLocksComing(s *session, m *wire.LocksComing) {
-	i := slices.IndexFunc(s.live.coming, func(c coming) bool { return c.dir == m.Dir })
+func (r *Rank) onLocksComing(s *sessions.Session, m *wire.LocksComing) {
+	i := slices.IndexFunc(live(s).coming, func(c coming) bool { return c.dir == m.Dir })
 	switch {
 	case i < 0:
-		i = len(s.live.coming)
-		s.live.coming = append(s.live.coming, coming{})
+		i = len(live(s).coming)
+		live(s).coming = append(live(s).coming, coming{})
 		fallthrough
 	case m.Part == 0:
-		s.live.coming[i] = coming{dir: m.Dir, attempt: m.Attempt}
+		live(s).coming[i] = coming{dir: m.Dir, attempt: m.Attempt}
 	}
-	c := &s.live.coming[i]
+	c := &live(s).coming[i]
 	if c.attempt != m.Attempt || c.all {
 		return
 	}
@@ -197,8 +198,8 @@ type offer struct {
 func (r *Rank) awaitLockers(from wire.Rank, m *wire.Export) bool {
 	delete(r.offers, m.Ino)
 	for _, c := range m.Lockers {
-		s := r.sessions[SessionKey(c)]
-		if s == nil || !slices.ContainsFunc(s.live.coming, func(c coming) bool { return c.dir == m.Ino && c.attempt == m.Attempt && c.all }) {
+		s := r.sessions.Get(c)
+		if s == nil || !slices.ContainsFunc(live(s).coming, func(c coming) bool { return c.dir == m.Ino && c.attempt == m.Attempt && c.all }) {
 			r.offers[m.Ino] = &offer{from, m}
 			return true
 		}
@@ -211,14 +212,14 @@ func (r *Rank) forgetComing(dir wire.Ino, attempt uint64) {
 	if o := r.offers[dir]; o != nil && o.m.Attempt == attempt {
 		delete(r.offers, dir)
 	}
-	for _, s := range r.order {
-		s.live.coming = slices.DeleteFunc(s.live.coming, func(c coming) bool { return c.dir == dir && c.attempt == attempt })
+	for _, s := range r.sessions.All() {
+		live(s).coming = slices.DeleteFunc(live(s).coming, func(c coming) bool { return c.dir == dir && c.attempt == attempt })
 	}
 }
 
 // arrived is a lock whose file is being read.
 type arrived struct {
-	s  *session
+	s  *sessions.Session
 	l  wire.ReconnectLock
 	in *cache.Inode
 }
@@ -228,15 +229,15 @@ type arrived struct {
 // any file until that is done.
 func (r *Rank) arriveLocks(dir wire.Ino, attempt uint64) {
 	var list []arrived
-	for _, s := range r.order {
-		for _, c := range s.live.coming {
+	for _, s := range r.sessions.All() {
+		for _, c := range live(s).coming {
 			if c.dir == dir && (attempt == 0 || c.attempt == attempt) {
 				for _, l := range c.locks {
 					list = append(list, arrived{s: s, l: l})
 				}
 			}
 		}
-		s.live.coming = slices.DeleteFunc(s.live.coming, func(c coming) bool { return c.dir == dir })
+		live(s).coming = slices.DeleteFunc(live(s).coming, func(c coming) bool { return c.dir == dir })
 	}
 	if len(list) == 0 {
 		return
@@ -269,15 +270,15 @@ func (r *Rank) installLocks(list []arrived) {
 	})
 	var files []*cache.Inode
 	for _, a := range list {
-		if a.in == nil || a.in.IsSystem() || a.in.Purging || a.s.state == sessDead || a.s.state == sessClosing || a.l.Waiting && a.l.Lock.Ticket == 0 {
+		if a.in == nil || a.in.IsSystem() || a.in.Purging || a.s.State() == sessions.Dead || a.s.State() == sessions.Closing || a.l.Waiting && a.l.Lock.Ticket == 0 {
 			continue // a waiter without a place asks like a new one
 		}
 		if a.in.EnsureFile().Locks == nil {
 			r.newLockTable(a.in)
 		}
 		a.in.File().Locks.Hold(true)
-		if err := a.in.File().Locks.Arrive(a.l.Lock, a.s.client(), a.l.Waiting); err != nil {
-			r.logf(LogError, "session %v, %v, which has come from another rank: %v", a.s.instance, a.in, err)
+		if err := a.in.File().Locks.Arrive(a.l.Lock, a.s.ID(), a.l.Waiting); err != nil {
+			r.logf(LogError, "session %v, %v, which has come from another rank: %v", a.s.Instance, a.in, err)
 		}
 		files = append(files, a.in)
 	}
@@ -316,8 +317,8 @@ func (r *Rank) whenLocksArrived(fn func()) {
 // had come in the life before, whose locks it had.
 func (r *Rank) reclaimArrived() {
 	var dirs []wire.Ino
-	for _, s := range r.order {
-		for _, c := range s.live.coming {
+	for _, s := range r.sessions.All() {
+		for _, c := range live(s).coming {
 			dirs = append(dirs, c.dir)
 		}
 	}
@@ -348,10 +349,10 @@ func (r *Rank) resumeLock(q *request, t *filelock.Table) bool {
 	if !q.Lock.Wait {
 		return false
 	}
-	place, kept := t.Resume(q.Lock, q.sess.client(), q.set.Owner.Req)
+	place, kept := t.Resume(q.Lock, q.sess.ID(), q.set.Owner.Req)
 	if kept {
 		q.place, q.told = place, true
-		r.out.Send(q.sess, 0, 0, &wire.LockQueued{Tid: q.Tid, Ticket: place})
+		r.sessions.Send(q.sess, 0, 0, &wire.LockQueued{Tid: q.Tid, Ticket: place})
 	}
 	return kept
 }

@@ -42,7 +42,7 @@ func (r *Rank) tellPlaces() {
 		r.untold = r.untold[1:]
 		if r.flocking[u.id] == u.q {
 			u.q.told = true
-			r.out.Send(u.q.sess, 0, 0, &wire.LockQueued{Tid: u.q.Tid, Ticket: u.q.place})
+			r.sessions.Send(u.q.sess, 0, 0, &wire.LockQueued{Tid: u.q.Tid, Ticket: u.q.place})
 		}
 	}
 	r.forgetPlaces()

@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -24,7 +25,7 @@ type lockRequest struct {
 
 // lockProbe is the round of probes of one request.
 type lockProbe struct {
-	silent []*session // have not answered yet
+	silent []*sessions.Session // have not answered yet
 	until  timer.Timer
 	wake   func()
 }
@@ -39,10 +40,10 @@ type lockProbes struct {
 // reports whether it did. A mount looks for its own closed files before it asks.
 func (r *Rank) probeHolders(q *request) bool {
 	if q.lock.probe == nil {
-		var holders []*session
-		q.in.File().Locks.Holders(q.Lock, q.sess.client(), func(client uint64) {
-			s := r.sessions[SessionKey(client)]
-			if s != nil && s != q.sess && s.state == sessOpen && s.live.features&wire.ClientLockProbe != 0 && !s.live.probeOverdue {
+		var holders []*sessions.Session
+		q.in.File().Locks.Holders(q.Lock, q.sess.ID(), func(client uint64) {
+			s := r.sessions.Get(client)
+			if s != nil && s != q.sess && s.State() == sessions.Open && s.Features&wire.ClientLockProbe != 0 && !live(s).probeOverdue {
 				holders = append(holders, s)
 			}
 		})
@@ -53,7 +54,7 @@ func (r *Rank) probeHolders(q *request) bool {
 		q.lock.probe = &lockProbe{silent: slices.Compact(holders), wake: r.waker(q)}
 		r.timers.Set(&q.lock.probe.until, r.now+probeLimitNs)
 		for _, s := range q.lock.probe.silent {
-			r.out.Send(s, 0, 0, &wire.LockProbe{Ino: q.Ino, Seq: p.first + uint64(len(p.rounds))})
+			r.sessions.Send(s, 0, 0, &wire.LockProbe{Ino: q.Ino, Seq: p.first + uint64(len(p.rounds))})
 		}
 		p.rounds = append(p.rounds, q.lock.probe)
 	}
@@ -64,8 +65,8 @@ func (r *Rank) probeHolders(q *request) bool {
 	return true
 }
 
-func (p *lockProbes) acked(timers *timer.Queue, s *session, seq uint64) {
-	s.live.probeOverdue = false
+func (p *lockProbes) acked(timers *timer.Queue, s *sessions.Session, seq uint64) {
+	live(s).probeOverdue = false
 	if seq < p.first || seq-p.first >= uint64(len(p.rounds)) {
 		return
 	}
@@ -86,7 +87,7 @@ func (p *lockProbes) expire(timers *timer.Queue, now int64) {
 				return
 			}
 			for _, s := range round.silent {
-				s.live.probeOverdue = true
+				live(s).probeOverdue = true
 			}
 			round.silent = nil
 			round.wake()

@@ -9,12 +9,13 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // fill puts n files in directories of a hundred into the cache, as reading them from the
 // objects does, each with one cap.
-func fill(r *Rank, s *session, n int, leases bool) {
+func fill(r *Rank, s *sessions.Session, n int, leases bool) {
 	var d *cache.Dir
 	ino := wire.Ino(1 << 41)
 	next := func(typ uint32) record.Dentry {
@@ -72,7 +73,7 @@ func TestAccountOfMemoryIsTheHeaps(t *testing.T) {
 	}{{"caps", 20_000, false}, {"caps and leases", 12_000, true}, {"few", 9_000, false}} {
 		t.Run(tc.name, func(t *testing.T) {
 			br := newBench(t)
-			s := br.r.sessions[br.key]
+			s := br.r.sessions.Get(uint64(br.key))
 			before, had := heap(), br.r.cache.Used()
 			fill(br.r, s, tc.n, tc.leases)
 			grew, said := heap()-before, br.r.cache.Used()-had

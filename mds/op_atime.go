@@ -2,6 +2,7 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -30,7 +31,7 @@ var opAtime = opDesc{
 		return e
 	},
 	apply: func(r *Rank, q *request) errno {
-		rep, notices, start := &wire.Reply{Tid: q.Tid}, map[*session][]wire.AtimeUpdate{}, r.log.End()
+		rep, notices, start := &wire.Reply{Tid: q.Tid}, map[*sessions.Session][]wire.AtimeUpdate{}, r.log.End()
 		for _, u := range q.Atimes {
 			in := r.cache.Inode(u.Ino)
 			if !r.atHand(in) || u.Ino != q.Ino && !r.inScope(q.sess, in) || r.log.End()-start > maxAtimeBytes {
@@ -45,22 +46,22 @@ var opAtime = opDesc{
 			ent.AddDentry(in.Primary())
 			r.submit(ent)
 			for _, rec := range in.Caps.All() {
-				if s := r.capOwner(rec); s != nil && s.alive() && s.live.features&wire.ClientAtimeNotice != 0 {
+				if s := r.sessions.Get(rec.Client); s != nil && s.Alive() && s.Features&wire.ClientAtimeNotice != 0 {
 					notices[s] = append(notices[s], u)
 				}
 			}
 		}
-		for _, s := range r.order {
+		for _, s := range r.sessions.All() {
 			if list := notices[s]; list != nil {
-				r.out.Send(s, 0, 0, &wire.AtimeNotice{Atimes: list})
+				r.sessions.Send(s, 0, 0, &wire.AtimeNotice{Atimes: list})
 			}
 		}
 		// A reply that waited in the session's queue would hold up the reader's lookups behind it.
 		s := q.sess
 		q.replied = true
 		r.log.WhenDurable(r.log.End(), func() {
-			if s.alive() {
-				r.out.Send(s, 0, uint64(rep.Tid), rep)
+			if s.Alive() {
+				r.sessions.Send(s, 0, uint64(rep.Tid), rep)
 			}
 		})
 		return ok

@@ -151,7 +151,7 @@ var opTmpfile = opDesc{
 		}
 		rec.Nlink = 0
 		in := r.cache.Add(rec)
-		if policy := q.sess.policy; policy.HasPath() {
+		if policy := q.sess.Policy; policy.HasPath() {
 			setScopes(in, policy.Scope.String())
 		}
 		r.cache.Bind(stray, record.Primary, in)

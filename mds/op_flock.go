@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/filelock"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -42,7 +43,7 @@ var opSetlk = opDesc{
 			r.newLockTable(in)
 		}
 		if q.Lock.Type == wire.LockUnlock {
-			woken, full := fs.Locks.Unlock(q.Lock, q.sess.client())
+			woken, full := fs.Locks.Unlock(q.Lock, q.sess.ID())
 			if full {
 				return eNOLCK
 			}
@@ -58,13 +59,13 @@ var opSetlk = opDesc{
 		if !q.Lock.Wait && r.probeHolders(q) {
 			return parked
 		}
-		out, ticket, woken := fs.Locks.Lock(q.Lock, q.sess.client(), id)
+		out, ticket, woken := fs.Locks.Lock(q.Lock, q.sess.ID(), id)
 		r.grantFileLocks(in, woken, 0)
 		switch out {
 		case filelock.Granted:
 			lock := q.Lock
 			lock.Ticket = ticket
-			q.rest = max(q.rest, in.Stamp.For(q.sess.client()))
+			q.rest = max(q.rest, in.Stamp.For(q.sess.ID()))
 			r.reply(q, &wire.Reply{Tid: q.Tid, Lock: lock})
 			return ok
 		case filelock.Conflict:
@@ -108,7 +109,7 @@ var opGetlk = opDesc{
 			if r.probeHolders(q) {
 				return parked
 			}
-			if h, found := fs.Locks.Test(q.Lock, q.sess.client()); found {
+			if h, found := fs.Locks.Test(q.Lock, q.sess.ID()); found {
 				rep.Lock = wire.FileLock{Type: h.Type, Flock: q.Lock.Flock, Owner: h.Owner.Token, Start: h.Start, End: h.End}
 				if r.sameHost(q.sess, h.Owner.Client) {
 					rep.Lock.PID = h.PID // of another host's it would name a process that is not meant
@@ -124,44 +125,44 @@ var opGetlk = opDesc{
 // entries (Inode.Held), so no pin is needed.
 func (r *Rank) awaitFileLock(q *request, id uint64) errno {
 	if q.cancel {
-		_, _, woken := q.in.File().Locks.Cancel(q.sess.client(), id, q.place)
+		_, _, woken := q.in.File().Locks.Cancel(q.sess.ID(), id, q.place)
 		r.grantFileLocks(q.in, woken, 0)
 		r.tidyFileLocks(q.in)
 		return eINTR
 	}
 	r.flocking[id] = q
 	r.yields.changed(&r.timers, q.in, r.now)
-	if q.sess.queued == nil {
-		q.sess.queued = map[wire.Tid]*request{}
+	if live(q.sess).queued == nil {
+		live(q.sess).queued = map[wire.Tid]*request{}
 	}
-	q.sess.queued[q.Tid] = q
+	live(q.sess).queued[q.Tid] = q
 	q.since, q.queued = r.now, r.wall
 	if !q.Lock.Flock {
 		r.deadlocks.Schedule(r.now)
 	}
-	r.nextSession = timer.Earliest(r.nextSession, r.now+r.deadline()) // who is in its way may be silent: see wantedSince
-	r.unpin(q)                                                        // so that the file can go to another rank meanwhile
+	r.nextSession = timer.Earliest(r.nextSession, r.now+r.sessions.Times.Revoke) // who is in its way may be silent: see wantedSince
+	r.unpin(q)                                                                   // so that the file can go to another rank meanwhile
 	return r.parkFree(q, "a file lock is held by others")
 }
 
 // sameHost reports whether a process id of the other client's host means something to s.
-func (r *Rank) sameHost(s *session, client uint64) bool {
-	o := r.sessionOf(client)
+func (r *Rank) sameHost(s *sessions.Session, client uint64) bool {
+	o := r.sessions.Find(client)
 	if o == nil {
 		return false
 	}
-	a, _, _ := strings.Cut(s.host, ":")
-	b, _, _ := strings.Cut(o.host, ":")
+	a, _, _ := strings.Cut(s.Host, ":")
+	b, _, _ := strings.Cut(o.Host, ":")
 	return a == b
 }
 
 // refusedFileLock notes that a lock of a stale session was in somebody's way who would not
 // wait: who asks again and again waits too.
 func (r *Rank) refusedFileLock(in *cache.Inode, q *request) {
-	in.File().Locks.Holders(q.Lock, q.sess.client(), func(client uint64) {
-		if s := r.sessions[SessionKey(client)]; s != nil && s.state == sessStale && s.live.refused == 0 {
-			s.live.refused = r.now
-			r.nextSession = timer.Earliest(r.nextSession, r.now+r.deadline())
+	in.File().Locks.Holders(q.Lock, q.sess.ID(), func(client uint64) {
+		if s := r.sessions.Get(client); s != nil && s.State() == sessions.Stale && live(s).refused == 0 {
+			live(s).refused = r.now
+			r.nextSession = timer.Earliest(r.nextSession, r.now+r.sessions.Times.Revoke)
 		}
 	})
 }
@@ -169,10 +170,10 @@ func (r *Rank) refusedFileLock(in *cache.Inode, q *request) {
 // wantedSince is when the first of those began to wait for whom a file lock of s is in the
 // way; 0: nobody. It decides when a stale session must go (4.7): one in whose way it is
 // waits no longer than R, or V where that ends later.
-func (r *Rank) wantedSince(s *session) int64 {
-	since := s.live.refused
+func (r *Rank) wantedSince(s *sessions.Session) int64 {
+	since := live(s).refused
 	for _, in := range r.lockFiles {
-		in.File().Locks.Blocked(s.client(), func(w *filelock.Waiter) bool {
+		in.File().Locks.Blocked(s.ID(), func(w *filelock.Waiter) bool {
 			q := r.flocking[w.Req]
 			if q == nil || q.sess == s {
 				return false
@@ -197,7 +198,7 @@ func (r *Rank) grantFileLocks(in *cache.Inode, woken []filelock.Waiter, after jo
 		r.forgetPlaces()
 		lock := q.Lock
 		lock.Ticket = w.Ticket
-		r.out.Send(q.sess, max(after, in.Stamp.For(q.sess.client())), uint64(q.Tid), &wire.Reply{Tid: q.Tid, Lock: lock})
+		r.sessions.Send(q.sess, max(after, in.Stamp.For(q.sess.ID())), uint64(q.Tid), &wire.Reply{Tid: q.Tid, Lock: lock})
 		r.finish(q)
 	}
 }
@@ -224,14 +225,14 @@ func (r *Rank) newLockTable(in *cache.Inode) {
 // onLockCancel takes a waiting request back. One that was answered is over: to undo a grant
 // that crossed the cancel would also take what its owner had there before (a read lock that was
 // to become a write lock), so the client takes it as granted, or gives it back itself.
-func (r *Rank) onLockCancel(s *session, m *wire.LockCancel) {
+func (r *Rank) onLockCancel(s *sessions.Session, m *wire.LockCancel) {
 	if r.replay != nil { // it has not begun yet
 		r.replay.held = slices.DeleteFunc(r.replay.held, func(h heldMsg) bool { return h.s == s && r.cancelled(s, m, h.m) })
 		r.dropClaims(s, func(c *lockClaim) bool {
 			return c.Waiting && r.cancelled(s, m, &wire.Request{Op: wire.OpSetlk, Tid: c.Tid})
 		})
 	}
-	if q := s.queued[m.Tid]; q != nil {
+	if q := live(s).queued[m.Tid]; q != nil {
 		if r.cancelLater(s, m, q.in) {
 			return
 		}
@@ -239,7 +240,7 @@ func (r *Rank) onLockCancel(s *session, m *wire.LockCancel) {
 		r.stopWaiting(q)
 		return
 	}
-	for _, q := range s.parked { // it waits for the inode, or for iflock
+	for _, q := range parkedOf(s) { // it waits for the inode, or for iflock
 		if q.Tid == m.Tid && q.Op == wire.OpSetlk && q.Lock.Ticket != 0 {
 			q.cancel = true // a place may be kept for it, which would later get the lock
 			return
@@ -253,7 +254,7 @@ func (r *Rank) onLockCancel(s *session, m *wire.LockCancel) {
 
 // stopWaiting takes a request that was answered out of the queue of its file lock.
 func (r *Rank) stopWaiting(q *request) {
-	in, id, place, client := q.in, q.set.Owner.Req, q.place, q.sess.client()
+	in, id, place, client := q.in, q.set.Owner.Req, q.place, q.sess.ID()
 	r.leftQueue(id)
 	r.finish(q)
 	_, _, woken := in.File().Locks.Cancel(client, id, place)
@@ -266,28 +267,28 @@ func (r *Rank) leftQueue(id uint64) *request {
 	q := r.flocking[id]
 	if q != nil {
 		delete(r.flocking, id)
-		delete(q.sess.queued, q.Tid)
+		delete(live(q.sess).queued, q.Tid)
 	}
 	return q
 }
 
 // cancelled reports whether q is what m takes back, and answers it then.
-func (r *Rank) cancelled(s *session, m *wire.LockCancel, q *wire.Request) bool {
+func (r *Rank) cancelled(s *sessions.Session, m *wire.LockCancel, q *wire.Request) bool {
 	if q.Tid != m.Tid || q.Op != wire.OpSetlk {
 		return false
 	}
-	r.out.Send(s, 0, uint64(q.Tid), &wire.Reply{Tid: q.Tid, Errno: uint32(eINTR)})
+	r.sessions.Send(s, 0, uint64(q.Tid), &wire.Reply{Tid: q.Tid, Errno: uint32(eINTR)})
 	return true
 }
 
 // dropFileLocks forgets what a session holds and awaits. A dead one's are given on only
 // behind the position that ends it, which follows its fence.
-func (r *Rank) dropFileLocks(s *session, after journal.Pos) {
+func (r *Rank) dropFileLocks(s *sessions.Session, after journal.Pos) {
 	for _, in := range slices.Clone(r.lockFiles) { // also where it has no cap any more
-		if in.File().Locks == nil || !in.File().Locks.Holds(s.client()) {
+		if in.File().Locks == nil || !in.File().Locks.Holds(s.ID()) {
 			continue
 		}
-		woken, dropped := in.File().Locks.DropClient(s.client())
+		woken, dropped := in.File().Locks.DropClient(s.ID())
 		for _, w := range dropped {
 			r.leftQueue(w.Req)
 		}

@@ -3,6 +3,7 @@ package mds
 import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -80,10 +81,10 @@ func (r *Rank) header(q *request, in *cache.Inode) errno {
 }
 
 // stampFor is what a message to s (nil: to anybody) rests on that shows these groups of in.
-func (r *Rank) stampFor(in *cache.Inode, s *session, mask wire.AttrMask) journal.Pos {
+func (r *Rank) stampFor(in *cache.Inode, s *sessions.Session, mask wire.AttrMask) journal.Pos {
 	var key uint64
 	if s != nil {
-		key = s.client()
+		key = s.ID()
 	}
 	p := in.Stamp.For(key)
 	if in.IsDir() && mask&(wire.MaskFile|wire.MaskLink) != 0 {

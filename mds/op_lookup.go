@@ -5,6 +5,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -91,7 +92,7 @@ func (r *Rank) show(q *request, in *cache.Inode, mask wire.AttrMask) *wire.Inode
 // q has just submitted, if it holds Fs and so needs not ask for what it can know. Nothing is
 // waited for: with others' changes on their way the reply shows no directory (ES2).
 func (r *Rank) showDir(q *request, in *cache.Inode) *wire.InodeStat {
-	rec := in.Caps.Get(q.sess.client())
+	rec := in.Caps.Get(q.sess.ID())
 	if rec == nil || rec.Pending&caps.FileShared == 0 || rec.Revoking() || rec.Stale {
 		return nil
 	}
@@ -119,11 +120,11 @@ func (r *Rank) reply(q *request, rep *wire.Reply) {
 			r.log.RepliedEarly(q.pos)
 		}
 	}
-	r.out.Send(q.sess, stamp, uint64(q.Tid), rep)
+	r.sessions.Send(q.sess, stamp, uint64(q.Tid), rep)
 }
 
 // answerDone answers a resent request whose effect is in the completed set.
-func (r *Rank) answerDone(s *session, m *wire.Request, ino wire.Ino) {
+func (r *Rank) answerDone(s *sessions.Session, m *wire.Request, ino wire.Ino) {
 	rep := &wire.Reply{Tid: m.Tid}
 	stamp := s.SafeAt(m.Tid) // not early this time: what the first answer rested on is not known any more
 	if in := r.cache.Inode(ino); in != nil && !in.IsStub() && !in.Purging && m.Flags&wire.ReqReplay == 0 && m.Op != wire.OpUnlink && m.Op != wire.OpRmdir && !r.leftScope(s, in) {
@@ -133,5 +134,5 @@ func (r *Rank) answerDone(s *session, m *wire.Request, ino wire.Ino) {
 	if rep.Target == nil && ino != 0 && m.Flags&wire.ReqReplay == 0 && (m.Op == wire.OpLink || makes(m) != 0) {
 		rep.Far = &wire.Far{Ino: ino, Rank: max(0, r.giver(ino)), Type: makes(m)} // it is another rank's, or not in the cache: whoever is asked knows
 	}
-	r.out.Send(s, stamp, uint64(m.Tid), rep)
+	r.sessions.Send(s, stamp, uint64(m.Tid), rep)
 }

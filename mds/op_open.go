@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -45,13 +46,13 @@ var opOpen = opDesc{
 // parkOpen lets q, an open of q.in or a create that found the file there, wait for its caps.
 func (r *Rank) parkOpen(q *request) errno {
 	fs := q.in.EnsureFile()
-	fs.Opens = append(fs.Opens, cache.WaitingOpen{Client: q.sess.client(), Wake: r.waker(q)})
+	fs.Opens = append(fs.Opens, cache.WaitingOpen{Client: q.sess.ID(), Wake: r.waker(q)})
 	return r.parkFree(q, "caps of others must come back")
 }
 
 // mayOpen notes the wish and reports whether a reply can carry the bits that an open cannot
 // do without.
-func (r *Rank) mayOpen(in *cache.Inode, s *session, wanted caps.Bits) bool {
+func (r *Rank) mayOpen(in *cache.Inode, s *sessions.Session, wanted caps.Bits) bool {
 	need := wanted & (caps.FileRd | caps.FileWr) & issuableOn(in)
 	if need == 0 {
 		return true

@@ -63,7 +63,7 @@ var opSetPin = opDesc{
 			return redirected
 		}
 		q.replied = true
-		r.out.Send(q.sess, q.pos, uint64(q.Tid), &wire.Reply{Tid: q.Tid}) // not early: whom to ask next is not to be taken back
+		r.sessions.Send(q.sess, q.pos, uint64(q.Tid), &wire.Reply{Tid: q.Tid}) // not early: whom to ask next is not to be taken back
 		return ok
 	},
 }

@@ -182,7 +182,7 @@ var opRename = opDesc{
 		if old != nil && !exchange {
 			shown = old
 		}
-		if shown.Caps.Get(uint64(q.sess.key)) != nil {
+		if shown.Caps.Get(uint64(q.sess.ID())) != nil {
 			rep.Target = r.show(q, shown, wire.MaskAll)
 		}
 		rep.Lease = r.leaseMoved(dst, q.sess)

@@ -76,7 +76,7 @@ var opUnlink = opDesc{
 		r.touchDir(dn.Dir())
 		q.pos = r.submit(ent)
 		rep := &wire.Reply{Tid: q.Tid, Dir: r.showDir(q, dn.Parent()), Lease: r.leaseOwn(dn, q.sess)}
-		if in.Caps.Get(uint64(q.sess.key)) != nil {
+		if in.Caps.Get(uint64(q.sess.ID())) != nil {
 			rep.Target = r.show(q, in, wire.MaskAll)
 		}
 		r.reply(q, rep)

@@ -3,6 +3,7 @@ package mds
 import (
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/output"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -10,9 +11,10 @@ import (
 
 // initOutput connects the components that hold effects back to the effects of a step.
 func (r *Rank) initOutput() {
-	r.out = output.NewClients(r.journalUnless(FaultNoStamps), r.cfg.SafeRideNs, func(s *session, m output.Message) {
-		r.eff.Sends = append(r.eff.Sends, Send{s.key, m.Tid, m.Body})
+	out := output.NewClients(r.journalUnless(FaultNoStamps), r.cfg.SafeRideNs, func(s *sessions.Session, m output.Message) {
+		r.eff.Sends = append(r.eff.Sends, Send{SessionKey(s.ID()), m.Tid, m.Body})
 	})
+	r.sessions = sessions.NewTable(sessions.Times{Validity: r.cfg.ValidityNs, Revoke: r.cfg.RevokeNs, Grace: r.cfg.GraceNs}, out)
 	r.peers = output.NewPeers(r.journalUnless(FaultPeerUnstamp), func(to wire.Rank, m wire.Message) {
 		r.eff.Peers = append(r.eff.Peers, PeerSend{to, m})
 	})
@@ -24,24 +26,16 @@ func (r *Rank) initOutput() {
 	})
 }
 
-// Accepts implements output.Session.
-func (s *session) Accepts(m wire.Message) bool {
-	return s.state != sessDead && (s.state != sessEvicting || m.WireType() == wire.TEvicted)
-}
-
-// Unblocked implements output.Session.
-func (s *session) Unblocked() bool { return s.state == sessOpen && len(s.parked) == 0 }
-
 // ackFlush tells a client that a flush which needs no entry is safe.
-func (r *Rank) ackFlush(s *session, tid wire.Tid) {
-	r.out.NoteUnsafe(s, tid, r.log.Durable())
-	r.out.AdvanceSafe(r.now)
+func (r *Rank) ackFlush(s *sessions.Session, tid wire.Tid) {
+	r.sessions.NoteUnsafe(s, tid, r.log.Durable())
+	r.sessions.AdvanceSafe(r.now)
 }
 
 // releaseOutput lets out what waited for the journal.
 func (r *Rank) releaseOutput() {
-	r.out.Release()
+	r.sessions.Release()
 	r.peers.Release()
-	r.out.AdvanceSafe(r.now)
+	r.sessions.AdvanceSafe(r.now)
 	r.store.Release()
 }

@@ -148,8 +148,8 @@ func TestASurplusRankStops(t *testing.T) {
 	c.gone = true
 	w.cfg.Create, w.cfg.Incarnation = false, w.cfg.Incarnation+1
 	w.boot()
-	if len(w.r.order) != 0 || w.r.inos.Next() < end {
-		t.Errorf("the next life knows %d sessions, and gives numbers out from %v on; %v was reached", len(w.r.order), w.r.inos.Next(), end)
+	if w.r.sessions.Len() != 0 || w.r.inos.Next() < end {
+		t.Errorf("the next life knows %d sessions, and gives numbers out from %v on; %v was reached", w.r.sessions.Len(), w.r.inos.Next(), end)
 	}
 
 	w = rankWorld(t, 0)

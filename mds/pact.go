@@ -328,7 +328,7 @@ func (r *Rank) seal(q *request, p *pact, whiteout wire.Ino) {
 	}
 	rep := r.pactReply(q, p)
 	q.replied = true
-	r.out.Send(q.sess, max(q.pos, q.rest), uint64(q.Tid), rep) // never early: other ranks will have it whatever becomes of us
+	r.sessions.Send(q.sess, max(q.pos, q.rest), uint64(q.Tid), rep) // never early: other ranks will have it whatever becomes of us
 }
 
 // about is the inode that a pact moves, links or takes a name from.

@@ -390,7 +390,7 @@ func TestAnOpenFileOutlivesAHandOver(t *testing.T) {
 	u.at[in.h] = 1
 	u.must(&wire.Request{Op: wire.OpOpen, Ino: in.h, Want: caps.FileRd | caps.FileShared})
 	for range 20 {
-		rk.w[0].tick(rk.w[1].r.validity() / 5)
+		rk.w[0].tick(rk.w[1].r.sessions.Times.Validity / 5)
 	}
 	rk.rest()
 	if purged() {
@@ -400,7 +400,7 @@ func TestAnOpenFileOutlivesAHandOver(t *testing.T) {
 	cp := c.caps[in.h]
 	c.post(0, &wire.CapRelease{Caps: []wire.ReleasedCap{{Ino: in.h, CapID: cp.ID, Mseq: cp.Mseq, IssueSeq: cp.Seq}}})
 	for range 20 {
-		rk.w[0].tick(rk.w[1].r.validity() / 5)
+		rk.w[0].tick(rk.w[1].r.sessions.Times.Validity / 5)
 		rk.rest()
 	}
 	if !purged() {

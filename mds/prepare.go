@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/twophase"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -19,7 +20,7 @@ import (
 // prep is a part of ours in another rank's pact.
 type prep struct {
 	twophase.Part
-	author   *session // who asked for it, as we know it; nil: not
+	author   *sessions.Session // who asked for it, as we know it; nil: not
 	part     part
 	q        *request // nil: of a life before
 	promised bool     // it counts in Rank.promised
@@ -122,7 +123,7 @@ func (r partHost) Lock(x *prep) {
 		x.part.ascents = nil // that was seen to before
 	}
 	x.q = r.newRequest(r.self, &wire.Request{Op: opPartNum}, false)
-	x.q.prep, x.author = x, r.sessions[SessionKey(x.Request.Client)]
+	x.q.prep, x.author = x, r.sessions.Get(x.Request.Client)
 	r.run(x.q)
 }
 

@@ -22,7 +22,7 @@ func (r *Rank) noteStray(in *cache.Inode) {
 func (r *Rank) extent(in *cache.Inode) uint64 {
 	n := max(in.Rec.Size, in.Rec.CutFrom)
 	for _, g := range in.Rec.Ranges {
-		if s := r.sessions[SessionKey(g.Session)]; s == nil || !s.alive() {
+		if s := r.sessions.Get(g.Session); s == nil || !s.Alive() {
 			n = max(n, g.Max)
 		}
 	}

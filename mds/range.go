@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -26,33 +27,33 @@ func roundUp(n, unit uint64) uint64 {
 
 // rangeForNew puts the range of the creator into the record of a new file, so that it rides
 // in the create's own entry.
-func (r *Rank) rangeForNew(in *cache.Inode, s *session, want caps.Bits) {
+func (r *Rank) rangeForNew(in *cache.Inode, s *sessions.Session, want caps.Bits) {
 	if s == nil || !in.IsReg() || want&(caps.FileWr|caps.FileBuffer) == 0 {
 		return
 	}
 	r.setRange(in, s, roundUp(1, uint64(in.Rec.ObjectSize)))
 }
 
-func (r *Rank) setRange(in *cache.Inode, s *session, top uint64) {
+func (r *Rank) setRange(in *cache.Inode, s *sessions.Session, top uint64) {
 	// A new slice: queued replies and the journal's encoder may still look at the old one.
 	out := make([]record.Range, 0, len(in.Rec.Ranges)+1)
 	found := false
 	for _, g := range in.Rec.Ranges {
-		if g.Session == s.client() {
+		if g.Session == s.ID() {
 			g.Max, found = max(g.Max, top), true
 		}
 		out = append(out, g)
 	}
 	if !found {
-		out = append(out, record.Range{Session: s.client(), Max: top})
+		out = append(out, record.Range{Session: s.ID(), Max: top})
 	}
 	in.Rec.Ranges = out
 	in.Rec.Reach = max(in.Rec.Reach, top)
 }
 
-func rangeEnd(in *cache.Inode, s *session) uint64 {
+func rangeEnd(in *cache.Inode, s *sessions.Session) uint64 {
 	for _, g := range in.Rec.Ranges {
-		if g.Session == s.client() {
+		if g.Session == s.ID() {
 			return g.Max
 		}
 	}
@@ -60,7 +61,7 @@ func rangeEnd(in *cache.Inode, s *session) uint64 {
 }
 
 // rangeOf makes sure that s, about to get w, has a journaled range.
-func (r *Rank) rangeOf(in *cache.Inode, s *session, rec *caps.Record) bool {
+func (r *Rank) rangeOf(in *cache.Inode, s *sessions.Session, rec *caps.Record) bool {
 	if rec.MaxSize != 0 {
 		return true
 	}
@@ -77,7 +78,7 @@ func (r *Rank) rangeOf(in *cache.Inode, s *session, rec *caps.Record) bool {
 
 // growRange answers a wish for more, also while a REVOKE is open: a WRITE that waits for it
 // may own a page that the revoke's invalidation needs (Q-e).
-func (r *Rank) growRange(s *session, in *cache.Inode, rec *caps.Record, wish uint64) {
+func (r *Rank) growRange(s *sessions.Session, in *cache.Inode, rec *caps.Record, wish uint64) {
 	if rec.Issued&caps.FileWr == 0 || wish > wire.MaxFileBytes {
 		return
 	}
@@ -86,7 +87,7 @@ func (r *Rank) growRange(s *session, in *cache.Inode, rec *caps.Record, wish uin
 	r.sendCap(s, in, rec, wire.CapRange, 0, false)
 }
 
-func (r *Rank) journalRange(in *cache.Inode, s *session, top uint64) {
+func (r *Rank) journalRange(in *cache.Inode, s *sessions.Session, top uint64) {
 	r.setRange(in, s, top)
 	in.EnsureFile().RangePos = r.journalInode(in)
 }

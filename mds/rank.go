@@ -16,6 +16,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/purge"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/mds/internal/twophase"
@@ -97,7 +98,7 @@ type Rank struct {
 	timers      timer.Queue
 	log         mdlog.Log
 	store       *objio.Client
-	out         *output.Clients[*session]
+	sessions    *sessions.Table
 	peers       *output.Peers
 	inos        inonum.Table
 	index       *inonum.Index
@@ -146,18 +147,16 @@ type Rank struct {
 	charges  []toldCharge
 
 	earlyPeers []Event
-	self       *session // requests of the rank's own
-	ended      []func() // who wanted hand-overs that have ended
+	self       *sessions.Session // requests of the rank's own
+	ended      []func()          // who wanted hand-overs that have ended
 	mapWaits   []*mapWait
 
 	retiring bool // there should be fewer ranks: this one stops when it owns nothing
 
 	// sessions and requests
-	sessions   map[SessionKey]*session // in deterministic order: clients.order
-	sessionSeq uint64
-	ready      []*request
-	reqSeq     uint64
-	freeReqs   []*request
+	ready    []*request
+	reqSeq   uint64
+	freeReqs []*request
 
 	reserve  reserveState
 	nest     nestState
@@ -187,11 +186,10 @@ func New(cfg Config) *Rank {
 	r := &Rank{
 		cfg:      cfg,
 		state:    clustermap.RankBoot,
-		sessions: map[SessionKey]*session{},
 		subtrees: subtree.NewTable(cfg.Rank),
 		promised: map[*cache.Inode]int{},
 		exports:  map[wire.Ino]*export{},
-		self:     &session{state: sessDead},
+		self:     sessions.Internal(),
 	}
 	r.scopes.r = r
 	r.engine = locker.New(r)
@@ -211,6 +209,7 @@ func New(cfg Config) *Rank {
 	r.coordinator = twophase.NewCoordinator(cfg.Rank, r.peers, &r.log, &r.timers)
 	r.participant = twophase.NewParticipant(partHost{r}, r.peers, &r.log)
 	r.initCaps()
+	r.seedBugs()
 	return r
 }
 
@@ -276,7 +275,7 @@ func (r *Rank) dispatch(ev *Event) {
 	case SessionGone:
 		r.sessionGone(ev.Session)
 	case SessionDenied:
-		if s := r.sessions[ev.Session]; s != nil && r.state >= clustermap.RankReconnect {
+		if s := r.sessions.Get(uint64(ev.Session)); s != nil && r.state >= clustermap.RankReconnect {
 			r.evict(s, "it has no valid key")
 		}
 	case JournalDone:
@@ -319,13 +318,13 @@ func (r *Rank) onMessage(ev *Event) {
 	if r.tooEarly(ev) {
 		return
 	}
-	s := r.sessions[ev.Session]
+	s := r.sessions.Get(uint64(ev.Session))
 	r.identify(s, ev.Identity)
 	if q, ok := ev.Msg.(*wire.Request); ok {
-		if s != nil && s.state == sessClosing && r.state == clustermap.RankStopping {
+		if s != nil && s.State() == sessions.Closing && r.state == clustermap.RankStopping {
 			return // a rank that retires: the client hears so, and asks whoever owns it now
 		}
-		if s == nil || s.state == sessDead || s.state == sessEvicting || s.state == sessClosing {
+		if s == nil || s.State() == sessions.Dead || s.State() == sessions.Evicting || s.State() == sessions.Closing {
 			r.eff.Sends = append(r.eff.Sends, Send{ev.Session, ev.Tid, &wire.Evicted{Reason: "no session"}})
 			return
 		}
@@ -400,7 +399,7 @@ func (r *Rank) settle() {
 
 // awaited reports whether an effect waits for the journal.
 func (r *Rank) awaited() bool {
-	return r.out.Waiting() || r.peers.Waiting() || r.store.Waiting() || r.state != stateActive
+	return r.sessions.Waiting() || r.peers.Waiting() || r.store.Waiting() || r.state != stateActive
 }
 
 func (r *Rank) tick() {

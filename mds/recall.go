@@ -34,19 +34,19 @@ func (r *Rank) recallLeases() {
 	}
 	r.mem.nextLeaseAsk = r.now + recallEvery
 	total := 0
-	for _, s := range r.order {
-		total += s.live.leases.Len()
+	for _, s := range r.sessions.All() {
+		total += s.Leases.Len()
 	}
 	if !r.cache.Overflowing() && int64(total)*cache.LeaseBytes() < r.cache.Limit()/8 {
 		return
 	}
-	for _, s := range r.order {
-		l := &s.live.leases
-		if s.state != sessOpen || l.Len() <= r.capFloor() {
+	for _, s := range r.sessions.All() {
+		l := &s.Leases
+		if s.State() != sessions.Open || l.Len() <= r.capFloor() {
 			continue
 		}
-		for l.asked < min(l.Len()/4, sessions.RecallStep/len(r.order)+1) {
-			r.askLease(l.oldest())
+		for l.Revoking < min(l.Len()/4, sessions.RecallStep/r.sessions.Len()+1) {
+			r.askLease(l.Oldest())
 		}
 	}
 }
@@ -65,10 +65,10 @@ func (r *Rank) recallUnderPressure() {
 
 // recall asks the sessions with most caps to trim over of them.
 func (r *Rank) recall(over int) {
-	most := slices.Clone(r.order)
-	slices.SortStableFunc(most, func(a, b *session) int { return b.caps.Len() - a.caps.Len() })
+	most := slices.Clone(r.sessions.All())
+	slices.SortStableFunc(most, func(a, b *sessions.Session) int { return b.Caps.Len() - a.Caps.Len() })
 	for _, s := range most {
-		if n := s.caps.Len(); over <= 0 || n <= r.capFloor() {
+		if n := s.Caps.Len(); over <= 0 || n <= r.capFloor() {
 			break
 		}
 		over -= r.recallFrom(s, over)
@@ -76,16 +76,16 @@ func (r *Rank) recall(over int) {
 }
 
 // recallFrom asks s to trim up to n and returns how many are awaited of it now.
-func (r *Rank) recallFrom(s *session, n int) int {
-	if s.state != sessOpen {
+func (r *Rank) recallFrom(s *sessions.Session, n int) int {
+	if s.State() != sessions.Open {
 		return 0
 	}
-	v := r.mem.recaller.Ask(&s.live.recall, min(n, s.caps.Len()-r.capFloor()), r.now)
+	v := r.mem.recaller.Ask(&s.Recall, min(n, s.Caps.Len()-r.capFloor()), r.now)
 	if v.Warn {
-		r.logf(LogWarn, "session %v (%s) holds %d caps and does not give up what it is asked for", s.instance, s.host, s.caps.Len())
+		r.logf(LogWarn, "session %v (%s) holds %d caps and does not give up what it is asked for", s.Instance, s.Host, s.Caps.Len())
 	}
 	if v.Send {
-		r.out.Send(s, 0, 0, &wire.Recall{Max: uint32(s.caps.Len() - v.Expected)})
+		r.sessions.Send(s, 0, 0, &wire.Recall{Max: uint32(s.Caps.Len() - v.Expected)})
 	}
 	return v.Expected
 }
@@ -93,9 +93,9 @@ func (r *Rank) recallFrom(s *session, n int) int {
 // tickRecall asks who holds more than a session may, and who was idle for long: an idle
 // session is recalled to the least even without pressure, step by step.
 func (r *Rank) tickRecall() (next int64) {
-	for _, s := range r.order {
-		n := s.caps.Len()
-		if s.state != sessOpen || n <= minCaps {
+	for _, s := range r.sessions.All() {
+		n := s.Caps.Len()
+		if s.State() != sessions.Open || n <= minCaps {
 			continue
 		}
 		if n > r.cfg.MaxCaps {
@@ -103,7 +103,7 @@ func (r *Rank) tickRecall() (next int64) {
 			next = r.now + 1e9
 			continue
 		}
-		due := s.live.lastWork + r.idleAfter()
+		due := s.LastRequest + r.idleAfter()
 		if due <= r.now {
 			r.recallFrom(s, n-minCaps)
 			due = r.now + 1e9
@@ -117,4 +117,4 @@ func (r *Rank) tickRecall() (next int64) {
 }
 
 // idleAfter: a session that has asked for nothing for so long is idle.
-func (r *Rank) idleAfter() int64 { return r.autoclose() }
+func (r *Rank) idleAfter() int64 { return r.sessions.Times.Autoclose() }

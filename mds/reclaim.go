@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -22,26 +23,26 @@ type lockClaim struct {
 }
 
 // claimLocks notes what a session declares and looks for the files.
-func (r *Rank) claimLocks(s *session, locks []wire.ReconnectLock) {
-	said := s.live.said
+func (r *Rank) claimLocks(s *sessions.Session, locks []wire.ReconnectLock) {
+	said := live(s).said
 	for _, l := range locks {
-		s.live.parts++
+		live(s).parts++
 		asked := r.now - int64(min(l.WaitedUs, 1<<40))*1000
 		r.locate(l.Ino, 0, r.withinScope(s, func(p place) {
-			s.live.parts--
+			live(s).parts--
 			in := p.in
-			if in == nil && s.state != sessDead && said == s.live.said && r.claimMoved(s, &l, p) {
+			if in == nil && s.State() != sessions.Dead && said == live(s).said && r.claimMoved(s, &l, p) {
 				r.maybeReconnected()
 				return
 			}
 			if in != nil && (in.IsSystem() || in.Purging) {
 				in = nil
 			}
-			if s.state != sessDead && said == s.live.said {
+			if s.State() != sessions.Dead && said == live(s).said {
 				if in != nil {
 					in.Pin()
 				}
-				s.live.claims = append(s.live.claims, lockClaim{l, in, asked})
+				live(s).claims = append(live(s).claims, lockClaim{l, in, asked})
 			} // else it was fenced meanwhile, or says so again
 			r.maybeReconnected()
 		}))
@@ -50,17 +51,17 @@ func (r *Rank) claimLocks(s *session, locks []wire.ReconnectLock) {
 
 // claimMoved takes a claim of a file that another rank has, or is about to have given to us. true: nothing is to be
 // claimed here now.
-func (r *Rank) claimMoved(s *session, l *wire.ReconnectLock, p place) bool {
+func (r *Rank) claimMoved(s *sessions.Session, l *wire.ReconnectLock, p place) bool {
 	switch {
 	case p.m != nil: // it comes with the directory, if that comes
-		i := slices.IndexFunc(s.live.coming, func(c coming) bool { return c.dir == p.m.Ino })
+		i := slices.IndexFunc(live(s).coming, func(c coming) bool { return c.dir == p.m.Ino })
 		if i < 0 {
-			i = len(s.live.coming)
-			s.live.coming = append(s.live.coming, coming{dir: p.m.Ino, attempt: p.m.Attempt, all: true})
+			i = len(live(s).coming)
+			live(s).coming = append(live(s).coming, coming{dir: p.m.Ino, attempt: p.m.Attempt, all: true})
 		}
-		s.live.coming[i].locks = append(s.live.coming[i].locks, *l)
+		live(s).coming[i].locks = append(live(s).coming[i].locks, *l)
 	case p.rank != wire.NoRank && !l.Waiting:
-		s.live.left = append(s.live.left, leftCap{l.Ino, p.rank}) // it was told there before it went
+		live(s).left = append(live(s).left, leftCap{l.Ino, p.rank}) // it was told there before it went
 	default:
 		return false
 	}
@@ -72,13 +73,13 @@ func (r *Rank) claimMoved(s *session, l *wire.ReconnectLock, p place) bool {
 // had not heard of theirs, by when they asked. Who is being fenced has its locks until it is.
 func (r *Rank) reclaimLocks() {
 	type waiter struct {
-		s *session
+		s *sessions.Session
 		c lockClaim
 	}
 	var queue []waiter
-	for _, s := range r.order {
-		claims := s.live.claims
-		s.live.claims = nil
+	for _, s := range r.sessions.All() {
+		claims := live(s).claims
+		live(s).claims = nil
 		for _, c := range claims {
 			if c.in != nil {
 				defer r.cache.Unpin(c.in)
@@ -86,9 +87,9 @@ func (r *Rank) reclaimLocks() {
 				c.in = in // clientreplay may have made it
 			}
 			switch {
-			case s.state == sessDead || s.state == sessClosing:
+			case s.State() == sessions.Dead || s.State() == sessions.Closing:
 			case c.Waiting:
-				if s.alive() && !r.cfg.Wrong.Has(wrong.WaiterLostOnRestart) {
+				if s.Alive() && !r.cfg.Wrong.Has(wrong.WaiterLostOnRestart) {
 					queue = append(queue, waiter{s, c})
 				}
 			default:
@@ -98,7 +99,7 @@ func (r *Rank) reclaimLocks() {
 	}
 	ticketOf := func(w waiter) uint64 { return w.c.Lock.Ticket - 1 } // 0, not known: last
 	slices.SortStableFunc(queue, func(a, b waiter) int {
-		return cmp.Or(cmp.Compare(ticketOf(a), ticketOf(b)), cmp.Compare(a.c.asked, b.c.asked), cmp.Compare(a.s.seq, b.s.seq), cmp.Compare(a.c.Tid, b.c.Tid))
+		return cmp.Or(cmp.Compare(ticketOf(a), ticketOf(b)), cmp.Compare(a.c.asked, b.c.asked), cmp.Compare(slices.Index(r.sessions.All(), a.s), slices.Index(r.sessions.All(), b.s)), cmp.Compare(a.c.Tid, b.c.Tid))
 	})
 	if r.cfg.Wrong.Has(wrong.QueueLostOnRestart) {
 		slices.Reverse(queue)
@@ -121,16 +122,16 @@ func (r *Rank) reclaimLocks() {
 		}
 	})
 	for _, w := range late {
-		if w.s.alive() {
+		if w.s.Alive() {
 			w.c.Lock.Wait = true
-			r.request(w.s, &wire.Request{Tid: w.c.Tid, Op: wire.OpSetlk, Ino: w.c.Ino, Lock: w.c.Lock, Oldest: w.s.done.Oldest()})
+			r.request(w.s, &wire.Request{Tid: w.c.Tid, Op: wire.OpSetlk, Ino: w.c.Ino, Lock: w.c.Lock, Oldest: w.s.Done.Oldest()})
 		}
 	}
 }
 
 // dropClaims forgets what a session that is gone had declared.
-func (r *Rank) dropClaims(s *session, which func(*lockClaim) bool) {
-	s.live.claims = slices.DeleteFunc(s.live.claims, func(c lockClaim) bool {
+func (r *Rank) dropClaims(s *sessions.Session, which func(*lockClaim) bool) {
+	live(s).claims = slices.DeleteFunc(live(s).claims, func(c lockClaim) bool {
 		if !which(&c) {
 			return false
 		}
@@ -142,38 +143,38 @@ func (r *Rank) dropClaims(s *session, which func(*lockClaim) bool) {
 }
 
 // redeclare puts a grant back.
-func (r *Rank) redeclare(s *session, c *lockClaim) {
+func (r *Rank) redeclare(s *sessions.Session, c *lockClaim) {
 	if r.cfg.Wrong.Has(wrong.LockLostOnRestart) {
 		return
 	}
 	if c.in == nil || c.in.IsStub() {
-		r.logf(LogError, "session %v: its file lock on %v, which is not there, is lost", s.instance, c.Ino)
+		r.logf(LogError, "session %v: its file lock on %v, which is not there, is lost", s.Instance, c.Ino)
 		return
 	}
 	if c.in.EnsureFile().Locks == nil {
 		r.newLockTable(c.in)
 	}
-	if err := c.in.File().Locks.Redeclare(c.Lock, s.client()); err != nil {
-		r.logf(LogError, "session %v, %v: %v", s.instance, c.Ino, err)
+	if err := c.in.File().Locks.Redeclare(c.Lock, s.ID()); err != nil {
+		r.logf(LogError, "session %v, %v: %v", s.Instance, c.Ino, err)
 	}
 	r.tidyFileLocks(c.in)
 }
 
 // requeue puts a waiter back at the place of its ticket; false: it has none, and is asked for
 // as if it were new.
-func (r *Rank) requeue(s *session, c *lockClaim) bool {
+func (r *Rank) requeue(s *sessions.Session, c *lockClaim) bool {
 	if c.Lock.Ticket == 0 || c.in == nil || c.in.IsStub() {
 		return false
 	}
 	c.Lock.Wait = true
-	q := r.newRequest(s, &wire.Request{Tid: c.Tid, Op: wire.OpSetlk, Ino: c.Ino, Lock: c.Lock, Oldest: s.done.Oldest()}, false)
+	q := r.newRequest(s, &wire.Request{Tid: c.Tid, Op: wire.OpSetlk, Ino: c.Ino, Lock: c.Lock, Oldest: s.Done.Oldest()}, false)
 	q.in = c.in
 	if c.in.EnsureFile().Locks == nil {
 		r.newLockTable(c.in)
 	}
 	id := q.set.Owner.Req
-	if err := c.in.File().Locks.RedeclareWaiter(c.Lock, s.client(), id); err != nil {
-		r.logf(LogError, "session %v, %v: %v", s.instance, c.Ino, err)
+	if err := c.in.File().Locks.RedeclareWaiter(c.Lock, s.ID(), id); err != nil {
+		r.logf(LogError, "session %v, %v: %v", s.Instance, c.Ino, err)
 		r.tidyFileLocks(c.in)
 		r.finish(q)
 		return false

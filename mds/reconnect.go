@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -23,14 +24,14 @@ const (
 func (r *Rank) startReconnect() {
 	r.flocks.Freeze()
 	r.window, r.lastAnswer = r.now, r.now
-	for _, s := range r.order {
-		s.live.lastRenew, s.live.lastWork = r.now, r.now
+	for _, s := range r.sessions.All() {
+		s.LastRenew, s.LastRequest = r.now, r.now
 	}
-	for _, s := range slices.Clone(r.order) {
-		if r.osdmap != nil && r.osdmap.IsBlocklisted(s.instance) {
+	for _, s := range slices.Clone(r.sessions.All()) {
+		if r.osdmap != nil && r.osdmap.IsBlocklisted(s.Instance) {
 			// The rank before us evicted it and died before its caches had ended.
 			r.evict(s, "the instance is fenced")
-			r.silentUntil = r.now + slack(r.validity()+r.kernel()+r.leaseGrace())
+			r.silentUntil = r.now + slack(r.sessions.Times.Validity+r.sessions.Times.Kernel()+r.leaseGrace())
 		}
 	}
 	early := r.early
@@ -51,13 +52,13 @@ func (r *Rank) tooEarly(ev *Event) bool {
 }
 
 func (r *Rank) windowEnd() int64 {
-	return min(r.lastAnswer+windowAfterLast, r.window+min(r.deadline(), 10e9))
+	return min(r.lastAnswer+windowAfterLast, r.window+min(r.sessions.Times.Revoke, 10e9))
 }
 
 // onReconnect takes one part of what a session holds.
-func (r *Rank) onReconnect(s *session, ev *Event, m *wire.Reconnect) {
-	if s == nil || s.state != sessReconnect || r.window == 0 {
-		if s != nil && s.alive() {
+func (r *Rank) onReconnect(s *sessions.Session, ev *Event, m *wire.Reconnect) {
+	if s == nil || s.State() != sessions.Reconnecting || r.window == 0 {
+		if s != nil && s.Alive() {
 			// It lost its transport's memory while we live on: what it says it holds and what
 			// we think may differ, and nothing tells which messages it saw.
 			r.evict(s, "it lost the thread of its session")
@@ -65,41 +66,41 @@ func (r *Rank) onReconnect(s *session, ev *Event, m *wire.Reconnect) {
 		r.eff.Sends = append(r.eff.Sends, Send{ev.Session, ev.Tid, &wire.Reconnected{RankInstance: r.cfg.Instance, Barrier: r.store.Barrier()}})
 		return
 	}
-	if r.osdmap != nil && r.osdmap.IsBlocklisted(s.instance) {
+	if r.osdmap != nil && r.osdmap.IsBlocklisted(s.Instance) {
 		r.evict(s, "the instance is fenced") // by the holder before us, who died before the close was durable
 		return
 	}
-	s.live.lastRenew, r.lastAnswer = r.now, r.now
-	s.done.Acknowledge(m.Oldest)
-	s.live.features |= m.Features
-	s.live.last = s.live.last || m.Last
-	s.live.parts++
+	s.LastRenew, r.lastAnswer = r.now, r.now
+	s.Done.Acknowledge(m.Oldest)
+	s.Features |= m.Features
+	live(s).last = live(s).last || m.Last
+	live(s).parts++
 	r.claimLocks(s, m.Locks)
-	said := s.live.said
+	said := live(s).said
 	for i := range m.Caps {
 		c := m.Caps[i]
-		s.live.parts++
+		live(s).parts++
 		r.openByHint(c.Ino, c.Parent, c.Name, r.withinScope(s, func(p place) {
-			if said != s.live.said {
+			if said != live(s).said {
 				// it says so again
 			} else if p.in == nil && p.rank != wire.NoRank {
-				s.live.left = append(s.live.left, leftCap{c.Ino, p.rank})
+				live(s).left = append(live(s).left, leftCap{c.Ino, p.rank})
 			} else {
 				r.reclaim(s, p.in, &c)
 			}
-			s.live.parts--
+			live(s).parts--
 			r.maybeReconnected()
 		}))
 	}
-	s.live.parts--
+	live(s).parts--
 	r.maybeReconnected()
 }
 
 // undeclare forgets what a session has said so far whose link ended before the reconnect did: it says
 // all of it again over the next one. The caps stay, which are no more for being said twice.
-func (r *Rank) undeclare(s *session) {
-	s.live.said++
-	s.live.last, s.live.unplaced, s.live.left, s.live.coming, s.replay = false, nil, nil, nil, nil
+func (r *Rank) undeclare(s *sessions.Session) {
+	live(s).said++
+	live(s).last, live(s).unplaced, live(s).left, live(s).coming, live(s).replay = false, nil, nil, nil, nil
 	r.dropClaims(s, func(*lockClaim) bool { return true })
 }
 
@@ -111,21 +112,21 @@ type leftCap struct {
 
 // reclaim installs a cap that the client says it has, under a new id. What the rows do not
 // allow it is asked back as soon as they are known.
-func (r *Rank) reclaim(s *session, in *cache.Inode, c *wire.ReconnectCap) {
-	if s.state != sessReconnect || c.Ino != wire.RootIno && c.Ino < wire.FirstFreeIno {
+func (r *Rank) reclaim(s *sessions.Session, in *cache.Inode, c *wire.ReconnectCap) {
+	if s.State() != sessions.Reconnecting || c.Ino != wire.RootIno && c.Ino < wire.FirstFreeIno {
 		return
 	}
 	if in == nil {
 		// Its create may not have been durable: a request resent by the same client makes it
 		// again, and then its cap is put there.
-		s.live.unplaced = append(s.live.unplaced, *c)
+		live(s).unplaced = append(live(s).unplaced, *c)
 		return
 	}
 	r.place(s, in, c)
 }
 
-func (r *Rank) place(s *session, in *cache.Inode, c *wire.ReconnectCap) {
-	if in.Caps.Get(s.client()) != nil {
+func (r *Rank) place(s *sessions.Session, in *cache.Inode, c *wire.ReconnectCap) {
+	if in.Caps.Get(s.ID()) != nil {
 		return
 	}
 	rec := r.capFor(in, s)
@@ -137,14 +138,14 @@ func (r *Rank) place(s *session, in *cache.Inode, c *wire.ReconnectCap) {
 	if err := in.Caps.Exclusive(); err != nil {
 		// One of two does not speak the truth. The fence ends what it may write, and the quiet
 		// what it may cache.
-		r.logf(LogError, "session %v claims %v: %v", s.instance, has, err)
+		r.logf(LogError, "session %v claims %v: %v", s.Instance, has, err)
 		rec.Seize(caps.FileMask)
-		r.silentUntil = max(r.silentUntil, r.now+slack(r.validity()+r.kernel()))
+		r.silentUntil = max(r.silentUntil, r.now+slack(r.sessions.Times.Validity+r.sessions.Times.Kernel()))
 		r.evict(s, "what it says it holds others hold")
 		return
 	}
 	rec.Wanted = c.Wanted & issuableOn(in)
-	if s.policy != nil && !s.policy.MayWrite(accessFacts(in, confine.Unknown)) {
+	if s.Policy != nil && !s.Policy.MayWrite(accessFacts(in, confine.Unknown)) {
 		rec.Wanted &^= confine.WriteCaps
 	}
 	if rec.Issued&caps.FileWr != 0 {
@@ -160,54 +161,54 @@ func (r *Rank) claim(q *request, in *cache.Inode) {
 		return
 	}
 	s := q.sess
-	i := slices.IndexFunc(s.live.unplaced, func(c wire.ReconnectCap) bool { return c.Ino == in.Ino() })
+	i := slices.IndexFunc(live(s).unplaced, func(c wire.ReconnectCap) bool { return c.Ino == in.Ino() })
 	if i < 0 {
 		return
 	}
-	c := s.live.unplaced[i]
-	s.live.unplaced = slices.Delete(s.live.unplaced, i, i+1)
+	c := live(s).unplaced[i]
+	live(s).unplaced = slices.Delete(live(s).unplaced, i, i+1)
 	if c.Issued&caps.FileWr != 0 && rangeEnd(in, s) == 0 {
 		r.setRange(in, s, roundUp(1, uint64(in.Rec.ObjectSize))) // what the lost entry gave it
 	}
 	r.place(s, in, &c)
 	r.chooseRows()
-	r.sendCap(s, in, in.Caps.Get(s.client()), wire.CapGrantOp, 0, false)
+	r.sendCap(s, in, in.Caps.Get(s.ID()), wire.CapGrantOp, 0, false)
 }
 
 // unplaced reports whether a cap that s says it has on ino has found no place yet.
-func (s *session) unplaced(ino wire.Ino) bool {
-	return slices.ContainsFunc(s.live.unplaced, func(c wire.ReconnectCap) bool { return c.Ino == ino })
+func unplaced(s *sessions.Session, ino wire.Ino) bool {
+	return slices.ContainsFunc(live(s).unplaced, func(c wire.ReconnectCap) bool { return c.Ino == ino })
 }
 
 // dropUnplaced tells clients to let go of what nobody made again.
 func (r *Rank) dropUnplaced() {
-	for _, s := range r.order {
-		for _, c := range s.live.unplaced {
-			r.logf(LogWarn, "session %v: cap on %v cannot be placed", s.instance, c.Ino)
+	for _, s := range r.sessions.All() {
+		for _, c := range live(s).unplaced {
+			r.logf(LogWarn, "session %v: cap on %v cannot be placed", s.Instance, c.Ino)
 			r.capID++
-			r.out.Send(s, 0, 0, &wire.CapGrant{Op: wire.CapRevoke, Stat: wire.InodeStat{Ino: c.Ino, Cap: &wire.Cap{ID: r.capID, Seq: 1, Barrier: r.store.Barrier()}}})
+			r.sessions.Send(s, 0, 0, &wire.CapGrant{Op: wire.CapRevoke, Stat: wire.InodeStat{Ino: c.Ino, Cap: &wire.Cap{ID: r.capID, Seq: 1, Barrier: r.store.Barrier()}}})
 		}
-		s.live.unplaced = nil
+		live(s).unplaced = nil
 	}
 }
 
 // collectFlush keeps an un-acked flush for clientreplay: it and the unsafe requests run in
 // the order in which the client sends them, in which they were done before.
-func (r *Rank) collectFlush(s *session, m *wire.CapUpdate) {
+func (r *Rank) collectFlush(s *sessions.Session, m *wire.CapUpdate) {
 	if m.Dirty == 0 {
 		return
 	}
-	if r.window != 0 || s.unplaced(m.Ino) {
-		s.replay = append(s.replay, replayItem{tid: m.FlushTid, flush: m})
+	if r.window != 0 || unplaced(s, m.Ino) {
+		live(s).replay = append(live(s).replay, replayItem{tid: m.FlushTid, flush: m})
 		return
 	}
 	r.replayFlush(s, m)
 }
 
 // replayFlush applies a resent flush. Its cap id is of another life; the bound is ours (FW).
-func (r *Rank) replayFlush(s *session, m *wire.CapUpdate) {
+func (r *Rank) replayFlush(s *sessions.Session, m *wire.CapUpdate) {
 	if m.FlushTid != 0 {
-		if _, done := s.done.Find(m.FlushTid); done {
+		if _, done := s.Done.Find(m.FlushTid); done {
 			r.ackFlush(s, m.FlushTid)
 			return
 		}
@@ -224,7 +225,7 @@ func (r *Rank) replayFlush(s *session, m *wire.CapUpdate) {
 	// That the bound allowed it was seen when it came first; the bits may have been given up
 	// in the same message. What they went to then rests on this flush, so nobody has it.
 	var had caps.Bits
-	rec := in.Caps.Get(s.client())
+	rec := in.Caps.Get(s.ID())
 	if rec != nil {
 		had = rec.Issued
 	}
@@ -244,8 +245,8 @@ func (r *Rank) tickReconnect() int64 {
 		return due
 	}
 	silent := false
-	for _, s := range slices.Clone(r.order) {
-		if s.state == sessReconnect && !s.live.last { // who has spoken waits with us for what is still being read
+	for _, s := range slices.Clone(r.sessions.All()) {
+		if s.State() == sessions.Reconnecting && !live(s).last { // who has spoken waits with us for what is still being read
 			silent = true
 			r.evict(s, "it did not reconnect in time")
 		}
@@ -253,7 +254,7 @@ func (r *Rank) tickReconnect() int64 {
 	if silent {
 		// What they cache is not known to us. Until their kernels have forgotten it, nobody
 		// may change what they could be looking at.
-		r.silentUntil = r.window + slack(r.validity()+r.kernel()+r.leaseGrace())
+		r.silentUntil = r.window + slack(r.sessions.Times.Validity+r.sessions.Times.Kernel()+r.leaseGrace())
 	}
 	r.maybeReconnected()
 	return r.now + 1e9
@@ -267,26 +268,26 @@ func (r *Rank) maybeReconnected() {
 	if r.window == 0 || r.state != clustermap.RankReconnect {
 		return
 	}
-	for _, s := range r.order {
-		if s.state == sessEvicting || s.state == sessReconnect && !(s.live.last && s.live.parts == 0) {
+	for _, s := range r.sessions.All() {
+		if s.State() == sessions.Evicting || s.State() == sessions.Reconnecting && !(live(s).last && live(s).parts == 0) {
 			return
 		}
 	}
 	r.window = 0
 	r.chooseRows()
-	for _, s := range r.order {
-		if s.state != sessReconnect {
+	for _, s := range r.sessions.All() {
+		if s.State() != sessions.Reconnecting {
 			continue
 		}
-		s.state = sessOpen
-		for rec := s.caps.First(); rec != nil; rec = rec.Next() {
+		s.SetState(sessions.Open)
+		for rec := s.Caps.First(); rec != nil; rec = rec.Next() {
 			r.sendCap(s, r.cache.Inode(wire.Ino(rec.Ino)), rec, wire.CapGrantOp, 0, false)
 		}
-		r.out.Send(s, 0, 0, &wire.Reconnected{Known: true, RankInstance: r.cfg.Instance, Barrier: r.store.Barrier()})
-		for _, l := range s.live.left {
-			r.out.Send(s, 0, 0, &wire.CapGrant{Op: wire.CapExport, To: l.to, Stat: wire.InodeStat{Ino: l.ino, Cap: &wire.Cap{Barrier: r.store.Barrier()}}})
+		r.sessions.Send(s, 0, 0, &wire.Reconnected{Known: true, RankInstance: r.cfg.Instance, Barrier: r.store.Barrier()})
+		for _, l := range live(s).left {
+			r.sessions.Send(s, 0, 0, &wire.CapGrant{Op: wire.CapExport, To: l.to, Stat: wire.InodeStat{Ino: l.ino, Cap: &wire.Cap{Barrier: r.store.Barrier()}}})
 		}
-		s.live.left = nil
+		live(s).left = nil
 	}
 	for _, ino := range r.cache.SortedInos() {
 		if in := r.cache.Inode(ino); len(in.Rec.Ranges) > 0 && in.Primary() != nil {

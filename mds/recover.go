@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -14,11 +15,11 @@ import (
 // fenced client can land behind it.
 
 // recoverRange starts the recovery of in when s, fenced, had a range there.
-func (r *Rank) recoverRange(in *cache.Inode, s *session) {
+func (r *Rank) recoverRange(in *cache.Inode, s *sessions.Session) {
 	if in == nil || in.Dropped() || !in.IsReg() || rangeEnd(in, s) == 0 {
 		return
 	}
-	if rec := in.Caps.Get(s.client()); rec != nil && rec.MaxSize == 0 {
+	if rec := in.Caps.Get(s.ID()); rec != nil && rec.MaxSize == 0 {
 		return // it had flushed and given w back; the range was only kept for later
 	}
 	r.probe(in)
@@ -27,7 +28,7 @@ func (r *Rank) recoverRange(in *cache.Inode, s *session) {
 // recoverUnknown does the same after a restart for ranges of sessions that are no more.
 func (r *Rank) recoverUnknown(in *cache.Inode) {
 	for _, g := range in.Rec.Ranges {
-		if r.sessions[SessionKey(g.Session)] == nil {
+		if r.sessions.Get(g.Session) == nil {
 			r.probe(in)
 			return
 		}
@@ -79,7 +80,7 @@ func (r *Rank) probe(in *cache.Inode) {
 		}
 		in.Rec.Mtime = wire.MaxTime(in.Rec.Mtime, r.wall)
 		in.Rec.Ranges = slices.DeleteFunc(slices.Clone(in.Rec.Ranges), func(g record.Range) bool {
-			return r.sessions[SessionKey(g.Session)] == nil
+			return r.sessions.Get(g.Session) == nil
 		})
 		r.journalInode(in)
 		r.cache.Unpin(in)

@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -32,7 +33,7 @@ type replayState struct {
 }
 
 type heldMsg struct {
-	s *session
+	s *sessions.Session
 	m *wire.Request
 }
 
@@ -72,9 +73,7 @@ func (r *Rank) applyEntry(e *record.Entry, at journal.Mark, end journal.Pos) err
 	if t := e.Tables; t != nil {
 		r.log.ReplayedHead(at)
 		if r.log.Segments() == 1 {
-			for i := range t.Sessions {
-				r.replaySession(&t.Sessions[i])
-			}
+			r.sessions.Replay(t.Sessions, nil)
 			r.nest.seek = t.Owing
 			for i := range t.Moves {
 				r.replayMove(&t.Moves[i])
@@ -87,21 +86,13 @@ func (r *Rank) applyEntry(e *record.Entry, at journal.Mark, end journal.Pos) err
 		}
 		r.inos.Replay(t.InoEnd, t.InoMax)
 	}
-	for i := range e.Opened {
-		r.replaySession(&e.Opened[i])
-	}
-	for _, k := range e.Closed {
-		if s := r.sessions[SessionKey(k)]; s != nil {
-			r.removeSession(s)
-			s.state = sessDead
-		}
-	}
+	r.sessions.Replay(e.Opened, e.Closed)
 	if !r.fault(FaultInosLost) {
 		r.inos.Replay(e.InoEnd, 0)
 	}
-	if s := r.sessions[SessionKey(e.Session)]; s != nil && e.Tid != 0 && !r.fault(FaultDoneLost) {
-		s.done.Acknowledge(e.Oldest)
-		s.done.Add(record.Completed{Tid: e.Tid, Ino: e.Ino}, s.oldestUnfinished)
+	if s := r.sessions.Get(e.Session); s != nil && e.Tid != 0 && !r.fault(FaultDoneLost) {
+		s.Done.Acknowledge(e.Oldest)
+		s.Complete(e.Tid, e.Ino)
 	}
 	if err := r.cache.Replay(e, at.Pos, end); err != nil {
 		return err
@@ -115,20 +106,6 @@ func (r *Rank) applyEntry(e *record.Entry, at journal.Mark, end journal.Pos) err
 		}
 	}
 	return nil
-}
-
-func (r *Rank) replaySession(v *record.Session) {
-	key := SessionKey(v.Instance.Nonce)
-	if r.sessions[key] != nil {
-		return
-	}
-	r.sessionSeq++
-	s := &session{key: key, seq: r.sessionSeq, instance: v.Instance, host: v.Host, state: sessReconnect}
-	s.done.Acknowledge(v.Oldest)
-	for _, d := range v.Done {
-		s.done.Add(d, s.oldestUnfinished)
-	}
-	r.addSession(s)
 }
 
 // applier implements mdlog.Applier.
@@ -251,15 +228,15 @@ func (r *Rank) replayNext() {
 			r.replay.running = false
 		}
 	}()
-	for _, s := range r.order {
-		for len(s.replay) > 0 {
-			it := s.replay[0]
-			s.replay = s.replay[1:]
+	for _, s := range r.sessions.All() {
+		for len(live(s).replay) > 0 {
+			it := live(s).replay[0]
+			live(s).replay = live(s).replay[1:]
 			if it.flush != nil {
 				r.replayFlush(s, it.flush)
 				continue
 			}
-			if ino, done := s.done.Find(it.tid); done {
+			if ino, done := s.Done.Find(it.tid); done {
 				r.answerDone(s, it.req, ino)
 				continue
 			}
@@ -274,7 +251,7 @@ func (r *Rank) replayNext() {
 }
 
 // doAgain runs a request that was answered in the life before, and at the time of then: its author was shown it.
-func (r *Rank) doAgain(s *session, m *wire.Request) *request {
+func (r *Rank) doAgain(s *sessions.Session, m *wire.Request) *request {
 	defer func(now wire.Time) { r.wall = now }(r.wall)
 	if t := m.Attr.Ctime; t != (wire.Time{}) && m.Set&wire.SetCtime == 0 {
 		r.wall = t
@@ -301,7 +278,7 @@ func (r *Rank) goActive() {
 	r.reclaimLocks()
 	r.answerForStopped()
 	for _, h := range held {
-		if h.s.alive() {
+		if h.s.Alive() {
 			r.request(h.s, h.m)
 		}
 	}
@@ -310,12 +287,12 @@ func (r *Rank) goActive() {
 
 // hold keeps a request that came before the rank was active. Replayed ones join their
 // session's list when they come in time.
-func (r *Rank) hold(s *session, m *wire.Request) {
+func (r *Rank) hold(s *sessions.Session, m *wire.Request) {
 	if r.replay == nil {
 		return // stopping
 	}
 	if m.Flags&wire.ReqReplay != 0 && r.state == stateReconnect && m.Op.Mutates() {
-		s.replay = append(s.replay, replayItem{tid: m.Tid, req: m})
+		live(s).replay = append(live(s).replay, replayItem{tid: m.Tid, req: m})
 		r.checkGivenIno(s, m)
 		return
 	}

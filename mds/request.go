@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/stamp"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -97,7 +98,7 @@ func init() {
 // request is one operation of a session on its way.
 type request struct {
 	*wire.Request
-	sess *session
+	sess *sessions.Session
 	op   *opDesc
 	set  locker.LockSet
 	why  string // whom it waits for, for people
@@ -157,26 +158,26 @@ type request struct {
 }
 
 // request takes a request from the session's FIFO.
-func (r *Rank) request(s *session, m *wire.Request) {
-	s.done.Acknowledge(m.Oldest)
-	if s.done.Overfull() {
+func (r *Rank) request(s *sessions.Session, m *wire.Request) {
+	s.Done.Acknowledge(m.Oldest)
+	if s.Done.Overfull() {
 		r.evict(s, "it does not say what it has heard of")
 		return
 	}
 	r.counts.Requests++
-	s.live.lastWork = r.now
+	s.LastRequest = r.now
 	op := ops[m.Op]
 	if op == nil || m.Op >= firstOwnOp {
-		r.out.Send(s, 0, uint64(m.Tid), &wire.Reply{Tid: m.Tid, Errno: uint32(eNOSYS)})
+		r.sessions.Send(s, 0, uint64(m.Tid), &wire.Reply{Tid: m.Tid, Errno: uint32(eNOSYS)})
 		return
 	}
 	if m.Flags&(wire.ReqReplay|wire.ReqRetry) != 0 && m.Op.Mutates() {
-		for _, p := range s.parked {
+		for _, p := range parkedOf(s) {
 			if p.Tid == m.Tid {
 				return // it is on its way already
 			}
 		}
-		if ino, done := s.done.Find(m.Tid); done {
+		if ino, done := s.Done.Find(m.Tid); done {
 			if !r.tellAgain(s, m, ino) {
 				r.answerDone(s, m, ino)
 			}
@@ -187,7 +188,7 @@ func (r *Rank) request(s *session, m *wire.Request) {
 }
 
 // execute makes a request of m and runs it. replay: it belongs to clientreplay.
-func (r *Rank) execute(s *session, m *wire.Request, replay bool) *request {
+func (r *Rank) execute(s *sessions.Session, m *wire.Request, replay bool) *request {
 	r.releaseInline(s, m.Release)
 	q := r.newRequest(s, m, replay)
 	if !r.throttled(q) {
@@ -197,7 +198,7 @@ func (r *Rank) execute(s *session, m *wire.Request, replay bool) *request {
 }
 
 // newRequest is m on its way, not run yet.
-func (r *Rank) newRequest(s *session, m *wire.Request, replay bool) *request {
+func (r *Rank) newRequest(s *sessions.Session, m *wire.Request, replay bool) *request {
 	var q *request
 	if n := len(r.freeReqs); n > 0 {
 		q = r.freeReqs[n-1]
@@ -207,7 +208,7 @@ func (r *Rank) newRequest(s *session, m *wire.Request, replay bool) *request {
 	}
 	r.reqSeq++
 	q.Request, q.sess, q.op, q.alive, q.replay = m, s, ops[m.Op], true, replay
-	q.set.Owner = locker.Owner{Client: uint64(s.key), Req: r.reqSeq}
+	q.set.Owner = locker.Owner{Client: s.ID(), Req: r.reqSeq}
 	q.set.User = q
 	q.began = max(r.now, 1)
 	return q
@@ -258,7 +259,7 @@ func (r *Rank) run(q *request) {
 	if e == redirected {
 		// It waits for what is under way: a client takes the other rank for the only one that it needs to
 		// ask whether what it did to the inode is safe.
-		r.out.Send(q.sess, r.log.End(), uint64(q.Tid), r.sendOn(q))
+		r.sessions.Send(q.sess, r.log.End(), uint64(q.Tid), r.sendOn(q))
 		r.counts.Redirects++
 		r.finish(q)
 		return
@@ -266,7 +267,7 @@ func (r *Rank) run(q *request) {
 	if e != ok {
 		// A refusal shows state like any other answer: it rests on what it saw.
 		must.Holdf(!q.replied, "%v answered twice", q.Op)
-		r.out.Send(q.sess, q.rest, uint64(q.Tid), &wire.Reply{Tid: q.Tid, Errno: uint32(e)})
+		r.sessions.Send(q.sess, q.rest, uint64(q.Tid), &wire.Reply{Tid: q.Tid, Errno: uint32(e)})
 	}
 	r.finish(q)
 }
@@ -296,12 +297,12 @@ func (r *Rank) unpark(q *request) {
 		return
 	}
 	q.inList = false
-	l := q.sess.parked
+	l := q.sess.Parked
 	must.Holdf(l[q.slot] == q, "%v: another request is in its slot", q.Op)
-	last := l[len(l)-1] // takes its slot: a session may have very many that wait for locks
+	last := l[len(l)-1].(*request) // takes its slot: a session may have very many that wait for locks
 	l[q.slot], last.slot = last, q.slot
 	l[len(l)-1] = nil
-	q.sess.parked = l[:len(l)-1]
+	q.sess.Parked = l[:len(l)-1]
 }
 
 // park notes that q waits; who wakes it runs it again from its top.
@@ -312,8 +313,8 @@ func (r *Rank) park(q *request, why string) errno {
 	}
 	if !q.inList {
 		r.counts.Parked++
-		q.inList, q.slot = true, len(q.sess.parked)
-		q.sess.parked = append(q.sess.parked, q)
+		q.inList, q.slot = true, len(q.sess.Parked)
+		q.sess.Parked = append(q.sess.Parked, q)
 	}
 	return parked
 }
@@ -344,15 +345,15 @@ func (r *Rank) again(q *request) {
 }
 
 // killRequests ends everything a dead session waits for: nothing times out holding a lock.
-func (r *Rank) killRequests(s *session) {
-	s.replay = nil
-	for len(s.parked) > 0 {
-		q := s.parked[len(s.parked)-1]
+func (r *Rank) killRequests(s *sessions.Session) {
+	live(s).replay = nil
+	for len(s.Parked) > 0 {
+		q := s.Parked[len(s.Parked)-1].(*request)
 		if id := q.set.Owner.Req; r.flocking[id] == q {
 			// Its place in the queue goes with it: a grant would look for a request that is no more.
 			r.leftQueue(id)
 			if in := q.in; in.File() != nil && in.File().Locks != nil {
-				_, _, woken := in.File().Locks.Cancel(s.client(), id, q.place)
+				_, _, woken := in.File().Locks.Cancel(s.ID(), id, q.place)
 				r.grantFileLocks(in, woken, 0)
 				r.tidyFileLocks(in)
 			}
@@ -400,7 +401,7 @@ func (r *Rank) unpin(q *request) {
 }
 
 // restOn makes the answer wait for what others did to dn (toward the asking session).
-func (q *request) restOn(t *stamp.Object) { q.rest = max(q.rest, t.For(q.sess.client())) }
+func (q *request) restOn(t *stamp.Object) { q.rest = max(q.rest, t.For(q.sess.ID())) }
 
 // ---- what plans are made of ------------------------------------------------------------
 

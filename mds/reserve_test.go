@@ -41,7 +41,7 @@ func TestFrequentImportsDoNotStopPurging(t *testing.T) {
 	}
 	for range 5 {
 		w.r.awaitGuests()
-		w.tick(w.r.validity() / 2)
+		w.tick(w.r.sessions.Times.Validity / 2)
 		w.quiet()
 	}
 	if w.storedBytes(older) != 0 {

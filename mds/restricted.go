@@ -4,6 +4,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -19,17 +20,17 @@ type requestAccess struct {
 
 // identify gives s the policy of its key. The journal need not store it: only that key can reach
 // the session (wire.Identity.Bind).
-func (r *Rank) identify(s *session, id *wire.Identity) {
-	if s != nil && s.policy == nil && id.Restricted() {
-		s.policy = confine.For(id)
-		r.scopes.inUse = r.scopes.inUse || s.policy.HasPath()
+func (r *Rank) identify(s *sessions.Session, id *wire.Identity) {
+	if s != nil && s.Policy == nil && id.Restricted() {
+		s.Policy = confine.For(id)
+		r.scopes.inUse = r.scopes.inUse || s.Policy.HasPath()
 	}
 }
 
 // plan runs the plan of q's operation between the checks of its key. They are repeated after every
 // wait, until q becomes a transaction of several ranks.
 func (r *Rank) plan(q *request) errno {
-	policy := q.sess.policy
+	policy := q.sess.Policy
 	if policy == nil || q.pact != nil {
 		return q.op.plan(r, q)
 	}
@@ -75,12 +76,12 @@ func (q *request) authoriseEntry(dn *cache.Dentry, in *cache.Inode) errno {
 	if dn == nil || in == nil {
 		return ok
 	}
-	return errno(q.sess.policy.CheckEntry(q.Request, accessFacts(dn.Parent(), confine.Unknown), accessFacts(in, confine.Unknown)))
+	return errno(q.sess.Policy.CheckEntry(q.Request, accessFacts(dn.Parent(), confine.Unknown), accessFacts(in, confine.Unknown)))
 }
 
 // namedInode describes the first or second inode of q, which waits if the cache does not tell.
 func (r *Rank) namedInode(q *request, slot int, ino wire.Ino) (confine.Inode, errno) {
-	scope, found := q.sess.policy.Scope, q.access.found[slot]
+	scope, found := q.sess.Policy.Scope, q.access.found[slot]
 	if in := r.cache.Inode(ino); in != nil && !in.IsStub() {
 		if at, _ := r.scopes.cached(scope, in); at != confine.Unknown {
 			return accessFacts(in, at), ok
@@ -107,48 +108,48 @@ func (r *Rank) namedInode(q *request, slot int, ino wire.Ino) (confine.Inode, er
 }
 
 // inScope reports whether the cache shows in to lie within the path of s.
-func (r *Rank) inScope(s *session, in *cache.Inode) bool {
-	if !s.policy.HasPath() {
+func (r *Rank) inScope(s *sessions.Session, in *cache.Inode) bool {
+	if !s.Policy.HasPath() {
 		return true
 	}
-	at, _ := r.scopes.cached(s.policy.Scope, in)
-	return s.policy.Scope.Contains(at)
+	at, _ := r.scopes.cached(s.Policy.Scope, in)
+	return s.Policy.Scope.Contains(at)
 }
 
 // leftScope reports whether the cache shows in to lie outside the path of s.
-func (r *Rank) leftScope(s *session, in *cache.Inode) bool {
-	if !s.policy.HasPath() {
+func (r *Rank) leftScope(s *sessions.Session, in *cache.Inode) bool {
+	if !s.Policy.HasPath() {
 		return false
 	}
-	at, _ := r.scopes.cached(s.policy.Scope, in)
-	return at != confine.Unknown && !s.policy.Scope.Contains(at)
+	at, _ := r.scopes.cached(s.Policy.Scope, in)
+	return at != confine.Unknown && !s.Policy.Scope.Contains(at)
 }
 
 // permittedCaps removes from want what s may not acquire on in. If only other ranks know the
 // position, a cap shows that it was checked before.
-func (r *Rank) permittedCaps(s *session, in *cache.Inode, want caps.Bits) caps.Bits {
-	if s.policy == nil || want == 0 {
+func (r *Rank) permittedCaps(s *sessions.Session, in *cache.Inode, want caps.Bits) caps.Bits {
+	if s.Policy == nil || want == 0 {
 		return want
 	}
-	at, _ := r.scopes.cached(s.policy.Scope, in)
+	at, _ := r.scopes.cached(s.Policy.Scope, in)
 	switch {
-	case !s.policy.Scope.Contains(at) && (at != confine.Unknown || in.Caps.Get(s.client()) == nil):
+	case !s.Policy.Scope.Contains(at) && (at != confine.Unknown || in.Caps.Get(s.ID()) == nil):
 		return 0
-	case !s.policy.MayWrite(accessFacts(in, at)):
+	case !s.Policy.MayWrite(accessFacts(in, at)):
 		return want &^ confine.WriteCaps
 	}
 	return want
 }
 
 // mayReplayFlush checks a flush that no cap covers. A write range proves that s had one.
-func (r *Rank) mayReplayFlush(s *session, in *cache.Inode) bool {
-	return s.policy == nil || in.IsReg() && (rangeEnd(in, s) != 0 || r.permittedCaps(s, in, caps.FileWr) != 0)
+func (r *Rank) mayReplayFlush(s *sessions.Session, in *cache.Inode) bool {
+	return s.Policy == nil || in.IsReg() && (rangeEnd(in, s) != 0 || r.permittedCaps(s, in, caps.FileWr) != 0)
 }
 
 // withinScope wraps the callback of a search for an inode on which s claims a cap or a lock. An
 // inode outside its path is reported as missing.
-func (r *Rank) withinScope(s *session, done func(place)) func(place) {
-	if !s.policy.HasPath() {
+func (r *Rank) withinScope(s *sessions.Session, done func(place)) func(place) {
+	if !s.Policy.HasPath() {
 		return done
 	}
 	return func(p place) {
@@ -157,8 +158,8 @@ func (r *Rank) withinScope(s *session, done func(place)) func(place) {
 			return
 		}
 		p.in.Pin()
-		r.scopes.find(s.policy.Scope, p.in.Ino(), func() bool { return s.state != sessDead }, func(in confine.Inode) {
-			if s.policy.Scope.Contains(in.Position) {
+		r.scopes.find(s.Policy.Scope, p.in.Ino(), func() bool { return s.State() != sessions.Dead }, func(in confine.Inode) {
+			if s.Policy.Scope.Contains(in.Position) {
 				done(p)
 			} else {
 				done(place{rank: wire.NoRank})
@@ -170,18 +171,18 @@ func (r *Rank) withinScope(s *session, done func(place)) func(place) {
 
 // checkGivenIno lets a replayed create keep its inode number only if no inode has it. A restricted
 // key could otherwise take over a file that is not in the cache. The reconnect phase waits for it.
-func (r *Rank) checkGivenIno(s *session, m *wire.Request) {
+func (r *Rank) checkGivenIno(s *sessions.Session, m *wire.Request) {
 	ino := m.GivenIno
-	if s.policy == nil || ino == 0 {
+	if s.Policy == nil || ino == 0 {
 		return
 	}
 	m.GivenIno = 0
-	s.live.parts++
+	live(s).parts++
 	r.locate(ino, 0, func(p place) {
 		if p == (place{rank: wire.NoRank}) {
 			m.GivenIno = ino
 		}
-		s.live.parts--
+		live(s).parts--
 		r.maybeReconnected()
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -19,8 +20,8 @@ func (r *Rank) retire() {
 	}
 	r.logf(LogInfo, "rank %d stops: there should be %d ranks, and it owns nothing", r.cfg.Rank, r.fsmap.MaxRanks)
 	r.setState(clustermap.RankStopping)
-	for _, s := range slices.Clone(r.order) {
-		if s.alive() {
+	for _, s := range slices.Clone(r.sessions.All()) {
+		if s.Alive() {
 			r.onSessionClose(s, 0)
 		}
 	}
@@ -33,8 +34,8 @@ const retireRest = 1e9
 
 // answersOnTheirWay reports whether somebody may not have heard yet what came of a change.
 func (r *Rank) answersOnTheirWay() bool {
-	return slices.ContainsFunc(r.order, func(s *session) bool {
-		return s.alive() && s.done.Len() > 0 && (s.Queued() > 0 || r.now < s.LastReply()+retireRest)
+	return slices.ContainsFunc(r.sessions.All(), func(s *sessions.Session) bool {
+		return s.Alive() && s.Done.Len() > 0 && (s.Queued() > 0 || r.now < s.LastReply()+retireRest)
 	})
 }
 

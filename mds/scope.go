@@ -231,8 +231,8 @@ func (f *scopeFinder) unlinked(in, dir *cache.Inode) {
 	var paths []string
 	if f.inUse {
 		for _, rec := range in.Caps.All() {
-			if s := f.r.capOwner(rec); s != nil && s.policy.HasPath() {
-				paths = append(paths, s.policy.Scope.String())
+			if s := f.r.sessions.Get(rec.Client); s != nil && s.Policy.HasPath() {
+				paths = append(paths, s.Policy.Scope.String())
 			}
 		}
 		if dir != nil && f.r.now < f.r.strays.HeldUntil() {

@@ -16,8 +16,8 @@ import (
 )
 
 func (r *Rank) initCaps() {
-	r.revokes = sessions.NewRevokes(revokeHost{r}, r.deadline(), r.silence())
-	r.fsOwed = map[*cache.Dir]map[*session]*owing{}
+	r.revokes = sessions.NewRevokes(revokeHost{r}, r.sessions.Times.Revoke, r.sessions.Times.Silence())
+	r.fsOwed = map[*cache.Dir]map[*sessions.Session]*owing{}
 	r.deadlocks = deadlock.New(waitGraph{r}, &r.timers, r.cfg.Epoch)
 	r.flocking = map[uint64]*request{}
 	r.offers = map[wire.Ino]*offer{}
@@ -26,7 +26,7 @@ func (r *Rank) initCaps() {
 }
 
 // fromSession takes everything of the conversation but requests.
-func (r *Rank) fromSession(s *session, ev *Event) {
+func (r *Rank) fromSession(s *sessions.Session, ev *Event) {
 	if m, isOpen := ev.Msg.(*wire.SessionOpen); isOpen {
 		r.onSessionOpen(s, ev, m)
 		return
@@ -35,7 +35,7 @@ func (r *Rank) fromSession(s *session, ev *Event) {
 		r.onReconnect(s, ev, m)
 		return
 	}
-	if s == nil || s.state == sessDead || s.state == sessEvicting || s.state == sessClosing {
+	if s == nil || s.State() == sessions.Dead || s.State() == sessions.Evicting || s.State() == sessions.Closing {
 		if s == nil {
 			r.eff.Sends = append(r.eff.Sends, Send{ev.Session, 0, &wire.Evicted{Reason: "no session"}})
 		}
@@ -62,19 +62,19 @@ func (r *Rank) fromSession(s *session, ev *Event) {
 		r.onSessionClose(s, ev.Tid)
 	default:
 		// A peer's mistake must not end the rank.
-		r.logf(LogWarn, "session %v: unexpected %v", s.instance, ev.Msg.WireType())
+		r.logf(LogWarn, "session %v: unexpected %v", s.Instance, ev.Msg.WireType())
 	}
 }
 
 // onSessionOpen makes a session; SessionOpened leaves when the open is durable (ES3), so that
 // a successor knows whom to expect.
-func (r *Rank) onSessionOpen(s *session, ev *Event, m *wire.SessionOpen) {
+func (r *Rank) onSessionOpen(s *sessions.Session, ev *Event, m *wire.SessionOpen) {
 	if r.osdmap != nil && r.osdmap.IsBlocklisted(m.Instance) {
 		r.eff.Sends = append(r.eff.Sends, Send{ev.Session, ev.Tid, &wire.Evicted{Reason: "the instance is fenced"}})
 		return
 	}
 	if s != nil {
-		s.live.features = m.Features
+		s.Features = m.Features
 		r.openAgain(s, ev)
 		return
 	}
@@ -86,19 +86,17 @@ func (r *Rank) onSessionOpen(s *session, ev *Event, m *wire.SessionOpen) {
 		r.opens = append(r.opens, *ev)
 		return
 	}
-	r.sessionSeq++
-	s = &session{key: ev.Session, seq: r.sessionSeq, instance: m.Instance, host: m.Host, state: sessOpening}
-	s.live.lastRenew, s.live.lastWork = r.now, r.now
-	s.live.features = m.Features
+	s = r.sessions.Add(m.Instance, m.Host, sessions.Opening)
+	s.LastRenew, s.LastRequest = r.now, r.now
+	s.Features = m.Features
 	r.identify(s, ev.Identity)
-	r.addSession(s)
 	e := r.newEntry()
-	e.Opened = append(e.Opened, s.record())
+	e.Opened = append(e.Opened, s.Record())
 	pos := r.submit(e)
 	tid := ev.Tid
 	r.log.WhenDurable(pos, func() {
-		if s.state == sessOpening {
-			s.state = sessOpen
+		if s.State() == sessions.Opening {
+			s.SetState(sessions.Open)
 			r.sendOpened(s, tid, pos)
 		}
 	})
@@ -106,17 +104,17 @@ func (r *Rank) onSessionOpen(s *session, ev *Event, m *wire.SessionOpen) {
 
 // openAgain answers who asks for the session that it has: the answer got lost, with a transport or
 // with the rank before us. Its client counts its validity from this message on.
-func (r *Rank) openAgain(s *session, ev *Event) {
+func (r *Rank) openAgain(s *sessions.Session, ev *Event) {
 	switch {
-	case s.state == sessReconnect && s.live.parts == 0 && s.caps.Len()+len(s.live.claims) == 0:
+	case s.State() == sessions.Reconnecting && live(s).parts == 0 && s.Caps.Len()+len(live(s).claims) == 0:
 		r.lastAnswer = r.now // it has heard of nothing, so it holds nothing
-	case s.state == sessOpen || s.state == sessStale:
+	case s.State() == sessions.Open || s.State() == sessions.Stale:
 	default:
 		return
 	}
-	s.state = sessOpen
-	s.live.lastRenew, s.live.lastWork, s.live.refused = r.now, r.now, 0
-	for rec := s.caps.First(); rec != nil; rec = rec.Next() {
+	s.SetState(sessions.Open)
+	s.LastRenew, s.LastRequest, live(s).refused = r.now, r.now, 0
+	for rec := s.Caps.First(); rec != nil; rec = rec.Next() {
 		rec.Stale = false
 		r.engine.Changed(r.cache.Inode(wire.Ino(rec.Ino)))
 	}
@@ -128,21 +126,21 @@ func (r *Rank) openAgain(s *session, ev *Event) {
 	r.sendOpened(s, ev.Tid, 0)
 }
 
-func (r *Rank) sendOpened(s *session, tid uint64, pos journal.Pos) {
+func (r *Rank) sendOpened(s *sessions.Session, tid uint64, pos journal.Pos) {
 	m := &wire.SessionOpened{
 		RankInstance: r.cfg.Instance,
-		ValidityMs:   uint32(r.validity() / 1e6), KernelMs: uint32(r.kernel() / 1e6),
+		ValidityMs:   uint32(r.sessions.Times.Validity / 1e6), KernelMs: uint32(r.sessions.Times.Kernel() / 1e6),
 		Barrier:    r.store.Barrier(),
 		LayoutPool: r.cfg.DataPool, ObjectSize: r.cfg.ObjectSize,
 	}
-	if r.root != nil && s.policy.HasPath() {
+	if r.root != nil && s.Policy.HasPath() {
 		m.RootStat = *confine.AncestorStat(wire.RootIno, record.ModeDir)
 	} else if r.root != nil { // only rank 0 has it
 		st, stamp := r.statFor(r.root, s, wire.MaskAll, 0)
 		m.RootStat = *st
 		pos = max(pos, stamp)
 	}
-	r.out.Send(s, pos, tid, m)
+	r.sessions.Send(s, pos, tid, m)
 }
 
 // replayOpens takes the opens that came before the rank was active.
@@ -150,25 +148,25 @@ func (r *Rank) replayOpens() {
 	opens := r.opens
 	r.opens = nil
 	for i := range opens {
-		r.onSessionOpen(r.sessions[opens[i].Session], &opens[i], opens[i].Msg.(*wire.SessionOpen))
+		r.onSessionOpen(r.sessions.Get(uint64(opens[i].Session)), &opens[i], opens[i].Msg.(*wire.SessionOpen))
 	}
 }
 
 // onRenew extends the session. The ack names the renewal it answers: the client counts its
 // validity from when it sent that one. A late renewal is answered "stale", and what was not
 // taken meanwhile is granted again.
-func (r *Rank) onRenew(s *session, m *wire.Renew) {
-	s.live.lastRenew = r.now
+func (r *Rank) onRenew(s *sessions.Session, m *wire.Renew) {
+	s.LastRenew = r.now
 	ack := &wire.RenewAck{Seq: m.Seq, Barrier: r.store.Barrier()}
-	if s.state != sessStale {
-		r.out.Send(s, 0, 0, ack)
+	if s.State() != sessions.Stale {
+		r.sessions.Send(s, 0, 0, ack)
 		return
 	}
-	s.state = sessOpen
-	s.live.refused = 0
+	s.SetState(sessions.Open)
+	live(s).refused = 0
 	ack.Stale = true
-	r.out.Send(s, 0, 0, ack)
-	for rec := s.caps.First(); rec != nil; rec = rec.Next() {
+	r.sessions.Send(s, 0, 0, ack)
+	for rec := s.Caps.First(); rec != nil; rec = rec.Next() {
 		rec.Stale = false
 		// What was taken by silence the client may still believe in: it hears what it has.
 		rec.Seq++
@@ -185,37 +183,37 @@ func (r *Rank) onRenew(s *session, m *wire.Renew) {
 }
 
 // becomeStale stops granting to a session whose validity has passed.
-func (r *Rank) becomeStale(s *session) {
-	s.state = sessStale
-	r.logf(LogInfo, "session %v (%s) is stale", s.instance, s.host)
-	for rec := s.caps.First(); rec != nil; rec = rec.Next() {
+func (r *Rank) becomeStale(s *sessions.Session) {
+	s.SetState(sessions.Stale)
+	r.logf(LogInfo, "session %v (%s) is stale", s.Instance, s.Host)
+	for rec := s.Caps.First(); rec != nil; rec = rec.Next() {
 		rec.Stale = true
 		r.engine.Changed(r.cache.Inode(wire.Ino(rec.Ino)))
 	}
 }
 
 // onSessionClose ends a session whose client has flushed and released everything.
-func (r *Rank) onSessionClose(s *session, tid uint64) {
+func (r *Rank) onSessionClose(s *sessions.Session, tid uint64) {
 	r.killRequests(s)
 	r.dropFileLocks(s, 0)
 	r.dropAll(s)
 	pos := r.submitClose(s)
-	r.out.Send(s, pos, tid, &wire.SessionClosed{})
-	s.state = sessClosing
+	r.sessions.Send(s, pos, tid, &wire.SessionClosed{})
+	s.SetState(sessions.Closing)
 	r.log.WhenDurable(pos, func() { r.goodbye(s) })
 }
 
-func (r *Rank) goodbye(s *session) {
-	r.out.Release() // its SessionClosed leaves first
-	s.state = sessDead
+func (r *Rank) goodbye(s *sessions.Session) {
+	r.sessions.Release() // its SessionClosed leaves first
+	s.SetState(sessions.Dead)
 	r.removeSession(s)
-	r.eff.Hangup = append(r.eff.Hangup, s.key)
+	r.eff.Hangup = append(r.eff.Hangup, SessionKey(s.ID()))
 }
 
 // submitClose journals the end of a session: its completed set may be dropped.
-func (r *Rank) submitClose(s *session) journal.Pos {
+func (r *Rank) submitClose(s *sessions.Session) journal.Pos {
 	e := r.newEntry()
-	e.Closed = append(e.Closed, s.client())
+	e.Closed = append(e.Closed, s.ID())
 	return r.submit(e)
 }
 
@@ -223,7 +221,7 @@ func (r *Rank) submitClose(s *session) journal.Pos {
 // what it holds stays until it renews, is asked and does not answer, or autoclose.
 func (r *Rank) sessionGone(key SessionKey) {
 	r.opens = slices.DeleteFunc(r.opens, func(e Event) bool { return e.Session == key })
-	if s := r.sessions[key]; s != nil && s.state == sessReconnect {
+	if s := r.sessions.Get(uint64(key)); s != nil && s.State() == sessions.Reconnecting {
 		r.undeclare(s)
 	}
 }
@@ -231,20 +229,20 @@ func (r *Rank) sessionGone(key SessionKey) {
 // tickSessions does what is due: stale sessions, the ladder, silence, turns, reconnect.
 func (r *Rank) tickSessions() {
 	var next int64
-	r.out.SendDelayed(r.now)
+	r.sessions.SendDelayed(r.now)
 	r.tellPlaces()
-	for i := 0; i < len(r.order); i++ {
-		s := r.order[i]
-		switch s.state {
-		case sessOpen:
-			due := s.live.lastRenew + r.staleAfter()
+	for i := 0; i < r.sessions.Len(); i++ {
+		s := r.sessions.All()[i]
+		switch s.State() {
+		case sessions.Open:
+			due := s.LastRenew + r.staleAfter()
 			if due <= r.now {
 				r.becomeStale(s)
 				next = timer.Earliest(next, r.tickStale(s))
 				continue
 			}
 			next = timer.Earliest(next, due)
-		case sessStale:
+		case sessions.Stale:
 			next = timer.Earliest(next, r.tickStale(s))
 		}
 	}
@@ -259,8 +257,8 @@ func (r *Rank) tickSessions() {
 
 // tickStale evicts a silent session when nothing was heard of it for long, or when somebody
 // has waited R for one of its file locks: only its fence frees them.
-func (r *Rank) tickStale(s *session) (next int64) {
-	due := s.live.lastRenew + r.autoclose()
+func (r *Rank) tickStale(s *sessions.Session) (next int64) {
+	due := s.LastRenew + r.sessions.Times.Autoclose()
 	if due <= r.now {
 		r.evict(s, "it was not heard of for long")
 		return 0
@@ -269,11 +267,11 @@ func (r *Rank) tickStale(s *session) (next int64) {
 	if since == 0 {
 		return due
 	}
-	if since+r.deadline() <= r.now {
+	if since+r.sessions.Times.Revoke <= r.now {
 		r.evict(s, "it is silent and others wait for its file locks")
 		return 0
 	}
-	return min(due, since+r.deadline())
+	return min(due, since+r.sessions.Times.Revoke)
 }
 
 // sessionDeadline is when tickSessions has something to do, as far as is known: what a step adds
@@ -281,12 +279,12 @@ func (r *Rank) tickStale(s *session) (next int64) {
 // asked.
 func (r *Rank) sessionDeadline() int64 {
 	next := r.nextSession
-	if next == 0 && len(r.order) > 0 {
-		next = r.now + r.validity()/5
+	if next == 0 && r.sessions.Len() > 0 {
+		next = r.now + r.sessions.Times.Validity/5
 	}
 	next = timer.Earliest(next, r.revokes.Deadline())
 	next = timer.Earliest(next, r.nextLoner())
-	next = timer.Earliest(next, r.out.Deadline())
+	next = timer.Earliest(next, r.sessions.Deadline())
 	if len(r.untold) > 0 {
 		next = timer.Earliest(next, r.untold[0].due)
 	}

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/internal/watch"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -49,7 +50,9 @@ func (r *Rank) took(q *request) {
 	}
 }
 
-func (r *Rank) nameOfSession(s *session) string { return s.instance.String() + " " + s.place() }
+func (r *Rank) nameOfSession(s *sessions.Session) string {
+	return s.Instance.String() + " " + s.Mount()
+}
 
 // FindSlow looks for requests that have waited for longer than limit (ns) and notes why, once
 // each; then it hands over those that have ended since. The shell calls it now and then: what
@@ -57,8 +60,8 @@ func (r *Rank) nameOfSession(s *session) string { return s.instance.String() + "
 // application keeps that, for as long as it likes (`capstan locks` and `why` show the wait).
 func (r *Rank) FindSlow(now, limit int64) []SlowOp {
 	r.Clock(now)
-	for _, s := range r.order {
-		for _, q := range s.parked {
+	for _, s := range r.sessions.All() {
+		for _, q := range parkedOf(s) {
 			if q.late.set || q.began == 0 || r.now-q.began < limit || r.flocking[q.set.Owner.Req] == q {
 				continue
 			}
@@ -90,15 +93,15 @@ type Gauges struct {
 
 // Gauges counts what the rank has in memory.
 func (r *Rank) Gauges() Gauges {
-	g := Gauges{Inodes: r.cache.Len(), Dentries: r.cache.NumDentries(), Ghosts: len(r.ghosts), Sessions: map[string]int{}}
-	for _, n := range sessionStates {
+	g := Gauges{Inodes: r.cache.Len(), Dentries: r.cache.NumDentries(), Ghosts: len(r.sessions.Fenced()), Sessions: map[string]int{}}
+	for _, n := range sessions.StateNames {
 		g.Sessions[n] = 0
 	}
-	for _, s := range r.order {
-		g.Caps += s.caps.Len()
-		g.Leases += s.live.leases.Len()
-		g.Parked += len(s.parked)
-		g.Sessions[s.state.String()]++
+	for _, s := range r.sessions.All() {
+		g.Caps += s.Caps.Len()
+		g.Leases += s.Leases.Len()
+		g.Parked += len(s.Parked)
+		g.Sessions[s.State().String()]++
 	}
 	for range r.revokes.Pending {
 		g.Asks++

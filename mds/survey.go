@@ -226,7 +226,7 @@ func (w *draft) divide(q *request) {
 		if len(m.Names)+len(m.Inodes)+len(m.Ascents) == 0 {
 			continue
 		}
-		m.Op, m.Host, m.Client, m.Now = q.Op, q.sess.place(), q.sess.client(), r.wall
+		m.Op, m.Host, m.Client, m.Now = q.Op, q.sess.Mount(), q.sess.ID(), r.wall
 		p.others.Add(n, m)
 	}
 }

@@ -309,7 +309,7 @@ func TestK2TheNextRankKnowsWhoIsFencedAndStillCaches(t *testing.T) {
 	for w.fenced[c1.inst] == 0 {
 		w.pass(1e9)
 	}
-	if len(w.r.ghosts) != 1 {
+	if len(w.r.sessions.Fenced()) != 1 {
 		t.Fatal("it caches nothing: the test shows nothing")
 	}
 	w.r.newSegment()
@@ -324,7 +324,7 @@ func TestK2TheNextRankKnowsWhoIsFencedAndStillCaches(t *testing.T) {
 	for c2.reply[tid] == nil && w.now < heard+90e9 {
 		w.pass(1e9)
 	}
-	if w.now < heard+w.r.silence() {
+	if w.now < heard+w.r.sessions.Times.Silence() {
 		t.Fatalf("changed %d ms after the silent client was heard of last", (w.now-heard)/1e6)
 	}
 	if w.now >= heard+90e9 {

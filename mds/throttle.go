@@ -61,7 +61,7 @@ func (r *Rank) throttleReason(q *request) string {
 		return whyBacklog
 	case r.log.Segments() > r.maxUntrimmed(q):
 		return whyUntrimmed
-	case q.sess.done.Len() > sessions.Share(r.cache.Limit(), len(r.order)) && q.Tid > q.sess.done.Oldest() && q.sess.oldestUnfinished():
+	case q.sess.Done.Len() > sessions.Share(r.cache.Limit(), r.sessions.Len()) && q.Tid > q.sess.Done.Oldest() && q.sess.OldestUnfinished():
 		return whyCompleted
 	}
 	return ""
@@ -86,7 +86,7 @@ func (r *Rank) throttled(q *request) bool {
 // migration. That one must not wait, or the file could be purged.
 func (q *request) hasCap(r *Rank) bool {
 	in := r.cache.Inode(q.Ino)
-	return in != nil && in.Caps.Get(q.sess.client()) != nil
+	return in != nil && in.Caps.Get(q.sess.ID()) != nil
 }
 
 // releaseThrottled runs the held updates that the limits allow, one by one.
@@ -144,11 +144,11 @@ func (r *Rank) Throttling() []string {
 
 func (r *Rank) cacheFullText() string {
 	text := fmt.Sprintf("the cache is full (%d of %d MiB, %d directories to write)", r.cache.Used()>>20, r.cache.Limit()>>20, len(r.cache.DirtyDirs()))
-	if len(r.order) == 0 {
+	if r.sessions.Len() == 0 {
 		return text
 	}
-	s := slices.MaxFunc(r.order, func(a, b *session) int { return a.caps.Len() - b.caps.Len() })
-	return fmt.Sprintf("%s; %s holds %d of the %d caps", text, s.place(), s.caps.Len(), r.cache.NumCaps())
+	s := slices.MaxFunc(r.sessions.All(), func(a, b *sessions.Session) int { return a.Caps.Len() - b.Caps.Len() })
+	return fmt.Sprintf("%s; %s holds %d of the %d caps", text, s.Mount(), s.Caps.Len(), r.cache.NumCaps())
 }
 
 // throttleOwners names what a held request waits for; nil for other requests.
@@ -161,7 +161,7 @@ func (r *Rank) throttleOwners(q *request) []On {
 	case whyUntrimmed:
 		return []On{{Kind: "object", Text: "the OSDs: " + q.why}}
 	case whyCompleted:
-		return []On{{Kind: "request", Client: q.sess.instance.String(), Host: q.sess.place(), Tid: uint64(q.sess.done.Oldest()), Text: q.why}}
+		return []On{{Kind: "request", Client: q.sess.Instance.String(), Host: q.sess.Mount(), Tid: uint64(q.sess.Done.Oldest()), Text: q.why}}
 	case whyCacheFull:
 		return []On{{Kind: "rank", Rank: int32(r.cfg.Rank), Text: "room: " + r.cacheFullText()}}
 	}

@@ -107,7 +107,7 @@ func TestCompletedSetIsBoundedBehindAWaitingRequest(t *testing.T) {
 		b.keeps = shared
 		a.ask(chmodRequest(shared))
 		tid := a.updateUntilHeld(file, w.quiet)
-		if done := w.r.sessions[a.key].done.Len(); done != 2049 {
+		if done := w.r.sessions.Get(uint64(a.key)).Done.Len(); done != 2049 {
 			t.Errorf("%d completed requests, want one more than the share of 2048", done)
 		}
 		w.mustReportThrottling(whyCompleted, "request")

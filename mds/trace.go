@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -102,16 +103,16 @@ func (r *Rank) traceLock(l *locker.Lock, from, to string) {
 
 var traceKinds = map[wire.CapOp]string{wire.CapGrantOp: "grant", wire.CapRevoke: "revoke", wire.CapTrunc: "trunc", wire.CapRange: "range"}
 
-func (r *Rank) traceCap(s *session, rec *caps.Record, op wire.CapOp, again bool) {
+func (r *Rank) traceCap(s *sessions.Session, rec *caps.Record, op wire.CapOp, again bool) {
 	kind := traceKinds[op]
 	if again {
 		kind += "-again"
 	}
-	r.traced(TraceEvent{Kind: kind, ino: wire.Ino(rec.Ino), For: s.instance.String(), Host: s.place(), Caps: rec.Pending.String(), Bits: rec.Seq})
+	r.traced(TraceEvent{Kind: kind, ino: wire.Ino(rec.Ino), For: s.Instance.String(), Host: s.Mount(), Caps: rec.Pending.String(), Bits: rec.Seq})
 }
 
-func (r *Rank) traceUpdate(s *session, m *wire.CapUpdate) {
-	ev := TraceEvent{Kind: "update", ino: m.Ino, For: s.instance.String(), Host: s.place(), Caps: m.Retained.String(), Want: m.Wanted.String(), Bits: m.Seq}
+func (r *Rank) traceUpdate(s *sessions.Session, m *wire.CapUpdate) {
+	ev := TraceEvent{Kind: "update", ino: m.Ino, For: s.Instance.String(), Host: s.Mount(), Caps: m.Retained.String(), Want: m.Wanted.String(), Bits: m.Seq}
 	if m.Dirty != 0 {
 		ev.Dirty = m.Dirty.String()
 	}
@@ -123,5 +124,5 @@ func (r *Rank) tracePark(q *request, why string) {
 	if l := q.set.WaitingOn(); l != nil && why == "lock" {
 		what += fmt.Sprintf(" %v", l)
 	}
-	r.traced(TraceEvent{Kind: "park", ino: q.Ino, Name: q.Name, For: q.sess.instance.String(), Host: q.sess.place(), What: what})
+	r.traced(TraceEvent{Kind: "park", ino: q.Ino, Name: q.Name, For: q.sess.Instance.String(), Host: q.sess.Mount(), What: what})
 }

@@ -238,7 +238,7 @@ func (w *traceWorld) Do(c scene.Command) ([]string, error) {
 		return nil, err
 	}
 	for _, cl := range w.order {
-		if s := w.r.sessions[cl.key]; s != nil {
+		if s := w.r.sessions.Get(uint64(cl.key)); s != nil {
 			for pos, q := range s.Held {
 				if m := w.message(q.Body); m != "" {
 					w.say("%s held: %s behind %s", cl.name, m, w.at(pos))

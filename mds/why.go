@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
@@ -87,17 +85,17 @@ func (r *Rank) waits(asks int) []Wait {
 	if on := r.Resolving(); len(on) > 0 {
 		out = append(out, Wait{Kind: "request", What: "the start of this rank", Who: fmt.Sprintf("mds rank %d", r.cfg.Rank), Stage: "rank", On: on})
 	}
-	for _, s := range r.order {
-		for _, q := range s.parked {
+	for _, s := range r.sessions.All() {
+		for _, q := range parkedOf(s) {
 			out = append(out, r.waitOf(q))
 		}
 	}
-	for _, q := range r.self.parked { // a directory that another rank asks back
+	for _, q := range parkedOf(r.self) { // a directory that another rank asks back
 		w := r.waitOf(q)
 		w.Who = r.asker(q)
 		out = append(out, w)
 	}
-	for _, s := range r.order {
+	for _, s := range r.sessions.All() {
 		out = append(out, r.heldAnswers(s)...)
 	}
 	for stage := range sessions.Overdue + 1 {
@@ -180,7 +178,7 @@ func (q *request) String() string {
 
 func (r *Rank) waitOf(q *request) Wait {
 	s := q.sess
-	w := Wait{Kind: "request", What: q.String(), Who: r.nameOfClient(s.client()), Client: s.instance.String(), Host: s.place(), Tid: uint64(q.Tid), PID: q.PID,
+	w := Wait{Kind: "request", What: q.String(), Who: r.nameOfClient(s.ID()), Client: s.Instance.String(), Host: s.Mount(), Tid: uint64(q.Tid), PID: q.PID,
 		Op: q.verb(), Ino: q.Ino.String(), Name: q.Name, Stage: stageOf(q.why), SinceMs: (r.now - q.began) / 1e6, about: r.about(q), ForRanks: r.ranksBehind(q)}
 	switch w.Stage {
 	case "lock":
@@ -189,7 +187,7 @@ func (r *Rank) waitOf(q *request) Wait {
 		}
 	case "caps":
 		if q.in != nil {
-			w.On = r.asksOn(q.in, s.client())
+			w.On = r.asksOn(q.in, s.ID())
 		}
 	case "file-lock":
 		w.On = r.fileLockOwners(q)
@@ -270,21 +268,21 @@ func (r *Rank) onRequest(o locker.Owner, how string) On {
 	if on, is := r.prepHolding(o, how); is {
 		return on
 	}
-	s := r.sessionOf(o.Client)
+	s := r.sessions.Find(o.Client)
 	if s == nil {
 		return On{Kind: "rank", Rank: int32(r.cfg.Rank), Text: fmt.Sprintf("the rank's own work (%v) %s", o, how)}
 	}
-	for _, q := range s.parked {
+	for _, q := range parkedOf(s) {
 		if q.set.Owner == o {
-			return On{Kind: "request", Client: s.instance.String(), Host: s.place(), Tid: uint64(q.Tid), SinceMs: (r.now - q.began) / 1e6, Text: fmt.Sprintf("%v of %s %s", q, s.place(), how)}
+			return On{Kind: "request", Client: s.Instance.String(), Host: s.Mount(), Tid: uint64(q.Tid), SinceMs: (r.now - q.began) / 1e6, Text: fmt.Sprintf("%v of %s %s", q, s.Mount(), how)}
 		}
 	}
 	for _, c := range r.cuts.Files() {
 		if c.q != nil && c.q.set.Owner == o {
-			return On{Kind: "object", Ino: c.Rec.Ino.String(), Text: fmt.Sprintf("the OSDs: objects of ino %v are being cut after a truncate by %s", c.Rec.Ino, s.place())}
+			return On{Kind: "object", Ino: c.Rec.Ino.String(), Text: fmt.Sprintf("the OSDs: objects of ino %v are being cut after a truncate by %s", c.Rec.Ino, s.Mount())}
 		}
 	}
-	return On{Kind: "request", Client: s.instance.String(), Host: s.place(), Text: fmt.Sprintf("a request of %s (%v) %s", s.place(), o, how)}
+	return On{Kind: "request", Client: s.Instance.String(), Host: s.Mount(), Text: fmt.Sprintf("a request of %s (%v) %s", s.Mount(), o, how)}
 }
 
 // asksOn names the clients but one that owe something of in.
@@ -327,9 +325,9 @@ func (r *Rank) openAsk(client uint64, in *cache.Inode, dn *cache.Dentry) (found 
 // owed is askOf for what is known already.
 func (r *Rank) owed(client uint64, in *cache.Inode, dn *cache.Dentry, a *sessions.Revoke[ask], rung string) On {
 	on := On{Kind: "client", Client: fmt.Sprintf("%x", client)}
-	s := r.sessionOf(client)
+	s := r.sessions.Find(client)
 	if s != nil {
-		on.Client, on.Host, on.PID = s.instance.String(), s.place(), s.pid()
+		on.Client, on.Host, on.PID = s.Instance.String(), s.Mount(), s.PID()
 	}
 	what := "its answer"
 	if in != nil {
@@ -344,25 +342,25 @@ func (r *Rank) owed(client uint64, in *cache.Inode, dn *cache.Dentry, a *session
 		if a.Of.rec != nil {
 			what = fmt.Sprintf("%v of ino %v", a.Of.rec.Owed(), wire.Ino(a.Of.rec.Ino))
 		}
-		due := a.Since + r.deadline()
+		due := a.Since + r.sessions.Times.Revoke
 		if rung == "silent" && s != nil {
-			due = s.live.lastRenew + r.silence()
+			due = s.LastRenew + r.sessions.Times.Silence()
 		}
 		on.DeadlineMs = max(1, (due-r.now)/1e6)
 	}
 	switch {
 	case s == nil:
 		on.Text = fmt.Sprintf("client %x, of whom nothing is known, to give back %s", client, what)
-	case s.state == sessEvicting:
-		on.Kind, on.Text = "monitors", fmt.Sprintf("the monitors to fence %s (pid %d), which is being evicted: %s", s.place(), s.pid(), s.live.goodbye)
-	case s.state == sessDead:
-		on.DeadlineMs = max(1, (s.live.lastRenew+r.silence()-r.now)/1e6)
-		on.Text = fmt.Sprintf("what %s (pid %d) cached, which was evicted, to be forgotten by its kernel in %d ms", s.place(), s.pid(), on.DeadlineMs)
+	case s.State() == sessions.Evicting:
+		on.Kind, on.Text = "monitors", fmt.Sprintf("the monitors to fence %s (pid %d), which is being evicted: %s", s.Mount(), s.PID(), s.EvictReason())
+	case s.State() == sessions.Dead:
+		on.DeadlineMs = max(1, (s.LastRenew+r.sessions.Times.Silence()-r.now)/1e6)
+		on.Text = fmt.Sprintf("what %s (pid %d) cached, which was evicted, to be forgotten by its kernel in %d ms", s.Mount(), s.PID(), on.DeadlineMs)
 	case a == nil:
-		on.Text = fmt.Sprintf("%s (pid %d) to give back %s: about to be asked", s.place(), s.pid(), what)
+		on.Text = fmt.Sprintf("%s (pid %d) to give back %s: about to be asked", s.Mount(), s.PID(), what)
 	default:
-		on.Text = fmt.Sprintf("%s (pid %d) to give back %s: %s %d ms ago, renewed %d ms ago, %s in %d ms", s.place(), s.pid(), what, rung, on.SinceMs,
-			(r.now-s.live.lastRenew)/1e6, map[bool]string{true: "taken back", false: "evicted"}[rung == "silent"], on.DeadlineMs)
+		on.Text = fmt.Sprintf("%s (pid %d) to give back %s: %s %d ms ago, renewed %d ms ago, %s in %d ms", s.Mount(), s.PID(), what, rung, on.SinceMs,
+			(r.now-s.LastRenew)/1e6, map[bool]string{true: "taken back", false: "evicted"}[rung == "silent"], on.DeadlineMs)
 		if b, busy := r.revokes.BlockedBy(a.Of); busy {
 			on.Text += fmt.Sprintf("; it says that its flush waits for pg %v", b)
 		}
@@ -378,13 +376,13 @@ func (r *Rank) fileLockOwners(q *request) (out []On) {
 	}
 	for _, h := range in.File().Locks.Held(q.Lock.Flock) {
 		if h.Start > q.Lock.End || q.Lock.Start > h.End || h.Type != wire.LockWrite && q.Lock.Type != wire.LockWrite ||
-			h.Owner.Client == q.sess.client() && h.Owner.Token == q.Lock.Owner {
+			h.Owner.Client == q.sess.ID() && h.Owner.Token == q.Lock.Owner {
 			continue
 		}
 		out = append(out, r.onFileLock(in, h.Owner.Client, h.PID, fmt.Sprintf("holds it since ticket %d", h.Ticket)))
 	}
 	for _, w := range in.File().Locks.Waiting(q.Lock.Flock) {
-		if w.Req == q.set.Owner.Req && w.Owner.Client == q.sess.client() || len(out) > 0 {
+		if w.Req == q.set.Owner.Req && w.Owner.Client == q.sess.ID() || len(out) > 0 {
 			break
 		}
 		out = append(out, r.onFileLock(in, w.Owner.Client, w.PID, "is before it in the queue"))
@@ -394,23 +392,23 @@ func (r *Rank) fileLockOwners(q *request) (out []On) {
 
 func (r *Rank) onFileLock(in *cache.Inode, client uint64, pid uint32, how string) On {
 	on := On{Kind: "file-lock", Client: fmt.Sprintf("%x", client), PID: pid, Ino: in.Rec.Ino.String()}
-	if s := r.sessionOf(client); s != nil {
-		on.Client, on.Host = s.instance.String(), s.place()
+	if s := r.sessions.Find(client); s != nil {
+		on.Client, on.Host = s.Instance.String(), s.Mount()
 	}
 	on.Text = fmt.Sprintf("the file lock of pid %d on %s, who %s", pid, on.Host, how)
 	return on
 }
 
 // heldAnswers are the replies to s that wait for the journal.
-func (r *Rank) heldAnswers(s *session) (out []Wait) {
+func (r *Rank) heldAnswers(s *sessions.Session) (out []Wait) {
 	for pos, m := range s.Held {
 		rep, ok := m.Body.(*wire.Reply)
 		if !ok {
 			continue
 		}
 		on := r.onJournal(pos)
-		out = append(out, Wait{Kind: "answer", What: fmt.Sprintf("the answer to tid %d", rep.Tid&^wire.ReadTid), Who: r.nameOfClient(s.client()), Client: s.instance.String(),
-			Host: s.place(), Tid: uint64(rep.Tid), Stage: "journal", SinceMs: on.SinceMs, On: []On{on}})
+		out = append(out, Wait{Kind: "answer", What: fmt.Sprintf("the answer to tid %d", rep.Tid&^wire.ReadTid), Who: r.nameOfClient(s.ID()), Client: s.Instance.String(),
+			Host: s.Mount(), Tid: uint64(rep.Tid), Stage: "journal", SinceMs: on.SinceMs, On: []On{on}})
 	}
 	return out
 }
@@ -441,31 +439,9 @@ func (r *Rank) waitOfAsk(a *sessions.Revoke[ask], rung string) Wait {
 }
 
 func (r *Rank) nameOfClient(client uint64) string {
-	s := r.sessionOf(client)
+	s := r.sessions.Find(client)
 	if s == nil {
 		return fmt.Sprintf("client %x", client)
 	}
-	return fmt.Sprintf("%v (%s, pid %d, %v, renewed %d ms ago)", s.instance, s.place(), s.pid(), s.state, (r.now-s.live.lastRenew)/1e6)
-}
-
-// A client says its host as "node:/mnt pid 12": place is what comes before the pid.
-const pidMark = " pid "
-
-func (s *session) place() string {
-	if i := strings.LastIndex(s.host, pidMark); i >= 0 {
-		return s.host[:i]
-	}
-	return s.host
-}
-
-func (s *session) pid() uint32 {
-	i := strings.LastIndex(s.host, pidMark)
-	if i < 0 {
-		return 0
-	}
-	n, err := strconv.ParseUint(s.host[i+len(pidMark):], 10, 32)
-	if err != nil {
-		return 0
-	}
-	return uint32(n)
+	return fmt.Sprintf("%v (%s, pid %d, %v, renewed %d ms ago)", s.Instance, s.Mount(), s.PID(), s.State(), (r.now-s.LastRenew)/1e6)
 }

@@ -29,7 +29,7 @@ func (r *Rank) moveOwners(q *request) []On {
 				continue
 			}
 			if x := r.exportOf(in); x != nil {
-				on := On{Kind: "request", Client: x.q.sess.instance.String(), Host: x.q.sess.place(), Tid: uint64(x.q.Tid), Ino: x.in.Ino().String(), SinceMs: (r.now - x.q.began) / 1e6}
+				on := On{Kind: "request", Client: x.q.sess.Instance.String(), Host: x.q.sess.Mount(), Tid: uint64(x.q.Tid), Ino: x.in.Ino().String(), SinceMs: (r.now - x.q.began) / 1e6}
 				on.Text = fmt.Sprintf("%v of %s, which hands %s to mds rank %d: %s", x.q, r.asker(x.q), r.pathOf(x.in), x.to, x.q.why)
 				return []On{on}
 			}
@@ -79,7 +79,7 @@ func (r *Rank) asker(q *request) string {
 	case q.sess == r.self:
 		return "another rank"
 	}
-	return q.sess.place()
+	return q.sess.Mount()
 }
 
 // exportOwners names whom an attempt waits for.
@@ -102,7 +102,7 @@ func (r *Rank) exportOwners(x *export) (out []On) {
 	if n := len(x.tree.leased); n > 0 {
 		dn := x.tree.leased[n-1]
 		for _, l := range dn.Leases() {
-			out = append(out, r.askOf(lessee(l).client(), nil, dn))
+			out = append(out, r.askOf(lessee(l).ID(), nil, dn))
 		}
 		return out
 	}

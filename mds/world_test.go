@@ -332,12 +332,12 @@ func (w *world) restart() {
 func (w *world) dump() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "state %d durable %d, %d writes, %d ops\n", w.r.state, w.r.log.Durable(), len(w.writes), len(w.ops))
-	for _, q := range w.r.self.parked {
+	for _, q := range parkedOf(w.r.self) {
 		fmt.Fprintf(&b, "%v: %s %+v\n", q, q.why, w.r.waitOf(q).On)
 	}
-	for _, s := range w.r.order {
-		fmt.Fprintf(&b, "session %d state %d\n", s.key, s.state)
-		for _, q := range s.parked {
+	for _, s := range w.r.sessions.All() {
+		fmt.Fprintf(&b, "session %d state %d\n", s.ID(), s.State())
+		for _, q := range parkedOf(s) {
 			fmt.Fprintf(&b, "  parked %v %v/%q: %s", q.Op, q.Ino, q.Name, q.why)
 			if l := q.set.WaitingOn(); l != nil {
 				fmt.Fprintf(&b, " %v", l.Describe())

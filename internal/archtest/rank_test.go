@@ -15,7 +15,7 @@ var rankComponents = map[string][]string{
 	"mds/internal/load":      {"wire", "mds/internal/placement"},
 	"mds/internal/cache":     {"caps", "journal", "locker", "wire", "internal/chain", "mds/filelock", "mds/internal/inonum", "mds/internal/load", "mds/internal/objio", "mds/internal/record", "mds/internal/stamp"},
 	"mds/internal/dirfrag":   {"journal", "wire", "mds/internal/cache", "mds/internal/inonum", "mds/internal/record"},
-	"mds/internal/sessions":  {"wire", "mds/internal/record", "mds/internal/timer"},
+	"mds/internal/sessions":  {"caps", "journal", "wire", "internal/chain", "mds/internal/cache", "mds/internal/confine", "mds/internal/output", "mds/internal/record", "mds/internal/timer"},
 	"mds/internal/twophase":  {"journal", "wire", "mds/internal/record", "mds/internal/timer"},
 	"mds/internal/deadlock":  {"wire", "mds/filelock", "mds/internal/timer"},
 	"mds/internal/subtree":   {"wire", "mds/internal/cache", "mds/internal/record"},

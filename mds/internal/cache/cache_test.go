@@ -57,7 +57,7 @@ func (f *fixture) WatchLoner(*Inode, int64)          {}
 func (f *fixture) Now() int64                        { return 1 }
 func (f *fixture) Errorf(format string, args ...any) { f.err = fmt.Errorf(format, args...) }
 func (f *fixture) Fail(err error)                    { f.err = err }
-func (f *fixture) ClientID() uint64                  { return 7 }
+func (f *fixture) ID() uint64                        { return 7 }
 
 func (f *fixture) Do(_ journal.Pos, obj wire.ObjectID, ops []wire.ObjOp, done objio.Done) {
 	f.pending = append(f.pending, func() {

@@ -26,7 +26,7 @@ func (c *Cache) RemoveCap(in *Inode, client uint64) {
 }
 
 // Holder is the session of a lease.
-type Holder interface{ ClientID() uint64 }
+type Holder interface{ ID() uint64 }
 
 // Lease lets a client trust a dentry, or its absence, while its session is valid (4.12).
 type Lease struct {
@@ -50,7 +50,7 @@ func (l *Lease) Dropped() bool { return l.dropped }
 func (dn *Dentry) Leases() []*Lease { return dn.leases }
 
 func (dn *Dentry) findLease(h Holder) (int, bool) {
-	return slices.BinarySearchFunc(dn.leases, h.ClientID(), func(l *Lease, id uint64) int { return cmp.Compare(l.Holder.ClientID(), id) })
+	return slices.BinarySearchFunc(dn.leases, h.ID(), func(l *Lease, id uint64) int { return cmp.Compare(l.Holder.ID(), id) })
 }
 
 // LeaseOf returns a client's lease, or nil.
@@ -88,7 +88,7 @@ func (l *Lease) HolderIsNext() bool {
 	if !ok {
 		return l.Kept
 	}
-	return by.Client == l.Holder.ClientID()
+	return by.Client == l.Holder.ID()
 }
 
 // The remaining methods implement locker.Object. A dentry's clients are its leases (F2).
@@ -148,9 +148,9 @@ func (dn *Dentry) Key() locker.Key {
 func (dn *Dentry) Client(i int) locker.ClientCaps {
 	l := dn.leases[i]
 	if l.HolderIsNext() {
-		return locker.ClientCaps{Client: l.Holder.ClientID()}
+		return locker.ClientCaps{Client: l.Holder.ID()}
 	}
-	return locker.ClientCaps{Client: l.Holder.ClientID(), Issued: locker.Lease}
+	return locker.ClientCaps{Client: l.Holder.ID(), Issued: locker.Lease}
 }
 
 func (dn *Dentry) Locks() []locker.Lock  { return dn.Lock[:] }

@@ -1,0 +1,142 @@
+package sessions
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/internal/chain"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/confine"
+	"github.com/capstan-fs/capstan/mds/internal/output"
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// State is where a session is in its life (4.7).
+type State uint8
+
+const (
+	Opening      State = iota // its open is not durable yet
+	Open                      // renewed in time
+	Stale                     // not renewed within its validity
+	Evicting                  // being fenced; its messages are ignored
+	Closing                   // its close is not durable yet
+	Reconnecting              // known from the journal
+	Dead                      // closed or fenced
+)
+
+// StateNames has the name of each State.
+var StateNames = [...]string{"opening", "open", "stale", "evicting", "closing", "reconnect", "dead"}
+
+func (s State) String() string { return StateNames[s] }
+
+// Request is a request that waits.
+type Request interface{ RequestTid() wire.Tid }
+
+// Session is one client of a rank. Instance, Host and Done are journaled.
+type Session struct {
+	Instance wire.Instance
+	Host     string // "node:/mnt pid 12"
+	Done     Completed
+	Features wire.ClientFeatures
+	Policy   *confine.Policy // nil: its key is unrestricted
+
+	output.Outbox
+	Parked []Request // unordered
+	Caps   caps.List
+	Leases Leases
+	Recall Recall
+
+	LastRenew, LastRequest int64
+
+	state       State
+	evictReason string
+	Live        any // package mds keeps the state of reconnect and file locks here
+}
+
+// Internal returns a session for the rank's own requests. Nothing is sent to it.
+func Internal() *Session { return &Session{state: Dead} }
+
+// ID returns the nonce of the client's instance; 0 for the rank itself.
+func (s *Session) ID() uint64 { return s.Instance.Nonce }
+
+func (s *Session) State() State        { return s.state }
+func (s *Session) EvictReason() string { return s.evictReason }
+
+func (s *Session) SetState(to State)         { s.state = to }
+func (s *Session) SetEvictReason(why string) { s.evictReason = why }
+
+// Alive reports whether s exists and may be sent caps and replies.
+func (s *Session) Alive() bool { return s != nil && s.state <= Stale }
+
+// Closed reports whether s has been closed or fenced.
+func (s *Session) Closed() bool { return s.state == Closing || s.state == Dead }
+
+// Ending reports whether the messages of s are ignored.
+func (s *Session) Ending() bool { return s.state == Evicting || s.Closed() }
+
+// Accepts implements output.Session.
+func (s *Session) Accepts(m wire.Message) bool {
+	return s.state != Dead && (s.state != Evicting || m.WireType() == wire.TEvicted)
+}
+
+// Unblocked implements output.Session.
+func (s *Session) Unblocked() bool { return s.state == Open && len(s.Parked) == 0 }
+
+// Complete records that a request or flush took effect.
+func (s *Session) Complete(tid wire.Tid, ino wire.Ino) {
+	s.Done.Add(record.Completed{Tid: tid, Ino: ino}, s.OldestUnfinished)
+}
+
+// OldestUnfinished reports whether the client cannot acknowledge its oldest request yet.
+func (s *Session) OldestUnfinished() bool {
+	oldest := s.Done.Oldest()
+	return s.Queued() > 0 || s.UnsafeUpTo(oldest) ||
+		slices.ContainsFunc(s.Parked, func(q Request) bool { return q.RequestTid() <= oldest })
+}
+
+// Record returns what the journal keeps of s.
+func (s *Session) Record() record.Session {
+	return record.Session{Instance: s.Instance, Host: s.Host, Oldest: s.Done.Oldest(), Done: s.Done.Records()}
+}
+
+const pidMark = " pid "
+
+// Mount returns the client's host and mount point.
+func (s *Session) Mount() string {
+	if i := strings.LastIndex(s.Host, pidMark); i >= 0 {
+		return s.Host[:i]
+	}
+	return s.Host
+}
+
+// PID returns the client's process id, or 0 if it gave none.
+func (s *Session) PID() uint32 {
+	n, err := strconv.ParseUint(strings.TrimPrefix(s.Host[len(s.Mount()):], pidMark), 10, 32)
+	if err != nil {
+		return 0
+	}
+	return uint32(n)
+}
+
+// Leases lists the dentry leases of a session, oldest first.
+type Leases struct {
+	chain.List[cache.Lease, *cache.Lease]
+	Revoking int
+}
+
+// Oldest returns the first lease that is not being revoked, or nil. It moves the ones that it skips
+// to the end, so that a slow client does not make every call slower.
+func (l *Leases) Oldest() *cache.Lease {
+	for range l.Len() {
+		x := l.First()
+		if x.RevokedAt == 0 {
+			return x
+		}
+		l.Remove(x)
+		l.Add(x)
+	}
+	return nil
+}
