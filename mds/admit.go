@@ -23,7 +23,7 @@ func (r *Rank) admit(q *request) errno {
 	}
 	q.admitted = true
 	if len(r.mem.crowded) == 0 {
-		r.mem.crowdedAt, r.mem.nextAsk = r.now, 0
+		r.mem.crowdedAt, r.mem.nextAsk = r.env.Now, 0
 	}
 	r.mem.crowded = append(r.mem.crowded, r.waker(q))
 	r.counts.Crowded++
@@ -33,11 +33,11 @@ func (r *Rank) admit(q *request) errno {
 // letIn wakes who waits for room, when there is some or has been none for too long.
 func (r *Rank) letIn() {
 	m := &r.mem
-	if len(m.crowded) == 0 || r.cache.Used() > r.cache.Limit() && r.now < m.crowdedAt+admitWait {
+	if len(m.crowded) == 0 || r.cache.Used() > r.cache.Limit() && r.env.Now < m.crowdedAt+admitWait {
 		return
 	}
 	if r.cache.Used() > r.cache.Limit() {
-		m.crowdedUntil = r.now + crowdedWarning
+		m.crowdedUntil = r.env.Now + crowdedWarning
 	}
 	for _, wake := range m.crowded {
 		wake()

@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -131,9 +132,9 @@ func (r *Rank) climbed(q *request, p *pact, at wire.Rank, ino, look wire.Ino) (c
 		c.Errno = uint32(e)
 		return c, ok
 	}
-	p.ask = &wire.Climb{ID: r.newID(), Ino: ino, Look: look}
+	p.ask = &wire.Climb{ID: r.env.NewID(), Ino: ino, Look: look}
 	p.askOf = at
-	r.timers.Set(&p.retry, r.now+askAgain)
+	r.env.Timers.Set(&p.retry, r.env.Now+askAgain)
 	r.peers.Send(at, 0, p.ask)
 	return c, r.parkFree(q, whyAllies)
 }
@@ -144,16 +145,16 @@ func (r *Rank) onClimb(from wire.Rank, m *wire.Climb) {
 		c.ID, c.Ino, c.Look = m.ID, m.Ino, m.Look
 		r.peers.Send(from, r.log.End(), &c)
 	}
-	r.locate(m.Ino, 0, func(p place) {
+	r.locator.Locate(m.Ino, func(p subtree.Place) {
 		switch {
-		case p.m != nil:
+		case p.Undecided != nil:
 			say(wire.Climbed{Errno: uint32(eAGAIN)})
-		case p.in == nil:
-			say(wire.Climbed{Errno: uint32(eXDEV), At: p.rank})
-		case !p.in.IsDir():
+		case p.Inode == nil:
+			say(wire.Climbed{Errno: uint32(eXDEV), At: p.Rank})
+		case !p.Inode.IsDir():
 			say(wire.Climbed{Errno: uint32(eNOTDIR)})
 		default:
-			r.climbOn(p.in, m.Look, say)
+			r.climbOn(p.Inode, m.Look, say)
 		}
 	})
 }
@@ -165,8 +166,8 @@ func (r *Rank) climbOn(in *cache.Inode, look wire.Ino, say func(wire.Climbed)) {
 		say(c)
 		return
 	}
-	r.locate(next.Ino(), 0, func(p place) {
-		if p.in == nil || in.Dropped() {
+	r.locator.Locate(next.Ino(), func(p subtree.Place) {
+		if p.Inode == nil || in.Dropped() {
 			say(wire.Climbed{Errno: uint32(eAGAIN)})
 			return
 		}

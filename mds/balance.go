@@ -43,28 +43,21 @@ const (
 	stale  = 3 // half-lives after which a report does not count any more
 )
 
-// several reports whether there is anybody to share the load with.
-func (r *Rank) several() bool { return r.fsmap != nil && r.fsmap.MaxRanks > 1 }
-
-// hadOthers reports whether other ranks have parts of the tree, or had: those that are to stop hand over what they have
-// when there should be one already.
-func (r *Rank) hadOthers() bool { return r.fsmap != nil && len(r.fsmap.Ranks) > 1 }
-
 // tendBalance reports, and decides, when it is time.
 func (r *Rank) tendBalance() {
-	if r.now < r.bal.due.At() || r.state != stateActive {
+	if r.env.Now < r.bal.due.At() || r.env.State != stateActive {
 		return
 	}
 	b, long := &r.bal, r.cfg.BalanceNs
-	r.timers.Set(&b.due, r.now+long)
+	r.env.Timers.Set(&b.due, r.env.Now+long)
 	if b.active == 0 {
-		b.active = r.now
+		b.active = r.env.Now
 	}
-	if !r.several() {
-		r.heat.Hottest(r.now, 0) // it forgets what has cooled
+	if !r.env.Several() {
+		r.heat.Hottest(r.env.Now, 0) // it forgets what has cooled
 		return
 	}
-	if r.now-b.active < warmUp*long {
+	if r.env.Now-b.active < warmUp*long {
 		return
 	}
 	m := r.loadReport()
@@ -79,8 +72,8 @@ func (r *Rank) tendBalance() {
 
 // loadReport is what this rank has to do.
 func (r *Rank) loadReport() *wire.RankLoad {
-	list := r.heat.Hottest(r.now, wire.MaxLoadDirs)
-	all, changes := r.heat.Total(r.now)
+	list := r.heat.Hottest(r.env.Now, wire.MaxLoadDirs)
+	all, changes := r.heat.Total(r.env.Now)
 	m := &wire.RankLoad{Load: uint64(all * 1e6), Changes: uint64(changes * 1e6), Dirs: make([]wire.DirLoad, 0, len(list))}
 	for _, ino := range list {
 		d := r.cache.Inode(ino).Dir()
@@ -134,7 +127,7 @@ func (r *Rank) mustStay(in *cache.Inode) string {
 
 // aboutLoad takes what ranks say of load. Who is not active says nothing: the next report will be as good.
 func (r *Rank) aboutLoad(ev *Event) bool {
-	active := r.state == stateActive
+	active := r.env.State == stateActive
 	switch m := ev.Msg.(type) {
 	case *wire.RankLoad:
 		if active && r.cfg.Rank == decider {
@@ -165,16 +158,16 @@ func (r *Rank) onRankLoad(from wire.Rank, m *wire.RankLoad) {
 	if r.bal.heard == nil {
 		r.bal.heard = map[wire.Rank]heardLoad{}
 	}
-	r.bal.heard[from] = heardLoad{r.now, m}
+	r.bal.heard[from] = heardLoad{r.env.Now, m}
 }
 
 // loads are the reports of all ranks, in order, but for those that are to stop, which hand over what they have by
 // themselves; blocked says why nothing may be decided by them.
 func (r *Rank) loads() (list []balancer.Rank, blocked string) {
-	for n := range wire.Rank(min(r.fsmap.MaxRanks, wire.MaxRanks)) {
-		in, there := r.fsmap.Ranks[n]
+	for n := range wire.Rank(min(r.env.FSMap.MaxRanks, wire.MaxRanks)) {
+		in, there := r.env.FSMap.Ranks[n]
 		h, heard := r.bal.heard[n]
-		fresh := heard && r.now-h.at <= stale*r.cfg.BalanceNs
+		fresh := heard && r.env.Now-h.at <= stale*r.cfg.BalanceNs
 		why := ""
 		switch {
 		case !there || in.State != stateActive:
@@ -212,7 +205,7 @@ func (r *Rank) balancer() *balancer.Balancer {
 // decide lets the balancer look at what all ranks have said, and carries out what it wants.
 func (r *Rank) decide() {
 	list, blocked := r.loads()
-	moves := r.balancer().Look(balancer.Time{Mono: r.now, Wall: r.wall}, list, blocked)
+	moves := r.balancer().Look(balancer.Time{Mono: r.env.Now, Wall: r.env.Wall}, list, blocked)
 	slices.SortStableFunc(moves, func(x, y balancer.Move) int { return cmp.Compare(x.Load, y.Load) }) // what is quick first (offload)
 	for _, m := range moves {
 		if m.Over != nil {
@@ -235,7 +228,7 @@ func (r *Rank) decide() {
 // onMoveDir does what the decider wants, or the rank that has the directory's name.
 func (r *Rank) onMoveDir(from wire.Rank, m *wire.MoveDir) {
 	answer := func(e errno) { r.peers.Send(from, r.log.End(), &wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) }
-	r.openByIno(m.Ino, func(in *cache.Inode) {
+	r.locator.Open(m.Ino, func(in *cache.Inode) {
 		switch {
 		case in == nil:
 			answer(eSTALE)
@@ -272,7 +265,7 @@ func (r *Rank) decideSpread(m *wire.SpreadDir, at wire.Rank) {
 func (r *Rank) onSpreadDir(from wire.Rank, m *wire.SpreadDir) {
 	answer := func(e errno) { r.peers.Send(from, r.log.End(), &wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) }
 	for _, to := range m.Over {
-		if to < 0 || uint32(to) >= r.fsmap.MaxRanks {
+		if to < 0 || uint32(to) >= r.env.FSMap.MaxRanks {
 			answer(eINVAL) // there are fewer by now
 			return
 		}
@@ -317,7 +310,7 @@ func (r *Rank) onMoveEnded(m *wire.MoveEnded) {
 	if why != "" {
 		r.logf(LogInfo, "balancer: %v stays: %s", m.Ino, why)
 	}
-	r.balancer().Ended(r.now, m.Ino, why)
+	r.balancer().Ended(r.env.Now, m.Ino, why)
 }
 
 // TurnBalancer turns it on or off until this life of the rank ends; false: another rank decides.
@@ -341,9 +334,9 @@ type BalanceState struct {
 // BalanceState is what is known of load, and what is done about it.
 func (r *Rank) BalanceState() BalanceState {
 	s := BalanceState{On: r.cfg.Balance, State: balancer.State{Said: "rank 0 decides", History: []balancer.Plan{}}}
-	if r.cfg.Rank != decider || !r.several() {
+	if r.cfg.Rank != decider || !r.env.Several() {
 		s.Ranks = []balancer.Rank{rankOf(r.cfg.Rank, r.loadReport())}
-		if !r.several() {
+		if !r.env.Several() {
 			s.Said = "there is one rank"
 		}
 		return s
@@ -356,7 +349,7 @@ func (r *Rank) BalanceState() BalanceState {
 // SubtreeLoads lists what the rank owns of the tree, and what each part gives it to do.
 func (r *Rank) SubtreeLoads() []Subtree {
 	list := r.Subtrees()
-	r.heat.Hottest(r.now, 0)
+	r.heat.Hottest(r.env.Now, 0)
 	for i := range list {
 		ino, err := strconv.ParseUint(list[i].Ino, 0, 64)
 		if in := r.cache.Inode(wire.Ino(ino)); err == nil && in != nil && in.Dir() != nil {
@@ -368,7 +361,7 @@ func (r *Rank) SubtreeLoads() []Subtree {
 
 // Load is the part of a processor that requests take, and what the balancer did, at the rank that decides.
 func (r *Rank) Load() (load float64, did balancer.Counts) {
-	load, _ = r.heat.Total(r.now)
+	load, _ = r.heat.Total(r.env.Now)
 	if r.bal.b != nil {
 		did = r.bal.b.Counts()
 	}

@@ -16,7 +16,7 @@ func balanced(t *testing.T, seed int64, n int) *ranks {
 	for _, w := range rk.w {
 		w.cfg.Balance, w.cfg.BalanceNs, w.cfg.BalanceGain = true, 1e8, 0.2
 		w.r.cfg.Balance, w.r.cfg.BalanceNs, w.r.cfg.BalanceGain = true, 1e8, 0.2
-		w.r.timers.Set(&w.r.bal.due, w.r.now)
+		w.r.env.Timers.Set(&w.r.bal.due, w.r.env.Now)
 	}
 	return rk
 }
@@ -75,8 +75,8 @@ func TestABusyDirectoryGoesToAnIdleRank(t *testing.T) {
 	if !rk.busy(us, []wire.Ino{a, b}, measured) {
 		t.Fatalf("it is not measured: %+v", rk.w[0].r.BalanceState())
 	}
-	end := rk.w[0].r.now + 2e9
-	rk.busy(us, []wire.Ino{a, b}, func() bool { return rk.w[0].r.now > end })
+	end := rk.w[0].r.env.Now + 2e9
+	rk.busy(us, []wire.Ino{a, b}, func() bool { return rk.w[0].r.env.Now > end })
 	s := rk.w[0].r.BalanceState()
 	if s.Counts != (balancer.Counts{Plans: 1, Moves: 1}) || rk.ownerNow(a) == rk.ownerNow(b) {
 		t.Errorf("%+v", s)
@@ -117,8 +117,8 @@ func TestTheBalancerRespectsPinsAndRanksThatStop(t *testing.T) {
 	fewer := rk.fsmap.Clone()
 	fewer.MaxRanks, fewer.Epoch = 1, fewer.Epoch+1
 	rk.w[0].step(Event{Kind: Maps, FSMap: fewer}) // rank 1 has not heard of it
-	end := rk.w[0].r.now + 2e9
-	rk.busy(us, []wire.Ino{a, b}, func() bool { return rk.w[0].r.now > end })
+	end := rk.w[0].r.env.Now + 2e9
+	rk.busy(us, []wire.Ino{a, b}, func() bool { return rk.w[0].r.env.Now > end })
 	if rk.ownerNow(a) != 0 || rk.ownerNow(b) != 0 {
 		t.Error("something was moved")
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
@@ -34,37 +35,18 @@ func (r *Rank) askBounds(far []*cache.Dentry) {
 	}
 }
 
-// boundsOf are the lines that go along with x.in.
+// boundsOf are the lines that go along with x.Root.
 func (r *Rank) boundsOf(x *export) (out []wire.Bound) {
 	for _, dn := range x.tree.far {
 		m, up := r.subtrees.Get(dn.Ino()), dn.Parent().Ino()
-		if dn.Dir().Inode() == x.in { // a fragment is a directory of its own to a rank that has not the whole
-			if up = x.in.Ino(); r.subtrees.FragRow(x.in) != nil {
-				up = r.knownIno(x.in)
+		if dn.Dir().Inode() == x.Root { // a fragment is a directory of its own to a rank that has not the whole
+			if up = x.Root.Ino(); r.subtrees.FragRow(x.Root) != nil {
+				up = r.subtrees.KnownIno(x.Root)
 			}
 		}
 		out = append(out, wire.Bound{Ino: m.Ino, Rank: m.Rank, Attempt: max(m.Attempt+1, x.attempt), Parent: up, Name: m.Name, Path: m.Path})
 	}
 	return out
-}
-
-// whenThawed runs fn when the name of line t is not frozen any more, if it is: then it may be another rank's.
-func (r *Rank) whenThawed(t *subtree.Row, fn func()) bool {
-	if t == nil || !t.Named || len(r.exports) == 0 {
-		return false
-	}
-	up := r.cache.Inode(t.Parent)
-	if up == nil {
-		return false
-	}
-	if dn, _ := up.CachedName(t.Name); dn != nil { // else it may be on its way between fragments
-		up = dn.Dir().Inode()
-	}
-	x := r.exportOf(up)
-	if x != nil {
-		x.waiters = append(x.waiters, fn)
-	}
-	return x != nil
 }
 
 // ---- the rank that takes them ------------------------------------------------------------------
@@ -74,7 +56,7 @@ func (r *Rank) takeBounds(ent *entry, list []wire.Bound) {
 	for i := range list {
 		b := &list[i]
 		if b.Rank != r.cfg.Rank {
-			r.turnMove(ent, record.Subtree{Ino: b.Ino, State: record.Exported, Rank: b.Rank, Attempt: b.Attempt, Named: true, Parent: b.Parent, Name: b.Name, Path: b.Path})
+			r.subtrees.Replace(&ent.Update, record.Subtree{Ino: b.Ino, State: record.Exported, Rank: b.Rank, Attempt: b.Attempt, Named: true, Parent: b.Parent, Name: b.Name, Path: b.Path})
 			continue
 		}
 		t := r.subtrees.Get(b.Ino)
@@ -85,7 +67,7 @@ func (r *Rank) takeBounds(ent *entry, list []wire.Bound) {
 		r.forgetTold(t) // it owes until it is at home under its name
 		line := t.Subtree
 		line.Rank, line.Attempt, line.Parent = r.cfg.Rank, b.Attempt, b.Parent
-		r.turnMove(ent, line)
+		r.subtrees.Replace(&ent.Update, line)
 	}
 }
 
@@ -107,7 +89,7 @@ func (r *Rank) renewBound(from wire.Rank, t *subtree.Row, m *wire.ExportEnd) {
 	line := t.Subtree
 	line.Rank, line.Attempt = from, m.Attempt
 	ent := r.newEntry()
-	n := r.setMove(ent, line)
+	n := r.subtrees.Journal(&ent.Update, line)
 	n.SentRstat = t.SentRstat
 	pos := r.submit(ent)
 	if n.SentRstat != nil {
@@ -125,13 +107,13 @@ func (r *Rank) nameAway(q *request, x *export) errno {
 	if q.strayed++; q.wish != nil || q.strayed > maxAway {
 		return eBUSY
 	}
-	t, to := r.subtrees.Get(x.in.Ino()), x.to
+	t, to := r.subtrees.Get(x.Root.Ino()), x.To
 	r.cancelExport(x)
 	if t.Rank != to {
 		r.ready = append(r.ready, q)
 	} else {
 		t.Wait(r.waker(q))
-		r.wakeOnMap(q, r.now+mapPatience)
+		r.env.OnNextMap(r.env.Now+env.MapTimeoutNs, r.waker(q))
 	}
 	return r.parkFree(q, whyArriving)
 }

@@ -165,7 +165,7 @@ func TestANameBetweenFragmentsIsFrozen(t *testing.T) {
 	r := rk.w[0].r
 	rk.w[0].until("the offer", func() bool { return r.exports[d] != nil && r.exports[d].offered })
 	thawed := false
-	if !r.whenThawed(&subtree.Row{Subtree: record.Subtree{State: record.Exported, Named: true, Parent: sub, Name: "between"}}, func() { thawed = true }) || thawed {
+	if !r.subtrees.WhenThawed(r.cache, &subtree.Row{Subtree: record.Subtree{State: record.Exported, Named: true, Parent: sub, Name: "between"}}, func() { thawed = true }) || thawed {
 		t.Error("it is not frozen")
 	}
 	held = false

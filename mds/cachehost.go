@@ -8,7 +8,7 @@ import (
 // cacheHost implements cache.Host.
 type cacheHost struct{ reporter }
 
-func (r cacheHost) Now() int64               { return r.now }
+func (r cacheHost) Now() int64               { return r.env.Now }
 func (r cacheHost) Added(in *cache.Inode)    { r.noteRule(in) }
 func (r cacheHost) Dropped(ino wire.Ino)     { r.unpublish(ino) }
 func (r cacheHost) Fetched(d *cache.Dir)     { r.frags.Consider(d) }
@@ -16,7 +16,11 @@ func (r cacheHost) Released(in *cache.Inode) { r.noteStray(in) }
 func (r cacheHost) EndLease(l *cache.Lease)  { r.dropLease(l) }
 
 func (r cacheHost) HeaderLoaded(d *cache.Dir) {
-	if r.state == stateActive {
+	if r.env.State == stateActive {
 		r.owesIfDifferent(d.Inode())
 	}
+}
+
+func (r cacheHost) Retains(in *cache.Inode) bool {
+	return r.published[in.Ino()] != nil || r.subtrees.Retains(in)
 }

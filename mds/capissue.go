@@ -28,14 +28,14 @@ func issuableOn(in *cache.Inode) caps.Bits {
 
 // allowed is what client c may hold of in, by the present rows.
 func (r *Rank) allowed(in *cache.Inode, c uint64) caps.Bits {
-	if r.exportOf(in) != nil {
+	if r.subtrees.FrozenBy(in) != nil {
 		return caps.Pin // on its way to another rank, it and all above it
 	}
 	b := locker.Allowed(in, c)
 	if b.Has(caps.FileWr) {
 		b |= caps.FileAppend // a travels with w
 	}
-	if r.now < r.silentUntil {
+	if r.env.Now < r.silentUntil {
 		// Silent sessions of before may cache what would change. Who had w all along keeps it:
 		// beside it nobody cached anything (C2).
 		var had caps.Bits
@@ -44,7 +44,7 @@ func (r *Rank) allowed(in *cache.Inode, c uint64) caps.Bits {
 		}
 		b &^= (caps.AnyWrite | caps.FileAppend) &^ had
 	}
-	if in.IsDir() && r.eased(in) {
+	if in.IsDir() && r.subtrees.Freezing(in) {
 		// A kernel forgets a name only when no change of its own mount waits in the directory, and in the freeze they all wait.
 		b &^= caps.FileShared
 	}
@@ -58,7 +58,7 @@ func (r *Rank) allowed(in *cache.Inode, c uint64) caps.Bits {
 // loner that writes everything there is, since nobody else can use it meanwhile.
 func (r *Rank) likes(in *cache.Inode, rec *caps.Record) caps.Bits {
 	b := rec.Pending | rec.Wanted
-	if rec.Issued&^idle == 0 && r.eased(in) {
+	if rec.Issued&^idle == 0 && r.subtrees.Freezing(in) {
 		b = rec.Wanted
 	}
 	if in.Caps.LonerOf() == rec.Client && rec.Wanted&(caps.FileWr|caps.FileExcl|caps.FileBuffer) != 0 {
@@ -293,7 +293,7 @@ func (r *Rank) reissueOne(in *cache.Inode, s *sessions.Session, rec *caps.Record
 	}
 	allowed := r.allowed(in, rec.Client)
 	may := r.likes(in, rec) & allowed
-	if s == nil || !s.Alive() || r.state < stateActive { // before: what it would show may be older than a flush to come
+	if s == nil || !s.Alive() || r.env.State < stateActive { // before: what it would show may be older than a flush to come
 		may &= rec.Pending
 	}
 	if (may &^ rec.Pending).Has(caps.FileWr) && (s == nil || rec.Revoking() || rec.Pending&^allowed != 0 || !r.rangeOf(in, s, rec)) {
@@ -305,7 +305,7 @@ func (r *Rank) reissueOne(in *cache.Inode, s *sessions.Session, rec *caps.Record
 	may &^= r.unheard(in) &^ rec.Pending
 	before := rec.Pending
 	open := rec.Revoking()
-	switch rec.Tell(may|caps.Pin, r.now) {
+	switch rec.Tell(may|caps.Pin, r.env.Now) {
 	case caps.Grant:
 		r.sendCap(s, in, rec, wire.CapGrantOp, rec.Pending&^before, false)
 		r.served(in, rec)
@@ -315,10 +315,10 @@ func (r *Rank) reissueOne(in *cache.Inode, s *sessions.Session, rec *caps.Record
 			r.revokes.Add(sessions.Overdue, a, since)
 			return
 		}
-		if s.State() == sessions.Stale && r.now >= s.LastRenew+r.sessions.Times.Silence() && !open {
+		if s.State() == sessions.Stale && r.env.Now >= s.LastRenew+r.sessions.Times.Silence() && !open {
 			// Silent for long: what silence takes back is taken at the next tick.
 			r.revokes.Add(sessions.Overdue, a, since)
-			r.nextSession = r.now + 1
+			r.nextSession = r.env.Now + 1
 		}
 		r.sendCap(s, in, rec, wire.CapRevoke, 0, false)
 		if r.fault(FaultRevokeIdle) {
@@ -333,7 +333,7 @@ func (r *Rank) reissueOne(in *cache.Inode, s *sessions.Session, rec *caps.Record
 
 // served: rec was told what it has. If that ends the loner's wait, its quantum begins.
 func (r *Rank) served(in *cache.Inode, rec *caps.Record) {
-	if rec.Client == in.Caps.LonerOf() && in.IsReg() && in.Caps.Served(r.now) {
+	if rec.Client == in.Caps.LonerOf() && in.IsReg() && in.Caps.Served(r.env.Now) {
 		r.engine.Changed(in)
 	}
 }

@@ -63,7 +63,7 @@ func (r *Rank) onCapUpdate(s *sessions.Session, m *wire.CapUpdate) {
 	rec.Answer(m.Seq, m.Retained|still)
 	if !rec.Revoking() {
 		if asked {
-			r.delay.Observe(r.now - rec.RevokedAt)
+			r.delay.Observe(r.env.Now - rec.RevokedAt)
 		}
 		r.revokes.Unblock(ask{rec: rec})
 	}
@@ -205,9 +205,9 @@ func (r *Rank) onCapBusy(s *sessions.Session, m *wire.CapBusy) {
 		return
 	}
 	if rec := in.Caps.Get(s.ID()); rec != nil && rec.Revoking() && rec.AskedTwice {
-		r.revokes.Block(ask{rec: rec}, m.PG, r.now)
+		r.revokes.Block(ask{rec: rec}, m.PG, r.env.Now)
 		r.probeJournal()
-		r.nextSession = timer.Earliest(r.nextSession, r.now+r.sessions.Times.Revoke/20)
+		r.nextSession = timer.Earliest(r.nextSession, r.env.Now+r.sessions.Times.Revoke/20)
 	}
 }
 

@@ -246,8 +246,8 @@ func TestQhAFlushIsAppliedOnce(t *testing.T) {
 		u.Set, u.Attr = wire.SetMtime, wire.SetAttr{Mtime: wire.Time{Sec: 500}}
 	})
 	c1.send(0, c1.claims(map[wire.Ino]string{ino: "f"}))
-	if w.r.state != stateActive {
-		t.Fatal(w.r.state)
+	if w.r.env.State != stateActive {
+		t.Fatal(w.r.env.State)
 	}
 	if got := w.r.cache.Inode(ino).Rec.Mtime.Sec; got != 7 {
 		t.Fatalf("applied again by the next rank: mtime %d", got)

@@ -53,8 +53,8 @@ func (r *Rank) checkNest(d *cache.Dir) {
 			n.RCtime = wire.MaxTime(n.RCtime, dn.Inode().Rec.Ctime)
 		}
 		sum.Add(n)
-		if c := dn.Charge(); c != nil && dn.Inode() != nil && !(r.hadOthers() && r.nest.lists(dn.Inode())) { // it may have come with its directory
-			must.Holdf(dn.Inode().Rec.Rstat().RBytes == c.Bytes && dn.Inode().Rec.Backs[0] == r.backpointer(dn), "%v is charged at %v, which its inode does not say", dn.Inode(), dn)
+		if c := dn.Charge(); c != nil && dn.Inode() != nil && !(r.env.HadOthers() && r.nest.lists(dn.Inode())) { // it may have come with its directory
+			must.Holdf(dn.Inode().Rec.Rstat().RBytes == c.Bytes && dn.Inode().Rec.Backs[0] == r.subtrees.Backpointer(dn), "%v is charged at %v, which its inode does not say", dn.Inode(), dn)
 		}
 	}
 	h := d.Header.Rstat

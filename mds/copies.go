@@ -80,7 +80,7 @@ func (c *dirCopy) Traits() locker.Traits {
 	switch {
 	case !c.own:
 		return locker.IsDir | locker.Replica
-	case c.r.now < c.r.silentUntil: // who is silent may trust names, and nobody can ask
+	case c.r.env.Now < c.r.silentUntil: // who is silent may trust names, and nobody can ask
 		return locker.IsDir | locker.Boundary | locker.ReadOnly
 	}
 	return locker.IsDir | locker.Boundary
@@ -172,7 +172,7 @@ func stateNamed(name string) locker.State {
 // scatterLock is what must be held to change names of directory up, or of a part of one, beside its own lock; nil: nobody else has
 // names of it. What a life before has promised or answered early is done before there are copies.
 func (r *Rank) scatterLock(up *cache.Inode) *locker.Lock {
-	if r.subtrees.NumImportedFrags() == 0 && r.subtrees.NumDistributed() == 0 || r.state != stateActive {
+	if r.subtrees.NumImportedFrags() == 0 && r.subtrees.NumDistributed() == 0 || r.env.State != stateActive {
 		return nil
 	}
 	if t := r.subtrees.FragRow(up); t != nil {
@@ -277,7 +277,7 @@ func (r *Rank) addParts(in *cache.Inode, a *wire.Attr) {
 
 // trustedWhole is what client c may have of wholeBits, of a directory that several ranks have names of.
 func (r *Rank) trustedWhole(in *cache.Inode, c uint64) caps.Bits {
-	if r.partLeaving(in) {
+	if r.subtrees.FragFrozen(in) {
 		return 0
 	}
 	x := r.copyOf(in.Ino())
@@ -303,10 +303,10 @@ func (r *Rank) copyShift(ino wire.Ino) {
 
 // tendCopies gives copies to ranks that lack one, and forgets ours that are of no use.
 func (r *Rank) tendCopies() {
-	if !r.copiesDue.Due(r.now) || r.state != stateActive {
+	if !r.copiesDue.Due(r.env.Now) || r.env.State != stateActive {
 		return
 	}
-	r.timers.Stop(&r.copiesDue)
+	r.env.Timers.Stop(&r.copiesDue)
 	for _, ino := range r.subtrees.Distributed() { // who waited for an old copy goes on in an order that repeats
 		r.makeCopy(ino, true)
 	}
@@ -321,7 +321,7 @@ func (r *Rank) tendCopies() {
 		}
 		idle := c.lock[0].Idle() && c.next == nil && !c.busy
 		if !idle {
-			r.timers.Advance(&r.copiesDue, r.now+copyAgain)
+			r.env.Timers.Advance(&r.copiesDue, r.env.Now+copyAgain)
 		}
 		return idle
 	})
@@ -329,7 +329,7 @@ func (r *Rank) tendCopies() {
 }
 
 // lookAtCopies: tendCopies has something to do at the end of the step.
-func (r *Rank) lookAtCopies() { r.timers.Set(&r.copiesDue, max(r.now, 1)) }
+func (r *Rank) lookAtCopies() { r.env.Timers.Set(&r.copiesDue, max(r.env.Now, 1)) }
 
 func (r *Rank) giveCopies(c *dirCopy) {
 	parts := r.subtrees.ExportedFrags(c.ino)
@@ -344,7 +344,7 @@ func (r *Rank) giveCopies(c *dirCopy) {
 			continue
 		}
 		f := c.at(m.Rank)
-		if f != nil && f.has == nil && r.now >= f.asked+copyAgain {
+		if f != nil && f.has == nil && r.env.Now >= f.asked+copyAgain {
 			r.endCopy(c, f)
 			f = nil
 		}
@@ -353,13 +353,13 @@ func (r *Rank) giveCopies(c *dirCopy) {
 		}
 	}
 	if c.before != nil && c.before.lock[0].Held(locker.Wr) {
-		r.timers.Advance(&r.copiesDue, r.now+copyAgain/100)
+		r.env.Timers.Advance(&r.copiesDue, r.env.Now+copyAgain/100)
 	} else {
 		c.before = nil
 	}
 	for i := range c.others {
 		if f := &c.others[i]; f.has == nil {
-			r.timers.Advance(&r.copiesDue, f.asked+copyAgain)
+			r.env.Timers.Advance(&r.copiesDue, f.asked+copyAgain)
 		}
 	}
 	if len(c.waiters) > 0 && c.ready() {
@@ -373,7 +373,7 @@ const copyAgain = 1e9
 
 func (r *Rank) giveCopy(c *dirCopy, to wire.Rank) {
 	r.copySeq++
-	f := farCopy{rank: to, id: uint64(r.cfg.Epoch)<<32 | r.copySeq, asked: r.now}
+	f := farCopy{rank: to, id: uint64(r.cfg.Epoch)<<32 | r.copySeq, asked: r.env.Now}
 	i, _ := slices.BinarySearch(c.ranks, to)
 	c.others, c.ranks = slices.Insert(c.others, i, f), slices.Insert(slices.Clone(c.ranks), i, to)
 	r.peers.Send(to, 0, &wire.Copy{Ino: c.ino, ID: f.id, State: locker.IFile.Table().Row(c.lock[0].Born()).Name})
@@ -569,7 +569,7 @@ func (r *Rank) sumCopy(c *dirCopy) {
 		in := r.cache.Inode(ino)
 		if in == nil || in.IsStub() {
 			c.busy = true
-			r.openByIno(ino, func(*cache.Inode) { r.summedOn(c) })
+			r.locator.Open(ino, func(*cache.Inode) { r.summedOn(c) })
 			return
 		}
 		d := r.cache.DirOf(in)

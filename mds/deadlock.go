@@ -25,10 +25,10 @@ func (r waitGraph) Contention(file int) ([]filelock.Owner, int) {
 
 // Peers are those that may know of waits.
 func (r waitGraph) Peers() (out []wire.Rank) {
-	if r.fsmap == nil {
+	if r.env.FSMap == nil {
 		return nil
 	}
-	for n, in := range r.fsmap.Ranks {
+	for n, in := range r.env.FSMap.Ranks {
 		if n != r.cfg.Rank && in.State == stateActive {
 			out = append(out, n)
 		}
@@ -43,7 +43,7 @@ func (r waitGraph) Refuse(w *deadlock.Wait) bool {
 	if q == nil || q.place != w.Ticket {
 		return false // it was served, or its place came from another rank and its request has yet to
 	}
-	if x := r.exportOf(q.in); x != nil && slices.Contains(x.lockers.files, q.in) {
+	if x := r.frozenBy(q.in); x != nil && slices.Contains(x.lockers.files, q.in) {
 		return false // the table is on its way to another rank
 	}
 	r.logf(LogInfo, "%s (pid %d) gets EDEADLK: it waits for a file lock of ino %v in a circle over several ranks", q.sess.Mount(), q.Lock.PID, q.Ino)
@@ -72,11 +72,11 @@ func (r waitGraph) Waits(owners []wire.LockOwner) (out []*deadlock.Wait) {
 func (r *Rank) aboutLocks(ev *Event) bool {
 	switch m := ev.Msg.(type) {
 	case *wire.LocksAsk:
-		if r.state == stateActive {
-			r.deadlocks.OnQuery(ev.Rank, m, r.now)
+		if r.env.State == stateActive {
+			r.deadlocks.OnQuery(ev.Rank, m, r.env.Now)
 		}
 	case *wire.LocksSaid:
-		r.deadlocks.OnAnswer(ev.Rank, m, r.now)
+		r.deadlocks.OnAnswer(ev.Rank, m, r.env.Now)
 	default:
 		return false
 	}

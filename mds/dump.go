@@ -43,7 +43,7 @@ func (r *Rank) DumpSessions() []SessionInfo {
 	show := func(s *sessions.Session) {
 		out = append(out, SessionInfo{Client: s.Instance.String(), Key: fmt.Sprintf("%x", s.ID()), Host: s.Mount(), PID: s.PID(), State: s.State().String(),
 			Caps: s.Caps.Len(), Leases: s.Leases.Len(), Parked: len(s.Parked), Unsafe: s.Unsafe(), Asked: asked[s.ID()],
-			RenewSec: (r.now - s.LastRenew) / 1e9, Queued: s.Queued()})
+			RenewSec: (r.env.Now - s.LastRenew) / 1e9, Queued: s.Queued()})
 	}
 	for _, s := range r.sessions.All() {
 		show(s)
@@ -139,7 +139,7 @@ func (r *Rank) info(in *cache.Inode) *InodeInfo {
 			c.Client, c.Host, c.PID = s.Instance.String(), s.Mount(), s.PID()
 		}
 		if rec.Revoking() {
-			c.Revoking, c.Since = rec.Owed().String(), (r.now-rec.RevokedAt)/1e6
+			c.Revoking, c.Since = rec.Owed().String(), (r.env.Now-rec.RevokedAt)/1e6
 			c.Deadline = r.askOf(rec.Client, in, nil).DeadlineMs
 		}
 		out.Caps = append(out.Caps, c)

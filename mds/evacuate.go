@@ -32,15 +32,15 @@ const (
 // evacuate begins what can be begun.
 func (r *Rank) evacuate() {
 	ev := &r.evac
-	if !r.retiring || r.state != stateActive {
-		r.timers.Stop(&ev.next)
+	if !r.env.Retiring() || r.env.State != stateActive {
+		r.env.Timers.Stop(&ev.next)
 		r.evac = evacuation{}
 		return
 	}
-	if r.now < ev.next.At() {
+	if r.env.Now < ev.next.At() {
 		return
 	}
-	r.timers.Set(&ev.next, r.now+evacuateEvery)
+	r.env.Timers.Set(&ev.next, r.env.Now+evacuateEvery)
 	if ev.tries == nil {
 		ev.tries, ev.seeks = map[wire.Ino]int{}, map[wire.Ino]bool{}
 	}
@@ -70,7 +70,7 @@ func (r *Rank) sendTo(ino wire.Ino, path string, to wire.Rank) {
 		delete(ev.seeks, ino)
 		if e == ok {
 			delete(ev.tries, ino)
-			r.timers.Set(&ev.next, r.now)
+			r.env.Timers.Set(&ev.next, r.env.Now)
 		} else if n%60 == evacuatePatient { // it is tried again all the time: the log hears of it once a minute
 			r.logf(LogWarn, "rank %d is to stop, and %s does not go to rank %d yet: %s", r.cfg.Rank, path, to, stays(e))
 		}

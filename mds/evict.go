@@ -41,7 +41,7 @@ func (a *ask) client() uint64 {
 func (r revokeHost) Evict(a ask) {
 	r.evict(r.sessions.Find(a.client()), "it did not answer a revoke in time")
 }
-func (r revokeHost) JournalLagged(since int64) bool { return r.log.Lagged(since, r.now) }
+func (r revokeHost) JournalLagged(since int64) bool { return r.log.Lagged(since, r.env.Now) }
 
 func (r revokeHost) Redate(a ask, since int64) {
 	if a.lease != nil {
@@ -192,7 +192,7 @@ func (r *Rank) layGhosts() (next int64) {
 		if live(s).mute {
 			due = max(due, r.silentUntil)
 		}
-		if r.now < due {
+		if r.env.Now < due {
 			next = timer.Earliest(next, due)
 			return false
 		}

@@ -7,7 +7,9 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -25,10 +27,8 @@ import (
 
 // export is an attempt under way.
 type export struct {
-	in      *cache.Inode
+	subtree.Export
 	q       *request
-	req     uint64 // … as which it is known: request structs are used again
-	to      wire.Rank
 	attempt uint64 // 0: it is not frozen yet
 	offered bool
 	since   int64 // … then
@@ -39,26 +39,25 @@ type export struct {
 	pin     int32
 	acked   bool
 	refused errno
-	waiters []func() // requests that name the directory meanwhile
 	tree    exportTree
 	cut     pieces
 	lockers lockerState
 	timer   timer.Timer
 }
 
-func (x *export) alive() bool { return x.q.alive && x.q.set.Owner.Req == x.req }
+func (x *export) alive() bool { return x.q.alive && x.q.set.Owner.Req == x.Req }
 
 func (r *Rank) sortedExports() []*export {
-	return slices.SortedFunc(maps.Values(r.exports), func(a, b *export) int { return cmp.Compare(a.in.Ino(), b.in.Ino()) })
+	return slices.SortedFunc(maps.Values(r.exports), func(a, b *export) int { return cmp.Compare(a.Root.Ino(), b.Root.Ino()) })
 }
 
 // inTransit parks a request that names a directory on its way to another rank by number; the one
 // that drives the export goes on.
-func (r *Rank) inTransit(q *request, x *export) errno {
-	if x.req == q.set.Owner.Req {
+func (r *Rank) inTransit(q *request, x *subtree.Export) errno {
+	if x.Req == q.set.Owner.Req {
 		return ok
 	}
-	x.waiters = append(x.waiters, r.waker(q))
+	x.Wait(r.waker(q))
 	return r.parkFree(q, whyLeaving)
 }
 
@@ -68,7 +67,7 @@ const nobody = ^uint64(0)
 // planExport makes q give in to rank to.
 func (r *Rank) planExport(q *request, in *cache.Inode, to wire.Rank, pin int32) errno {
 	if t := r.subtrees.Get(in.Ino()); t != nil && r.subtrees.Apart(t) {
-		if x := r.exports[in.Ino()]; x != nil && x.req == q.set.Owner.Req {
+		if x := r.exports[in.Ino()]; x != nil && x.Req == q.set.Owner.Req {
 			r.cancelExport(x) // its name has come here while it was on its way there: what unites them waits for that
 		}
 		return r.undecided(q, t)
@@ -100,33 +99,24 @@ func (r *Rank) mayTake(q *request, in *cache.Inode, to wire.Rank, begins bool) e
 	switch {
 	case to == r.cfg.Rank:
 		return ok
-	case r.fsmap == nil:
+	case r.env.FSMap == nil:
 	case !r.mayHave(in, to):
 		return eINVAL
-	case r.fsmap.Ranks[to].State == stateActive:
+	case r.env.FSMap.Ranks[to].State == stateActive:
 		return ok
 	}
 	if !begins {
 		return ok
 	}
-	r.wakeOnMap(q, r.now+mapPatience)
+	r.env.OnNextMap(r.env.Now+env.MapTimeoutNs, r.waker(q))
 	return r.parkFree(q, whyNotActive)
-}
-
-// there reports whether a rank is, or should be.
-func (r *Rank) there(n wire.Rank) bool {
-	if r.fsmap == nil {
-		return true
-	}
-	_, there := r.fsmap.Ranks[n]
-	return there && uint32(n) < r.fsmap.MaxRanks
 }
 
 // mayHave: a rank that there should not be any more is given nothing, but for what it has the name of: who
 // removes that asks for it (wantBack), and the rank cannot stop before the name is gone.
 func (r *Rank) mayHave(in *cache.Inode, to wire.Rank) bool {
 	t := r.subtrees.Get(in.Ino())
-	return r.there(to) || t != nil && t.State == record.Imported && t.Rank == to && r.fsmap.Wanted(to)
+	return r.env.InService(to) || t != nil && t.State == record.Imported && t.Rank == to && r.env.FSMap.Wanted(to)
 }
 
 // export drives the attempt of q, all locks held. gone: it is done, the directory is the other
@@ -138,7 +128,7 @@ func (r *Rank) export(q *request, in *cache.Inode) (gone bool, e errno) {
 	}
 	switch {
 	case !x.offered:
-		x.offered, x.since = true, r.now
+		x.offered, x.since = true, r.env.Now
 		r.offer(x)
 		fallthrough
 	case !x.acked:
@@ -154,11 +144,11 @@ func (r *Rank) export(q *request, in *cache.Inode) (gone bool, e errno) {
 
 // offer says, or says again, what the other side is to take.
 func (r *Rank) offer(x *export) {
-	in := x.in
+	in := x.Root
 	var header []byte
 	if in.IsDir() {
 		hdr := in.Dir().Header
-		if d := x.part(); d != nil {
+		if d := x.FragOf(); d != nil {
 			inherit(in, d)
 			// The newest mtime of all parts counts, and utimes may lower that of d.
 			hdr.Mtime, hdr.Ctime = nothing.Mtime, d.Header.Ctime
@@ -166,21 +156,21 @@ func (r *Rank) offer(x *export) {
 		}
 		header = hdr.Append(nil)
 	}
-	m := &wire.Export{Ino: in.Ino(), Attempt: x.attempt, Pin: x.pin, Parent: r.knownIno(in.Primary().Parent()), Name: in.Primary().Name(),
+	m := &wire.Export{Ino: in.Ino(), Attempt: x.attempt, Pin: x.pin, Parent: r.subtrees.KnownIno(in.Primary().Parent()), Name: in.Primary().Name(),
 		Path: r.pathOf(in), Dentry: in.Primary().Encode(), Header: header, Lockers: x.lockers.who, Bounds: r.boundsOf(x)}
 	if t := r.subtrees.Get(in.Ino()); t != nil {
 		m.Parent, m.Name, m.Path, m.Back = t.Parent, t.Name, t.Path, true
 	}
-	r.peers.Send(x.to, r.log.End(), m)
+	r.peers.Send(x.To, r.log.End(), m)
 }
 
 // commitExport is the commit point: the name becomes a remote one, or the home in links/ goes, and
 // the table says whose the directory is, in one entry.
 func (r *Rank) commitExport(q *request, x *export) {
-	in, home := x.in, x.in.Primary()
+	in, home := x.Root, x.Root.Primary()
 	list, far, e := r.treeOf(in)
 	must.Holdf(e == ok, "%v: errno %d of what is below it", in, e)
-	line := record.Subtree{Ino: in.Ino(), State: record.Exported, Rank: x.to, Attempt: x.attempt, Named: in.IsDir(), Parent: home.Parent().Ino(), Name: home.Name(), Path: r.pathOf(in)}
+	line := record.Subtree{Ino: in.Ino(), State: record.Exported, Rank: x.To, Attempt: x.attempt, Named: in.IsDir(), Parent: home.Parent().Ino(), Name: home.Name(), Path: r.pathOf(in)}
 	if t := r.subtrees.Get(in.Ino()); t != nil {
 		line.Named, line.Parent, line.Name, line.Path = false, t.Parent, t.Name, t.Path
 		r.forgetTold(t)
@@ -194,7 +184,7 @@ func (r *Rank) commitExport(q *request, x *export) {
 	}
 	r.count(home, -1)
 	nest := in.Rec.Rstat()
-	if d := x.part(); d != nil {
+	if d := x.FragOf(); d != nil {
 		nest = partLeaves(d, in.Dir())
 	}
 	r.cache.Unbind(home)
@@ -205,40 +195,39 @@ func (r *Rank) commitExport(q *request, x *export) {
 		r.count(home, +1)
 	}
 	ent.AddDentry(home)
-	r.setMove(ent, line)
+	r.subtrees.Journal(&ent.Update, line)
 	for _, dn := range far {
-		r.turnMove(ent, record.Subtree{Ino: dn.Ino()}) // its name goes along
+		r.subtrees.Replace(&ent.Update, record.Subtree{Ino: dn.Ino()}) // its name goes along
 	}
 	q.pos = r.submit(ent)
 	r.forgetTree(x, list, q.pos)
-	r.peers.Send(x.to, q.pos, r.subtrees.Outcome(r.subtrees.Get(in.Ino())))
+	r.peers.Send(x.To, q.pos, r.subtrees.Outcome(r.subtrees.Get(in.Ino())))
 	r.dropExport(x)
 }
 
 // dropExport ends an attempt here.
 func (r *Rank) dropExport(x *export) {
-	delete(r.exports, x.in.Ino())
-	r.timers.Stop(&x.timer)
-	gone := slices.Contains(r.gone, x.in)
-	if x.in.Frozen {
+	delete(r.exports, x.Root.Ino())
+	r.subtrees.EndExport(&x.Export)
+	r.env.Timers.Stop(&x.timer)
+	gone := slices.Contains(r.gone, x.Root)
+	if x.Root.Frozen {
 		r.thawed(x, gone)
 		r.thawPart(x)
 	}
-	x.in.Frozen = false
+	x.Root.Frozen = false
 	if !gone {
 		r.unfreeze(x)
 	}
-	r.engine.Changed(x.in)
-	r.engine.Reissue(x.in)
-	for _, fn := range x.waiters {
-		fn()
-	}
+	r.engine.Changed(x.Root)
+	r.engine.Reissue(x.Root)
+	x.Wake()
 }
 
 // cancelExport ends an attempt that has not come to its commit: nothing has happened.
 func (r *Rank) cancelExport(x *export) {
 	if x.attempt != 0 {
-		r.peers.Send(x.to, 0, &wire.ExportEnd{Ino: x.in.Ino(), Attempt: x.attempt})
+		r.peers.Send(x.To, 0, &wire.ExportEnd{Ino: x.Root.Ino(), Attempt: x.attempt})
 	}
 	r.dropExport(x)
 }
@@ -250,13 +239,13 @@ func (r *Rank) tendExports() {
 		return
 	}
 	for _, x := range r.sortedExports() {
-		if due := r.lockersDue(x); due != 0 && due <= r.now {
+		if due := r.lockersDue(x); due != 0 && due <= r.env.Now {
 			x.acked, x.refused = true, eBUSY // a client with file locks there does not speak to the other rank
 		}
-		if due := r.freezeDue(x); due != 0 && due <= r.now && !x.late {
+		if due := r.freezeDue(x); due != 0 && due <= r.env.Now && !x.late {
 			x.late = true
 		}
-		if x.alive() && (x.late || r.now >= r.exportDeadline(x) && x.tree.phase < treeDrain && x.tree.phase > treeRead || r.treeMoves(x) || !r.mayHave(x.in, x.to) && x.to != r.cfg.Rank) {
+		if x.alive() && (x.late || r.env.Now >= r.exportDeadline(x) && x.tree.phase < treeDrain && x.tree.phase > treeRead || r.treeMoves(x) || !r.mayHave(x.Root, x.To) && x.To != r.cfg.Rank) {
 			r.ready = append(r.ready, x.q)
 		}
 	}
@@ -277,7 +266,7 @@ func (r *Rank) tendExports() {
 // onImported: the other side has it, if we say so.
 func (r *Rank) onImported(from wire.Rank, m *wire.Imported) {
 	x := r.exports[m.Ino]
-	if x == nil || x.attempt != m.Attempt || x.to != from {
+	if x == nil || x.attempt != m.Attempt || x.To != from {
 		r.onExportAsk(from, &wire.ExportAsk{Ino: m.Ino, Attempt: m.Attempt}) // of a life before, or cancelled
 		return
 	}
@@ -308,7 +297,7 @@ func (r *Rank) onImportEnded(from wire.Rank, m *wire.ImportEnded) {
 	t.Acknowledged = true
 	if !t.Named {
 		ent := r.newEntry()
-		r.setMove(ent, record.Subtree{Ino: m.Ino})
+		r.subtrees.Journal(&ent.Update, record.Subtree{Ino: m.Ino})
 		r.submit(ent)
 		t.Wake()
 	}
@@ -406,4 +395,12 @@ func (r *Rank) sayKept(q *request, e errno) errno {
 		r.peers.Send(t.Rank, r.log.End(), &wire.Kept{Ino: q.Ino, Errno: uint32(e)})
 	}
 	return e
+}
+
+// frozenBy returns the export that has frozen in, or nil.
+func (r *Rank) frozenBy(in *cache.Inode) *export {
+	if x := r.subtrees.FrozenBy(in); x != nil {
+		return r.exports[x.Root.Ino()]
+	}
+	return nil
 }

@@ -44,13 +44,13 @@ const whyPieces = "directories below go to the other rank first"
 // most is how many names may be below a directory that goes at once, when nothing can go before it.
 func (r *Rank) most() int { return maxExport / exportNames * r.cfg.ExportNames }
 
-// inPieces is asked when names below x.in were read, all or so many that no more are needed. ok: it goes as it is.
+// inPieces is asked when names below x.Root were read, all or so many that no more are needed. ok: it goes as it is.
 func (r *Rank) inPieces(q *request, x *export) errno {
 	t, c := &x.tree, &x.cut
 	if t.names <= r.cfg.ExportNames {
 		return ok
 	}
-	alone := q.wish != nil && q.wish.unpinned || !r.there(x.to) // that one takes what it has the name of, and nothing else
+	alone := q.wish != nil && q.wish.unpinned || !r.env.InService(x.To) // that one takes what it has the name of, and nothing else
 	if !alone && len(c.refused) < maxRefused {
 		if list := r.piecesOf(x); len(list) > 0 {
 			for _, p := range list {
@@ -65,7 +65,7 @@ func (r *Rank) inPieces(q *request, x *export) errno {
 		return ok
 	case c.why == eNOSPC:
 		return eNOSPC
-	case c.why != ok || !r.there(x.to): // its name goes on from there, and then it can
+	case c.why != ok || !r.env.InService(x.To): // its name goes on from there, and then it can
 		return eBUSY
 	case alone:
 		return e2BIG
@@ -75,28 +75,29 @@ func (r *Rank) inPieces(q *request, x *export) errno {
 
 // fromTop has what is below read anew: it is not what it was.
 func (x *export) fromTop() {
-	x.tree.unread, x.tree.names, x.tree.rounds = append(x.tree.unread[:0], x.in), 0, 0
+	x.KeepDirs = false
+	x.tree.unread, x.tree.names, x.tree.rounds = append(x.tree.unread[:0], x.Root), 0, 0
 }
 
 // divideToGo makes pieces of a directory that has none: its names, or very many small directories, are too much to go at once.
 func (r *Rank) divideToGo(q *request, x *export) errno {
-	d, f := x.in.Dir(), (*cache.Dentry)(nil)
-	if at := x.part(); at != nil {
-		d, f = at, x.in.Primary()
+	d, f := x.Root.Dir(), (*cache.Dentry)(nil)
+	if at := x.FragOf(); at != nil {
+		d, f = at, x.Root.Primary()
 	}
 	if d.Header.From == 0 {
 		if f == nil && len(d.Frags()) > 0 {
 			return e2BIG
 		}
 		if later := r.frags.Split(d, f); later {
-			r.wakeOnMap(q, r.now+1e7)
+			r.env.OnNextMap(r.env.Now+1e7, r.waker(q))
 			return r.parkFree(q, "inode numbers are being taken")
 		}
 		if d.Header.From == 0 {
 			return e2BIG // so many names and so few hashes
 		}
 	}
-	if t := r.subtrees.FragRow(x.in); t != nil {
+	if t := r.subtrees.FragRow(x.Root); t != nil {
 		t.MustDetach, t.MustMerge = true, false
 	}
 	x.fromTop()
@@ -112,7 +113,7 @@ type pieceNode struct {
 	goes bool // it, or one above it
 }
 
-// piecesOf are the largest directories below x.in with few enough names, all of them read, that have as many together
+// piecesOf are the largest directories below x.Root with few enough names, all of them read, that have as many together
 // as may go at once; else the smallest that can go at all, if it makes a difference.
 func (r *Rank) piecesOf(x *export) (out []*cache.Inode) {
 	list := r.sizesOf(x)
@@ -150,9 +151,9 @@ func (r *Rank) piecesOf(x *export) (out []*cache.Inode) {
 	return out
 }
 
-// sizesOf lists the directories below x.in, itself first and each behind the one above it.
+// sizesOf lists the directories below x.Root, itself first and each behind the one above it.
 func (r *Rank) sizesOf(x *export) []pieceNode {
-	list, seen := []pieceNode{{in: x.in}}, 0
+	list, seen := []pieceNode{{in: x.Root}}, 0
 	for i := 0; i < len(list); i++ {
 		in := list[i].in
 		d := in.Dir()
@@ -185,7 +186,7 @@ func (r *Rank) sizesOf(x *export) []pieceNode {
 func (r *Rank) sendPiece(q *request, x *export, p *cache.Inode) {
 	ino, frag, wake, c := p.Ino(), p.IsFrag(), r.waker(q), &x.cut
 	c.out++
-	w := r.handOver(ino, x.to, "it is a part of "+r.pathOf(x.in), func(e errno) {
+	w := r.handOver(ino, x.To, "it is a part of "+r.pathOf(x.Root), func(e errno) {
 		c.out--
 		switch e {
 		case ok:

@@ -46,8 +46,8 @@ func TestALargeTreeGoesInPieces(t *testing.T) {
 		most, at := 0, wire.Rank(0)
 		rk.crash = func(int) bool {
 			for _, x := range rk.w[at].r.exports {
-				if x.in.Frozen {
-					list, _, _ := rk.w[at].r.treeOf(x.in)
+				if x.Root.Frozen {
+					list, _, _ := rk.w[at].r.treeOf(x.Root)
 					list = slices.DeleteFunc(list, func(in *cache.Inode) bool { return in.IsFrag() })
 					most = max(most, len(list)-1)
 				}
@@ -94,7 +94,7 @@ func TestARefusedPieceHoldsNothingUp(t *testing.T) {
 	v.c[0].passive = true
 	w := rk.w[0]
 	first := u.c[0].ask(&wire.Request{Op: wire.OpSetxattr, Ino: all[0], Xname: pinXattr, Xval: []byte("2")})
-	w.until("a directory that is stuck", func() bool { x := w.r.exports[all[0]]; return x != nil && x.in.Frozen })
+	w.until("a directory that is stuck", func() bool { x := w.r.exports[all[0]]; return x != nil && x.Root.Frozen })
 	second := rk.user()
 	tid := second.c[0].ask(&wire.Request{Op: wire.OpSetxattr, Ino: d, Xname: pinXattr, Xval: []byte("1")})
 	w.until("an answer", func() bool { return second.c[0].replies[tid] != nil })

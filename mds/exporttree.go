@@ -71,41 +71,11 @@ const (
 	maxExport   = 100_000
 )
 
-// exportOf is the attempt that in is frozen for, itself or a directory above it, a fragment included; nil: none.
-func (r *Rank) exportOf(in *cache.Inode) *export {
-	if len(r.exports) == 0 {
-		return nil
-	}
-	for at := in; at != nil; at = at.Container() {
-		if at.Frozen {
-			return r.exports[at.Ino()]
-		}
-	}
-	return nil
-}
-
-// Retains reports whether in must not leave the cache because other ranks know it, or because it, or a directory above it, is on its way to
-// another rank: frozen, or so large for this cache that what was read pushed out what had been read before.
-func (r cacheHost) Retains(in *cache.Inode) bool {
-	if r.published[in.Ino()] != nil {
-		return true
-	}
-	if len(r.exports) == 0 {
-		return false
-	}
-	for at := in; at != nil; at = at.Container() {
-		if x := r.exports[at.Ino()]; x != nil && (at.Frozen || in.IsDir() && x.tree.rounds > 0) {
-			return true
-		}
-	}
-	return false
-}
-
 // planTree brings the export of a directory with contents as far as it comes without its locks: all below is
 // read, then frozen.
 func (r *Rank) planTree(q *request, in *cache.Inode, to wire.Rank, pin int32) errno {
 	x := r.exports[in.Ino()]
-	if x != nil && x.req == q.set.Owner.Req && (x.to != to || x.pin != pin) {
+	if x != nil && x.Req == q.set.Owner.Req && (x.To != to || x.pin != pin) {
 		// Its name has gone to another rank since, or has come here, while below it everything went on.
 		r.cancelExport(x)
 		x = nil
@@ -117,13 +87,14 @@ func (r *Rank) planTree(q *request, in *cache.Inode, to wire.Rank, pin int32) er
 		if q.wish == nil || !q.wish.unpinned {
 			r.stopSpread(in.Ino())
 		}
-		x = &export{in: in, q: q, req: q.set.Owner.Req, to: to, pin: pin}
+		x = &export{Export: subtree.Export{Root: in, To: to, Req: q.set.Owner.Req}, q: q, pin: pin}
+		r.subtrees.BeginExport(&x.Export)
 		x.tree.phase = treeRead
 		x.tree.unread = []*cache.Inode{in}
 		r.exports[in.Ino()] = x
 	}
-	if x.req != q.set.Owner.Req { // another wish for the same directory, which is being read
-		x.waiters = append(x.waiters, r.waker(q))
+	if x.Req != q.set.Owner.Req { // another wish for the same directory, which is being read
+		x.Wait(r.waker(q))
 		return r.parkFree(q, whyLeaving)
 	}
 	if x.cut.out > 0 {
@@ -195,6 +166,7 @@ func (r *Rank) readTree(q *request, x *export) errno {
 		if len(bare) > 0 { // all at once: one by one, each could push another out of a full cache
 			if t.bare == in { // … and they do if it has no room for them together
 				t.rounds++
+				x.KeepDirs = true
 			}
 			if t.bare = in; t.rounds > maxRounds {
 				return eBUSY
@@ -218,10 +190,11 @@ const maxRounds = 5
 
 func (r *Rank) readAgain(x *export) errno {
 	t := &x.tree
+	x.KeepDirs = true
 	if t.rounds++; t.rounds > maxRounds {
 		return eBUSY
 	}
-	t.phase, t.unread, t.names = treeRead, append(t.unread[:0], x.in), 0
+	t.phase, t.unread, t.names = treeRead, append(t.unread[:0], x.Root), 0
 	r.ready = append(r.ready, x.q)
 	return r.parkFree(x.q, "directory is being read")
 }
@@ -276,9 +249,9 @@ func inodesOf(list []*cache.Inode) (n int) {
 	return n
 }
 
-// freeze stops all that is below x.in, and asks clients for what they have of it.
+// freeze stops all that is below x.Root, and asks clients for what they have of it.
 func (r *Rank) freeze(x *export) errno {
-	list, far, e := r.treeOf(x.in)
+	list, far, e := r.treeOf(x.Root)
 	if e == unread || inodesOf(list) > 2*r.most() { // what was read changed meanwhile
 		return r.readAgain(x)
 	}
@@ -286,7 +259,7 @@ func (r *Rank) freeze(x *export) errno {
 		return e
 	}
 	if x.tree.far = far; !r.subtrees.Acknowledged(far) {
-		if r.now-x.tree.eased >= 2*easePatience {
+		if r.env.Now-x.tree.eased >= 2*easePatience {
 			return eBUSY
 		}
 		return r.parkFree(x.q, whyBounds)
@@ -296,15 +269,15 @@ func (r *Rank) freeze(x *export) errno {
 			return eBUSY
 		}
 	}
-	x.attempt = r.newID()
+	x.attempt = r.env.NewID()
 	x.tree.phase, x.tree.todo = treeDrain, list
-	x.in.Frozen, x.in.Freezing, x.frozen, x.path = true, false, r.now, r.pathOf(x.in)
+	x.Root.Frozen, x.Root.Freezing, x.frozen, x.path = true, false, r.env.Now, r.pathOf(x.Root)
 	r.freezePart(x)
 	if e := r.holdLocks(x, list); e != ok {
 		return e
 	}
 	for _, in := range list {
-		if in == x.in || capsInUse(in) {
+		if in == x.Root || capsInUse(in) {
 			r.engine.Changed(in)
 			r.engine.Reissue(in)
 		}
@@ -344,7 +317,7 @@ func (r *Rank) drained(x *export) bool {
 	}
 	for len(t.todo) > 0 {
 		in := t.todo[len(t.todo)-1]
-		if !in.Dropped() && r.exportOf(in) != x {
+		if !in.Dropped() && r.frozenBy(in) != x {
 			r.freeTable(x, in) // what was under way at the freeze took it away: to links/, at its second name
 		} else if !in.Dropped() && !r.still(x, in) {
 			return false
@@ -354,11 +327,11 @@ func (r *Rank) drained(x *export) bool {
 	return x.partStill() && len(r.nest.seek) == 0 // sums that are still looked for could change something below
 }
 
-// still reports whether nobody uses in, which is below x.in or that itself, and clients have no more than p of it.
+// still reports whether nobody uses in, which is below x.Root or that itself, and clients have no more than p of it.
 func (r *Rank) still(x *export, in *cache.Inode) bool {
-	idle := in == x.in || in.Pins() == 0 // the request that drives it has x.in, and its locks
+	idle := in == x.Root || in.Pins() == 0 // the request that drives it has x.Root, and its locks
 	for i := range in.Lock {
-		idle = idle && (in == x.in || in.Lock[i].Idle())
+		idle = idle && (in == x.Root || in.Lock[i].Idle())
 	}
 	for _, rec := range in.Caps.All() {
 		if rec.Issued&^caps.Pin != 0 {
@@ -423,17 +396,17 @@ func (r *Rank) takeLease(x *export, dn *cache.Dentry) {
 // trimmed reports whether the objects have all that is below; changed: something happened there since the
 // journal began anew (the size of a file was found out, whose writer had died with a rank).
 func (r *Rank) trimmed(x *export) (done, changed bool, e errno) {
-	list, far, e := r.treeOf(x.in)
+	list, far, e := r.treeOf(x.Root)
 	if e != ok {
 		return false, false, e
 	}
 	x.tree.far = far
 	x.tree.todo = append(x.tree.todo[:0], list...)
-	done = r.drained(x) && !x.in.Primary().Dir().Flushing()
+	done = r.drained(x) && !x.Root.Primary().Dir().Flushing()
 	for _, in := range list {
 		d := in.Dir()
 		done = done && !(d != nil && d.Flushing())
-		changed = changed || d != nil && d.Dirty() || in.RstatDirty && in != x.in // what that one owes goes along
+		changed = changed || d != nil && d.Dirty() || in.RstatDirty && in != x.Root // what that one owes goes along
 	}
 	return done && !changed, changed, ok
 }
@@ -469,7 +442,7 @@ func (r *Rank) driveTree(q *request, x *export) (bool, errno) {
 				return false, eBUSY
 			}
 			t.phase = treeDrain
-			if t.todo, t.far, e = r.treeOf(x.in); e != ok {
+			if t.todo, t.far, e = r.treeOf(x.Root); e != ok {
 				return false, e
 			}
 		}
@@ -551,19 +524,19 @@ func (r *Rank) leave(in *cache.Inode, told map[*sessions.Session]*wire.CapGrant)
 	}
 }
 
-// forgetTree drops what is below x.in, which is another rank's as of pos.
+// forgetTree drops what is below x.Root, which is another rank's as of pos.
 func (r *Rank) forgetTree(x *export, list []*cache.Inode, pos journal.Pos) {
 	told := map[*sessions.Session]*wire.CapGrant{}
 	for _, in := range slices.Backward(list) {
-		r.leaveLocks(in, x.to, pos)
+		r.leaveLocks(in, x.To, pos)
 		r.leave(in, told)
-		if in != x.in { // that one goes when the request that holds it is done
+		if in != x.Root { // that one goes when the request that holds it is done
 			r.cache.Forget(in)
 		}
 	}
 	for _, s := range r.sessions.All() {
 		if m := told[s]; m != nil {
-			m.To = x.to
+			m.To = x.To
 			r.sessions.Send(s, pos, 0, m)
 		}
 	}
@@ -571,12 +544,12 @@ func (r *Rank) forgetTree(x *export, list []*cache.Inode, pos journal.Pos) {
 
 // unfreeze lets what is below go on: it stays.
 func (r *Rank) unfreeze(x *export) {
-	x.in.Freezing = false
+	x.Root.Freezing = false
 	if x.tree.phase < treeDrain {
 		return
 	}
 	r.freeLocks(x)
-	list := []*cache.Inode{x.in}
+	list := []*cache.Inode{x.Root}
 	for i := 0; i < len(list); i++ {
 		r.engine.Changed(list[i])
 		r.engine.Reissue(list[i])
@@ -600,13 +573,13 @@ func (r *Rank) awaitGuests() {
 	if r.fault(FaultNoGuests) {
 		return
 	}
-	r.strays.Hold(r.now+2*r.sessions.Times.Validity, r.inos.Next())
+	r.strays.Hold(r.env.Now+2*r.sessions.Times.Validity, r.inos.Next())
 }
 
 // indexSoon lets the index have where a directory is that has come to lie below another one. Other ranks find
 // theirs by it: an old line of this directory and a new one of one that was above it would lead to each other.
 func (r *Rank) indexSoon(in *cache.Inode) {
-	if in.IsDir() && in.Primary() != nil && r.hadOthers() {
+	if in.IsDir() && in.Primary() != nil && r.env.HadOthers() {
 		r.cache.WhenIndexed(in.Primary(), func() {})
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -26,7 +27,7 @@ type toldCharge struct {
 // tellCharge tells rank to, which has in's first name, what in is to be counted for.
 func (r *Rank) tellCharge(in *cache.Inode, to wire.Rank, hops int) {
 	first, want := in.Rec.Backs[0], chargeOf(in)
-	m := &wire.Charge{Seq: r.newID(), Ino: in.Ino(), Dir: first.Dir, Name: first.Name, Bytes: want.RBytes, Ctime: want.RCtime}
+	m := &wire.Charge{Seq: r.env.NewID(), Ino: in.Ino(), Dir: first.Dir, Name: first.Name, Bytes: want.RBytes, Ctime: want.RCtime}
 	since := m.Seq
 	if i := slices.IndexFunc(r.charges, func(c toldCharge) bool { return c.m.Ino == in.Ino() }); i >= 0 {
 		since = r.charges[i].since
@@ -56,7 +57,7 @@ func (r *Rank) chargesUp(to wire.Rank) {
 
 // onCharge counts a file of another rank at its name here.
 func (r *Rank) onCharge(from wire.Rank, m *wire.Charge) {
-	r.inParts(m.Dir, m.Name, func(d *cache.Dir) {
+	r.locator.InFrags(m.Dir, m.Name, func(d *cache.Dir) {
 		if d != nil {
 			r.countFar(from, m, d)
 			return
@@ -67,17 +68,17 @@ func (r *Rank) onCharge(from wire.Rank, m *wire.Charge) {
 
 // chargeIn counts it in a directory of ours, or says whose that is.
 func (r *Rank) chargeIn(from wire.Rank, m *wire.Charge) {
-	r.locate(m.Dir, 0, func(at place) {
-		up := at.in
+	r.locator.Locate(m.Dir, func(at subtree.Place) {
+		up := at.Inode
 		if up == nil || !up.IsDir() {
 			if up != nil {
-				at.rank = wire.NoRank
+				at.Rank = wire.NoRank
 			}
-			r.peers.Send(from, r.log.End(), &wire.Charged{Charge: *m, Gone: true, At: at.rank})
+			r.peers.Send(from, r.log.End(), &wire.Charged{Charge: *m, Gone: true, At: at.Rank})
 			return
 		}
 		up.Pin()
-		r.whenNamed(up, m.Name, func(d *cache.Dir) {
+		r.locator.WhenNamed(up, m.Name, func(d *cache.Dir) {
 			r.cache.Unpin(up)
 			if f := d.Whole().ForeignFragFor(m.Name); f != nil && r.subtrees.Get(f.Ino()) != nil {
 				t := r.subtrees.Get(f.Ino())
@@ -95,8 +96,8 @@ func (r *Rank) chargeIn(from wire.Rank, m *wire.Charge) {
 
 // countFar counts it in d, if the name there leads to it.
 func (r *Rank) countFar(from wire.Rank, m *wire.Charge, d *cache.Dir) {
-	if x := r.exportOf(d.Inode()); x != nil { // what is frozen must not change, and may be another rank's soon
-		x.waiters = append(x.waiters, func() { r.onCharge(from, m) })
+	if x := r.subtrees.FrozenBy(d.Inode()); x != nil { // what is frozen must not change, and may be another rank's soon
+		x.Wait(func() { r.onCharge(from, m) })
 		return
 	}
 	dn := d.Lookup(m.Name)

@@ -4,6 +4,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -13,10 +14,10 @@ type fragHost struct{ *Rank }
 func (r fragHost) Limits() dirfrag.Limits {
 	return dirfrag.Limits{Split: r.cfg.DirSplit, Merge: r.cfg.DirMerge}
 }
-func (r fragHost) Frozen(d *cache.Dir) bool        { return r.exportOf(d.Inode()) != nil }
-func (r fragHost) FragExporting(d *cache.Dir) bool { return r.partsMove(d) }
-func (r fragHost) IndexShared() bool               { return r.hadOthers() }
-func (r fragHost) Wall() wire.Time                 { return r.wall }
+func (r fragHost) Frozen(d *cache.Dir) bool        { return r.subtrees.FrozenBy(d.Inode()) != nil }
+func (r fragHost) FragExporting(d *cache.Dir) bool { return r.subtrees.FragExporting(d) }
+func (r fragHost) IndexShared() bool               { return r.env.HadOthers() }
+func (r fragHost) Wall() wire.Time                 { return r.env.Wall }
 func (r fragHost) CommitEntry() journal.Pos        { return r.submit(&r.ent) }
 
 func (r fragHost) BeginEntry() *cache.Change {
@@ -29,7 +30,7 @@ func (r fragHost) Range(d *cache.Dir) (begin, end uint64) {
 	if t := r.subtrees.FragRow(d.Inode()); t != nil {
 		begin, _ = cache.FragNumber(t.Name)
 	}
-	return begin, partEnd(d.Inode()) >> cache.FragShift
+	return begin, subtree.FragEnd(d.Inode()) >> cache.FragShift
 }
 
 // RemoveFrags has them purged like any directory. A client that knows the number of one from when
@@ -47,12 +48,12 @@ func (r fragHost) RemoveFrags(d *cache.Dir, frags ...*cache.Inode) {
 
 // tendFrags continues splits and merges, also during client replay, whose requests may wait for one.
 func (r *Rank) tendFrags() {
-	if r.frags.Idle() || r.state != stateActive && r.state != stateClientReplay || r.log.Draining() {
+	if r.frags.Idle() || r.env.State != stateActive && r.env.State != stateClientReplay || r.log.Draining() {
 		return
 	}
 	moved := r.frags.MoveBatch(r.log.Durable(), r.full())
 	r.settle()
-	if !moved && !r.full() && r.state == stateActive {
+	if !moved && !r.full() && r.env.State == stateActive {
 		r.frags.Reshape()
 	}
 }
@@ -61,7 +62,7 @@ func (r *Rank) tendFrags() {
 func (r *Rank) dissolve(q *request, in *cache.Inode) errno {
 	d := in.Dir()
 	r.stopSpread(in.Ino())
-	if x := r.exportOf(in); x != nil { // frozen: it may be another rank's in a moment
+	if x := r.subtrees.FrozenBy(in); x != nil { // frozen: it may be another rank's in a moment
 		if e := r.inTransit(q, x); e != ok {
 			return e
 		}
@@ -69,13 +70,13 @@ func (r *Rank) dissolve(q *request, in *cache.Inode) errno {
 	var bare []*cache.Dentry
 	for _, f := range d.Frags() {
 		if f.IsForeignFrag() {
-			if x := r.exports[in.Ino()]; x != nil && x.req != q.set.Owner.Req {
+			if x := r.subtrees.Export(in.Ino()); x != nil && x.Req != q.set.Owner.Req {
 				return r.inTransit(q, x) // its parts go before it, and do not come back meanwhile
 			}
 			return r.wantBack(q, f) // its rank says whether it is empty
 		}
 		if f.Inode() != nil && f.Inode().Frozen {
-			return r.inTransit(q, r.exports[f.Inode().Ino()])
+			return r.inTransit(q, r.subtrees.Export(f.Ino()))
 		}
 		if f.Inode() == nil {
 			bare = append(bare, f)

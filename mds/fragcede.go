@@ -1,11 +1,11 @@
 package mds
 
 import (
-	"encoding/binary"
 	"fmt"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -55,7 +55,7 @@ func (r *Rank) surveyCede(q *request, p *pact) errno {
 	f := d.Frags()[len(d.Frags())-1]
 	p.verdict, p.same = ok, false
 	w := &draft{r: r, p: p, at: map[wire.Rank]*wire.Prepare{}}
-	w.id = r.newID()
+	w.id = r.env.NewID()
 	from := spot{wire.NameAt{Dir: q.Ino, Name: f.Name(), At: r.cfg.Rank}, t.Parent}
 	to := spot{wire.NameAt{Dir: t.Parent, Name: f.Name(), At: t.Rank}, t.Parent}
 	it := wire.Lead{Ino: f.Ino(), Type: record.ModeDir, At: r.cfg.Rank}
@@ -86,9 +86,9 @@ func (r *Rank) planFragName(q *request, up *cache.Inode, name string, had bool) 
 func (r *Rank) ceded(ent *entry, in *cache.Inode, name string) {
 	from := in.Dir().FragOf()
 	heed(in, bequest(from.Inode()))
-	endPart(in, partEnd(from.Inode()))
+	subtree.SetFragEnd(in, subtree.FragEnd(from.Inode()))
 	n, _ := cache.FragNumber(name)
-	endPart(from.Inode(), n<<cache.FragShift)
+	subtree.SetFragEnd(from.Inode(), n<<cache.FragShift)
 	r.linesFollow(ent, from.Inode(), n<<cache.FragShift, in)
 	from.Header.Sub(partLeaves(from, in.Dir()))
 	from.Header.Frags = uint32(len(from.Frags()))
@@ -97,9 +97,4 @@ func (r *Rank) ceded(ent *entry, in *cache.Inode, name string) {
 	r.owes(from.Inode())
 	ent.AddInode(from.Inode())
 	ent.AddHeader(from)
-}
-
-// endPart notes where the names of a part end.
-func endPart(in *cache.Inode, cookie uint64) {
-	in.Rec.Xattrs = record.SetXattr(in.Rec.Xattrs, partEndXattr, binary.BigEndian.AppendUint64(nil, cookie))
 }

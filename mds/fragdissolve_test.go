@@ -84,7 +84,7 @@ func TestARemovedDirectoryIsNotJoined(t *testing.T) {
 	at := w.r.cache.Inode(d).Dir()
 	w.until("names are to be moved", func() bool { return w.moving(at) && !w.moveReady(at) })
 	found := false
-	w.r.whenNamed(at.Inode(), "x", func(*cache.Dir) { found = true })
+	w.r.locator.WhenNamed(at.Inode(), "x", func(*cache.Dir) { found = true })
 	c.must(&wire.Request{Op: wire.OpRmdir, Ino: root, Name: "d"})
 	w.quiet()
 	if !found {

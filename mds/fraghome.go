@@ -19,10 +19,10 @@ type partHomes struct {
 
 // tendParts looks after our parts of other ranks' directories.
 func (r *Rank) tendParts() {
-	if r.subtrees.NumImportedFrags() == 0 || r.now < r.partHomes.due.At() || r.state != stateActive || r.retiring {
+	if r.subtrees.NumImportedFrags() == 0 || r.env.Now < r.partHomes.due.At() || r.env.State != stateActive || r.env.Retiring() {
 		return // who retires hands over everything (evacuate.go)
 	}
-	r.timers.Set(&r.partHomes.due, r.now+r.cfg.BalanceNs)
+	r.env.Timers.Set(&r.partHomes.due, r.env.Now+r.cfg.BalanceNs)
 	for _, m := range r.subtrees.Sorted() {
 		if !m.ImportedFrag() || r.subtrees.Apart(m) {
 			continue
@@ -33,7 +33,7 @@ func (r *Rank) tendParts() {
 				m.Idle = 0 // large ones stay: who has the directory would only have to divide them
 			}
 		}
-		if m.Idle > partIdle && !r.partHomes.busy && r.exports[m.Ino] == nil && r.there(m.Rank) { // else its directory is on the way here
+		if m.Idle > partIdle && !r.partHomes.busy && r.exports[m.Ino] == nil && r.env.InService(m.Rank) { // else its directory is on the way here
 			r.partHomes.busy = true
 			r.handOver(m.Ino, m.Rank, "nobody uses it", func(e errno) {
 				r.partHomes.busy = false

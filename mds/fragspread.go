@@ -44,7 +44,7 @@ func (r *Rank) spreadDir(ino wire.Ino, over []wire.Rank, why string, done func(e
 
 // MustStaySplit reports whether d is to be divided though it has few names.
 func (r fragHost) MustStaySplit(d *cache.Dir) bool {
-	if r.exports[d.Inode().Ino()] != nil || r.partsMove(d) {
+	if r.exports[d.Inode().Ino()] != nil || r.subtrees.FragExporting(d) {
 		return true // in pieces
 	}
 	if t := r.subtrees.FragRow(d.Inode()); t != nil && t.MustDetach {
@@ -55,12 +55,12 @@ func (r fragHost) MustStaySplit(d *cache.Dir) bool {
 
 // tendDirSpreads takes each on as far as it can go now.
 func (r *Rank) tendDirSpreads() {
-	if len(r.dirSpreads) == 0 || r.state != stateActive {
+	if len(r.dirSpreads) == 0 || r.env.State != stateActive {
 		return
 	}
 	for _, s := range slices.Clone(r.dirSpreads) {
-		if !s.busy && s.at.Due(r.now) {
-			r.timers.Set(&s.at, r.now+10e6) // when it waits for the end of something
+		if !s.busy && s.at.Due(r.env.Now) {
+			r.env.Timers.Set(&s.at, r.env.Now+10e6) // when it waits for the end of something
 			r.spreadOn(s)
 		}
 	}
@@ -71,7 +71,7 @@ func (r *Rank) spreadOn(s *dirSpread) {
 	in := r.cache.Inode(s.ino)
 	if in == nil || in.IsStub() {
 		s.busy = true
-		r.openByIno(s.ino, func(in *cache.Inode) {
+		r.locator.Open(s.ino, func(in *cache.Inode) {
 			if r.resumeSpread(s); in == nil {
 				r.endSpread(s, eSTALE)
 			}
@@ -87,9 +87,9 @@ func (r *Rank) spreadOn(s *dirSpread) {
 	case !d.Complete():
 		s.busy = true
 		r.cache.WhenComplete(d, func() { r.resumeSpread(s) })
-	case r.exportOf(in) != nil:
+	case r.subtrees.FrozenBy(in) != nil:
 		r.spreadLater(s, eBUSY)
-	case d.Header.From != 0 || r.partsMove(d): // its end is waited for
+	case d.Header.From != 0 || r.subtrees.FragExporting(d): // its end is waited for
 		if wait := r.frags.Resume(d); wait != nil { // a life before has left it
 			s.busy = true
 			wait(func() { r.resumeSpread(s) })
@@ -202,7 +202,7 @@ func (r *Rank) handOutParts(s *dirSpread, d *cache.Dir) {
 			if left--; left > 0 {
 				return
 			}
-			r.timers.Stop(&s.at)
+			r.env.Timers.Stop(&s.at)
 			if r.resumeSpread(s); why != ok {
 				r.spreadLater(s, why)
 			}
@@ -237,7 +237,7 @@ func (r *Rank) spreadLater(s *dirSpread, e errno) {
 		r.endSpread(s, e)
 		return
 	}
-	r.timers.Set(&s.at, r.now+partPause)
+	r.env.Timers.Set(&s.at, r.env.Now+partPause)
 }
 
 // stopSpread ends it for a directory that is to be made whole: each part that came back would go away again.
@@ -250,7 +250,7 @@ func (r *Rank) stopSpread(ino wire.Ino) {
 }
 
 func (r *Rank) forgetSpread(s *dirSpread, e errno) {
-	r.timers.Stop(&s.at)
+	r.env.Timers.Stop(&s.at)
 	n := len(r.dirSpreads)
 	r.dirSpreads = slices.DeleteFunc(r.dirSpreads, func(x *dirSpread) bool { return x == s })
 	if len(r.dirSpreads) < n && s.done != nil {
@@ -268,5 +268,5 @@ func (r *Rank) endSpread(s *dirSpread, e errno) {
 // resumeSpread lets s go on when its pause, if any, is over.
 func (r *Rank) resumeSpread(s *dirSpread) {
 	s.busy = false
-	r.timers.Set(&s.at, max(s.at.At(), r.now, 1))
+	r.env.Timers.Set(&s.at, max(s.at.At(), r.env.Now, 1))
 }

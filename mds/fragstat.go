@@ -50,7 +50,7 @@ func (r *Rank) tendRounds() {
 			r.setAgain(x)
 			r.askRound(x)
 		}
-		if !x.done && x.retry.Due(r.now) {
+		if !x.done && x.retry.Due(r.env.Now) {
 			for _, m := range x.left {
 				r.askPart(x, m)
 			}
@@ -86,7 +86,7 @@ func (r *Rank) askRound(x *round) {
 const roundAgain = 1e9
 
 func (r *Rank) askPart(x *round, m *subtree.Row) {
-	r.timers.Set(&x.retry, r.now+roundAgain)
+	r.env.Timers.Set(&x.retry, r.env.Now+roundAgain)
 	if r.subtrees.Apart(m) {
 		return // nobody is asked when it is in there
 	}
@@ -98,7 +98,7 @@ func (r *Rank) endRound(x *round) {
 	if len(x.left) > 0 {
 		return
 	}
-	r.timers.Stop(&x.retry)
+	r.env.Timers.Stop(&x.retry)
 	if x.done = true; x.set.SetMtime {
 		r.timesSet(x.ino, x.set.Mtime)
 	}
@@ -136,7 +136,7 @@ func (r *Rank) roundsUp(to wire.Rank) {
 		if m.Rank != to || !r.subtrees.IsExportedFrag(m) {
 			continue
 		}
-		r.openByIno(m.Parent, func(in *cache.Inode) {
+		r.locator.Open(m.Parent, func(in *cache.Inode) {
 			if in != nil && r.log.Writable() {
 				r.peers.Send(to, r.log.End(), &wire.PartAsk{Ino: m.Ino, Set: bequest(in)})
 			}
@@ -159,9 +159,9 @@ func bequest(in *cache.Inode) *wire.PartAttrs {
 // heed makes a part follow its directory.
 func heed(in *cache.Inode, a *wire.PartAttrs) {
 	v := &in.Rec
-	end, away := in.Rec.Xattr(partEndXattr)
+	end, away := in.Rec.Xattr(subtree.FragEndXattr)
 	if v.Mode, v.UID, v.GID, v.Xattrs = a.Mode, a.UID, a.GID, nil; away {
-		v.Xattrs = record.SetXattr(nil, partEndXattr, end)
+		v.Xattrs = record.SetXattr(nil, subtree.FragEndXattr, end)
 	}
 	for _, x := range a.Xattrs {
 		v.Xattrs = record.SetXattr(v.Xattrs, x.Key, x.Val)
@@ -239,13 +239,13 @@ func (r *Rank) onPartAsk(from wire.Rank, m *wire.PartAsk) {
 		t.Wait(func() { r.onPartAsk(from, m) })
 		return
 	}
-	r.openByIno(m.Ino, func(in *cache.Inode) {
+	r.locator.Open(m.Ino, func(in *cache.Inode) {
 		if in == nil || r.subtrees.FragRow(in) == nil {
 			r.peers.Send(from, 0, &wire.PartSays{Ino: m.Ino, Seq: m.Seq, Errno: uint32(eSTALE)})
 			return
 		}
-		if x := r.exportOf(in); x != nil {
-			x.waiters = append(x.waiters, func() { r.onPartAsk(from, m) })
+		if x := r.subtrees.FrozenBy(in); x != nil {
+			x.Wait(func() { r.onPartAsk(from, m) })
 			return
 		}
 		d := r.cache.DirOf(in)

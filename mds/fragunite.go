@@ -77,7 +77,7 @@ func (r *Rank) linesFollow(ent *entry, part *cache.Inode, from uint64, to *cache
 		}
 		line := m.Subtree
 		line.Parent = to.Ino()
-		r.setMove(ent, line).Acknowledged = m.Acknowledged
+		r.subtrees.Journal(&ent.Update, line).Acknowledged = m.Acknowledged
 		m.Wake()
 	}
 }
@@ -107,17 +107,6 @@ func (r *Rank) unitePart(dn *cache.Dentry, in *cache.Inode) {
 	r.frags.ConsiderAll(d)
 }
 
-// partUnited is the directory that in has come home to: as a fragment of it, or by giving it the fragments that it had itself.
-func (r *Rank) partUnited(in *cache.Inode) *cache.Inode {
-	switch {
-	case in.IsFrag():
-		return in.Primary().Dir().Inode()
-	case in.IsStray() && wasPart(in) && in.Dir() != nil:
-		return r.cache.Inode(in.Dir().Header.Of)
-	}
-	return nil
-}
-
 // replacePart gives the fragments of a part to its directory, and the part, which has nothing any more, to the strays.
 func (r *Rank) replacePart(ent *entry, d *cache.Dir, in *cache.Inode) {
 	part := in.Dir()
@@ -135,6 +124,6 @@ func (r *Rank) replacePart(ent *entry, d *cache.Dir, in *cache.Inode) {
 	h := &part.Header
 	h.Frags, h.Entries, h.Subdirs, h.Rstat = 0, 0, 0, record.Rstat{RCtime: h.RCtime}
 	in.Rec.Nlink = 0
-	in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, r.wall)
+	in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, r.env.Wall)
 	r.moveIn(ent, in, r.cache.StrayDir(in.Ino()))
 }

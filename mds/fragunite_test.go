@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -130,7 +131,7 @@ func TestAnAttemptThatHasEndedKeepsNoPartAway(t *testing.T) {
 		t.Fatal("it does not go")
 	}
 	r := f.rk.w[0].r
-	x := &export{in: r.cache.Inode(f.d), q: &request{Request: &wire.Request{Op: opHandOverNum}, alive: true}, to: 1}
+	x := &export{Export: subtree.Export{Root: r.cache.Inode(f.d), To: 1}, q: &request{Request: &wire.Request{Op: opHandOverNum}, alive: true}}
 	r.exports[f.d] = x
 	for _, m := range r.subtrees.Sorted() {
 		if !r.leavesFor(1, m) {

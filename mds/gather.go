@@ -81,7 +81,7 @@ func init() {
 	gatherFiles = []gatherStep{
 		{func(r *Rank, g *gathering) { g.preps = slices.Clone(r.participant.Parts()) }, (*Rank).pactsOver},
 		settle, thaw, seek, settle,
-		{func(r *Rank, g *gathering) { g.mark = r.chargeNo() }, (*Rank).allCharged},
+		{func(r *Rank, g *gathering) { g.mark = r.env.LastID() }, (*Rank).allCharged},
 	}
 	below := []gatherStep{{nil, (*Rank).boundsSaid}, settle, thaw, seek, settle}
 	gatherBelow = slices.Concat(
@@ -134,8 +134,8 @@ func (r *Rank) gatherFor(ino wire.Ino) *gathering {
 }
 
 func (r *Rank) beginGather(g *gathering, patience int64) {
-	r.timers.Set(&g.until, r.now+patience)
-	r.timers.Set(&g.part, r.now+patience/2)
+	r.env.Timers.Set(&g.until, r.env.Now+patience)
+	r.env.Timers.Set(&g.part, r.env.Now+patience/2)
 	r.nest.gathers = append(r.nest.gathers, g)
 	r.goThrough(g)
 }
@@ -159,7 +159,7 @@ func (r *Rank) endGather(g *gathering) {
 	n := &r.nest
 	n.gathers = slices.DeleteFunc(n.gathers, func(x *gathering) bool { return x == g })
 	g.done = true
-	r.timers.Stop(&g.until, &g.part, &g.again)
+	r.env.Timers.Stop(&g.until, &g.part, &g.again)
 	for _, fn := range g.wake {
 		fn()
 	}
@@ -173,17 +173,17 @@ func (r *Rank) endGather(g *gathering) {
 
 // tendGathers lets each go on, and ends those that have waited for long.
 func (r *Rank) tendGathers() {
-	if len(r.nest.gathers) == 0 || r.state != stateActive {
+	if len(r.nest.gathers) == 0 || r.env.State != stateActive {
 		return
 	}
 	for _, g := range slices.Clone(r.nest.gathers) {
 		switch {
-		case g.until.Due(r.now):
+		case g.until.Due(r.env.Now):
 			r.endGather(g)
 			continue
-		case g.asker == wire.NoRank && g.at < readBounds && g.part.Due(r.now):
+		case g.asker == wire.NoRank && g.at < readBounds && g.part.Due(r.env.Now):
 			g.at, g.begun, g.asked = readBounds, false, nil
-		case len(g.asked) > 0 && g.again.Due(r.now):
+		case len(g.asked) > 0 && g.again.Due(r.env.Now):
 			for _, a := range g.asked {
 				r.askSums(g, a)
 			}
@@ -209,7 +209,7 @@ func (r *Rank) settleSoon(g *gathering) {
 	case len(n.owing) <= nestBatch:
 		r.settleBatch()
 	default:
-		r.timers.Set(&n.due, max(r.now, 1))
+		r.env.Timers.Set(&n.due, max(r.env.Now, 1))
 	}
 }
 
@@ -229,11 +229,11 @@ func (r *Rank) allCharged(g *gathering) bool {
 // ---- steps: what other ranks have --------------------------------------------------------------
 
 func (r *Rank) askForFiles(g *gathering) {
-	if r.fsmap == nil || r.fault(FaultSumsAlone) {
+	if r.env.FSMap == nil || r.fault(FaultSumsAlone) {
 		return
 	}
 	for n := range wire.Rank(wire.MaxRanks) {
-		if in := r.fsmap.Ranks[n]; n != r.cfg.Rank && in.Created && !r.hasStopped(n) {
+		if in := r.env.FSMap.Ranks[n]; n != r.cfg.Rank && in.Created && !r.env.Stopped(n) {
 			r.ask(g, n, nil)
 		}
 	}
@@ -242,18 +242,18 @@ func (r *Rank) askForFiles(g *gathering) {
 func (r *Rank) allHaveSaid(g *gathering) bool { return len(g.asked) == 0 }
 
 func (r *Rank) ask(g *gathering, to wire.Rank, below []wire.Ino) {
-	a := sumsAsked{to, r.newID(), below}
+	a := sumsAsked{to, r.env.NewID(), below}
 	g.asked = append(g.asked, a)
 	r.askSums(g, a)
 }
 
 func (r *Rank) askSums(g *gathering, a sumsAsked) {
-	r.timers.Set(&g.again, r.now+gatherNs/4)
+	r.env.Timers.Set(&g.again, r.env.Now+gatherNs/4)
 	until := g.until.At()
 	if g.asker == wire.NoRank && a.below == nil {
 		until = g.part.At()
 	}
-	r.peers.Send(a.to, 0, &wire.SumsAsk{Seq: a.seq, Below: a.below, Left: until - r.now})
+	r.peers.Send(a.to, 0, &wire.SumsAsk{Seq: a.seq, Below: a.below, Left: until - r.env.Now})
 }
 
 // awaitComing waits for the directories that the asker is just giving to us.
@@ -324,8 +324,8 @@ func (r *Rank) whenBelow(ino wire.Ino, tops []wire.Ino, fn func(bool)) {
 			return
 		}
 		if in == nil || in.Primary() == nil {
-			r.locate(ino, 0, func(p place) {
-				if p.in == nil || p.in.Primary() == nil { // on its way: its line will be another one
+			r.locator.Locate(ino, func(p subtree.Place) {
+				if p.Inode == nil || p.Inode.Primary() == nil { // on its way: its line will be another one
 					fn(false)
 					return
 				}
@@ -366,7 +366,7 @@ func (r *Rank) askBelow(g *gathering) {
 func (r *Rank) aboutSums(ev *Event) bool {
 	switch m := ev.Msg.(type) {
 	case *wire.SumsAsk:
-		if r.state == stateActive { // else it is asked again
+		if r.env.State == stateActive { // else it is asked again
 			r.onSumsAsk(ev.Rank, m)
 		}
 	case *wire.SumsSaid:
@@ -434,9 +434,6 @@ func (r *Rank) hasTold(g *gathering, i int, ino wire.Ino) bool {
 	}
 	return false
 }
-
-// chargeNo is the number of the newest word about a file of ours to the rank of its name.
-func (r *Rank) chargeNo() uint64 { return uint64(r.cfg.Epoch)<<32 | r.exportSeq }
 
 // ---- for people ------------------------------------------------------------------------------------
 

@@ -15,5 +15,5 @@ import (
 
 // bury has the index keep a removed directory's line for now, else lets it go.
 func (r *Rank) bury(stray *cache.Dir, ino wire.Ino) {
-	stray.NotePurged(ino, r.hadOthers()) // a rank that is to stop may still be asked
+	stray.NotePurged(ino, r.env.HadOthers()) // a rank that is to stop may still be asked
 }

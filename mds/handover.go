@@ -67,8 +67,8 @@ var opHandOver = opDesc{
 		}
 		x := r.exports[q.Ino]
 		gone, e := r.export(q, q.in)
-		if gone && x.to != q.wish.to {
-			r.peers.Send(x.to, q.pos, &wire.HandOn{Ino: q.Ino, To: q.wish.to, Why: q.wish.why})
+		if gone && x.To != q.wish.to {
+			r.peers.Send(x.To, q.pos, &wire.HandOn{Ino: q.Ino, To: q.wish.to, Why: q.wish.why})
 		}
 		return r.endWish(q, e)
 	},
@@ -95,12 +95,12 @@ func (r *Rank) planHandOver(q *request) errno {
 	switch t := r.subtrees.Get(q.Ino); {
 	case !r.mayHave(in, to):
 		return eINVAL
-	case x != nil && x.req != q.set.Owner.Req:
+	case x != nil && x.Req != q.set.Owner.Req:
 		return eBUSY
 	case t != nil:
 		to = t.Rank
 	}
-	if x == nil && r.fsmap != nil && r.fsmap.Ranks[to].State != stateActive {
+	if x == nil && r.env.FSMap != nil && r.env.FSMap.Ranks[to].State != stateActive {
 		return eAGAIN // a person's pin waits for it: who hands over by himself has other things to do
 	}
 	if r.full() {

@@ -108,7 +108,7 @@ func TestAHandOverSaysWhatItIsFor(t *testing.T) {
 	w := rk.w[0]
 	w.r.handOver(d, 1, "rank 0 is busier", nil)
 	w.step(Event{Kind: Tick})
-	w.until("the freeze", func() bool { return w.r.exportOf(w.r.cache.Inode(d)) != nil })
+	w.until("the freeze", func() bool { return w.r.subtrees.FrozenBy(w.r.cache.Inode(d)) != nil })
 	u.c[0].ask(&wire.Request{Op: wire.OpGetattr, Ino: d})
 	w.until("a stat that waits", func() bool { return len(w.r.Why()) > 1 && w.r.Why()[0].Op == "getattr" })
 	if got := w.r.Why()[0].On[0].Text; !strings.Contains(got, "to mds.1: rank 0 is busier") {
@@ -349,7 +349,7 @@ func TestAFileMadeBeforeTheFreezeKeepsItsSize(t *testing.T) {
 	w.until("ease", func() bool { return w.r.exports[d] != nil && w.r.exports[d].tree.phase == treeEase })
 	const want = caps.AuthShared | caps.XattrShared | caps.FileShared | caps.FileWr | caps.FileAppend
 	f := v.made(&wire.Request{Op: wire.OpCreate, Ino: d, Name: "f", Mode: 0o644, Want: want})
-	if !w.r.eased(w.r.cache.Inode(f)) || !c.caps[f].Pending.Has(caps.FileWr) {
+	if !w.r.subtrees.Freezing(w.r.cache.Inode(f)) || !c.caps[f].Pending.Has(caps.FileWr) {
 		t.Fatalf("it is made too late, or cannot be written: %v", c.caps[f].Pending)
 	}
 	c.keeps = f

@@ -42,5 +42,5 @@ func (r *Rank) warm(q *request) {
 		d = d.Whole() // of fragments nobody knows
 		cost.Dir, cost.Counter = d.Inode().Ino(), &d.Load
 	}
-	r.heat.Add(r.now, cost)
+	r.heat.Add(r.env.Now, cost)
 }

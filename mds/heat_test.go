@@ -61,7 +61,7 @@ func BenchmarkHeat(b *testing.B) {
 	b.ReportAllocs()
 	b.ResetTimer()
 	for i := 0; i < b.N; i++ {
-		r.now += 100_000
+		r.env.Now += 100_000
 		r.warm(q)
 	}
 }

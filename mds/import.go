@@ -28,7 +28,7 @@ func (r *Rank) onExport(from wire.Rank, m *wire.Export) {
 		t.Wait(func() { r.onExport(from, m) })
 		return
 	}
-	if again := func() { r.onExport(from, m) }; m.Back && (r.participant.AfterLinking(m.Ino, again) || r.whenThawed(t, again)) {
+	if again := func() { r.onExport(from, m) }; m.Back && (r.participant.AfterLinking(m.Ino, again) || r.subtrees.WhenThawed(r.cache, t, again)) {
 		return
 	}
 	if e := r.refuses(from, t, m); e != ok {
@@ -48,7 +48,7 @@ func (r *Rank) onExport(from wire.Rank, m *wire.Export) {
 		line.Bounds = append([]wire.Bound{t.ExportedBound()}, m.Bounds...)
 	}
 	ent := r.newEntry()
-	n := r.setMove(ent, line)
+	n := r.subtrees.Journal(&ent.Update, line)
 	if t != nil {
 		n.TakeWaiters(t)
 	}
@@ -73,7 +73,7 @@ func (r *Rank) refuses(from wire.Rank, t *subtree.Row, m *wire.Export) errno {
 		return eSTALE // its name is not ours
 	case !m.Back && t != nil && (t.State != record.Importing || t.Rank != from):
 		return eBUSY
-	case !m.Back && r.retiring:
+	case !m.Back && r.env.Retiring():
 		return eBUSY // there should be fewer ranks
 	case !m.Back && (r.cache.Inode(m.Ino) != nil || r.cache.LinksDir(m.Ino).Has(cache.StrayName(m.Ino))): // a file has no line any more when it is offered again
 		return eBUSY
@@ -88,7 +88,7 @@ func (r *Rank) leavesFor(to wire.Rank, t *subtree.Row) bool {
 		return false
 	}
 	x := r.exports[t.Parent]
-	return x != nil && x.alive() && x.to == to && x.q.Op != opGiveBackNum
+	return x != nil && x.alive() && x.To == to && x.q.Op != opGiveBackNum
 }
 
 func decodeMoved(ino wire.Ino, dentry, header []byte) (rec record.Dentry, hdr record.Header, err error) {
@@ -148,7 +148,7 @@ func (r *Rank) abandonImport(t *subtree.Row) {
 	if t.Named {
 		line = record.Subtree{Ino: t.Ino, State: record.Exported, Rank: t.Rank, Attempt: t.ExportedBound().Attempt, Named: true, Parent: t.Parent, Name: t.Name, Path: t.Path}
 	}
-	n := r.setMove(ent, line)
+	n := r.subtrees.Journal(&ent.Update, line)
 	n.Acknowledged = true
 	r.submit(ent)
 	t.Wake()
@@ -160,13 +160,13 @@ func (r *Rank) finishImport(t *subtree.Row) {
 		r.cache.WhenComplete(r.cache.LinksDir(t.Ino), func() { r.install(t, r.cache.LinksDir(t.Ino), cache.StrayName(t.Ino)) })
 		return
 	}
-	r.openByIno(t.Parent, func(up *cache.Inode) {
+	r.locator.Open(t.Parent, func(up *cache.Inode) {
 		if up == nil || !up.IsDir() {
 			r.damaged(fmt.Errorf("mds: directory %v, which has the name %q of %v, is nowhere", t.Parent, t.Name, t.Ino))
 			return
 		}
 		up.Pin()
-		r.whenNamed(up, t.Name, func(d *cache.Dir) {
+		r.locator.WhenNamed(up, t.Name, func(d *cache.Dir) {
 			r.cache.Unpin(up)
 			r.install(t, d, t.Name)
 		})
@@ -218,7 +218,7 @@ func (r *Rank) install(t *subtree.Row, at *cache.Dir, name string) {
 	r.owes(d.Whole().Inode())
 	ent.AddDentry(dn)
 	ent.AddHeader(d)
-	r.setMove(ent, line)
+	r.subtrees.Journal(&ent.Update, line)
 	bounds := t.Bounds
 	if t.Named && len(bounds) > 0 && bounds[0].Ino == t.Ino {
 		bounds = bounds[1:] // what it was when it was given
@@ -228,7 +228,7 @@ func (r *Rank) install(t *subtree.Row, at *cache.Dir, name string) {
 	r.tellBounds(bounds)
 	r.cache.WhenIndexed(dn, func() { r.peers.Send(t.Rank, pos, &wire.ImportEnded{Ino: t.Ino, Attempt: t.Attempt}) })
 	r.cache.Touch(in)
-	if r.state == stateActive { // else when all clients have said what they have: reclaimLocks
+	if r.env.State == stateActive { // else when all clients have said what they have: reclaimLocks
 		r.arriveLocks(t.Ino, t.Attempt)
 	}
 	t.Wake()
@@ -282,16 +282,16 @@ func (r *Rank) onSums(from wire.Rank, m *wire.Sums) {
 	if t == nil || t.State != record.Exported || t.Rank != from || !t.Named {
 		return // what it holds has come with it; or the name has gone on, and its new rank hears of it
 	}
-	if r.whenThawed(t, func() { r.onSums(from, m) }) {
+	if r.subtrees.WhenThawed(r.cache, t, func() { r.onSums(from, m) }) {
 		return
 	}
-	r.openByIno(t.Parent, func(up *cache.Inode) {
+	r.locator.Open(t.Parent, func(up *cache.Inode) {
 		if up == nil || !up.IsDir() {
 			r.logf(LogError, "directory %v, which has the name %q of %v, is nowhere", t.Parent, t.Name, m.Ino)
 			return
 		}
 		up.Pin()
-		r.whenNamed(up, t.Name, func(d *cache.Dir) {
+		r.locator.WhenNamed(up, t.Name, func(d *cache.Dir) {
 			r.cache.Unpin(up)
 			dn := d.Lookup(t.Name)
 			if dn == nil || !dn.IsForeignDir() || dn.Ino() != m.Ino {

@@ -74,7 +74,7 @@ func (r *Rank) pieceOf(q *request, at wire.Rank, ino, top wire.Ino) (wire.Climbe
 		}
 	}
 	if at != r.cfg.Rank {
-		x := &rise{ask: wire.Climb{ID: r.newID(), Ino: ino, Look: top}, of: at}
+		x := &rise{ask: wire.Climb{ID: r.env.NewID(), Ino: ino, Look: top}, of: at}
 		r.peers.Send(at, 0, &x.ask)
 		return wire.Climbed{}, r.riseLater(q, x, askAgain)
 	}
@@ -101,7 +101,7 @@ func (r *Rank) pieceOf(q *request, at wire.Rank, ino, top wire.Ino) (wire.Climbe
 
 // riseLater parks q until x is answered, or over.
 func (r *Rank) riseLater(q *request, x *rise, waitNs int64) errno {
-	r.timers.Set(&x.until, r.now+waitNs)
+	r.env.Timers.Set(&x.until, r.env.Now+waitNs)
 	x.q, x.wake = q, r.waker(q)
 	r.rises = append(r.rises, x)
 	return r.parkFree(q, whyAbove)
@@ -116,7 +116,7 @@ func (r *Rank) risen(m *wire.Climbed) bool {
 		return false
 	}
 	x := r.rises[i]
-	r.timers.Stop(&x.until)
+	r.env.Timers.Stop(&x.until)
 	r.rises = slices.Delete(r.rises, i, i+1)
 	x.q.risen = append(x.q.risen, climb{x.of, *m})
 	x.wake()
@@ -129,7 +129,7 @@ func (r *Rank) tendRises() {
 		return
 	}
 	r.rises = slices.DeleteFunc(r.rises, func(x *rise) bool {
-		if r.now < x.until.At() {
+		if r.env.Now < x.until.At() {
 			return false
 		}
 		x.q.risen = nil

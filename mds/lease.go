@@ -16,7 +16,7 @@ func lessee(l *cache.Lease) *sessions.Session { return l.Holder.(*sessions.Sessi
 // leaseFor gives s a lease on the name, or nil: the row of dn must allow it, and a client
 // that holds Fs on the directory needs none. A reply that repeats a lease repeats its seq.
 func (r *Rank) leaseFor(dn *cache.Dentry, s *sessions.Session) *wire.Lease {
-	if s == nil || hasFs(dn, s) || locker.Allowed(dn, s.ID())&locker.Lease == 0 || r.eased(dn.Dir().Inode()) {
+	if s == nil || hasFs(dn, s) || locker.Allowed(dn, s.ID())&locker.Lease == 0 || r.subtrees.Freezing(dn.Dir().Inode()) {
 		return nil
 	}
 	return r.lease(dn, s, false)
@@ -49,7 +49,7 @@ func (r *Rank) lease(dn *cache.Dentry, s *sessions.Session, own bool) *wire.Leas
 	}
 	l.Seq = r.leaseSeq
 	l.Kept = own
-	out := &wire.Lease{Dir: r.knownIno(dn.Parent()), Name: dn.Name(), Seq: l.Seq}
+	out := &wire.Lease{Dir: r.subtrees.KnownIno(dn.Parent()), Name: dn.Name(), Seq: l.Seq}
 	if !dn.IsNull() {
 		out.Ino = dn.Ino()
 	}
@@ -59,7 +59,7 @@ func (r *Rank) lease(dn *cache.Dentry, s *sessions.Session, own bool) *wire.Leas
 // leaseOwn is leaseFor for the author of a change that was just made: the row will allow it
 // when the xlock is gone. Not when somebody waits for the name, who would ask for it at once.
 func (r *Rank) leaseOwn(dn *cache.Dentry, s *sessions.Session) *wire.Lease {
-	if dn.Lock[0].Contended() || r.eased(dn.Dir().Inode()) {
+	if dn.Lock[0].Contended() || r.subtrees.Freezing(dn.Dir().Inode()) {
 		return nil
 	}
 	return r.leaseMoved(dn, s)
@@ -239,18 +239,18 @@ func (r *Rank) askLease(l *cache.Lease) {
 	if l == nil {
 		return
 	}
-	l.RevokedAt = r.now
+	l.RevokedAt = r.env.Now
 	lessee(l).Leases.Revoking++
 	if r.trace != nil {
 		r.traced(TraceEvent{Kind: "lease-revoke", ino: l.Dentry().Parent().Rec.Ino, Name: l.Dentry().Name(), For: lessee(l).Instance.String(), Host: lessee(l).Mount()})
 	}
 	r.sendAsk(l)
-	r.revokes.Add(sessions.Sent, ask{lease: l}, r.now)
+	r.revokes.Add(sessions.Sent, ask{lease: l}, r.env.Now)
 }
 
 // sendAsk names the directory as its users know it: a part may have been divided since the lease was given.
 func (r *Rank) sendAsk(l *cache.Lease) {
-	r.sessions.Send(lessee(l), 0, 0, &wire.LeaseRevoke{Dir: r.knownIno(l.Dentry().Parent()), Name: l.Dentry().Name(), Seq: l.Seq})
+	r.sessions.Send(lessee(l), 0, 0, &wire.LeaseRevoke{Dir: r.subtrees.KnownIno(l.Dentry().Parent()), Name: l.Dentry().Name(), Seq: l.Seq})
 }
 
 // maxLeases bounds the names that one session keeps in the cache, absent ones above all.

@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/filelock"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -56,7 +57,7 @@ func (r *Rank) holdLocks(x *export, list []*cache.Inode) errno {
 	for _, s := range r.sessions.All() {
 		if list := inos[s.ID()]; list != nil {
 			l.who = append(l.who, s.ID())
-			r.sessions.Send(s, 0, 0, &wire.LocksLeave{Dir: x.in.Ino(), Attempt: x.attempt, To: x.to, Inos: list})
+			r.sessions.Send(s, 0, 0, &wire.LocksLeave{Dir: x.Root.Ino(), Attempt: x.attempt, To: x.To, Inos: list})
 		}
 	}
 	return ok
@@ -118,7 +119,7 @@ func (r *Rank) release(in *cache.Inode) {
 // cancelLater keeps a cancel for the rank that will have the lock's table in the end: its client says it again
 // to the other one when its request is sent on.
 func (r *Rank) cancelLater(s *sessions.Session, m *wire.LockCancel, in *cache.Inode) bool {
-	x := r.exportOf(in)
+	x := r.frozenBy(in)
 	if x == nil || !slices.Contains(x.lockers.files, in) {
 		return false
 	}
@@ -243,12 +244,12 @@ func (r *Rank) arriveLocks(dir wire.Ino, attempt uint64) {
 		return
 	}
 	r.arriving++
-	r.deadlocks.Imported(r.now)
+	r.deadlocks.Imported(r.env.Now)
 	left := len(list)
 	for i := range list {
 		a := &list[i]
-		r.locate(a.l.Ino, 0, r.withinScope(a.s, func(p place) {
-			if a.in = p.in; a.in != nil {
+		r.locator.Locate(a.l.Ino, r.withinScope(a.s, func(p subtree.Place) {
+			if a.in = p.Inode; a.in != nil {
 				a.in.Pin()
 			}
 			if left--; left == 0 {
@@ -325,7 +326,7 @@ func (r *Rank) reclaimArrived() {
 	slices.Sort(dirs)
 	for _, dir := range slices.Compact(dirs) {
 		r.arriving++
-		r.openByIno(dir, func(in *cache.Inode) {
+		r.locator.Open(dir, func(in *cache.Inode) {
 			if in != nil {
 				r.arriveLocks(dir, 0)
 			}

@@ -23,7 +23,7 @@ type untold struct {
 // tellPlaceLater notes that q was queued now.
 func (r *Rank) tellPlaceLater(q *request) {
 	r.forgetPlaces()
-	r.untold = append(r.untold, untold{q, q.set.Owner.Req, r.now + tellAfter})
+	r.untold = append(r.untold, untold{q, q.set.Owner.Req, r.env.Now + tellAfter})
 }
 
 // forgetPlaces drops the first ones that wait no more, so that nothing is due when all were served.
@@ -36,7 +36,7 @@ func (r *Rank) forgetPlaces() {
 
 // tellPlaces tells those who have waited long enough, in the order in which they were queued.
 func (r *Rank) tellPlaces() {
-	for len(r.untold) > 0 && r.untold[0].due <= r.now+tellTogether {
+	for len(r.untold) > 0 && r.untold[0].due <= r.env.Now+tellTogether {
 		u := r.untold[0]
 		r.untold[0] = untold{}
 		r.untold = r.untold[1:]

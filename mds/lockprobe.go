@@ -52,7 +52,7 @@ func (r *Rank) probeHolders(q *request) bool {
 		}
 		p := &r.lockProbes
 		q.lock.probe = &lockProbe{silent: slices.Compact(holders), wake: r.waker(q)}
-		r.timers.Set(&q.lock.probe.until, r.now+probeLimitNs)
+		r.env.Timers.Set(&q.lock.probe.until, r.env.Now+probeLimitNs)
 		for _, s := range q.lock.probe.silent {
 			r.sessions.Send(s, 0, 0, &wire.LockProbe{Ino: q.Ino, Seq: p.first + uint64(len(p.rounds))})
 		}

@@ -42,11 +42,11 @@ func (y *lockYields) changed(timers *timer.Queue, in *cache.Inode, now int64) {
 // endYields grants the requests that must yield no longer.
 func (r *Rank) endYields() {
 	y := &r.yields
-	if !y.due.Due(r.now) {
+	if !y.due.Due(r.env.Now) {
 		return
 	}
-	r.timers.Stop(&y.due)
-	y.rest = r.now + 1
+	r.env.Timers.Stop(&y.due)
+	y.rest = r.env.Now + 1
 	y.files = slices.DeleteFunc(y.files, func(in *cache.Inode) bool {
 		keep := in.File() != nil && in.File().Locks != nil && r.overtakeOn(in)
 		if !keep {
@@ -65,13 +65,13 @@ func (r *Rank) overtakeOn(in *cache.Inode) (again bool) {
 			return false // its request is still on the way from another rank
 		}
 		if q.lock.yieldUntil == 0 {
-			q.lock.yieldUntil = r.now + maxYieldNs
+			q.lock.yieldUntil = r.env.Now + maxYieldNs
 		}
-		if r.now >= q.lock.yieldUntil {
+		if r.env.Now >= q.lock.yieldUntil {
 			return true
 		}
 		again = true
-		r.timers.Advance(&y.due, q.lock.yieldUntil)
+		r.env.Timers.Advance(&y.due, q.lock.yieldUntil)
 		return false
 	})
 	y.rest += int64(cost) * yieldRestNs

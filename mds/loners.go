@@ -17,7 +17,7 @@ func (r cacheHost) WatchLoner(in *cache.Inode, at int64) {
 
 // turnLoners lets the locks of inodes whose time has come look again, and returns when the next one's comes.
 func (r *Rank) turnLoners() (next int64) {
-	for r.loners.Next() <= r.now {
+	for r.loners.Next() <= r.env.Now {
 		at, in := r.loners.Take()
 		if in.File() == nil || in.File().LonerAt != at {
 			continue

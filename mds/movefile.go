@@ -43,21 +43,21 @@ func (r *Rank) evacuateFile(ino wire.Ino) {
 		if ev.busy = max(0, ev.busy-1); !ev.seeks[ino] {
 			return // there are to be more ranks again
 		}
-		if to == r.cfg.Rank || to == wire.NoRank || !r.there(to) {
+		if to == r.cfg.Rank || to == wire.NoRank || !r.env.InService(to) {
 			to = 0
 		}
 		r.sendTo(ino, "file "+ino.String(), to)
 	}
-	r.openByIno(ino, func(in *cache.Inode) {
+	r.locator.Open(ino, func(in *cache.Inode) {
 		if in == nil || len(in.Rec.Backs) == 0 {
 			found(0)
 			return
 		}
-		r.locate(in.Rec.Backs[0].Dir, 0, func(p place) {
-			if p.in != nil {
-				p.rank = r.cfg.Rank
+		r.locator.Locate(in.Rec.Backs[0].Dir, func(p subtree.Place) {
+			if p.Inode != nil {
+				p.Rank = r.cfg.Rank
 			}
-			found(p.rank)
+			found(p.Rank)
 		})
 	})
 }
@@ -74,11 +74,11 @@ func (r *Rank) installFile(t *subtree.Row, dn *cache.Dentry, in *cache.Inode) {
 	r.owes(in)
 	ent := r.newEntry()
 	ent.AddDentry(dn)
-	r.setMove(ent, record.Subtree{Ino: t.Ino})
+	r.subtrees.Journal(&ent.Update, record.Subtree{Ino: t.Ino})
 	pos := r.submit(ent)
 	r.cache.WhenIndexed(dn, func() { r.peers.Send(t.Rank, pos, &wire.ImportEnded{Ino: t.Ino, Attempt: t.Attempt}) })
 	r.cache.Touch(in)
-	if r.state == stateActive {
+	if r.env.State == stateActive {
 		r.arriveLocks(t.Ino, t.Attempt)
 	}
 	t.Wake()
@@ -100,16 +100,6 @@ func (r *Rank) fileLeft(q *request, dn *cache.Dentry) errno {
 		return eIO
 	}
 	return e
-}
-
-// fileAt is the rank that has the file of a far name, as far as the name can tell: rank 0 finds what a rank that has
-// stopped left.
-func (r *Rank) fileAt(dn *cache.Dentry) wire.Rank {
-	at := dn.FileRank()
-	if r.fsmap != nil && !r.fsmap.Wanted(at) {
-		return 0
-	}
-	return at
 }
 
 // leadsFar reports whether dn is a name of file ino, which is another rank's.

@@ -6,23 +6,6 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 )
 
-// setMove changes the line of a directory, in the cache and in ent.
-func (r *Rank) setMove(ent *entry, rec record.Subtree) *subtree.Row {
-	ent.Moves = append(ent.Moves, rec)
-	return r.turnLine(rec)
-}
-
-// replayMove takes a line of the journal in. What was given away is not ours to flush, whatever the
-// journal said of it before.
-func (r *Rank) replayMove(rec *record.Subtree) {
-	r.turnLine(*rec)
-	if rec.State == record.Exported {
-		if in := r.cache.Inode(rec.Ino); in != nil && in.Primary() == nil {
-			r.cache.Forget(in)
-		}
-	}
-}
-
 const (
 	whyArriving = "the directory is on its way from another rank"
 	whyLeaving  = "the directory is on its way to another rank"

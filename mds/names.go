@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -20,7 +21,7 @@ func (r *Rank) dirOfRequest(q *request, ino wire.Ino) (*cache.Inode, errno) {
 	if !in.IsDir() {
 		return nil, eNOTDIR
 	}
-	if in.IsStray() && wasPart(in) || q.otherPart(in) {
+	if in.IsStray() && subtree.WasFrag(in) || q.otherPart(in) {
 		return nil, eSTALE // its client asks who has the directory
 	}
 	return in, ok
@@ -35,7 +36,7 @@ func (r *Rank) nameOf(q *request, up *cache.Inode, name string) (*cache.Dentry, 
 	if !wire.ValidName(name) {
 		return nil, eINVAL
 	}
-	if r.subtrees.FragRow(up) != nil && cache.Cookie(name) >= partEnd(up) {
+	if r.subtrees.FragRow(up) != nil && cache.Cookie(name) >= subtree.FragEnd(up) {
 		return nil, eSTALE // a rank that knew the part when it had more names: one beside it has this one (fragcede.go)
 	}
 	d, wait := r.frags.DirFor(r.cache.DirOf(up), name)
@@ -45,7 +46,7 @@ func (r *Rank) nameOf(q *request, up *cache.Inode, name string) (*cache.Dentry, 
 	case d == nil:
 		return nil, r.sendToPart(q, up.Dir(), cache.Cookie(name))
 	}
-	if x := r.frozenPart(d); x != nil {
+	if x := r.subtrees.FrozenFrag(d); x != nil {
 		return nil, r.inTransit(q, x)
 	}
 	return q.pinDentry(r.cache.Dentry(d, name)), ok
@@ -76,22 +77,4 @@ func (r *Rank) placesKnown(in *cache.Inode, names []string, then func()) bool {
 	}
 	free()
 	return true
-}
-
-// whenNamed runs fn with the dir that has a name of directory up, or would have it, when that was read. up may be
-// a fragment, which old lines of the index lead to. What another rank has is not in the dir that fn gets.
-func (r *Rank) whenNamed(up *cache.Inode, name string, fn func(d *cache.Dir)) {
-	d, wait := r.frags.DirFor(r.cache.DirOf(up).Whole(), name)
-	if wait != nil {
-		up.Pin()
-		wait(func() {
-			r.cache.Unpin(up)
-			r.whenNamed(up, name, fn)
-		})
-		return
-	}
-	if d == nil {
-		d = up.Dir().Whole()
-	}
-	fn(d)
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -132,7 +133,7 @@ func (r *Rank) owes(in *cache.Inode) {
 	n := &r.nest
 	n.owing = append(n.owing, in)
 	if n.due.At() == 0 {
-		r.timers.Set(&n.due, r.now+r.cfg.NestLagNs)
+		r.env.Timers.Set(&n.due, r.env.Now+r.cfg.NestLagNs)
 	}
 }
 
@@ -152,7 +153,7 @@ const (
 // settleNests brings the sums of a batch up to the root, when it is time.
 func (r *Rank) settleNests() {
 	n := &r.nest
-	if !n.due.Due(r.now) || r.state != stateActive || !r.log.Writable() {
+	if !n.due.Due(r.env.Now) || r.env.State != stateActive || !r.log.Writable() {
 		return
 	}
 	r.settleBatch()
@@ -188,9 +189,9 @@ func (r *Rank) settleBatch() {
 	n.owing = n.owing[:rest]
 	n.settled += uint64(k)
 	if rest == 0 {
-		r.timers.Stop(&n.due) // the first that comes sets it; with a rest the next step goes on
+		r.env.Timers.Stop(&n.due) // the first that comes sets it; with a rest the next step goes on
 	} else {
-		r.timers.Set(&n.due, n.due.At())
+		r.env.Timers.Set(&n.due, n.due.At())
 	}
 }
 
@@ -283,7 +284,7 @@ func (b *settling) file(in *cache.Inode) {
 	var dn *cache.Dentry
 	known := false
 	at := r.cache.Inode(back.Dir)
-	if part := r.partWith(&back); part != nil {
+	if part := r.locator.FragWith(&back); part != nil {
 		at = part
 	}
 	if at != nil && at.Dir() != nil && at.Dir().HasHeader() {
@@ -297,10 +298,10 @@ func (b *settling) file(in *cache.Inode) {
 		r.seekNest(in.Ino())
 		return
 	}
-	if x := r.exportOf(dn.Dir().Inode()); x != nil { // what is frozen must not change: the other rank has its sums already
+	if x := r.subtrees.FrozenBy(dn.Dir().Inode()); x != nil { // what is frozen must not change: the other rank has its sums already
 		ino := in.Ino()
 		r.nest.held = append(r.nest.held, ino)
-		x.waiters = append(x.waiters, func() {
+		x.Wait(func() {
 			r.nest.held = slices.DeleteFunc(r.nest.held, func(i wire.Ino) bool { return i == ino })
 			r.seekNest(ino)
 		})
@@ -395,10 +396,10 @@ func (r *Rank) seekNest(ino wire.Ino) {
 
 func (r *Rank) seekMore() {
 	n := &r.nest
-	for r.state == stateActive && n.found < len(n.seek) && n.found < nestSeeks {
+	for r.env.State == stateActive && n.found < len(n.seek) && n.found < nestSeeks {
 		ino := n.seek[n.found]
 		n.found++
-		r.openByIno(ino, func(in *cache.Inode) {
+		r.locator.Open(ino, func(in *cache.Inode) {
 			if in == nil || in.Rec.Nlink == 0 {
 				r.sought(ino, nil)
 				return
@@ -430,7 +431,7 @@ func (r *Rank) readNest(in *cache.Inode) {
 		return
 	}
 	first := in.Rec.Backs[0]
-	r.inParts(first.Dir, first.Name, func(d *cache.Dir) {
+	r.locator.InFrags(first.Dir, first.Name, func(d *cache.Dir) {
 		if d != nil {
 			done()
 			return
@@ -446,10 +447,10 @@ func (r *Rank) readFirst(in *cache.Inode, done func()) {
 		return
 	}
 	first := in.Rec.Backs[0]
-	r.locate(first.Dir, 0, func(at place) {
-		up := at.in
-		if at.m != nil { // whose the name is will be decided; until then the inode is being looked for
-			at.m.Wait(done)
+	r.locator.Locate(first.Dir, func(at subtree.Place) {
+		up := at.Inode
+		if at.Undecided != nil { // whose the name is will be decided; until then the inode is being looked for
+			at.Undecided.Wait(done)
 			return
 		}
 		if up == nil || !up.IsDir() || len(in.Rec.Backs) == 0 {
@@ -457,14 +458,14 @@ func (r *Rank) readFirst(in *cache.Inode, done func()) {
 			r.sought(in.Ino(), nil)
 			switch {
 			case len(in.Rec.Backs) == 0 || in.Rec.Nlink == 0:
-			case up == nil && at.rank != wire.NoRank:
-				r.tellCharge(in, at.rank, 0)
+			case up == nil && at.Rank != wire.NoRank:
+				r.tellCharge(in, at.Rank, 0)
 			default:
 				r.uncounted(in)
 			}
 			return
 		}
-		r.whenNamed(up, first.Name, func(d *cache.Dir) {
+		r.locator.WhenNamed(up, first.Name, func(d *cache.Dir) {
 			if len(in.Rec.Backs) == 0 || in.Rec.Backs[0] != first {
 				r.readFirst(in, done) // renamed while its directory was read
 				return
@@ -500,7 +501,7 @@ func (r *Rank) sought(ino wire.Ino, in *cache.Inode) {
 			r.owesIfDifferent(in)
 		} else {
 			r.owes(in)
-			r.timers.Set(&n.due, r.now) // before the directory with its name can leave the cache
+			r.env.Timers.Set(&n.due, r.env.Now) // before the directory with its name can leave the cache
 		}
 	}
 	r.seekMore()

@@ -71,7 +71,7 @@ var opAtime = opDesc{
 // atHand reports whether in's record may be changed in this step.
 func (r *Rank) atHand(in *cache.Inode) bool {
 	return in != nil && !in.IsStub() && in.Primary() != nil && !in.IsSystem() && !in.Purging && !in.IsFrag() &&
-		!in.Frozen && r.exportOf(in) == nil && (!in.IsDir() || in.Dir() != nil && in.Dir().HasHeader())
+		!in.Frozen && r.subtrees.FrozenBy(in) == nil && (!in.IsDir() || in.Dir() != nil && in.Dir().HasHeader())
 }
 
 // takesAtime reports whether the read u moves the access time.

@@ -203,7 +203,7 @@ func (r *Rank) newRecord(q *request, dir *cache.Inode, ino wire.Ino) (record.Ino
 	if q.flagsOf(dir)&wire.InodeImmutable != 0 {
 		return record.Inode{}, ePERM
 	}
-	now := r.wall
+	now := r.env.Wall
 	rec := record.Inode{Ino: ino, Mode: typ | q.Mode&record.ModePerm, UID: q.UID, GID: q.GID, Nlink: 1,
 		Atime: now, Mtime: now, Ctime: now, Btime: now, Change: 1}
 	switch typ {
@@ -230,8 +230,8 @@ func (r *Rank) newRecord(q *request, dir *cache.Inode, ino wire.Ino) (record.Ino
 func (r *Rank) touchDir(d *cache.Dir) {
 	for at := d; at != nil; at = at.FragOf() {
 		h := &at.Header
-		h.Mtime = r.wall
-		h.Ctime = wire.MaxTime(h.Ctime, r.wall)
+		h.Mtime = r.env.Wall
+		h.Ctime = wire.MaxTime(h.Ctime, r.env.Wall)
 		h.Change++
 		h.RCtime = wire.MaxTime(h.RCtime, h.Ctime)
 	}

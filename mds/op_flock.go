@@ -131,17 +131,17 @@ func (r *Rank) awaitFileLock(q *request, id uint64) errno {
 		return eINTR
 	}
 	r.flocking[id] = q
-	r.yields.changed(&r.timers, q.in, r.now)
+	r.yields.changed(&r.env.Timers, q.in, r.env.Now)
 	if live(q.sess).queued == nil {
 		live(q.sess).queued = map[wire.Tid]*request{}
 	}
 	live(q.sess).queued[q.Tid] = q
-	q.since, q.queued = r.now, r.wall
+	q.since, q.queued = r.env.Now, r.env.Wall
 	if !q.Lock.Flock {
-		r.deadlocks.Schedule(r.now)
+		r.deadlocks.Schedule(r.env.Now)
 	}
-	r.nextSession = timer.Earliest(r.nextSession, r.now+r.sessions.Times.Revoke) // who is in its way may be silent: see wantedSince
-	r.unpin(q)                                                                   // so that the file can go to another rank meanwhile
+	r.nextSession = timer.Earliest(r.nextSession, r.env.Now+r.sessions.Times.Revoke) // who is in its way may be silent: see wantedSince
+	r.unpin(q)                                                                       // so that the file can go to another rank meanwhile
 	return r.parkFree(q, "a file lock is held by others")
 }
 
@@ -161,8 +161,8 @@ func (r *Rank) sameHost(s *sessions.Session, client uint64) bool {
 func (r *Rank) refusedFileLock(in *cache.Inode, q *request) {
 	in.File().Locks.Holders(q.Lock, q.sess.ID(), func(client uint64) {
 		if s := r.sessions.Get(client); s != nil && s.State() == sessions.Stale && live(s).refused == 0 {
-			live(s).refused = r.now
-			r.nextSession = timer.Earliest(r.nextSession, r.now+r.sessions.Times.Revoke)
+			live(s).refused = r.env.Now
+			r.nextSession = timer.Earliest(r.nextSession, r.env.Now+r.sessions.Times.Revoke)
 		}
 	})
 }
@@ -188,7 +188,7 @@ func (r *Rank) wantedSince(s *sessions.Session) int64 {
 // grantFileLocks answers the requests whose turn has come. after is the end of a dead
 // holder, durable before anybody hears of it.
 func (r *Rank) grantFileLocks(in *cache.Inode, woken []filelock.Waiter, after journal.Pos) {
-	r.yields.changed(&r.timers, in, r.now)
+	r.yields.changed(&r.env.Timers, in, r.env.Now)
 	for i := range woken {
 		w := &woken[i]
 		q := r.leftQueue(w.Req)
@@ -299,9 +299,9 @@ func (r *Rank) dropFileLocks(s *sessions.Session, after journal.Pos) {
 
 // tickFileLocks does what is due for file locks.
 func (r *Rank) tickFileLocks() {
-	r.lockProbes.expire(&r.timers, r.now)
+	r.lockProbes.expire(&r.env.Timers, r.env.Now)
 	r.endYields()
-	if r.state == stateActive {
-		r.deadlocks.Tick(r.now)
+	if r.env.State == stateActive {
+		r.deadlocks.Tick(r.env.Now)
 	}
 }

@@ -69,7 +69,7 @@ var opLink = opDesc{
 		ent := r.newEntry()
 		ent.by(q.sess, q.Tid, in.Ino(), q.rest)
 		v := &in.Rec
-		v.Ctime = wire.MaxTime(v.Ctime, r.wall)
+		v.Ctime = wire.MaxTime(v.Ctime, r.env.Wall)
 		switch {
 		case v.Nlink == 0:
 			setScopes(in)
@@ -78,10 +78,10 @@ var opLink = opDesc{
 		case q.home != nil:
 			r.settleInLinks(ent, in, q.home)
 			r.cache.Bind(dn, record.Remote, in)
-			v.AddBack(r.backpointer(dn))
+			v.AddBack(r.subtrees.Backpointer(dn))
 		default:
 			r.cache.Bind(dn, record.Remote, in)
-			v.AddBack(r.backpointer(dn))
+			v.AddBack(r.subtrees.Backpointer(dn))
 			ent.AddDentry(in.Primary())
 		}
 		v.Nlink++

@@ -64,7 +64,7 @@ var opLookup = opDesc{
 // planFar finds whose the inode is that a name leads to, which is another rank's.
 func (r *Rank) planFar(q *request, dn *cache.Dentry) errno {
 	if dn.IsForeignFile() {
-		q.far = &wire.Far{Ino: dn.Ino(), Rank: r.fileAt(dn), Type: dn.Type()}
+		q.far = &wire.Far{Ino: dn.Ino(), Rank: r.locator.FileRank(dn), Type: dn.Type()}
 		return ok
 	}
 	m, e := r.moveOf(q, dn)
@@ -115,7 +115,7 @@ func (r *Rank) reply(q *request, rep *wire.Reply) {
 	}
 	q.replied = true
 	if stamp <= r.log.Durable() {
-		q.sess.Piggyback(rep, r.now)
+		q.sess.Piggyback(rep, r.env.Now)
 		if rep.Early {
 			r.log.RepliedEarly(q.pos)
 		}
@@ -132,7 +132,7 @@ func (r *Rank) answerDone(s *sessions.Session, m *wire.Request, ino wire.Ino) {
 		rep.Target, stamp = st, max(stamp, at)
 	}
 	if rep.Target == nil && ino != 0 && m.Flags&wire.ReqReplay == 0 && (m.Op == wire.OpLink || makes(m) != 0) {
-		rep.Far = &wire.Far{Ino: ino, Rank: max(0, r.giver(ino)), Type: makes(m)} // it is another rank's, or not in the cache: whoever is asked knows
+		rep.Far = &wire.Far{Ino: ino, Rank: max(0, r.env.Allocator(ino)), Type: makes(m)} // it is another rank's, or not in the cache: whoever is asked knows
 	}
 	r.sessions.Send(s, stamp, uint64(m.Tid), rep)
 }

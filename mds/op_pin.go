@@ -27,7 +27,7 @@ var opSetPin = opDesc{
 		q.set.Owner.Client = nobody
 		taken := r.subtrees.Get(in.Ino())
 		if taken == nil && (want < 0 || want == r.cfg.Rank) || taken != nil && want == r.cfg.Rank {
-			if x := r.exports[in.Ino()]; x != nil && x.req == q.set.Owner.Req {
+			if x := r.exports[in.Ino()]; x != nil && x.Req == q.set.Owner.Req {
 				r.cancelExport(x) // it was to go to where its name was, which has come here meanwhile
 			}
 			q.set.X(r.policy(in))
@@ -50,7 +50,7 @@ var opSetPin = opDesc{
 		in := q.in
 		q.restOn(&in.Stamp)
 		x := r.exports[in.Ino()]
-		if x == nil || x.req != q.set.Owner.Req { // somebody else's wish, for which all below is still being read
+		if x == nil || x.Req != q.set.Owner.Req { // somebody else's wish, for which all below is still being read
 			return r.notePin(q, in)
 		}
 		back := r.subtrees.Get(in.Ino()) != nil
@@ -59,7 +59,7 @@ var opSetPin = opDesc{
 		case !gone:
 			return e
 		case back:
-			q.to = x.to
+			q.to = x.To
 			return redirected
 		}
 		q.replied = true

@@ -29,7 +29,7 @@ var opReaddir = opDesc{
 			return r.sendToPart(q, up.Dir(), q.list.End())
 		}
 		for _, d := range q.list.Dirs() {
-			if x := r.frozenPart(d); x != nil {
+			if x := r.subtrees.FrozenFrag(d); x != nil {
 				return r.inTransit(q, x)
 			}
 		}

@@ -209,7 +209,7 @@ func (r *Rank) moveName(ent *entry, src, dst *cache.Dentry) {
 	r.count(src, -1)
 	r.cache.Unbind(src)
 	r.bindMoved(dst, kind, in, charge)
-	in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, r.wall)
+	in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, r.env.Wall)
 	in.Rec.Change++
 	ent.AddDentry(src)
 	ent.AddDentry(dst)
@@ -236,7 +236,7 @@ func (r *Rank) exchange(ent *entry, a, b *cache.Dentry) {
 		in *cache.Inode
 		dn *cache.Dentry
 	}{{ia, b}, {ib, a}} {
-		x.in.Rec.Ctime = wire.MaxTime(x.in.Rec.Ctime, r.wall)
+		x.in.Rec.Ctime = wire.MaxTime(x.in.Rec.Ctime, r.env.Wall)
 		x.in.Rec.Change++
 		ent.AddDentry(x.dn)
 		ent.AddDentry(x.in.Primary())
@@ -257,7 +257,7 @@ func (r *Rank) bindMoved(dn *cache.Dentry, kind record.Kind, in *cache.Inode, ch
 // moveBack lets a back-pointer follow its name. It keeps its place in the list, for the first
 // one is charged.
 func (r *Rank) moveBack(in *cache.Inode, from, to *cache.Dentry) {
-	in.Rec.ReplaceBack(r.backpointer(from), r.backpointer(to))
+	in.Rec.ReplaceBack(r.subtrees.Backpointer(from), r.subtrees.Backpointer(to))
 }
 
 // restOnPath makes the answer wait for what others did to the names above in.

@@ -86,24 +86,24 @@ var opSetattr = opDesc{
 		}
 		if q.Set&wire.SetSize != 0 {
 			cutting = r.setSize(in, q.Attr.Size)
-			r.setMtime(in, r.wall)
+			r.setMtime(in, r.env.Wall)
 		}
 		if q.Set&wire.SetSparse != 0 {
 			v.Sparse = true
 		}
 		switch {
 		case q.Set&wire.SetAtimeNow != 0:
-			v.SetAtime(r.wall)
+			v.SetAtime(r.env.Wall)
 		case q.Set&wire.SetAtime != 0:
 			v.SetAtime(q.Attr.Atime)
 		}
 		switch {
 		case q.Set&wire.SetMtimeNow != 0:
-			r.setMtime(in, r.wall)
+			r.setMtime(in, r.env.Wall)
 		case q.Set&wire.SetMtime != 0:
 			r.setMtime(in, q.Attr.Mtime)
 		}
-		v.Ctime = wire.MaxTime(v.Ctime, r.wall)
+		v.Ctime = wire.MaxTime(v.Ctime, r.env.Wall)
 		if q.Set&wire.SetCtime != 0 {
 			v.Ctime = wire.MaxTime(v.Ctime, q.Attr.Ctime)
 		}

@@ -47,8 +47,8 @@ var opShare = opDesc{
 // sharers are the ranks that can have a part now: ours first.
 func (r *Rank) sharers() []wire.Rank {
 	over := []wire.Rank{r.cfg.Rank}
-	for n := range wire.Rank(r.fsmap.MaxRanks) {
-		if in, there := r.fsmap.Ranks[n]; there && in.State == stateActive && n != r.cfg.Rank && len(over) < mostSharing {
+	for n := range wire.Rank(r.env.FSMap.MaxRanks) {
+		if in, there := r.env.FSMap.Ranks[n]; there && in.State == stateActive && n != r.cfg.Rank && len(over) < mostSharing {
 			over = append(over, n)
 		}
 	}

@@ -121,11 +121,11 @@ func (r *Rank) loseName(ent *entry, dn *cache.Dentry, in *cache.Inode) {
 	r.count(dn, -1)
 	if !wasHome {
 		r.loseCharge(in, dn)
-		in.Rec.RemoveBack(r.backpointer(dn))
+		in.Rec.RemoveBack(r.subtrees.Backpointer(dn))
 	}
 	r.cache.Unbind(dn)
 	ent.AddDentry(dn)
-	in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, r.wall)
+	in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, r.env.Wall)
 	in.Rec.Nlink--
 	in.Rec.Change++
 	if in.Rec.Nlink > 0 {

@@ -110,7 +110,7 @@ var opSetxattr = opDesc{
 
 // commitXattrs journals the changed xattrs of in and answers q.
 func (r *Rank) commitXattrs(q *request, in *cache.Inode) errno {
-	in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, r.wall)
+	in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, r.env.Wall)
 	ent := r.newEntry()
 	ent.by(q.sess, q.Tid, in.Ino(), q.rest)
 	ent.AddInode(in)

@@ -29,13 +29,13 @@ func (r *Rank) initOutput() {
 // ackFlush tells a client that a flush which needs no entry is safe.
 func (r *Rank) ackFlush(s *sessions.Session, tid wire.Tid) {
 	r.sessions.NoteUnsafe(s, tid, r.log.Durable())
-	r.sessions.AdvanceSafe(r.now)
+	r.sessions.AdvanceSafe(r.env.Now)
 }
 
 // releaseOutput lets out what waited for the journal.
 func (r *Rank) releaseOutput() {
 	r.sessions.Release()
 	r.peers.Release()
-	r.sessions.AdvanceSafe(r.now)
+	r.sessions.AdvanceSafe(r.env.Now)
 	r.store.Release()
 }

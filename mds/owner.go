@@ -1,11 +1,9 @@
 package mds
 
 import (
-	"slices"
-
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/record"
-	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -17,74 +15,15 @@ import (
 // was never flushed has no line in the index, and was never handed over with a directory either: it
 // is still with the rank that gave its number out, which the FSMap tells by the number's range.
 
-// giver is the rank that gave inode number ino out, as far as this one knows. A number of a range that
-// has no rank any more is ours to call stale, and so is one of a rank that has stopped: it owned
-// nothing then. NoRank: the range was given out after our map was made.
-func (r *Rank) giver(ino wire.Ino) wire.Rank {
-	if ino < wire.FirstFreeIno || r.fsmap == nil || slices.Contains(r.cfg.InoRanges, uint64(ino)>>40) {
-		if ino == wire.RootIno {
-			return 0
-		}
-		return r.cfg.Rank
-	}
-	for n := range wire.Rank(wire.MaxRanks) {
-		in, there := r.fsmap.Ranks[n]
-		if there && r.fsmap.Wanted(n) && slices.Contains(in.InoRanges, uint64(ino)>>40) {
-			return n
-		}
-	}
-	if uint64(ino)>>40 >= r.fsmap.NextInoRange {
-		return wire.NoRank
-	}
-	return r.cfg.Rank
-}
-
-// mapWait is a request that names a number of which our map does not say whose it is.
-type mapWait struct {
-	until timer.Timer
-	wake  func()
-}
-
-// mapPatience is how long a newer map is waited for: monitors tell of one within milliseconds, and a
-// number that nobody ever gave out must be called stale in the end.
-const mapPatience = 1e9
-
 func (r *Rank) awaitMap(q *request) errno {
 	if q.mapped == 0 {
-		q.mapped = max(r.now, 1)
+		q.mapped = max(r.env.Now, 1)
 	}
-	if r.now-q.mapped >= mapPatience {
+	if r.env.Now-q.mapped >= env.MapTimeoutNs {
 		return eSTALE
 	}
-	r.wakeOnMap(q, q.mapped+mapPatience)
+	r.env.OnNextMap(q.mapped+env.MapTimeoutNs, r.waker(q))
 	return r.parkFree(q, "a newer map is waited for: no rank of ours has given the number out")
-}
-
-// wakeOnMap runs q again at the next FSMap, or at the deadline.
-func (r *Rank) wakeOnMap(q *request, until int64) {
-	w := &mapWait{wake: r.waker(q)}
-	r.timers.Set(&w.until, until)
-	r.mapWaits = append(r.mapWaits, w)
-}
-
-// wakeMapWaits lets those look again for whom there is a newer map, or no hope of one.
-func (r *Rank) wakeMapWaits(newer bool) {
-	n := 0
-	for n < len(r.mapWaits) && (newer || r.mapWaits[n].until.Due(r.now)) {
-		n++
-	}
-	if n == 0 {
-		return
-	}
-	due := r.mapWaits[:n]
-	r.mapWaits = slices.Clone(r.mapWaits[n:])
-	for _, w := range due {
-		r.timers.Stop(&w.until)
-		w.wake()
-	}
-	if !newer {
-		r.settle()
-	}
 }
 
 // elsewhere refuses a request that names ino, of another rank: the answer tells the client whom to

@@ -62,7 +62,7 @@ var opPact = opDesc{
 		switch {
 		case p.answer != ok:
 			return p.answer
-		case r.now < p.until.At():
+		case r.env.Now < p.until.At():
 			return r.parkFree(q, whyAgain)
 		}
 		if p.id == 0 {
@@ -172,7 +172,7 @@ func (r *Rank) withdraw(p *pact) {
 func (r *Rank) beginAgain(q *request, p *pact, pause bool) errno {
 	r.withdraw(p)
 	if p.tries++; pause || p.tries%pactTries == 0 {
-		r.timers.Set(&p.until, r.now+pactPause)
+		r.env.Timers.Set(&p.until, r.env.Now+pactPause)
 		clear(p.at) // looked for again: what was told may be old
 		p.dst, p.part = wire.Lead{}, wire.Lead{}
 	} else {
@@ -196,20 +196,20 @@ func (r *Rank) learn(p *pact, name wire.NameAt, found wire.Lead) {
 
 // tendPacts looks after those whose request has ended, and those that have rested.
 func (r *Rank) tendPacts() {
-	if r.state == stateActive {
-		r.coordinator.Run(r.now)
+	if r.env.State == stateActive {
+		r.coordinator.Run(r.env.Now)
 	}
 	if len(r.pacts) == 0 {
 		return
 	}
 	for _, p := range r.pacts {
-		if p.until.Due(r.now) && p.alive() {
-			r.timers.Stop(&p.until)
+		if p.until.Due(r.env.Now) && p.alive() {
+			r.env.Timers.Stop(&p.until)
 			r.ready = append(r.ready, p.q)
 		}
-		if p.ask != nil && p.alive() && p.retry.Due(r.now) {
+		if p.ask != nil && p.alive() && p.retry.Due(r.env.Now) {
 			// What had it may have left the other rank's cache with whoever waited for it.
-			r.timers.Set(&p.retry, r.now+askAgain)
+			r.env.Timers.Set(&p.retry, r.env.Now+askAgain)
 			r.peers.Send(p.askOf, 0, p.ask)
 		}
 		if p.alive() && r.waitsForNobody(p) {
@@ -222,7 +222,7 @@ func (r *Rank) tendPacts() {
 		if p.alive() {
 			keep = append(keep, p)
 		} else {
-			r.timers.Stop(&p.until, &p.retry)
+			r.env.Timers.Stop(&p.until, &p.retry)
 			r.withdraw(p)
 		}
 	}
@@ -233,7 +233,7 @@ func (r *Rank) tendPacts() {
 // waitsForNobody: a rank that p waits for has stopped. What it had others have now.
 func (r *Rank) waitsForNobody(p *pact) bool {
 	gone := func(n wire.Rank) bool {
-		return r.fsmap != nil && (r.fsmap.Ranks[n].State == clustermap.RankStopped || r.fsmap.Ranks[n].State == clustermap.RankNone)
+		return r.env.FSMap != nil && (r.env.FSMap.Ranks[n].State == clustermap.RankStopped || r.env.FSMap.Ranks[n].State == clustermap.RankNone)
 	}
 	rank, m := p.others.Awaited()
 	return p.ask != nil && gone(p.askOf) || m != nil && gone(rank)

@@ -60,7 +60,7 @@ func (p *part) nameOf(dn *cache.Dentry) *partName {
 func (r *Rank) planPart(q *request, p *part) errno {
 	for i := range p.names {
 		n := &p.names[i]
-		if in := r.cache.Inode(n.Name.Dir); in != nil && (r.exportOf(in) != nil || r.nameFrozen(in, n.Name.Name)) {
+		if in := r.cache.Inode(n.Name.Dir); in != nil && (r.subtrees.FrozenBy(in) != nil || r.subtrees.NameFrozen(in, n.Name.Name)) {
 			return eAGAIN
 		}
 		d, e := r.dirOfRequest(q, n.Name.Dir)
@@ -103,7 +103,7 @@ func (r *Rank) planPartInode(q *request, p *part, x *partInode) errno {
 		}
 	}
 	if in == nil && e == ok {
-		if in = r.cache.Inode(x.Ino); in != nil && r.exportOf(in) != nil {
+		if in = r.cache.Inode(x.Ino); in != nil && r.subtrees.FrozenBy(in) != nil {
 			return eAGAIN
 		}
 		in, e = r.inodeOf(q, x.Ino)
@@ -162,7 +162,7 @@ func (r *Rank) leadNow(dn *cache.Dentry) (wire.Lead, bool) {
 		}
 		l.At = m.Rank
 	case dn.IsForeignFile():
-		l.At = r.fileAt(dn)
+		l.At = r.locator.FileRank(dn)
 	}
 	return l, true
 }
@@ -269,7 +269,7 @@ func (r *Rank) lead(ent *entry, p *part, n *partName) {
 		rec := record.Dentry{Ino: to.Ino, Type: to.Type}
 		if to.Type == record.ModeDir {
 			rec.Nest = &record.Rstat{} // its rank tells what is in it
-			r.turnMove(ent, record.Subtree{Ino: to.Ino, State: record.Exported, Rank: to.At, Attempt: p.id, Named: true, Parent: dn.Parent().Ino(), Name: dn.Name(), Path: r.pathOfName(dn)})
+			r.subtrees.Replace(&ent.Update, record.Subtree{Ino: to.Ino, State: record.Exported, Rank: to.At, Attempt: p.id, Named: true, Parent: dn.Parent().Ino(), Name: dn.Name(), Path: r.pathOfName(dn)})
 		} else {
 			rec.At = int32(to.At) + 1
 		}
@@ -321,7 +321,7 @@ func (r *Rank) placeInode(ent *entry, p *part, x *partInode) {
 		}
 		v.Backs = []record.Backpointer{backOf(&x.Got)}
 		r.comeHome(ent, in)
-		r.turnMove(ent, record.Subtree{Ino: in.Ino(), State: record.Imported, Rank: x.Got.At, Attempt: p.id, Parent: x.Got.Dir, Name: x.Got.Name, Path: joinPath(p.path, x.Got.Name)})
+		r.subtrees.Replace(&ent.Update, record.Subtree{Ino: in.Ino(), State: record.Imported, Rank: x.Got.At, Attempt: p.id, Parent: x.Got.Dir, Name: x.Got.Name, Path: joinPath(p.path, x.Got.Name)})
 		in.Rec.SetRstat(record.Rstat{}) // the new name counts nothing yet
 		r.owes(in)
 		ent.AddDentry(in.Primary())
@@ -370,7 +370,7 @@ func (r *Rank) settleInLinks(ent *entry, in *cache.Inode, links *cache.Dentry) {
 	r.cache.Bind(links, record.Primary, in)
 	r.count(links, +1)
 	r.cache.Bind(old, record.Remote, in)
-	in.Rec.Backs = []record.Backpointer{r.backpointer(old)}
+	in.Rec.Backs = []record.Backpointer{r.subtrees.Backpointer(old)}
 	old.Dir().SubRstat(record.Rstat{RBytes: in.Rec.Size, RFiles: 1}) // its own bytes become its charge
 	r.charge(old, in)
 	ent.AddDentry(old)
@@ -401,16 +401,7 @@ func (r *Rank) comeHome(ent *entry, in *cache.Inode) {
 			in.RstatDirty = false // it did until that was answered; now it does like any other
 		}
 		r.forgetTold(t)
-		r.turnMove(ent, record.Subtree{Ino: in.Ino()})
-	}
-}
-
-// turnMove changes a line of the table of moves; who waits for the old one looks again.
-func (r *Rank) turnMove(ent *entry, rec record.Subtree) {
-	old := r.subtrees.Get(rec.Ino)
-	r.setMove(ent, rec)
-	if old != nil {
-		old.Wake()
+		r.subtrees.Replace(&ent.Update, record.Subtree{Ino: in.Ino()})
 	}
 }
 
@@ -422,7 +413,7 @@ func (r *Rank) nameLeft(ent *entry, p *part, n *partName) {
 		slices.ContainsFunc(p.names, func(x partName) bool { return x.Now.Ino == was.Ino }) {
 		return
 	}
-	r.turnMove(ent, record.Subtree{Ino: was.Ino, State: record.Exported, Rank: was.At, Attempt: p.id, Parent: n.Name.Dir, Name: n.Name.Name, Path: r.pathOfName(n.dn)})
+	r.subtrees.Replace(&ent.Update, record.Subtree{Ino: was.Ino, State: record.Exported, Rank: was.At, Attempt: p.id, Parent: n.Name.Dir, Name: n.Name.Name, Path: r.pathOfName(n.dn)})
 }
 
 // afterPart is what follows the entry at pos that did p.

@@ -14,7 +14,7 @@ import (
 // fromPeer takes a message of another rank. Before the journal has been read nothing can be
 // answered, and nothing new is begun before the rank is active.
 func (r *Rank) fromPeer(ev *Event) {
-	if r.state == stateStopped { // perhaps before it had read what it needs: it is said to the next holder again
+	if r.env.State == stateStopped { // perhaps before it had read what it needs: it is said to the next holder again
 		return
 	}
 	if r.aboutLoad(ev) || r.aboutLocks(ev) || r.aboutSums(ev) || r.scopes.fromPeer(ev) {
@@ -25,8 +25,8 @@ func (r *Rank) fromPeer(ev *Event) {
 	case *wire.Copy, *wire.Discover, *wire.Export, *wire.GiveBack, *wire.Sums, *wire.HandOn, *wire.Prepare, *wire.Climb, *wire.Charge:
 		starts = true
 	}
-	if !r.log.Writable() || r.state < stateReconnect && !r.resolves(ev.Msg) || starts && r.state != stateActive {
-		if r.state <= stateActive && !(len(r.earlyPeers) >= earlyAsked && asksOn(ev.Msg)) {
+	if !r.log.Writable() || r.env.State < stateReconnect && !r.resolves(ev.Msg) || starts && r.env.State != stateActive {
+		if r.env.State <= stateActive && !(len(r.earlyPeers) >= earlyAsked && asksOn(ev.Msg)) {
 			r.earlyPeers = append(r.earlyPeers, *ev)
 		}
 		return
@@ -53,7 +53,7 @@ func (r *Rank) fromPeer(ev *Event) {
 	case *wire.HandOn:
 		r.onHandOn(ev.Rank, m)
 	case *wire.Prepare:
-		if !r.hasStopped(ev.Rank) { // else it was said by a life before, and nobody is left to decide
+		if !r.env.Stopped(ev.Rank) { // else it was said by a life before, and nobody is left to decide
 			r.participant.OnPrepare(ev.Rank, m)
 		}
 	case *wire.Prepared:
@@ -102,7 +102,7 @@ func asksOn(m wire.Message) bool {
 
 // replayPeers takes what came too early, once it may be taken.
 func (r *Rank) replayPeers() {
-	if len(r.earlyPeers) == 0 || r.state < stateReconnect {
+	if len(r.earlyPeers) == 0 || r.env.State < stateReconnect {
 		return
 	}
 	list := r.earlyPeers
@@ -115,14 +115,14 @@ func (r *Rank) replayPeers() {
 
 // peerUp says everything again that waits for an answer of a rank.
 func (r *Rank) peerUp(to wire.Rank) {
-	if !r.log.Writable() || r.state < stateReconnect && r.resolved == nil {
+	if !r.log.Writable() || r.env.State < stateReconnect && r.resolved == nil {
 		return // asked when the journal has been read
 	}
 	r.peers.Discard(to) // what was queued is said again by what follows, or is an answer to a life that is over
 	if r.partsUp(to); r.resolved != nil {
 		return
 	}
-	r.deadlocks.PeerUp(r.now)
+	r.deadlocks.PeerUp(r.env.Now)
 	r.chargesUp(to)
 	r.roundsUp(to)
 	r.sumsUp(to)
@@ -131,7 +131,7 @@ func (r *Rank) peerUp(to wire.Rank) {
 	r.replicasUp(to)
 	r.spread.PeerUp(to)
 	for _, x := range r.sortedExports() {
-		if x.to == to && x.offered && !x.acked {
+		if x.To == to && x.offered && !x.acked {
 			r.offer(x)
 		}
 	}
@@ -166,10 +166,4 @@ func (r *Rank) askEnds() {
 			r.peerUp(m.Rank)
 		}
 	}
-}
-
-// newID numbers a message or an attempt, above those of all earlier incarnations.
-func (r *Rank) newID() uint64 {
-	r.exportSeq++
-	return uint64(r.cfg.Epoch)<<32 | r.exportSeq
 }

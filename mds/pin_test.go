@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -333,7 +334,7 @@ func TestAHandOverSaysWhomItWaitsFor(t *testing.T) {
 	v.c[0].passive, u.c[0].passive = true, true
 	u.c[0].ask(&wire.Request{Op: wire.OpSetxattr, Ino: d, Xname: pinXattr, Xval: []byte("1")})
 	r := rk.w[0].r
-	rk.w[0].until("the freeze", func() bool { return r.exportOf(r.cache.Inode(in.h)) != nil })
+	rk.w[0].until("the freeze", func() bool { return r.subtrees.FrozenBy(r.cache.Inode(in.h)) != nil })
 	u.c[0].ask(&wire.Request{Op: wire.OpLookup, Ino: in.deep, Name: "h"})
 	rk.w[0].until("a lookup that waits", func() bool { return slices.ContainsFunc(r.Why(), func(w Wait) bool { return w.Op == "lookup" }) })
 	var driver, below string
@@ -425,7 +426,7 @@ func TestAPinWaitsForItsRank(t *testing.T) {
 	for range 40 {
 		for rk.progress() {
 		}
-		w.tick(mapPatience / 4)
+		w.tick(env.MapTimeoutNs / 4)
 	}
 	why := w.r.Why()
 	if u.c[0].replies[tid] != nil || len(why) != 1 || why[0].On[0].Text != "mds rank 1 to be active again" {

@@ -26,20 +26,6 @@ const easePatience = 5e9
 // its size and times are still to come, in their own order.
 const idle = caps.Pin | caps.AllShared | caps.FileRd | caps.FileCache
 
-// eased reports whether clients are to give back what they do not use of in: it, or a directory above it, is about
-// to be frozen.
-func (r *Rank) eased(in *cache.Inode) bool {
-	if len(r.exports) == 0 {
-		return false
-	}
-	for at := in; at != nil; at = at.Container() {
-		if at.Freezing {
-			return true
-		}
-	}
-	return false
-}
-
 // Answers come about in the order in which they were asked for, so each step looks at the first ones. With more than lookOften out it looks at those
 // behind a late one only after so many ns for each of all: there may be tens of thousands, of several directories at a time.
 const (
@@ -50,9 +36,9 @@ const (
 // easeTurn is how many inodes are looked at in one step.
 const easeTurn = 1024
 
-// ease begins to ask for what is idle below x.in.
+// ease begins to ask for what is idle below x.Root.
 func (r *Rank) ease(x *export) errno {
-	list, far, e := r.treeOf(x.in)
+	list, far, e := r.treeOf(x.Root)
 	if e == unread {
 		return r.readAgain(x)
 	}
@@ -60,9 +46,9 @@ func (r *Rank) ease(x *export) errno {
 		return e
 	}
 	t := &x.tree
-	t.phase, t.todo, t.list, t.far, t.pace, t.eased, t.again = treeEase, list, slices.Clone(list), far, r.delay.Window(r.now), r.now, false
+	t.phase, t.todo, t.list, t.far, t.pace, t.eased, t.again = treeEase, list, slices.Clone(list), far, r.delay.Window(r.env.Now), r.env.Now, false
 	r.askBounds(far)
-	x.in.Freezing = true
+	x.Root.Freezing = true
 	return ok
 }
 
@@ -76,14 +62,14 @@ func (r *Rank) idleCame(x *export) bool {
 	for len(t.leased) > 0 && !leasesOwed(t.leased[0]) {
 		t.leased = t.leased[1:]
 	}
-	if t.missed = len(t.asked)+len(t.leased) > lookOften && r.now < t.look; !t.missed {
-		t.look = r.now + int64(n)*lookPause
+	if t.missed = len(t.asked)+len(t.leased) > lookOften && r.env.Now < t.look; !t.missed {
+		t.look = r.env.Now + int64(n)*lookPause
 		t.asked = slices.DeleteFunc(t.asked, func(in *cache.Inode) bool { return !capsOwed(in) })
 		t.leased = slices.DeleteFunc(t.leased, func(dn *cache.Dentry) bool { return !leasesOwed(dn) })
 	}
 	if came := n - len(t.asked) - len(t.leased); came > 0 {
-		t.eased = r.now
-		t.pace.Answered(came, r.now)
+		t.eased = r.env.Now
+		t.pace.Answered(came, r.env.Now)
 	}
 	for n := 0; len(t.asked)+len(t.leased) < t.pace.Size() && n < easeTurn; n++ {
 		switch {
@@ -96,16 +82,16 @@ func (r *Rank) idleCame(x *export) bool {
 			t.todo = t.todo[:len(t.todo)-1]
 			r.easeOne(x, in)
 		case !t.again && len(t.asked) > 0:
-			return r.now-t.eased >= easePatience
+			return r.env.Now-t.eased >= easePatience
 		case !t.again:
 			// Who gave Fs of a directory back may have kept names of it (keepNames), as each of the answers says that have
 			// come now. A kernel may take a second to forget one: the mount's own request that waits is in the way.
 			t.again, t.todo, t.list = true, t.list, nil
 		default:
-			return len(t.asked)+len(t.leased) == 0 || r.now-t.eased >= easePatience
+			return len(t.asked)+len(t.leased) == 0 || r.env.Now-t.eased >= easePatience
 		}
 	}
-	return r.now-t.eased >= easePatience
+	return r.env.Now-t.eased >= easePatience
 }
 
 func (r *Rank) easeOne(x *export, in *cache.Inode) {
@@ -153,7 +139,7 @@ func (r *Rank) precopy(q *request, x *export) errno {
 		}
 		t.phase = treeWarmHead // beginAnew goes on
 	}
-	if t.phase == treeWarmHead || r.log.Start() < t.mark && r.now-t.eased < 2*easePatience {
+	if t.phase == treeWarmHead || r.log.Start() < t.mark && r.env.Now-t.eased < 2*easePatience {
 		return r.parkFree(q, "the directories are being written")
 	}
 	return ok
@@ -164,7 +150,7 @@ func (r *Rank) precopy(q *request, x *export) errno {
 // asked for what they have of x answer from its end, twice perhaps: that is no longer than others wait.
 func (r *Rank) freezeDue(x *export) int64 {
 	switch {
-	case !x.in.Frozen:
+	case !x.Root.Frozen:
 		return 0
 	case r.patient(x) && (x.acked || r.lockersDue(x) != 0):
 		return 0 // it ends at once, or waits for clients with a bound of its own
@@ -191,7 +177,7 @@ func (r *Rank) exportDeadline(x *export) int64 {
 			return x.tree.look
 		}
 		if t := &x.tree; len(t.todo)+len(t.named) > 0 && len(t.asked)+len(t.leased) < t.pace.Size() {
-			return r.now + 1e5 // after what others want meanwhile
+			return r.env.Now + 1e5 // after what others want meanwhile
 		}
 		return x.tree.eased + easePatience
 	case treeWarm:
@@ -211,7 +197,7 @@ type FreezeCounts struct {
 
 // thawed counts the end of a freeze.
 func (r *Rank) thawed(x *export, gone bool) {
-	took := r.now - x.frozen
+	took := r.env.Now - x.frozen
 	c := &r.freezes
 	c.FrozenNs += took
 	c.LongestNs = max(c.LongestNs, took)
@@ -219,10 +205,10 @@ func (r *Rank) thawed(x *export, gone bool) {
 		c.Moved++
 	}
 	level := LogInfo
-	if !x.in.IsDir() {
+	if !x.Root.IsDir() {
 		level = LogDebug // there may be many
 	}
-	r.logf(level, "%s was frozen for %d ms on its way to mds.%d; it went: %v", x.path, took/1e6, x.to, gone)
+	r.logf(level, "%s was frozen for %d ms on its way to mds.%d; it went: %v", x.path, took/1e6, x.To, gone)
 }
 
 // Freezes shows the totals.

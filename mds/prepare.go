@@ -39,7 +39,7 @@ var opPart = opDesc{
 			name := x.Request.Names[len(x.Request.Names)-1].Name
 			no := &wire.Prepared{Errno: uint32(eXDEV), Name: name, Found: wire.Lead{Ino: q.part.Ino, Type: record.ModeDir, At: q.to}}
 			if in := r.cache.Inode(name.Dir); in != nil && in.Dir() != nil {
-				no.Parts = r.partsOfOthers(in.Dir())
+				no.Parts = r.subtrees.ForeignFrags(in.Dir())
 			}
 			return r.refusePart(x, no)
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -98,13 +99,13 @@ func (r *Rank) upper(in *cache.Inode) *wire.Upper {
 
 // onDiscover gives a rank a replica, or says who can.
 func (r *Rank) onDiscover(from wire.Rank, life wire.Instance, m *wire.Discover) {
-	r.locate(m.Ino, 0, func(at place) {
+	r.locator.Locate(m.Ino, func(at subtree.Place) {
 		switch {
-		case at.m != nil: // it is on its way: the other one asks again
-		case at.in == nil:
-			r.peers.Send(from, 0, &wire.Replica{Ino: m.Ino, At: int32(at.rank) + 1, Ask: m.Ask})
-		case r.mayPublish(at.in): // else it asks again, too
-			r.publish(at.in, from, life, m.Ask)
+		case at.Undecided != nil: // it is on its way: the other one asks again
+		case at.Inode == nil:
+			r.peers.Send(from, 0, &wire.Replica{Ino: m.Ino, At: int32(at.Rank) + 1, Ask: m.Ask})
+		case r.mayPublish(at.Inode): // else it asks again, too
+			r.publish(at.Inode, from, life, m.Ask)
 		}
 	})
 }
@@ -112,7 +113,7 @@ func (r *Rank) onDiscover(from wire.Rank, life wire.Instance, m *wire.Discover) 
 // mayPublish reports whether in is a directory of which nobody is about to change what others would know: a rename by several ranks, say, that
 // was promised when nobody knew it.
 func (r *Rank) mayPublish(in *cache.Inode) bool {
-	return in.IsDir() && !in.IsSystem() && !in.IsFrag() && r.subtrees.FragRow(in) == nil && !in.IsStray() && r.exportOf(in) == nil && !in.Lock[cache.LockLink].Held(locker.X) && !in.Lock[cache.LockXattr].Held(locker.X)
+	return in.IsDir() && !in.IsSystem() && !in.IsFrag() && r.subtrees.FragRow(in) == nil && !in.IsStray() && r.subtrees.FrozenBy(in) == nil && !in.Lock[cache.LockLink].Held(locker.X) && !in.Lock[cache.LockXattr].Held(locker.X)
 }
 
 func (r *Rank) publish(in *cache.Inode, to wire.Rank, life wire.Instance, ask uint64) {
@@ -198,14 +199,6 @@ func (r *Rank) onReplicaSays(from wire.Rank, m *wire.ReplicaSays) {
 	}
 }
 
-// holderOf is who holds a rank by our map.
-func (r *Rank) holderOf(n wire.Rank) wire.Instance {
-	if r.fsmap == nil {
-		return wire.Instance{}
-	}
-	return r.fsmap.Ranks[n].Daemon.Instance
-}
-
 func (r *Rank) tidyPublished(p *published) {
 	if len(p.ranks) == 0 && p.lock[0].Idle() {
 		delete(r.published, p.ino)
@@ -226,7 +219,7 @@ func (r *Rank) replicasGone() {
 	for _, ino := range slices.Sorted(maps.Keys(r.published)) {
 		p := r.published[ino]
 		for _, f := range slices.Clone(p.others) {
-			if r.holderOf(f.rank) != f.life || r.fsmap.Ranks[f.rank].State == clustermap.RankStopped {
+			if r.env.Holder(f.rank) != f.life || r.env.FSMap.Ranks[f.rank].State == clustermap.RankStopped {
 				p.end(f.rank)
 			}
 		}

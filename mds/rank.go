@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/load"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
@@ -88,14 +89,10 @@ func (c *Config) fill() {
 type Rank struct {
 	cfg    Config
 	eff    Effects
-	now    int64
-	wall   wire.Time
+	env    env.Env
 	osdmap *clustermap.OSDMap
-	fsmap  *clustermap.FSMap
-	state  clustermap.RankState
 
 	// components
-	timers      timer.Queue
 	log         mdlog.Log
 	store       *objio.Client
 	sessions    *sessions.Table
@@ -105,6 +102,7 @@ type Rank struct {
 	cache       *cache.Cache
 	frags       *dirfrag.Fragmenter
 	subtrees    *subtree.Table
+	locator     *subtree.Locator
 	delay       subtree.Delay
 	data        purge.IO
 	strays      *purge.Queue[dataFile]
@@ -114,10 +112,9 @@ type Rank struct {
 	participant *twophase.Participant[*prep]
 	engine      *locker.Engine
 
-	nextStep timer.Timer
-	ent      entry
-	root     *cache.Inode
-	mem      memory
+	ent  entry
+	root *cache.Inode
+	mem  memory
 
 	rounds    []*round
 	roundSeq  uint64
@@ -135,7 +132,6 @@ type Rank struct {
 	partHomes  partHomes
 	dirSpreads []*dirSpread         // directories whose names become several ranks' (fragspread.go)
 	exports    map[wire.Ino]*export // on their way to another rank
-	exportSeq  uint64
 	freezes    FreezeCounts
 	evac       evacuation
 	gone       []*cache.Inode // given away in this step
@@ -149,9 +145,6 @@ type Rank struct {
 	earlyPeers []Event
 	self       *sessions.Session // requests of the rank's own
 	ended      []func()          // who wanted hand-overs that have ended
-	mapWaits   []*mapWait
-
-	retiring bool // there should be fewer ranks: this one stops when it owns nothing
 
 	// sessions and requests
 	ready    []*request
@@ -185,20 +178,23 @@ func New(cfg Config) *Rank {
 	cfg.fill()
 	r := &Rank{
 		cfg:      cfg,
-		state:    clustermap.RankBoot,
+		env:      env.Env{Rank: cfg.Rank, Epoch: cfg.Epoch, InoRanges: cfg.InoRanges, State: clustermap.RankBoot},
 		subtrees: subtree.NewTable(cfg.Rank),
 		promised: map[*cache.Inode]int{},
 		exports:  map[wire.Ino]*export{},
 		self:     sessions.Internal(),
 	}
+	r.env.Log = func(l env.Level, format string, args ...any) { r.logf(LogLevel(l), format, args...) }
+	r.env.Exit = func(err error) { r.eff.Exit = err }
+	r.subtrees.Watch(r.rowChanged)
 	r.scopes.r = r
 	r.engine = locker.New(r)
 	r.initOutput()
 	report := reporter{r}
 	r.log.Init(mdlog.Config{Rank: cfg.Rank, Pool: cfg.MetaPool, Incarnation: cfg.Incarnation, Create: cfg.Create,
-		SlowNs: cfg.RevokeNs / 4, MaxLagGraceNs: cfg.ValidityNs}, logHost{report}, r.store, &r.timers)
+		SlowNs: cfg.RevokeNs / 4, MaxLagGraceNs: cfg.ValidityNs}, logHost{report}, r.store, &r.env.Timers)
 	r.data = purge.IO{Store: r.store, Report: report}
-	r.strays = purge.NewQueue(r.data, purgeHost{r}, &r.timers)
+	r.strays = purge.NewQueue(r.data, purgeHost{r}, &r.env.Timers)
 	r.cuts = purge.NewTruncator[cut](r.data)
 	r.index = inonum.NewIndex(r.store, cfg.MetaPool)
 	r.heat = load.New(loadHost{r})
@@ -206,7 +202,8 @@ func New(cfg Config) *Rank {
 		cacheHost{report}, &r.log, r.store, r.index)
 	r.cache.SetLimit(cfg.CacheBytes)
 	r.frags = dirfrag.New(fragHost{r}, r.cache, &r.inos)
-	r.coordinator = twophase.NewCoordinator(cfg.Rank, r.peers, &r.log, &r.timers)
+	r.locator = &subtree.Locator{Env: &r.env, Table: r.subtrees, Cache: r.cache, Index: r.index, Frags: r.frags}
+	r.coordinator = twophase.NewCoordinator(cfg.Rank, r.peers, &r.log, &r.env.Timers)
 	r.participant = twophase.NewParticipant(partHost{r}, r.peers, &r.log)
 	r.initCaps()
 	r.seedBugs()
@@ -214,7 +211,7 @@ func New(cfg Config) *Rank {
 }
 
 // State is where the rank is in its life.
-func (r *Rank) State() clustermap.RankState { return r.state }
+func (r *Rank) State() clustermap.RankState { return r.env.State }
 
 // Counts shows the totals.
 func (r *Rank) Counts() Counts {
@@ -228,22 +225,22 @@ func (r *Rank) Counts() Counts {
 // rank and are valid until the next Step.
 func (r *Rank) Step(ev Event) *Effects {
 	r.eff.reset()
-	if ev.Now > r.now {
-		r.now = ev.Now
+	if ev.Now > r.env.Now {
+		r.env.Now = ev.Now
 	}
 	if ev.Wall != (wire.Time{}) {
-		r.wall = ev.Wall
+		r.env.Wall = ev.Wall
 	}
 	r.dispatch(&ev)
-	if r.state == stateClientReplay {
+	if r.env.State == stateClientReplay {
 		r.replayNext()
 	}
 	r.settle()
 	r.background()
-	r.log.Pump(r.now, r.cfg.LingerNs, r.awaited())
-	r.eff.State = r.state
+	r.log.Pump(r.env.Now, r.cfg.LingerNs, r.awaited())
+	r.eff.State = r.env.State
 	r.armTimers()
-	r.eff.NextTick = r.timers.Next()
+	r.eff.NextTick = r.env.Timers.Next()
 	if r.cfg.Check {
 		r.mustHold()
 	}
@@ -252,19 +249,16 @@ func (r *Rank) Step(ev Event) *Effects {
 
 // armTimers sets the deadlines that follow from the state in which a step ends.
 func (r *Rank) armTimers() {
-	r.timers.Set(&r.sessionTimer, r.sessionDeadline())
-	r.timers.Set(&r.spread.timer, r.spreadDeadline())
-	r.timers.Set(&r.scopes.timer, r.scopes.due())
+	r.env.Timers.Set(&r.sessionTimer, r.sessionDeadline())
+	r.env.Timers.Set(&r.spread.timer, r.spreadDeadline())
+	r.env.Timers.Set(&r.scopes.timer, r.scopes.due())
 	for _, x := range r.exports {
-		r.timers.Set(&x.timer, r.exportDeadline(x))
+		r.env.Timers.Set(&x.timer, r.exportDeadline(x))
 	}
 	if len(r.ended)+len(r.ready) > 0 {
-		r.stepSoon()
+		r.env.StepSoon()
 	}
 }
-
-// stepSoon asks for another step, for background work whose turn in this one may have passed.
-func (r *Rank) stepSoon() { r.timers.Set(&r.nextStep, r.now+1e6) }
 
 func (r *Rank) dispatch(ev *Event) {
 	switch ev.Kind {
@@ -275,12 +269,12 @@ func (r *Rank) dispatch(ev *Event) {
 	case SessionGone:
 		r.sessionGone(ev.Session)
 	case SessionDenied:
-		if s := r.sessions.Get(uint64(ev.Session)); s != nil && r.state >= clustermap.RankReconnect {
+		if s := r.sessions.Get(uint64(ev.Session)); s != nil && r.env.State >= clustermap.RankReconnect {
 			r.evict(s, "it has no valid key")
 		}
 	case JournalDone:
-		r.reserve.journaled(ev.LowSpace, r.now)
-		r.log.Written(ev.Off, r.now, r.releaseOutput)
+		r.reserve.journaled(ev.LowSpace, r.env.Now)
+		r.log.Written(ev.Off, r.env.Now, r.releaseOutput)
 	case ObjectDone:
 		r.store.Answer(ev.Token, ev.Errno, ev.Res)
 	case Tick:
@@ -291,14 +285,13 @@ func (r *Rank) dispatch(ev *Event) {
 		if ev.OSDMap != nil {
 			r.osdmap = ev.OSDMap
 		}
-		r.reserve.resize(r.osdmap, cmp.Or(ev.FSMap, r.fsmap))
+		r.reserve.resize(r.osdmap, cmp.Or(ev.FSMap, r.env.FSMap))
 		if ev.FSMap != nil {
-			alone := !r.hadOthers()
-			if r.fsmap = ev.FSMap; alone && r.hadOthers() && r.state == stateActive {
+			alone := !r.env.HadOthers()
+			if r.env.FSMap = ev.FSMap; alone && r.env.HadOthers() && r.env.State == stateActive {
 				r.indexDirs()
 			}
-			r.retiring = r.cfg.Rank > 0 && uint32(r.cfg.Rank) >= r.fsmap.MaxRanks
-			r.wakeMapWaits(true)
+			r.env.WakeMapWaiters(true)
 			r.answerForStopped()
 			r.replicasGone()
 		}
@@ -321,7 +314,7 @@ func (r *Rank) onMessage(ev *Event) {
 	s := r.sessions.Get(uint64(ev.Session))
 	r.identify(s, ev.Identity)
 	if q, ok := ev.Msg.(*wire.Request); ok {
-		if s != nil && s.State() == sessions.Closing && r.state == clustermap.RankStopping {
+		if s != nil && s.State() == sessions.Closing && r.env.State == clustermap.RankStopping {
 			return // a rank that retires: the client hears so, and asks whoever owns it now
 		}
 		if s == nil || s.State() == sessions.Dead || s.State() == sessions.Evicting || s.State() == sessions.Closing {
@@ -329,7 +322,7 @@ func (r *Rank) onMessage(ev *Event) {
 			return
 		}
 		q.Tid = wire.Tid(ev.Tid)
-		if r.state != stateActive {
+		if r.env.State != stateActive {
 			r.hold(s, q)
 			return
 		}
@@ -359,9 +352,11 @@ func (r *Rank) background() {
 		r.settle()
 	}
 	r.replayPeers()
-	r.wakeMapWaits(false)
-	if r.state == stateActive { // earlier, a client may still report that it has a stray open
-		r.strays.Run(r.now, r.inos.Next(), r.log.InFlight() == 0)
+	if r.env.WakeMapWaiters(false) {
+		r.settle()
+	}
+	if r.env.State == stateActive { // earlier, a client may still report that it has a stray open
+		r.strays.Run(r.env.Now, r.inos.Next(), r.log.InFlight() == 0)
 	}
 	r.continueCuts()
 	r.tendGathers()
@@ -399,11 +394,11 @@ func (r *Rank) settle() {
 
 // awaited reports whether an effect waits for the journal.
 func (r *Rank) awaited() bool {
-	return r.sessions.Waiting() || r.peers.Waiting() || r.store.Waiting() || r.state != stateActive
+	return r.sessions.Waiting() || r.peers.Waiting() || r.store.Waiting() || r.env.State != stateActive
 }
 
 func (r *Rank) tick() {
-	r.timers.Tick(r.now)
+	r.env.Timers.Tick(r.env.Now)
 	r.tickSessions()
 	r.tickFileLocks()
 	r.scopes.tick()

@@ -395,7 +395,7 @@ func (r *Rank) whose(ino wire.Ino) wire.Rank {
 	case m != nil || in != nil && !in.IsStub():
 		return r.cfg.Rank
 	}
-	return r.giver(ino)
+	return r.env.Allocator(ino)
 }
 
 // sentTo is whom a client comes to that asks rank n for ino and follows redirects.

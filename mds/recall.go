@@ -29,10 +29,10 @@ func (r *Rank) capFloor() int {
 // recallLeases revokes each session's oldest leases while all leases may pin more than an eighth of
 // the cache, or the cache overflows. A lease pins its dentry and so the whole dirfrag.
 func (r *Rank) recallLeases() {
-	if r.now < r.mem.nextLeaseAsk || r.state != stateActive || r.cache.Used() < r.cache.Limit()/2 {
+	if r.env.Now < r.mem.nextLeaseAsk || r.env.State != stateActive || r.cache.Used() < r.cache.Limit()/2 {
 		return
 	}
-	r.mem.nextLeaseAsk = r.now + recallEvery
+	r.mem.nextLeaseAsk = r.env.Now + recallEvery
 	total := 0
 	for _, s := range r.sessions.All() {
 		total += s.Leases.Len()
@@ -54,11 +54,11 @@ func (r *Rank) recallLeases() {
 // recallUnderPressure looks at the end of a step whether caps must come back.
 func (r *Rank) recallUnderPressure() {
 	r.recallLeases()
-	if r.now < r.mem.nextAsk || r.state != stateActive {
+	if r.env.Now < r.mem.nextAsk || r.env.State != stateActive {
 		return
 	}
 	if over := r.cache.ExcessCaps(); over > 0 {
-		r.mem.nextAsk = r.now + recallEvery
+		r.mem.nextAsk = r.env.Now + recallEvery
 		r.recall(over)
 	}
 }
@@ -80,7 +80,7 @@ func (r *Rank) recallFrom(s *sessions.Session, n int) int {
 	if s.State() != sessions.Open {
 		return 0
 	}
-	v := r.mem.recaller.Ask(&s.Recall, min(n, s.Caps.Len()-r.capFloor()), r.now)
+	v := r.mem.recaller.Ask(&s.Recall, min(n, s.Caps.Len()-r.capFloor()), r.env.Now)
 	if v.Warn {
 		r.logf(LogWarn, "session %v (%s) holds %d caps and does not give up what it is asked for", s.Instance, s.Host, s.Caps.Len())
 	}
@@ -100,18 +100,18 @@ func (r *Rank) tickRecall() (next int64) {
 		}
 		if n > r.cfg.MaxCaps {
 			r.recallFrom(s, n-r.cfg.MaxCaps)
-			next = r.now + 1e9
+			next = r.env.Now + 1e9
 			continue
 		}
 		due := s.LastRequest + r.idleAfter()
-		if due <= r.now {
+		if due <= r.env.Now {
 			r.recallFrom(s, n-minCaps)
-			due = r.now + 1e9
+			due = r.env.Now + 1e9
 		}
 		next = timer.Earliest(next, due)
 	}
 	if r.cache.ExcessCaps() > 0 {
-		next = timer.Earliest(next, r.now+recallEvery)
+		next = timer.Earliest(next, r.env.Now+recallEvery)
 	}
 	return next
 }

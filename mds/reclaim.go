@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -27,10 +28,10 @@ func (r *Rank) claimLocks(s *sessions.Session, locks []wire.ReconnectLock) {
 	said := live(s).said
 	for _, l := range locks {
 		live(s).parts++
-		asked := r.now - int64(min(l.WaitedUs, 1<<40))*1000
-		r.locate(l.Ino, 0, r.withinScope(s, func(p place) {
+		asked := r.env.Now - int64(min(l.WaitedUs, 1<<40))*1000
+		r.locator.Locate(l.Ino, r.withinScope(s, func(p subtree.Place) {
 			live(s).parts--
-			in := p.in
+			in := p.Inode
 			if in == nil && s.State() != sessions.Dead && said == live(s).said && r.claimMoved(s, &l, p) {
 				r.maybeReconnected()
 				return
@@ -51,17 +52,17 @@ func (r *Rank) claimLocks(s *sessions.Session, locks []wire.ReconnectLock) {
 
 // claimMoved takes a claim of a file that another rank has, or is about to have given to us. true: nothing is to be
 // claimed here now.
-func (r *Rank) claimMoved(s *sessions.Session, l *wire.ReconnectLock, p place) bool {
+func (r *Rank) claimMoved(s *sessions.Session, l *wire.ReconnectLock, p subtree.Place) bool {
 	switch {
-	case p.m != nil: // it comes with the directory, if that comes
-		i := slices.IndexFunc(live(s).coming, func(c coming) bool { return c.dir == p.m.Ino })
+	case p.Undecided != nil: // it comes with the directory, if that comes
+		i := slices.IndexFunc(live(s).coming, func(c coming) bool { return c.dir == p.Undecided.Ino })
 		if i < 0 {
 			i = len(live(s).coming)
-			live(s).coming = append(live(s).coming, coming{dir: p.m.Ino, attempt: p.m.Attempt, all: true})
+			live(s).coming = append(live(s).coming, coming{dir: p.Undecided.Ino, attempt: p.Undecided.Attempt, all: true})
 		}
 		live(s).coming[i].locks = append(live(s).coming[i].locks, *l)
-	case p.rank != wire.NoRank && !l.Waiting:
-		live(s).left = append(live(s).left, leftCap{l.Ino, p.rank}) // it was told there before it went
+	case p.Rank != wire.NoRank && !l.Waiting:
+		live(s).left = append(live(s).left, leftCap{l.Ino, p.Rank}) // it was told there before it went
 	default:
 		return false
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -23,15 +24,15 @@ const (
 // startReconnect waits for the sessions of before; without any there is nothing to wait for.
 func (r *Rank) startReconnect() {
 	r.flocks.Freeze()
-	r.window, r.lastAnswer = r.now, r.now
+	r.window, r.lastAnswer = r.env.Now, r.env.Now
 	for _, s := range r.sessions.All() {
-		s.LastRenew, s.LastRequest = r.now, r.now
+		s.LastRenew, s.LastRequest = r.env.Now, r.env.Now
 	}
 	for _, s := range slices.Clone(r.sessions.All()) {
 		if r.osdmap != nil && r.osdmap.IsBlocklisted(s.Instance) {
 			// The rank before us evicted it and died before its caches had ended.
 			r.evict(s, "the instance is fenced")
-			r.silentUntil = r.now + slack(r.sessions.Times.Validity+r.sessions.Times.Kernel()+r.leaseGrace())
+			r.silentUntil = r.env.Now + slack(r.sessions.Times.Validity+r.sessions.Times.Kernel()+r.leaseGrace())
 		}
 	}
 	early := r.early
@@ -44,7 +45,7 @@ func (r *Rank) startReconnect() {
 
 // tooEarly keeps what comes while the journal is still being read: nobody is known yet.
 func (r *Rank) tooEarly(ev *Event) bool {
-	if r.state >= clustermap.RankReconnect {
+	if r.env.State >= clustermap.RankReconnect {
 		return false
 	}
 	r.early = append(r.early, *ev)
@@ -70,7 +71,7 @@ func (r *Rank) onReconnect(s *sessions.Session, ev *Event, m *wire.Reconnect) {
 		r.evict(s, "the instance is fenced") // by the holder before us, who died before the close was durable
 		return
 	}
-	s.LastRenew, r.lastAnswer = r.now, r.now
+	s.LastRenew, r.lastAnswer = r.env.Now, r.env.Now
 	s.Done.Acknowledge(m.Oldest)
 	s.Features |= m.Features
 	live(s).last = live(s).last || m.Last
@@ -80,13 +81,13 @@ func (r *Rank) onReconnect(s *sessions.Session, ev *Event, m *wire.Reconnect) {
 	for i := range m.Caps {
 		c := m.Caps[i]
 		live(s).parts++
-		r.openByHint(c.Ino, c.Parent, c.Name, r.withinScope(s, func(p place) {
+		r.openByHint(c.Ino, c.Parent, c.Name, r.withinScope(s, func(p subtree.Place) {
 			if said != live(s).said {
 				// it says so again
-			} else if p.in == nil && p.rank != wire.NoRank {
-				live(s).left = append(live(s).left, leftCap{c.Ino, p.rank})
+			} else if p.Inode == nil && p.Rank != wire.NoRank {
+				live(s).left = append(live(s).left, leftCap{c.Ino, p.Rank})
 			} else {
-				r.reclaim(s, p.in, &c)
+				r.reclaim(s, p.Inode, &c)
 			}
 			live(s).parts--
 			r.maybeReconnected()
@@ -140,7 +141,7 @@ func (r *Rank) place(s *sessions.Session, in *cache.Inode, c *wire.ReconnectCap)
 		// what it may cache.
 		r.logf(LogError, "session %v claims %v: %v", s.Instance, has, err)
 		rec.Seize(caps.FileMask)
-		r.silentUntil = max(r.silentUntil, r.now+slack(r.sessions.Times.Validity+r.sessions.Times.Kernel()))
+		r.silentUntil = max(r.silentUntil, r.env.Now+slack(r.sessions.Times.Validity+r.sessions.Times.Kernel()))
 		r.evict(s, "what it says it holds others hold")
 		return
 	}
@@ -241,7 +242,7 @@ func (r *Rank) tickReconnect() int64 {
 	if r.window == 0 {
 		return 0
 	}
-	if due := r.windowEnd(); r.now < due {
+	if due := r.windowEnd(); r.env.Now < due {
 		return due
 	}
 	silent := false
@@ -257,7 +258,7 @@ func (r *Rank) tickReconnect() int64 {
 		r.silentUntil = r.window + slack(r.sessions.Times.Validity+r.sessions.Times.Kernel()+r.leaseGrace())
 	}
 	r.maybeReconnected()
-	return r.now + 1e9
+	return r.env.Now + 1e9
 }
 
 // leaseGrace is G: for so long the rank before us may have acknowledged renewals.
@@ -265,7 +266,7 @@ func (r *Rank) leaseGrace() int64 { return r.cfg.GraceNs }
 
 // maybeReconnected goes on when every session of before has spoken or is fenced.
 func (r *Rank) maybeReconnected() {
-	if r.window == 0 || r.state != clustermap.RankReconnect {
+	if r.window == 0 || r.env.State != clustermap.RankReconnect {
 		return
 	}
 	for _, s := range r.sessions.All() {
@@ -299,7 +300,7 @@ func (r *Rank) maybeReconnected() {
 
 // recovered goes on to clientreplay when no size is being recovered any more.
 func (r *Rank) recovered() {
-	if r.state == clustermap.RankReconnect && r.window == 0 && r.probing == 0 {
+	if r.env.State == clustermap.RankReconnect && r.window == 0 && r.probing == 0 {
 		r.reconnectDone()
 	}
 }
@@ -329,7 +330,7 @@ func (r *Rank) chooseRows() {
 		switch {
 		case writers == 0:
 		case writers == 1 && others == 0:
-			in.Caps.SetLoner(loner, r.now)
+			in.Caps.SetLoner(loner, r.env.Now)
 			in.Lock[cache.LockFile].BeginReplica(excl)
 		default:
 			in.Lock[cache.LockFile].BeginReplica(mix)
@@ -343,7 +344,7 @@ func (r *Rank) chooseRows() {
 // inQuiet holds a change back while silent sessions of before may still cache what it would
 // change. The tick that ends the quiet wakes it.
 func (r *Rank) inQuiet(q *request) bool {
-	if r.now >= r.silentUntil || !q.Op.Mutates() && q.Op < firstOwnOp || q.replay {
+	if r.env.Now >= r.silentUntil || !q.Op.Mutates() && q.Op < firstOwnOp || q.replay {
 		return false
 	}
 	r.hushed = append(r.hushed, r.waker(q))
@@ -352,7 +353,7 @@ func (r *Rank) inQuiet(q *request) bool {
 
 // endQuiet runs what was held back.
 func (r *Rank) endQuiet() (next int64) {
-	if r.now < r.silentUntil {
+	if r.env.Now < r.silentUntil {
 		return r.silentUntil
 	}
 	for _, wake := range r.hushed {

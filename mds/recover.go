@@ -40,7 +40,7 @@ func (r *Rank) recoverUnknown(in *cache.Inode) {
 func (r cacheHost) Loaded(in *cache.Inode) {
 	r.notePinned(in)
 	r.heedPin(in)
-	if len(in.Rec.Ranges) > 0 && r.window == 0 && r.state >= stateReconnect {
+	if len(in.Rec.Ranges) > 0 && r.window == 0 && r.env.State >= stateReconnect {
 		r.recoverUnknown(in) // earlier ones are looked at when all sessions have spoken
 	}
 }
@@ -78,7 +78,7 @@ func (r *Rank) probe(in *cache.Inode) {
 			in.Rec.Sparse = in.Rec.Sparse || size > old // the writer did not say whether it left holes
 			r.resized(in, old)
 		}
-		in.Rec.Mtime = wire.MaxTime(in.Rec.Mtime, r.wall)
+		in.Rec.Mtime = wire.MaxTime(in.Rec.Mtime, r.env.Wall)
 		in.Rec.Ranges = slices.DeleteFunc(slices.Clone(in.Rec.Ranges), func(g record.Range) bool {
 			return r.sessions.Get(g.Session) == nil
 		})

@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -38,9 +39,9 @@ type heldMsg struct {
 }
 
 func (r *Rank) setState(s clustermap.RankState) {
-	if s != r.state {
+	if s != r.env.State {
 		r.logf(LogInfo, "rank %d: %v", r.cfg.Rank, s)
-		r.state = s
+		r.env.State = s
 	}
 }
 
@@ -76,7 +77,7 @@ func (r *Rank) applyEntry(e *record.Entry, at journal.Mark, end journal.Pos) err
 			r.sessions.Replay(t.Sessions, nil)
 			r.nest.seek = t.Owing
 			for i := range t.Moves {
-				r.replayMove(&t.Moves[i])
+				r.subtrees.Replay(r.cache, &t.Moves[i])
 			}
 			for i := range t.Parts {
 				if err := r.replayPart(&t.Parts[i]); err != nil {
@@ -98,7 +99,7 @@ func (r *Rank) applyEntry(e *record.Entry, at journal.Mark, end journal.Pos) err
 		return err
 	}
 	for i := range e.Moves {
-		r.replayMove(&e.Moves[i])
+		r.subtrees.Replay(r.cache, &e.Moves[i])
 	}
 	for i := range e.Parts {
 		if err := r.replayPart(&e.Parts[i]); err != nil {
@@ -148,7 +149,7 @@ func (r *Rank) makeTree() {
 	b := r.cache.ImportDir(r.cache.Base(), record.Header{})
 	ent := r.newEntry()
 	add := func(name string, ino wire.Ino, mode uint32) {
-		in := r.cache.Add(record.Inode{Ino: ino, Mode: record.ModeDir | mode, Nlink: 1, Atime: r.wall, Mtime: r.wall, Ctime: r.wall, Btime: r.wall, Change: 1})
+		in := r.cache.Add(record.Inode{Ino: ino, Mode: record.ModeDir | mode, Nlink: 1, Atime: r.env.Wall, Mtime: r.env.Wall, Ctime: r.env.Wall, Btime: r.env.Wall, Change: 1})
 		dn := r.cache.Dentry(b, name)
 		r.cache.Bind(dn, record.Primary, in)
 		b.Header.Entries++
@@ -211,7 +212,7 @@ func (r *Rank) systemLoaded() {
 // reconnectDone: every session of before has told what it holds, or is gone. Unsafe requests
 // and flushes run now, one after the other, before anything new.
 func (r *Rank) reconnectDone() {
-	must.Holdf(r.state == stateReconnect, "reconnect ended in state %v", r.state)
+	must.Holdf(r.env.State == stateReconnect, "reconnect ended in state %v", r.env.State)
 	r.setState(stateClientReplay)
 	r.uniteAll() // some of what runs now was done when that had been done
 	r.replayNext()
@@ -219,7 +220,7 @@ func (r *Rank) reconnectDone() {
 
 // replayNext runs the next resent item; in session order, and as the client has sent them.
 func (r *Rank) replayNext() {
-	if r.state != stateClientReplay || r.replay.running || r.replay.waits {
+	if r.env.State != stateClientReplay || r.replay.running || r.replay.waits {
 		return
 	}
 	r.replay.running = true
@@ -252,9 +253,9 @@ func (r *Rank) replayNext() {
 
 // doAgain runs a request that was answered in the life before, and at the time of then: its author was shown it.
 func (r *Rank) doAgain(s *sessions.Session, m *wire.Request) *request {
-	defer func(now wire.Time) { r.wall = now }(r.wall)
+	defer func(now wire.Time) { r.env.Wall = now }(r.env.Wall)
 	if t := m.Attr.Ctime; t != (wire.Time{}) && m.Set&wire.SetCtime == 0 {
-		r.wall = t
+		r.env.Wall = t
 	}
 	return r.execute(s, m, true)
 }
@@ -263,9 +264,9 @@ func (r *Rank) goActive() {
 	held := r.replay.held
 	r.replay = nil
 	r.setState(stateActive)
-	r.stepSoon()
+	r.env.StepSoon()
 	r.log.ExpireSoon()
-	if r.hadOthers() {
+	if r.env.HadOthers() {
 		r.awaitGuests() // of what was handed over just before the life before ended
 		r.indexDirs()
 	}
@@ -291,7 +292,7 @@ func (r *Rank) hold(s *sessions.Session, m *wire.Request) {
 	if r.replay == nil {
 		return // stopping
 	}
-	if m.Flags&wire.ReqReplay != 0 && r.state == stateReconnect && m.Op.Mutates() {
+	if m.Flags&wire.ReqReplay != 0 && r.env.State == stateReconnect && m.Op.Mutates() {
 		live(s).replay = append(live(s).replay, replayItem{tid: m.Tid, req: m})
 		r.checkGivenIno(s, m)
 		return
@@ -301,13 +302,13 @@ func (r *Rank) hold(s *sessions.Session, m *wire.Request) {
 
 // openByHint finds an inode that a client names with the dentry it was reached by. A hint may
 // be wrong (a rename that was not durable); then the index knows.
-func (r *Rank) openByHint(ino, parent wire.Ino, name string, done func(place)) {
+func (r *Rank) openByHint(ino, parent wire.Ino, name string, done func(subtree.Place)) {
 	p := r.cache.Inode(parent)
 	if in := r.cache.Inode(ino); in != nil && !in.IsStub() || p == nil || p.IsStub() || !p.IsDir() {
-		r.locate(ino, 0, done)
+		r.locator.Locate(ino, done)
 		return
 	}
-	r.whenNamed(p, name, func(d *cache.Dir) {
-		r.cache.OpenIn(d, ino, name, func() { r.locate(ino, 0, done) })
+	r.locator.WhenNamed(p, name, func(d *cache.Dir) {
+		r.cache.OpenIn(d, ino, name, func() { r.locator.Locate(ino, done) })
 	})
 }

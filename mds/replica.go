@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -44,7 +45,7 @@ func (c *replica) Traits() locker.Traits { return locker.IsDir | locker.Replica 
 
 // readable reports whether what it says is so.
 func (c *replica) readable() bool {
-	return c.id != 0 && c.life == c.r.holderOf(c.of) && locker.Readable(&c.lock[0], 0)
+	return c.id != 0 && c.life == c.r.env.Holder(c.of) && locker.Readable(&c.lock[0], 0)
 }
 
 // rule is a rule of that directory for those below; nil: none.
@@ -66,11 +67,11 @@ func (r *Rank) discover(ino wire.Ino, at wire.Rank) {
 		return // those above follow when it has begun
 	}
 	if at == r.cfg.Rank { // it was ours, and has gone on since; or it is, and was not used for long
-		r.locate(ino, 0, func(p place) {
-			if p.in != nil {
+		r.locator.Locate(ino, func(p subtree.Place) {
+			if p.Inode != nil {
 				r.heardAbove()
-			} else if p.m == nil && p.rank != wire.NoRank && p.rank != r.cfg.Rank {
-				r.discover(ino, p.rank)
+			} else if p.Undecided == nil && p.Rank != wire.NoRank && p.Rank != r.cfg.Rank {
+				r.discover(ino, p.Rank)
 			}
 		})
 		return
@@ -86,7 +87,7 @@ func (r *Rank) discover(ino wire.Ino, at wire.Rank) {
 
 func (r *Rank) askReplica(c *replica, at wire.Rank) {
 	r.copySeq++
-	c.of, c.id, c.ask, c.asked = at, 0, uint64(r.cfg.Epoch)<<32|r.copySeq, r.now
+	c.of, c.id, c.ask, c.asked = at, 0, uint64(r.cfg.Epoch)<<32|r.copySeq, r.env.Now
 	c.lock[0].BeginReplica(policyState("lock"))
 	r.peers.Send(at, 0, &wire.Discover{Ino: c.ino, Ask: c.ask})
 	r.lookAbove()
@@ -99,11 +100,11 @@ func policyState(name string) locker.State {
 }
 
 // lookAbove: tendReplicas has something to do in a while.
-func (r *Rank) lookAbove() { r.timers.Advance(&r.replicasDue, r.now+discoverAgain) }
+func (r *Rank) lookAbove() { r.env.Timers.Advance(&r.replicasDue, r.env.Now+discoverAgain) }
 
 // tendReplicas discovers what is above directories that have just come, and now and then looks whether all is there and needed.
 func (r *Rank) tendReplicas() {
-	if r.state != stateActive {
+	if r.env.State != stateActive {
 		return
 	}
 	for _, ino := range r.taken {
@@ -112,13 +113,13 @@ func (r *Rank) tendReplicas() {
 		}
 	}
 	r.taken = r.taken[:0]
-	if r.retiring && r.subtrees.Len() == 0 && len(r.replicas) > 0 {
-		r.timers.Set(&r.replicasDue, r.now) // others need not wait for us to let go
+	if r.env.Retiring() && r.subtrees.Len() == 0 && len(r.replicas) > 0 {
+		r.env.Timers.Set(&r.replicasDue, r.env.Now) // others need not wait for us to let go
 	}
-	if !r.replicasDue.Due(r.now) {
+	if !r.replicasDue.Due(r.env.Now) {
 		return
 	}
-	r.timers.Stop(&r.replicasDue)
+	r.env.Timers.Stop(&r.replicasDue)
 	r.replicaLook++
 	for _, m := range r.subtrees.Sorted() {
 		if m.State == record.Imported {
@@ -155,7 +156,7 @@ func (r *Rank) need(ino wire.Ino, at wire.Rank) {
 			return
 		}
 		if c.look = r.replicaLook; c.id == 0 {
-			if c.sent = 0; r.now >= c.asked+discoverAgain {
+			if c.sent = 0; r.env.Now >= c.asked+discoverAgain {
 				r.askReplica(c, at)
 			}
 			r.lookAbove()

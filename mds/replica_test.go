@@ -106,7 +106,7 @@ func TestReplicasOfALifeThatTheMapDoesNotHave(t *testing.T) {
 	u.pin(u.mkdir(a, "b"), 1)
 	rk.lookAbove()
 	w := rk.w[0]
-	next := w.r.holderOf(1)
+	next := w.r.env.Holder(1)
 	next.Nonce++
 	w.step(Event{Kind: FromPeer, Rank: 1, Instance: next, Msg: &wire.Discover{Ino: a, Ask: 1 << 62}})
 	rk.held(1, next)

@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/stamp"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -165,7 +166,7 @@ func (r *Rank) request(s *sessions.Session, m *wire.Request) {
 		return
 	}
 	r.counts.Requests++
-	s.LastRequest = r.now
+	s.LastRequest = r.env.Now
 	op := ops[m.Op]
 	if op == nil || m.Op >= firstOwnOp {
 		r.sessions.Send(s, 0, uint64(m.Tid), &wire.Reply{Tid: m.Tid, Errno: uint32(eNOSYS)})
@@ -210,7 +211,7 @@ func (r *Rank) newRequest(s *sessions.Session, m *wire.Request, replay bool) *re
 	q.Request, q.sess, q.op, q.alive, q.replay = m, s, ops[m.Op], true, replay
 	q.set.Owner = locker.Owner{Client: s.ID(), Req: r.reqSeq}
 	q.set.User = q
-	q.began = max(r.now, 1)
+	q.began = max(r.env.Now, 1)
 	return q
 }
 
@@ -411,13 +412,13 @@ func (r *Rank) inodeOf(q *request, ino wire.Ino) (*cache.Inode, errno) {
 	if in == nil || in.IsStub() {
 		return nil, r.absent(q, ino)
 	}
-	if up := r.partUnited(in); up != nil && q.replay {
+	if up := subtree.RejoinedDir(r.cache, in); up != nil && q.replay {
 		in = up // it was a part of its own when that was done first
 	}
 	if in.IsSystem() || in.Purging || in.IsFrag() && q.wish == nil {
 		return nil, eSTALE // strays, links/ and fragments are not for clients
 	}
-	if x := r.exportOf(in); x != nil {
+	if x := r.subtrees.FrozenBy(in); x != nil {
 		if e := r.inTransit(q, x); e != ok {
 			return nil, e
 		}
@@ -437,7 +438,7 @@ func (r *Rank) absent(q *request, ino wire.Ino) errno {
 		}
 		return r.lookFor(q, ino)
 	}
-	giver := r.giver(ino)
+	giver := r.env.Allocator(ino)
 	switch {
 	case giver == wire.NoRank:
 		return r.awaitMap(q)
@@ -462,15 +463,15 @@ func (r *Rank) lookFor(q *request, ino wire.Ino) errno {
 		return eSTALE
 	}
 	id, wake := q.set.Owner.Req, r.waker(q)
-	r.locate(ino, 0, func(p place) {
-		if p.in == nil && q.alive && q.set.Owner.Req == id && q.sought == ino {
-			if p.m != nil { // decided, it is looked for again
-				p.m.Wait(wake)
+	r.locator.Locate(ino, func(p subtree.Place) {
+		if p.Inode == nil && q.alive && q.set.Owner.Req == id && q.sought == ino {
+			if p.Undecided != nil { // decided, it is looked for again
+				p.Undecided.Wait(wake)
 				q.why = whyArriving
 				return
 			}
 			q.misses++
-			q.seen = p.rank + 1
+			q.seen = p.Rank + 1
 		}
 		wake()
 	})

@@ -5,6 +5,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -148,23 +149,23 @@ func (r *Rank) mayReplayFlush(s *sessions.Session, in *cache.Inode) bool {
 
 // withinScope wraps the callback of a search for an inode on which s claims a cap or a lock. An
 // inode outside its path is reported as missing.
-func (r *Rank) withinScope(s *sessions.Session, done func(place)) func(place) {
+func (r *Rank) withinScope(s *sessions.Session, done func(subtree.Place)) func(subtree.Place) {
 	if !s.Policy.HasPath() {
 		return done
 	}
-	return func(p place) {
-		if p.in == nil {
+	return func(p subtree.Place) {
+		if p.Inode == nil {
 			done(p)
 			return
 		}
-		p.in.Pin()
-		r.scopes.find(s.Policy.Scope, p.in.Ino(), func() bool { return s.State() != sessions.Dead }, func(in confine.Inode) {
+		p.Inode.Pin()
+		r.scopes.find(s.Policy.Scope, p.Inode.Ino(), func() bool { return s.State() != sessions.Dead }, func(in confine.Inode) {
 			if s.Policy.Scope.Contains(in.Position) {
 				done(p)
 			} else {
-				done(place{rank: wire.NoRank})
+				done(subtree.Place{Rank: wire.NoRank})
 			}
-			r.cache.Unpin(p.in)
+			r.cache.Unpin(p.Inode)
 		})
 	}
 }
@@ -178,8 +179,8 @@ func (r *Rank) checkGivenIno(s *sessions.Session, m *wire.Request) {
 	}
 	m.GivenIno = 0
 	live(s).parts++
-	r.locate(ino, 0, func(p place) {
-		if p == (place{rank: wire.NoRank}) {
+	r.locator.Locate(ino, func(p subtree.Place) {
+		if p == (subtree.Place{Rank: wire.NoRank}) {
 			m.GivenIno = ino
 		}
 		live(s).parts--

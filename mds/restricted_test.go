@@ -55,7 +55,7 @@ func (w *tenancy) failOver(claims func()) {
 		x.nextLife()
 	}
 	for _, x := range w.w {
-		x.until("reconnect", func() bool { return x.r.state == stateReconnect })
+		x.until("reconnect", func() bool { return x.r.env.State == stateReconnect })
 	}
 	claims()
 	for _, x := range w.w {
@@ -64,7 +64,7 @@ func (w *tenancy) failOver(claims func()) {
 		}
 	}
 	for _, x := range w.w {
-		x.until("active", func() bool { return x.r.state == stateActive })
+		x.until("active", func() bool { return x.r.env.State == stateActive })
 	}
 }
 

@@ -15,10 +15,10 @@ import (
 
 // retire stops a rank that there should not be, once it can.
 func (r *Rank) retire() {
-	if !r.retiring || r.state != clustermap.RankActive || r.Owned() > 0 || r.subtrees.Len()+len(r.exports)+len(r.participant.Parts())+r.coordinator.Len()+len(r.pacts) > 0 || !r.empty() || r.answersOnTheirWay() {
+	if !r.env.Retiring() || r.env.State != clustermap.RankActive || r.Owned() > 0 || r.subtrees.Len()+len(r.exports)+len(r.participant.Parts())+r.coordinator.Len()+len(r.pacts) > 0 || !r.empty() || r.answersOnTheirWay() {
 		return
 	}
-	r.logf(LogInfo, "rank %d stops: there should be %d ranks, and it owns nothing", r.cfg.Rank, r.fsmap.MaxRanks)
+	r.logf(LogInfo, "rank %d stops: there should be %d ranks, and it owns nothing", r.cfg.Rank, r.env.FSMap.MaxRanks)
 	r.setState(clustermap.RankStopping)
 	for _, s := range slices.Clone(r.sessions.All()) {
 		if s.Alive() {
@@ -35,7 +35,7 @@ const retireRest = 1e9
 // answersOnTheirWay reports whether somebody may not have heard yet what came of a change.
 func (r *Rank) answersOnTheirWay() bool {
 	return slices.ContainsFunc(r.sessions.All(), func(s *sessions.Session) bool {
-		return s.Alive() && s.Done.Len() > 0 && (s.Queued() > 0 || r.now < s.LastReply()+retireRest)
+		return s.Alive() && s.Done.Len() > 0 && (s.Queued() > 0 || r.env.Now < s.LastReply()+retireRest)
 	})
 }
 

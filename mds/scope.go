@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -111,8 +112,8 @@ func (f *scopeFinder) walk(scope confine.Scope, ino wire.Ino, gaps []scopeGap) (
 				return confine.Unknown, append(gaps, scopeGap{ino, slices.Clone(f.names), f.changing})
 			}
 			ino, f.names = c.v.Up, append(f.names, c.v.Name)
-		case r.partUnited(in) != nil:
-			ino = r.partUnited(in).Ino()
+		case subtree.RejoinedDir(r.cache, in) != nil:
+			ino = subtree.RejoinedDir(r.cache, in).Ino()
 		case in.IsStray():
 			return unlinkedPosition(scope, in), gaps
 		default:
@@ -125,7 +126,7 @@ func (f *scopeFinder) walk(scope confine.Scope, ino wire.Ino, gaps []scopeGap) (
 // gaveUp reports whether recovery has waited too long for another rank. It then goes by the paths
 // that its subtrees had when they were imported.
 func (f *scopeFinder) gaveUp() bool {
-	return f.r.state < stateActive && f.giveUp != 0 && f.r.now >= f.giveUp
+	return f.r.env.State < stateActive && f.giveUp != 0 && f.r.env.Now >= f.giveUp
 }
 
 // find calls done, perhaps at once, with an inode of any rank. It keeps trying while wanted is true.
@@ -144,9 +145,9 @@ func (f *scopeFinder) find(scope confine.Scope, ino wire.Ino, wanted func() bool
 				return
 			}
 			if in.Position == confine.Unknown {
-				f.giveUp = timer.Earliest(f.giveUp, f.r.now+scopeRecoveryNs)
+				f.giveUp = timer.Earliest(f.giveUp, f.r.env.Now+scopeRecoveryNs)
 			}
-			f.retries, f.retryAt = append(f.retries, try), timer.Earliest(f.retryAt, f.r.now+scopeRetryNs)
+			f.retries, f.retryAt = append(f.retries, try), timer.Earliest(f.retryAt, f.r.env.Now+scopeRetryNs)
 		})
 	}
 	try()
@@ -154,23 +155,23 @@ func (f *scopeFinder) find(scope confine.Scope, ino wire.Ino, wanted func() bool
 
 func (f *scopeFinder) findOnce(scope confine.Scope, ino wire.Ino, hops uint32, done func(confine.Inode)) {
 	r := f.r
-	r.locate(ino, 0, func(p place) {
+	r.locator.Locate(ino, func(p subtree.Place) {
 		switch {
-		case p.m != nil:
+		case p.Undecided != nil:
 			done(confine.Inode{Position: confine.Unknown})
-		case hops > maxAscents, p.in == nil && (p.rank == wire.NoRank || p.rank == r.cfg.Rank):
+		case hops > maxAscents, p.Inode == nil && (p.Rank == wire.NoRank || p.Rank == r.cfg.Rank):
 			done(confine.Inode{Position: confine.Gone})
-		case p.in != nil:
-			at, gaps := f.cached(scope, p.in)
-			f.closeGaps(scope, accessFacts(p.in, at), gaps, hops, done)
+		case p.Inode != nil:
+			at, gaps := f.cached(scope, p.Inode)
+			f.closeGaps(scope, accessFacts(p.Inode, at), gaps, hops, done)
 		default:
-			question := confine.Question{To: p.rank, Query: wire.ScopeQuery{Ino: ino, Path: scope.String(), Hops: hops + 1}}
-			if r.fsmap != nil && !r.fsmap.Wanted(p.rank) {
+			question := confine.Question{To: p.Rank, Query: wire.ScopeQuery{Ino: ino, Path: scope.String(), Hops: hops + 1}}
+			if r.env.FSMap != nil && !r.env.FSMap.Wanted(p.Rank) {
 				question.To = 0 // it inherits from a rank that has stopped
 			}
 			if question.To == r.cfg.Rank {
 				done(confine.Inode{Position: confine.Gone})
-			} else if m := f.queries.Ask(question, r.cfg.Epoch, r.now, done); m != nil {
+			} else if m := f.queries.Ask(question, r.cfg.Epoch, r.env.Now, done); m != nil {
 				r.peers.Send(question.To, 0, m)
 			}
 		}
@@ -202,7 +203,7 @@ func (f *scopeFinder) fromPeer(ev *Event) bool {
 	case *wire.ScopeReply:
 		f.queries.Answer(m)
 	case *wire.ScopeQuery:
-		if from := ev.Rank; f.r.log.Writable() && f.r.state >= stateReconnect {
+		if from := ev.Rank; f.r.log.Writable() && f.r.env.State >= stateReconnect {
 			f.findOnce(confine.ParseScope(m.Path), m.Ino, m.Hops, func(in confine.Inode) { f.r.peers.Send(from, 0, in.Reply(m.ID)) })
 		}
 	default:
@@ -214,8 +215,8 @@ func (f *scopeFinder) fromPeer(ev *Event) bool {
 func (f *scopeFinder) due() int64 { return timer.Earliest(f.retryAt, f.queries.Due()) }
 
 func (f *scopeFinder) tick() {
-	f.queries.Expire(f.r.now)
-	if f.r.now < f.retryAt {
+	f.queries.Expire(f.r.env.Now)
+	if f.r.env.Now < f.retryAt {
 		return
 	}
 	retries := f.retries
@@ -235,7 +236,7 @@ func (f *scopeFinder) unlinked(in, dir *cache.Inode) {
 				paths = append(paths, s.Policy.Scope.String())
 			}
 		}
-		if dir != nil && f.r.now < f.r.strays.HeldUntil() {
+		if dir != nil && f.r.env.Now < f.r.strays.HeldUntil() {
 			paths = append(paths, f.r.pathOf(dir))
 		}
 	}

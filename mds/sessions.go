@@ -18,7 +18,7 @@ import (
 func (r *Rank) initCaps() {
 	r.revokes = sessions.NewRevokes(revokeHost{r}, r.sessions.Times.Revoke, r.sessions.Times.Silence())
 	r.fsOwed = map[*cache.Dir]map[*sessions.Session]*owing{}
-	r.deadlocks = deadlock.New(waitGraph{r}, &r.timers, r.cfg.Epoch)
+	r.deadlocks = deadlock.New(waitGraph{r}, &r.env.Timers, r.cfg.Epoch)
 	r.flocking = map[uint64]*request{}
 	r.offers = map[wire.Ino]*offer{}
 	r.flocks = filelock.NewGraph(r.cfg.Epoch, r.cfg.MaxFileLocks, r.cfg.Wrong)
@@ -53,7 +53,7 @@ func (r *Rank) fromSession(s *sessions.Session, ev *Event) {
 	case *wire.LeaseAck:
 		r.onLeaseAck(s, m)
 	case *wire.LockProbeAck:
-		r.lockProbes.acked(&r.timers, s, m.Seq)
+		r.lockProbes.acked(&r.env.Timers, s, m.Seq)
 	case *wire.LockCancel:
 		r.onLockCancel(s, m)
 	case *wire.LocksComing:
@@ -82,12 +82,12 @@ func (r *Rank) onSessionOpen(s *sessions.Session, ev *Event, m *wire.SessionOpen
 		r.eff.Sends = append(r.eff.Sends, Send{ev.Session, ev.Tid, &wire.Evicted{Reason: "the session's key is not its instance's nonce"}})
 		return
 	}
-	if r.state != clustermap.RankActive {
+	if r.env.State != clustermap.RankActive {
 		r.opens = append(r.opens, *ev)
 		return
 	}
 	s = r.sessions.Add(m.Instance, m.Host, sessions.Opening)
-	s.LastRenew, s.LastRequest = r.now, r.now
+	s.LastRenew, s.LastRequest = r.env.Now, r.env.Now
 	s.Features = m.Features
 	r.identify(s, ev.Identity)
 	e := r.newEntry()
@@ -107,18 +107,18 @@ func (r *Rank) onSessionOpen(s *sessions.Session, ev *Event, m *wire.SessionOpen
 func (r *Rank) openAgain(s *sessions.Session, ev *Event) {
 	switch {
 	case s.State() == sessions.Reconnecting && live(s).parts == 0 && s.Caps.Len()+len(live(s).claims) == 0:
-		r.lastAnswer = r.now // it has heard of nothing, so it holds nothing
+		r.lastAnswer = r.env.Now // it has heard of nothing, so it holds nothing
 	case s.State() == sessions.Open || s.State() == sessions.Stale:
 	default:
 		return
 	}
 	s.SetState(sessions.Open)
-	s.LastRenew, s.LastRequest, live(s).refused = r.now, r.now, 0
+	s.LastRenew, s.LastRequest, live(s).refused = r.env.Now, r.env.Now, 0
 	for rec := s.Caps.First(); rec != nil; rec = rec.Next() {
 		rec.Stale = false
 		r.engine.Changed(r.cache.Inode(wire.Ino(rec.Ino)))
 	}
-	if r.state != clustermap.RankActive {
+	if r.env.State != clustermap.RankActive {
 		r.opens = append(r.opens, *ev)
 		r.maybeReconnected()
 		return
@@ -156,7 +156,7 @@ func (r *Rank) replayOpens() {
 // validity from when it sent that one. A late renewal is answered "stale", and what was not
 // taken meanwhile is granted again.
 func (r *Rank) onRenew(s *sessions.Session, m *wire.Renew) {
-	s.LastRenew = r.now
+	s.LastRenew = r.env.Now
 	ack := &wire.RenewAck{Seq: m.Seq, Barrier: r.store.Barrier()}
 	if s.State() != sessions.Stale {
 		r.sessions.Send(s, 0, 0, ack)
@@ -229,14 +229,14 @@ func (r *Rank) sessionGone(key SessionKey) {
 // tickSessions does what is due: stale sessions, the ladder, silence, turns, reconnect.
 func (r *Rank) tickSessions() {
 	var next int64
-	r.sessions.SendDelayed(r.now)
+	r.sessions.SendDelayed(r.env.Now)
 	r.tellPlaces()
 	for i := 0; i < r.sessions.Len(); i++ {
 		s := r.sessions.All()[i]
 		switch s.State() {
 		case sessions.Open:
 			due := s.LastRenew + r.staleAfter()
-			if due <= r.now {
+			if due <= r.env.Now {
 				r.becomeStale(s)
 				next = timer.Earliest(next, r.tickStale(s))
 				continue
@@ -246,7 +246,7 @@ func (r *Rank) tickSessions() {
 			next = timer.Earliest(next, r.tickStale(s))
 		}
 	}
-	next = timer.Earliest(next, r.revokes.Tick(r.now))
+	next = timer.Earliest(next, r.revokes.Tick(r.env.Now))
 	next = timer.Earliest(next, r.layGhosts())
 	next = timer.Earliest(next, r.turnLoners())
 	next = timer.Earliest(next, r.tickReconnect())
@@ -259,7 +259,7 @@ func (r *Rank) tickSessions() {
 // has waited R for one of its file locks: only its fence frees them.
 func (r *Rank) tickStale(s *sessions.Session) (next int64) {
 	due := s.LastRenew + r.sessions.Times.Autoclose()
-	if due <= r.now {
+	if due <= r.env.Now {
 		r.evict(s, "it was not heard of for long")
 		return 0
 	}
@@ -267,7 +267,7 @@ func (r *Rank) tickStale(s *sessions.Session) (next int64) {
 	if since == 0 {
 		return due
 	}
-	if since+r.sessions.Times.Revoke <= r.now {
+	if since+r.sessions.Times.Revoke <= r.env.Now {
 		r.evict(s, "it is silent and others wait for its file locks")
 		return 0
 	}
@@ -280,7 +280,7 @@ func (r *Rank) tickStale(s *sessions.Session) (next int64) {
 func (r *Rank) sessionDeadline() int64 {
 	next := r.nextSession
 	if next == 0 && r.sessions.Len() > 0 {
-		next = r.now + r.sessions.Times.Validity/5
+		next = r.env.Now + r.sessions.Times.Validity/5
 	}
 	next = timer.Earliest(next, r.revokes.Deadline())
 	next = timer.Earliest(next, r.nextLoner())
@@ -292,13 +292,13 @@ func (r *Rank) sessionDeadline() int64 {
 		next = timer.Earliest(next, r.windowEnd())
 	}
 	if len(r.mem.crowded) > 0 {
-		next = timer.Earliest(next, r.now+recallEvery)
+		next = timer.Earliest(next, r.env.Now+recallEvery)
 	}
-	if r.silentUntil > r.now {
+	if r.silentUntil > r.env.Now {
 		next = timer.Earliest(next, r.silentUntil)
 	}
 	if next == 0 {
-		next = r.now + 1e9 // nobody is here: a look now and then (it was one each millisecond, 7 % of a processor)
+		next = r.env.Now + 1e9 // nobody is here: a look now and then (it was one each millisecond, 7 % of a processor)
 	}
-	return max(next, r.now+1e6)
+	return max(next, r.env.Now+1e6)
 }

@@ -35,7 +35,7 @@ func (r *Rank) took(q *request) {
 	if q.began == 0 {
 		return
 	}
-	d := r.now - q.began
+	d := r.env.Now - q.began
 	q.began = 0
 	r.warm(q)
 	if int(q.Op) < opKinds {
@@ -62,7 +62,7 @@ func (r *Rank) FindSlow(now, limit int64) []SlowOp {
 	r.Clock(now)
 	for _, s := range r.sessions.All() {
 		for _, q := range parkedOf(s) {
-			if q.late.set || q.began == 0 || r.now-q.began < limit || r.flocking[q.set.Owner.Req] == q {
+			if q.late.set || q.began == 0 || r.env.Now-q.began < limit || r.flocking[q.set.Owner.Req] == q {
 				continue
 			}
 			w := r.waitOf(q)

@@ -73,7 +73,7 @@ func (r *Rank) noteRule(in *cache.Inode) {
 	}
 	r.spread.rules[in.Ino()] = true
 	if all {
-		r.spread.ScanAt(in.Ino(), r.now)
+		r.spread.ScanAt(in.Ino(), r.env.Now)
 	}
 }
 
@@ -92,14 +92,14 @@ func (r *Rank) notePinned(in *cache.Inode) {
 // heedPin has a directory go where its pin says: what is above it is looked through, when it has been read.
 func (r *Rank) heedPin(in *cache.Inode) {
 	if r.spread.grown && r.pinnedAway(in) {
-		r.spread.ScanAt(in.Parent().Ino(), r.now)
+		r.spread.ScanAt(in.Parent().Ino(), r.env.Now)
 	}
 }
 
 // pinnedAway reports whether a directory of ours is pinned to another rank that there is.
 func (r *Rank) pinnedAway(in *cache.Inode) bool {
 	to := in.Rec.ExportPin() - 1
-	return to >= 0 && r.several() && uint32(to) < r.fsmap.MaxRanks && wire.Rank(to) != r.cfg.Rank && in.Primary() != nil && r.subtrees.Get(in.Ino()) == nil && in.Parent() != nil && !in.IsStray()
+	return to >= 0 && r.env.Several() && uint32(to) < r.env.FSMap.MaxRanks && wire.Rank(to) != r.cfg.Rank && in.Primary() != nil && r.subtrees.Get(in.Ino()) == nil && in.Parent() != nil && !in.IsStray()
 }
 
 // opSetRule sets ceph.dir.pin.distributed or ceph.dir.pin.random.
@@ -143,7 +143,7 @@ var opSetRule = opDesc{
 		q.pos = r.submit(ent)
 		r.noteRule(in)
 		if q.Xname == distributedXattr {
-			r.spread.ScanAt(in.Ino(), r.now) // also what went by it and is to come back
+			r.spread.ScanAt(in.Ino(), r.env.Now) // also what went by it and is to come back
 		}
 		if e := r.tellParts(q, in, false); e != ok {
 			return e
@@ -188,14 +188,14 @@ func (r *Rank) ruleFor(up *cache.Inode, ino wire.Ino) (to wire.Rank, why string,
 	}
 	x, placed := rung{in: up}, false
 	if x.rule(distributedXattr) != nil {
-		return placement.RankFor(ino, r.fsmap.MaxRanks), fmt.Sprintf("%s of %s places it", distributedXattr, r.pathOf(up)), true
+		return placement.RankFor(ino, r.env.FSMap.MaxRanks), fmt.Sprintf("%s of %s places it", distributedXattr, r.pathOf(up)), true
 	}
 	for n := 0; !placed && n < maxAscents; n++ {
 		if p := x.rule(randomXattr); p != nil {
 			if !placement.Drawn(ino, p) {
 				break
 			}
-			return placement.RankFor(ino, r.fsmap.MaxRanks), fmt.Sprintf("%s of %s places it", randomXattr, r.pathOfRung(x)), true
+			return placement.RankFor(ino, r.env.FSMap.MaxRanks), fmt.Sprintf("%s of %s places it", randomXattr, r.pathOfRung(x)), true
 		}
 		if x.pinned() {
 			break
@@ -210,7 +210,7 @@ func (r *Rank) ruleFor(up *cache.Inode, ino wire.Ino) (to wire.Rank, why string,
 
 // rulesAnywhere reports whether there may be any rule for directories that are made here.
 func (r *Rank) rulesAnywhere() bool {
-	return r.several() && (len(r.spread.rules) > 0 || r.spread.above)
+	return r.env.Several() && (len(r.spread.rules) > 0 || r.spread.above)
 }
 
 // placeNew looks where a new directory belongs.
@@ -250,7 +250,7 @@ func (r *Rank) placeMoved(dn *cache.Dentry) {
 // tendSpread moves one directory after the other to where it belongs.
 func (r *Rank) tendSpread() {
 	s := &r.spread
-	if r.state != stateActive || r.retiring || r.fsmap == nil {
+	if r.env.State != stateActive || r.env.Retiring() || r.env.FSMap == nil {
 		return
 	}
 	if s.ranks == 0 {
@@ -259,14 +259,14 @@ func (r *Rank) tendSpread() {
 			r.notePinned(r.cache.Inode(ino))
 		}
 	}
-	if !r.several() {
+	if !r.env.Several() {
 		s.ranks = 1
 		return
 	}
-	if s.ranks != r.fsmap.MaxRanks {
+	if s.ranks != r.env.FSMap.MaxRanks {
 		r.sweepAll()
 	}
-	if s.Run(r.now, r.placeOne, r.sweepDir) {
+	if s.Run(r.env.Now, r.placeOne, r.sweepDir) {
 		r.settle()
 	}
 }
@@ -275,7 +275,7 @@ func (r *Rank) tendSpread() {
 // what is in directories with a rule, and wherever something is that went to another rank.
 func (r *Rank) sweepAll() {
 	s := &r.spread
-	s.grown = s.grown || s.ranks != 0 && r.fsmap.MaxRanks > s.ranks
+	s.grown = s.grown || s.ranks != 0 && r.env.FSMap.MaxRanks > s.ranks
 	for _, ino := range slices.Sorted(maps.Keys(s.pins)) {
 		if in := r.cache.Inode(ino); in == nil || in.Rec.ExportPin() == 0 {
 			delete(s.pins, ino)
@@ -283,7 +283,7 @@ func (r *Rank) sweepAll() {
 			r.heedPin(in)
 		}
 	}
-	s.ranks = r.fsmap.MaxRanks
+	s.ranks = r.env.FSMap.MaxRanks
 	s.Skip() // what another rank was asked for may have had to do with ranks that are no more
 	var rules []wire.Ino
 	for ino := range s.rules {
@@ -291,27 +291,27 @@ func (r *Rank) sweepAll() {
 	}
 	slices.Sort(rules)
 	for _, ino := range rules {
-		r.spread.ScanAt(ino, r.now)
+		r.spread.ScanAt(ino, r.env.Now)
 	}
 	for _, m := range r.subtrees.Sorted() {
 		if m.State == record.Exported && m.Named {
-			r.spread.ScanAt(m.Parent, r.now)
+			r.spread.ScanAt(m.Parent, r.env.Now)
 		}
 	}
 }
 
 // spreadDeadline is when tendSpread must look again.
 func (r *Rank) spreadDeadline() int64 {
-	if r.state != stateActive || !r.several() || r.retiring {
+	if r.env.State != stateActive || !r.env.Several() || r.env.Retiring() {
 		return 0
 	}
-	return r.spread.Deadline(r.now)
+	return r.spread.Deadline(r.env.Now)
 }
 
 // sweepDir finds the directories in one, or with a random rule at any depth, that are not where they belong.
 func (r *Rank) sweepDir(ino wire.Ino) {
 	s := &r.spread
-	r.openByIno(ino, func(up *cache.Inode) {
+	r.locator.Open(ino, func(up *cache.Inode) {
 		if up == nil || !up.IsDir() || up.Purging {
 			delete(s.rules, ino)
 			s.Skip()
@@ -358,7 +358,7 @@ func (r *Rank) misplaced(dn *cache.Dentry) bool {
 	case dn.Inode() != nil && dn.Inode().Rec.ExportPin() != 0:
 		return r.pinnedAway(dn.Inode())
 	case !known:
-		r.spread.ScanAt(dn.Parent().Ino(), r.now+sweepWait)
+		r.spread.ScanAt(dn.Parent().Ino(), r.env.Now+sweepWait)
 		return false
 	case dn.IsForeignDir() && (m == nil || m.State != record.Exported):
 		return false
@@ -399,10 +399,10 @@ func (r *Rank) placeOne(p placement.Dentry) {
 	if dn.IsForeignDir() {
 		switch m := r.subtrees.Get(dn.Ino()); {
 		case m == nil || m.State != record.Exported || m.Rank == to:
-		case r.fsmap.Ranks[m.Rank].State != stateActive: // it would not listen, and others need not wait for it
-			r.spread.ScanAt(p.Parent, r.now+sweepWait)
+		case r.env.FSMap.Ranks[m.Rank].State != stateActive: // it would not listen, and others need not wait for it
+			r.spread.ScanAt(p.Parent, r.env.Now+sweepWait)
 		default:
-			s.Begin(dn.Ino(), r.now)
+			s.Begin(dn.Ino(), r.env.Now)
 			s.Requested(p, m.Rank)
 			r.peers.Send(m.Rank, 0, &wire.MoveDir{Ino: dn.Ino(), To: to, Why: why, Rule: true})
 		}
@@ -415,7 +415,7 @@ func (r *Rank) placeOne(p placement.Dentry) {
 		r.logf(LogWarn, "%s/%s stays: %d directories are at other ranks already, which is all that ephemeral pins may give away", r.pathOf(up), p.Name, r.subtrees.Len())
 		return
 	}
-	s.Begin(dn.Ino(), r.now)
+	s.Begin(dn.Ino(), r.env.Now)
 	if dn.Inode() == nil {
 		r.cache.LoadInode(dn, func() { r.placeHome(up.Ino(), dn, to, why) })
 		return
@@ -430,9 +430,9 @@ func (r *Rank) placeHome(up wire.Ino, dn *cache.Dentry, to wire.Rank, why string
 		r.spread.Skip()
 		return
 	}
-	if !r.there(to) { // nobody has taken that rank yet
+	if !r.env.InService(to) { // nobody has taken that rank yet
 		r.spread.Skip()
-		r.spread.ScanAt(up, r.now+sweepWait)
+		r.spread.ScanAt(up, r.env.Now+sweepWait)
 		return
 	}
 	if in.Rec.ExportPin() == 0 {
@@ -445,7 +445,7 @@ func (r *Rank) placeHome(up wire.Ino, dn *cache.Dentry, to wire.Rank, why string
 func (r *Rank) placed(ino, up wire.Ino, e errno) {
 	r.spread.End(ino)
 	if (e == eBUSY || e == eAGAIN || e == eTIMEDOUT) && up != 0 {
-		r.spread.ScanAt(up, r.now+sweepWait)
+		r.spread.ScanAt(up, r.env.Now+sweepWait)
 	}
 }
 

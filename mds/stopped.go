@@ -3,30 +3,24 @@ package mds
 import (
 	"slices"
 
-	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// hasStopped reports whether a rank has stopped for good: it owned nothing any more, and had no part in anything.
-func (r *Rank) hasStopped(n wire.Rank) bool {
-	return r.fsmap != nil && r.fsmap.Ranks[n].State == clustermap.RankStopped
-}
-
 // answerForStopped takes for answered what a rank that has stopped will not answer. It had done so before it stopped, and
 // this one, or its life before, did not hear of it.
 func (r *Rank) answerForStopped() {
-	if !r.log.Writable() || r.state < stateReconnect && r.resolved == nil {
+	if !r.log.Writable() || r.env.State < stateReconnect && r.resolved == nil {
 		return // it is not known yet what has no answer
 	}
-	r.participant.AbortFrom(r.hasStopped) // what it had decided it would have waited for
-	r.coordinator.Release(func(n wire.Rank, _ uint64) bool { return r.hasStopped(n) })
-	if r.state != stateActive {
+	r.participant.AbortFrom(r.env.Stopped) // what it had decided it would have waited for
+	r.coordinator.Release(func(n wire.Rank, _ uint64) bool { return r.env.Stopped(n) })
+	if r.env.State != stateActive {
 		return
 	}
 	for _, m := range r.subtrees.Sorted() {
 		switch {
-		case !r.hasStopped(m.Rank):
+		case !r.env.Stopped(m.Rank):
 		case m.State == record.Exported:
 			r.onImportEnded(m.Rank, &wire.ImportEnded{Ino: m.Ino, Attempt: m.Attempt})
 		case m.State == record.Importing: // what it had given it would have waited for
@@ -34,7 +28,7 @@ func (r *Rank) answerForStopped() {
 		}
 	}
 	for _, c := range slices.Clone(r.charges) {
-		if r.hasStopped(c.to) { // the name is another rank's now
+		if r.env.Stopped(c.to) { // the name is another rank's now
 			r.onCharged(&wire.Charged{Charge: *c.m, Gone: true, At: wire.NoRank})
 		}
 	}

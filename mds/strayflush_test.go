@@ -13,7 +13,7 @@ func TestADirectoryIsPurgedThatWasBeingWritten(t *testing.T) {
 	for seed := range int64(40) {
 		rk := newRanks(t, 2*seed+1, 1)
 		u, w := rk.user(), rk.w[0]
-		for w.r.now < w.r.strays.HeldUntil() { // nothing is purged before
+		for w.r.env.Now < w.r.strays.HeldUntil() { // nothing is purged before
 			rk.rest()
 		}
 		d := u.mkdir(root, "d")

@@ -27,8 +27,8 @@ func (r *Rank) survey(q *request, p *pact) errno {
 	}
 	p.verdict, p.same = ok, false
 	w := &draft{r: r, p: p, at: map[wire.Rank]*wire.Prepare{}}
-	w.id = r.newID()
-	a := spot{wire.NameAt{Dir: q.Ino, Name: q.Name, At: r.cfg.Rank}, r.knownIno(d)}
+	w.id = r.env.NewID()
+	a := spot{wire.NameAt{Dir: q.Ino, Name: q.Name, At: r.cfg.Rank}, r.subtrees.KnownIno(d)}
 	switch q.Op {
 	case wire.OpUnlink:
 		w.verdict(from.Ino == 0, eNOENT)
@@ -207,7 +207,7 @@ func (w *draft) divide(q *request) {
 	r, p := w.r, w.p
 	w.verdict(p.refused != ok, p.refused)
 	p.id = w.id
-	p.own = part{id: w.id, now: r.wall}
+	p.own = part{id: w.id, now: r.env.Wall}
 	for n := range wire.Rank(wire.MaxRanks) {
 		m := w.at[n]
 		if m == nil {
@@ -226,7 +226,7 @@ func (w *draft) divide(q *request) {
 		if len(m.Names)+len(m.Inodes)+len(m.Ascents) == 0 {
 			continue
 		}
-		m.Op, m.Host, m.Client, m.Now = q.Op, q.sess.Mount(), q.sess.ID(), r.wall
+		m.Op, m.Host, m.Client, m.Now = q.Op, q.sess.Mount(), q.sess.ID(), r.env.Wall
 		p.others.Add(n, m)
 	}
 }

@@ -65,8 +65,8 @@ func TestResentFlushOfAWriterThatGaveUp(t *testing.T) {
 	c2.want[ino] = wR
 	c2.send(0, c2.claims(names))
 	c1.send(0, c1.claims(names))
-	if w.r.state != stateActive {
-		t.Fatal(w.r.state)
+	if w.r.env.State != stateActive {
+		t.Fatal(w.r.env.State)
 	}
 	if rep := c2.must(wire.Request{Op: wire.OpGetattr, Ino: ino, Mask: wire.MaskFile}); rep.Target.Attr.Size != 100 {
 		t.Fatalf("size %d", rep.Target.Attr.Size)
@@ -112,8 +112,8 @@ func TestCapOnAFileWhoseCreateWasLost(t *testing.T) {
 	c1.send(0, &flush)
 	c1.send(0, c1.claims(map[wire.Ino]string{ino: "f"}))
 	c2.send(0, c2.claims(nil))
-	if w.r.state != stateActive || c1.gone != "" {
-		t.Fatal(w.r.state, c1.gone)
+	if w.r.env.State != stateActive || c1.gone != "" {
+		t.Fatal(w.r.env.State, c1.gone)
 	}
 	k, rec := c1.caps[ino], w.r.cache.Inode(ino).Caps.Get(uint64(c1.key))
 	if rec == nil || k.id == old || k.id != rec.ID || rec.Issued&^rec.Pending != 0 || k.bits != rec.Issued || !k.bits.Has(caps.FileWr) || k.max == 0 {
@@ -167,12 +167,12 @@ func TestClientIsLostInClientReplay(t *testing.T) {
 	c1.send(77, q)
 	c1.send(0, c1.claims(names))
 	c2.send(0, c2.claims(names))
-	if w.r.state != stateClientReplay {
-		t.Fatal(w.r.state)
+	if w.r.env.State != stateClientReplay {
+		t.Fatal(w.r.env.State)
 	}
 	c1.send(0, c1.claims(names)) // it lost the thread
-	if w.r.state != stateActive {
-		t.Fatalf("state %v: %+v", w.r.state, w.r.Why())
+	if w.r.env.State != stateActive {
+		t.Fatalf("state %v: %+v", w.r.env.State, w.r.Why())
 	}
 }
 
@@ -245,8 +245,8 @@ func TestNobodyIsAskedBeforeAllHaveSpoken(t *testing.T) {
 	}})
 	w.pass(1e9)
 	c2.send(0, &wire.Reconnect{Instance: c2.inst, Last: true})
-	if w.r.state != stateActive {
-		t.Fatalf("state %v", w.r.state)
+	if w.r.env.State != stateActive {
+		t.Fatalf("state %v", w.r.env.State)
 	}
 	if rec := w.r.cache.Inode(ino).Caps.Get(uint64(c1.inst.Nonce)); rec == nil || rec.Revoking() || !rec.Pending.Has(k.bits) {
 		t.Fatalf("it held %v and has %v", k.bits, rec)
@@ -316,7 +316,7 @@ func TestK2TheNextRankKnowsWhoIsFencedAndStillCaches(t *testing.T) {
 	w.pass(1e9)
 	w.crash(6)
 	c2.send(0, c2.claims(nil))
-	for w.r.state != stateActive && w.now < heard+40e9 {
+	for w.r.env.State != stateActive && w.now < heard+40e9 {
 		w.pass(1e9)
 	}
 	active := w.now
@@ -333,8 +333,8 @@ func TestK2TheNextRankKnowsWhoIsFencedAndStillCaches(t *testing.T) {
 	w.pass(5e9)
 	w.crash(7)
 	c2.send(0, c2.claims(nil))
-	if w.r.state != stateActive || w.r.silentUntil > w.now {
-		t.Fatalf("state %v: the laid ghost is waited for again", w.r.state)
+	if w.r.env.State != stateActive || w.r.silentUntil > w.now {
+		t.Fatalf("state %v: the laid ghost is waited for again", w.r.env.State)
 	}
 }
 
@@ -347,8 +347,8 @@ func TestQdAFlushUnderAnOldIdIsNotLostBehindALaterWatermark(t *testing.T) {
 	old := *c1.caps[ino]
 	w.crash(6)
 	c1.send(0, c1.claims(map[wire.Ino]string{ino: "f", other: "g"}))
-	if w.r.state != stateActive {
-		t.Fatal(w.r.state)
+	if w.r.env.State != stateActive {
+		t.Fatal(w.r.env.State)
 	}
 	c1.tid++
 	c1.send(0, &wire.CapUpdate{Ino: ino, CapID: old.id, Seq: old.seq, Mseq: old.mseq, Retained: old.bits, Wanted: wW, Dirty: caps.FileWr,

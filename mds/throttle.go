@@ -115,7 +115,7 @@ func (r *Rank) releaseThrottled() {
 // probeJournal gives an idle journal something to commit, so that its lag can confirm a client's
 // report that the OSDs do not answer.
 func (r *Rank) probeJournal() {
-	if r.state == stateActive && r.log.End() == r.log.Durable() {
+	if r.env.State == stateActive && r.log.End() == r.log.Durable() {
 		r.submit(r.newEntry())
 	}
 }
@@ -127,7 +127,7 @@ func (r *Rank) Throttling() []string {
 	for _, why := range [...]string{whyBacklog, whyUntrimmed, whyCompleted} {
 		n := 0
 		for _, h := range r.throttle.held {
-			if h.waiting() && h.q.why == why && r.now-h.q.began >= admitWait {
+			if h.waiting() && h.q.why == why && r.env.Now-h.q.began >= admitWait {
 				n++
 			}
 		}
@@ -136,7 +136,7 @@ func (r *Rank) Throttling() []string {
 				n, why, (r.log.End()-r.log.Durable())>>10, r.log.Segments()))
 		}
 	}
-	if r.now < r.mem.crowdedUntil {
+	if r.env.Now < r.mem.crowdedUntil {
 		out = append(out, "requests are delayed because "+r.cacheFullText())
 	}
 	return out

@@ -32,8 +32,8 @@ func TestTimesThatWereSetOutliveTheRank(t *testing.T) {
 	c1.want[ino] = 0
 	c1.send(0, &flush)
 	c1.send(0, c1.claims(map[wire.Ino]string{ino: "f"}))
-	if w.r.state != stateActive {
-		t.Fatal(w.r.state)
+	if w.r.env.State != stateActive {
+		t.Fatal(w.r.env.State)
 	}
 	if rec := &w.r.cache.Inode(ino).Rec; rec.Mtime.Sec != 7 || rec.Atime.Sec != 8 {
 		t.Fatalf("after the rank died: mtime %v atime %v", rec.Mtime, rec.Atime)
@@ -59,8 +59,8 @@ func TestWhatIsDoneAgainKeepsItsTime(t *testing.T) {
 	q.Flags, q.Attr.Ctime = wire.ReqReplay, was.Ctime
 	c1.send(q.Tid, &q)
 	c1.send(0, c1.claims(map[wire.Ino]string{ino: "f"}))
-	if rec := &w.r.cache.Inode(ino).Rec; w.r.state != stateActive || rec.Mode != was.Mode || rec.Mtime != was.Mtime || rec.Ctime != was.Ctime {
-		t.Fatalf("state %v, mode %o, mtime %v, ctime %v; its author was shown %+v", w.r.state, rec.Mode, rec.Mtime, rec.Ctime, was)
+	if rec := &w.r.cache.Inode(ino).Rec; w.r.env.State != stateActive || rec.Mode != was.Mode || rec.Mtime != was.Mtime || rec.Ctime != was.Ctime {
+		t.Fatalf("state %v, mode %o, mtime %v, ctime %v; its author was shown %+v", w.r.env.State, rec.Mode, rec.Mtime, rec.Ctime, was)
 	}
 }
 

@@ -87,7 +87,7 @@ func (r *Rank) traced(ev TraceEvent) {
 	if t.ino != 0 && ev.ino != t.ino {
 		return
 	}
-	ev.Seq, ev.Us, ev.Ino = t.seq, r.now/1000, ev.ino.String()
+	ev.Seq, ev.Us, ev.Ino = t.seq, r.env.Now/1000, ev.ino.String()
 	t.seq++
 	if len(t.events) >= maxTrace {
 		t.dropped++

@@ -25,7 +25,7 @@ func TestANameIsMadeAgainInAPartThatHadComeHome(t *testing.T) {
 			t.Fatal("it does not go")
 		}
 		rk.rest()
-		parts := rk.w[0].r.partsOfOthers(rk.w[0].r.cache.Inode(d).Dir())
+		parts := rk.w[0].r.subtrees.ForeignFrags(rk.w[0].r.cache.Inode(d).Dir())
 		in := func(name string) string { // a name like this one in that part
 			for !parts[0].Frag.Has(wire.NameCookie(name)) {
 				name += "n"

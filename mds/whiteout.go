@@ -26,7 +26,7 @@ func (r *Rank) leaveWhiteout(ent *entry, q *request, dn *cache.Dentry, ino wire.
 		return
 	}
 	rec := record.Inode{Ino: ino, Mode: record.ModeChar, UID: q.UID, GID: q.GID, Nlink: 1,
-		Atime: r.wall, Mtime: r.wall, Ctime: r.wall, Btime: r.wall, Change: 1}
+		Atime: r.env.Wall, Mtime: r.env.Wall, Ctime: r.env.Wall, Btime: r.env.Wall, Change: 1}
 	if dir := &dn.Parent().Rec; dir.Mode&record.ModeSGID != 0 {
 		rec.GID = dir.GID
 	}

@@ -69,7 +69,7 @@ func (r *Rank) Journal() (j JournalInfo) {
 	}
 	j = JournalInfo{Durable: uint64(r.log.Durable()), End: uint64(r.log.End()), InFlight: r.log.InFlight()}
 	if j.InFlight > 0 {
-		j.SinceMs = (r.now - r.log.LastWrite()) / 1e6
+		j.SinceMs = (r.env.Now - r.log.LastWrite()) / 1e6
 	}
 	return j
 }
@@ -130,7 +130,7 @@ func (r *Rank) WhyOf(name string) ([]Wait, error) {
 }
 
 // Clock is the time of the newest event, as SinceMs counts; the shell sets it before it asks.
-func (r *Rank) Clock(now int64) { r.now = max(r.now, now) }
+func (r *Rank) Clock(now int64) { r.env.Now = max(r.env.Now, now) }
 
 // The stages of a parked request, by the reason that it was parked with.
 var stages = map[string]string{
@@ -179,7 +179,7 @@ func (q *request) String() string {
 func (r *Rank) waitOf(q *request) Wait {
 	s := q.sess
 	w := Wait{Kind: "request", What: q.String(), Who: r.nameOfClient(s.ID()), Client: s.Instance.String(), Host: s.Mount(), Tid: uint64(q.Tid), PID: q.PID,
-		Op: q.verb(), Ino: q.Ino.String(), Name: q.Name, Stage: stageOf(q.why), SinceMs: (r.now - q.began) / 1e6, about: r.about(q), ForRanks: r.ranksBehind(q)}
+		Op: q.verb(), Ino: q.Ino.String(), Name: q.Name, Stage: stageOf(q.why), SinceMs: (r.env.Now - q.began) / 1e6, about: r.about(q), ForRanks: r.ranksBehind(q)}
 	switch w.Stage {
 	case "lock":
 		if l := q.set.WaitingOn(); l != nil {
@@ -192,7 +192,7 @@ func (r *Rank) waitOf(q *request) Wait {
 	case "file-lock":
 		w.On = r.fileLockOwners(q)
 	case "quiet":
-		w.On = []On{{Kind: "silence", Text: "sessions of before the take-over to be silent long enough", DeadlineMs: max(0, (r.silentUntil-r.now)/1e6)}}
+		w.On = []On{{Kind: "silence", Text: "sessions of before the take-over to be silent long enough", DeadlineMs: max(0, (r.silentUntil-r.env.Now)/1e6)}}
 	case "numbers":
 		w.On = []On{r.onJournal(r.log.End())}
 	case "object":
@@ -274,7 +274,7 @@ func (r *Rank) onRequest(o locker.Owner, how string) On {
 	}
 	for _, q := range parkedOf(s) {
 		if q.set.Owner == o {
-			return On{Kind: "request", Client: s.Instance.String(), Host: s.Mount(), Tid: uint64(q.Tid), SinceMs: (r.now - q.began) / 1e6, Text: fmt.Sprintf("%v of %s %s", q, s.Mount(), how)}
+			return On{Kind: "request", Client: s.Instance.String(), Host: s.Mount(), Tid: uint64(q.Tid), SinceMs: (r.env.Now - q.began) / 1e6, Text: fmt.Sprintf("%v of %s %s", q, s.Mount(), how)}
 		}
 	}
 	for _, c := range r.cuts.Files() {
@@ -338,7 +338,7 @@ func (r *Rank) owed(client uint64, in *cache.Inode, dn *cache.Dentry, a *session
 		what = fmt.Sprintf("the lease of %v", dn)
 	}
 	if a != nil {
-		on.SinceMs = (r.now - a.Since) / 1e6
+		on.SinceMs = (r.env.Now - a.Since) / 1e6
 		if a.Of.rec != nil {
 			what = fmt.Sprintf("%v of ino %v", a.Of.rec.Owed(), wire.Ino(a.Of.rec.Ino))
 		}
@@ -346,7 +346,7 @@ func (r *Rank) owed(client uint64, in *cache.Inode, dn *cache.Dentry, a *session
 		if rung == "silent" && s != nil {
 			due = s.LastRenew + r.sessions.Times.Silence()
 		}
-		on.DeadlineMs = max(1, (due-r.now)/1e6)
+		on.DeadlineMs = max(1, (due-r.env.Now)/1e6)
 	}
 	switch {
 	case s == nil:
@@ -354,13 +354,13 @@ func (r *Rank) owed(client uint64, in *cache.Inode, dn *cache.Dentry, a *session
 	case s.State() == sessions.Evicting:
 		on.Kind, on.Text = "monitors", fmt.Sprintf("the monitors to fence %s (pid %d), which is being evicted: %s", s.Mount(), s.PID(), s.EvictReason())
 	case s.State() == sessions.Dead:
-		on.DeadlineMs = max(1, (s.LastRenew+r.sessions.Times.Silence()-r.now)/1e6)
+		on.DeadlineMs = max(1, (s.LastRenew+r.sessions.Times.Silence()-r.env.Now)/1e6)
 		on.Text = fmt.Sprintf("what %s (pid %d) cached, which was evicted, to be forgotten by its kernel in %d ms", s.Mount(), s.PID(), on.DeadlineMs)
 	case a == nil:
 		on.Text = fmt.Sprintf("%s (pid %d) to give back %s: about to be asked", s.Mount(), s.PID(), what)
 	default:
 		on.Text = fmt.Sprintf("%s (pid %d) to give back %s: %s %d ms ago, renewed %d ms ago, %s in %d ms", s.Mount(), s.PID(), what, rung, on.SinceMs,
-			(r.now-s.LastRenew)/1e6, map[bool]string{true: "taken back", false: "evicted"}[rung == "silent"], on.DeadlineMs)
+			(r.env.Now-s.LastRenew)/1e6, map[bool]string{true: "taken back", false: "evicted"}[rung == "silent"], on.DeadlineMs)
 		if b, busy := r.revokes.BlockedBy(a.Of); busy {
 			on.Text += fmt.Sprintf("; it says that its flush waits for pg %v", b)
 		}
@@ -421,7 +421,7 @@ func (r *Rank) onJournal(pos journal.Pos) On {
 func (r *Rank) waitOfAsk(a *sessions.Revoke[ask], rung string) Wait {
 	var in *cache.Inode
 	var dn *cache.Dentry
-	w := Wait{Kind: "ask", Stage: "answer", SinceMs: (r.now - a.Since) / 1e6, Who: r.nameOfClient(a.Of.client())}
+	w := Wait{Kind: "ask", Stage: "answer", SinceMs: (r.env.Now - a.Since) / 1e6, Who: r.nameOfClient(a.Of.client())}
 	if a.Of.lease != nil {
 		dn = a.Of.lease.Dentry()
 		w.What, w.Ino, w.Name = fmt.Sprintf("lease of %v", dn), dn.Parent().Rec.Ino.String(), dn.Name()
@@ -443,5 +443,5 @@ func (r *Rank) nameOfClient(client uint64) string {
 	if s == nil {
 		return fmt.Sprintf("client %x", client)
 	}
-	return fmt.Sprintf("%v (%s, pid %d, %v, renewed %d ms ago)", s.Instance, s.Mount(), s.PID(), s.State(), (r.now-s.LastRenew)/1e6)
+	return fmt.Sprintf("%v (%s, pid %d, %v, renewed %d ms ago)", s.Instance, s.Mount(), s.PID(), s.State(), (r.env.Now-s.LastRenew)/1e6)
 }

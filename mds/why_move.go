@@ -28,9 +28,9 @@ func (r *Rank) moveOwners(q *request) []On {
 			if in == nil {
 				continue
 			}
-			if x := r.exportOf(in); x != nil {
-				on := On{Kind: "request", Client: x.q.sess.Instance.String(), Host: x.q.sess.Mount(), Tid: uint64(x.q.Tid), Ino: x.in.Ino().String(), SinceMs: (r.now - x.q.began) / 1e6}
-				on.Text = fmt.Sprintf("%v of %s, which hands %s to mds rank %d: %s", x.q, r.asker(x.q), r.pathOf(x.in), x.to, x.q.why)
+			if x := r.frozenBy(in); x != nil {
+				on := On{Kind: "request", Client: x.q.sess.Instance.String(), Host: x.q.sess.Mount(), Tid: uint64(x.q.Tid), Ino: x.Root.Ino().String(), SinceMs: (r.env.Now - x.q.began) / 1e6}
+				on.Text = fmt.Sprintf("%v of %s, which hands %s to mds rank %d: %s", x.q, r.asker(x.q), r.pathOf(x.Root), x.To, x.q.why)
 				return []On{on}
 			}
 		}
@@ -86,14 +86,14 @@ func (r *Rank) asker(q *request) string {
 func (r *Rank) exportOwners(x *export) (out []On) {
 	switch {
 	case x.cut.out > 0:
-		return []On{onRank(x.to, fmt.Sprintf("to take directories below %s, which go before it; %d have gone", r.pathOf(x.in), x.cut.gone))}
+		return []On{onRank(x.To, fmt.Sprintf("to take directories below %s, which go before it; %d have gone", r.pathOf(x.Root), x.cut.gone))}
 	case x.offered && !x.acked && len(x.lockers.who) > 0:
-		return []On{onRank(x.to, fmt.Sprintf("to take %s, and to hear of %d clients which file locks they have there", r.pathOf(x.in), len(x.lockers.who)))}
+		return []On{onRank(x.To, fmt.Sprintf("to take %s, and to hear of %d clients which file locks they have there", r.pathOf(x.Root), len(x.lockers.who)))}
 	case x.offered && !x.acked:
-		return []On{onRank(x.to, "to take "+r.pathOf(x.in))}
+		return []On{onRank(x.To, "to take "+r.pathOf(x.Root))}
 	case x.tree.phase == treeTrim:
-		text := fmt.Sprintf("the OSDs: what is below %s is being written; %d directories are dirty, the journal begins at %d, not yet at %d", r.pathOf(x.in), len(r.cache.DirtyDirs()), r.log.Start(), x.tree.mark)
-		return []On{{Kind: "object", Ino: x.in.Ino().String(), Text: text}}
+		text := fmt.Sprintf("the OSDs: what is below %s is being written; %d directories are dirty, the journal begins at %d, not yet at %d", r.pathOf(x.Root), len(r.cache.DirtyDirs()), r.log.Start(), x.tree.mark)
+		return []On{{Kind: "object", Ino: x.Root.Ino().String(), Text: text}}
 	case x.tree.phase == treeDrain && len(x.tree.todo) == 0 && len(r.nest.seek) > 0:
 		return []On{{Kind: "object", Ino: r.nest.seek[0].String(), Text: fmt.Sprintf("the OSDs: %d directories are read for the sums above them, ino %v first", len(r.nest.seek), r.nest.seek[0])}}
 	case x.tree.phase != treeDrain || len(x.tree.todo) == 0:

@@ -12,7 +12,7 @@ func (r *Rank) ranksBehind(q *request) (ranks []int32) {
 	}
 	for _, x := range r.sortedExports() {
 		if x.q == q {
-			ranks = append(ranks, int32(x.to))
+			ranks = append(ranks, int32(x.To))
 		}
 	}
 	return ranks

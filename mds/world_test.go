@@ -331,7 +331,7 @@ func (w *world) restart() {
 
 func (w *world) dump() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "state %d durable %d, %d writes, %d ops\n", w.r.state, w.r.log.Durable(), len(w.writes), len(w.ops))
+	fmt.Fprintf(&b, "state %d durable %d, %d writes, %d ops\n", w.r.env.State, w.r.log.Durable(), len(w.writes), len(w.ops))
 	for _, q := range parkedOf(w.r.self) {
 		fmt.Fprintf(&b, "%v: %s %+v\n", q, q.why, w.r.waitOf(q).On)
 	}

@@ -18,7 +18,8 @@ var rankComponents = map[string][]string{
 	"mds/internal/sessions":  {"caps", "journal", "wire", "internal/chain", "mds/internal/cache", "mds/internal/confine", "mds/internal/output", "mds/internal/record", "mds/internal/timer"},
 	"mds/internal/twophase":  {"journal", "wire", "mds/internal/record", "mds/internal/timer"},
 	"mds/internal/deadlock":  {"wire", "mds/filelock", "mds/internal/timer"},
-	"mds/internal/subtree":   {"wire", "mds/internal/cache", "mds/internal/record"},
+	"mds/internal/subtree":   {"wire", "mds/internal/cache", "mds/internal/dirfrag", "mds/internal/env", "mds/internal/inonum", "mds/internal/record"},
+	"mds/internal/env":       {"clustermap", "wire", "mds/internal/timer"},
 }
 
 func init() {

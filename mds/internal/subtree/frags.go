@@ -1,6 +1,7 @@
 package subtree
 
 import (
+	"encoding/binary"
 	"maps"
 	"slices"
 	"strings"
@@ -82,4 +83,62 @@ func (t *Table) NamedIn(part *cache.Inode) (list []*Row) {
 		}
 	}
 	return list
+}
+
+// KnownIno returns the number by which users know a directory or an imported fragment.
+func (t *Table) KnownIno(in *cache.Inode) wire.Ino {
+	if m := t.FragRow(in); m != nil {
+		return m.Parent
+	}
+	return in.Ino()
+}
+
+// Backpointer names dn in a way that stays true while fragments move between ranks.
+func (t *Table) Backpointer(dn *cache.Dentry) record.Backpointer {
+	return record.Backpointer{Dir: t.KnownIno(dn.Parent()), Name: dn.Name()}
+}
+
+// ForeignFrags describes the exported fragments of d to clients, except those that are returning.
+func (t *Table) ForeignFrags(d *cache.Dir) []wire.PartAt {
+	list := make([]wire.PartAt, 0, d.ForeignFrags())
+	for i, f := range d.Frags() {
+		if m := t.rows[f.Ino()]; f.IsForeignFrag() && m.Is(record.Exported) {
+			list = append(list, wire.PartAt{Frag: *d.FragRange(i), Rank: m.Rank})
+		}
+	}
+	return list
+}
+
+// FragEndXattr holds the first cookie after an exported fragment. Clients may remember the fragment
+// from when it had a wider range.
+const FragEndXattr = "ceph.dir.part.end"
+
+// FragEnd returns that cookie. For a whole directory it follows all names.
+func FragEnd(in *cache.Inode) uint64 {
+	if end, _ := in.Rec.Xattr(FragEndXattr); len(end) == 8 {
+		return binary.BigEndian.Uint64(end)
+	}
+	return cache.FragCookie
+}
+
+// SetFragEnd changes it.
+func SetFragEnd(in *cache.Inode, cookie uint64) {
+	in.Rec.Xattrs = record.SetXattr(in.Rec.Xattrs, FragEndXattr, binary.BigEndian.AppendUint64(nil, cookie))
+}
+
+// WasFrag reports whether in was ever exported as a fragment, so that clients may know its number.
+func WasFrag(in *cache.Inode) bool {
+	_, has := in.Rec.Xattr(FragEndXattr)
+	return has
+}
+
+// RejoinedDir returns the directory that has taken in, or its fragments, back; otherwise nil.
+func RejoinedDir(c *cache.Cache, in *cache.Inode) *cache.Inode {
+	switch {
+	case in.IsFrag():
+		return in.Container()
+	case in.IsStray() && WasFrag(in) && in.Dir() != nil:
+		return c.Inode(in.Dir().Header.Of)
+	}
+	return nil
 }

@@ -25,7 +25,7 @@ import (
 type Row struct {
 	record.Subtree
 	version uint64
-	waiters []func()
+	waitList
 
 	// Exported.
 	Acknowledged bool   // the importer knows the outcome
@@ -48,17 +48,22 @@ type Row struct {
 // Version returns the version of the table that added the row.
 func (m *Row) Version() uint64 { return m.version }
 
+// Is reports whether m, which may be nil, is in the given state.
+func (m *Row) Is(state record.SubtreeState) bool { return m != nil && m.State == state }
+
+type waitList struct{ waiters []func() }
+
 // Wait runs fn at the next Wake.
-func (m *Row) Wait(fn func()) { m.waiters = append(m.waiters, fn) }
+func (m *waitList) Wait(fn func()) { m.waiters = append(m.waiters, fn) }
 
 // Awaited reports whether anything waits.
-func (m *Row) Awaited() bool { return len(m.waiters) > 0 }
+func (m *waitList) Awaited() bool { return len(m.waiters) > 0 }
 
 // TakeWaiters inherits the waiters of the row that m replaces.
 func (m *Row) TakeWaiters(old *Row) { m.waiters = old.waiters }
 
 // Wake runs the waiters.
-func (m *Row) Wake() {
+func (m *waitList) Wake() {
 	w := m.waiters
 	m.waiters = nil
 	for _, fn := range w {
@@ -96,11 +101,14 @@ type Table struct {
 	exportedFrags        map[wire.Ino][]*Row // by directory
 	importedFrags        int
 	version, fragVersion uint64
+	exports              map[wire.Ino]*Export
+	watchers             []func(old, m *Row)
 }
 
 // NewTable returns an empty table.
 func NewTable(self wire.Rank) *Table {
-	return &Table{self: self, rows: map[wire.Ino]*Row{}, exportedFrags: map[wire.Ino][]*Row{}}
+	return &Table{self: self, rows: map[wire.Ino]*Row{}, exportedFrags: map[wire.Ino][]*Row{},
+		exports: map[wire.Ino]*Export{}}
 }
 
 // Set replaces or removes a row. It returns the old one, or nil, and one for rec.
@@ -127,7 +135,36 @@ func (t *Table) Set(rec record.Subtree) (old, m *Row) {
 		t.fragVersion++
 		t.exportedFrags[m.Parent] = append(t.exportedFrags[m.Parent], m)
 	}
+	for _, fn := range t.watchers {
+		fn(old, m)
+	}
 	return old, m
+}
+
+// Watch passes the results of every Set to fn.
+func (t *Table) Watch(fn func(old, m *Row)) { t.watchers = append(t.watchers, fn) }
+
+// Journal sets a row and adds it to a journal entry.
+func (t *Table) Journal(u *record.Update, rec record.Subtree) *Row {
+	u.Moves = append(u.Moves, rec)
+	_, m := t.Set(rec)
+	return m
+}
+
+// Replace is Journal, and wakes the old row.
+func (t *Table) Replace(u *record.Update, rec record.Subtree) {
+	old := t.rows[rec.Ino]
+	if t.Journal(u, rec); old != nil {
+		old.Wake()
+	}
+}
+
+// Replay sets a row from the journal. An exported directory leaves the cache unflushed.
+func (t *Table) Replay(c *cache.Cache, rec *record.Subtree) {
+	t.Set(*rec)
+	if in := c.Inode(rec.Ino); rec.State == record.Exported && in != nil && in.Primary() == nil {
+		c.Forget(in)
+	}
 }
 
 // Get returns the row of a directory, or nil.
