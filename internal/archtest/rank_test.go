@@ -5,6 +5,7 @@ package archtest
 var rankComponents = map[string][]string{
 	"mds/internal/timer":     {},
 	"mds/internal/stamp":     {"journal"},
+	"mds/internal/waits":     {"wire"},
 	"mds/internal/objio":     {"journal", "wire", "mds/internal/stamp"},
 	"mds/internal/output":    {"journal", "wire", "mds/internal/stamp"},
 	"mds/internal/mdlog":     {"journal", "wire", "mds/internal/objio", "mds/internal/timer"},
