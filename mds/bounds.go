@@ -88,10 +88,10 @@ func (r *Rank) tellBounds(list []wire.Bound) {
 func (r *Rank) renewBound(from wire.Rank, t *subtree.Row, m *wire.ExportEnd) {
 	line := t.Subtree
 	line.Rank, line.Attempt = from, m.Attempt
-	ent := r.newEntry()
+	ent := r.updates.Begin()
 	n := r.subtrees.Journal(&ent.Update, line)
 	n.SentRstat = t.SentRstat
-	pos := r.submit(ent)
+	pos := r.updates.Submit(ent)
 	if n.SentRstat != nil {
 		r.peers.Send(from, pos, n.SentRstat) // the other one did not count it any more
 	}
@@ -167,14 +167,14 @@ var opUnite = opDesc{
 			r.unitePart(dn, in)
 			return ok
 		}
-		ent := r.newEntry()
+		ent := r.updates.Begin()
 		r.leaveHome(ent, in)
 		r.settleUnder(dn, in)
 		r.comeHome(ent, in)
 		r.owes(in)
 		ent.AddDentry(dn)
 		ent.AddHeader(in.Dir()) // so that a replay finds that it owes
-		r.submit(ent)
+		r.updates.Submit(ent)
 		return ok
 	},
 }

@@ -72,7 +72,7 @@ func (r *Rank) likes(in *cache.Inode, rec *caps.Record) caps.Bits {
 // moment later.
 func (r *Rank) settleFor(in *cache.Inode, rec *caps.Record, wanted caps.Bits) {
 	r.wanted(in, rec, rec.Wanted|wanted)
-	if rec.Wanted&^r.allowed(in, rec.Client) == 0 || r.ent.busy {
+	if rec.Wanted&^r.allowed(in, rec.Client) == 0 || r.updates.Busy() {
 		return
 	}
 	r.showing = rec
@@ -246,9 +246,7 @@ func (r *Rank) showStat(in *cache.Inode, s *sessions.Session, st *wire.InodeStat
 
 // sendCap sends a cap message. gain are the bits it adds: attributes come with them.
 func (r *Rank) sendCap(s *sessions.Session, in *cache.Inode, rec *caps.Record, op wire.CapOp, gain caps.Bits, again bool) {
-	if r.trace != nil {
-		r.traceCap(s, rec, op, again)
-	}
+	r.trace.Cap(s, rec, op, again)
 	switch {
 	case again:
 		r.counts.AskedAgain++

@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/mds/internal/trace"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -15,9 +16,7 @@ import (
 // fields to be written back, a wish for a larger write range; any of them, in one message.
 func (r *Rank) onCapUpdate(s *sessions.Session, m *wire.CapUpdate) {
 	s.Done.Acknowledge(m.Oldest)
-	if r.trace != nil {
-		r.traceUpdate(s, m)
-	}
+	r.trace.Update(s, m)
 	if s.State() == sessions.Reconnecting || m.Replay || unplaced(s, m.Ino) {
 		r.collectFlush(s, m)
 		return
@@ -145,10 +144,9 @@ func (r *Rank) applyFlush(s *sessions.Session, in *cache.Inode, m *wire.CapUpdat
 		v.Sparse = true
 	}
 	r.tidyRanges(in)
-	e := r.newEntry()
-	e.by(s, m.FlushTid, v.Ino, 0)
+	e := r.updates.Begin()
 	e.AddInode(in)
-	r.submit(e)
+	r.submitBy(e, s, m.FlushTid, v.Ino, 0)
 	if forced {
 		r.engine.Unforce(l, s.ID())
 	}
@@ -183,9 +181,7 @@ func (r *Rank) onCapRelease(s *sessions.Session, m *wire.CapRelease) {
 			continue
 		}
 		s.Recall.Released()
-		if r.trace != nil {
-			r.traced(TraceEvent{Kind: "release", ino: c.Ino, For: s.Instance.String(), Host: s.Mount()})
-		}
+		r.trace.Add(c.Ino, s, trace.Event{Kind: "release"})
 		r.dropCap(in, s, rec)
 	}
 }
@@ -229,7 +225,7 @@ func (r *Rank) capsGone(in *cache.Inode) {
 	} else if n := len(in.Rec.Ranges); n > 0 && in.Primary() != nil && r.log.Writable() {
 		// Nobody can write any more: without ranges the inode may leave the cache.
 		if r.tidyRanges(in); len(in.Rec.Ranges) < n {
-			r.journalInode(in)
+			r.updates.SubmitInode(in)
 		}
 	}
 	r.cache.Touch(in) // it may be trimmed from now on

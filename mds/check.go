@@ -11,7 +11,7 @@ import (
 
 // mustHold walks the invariants beside each structure. Tests run it after every step.
 func (r *Rank) mustHold() {
-	must.Holdf(!r.ent.busy, "an entry was begun and not submitted")
+	must.Holdf(!r.updates.Busy(), "an entry was begun and not submitted")
 	must.Holdf(len(r.ready) == 0, "requests are ready after a step: %v", r.ready)
 	r.mustHoldCaps()
 	r.subtrees.Check(r.cache)

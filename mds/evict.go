@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/mds/internal/trace"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -102,9 +103,7 @@ func (r *Rank) evict(s *sessions.Session, why string) {
 	s.SetEvictReason(why)
 	live(s).mute = s.State() == sessions.Reconnecting && !live(s).last
 	r.counts.Evictions++
-	if r.trace != nil {
-		r.traced(TraceEvent{Kind: "evict", For: s.Instance.String(), Host: s.Mount(), What: why})
-	}
+	r.trace.Add(0, s, trace.Event{Kind: "evict", What: why})
 	r.logf(LogWarn, "session %v (%s): evicted: %s", s.Instance, s.Host, why)
 	r.sessions.Send(s, 0, 0, &wire.Evicted{Reason: why})
 	s.SetState(sessions.Evicting)

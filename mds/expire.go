@@ -56,12 +56,12 @@ func (r *Rank) segmentHead() {
 }
 
 func (r *Rank) newSegment() {
-	e := r.newEntry()
-	e.tables = true
+	e := r.updates.Begin()
+	e.Tables = r.tables()
 	for _, in := range r.cutting() { // replay must find the intents
 		e.AddDentry(in.Primary())
 	}
-	r.log.StartSegment(func() journal.Pos { return r.submit(e) })
+	r.log.StartSegment(func() journal.Pos { return r.updates.Submit(e) })
 }
 
 // stop flushes everything and trims the journal to one segment, so that the next holder has
@@ -71,7 +71,7 @@ func (r *Rank) stop() {
 		return
 	}
 	r.settleAll()
-	if !r.ent.busy {
+	if !r.updates.Busy() {
 		r.newSegment()
 	}
 	r.log.Drain(func() { r.setState(stateStopped) })

@@ -178,10 +178,7 @@ func (r *Rank) commitExport(q *request, x *export) {
 	if !in.IsDir() {
 		r.forgetCharge(in.Ino())
 	}
-	ent := r.newEntry()
-	if line.Named && q.sess != r.self {
-		ent.by(q.sess, q.Tid, in.Ino(), q.rest) // else the client is sent on: its request is not done
-	}
+	ent := r.updates.Begin()
 	r.count(home, -1)
 	nest := in.Rec.Rstat()
 	if d := x.FragOf(); d != nil {
@@ -199,7 +196,11 @@ func (r *Rank) commitExport(q *request, x *export) {
 	for _, dn := range far {
 		r.subtrees.Replace(&ent.Update, record.Subtree{Ino: dn.Ino()}) // its name goes along
 	}
-	q.pos = r.submit(ent)
+	if line.Named {
+		q.pos = r.submitBy(ent, q.sess, q.Tid, in.Ino(), q.rest)
+	} else { // the client is redirected: its request is not done
+		q.pos = r.updates.Submit(ent)
+	}
 	r.forgetTree(x, list, q.pos)
 	r.peers.Send(x.To, q.pos, r.subtrees.Outcome(r.subtrees.Get(in.Ino())))
 	r.dropExport(x)
@@ -296,9 +297,9 @@ func (r *Rank) onImportEnded(from wire.Rank, m *wire.ImportEnded) {
 	}
 	t.Acknowledged = true
 	if !t.Named {
-		ent := r.newEntry()
+		ent := r.updates.Begin()
 		r.subtrees.Journal(&ent.Update, record.Subtree{Ino: m.Ino})
-		r.submit(ent)
+		r.updates.Submit(ent)
 		t.Wake()
 	}
 }

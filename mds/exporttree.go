@@ -346,7 +346,7 @@ func (r *Rank) still(x *export, in *cache.Inode) bool {
 	if len(in.Rec.Ranges) > 0 {
 		n := len(in.Rec.Ranges)
 		if r.tidyRanges(in); len(in.Rec.Ranges) < n {
-			r.journalInode(in)
+			r.updates.SubmitInode(in)
 		}
 		if len(in.Rec.Ranges) > 0 {
 			return false

@@ -119,10 +119,9 @@ func (r *Rank) countFar(from wire.Rank, m *wire.Charge, d *cache.Dir) {
 		dn.SetFileRank(at)
 		d.AddRstat(record.Rstat{RBytes: m.Bytes, RFiles: 1, RCtime: m.Ctime})
 		r.owes(dn.Parent())
-		ent := r.newEntry()
-		ent.sums = true
+		ent := r.updates.BeginUnstamped()
 		ent.AddDentry(dn)
-		pos = r.submit(ent)
+		pos = r.updates.Submit(ent)
 		r.nest.pos = pos
 	}
 	r.peers.Send(from, pos, &wire.Charged{Charge: *m})
@@ -154,10 +153,9 @@ func (r *Rank) onCharged(m *wire.Charged) {
 		return
 	}
 	in.Rec.SetRstat(record.Rstat{RBytes: c.Bytes, RFiles: 1, RCtime: c.Ctime})
-	ent := r.newEntry()
-	ent.sums = true
+	ent := r.updates.BeginUnstamped()
 	ent.AddDentry(in.Primary())
-	r.nest.pos = r.submit(ent)
+	r.nest.pos = r.updates.Submit(ent)
 	if in.Rec.Rstat() != chargeOf(in) {
 		r.owes(in)
 	}

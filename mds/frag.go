@@ -1,15 +1,18 @@
 package mds
 
 import (
-	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
+	"github.com/capstan-fs/capstan/mds/internal/update"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // fragHost implements dirfrag.Host.
-type fragHost struct{ *Rank }
+type fragHost struct {
+	*Rank
+	*update.Journal
+}
 
 func (r fragHost) Limits() dirfrag.Limits {
 	return dirfrag.Limits{Split: r.cfg.DirSplit, Merge: r.cfg.DirMerge}
@@ -18,13 +21,6 @@ func (r fragHost) Frozen(d *cache.Dir) bool        { return r.subtrees.FrozenBy(
 func (r fragHost) FragExporting(d *cache.Dir) bool { return r.subtrees.FragExporting(d) }
 func (r fragHost) IndexShared() bool               { return r.env.HadOthers() }
 func (r fragHost) Wall() wire.Time                 { return r.env.Wall }
-func (r fragHost) CommitEntry() journal.Pos        { return r.submit(&r.ent) }
-
-func (r fragHost) BeginEntry() *cache.Change {
-	ent := r.newEntry()
-	ent.sums = true
-	return &ent.Change
-}
 
 func (r fragHost) Range(d *cache.Dir) (begin, end uint64) {
 	if t := r.subtrees.FragRow(d.Inode()); t != nil {
@@ -36,14 +32,14 @@ func (r fragHost) Range(d *cache.Dir) (begin, end uint64) {
 // RemoveFrags has them purged like any directory. A client that knows the number of one from when
 // another rank had it gets ESTALE (dirOfRequest).
 func (r fragHost) RemoveFrags(d *cache.Dir, frags ...*cache.Inode) {
-	ent := r.newEntry()
+	ent := r.updates.Begin()
 	for _, in := range frags {
 		r.loseName(ent, in.Primary(), in)
 		r.noteStray(in)
 	}
 	d.Header.Frags = uint32(len(d.Frags()))
 	ent.AddHeader(d)
-	r.submit(ent)
+	r.updates.Submit(ent)
 }
 
 // tendFrags continues splits and merges, also during client replay, whose requests may wait for one.

@@ -66,9 +66,9 @@ func (r *Rank) setAgain(x *round) {
 		return
 	}
 	in.Dir().Header.Mtime = x.set.Mtime
-	ent := r.newEntry()
+	ent := r.updates.Begin()
 	ent.AddHeader(in.Dir())
-	r.submit(ent)
+	r.updates.Submit(ent)
 }
 
 // askRound tells, or tells anew, every rank that has a part now.
@@ -259,10 +259,10 @@ func (r *Rank) onPartAsk(from wire.Rank, m *wire.PartAsk) {
 			t.AttrSeq = max(t.AttrSeq, m.Seq)
 			heed(in, m.Set)
 			r.unpublish(m.Ino)
-			ent := r.newEntry()
+			ent := r.updates.Begin()
 			ent.AddInode(in)
 			ent.AddHeader(d)
-			stamp = r.submit(ent)
+			stamp = r.updates.Submit(ent)
 			r.noteRule(in)
 		}
 		r.peers.Send(from, stamp, &wire.PartSays{Ino: m.Ino, Seq: m.Seq})

@@ -85,7 +85,7 @@ func (r *Rank) linesFollow(ent *entry, part *cache.Inode, from uint64, to *cache
 // unitePart puts a part into its directory.
 func (r *Rank) unitePart(dn *cache.Dentry, in *cache.Inode) {
 	d, part, nest := dn.Dir(), in.Dir(), dn.ForeignRstat()
-	ent := r.newEntry()
+	ent := r.updates.Begin()
 	r.leaveHome(ent, in)
 	r.cache.Unbind(dn)
 	partReturns(d, part, nest)
@@ -102,7 +102,7 @@ func (r *Rank) unitePart(dn *cache.Dentry, in *cache.Inode) {
 	r.owes(d.Inode())
 	ent.AddDentry(dn)
 	ent.AddHeader(in.Dir())
-	r.submit(ent)
+	r.updates.Submit(ent)
 	r.noteStray(in)
 	r.frags.ConsiderAll(d)
 }

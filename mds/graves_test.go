@@ -30,7 +30,7 @@ func TestWhatLeftARemovedDirectoryIsFound(t *testing.T) {
 			r.log.WhenDurable(r.log.End()+1, func() { r.cache.WhenIndexed(dn, func() {}) })
 		}
 	}
-	r.submit(r.newEntry()) // the flushes begin in the step in which this is durable
+	r.updates.Submit(r.updates.Begin()) // the flushes begin in the step in which this is durable
 	rk.w[0].step(Event{Kind: Tick})
 	rk.rest()
 	for _, ino := range []wire.Ino{f} {

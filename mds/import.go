@@ -47,12 +47,12 @@ func (r *Rank) onExport(from wire.Rank, m *wire.Export) {
 		line.Parent, line.Name = t.Parent, t.Name
 		line.Bounds = append([]wire.Bound{t.ExportedBound()}, m.Bounds...)
 	}
-	ent := r.newEntry()
+	ent := r.updates.Begin()
 	n := r.subtrees.Journal(&ent.Update, line)
 	if t != nil {
 		n.TakeWaiters(t)
 	}
-	pos := r.submit(ent)
+	pos := r.updates.Submit(ent)
 	r.peers.Send(from, pos, &wire.Imported{Ino: m.Ino, Attempt: m.Attempt})
 	if r.fault(FaultServePending) {
 		n.Installing = true
@@ -143,14 +143,14 @@ func (r *Rank) sayImported(to wire.Rank, m *wire.ExportEnd) {
 
 // abandonImport: the exporter kept it.
 func (r *Rank) abandonImport(t *subtree.Row) {
-	ent := r.newEntry()
+	ent := r.updates.Begin()
 	line := record.Subtree{Ino: t.Ino}
 	if t.Named {
 		line = record.Subtree{Ino: t.Ino, State: record.Exported, Rank: t.Rank, Attempt: t.ExportedBound().Attempt, Named: true, Parent: t.Parent, Name: t.Name, Path: t.Path}
 	}
 	n := r.subtrees.Journal(&ent.Update, line)
 	n.Acknowledged = true
-	r.submit(ent)
+	r.updates.Submit(ent)
 	t.Wake()
 }
 
@@ -194,7 +194,7 @@ func (r *Rank) install(t *subtree.Row, at *cache.Dir, name string) {
 		return
 	}
 	in.Rec.DropRstat()
-	ent := r.newEntry()
+	ent := r.updates.Begin()
 	line := record.Subtree{Ino: t.Ino, State: record.Imported, Rank: t.Rank, Attempt: t.Attempt, Parent: t.Parent, Name: t.Name, Path: t.Path}
 	r.setPin(in, t.Pin)
 	if t.Named {
@@ -224,7 +224,7 @@ func (r *Rank) install(t *subtree.Row, at *cache.Dir, name string) {
 		bounds = bounds[1:] // what it was when it was given
 	}
 	r.takeBounds(ent, bounds)
-	pos := r.submit(ent)
+	pos := r.updates.Submit(ent)
 	r.tellBounds(bounds)
 	r.cache.WhenIndexed(dn, func() { r.peers.Send(t.Rank, pos, &wire.ImportEnded{Ino: t.Ino, Attempt: t.Attempt}) })
 	r.cache.Touch(in)
@@ -303,10 +303,9 @@ func (r *Rank) onSums(from wire.Rank, m *wire.Sums) {
 				dn.SetForeignRstat(want)
 				dn.Dir().AddRstat(dn.Counted())
 				r.owes(up)
-				ent := r.newEntry()
-				ent.sums = true
+				ent := r.updates.BeginUnstamped()
 				ent.AddDentry(dn)
-				pos = r.submit(ent)
+				pos = r.updates.Submit(ent)
 				r.nest.pos = pos
 			}
 			r.peers.Send(from, pos, &wire.SumsTaken{Sums: *m})
@@ -327,10 +326,9 @@ func (r *Rank) onSumsTaken(from wire.Rank, m *wire.SumsTaken) {
 		return
 	}
 	in.Rec.SetRstat(sumsOf(&m.Sums))
-	ent := r.newEntry()
-	ent.sums = true
+	ent := r.updates.BeginUnstamped()
 	ent.AddDentry(in.Primary())
-	r.nest.pos = r.submit(ent)
+	r.nest.pos = r.updates.Submit(ent)
 	in.RstatDirty = false
 	r.owesIfDifferent(in)
 }

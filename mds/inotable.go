@@ -9,9 +9,9 @@ import (
 type inoJournal struct{ *Rank }
 
 func (r inoJournal) Reserve(end wire.Ino, durable func()) journal.Pos {
-	e := r.newEntry()
+	e := r.updates.Begin()
 	e.InoEnd = end
-	pos := r.submit(e)
+	pos := r.updates.Submit(e)
 	r.log.WhenDurable(pos, durable)
 	return pos
 }

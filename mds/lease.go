@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/trace"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -241,9 +242,7 @@ func (r *Rank) askLease(l *cache.Lease) {
 	}
 	l.RevokedAt = r.env.Now
 	lessee(l).Leases.Revoking++
-	if r.trace != nil {
-		r.traced(TraceEvent{Kind: "lease-revoke", ino: l.Dentry().Parent().Rec.Ino, Name: l.Dentry().Name(), For: lessee(l).Instance.String(), Host: lessee(l).Mount()})
-	}
+	r.trace.Add(l.Dentry().Parent().Rec.Ino, lessee(l), trace.Event{Kind: "lease-revoke", Name: l.Dentry().Name()})
 	r.sendAsk(l)
 	r.revokes.Add(sessions.Sent, ask{lease: l}, r.env.Now)
 }

@@ -3,6 +3,7 @@ package mds
 import (
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/trace"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -60,8 +61,8 @@ func TestAWaitIsSeenFromBeginningToEnd(t *testing.T) {
 	}
 
 	// What nobody reads is bounded, and the loss is counted.
-	for range maxTrace + 5 {
-		w.r.traced(TraceEvent{Kind: "lock"})
+	for range trace.MaxEvents + 5 {
+		w.r.trace.Add(0, nil, trace.Event{Kind: "lock"})
 	}
 	if got := w.r.TraceRead(10); got.Dropped != 5 || len(got.Events) != 10 {
 		t.Errorf("%d dropped, %d read", got.Dropped, len(got.Events))

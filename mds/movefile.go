@@ -72,10 +72,10 @@ func (r *Rank) installFile(t *subtree.Row, dn *cache.Dentry, in *cache.Inode) {
 	r.count(dn, +1)
 	r.awaitGuests()
 	r.owes(in)
-	ent := r.newEntry()
+	ent := r.updates.Begin()
 	ent.AddDentry(dn)
 	r.subtrees.Journal(&ent.Update, record.Subtree{Ino: t.Ino})
-	pos := r.submit(ent)
+	pos := r.updates.Submit(ent)
 	r.cache.WhenIndexed(dn, func() { r.peers.Send(t.Rank, pos, &wire.ImportEnded{Ino: t.Ino, Attempt: t.Attempt}) })
 	r.cache.Touch(in)
 	if r.env.State == stateActive {

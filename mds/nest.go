@@ -325,8 +325,7 @@ func (b *settling) entry() *entry {
 		b.submit()
 	}
 	if b.ent == nil {
-		b.ent = b.r.newEntry()
-		b.ent.sums = true
+		b.ent = b.r.updates.BeginUnstamped()
 	}
 	return b.ent
 }
@@ -335,7 +334,7 @@ func (b *settling) submit() {
 	if b.ent == nil {
 		return
 	}
-	b.r.nest.pos = b.r.submit(b.ent)
+	b.r.nest.pos = b.r.updates.Submit(b.ent)
 	b.ent = nil
 }
 

@@ -235,22 +235,22 @@ func TestSumsCostAncestorsOneRecordPerLag(t *testing.T) {
 		deep = c.mkdir(deep, fmt.Sprintf("d%d", i))
 	}
 	w.quiet()
-	before := w.r.counts.Entries
+	before := w.r.updates.Count()
 	for i := range 1000 {
 		c.create(deep, fmt.Sprintf("f%d", i))
 	}
 	w.quiet()
-	if n := w.r.counts.Entries - before; n > 1020 { // now and then one for inode numbers
+	if n := w.r.updates.Count() - before; n > 1020 { // now and then one for inode numbers
 		t.Fatalf("%d entries for 1000 creates", n)
 	}
 	s := newSums(w, c)
 	if got := w.r.root.Dir().Header.RFiles; got != 0 {
 		t.Fatalf("the root counts %d files before it is told", got)
 	}
-	before = w.r.counts.Entries
+	before = w.r.updates.Count()
 	w.now += 5e9
 	w.step(Event{Kind: Tick})
-	if n := w.r.counts.Entries - before; n != 1 || len(w.r.nest.owing) != 0 {
+	if n := w.r.updates.Count() - before; n != 1 || len(w.r.nest.owing) != 0 {
 		t.Fatalf("%d entries tell the ancestors, %d owe still", n, len(w.r.nest.owing))
 	}
 	s.check("then")

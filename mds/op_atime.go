@@ -42,9 +42,9 @@ var opAtime = opDesc{
 				continue
 			}
 			in.Rec.Atime, u.TimeSeq = u.Atime, in.Rec.TimeSeq
-			ent := r.newEntry()
+			ent := r.updates.Begin()
 			ent.AddDentry(in.Primary())
-			r.submit(ent)
+			r.updates.Submit(ent)
 			for _, rec := range in.Caps.All() {
 				if s := r.sessions.Get(rec.Client); s != nil && s.Alive() && s.Features&wire.ClientAtimeNotice != 0 {
 					notices[s] = append(notices[s], u)

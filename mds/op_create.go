@@ -104,13 +104,12 @@ var opCreate = opDesc{
 			r.rangeForNew(in, q.sess, q.Want)
 		}
 		r.claim(q, in)
-		ent := r.newEntry()
-		ent.by(q.sess, q.Tid, ino, q.rest)
+		ent := r.updates.Begin()
 		ent.AddDentry(dn)
 		if in.Dir() != nil {
 			ent.AddHeader(in.Dir()) // its times; and an object for every directory
 		}
-		q.pos = r.submit(ent)
+		q.pos = r.submitBy(ent, q.sess, q.Tid, ino, q.rest)
 		r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll), Lease: r.leaseOwn(dn, q.sess), Dir: r.showDir(q, dir)})
 		if in.IsDir() {
 			r.placeNew(dn)
@@ -158,10 +157,9 @@ var opTmpfile = opDesc{
 		r.count(stray, +1)
 		r.rangeForNew(in, q.sess, q.Want)
 		r.claim(q, in)
-		ent := r.newEntry()
-		ent.by(q.sess, q.Tid, ino, q.rest)
+		ent := r.updates.Begin()
 		ent.AddDentry(stray)
-		q.pos = r.submit(ent)
+		q.pos = r.submitBy(ent, q.sess, q.Tid, ino, q.rest)
 		r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll)})
 		r.noteStray(in)
 		return ok

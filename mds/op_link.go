@@ -66,8 +66,7 @@ var opLink = opDesc{
 		case in.Rec.Nlink >= wire.MaxLink || in.Rec.BackBytes() > record.MaxBackBytes:
 			return eMLINK
 		}
-		ent := r.newEntry()
-		ent.by(q.sess, q.Tid, in.Ino(), q.rest)
+		ent := r.updates.Begin()
 		v := &in.Rec
 		v.Ctime = wire.MaxTime(v.Ctime, r.env.Wall)
 		switch {
@@ -89,7 +88,7 @@ var opLink = opDesc{
 		r.count(dn, +1)
 		r.touchDir(dn.Dir())
 		ent.AddDentry(dn)
-		q.pos = r.submit(ent)
+		q.pos = r.submitBy(ent, q.sess, q.Tid, in.Ino(), q.rest)
 		r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll), Lease: r.leaseOwn(dn, q.sess)})
 		return ok
 	},

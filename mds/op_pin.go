@@ -100,10 +100,9 @@ func (r *Rank) notePin(q *request, in *cache.Inode) errno {
 		return ok
 	}
 	r.setPin(in, pin)
-	ent := r.newEntry()
-	ent.by(q.sess, q.Tid, in.Ino(), q.rest)
+	ent := r.updates.Begin()
 	ent.AddInode(in)
-	q.pos = r.submit(ent)
+	q.pos = r.submitBy(ent, q.sess, q.Tid, in.Ino(), q.rest)
 	r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll)})
 	return ok
 }

@@ -152,8 +152,7 @@ var opRename = opDesc{
 		if e != ok {
 			return e
 		}
-		ent := r.newEntry()
-		ent.by(q.sess, q.Tid, in.Ino(), q.rest)
+		ent := r.updates.Begin()
 		if exchange {
 			r.exchange(ent, src, dst)
 		} else {
@@ -167,7 +166,7 @@ var opRename = opDesc{
 		if dst.Dir() != src.Dir() {
 			r.touchDir(dst.Dir())
 		}
-		q.pos = r.submit(ent)
+		q.pos = r.submitBy(ent, q.sess, q.Tid, in.Ino(), q.rest)
 		if src.Parent() != dst.Parent() {
 			r.indexSoon(in)
 			if exchange {

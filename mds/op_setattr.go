@@ -107,13 +107,12 @@ var opSetattr = opDesc{
 		if q.Set&wire.SetCtime != 0 {
 			v.Ctime = wire.MaxTime(v.Ctime, q.Attr.Ctime)
 		}
-		ent := r.newEntry()
-		ent.by(q.sess, q.Tid, in.Ino(), q.rest)
+		ent := r.updates.Begin()
 		ent.AddInode(in)
 		if in.IsDir() {
 			ent.AddHeader(in.Dir())
 		}
-		q.pos = r.submit(ent)
+		q.pos = r.submitBy(ent, q.sess, q.Tid, in.Ino(), q.rest)
 		if q.Set&wire.SetSize != 0 {
 			r.sizeChanged(in)
 		}

@@ -47,7 +47,7 @@ func (r *Rank) endCut(c cut) {
 	in := c.Inode
 	in.Rec.CutFrom = 0
 	in.Rec.Reach = in.Rec.Size
-	r.journalInode(in)
+	r.updates.SubmitInode(in)
 	r.cache.Unpin(in)
 	if c.q != nil {
 		r.finish(c.q)

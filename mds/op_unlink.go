@@ -70,11 +70,10 @@ var opUnlink = opDesc{
 		} else if in.IsDir() {
 			return eISDIR
 		}
-		ent := r.newEntry()
-		ent.by(q.sess, q.Tid, in.Ino(), q.rest)
+		ent := r.updates.Begin()
 		r.loseName(ent, dn, in)
 		r.touchDir(dn.Dir())
-		q.pos = r.submit(ent)
+		q.pos = r.submitBy(ent, q.sess, q.Tid, in.Ino(), q.rest)
 		rep := &wire.Reply{Tid: q.Tid, Dir: r.showDir(q, dn.Parent()), Lease: r.leaseOwn(dn, q.sess)}
 		if in.Caps.Get(uint64(q.sess.ID())) != nil {
 			rep.Target = r.show(q, in, wire.MaskAll)

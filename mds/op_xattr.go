@@ -111,10 +111,9 @@ var opSetxattr = opDesc{
 // commitXattrs journals the changed xattrs of in and answers q.
 func (r *Rank) commitXattrs(q *request, in *cache.Inode) errno {
 	in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, r.env.Wall)
-	ent := r.newEntry()
-	ent.by(q.sess, q.Tid, in.Ino(), q.rest)
+	ent := r.updates.Begin()
 	ent.AddInode(in)
-	q.pos = r.submit(ent)
+	q.pos = r.submitBy(ent, q.sess, q.Tid, in.Ino(), q.rest)
 	if e := r.tellParts(q, in, false); e != ok {
 		return e
 	}

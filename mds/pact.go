@@ -310,14 +310,11 @@ func (r *Rank) seal(q *request, p *pact, whiteout wire.Ino) {
 		p.path = r.pathOf(p.own.names[len(p.own.names)-1].dn.Parent())
 	}
 	p.own.path = p.path
-	ent := r.newEntry()
-	if q.sess != r.self {
-		ent.by(q.sess, q.Tid, p.about(), q.rest)
-	}
+	ent := r.updates.Begin()
 	r.doPart(ent, &p.own)
 	r.leaveWhiteout(ent, q, p.own.names[0].dn, whiteout)
 	r.coordinator.Commit(&ent.Update, p.id, p.path, &p.others)
-	q.pos = r.submit(ent)
+	q.pos = r.submitBy(ent, q.sess, q.Tid, p.about(), q.rest)
 	r.coordinator.Announce(p.id)
 	r.afterPart(&p.own)
 	p.others, p.id = twophase.Ballot{}, 0

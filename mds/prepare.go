@@ -78,18 +78,18 @@ type partHost struct{ *Rank }
 func (partHost) New() *prep { return &prep{} }
 
 func (r partHost) Journal(rec record.Transaction) journal.Pos {
-	ent := r.newEntry()
+	ent := r.updates.Begin()
 	ent.Parts = append(ent.Parts, rec)
-	return r.submit(ent)
+	return r.updates.Submit(ent)
 }
 
 func (r partHost) Apply(x *prep, rec record.Transaction) journal.Pos {
 	r.promise(x, false)
 	x.part.path = x.Path()
-	ent := r.newEntry()
+	ent := r.updates.Begin()
 	r.doPart(ent, &x.part)
 	ent.Parts = append(ent.Parts, rec)
-	pos := r.submit(ent)
+	pos := r.updates.Submit(ent)
 	r.afterPart(&x.part)
 	return pos
 }

@@ -187,9 +187,9 @@ func TestAStopWhileOthersAreAsked(t *testing.T) {
 	if err := r.replayPart(&record.Transaction{State: record.Prepared, ID: 1, Part: part}); err != nil {
 		t.Fatal(err)
 	}
-	ent := r.newEntry()
+	ent := r.updates.Begin()
 	ent.Parts = r.openParts()
-	r.submit(ent)
+	r.updates.Submit(ent)
 	rk.w[1].step(Event{Kind: Tick})
 	for range 100 {
 		rk.progress()

@@ -59,7 +59,7 @@ func (r purgeHost) Unused(in dataFile) bool {
 }
 
 func (r purgeHost) Remove(purged []dataFile) {
-	ent := r.newEntry()
+	ent := r.updates.Begin()
 	for _, in := range purged {
 		dn := in.Primary()
 		r.count(dn, -1)
@@ -73,5 +73,5 @@ func (r purgeHost) Remove(purged []dataFile) {
 		r.cache.Forget(in.Inode)
 		r.counts.Purged++
 	}
-	r.submit(ent)
+	r.updates.Submit(ent)
 }

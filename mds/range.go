@@ -89,7 +89,7 @@ func (r *Rank) growRange(s *sessions.Session, in *cache.Inode, rec *caps.Record,
 
 func (r *Rank) journalRange(in *cache.Inode, s *sessions.Session, top uint64) {
 	r.setRange(in, s, top)
-	in.EnsureFile().RangePos = r.journalInode(in)
+	in.EnsureFile().RangePos = r.updates.SubmitInode(in)
 }
 
 // rangeStamp is what a message that shows a range waits for.

@@ -20,7 +20,9 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/mds/internal/trace"
 	"github.com/capstan-fs/capstan/mds/internal/twophase"
+	"github.com/capstan-fs/capstan/mds/internal/update"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -100,6 +102,7 @@ type Rank struct {
 	inos        inonum.Table
 	index       *inonum.Index
 	cache       *cache.Cache
+	updates     *update.Journal
 	frags       *dirfrag.Fragmenter
 	subtrees    *subtree.Table
 	locator     *subtree.Locator
@@ -112,7 +115,6 @@ type Rank struct {
 	participant *twophase.Participant[*prep]
 	engine      *locker.Engine
 
-	ent  entry
 	root *cache.Inode
 	mem  memory
 
@@ -161,8 +163,8 @@ type Rank struct {
 	counts   Counts
 	latency  Latency
 	slow     []SlowOp // ended, not yet asked for
-	trace    *tracer  // nil: off
-	clients           // sessions, caps and leases as a whole (F2)
+	trace    trace.Tracer
+	clients  // sessions, caps and leases as a whole (F2)
 }
 
 // Counts are totals for `capstan status` and tests.
@@ -201,9 +203,10 @@ func New(cfg Config) *Rank {
 	r.cache = cache.New(cache.Config{Rank: cfg.Rank, Pool: cfg.MetaPool, Repair: cfg.FlushOnly, NoIndex: r.fault(FaultNoIndex)},
 		cacheHost{report}, &r.log, r.store, r.index)
 	r.cache.SetLimit(cfg.CacheBytes)
-	r.frags = dirfrag.New(fragHost{r}, r.cache, &r.inos)
+	r.updates = update.New(&r.log, r.cache, update.Hooks{Changing: r.noteChange, Submitted: func(ch *cache.Change) { r.frags.Updated(ch) }})
+	r.frags = dirfrag.New(fragHost{r, r.updates}, r.cache, &r.inos)
 	r.locator = &subtree.Locator{Env: &r.env, Table: r.subtrees, Cache: r.cache, Index: r.index, Frags: r.frags}
-	r.coordinator = twophase.NewCoordinator(cfg.Rank, r.peers, &r.log, &r.env.Timers)
+	r.coordinator = twophase.NewCoordinator(cfg.Rank, r.peers, &r.log, &r.env.Timers, r.updates.Defer)
 	r.participant = twophase.NewParticipant(partHost{r}, r.peers, &r.log)
 	r.initCaps()
 	r.seedBugs()
@@ -216,6 +219,7 @@ func (r *Rank) State() clustermap.RankState { return r.env.State }
 // Counts shows the totals.
 func (r *Rank) Counts() Counts {
 	c, s, f := r.counts, r.cache.Stats(), r.frags.Stats()
+	c.Entries = r.updates.Count()
 	c.Splits, c.Joins, c.MovedNames = f.Splits, f.Merges, f.MovedNames
 	c.Fetches, c.Flushes, c.Trimmed = s.Fetches, s.Flushes, s.Trimmed
 	return c

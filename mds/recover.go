@@ -82,7 +82,7 @@ func (r *Rank) probe(in *cache.Inode) {
 		in.Rec.Ranges = slices.DeleteFunc(slices.Clone(in.Rec.Ranges), func(g record.Range) bool {
 			return r.sessions.Get(g.Session) == nil
 		})
-		r.journalInode(in)
+		r.updates.SubmitInode(in)
 		r.cache.Unpin(in)
 		r.noteStray(in)
 		r.engine.Changed(in)

@@ -147,7 +147,7 @@ func (r *Rank) baseDir() *cache.Dir { return r.cache.DirOf(r.cache.Base()) }
 // makeTree makes an empty file system, or what a further rank of one has of its own: one entry.
 func (r *Rank) makeTree() {
 	b := r.cache.ImportDir(r.cache.Base(), record.Header{})
-	ent := r.newEntry()
+	ent := r.updates.Begin()
 	add := func(name string, ino wire.Ino, mode uint32) {
 		in := r.cache.Add(record.Inode{Ino: ino, Mode: record.ModeDir | mode, Nlink: 1, Atime: r.env.Wall, Mtime: r.env.Wall, Ctime: r.env.Wall, Btime: r.env.Wall, Change: 1})
 		dn := r.cache.Dentry(b, name)
@@ -165,7 +165,7 @@ func (r *Rank) makeTree() {
 		add(strayDirName(i), wire.StrayDir(r.cfg.Rank, i), 0o700)
 		add(linksDirName(i), wire.LinksDir(r.cfg.Rank, i), 0o700)
 	}
-	pos := r.submit(ent)
+	pos := r.updates.Submit(ent)
 	r.inos.Refill()
 	r.log.WhenDurable(pos, r.systemLoaded)
 }

@@ -309,7 +309,7 @@ func (r *Rank) unpark(q *request) {
 // park notes that q waits; who wakes it runs it again from its top.
 func (r *Rank) park(q *request, why string) errno {
 	q.why = why
-	if r.trace != nil {
+	if r.trace.On() {
 		r.tracePark(q, why)
 	}
 	if !q.inList {

@@ -90,9 +90,9 @@ func (r *Rank) onSessionOpen(s *sessions.Session, ev *Event, m *wire.SessionOpen
 	s.LastRenew, s.LastRequest = r.env.Now, r.env.Now
 	s.Features = m.Features
 	r.identify(s, ev.Identity)
-	e := r.newEntry()
+	e := r.updates.Begin()
 	e.Opened = append(e.Opened, s.Record())
-	pos := r.submit(e)
+	pos := r.updates.Submit(e)
 	tid := ev.Tid
 	r.log.WhenDurable(pos, func() {
 		if s.State() == sessions.Opening {
@@ -212,9 +212,9 @@ func (r *Rank) goodbye(s *sessions.Session) {
 
 // submitClose journals the end of a session: its completed set may be dropped.
 func (r *Rank) submitClose(s *sessions.Session) journal.Pos {
-	e := r.newEntry()
+	e := r.updates.Begin()
 	e.Closed = append(e.Closed, s.ID())
-	return r.submit(e)
+	return r.updates.Submit(e)
 }
 
 // sessionGone: the transport has ended for good. The client may have died or lost its way;

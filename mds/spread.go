@@ -137,10 +137,9 @@ var opSetRule = opDesc{
 		} else {
 			in.Rec.Xattrs = record.SetXattr(in.Rec.Xattrs, q.Xname, []byte(val))
 		}
-		ent := r.newEntry()
-		ent.by(q.sess, q.Tid, in.Ino(), q.rest)
+		ent := r.updates.Begin()
 		ent.AddInode(in)
-		q.pos = r.submit(ent)
+		q.pos = r.submitBy(ent, q.sess, q.Tid, in.Ino(), q.rest)
 		r.noteRule(in)
 		if q.Xname == distributedXattr {
 			r.spread.ScanAt(in.Ino(), r.env.Now) // also what went by it and is to come back
@@ -459,7 +458,7 @@ func (r *Rank) markPlaced(in *cache.Inode, yes bool) {
 	} else {
 		in.Rec.Xattrs = record.DropXattr(in.Rec.Xattrs, placedXattr)
 	}
-	r.journalInode(in)
+	r.updates.SubmitInode(in)
 }
 
 // ruled says why a directory is where ephemeral pins want it; empty: they do not care.

@@ -116,7 +116,7 @@ func (r *Rank) releaseThrottled() {
 // report that the OSDs do not answer.
 func (r *Rank) probeJournal() {
 	if r.env.State == stateActive && r.log.End() == r.log.Durable() {
-		r.submit(r.newEntry())
+		r.updates.Submit(r.updates.Begin())
 	}
 }
 

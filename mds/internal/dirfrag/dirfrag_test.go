@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/update"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -59,9 +60,9 @@ func (x *fixture) MustStaySplit(*cache.Dir) bool     { return false }
 func (x *fixture) Range(*cache.Dir) (uint64, uint64) { return 0, cache.MaxFrags }
 func (x *fixture) IndexShared() bool                 { return false }
 func (x *fixture) Wall() wire.Time                   { return wire.Time{} }
-func (x *fixture) BeginEntry() *cache.Change         { return &cache.Change{} }
+func (x *fixture) BeginUnstamped() *update.Entry     { return &update.Entry{} }
 
-func (x *fixture) CommitEntry() journal.Pos {
+func (x *fixture) Submit(*update.Entry) journal.Pos {
 	x.end++
 	return x.end
 }

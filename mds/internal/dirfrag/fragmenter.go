@@ -21,6 +21,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/update"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -47,9 +48,9 @@ type Host interface {
 	Range(d *cache.Dir) (begin, end uint64)
 	// IndexShared reports whether other ranks use the inode index.
 	IndexShared() bool
-	// BeginEntry and CommitEntry journal a change that clients cannot see.
-	BeginEntry() *cache.Change
-	CommitEntry() journal.Pos
+	// BeginUnstamped and Submit journal a change that clients cannot see.
+	BeginUnstamped() *update.Entry
+	Submit(*update.Entry) journal.Pos
 	// RemoveFrags journals the header of d, and that empty fragments have become strays.
 	RemoveFrags(d *cache.Dir, frags ...*cache.Inode)
 	Wall() wire.Time
@@ -176,7 +177,7 @@ func (f *Fragmenter) Split(d *cache.Dir, frag *cache.Dentry) (later bool) {
 		f.inos.Refill()
 		return true
 	}
-	ch := f.host.BeginEntry()
+	ch := f.host.BeginUnstamped()
 	m := &move{d: d, src: src, ready: true}
 	d.SetSource(src)
 	src.Inode().Pin()
@@ -193,7 +194,7 @@ func (f *Fragmenter) Split(d *cache.Dir, frag *cache.Dentry) (later bool) {
 	}
 	d.Header.Frags, d.Header.From, d.Header.Whole = uint32(len(d.Frags())), src.Inode().Ino(), src == d
 	ch.AddHeader(d)
-	m.pos = f.host.CommitEntry()
+	m.pos = f.host.Submit(ch)
 	f.takeNulls(m)
 	f.stats.Splits++
 	return false
@@ -224,9 +225,9 @@ func (f *Fragmenter) merge(d *cache.Dir) {
 		return
 	}
 	d.Header.From, d.Header.Whole = d.Frags()[best].Ino(), true
-	ch := f.host.BeginEntry()
+	ch := f.host.BeginUnstamped()
 	ch.AddHeader(d)
-	f.addMove(&move{d: d, pos: f.host.CommitEntry()})
+	f.addMove(&move{d: d, pos: f.host.Submit(ch)})
 	f.stats.Merges++
 }
 

@@ -235,11 +235,11 @@ func (f *Fragmenter) moveSome(m *move) {
 	if len(bare) > 0 {
 		list = slices.DeleteFunc(list, func(dn *cache.Dentry) bool { return dn.Kind() == record.Primary && dn.Inode() == nil })
 	}
-	ch := f.host.BeginEntry()
+	ch := f.host.BeginUnstamped()
 	for _, dn := range list {
-		f.cache.Move(ch, dn, m.dirOf(dn.Cookie()))
+		f.cache.Move(&ch.Change, dn, m.dirOf(dn.Cookie()))
 	}
-	m.pos = f.host.CommitEntry()
+	m.pos = f.host.Submit(ch)
 	f.stats.MovedNames += uint64(len(list))
 }
 
@@ -289,8 +289,9 @@ func (f *Fragmenter) endMove(m *move) {
 	if whole {
 		f.host.RemoveFrags(d, src.Inode())
 	} else {
-		f.host.BeginEntry().AddHeader(d)
-		f.host.CommitEntry()
+		ch := f.host.BeginUnstamped()
+		ch.AddHeader(d)
+		f.host.Submit(ch)
 	}
 	f.ConsiderAll(d)
 }

@@ -62,6 +62,7 @@ func Internal() *Session { return &Session{state: Dead} }
 // ID returns the nonce of the client's instance; 0 for the rank itself.
 func (s *Session) ID() uint64 { return s.Instance.Nonce }
 
+func (s *Session) Name() string        { return s.Instance.String() }
 func (s *Session) State() State        { return s.state }
 func (s *Session) EvictReason() string { return s.evictReason }
 

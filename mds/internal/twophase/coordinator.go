@@ -18,7 +18,7 @@ type Coordinator struct {
 	log      Journal
 	timers   *timer.Queue
 	commits  []*commit
-	finished []record.Transaction
+	finished func(record.Transaction)
 }
 
 type commit struct {
@@ -27,8 +27,8 @@ type commit struct {
 }
 
 // NewCoordinator returns the coordinator of rank self.
-func NewCoordinator(self wire.Rank, out Sender, log Journal, timers *timer.Queue) *Coordinator {
-	return &Coordinator{self: self, out: out, log: log, timers: timers}
+func NewCoordinator(self wire.Rank, out Sender, log Journal, timers *timer.Queue, finished func(record.Transaction)) *Coordinator {
+	return &Coordinator{self: self, out: out, log: log, timers: timers, finished: finished}
 }
 
 // Len counts the unacknowledged commits.
@@ -102,15 +102,9 @@ func (c *Coordinator) Release(done func(rank wire.Rank, id uint64) bool) {
 		}
 		c.timers.Stop(&x.resend)
 		x.State = record.Finished
-		c.finished = append(c.finished, x.Transaction)
+		c.finished(x.Transaction)
 		return true
 	})
-}
-
-// TakeFinished returns the records that the next journal entry should carry. They need none of their own.
-func (c *Coordinator) TakeFinished() (list []record.Transaction) {
-	list, c.finished = c.finished, nil
-	return list
 }
 
 // Records returns the open records for a segment head.

@@ -17,6 +17,7 @@ type pair struct {
 	commits     record.Update
 	parts       []record.Transaction
 	mail        []wire.Message
+	finished    int
 	applied     int
 }
 
@@ -38,7 +39,7 @@ func (p *pair) Apply(_ *Part, rec record.Transaction) journal.Pos {
 
 func (p *pair) restart(t *testing.T) {
 	p.mail, p.ballot = nil, nil
-	p.coordinator, p.participant = NewCoordinator(0, p, p, &timer.Queue{}), NewParticipant(p, p, p)
+	p.coordinator, p.participant = NewCoordinator(0, p, p, &timer.Queue{}, func(record.Transaction) { p.finished++ }), NewParticipant(p, p, p)
 	for _, rec := range p.commits.Parts {
 		rec.Left = []wire.Rank{1}
 		p.coordinator.Replay(&rec)
@@ -102,7 +103,7 @@ func TestLostAcknowledgementIsAskedForAgain(t *testing.T) {
 	p.mail = nil
 	p.coordinator.Run(1)
 	p.coordinator.Run(1 + resendNs)
-	if p.deliver(100); p.applied != 1 || len(p.coordinator.TakeFinished()) != 1 {
+	if p.deliver(100); p.applied != 1 || p.finished != 1 {
 		t.Errorf("applied %d times, %d commits are open", p.applied, p.coordinator.Len())
 	}
 }

@@ -1,0 +1,101 @@
+// Package trace records lock transitions, cap messages and waits while `capstan trace` reads them.
+package trace
+
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/env"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// MaxEvents limits the unread events. Later ones are dropped and counted.
+const MaxEvents = 65536
+
+// Event has the fields of mds.TraceEvent.
+type Event struct {
+	Seq                             uint64
+	Us                              int64
+	Kind, Ino, Name, Lock, From, To string
+	For, Host, Caps, Want, Dirty    string
+	Bits                            uint32
+	What                            string
+}
+
+// Client is the session that an event concerns.
+type Client interface {
+	Name() string
+	Mount() string
+}
+
+// Tracer buffers events. The zero value is off, and then its methods cost one comparison.
+type Tracer struct {
+	env          *env.Env // nil: off
+	only         wire.Ino
+	events       []Event
+	seq, dropped uint64
+}
+
+// Start begins a new trace of one inode and its dentries, or of all if only is 0.
+func (t *Tracer) Start(e *env.Env, only wire.Ino) { *t = Tracer{env: e, only: only} }
+
+// Stop ends it.
+func (t *Tracer) Stop() { *t = Tracer{} }
+
+// On reports whether events are recorded.
+func (t *Tracer) On() bool { return t.env != nil }
+
+// Read removes up to n events. It also returns how many were dropped since Start.
+func (t *Tracer) Read(n int) (events []Event, dropped uint64) {
+	events = slices.Clone(t.events[:min(n, len(t.events))])
+	t.events = slices.Delete(t.events, 0, len(events))
+	return events, t.dropped
+}
+
+// Add records an event. c may be nil.
+func (t *Tracer) Add(ino wire.Ino, c Client, ev Event) {
+	if !t.On() || t.only != 0 && ino != t.only {
+		return
+	}
+	if ev.Seq, ev.Us, ev.Ino = t.seq, t.env.Now/1000, ino.String(); c != nil {
+		ev.For, ev.Host = c.Name(), c.Mount()
+	}
+	if t.seq++; len(t.events) < MaxEvents {
+		t.events = append(t.events, ev)
+	} else {
+		t.dropped++
+	}
+}
+
+// Lock records a lock transition.
+func (t *Tracer) Lock(l *locker.Lock, from, to string) {
+	k := l.Object().Key()
+	t.Add(k.Ino, nil, Event{Kind: "lock", Name: k.Name, Lock: l.Type().String(), From: from, To: to})
+}
+
+var capKinds = map[wire.CapOp]string{wire.CapGrantOp: "grant", wire.CapRevoke: "revoke", wire.CapTrunc: "trunc", wire.CapRange: "range"}
+
+// Cap records a cap message to a client.
+func (t *Tracer) Cap(c Client, rec *caps.Record, op wire.CapOp, again bool) {
+	if !t.On() {
+		return
+	}
+	ev := Event{Kind: capKinds[op], Caps: rec.Pending.String(), Bits: rec.Seq}
+	if again {
+		ev.Kind += "-again"
+	}
+	t.Add(wire.Ino(rec.Ino), c, ev)
+}
+
+// Update records a cap message from a client.
+func (t *Tracer) Update(c Client, m *wire.CapUpdate) {
+	if !t.On() {
+		return
+	}
+	ev := Event{Kind: "update", Caps: m.Retained.String(), Want: m.Wanted.String(), Bits: m.Seq}
+	if m.Dirty != 0 {
+		ev.Dirty = m.Dirty.String()
+	}
+	t.Add(m.Ino, c, ev)
+}
