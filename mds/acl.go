@@ -14,8 +14,8 @@ import (
 // permissions of an access ACL are the mode's, always.
 
 const (
-	xattrACLAccess  = "system.posix_acl_access"
-	xattrACLDefault = "system.posix_acl_default"
+	xattrACLAccess  = record.XattrACLAccess
+	xattrACLDefault = record.XattrACLDefault
 
 	aclVersion  = 2
 	aclUserObj  = 0x01

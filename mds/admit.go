@@ -23,7 +23,8 @@ func (r *Rank) admit(q *request) errno {
 	}
 	q.admitted = true
 	if len(r.mem.crowded) == 0 {
-		r.mem.crowdedAt, r.mem.nextAsk = r.env.Now, 0
+		r.mem.crowdedAt = r.env.Now
+		r.recall.Hurry()
 	}
 	r.mem.crowded = append(r.mem.crowded, r.waker(q))
 	r.counts.Crowded++

@@ -13,7 +13,7 @@ func (r cacheHost) Added(in *cache.Inode)    { r.noteRule(in) }
 func (r cacheHost) Dropped(ino wire.Ino)     { r.unpublish(ino) }
 func (r cacheHost) Fetched(d *cache.Dir)     { r.frags.Consider(d) }
 func (r cacheHost) Released(in *cache.Inode) { r.noteStray(in) }
-func (r cacheHost) EndLease(l *cache.Lease)  { r.dropLease(l) }
+func (r cacheHost) EndLease(l *cache.Lease)  { r.leases.Drop(l) }
 
 func (r cacheHost) HeaderLoaded(d *cache.Dir) {
 	if r.env.State == stateActive {
@@ -23,4 +23,12 @@ func (r cacheHost) HeaderLoaded(d *cache.Dir) {
 
 func (r cacheHost) Retains(in *cache.Inode) bool {
 	return r.published[in.Ino()] != nil || r.subtrees.Retains(in)
+}
+
+func (r cacheHost) WatchLoner(in *cache.Inode, at int64) { r.caps.WatchLoner(in, at) }
+
+func (r cacheHost) Loaded(in *cache.Inode) {
+	r.notePinned(in)
+	r.heedPin(in)
+	r.caps.Sizes.Loaded(in)
 }

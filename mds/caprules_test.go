@@ -326,7 +326,8 @@ func TestQiAFlushNeedsNoGrant(t *testing.T) {
 	ino := c1.create("f", wW)
 	c1.mute = true
 	stat := c2.request(wire.Request{Op: wire.OpGetattr, Ino: ino, Mask: wire.MaskFile})
-	w.r.becomeStale(w.r.sessions.Get(uint64(c1.key)))
+	w.r.sessions.Get(uint64(c1.key)).LastRenew -= slack(w.r.cfg.ValidityNs)
+	w.r.sessions.Expire()
 	c1.tid++
 	c1.raw(ino, func(u *wire.CapUpdate) { // not the answer: it still uses all of it
 		u.Seq = 1

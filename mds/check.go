@@ -13,9 +13,9 @@ import (
 func (r *Rank) mustHold() {
 	must.Holdf(!r.updates.Busy(), "an entry was begun and not submitted")
 	must.Holdf(len(r.ready) == 0, "requests are ready after a step: %v", r.ready)
-	r.mustHoldCaps()
+	r.caps.Check()
 	r.subtrees.Check(r.cache)
-	r.cache.Check(r.replay == nil)
+	r.cache.Check(!r.recovery.Running())
 	for _, in := range r.cache.All {
 		if in.Dir() != nil {
 			r.checkNest(in.Dir())
@@ -26,7 +26,7 @@ func (r *Rank) mustHold() {
 // checkNest: the header counts what the names count for, and who differs from what the
 // directory above counts for it is known to.
 func (r *Rank) checkNest(d *cache.Dir) {
-	if r.replay != nil || d.Inode().IsStub() || d.Inode().IsSystem() || d.Inode().Rec.Nlink == 0 || !d.HasHeader() {
+	if r.recovery.Running() || d.Inode().IsStub() || d.Inode().IsSystem() || d.Inode().Rec.Nlink == 0 || !d.HasHeader() {
 		return
 	}
 	in := d.Inode()

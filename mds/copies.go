@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -80,7 +81,7 @@ func (c *dirCopy) Traits() locker.Traits {
 	switch {
 	case !c.own:
 		return locker.IsDir | locker.Replica
-	case c.r.env.Now < c.r.silentUntil: // who is silent may trust names, and nobody can ask
+	case c.r.env.Now < c.r.sessions.QuietUntil(): // who is silent may trust names, and nobody can ask
 		return locker.IsDir | locker.Boundary | locker.ReadOnly
 	}
 	return locker.IsDir | locker.Boundary
@@ -584,7 +585,7 @@ func (r *Rank) sumCopy(c *dirCopy) {
 		sum.Subdirs += h.Subdirs
 		sum.Change += h.Change
 		sum.Mtime, sum.Ctime = wire.MaxTime(sum.Mtime, h.Mtime), wire.MaxTime(sum.Ctime, h.Ctime)
-		stamp = max(stamp, r.stampFor(in, nil, wire.MaskFile))
+		stamp = max(stamp, issuer.StampFor(in, nil, wire.MaskFile))
 	}
 	words := c.says
 	c.says = nil

@@ -43,7 +43,7 @@ const (
 // Names of what a directory's object has.
 const (
 	BaseIno     = baseIno
-	RootName    = rootName
+	RootName    = record.RootName
 	HeaderXattr = record.HeaderXattr
 )
 
@@ -113,10 +113,10 @@ func StrayName(ino wire.Ino) string { return cache.StrayName(ino) }
 // SystemDirs lists the names in a rank's base directory and their inode numbers.
 func SystemDirs(r wire.Rank) (names []string, inos []wire.Ino) {
 	if r == 0 {
-		names, inos = []string{rootName}, []wire.Ino{wire.RootIno}
+		names, inos = []string{record.RootName}, []wire.Ino{wire.RootIno}
 	}
 	for i := range wire.SystemShards {
-		names = append(names, strayDirName(i), linksDirName(i))
+		names = append(names, record.StrayDirName(i), record.LinksDirName(i))
 		inos = append(inos, wire.StrayDir(r, i), wire.LinksDir(r, i))
 	}
 	return names, inos

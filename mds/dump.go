@@ -37,8 +37,8 @@ type SessionInfo struct {
 func (r *Rank) DumpSessions() []SessionInfo {
 	out := []SessionInfo{}
 	asked := map[uint64]int{}
-	for _, a := range r.revokes.Pending {
-		asked[a.Of.client()]++
+	for _, a := range r.caps.Revokes.Pending {
+		asked[a.Session.ID()]++
 	}
 	show := func(s *sessions.Session) {
 		out = append(out, SessionInfo{Client: s.Instance.String(), Key: fmt.Sprintf("%x", s.ID()), Host: s.Mount(), PID: s.PID(), State: s.State().String(),
@@ -140,7 +140,7 @@ func (r *Rank) info(in *cache.Inode) *InodeInfo {
 		}
 		if rec.Revoking() {
 			c.Revoking, c.Since = rec.Owed().String(), (r.env.Now-rec.RevokedAt)/1e6
-			c.Deadline = r.askOf(rec.Client, in, nil).DeadlineMs
+			c.Deadline = On(r.caps.Revokes.Blocker(rec.Client, in, nil)).DeadlineMs
 		}
 		out.Caps = append(out.Caps, c)
 	}

@@ -197,7 +197,7 @@ func (r *Rank) commitExport(q *request, x *export) {
 		r.subtrees.Replace(&ent.Update, record.Subtree{Ino: dn.Ino()}) // its name goes along
 	}
 	if line.Named {
-		q.pos = r.submitBy(ent, q.sess, q.Tid, in.Ino(), q.rest)
+		q.pos = r.sessions.Commit(ent, q.sess, q.Tid, in.Ino(), q.rest)
 	} else { // the client is redirected: its request is not done
 		q.pos = r.updates.Submit(ent)
 	}

@@ -6,8 +6,8 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/record"
-	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -308,7 +308,7 @@ func (r *Rank) drained(x *export) bool {
 		if dn := t.leased[len(t.leased)-1]; !dn.Dropped() && len(dn.Leases()) > 0 {
 			for _, l := range dn.Leases() {
 				if l.RevokedAt == 0 { // given since: its client kept the name when Fs came back (keepNames)
-					r.askLease(l)
+					r.leases.Revoke(l)
 				}
 			}
 			return false
@@ -345,7 +345,7 @@ func (r *Rank) still(x *export, in *cache.Inode) bool {
 	}
 	if len(in.Rec.Ranges) > 0 {
 		n := len(in.Rec.Ranges)
-		if r.tidyRanges(in); len(in.Rec.Ranges) < n {
+		if issuer.PruneRanges(in); len(in.Rec.Ranges) < n {
 			r.updates.SubmitInode(in)
 		}
 		if len(in.Rec.Ranges) > 0 {
@@ -356,7 +356,7 @@ func (r *Rank) still(x *export, in *cache.Inode) bool {
 	if d == nil {
 		return true
 	}
-	if d.Reading() || len(r.fsOwed[d]) > 0 {
+	if d.Reading() || r.leases.HoldsFs(d) {
 		return false
 	}
 	leased := false
@@ -388,7 +388,7 @@ func (r *Rank) takeLease(x *export, dn *cache.Dentry) {
 	x.tree.leased = append(x.tree.leased, dn)
 	for _, l := range dn.Leases() {
 		if l.RevokedAt == 0 {
-			r.askLease(l)
+			r.leases.Revoke(l)
 		}
 	}
 }
@@ -509,37 +509,17 @@ func (r *Rank) treeMoves(x *export) bool {
 	return false
 }
 
-// leave ends what clients have of in, which is another rank's now. They are told whom to ask: of all together, for
-// what they ask next waits behind that word.
-func (r *Rank) leave(in *cache.Inode, told map[*sessions.Session]*wire.CapGrant) {
-	for in.Caps.Len() > 0 {
-		rec := in.Caps.All()[0]
-		s := r.sessions.Find(rec.Client)
-		if m := told[s]; m != nil {
-			m.With = append(m.With, in.Ino())
-		} else if s != nil && s.Alive() {
-			told[s] = &wire.CapGrant{Op: wire.CapExport, Stat: wire.InodeStat{Ino: in.Ino(), Cap: &wire.Cap{ID: rec.ID, Seq: rec.Seq, Mseq: rec.Mseq, Barrier: r.store.Barrier()}}}
-		}
-		r.loseCap(in, s, rec)
-	}
-}
-
 // forgetTree drops what is below x.Root, which is another rank's as of pos.
 func (r *Rank) forgetTree(x *export, list []*cache.Inode, pos journal.Pos) {
-	told := map[*sessions.Session]*wire.CapGrant{}
+	told := issuer.ExportNotices{}
 	for _, in := range slices.Backward(list) {
 		r.leaveLocks(in, x.To, pos)
-		r.leave(in, told)
+		r.caps.Export(in, told)
 		if in != x.Root { // that one goes when the request that holds it is done
 			r.cache.Forget(in)
 		}
 	}
-	for _, s := range r.sessions.All() {
-		if m := told[s]; m != nil {
-			m.To = x.To
-			r.sessions.Send(s, pos, 0, m)
-		}
-	}
+	r.caps.SendExports(told, x.To, pos)
 }
 
 // unfreeze lets what is below go on: it stays.

@@ -1,12 +1,5 @@
 package mds
 
-import (
-	"math"
-
-	"github.com/capstan-fs/capstan/journal"
-	"github.com/capstan-fs/capstan/mds/internal/stamp"
-)
-
 // Fault switches a rule off, so that tests can show that its loss is noticed (sim/mdsim). Never set elsewhere.
 type Fault uint64
 
@@ -43,15 +36,3 @@ const (
 )
 
 func (r *Rank) fault(f Fault) bool { return r.cfg.Faults&f != 0 }
-
-// journalUnless is the rank's journal; with fault f, one that calls everything durable.
-func (r *Rank) journalUnless(f Fault) stamp.Journal {
-	if r.fault(f) {
-		return allDurable{}
-	}
-	return &r.log
-}
-
-type allDurable struct{}
-
-func (allDurable) Durable() journal.Pos { return math.MaxInt64 }

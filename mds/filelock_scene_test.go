@@ -382,3 +382,6 @@ func TestFileLocksOfOneClientAreBounded(t *testing.T) {
 		}
 	}
 }
+
+// slack adds the allowance for clock drift.
+func slack(d int64) int64 { return d + d/100 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -86,7 +87,7 @@ func TestKeptNamesAreNotOvertaken(t *testing.T) {
 	}
 	a.passive = false
 	w.quiet()
-	if leaseOn(w.r.cache.Inode(d), "no", w.r.sessions.Get(uint64(a.key))) == nil {
+	if issuer.FindLease(w.r.cache.Inode(d), "no", w.r.sessions.Get(uint64(a.key))) == nil {
 		t.Error("the rank does not know that the client keeps the name")
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
@@ -254,7 +255,7 @@ func (r *Rank) onPartAsk(from wire.Rank, m *wire.PartAsk) {
 			d.OnRead(func() { r.onPartAsk(from, m) })
 			return
 		}
-		stamp := r.stampFor(in, nil, wire.MaskFile)
+		stamp := issuer.StampFor(in, nil, wire.MaskFile)
 		if t := r.subtrees.Get(m.Ino); m.Seq == 0 || m.Seq > t.AttrSeq { // else it was told twice, and names may have changed since
 			t.AttrSeq = max(t.AttrSeq, m.Seq)
 			heed(in, m.Set)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -185,11 +186,11 @@ func TestAbsentNamesAreForgotten(t *testing.T) {
 	rec.Seize(caps.FileShared) // without Fs it gets leases
 	c2.caps[d].bits &^= caps.FileShared
 	w.r.cfg.Check = false
-	for i := 0; i < maxLeases+2000; i++ {
+	for i := 0; i < issuer.MaxLeases+2000; i++ {
 		rec.Seize(caps.FileShared)
 		c2.call(wire.Request{Op: wire.OpLookup, Ino: d, Name: cache.StrayName(wire.Ino(i))})
 	}
-	if n := w.r.cache.NumDentries() - before; n > maxLeases+10 || n < maxLeases-10 {
+	if n := w.r.cache.NumDentries() - before; n > issuer.MaxLeases+10 || n < issuer.MaxLeases-10 {
 		t.Fatalf("%d dentries more, %d leases", n, w.r.sessions.Get(uint64(c2.key)).Leases.Len())
 	}
 	c2.send(0, &wire.SessionClose{})

@@ -19,7 +19,7 @@ func (r inoJournal) Reserve(end wire.Ino, durable func()) journal.Pos {
 // allocIno is a number nobody ever had, or the one that a resent create was given.
 func (r *Rank) allocIno(q *request) (wire.Ino, errno) {
 	t := &r.inos
-	if g := q.GivenIno; q.replay && t.Burned(g) && !r.fault(FaultGivenIgnored) && r.mayReuse(g) {
+	if g := q.GivenIno; q.replay && t.Burned(g) && r.mayReuse(g) {
 		return g, ok
 	}
 	reserved := t.Refill()

@@ -92,7 +92,7 @@ func TestALeaseThatIsAskedForDoesNotHoldItsOwnerUp(t *testing.T) {
 	}
 	in := w.r.cache.Inode(d)
 	l := in.Dir().Lookup("f").LeaseOf(w.r.sessions.Get(uint64(c1.key)))
-	w.r.askLease(l) // outside of a step nobody hears it: c1 is slow
+	w.r.leases.Revoke(l) // outside of a step nobody hears it: c1 is slow
 	tid := c1.request(wire.Request{Op: wire.OpUnlink, Ino: d, Name: "f"})
 	if rep := c1.reply[tid]; rep == nil || rep.Errno != 0 || rep.Lease != nil {
 		t.Fatalf("c1 waits for itself, or is promised the name anew: %+v\n%s", rep, w.log.String())

@@ -1,15 +1,10 @@
 package mds
 
-import "github.com/capstan-fs/capstan/mds/internal/sessions"
-
 // memory is what keeps clients from filling the cache.
 type memory struct {
-	recaller  sessions.Recaller
-	nextAsk   int64    // recall looks again
 	crowded   []func() // requests that wait for room …
 	crowdedAt int64    // … the first of them since
 
-	nextLeaseAsk int64 // recallLeases looks again
 	crowdedUntil int64 // health reports throttling until then
 }
 

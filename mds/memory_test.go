@@ -42,10 +42,10 @@ func fill(r *Rank, s *sessions.Session, n int, leases bool) {
 			d = r.cache.ImportDir(in, record.Header{})
 		}
 		in := load(d, fmt.Sprintf("file-name-%d.c", i), next(record.ModeReg))
-		rec := r.capFor(in, s)
+		rec := r.caps.Ensure(in, s)
 		rec.Show(caps.AllShared)
 		if leases {
-			r.leaseFor(in.Primary(), s)
+			r.leases.Grant(in.Primary(), s)
 		}
 		if i%1000 == 0 {
 			r.engine.Settle()
@@ -87,7 +87,7 @@ func TestAccountOfMemoryIsTheHeaps(t *testing.T) {
 				t.Errorf("%.0f bytes per cached inode with its dentry and one cap", per)
 			}
 			// And all of it goes again.
-			br.r.dropAll(s)
+			br.r.caps.DropAll(s)
 			br.r.engine.Settle()
 			br.r.cache.DropIdle()
 			br.r.cache.SetLimit(1)

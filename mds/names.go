@@ -1,8 +1,6 @@
 package mds
 
 import (
-	"slices"
-
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
@@ -50,31 +48,4 @@ func (r *Rank) nameOf(q *request, up *cache.Inode, name string) (*cache.Dentry, 
 		return nil, r.inTransit(q, x)
 	}
 	return q.pinDentry(r.cache.Dentry(d, name)), ok
-}
-
-// placesKnown reports whether all these names of directory in can be looked at; if not, then runs when one dir more was
-// read. What was read before stays in the cache until then, however full that is: names may lie in many fragments.
-func (r *Rank) placesKnown(in *cache.Inode, names []string, then func()) bool {
-	var held []*cache.Inode
-	free := func() {
-		for _, at := range held {
-			r.cache.Unpin(at)
-		}
-	}
-	for _, n := range names {
-		at, wait := r.frags.DirFor(r.cache.DirOf(in), n)
-		if wait != nil {
-			wait(func() {
-				then()
-				free()
-			})
-			return false
-		}
-		if at != nil && !slices.Contains(held, at.Inode()) {
-			at.Inode().Pin()
-			held = append(held, at.Inode())
-		}
-	}
-	free()
-	return true
 }

@@ -3,6 +3,7 @@ package mds
 import (
 	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -66,7 +67,7 @@ var opCreate = opDesc{
 		if !dn.IsNull() {
 			if q.Op == wire.OpCreate && q.OpenFlags&oEXCL == 0 {
 				if q.far != nil { // its rank has to open it
-					r.reply(q, &wire.Reply{Tid: q.Tid, Far: q.far, Lease: r.leaseFor(dn, q.sess), Existed: true})
+					r.reply(q, &wire.Reply{Tid: q.Tid, Far: q.far, Lease: r.leases.Grant(dn, q.sess), Existed: true})
 					return ok
 				}
 				if q.in.IsDir() {
@@ -76,10 +77,10 @@ var opCreate = opDesc{
 					q.restOn(&q.in.Stamp)
 					return ePERM
 				}
-				if !q.replay && !r.mayOpen(q.in, q.sess, q.Want) { // a replay gets no caps, and the whole rank waits for it
+				if !q.replay && !r.caps.MayOpen(q.in, q.sess, q.Want) { // a replay gets no caps, and the whole rank waits for it
 					return r.parkOpen(q)
 				}
-				r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, q.in, wire.MaskAll), Lease: r.leaseFor(dn, q.sess), Existed: true})
+				r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, q.in, wire.MaskAll), Lease: r.leases.Grant(dn, q.sess), Existed: true})
 				return ok
 			}
 			return eEXIST
@@ -101,16 +102,18 @@ var opCreate = opDesc{
 		}
 		r.touchDir(dn.Dir())
 		if q.Op == wire.OpCreate {
-			r.rangeForNew(in, q.sess, q.Want)
+			issuer.InitRange(in, q.sess, q.Want)
 		}
-		r.claim(q, in)
+		if q.replay {
+			r.recovery.Recreated(q.sess, in)
+		}
 		ent := r.updates.Begin()
 		ent.AddDentry(dn)
 		if in.Dir() != nil {
 			ent.AddHeader(in.Dir()) // its times; and an object for every directory
 		}
-		q.pos = r.submitBy(ent, q.sess, q.Tid, ino, q.rest)
-		r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll), Lease: r.leaseOwn(dn, q.sess), Dir: r.showDir(q, dir)})
+		q.pos = r.sessions.Commit(ent, q.sess, q.Tid, ino, q.rest)
+		r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll), Lease: r.leases.GrantOwn(dn, q.sess), Dir: r.showDir(q, dir)})
 		if in.IsDir() {
 			r.placeNew(dn)
 		}
@@ -155,11 +158,13 @@ var opTmpfile = opDesc{
 		}
 		r.cache.Bind(stray, record.Primary, in)
 		r.count(stray, +1)
-		r.rangeForNew(in, q.sess, q.Want)
-		r.claim(q, in)
+		issuer.InitRange(in, q.sess, q.Want)
+		if q.replay {
+			r.recovery.Recreated(q.sess, in)
+		}
 		ent := r.updates.Begin()
 		ent.AddDentry(stray)
-		q.pos = r.submitBy(ent, q.sess, q.Tid, ino, q.rest)
+		q.pos = r.sessions.Commit(ent, q.sess, q.Tid, ino, q.rest)
 		r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll)})
 		r.noteStray(in)
 		return ok

@@ -140,8 +140,8 @@ func (r *Rank) awaitFileLock(q *request, id uint64) errno {
 	if !q.Lock.Flock {
 		r.deadlocks.Schedule(r.env.Now)
 	}
-	r.nextSession = timer.Earliest(r.nextSession, r.env.Now+r.sessions.Times.Revoke) // who is in its way may be silent: see wantedSince
-	r.unpin(q)                                                                       // so that the file can go to another rank meanwhile
+	r.sessions.CheckAt(r.env.Now + r.sessions.Times.Revoke) // who is in its way may be silent: see wantedSince
+	r.unpin(q)                                              // so that the file can go to another rank meanwhile
 	return r.parkFree(q, "a file lock is held by others")
 }
 
@@ -160,9 +160,9 @@ func (r *Rank) sameHost(s *sessions.Session, client uint64) bool {
 // wait: who asks again and again waits too.
 func (r *Rank) refusedFileLock(in *cache.Inode, q *request) {
 	in.File().Locks.Holders(q.Lock, q.sess.ID(), func(client uint64) {
-		if s := r.sessions.Get(client); s != nil && s.State() == sessions.Stale && live(s).refused == 0 {
+		if s := r.sessions.Get(client); s != nil && s.State() == sessions.Stale && live(s).refused <= s.LastRenew {
 			live(s).refused = r.env.Now
-			r.nextSession = timer.Earliest(r.nextSession, r.env.Now+r.sessions.Times.Revoke)
+			r.sessions.CheckAt(r.env.Now + r.sessions.Times.Revoke)
 		}
 	})
 }
@@ -172,6 +172,9 @@ func (r *Rank) refusedFileLock(in *cache.Inode, q *request) {
 // waits no longer than R, or V where that ends later.
 func (r *Rank) wantedSince(s *sessions.Session) int64 {
 	since := live(s).refused
+	if since <= s.LastRenew {
+		since = 0
+	}
 	for _, in := range r.lockFiles {
 		in.File().Locks.Blocked(s.ID(), func(w *filelock.Waiter) bool {
 			q := r.flocking[w.Req]
@@ -226,8 +229,7 @@ func (r *Rank) newLockTable(in *cache.Inode) {
 // that crossed the cancel would also take what its owner had there before (a read lock that was
 // to become a write lock), so the client takes it as granted, or gives it back itself.
 func (r *Rank) onLockCancel(s *sessions.Session, m *wire.LockCancel) {
-	if r.replay != nil { // it has not begun yet
-		r.replay.held = slices.DeleteFunc(r.replay.held, func(h heldMsg) bool { return h.s == s && r.cancelled(s, m, h.m) })
+	if r.recovery.Running() { // it has not begun yet
 		r.dropClaims(s, func(c *lockClaim) bool {
 			return c.Waiting && r.cancelled(s, m, &wire.Request{Op: wire.OpSetlk, Tid: c.Tid})
 		})

@@ -1,9 +1,7 @@
 package mds
 
 import (
-	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
-	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -46,7 +44,7 @@ var opGetxattrs = opDesc{
 	},
 	apply: func(r *Rank, q *request) errno {
 		st := r.show(q, q.in, wire.MaskAll)
-		st.HasXattrs, st.Xattrs = true, shownXattrs(q.in.Rec.Xattrs)
+		st.HasXattrs, st.Xattrs = true, q.in.Rec.VisibleXattrs()
 		r.reply(q, &wire.Reply{Tid: q.Tid, Target: st})
 		return ok
 	},
@@ -78,17 +76,4 @@ func (r *Rank) header(q *request, in *cache.Inode) errno {
 	r.cache.FetchHeader(d)
 	d.OnRead(r.waker(q))
 	return r.parkFree(q, "directory header is being read")
-}
-
-// stampFor is what a message to s (nil: to anybody) rests on that shows these groups of in.
-func (r *Rank) stampFor(in *cache.Inode, s *sessions.Session, mask wire.AttrMask) journal.Pos {
-	var key uint64
-	if s != nil {
-		key = s.ID()
-	}
-	p := in.Stamp.For(key)
-	if in.IsDir() && mask&(wire.MaskFile|wire.MaskLink) != 0 {
-		p = max(p, in.ContentsStamp.For(key))
-	}
-	return p
 }

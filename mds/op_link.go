@@ -88,8 +88,8 @@ var opLink = opDesc{
 		r.count(dn, +1)
 		r.touchDir(dn.Dir())
 		ent.AddDentry(dn)
-		q.pos = r.submitBy(ent, q.sess, q.Tid, in.Ino(), q.rest)
-		r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll), Lease: r.leaseOwn(dn, q.sess)})
+		q.pos = r.sessions.Commit(ent, q.sess, q.Tid, in.Ino(), q.rest)
+		r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll), Lease: r.leases.GrantOwn(dn, q.sess)})
 		return ok
 	},
 }

@@ -4,6 +4,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
+	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
@@ -47,7 +48,7 @@ var opLookup = opDesc{
 		rep := &wire.Reply{Tid: q.Tid}
 		if q.dn != nil {
 			q.restOn(&q.dn.Stamp)
-			rep.Lease = r.leaseFor(q.dn, q.sess)
+			rep.Lease = r.leases.Grant(q.dn, q.sess)
 		}
 		if q.far != nil {
 			rep.Far = q.far
@@ -83,7 +84,7 @@ func (r *Rank) show(q *request, in *cache.Inode, mask wire.AttrMask) *wire.Inode
 	if q.access.ancestor {
 		return confine.AncestorStat(in.Ino(), in.Rec.Mode)
 	}
-	st, stamp := r.statFor(in, q.sess, mask, q.Want)
+	st, stamp := r.caps.Stat(in, q.sess, mask, q.Want)
 	q.rest = max(q.rest, stamp)
 	return st
 }
@@ -96,7 +97,7 @@ func (r *Rank) showDir(q *request, in *cache.Inode) *wire.InodeStat {
 	if rec == nil || rec.Pending&caps.FileShared == 0 || rec.Revoking() || rec.Stale {
 		return nil
 	}
-	if r.stampFor(in, q.sess, wire.MaskFile) > max(q.rest, r.log.Durable()) {
+	if issuer.StampFor(in, q.sess, wire.MaskFile) > max(q.rest, r.log.Durable()) {
 		return nil
 	}
 	st := &wire.InodeStat{Ino: in.Ino(), Valid: wire.MaskFile | wire.MaskLink, Attr: in.Attr()}
@@ -128,7 +129,7 @@ func (r *Rank) answerDone(s *sessions.Session, m *wire.Request, ino wire.Ino) {
 	rep := &wire.Reply{Tid: m.Tid}
 	stamp := s.SafeAt(m.Tid) // not early this time: what the first answer rested on is not known any more
 	if in := r.cache.Inode(ino); in != nil && !in.IsStub() && !in.Purging && m.Flags&wire.ReqReplay == 0 && m.Op != wire.OpUnlink && m.Op != wire.OpRmdir && !r.leftScope(s, in) {
-		st, at := r.statFor(in, s, wire.MaskAll, r.permittedCaps(s, in, m.Want))
+		st, at := r.caps.Stat(in, s, wire.MaskAll, r.permittedCaps(s, in, m.Want))
 		rep.Target, stamp = st, max(stamp, at)
 	}
 	if rep.Target == nil && ino != 0 && m.Flags&wire.ReqReplay == 0 && (m.Op == wire.OpLink || makes(m) != 0) {

@@ -2,6 +2,7 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
@@ -43,7 +44,7 @@ func (r *Rank) planByNumber(q *request) errno {
 		}
 	}
 	if in.IsStray() {
-		q.rest = max(q.rest, r.stampFor(in, q.sess, wire.MaskLink))
+		q.rest = max(q.rest, issuer.StampFor(in, q.sess, wire.MaskLink))
 		return eSTALE
 	}
 	if e := r.mustBeInside(q, in); e != ok {

@@ -102,7 +102,7 @@ func (r *Rank) notePin(q *request, in *cache.Inode) errno {
 	r.setPin(in, pin)
 	ent := r.updates.Begin()
 	ent.AddInode(in)
-	q.pos = r.submitBy(ent, q.sess, q.Tid, in.Ino(), q.rest)
+	q.pos = r.sessions.Commit(ent, q.sess, q.Tid, in.Ino(), q.rest)
 	r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll)})
 	return ok
 }

@@ -70,14 +70,14 @@ var opReaddir = opDesc{
 				}
 			}
 			if in != nil && (!in.IsDir() || in.Dir() != nil && in.Dir().HasHeader()) {
-				st, stamp := r.statFor(in, q.sess, wire.MaskAll, 0)
+				st, stamp := r.caps.Stat(in, q.sess, wire.MaskAll, 0)
 				e.Stat = st
 				for i := range st.Xattrs {
 					size += len(st.Xattrs[i].Key) + len(st.Xattrs[i].Val)
 				}
 				size += 160 + len(st.Target)
 				q.rest = max(q.rest, stamp)
-				e.Lease = r.leaseFor(dn, q.sess)
+				e.Lease = r.leases.Grant(dn, q.sess)
 			}
 			rep.Entries = append(rep.Entries, e)
 			size += 40 + 2*len(dn.Name())

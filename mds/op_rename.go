@@ -166,7 +166,7 @@ var opRename = opDesc{
 		if dst.Dir() != src.Dir() {
 			r.touchDir(dst.Dir())
 		}
-		q.pos = r.submitBy(ent, q.sess, q.Tid, in.Ino(), q.rest)
+		q.pos = r.sessions.Commit(ent, q.sess, q.Tid, in.Ino(), q.rest)
 		if src.Parent() != dst.Parent() {
 			r.indexSoon(in)
 			if exchange {
@@ -184,9 +184,9 @@ var opRename = opDesc{
 		if shown.Caps.Get(uint64(q.sess.ID())) != nil {
 			rep.Target = r.show(q, shown, wire.MaskAll)
 		}
-		rep.Lease = r.leaseMoved(dst, q.sess)
+		rep.Lease = r.leases.GrantRenamed(dst, q.sess)
 		if exchange {
-			r.leaseMoved(src, q.sess) // so that it is asked back before the name changes; the author needs no word of it
+			r.leases.GrantRenamed(src, q.sess) // so that it is asked back before the name changes; the author needs no word of it
 		}
 		if whiteout != 0 {
 			q.rest = max(q.rest, q.pos) // a replay would give the whiteout another number

@@ -112,9 +112,9 @@ var opSetattr = opDesc{
 		if in.IsDir() {
 			ent.AddHeader(in.Dir())
 		}
-		q.pos = r.submitBy(ent, q.sess, q.Tid, in.Ino(), q.rest)
+		q.pos = r.sessions.Commit(ent, q.sess, q.Tid, in.Ino(), q.rest)
 		if q.Set&wire.SetSize != 0 {
-			r.sizeChanged(in)
+			r.caps.Truncated(in)
 		}
 		if e := r.tellParts(q, in, q.Set&(wire.SetMtime|wire.SetMtimeNow) != 0); e != ok {
 			return e

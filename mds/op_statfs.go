@@ -8,7 +8,7 @@ var opStatfs = opDesc{
 	plan: func(*Rank, *request) errno { return ok },
 	apply: func(r *Rank, q *request) errno {
 		st := &wire.Statfs{Inodes: uint64(r.cache.Len())}
-		if m := r.osdmap; m != nil {
+		if m := r.env.OSDMap; m != nil {
 			var total, used uint64
 			for _, o := range m.OSDs {
 				if o.In {

@@ -35,9 +35,9 @@ func (r *Rank) continueCuts() {
 		return
 	}
 	r.cuts.Run(r.log.Durable(), r.endCut)
-	if r.cuts.Len() == 0 && r.replay != nil && r.replay.afterCuts != nil {
-		fn := r.replay.afterCuts
-		r.replay.afterCuts = nil
+	if r.cuts.Len() == 0 && r.recovery.Running() && r.afterCuts != nil {
+		fn := r.afterCuts
+		r.afterCuts = nil
 		fn()
 	}
 	r.settle()
@@ -58,7 +58,7 @@ func (r *Rank) endCut(c cut) {
 // cutting lists the files of which a truncate has begun: also those that replay has found and
 // not taken up yet, or a stop at that moment would trim the intents away.
 func (r *Rank) cutting() (list []*cache.Inode) {
-	if r.replay == nil {
+	if !r.recovery.Running() {
 		for _, c := range r.cuts.Files() {
 			list = append(list, c.Inode)
 		}
@@ -83,5 +83,5 @@ func (r *Rank) redoCuts(then func()) {
 		then()
 		return
 	}
-	r.replay.afterCuts = then
+	r.afterCuts = then
 }

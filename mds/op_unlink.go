@@ -73,8 +73,8 @@ var opUnlink = opDesc{
 		ent := r.updates.Begin()
 		r.loseName(ent, dn, in)
 		r.touchDir(dn.Dir())
-		q.pos = r.submitBy(ent, q.sess, q.Tid, in.Ino(), q.rest)
-		rep := &wire.Reply{Tid: q.Tid, Dir: r.showDir(q, dn.Parent()), Lease: r.leaseOwn(dn, q.sess)}
+		q.pos = r.sessions.Commit(ent, q.sess, q.Tid, in.Ino(), q.rest)
+		rep := &wire.Reply{Tid: q.Tid, Dir: r.showDir(q, dn.Parent()), Lease: r.leases.GrantOwn(dn, q.sess)}
 		if in.Caps.Get(uint64(q.sess.ID())) != nil {
 			rep.Target = r.show(q, in, wire.MaskAll)
 		}

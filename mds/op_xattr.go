@@ -113,7 +113,7 @@ func (r *Rank) commitXattrs(q *request, in *cache.Inode) errno {
 	in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, r.env.Wall)
 	ent := r.updates.Begin()
 	ent.AddInode(in)
-	q.pos = r.submitBy(ent, q.sess, q.Tid, in.Ino(), q.rest)
+	q.pos = r.sessions.Commit(ent, q.sess, q.Tid, in.Ino(), q.rest)
 	if e := r.tellParts(q, in, false); e != ok {
 		return e
 	}

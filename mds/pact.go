@@ -314,7 +314,7 @@ func (r *Rank) seal(q *request, p *pact, whiteout wire.Ino) {
 	r.doPart(ent, &p.own)
 	r.leaveWhiteout(ent, q, p.own.names[0].dn, whiteout)
 	r.coordinator.Commit(&ent.Update, p.id, p.path, &p.others)
-	q.pos = r.submitBy(ent, q.sess, q.Tid, p.about(), q.rest)
+	q.pos = r.sessions.Commit(ent, q.sess, q.Tid, p.about(), q.rest)
 	r.coordinator.Announce(p.id)
 	r.afterPart(&p.own)
 	p.others, p.id = twophase.Ballot{}, 0
@@ -346,10 +346,10 @@ func (r *Rank) pactReply(q *request, p *pact) *wire.Reply {
 			if to := p.own.names[1].dn; to.Parent() != dn.Parent() {
 				rep.Dir2 = r.showDir(q, to.Parent())
 			}
-			rep.Lease = r.leaseMoved(p.own.names[1].dn, q.sess)
+			rep.Lease = r.leases.GrantRenamed(p.own.names[1].dn, q.sess)
 		}
 		if q.RenameFlags&wire.RenameExchange != 0 {
-			r.leaseMoved(dn, q.sess)
+			r.leases.GrantRenamed(dn, q.sess)
 		}
 		return rep
 	case wire.OpLink:
@@ -359,6 +359,6 @@ func (r *Rank) pactReply(q *request, p *pact) *wire.Reply {
 			rep.Far = &wire.Far{Ino: dn.Ino(), Rank: p.own.names[0].Now.At, Type: dn.Type()}
 		}
 	}
-	rep.Lease = r.leaseOwn(dn, q.sess)
+	rep.Lease = r.leases.GrantOwn(dn, q.sess)
 	return rep
 }

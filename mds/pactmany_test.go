@@ -28,7 +28,7 @@ func TestManyMovesIntoOneDirectory(t *testing.T) {
 	if len(r.participant.Parts()) != n {
 		t.Fatalf("%d parts are prepared", len(r.participant.Parts()))
 	}
-	if shown := r.newest(r.cache.Inode(w.d[1]), uint64(w.v.c[1].key)); shown&wire.MaskFile != 0 {
+	if shown := r.caps.Current(r.cache.Inode(w.d[1])); shown&wire.MaskFile != 0 {
 		t.Error("the directory's counts are shown")
 	}
 	w.rk.w[1].hold = false

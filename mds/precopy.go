@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 )
 
@@ -24,7 +25,7 @@ const easePatience = 5e9
 
 // idle are the bits that come back before the freeze. Who may write keeps what it has until the freeze asks for it:
 // its size and times are still to come, in their own order.
-const idle = caps.Pin | caps.AllShared | caps.FileRd | caps.FileCache
+const idle = issuer.IdleCaps
 
 // Answers come about in the order in which they were asked for, so each step looks at the first ones. With more than lookOften out it looks at those
 // behind a late one only after so many ns for each of all: there may be tens of thousands, of several directories at a time.
@@ -100,7 +101,7 @@ func (r *Rank) easeOne(x *export, in *cache.Inode) {
 		return
 	}
 	if !t.again && in.Caps.Len() > 0 {
-		if r.reissue(in); revoking(in) {
+		if r.caps.Reissue(in); revoking(in) {
 			t.asked = append(t.asked, in)
 		}
 	}

@@ -12,11 +12,14 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
+	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/load"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/purge"
+	"github.com/capstan-fs/capstan/mds/internal/recall"
+	"github.com/capstan-fs/capstan/mds/internal/recovery"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
@@ -89,15 +92,18 @@ func (c *Config) fill() {
 
 // Rank is one metadata rank. It is passive: Step is the only way in.
 type Rank struct {
-	cfg    Config
-	eff    Effects
-	env    env.Env
-	osdmap *clustermap.OSDMap
+	cfg Config
+	eff Effects
+	env env.Env
 
 	// components
 	log         mdlog.Log
 	store       *objio.Client
 	sessions    *sessions.Table
+	caps        *issuer.Caps
+	leases      *issuer.Leases
+	recall      *recall.Recaller
+	recovery    *recovery.Recovery
 	peers       *output.Peers
 	inos        inonum.Table
 	index       *inonum.Index
@@ -157,7 +163,6 @@ type Rank struct {
 	nest     nestState
 	bal      balance
 	spread   spread
-	replay   *replayState // until active
 	scopes   scopeFinder
 	throttle throttle
 	counts   Counts
@@ -200,7 +205,7 @@ func New(cfg Config) *Rank {
 	r.cuts = purge.NewTruncator[cut](r.data)
 	r.index = inonum.NewIndex(r.store, cfg.MetaPool)
 	r.heat = load.New(loadHost{r})
-	r.cache = cache.New(cache.Config{Rank: cfg.Rank, Pool: cfg.MetaPool, Repair: cfg.FlushOnly, NoIndex: r.fault(FaultNoIndex)},
+	r.cache = cache.New(cache.Config{Rank: cfg.Rank, Pool: cfg.MetaPool, Repair: cfg.FlushOnly},
 		cacheHost{report}, &r.log, r.store, r.index)
 	r.cache.SetLimit(cfg.CacheBytes)
 	r.updates = update.New(&r.log, r.cache, update.Hooks{Changing: r.noteChange, Submitted: func(ch *cache.Change) { r.frags.Updated(ch) }})
@@ -208,7 +213,10 @@ func New(cfg Config) *Rank {
 	r.locator = &subtree.Locator{Env: &r.env, Table: r.subtrees, Cache: r.cache, Index: r.index, Frags: r.frags}
 	r.coordinator = twophase.NewCoordinator(cfg.Rank, r.peers, &r.log, &r.env.Timers, r.updates.Defer)
 	r.participant = twophase.NewParticipant(partHost{r}, r.peers, &r.log)
+	r.initSessions()
 	r.initCaps()
+	r.initFileLocks()
+	r.initRecovery()
 	r.seedBugs()
 	return r
 }
@@ -219,6 +227,8 @@ func (r *Rank) State() clustermap.RankState { return r.env.State }
 // Counts shows the totals.
 func (r *Rank) Counts() Counts {
 	c, s, f := r.counts, r.cache.Stats(), r.frags.Stats()
+	sent := r.caps.Stats()
+	c.Grants, c.Revokes, c.AskedAgain, c.Evictions = sent.Grants, sent.Revokes, sent.Repeats, r.sessions.Evictions()
 	c.Entries = r.updates.Count()
 	c.Splits, c.Joins, c.MovedNames = f.Splits, f.Merges, f.MovedNames
 	c.Fetches, c.Flushes, c.Trimmed = s.Fetches, s.Flushes, s.Trimmed
@@ -236,9 +246,7 @@ func (r *Rank) Step(ev Event) *Effects {
 		r.env.Wall = ev.Wall
 	}
 	r.dispatch(&ev)
-	if r.env.State == stateClientReplay {
-		r.replayNext()
-	}
+	r.recovery.Continue()
 	r.settle()
 	r.background()
 	r.log.Pump(r.env.Now, r.cfg.LingerNs, r.awaited())
@@ -267,14 +275,15 @@ func (r *Rank) armTimers() {
 func (r *Rank) dispatch(ev *Event) {
 	switch ev.Kind {
 	case Start:
-		r.start()
+		r.recovery.Start()
 	case FromSession:
-		r.onMessage(ev)
+		r.fromClient(ev)
 	case SessionGone:
-		r.sessionGone(ev.Session)
+		r.sessions.Disconnected(uint64(ev.Session))
+		r.recovery.Disconnected(uint64(ev.Session))
 	case SessionDenied:
 		if s := r.sessions.Get(uint64(ev.Session)); s != nil && r.env.State >= clustermap.RankReconnect {
-			r.evict(s, "it has no valid key")
+			r.sessions.Evict(s, "it has no valid key")
 		}
 	case JournalDone:
 		r.reserve.journaled(ev.LowSpace, r.env.Now)
@@ -284,12 +293,12 @@ func (r *Rank) dispatch(ev *Event) {
 	case Tick:
 		r.tick()
 	case Blocklisted:
-		r.onBlocklisted(ev.Instance, ev.Epoch)
+		r.sessions.Blocklisted(ev.Instance, ev.Epoch)
 	case Maps:
 		if ev.OSDMap != nil {
-			r.osdmap = ev.OSDMap
+			r.env.OSDMap = ev.OSDMap
 		}
-		r.reserve.resize(r.osdmap, cmp.Or(ev.FSMap, r.env.FSMap))
+		r.reserve.resize(r.env.OSDMap, cmp.Or(ev.FSMap, r.env.FSMap))
 		if ev.FSMap != nil {
 			alone := !r.env.HadOthers()
 			if r.env.FSMap = ev.FSMap; alone && r.env.HadOthers() && r.env.State == stateActive {
@@ -308,32 +317,6 @@ func (r *Rank) dispatch(ev *Event) {
 	default:
 		must.Holdf(false, "event of kind %d", ev.Kind)
 	}
-}
-
-// onMessage gives requests to request.go and the rest of the conversation to session code.
-func (r *Rank) onMessage(ev *Event) {
-	if r.tooEarly(ev) {
-		return
-	}
-	s := r.sessions.Get(uint64(ev.Session))
-	r.identify(s, ev.Identity)
-	if q, ok := ev.Msg.(*wire.Request); ok {
-		if s != nil && s.State() == sessions.Closing && r.env.State == clustermap.RankStopping {
-			return // a rank that retires: the client hears so, and asks whoever owns it now
-		}
-		if s == nil || s.State() == sessions.Dead || s.State() == sessions.Evicting || s.State() == sessions.Closing {
-			r.eff.Sends = append(r.eff.Sends, Send{ev.Session, ev.Tid, &wire.Evicted{Reason: "no session"}})
-			return
-		}
-		q.Tid = wire.Tid(ev.Tid)
-		if r.env.State != stateActive {
-			r.hold(s, q)
-			return
-		}
-		r.request(s, q)
-		return
-	}
-	r.fromSession(s, ev)
 }
 
 // background does what waits for a step to come to rest.
@@ -371,7 +354,7 @@ func (r *Rank) background() {
 	r.log.ExpireIfDue()
 	r.cache.Trim(len(r.mem.crowded) > 0)
 	r.cache.DropIdle()
-	r.recallUnderPressure()
+	r.recall.Run()
 	r.letIn()
 	r.evacuate()
 	r.retire()

@@ -6,7 +6,10 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/internal/wrong"
+	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/filelock"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/deadlock"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
@@ -23,33 +26,6 @@ type lockClaim struct {
 	asked int64 // of a waiter: when it asked, as far as its client can tell
 }
 
-// claimLocks notes what a session declares and looks for the files.
-func (r *Rank) claimLocks(s *sessions.Session, locks []wire.ReconnectLock) {
-	said := live(s).said
-	for _, l := range locks {
-		live(s).parts++
-		asked := r.env.Now - int64(min(l.WaitedUs, 1<<40))*1000
-		r.locator.Locate(l.Ino, r.withinScope(s, func(p subtree.Place) {
-			live(s).parts--
-			in := p.Inode
-			if in == nil && s.State() != sessions.Dead && said == live(s).said && r.claimMoved(s, &l, p) {
-				r.maybeReconnected()
-				return
-			}
-			if in != nil && (in.IsSystem() || in.Purging) {
-				in = nil
-			}
-			if s.State() != sessions.Dead && said == live(s).said {
-				if in != nil {
-					in.Pin()
-				}
-				live(s).claims = append(live(s).claims, lockClaim{l, in, asked})
-			} // else it was fenced meanwhile, or says so again
-			r.maybeReconnected()
-		}))
-	}
-}
-
 // claimMoved takes a claim of a file that another rank has, or is about to have given to us. true: nothing is to be
 // claimed here now.
 func (r *Rank) claimMoved(s *sessions.Session, l *wire.ReconnectLock, p subtree.Place) bool {
@@ -61,8 +37,6 @@ func (r *Rank) claimMoved(s *sessions.Session, l *wire.ReconnectLock, p subtree.
 			live(s).coming = append(live(s).coming, coming{dir: p.Undecided.Ino, attempt: p.Undecided.Attempt, all: true})
 		}
 		live(s).coming[i].locks = append(live(s).coming[i].locks, *l)
-	case p.Rank != wire.NoRank && !l.Waiting:
-		live(s).left = append(live(s).left, leftCap{l.Ino, p.Rank}) // it was told there before it went
 	default:
 		return false
 	}
@@ -183,4 +157,38 @@ func (r *Rank) requeue(s *sessions.Session, c *lockClaim) bool {
 	q.place, q.told = c.Lock.Ticket, true
 	r.awaitFileLock(q, id)
 	return true
+}
+
+type fileLockHost struct{ *Rank }
+
+func (r *Rank) initFileLocks() {
+	r.deadlocks = deadlock.New(waitGraph{r}, &r.env.Timers, r.cfg.Epoch)
+	r.flocking, r.offers = map[uint64]*request{}, map[wire.Ino]*offer{}
+	r.flocks = filelock.NewGraph(r.cfg.Epoch, r.cfg.MaxFileLocks, r.cfg.Wrong)
+	r.flocks.Freeze()
+	r.sessions.Locks = fileLockHost{r}
+}
+
+func (r fileLockHost) Restore()                              { r.reclaimLocks() }
+func (r fileLockHost) WantedSince(s *sessions.Session) int64 { return r.wantedSince(s) }
+func (r fileLockHost) DropAll(s *sessions.Session, pos journal.Pos) {
+	r.DropClaims(s)
+	r.dropFileLocks(s, pos)
+}
+func (r fileLockHost) DropClaims(s *sessions.Session) {
+	live(s).coming = nil
+	r.dropClaims(s, func(*lockClaim) bool { return true })
+}
+func (r fileLockHost) Claim(s *sessions.Session, l wire.ReconnectLock, p subtree.Place, asked int64) {
+	in := p.Inode
+	if in == nil && r.claimMoved(s, &l, p) {
+		return
+	}
+	if in != nil && (in.IsSystem() || in.Purging) {
+		in = nil
+	}
+	if in != nil {
+		in.Pin()
+	}
+	live(s).claims = append(live(s).claims, lockClaim{l, in, asked})
 }

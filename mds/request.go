@@ -162,7 +162,7 @@ type request struct {
 func (r *Rank) request(s *sessions.Session, m *wire.Request) {
 	s.Done.Acknowledge(m.Oldest)
 	if s.Done.Overfull() {
-		r.evict(s, "it does not say what it has heard of")
+		r.sessions.Evict(s, "it does not say what it has heard of")
 		return
 	}
 	r.counts.Requests++
@@ -190,7 +190,9 @@ func (r *Rank) request(s *sessions.Session, m *wire.Request) {
 
 // execute makes a request of m and runs it. replay: it belongs to clientreplay.
 func (r *Rank) execute(s *sessions.Session, m *wire.Request, replay bool) *request {
-	r.releaseInline(s, m.Release)
+	for i := range m.Release {
+		r.caps.OnUpdate(s, &m.Release[i]) // before the locks are taken, which saves a revoke
+	}
 	q := r.newRequest(s, m, replay)
 	if !r.throttled(q) {
 		r.run(q)
@@ -287,8 +289,7 @@ func (r *Rank) finish(q *request) {
 	q.set = set // its slices are worth keeping
 	r.freeReqs = append(r.freeReqs, q)
 	if replay {
-		r.replay.waits = false
-		r.replayNext()
+		r.replayed()
 	}
 }
 
@@ -347,7 +348,6 @@ func (r *Rank) again(q *request) {
 
 // killRequests ends everything a dead session waits for: nothing times out holding a lock.
 func (r *Rank) killRequests(s *sessions.Session) {
-	live(s).replay = nil
 	for len(s.Parked) > 0 {
 		q := s.Parked[len(s.Parked)-1].(*request)
 		if id := q.set.Owner.Req; r.flocking[id] == q {
@@ -361,7 +361,6 @@ func (r *Rank) killRequests(s *sessions.Session) {
 		}
 		if q.replay {
 			q.replay = false
-			r.replay.waits = false // Step goes on with the next one
 		}
 		r.finish(q)
 	}

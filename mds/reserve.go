@@ -46,14 +46,14 @@ func (s *reserveState) resize(m *clustermap.OSDMap, fs *clustermap.FSMap) {
 
 // full reports whether the OSDs keep their last space for deletions: nothing new is made then.
 func (r *Rank) full() bool {
-	return r.osdmap != nil && r.osdmap.Full || r.env.Now < r.reserve.refuseUntil
+	return r.env.OSDMap != nil && r.env.OSDMap.Full || r.env.Now < r.reserve.refuseUntil
 }
 
 // spaceLow reports whether the journal has to fit into the reserve. On small OSDs that begins when
 // they are nearly full, because one burst of an ordinary journal would use the reserve up.
 func (r *Rank) spaceLow() bool {
 	small := r.reserve.segmentBytes < r.cfg.SegmentBytes
-	return r.full() || r.env.Now < r.reserve.trimUntil || small && r.osdmap != nil && r.osdmap.NearFull
+	return r.full() || r.env.Now < r.reserve.trimUntil || small && r.env.OSDMap != nil && r.env.OSDMap.NearFull
 }
 
 func (r *Rank) maxSegments() int {

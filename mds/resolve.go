@@ -10,17 +10,11 @@ import (
 
 // openParts are all lines, in the order in which they came.
 func (r *Rank) openParts() (out []record.Transaction) {
-	if r.fault(FaultHeadNoParts) {
-		return nil
-	}
 	return append(r.participant.Records(), r.coordinator.Records()...)
 }
 
 // replayPart takes a line of the journal in.
 func (r *Rank) replayPart(v *record.Transaction) error {
-	if v.State == record.Finished && r.fault(FaultPartTwice) {
-		return nil
-	}
 	r.coordinator.Replay(v)
 	return r.participant.Replay(v)
 }

@@ -4,6 +4,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
+	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
@@ -144,7 +145,7 @@ func (r *Rank) permittedCaps(s *sessions.Session, in *cache.Inode, want caps.Bit
 
 // mayReplayFlush checks a flush that no cap covers. A write range proves that s had one.
 func (r *Rank) mayReplayFlush(s *sessions.Session, in *cache.Inode) bool {
-	return s.Policy == nil || in.IsReg() && (rangeEnd(in, s) != 0 || r.permittedCaps(s, in, caps.FileWr) != 0)
+	return s.Policy == nil || in.IsReg() && (issuer.RangeEnd(in, s) != 0 || r.permittedCaps(s, in, caps.FileWr) != 0)
 }
 
 // withinScope wraps the callback of a search for an inode on which s claims a cap or a lock. An
@@ -168,22 +169,4 @@ func (r *Rank) withinScope(s *sessions.Session, done func(subtree.Place)) func(s
 			r.cache.Unpin(p.Inode)
 		})
 	}
-}
-
-// checkGivenIno lets a replayed create keep its inode number only if no inode has it. A restricted
-// key could otherwise take over a file that is not in the cache. The reconnect phase waits for it.
-func (r *Rank) checkGivenIno(s *sessions.Session, m *wire.Request) {
-	ino := m.GivenIno
-	if s.Policy == nil || ino == 0 {
-		return
-	}
-	m.GivenIno = 0
-	live(s).parts++
-	r.locator.Locate(ino, func(p subtree.Place) {
-		if p == (subtree.Place{Rank: wire.NoRank}) {
-			m.GivenIno = ino
-		}
-		live(s).parts--
-		r.maybeReconnected()
-	})
 }

@@ -22,7 +22,7 @@ func (r *Rank) retire() {
 	r.setState(clustermap.RankStopping)
 	for _, s := range slices.Clone(r.sessions.All()) {
 		if s.Alive() {
-			r.onSessionClose(s, 0)
+			r.sessions.Close(s, 0)
 		}
 	}
 	r.stop()

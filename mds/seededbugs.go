@@ -1,5 +1,20 @@
 package mds
 
+import (
+	"cmp"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/objio"
+	"github.com/capstan-fs/capstan/mds/internal/output"
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/recovery"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/wire"
+)
+
 // This file is the only place where seeded bugs enter a rank. Each replaces or wraps something that
 // a component calls, so production code has no branch for it.
 
@@ -15,11 +30,84 @@ func (r *Rank) seedBugs() {
 func (r *Rank) seedFault(f Fault) {
 	switch f {
 	// Output, caps and recovery.
+	case FaultNoStamps:
+		r.sessions.Journal = allDurable{}
+	case FaultPeerUnstamp:
+		r.peers.Journal = allDurable{}
+	case FaultNoBarrier:
+		r.editObjectOps(func(op *objio.Op) { op.Barrier = 0 })
+	case FaultNoIndex:
+		r.editObjectOps(func(op *objio.Op) {
+			if strings.HasPrefix(op.Obj.Name, "index.") {
+				op.Ops = slices.DeleteFunc(op.Ops, func(o wire.ObjOp) bool { return o.Kind == wire.ObjOmapSet })
+			}
+		})
+	case FaultCopyUntold:
+		r.editCapMessages(func(_ uint64, m *wire.CapGrant) { m.Shared = false })
+	case FaultRevokeIdle:
+		r.editCapMessages(func(client uint64, m *wire.CapGrant) {
+			if in := r.cache.Inode(m.Stat.Ino); m.Op == wire.CapRevoke && in != nil && in.Caps.Get(client) != nil {
+				in.Caps.Get(client).Answer(m.Stat.Cap.Seq, m.Stat.Cap.Pending)
+				r.engine.Changed(in)
+			}
+		})
+	case FaultDoneLost:
+		r.editReplay(func(e *record.Entry, _ *record.Tables) { e.Tid = 0 })
+	case FaultInosLost:
+		r.editReplay(func(e *record.Entry, _ *record.Tables) { e.InoEnd = 0 })
+	case FaultHeadNoMoves:
+		r.editReplay(func(_ *record.Entry, head *record.Tables) { head.Moves = nil })
+	case FaultHeadNoParts:
+		r.editReplay(func(_ *record.Entry, head *record.Tables) { head.Parts = nil })
+	case FaultPartTwice:
+		r.editReplay(func(e *record.Entry, _ *record.Tables) {
+			e.Parts = slices.DeleteFunc(e.Parts, func(t record.Transaction) bool { return t.State == record.Finished })
+		})
+	case FaultGivenIgnored:
+		r.recovery.Requests = renumberingReplay{r.recovery.Requests}
 
-	// Operations and transactions.
+		// Operations and transactions.
 
-	// Replicas and statistics.
+		// Replicas and statistics.
 
-	// Migration.
+		// Migration.
 	}
+}
+
+type allDurable struct{}
+
+func (allDurable) Durable() journal.Pos { return math.MaxInt64 }
+
+func (r *Rank) editObjectOps(edit func(*objio.Op)) {
+	deliver := r.store.Deliver
+	r.store.Deliver = func(op objio.Op) {
+		edit(&op)
+		deliver(op)
+	}
+}
+
+func (r *Rank) editCapMessages(edit func(client uint64, m *wire.CapGrant)) {
+	deliver := r.sessions.Deliver
+	r.sessions.Deliver = func(s *sessions.Session, m output.Message) {
+		if grant, is := m.Body.(*wire.CapGrant); is {
+			edit(s.ID(), grant)
+		}
+		deliver(s, m)
+	}
+}
+
+func (r *Rank) editReplay(edit func(e *record.Entry, head *record.Tables)) {
+	decode := r.recovery.Decode
+	r.recovery.Decode = func(b []byte) (record.Entry, error) {
+		e, err := decode(b)
+		edit(&e, cmp.Or(e.Tables, &record.Tables{}))
+		return e, err
+	}
+}
+
+type renumberingReplay struct{ recovery.Requests }
+
+func (r renumberingReplay) Replay(s *sessions.Session, m *wire.Request, done func()) {
+	m.GivenIno = 0
+	r.Requests.Replay(s, m, done)
 }

@@ -5,13 +5,6 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// replayItem is a request or a flush of clientreplay.
-type replayItem struct {
-	tid   wire.Tid
-	req   *wire.Request
-	flush *wire.CapUpdate
-}
-
 func live(s *sessions.Session) *sessionLive {
 	if s.Live == nil {
 		s.Live = &sessionLive{}

@@ -103,7 +103,7 @@ func (r *Rank) Gauges() Gauges {
 		g.Parked += len(s.Parked)
 		g.Sessions[s.State().String()]++
 	}
-	for range r.revokes.Pending {
+	for range r.caps.Revokes.Pending {
 		g.Asks++
 	}
 	g.JournalBytes = r.log.Size()

@@ -32,7 +32,7 @@ const (
 	randomXattr      = "ceph.dir.pin.random"
 	placedXattr      = "ceph.dir.pin.placed" // on a directory that went by one of these: no balancer moves it on
 
-	hiddenXattrs = "ceph." // begins what is kept with xattrs and is none; sorts before all that are
+	hiddenXattrs = record.HiddenXattrs // begins what is kept with xattrs and is none; sorts before all that are
 )
 
 // spread is what a rank has to do for them.
@@ -50,14 +50,6 @@ const (
 	sweepWait = 10e9 // before what could not be moved is tried again
 	maxGiven  = 4000 // directories that a rank gives away: the head of each segment of the journal lists them
 )
-
-// shownXattrs are those that a client is shown.
-func shownXattrs(list []wire.KV) []wire.KV {
-	for len(list) > 0 && strings.HasPrefix(list[0].Key, hiddenXattrs) {
-		list = list[1:]
-	}
-	return list
-}
 
 // noteRule remembers a directory that has come into the cache with a rule, and looks after it.
 func (r *Rank) noteRule(in *cache.Inode) {
@@ -139,7 +131,7 @@ var opSetRule = opDesc{
 		}
 		ent := r.updates.Begin()
 		ent.AddInode(in)
-		q.pos = r.submitBy(ent, q.sess, q.Tid, in.Ino(), q.rest)
+		q.pos = r.sessions.Commit(ent, q.sess, q.Tid, in.Ino(), q.rest)
 		r.noteRule(in)
 		if q.Xname == distributedXattr {
 			r.spread.ScanAt(in.Ino(), r.env.Now) // also what went by it and is to come back

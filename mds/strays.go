@@ -1,8 +1,6 @@
 package mds
 
 import (
-	"fmt"
-
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -18,13 +16,6 @@ import (
 // makes the next holder delete again what may be gone already.
 
 const baseIno wire.Ino = 2 // of rank 0
-
-const (
-	rootName = "root"
-)
-
-func strayDirName(shard int) string { return fmt.Sprintf("stray%d", shard) }
-func linksDirName(shard int) string { return fmt.Sprintf("links%d", shard) }
 
 func isLinksDir(ino wire.Ino) bool { return ino.IsLinksDir() }
 

@@ -333,7 +333,7 @@ func TestK2TheNextRankKnowsWhoIsFencedAndStillCaches(t *testing.T) {
 	w.pass(5e9)
 	w.crash(7)
 	c2.send(0, c2.claims(nil))
-	if w.r.env.State != stateActive || w.r.silentUntil > w.now {
+	if w.r.env.State != stateActive || w.r.sessions.QuietUntil() > w.now {
 		t.Fatalf("state %v: the laid ghost is waited for again", w.r.env.State)
 	}
 }

@@ -112,14 +112,6 @@ func (r *Rank) releaseThrottled() {
 	})
 }
 
-// probeJournal gives an idle journal something to commit, so that its lag can confirm a client's
-// report that the OSDs do not answer.
-func (r *Rank) probeJournal() {
-	if r.env.State == stateActive && r.log.End() == r.log.Durable() {
-		r.updates.Submit(r.updates.Begin())
-	}
-}
-
 // Throttling says why the rank holds requests back, one sentence for each cause. Short waits are
 // normal under load and are left out.
 func (r *Rank) Throttling() []string {

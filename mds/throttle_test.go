@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/recall"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -165,7 +166,7 @@ func TestMissingNamesStayWithinTheCache(t *testing.T) {
 		for i := range 5000 {
 			b.lookup(dir, fmt.Sprintf("%0200d", i))
 			if most = max(most, w.r.cache.Used()); i%50 == 0 {
-				w.tick(recallEvery)
+				w.tick(recall.IntervalNs)
 			}
 		}
 		if most > cache || len(b.leases) == 0 {

@@ -5,10 +5,10 @@ import (
 	"math"
 	"slices"
 
-	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -98,14 +98,14 @@ func (r *Rank) waits(asks int) []Wait {
 	for _, s := range r.sessions.All() {
 		out = append(out, r.heldAnswers(s)...)
 	}
-	for stage := range sessions.Overdue + 1 {
+	for stage := range issuer.Overdue + 1 {
 		n := 0
-		for at, a := range r.revokes.Pending {
+		for at, a := range r.caps.Revokes.Pending {
 			if at != stage {
 				continue
 			}
 			if n++; n <= asks {
-				out = append(out, r.waitOfAsk(&a, stage.String()))
+				out = append(out, r.waitOfAsk(&a, stage))
 			}
 		}
 		if n > asks {
@@ -192,7 +192,7 @@ func (r *Rank) waitOf(q *request) Wait {
 	case "file-lock":
 		w.On = r.fileLockOwners(q)
 	case "quiet":
-		w.On = []On{{Kind: "silence", Text: "sessions of before the take-over to be silent long enough", DeadlineMs: max(0, (r.silentUntil-r.env.Now)/1e6)}}
+		w.On = []On{{Kind: "silence", Text: "sessions of before the take-over to be silent long enough", DeadlineMs: max(0, (r.sessions.QuietUntil()-r.env.Now)/1e6)}}
 	case "numbers":
 		w.On = []On{r.onJournal(r.log.End())}
 	case "object":
@@ -237,7 +237,7 @@ func (r *Rank) ownersOf(l *locker.Lock, q *request) (out []On) {
 		for i, n := 0, obj.Clients(); i < n; i++ {
 			c := obj.Client(i)
 			if c.Issued&mask&^locker.AllowedAtGoal(obj, c.Client) != 0 {
-				out = append(out, r.askOf(c.Client, in, dn))
+				out = append(out, On(r.caps.Revokes.Blocker(c.Client, in, dn)))
 			}
 		}
 	}
@@ -289,7 +289,7 @@ func (r *Rank) onRequest(o locker.Owner, how string) On {
 func (r *Rank) asksOn(in *cache.Inode, but uint64) (out []On) {
 	for _, rec := range in.Caps.All() {
 		if rec.Client != but && rec.Revoking() {
-			out = append(out, r.askOf(rec.Client, in, nil))
+			out = append(out, On(r.caps.Revokes.Blocker(rec.Client, in, nil)))
 		}
 	}
 	if len(out) == 0 {
@@ -298,74 +298,6 @@ func (r *Rank) asksOn(in *cache.Inode, but uint64) (out []On) {
 		}
 	}
 	return out
-}
-
-// askOf names a client that owes caps of in, or a lease of dn, with since when and until when.
-func (r *Rank) askOf(client uint64, in *cache.Inode, dn *cache.Dentry) On {
-	a, rung := r.openAsk(client, in, dn)
-	return r.owed(client, in, dn, a, rung)
-}
-
-// openAsk is what a client was asked for and has not answered, and how often; nil: nothing.
-func (r *Rank) openAsk(client uint64, in *cache.Inode, dn *cache.Dentry) (found *sessions.Revoke[ask], rung string) {
-	var rec *caps.Record
-	if in != nil {
-		if rec = in.Caps.Get(client); rec == nil || !rec.Revoking() {
-			return nil, ""
-		}
-	}
-	for stage, a := range r.revokes.Pending {
-		if x := a.Of; (in == nil || x.rec == rec) && (dn == nil || x.lease != nil && x.lease.Dentry() == dn) && x.client() == client {
-			found, rung = new(a), stage.String()
-		}
-	}
-	return found, rung
-}
-
-// owed is askOf for what is known already.
-func (r *Rank) owed(client uint64, in *cache.Inode, dn *cache.Dentry, a *sessions.Revoke[ask], rung string) On {
-	on := On{Kind: "client", Client: fmt.Sprintf("%x", client)}
-	s := r.sessions.Find(client)
-	if s != nil {
-		on.Client, on.Host, on.PID = s.Instance.String(), s.Mount(), s.PID()
-	}
-	what := "its answer"
-	if in != nil {
-		on.Ino = in.Rec.Ino.String()
-		what = fmt.Sprintf("caps of ino %v", in.Rec.Ino)
-	}
-	if dn != nil {
-		what = fmt.Sprintf("the lease of %v", dn)
-	}
-	if a != nil {
-		on.SinceMs = (r.env.Now - a.Since) / 1e6
-		if a.Of.rec != nil {
-			what = fmt.Sprintf("%v of ino %v", a.Of.rec.Owed(), wire.Ino(a.Of.rec.Ino))
-		}
-		due := a.Since + r.sessions.Times.Revoke
-		if rung == "silent" && s != nil {
-			due = s.LastRenew + r.sessions.Times.Silence()
-		}
-		on.DeadlineMs = max(1, (due-r.env.Now)/1e6)
-	}
-	switch {
-	case s == nil:
-		on.Text = fmt.Sprintf("client %x, of whom nothing is known, to give back %s", client, what)
-	case s.State() == sessions.Evicting:
-		on.Kind, on.Text = "monitors", fmt.Sprintf("the monitors to fence %s (pid %d), which is being evicted: %s", s.Mount(), s.PID(), s.EvictReason())
-	case s.State() == sessions.Dead:
-		on.DeadlineMs = max(1, (s.LastRenew+r.sessions.Times.Silence()-r.env.Now)/1e6)
-		on.Text = fmt.Sprintf("what %s (pid %d) cached, which was evicted, to be forgotten by its kernel in %d ms", s.Mount(), s.PID(), on.DeadlineMs)
-	case a == nil:
-		on.Text = fmt.Sprintf("%s (pid %d) to give back %s: about to be asked", s.Mount(), s.PID(), what)
-	default:
-		on.Text = fmt.Sprintf("%s (pid %d) to give back %s: %s %d ms ago, renewed %d ms ago, %s in %d ms", s.Mount(), s.PID(), what, rung, on.SinceMs,
-			(r.env.Now-s.LastRenew)/1e6, map[bool]string{true: "taken back", false: "evicted"}[rung == "silent"], on.DeadlineMs)
-		if b, busy := r.revokes.BlockedBy(a.Of); busy {
-			on.Text += fmt.Sprintf("; it says that its flush waits for pg %v", b)
-		}
-	}
-	return on
 }
 
 // fileLockOwners names the holders that a waiting setlk is behind.
@@ -418,22 +350,19 @@ func (r *Rank) onJournal(pos journal.Pos) On {
 	return On{Kind: "journal", SinceMs: j.SinceMs, Text: fmt.Sprintf("the journal of rank %d: durable up to %d, %d is needed; %d writes under way, the newest for %d ms", r.cfg.Rank, j.Durable, pos, j.InFlight, j.SinceMs)}
 }
 
-func (r *Rank) waitOfAsk(a *sessions.Revoke[ask], rung string) Wait {
-	var in *cache.Inode
-	var dn *cache.Dentry
-	w := Wait{Kind: "ask", Stage: "answer", SinceMs: (r.env.Now - a.Since) / 1e6, Who: r.nameOfClient(a.Of.client())}
-	if a.Of.lease != nil {
-		dn = a.Of.lease.Dentry()
+func (r *Rank) waitOfAsk(a *issuer.Revoke, stage issuer.Stage) Wait {
+	w := Wait{Kind: "ask", Stage: "answer", SinceMs: (r.env.Now - a.Since) / 1e6, Who: r.nameOfClient(a.Session.ID())}
+	if a.Lease != nil {
+		dn := a.Lease.Dentry()
 		w.What, w.Ino, w.Name = fmt.Sprintf("lease of %v", dn), dn.Parent().Rec.Ino.String(), dn.Name()
 		w.about = []wire.Ino{dn.Parent().Rec.Ino}
 		if dn.Inode() != nil {
 			w.about = append(w.about, dn.Inode().Rec.Ino)
 		}
 	} else {
-		in = r.cache.Inode(wire.Ino(a.Of.rec.Ino))
-		w.What, w.Ino, w.about = fmt.Sprintf("%v of ino %v", a.Of.rec.Owed(), wire.Ino(a.Of.rec.Ino)), wire.Ino(a.Of.rec.Ino).String(), []wire.Ino{wire.Ino(a.Of.rec.Ino)}
+		w.What, w.Ino, w.about = fmt.Sprintf("%v of ino %v", a.Cap.Owed(), wire.Ino(a.Cap.Ino)), wire.Ino(a.Cap.Ino).String(), []wire.Ino{wire.Ino(a.Cap.Ino)}
 	}
-	on := r.owed(a.Of.client(), in, dn, a, rung)
+	on := On(r.caps.Revokes.Describe(stage, *a))
 	w.Client, w.Host, w.On = on.Client, on.Host, []On{on}
 	return w
 }

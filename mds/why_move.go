@@ -102,7 +102,7 @@ func (r *Rank) exportOwners(x *export) (out []On) {
 	if n := len(x.tree.leased); n > 0 {
 		dn := x.tree.leased[n-1]
 		for _, l := range dn.Leases() {
-			out = append(out, r.askOf(lessee(l).ID(), nil, dn))
+			out = append(out, On(r.caps.Revokes.Blocker(l.Holder.ID(), nil, dn)))
 		}
 		return out
 	}

@@ -15,10 +15,9 @@ import (
 
 // Config is fixed for the life of a Cache.
 type Config struct {
-	Rank    wire.Rank
-	Pool    uint32
-	Repair  bool // replay continues past a damaged base record
-	NoIndex bool // seeded fault: index entries are not written
+	Rank   wire.Rank
+	Pool   uint32
+	Repair bool // replay continues past a damaged base record
 }
 
 // Journal is what a Cache needs of mdlog.Log.

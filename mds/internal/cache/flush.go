@@ -175,9 +175,6 @@ func (c *Cache) indexEntries(d *Dir) (entries []inonum.Entry) {
 	for _, dn := range d.changed {
 		if dn.kind == record.Primary && !dn.indexed && dn.ino >= wire.FirstFreeIno {
 			dn.indexed = true
-			if c.cfg.NoIndex {
-				continue
-			}
 			entries = append(entries, inonum.Entry{Ino: dn.ino, Location: record.EncodeLocation(d.in.Ino(), dn.name)})
 		}
 	}

@@ -30,7 +30,8 @@ type Env struct {
 	Now    int64 // monotonic nanoseconds
 	Wall   wire.Time
 	State  clustermap.RankState
-	FSMap  *clustermap.FSMap // nil until the first one arrives
+	FSMap  *clustermap.FSMap  // nil until the first one arrives
+	OSDMap *clustermap.OSDMap // likewise
 	Timers timer.Queue
 
 	ids      uint64
@@ -69,3 +70,6 @@ func (e *Env) Fail(err error) {
 	e.Errorf("%v", err)
 	e.Exit(err)
 }
+
+// Blocklisted reports whether the OSDMap fences an instance.
+func (e *Env) Blocklisted(i wire.Instance) bool { return e.OSDMap != nil && e.OSDMap.IsBlocklisted(i) }

@@ -34,7 +34,7 @@ type Op struct {
 // Client tracks the unanswered operations. Its callers limit their number.
 type Client struct {
 	log     stamp.Journal
-	send    func(Op)
+	Deliver func(Op)
 	barrier wire.Epoch
 	token   uint64
 	pending map[uint64]Done
@@ -43,7 +43,7 @@ type Client struct {
 
 // New returns a client that passes operations to send.
 func New(log stamp.Journal, barrier wire.Epoch, send func(Op)) *Client {
-	return &Client{log: log, send: send, barrier: barrier, pending: map[uint64]Done{}}
+	return &Client{log: log, Deliver: send, barrier: barrier, pending: map[uint64]Done{}}
 }
 
 // Barrier is the OSDMap epoch that has every fence known to the rank (K1).
@@ -60,7 +60,7 @@ func (c *Client) Do(after journal.Pos, obj wire.ObjectID, ops []wire.ObjOp, done
 	op := Op{c.token, obj, ops, c.barrier}
 	mutates := slices.ContainsFunc(ops, func(o wire.ObjOp) bool { return o.Kind.Mutates() })
 	if !mutates || !c.held.Hold(op, after, c.log.Durable()) {
-		c.send(op)
+		c.Deliver(op)
 	}
 }
 
@@ -68,7 +68,7 @@ func (c *Client) Do(after journal.Pos, obj wire.ObjectID, ops []wire.ObjOp, done
 func (c *Client) Waiting() bool { return c.held.Len() > 0 }
 
 // Release sends the mutations whose stamps have become durable.
-func (c *Client) Release() { c.held.Release(c.log.Durable(), c.send) }
+func (c *Client) Release() { c.held.Release(c.log.Durable(), c.Deliver) }
 
 // Answer completes an operation. It ignores duplicates and answers to an earlier incarnation.
 func (c *Client) Answer(token uint64, errno uint32, res []wire.ObjResult) {

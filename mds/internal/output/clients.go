@@ -50,8 +50,8 @@ type Session interface {
 
 // Clients sends messages to sessions, each in its own order.
 type Clients[S Session] struct {
-	log     stamp.Journal
-	send    func(S, Message)
+	Journal stamp.Journal
+	Deliver func(S, Message)
 	delayNs int64
 	waiting []S // with queued messages
 	unsafe  []S // with tids that are not durable
@@ -60,15 +60,15 @@ type Clients[S Session] struct {
 
 // NewClients passes messages to send. A watermark may wait delayNs for a reply to carry it.
 func NewClients[S Session](log stamp.Journal, delayNs int64, send func(S, Message)) *Clients[S] {
-	return &Clients[S]{log: log, send: send, delayNs: delayNs}
+	return &Clients[S]{Journal: log, Deliver: send, delayNs: delayNs}
 }
 
 // Send sends m once the journal is durable up to after and the session's earlier messages have left.
 func (c *Clients[S]) Send(s S, after journal.Pos, tid uint64, m wire.Message) {
 	switch q := &s.outbox().queue; {
 	case !s.Accepts(m):
-	case !q.Hold(Message{tid, m}, after, c.log.Durable()):
-		c.send(s, Message{tid, m})
+	case !q.Hold(Message{tid, m}, after, c.Journal.Durable()):
+		c.Deliver(s, Message{tid, m})
 	case q.Len() == 1:
 		c.waiting = append(c.waiting, s)
 	}
@@ -81,7 +81,7 @@ func (c *Clients[S]) Waiting() bool { return len(c.waiting) > 0 }
 func (c *Clients[S]) Release() {
 	c.waiting = slices.DeleteFunc(c.waiting, func(s S) bool {
 		q := &s.outbox().queue
-		q.Release(c.log.Durable(), func(m Message) { c.send(s, m) })
+		q.Release(c.Journal.Durable(), func(m Message) { c.Deliver(s, m) })
 		return q.Len() == 0
 	})
 }

@@ -10,9 +10,9 @@ import (
 
 // Peers sends messages to other ranks, each in its own order.
 type Peers struct {
-	log   stamp.Journal
-	send  func(wire.Rank, wire.Message)
-	peers []*peer
+	Journal stamp.Journal
+	Deliver func(wire.Rank, wire.Message)
+	peers   []*peer
 }
 
 type peer struct {
@@ -22,7 +22,7 @@ type peer struct {
 
 // NewPeers passes messages to send.
 func NewPeers(log stamp.Journal, send func(wire.Rank, wire.Message)) *Peers {
-	return &Peers{log: log, send: send}
+	return &Peers{Journal: log, Deliver: send}
 }
 
 // Send sends m once the journal is durable up to after and earlier messages to the rank have left.
@@ -32,8 +32,8 @@ func (p *Peers) Send(to wire.Rank, after journal.Pos, m wire.Message) {
 		i = len(p.peers)
 		p.peers = append(p.peers, &peer{rank: to})
 	}
-	if !p.peers[i].queue.Hold(m, after, p.log.Durable()) {
-		p.send(to, m)
+	if !p.peers[i].queue.Hold(m, after, p.Journal.Durable()) {
+		p.Deliver(to, m)
 	}
 }
 
@@ -45,7 +45,7 @@ func (p *Peers) Waiting() bool {
 // Release sends the messages whose stamps have become durable.
 func (p *Peers) Release() {
 	for _, x := range p.peers {
-		x.queue.Release(p.log.Durable(), func(m wire.Message) { p.send(x.rank, m) })
+		x.queue.Release(p.Journal.Durable(), func(m wire.Message) { p.Deliver(x.rank, m) })
 	}
 }
 

@@ -51,7 +51,7 @@ func (c *Clients[S]) NoteUnsafe(s S, tid wire.Tid, pos journal.Pos) {
 // AdvanceSafe sends each session its watermark: the highest tid up to which all its flushes and
 // requests with an early reply are durable (section 7).
 func (c *Clients[S]) AdvanceSafe(now int64) {
-	durable := c.log.Durable()
+	durable := c.Journal.Durable()
 	c.unsafe = slices.DeleteFunc(c.unsafe, func(s S) bool {
 		o, n, lowest := s.outbox(), 0, wire.ReadTid
 		for ; n < len(o.unsafe) && o.unsafe[n].pos <= durable; n++ {

@@ -1,5 +1,3 @@
-// Package sessions bounds what a client can make a rank keep or wait for: its completed requests
-// (Completed), its unanswered revokes (Revokes) and its unused caps (Recaller).
 package sessions
 
 import (

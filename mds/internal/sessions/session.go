@@ -1,3 +1,8 @@
+// Package sessions keeps a rank's clients: their life cycle, their completed requests and the output
+// to them (4.7).
+//
+//	Opening ───────▶ Open ◀──▶ Stale ──▶ Evicting ──▶ Dead, for a while still in Table.Fenced
+//	Reconnecting ──▶  └────────────────▶ Closing ───▶ Dead
 package sessions
 
 import (
@@ -47,27 +52,31 @@ type Session struct {
 	Parked []Request // unordered
 	Caps   caps.List
 	Leases Leases
-	Recall Recall
 
 	LastRenew, LastRequest int64
+	Released               int  // counts the caps that it has released
+	Declared               bool // its reconnect is complete
 
 	state       State
 	evictReason string
-	Live        any // package mds keeps the state of reconnect and file locks here
+	unknownCaps bool // evicted before it had declared them
+	Live        any  // package mds keeps the state of reconnect and file locks here
 }
 
 // Internal returns a session for the rank's own requests. Nothing is sent to it.
 func Internal() *Session { return &Session{state: Dead} }
 
-// ID returns the nonce of the client's instance; 0 for the rank itself.
-func (s *Session) ID() uint64 { return s.Instance.Nonce }
+// ID returns the nonce of the client's instance; 0 for nil and for the rank itself.
+func (s *Session) ID() uint64 {
+	if s == nil {
+		return 0
+	}
+	return s.Instance.Nonce
+}
 
 func (s *Session) Name() string        { return s.Instance.String() }
 func (s *Session) State() State        { return s.state }
 func (s *Session) EvictReason() string { return s.evictReason }
-
-func (s *Session) SetState(to State)         { s.state = to }
-func (s *Session) SetEvictReason(why string) { s.evictReason = why }
 
 // Alive reports whether s exists and may be sent caps and replies.
 func (s *Session) Alive() bool { return s != nil && s.state <= Stale }

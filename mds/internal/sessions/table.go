@@ -3,8 +3,16 @@ package sessions
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/env"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/mdlog"
+	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/trace"
+	"github.com/capstan-fs/capstan/mds/internal/update"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -27,19 +35,60 @@ func (t Times) Autoclose() int64 { return 20 * t.Validity }
 // withDrift allows for clocks whose rates differ by 1 %.
 func withDrift(d int64) int64 { return d + d/100 }
 
+// Host connects a Table to the transports and the rest of the rank.
+type Host interface {
+	// Refuse sends a message to a transport that has no usable session.
+	Refuse(id, tid uint64, m wire.Message)
+	Hangup(id uint64)
+	// Blocklist asks the monitors for a fence, and leads to Table.Blocklisted.
+	Blocklist(instance wire.Instance, why string)
+	// Identify sets the policy of a new session.
+	Identify(s *Session, key *wire.Identity)
+	// Greeting describes the file system to a new session, and returns the stamp of that.
+	Greeting(s *Session) (*wire.SessionOpened, journal.Pos)
+	QuietEnded()
+}
+
+// Deps are the components that a Table uses. Requests, Caps and Locks keep what sessions hold.
+type Deps struct {
+	Times   Times
+	Env     *env.Env
+	Log     *mdlog.Log
+	Updates *update.Journal
+	Store   *objio.Client
+	Trace   *trace.Tracer
+	Host    Host
+
+	Requests interface{ Kill(*Session) }
+	Caps     interface {
+		SetStale(s *Session, stale bool)
+		Resend(*Session)
+		Fence(*Session)
+		DropAll(*Session)
+	}
+	Locks interface {
+		WantedSince(*Session) int64
+		DropAll(s *Session, closed journal.Pos)
+	}
+}
+
 // Table is the sessions of a rank, and its output to them.
 type Table struct {
 	*output.Clients[*Session]
-	Times Times
+	Deps
+	Next int64
 
-	byID   map[uint64]*Session
-	order  []*Session
-	fenced []*Session
+	byID          map[uint64]*Session
+	order, fenced []*Session
+	earlyOpens    []OpenRequest
+	evictions     uint64
+	quietUntil    int64
+	afterQuiet    []func()
 }
 
 // NewTable returns an empty table.
-func NewTable(times Times, out *output.Clients[*Session]) *Table {
-	return &Table{Clients: out, Times: times, byID: map[uint64]*Session{}}
+func NewTable(out *output.Clients[*Session], d Deps) *Table {
+	return &Table{Clients: out, Deps: d, byID: map[uint64]*Session{}}
 }
 
 // Get returns a session that is not dead, or nil.
@@ -53,8 +102,6 @@ func (t *Table) Len() int { return len(t.order) }
 
 // Fenced lists the dead sessions whose kernels may still have something cached (K2).
 func (t *Table) Fenced() []*Session { return t.fenced }
-
-func (t *Table) SetFenced(list []*Session) { t.fenced = list }
 
 // Find is like Get, but also finds fenced sessions.
 func (t *Table) Find(id uint64) *Session {
@@ -71,13 +118,13 @@ func (t *Table) Find(id uint64) *Session {
 
 // Add adds a session without journaling it.
 func (t *Table) Add(instance wire.Instance, host string, state State) *Session {
-	s := &Session{Instance: instance, Host: host, state: state}
+	s := &Session{Instance: instance, Host: host, state: state, LastRenew: t.Env.Now, LastRequest: t.Env.Now}
 	t.byID[s.ID()], t.order = s, append(t.order, s)
 	return s
 }
 
-// Remove marks a session dead.
-func (t *Table) Remove(s *Session) {
+// remove marks a session dead.
+func (t *Table) remove(s *Session) {
 	s.state = Dead
 	if i := slices.Index(t.order, s); i >= 0 {
 		t.order = slices.Delete(t.order, i, i+1)
@@ -108,7 +155,35 @@ func (t *Table) Replay(opened []record.Session, closed []uint64) {
 	}
 	for _, id := range closed {
 		if s := t.byID[id]; s != nil {
-			t.Remove(s)
+			t.remove(s)
 		}
+	}
+}
+
+// Commit submits the entry of a session's request or flush. The tid joins the completed set in
+// the same entry and counts for the safe watermark.
+func (t *Table) Commit(e *update.Entry, s *Session, tid wire.Tid, ino wire.Ino, replyStamp journal.Pos) journal.Pos {
+	if s.ID() == 0 {
+		return t.Updates.Submit(e)
+	}
+	e.Session, e.Oldest, e.Tid, e.Ino, e.ReplyStamp = s.ID(), s.Done.Oldest(), tid, ino, replyStamp
+	pos := t.Updates.Submit(e)
+	if tid != 0 {
+		s.Complete(tid, ino)
+		t.NoteUnsafe(s, tid, pos)
+	}
+	return pos
+}
+
+// Fail answers a request with an error that depends on no journal entry.
+func (t *Table) Fail(s *Session, tid wire.Tid, code errno.Code) {
+	t.Send(s, 0, uint64(tid), &wire.Reply{Tid: tid, Errno: uint32(code)})
+}
+
+// NoSession answers a message without a session. The client of a retiring rank is not evicted: it
+// will see the session close, and ask another rank.
+func (t *Table) NoSession(id, tid uint64) {
+	if s := t.byID[id]; s == nil || s.state != Closing || t.Env.State != clustermap.RankStopping {
+		t.Host.Refuse(id, tid, &wire.Evicted{Reason: "no session"})
 	}
 }

@@ -21,7 +21,7 @@ type Blocker struct {
 // Rank names a rank. The text completes "waits for mds rank n".
 func Rank(n wire.Rank, format string, args ...any) []Blocker {
 	text := fmt.Sprintf("mds rank %d ", n) + fmt.Sprintf(format, args...)
-	return []Blocker{{Kind: "rank", Rank: n, Text: text}}
+	return []Blocker{{Kind: "rank", Rank: int32(n), Text: text}}
 }
 
 // OSDs names object I/O for an inode.

@@ -1,0 +1,271 @@
+// Package issuer grants and revokes what lets clients cache: caps on inodes and leases on dentries.
+// The states of an object's locks say what a client may hold. Of that it gets what it wants, and in
+// replies also the shared caps.
+//
+// Start at Reissue. update.go has the client's side, and revokes.go ends every wait for a client.
+package issuer
+
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/agenda"
+	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
+	"github.com/capstan-fs/capstan/mds/internal/env"
+	"github.com/capstan-fs/capstan/mds/internal/mdlog"
+	"github.com/capstan-fs/capstan/mds/internal/objio"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
+	"github.com/capstan-fs/capstan/mds/internal/trace"
+	"github.com/capstan-fs/capstan/mds/internal/update"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Host is what caps need from the components above them.
+type Host interface {
+	// Permitted removes from want what the session's key may not acquire.
+	Permitted(s *sessions.Session, in *cache.Inode, want caps.Bits) caps.Bits
+	// Intercept reports whether recovery has taken over an update.
+	Intercept(s *sessions.Session, m *wire.CapUpdate) bool
+	// Resized reports a change of size that is about to be journaled.
+	Resized(in *cache.Inode, old uint64)
+	// Released reports that a stray may be ready for purging.
+	Released(in *cache.Inode)
+	// ProbeSize finds the end of a file's data below limit.
+	ProbeSize(in *cache.Inode, limit uint64, done func(size uint64))
+	// Answered reports how long a client took to answer a revoke.
+	Answered(delayNs int64)
+	Prepared(in *cache.Inode) bool
+}
+
+// FragStats describes directories that have fragments on other ranks.
+type FragStats interface {
+	Distributed(in *cache.Inode) bool
+	// Allowed says which of Fs and Ls a client may hold on a distributed directory.
+	Allowed(in *cache.Inode, client uint64) caps.Bits
+	// Exact reports whether the counts and times of all fragments are known. AddTo adds the remote ones.
+	Exact(in *cache.Inode) bool
+	AddTo(in *cache.Inode, attr *wire.Attr)
+}
+
+// Deps are the components that caps and leases use.
+type Deps struct {
+	Env       *env.Env
+	Log       *mdlog.Log
+	Updates   *update.Journal
+	Store     *objio.Client
+	Cache     *cache.Cache
+	Frags     *dirfrag.Fragmenter
+	Subtrees  *subtree.Table
+	Engine    *locker.Engine
+	Sessions  *sessions.Table
+	Trace     *trace.Tracer
+	FragStats FragStats
+	Host      Host
+}
+
+// Stats count cap messages.
+type Stats struct{ Grants, Revokes, Repeats uint64 }
+
+// Caps issues the caps of one rank.
+type Caps struct {
+	*Deps
+	Leases  *Leases
+	Revokes *Revokes
+	Sizes   Sizes
+
+	stats    Stats
+	lastID   uint64
+	replying *caps.Record // a reply with this cap is being built
+	loners   agenda.Agenda[*cache.Inode]
+	delayed  map[holding][]*wire.CapUpdate // the first waits for a dirfrag, the others for the first
+}
+
+// holding names what one session holds on one inode.
+type holding struct {
+	session *sessions.Session
+	ino     wire.Ino
+}
+
+// New returns an issuer whose cap ids differ from those of the rank's earlier holders (Q-d).
+func New(d *Deps) *Caps {
+	c := &Caps{Deps: d, Sizes: Sizes{Deps: d}, lastID: uint64(d.Env.Epoch) << 40,
+		delayed: map[holding][]*wire.CapUpdate{}}
+	c.Revokes = &Revokes{Deps: d, caps: c, blocked: map[*caps.Record]blockedFlush{}}
+	c.Leases = &Leases{Deps: d, revokes: c.Revokes, heldFs: map[*cache.Dir]map[uint64]*heldFs{}}
+	return c
+}
+
+// Stats returns the totals.
+func (c *Caps) Stats() Stats { return c.stats }
+
+const (
+	writeCaps = caps.AnyWrite | caps.FileAppend
+	rangeCaps = caps.FileWr | caps.FileAppend // need a write range
+
+	// IdleCaps are what a client keeps on a file that it does not change.
+	IdleCaps = caps.AllShared | caps.FileRd | caps.FileCache
+)
+
+// Issuable returns the caps that are ever issued on in. Ax, Lx and Xx would only save requests.
+func Issuable(in *cache.Inode) caps.Bits {
+	if in.IsReg() {
+		return IdleCaps | rangeCaps | caps.FileExcl | caps.FileBuffer
+	}
+	return caps.AllShared
+}
+
+// Refresh has an object's lock states and grants evaluated again when the locks settle.
+func (d *Deps) Refresh(o locker.Object) {
+	d.Engine.Changed(o)
+	d.Engine.Reissue(o)
+}
+
+// RefreshAll refreshes every inode with caps.
+func (c *Caps) RefreshAll() {
+	for _, ino := range c.Cache.SortedInos() {
+		if in := c.Cache.Inode(ino); in.Caps.Len() > 0 {
+			c.Refresh(in)
+		}
+	}
+}
+
+// allowed returns what the client of rec may hold.
+func (c *Caps) allowed(in *cache.Inode, rec *caps.Record) caps.Bits {
+	if c.Subtrees.FrozenBy(in) != nil {
+		return caps.Pin
+	}
+	b := locker.Allowed(in, rec.Client)
+	if b.Has(caps.FileWr) {
+		b |= caps.FileAppend
+	}
+	if c.Sessions.Quiet() {
+		b &^= writeCaps &^ rec.Issued // nobody can have cached beside an existing writer (C2)
+	}
+	if in.IsDir() && c.Subtrees.Freezing(in) {
+		// A kernel cannot drop a name while its own update waits in the directory, and during the
+		// freeze all updates wait.
+		b &^= caps.FileShared
+	}
+	if in.IsDir() && c.FragStats.Distributed(in) {
+		b &^= (caps.FileShared | caps.LinkShared) &^ c.FragStats.Allowed(in, rec.Client)
+	}
+	return b&Issuable(in) | caps.Pin
+}
+
+// desired returns what rec should have if allowed. A loner that writes gets all file caps, since
+// nobody else can use them.
+func (c *Caps) desired(in *cache.Inode, rec *caps.Record) caps.Bits {
+	b := rec.Pending | rec.Wanted
+	if rec.Issued&^IdleCaps == 0 && c.Subtrees.Freezing(in) {
+		b = rec.Wanted
+	}
+	if in.Caps.LonerOf() == rec.Client && rec.Wanted&(caps.FileWr|caps.FileExcl|caps.FileBuffer) != 0 {
+		b |= caps.FileMask
+	}
+	return b
+}
+
+// withheld returns the caps that nobody gains while a transaction is prepared on in. The locks allow
+// them to its client, which may have its reply before this rank learns of the commit.
+func (c *Caps) withheld(in *cache.Inode) caps.Bits {
+	if !c.Host.Prepared(in) {
+		return 0
+	}
+	return caps.FileShared | caps.FileExcl | caps.LinkShared | caps.LinkExcl
+}
+
+// Reissue revokes the caps on in that are not allowed, and grants those that are allowed and wanted.
+func (c *Caps) Reissue(in *cache.Inode) {
+	for _, rec := range in.Caps.All() {
+		// A client learns of a new cap from a reply. During reconnect the lock states are not known.
+		if s := c.Sessions.Find(rec.Client); rec.IssueSeq != 0 && s.State() != sessions.Reconnecting {
+			c.reissue(s, in, rec)
+		}
+	}
+	wakeOpens(in)
+}
+
+func (c *Caps) reissue(s *sessions.Session, in *cache.Inode, rec *caps.Record) {
+	allowed, before, revoking := c.allowed(in, rec), rec.Pending, rec.Revoking()
+	may := c.desired(in, rec) & allowed
+	if !s.Alive() || c.Env.State < clustermap.RankActive { // a replayed flush may outdate a grant
+		may &= before
+	}
+	if (may &^ before).Has(caps.FileWr) && (revoking || before&^allowed != 0 || !c.ensureRange(s, in, rec)) {
+		may &^= rangeCaps
+	}
+	if rec == c.replying || in.Frozen || isOpening(in, rec.Client) {
+		may &= before // a reply will carry the rest
+	}
+	may &^= c.withheld(in) &^ before
+	switch rec.Tell(may|caps.Pin, c.Env.Now) {
+	case caps.Grant:
+		c.Send(s, in, rec, wire.CapGrantOp, rec.Pending&^before)
+		c.served(in, rec)
+	case caps.Revoke:
+		if s.Alive() {
+			c.Send(s, in, rec, wire.CapRevoke, 0)
+		}
+		if !s.Alive() || !revoking {
+			c.Revokes.addCap(s, rec)
+		}
+	}
+}
+
+// served starts the loner's quantum if rec is the loner's and its wait has ended.
+func (c *Caps) served(in *cache.Inode, rec *caps.Record) {
+	if rec.Client == in.Caps.LonerOf() && in.IsReg() && in.Caps.Served(c.Env.Now) {
+		c.Engine.Changed(in)
+	}
+}
+
+// WatchLoner has the loner of in chosen again at the given time. Every new file needs that, so the
+// times share one timer.
+func (c *Caps) WatchLoner(in *cache.Inode, at int64) {
+	if f := in.EnsureFile(); f.LonerAt == 0 || at < f.LonerAt {
+		f.LonerAt = at
+		c.loners.Add(at, in)
+	}
+}
+
+func (c *Caps) ChooseLoners() int64 {
+	for c.loners.Next() <= c.Env.Now {
+		if at, in := c.loners.Take(); in.File() != nil && in.File().LonerAt == at && !in.Dropped() {
+			in.File().LonerAt = 0
+			c.Engine.Changed(in)
+		}
+	}
+	return c.NextLoner()
+}
+
+func (c *Caps) NextLoner() int64 {
+	if at := c.loners.Next(); at != agenda.Never {
+		return at
+	}
+	return 0
+}
+
+// Check panics unless all caps are compatible, and listed by both their inode and their session.
+func (c *Caps) Check() {
+	n := 0
+	for _, in := range c.Cache.All {
+		if in.Caps.Len() == 0 {
+			continue
+		}
+		n += in.Caps.Len()
+		err := in.Caps.Check()
+		must.Holdf(err == nil, "%v: %v", in, err)
+		for _, rec := range in.Caps.All() {
+			must.Holdf(rec.Issued == 0 || rec.Pending.Has(caps.Pin), "%v: %v has no p", in, rec)
+		}
+	}
+	for _, s := range slices.Concat(c.Sessions.All(), c.Sessions.Fenced()) {
+		n -= s.Caps.Len()
+	}
+	must.Holdf(n == 0, "%d caps are in no session's list, or in no ledger", n)
+}

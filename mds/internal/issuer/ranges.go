@@ -1,0 +1,180 @@
+package issuer
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// A client writes only below the end of its journaled range (4.9), which bounds the file's size if
+// the client dies. An unused range stays until the inode's next entry, so reopening needs no entry.
+// Rec.Ranges is copied on write, because queued replies and the journal's encoder may refer to it.
+
+// InitRange gives the creator of a file a range, which the entry of the create then includes.
+func InitRange(in *cache.Inode, s *sessions.Session, want caps.Bits) {
+	if in.IsReg() && want&(caps.FileWr|caps.FileBuffer) != 0 {
+		setRange(in, s, 1)
+	}
+}
+
+// setRange extends the range of s to whole objects that cover size bytes.
+func setRange(in *cache.Inode, s *sessions.Session, size uint64) {
+	unit := uint64(cmp.Or(in.Rec.ObjectSize, 4<<20))
+	end := (size + unit - 1) / unit * unit
+	ranges := slices.Clone(in.Rec.Ranges)
+	if i := rangeIndex(in, s); i >= 0 {
+		ranges[i].Max = max(ranges[i].Max, end)
+	} else {
+		ranges = append(ranges, record.Range{Session: s.ID(), Max: end})
+	}
+	in.Rec.Ranges, in.Rec.Reach = ranges, max(in.Rec.Reach, end)
+}
+
+func rangeIndex(in *cache.Inode, s *sessions.Session) int {
+	return slices.IndexFunc(in.Rec.Ranges, func(g record.Range) bool { return g.Session == s.ID() })
+}
+
+// RangeEnd returns the end of the range of s, or 0.
+func RangeEnd(in *cache.Inode, s *sessions.Session) uint64 {
+	if i := rangeIndex(in, s); i >= 0 {
+		return in.Rec.Ranges[i].Max
+	}
+	return 0
+}
+
+// ensureRange reports whether s, which is about to get Fw, has a journaled range.
+func (c *Caps) ensureRange(s *sessions.Session, in *cache.Inode, rec *caps.Record) bool {
+	if rec.MaxSize == 0 && c.Log.Writable() {
+		if rec.MaxSize = RangeEnd(in, s); rec.MaxSize <= in.Rec.Size || rec.MaxSize > in.Rec.Reach {
+			c.journalRange(s, in, rec, 2*in.Rec.Size+1)
+		}
+	}
+	return rec.MaxSize != 0
+}
+
+// growRange works during a revoke too: the write that waits for the range may hold a page that the
+// revoke has to invalidate (Q-e).
+func (c *Caps) growRange(s *sessions.Session, in *cache.Inode, rec *caps.Record, size uint64) {
+	if rec.Issued.Has(caps.FileWr) && size <= wire.MaxFileBytes {
+		c.journalRange(s, in, rec, min(2*(size+1), wire.MaxFileBytes))
+		c.Send(s, in, rec, wire.CapRange, 0)
+	}
+}
+
+func (c *Caps) journalRange(s *sessions.Session, in *cache.Inode, rec *caps.Record, size uint64) {
+	setRange(in, s, size)
+	in.EnsureFile().RangePos = c.Updates.SubmitInode(in)
+	rec.MaxSize = RangeEnd(in, s)
+}
+
+// rangeStamp returns the stamp of the range that a cap shows.
+func rangeStamp(in *cache.Inode, shown *wire.Cap) journal.Pos {
+	if in.File() == nil || shown == nil || !shown.Pending.Has(caps.FileWr) {
+		return 0
+	}
+	return in.File().RangePos
+}
+
+// PruneRanges drops the ranges of clients that cannot write, unless they bound a size probe. It
+// reports whether it changed the record.
+func PruneRanges(in *cache.Inode) bool {
+	unused := func(g record.Range) bool {
+		rec := in.Caps.Get(g.Session)
+		return rec == nil || rec.MaxSize == 0
+	}
+	if probing(in) || !slices.ContainsFunc(in.Rec.Ranges, unused) {
+		return false
+	}
+	in.Rec.Ranges = slices.DeleteFunc(slices.Clone(in.Rec.Ranges), unused)
+	return true
+}
+
+// TrimRanges is PruneRanges with a journal entry.
+func (c *Caps) TrimRanges(in *cache.Inode) {
+	if PruneRanges(in) {
+		c.Updates.SubmitInode(in)
+	}
+}
+
+func (d *Deps) extend(in *cache.Inode, size uint64) {
+	old := in.Rec.Size
+	in.Rec.Size = max(old, size)
+	d.Host.Resized(in, old)
+}
+
+// Sizes recovers the size of a file whose writer died without a flush (R1), by probing the objects in
+// its range. Meanwhile ifile is not readable. The probe carries the barrier, so no write of the
+// fenced client can land after it.
+type Sizes struct {
+	*Deps
+	probes int
+	idle   func() // nil until it is known which sessions have survived
+}
+
+func probing(in *cache.Inode) bool { return in.File() != nil && in.File().Probing }
+
+// Start checks all cached files after reconnect. It calls idle whenever no probe is left.
+func (z *Sizes) Start(idle func()) {
+	z.idle = idle
+	for _, ino := range z.Cache.SortedInos() {
+		if in := z.Cache.Inode(ino); in.Primary() != nil {
+			z.Loaded(in)
+		}
+	}
+	if z.probes == 0 {
+		idle()
+	}
+}
+
+// Loaded checks an inode that was read. Its writer may have died with an earlier holder of the rank.
+func (z *Sizes) Loaded(in *cache.Inode) {
+	if z.idle != nil && slices.ContainsFunc(in.Rec.Ranges, z.orphaned) {
+		z.probe(in)
+	}
+}
+
+func (z *Sizes) orphaned(g record.Range) bool { return z.Sessions.Get(g.Session) == nil }
+
+func (z *Sizes) probe(in *cache.Inode) {
+	f := in.EnsureFile()
+	// A writer that was fenced during a probe may have written to objects that it had passed.
+	if f.ProbeAgain = f.Probing; f.Probing || in.Purging {
+		return
+	}
+	f.Probing = true
+	z.probes++
+	in.Pin()
+	var limit uint64
+	for _, g := range in.Rec.Ranges {
+		limit = max(limit, g.Max)
+	}
+	truncSeq := in.Rec.TruncSeq
+	z.Host.ProbeSize(in, limit, func(size uint64) {
+		f.Probing = false
+		z.probes--
+		if f.ProbeAgain {
+			z.probe(in)
+			z.Cache.Unpin(in)
+			return
+		}
+		if in.Rec.TruncSeq == truncSeq {
+			in.Rec.Sparse = in.Rec.Sparse || size > in.Rec.Size // the writer may have left holes
+			z.extend(in, size)
+		}
+		in.Rec.Mtime = wire.MaxTime(in.Rec.Mtime, z.Env.Wall)
+		in.Rec.Ranges = slices.DeleteFunc(slices.Clone(in.Rec.Ranges), z.orphaned)
+		z.Updates.SubmitInode(in)
+		z.Cache.Unpin(in)
+		z.Host.Released(in)
+		z.Refresh(in)
+		if z.probes == 0 && z.idle != nil {
+			z.idle()
+		}
+	})
+}

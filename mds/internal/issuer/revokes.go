@@ -1,0 +1,250 @@
+package issuer
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Stage is how far a revoke has escalated (4.7).
+type Stage int
+
+// A revoke is repeated at half its deadline R. At R its client is evicted, unless it is silent and
+// holds only what silence takes back: evicting that one would free nothing sooner.
+const (
+	Sent Stage = iota
+	Repeated
+	Overdue
+)
+
+func (s Stage) String() string { return [...]string{"asked", "asked twice", "silent"}[s] }
+
+const reasonNoAnswer = "it did not answer a revoke in time"
+
+// Revoke is an unanswered revoke of either a cap or a lease.
+type Revoke struct {
+	Session *sessions.Session
+	Cap     *caps.Record
+	Lease   *cache.Lease
+	Since   int64
+	renewed int64 // when its client first renewed after the deadline; 0: not yet
+}
+
+// needsFence reports whether silence cannot take back what is owed (K2).
+func (v *Revoke) needsFence() bool { return v.Cap != nil && v.Cap.Owed()&caps.AnyWrite != 0 }
+
+func (v *Revoke) redate(since int64) {
+	if v.Since = since; v.Lease != nil {
+		v.Lease.RevokedAt = since
+	} else {
+		v.Cap.RevokedAt = since
+	}
+}
+
+// Revokes makes every wait for a client end. Answered revokes are dropped when their turn comes.
+type Revokes struct {
+	*Deps
+	caps    *Caps
+	stages  [Overdue + 1][]Revoke // the first two by time
+	blocked map[*caps.Record]blockedFlush
+}
+
+type blockedFlush struct {
+	pg      wire.PGID
+	checked int64
+}
+
+func (r *Revokes) add(s Stage, v Revoke) {
+	v.renewed = 0
+	r.stages[s] = append(r.stages[s], v)
+}
+
+func (r *Revokes) addCap(s *sessions.Session, rec *caps.Record) {
+	v := Revoke{Session: s, Cap: rec, Since: rec.RevokedAt}
+	if !s.Alive() || s.State() == sessions.Stale && r.Env.Now >= r.silentAt(v) {
+		r.add(Overdue, v)
+		if s.Alive() {
+			r.Sessions.Next = r.Env.Now + 1
+		}
+	}
+	if s.Alive() {
+		r.add(Sent, v)
+	}
+}
+
+func (r *Revokes) answer(rec *caps.Record, seq uint32, retained caps.Bits) {
+	if rec.Answer(seq, retained); !rec.Revoking() {
+		delete(r.blocked, rec)
+	}
+}
+
+func (r *Revokes) deadlineNs() int64       { return r.Sessions.Times.Revoke }
+func (r *Revokes) silentAt(v Revoke) int64 { return v.Session.LastRenew + r.Sessions.Times.Silence() }
+
+func (r *Revokes) pending(v Revoke) bool {
+	if v.Lease != nil {
+		return !v.Lease.Dropped() && v.Lease.RevokedAt == v.Since
+	}
+	_, rec := r.caps.find(v.Session, wire.Ino(v.Cap.Ino))
+	return rec == v.Cap && rec.Revoking() && rec.RevokedAt == v.Since
+}
+
+// Pending yields the unanswered revokes by stage.
+func (r *Revokes) Pending(yield func(Stage, Revoke) bool) {
+	for s, list := range r.stages {
+		for _, v := range list {
+			if r.pending(v) && !yield(Stage(s), v) {
+				return
+			}
+		}
+	}
+}
+
+// OnBusy records a client's report that the flush for a revoke waits for a PG.
+func (r *Revokes) OnBusy(s *sessions.Session, m *wire.CapBusy) {
+	if _, rec := r.caps.find(s, m.Ino); rec != nil && rec.Revoking() && rec.AskedTwice {
+		r.blocked[rec] = blockedFlush{m.PG, r.Env.Now}
+		r.checkAt(r.Env.Now + r.deadlineNs()/20)
+		if r.Env.Active() && r.Log.End() == r.Log.Durable() {
+			r.Updates.Submit(r.Updates.Begin()) // its lag can confirm that the OSDs do not answer
+		}
+	}
+}
+
+func (r *Revokes) checkAt(at int64) { r.Sessions.CheckAt(at) }
+
+// Deadline returns when the next revoke changes its stage, or 0.
+func (r *Revokes) Deadline() (next int64) {
+	for s := range Overdue {
+		if len(r.stages[s]) > 0 {
+			next = timer.Earliest(next, r.due(s, r.stages[s][0]))
+		}
+	}
+	return next
+}
+
+func (r *Revokes) due(s Stage, v Revoke) int64 { return v.Since + r.deadlineNs()*int64(s+1)/2 }
+
+func (r *Revokes) Tick() {
+	r.escalate(Sent, r.repeat)
+	r.pauseBlocked()
+	r.escalate(Repeated, r.expire)
+	keep := r.stages[Overdue][:0]
+	for _, v := range r.stages[Overdue] {
+		if r.pending(v) && !r.endOverdue(&v) {
+			keep = append(keep, v)
+			r.checkAt(min(max(r.silentAt(v), r.Env.Now+r.deadlineNs()/20), r.Env.Now+r.deadlineNs()/4))
+		}
+	}
+	r.stages[Overdue] = keep
+}
+
+func (r *Revokes) escalate(s Stage, step func(Revoke)) {
+	for ; len(r.stages[s]) > 0; r.stages[s] = r.stages[s][1:] {
+		if v := r.stages[s][0]; r.pending(v) {
+			if r.due(s, v) > r.Env.Now {
+				r.checkAt(r.due(s, v))
+				return
+			}
+			step(v)
+		}
+	}
+}
+
+// repeat sends a revoke again with the same seq.
+func (r *Revokes) repeat(v Revoke) {
+	r.add(Repeated, v)
+	switch {
+	case !v.Session.Alive():
+	case v.Lease != nil:
+		r.caps.Leases.sendRevoke(v.Lease)
+	default:
+		m := r.caps.message(v.Session, r.Cache.Inode(wire.Ino(v.Cap.Ino)), v.Cap, wire.CapRevoke, true)
+		v.Cap.AskedTwice = true
+		r.caps.stats.Repeats++
+		r.Sessions.Send(v.Session, 0, 0, m)
+	}
+}
+
+// pauseBlocked stops the clock of a revoke while the PG that its flush needs is inactive. The client
+// cannot answer, and evicting it would help nobody. This is checked 20 times per deadline.
+func (r *Revokes) pauseBlocked() {
+	if len(r.blocked) == 0 {
+		return
+	}
+	for i := range r.stages[Repeated] {
+		v := &r.stages[Repeated][i]
+		if b, ok := r.blocked[v.Cap]; ok && r.pending(*v) {
+			if inactive(r.Env.OSDMap, b.pg) {
+				v.redate(v.Since + r.Env.Now - b.checked)
+			}
+			r.blocked[v.Cap] = blockedFlush{b.pg, r.Env.Now}
+			r.checkAt(r.Env.Now + r.deadlineNs()/20)
+		}
+	}
+	slices.SortStableFunc(r.stages[Repeated], func(a, b Revoke) int { return cmp.Compare(a.Since, b.Since) })
+}
+
+func inactive(m *clustermap.OSDMap, id wire.PGID) bool {
+	if m == nil {
+		return false
+	}
+	pg, ok := m.PGs[id]
+	return ok && (pg.Primary == wire.NoOSD || len(pg.InSync) < m.Pools[id.Pool].MinSize)
+}
+
+func (r *Revokes) expire(v Revoke) {
+	if r.restart(v) {
+		return
+	}
+	if v.needsFence() || v.Session.LastRenew > v.Since {
+		r.Sessions.Evict(v.Session, reasonNoAnswer)
+	}
+	r.add(Overdue, v)
+}
+
+// restart sets a new deadline if the journal lagged during the old one. The revoke may still be queued
+// behind a reply that waits for the journal, and the client's flush needs the same OSDs. A client
+// that does not renew its session gets no extension.
+func (r *Revokes) restart(v Revoke) bool {
+	if v.Session.State() != sessions.Open || !r.Log.Lagged(v.Since, r.Env.Now) {
+		return false
+	}
+	v.redate(r.Env.Now)
+	r.add(Sent, v)
+	return true
+}
+
+// endOverdue reports whether v is settled, usually by its client's silence (K2), or restarted.
+func (r *Revokes) endOverdue(v *Revoke) bool {
+	s, now := v.Session, r.Env.Now
+	if v.renewed == 0 && s.LastRenew > v.Since+r.deadlineNs() {
+		v.renewed = s.LastRenew
+	}
+	switch {
+	case now > v.Since && r.restart(*v):
+		return true
+	case v.renewed != 0 && s.State() == sessions.Open: // its answer may be right behind the renewal
+		if now >= v.renewed+r.deadlineNs()/2 {
+			r.Sessions.Evict(s, reasonNoAnswer)
+		}
+	case v.needsFence() && now >= v.Since+r.deadlineNs(): // the revoke was widened since
+		r.Sessions.Evict(s, reasonNoAnswer)
+	}
+	if now < r.silentAt(*v) {
+		return false
+	}
+	if v.Lease != nil {
+		r.caps.Leases.Drop(v.Lease)
+		return true
+	}
+	v.Cap.Seize(v.Cap.Owed() &^ writeCaps)
+	r.Engine.Changed(r.Cache.Inode(wire.Ino(v.Cap.Ino)))
+	return !v.Cap.Revoking()
+}

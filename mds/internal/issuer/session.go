@@ -1,0 +1,111 @@
+package issuer
+
+import (
+	"iter"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Of yields the caps of s with their inodes. The loop may drop the current one.
+func (c *Caps) Of(s *sessions.Session) iter.Seq2[*cache.Inode, *caps.Record] {
+	return func(yield func(*cache.Inode, *caps.Record) bool) {
+		for rec := s.Caps.First(); rec != nil; {
+			next := rec.Next()
+			if !yield(c.Cache.Inode(wire.Ino(rec.Ino)), rec) {
+				return
+			}
+			rec = next
+		}
+	}
+}
+
+// SetStale stops or resumes grants to s.
+func (c *Caps) SetStale(s *sessions.Session, stale bool) {
+	for in, rec := range c.Of(s) {
+		rec.Stale = stale
+		c.Engine.Changed(in)
+	}
+}
+
+// Resend tells a session that was stale what it still holds.
+func (c *Caps) Resend(s *sessions.Session) {
+	for in, rec := range c.Of(s) {
+		rec.Seq++
+		op := wire.CapGrantOp
+		if rec.Revoking() {
+			op, rec.NarrowAt = wire.CapRevoke, rec.Seq
+		}
+		c.Send(s, in, rec, op, 0)
+		c.Engine.Reissue(in)
+	}
+}
+
+// Fence takes back sessions.FencedCaps, and recovers the sizes of the files that s was writing.
+func (c *Caps) Fence(s *sessions.Session) {
+	for in, rec := range c.Of(s) {
+		if in.IsReg() && rec.MaxSize != 0 && RangeEnd(in, s) != 0 {
+			c.Sizes.probe(in)
+		}
+		rec.Seize(sessions.FencedCaps)
+		if rec.Wanted = 0; rec.Issued&^caps.Pin == 0 {
+			c.drop(in, s, rec)
+		} else {
+			c.Engine.Changed(in)
+		}
+	}
+}
+
+// DropAll ends every cap and lease of s without asking.
+func (c *Caps) DropAll(s *sessions.Session) {
+	for s.Leases.Len() > 0 {
+		c.Leases.Drop(s.Leases.First())
+	}
+	for in, rec := range c.Of(s) {
+		c.drop(in, s, rec)
+	}
+}
+
+// Reject tells s to give up a cap that this rank does not know.
+func (c *Caps) Reject(s *sessions.Session, ino wire.Ino) {
+	c.lastID++
+	none := c.wireCap(&caps.Record{ID: c.lastID, Seq: 1})
+	c.Sessions.Send(s, 0, 0, &wire.CapGrant{Op: wire.CapRevoke, Stat: wire.InodeStat{Ino: ino, Cap: none}})
+}
+
+// Redirect tells s that an inode on which it has no cap here belongs to another rank as of pos.
+func (c *Caps) Redirect(s *sessions.Session, ino wire.Ino, to wire.Rank, pos journal.Pos) {
+	none := c.wireCap(&caps.Record{})
+	c.Sessions.Send(s, pos, 0, &wire.CapGrant{Op: wire.CapExport, To: to, Stat: wire.InodeStat{Ino: ino, Cap: none}})
+}
+
+// ExportNotices has one message for each client of a subtree, whose next request waits behind it.
+type ExportNotices map[*sessions.Session]*wire.CapGrant
+
+// Export drops the caps on an inode that another rank has taken over.
+func (c *Caps) Export(in *cache.Inode, notices ExportNotices) {
+	for in.Caps.Len() > 0 {
+		rec := in.Caps.All()[0]
+		s := c.Sessions.Find(rec.Client)
+		if m := notices[s]; m != nil {
+			m.With = append(m.With, in.Ino())
+		} else if s.Alive() {
+			last := c.wireCap(&caps.Record{ID: rec.ID, Seq: rec.Seq, Mseq: rec.Mseq})
+			notices[s] = &wire.CapGrant{Op: wire.CapExport, Stat: wire.InodeStat{Ino: in.Ino(), Cap: last}}
+		}
+		c.Forget(in, s, rec)
+	}
+}
+
+// SendExports sends the notices once the export is durable at pos.
+func (c *Caps) SendExports(notices ExportNotices, to wire.Rank, pos journal.Pos) {
+	for _, s := range c.Sessions.All() {
+		if m := notices[s]; m != nil {
+			m.To = to
+			c.Sessions.Send(s, pos, 0, m)
+		}
+	}
+}

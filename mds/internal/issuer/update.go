@@ -1,0 +1,189 @@
+package issuer
+
+import (
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/trace"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// find returns a cached inode and the cap of s on it. Either may be nil.
+func (c *Caps) find(s *sessions.Session, ino wire.Ino) (*cache.Inode, *caps.Record) {
+	if in := c.Cache.Inode(ino); in != nil {
+		return in, in.Caps.Get(s.ID())
+	}
+	return nil, nil
+}
+
+// OnUpdate handles a message that may answer a revoke, change the wanted caps, flush attributes
+// and ask for a larger write range, all at once.
+func (c *Caps) OnUpdate(s *sessions.Session, m *wire.CapUpdate) {
+	s.Done.Acknowledge(m.Oldest)
+	c.Trace.Update(s, m)
+	if c.Host.Intercept(s, m) {
+		return
+	}
+	switch in, rec := c.find(s, m.Ino); {
+	case in == nil: // the client had released it (Q-g)
+		c.RefuseFlush(s, m, "it is not here")
+	case rec != nil && rec.Current(m.CapID, m.Mseq):
+		if !c.delay(s, in, m) {
+			c.update(s, in, rec, m)
+		}
+	case rec != nil && m.Dirty != 0 && rec.MayFlush(m.Dirty):
+		// It names another cap (Q-d), as after a reconnect before the client has the new id. The flush
+		// must not be dropped silently, because a later watermark would cover it.
+		c.Flush(s, in, m)
+	default:
+		c.RefuseFlush(s, m, "the cap is no more")
+	}
+}
+
+// delay holds an update back until the dirfrags of the names that it keeps are read. Later updates
+// of the inode wait too: if one gave up Fs first, no name would be kept.
+func (c *Caps) delay(s *sessions.Session, in *cache.Inode, m *wire.CapUpdate) bool {
+	key := holding{s, m.Ino}
+	if !in.IsDir() || c.delayed[key] == nil && c.Leases.loadNames(in, m, func() { c.resume(key) }) {
+		return false
+	}
+	c.delayed[key] = append(c.delayed[key], m)
+	return true
+}
+
+func (c *Caps) resume(key holding) {
+	list := c.delayed[key]
+	delete(c.delayed, key)
+	for _, m := range list {
+		if key.session.Alive() {
+			c.OnUpdate(key.session, m)
+		}
+	}
+}
+
+func (c *Caps) update(s *sessions.Session, in *cache.Inode, rec *caps.Record, m *wire.CapUpdate) {
+	before, retained, revoking := rec.Issued, m.Retained|caps.Pin, rec.Revoking()
+	flush := m.Dirty != 0 && rec.MayFlush(m.Dirty) // by the caps before this message (FW)
+	if m.Dirty != 0 && !flush {
+		c.RefuseFlush(s, m, before.String())
+	}
+	if in.IsDir() && (before &^ retained).Has(caps.FileShared) && c.Leases.keepNames(s, in, m) {
+		retained |= caps.FileShared
+	}
+	if c.Revokes.answer(rec, m.Seq, retained); revoking && !rec.Revoking() {
+		c.Host.Answered(c.Env.Now - rec.RevokedAt)
+	}
+	if rec.Issued&(caps.FileWr|caps.FileBuffer) == 0 {
+		rec.MaxSize = 0 // the inode's next entry drops the range
+	}
+	if flush {
+		c.Flush(s, in, m)
+	}
+	c.setWanted(in, rec, m.Wanted&rec.Wanted|c.Host.Permitted(s, in, m.Wanted&^rec.Wanted))
+	if m.WantMax > rec.MaxSize && rec.MaxSize != 0 {
+		c.growRange(s, in, rec, m.WantMax)
+	}
+	if rec.Issued != before {
+		c.Engine.Changed(in)
+	}
+	if rec.Wanted&^rec.Pending != 0 || len(opens(in)) > 0 {
+		c.Engine.Reissue(in)
+	}
+}
+
+func (c *Caps) setWanted(in *cache.Inode, rec *caps.Record, wanted caps.Bits) {
+	wanted &= Issuable(in)
+	if wanted&^rec.Pending != 0 {
+		in.Caps.Ask(rec.Client)
+	}
+	if wanted != rec.Wanted {
+		rec.Wanted = wanted
+		c.Engine.Changed(in)
+	}
+}
+
+// RefuseFlush drops the flush in m, if any. It is acknowledged, or an fsync would wait for it.
+func (c *Caps) RefuseFlush(s *sessions.Session, m *wire.CapUpdate, why string) {
+	if m.Dirty != 0 {
+		c.Env.Warnf("session %v: flush of %v on ino %v refused: %v", s.Instance, m.Dirty, m.Ino, why)
+		c.acknowledge(s, m)
+	}
+}
+
+func (c *Caps) acknowledge(s *sessions.Session, m *wire.CapUpdate) {
+	if m.FlushTid != 0 {
+		c.Sessions.NoteUnsafe(s, m.FlushTid, c.Log.Durable())
+		c.Sessions.AdvanceSafe(c.Env.Now)
+	}
+}
+
+// Flushed reports whether a flush has been applied before (Q-h), and acknowledges it if so.
+func (c *Caps) Flushed(s *sessions.Session, m *wire.CapUpdate) bool {
+	_, done := s.Done.Find(m.FlushTid)
+	if done {
+		c.acknowledge(s, m)
+	}
+	return done
+}
+
+// Flush writes attributes back under a forced wrlock (FW). A size from before a truncation is ignored.
+func (c *Caps) Flush(s *sessions.Session, in *cache.Inode, m *wire.CapUpdate) {
+	if c.Flushed(s, m) {
+		return
+	}
+	if l := &in.Lock[cache.LockFile]; c.Engine.Force(l, s.ID()) {
+		defer c.Engine.Unforce(l, s.ID())
+	}
+	v := &in.Rec
+	if m.Set&wire.SetSize != 0 && m.TruncSeq == v.TruncSeq && in.IsReg() {
+		c.extend(in, min(m.Attr.Size, v.Reach)) // no range has ever gone beyond Reach
+	}
+	v.MergeTimes(m)
+	if m.Set&wire.SetCtime != 0 {
+		v.Ctime = wire.MaxTime(v.Ctime, m.Attr.Ctime)
+	}
+	v.Sparse = v.Sparse || m.Set&wire.SetSparse != 0
+	PruneRanges(in)
+	e := c.Updates.Begin()
+	e.AddInode(in)
+	c.Sessions.Commit(e, s, m.FlushTid, v.Ino, 0)
+}
+
+// OnRelease drops caps under which nothing is dirty.
+func (c *Caps) OnRelease(s *sessions.Session, m *wire.CapRelease) {
+	for _, x := range m.Caps {
+		switch in, rec := c.find(s, x.Ino); {
+		case rec == nil || !rec.Current(x.CapID, x.Mseq): // Q-d
+		case rec.Releasable(x.IssueSeq):
+			s.Released++
+			c.Trace.Add(x.Ino, s, trace.Event{Kind: "release"})
+			c.drop(in, s, rec)
+		case rec.Revoking() && x.IssueSeq >= rec.NarrowAt && x.IssueSeq < rec.Seq:
+			// The release crossed a reply, from which the client takes the cap again (Q-f). It will
+			// send no other answer to the revoke that it had seen.
+			c.OnUpdate(s, &wire.CapUpdate{Ino: x.Ino, CapID: rec.ID, Mseq: rec.Mseq, Seq: x.IssueSeq, Wanted: rec.Wanted})
+		}
+	}
+}
+
+func (c *Caps) drop(in *cache.Inode, s *sessions.Session, rec *caps.Record) {
+	c.Forget(in, s, rec)
+	c.Engine.Changed(in)
+	if in.Caps.Len() > 0 {
+		return
+	}
+	if in.IsStray() {
+		c.Host.Released(in)
+	} else if in.Primary() != nil && c.Log.Writable() {
+		c.TrimRanges(in) // they would keep it cached
+	}
+	c.Cache.Touch(in)
+}
+
+// Forget removes a cap without evaluating the locks, as for an inode that leaves the cache.
+func (c *Caps) Forget(in *cache.Inode, s *sessions.Session, rec *caps.Record) {
+	delete(c.Revokes.blocked, rec)
+	s.Caps.Remove(rec)
+	c.Cache.RemoveCap(in, rec.Client)
+	wakeOpens(in) // some may have died with the session
+}

@@ -1,0 +1,127 @@
+package recovery
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+type heldRequest struct {
+	*wire.Request
+	session *sessions.Session
+}
+
+// Hold keeps a request that has arrived while the rank is not active. A stopping rank drops it.
+func (r *Recovery) Hold(s *sessions.Session, m *wire.Request) {
+	switch {
+	case !r.Running():
+	case m.Flags&wire.ReqReplay != 0 && m.Op.Mutates() && r.Env.State == clustermap.RankReconnect:
+		r.clients[s].resent = append(r.clients[s].resent, m)
+		r.checkGivenIno(s, m)
+	default:
+		r.held = append(r.held, heldRequest{m, s})
+	}
+}
+
+// checkGivenIno lets a restricted key's create keep its inode number only if no inode has it. The key
+// could otherwise take over a file that is not cached.
+func (r *Recovery) checkGivenIno(s *sessions.Session, m *wire.Request) {
+	if ino := m.GivenIno; s.Policy != nil && ino != 0 {
+		m.GivenIno = 0
+		r.Locator.Locate(ino, r.lookup(s, func(p subtree.Place) {
+			if p == (subtree.Place{Rank: wire.NoRank}) {
+				m.GivenIno = ino
+			}
+		}))
+	}
+}
+
+// CancelLock interrupts a held request for a file lock.
+func (r *Recovery) CancelLock(s *sessions.Session, tid wire.Tid) {
+	r.held = slices.DeleteFunc(r.held, func(h heldRequest) bool {
+		match := h.session == s && h.Tid == tid && h.Op == wire.OpSetlk
+		if match {
+			r.Sessions.Fail(s, tid, errno.EINTR)
+		}
+		return match
+	})
+}
+
+// Intercept takes over the cap updates that belong to the rank's previous holder.
+func (r *Recovery) Intercept(s *sessions.Session, m *wire.CapUpdate) bool {
+	c := r.clients[s]
+	switch missing := c.findMissing(m.Ino) >= 0; {
+	case !reconnecting(s) && !m.Replay && !missing:
+		return false
+	case m.Dirty == 0:
+	case r.window.open || missing:
+		c.resent = append(c.resent, m)
+	default:
+		r.replayFlush(s, m)
+	}
+	return true
+}
+
+// Continue replays requests and flushes until one has to wait, and then activates the rank.
+func (r *Recovery) Continue() {
+	if r.Env.State != clustermap.RankClientReplay || r.replaying || r.waitsFor.Alive() {
+		return
+	}
+	r.replaying = true
+	defer func() { r.replaying = false }()
+	for _, s := range r.Sessions.All() {
+		for c := r.clients[s]; len(c.resent) > 0 && s.Alive(); {
+			next := c.resent[0]
+			c.resent = c.resent[1:]
+			if m, isFlush := next.(*wire.CapUpdate); isFlush {
+				r.replayFlush(s, m)
+			} else if r.replayRequest(s, next.(*wire.Request)); r.waitsFor.Alive() {
+				return
+			}
+		}
+	}
+	r.activate()
+}
+
+// replayRequest runs a request at the time that its early reply showed.
+func (r *Recovery) replayRequest(s *sessions.Session, m *wire.Request) {
+	if ino, done := s.Done.Find(m.Tid); done {
+		r.Requests.AnswerCompleted(s, m, ino)
+		return
+	}
+	defer func(now wire.Time) { r.Env.Wall = now }(r.Env.Wall)
+	if m.Set&wire.SetCtime == 0 {
+		r.Env.Wall = cmp.Or(m.Attr.Ctime, r.Env.Wall)
+	}
+	r.waitsFor = s
+	r.Requests.Replay(s, m, func() {
+		if r.waitsFor == s {
+			r.waitsFor = nil
+			r.Continue()
+		}
+	})
+}
+
+// replayFlush needs no cap: that was checked when the flush first arrived (FW), and the same message
+// may have released it. Any later grant to another client depended on this flush, so none was sent.
+func (r *Recovery) replayFlush(s *sessions.Session, m *wire.CapUpdate) {
+	switch in := r.Cache.Inode(m.Ino); {
+	case r.Caps.Flushed(s, m):
+	case in == nil || in.IsStub() || in.Primary() == nil:
+		r.Caps.RefuseFlush(s, m, "it is not here any more")
+	case !r.Access.MayReplayFlush(s, in):
+		r.Caps.RefuseFlush(s, m, "its key may not write to the file")
+	default:
+		r.Caps.Flush(s, in, m)
+		if rec := in.Caps.Get(s.ID()); rec != nil && !rec.Issued.Has(caps.FileWr) {
+			rec.Seq++ // the attributes sent at rejoin are outdated (Q-a)
+			r.Caps.Send(s, in, rec, wire.CapGrantOp, rec.Issued&caps.FileShared)
+		}
+	}
+}

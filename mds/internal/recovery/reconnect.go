@@ -1,0 +1,199 @@
+package recovery
+
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Declared caps are believed, since the previous holder of the rank issued them by the same rules.
+// Nothing is granted until every session has declared its caps or has been fenced.
+
+// The window closes after this long without a reconnect, and lasts at most that long.
+const windowIdleNs, windowMaxNs = 3e9, 10e9
+
+// window is the time in which clients may reconnect.
+type window struct {
+	open              bool
+	began, lastAnswer int64
+	reclaimed         []*cache.Inode
+}
+
+// client is what a session has declared over its current transport.
+type client struct {
+	lookups  int // of declared inodes, in flight
+	attempt  int // counts lost transports
+	hasLocks bool
+	missing  []wire.ReconnectCap // on inodes that client replay may create again
+	exported []exported
+	resent   []wire.Message // requests and flushes, in their original order
+}
+
+// exported is an inode of another rank. Its client may have missed the notice.
+type exported struct {
+	ino wire.Ino
+	to  wire.Rank
+}
+
+func (r *Recovery) startReconnect() {
+	r.Host.Enter(clustermap.RankReconnect)
+	now := r.Env.Now
+	r.window = window{open: true, began: now, lastAnswer: now}
+	for _, s := range r.Sessions.All() {
+		r.clients[s], s.LastRenew, s.LastRequest = &client{}, now, now
+		if r.Env.Blocklisted(s.Instance) { // the previous holder died before the eviction was complete
+			r.evictSilent(s, sessions.ReasonFenced)
+		}
+	}
+	for _, handle := range r.early {
+		handle()
+	}
+	r.early = nil
+	r.checkWindow()
+}
+
+// evictSilent evicts a session that may cache anything.
+func (r *Recovery) evictSilent(s *sessions.Session, why string) {
+	r.Sessions.Evict(s, why)
+	r.Sessions.BeginQuiet(r.window.began, r.Sessions.Times.Grace)
+}
+
+func reconnecting(s *sessions.Session) bool { return s != nil && s.State() == sessions.Reconnecting }
+
+func (r *Recovery) reconnected(known bool) *wire.Reconnected {
+	return &wire.Reconnected{Known: known, RankInstance: r.Instance, Barrier: r.Store.Barrier()}
+}
+
+// OnOpen opens a session. If the journal has it, the client missed the reply and so holds nothing.
+func (r *Recovery) OnOpen(m sessions.OpenRequest) {
+	s := r.Sessions.Get(m.ID)
+	if c := r.clients[s]; c != nil && reconnecting(s) && c.lookups+s.Caps.Len() == 0 &&
+		!c.hasLocks && !r.Env.Blocklisted(m.Instance) {
+		r.window.lastAnswer = r.Env.Now
+		r.Sessions.Reconnected(s)
+	}
+	if r.Sessions.Open(m); s.Alive() {
+		r.checkWindow()
+	}
+}
+
+// OnReconnect takes one part of a session's declaration.
+func (r *Recovery) OnReconnect(id, tid uint64, m *wire.Reconnect) {
+	s := r.Sessions.Get(id)
+	if !reconnecting(s) || !r.window.open {
+		if s.Alive() { // nothing tells which messages it has seen
+			r.Sessions.Evict(s, "it lost the thread of its session")
+		}
+		r.Sessions.Host.Refuse(id, tid, r.reconnected(false))
+		return
+	}
+	if r.Env.Blocklisted(s.Instance) {
+		r.Sessions.Evict(s, sessions.ReasonFenced)
+		return
+	}
+	s.LastRenew, r.window.lastAnswer = r.Env.Now, r.Env.Now
+	s.Done.Acknowledge(m.Oldest)
+	s.Features |= m.Features
+	c := r.clients[s]
+	c.lookups++ // keeps the window open while cached inodes are found at once
+	s.Declared, c.hasLocks = s.Declared || m.Last, c.hasLocks || len(m.Locks) > 0
+	for _, l := range m.Locks {
+		asked := r.Env.Now - int64(min(l.WaitedUs, 1<<40))*1000
+		r.Locator.Locate(l.Ino, r.Access.WithinScope(s, r.lookup(s, func(p subtree.Place) {
+			if l.Waiting || !c.noteExport(l.Ino, p) { // the importer has the granted locks
+				r.Locks.Claim(s, l, p, asked)
+			}
+		})))
+	}
+	for _, declared := range m.Caps {
+		r.locateByHint(declared, r.Access.WithinScope(s, r.lookup(s, func(p subtree.Place) {
+			switch ino := declared.Ino; {
+			case c.noteExport(ino, p), !reconnecting(s), ino != wire.RootIno && ino < wire.FirstFreeIno:
+			case p.Inode == nil:
+				c.missing = append(c.missing, declared)
+			case r.installCap(s, p.Inode, declared):
+				r.window.reclaimed = append(r.window.reclaimed, p.Inode)
+			}
+		})))
+	}
+	c.lookups--
+	r.checkWindow()
+}
+
+func (c *client) noteExport(ino wire.Ino, p subtree.Place) bool {
+	if p.Inode != nil || p.Rank == wire.NoRank {
+		return false
+	}
+	c.exported = append(c.exported, exported{ino, p.Rank})
+	return true
+}
+
+// lookup returns the callback of a search that keeps the window open. It calls found unless the
+// session has died or begun to declare again.
+func (r *Recovery) lookup(s *sessions.Session, found func(subtree.Place)) func(subtree.Place) {
+	c := r.clients[s]
+	attempt := c.attempt
+	c.lookups++
+	return func(p subtree.Place) {
+		if c.lookups--; c.attempt == attempt && s.State() != sessions.Dead {
+			found(p)
+		}
+		r.checkWindow()
+	}
+}
+
+// locateByHint first tries the dentry that the client names. That is wrong after a lost rename.
+func (r *Recovery) locateByHint(c wire.ReconnectCap, done func(subtree.Place)) {
+	byNumber := func() { r.Locator.Locate(c.Ino, done) }
+	in, dir := r.Cache.Inode(c.Ino), r.Cache.Inode(c.Parent)
+	if in != nil && !in.IsStub() || dir == nil || dir.IsStub() || !dir.IsDir() {
+		byNumber()
+		return
+	}
+	r.Locator.WhenNamed(dir, c.Name, func(d *cache.Dir) { r.Cache.OpenIn(d, c.Ino, c.Name, byNumber) })
+}
+
+// Disconnected forgets an unfinished declaration, which the client repeats over its next transport.
+// Its caps stay, since declaring one twice does no harm.
+func (r *Recovery) Disconnected(id uint64) {
+	s := r.Sessions.Get(id)
+	if c := r.clients[s]; c != nil && reconnecting(s) {
+		*c, s.Declared = client{lookups: c.lookups, attempt: c.attempt + 1}, false
+		r.Locks.DropClaims(s)
+	}
+}
+
+func (r *Recovery) WindowEnd() int64 {
+	if !r.window.open {
+		return 0
+	}
+	return min(r.window.lastAnswer+windowIdleNs, r.window.began+min(r.Sessions.Times.Revoke, windowMaxNs))
+}
+
+// Tick evicts the sessions that have missed the window.
+func (r *Recovery) Tick() int64 {
+	if !r.window.open || r.Env.Now < r.WindowEnd() {
+		return r.WindowEnd()
+	}
+	for _, s := range r.Sessions.All() {
+		if reconnecting(s) && !s.Declared {
+			r.evictSilent(s, "it did not reconnect in time")
+		}
+	}
+	r.checkWindow()
+	return r.Env.Now + 1e9
+}
+
+// checkWindow goes on to rejoin once every session has declared all or has been fenced.
+func (r *Recovery) checkWindow() {
+	awaited := func(s *sessions.Session) bool {
+		return s.State() == sessions.Evicting || reconnecting(s) && (!s.Declared || r.clients[s].lookups > 0)
+	}
+	if r.window.open && r.Env.State == clustermap.RankReconnect && !slices.ContainsFunc(r.Sessions.All(), awaited) {
+		r.rejoin()
+	}
+}

@@ -1,0 +1,116 @@
+package recovery
+
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/confine"
+	"github.com/capstan-fs/capstan/mds/internal/issuer"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// installCap gives a declared cap a new id, and reports whether it was new and acceptable.
+func (r *Recovery) installCap(s *sessions.Session, in *cache.Inode, c wire.ReconnectCap) bool {
+	if in.Caps.Get(s.ID()) != nil {
+		return false
+	}
+	rec, issued := r.Caps.Ensure(in, s), c.Issued&issuer.Issuable(in)|caps.Pin
+	if issuer.RangeEnd(in, s) == 0 {
+		issued &^= caps.AnyWrite | caps.FileAppend // Fw is never issued before its range is durable
+	}
+	rec.Show(issued)
+	if err := in.Caps.Exclusive(); err != nil {
+		// One of two clients is wrong. The fence stops its writes, and the quiet period its cache.
+		r.Env.Errorf("session %v claims %v: %v", s.Instance, issued, err)
+		rec.Seize(caps.FileMask)
+		r.Sessions.BeginQuiet(r.Env.Now, 0)
+		r.Sessions.Evict(s, "what it says it holds others hold")
+		return false
+	}
+	if rec.Wanted = c.Wanted & issuer.Issuable(in); !r.Access.MayWrite(s, in) {
+		rec.Wanted &^= confine.WriteCaps
+	}
+	if issued.Has(caps.FileWr) {
+		rec.MaxSize = issuer.RangeEnd(in, s)
+	}
+	return true
+}
+
+func (r *Recovery) rejoin() {
+	for _, in := range r.window.reclaimed {
+		if !in.Dropped() {
+			r.chooseLockState(in)
+		}
+	}
+	r.window = window{}
+	for _, s := range r.Sessions.All() {
+		if !reconnecting(s) {
+			continue
+		}
+		r.Sessions.Reconnected(s)
+		for in, rec := range r.Caps.Of(s) {
+			r.Caps.Send(s, in, rec, wire.CapGrantOp, 0)
+		}
+		r.Sessions.Send(s, 0, 0, r.reconnected(true))
+		for _, x := range r.clients[s].exported {
+			r.Caps.Redirect(s, x.ino, x.to, 0)
+		}
+	}
+	r.Caps.Sizes.Start(func() {
+		if r.Env.State == clustermap.RankReconnect {
+			r.Host.Enter(clustermap.RankClientReplay)
+			r.Continue()
+		}
+	})
+}
+
+// chooseLockState fits ifile to the declared caps (5.7): a writer that is alone becomes the loner,
+// and one with company means mix. Whatever that state does not allow is then revoked.
+func (r *Recovery) chooseLockState(in *cache.Inode) {
+	var writer uint64
+	users := 0
+	for _, rec := range in.Caps.All() {
+		if rec.Issued&caps.FileMask != 0 {
+			users++
+		}
+		if rec.Issued&caps.FileMask&caps.AnyWrite != 0 {
+			writer = rec.Client
+		}
+	}
+	if writer != 0 {
+		state, _ := locker.IFile.Table().State("mix")
+		if users == 1 {
+			state, _ = locker.IFile.Table().State("excl")
+			in.Caps.SetLoner(writer, r.Env.Now)
+		}
+		in.Lock[cache.LockFile].BeginReplica(state)
+	}
+	r.Caps.Refresh(in)
+}
+
+func (c *client) findMissing(ino wire.Ino) int {
+	if c == nil {
+		return -1
+	}
+	return slices.IndexFunc(c.missing, func(m wire.ReconnectCap) bool { return m.Ino == ino })
+}
+
+// Recreated installs the cap that s has declared on an inode which its replayed request has made.
+func (r *Recovery) Recreated(s *sessions.Session, in *cache.Inode) {
+	c := r.clients[s]
+	i := c.findMissing(in.Ino())
+	if i < 0 {
+		return
+	}
+	declared := c.missing[i]
+	c.missing = slices.Delete(c.missing, i, i+1)
+	issuer.InitRange(in, s, declared.Issued&caps.FileWr) // as in the lost entry
+	if r.installCap(s, in, declared) {
+		r.chooseLockState(in)
+	}
+	r.Caps.Send(s, in, in.Caps.Get(s.ID()), wire.CapGrantOp, 0)
+}

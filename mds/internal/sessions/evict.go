@@ -1,0 +1,124 @@
+package sessions
+
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/trace"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// ReasonFenced is why a client on the blocklist is refused or evicted.
+const ReasonFenced = "the instance is fenced"
+
+// FencedCaps are the caps that a fence takes back: writes, and reads from the OSDs. The others
+// let the client's kernel answer from its cache, and end only with its silence (K2).
+const FencedCaps = caps.AnyWrite | caps.FileAppend | caps.FileRd | caps.FileLazy
+
+// Evict asks the monitors to fence a session. It keeps what it holds until they have.
+func (t *Table) Evict(s *Session, why string) {
+	if s.Ending() {
+		return
+	}
+	t.evictions++
+	t.Trace.Add(0, s, trace.Event{Kind: "evict", What: why})
+	t.Env.Warnf("session %v (%s): evicted: %s", s.Instance, s.Host, why)
+	t.Send(s, 0, 0, &wire.Evicted{Reason: why})
+	s.unknownCaps = s.state == Reconnecting && !s.Declared
+	s.state, s.evictReason = Evicting, why
+	for rec := s.Caps.First(); rec != nil; rec = rec.Next() {
+		rec.Stale = true
+	}
+	t.Requests.Kill(s)
+	t.Host.Blocklist(s.Instance, why)
+	t.Host.Hangup(s.ID())
+}
+
+// Evictions counts the evicted sessions.
+func (t *Table) Evictions() uint64 { return t.evictions }
+
+// Blocklisted completes an eviction. Everything granted from here on carries the epoch as a barrier.
+func (t *Table) Blocklisted(instance wire.Instance, epoch wire.Epoch) {
+	t.Store.RaiseBarrier(epoch)
+	s := t.byID[instance.Nonce]
+	if s == nil || s.state != Evicting || s.Instance != instance {
+		return
+	}
+	for _, other := range t.order {
+		if other.Alive() { // the grant of a file lock has no barrier of its own (K1)
+			t.Send(other, 0, 0, &wire.RenewAck{Barrier: t.Store.Barrier()})
+		}
+	}
+	if s.mayCache() {
+		// The close is journaled later, because a successor must wait for this kernel too. It will
+		// refuse a reconnect, since its maps have the fence.
+		t.fence(s, 0)
+		return
+	}
+	pos := t.journalClose(s)
+	t.Log.WhenDurable(pos, func() { t.fence(s, pos) })
+}
+
+// mayCache reports whether the client's kernel may show something without asking.
+func (s *Session) mayCache() bool {
+	for rec := s.Caps.First(); rec != nil; rec = rec.Next() {
+		if rec.Issued&^(FencedCaps|caps.Pin) != 0 {
+			return true
+		}
+	}
+	return s.Leases.Len() > 0 || s.unknownCaps
+}
+
+func (t *Table) fence(s *Session, closed journal.Pos) {
+	if s.state == Dead {
+		return
+	}
+	t.remove(s)
+	t.fenced = append(t.fenced, s)
+	t.Locks.DropAll(s, closed)
+	t.Caps.Fence(s)
+	if !s.mayCache() {
+		t.fenced = t.fenced[:len(t.fenced)-1]
+	}
+}
+
+// CloseFenced closes the fenced sessions whose kernels have forgotten everything.
+func (t *Table) CloseFenced() {
+	t.fenced = slices.DeleteFunc(t.fenced, func(s *Session) bool {
+		due := s.LastRenew + t.Times.Silence()
+		if s.unknownCaps {
+			due = max(due, t.quietUntil)
+		}
+		if !t.reached(due) {
+			return false
+		}
+		t.Caps.DropAll(s)
+		t.journalClose(s)
+		return true
+	})
+}
+
+// BeginQuiet forbids changes until a client with unknown caps has forgotten them (section 6). Its
+// session was last renewed no later than grace after since.
+func (t *Table) BeginQuiet(since, grace int64) {
+	t.quietUntil = max(t.quietUntil, since+t.Times.Silence()+withDrift(grace))
+}
+
+// Quiet reports whether changes are forbidden, and QuietUntil for how long.
+func (t *Table) Quiet() bool       { return t.Env.Now < t.quietUntil }
+func (t *Table) QuietUntil() int64 { return t.quietUntil }
+
+// AfterQuiet calls wake when the current quiet period ends.
+func (t *Table) AfterQuiet(wake func()) { t.afterQuiet = append(t.afterQuiet, wake) }
+
+func (t *Table) EndQuiet() {
+	if t.quietUntil == 0 || !t.reached(t.quietUntil) {
+		return
+	}
+	for _, wake := range t.afterQuiet {
+		wake()
+	}
+	t.quietUntil, t.afterQuiet = 0, nil
+	t.Host.QuietEnded()
+}

@@ -1,0 +1,151 @@
+package sessions
+
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// OpenRequest is a SessionOpen with what its transport knows.
+type OpenRequest struct {
+	*wire.SessionOpen
+	ID, Tid  uint64
+	Identity *wire.Identity
+}
+
+// Open opens a session once the rank is active. The reply waits for the journal (ES3), so that a
+// successor knows whom to expect.
+func (t *Table) Open(m OpenRequest) {
+	s := t.byID[m.ID]
+	switch {
+	case t.Env.Blocklisted(m.Instance):
+		t.Host.Refuse(m.ID, m.Tid, &wire.Evicted{Reason: ReasonFenced})
+		return
+	case s != nil: // the first reply was lost, and the client counts its validity from this request
+		if s.Features = m.Features; s.state != Open && s.state != Stale {
+			return
+		}
+		s.LastRenew, s.LastRequest = t.Env.Now, t.Env.Now
+		t.setStale(s, false)
+	case m.ID == 0 || m.Instance.Nonce != m.ID:
+		t.Host.Refuse(m.ID, m.Tid, &wire.Evicted{Reason: "the session's key is not its instance's nonce"})
+		return
+	}
+	switch {
+	case !t.Env.Active():
+		t.earlyOpens = append(t.earlyOpens, m)
+	case s != nil:
+		t.sendOpened(s, m.Tid)
+	default:
+		t.create(m)
+	}
+}
+
+func (t *Table) create(m OpenRequest) {
+	s := t.Add(m.Instance, m.Host, Opening)
+	s.Features = m.Features
+	t.Host.Identify(s, m.Identity)
+	e := t.Updates.Begin()
+	e.Opened = append(e.Opened, s.Record())
+	t.Log.WhenDurable(t.Updates.Submit(e), func() {
+		if s.state == Opening {
+			s.state = Open
+			t.sendOpened(s, m.Tid)
+		}
+	})
+}
+
+func (t *Table) sendOpened(s *Session, tid uint64) {
+	m, stamp := t.Host.Greeting(s)
+	m.ValidityMs, m.KernelMs = uint32(t.Times.Validity/1e6), uint32(t.Times.Kernel()/1e6)
+	m.Barrier = t.Store.Barrier()
+	t.Send(s, stamp, tid, m)
+}
+
+// Activate serves the opens that arrived before the rank was active.
+func (t *Table) Activate() {
+	for _, m := range t.earlyOpens {
+		t.Open(m)
+	}
+	t.earlyOpens = nil
+}
+
+// Disconnected reports that a transport has ended. The client may be alive, so its session stays
+// until it misses a revoke or times out.
+func (t *Table) Disconnected(id uint64) {
+	t.earlyOpens = slices.DeleteFunc(t.earlyOpens, func(m OpenRequest) bool { return m.ID == id })
+}
+
+// Reconnected opens a session that was reconnecting.
+func (t *Table) Reconnected(s *Session) { s.state = Open }
+
+// Renew extends a session. The reply names the renewal, because the client counts its validity from
+// when it sent that one.
+func (t *Table) Renew(s *Session, m *wire.Renew) {
+	s.LastRenew = t.Env.Now
+	t.Send(s, 0, 0, &wire.RenewAck{Seq: m.Seq, Barrier: t.Store.Barrier(), Stale: s.state == Stale})
+	if s.state == Stale {
+		t.setStale(s, false)
+		t.Caps.Resend(s)
+	}
+}
+
+func (t *Table) setStale(s *Session, stale bool) {
+	if s.state = Open; stale {
+		s.state = Stale
+		t.Env.Infof("session %v (%s) is stale", s.Instance, s.Host)
+	}
+	t.Caps.SetStale(s, stale)
+}
+
+// Close ends a session whose client has flushed everything.
+func (t *Table) Close(s *Session, tid uint64) {
+	t.Requests.Kill(s)
+	t.Locks.DropAll(s, 0)
+	t.Caps.DropAll(s)
+	pos := t.journalClose(s)
+	t.Send(s, pos, tid, &wire.SessionClosed{})
+	s.state = Closing
+	t.Log.WhenDurable(pos, func() {
+		t.Release() // SessionClosed leaves first
+		t.remove(s)
+		t.Host.Hangup(s.ID())
+	})
+}
+
+// journalClose lets a successor forget the session and its completed requests.
+func (t *Table) journalClose(s *Session) journal.Pos {
+	e := t.Updates.Begin()
+	e.Closed = append(e.Closed, s.ID())
+	return t.Updates.Submit(e)
+}
+
+// Expire marks silent sessions stale and evicts them in the end.
+func (t *Table) Expire() {
+	for _, s := range t.order {
+		if s.state == Open && t.reached(s.LastRenew+withDrift(t.Times.Validity)) {
+			t.setStale(s, true)
+		}
+		if s.state != Stale {
+			continue
+		}
+		if t.reached(s.LastRenew + t.Times.Autoclose()) {
+			t.Evict(s, "it was not heard of for long")
+		} else if since := t.Locks.WantedSince(s); since != 0 && t.reached(since+t.Times.Revoke) {
+			t.Evict(s, "it is silent and others wait for its file locks") // only a fence frees them
+		}
+	}
+}
+
+// reached reports whether a deadline has passed. If not, it asks for a tick at that time.
+func (t *Table) reached(deadline int64) bool {
+	if deadline > t.Env.Now {
+		t.CheckAt(deadline)
+	}
+	return deadline <= t.Env.Now
+}
+
+// CheckAt has the sessions checked no later than the given time.
+func (t *Table) CheckAt(at int64) { t.Next = timer.Earliest(t.Next, at) }

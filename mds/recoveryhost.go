@@ -1,0 +1,87 @@
+package mds
+
+import (
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/recovery"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const (
+	stateReplay       = clustermap.RankReplay
+	stateReconnect    = clustermap.RankReconnect
+	stateClientReplay = clustermap.RankClientReplay
+	stateActive       = clustermap.RankActive
+	stateStopped      = clustermap.RankStopped
+)
+
+func (r *Rank) initRecovery() {
+	r.recovery = &recovery.Recovery{Env: &r.env, Log: &r.log, Updates: r.updates, Store: r.store, Cache: r.cache,
+		Inos: &r.inos, Locator: r.locator, Sessions: r.sessions, Caps: r.caps, Locks: fileLockHost{r},
+		Host: recoveryHost{r}, Decode: record.DecodeEntry,
+		Instance: r.cfg.Instance, FlushOnly: r.cfg.FlushOnly, InoFloor: r.cfg.InoFloor,
+		Requests: requestHost{r}, Access: requestHost{r}, Stray: r.noteStray}
+}
+
+// InoEnd is the number below which inode numbers may have been given out.
+func (r *Rank) InoEnd() wire.Ino { return r.inos.Reserved() }
+
+func (r *Rank) setState(s clustermap.RankState) {
+	if s != r.env.State {
+		r.env.Infof("rank %d: %v", r.cfg.Rank, s)
+		r.env.State = s
+	}
+}
+
+// recoveryHost implements recovery.Host.
+type recoveryHost struct{ *Rank }
+
+func (r recoveryHost) Replayed() { r.recallOwing() }
+
+func (r recoveryHost) Resolve(done func()) { r.resolve(done) }
+
+func (r recoveryHost) ReleaseStopped() { r.answerForStopped() }
+
+func (r recoveryHost) Stop() { r.stop() }
+
+func (r recoveryHost) Restore(t *record.Tables) error {
+	if t.Owing != nil {
+		r.nest.seek = t.Owing
+	}
+	for i := range t.Moves {
+		r.subtrees.Replay(r.cache, &t.Moves[i])
+	}
+	for i := range t.Parts {
+		if err := r.replayPart(&t.Parts[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r recoveryHost) OpenJournal() {
+	r.inos.Start(inoJournal(r), r.cfg.InoRanges)
+	r.newSegment()
+}
+
+func (r recoveryHost) FinishTruncations(done func()) {
+	if !r.cfg.FlushOnly {
+		r.root = r.cache.Inode(wire.RootIno)
+	}
+	r.redoCuts(done)
+}
+
+func (r recoveryHost) Enter(state clustermap.RankState) {
+	switch r.setState(state); state {
+	case clustermap.RankReconnect:
+		r.askEnds()
+	case clustermap.RankClientReplay:
+		r.uniteAll() // the replayed requests may have run after that
+	case clustermap.RankActive:
+		if r.env.HadOthers() {
+			r.awaitGuests() // an import may have ended just before the failure
+			r.indexDirs()
+		}
+		r.seekMore()
+	}
+}

@@ -1,0 +1,147 @@
+package mds
+
+import (
+	"cmp"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/output"
+	"github.com/capstan-fs/capstan/mds/internal/recall"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+func (r *Rank) initSessions() {
+	out := output.NewClients(&r.log, r.cfg.SafeRideNs, func(s *sessions.Session, m output.Message) {
+		r.eff.Sends = append(r.eff.Sends, Send{SessionKey(s.ID()), m.Tid, m.Body})
+	})
+	r.sessions = sessions.NewTable(out, sessions.Deps{Env: &r.env, Log: &r.log, Updates: r.updates, Store: r.store,
+		Trace: &r.trace, Host: sessionHost{r},
+		Times: sessions.Times{Validity: r.cfg.ValidityNs, Revoke: r.cfg.RevokeNs, Grace: r.cfg.GraceNs}})
+	r.sessions.Requests = requestHost{r}
+}
+
+// fromClient passes a client's message to its component.
+func (r *Rank) fromClient(ev *Event) {
+	if r.env.State < clustermap.RankReconnect {
+		early := *ev
+		r.recovery.AfterReplay(func() { r.fromClient(&early) })
+		return
+	}
+	id := uint64(ev.Session)
+	s := r.sessions.Get(id)
+	r.identify(s, ev.Identity)
+	switch m := ev.Msg.(type) {
+	case *wire.SessionOpen:
+		r.recovery.OnOpen(sessions.OpenRequest{SessionOpen: m, ID: id, Tid: ev.Tid, Identity: ev.Identity})
+	case *wire.Reconnect:
+		r.recovery.OnReconnect(id, ev.Tid, m)
+	case *wire.Request:
+		switch m.Tid = wire.Tid(ev.Tid); {
+		case s == nil || s.Ending():
+			r.sessions.NoSession(id, ev.Tid)
+		case r.env.Active():
+			r.request(s, m)
+		default:
+			r.recovery.Hold(s, m)
+		}
+	default:
+		if s == nil {
+			r.sessions.NoSession(id, 0)
+		} else if !s.Ending() {
+			r.fromSession(s, ev)
+		}
+	}
+}
+
+func (r *Rank) fromSession(s *sessions.Session, ev *Event) {
+	switch m := ev.Msg.(type) {
+	case *wire.Renew:
+		r.sessions.Renew(s, m)
+	case *wire.SessionClose:
+		r.sessions.Close(s, ev.Tid)
+	case *wire.CapUpdate:
+		r.caps.OnUpdate(s, m)
+	case *wire.CapRelease:
+		r.caps.OnRelease(s, m)
+	case *wire.CapBusy:
+		r.caps.Revokes.OnBusy(s, m)
+	case *wire.LeaseAck:
+		r.leases.OnAck(s, m)
+	case *wire.LockProbeAck:
+		r.lockProbes.acked(&r.env.Timers, s, m.Seq)
+	case *wire.LockCancel:
+		r.recovery.CancelLock(s, m.Tid)
+		r.onLockCancel(s, m)
+	case *wire.LocksComing:
+		r.onLocksComing(s, m)
+	default:
+		r.env.Warnf("session %v: unexpected %v", s.Instance, m.WireType())
+	}
+}
+
+// sessionHost implements sessions.Host.
+type sessionHost struct{ *Rank }
+
+func (r sessionHost) Hangup(id uint64) { r.eff.Hangup = append(r.eff.Hangup, SessionKey(id)) }
+
+func (r sessionHost) Identify(s *sessions.Session, key *wire.Identity) { r.identify(s, key) }
+
+func (r sessionHost) Refuse(id, tid uint64, m wire.Message) {
+	r.eff.Sends = append(r.eff.Sends, Send{SessionKey(id), tid, m})
+}
+
+func (r sessionHost) Blocklist(instance wire.Instance, why string) {
+	r.eff.Blocklist = append(r.eff.Blocklist, BlocklistAsk{instance, why})
+}
+
+func (r sessionHost) Greeting(s *sessions.Session) (*wire.SessionOpened, journal.Pos) {
+	root, stamp := r.caps.RootStat(s)
+	return &wire.SessionOpened{RankInstance: r.cfg.Instance, RootStat: *root,
+		LayoutPool: r.cfg.DataPool, ObjectSize: r.cfg.ObjectSize}, stamp
+}
+
+func (r sessionHost) QuietEnded() {
+	r.caps.RefreshAll()
+	for _, c := range r.copies {
+		r.engine.Touch(&c.lock[0]) // other ranks may want to change names
+	}
+}
+
+// tickSessions does what is due: stale sessions, the ladder, silence, turns, reconnect.
+func (r *Rank) tickSessions() {
+	t := r.sessions
+	t.Next = 0
+	t.SendDelayed(r.env.Now)
+	r.tellPlaces()
+	t.Expire()
+	r.caps.Revokes.Tick()
+	t.CloseFenced()
+	t.CheckAt(r.caps.ChooseLoners())
+	next := t.Next
+	t.Next = timer.Earliest(next, r.recovery.Tick())
+	t.CheckAt(r.recall.Tick())
+	t.EndQuiet()
+}
+
+func (r *Rank) sessionDeadline() int64 {
+	next, now := r.sessions.Next, r.env.Now
+	if next == 0 && r.sessions.Len() > 0 {
+		next = now + r.sessions.Times.Validity/5
+	}
+	next = timer.Earliest(next, r.caps.Revokes.Deadline())
+	next = timer.Earliest(next, r.caps.NextLoner())
+	next = timer.Earliest(next, r.sessions.Deadline())
+	if len(r.untold) > 0 {
+		next = timer.Earliest(next, r.untold[0].due)
+	}
+	next = timer.Earliest(next, r.recovery.WindowEnd())
+	if len(r.mem.crowded) > 0 {
+		next = timer.Earliest(next, now+recall.IntervalNs)
+	}
+	if r.sessions.Quiet() {
+		next = timer.Earliest(next, r.sessions.QuietUntil())
+	}
+	return max(cmp.Or(next, now+1e9), now+1e6)
+}
