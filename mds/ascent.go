@@ -4,7 +4,9 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -24,7 +26,7 @@ type climb struct {
 
 // ascend walks up from in: to the root, or to a directory whose name is another rank's. eAGAIN: that is not
 // decided; next, if not nil, is a directory above of which only the contents are known as yet.
-func (r *Rank) ascend(in *cache.Inode, look wire.Ino) (c wire.Climbed, next *cache.Inode, e errno) {
+func (r *Rank) ascend(in *cache.Inode, look wire.Ino) (c wire.Climbed, next *cache.Inode, e errno.Code) {
 	for ; in != nil && !in.IsSystem(); in = in.Parent() {
 		if in.Ino() == look {
 			c.Met = true
@@ -48,13 +50,13 @@ func (r *Rank) ascend(in *cache.Inode, look wire.Ino) (c wire.Climbed, next *cac
 
 // leaves reports whether the way from in to the root, which must not have what lies in beside, leads over another rank; q waits while
 // that is not known. Up to a directory of ours that both lie below a walk decides, and nothing above that can lie in one of them.
-func (r *Rank) leaves(q *request, in, beside *cache.Inode) (bool, errno) {
+func (r *Rank) leaves(q *request.Request, in, beside *cache.Inode) (bool, errno.Code) {
 	if r.subtrees.Len() == 0 {
 		return false, ok
 	}
 	c, next, e := r.ascend(in, 0)
 	if next != nil {
-		return false, r.lookFor(q, next.Ino())
+		return false, q.Find(next.Ino())
 	}
 	return e != ok || c.Up != 0 && r.topOf(in) != r.topOf(beside), ok
 }
@@ -68,7 +70,7 @@ func (r *Rank) topOf(in *cache.Inode) *cache.Inode {
 }
 
 // way finds the way from a directory to the root and makes it part of the pact; look must not be on it.
-func (r *Rank) way(q *request, w *draft, from wire.NameAt, look wire.Ino) errno {
+func (r *Rank) way(q *request.Request, w *draft, from wire.NameAt, look wire.Ino) errno.Code {
 	at, ino := from.At, from.Dir
 	for pieces, sent := 0, 0; pieces < maxAscents; {
 		c, e := r.climbed(q, w.p, at, ino, look)
@@ -80,16 +82,16 @@ func (r *Rank) way(q *request, w *draft, from wire.NameAt, look wire.Ino) errno 
 			return r.beginAgain(q, w.p, true)
 		case e != ok:
 			return e
-		case errno(c.Errno) == eXDEV && c.At != wire.NoRank && c.At != at:
+		case errno.Code(c.Errno) == eXDEV && c.At != wire.NoRank && c.At != at:
 			if sent++; sent > maxHops { // each says that another one has it
 				return r.beginAgain(q, w.p, true)
 			}
 			at = c.At
 			continue
-		case errno(c.Errno) == eAGAIN, c.Errno != 0 && told:
+		case errno.Code(c.Errno) == eAGAIN, c.Errno != 0 && told:
 			return r.beginAgain(q, w.p, true)
 		case c.Errno != 0: // who has it, or should, says so with its name held
-			w.verdict(errno(c.Errno) != eXDEV, errno(c.Errno))
+			w.verdict(errno.Code(c.Errno) != eXDEV, errno.Code(c.Errno))
 			w.verdict(true, eSTALE)
 			return ok
 		case c.Met:
@@ -108,26 +110,26 @@ func (r *Rank) way(q *request, w *draft, from wire.NameAt, look wire.Ino) errno 
 }
 
 // climbed is how far rank at has the way up from ino; q waits for it when that is another one.
-func (r *Rank) climbed(q *request, p *pact, at wire.Rank, ino, look wire.Ino) (c wire.Climbed, e errno) {
+func (r *Rank) climbed(q *request.Request, p *pact, at wire.Rank, ino, look wire.Ino) (c wire.Climbed, e errno.Code) {
 	for _, c := range p.climbs {
 		if c.of == at && c.Ino == ino && c.Look == look {
 			return c.Climbed, ok
 		}
 	}
 	if at == r.cfg.Rank {
-		in, e := r.inodeOf(q, ino)
+		in, e := q.Inode(ino)
 		if e == eXDEV || e == redirected {
-			c = wire.Climbed{Ino: ino, Look: look, Errno: uint32(eXDEV), At: q.to}
+			c = wire.Climbed{Ino: ino, Look: look, Errno: uint32(eXDEV), At: q.Remote.Rank}
 			p.climbs = append(p.climbs, climb{at, c}) // the next number that is looked for takes its place in q
 			return c, ok
 		}
 		if e != ok {
 			return c, e
 		}
-		r.unpinLast(q)
+		q.UnpinLast()
 		c, next, e := r.ascend(in, look)
 		if next != nil {
-			return c, r.lookFor(q, next.Ino())
+			return c, q.Find(next.Ino())
 		}
 		c.Errno = uint32(e)
 		return c, ok
@@ -136,7 +138,7 @@ func (r *Rank) climbed(q *request, p *pact, at wire.Rank, ino, look wire.Ino) (c
 	p.askOf = at
 	r.env.Timers.Set(&p.retry, r.env.Now+askAgain)
 	r.peers.Send(at, 0, p.ask)
-	return c, r.parkFree(q, whyAllies)
+	return c, q.Park(whyAllies)
 }
 
 // onClimb answers another rank.
@@ -185,12 +187,12 @@ func (r *Rank) onClimbed(m *wire.Climbed) {
 	}
 	p := r.pacts[i]
 	p.ask, p.climbs = nil, append(p.climbs, climb{p.askOf, *m})
-	r.ready = append(r.ready, p.q)
+	p.q.Requeue()
 }
 
 // planAscents names the locks of the names on our pieces of the way. While these are held, no directory there but
 // the lowest can leave the cache; if that one does, checkAscents has it done again. eAGAIN: the way is another one by now.
-func (r *Rank) planAscents(q *request, p *part) errno {
+func (r *Rank) planAscents(q *request.Request, p *part) errno.Code {
 	for _, a := range p.ascents {
 		if e := r.planAscent(q, a.From); e == parked {
 			return parked
@@ -201,26 +203,26 @@ func (r *Rank) planAscents(q *request, p *part) errno {
 	return ok
 }
 
-func (r *Rank) planAscent(q *request, from wire.Ino) errno {
-	in, e := r.inodeOf(q, from)
+func (r *Rank) planAscent(q *request.Request, from wire.Ino) errno.Code {
+	in, e := q.Inode(from)
 	if e != ok {
 		return e
 	}
-	r.unpinLast(q) // there may be many
+	q.UnpinLast() // there may be many
 	for ; in != nil && !in.IsSystem() && in != r.root; in = in.Parent() {
 		if in.IsStub() && in.Primary() == nil {
-			return r.lookFor(q, in.Ino())
+			return q.Find(in.Ino())
 		}
 		if in.Frozen {
 			return eAGAIN
 		}
-		q.set.Rd(&in.Primary().Lock[0])
+		q.Locks.Rd(&in.Primary().Lock[0])
 	}
 	return ok
 }
 
 // checkAscents sees whether the ways are still as the survey had them.
-func (r *Rank) checkAscents(p *part) errno {
+func (r *Rank) checkAscents(p *part) errno.Code {
 	for _, a := range p.ascents {
 		in := r.cache.Inode(a.From)
 		if in == nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/capstan-fs/capstan/mds/balancer"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -143,7 +144,7 @@ func (r *Rank) aboutLoad(ev *Event) bool {
 		}
 	case *wire.MoveEnded:
 		if active && r.spread.Current() == m.Ino {
-			r.placed(m.Ino, 0, errno(m.Errno))
+			r.placed(m.Ino, 0, errno.Code(m.Errno))
 		} else if active && r.bal.b != nil {
 			r.onMoveEnded(m)
 		}
@@ -221,13 +222,13 @@ func (r *Rank) decide() {
 		if in := r.cache.Inode(m.Ino); in != nil {
 			r.markPlaced(in, false)
 		}
-		r.offload(m.Ino, m.To, m.Why, func(e errno) { r.onMoveEnded(&wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) })
+		r.offload(m.Ino, m.To, m.Why, func(e errno.Code) { r.onMoveEnded(&wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) })
 	}
 }
 
 // onMoveDir does what the decider wants, or the rank that has the directory's name.
 func (r *Rank) onMoveDir(from wire.Rank, m *wire.MoveDir) {
-	answer := func(e errno) { r.peers.Send(from, r.log.End(), &wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) }
+	answer := func(e errno.Code) { r.peers.Send(from, r.log.End(), &wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) }
 	r.locator.Open(m.Ino, func(in *cache.Inode) {
 		switch {
 		case in == nil:
@@ -258,12 +259,12 @@ func (r *Rank) decideSpread(m *wire.SpreadDir, at wire.Rank) {
 		r.peers.Send(at, 0, m)
 		return
 	}
-	r.spreadDir(m.Ino, m.Over, m.Why, func(e errno) { r.onMoveEnded(&wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) })
+	r.spreadDir(m.Ino, m.Over, m.Why, func(e errno.Code) { r.onMoveEnded(&wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) })
 }
 
 // onSpreadDir does what the decider wants with a directory that is too busy for one rank.
 func (r *Rank) onSpreadDir(from wire.Rank, m *wire.SpreadDir) {
-	answer := func(e errno) { r.peers.Send(from, r.log.End(), &wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) }
+	answer := func(e errno.Code) { r.peers.Send(from, r.log.End(), &wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) }
 	for _, to := range m.Over {
 		if to < 0 || uint32(to) >= r.env.FSMap.MaxRanks {
 			answer(eINVAL) // there are fewer by now
@@ -279,9 +280,9 @@ func (r *Rank) onSpreadDir(from wire.Rank, m *wire.SpreadDir) {
 
 // offload is handOver for the balancer: not with a directory that somebody has pinned below it, and some at a time. What each
 // waits for are answers of clients, which stand in one line with all that they ask for: together they wait once.
-func (r *Rank) offload(ino wire.Ino, to wire.Rank, why string, done func(errno)) {
+func (r *Rank) offload(ino wire.Ino, to wire.Rank, why string, done func(errno.Code)) {
 	r.bal.queue = append(r.bal.queue, func() {
-		r.handOver(ino, to, why, func(e errno) {
+		r.handOver(ino, to, why, func(e errno.Code) {
 			r.bal.leaving--
 			r.offloadNext()
 			done(e)
@@ -305,7 +306,7 @@ func (r *Rank) offloadNext() {
 func (r *Rank) onMoveEnded(m *wire.MoveEnded) {
 	why := ""
 	if m.Errno != 0 {
-		why = stays(errno(m.Errno))
+		why = stays(errno.Code(m.Errno))
 	}
 	if why != "" {
 		r.logf(LogInfo, "balancer: %v stays: %s", m.Ino, why)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/mds/balancer"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -183,7 +184,7 @@ func TestABusyRankIsRelievedStepByStep(t *testing.T) {
 		dirs = append(dirs, d)
 	}
 	for i, d := range dirs {
-		r.offload(d, wire.Rank(1+i%2), "the test wants it", func(e errno) {
+		r.offload(d, wire.Rank(1+i%2), "the test wants it", func(e errno.Code) {
 			if gone = append(gone, d); e != ok {
 				t.Errorf("%v stays: errno %d", d, e)
 			}

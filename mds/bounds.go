@@ -6,7 +6,9 @@ import (
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/env"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -103,19 +105,19 @@ const maxAway = 20 // times that it is tried
 
 // nameAway ends an attempt to give a directory to the rank that had its name: that has gone on with the directory
 // above, and its new rank says so soon.
-func (r *Rank) nameAway(q *request, x *export) errno {
-	if q.strayed++; q.wish != nil || q.strayed > maxAway {
+func (r *Rank) nameAway(q *request.Request, x *export) errno.Code {
+	if ext(q).strayed++; ext(q).wish != nil || ext(q).strayed > maxAway {
 		return eBUSY
 	}
 	t, to := r.subtrees.Get(x.Root.Ino()), x.To
 	r.cancelExport(x)
 	if t.Rank != to {
-		r.ready = append(r.ready, q)
+		q.Requeue()
 	} else {
-		t.Wait(r.waker(q))
-		r.env.OnNextMap(r.env.Now+env.MapTimeoutNs, r.waker(q))
+		t.Wait(q.Waker())
+		r.env.OnNextMap(r.env.Now+env.MapTimeoutNs, q.Waker())
 	}
-	return r.parkFree(q, whyArriving)
+	return q.Park(request.WaitImport)
 }
 
 // ---- a directory that has come home ----------------------------------------------------------------
@@ -132,7 +134,7 @@ func (r *Rank) settleUnder(dn *cache.Dentry, in *cache.Inode) {
 }
 
 func (r *Rank) unite(ino wire.Ino) {
-	r.ready = append(r.ready, r.newRequest(r.self, &wire.Request{Op: opUniteNum, Ino: ino}, false))
+	r.internal("unite", ino).Requeue()
 }
 
 // uniteAll goes on with what a life before has left apart.
@@ -146,7 +148,7 @@ func (r *Rank) uniteAll() {
 
 var opUnite = opDesc{
 	name: "unite",
-	plan: func(r *Rank, q *request) errno {
+	plan: func(r *Rank, q *request.Request) errno.Code {
 		t := r.subtrees.Get(q.Ino)
 		if t == nil || !r.subtrees.Apart(t) {
 			return eSTALE
@@ -157,8 +159,8 @@ var opUnite = opDesc{
 		}
 		return e
 	},
-	apply: func(r *Rank, q *request) errno {
-		in, dn, links := q.in, q.dn, q.in.Primary()
+	apply: func(r *Rank, q *request.Request) errno.Code {
+		in, dn, links := q.In, q.Dn, q.In.Primary()
 		if !dn.IsForeignDir() || dn.Ino() != in.Ino() || !links.Dir().Inode().Ino().IsLinksDir() {
 			r.damaged(fmt.Errorf("mds: %v has come home to %v, which leads to %v", in, dn, dn.Ino()))
 			return eIO
@@ -179,27 +181,27 @@ var opUnite = opDesc{
 	},
 }
 
-func (r *Rank) planUnite(q *request, t *subtree.Row) errno {
-	in, e := r.inodeOf(q, t.Ino)
+func (r *Rank) planUnite(q *request.Request, t *subtree.Row) errno.Code {
+	in, e := q.Inode(t.Ino)
 	if e != ok {
 		return e
 	}
-	up, e := r.dirOfRequest(q, t.Parent)
+	up, e := q.Dir(t.Parent)
 	if e != ok {
 		return e
 	}
 	if t.ImportedFrag() {
 		return r.planUnitePart(q, t, in, up)
 	}
-	dn, e := r.nameOf(q, up, t.Name)
+	dn, e := q.Lookup(up, t.Name)
 	if e != ok {
 		return e
 	}
-	q.in, q.dn = in, dn
-	q.set.Owner.Client = nobody
-	q.set.X(&dn.Lock[0])
-	q.set.X(&q.pinDentry(in.Primary()).Lock[0])
-	return r.header(q, in)
+	q.In, q.Dn = in, dn
+	q.Disown()
+	q.Locks.X(&dn.Lock[0])
+	q.Locks.X(&q.PinDentry(in.Primary()).Lock[0])
+	return q.FetchHeader(in)
 }
 
 // partNumbered is a part that is promised and not done yet.

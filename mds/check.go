@@ -12,7 +12,7 @@ import (
 // mustHold walks the invariants beside each structure. Tests run it after every step.
 func (r *Rank) mustHold() {
 	must.Holdf(!r.updates.Busy(), "an entry was begun and not submitted")
-	must.Holdf(len(r.ready) == 0, "requests are ready after a step: %v", r.ready)
+	must.Holdf(r.requests.Ready() == 0, "requests are ready after a step: %d", r.requests.Ready())
 	r.caps.Check()
 	r.subtrees.Check(r.cache)
 	r.cache.Check(!r.recovery.Running())

@@ -8,8 +8,10 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -189,24 +191,24 @@ func (r *Rank) scatterLock(up *cache.Inode) *locker.Lock {
 }
 
 // wrNames names the locks that a change of names in up needs.
-func (r *Rank) wrNames(q *request, up *cache.Inode) {
-	q.set.Wr(&up.Lock[cache.LockFile])
-	q.set.Wr(r.scatterLock(up))
+func (r *Rank) wrNames(q *request.Request, up *cache.Inode) {
+	q.Locks.Wr(&up.Lock[cache.LockFile])
+	q.Locks.Wr(r.scatterLock(up))
 }
 
 // ---- the rank that has the directory -----------------------------------------------------------------
 
 // whole makes q wait until it is known what all parts of a directory have, and names the lock under which that stays so.
-func (r *Rank) whole(q *request, in *cache.Inode) errno {
+func (r *Rank) whole(q *request.Request, in *cache.Inode) errno.Code {
 	if len(r.subtrees.ExportedFrags(in.Ino())) == 0 {
 		return ok
 	}
 	c := r.makeCopy(in.Ino(), true)
 	if !c.ready() {
-		c.waiters = append(c.waiters, r.waker(q))
-		return r.parkFree(q, whyCopies)
+		c.waiters = append(c.waiters, q.Waker())
+		return q.Park(whyCopies)
 	}
-	q.set.Rd(&c.lock[0])
+	q.Locks.Rd(&c.lock[0])
 	return ok
 }
 

@@ -40,14 +40,14 @@ func (r waitGraph) Peers() (out []wire.Rank) {
 // Refuse answers a request of ours that waits for itself, if it still waits.
 func (r waitGraph) Refuse(w *deadlock.Wait) bool {
 	q := r.flocking[w.Request]
-	if q == nil || q.place != w.Ticket {
+	if q == nil || ext(q).place != w.Ticket {
 		return false // it was served, or its place came from another rank and its request has yet to
 	}
-	if x := r.frozenBy(q.in); x != nil && slices.Contains(x.lockers.files, q.in) {
+	if x := r.frozenBy(q.In); x != nil && slices.Contains(x.lockers.files, q.In) {
 		return false // the table is on its way to another rank
 	}
-	r.logf(LogInfo, "%s (pid %d) gets EDEADLK: it waits for a file lock of ino %v in a circle over several ranks", q.sess.Mount(), q.Lock.PID, q.Ino)
-	r.sessions.Send(q.sess, 0, uint64(q.Tid), &wire.Reply{Tid: q.Tid, Errno: uint32(eDEADLK)})
+	r.logf(LogInfo, "%s (pid %d) gets EDEADLK: it waits for a file lock of ino %v in a circle over several ranks", q.Session.Mount(), q.Lock.PID, q.Ino)
+	r.sessions.Send(q.Session, 0, uint64(q.Tid), &wire.Reply{Tid: q.Tid, Errno: uint32(eDEADLK)})
 	r.stopWaiting(q)
 	return true
 }
@@ -59,7 +59,7 @@ func (r waitGraph) Waits(owners []wire.LockOwner) (out []*deadlock.Wait) {
 		r.flocks.WaitsOf(filelock.Owner{Client: o.Client, Token: o.Token}, func(w *filelock.Waiter, behind []wire.LockGrant) {
 			x := &deadlock.Wait{LockWait: wire.LockWait{Owner: o, Ticket: w.Ticket, Behind: behind[:min(len(behind), wire.MaxLockGrants-grants)]}, Request: w.Req}
 			if q := r.flocking[w.Req]; q != nil {
-				x.Since = q.queued
+				x.Since = ext(q).queued
 			}
 			grants += len(x.Behind)
 			out = append(out, x)

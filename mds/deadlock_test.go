@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/mds/filelock"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -34,7 +35,7 @@ func (p *process) lock(ino wire.Ino) *lockCall {
 }
 
 // look takes in what it was answered: 0, or the errno of what it waited for.
-func (p *process) look() errno {
+func (p *process) look() errno.Code {
 	l := p.waits
 	if l == nil {
 		return ok

@@ -47,7 +47,7 @@ func (r *Rank) fileLocks(in *cache.Inode) (out []FileLockInfo) {
 			f := add(kind, w.Held)
 			f.Waiting = true
 			if q := r.flocking[w.Req]; q != nil {
-				f.WaitsMs, f.Told, f.Thread = (r.env.Now-q.since)/1e6, q.told, q.PID
+				f.WaitsMs, f.Told, f.Thread = (r.env.Now-ext(q).since)/1e6, ext(q).told, q.PID
 			}
 		}
 	}

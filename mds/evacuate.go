@@ -3,6 +3,7 @@ package mds
 import (
 	"fmt"
 
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -65,7 +66,7 @@ func (r *Rank) sendTo(ino wire.Ino, path string, to wire.Rank) {
 	ev.busy++
 	n := ev.tries[ino]
 	ev.tries[ino]++
-	w := r.handOver(ino, to, r.whyRetire(), func(e errno) {
+	w := r.handOver(ino, to, r.whyRetire(), func(e errno.Code) {
 		ev.busy = max(0, ev.busy-1)
 		delete(ev.seeks, ino)
 		if e == ok {
@@ -79,7 +80,7 @@ func (r *Rank) sendTo(ino wire.Ino, path string, to wire.Rank) {
 }
 
 // stays is why a directory was not handed over, for people.
-func stays(e errno) string {
+func stays(e errno.Code) string {
 	switch e {
 	case eSTALE:
 		return "its rank does not have it any more"

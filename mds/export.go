@@ -8,7 +8,9 @@ import (
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/env"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -28,7 +30,7 @@ import (
 // export is an attempt under way.
 type export struct {
 	subtree.Export
-	q       *request
+	q       *request.Request
 	attempt uint64 // 0: it is not frozen yet
 	offered bool
 	since   int64 // … then
@@ -38,39 +40,26 @@ type export struct {
 	late    bool       // it would be frozen for too long
 	pin     int32
 	acked   bool
-	refused errno
+	refused errno.Code
 	tree    exportTree
 	cut     pieces
 	lockers lockerState
 	timer   timer.Timer
 }
 
-func (x *export) alive() bool { return x.q.alive && x.q.set.Owner.Req == x.Req }
+func (x *export) alive() bool { return x.q.Ref().Alive() && x.q.ID() == x.Req }
 
 func (r *Rank) sortedExports() []*export {
 	return slices.SortedFunc(maps.Values(r.exports), func(a, b *export) int { return cmp.Compare(a.Root.Ino(), b.Root.Ino()) })
 }
 
-// inTransit parks a request that names a directory on its way to another rank by number; the one
-// that drives the export goes on.
-func (r *Rank) inTransit(q *request, x *subtree.Export) errno {
-	if x.Req == q.set.Owner.Req {
-		return ok
-	}
-	x.Wait(r.waker(q))
-	return r.parkFree(q, whyLeaving)
-}
-
-// nobody owns the locks of an export: a lease of who asks for it is taken back like any other.
-const nobody = ^uint64(0)
-
 // planExport makes q give in to rank to.
-func (r *Rank) planExport(q *request, in *cache.Inode, to wire.Rank, pin int32) errno {
+func (r *Rank) planExport(q *request.Request, in *cache.Inode, to wire.Rank, pin int32) errno.Code {
 	if t := r.subtrees.Get(in.Ino()); t != nil && r.subtrees.Apart(t) {
-		if x := r.exports[in.Ino()]; x != nil && x.Req == q.set.Owner.Req {
+		if x := r.exports[in.Ino()]; x != nil && x.Req == q.ID() {
 			r.cancelExport(x) // its name has come here while it was on its way there: what unites them waits for that
 		}
-		return r.undecided(q, t)
+		return q.AwaitImport(t)
 	}
 	if e := r.planWhole(q, in); e != ok {
 		return e
@@ -81,21 +70,14 @@ func (r *Rank) planExport(q *request, in *cache.Inode, to wire.Rank, pin int32) 
 	if e := r.planTree(q, in, to, pin); e != ok {
 		return e
 	}
-	q.lockAll(in)
+	q.XLockAll(in)
 	r.policyBelow(q, in)
 	return ok
 }
 
-// lockAll names the locks of in: nobody else is about to do anything with it.
-func (q *request) lockAll(in *cache.Inode) {
-	for _, l := range []int{cache.LockFile, cache.LockAuth, cache.LockLink, cache.LockXattr, cache.LockFlock} {
-		q.set.X(&in.Lock[l])
-	}
-}
-
 // mayTake reports whether a directory may be given to a rank. One that is failing over is waited for: before an
 // attempt begins here, later like any peer. (EAGAIN would not do: the kernel makes EOPNOTSUPP of it.)
-func (r *Rank) mayTake(q *request, in *cache.Inode, to wire.Rank, begins bool) errno {
+func (r *Rank) mayTake(q *request.Request, in *cache.Inode, to wire.Rank, begins bool) errno.Code {
 	switch {
 	case to == r.cfg.Rank:
 		return ok
@@ -108,8 +90,8 @@ func (r *Rank) mayTake(q *request, in *cache.Inode, to wire.Rank, begins bool) e
 	if !begins {
 		return ok
 	}
-	r.env.OnNextMap(r.env.Now+env.MapTimeoutNs, r.waker(q))
-	return r.parkFree(q, whyNotActive)
+	r.env.OnNextMap(r.env.Now+env.MapTimeoutNs, q.Waker())
+	return q.Park(whyNotActive)
 }
 
 // mayHave: a rank that there should not be any more is given nothing, but for what it has the name of: who
@@ -121,7 +103,7 @@ func (r *Rank) mayHave(in *cache.Inode, to wire.Rank) bool {
 
 // export drives the attempt of q, all locks held. gone: it is done, the directory is the other
 // rank's, and the entry at q.pos says so.
-func (r *Rank) export(q *request, in *cache.Inode) (gone bool, e errno) {
+func (r *Rank) export(q *request.Request, in *cache.Inode) (gone bool, e errno.Code) {
 	x := r.exports[in.Ino()]
 	if done, e := r.driveTree(q, x); !done {
 		return false, e
@@ -132,7 +114,7 @@ func (r *Rank) export(q *request, in *cache.Inode) (gone bool, e errno) {
 		r.offer(x)
 		fallthrough
 	case !x.acked:
-		return false, r.park(q, "another rank is asked to take the directory")
+		return false, q.ParkLocked("another rank is asked to take the directory")
 	case x.refused == eSTALE && r.subtrees.Get(in.Ino()) != nil:
 		return false, r.nameAway(q, x)
 	case x.refused != ok:
@@ -166,7 +148,7 @@ func (r *Rank) offer(x *export) {
 
 // commitExport is the commit point: the name becomes a remote one, or the home in links/ goes, and
 // the table says whose the directory is, in one entry.
-func (r *Rank) commitExport(q *request, x *export) {
+func (r *Rank) commitExport(q *request.Request, x *export) {
 	in, home := x.Root, x.Root.Primary()
 	list, far, e := r.treeOf(in)
 	must.Holdf(e == ok, "%v: errno %d of what is below it", in, e)
@@ -197,12 +179,12 @@ func (r *Rank) commitExport(q *request, x *export) {
 		r.subtrees.Replace(&ent.Update, record.Subtree{Ino: dn.Ino()}) // its name goes along
 	}
 	if line.Named {
-		q.pos = r.sessions.Commit(ent, q.sess, q.Tid, in.Ino(), q.rest)
+		q.Commit(ent, in.Ino())
 	} else { // the client is redirected: its request is not done
-		q.pos = r.updates.Submit(ent)
+		q.Pos = r.updates.Submit(ent)
 	}
-	r.forgetTree(x, list, q.pos)
-	r.peers.Send(x.To, q.pos, r.subtrees.Outcome(r.subtrees.Get(in.Ino())))
+	r.forgetTree(x, list, q.Pos)
+	r.peers.Send(x.To, q.Pos, r.subtrees.Outcome(r.subtrees.Get(in.Ino())))
 	r.dropExport(x)
 }
 
@@ -247,7 +229,7 @@ func (r *Rank) tendExports() {
 			x.late = true
 		}
 		if x.alive() && (x.late || r.env.Now >= r.exportDeadline(x) && x.tree.phase < treeDrain && x.tree.phase > treeRead || r.treeMoves(x) || !r.mayHave(x.Root, x.To) && x.To != r.cfg.Rank) {
-			r.ready = append(r.ready, x.q)
+			x.q.Requeue()
 		}
 	}
 	r.settle()
@@ -271,9 +253,9 @@ func (r *Rank) onImported(from wire.Rank, m *wire.Imported) {
 		r.onExportAsk(from, &wire.ExportAsk{Ino: m.Ino, Attempt: m.Attempt}) // of a life before, or cancelled
 		return
 	}
-	x.acked, x.refused = true, errno(m.Errno)
+	x.acked, x.refused = true, errno.Code(m.Errno)
 	if x.alive() {
-		r.ready = append(r.ready, x.q)
+		x.q.Requeue()
 	}
 }
 
@@ -307,11 +289,11 @@ func (r *Rank) onImportEnded(from wire.Rank, m *wire.ImportEnded) {
 // ---- giving back -------------------------------------------------------------------------
 
 // wantBack parks q until the directory that dn, a far name, leads to is ours, or its rank says why not.
-func (r *Rank) wantBack(q *request, dn *cache.Dentry) errno {
-	if q.kept != ok {
-		return q.kept
+func (r *Rank) wantBack(q *request.Request, dn *cache.Dentry) errno.Code {
+	if ext(q).kept != ok {
+		return ext(q).kept
 	}
-	m, e := r.moveOf(q, dn)
+	m, e := q.SubtreeOf(dn)
 	if e != ok {
 		return e
 	}
@@ -319,14 +301,14 @@ func (r *Rank) wantBack(q *request, dn *cache.Dentry) errno {
 	if first {
 		r.peers.Send(m.Rank, 0, &wire.GiveBack{Ino: dn.Ino()})
 	}
-	wake, id := r.waker(q), q.set.Owner.Req
+	wake, id := q.Waker(), q.ID()
 	m.Wait(func() {
-		if first && q.alive && q.set.Owner.Req == id { // who came later asks again: the answer may be older than his wish
-			q.kept = errno(m.Refusal)
+		if first && q.Ref().Alive() && q.ID() == id { // who came later asks again: the answer may be older than his wish
+			ext(q).kept = errno.Code(m.Refusal)
 		}
 		wake()
 	})
-	return r.parkFree(q, whyAskedBack)
+	return q.Park(whyAskedBack)
 }
 
 // onKept: it stays where it is.
@@ -356,22 +338,22 @@ func (r *Rank) onGiveBack(from wire.Rank, m *wire.GiveBack) {
 	case t.State != record.Imported:
 		return // on its way there: its end is told
 	}
-	for _, q := range parkedOf(r.self) {
-		if q.Op == opGiveBackNum && q.Ino == m.Ino {
+	for _, q := range r.requests.Internals() {
+		if q.Verb() == "giveback" && q.Ino == m.Ino {
 			return
 		}
 	}
-	r.execute(r.self, &wire.Request{Op: opGiveBackNum, Ino: m.Ino}, false)
+	r.internal("giveback", m.Ino).Run()
 }
 
 var opGiveBack = opDesc{
 	name: "giveback",
-	plan: func(r *Rank, q *request) errno {
-		in, e := r.inodeOf(q, q.Ino)
+	plan: func(r *Rank, q *request.Request) errno.Code {
+		in, e := q.Inode(q.Ino)
 		if e == ok {
-			q.in = in
-			q.set.Owner.Client = nobody
-			if _, e = r.complete(q, in); e == ok && in.Dir().Header.Entries != 0 {
+			q.In = in
+			q.Disown()
+			if _, e = q.Fetch(in); e == ok && in.Dir().Header.Entries != 0 {
 				e = eNOTEMPTY // it is asked for in order to be removed
 			} else if t := r.subtrees.Get(q.Ino); e == ok && t == nil {
 				e = eSTALE // renamed meanwhile to a directory of ours: its name is no other rank's any more
@@ -383,15 +365,15 @@ var opGiveBack = opDesc{
 		}
 		return r.sayKept(q, e)
 	},
-	apply: func(r *Rank, q *request) errno {
-		_, e := r.export(q, q.in)
+	apply: func(r *Rank, q *request.Request) errno.Code {
+		_, e := r.export(q, q.In)
 		return r.sayKept(q, e)
 	},
 }
 
 // sayKept tells who asked that a directory is not given back. Where it was not ours any more the
 // one who asked hears of it from whoever has it.
-func (r *Rank) sayKept(q *request, e errno) errno {
+func (r *Rank) sayKept(q *request.Request, e errno.Code) errno.Code {
 	if t := r.subtrees.Get(q.Ino); e != ok && e != parked && e != redirected && t != nil {
 		r.peers.Send(t.Rank, r.log.End(), &wire.Kept{Ino: q.Ino, Errno: uint32(e)})
 	}

@@ -4,7 +4,9 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -36,7 +38,7 @@ type pieces struct {
 	asleep  bool // … one of the last found that the other rank is not active
 	gone    int
 	refused []wire.Ino
-	why     errno // … the last one
+	why     errno.Code // … the last one
 }
 
 const whyPieces = "directories below go to the other rank first"
@@ -45,19 +47,19 @@ const whyPieces = "directories below go to the other rank first"
 func (r *Rank) most() int { return maxExport / exportNames * r.cfg.ExportNames }
 
 // inPieces is asked when names below x.Root were read, all or so many that no more are needed. ok: it goes as it is.
-func (r *Rank) inPieces(q *request, x *export) errno {
+func (r *Rank) inPieces(q *request.Request, x *export) errno.Code {
 	t, c := &x.tree, &x.cut
 	if t.names <= r.cfg.ExportNames {
 		return ok
 	}
-	alone := q.wish != nil && q.wish.unpinned || !r.env.InService(x.To) // that one takes what it has the name of, and nothing else
+	alone := ext(q).wish != nil && ext(q).wish.unpinned || !r.env.InService(x.To) // that one takes what it has the name of, and nothing else
 	if !alone && len(c.refused) < maxRefused {
 		if list := r.piecesOf(x); len(list) > 0 {
 			for _, p := range list {
 				r.sendPiece(q, x, p)
 			}
 			x.fromTop()
-			return r.parkFree(q, whyPieces)
+			return q.Park(whyPieces)
 		}
 	}
 	switch {
@@ -80,7 +82,7 @@ func (x *export) fromTop() {
 }
 
 // divideToGo makes pieces of a directory that has none: its names, or very many small directories, are too much to go at once.
-func (r *Rank) divideToGo(q *request, x *export) errno {
+func (r *Rank) divideToGo(q *request.Request, x *export) errno.Code {
 	d, f := x.Root.Dir(), (*cache.Dentry)(nil)
 	if at := x.FragOf(); at != nil {
 		d, f = at, x.Root.Primary()
@@ -90,8 +92,8 @@ func (r *Rank) divideToGo(q *request, x *export) errno {
 			return e2BIG
 		}
 		if later := r.frags.Split(d, f); later {
-			r.env.OnNextMap(r.env.Now+1e7, r.waker(q))
-			return r.parkFree(q, "inode numbers are being taken")
+			r.env.OnNextMap(r.env.Now+1e7, q.Waker())
+			return q.Park("inode numbers are being taken")
 		}
 		if d.Header.From == 0 {
 			return e2BIG // so many names and so few hashes
@@ -101,7 +103,7 @@ func (r *Rank) divideToGo(q *request, x *export) errno {
 		t.MustDetach, t.MustMerge = true, false
 	}
 	x.fromTop()
-	return r.whenMoved(q, d)
+	return q.AwaitSplit(d)
 }
 
 // pieceNode is a directory below one that is to go.
@@ -183,10 +185,10 @@ func (r *Rank) sizesOf(x *export) []pieceNode {
 }
 
 // sendPiece hands p over. When all that are on their way have ended, however they did, the attempt begins anew.
-func (r *Rank) sendPiece(q *request, x *export, p *cache.Inode) {
-	ino, frag, wake, c := p.Ino(), p.IsFrag(), r.waker(q), &x.cut
+func (r *Rank) sendPiece(q *request.Request, x *export, p *cache.Inode) {
+	ino, frag, wake, c := p.Ino(), p.IsFrag(), q.Waker(), &x.cut
 	c.out++
-	w := r.handOver(ino, x.To, "it is a part of "+r.pathOf(x.Root), func(e errno) {
+	w := r.handOver(ino, x.To, "it is a part of "+r.pathOf(x.Root), func(e errno.Code) {
 		c.out--
 		switch e {
 		case ok:
@@ -202,5 +204,5 @@ func (r *Rank) sendPiece(q *request, x *export, p *cache.Inode) {
 			wake()
 		}
 	})
-	w.patient = q.wish == nil || q.wish.patient
+	w.patient = ext(q).wish == nil || ext(q).wish.patient
 }

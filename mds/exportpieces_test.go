@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -98,7 +99,7 @@ func TestARefusedPieceHoldsNothingUp(t *testing.T) {
 	second := rk.user()
 	tid := second.c[0].ask(&wire.Request{Op: wire.OpSetxattr, Ino: d, Xname: pinXattr, Xval: []byte("1")})
 	w.until("an answer", func() bool { return second.c[0].replies[tid] != nil })
-	if e := errno(second.c[0].replies[tid].Errno); e != eBUSY || u.c[0].replies[first] != nil {
+	if e := errno.Code(second.c[0].replies[tid].Errno); e != eBUSY || u.c[0].replies[first] != nil {
 		t.Errorf("errno %d; the other pin has %v", e, u.c[0].replies[first])
 	}
 	v.c[0].passive = false

@@ -6,8 +6,10 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -73,9 +75,9 @@ const (
 
 // planTree brings the export of a directory with contents as far as it comes without its locks: all below is
 // read, then frozen.
-func (r *Rank) planTree(q *request, in *cache.Inode, to wire.Rank, pin int32) errno {
+func (r *Rank) planTree(q *request.Request, in *cache.Inode, to wire.Rank, pin int32) errno.Code {
 	x := r.exports[in.Ino()]
-	if x != nil && x.Req == q.set.Owner.Req && (x.To != to || x.pin != pin) {
+	if x != nil && x.Req == q.ID() && (x.To != to || x.pin != pin) {
 		// Its name has gone to another rank since, or has come here, while below it everything went on.
 		r.cancelExport(x)
 		x = nil
@@ -84,21 +86,21 @@ func (r *Rank) planTree(q *request, in *cache.Inode, to wire.Rank, pin int32) er
 		return e
 	}
 	if x == nil {
-		if q.wish == nil || !q.wish.unpinned {
+		if ext(q).wish == nil || !ext(q).wish.unpinned {
 			r.stopSpread(in.Ino())
 		}
-		x = &export{Export: subtree.Export{Root: in, To: to, Req: q.set.Owner.Req}, q: q, pin: pin}
+		x = &export{Export: subtree.Export{Root: in, To: to, Req: q.ID()}, q: q, pin: pin}
 		r.subtrees.BeginExport(&x.Export)
 		x.tree.phase = treeRead
 		x.tree.unread = []*cache.Inode{in}
 		r.exports[in.Ino()] = x
 	}
-	if x.Req != q.set.Owner.Req { // another wish for the same directory, which is being read
-		x.Wait(r.waker(q))
-		return r.parkFree(q, whyLeaving)
+	if x.Req != q.ID() { // another wish for the same directory, which is being read
+		x.Wait(q.Waker())
+		return q.Park(request.WaitExport)
 	}
 	if x.cut.out > 0 {
-		return r.parkFree(q, whyPieces)
+		return q.Park(whyPieces)
 	}
 	x.cut.asleep = false
 	if x.tree.phase == treeRead {
@@ -130,7 +132,7 @@ func (r *Rank) planTree(q *request, in *cache.Inode, to wire.Rank, pin int32) er
 }
 
 // readTree reads what is below, and finds what stands against it.
-func (r *Rank) readTree(q *request, x *export) errno {
+func (r *Rank) readTree(q *request.Request, x *export) errno.Code {
 	t := &x.tree
 	for len(t.unread) > 0 {
 		in := t.unread[len(t.unread)-1]
@@ -141,7 +143,7 @@ func (r *Rank) readTree(q *request, x *export) errno {
 			t.unread = t.unread[:len(t.unread)-1]
 			continue
 		}
-		d, e := r.complete(q, in)
+		d, e := q.Fetch(in)
 		if e != ok {
 			return e
 		}
@@ -153,7 +155,7 @@ func (r *Rank) readTree(q *request, x *export) errno {
 			case dn.Type() != record.ModeDir:
 			case dn.Inode() == nil:
 				bare = append(bare, dn)
-			case dn.Inode().Rec.ExportPin() != 0 && q.wish != nil && q.wish.unpinned:
+			case dn.Inode().Rec.ExportPin() != 0 && ext(q).wish != nil && ext(q).wish.unpinned:
 				e = ePERM
 			default:
 				subs = append(subs, dn.Inode())
@@ -171,8 +173,8 @@ func (r *Rank) readTree(q *request, x *export) errno {
 			if t.bare = in; t.rounds > maxRounds {
 				return eBUSY
 			}
-			r.cache.LoadInodes(bare, r.waker(q))
-			return r.parkFree(q, "inodes are being read")
+			r.cache.LoadInodes(bare, q.Waker())
+			return q.Park("inodes are being read")
 		}
 		t.names += d.Len() - len(d.Frags())
 		t.unread = append(t.unread[:len(t.unread)-1], subs...)
@@ -188,15 +190,15 @@ func (r *Rank) readTree(q *request, x *export) errno {
 // maxRounds is how often what is below is read when it changes, or leaves the cache, while that goes on.
 const maxRounds = 5
 
-func (r *Rank) readAgain(x *export) errno {
+func (r *Rank) readAgain(x *export) errno.Code {
 	t := &x.tree
 	x.KeepDirs = true
 	if t.rounds++; t.rounds > maxRounds {
 		return eBUSY
 	}
 	t.phase, t.unread, t.names = treeRead, append(t.unread[:0], x.Root), 0
-	r.ready = append(r.ready, x.q)
-	return r.parkFree(x.q, "directory is being read")
+	x.q.Requeue()
+	return x.q.Park("directory is being read")
 }
 
 // unread is treeOf's word for a directory that is not in the cache.
@@ -204,7 +206,7 @@ const unread = eAGAIN
 
 // treeOf lists the cached inodes below in, itself first, and the names there that lead to directories of others.
 // e: something of it is not as readTree left it.
-func (r *Rank) treeOf(in *cache.Inode) (list []*cache.Inode, far []*cache.Dentry, e errno) {
+func (r *Rank) treeOf(in *cache.Inode) (list []*cache.Inode, far []*cache.Dentry, e errno.Code) {
 	list = []*cache.Inode{in}
 	for i := 0; i < len(list); i++ {
 		d := list[i].Dir()
@@ -250,7 +252,7 @@ func inodesOf(list []*cache.Inode) (n int) {
 }
 
 // freeze stops all that is below x.Root, and asks clients for what they have of it.
-func (r *Rank) freeze(x *export) errno {
+func (r *Rank) freeze(x *export) errno.Code {
 	list, far, e := r.treeOf(x.Root)
 	if e == unread || inodesOf(list) > 2*r.most() { // what was read changed meanwhile
 		return r.readAgain(x)
@@ -262,7 +264,7 @@ func (r *Rank) freeze(x *export) errno {
 		if r.env.Now-x.tree.eased >= 2*easePatience {
 			return eBUSY
 		}
-		return r.parkFree(x.q, whyBounds)
+		return x.q.Park(whyBounds)
 	}
 	for _, in := range list {
 		if o := r.exports[in.Ino()]; o != nil && o != x {
@@ -287,9 +289,9 @@ func (r *Rank) freeze(x *export) errno {
 	}
 	// Requests that are below already hold locks there, or wait for some: run again they find it frozen.
 	for _, s := range r.sessions.All() {
-		for _, q := range parkedOf(s) {
-			if q != x.q && r.flocking[q.set.Owner.Req] != q {
-				r.again(q)
+		for _, q := range r.requests.Parked(s) {
+			if q != x.q && r.flocking[q.ID()] != q {
+				q.Wake()
 			}
 		}
 	}
@@ -395,7 +397,7 @@ func (r *Rank) takeLease(x *export, dn *cache.Dentry) {
 
 // trimmed reports whether the objects have all that is below; changed: something happened there since the
 // journal began anew (the size of a file was found out, whose writer had died with a rank).
-func (r *Rank) trimmed(x *export) (done, changed bool, e errno) {
+func (r *Rank) trimmed(x *export) (done, changed bool, e errno.Code) {
 	list, far, e := r.treeOf(x.Root)
 	if e != ok {
 		return false, false, e
@@ -412,20 +414,20 @@ func (r *Rank) trimmed(x *export) (done, changed bool, e errno) {
 }
 
 // driveTree takes an export with contents further; true: it may be offered, or committed.
-func (r *Rank) driveTree(q *request, x *export) (bool, errno) {
+func (r *Rank) driveTree(q *request.Request, x *export) (bool, errno.Code) {
 	t := &x.tree
 	for {
 		switch t.phase {
 		case treeDrain:
 			if !r.drained(x) {
-				return false, r.park(q, "caps and leases come back")
+				return false, q.ParkLocked("caps and leases come back")
 			}
 			t.phase = treeHead
 		case treeHead:
-			return false, r.park(q, "the journal begins anew")
+			return false, q.ParkLocked("the journal begins anew")
 		case treeTrim:
 			if r.log.Start() < t.mark {
-				return false, r.park(q, "the directories are being written")
+				return false, q.ParkLocked("the directories are being written")
 			}
 			t.phase = treeOffer
 		default:
@@ -436,7 +438,7 @@ func (r *Rank) driveTree(q *request, x *export) (bool, errno) {
 			case e != ok || done:
 				return done, e
 			case !changed:
-				return false, r.park(q, "what is below is looked at") // by somebody who will be told whose it is
+				return false, q.ParkLocked("what is below is looked at") // by somebody who will be told whose it is
 
 			case x.offered:
 				return false, eBUSY
@@ -478,7 +480,7 @@ func (r *Rank) beginAnew() {
 			continue
 		}
 		if len(r.nest.seek) > 0 {
-			x.tree.phase, x.tree.todo, x.q.why = treeDrain, x.tree.todo[:0], "sums below are still looked for"
+			x.tree.phase, x.tree.todo, x.q.Reason = treeDrain, x.tree.todo[:0], "sums below are still looked for"
 			continue
 		}
 		if r.fault(FaultOldJournal) {
@@ -487,7 +489,7 @@ func (r *Rank) beginAnew() {
 			continue
 		}
 		x.tree.phase, x.tree.mark = treeTrim, anew()
-		x.q.why = "the directories are being written"
+		x.q.Reason = "the directories are being written"
 		r.log.ExpireBefore(x.tree.mark)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -129,10 +130,10 @@ func TestAnOldWordAboutADirectoryIsNotForLaterOnes(t *testing.T) {
 	}
 	held = false
 	w.rk.w[0].until("both answers", func() bool { return c.replies[first] != nil && c.replies[second] != nil })
-	if e := errno(c.replies[first].Errno); e != eNOTEMPTY {
+	if e := errno.Code(c.replies[first].Errno); e != eNOTEMPTY {
 		t.Errorf("the first one hears errno %d", e)
 	}
-	if e := errno(c.replies[second].Errno); e != ok {
+	if e := errno.Code(c.replies[second].Errno); e != ok {
 		t.Errorf("the second one hears errno %d", e)
 	}
 	w.rk.rest()

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/mds/filelock"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -368,7 +369,7 @@ func TestFileLocksOfOneClientAreBounded(t *testing.T) {
 		c        *capClient
 		ty       wire.LockType
 		from, to uint64
-		want     errno
+		want     errno.Code
 	}{
 		{c1, wire.LockWrite, 100, 105, eNOLCK},
 		{c1, wire.LockUnlock, 2, 3, eNOLCK}, // would leave one more

@@ -3,6 +3,8 @@ package mds
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/update"
 	"github.com/capstan-fs/capstan/wire"
@@ -55,32 +57,32 @@ func (r *Rank) tendFrags() {
 }
 
 // dissolve makes an empty directory whole, so that it can be removed.
-func (r *Rank) dissolve(q *request, in *cache.Inode) errno {
+func (r *Rank) dissolve(q *request.Request, in *cache.Inode) errno.Code {
 	d := in.Dir()
 	r.stopSpread(in.Ino())
 	if x := r.subtrees.FrozenBy(in); x != nil { // frozen: it may be another rank's in a moment
-		if e := r.inTransit(q, x); e != ok {
+		if e := q.AwaitExport(x); e != ok {
 			return e
 		}
 	}
 	var bare []*cache.Dentry
 	for _, f := range d.Frags() {
 		if f.IsForeignFrag() {
-			if x := r.subtrees.Export(in.Ino()); x != nil && x.Req != q.set.Owner.Req {
-				return r.inTransit(q, x) // its parts go before it, and do not come back meanwhile
+			if x := r.subtrees.Export(in.Ino()); x != nil && x.Req != q.ID() {
+				return q.AwaitExport(x) // its parts go before it, and do not come back meanwhile
 			}
 			return r.wantBack(q, f) // its rank says whether it is empty
 		}
 		if f.Inode() != nil && f.Inode().Frozen {
-			return r.inTransit(q, r.subtrees.Export(f.Ino()))
+			return q.AwaitExport(r.subtrees.Export(f.Ino()))
 		}
 		if f.Inode() == nil {
 			bare = append(bare, f)
 		}
 	}
 	if len(bare) > 0 { // all at once: one by one, each could push another out of a full cache
-		r.cache.LoadInodes(bare, r.waker(q))
-		return r.parkFree(q, "inodes are being read")
+		r.cache.LoadInodes(bare, q.Waker())
+		return q.Park("inodes are being read")
 	}
 	r.frags.Dissolve(d)
 	return ok

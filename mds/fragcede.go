@@ -4,7 +4,9 @@ import (
 	"fmt"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -20,22 +22,22 @@ import (
 
 // cede has the fragments of part ino become parts beside it, in steps to come.
 func (r *Rank) cede(ino wire.Ino) {
-	for _, q := range parkedOf(r.self) {
-		if q.Op == opCedeNum && q.Ino == ino {
+	for _, q := range r.requests.Internals() {
+		if q.Verb() == "cede" && q.Ino == ino {
 			return
 		}
 	}
-	r.ready = append(r.ready, r.newRequest(r.self, &wire.Request{Op: opCedeNum, Ino: ino}, false))
+	r.internal("cede", ino).Requeue()
 }
 
 var opCede = opDesc{
 	name: "cede",
-	plan: func(r *Rank, q *request) errno { return r.together(q, 0) },
+	plan: func(r *Rank, q *request.Request) errno.Code { return r.together(q, 0) },
 }
 
 // surveyCede puts down the next one; eINVAL: there is none.
-func (r *Rank) surveyCede(q *request, p *pact) errno {
-	in, e := r.inodeOf(q, q.Ino)
+func (r *Rank) surveyCede(q *request.Request, p *pact) errno.Code {
+	in, e := q.Inode(q.Ino)
 	if e != ok {
 		return e
 	}
@@ -71,15 +73,15 @@ func (r *Rank) surveyCede(q *request, p *pact) errno {
 
 // planFragName looks up the place of a fragment, for a part of such a pact. had: it is here, and those who are about to change names in it
 // do so under the locks of what it is in.
-func (r *Rank) planFragName(q *request, up *cache.Inode, name string, had bool) (*cache.Dentry, errno) {
-	d, e := r.complete(q, up)
+func (r *Rank) planFragName(q *request.Request, up *cache.Inode, name string, had bool) (*cache.Dentry, errno.Code) {
+	d, e := q.Fetch(up)
 	if e != ok {
 		return nil, e
 	}
 	if had {
-		q.lockAll(up)
+		q.XLockAll(up)
 	}
-	return q.pinDentry(r.cache.Dentry(d, name)), ok
+	return q.PinDentry(r.cache.Dentry(d, name)), ok
 }
 
 // ceded makes a fragment, which has let go of its place already, a part by itself; what it was in ends where it begins.

@@ -2,7 +2,9 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -16,27 +18,6 @@ import (
 //
 // Clients are told by a Redirect which names are where (wire/frag.go) and name the fragment in place of the
 // directory there. So B creates, finds, lists, links and removes names in it as in any directory of its own.
-
-// sendToPart refuses a request for names of d from a cookie on, which another rank has, and tells whose they are.
-func (r *Rank) sendToPart(q *request, d *cache.Dir, cookie uint64) errno {
-	f := d.FragFor(cookie)
-	m, e := r.moveOf(q, f)
-	if e != ok {
-		return e
-	}
-	q.to, q.away, q.part = m.Rank, f.Ino(), d.FragRange(d.FragAfter(f.Cookie())-1)
-	return redirected
-}
-
-// sendOn is the answer to a request that another rank is to be asked.
-func (r *Rank) sendOn(q *request) wire.Message {
-	m := wire.Redirect{Tid: q.Tid, Ino: q.Ino, Rank: q.to, Frag: q.part}
-	in := r.cache.Inode(q.Ino)
-	if q.part == nil || q.Flags&wire.ReqParted == 0 || in == nil || in.Dir() == nil || in.Dir().ForeignFrags() < 2 {
-		return &m
-	}
-	return &wire.Parted{Redirect: m, Parts: r.subtrees.ForeignFrags(in.Dir())}
-}
 
 // freezePart: while a fragment is on its way clients have no bits that cover all names of its directory.
 func (r *Rank) freezePart(x *export) {
@@ -73,22 +54,22 @@ func (x *export) partStill() bool {
 }
 
 // planLeave holds what new names inherit from the directory as it is, until the other rank has the fragment.
-func (r *Rank) planLeave(q *request, in *cache.Inode) errno {
+func (r *Rank) planLeave(q *request.Request, in *cache.Inode) errno.Code {
 	if !in.IsFrag() {
 		return ok
 	}
 	d := in.Primary().Dir()
 	if d.Inode().IsStub() {
-		return r.lookFor(q, d.Inode().Ino())
+		return q.Find(d.Inode().Ino())
 	}
-	if _, e := r.complete(q, d.Inode()); e != ok {
+	if _, e := q.Fetch(d.Inode()); e != ok {
 		return e
 	}
 	if d.Header.From != 0 {
-		return r.whenMoved(q, d)
+		return q.AwaitSplit(d)
 	}
-	q.set.Rd(&d.Inode().Lock[cache.LockAuth])
-	q.set.Rd(&d.Inode().Lock[cache.LockXattr])
+	q.Locks.Rd(&d.Inode().Lock[cache.LockAuth])
+	q.Locks.Rd(&d.Inode().Lock[cache.LockXattr])
 	return ok
 }
 
@@ -100,14 +81,6 @@ func inherit(in *cache.Inode, d *cache.Dir) {
 	}
 	heed(in, bequest(d.Inode()))
 	subtree.SetFragEnd(in, end)
-}
-
-// otherPart reports whether q names a part of a directory by what it was before it was divided.
-func (q *request) otherPart(in *cache.Inode) bool {
-	if q.PartEnd == 0 || in.Ino() != q.Ino {
-		return false
-	}
-	return subtree.WasFrag(in) && subtree.FragEnd(in) != q.PartEnd
 }
 
 // partLeaves takes what a fragment holds out of the counts of its directory, which show what is here. What lies

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -84,14 +85,14 @@ func (u *user) part(dir, ino wire.Ino) *userPart {
 // spread lets ranks have the names of a directory together, and waits for it; false: some parts stay.
 func (rk *ranks) spread(ino wire.Ino, over ...wire.Rank) bool {
 	rk.t.Helper()
-	end := errno(0)
+	end := errno.Code(0)
 	own := rk.ownerNow(ino)
 	over = append([]wire.Rank{own}, over...)
 	for try := range 20 {
 		w := rk.w[own]
 		w.until("a holder", func() bool { return !w.dead && w.r.State() == stateActive })
 		life, done := w.r, false
-		life.spreadDir(ino, over, "the test wants it", func(e errno) { end, done = e, true })
+		life.spreadDir(ino, over, "the test wants it", func(e errno.Code) { end, done = e, true })
 		w.until("the parts to go", func() bool { return done || w.r != life || w.dead })
 		if done {
 			if end != ok {
@@ -155,7 +156,7 @@ func playParts(t *testing.T, seed int64) int {
 	away := rk.away(d)
 	for i := range 60 {
 		u, name := us[rk.rng.Intn(2)], fmt.Sprint("f", rk.rng.Intn(24))
-		has := func(m *wire.Request, want errno) {
+		has := func(m *wire.Request, want errno.Code) {
 			t.Helper()
 			if rep := u.ask(m); rep.Errno != uint32(want) {
 				t.Fatalf("step %d: %v %v/%q: errno %d, want %d", i, m.Op, m.Ino, m.Name, rep.Errno, want)
@@ -339,7 +340,7 @@ func TestAPartGoesWhenNobodyTrustsAllNames(t *testing.T) {
 	}
 	v.c[0].keeps = d
 	done := false
-	rk.w[0].r.spreadDir(d, []wire.Rank{0, 1}, "the test wants it", func(errno) { done = true })
+	rk.w[0].r.spreadDir(d, []wire.Rank{0, 1}, "the test wants it", func(errno.Code) { done = true })
 	for range 30 {
 		for rk.progress() {
 		}
@@ -427,13 +428,13 @@ func TestAllPartsAreTold(t *testing.T) {
 	}
 	for _, u := range []*user{rk.user(), rk.user()} {
 		u.lookup(root, "d")
-		sent := rk.w[0].r.counts.Redirects
+		sent := rk.w[0].r.Counts().Redirects
 		for _, of := range names {
 			for _, n := range of {
 				u.fails(&wire.Request{Op: wire.OpLookup, Ino: p.dir, Name: n}, eNOENT)
 			}
 		}
-		sent = rk.w[0].r.counts.Redirects - sent
+		sent = rk.w[0].r.Counts().Redirects - sent
 		if knows := u.num%2 == 0; knows && sent != 1 || !knows && sent < 3 {
 			t.Errorf("user %d, who knows that answer: %v, was sent on %d times", u.num, knows, sent)
 		}

@@ -2,6 +2,8 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 )
 
@@ -35,7 +37,7 @@ func (r *Rank) tendParts() {
 		}
 		if m.Idle > partIdle && !r.partHomes.busy && r.exports[m.Ino] == nil && r.env.InService(m.Rank) { // else its directory is on the way here
 			r.partHomes.busy = true
-			r.handOver(m.Ino, m.Rank, "nobody uses it", func(e errno) {
+			r.handOver(m.Ino, m.Rank, "nobody uses it", func(e errno.Code) {
 				r.partHomes.busy = false
 				if m.Idle = 0; e == eBUSY {
 					m.Idle = partIdle - 2 // it is being made whole
@@ -53,13 +55,13 @@ func (r fragHost) MustMerge(d *cache.Dir) bool {
 }
 
 // planWhole refuses to hand over a part that is divided, and has it made whole.
-func (r *Rank) planWhole(q *request, in *cache.Inode) errno {
+func (r *Rank) planWhole(q *request.Request, in *cache.Inode) errno.Code {
 	t, d := r.subtrees.FragRow(in), in.Dir()
 	switch {
 	case t == nil || d == nil:
 		return ok
 	case d.Header.From != 0:
-		return r.whenMoved(q, d)
+		return q.AwaitSplit(d)
 	case len(d.Frags()) == 0:
 		t.MustMerge = true // it stays so on its way
 		return ok

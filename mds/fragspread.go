@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -21,7 +22,7 @@ type dirSpread struct {
 	ino   wire.Ino
 	over  []wire.Rank // whose its parts are to be, in turn; ours is one
 	why   string
-	done  func(errno)
+	done  func(errno.Code)
 	busy  bool
 	tries int
 	at    timer.Timer // not sooner
@@ -36,7 +37,7 @@ const (
 // spreadDir lets these ranks have the names of directory ino together, in steps to come. done hears the end: ok, each
 // part is where it is to be; or why the last one that could not go stays, or the errno of handOver for the directory. With our
 // rank alone all parts come home.
-func (r *Rank) spreadDir(ino wire.Ino, over []wire.Rank, why string, done func(errno)) {
+func (r *Rank) spreadDir(ino wire.Ino, over []wire.Rank, why string, done func(errno.Code)) {
 	s := &dirSpread{ino: ino, over: over, why: why, done: done}
 	r.dirSpreads = append(r.dirSpreads, s)
 	r.resumeSpread(s)
@@ -195,7 +196,7 @@ func (r *Rank) handOutParts(s *dirSpread, d *cache.Dir) {
 		has[to] += n
 		has[r.cfg.Rank] -= n
 		left++
-		r.handOver(d.Frags()[i].Ino(), to, s.why, func(e errno) {
+		r.handOver(d.Frags()[i].Ino(), to, s.why, func(e errno.Code) {
 			if e != ok {
 				why = e
 			}
@@ -232,7 +233,7 @@ func (r *Rank) askPartHome(f *cache.Dentry, why string) {
 }
 
 // spreadLater tries again what could not be done now, a few times.
-func (r *Rank) spreadLater(s *dirSpread, e errno) {
+func (r *Rank) spreadLater(s *dirSpread, e errno.Code) {
 	if s.tries++; s.tries == partTries {
 		r.endSpread(s, e)
 		return
@@ -249,7 +250,7 @@ func (r *Rank) stopSpread(ino wire.Ino) {
 	}
 }
 
-func (r *Rank) forgetSpread(s *dirSpread, e errno) {
+func (r *Rank) forgetSpread(s *dirSpread, e errno.Code) {
 	r.env.Timers.Stop(&s.at)
 	n := len(r.dirSpreads)
 	r.dirSpreads = slices.DeleteFunc(r.dirSpreads, func(x *dirSpread) bool { return x == s })
@@ -258,7 +259,7 @@ func (r *Rank) forgetSpread(s *dirSpread, e errno) {
 	}
 }
 
-func (r *Rank) endSpread(s *dirSpread, e errno) {
+func (r *Rank) endSpread(s *dirSpread, e errno.Code) {
 	r.forgetSpread(s, e)
 	if in := r.cache.Inode(s.ino); in != nil && in.Dir() != nil && in.Dir().Complete() {
 		r.frags.Consider(in.Dir()) // it may have been divided for nothing

@@ -7,6 +7,7 @@ import (
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -46,7 +47,7 @@ func TestAllNamesWithOthers(t *testing.T) {
 		names[n] = u.create(d, n)
 	}
 	r, done := rk.w[0].r, false
-	r.spreadDir(d, []wire.Rank{1, 2}, "the test wants it", func(e errno) {
+	r.spreadDir(d, []wire.Rank{1, 2}, "the test wants it", func(e errno.Code) {
 		if done = true; e != ok {
 			t.Errorf("some parts stay: errno %d", e)
 		}

@@ -5,9 +5,10 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/record"
-	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -174,7 +175,7 @@ func heed(in *cache.Inode, a *wire.PartAttrs) {
 
 // tellParts lets all ranks with parts of a directory know what q has changed of it. Not ok: q is answered
 // when they do, and its locks are held until then.
-func (r *Rank) tellParts(q *request, in *cache.Inode, mtime bool) errno {
+func (r *Rank) tellParts(q *request.Request, in *cache.Inode, mtime bool) errno.Code {
 	if len(r.subtrees.ExportedFrags(in.Ino())) == 0 {
 		return ok
 	}
@@ -184,48 +185,28 @@ func (r *Rank) tellParts(q *request, in *cache.Inode, mtime bool) errno {
 	}
 	r.rounds = append(r.rounds, x)
 	r.askRound(x)
-	q.round = x
-	x.wake = append(x.wake, r.waker(q))
-	return r.park(q, whyParts)
+	ext(q).round = x
+	x.wake = append(x.wake, q.Waker())
+	return q.Suspend(whyParts, func() errno.Code {
+		if !x.done {
+			return parked
+		}
+		return q.ReplyInode(in)
+	})
 }
 
-// tellAgain: a life before this one has changed a directory for m and not answered, so perhaps not all ranks with parts
-// of it know. True: m is answered when they do.
-func (r *Rank) tellAgain(s *sessions.Session, m *wire.Request, ino wire.Ino) bool {
+// tellAgain returns what is left to do of a change to a distributed directory after a failover.
+func (r *Rank) tellAgain(m *wire.Request, ino wire.Ino) request.Op {
 	in := r.cache.Inode(ino)
 	if m.Flags&wire.ReqReplay != 0 || m.Op != wire.OpSetattr && m.Op != wire.OpSetxattr && m.Op != wire.OpRmxattr || in == nil || ino != m.Ino || !r.scattered(in) {
-		return false
+		return nil
 	}
-	q := r.newRequest(s, m, false)
-	q.again = true
-	q.pos = s.SafeAt(m.Tid)
-	r.run(q)
-	return true
-}
-
-// change does what q is about, or what is left of that.
-func (r *Rank) change(q *request) errno {
-	if !q.again {
-		return q.op.apply(r, q)
-	}
-	if e := r.tellParts(q, q.in, q.Set&(wire.SetMtime|wire.SetMtimeNow) != 0); e != ok {
-		return e
-	}
-	r.replyNoChange(q)
-	return ok
-}
-
-// changed reports whether q has changed its directory in an earlier run. It holds its locks until all ranks with parts
-// know, and must not begin again, whatever wakes it: it would change the directory once more, and ask them all anew.
-func (q *request) changed() bool { return q.round != nil }
-
-// answerChanged answers a change that all ranks with parts of the directory know of.
-func (r *Rank) answerChanged(q *request) {
-	if !q.round.done {
-		return // woken by something else
-	}
-	r.replyNoChange(q)
-	r.finish(q)
+	return request.Steps(r.requests.Handler(m.Op).Plan, func(q *request.Request) errno.Code {
+		if e := r.tellParts(q, q.In, q.Set&(wire.SetMtime|wire.SetMtimeNow) != 0); e != ok {
+			return e
+		}
+		return q.ReplyInode(q.In)
+	})
 }
 
 // ---- the other rank ------------------------------------------------------------------------

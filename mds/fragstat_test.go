@@ -137,9 +137,9 @@ func TestAStatIsNotPutOffForEver(t *testing.T) {
 		r := rk.w[0].r
 		if begins(m) {
 			for _, s := range r.sessions.All() {
-				for _, q := range parkedOf(s) {
+				for _, q := range r.requests.Parked(s) {
 					woken++
-					r.ready = append(r.ready, q)
+					q.Requeue()
 				}
 			}
 		}
@@ -170,9 +170,9 @@ func TestAChangeOfASharedDirectoryIsMadeOnce(t *testing.T) {
 	rk.lose = func(m wire.Message) bool {
 		if _, says := m.(*wire.PartSays); says && woken < 20 {
 			for _, s := range r.sessions.All() {
-				for _, q := range parkedOf(s) {
+				for _, q := range r.requests.Parked(s) {
 					woken++
-					r.ready = append(r.ready, q)
+					q.Requeue()
 				}
 			}
 		}

@@ -4,7 +4,9 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -12,36 +14,25 @@ import (
 // A directory has come to a rank that has parts of it (bounds.go): each takes its place in there. One that has grown and was
 // divided where it was gives its place to its own fragments, as these have none themselves.
 
-const whyMoved = "names are on their way between the fragments of the directory"
-
-// whenMoved makes q wait until no names are on their way between fragments of d.
-func (r *Rank) whenMoved(q *request, d *cache.Dir) errno {
-	if wait := r.frags.Resume(d); wait != nil { // a life before has left it
-		return r.parkFor(q, wait)
-	}
-	r.frags.AfterMove(d, r.waker(q))
-	return r.parkFree(q, whyMoved)
-}
-
 // resting is the dir of a part, all names in the cache, when none of them is on its way, between fragments or ranks. q waits for that.
-func (r *Rank) resting(q *request, in *cache.Inode) (*cache.Dir, errno) {
-	d, e := r.complete(q, in)
+func (r *Rank) resting(q *request.Request, in *cache.Inode) (*cache.Dir, errno.Code) {
+	d, e := q.Fetch(in)
 	if e != ok {
 		return nil, e
 	}
 	if d.Header.From != 0 {
-		return nil, r.whenMoved(q, d)
+		return nil, q.AwaitSplit(d)
 	}
 	for _, m := range r.subtrees.NamedIn(in) {
 		if m.State != record.Exported {
-			return nil, r.undecided(q, m)
+			return nil, q.AwaitImport(m)
 		}
 	}
 	return d, ok
 }
 
-func (r *Rank) planUnitePart(q *request, t *subtree.Row, in, up *cache.Inode) errno {
-	d, e := r.complete(q, up)
+func (r *Rank) planUnitePart(q *request.Request, t *subtree.Row, in, up *cache.Inode) errno.Code {
+	d, e := q.Fetch(up)
 	if e != ok {
 		return e
 	}
@@ -53,19 +44,19 @@ func (r *Rank) planUnitePart(q *request, t *subtree.Row, in, up *cache.Inode) er
 	for _, f := range part.Frags() {
 		if f.Inode() == nil {
 			bare = append(bare, f)
-		} else if e := r.header(q, f.Inode()); e != ok {
+		} else if e := q.FetchHeader(f.Inode()); e != ok {
 			return e
 		}
 	}
 	if len(bare) > 0 {
-		r.cache.LoadInodes(bare, r.waker(q))
-		return r.parkFree(q, "inodes are being read")
+		r.cache.LoadInodes(bare, q.Waker())
+		return q.Park("inodes are being read")
 	}
-	q.in, q.dn = in, q.pinDentry(r.cache.Dentry(d, t.Name))
-	q.set.Owner.Client = nobody
-	q.lockAll(in) // who changes names here does so under the part's locks, and must not be about to when these are the directory's
-	q.set.X(&q.dn.Lock[0])
-	q.set.X(&q.pinDentry(in.Primary()).Lock[0])
+	q.In, q.Dn = in, q.PinDentry(r.cache.Dentry(d, t.Name))
+	q.Disown()
+	q.XLockAll(in) // who changes names here does so under the part's locks, and must not be about to when these are the directory's
+	q.Locks.X(&q.Dn.Lock[0])
+	q.Locks.X(&q.PinDentry(in.Primary()).Lock[0])
 	return ok
 }
 

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -63,7 +65,7 @@ func (f *flat) pinned(to int) {
 	f.rk.t.Helper()
 	for range 10 {
 		rep := f.u.pin(f.d, to)
-		switch errno(rep.Errno) {
+		switch errno.Code(rep.Errno) {
 		case ok:
 			return
 		case eBUSY:
@@ -131,14 +133,15 @@ func TestAnAttemptThatHasEndedKeepsNoPartAway(t *testing.T) {
 		t.Fatal("it does not go")
 	}
 	r := f.rk.w[0].r
-	x := &export{Export: subtree.Export{Root: r.cache.Inode(f.d), To: 1}, q: &request{Request: &wire.Request{Op: opHandOverNum}, alive: true}}
+	x := &export{Export: subtree.Export{Root: r.cache.Inode(f.d), To: 1}, q: r.internal("handover", f.d)}
+	x.Req = x.q.ID()
 	r.exports[f.d] = x
 	for _, m := range r.subtrees.Sorted() {
 		if !r.leavesFor(1, m) {
 			t.Errorf("%+v may come back before its directory has gone", m.Subtree)
 		}
 	}
-	x.q = &request{}
+	x.q = &request.Request{}
 	for _, m := range r.subtrees.Sorted() {
 		if r.leavesFor(1, m) {
 			t.Errorf("%+v may not come back", m.Subtree)

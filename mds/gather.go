@@ -5,7 +5,9 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -98,15 +100,15 @@ func init() {
 const whySums = "what lies below is being added up"
 
 // gather lets q wait until the sums of a directory have all that was answered by now.
-func (r *Rank) gather(q *request, in *cache.Inode) errno {
-	if q.sums == nil {
-		q.sums = r.gatherFor(in.Ino())
+func (r *Rank) gather(q *request.Request, in *cache.Inode) errno.Code {
+	if ext(q).sums == nil {
+		ext(q).sums = r.gatherFor(in.Ino())
 	}
-	if q.sums.done {
+	if ext(q).sums.done {
 		return ok
 	}
-	q.sums.wake = append(q.sums.wake, r.waker(q))
-	return r.parkFree(q, whySums)
+	ext(q).sums.wake = append(ext(q).sums.wake, q.Waker())
+	return q.Park(whySums)
 }
 
 // gatherFor begins one, or makes ino part of the one that is next.

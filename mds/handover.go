@@ -1,7 +1,11 @@
 package mds
 
 import (
+	"fmt"
+
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -17,7 +21,7 @@ import (
 type wish struct {
 	to   wire.Rank
 	why  string
-	done func(errno)
+	done func(errno.Code)
 
 	patient  bool // it may take longer than the freeze budget
 	unpinned bool // EPERM when something below has a pin: it would go along
@@ -35,59 +39,49 @@ type wish struct {
 //	e2BIG, eNOSPC   as for a pin (docs/internals/ranks.md)
 //
 // A crash of this rank ends it without a word. why is for people: it stands in `capstan why` and the log.
-func (r *Rank) handOver(ino wire.Ino, to wire.Rank, why string, done func(errno)) *wish {
-	q := r.newRequest(r.self, &wire.Request{Op: opHandOverNum, Ino: ino}, false)
-	q.wish = &wish{to: to, why: why, done: done}
-	r.ready = append(r.ready, q) // not run here: who calls may be a request, or hold something
-	return q.wish
+func (r *Rank) handOver(ino wire.Ino, to wire.Rank, why string, done func(errno.Code)) *wish {
+	q := r.internal("handover", ino)
+	ext(q).wish = &wish{to: to, why: why, done: done}
+	q.AllowFrag, q.Handler = true, describedOp{q.Handler, fmt.Sprintf("handover ino %v to mds.%d: %s", ino, to, why)}
+	q.Requeue() // not run here: who calls may be a request, or hold something
+	return ext(q).wish
 }
-
-// Operations that no client can ask for.
-const (
-	opCedeNum     wire.Op = 251 // fragcede.go
-	opUniteNum    wire.Op = 252 // bounds.go
-	opPartNum     wire.Op = 253 // prepare.go
-	opHandOverNum wire.Op = 254
-	opGiveBackNum wire.Op = 255
-
-	firstOwnOp = opCedeNum
-)
 
 var opHandOver = opDesc{
 	name: "handover",
-	plan: func(r *Rank, q *request) errno {
+	plan: func(r *Rank, q *request.Request) errno.Code {
 		if e := r.planHandOver(q); e != ok {
 			return r.endWish(q, e)
 		}
 		return ok
 	},
-	apply: func(r *Rank, q *request) errno {
-		if q.wish.to == r.cfg.Rank {
+	apply: func(r *Rank, q *request.Request) errno.Code {
+		if ext(q).wish.to == r.cfg.Rank {
 			return r.endWish(q, ok)
 		}
 		x := r.exports[q.Ino]
-		gone, e := r.export(q, q.in)
-		if gone && x.To != q.wish.to {
-			r.peers.Send(x.To, q.pos, &wire.HandOn{Ino: q.Ino, To: q.wish.to, Why: q.wish.why})
+		gone, e := r.export(q, q.In)
+		if gone && x.To != ext(q).wish.to {
+			r.peers.Send(x.To, q.Pos, &wire.HandOn{Ino: q.Ino, To: ext(q).wish.to, Why: ext(q).wish.why})
 		}
 		return r.endWish(q, e)
 	},
 }
 
-func (r *Rank) planHandOver(q *request) errno {
-	in, e := r.inodeOf(q, q.Ino)
+func (r *Rank) planHandOver(q *request.Request) errno.Code {
+	in, e := q.Inode(q.Ino)
 	if e != ok {
 		return e
 	}
-	to := q.wish.to
+	to := ext(q).wish.to
 	switch {
 	case in.IsStray():
 		return eSTALE
 	case !in.IsDir() && !in.InLinksDir() || in == r.root:
 		return eINVAL
 	}
-	q.in = in
-	q.set.Owner.Client = nobody
+	q.In = in
+	q.Disown()
 	if to == r.cfg.Rank {
 		return ok
 	}
@@ -95,7 +89,7 @@ func (r *Rank) planHandOver(q *request) errno {
 	switch t := r.subtrees.Get(q.Ino); {
 	case !r.mayHave(in, to):
 		return eINVAL
-	case x != nil && x.Req != q.set.Owner.Req:
+	case x != nil && x.Req != q.ID():
 		return eBUSY
 	case t != nil:
 		to = t.Rank
@@ -107,7 +101,7 @@ func (r *Rank) planHandOver(q *request) errno {
 		return eNOSPC
 	}
 	if in.IsDir() {
-		if _, e := r.complete(q, in); e != ok {
+		if _, e := q.Fetch(in); e != ok {
 			return e
 		}
 	}
@@ -115,15 +109,15 @@ func (r *Rank) planHandOver(q *request) errno {
 }
 
 // endWish notes how a hand-over has ended, for who wanted it.
-func (r *Rank) endWish(q *request, e errno) errno {
+func (r *Rank) endWish(q *request.Request, e errno.Code) errno.Code {
 	if e == parked {
 		return e
 	}
 	if e == redirected {
 		e = eSTALE // it went to another rank since it was wished for
 	}
-	if done := q.wish.done; done != nil {
-		r.log.WhenDurable(q.pos, func() { r.ended = append(r.ended, func() { done(e) }) }) // a crash must not take it back
+	if done := ext(q).wish.done; done != nil {
+		r.log.WhenDurable(q.Pos, func() { r.ended = append(r.ended, func() { done(e) }) }) // a crash must not take it back
 	}
 	return e
 }
@@ -147,7 +141,7 @@ func (r *Rank) onHandOn(from wire.Rank, m *wire.HandOn) {
 		t.Wait(func() { r.onHandOn(from, m) })
 		return
 	}
-	r.handOver(m.Ino, m.To, m.Why, func(e errno) {
+	r.handOver(m.Ino, m.To, m.Why, func(e errno.Code) {
 		if e != ok && e != eSTALE {
 			r.logf(LogInfo, "%v, which mds.%d gave back for mds.%d (%s), stays: errno %d", m.Ino, from, m.To, m.Why, e)
 		}

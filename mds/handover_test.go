@@ -6,17 +6,18 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // handOver lets a rank hand a directory over by itself and returns how it ended; died: with the rank's life.
-func (rk *ranks) handOver(from, to wire.Rank, ino wire.Ino) (e errno, died bool) {
+func (rk *ranks) handOver(from, to wire.Rank, ino wire.Ino) (e errno.Code, died bool) {
 	rk.t.Helper()
 	w := rk.w[from]
 	w.until("a holder", func() bool { return !w.dead && w.r.State() == stateActive })
 	life, ended := w.r, false
-	w.r.handOver(ino, to, "a test", func(how errno) { e, ended = how, true })
+	w.r.handOver(ino, to, "a test", func(how errno.Code) { e, ended = how, true })
 	w.step(Event{Kind: Tick})
 	w.until(fmt.Sprintf("hand-over to mds.%d", to), func() bool { return ended || w.r != life || w.dead })
 	return e, !ended
@@ -79,7 +80,7 @@ func TestAHandOverIsRefused(t *testing.T) {
 	for _, c := range []struct {
 		ino  wire.Ino
 		to   wire.Rank
-		want errno
+		want errno.Code
 	}{{root, 1, eINVAL}, {f, 1, eINVAL}, {d, 2, eINVAL}, {gone, 1, eSTALE}, {d, 1, ok}, {d, 1, eSTALE}} {
 		if e, _ := rk.handOver(0, c.to, c.ino); e != c.want {
 			t.Errorf("%v to mds.%d: errno %d, want %d", c.ino, c.to, e, c.want)

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/load"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -57,11 +58,11 @@ func TestLoadIsCountedWhereItIs(t *testing.T) {
 func BenchmarkHeat(b *testing.B) {
 	br := newBench(b)
 	r := br.r
-	q := &request{Request: &wire.Request{Op: wire.OpLookup}, in: r.root, sess: r.self}
+	cost := load.Request{Dir: wire.RootIno, Counter: &r.root.Dir().Load}
 	b.ReportAllocs()
 	b.ResetTimer()
 	for i := 0; i < b.N; i++ {
 		r.env.Now += 100_000
-		r.warm(q)
+		r.heat.Add(r.env.Now, cost)
 	}
 }

@@ -45,13 +45,7 @@ func TestSessionEndsWhileItsTruncateCuts(t *testing.T) {
 	if a := c1.must(wire.Request{Op: wire.OpGetattr, Ino: ino, Mask: wire.MaskFile}); a.Target.Attr.Size != 1 {
 		t.Fatalf("size %d", a.Target.Attr.Size)
 	}
-	seen := map[*request]bool{}
-	for _, q := range w.r.freeReqs {
-		if seen[q] {
-			t.Fatal("a request is free twice")
-		}
-		seen[q] = true
-	}
+	// Request.Finish panics if a request ends twice.
 }
 
 // A client is evicted while it waits for a file lock; the holder unlocks before the fence is

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
@@ -61,7 +62,7 @@ func (r *Rank) onExport(from wire.Rank, m *wire.Export) {
 }
 
 // refuses says why a directory is not taken.
-func (r *Rank) refuses(from wire.Rank, t *subtree.Row, m *wire.Export) errno {
+func (r *Rank) refuses(from wire.Rank, t *subtree.Row, m *wire.Export) errno.Code {
 	_, _, err := decodeMoved(m.Ino, m.Dentry, m.Header)
 	switch {
 	case err != nil:
@@ -88,7 +89,7 @@ func (r *Rank) leavesFor(to wire.Rank, t *subtree.Row) bool {
 		return false
 	}
 	x := r.exports[t.Parent]
-	return x != nil && x.alive() && x.To == to && x.q.Op != opGiveBackNum
+	return x != nil && x.alive() && x.To == to && x.q.Verb() != "giveback"
 }
 
 func decodeMoved(ino wire.Ino, dentry, header []byte) (rec record.Dentry, hdr record.Header, err error) {

@@ -2,6 +2,8 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -17,9 +19,9 @@ func (r inoJournal) Reserve(end wire.Ino, durable func()) journal.Pos {
 }
 
 // allocIno is a number nobody ever had, or the one that a resent create was given.
-func (r *Rank) allocIno(q *request) (wire.Ino, errno) {
+func (r *Rank) allocIno(q *request.Request) (wire.Ino, errno.Code) {
 	t := &r.inos
-	if g := q.GivenIno; q.replay && t.Burned(g) && r.mayReuse(g) {
+	if g := q.GivenIno; q.Replayed && t.Burned(g) && r.mayReuse(g) {
 		return g, ok
 	}
 	reserved := t.Refill()
@@ -29,8 +31,8 @@ func (r *Rank) allocIno(q *request) (wire.Ino, errno) {
 	if t.Exhausted() {
 		return 0, eNOSPC
 	}
-	r.log.WhenDurable(reserved, r.waker(q))
-	return 0, r.park(q, "inode numbers are being journaled")
+	r.log.WhenDurable(reserved, q.Waker())
+	return 0, q.ParkLocked("inode numbers are being journaled")
 }
 
 // mayReuse reports whether a resent create may have its number back. A reconnecting client may

@@ -4,7 +4,9 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -15,7 +17,7 @@ import (
 
 // rise is a question to another rank about the way up.
 type rise struct {
-	q     *request
+	q     *request.Request
 	wake  func()
 	ask   wire.Climb // ID 0: none, there is only a pause
 	of    wire.Rank
@@ -26,7 +28,7 @@ const risePause = 20e6 // ns, before a way is looked for again of which a part w
 
 // inside reports whether in has a name at or below directory top. The home of an inode with several names says
 // nothing of where they are; its back-pointers do.
-func (r *Rank) inside(q *request, in *cache.Inode, top wire.Ino) (bool, errno) {
+func (r *Rank) inside(q *request.Request, in *cache.Inode, top wire.Ino) (bool, errno.Code) {
 	if len(in.Rec.Backs) == 0 {
 		return r.leadsTo(q, in.Ino(), top)
 	}
@@ -39,7 +41,7 @@ func (r *Rank) inside(q *request, in *cache.Inode, top wire.Ino) (bool, errno) {
 }
 
 // leadsTo walks up from ino, from rank to rank.
-func (r *Rank) leadsTo(q *request, ino, top wire.Ino) (bool, errno) {
+func (r *Rank) leadsTo(q *request.Request, ino, top wire.Ino) (bool, errno.Code) {
 	at := r.cfg.Rank
 	for pieces, sent := 0, 0; pieces < maxAscents; {
 		if at != r.cfg.Rank {
@@ -51,12 +53,12 @@ func (r *Rank) leadsTo(q *request, ino, top wire.Ino) (bool, errno) {
 		if e != ok {
 			return false, e
 		}
-		switch e := errno(c.Errno); {
+		switch e := errno.Code(c.Errno); {
 		case e == eXDEV && c.At != wire.NoRank && c.At != at && sent < maxHops:
 			at, sent = c.At, sent+1
 			continue
 		case e == eAGAIN || e == eXDEV && c.At != wire.NoRank:
-			q.risen = nil
+			ext(q).risen = nil
 			return false, r.riseLater(q, &rise{}, risePause)
 		case e != ok || c.Up == 0 || c.Met:
 			return c.Met, ok
@@ -67,8 +69,8 @@ func (r *Rank) leadsTo(q *request, ino, top wire.Ino) (bool, errno) {
 }
 
 // pieceOf is what rank at has of the way up from ino; q waits for it when that is another one.
-func (r *Rank) pieceOf(q *request, at wire.Rank, ino, top wire.Ino) (wire.Climbed, errno) {
-	for _, c := range q.risen {
+func (r *Rank) pieceOf(q *request.Request, at wire.Rank, ino, top wire.Ino) (wire.Climbed, errno.Code) {
+	for _, c := range ext(q).risen {
 		if c.of == at && c.Ino == ino {
 			return c.Climbed, ok
 		}
@@ -83,31 +85,29 @@ func (r *Rank) pieceOf(q *request, at wire.Rank, ino, top wire.Ino) (wire.Climbe
 		c := wire.Climbed{Ino: ino, Errno: uint32(eXDEV), At: wire.NoRank}
 		if m := r.subtrees.Get(ino); m != nil && m.State == record.Exported {
 			c.At = m.Rank
-		} else if e := r.lookFor(q, ino); e != eSTALE {
+		} else if e := q.Find(ino); e != eSTALE {
 			return c, e
-		} else if q.seen > 0 {
-			c.At = q.seen - 1
+		} else {
+			c.At = q.FoundAt(ino)
 		}
-		q.risen = append(q.risen, climb{at, c}) // the next number that is looked for takes its place in q
+		ext(q).risen = append(ext(q).risen, climb{at, c}) // the next number that is looked for takes its place in q
 		return c, ok
 	}
 	c, next, e := r.ascend(in, top)
 	if next != nil {
-		return c, r.lookFor(q, next.Ino())
+		return c, q.Find(next.Ino())
 	}
 	c.Errno = uint32(e)
 	return c, ok
 }
 
 // riseLater parks q until x is answered, or over.
-func (r *Rank) riseLater(q *request, x *rise, waitNs int64) errno {
+func (r *Rank) riseLater(q *request.Request, x *rise, waitNs int64) errno.Code {
 	r.env.Timers.Set(&x.until, r.env.Now+waitNs)
-	x.q, x.wake = q, r.waker(q)
+	x.q, x.wake = q, q.Waker()
 	r.rises = append(r.rises, x)
-	return r.parkFree(q, whyAbove)
+	return q.Park(request.WaitAncestors)
 }
-
-const whyAbove = "what is above it is asked of other ranks"
 
 // risen takes an answer; false: it is to another question.
 func (r *Rank) risen(m *wire.Climbed) bool {
@@ -118,7 +118,7 @@ func (r *Rank) risen(m *wire.Climbed) bool {
 	x := r.rises[i]
 	r.env.Timers.Stop(&x.until)
 	r.rises = slices.Delete(r.rises, i, i+1)
-	x.q.risen = append(x.q.risen, climb{x.of, *m})
+	ext(x.q).risen = append(ext(x.q).risen, climb{x.of, *m})
 	x.wake()
 	return true
 }
@@ -132,7 +132,7 @@ func (r *Rank) tendRises() {
 		if r.env.Now < x.until.At() {
 			return false
 		}
-		x.q.risen = nil
+		ext(x.q).risen = nil
 		x.wake()
 		return true
 	})

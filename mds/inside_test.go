@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -40,7 +41,7 @@ func TestHandlesBelowAMountOverRanks(t *testing.T) {
 					v := rk.user()
 					v.at[ino] = wire.Rank(n)
 					rep := v.ask(&wire.Request{Op: wire.OpLookup, Ino: ino, Name: ".", Other: in})
-					if there && (rep.Errno != 0 || rep.Target == nil || rep.Target.Ino != ino) || !there && errno(rep.Errno) != eSTALE {
+					if there && (rep.Errno != 0 || rep.Target == nil || rep.Target.Ino != ino) || !there && errno.Code(rep.Errno) != eSTALE {
 						t.Errorf("%v below %v, asked of mds.%d: errno %d, want found %v", ino, in, n, rep.Errno, there)
 					}
 				}
@@ -55,7 +56,7 @@ func TestHandlesBelowAMountOverRanks(t *testing.T) {
 			find(f, b, true)
 			find(f, other, false)
 			find(a, b, false)
-			if rep := u.ask(&wire.Request{Op: wire.OpLookup, Ino: a, Name: "..", Other: a}); errno(rep.Errno) != eSTALE {
+			if rep := u.ask(&wire.Request{Op: wire.OpLookup, Ino: a, Name: "..", Other: a}); errno.Code(rep.Errno) != eSTALE {
 				t.Errorf("above the root of a mount: %+v", rep)
 			}
 			for _, p := range []struct{ dir, up wire.Ino }{{b, a}, {c, b}, {a, top}} {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/anishathalye/porcupine"
-
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -66,7 +66,7 @@ var linModel = porcupine.NondeterministicModel{
 			}
 			return []interface{}{linJoin(m)}
 		}
-		want := func(e errno) bool { return res.maybe || res.errno == uint32(e) }
+		want := func(e errno.Code) bool { return res.maybe || res.errno == uint32(e) }
 		switch o.op {
 		case wire.OpLookup:
 			if !there {

@@ -7,6 +7,8 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/filelock"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
@@ -35,7 +37,7 @@ type lockCancel struct {
 
 // holdLocks stops the tables of list, and lets the clients tell the other rank. It is refused while somebody
 // who has a lock there is being fenced.
-func (r *Rank) holdLocks(x *export, list []*cache.Inode) errno {
+func (r *Rank) holdLocks(x *export, list []*cache.Inode) errno.Code {
 	l := &x.lockers
 	inos := map[uint64][]wire.Ino{}
 	for _, in := range list {
@@ -67,9 +69,9 @@ func (r *Rank) holdLocks(x *export, list []*cache.Inode) errno {
 func (r *Rank) tellPlacesOf(in *cache.Inode) {
 	for _, flock := range []bool{false, true} {
 		for _, w := range in.File().Locks.Waiting(flock) {
-			if q := r.flocking[w.Req]; q != nil && !q.told {
-				q.told = true
-				r.sessions.Send(q.sess, 0, 0, &wire.LockQueued{Tid: q.Tid, Ticket: q.place})
+			if q := r.flocking[w.Req]; q != nil && !ext(q).told {
+				ext(q).told = true
+				r.sessions.Send(q.Session, 0, 0, &wire.LockQueued{Tid: q.Tid, Ticket: ext(q).place})
 			}
 		}
 	}
@@ -141,7 +143,7 @@ func (r *Rank) leaveLocks(in *cache.Inode, to wire.Rank, pos journal.Pos) {
 		_, dropped := t.DropClient(c)
 		for _, w := range dropped {
 			if q := r.leftQueue(w.Req); q != nil {
-				r.ready = append(r.ready, q)
+				q.Requeue()
 			}
 		}
 	}
@@ -336,24 +338,24 @@ func (r *Rank) reclaimArrived() {
 }
 
 // locksArrive parks a request for a file lock while locks come from another rank.
-func (r *Rank) locksArrive(q *request) bool {
+func (r *Rank) locksArrive(q *request.Request) bool {
 	if r.arriving == 0 {
 		return false
 	}
-	r.whenLocksArrived(r.waker(q))
-	r.parkFree(q, "file locks come from another rank")
+	r.whenLocksArrived(q.Waker())
+	q.Park("file locks come from another rank")
 	return true
 }
 
 // resumeLock finds q's place in the queue, if it was kept for it.
-func (r *Rank) resumeLock(q *request, t *filelock.Table) bool {
+func (r *Rank) resumeLock(q *request.Request, t *filelock.Table) bool {
 	if !q.Lock.Wait {
 		return false
 	}
-	place, kept := t.Resume(q.Lock, q.sess.ID(), q.set.Owner.Req)
+	place, kept := t.Resume(q.Lock, q.Session.ID(), q.ID())
 	if kept {
-		q.place, q.told = place, true
-		r.sessions.Send(q.sess, 0, 0, &wire.LockQueued{Tid: q.Tid, Ticket: place})
+		ext(q).place, ext(q).told = place, true
+		r.sessions.Send(q.Session, 0, 0, &wire.LockQueued{Tid: q.Tid, Ticket: place})
 	}
 	return kept
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -19,8 +20,8 @@ type lockCall struct {
 	seen    int
 	sent    bool // else it is said in the reconnect, or when the rank is active
 	granted bool
-	errno   errno // it was refused
-	may     bool  // … which is no mistake
+	errno   errno.Code // it was refused
+	may     bool       // … which is no mistake
 }
 
 // lock asks for a write lock of the whole file.
@@ -73,7 +74,7 @@ func (l *lockCall) look() {
 	}
 	if rep := c.replies[l.tid]; rep != nil {
 		if rep.Errno != 0 {
-			if l.errno = errno(rep.Errno); !l.may {
+			if l.errno = errno.Code(rep.Errno); !l.may {
 				l.u.rk.t.Fatalf("lock of %v: errno %d", l.ino, rep.Errno)
 			}
 			l.u.locks = slices.DeleteFunc(l.u.locks, func(x *lockCall) bool { return x == l })
@@ -256,7 +257,7 @@ func TestACancelFindsItsLockBetweenRanks(t *testing.T) {
 		u.mute = true // the offer waits
 		r := rk.w[0].r
 		done := false
-		r.handOver(d, 1, "a test", func(errno) { done = true })
+		r.handOver(d, 1, "a test", func(errno.Code) { done = true })
 		rk.w[0].step(Event{Kind: Tick})
 		rk.w[0].until("offer", func() bool { return r.exports[d] != nil && r.exports[d].offered })
 		v.c[0].post(0, &wire.LockCancel{Tid: ls[1].tid, Ino: in.h, Lock: ls[1].lock})

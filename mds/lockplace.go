@@ -1,6 +1,9 @@
 package mds
 
-import "github.com/capstan-fs/capstan/wire"
+import (
+	"github.com/capstan-fs/capstan/mds/internal/request"
+	"github.com/capstan-fs/capstan/wire"
+)
 
 // A waiter's place in the queue of a file lock is told to its client (LockQueued), which declares
 // it to the next rank (4.13). A lock that goes from hand to hand would so cost a message and a
@@ -15,15 +18,15 @@ const (
 
 // untold is a waiter whose client does not know its place yet.
 type untold struct {
-	q   *request
+	q   *request.Request
 	id  uint64
 	due int64
 }
 
 // tellPlaceLater notes that q was queued now.
-func (r *Rank) tellPlaceLater(q *request) {
+func (r *Rank) tellPlaceLater(q *request.Request) {
 	r.forgetPlaces()
-	r.untold = append(r.untold, untold{q, q.set.Owner.Req, r.env.Now + tellAfter})
+	r.untold = append(r.untold, untold{q, q.ID(), r.env.Now + tellAfter})
 }
 
 // forgetPlaces drops the first ones that wait no more, so that nothing is due when all were served.
@@ -41,8 +44,8 @@ func (r *Rank) tellPlaces() {
 		r.untold[0] = untold{}
 		r.untold = r.untold[1:]
 		if r.flocking[u.id] == u.q {
-			u.q.told = true
-			r.sessions.Send(u.q.sess, 0, 0, &wire.LockQueued{Tid: u.q.Tid, Ticket: u.q.place})
+			ext(u.q).told = true
+			r.sessions.Send(u.q.Session, 0, 0, &wire.LockQueued{Tid: u.q.Tid, Ticket: ext(u.q).place})
 		}
 	}
 	r.forgetPlaces()

@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -38,12 +39,12 @@ type lockProbes struct {
 
 // probeHolders parks q until the other mounts whose locks conflict with it have been probed, and
 // reports whether it did. A mount looks for its own closed files before it asks.
-func (r *Rank) probeHolders(q *request) bool {
-	if q.lock.probe == nil {
+func (r *Rank) probeHolders(q *request.Request) bool {
+	if ext(q).lock.probe == nil {
 		var holders []*sessions.Session
-		q.in.File().Locks.Holders(q.Lock, q.sess.ID(), func(client uint64) {
+		q.In.File().Locks.Holders(q.Lock, q.Session.ID(), func(client uint64) {
 			s := r.sessions.Get(client)
-			if s != nil && s != q.sess && s.State() == sessions.Open && s.Features&wire.ClientLockProbe != 0 && !live(s).probeOverdue {
+			if s != nil && s != q.Session && s.State() == sessions.Open && s.Features&wire.ClientLockProbe != 0 && !live(s).probeOverdue {
 				holders = append(holders, s)
 			}
 		})
@@ -51,17 +52,17 @@ func (r *Rank) probeHolders(q *request) bool {
 			return false
 		}
 		p := &r.lockProbes
-		q.lock.probe = &lockProbe{silent: slices.Compact(holders), wake: r.waker(q)}
-		r.env.Timers.Set(&q.lock.probe.until, r.env.Now+probeLimitNs)
-		for _, s := range q.lock.probe.silent {
+		ext(q).lock.probe = &lockProbe{silent: slices.Compact(holders), wake: q.Waker()}
+		r.env.Timers.Set(&ext(q).lock.probe.until, r.env.Now+probeLimitNs)
+		for _, s := range ext(q).lock.probe.silent {
 			r.sessions.Send(s, 0, 0, &wire.LockProbe{Ino: q.Ino, Seq: p.first + uint64(len(p.rounds))})
 		}
-		p.rounds = append(p.rounds, q.lock.probe)
+		p.rounds = append(p.rounds, ext(q).lock.probe)
 	}
-	if len(q.lock.probe.silent) == 0 {
+	if len(ext(q).lock.probe.silent) == 0 {
 		return false
 	}
-	r.parkFree(q, "holders of a file lock are asked whether they have closed the file")
+	q.Park("holders of a file lock are asked whether they have closed the file")
 	return true
 }
 

@@ -64,14 +64,14 @@ func (r *Rank) overtakeOn(in *cache.Inode) (again bool) {
 		if q == nil {
 			return false // its request is still on the way from another rank
 		}
-		if q.lock.yieldUntil == 0 {
-			q.lock.yieldUntil = r.env.Now + maxYieldNs
+		if ext(q).lock.yieldUntil == 0 {
+			ext(q).lock.yieldUntil = r.env.Now + maxYieldNs
 		}
-		if r.env.Now >= q.lock.yieldUntil {
+		if r.env.Now >= ext(q).lock.yieldUntil {
 			return true
 		}
 		again = true
-		r.env.Timers.Advance(&y.due, q.lock.yieldUntil)
+		r.env.Timers.Advance(&y.due, ext(q).lock.yieldUntil)
 		return false
 	})
 	y.rest += int64(cost) * yieldRestNs

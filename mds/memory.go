@@ -1,13 +1,5 @@
 package mds
 
-// memory is what keeps clients from filling the cache.
-type memory struct {
-	crowded   []func() // requests that wait for room …
-	crowdedAt int64    // … the first of them since
-
-	crowdedUntil int64 // health reports throttling until then
-}
-
 // Memory is the account, for `capstan status` and tests.
 type Memory struct {
 	Budget   int64 `json:"budget_bytes"`

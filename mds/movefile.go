@@ -86,22 +86,6 @@ func (r *Rank) installFile(t *subtree.Row, dn *cache.Dentry, in *cache.Inode) {
 
 // ---- names that say what was --------------------------------------------------------------------
 
-// fileLeft finds the rank of a file that dn has here, by a record of before, and runs q again.
-func (r *Rank) fileLeft(q *request, dn *cache.Dentry) errno {
-	if at := q.seen - 1; q.sought == dn.Ino() && at >= 0 && at != r.cfg.Rank {
-		q.sought = 0
-		dn.SetFileRank(at)
-		r.ready = append(r.ready, q)
-		return r.parkFree(q, "inode is being looked for by number")
-	}
-	e := r.lookFor(q, dn.Ino())
-	if e == eSTALE {
-		r.logf(LogError, "%v leads to ino %v, which is nowhere", dn, dn.Ino())
-		return eIO
-	}
-	return e
-}
-
 // leadsFar reports whether dn is a name of file ino, which is another rank's.
 func leadsFar(dn *cache.Dentry, ino wire.Ino) bool {
 	return dn.Kind() == record.Remote && !dn.IsForeignDir() && dn.Ino() == ino && dn.Inode() == nil

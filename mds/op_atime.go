@@ -2,6 +2,8 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -17,24 +19,24 @@ const maxAtimeBytes = 1 << 20
 // like that of any request; others that are not at hand go back to the client.
 var opAtime = opDesc{
 	name: "atime",
-	plan: func(r *Rank, q *request) errno {
+	plan: func(r *Rank, q *request.Request) errno.Code {
 		switch {
 		case len(q.Atimes) == 0 || len(q.Atimes) > wire.MaxAtimes || q.Atimes[0].Ino != q.Ino:
 			return eINVAL
 		case r.full():
 			return eNOSPC
 		}
-		in, e := r.inodeOf(q, q.Ino)
+		in, e := q.Inode(q.Ino)
 		if e == ok && in.IsDir() {
-			e = r.header(q, in)
+			e = q.FetchHeader(in)
 		}
 		return e
 	},
-	apply: func(r *Rank, q *request) errno {
+	apply: func(r *Rank, q *request.Request) errno.Code {
 		rep, notices, start := &wire.Reply{Tid: q.Tid}, map[*sessions.Session][]wire.AtimeUpdate{}, r.log.End()
 		for _, u := range q.Atimes {
 			in := r.cache.Inode(u.Ino)
-			if !r.atHand(in) || u.Ino != q.Ino && !r.inScope(q.sess, in) || r.log.End()-start > maxAtimeBytes {
+			if !r.atHand(in) || u.Ino != q.Ino && !r.inScope(q.Session, in) || r.log.End()-start > maxAtimeBytes {
 				rep.Skipped = append(rep.Skipped, u.Ino)
 				continue
 			}
@@ -57,8 +59,7 @@ var opAtime = opDesc{
 			}
 		}
 		// A reply that waited in the session's queue would hold up the reader's lookups behind it.
-		s := q.sess
-		q.replied = true
+		s := q.Session
 		r.log.WhenDurable(r.log.End(), func() {
 			if s.Alive() {
 				r.sessions.Send(s, 0, uint64(rep.Tid), rep)

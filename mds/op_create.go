@@ -3,22 +3,24 @@ package mds
 import (
 	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // create, mkdir, mknod, symlink: a new inode at home under a name that is absent.
 var opCreate = opDesc{
 	name: "create",
-	plan: func(r *Rank, q *request) errno {
-		up, e := r.dirOfRequest(q, q.Ino)
+	plan: func(r *Rank, q *request.Request) errno.Code {
+		up, e := q.Dir(q.Ino)
 		if e != ok {
 			return e
 		}
 		if up.IsStray() {
-			q.restOn(&up.Stamp) // so is the removal, if it is another's
-			return eNOENT       // a removed directory takes no names
+			q.DependOn(&up.Stamp) // so is the removal, if it is another's
+			return eNOENT         // a removed directory takes no names
 		}
 		if q.Op == wire.OpSymlink && (q.Target == "" || len(q.Target) > wire.MaxSymlink) {
 			if q.Target == "" {
@@ -26,61 +28,61 @@ var opCreate = opDesc{
 			}
 			return eNAMETOOLONG
 		}
-		dn, e := r.nameOf(q, up, q.Name)
+		dn, e := q.Lookup(up, q.Name)
 		if e != ok {
 			return e
 		}
-		q.dn = dn
+		q.Dn = dn
 		if r.cfg.Wrong.Has(wrong.ExclTwice) {
 			q.OpenFlags &^= oEXCL
 		}
 		if q.Op == wire.OpCreate && !dn.IsNull() && q.OpenFlags&oEXCL == 0 {
 			// Somebody else was faster: an open of what is there. It changes nothing, so a
 			// resend may run again.
-			q.set.Rd(&dn.Lock[0])
+			q.Locks.Rd(&dn.Lock[0])
 			if dn.IsForeignDir() {
-				q.restOn(&dn.Stamp)
+				q.DependOn(&dn.Stamp)
 				return eISDIR
 			}
-			if q.far = nil; dn.IsForeignFile() {
+			if q.Far = nil; dn.IsForeignFile() {
 				return r.planFar(q, dn)
 			}
-			q.in, e = r.target(q, dn)
+			q.In, e = q.Follow(dn)
 			return e
 		}
 		if r.full() && dn.IsNull() {
 			return eNOSPC
 		}
-		if e := r.admit(q); e != ok {
+		if e := q.Admit(); e != ok {
 			return e
 		}
-		q.set.X(&dn.Lock[0])
-		q.set.Rd(&up.Lock[cache.LockAuth])
+		q.Locks.X(&dn.Lock[0])
+		q.Locks.Rd(&up.Lock[cache.LockAuth])
 		r.wrNames(q, up)
-		q.in = nil
+		q.In = nil
 		return ok
 	},
-	apply: func(r *Rank, q *request) errno {
-		dn := q.dn
+	apply: func(r *Rank, q *request.Request) errno.Code {
+		dn := q.Dn
 		dir := dn.Parent()
-		q.restOn(&dn.Stamp)
+		q.DependOn(&dn.Stamp)
 		if !dn.IsNull() {
 			if q.Op == wire.OpCreate && q.OpenFlags&oEXCL == 0 {
-				if q.far != nil { // its rank has to open it
-					r.reply(q, &wire.Reply{Tid: q.Tid, Far: q.far, Lease: r.leases.Grant(dn, q.sess), Existed: true})
+				if q.Far != nil { // its rank has to open it
+					q.Reply(&wire.Reply{Tid: q.Tid, Far: q.Far, Lease: r.leases.Grant(dn, q.Session), Existed: true})
 					return ok
 				}
-				if q.in.IsDir() {
+				if q.In.IsDir() {
 					return eISDIR
 				}
-				if !q.flagsOf(q.in).AllowsOpen(q.OpenFlags) {
-					q.restOn(&q.in.Stamp)
+				if !flagsOf(q, q.In).AllowsOpen(q.OpenFlags) {
+					q.DependOn(&q.In.Stamp)
 					return ePERM
 				}
-				if !q.replay && !r.caps.MayOpen(q.in, q.sess, q.Want) { // a replay gets no caps, and the whole rank waits for it
+				if !q.Replayed && !r.caps.MayOpen(q.In, q.Session, q.Want) { // a replay gets no caps, and the whole rank waits for it
 					return r.parkOpen(q)
 				}
-				r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, q.in, wire.MaskAll), Lease: r.leases.Grant(dn, q.sess), Existed: true})
+				q.Reply(&wire.Reply{Tid: q.Tid, Target: q.Stat(q.In), Lease: r.leases.Grant(dn, q.Session), Existed: true})
 				return ok
 			}
 			return eEXIST
@@ -89,7 +91,7 @@ var opCreate = opDesc{
 		if e != ok {
 			return e
 		}
-		q.restOn(&dir.Stamp)
+		q.DependOn(&dir.Stamp)
 		rec, e := r.newRecord(q, dir, ino)
 		if e != ok {
 			return e
@@ -102,18 +104,18 @@ var opCreate = opDesc{
 		}
 		r.touchDir(dn.Dir())
 		if q.Op == wire.OpCreate {
-			issuer.InitRange(in, q.sess, q.Want)
+			issuer.InitRange(in, q.Session, q.Want)
 		}
-		if q.replay {
-			r.recovery.Recreated(q.sess, in)
+		if q.Replayed {
+			r.recovery.Recreated(q.Session, in)
 		}
 		ent := r.updates.Begin()
 		ent.AddDentry(dn)
 		if in.Dir() != nil {
 			ent.AddHeader(in.Dir()) // its times; and an object for every directory
 		}
-		q.pos = r.sessions.Commit(ent, q.sess, q.Tid, ino, q.rest)
-		r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll), Lease: r.leases.GrantOwn(dn, q.sess), Dir: r.showDir(q, dir)})
+		q.Commit(ent, ino)
+		q.Reply(&wire.Reply{Tid: q.Tid, Target: q.Stat(in), Lease: r.leases.GrantOwn(dn, q.Session), Dir: q.StatDir(dir)})
 		if in.IsDir() {
 			r.placeNew(dn)
 		}
@@ -125,47 +127,47 @@ var opCreate = opDesc{
 // link gives it a name.
 var opTmpfile = opDesc{
 	name: "tmpfile",
-	plan: func(r *Rank, q *request) errno {
-		up, e := r.dirOfRequest(q, q.Ino)
+	plan: func(r *Rank, q *request.Request) errno.Code {
+		up, e := q.Dir(q.Ino)
 		if e != ok {
 			return e
 		}
 		if r.full() {
 			return eNOSPC
 		}
-		q.in = up
-		q.set.Rd(&up.Lock[cache.LockAuth])
+		q.In = up
+		q.Locks.Rd(&up.Lock[cache.LockAuth])
 		return ok
 	},
-	apply: func(r *Rank, q *request) errno {
+	apply: func(r *Rank, q *request.Request) errno.Code {
 		ino, e := r.allocIno(q)
 		if e != ok {
 			return e
 		}
-		stray, e := r.strayDentry(q, ino)
+		stray, e := q.StrayDentry(ino)
 		if e != ok {
 			return e
 		}
-		q.restOn(&q.in.Stamp)
-		rec, e := r.newRecord(q, q.in, ino)
+		q.DependOn(&q.In.Stamp)
+		rec, e := r.newRecord(q, q.In, ino)
 		if e != ok {
 			return e
 		}
 		rec.Nlink = 0
 		in := r.cache.Add(rec)
-		if policy := q.sess.Policy; policy.HasPath() {
+		if policy := q.Session.Policy; policy.HasPath() {
 			setScopes(in, policy.Scope.String())
 		}
 		r.cache.Bind(stray, record.Primary, in)
 		r.count(stray, +1)
-		issuer.InitRange(in, q.sess, q.Want)
-		if q.replay {
-			r.recovery.Recreated(q.sess, in)
+		issuer.InitRange(in, q.Session, q.Want)
+		if q.Replayed {
+			r.recovery.Recreated(q.Session, in)
 		}
 		ent := r.updates.Begin()
 		ent.AddDentry(stray)
-		q.pos = r.sessions.Commit(ent, q.sess, q.Tid, ino, q.rest)
-		r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll)})
+		q.Commit(ent, ino)
+		q.Reply(&wire.Reply{Tid: q.Tid, Target: q.Stat(in)})
 		r.noteStray(in)
 		return ok
 	},
@@ -176,34 +178,14 @@ const (
 	oEXCL = 0o200
 )
 
-// makes is the type of what a request makes; 0: nothing.
-func makes(m *wire.Request) uint32 {
-	switch m.Op {
-	case wire.OpCreate, wire.OpTmpfile:
-		return record.ModeReg
-	case wire.OpMkdir:
-		return record.ModeDir
-	case wire.OpSymlink:
-		return record.ModeLink
-	case wire.OpMknod:
-		switch typ := m.Mode & record.ModeType; typ {
-		case 0:
-			return record.ModeReg
-		case record.ModeReg, record.ModeFifo, record.ModeSocket, record.ModeChar, record.ModeBlock:
-			return typ
-		}
-	}
-	return 0
-}
-
 // newRecord is the record of an inode made by q in dir: owner, setgid directories, the mode
 // through umask or default ACL.
-func (r *Rank) newRecord(q *request, dir *cache.Inode, ino wire.Ino) (record.Inode, errno) {
-	typ := makes(q.Request)
+func (r *Rank) newRecord(q *request.Request, dir *cache.Inode, ino wire.Ino) (record.Inode, errno.Code) {
+	typ := request.CreatedType(q.Request)
 	if typ == 0 {
 		return record.Inode{}, eINVAL
 	}
-	if q.flagsOf(dir)&wire.InodeImmutable != 0 {
+	if flagsOf(q, dir)&wire.InodeImmutable != 0 {
 		return record.Inode{}, ePERM
 	}
 	now := r.env.Wall

@@ -7,6 +7,8 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/filelock"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -21,8 +23,8 @@ func init() {
 // only: a request that waits is a ticket in the table and holds nothing.
 var opSetlk = opDesc{
 	name: "setlk",
-	plan: func(r *Rank, q *request) errno {
-		in, e := r.inodeOf(q, q.Ino)
+	plan: func(r *Rank, q *request.Request) errno.Code {
+		in, e := q.Inode(q.Ino)
 		if e != ok {
 			return e
 		}
@@ -32,41 +34,41 @@ var opSetlk = opDesc{
 		if r.locksArrive(q) {
 			return parked
 		}
-		q.in = in
-		q.set.X(&in.Lock[cache.LockFlock])
+		q.In = in
+		q.Locks.X(&in.Lock[cache.LockFlock])
 		return ok
 	},
-	apply: func(r *Rank, q *request) errno {
-		in := q.in
+	apply: func(r *Rank, q *request.Request) errno.Code {
+		in := q.In
 		fs := in.EnsureFile()
 		if fs.Locks == nil {
 			r.newLockTable(in)
 		}
 		if q.Lock.Type == wire.LockUnlock {
-			woken, full := fs.Locks.Unlock(q.Lock, q.sess.ID())
+			woken, full := fs.Locks.Unlock(q.Lock, q.Session.ID())
 			if full {
 				return eNOLCK
 			}
 			r.grantFileLocks(in, woken, 0)
-			r.reply(q, &wire.Reply{Tid: q.Tid})
+			q.Reply(&wire.Reply{Tid: q.Tid})
 			r.tidyFileLocks(in)
 			return ok
 		}
-		id := q.set.Owner.Req
+		id := q.ID()
 		if r.resumeLock(q, fs.Locks) {
 			return r.awaitFileLock(q, id)
 		}
 		if !q.Lock.Wait && r.probeHolders(q) {
 			return parked
 		}
-		out, ticket, woken := fs.Locks.Lock(q.Lock, q.sess.ID(), id)
+		out, ticket, woken := fs.Locks.Lock(q.Lock, q.Session.ID(), id)
 		r.grantFileLocks(in, woken, 0)
 		switch out {
 		case filelock.Granted:
 			lock := q.Lock
 			lock.Ticket = ticket
-			q.rest = max(q.rest, in.Stamp.For(q.sess.ID()))
-			r.reply(q, &wire.Reply{Tid: q.Tid, Lock: lock})
+			q.Stamp = max(q.Stamp, in.Stamp.For(q.Session.ID()))
+			q.Reply(&wire.Reply{Tid: q.Tid, Lock: lock})
 			return ok
 		case filelock.Conflict:
 			r.refusedFileLock(in, q)
@@ -82,7 +84,7 @@ var opSetlk = opDesc{
 			r.tidyFileLocks(in)
 			return eDEADLK
 		}
-		q.place = ticket
+		ext(q).place = ticket
 		r.tellPlaceLater(q)
 		return r.awaitFileLock(q, id)
 	},
@@ -91,58 +93,58 @@ var opSetlk = opDesc{
 // getlk: who stands in the way.
 var opGetlk = opDesc{
 	name: "getlk",
-	plan: func(r *Rank, q *request) errno {
-		in, e := r.inodeOf(q, q.Ino)
+	plan: func(r *Rank, q *request.Request) errno.Code {
+		in, e := q.Inode(q.Ino)
 		if e != ok {
 			return e
 		}
 		if r.locksArrive(q) {
 			return parked
 		}
-		q.in = in
-		q.set.Rd(&in.Lock[cache.LockFlock])
+		q.In = in
+		q.Locks.Rd(&in.Lock[cache.LockFlock])
 		return ok
 	},
-	apply: func(r *Rank, q *request) errno {
+	apply: func(r *Rank, q *request.Request) errno.Code {
 		rep := &wire.Reply{Tid: q.Tid}
-		if fs := q.in.File(); fs != nil && fs.Locks != nil {
+		if fs := q.In.File(); fs != nil && fs.Locks != nil {
 			if r.probeHolders(q) {
 				return parked
 			}
-			if h, found := fs.Locks.Test(q.Lock, q.sess.ID()); found {
+			if h, found := fs.Locks.Test(q.Lock, q.Session.ID()); found {
 				rep.Lock = wire.FileLock{Type: h.Type, Flock: q.Lock.Flock, Owner: h.Owner.Token, Start: h.Start, End: h.End}
-				if r.sameHost(q.sess, h.Owner.Client) {
+				if r.sameHost(q.Session, h.Owner.Client) {
 					rep.Lock.PID = h.PID // of another host's it would name a process that is not meant
 				}
 			}
 		}
-		r.reply(q, rep)
+		q.Reply(rep)
 		return ok
 	},
 }
 
 // awaitFileLock parks q, which the table has queued. The inode stays while its table has
 // entries (Inode.Held), so no pin is needed.
-func (r *Rank) awaitFileLock(q *request, id uint64) errno {
-	if q.cancel {
-		_, _, woken := q.in.File().Locks.Cancel(q.sess.ID(), id, q.place)
-		r.grantFileLocks(q.in, woken, 0)
-		r.tidyFileLocks(q.in)
+func (r *Rank) awaitFileLock(q *request.Request, id uint64) errno.Code {
+	if ext(q).cancel {
+		_, _, woken := q.In.File().Locks.Cancel(q.Session.ID(), id, ext(q).place)
+		r.grantFileLocks(q.In, woken, 0)
+		r.tidyFileLocks(q.In)
 		return eINTR
 	}
 	r.flocking[id] = q
-	r.yields.changed(&r.env.Timers, q.in, r.env.Now)
-	if live(q.sess).queued == nil {
-		live(q.sess).queued = map[wire.Tid]*request{}
+	r.yields.changed(&r.env.Timers, q.In, r.env.Now)
+	if live(q.Session).queued == nil {
+		live(q.Session).queued = map[wire.Tid]*request.Request{}
 	}
-	live(q.sess).queued[q.Tid] = q
-	q.since, q.queued = r.env.Now, r.env.Wall
+	live(q.Session).queued[q.Tid] = q
+	ext(q).since, ext(q).queued = r.env.Now, r.env.Wall
 	if !q.Lock.Flock {
 		r.deadlocks.Schedule(r.env.Now)
 	}
 	r.sessions.CheckAt(r.env.Now + r.sessions.Times.Revoke) // who is in its way may be silent: see wantedSince
-	r.unpin(q)                                              // so that the file can go to another rank meanwhile
-	return r.parkFree(q, "a file lock is held by others")
+	q.Unpin()                                               // so that the file can go to another rank meanwhile
+	return q.Park("a file lock is held by others")
 }
 
 // sameHost reports whether a process id of the other client's host means something to s.
@@ -158,8 +160,8 @@ func (r *Rank) sameHost(s *sessions.Session, client uint64) bool {
 
 // refusedFileLock notes that a lock of a stale session was in somebody's way who would not
 // wait: who asks again and again waits too.
-func (r *Rank) refusedFileLock(in *cache.Inode, q *request) {
-	in.File().Locks.Holders(q.Lock, q.sess.ID(), func(client uint64) {
+func (r *Rank) refusedFileLock(in *cache.Inode, q *request.Request) {
+	in.File().Locks.Holders(q.Lock, q.Session.ID(), func(client uint64) {
 		if s := r.sessions.Get(client); s != nil && s.State() == sessions.Stale && live(s).refused <= s.LastRenew {
 			live(s).refused = r.env.Now
 			r.sessions.CheckAt(r.env.Now + r.sessions.Times.Revoke)
@@ -178,10 +180,10 @@ func (r *Rank) wantedSince(s *sessions.Session) int64 {
 	for _, in := range r.lockFiles {
 		in.File().Locks.Blocked(s.ID(), func(w *filelock.Waiter) bool {
 			q := r.flocking[w.Req]
-			if q == nil || q.sess == s {
+			if q == nil || q.Session == s {
 				return false
 			}
-			since = timer.Earliest(since, max(q.since, 1)) // those behind it came later
+			since = timer.Earliest(since, max(ext(q).since, 1)) // those behind it came later
 			return true
 		})
 	}
@@ -201,8 +203,8 @@ func (r *Rank) grantFileLocks(in *cache.Inode, woken []filelock.Waiter, after jo
 		r.forgetPlaces()
 		lock := q.Lock
 		lock.Ticket = w.Ticket
-		r.sessions.Send(q.sess, max(after, in.Stamp.For(q.sess.ID())), uint64(q.Tid), &wire.Reply{Tid: q.Tid, Lock: lock})
-		r.finish(q)
+		r.sessions.Send(q.Session, max(after, in.Stamp.For(q.Session.ID())), uint64(q.Tid), &wire.Reply{Tid: q.Tid, Lock: lock})
+		q.Finish()
 	}
 }
 
@@ -235,41 +237,41 @@ func (r *Rank) onLockCancel(s *sessions.Session, m *wire.LockCancel) {
 		})
 	}
 	if q := live(s).queued[m.Tid]; q != nil {
-		if r.cancelLater(s, m, q.in) {
+		if r.cancelLater(s, m, q.In) {
 			return
 		}
 		r.cancelled(s, m, q.Request)
 		r.stopWaiting(q)
 		return
 	}
-	for _, q := range parkedOf(s) { // it waits for the inode, or for iflock
+	for _, q := range r.requests.Parked(s) { // it waits for the inode, or for iflock
 		if q.Tid == m.Tid && q.Op == wire.OpSetlk && q.Lock.Ticket != 0 {
-			q.cancel = true // a place may be kept for it, which would later get the lock
+			ext(q).cancel = true // a place may be kept for it, which would later get the lock
 			return
 		}
 		if r.cancelled(s, m, q.Request) {
-			r.finish(q)
+			q.Finish()
 			return
 		}
 	}
 }
 
 // stopWaiting takes a request that was answered out of the queue of its file lock.
-func (r *Rank) stopWaiting(q *request) {
-	in, id, place, client := q.in, q.set.Owner.Req, q.place, q.sess.ID()
+func (r *Rank) stopWaiting(q *request.Request) {
+	in, id, place, client := q.In, q.ID(), ext(q).place, q.Session.ID()
 	r.leftQueue(id)
-	r.finish(q)
+	q.Finish()
 	_, _, woken := in.File().Locks.Cancel(client, id, place)
 	r.grantFileLocks(in, woken, 0)
 	r.tidyFileLocks(in)
 }
 
 // leftQueue forgets that a request waits in the queue of a file lock; nil: it does not.
-func (r *Rank) leftQueue(id uint64) *request {
+func (r *Rank) leftQueue(id uint64) *request.Request {
 	q := r.flocking[id]
 	if q != nil {
 		delete(r.flocking, id)
-		delete(live(q.sess).queued, q.Tid)
+		delete(live(q.Session).queued, q.Tid)
 	}
 	return q
 }

@@ -2,6 +2,8 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -9,14 +11,14 @@ import (
 // that may be changing them.
 var opGetattr = opDesc{
 	name: "getattr",
-	plan: func(r *Rank, q *request) errno {
-		in, e := r.inodeOf(q, q.Ino)
+	plan: func(r *Rank, q *request.Request) errno.Code {
+		in, e := q.Inode(q.Ino)
 		if e != ok {
 			return e
 		}
-		q.in = in
+		q.In = in
 		if in.IsDir() {
-			if e := r.header(q, in); e != ok {
+			if e := q.FetchHeader(in); e != ok {
 				return e
 			}
 			if q.Mask&(wire.MaskFile|wire.MaskLink) != 0 {
@@ -25,12 +27,12 @@ var opGetattr = opDesc{
 				}
 			}
 		}
-		q.rdGroups(in, q.Mask)
+		rdGroups(q, in, q.Mask)
 		return ok
 	},
-	apply: func(r *Rank, q *request) errno {
-		st := r.show(q, q.in, wire.MaskAll)
-		r.reply(q, &wire.Reply{Tid: q.Tid, Target: st})
+	apply: func(r *Rank, q *request.Request) errno.Code {
+		st := q.Stat(q.In)
+		q.Reply(&wire.Reply{Tid: q.Tid, Target: st})
 		return ok
 	},
 }
@@ -38,42 +40,31 @@ var opGetattr = opDesc{
 // getxattrs is getattr of the xattrs, for clients that want the values.
 var opGetxattrs = opDesc{
 	name: "getxattrs",
-	plan: func(r *Rank, q *request) errno {
+	plan: func(r *Rank, q *request.Request) errno.Code {
 		q.Mask |= wire.MaskXattr
 		return opGetattr.plan(r, q)
 	},
-	apply: func(r *Rank, q *request) errno {
-		st := r.show(q, q.in, wire.MaskAll)
-		st.HasXattrs, st.Xattrs = true, q.in.Rec.VisibleXattrs()
-		r.reply(q, &wire.Reply{Tid: q.Tid, Target: st})
+	apply: func(r *Rank, q *request.Request) errno.Code {
+		st := q.Stat(q.In)
+		st.HasXattrs, st.Xattrs = true, q.In.Rec.VisibleXattrs()
+		q.Reply(&wire.Reply{Tid: q.Tid, Target: st})
 		return ok
 	},
 }
 
 // rdGroups names the locks that cover the attribute groups of mask. A directory's link count
 // is a sum over its contents, which ifile covers.
-func (q *request) rdGroups(in *cache.Inode, mask wire.AttrMask) {
+func rdGroups(q *request.Request, in *cache.Inode, mask wire.AttrMask) {
 	if mask&wire.MaskFile != 0 || mask&wire.MaskLink != 0 && in.IsDir() {
-		q.set.Rd(&in.Lock[cache.LockFile])
+		q.Locks.Rd(&in.Lock[cache.LockFile])
 	}
 	if mask&wire.MaskAuth != 0 {
-		q.set.Rd(&in.Lock[cache.LockAuth])
+		q.Locks.Rd(&in.Lock[cache.LockAuth])
 	}
 	if mask&wire.MaskLink != 0 {
-		q.set.Rd(&in.Lock[cache.LockLink])
+		q.Locks.Rd(&in.Lock[cache.LockLink])
 	}
 	if mask&wire.MaskXattr != 0 {
-		q.set.Rd(&in.Lock[cache.LockXattr])
+		q.Locks.Rd(&in.Lock[cache.LockXattr])
 	}
-}
-
-// header makes sure that a directory's counts and times are known.
-func (r *Rank) header(q *request, in *cache.Inode) errno {
-	d := r.cache.DirOf(in)
-	if d.HasHeader() {
-		return ok
-	}
-	r.cache.FetchHeader(d)
-	d.OnRead(r.waker(q))
-	return r.parkFree(q, "directory header is being read")
 }

@@ -1,17 +1,21 @@
 package mds
 
-import "github.com/capstan-fs/capstan/wire"
+import (
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/request"
+	"github.com/capstan-fs/capstan/wire"
+)
 
 // getvxattr: the value of a virtual xattr. It takes no lock but that of a directory's copies: sums change inside a step, and no
 // client may hold them back.
 var opGetvxattr = opDesc{
 	name: "getvxattr",
-	plan: func(r *Rank, q *request) errno {
-		in, e := r.inodeOf(q, q.Ino)
+	plan: func(r *Rank, q *request.Request) errno.Code {
+		in, e := q.Inode(q.Ino)
 		if e != ok {
 			return e
 		}
-		q.in = in
+		q.In = in
 		v := vxattrOf(q.Xname)
 		if !in.IsDir() || v == nil {
 			return eNODATA
@@ -21,7 +25,7 @@ var opGetvxattr = opDesc{
 				return e
 			}
 		}
-		if e := r.header(q, in); e != ok {
+		if e := q.FetchHeader(in); e != ok {
 			return e
 		}
 		if !v.names {
@@ -29,12 +33,12 @@ var opGetvxattr = opDesc{
 		}
 		return r.whole(q, in)
 	},
-	apply: func(r *Rank, q *request) errno {
-		q.restOn(&q.in.Stamp)
-		q.restOn(&q.in.ContentsStamp)
-		q.rest = max(q.rest, r.nest.pos)
-		far := r.farParts(q.in)
-		r.reply(q, &wire.Reply{Tid: q.Tid, Value: vxattrOf(q.Xname).get(r, nil, q.in, &far)})
+	apply: func(r *Rank, q *request.Request) errno.Code {
+		q.DependOn(&q.In.Stamp)
+		q.DependOn(&q.In.ContentsStamp)
+		q.Stamp = max(q.Stamp, r.nest.pos)
+		far := r.farParts(q.In)
+		q.Reply(&wire.Reply{Tid: q.Tid, Value: vxattrOf(q.Xname).get(r, nil, q.In, &far)})
 		return ok
 	},
 }

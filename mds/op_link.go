@@ -2,7 +2,9 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -10,18 +12,18 @@ import (
 // remote; it never moves back (5.1). A tmpfile gets its first name by moving out of strays.
 var opLink = opDesc{
 	name: "link",
-	plan: func(r *Rank, q *request) errno {
-		up, e := r.dirOfRequest(q, q.Ino)
+	plan: func(r *Rank, q *request.Request) errno.Code {
+		up, e := q.Dir(q.Ino)
 		if e != ok {
 			return e
 		}
 		if up.IsStray() {
-			q.restOn(&up.Stamp) // so is the removal, if it is another's
+			q.DependOn(&up.Stamp) // so is the removal, if it is another's
 			return eNOENT
 		}
-		in, e := r.inodeOf(q, q.Other)
+		in, e := q.Inode(q.Other)
 		if e == eXDEV {
-			return r.together(q, q.away)
+			return r.together(q, q.Remote.Ino)
 		}
 		if e != ok {
 			return e
@@ -32,32 +34,32 @@ var opLink = opDesc{
 		if r.full() {
 			return eNOSPC
 		}
-		dn, e := r.nameOf(q, up, q.Name)
+		dn, e := q.Lookup(up, q.Name)
 		if e != ok {
 			return e
 		}
-		q.dn, q.in, q.home = dn, in, nil
-		q.set.X(&dn.Lock[0])
+		q.Dn, q.In, ext(q).home = dn, in, nil
+		q.Locks.X(&dn.Lock[0])
 		r.wrNames(q, up)
-		q.set.X(&in.Lock[cache.LockLink])
+		q.Locks.X(&in.Lock[cache.LockLink])
 		if in.Rec.Nlink == 1 && !isLinksDir(in.Primary().Dir().Inode().Ino()) {
 			// Re-homing changes no binding; the x on the old name only keeps others out.
-			q.pinDentry(in.Primary())
-			q.set.X(&in.Primary().Lock[0])
-			q.home, e = r.linksDentry(q, in.Ino())
+			q.PinDentry(in.Primary())
+			q.Locks.X(&in.Primary().Lock[0])
+			ext(q).home, e = q.LinksDentry(in.Ino())
 			return e
 		}
 		return ok
 	},
-	apply: func(r *Rank, q *request) errno {
-		dn, in := q.dn, q.in
-		q.restOn(&dn.Stamp)
-		q.restOn(&dn.Parent().Stamp)
-		q.restOn(&in.Stamp)
+	apply: func(r *Rank, q *request.Request) errno.Code {
+		dn, in := q.Dn, q.In
+		q.DependOn(&dn.Stamp)
+		q.DependOn(&dn.Parent().Stamp)
+		q.DependOn(&in.Stamp)
 		if !dn.IsNull() {
 			return eEXIST
 		}
-		if e := q.permitName(dn, in); e != ok {
+		if e := permitName(q, dn, in); e != ok {
 			return e
 		}
 		switch {
@@ -74,8 +76,8 @@ var opLink = opDesc{
 			setScopes(in)
 			r.leaveHome(ent, in)
 			r.cache.Bind(dn, record.Primary, in)
-		case q.home != nil:
-			r.settleInLinks(ent, in, q.home)
+		case ext(q).home != nil:
+			r.settleInLinks(ent, in, ext(q).home)
 			r.cache.Bind(dn, record.Remote, in)
 			v.AddBack(r.subtrees.Backpointer(dn))
 		default:
@@ -88,8 +90,8 @@ var opLink = opDesc{
 		r.count(dn, +1)
 		r.touchDir(dn.Dir())
 		ent.AddDentry(dn)
-		q.pos = r.sessions.Commit(ent, q.sess, q.Tid, in.Ino(), q.rest)
-		r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll), Lease: r.leases.GrantOwn(dn, q.sess)})
+		q.Commit(ent, in.Ino())
+		q.Reply(&wire.Reply{Tid: q.Tid, Target: q.Stat(in), Lease: r.leases.GrantOwn(dn, q.Session)})
 		return ok
 	},
 }

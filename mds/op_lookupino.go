@@ -2,8 +2,10 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -16,12 +18,12 @@ import (
 // Request.Other, when set, is the root of the asker's mount: what has no name at or below it
 // is stale too, or a handle would lead out of a mounted sub-directory (inside.go).
 
-func (r *Rank) planByNumber(q *request) errno {
-	in, e := r.inodeOf(q, q.Ino)
+func (r *Rank) planByNumber(q *request.Request) errno.Code {
+	in, e := q.Inode(q.Ino)
 	if e != ok {
 		return e
 	}
-	q.far = nil
+	q.Far = nil
 	if q.Name == ".." {
 		if !in.IsDir() {
 			return eNOTDIR
@@ -34,25 +36,25 @@ func (r *Rank) planByNumber(q *request) errno {
 			if e := r.mustBeInside(q, in); e != ok {
 				return e
 			}
-			q.far, q.dn, q.in = &wire.Far{Ino: m.Parent, Rank: m.Rank}, nil, nil
+			q.Far, q.Dn, q.In = &wire.Far{Ino: m.Parent, Rank: m.Rank}, nil, nil
 			return ok
 		}
 		if p != nil && !p.IsSystem() { // else the root's, or of one that is removed
-			if in, e = r.inodeOf(q, p.Ino()); e != ok {
+			if in, e = q.Inode(p.Ino()); e != ok {
 				return e
 			}
 		}
 	}
 	if in.IsStray() {
-		q.rest = max(q.rest, issuer.StampFor(in, q.sess, wire.MaskLink))
+		q.Stamp = max(q.Stamp, issuer.StampFor(in, q.Session, wire.MaskLink))
 		return eSTALE
 	}
 	if e := r.mustBeInside(q, in); e != ok {
 		return e
 	}
-	q.dn, q.in = nil, in
+	q.Dn, q.In = nil, in
 	if in.IsDir() {
-		return r.header(q, in)
+		return q.FetchHeader(in)
 	}
 	return ok
 }
@@ -69,7 +71,7 @@ func (r *Rank) aboveFar(in, p *cache.Inode) *subtree.Row {
 }
 
 // mustBeInside refuses what lies outside of the asker's mount.
-func (r *Rank) mustBeInside(q *request, in *cache.Inode) errno {
+func (r *Rank) mustBeInside(q *request.Request, in *cache.Inode) errno.Code {
 	if q.Other == 0 {
 		return ok
 	}

@@ -2,6 +2,8 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -11,36 +13,36 @@ func init() { ops[wire.OpOpen] = &opOpen }
 // writes need their bit; caching bits come when they come, in a GRANT.
 var opOpen = opDesc{
 	name: "open",
-	plan: func(r *Rank, q *request) errno {
-		in, e := r.inodeOf(q, q.Ino)
+	plan: func(r *Rank, q *request.Request) errno.Code {
+		in, e := q.Inode(q.Ino)
 		if e != ok {
 			return e
 		}
-		q.in = in
+		q.In = in
 		if in.IsDir() {
-			if e := r.header(q, in); e != ok {
+			if e := q.FetchHeader(in); e != ok {
 				return e
 			}
 		}
-		q.set.Rd(&in.Lock[cache.LockAuth])
+		q.Locks.Rd(&in.Lock[cache.LockAuth])
 		return ok
 	},
-	apply: func(r *Rank, q *request) errno {
-		in := q.in
-		if !q.flagsOf(in).AllowsOpen(q.OpenFlags) {
-			q.restOn(&in.Stamp)
+	apply: func(r *Rank, q *request.Request) errno.Code {
+		in := q.In
+		if !flagsOf(q, in).AllowsOpen(q.OpenFlags) {
+			q.DependOn(&in.Stamp)
 			return ePERM
 		}
-		if !r.caps.MayOpen(in, q.sess, q.Want) {
+		if !r.caps.MayOpen(in, q.Session, q.Want) {
 			return r.parkOpen(q)
 		}
-		r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll)})
+		q.Reply(&wire.Reply{Tid: q.Tid, Target: q.Stat(in)})
 		return ok
 	},
 }
 
 // parkOpen lets q, an open of q.in or a create that found the file there, wait for its caps.
-func (r *Rank) parkOpen(q *request) errno {
-	r.caps.AwaitOpen(q.in, q.sess, r.waker(q))
-	return r.parkFree(q, "caps of others must come back")
+func (r *Rank) parkOpen(q *request.Request) errno.Code {
+	r.caps.AwaitOpen(q.In, q.Session, q.Waker())
+	return q.Park("caps of others must come back")
 }

@@ -4,6 +4,8 @@ import (
 	"strconv"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -14,8 +16,8 @@ const pinXattr = "ceph.dir.pin"
 
 var opSetPin = opDesc{
 	name: "setpin",
-	plan: func(r *Rank, q *request) errno {
-		in, e := r.inodeOf(q, q.Ino)
+	plan: func(r *Rank, q *request.Request) errno.Code {
+		in, e := q.Inode(q.Ino)
 		if e != ok {
 			return e
 		}
@@ -23,21 +25,21 @@ var opSetPin = opDesc{
 		if e != ok {
 			return e
 		}
-		q.in = in
-		q.set.Owner.Client = nobody
+		q.In = in
+		q.Disown()
 		taken := r.subtrees.Get(in.Ino())
 		if taken == nil && (want < 0 || want == r.cfg.Rank) || taken != nil && want == r.cfg.Rank {
-			if x := r.exports[in.Ino()]; x != nil && x.Req == q.set.Owner.Req {
+			if x := r.exports[in.Ino()]; x != nil && x.Req == q.ID() {
 				r.cancelExport(x) // it was to go to where its name was, which has come here meanwhile
 			}
-			q.set.X(r.policy(in))
-			q.set.X(&in.Lock[cache.LockXattr])
+			q.Locks.X(r.policy(in))
+			q.Locks.X(&in.Lock[cache.LockXattr])
 			return ok // nothing moves
 		}
 		if r.full() {
 			return eNOSPC
 		}
-		if _, e := r.complete(q, in); e != ok {
+		if _, e := q.Fetch(in); e != ok {
 			return e
 		}
 		if taken != nil {
@@ -46,11 +48,11 @@ var opSetPin = opDesc{
 		}
 		return r.planExport(q, in, want, int32(want)+1)
 	},
-	apply: func(r *Rank, q *request) errno {
-		in := q.in
-		q.restOn(&in.Stamp)
+	apply: func(r *Rank, q *request.Request) errno.Code {
+		in := q.In
+		q.DependOn(&in.Stamp)
 		x := r.exports[in.Ino()]
-		if x == nil || x.Req != q.set.Owner.Req { // somebody else's wish, for which all below is still being read
+		if x == nil || x.Req != q.ID() { // somebody else's wish, for which all below is still being read
 			return r.notePin(q, in)
 		}
 		back := r.subtrees.Get(in.Ino()) != nil
@@ -59,17 +61,16 @@ var opSetPin = opDesc{
 		case !gone:
 			return e
 		case back:
-			q.to = x.To
+			q.Remote.Rank = x.To
 			return redirected
 		}
-		q.replied = true
-		r.sessions.Send(q.sess, q.pos, uint64(q.Tid), &wire.Reply{Tid: q.Tid}) // not early: whom to ask next is not to be taken back
+		r.sessions.Send(q.Session, q.Pos, uint64(q.Tid), &wire.Reply{Tid: q.Tid}) // not early: whom to ask next is not to be taken back
 		return ok
 	},
 }
 
 // pinWanted reads the rank that a directory is to be pinned to.
-func (r *Rank) pinWanted(q *request, in *cache.Inode) (wire.Rank, errno) {
+func (r *Rank) pinWanted(q *request.Request, in *cache.Inode) (wire.Rank, errno.Code) {
 	switch {
 	case !in.IsDir():
 		return 0, eNOTDIR
@@ -88,7 +89,7 @@ func (r *Rank) pinWanted(q *request, in *cache.Inode) (wire.Rank, errno) {
 }
 
 // notePin keeps the wish for a directory that stays.
-func (r *Rank) notePin(q *request, in *cache.Inode) errno {
+func (r *Rank) notePin(q *request.Request, in *cache.Inode) errno.Code {
 	pin := int32(0)
 	if want, _ := r.pinWanted(q, in); want >= 0 {
 		pin = int32(want) + 1
@@ -96,14 +97,14 @@ func (r *Rank) notePin(q *request, in *cache.Inode) errno {
 		r.placeMoved(in.Primary()) // without a pin it is a matter of ephemeral ones again
 	}
 	if in.Rec.ExportPin() == pin {
-		r.replyNoChange(q)
+		q.ReplyInode(q.In)
 		return ok
 	}
 	r.setPin(in, pin)
 	ent := r.updates.Begin()
 	ent.AddInode(in)
-	q.pos = r.sessions.Commit(ent, q.sess, q.Tid, in.Ino(), q.rest)
-	r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll)})
+	q.Commit(ent, in.Ino())
+	q.Reply(&wire.Reply{Tid: q.Tid, Target: q.Stat(in)})
 	return ok
 }
 

@@ -3,7 +3,9 @@ package mds
 import (
 	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -11,69 +13,69 @@ import (
 // name, dn2 the destination; in what moves, in2 what is replaced (or exchanged).
 var opRename = opDesc{
 	name: "rename",
-	plan: func(r *Rank, q *request) errno {
+	plan: func(r *Rank, q *request.Request) errno.Code {
 		if q.RenameFlags&^(wire.RenameNoReplace|wire.RenameExchange|wire.RenameWhiteout) != 0 ||
 			q.RenameFlags&wire.RenameExchange != 0 && q.RenameFlags != wire.RenameExchange {
 			return eINVAL
 		}
-		sd, e := r.dirOfRequest(q, q.Ino)
+		sd, e := q.Dir(q.Ino)
 		if e != ok {
 			return e
 		}
-		dd, e := r.dirOfRequest(q, q.NewDir)
+		dd, e := q.Dir(q.NewDir)
 		if e == eXDEV {
-			return r.together(q, q.away)
+			return r.together(q, q.Remote.Ino)
 		}
 		if e != ok {
 			return e
 		}
-		if q.dn, e = r.nameOf(q, sd, q.Name); e != ok {
+		if q.Dn, e = q.Lookup(sd, q.Name); e != ok {
 			return e
 		}
-		switch q.dn2, e = r.nameOf(q, dd, q.NewName); {
+		switch q.Dn2, e = q.Lookup(dd, q.NewName); {
 		case e == redirected:
 			return r.together(q, 0)
 		case e != ok:
 			return e
 		}
-		q.in, q.in2 = nil, nil
-		q.set.X(&q.dn.Lock[0])
-		q.set.X(&q.dn2.Lock[0])
-		if q.dn.IsNull() {
+		q.In, q.In2 = nil, nil
+		q.Locks.X(&q.Dn.Lock[0])
+		q.Locks.X(&q.Dn2.Lock[0])
+		if q.Dn.IsNull() {
 			return ok
 		}
-		if q.dn.IsForeignDir() || q.dn.IsForeignFile() || q.dn2.IsForeignDir() || q.dn2.IsForeignFile() {
+		if q.Dn.IsForeignDir() || q.Dn.IsForeignFile() || q.Dn2.IsForeignDir() || q.Dn2.IsForeignFile() {
 			return r.together(q, 0)
 		}
-		if q.in, e = r.target(q, q.dn); e != ok {
-			q.restOn(&q.dn.Stamp)
+		if q.In, e = q.Follow(q.Dn); e != ok {
+			q.DependOn(&q.Dn.Stamp)
 			return e
 		}
 		r.wrNames(q, sd)
 		r.wrNames(q, dd)
-		q.set.X(r.policy(q.in))
-		q.set.X(&q.in.Lock[cache.LockLink])
-		if !q.dn2.IsNull() {
-			if q.in2, e = r.target(q, q.dn2); e != ok {
+		q.Locks.X(r.policy(q.In))
+		q.Locks.X(&q.In.Lock[cache.LockLink])
+		if !q.Dn2.IsNull() {
+			if q.In2, e = q.Follow(q.Dn2); e != ok {
 				return e
 			}
-			if q.in2 != q.in && q.RenameFlags&^wire.RenameWhiteout == 0 {
-				if e := r.planLoss(q, q.in2, q.in2.IsDir()); e != ok {
+			if q.In2 != q.In && q.RenameFlags&^wire.RenameWhiteout == 0 {
+				if e := r.planLoss(q, q.In2, q.In2.IsDir()); e != ok {
 					return e
 				}
-			} else if q.in2 != q.in {
-				q.set.X(r.policy(q.in2))
-				q.set.X(&q.in2.Lock[cache.LockLink])
+			} else if q.In2 != q.In {
+				q.Locks.X(r.policy(q.In2))
+				q.Locks.X(&q.In2.Lock[cache.LockLink])
 			}
 		}
 		if sd == dd {
 			return ok
 		}
 		over := false // the way up that must not have what is moved
-		if q.in.IsDir() {
+		if q.In.IsDir() {
 			over, e = r.leaves(q, dd, sd)
 		}
-		if e == ok && !over && q.RenameFlags&wire.RenameExchange != 0 && q.in2 != nil && q.in2.IsDir() {
+		if e == ok && !over && q.RenameFlags&wire.RenameExchange != 0 && q.In2 != nil && q.In2.IsDir() {
 			over, e = r.leaves(q, sd, dd)
 		}
 		if e == ok && over {
@@ -81,29 +83,29 @@ var opRename = opDesc{
 		}
 		return e
 	},
-	apply: func(r *Rank, q *request) errno {
-		src, dst, in, old := q.dn, q.dn2, q.in, q.in2
-		q.restOn(&src.Stamp)
-		q.restOn(&dst.Stamp)
-		q.restOn(&src.Parent().Stamp)
-		q.restOn(&dst.Parent().Stamp)
+	apply: func(r *Rank, q *request.Request) errno.Code {
+		src, dst, in, old := q.Dn, q.Dn2, q.In, q.In2
+		q.DependOn(&src.Stamp)
+		q.DependOn(&dst.Stamp)
+		q.DependOn(&src.Parent().Stamp)
+		q.DependOn(&dst.Parent().Stamp)
 		if src.IsNull() {
 			return eNOENT
 		}
-		q.restOn(&in.Stamp)
+		q.DependOn(&in.Stamp)
 		if dst.Parent().IsStray() {
 			return eNOENT
 		}
 		if in.IsDir() || old != nil && old.IsDir() {
 			// That nothing moves below itself rests on where the directories above are.
-			q.restOnPath(dst.Parent())
-			q.restOnPath(src.Parent())
+			restOnPath(q, dst.Parent())
+			restOnPath(q, src.Parent())
 		}
 		exchange := q.RenameFlags&wire.RenameExchange != 0
 		if old != nil {
-			q.restOn(&old.Stamp)
+			q.DependOn(&old.Stamp)
 		}
-		if e := q.permitRename(); e != ok {
+		if e := permitRename(q); e != ok {
 			return e
 		}
 		// The shape of the tree cannot change inside this step, so a walk up decides.
@@ -130,7 +132,7 @@ var opRename = opDesc{
 				case !in.IsDir() && old.IsDir():
 					return eISDIR
 				case old.IsDir():
-					q.restOn(&old.ContentsStamp)
+					q.DependOn(&old.ContentsStamp)
 					if old.Dir().Header.Entries != 0 {
 						return eNOTEMPTY
 					}
@@ -138,11 +140,11 @@ var opRename = opDesc{
 			}
 		}
 		if old == in { // two names of one inode, or the same name twice: nothing happens
-			r.replyNoChange(q)
+			q.ReplyInode(q.In)
 			return ok
 		}
-		if r.cfg.Wrong.Has(wrong.LostRename) && r.counts.Requests%3 == 0 {
-			r.replyNoChange(q)
+		if r.cfg.Wrong.Has(wrong.LostRename) && r.Counts().Requests%3 == 0 {
+			q.ReplyInode(q.In)
 			return ok
 		}
 		if in.Rec.BackBytes() > record.MaxBackBytes+1<<19 || old != nil && exchange && old.Rec.BackBytes() > record.MaxBackBytes+1<<19 {
@@ -166,32 +168,32 @@ var opRename = opDesc{
 		if dst.Dir() != src.Dir() {
 			r.touchDir(dst.Dir())
 		}
-		q.pos = r.sessions.Commit(ent, q.sess, q.Tid, in.Ino(), q.rest)
+		q.Commit(ent, in.Ino())
 		if src.Parent() != dst.Parent() {
 			r.indexSoon(in)
 			if exchange {
 				r.indexSoon(old)
 			}
 		}
-		rep := &wire.Reply{Tid: q.Tid, Dir: r.showDir(q, src.Parent())}
+		rep := &wire.Reply{Tid: q.Tid, Dir: q.StatDir(src.Parent())}
 		if dst.Parent() != src.Parent() {
-			rep.Dir2 = r.showDir(q, dst.Parent())
+			rep.Dir2 = q.StatDir(dst.Parent())
 		}
 		shown := in
 		if old != nil && !exchange {
 			shown = old
 		}
-		if shown.Caps.Get(uint64(q.sess.ID())) != nil {
-			rep.Target = r.show(q, shown, wire.MaskAll)
+		if shown.Caps.Get(uint64(q.Session.ID())) != nil {
+			rep.Target = q.Stat(shown)
 		}
-		rep.Lease = r.leases.GrantRenamed(dst, q.sess)
+		rep.Lease = r.leases.GrantRenamed(dst, q.Session)
 		if exchange {
-			r.leases.GrantRenamed(src, q.sess) // so that it is asked back before the name changes; the author needs no word of it
+			r.leases.GrantRenamed(src, q.Session) // so that it is asked back before the name changes; the author needs no word of it
 		}
 		if whiteout != 0 {
-			q.rest = max(q.rest, q.pos) // a replay would give the whiteout another number
+			q.Stamp = max(q.Stamp, q.Pos) // a replay would give the whiteout another number
 		}
-		r.reply(q, rep)
+		q.Reply(rep)
 		if old != nil {
 			r.noteStray(old)
 		}
@@ -260,9 +262,9 @@ func (r *Rank) moveBack(in *cache.Inode, from, to *cache.Dentry) {
 }
 
 // restOnPath makes the answer wait for what others did to the names above in.
-func (q *request) restOnPath(in *cache.Inode) {
+func restOnPath(q *request.Request, in *cache.Inode) {
 	for ; in != nil && in.Primary() != nil; in = in.Parent() {
-		q.restOn(&in.Primary().Stamp)
+		q.DependOn(&in.Primary().Stamp)
 	}
 }
 

@@ -2,21 +2,23 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // setattr: mode, owner under iauth x; size and times under ifile x.
 var opSetattr = opDesc{
 	name: "setattr",
-	plan: func(r *Rank, q *request) errno {
-		in, e := r.inodeOf(q, q.Ino)
+	plan: func(r *Rank, q *request.Request) errno.Code {
+		in, e := q.Inode(q.Ino)
 		if e != ok {
 			return e
 		}
-		q.in = in
+		q.In = in
 		if in.IsDir() {
-			if e := r.header(q, in); e != ok {
+			if e := q.FetchHeader(in); e != ok {
 				return e
 			}
 		}
@@ -32,30 +34,30 @@ var opSetattr = opDesc{
 			}
 		}
 		if q.Set&(wire.SetMode|wire.SetUID|wire.SetGID|wire.SetKillSuid|wire.SetKillSgid|wire.SetBtime) != 0 {
-			q.set.X(&in.Lock[cache.LockAuth])
+			q.Locks.X(&in.Lock[cache.LockAuth])
 		}
 		if q.Set&(wire.SetSize|wire.SetAtime|wire.SetMtime|wire.SetAtimeNow|wire.SetMtimeNow|wire.SetSparse) != 0 {
-			q.set.X(&in.Lock[cache.LockFile])
+			q.Locks.X(&in.Lock[cache.LockFile])
 		}
 		if in.IsDir() && q.Set&(wire.SetMtime|wire.SetMtimeNow) != 0 {
-			q.set.X(r.scatterLock(in))
+			q.Locks.X(r.scatterLock(in))
 		}
 		if q.Set&wire.SetMode != 0 {
-			q.set.X(&in.Lock[cache.LockXattr]) // the ACL's mask is in the mode
+			q.Locks.X(&in.Lock[cache.LockXattr]) // the ACL's mask is in the mode
 		}
 		return ok
 	},
-	apply: func(r *Rank, q *request) errno {
-		in := q.in
+	apply: func(r *Rank, q *request.Request) errno.Code {
+		in := q.In
 		v := &in.Rec
-		q.restOn(&in.Stamp)
+		q.DependOn(&in.Stamp)
 		if in.IsDir() && q.Set&(wire.SetMtime|wire.SetMtimeNow) != 0 {
-			q.restOn(&in.ContentsStamp)
+			q.DependOn(&in.ContentsStamp)
 		}
-		if !q.flagsOf(in).AllowsSetattr(q.Set) {
+		if !flagsOf(q, in).AllowsSetattr(q.Set) {
 			return ePERM
 		}
-		if q.disowned(in) {
+		if disowned(q, in) {
 			return eAGAIN
 		}
 		mode := v.Mode
@@ -112,14 +114,14 @@ var opSetattr = opDesc{
 		if in.IsDir() {
 			ent.AddHeader(in.Dir())
 		}
-		q.pos = r.sessions.Commit(ent, q.sess, q.Tid, in.Ino(), q.rest)
+		q.Commit(ent, in.Ino())
 		if q.Set&wire.SetSize != 0 {
 			r.caps.Truncated(in)
 		}
 		if e := r.tellParts(q, in, q.Set&(wire.SetMtime|wire.SetMtimeNow) != 0); e != ok {
 			return e
 		}
-		r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll)})
+		q.Reply(&wire.Reply{Tid: q.Tid, Target: q.Stat(in)})
 		if cutting {
 			r.beginCut(in, q)
 			return resting

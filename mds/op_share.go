@@ -1,6 +1,10 @@
 package mds
 
-import "github.com/capstan-fs/capstan/wire"
+import (
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/request"
+	"github.com/capstan-fs/capstan/wire"
+)
 
 // ceph.dir.pin.shared: 1 lets all ranks have the names of a directory together (fragspread.go), 0 brings them back to its own. It is
 // begun at once, and goes on in the background; read, it says how many ranks have some. Nothing is kept: parts that nobody uses go
@@ -11,8 +15,8 @@ const mostSharing = 128 // a stat asks them all
 
 var opShare = opDesc{
 	name: "share",
-	plan: func(r *Rank, q *request) errno {
-		in, e := r.inodeOf(q, q.Ino)
+	plan: func(r *Rank, q *request.Request) errno.Code {
+		in, e := q.Inode(q.Ino)
 		if e != ok {
 			return e
 		}
@@ -25,21 +29,21 @@ var opShare = opDesc{
 		if r.full() {
 			return eNOSPC
 		}
-		q.in = in
-		return r.header(q, in)
+		q.In = in
+		return q.FetchHeader(in)
 	},
-	apply: func(r *Rank, q *request) errno {
+	apply: func(r *Rank, q *request.Request) errno.Code {
 		over := []wire.Rank{r.cfg.Rank}
 		if q.Op == wire.OpSetxattr && string(q.Xval) == "1" {
 			over = r.sharers()
 		}
-		ino := q.in.Ino()
-		r.spreadDir(ino, over, sharedXattr+" is set", func(e errno) {
+		ino := q.In.Ino()
+		r.spreadDir(ino, over, sharedXattr+" is set", func(e errno.Code) {
 			if e != ok {
 				r.logf(LogWarn, "%v: %d ranks have its names and %d should, but of the rest %s", ino, r.sharing(ino), len(over), stays(e))
 			}
 		})
-		r.replyNoChange(q)
+		q.ReplyInode(q.In)
 		return ok
 	},
 }

@@ -1,12 +1,16 @@
 package mds
 
-import "github.com/capstan-fs/capstan/wire"
+import (
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/request"
+	"github.com/capstan-fs/capstan/wire"
+)
 
 // statfs: what the OSDs have, divided by the copies of the data pool.
 var opStatfs = opDesc{
 	name: "statfs",
-	plan: func(*Rank, *request) errno { return ok },
-	apply: func(r *Rank, q *request) errno {
+	plan: func(*Rank, *request.Request) errno.Code { return ok },
+	apply: func(r *Rank, q *request.Request) errno.Code {
 		st := &wire.Statfs{Inodes: uint64(r.cache.Len())}
 		if m := r.env.OSDMap; m != nil {
 			var total, used uint64
@@ -22,7 +26,7 @@ var opStatfs = opDesc{
 				st.Avail = 0
 			}
 		}
-		r.reply(q, &wire.Reply{Tid: q.Tid, Statfs: st})
+		q.Reply(&wire.Reply{Tid: q.Tid, Statfs: st})
 		return ok
 	},
 }

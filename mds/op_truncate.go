@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 )
 
 // Truncation (4.15). The entry holds the new size and CutFrom, the byte up to which objects
@@ -16,15 +17,15 @@ import (
 // after its early answer and, if need be, after its session; nil when a replay found the cut.
 type cut struct {
 	dataFile
-	q *request
+	q *request.Request
 }
 
 // beginCut is called when an entry with CutFrom was submitted. From now on q holds ifile x alone.
-func (r *Rank) beginCut(in *cache.Inode, q *request) {
+func (r *Rank) beginCut(in *cache.Inode, q *request.Request) {
 	in.Pin()
 	if q != nil {
-		q.set.Rest(r.engine, &in.Lock[cache.LockFile])
-		q.set.ReleaseBut(r.engine, &in.Lock[cache.LockFile])
+		q.Locks.Rest(r.engine, &in.Lock[cache.LockFile])
+		q.Locks.ReleaseBut(r.engine, &in.Lock[cache.LockFile])
 	}
 	r.cuts.Start(cut{dataFile{in}, q}, in.Rec.CutFrom)
 }
@@ -50,7 +51,7 @@ func (r *Rank) endCut(c cut) {
 	r.updates.SubmitInode(in)
 	r.cache.Unpin(in)
 	if c.q != nil {
-		r.finish(c.q)
+		c.q.Finish()
 	}
 	r.noteStray(in)
 }

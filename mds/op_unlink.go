@@ -2,29 +2,31 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // unlink, rmdir: the name goes; at nlink 0 the inode becomes a stray until nobody uses it.
 var opUnlink = opDesc{
 	name: "unlink",
-	plan: func(r *Rank, q *request) errno {
-		up, e := r.dirOfRequest(q, q.Ino)
+	plan: func(r *Rank, q *request.Request) errno.Code {
+		up, e := q.Dir(q.Ino)
 		if e != ok {
 			return e
 		}
-		dn, e := r.nameOf(q, up, q.Name)
+		dn, e := q.Lookup(up, q.Name)
 		if e != ok {
 			return e
 		}
-		q.dn, q.in = dn, nil
-		q.set.X(&dn.Lock[0])
+		q.Dn, q.In = dn, nil
+		q.Locks.X(&dn.Lock[0])
 		if dn.IsNull() {
 			return ok
 		}
 		if dn.IsForeignDir() {
-			q.restOn(&dn.Stamp)
+			q.DependOn(&dn.Stamp)
 			if q.Op == wire.OpUnlink {
 				return eISDIR
 			}
@@ -32,38 +34,38 @@ var opUnlink = opDesc{
 		}
 		if dn.IsForeignFile() {
 			if q.Op == wire.OpRmdir {
-				q.restOn(&dn.Stamp)
+				q.DependOn(&dn.Stamp)
 				return eNOTDIR
 			}
 			return r.together(q, 0)
 		}
-		in, e := r.target(q, dn)
+		in, e := q.Follow(dn)
 		if e != ok {
 			return e
 		}
-		q.in = in
+		q.In = in
 		r.wrNames(q, up)
 		return r.planLoss(q, in, q.Op == wire.OpRmdir)
 	},
-	apply: func(r *Rank, q *request) errno {
-		dn, in := q.dn, q.in
-		q.restOn(&dn.Stamp)
+	apply: func(r *Rank, q *request.Request) errno.Code {
+		dn, in := q.Dn, q.In
+		q.DependOn(&dn.Stamp)
 		if dn.IsNull() {
 			return eNOENT
 		}
-		q.restOn(&dn.Parent().Stamp)
-		q.restOn(&in.Stamp)
-		if q.rebound(in.Ino(), 0) {
+		q.DependOn(&dn.Parent().Stamp)
+		q.DependOn(&in.Stamp)
+		if rebound(q, in.Ino(), 0) {
 			return eAGAIN
 		}
-		if e := q.permitName(dn, in); e != ok {
+		if e := permitName(q, dn, in); e != ok {
 			return e
 		}
 		if q.Op == wire.OpRmdir {
 			if !in.IsDir() {
 				return eNOTDIR
 			}
-			q.restOn(&in.ContentsStamp)
+			q.DependOn(&in.ContentsStamp)
 			if in.Dir().Header.Entries != 0 {
 				return eNOTEMPTY
 			}
@@ -73,12 +75,12 @@ var opUnlink = opDesc{
 		ent := r.updates.Begin()
 		r.loseName(ent, dn, in)
 		r.touchDir(dn.Dir())
-		q.pos = r.sessions.Commit(ent, q.sess, q.Tid, in.Ino(), q.rest)
-		rep := &wire.Reply{Tid: q.Tid, Dir: r.showDir(q, dn.Parent()), Lease: r.leases.GrantOwn(dn, q.sess)}
-		if in.Caps.Get(uint64(q.sess.ID())) != nil {
-			rep.Target = r.show(q, in, wire.MaskAll)
+		q.Commit(ent, in.Ino())
+		rep := &wire.Reply{Tid: q.Tid, Dir: q.StatDir(dn.Parent()), Lease: r.leases.GrantOwn(dn, q.Session)}
+		if in.Caps.Get(uint64(q.Session.ID())) != nil {
+			rep.Target = q.Stat(in)
 		}
-		r.reply(q, rep)
+		q.Reply(rep)
 		r.noteStray(in)
 		return ok
 	},
@@ -86,14 +88,14 @@ var opUnlink = opDesc{
 
 // planLoss names what taking one name from in needs: its link count, and when it was the
 // last name the dentries of its old and new home. A directory must be known whole.
-func (r *Rank) planLoss(q *request, in *cache.Inode, asDir bool) errno {
-	q.set.X(&in.Lock[cache.LockLink])
+func (r *Rank) planLoss(q *request.Request, in *cache.Inode, asDir bool) errno.Code {
+	q.Locks.X(&in.Lock[cache.LockLink])
 	if in.IsDir() {
 		if !asDir {
 			return ok // apply answers EISDIR
 		}
-		q.set.X(r.policy(in))
-		if _, e := r.complete(q, in); e != ok {
+		q.Locks.X(r.policy(in))
+		if _, e := q.Fetch(in); e != ok {
 			return e
 		}
 		if in.Dir().Header.Entries == 0 && len(in.Dir().Frags()) > 0 {
@@ -101,15 +103,15 @@ func (r *Rank) planLoss(q *request, in *cache.Inode, asDir bool) errno {
 				return e
 			}
 		}
-		q.set.Rd(&in.Lock[cache.LockFile])
+		q.Locks.Rd(&in.Lock[cache.LockFile])
 	}
 	if in.Rec.Nlink > 1 {
 		return ok
 	}
 	if in.Primary().Dir().Inode() != r.cache.Base() && isLinksDir(in.Primary().Dir().Inode().Ino()) {
-		q.set.X(&in.Primary().Lock[0])
+		q.Locks.X(&in.Primary().Lock[0])
 	}
-	_, e := r.strayDentry(q, in.Ino())
+	_, e := q.StrayDentry(in.Ino())
 	return e
 }
 

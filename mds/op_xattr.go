@@ -4,7 +4,9 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -17,15 +19,15 @@ const (
 // setxattr and rmxattr: ixattr x; an access ACL is mirrored in the mode, so iauth x too.
 var opSetxattr = opDesc{
 	name: "setxattr",
-	plan: func(r *Rank, q *request) errno {
-		if own := q.xattrOp(); own != nil {
+	plan: func(r *Rank, q *request.Request) errno.Code {
+		if own := xattrOp(q); own != nil {
 			return own.plan(r, q)
 		}
-		in, e := r.inodeOf(q, q.Ino)
+		in, e := q.Inode(q.Ino)
 		if e != ok {
 			return e
 		}
-		q.in = in
+		q.In = in
 		if e := checkXattrName(in, q.Xname); e != ok {
 			return e
 		}
@@ -36,27 +38,27 @@ var opSetxattr = opDesc{
 			return eNOSPC
 		}
 		if in.IsDir() {
-			if e := r.header(q, in); e != ok {
+			if e := q.FetchHeader(in); e != ok {
 				return e
 			}
 		}
-		q.set.X(&in.Lock[cache.LockXattr])
+		q.Locks.X(&in.Lock[cache.LockXattr])
 		if q.Xname == xattrACLAccess {
-			q.set.X(&in.Lock[cache.LockAuth])
+			q.Locks.X(&in.Lock[cache.LockAuth])
 		}
 		return ok
 	},
-	apply: func(r *Rank, q *request) errno {
-		if own := q.xattrOp(); own != nil {
+	apply: func(r *Rank, q *request.Request) errno.Code {
+		if own := xattrOp(q); own != nil {
 			return own.apply(r, q)
 		}
-		in := q.in
+		in := q.In
 		v := &in.Rec
-		q.restOn(&in.Stamp)
-		if q.flagsOf(in) != 0 {
+		q.DependOn(&in.Stamp)
+		if flagsOf(q, in) != 0 {
 			return ePERM
 		}
-		if q.disowned(in) {
+		if disowned(q, in) {
 			return eAGAIN
 		}
 		_, have := in.Rec.Xattr(q.Xname)
@@ -83,7 +85,7 @@ var opSetxattr = opDesc{
 		switch {
 		case remove && !have:
 			if isACL(q.Xname) {
-				r.replyNoChange(q)
+				q.ReplyInode(q.In)
 				return ok
 			}
 			return eNODATA
@@ -109,24 +111,19 @@ var opSetxattr = opDesc{
 }
 
 // commitXattrs journals the changed xattrs of in and answers q.
-func (r *Rank) commitXattrs(q *request, in *cache.Inode) errno {
+func (r *Rank) commitXattrs(q *request.Request, in *cache.Inode) errno.Code {
 	in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, r.env.Wall)
 	ent := r.updates.Begin()
 	ent.AddInode(in)
-	q.pos = r.sessions.Commit(ent, q.sess, q.Tid, in.Ino(), q.rest)
+	q.Commit(ent, in.Ino())
 	if e := r.tellParts(q, in, false); e != ok {
 		return e
 	}
-	r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll)})
+	q.Reply(&wire.Reply{Tid: q.Tid, Target: q.Stat(in)})
 	return ok
 }
 
-// replyNoChange answers a mutating request that had nothing to do: no entry, nothing unsafe.
-func (r *Rank) replyNoChange(q *request) {
-	r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, q.in, wire.MaskAll)})
-}
-
-func checkXattrName(in *cache.Inode, name string) errno {
+func checkXattrName(in *cache.Inode, name string) errno.Code {
 	if len(name) > wire.MaxXattrName {
 		return eRANGE
 	}

@@ -2,7 +2,6 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
-	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -14,28 +13,6 @@ import (
 // directory above it that was handed over, or to rank 0, which has the root (locate in index.go). What
 // was never flushed has no line in the index, and was never handed over with a directory either: it
 // is still with the rank that gave its number out, which the FSMap tells by the number's range.
-
-func (r *Rank) awaitMap(q *request) errno {
-	if q.mapped == 0 {
-		q.mapped = max(r.env.Now, 1)
-	}
-	if r.env.Now-q.mapped >= env.MapTimeoutNs {
-		return eSTALE
-	}
-	r.env.OnNextMap(q.mapped+env.MapTimeoutNs, r.waker(q))
-	return r.parkFree(q, "a newer map is waited for: no rank of ours has given the number out")
-}
-
-// elsewhere refuses a request that names ino, of another rank: the answer tells the client whom to
-// ask when it is what the request is addressed by. eXDEV: it is the other thing that the request is about,
-// so that two ranks are needed (pact.go).
-func (r *Rank) elsewhere(q *request, ino wire.Ino, at wire.Rank) errno {
-	q.part = nil
-	if q.to, q.away = at, ino; ino != q.Ino {
-		return eXDEV
-	}
-	return redirected
-}
 
 // Subtree is a part of the tree that a rank owns, from a directory down to the next ones of others.
 // Path is where the directory is.

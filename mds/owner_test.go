@@ -75,8 +75,8 @@ func TestARankServesItsOwnOnly(t *testing.T) {
 	gone.Ranks[2] = clustermap.RankInfo{State: clustermap.RankStopped, Created: true, InoRanges: []uint64{3}}
 	w.step(Event{Kind: Maps, FSMap: gone})
 	c.fails(&wire.Request{Op: wire.OpGetattr, Ino: theirs, Mask: wire.MaskAll}, eSTALE) // its rank has stopped, and owned nothing
-	if got := c.list(d); len(got) != 1 || w.r.counts.Redirects != 15 {
-		t.Errorf("%v, %d redirects", got, w.r.counts.Redirects)
+	if got := c.list(d); len(got) != 1 || w.r.Counts().Redirects != 15 {
+		t.Errorf("%v, %d redirects", got, w.r.Counts().Redirects)
 	}
 }
 

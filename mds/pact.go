@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/mds/internal/twophase"
 	"github.com/capstan-fs/capstan/wire"
@@ -21,22 +23,22 @@ import (
 // Whatever ends the request before that ends the attempt: the others are told, or hear it when they ask. What
 // is not as the survey had it, or on its way to another rank, ends it too, and it begins again.
 type pact struct {
-	q   *request
+	q   *request.Request
 	req uint64 // … as which it is known: request structs are used again
 
 	// What the survey found.
 	id      uint64
 	own     part
 	others  twophase.Ballot
-	verdict errno // how it will be refused, once the names that this rests on are held
-	same    bool  // two names of one inode: nothing happens
+	verdict errno.Code // how it will be refused, once the names that this rests on are held
+	same    bool       // two names of one inode: nothing happens
 
 	// What others have told, for the next survey.
 	at      map[wire.Ino]wire.Rank
-	part    wire.Lead // the fragment that has the new name of a rename, of a directory that others have a part of
-	dst     wire.Lead // what the new name leads to at its rank
-	refused errno     // by the rank that has an inode …
-	answer  errno     // … or a directory
+	part    wire.Lead  // the fragment that has the new name of a rename, of a directory that others have a part of
+	dst     wire.Lead  // what the new name leads to at its rank
+	refused errno.Code // by the rank that has an inode …
+	answer  errno.Code // … or a directory
 	climbs  []climb
 	ask     *wire.Climb // … the next of these is awaited …
 	askOf   wire.Rank   // … from there …
@@ -57,19 +59,19 @@ const (
 
 var opPact = opDesc{
 	name: "pact",
-	plan: func(r *Rank, q *request) errno {
-		p := q.pact
+	plan: func(r *Rank, q *request.Request) errno.Code {
+		p := ext(q).pact
 		switch {
 		case p.answer != ok:
 			return p.answer
 		case r.env.Now < p.until.At():
-			return r.parkFree(q, whyAgain)
+			return q.Park(whyAgain)
 		}
 		if p.id == 0 {
 			if e := r.survey(q, p); e != ok {
 				return e
 			}
-			r.unpin(q) // what it looked at; the same is looked up for the locks
+			q.Unpin() // what it looked at; the same is looked up for the locks
 		}
 		p.own.first = p.others.First(r.cfg.Rank)
 		switch e := r.planPart(q, &p.own); e {
@@ -80,7 +82,7 @@ var opPact = opDesc{
 		case eAGAIN:
 			return r.beginAgain(q, p, true)
 		case eXDEV:
-			p.at[q.away] = q.to
+			p.at[q.Remote.Ino] = q.Remote.Rank
 			return r.beginAgain(q, p, false)
 		case redirected: // a name has gone with its fragment
 			p.part = wire.Lead{}
@@ -96,8 +98,8 @@ var opPact = opDesc{
 		}
 		return r.askAllies(q, p, r.cfg.Rank)
 	},
-	apply: func(r *Rank, q *request) errno {
-		p := q.pact
+	apply: func(r *Rank, q *request.Request) errno.Code {
+		p := ext(q).pact
 		e, name, found := r.checkPart(&p.own)
 		switch {
 		case e == eAGAIN:
@@ -110,14 +112,14 @@ var opPact = opDesc{
 			return e
 		}
 		for i := range p.own.names {
-			q.restOn(&p.own.names[i].dn.Stamp)
-			q.restOn(&p.own.names[i].dn.Parent().Stamp)
+			q.DependOn(&p.own.names[i].dn.Stamp)
+			q.DependOn(&p.own.names[i].dn.Parent().Stamp)
 		}
 		switch {
 		case p.verdict != ok:
 			return p.verdict
 		case p.same:
-			r.reply(q, &wire.Reply{Tid: q.Tid})
+			q.Reply(&wire.Reply{Tid: q.Tid})
 			return ok
 		}
 		whiteout, e := r.whiteoutIno(q)
@@ -129,29 +131,29 @@ var opPact = opDesc{
 }
 
 // together goes on with q as a pact. away, if not 0, is an inode that q.to has.
-func (r *Rank) together(q *request, away wire.Ino) errno {
-	if q.replay {
-		r.logf(LogError, "%v was answered early, and needs %v of mds.%d", q, away, q.to)
+func (r *Rank) together(q *request.Request, away wire.Ino) errno.Code {
+	if q.Replayed {
+		r.logf(LogError, "%v was answered early, and needs %v of mds.%d", q, away, q.Remote.Rank)
 		return eXDEV // no answer to one is early
 	}
-	p := &pact{q: q, req: q.set.Owner.Req, at: map[wire.Ino]wire.Rank{}}
+	p := &pact{q: q, req: q.ID(), at: map[wire.Ino]wire.Rank{}}
 	if away != 0 {
-		p.at[away] = q.to
+		p.at[away] = q.Remote.Rank
 	}
 	r.pacts = append(r.pacts, p)
-	q.pact, q.op = p, &opPact
-	r.unpin(q)
-	q.set.Begin()
+	ext(q).pact, q.Handler, q.Authorised = p, boundOp{r, &opPact}, true
+	q.Unpin()
+	q.Locks.Begin()
 	return opPact.plan(r, q)
 }
 
-func (p *pact) alive() bool { return p.q.alive && p.q.set.Owner.Req == p.req }
+func (p *pact) alive() bool { return p.q.Ref().Alive() && p.q.ID() == p.req }
 
 // askAllies asks the next of the ranks below one to prepare, if one has not, and parks q till then.
-func (r *Rank) askAllies(q *request, p *pact, below wire.Rank) errno {
+func (r *Rank) askAllies(q *request.Request, p *pact, below wire.Rank) errno.Code {
 	for !p.others.Ask(r.peers, r.cfg.Rank, below) {
 		if !r.fault(FaultDecideEarly) {
-			return r.park(q, whyAllies)
+			return q.ParkLocked(whyAllies)
 		}
 		rank, _ := p.others.Awaited()
 		p.others.Vote(rank, &wire.Prepared{})
@@ -169,16 +171,16 @@ func (r *Rank) withdraw(p *pact) {
 }
 
 // beginAgain has q surveyed anew, at once or after a pause.
-func (r *Rank) beginAgain(q *request, p *pact, pause bool) errno {
+func (r *Rank) beginAgain(q *request.Request, p *pact, pause bool) errno.Code {
 	r.withdraw(p)
 	if p.tries++; pause || p.tries%pactTries == 0 {
 		r.env.Timers.Set(&p.until, r.env.Now+pactPause)
 		clear(p.at) // looked for again: what was told may be old
 		p.dst, p.part = wire.Lead{}, wire.Lead{}
 	} else {
-		r.ready = append(r.ready, q)
+		q.Requeue()
 	}
-	return r.parkFree(q, whyAgain)
+	return q.Park(whyAgain)
 }
 
 // learn keeps what a name of another rank, or of ours, was found to lead to.
@@ -205,7 +207,7 @@ func (r *Rank) tendPacts() {
 	for _, p := range r.pacts {
 		if p.until.Due(r.env.Now) && p.alive() {
 			r.env.Timers.Stop(&p.until)
-			r.ready = append(r.ready, p.q)
+			p.q.Requeue()
 		}
 		if p.ask != nil && p.alive() && p.retry.Due(r.env.Now) {
 			// What had it may have left the other rank's cache with whoever waited for it.
@@ -251,7 +253,7 @@ func (r *Rank) pactOf(id uint64) *pact {
 func (r *Rank) onPrepared(from wire.Rank, m *wire.Prepared) {
 	p := r.pactOf(m.ID)
 	if p == nil {
-		if errno(m.Errno) == ok {
+		if errno.Code(m.Errno) == ok {
 			r.coordinator.Answer(from, m.ID)
 		}
 		return
@@ -259,14 +261,14 @@ func (r *Rank) onPrepared(from wire.Rank, m *wire.Prepared) {
 	if !p.others.Vote(from, m) {
 		return
 	}
-	switch e := errno(m.Errno); {
+	switch e := errno.Code(m.Errno); {
 	case e == ok && m.Asks:
 		r.beginAgain(p.q, p, true)
 	case e == ok:
 		if m.Path != "" {
 			p.path = m.Path
 		}
-		r.ready = append(r.ready, p.q)
+		p.q.Requeue()
 	case e == eXDEV && !m.Name.None():
 		p.part = m.Found // a third rank has that part of the directory
 		r.learnParts(p.q.NewDir, m.Parts)
@@ -280,14 +282,14 @@ func (r *Rank) onPrepared(from wire.Rank, m *wire.Prepared) {
 	default:
 		if r.refuse(p.q, p, e) != parked {
 			p.answer = e
-			r.ready = append(r.ready, p.q)
+			p.q.Requeue()
 		}
 	}
 }
 
 // refuse: a rank, or this one, cannot do its part. That is no answer yet, as the names may lead elsewhere by now: they are
 // looked at again with all of them held. The answer is e when not even that can be done.
-func (r *Rank) refuse(q *request, p *pact, e errno) errno {
+func (r *Rank) refuse(q *request.Request, p *pact, e errno.Code) errno.Code {
 	if p.verdict != ok {
 		return e
 	}
@@ -296,7 +298,7 @@ func (r *Rank) refuse(q *request, p *pact, e errno) errno {
 }
 
 // seal is the commit point.
-func (r *Rank) seal(q *request, p *pact, whiteout wire.Ino) {
+func (r *Rank) seal(q *request.Request, p *pact, whiteout wire.Ino) {
 	for i := range p.own.names { // a link learns from who has the inode what it leads to
 		if n := &p.own.names[i]; n.Now.Ino != 0 && n.Now.Type == 0 {
 			for _, found := range p.others.Prepared {
@@ -314,18 +316,17 @@ func (r *Rank) seal(q *request, p *pact, whiteout wire.Ino) {
 	r.doPart(ent, &p.own)
 	r.leaveWhiteout(ent, q, p.own.names[0].dn, whiteout)
 	r.coordinator.Commit(&ent.Update, p.id, p.path, &p.others)
-	q.pos = r.sessions.Commit(ent, q.sess, q.Tid, p.about(), q.rest)
+	q.Commit(ent, p.about())
 	r.coordinator.Announce(p.id)
 	r.afterPart(&p.own)
 	p.others, p.id = twophase.Ballot{}, 0
 	r.counts.Pacts++
-	if q.sess == r.self {
+	if q.IsInternal() {
 		r.cede(q.Ino) // the next one
 		return
 	}
 	rep := r.pactReply(q, p)
-	q.replied = true
-	r.sessions.Send(q.sess, max(q.pos, q.rest), uint64(q.Tid), rep) // never early: other ranks will have it whatever becomes of us
+	r.sessions.Send(q.Session, max(q.Pos, q.Stamp), uint64(q.Tid), rep) // never early: other ranks will have it whatever becomes of us
 }
 
 // about is the inode that a pact moves, links or takes a name from.
@@ -337,28 +338,28 @@ func (p *pact) about() wire.Ino {
 }
 
 // pactReply is what the author hears: of our own names and directories.
-func (r *Rank) pactReply(q *request, p *pact) *wire.Reply {
-	rep := &wire.Reply{Tid: q.Tid, Dir: r.showDir(q, p.own.names[0].dn.Parent())}
+func (r *Rank) pactReply(q *request.Request, p *pact) *wire.Reply {
+	rep := &wire.Reply{Tid: q.Tid, Dir: q.StatDir(p.own.names[0].dn.Parent())}
 	dn := p.own.names[0].dn
 	switch q.Op {
 	case wire.OpRename:
 		if len(p.own.names) > 1 {
 			if to := p.own.names[1].dn; to.Parent() != dn.Parent() {
-				rep.Dir2 = r.showDir(q, to.Parent())
+				rep.Dir2 = q.StatDir(to.Parent())
 			}
-			rep.Lease = r.leases.GrantRenamed(p.own.names[1].dn, q.sess)
+			rep.Lease = r.leases.GrantRenamed(p.own.names[1].dn, q.Session)
 		}
 		if q.RenameFlags&wire.RenameExchange != 0 {
-			r.leases.GrantRenamed(dn, q.sess)
+			r.leases.GrantRenamed(dn, q.Session)
 		}
 		return rep
 	case wire.OpLink:
 		if dn.Inode() != nil {
-			rep.Target = r.show(q, dn.Inode(), wire.MaskAll)
+			rep.Target = q.Stat(dn.Inode())
 		} else {
 			rep.Far = &wire.Far{Ino: dn.Ino(), Rank: p.own.names[0].Now.At, Type: dn.Type()}
 		}
 	}
-	rep.Lease = r.leases.GrantOwn(dn, q.sess)
+	rep.Lease = r.leases.GrantOwn(dn, q.Session)
 	return rep
 }

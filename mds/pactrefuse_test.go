@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -27,7 +28,7 @@ func TestWhatRanksRefuseTogether(t *testing.T) {
 		below.NewDir = w.ino["d0/s"]
 		for _, x := range []struct {
 			m *wire.Request
-			e errno
+			e errno.Code
 		}{
 			{w.rename("d0/none", "d1/x", 0), eNOENT}, {w.rename("d0/f", "d1/none", wire.RenameExchange), eNOENT}, {nowhere, eINVAL}, {long, eNAMETOOLONG},
 			{w.rename("d0/f", "d1/g", wire.RenameNoReplace), eEXIST}, {w.link("d0/f", "d1/g"), eEXIST}, {w.link("d0/e", "d1/x"), ePERM},
@@ -76,7 +77,7 @@ func TestNoRingOverRanks(t *testing.T) {
 			c1, t1 := ask(w.u, &wire.Request{Op: wire.OpRename, Ino: w.d[seed%3], Name: "p", NewDir: q, NewName: "p"})
 			c2, t2 := ask(w.v, &wire.Request{Op: wire.OpRename, Ino: w.d[seed/3%3], Name: "q", NewDir: pz, NewName: "q"})
 			w.rk.w[0].until("both answers", func() bool { return c1.replies[t1] != nil && c2.replies[t2] != nil })
-			e1, e2 := errno(c1.replies[t1].Errno), errno(c2.replies[t2].Errno)
+			e1, e2 := errno.Code(c1.replies[t1].Errno), errno.Code(c2.replies[t2].Errno)
 			if e1 == ok && e2 == ok || e1 != ok && e2 != ok || max(e1, e2) != eINVAL {
 				t.Errorf("answers %d and %d", e1, e2)
 			}

@@ -6,7 +6,9 @@ import (
 
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -57,13 +59,13 @@ func (p *part) nameOf(dn *cache.Dentry) *partName {
 
 // planPart looks up what p speaks of and names its locks. eAGAIN: something is on its way to another rank;
 // who waited for that with locks of other ranks held could wait for ever.
-func (r *Rank) planPart(q *request, p *part) errno {
+func (r *Rank) planPart(q *request.Request, p *part) errno.Code {
 	for i := range p.names {
 		n := &p.names[i]
 		if in := r.cache.Inode(n.Name.Dir); in != nil && (r.subtrees.FrozenBy(in) != nil || r.subtrees.NameFrozen(in, n.Name.Name)) {
 			return eAGAIN
 		}
-		d, e := r.dirOfRequest(q, n.Name.Dir)
+		d, e := q.Dir(n.Name.Dir)
 		if e != ok {
 			return e
 		}
@@ -71,15 +73,15 @@ func (r *Rank) planPart(q *request, p *part) errno {
 		if frag {
 			n.dn, e = r.planFragName(q, d, n.Name.Name, n.Was.Ino != 0)
 		} else {
-			n.dn, e = r.nameOf(q, d, n.Name.Name)
+			n.dn, e = q.Lookup(d, n.Name.Name)
 		}
 		if e != ok {
 			return e
 		}
-		q.set.X(&n.dn.Lock[0])
+		q.Locks.X(&n.dn.Lock[0])
 		if n.changes() && !frag {
 			r.wrNames(q, d)
-			if l := r.scatterLock(d); l != nil && !p.first && !q.set.Holds(l, locker.Wr) && !l.Free(locker.Wr, q.set.Owner) {
+			if l := r.scatterLock(d); l != nil && !p.first && !q.Locks.Holds(l, locker.Wr) && !l.Free(locker.Wr, q.Locks.Owner) {
 				r.engine.Scatter(l) // what would have to end first may wait for who waits for us
 				return eAGAIN
 			}
@@ -93,12 +95,12 @@ func (r *Rank) planPart(q *request, p *part) errno {
 	return r.planAscents(q, p)
 }
 
-func (r *Rank) planPartInode(q *request, p *part, x *partInode) errno {
+func (r *Rank) planPartInode(q *request.Request, p *part, x *partInode) errno.Code {
 	var in *cache.Inode
 	e := ok
 	for i := range p.names { // a name is the shorter way, and the only one to what was never flushed
 		if dn := p.names[i].dn; dn.Ino() == x.Ino && !dn.IsForeignDir() && !dn.IsForeignFile() {
-			in, e = r.target(q, dn)
+			in, e = q.Follow(dn)
 			break
 		}
 	}
@@ -106,7 +108,7 @@ func (r *Rank) planPartInode(q *request, p *part, x *partInode) errno {
 		if in = r.cache.Inode(x.Ino); in != nil && r.subtrees.FrozenBy(in) != nil {
 			return eAGAIN
 		}
-		in, e = r.inodeOf(q, x.Ino)
+		in, e = q.Inode(x.Ino)
 	}
 	if e != ok {
 		return e
@@ -115,25 +117,25 @@ func (r *Rank) planPartInode(q *request, p *part, x *partInode) errno {
 		return eAGAIN
 	}
 	x.in = in
-	q.set.X(r.policy(in))
-	q.set.X(&in.Lock[cache.LockLink])
+	q.Locks.X(r.policy(in))
+	q.Locks.X(&in.Lock[cache.LockLink])
 	if p.nameOf(in.Primary()) == nil {
-		q.pinDentry(in.Primary())
-		q.set.X(&in.Primary().Lock[0]) // that it is at home there stays so
+		q.PinDentry(in.Primary())
+		q.Locks.X(&in.Primary().Lock[0]) // that it is at home there stays so
 	}
 	if in.IsDir() {
-		if e := r.header(q, in); e != ok { // its sums go to the new name
+		if e := q.FetchHeader(in); e != ok { // its sums go to the new name
 			return e
 		}
 	}
 	if !x.Got.None() {
 		if !in.Primary().Dir().Inode().Ino().IsLinksDir() {
-			_, e = r.linksDentry(q, in.Ino())
+			_, e = q.LinksDentry(in.Ino())
 		}
 		return e
 	}
 	if in.IsDir() {
-		if _, e := r.complete(q, in); e != ok {
+		if _, e := q.Fetch(in); e != ok {
 			return e
 		}
 		if in.Dir().Header.Entries == 0 && len(in.Dir().Frags()) > 0 {
@@ -141,10 +143,10 @@ func (r *Rank) planPartInode(q *request, p *part, x *partInode) errno {
 				return e
 			}
 		}
-		q.set.Rd(&in.Lock[cache.LockFile])
+		q.Locks.Rd(&in.Lock[cache.LockFile])
 	}
 	if in.Rec.Nlink <= 1 {
-		_, e = r.strayDentry(q, in.Ino())
+		_, e = q.StrayDentry(in.Ino())
 	}
 	return e
 }
@@ -169,7 +171,7 @@ func (r *Rank) leadNow(dn *cache.Dentry) (wire.Lead, bool) {
 
 // checkPart sees whether p can be done, its locks held. eAGAIN: not as it is put; then name leads to found,
 // or, without a name, it is to be tried again a little later.
-func (r *Rank) checkPart(p *part) (e errno, name wire.NameAt, found wire.Lead) {
+func (r *Rank) checkPart(p *part) (e errno.Code, name wire.NameAt, found wire.Lead) {
 	for i := range p.names {
 		n := &p.names[i]
 		lead, decided := r.leadNow(n.dn)
@@ -203,7 +205,7 @@ func (r *Rank) checkPart(p *part) (e errno, name wire.NameAt, found wire.Lead) {
 	return r.checkAscents(p), name, found
 }
 
-func (r *Rank) checkPartInode(p *part, x *partInode) errno {
+func (r *Rank) checkPartInode(p *part, x *partInode) errno.Code {
 	in := x.in
 	if !x.Lost.None() && p.nameOf(in.Primary()) == nil && !in.Rec.HasBack(backOf(&x.Lost)) {
 		return eAGAIN // another rank has not heard yet of a change that is decided

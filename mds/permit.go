@@ -2,6 +2,8 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -10,28 +12,28 @@ import (
 // these checks before.
 
 // rebound reports whether the request's names lead to other inodes than its client expects.
-func (q *request) rebound(name, newName wire.Ino) bool {
+func rebound(q *request.Request, name, newName wire.Ino) bool {
 	x := q.Expect
-	return x != nil && !q.replay && (x.Name != nil && *x.Name != name || x.NewName != nil && *x.NewName != newName)
+	return x != nil && !q.Replayed && (x.Name != nil && *x.Name != name || x.NewName != nil && *x.NewName != newName)
 }
 
 // disowned reports whether the client wrongly expects the caller to own in.
-func (q *request) disowned(in *cache.Inode) bool {
-	return q.Expect != nil && !q.replay && q.Expect.Owner && in.Rec.UID != q.UID
+func disowned(q *request.Request, in *cache.Inode) bool {
+	return q.Expect != nil && !q.Replayed && q.Expect.Owner && in.Rec.UID != q.UID
 }
 
 // flagsOf returns the flags of in, which may be nil, that bind the request.
-func (q *request) flagsOf(in *cache.Inode) wire.InodeFlags {
-	if in == nil || q.replay {
+func flagsOf(q *request.Request, in *cache.Inode) wire.InodeFlags {
+	if in == nil || q.Replayed {
 		return 0
 	}
 	return in.Rec.Flags()
 }
 
 // permitName checks a change of dn: an append-only directory takes new entries only.
-func (q *request) permitName(dn *cache.Dentry, in *cache.Inode) errno {
-	if !q.replay && frozenByFlags(dn) || q.flagsOf(in) != 0 {
-		q.restOn(&dn.Parent().Stamp)
+func permitName(q *request.Request, dn *cache.Dentry, in *cache.Inode) errno.Code {
+	if !q.Replayed && frozenByFlags(dn) || flagsOf(q, in) != 0 {
+		q.DependOn(&dn.Parent().Stamp)
 		return ePERM
 	}
 	return ok
@@ -43,20 +45,20 @@ func frozenByFlags(d *cache.Dentry) bool {
 }
 
 // permitRename checks a rename within one rank.
-func (q *request) permitRename() errno {
+func permitRename(q *request.Request) errno.Code {
 	var replaced wire.Ino
-	if q.in2 != nil {
-		replaced = q.in2.Ino()
+	if q.In2 != nil {
+		replaced = q.In2.Ino()
 	}
 	switch {
-	case q.rebound(q.in.Ino(), replaced):
+	case rebound(q, q.In.Ino(), replaced):
 		return eAGAIN
-	case q.in == q.in2:
+	case q.In == q.In2:
 		return ok
-	case q.permitName(q.dn, q.in) != ok:
+	case permitName(q, q.Dn, q.In) != ok:
 		return ePERM
 	}
-	return q.permitName(q.dn2, q.in2)
+	return permitName(q, q.Dn2, q.In2)
 }
 
 // forbiddenByFlags checks one rank's part of a transaction. Fragments move whatever the flags of

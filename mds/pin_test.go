@@ -9,6 +9,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/env"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -77,7 +78,7 @@ func TestAPinnedDirectoryIsAnotherRanks(t *testing.T) {
 func (rk *ranks) bounds(u *user, d wire.Ino) {
 	rk.t.Helper()
 	x := u.create(root, "x")
-	for e, list := range map[errno][]*wire.Request{
+	for e, list := range map[errno.Code][]*wire.Request{
 		eISDIR: {{Op: wire.OpUnlink, Ino: root, Name: "d"}, {Op: wire.OpCreate, Ino: root, Name: "d"}, {Op: wire.OpRename, Ino: root, Name: "x", NewDir: root, NewName: "d"}},
 		eEXIST: {
 			{Op: wire.OpMkdir, Ino: root, Name: "d"}, {Op: wire.OpCreate, Ino: root, Name: "d", OpenFlags: oEXCL}, {Op: wire.OpLink, Ino: root, Name: "d", Other: x},

@@ -6,7 +6,9 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 )
 
@@ -38,7 +40,7 @@ const (
 const easeTurn = 1024
 
 // ease begins to ask for what is idle below x.Root.
-func (r *Rank) ease(x *export) errno {
+func (r *Rank) ease(x *export) errno.Code {
 	list, far, e := r.treeOf(x.Root)
 	if e == unread {
 		return r.readAgain(x)
@@ -132,16 +134,16 @@ func leasesAsked(d *cache.Dentry) bool {
 }
 
 // precopy takes an attempt that is not frozen yet further. ok: it is time to freeze.
-func (r *Rank) precopy(q *request, x *export) errno {
+func (r *Rank) precopy(q *request.Request, x *export) errno.Code {
 	t := &x.tree
 	if t.phase == treeEase {
 		if !r.idleCame(x) {
-			return r.parkFree(q, "caps that nobody uses come back")
+			return q.Park("caps that nobody uses come back")
 		}
 		t.phase = treeWarmHead // beginAnew goes on
 	}
 	if t.phase == treeWarmHead || r.log.Start() < t.mark && r.env.Now-t.eased < 2*easePatience {
-		return r.parkFree(q, "the directories are being written")
+		return q.Park("the directories are being written")
 	}
 	return ok
 }
@@ -167,7 +169,7 @@ const longFreeze = 10e9
 
 // patient: the hand-over does not keep to the freeze budget.
 func (r *Rank) patient(x *export) bool {
-	return x.q.wish == nil || x.q.wish.patient || r.cfg.FreezeNs == 0
+	return ext(x.q).wish == nil || ext(x.q).wish.patient || r.cfg.FreezeNs == 0
 }
 
 // exportDeadline is when x must be looked at though nothing has happened.

@@ -1,12 +1,16 @@
 package mds
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/twophase"
 	"github.com/capstan-fs/capstan/wire"
@@ -22,31 +26,31 @@ type prep struct {
 	twophase.Part
 	author   *sessions.Session // who asked for it, as we know it; nil: not
 	part     part
-	q        *request // nil: of a life before
-	promised bool     // it counts in Rank.promised
+	q        *request.Request // nil: of a life before
+	promised bool             // it counts in Rank.promised
 }
 
 var opPart = opDesc{
 	name: "part",
-	plan: func(r *Rank, q *request) errno {
-		x := q.prep
-		q.set.Owner.Client = x.Request.Client // who asked keeps what it has of names that it changes itself (4.12)
+	plan: func(r *Rank, q *request.Request) errno.Code {
+		x := ext(q).prep
+		q.Locks.Owner.Client = x.Request.Client // who asked keeps what it has of names that it changes itself (4.12)
 		e := r.planPart(q, &x.part)
 		if e == ok || e == parked {
 			return e
 		}
 		if e == redirected { // a third rank has that part of the directory
 			name := x.Request.Names[len(x.Request.Names)-1].Name
-			no := &wire.Prepared{Errno: uint32(eXDEV), Name: name, Found: wire.Lead{Ino: q.part.Ino, Type: record.ModeDir, At: q.to}}
+			no := &wire.Prepared{Errno: uint32(eXDEV), Name: name, Found: wire.Lead{Ino: q.Remote.Frag.Ino, Type: record.ModeDir, At: q.Remote.Rank}}
 			if in := r.cache.Inode(name.Dir); in != nil && in.Dir() != nil {
 				no.Parts = r.subtrees.ForeignFrags(in.Dir())
 			}
 			return r.refusePart(x, no)
 		}
-		return r.refusePart(x, &wire.Prepared{Errno: uint32(e), Found: wire.Lead{Ino: q.away, At: q.to}})
+		return r.refusePart(x, &wire.Prepared{Errno: uint32(e), Found: wire.Lead{Ino: q.Remote.Ino, At: q.Remote.Rank}})
 	},
-	apply: func(r *Rank, q *request) errno {
-		x := q.prep
+	apply: func(r *Rank, q *request.Request) errno.Code {
+		x := ext(q).prep
 		e, name, found := r.checkPart(&x.part)
 		if e != ok {
 			return r.refusePart(x, &wire.Prepared{Errno: uint32(e), Name: name, Found: found})
@@ -58,10 +62,9 @@ var opPart = opDesc{
 		if r.participant.Locked(x, found, path); x.Redo() {
 			return ok
 		}
-		q.replied = true
 		r.promise(x, true)
 		if r.fault(FaultPromiseFree) {
-			q.set.Release(r.engine)
+			q.Locks.Release(r.engine)
 		}
 		return resting
 	},
@@ -96,7 +99,7 @@ func (r partHost) Apply(x *prep, rec record.Transaction) journal.Pos {
 
 func (r partHost) Unlock(x *prep) {
 	r.promise(x, false)
-	r.finish(x.q)
+	x.q.Finish()
 }
 
 // sound reports whether a part is one of ours at all.
@@ -122,14 +125,15 @@ func (r partHost) Lock(x *prep) {
 	if x.part.take(x.Request); x.Redo() {
 		x.part.ascents = nil // that was seen to before
 	}
-	x.q = r.newRequest(r.self, &wire.Request{Op: opPartNum}, false)
-	x.q.prep, x.author = x, r.sessions.Get(x.Request.Client)
-	r.run(x.q)
+	x.q = r.internal("part", 0)
+	ext(x.q).prep, x.q.Author = x, cmp.Or(r.sessions.Get(x.Request.Client), x.q.Author)
+	x.q.Handler = describedOp{x.q.Handler, fmt.Sprintf("our part of the %v of %s for mds rank %d", x.Request.Op, x.Request.Host, x.Coordinator)}
+	x.q.Run()
 }
 
 // refusePart lets go of a part that was not promised; the request ends with it.
-func (r *Rank) refusePart(x *prep, no *wire.Prepared) errno {
-	e := errno(no.Errno)
+func (r *Rank) refusePart(x *prep, no *wire.Prepared) errno.Code {
+	e := errno.Code(no.Errno)
 	if x.Redo() {
 		r.damaged(partLost(x, e))
 		return e
@@ -177,24 +181,24 @@ func (r *Rank) promise(x *prep, on bool) {
 // out, but not a client that has the directory to itself and is who asked for the change: that may have been
 // answered by now, while we still have to hear of it. In the same way it might still make a name in a directory that we have
 // promised to remove, because it was empty.
-func (r *Rank) looksTooEarly(q *request) bool {
+func (r *Rank) looksTooEarly(q *request.Request) bool {
 	for _, x := range r.participant.Parts() {
 		if !x.Prepared() || x.q == nil || x.q == q || x.Redo() { // do: nobody is served before that is done
 			continue
 		}
 		for i := range x.part.names {
 			n := &x.part.names[i]
-			if n.changes() && n.dn.Parent().Lock[cache.LockFile].HeldBy(q.set.Owner) == locker.Rd {
-				x.After(r.waker(q))
-				r.parkFree(q, whyPromised)
+			if n.changes() && n.dn.Parent().Lock[cache.LockFile].HeldBy(q.Locks.Owner) == locker.Rd {
+				x.After(q.Waker())
+				q.Park(whyPromised)
 				return true
 			}
 		}
 		for i := range x.part.inodes {
 			n := &x.part.inodes[i]
-			if n.Got.None() && n.in.IsDir() && n.in.Lock[cache.LockFile].HeldBy(q.set.Owner) == locker.Wr {
-				x.After(r.waker(q))
-				r.parkFree(q, whyGoes)
+			if n.Got.None() && n.in.IsDir() && n.in.Lock[cache.LockFile].HeldBy(q.Locks.Owner) == locker.Wr {
+				x.After(q.Waker())
+				q.Park(whyGoes)
 				return true
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -63,7 +64,7 @@ func TestWhoWasAnsweredSeesIt(t *testing.T) {
 				t.Errorf("it has %d names", rep.Target.Attr.Size)
 			}
 		case wire.OpRmdir:
-			if errno(rep.Errno) != eNOTEMPTY {
+			if errno.Code(rep.Errno) != eNOTEMPTY {
 				t.Errorf("errno %d", rep.Errno)
 			}
 		}
@@ -120,7 +121,7 @@ func TestNothingIsMadeInWhatIsPromisedToGo(t *testing.T) {
 		t.Errorf("it waits for %s", waits)
 	}
 	arrive()
-	if rep := c.wait(tid); errno(rep.Errno) != eNOENT && errno(rep.Errno) != eSTALE {
+	if rep := c.wait(tid); errno.Code(rep.Errno) != eNOENT && errno.Code(rep.Errno) != eSTALE {
 		t.Errorf("errno %d", rep.Errno)
 	}
 	w.rk.crash = nil

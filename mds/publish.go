@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -56,7 +57,7 @@ func (r *Rank) policy(in *cache.Inode) *locker.Lock {
 }
 
 // policyBelow names these locks of in and of all below it: it goes to another rank.
-func (r *Rank) policyBelow(q *request, in *cache.Inode) {
+func (r *Rank) policyBelow(q *request.Request, in *cache.Inode) {
 	var below []wire.Ino
 	for ino := range r.published {
 		if at := r.cache.Inode(ino); at != nil && r.holds(in, at) {
@@ -65,7 +66,7 @@ func (r *Rank) policyBelow(q *request, in *cache.Inode) {
 	}
 	slices.Sort(below)
 	for _, ino := range below {
-		q.set.X(&r.published[ino].lock[0])
+		q.Locks.X(&r.published[ino].lock[0])
 	}
 }
 

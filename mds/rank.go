@@ -20,6 +20,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/purge"
 	"github.com/capstan-fs/capstan/mds/internal/recall"
 	"github.com/capstan-fs/capstan/mds/internal/recovery"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
@@ -122,7 +123,6 @@ type Rank struct {
 	engine      *locker.Engine
 
 	root *cache.Inode
-	mem  memory
 
 	rounds    []*round
 	roundSeq  uint64
@@ -151,25 +151,19 @@ type Rank struct {
 	charges  []toldCharge
 
 	earlyPeers []Event
-	self       *sessions.Session // requests of the rank's own
-	ended      []func()          // who wanted hand-overs that have ended
+	ended      []func() // who wanted hand-overs that have ended
 
 	// sessions and requests
-	ready    []*request
-	reqSeq   uint64
-	freeReqs []*request
+	requests *request.Pipeline
 
-	reserve  reserveState
-	nest     nestState
-	bal      balance
-	spread   spread
-	scopes   scopeFinder
-	throttle throttle
-	counts   Counts
-	latency  Latency
-	slow     []SlowOp // ended, not yet asked for
-	trace    trace.Tracer
-	clients  // sessions, caps and leases as a whole (F2)
+	reserve reserveState
+	nest    nestState
+	bal     balance
+	spread  spread
+	scopes  scopeFinder
+	counts  Counts
+	trace   trace.Tracer
+	clients // sessions, caps and leases as a whole (F2)
 }
 
 // Counts are totals for `capstan status` and tests.
@@ -189,7 +183,6 @@ func New(cfg Config) *Rank {
 		subtrees: subtree.NewTable(cfg.Rank),
 		promised: map[*cache.Inode]int{},
 		exports:  map[wire.Ino]*export{},
-		self:     sessions.Internal(),
 	}
 	r.env.Log = func(l env.Level, format string, args ...any) { r.logf(LogLevel(l), format, args...) }
 	r.env.Exit = func(err error) { r.eff.Exit = err }
@@ -215,6 +208,7 @@ func New(cfg Config) *Rank {
 	r.participant = twophase.NewParticipant(partHost{r}, r.peers, &r.log)
 	r.initSessions()
 	r.initCaps()
+	r.initRequests()
 	r.initFileLocks()
 	r.initRecovery()
 	r.seedBugs()
@@ -229,6 +223,8 @@ func (r *Rank) Counts() Counts {
 	c, s, f := r.counts, r.cache.Stats(), r.frags.Stats()
 	sent := r.caps.Stats()
 	c.Grants, c.Revokes, c.AskedAgain, c.Evictions = sent.Grants, sent.Revokes, sent.Repeats, r.sessions.Evictions()
+	reqs := r.requests.Stats()
+	c.Requests, c.Parked, c.Redirects, c.Crowded = reqs.Requests, reqs.Parked, reqs.Redirects, reqs.Crowded
 	c.Entries = r.updates.Count()
 	c.Splits, c.Joins, c.MovedNames = f.Splits, f.Merges, f.MovedNames
 	c.Fetches, c.Flushes, c.Trimmed = s.Fetches, s.Flushes, s.Trimmed
@@ -267,7 +263,7 @@ func (r *Rank) armTimers() {
 	for _, x := range r.exports {
 		r.env.Timers.Set(&x.timer, r.exportDeadline(x))
 	}
-	if len(r.ended)+len(r.ready) > 0 {
+	if len(r.ended)+r.requests.Ready() > 0 {
 		r.env.StepSoon()
 	}
 }
@@ -321,7 +317,7 @@ func (r *Rank) dispatch(ev *Event) {
 
 // background does what waits for a step to come to rest.
 func (r *Rank) background() {
-	r.releaseThrottled()
+	r.requests.ReleaseThrottled()
 	r.tendBalance()
 	r.tendFrags()
 	r.tendDirSpreads()
@@ -352,31 +348,12 @@ func (r *Rank) background() {
 	r.cache.RunIndexWaits()
 	r.segmentHead()
 	r.log.ExpireIfDue()
-	r.cache.Trim(len(r.mem.crowded) > 0)
+	r.cache.Trim(r.requests.Crowded())
 	r.cache.DropIdle()
 	r.recall.Run()
-	r.letIn()
+	r.requests.AdmitWaiting()
 	r.evacuate()
 	r.retire()
-}
-
-// settle lets the locks come to rest and runs what they woke, until nothing moves. A request
-// never runs inside another one.
-func (r *Rank) settle() {
-	for {
-		if len(r.copies) > 0 {
-			r.touchCopies()
-		}
-		r.engine.Settle()
-		if len(r.ready)+len(r.begins) == 0 {
-			break
-		}
-		for i := 0; i < len(r.ready); i++ { // what it wakes joins the end
-			r.runAgain(r.ready[i])
-		}
-		clear(r.ready)
-		r.ready = r.ready[:0]
-	}
 }
 
 // awaited reports whether an effect waits for the journal.
@@ -393,5 +370,10 @@ func (r *Rank) tick() {
 
 // Wake implements locker.Host: the awaited lock is held.
 func (r *Rank) Wake(set *locker.LockSet) {
-	r.ready = append(r.ready, set.User.(*request))
+	switch user := set.User.(type) {
+	case *request.Request:
+		user.Requeue()
+	case func():
+		user()
+	}
 }

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/anishathalye/porcupine"
-
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -34,7 +34,7 @@ func TestAnswersOfRanksFitOneOrder(t *testing.T) {
 
 // treeOut is an answer.
 type treeOut struct {
-	errno errno
+	errno errno.Code
 	ino   wire.Ino
 	nlink uint32
 	list  string
@@ -170,8 +170,8 @@ func treeStep(m map[string]string, q *wire.Request, a treeOut) bool {
 		to := linKey(q.NewDir, q.NewName)
 		old, over := m[to]
 		exchange := q.RenameFlags&wire.RenameExchange != 0
-		var es []errno // any of them will do
-		add := func(is bool, e errno) {
+		var es []errno.Code // any of them will do
+		add := func(is bool, e errno.Code) {
 			if is {
 				es = append(es, e)
 			}
@@ -271,7 +271,7 @@ func playRace(t *testing.T, seed int64) {
 	clock := int64(0)
 	note := func(who int, m *wire.Request, call int64, rep *wire.Reply) {
 		clock++
-		out := treeOut{errno: errno(rep.Errno)}
+		out := treeOut{errno: errno.Code(rep.Errno)}
 		if rep.Target != nil {
 			out.ino, out.nlink = rep.Target.Ino, rep.Target.Attr.Nlink
 		}
@@ -338,7 +338,7 @@ func playRace(t *testing.T, seed int64) {
 			m := x.m
 			x.m = nil
 			if m.Op == wire.OpSetxattr {
-				if e := errno(rep.Errno); e != ok && e != eBUSY && e != eSTALE && e != eNOENT { // of one that was removed
+				if e := errno.Code(rep.Errno); e != ok && e != eBUSY && e != eSTALE && e != eNOENT { // of one that was removed
 					t.Fatalf("pin: errno %d", e)
 				}
 				continue

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -71,7 +72,7 @@ func playRanks(t *testing.T, seed int64) (pins, filled, deaths, together int) {
 		u := us[rk.rng.Intn(2)]
 		p := places[rk.rng.Intn(len(places))]
 		name := fmt.Sprint("f", rk.rng.Intn(4))
-		has := func(m *wire.Request, want errno) {
+		has := func(m *wire.Request, want errno.Code) {
 			t.Helper()
 			if rep := u.ask(m); rep.Errno != uint32(want) {
 				t.Fatalf("step %d: %v %v/%q: errno %d, want %d", i, m.Op, m.Ino, m.Name, rep.Errno, want)
@@ -113,7 +114,7 @@ func playRanks(t *testing.T, seed int64) (pins, filled, deaths, together int) {
 			own := rk.ownerNow(p.ino)
 			to := rk.rng.Intn(4) - 1
 			rep := u.pin(p.ino, to)
-			switch errno(rep.Errno) {
+			switch errno.Code(rep.Errno) {
 			case ok:
 				pins++
 				if len(p.names) > 0 {

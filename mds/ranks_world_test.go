@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -305,7 +306,7 @@ func (u *user) must(m *wire.Request) *wire.Reply {
 	return rep
 }
 
-func (u *user) fails(m *wire.Request, e errno) {
+func (u *user) fails(m *wire.Request, e errno.Code) {
 	u.rk.t.Helper()
 	if rep := u.ask(m); rep.Errno != uint32(e) {
 		u.rk.t.Fatalf("%v %v/%q: errno %d, want %d", m.Op, m.Ino, m.Name, rep.Errno, e)

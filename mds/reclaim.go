@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/filelock"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/deadlock"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
@@ -99,7 +100,7 @@ func (r *Rank) reclaimLocks() {
 	for _, w := range late {
 		if w.s.Alive() {
 			w.c.Lock.Wait = true
-			r.request(w.s, &wire.Request{Tid: w.c.Tid, Op: wire.OpSetlk, Ino: w.c.Ino, Lock: w.c.Lock, Oldest: w.s.Done.Oldest()})
+			r.requests.Receive(w.s, &wire.Request{Tid: w.c.Tid, Op: wire.OpSetlk, Ino: w.c.Ino, Lock: w.c.Lock, Oldest: w.s.Done.Oldest()})
 		}
 	}
 }
@@ -142,19 +143,19 @@ func (r *Rank) requeue(s *sessions.Session, c *lockClaim) bool {
 		return false
 	}
 	c.Lock.Wait = true
-	q := r.newRequest(s, &wire.Request{Tid: c.Tid, Op: wire.OpSetlk, Ino: c.Ino, Lock: c.Lock, Oldest: s.Done.Oldest()}, false)
-	q.in = c.in
+	q := r.requests.New(s, &wire.Request{Tid: c.Tid, Op: wire.OpSetlk, Ino: c.Ino, Lock: c.Lock, Oldest: s.Done.Oldest()})
+	q.In = c.in
 	if c.in.EnsureFile().Locks == nil {
 		r.newLockTable(c.in)
 	}
-	id := q.set.Owner.Req
+	id := q.ID()
 	if err := c.in.File().Locks.RedeclareWaiter(c.Lock, s.ID(), id); err != nil {
 		r.logf(LogError, "session %v, %v: %v", s.Instance, c.Ino, err)
 		r.tidyFileLocks(c.in)
-		r.finish(q)
+		q.Finish()
 		return false
 	}
-	q.place, q.told = c.Lock.Ticket, true
+	ext(q).place, ext(q).told = c.Lock.Ticket, true
 	r.awaitFileLock(q, id)
 	return true
 }
@@ -163,7 +164,7 @@ type fileLockHost struct{ *Rank }
 
 func (r *Rank) initFileLocks() {
 	r.deadlocks = deadlock.New(waitGraph{r}, &r.env.Timers, r.cfg.Epoch)
-	r.flocking, r.offers = map[uint64]*request{}, map[wire.Ino]*offer{}
+	r.flocking, r.offers = map[uint64]*request.Request{}, map[wire.Ino]*offer{}
 	r.flocks = filelock.NewGraph(r.cfg.Epoch, r.cfg.MaxFileLocks, r.cfg.Wrong)
 	r.flocks.Freeze()
 	r.sessions.Locks = fileLockHost{r}

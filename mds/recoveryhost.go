@@ -20,7 +20,7 @@ func (r *Rank) initRecovery() {
 		Inos: &r.inos, Locator: r.locator, Sessions: r.sessions, Caps: r.caps, Locks: fileLockHost{r},
 		Host: recoveryHost{r}, Decode: record.DecodeEntry,
 		Instance: r.cfg.Instance, FlushOnly: r.cfg.FlushOnly, InoFloor: r.cfg.InoFloor,
-		Requests: requestHost{r}, Access: requestHost{r}, Stray: r.noteStray}
+		Requests: r.requests, Access: requestHost{r}, Stray: r.noteStray}
 }
 
 // InoEnd is the number below which inode numbers may have been given out.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -64,7 +65,7 @@ func (r *Rank) partsUp(to wire.Rank) {
 
 var errPartLost = errors.New("a part that was promised to another rank cannot be done")
 
-func partLost(x *prep, e errno) error {
+func partLost(x *prep, e errno.Code) error {
 	return fmt.Errorf("mds: %w: errno %d of mds.%d's %v %+v", errPartLost, e, x.Coordinator, x.Request.Op, x.Request)
 }
 

@@ -4,7 +4,9 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
@@ -31,59 +33,59 @@ func (r *Rank) identify(s *sessions.Session, id *wire.Identity) {
 
 // plan runs the plan of q's operation between the checks of its key. They are repeated after every
 // wait, until q becomes a transaction of several ranks.
-func (r *Rank) plan(q *request) errno {
-	policy := q.sess.Policy
-	if policy == nil || q.pact != nil {
-		return q.op.plan(r, q)
+func (r *Rank) plan(q *request.Request) errno.Code {
+	policy := q.Session.Policy
+	if policy == nil || ext(q).pact != nil {
+		return q.Handler.Plan(q)
 	}
 	if e := r.authorise(q, policy); e != ok {
 		return e
 	}
-	if e := q.op.plan(r, q); e != ok || q.pact != nil {
+	if e := q.Handler.Plan(q); e != ok || ext(q).pact != nil {
 		return e
 	}
-	if e := q.authoriseEntry(q.dn, q.in); e != ok {
+	if e := authoriseEntry(q, q.Dn, q.In); e != ok {
 		return e
 	}
-	return q.authoriseEntry(q.dn2, q.in2)
+	return authoriseEntry(q, q.Dn2, q.In2)
 }
 
-func (r *Rank) authorise(q *request, policy *confine.Policy) errno {
+func (r *Rank) authorise(q *request.Request, policy *confine.Policy) errno.Code {
 	if v := policy.Screen(q.Request); v != confine.Allowed || confine.Exempt(q.Request) {
-		return errno(v)
+		return errno.Code(v)
 	}
-	if _, e := r.inodeOf(q, q.Ino); e != ok {
+	if _, e := q.Inode(q.Ino); e != ok {
 		return e
 	}
 	in, e := r.namedInode(q, 0, q.Ino)
 	if e != ok {
 		return e
 	}
-	r.unpinLast(q)
+	q.UnpinLast()
 	v, ancestor := policy.Check(q.Request, in)
-	if q.access.ancestor = ancestor; ancestor {
+	if q.Masked = ancestor; ancestor {
 		q.Mask = 0 // it recalls nobody's caps
 	}
 	second, has := confine.Second(q.Request)
 	if v != confine.Allowed || !has {
-		return errno(v)
+		return errno.Code(v)
 	}
 	if in, e = r.namedInode(q, 1, second); e != ok {
 		return e
 	}
-	return errno(policy.CheckSecond(q.Request, in))
+	return errno.Code(policy.CheckSecond(q.Request, in))
 }
 
-func (q *request) authoriseEntry(dn *cache.Dentry, in *cache.Inode) errno {
+func authoriseEntry(q *request.Request, dn *cache.Dentry, in *cache.Inode) errno.Code {
 	if dn == nil || in == nil {
 		return ok
 	}
-	return errno(q.sess.Policy.CheckEntry(q.Request, accessFacts(dn.Parent(), confine.Unknown), accessFacts(in, confine.Unknown)))
+	return errno.Code(q.Session.Policy.CheckEntry(q.Request, accessFacts(dn.Parent(), confine.Unknown), accessFacts(in, confine.Unknown)))
 }
 
 // namedInode describes the first or second inode of q, which waits if the cache does not tell.
-func (r *Rank) namedInode(q *request, slot int, ino wire.Ino) (confine.Inode, errno) {
-	scope, found := q.sess.Policy.Scope, q.access.found[slot]
+func (r *Rank) namedInode(q *request.Request, slot int, ino wire.Ino) (confine.Inode, errno.Code) {
+	scope, found := q.Session.Policy.Scope, ext(q).access.found[slot]
 	if in := r.cache.Inode(ino); in != nil && !in.IsStub() {
 		if at, _ := r.scopes.cached(scope, in); at != confine.Unknown {
 			return accessFacts(in, at), ok
@@ -95,18 +97,18 @@ func (r *Rank) namedInode(q *request, slot int, ino wire.Ino) (confine.Inode, er
 	if found != nil {
 		return *found, ok
 	}
-	if !q.access.finding {
-		q.access.finding = true
-		id := q.set.Owner.Req
-		waits := func() bool { return q.alive && q.set.Owner.Req == id }
+	if !ext(q).access.finding {
+		ext(q).access.finding = true
+		id := q.ID()
+		waits := func() bool { return q.Ref().Alive() && q.ID() == id }
 		r.scopes.find(scope, ino, waits, func(in confine.Inode) {
 			if waits() {
-				q.access.found[slot], q.access.finding = &in, false
-				r.again(q)
+				ext(q).access.found[slot], ext(q).access.finding = &in, false
+				q.Wake()
 			}
 		})
 	}
-	return confine.Inode{}, r.parkFree(q, whyAbove)
+	return confine.Inode{}, q.Park(request.WaitAncestors)
 }
 
 // inScope reports whether the cache shows in to lie within the path of s.

@@ -74,7 +74,7 @@ func getattrOf(ino wire.Ino) *wire.Request {
 
 // everyOperation yields a request about ino for each operation but statfs.
 func everyOperation(ino wire.Ino) (list []*wire.Request) {
-	for op := range firstOwnOp {
+	for op := range wire.Op(255) {
 		if ops[op] != nil && op != wire.OpStatfs {
 			list = append(list, &wire.Request{Op: op, Ino: ino, Name: "f", NewDir: ino, NewName: "g", Other: ino,
 				Xname: "user.x", Lock: wire.FileLock{Type: wire.LockRead}})

@@ -19,7 +19,6 @@ func (r *Rank) initSessions() {
 	r.sessions = sessions.NewTable(out, sessions.Deps{Env: &r.env, Log: &r.log, Updates: r.updates, Store: r.store,
 		Trace: &r.trace, Host: sessionHost{r},
 		Times: sessions.Times{Validity: r.cfg.ValidityNs, Revoke: r.cfg.RevokeNs, Grace: r.cfg.GraceNs}})
-	r.sessions.Requests = requestHost{r}
 }
 
 // fromClient passes a client's message to its component.
@@ -42,7 +41,7 @@ func (r *Rank) fromClient(ev *Event) {
 		case s == nil || s.Ending():
 			r.sessions.NoSession(id, ev.Tid)
 		case r.env.Active():
-			r.request(s, m)
+			r.requests.Receive(s, m)
 		default:
 			r.recovery.Hold(s, m)
 		}
@@ -137,7 +136,7 @@ func (r *Rank) sessionDeadline() int64 {
 		next = timer.Earliest(next, r.untold[0].due)
 	}
 	next = timer.Earliest(next, r.recovery.WindowEnd())
-	if len(r.mem.crowded) > 0 {
+	if r.requests.Crowded() {
 		next = timer.Earliest(next, now+recall.IntervalNs)
 	}
 	if r.sessions.Quiet() {

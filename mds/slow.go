@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/internal/watch"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -24,62 +25,27 @@ type SlowOp struct {
 	TookNs                  int64
 }
 
-// slowNote is what was seen of a request while it was late: its owner is gone when it ends.
-type slowNote struct {
-	set          bool
-	stage, owner string
-}
-
-// took notes that q is answered.
-func (r *Rank) took(q *request) {
-	if q.began == 0 {
-		return
-	}
-	d := r.env.Now - q.began
-	q.began = 0
-	r.warm(q)
-	if int(q.Op) < opKinds {
-		r.latency.Ops[q.Op].Add(d)
-	}
-	if q.why == "" {
-		return
-	}
-	r.latency.Waits.Add(d)
-	if q.late.set {
-		r.slow = append(r.slow, SlowOp{What: q.String(), For: r.nameOfSession(q.sess), Stage: q.late.stage, Owner: q.late.owner, TookNs: d})
-	}
-}
-
-func (r *Rank) nameOfSession(s *sessions.Session) string {
-	return s.Instance.String() + " " + s.Mount()
-}
-
 // FindSlow looks for requests that have waited for longer than limit (ns) and notes why, once
 // each; then it hands over those that have ended since. The shell calls it now and then: what
 // is fast pays nothing for it. Who stands in the queue of a file lock is not among them: an
 // application keeps that, for as long as it likes (`capstan locks` and `why` show the wait).
-func (r *Rank) FindSlow(now, limit int64) []SlowOp {
+func (r *Rank) FindSlow(now, limit int64) (list []SlowOp) {
 	r.Clock(now)
-	for _, s := range r.sessions.All() {
-		for _, q := range parkedOf(s) {
-			if q.late.set || q.began == 0 || r.env.Now-q.began < limit || r.flocking[q.set.Owner.Req] == q {
-				continue
-			}
-			w := r.waitOf(q)
-			var owners []string
-			for _, on := range w.On {
-				owners = append(owners, on.Text)
-			}
-			q.late = slowNote{true, w.Stage, strings.Join(owners, "; ")}
+	blockers := func(q *request.Request) string {
+		var texts []string
+		for _, on := range r.waitOf(q).On {
+			texts = append(texts, on.Text)
 		}
+		return strings.Join(texts, "; ")
 	}
-	list := r.slow
-	r.slow = nil
+	for _, op := range r.requests.FindSlow(limit, blockers) {
+		list = append(list, SlowOp(op))
+	}
 	return list
 }
 
 // Latency shows the durations so far.
-func (r *Rank) Latency() *Latency { return &r.latency }
+func (r *Rank) Latency() *Latency { return (*Latency)(r.requests.Latency()) }
 
 // LockMoves counts lock transitions.
 func (r *Rank) LockMoves() uint64 { return r.engine.Moves }

@@ -9,8 +9,10 @@ import (
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/placement"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -25,7 +27,7 @@ import (
 // has the name sees to it: when the directory is made, when the setting changes or is read, and when the number
 // of ranks changes. The hash is a consistent one: with a rank more, one in so many directories moves.
 
-const eDOM errno = 33
+const eDOM errno.Code = 33
 
 const (
 	distributedXattr = "ceph.dir.pin.distributed"
@@ -97,8 +99,8 @@ func (r *Rank) pinnedAway(in *cache.Inode) bool {
 // opSetRule sets ceph.dir.pin.distributed or ceph.dir.pin.random.
 var opSetRule = opDesc{
 	name: "setrule",
-	plan: func(r *Rank, q *request) errno {
-		in, e := r.inodeOf(q, q.Ino)
+	plan: func(r *Rank, q *request.Request) errno.Code {
+		in, e := q.Inode(q.Ino)
 		if e != ok {
 			return e
 		}
@@ -111,17 +113,17 @@ var opSetRule = opDesc{
 		if r.full() {
 			return eNOSPC
 		}
-		q.in = in
-		q.set.X(r.policy(in))
-		q.set.X(&in.Lock[cache.LockXattr])
-		return r.header(q, in)
+		q.In = in
+		q.Locks.X(r.policy(in))
+		q.Locks.X(&in.Lock[cache.LockXattr])
+		return q.FetchHeader(in)
 	},
-	apply: func(r *Rank, q *request) errno {
-		in := q.in
-		q.restOn(&in.Stamp)
+	apply: func(r *Rank, q *request.Request) errno.Code {
+		in := q.In
+		q.DependOn(&in.Stamp)
 		val, _ := ruleValue(q)
 		if old, _ := in.Rec.Xattr(q.Xname); string(old) == val {
-			r.replyNoChange(q)
+			q.ReplyInode(q.In)
 			return ok
 		}
 		if val == "" {
@@ -131,7 +133,7 @@ var opSetRule = opDesc{
 		}
 		ent := r.updates.Begin()
 		ent.AddInode(in)
-		q.pos = r.sessions.Commit(ent, q.sess, q.Tid, in.Ino(), q.rest)
+		q.Commit(ent, in.Ino())
 		r.noteRule(in)
 		if q.Xname == distributedXattr {
 			r.spread.ScanAt(in.Ino(), r.env.Now) // also what went by it and is to come back
@@ -139,13 +141,13 @@ var opSetRule = opDesc{
 		if e := r.tellParts(q, in, false); e != ok {
 			return e
 		}
-		r.reply(q, &wire.Reply{Tid: q.Tid, Target: r.show(q, in, wire.MaskAll)})
+		q.Reply(&wire.Reply{Tid: q.Tid, Target: q.Stat(in)})
 		return ok
 	},
 }
 
 // ruleValue is what is kept of the value that q sets; empty: nothing.
-func ruleValue(q *request) (string, errno) {
+func ruleValue(q *request.Request) (string, errno.Code) {
 	if q.Op == wire.OpRmxattr {
 		return "", ok
 	}
@@ -429,11 +431,11 @@ func (r *Rank) placeHome(up wire.Ino, dn *cache.Dentry, to wire.Rank, why string
 	if in.Rec.ExportPin() == 0 {
 		r.markPlaced(in, true)
 	}
-	r.handOver(in.Ino(), to, why, func(e errno) { r.placed(in.Ino(), up, e) })
+	r.handOver(in.Ino(), to, why, func(e errno.Code) { r.placed(in.Ino(), up, e) })
 }
 
 // placed goes on with the next one; what could not go now is tried again.
-func (r *Rank) placed(ino, up wire.Ino, e errno) {
+func (r *Rank) placed(ino, up wire.Ino, e errno.Code) {
 	r.spread.End(ino)
 	if (e == eBUSY || e == eAGAIN || e == eTIMEDOUT) && up != 0 {
 		r.spread.ScanAt(up, r.env.Now+sweepWait)

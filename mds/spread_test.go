@@ -6,13 +6,14 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/placement"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-func (u *user) set(dir wire.Ino, name, val string) errno {
+func (u *user) set(dir wire.Ino, name, val string) errno.Code {
 	u.rk.t.Helper()
-	return errno(u.ask(&wire.Request{Op: wire.OpSetxattr, Ino: dir, Xname: name, Xval: []byte(val)}).Errno)
+	return errno.Code(u.ask(&wire.Request{Op: wire.OpSetxattr, Ino: dir, Xname: name, Xval: []byte(val)}).Errno)
 }
 
 // withRanks tells the first n ranks that there are so many; others hear nothing, and do not stop.
@@ -163,7 +164,7 @@ func TestRandomPins(t *testing.T) {
 			t.Errorf("%v is at mds.%d", d, rk.owner(d))
 		}
 	}
-	for val, want := range map[string]errno{"1.5": eDOM, "-1": eDOM, "x": eINVAL, "NaN": eDOM} {
+	for val, want := range map[string]errno.Code{"1.5": eDOM, "-1": eDOM, "x": eINVAL, "NaN": eDOM} {
 		if e := u.set(top, randomXattr, val); e != want {
 			t.Errorf("%q: errno %d", val, e)
 		}

@@ -1,9 +1,6 @@
 package mds
 
-import (
-	"github.com/capstan-fs/capstan/mds/internal/cache"
-	"github.com/capstan-fs/capstan/wire"
-)
+import "github.com/capstan-fs/capstan/wire"
 
 // System directories. The base directory has the home dentries of root, of the links
 // directories and of the stray ones, so that all of these are inodes like any other. Its own
@@ -18,24 +15,3 @@ import (
 const baseIno wire.Ino = 2 // of rank 0
 
 func isLinksDir(ino wire.Ino) bool { return ino.IsLinksDir() }
-
-// strayDentry is the dentry that ino gets at nlink 0, its directory complete. Nobody looks
-// names up there, so it needs no lock; requests cannot meet in it as they hold ilink x.
-func (r *Rank) strayDentry(q *request, ino wire.Ino) (*cache.Dentry, errno) {
-	d := r.cache.StrayDir(ino)
-	if !d.Complete() {
-		_, e := r.complete(q, d.Inode())
-		return nil, e
-	}
-	return q.pinDentry(r.cache.Dentry(d, cache.StrayName(ino))), ok
-}
-
-// linksDentry is the dentry that ino gets at its second name.
-func (r *Rank) linksDentry(q *request, ino wire.Ino) (*cache.Dentry, errno) {
-	d := r.cache.LinksDir(ino)
-	if !d.Complete() {
-		_, e := r.complete(q, d.Inode())
-		return nil, e
-	}
-	return q.pinDentry(r.cache.Dentry(d, cache.StrayName(ino))), ok
-}

@@ -4,20 +4,22 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // survey finds out what q, a pact, changes where, as far as this rank can tell without locks, and divides it.
-func (r *Rank) survey(q *request, p *pact) errno {
-	if q.Op == opCedeNum {
+func (r *Rank) survey(q *request.Request, p *pact) errno.Code {
+	if q.Verb() == "cede" {
 		return r.surveyCede(q, p)
 	}
-	d, e := r.dirOfRequest(q, q.Ino)
+	d, e := q.Dir(q.Ino)
 	if e != ok {
 		return e
 	}
-	dn, e := r.nameOf(q, d, q.Name)
+	dn, e := q.Lookup(d, q.Name)
 	if e != ok {
 		return e
 	}
@@ -32,7 +34,7 @@ func (r *Rank) survey(q *request, p *pact) errno {
 	switch q.Op {
 	case wire.OpUnlink:
 		w.verdict(from.Ino == 0, eNOENT)
-		w.verdict(q.rebound(from.Ino, 0), eAGAIN)
+		w.verdict(rebound(q, from.Ino, 0), eAGAIN)
 		w.verdict(from.Type == record.ModeDir, eISDIR)
 		w.name(a, from, wire.Lead{})
 		w.inode(from, a, spot{})
@@ -53,7 +55,7 @@ func (r *Rank) survey(q *request, p *pact) errno {
 	return ok
 }
 
-func (r *Rank) surveyRename(q *request, w *draft, a spot, from wire.Lead) errno {
+func (r *Rank) surveyRename(q *request.Request, w *draft, a spot, from wire.Lead) errno.Code {
 	b, to, e := r.newName(q, w.p)
 	if e != ok {
 		return e
@@ -62,7 +64,7 @@ func (r *Rank) surveyRename(q *request, w *draft, a spot, from wire.Lead) errno 
 	dir, old := from.Type == record.ModeDir, to.Type == record.ModeDir
 	w.verdict(from.Ino == 0 || exchange && to.Ino == 0, eNOENT)
 	w.verdict(q.RenameFlags&wire.RenameNoReplace != 0 && to.Ino != 0, eEXIST)
-	w.verdict(q.rebound(from.Ino, to.Ino), eAGAIN)
+	w.verdict(rebound(q, from.Ino, to.Ino), eAGAIN)
 	w.p.same = from.Ino == to.Ino
 	if w.p.verdict == ok && !w.p.same && a.known != b.known {
 		if dir {
@@ -90,7 +92,7 @@ func (r *Rank) surveyRename(q *request, w *draft, a spot, from wire.Lead) errno 
 }
 
 // newName is the name that a rename is to, and what it leads to: at another rank, as that has told.
-func (r *Rank) newName(q *request, p *pact) (b spot, to wire.Lead, e errno) {
+func (r *Rank) newName(q *request.Request, p *pact) (b spot, to wire.Lead, e errno.Code) {
 	b = spot{wire.NameAt{Dir: q.NewDir, Name: q.NewName, At: r.cfg.Rank}, q.NewDir}
 	at, known := p.at[q.NewDir]
 	if p.part.Ino == 0 && p.tries == 0 {
@@ -113,19 +115,19 @@ func (r *Rank) newName(q *request, p *pact) (b spot, to wire.Lead, e errno) {
 		}
 		return b, to, e
 	}
-	d, e := r.dirOfRequest(q, b.Dir)
+	d, e := q.Dir(b.Dir)
 	switch {
 	case e == ok, e == parked:
 	case p.part.Ino != 0: // it went on: who has the directory knows where to
 		return b, to, r.beginAgain(q, p, true)
-	case e == eXDEV && q.to != r.cfg.Rank:
-		p.at[q.NewDir] = q.to
+	case e == eXDEV && q.Remote.Rank != r.cfg.Rank:
+		p.at[q.NewDir] = q.Remote.Rank
 		return r.newName(q, p)
 	}
 	if e != ok {
 		return b, to, e
 	}
-	dn, e := r.nameOf(q, d, q.NewName)
+	dn, e := q.Lookup(d, q.NewName)
 	switch e {
 	case ok:
 		to, e = r.leadOf(q, p, dn)
@@ -134,17 +136,17 @@ func (r *Rank) newName(q *request, p *pact) (b spot, to wire.Lead, e errno) {
 			return b, to, r.beginAgain(q, p, true)
 		}
 	case redirected:
-		p.part = wire.Lead{Ino: q.part.Ino, Type: record.ModeDir, At: q.to}
-		q.part = nil
+		p.part = wire.Lead{Ino: q.Remote.Frag.Ino, Type: record.ModeDir, At: q.Remote.Rank}
+		q.Remote.Frag = nil
 		return r.newName(q, p)
 	}
 	return b, to, e
 }
 
 // leadOf is what a name of ours leads to.
-func (r *Rank) leadOf(q *request, p *pact, dn *cache.Dentry) (wire.Lead, errno) {
+func (r *Rank) leadOf(q *request.Request, p *pact, dn *cache.Dentry) (wire.Lead, errno.Code) {
 	if dn.IsForeignDir() {
-		if _, e := r.moveOf(q, dn); e != ok {
+		if _, e := q.SubtreeOf(dn); e != ok {
 			return wire.Lead{}, e
 		}
 	}
@@ -175,7 +177,7 @@ type draft struct {
 	at map[wire.Rank]*wire.Prepare
 }
 
-func (w *draft) verdict(is bool, e errno) {
+func (w *draft) verdict(is bool, e errno.Code) {
 	if is && w.p.verdict == ok {
 		w.p.verdict = e
 	}
@@ -203,7 +205,7 @@ func (w *draft) inode(l wire.Lead, lost, got spot) {
 }
 
 // divide gives each rank its part. What will be refused holds the names that say so, and changes nothing.
-func (w *draft) divide(q *request) {
+func (w *draft) divide(q *request.Request) {
 	r, p := w.r, w.p
 	w.verdict(p.refused != ok, p.refused)
 	p.id = w.id
@@ -226,7 +228,7 @@ func (w *draft) divide(q *request) {
 		if len(m.Names)+len(m.Inodes)+len(m.Ascents) == 0 {
 			continue
 		}
-		m.Op, m.Host, m.Client, m.Now = q.Op, q.sess.Mount(), q.sess.ID(), r.env.Wall
+		m.Op, m.Host, m.Client, m.Now = q.Op, q.Session.Mount(), q.Session.ID(), r.env.Wall
 		p.others.Add(n, m)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/mds/internal/recall"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -39,7 +40,7 @@ func (c *client) updateUntilHeld(ino wire.Ino, run func()) wire.Tid {
 
 func (w *world) mustReportThrottling(why, ownerKind string) {
 	w.t.Helper()
-	w.tick(admitWait)
+	w.tick(request.AdmitWaitNs)
 	if got := w.r.Throttling(); len(got) != 1 || !strings.Contains(got[0], why) {
 		w.t.Errorf("health says %q, want %q", got, why)
 	}
@@ -67,7 +68,7 @@ func TestUpdatesWaitForAStalledJournal(t *testing.T) {
 				t.Errorf("%d bytes are not durable with a cache of %d", j.End-j.Durable, cache)
 			}
 			b.stat(other) // reads go on
-			w.mustReportThrottling(whyBacklog, "journal")
+			w.mustReportThrottling(request.WaitBacklog, "journal")
 			w.hold = false
 			a.mustResume(tid)
 		}
@@ -90,7 +91,7 @@ func TestUpdatesWaitForStalledDirfragWrites(t *testing.T) {
 		if w.r.log.Segments() != 9 {
 			t.Errorf("%d segments, want 9", w.r.log.Segments())
 		}
-		w.mustReportThrottling(whyUntrimmed, "object")
+		w.mustReportThrottling(request.WaitUntrimmed, "object")
 		unlink := a.ask(&wire.Request{Op: wire.OpUnlink, Ino: dir, Name: "other"})
 		if run(); a.replies[unlink] == nil {
 			t.Error("an unlink, which frees space, waits too")
@@ -111,7 +112,7 @@ func TestCompletedSetIsBoundedBehindAWaitingRequest(t *testing.T) {
 		if done := w.r.sessions.Get(uint64(a.key)).Done.Len(); done != 2049 {
 			t.Errorf("%d completed requests, want one more than the share of 2048", done)
 		}
-		w.mustReportThrottling(whyCompleted, "request")
+		w.mustReportThrottling(request.WaitCompleted, "request")
 		b.drop(shared)
 		a.mustResume(tid)
 	})

@@ -1,11 +1,6 @@
 package mds
 
-import (
-	"fmt"
-
-	"github.com/capstan-fs/capstan/mds/internal/trace"
-	"github.com/capstan-fs/capstan/wire"
-)
+import "github.com/capstan-fs/capstan/wire"
 
 // TraceEvent is one line of `capstan trace`. Fields that an event has not are left out.
 type TraceEvent struct {
@@ -31,14 +26,6 @@ type TraceBatch struct {
 	Events  []TraceEvent `json:"events"`
 	Dropped uint64       `json:"dropped"` // since the trace began
 	On      bool         `json:"on"`
-}
-
-func (r *Rank) tracePark(q *request, why string) {
-	what := fmt.Sprintf("%v: %s", q, why)
-	if l := q.set.WaitingOn(); l != nil && why == "lock" {
-		what += fmt.Sprintf(" %v", l)
-	}
-	r.trace.Add(q.Ino, q.sess, trace.Event{Kind: "park", Name: q.Name, What: what})
 }
 
 // TraceOn begins a trace of one inode (and of dentries in it), or of all when name is empty. A

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -142,7 +143,7 @@ func (w *walker) walk(dirs, files int) {
 func (w *walker) within(t *testing.T, what string) {
 	t.Helper()
 	budget := w.r.cache.Limit()
-	t.Logf("%s: most %d %% of the budget, %d waited for room, %d trimmed, %d caps now", what, w.top*100/budget, w.r.counts.Crowded, w.r.Counts().Trimmed, w.r.cache.NumCaps())
+	t.Logf("%s: most %d %% of the budget, %d waited for room, %d trimmed, %d caps now", what, w.top*100/budget, w.r.Counts().Crowded, w.r.Counts().Trimmed, w.r.cache.NumCaps())
 	if w.top > budget*11/10 {
 		t.Errorf("%s: the cache took %d bytes, %d %% of its budget", what, w.top, w.top*100/budget)
 	}
@@ -183,8 +184,8 @@ func TestWalkerThatIgnoresRecall(t *testing.T) {
 	w.tree(1, 1500)
 	start := w.now
 	w.tree2("e", 100)
-	if w.r.counts.Crowded == 0 || w.now-start < 50*admitWait {
-		t.Errorf("%d requests waited, %d ms for 100 creates", w.r.counts.Crowded, (w.now-start)/1e6)
+	if w.r.Counts().Crowded == 0 || w.now-start < 50*request.AdmitWaitNs {
+		t.Errorf("%d requests waited, %d ms for 100 creates", w.r.Counts().Crowded, (w.now-start)/1e6)
 	}
 	if !w.warned {
 		t.Error("nobody is told")

@@ -2,7 +2,9 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -10,7 +12,7 @@ import (
 // rename. The rank that has the old name runs or coordinates every rename, so no other takes part.
 
 // whiteoutIno allocates the whiteout's number; 0: the request wants none.
-func (r *Rank) whiteoutIno(q *request) (wire.Ino, errno) {
+func (r *Rank) whiteoutIno(q *request.Request) (wire.Ino, errno.Code) {
 	switch {
 	case q.Op != wire.OpRename || q.RenameFlags&wire.RenameWhiteout == 0:
 		return 0, ok
@@ -21,7 +23,7 @@ func (r *Rank) whiteoutIno(q *request) (wire.Ino, errno) {
 }
 
 // leaveWhiteout binds the whiteout ino, if any, to dn, which the rename has just vacated.
-func (r *Rank) leaveWhiteout(ent *entry, q *request, dn *cache.Dentry, ino wire.Ino) {
+func (r *Rank) leaveWhiteout(ent *entry, q *request.Request, dn *cache.Dentry, ino wire.Ino) {
 	if ino == 0 {
 		return
 	}

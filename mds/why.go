@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -86,11 +87,11 @@ func (r *Rank) waits(asks int) []Wait {
 		out = append(out, Wait{Kind: "request", What: "the start of this rank", Who: fmt.Sprintf("mds rank %d", r.cfg.Rank), Stage: "rank", On: on})
 	}
 	for _, s := range r.sessions.All() {
-		for _, q := range parkedOf(s) {
+		for _, q := range r.requests.Parked(s) {
 			out = append(out, r.waitOf(q))
 		}
 	}
-	for _, q := range parkedOf(r.self) { // a directory that another rank asks back
+	for _, q := range r.requests.Internals() { // a directory that another rank asks back
 		w := r.waitOf(q)
 		w.Who = r.asker(q)
 		out = append(out, w)
@@ -132,62 +133,18 @@ func (r *Rank) WhyOf(name string) ([]Wait, error) {
 // Clock is the time of the newest event, as SinceMs counts; the shell sets it before it asks.
 func (r *Rank) Clock(now int64) { r.env.Now = max(r.env.Now, now) }
 
-// The stages of a parked request, by the reason that it was parked with.
-var stages = map[string]string{
-	"lock":                              "lock",
-	"caps of others must come back":     "caps",
-	"a file lock is held by others":     "file-lock",
-	"inode numbers are being journaled": "numbers",
-	"sessions of before are silent: what they cache must not change yet": "quiet",
-	"directory is being read":             "object",
-	"directory header is being read":      "object",
-	"inode is being read":                 "object",
-	"inode is being looked for by number": "object",
-	whyBacklog:                            "journal",
-	whyUntrimmed:                          "object",
-}
-
-func stageOf(why string) string {
-	if s := stages[why]; s != "" {
-		return s
-	}
-	return "rank"
-}
-
-// verb is what q does.
-func (q *request) verb() string {
-	if q.Op >= firstOwnOp {
-		return q.op.name
-	}
-	return q.Op.String()
-}
-
-func (q *request) String() string {
-	if q.prep != nil {
-		return fmt.Sprintf("our part of the %v of %s for mds rank %d", q.prep.Request.Op, q.prep.Request.Host, q.prep.Coordinator)
-	}
-	if q.wish != nil {
-		return fmt.Sprintf("%s ino %v to mds.%d: %s", q.verb(), q.Ino, q.wish.to, q.wish.why)
-	}
-	s := fmt.Sprintf("%s tid %d ino %v", q.verb(), q.Tid&^wire.ReadTid, q.Ino)
-	if q.Name != "" {
-		s += fmt.Sprintf(" name %q", q.Name)
-	}
-	return s
-}
-
-func (r *Rank) waitOf(q *request) Wait {
-	s := q.sess
+func (r *Rank) waitOf(q *request.Request) Wait {
+	s := q.Session
 	w := Wait{Kind: "request", What: q.String(), Who: r.nameOfClient(s.ID()), Client: s.Instance.String(), Host: s.Mount(), Tid: uint64(q.Tid), PID: q.PID,
-		Op: q.verb(), Ino: q.Ino.String(), Name: q.Name, Stage: stageOf(q.why), SinceMs: (r.env.Now - q.began) / 1e6, about: r.about(q), ForRanks: r.ranksBehind(q)}
+		Op: q.Verb(), Ino: q.Ino.String(), Name: q.Name, Stage: q.Stage(), SinceMs: (r.env.Now - q.Began()) / 1e6, about: r.about(q), ForRanks: r.ranksBehind(q)}
 	switch w.Stage {
 	case "lock":
-		if l := q.set.WaitingOn(); l != nil {
+		if l := q.Locks.WaitingOn(); l != nil {
 			w.Lock, w.On = l.String(), r.ownersOf(l, q)
 		}
 	case "caps":
-		if q.in != nil {
-			w.On = r.asksOn(q.in, s.ID())
+		if q.In != nil {
+			w.On = r.asksOn(q.In, s.ID())
 		}
 	case "file-lock":
 		w.On = r.fileLockOwners(q)
@@ -196,7 +153,7 @@ func (r *Rank) waitOf(q *request) Wait {
 	case "numbers":
 		w.On = []On{r.onJournal(r.log.End())}
 	case "object":
-		w.On = []On{{Kind: "object", Text: "the OSDs: " + q.why, Ino: q.Ino.String()}}
+		w.On = []On{{Kind: "object", Text: "the OSDs: " + q.Reason, Ino: q.Ino.String()}}
 	}
 	if on := r.throttleOwners(q); len(on) > 0 {
 		w.On = on
@@ -208,13 +165,13 @@ func (r *Rank) waitOf(q *request) Wait {
 		w.On = on
 	}
 	if len(w.On) == 0 { // woken and not yet run, or a reason of a later day
-		w.On = []On{{Kind: "rank", Text: fmt.Sprintf("mds rank %d: %s", r.cfg.Rank, q.why), Rank: int32(r.cfg.Rank)}}
+		w.On = []On{{Kind: "rank", Text: fmt.Sprintf("mds rank %d: %s", r.cfg.Rank, q.Reason), Rank: int32(r.cfg.Rank)}}
 	}
 	return w
 }
 
 // about lists the inodes that a request concerns, as far as the cache knows them.
-func (r *Rank) about(q *request) []wire.Ino {
+func (r *Rank) about(q *request.Request) []wire.Ino {
 	list := []wire.Ino{q.Ino, q.NewDir}
 	if in := r.cache.Inode(q.Ino); in != nil {
 		if dn, _ := in.CachedName(q.Name); dn != nil && dn.Inode() != nil {
@@ -226,7 +183,7 @@ func (r *Rank) about(q *request) []wire.Ino {
 
 // ownersOf names whom a lock waits for: clients that have more than the row it is heading for
 // allows, replicas, holders, and for q those before it in the queue.
-func (r *Rank) ownersOf(l *locker.Lock, q *request) (out []On) {
+func (r *Rank) ownersOf(l *locker.Lock, q *request.Request) (out []On) {
 	obj := l.Object()
 	if mask := l.Type().Mask(); mask != 0 {
 		in, _ := obj.(*cache.Inode)
@@ -248,13 +205,13 @@ func (r *Rank) ownersOf(l *locker.Lock, q *request) (out []On) {
 		out = append(out, On{Kind: "recovery", Text: "the size, which is being read from the objects"})
 	}
 	for _, o := range l.Owners() {
-		if q == nil || o != q.set.Owner {
+		if q == nil || o != q.Locks.Owner {
 			out = append(out, r.onRequest(o, "holds it"))
 		}
 	}
 	if q != nil && len(out) == 0 {
 		for _, o := range l.Queue() {
-			if o == q.set.Owner {
+			if o == q.Locks.Owner {
 				break
 			}
 			out = append(out, r.onRequest(o, "is before it in the queue"))
@@ -272,13 +229,13 @@ func (r *Rank) onRequest(o locker.Owner, how string) On {
 	if s == nil {
 		return On{Kind: "rank", Rank: int32(r.cfg.Rank), Text: fmt.Sprintf("the rank's own work (%v) %s", o, how)}
 	}
-	for _, q := range parkedOf(s) {
-		if q.set.Owner == o {
-			return On{Kind: "request", Client: s.Instance.String(), Host: s.Mount(), Tid: uint64(q.Tid), SinceMs: (r.env.Now - q.began) / 1e6, Text: fmt.Sprintf("%v of %s %s", q, s.Mount(), how)}
+	for _, q := range r.requests.Parked(s) {
+		if q.Locks.Owner == o {
+			return On{Kind: "request", Client: s.Instance.String(), Host: s.Mount(), Tid: uint64(q.Tid), SinceMs: (r.env.Now - q.Began()) / 1e6, Text: fmt.Sprintf("%v of %s %s", q, s.Mount(), how)}
 		}
 	}
 	for _, c := range r.cuts.Files() {
-		if c.q != nil && c.q.set.Owner == o {
+		if c.q != nil && c.q.Locks.Owner == o {
 			return On{Kind: "object", Ino: c.Rec.Ino.String(), Text: fmt.Sprintf("the OSDs: objects of ino %v are being cut after a truncate by %s", c.Rec.Ino, s.Mount())}
 		}
 	}
@@ -301,20 +258,20 @@ func (r *Rank) asksOn(in *cache.Inode, but uint64) (out []On) {
 }
 
 // fileLockOwners names the holders that a waiting setlk is behind.
-func (r *Rank) fileLockOwners(q *request) (out []On) {
-	in := q.in
+func (r *Rank) fileLockOwners(q *request.Request) (out []On) {
+	in := q.In
 	if in == nil || in.File() == nil || in.File().Locks == nil {
 		return nil
 	}
 	for _, h := range in.File().Locks.Held(q.Lock.Flock) {
 		if h.Start > q.Lock.End || q.Lock.Start > h.End || h.Type != wire.LockWrite && q.Lock.Type != wire.LockWrite ||
-			h.Owner.Client == q.sess.ID() && h.Owner.Token == q.Lock.Owner {
+			h.Owner.Client == q.Session.ID() && h.Owner.Token == q.Lock.Owner {
 			continue
 		}
 		out = append(out, r.onFileLock(in, h.Owner.Client, h.PID, fmt.Sprintf("holds it since ticket %d", h.Ticket)))
 	}
 	for _, w := range in.File().Locks.Waiting(q.Lock.Flock) {
-		if w.Req == q.set.Owner.Req && w.Owner.Client == q.sess.ID() || len(out) > 0 {
+		if w.Req == q.ID() && w.Owner.Client == q.Session.ID() || len(out) > 0 {
 			break
 		}
 		out = append(out, r.onFileLock(in, w.Owner.Client, w.PID, "is before it in the queue"))

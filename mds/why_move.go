@@ -2,9 +2,11 @@ package mds
 
 import (
 	"fmt"
+	"math"
 	"strconv"
 
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -15,26 +17,26 @@ func onRank(n wire.Rank, text string) On {
 }
 
 // moveOwners names whom q waits for when that has to do with a directory on its way; nil: it has not.
-func (r *Rank) moveOwners(q *request) []On {
+func (r *Rank) moveOwners(q *request.Request) []On {
 	for _, x := range r.sortedExports() {
 		if x.q == q && x.alive() {
 			return r.exportOwners(x)
 		}
 	}
-	switch q.why {
-	case whyLeaving:
+	switch q.Reason {
+	case request.WaitExport:
 		for _, ino := range []wire.Ino{q.Ino, q.NewDir, q.Other} {
 			in := r.cache.Inode(ino)
 			if in == nil {
 				continue
 			}
 			if x := r.frozenBy(in); x != nil {
-				on := On{Kind: "request", Client: x.q.sess.Instance.String(), Host: x.q.sess.Mount(), Tid: uint64(x.q.Tid), Ino: x.Root.Ino().String(), SinceMs: (r.env.Now - x.q.began) / 1e6}
-				on.Text = fmt.Sprintf("%v of %s, which hands %s to mds rank %d: %s", x.q, r.asker(x.q), r.pathOf(x.Root), x.To, x.q.why)
+				on := On{Kind: "request", Client: x.q.Session.Instance.String(), Host: x.q.Session.Mount(), Tid: uint64(x.q.Tid), Ino: x.Root.Ino().String(), SinceMs: (r.env.Now - x.q.Began()) / 1e6}
+				on.Text = fmt.Sprintf("%v of %s, which hands %s to mds rank %d: %s", x.q, r.asker(x.q), r.pathOf(x.Root), x.To, x.q.Reason)
 				return []On{on}
 			}
 		}
-	case whyArriving:
+	case request.WaitImport:
 		for _, m := range r.subtrees.Sorted() {
 			if m.State == record.Importing {
 				return []On{onRank(m.Rank, fmt.Sprintf("to say whether %s is ours now", m.Path))}
@@ -47,9 +49,9 @@ func (r *Rank) moveOwners(q *request) []On {
 			}
 		}
 	case whySums:
-		return r.sumsOwners(q.sums)
+		return r.sumsOwners(ext(q).sums)
 	case whyParts:
-		if x := q.round; x != nil && len(x.left) > 0 {
+		if x := ext(q).round; x != nil && len(x.left) > 0 {
 			return []On{onRank(x.left[0].Rank, fmt.Sprintf("to let its part of ino %v follow", x.ino))}
 		}
 	case whyNotActive:
@@ -72,14 +74,14 @@ func (r *Rank) moveOwners(q *request) []On {
 }
 
 // asker is who asked for q, for people.
-func (r *Rank) asker(q *request) string {
+func (r *Rank) asker(q *request.Request) string {
 	switch {
-	case q.wish != nil:
+	case ext(q).wish != nil:
 		return "mds." + strconv.Itoa(int(r.cfg.Rank))
-	case q.sess == r.self:
+	case q.IsInternal():
 		return "another rank"
 	}
-	return q.sess.Mount()
+	return q.Session.Mount()
 }
 
 // exportOwners names whom an attempt waits for.
@@ -107,7 +109,7 @@ func (r *Rank) exportOwners(x *export) (out []On) {
 		return out
 	}
 	in := x.tree.todo[len(x.tree.todo)-1]
-	out = r.asksOn(in, nobody)
+	out = r.asksOn(in, math.MaxUint64)
 	if len(out) == 0 {
 		out = []On{onRank(r.cfg.Rank, fmt.Sprintf("to end what it does with ino %v", in.Ino()))}
 	}

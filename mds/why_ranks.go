@@ -1,12 +1,14 @@
 package mds
 
+import "github.com/capstan-fs/capstan/mds/internal/request"
+
 // ranksBehind lists the other ranks that may be waiting for q.
-func (r *Rank) ranksBehind(q *request) (ranks []int32) {
-	if q.prep != nil {
-		ranks = append(ranks, int32(q.prep.Coordinator))
+func (r *Rank) ranksBehind(q *request.Request) (ranks []int32) {
+	if ext(q).prep != nil {
+		ranks = append(ranks, int32(ext(q).prep.Coordinator))
 	}
-	if q.pact != nil {
-		for rank := range q.pact.others.Prepared {
+	if ext(q).pact != nil {
+		for rank := range ext(q).pact.others.Prepared {
 			ranks = append(ranks, int32(rank))
 		}
 	}

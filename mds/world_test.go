@@ -13,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -332,14 +333,14 @@ func (w *world) restart() {
 func (w *world) dump() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "state %d durable %d, %d writes, %d ops\n", w.r.env.State, w.r.log.Durable(), len(w.writes), len(w.ops))
-	for _, q := range parkedOf(w.r.self) {
-		fmt.Fprintf(&b, "%v: %s %+v\n", q, q.why, w.r.waitOf(q).On)
+	for _, q := range w.r.requests.Internals() {
+		fmt.Fprintf(&b, "%v: %s %+v\n", q, q.Reason, w.r.waitOf(q).On)
 	}
 	for _, s := range w.r.sessions.All() {
 		fmt.Fprintf(&b, "session %d state %d\n", s.ID(), s.State())
-		for _, q := range parkedOf(s) {
-			fmt.Fprintf(&b, "  parked %v %v/%q: %s", q.Op, q.Ino, q.Name, q.why)
-			if l := q.set.WaitingOn(); l != nil {
+		for _, q := range w.r.requests.Parked(s) {
+			fmt.Fprintf(&b, "  parked %v %v/%q: %s", q.Op, q.Ino, q.Name, q.Reason)
+			if l := q.Locks.WaitingOn(); l != nil {
 				fmt.Fprintf(&b, " %v", l.Describe())
 			}
 			b.WriteByte('\n')
@@ -594,7 +595,7 @@ func (c *client) must(m *wire.Request) *wire.Reply {
 	return rep
 }
 
-func (c *client) fails(m *wire.Request, e errno) {
+func (c *client) fails(m *wire.Request, e errno.Code) {
 	c.w.t.Helper()
 	if rep := c.do(m); rep.Errno != uint32(e) {
 		c.w.t.Fatalf("%v %v/%q: errno %d, want %d", m.Op, m.Ino, m.Name, rep.Errno, e)

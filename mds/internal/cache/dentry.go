@@ -71,6 +71,9 @@ func (dn *Dentry) Loading() bool { return dn.more != nil }
 // Parent returns the directory in which clients see the name, never a fragment.
 func (dn *Dentry) Parent() *Inode { return dn.dir.Whole().in }
 
+// IsForeign reports whether the dentry links to another rank's inode.
+func (dn *Dentry) IsForeign() bool { return dn.IsForeignDir() || dn.IsForeignFile() }
+
 // IsForeignDir reports whether the dentry links to another rank's directory.
 func (dn *Dentry) IsForeignDir() bool { return dn.kind == record.Remote && dn.typ == record.ModeDir }
 

@@ -26,6 +26,9 @@ type expiry struct {
 	drained  func()
 }
 
+// Limits returns the current limits.
+func (l *Log) Limits() Limits { return l.host.Limits() }
+
 // Start returns where a replay would begin.
 func (l *Log) Start() journal.Pos { return l.start }
 

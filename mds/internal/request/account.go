@@ -1,0 +1,81 @@
+package request
+
+import (
+	"github.com/capstan-fs/capstan/internal/watch"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/load"
+)
+
+// Stats are totals since the start.
+type Stats struct{ Requests, Parked, Redirects, Crowded uint64 }
+
+// Latency has the fields of mds.Latency.
+type Latency struct {
+	Ops   [32]watch.Hist
+	Waits watch.Hist
+}
+
+// SlowOp has the fields of mds.SlowOp.
+type SlowOp struct {
+	What, For, Stage, Owner string
+	TookNs                  int64
+}
+
+type accounts struct {
+	stats   Stats
+	latency Latency
+	slow    []SlowOp // ended since the last FindSlow
+}
+
+func (p *Pipeline) Stats() Stats      { return p.stats }
+func (p *Pipeline) Latency() *Latency { return &p.latency }
+
+// account records the duration and the load of a request that is answered.
+func (p *Pipeline) account(q *Request) {
+	if q.began == 0 {
+		return
+	}
+	took := p.Env.Now - q.began
+	q.began = 0
+	if !q.IsInternal() {
+		p.latency.Ops[q.Op].Add(took)
+	}
+	if q.Reason != "" {
+		p.latency.Waits.Add(took)
+	}
+	if q.slow != nil {
+		q.slow.TookNs = took
+		p.slow = append(p.slow, *q.slow)
+	}
+	cost := load.Request{Mutates: q.Op.Mutates(), Listed: q.Listed, Client: q.Session.ID()}
+	if d := q.chargedDir(); d != nil {
+		cost.Dir, cost.Counter = d.Whole().Inode().Ino(), &d.Whole().Load
+	}
+	p.Load.Add(p.Env.Now, cost)
+}
+
+func (q *Request) chargedDir() *cache.Dir {
+	switch {
+	case q.Dn != nil:
+		return q.Dn.Dir()
+	case q.In == nil:
+		return nil
+	case q.In.Dir() == nil && q.In.Primary() != nil:
+		return q.In.Primary().Dir()
+	}
+	return q.In.Dir()
+}
+
+// FindSlow notes what blocks the requests that have waited for limitNs, since that is gone when they
+// end. It returns those that have ended. An application may hold a file lock as long as it likes.
+func (p *Pipeline) FindSlow(limitNs int64, blockers func(*Request) string) (ended []SlowOp) {
+	for _, s := range p.Sessions.All() {
+		for _, q := range p.Parked(s) {
+			if q.slow == nil && p.Env.Now-q.began >= limitNs && q.Reason != WaitFileLock {
+				q.slow = &SlowOp{What: q.String(), For: s.Name() + " " + s.Mount(), Stage: q.Stage(), Owner: blockers(q)}
+			}
+		}
+	}
+	ended, p.slow = p.slow, nil
+	return ended
+}

@@ -1,0 +1,183 @@
+package request
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Back-pressure. Updates are answered before they are durable, so clients can outrun the OSDs, and
+// an update stays in memory until its entry and its dirfrag are written. New updates therefore
+// wait, before they take any lock, while one of three limits is reached. Reads go on.
+//
+// A request that would add to an overfull cache waits for clients to release caps (4.8). A recall
+// is only a hint, so that wait has a limit.
+const (
+	// AdmitWaitNs is that limit.
+	AdmitWaitNs      = int64(1e9)
+	starvedWarningNs = 10e9 // how long health reports that it was reached
+)
+
+var throttleReasons = []string{WaitBacklog, WaitUntrimmed, WaitCompleted}
+
+type throttle struct {
+	held                    []Ref // oldest first; a client has at most one for each calling thread
+	crowded                 []func()
+	crowdedAt, starvedUntil int64
+}
+
+// Admit parks the request while the cache is too full, at most once.
+func (q *Request) Admit() errno.Code {
+	p := q.p
+	if q.admitted || q.Replayed || !p.Cache.Crowded() {
+		return errno.OK
+	}
+	if q.admitted = true; len(p.crowded) == 0 {
+		p.crowdedAt = p.Env.Now
+		p.Recall.Hurry()
+	}
+	p.crowded = append(p.crowded, q.Waker())
+	p.stats.Crowded++
+	return q.Park(WaitRoom)
+}
+
+// Crowded reports whether requests wait for room in the cache.
+func (p *Pipeline) Crowded() bool { return len(p.crowded) > 0 }
+
+// AdmitWaiting runs them if there is room, or if they have waited long enough.
+func (p *Pipeline) AdmitWaiting() {
+	if !p.Crowded() {
+		return
+	}
+	if p.Cache.Used() > p.Cache.Limit() {
+		if p.Env.Now < p.crowdedAt+AdmitWaitNs {
+			return
+		}
+		p.starvedUntil = p.Env.Now + starvedWarningNs
+	}
+	for _, wake := range p.crowded {
+		wake()
+	}
+	p.crowded = nil
+	p.Settle()
+}
+
+// MaxBacklog limits the journal bytes that are not durable. An entry pins up to five times its size
+// in the cache.
+func (p *Pipeline) MaxBacklog() journal.Pos {
+	return journal.Pos(min(max(p.Cache.Limit()/32, 4<<10), 8<<20))
+}
+
+func (p *Pipeline) backlog() journal.Pos { return p.Log.End() - p.Log.Durable() }
+
+// maxUntrimmed limits the journal's segments. Requests that free space get twice as many, because
+// dirfrag writes may be waiting for space. On a full volume the journal must fit the OSDs' reserve.
+func (p *Pipeline) maxUntrimmed(q *Request) int {
+	limits := p.Log.Limits()
+	if limits.SpaceLow {
+		return 2*limits.Segments + 1
+	}
+	n := max(2*limits.Segments+2, int(p.Cache.Limit()/8)/limits.SegmentBytes)
+	if q.Op == wire.OpUnlink || q.Op == wire.OpRmdir || q.Op == wire.OpSetattr && q.Set&wire.SetSize != 0 {
+		return 2 * n
+	}
+	return n
+}
+
+// throttleReason says why q may not start; "" if it may.
+func (p *Pipeline) throttleReason(q *Request) string {
+	switch s := q.Session; {
+	case p.backlog() > p.MaxBacklog():
+		return WaitBacklog
+	case p.Log.Segments() > p.maxUntrimmed(q):
+		return WaitUntrimmed
+	case s.Done.Len() > sessions.Share(p.Cache.Limit(), p.Sessions.Len()) && q.Tid > s.Done.Oldest() && s.OldestUnfinished():
+		return WaitCompleted
+	}
+	return ""
+}
+
+// throttled parks a new request if it would add to the journal and a limit is reached.
+func (p *Pipeline) throttled(q *Request) bool {
+	if !q.Op.Mutates() && !p.opensForWriting(q) {
+		return false
+	}
+	reason := p.throttleReason(q)
+	if reason != "" {
+		p.held = append(p.held, q.Ref())
+		q.ParkLocked(reason)
+	}
+	return reason != ""
+}
+
+// opensForWriting reports whether q journals a write range and leads to flushes. A client without a
+// cap announces a file that it has open after a migration. If that waited, the file could be purged.
+func (p *Pipeline) opensForWriting(q *Request) bool {
+	if q.Op != wire.OpOpen || q.Want&caps.FileWr == 0 {
+		return false
+	}
+	in := p.Cache.Inode(q.Ino)
+	return in != nil && in.Caps.Get(q.Session.ID()) != nil
+}
+
+func (r Ref) throttled() bool {
+	return r.Alive() && r.slot != 0 && slices.Contains(throttleReasons, r.Reason)
+}
+
+// ReleaseThrottled runs the held updates that the limits allow, one by one.
+func (p *Pipeline) ReleaseThrottled() {
+	if len(p.held) == 0 || p.backlog() > p.MaxBacklog() {
+		return
+	}
+	if p.Log.Segments() > p.Log.Limits().Segments {
+		p.Log.ExpireSoon() // no new segment would prompt it
+	}
+	p.held = slices.DeleteFunc(p.held, func(q Ref) bool {
+		if !q.throttled() {
+			return true
+		}
+		if reason := p.throttleReason(q.Request); reason != "" {
+			q.Reason = reason
+			return false
+		}
+		q.Wake()
+		p.Settle()
+		return true
+	})
+}
+
+// Throttling gives one sentence for each cause of delays. Short waits are normal and left out.
+func (p *Pipeline) Throttling() []string {
+	out, waiting := []string{}, map[string]int{}
+	for _, q := range p.held {
+		if q.throttled() && p.Env.Now-q.began >= AdmitWaitNs {
+			waiting[q.Reason]++
+		}
+	}
+	for _, reason := range throttleReasons {
+		if n := waiting[reason]; n > 0 {
+			out = append(out, fmt.Sprintf("%d updates wait because %s (%d KiB not durable, %d segments)",
+				n, reason, p.backlog()>>10, p.Log.Segments()))
+		}
+	}
+	if p.Env.Now < p.starvedUntil {
+		out = append(out, "requests are delayed because "+p.CacheFullText())
+	}
+	return out
+}
+
+// CacheFullText says what fills the cache.
+func (p *Pipeline) CacheFullText() string {
+	text := fmt.Sprintf("the cache is full (%d of %d MiB, %d directories to write)",
+		p.Cache.Used()>>20, p.Cache.Limit()>>20, len(p.Cache.DirtyDirs()))
+	if p.Sessions.Len() == 0 {
+		return text
+	}
+	s := slices.MaxFunc(p.Sessions.All(), func(a, b *sessions.Session) int { return a.Caps.Len() - b.Caps.Len() })
+	return fmt.Sprintf("%s; %s holds %d of the %d caps", text, s.Mount(), s.Caps.Len(), p.Cache.NumCaps())
+}
