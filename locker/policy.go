@@ -27,6 +27,7 @@ simple  excl   !loner !wr                sync
 simple  any    !wr !wantx                sync
 
 inest   any    readonly                  sync
+inest   any    needrd boundary           tsyn   # replicas have no readers
 inest   any    needrd                    sync
 inest   any    needwr scatter            mix
 inest   any    needwr replicated         mix

@@ -234,3 +234,6 @@ func (r *Rank) checkAscents(p *part) errno.Code {
 	}
 	return ok
 }
+
+// maxHops is how many redirects a query follows before it pauses.
+const maxHops = 4

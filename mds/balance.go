@@ -82,7 +82,7 @@ func (r *Rank) loadReport() *wire.RankLoad {
 			continue
 		}
 		own, below := r.heat.Of(&d.Load)
-		l := wire.DirLoad{Ino: d.Inode().Ino(), Path: r.pathOf(d.Inode()), Load: uint64(below * 1e6), Own: uint64(own * 1e6), Users: r.heat.Clients(&d.Load),
+		l := wire.DirLoad{Ino: d.Inode().Ino(), Path: r.replicas.Ancestors.Path(d.Inode()), Load: uint64(below * 1e6), Own: uint64(own * 1e6), Users: r.heat.Clients(&d.Load),
 			Names: d.Header.RFiles + d.Header.RSubdirs, Stays: r.mustStay(d.Inode())}
 		if up := d.Inode().Parent(); up != nil && !wire.ValidName(d.Inode().Primary().Name()) { // a part of the directory above, which clients see as one
 			if i := slices.IndexFunc(m.Dirs, func(x wire.DirLoad) bool { return x.Ino == up.Ino() }); i >= 0 {
@@ -120,7 +120,7 @@ func (r *Rank) mustStay(in *cache.Inode) string {
 		case at == in:
 			return fmt.Sprintf("it is pinned to rank %d", at.Rec.ExportPin()-1)
 		default:
-			return fmt.Sprintf("%s above it is pinned to rank %d", r.pathOf(at), at.Rec.ExportPin()-1)
+			return fmt.Sprintf("%s above it is pinned to rank %d", r.replicas.Ancestors.Path(at), at.Rec.ExportPin()-1)
 		}
 	}
 	return ""

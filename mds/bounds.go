@@ -66,7 +66,7 @@ func (r *Rank) takeBounds(ent *entry, list []wire.Bound) {
 			r.damaged(fmt.Errorf("mds: the name of %v, %s, has come, and the table does not say that it is ours", b.Ino, b.Path))
 			return
 		}
-		r.forgetTold(t) // it owes until it is at home under its name
+		r.stats.Forget(t.Ino) // it owes until it is at home under its name
 		line := t.Subtree
 		line.Rank, line.Attempt, line.Parent = r.cfg.Rank, b.Attempt, b.Parent
 		r.subtrees.Replace(&ent.Update, line)
@@ -92,11 +92,8 @@ func (r *Rank) renewBound(from wire.Rank, t *subtree.Row, m *wire.ExportEnd) {
 	line.Rank, line.Attempt = from, m.Attempt
 	ent := r.updates.Begin()
 	n := r.subtrees.Journal(&ent.Update, line)
-	n.SentRstat = t.SentRstat
-	pos := r.updates.Submit(ent)
-	if n.SentRstat != nil {
-		r.peers.Send(from, pos, n.SentRstat) // the other one did not count it any more
-	}
+	r.updates.Submit(ent)
+	r.stats.Redirect(n)
 	t.Wake()
 	r.sayImported(from, m)
 }
@@ -125,12 +122,12 @@ func (r *Rank) nameAway(q *request.Request, x *export) errno.Code {
 // settleUnder gives a directory that was another rank's, or lived apart, its home under its name.
 func (r *Rank) settleUnder(dn *cache.Dentry, in *cache.Inode) {
 	nest := dn.ForeignRstat()
-	r.count(dn, -1)
+	r.stats.Count(dn, -1)
 	r.cache.Unbind(dn)
 	in.Rec.SetRstat(nest)
 	in.Rec.Backs = nil
 	r.cache.Bind(dn, record.Primary, in)
-	r.count(dn, +1)
+	r.stats.Count(dn, +1)
 }
 
 func (r *Rank) unite(ino wire.Ino) {
@@ -173,7 +170,7 @@ var opUnite = opDesc{
 		r.leaveHome(ent, in)
 		r.settleUnder(dn, in)
 		r.comeHome(ent, in)
-		r.owes(in)
+		r.stats.MarkDirty(in)
 		ent.AddDentry(dn)
 		ent.AddHeader(in.Dir()) // so that a replay finds that it owes
 		r.updates.Submit(ent)

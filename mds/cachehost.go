@@ -10,19 +10,19 @@ type cacheHost struct{ reporter }
 
 func (r cacheHost) Now() int64               { return r.env.Now }
 func (r cacheHost) Added(in *cache.Inode)    { r.noteRule(in) }
-func (r cacheHost) Dropped(ino wire.Ino)     { r.unpublish(ino) }
+func (r cacheHost) Dropped(ino wire.Ino)     { r.replicas.Dropped(ino) }
 func (r cacheHost) Fetched(d *cache.Dir)     { r.frags.Consider(d) }
 func (r cacheHost) Released(in *cache.Inode) { r.noteStray(in) }
 func (r cacheHost) EndLease(l *cache.Lease)  { r.leases.Drop(l) }
 
 func (r cacheHost) HeaderLoaded(d *cache.Dir) {
 	if r.env.State == stateActive {
-		r.owesIfDifferent(d.Inode())
+		r.stats.MarkIfStale(d.Inode())
 	}
 }
 
 func (r cacheHost) Retains(in *cache.Inode) bool {
-	return r.published[in.Ino()] != nil || r.subtrees.Retains(in)
+	return r.replicas.Retains(in.Ino()) || r.subtrees.Retains(in)
 }
 
 func (r cacheHost) WatchLoner(in *cache.Inode, at int64) { r.caps.WatchLoner(in, at) }

@@ -12,7 +12,7 @@ import (
 func (r *Rank) initCaps() {
 	r.caps = issuer.New(&issuer.Deps{Env: &r.env, Log: &r.log, Updates: r.updates, Store: r.store, Cache: r.cache,
 		Frags: r.frags, Subtrees: r.subtrees, Engine: r.engine, Sessions: r.sessions, Trace: &r.trace,
-		FragStats: capHost{r}, Host: capHost{r}})
+		FragStats: &r.replicas.FragStats, Host: capHost{r}})
 	r.leases, r.sessions.Caps = r.caps.Leases, r.caps
 	r.recall = &recall.Recaller{Env: &r.env, Cache: r.cache, Sessions: r.sessions, RevokeLease: r.leases.Revoke,
 		MaxCaps: r.cfg.MaxCaps}
@@ -21,7 +21,7 @@ func (r *Rank) initCaps() {
 // capHost implements issuer.Host.
 type capHost struct{ *Rank }
 
-func (r capHost) Resized(in *cache.Inode, old uint64) { r.resized(in, old) }
+func (r capHost) Resized(in *cache.Inode, old uint64) { r.stats.Resized(in, old) }
 
 func (r capHost) Released(in *cache.Inode) { r.noteStray(in) }
 
@@ -40,8 +40,3 @@ func (r capHost) Intercept(s *sessions.Session, m *wire.CapUpdate) bool {
 func (r capHost) ProbeSize(in *cache.Inode, limit uint64, done func(uint64)) {
 	r.data.ProbeSize(dataFile{in}.Layout(), limit, done)
 }
-
-func (r capHost) Distributed(in *cache.Inode) bool            { return r.scattered(in) }
-func (r capHost) Allowed(in *cache.Inode, c uint64) caps.Bits { return r.trustedWhole(in, c) }
-func (r capHost) Exact(in *cache.Inode) bool                  { return r.summed(in) }
-func (r capHost) AddTo(in *cache.Inode, a *wire.Attr)         { r.addParts(in, a) }

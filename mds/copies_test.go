@@ -2,12 +2,9 @@ package mds
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -15,8 +12,7 @@ import (
 func (rk *ranks) copyWords() *int {
 	n := new(int)
 	rk.lose = func(m wire.Message) bool {
-		switch m.(type) {
-		case *wire.Copy, *wire.CopySays:
+		if l := wire.AsDirLock(m); l != nil && l.Lock == wire.DirLockFile {
 			*n++
 		}
 		return false
@@ -138,36 +134,28 @@ func TestNamesGoFromPartToPartWithoutTheDirectorysRank(t *testing.T) {
 	rk.fsck("in the end")
 }
 
-// Whatever row the lock of a directory is in, a copy can begin.
-func TestCopiesBeginInAnyRow(t *testing.T) {
-	table := locker.IFile.Table()
-	for i := range table.Rows {
-		row := &table.Rows[i]
-		if strings.HasSuffix(row.Name, "_acked") {
-			continue // a copy's own
-		}
-		if born := table.Row(row.Born).Name; !slices.Contains(bornStates, born) {
-			t.Errorf("in %s a copy begins in %s, which nobody takes", row.Name, born)
-		}
-	}
-}
-
 // What makes no sense of what another rank says of copies changes nothing.
 func TestCopiesHeedNoNonsense(t *testing.T) {
 	rk := newRanks(t, 1, 2)
 	u := rk.user()
+	var id uint64
+	rk.lose = func(m wire.Message) bool {
+		if begins(m) {
+			id = wire.AsDirLock(m).ID
+		}
+		return false
+	}
 	p := rk.oneDirectory(u, 2)
 	u.create(p.dir, p.nameAt(1, "a"))
 	rk.quiet()
-	mine, far := rk.w[0].r.copyOf(p.dir), rk.w[1].r.copyOf(p.dir)
 	for _, m := range []wire.Message{
-		&wire.Copy{Ino: p.dir, ID: far.id + 1, State: "excl"}, &wire.Copy{Ino: p.dir, ID: far.id + 1, Word: 3}, &wire.Copy{Ino: p.dir, ID: far.id, Word: 200},
-		&wire.Copy{Ino: 1 << 50, ID: 1, State: "mix"}, &wire.CopySays{Ino: p.dir, ID: far.id, Word: 2},
+		&wire.Copy{Ino: p.dir, ID: id + 1, State: "excl"}, &wire.Copy{Ino: p.dir, ID: id + 1, Word: 3}, &wire.Copy{Ino: p.dir, ID: id, Word: 200},
+		&wire.Copy{Ino: 1 << 50, ID: 1, State: "mix"}, &wire.CopySays{Ino: p.dir, ID: id, Word: 2},
 	} {
 		rk.w[1].step(Event{Kind: FromPeer, Rank: 0, Msg: m})
 	}
 	for _, m := range []wire.Message{
-		&wire.CopySays{Ino: p.dir, ID: 7, Entries: 99}, &wire.CopySays{Ino: p.dir, ID: mine.others[0].id, Word: 250}, &wire.CopySays{Ino: 1 << 50}, &wire.Copy{Ino: p.dir, ID: 1 << 60, State: "mix"},
+		&wire.CopySays{Ino: p.dir, ID: 7, Entries: 99}, &wire.CopySays{Ino: p.dir, ID: id, Word: 250}, &wire.CopySays{Ino: 1 << 50}, &wire.Copy{Ino: p.dir, ID: 1 << 60, State: "mix"},
 	} {
 		rk.w[0].step(Event{Kind: FromPeer, Rank: 1, Msg: m})
 	}

@@ -122,7 +122,7 @@ func (r *Rank) dumpPath(in *cache.Inode) string {
 	var parts []string
 	for p := in; p != nil && p.Primary() != nil; p = p.Parent() {
 		if m := r.subtrees.Get(p.Ino()); m != nil && m.State == record.Imported {
-			parts = append([]string{strings.TrimPrefix(r.pathOfLine(m), "/")}, parts...)
+			parts = append([]string{strings.TrimPrefix(r.replicas.Ancestors.RowPath(m), "/")}, parts...)
 			break
 		}
 		parts = append([]string{p.Primary().Name()}, parts...)
@@ -174,7 +174,7 @@ func (r *Rank) DumpLocks(name string) (*InodeInfo, error) {
 	for i := range in.Lock {
 		out.Locks = append(out.Locks, r.lockInfo(&in.Lock[i]))
 	}
-	for _, l := range r.sharedLocks(in.Ino()) {
+	for _, l := range r.replicas.Locks(in.Ino()) {
 		out.Locks = append(out.Locks, r.lockInfo(l))
 	}
 	out.FileLocks = r.fileLocks(in)

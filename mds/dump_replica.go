@@ -2,15 +2,12 @@ package mds
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 
-	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// ReplicaInfo is a directory of another rank that is above one of ours (replica.go).
+// ReplicaInfo is a directory of another rank that is above one of ours.
 type ReplicaInfo struct {
 	Ino      wire.Ino
 	Of       wire.Instance // who has given the replica
@@ -21,11 +18,10 @@ type ReplicaInfo struct {
 
 // Replicas lists them, in the order of their numbers.
 func (r *Rank) Replicas() []ReplicaInfo {
-	list := make([]ReplicaInfo, 0, len(r.replicas))
-	for _, ino := range slices.Sorted(maps.Keys(r.replicas)) {
-		c := r.replicas[ino]
-		list = append(list, ReplicaInfo{Ino: ino, Of: c.life, Rank: c.of, Readable: c.readable(), Is: c.v})
-	}
+	list, a := []ReplicaInfo{}, &r.replicas.Ancestors
+	a.Each(func(ino wire.Ino, auth wire.Rank, daemon wire.Instance, last wire.Upper) {
+		list = append(list, ReplicaInfo{Ino: ino, Of: daemon, Rank: auth, Readable: a.Value(ino) != nil, Is: last})
+	})
 	return list
 }
 
@@ -35,46 +31,25 @@ func (r *Rank) Lost() (list []string) {
 		if m.State != record.Imported {
 			continue
 		}
-		if _, known := r.liesIn(m.Parent, 0); !known {
-			list = append(list, fmt.Sprintf("%v %s", m.Ino, r.pathOfLine(m)))
+		if _, known := r.replicas.Ancestors.Within(m.Parent, 0); !known {
+			list = append(list, fmt.Sprintf("%v %s", m.Ino, r.replicas.Ancestors.RowPath(m)))
 		}
 	}
 	return list
 }
 
 // KnownAs is what other ranks are to know of a directory; nil: it is not ours.
-func (r *Rank) KnownAs(ino wire.Ino) *wire.Upper {
-	in := r.cache.Inode(ino)
-	if in == nil || in.IsStub() || !in.IsDir() || !r.subtrees.Get(ino).Local() {
-		return nil
-	}
-	return r.upper(in)
-}
-
-// sharedLocks are the locks of what other ranks have of a directory of ours, or we of theirs.
-func (r *Rank) sharedLocks(ino wire.Ino) (list []*locker.Lock) {
-	if p := r.published[ino]; p != nil {
-		list = append(list, &p.lock[0])
-	}
-	if c := r.replicas[ino]; c != nil {
-		list = append(list, &c.lock[0])
-	}
-	if c := r.copyOf(ino); c != nil {
-		list = append(list, &c.lock[0])
-	}
-	return list
-}
+func (r *Rank) KnownAs(ino wire.Ino) *wire.Upper { return r.replicas.Ancestors.Published(ino) }
 
 // replicaLocks describes a directory of another rank that we have a replica or a copy of; nil: none.
 func (r *Rank) replicaLocks(ino wire.Ino) *InodeInfo {
-	list := r.sharedLocks(ino)
+	list := r.replicas.Locks(ino)
 	if len(list) == 0 {
 		return nil
 	}
 	out := &InodeInfo{Ino: ino.String(), Rank: int32(r.cfg.Rank), Caps: []CapInfo{}}
-	if c := r.replicas[ino]; c != nil {
-		out.Path = r.pathOfRung(rung{c: c})
-	}
+	dir, _ := r.replicas.Ancestors.Find(ino)
+	out.Path = r.replicas.Ancestors.DirPath(dir)
 	for _, l := range list {
 		out.Locks = append(out.Locks, r.lockInfo(l))
 	}

@@ -1,8 +1,6 @@
 package mds
 
 import (
-	"slices"
-
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/update"
 )
@@ -13,10 +11,7 @@ type entry = update.Entry
 func (r *Rank) tables() *record.Tables {
 	t := &record.Tables{InoEnd: r.inos.Reserved(), InoMax: r.inos.Limit(), Parts: r.openParts()}
 	t.Sessions = r.sessions.Records()
-	for _, in := range r.nest.owing {
-		t.Owing = append(t.Owing, in.Ino())
-	}
-	t.Owing = slices.Concat(t.Owing, r.nest.seek, r.nest.held, r.nest.told)
+	t.Owing = r.stats.Pending()
 	for _, m := range r.subtrees.Sorted() {
 		t.Moves = append(t.Moves, m.Subtree)
 	}

@@ -139,7 +139,7 @@ func TestAPinBelowAPinCountsAgain(t *testing.T) {
 	}
 	rk.settled()
 	for n, want := range [][2]bool{{}, {true, false}, {false, true}} {
-		if got := [2]bool{rk.w[n].r.hasDir(d), rk.w[n].r.hasDir(e)}; got != want {
+		if got := [2]bool{rk.w[n].r.KnownAs(d) != nil, rk.w[n].r.KnownAs(e) != nil}; got != want {
 			t.Errorf("mds.%d has /d, pinned to mds.1, and /d/e, pinned to mds.2: %v", n, got)
 		}
 	}

@@ -39,7 +39,7 @@ func (r logHost) FlushBefore(pos journal.Pos) {
 }
 
 func (r logHost) FlushAll() bool {
-	r.settleAll()
+	r.stats.PropagateAll()
 	r.cache.FlushAll()
 	return len(r.cache.DirtyDirs()) > 0
 }
@@ -70,7 +70,7 @@ func (r *Rank) stop() {
 	if !r.log.Writable() || r.log.Draining() {
 		return
 	}
-	r.settleAll()
+	r.stats.PropagateAll()
 	if !r.updates.Busy() {
 		r.newSegment()
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
@@ -71,7 +72,7 @@ func (r *Rank) planExport(q *request.Request, in *cache.Inode, to wire.Rank, pin
 		return e
 	}
 	q.XLockAll(in)
-	r.policyBelow(q, in)
+	r.replicas.Ancestors.LockBelow(&q.Locks, in)
 	return ok
 }
 
@@ -133,13 +134,13 @@ func (r *Rank) offer(x *export) {
 		if d := x.FragOf(); d != nil {
 			inherit(in, d)
 			// The newest mtime of all parts counts, and utimes may lower that of d.
-			hdr.Mtime, hdr.Ctime = nothing.Mtime, d.Header.Ctime
+			hdr.Mtime, hdr.Ctime = replica.Never, d.Header.Ctime
 			hdr.Of = 0 // to the other rank it is a directory of its own
 		}
 		header = hdr.Append(nil)
 	}
 	m := &wire.Export{Ino: in.Ino(), Attempt: x.attempt, Pin: x.pin, Parent: r.subtrees.KnownIno(in.Primary().Parent()), Name: in.Primary().Name(),
-		Path: r.pathOf(in), Dentry: in.Primary().Encode(), Header: header, Lockers: x.lockers.who, Bounds: r.boundsOf(x)}
+		Path: r.replicas.Ancestors.Path(in), Dentry: in.Primary().Encode(), Header: header, Lockers: x.lockers.who, Bounds: r.boundsOf(x)}
 	if t := r.subtrees.Get(in.Ino()); t != nil {
 		m.Parent, m.Name, m.Path, m.Back = t.Parent, t.Name, t.Path, true
 	}
@@ -152,16 +153,16 @@ func (r *Rank) commitExport(q *request.Request, x *export) {
 	in, home := x.Root, x.Root.Primary()
 	list, far, e := r.treeOf(in)
 	must.Holdf(e == ok, "%v: errno %d of what is below it", in, e)
-	line := record.Subtree{Ino: in.Ino(), State: record.Exported, Rank: x.To, Attempt: x.attempt, Named: in.IsDir(), Parent: home.Parent().Ino(), Name: home.Name(), Path: r.pathOf(in)}
+	line := record.Subtree{Ino: in.Ino(), State: record.Exported, Rank: x.To, Attempt: x.attempt, Named: in.IsDir(), Parent: home.Parent().Ino(), Name: home.Name(), Path: r.replicas.Ancestors.Path(in)}
 	if t := r.subtrees.Get(in.Ino()); t != nil {
 		line.Named, line.Parent, line.Name, line.Path = false, t.Parent, t.Name, t.Path
-		r.forgetTold(t)
+		r.stats.Forget(t.Ino)
 	}
 	if !in.IsDir() {
-		r.forgetCharge(in.Ino())
+		r.stats.Forget(in.Ino())
 	}
 	ent := r.updates.Begin()
-	r.count(home, -1)
+	r.stats.Count(home, -1)
 	nest := in.Rec.Rstat()
 	if d := x.FragOf(); d != nil {
 		nest = partLeaves(d, in.Dir())
@@ -171,7 +172,7 @@ func (r *Rank) commitExport(q *request.Request, x *export) {
 	r.gone = append(r.gone, in)
 	if line.Named {
 		r.cache.BindRemote(home, &record.Dentry{Kind: record.Remote, Ino: in.Ino(), Type: record.ModeDir, Nest: &nest})
-		r.count(home, +1)
+		r.stats.Count(home, +1)
 	}
 	ent.AddDentry(home)
 	r.subtrees.Journal(&ent.Update, line)

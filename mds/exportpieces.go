@@ -188,7 +188,7 @@ func (r *Rank) sizesOf(x *export) []pieceNode {
 func (r *Rank) sendPiece(q *request.Request, x *export, p *cache.Inode) {
 	ino, frag, wake, c := p.Ino(), p.IsFrag(), q.Waker(), &x.cut
 	c.out++
-	w := r.handOver(ino, x.To, "it is a part of "+r.pathOf(x.Root), func(e errno.Code) {
+	w := r.handOver(ino, x.To, "it is a part of "+r.replicas.Ancestors.Path(x.Root), func(e errno.Code) {
 		c.out--
 		switch e {
 		case ok:

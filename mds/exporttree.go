@@ -273,7 +273,7 @@ func (r *Rank) freeze(x *export) errno.Code {
 	}
 	x.attempt = r.env.NewID()
 	x.tree.phase, x.tree.todo = treeDrain, list
-	x.Root.Frozen, x.Root.Freezing, x.frozen, x.path = true, false, r.env.Now, r.pathOf(x.Root)
+	x.Root.Frozen, x.Root.Freezing, x.frozen, x.path = true, false, r.env.Now, r.replicas.Ancestors.Path(x.Root)
 	r.freezePart(x)
 	if e := r.holdLocks(x, list); e != ok {
 		return e
@@ -326,7 +326,7 @@ func (r *Rank) drained(x *export) bool {
 		}
 		t.todo = t.todo[:len(t.todo)-1]
 	}
-	return x.partStill() && len(r.nest.seek) == 0 // sums that are still looked for could change something below
+	return x.partStill() && len(r.stats.Loading()) == 0 // sums that are still looked for could change something below
 }
 
 // still reports whether nobody uses in, which is below x.Root or that itself, and clients have no more than p of it.
@@ -473,13 +473,13 @@ func (r *Rank) beginAnew() {
 		if x.tree.phase != treeHead && !warm || !x.alive() {
 			continue
 		}
-		r.settleAll()
+		r.stats.PropagateAll()
 		if warm {
 			x.tree.phase, x.tree.mark = treeWarm, anew()
 			r.log.ExpireBefore(x.tree.mark)
 			continue
 		}
-		if len(r.nest.seek) > 0 {
+		if len(r.stats.Loading()) > 0 {
 			x.tree.phase, x.tree.todo, x.q.Reason = treeDrain, x.tree.todo[:0], "sums below are still looked for"
 			continue
 		}

@@ -6,6 +6,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
@@ -87,7 +88,7 @@ func (r *Rank) planFragName(q *request.Request, up *cache.Inode, name string, ha
 // ceded makes a fragment, which has let go of its place already, a part by itself; what it was in ends where it begins.
 func (r *Rank) ceded(ent *entry, in *cache.Inode, name string) {
 	from := in.Dir().FragOf()
-	heed(in, bequest(from.Inode()))
+	replica.Inherit(in, from.Inode())
 	subtree.SetFragEnd(in, subtree.FragEnd(from.Inode()))
 	n, _ := cache.FragNumber(name)
 	subtree.SetFragEnd(from.Inode(), n<<cache.FragShift)
@@ -96,7 +97,7 @@ func (r *Rank) ceded(ent *entry, in *cache.Inode, name string) {
 	from.Header.Frags = uint32(len(from.Frags()))
 	h := &in.Dir().Header
 	h.Of, h.Mtime, h.Ctime = 0, from.Header.Mtime, from.Header.Ctime
-	r.owes(from.Inode())
+	r.stats.MarkDirty(from.Inode())
 	ent.AddInode(from.Inode())
 	ent.AddHeader(from)
 }

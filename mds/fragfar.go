@@ -4,6 +4,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
@@ -46,7 +47,7 @@ func (x *export) partStill() bool {
 		return true
 	}
 	for _, rec := range d.Inode().Caps.All() {
-		if rec.Issued&wholeBits != 0 {
+		if rec.Issued&replica.DirCaps != 0 {
 			return false
 		}
 	}
@@ -79,7 +80,7 @@ func inherit(in *cache.Inode, d *cache.Dir) {
 	if i := d.FragAfter(in.Primary().Cookie()); i < len(d.Frags()) {
 		end = d.Frags()[i].Cookie() &^ cache.FragCookie
 	}
-	heed(in, bequest(d.Inode()))
+	replica.Inherit(in, d.Inode())
 	subtree.SetFragEnd(in, end)
 }
 
@@ -106,22 +107,3 @@ func partReturns(d *cache.Dir, f *cache.Dir, nest record.Rstat) {
 }
 
 // ---- the other rank ------------------------------------------------------------------------
-
-// rowChanged watches the subtree table.
-func (r *Rank) rowChanged(old, m *subtree.Row) {
-	if old != nil && old.ImportedFrag() {
-		r.lookAtCopies() // ours may be of no use any more
-	}
-	for _, x := range [...]*subtree.Row{old, m} {
-		if r.subtrees.IsExportedFrag(x) {
-			r.copyShift(x.Parent)
-		}
-	}
-	if old != nil && old.State == record.Imported || len(r.replicas) > 0 {
-		r.lookAbove() // those above it may not be needed any more; or it is above ours itself, and not here any more
-		r.spread.above = true
-	}
-	if m.State == record.Imported {
-		r.taken, r.spread.above = append(r.taken, m.Ino), true
-	}
-}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -334,7 +335,7 @@ func TestAPartGoesWhenNobodyTrustsAllNames(t *testing.T) {
 	}
 	v.list(d)
 	rk.rest()
-	trusts := func(c *client) bool { return c.caps[d] != nil && c.caps[d].Pending&wholeBits != 0 }
+	trusts := func(c *client) bool { return c.caps[d] != nil && c.caps[d].Pending&replica.DirCaps != 0 }
 	if c := v.c[0]; !trusts(c) {
 		t.Fatalf("who has listed it has %v", c.caps[d])
 	}
@@ -346,7 +347,7 @@ func TestAPartGoesWhenNobodyTrustsAllNames(t *testing.T) {
 		}
 		rk.w[0].tick(10e6)
 	}
-	if rec := rk.w[0].r.cache.Inode(d).Caps.Get(v.c[0].w.r.sessions.Get(uint64(v.c[0].key)).ID()); done || rk.w[1].r.subtrees.Len() > 0 || rec.Issued&wholeBits == 0 {
+	if rec := rk.w[0].r.cache.Inode(d).Caps.Get(v.c[0].w.r.sessions.Get(uint64(v.c[0].key)).ID()); done || rk.w[1].r.subtrees.Len() > 0 || rec.Issued&replica.DirCaps == 0 {
 		t.Fatalf("it went on: %v, %d parts are at the other rank, the client has %v", done, rk.w[1].r.subtrees.Len(), rec.Issued)
 	}
 	v.c[0].keeps = 0
@@ -355,7 +356,7 @@ func TestAPartGoesWhenNobodyTrustsAllNames(t *testing.T) {
 	rk.w[0].until("the parts to go", func() bool { return done })
 	rk.rest()
 	v.list(d)
-	u.must(&wire.Request{Op: wire.OpGetattr, Ino: d, Mask: wire.MaskAll, Want: wholeBits})
+	u.must(&wire.Request{Op: wire.OpGetattr, Ino: d, Mask: wire.MaskAll, Want: replica.DirCaps})
 	rk.rest()
 	if !trusts(u.c[0]) || !trusts(v.c[0]) {
 		t.Errorf("nobody changes anything, and clients have %v and %v", u.c[0].caps[d], v.c[0].caps[d])

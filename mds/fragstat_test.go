@@ -97,8 +97,8 @@ func playAttributes(t *testing.T, seed int64) int {
 
 // begins reports whether a rank says that its copy of a directory is there.
 func begins(m wire.Message) bool {
-	says, is := m.(*wire.CopySays)
-	return is && says.Word == 0 && !says.Lost
+	l := wire.AsDirLock(m)
+	return l != nil && l.Lock == wire.DirLockFile && l.Op == wire.ReplicaConfirm
 }
 
 // An answer is lost with the session toward the rank that gave the copy: it is given anew.

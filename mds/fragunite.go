@@ -90,7 +90,7 @@ func (r *Rank) unitePart(dn *cache.Dentry, in *cache.Inode) {
 	r.linesFollow(ent, in, 0, d.Inode())
 	r.comeHome(ent, in)
 	in.RstatDirty = false // its directory does
-	r.owes(d.Inode())
+	r.stats.MarkDirty(d.Inode())
 	ent.AddDentry(dn)
 	ent.AddHeader(in.Dir())
 	r.updates.Submit(ent)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/rstat"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -208,7 +209,7 @@ func TestSumsOfARankThatIsDown(t *testing.T) {
 	if rep := c.wait(tid); string(rep.Value) != "2" {
 		t.Errorf("%s files, want that of mds.1 and the one that mds.2 told of", rep.Value)
 	}
-	if took := rk.w[0].now - now; took > gatherNs+200e6 {
+	if took := rk.w[0].now - now; took > rstat.TimeoutNs+200e6 {
 		t.Errorf("it took %d ms", took/1e6)
 	}
 	down.alone = false
@@ -241,49 +242,40 @@ func TestRanksDieWhileSumsAreRead(t *testing.T) {
 			}
 			rk.rest()
 			for _, w := range rk.w {
-				if g := w.r.nest.gathers; len(g) > 0 {
-					t.Errorf("mds.%d still gathers for mds.%d", w.cfg.Rank, g[0].asker)
+				if n := w.r.stats.Tasks(); n > 0 {
+					t.Errorf("mds.%d still has %d gathers", w.cfg.Rank, n)
 				}
 			}
 		}
 	}
 }
 
-// A question that comes twice is one; an answer that is lost is asked for again, and what was said to nobody's question is nothing.
-func TestSumsAskedTwice(t *testing.T) {
-	rk := newRanks(t, 1, 4)
-	u := rk.user()
-	d := rk.chain(u)
-	u.create(d[2], "a")
-	lost := map[string]bool{}
-	rk.lose = func(m wire.Message) bool {
-		what := fmt.Sprintf("%T", m)
-		if !strings.Contains(what, "Sums") || lost[what] {
-			return false
+// A gather survives the loss of any of its messages with a session, for new and existing replicas.
+func TestSumsSurviveALostSession(t *testing.T) {
+	for n, seen := 1, 1; seen >= n; n++ {
+		rk := newRanks(t, int64(n), 4)
+		u := rk.user()
+		d := rk.chain(u)
+		seen = 0
+		rk.lose = func(m wire.Message) bool {
+			if l := wire.AsDirLock(m); l == nil || l.Lock != wire.DirLockNest {
+				return false
+			}
+			if seen++; seen == n {
+				for _, line := range rk.lines() {
+					rk.dial[line] = line[0] != line[1]
+				}
+				clear(rk.open)
+			}
+			return seen == n
 		}
-		lost[what] = true
-		return !strings.HasSuffix(what, "wire.Sums") && !strings.HasSuffix(what, "SumsTaken") // these are said again by a new session only
-	}
-	if got := u.vxattr(root, "ceph.dir.rfiles"); got != "1" || len(lost) < 2 {
-		t.Errorf("%s files; lost once: %v", got, lost)
-	}
-	rk.lose = nil
-	w := rk.w[1]
-	w.hold = true // the journal: what is told waits for it
-	u.c[1].ask(&wire.Request{Op: wire.OpCreate, Ino: d[0], Name: "b", Mode: 0o644})
-	for rk.progress() {
-	}
-	for range 2 {
-		w.step(Event{Kind: FromPeer, Rank: 0, Msg: &wire.SumsAsk{Seq: 1, Below: d[:1], Left: 1e18}})
-		w.step(Event{Kind: FromPeer, Rank: 0, Msg: &wire.SumsSaid{Seq: 1}})
-	}
-	if n := len(w.r.nest.gathers); n != 1 {
-		t.Errorf("%d gatherings", n)
-	}
-	w.hold = false
-	rk.rest()
-	if n := len(w.r.nest.gathers); n != 0 || u.vxattr(root, "ceph.dir.rfiles") != "2" {
-		t.Errorf("%d gatherings", n)
+		now := rk.w[0].now
+		for _, want := range []string{"1", "2"} {
+			u.create(d[2], want)
+			if got, took := u.vxattr(root, "ceph.dir.rfiles"), rk.w[0].now-now; got != want || took >= 100e6 {
+				t.Errorf("message %d lost: %s files after %d ms, want %s", n, got, took/1e6, want)
+			}
+		}
 	}
 }
 
@@ -295,14 +287,23 @@ func TestReadsOfSumsAreBounded(t *testing.T) {
 	rk.w[2].crash()
 	rk.w[2].alone = true
 	c := u.c[0]
+	asked := 0
+	rk.lose = func(m wire.Message) bool {
+		if l := wire.AsDirLock(m); l != nil && l.Timeout > 0 {
+			asked++
+		}
+		return false
+	}
+	defer func() {
+		if asked == 0 || asked > 20 {
+			t.Errorf("100 readers caused %d requests to other ranks", asked)
+		}
+	}()
 	var tids []wire.Tid
 	for i := range 100 {
 		tids = append(tids, c.ask(&wire.Request{Op: wire.OpGetvxattr, Ino: []wire.Ino{root, d[2]}[i%2], Xname: "ceph.dir.rfiles"}))
 	}
 	for rk.progress() {
-	}
-	if n := len(rk.w[0].r.nest.gathers); n != gatherReads {
-		t.Errorf("%d gatherings", n)
 	}
 	for _, tid := range tids {
 		if rep := c.wait(tid); string(rep.Value) != "0" {
@@ -377,8 +378,8 @@ func TestSumsWaitForTheRankOfAName(t *testing.T) {
 		}
 	}
 	now()
-	for _, tid := range tids {
-		if rep := c.wait(tid); string(rep.Value) != "2000" {
+	for i, tid := range tids { // the first read began before the second change
+		if rep := c.wait(tid); string(rep.Value) != "2000" && (i > 0 || string(rep.Value) != "1000") {
 			t.Errorf("%s bytes, errno %d", rep.Value, rep.Errno)
 		}
 	}

@@ -204,7 +204,7 @@ func (r *Rank) install(t *subtree.Row, at *cache.Dir, name string) {
 	} else {
 		in.Rec.Backs = []record.Backpointer{{Dir: t.Parent, Name: t.Name}}
 		r.cache.Bind(dn, record.Primary, in)
-		r.count(dn, +1)
+		r.stats.Count(dn, +1)
 		r.spread.grown = true // something below may be pinned to a rank that its giver did not have for long
 	}
 	d := r.cache.ImportDir(in, hdr)
@@ -216,7 +216,7 @@ func (r *Rank) install(t *subtree.Row, at *cache.Dir, name string) {
 	if !d.Complete() {
 		r.awaitGuests()
 	}
-	r.owes(d.Whole().Inode())
+	r.stats.MarkDirty(d.Whole().Inode())
 	ent.AddDentry(dn)
 	ent.AddHeader(d)
 	r.subtrees.Journal(&ent.Update, line)
@@ -233,103 +233,4 @@ func (r *Rank) install(t *subtree.Row, at *cache.Dir, name string) {
 		r.arriveLocks(t.Ino, t.Attempt)
 	}
 	t.Wake()
-}
-
-// ---- sums ----------------------------------------------------------------------------------
-
-// tellSums tells the rank that has in's name what lies below; in owes until that rank has it.
-func (r *Rank) tellSums(in *cache.Inode) {
-	in.RstatDirty = true
-	t := r.subtrees.Get(in.Ino())
-	if t == nil || t.State != record.Imported {
-		r.logf(LogError, "%v is at home in %v, and no rank has its name", in, in.Primary())
-		return
-	}
-	if t.SentRstat != nil || r.subtrees.Apart(t) {
-		return // the answer looks again, or comeHome
-	}
-	h := &in.Dir().Header.Rstat
-	t.SentRstat = &wire.Sums{Ino: in.Ino(), Bytes: h.RBytes, Files: h.RFiles, Subdirs: h.RSubdirs, Ctime: h.RCtime}
-	r.nest.told = append(r.nest.told, in.Ino())
-	r.peers.Send(t.Rank, r.log.End(), t.SentRstat)
-}
-
-// forgetTold forgets that an answer is waited for.
-func (r *Rank) forgetTold(t *subtree.Row) {
-	t.SentRstat = nil
-	keep := r.nest.told[:0]
-	for _, ino := range r.nest.told {
-		if ino != t.Ino {
-			keep = append(keep, ino)
-		}
-	}
-	r.nest.told = keep
-}
-
-func sumsOf(m *wire.Sums) record.Rstat {
-	return record.Rstat{RBytes: m.Bytes, RFiles: m.Files, RSubdirs: m.Subdirs, RCtime: m.Ctime}
-}
-
-// onSums counts what another rank says at the directory's name.
-func (r *Rank) onSums(from wire.Rank, m *wire.Sums) {
-	t := r.subtrees.Get(m.Ino)
-	if r.participant.AfterLinking(m.Ino, func() { r.onSums(from, m) }) {
-		return
-	}
-	if t != nil && t.State == record.Importing && t.Rank == from { // it may stay there after all
-		t.Wait(func() { r.onSums(from, m) })
-		return
-	}
-	if t == nil || t.State != record.Exported || t.Rank != from || !t.Named {
-		return // what it holds has come with it; or the name has gone on, and its new rank hears of it
-	}
-	if r.subtrees.WhenThawed(r.cache, t, func() { r.onSums(from, m) }) {
-		return
-	}
-	r.locator.Open(t.Parent, func(up *cache.Inode) {
-		if up == nil || !up.IsDir() {
-			r.logf(LogError, "directory %v, which has the name %q of %v, is nowhere", t.Parent, t.Name, m.Ino)
-			return
-		}
-		up.Pin()
-		r.locator.WhenNamed(up, t.Name, func(d *cache.Dir) {
-			r.cache.Unpin(up)
-			dn := d.Lookup(t.Name)
-			if dn == nil || !dn.IsForeignDir() || dn.Ino() != m.Ino {
-				return
-			}
-			pos := r.log.End()
-			if want := sumsOf(m); dn.ForeignRstat() != want {
-				dn.Dir().SubRstat(dn.Counted())
-				dn.SetForeignRstat(want)
-				dn.Dir().AddRstat(dn.Counted())
-				r.owes(up)
-				ent := r.updates.BeginUnstamped()
-				ent.AddDentry(dn)
-				pos = r.updates.Submit(ent)
-				r.nest.pos = pos
-			}
-			r.peers.Send(from, pos, &wire.SumsTaken{Sums: *m})
-		})
-	})
-}
-
-// onSumsTaken: the name counts it.
-func (r *Rank) onSumsTaken(from wire.Rank, m *wire.SumsTaken) {
-	t := r.subtrees.Get(m.Sums.Ino)
-	if t == nil || t.SentRstat == nil || t.Rank != from || *t.SentRstat != m.Sums {
-		return
-	}
-	r.forgetTold(t)
-	in := r.cache.Inode(m.Sums.Ino)
-	if in == nil || in.IsStub() || in.Primary() == nil {
-		r.seekNest(m.Sums.Ino)
-		return
-	}
-	in.Rec.SetRstat(sumsOf(&m.Sums))
-	ent := r.updates.BeginUnstamped()
-	ent.AddDentry(in.Primary())
-	r.nest.pos = r.updates.Submit(ent)
-	in.RstatDirty = false
-	r.owesIfDifferent(in)
 }

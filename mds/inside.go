@@ -45,7 +45,7 @@ func (r *Rank) leadsTo(q *request.Request, ino, top wire.Ino) (bool, errno.Code)
 	at := r.cfg.Rank
 	for pieces, sent := 0, 0; pieces < maxAscents; {
 		if at != r.cfg.Rank {
-			if yes, known := r.liesIn(ino, top); known {
+			if yes, known := r.replicas.Ancestors.Within(ino, top); known {
 				return yes, ok
 			}
 		}

@@ -69,9 +69,9 @@ func (r *Rank) installFile(t *subtree.Row, dn *cache.Dentry, in *cache.Inode) {
 	in.Rec.DropRstat() // its first name is asked to count it anew
 	in.Rec.JournalWhole()
 	r.cache.Bind(dn, record.Primary, in)
-	r.count(dn, +1)
+	r.stats.Count(dn, +1)
 	r.awaitGuests()
-	r.owes(in)
+	r.stats.MarkDirty(in)
 	ent := r.updates.Begin()
 	ent.AddDentry(dn)
 	r.subtrees.Journal(&ent.Update, record.Subtree{Ino: t.Ino})

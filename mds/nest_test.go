@@ -73,7 +73,7 @@ func (s *sums) op() {
 // settle waits until nobody owes.
 func (s *sums) settle() {
 	s.w.t.Helper()
-	s.w.until("sums are settled", func() bool { return len(s.w.r.nest.owing)+len(s.w.r.nest.seek) == 0 })
+	s.w.until("sums are settled", func() bool { return len(s.w.r.stats.Pending()) == 0 })
 }
 
 // check compares all with a walk.
@@ -250,8 +250,8 @@ func TestSumsCostAncestorsOneRecordPerLag(t *testing.T) {
 	before = w.r.updates.Count()
 	w.now += 5e9
 	w.step(Event{Kind: Tick})
-	if n := w.r.updates.Count() - before; n != 1 || len(w.r.nest.owing) != 0 {
-		t.Fatalf("%d entries tell the ancestors, %d owe still", n, len(w.r.nest.owing))
+	if n := w.r.updates.Count() - before; n != 1 || len(w.r.stats.Pending()) != 0 {
+		t.Fatalf("%d entries tell the ancestors, %d owe still", n, len(w.r.stats.Pending()))
 	}
 	s.check("then")
 }
@@ -285,8 +285,8 @@ func TestSumsBearWrongBackPointers(t *testing.T) {
 	}
 	for _, bad := range []record.Backpointer{{Dir: d, Name: "nobody"}, {Dir: 1<<40 + 12345, Name: "x"}} {
 		in.Rec.Backs = []record.Backpointer{bad}
-		w.r.owes(in)
-		w.until("given up", func() bool { return len(w.r.nest.owing)+len(w.r.nest.seek) == 0 })
+		w.r.stats.MarkDirty(in)
+		w.until("given up", func() bool { return len(w.r.stats.Pending()) == 0 })
 		if in.RstatDirty || in.Pins() != 0 {
 			t.Fatalf("owes %v, %d pins", in.RstatDirty, in.Pins())
 		}
@@ -359,22 +359,16 @@ func TestAFirstNameGoesWhileItsDirectoryIsRead(t *testing.T) {
 	if len(in.Rec.Backs) == 0 {
 		t.Fatal("it has one name")
 	}
-	backs, ended := in.Rec.Backs, false
-	w.r.ended = append(w.r.ended, func() { // in a step
-		in.Pin()
-		w.r.readFirst(in, func() {
-			w.r.cache.Unpin(in)
-			ended = true
-		})
-	})
+	backs, ended := in.Rec.Backs, func() bool { return len(w.r.stats.Loading()) == 0 }
+	w.r.env.OnNextMap(w.now, func() { w.r.stats.Restore([]wire.Ino{f}) }) // in a step
 	w.step(Event{Kind: Tick})
-	if ended {
+	if ended() {
 		t.Fatal("its directory was in the cache")
 	}
 	w.r.cfg.Check = false // what was counted for the name would go with it
 	in.Rec.Backs = nil
 	w.step(Event{Kind: Tick})
-	w.until("an end", func() bool { return ended || in.Pins() == 0 })
+	w.until("an end", func() bool { return ended() && in.Pins() == 0 })
 	in.Rec.Backs, w.r.cfg.Check = backs, true
 	w.step(Event{Kind: Tick})
 }

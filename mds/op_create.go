@@ -98,7 +98,7 @@ var opCreate = opDesc{
 		}
 		in := r.cache.Add(rec)
 		r.cache.Bind(dn, record.Primary, in)
-		r.count(dn, +1)
+		r.stats.Count(dn, +1)
 		if in.IsDir() {
 			r.cache.CreateDir(in)
 		}
@@ -159,7 +159,7 @@ var opTmpfile = opDesc{
 			setScopes(in, policy.Scope.String())
 		}
 		r.cache.Bind(stray, record.Primary, in)
-		r.count(stray, +1)
+		r.stats.Count(stray, +1)
 		issuer.InitRange(in, q.Session, q.Want)
 		if q.Replayed {
 			r.recovery.Recreated(q.Session, in)
@@ -220,5 +220,5 @@ func (r *Rank) touchDir(d *cache.Dir) {
 		h.Change++
 		h.RCtime = wire.MaxTime(h.RCtime, h.Ctime)
 	}
-	r.owes(d.Whole().Inode())
+	r.stats.MarkDirty(d.Whole().Inode())
 }

@@ -36,8 +36,8 @@ var opGetvxattr = opDesc{
 	apply: func(r *Rank, q *request.Request) errno.Code {
 		q.DependOn(&q.In.Stamp)
 		q.DependOn(&q.In.ContentsStamp)
-		q.Stamp = max(q.Stamp, r.nest.pos)
-		far := r.farParts(q.In)
+		q.Stamp = max(q.Stamp, r.stats.Pos())
+		far := r.replicas.FragStats.Remote(q.In)
 		q.Reply(&wire.Reply{Tid: q.Tid, Value: vxattrOf(q.Xname).get(r, nil, q.In, &far)})
 		return ok
 	},

@@ -87,7 +87,7 @@ var opLink = opDesc{
 		}
 		v.Nlink++
 		v.Change++
-		r.count(dn, +1)
+		r.stats.Count(dn, +1)
 		r.touchDir(dn.Dir())
 		ent.AddDentry(dn)
 		q.Commit(ent, in.Ino())

@@ -32,7 +32,7 @@ var opSetPin = opDesc{
 			if x := r.exports[in.Ino()]; x != nil && x.Req == q.ID() {
 				r.cancelExport(x) // it was to go to where its name was, which has come here meanwhile
 			}
-			q.Locks.X(r.policy(in))
+			q.Locks.X(r.replicas.Ancestors.Lock(in))
 			q.Locks.X(&in.Lock[cache.LockXattr])
 			return ok // nothing moves
 		}

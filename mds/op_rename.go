@@ -53,7 +53,7 @@ var opRename = opDesc{
 		}
 		r.wrNames(q, sd)
 		r.wrNames(q, dd)
-		q.Locks.X(r.policy(q.In))
+		q.Locks.X(r.replicas.Ancestors.Lock(q.In))
 		q.Locks.X(&q.In.Lock[cache.LockLink])
 		if !q.Dn2.IsNull() {
 			if q.In2, e = q.Follow(q.Dn2); e != ok {
@@ -64,7 +64,7 @@ var opRename = opDesc{
 					return e
 				}
 			} else if q.In2 != q.In {
-				q.Locks.X(r.policy(q.In2))
+				q.Locks.X(r.replicas.Ancestors.Lock(q.In2))
 				q.Locks.X(&q.In2.Lock[cache.LockLink])
 			}
 		}
@@ -207,7 +207,7 @@ func (r *Rank) moveName(ent *entry, src, dst *cache.Dentry) {
 	if kind == record.Remote {
 		r.moveBack(in, src, dst)
 	}
-	r.count(src, -1)
+	r.stats.Count(src, -1)
 	r.cache.Unbind(src)
 	r.bindMoved(dst, kind, in, charge)
 	in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, r.env.Wall)
@@ -227,8 +227,8 @@ func (r *Rank) exchange(ent *entry, a, b *cache.Dentry) {
 	if kb == record.Remote {
 		r.moveBack(ib, b, a)
 	}
-	r.count(a, -1)
-	r.count(b, -1)
+	r.stats.Count(a, -1)
+	r.stats.Count(b, -1)
 	r.cache.Unbind(a)
 	r.cache.Unbind(b)
 	r.bindMoved(b, ka, ia, ca)
@@ -251,7 +251,7 @@ func (r *Rank) bindMoved(dn *cache.Dentry, kind record.Kind, in *cache.Inode, ch
 		dn.SetCharge(charge.Bytes)
 		dn.Dir().AddRstat(record.Rstat{RCtime: in.Rec.Rstat().RCtime}) // by another rank's clock, perhaps
 	}
-	r.count(dn, +1)
+	r.stats.Count(dn, +1)
 	r.placeMoved(dn)
 }
 

@@ -40,7 +40,7 @@ var opSetattr = opDesc{
 			q.Locks.X(&in.Lock[cache.LockFile])
 		}
 		if in.IsDir() && q.Set&(wire.SetMtime|wire.SetMtimeNow) != 0 {
-			q.Locks.X(r.scatterLock(in))
+			q.Locks.X(r.replicas.FragStats.Lock(in))
 		}
 		if q.Set&wire.SetMode != 0 {
 			q.Locks.X(&in.Lock[cache.LockXattr]) // the ACL's mask is in the mode
@@ -147,7 +147,7 @@ func (r *Rank) setSize(in *cache.Inode, size uint64) (cutting bool) {
 	}
 	old := v.Size
 	v.Size = size
-	r.resized(in, old)
+	r.stats.Resized(in, old)
 	v.Ranges = nil // given again, below twice the new size, with the next w
 	return cutting
 }

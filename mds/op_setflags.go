@@ -27,7 +27,7 @@ var opSetflags = opDesc{
 			if e := q.FetchHeader(in); e != ok {
 				return e
 			}
-			q.Locks.X(r.scatterLock(in))
+			q.Locks.X(r.replicas.FragStats.Lock(in))
 		}
 		q.Locks.X(&in.Lock[cache.LockFile])
 		q.Locks.X(&in.Lock[cache.LockAuth])

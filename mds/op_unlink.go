@@ -94,7 +94,7 @@ func (r *Rank) planLoss(q *request.Request, in *cache.Inode, asDir bool) errno.C
 		if !asDir {
 			return ok // apply answers EISDIR
 		}
-		q.Locks.X(r.policy(in))
+		q.Locks.X(r.replicas.Ancestors.Lock(in))
 		if _, e := q.Fetch(in); e != ok {
 			return e
 		}
@@ -119,9 +119,9 @@ func (r *Rank) planLoss(q *request.Request, in *cache.Inode, asDir bool) errno.C
 // dentry; an inode with other names loses a back-pointer.
 func (r *Rank) loseName(ent *entry, dn *cache.Dentry, in *cache.Inode) {
 	wasHome := dn.Kind() == record.Primary
-	r.count(dn, -1)
+	r.stats.Count(dn, -1)
 	if !wasHome {
-		r.loseCharge(in, dn)
+		r.stats.LoseCharge(in, dn)
 		in.Rec.RemoveBack(r.subtrees.Backpointer(dn))
 	}
 	r.cache.Unbind(dn)

@@ -31,7 +31,7 @@ func (r *Rank) Subtrees() []Subtree {
 	}
 	for _, m := range r.subtrees.Sorted() {
 		if m.State == record.Imported || m.State == record.Importing && !m.Named {
-			s := Subtree{Ino: m.Ino.String(), Path: r.pathOfLine(m)}
+			s := Subtree{Ino: m.Ino.String(), Path: r.replicas.Ancestors.RowPath(m)}
 			if _, part := cache.FragNumber(m.Name); part {
 				s.From = m.Name[1:]
 			}

@@ -271,7 +271,6 @@ func (r *Rank) onPrepared(from wire.Rank, m *wire.Prepared) {
 		p.q.Requeue()
 	case e == eXDEV && !m.Name.None():
 		p.part = m.Found // a third rank has that part of the directory
-		r.learnParts(p.q.NewDir, m.Parts)
 		r.beginAgain(p.q, p, false)
 	case e == eSTALE && p.part.Ino != 0 && p.part.At == from:
 		p.part = wire.Lead{} // it is no more, or not there
@@ -309,7 +308,7 @@ func (r *Rank) seal(q *request.Request, p *pact, whiteout wire.Ino) {
 		}
 	}
 	if p.path == "" {
-		p.path = r.pathOf(p.own.names[len(p.own.names)-1].dn.Parent())
+		p.path = r.replicas.Ancestors.Path(p.own.names[len(p.own.names)-1].dn.Parent())
 	}
 	p.own.path = p.path
 	ent := r.updates.Begin()

@@ -81,7 +81,7 @@ func (r *Rank) planPart(q *request.Request, p *part) errno.Code {
 		q.Locks.X(&n.dn.Lock[0])
 		if n.changes() && !frag {
 			r.wrNames(q, d)
-			if l := r.scatterLock(d); l != nil && !p.first && !q.Locks.Holds(l, locker.Wr) && !l.Free(locker.Wr, q.Locks.Owner) {
+			if l := r.replicas.FragStats.Lock(d); l != nil && !p.first && !q.Locks.Holds(l, locker.Wr) && !l.Free(locker.Wr, q.Locks.Owner) {
 				r.engine.Scatter(l) // what would have to end first may wait for who waits for us
 				return eAGAIN
 			}
@@ -117,7 +117,7 @@ func (r *Rank) planPartInode(q *request.Request, p *part, x *partInode) errno.Co
 		return eAGAIN
 	}
 	x.in = in
-	q.Locks.X(r.policy(in))
+	q.Locks.X(r.replicas.Ancestors.Lock(in))
 	q.Locks.X(&in.Lock[cache.LockLink])
 	if p.nameOf(in.Primary()) == nil {
 		q.PinDentry(in.Primary())
@@ -234,7 +234,7 @@ func backOf(n *wire.NameAt) record.Backpointer { return record.Backpointer{Dir: 
 func (r *Rank) doPart(ent *entry, p *part) {
 	for i := range p.names {
 		if n := &p.names[i]; n.changes() && !n.dn.IsNull() {
-			r.count(n.dn, -1)
+			r.stats.Count(n.dn, -1)
 			r.cache.Unbind(n.dn)
 			ent.AddDentry(n.dn)
 		}
@@ -280,7 +280,7 @@ func (r *Rank) lead(ent *entry, p *part, n *partName) {
 	if dn.IsFrag() {
 		dn.Dir().Header.Frags = uint32(len(dn.Dir().Frags()))
 	}
-	r.count(dn, +1)
+	r.stats.Count(dn, +1)
 	ent.AddDentry(dn)
 }
 
@@ -304,7 +304,7 @@ func (r *Rank) placeInode(ent *entry, p *part, x *partInode) {
 		v.Backs = nil
 		if !in.IsDir() {
 			in.Rec.DropRstat()
-			r.forgetCharge(in.Ino())
+			r.stats.Forget(in.Ino())
 		}
 		r.comeHome(ent, in)
 		r.moveIn(ent, in, r.cache.StrayDir(in.Ino()))
@@ -312,7 +312,7 @@ func (r *Rank) placeInode(ent *entry, p *part, x *partInode) {
 		r.leaveHome(ent, in) // it comes home, or changes its name
 		v.Backs = nil
 		r.comeHome(ent, in)
-		r.owes(in)
+		r.stats.MarkDirty(in)
 		ent.AddHeader(in.Dir()) // so that a replay finds that it owes
 	case in.IsDir():
 		if in.Dir().FragOf() != nil {
@@ -325,7 +325,7 @@ func (r *Rank) placeInode(ent *entry, p *part, x *partInode) {
 		r.comeHome(ent, in)
 		r.subtrees.Replace(&ent.Update, record.Subtree{Ino: in.Ino(), State: record.Imported, Rank: x.Got.At, Attempt: p.id, Parent: x.Got.Dir, Name: x.Got.Name, Path: joinPath(p.path, x.Got.Name)})
 		in.Rec.SetRstat(record.Rstat{}) // the new name counts nothing yet
-		r.owes(in)
+		r.stats.MarkDirty(in)
 		ent.AddDentry(in.Primary())
 		ent.AddHeader(in.Dir())
 	case in.Primary() == nil && here: // a file that has only changed its name
@@ -359,9 +359,9 @@ func (r *Rank) shareFile(ent *entry, in *cache.Inode, x *partInode) {
 	}
 	if len(v.Backs) == 0 || v.Backs[0] != first {
 		in.Rec.DropRstat() // what it was counted at does not lead to it any more
-		r.forgetCharge(in.Ino())
+		r.stats.Forget(in.Ino())
 	}
-	r.owes(in)
+	r.stats.MarkDirty(in)
 	ent.AddDentry(in.Primary())
 }
 
@@ -370,11 +370,11 @@ func (r *Rank) settleInLinks(ent *entry, in *cache.Inode, links *cache.Dentry) {
 	old := in.Primary()
 	r.cache.Unbind(old)
 	r.cache.Bind(links, record.Primary, in)
-	r.count(links, +1)
+	r.stats.Count(links, +1)
 	r.cache.Bind(old, record.Remote, in)
 	in.Rec.Backs = []record.Backpointer{r.subtrees.Backpointer(old)}
 	old.Dir().SubRstat(record.Rstat{RBytes: in.Rec.Size, RFiles: 1}) // its own bytes become its charge
-	r.charge(old, in)
+	r.stats.Charge(old, in)
 	ent.AddDentry(old)
 	ent.AddDentry(links)
 }
@@ -382,7 +382,7 @@ func (r *Rank) settleInLinks(ent *entry, in *cache.Inode, links *cache.Dentry) {
 // leaveHome takes in from where it lives, unless the name has let go of it already.
 func (r *Rank) leaveHome(ent *entry, in *cache.Inode) {
 	if home := in.Primary(); home != nil {
-		r.count(home, -1)
+		r.stats.Count(home, -1)
 		r.cache.Unbind(home)
 		ent.AddDentry(home)
 	}
@@ -392,17 +392,14 @@ func (r *Rank) leaveHome(ent *entry, in *cache.Inode) {
 func (r *Rank) moveIn(ent *entry, in *cache.Inode, d *cache.Dir) {
 	dn := r.cache.Dentry(d, cache.StrayName(in.Ino()))
 	r.cache.Bind(dn, record.Primary, in)
-	r.count(dn, +1)
+	r.stats.Count(dn, +1)
 	ent.AddDentry(dn)
 }
 
 // comeHome ends the line of a directory of ours whose name was another rank's.
 func (r *Rank) comeHome(ent *entry, in *cache.Inode) {
 	if t := r.subtrees.Get(in.Ino()); t != nil {
-		if t.SentRstat != nil || r.subtrees.Apart(t) {
-			in.RstatDirty = false // it did until that was answered; now it does like any other
-		}
-		r.forgetTold(t)
+		r.stats.Rejoined(in)
 		r.subtrees.Replace(&ent.Update, record.Subtree{Ino: in.Ino()})
 	}
 }
@@ -438,4 +435,6 @@ func (r *Rank) afterPart(p *part) {
 func joinPath(dir, name string) string { return strings.TrimSuffix(dir, "/") + "/" + name }
 
 // pathOfName is where a name is, for people.
-func (r *Rank) pathOfName(dn *cache.Dentry) string { return joinPath(r.pathOf(dn.Parent()), dn.Name()) }
+func (r *Rank) pathOfName(dn *cache.Dentry) string {
+	return joinPath(r.replicas.Ancestors.Path(dn.Parent()), dn.Name())
+}

@@ -2,6 +2,7 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -17,18 +18,21 @@ func (r *Rank) fromPeer(ev *Event) {
 	if r.env.State == stateStopped { // perhaps before it had read what it needs: it is said to the next holder again
 		return
 	}
-	if r.aboutLoad(ev) || r.aboutLocks(ev) || r.aboutSums(ev) || r.scopes.fromPeer(ev) {
+	if r.aboutLoad(ev) || r.aboutLocks(ev) || r.scopes.fromPeer(ev) {
 		return
 	}
-	starts := false
+	starts := replica.Starts(ev.Msg)
 	switch ev.Msg.(type) {
-	case *wire.Copy, *wire.Discover, *wire.Export, *wire.GiveBack, *wire.Sums, *wire.HandOn, *wire.Prepare, *wire.Climb, *wire.Charge:
+	case *wire.Export, *wire.GiveBack, *wire.Sums, *wire.HandOn, *wire.Prepare, *wire.Climb, *wire.Charge:
 		starts = true
 	}
 	if !r.log.Writable() || r.env.State < stateReconnect && !r.resolves(ev.Msg) || starts && r.env.State != stateActive {
-		if r.env.State <= stateActive && !(len(r.earlyPeers) >= earlyAsked && asksOn(ev.Msg)) {
+		if r.env.State <= stateActive && !(len(r.earlyPeers) >= earlyAsked && replica.Starts(ev.Msg)) {
 			r.earlyPeers = append(r.earlyPeers, *ev)
 		}
+		return
+	}
+	if r.replicas.Handle(ev.Rank, ev.Instance, ev.Msg) || r.stats.Handle(ev.Rank, ev.Msg) {
 		return
 	}
 	switch m := ev.Msg.(type) {
@@ -46,10 +50,6 @@ func (r *Rank) fromPeer(ev *Event) {
 		r.onGiveBack(ev.Rank, m)
 	case *wire.Kept:
 		r.onKept(m)
-	case *wire.Sums:
-		r.onSums(ev.Rank, m)
-	case *wire.SumsTaken:
-		r.onSumsTaken(ev.Rank, m)
 	case *wire.HandOn:
 		r.onHandOn(ev.Rank, m)
 	case *wire.Prepare:
@@ -66,24 +66,6 @@ func (r *Rank) fromPeer(ev *Event) {
 		r.onClimb(ev.Rank, m)
 	case *wire.Climbed:
 		r.onClimbed(m)
-	case *wire.PartAsk:
-		r.onPartAsk(ev.Rank, m)
-	case *wire.PartSays:
-		r.onPartSays(ev.Rank, m)
-	case *wire.Copy:
-		r.onCopy(ev.Rank, m)
-	case *wire.CopySays:
-		r.onCopySays(ev.Rank, m)
-	case *wire.Discover:
-		r.onDiscover(ev.Rank, ev.Instance, m)
-	case *wire.Replica:
-		r.onReplica(ev.Rank, ev.Instance, m)
-	case *wire.ReplicaSays:
-		r.onReplicaSays(ev.Rank, m)
-	case *wire.Charge:
-		r.onCharge(ev.Rank, m)
-	case *wire.Charged:
-		r.onCharged(m)
 	default:
 		r.logf(LogWarn, "mds.%d: unexpected %v", ev.Rank, ev.Msg.WireType())
 	}
@@ -91,14 +73,6 @@ func (r *Rank) fromPeer(ev *Event) {
 
 // earlyAsked is how much is kept of what came too early before that is left out which is said again every second.
 const earlyAsked = 1000
-
-func asksOn(m wire.Message) bool {
-	switch m.(type) {
-	case *wire.Copy, *wire.Discover:
-		return true
-	}
-	return false
-}
 
 // replayPeers takes what came too early, once it may be taken.
 func (r *Rank) replayPeers() {
@@ -123,12 +97,8 @@ func (r *Rank) peerUp(to wire.Rank) {
 		return
 	}
 	r.deadlocks.PeerUp(r.env.Now)
-	r.chargesUp(to)
-	r.roundsUp(to)
-	r.sumsUp(to)
-	r.copiesUp(to)
-	r.publishedUp(to)
-	r.replicasUp(to)
+	r.stats.PeerUp(to)
+	r.replicas.PeerUp(to)
 	r.spread.PeerUp(to)
 	for _, x := range r.sortedExports() {
 		if x.To == to && x.offered && !x.acked {
@@ -145,8 +115,6 @@ func (r *Rank) peerUp(to wire.Rank) {
 			r.peers.Send(to, r.log.End(), &wire.ExportAsk{Ino: m.Ino, Attempt: m.Attempt})
 		case m.State == record.Exported && !m.Acknowledged:
 			r.peers.Send(to, r.log.End(), r.subtrees.Outcome(m))
-		case m.State == record.Imported && m.SentRstat != nil:
-			r.peers.Send(to, r.log.End(), m.SentRstat)
 		}
 		if m.State == record.Exported && m.Awaited() {
 			r.peers.Send(to, 0, &wire.GiveBack{Ino: m.Ino})

@@ -57,7 +57,7 @@ var opPart = opDesc{
 		}
 		path := ""
 		for i := range x.part.names {
-			path = r.pathOf(x.part.names[i].dn.Parent())
+			path = r.replicas.Ancestors.Path(x.part.names[i].dn.Parent())
 		}
 		if r.participant.Locked(x, found, path); x.Redo() {
 			return ok

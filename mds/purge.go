@@ -62,7 +62,7 @@ func (r purgeHost) Remove(purged []dataFile) {
 	ent := r.updates.Begin()
 	for _, in := range purged {
 		dn := in.Primary()
-		r.count(dn, -1)
+		r.stats.Count(dn, -1)
 		r.cache.Unbind(dn)
 		ent.AddDentry(dn)
 		if in.IsDir() {

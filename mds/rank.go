@@ -20,10 +20,11 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/purge"
 	"github.com/capstan-fs/capstan/mds/internal/recall"
 	"github.com/capstan-fs/capstan/mds/internal/recovery"
+	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/mds/internal/request"
+	"github.com/capstan-fs/capstan/mds/internal/rstat"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
-	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/mds/internal/trace"
 	"github.com/capstan-fs/capstan/mds/internal/twophase"
 	"github.com/capstan-fs/capstan/mds/internal/update"
@@ -113,6 +114,8 @@ type Rank struct {
 	frags       *dirfrag.Fragmenter
 	subtrees    *subtree.Table
 	locator     *subtree.Locator
+	replicas    *replica.Manager
+	stats       *rstat.Tracker
 	delay       subtree.Delay
 	data        purge.IO
 	strays      *purge.Queue[dataFile]
@@ -123,19 +126,6 @@ type Rank struct {
 	engine      *locker.Engine
 
 	root *cache.Inode
-
-	rounds    []*round
-	roundSeq  uint64
-	copies    []*dirCopy // of directories that several ranks have names of, in the order of their numbers (copies.go) …
-	copySeq   uint64
-	copiesDue timer.Timer
-	begins    []*dirCopy // … that can begin now
-
-	replicas    map[wire.Ino]*replica // directories of other ranks above ours (replica.go) …
-	replicasDue timer.Timer
-	replicaLook uint64
-	taken       []wire.Ino              // … directories that have come, of which those above are to be known
-	published   map[wire.Ino]*published // ours, of which others have replicas (publish.go)
 
 	partHomes  partHomes
 	dirSpreads []*dirSpread         // directories whose names become several ranks' (fragspread.go)
@@ -148,7 +138,6 @@ type Rank struct {
 	pacts    []*pact              // operations that several ranks do together, and ours has been asked for
 	promised map[*cache.Inode]int // how many parts of ours in others' will change it, perhaps have by now
 	resolved func()               // goes on with the start when no part is in doubt any more
-	charges  []toldCharge
 
 	earlyPeers []Event
 	ended      []func() // who wanted hand-overs that have ended
@@ -157,7 +146,6 @@ type Rank struct {
 	requests *request.Pipeline
 
 	reserve reserveState
-	nest    nestState
 	bal     balance
 	spread  spread
 	scopes  scopeFinder
@@ -186,7 +174,6 @@ func New(cfg Config) *Rank {
 	}
 	r.env.Log = func(l env.Level, format string, args ...any) { r.logf(LogLevel(l), format, args...) }
 	r.env.Exit = func(err error) { r.eff.Exit = err }
-	r.subtrees.Watch(r.rowChanged)
 	r.scopes.r = r
 	r.engine = locker.New(r)
 	r.initOutput()
@@ -201,12 +188,14 @@ func New(cfg Config) *Rank {
 	r.cache = cache.New(cache.Config{Rank: cfg.Rank, Pool: cfg.MetaPool, Repair: cfg.FlushOnly},
 		cacheHost{report}, &r.log, r.store, r.index)
 	r.cache.SetLimit(cfg.CacheBytes)
-	r.updates = update.New(&r.log, r.cache, update.Hooks{Changing: r.noteChange, Submitted: func(ch *cache.Change) { r.frags.Updated(ch) }})
+	r.updates = update.New(&r.log, r.cache, update.Hooks{Changing: func(dn *cache.Dentry) { r.stats.NoteChange(dn) },
+		Submitted: func(ch *cache.Change) { r.frags.Updated(ch) }})
 	r.frags = dirfrag.New(fragHost{r, r.updates}, r.cache, &r.inos)
 	r.locator = &subtree.Locator{Env: &r.env, Table: r.subtrees, Cache: r.cache, Index: r.index, Frags: r.frags}
 	r.coordinator = twophase.NewCoordinator(cfg.Rank, r.peers, &r.log, &r.env.Timers, r.updates.Defer)
 	r.participant = twophase.NewParticipant(partHost{r}, r.peers, &r.log)
 	r.initSessions()
+	r.initReplicas()
 	r.initCaps()
 	r.initRequests()
 	r.initFileLocks()
@@ -302,7 +291,7 @@ func (r *Rank) dispatch(ev *Event) {
 			}
 			r.env.WakeMapWaiters(true)
 			r.answerForStopped()
-			r.replicasGone()
+			r.replicas.MapChanged()
 		}
 	case FromPeer:
 		r.fromPeer(ev)
@@ -321,9 +310,9 @@ func (r *Rank) background() {
 	r.tendBalance()
 	r.tendFrags()
 	r.tendDirSpreads()
-	r.tendRounds()
-	r.tendCopies()
-	r.tendReplicas()
+	if r.replicas.Run() {
+		r.settle()
+	}
 	r.tendParts()
 	r.tendExports()
 	r.tellEnded()
@@ -342,8 +331,9 @@ func (r *Rank) background() {
 		r.strays.Run(r.env.Now, r.inos.Next(), r.log.InFlight() == 0)
 	}
 	r.continueCuts()
-	r.tendGathers()
-	r.settleNests()
+	if r.stats.Run() {
+		r.settle()
+	}
 	r.beginAnew()
 	r.cache.RunIndexWaits()
 	r.segmentHead()

@@ -23,6 +23,8 @@ type ranks struct {
 	open  map[[2]wire.Rank]bool           // the session from the first to the second
 	dial  map[[2]wire.Rank]bool           // it is being opened
 
+	level1 bool // the sessions of rank 1 have protocol level 1
+
 	users []*user
 	epoch wire.Epoch // of the last assignment
 
@@ -33,7 +35,7 @@ type ranks struct {
 }
 
 func newRanks(t testing.TB, seed int64, n int) *ranks {
-	rk := &ranks{t: t, epoch: 1, rng: rand.New(rand.NewSource(seed)), fsmap: ranksMap(uint32(n)), mail: map[[2]wire.Rank][]wire.Message{},
+	rk := &ranks{t: t, epoch: 1, level1: seed%5 == 4, rng: rand.New(rand.NewSource(seed)), fsmap: ranksMap(uint32(n)), mail: map[[2]wire.Rank][]wire.Message{},
 		open: map[[2]wire.Rank]bool{}, dial: map[[2]wire.Rank]bool{}}
 	store := map[wire.ObjectID]*object{}
 	for i := range n {
@@ -72,6 +74,11 @@ func (rk *ranks) post(w *world, list []PeerSend) {
 		line := [2]wire.Rank{w.cfg.Rank, p.To}
 		if rk.lose != nil && rk.lose(p.Msg) {
 			continue
+		}
+		if m, is := p.Msg.(*wire.DirLock); is && rk.level1 && (p.To == 1 || w.cfg.Rank == 1) {
+			if p.Msg = m.AtLevel1(); p.Msg == nil {
+				continue
+			}
 		}
 		if rk.open[line] {
 			rk.mail[line] = append(rk.mail[line], p.Msg)

@@ -36,7 +36,7 @@ func (r *Rank) setState(s clustermap.RankState) {
 // recoveryHost implements recovery.Host.
 type recoveryHost struct{ *Rank }
 
-func (r recoveryHost) Replayed() { r.recallOwing() }
+func (r recoveryHost) Replayed() { r.stats.Recover() }
 
 func (r recoveryHost) Resolve(done func()) { r.resolve(done) }
 
@@ -46,7 +46,7 @@ func (r recoveryHost) Stop() { r.stop() }
 
 func (r recoveryHost) Restore(t *record.Tables) error {
 	if t.Owing != nil {
-		r.nest.seek = t.Owing
+		r.stats.Restore(t.Owing)
 	}
 	for i := range t.Moves {
 		r.subtrees.Replay(r.cache, &t.Moves[i])
@@ -82,6 +82,6 @@ func (r recoveryHost) Enter(state clustermap.RankState) {
 			r.awaitGuests() // an import may have ended just before the failure
 			r.indexDirs()
 		}
-		r.seekMore()
+		r.stats.Resume()
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -18,21 +19,20 @@ func (rk *ranks) mustKnowAbove() {
 		if w.dead || w.r.State() != stateActive {
 			continue
 		}
-		for ino, c := range w.r.replicas {
-			of := rk.w[c.of]
-			if !c.readable() || of.dead || of.r.State() != stateActive || wire.Epoch(c.id>>32) != of.cfg.Epoch {
+		for _, c := range w.r.Replicas() {
+			of := rk.w[c.Rank]
+			if !c.Readable || of.dead || of.r.State() != stateActive || c.Of != of.cfg.Instance {
 				continue // a life before has given it: the next one's session ends it
 			}
-			in := of.r.cache.Inode(ino)
-			if in == nil && c.v.Up == 0 {
+			is := of.r.KnownAs(c.Ino)
+			if is == nil && c.Is.Up == 0 {
 				continue // removed, as it says
 			}
-			if in == nil || of.r.subtrees.Get(ino) != nil && of.r.subtrees.Get(ino).State != record.Imported {
-				rk.t.Fatalf("mds.%d has a readable replica of %v, which mds.%d has not", w.cfg.Rank, ino, c.of)
+			if is == nil {
+				rk.t.Fatalf("mds.%d has a readable replica of %v, which mds.%d has not", w.cfg.Rank, c.Ino, c.Rank)
 			}
-			is := of.r.upper(in)
-			if is.At = c.v.At; !reflect.DeepEqual(*is, c.v) {
-				rk.t.Fatalf("mds.%d reads of %v: %+v, and it is %+v at mds.%d %v %v\n%s", w.cfg.Rank, ino, c.v, *is, c.of, of.r.published[ino].lock[0].Describe(), rk.mail, strings.Join(rk.log, "\n"))
+			if is.At = c.Is.At; !reflect.DeepEqual(*is, c.Is) {
+				rk.t.Fatalf("mds.%d reads of %v: %+v, and it is %+v at mds.%d %v\n%s", w.cfg.Rank, c.Ino, c.Is, *is, c.Rank, rk.mail, strings.Join(rk.log, "\n"))
 			}
 		}
 	}
@@ -51,7 +51,7 @@ func (rk *ranks) subtrees(n wire.Rank) (list []string) {
 func (rk *ranks) lookAbove() {
 	for range 5 {
 		for _, w := range rk.w {
-			w.tick(2 * discoverAgain)
+			w.tick(2 * replica.RetryNs)
 		}
 		rk.quiet()
 	}
@@ -65,7 +65,7 @@ func (rk *ranks) knownAs(ino wire.Ino, path string) {
 		if m == nil || m.State != record.Imported {
 			continue
 		}
-		if got := w.r.pathOfLine(m); got != path {
+		if got := w.r.replicas.Ancestors.RowPath(m); got != path {
 			rk.t.Errorf("mds.%d has %v as %s, which is %s", n, ino, got, path)
 		}
 		if lost := w.r.Lost(); len(lost) > 0 {
@@ -111,7 +111,7 @@ func TestReplicasOfALifeThatTheMapDoesNotHave(t *testing.T) {
 	w.step(Event{Kind: FromPeer, Rank: 1, Instance: next, Msg: &wire.Discover{Ino: a, Ask: 1 << 62}})
 	rk.held(1, next)
 	w.hearMap()
-	if p := w.r.published[a]; p == nil || len(p.ranks) != 1 {
+	if p := w.r.replicas.Ancestors.Lock(w.r.cache.Inode(a)); p == nil || len(p.Object().Replicas()) != 1 {
 		t.Errorf("mds.1 was given a replica of /a, and mds.0 has forgotten: %+v", p)
 	}
 }
@@ -139,7 +139,7 @@ func TestARankKnowsWhatIsAbove(t *testing.T) {
 		}
 	}
 	is("/a/b/c/d")
-	if n := len(rk.w[2].r.replicas); n != 4 {
+	if n := rk.w[2].r.replicas.Ancestors.Len(); n != 4 {
 		t.Errorf("mds.2 knows %d directories above /a/b/c/d", n)
 	}
 	u.must(&wire.Request{Op: wire.OpRename, Ino: root, Name: "a", NewDir: root, NewName: "z"}) // rank 0's
@@ -152,11 +152,11 @@ func TestARankKnowsWhatIsAbove(t *testing.T) {
 	is("/e")
 	rk.rest()
 	rk.lookAbove()
-	if n := len(rk.w[2].r.replicas); n != 1 {
+	if n := rk.w[2].r.replicas.Ancestors.Len(); n != 1 {
 		t.Errorf("mds.2 knows %d directories above /e", n)
 	}
-	if n := len(rk.w[1].r.published); n != 0 {
-		t.Errorf("mds.1 has %d directories that others know", n)
+	if m := rk.w[1].r.replicas; m.Retains(b) || m.Retains(c) {
+		t.Error("mds.1 has directories that others know")
 	}
 }
 
@@ -211,15 +211,15 @@ func TestAWayUpThatLeadsInACircleEnds(t *testing.T) {
 	u.create(in, "f") // so that it is in the cache
 	r := rk.w[1].r
 	r.setPin(r.cache.Inode(d), 0)
-	r.replicas[up].v.Up = in
-	r.spread.above = true
-	if path := r.pathOf(r.cache.Inode(in)); len(path) > 1<<16 {
+	r.replicas.Ancestors.Value(up).Up = in
+	r.subtrees.Set(r.subtrees.Get(d).Subtree) // so that it looks for rules
+	if path := r.replicas.Ancestors.Path(r.cache.Inode(in)); len(path) > 1<<16 {
 		t.Errorf("%d bytes", len(path))
 	}
 	if _, why, _ := r.ruleFor(r.cache.Inode(in), in); why != "" {
 		t.Errorf("a rule that nobody has set: %s", why)
 	}
-	if yes, _ := r.liesIn(up, 12345); yes {
+	if yes, _ := r.replicas.Ancestors.Within(up, 12345); yes {
 		t.Error("it lies in a directory that there is not")
 	}
 }

@@ -6,7 +6,9 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/mds/internal/request"
+	"github.com/capstan-fs/capstan/mds/internal/rstat"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
@@ -125,19 +127,19 @@ type requestExt struct {
 	windowed bool // the inodes of its part of a listing were read
 	list     dirfrag.Listing
 	home     *cache.Dentry
-	kept     errno.Code // why another rank does not give a directory back
-	round    *round     // what other ranks say of a directory that they have parts of
-	sums     *gathering // what is on its way to the sums that it reads
-	risen    []climb    // … and of the way up from what it is about
-	pact     *pact      // several ranks do it together
-	prep     *prep      // it is our part in another rank's pact
-	since    int64      // when it was queued for a file lock
-	queued   wire.Time  // … by the clock that ranks share
-	place    uint64     // … its ticket
-	told     bool       // … and its client knows it
-	cancel   bool       // it was cancelled before it took over the place that it had at another rank
-	wish     *wish      // of one of the rank's own
-	strayed  int8       // how often the name of a directory had left the rank that was to take it
+	kept     errno.Code    // why another rank does not give a directory back
+	round    *replica.Push // what other ranks say of a directory that they have parts of
+	sums     *rstat.Task   // what is on its way to the sums that it reads
+	risen    []climb       // … and of the way up from what it is about
+	pact     *pact         // several ranks do it together
+	prep     *prep         // it is our part in another rank's pact
+	since    int64         // when it was queued for a file lock
+	queued   wire.Time     // … by the clock that ranks share
+	place    uint64        // … its ticket
+	told     bool          // … and its client knows it
+	cancel   bool          // it was cancelled before it took over the place that it had at another rank
+	wish     *wish         // of one of the rank's own
+	strayed  int8          // how often the name of a directory had left the rank that was to take it
 	lock     lockRequest
 	access   requestAccess
 }
@@ -151,21 +153,12 @@ func (r *Rank) initRequests() {
 	r.requests = request.NewPipeline(request.Deps{Env: &r.env, Log: &r.log, Cache: r.cache, Updates: r.updates,
 		Engine: r.engine, Sessions: r.sessions, Subtrees: r.subtrees, Locator: r.locator, Frags: r.frags,
 		Load: r.heat, Trace: &r.trace, Caps: r.caps, Recall: r.recall, Guard: h, Blocked: r.looksTooEarly,
-		SettleLocks: r.settleLocks, Unfinished: r.tellAgain})
+		SettleLocks: r.replicas.Settle, Unfinished: r.tellAgain})
 	r.sessions.Requests = r.requests
 	for code, op := range ops {
 		if op != nil {
 			r.requests.Register(wire.Op(code), boundOp{r, op})
 		}
-	}
-}
-
-func (r *Rank) settleLocks() {
-	for again := true; again; again = r.requests.Ready() == 0 && len(r.begins) > 0 {
-		if len(r.copies) > 0 {
-			r.touchCopies()
-		}
-		r.engine.Settle()
 	}
 }
 

@@ -92,7 +92,7 @@ func (f *scopeFinder) walkLinks(scope confine.Scope, in *cache.Inode) (confine.P
 func (f *scopeFinder) walk(scope confine.Scope, ino wire.Ino, gaps []scopeGap) (confine.Position, []scopeGap) {
 	r := f.r
 	// What is known of several ranks is of different moments and may form a cycle.
-	for steps := r.cache.Len() + len(r.replicas); ino != wire.RootIno; steps-- {
+	for steps := r.cache.Len() + r.replicas.Ancestors.Len(); ino != wire.RootIno; steps-- {
 		in, m := r.cache.Inode(ino), r.subtrees.Get(ino)
 		f.changing = f.changing || r.promised[in] > 0
 		switch {
@@ -107,11 +107,11 @@ func (f *scopeFinder) walk(scope confine.Scope, ino wire.Ino, gaps []scopeGap) (
 				f.names = append(f.names, m.Name)
 			}
 		case in == nil || in.IsStub() || in.Primary() == nil:
-			c := r.replicas[ino]
-			if c == nil || !c.readable() {
+			v := r.replicas.Ancestors.Value(ino)
+			if v == nil {
 				return confine.Unknown, append(gaps, scopeGap{ino, slices.Clone(f.names), f.changing})
 			}
-			ino, f.names = c.v.Up, append(f.names, c.v.Name)
+			ino, f.names = v.Up, append(f.names, v.Name)
 		case subtree.RejoinedDir(r.cache, in) != nil:
 			ino = subtree.RejoinedDir(r.cache, in).Ino()
 		case in.IsStray():
@@ -237,7 +237,7 @@ func (f *scopeFinder) unlinked(in, dir *cache.Inode) {
 			}
 		}
 		if dir != nil && f.r.env.Now < f.r.strays.HeldUntil() {
-			paths = append(paths, f.r.pathOf(dir))
+			paths = append(paths, f.r.replicas.Ancestors.Path(dir))
 		}
 	}
 	slices.Sort(paths)

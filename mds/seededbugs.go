@@ -6,12 +6,15 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/recovery"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -69,6 +72,27 @@ func (r *Rank) seedFault(f Fault) {
 		// Operations and transactions.
 
 		// Replicas and statistics.
+	case FaultCopyAlone:
+		r.replicas.FragStats.Hooks.Clients = func(wire.Ino) []*caps.Record { return nil }
+	case FaultCopyIgnored:
+		r.replicas.FragStats.Hooks.FragLock = func(*subtree.Row) *locker.Lock { return nil }
+	case FaultCopyOldSums:
+		receive, first := r.replicas.FragStats.Hooks.Receive, map[uint64]wire.FragStat{}
+		r.replicas.FragStats.Hooks.Receive = func(from wire.Rank, sender wire.Instance, m *wire.DirLock) {
+			if m.Op == wire.ReplicaConfirm {
+				first[m.ID] = m.Stat
+			}
+			m.Stat = first[m.ID]
+			receive(from, sender, m)
+		}
+	case FaultCopyFormer:
+		r.replicas.Hooks.SameReplica = func(_, _ uint64) bool { return true }
+	case FaultSumsAlone:
+		r.stats.Hooks.Gather = func(dir wire.Ino, _ map[wire.Rank][]wire.Ino, deadline int64, fn func()) {
+			r.replicas.Rstats.Read(dir, nil, deadline, fn)
+		}
+	case FaultReplicaStays:
+		r.replicas.Ancestors.Hooks.Lock = func(wire.Ino) *locker.Lock { return nil }
 
 		// Migration.
 	}

@@ -103,9 +103,7 @@ func (r sessionHost) Greeting(s *sessions.Session) (*wire.SessionOpened, journal
 
 func (r sessionHost) QuietEnded() {
 	r.caps.RefreshAll()
-	for _, c := range r.copies {
-		r.engine.Touch(&c.lock[0]) // other ranks may want to change names
-	}
+	r.replicas.FragStats.QuietEnded()
 }
 
 // tickSessions does what is due: stale sessions, the ladder, silence, turns, reconnect.

@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/placement"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -44,7 +45,7 @@ type spread struct {
 	pins  map[wire.Ino]bool // … that are pinned
 	grown bool              // there are more ranks than there were in this life: what was pinned to them may be here
 	ranks uint32            // for how many of them all was looked at last; 0: in this life not yet
-	above bool              // other ranks have rules above what is ours, perhaps
+
 	placement.Queue
 }
 
@@ -114,7 +115,7 @@ var opSetRule = opDesc{
 			return eNOSPC
 		}
 		q.In = in
-		q.Locks.X(r.policy(in))
+		q.Locks.X(r.replicas.Ancestors.Lock(in))
 		q.Locks.X(&in.Lock[cache.LockXattr])
 		return q.FetchHeader(in)
 	},
@@ -179,31 +180,31 @@ func (r *Rank) ruleFor(up *cache.Inode, ino wire.Ino) (to wire.Rank, why string,
 	if !r.rulesAnywhere() {
 		return wire.NoRank, "", true
 	}
-	x, placed := rung{in: up}, false
-	if x.rule(distributedXattr) != nil {
-		return placement.RankFor(ino, r.env.FSMap.MaxRanks), fmt.Sprintf("%s of %s places it", distributedXattr, r.pathOf(up)), true
+	x, placed := replica.LocalDir(up), false
+	if x.Xattr(distributedXattr) != nil {
+		return placement.RankFor(ino, r.env.FSMap.MaxRanks), fmt.Sprintf("%s of %s places it", distributedXattr, r.replicas.Ancestors.Path(up)), true
 	}
 	for n := 0; !placed && n < maxAscents; n++ {
-		if p := x.rule(randomXattr); p != nil {
+		if p := x.Xattr(randomXattr); p != nil {
 			if !placement.Drawn(ino, p) {
 				break
 			}
-			return placement.RankFor(ino, r.env.FSMap.MaxRanks), fmt.Sprintf("%s of %s places it", randomXattr, r.pathOfRung(x)), true
+			return placement.RankFor(ino, r.env.FSMap.MaxRanks), fmt.Sprintf("%s of %s places it", randomXattr, r.replicas.Ancestors.DirPath(x)), true
 		}
-		if x.pinned() {
+		if x.Pinned() {
 			break
 		}
-		if x, known = r.above(x); !known || x == (rung{}) {
+		if x, known = r.replicas.Ancestors.Parent(x); !known || x.Ino() == 0 {
 			return wire.NoRank, "", known
 		}
-		placed = x.rule(distributedXattr) != nil // what lies in x is where it is, with all below, by a closer word than what is further up
+		placed = x.Xattr(distributedXattr) != nil // what lies in x is where it is, with all below, by a closer word than what is further up
 	}
 	return wire.NoRank, "", true
 }
 
 // rulesAnywhere reports whether there may be any rule for directories that are made here.
 func (r *Rank) rulesAnywhere() bool {
-	return r.env.Several() && (len(r.spread.rules) > 0 || r.spread.above)
+	return r.env.Several() && (len(r.spread.rules) > 0 || r.replicas.Ancestors.MayHaveRules())
 }
 
 // placeNew looks where a new directory belongs.
@@ -218,16 +219,6 @@ func (r *Rank) placeNew(dn *cache.Dentry) {
 	case why != "" && to != r.cfg.Rank:
 		r.spread.Add(p)
 	}
-}
-
-// heardAbove: other ranks have said something of directories above ours.
-func (r *Rank) heardAbove() {
-	s := &r.spread
-	s.above = len(r.taken) > 0
-	for _, c := range r.replicas {
-		s.above = s.above || !c.readable() || !c.lock[0].Steady() || len(c.v.Rules) > 0 || c.v.Up != 0 && !r.hasDir(c.v.Up) && r.replicas[c.v.Up] == nil
-	}
-	s.RetryDeferred()
 }
 
 // placeMoved does so with one that was renamed; random rules are about new ones only.
@@ -405,7 +396,7 @@ func (r *Rank) placeOne(p placement.Dentry) {
 		return
 	}
 	if r.subtrees.Len() >= maxGiven {
-		r.logf(LogWarn, "%s/%s stays: %d directories are at other ranks already, which is all that ephemeral pins may give away", r.pathOf(up), p.Name, r.subtrees.Len())
+		r.logf(LogWarn, "%s/%s stays: %d directories are at other ranks already, which is all that ephemeral pins may give away", r.replicas.Ancestors.Path(up), p.Name, r.subtrees.Len())
 		return
 	}
 	s.Begin(dn.Ino(), r.env.Now)

@@ -1,8 +1,6 @@
 package mds
 
 import (
-	"slices"
-
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -27,9 +25,5 @@ func (r *Rank) answerForStopped() {
 			r.onExportEnd(m.Rank, &wire.ExportEnd{Ino: m.Ino, Attempt: m.Attempt})
 		}
 	}
-	for _, c := range slices.Clone(r.charges) {
-		if r.env.Stopped(c.to) { // the name is another rank's now
-			r.onCharged(&wire.Charged{Charge: *c.m, Gone: true, At: wire.NoRank})
-		}
-	}
+	r.stats.RanksStopped()
 }

@@ -96,7 +96,7 @@ func (r *Rank) newName(q *request.Request, p *pact) (b spot, to wire.Lead, e err
 	b = spot{wire.NameAt{Dir: q.NewDir, Name: q.NewName, At: r.cfg.Rank}, q.NewDir}
 	at, known := p.at[q.NewDir]
 	if p.part.Ino == 0 && p.tries == 0 {
-		p.part = r.knownPart(q.NewDir, q.NewName)
+		p.part = r.replicas.FragTrees.Lookup(q.NewDir, q.NewName)
 	}
 	if p.part.Ino != 0 {
 		b.Dir, at, known = p.part.Ino, p.part.At, true

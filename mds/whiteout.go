@@ -33,6 +33,6 @@ func (r *Rank) leaveWhiteout(ent *entry, q *request.Request, dn *cache.Dentry, i
 		rec.GID = dir.GID
 	}
 	r.cache.Bind(dn, record.Primary, r.cache.Add(rec))
-	r.count(dn, +1)
+	r.stats.Count(dn, +1)
 	ent.AddDentry(dn)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
+	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
@@ -188,8 +189,8 @@ func (r *Rank) ownersOf(l *locker.Lock, q *request.Request) (out []On) {
 	if mask := l.Type().Mask(); mask != 0 {
 		in, _ := obj.(*cache.Inode)
 		dn, _ := obj.(*cache.Dentry)
-		if c, is := obj.(*dirCopy); is {
-			in = c.dir()
+		if in == nil {
+			in = replica.InodeOf(obj)
 		}
 		for i, n := 0, obj.Clients(); i < n; i++ {
 			c := obj.Client(i)

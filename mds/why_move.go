@@ -32,7 +32,7 @@ func (r *Rank) moveOwners(q *request.Request) []On {
 			}
 			if x := r.frozenBy(in); x != nil {
 				on := On{Kind: "request", Client: x.q.Session.Instance.String(), Host: x.q.Session.Mount(), Tid: uint64(x.q.Tid), Ino: x.Root.Ino().String(), SinceMs: (r.env.Now - x.q.Began()) / 1e6}
-				on.Text = fmt.Sprintf("%v of %s, which hands %s to mds rank %d: %s", x.q, r.asker(x.q), r.pathOf(x.Root), x.To, x.q.Reason)
+				on.Text = fmt.Sprintf("%v of %s, which hands %s to mds rank %d: %s", x.q, r.asker(x.q), r.replicas.Ancestors.Path(x.Root), x.To, x.q.Reason)
 				return []On{on}
 			}
 		}
@@ -43,17 +43,15 @@ func (r *Rank) moveOwners(q *request.Request) []On {
 			}
 		}
 	case whyCopies:
-		for _, m := range r.subtrees.ExportedFrags(q.Ino) {
-			if f := r.makeCopy(q.Ino, true).at(m.Rank); f == nil || f.has == nil {
-				return []On{onRank(m.Rank, fmt.Sprintf("to say what it has of ino %v", q.Ino))}
-			}
-		}
+		return []On{onRank(r.replicas.FragStats.Awaits(q.Ino), fmt.Sprintf("to say what it has of ino %v", q.Ino))}
 	case whySums:
-		return r.sumsOwners(ext(q).sums)
-	case whyParts:
-		if x := ext(q).round; x != nil && len(x.left) > 0 {
-			return []On{onRank(x.left[0].Rank, fmt.Sprintf("to let its part of ino %v follow", x.ino))}
+		var out []On
+		for _, n := range ext(q).sums.Awaits() {
+			out = append(out, onRank(n, "to say what it has that is counted above"))
 		}
+		return out
+	case whyParts:
+		return []On{onRank(ext(q).round.Awaits(), fmt.Sprintf("to let its part of ino %v follow", q.Ino))}
 	case whyNotActive:
 		if m := r.subtrees.Get(q.Ino); m != nil {
 			return []On{onRank(m.Rank, "to be active again")}
@@ -88,16 +86,16 @@ func (r *Rank) asker(q *request.Request) string {
 func (r *Rank) exportOwners(x *export) (out []On) {
 	switch {
 	case x.cut.out > 0:
-		return []On{onRank(x.To, fmt.Sprintf("to take directories below %s, which go before it; %d have gone", r.pathOf(x.Root), x.cut.gone))}
+		return []On{onRank(x.To, fmt.Sprintf("to take directories below %s, which go before it; %d have gone", r.replicas.Ancestors.Path(x.Root), x.cut.gone))}
 	case x.offered && !x.acked && len(x.lockers.who) > 0:
-		return []On{onRank(x.To, fmt.Sprintf("to take %s, and to hear of %d clients which file locks they have there", r.pathOf(x.Root), len(x.lockers.who)))}
+		return []On{onRank(x.To, fmt.Sprintf("to take %s, and to hear of %d clients which file locks they have there", r.replicas.Ancestors.Path(x.Root), len(x.lockers.who)))}
 	case x.offered && !x.acked:
-		return []On{onRank(x.To, "to take "+r.pathOf(x.Root))}
+		return []On{onRank(x.To, "to take "+r.replicas.Ancestors.Path(x.Root))}
 	case x.tree.phase == treeTrim:
-		text := fmt.Sprintf("the OSDs: what is below %s is being written; %d directories are dirty, the journal begins at %d, not yet at %d", r.pathOf(x.Root), len(r.cache.DirtyDirs()), r.log.Start(), x.tree.mark)
+		text := fmt.Sprintf("the OSDs: what is below %s is being written; %d directories are dirty, the journal begins at %d, not yet at %d", r.replicas.Ancestors.Path(x.Root), len(r.cache.DirtyDirs()), r.log.Start(), x.tree.mark)
 		return []On{{Kind: "object", Ino: x.Root.Ino().String(), Text: text}}
-	case x.tree.phase == treeDrain && len(x.tree.todo) == 0 && len(r.nest.seek) > 0:
-		return []On{{Kind: "object", Ino: r.nest.seek[0].String(), Text: fmt.Sprintf("the OSDs: %d directories are read for the sums above them, ino %v first", len(r.nest.seek), r.nest.seek[0])}}
+	case x.tree.phase == treeDrain && len(x.tree.todo) == 0 && len(r.stats.Loading()) > 0:
+		return []On{{Kind: "object", Ino: r.stats.Loading()[0].String(), Text: fmt.Sprintf("the OSDs: %d directories are read for the sums above them, ino %v first", len(r.stats.Loading()), r.stats.Loading()[0])}}
 	case x.tree.phase != treeDrain || len(x.tree.todo) == 0:
 		return nil // the lock, object or journal that it waits for is named like anybody's
 	}

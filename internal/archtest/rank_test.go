@@ -26,6 +26,8 @@ var rankComponents = map[string][]string{
 	"mds/internal/request":   {"caps", "journal", "locker", "wire", "internal/watch", "mds/internal/cache", "mds/internal/confine", "mds/internal/dirfrag", "mds/internal/env", "mds/internal/errno", "mds/internal/issuer", "mds/internal/load", "mds/internal/mdlog", "mds/internal/recall", "mds/internal/record", "mds/internal/sessions", "mds/internal/stamp", "mds/internal/subtree", "mds/internal/trace", "mds/internal/update"},
 	"mds/internal/ranktest":  {"caps", "clustermap", "journal", "locker", "wire", "mds/internal/cache", "mds/internal/dirfrag", "mds/internal/env", "mds/internal/inonum", "mds/internal/issuer", "mds/internal/load", "mds/internal/mdlog", "mds/internal/objio", "mds/internal/output", "mds/internal/recall", "mds/internal/record", "mds/internal/request", "mds/internal/sessions", "mds/internal/subtree", "mds/internal/trace", "mds/internal/update"},
 	"mds/internal/twophase":  {"journal", "wire", "mds/internal/record", "mds/internal/timer"},
+	"mds/internal/replica":   {"caps", "journal", "locker", "wire", "mds/internal/cache", "mds/internal/env", "mds/internal/output", "mds/internal/record", "mds/internal/subtree", "mds/internal/timer", "mds/internal/update"},
+	"mds/internal/rstat":     {"journal", "wire", "mds/internal/cache", "mds/internal/record", "mds/internal/replica", "mds/internal/subtree", "mds/internal/timer", "mds/internal/update"},
 	"mds/internal/deadlock":  {"wire", "mds/filelock", "mds/internal/timer"},
 	"mds/internal/subtree":   {"wire", "mds/internal/cache", "mds/internal/dirfrag", "mds/internal/env", "mds/internal/inonum", "mds/internal/record"},
 	"mds/internal/env":       {"clustermap", "wire", "mds/internal/timer"},

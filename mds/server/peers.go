@@ -33,7 +33,10 @@ func (d *Daemon) sendPeers(list []mds.PeerSend) {
 			d.wg.Add(1)
 			go d.keepLine(line)
 		}
-		if line.conn == nil {
+		if m, is := p.Msg.(*wire.DirLock); is && line.conn != nil && line.conn.Level() == wire.Level1 {
+			p.Msg = m.AtLevel1()
+		}
+		if line.conn == nil || p.Msg == nil {
 			continue
 		}
 		if err := line.conn.Send(0, p.Msg); err != nil {

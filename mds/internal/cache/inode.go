@@ -14,8 +14,8 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Indexes of Inode.Lock, in lock order. ipolicy exists only while other ranks have replicas, and is
-// kept with those. There is no isnap. What inest and idft would guard changes within one step.
+// Indexes of Inode.Lock, in lock order. Package replica keeps ipolicy, inest and idft. There is no
+// isnap.
 const (
 	LockFile = iota
 	LockAuth

@@ -35,9 +35,6 @@ type Row struct {
 	// Importing.
 	Installing bool
 
-	// Imported.
-	SentRstat *wire.Sums // not yet acknowledged by the rank with the dentry
-
 	// An imported fragment.
 	AttrSeq    uint64 // of the last attributes taken from its directory
 	Idle       int    // intervals without use

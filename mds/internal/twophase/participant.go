@@ -215,6 +215,23 @@ func (t *Participant[W]) AfterLinking(ino wire.Ino, fn func()) bool {
 	return false
 }
 
+// Undecided returns a function that lists the coordinators of the parts that are prepared at this
+// moment and have not ended by then.
+func (t *Participant[W]) Undecided() func() []wire.Rank {
+	prepared := map[*Part]bool{}
+	for _, w := range t.parts {
+		prepared[w.base()] = w.base().Prepared()
+	}
+	return func() (ranks []wire.Rank) {
+		for _, w := range t.parts {
+			if prepared[w.base()] {
+				ranks = append(ranks, w.base().Coordinator)
+			}
+		}
+		return ranks
+	}
+}
+
 // RunWaiters runs the waiters of the parts that have ended, and reports whether there were any.
 func (t *Participant[W]) RunWaiters() bool {
 	woken := t.woken

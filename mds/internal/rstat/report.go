@@ -1,0 +1,226 @@
+package rstat
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// maxRedirects is how many redirects a file's report follows before it waits for the next batch.
+const maxRedirects = 4
+
+// report carries a delta to the rank that has the dentry of a subtree root, or the first link of a
+// file. It holds absolute values, so it can be repeated. The inode records them once that rank has
+// journaled them.
+type report struct {
+	to        wire.Rank
+	dir       *wire.Sums
+	file      *wire.Charge
+	since     uint64 // Seq of the file's oldest unacknowledged report
+	redirects int
+}
+
+func (s *Tracker) send(ino wire.Ino, r *report) {
+	s.reports[ino] = r
+	if r.dir != nil {
+		s.d.Peers.Send(r.to, s.d.Log.End(), r.dir)
+	} else {
+		s.d.Peers.Send(r.to, s.d.Log.End(), r.file)
+	}
+}
+
+// Forget drops the report of an inode that is exported or removed.
+func (s *Tracker) Forget(ino wire.Ino) { delete(s.reports, ino) }
+
+// Rejoined is called before the row of a subtree root is removed. The caller marks it dirty again.
+func (s *Tracker) Rejoined(in *cache.Inode) {
+	if in.IsDir() && (s.reports[in.Ino()] != nil || s.d.Subtrees.Apart(s.d.Subtrees.Get(in.Ino()))) {
+		in.RstatDirty = false
+		s.Forget(in.Ino())
+	}
+}
+
+// Redirect repeats a subtree's report to the rank that has taken over its dentry.
+func (s *Tracker) Redirect(row *subtree.Row) {
+	if r := s.reports[row.Ino]; r != nil {
+		r.to = row.Rank
+		s.send(row.Ino, r)
+	}
+}
+
+// PeerUp repeats the reports to a rank.
+func (s *Tracker) PeerUp(rank wire.Rank) {
+	for _, ino := range slices.Sorted(maps.Keys(s.reports)) {
+		if r := s.reports[ino]; r.to == rank {
+			s.send(ino, r)
+		}
+	}
+}
+
+// RanksStopped looks again for the links that stopped ranks had.
+func (s *Tracker) RanksStopped() {
+	for _, ino := range slices.Sorted(maps.Keys(s.reports)) {
+		if r := s.reports[ino]; r.file != nil && s.d.Env.Stopped(r.to) {
+			s.onFileAck(&wire.Charged{Charge: *r.file, Gone: true, At: wire.NoRank})
+		}
+	}
+}
+
+// Handle takes a message of another rank, and reports whether it is about statistics.
+func (s *Tracker) Handle(from wire.Rank, msg wire.Message) bool {
+	switch m := msg.(type) {
+	case *wire.Sums:
+		s.onDirReport(from, m)
+	case *wire.SumsTaken:
+		if r := s.reports[m.Sums.Ino]; r != nil && r.to == from && r.dir != nil && *r.dir == m.Sums {
+			s.acknowledged(m.Sums.Ino, dirStat(r.dir))
+		}
+	case *wire.Charge:
+		s.onFileReport(from, m)
+	case *wire.Charged:
+		s.onFileAck(m)
+	case *wire.SumsAsk: // the gather of a rank of level 1
+		s.Report(from, m.Below, m.Left, func() { s.d.Peers.Send(from, 0, &wire.SumsSaid{Seq: m.Seq}) })
+	default:
+		return false
+	}
+	return true
+}
+
+func dirStat(m *wire.Sums) record.Rstat {
+	return record.Rstat{RBytes: m.Bytes, RFiles: m.Files, RSubdirs: m.Subdirs, RCtime: m.Ctime}
+}
+
+func fileStat(m *wire.Charge) record.Rstat {
+	return record.Rstat{RBytes: m.Bytes, RFiles: 1, RCtime: m.Ctime}
+}
+
+// reportDir leaves a subtree root dirty, but out of the queue, until the acknowledgement or Rejoined.
+func (s *Tracker) reportDir(in *cache.Inode) {
+	in.RstatDirty = true
+	switch row, h := s.d.Subtrees.Get(in.Ino()), &in.Dir().Header; {
+	case !row.Is(record.Imported):
+		s.d.Env.Errorf("%v is stored as %v, but no rank has its dentry", in, in.Primary())
+	case s.reports[row.Ino] == nil && !s.d.Subtrees.Apart(row):
+		m := &wire.Sums{Ino: row.Ino, Bytes: h.RBytes, Files: h.RFiles, Subdirs: h.RSubdirs, Ctime: h.RCtime}
+		s.send(row.Ino, &report{to: row.Rank, dir: m})
+	}
+}
+
+func (s *Tracker) reportFile(in *cache.Inode, to wire.Rank, redirects int) {
+	v, first := &in.Rec, in.Rec.Backs[0]
+	m := &wire.Charge{Seq: s.d.Env.NewID(), Ino: v.Ino, Dir: first.Dir, Name: first.Name, Bytes: v.Size, Ctime: v.Ctime}
+	r := &report{to: to, file: m, since: m.Seq, redirects: redirects}
+	if old := s.reports[v.Ino]; old != nil {
+		r.since = old.since
+	}
+	s.send(v.Ino, r)
+}
+
+func (s *Tracker) onDirReport(from wire.Rank, m *wire.Sums) {
+	switch row, again := s.d.Subtrees.Get(m.Ino), func() { s.onDirReport(from, m) }; {
+	case s.txns.AfterLinking(m.Ino, again):
+	case row.Is(record.Importing) && row.Rank == from: // it may stay there after all
+		row.Wait(again)
+	case !row.Is(record.Exported) || row.Rank != from || !row.Named:
+		// The subtree has returned with its sums, or the dentry's next rank gets the report.
+	case !s.d.Subtrees.WhenThawed(s.d.Cache, row, again):
+		s.d.Locator.OpenName(row.Parent, row.Name, func(d *cache.Dir) {
+			if d == nil {
+				s.d.Env.Errorf("directory %v, which has the dentry %q of %v, is missing", row.Parent, row.Name, m.Ino)
+			} else if dn := d.Lookup(row.Name); dn != nil && dn.IsForeignDir() && dn.Ino() == m.Ino {
+				if dn.ForeignRstat() != dirStat(m) {
+					d.SubRstat(dn.Counted())
+					dn.SetForeignRstat(dirStat(m))
+					s.add(d, dn.Counted())
+					s.commit(dn)
+				}
+				s.d.Peers.Send(from, s.d.Log.End(), &wire.SumsTaken{Sums: *m})
+			}
+		})
+	}
+}
+
+func (s *Tracker) onFileReport(from wire.Rank, m *wire.Charge) {
+	again := func() { s.onFileReport(from, m) }
+	s.findLink(record.Backpointer{Dir: m.Dir, Name: m.Name}, func(d *cache.Dir, rank wire.Rank) {
+		ack := &wire.Charged{Charge: *m, Gone: true, At: rank}
+		switch {
+		case d == nil:
+		case s.d.Subtrees.FrozenBy(d.Inode()) != nil:
+			s.d.Subtrees.FrozenBy(d.Inode()).Wait(again)
+			return
+		case s.chargeForeign(d.Lookup(m.Name), from, m):
+			ack.Gone = false
+		case s.txns.AfterLinking(m.Ino, again):
+			return
+		}
+		s.d.Peers.Send(from, s.d.Log.End(), ack)
+	})
+}
+
+// chargeForeign counts another rank's file at dn, if that is a link to it.
+func (s *Tracker) chargeForeign(dn *cache.Dentry, rank wire.Rank, m *wire.Charge) bool {
+	if dn == nil || dn.Kind() != record.Remote || dn.IsForeignDir() || dn.Ino() != m.Ino || dn.Inode() != nil {
+		return false
+	}
+	if !dn.IsForeignFile() {
+		dn.SetFileRank(rank) // it was exported
+	}
+	if c, d := dn.Charge(), dn.Dir(); c == nil || c.Bytes != m.Bytes || d.Header.RCtime.Before(m.Ctime) {
+		rank = dn.FileRank()
+		d.SubRstat(dn.Counted())
+		dn.SetCharge(m.Bytes)
+		dn.SetFileRank(rank)
+		s.add(d, fileStat(m))
+		s.commit(dn)
+	}
+	return true
+}
+
+func (s *Tracker) onFileAck(m *wire.Charged) {
+	c := &m.Charge
+	r, in := s.reports[c.Ino], s.linked(c.Ino)
+	current := in != nil && !in.IsStray() && isFirstLink(in, record.Backpointer{Dir: c.Dir, Name: c.Name})
+	switch {
+	case r == nil || r.file == nil || *r.file != *c: // a newer report is on its way
+	case in == nil || current && !m.Gone:
+		s.acknowledged(c.Ino, fileStat(c))
+	case current && m.At != wire.NoRank && m.At != s.d.Env.Rank && r.redirects < maxRedirects:
+		s.reportFile(in, m.At, r.redirects+1)
+	default: // the link is moving
+		s.Forget(c.Ino)
+		s.MarkIfStale(in)
+	}
+}
+
+// linked returns an inode that is cached with its primary dentry, or nil.
+func (s *Tracker) linked(ino wire.Ino) *cache.Inode {
+	if in := s.d.Cache.Inode(ino); in != nil && !in.IsStub() && in.Primary() != nil {
+		return in
+	}
+	return nil
+}
+
+func (s *Tracker) acknowledged(ino wire.Ino, counted record.Rstat) {
+	s.Forget(ino)
+	in := s.linked(ino)
+	if in == nil {
+		s.load(ino)
+		return
+	}
+	in.Rec.SetRstat(counted)
+	s.commit(in.Primary())
+	in.RstatDirty = in.RstatDirty && !in.IsDir()
+	s.MarkIfStale(in)
+}
+
+func (s *Tracker) commit(dn *cache.Dentry) {
+	e := s.d.Updates.BeginUnstamped()
+	e.AddDentry(dn)
+	s.pos = s.d.Updates.Submit(e)
+}

@@ -1,0 +1,214 @@
+// Package rstat maintains recursive statistics (docs/internals/rstats.md).
+//
+// A directory's header holds the sum over its dentries, and changes in the same journal entry as
+// they do. Its parent counts a copy in the directory's inode, and only this copy lags (in CephFS,
+// rstat and accounted_rstat). Likewise a hard-linked file is charged to the dentry of its first
+// back-pointer, and its inode records the charge (5.1). An inode whose copy may be behind is dirty.
+//
+// Replay finds the dirty inodes again: the journal has the change, or a segment head lists them.
+package rstat
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/replica"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Transactions are the two-phase commits in which the rank is a participant.
+type Transactions interface {
+	// AfterLinking defers fn, and returns true, if a prepared transaction changes a link of ino.
+	AfterLinking(ino wire.Ino, fn func()) bool
+	// Undecided returns a function that lists the coordinators of the transactions that are
+	// prepared at this moment and have not ended by then.
+	Undecided() func() []wire.Rank
+}
+
+// Tracker holds the deltas of one rank.
+type Tracker struct {
+	Hooks struct {
+		Gather func(dir wire.Ino, roots map[wire.Rank][]wire.Ino, deadline int64, fn func())
+	}
+	d     replica.Deps
+	txns  Transactions
+	lagNs *int64
+	locks *replica.Rstats
+	pos   journal.Pos
+
+	dirty           []*cache.Inode // oldest first
+	taken, required uint64         // how many have left that list, and how many readers wait for
+	due             timer.Timer
+
+	loads   []load // the first running ones are being read
+	running int
+	loadSeq uint64
+	frozen  []wire.Ino // files whose first link is in a frozen subtree
+
+	reports map[wire.Ino]*report
+	tasks   []*Task
+}
+
+// New returns a Tracker that owns the deltas under locks. Without a reader they wait for lagNs.
+func New(d replica.Deps, locks *replica.Rstats, txns Transactions, lagNs *int64) *Tracker {
+	s := &Tracker{d: d, txns: txns, lagNs: lagNs, locks: locks, reports: map[wire.Ino]*report{}}
+	s.Hooks.Gather, locks.Deltas = locks.Read, s
+	return s
+}
+
+// Pos is the journal position that a reply with statistics depends on. Propagation stamps no object,
+// so other replies do not wait for it.
+func (s *Tracker) Pos() journal.Pos { return s.pos }
+
+// Count adjusts a directory's totals after dn is linked (+1), or before it is unlinked (-1).
+func (s *Tracker) Count(dn *cache.Dentry, by int) {
+	if dn.IsFrag() {
+		return // its entries are the directory's own
+	}
+	d := dn.Dir()
+	system := d.Inode().IsSystem()
+	for at := d; at != nil; at = at.FragOf() {
+		at.Header.Entries += uint64(by)
+		if dn.Type() == record.ModeDir && !system {
+			at.Header.Subdirs += uint64(by)
+		}
+	}
+	if system {
+		return
+	}
+	if by > 0 {
+		d.AddRstat(dn.Counted())
+	} else {
+		d.SubRstat(dn.Counted())
+	}
+	s.MarkDirty(d.Whole().Inode())
+	s.d.Locator.Frags.Consider(d)
+}
+
+func (s *Tracker) add(d *cache.Dir, delta record.Rstat) {
+	d.AddRstat(delta)
+	s.MarkDirty(d.Whole().Inode())
+}
+
+// Resized counts a file's change of size. The next journal entry must have its primary dentry.
+func (s *Tracker) Resized(in *cache.Inode, old uint64) {
+	if d := in.Primary().Dir(); !d.Inode().IsSystem() && old != in.Rec.Size {
+		s.add(d, record.Rstat{RBytes: in.Rec.Size - old})
+	}
+}
+
+// NoteChange is called with every primary dentry that an update journals. It counts the ctime, and
+// any change of a hard-linked file.
+func (s *Tracker) NoteChange(dn *cache.Dentry) {
+	switch in, d := dn.Inode(), dn.Dir(); {
+	case d.Inode().IsSystem():
+		if !in.IsDir() && !in.IsStray() && in.Rec.Rstat() != chargeOf(in) {
+			s.MarkDirty(in)
+		}
+	case !dn.IsFrag() && d.Header.RCtime.Before(in.Rec.Ctime):
+		s.add(d, record.Rstat{RCtime: in.Rec.Ctime})
+	}
+}
+
+func chargeOf(in *cache.Inode) record.Rstat {
+	return record.Rstat{RBytes: in.Rec.Size, RFiles: 1, RCtime: in.Rec.Ctime}
+}
+
+// Charge counts a hard-linked file at dn, which counts nothing so far.
+func (s *Tracker) Charge(dn *cache.Dentry, in *cache.Inode) {
+	dn.SetCharge(in.Rec.Size)
+	in.Rec.SetRstat(chargeOf(in))
+	s.add(dn.Dir(), chargeOf(in))
+}
+
+// LoseCharge is called before dn, a link of in, is removed.
+func (s *Tracker) LoseCharge(in *cache.Inode, dn *cache.Dentry) {
+	if dn.Charge() != nil {
+		in.Rec.DropRstat()
+		s.MarkDirty(in)
+	}
+}
+
+// MarkDirty queues in for propagation.
+func (s *Tracker) MarkDirty(in *cache.Inode) {
+	if in.RstatDirty || in.Ino() == wire.RootIno {
+		return
+	}
+	in.RstatDirty = true
+	s.dirty = append(s.dirty, in)
+	if s.due.At() == 0 {
+		s.d.Env.Timers.Set(&s.due, s.d.Env.Now+*s.lagNs)
+	}
+}
+
+// MarkIfStale does so if the cache shows a delta.
+func (s *Tracker) MarkIfStale(in *cache.Inode) {
+	if stale(in) {
+		s.MarkDirty(in)
+	}
+}
+
+func hasHeader(in *cache.Inode) bool { return in != nil && in.Dir() != nil && in.Dir().HasHeader() }
+
+func stale(in *cache.Inode) bool {
+	switch {
+	case in.IsStub() || in.IsStray() || in.Ino() < wire.FirstFreeIno:
+		return false
+	case !in.IsDir():
+		return in.InLinksDir() && in.Rec.Rstat() != chargeOf(in)
+	}
+	return hasHeader(in) && in.Dir().FragOf() == nil && in.Dir().Header.Rstat != in.Rec.Rstat()
+}
+
+// Pending lists all inodes that may have a delta, for a segment head.
+func (s *Tracker) Pending() (list []wire.Ino) {
+	for _, in := range s.dirty {
+		list = append(list, in.Ino())
+	}
+	return slices.Concat(list, s.Loading(), s.frozen, slices.Sorted(maps.Keys(s.reports)))
+}
+
+// Check panics unless a header is the sum over its dentries, and every delta is pending.
+func (s *Tracker) Check(d *cache.Dir) {
+	in := d.Inode()
+	if in.IsStub() || in.IsSystem() || in.IsStray() || !d.HasHeader() {
+		return
+	}
+	if stale(in) && !in.RstatDirty && !slices.Contains(s.Loading(), in.Ino()) {
+		must.Failf("%v holds %v and is counted as %v, but is not dirty", in, &d.Header.Rstat, in.Rec.Rstat())
+	}
+	var sum record.Rstat
+	for _, dn := range d.All {
+		switch child := dn.Inode(); {
+		case dn.IsNull():
+		case dn.Kind() == record.Primary && (child == nil || dn.IsFrag() && !hasHeader(child)):
+			return // not cached
+		case dn.IsFrag() && child != nil:
+			sum.Add(child.Dir().Header.Rstat)
+		case dn.Kind() == record.Primary:
+			sum.Add(dn.Counted())
+			sum.Add(record.Rstat{RCtime: child.Rec.Ctime})
+		default:
+			sum.Add(dn.Counted())
+			s.checkCharge(dn, child)
+		}
+	}
+	h := d.Header.Rstat
+	if sum.Add(record.Rstat{RCtime: h.RCtime}); d.Complete() && h != sum {
+		must.Failf("%v: header counts %s, its dentries %s", in, h.String(), sum.String())
+	}
+}
+
+// checkCharge allows for a dentry that has just arrived from another rank with its directory.
+func (s *Tracker) checkCharge(dn *cache.Dentry, in *cache.Inode) {
+	if c := dn.Charge(); c != nil && in != nil {
+		agrees := in.Rec.Rstat().RBytes == c.Bytes && len(in.Rec.Backs) > 0 && in.Rec.Backs[0] == s.d.Subtrees.Backpointer(dn)
+		must.Holdf(agrees || s.d.Env.HadOthers() && slices.Contains(s.Pending(), in.Ino()),
+			"%v does not record its charge at %v", in, dn)
+	}
+}

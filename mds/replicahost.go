@@ -1,0 +1,41 @@
+package mds
+
+import (
+	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/replica"
+	"github.com/capstan-fs/capstan/mds/internal/rstat"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+func (r *Rank) initReplicas() {
+	deps := replica.Deps{Env: &r.env, Cache: r.cache, Subtrees: r.subtrees, Locator: r.locator,
+		Updates: r.updates, Peers: r.peers, Engine: r.engine, Log: &r.log}
+	r.replicas = replica.New(deps, r.sessions.Quiet)
+	r.replicas.Ancestors.OnChange = r.spread.RetryDeferred
+	r.replicas.Attrs.OnChange = r.noteRule
+	r.stats = rstat.New(deps, &r.replicas.Rstats, r.participant, &r.cfg.NestLagNs)
+}
+
+// Tell implements locker.Host, as do Pin, Absorb and Base.
+func (r *Rank) Tell(to wire.Rank, l *locker.Lock, m locker.Msg) { r.replicas.Tell(to, l, m) }
+func (r *Rank) Pin(o locker.Object, n int)                      { r.replicas.Pin(o, n) }
+func (r *Rank) Absorb(l *locker.Lock) bool                      { return r.replicas.Absorb(l) }
+
+// Base has nothing to do, because replicas report absolute values.
+func (r *Rank) Base(*locker.Lock) {}
+
+// Reissue implements locker.Host: what clients may hold of the object changed.
+func (r *Rank) Reissue(o locker.Object) {
+	switch o := o.(type) {
+	case *cache.Inode:
+		r.caps.Reissue(o)
+		r.replicas.FragStats.CapsChanged(o)
+	case *cache.Dentry:
+		r.leases.Reissue(o)
+	default:
+		if in := replica.InodeOf(o); in != nil {
+			r.caps.Reissue(in)
+		}
+	}
+}
