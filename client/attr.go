@@ -167,6 +167,11 @@ func (c *Client) Setattr(k *Caller, ino wire.Ino, s SetAttr) (Attr, error) {
 	r := &wire.Request{Op: wire.OpSetattr, Ino: ino, Set: s.Set, Attr: s.Attr}
 	var cl *call
 	if s.Set&wire.SetSize != 0 && in.isReg() {
+		var ch charge
+		defer ch.end()
+		if err := c.chargeResize(k, &ch, in, s.Attr.Size); err != nil {
+			return Attr{}, err
+		}
 		if grown, err := c.growMapped(k, in, s); grown || err != nil {
 			a := c.attrOf(in)
 			a.TTL = 0

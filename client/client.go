@@ -128,6 +128,8 @@ type Client struct {
 
 	dentries   dentryCache
 	linkChecks linkChecks
+	quotas     quotas
+	tickets    *tickets
 
 	rank0    *session
 	sessions []*session // with each rank that was ever asked, by rank
@@ -177,6 +179,8 @@ func New(ctx context.Context, cfg Config) (*Client, error) {
 		toldDirs: map[*Inode]struct{}{},
 		closed:   make(chan struct{}),
 		gen:      1,
+		quotas:   quotas{gen: 1, realms: map[wire.Ino]*realm{}},
+		tickets:  newTickets(cfg.Identity),
 		wb:       writeback{bufs: map[*Inode]struct{}{}},
 	}
 	c.bugs = seedBugs(c, cfg.Wrong)
@@ -185,7 +189,7 @@ func New(ctx context.Context, cfg Config) (*Client, error) {
 	c.byKernel.init()
 	c.sleepers.init()
 	c.inst = c.cfg.Identity.Bind(newInstance())
-	c.objects = cfg.Cluster.Objects(c.inst)
+	c.objects = c.dialObjects()
 	c.mu.Lock()
 	c.rank0 = c.sessionWith(0)
 	c.root = c.inodeFor(wire.RootIno)

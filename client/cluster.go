@@ -71,7 +71,7 @@ func (m *netCluster) Dial(ctx context.Context, addr string, self wire.Instance, 
 }
 
 func (m *netCluster) Objects(self wire.Instance) Objects {
-	return netObjects{objecter.New(objecter.Config{
+	return netObjects{o: objecter.New(objecter.Config{
 		Net: m.cfg.Net, Maps: m.cfg.Maps, Log: m.cfg.Log,
 		Self:        msgr.Peer{Instance: self, Cluster: m.cfg.Cluster},
 		SpreadReads: m.cfg.SpreadReads,
@@ -101,7 +101,10 @@ func (l netLink) Send(tid uint64, m wire.Message) error { return l.c.Send(tid, m
 func (l netLink) Flush()                                { l.c.Flush() }
 func (l netLink) Close()                                { l.c.Close() }
 
-type netObjects struct{ o *objecter.Objecter }
+type netObjects struct {
+	o       *objecter.Objecter
+	tickets *tickets
+}
 
 func (n netObjects) Close() { n.o.Close() }
 
@@ -113,11 +116,11 @@ func (n netObjects) Waiting(about func(wire.ObjectID) bool) (wire.PGID, bool) {
 }
 
 func (n netObjects) Submit(obj wire.ObjectID, ops []wire.ObjOp, barrier wire.Epoch, done ObjDone) {
-	n.o.Submit(obj, ops, objecter.Options{Barrier: barrier}, func(r objecter.Result, err error) { done(r.Errno, r.Ops, err) })
+	n.o.Submit(obj, ops, objecter.Options{Barrier: barrier, Ticket: n.tickets.of(obj)}, func(r objecter.Result, err error) { done(r.Errno, r.Ops, err) })
 }
 
 func (n netObjects) SubmitGranted(obj wire.ObjectID, ops []wire.ObjOp, barrier wire.Epoch, done ObjDone) {
-	n.o.Submit(obj, ops, objecter.Options{Barrier: barrier, Granted: true}, func(r objecter.Result, err error) { done(r.Errno, r.Ops, err) })
+	n.o.Submit(obj, ops, objecter.Options{Barrier: barrier, Ticket: n.tickets.of(obj), Granted: true}, func(r objecter.Result, err error) { done(r.Errno, r.Ops, err) })
 }
 
 func (n netObjects) Space(obj wire.ObjectID, bytes, want uint64) (objecter.SpaceState, <-chan struct{}) {

@@ -56,6 +56,11 @@ func (c *Client) create(k *Caller, r *wire.Request) (e Entry, f *File, err error
 	c.ref(d)
 	defer c.unref(d)
 	r.Mode = modeInDir(k, d, r.Mode)
+	var ch charge
+	defer ch.end()
+	if err := c.chargeName(k, &ch, d, r); err != nil {
+		return e, nil, err
+	}
 	var cl *call
 	ended := c.ownChange(d)
 	defer func() { ended(err, cl, r.Name) }()
@@ -67,6 +72,9 @@ func (c *Client) create(k *Caller, r *wire.Request) (e Entry, f *File, err error
 	in := cl.in
 	if in == nil {
 		return e, nil, eIO
+	}
+	if r.Op == wire.OpTmpfile {
+		in.quota.realm = d.quota.realm
 	}
 	opening := c.completeOpen(k, d, cl)
 	switch {

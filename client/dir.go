@@ -202,6 +202,7 @@ func (c *Client) learnListing(cl *call, dir *Inode, m *wire.Reply) {
 			in := c.applyStat(cl.s, r.Stat)
 			if in.cap.id == 0 && in.refs == 0 && in.nlookup == 0 {
 				delete(c.inodes, in.ino)
+				c.tickets.forget(in.ino)
 			} else {
 				c.maybeIdle(in)
 			}
@@ -400,6 +401,9 @@ func (c *Client) Removexattr(k *Caller, ino wire.Ino, name string) error {
 }
 
 func (c *Client) xattrOp(k *Caller, r *wire.Request) error {
+	if err := permitXattr(k, r.Xname); err != nil {
+		return err
+	}
 	c.mu.Lock()
 	defer c.unlockFlush()
 	in, err := c.byIno(r.Ino)

@@ -33,7 +33,9 @@ func (c *Client) Fallocate(k *Caller, f *File, off, n uint64, mode uint32) error
 		return nil
 	}
 	if mode == 0 && n > 64<<20 {
-		st, err := c.Statfs(k)
+		c.mu.Lock()
+		st, err := c.clusterStatfs(k)
+		c.unlockFlush()
 		if err != nil {
 			return err
 		}
@@ -43,6 +45,13 @@ func (c *Client) Fallocate(k *Caller, f *File, off, n uint64, mode uint32) error
 	}
 	c.mu.Lock()
 	defer c.unlockFlush()
+	var ch charge
+	defer ch.end()
+	if mode&FallocKeepSize == 0 {
+		if err := c.chargeResize(k, &ch, f.in, off+n); err != nil {
+			return err
+		}
+	}
 	if mode == 0 {
 		return c.fallocate(k, f, off, n, mode)
 	}

@@ -233,10 +233,18 @@ func (c *Client) fsync(k *Caller, f *File) error {
 	return f.lost()
 }
 
-// Statfs is the size of the file system.
+// Statfs is the size of the file system, or of the quota that applies to the root of the mount.
 func (c *Client) Statfs(k *Caller) (wire.Statfs, error) {
 	c.mu.Lock()
 	defer c.unlockFlush()
+	st, err := c.clusterStatfs(k)
+	if err == nil {
+		err = c.limitStatfs(k, &st)
+	}
+	return st, err
+}
+
+func (c *Client) clusterStatfs(k *Caller) (wire.Statfs, error) {
 	cl, err := c.do(k, &wire.Request{Op: wire.OpStatfs, Ino: wire.RootIno})
 	if err != nil {
 		return wire.Statfs{}, err

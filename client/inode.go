@@ -26,6 +26,7 @@ type Inode struct {
 	xattrs  []wire.KV
 	hasACL  bool
 	flags   wire.InodeFlags
+	quota   inodeQuota
 
 	parent wire.Ino // how it was reached last: a hint for a new rank
 	name   string
@@ -195,8 +196,10 @@ func (in *Inode) applyAttr(st *wire.InodeStat) {
 	was := toldAttr{a.Size, a.Mtime}
 	defer func() { in.changedFrom(was) }()
 	defer in.keepAtime(a.Atime, in.timeSeq)
+	in.c.tickets.learn(st)
 	if t := m.Mode & 0170000; t != 0 {
 		a.Mode = a.Mode&07777 | t
+		in.quota.learn(st.Realm, in.c.quotas.gen)
 	}
 	if in.ever == 0 {
 		a.Rdev, a.Btime = m.Rdev, m.Btime

@@ -111,6 +111,11 @@ func (c *Client) nameOp(k *Caller, r *wire.Request, entry bool) (e Entry, err er
 		defer c.unref(nd)
 		dirs = append(dirs, nd)
 	}
+	var ch charge
+	defer ch.end()
+	if err := c.chargeName(k, &ch, d, r); err != nil {
+		return e, err
+	}
 	var cl *call
 	ended := c.ownChange(dirs...)
 	defer func() { ended(err, cl, r.Name, r.NewName) }()

@@ -304,6 +304,10 @@ func (c *Client) handle(s *session, m wire.Message) {
 		c.onRecall(s, m)
 	case *wire.AtimeNotice:
 		c.onAtimeNotice(m)
+	case *wire.QuotaNotice:
+		c.quotas.gen++
+	case *wire.QuotaRecall:
+		s.onQuotaRecall(m)
 	case *wire.LockProbe:
 		s.onLockProbe(m)
 	case *wire.LockQueued:
@@ -382,6 +386,7 @@ func (s *session) onReply(m *wire.Reply) {
 	if cl.in != nil && m.Early && makesFile(cl.req.Op) {
 		cl.in.born = s.find(m.Tid)
 	}
+	c.onQuotaReply(cl)
 	if cl.req.Op == wire.OpSetlk {
 		c.lockReplied(cl)
 	}

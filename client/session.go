@@ -15,7 +15,7 @@ import (
 )
 
 // features are announced to every rank.
-const features = wire.ClientLockProbe | wire.ClientAtimeNotice
+const features = wire.ClientLockProbe | wire.ClientAtimeNotice | wire.ClientQuota
 
 type sessState uint8
 
@@ -473,7 +473,8 @@ func (c *Client) startAnew() {
 	}
 	c.inst = c.cfg.Identity.Bind(newInstance())
 	old := c.objects
-	c.objects = c.cfg.Cluster.Objects(c.inst)
+	c.objects = c.dialObjects()
+	c.quotas.reset()
 	go old.Close()
 	c.wb.outbox, c.wb.full = nil, false
 	var known []wire.Ino
@@ -579,5 +580,6 @@ func (s *session) sendReconnect() {
 		s.send(0, m)
 	}
 	s.replayKept()
+	c.quotas.reset()
 	s.send(0, &wire.Reconnect{Instance: c.inst, Oldest: s.oldest(), Last: true, Features: features})
 }

@@ -56,6 +56,7 @@ func (in *Inode) unsettled() bool {
 func (c *Client) drop(in *Inode) {
 	in.unlist()
 	delete(c.inodes, in.ino)
+	c.tickets.forget(in.ino)
 	c.dropParts(in)
 	if in.dir != nil {
 		for _, e := range in.dir.names {

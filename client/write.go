@@ -77,10 +77,18 @@ func (c *Client) writeData(k *Caller, f *File, data []byte, off uint64, fl Write
 // may have changed everything: it is looked at from the start again.
 func (c *Client) writeOut(k *Caller, f *File, data []byte, off uint64, app bool) error {
 	in := f.in
+	var ch charge
+	defer ch.end()
 	for {
 		end, err := c.admit(k, f, &off, uint64(len(data)), app)
 		if err != nil {
 			return err
+		}
+		if !ch.covers(in, end) {
+			if err := c.chargeGrowth(k, &ch, in, end); err != nil {
+				return err
+			}
+			continue
 		}
 		room, err := c.awaitRoom(k, in, off, len(data))
 		switch {

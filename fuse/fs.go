@@ -397,10 +397,13 @@ func (fs *fileSystem) StatFs(cancel <-chan struct{}, h *fuse.InHeader, out *fuse
 	}
 	out.Bsize, out.Frsize = blockSize, blockSize
 	out.Blocks = s.Total / blockSize
-	out.Bfree = s.Avail / blockSize
-	out.Bavail = out.Bfree
+	out.Bfree = (s.Avail + s.Unavailable) / blockSize
+	out.Bavail = s.Avail / blockSize
 	out.Files = s.Inodes + 1<<40
 	out.Ffree = 1 << 40
+	if s.MaxInodes != 0 {
+		out.Files, out.Ffree = s.MaxInodes, s.MaxInodes-min(s.Inodes, s.MaxInodes)
+	}
 	out.NameLen = wire.MaxName
 	return fuse.OK
 }

@@ -33,7 +33,8 @@ var messageRoles = []struct {
 	{"mon", wire.RoleClient, "MonSubscribe MonCommand"},
 	{"osd", wire.RoleClient, "OSDOp SpaceRequest"},
 	{"mds", wire.RoleClient, `SessionOpen SessionClose Renew Reconnect Request CapUpdate CapRelease CapBusy LeaseAck
-		LockCancel LocksComing LockProbeAck`},
+		LockCancel LocksComing LockProbeAck QuotaRelease`},
+	{"mds", wire.RoleDaemon, "QuotaNotice"},
 	{"mon osd mds", wire.RoleAdmin, "AdminCommand"},
 	{"mon", wire.RoleAdmin, "MonHello"},
 	{"osd", wire.RoleAdmin, "PGScrub PGList PGLook"},
@@ -47,7 +48,7 @@ var messageRoles = []struct {
 	{"none", 0, `Hello HelloRefused SessionAck Goodbye Refusal AdminReply MonMaps MonNotLeader MonReply OSDBooted
 		PGCASReply MDSBeaconAck InoRangeReply MonCommandReply MonStanding MonJoined OSDReply PGScrubReply PGListed
 		PGLooked SpaceGrant SessionOpened SessionClosed RenewAck Reply Safe CapGrant Recall LeaseRevoke Reconnected
-		Evicted LockQueued LocksLeave Redirect Parted LockProbe AtimeNotice`},
+		Evicted LockQueued LocksLeave Redirect Parted LockProbe AtimeNotice QuotaRecall`},
 }
 
 func roleMaySend(t *testing.T, role wire.Role, daemon string, typ wire.Type) bool {

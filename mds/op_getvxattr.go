@@ -38,7 +38,11 @@ var opGetvxattr = opDesc{
 		q.DependOn(&q.In.ContentsStamp)
 		q.Stamp = max(q.Stamp, r.stats.Pos())
 		far := r.replicas.FragStats.Remote(q.In)
-		q.Reply(&wire.Reply{Tid: q.Tid, Value: vxattrOf(q.Xname).get(r, nil, q.In, &far)})
+		value := vxattrOf(q.Xname).get(r, nil, q.In, &far)
+		if value == nil {
+			return eNODATA
+		}
+		q.Reply(&wire.Reply{Tid: q.Tid, Value: value})
 		return ok
 	},
 }

@@ -36,6 +36,8 @@ func (r *Rank) fromPeer(ev *Event) {
 		return
 	}
 	switch m := ev.Msg.(type) {
+	case *wire.QuotaNotice:
+		r.quotas.NotifyClients()
 	case *wire.Export:
 		r.onExport(ev.Rank, m)
 	case *wire.Imported:

@@ -18,6 +18,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/purge"
+	"github.com/capstan-fs/capstan/mds/internal/quota"
 	"github.com/capstan-fs/capstan/mds/internal/recall"
 	"github.com/capstan-fs/capstan/mds/internal/recovery"
 	"github.com/capstan-fs/capstan/mds/internal/replica"
@@ -99,6 +100,7 @@ type Rank struct {
 	env env.Env
 
 	// components
+	quotas      *quota.Service
 	log         mdlog.Log
 	store       *objio.Client
 	sessions    *sessions.Table
@@ -198,6 +200,7 @@ func New(cfg Config) *Rank {
 	r.initReplicas()
 	r.initCaps()
 	r.initRequests()
+	r.initQuotas()
 	r.initFileLocks()
 	r.initRecovery()
 	r.seedBugs()
@@ -296,6 +299,7 @@ func (r *Rank) dispatch(ev *Event) {
 	case FromPeer:
 		r.fromPeer(ev)
 	case PeerUp:
+		r.quotas.PeerUp(ev.Rank)
 		r.peerUp(ev.Rank)
 	case Stop:
 		r.stop()
@@ -307,6 +311,7 @@ func (r *Rank) dispatch(ev *Event) {
 // background does what waits for a step to come to rest.
 func (r *Rank) background() {
 	r.requests.ReleaseThrottled()
+	r.quotas.Run()
 	r.tendBalance()
 	r.tendFrags()
 	r.tendDirSpreads()

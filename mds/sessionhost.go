@@ -64,6 +64,8 @@ func (r *Rank) fromSession(s *sessions.Session, ev *Event) {
 		r.caps.OnUpdate(s, m)
 	case *wire.CapRelease:
 		r.caps.OnRelease(s, m)
+	case *wire.QuotaRelease:
+		r.quotas.OnRelease(s, m)
 	case *wire.CapBusy:
 		r.caps.Revokes.OnBusy(s, m)
 	case *wire.LeaseAck:

@@ -69,6 +69,8 @@ var vxattrs = [...]vxattr{
 		get: func(r *Rank, b []byte, in *cache.Inode, _ *wire.FragStat) []byte {
 			return strconv.AppendInt(b, int64(r.sharing(in.Ino())), 10)
 		}, set: &opShare},
+	quotaVxattr(wire.QuotaBytesXattr, "limit on rbytes, with an optional unit such as G; 0 removes it"),
+	quotaVxattr(wire.QuotaFilesXattr, "limit on rentries; 0 removes it"),
 }
 
 // vxattrOf is nil if there is none of the name.

@@ -17,7 +17,8 @@ type Filter interface {
 	Limits(Limits) Limits
 	// Receive reports whether the Handler gets the frame. If not, Receive has answered it.
 	Receive(*Frame) bool
-	// Sending sees each message that is sent. It must not use the connection.
+	// Sending sees each message before it is encoded, and may complete it.
+	// It must not use the connection.
 	Sending(tid uint64, m wire.Message)
 	// Closed is called once, when the connection has ended or accept has refused it.
 	Closed()

@@ -46,9 +46,10 @@ type Config struct {
 
 // Options of one operation.
 type Options struct {
-	Barrier wire.Epoch // the OSD must have a map at least this new
-	FullTry bool       // may use the reserve of a full cluster
-	Granted bool       // a Claim covers the write
+	Barrier wire.Epoch       // the OSD must have a map at least this new
+	FullTry bool             // may use the reserve of a full cluster
+	Granted bool             // a Claim covers the write
+	Ticket  *wire.FileTicket // of the file, if the key has a path
 }
 
 // Result is the OSD's answer. Errno is the operation's own failure. The data of reads is in
@@ -336,7 +337,7 @@ func (o *Objecter) sendOp(q *op) {
 		flags |= wire.OSDResent
 		o.stats.Resent++
 	}
-	m := &wire.OSDOp{Epoch: max(o.m.Epoch, q.opt.Barrier), Oldest: o.ops.First().tid, PG: q.pg, Object: q.obj.Name, Flags: flags, Ops: q.ops}
+	m := &wire.OSDOp{Epoch: max(o.m.Epoch, q.opt.Barrier), Oldest: o.ops.First().tid, PG: q.pg, Object: q.obj.Name, Flags: flags, Ops: q.ops, Ticket: q.opt.Ticket}
 	var few [4][]byte
 	data := few[:0]
 	for i := range q.ops {

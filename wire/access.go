@@ -47,6 +47,12 @@ func (*ScopeQuery) WireType() Type { return TScopeQuery }
 // WireType implements Message.
 func (*ScopeReply) WireType() Type { return TScopeReply }
 
+// FileTicket proves to OSDs that a rank has found a file within the path of a key.
+type FileTicket struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	MAC      [16]byte
+}
+
 // Restricted reports whether the key has a path, is read-only or squashes root. id may be nil.
 func (id *Identity) Restricted() bool {
 	return id != nil && (id.Path != "" || id.ReadOnly || id.RootSquash)

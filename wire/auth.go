@@ -55,6 +55,8 @@ type KeyMap struct {
 	Required    bool    // connections without a key are refused
 	DaemonsOnly bool    // it covers only daemon keys, which is all that clients and tools meet
 	Keys        []KeyID // ascending
+
+	TicketSecret [32]byte `wire:"optional"` // of file tickets; only daemon keys get it
 }
 
 // Revoked reports whether the key was revoked. A key that is newer than the map is in force.

@@ -8,4 +8,5 @@ type ClientFeatures uint32
 const (
 	ClientLockProbe   ClientFeatures = 1 << iota // answers LockProbe
 	ClientAtimeNotice                            // accepts AtimeNotice
+	ClientQuota                                  // accepts QuotaNotice
 )

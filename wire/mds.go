@@ -194,10 +194,11 @@ const (
 	OpStatfs                  // → Reply.Statfs
 	OpGetvxattr               // Ino, Xname: a virtual xattr → Reply.Value
 	OpAtime                   // Atimes, of which the first is of Ino → Reply.Skipped
+	OpQuota                   // Ino = directory; Quota → Reply.Quota
 )
 
 var opNames = [...]string{"?", "lookup", "getattr", "readdir", "open", "create", "mkdir", "mknod", "symlink", "link",
-	"unlink", "rmdir", "rename", "setattr", "setxattr", "rmxattr", "getxattrs", "setlk", "getlk", "tmpfile", "statfs", "getvxattr", "atime"}
+	"unlink", "rmdir", "rename", "setattr", "setxattr", "rmxattr", "getxattrs", "setlk", "getlk", "tmpfile", "statfs", "getvxattr", "atime", "quota"}
 
 func (o Op) String() string {
 	if int(o) < len(opNames) {
@@ -301,6 +302,7 @@ type Request struct {
 	Expect     *Expect       `wire:"optional"` // what the permission check rested on
 	InodeFlags *InodeFlags   `wire:"optional"` // setxattr of InodeFlagsXattr: the new flags
 	Atimes     []AtimeUpdate `wire:"optional"` // atime
+	Quota      *QuotaRequest `wire:"optional"`
 }
 
 // WireType implements Message, as do the methods of the same name below.
@@ -336,8 +338,9 @@ type Reply struct {
 	Value    []byte     // getvxattr
 	Far      *Far       // lookup, create, link: the name leads to an inode of another rank; no Target then
 
-	Existed bool  `wire:"optional"` // create: the name was there, and nothing was created
-	Skipped []Ino `wire:"optional"` // atime: inodes that the rank did not have at hand
+	Existed bool        `wire:"optional"` // create: the name was there, and nothing was created
+	Skipped []Ino       `wire:"optional"` // atime: inodes that the rank did not have at hand
+	Quota   *QuotaReply `wire:"optional"`
 }
 
 // Attr is what stat shows.
@@ -371,6 +374,10 @@ type InodeStat struct {
 	Cap        *Cap // nil: no cap with this message
 
 	Flags InodeFlags `wire:"optional"` // valid with MaskAuth
+	// Realm is the first directory from the inode upwards that has a quota, or that the rank does not
+	// know; 0: no quota applies. It is valid whenever Attr.Mode is set.
+	Realm  Ino         `wire:"optional"`
+	Ticket *FileTicket `wire:"optional"` // of a file, for a key with a path
 }
 
 // Cap is the state of the client's cap as the rank last told it.
@@ -411,6 +418,10 @@ type Statfs struct {
 	_msgpack     struct{} `msgpack:",as_array"`
 	Total, Avail uint64   // bytes, after replication
 	Inodes       uint64
+
+	// Under a quota:
+	MaxInodes   uint64 `wire:"optional"` // 0: no limit
+	Unavailable uint64 `wire:"optional"` // bytes that it allows, but the cluster or an outer quota lacks
 }
 
 // ---- caps ------------------------------------------------------------------------------

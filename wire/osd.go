@@ -110,6 +110,7 @@ type OSDOp struct {
 	Object   string
 	Flags    OSDOpFlags
 	Ops      []ObjOp
+	Ticket   *FileTicket `wire:"optional"`
 }
 
 // OSDStatus says whether an OSDReply is the answer of the operation.

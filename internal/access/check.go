@@ -100,10 +100,12 @@ func (p *peer) checkContents(m wire.Message) *denial {
 	return nil
 }
 
-// maySet leaves pins to the keys that may change the whole tree, and other ceph.* xattrs to none.
+// maySet leaves pins and quotas to the keys that may change the whole tree, and other ceph.*
+// xattrs to none.
 func (p *peer) maySet(xattr string) bool {
 	switch xattr {
-	case "ceph.dir.pin", "ceph.dir.pin.distributed", "ceph.dir.pin.random", "ceph.dir.pin.shared":
+	case "ceph.dir.pin", "ceph.dir.pin.distributed", "ceph.dir.pin.random", "ceph.dir.pin.shared",
+		wire.QuotaBytesXattr, wire.QuotaFilesXattr:
 		return p.id.Path == "" && !p.id.RootSquash && !p.id.ReadOnly
 	}
 	return !strings.HasPrefix(xattr, "ceph.")
@@ -118,8 +120,12 @@ func (p *peer) checkInstance(named wire.Instance) *denial {
 }
 
 func (p *peer) checkObjectOp(m *wire.OSDOp) *denial {
-	if _, _, ok := wire.ParseDataObject(m.Object); !ok || m.PG.Pool != *p.guard.dataPool.Load() {
+	ino, _, ok := wire.ParseDataObject(m.Object)
+	if !ok || m.PG.Pool != *p.guard.dataPool.Load() {
 		return p.deny(syscall.EACCES, "may use only file data in the data pool")
+	}
+	if p.needsTickets() && !p.validTicket(ino, m.Ticket) {
+		return p.deny(syscall.EACCES, "is limited to %q and has no ticket for inode %v", p.id.Path, ino)
 	}
 	if m.Flags&wire.OSDFullTry != 0 {
 		return p.deny(syscall.EACCES, "may not use the space reserved for metadata")

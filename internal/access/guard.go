@@ -35,6 +35,7 @@ type Guard struct {
 	limits   limits
 	audit    auditLog
 	dataPool atomic.Pointer[uint32]
+	tickets  ticketSource // nil in an open cluster
 
 	mu    sync.Mutex
 	conns int

@@ -115,6 +115,9 @@ func (p *peer) end(tid uint64) request {
 }
 
 func (p *peer) Sending(tid uint64, m wire.Message) {
+	if p.needsTickets() {
+		p.addTickets(m)
+	}
 	switch m := m.(type) {
 	case *wire.OSDReply, *wire.Redirect, *wire.Parted, *wire.MonNotLeader:
 		p.end(tid)

@@ -3,6 +3,7 @@ package archtest
 // rankComponents lists the packages of a rank and what each may import. All are pure cores, and
 // package mds may import them.
 var rankComponents = map[string][]string{
+	"mds/internal/quota":     {"wire", "mds/internal/cache", "mds/internal/env", "mds/internal/errno", "mds/internal/output", "mds/internal/request", "mds/internal/rstat", "mds/internal/sessions", "mds/internal/subtree", "mds/internal/timer", "mds/internal/update", "mds/internal/waits"},
 	"mds/internal/timer":     {},
 	"mds/internal/stamp":     {"journal"},
 	"mds/internal/waits":     {"wire"},

@@ -62,10 +62,10 @@ type Authority struct {
 	editing sync.Mutex // held from the checks of an edit to its commit
 }
 
-// keyMaps caches the two public views of a ring.
+// keyMaps caches the views of a ring.
 type keyMaps struct {
-	ring         *keyring.Ring
-	all, daemons *wire.KeyMap
+	ring                     *keyring.Ring
+	all, daemons, withSecret *wire.KeyMap
 }
 
 // NewAuthority also returns the network that the monitor must use in place of its own.
@@ -134,12 +134,17 @@ func (a *Authority) KeyMap(ring *keyring.Ring, to *wire.Identity) *wire.KeyMap {
 	m := a.maps.Load()
 	if m == nil || m.ring != ring {
 		m = &keyMaps{ring: ring, all: ring.Map(false), daemons: ring.Map(true)}
+		m.withSecret = new(*m.all)
+		m.withSecret.TicketSecret = ticketSecret(ring)
 		a.maps.Store(m)
 	}
-	if to != nil && to.Role != wire.RoleDaemon {
-		return m.daemons
+	switch {
+	case to == nil:
+		return m.all
+	case to.Role == wire.RoleDaemon:
+		return m.withSecret
 	}
-	return m.all
+	return m.daemons
 }
 
 func (a *Authority) commit(e keyring.Edit) error {

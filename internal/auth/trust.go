@@ -2,9 +2,11 @@ package auth
 
 import (
 	"context"
+	"crypto/cipher"
 	"crypto/x509"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
@@ -17,6 +19,8 @@ type trust struct {
 	ca    *x509.Certificate
 	plain grant         // of connections without TLS
 	known chan struct{} // closed with the first key map
+
+	tickets atomic.Pointer[cipher.Block]
 
 	mu     sync.Mutex
 	keys   *wire.KeyMap
@@ -54,6 +58,7 @@ func (t *trust) required() bool {
 
 // update applies a key map if it is newer.
 func (t *trust) update(keys *wire.KeyMap) {
+	t.learnTicketSecret(keys.TicketSecret)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if keys.Epoch <= t.keys.Epoch {

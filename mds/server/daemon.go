@@ -157,7 +157,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	}
 	d.obj = objecter.New(objecter.Config{Net: cfg.Net, Maps: d.mon, Self: d.self, Log: cfg.Log})
 	d.writer = &retryingWriter{submit: d.obj.Submit, pause: d.awaitSpace, lost: func(err error) { go d.lost(err) }}
-	d.srv = msgr.ServeWith(l, d.self, cfg.Admin.Accept(d.accept), msgr.Options{Log: cfg.Log, Screen: access.NewGuard(wire.KindMDS, cfg.Log).Screen})
+	d.srv = msgr.ServeWith(l, d.self, cfg.Admin.Accept(d.accept), msgr.Options{Log: cfg.Log, Screen: access.NewGuard(wire.KindMDS, cfg.Log).WithTickets(cfg.Net).Screen})
 	d.mon.OnMaps(d.onMaps)
 	d.wg.Add(3)
 	go d.follow()

@@ -39,6 +39,9 @@ func (d *Daemon) sendPeers(list []mds.PeerSend) {
 		if line.conn == nil || p.Msg == nil {
 			continue
 		}
+		if p.Msg.WireType() == wire.TQuotaNotice && line.conn.Level() == wire.Level1 {
+			continue
+		}
 		if err := line.conn.Send(0, p.Msg); err != nil {
 			d.log.Warn().Err(err).Int32("rank", int32(p.To)).Stringer("type", p.Msg.WireType()).Msg("send to a rank")
 			go line.conn.Close()

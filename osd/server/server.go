@@ -145,7 +145,7 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 	core := cfg.Core
 	core.ID, core.Instance, core.Stored, core.SlowNs, core.Buffer = cfg.ID, inst, d.stored, int64(cfg.Slow), msgr.Buffer
 	d.core = osd.New(core, d.store, now())
-	guard, opt := access.NewGuard(wire.KindOSD, cfg.Log), lineOptions(cfg.Log)
+	guard, opt := access.NewGuard(wire.KindOSD, cfg.Log).WithTickets(cfg.Net), lineOptions(cfg.Log)
 	opt.Screen = guard.Screen
 	d.srv = msgr.ServeWith(l, d.self, cfg.Admin.Accept(d.accept), opt)
 	if d.mon, err = monc.Dial(ctx, monc.Config{Net: cfg.Net, Addrs: cfg.MonAddrs, OnMonMap: cfg.OnMonMap, Self: d.self, Log: cfg.Log}); err != nil {

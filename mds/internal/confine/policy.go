@@ -92,7 +92,7 @@ func (p *Policy) Check(m *wire.Request, in Inode) (v Verdict, ancestor bool) {
 	case p.Scope.Contains(at):
 		return Allowed, false
 	case at < Root:
-	case m.Op == wire.OpGetattr, lookup && m.Name == ".":
+	case m.Op == wire.OpGetattr, m.Op == wire.OpQuota, lookup && m.Name == ".":
 		return Allowed, true
 	case lookup && p.Scope.Child(at, m.Name) != Outside:
 		return Allowed, !p.Scope.Contains(at + 1)

@@ -35,6 +35,7 @@ const (
 	EOPNOTSUPP   Code = 95
 	ETIMEDOUT    Code = 110
 	ESTALE       Code = 116
+	EDQUOT       Code = 122
 )
 
 // States, which no reply carries.

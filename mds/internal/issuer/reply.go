@@ -146,6 +146,7 @@ func (c *Caps) RootStat(s *sessions.Session) (*wire.InodeStat, journal.Pos) {
 func (c *Caps) fillStat(in *cache.Inode, s *sessions.Session, st *wire.InodeStat, xattrs bool) journal.Pos {
 	v := &in.Rec
 	st.Ino, st.Attr, st.Target, st.Flags = v.Ino, in.Attr(), v.Target, v.Flags()
+	st.Realm = c.Subtrees.Realm(in)
 	st.Pool, st.ObjectSize, st.TruncSeq, st.TimeSeq = v.Pool, v.ObjectSize, v.TruncSeq, v.TimeSeq
 	st.HasACL = v.HasACL()
 	if xattrs {

@@ -67,7 +67,7 @@ type Extra struct {
 	lists *largeLists // not stored
 
 	Inline []byte   // reserved
-	Quota  []uint64 // reserved
+	Quota  []uint64 // see Limits
 	Pin    int32
 	Snaps  []byte // reserved
 	Nest   *Rstat
@@ -122,6 +122,22 @@ func (v *Inode) dropEmptyExtra() {
 	if v.extra.empty() {
 		v.extra = nil
 	}
+}
+
+// Limits returns the quota of a directory.
+func (v *Inode) Limits() wire.QuotaAmount {
+	if v.extra == nil || len(v.extra.Quota) < 2 {
+		return wire.QuotaAmount{}
+	}
+	return wire.QuotaAmount{Bytes: v.extra.Quota[0], Files: v.extra.Quota[1]}
+}
+
+// SetLimits changes it.
+func (v *Inode) SetLimits(limit wire.QuotaAmount) {
+	if v.ensureExtra().Quota = nil; !limit.IsZero() {
+		v.extra.Quota = []uint64{limit.Bytes, limit.Files}
+	}
+	v.dropEmptyExtra()
 }
 
 // Rstat returns what the parent counts for a directory, or the charged dentry for a linked file.

@@ -51,7 +51,8 @@ func (q *Request) StatDir(dir *cache.Inode) *wire.InodeStat {
 		issuer.StampFor(dir, q.Session, wire.MaskFile) > max(q.Stamp, q.p.Log.Durable()) {
 		return nil
 	}
-	return &wire.InodeStat{Ino: dir.Ino(), Valid: wire.MaskFile | wire.MaskLink, Attr: dir.Attr()}
+	return &wire.InodeStat{Ino: dir.Ino(), Valid: wire.MaskFile | wire.MaskLink, Attr: dir.Attr(),
+		Realm: q.p.Subtrees.Realm(dir)}
 }
 
 // Reply sends rep once Stamp is durable, and returns OK. The reply to an update is early: it does

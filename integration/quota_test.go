@@ -1,0 +1,240 @@
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+func setLimit(t *testing.T, dir, xattr string, n int64) {
+	t.Helper()
+	must(t, os.MkdirAll(dir, 0o777))
+	must(t, unix.Setxattr(dir, xattr, strconv.AppendInt(nil, n, 10), 0))
+}
+
+func failsWith(t *testing.T, what string, err, want error) {
+	t.Helper()
+	if !errors.Is(err, want) {
+		t.Errorf("%s: %v, want %v", what, err, want)
+	}
+}
+
+// writeToLimit appends blocks until EDQUOT, and returns how many bytes were accepted.
+func writeToLimit(t *testing.T, f *os.File, block int) (total int64) {
+	t.Helper()
+	for data := make([]byte, block); total < 256<<20; {
+		n, err := f.Write(data)
+		if total += int64(n); err != nil {
+			failsWith(t, "the last write", err, syscall.EDQUOT)
+			break
+		}
+	}
+	return total
+}
+
+// fillQuota is writeToLimit on a new file, of which all accepted bytes must be stored.
+func fillQuota(t *testing.T, path string, block int) int64 {
+	t.Helper()
+	f, err := os.Create(path)
+	if err != nil {
+		t.Error(err)
+		return 0
+	}
+	total := writeToLimit(t, f, block)
+	var st unix.Stat_t
+	if err := errors.Join(f.Sync(), f.Close(), unix.Stat(path, &st)); err != nil || st.Size != total {
+		t.Errorf("%s has %d of %d accepted bytes: %v", path, st.Size, total, err)
+	}
+	return total
+}
+
+func wantRoom(t *testing.T, path string, want int64) {
+	t.Helper()
+	if got := fillQuota(t, path, 64<<10); got != want {
+		t.Errorf("%s took %d bytes, want %d", path, got, want)
+	}
+}
+
+func TestQuotas(t *testing.T) {
+	const mib, maxBytes, maxFiles = 1 << 20, wire.QuotaBytesXattr, wire.QuotaFilesXattr
+	c := harness.Up(t, harness.Args("--ranks", "3"))
+	first, second := c.Mount(), c.Mount()
+	run := func(name string, f func(t *testing.T, a, b string)) {
+		t.Run(name, func(t *testing.T) {
+			must(t, os.Mkdir(filepath.Join(first, name), 0o777))
+			f(t, filepath.Join(first, name), filepath.Join(second, name))
+		})
+	}
+	run("values", func(t *testing.T, a, b string) {
+		value := make([]byte, 32)
+		for text, want := range map[string]string{"4096": "4096", "10G": "10737418240", "2Mi": "2097152", "7\n": "7"} {
+			must(t, unix.Setxattr(a, maxBytes, []byte(text), 0))
+			if n, err := unix.Getxattr(b, maxBytes, value); err != nil || string(value[:n]) != want {
+				t.Errorf("%q reads as %q (%v), want %s", text, value[:max(n, 0)], err, want)
+			}
+		}
+		for _, text := range []string{"", "-1", "many", "1.5", "9223372036854775808", "99999999P"} {
+			failsWith(t, "the value "+text, unix.Setxattr(a, maxBytes, []byte(text), 0), syscall.EINVAL)
+		}
+		must(t, unix.Removexattr(a, maxBytes))
+		_, err := unix.Getxattr(b, maxBytes, value)
+		failsWith(t, "a removed quota", err, syscall.ENODATA)
+		must(t, os.WriteFile(b+"/f", make([]byte, 3*mib), 0o644))
+		failsWith(t, "a quota on a file", unix.Setxattr(a+"/f", maxBytes, []byte("1"), 0), syscall.EINVAL)
+	})
+	run("bytes", func(t *testing.T, a, b string) {
+		setLimit(t, a, maxBytes, 5*mib)
+		wantRoom(t, b+"/f", 5*mib)
+		f, err := os.OpenFile(a+"/f", os.O_RDWR, 0)
+		must(t, err)
+		_, err = f.WriteAt([]byte("overwritten"), mib)
+		must(t, err)
+		failsWith(t, "truncate", f.Truncate(5*mib+1), syscall.EDQUOT)
+		failsWith(t, "fallocate", unix.Fallocate(int(f.Fd()), 0, 5*mib, 1), syscall.EDQUOT)
+		failsWith(t, "symlink", os.Symlink("f", a+"/link"), syscall.EDQUOT)
+		_, err = unix.CopyFileRange(int(f.Fd()), new(int64(0)), int(f.Fd()), new(int64(5*mib)), mib, 0)
+		failsWith(t, "copy_file_range", err, syscall.EDQUOT)
+		must(t, errors.Join(f.Truncate(4*mib), f.Close()))
+		wantRoom(t, b+"/after-truncate", mib)
+		setLimit(t, a, maxBytes, mib)
+		must(t, os.Remove(a+"/f"))
+		wantRoom(t, b+"/still-full", 0)
+		setLimit(t, a, maxBytes, 3*mib)
+		wantRoom(t, b+"/after-raise", 2*mib)
+	})
+	run("files", func(t *testing.T, a, b string) {
+		setLimit(t, a, maxFiles, 3) // the directory counts, as in CephFS
+		must(t, errors.Join(os.Mkdir(b+"/d", 0o755), os.WriteFile(a+"/d/f", nil, 0o644)))
+		failsWith(t, "create", os.WriteFile(b+"/g", nil, 0o644), syscall.EDQUOT)
+		failsWith(t, "mkdir", os.Mkdir(a+"/g", 0o755), syscall.EDQUOT)
+		failsWith(t, "mkfifo", unix.Mkfifo(b+"/d/g", 0o644), syscall.EDQUOT)
+		must(t, errors.Join(os.WriteFile(b+"/d/f", []byte("again"), 0o644), os.Rename(b+"/d/f", b+"/f")))
+		must(t, errors.Join(os.Remove(a+"/d"), os.WriteFile(b+"/g", nil, 0o644)))
+	})
+	run("nested-across-ranks", func(t *testing.T, a, b string) {
+		setLimit(t, a, maxBytes, 5*mib)
+		setLimit(t, a+"/x/inner", "ceph.dir.pin", 1)
+		setLimit(t, a+"/x/inner", maxBytes, 2*mib)
+		setLimit(t, a+"/x/inner/y/deep", "ceph.dir.pin", 2)
+		wantRoom(t, b+"/x/inner/y/deep/f", 2*mib)
+		wantRoom(t, a+"/f", 3*mib)
+		setLimit(t, a+"/x/inner", maxBytes, 100*mib)
+		wantRoom(t, b+"/x/inner/y/deep/g", 0)
+		must(t, os.Rename(b+"/x/inner/y/deep/f", b+"/x/inner/f"))
+		failsWith(t, "rename", os.Rename(b+"/f", b+"/x/inner/moved"), syscall.EXDEV)
+		failsWith(t, "link", os.Link(b+"/f", second+"/outside"), syscall.EXDEV)
+
+		var st unix.Statfs_t
+		must(t, os.Remove(a+"/f"))
+		must(t, unix.Statfs(c.Mount("--subdir", "/nested-across-ranks/x/inner/y"), &st))
+		unit := uint64(st.Bsize)
+		got := [3]uint64{st.Blocks * unit, (st.Blocks - st.Bfree) * unit, st.Bavail * unit}
+		if want := [3]uint64{100 * mib, 2 * mib, 3 * mib}; got != want {
+			t.Errorf("df shows size, used and available %v, want %v", got, want)
+		}
+	})
+	run("set-under-an-open-file", func(t *testing.T, a, b string) {
+		setLimit(t, a+"/d", "ceph.dir.pin", 2)
+		f, err := os.Create(b + "/d/f")
+		must(t, err)
+		must(t, os.Link(b+"/d/f", b+"/second-name"))
+		for _, limit := range []int64{1 << 40, 3 * mib} {
+			_, err = f.Write(make([]byte, mib))
+			must(t, errors.Join(err, f.Sync()))
+			setLimit(t, a, maxBytes, limit)
+			_, err = unix.Getxattr(b, maxBytes, nil) // its reply follows the notice
+			must(t, err)
+		}
+		if n := writeToLimit(t, f, 64<<10); n != mib {
+			t.Errorf("it took %d more bytes, want %d", n, mib)
+		}
+		must(t, f.Close())
+	})
+	run("unlinked", func(t *testing.T, a, _ string) {
+		setLimit(t, a, maxBytes, 2*mib)
+		f, err := os.OpenFile(a, os.O_WRONLY|unix.O_TMPFILE, 0o644)
+		must(t, err)
+		if n := writeToLimit(t, f, 64<<10); n != 2*mib {
+			t.Errorf("a file without a name took %d bytes, want %d", n, 2*mib)
+		}
+		must(t, unix.Linkat(unix.AT_FDCWD, fmt.Sprint("/proc/self/fd/", f.Fd()), unix.AT_FDCWD, a+"/f", unix.AT_SYMLINK_FOLLOW))
+		must(t, f.Close())
+		wantRoom(t, a+"/g", 0)
+	})
+	run("shared-file", func(t *testing.T, a, b string) {
+		const block = 512 << 10
+		setLimit(t, a, maxBytes, 8*block)
+		var files [2]*os.File
+		for i, dir := range []string{a, b} {
+			var err error
+			files[i], err = os.OpenFile(dir+"/f", os.O_WRONLY|os.O_CREATE, 0o644)
+			must(t, err)
+		}
+		for i := range int64(8) {
+			_, err := files[i%2].WriteAt(make([]byte, block), i*block)
+			must(t, err)
+		}
+		must(t, errors.Join(files[0].Close(), files[1].Close()))
+	})
+	run("eight-mounts", func(t *testing.T, a, _ string) {
+		const byteLimit, fileLimit, block = 48 * mib, 300, 128 << 10
+		setLimit(t, a, maxBytes, byteLimit)
+		setLimit(t, a, maxFiles, fileLimit)
+		var dirs []string
+		for i := range int64(8) {
+			setLimit(t, fmt.Sprint(a, "/", i), "ceph.dir.pin", i%3)
+			dirs = append(dirs, fmt.Sprint(c.Mount(), "/eight-mounts/", i))
+		}
+		var written, created atomic.Int64
+		var wg sync.WaitGroup
+		for _, dir := range dirs {
+			wg.Go(func() { written.Add(fillQuota(t, dir+"/data", block)) })
+		}
+		setLimit(t, a, "ceph.dir.pin", 1)
+		wg.Wait()
+		for _, dir := range dirs {
+			wg.Go(func() {
+				for i := range fileLimit {
+					if err := os.WriteFile(fmt.Sprint(dir, "/", i), nil, 0o644); err != nil {
+						failsWith(t, "the last create", err, syscall.EDQUOT)
+						return
+					}
+					created.Add(1)
+				}
+			})
+		}
+		wg.Wait()
+		overBytes, overFiles := written.Load()-byteLimit, created.Load()+1+2*8-fileLimit
+		t.Logf("overshoot: %d bytes, %d files", overBytes, overFiles)
+		if overBytes > 4*mib || overBytes < -8*block || overFiles > fileLimit/100 || overFiles < -8 {
+			t.Error("the mounts did not stop at the limits")
+		}
+	})
+}
+
+func TestQuotaSurvivesFailover(t *testing.T) {
+	c := harness.Up(t, harness.Args("--standbys", "1"))
+	a, b := c.Mount()+"/q", c.Mount()+"/q"
+	setLimit(t, a, wire.QuotaBytesXattr, 32<<20)
+	f, err := os.Create(a + "/f")
+	must(t, err)
+	_, err = f.Write(make([]byte, 1<<20)) // it now holds an allowance
+	must(t, errors.Join(err, f.Sync()))
+	c.Kill("mds.a")
+	wantRoom(t, b+"/g", 31<<20)
+	if n := writeToLimit(t, f, 64<<10); n != 0 {
+		t.Errorf("the old allowance took %d more bytes", n)
+	}
+	must(t, f.Close())
+}

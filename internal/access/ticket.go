@@ -1,0 +1,65 @@
+package access
+
+import (
+	"crypto/cipher"
+	"crypto/subtle"
+	"encoding/binary"
+
+	"github.com/capstan-fs/capstan/msgr"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// OSDs know no paths. So a rank adds a ticket to every file that it shows to a key with a path, and
+// OSDs demand it. A ticket is the key's id and the inode number, encrypted as one AES block with a
+// secret of the daemons, which is a MAC for messages of that one length.
+
+// ticketSource is a network that has the secret before it admits a peer with a key.
+type ticketSource interface{ TicketCipher() cipher.Block }
+
+// WithTickets lets g issue and check tickets with the secret that network learns from the monitors.
+// Without it, an OSD refuses all keys with a path.
+func (g *Guard) WithTickets(network msgr.Network) *Guard {
+	g.tickets, _ = network.(ticketSource)
+	return g
+}
+
+func (p *peer) needsTickets() bool { return p.id != nil && p.id.Path != "" }
+
+// ticket returns nil if the secret is unknown.
+func (p *peer) ticket(ino wire.Ino) *wire.FileTicket {
+	if p.guard.tickets == nil {
+		return nil
+	}
+	block := p.guard.tickets.TicketCipher()
+	if block == nil {
+		return nil
+	}
+	var t wire.FileTicket
+	binary.BigEndian.PutUint64(t.MAC[:8], uint64(p.id.Key))
+	binary.BigEndian.PutUint64(t.MAC[8:], uint64(ino))
+	block.Encrypt(t.MAC[:], t.MAC[:])
+	return &t
+}
+
+func (p *peer) validTicket(ino wire.Ino, shown *wire.FileTicket) bool {
+	want := p.ticket(ino)
+	return want != nil && shown != nil && subtle.ConstantTimeCompare(want.MAC[:], shown.MAC[:]) == 1
+}
+
+// addTickets completes a rank's message. Only files within the key's path come with a layout.
+func (p *peer) addTickets(m wire.Message) {
+	add := func(st *wire.InodeStat) {
+		if st != nil && st.ObjectSize != 0 {
+			st.Ticket = p.ticket(st.Ino)
+		}
+	}
+	switch m := m.(type) {
+	case *wire.CapGrant:
+		add(&m.Stat)
+	case *wire.Reply:
+		add(m.Target)
+		for i := range m.Entries {
+			add(m.Entries[i].Stat)
+		}
+	}
+}

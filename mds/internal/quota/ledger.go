@@ -1,0 +1,106 @@
+package quota
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// A round hands out at most half of what is free, so that a rank which takes over without knowing
+// the allowances may hand out the other half. Below floor, it hands out everything.
+var floor = wire.QuotaAmount{Bytes: 2 << 20, Files: 8}
+
+// minShares is the least number of allowances into which a round's budget is divided. With many
+// clients there are more, so that a round serves all of them.
+const minShares = 8
+
+// verdict answers a request for an allowance.
+type verdict uint8
+
+const (
+	granted   verdict = iota
+	exceeded          // it does not fit
+	uncertain         // it fits unless operations in progress are still to be counted
+	undecided         // a new round must tell
+)
+
+// ledger does the arithmetic of one quota. A round begins when all allowances are back and the
+// usage has been read. It lasts until a request exceeds its budget.
+type ledger struct {
+	holders     map[uint64]holding // by session
+	lastHolders int                // of the round before
+	recalled    int                // holders that have not answered
+
+	free    wire.QuotaAmount // when the round began
+	busy    wire.QuotaAmount // … and what operations in progress had spent
+	budget  wire.QuotaAmount
+	granted wire.QuotaAmount
+}
+
+// holding is what a client has said in its last release.
+type holding struct {
+	recalled       bool // and not released yet
+	busy, unlinked wire.QuotaAmount
+}
+
+// grant decides a request. Only a round that began after its arrival may refuse it, since files may
+// have been deleted just before.
+func (l *ledger) grant(session uint64, need wire.QuotaAmount, newRound bool) (wire.QuotaAmount, verdict) {
+	left := l.budget.Minus(l.granted)
+	switch {
+	case left.Covers(need), newRound && l.free.Minus(l.busy).Minus(l.granted).Covers(need):
+	case !newRound, l.free.Minus(l.busy).Covers(need):
+		return wire.QuotaAmount{}, undecided
+	case l.free.Covers(need):
+		return wire.QuotaAmount{}, uncertain
+	default:
+		return wire.QuotaAmount{}, exceeded
+	}
+	l.holders[session] = holding{}
+	shares := uint64(max(minShares, 4*len(l.holders), 2*l.lastHolders))
+	allowance := wire.QuotaAmount{
+		Bytes: max(need.Bytes, min(l.budget.Bytes/shares, left.Bytes)),
+		Files: max(need.Files, min(l.budget.Files/shares, left.Files)),
+	}.Under(need)
+	l.granted = l.granted.Plus(allowance)
+	return allowance, granted
+}
+
+// recall ends the round.
+func (l *ledger) recall() {
+	l.budget, l.lastHolders = wire.QuotaAmount{}, len(l.holders)
+	l.recalled = len(l.holders)
+	for session := range l.holders {
+		l.holders[session] = holding{recalled: true}
+	}
+}
+
+// awaited lists the sessions that have not answered the recall.
+func (l *ledger) awaited() []uint64 {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(l.holders)), func(s uint64) bool { return !l.holders[s].recalled })
+}
+
+// release records an answer. A client that still accounts for something is asked again next time.
+func (l *ledger) release(session uint64, h holding) {
+	if !l.holders[session].recalled {
+		return
+	}
+	l.recalled--
+	if l.holders[session] = h; h == (holding{}) {
+		delete(l.holders, session)
+	}
+}
+
+// begin starts a round.
+func (l *ledger) begin(limit, used wire.QuotaAmount) {
+	*l = ledger{holders: l.holders, lastHolders: l.lastHolders, free: limit.Minus(used)}
+	for _, h := range l.holders {
+		l.free, l.busy = l.free.Minus(h.unlinked), l.busy.Plus(h.busy)
+	}
+	sure := l.free.Minus(l.busy)
+	l.budget = wire.QuotaAmount{
+		Bytes: max(sure.Bytes/2, min(sure.Bytes, floor.Bytes)),
+		Files: max(sure.Files/2, min(sure.Files, floor.Files)),
+	}
+}

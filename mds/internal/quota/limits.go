@@ -1,0 +1,94 @@
+package quota
+
+import (
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/request"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Flags of setxattr.
+const (
+	xattrCreate  = 1
+	xattrReplace = 2
+)
+
+var limitSyntax = regexp.MustCompile(`^\s*(\d+)(?:([KMGTPE])I?B?|B)?[\s\x00]*$`)
+
+// parseLimit reads a number. That of bytes may have a unit, which is a power of 1024.
+func parseLimit(xattr string, value []byte) (uint64, bool) {
+	m := limitSyntax.FindStringSubmatch(strings.ToUpper(string(value)))
+	if m == nil || m[2] != "" && xattr != wire.QuotaBytesXattr {
+		return 0, false
+	}
+	n, err := strconv.ParseUint(m[1], 10, 63)
+	shift := 10 * strings.Index(" KMGTPE", m[2])
+	return n << shift, err == nil && n <= math.MaxInt64>>shift
+}
+
+func field(limit *wire.QuotaAmount, xattr string) *uint64 {
+	if xattr == wire.QuotaBytesXattr {
+		return &limit.Bytes
+	}
+	return &limit.Files
+}
+
+// Xattr returns the value of a quota xattr, or nil if the directory has no quota.
+func Xattr(dir *cache.Inode, xattr string) []byte {
+	limit := dir.Rec.Limits()
+	if limit.IsZero() {
+		return nil
+	}
+	return strconv.AppendUint(nil, *field(&limit, xattr), 10)
+}
+
+// SetXattr is the operation that sets or removes a limit. It also works on a full cluster.
+func (s *Service) SetXattr() request.Op { return request.Steps(planLimit, s.applyLimit) }
+
+func planLimit(q *request.Request) (e errno.Code) {
+	if q.In, e = q.Inode(q.Ino); e != errno.OK {
+		return e
+	}
+	if !q.In.IsDir() {
+		return errno.EINVAL
+	}
+	q.Locks.X(&q.In.Lock[cache.LockXattr])
+	return q.FetchHeader(q.In)
+}
+
+func (s *Service) applyLimit(q *request.Request) errno.Code {
+	q.DependOn(&q.In.Stamp)
+	limit := q.In.Rec.Limits()
+	part := field(&limit, q.Xname)
+	n, valid := parseLimit(q.Xname, q.Xval)
+	switch {
+	case q.Op == wire.OpRmxattr:
+		n = 0
+	case !valid:
+		return errno.EINVAL
+	case q.OpenFlags&xattrCreate != 0 && *part != 0:
+		return errno.EEXIST
+	case q.OpenFlags&xattrReplace != 0 && limit.IsZero():
+		return errno.ENODATA
+	}
+	if *part != n {
+		*part = n
+		q.In.Rec.SetLimits(limit)
+		entry := s.Updates.Begin()
+		entry.AddInode(q.In)
+		q.Commit(entry, q.Ino)
+		if a := s.accounts[q.Ino]; a != nil {
+			s.recall(a)
+		}
+		s.noticed = true
+		s.NotifyClients()
+		s.PeerUp(0)
+	}
+	q.ReplyInode(q.In)
+	return errno.OK
+}

@@ -1,0 +1,100 @@
+package wire
+
+// Messages about quotas.
+const (
+	TQuotaNotice Type = BaseMDS + 0x30 + iota
+	TQuotaRecall
+	TQuotaRelease
+)
+
+func init() {
+	Register[QuotaNotice]()
+	Register[QuotaRecall]()
+	Register[QuotaRelease]()
+}
+
+// The virtual xattrs that hold the limits of a directory.
+const (
+	QuotaBytesXattr = "ceph.quota.max_bytes"
+	QuotaFilesXattr = "ceph.quota.max_files"
+)
+
+// RealmUnlinked is the InodeStat.Realm of an inode without a name.
+const RealmUnlinked = ^Ino(0)
+
+// QuotaAmount is a limit, a usage or an allowance. In a limit, zero means unlimited.
+type QuotaAmount struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Bytes    uint64
+	Files    uint64 // directories count too
+}
+
+// IsZero reports whether both parts are zero.
+func (a QuotaAmount) IsZero() bool { return a == QuotaAmount{} }
+
+// Covers reports whether neither part of b is larger than that of a.
+func (a QuotaAmount) Covers(b QuotaAmount) bool { return a.Bytes >= b.Bytes && a.Files >= b.Files }
+
+// Plus adds without overflowing.
+func (a QuotaAmount) Plus(b QuotaAmount) QuotaAmount {
+	return QuotaAmount{Bytes: a.Bytes + min(b.Bytes, ^a.Bytes), Files: a.Files + min(b.Files, ^a.Files)}
+}
+
+// Minus subtracts, and stops at zero.
+func (a QuotaAmount) Minus(b QuotaAmount) QuotaAmount {
+	return QuotaAmount{Bytes: a.Bytes - min(a.Bytes, b.Bytes), Files: a.Files - min(a.Files, b.Files)}
+}
+
+// Under returns the parts of a that limit restricts.
+func (a QuotaAmount) Under(limit QuotaAmount) QuotaAmount {
+	return QuotaAmount{Bytes: a.Bytes * min(limit.Bytes, 1), Files: a.Files * min(limit.Files, 1)}
+}
+
+// QuotaRequest is the argument of OpQuota. If Need does not fit, the reply is EDQUOT, or EAGAIN if
+// it may fit once the operations in progress have ended.
+type QuotaRequest struct {
+	_msgpack struct{}    `msgpack:",as_array"`
+	Need     QuotaAmount // the least allowance to grant
+	Usage    bool        // report the exact usage
+}
+
+// QuotaReply describes a directory's quota.
+type QuotaReply struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Parent   Ino      // the InodeStat.Realm of the directory's parent
+	Limit    QuotaAmount
+	Used     QuotaAmount // if asked for
+	Grant    QuotaAmount // adds to the client's allowance
+}
+
+// QuotaNotice says that some quota has changed. A rank sends it to its clients and to rank 0, with
+// which every client has a session.
+type QuotaNotice struct {
+	_msgpack struct{} `msgpack:",as_array"`
+}
+
+// QuotaRecall takes a client's allowance back.
+type QuotaRecall struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Ino      Ino
+	Seq      uint64
+}
+
+// QuotaRelease answers QuotaRecall once the ranks know of all that the client has used, except for
+// the amounts below.
+type QuotaRelease struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Ino      Ino
+	Seq      uint64
+	Busy     QuotaAmount // of operations in progress, which the ranks may have counted by now
+	Unlinked QuotaAmount // of open files without a name
+}
+
+// WireType implements Message.
+func (*QuotaNotice) WireType() Type { return TQuotaNotice }
+
+// WireType implements Message.
+func (*QuotaRecall) WireType() Type { return TQuotaRecall }
+
+// WireType implements Message.
+func (*QuotaRelease) WireType() Type { return TQuotaRelease }
