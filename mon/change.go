@@ -44,6 +44,7 @@ var kinds = map[byte]func() Change{
 	26: func() Change { return &PGRevive{} },
 	27: func() Change { return &PoolRemove{} },
 	28: func() Change { return &KeyringEdit{} },
+	29: func() Change { return &TrashEdit{} },
 	37: func() Change { return &MonAdd{} },
 	38: func() Change { return &MonRemove{} },
 	39: func() Change { return &ServerRegister{} },

@@ -146,6 +146,8 @@ var verbs = []verb{
 	}},
 	{"mon add", "NAME [ADDR RAFT_ADDR]", 1, 3, (*Leader).monAdd},
 	{"server register", "JSON", 1, 1, (*Leader).serverRegister},
+	{"trash filled", "", 0, 0, (*Leader).trashFilled},
+	{"trash emptied", "COUNT", 1, 1, (*Leader).trashEmptied},
 	{"pool rm", "NAME", 1, 1, (*Leader).poolRemove},
 	{"fs repaired", "RANK", 1, 1, func(_ *Leader, a []string) (Change, error) {
 		r, err := strconv.ParseInt(a[0], 10, 32)

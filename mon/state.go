@@ -20,6 +20,7 @@ type State struct {
 	Level   wire.Level    // the highest level of a change in the log; 0 while that is level 1
 	Servers *ServerTable  // nil until a server registers
 	Keys    *keyring.Ring // nil: an open cluster
+	Trash   Trash
 }
 
 // Empty is the state before the cluster is made.
@@ -81,6 +82,7 @@ type edit struct {
 
 	servers *ServerTable
 	keys    *keyring.Ring
+	trash   *Trash
 }
 
 // osdMap is the OSDMap to change, one epoch on.
@@ -114,6 +116,9 @@ func (e *edit) done() State {
 	}
 	if e.mon != nil {
 		n.Mon = e.mon
+	}
+	if e.trash != nil {
+		n.Trash = *e.trash
 	}
 	if e.keys != nil {
 		n.Keys = e.keys
@@ -180,11 +185,12 @@ type stateRecord struct {
 
 	Servers *ServerTable  `wire:"optional"`
 	Keys    *keyring.Ring `wire:"optional"`
+	Trash   Trash         `wire:"optional"`
 }
 
 // Encode gives the bytes of a snapshot.
 func (s State) Encode() []byte {
-	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level, Servers: s.Servers, Keys: s.Keys})
+	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level, Servers: s.Servers, Keys: s.Keys, Trash: s.Trash})
 	must.NoErr(err, "encode monitor state")
 	return b
 }
@@ -196,7 +202,7 @@ func DecodeState(b []byte) (s State, err error) {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)
 	}
 	s.Level = rec.Level
-	s.Keys = rec.Keys
+	s.Keys, s.Trash = rec.Keys, rec.Trash
 	if s.OSD, err = clustermap.DecodeOSDMap(rec.OSD); err != nil {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)
 	}

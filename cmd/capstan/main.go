@@ -71,7 +71,7 @@ func root() *cobra.Command {
 	group("setup", "Set up a cluster:", initCmd(), joinCmd(), serverCmd())
 	group("use", "Use a volume:", mountCmd(), umountCmd(), syncCmd(), mountHelperCmd())
 	group("run", "Run and manage daemons:", monCmd(), osd, mdsCmd(), pg, poolCmd(),
-		fs, authCmd(), monWords("blocklist", "Manage fenced clients and daemons", blocklistWords))
+		fs, authCmd(), volumeCmd(), monWords("blocklist", "Manage fenced clients and daemons", blocklistWords))
 	group("see", "Inspect a cluster:", statusCmd(), healthCmd(), sessionsCmd(), capsCmd(), locksCmd(), whyCmd(), balanceCmd(), traceCmd(), daemonCmd(), metricsCmd(), versionsCmd(), configCmd(), versionCmd())
 	group("check", "Check a file system:", fsckCmd(), lockcertCmd())
 	cmd.AddCommand(lockcertWorkerCmd(), manPagesCmd())

@@ -94,7 +94,12 @@ var allowed = map[string][]string{
 		"internal/cluster/connect", "internal/cluster/daemon", "internal/cluster/datadir",
 		"internal/cluster/mount", "internal/conf", "msgr", "wire",
 	},
+	"internal/volume": {
+		"internal/cluster/connect", "internal/cluster/mount", "internal/cluster/report", "client",
+		"internal/adminc", "internal/auth", "internal/conf", "mds", "mon", "monc", "wire",
+	},
 	"internal/cluster/daemon": {
+		"internal/volume",
 		"internal/cluster/connect", "internal/cluster/datadir", "internal/cluster/health",
 		"internal/cluster/monbackup", "internal/cluster/report", "clustermap", "internal/admin",
 		"internal/atomicfile", "internal/auth", "internal/conf", "internal/mapfile",

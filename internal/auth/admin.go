@@ -15,7 +15,7 @@ import (
 )
 
 // Admin manages keys through a function that sends a monitor command. Private keys and the
-// secrets of tokens are generated on this side.
+// secrets of tokens are generated on this side, except for Shared.
 type Admin func(ctx context.Context, words ...string) (json.RawMessage, error)
 
 func (a Admin) call(ctx context.Context, words ...string) (reply commandReply, err error) {

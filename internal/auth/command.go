@@ -33,10 +33,11 @@ type commandReply struct {
 	Mons     []clustermap.MonInfo `json:"mons"`
 	Optional bool                 `json:"optional"` // keys are not required yet
 	Entries  []Entry              `json:"entries,omitempty"`
+	Private  []byte               `json:"private,omitempty"` // of a shared key
 }
 
 // Command runs the words after "auth" of a monitor command, as Admin sends them, and returns JSON.
-// Neither holds a secret. caller is nil on a plain connection.
+// The words hold no secret. caller is nil on a plain connection.
 func (a *Authority) Command(caller *wire.Identity, words []string) ([]byte, error) {
 	if caller != nil && caller.Role == wire.RoleClient {
 		return nil, fmt.Errorf("key %q is a client key and cannot manage keys", caller.Name)
@@ -55,6 +56,8 @@ func (a *Authority) Command(caller *wire.Identity, words []string) ([]byte, erro
 		reply.Entries = entries(a.mon.Ring())
 	case is("create", 3), is("create-host", 3):
 		reply.Issued, err = a.create(words[1], words[2], words[3], words[0] == "create-host")
+	case is("shared", 2):
+		reply.Issued, reply.Private, err = a.shared(caller, words[1], words[2])
 	case is("token", 3):
 		reply.Issued.CA, err = a.mon.Ring().CACert, a.addToken(words[1], words[2], words[3])
 	case is("revoke", 1):

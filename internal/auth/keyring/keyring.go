@@ -35,12 +35,13 @@ type Ring struct {
 	Tokens   []Token
 }
 
-// Key is a key in force. The monitors never see its private half.
+// Key is a key in force.
 type Key struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Identity wire.Identity
 	Public   []byte // Ed25519
 	Created  int64  // Unix microseconds
+	Private  []byte `wire:"optional"` // Ed25519 seed, only of a shared key
 }
 
 // Token lets hosts enrol until it expires.

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/capstan-fs/capstan/clustermap"
@@ -18,6 +19,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/cluster/datadir"
 	"github.com/capstan-fs/capstan/internal/cluster/monbackup"
 	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/internal/volume"
 	"github.com/capstan-fs/capstan/mon"
 	monserver "github.com/capstan-fs/capstan/mon/server"
 	"github.com/capstan-fs/capstan/wire"
@@ -113,7 +115,12 @@ func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 		if err != nil {
 			return explainStartError("mon."+name, listen, "mon_listen", err)
 		}
-		d.Addr, d.close, d.Failed = run.Addr(), run.Close, run.Failed()
+		stopReaper := startReaper(e, run)
+		d.Addr, d.Failed = run.Addr(), run.Failed()
+		d.close = func() error {
+			stopReaper()
+			return run.Close()
+		}
 		d.admin.Register("maps", func(json.RawMessage) (any, error) {
 			s := run.State()
 			return mapsReply{Leading: run.Leading(), OSD: s.OSD.Epoch, FS: s.FS.Epoch}, nil
@@ -131,6 +138,20 @@ func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 		}
 		return datadir.MarkServed(d.dir)
 	})
+}
+
+// startReaper deletes removed volumes in the background.
+func startReaper(e *connect.Env, run *monserver.Daemon) (stop func()) {
+	env := *e
+	env.Conf = new(*e.Conf)
+	env.Conf.MonAddrs = append([]string{run.Addr()}, e.Conf.MonAddrs...)
+	ctx, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	wg.Go(func() { volume.Reap(ctx, &env, run) })
+	return func() {
+		cancel()
+		wg.Wait()
+	}
 }
 
 // mapsReply answers the admin command "maps".
