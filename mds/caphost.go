@@ -2,8 +2,10 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/filelock"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
+	"github.com/capstan-fs/capstan/mds/internal/locksvc"
 	"github.com/capstan-fs/capstan/mds/internal/recall"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
@@ -16,6 +18,13 @@ func (r *Rank) initCaps() {
 	r.leases, r.sessions.Caps = r.caps.Leases, r.caps
 	r.recall = &recall.Recaller{Env: &r.env, Cache: r.cache, Sessions: r.sessions, RevokeLease: r.leases.Revoke,
 		MaxCaps: r.cfg.MaxCaps}
+}
+
+func (r *Rank) initFileLocks() {
+	r.locks = locksvc.New(locksvc.Deps{Pipeline: r.requests, Peers: r.peers,
+		Graph:       filelock.NewGraph(r.cfg.Epoch, r.cfg.MaxFileLocks, r.cfg.Wrong),
+		WithinScope: r.withinScope, Released: capHost{r}.Released})
+	r.sessions.Locks = r.locks
 }
 
 // capHost implements issuer.Host.

@@ -125,7 +125,7 @@ func TestALockThatIsDeclaredTwice(t *testing.T) {
 		t.Fatalf("%+v", rep)
 	}
 	c1.must(wire.Request{Op: wire.OpSetlk, Ino: ino, Lock: wire.FileLock{Type: wire.LockUnlock, Owner: 1, End: 9}})
-	if n := len(w.r.lockFiles); n != 0 {
+	if n := w.r.locks.Files(); n != 0 {
 		t.Fatalf("%d files are locked by nobody", n)
 	}
 }

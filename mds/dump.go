@@ -177,7 +177,9 @@ func (r *Rank) DumpLocks(name string) (*InodeInfo, error) {
 	for _, l := range r.replicas.Locks(in.Ino()) {
 		out.Locks = append(out.Locks, r.lockInfo(l))
 	}
-	out.FileLocks = r.fileLocks(in)
+	for _, l := range r.locks.Dump(in) {
+		out.FileLocks = append(out.FileLocks, FileLockInfo(l))
+	}
 	return out, nil
 }
 

@@ -44,7 +44,7 @@ type export struct {
 	refused errno.Code
 	tree    exportTree
 	cut     pieces
-	lockers lockerState
+	lockers []uint64
 	timer   timer.Timer
 }
 
@@ -140,7 +140,7 @@ func (r *Rank) offer(x *export) {
 		header = hdr.Append(nil)
 	}
 	m := &wire.Export{Ino: in.Ino(), Attempt: x.attempt, Pin: x.pin, Parent: r.subtrees.KnownIno(in.Primary().Parent()), Name: in.Primary().Name(),
-		Path: r.replicas.Ancestors.Path(in), Dentry: in.Primary().Encode(), Header: header, Lockers: x.lockers.who, Bounds: r.boundsOf(x)}
+		Path: r.replicas.Ancestors.Path(in), Dentry: in.Primary().Encode(), Header: header, Lockers: x.lockers, Bounds: r.boundsOf(x)}
 	if t := r.subtrees.Get(in.Ino()); t != nil {
 		m.Parent, m.Name, m.Path, m.Back = t.Parent, t.Name, t.Path, true
 	}

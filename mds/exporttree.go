@@ -123,7 +123,7 @@ func (r *Rank) planTree(q *request.Request, in *cache.Inode, to wire.Rank, pin i
 		if e := r.precopy(q, x); e != ok {
 			return e
 		}
-		if r.locksArrive(q) { // some may be below
+		if r.locks.AwaitImports(q) { // some may be below
 			return parked
 		}
 		return r.freeze(x)
@@ -275,8 +275,9 @@ func (r *Rank) freeze(x *export) errno.Code {
 	x.tree.phase, x.tree.todo = treeDrain, list
 	x.Root.Frozen, x.Root.Freezing, x.frozen, x.path = true, false, r.env.Now, r.replicas.Ancestors.Path(x.Root)
 	r.freezePart(x)
-	if e := r.holdLocks(x, list); e != ok {
-		return e
+	var frozen bool
+	if x.lockers, frozen = r.locks.Freeze(x.Root.Ino(), x.attempt, x.To, list); !frozen {
+		return eBUSY
 	}
 	for _, in := range list {
 		if in == x.Root || capsInUse(in) {
@@ -290,7 +291,7 @@ func (r *Rank) freeze(x *export) errno.Code {
 	// Requests that are below already hold locks there, or wait for some: run again they find it frozen.
 	for _, s := range r.sessions.All() {
 		for _, q := range r.requests.Parked(s) {
-			if q != x.q && r.flocking[q.ID()] != q {
+			if q != x.q && !r.locks.Queued(q) {
 				q.Wake()
 			}
 		}
@@ -320,7 +321,7 @@ func (r *Rank) drained(x *export) bool {
 	for len(t.todo) > 0 {
 		in := t.todo[len(t.todo)-1]
 		if !in.Dropped() && r.frozenBy(in) != x {
-			r.freeTable(x, in) // what was under way at the freeze took it away: to links/, at its second name
+			r.locks.ThawFile(in) // what was under way at the freeze took it away: to links/, at its second name
 		} else if !in.Dropped() && !r.still(x, in) {
 			return false
 		}
@@ -515,7 +516,7 @@ func (r *Rank) treeMoves(x *export) bool {
 func (r *Rank) forgetTree(x *export, list []*cache.Inode, pos journal.Pos) {
 	told := issuer.ExportNotices{}
 	for _, in := range slices.Backward(list) {
-		r.leaveLocks(in, x.To, pos)
+		r.locks.Exported(in, x.To, pos)
 		r.caps.Export(in, told)
 		if in != x.Root { // that one goes when the request that holds it is done
 			r.cache.Forget(in)
@@ -530,7 +531,7 @@ func (r *Rank) unfreeze(x *export) {
 	if x.tree.phase < treeDrain {
 		return
 	}
-	r.freeLocks(x)
+	r.locks.Thaw(x.Root.Ino())
 	list := []*cache.Inode{x.Root}
 	for i := 0; i < len(list); i++ {
 		r.engine.Changed(list[i])
@@ -577,4 +578,12 @@ func (r *Rank) indexDirs() {
 			}
 		}
 	}
+}
+
+// lockersDue is until when an offer waits for clients that are to tell the other rank of their locks; 0: for none.
+func (r *Rank) lockersDue(x *export) int64 {
+	if !x.offered || x.acked || len(x.lockers) == 0 {
+		return 0
+	}
+	return x.since + r.sessions.Times.Revoke
 }

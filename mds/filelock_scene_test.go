@@ -7,6 +7,7 @@ import (
 
 	"github.com/capstan-fs/capstan/mds/filelock"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/locksvc"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -124,7 +125,7 @@ func TestQueueOverFailoverIsByTicket(t *testing.T) {
 			order = append(order, tag)
 		}
 		last := w.ticket("holder")
-		w.pass(tellAfter)
+		w.pass(locksvc.TellAfterNs)
 		w.crash(6)
 		deaf := order[3] // c2's: it goes to the end
 		order = append(append(order[:3:3], order[4:]...), deaf)
@@ -162,7 +163,7 @@ func TestQueueOverFailoverOfThoseWhoJustCame(t *testing.T) {
 		var order []string
 		for i := range 12 {
 			if i == 6 {
-				w.pass(tellAfter)
+				w.pass(locksvc.TellAfterNs)
 			}
 			tag := fmt.Sprintf("w%02d", i)
 			w.lock(tag, c[[]int{1, 0, 2}[i%3]], 0, uint64(i+1), wire.LockWrite, true)
@@ -199,8 +200,8 @@ func TestHandOverTellsNoPlaces(t *testing.T) {
 		w.unlock(fmt.Sprint(i))
 		w.is(fmt.Sprint(i+1), "holds")
 	}
-	if sent[wire.TReply] != 2*n+1 || sent[wire.TLockQueued] > 0 || len(w.r.untold) > 0 {
-		t.Fatalf("sent %v, to be told %d", sent, len(w.r.untold))
+	if sent[wire.TReply] != 2*n+1 || sent[wire.TLockQueued] > 0 || w.r.locks.Untold() > 0 {
+		t.Fatalf("sent %v, to be told %d", sent, w.r.locks.Untold())
 	}
 }
 
@@ -356,7 +357,7 @@ func TestDeadlockOverClientsAndFiles(t *testing.T) {
 func TestFileLocksOfOneClientAreBounded(t *testing.T) {
 	w := newLockWorld(t, 1, "c1", "c2")
 	c1, c2 := w.order[0], w.order[1]
-	w.r.flocks = filelock.NewGraph(5, 3, 0)
+	w.r.locks.Graph = filelock.NewGraph(5, 3, 0)
 	take := func(c *capClient, ty wire.LockType, from, to uint64) uint32 {
 		return c.call(wire.Request{Op: wire.OpSetlk, Ino: w.inos[0], Lock: wire.FileLock{Type: ty, Owner: 1, Start: from, End: to}}).Errno
 	}

@@ -39,7 +39,7 @@ func (r *Rank) onExport(from wire.Rank, m *wire.Export) {
 		r.peers.Send(from, r.log.End(), &wire.Imported{Ino: m.Ino, Attempt: m.Attempt, Errno: uint32(e)})
 		return
 	}
-	if r.awaitLockers(from, m) {
+	if r.locks.AwaitClients(m, func() { r.onExport(from, m) }) {
 		return
 	}
 	line := record.Subtree{Ino: m.Ino, State: record.Importing, Rank: from, Attempt: m.Attempt, Named: m.Back, Parent: m.Parent, Name: m.Name, Path: m.Path,
@@ -107,7 +107,7 @@ func decodeMoved(ino wire.Ino, dentry, header []byte) (rec record.Dentry, hdr re
 func (r *Rank) onExportEnd(from wire.Rank, m *wire.ExportEnd) {
 	t := r.subtrees.Get(m.Ino)
 	if !m.Won {
-		r.forgetComing(m.Ino, m.Attempt)
+		r.locks.AbortImport(m.Ino, m.Attempt)
 	} else if x := r.partNumbered(m.Attempt); x != nil { // it has to do with what we are about to hear of
 		x.After(func() { r.onExportEnd(from, m) })
 		return
@@ -230,7 +230,7 @@ func (r *Rank) install(t *subtree.Row, at *cache.Dir, name string) {
 	r.cache.WhenIndexed(dn, func() { r.peers.Send(t.Rank, pos, &wire.ImportEnded{Ino: t.Ino, Attempt: t.Attempt}) })
 	r.cache.Touch(in)
 	if r.env.State == stateActive { // else when all clients have said what they have: reclaimLocks
-		r.arriveLocks(t.Ino, t.Attempt)
+		r.locks.Import(t.Ino, t.Attempt)
 	}
 	t.Wake()
 }

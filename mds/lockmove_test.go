@@ -1,7 +1,6 @@
 package mds
 
 import (
-	"fmt"
 	"slices"
 	"testing"
 
@@ -199,8 +198,8 @@ func (ls lockers) serve(rk *ranks) {
 	}
 	rk.rest()
 	for _, w := range rk.w {
-		if n := len(w.r.lockFiles); n > 0 {
-			rk.t.Errorf("mds.%d has %d files with locks, and nobody has any: %s", w.cfg.Rank, n, fmt.Sprint(w.r.lockFiles[0]))
+		if n := w.r.locks.Files(); n > 0 {
+			rk.t.Errorf("mds.%d has %d files with locks, and nobody has any", w.cfg.Rank, n)
 		}
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -36,7 +38,10 @@ func TestCancelBeforeAMigratedWaiterResumes(t *testing.T) {
 	file := rk.fill(u, v, d).h
 	ls := rk.lockFile(file, u, v, w)
 	importer := rk.w[1].r
-	importer.arriving++ // the locks of another import are still being loaded
+	var loading []func() // the imported locks wait for their inodes
+	importer.locks.WithinScope = func(_ *sessions.Session, done func(subtree.Place)) func(subtree.Place) {
+		return func(p subtree.Place) { loading = append(loading, func() { done(p) }) }
+	}
 	if rep := u.pin(d, 1); rep.Errno != 0 {
 		t.Fatalf("pin: errno %d", rep.Errno)
 	}
@@ -45,7 +50,9 @@ func TestCancelBeforeAMigratedWaiterResumes(t *testing.T) {
 	v.c[1].post(0, &wire.LockCancel{Tid: ls[1].tid, Ino: file, Lock: ls[1].lock})
 	v.locks = nil
 	rk.rest()
-	importer.endArrival()
+	for _, loaded := range loading {
+		loaded()
+	}
 	rk.w[1].step(Event{Kind: Tick})
 	rk.rest()
 	if rep := v.c[1].replies[ls[1].tid]; rep == nil || rep.Errno != uint32(eINTR) {

@@ -79,7 +79,7 @@ func (r *Rank) installFile(t *subtree.Row, dn *cache.Dentry, in *cache.Inode) {
 	r.cache.WhenIndexed(dn, func() { r.peers.Send(t.Rank, pos, &wire.ImportEnded{Ino: t.Ino, Attempt: t.Attempt}) })
 	r.cache.Touch(in)
 	if r.env.State == stateActive {
-		r.arriveLocks(t.Ino, t.Attempt)
+		r.locks.Import(t.Ino, t.Attempt)
 	}
 	t.Wake()
 }

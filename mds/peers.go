@@ -18,7 +18,7 @@ func (r *Rank) fromPeer(ev *Event) {
 	if r.env.State == stateStopped { // perhaps before it had read what it needs: it is said to the next holder again
 		return
 	}
-	if r.aboutLoad(ev) || r.aboutLocks(ev) || r.scopes.fromPeer(ev) {
+	if r.aboutLoad(ev) || r.locks.Handle(ev.Rank, ev.Msg) || r.scopes.fromPeer(ev) {
 		return
 	}
 	starts := replica.Starts(ev.Msg)
@@ -98,7 +98,7 @@ func (r *Rank) peerUp(to wire.Rank) {
 	if r.partsUp(to); r.resolved != nil {
 		return
 	}
-	r.deadlocks.PeerUp(r.env.Now)
+	r.locks.Deadlocks.PeerUp(r.env.Now)
 	r.stats.PeerUp(to)
 	r.replicas.PeerUp(to)
 	r.spread.PeerUp(to)

@@ -14,6 +14,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/load"
+	"github.com/capstan-fs/capstan/mds/internal/locksvc"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/output"
@@ -26,6 +27,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/rstat"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/mds/internal/trace"
 	"github.com/capstan-fs/capstan/mds/internal/twophase"
 	"github.com/capstan-fs/capstan/mds/internal/update"
@@ -107,6 +109,7 @@ type Rank struct {
 	caps        *issuer.Caps
 	leases      *issuer.Leases
 	recall      *recall.Recaller
+	locks       *locksvc.Service
 	recovery    *recovery.Recovery
 	peers       *output.Peers
 	inos        inonum.Table
@@ -153,7 +156,9 @@ type Rank struct {
 	scopes  scopeFinder
 	counts  Counts
 	trace   trace.Tracer
-	clients // sessions, caps and leases as a whole (F2)
+
+	afterCuts    func()
+	sessionTimer timer.Timer
 }
 
 // Counts are totals for `capstan status` and tests.
@@ -359,7 +364,7 @@ func (r *Rank) awaited() bool {
 func (r *Rank) tick() {
 	r.env.Timers.Tick(r.env.Now)
 	r.tickSessions()
-	r.tickFileLocks()
+	r.locks.Tick()
 	r.scopes.tick()
 }
 

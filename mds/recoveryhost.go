@@ -17,7 +17,7 @@ const (
 
 func (r *Rank) initRecovery() {
 	r.recovery = &recovery.Recovery{Env: &r.env, Log: &r.log, Updates: r.updates, Store: r.store, Cache: r.cache,
-		Inos: &r.inos, Locator: r.locator, Sessions: r.sessions, Caps: r.caps, Locks: fileLockHost{r},
+		Inos: &r.inos, Locator: r.locator, Sessions: r.sessions, Caps: r.caps, Locks: r.locks,
 		Host: recoveryHost{r}, Decode: record.DecodeEntry,
 		Instance: r.cfg.Instance, FlushOnly: r.cfg.FlushOnly, InoFloor: r.cfg.InoFloor,
 		Requests: r.requests, Access: requestHost{r}, Stray: r.noteStray}

@@ -88,19 +88,6 @@ type boundOp struct {
 func (o boundOp) Plan(q *request.Request) errno.Code  { return o.plan(o.r, q) }
 func (o boundOp) Apply(q *request.Request) errno.Code { return o.apply(o.r, q) }
 
-func (o boundOp) Abort(q *request.Request) {
-	r, s := o.r, q.Session
-	if id := q.ID(); r.flocking[id] == q {
-		// Its place in the queue goes with it: a grant would look for a request that is no more.
-		r.leftQueue(id)
-		if in := q.In; in.File() != nil && in.File().Locks != nil {
-			_, _, woken := in.File().Locks.Cancel(s.ID(), id, ext(q).place)
-			r.grantFileLocks(in, woken, 0)
-			r.tidyFileLocks(in)
-		}
-	}
-}
-
 type describedOp struct {
 	request.Op
 	text string
@@ -133,14 +120,8 @@ type requestExt struct {
 	risen    []climb       // … and of the way up from what it is about
 	pact     *pact         // several ranks do it together
 	prep     *prep         // it is our part in another rank's pact
-	since    int64         // when it was queued for a file lock
-	queued   wire.Time     // … by the clock that ranks share
-	place    uint64        // … its ticket
-	told     bool          // … and its client knows it
-	cancel   bool          // it was cancelled before it took over the place that it had at another rank
 	wish     *wish         // of one of the rank's own
 	strayed  int8          // how often the name of a directory had left the rank that was to take it
-	lock     lockRequest
 	access   requestAccess
 }
 

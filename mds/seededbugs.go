@@ -7,8 +7,10 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/deadlock"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/record"
@@ -23,6 +25,12 @@ import (
 
 // seedBugs installs the bugs that Config.Faults and Config.Wrong select.
 func (r *Rank) seedBugs() {
+	if r.cfg.Wrong != 0 {
+		r.recovery.Locks = buggyLockClaims{r.locks, r.cfg.Wrong}
+	}
+	if r.cfg.Wrong.Has(wrong.NoDeadlock) {
+		r.locks.Deadlocks.Host = noContention{r.locks.Deadlocks.Host}
+	}
 	for f := Fault(1); f != 0; f <<= 1 {
 		if r.cfg.Faults&f != 0 {
 			r.seedFault(f)
@@ -126,6 +134,24 @@ func (r *Rank) editReplay(edit func(e *record.Entry, head *record.Tables)) {
 		e, err := decode(b)
 		edit(&e, cmp.Or(e.Tables, &record.Tables{}))
 		return e, err
+	}
+}
+
+type noContention struct{ deadlock.Host }
+
+func (noContention) Files() int { return 0 }
+
+type buggyLockClaims struct {
+	recovery.Locks
+	bugs wrong.Set
+}
+
+func (b buggyLockClaims) Claim(s *sessions.Session, l wire.ReconnectLock, at subtree.Place, asked int64) {
+	if l.Waiting && b.bugs.Has(wrong.QueueLostOnRestart) {
+		l.Lock.Ticket, asked = 0, -cmp.Or(int64(l.Lock.Ticket), math.MaxInt64/2+asked) // reverses the queue
+	}
+	if l.Waiting && !b.bugs.Has(wrong.WaiterLostOnRestart) || !l.Waiting && !b.bugs.Has(wrong.LockLostOnRestart) {
+		b.Locks.Claim(s, l, at, asked)
 	}
 }
 

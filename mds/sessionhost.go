@@ -71,12 +71,12 @@ func (r *Rank) fromSession(s *sessions.Session, ev *Event) {
 	case *wire.LeaseAck:
 		r.leases.OnAck(s, m)
 	case *wire.LockProbeAck:
-		r.lockProbes.acked(&r.env.Timers, s, m.Seq)
+		r.locks.OnProbeAck(s, m.Seq)
 	case *wire.LockCancel:
 		r.recovery.CancelLock(s, m.Tid)
-		r.onLockCancel(s, m)
+		r.locks.Cancel(s, m.Tid)
 	case *wire.LocksComing:
-		r.onLocksComing(s, m)
+		r.locks.OnIncoming(s, m)
 	default:
 		r.env.Warnf("session %v: unexpected %v", s.Instance, m.WireType())
 	}
@@ -113,7 +113,6 @@ func (r *Rank) tickSessions() {
 	t := r.sessions
 	t.Next = 0
 	t.SendDelayed(r.env.Now)
-	r.tellPlaces()
 	t.Expire()
 	r.caps.Revokes.Tick()
 	t.CloseFenced()
@@ -132,9 +131,6 @@ func (r *Rank) sessionDeadline() int64 {
 	next = timer.Earliest(next, r.caps.Revokes.Deadline())
 	next = timer.Earliest(next, r.caps.NextLoner())
 	next = timer.Earliest(next, r.sessions.Deadline())
-	if len(r.untold) > 0 {
-		next = timer.Earliest(next, r.untold[0].due)
-	}
 	next = timer.Earliest(next, r.recovery.WindowEnd())
 	if r.requests.Crowded() {
 		next = timer.Earliest(next, now+recall.IntervalNs)

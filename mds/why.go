@@ -148,7 +148,9 @@ func (r *Rank) waitOf(q *request.Request) Wait {
 			w.On = r.asksOn(q.In, s.ID())
 		}
 	case "file-lock":
-		w.On = r.fileLockOwners(q)
+		for _, b := range r.locks.Blockers(q) {
+			w.On = append(w.On, On(b))
+		}
 	case "quiet":
 		w.On = []On{{Kind: "silence", Text: "sessions of before the take-over to be silent long enough", DeadlineMs: max(0, (r.sessions.QuietUntil()-r.env.Now)/1e6)}}
 	case "numbers":
@@ -256,37 +258,6 @@ func (r *Rank) asksOn(in *cache.Inode, but uint64) (out []On) {
 		}
 	}
 	return out
-}
-
-// fileLockOwners names the holders that a waiting setlk is behind.
-func (r *Rank) fileLockOwners(q *request.Request) (out []On) {
-	in := q.In
-	if in == nil || in.File() == nil || in.File().Locks == nil {
-		return nil
-	}
-	for _, h := range in.File().Locks.Held(q.Lock.Flock) {
-		if h.Start > q.Lock.End || q.Lock.Start > h.End || h.Type != wire.LockWrite && q.Lock.Type != wire.LockWrite ||
-			h.Owner.Client == q.Session.ID() && h.Owner.Token == q.Lock.Owner {
-			continue
-		}
-		out = append(out, r.onFileLock(in, h.Owner.Client, h.PID, fmt.Sprintf("holds it since ticket %d", h.Ticket)))
-	}
-	for _, w := range in.File().Locks.Waiting(q.Lock.Flock) {
-		if w.Req == q.ID() && w.Owner.Client == q.Session.ID() || len(out) > 0 {
-			break
-		}
-		out = append(out, r.onFileLock(in, w.Owner.Client, w.PID, "is before it in the queue"))
-	}
-	return out
-}
-
-func (r *Rank) onFileLock(in *cache.Inode, client uint64, pid uint32, how string) On {
-	on := On{Kind: "file-lock", Client: fmt.Sprintf("%x", client), PID: pid, Ino: in.Rec.Ino.String()}
-	if s := r.sessions.Find(client); s != nil {
-		on.Client, on.Host = s.Instance.String(), s.Mount()
-	}
-	on.Text = fmt.Sprintf("the file lock of pid %d on %s, who %s", pid, on.Host, how)
-	return on
 }
 
 // heldAnswers are the replies to s that wait for the journal.

@@ -87,8 +87,8 @@ func (r *Rank) exportOwners(x *export) (out []On) {
 	switch {
 	case x.cut.out > 0:
 		return []On{onRank(x.To, fmt.Sprintf("to take directories below %s, which go before it; %d have gone", r.replicas.Ancestors.Path(x.Root), x.cut.gone))}
-	case x.offered && !x.acked && len(x.lockers.who) > 0:
-		return []On{onRank(x.To, fmt.Sprintf("to take %s, and to hear of %d clients which file locks they have there", r.replicas.Ancestors.Path(x.Root), len(x.lockers.who)))}
+	case x.offered && !x.acked && len(x.lockers) > 0:
+		return []On{onRank(x.To, fmt.Sprintf("to take %s, and to hear of %d clients which file locks they have there", r.replicas.Ancestors.Path(x.Root), len(x.lockers)))}
 	case x.offered && !x.acked:
 		return []On{onRank(x.To, "to take "+r.replicas.Ancestors.Path(x.Root))}
 	case x.tree.phase == treeTrim:

@@ -40,7 +40,7 @@ type Host interface {
 
 // Detector runs one search at a time for cycles through its rank's waiters.
 type Detector struct {
-	host      Host
+	Host      Host
 	timers    *timer.Queue
 	timer     timer.Timer
 	due       int64 // of the next search; 0: nobody waits
@@ -53,7 +53,7 @@ type Detector struct {
 
 // New returns a detector. The epoch tells its queries from those of earlier incarnations.
 func New(host Host, timers *timer.Queue, epoch wire.Epoch) *Detector {
-	return &Detector{host: host, timers: timers, query: uint64(epoch) << 40}
+	return &Detector{Host: host, timers: timers, query: uint64(epoch) << 40}
 }
 
 // Schedule asks for a search, because a request has begun to wait.
@@ -93,16 +93,16 @@ func (d *Detector) Tick(now int64) {
 	}
 	if s := d.search; s != nil {
 		s.silent, s.awaited = append(s.silent, s.awaited...), nil
-	} else if d.due = 0; d.imported || len(d.host.Peers()) > 0 {
+	} else if d.due = 0; d.imported || len(d.Host.Peers()) > 0 {
 		d.start(now)
 	}
 	d.advance(now)
 }
 
 func (d *Detector) start(now int64) {
-	s, total, n := newSearch(nil), 0, d.host.Files()
+	s, total, n := newSearch(nil), 0, d.Host.Files()
 	for i := range n {
-		awaited, size := d.host.Contention((d.firstFile + i) % n)
+		awaited, size := d.Host.Contention((d.firstFile + i) % n)
 		total += size
 		for _, o := range awaited {
 			s.seek(wire.LockOwner{Client: o.Client, Token: o.Token})
@@ -128,14 +128,14 @@ func (d *Detector) advance(now int64) {
 		d.query++
 		m := &wire.LocksAsk{Look: d.query, Circle: s.first != nil, Owners: s.todo[:n:n]}
 		s.query, s.until, s.todo = d.query, now+patienceNs, s.todo[n:]
-		for _, w := range d.host.Waits(m.Owners) {
+		for _, w := range d.Host.Waits(m.Owners) {
 			w.local = true
 			s.add(w)
 		}
-		for _, to := range d.host.Peers() {
+		for _, to := range d.Host.Peers() {
 			if !slices.Contains(s.silent, to) {
 				s.awaited = append(s.awaited, to)
-				d.host.Send(to, m)
+				d.Host.Send(to, m)
 			}
 		}
 	}
@@ -152,7 +152,7 @@ func (d *Detector) conclude(s *search, now int64) {
 	for _, w := range victims {
 		if s.first == nil {
 			d.search.seek(w.Owner)
-		} else if w.local && !d.host.Refuse(w) {
+		} else if w.local && !d.Host.Refuse(w) {
 			d.Schedule(now)
 		}
 	}
@@ -161,13 +161,13 @@ func (d *Detector) conclude(s *search, now int64) {
 // OnQuery answers another rank.
 func (d *Detector) OnQuery(from wire.Rank, m *wire.LocksAsk, now int64) {
 	answer := &wire.LocksSaid{Look: m.Look}
-	for _, w := range d.host.Waits(m.Owners) {
+	for _, w := range d.Host.Waits(m.Owners) {
 		answer.Waits = append(answer.Waits, w.LockWait)
 	}
 	if m.Circle && len(answer.Waits) > 0 { // the victim may be here
 		d.Schedule(now)
 	}
-	d.host.Send(from, answer)
+	d.Host.Send(from, answer)
 }
 
 // OnAnswer continues the search.

@@ -60,7 +60,6 @@ type Session struct {
 	state       State
 	evictReason string
 	unknownCaps bool // evicted before it had declared them
-	Live        any  // package mds keeps the state of reconnect and file locks here
 }
 
 // Internal returns a session for the rank's own requests. Nothing is sent to it.

@@ -1,0 +1,158 @@
+// Package locksvc serves flock and fcntl locks (4.13). Package filelock decides who gets a lock. This
+// one connects its tables to requests and sessions, and rebuilds them after a failover or an import.
+// Locks are not journaled: clients declare what they hold and wait for.
+package locksvc
+
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/filelock"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/deadlock"
+	"github.com/capstan-fs/capstan/mds/internal/output"
+	"github.com/capstan-fs/capstan/mds/internal/request"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Deps are the components that a Service uses.
+type Deps struct {
+	*request.Pipeline
+	Peers *output.Peers
+	Graph *filelock.Graph
+	// WithinScope wraps done so that an inode outside the path of the session's key appears missing.
+	WithinScope func(s *sessions.Session, done func(subtree.Place)) func(subtree.Place)
+	// Released reports that a file has lost its last lock.
+	Released func(*cache.Inode)
+}
+
+// Service holds the file locks of one rank.
+type Service struct {
+	Deps
+	Deadlocks *deadlock.Detector
+
+	files   []*cache.Inode     // those with a table
+	waiters map[uint64]*waiter // by request id
+	clients map[*sessions.Session]*client
+	untold  []*waiter // waiters whose clients do not know their tickets, oldest first
+	tellAt  timer.Timer
+	probes  probes
+	yields  yields
+
+	frozen      map[*cache.Inode]wire.Ino // files that are being exported, with the subtree's root
+	offers      map[wire.Ino]offer
+	importing   int // imports whose locks are being installed
+	afterImport []func()
+}
+
+// client is what the service knows of a session.
+type client struct {
+	waiters      map[wire.Tid]*waiter
+	claims       []claim
+	incoming     map[wire.Ino]*incoming
+	refusedAt    int64 // when one of its locks first made a request fail while it was stale
+	probeOverdue bool
+}
+
+// New registers setlk and getlk with the pipeline. Nothing is granted before Restore.
+func New(d Deps) *Service {
+	x := &Service{Deps: d, waiters: map[uint64]*waiter{}, clients: map[*sessions.Session]*client{},
+		frozen: map[*cache.Inode]wire.Ino{}, offers: map[wire.Ino]offer{}, yields: yields{listed: map[*cache.Inode]bool{}}}
+	x.Deadlocks = deadlock.New(waitGraph{x}, &d.Env.Timers, d.Env.Epoch)
+	d.Graph.Freeze()
+	d.Register(wire.OpSetlk, setlk{x})
+	d.Register(wire.OpGetlk, getlk{x})
+	return x
+}
+
+// Files counts the files with locks.
+func (x *Service) Files() int { return len(x.files) }
+
+// Tick does what is due.
+func (x *Service) Tick() {
+	x.tellTickets(x.Env.Now + tellTogetherNs)
+	x.expireProbes()
+	x.endYields()
+	if x.Env.Active() {
+		x.Deadlocks.Tick(x.Env.Now)
+	}
+}
+
+func (x *Service) client(s *sessions.Session) *client {
+	if x.clients[s] == nil {
+		x.clients[s] = &client{waiters: map[wire.Tid]*waiter{}, incoming: map[wire.Ino]*incoming{}}
+	}
+	return x.clients[s]
+}
+
+// table returns the locks of in, or nil. A table keeps its inode cached.
+func table(in *cache.Inode) *filelock.Table {
+	if in.File() == nil {
+		return nil
+	}
+	return in.File().Locks
+}
+
+func (x *Service) ensureTable(in *cache.Inode) *filelock.Table {
+	if f := in.EnsureFile(); f.Locks == nil {
+		f.Locks, f.LockIndex = x.Graph.NewTable(), len(x.files)
+		x.files = append(x.files, in)
+	}
+	return table(in)
+}
+
+// changed follows every change of a table. It answers the waiters that got their locks, once the
+// journal is durable up to after, and drops the table if it is empty.
+func (x *Service) changed(in *cache.Inode, granted []filelock.Waiter, after journal.Pos) {
+	x.watchYields(in)
+	for i := range granted {
+		if w := x.dequeue(granted[i].Req); w != nil {
+			rep := &wire.Reply{Tid: w.Tid, Lock: w.Lock}
+			rep.Lock.Ticket = granted[i].Ticket
+			x.Sessions.Send(w.Session, max(after, in.Stamp.For(w.Session.ID())), uint64(w.Tid), rep)
+			w.Finish()
+		}
+	}
+	if f := in.File(); f.Locks.Empty() {
+		last := len(x.files) - 1
+		x.files[last].File().LockIndex, x.files[f.LockIndex] = f.LockIndex, x.files[last]
+		f.Locks, x.files = nil, slices.Delete(x.files, last, last+1)
+		delete(x.frozen, in)
+		x.Cache.Touch(in)
+		x.Released(in)
+	}
+}
+
+// DropAll ends the locks of a session whose requests have been killed. Others get them only when its
+// close is durable at the given position.
+func (x *Service) DropAll(s *sessions.Session, closed journal.Pos) {
+	x.DropClaims(s)
+	delete(x.clients, s)
+	for _, in := range slices.Clone(x.files) {
+		if table(in).Holds(s.ID()) {
+			granted, _ := table(in).DropClient(s.ID())
+			x.changed(in, granted, closed)
+		}
+	}
+}
+
+// WantedSince returns since when others have needed a lock of a stale session, or 0.
+func (x *Service) WantedSince(s *sessions.Session) (since int64) {
+	if c := x.client(s); c.refusedAt > s.LastRenew {
+		since = c.refusedAt
+	}
+	for _, in := range x.files {
+		table(in).Blocked(s.ID(), func(blocked *filelock.Waiter) bool {
+			w := x.waiters[blocked.Req]
+			if w == nil || w.Session == s {
+				return false
+			}
+			since = timer.Earliest(since, max(w.since, 1))
+			return true // the others came later
+		})
+	}
+	return since
+}
