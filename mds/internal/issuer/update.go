@@ -44,11 +44,15 @@ func (c *Caps) OnUpdate(s *sessions.Session, m *wire.CapUpdate) {
 // of the inode wait too: if one gave up Fs first, no name would be kept.
 func (c *Caps) delay(s *sessions.Session, in *cache.Inode, m *wire.CapUpdate) bool {
 	key := holding{s, m.Ino}
-	if !in.IsDir() || c.delayed[key] == nil && c.Leases.loadNames(in, m, func() { c.resume(key) }) {
+	if !in.IsDir() || len(m.Names)+len(c.delayed[key]) == 0 {
 		return false
 	}
-	c.delayed[key] = append(c.delayed[key], m)
-	return true
+	c.delayed[key] = append(c.delayed[key], m) // first, because loadNames may call back at once
+	if len(c.delayed[key]) > 1 || !c.Leases.loadNames(in, m, func() { c.resume(key) }) {
+		return true
+	}
+	delete(c.delayed, key)
+	return false
 }
 
 func (c *Caps) resume(key holding) {
