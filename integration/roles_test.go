@@ -33,7 +33,7 @@ var messageRoles = []struct {
 	{"mon", wire.RoleClient, "MonSubscribe MonCommand"},
 	{"osd", wire.RoleClient, "OSDOp SpaceRequest"},
 	{"mds", wire.RoleClient, `SessionOpen SessionClose Renew Reconnect Request CapUpdate CapRelease CapBusy LeaseAck
-		LockCancel LocksComing LockProbeAck QuotaRelease`},
+		LockCancel LocksComing LockProbeAck SessionResume QuotaRelease`},
 	{"mds", wire.RoleDaemon, "QuotaNotice"},
 	{"mon osd mds", wire.RoleAdmin, "AdminCommand"},
 	{"mon", wire.RoleAdmin, "MonHello"},
@@ -47,7 +47,7 @@ var messageRoles = []struct {
 		Climbed Charge Charged PartAsk PartSays Copy CopySays Discover Replica ReplicaSays DirLock ScopeQuery ScopeReply`},
 	{"none", 0, `Hello HelloRefused SessionAck Goodbye Refusal AdminReply MonMaps MonNotLeader MonReply OSDBooted
 		PGCASReply MDSBeaconAck InoRangeReply MonCommandReply MonStanding MonJoined OSDReply PGScrubReply PGListed
-		PGLooked SpaceGrant SessionOpened SessionClosed RenewAck Reply Safe CapGrant Recall LeaseRevoke Reconnected
+		PGLooked SpaceGrant SessionOpened SessionResumed SessionClosed RenewAck Reply Safe CapGrant Recall LeaseRevoke Reconnected
 		Evicted LockQueued LocksLeave Redirect Parted LockProbe AtimeNotice QuotaRecall`},
 }
 

@@ -34,6 +34,8 @@ func (r *Rank) fromClient(ev *Event) {
 	switch m := ev.Msg.(type) {
 	case *wire.SessionOpen:
 		r.recovery.OnOpen(sessions.OpenRequest{SessionOpen: m, ID: id, Tid: ev.Tid, Identity: ev.Identity})
+	case *wire.SessionResume:
+		r.sessions.Resume(id, m)
 	case *wire.Reconnect:
 		r.recovery.OnReconnect(id, ev.Tid, m)
 	case *wire.Request:

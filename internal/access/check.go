@@ -86,10 +86,9 @@ func (p *peer) checkContents(m wire.Message) *denial {
 			return p.deny(syscall.EROFS, "is read-only")
 		}
 	case *wire.SessionOpen:
-		if len(m.Host) > maxHostBytes {
-			return p.deny(syscall.EINVAL, "sent a host name of over %d bytes", maxHostBytes)
-		}
-		return p.checkInstance(m.Instance)
+		return p.checkSession(m.Instance, m.Host)
+	case *wire.SessionResume:
+		return p.checkSession(m.Instance, m.Host)
 	case *wire.Reconnect:
 		return p.checkInstance(m.Instance)
 	case *wire.Request:
@@ -109,6 +108,13 @@ func (p *peer) maySet(xattr string) bool {
 		return p.id.Path == "" && !p.id.RootSquash && !p.id.ReadOnly
 	}
 	return !strings.HasPrefix(xattr, "ceph.")
+}
+
+func (p *peer) checkSession(named wire.Instance, host string) *denial {
+	if len(host) > maxHostBytes {
+		return p.deny(syscall.EINVAL, "sent a host name of over %d bytes", maxHostBytes)
+	}
+	return p.checkInstance(named)
 }
 
 // checkInstance matters because a rank blocklists the instance that a session has named.

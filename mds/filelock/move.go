@@ -44,6 +44,14 @@ func (t *Table) Arrive(l wire.FileLock, client uint64, waits bool) error {
 	return t.declare(l, client)
 }
 
+// Detach leaves the waiter with this ticket without a request, as if it had just arrived.
+func (t *Table) Detach(l wire.FileLock, ticket uint64) {
+	s := t.space(l.Flock)
+	if i := s.find(ticket); i < len(s.wait) && s.wait[i].Ticket == ticket {
+		s.wait[i].Req = 0
+	}
+}
+
 // Resume finds the place that was kept for a request since its inode came from another rank.
 func (t *Table) Resume(l wire.FileLock, client, req uint64) (ticket uint64, found bool) {
 	s, h := t.space(l.Flock), heldOf(l, client)

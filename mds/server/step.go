@@ -31,7 +31,9 @@ func (d *Daemon) Frames(c *msgr.Conn, batch []msgr.Frame) {
 	}
 	d.door.Lock()
 	d.mu.Lock()
-	if old := d.conns[key]; old != c {
+	if old := d.conns[key]; old != c && old != nil && inst.Precedes(old.Peer().Instance) {
+		batch = nil // late messages of a mount process that has a successor
+	} else if old != c {
 		d.conns[key] = c
 		if old != nil {
 			go old.Close()

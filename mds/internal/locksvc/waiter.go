@@ -78,6 +78,17 @@ func (x *Service) withdraw(w *waiter) {
 	x.changed(w.In, granted, 0)
 }
 
+// KeepPlaces ends waiting requests, and keeps their places for the next process of the mount.
+func (x *Service) KeepPlaces(s *sessions.Session, tids []wire.Tid) {
+	for _, tid := range tids {
+		if w := x.client(s).waiters[tid]; w != nil {
+			x.dequeue(w.ID())
+			table(w.In).Detach(w.Lock, w.ticket)
+			w.Finish()
+		}
+	}
+}
+
 func (x *Service) refuse(w *waiter, code errno.Code) {
 	x.Sessions.Fail(w.Session, w.Tid, code)
 	x.withdraw(w)

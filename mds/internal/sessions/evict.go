@@ -42,6 +42,9 @@ func (t *Table) Evictions() uint64 { return t.evictions }
 func (t *Table) Blocklisted(instance wire.Instance, epoch wire.Epoch) {
 	t.Store.RaiseBarrier(epoch)
 	s := t.byID[instance.Nonce]
+	if s.Alive() && s.resume != nil && s.Instance == instance {
+		t.completeResume(s)
+	}
 	if s == nil || s.state != Evicting || s.Instance != instance {
 		return
 	}

@@ -59,7 +59,8 @@ type Session struct {
 
 	state       State
 	evictReason string
-	unknownCaps bool // evicted before it had declared them
+	resume      *wire.SessionResume // waits for the fence of Instance
+	unknownCaps bool                // evicted before it had declared them
 }
 
 // Internal returns a session for the rank's own requests. Nothing is sent to it.

@@ -63,11 +63,14 @@ type Deps struct {
 	Caps     interface {
 		SetStale(s *Session, stale bool)
 		Resend(*Session)
+		Resume(s *Session, m *wire.SessionResume, announce func(kept []wire.Ino))
 		Fence(*Session)
 		DropAll(*Session)
 	}
 	Locks interface {
 		WantedSince(*Session) int64
+		// KeepPlaces takes these requests out of their queues, whose places wait for a repetition.
+		KeepPlaces(s *Session, tids []wire.Tid)
 		DropAll(s *Session, closed journal.Pos)
 	}
 }
@@ -145,7 +148,9 @@ func (t *Table) Records() (list []record.Session) {
 // Replay applies the opens and closes of a journal entry.
 func (t *Table) Replay(opened []record.Session, closed []uint64) {
 	for _, v := range opened {
-		if t.byID[v.Instance.Nonce] == nil {
+		if s := t.byID[v.Instance.Nonce]; s != nil {
+			s.Instance, s.Host = v.Instance, v.Host // it may have been resumed
+		} else {
 			s := t.Add(v.Instance, v.Host, Reconnecting)
 			s.Done.Acknowledge(v.Oldest)
 			for _, d := range v.Done {

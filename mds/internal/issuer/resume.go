@@ -1,0 +1,46 @@
+package issuer
+
+import (
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Resume reduces the caps of s to what its next process needs: a pin on each open file, and all caps
+// on a mapped file that no other client can have changed. It calls announce with the latter, and
+// then sends the caps.
+func (c *Caps) Resume(s *sessions.Session, m *wire.SessionResume, announce func(kept []wire.Ino)) {
+	for s.Leases.Len() > 0 {
+		c.Leases.Drop(s.Leases.First())
+	}
+	open, mapped := sessions.SetOf(m.Open), sessions.SetOf(m.Mapped)
+	var kept []wire.Ino
+	var pinned []*cache.Inode
+	for in, rec := range c.Of(s) {
+		alone := rec.Issued.Has(caps.FileBuffer) || rec.Issued.Has(caps.FileCache) && in.Caps.Len() == 1
+		if mapped[in.Ino()] && alone && c.delayed[holding{s, in.Ino()}] == nil {
+			kept = append(kept, in.Ino())
+			continue
+		}
+		if !m.Clean && in.IsReg() && rec.MaxSize != 0 && RangeEnd(in, s) != 0 {
+			c.Sizes.probe(in)
+		}
+		if open[in.Ino()] {
+			c.Forget(in, s, rec) // the new cap has another id, and is no loner
+			pinned = append(pinned, in)
+		} else {
+			c.drop(in, s, rec)
+		}
+	}
+	announce(kept)
+	for in, rec := range c.Of(s) { // the successor begins with what is issued, and Resend narrows it
+		issued := *rec
+		issued.Pending = rec.Issued
+		c.Send(s, in, &issued, wire.CapGrantOp, rec.Issued)
+	}
+	for _, in := range pinned {
+		c.Ensure(in, s).Show(caps.Pin)
+	}
+	c.Resend(s)
+}

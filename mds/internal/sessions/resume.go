@@ -1,0 +1,58 @@
+package sessions
+
+import "github.com/capstan-fs/capstan/wire"
+
+// Resume gives a session to the next process of its mount. Unless the previous one ended cleanly it
+// is fenced first, because its last writes may still be on their way to the OSDs.
+func (t *Table) Resume(id uint64, m *wire.SessionResume) {
+	s := t.byID[id]
+	if !s.Alive() || !t.Env.Active() || t.Env.Blocklisted(m.Instance) ||
+		s.Instance != m.Instance && !s.Instance.Precedes(m.Instance) {
+		t.Host.Refuse(id, 0, &wire.SessionResumed{Attempt: m.Attempt})
+		return
+	}
+	t.Locks.KeepPlaces(s, m.InFlight)
+	t.Requests.Kill(s)
+	fencing := s.resume != nil
+	s.resume, s.LastRenew, s.LastRequest = m, t.Env.Now, t.Env.Now
+	switch {
+	case fencing:
+	case m.Clean || s.Instance == m.Instance: // the second: its first reply was lost
+		t.completeResume(s)
+	default:
+		t.Host.Blocklist(s.Instance, "its mount process died and has a successor")
+	}
+}
+
+func (t *Table) completeResume(s *Session) {
+	m := s.resume
+	t.Env.Infof("session %v (%s) is resumed by %v (%s)", s.Instance, s.Host, m.Instance, m.Host)
+	s.resume, s.Instance, s.Host, s.Features = nil, m.Instance, m.Host, m.Features
+	t.setStale(s, false)
+	reply := &wire.SessionResumed{Attempt: m.Attempt, Known: true}
+	inFlight := SetOf(m.InFlight)
+	for _, done := range s.Done.Records() {
+		if inFlight[done.Tid] {
+			reply.Applied = append(reply.Applied, wire.AppliedRequest{Tid: done.Tid, Ino: done.Ino})
+		}
+	}
+	e := t.Updates.Begin()
+	e.Opened = append(e.Opened, s.Record())
+	// The reply waits for this entry, and so for all that the predecessor was told early: the
+	// successor could not send those requests again.
+	pos := t.Updates.Submit(e)
+	t.Caps.Resume(s, m, func(kept []wire.Ino) {
+		reply.Kept = kept
+		t.Send(s, pos, 0, reply)
+	})
+	t.sendOpened(s, 0)
+}
+
+// SetOf indexes a list of a message.
+func SetOf[T comparable](list []T) map[T]bool {
+	set := map[T]bool{}
+	for _, v := range list {
+		set[v] = true
+	}
+	return set
+}
