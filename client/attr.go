@@ -245,6 +245,7 @@ func (c *Client) setTimes(in *Inode, s SetAttr) bool {
 		in.attr.Ctime = wire.MaxTime(in.attr.Ctime, s.Attr.Ctime)
 	}
 	c.makeDirty(in)
+	in.saveSetAttrs()
 	return true
 }
 

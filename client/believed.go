@@ -48,6 +48,7 @@ func (in *Inode) kernelRef() {
 		in.behind, in.most = false, 0
 	}
 	in.nlookup++
+	in.save()
 }
 
 // Revalidate is what the kernel asks of an open file before a read() through its pages, and for

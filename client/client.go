@@ -14,6 +14,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/boottime"
+	"github.com/capstan-fs/capstan/internal/mountstate"
 	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -105,6 +106,8 @@ type Caller struct {
 	why reason   // what it is about to sleep for
 
 	squashed squashedIDs
+
+	Progress *mountstate.Progress // lets a successor process finish the request; may be nil
 }
 
 // Client is one mount's sessions, cache and I/O. Its methods may be called from any goroutine.
@@ -151,11 +154,12 @@ type Client struct {
 	closes   closes
 	denial   denial
 
+	succession succession
+
 	bugs *seededBugs // nil in production
 }
 
-// New makes a client and opens its session; it returns when the rank has answered.
-func New(ctx context.Context, cfg Config) (*Client, error) {
+func newClient(cfg Config, inst wire.Instance) *Client {
 	if cfg.MaxIdle == 0 {
 		cfg.MaxIdle = 8192
 	}
@@ -188,8 +192,14 @@ func New(ctx context.Context, cfg Config) (*Client, error) {
 	c.idle.init()
 	c.byKernel.init()
 	c.sleepers.init()
-	c.inst = c.cfg.Identity.Bind(newInstance())
+	c.inst = inst
 	c.objects = c.dialObjects()
+	return c
+}
+
+// New makes a client and opens its session; it returns when the rank has answered.
+func New(ctx context.Context, cfg Config) (*Client, error) {
+	c := newClient(cfg, cfg.Identity.Bind(newInstance()))
 	c.mu.Lock()
 	c.rank0 = c.sessionWith(0)
 	c.root = c.inodeFor(wire.RootIno)

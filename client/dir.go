@@ -203,6 +203,7 @@ func (c *Client) learnListing(cl *call, dir *Inode, m *wire.Reply) {
 			if in.cap.id == 0 && in.refs == 0 && in.nlookup == 0 {
 				delete(c.inodes, in.ino)
 				c.tickets.forget(in.ino)
+				in.dropSaved()
 			} else {
 				c.maybeIdle(in)
 			}

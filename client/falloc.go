@@ -114,6 +114,7 @@ func (c *Client) fallocate(k *Caller, f *File, off, n uint64, mode uint32) error
 			in.dirtySet |= wire.SetSparse
 		}
 		c.wrote(in, in.attr.Size, end)
+		in.saveSetAttrs()
 	}
 	if in.nwr--; in.nwr == 0 {
 		in.changed.wake()

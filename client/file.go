@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/internal/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -21,6 +22,8 @@ type File struct {
 	askedCaps bool    // whether it has security.capability
 	errSeen   uint64  // losses reported
 	cur       listing // directories
+
+	saved *mountstate.File
 }
 
 // Ino is the file's inode number.
@@ -144,6 +147,7 @@ func (c *Client) Release(f *File) {
 	if f.app {
 		in.opens.app--
 	}
+	f.dropSaved()
 	c.releasePages(in)
 	switch {
 	case in.at.state != sessOpen || in.cap.job:
@@ -177,6 +181,7 @@ func (f *File) lost() error {
 	in := f.in
 	if f.errSeen < in.errSeq {
 		f.errSeen, in.errTold = in.errSeq, true
+		f.saveErrorsSeen()
 		return in.errWhat
 	}
 	if f.gen < in.lostGen {

@@ -95,6 +95,8 @@ type Inode struct {
 	dir   *dirState
 	moved uint64 // the last of Client.moves into it: what was asked of its rank before shows it as it may have been then
 
+	saved savedInode
+
 	sizeSaid bool // of a seeded bug: the rank was told a size once
 }
 
@@ -135,6 +137,7 @@ func (in *Inode) used() bool { return in.opens != (opens{}) || in.late != (wire.
 func (in *Inode) lose(why error) {
 	in.errSeq++
 	in.errWhat, in.errTold = why, false
+	in.save()
 }
 
 // heardAt is moveTo when a rank has said so that may not know the newest. Ranks speak over sessions of their own, and
@@ -194,7 +197,7 @@ func (c *Client) applyStat(s *session, st *wire.InodeStat) *Inode {
 func (in *Inode) applyAttr(st *wire.InodeStat) {
 	a, m := &in.attr, &st.Attr
 	was := toldAttr{a.Size, a.Mtime}
-	defer func() { in.changedFrom(was) }()
+	defer func() { in.changedFrom(was); in.save() }()
 	defer in.keepAtime(a.Atime, in.timeSeq)
 	in.c.tickets.learn(st)
 	if t := m.Mode & 0170000; t != 0 {

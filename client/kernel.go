@@ -62,7 +62,7 @@ func (c *Client) mayTell(k *Caller, dir *Inode, name string, right Right) int64 
 		return 0 // leases of several ranks: many use it, and the kernel would have to forget names all the time
 	}
 	t, now := &d.told, c.now()
-	if t.expiring > 0 || t.changing > 0 {
+	if t.expiring > 0 || t.changing > 0 || c.succession.leaving {
 		return 0
 	}
 	calm := !c.namer.Always()
@@ -106,6 +106,7 @@ func (c *Client) writes(k *Caller, dir *Inode, name string) {
 	if _, ok := t.threads[k.PID]; ok {
 		t.wentOn(k.PID, c.now()+timeoutOf(c.namer)) // it asks something else
 	}
+	c.saveNameTimeout()
 	c.answers++
 	t.threads[k.PID] = answer{name, c.answers}
 	t.writing++

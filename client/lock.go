@@ -1,6 +1,9 @@
 package client
 
-import "github.com/capstan-fs/capstan/wire"
+import (
+	"github.com/capstan-fs/capstan/internal/mountstate"
+	"github.com/capstan-fs/capstan/wire"
+)
 
 // File locks are the rank's; the client keeps what it was granted, to declare it again to a
 // new incarnation and to know which owners still hold something (B8).
@@ -22,7 +25,7 @@ func (c *Client) Setlk(k *Caller, f *File, l wire.FileLock) error {
 	if f.gen < in.lostGen {
 		return ErrLost
 	}
-	cl := c.startLock(in, &wire.Request{Op: wire.OpSetlk, Ino: in.ino, Lock: l, UID: k.UID, GID: k.GID, PID: k.PID})
+	cl := c.startLock(in, &wire.Request{Op: wire.OpSetlk, Ino: in.ino, Lock: l, UID: k.UID, GID: k.GID, PID: k.PID}, k.Progress)
 	if !l.Wait {
 		return c.finish(k, cl)
 	}
@@ -39,10 +42,12 @@ func (c *Client) Setlk(k *Caller, f *File, l wire.FileLock) error {
 	case <-c.closed:
 		c.getUp(k, w)
 		c.mu.Lock()
+		cl.progress = nil
 		return ErrClosed
 	}
 	c.mu.Lock()
 	if cancelled && c.bugs.skipsLockCancel() {
+		cl.progress = nil
 		return ErrInterrupted
 	}
 	if cancelled && cl.reply == nil && cl.err == nil {
@@ -55,9 +60,9 @@ func (c *Client) Setlk(k *Caller, f *File, l wire.FileLock) error {
 }
 
 // startLock sends a request for a lock.
-func (c *Client) startLock(in *Inode, r *wire.Request) *call {
+func (c *Client) startLock(in *Inode, r *wire.Request, progress *mountstate.Progress) *call {
 	lost := in.weaken(r.Lock)
-	cl := c.start(r)
+	cl := c.startFor(r, progress)
 	cl.lost, cl.vers = lost, in.locksVer
 	if r.Lock.Wait {
 		cl.asked = c.now()
@@ -106,10 +111,7 @@ func (c *Client) undoLock(cl *call) {
 		return
 	}
 	l.Type, l.Wait = wire.LockUnlock, false
-	if in := c.inodes[cl.req.Ino]; in != nil {
-		in.lockGranted(l)
-	}
-	c.closes.add(c.start(&wire.Request{Op: wire.OpSetlk, Ino: cl.req.Ino, Lock: l}))
+	c.startUnlock(cl.req.Ino, l)
 }
 
 // Getlk returns the first lock that stands against l; Type Unlock when none does.
@@ -137,7 +139,7 @@ func (c *Client) UnlockOwner(f *File, owner uint64, flock bool) {
 		held = held || h.Owner == owner && h.Flock == flock
 	}
 	if held {
-		c.closes.add(c.startLock(in, &wire.Request{Op: wire.OpSetlk, Ino: in.ino, Lock: l}))
+		c.startUnlock(in.ino, l)
 	}
 	c.unlockFlush()
 }
@@ -228,4 +230,5 @@ func (in *Inode) lockGranted(n wire.FileLock) {
 		keep = append(keep, n)
 	}
 	in.locks = keep
+	in.saveLocks()
 }

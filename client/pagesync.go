@@ -15,6 +15,7 @@ import (
 
 // noteShared is called when an open file may have come to need that.
 func (c *Client) noteShared(in *Inode) {
+	in.save()
 	if c.pages.pager == nil || in.opens.app == 0 && (in.opens.rd == 0 || !in.pages && !in.mapping.mayBeDirty()) {
 		return
 	}

@@ -288,5 +288,6 @@ func (c *Client) growMapped(k *Caller, in *Inode, s SetAttr) (bool, error) {
 	}
 	in.blocks.forget()
 	c.wrote(in, size, size)
+	in.saveSetAttrs()
 	return true, nil
 }

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -30,6 +31,9 @@ type call struct {
 	shown dirAge          // of a listing: how old its answer is
 	moves uint64          // Client.moves when it was sent
 	under uint64          // dirState.gen of the directory then, if we held its Fs
+
+	progress    *mountstate.Progress // of the kernel's request, while that waits
+	savedUnlock *mountstate.Lock     // see startUnlock
 }
 
 // ended reports whether the call has an answer, or will get none.
@@ -103,8 +107,11 @@ func (r *requests) trim() {
 
 // start queues a request with the rank that owns what it names, as far as is known; the lock is
 // held. Tid and queue are one step, so that the order of tids is the order on the session (Q-j).
-func (c *Client) start(r *wire.Request) *call {
-	cl := &call{req: r, done: make(chan struct{})}
+func (c *Client) start(r *wire.Request) *call { return c.startFor(r, nil) }
+
+// startFor is start on behalf of a request of the kernel.
+func (c *Client) startFor(r *wire.Request, progress *mountstate.Progress) *call {
+	cl := &call{req: r, done: make(chan struct{}), progress: progress}
 	c.cancelSurrender(r)
 	s, ino := c.route(r)
 	if s == nil {
@@ -144,6 +151,7 @@ func (c *Client) startOn(s *session, ino wire.Ino, cl *call) {
 		r.Tid = s.readTid | wire.ReadTid
 		s.reads[r.Tid] = cl
 	}
+	cl.saveSent()
 	r.Oldest = s.oldest()
 	s.sendReleases() // an old release must not arrive after a request that earns the cap anew
 	if s.state == sessOpen {
@@ -261,7 +269,7 @@ func (s *session) unanswered() (out []*call) {
 // abandoned request lives on; its reply is applied when it comes.
 func (c *Client) do(k *Caller, r *wire.Request) (*call, error) {
 	r.UID, r.GID, r.PID = k.UID, k.GID, k.PID
-	cl := c.start(r)
+	cl := c.startFor(r, k.Progress)
 	if r.Op == wire.OpRename {
 		c.noteRename(k, r, cl)
 	}
@@ -271,7 +279,7 @@ func (c *Client) do(k *Caller, r *wire.Request) (*call, error) {
 func (c *Client) finish(k *Caller, cl *call) error {
 	k.why = reason{kind: waitRequest, call: cl}
 	if err := c.await(k, cl.done); err != nil && !cl.ended() {
-		cl.gone = true
+		cl.gone, cl.progress = true, nil
 		return err
 	} // else its answer came while the lock was waited for, and was taken in as one that is heard
 	if cl.err != nil {
@@ -285,6 +293,10 @@ func (c *Client) finish(k *Caller, cl *call) error {
 
 // handle applies one message; the lock is held.
 func (c *Client) handle(s *session, m wire.Message) {
+	if r := c.succession.resuming; r != nil {
+		r.receive(s, m)
+		return
+	}
 	switch m := m.(type) {
 	case *wire.Reply:
 		s.onReply(m)
@@ -323,6 +335,7 @@ func (c *Client) handle(s *session, m wire.Message) {
 			s.leave()
 		}
 		s.state, s.known = sessNone, false
+		s.save()
 		s.sess.wake()
 	case *wire.Evicted:
 		s.onEvicted(m)
@@ -383,6 +396,7 @@ func (s *session) onReply(m *wire.Reply) {
 	c.answerAsRemoved(cl.req, m)
 	cl.reply = m
 	c.applyReply(cl)
+	cl.saveReply()
 	if cl.in != nil && m.Early && makesFile(cl.req.Op) {
 		cl.in.born = s.find(m.Tid)
 	}
@@ -416,6 +430,7 @@ func (s *session) onSafe(t wire.Tid) {
 			if k.in.flushing--; k.in.flushing == 0 {
 				k.in.resent = false
 			}
+			k.in.save()
 			k.in.changed.wake()
 			c.maybeIdle(k.in)
 		}
@@ -542,6 +557,9 @@ func (s *session) loseRequests() {
 				}
 			}
 		default:
+			if p := k.call.progress; p != nil {
+				p.Stage = mountstate.Uncertain
+			}
 			k.call.err = ErrLost
 			close(k.call.done)
 		}

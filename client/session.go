@@ -197,6 +197,7 @@ func (r *receiver) Closed(err error) {
 func (s *session) run() {
 	c := s.c
 	defer c.wg.Done()
+	s.awaitConnect()
 	backoff := 20 * time.Millisecond
 	for {
 		changed := c.cfg.Cluster.Changed()
@@ -270,12 +271,15 @@ func (s *session) connect(addr string, inst wire.Instance, r *receiver) bool {
 		return false
 	}
 	s.link, s.needSend, s.life = l, false, life
-	if s.known {
+	if r := c.succession.resuming; r != nil {
+		r.ask(s)
+	} else if s.known {
 		s.state = sessReconnecting
 		s.sendReconnect()
 	} else {
 		s.state = sessOpening
 		s.openSent = c.now()
+		s.save()
 		s.send(0, &wire.SessionOpen{Instance: c.inst, Host: c.cfg.Host, Features: features})
 	}
 	s.rank = inst
@@ -333,6 +337,7 @@ func (s *session) leave() {
 	}
 	c := s.c
 	s.known, s.state, s.valid = false, sessNone, 0
+	s.save()
 	s.releases = nil
 	for _, in := range c.inodes {
 		if in.at == s {
@@ -360,6 +365,7 @@ func (s *session) onOpened(m *wire.SessionOpened) {
 	s.opened = *m
 	s.rank = m.RankInstance
 	s.known = true
+	s.save()
 	s.state = sessOpen
 	s.validity = int64(m.ValidityMs) * int64(time.Millisecond)
 	c.kernel = int64(m.KernelMs) * int64(time.Millisecond)
@@ -494,6 +500,8 @@ func (c *Client) startAnew() {
 		in.noCap()
 		in.dirty, in.ahead, in.flushing, in.dirtySet, in.resent, in.unplaced, in.homeless = false, false, 0, 0, false, false, false
 		in.late, in.born, in.redo = wire.Time{}, nil, 0
+		in.save()
+		in.saveLocks()
 		if in.known || in.attrUntil != 0 {
 			known = append(known, in.ino)
 			in.attrUntil = 0
@@ -504,6 +512,7 @@ func (c *Client) startAnew() {
 	for _, s := range c.sessions {
 		s.loseRequests()
 	}
+	c.saveInstance()
 	slices.Sort(known)
 	if n := c.notifier; n != nil {
 		go func() {

@@ -57,6 +57,7 @@ func (c *Client) drop(in *Inode) {
 	in.unlist()
 	delete(c.inodes, in.ino)
 	c.tickets.forget(in.ino)
+	in.dropSaved()
 	c.dropParts(in)
 	if in.dir != nil {
 		for _, e := range in.dir.names {
@@ -91,6 +92,7 @@ func (c *Client) Forget(ino wire.Ino, n uint64) {
 	c.mu.Lock()
 	if in := c.inodes[ino]; in != nil {
 		in.nlookup -= min(n, in.nlookup)
+		in.save()
 		if in.nlookup == 0 {
 			in.known, in.attrUntil, in.pages, in.oldPages, in.shownBy = false, 0, false, false, nil
 			c.maybeIdle(in)

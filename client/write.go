@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/internal/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -98,8 +99,12 @@ func (c *Client) writeOut(k *Caller, f *File, data []byte, off uint64, app bool)
 			continue
 		case room == roomGranted && c.mayBuffer(in):
 			in.lastWr = c.now()
+			if app {
+				k.reach(mountstate.Uncertain)
+			}
 			c.hold(in, data, off)
 			c.wrote(in, off, end)
+			k.reach(mountstate.Written)
 			return nil
 		case in.unborn(), in.holds(off, end):
 			// Buffered before b went. It goes first, or it would come behind this write.
@@ -112,11 +117,15 @@ func (c *Client) writeOut(k *Caller, f *File, data []byte, off uint64, app bool)
 		}
 		in.nwr++ // from here to the flush of what it changed, w is not given up
 		in.lastWr = c.now()
+		if app {
+			k.reach(mountstate.Uncertain)
+		}
 		err = c.store(k, in, data, off, room)
 		in.lastWr = c.now()
 		if err == nil {
 			c.wb.full = false
 			c.wrote(in, off, end)
+			k.reach(mountstate.Written)
 		}
 		if in.nwr--; in.nwr == 0 {
 			in.changed.wake()
@@ -252,6 +261,7 @@ func (c *Client) makeDirty(in *Inode) {
 		in.dirty, in.dirtyAt = true, c.now()
 		c.dirty[in] = struct{}{}
 	}
+	in.save()
 }
 
 // writePages takes pages dirtied through mmap, at once whatever caps are held, and never past

@@ -151,6 +151,7 @@ func (c *Client) bufferShrank(in *Inode, ob *objBuf) {
 		return
 	}
 	in.buf = nil
+	in.save()
 	delete(c.wb.bufs, in)
 	c.maybeIdle(in)
 	switch {

@@ -1,6 +1,7 @@
 package fuse
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -13,6 +14,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/mountstate"
 )
 
 // device reads the kernel's requests and writes the answers; go-fuse's ProtocolServer is what lies
@@ -32,12 +35,13 @@ type device struct {
 	max  int // bytes of a request
 
 	protocol protocol
+	init     []byte // the INIT request
 
 	reading atomic.Bool // one goroutine reads, or is about to
 	failed  func()      // ends the connection, which is not served any more
 	workers *workers
-	bufs    sync.Pool // *[]byte of max
-	mids    sync.Pool // *[]byte of midRequest
+	gate    sync.Mutex // held around each read; a handover holds it to stop them
+	slots   *mountstate.Requests
 	rooms   sync.Pool // *[]byte of midAnswer
 	jobs    sync.Pool
 	scratch []byte // where go-fuse believes to put what was read
@@ -52,25 +56,25 @@ type device struct {
 // job is one request on its way.
 type job struct {
 	unique uint64
-	cancel chan struct{} // what INTERRUPT closes; nil until somebody may wait for it
-	cut    bool          // INTERRUPT has come
-	told   bool          // the answer is written
-	vec    vector        // it, for writev
-	small  [1024]byte    // the request, unless it is larger
-	head   [1024]byte    // the answer, but for …
-	data   []byte        // … the bytes that a READ found, which are not copied
-	after  func()        // called when the answer is written; or nil
+	cancel chan struct{}    // what INTERRUPT closes; nil until somebody may wait for it
+	cut    bool             // INTERRUPT has come
+	told   bool             // the answer is written
+	vec    vector           // it, for writev
+	slot   *mountstate.Slot // the request
+	head   [1024]byte       // the answer, but for …
+	data   []byte           // … the bytes that a READ found, which are not copied
+	after  func()           // called when the answer is written; or nil
 
+	arrival   arrival
 	writeBack uint64 // see writtenBack
 	mayBlock  bool   // see replyMayBlock
 }
 
 const (
-	inHeader   = 40 // bytes
-	outHeader  = 16
-	maxHead    = 256 // of a request that carries data, before them
-	midRequest = 16<<10 + maxHead
-	midAnswer  = 64 << 10
+	inHeader  = 40 // bytes
+	outHeader = 16
+	maxHead   = 256 // of a request that carries data, before them
+	midAnswer = 64 << 10
 )
 
 // Requests by number, as far as they are treated apart (fuse(4)).
@@ -94,32 +98,40 @@ const (
 // newDevice takes fd over and answers INIT. offered are the features that the kernel has; failed is
 // called when requests cannot be read any more though the file system is mounted.
 func newDevice(fd int, fs fuse.RawFileSystem, opt *fuse.MountOptions, log zerolog.Logger, failed func()) (d *device, offered uint64, err error) {
-	if err := unix.SetNonblock(fd, true); err != nil {
-		unix.Close(fd)
+	if d, err = openDevice(fd, fs, opt, log, failed); err != nil {
+		return nil, 0, err
+	}
+	s, err := newReading(d).next()
+	if err == nil {
+		d.init, d.protocol, err = readInit(s.Request())
+	}
+	if err == nil {
+		d.init = bytes.Clone(d.init)
+		d.work(d.ps, d.begin(s))
+	}
+	if err = errors.Join(err, d.slots.Close()); err != nil {
+		d.file.Close()
 		return nil, 0, fmt.Errorf("fuse: %w", err)
 	}
+	return d, d.protocol.flags, nil
+}
+
+// openDevice is newDevice without the INIT exchange.
+func openDevice(fd int, fs fuse.RawFileSystem, opt *fuse.MountOptions, log zerolog.Logger, failed func()) (d *device, err error) {
+	if err := unix.SetNonblock(fd, true); err != nil {
+		unix.Close(fd)
+		return nil, fmt.Errorf("fuse: %w", err)
+	}
 	d = &device{ps: fuse.NewProtocolServer(fs, logPanics(*opt, log)), file: os.NewFile(uintptr(fd), "/dev/fuse"), fd: fd, log: log, max: opt.MaxWrite + maxHead + 4096,
-		failed: failed, scratch: make([]byte, opt.MaxWrite), open: map[uint64]*job{}}
-	d.bufs.New = func() any { b := make([]byte, d.max); return &b }
-	d.mids.New = func() any { b := make([]byte, midRequest); return &b }
+		failed: failed, scratch: make([]byte, opt.MaxWrite), open: map[uint64]*job{}, slots: &mountstate.Requests{}}
+	d.workers = newWorkers(d.run)
 	d.rooms.New = func() any { b := make([]byte, midAnswer); return &b }
 	d.jobs.New = func() any { return &job{} }
 	if d.conn, err = d.file.SyscallConn(); err != nil {
 		d.file.Close()
-		return nil, 0, fmt.Errorf("fuse: %w", err)
+		return nil, fmt.Errorf("fuse: %w", err)
 	}
-	r := newReading(d)
-	req, err := r.next()
-	if err == nil {
-		req, d.protocol, err = readInit(req)
-	}
-	if err != nil {
-		d.file.Close()
-		return nil, 0, fmt.Errorf("fuse: %w", err)
-	}
-	d.work(d.begin(req), req)
-	d.bufs.Put(r.buf)
-	return d, d.protocol.flags, nil
+	return d, nil
 }
 
 func opcode(req []byte) uint32 { return binary.NativeEndian.Uint32(req[4:]) }
@@ -128,14 +140,14 @@ func opcode(req []byte) uint32 { return binary.NativeEndian.Uint32(req[4:]) }
 // RawConn.Read without an allocation.
 type reading struct {
 	d     *device
-	buf   *[]byte
+	slot  *mountstate.Slot
 	call  func(fd uintptr) bool
 	n     int
 	errno syscall.Errno
 }
 
 func newReading(d *device) *reading {
-	r := &reading{d: d, buf: d.bufs.Get().(*[]byte)}
+	r := &reading{d: d}
 	r.call = r.read
 	return r
 }
@@ -143,14 +155,19 @@ func newReading(d *device) *reading {
 // read is called until it returns true: at once, and when the kernel has something. A raw call
 // since it does not wait: see msgr's quick.
 func (r *reading) read(fd uintptr) bool {
-	b := *r.buf
+	r.d.gate.Lock()
+	defer r.d.gate.Unlock()
+	r.slot = r.d.slots.Get()
+	b := r.slot.Buffer()
 	n, _, errno := syscall.RawSyscall(syscall.SYS_READ, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)))
-	r.n, r.errno = int(n), errno
+	if r.n, r.errno = int(n), errno; errno != 0 {
+		r.d.slots.Put(r.slot)
+	}
 	return errno != syscall.EAGAIN
 }
 
-// next waits for a request; it is in r.buf.
-func (r *reading) next() ([]byte, error) {
+// next waits for a request.
+func (r *reading) next() (*mountstate.Slot, error) {
 	for {
 		if err := r.d.conn.Read(r.call); err != nil {
 			// The poller says "not pollable" of a connection that has ended, and no more. The kernel says why.
@@ -163,7 +180,7 @@ func (r *reading) next() ([]byte, error) {
 			if r.n < inHeader {
 				return nil, fmt.Errorf("a request of %d bytes", r.n)
 			}
-			return (*r.buf)[:r.n], nil
+			return r.slot, nil
 		case syscall.EINTR, syscall.ENOENT: // it was taken back while it was handed over
 			continue
 		}
@@ -173,9 +190,14 @@ func (r *reading) next() ([]byte, error) {
 
 // serve answers requests until the file system is unmounted and the last of them is answered.
 func (d *device) serve() {
-	d.workers = newWorkers(d.run)
+	stop := make(chan struct{})
+	go d.trimSlots(stop)
 	d.workers.start()
 	d.workers.wait()
+	close(stop)
+	if err := d.slots.Close(); err != nil {
+		d.log.Warn().Err(err).Msg("free request buffers")
+	}
 	d.file.Close()
 }
 
@@ -187,52 +209,37 @@ func (d *device) run() {
 		if r == nil {
 			r = newReading(d)
 		}
-		req, err := r.next()
+		s, err := r.next()
 		if err != nil {
 			d.end(err) // d.reading stays set: nobody reads any more
 			break
 		}
-		switch opcode(req) {
-		case opForget, opBatchForget: // the kernel does not wait for it, and may have very many
-			d.ps.HandleRequest([][]byte{req}, nil)
-			d.reading.Store(false)
-			continue
-		case opNotifyReply:
-			d.arrivals.endMarker(binary.NativeEndian.Uint64(req[8:]), req[min(len(req), retrievedAt):])
-			d.reading.Store(false)
-			continue
-		case opInterrupt:
-			if len(req) >= inHeader+8 {
-				d.interrupt(binary.NativeEndian.Uint64(req[inHeader:]))
-			}
-			d.reading.Store(false)
-			continue
-		}
-		j := d.begin(req) // before anybody reads on: the next may be its INTERRUPT
-		arrival := d.arrivals.begin(req)
-		var held *[]byte
-		var back *sync.Pool
-		switch { // it may wait for long: what is small does not keep a large buffer
-		case len(req) <= len(j.small):
-			req = j.small[:copy(j.small[:], req)]
-		case len(req) <= midRequest:
-			held, back = d.mids.Get().(*[]byte), &d.mids
-			req = (*held)[:copy(*held, req)]
-		default:
-			held, back = r.buf, &d.bufs
-			r.buf = d.bufs.Get().(*[]byte)
-		}
+		j := d.accept(s) // before anybody reads on: the next may be its INTERRUPT
 		d.reading.Store(false)
-		d.workers.start()
-		d.work(j, req)
-		d.arrivals.end(arrival)
-		if held != nil {
-			back.Put(held)
+		if j != nil {
+			d.workers.start()
+			d.work(d.ps, j)
 		}
 	}
-	if r != nil {
-		d.bufs.Put(r.buf)
+}
+
+// accept returns the job of a request, or serves one that has no reply and returns nil.
+func (d *device) accept(s *mountstate.Slot) *job {
+	s.Begun = true
+	switch req := s.Request(); opcode(req) {
+	case opForget, opBatchForget: // the kernel does not wait for it, and may have very many
+		d.ps.HandleRequest([][]byte{req}, nil)
+	case opNotifyReply:
+		d.arrivals.endMarker(uniqueOf(req), req[min(len(req), retrievedAt):])
+	case opInterrupt:
+		if len(req) >= inHeader+8 {
+			d.interrupt(binary.NativeEndian.Uint64(req[inHeader:]))
+		}
+	default:
+		return d.begin(s)
 	}
+	d.slots.Put(s)
+	return nil
 }
 
 // end is when no more requests come: after an unmount, or an abort.
@@ -250,11 +257,12 @@ func (d *device) end(err error) {
 }
 
 // begin enters a request among those on their way.
-func (d *device) begin(req []byte) *job {
-	j := d.jobs.Get().(*job)
+func (d *device) begin(s *mountstate.Slot) *job {
+	j, req := d.jobs.Get().(*job), s.Request()
+	j.slot, j.arrival = s, d.arrivals.begin(req)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	j.unique, j.cancel, j.cut, j.told, j.data, j.after = binary.NativeEndian.Uint64(req[8:]), nil, false, false, nil, nil
+	j.unique, j.cancel, j.cut, j.told, j.data, j.after = uniqueOf(req), nil, s.Interrupted, false, nil, nil
 	j.writeBack, j.mayBlock = writtenBack(req), replyMayBlock(req)
 	d.open[j.unique] = j
 	return j
@@ -275,21 +283,21 @@ func (j *job) interrupt() {
 	if !j.cut && j.cancel != nil {
 		close(j.cancel)
 	}
-	j.cut = true
+	j.cut, j.slot.Interrupted = true, true
 }
 
 // cancel is closed when INTERRUPT comes for a request, or the connection ends. A channel of its own
-// for each request: some wait on when it is answered.
-func (d *device) cancel(unique uint64) <-chan struct{} {
+// for each request: some wait on when it is answered. progress is valid until then.
+func (d *device) cancel(unique uint64) (_ <-chan struct{}, progress *mountstate.Progress) {
 	ch := make(chan struct{})
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	j := d.open[unique]
 	if j != nil && j.cancel != nil {
-		return j.cancel
+		return j.cancel, &j.slot.Progress
 	}
 	if j != nil {
-		j.cancel = ch
+		j.cancel, progress = ch, &j.slot.Progress
 	}
 	if d.over || j != nil && j.cut {
 		close(ch)
@@ -297,7 +305,7 @@ func (d *device) cancel(unique uint64) <-chan struct{} {
 			j.cut = true
 		}
 	}
-	return ch
+	return ch, progress
 }
 
 // ended reports whether the connection has ended: nobody waits for an answer any more.
@@ -314,14 +322,16 @@ func (d *device) pending(unique uint64) bool {
 	return d.open[unique] != nil
 }
 
-// work answers one request.
-func (d *device) work(j *job, req []byte) {
+// work answers one request through ps, or with EIO if that is nil.
+func (d *device) work(ps *fuse.ProtocolServer, j *job) {
+	req := j.slot.Request()
 	op := opcode(req)
 	var two [2][]byte
 	out, room := d.answerRoom(j, op, req, two[:0])
 	in := [1][]byte{req}
-	n, st := d.ps.HandleRequest(in[:], out)
-	if st != fuse.OK {
+	if ps == nil {
+		d.refuse(j, op)
+	} else if n, st := ps.HandleRequest(in[:], out); st != fuse.OK {
 		d.log.Error().Str("op", nameOf(op)).Stringer("status", st).Msg("a request of the kernel's that is not understood")
 		d.refuse(j, op)
 	} else if n > 0 && !j.told {
@@ -333,7 +343,9 @@ func (d *device) work(j *job, req []byte) {
 	if j.after != nil {
 		j.after()
 	}
-	j.data, j.after, j.vec = nil, nil, vector{} // nothing is kept alive by a job that rests
+	d.arrivals.end(j.arrival)
+	d.slots.Put(j.slot)
+	j.data, j.after, j.arrival, j.vec = nil, nil, arrival{}, vector{} // nothing is kept alive by a job that rests
 	d.jobs.Put(j)
 	if room != nil {
 		d.rooms.Put(room)
@@ -392,7 +404,7 @@ func (d *device) answer(j *job, op uint32, out [][]byte, n int) {
 			n -= len(b)
 		}
 	}
-	if errno := d.write(v, j.mayBlock); !taken(errno) {
+	if errno := d.write(j, j.mayBlock); !taken(errno) {
 		d.log.Error().Str("op", nameOf(op)).Str("error", errno.Error()).Int("bytes", v.bytes).Msg("the kernel does not take an answer: who asked gets EIO")
 		d.refuse(j, op) // or he would wait for ever
 	}
@@ -403,7 +415,7 @@ func (d *device) refuse(j *job, op uint32) {
 	j.answered(0, syscall.EIO)
 	j.vec.reset()
 	j.vec.put(j.head[:outHeader])
-	if errno := d.write(&j.vec, background[op%numOps]); !taken(errno) {
+	if errno := d.write(j, background[op%numOps]); !taken(errno) {
 		d.log.Error().Str("op", nameOf(op)).Str("error", errno.Error()).Msg("nor does it take EIO")
 	}
 }
@@ -427,7 +439,7 @@ func (d *device) reply(unique uint64, body []byte) error {
 	j.vec.reset()
 	j.vec.put(j.head[:outHeader])
 	j.vec.put(body)
-	errno := d.write(&j.vec, false)
+	errno := d.write(j, false)
 	if j.told = taken(errno); errno != 0 {
 		return errno
 	}
@@ -471,7 +483,9 @@ func (v *vector) put(b []byte) {
 
 // write is for answers only, which are written before serve returns. It never waits, but for what
 // background says; the others are raw calls, of which Go's scheduler is not told, unless they are long.
-func (d *device) write(v *vector, waits bool) (errno syscall.Errno) {
+func (d *device) write(j *job, waits bool) (errno syscall.Errno) {
+	v := &j.vec
+	j.slot.Replying = true
 	for {
 		if waits || v.bytes > 16<<10 {
 			_, _, errno = syscall.Syscall(unix.SYS_WRITEV, uintptr(d.fd), uintptr(unsafe.Pointer(&v.iov[0])), uintptr(v.n))

@@ -28,7 +28,8 @@ type scripted struct {
 }
 
 func (s *scripted) SetLkw(_ <-chan struct{}, in *fuse.LkIn) fuse.Status {
-	<-s.dev.cancel(in.Unique)
+	interrupted, _ := s.dev.cancel(in.Unique)
+	<-interrupted
 	return fuse.EINTR
 }
 

@@ -51,7 +51,8 @@ func (fs *fileSystem) caller(h *fuse.InHeader) client.Caller {
 
 // callerOf is caller without its bookkeeping.
 func (fs *fileSystem) callerOf(h *fuse.InHeader) client.Caller {
-	k := client.Caller{UID: h.Uid, GID: h.Gid, PID: h.Pid, Thread: true, Request: h.Unique, Cancel: fs.dev.cancel(h.Unique), Killed: fs.killed, Op: opNames[h.Opcode%numOps], Ino: fs.ino(h.NodeId)}
+	k := client.Caller{UID: h.Uid, GID: h.Gid, PID: h.Pid, Thread: true, Request: h.Unique, Killed: fs.killed, Op: opNames[h.Opcode%numOps], Ino: fs.ino(h.NodeId)}
+	k.Cancel, k.Progress = fs.dev.cancel(h.Unique)
 	if fs.squash {
 		k.Squash()
 	}
@@ -228,7 +229,7 @@ func (fs *fileSystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Op
 	if err != nil {
 		return status(err)
 	}
-	out.Fh = fs.fhs.add(f)
+	out.Fh = fs.addHandle(&in.InHeader, f)
 	fs.opened(out.Fh, in.Flags)
 	out.OpenFlags = openFlags(f)
 	return fuse.OK
@@ -339,7 +340,7 @@ func (fs *fileSystem) OpenDir(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse
 	if err != nil {
 		return status(err)
 	}
-	out.Fh = fs.fhs.add(f)
+	out.Fh = fs.addHandle(&in.InHeader, f)
 	return fuse.OK
 }
 

@@ -4,13 +4,18 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/hanwen/go-fuse/v2/fuse"
+
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // handle is one open file of the kernel.
 type handle struct {
 	f     *client.File
+	fh    uint64
+	table *handles
 	reads atomic.Bool // it is open for reading, without O_NOATIME
 
 	// Page reads and writes, each of which delays the RELEASE; and whether that has been read.
@@ -23,49 +28,47 @@ type handle struct {
 	owners   map[uint64]bool // of range locks taken through it; true: was seen in a FLUSH (B8)
 	ofd      map[uint64]bool // see isOFD
 	unlocked chan struct{}   // closed when RELEASE has dropped its locks; nil: it never had any
+
+	savedOwners map[uint64]*mountstate.LockOwner // the owners that no FLUSH has named
 }
 
-// handles numbers them. Numbers are used again, lowest first is of no use to anybody.
+// handles has them by number, which is that of the request that opened the file. So no number is
+// used twice, not even by a later process.
 type handles struct {
-	mu   sync.RWMutex
-	tab  []*handle
-	free []uint64
+	mu  sync.RWMutex
+	tab map[uint64]*handle
 
-	lockers lockers
+	lockers     lockers
+	savedOwners *mountstate.Table[mountstate.LockOwner]
 }
 
-func (t *handles) add(f *client.File) uint64 {
-	h := &handle{f: f}
+func (fs *fileSystem) addHandle(open *fuse.InHeader, f *client.File) uint64 {
+	fs.c.SaveFile(f, open.Unique)
+	return fs.fhs.add(open.Unique, f).fh
+}
+
+func (t *handles) add(fh uint64, f *client.File) *handle {
+	h := &handle{f: f, fh: fh, table: t}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if n := len(t.free); n > 0 {
-		fh := t.free[n-1]
-		t.free = t.free[:n-1]
-		t.tab[fh] = h
-		return fh
+	if t.tab == nil {
+		t.tab = map[uint64]*handle{}
 	}
-	t.tab = append(t.tab, h)
-	return uint64(len(t.tab) - 1)
+	t.tab[fh] = h
+	return h
 }
 
 func (t *handles) get(fh uint64) *handle {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	if fh < uint64(len(t.tab)) {
-		return t.tab[fh]
-	}
-	return nil
+	return t.tab[fh]
 }
 
 func (t *handles) remove(fh uint64) *handle {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if fh >= uint64(len(t.tab)) || t.tab[fh] == nil {
-		return nil
-	}
 	h := t.tab[fh]
-	t.tab[fh] = nil
-	t.free = append(t.free, fh)
+	delete(t.tab, fh)
 	return h
 }
 
@@ -74,24 +77,29 @@ func (h *handle) took(owner uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.owners == nil {
-		h.owners = map[uint64]bool{}
+		h.owners, h.savedOwners = map[uint64]bool{}, map[uint64]*mountstate.LockOwner{}
 	}
-	if !h.owners[owner] {
+	if _, known := h.owners[owner]; !known {
 		h.owners[owner] = false
+		h.savedOwners[owner] = h.table.savedOwners.Add(mountstate.LockOwner{Handle: h.fh, Owner: owner})
 	}
 }
 
-// flockOwners numbers the open files that take a flock. The kernel's own token derives from the
-// address of the open file, which the next open may get before the RELEASE of this one arrives.
-var flockOwners atomic.Uint64
+func (h *handle) dropSavedOwners() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, saved := range h.savedOwners {
+		h.table.savedOwners.Remove(saved)
+	}
+	clear(h.savedOwners)
+}
 
-// flockOwner is the owner of the open file's flock.
+// flockOwner is the owner of the open file's flock. The kernel's own token derives from the
+// address of the open file, which the next open may get before the RELEASE of this one arrives.
 func (h *handle) flockOwner() uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.flock == 0 {
-		h.flock = flockOwners.Add(1)
-	}
+	h.flock = h.fh
 	return h.flock
 }
 
@@ -123,6 +131,8 @@ func (h *handle) flushed(owner uint64) {
 	delete(h.ofd, owner)
 	if _, ok := h.owners[owner]; ok {
 		h.owners[owner] = true
+		h.table.savedOwners.Remove(h.savedOwners[owner])
+		delete(h.savedOwners, owner)
 	}
 }
 

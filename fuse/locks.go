@@ -32,6 +32,7 @@ func (fs *fileSystem) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	if fs.fhs.lockers.has(h) {
 		fs.unlocker.unlockReleased(h)
 		fs.fhs.lockers.remove(h)
+		h.dropSavedOwners()
 	}
 	if fs.c.KernelSize(h.f) <= maxQuickEviction {
 		fs.dev.quickRelease(in.Unique)

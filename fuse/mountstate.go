@@ -2,6 +2,7 @@ package fuse
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -34,6 +35,20 @@ func mountAt(dir string) (*mountinfo.Info, error) {
 		return nil, fmt.Errorf("%s is not a Capstan mount", dir)
 	}
 	return all[len(all)-1], nil
+}
+
+// resolve removes the symlinks from the path of a mountpoint without sending the mount a request.
+// If that fails, the mount is not at dir any more, and any path will do.
+func resolve(dir string) string {
+	fd, err := unix.Open(dir, unix.O_PATH|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return dir
+	}
+	path, err := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", fd))
+	if unix.Close(fd) != nil || err != nil {
+		return dir
+	}
+	return path
 }
 
 // watch begins with the flags given to mount(2).
@@ -74,6 +89,11 @@ func (m *mountState) refresh() mountFlags {
 	if m.dir == "" || !m.tableChanged() {
 		return m.flags
 	}
+	return m.reread()
+}
+
+// reread is called with mu held, or before the first request.
+func (m *mountState) reread() mountFlags {
 	info, err := mountAt(m.dir)
 	if err != nil {
 		m.log.Debug().Err(err).Msg("the mount was moved or detached: its flags stay")

@@ -67,6 +67,7 @@ func (t *places) follow(p place, dir wire.Ino, thread uint32) bool {
 			if m != nil {
 				t.unplace(id, s)
 				s.at = m.from
+				t.save(id, s)
 			}
 			return false
 		}
@@ -87,6 +88,7 @@ func (t *places) removed(id uint64) {
 		t.unplace(id, s)
 		t.moves.end(id)
 		s.at = nowhere
+		t.save(id, s)
 	}
 }
 

@@ -65,7 +65,7 @@ func (fs *fileSystem) Create(cancel <-chan struct{}, in *fuse.CreateIn, name str
 		fs.retryOpen(&in.InHeader, name, e)
 		return fuse.Status(unix.ESTALE)
 	}
-	return fs.created(in.NodeId, name, e, f, err, out)
+	return fs.created(&in.InHeader, name, e, f, err, out)
 }
 
 func (fs *fileSystem) Tmpfile(cancel <-chan struct{}, in *fuse.CreateIn, out *fuse.CreateOut) fuse.Status {
@@ -74,14 +74,14 @@ func (fs *fileSystem) Tmpfile(cancel <-chan struct{}, in *fuse.CreateIn, out *fu
 	if st := status(err); st == fuse.ENOSYS {
 		return fuse.ENOTSUP
 	}
-	return fs.created(in.NodeId, "", e, f, err, out)
+	return fs.created(&in.InHeader, "", e, f, err, out)
 }
 
-func (fs *fileSystem) created(dir uint64, name string, e client.Entry, f *client.File, err error, out *fuse.CreateOut) fuse.Status {
-	if st := fs.made(dir, name, e, err, &out.EntryOut); st != fuse.OK {
+func (fs *fileSystem) created(h *fuse.InHeader, name string, e client.Entry, f *client.File, err error, out *fuse.CreateOut) fuse.Status {
+	if st := fs.made(h.NodeId, name, e, err, &out.EntryOut); st != fuse.OK {
 		return st
 	}
-	out.Fh = fs.fhs.add(f)
+	out.Fh = fs.addHandle(h, f)
 	out.OpenFlags = openFlags(f)
 	return fuse.OK
 }

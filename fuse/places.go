@@ -3,6 +3,7 @@ package fuse
 import (
 	"sync"
 
+	"github.com/capstan-fs/capstan/internal/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -22,6 +23,7 @@ type places struct {
 	ids map[wire.Ino][]uint64 // of directories that have a node id above 0
 
 	moves moves
+	saved *mountstate.Table[mountstate.Dir] // nil: nothing is mirrored
 }
 
 type place struct {
@@ -31,8 +33,9 @@ type place struct {
 
 // shown is what the kernel knows of one node id.
 type shown struct {
-	at place
-	n  uint64 // references of the kernel
+	at    place
+	n     uint64 // references of the kernel
+	saved *mountstate.Dir
 }
 
 const (
@@ -89,12 +92,13 @@ func (t *places) show(dir uint64, name string, i wire.Ino) (id uint64, fresh boo
 		s, fresh = &shown{}, true
 		t.all[id] = s
 	}
-	if s.at != p && p.dir != 0 {
+	if p.dir != 0 && (s.at != p || t.at[p] != id) {
 		t.unplace(id, s)
 		s.at = p
 		t.at[p] = id
 	}
 	s.n++
+	t.save(id, s)
 	return id, fresh
 }
 
@@ -112,6 +116,7 @@ func (t *places) again(id uint64) (uint64, bool) {
 		}
 	}
 	s.n++
+	t.save(id, s)
 	return id, fresh
 }
 
@@ -145,10 +150,12 @@ func (t *places) forget(id, n uint64) {
 		return
 	}
 	if s.n -= min(n, s.n); s.n > 0 {
+		t.save(id, s)
 		return
 	}
 	t.unplace(id, s)
 	delete(t.all, id)
+	t.saved.Remove(s.saved)
 	t.moves.end(id)
 	if id>>inoBits == 0 {
 		return
@@ -184,11 +191,13 @@ func (t *places) renamed(from, to place, exchange bool) {
 			s.at = from
 			t.at[from] = b
 		}
+		t.save(b, s)
 	}
 	if okA {
 		t.moves.end(a)
 		t.all[a].at = to
 		t.at[to] = a
+		t.save(a, t.all[a])
 	}
 }
 

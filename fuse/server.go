@@ -73,6 +73,8 @@ type Config struct {
 	Log        zerolog.Logger
 	Wrong      wrong.Set // seeded bugs; the mount's source then names them
 	Debug      bool      // go-fuse's log of every request
+
+	Succession *Succession // nil: the mount ends with this process
 }
 
 // Server is a mounted file system.
@@ -86,38 +88,81 @@ type Server struct {
 	granted uint64
 	guard   *guard.Guard // nil: there is none
 	grows   atomic.Bool  // notifier.Size works
+
+	succession *Succession
 }
 
 // Mount mounts and serves until Unmount, or until somebody else unmounts.
 func Mount(ctx context.Context, cfg Config) (*Server, error) {
-	o, err := parseOptions(cfg.Options)
+	s, o, err := newServer(cfg)
 	if err != nil {
 		return nil, err
+	}
+	fd, err := mount(s.dir, o)
+	if err != nil {
+		return nil, err
+	}
+	if s.guard, err = guard.Start(s.dir); err != nil {
+		cfg.Log.Warn().Err(err).Msg("the mount has no guard: should this process be killed and hang in the kernel, then `capstan umount --force` ends the mount")
+	}
+	var offered uint64
+	if s.dev, offered, err = newDevice(fd, s.fs.served(), deviceOptions(cfg, o), cfg.Log, s.abortFailed); err != nil {
+		unmount(s.dir, true)
+		s.guard.End()
+		return nil, fmt.Errorf("fuse: %s: %w", s.dir, err)
+	}
+	if miss := uint64(wantCaps) &^ offered; miss != 0 {
+		cfg.Log.Info().Str("missing", flagNames(miss)).Msg("this kernel does not offer everything; going without")
+		if miss&needCaps != 0 {
+			s.dev.file.Close()
+			unmount(s.dir, true)
+			s.guard.End()
+			return nil, fmt.Errorf("fuse: this kernel lacks %s, without which two mounts would not stay coherent", flagNames(miss&needCaps))
+		}
+	}
+	if s.succession != nil {
+		s.dev.slots = &s.succession.State.Requests
+		cfg.Client.Persist(s.succession.State)
+	}
+	plain := s.attach(o)
+	go s.serve()
+	s.warmPoll(plain)
+	if !s.grows.Load() {
+		cfg.Log.Warn().Msg("this kernel cannot be told that a file has grown: it gets no pages to keep")
+	}
+	if s.succession != nil && s.guard != nil {
+		state := s.succession.State
+		copy(state.Init[:], s.dev.init)
+		state.Dev, state.Grows = s.guard.Dev, s.grows.Load()
+		s.armGuard()
+	}
+	return s, nil
+}
+
+func newServer(cfg Config) (*Server, options, error) {
+	o, err := parseOptions(cfg.Options)
+	if err != nil {
+		return nil, o, err
 	}
 	if cfg.Wrong != 0 {
 		o.fsname = "WRONG:" + strings.ReplaceAll(cfg.Wrong.String(), ",", "+")
 	}
 	dir, err := filepath.Abs(cfg.Mountpoint)
 	if err != nil {
-		return nil, err
+		return nil, o, err
 	}
-	resolved, err := filepath.EvalSymlinks(dir)
-	if err != nil {
-		resolved = dir // mount says what is wrong with it
-	}
-	fd, err := mount(dir, o)
-	if err != nil {
-		return nil, err
-	}
-	s := &Server{dir: dir, log: cfg.Log, done: make(chan struct{})}
-	if s.guard, err = guard.Start(dir); err != nil {
-		cfg.Log.Warn().Err(err).Msg("the mount has no guard: should this process be killed and hang in the kernel, then `capstan umount --force` ends the mount")
-	}
+	s := &Server{dir: dir, log: cfg.Log, done: make(chan struct{}), succession: cfg.Succession}
 	s.fs = newFileSystem(cfg.Client, o, cfg.Log)
 	s.fs.seedBugs(cfg.Wrong)
 	s.fs.own.fs, s.fs.own.mountpoint = s.fs, dir
-	var offered uint64
-	s.dev, offered, err = newDevice(fd, s.fs.served(), &fuse.MountOptions{
+	if s.succession != nil {
+		s.fs.persist(s.succession.State)
+	}
+	return s, o, nil
+}
+
+func deviceOptions(cfg Config, o options) *fuse.MountOptions {
+	return &fuse.MountOptions{
 		MaxBackground:        maxBackground,
 		MaxWrite:             maxWrite,
 		MaxReadAhead:         maxWrite,
@@ -130,26 +175,18 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 		Logger:               log.New(logWriter{cfg.Log}, "", 0),
 		FsName:               o.fsname,
 		Name:                 "capstan",
-	}, cfg.Log, func() { s.Abort() })
-	if err != nil {
-		unmount(dir, true)
-		s.guard.End()
-		return nil, fmt.Errorf("fuse: %s: %w", dir, err)
 	}
+}
+
+func (s *Server) abortFailed() { s.Abort() }
+
+// attach connects the device, the file system and the client.
+func (s *Server) attach(o options) *notifier {
 	s.fs.dev = s.dev
 	s.fs.aliases = newAliases(s.dev.protocol)
 	s.dev.arrivals.fhs = &s.fs.fhs
-	cfg.Client.SetCloseDrain(s.fs.drainAllReleases)
-	s.granted = offered &^ fuse.CAP_WRITEBACK_CACHE // offered, never taken
-	if miss := uint64(wantCaps) &^ s.granted; miss != 0 {
-		cfg.Log.Info().Str("missing", flagNames(miss)).Msg("this kernel does not offer everything; going without")
-		if miss&needCaps != 0 {
-			s.dev.file.Close()
-			unmount(dir, true)
-			s.guard.End()
-			return nil, fmt.Errorf("fuse: this kernel lacks %s, without which two mounts would not stay coherent", flagNames(miss&needCaps))
-		}
-	}
+	s.fs.c.SetCloseDrain(s.fs.drainAllReleases)
+	s.granted = s.dev.protocol.flags &^ fuse.CAP_WRITEBACK_CACHE // offered, never taken
 	plain := notifier{dev: s.dev, places: &s.fs.places, aliases: s.fs.aliases, grows: &s.grows, own: &s.fs.own, policy: cachePolicy(s.dev.protocol, o)}
 	var names client.Notifier = &plain // names are asked for each time
 	blind := watchable()
@@ -159,26 +196,23 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 	}
 	if s.granted&fuse.CAP_HAS_EXPIRE_ONLY != 0 && o.names != never && !s.fs.squash {
 		if blind != nil {
-			cfg.Log.Info().Err(blind).Msg("the kernel is not trusted with names: it asks for each of them each time")
+			s.log.Info().Err(blind).Msg("the kernel is not trusted with names: it asks for each of them each time")
 		} else {
 			names = &namer{watching, &s.fs.own, o.names == wheneverOK}
 		}
 	}
 	s.fs.drops.expires = s.granted&fuse.CAP_HAS_EXPIRE_ONLY != 0
-	s.fs.mounted.watch(resolved, o.flags, cfg.Log)
-	cfg.Client.SetNotifier(names)
-	go func() {
-		s.dev.serve()
-		s.fs.mounted.close()
-		cfg.Client.SetNotifier(nil)
-		s.guard.End()
-		close(s.done)
-	}()
-	s.warmPoll(&plain)
-	if !s.grows.Load() {
-		cfg.Log.Warn().Msg("this kernel cannot be told that a file has grown: it gets no pages to keep")
-	}
-	return s, nil
+	s.fs.mounted.watch(resolve(s.dir), o.flags, s.log)
+	s.fs.c.SetNotifier(names)
+	return &plain
+}
+
+func (s *Server) serve() {
+	s.dev.serve()
+	s.fs.mounted.close()
+	s.fs.c.SetNotifier(nil)
+	s.guard.End()
+	close(s.done)
 }
 
 // warmPoll makes the kernel learn that there is no POLL here before the Go runtime of this

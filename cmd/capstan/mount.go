@@ -2,14 +2,18 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/fuse"
+	"github.com/capstan-fs/capstan/fuse/guard"
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/cluster/dev"
 	"github.com/capstan-fs/capstan/internal/cluster/localmount"
@@ -26,7 +30,7 @@ const mountLimit = 60 * time.Second
 func mountCmd() *cobra.Command {
 	var f confFlags
 	var options, logFile, subdir string
-	var foreground bool
+	var foreground, takeover bool
 	cmd := &cobra.Command{Use: "mount MOUNTPOINT", Short: "Mount the volume", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o, err := mount.ParseOptions(options, false)
@@ -47,6 +51,13 @@ func mountCmd() *cobra.Command {
 			if logFile != "" {
 				o.Log = logFile
 			}
+			if takeover {
+				err := takeOver(cmd, &f, args[0], o, foreground)
+				if _, complete := errors.AsType[proc.ChildError](err); err != nil && !complete {
+					return fmt.Errorf("take over %s: %w", args[0], err)
+				}
+				return err
+			}
 			c, err := f.load()
 			if err != nil {
 				return err
@@ -56,7 +67,11 @@ func mountCmd() *cobra.Command {
 				return err
 			}
 			if foreground {
-				return mountHere(cmd.Context(), c, mnt, o)
+				spec, err := mountSpec(&f, mnt, o)
+				if err != nil {
+					return err
+				}
+				return mountHere(cmd.Context(), c, spec, guard.Inherited())
 			}
 			err = mountSpawn(&f, c, mnt, "", o, false)
 			sayWrong(cmd, c)
@@ -65,6 +80,7 @@ func mountCmd() *cobra.Command {
 	f.add(cmd, "log_level", "dirty_expire", "dirty_max", "read_spread", "caps_wanted_delay", "metrics_listen", "slow_op")
 	cmd.Flags().StringVarP(&options, "options", "o", "", "mount `options`, such as ro,allow_other")
 	cmd.Flags().BoolVarP(&foreground, "foreground", "f", false, "stay in the foreground")
+	cmd.Flags().BoolVar(&takeover, "takeover", false, "replace the process of a running mount")
 	cmd.Flags().StringVar(&subdir, "subdir", "", "mount this `directory` of the volume instead of its root")
 	cmd.Flags().StringVar(&logFile, "log", "", "log `file` (default: in log/ beside --conf, or /var/log/capstan)")
 	return cmd
@@ -84,29 +100,38 @@ func mountSpawn(f *confFlags, c *conf.Config, mnt, source string, o mount.Option
 	if err := localmount.CheckFUSE(); err != nil {
 		return err
 	}
-	path, err := filepath.Abs(conf.Find(f.path))
+	if source != "" && !strings.Contains(source, ",") {
+		o.Kernel = strings.TrimPrefix(o.Kernel+",fsname="+source, ",")
+	}
+	spec, err := mountSpec(f, mnt, o)
 	if err != nil || dry {
 		return err
 	}
-	if o.Log == "" {
-		if o.Log, err = logs.MountFile(path, mnt); err != nil {
+	return spawnMount(spec)
+}
+
+func mountSpec(f *confFlags, mnt string, o mount.Options) (mount.Spec, error) {
+	path, err := filepath.Abs(conf.Find(f.path))
+	return mount.Spec{Mountpoint: mnt, Conf: path, Subdir: o.Subdir, Options: o.Kernel,
+		Restart: o.Restart, Flags: f.over.Args(), Log: o.Log}, err
+}
+
+func spawnMount(spec mount.Spec, extra ...string) (err error) {
+	if spec.Log == "" {
+		if spec.Log, err = logs.MountFile(spec.Conf, spec.Mountpoint); err != nil {
 			return err
 		}
 	}
-	kernel := o.Kernel
-	if source != "" && !strings.Contains(source, ",") {
-		kernel = strings.TrimPrefix(kernel+",fsname="+source, ",")
+	began := time.Now()
+	pid, _, err := proc.Spawn(spec.Log, mountLimit, spec.Args(extra...)...)
+	if err != nil && pid > 0 && time.Since(began) >= mountLimit {
+		// It must not mount after we have reported a failure.
+		err = errors.Join(err, syscall.Kill(pid, syscall.SIGTERM))
 	}
-	again := []string{"mount", "-f", "--conf", path, "-o", kernel}
-	if o.Subdir != "" {
-		again = append(again, "--subdir", o.Subdir)
-	}
-	again = append(again, f.over.Args()...)
-	_, _, err = proc.Spawn(o.Log, mountLimit, append(again, mnt)...)
 	return err
 }
 
-func mountHere(ctx context.Context, c *conf.Config, mnt string, o mount.Options) error {
+func mountHere(ctx context.Context, c *conf.Config, spec mount.Spec, from *guard.Inheritance) error {
 	log, err := connect.Logger(c.LogLevel, os.Stderr)
 	if err != nil {
 		return err
@@ -115,8 +140,8 @@ func mountHere(ctx context.Context, c *conf.Config, mnt string, o mount.Options)
 	if err != nil {
 		return err
 	}
-	env.ServeMetrics()
-	m, err := mount.StartSubdir(ctx, env, mnt, o.Subdir, o.Kernel)
+	mnt := spec.Mountpoint
+	m, err := startMount(ctx, env, spec, from)
 	if err != nil {
 		return err
 	}

@@ -2,11 +2,13 @@ package guard
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"os"
 	"os/exec"
 	"runtime"
 	"strconv"
+	"sync"
 	"syscall"
 	"time"
 
@@ -21,6 +23,10 @@ type Guard struct {
 	Dev  uint64 // device number of the mount
 	end  context.CancelFunc
 	over chan struct{}
+
+	mu       sync.Mutex
+	link     int     // socket to its process; -1: it has ended
+	standing message // the last order
 }
 
 // Start guards the mount at dir until End. A guard that is killed is followed by another.
@@ -29,18 +35,27 @@ func Start(dir string) (*Guard, error) {
 	if err != nil {
 		return nil, err
 	}
-	from, to, err := os.Pipe()
+	return StartFor(dir, dev)
+}
+
+// StartFor is Start for the mount with the device number dev, which may have left dir.
+func StartFor(dir string, dev uint64) (*Guard, error) {
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
 	}
+	from := os.NewFile(uintptr(pair[1]), "guard")
 	ctx, end := context.WithCancel(context.Background())
-	g := &Guard{Dev: dev, end: end, over: make(chan struct{})}
+	g := &Guard{Dev: dev, end: end, over: make(chan struct{}), link: pair[0]}
 	first := make(chan error, 1)
 	go func() {
 		defer close(g.over)
 		defer from.Close()
-		defer to.Close() // nothing is ever written: the kernel closes it when this process is dead
-		keep(ctx, dir, dev, from, first)
+		g.keep(ctx, dir, dev, from, first)
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		unix.Close(g.link) // else the kernel closes it when this process is dead
+		g.link = -1
 	}()
 	if err := <-first; err != nil {
 		end()
@@ -59,7 +74,7 @@ func (g *Guard) End() {
 
 // keep starts the guard's process and waits for its end. The thread is its own: the kernel sends
 // the signal when the thread dies that started the child.
-func keep(ctx context.Context, dir string, dev uint64, from *os.File, first chan<- error) {
+func (g *Guard) keep(ctx context.Context, dir string, dev uint64, from *os.File, first chan<- error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	for lives := 0; ; lives++ {
@@ -73,6 +88,13 @@ func keep(ctx context.Context, dir string, dev uint64, from *os.File, first chan
 		if err == nil {
 			_ = cmd.Wait() // End killed it, or somebody else
 		}
+		g.mu.Lock()
+		if ctx.Err() == nil && err == nil {
+			if err := g.sendOrder(); err != nil {
+				fmt.Fprintf(os.Stderr, "%s: %s will not be restarted: %v\n", Name, dir, err)
+			}
+		}
+		g.mu.Unlock()
 		select {
 		case <-ctx.Done():
 			return

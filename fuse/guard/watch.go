@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/signal"
 	"strconv"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -43,25 +44,32 @@ func init() {
 // watch returns when the mount is gone or has been let go of.
 func watch(dir string, dev uint64, pid, tid int) {
 	// Who stops all processes of a service means the mount, which may still have to write back.
-	signal.Ignore(syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT)
+	// The signals are caught, because a successor would inherit that they are ignored.
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT)
 	deaths := make(chan os.Signal, 1)
 	signal.Notify(deaths, syscall.SIGCONT)
 	_ = os.WriteFile("/proc/self/comm", []byte(Name), 0) // else it is "exe" in ps
-	gone := make(chan struct{})
+	unix.CloseOnExec(3)
+	began, gone := time.Now(), make(chan struct{})
+	var order atomic.Pointer[message]
+	order.Store(&message{})
 	go func() {
 		defer close(gone)
-		var b [1]byte
-		for _, err := unix.Read(3, b[:]); err == unix.EINTR; _, err = unix.Read(3, b[:]) {
+		for m, err := receive(3); err == nil; m, err = receive(3) {
+			order.Swap(new(m)).close()
 		}
 	}()
-	for !dies(pid, tid) { // at once: it may have died before we listened
+	for !dies(pid, tid, gone) { // at once: it may have died before we listened
 		select {
 		case <-gone:
-			return
 		case <-deaths: // or somebody else's signal
 		}
 	}
-	wait := time.After(grace)
+	awaitInert(pid, gone)
+	if m := *order.Load(); m.kind == msgArm && restart(dir, m, time.Since(began)) {
+		return
+	}
+	wait := time.After(grace / 10)
 	for range tries {
 		select {
 		case <-gone:
@@ -84,12 +92,16 @@ func say(dir string, pid int, err error) {
 }
 
 // dies reports whether thread tid of process pid is dead or dies soon: the signal comes a moment before.
-func dies(pid, tid int) bool {
+func dies(pid, tid int, gone <-chan struct{}) bool {
 	for range 50 {
 		if dead(pid, tid) {
 			return true
 		}
-		time.Sleep(10 * time.Millisecond)
+		select {
+		case <-gone:
+			return true
+		case <-time.After(10 * time.Millisecond):
+		}
 	}
 	return false
 }

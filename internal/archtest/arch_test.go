@@ -32,8 +32,8 @@ var allowed = map[string][]string{
 	"msgr":               {"wire"},
 	"monc":               {"clustermap", "msgr", "wire"}, // the line to the monitors that daemons and clients share
 	"objecter":           {"clustermap", "msgr", "wire", "monc", "internal/chain", "internal/watch"},
-	"client":             {"internal/chain", "client/internal/pagebase", "caps", "clustermap", "objecter", "monc", "msgr", "wire", "internal/watch", "internal/wrong", "internal/boottime", "internal/perm"}, // monc: it dials the monitors itself
-	"fuse":               {"internal/perm", "client", "wire", "internal/wrong", "fuse/guard"},
+	"client":             {"internal/mountstate", "internal/chain", "client/internal/pagebase", "caps", "clustermap", "objecter", "monc", "msgr", "wire", "internal/watch", "internal/wrong", "internal/boottime", "internal/perm"}, // monc: it dials the monitors itself
+	"fuse":               {"internal/mountstate", "internal/perm", "client", "wire", "internal/wrong", "fuse/guard"},
 	"fuse/guard":         {},                                                                                                                                                                                 // another process: it begins before the packages of a mount do
 	"fsck":               {"mds", "journal", "wire"},                                                                                                                                                         // mds: the records of a rank's objects
 	"fsck/walk":          {"fsck", "mds", "journal", "clustermap", "wire"},                                                                                                                                   // mds, clustermap: it lets a rank's core bring the journal into the objects
@@ -69,6 +69,7 @@ var allowed = map[string][]string{
 	"internal/monlist":    {"clustermap", "internal/atomicfile", "internal/conf"},
 
 	"client/internal/pagebase": {"internal/chain"},
+	"internal/mountstate":      {"wire"},
 
 	"internal/access":      {"msgr", "wire"},
 	"mds/internal/confine": {"caps", "wire"},
@@ -109,6 +110,7 @@ var allowed = map[string][]string{
 	"internal/cluster/mount": {
 		"internal/cluster/connect", "internal/cluster/health", "internal/cluster/localmount",
 		"internal/cluster/report", "client", "clustermap", "fuse", "internal/access",
+		"fuse/guard", "internal/cluster/proc", "internal/mountstate", "msgr",
 		"internal/admin", "internal/auth", "internal/conf", "internal/metrics", "monc", "wire",
 	},
 	"internal/cluster/repair": {

@@ -236,3 +236,14 @@ func (f *File[T]) Covers(off uint64, data []byte) bool {
 	}
 	return true
 }
+
+// All yields the offset and the base of each page that has one.
+func (f *File[T]) All(yield func(uint64, *[PageSize]byte) bool) {
+	for _, ch := range f.chunks {
+		for i, p := range ch.pages {
+			if p.data != nil && !yield(ch.Off+uint64(i)*PageSize, p.data) {
+				return
+			}
+		}
+	}
+}

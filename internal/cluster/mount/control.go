@@ -16,17 +16,13 @@ import (
 )
 
 func (m *Mounted) serveControl() (*admin.Server, error) {
-	at, err := localmount.At(m.Point)
-	if err != nil {
-		return nil, err
-	}
-	if at == nil {
+	if m.dev == "" {
 		return nil, fmt.Errorf("%s is not mounted any more", m.Point)
 	}
 	if err := localmount.MakePrivateDir(localmount.ControlDir()); err != nil {
 		return nil, err
 	}
-	if err := localmount.WriteLabel(at.Dev, m.mons.OSDMap().Cluster.String()); err != nil {
+	if err := localmount.WriteLabel(m.dev, m.mons.OSDMap().Cluster.String()); err != nil {
 		return nil, err
 	}
 	reg, started := admin.NewRegistry(), time.Now()
@@ -45,13 +41,13 @@ func (m *Mounted) serveControl() (*admin.Server, error) {
 			Mountpoint: m.Point, PID: os.Getpid(), Started: started, Cluster: om.Cluster.String(),
 			OSDEpoch: om.Epoch, FSEpoch: fm.Epoch, KernelFeatures: strings.Fields(m.server.Negotiated()),
 			Client: m.client.Instance().String(), Metrics: m.env.Metrics.Addr(),
-			Data: m.client.Stats(), LocalLocks: m.LocalLocks(),
+			Data: m.client.Stats(), LocalLocks: m.LocalLocks(), Generation: m.generation, Spec: m.spec,
 		}, nil
 	})
 	reg.Register("metrics", func(json.RawMessage) (any, error) { return metrics.Text("mount:"+m.Point, mountMetrics(m.client)) })
 	reg.Register("waits", func(json.RawMessage) (any, error) { return m.client.Waits(), nil })
 	reg.Register("slow", func(json.RawMessage) (any, error) { return m.client.Slow(), nil })
-	return admin.Serve(localmount.ControlSocket(at.Dev), reg)
+	return admin.Serve(localmount.ControlSocket(m.dev), reg)
 }
 
 // syncReply answers the control command "sync".
@@ -66,11 +62,13 @@ type statusReply struct {
 	Cluster        string       `json:"cluster"`
 	Data           client.Stats `json:"data"`
 	FSEpoch        wire.Epoch   `json:"fs_epoch"`
+	Generation     uint32       `json:"generation"` // processes that served the mount before
 	KernelFeatures []string     `json:"kernel_features"`
 	LocalLocks     []LocalLock  `json:"local_locks"`
 	Metrics        string       `json:"metrics"`
 	Mountpoint     string       `json:"mountpoint"`
 	OSDEpoch       wire.Epoch   `json:"osd_epoch"`
 	PID            int          `json:"pid"`
+	Spec           *Spec        `json:"spec,omitempty"`
 	Started        time.Time    `json:"started"`
 }

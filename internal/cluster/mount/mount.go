@@ -6,7 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
+	"strings"
 	"sync/atomic"
 
 	"github.com/capstan-fs/capstan/client"
@@ -34,6 +36,10 @@ type Mounted struct {
 
 	dev     string        // major:minor; empty: unknown
 	control *admin.Server // nil if the socket could not be created
+
+	spec       *Spec // nil: no other process can take over
+	generation uint32
+	takeovers  *net.UnixListener
 }
 
 // DialClient connects a new client, with its own instance, session and caches.
@@ -43,7 +49,6 @@ func DialClient(ctx context.Context, e *connect.Env, what string) (*client.Clien
 	if err != nil {
 		return nil, nil, err
 	}
-	host, _ := os.Hostname()
 	// Do not wait for a damaged rank: it stays down until an operator repairs it.
 	open, giveUp := context.WithCancelCause(ctx)
 	var opened atomic.Bool
@@ -54,12 +59,7 @@ func DialClient(ctx context.Context, e *connect.Env, what string) (*client.Clien
 			}
 		}
 	})
-	cl, err := client.New(open, client.Config{
-		Cluster: client.NewCluster(client.ClusterConfig{Net: e.Net, Maps: mons, Cluster: mons.OSDMap().Cluster, Log: e.Log, SpreadReads: e.Conf.ReadSpread}),
-		Host:    fmt.Sprintf("%s:%s pid %d", host, what, os.Getpid()), Log: e.Log, Wrong: e.SeededBugs(),
-		DirtyExpire: e.Conf.DirtyExpire, DirtyMax: dirtyMax(e.Conf), WantedDelay: e.Conf.WantedDelay,
-		Identity: auth.IdentityOf(e.Net),
-	})
+	cl, err := client.New(open, clientConfig(e, mons, what))
 	opened.Store(true)
 	if err == nil {
 		cl.SetSlow(e.Conf.SlowOp)
@@ -75,6 +75,15 @@ func DialClient(ctx context.Context, e *connect.Env, what string) (*client.Clien
 	return cl, mons, nil
 }
 
+func clientConfig(e *connect.Env, mons *monc.Client, what string) client.Config {
+	return client.Config{
+		Cluster: client.NewCluster(client.ClusterConfig{Net: e.Net, Maps: mons, Cluster: mons.OSDMap().Cluster, Log: e.Log, SpreadReads: e.Conf.ReadSpread}),
+		Host:    fmt.Sprintf("%s:%s pid %d", sessionHost(), what, os.Getpid()), Log: e.Log, Wrong: e.SeededBugs(),
+		DirtyExpire: e.Conf.DirtyExpire, DirtyMax: dirtyMax(e.Conf), WantedDelay: e.Conf.WantedDelay,
+		Identity: auth.IdentityOf(e.Net),
+	}
+}
+
 // dirtyMax converts the setting for client.Config, where 0 selects the default.
 func dirtyMax(c *conf.Config) int64 {
 	if c.DirtyMax == 0 {
@@ -85,11 +94,11 @@ func dirtyMax(c *conf.Config) int64 {
 
 // Start dials the cluster, opens a session and mounts it at dir. Options are those of -o.
 func Start(ctx context.Context, e *connect.Env, dir string, options ...string) (*Mounted, error) {
-	return StartSubdir(ctx, e, dir, "", options...)
+	return start(ctx, e, &Spec{Mountpoint: dir, Options: strings.Join(options, ",")}, nil)
 }
 
-// StartSubdir mounts the directory subdir of the volume at dir, "" being its root.
-func StartSubdir(ctx context.Context, e *connect.Env, dir, subdir string, options ...string) (*Mounted, error) {
+func start(ctx context.Context, e *connect.Env, spec *Spec, succession *fuse.Succession) (*Mounted, error) {
+	dir := spec.Mountpoint
 	if err := localmount.CheckMountpoint(dir); err != nil {
 		return nil, err
 	}
@@ -102,7 +111,7 @@ func StartSubdir(ctx context.Context, e *connect.Env, dir, subdir string, option
 	} else if cleared {
 		e.Log.Info().Str("mountpoint", dir).Msg("detached a mount whose process is gone")
 	}
-	subdir, options, err := access.MountArgs(auth.IdentityOf(e.Net), subdir, options)
+	subdir, options, err := access.MountArgs(auth.IdentityOf(e.Net), spec.Subdir, []string{spec.Options})
 	if err != nil {
 		return nil, err
 	}
@@ -117,27 +126,50 @@ func StartSubdir(ctx context.Context, e *connect.Env, dir, subdir string, option
 			return nil, fmt.Errorf("sub-directory /%s of the volume: %w", subdir, err)
 		}
 	}
-	s, err := fuse.Mount(ctx, fuse.Config{Client: cl, Mountpoint: dir, Options: options, Log: e.Log, Wrong: e.SeededBugs()})
+	if succession != nil {
+		succession.State.Cluster = mons.OSDMap().Cluster
+	}
+	s, err := fuse.Mount(ctx, fuse.Config{Client: cl, Mountpoint: dir, Options: options, Log: e.Log, Wrong: e.SeededBugs(), Succession: succession})
 	if err != nil {
 		_ = cl.Close(ctx)
 		mons.Close()
 		return nil, err
 	}
 	m := &Mounted{Point: dir, Done: s.Done(), server: s, client: cl, mons: mons, env: e}
-	e.Metrics.Add("mount:"+dir, mountMetrics(cl))
 	if at, err := localmount.At(dir); err == nil && at != nil {
 		m.dev = at.Dev
-		go m.watchLocalLocks(e.Log.With().Str("mountpoint", dir).Logger())
 	}
-	if m.control, err = m.serveControl(); err != nil {
-		e.Log.Warn().Err(err).Msg("no control socket: `capstan sync` will not find this mount")
+	if succession != nil {
+		m.spec = spec
 	}
+	m.announce()
 	return m, nil
+}
+
+// announce starts the services beside the mount. It works without them.
+func (m *Mounted) announce() {
+	log := m.env.Log.With().Str("mountpoint", m.Point).Logger()
+	m.env.Metrics.Add("mount:"+m.Point, mountMetrics(m.client))
+	if m.dev != "" {
+		go m.watchLocalLocks(log)
+	}
+	var err error
+	if m.control, err = m.serveControl(); err != nil {
+		log.Warn().Err(err).Msg("no control socket: `capstan sync` will not find this mount")
+	} else if m.spec != nil {
+		if m.takeovers, err = m.serveTakeovers(); err != nil {
+			log.Warn().Err(err).Msg("no other process can take this mount over")
+		}
+	}
 }
 
 // Unmount unmounts, flushes all writes and closes the session. A busy mount is detached, and its
 // open files fail from then on. That is not an error: note reports it and names the users.
 func (m *Mounted) Unmount(ctx context.Context) (note string, err error) {
+	stopping := m.server.NoRestart()
+	if m.takeovers != nil {
+		stopping = errors.Join(stopping, m.takeovers.Close())
+	}
 	if err = m.server.Unmount(); err != nil {
 		used := localmount.UsedBy(m.Point)
 		if derr := m.server.Detach(); derr == nil {
@@ -146,7 +178,7 @@ func (m *Mounted) Unmount(ctx context.Context) (note string, err error) {
 	}
 	m.env.Metrics.Remove("mount:" + m.Point)
 	m.control.Close()
-	err = errors.Join(err, m.client.Close(ctx))
+	err = errors.Join(err, stopping, m.client.Close(ctx))
 	m.mons.Close()
 	return note, err
 }

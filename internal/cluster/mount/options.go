@@ -17,6 +17,7 @@ type Options struct {
 	Kernel string
 
 	Remount bool // change the flags of an existing mount
+	Restart bool // the guard starts a successor if the mount process dies
 }
 
 // ParseOptions parses a -o list. It skips options meant for mount(8), fstab and systemd. An unknown
@@ -36,6 +37,8 @@ func ParseOptions(list string, sloppy bool) (o Options, err error) {
 			if o.Subdir, err = CleanSubdir(val); err != nil {
 				return o, err
 			}
+		case s == "restart":
+			o.Restart = true
 		case s == "" || isFstabOption(key):
 		case o.Remount && (s == "remount" || key == "user_id" || key == "group_id" || s == "seclabel"): // mount(8) repeats the mount table
 		default:

@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -34,6 +35,11 @@ func NotifyParent(addr string, err error) {
 		return
 	}
 	_, _ = fmt.Fprintf(f, "ready %s\n", addr) // the parent may have given up
+}
+
+// Environ returns the environment for a process that must not report to our parent.
+func Environ() []string {
+	return slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, readyEnv+"=") })
 }
 
 // ChildError is the start-up error that a child reported. It is shown unchanged.

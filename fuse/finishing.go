@@ -1,0 +1,97 @@
+package fuse
+
+import (
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+)
+
+// finishing answers requests that the previous process had applied when it ended. Those without a
+// method here have the same result when they run again.
+type finishing struct{ *fileSystem }
+
+func (f finishing) madeBefore(h *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
+	k := f.caller(h)
+	e, err := f.c.EntryOf(&k, k.Progress.Ino)
+	return f.made(h.NodeId, name, e, err, out)
+}
+
+func (f finishing) Mknod(_ <-chan struct{}, in *fuse.MknodIn, name string, out *fuse.EntryOut) fuse.Status {
+	return f.madeBefore(&in.InHeader, name, out)
+}
+
+func (f finishing) Mkdir(_ <-chan struct{}, in *fuse.MkdirIn, name string, out *fuse.EntryOut) fuse.Status {
+	return f.madeBefore(&in.InHeader, name, out)
+}
+
+func (f finishing) Symlink(_ <-chan struct{}, h *fuse.InHeader, _, name string, out *fuse.EntryOut) fuse.Status {
+	return f.madeBefore(h, name, out)
+}
+
+func (f finishing) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
+	k := f.caller(&in.InHeader)
+	e, err := f.c.EntryOf(&k, f.ino(in.Oldnodeid))
+	return f.made(in.NodeId, name, e, err, out)
+}
+
+func (f finishing) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {
+	k := f.caller(&in.InHeader)
+	e, err := f.c.EntryOf(&k, k.Progress.Ino)
+	if err != nil {
+		return status(err)
+	}
+	return f.created(&in.InHeader, name, e, f.c.OpenCreated(e.Ino, in.Flags), nil, out)
+}
+
+func (f finishing) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
+	in.Flags &^= unix.O_TRUNC
+	return f.fileSystem.Open(cancel, in, out)
+}
+
+func (f finishing) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
+	st := f.GetAttr(cancel, &fuse.GetAttrIn{InHeader: in.InHeader}, out)
+	out.SetTimeout(0)
+	return st
+}
+
+func (finishing) Unlink(<-chan struct{}, *fuse.InHeader, string) fuse.Status { return fuse.OK }
+
+func (f finishing) Rmdir(_ <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {
+	victim, _ := f.places.nodeAt(place{h.NodeId, name})
+	f.places.removed(victim)
+	return fuse.OK
+}
+
+func (f finishing) Rename(_ <-chan struct{}, in *fuse.RenameIn, from, to string) fuse.Status {
+	// The predecessor may or may not have moved the places.
+	f.places.doubt(place{in.NodeId, from})
+	f.places.doubt(place{in.Newdir, to})
+	return fuse.OK
+}
+
+// doubt lets the next lookup tell where the kernel has the directory that was at p.
+func (t *places) doubt(p place) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if id, ok := t.at[p]; ok {
+		delete(t.at, p)
+		t.all[id].at = place{}
+		t.save(id, t.all[id])
+	}
+}
+
+func (finishing) SetXAttr(<-chan struct{}, *fuse.SetXAttrIn, string, []byte) fuse.Status {
+	return fuse.OK
+}
+
+func (finishing) RemoveXAttr(<-chan struct{}, *fuse.InHeader, string) fuse.Status { return fuse.OK }
+
+func (f finishing) Write(cancel <-chan struct{}, in *fuse.WriteIn, _ []byte) (uint32, fuse.Status) {
+	if in.Flags&unix.O_DSYNC != 0 {
+		return in.Size, f.Fsync(cancel, &fuse.FsyncIn{InHeader: in.InHeader, Fh: in.Fh})
+	}
+	return in.Size, fuse.OK
+}
+
+func (f finishing) Writev(cancel <-chan struct{}, in *fuse.WriteIn, _ [][]byte) (uint32, fuse.Status) {
+	return f.Write(cancel, in, nil)
+}

@@ -1,0 +1,299 @@
+package integration
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/cluster/localmount"
+)
+
+// survivor is a mount whose process gets replaced, and the same directory on another mount.
+type survivor struct {
+	*harness.Cluster
+	mnt, other string
+}
+
+type mountProcess struct {
+	PID, Generation int
+	Client          string
+}
+
+// newSurvivor mounts a directory with a key that is restricted to it. Nothing times out and nothing
+// is written back within a test, so a wait for the dead process would hang.
+func newSurvivor(t *testing.T, args ...string) survivor {
+	c := harness.Up(t, harness.Secure(), harness.Args("--osds", "1", "--ranks", "2",
+		"--session-validity", "5m", "--revoke-deadline", "2m"))
+	other := filepath.Join(c.Mount(), "volume")
+	must(t, os.MkdirAll(other+"/far", 0o755))
+	must(t, syscall.Setxattr(other+"/far", "ceph.dir.pin", []byte("1"), 0))
+	key := createKey(c, "volume", "--path", "/volume")
+	return survivor{c, c.Mount(append(args, "--conf", key, "--dirty-expire", "1m")...), other}
+}
+
+func (s survivor) ask(t *testing.T) (p mountProcess, err error) {
+	at, err := localmount.At(s.mnt)
+	must(t, err)
+	err = localmount.Ask(t.Context(), localmount.ControlSocket(at.Dev), "status", &p)
+	return p, err
+}
+
+// processAfter waits for a process of a later generation.
+func (s survivor) processAfter(t *testing.T, generation int) (p mountProcess) {
+	t.Helper()
+	within(t, 60, "a process serves the mount", func() bool {
+		var err error
+		p, err = s.ask(t)
+		return err == nil && p.Generation > generation
+	})
+	return p
+}
+
+func (s survivor) process(t *testing.T) mountProcess { return s.processAfter(t, -1) }
+
+func (s survivor) takeOver(t *testing.T) {
+	old := s.process(t)
+	s.Must("mount", "--takeover", s.mnt)
+	if s.process(t).PID == old.PID {
+		t.Fatal("the old process still serves the mount")
+	}
+}
+
+func (s survivor) crash(t *testing.T) {
+	old := s.process(t)
+	must(t, syscall.Kill(old.PID, syscall.SIGKILL))
+	s.processAfter(t, old.Generation)
+}
+
+func openWith(t *testing.T, path, data string) *os.File {
+	t.Helper()
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o644)
+	must(t, err)
+	t.Cleanup(func() {
+		if err := f.Close(); err != nil && !errors.Is(err, os.ErrClosed) {
+			t.Error(err)
+		}
+	})
+	_, err = f.WriteString(data)
+	must(t, err)
+	return f
+}
+
+func expectPrefix(t *testing.T, path, want string) {
+	t.Helper()
+	if got, err := os.ReadFile(path); err != nil || !bytes.HasPrefix(got, []byte(want)) {
+		t.Errorf("%s begins with %.40q, %v; want %q", path, got, err, want)
+	}
+}
+
+var tryLockKinds = map[string]func(*os.File) error{
+	"flock":     func(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) },
+	"far/posix": func(f *os.File) error { return lockFirstByte(f, unix.F_SETLK) },
+	"far/ofd":   func(f *os.File) error { return lockFirstByte(f, unix.F_OFD_SETLK) },
+}
+
+func lockFirstByte(f *os.File, command int) error {
+	return unix.FcntlFlock(f.Fd(), command, &unix.Flock_t{Type: unix.F_WRLCK, Len: 1})
+}
+
+// Each of these sets something up, and returns the check that it has survived.
+var mountStates = []func(*testing.T, survivor) func(){
+	heldLocks, lockWaiters, unlinkedFile, openDirectory, dirtyMapping, cachedNames}
+
+func heldLocks(t *testing.T, s survivor) func() {
+	holders := map[string]*os.File{}
+	for name, lock := range tryLockKinds {
+		holders[name] = openWith(t, filepath.Join(s.mnt, name), "")
+		must(t, lock(holders[name]))
+	}
+	return func() {
+		for name, lock := range tryLockKinds {
+			rival := openWith(t, filepath.Join(s.other, name), "")
+			expectErrno(t, name+" beside its holder", lock(rival), syscall.EAGAIN)
+			must(t, holders[name].Close())
+			within(t, 60, name+" is free after close", func() bool { return lock(rival) == nil })
+		}
+	}
+}
+
+func lockWaiters(t *testing.T, s survivor) func() {
+	holder := openWith(t, s.other+"/queue", "")
+	must(t, unix.Flock(int(holder.Fd()), unix.LOCK_EX))
+	var waiters []*exec.Cmd
+	for i, dir := range []string{s.mnt, s.mnt, s.other} {
+		cmd := exec.CommandContext(t.Context(), "flock", "queue", "-c", fmt.Sprintf("echo %d >> order", i))
+		cmd.Dir = dir
+		must(t, cmd.Start())
+		waiters = append(waiters, cmd)
+		within(t, 60, "the waiter is queued", func() bool {
+			return slices.Contains(strings.Fields(s.Must("locks", holder.Name())), strconv.Itoa(cmd.Process.Pid))
+		})
+	}
+	return func() {
+		must(t, waiters[1].Process.Kill())
+		if waiters[1].Wait() == nil {
+			t.Error("a waiter got a lock that is held")
+		}
+		must(t, errors.Join(holder.Close(), waiters[0].Wait(), waiters[2].Wait()))
+		expectPrefix(t, s.other+"/order", "0\n2\n")
+	}
+}
+
+func unlinkedFile(t *testing.T, s survivor) func() {
+	f := openWith(t, s.mnt+"/far/unlinked", "before")
+	must(t, errors.Join(os.Remove(f.Name()), f.Sync()))
+	return func() {
+		_, err := f.WriteString(" after")
+		must(t, errors.Join(err, f.Sync()))
+		expectPrefix(t, fmt.Sprintf("/proc/self/fd/%d", f.Fd()), "before after")
+	}
+}
+
+func openDirectory(t *testing.T, s survivor) func() {
+	const entries = 60 // more than one getdents returns
+	shellIn(t, s.mnt, "", fmt.Sprintf("mkdir -p a/dir; cd a/dir; mkdir $(seq -f %%0200g %d)", entries))
+	dir, err := os.Open(s.mnt + "/a/dir")
+	must(t, err)
+	first, err := dir.Readdirnames(1)
+	must(t, err)
+	shell := exec.CommandContext(t.Context(), "sh", "-ec", "cat; echo here > ../from-cwd")
+	shell.Dir = dir.Name()
+	input, err := shell.StdinPipe()
+	must(t, errors.Join(err, shell.Start()))
+	return func() {
+		rest, err := dir.Readdirnames(-1)
+		must(t, errors.Join(err, dir.Close(), input.Close(), shell.Wait()))
+		if len(rest) != entries-1 || slices.Contains(rest, first[0]) {
+			t.Errorf("the listing went on with %d entries, want the other %d", len(rest), entries-1)
+		}
+		expectPrefix(t, s.other+"/a/from-cwd", "here")
+	}
+}
+
+func mapFirstPage(t *testing.T, path string) []byte {
+	f := openWith(t, path, strings.Repeat(".", 4096))
+	must(t, f.Sync())
+	page, err := unix.Mmap(int(f.Fd()), 0, 4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	must(t, errors.Join(err, f.Close())) // or each child process would write the page back
+	t.Cleanup(func() { must(t, unix.Munmap(page)) })
+	return page
+}
+
+func dirtyMapping(t *testing.T, s survivor) func() {
+	page := mapFirstPage(t, s.mnt+"/mapped")
+	copy(page, "before")
+	return func() {
+		copy(page[7:], "after")
+		must(t, unix.Msync(page, unix.MS_SYNC))
+		expectPrefix(t, s.other+"/mapped", "before.after.")
+	}
+}
+
+func cachedNames(t *testing.T, s survivor) func() {
+	shellIn(t, s.other, "", "mkdir calm; echo old > calm/changed; touch calm/removed")
+	shellIn(t, s.mnt, "", "cd calm; cat changed removed; stat changed removed; test ! -e made")
+	return func() {
+		shellIn(t, s.other, "", "cd calm; echo longer > changed; mv removed made")
+		shellIn(t, s.mnt, "", "cd calm; test $(stat -c%s changed) = 7 -a -e made -a ! -e removed; grep longer changed")
+	}
+}
+
+func (s survivor) setUpStates(t *testing.T) (check func()) {
+	var checks []func()
+	for _, setUp := range mountStates {
+		checks = append(checks, setUp(t, s))
+	}
+	return func() {
+		for _, check := range slices.Backward(checks) {
+			check()
+		}
+	}
+}
+
+func TestTakeoverKeepsEverything(t *testing.T) {
+	s := newSurvivor(t)
+	check := s.setUpStates(t)
+	buffered := openWith(t, s.mnt+"/buffered", "not synced")
+	// Both hosts change one page, so only the changed bytes may be written back.
+	shared, rival := mapFirstPage(t, s.mnt+"/shared"), openWith(t, s.other+"/shared", "x")
+	shared[2] = 'z'
+	_, err := rival.WriteString("y")
+	must(t, err)
+
+	old := s.process(t)
+	authRefused(t, s.Cluster, "does not hold the key", "mount", "--takeover", "--conf", s.Conf(), s.mnt)
+	authRefused(t, s.Cluster, "cannot change", "mount", "--takeover", "-o", "ro", s.mnt)
+	authRefused(t, s.Cluster, "no Capstan volume", "mount", "--takeover", t.TempDir())
+	if now := s.process(t); now != old {
+		t.Fatalf("after refused takeovers %+v serves the mount, want %+v", now, old)
+	}
+
+	s.takeOver(t)
+	s.takeOver(t)
+	check()
+	must(t, errors.Join(buffered.Sync(), unix.Msync(shared, unix.MS_SYNC)))
+	expectPrefix(t, s.other+"/buffered", "not synced")
+	expectPrefix(t, s.other+"/shared", "xyz.")
+	if fenced := s.Must("blocklist", "ls"); strings.Contains(fenced, "client.") {
+		t.Errorf("a takeover fenced a client:\n%s", fenced)
+	}
+	s.underLoad(t, s.takeOver, false)
+}
+
+func TestRestartAfterKill(t *testing.T) {
+	s := newSurvivor(t, "-o", "restart")
+	check := s.setUpStates(t)
+	synced, lost := openWith(t, s.mnt+"/synced", "kept"), openWith(t, s.mnt+"/lost", "kept")
+	must(t, errors.Join(synced.Sync(), lost.Sync()))
+	_, err := io.WriteString(lost, " and lost")
+	must(t, errors.Join(err, os.Mkdir(s.mnt+"/own", 0o755), os.WriteFile(s.mnt+"/own/closed", []byte("lost"), 0o644)))
+
+	old := s.process(t)
+	s.crash(t)
+	expectErrno(t, "fsync of lost data", lost.Sync(), syscall.EIO)
+	expectErrno(t, "fsync of a file that was closed", openWith(t, s.mnt+"/own/closed", "").Sync(), syscall.EIO)
+	must(t, errors.Join(lost.Sync(), synced.Sync()))
+	check()
+	shellIn(t, s.other, "", `test "$(cat lost synced)" = keptkept`)
+	if fenced := s.Must("blocklist", "ls"); !strings.Contains(fenced, old.Client) {
+		t.Errorf("%s is not fenced:\n%s", old.Client, fenced)
+	}
+	s.underLoad(t, s.crash, true)
+}
+
+func TestRestartWhenMoreGoesWrong(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1", "--session-validity", "3s", "--revoke-deadline", "2s"))
+	conf := filepath.Join(c.Dir, "copy.conf")
+	must(t, os.Link(c.Conf(), conf))
+	s := survivor{c, c.Mount("-o", "restart", "--conf", conf), c.Mount()}
+
+	// The session is evicted before the successor starts: the holder of a lock must notice.
+	holder, bystander := openWith(t, s.mnt+"/lock", ""), openWith(t, s.mnt+"/bystander", "")
+	must(t, unix.Flock(int(holder.Fd()), unix.LOCK_EX))
+	rival, old := openWith(t, s.other+"/lock", ""), s.process(t)
+	must(t, syscall.Kill(old.PID, syscall.SIGSTOP))
+	must(t, errors.Join(unix.Flock(int(rival.Fd()), unix.LOCK_EX), syscall.Kill(old.PID, syscall.SIGKILL)))
+	_, err := holder.WriteString("x")
+	expectErrno(t, "write without the lock", err, syscall.EIO)
+	expectErrno(t, "close without the lock", holder.Close(), syscall.EIO)
+	_, err = bystander.Stat()
+	must(t, errors.Join(err, bystander.Close()))
+
+	// No successor can start: the guard gives up, and nobody hangs.
+	must(t, errors.Join(os.Remove(conf), syscall.Kill(s.process(t).PID, syscall.SIGKILL)))
+	within(t, 60, "the mount is dead", func() bool {
+		return errors.Is(unix.Statfs(s.mnt, &unix.Statfs_t{}), syscall.ENOTCONN)
+	})
+}

@@ -1,0 +1,127 @@
+package mountstate
+
+import "github.com/capstan-fs/capstan/wire"
+
+// Header describes the mount as a whole.
+type Header struct {
+	Magic      uint64
+	Version    uint32
+	Generation uint32 // processes before this one
+	Chunks     [regions]uint32
+
+	Dev   uint64    // device number of the mount
+	Init  [256]byte // the kernel's INIT request
+	Grows bool      // the kernel can be told that a file has grown
+
+	Cluster    wire.UUID
+	Clean      bool // the last process flushed everything before it ended
+	Num        uint32
+	Nonce      uint64
+	Life       uint64 // rises with each eviction
+	Root       wire.Ino
+	NamesUntil int64 // CLOCK_BOOTTIME until which the kernel may trust a name
+	Sessions   [wire.MaxRanks]Session
+}
+
+// Instance returns the client instance of the last process.
+func (h *Header) Instance() wire.Instance {
+	return wire.Instance{Kind: wire.KindClient, Num: h.Num, Nonce: h.Nonce}
+}
+
+// Session says whether a rank has a session of the mount.
+type Session uint8
+
+// Session states.
+const (
+	NoSession Session = iota
+	SessionRequested
+	SessionOpen
+)
+
+// SlotHeader precedes a request of the kernel.
+type SlotHeader struct {
+	Progress    Progress
+	Begun       bool // the read has returned
+	Replying    bool // the reply may have been written
+	Interrupted bool
+	Crashes     uint8 // processes that died with the request in flight
+	_           [36]byte
+}
+
+// Progress keeps a request from being applied twice.
+type Progress struct {
+	Tid   wire.Tid
+	Ino   wire.Ino // that an applied request made or changed
+	Rank  wire.Rank
+	Stage Stage
+}
+
+// Stage is how far a request has come.
+type Stage uint32
+
+// Stages of a request.
+const (
+	Repeatable Stage = iota // it has had no effect that a repetition would double
+	Sent                    // Rank knows whether the change with Tid took effect
+	Applied                 // it did
+	Locking                 // Tid may wait for a file lock at Rank
+	Uncertain               // nobody can tell whether it took effect
+	Written                 // the data of a write was accepted
+)
+
+// Inode is an inode that the kernel knows or knew, with its last known attributes.
+type Inode struct {
+	Ino, Parent wire.Ino
+	Lookups     uint64
+	Size        uint64
+	Errors      uint64 // counts losses of data
+	LocksLost   uint64 // files opened before this Header.Life have lost their locks
+
+	Mode, UID, GID, Nlink      uint32
+	Pool, ObjectSize, TruncSeq uint32
+	Errno                      uint32 // of the last loss; 0: EIO
+
+	ErrorReported bool
+	Unsynced      bool // the process holds changes that cannot be recovered from the OSDs
+	Dirty         bool // the rank may not know Size
+	Cached        bool // the kernel may have pages
+	Mapped        bool // they may be dirty
+	Current       bool // they may be written back whole for as long as the caps last
+	HasBases      bool // with Header.Clean: Pages has the base of each of them
+}
+
+// File is an open file or directory.
+type File struct {
+	Handle     uint64
+	Ino        wire.Ino
+	Life       uint64 // Header.Life at the open
+	ErrorsSeen uint64
+
+	Read, Write, Append, Direct bool
+}
+
+// Lock is a granted file lock or, with the type wire.LockUnlock, an unlock without a reply.
+type Lock struct {
+	Ino                       wire.Ino
+	Owner, Start, End, Ticket uint64
+	PID                       uint32
+	Type                      wire.LockType
+	Flock                     bool
+}
+
+// LockOwner is an owner of range locks that may be the open file itself.
+type LockOwner struct{ Handle, Owner uint64 }
+
+// Dir is a node id of a directory, and the place of its dentry.
+type Dir struct {
+	Node, Parent, Lookups uint64
+	NameLen               uint8
+	Name                  [255]byte
+}
+
+// Page is what a page of a mapped file held when the kernel got it.
+type Page struct {
+	Ino  wire.Ino
+	Off  uint64
+	Data [4096]byte
+}
