@@ -2,7 +2,6 @@ package mds
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/env"
@@ -167,7 +166,7 @@ var opUnite = opDesc{
 			return ok
 		}
 		ent := r.updates.Begin()
-		r.leaveHome(ent, in)
+		r.names.RemovePrimary(ent, in)
 		r.settleUnder(dn, in)
 		r.comeHome(ent, in)
 		r.stats.MarkDirty(in)
@@ -199,13 +198,4 @@ func (r *Rank) planUnite(q *request.Request, t *subtree.Row) errno.Code {
 	q.Locks.X(&dn.Lock[0])
 	q.Locks.X(&q.PinDentry(in.Primary()).Lock[0])
 	return q.FetchHeader(in)
-}
-
-// partNumbered is a part that is promised and not done yet.
-func (r *Rank) partNumbered(id uint64) *prep {
-	i := slices.IndexFunc(r.participant.Parts(), func(x *prep) bool { return x.Request.ID == id && x.Prepared() })
-	if i < 0 {
-		return nil
-	}
-	return r.participant.Parts()[i]
 }

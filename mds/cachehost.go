@@ -12,7 +12,7 @@ func (r cacheHost) Now() int64               { return r.env.Now }
 func (r cacheHost) Added(in *cache.Inode)    { r.noteRule(in) }
 func (r cacheHost) Dropped(ino wire.Ino)     { r.replicas.Dropped(ino) }
 func (r cacheHost) Fetched(d *cache.Dir)     { r.frags.Consider(d) }
-func (r cacheHost) Released(in *cache.Inode) { r.noteStray(in) }
+func (r cacheHost) Released(in *cache.Inode) { r.strays.Consider(in) }
 func (r cacheHost) EndLease(l *cache.Lease)  { r.leases.Drop(l) }
 
 func (r cacheHost) HeaderLoaded(d *cache.Dir) {

@@ -6,6 +6,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/locksvc"
+	"github.com/capstan-fs/capstan/mds/internal/purge"
 	"github.com/capstan-fs/capstan/mds/internal/recall"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
@@ -23,7 +24,7 @@ func (r *Rank) initCaps() {
 func (r *Rank) initFileLocks() {
 	r.locks = locksvc.New(locksvc.Deps{Pipeline: r.requests, Peers: r.peers,
 		Graph:       filelock.NewGraph(r.cfg.Epoch, r.cfg.MaxFileLocks, r.cfg.Wrong),
-		WithinScope: r.withinScope, Released: capHost{r}.Released})
+		WithinScope: r.guard.WithinScope, Released: capHost{r}.Released})
 	r.sessions.Locks = r.locks
 }
 
@@ -32,14 +33,14 @@ type capHost struct{ *Rank }
 
 func (r capHost) Resized(in *cache.Inode, old uint64) { r.stats.Resized(in, old) }
 
-func (r capHost) Released(in *cache.Inode) { r.noteStray(in) }
+func (r capHost) Released(in *cache.Inode) { r.strays.Consider(in) }
 
 func (r capHost) Answered(delayNs int64) { r.delay.Observe(delayNs) }
 
-func (r capHost) Prepared(in *cache.Inode) bool { return r.promised[in] > 0 }
+func (r capHost) Prepared(in *cache.Inode) bool { return r.requests.Prepared(in) }
 
 func (r capHost) Permitted(s *sessions.Session, in *cache.Inode, want caps.Bits) caps.Bits {
-	return r.permittedCaps(s, in, want)
+	return r.guard.PermittedCaps(s, in, want)
 }
 
 func (r capHost) Intercept(s *sessions.Session, m *wire.CapUpdate) bool {
@@ -47,5 +48,5 @@ func (r capHost) Intercept(s *sessions.Session, m *wire.CapUpdate) bool {
 }
 
 func (r capHost) ProbeSize(in *cache.Inode, limit uint64, done func(uint64)) {
-	r.data.ProbeSize(dataFile{in}.Layout(), limit, done)
+	r.data.ProbeSize(purge.LayoutOf(in), limit, done)
 }

@@ -42,7 +42,7 @@ const (
 
 // Names of what a directory's object has.
 const (
-	BaseIno     = baseIno
+	BaseIno     = wire.Ino(2)
 	RootName    = record.RootName
 	HeaderXattr = record.HeaderXattr
 )

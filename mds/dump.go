@@ -169,7 +169,7 @@ func (r *Rank) DumpLocks(name string) (*InodeInfo, error) {
 	}
 	out := r.info(in)
 	if in.Primary() != nil {
-		out.Locks = append(out.Locks, r.lockInfo(&in.Primary().Lock[0]))
+		out.Locks = append(out.Locks, r.lockInfo(&in.Primary().Lock[0]), r.lockInfo(r.requests.Version(in.Primary())))
 	}
 	for i := range in.Lock {
 		out.Locks = append(out.Locks, r.lockInfo(&in.Lock[i]))
@@ -177,6 +177,7 @@ func (r *Rank) DumpLocks(name string) (*InodeInfo, error) {
 	for _, l := range r.replicas.Locks(in.Ino()) {
 		out.Locks = append(out.Locks, r.lockInfo(l))
 	}
+	out.Locks = append(out.Locks, r.lockInfo(r.requests.Version(in)))
 	for _, l := range r.locks.Dump(in) {
 		out.FileLocks = append(out.FileLocks, FileLockInfo(l))
 	}

@@ -3,6 +3,7 @@ package mds
 import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 )
 
 // Segments. Each begins with an entry that holds everything that is not in dirfrags (the
@@ -58,7 +59,7 @@ func (r *Rank) segmentHead() {
 func (r *Rank) newSegment() {
 	e := r.updates.Begin()
 	e.Tables = r.tables()
-	for _, in := range r.cutting() { // replay must find the intents
+	for _, in := range r.ops.Truncating(r.recovery.Running()) { // replay must find the intents
 		e.AddDentry(in.Primary())
 	}
 	r.log.StartSegment(func() journal.Pos { return r.updates.Submit(e) })
@@ -75,4 +76,15 @@ func (r *Rank) stop() {
 		r.newSegment()
 	}
 	r.log.Drain(func() { r.setState(stateStopped) })
+}
+
+// tables is the head of a segment.
+func (r *Rank) tables() *record.Tables {
+	t := &record.Tables{InoEnd: r.inos.Reserved(), InoMax: r.inos.Limit(), Parts: r.txns.Records()}
+	t.Sessions = r.sessions.Records()
+	t.Owing = r.stats.Pending()
+	for _, m := range r.subtrees.Sorted() {
+		t.Moves = append(t.Moves, m.Subtree)
+	}
+	return t
 }

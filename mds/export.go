@@ -325,7 +325,7 @@ func (r *Rank) onKept(m *wire.Kept) {
 
 // onGiveBack hands a directory to the rank that has its name, as a request of our own would.
 func (r *Rank) onGiveBack(from wire.Rank, m *wire.GiveBack) {
-	if r.participant.AfterLinking(m.Ino, func() { r.onGiveBack(from, m) }) {
+	if r.txns.AfterLinking(m.Ino, func() { r.onGiveBack(from, m) }) {
 		return
 	}
 	t := r.subtrees.Get(m.Ino)

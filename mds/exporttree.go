@@ -559,14 +559,6 @@ func (r *Rank) awaitGuests() {
 	r.strays.Hold(r.env.Now+2*r.sessions.Times.Validity, r.inos.Next())
 }
 
-// indexSoon lets the index have where a directory is that has come to lie below another one. Other ranks find
-// theirs by it: an old line of this directory and a new one of one that was above it would lead to each other.
-func (r *Rank) indexSoon(in *cache.Inode) {
-	if in.IsDir() && in.Primary() != nil && r.env.HadOthers() {
-		r.cache.WhenIndexed(in.Primary(), func() {})
-	}
-}
-
 // indexDirs does that for all directories of which the objects do not have where they are: of a life before, or
 // of a time when nobody else looked.
 func (r *Rank) indexDirs() {

@@ -36,8 +36,8 @@ func (r fragHost) Range(d *cache.Dir) (begin, end uint64) {
 func (r fragHost) RemoveFrags(d *cache.Dir, frags ...*cache.Inode) {
 	ent := r.updates.Begin()
 	for _, in := range frags {
-		r.loseName(ent, in.Primary(), in)
-		r.noteStray(in)
+		r.names.Unlink(ent, in.Primary(), in)
+		r.strays.Consider(in)
 	}
 	d.Header.Frags = uint32(len(d.Frags()))
 	ent.AddHeader(d)

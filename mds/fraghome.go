@@ -70,7 +70,7 @@ func (r *Rank) planWhole(q *request.Request, in *cache.Inode) errno.Code {
 	}
 	if t.MustDetach = t.MustDetach || d.Header.Entries > uint64(r.cfg.ExportNames); t.MustDetach {
 		t.MustMerge = false
-		r.cede(in.Ino())
+		r.txns.DetachFrags(in.Ino())
 		return eBUSY
 	}
 	t.MustMerge = true

@@ -77,7 +77,7 @@ func (r *Rank) linesFollow(ent *entry, part *cache.Inode, from uint64, to *cache
 func (r *Rank) unitePart(dn *cache.Dentry, in *cache.Inode) {
 	d, part, nest := dn.Dir(), in.Dir(), dn.ForeignRstat()
 	ent := r.updates.Begin()
-	r.leaveHome(ent, in)
+	r.names.RemovePrimary(ent, in)
 	r.cache.Unbind(dn)
 	partReturns(d, part, nest)
 	in.Rec.DropRstat()
@@ -94,7 +94,7 @@ func (r *Rank) unitePart(dn *cache.Dentry, in *cache.Inode) {
 	ent.AddDentry(dn)
 	ent.AddHeader(in.Dir())
 	r.updates.Submit(ent)
-	r.noteStray(in)
+	r.strays.Consider(in)
 	r.frags.ConsiderAll(d)
 }
 
@@ -116,5 +116,5 @@ func (r *Rank) replacePart(ent *entry, d *cache.Dir, in *cache.Inode) {
 	h.Frags, h.Entries, h.Subdirs, h.Rstat = 0, 0, 0, record.Rstat{RCtime: h.RCtime}
 	in.Rec.Nlink = 0
 	in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, r.env.Wall)
-	r.moveIn(ent, in, r.cache.StrayDir(in.Ino()))
+	r.names.AddPrimary(ent, in, r.cache.StrayDir(in.Ino()))
 }

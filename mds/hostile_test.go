@@ -111,7 +111,7 @@ func TestSystemDirectoriesAreNotForClients(t *testing.T) {
 	d := c1.must(wire.Request{Op: wire.OpMkdir, Ino: wire.RootIno, Name: "d", Mode: 0o755}).Target.Ino
 	c1.must(wire.Request{Op: wire.OpUnlink, Ino: wire.RootIno, Name: "f"})
 	shard := wire.StrayDir(0, ShardOf(ino))
-	for _, sys := range []wire.Ino{baseIno, shard, wire.LinksDir(0, 0)} {
+	for _, sys := range []wire.Ino{wire.BaseDir(0), shard, wire.LinksDir(0, 0)} {
 		for _, q := range []wire.Request{
 			{Op: wire.OpLookup, Ino: sys, Name: cache.StrayName(ino)}, {Op: wire.OpUnlink, Ino: sys, Name: cache.StrayName(ino)},
 			{Op: wire.OpRename, Ino: sys, Name: cache.StrayName(ino), NewDir: wire.RootIno, NewName: "x"},

@@ -29,7 +29,7 @@ func (r *Rank) onExport(from wire.Rank, m *wire.Export) {
 		t.Wait(func() { r.onExport(from, m) })
 		return
 	}
-	if again := func() { r.onExport(from, m) }; m.Back && (r.participant.AfterLinking(m.Ino, again) || r.subtrees.WhenThawed(r.cache, t, again)) {
+	if again := func() { r.onExport(from, m) }; m.Back && (r.txns.AfterLinking(m.Ino, again) || r.subtrees.WhenThawed(r.cache, t, again)) {
 		return
 	}
 	if e := r.refuses(from, t, m); e != ok {
@@ -108,8 +108,7 @@ func (r *Rank) onExportEnd(from wire.Rank, m *wire.ExportEnd) {
 	t := r.subtrees.Get(m.Ino)
 	if !m.Won {
 		r.locks.AbortImport(m.Ino, m.Attempt)
-	} else if x := r.partNumbered(m.Attempt); x != nil { // it has to do with what we are about to hear of
-		x.After(func() { r.onExportEnd(from, m) })
+	} else if r.txns.AfterCommit(m.Attempt, func() { r.onExportEnd(from, m) }) { // it has to do with what we are about to hear of
 		return
 	}
 	switch {

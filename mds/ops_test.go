@@ -273,30 +273,30 @@ func TestXattrsAndACLs(t *testing.T) {
 	}
 	// An access ACL shows in the mode, and chmod in the ACL's mask.
 	a := acl{{aclUserObj, 7, ^uint32(0)}, {aclUser, 6, 1000}, {aclGroupObj, 4, ^uint32(0)}, {aclMask, 6, ^uint32(0)}, {aclOther, 0, ^uint32(0)}}
-	c.must(set(f, xattrACLAccess, a.encode(), 0))
+	c.must(set(f, record.XattrACLAccess, a.encode(), 0))
 	if at := c.stat(f); at.Mode != record.ModeReg|0o760 {
 		t.Fatalf("mode %o", at.Mode)
 	}
 	c.must(&wire.Request{Op: wire.OpSetattr, Ino: f, Set: wire.SetMode, Attr: wire.SetAttr{Mode: 0o700}})
-	v, _ := w.r.cache.Inode(f).Rec.Xattr(xattrACLAccess)
-	if b, err := parseACL(v); err != nil || b.entry(aclMask).perm != 0 || b.entry(aclGroupObj).perm != 4 {
+	v, _ := w.r.cache.Inode(f).Rec.Xattr(record.XattrACLAccess)
+	if b, err := parseACL(v); err != nil || b.entry(aclMask).Perm != 0 || b.entry(aclGroupObj).Perm != 4 {
 		t.Fatalf("after chmod: %v %v", b, err)
 	}
-	c.must(set(f, xattrACLAccess, acl{{aclUserObj, 6, 0}, {aclGroupObj, 4, 0}, {aclOther, 4, 0}}.encode(), 0))
-	if _, have := w.r.cache.Inode(f).Rec.Xattr(xattrACLAccess); have || c.stat(f).Mode != record.ModeReg|0o644 {
+	c.must(set(f, record.XattrACLAccess, acl{{aclUserObj, 6, 0}, {aclGroupObj, 4, 0}, {aclOther, 4, 0}}.encode(), 0))
+	if _, have := w.r.cache.Inode(f).Rec.Xattr(record.XattrACLAccess); have || c.stat(f).Mode != record.ModeReg|0o644 {
 		t.Fatal("an ACL that is only a mode is stored")
 	}
-	c.fails(set(f, xattrACLDefault, a.encode(), 0), eACCES)
-	c.fails(set(f, xattrACLAccess, []byte("rubbish"), 0), eINVAL)
+	c.fails(set(f, record.XattrACLDefault, a.encode(), 0), eACCES)
+	c.fails(set(f, record.XattrACLAccess, []byte("rubbish"), 0), eINVAL)
 	// A default ACL is inherited, masked by what was asked for instead of the umask.
-	c.must(set(d, xattrACLDefault, a.encode(), 0))
+	c.must(set(d, record.XattrACLDefault, a.encode(), 0))
 	m := &wire.Request{Op: wire.OpCreate, Ino: d, Name: "x", Mode: 0o666, Umask: 0o077, OpenFlags: oEXCL}
 	x := c.must(m).Target
 	if x.Attr.Mode != record.ModeReg|0o660 || !x.HasACL {
 		t.Fatalf("inherited: %+v", x)
 	}
 	sub := c.must(&wire.Request{Op: wire.OpMkdir, Ino: d, Name: "sub", Mode: 0o777, Umask: 0o077}).Target
-	if _, have := w.r.cache.Inode(sub.Ino).Rec.Xattr(xattrACLDefault); !have || sub.Attr.Mode != record.ModeDir|0o760 {
+	if _, have := w.r.cache.Inode(sub.Ino).Rec.Xattr(record.XattrACLDefault); !have || sub.Attr.Mode != record.ModeDir|0o760 {
 		t.Fatalf("inherited by a directory: %+v", sub)
 	}
 	y := c.must(&wire.Request{Op: wire.OpCreate, Ino: root, Name: "y", Mode: 0o666, Umask: 0o027, OpenFlags: oEXCL}).Target

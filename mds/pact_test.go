@@ -235,8 +235,8 @@ func (w *pactWorld) sound(when string) {
 	rk.rest()
 	for _, x := range rk.w {
 		r := x.r
-		if len(r.pacts)+len(r.participant.Parts())+r.coordinator.Len() != 0 {
-			rk.t.Errorf("%s: mds.%d has %d pacts, %d parts, %d decisions", when, x.cfg.Rank, len(r.pacts), len(r.participant.Parts()), r.coordinator.Len())
+		if r.txns.Len() != 0 {
+			rk.t.Errorf("%s: mds.%d has %d pacts, %d parts, %d decisions", when, x.cfg.Rank, r.txns.Voting(), len(r.txns.Parts()), r.txns.Coordinator.Len())
 		}
 	}
 	rk.fsck(when)

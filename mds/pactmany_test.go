@@ -25,8 +25,8 @@ func TestManyMovesIntoOneDirectory(t *testing.T) {
 	for w.rk.progress() {
 	}
 	r := w.rk.w[1].r
-	if len(r.participant.Parts()) != n {
-		t.Fatalf("%d parts are prepared", len(r.participant.Parts()))
+	if len(r.txns.Parts()) != n {
+		t.Fatalf("%d parts are prepared", len(r.txns.Parts()))
 	}
 	if shown := r.caps.Current(r.cache.Inode(w.d[1])); shown&wire.MaskFile != 0 {
 		t.Error("the directory's counts are shown")

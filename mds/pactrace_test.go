@@ -1,6 +1,7 @@
 package mds
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -42,7 +43,7 @@ func TestTheWayUpChangesWhileARenameWaits(t *testing.T) {
 		tid := c.ask(m)
 		for w.rk.progress() {
 		}
-		if len(w.rk.w[0].r.pacts) != 1 || c.replies[tid] != nil {
+		if w.rk.w[0].r.txns.Voting() != 1 || c.replies[tid] != nil {
 			t.Fatal("it does not wait")
 		}
 		o := w.rk.user()
@@ -81,8 +82,14 @@ func TestAFileIsRemovedWhileItsExchangeIsSurveyed(t *testing.T) {
 	s := w.u.mkdir(root, "s")
 	w.rk.rest()
 	r, from := w.rk.w[0].r, [2]wire.Rank{2, 0}
+	found := false
 	w.rk.crash = func(int) bool { // mds.2 takes its time to say what is above
-		if len(w.rk.mail[from]) == 0 || len(r.pacts) == 0 || r.pacts[0].dst.Ino != f {
+		for _, m := range w.rk.mail[[2]wire.Rank{1, 0}] {
+			if vote, is := m.(*wire.Prepared); is && vote.Found.Ino == f {
+				found = true
+			}
+		}
+		if len(w.rk.mail[from]) == 0 || r.txns.Voting() == 0 || !found {
 			return false
 		}
 		_, is := w.rk.mail[from][0].(*wire.Climbed)
@@ -93,7 +100,7 @@ func TestAFileIsRemovedWhileItsExchangeIsSurveyed(t *testing.T) {
 	for range 1000 {
 		w.rk.progress()
 	}
-	if len(r.pacts) != 1 || r.pacts[0].ask == nil {
+	if r.txns.Voting() != 1 || !strings.Contains(fmt.Sprint(r.Why()), "mds rank 2 to say what is above") {
 		t.Fatal("it does not wait")
 	}
 	r.strays.Hold(0, 0)

@@ -21,8 +21,8 @@ func (w *pactWorld) stops() {
 	rk.want(2)
 	one.until("mds.1 to be back", func() bool { return !one.dead && one.r.State() == clustermap.RankActive })
 	rk.rest()
-	if one := one.r; one.coordinator.Len()+len(one.participant.Parts()) > 0 || one.subtrees.Len() != 1 { // its own directory's name is mds.0's
-		rk.t.Errorf("mds.1 still has %d decisions, %d parts and %d moves", one.coordinator.Len(), len(one.participant.Parts()), one.subtrees.Len())
+	if one := one.r; one.txns.Coordinator.Len()+len(one.txns.Parts()) > 0 || one.subtrees.Len() != 1 { // its own directory's name is mds.0's
+		rk.t.Errorf("mds.1 still has %d decisions, %d parts and %d moves", one.txns.Coordinator.Len(), len(one.txns.Parts()), one.subtrees.Len())
 	}
 }
 
@@ -67,7 +67,7 @@ func TestADecisionIsToldUntilItsEndIsHeard(t *testing.T) {
 	}
 	w.must(w.rename("d2/f", "d1/g", 0))
 	w.rk.rest()
-	if n := w.rk.w[2].r.coordinator.Len(); lost == 0 || n > 0 {
+	if n := w.rk.w[2].r.txns.Coordinator.Len(); lost == 0 || n > 0 {
 		t.Errorf("%d words were lost, and mds.2 still has %d decisions", lost, n)
 	}
 }
@@ -136,12 +136,12 @@ func TestAStoppedRankIsPromisedNothing(t *testing.T) {
 			w.u.must(&wire.Request{Op: wire.OpGetattr, Ino: w.ino["d0/f"], Mask: wire.MaskAll})
 			w.u.c[0].passive = true
 			w.rk.w[0].step(from)
-			if len(r.participant.Parts()) != 1 || r.participant.Parts()[0].Prepared() {
+			if len(r.txns.Parts()) != 1 || r.txns.Parts()[0].Prepared() {
 				t.Fatal("it does not wait for a lock")
 			}
 			stop()
 		}
-		if len(r.participant.Parts()) != 0 {
+		if len(r.txns.Parts()) != 0 {
 			t.Errorf("late %v: the part is kept", late)
 		}
 	}

@@ -18,7 +18,7 @@ func (r *Rank) fromPeer(ev *Event) {
 	if r.env.State == stateStopped { // perhaps before it had read what it needs: it is said to the next holder again
 		return
 	}
-	if r.aboutLoad(ev) || r.locks.Handle(ev.Rank, ev.Msg) || r.scopes.fromPeer(ev) {
+	if r.aboutLoad(ev) || r.locks.Handle(ev.Rank, ev.Msg) || r.guard.Handle(ev.Rank, ev.Msg) {
 		return
 	}
 	starts := replica.Starts(ev.Msg)
@@ -26,13 +26,13 @@ func (r *Rank) fromPeer(ev *Event) {
 	case *wire.Export, *wire.GiveBack, *wire.Sums, *wire.HandOn, *wire.Prepare, *wire.Climb, *wire.Charge:
 		starts = true
 	}
-	if !r.log.Writable() || r.env.State < stateReconnect && !r.resolves(ev.Msg) || starts && r.env.State != stateActive {
+	if !r.log.Writable() || r.env.State < stateReconnect && !r.txns.Resolves(ev.Msg) || starts && r.env.State != stateActive {
 		if r.env.State <= stateActive && !(len(r.earlyPeers) >= earlyAsked && replica.Starts(ev.Msg)) {
 			r.earlyPeers = append(r.earlyPeers, *ev)
 		}
 		return
 	}
-	if r.replicas.Handle(ev.Rank, ev.Instance, ev.Msg) || r.stats.Handle(ev.Rank, ev.Msg) {
+	if r.replicas.Handle(ev.Rank, ev.Instance, ev.Msg) || r.stats.Handle(ev.Rank, ev.Msg) || r.txns.Handle(ev.Rank, ev.Msg) {
 		return
 	}
 	switch m := ev.Msg.(type) {
@@ -54,20 +54,6 @@ func (r *Rank) fromPeer(ev *Event) {
 		r.onKept(m)
 	case *wire.HandOn:
 		r.onHandOn(ev.Rank, m)
-	case *wire.Prepare:
-		if !r.env.Stopped(ev.Rank) { // else it was said by a life before, and nobody is left to decide
-			r.participant.OnPrepare(ev.Rank, m)
-		}
-	case *wire.Prepared:
-		r.onPrepared(ev.Rank, m)
-	case *wire.Decided:
-		r.onDecided(ev.Rank, m)
-	case *wire.PartDone:
-		r.coordinator.Acknowledged(ev.Rank, m.ID)
-	case *wire.Climb:
-		r.onClimb(ev.Rank, m)
-	case *wire.Climbed:
-		r.onClimbed(m)
 	default:
 		r.logf(LogWarn, "mds.%d: unexpected %v", ev.Rank, ev.Msg.WireType())
 	}
@@ -78,7 +64,7 @@ const earlyAsked = 1000
 
 // replayPeers takes what came too early, once it may be taken.
 func (r *Rank) replayPeers() {
-	if len(r.earlyPeers) == 0 || r.env.State < stateReconnect {
+	if len(r.earlyPeers) == 0 || r.env.State < stateReconnect && !r.txns.Resolving() {
 		return
 	}
 	list := r.earlyPeers
@@ -91,11 +77,11 @@ func (r *Rank) replayPeers() {
 
 // peerUp says everything again that waits for an answer of a rank.
 func (r *Rank) peerUp(to wire.Rank) {
-	if !r.log.Writable() || r.env.State < stateReconnect && r.resolved == nil {
+	if !r.log.Writable() || r.env.State < stateReconnect && !r.txns.Resolving() {
 		return // asked when the journal has been read
 	}
 	r.peers.Discard(to) // what was queued is said again by what follows, or is an answer to a life that is over
-	if r.partsUp(to); r.resolved != nil {
+	if r.txns.PeerUp(to); r.txns.Resolving() {
 		return
 	}
 	r.locks.Deadlocks.PeerUp(r.env.Now)

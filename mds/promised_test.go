@@ -147,7 +147,7 @@ func TestTwoPromisesAreKeptByTheNextLife(t *testing.T) {
 		for range 300 {
 			w.rk.progress()
 		}
-		if r := w.rk.w[1].r; len(r.participant.Parts()) == 2 && r.participant.Parts()[0].Prepared() && r.participant.Parts()[1].Prepared() && w.rk.w[0].r.coordinator.Len() == 2 {
+		if r := w.rk.w[1].r; len(r.txns.Parts()) == 2 && r.txns.Parts()[0].Prepared() && r.txns.Parts()[1].Prepared() && w.rk.w[0].r.txns.Coordinator.Len() == 2 {
 			both++
 		}
 		w.rk.w[1].crash()
@@ -185,11 +185,11 @@ func TestAStopWhileOthersAreAsked(t *testing.T) {
 	rk.w[0].until("a directory on its way", func() bool { return r.subtrees.Get(s) != nil && r.subtrees.Get(s).State == record.Importing })
 	attempt := r.subtrees.Get(s).Attempt
 	part := EncodeRecord(&wire.Prepare{ID: 1, Op: wire.OpUnlink}) // its word is behind the other one
-	if err := r.replayPart(&record.Transaction{State: record.Prepared, ID: 1, Part: part}); err != nil {
+	if err := r.txns.Replay(&record.Transaction{State: record.Prepared, ID: 1, Part: part}); err != nil {
 		t.Fatal(err)
 	}
 	ent := r.updates.Begin()
-	ent.Parts = r.openParts()
+	ent.Parts = r.txns.Records()
 	r.updates.Submit(ent)
 	rk.w[1].step(Event{Kind: Tick})
 	for range 100 {
@@ -198,7 +198,7 @@ func TestAStopWhileOthersAreAsked(t *testing.T) {
 	rk.w[1].crash()
 	rk.w[1].nextLife()
 	r = rk.w[1].r
-	rk.w[1].until("the journal is read", func() bool { return r.resolved != nil })
+	rk.w[1].until("the journal is read", func() bool { return r.txns.Resolving() })
 	rk.w[1].step(Event{Kind: Stop})
 	rk.w[1].until("stopped", func() bool { return r.State() == stateStopped })
 	rk.w[1].step(Event{Kind: FromPeer, Rank: 0, Msg: &wire.ExportEnd{Ino: s, Attempt: attempt, Won: true}})

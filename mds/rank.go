@@ -9,14 +9,18 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/crossrank"
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/env"
+	"github.com/capstan-fs/capstan/mds/internal/guard"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/load"
 	"github.com/capstan-fs/capstan/mds/internal/locksvc"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
+	"github.com/capstan-fs/capstan/mds/internal/namespace"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
+	"github.com/capstan-fs/capstan/mds/internal/ops"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/purge"
 	"github.com/capstan-fs/capstan/mds/internal/quota"
@@ -29,7 +33,6 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/mds/internal/trace"
-	"github.com/capstan-fs/capstan/mds/internal/twophase"
 	"github.com/capstan-fs/capstan/mds/internal/update"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -102,33 +105,31 @@ type Rank struct {
 	env env.Env
 
 	// components
-	quotas      *quota.Service
-	log         mdlog.Log
-	store       *objio.Client
-	sessions    *sessions.Table
-	caps        *issuer.Caps
-	leases      *issuer.Leases
-	recall      *recall.Recaller
-	locks       *locksvc.Service
-	recovery    *recovery.Recovery
-	peers       *output.Peers
-	inos        inonum.Table
-	index       *inonum.Index
-	cache       *cache.Cache
-	updates     *update.Journal
-	frags       *dirfrag.Fragmenter
-	subtrees    *subtree.Table
-	locator     *subtree.Locator
-	replicas    *replica.Manager
-	stats       *rstat.Tracker
-	delay       subtree.Delay
-	data        purge.IO
-	strays      *purge.Queue[dataFile]
-	cuts        *purge.Truncator[cut]
-	heat        *load.Tracker
-	coordinator *twophase.Coordinator
-	participant *twophase.Participant[*prep]
-	engine      *locker.Engine
+	quotas   *quota.Service
+	log      mdlog.Log
+	store    *objio.Client
+	sessions *sessions.Table
+	caps     *issuer.Caps
+	leases   *issuer.Leases
+	recall   *recall.Recaller
+	locks    *locksvc.Service
+	recovery *recovery.Recovery
+	peers    *output.Peers
+	inos     inonum.Table
+	index    *inonum.Index
+	cache    *cache.Cache
+	updates  *update.Journal
+	frags    *dirfrag.Fragmenter
+	subtrees *subtree.Table
+	locator  *subtree.Locator
+	replicas *replica.Manager
+	stats    *rstat.Tracker
+	delay    subtree.Delay
+	data     purge.IO
+	strays   *namespace.Strays
+	cuts     *purge.Truncator
+	heat     *load.Tracker
+	engine   *locker.Engine
 
 	root *cache.Inode
 
@@ -139,25 +140,22 @@ type Rank struct {
 	evac       evacuation
 	gone       []*cache.Inode // given away in this step
 
-	rises    []*rise              // questions about the way up
-	pacts    []*pact              // operations that several ranks do together, and ours has been asked for
-	promised map[*cache.Inode]int // how many parts of ours in others' will change it, perhaps have by now
-	resolved func()               // goes on with the start when no part is in doubt any more
-
 	earlyPeers []Event
 	ended      []func() // who wanted hand-overs that have ended
 
 	// sessions and requests
 	requests *request.Pipeline
+	guard    *guard.Guard
+	names    *namespace.Tree
+	txns     *crossrank.Manager
+	ops      *ops.Server
 
 	reserve reserveState
 	bal     balance
 	spread  spread
-	scopes  scopeFinder
 	counts  Counts
 	trace   trace.Tracer
 
-	afterCuts    func()
 	sessionTimer timer.Timer
 }
 
@@ -176,20 +174,16 @@ func New(cfg Config) *Rank {
 		cfg:      cfg,
 		env:      env.Env{Rank: cfg.Rank, Epoch: cfg.Epoch, InoRanges: cfg.InoRanges, State: clustermap.RankBoot},
 		subtrees: subtree.NewTable(cfg.Rank),
-		promised: map[*cache.Inode]int{},
 		exports:  map[wire.Ino]*export{},
 	}
 	r.env.Log = func(l env.Level, format string, args ...any) { r.logf(LogLevel(l), format, args...) }
 	r.env.Exit = func(err error) { r.eff.Exit = err }
-	r.scopes.r = r
 	r.engine = locker.New(r)
 	r.initOutput()
 	report := reporter{r}
 	r.log.Init(mdlog.Config{Rank: cfg.Rank, Pool: cfg.MetaPool, Incarnation: cfg.Incarnation, Create: cfg.Create,
 		SlowNs: cfg.RevokeNs / 4, MaxLagGraceNs: cfg.ValidityNs}, logHost{report}, r.store, &r.env.Timers)
 	r.data = purge.IO{Store: r.store, Report: report}
-	r.strays = purge.NewQueue(r.data, purgeHost{r}, &r.env.Timers)
-	r.cuts = purge.NewTruncator[cut](r.data)
 	r.index = inonum.NewIndex(r.store, cfg.MetaPool)
 	r.heat = load.New(loadHost{r})
 	r.cache = cache.New(cache.Config{Rank: cfg.Rank, Pool: cfg.MetaPool, Repair: cfg.FlushOnly},
@@ -199,8 +193,7 @@ func New(cfg Config) *Rank {
 		Submitted: func(ch *cache.Change) { r.frags.Updated(ch) }})
 	r.frags = dirfrag.New(fragHost{r, r.updates}, r.cache, &r.inos)
 	r.locator = &subtree.Locator{Env: &r.env, Table: r.subtrees, Cache: r.cache, Index: r.index, Frags: r.frags}
-	r.coordinator = twophase.NewCoordinator(cfg.Rank, r.peers, &r.log, &r.env.Timers, r.updates.Defer)
-	r.participant = twophase.NewParticipant(partHost{r}, r.peers, &r.log)
+	r.txns = &crossrank.Manager{}
 	r.initSessions()
 	r.initReplicas()
 	r.initCaps()
@@ -222,7 +215,8 @@ func (r *Rank) Counts() Counts {
 	c.Grants, c.Revokes, c.AskedAgain, c.Evictions = sent.Grants, sent.Revokes, sent.Repeats, r.sessions.Evictions()
 	reqs := r.requests.Stats()
 	c.Requests, c.Parked, c.Redirects, c.Crowded = reqs.Requests, reqs.Parked, reqs.Redirects, reqs.Crowded
-	c.Entries = r.updates.Count()
+	c.Entries, c.Pacts = r.updates.Count(), r.txns.Commits()
+	c.Strays, c.Purged = r.strays.Counts()
 	c.Splits, c.Joins, c.MovedNames = f.Splits, f.Merges, f.MovedNames
 	c.Fetches, c.Flushes, c.Trimmed = s.Fetches, s.Flushes, s.Trimmed
 	return c
@@ -256,7 +250,6 @@ func (r *Rank) Step(ev Event) *Effects {
 func (r *Rank) armTimers() {
 	r.env.Timers.Set(&r.sessionTimer, r.sessionDeadline())
 	r.env.Timers.Set(&r.spread.timer, r.spreadDeadline())
-	r.env.Timers.Set(&r.scopes.timer, r.scopes.due())
 	for _, x := range r.exports {
 		r.env.Timers.Set(&x.timer, r.exportDeadline(x))
 	}
@@ -327,12 +320,7 @@ func (r *Rank) background() {
 	r.tendExports()
 	r.tellEnded()
 	r.tendSpread()
-	r.endResolve()
-	r.tendPacts()
-	r.tendRises()
-	for r.participant.RunWaiters() {
-		r.settle()
-	}
+	r.txns.Run()
 	r.replayPeers()
 	if r.env.WakeMapWaiters(false) {
 		r.settle()
@@ -340,7 +328,10 @@ func (r *Rank) background() {
 	if r.env.State == stateActive { // earlier, a client may still report that it has a stray open
 		r.strays.Run(r.env.Now, r.inos.Next(), r.log.InFlight() == 0)
 	}
-	r.continueCuts()
+	if r.cuts.Len() > 0 {
+		r.cuts.Run(r.log.Durable())
+		r.settle()
+	}
 	if r.stats.Run() {
 		r.settle()
 	}
@@ -365,7 +356,8 @@ func (r *Rank) tick() {
 	r.env.Timers.Tick(r.env.Now)
 	r.tickSessions()
 	r.locks.Tick()
-	r.scopes.tick()
+	r.guard.Tick()
+	r.requests.Tick()
 }
 
 // Wake implements locker.Host: the awaited lock is held.

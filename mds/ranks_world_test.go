@@ -450,11 +450,12 @@ func (rk *ranks) rest() {
 
 // transactionDeadline is when the first transaction of r retries something, or 0.
 func transactionDeadline(r *Rank) (next int64) {
-	for _, p := range r.pacts {
-		next = timer.Earliest(next, p.until.At())
-		if p.ask != nil {
-			next = timer.Earliest(next, p.retry.At())
-		}
+	parked := r.requests.Internals()
+	for _, s := range r.sessions.All() {
+		parked = append(parked, r.requests.Parked(s)...)
+	}
+	for _, q := range parked {
+		next = timer.Earliest(next, q.Alarm())
 	}
 	return next
 }

@@ -20,7 +20,7 @@ func (r *Rank) initRecovery() {
 		Inos: &r.inos, Locator: r.locator, Sessions: r.sessions, Caps: r.caps, Locks: r.locks,
 		Host: recoveryHost{r}, Decode: record.DecodeEntry,
 		Instance: r.cfg.Instance, FlushOnly: r.cfg.FlushOnly, InoFloor: r.cfg.InoFloor,
-		Requests: r.requests, Access: requestHost{r}, Stray: r.noteStray}
+		Requests: r.requests, Access: r.guard, Stray: r.strays.Consider}
 }
 
 // InoEnd is the number below which inode numbers may have been given out.
@@ -38,7 +38,11 @@ type recoveryHost struct{ *Rank }
 
 func (r recoveryHost) Replayed() { r.stats.Recover() }
 
-func (r recoveryHost) Resolve(done func()) { r.resolve(done) }
+func (r recoveryHost) Resolve(done func()) {
+	r.txns.Resolve(done)
+	r.replayPeers()
+	r.txns.Run()
+}
 
 func (r recoveryHost) ReleaseStopped() { r.answerForStopped() }
 
@@ -52,7 +56,7 @@ func (r recoveryHost) Restore(t *record.Tables) error {
 		r.subtrees.Replay(r.cache, &t.Moves[i])
 	}
 	for i := range t.Parts {
-		if err := r.replayPart(&t.Parts[i]); err != nil {
+		if err := r.txns.Replay(&t.Parts[i]); err != nil {
 			return err
 		}
 	}
@@ -60,7 +64,7 @@ func (r recoveryHost) Restore(t *record.Tables) error {
 }
 
 func (r recoveryHost) OpenJournal() {
-	r.inos.Start(inoJournal(r), r.cfg.InoRanges)
+	r.inos.Start(r.names, r.cfg.InoRanges)
 	r.newSegment()
 }
 
@@ -68,7 +72,7 @@ func (r recoveryHost) FinishTruncations(done func()) {
 	if !r.cfg.FlushOnly {
 		r.root = r.cache.Inode(wire.RootIno)
 	}
-	r.redoCuts(done)
+	r.ops.RedoTruncations(done)
 }
 
 func (r recoveryHost) Enter(state clustermap.RankState) {

@@ -14,7 +14,7 @@ func (r *Rank) initReplicas() {
 	r.replicas = replica.New(deps, r.sessions.Quiet)
 	r.replicas.Ancestors.OnChange = r.spread.RetryDeferred
 	r.replicas.Attrs.OnChange = r.noteRule
-	r.stats = rstat.New(deps, &r.replicas.Rstats, r.participant, &r.cfg.NestLagNs)
+	r.stats = rstat.New(deps, &r.replicas.Rstats, r.txns, &r.cfg.NestLagNs)
 }
 
 // Tell implements locker.Host, as do Pin, Absorb and Base.

@@ -75,7 +75,7 @@ func getattrOf(ino wire.Ino) *wire.Request {
 // everyOperation yields a request about ino for each operation but statfs.
 func everyOperation(ino wire.Ino) (list []*wire.Request) {
 	for op := range wire.Op(255) {
-		if ops[op] != nil && op != wire.OpStatfs {
+		if New(Config{}).requests.Handler(op) != nil && op != wire.OpStatfs {
 			list = append(list, &wire.Request{Op: op, Ino: ino, Name: "f", NewDir: ino, NewName: "g", Other: ino,
 				Xname: "user.x", Lock: wire.FileLock{Type: wire.LockRead}})
 		}
@@ -260,7 +260,7 @@ func TestRankSquashesRoot(t *testing.T) {
 	for _, m := range []*wire.Request{
 		{Op: wire.OpSetattr, Ino: own.Ino, Set: wire.SetUID},
 		{Op: wire.OpSetattr, Ino: secret, Set: wire.SetMode},
-		{Op: wire.OpSetxattr, Ino: secret, Xname: xattrACLAccess},
+		{Op: wire.OpSetxattr, Ino: secret, Xname: record.XattrACLAccess},
 		{Op: wire.OpSetxattr, Ino: own.Ino, Xname: "security.capability"},
 		{Op: wire.OpSetxattr, Ino: own.Ino, InodeFlags: new(wire.InodeImmutable)},
 		{Op: wire.OpMknod, Ino: tmp, Name: "disk", Mode: record.ModeBlock},

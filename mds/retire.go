@@ -15,7 +15,7 @@ import (
 
 // retire stops a rank that there should not be, once it can.
 func (r *Rank) retire() {
-	if !r.env.Retiring() || r.env.State != clustermap.RankActive || r.Owned() > 0 || r.subtrees.Len()+len(r.exports)+len(r.participant.Parts())+r.coordinator.Len()+len(r.pacts) > 0 || !r.empty() || r.answersOnTheirWay() {
+	if !r.env.Retiring() || r.env.State != clustermap.RankActive || r.Owned() > 0 || r.subtrees.Len()+len(r.exports)+r.txns.Len() > 0 || !r.empty() || r.answersOnTheirWay() {
 		return
 	}
 	r.logf(LogInfo, "rank %d stops: there should be %d ranks, and it owns nothing", r.cfg.Rank, r.env.FSMap.MaxRanks)

@@ -11,10 +11,13 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/deadlock"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
+	"github.com/capstan-fs/capstan/mds/internal/ops"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/recovery"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
@@ -25,6 +28,7 @@ import (
 
 // seedBugs installs the bugs that Config.Faults and Config.Wrong select.
 func (r *Rank) seedBugs() {
+	r.seedOpBugs()
 	if r.cfg.Wrong != 0 {
 		r.recovery.Locks = buggyLockClaims{r.locks, r.cfg.Wrong}
 	}
@@ -78,6 +82,26 @@ func (r *Rank) seedFault(f Fault) {
 		r.recovery.Requests = renumberingReplay{r.recovery.Requests}
 
 		// Operations and transactions.
+	case FaultDecideEarly:
+		r.txns.Peers = peerFilter{r.peers, func(to wire.Rank, m wire.Message) bool {
+			prepare, is := m.(*wire.Prepare)
+			return !is || r.txns.Handle(to, &wire.Prepared{ID: prepare.ID})
+		}}
+	case FaultAbortUntold:
+		r.txns.Peers = peerFilter{r.peers, func(_ wire.Rank, m wire.Message) bool { return m.WireType() != wire.TDecided }}
+	case FaultResolveGuess:
+		r.recovery.Host = guessingResolve{recoveryHost{r}}
+	case FaultLinkTwice:
+		r.txns.Hooks.GainsLink = func(c *wire.InodeChange) bool { return c.Lost.None() || c.Got.At != c.Lost.At }
+	case FaultPromiseFree:
+		r.requests.SettleLocks = func() {
+			for _, q := range r.requests.Detached() {
+				if q.IsInternal() {
+					q.Unlock()
+				}
+			}
+			r.replicas.Settle()
+		}
 
 		// Replicas and statistics.
 	case FaultCopyAlone:
@@ -104,6 +128,42 @@ func (r *Rank) seedFault(f Fault) {
 
 		// Migration.
 	}
+}
+
+func (r *Rank) seedOpBugs() {
+	if create := r.requests.Handler(wire.OpCreate); r.cfg.Wrong.Has(wrong.ExclTwice) {
+		r.requests.Register(wire.OpCreate, request.Steps(func(q *request.Request) errno.Code {
+			q.OpenFlags &^= ops.OpenExcl
+			return create.Plan(q)
+		}, create.Apply))
+	}
+	if rename := r.requests.Handler(wire.OpRename); r.cfg.Wrong.Has(wrong.LostRename) {
+		r.requests.Register(wire.OpRename, request.Steps(rename.Plan, func(q *request.Request) errno.Code {
+			if q.In != nil && r.requests.Stats().Requests%3 == 0 {
+				return q.ReplyInode(q.In)
+			}
+			return rename.Apply(q)
+		}))
+	}
+}
+
+// peerFilter sends the messages that pass accepts.
+type peerFilter struct {
+	*output.Peers
+	pass func(wire.Rank, wire.Message) bool
+}
+
+func (f peerFilter) Send(to wire.Rank, after journal.Pos, m wire.Message) {
+	if f.pass(to, m) {
+		f.Peers.Send(to, after, m)
+	}
+}
+
+type guessingResolve struct{ recoveryHost }
+
+func (r guessingResolve) Resolve(done func()) {
+	r.txns.AbortFrom(func(wire.Rank) bool { return true })
+	r.recoveryHost.Resolve(done)
 }
 
 type allDurable struct{}

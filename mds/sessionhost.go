@@ -30,7 +30,7 @@ func (r *Rank) fromClient(ev *Event) {
 	}
 	id := uint64(ev.Session)
 	s := r.sessions.Get(id)
-	r.identify(s, ev.Identity)
+	r.guard.Identify(s, ev.Identity)
 	switch m := ev.Msg.(type) {
 	case *wire.SessionOpen:
 		r.recovery.OnOpen(sessions.OpenRequest{SessionOpen: m, ID: id, Tid: ev.Tid, Identity: ev.Identity})
@@ -89,7 +89,7 @@ type sessionHost struct{ *Rank }
 
 func (r sessionHost) Hangup(id uint64) { r.eff.Hangup = append(r.eff.Hangup, SessionKey(id)) }
 
-func (r sessionHost) Identify(s *sessions.Session, key *wire.Identity) { r.identify(s, key) }
+func (r sessionHost) Identify(s *sessions.Session, key *wire.Identity) { r.guard.Identify(s, key) }
 
 func (r sessionHost) Refuse(id, tid uint64, m wire.Message) {
 	r.eff.Sends = append(r.eff.Sends, Send{SessionKey(id), tid, m})

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/capstan-fs/capstan/mds/internal/ancestry"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
@@ -139,11 +140,7 @@ var opSetRule = opDesc{
 		if q.Xname == distributedXattr {
 			r.spread.ScanAt(in.Ino(), r.env.Now) // also what went by it and is to come back
 		}
-		if e := r.tellParts(q, in, false); e != ok {
-			return e
-		}
-		q.Reply(&wire.Reply{Tid: q.Tid, Target: q.Stat(in)})
-		return ok
+		return r.ops.ReplyAttrs(q)
 	},
 }
 
@@ -184,7 +181,7 @@ func (r *Rank) ruleFor(up *cache.Inode, ino wire.Ino) (to wire.Rank, why string,
 	if x.Xattr(distributedXattr) != nil {
 		return placement.RankFor(ino, r.env.FSMap.MaxRanks), fmt.Sprintf("%s of %s places it", distributedXattr, r.replicas.Ancestors.Path(up)), true
 	}
-	for n := 0; !placed && n < maxAscents; n++ {
+	for n := 0; !placed && n < ancestry.MaxSegments; n++ {
 		if p := x.Xattr(randomXattr); p != nil {
 			if !placement.Drawn(ino, p) {
 				break

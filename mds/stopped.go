@@ -8,11 +8,10 @@ import (
 // answerForStopped takes for answered what a rank that has stopped will not answer. It had done so before it stopped, and
 // this one, or its life before, did not hear of it.
 func (r *Rank) answerForStopped() {
-	if !r.log.Writable() || r.env.State < stateReconnect && r.resolved == nil {
+	if !r.log.Writable() || r.env.State < stateReconnect && !r.txns.Resolving() {
 		return // it is not known yet what has no answer
 	}
-	r.participant.AbortFrom(r.env.Stopped) // what it had decided it would have waited for
-	r.coordinator.Release(func(n wire.Rank, _ uint64) bool { return r.env.Stopped(n) })
+	r.txns.RanksStopped()
 	if r.env.State != stateActive {
 		return
 	}

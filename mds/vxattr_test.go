@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"testing"
 
 	"github.com/capstan-fs/capstan/internal/scene"
@@ -47,7 +48,7 @@ func TestVxattrDocsAreFresh(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, name := range regexp.MustCompile(`ceph\.dir\.[a-z.]*[a-z]`).FindAllString(string(text), -1) {
-			if vxattrOf(name) == nil {
+			if !slices.ContainsFunc(vxattrs[:], func(v struct{ name, says, page string }) bool { return v.name == name }) {
 				t.Errorf("%s names %s, which there is not", p, name)
 			}
 		}
@@ -65,7 +66,7 @@ func TestVxattrsAreAsTheTableSays(t *testing.T) {
 			t.Errorf("%s has no value", v.name)
 		}
 		set := &wire.Request{Op: wire.OpSetxattr, Ino: d, Xname: v.name, Xval: []byte("0")}
-		if v.set == nil {
+		if New(Config{}).ops.Vxattr(v.name).Set == nil {
 			c.fails(set, eOPNOTSUPP)
 		} else {
 			c.must(set)

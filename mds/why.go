@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -140,7 +141,7 @@ func (r *Rank) waitOf(q *request.Request) Wait {
 		Op: q.Verb(), Ino: q.Ino.String(), Name: q.Name, Stage: q.Stage(), SinceMs: (r.env.Now - q.Began()) / 1e6, about: r.about(q), ForRanks: r.ranksBehind(q)}
 	switch w.Stage {
 	case "lock":
-		if l := q.Locks.WaitingOn(); l != nil {
+		if l := q.WaitingOn(); l != nil {
 			w.Lock, w.On = l.String(), r.ownersOf(l, q)
 		}
 	case "caps":
@@ -164,7 +165,7 @@ func (r *Rank) waitOf(q *request.Request) Wait {
 	if on := r.moveOwners(q); len(on) > 0 {
 		w.On = on
 	}
-	if on := r.pactOwners(q); len(on) > 0 {
+	if on := blockersOn(append(r.txns.Blockers(q), r.ops.Blockers(q)...)); len(on) > 0 {
 		w.On = on
 	}
 	if len(w.On) == 0 { // woken and not yet run, or a reason of a later day
@@ -225,8 +226,8 @@ func (r *Rank) ownersOf(l *locker.Lock, q *request.Request) (out []On) {
 
 // onRequest names another request by whom a lock is held, or who is first.
 func (r *Rank) onRequest(o locker.Owner, how string) On {
-	if on, is := r.prepHolding(o, how); is {
-		return on
+	if on := append(r.txns.Holder(o, how), r.ops.Holder(o)...); on != nil {
+		return On(on[0])
 	}
 	s := r.sessions.Find(o.Client)
 	if s == nil {
@@ -235,11 +236,6 @@ func (r *Rank) onRequest(o locker.Owner, how string) On {
 	for _, q := range r.requests.Parked(s) {
 		if q.Locks.Owner == o {
 			return On{Kind: "request", Client: s.Instance.String(), Host: s.Mount(), Tid: uint64(q.Tid), SinceMs: (r.env.Now - q.Began()) / 1e6, Text: fmt.Sprintf("%v of %s %s", q, s.Mount(), how)}
-		}
-	}
-	for _, c := range r.cuts.Files() {
-		if c.q != nil && c.q.Locks.Owner == o {
-			return On{Kind: "object", Ino: c.Rec.Ino.String(), Text: fmt.Sprintf("the OSDs: objects of ino %v are being cut after a truncate by %s", c.Rec.Ino, s.Mount())}
 		}
 	}
 	return On{Kind: "request", Client: s.Instance.String(), Host: s.Mount(), Text: fmt.Sprintf("a request of %s (%v) %s", s.Mount(), o, how)}
@@ -302,4 +298,15 @@ func (r *Rank) nameOfClient(client uint64) string {
 		return fmt.Sprintf("client %x", client)
 	}
 	return fmt.Sprintf("%v (%s, pid %d, %v, renewed %d ms ago)", s.Instance, s.Mount(), s.PID(), s.State(), (r.env.Now-s.LastRenew)/1e6)
+}
+
+// Resolving lists the ranks that are asked what became of changes that they coordinated: this one serves
+// nobody before they have answered.
+func (r *Rank) Resolving() []On { return blockersOn(r.txns.InDoubt()) }
+
+func blockersOn(list []waits.Blocker) (out []On) {
+	for _, b := range list {
+		out = append(out, On(b))
+	}
+	return out
 }

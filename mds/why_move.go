@@ -42,16 +42,6 @@ func (r *Rank) moveOwners(q *request.Request) []On {
 				return []On{onRank(m.Rank, fmt.Sprintf("to say whether %s is ours now", m.Path))}
 			}
 		}
-	case whyCopies:
-		return []On{onRank(r.replicas.FragStats.Awaits(q.Ino), fmt.Sprintf("to say what it has of ino %v", q.Ino))}
-	case whySums:
-		var out []On
-		for _, n := range ext(q).sums.Awaits() {
-			out = append(out, onRank(n, "to say what it has that is counted above"))
-		}
-		return out
-	case whyParts:
-		return []On{onRank(ext(q).round.Awaits(), fmt.Sprintf("to let its part of ino %v follow", q.Ino))}
 	case whyNotActive:
 		if m := r.subtrees.Get(q.Ino); m != nil {
 			return []On{onRank(m.Rank, "to be active again")}

@@ -340,7 +340,7 @@ func (w *world) dump() string {
 		fmt.Fprintf(&b, "session %d state %d\n", s.ID(), s.State())
 		for _, q := range w.r.requests.Parked(s) {
 			fmt.Fprintf(&b, "  parked %v %v/%q: %s", q.Op, q.Ino, q.Name, q.Reason)
-			if l := q.Locks.WaitingOn(); l != nil {
+			if l := q.WaitingOn(); l != nil {
 				fmt.Fprintf(&b, " %v", l.Describe())
 			}
 			b.WriteByte('\n')

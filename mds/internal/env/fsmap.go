@@ -44,6 +44,11 @@ func (e *Env) PeerActive(n wire.Rank) bool { return e.peer(n).State == clusterma
 // Stopped reports whether rank n has retired. It owned nothing and had no open transaction.
 func (e *Env) Stopped(n wire.Rank) bool { return e.peer(n).State == clustermap.RankStopped }
 
+// Absent reports whether rank n has retired or is not in the FSMap.
+func (e *Env) Absent(n wire.Rank) bool {
+	return e.Stopped(n) || e.FSMap != nil && e.peer(n).State == clustermap.RankNone
+}
+
 // Holder returns the daemon of rank n.
 func (e *Env) Holder(n wire.Rank) wire.Instance { return e.peer(n).Daemon.Instance }
 

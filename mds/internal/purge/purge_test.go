@@ -5,18 +5,12 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
-
-type file struct {
-	ino  wire.Ino
-	size uint64
-	used bool
-}
-
-func (f *file) Layout() Layout { return Layout{Ino: f.ino, ObjectSize: 10, Size: f.size, Stamp: 7} }
 
 // fixture is the store and the host. Its OSDs cannot list.
 type fixture struct {
@@ -33,11 +27,13 @@ func setup(t *testing.T) (*fixture, IO) {
 	return f, IO{f, f}
 }
 
-func (f *fixture) write(ino wire.Ino, size uint64) *file {
+func (f *fixture) write(ino wire.Ino, size uint64) *cache.Inode {
 	for at := uint64(0); at < size; at += 10 {
 		f.sizes[wire.DataObject(0, ino, at/10)] = min(10, size-at)
 	}
-	return &file{ino: ino, size: size}
+	in := &cache.Inode{Rec: record.Inode{Ino: ino, Mode: record.ModeReg, ObjectSize: 10, Size: size}}
+	in.Stamp.Update(7, 0, 0)
+	return in
 }
 
 func (f *fixture) Do(after journal.Pos, obj wire.ObjectID, ops []wire.ObjOp, done objio.Done) {
@@ -69,19 +65,19 @@ func (f *fixture) settle(run func()) {
 	}
 }
 
-func (f *fixture) Debugf(string, ...any)                    {}
-func (f *fixture) Fail(err error)                           { f.err = err }
-func (f *fixture) Unused(x *file) bool                      { return !x.used }
-func (f *fixture) DropContents(*file) (wire.ObjectID, bool) { return wire.ObjectID{}, true }
+func (f *fixture) Debugf(string, ...any)                           {}
+func (f *fixture) Fail(err error)                                  { f.err = err }
+func (f *fixture) Unused(x *cache.Inode) bool                      { return !x.Purging }
+func (f *fixture) DropContents(*cache.Inode) (wire.ObjectID, bool) { return wire.ObjectID{}, true }
 
-func (f *fixture) Claim(x *file) uint64 {
-	x.used = true
-	return x.size
+func (f *fixture) Claim(x *cache.Inode) uint64 {
+	x.Purging = true
+	return x.Rec.Size
 }
 
-func (f *fixture) Remove(purged []*file) {
+func (f *fixture) Remove(purged []*cache.Inode) {
 	for _, x := range purged {
-		f.removed = append(f.removed, x.ino)
+		f.removed = append(f.removed, x.Ino())
 	}
 }
 
@@ -89,8 +85,8 @@ func TestLargeFileDelaysNoOtherAndOpenFileStays(t *testing.T) {
 	f, io := setup(t)
 	q := NewQueue(io, f, &timer.Queue{})
 	large, small, open := f.write(1, 20_000), f.write(2, 25), f.write(3, 5)
-	open.used = true
-	for _, x := range []*file{large, small, small, open} {
+	open.Purging = true
+	for _, x := range []*cache.Inode{large, small, small, open} {
 		q.Consider(x)
 	}
 	f.settle(func() { q.Run(1, 0, true) })
@@ -126,12 +122,14 @@ func TestFailedDeletionKeepsTheStray(t *testing.T) {
 
 func TestTruncationWaitsForItsIntentAndProbeFindsTheEnd(t *testing.T) {
 	f, io := setup(t)
-	x, tr := f.write(1, 1000), NewTruncator[*file](io)
-	x.size = 25
-	tr.Start(x, 1000)
-	f.settle(func() { tr.Run(6, func(*file) { t.Error("done before the intent is durable") }) })
+	x, tr := f.write(1, 1000), NewTruncator(io)
+	x.Rec.Size = 25
 	var size uint64
-	tr.Run(7, func(*file) { io.ProbeSize(Layout{Ino: 1, ObjectSize: 10}, 2000, func(n uint64) { size = n }) })
+	tr.Start(x, 1000, func() { io.ProbeSize(Layout{Ino: 1, ObjectSize: 10}, 2000, func(n uint64) { size = n }) })
+	if f.settle(func() { tr.Run(6) }); tr.Len() == 0 {
+		t.Error("done before the intent is durable")
+	}
+	tr.Run(7)
 	if f.settle(func() {}); size != 25 || tr.Len() != 0 {
 		t.Errorf("size %d, %d truncations", size, tr.Len())
 	}

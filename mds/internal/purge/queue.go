@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -17,66 +18,66 @@ const (
 )
 
 // Host is what a Queue needs from the cache.
-type Host[F File] interface {
+type Host interface {
 	// Unused reports whether f has no name and no user, and has not been claimed.
-	Unused(f F) bool
+	Unused(f *cache.Inode) bool
 	// Claim keeps new users from f and returns the offset past which it has no data.
-	Claim(f F) (extent uint64)
+	Claim(f *cache.Inode) (extent uint64)
 	// DropContents forgets a directory's cached entries and returns its object, if it has one.
 	// If I/O on that object is in flight, it returns false and does nothing.
-	DropContents(f F) (obj wire.ObjectID, ready bool)
+	DropContents(f *cache.Inode) (obj wire.ObjectID, ready bool)
 	// Remove journals, in one entry, that the strays are gone.
-	Remove(purged []F)
+	Remove(purged []*cache.Inode)
 }
 
 // Queue deletes the objects of strays. It holds cached inodes only.
-type Queue[F File] struct {
+type Queue struct {
 	io     IO
-	host   Host[F]
+	host   Host
 	timers *timer.Queue
 
-	candidates []F
-	jobs       []*job[F] // they take turns, so that a large file delays no other
+	candidates []*cache.Inode
+	jobs       []*job // they take turns, so that a large file delays no other
 	inFlight   int
-	purged     []F // their entry is due
+	purged     []*cache.Inode // their entry is due
 
 	holdUntil int64
-	localFrom wire.Ino       // the first number that this rank allocated after the last Hold
-	held      []heldStray[F] // by deadline
+	localFrom wire.Ino    // the first number that this rank allocated after the last Hold
+	held      []heldStray // by deadline
 	release   timer.Timer
 }
 
-type job[F File] struct {
-	file F
+type job struct {
+	file *cache.Inode
 	walk
 }
 
 // heldStray has its own deadline, or a rank that imports often would never free any space.
-type heldStray[F File] struct {
-	file  F
+type heldStray struct {
+	file  *cache.Inode
 	until int64
 }
 
 // NewQueue returns an empty queue.
-func NewQueue[F File](io IO, host Host[F], timers *timer.Queue) *Queue[F] {
-	return &Queue[F]{io: io, host: host, timers: timers}
+func NewQueue(io IO, host Host, timers *timer.Queue) *Queue {
+	return &Queue{io: io, host: host, timers: timers}
 }
 
 // Consider makes the next Run purge f if it is unused by then.
-func (q *Queue[F]) Consider(f F) { q.candidates = append(q.candidates, f) }
+func (q *Queue) Consider(f *cache.Inode) { q.candidates = append(q.candidates, f) }
 
 // Hold delays purges after an import, until clients have reported the files that they have open.
 // Files that this rank creates from nextIno on are exempt.
-func (q *Queue[F]) Hold(until int64, nextIno wire.Ino) { q.holdUntil, q.localFrom = until, nextIno }
+func (q *Queue) Hold(until int64, nextIno wire.Ino) { q.holdUntil, q.localFrom = until, nextIno }
 
 // HeldUntil returns the end of the last Hold.
-func (q *Queue[F]) HeldUntil() int64 { return q.holdUntil }
+func (q *Queue) HeldUntil() int64 { return q.holdUntil }
 
 // Busy reports whether objects are being deleted.
-func (q *Queue[F]) Busy() bool { return len(q.jobs)+q.inFlight > 0 }
+func (q *Queue) Busy() bool { return len(q.jobs)+q.inFlight > 0 }
 
 // Run starts and continues deletions at the end of a step.
-func (q *Queue[F]) Run(now int64, nextIno wire.Ino, journalIdle bool) {
+func (q *Queue) Run(now int64, nextIno wire.Ino, journalIdle bool) {
 	q.admit(now, nextIno)
 	for len(q.jobs) > 0 && q.inFlight < MaxInFlight {
 		j := q.jobs[0]
@@ -98,18 +99,18 @@ func (q *Queue[F]) Run(now int64, nextIno wire.Ino, journalIdle bool) {
 	}
 }
 
-func (q *Queue[F]) admit(now int64, nextIno wire.Ino) {
+func (q *Queue) admit(now int64, nextIno wire.Ino) {
 	for _, f := range q.candidates {
-		if ino := f.Layout().Ino; ino >= q.localFrom && ino < nextIno || now >= q.holdUntil {
+		if ino := LayoutOf(f).Ino; ino >= q.localFrom && ino < nextIno || now >= q.holdUntil {
 			q.start(f)
 		} else if q.host.Unused(f) {
-			q.held = append(q.held, heldStray[F]{f, q.holdUntil})
+			q.held = append(q.held, heldStray{f, q.holdUntil})
 		}
 	}
 	q.candidates = slices.Delete(q.candidates, 0, len(q.candidates))
 	for len(q.held) > 0 && now >= min(q.held[0].until, q.holdUntil) {
 		q.start(q.held[0].file)
-		q.held[0], q.held = heldStray[F]{}, q.held[1:]
+		q.held[0], q.held = heldStray{}, q.held[1:]
 		q.timers.Stop(&q.release)
 	}
 	if len(q.held) > 0 {
@@ -117,20 +118,20 @@ func (q *Queue[F]) admit(now int64, nextIno wire.Ino) {
 	}
 }
 
-func (q *Queue[F]) start(f F) {
+func (q *Queue) start(f *cache.Inode) {
 	if q.host.Unused(f) {
-		q.jobs = append(q.jobs, &job[F]{f, f.Layout().walk(0, q.host.Claim(f))})
+		q.jobs = append(q.jobs, &job{f, LayoutOf(f).walk(0, q.host.Claim(f))})
 	}
 }
 
 // takeTurn starts one operation of j.
-func (q *Queue[F]) takeTurn(j *job[F]) {
+func (q *Queue) takeTurn(j *job) {
 	switch index, ok := j.take(); {
 	case ok:
-		q.remove(j, j.file.Layout().object(index))
+		q.remove(j, LayoutOf(j.file).object(index))
 	case !j.done():
 		q.inFlight++
-		q.io.list(j.file.Layout(), &j.walk, func() {
+		q.io.list(LayoutOf(j.file), &j.walk, func() {
 			q.inFlight--
 			q.requeue(j)
 		})
@@ -139,7 +140,7 @@ func (q *Queue[F]) takeTurn(j *job[F]) {
 	q.requeue(j)
 }
 
-func (q *Queue[F]) requeue(j *job[F]) {
+func (q *Queue) requeue(j *job) {
 	if !j.done() {
 		q.jobs = append(q.jobs, j)
 	} else if j.inFlight == 0 {
@@ -147,10 +148,10 @@ func (q *Queue[F]) requeue(j *job[F]) {
 	}
 }
 
-func (q *Queue[F]) remove(j *job[F], obj wire.ObjectID) {
+func (q *Queue) remove(j *job, obj wire.ObjectID) {
 	q.inFlight++
 	j.inFlight++
-	q.io.Store.Do(j.file.Layout().Stamp, obj, []wire.ObjOp{{Kind: wire.ObjRemove}}, func(e uint32, _ []wire.ObjResult) {
+	q.io.Store.Do(LayoutOf(j.file).Stamp, obj, []wire.ObjOp{{Kind: wire.ObjRemove}}, func(e uint32, _ []wire.ObjResult) {
 		q.inFlight--
 		j.inFlight--
 		if e != 0 && e != objio.NotFound {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -11,46 +12,47 @@ import (
 const truncateFlight = 16 // operations in flight for one truncation
 
 // Truncator removes the data past the new end of files (4.15).
-type Truncator[F File] struct {
+type Truncator struct {
 	io   IO
-	jobs []*truncation[F]
+	jobs []*truncation
 }
 
-type truncation[F File] struct {
-	job[F]
+type truncation struct {
+	job
 	intent journal.Pos
+	then   func()
 }
 
 // NewTruncator returns an idle truncator.
-func NewTruncator[F File](io IO) *Truncator[F] { return &Truncator[F]{io: io} }
+func NewTruncator(io IO) *Truncator { return &Truncator{io: io} }
 
 // Start truncates f, whose last update journaled the intent and which has no data past oldEnd.
-func (t *Truncator[F]) Start(f F, oldEnd uint64) {
-	l := f.Layout()
-	t.jobs = append(t.jobs, &truncation[F]{job[F]{f, l.walk(l.Size, oldEnd)}, l.Stamp})
+func (t *Truncator) Start(f *cache.Inode, oldEnd uint64, done func()) {
+	l := LayoutOf(f)
+	t.jobs = append(t.jobs, &truncation{job{f, l.walk(l.Size, oldEnd)}, l.Stamp, done})
 }
 
 // Len counts the truncations in progress.
-func (t *Truncator[F]) Len() int { return len(t.jobs) }
+func (t *Truncator) Len() int { return len(t.jobs) }
 
 // Files lists them.
-func (t *Truncator[F]) Files() (files []F) {
+func (t *Truncator) Files() (files []*cache.Inode) {
 	for _, j := range t.jobs {
 		files = append(files, j.file)
 	}
 	return files
 }
 
-// Run continues all truncations at the end of each step. done may start new ones.
-func (t *Truncator[F]) Run(durable journal.Pos, done func(F)) {
+// Run continues all truncations at the end of each step.
+func (t *Truncator) Run(durable journal.Pos) {
 	jobs := t.jobs
 	t.jobs = nil
 	for _, j := range jobs {
-		finished := t.io.advance(j.file.Layout(), &j.walk, truncateFlight, func(i uint64) { t.cut(j, i) }, func() {})
+		finished := t.io.advance(LayoutOf(j.file), &j.walk, truncateFlight, func(i uint64) { t.cut(j, i) }, func() {})
 		// Even without objects the intent must be durable. Otherwise the client could replay the
 		// request and truncate what was written since.
 		if finished && durable >= j.intent {
-			done(j.file)
+			j.then()
 		} else {
 			t.jobs = append(t.jobs, j)
 		}
@@ -58,8 +60,8 @@ func (t *Truncator[F]) Run(durable journal.Pos, done func(F)) {
 }
 
 // cut removes one object, or shortens the one in which the file ends.
-func (t *Truncator[F]) cut(j *truncation[F], index uint64) {
-	l := j.file.Layout()
+func (t *Truncator) cut(j *truncation, index uint64) {
+	l := LayoutOf(j.file)
 	obj, ops := l.object(index), []wire.ObjOp{{Kind: wire.ObjRemove}}
 	if start := index * l.ObjectSize; start < l.Size {
 		// A truncate alone would create an absent object. The stat fails first.

@@ -7,6 +7,7 @@ package purge
 
 import (
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -25,10 +26,16 @@ type Layout struct {
 	Stamp            journal.Pos // of its last update, which deletions wait for (ES3)
 }
 
-func (l Layout) object(index uint64) wire.ObjectID { return wire.DataObject(l.Pool, l.Ino, index) }
+// LayoutOf returns the current layout of in.
+func LayoutOf(in *cache.Inode) Layout {
+	l := Layout{Ino: in.Ino(), Pool: in.Rec.Pool, Size: in.Rec.Size, Stamp: in.Stamp.Pos()}
+	if in.IsReg() {
+		l.ObjectSize = uint64(in.Rec.ObjectSize)
+	}
+	return l
+}
 
-// File is a cached inode.
-type File interface{ Layout() Layout }
+func (l Layout) object(index uint64) wire.ObjectID { return wire.DataObject(l.Pool, l.Ino, index) }
 
 // Reporter is the rank's log.
 type Reporter interface {

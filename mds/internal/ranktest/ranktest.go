@@ -50,7 +50,6 @@ func New(rank wire.Rank) *Fixture {
 	f.Pipeline = request.NewPipeline(request.Deps{Env: e, Log: &mdlog.Log{}, Trace: &trace.Tracer{},
 		Engine: locker.New(lockHost{f: f}), Subtrees: subtree.NewTable(rank), Load: load.New(h),
 		Recall: &recall.Recaller{}, SettleLocks: func() { f.Engine.Settle() }})
-	f.Blocked = func(*request.Request) bool { return false }
 	f.Unfinished = func(*wire.Request, wire.Ino) request.Op { return nil }
 	f.Peers = output.NewPeers(f.Log, func(_ wire.Rank, m wire.Message) { f.ToPeers = append(f.ToPeers, m) })
 	f.Store = objio.New(f.Log, 0, func(op objio.Op) {
@@ -183,6 +182,8 @@ func (lockHost) Base(*locker.Lock)                     {}
 func (lockHost) Absorb(*locker.Lock) bool              { return true }
 func (cacheHost) Now() int64                           { return 1 }
 func (cacheHost) Added(*cache.Inode)                   {}
+func (cacheHost) Dropped(wire.Ino)                     {}
+func (capHost) Released(*cache.Inode)                  {}
 func (cacheHost) Released(*cache.Inode)                {}
 func (cacheHost) WatchLoner(*cache.Inode, int64)       {}
 func (fragHost) Limits() dirfrag.Limits                { return dirfrag.Limits{Split: 1 << 30} }

@@ -46,16 +46,39 @@ func (q *Request) Stage() string { return cmp.Or(stages[q.Reason], "rank") }
 
 // Park releases the request's locks and records why it waits. The caller arranges for a Wake.
 func (q *Request) Park(reason string) errno.Code {
-	q.Locks.Release(q.p.Engine)
-	q.recheckLeases()
+	q.Unlock()
 	return q.ParkLocked(reason)
+}
+
+// Unlock releases all locks.
+func (q *Request) Unlock() {
+	q.Locks.Release(q.p.Engine)
+	q.releaseVersions()
+	q.recheckLeases()
+}
+
+// ParkUntil is Park with a Wake at the given time, unless one comes sooner.
+func (q *Request) ParkUntil(at int64, reason string) errno.Code {
+	q.p.Env.Timers.Set(&q.alarm, at)
+	q.p.sleeping = append(q.p.sleeping, q)
+	return q.Park(reason)
+}
+
+// Tick wakes the requests whose time has come.
+func (p *Pipeline) Tick() {
+	p.sleeping = slices.DeleteFunc(p.sleeping, func(q *Request) bool {
+		if q.alarm.Due(p.Env.Now) {
+			q.Wake()
+		}
+		return q.alarm.At() <= p.Env.Now
+	})
 }
 
 // ParkLocked is Park, but keeps the locks.
 func (q *Request) ParkLocked(reason string) errno.Code {
 	if q.Reason = reason; q.p.Trace.On() {
 		what := fmt.Sprintf("%v: %s", q, reason)
-		if l := q.Locks.WaitingOn(); l != nil && reason == WaitLock {
+		if l := q.WaitingOn(); l != nil && reason == WaitLock {
 			what += " " + l.String()
 		}
 		q.p.Trace.Add(q.Ino, q.Session, trace.Event{Kind: "park", Name: q.Name, What: what})

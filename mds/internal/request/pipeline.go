@@ -1,6 +1,7 @@
 package request
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/capstan-fs/capstan/caps"
@@ -46,7 +47,6 @@ type Deps struct {
 	Caps     *issuer.Caps
 	Recall   *recall.Recaller
 	Guard    Guard
-	Blocked  func(*Request) bool
 
 	// SettleLocks brings all locks to rest, which may wake requests.
 	SettleLocks func()
@@ -61,12 +61,17 @@ type Pipeline struct {
 	self        *sessions.Session
 	lastID      uint64
 	ready, free []*Request
+	sleeping    []*Request
+	detached    []*Request
+	versions    map[locker.Object]*locker.Lock
 	throttle
 	accounts
 }
 
 // NewPipeline returns a pipeline without operations.
-func NewPipeline(d Deps) *Pipeline { return &Pipeline{Deps: d, self: sessions.Internal()} }
+func NewPipeline(d Deps) *Pipeline {
+	return &Pipeline{Deps: d, self: sessions.Internal(), versions: map[locker.Object]*locker.Lock{}}
+}
 
 // Register sets the handler of an operation.
 func (p *Pipeline) Register(code wire.Op, op Op) { p.ops[code] = op }
@@ -171,7 +176,9 @@ func (p *Pipeline) Kill(s *sessions.Session) {
 		if op, ok := q.Handler.(Aborter); ok {
 			op.Abort(q)
 		}
-		q.done = nil
+		if q.Replayed {
+			q.done = nil
+		}
 		q.Finish()
 	}
 }
@@ -187,6 +194,9 @@ func (p *Pipeline) Settle() {
 		}
 		p.ready = p.ready[:0]
 	}
+	if len(p.versions) > 0 {
+		maps.DeleteFunc(p.versions, func(_ locker.Object, l *locker.Lock) bool { return l.Idle() })
+	}
 }
 
 // rerun runs a request that has waited. It may release a dentry lock before it has looked the
@@ -199,6 +209,7 @@ func (p *Pipeline) rerun(q *Request) {
 		}
 	}
 	q.woken = false
+	p.Env.Timers.Stop(&q.alarm)
 	q.Run()
 	for _, dn := range leased {
 		if !dn.Dropped() {
@@ -219,7 +230,7 @@ func (q *Request) Run() {
 		must.Holdf(q.slot != 0, "%v parked without a reason", q.Op)
 		return
 	case e == errno.Detached:
-		q.replied = true
+		q.replied, p.detached = true, append(p.detached, q)
 		p.account(q)
 		q.unpark() // it outlives its session
 		return
@@ -241,7 +252,9 @@ func (q *Request) attempt() (e errno.Code) {
 	p := q.p
 	q.Unpin()
 	q.Locks.Begin()
-	q.Stamp = 0
+	if q.Stamp, q.multiStep = 0, false; q.versions != nil {
+		q.versions.Begin()
+	}
 	switch {
 	case p.Sessions.Quiet() && !q.Replayed && (q.Op.Mutates() || q.IsInternal()):
 		p.Sessions.AfterQuiet(q.Waker())
@@ -252,17 +265,22 @@ func (q *Request) attempt() (e errno.Code) {
 		e = p.Guard.Plan(q)
 	}
 	if e != errno.OK {
+		q.releaseVersions()
 		return e
 	}
 	if held, _ := q.Locks.Acquire(p.Engine); !held {
+		q.releaseVersions()
 		q.recheckLeases() // it may have left one queue for an earlier one
 		return q.ParkLocked(WaitLock)
 	}
-	if p.Blocked(q) {
-		return errno.Parked
+	if len(p.versions) > 0 && !q.acquireVersions() {
+		return q.ParkLocked(WaitLock)
 	}
 	return q.Handler.Apply(q)
 }
+
+// OnFinish has Finish call fn.
+func (q *Request) OnFinish(fn func()) { q.done = fn }
 
 // Finish ends the request and releases its locks and pins.
 func (q *Request) Finish() {
@@ -270,10 +288,13 @@ func (q *Request) Finish() {
 	must.Holdf(p != nil, "a request ends twice")
 	p.account(q)
 	q.keepLeases()
-	q.Locks.Release(p.Engine)
-	q.recheckLeases()
+	q.Unlock()
 	q.Unpin()
 	q.unpark()
+	if len(p.detached) > 0 {
+		p.detached = slices.DeleteFunc(p.detached, func(other *Request) bool { return other == q })
+	}
+	p.Env.Timers.Set(&q.alarm, 0)
 	locks := q.Locks // its slice is worth keeping
 	*q = Request{}
 	q.Locks = locks

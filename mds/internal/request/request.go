@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -66,6 +67,9 @@ type Request struct {
 	resume                   func() errno.Code
 	done                     func()
 	slow                     *SlowOp
+	alarm                    timer.Timer
+	versions                 *locker.LockSet
+	multiStep                bool // it keeps its version locks
 	states                   []any
 
 	inodes             [8]*cache.Inode
@@ -93,6 +97,7 @@ func (q *Request) Ref() Ref             { return Ref{q, q.ID()} }
 func (q *Request) ID() uint64           { return q.Locks.Owner.Req }
 func (q *Request) RequestTid() wire.Tid { return q.Tid }
 func (q *Request) Began() int64         { return q.began }
+func (q *Request) Alarm() int64         { return q.alarm.At() }
 func (q *Request) IsInternal() bool     { return q.verb != "" }
 func (q *Request) Verb() string         { return cmp.Or(q.verb, q.Op.String()) }
 

@@ -42,9 +42,6 @@ func (p *Part) Redo() bool { return p.state == redoing }
 // Path returns the destination directory, for display.
 func (p *Part) Path() string { return p.path }
 
-// After has Participant.RunWaiters call fn once the part has ended.
-func (p *Part) After(fn func()) { p.waiters = append(p.waiters, fn) }
-
 func (p *Part) record(s record.TransactionState) record.Transaction {
 	rec := record.Transaction{State: s, By: p.Coordinator, ID: p.Request.ID}
 	if s == record.Prepared {
@@ -205,10 +202,20 @@ func (t *Participant[W]) AbortFrom(gone func(wire.Rank) bool) {
 func (t *Participant[W]) AfterLinking(ino wire.Ino, fn func()) bool {
 	links := func(n wire.NameChange) bool { return n.Now.Ino == ino }
 	changes := func(c wire.InodeChange) bool { return c.Ino == ino }
+	return t.after(fn, func(m *wire.Prepare) bool {
+		return slices.ContainsFunc(m.Names, links) || slices.ContainsFunc(m.Inodes, changes)
+	})
+}
+
+// AfterCommit does so for the prepared part with this ID.
+func (t *Participant[W]) AfterCommit(id uint64, fn func()) bool {
+	return t.after(fn, func(m *wire.Prepare) bool { return m.ID == id })
+}
+
+func (t *Participant[W]) after(fn func(), match func(*wire.Prepare) bool) bool {
 	for _, w := range t.parts {
-		p := w.base()
-		if p.Prepared() && (slices.ContainsFunc(p.Request.Names, links) || slices.ContainsFunc(p.Request.Inodes, changes)) {
-			p.After(fn)
+		if p := w.base(); p.Prepared() && match(p.Request) {
+			p.waiters = append(p.waiters, fn)
 			return true
 		}
 	}

@@ -1,0 +1,77 @@
+package namespace
+
+import (
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/purge"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Strays purges inodes without links. The stray directories are the durable queue: a dentry stays
+// there until no client can use the inode and its objects are deleted. So a crash only makes the
+// rank's next holder delete again what may be gone.
+type Strays struct {
+	*purge.Queue
+	tree            *Tree
+	sessions        *sessions.Table
+	claimed, purged uint64
+}
+
+// NewStrays returns an empty queue.
+func NewStrays(tree *Tree, table *sessions.Table, data purge.IO) *Strays {
+	s := &Strays{tree: tree, sessions: table}
+	s.Queue = purge.NewQueue(data, s, &tree.Env.Timers)
+	return s
+}
+
+// Counts returns how many purges have begun and ended.
+func (s *Strays) Counts() (claimed, purged uint64) { return s.claimed, s.purged }
+
+// Consider is called when in may have lost its last link, cap, lock or pin.
+func (s *Strays) Consider(in *cache.Inode) {
+	if in.IsStray() && !in.Purging && !in.Dropped() && !in.IsStub() {
+		s.Queue.Consider(in)
+	}
+}
+
+// Extent returns the offset past which in has no data, provided that nobody holds Fw or Fb. All
+// sizes are flushed then, and only the write range of a vanished session can hide more.
+func (s *Strays) Extent(in *cache.Inode) uint64 {
+	end := max(in.Rec.Size, in.Rec.CutFrom)
+	for _, r := range in.Rec.Ranges {
+		if !s.sessions.Get(r.Session).Alive() {
+			end = max(end, r.Max)
+		}
+	}
+	return end
+}
+
+// The remaining methods implement purge.Host.
+
+func (s *Strays) Unused(in *cache.Inode) bool {
+	return !in.Dropped() && !in.Purging && in.IsStray() && in.Pins() == 0 && !in.Held() && !in.Busy()
+}
+
+func (s *Strays) Claim(in *cache.Inode) uint64 {
+	s.tree.Cache.BeginPurge(in)
+	s.claimed++
+	return s.Extent(in)
+}
+
+func (s *Strays) DropContents(in *cache.Inode) (wire.ObjectID, bool) {
+	return s.tree.Cache.DropContents(in)
+}
+
+// Remove leaves a directory a tombstone in the index if there are other ranks. The index entries of
+// its former children may still name it, and must lead to this rank until the journal has expired
+// and they are rewritten. A tombstone that a crash leaves behind does no harm.
+func (s *Strays) Remove(purged []*cache.Inode) {
+	ent := s.tree.Updates.Begin()
+	for _, in := range purged {
+		in.Primary().Dir().NotePurged(in.Ino(), in.IsDir() && s.tree.Env.HadOthers())
+		s.tree.RemovePrimary(ent, in)
+		s.tree.Cache.Forget(in)
+		s.purged++
+	}
+	s.tree.Updates.Submit(ent)
+}

@@ -1,0 +1,124 @@
+// Package namespace has the changes to the tree that operations, transactions and migrations share.
+// Each keeps the statistics right and adds what it touched to a journal entry.
+//
+// An inode is embedded in its primary dentry. With its second link, or when its only link goes to
+// another rank, it moves to a links directory and all its links become remote. A file never moves
+// back (5.1). With its last unlink it moves to a stray directory.
+package namespace
+
+import (
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/inonum"
+	"github.com/capstan-fs/capstan/mds/internal/mdlog"
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/replica"
+	"github.com/capstan-fs/capstan/mds/internal/request"
+	"github.com/capstan-fs/capstan/mds/internal/rstat"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
+	"github.com/capstan-fs/capstan/mds/internal/update"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Host is the rest of the rank.
+type Host interface {
+	// Full reports whether the OSDs' remaining space is kept for deletions.
+	Full() bool
+	// Unlinked reports that in has lost its last link, which was in dir if that is not nil.
+	Unlinked(in, dir *cache.Inode)
+	// Dissolve removes the fragments of a directory that has no local entry.
+	Dissolve(q *request.Request, dir *cache.Inode) errno.Code
+}
+
+// Tree changes a rank's namespace.
+type Tree struct {
+	Host
+	Env      *env.Env
+	Log      *mdlog.Log
+	Cache    *cache.Cache
+	Updates  *update.Journal
+	Inos     *inonum.Table
+	Subtrees *subtree.Table
+	Stats    *rstat.Tracker
+	Replicas *replica.Manager
+}
+
+// Bind links a null dentry to in.
+func (t *Tree) Bind(ent *update.Entry, dn *cache.Dentry, kind record.Kind, in *cache.Inode) {
+	t.Cache.Bind(dn, kind, in)
+	t.Stats.Count(dn, +1)
+	ent.AddDentry(dn)
+}
+
+// Unbind makes a dentry null.
+func (t *Tree) Unbind(ent *update.Entry, dn *cache.Dentry) {
+	t.Stats.Count(dn, -1)
+	t.Cache.Unbind(dn)
+	ent.AddDentry(dn)
+}
+
+// RemovePrimary unbinds the primary dentry of in, if it has one.
+func (t *Tree) RemovePrimary(ent *update.Entry, in *cache.Inode) {
+	if dn := in.Primary(); dn != nil {
+		t.Unbind(ent, dn)
+	}
+}
+
+// AddPrimary moves in to a stray or links directory.
+func (t *Tree) AddPrimary(ent *update.Entry, in *cache.Inode, d *cache.Dir) {
+	t.RemovePrimary(ent, in)
+	t.Bind(ent, t.Cache.Dentry(d, cache.StrayName(in.Ino())), record.Primary, in)
+}
+
+// MakeRemote moves a file to its links directory, and makes its only link a remote one.
+func (t *Tree) MakeRemote(ent *update.Entry, in *cache.Inode) {
+	old := in.Primary()
+	t.Cache.Unbind(old)
+	ent.AddDentry(old)
+	t.AddPrimary(ent, in, t.Cache.LinksDir(in.Ino()))
+	t.Cache.Bind(old, record.Remote, in)
+	in.Rec.Backs = []record.Backpointer{t.Subtrees.Backpointer(old)}
+	old.Dir().SubRstat(record.Rstat{RBytes: in.Rec.Size, RFiles: 1}) // they become the link's charge
+	t.Stats.Charge(old, in)
+}
+
+// Unlink removes the link dn of in.
+func (t *Tree) Unlink(ent *update.Entry, dn *cache.Dentry, in *cache.Inode) {
+	if dn.Kind() == record.Remote {
+		t.Stats.LoseCharge(in, dn)
+		in.Rec.RemoveBack(t.Subtrees.Backpointer(dn))
+	}
+	t.Unbind(ent, dn)
+	Touch(in, t.Env.Wall)
+	if in.Rec.Nlink--; in.Rec.Nlink > 0 {
+		ent.AddDentry(in.Primary())
+		return
+	}
+	t.Unlinked(in, dn.Parent())
+	t.AddPrimary(ent, in, t.Cache.StrayDir(in.Ino()))
+}
+
+// Touch records a change of an inode's links.
+func Touch(in *cache.Inode, now wire.Time) {
+	in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, now)
+	in.Rec.Change++
+}
+
+// TouchDir records a change of a directory's entries.
+func (t *Tree) TouchDir(d *cache.Dir) {
+	for at := d; at != nil; at = at.FragOf() {
+		h := &at.Header
+		h.Mtime, h.Ctime = t.Env.Wall, wire.MaxTime(h.Ctime, t.Env.Wall)
+		h.RCtime = wire.MaxTime(h.RCtime, h.Ctime)
+		h.Change++
+	}
+	t.Stats.MarkDirty(d.Whole().Inode())
+}
+
+// IndexSoon writes the index entry of a directory that has moved, for other ranks to find it.
+func (t *Tree) IndexSoon(in *cache.Inode) {
+	if in.IsDir() && in.Primary() != nil && t.Env.HadOthers() {
+		t.Cache.WhenIndexed(in.Primary(), func() {})
+	}
+}

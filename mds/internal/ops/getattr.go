@@ -1,0 +1,43 @@
+package ops
+
+import (
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/request"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// getattr rdlocks the attributes that were asked for, which recalls them from clients that may be
+// changing them. getxattrs also returns the values of the xattrs.
+type getattr struct{ *Server }
+
+func (s getattr) Plan(q *request.Request) errno.Code {
+	if e := planInode(q); e != errno.OK {
+		return e
+	}
+	in := q.In
+	if q.Mask&wire.MaskAuth != 0 {
+		q.Locks.Rd(&in.Lock[cache.LockAuth])
+	}
+	if q.Mask&wire.MaskLink != 0 {
+		q.Locks.Rd(&in.Lock[cache.LockLink])
+	}
+	if q.Mask&wire.MaskXattr != 0 || q.Op == wire.OpGetxattrs {
+		q.Locks.Rd(&in.Lock[cache.LockXattr])
+	}
+	// A directory's link count is a sum over its entries, which ifile covers.
+	if q.Mask&wire.MaskFile != 0 || q.Mask&wire.MaskLink != 0 && in.IsDir() {
+		if q.Locks.Rd(&in.Lock[cache.LockFile]); in.IsDir() {
+			return s.lockFragStats(q)
+		}
+	}
+	return errno.OK
+}
+
+func (getattr) Apply(q *request.Request) errno.Code {
+	st := q.Stat(q.In)
+	if q.Op == wire.OpGetxattrs && st != nil {
+		st.HasXattrs, st.Xattrs = true, q.In.Rec.VisibleXattrs()
+	}
+	return q.Reply(&wire.Reply{Target: st})
+}

@@ -1,0 +1,79 @@
+package ops
+
+import (
+	"fmt"
+
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Vxattr is a virtual xattr of directories, which no listing shows. Names and formats are CephFS's.
+type Vxattr struct {
+	Get func(dir *cache.Inode) string // "" if it is not set
+	Set request.Op                    // also removes it; nil if it is read-only
+
+	entries   bool // it counts the directory's entries, of which other ranks may have some
+	recursive bool // it is a sum over the subtree
+}
+
+// AddVxattr adds that of another component, after Register.
+func (s *Server) AddVxattr(name string, v Vxattr) { s.vxattrs[name] = v }
+
+// Vxattr returns the zero value for an unknown name.
+func (s *Server) Vxattr(name string) Vxattr { return s.vxattrs[name] }
+
+func (s *Server) statisticsVxattrs() map[string]Vxattr {
+	count := func(pick func(entries, subdirs uint64) uint64) Vxattr {
+		return Vxattr{entries: true, Get: func(dir *cache.Inode) string {
+			local, remote := &dir.Dir().Header, s.Replicas.FragStats.Remote(dir)
+			return fmt.Sprint(pick(local.Entries+remote.Entries, local.Subdirs+remote.Subdirs))
+		}}
+	}
+	sum := func(pick func(record.Rstat) uint64) Vxattr {
+		return Vxattr{recursive: true, Get: func(dir *cache.Inode) string { return fmt.Sprint(pick(dir.Dir().Header.Rstat)) }}
+	}
+	rctime := func(dir *cache.Inode) string {
+		t := wire.MaxTime(dir.Dir().Header.RCtime, wire.MaxTime(s.Replicas.FragStats.Remote(dir).Ctime, dir.Attr().Ctime))
+		return fmt.Sprintf("%d.%09d", t.Sec, t.Nsec)
+	}
+	return map[string]Vxattr{
+		"ceph.dir.entries":  count(func(entries, _ uint64) uint64 { return entries }),
+		"ceph.dir.files":    count(func(entries, subdirs uint64) uint64 { return entries - subdirs }),
+		"ceph.dir.subdirs":  count(func(_, subdirs uint64) uint64 { return subdirs }),
+		"ceph.dir.rbytes":   sum(func(r record.Rstat) uint64 { return r.RBytes }),
+		"ceph.dir.rfiles":   sum(func(r record.Rstat) uint64 { return r.RFiles }),
+		"ceph.dir.rsubdirs": sum(func(r record.Rstat) uint64 { return r.RSubdirs + 1 }),
+		"ceph.dir.rentries": sum(func(r record.Rstat) uint64 { return r.RFiles + r.RSubdirs + 1 }),
+		"ceph.dir.rctime":   {entries: true, recursive: true, Get: rctime},
+	}
+}
+
+// getvxattr takes no lock of the inode: statistics change within a step, and no client buffers them.
+type getvxattr struct{ *Server }
+
+func (s getvxattr) Plan(q *request.Request) errno.Code {
+	v, e := s.vxattrs[q.Xname], planInode(q)
+	if e == errno.OK && (v.Get == nil || !q.In.IsDir()) {
+		return errno.ENODATA
+	}
+	if e == errno.OK && v.recursive {
+		e = s.gatherRstats(q)
+	}
+	if e == errno.OK && v.entries {
+		e = s.lockFragStats(q)
+	}
+	return e
+}
+
+func (s getvxattr) Apply(q *request.Request) errno.Code {
+	q.Stamp = s.Stats.Pos()
+	q.DependOn(&q.In.Stamp, &q.In.ContentsStamp)
+	value := s.vxattrs[q.Xname].Get(q.In)
+	if value == "" {
+		return errno.ENODATA
+	}
+	return q.Reply(&wire.Reply{Value: []byte(value)})
+}
