@@ -21,8 +21,8 @@ type Graph struct {
 	last   uint64                     // the highest there is
 	base   uint64                     // those of earlier incarnations are not above it
 	frozen bool
-	looked int       // comparisons of one range with another so far: what a long queue costs (tests)
-	wrong  wrong.Set // seeded bugs: see wrong.go
+	looked int // comparisons of one range with another so far: what a long queue costs (tests)
+	rules  rules
 }
 
 // place is where a waiter is.
@@ -48,7 +48,7 @@ const ticketBits = 40
 // cluster that is to have them.
 func NewGraph(epoch wire.Epoch, limit int, bugs wrong.Set) *Graph {
 	base := uint64(epoch) << ticketBits
-	return &Graph{waits: map[Owner][]place{}, ofd: map[Owner]bool{}, has: map[process]map[*space]int{}, count: map[uint64]int{}, limit: limit, ticket: base, base: base, last: base + 1<<ticketBits - 1, wrong: bugs}
+	return &Graph{waits: map[Owner][]place{}, ofd: map[Owner]bool{}, has: map[process]map[*space]int{}, count: map[uint64]int{}, limit: limit, ticket: base, base: base, last: base + 1<<ticketBits - 1, rules: standardRules().withBugs(bugs)}
 }
 
 // draw is the next ticket. After 2^40 (a year of 30 000 a second) the rank must start anew.
@@ -98,9 +98,6 @@ func (g *Graph) remove(s *space, w *Waiter) {
 // deadlock searches from the holders that w would wait for, over the holders that those wait for,
 // in any file, for w's own owner. Waiting behind another waiter does not count: see overtake.go.
 func (g *Graph) deadlock(s *space, w *Waiter) (found bool) {
-	if g.wrong.Has(wrong.NoDeadlock) {
-		return false
-	}
 	seen := map[Owner]bool{}
 	var todo []Owner
 	visit := func(o Owner) bool {

@@ -71,9 +71,10 @@ func (s *space) mayYield() bool {
 // Overtake grants the yielding waiters that may be in a cycle, and asks expired about each other
 // one. cost is the number of waiters and ranges looked at.
 func (t *Table) Overtake(expired func(*Waiter) bool) (woken []Waiter, cost int) {
-	if t.g.wrong != 0 {
-		return nil, 0 // it would hide a seeded lost wake-up
-	}
+	return t.g.rules.overtake(t, expired)
+}
+
+func (t *Table) overtake(expired func(*Waiter) bool) (woken []Waiter, cost int) {
 	looked := t.g.looked
 	for k := range t.spaces {
 		s := &t.spaces[k]

@@ -45,7 +45,7 @@ func (s *space) dequeue(i int) Waiter {
 // inTheWay calls fn for each grant, and each waiter of the first n, that keeps h from being
 // granted, until fn says stop.
 func (s *space) inTheWay(h *Held, n int, fn func(Owner) (stop bool)) {
-	if s.writers > 0 || h.Type == wire.LockWrite || s.g.wrong != 0 {
+	if s.writers > 0 || h.Type == wire.LockWrite || !s.g.rules.readersShare {
 		for i := range s.held {
 			if s.clash(&s.held[i], h) && fn(s.held[i].Owner) {
 				return
@@ -74,10 +74,10 @@ func (s *space) wake() []Waiter {
 	if s.stands() || len(s.wait) == 0 {
 		return nil
 	}
-	if s.g.wrong != 0 {
-		return s.wakeWrongly()
-	}
-	var woken []Waiter
+	return s.g.rules.wake(s)
+}
+
+func (s *space) wakeInOrder() (woken []Waiter) {
 	for i := 0; i < len(s.wait); {
 		if !s.free(&s.wait[i].Held, i) {
 			if s.barred(i) {

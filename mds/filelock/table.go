@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -132,13 +131,10 @@ func (t *Table) Lock(l wire.FileLock, client, req uint64) (out Outcome, ticket u
 		woken = s.wake()
 	}
 	if !l.Wait {
-		if t.g.wrong.Has(wrong.UpgradeDrops) && s.carve(h.Owner, h.Start, h.End) {
-			woken = s.wake()
-		}
-		return Conflict, 0, woken
+		return Conflict, 0, append(woken, t.g.rules.refused(s, h)...)
 	}
 	w := Waiter{Held: h, Req: req}
-	if !l.Flock && !l.OFD && t.g.deadlock(s, &w) {
+	if !l.Flock && !l.OFD && t.g.rules.deadlock(s, w) {
 		return Deadlock, 0, woken
 	}
 	w.Ticket = t.g.draw()
@@ -166,10 +162,10 @@ func (t *Table) Unlock(l wire.FileLock, client uint64) (woken []Waiter, full boo
 	if t.g.full(client) && s.splits(h.Owner, h.Start, h.End) {
 		return nil, true
 	}
-	if !s.carve(h.Owner, h.Start, h.End) || t.g.wrong.Has(wrong.ForgottenWakeup) {
+	if !s.carve(h.Owner, h.Start, h.End) {
 		return nil, false
 	}
-	return s.wake(), false
+	return t.g.rules.unlocked(s), false
 }
 
 // Cancel removes a waiter by the request that queued it and its place. When it is no longer queued
@@ -234,10 +230,12 @@ func (s *space) drop(gone func(*Held) bool) (dropped []Waiter) {
 
 // Test is F_GETLK: the grant with the lowest start that would stand in the way.
 func (t *Table) Test(l wire.FileLock, client uint64) (first Held, found bool) {
-	h := heldOf(l, client)
-	s := t.space(l.Flock)
+	return t.g.rules.test(t.space(l.Flock), heldOf(l, client))
+}
+
+func (s *space) test(h Held) (first Held, found bool) {
 	for i := range s.held {
-		if o := &s.held[i]; s.clash(o, &h) && !s.g.wrong.Has(wrong.BlindGetlk) && (!found || o.Start < first.Start) {
+		if o := &s.held[i]; s.clash(o, &h) && (!found || o.Start < first.Start) {
 			first, found = *o, true
 		}
 	}
@@ -275,10 +273,9 @@ func (t *Table) Holders(l wire.FileLock, client uint64, fn func(client uint64)) 
 
 // Check walks the table: no two grants clash, one owner's ranges do not overlap, the queue is
 // in ticket order and nobody in it could be served.
-func (t *Table) Check() error {
-	if t.g.wrong != 0 {
-		return nil // there is nothing that must hold
-	}
+func (t *Table) Check() error { return t.g.rules.check(t) }
+
+func (t *Table) check() error {
 	for i := range t.spaces {
 		if err := t.spaces[i].check(); err != nil {
 			return err
