@@ -327,7 +327,7 @@ func TestQiAFlushNeedsNoGrant(t *testing.T) {
 	c1.mute = true
 	stat := c2.request(wire.Request{Op: wire.OpGetattr, Ino: ino, Mask: wire.MaskFile})
 	w.r.sessions.Get(uint64(c1.key)).LastRenew -= slack(w.r.cfg.ValidityNs)
-	w.r.sessions.Expire()
+	w.r.sessions.Tick()
 	c1.tid++
 	c1.raw(ino, func(u *wire.CapUpdate) { // not the answer: it still uses all of it
 		u.Seq = 1

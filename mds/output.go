@@ -22,6 +22,6 @@ func (r *Rank) initOutput() {
 func (r *Rank) releaseOutput() {
 	r.sessions.Release()
 	r.peers.Release()
-	r.sessions.AdvanceSafe(r.env.Now)
+	r.sessions.SendSafe()
 	r.store.Release()
 }

@@ -31,7 +31,6 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/rstat"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
-	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/mds/internal/trace"
 	"github.com/capstan-fs/capstan/mds/internal/update"
 	"github.com/capstan-fs/capstan/wire"
@@ -77,7 +76,7 @@ type Config struct {
 	Wrong        wrong.Set // seeded bugs, for scoring test suites
 	Faults       Fault     // rules that are switched off (tests)
 	Check        bool      // walk all invariants after every step (tests)
-	FlushOnly    bool      // bring the journal into the objects and stop (offline.go)
+	FlushOnly    bool      // bring the journal into the objects and stop
 	InoFloor     wire.Ino  // with FlushOnly: no number below is given out any more
 }
 
@@ -155,8 +154,6 @@ type Rank struct {
 	spread  spread
 	counts  Counts
 	trace   trace.Tracer
-
-	sessionTimer timer.Timer
 }
 
 // Counts are totals for `capstan status` and tests.
@@ -248,7 +245,6 @@ func (r *Rank) Step(ev Event) *Effects {
 
 // armTimers sets the deadlines that follow from the state in which a step ends.
 func (r *Rank) armTimers() {
-	r.env.Timers.Set(&r.sessionTimer, r.sessionDeadline())
 	r.env.Timers.Set(&r.spread.timer, r.spreadDeadline())
 	for _, x := range r.exports {
 		r.env.Timers.Set(&x.timer, r.exportDeadline(x))
@@ -341,7 +337,7 @@ func (r *Rank) background() {
 	r.log.ExpireIfDue()
 	r.cache.Trim(r.requests.Crowded())
 	r.cache.DropIdle()
-	r.recall.Run()
+	r.recall.Run(r.requests.Crowded())
 	r.requests.AdmitWaiting()
 	r.evacuate()
 	r.retire()
@@ -354,7 +350,10 @@ func (r *Rank) awaited() bool {
 
 func (r *Rank) tick() {
 	r.env.Timers.Tick(r.env.Now)
-	r.tickSessions()
+	r.sessions.Tick()
+	r.caps.Tick()
+	r.recovery.Tick()
+	r.recall.Tick()
 	r.locks.Tick()
 	r.guard.Tick()
 	r.requests.Tick()

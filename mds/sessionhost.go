@@ -1,14 +1,10 @@
 package mds
 
 import (
-	"cmp"
-
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/output"
-	"github.com/capstan-fs/capstan/mds/internal/recall"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
-	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -108,37 +104,4 @@ func (r sessionHost) Greeting(s *sessions.Session) (*wire.SessionOpened, journal
 func (r sessionHost) QuietEnded() {
 	r.caps.RefreshAll()
 	r.replicas.FragStats.QuietEnded()
-}
-
-// tickSessions does what is due: stale sessions, the ladder, silence, turns, reconnect.
-func (r *Rank) tickSessions() {
-	t := r.sessions
-	t.Next = 0
-	t.SendDelayed(r.env.Now)
-	t.Expire()
-	r.caps.Revokes.Tick()
-	t.CloseFenced()
-	t.CheckAt(r.caps.ChooseLoners())
-	next := t.Next
-	t.Next = timer.Earliest(next, r.recovery.Tick())
-	t.CheckAt(r.recall.Tick())
-	t.EndQuiet()
-}
-
-func (r *Rank) sessionDeadline() int64 {
-	next, now := r.sessions.Next, r.env.Now
-	if next == 0 && r.sessions.Len() > 0 {
-		next = now + r.sessions.Times.Validity/5
-	}
-	next = timer.Earliest(next, r.caps.Revokes.Deadline())
-	next = timer.Earliest(next, r.caps.NextLoner())
-	next = timer.Earliest(next, r.sessions.Deadline())
-	next = timer.Earliest(next, r.recovery.WindowEnd())
-	if r.requests.Crowded() {
-		next = timer.Earliest(next, now+recall.IntervalNs)
-	}
-	if r.sessions.Quiet() {
-		next = timer.Earliest(next, r.sessions.QuietUntil())
-	}
-	return max(cmp.Or(next, now+1e9), now+1e6)
 }

@@ -54,6 +54,10 @@ func (e *Env) LastID() uint64 { return uint64(e.Epoch)<<32 | e.ids }
 // StepSoon asks for another step, for background work whose turn in this one may have passed.
 func (e *Env) StepSoon() { e.Timers.Set(&e.nextStep, e.Now+1e6) }
 
+// TickBy moves a timer forward to the deadline, but not into the next millisecond, so that close
+// deadlines share a tick.
+func (e *Env) TickBy(t *timer.Timer, deadline int64) { e.Timers.Advance(t, max(deadline, e.Now+1e6)) }
+
 func (e *Env) logf(level Level, format string, args ...any) {
 	if e.Log != nil {
 		e.Log(level, format, args...)

@@ -20,6 +20,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/mds/internal/trace"
 	"github.com/capstan-fs/capstan/mds/internal/update"
 	"github.com/capstan-fs/capstan/wire"
@@ -80,6 +81,7 @@ type Caps struct {
 
 	stats    Stats
 	lastID   uint64
+	timer    timer.Timer
 	replying *caps.Record // a reply with this cap is being built
 	loners   agenda.Agenda[*cache.Inode]
 	delayed  map[holding][]*wire.CapUpdate // the first waits for a dirfrag, the others for the first
@@ -230,24 +232,23 @@ func (c *Caps) WatchLoner(in *cache.Inode, at int64) {
 	if f := in.EnsureFile(); f.LonerAt == 0 || at < f.LonerAt {
 		f.LonerAt = at
 		c.loners.Add(at, in)
+		c.Env.TickBy(&c.timer, at)
 	}
 }
 
-func (c *Caps) ChooseLoners() int64 {
+// Tick escalates revokes and chooses the loners that are due.
+func (c *Caps) Tick() {
+	c.Env.Timers.Stop(&c.timer)
+	c.Revokes.tick()
 	for c.loners.Next() <= c.Env.Now {
 		if at, in := c.loners.Take(); in.File() != nil && in.File().LonerAt == at && !in.Dropped() {
 			in.File().LonerAt = 0
 			c.Engine.Changed(in)
 		}
 	}
-	return c.NextLoner()
-}
-
-func (c *Caps) NextLoner() int64 {
 	if at := c.loners.Next(); at != agenda.Never {
-		return at
+		c.Env.TickBy(&c.timer, at)
 	}
-	return 0
 }
 
 // Check panics unless all caps are compatible, and listed by both their inode and their session.

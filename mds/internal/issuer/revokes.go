@@ -8,7 +8,6 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
-	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -63,15 +62,14 @@ type blockedFlush struct {
 func (r *Revokes) add(s Stage, v Revoke) {
 	v.renewed = 0
 	r.stages[s] = append(r.stages[s], v)
+	r.checkAt(r.due(s, v))
 }
 
 func (r *Revokes) addCap(s *sessions.Session, rec *caps.Record) {
 	v := Revoke{Session: s, Cap: rec, Since: rec.RevokedAt}
 	if !s.Alive() || s.State() == sessions.Stale && r.Env.Now >= r.silentAt(v) {
 		r.add(Overdue, v)
-		if s.Alive() {
-			r.Sessions.Next = r.Env.Now + 1
-		}
+		r.checkAt(r.silentAt(v))
 	}
 	if s.Alive() {
 		r.add(Sent, v)
@@ -117,21 +115,11 @@ func (r *Revokes) OnBusy(s *sessions.Session, m *wire.CapBusy) {
 	}
 }
 
-func (r *Revokes) checkAt(at int64) { r.Sessions.CheckAt(at) }
-
-// Deadline returns when the next revoke changes its stage, or 0.
-func (r *Revokes) Deadline() (next int64) {
-	for s := range Overdue {
-		if len(r.stages[s]) > 0 {
-			next = timer.Earliest(next, r.due(s, r.stages[s][0]))
-		}
-	}
-	return next
-}
+func (r *Revokes) checkAt(at int64) { r.Env.TickBy(&r.caps.timer, at) }
 
 func (r *Revokes) due(s Stage, v Revoke) int64 { return v.Since + r.deadlineNs()*int64(s+1)/2 }
 
-func (r *Revokes) Tick() {
+func (r *Revokes) tick() {
 	r.escalate(Sent, r.repeat)
 	r.pauseBlocked()
 	r.escalate(Repeated, r.expire)

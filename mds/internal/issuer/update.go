@@ -117,7 +117,7 @@ func (c *Caps) RefuseFlush(s *sessions.Session, m *wire.CapUpdate, why string) {
 func (c *Caps) acknowledge(s *sessions.Session, m *wire.CapUpdate) {
 	if m.FlushTid != 0 {
 		c.Sessions.NoteUnsafe(s, m.FlushTid, c.Log.Durable())
-		c.Sessions.AdvanceSafe(c.Env.Now)
+		c.Sessions.SendSafe()
 	}
 }
 

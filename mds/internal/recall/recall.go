@@ -49,6 +49,7 @@ type Recaller struct {
 
 	asked                map[*sessions.Session]progress
 	recent               decay
+	timer                timer.Timer
 	nextCaps, nextLeases int64
 }
 
@@ -72,7 +73,12 @@ func (r *Recaller) floor() int {
 func (r *Recaller) Hurry() { r.nextCaps = 0 }
 
 // Run relieves pressure on the cache, beginning with the sessions that have most caps.
-func (r *Recaller) Run() {
+// While requests wait for room, it asks for regular ticks.
+func (r *Recaller) Run(requestsWait bool) {
+	excess := r.Cache.ExcessCaps()
+	if requestsWait || excess > 0 {
+		r.Env.TickBy(&r.timer, r.Env.Now+IntervalNs)
+	}
 	if !r.Env.Active() {
 		return
 	}
@@ -80,7 +86,6 @@ func (r *Recaller) Run() {
 		r.nextLeases = r.Env.Now + IntervalNs
 		r.revokeLeases()
 	}
-	excess := r.Cache.ExcessCaps()
 	if excess <= 0 || r.Env.Now < r.nextCaps {
 		return
 	}
@@ -114,7 +119,8 @@ func (r *Recaller) revokeLeases() {
 }
 
 // Tick recalls caps without pressure: from sessions that have too many or have long been idle.
-func (r *Recaller) Tick() (next int64) {
+func (r *Recaller) Tick() {
+	r.Env.Timers.Stop(&r.timer)
 	maps.DeleteFunc(r.asked, func(s *sessions.Session, _ progress) bool { return s.Ending() })
 	for _, s := range r.Sessions.All() {
 		due := r.Env.Now + 1e9
@@ -128,12 +134,8 @@ func (r *Recaller) Tick() (next int64) {
 		default:
 			due = idleAt
 		}
-		next = timer.Earliest(next, due)
+		r.Env.TickBy(&r.timer, due)
 	}
-	if r.Cache.ExcessCaps() > 0 {
-		next = timer.Earliest(next, r.Env.Now+IntervalNs)
-	}
-	return next
 }
 
 // ask recalls up to n caps of s, and returns how many it should release soon.

@@ -68,8 +68,10 @@ func (r *Recovery) Intercept(s *sessions.Session, m *wire.CapUpdate) bool {
 	return true
 }
 
-// Continue replays requests and flushes until one has to wait, and then activates the rank.
+// Continue follows every event. It ends reconnect if it can, replays requests and flushes until one
+// has to wait, and then activates the rank.
 func (r *Recovery) Continue() {
+	r.checkWindow()
 	if r.Env.State != clustermap.RankClientReplay || r.replaying || r.waitsFor.Alive() {
 		return
 	}

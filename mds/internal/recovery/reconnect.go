@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -21,6 +22,7 @@ type window struct {
 	open              bool
 	began, lastAnswer int64
 	reclaimed         []*cache.Inode
+	timer             timer.Timer
 }
 
 // client is what a session has declared over its current transport.
@@ -76,9 +78,7 @@ func (r *Recovery) OnOpen(m sessions.OpenRequest) {
 		r.window.lastAnswer = r.Env.Now
 		r.Sessions.Reconnected(s)
 	}
-	if r.Sessions.Open(m); s.Alive() {
-		r.checkWindow()
-	}
+	r.Sessions.Open(m)
 }
 
 // OnReconnect takes one part of a session's declaration.
@@ -167,33 +167,35 @@ func (r *Recovery) Disconnected(id uint64) {
 	}
 }
 
-func (r *Recovery) WindowEnd() int64 {
-	if !r.window.open {
-		return 0
-	}
+func (r *Recovery) windowEnd() int64 {
 	return min(r.window.lastAnswer+windowIdleNs, r.window.began+min(r.Sessions.Times.Revoke, windowMaxNs))
 }
 
 // Tick evicts the sessions that have missed the window.
-func (r *Recovery) Tick() int64 {
-	if !r.window.open || r.Env.Now < r.WindowEnd() {
-		return r.WindowEnd()
+func (r *Recovery) Tick() {
+	if !r.window.open || r.Env.Now < r.windowEnd() {
+		return
 	}
 	for _, s := range r.Sessions.All() {
-		if reconnecting(s) && !s.Declared {
+		if undeclared(s) {
 			r.evictSilent(s, "it did not reconnect in time")
 		}
 	}
-	r.checkWindow()
-	return r.Env.Now + 1e9
 }
+
+func undeclared(s *sessions.Session) bool { return reconnecting(s) && !s.Declared }
 
 // checkWindow goes on to rejoin once every session has declared all or has been fenced.
 func (r *Recovery) checkWindow() {
-	awaited := func(s *sessions.Session) bool {
-		return s.State() == sessions.Evicting || reconnecting(s) && (!s.Declared || r.clients[s].lookups > 0)
+	if !r.window.open || r.Env.State != clustermap.RankReconnect {
+		return
 	}
-	if r.window.open && r.Env.State == clustermap.RankReconnect && !slices.ContainsFunc(r.Sessions.All(), awaited) {
+	busy := func(s *sessions.Session) bool {
+		return s.State() == sessions.Evicting || reconnecting(s) && r.clients[s].lookups > 0
+	}
+	if r.Env.Timers.Stop(&r.window.timer); slices.ContainsFunc(r.Sessions.All(), undeclared) {
+		r.Env.Timers.Set(&r.window.timer, r.windowEnd())
+	} else if !slices.ContainsFunc(r.Sessions.All(), busy) {
 		r.rejoin()
 	}
 }

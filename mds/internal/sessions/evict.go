@@ -84,10 +84,11 @@ func (t *Table) fence(s *Session, closed journal.Pos) {
 	if !s.mayCache() {
 		t.fenced = t.fenced[:len(t.fenced)-1]
 	}
+	t.CheckAt(s.LastRenew + t.Times.Silence())
 }
 
-// CloseFenced closes the fenced sessions whose kernels have forgotten everything.
-func (t *Table) CloseFenced() {
+// closeFenced closes the fenced sessions whose kernels have forgotten everything.
+func (t *Table) closeFenced() {
 	t.fenced = slices.DeleteFunc(t.fenced, func(s *Session) bool {
 		due := s.LastRenew + t.Times.Silence()
 		if s.unknownCaps {
@@ -106,6 +107,7 @@ func (t *Table) CloseFenced() {
 // session was last renewed no later than grace after since.
 func (t *Table) BeginQuiet(since, grace int64) {
 	t.quietUntil = max(t.quietUntil, since+t.Times.Silence()+withDrift(grace))
+	t.CheckAt(t.quietUntil)
 }
 
 // Quiet reports whether changes are forbidden, and QuietUntil for how long.
@@ -115,7 +117,7 @@ func (t *Table) QuietUntil() int64 { return t.quietUntil }
 // AfterQuiet calls wake when the current quiet period ends.
 func (t *Table) AfterQuiet(wake func()) { t.afterQuiet = append(t.afterQuiet, wake) }
 
-func (t *Table) EndQuiet() {
+func (t *Table) endQuiet() {
 	if t.quietUntil == 0 || !t.reached(t.quietUntil) {
 		return
 	}

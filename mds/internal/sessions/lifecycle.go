@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/journal"
-	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -70,6 +69,7 @@ func (t *Table) Activate() {
 		t.Open(m)
 	}
 	t.earlyOpens = nil
+	t.CheckAt(t.Env.Now)
 }
 
 // Disconnected reports that a transport has ended. The client may be alive, so its session stays
@@ -122,8 +122,22 @@ func (t *Table) journalClose(s *Session) journal.Pos {
 	return t.Updates.Submit(e)
 }
 
-// Expire marks silent sessions stale and evicts them in the end.
-func (t *Table) Expire() {
+// Tick does what is due. A rank without sessions still gets a tick every second.
+func (t *Table) Tick() {
+	t.Env.Timers.Stop(&t.timer)
+	if t.Len() == 0 {
+		t.CheckAt(t.Env.Now + 1e9)
+	}
+	t.CheckAt(t.Env.Now + t.Times.Validity) // before a session that opens from here on can go stale
+	t.SendDelayed(t.Env.Now)
+	t.SendSafe()
+	t.expire()
+	t.closeFenced()
+	t.endQuiet()
+}
+
+// expire marks silent sessions stale and evicts them in the end.
+func (t *Table) expire() {
 	for _, s := range t.order {
 		if s.state == Open && t.reached(s.LastRenew+withDrift(t.Times.Validity)) {
 			t.setStale(s, true)
@@ -148,4 +162,4 @@ func (t *Table) reached(deadline int64) bool {
 }
 
 // CheckAt has the sessions checked no later than the given time.
-func (t *Table) CheckAt(at int64) { t.Next = timer.Earliest(t.Next, at) }
+func (t *Table) CheckAt(at int64) { t.Env.TickBy(&t.timer, at) }

@@ -11,6 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/mds/internal/trace"
 	"github.com/capstan-fs/capstan/mds/internal/update"
 	"github.com/capstan-fs/capstan/wire"
@@ -79,14 +80,14 @@ type Deps struct {
 type Table struct {
 	*output.Clients[*Session]
 	Deps
-	Next int64
 
-	byID          map[uint64]*Session
-	order, fenced []*Session
-	earlyOpens    []OpenRequest
-	evictions     uint64
-	quietUntil    int64
-	afterQuiet    []func()
+	byID             map[uint64]*Session
+	order, fenced    []*Session
+	earlyOpens       []OpenRequest
+	evictions        uint64
+	timer, safeTimer timer.Timer
+	quietUntil       int64
+	afterQuiet       []func()
 }
 
 // NewTable returns an empty table.
@@ -178,6 +179,14 @@ func (t *Table) Commit(e *update.Entry, s *Session, tid wire.Tid, ino wire.Ino, 
 		t.NoteUnsafe(s, tid, pos)
 	}
 	return pos
+}
+
+// SendSafe tells clients which of their updates have become durable.
+func (t *Table) SendSafe() {
+	t.AdvanceSafe(t.Env.Now)
+	if t.Env.Timers.Stop(&t.safeTimer); t.Deadline() != 0 {
+		t.Env.TickBy(&t.safeTimer, t.Deadline())
+	}
 }
 
 // Fail answers a request with an error that depends on no journal entry.
