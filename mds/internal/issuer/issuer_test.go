@@ -1,0 +1,152 @@
+package issuer_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/issuer"
+	"github.com/capstan-fs/capstan/mds/internal/ranktest"
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/request"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const second = int64(1e9)
+
+type fixture struct {
+	*ranktest.Fixture
+	issuer.Host
+	file   *cache.Inode
+	client *sessions.Session
+}
+
+func (*fixture) Permitted(_ *sessions.Session, _ *cache.Inode, b caps.Bits) caps.Bits { return b }
+func (*fixture) Intercept(*sessions.Session, *wire.CapUpdate) bool                    { return false }
+func (*fixture) Resized(*cache.Inode, uint64)                                         {}
+func (*fixture) Released(*cache.Inode)                                                {}
+func (*fixture) Answered(int64)                                                       {}
+func (*fixture) ProbeSize(_ *cache.Inode, limit uint64, done func(uint64))            { done(limit / 2) }
+
+type transport struct{ sessions.Host }
+
+func (transport) Blocklist(wire.Instance, string) {}
+func (transport) Hangup(uint64)                   {}
+
+// open returns a fixture whose client has opened a file. R is 100 s, and silence takes 202 s.
+func open(want caps.Bits) *fixture {
+	f := &fixture{Fixture: ranktest.New(0)}
+	f.Host, f.Caps.Host, f.Sessions.Host = f.Caps.Host, f, transport{}
+	f.Sessions.Times = sessions.Times{Validity: 150 * second, Revoke: 100 * second}
+	f.file, f.client = f.Add(f.Root, "f", record.ModeReg), f.Client(1)
+	f.Caps.Stat(f.file, f.client, wire.MaskAll, want)
+	f.Flush()
+	return f
+}
+
+// xlock sends another client's request that needs l.
+func (f *fixture) xlock(l *locker.Lock) func() *wire.Reply {
+	f.Register(wire.OpGetattr, request.Steps(func(q *request.Request) errno.Code {
+		q.Locks.X(l)
+		return errno.OK
+	}, func(q *request.Request) errno.Code { return q.Reply(&wire.Reply{Tid: q.Tid}) }))
+	return f.Send(f.Client(2), wire.Request{Op: wire.OpGetattr})
+}
+
+func (f *fixture) answer(m wire.CapUpdate) {
+	rec := f.file.Caps.Get(1)
+	m.Ino, m.CapID, m.Seq, m.Retained = f.file.Ino(), rec.ID, rec.Seq, rec.Pending
+	f.Caps.OnUpdate(f.client, &m)
+}
+
+func TestEveryRevokeEnds(t *testing.T) {
+	for want, c := range map[string]struct {
+		writer, renews, answers, lags bool
+		pgDownUntil                   int64
+	}{
+		"repeat@50 free@50":                       {writer: true, answers: true},
+		"repeat@50 free@205":                      {},
+		"repeat@50 evict@100":                     {writer: true}, // only the fence ends it
+		"repeat@50 evict@100 free@305":            {renews: true},
+		"repeat@50 repeat@150 evict@200 free@405": {renews: true, lags: true},
+		"repeat@50 evict@550 free@752":            {renews: true, pgDownUntil: 500},
+	} {
+		f := open(map[bool]caps.Bits{true: caps.FileWr}[c.writer])
+		f.Env.OSDMap = &clustermap.OSDMap{PGs: map[wire.PGID]clustermap.PGConfig{{}: {Primary: wire.NoOSD}}}
+		reply := f.xlock(&f.file.Lock[cache.LockFile])
+		if c.lags { // this entry takes until the first tick
+			f.Updates.Submit(f.Updates.Begin())
+			f.Log.Lagged(0, f.Env.Now)
+		}
+		var log []string
+		for reply() == nil && f.Env.Timers.Next() != 0 && f.Env.Now < 1000*second {
+			f.Env.Now = f.Env.Timers.Next()
+			at, repeats, alive := f.Env.Now/second, f.Caps.Stats().Repeats, f.client.Alive()
+			if c.renews && alive {
+				f.client.LastRenew = f.Env.Now
+			}
+			if at > c.pgDownUntil {
+				f.Env.OSDMap = nil
+			}
+			f.Env.Timers.Tick(f.Env.Now)
+			if f.Caps.Tick(); f.Caps.Stats().Repeats > repeats {
+				log = append(log, fmt.Sprint("repeat@", at))
+				if c.answers {
+					f.answer(wire.CapUpdate{})
+				} else if c.pgDownUntil > 0 {
+					f.Caps.Revokes.OnBusy(f.client, &wire.CapBusy{Ino: f.file.Ino()})
+				}
+			}
+			if alive && !f.client.Alive() {
+				log = append(log, fmt.Sprint("evict@", at))
+			}
+			if f.Flush(); reply() != nil {
+				log = append(log, fmt.Sprint("free@", at))
+			}
+		}
+		if got := strings.Join(log, " "); got != want {
+			t.Errorf("%s, want %s", got, want)
+		}
+	}
+}
+
+func TestFlushAppliesOnceAndWithinTheRange(t *testing.T) {
+	f := open(caps.FileWr)
+	for _, c := range []struct {
+		tid        wire.Tid
+		size, want uint64
+	}{{1, 10, 10}, {1, 20, 10}, {2, 1 << 40, 1 << 22}} {
+		f.answer(wire.CapUpdate{Dirty: caps.FileWr, FlushTid: c.tid, Set: wire.SetSize, Attr: wire.SetAttr{Size: c.size}})
+		if f.file.Rec.Size != c.want {
+			t.Errorf("%+v: size %d", c, f.file.Rec.Size)
+		}
+	}
+}
+
+func TestFenceRecoversTheSizeAndLeavesCachingCaps(t *testing.T) {
+	f := open(caps.FileWr)
+	f.Caps.Fence(f.client)
+	left := f.file.Caps.Get(1).Issued
+	if f.file.Rec.Size != 1<<21 || left&sessions.FencedCaps != 0 || !left.Has(caps.FileCache) {
+		t.Errorf("size %d, caps %v", f.file.Rec.Size, left)
+	}
+}
+
+func TestOnlyTheLatestAckEndsALease(t *testing.T) {
+	f := open(0)
+	dn, leases := f.file.Primary(), f.Caps.Leases
+	first, latest := leases.Grant(dn, f.client), leases.Grant(dn, f.client)
+	reply := f.xlock(&dn.Lock[0])
+	for _, l := range []*wire.Lease{first, latest} {
+		leases.OnAck(f.client, &wire.LeaseAck{Dir: l.Dir, Name: l.Name, Seq: l.Seq})
+		if f.Flush(); (reply() != nil) != (l == latest) {
+			t.Errorf("after the ack of lease %d: reply %v", l.Seq, reply())
+		}
+	}
+}
