@@ -133,6 +133,10 @@ diagrams docs: ## pages that come out of tables
 	$(GO) run ./cmd/capstan health --docs > docs/reference/health.md
 	$(GO) test ./locker ./internal/wrong ./mds ./cmd/capstan -run 'Fresh|Docs|Diagram' -rewrite
 
+.PHONY: lock-coverage
+lock-coverage: ## the rows of the lock tables that running ranks enter, and why the others are reserved
+	@$(GOTEST) -count=1 -v -run '^TestLockCoverage$$' ./mds | sed -E '/^=== |--- PASS/d; s/^ *lockcoverage_test.go:[0-9]+: //'
+
 .PHONY: explore
 explore: ## every state of all lock worlds, with counts: about an hour on one core, 8 GB
 	CAPSTAN_EXPLORE=1 $(GO) test -vet=off -count=1 -v -timeout 3h -parallel 2 -run 'Explore|Crowd|Ranks' ./locker

@@ -8,7 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Recursive statistics (mds/nest.go). What a directory's header counts for its names is exact
+// Recursive statistics (mds/internal/rstat). What a directory's header counts for its names is exact
 // at every moment. What the directory above counts for it may lag, but only where the journal
 // speaks of the directory or lists it as owing: elsewhere nobody would ever correct it.
 

@@ -77,6 +77,12 @@ func renderPage(d Dump) string {
 			pageMoves(&b, c)
 		}
 	}
+	b.WriteString("## Reserved states\n\nRanks enter all states but these. `make lock-coverage` checks that.\n\n" +
+		"| class | states | reason |\n|---|---|---|\n")
+	for _, r := range reserved {
+		fmt.Fprintf(&b, "| %s | %s | %s |\n", r.class, strings.ReplaceAll(r.states, " ", ", "), r.reason)
+	}
+	b.WriteString("\n")
 	pagePolicy(&b, d)
 	pageMessages(&b, d)
 	more, err := os.ReadFile("testdata/locks_page.md")

@@ -52,6 +52,7 @@ type DumpRow struct {
 	Acked      string `json:"acked"`
 	Before     string `json:"before"`
 	Flush      string `json:"flush"`
+	Reserved   string `json:"reserved,omitempty"` // why no rank enters the row
 }
 
 // DumpPolicy is one line of the evaluation policy.
@@ -98,7 +99,7 @@ func TableDump() Dump {
 				Get: r.Get.String(), Rdlock: r.Rd.String(), Wrlock: r.Wr.String(), Xlock: r.X.String(),
 				All: r.All.String(), Loner: r.Loner.String(), Holder: r.Holder.String(), RepClients: r.RepClients.String(),
 				Next: name(r.Next), Tell: r.Tell.String(), Ack: r.Ack.String(), Acked: name(r.Acked),
-				Before: r.Do.String(), Flush: r.Flush.String()}
+				Before: r.Do.String(), Flush: r.Flush.String(), Reserved: t.Reserved(State(i))}
 			if r.Steady {
 				row.Settles = "."
 			}

@@ -24,7 +24,7 @@ func TestDumpIsTheTables(t *testing.T) {
 		}
 		again := mustTable(c.Name, text, "")
 		for s, r := range Tables()[i].Rows {
-			if again.Rows[s] != r {
+			if again.Rows[s] != r || c.Rows[s].Reserved != Tables()[i].Reserved(State(s)) {
 				t.Errorf("%s %s came back as %+v", c.Name, r.Name, again.Rows[s])
 			}
 		}

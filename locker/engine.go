@@ -22,6 +22,8 @@ type Engine struct {
 	Pause bool
 	// Moves counts transitions since the start.
 	Moves uint64
+	// Coverage, when set, counts them by row.
+	Coverage *Coverage
 
 	settling bool
 	hold     bool // exploration: no policy, only what is asked for
@@ -179,6 +181,7 @@ func (e *Engine) enter(l *Lock, s State) {
 	from, to := &t.Rows[l.state], &t.Rows[s]
 	l.state = s
 	e.Moves++
+	e.Coverage.count(l)
 	if e.Trace != nil {
 		e.Trace(l, from.Name, to.Name)
 	}

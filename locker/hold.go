@@ -58,6 +58,9 @@ func (e *Engine) Release(l *Lock, mode Mode, by Owner) {
 	}
 	for i := range x.holds {
 		if h := x.holds[i]; h.by == by && h.mode == mode {
+			if e.Coverage != nil && l.table() == localTable {
+				e.Coverage.count(l)
+			}
 			last := len(x.holds) - 1
 			copy(x.holds[i:], x.holds[i+1:])
 			x.holds = x.holds[:last]

@@ -133,6 +133,7 @@ func (w *capWorld) boot(create bool, epoch wire.Epoch) {
 	w.pending = nil
 	w.r = New(Config{Rank: 0, Instance: wire.Instance{Kind: wire.KindMDS, Nonce: uint64(epoch)}, Incarnation: journal.Incarnation(epoch),
 		MetaPool: 1, DataPool: 2, Create: create, InoRanges: []uint64{1}, Barrier: w.epoch, Epoch: epoch, GraceNs: w.grace, Check: true})
+	w.r.engine.Coverage = lockCoverage
 	blocked := map[wire.Instance]clustermap.BlockEntry{}
 	for inst := range w.fenced {
 		blocked[inst] = clustermap.BlockEntry{}

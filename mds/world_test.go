@@ -99,6 +99,7 @@ func newWorld(t testing.TB, seed int64) *world {
 
 func (w *world) boot() {
 	w.r = New(w.cfg)
+	w.r.engine.Coverage = lockCoverage
 	w.dead = false
 	w.step(Event{Kind: Start})
 	w.until("rank active", func() bool { return w.r.State() == clustermap.RankActive })
@@ -303,6 +304,7 @@ func (w *world) crash() {
 func (w *world) nextLife() {
 	w.cfg.Instance.Nonce++
 	w.r = New(w.cfg)
+	w.r.engine.Coverage = lockCoverage
 	w.dead = false
 	if w.rk != nil {
 		w.rk.held(w.cfg.Rank, w.cfg.Instance)

@@ -1,6 +1,6 @@
 package wire
 
-// The conversation of ranks when somebody reads recursive statistics (mds/gather.go). Nothing here is kept: a question
+// The conversation of ranks when somebody reads recursive statistics (level 1 of DirLock). Nothing here is kept: a question
 // without an answer is asked again, and given up soon.
 const (
 	TSumsAsk Type = BasePeer + 0xb0 + iota

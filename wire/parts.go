@@ -1,6 +1,6 @@
 package wire
 
-// The conversation of ranks about a directory of which they have parts (mds/fragstat.go).
+// The conversation of ranks about a directory of which they have parts (mds/internal/replica).
 const (
 	TPartAsk Type = BasePeer + 0x90 + iota
 	TPartSays

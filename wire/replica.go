@@ -1,6 +1,6 @@
 package wire
 
-// The conversation about directories above (docs/internals/ranks.md, mds/replica.go): a rank that has a directory of a tree has a replica
+// The conversation about directories above (docs/internals/ranks.md, level 1 of DirLock): a rank that has a directory of a tree has a replica
 // of each one above it that is another rank's. Replicas have no contents: they say where a directory is, and what it decides for what lies
 // below. A replica is known by the directory and a number, which rises over the lives of its giver: what is said of another one means nothing.
 const (

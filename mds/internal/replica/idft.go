@@ -54,7 +54,7 @@ func (t *FragTrees) fragMoved(dir wire.Ino) {
 	t.p.maintainIn(0)
 	t.p.m.later(func() {
 		if o := t.p.originals[dir]; o != nil && o.set.Len() == 0 {
-			o.withLock(o.set.Wr, func() {})
+			o.withLock(o.set.Wr, func() {}) // the subtree table has the change already
 		}
 	})
 }

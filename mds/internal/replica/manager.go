@@ -48,7 +48,7 @@ type Manager struct {
 
 // New returns a Manager. quiet reports whether clients that have not reconnected may still use caps.
 func New(d Deps, quiet func() bool) *Manager {
-	m := &Manager{engine: d.Engine, Attrs: Attrs{deps: d}}
+	m := &Manager{engine: d.Engine, Attrs: Attrs{deps: d, OnChange: func(*cache.Inode) {}}}
 	a, f, n, t := &m.Ancestors, &m.FragStats, &m.Rstats, &m.FragTrees
 	a.p, f.p = m.add(d, locker.IPolicy, a), m.add(d, locker.IFile, f)
 	n.p, t.p = m.add(d, locker.INest, n), m.add(d, locker.IDft, t)
