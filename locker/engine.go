@@ -150,7 +150,7 @@ func (e *Engine) step(l *Lock) bool {
 	if l.Contended() && need == None {
 		return false
 	}
-	return e.move(l, decide(policyByType[l.typ], l.state, e.conditions(l, need, by)), by)
+	return e.move(l, l.goal(e.conditions(l, need, by)), by)
 }
 
 // move leaves a steady state for goal; from a state that has no direct way by lock.
@@ -468,10 +468,7 @@ func (e *Engine) giveBack(l *Lock) {
 
 // pin keeps one auth pin on the object of an unstable lock.
 func (e *Engine) pin(l *Lock) {
-	if l.replica() {
-		return
-	}
-	if steady := l.Steady(); steady == (l.flags&pinned != 0) {
+	if steady := l.Steady(); steady == (l.flags&pinned != 0) && !l.replica() {
 		l.flags ^= pinned
 		if steady {
 			e.host.Pin(l.obj, -1)
