@@ -99,7 +99,7 @@ func (m *Model) checkIndex() {
 	for _, ino := range sortedKeys(m.index) {
 		l := m.index[ino]
 		if l.bad == "" && l.rec.Dir.IsStrayDir() {
-			continue // a removed directory's, for as long as old lines may lead to it (mds/graves.go), or left by a crash
+			continue // a removed directory's, for as long as old lines may lead to it (mds/internal/namespace), or left by a crash
 		}
 		if len(m.homes[ino]) == 0 && !m.touched[ino] && !m.inTransit(ino) { // that one's home is in a table of moves
 			m.find(IndexStale, ino.String(), "", func() { m.setLine(ino, nil) }, "the line says %v/%q", l.rec.Dir, l.rec.Name)
