@@ -20,6 +20,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/cluster/mount"
 	"github.com/capstan-fs/capstan/internal/cluster/proc"
 	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/internal/lean"
 	"github.com/capstan-fs/capstan/internal/logs"
 )
 
@@ -148,6 +149,7 @@ func mountHere(ctx context.Context, c *conf.Config, spec mount.Spec, from *guard
 	dev.LogSeededBugs(log, c)
 	log.Info().Str("mountpoint", mnt).Int("pid", os.Getpid()).Msg("mounted")
 	proc.NotifyParent(mnt, nil)
+	go lean.ReleaseWhenIdle(ctx)
 	select {
 	case <-ctx.Done():
 	case <-m.Done:
