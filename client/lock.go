@@ -25,6 +25,9 @@ func (c *Client) Setlk(k *Caller, f *File, l wire.FileLock) error {
 	if f.gen < in.lostGen {
 		return ErrLost
 	}
+	if l.Wait && k.Progress != nil && k.Progress.Stage == mountstate.Locking {
+		l.Ticket = 1 // any ticket tells the rank that a cancel must free the place that it has kept
+	}
 	cl := c.startLock(in, &wire.Request{Op: wire.OpSetlk, Ino: in.ino, Lock: l, UID: k.UID, GID: k.GID, PID: k.PID}, k.Progress)
 	if !l.Wait {
 		return c.finish(k, cl)

@@ -158,9 +158,12 @@ func (c *Client) startUnlock(ino wire.Ino, l wire.FileLock) {
 
 // SaveFile records the number by which the kernel knows an open file.
 func (c *Client) SaveFile(f *File, handle uint64) {
-	if state := c.succession.state; state != nil { // fixed before the first request
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if state := c.succession.state; state != nil {
 		f.saved = state.Files.Add(mountstate.File{Handle: handle, Ino: f.in.ino, Life: f.gen,
 			ErrorsSeen: f.errSeen, Read: f.rd, Write: f.wr, Append: f.app, Direct: f.Direct})
+		f.saved.Name.Set(f.in.name)
 	}
 }
 

@@ -44,7 +44,7 @@ func (r *Resumption) Files() map[uint64]*File {
 		in := c.inodeFor(saved.Ino)
 		f := c.openFile(in, saved.Read, saved.Write, saved.Append)
 		f.saved, f.gen, f.errSeen, f.Direct = saved, saved.Life, saved.ErrorsSeen, saved.Direct
-		in.known, in.cap.surrendered = true, in.isDir()
+		in.known, in.name, in.cap.surrendered = true, saved.Name.String(), in.isDir()
 		in.lastRd, in.lastWr = 0, 0 // it wants no caps before its next use
 		if in.mapping != nil && in.saved.record.Mapped {
 			in.mapping.fills = 1
@@ -80,6 +80,7 @@ func (r *Resumption) restoreMappings() map[*Inode]uint64 {
 		}
 		for _, ino := range r.of(s).reply.Kept {
 			in := c.inodes[ino]
+			in.oldPages = in.mapping.bases.Clock() > 0 // only pages that came with bases can be stale
 			if in.mapping.noteBaseless(); in.saved.record.Dirty {
 				unflushed[in] = in.attr.Size
 			}
@@ -97,7 +98,7 @@ func (r *Resumption) reportLosses(evicted bool) {
 			in.lose(ErrLost)
 		}
 		if saved != nil && saved.Unsynced {
-			r.c.log.Error().Stringer("ino", in.ino).Stringer("dir", in.parent).
+			r.c.log.Error().Stringer("ino", in.ino).Str("file", r.c.pathHint(in)).
 				Msg("unsynced changes died with the previous mount process: fsync and close report EIO")
 		}
 	}

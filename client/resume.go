@@ -195,7 +195,7 @@ func (r *Resumption) Finish(ctx context.Context) error {
 			c.wrote(in, size, size)
 		}
 		in.save()
-		if in.mapping.mayBeDirty() || in.hasStalePages() {
+		if in.hidesStores() || in.hasStalePages() || in.mapping.lost() {
 			c.dropPages(in, wholeFile)
 		}
 	}

@@ -99,14 +99,14 @@ func (t *places) save(id uint64, s *shown) {
 	if s.saved == nil {
 		s.saved = t.saved.Add(mountstate.Dir{Node: id})
 	}
-	r := s.saved
-	r.Lookups, r.Parent, r.NameLen = s.n, s.at.dir, uint8(copy(r.Name[:], s.at.name))
+	s.saved.Lookups, s.saved.Parent = s.n, s.at.dir
+	s.saved.Name.Set(s.at.name)
 }
 
 func (t *places) restore() {
 	var ambiguous []place
 	for _, r := range t.saved.All() {
-		at := place{r.Parent, string(r.Name[:r.NameLen])}
+		at := place{r.Parent, r.Name.String()}
 		t.all[r.Node] = &shown{at: at, n: r.Lookups, saved: r}
 		if _, taken := t.at[at]; taken || at.dir == 0 || at == nowhere {
 			ambiguous = append(ambiguous, at)

@@ -135,11 +135,12 @@ func rawMonCommand(t *testing.T, line string) *wire.MonCommand {
 // everyMessage is a message of each type that does no harm where it is accepted.
 func (h *keyHolder) everyMessage(t *testing.T) (list []wire.Message) {
 	samples := map[wire.Type]wire.Message{
-		wire.TMonCommand:  rawMonCommand(t, "status"),
-		wire.TOSDOp:       &wire.OSDOp{PG: wire.PGID{Pool: h.maps.FSMap().DataPool}, Object: wire.DataObject(0, 1, 0).Name},
-		wire.TSessionOpen: &wire.SessionOpen{Instance: h.self.Instance},
-		wire.TReconnect:   &wire.Reconnect{Instance: h.self.Instance},
-		wire.TOSDBoot:     &wire.OSDBoot{ID: wire.NoOSD},
+		wire.TMonCommand:    rawMonCommand(t, "status"),
+		wire.TOSDOp:         &wire.OSDOp{PG: wire.PGID{Pool: h.maps.FSMap().DataPool}, Object: wire.DataObject(0, 1, 0).Name},
+		wire.TSessionOpen:   &wire.SessionOpen{Instance: h.self.Instance},
+		wire.TSessionResume: &wire.SessionResume{Instance: h.self.Instance},
+		wire.TReconnect:     &wire.Reconnect{Instance: h.self.Instance},
+		wire.TOSDBoot:       &wire.OSDBoot{ID: wire.NoOSD},
 	}
 	for typ, empty := range wire.Types() {
 		if samples[typ] == nil {

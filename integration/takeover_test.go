@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -39,6 +40,7 @@ func newSurvivor(t *testing.T, args ...string) survivor {
 	other := filepath.Join(c.Mount(), "volume")
 	must(t, os.MkdirAll(other+"/far", 0o755))
 	must(t, syscall.Setxattr(other+"/far", "ceph.dir.pin", []byte("1"), 0))
+	must(t, syscall.Setxattr(other, "ceph.quota.max_bytes", []byte("1G"), 0))
 	key := createKey(c, "volume", "--path", "/volume")
 	return survivor{c, c.Mount(append(args, "--conf", key, "--dirty-expire", "1m")...), other}
 }
@@ -253,7 +255,7 @@ func TestTakeoverKeepsEverything(t *testing.T) {
 }
 
 func TestRestartAfterKill(t *testing.T) {
-	s := newSurvivor(t, "-o", "restart")
+	s := newSurvivor(t, "-o", "restart,noatime")
 	check := s.setUpStates(t)
 	synced, lost := openWith(t, s.mnt+"/synced", "kept"), openWith(t, s.mnt+"/lost", "kept")
 	must(t, errors.Join(synced.Sync(), lost.Sync()))
@@ -271,6 +273,37 @@ func TestRestartAfterKill(t *testing.T) {
 		t.Errorf("%s is not fenced:\n%s", old.Client, fenced)
 	}
 	s.underLoad(t, s.crash, true)
+	if os.Getenv("CAPSTAN_REAL") != "" {
+		s.crashDuringInvalidation(t)
+	}
+}
+
+// crashDuringInvalidation kills a process that cannot disappear until its successor has answered a
+// read: one of its threads waits in the kernel for the page.
+func (s survivor) crashDuringInvalidation(t *testing.T) {
+	const size = 2 << 20
+	must(t, os.WriteFile(s.mnt+"/paged", bytes.Repeat([]byte("p"), size), 0o644))
+	f, old, osd := openWith(t, s.mnt+"/paged", "p"), s.process(t), s.Proc("osd.0").PID
+	rival, err := os.OpenFile(s.other+"/paged", unix.O_PATH, 0) // its stat needs no journal write
+	must(t, err)
+	_, err = f.WriteString("p")
+	must(t, err)
+	readAt := func(off int64) error { _, err := f.ReadAt(make([]byte, 1), off); return err }
+	must(t, errors.Join(f.Sync(), readAt(0), syscall.Kill(osd, syscall.SIGSTOP)))
+	resume := sync.OnceFunc(func() { must(t, syscall.Kill(osd, syscall.SIGCONT)) })
+	defer resume()
+	done := make(chan error, 2)
+	go func() { done <- readAt(size - 1) }()
+	within(t, 60, "the read waits for the OSD", func() bool {
+		return strings.Contains(s.Must("daemon", s.mnt, "waits", "--json"), "READ")
+	})
+	go func() { done <- unix.Fstat(int(rival.Fd()), &unix.Stat_t{}) }()
+	within(t, 60, "the revoke waits for the page", func() bool {
+		return exec.Command("sh", "-c", fmt.Sprintf("grep -q ') D ' /proc/%d/task/*/stat", old.PID)).Run() == nil
+	})
+	must(t, syscall.Kill(old.PID, syscall.SIGKILL))
+	resume()
+	must(t, errors.Join(<-done, <-done, rival.Close()))
 }
 
 func TestRestartWhenMoreGoesWrong(t *testing.T) {

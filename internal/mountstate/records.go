@@ -98,6 +98,7 @@ type File struct {
 	ErrorsSeen uint64
 
 	Read, Write, Append, Direct bool
+	Name                        Name // at the open
 }
 
 // Lock is a granted file lock or, with the type wire.LockUnlock, an unlock without a reply.
@@ -115,9 +116,16 @@ type LockOwner struct{ Handle, Owner uint64 }
 // Dir is a node id of a directory, and the place of its dentry.
 type Dir struct {
 	Node, Parent, Lookups uint64
-	NameLen               uint8
-	Name                  [255]byte
+	Name                  Name
 }
+
+// Name is the name of a directory entry: its length, then its bytes.
+type Name [1 + wire.MaxName]byte
+
+// Set stores a name.
+func (n *Name) Set(name string) { n[0] = byte(copy(n[1:], name)) }
+
+func (n *Name) String() string { return string(n[1:][:n[0]]) }
 
 // Page is what a page of a mapped file held when the kernel got it.
 type Page struct {
