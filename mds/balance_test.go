@@ -8,6 +8,8 @@ import (
 
 	"github.com/capstan-fs/capstan/mds/balancer"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/migrate"
+	"github.com/capstan-fs/capstan/mds/internal/rebalance"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -17,7 +19,7 @@ func balanced(t *testing.T, seed int64, n int) *ranks {
 	for _, w := range rk.w {
 		w.cfg.Balance, w.cfg.BalanceNs, w.cfg.BalanceGain = true, 1e8, 0.2
 		w.r.cfg.Balance, w.r.cfg.BalanceNs, w.r.cfg.BalanceGain = true, 1e8, 0.2
-		w.r.env.Timers.Set(&w.r.bal.due, w.r.env.Now)
+		w.r.initBalancer()
 	}
 	return rk
 }
@@ -134,6 +136,7 @@ func TestABusyDirectoryIsSharedByRanks(t *testing.T) {
 	rk := balanced(t, 1, 3)
 	for _, w := range rk.w {
 		w.cfg.BalanceNames, w.r.cfg.BalanceNames = 2, 2
+		w.r.initBalancer()
 	}
 	us := []*user{rk.user(), rk.user(), rk.user()}
 	d := us[0].mkdir(root, "d")
@@ -178,27 +181,27 @@ func TestABusyRankIsRelievedStepByStep(t *testing.T) {
 	u := rk.user()
 	r, most := rk.w[0].r, 0
 	var dirs, gone []wire.Ino
-	for i := range leaveAtOnce + 5 {
+	for i := range rebalance.MaxExports + 5 {
 		d := u.mkdir(root, fmt.Sprint("d", i))
 		u.create(d, "f")
 		dirs = append(dirs, d)
 	}
 	for i, d := range dirs {
-		r.offload(d, wire.Rank(1+i%2), "the test wants it", func(e errno.Code) {
+		r.balancer.Export(migrate.Move{Ino: d, To: wire.Rank(1 + i%2), Why: "the test wants it"}, func(e errno.Code) {
 			if gone = append(gone, d); e != ok {
 				t.Errorf("%v stays: errno %d", d, e)
 			}
 		})
 	}
 	rk.w[0].until("all to go", func() bool {
-		most = max(most, len(r.exports))
+		most = max(most, r.subtrees.NumExports())
 		return len(gone) == len(dirs)
 	})
-	if most != leaveAtOnce {
+	if most != rebalance.MaxExports {
 		t.Errorf("%d were under way together", most)
 	}
 	for i, d := range gone { // those under way together may end in any order
-		if slices.Index(dirs, d) >= i+leaveAtOnce {
+		if slices.Index(dirs, d) >= i+rebalance.MaxExports {
 			t.Errorf("%v went in this order: %v", dirs, gone)
 			break
 		}

@@ -30,7 +30,7 @@ func TestANameComesToWhereItsDirectoryIsLeaving(t *testing.T) {
 			}
 			w.rk.w[0].tick(100e6)
 		}
-		if n := len(w.rk.w[0].r.exports) + len(w.rk.w[0].r.requests.Internals()); n > 0 {
+		if n := w.rk.w[0].r.subtrees.NumExports() + len(w.rk.w[0].r.requests.Internals()); n > 0 {
 			t.Fatalf("seed %d: %s", seed, w.rk.w[0].dump())
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/migrate"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
@@ -163,7 +164,7 @@ func TestANameBetweenFragmentsIsFrozen(t *testing.T) {
 	rk.crash = func(int) bool { return held && strings.HasSuffix(rk.log[len(rk.log)-1], "wire.Export at mds.1") }
 	tid := u.c[0].ask(&wire.Request{Op: wire.OpSetxattr, Ino: d, Xname: pinXattr, Xval: []byte("1")})
 	r := rk.w[0].r
-	rk.w[0].until("the offer", func() bool { return r.exports[d] != nil && r.exports[d].offered })
+	rk.w[0].until("the offer", func() bool { return r.migrator.Phase(d) >= migrate.Offered })
 	thawed := false
 	if !r.subtrees.WhenThawed(r.cache, &subtree.Row{Subtree: record.Subtree{State: record.Exported, Named: true, Parent: sub, Name: "between"}}, func() { thawed = true }) || thawed {
 		t.Error("it is not frozen")

@@ -9,7 +9,7 @@ import (
 type cacheHost struct{ reporter }
 
 func (r cacheHost) Now() int64               { return r.env.Now }
-func (r cacheHost) Added(in *cache.Inode)    { r.noteRule(in) }
+func (r cacheHost) Added(in *cache.Inode)    { r.placer.NoteXattrs(in) }
 func (r cacheHost) Dropped(ino wire.Ino)     { r.replicas.Dropped(ino) }
 func (r cacheHost) Fetched(d *cache.Dir)     { r.frags.Consider(d) }
 func (r cacheHost) Released(in *cache.Inode) { r.strays.Consider(in) }
@@ -28,7 +28,6 @@ func (r cacheHost) Retains(in *cache.Inode) bool {
 func (r cacheHost) WatchLoner(in *cache.Inode, at int64) { r.caps.WatchLoner(in, at) }
 
 func (r cacheHost) Loaded(in *cache.Inode) {
-	r.notePinned(in)
-	r.heedPin(in)
+	r.placer.Loaded(in)
 	r.caps.Sizes.Loaded(in)
 }

@@ -35,7 +35,7 @@ func (r capHost) Resized(in *cache.Inode, old uint64) { r.stats.Resized(in, old)
 
 func (r capHost) Released(in *cache.Inode) { r.strays.Consider(in) }
 
-func (r capHost) Answered(delayNs int64) { r.delay.Observe(delayNs) }
+func (r capHost) Answered(delayNs int64) { r.migrator.Delay.Observe(delayNs) }
 
 func (r capHost) Prepared(in *cache.Inode) bool { return r.requests.Prepared(in) }
 

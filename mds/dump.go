@@ -89,35 +89,6 @@ type LockInfo struct {
 	For []On `json:"for,omitempty"`
 }
 
-// find takes a number (0x…, decimal), a path from the root, or one from the directory of a number (0x…/d/f).
-func (r *Rank) find(name string) (*cache.Inode, error) {
-	in, below := r.root, name
-	if first, rest, _ := strings.Cut(name, "/"); first != "" {
-		if n, err := strconv.ParseUint(first, 0, 64); err == nil {
-			if in, below = r.cache.Inode(wire.Ino(n)), rest; in == nil {
-				return nil, fmt.Errorf("no inode %s in the cache", first)
-			}
-		}
-	}
-	if in == nil {
-		return nil, fmt.Errorf("rank %d has no root, or is not ready", r.cfg.Rank)
-	}
-	for _, part := range strings.Split(below, "/") {
-		if part == "" || part == "." {
-			continue
-		}
-		if in.Dir() == nil {
-			return nil, fmt.Errorf("%s: not in the cache", name)
-		}
-		dn, _ := in.CachedName(part)
-		if dn == nil || dn.Inode() == nil {
-			return nil, fmt.Errorf("%s: no such name in the cache", name)
-		}
-		in = dn.Inode()
-	}
-	return in, nil
-}
-
 func (r *Rank) dumpPath(in *cache.Inode) string {
 	var parts []string
 	for p := in; p != nil && p.Primary() != nil; p = p.Parent() {
@@ -149,7 +120,7 @@ func (r *Rank) info(in *cache.Inode) *InodeInfo {
 
 // DumpCaps shows who may cache what of one inode.
 func (r *Rank) DumpCaps(name string) (*InodeInfo, error) {
-	in, err := r.find(name)
+	in, err := r.explain.Find(name)
 	if err != nil {
 		return nil, err
 	}
@@ -158,7 +129,7 @@ func (r *Rank) DumpCaps(name string) (*InodeInfo, error) {
 
 // DumpLocks shows the locks of one inode, of its home dentry with it, and of what several ranks have of a directory.
 func (r *Rank) DumpLocks(name string) (*InodeInfo, error) {
-	in, err := r.find(name)
+	in, err := r.explain.Find(name)
 	if err != nil {
 		if n, e := strconv.ParseUint(name, 0, 64); e == nil {
 			if out := r.replicaLocks(wire.Ino(n)); out != nil {
@@ -187,7 +158,7 @@ func (r *Rank) DumpLocks(name string) (*InodeInfo, error) {
 func (r *Rank) lockInfo(l *locker.Lock) LockInfo {
 	d := LockInfo{Info: l.Describe()}
 	if len(d.Awaits) > 0 {
-		d.For = r.ownersOf(l, nil)
+		d.For = blockersOn(r.explain.Lock(l, nil))
 	}
 	return d
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/retire"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -182,7 +183,7 @@ func TestARankStopsWhenItsAnswersHaveArrived(t *testing.T) {
 	answered := w.now
 	rk.want(1)
 	w.until("the rank has stopped", func() bool { return w.r.State() == clustermap.RankStopping || w.r.State() == stateStopped })
-	if took := w.now - answered; took < retireRest/2 {
+	if took := w.now - answered; took < retire.LingerNs/2 {
 		t.Errorf("it stopped %d ms after an answer", took/1e6)
 	}
 	rk.fsck("in the end")

@@ -2,20 +2,19 @@ package mds
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // names bounds what is handed over at once.
 func (rk *ranks) names(n int) {
 	for _, w := range rk.w {
-		w.cfg.ExportNames, w.r.cfg.ExportNames = n, n
+		w.cfg.ExportNames, w.r.migrator.Config.Entries = n, n
 	}
 }
 
@@ -46,11 +45,11 @@ func TestALargeTreeGoesInPieces(t *testing.T) {
 		rk.names(24)
 		most, at := 0, wire.Rank(0)
 		rk.crash = func(int) bool {
-			for _, x := range rk.w[at].r.exports {
-				if x.Root.Frozen {
-					list, _, _ := rk.w[at].r.treeOf(x.Root)
-					list = slices.DeleteFunc(list, func(in *cache.Inode) bool { return in.IsFrag() })
-					most = max(most, len(list)-1)
+			r, frozen := rk.w[at].r, map[*subtree.Export]int{}
+			for _, in := range r.cache.All {
+				if x := r.subtrees.FrozenBy(in); x != nil && !in.IsFrag() {
+					most = max(most, frozen[x])
+					frozen[x]++
 				}
 			}
 			return false
@@ -95,7 +94,7 @@ func TestARefusedPieceHoldsNothingUp(t *testing.T) {
 	v.c[0].passive = true
 	w := rk.w[0]
 	first := u.c[0].ask(&wire.Request{Op: wire.OpSetxattr, Ino: all[0], Xname: pinXattr, Xval: []byte("2")})
-	w.until("a directory that is stuck", func() bool { x := w.r.exports[all[0]]; return x != nil && x.Root.Frozen })
+	w.until("a directory that is stuck", func() bool { x := w.r.subtrees.Export(all[0]); return x != nil && x.Root.Frozen })
 	second := rk.user()
 	tid := second.c[0].ask(&wire.Request{Op: wire.OpSetxattr, Ino: d, Xname: pinXattr, Xval: []byte("1")})
 	w.until("an answer", func() bool { return second.c[0].replies[tid] != nil })

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/migrate"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -31,11 +32,11 @@ func TestADirectoryOnItsWayIsRenamed(t *testing.T) {
 		pinned := false
 		c := u.c[1]
 		tid := c.ask(&wire.Request{Op: wire.OpSetxattr, Ino: d, Xname: pinXattr, Xval: []byte(map[int]string{-1: "-1", 0: "0", 2: "2"}[sc.pin])})
-		rk.w[1].until("a hand-over that waits", func() bool { return r.exports[d] != nil && r.exports[d].tree.phase == treeEase })
+		rk.w[1].until("a hand-over that waits", func() bool { return r.migrator.Phase(d) == migrate.Recalling })
 		w := rk.user()
 		w.at[d], w.at[e] = 1, sc.into
 		w.must(&wire.Request{Op: wire.OpRename, Ino: root, Name: "d", NewDir: e, NewName: "d"})
-		if x := r.exports[d]; x == nil || x.tree.phase != treeEase {
+		if r.migrator.Phase(d) != migrate.Recalling {
 			t.Fatalf("%+v: it did not wait for that long", sc)
 		}
 		v.c[1].passive = false
@@ -84,7 +85,7 @@ func TestAFileLeavesWhatIsHandedOver(t *testing.T) {
 	u.must(&wire.Request{Op: wire.OpLink, Ino: w.d[0], Name: "g", Other: f})
 	r, c := rk.w[1].r, u.c[1]
 	tid := c.ask(&wire.Request{Op: wire.OpSetxattr, Ino: s, Xname: pinXattr, Xval: []byte("0")})
-	rk.w[1].until("a freeze", func() bool { return r.exports[s] != nil && r.exports[s].tree.phase == treeDrain })
+	rk.w[1].until("a freeze", func() bool { return r.migrator.Phase(s) == migrate.Draining })
 	wish := waits.lock(f, 1, false)
 	held, rk.crash = false, nil
 	rk.w[1].until("an answer", func() bool {

@@ -34,5 +34,3 @@ const (
 	FaultSumsAlone                      // a read of recursive statistics asks no other rank
 	FaultReplicaStays                   // what other ranks know of a directory is not taken back before it changes
 )
-
-func (r *Rank) fault(f Fault) bool { return r.cfg.Faults&f != 0 }

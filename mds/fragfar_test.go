@@ -93,7 +93,7 @@ func (rk *ranks) spread(ino wire.Ino, over ...wire.Rank) bool {
 		w := rk.w[own]
 		w.until("a holder", func() bool { return !w.dead && w.r.State() == stateActive })
 		life, done := w.r, false
-		life.spreadDir(ino, over, "the test wants it", func(e errno.Code) { end, done = e, true })
+		life.distributor.Start(ino, over, "the test wants it", func(e errno.Code) { end, done = e, true })
 		w.until("the parts to go", func() bool { return done || w.r != life || w.dead })
 		if done {
 			if end != ok {
@@ -341,7 +341,7 @@ func TestAPartGoesWhenNobodyTrustsAllNames(t *testing.T) {
 	}
 	v.c[0].keeps = d
 	done := false
-	rk.w[0].r.spreadDir(d, []wire.Rank{0, 1}, "the test wants it", func(errno.Code) { done = true })
+	rk.w[0].r.distributor.Start(d, []wire.Rank{0, 1}, "the test wants it", func(errno.Code) { done = true })
 	for range 30 {
 		for rk.progress() {
 		}

@@ -7,8 +7,6 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
-	"github.com/capstan-fs/capstan/mds/internal/request"
-	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -125,32 +123,6 @@ func TestEmptyFragmentsHoldNoRankUp(t *testing.T) {
 	f.check("in the end", 0)
 }
 
-// An attempt to give a directory away has ended, and is still to be tidied up when a part of it is offered: nothing
-// is known of its request any more.
-func TestAnAttemptThatHasEndedKeepsNoPartAway(t *testing.T) {
-	f := newFlat(t, 2, 2, 9, 1000)
-	if !f.rk.spread(f.d, 1) {
-		t.Fatal("it does not go")
-	}
-	r := f.rk.w[0].r
-	x := &export{Export: subtree.Export{Root: r.cache.Inode(f.d), To: 1}, q: r.internal("handover", f.d)}
-	x.Req = x.q.ID()
-	r.exports[f.d] = x
-	for _, m := range r.subtrees.Sorted() {
-		if !r.leavesFor(1, m) {
-			t.Errorf("%+v may come back before its directory has gone", m.Subtree)
-		}
-	}
-	x.q = &request.Request{}
-	for _, m := range r.subtrees.Sorted() {
-		if r.leavesFor(1, m) {
-			t.Errorf("%+v may not come back", m.Subtree)
-		}
-	}
-	delete(r.exports, f.d)
-	f.check("in the end", 0)
-}
-
 // Every journal write and every message of that is a moment at which one rank or several may die: some of
 // these are tried, and all with CAPSTAN_EXPLORE.
 func TestAFlatDirectoryMayStopAnywhere(t *testing.T) {
@@ -224,7 +196,7 @@ func TestADirectoryIsRemovedThatIsBeingShared(t *testing.T) {
 	v.c[1].passive = true // so that it takes a while
 	c, r := u.c[0], rk.w[1].r
 	tid := c.ask(&wire.Request{Op: wire.OpRmdir, Ino: root, Name: "d"})
-	rk.w[1].until("a hand-over that waits", func() bool { return r.exports[d] != nil })
+	rk.w[1].until("a hand-over that waits", func() bool { return r.subtrees.Export(d) != nil })
 	rk.spread(d, 0)
 	if rk.away(d) == 0 {
 		t.Fatal("no part of it has gone")

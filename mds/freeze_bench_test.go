@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/capstan-fs/capstan/mds/internal/migrate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -40,19 +41,16 @@ func benchHandOver(b *testing.B, files int) {
 		}
 	}
 	rk.rest()
-	steps := map[treePhase]time.Duration{}
+	steps := map[migrate.Phase]time.Duration{}
 	w := rk.w[0]
 	w.timed = func(took time.Duration) {
-		p := treeOffer + 1 // it is gone
-		if x := w.r.exports[d]; x != nil {
-			p = x.tree.phase
-		}
+		p := w.r.migrator.Phase(d)
 		steps[p] = max(steps[p], took)
 	}
 	tid := u.c[0].ask(&wire.Request{Op: wire.OpSetxattr, Ino: d, Xname: pinXattr, Xval: []byte("1")})
 	w.until("the pin", func() bool { return u.c[0].replies[tid] != nil })
 	w.timed = nil
-	for p, name := range []string{"read", "ease", "warmhead", "warm", "drain", "head", "trim", "offer", "gone"} {
-		b.ReportMetric(float64(steps[treePhase(p)].Microseconds())/1000, "ms/"+name)
+	for p, name := range []string{"gone", "read", "recall", "flush", "drain", "trim", "ready", "offered", "answered"} {
+		b.ReportMetric(float64(steps[migrate.Phase(p)].Microseconds())/1000, "ms/"+name)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/migrate"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -17,7 +18,7 @@ func (rk *ranks) handOver(from, to wire.Rank, ino wire.Ino) (e errno.Code, died 
 	w := rk.w[from]
 	w.until("a holder", func() bool { return !w.dead && w.r.State() == stateActive })
 	life, ended := w.r, false
-	w.r.handOver(ino, to, "a test", func(how errno.Code) { e, ended = how, true })
+	w.r.migrator.Start(migrate.Move{Ino: ino, To: to, Why: "a test"}, func(how errno.Code) { e, ended = how, true })
 	w.step(Event{Kind: Tick})
 	w.until(fmt.Sprintf("hand-over to mds.%d", to), func() bool { return ended || w.r != life || w.dead })
 	return e, !ended
@@ -107,7 +108,7 @@ func TestAHandOverSaysWhatItIsFor(t *testing.T) {
 	rk.rest()
 	u.c[0].passive = true
 	w := rk.w[0]
-	w.r.handOver(d, 1, "rank 0 is busier", nil)
+	w.r.migrator.Start(migrate.Move{Ino: d, To: 1, Why: "rank 0 is busier"}, func(errno.Code) {})
 	w.step(Event{Kind: Tick})
 	w.until("the freeze", func() bool { return w.r.subtrees.FrozenBy(w.r.cache.Inode(d)) != nil })
 	u.c[0].ask(&wire.Request{Op: wire.OpGetattr, Ino: d})
@@ -131,15 +132,15 @@ func TestIdleCapsComeBackBeforeTheFreeze(t *testing.T) {
 	}
 	rk.rest()
 	r := rk.w[0].r
-	r.handOver(d, 1, "a test", nil)
+	r.migrator.Start(migrate.Move{Ino: d, To: 1, Why: "a test"}, func(errno.Code) {})
 	rk.w[0].step(Event{Kind: Tick})
-	rk.w[0].until("ease", func() bool { return r.exports[d] != nil && r.exports[d].tree.phase == treeEase })
+	rk.w[0].until("ease", func() bool { return r.migrator.Phase(d) == migrate.Recalling })
 	v.must(&wire.Request{Op: wire.OpGetattr, Ino: files[7], Mask: wire.MaskAll}) // all goes on
 	v.must(&wire.Request{Op: wire.OpSetattr, Ino: files[7], Set: wire.SetMode, Attr: wire.SetAttr{Mode: 0o600}})
 	rk.w[0].until("freeze", func() bool { return r.cache.Inode(d) == nil || r.cache.Inode(d).Frozen })
 	for _, ino := range files {
 		for _, rec := range r.cache.Inode(ino).Caps.All() {
-			if rec.Issued&^idle == 0 && rec.Issued&^caps.Pin&^rec.Wanted != 0 {
+			if rec.Issued&^(caps.Pin|caps.AllShared|caps.FileRd|caps.FileCache) == 0 && rec.Issued&^caps.Pin&^rec.Wanted != 0 {
 				t.Fatalf("%v is frozen, and client %d has %v of it", ino, rec.Client, rec.Issued)
 			}
 		}
@@ -164,7 +165,7 @@ func TestNoNameIsTrustedWhenTheFreezeBegins(t *testing.T) {
 	w, c := rk.w[0], u.c[0]
 	c.keeps = sub
 	u.must(&wire.Request{Op: wire.OpGetattr, Ino: sub, Mask: wire.MaskAll})
-	w.r.handOver(d, 1, "a test", nil)
+	w.r.migrator.Start(migrate.Move{Ino: d, To: 1, Why: "a test"}, func(errno.Code) {})
 	w.step(Event{Kind: Tick})
 	dirs := []wire.Ino{d, sub}
 	frozen := func() bool { return w.r.cache.Inode(d) == nil || w.r.cache.Inode(d).Frozen }
@@ -180,7 +181,7 @@ func TestNoNameIsTrustedWhenTheFreezeBegins(t *testing.T) {
 		x.at[d], x.at[sub] = 0, 0
 	}
 	w.until("the freeze", func() bool {
-		if x := w.r.exports[d]; x != nil && x.tree.phase > treeRead && !frozen() && eased < 20 {
+		if w.r.migrator.Phase(d) > migrate.Reading && !frozen() && eased < 20 {
 			eased++
 			for _, x := range []*user{u, v} {
 				for _, in := range dirs {
@@ -220,7 +221,7 @@ func TestAHandOverKeepsToTheFreezeBudget(t *testing.T) {
 	f := u.create(d, "f")
 	u.must(&wire.Request{Op: wire.OpOpen, Ino: f, Want: caps.FileRd | caps.FileWr})
 	rk.rest()
-	rk.w[0].r.cfg.FreezeNs = 200e6
+	rk.w[0].r.migrator.Config.FreezeNs = 200e6
 	u.c[0].passive = true // its client does not give back what it has open
 	began := rk.w[0].now
 	if e, _ := rk.handOver(0, 1, d); e != eTIMEDOUT {
@@ -259,7 +260,7 @@ func TestALongFreezeBeginsAnew(t *testing.T) {
 	at := w.now
 	made := v.c[0].ask(&wire.Request{Op: wire.OpMkdir, Ino: d, Name: "g", Mode: 0o755})
 	w.until("a change below it", func() bool {
-		if w.now > at+2*longFreeze {
+		if w.now > at+2*migrate.MaxFreezeNs {
 			t.Fatal("a mkdir waits as long as the pin")
 		}
 		w.tick(1e9)
@@ -297,10 +298,10 @@ func TestAClientIsNotAskedForAllAtOnce(t *testing.T) {
 		x.c[0].passive, x.c[0].msgs = true, nil
 	}
 	w := rk.w[0]
-	w.r.delay = subtree.Delay{} // there is no line of requests before this rank
-	w.r.handOver(d, 1, "a test", nil)
+	w.r.migrator.Delay = subtree.Delay{} // there is no line of requests before this rank
+	w.r.migrator.Start(migrate.Move{Ino: d, To: 1, Why: "a test"}, func(errno.Code) {})
 	w.step(Event{Kind: Tick})
-	w.until("ease", func() bool { return w.r.exports[d] != nil && w.r.exports[d].tree.phase == treeEase })
+	w.until("ease", func() bool { return w.r.migrator.Phase(d) == migrate.Recalling })
 	for range 20 {
 		for rk.progress() {
 		}
@@ -345,9 +346,9 @@ func TestAFileMadeBeforeTheFreezeKeepsItsSize(t *testing.T) {
 	rk.rest()
 	u.c[0].keeps = other // so that it goes on
 	w, c := rk.w[0], v.c[0]
-	w.r.handOver(d, 1, "a test", nil)
+	w.r.migrator.Start(migrate.Move{Ino: d, To: 1, Why: "a test"}, func(errno.Code) {})
 	w.step(Event{Kind: Tick})
-	w.until("ease", func() bool { return w.r.exports[d] != nil && w.r.exports[d].tree.phase == treeEase })
+	w.until("ease", func() bool { return w.r.migrator.Phase(d) == migrate.Recalling })
 	const want = caps.AuthShared | caps.XattrShared | caps.FileShared | caps.FileWr | caps.FileAppend
 	f := v.made(&wire.Request{Op: wire.OpCreate, Ino: d, Name: "f", Mode: 0o644, Want: want})
 	if !w.r.subtrees.Freezing(w.r.cache.Inode(f)) || !c.caps[f].Pending.Has(caps.FileWr) {

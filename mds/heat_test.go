@@ -29,7 +29,7 @@ func TestLoadIsCountedWhereItIs(t *testing.T) {
 			c.do(&wire.Request{Op: wire.OpLookup, Ino: b, Name: "g"})
 		}
 	}
-	m := w.r.loadReport()
+	m := w.r.balancer.Report()
 	if len(m.Dirs) != 3 || m.Dirs[0].Ino != a || m.Dirs[1].Ino != b || m.Dirs[2].Ino != sub || m.Dirs[2].Up != a || m.Dirs[0].Up != 0 {
 		t.Fatalf("%+v", m)
 	}
@@ -40,16 +40,16 @@ func TestLoadIsCountedWhereItIs(t *testing.T) {
 		t.Errorf("%+v", m)
 	}
 	w.tick(w.r.cfg.BalanceNs)
-	if again := w.r.loadReport(); again.Dirs[0].Load > m.Dirs[0].Load*6/10 || again.Dirs[0].Load < m.Dirs[0].Load*4/10 {
+	if again := w.r.balancer.Report(); again.Dirs[0].Load > m.Dirs[0].Load*6/10 || again.Dirs[0].Load < m.Dirs[0].Load*4/10 {
 		t.Errorf("after a half-life %d of %d is left", again.Dirs[0].Load, m.Dirs[0].Load)
 	}
 	w.tick(5e9)
-	if m := w.r.loadReport(); m.Load != 0 || len(m.Dirs) != 0 {
+	if m := w.r.balancer.Report(); m.Load != 0 || len(m.Dirs) != 0 {
 		t.Errorf("it is never forgotten: %+v", m)
 	}
 	c.do(&wire.Request{Op: wire.OpSetxattr, Ino: a, Xname: pinXattr, Xval: []byte("0")})
 	c.do(&wire.Request{Op: wire.OpLookup, Ino: sub, Name: "f"})
-	if got := w.r.mustStay(w.r.cache.Inode(sub)); !strings.Contains(got, "/a above it is pinned to rank 0") {
+	if got := w.r.placer.Holds(w.r.cache.Inode(sub)); !strings.Contains(got, "/a above it is pinned to rank 0") {
 		t.Error(got)
 	}
 }

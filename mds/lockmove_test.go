@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/migrate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -256,9 +257,9 @@ func TestACancelFindsItsLockBetweenRanks(t *testing.T) {
 		u.mute = true // the offer waits
 		r := rk.w[0].r
 		done := false
-		r.handOver(d, 1, "a test", func(errno.Code) { done = true })
+		r.migrator.Start(migrate.Move{Ino: d, To: 1, Why: "a test"}, func(errno.Code) { done = true })
 		rk.w[0].step(Event{Kind: Tick})
-		rk.w[0].until("offer", func() bool { return r.exports[d] != nil && r.exports[d].offered })
+		rk.w[0].until("offer", func() bool { return r.migrator.Phase(d) >= migrate.Offered })
 		v.c[0].post(0, &wire.LockCancel{Tid: ls[1].tid, Ino: in.h, Lock: ls[1].lock})
 		for rk.progress() {
 		}

@@ -27,7 +27,7 @@ func TestManyRanksShareADirectory(t *testing.T) {
 		t.Helper()
 		u.must(&wire.Request{Op: wire.OpSetxattr, Ino: d, Xname: sharedXattr, Xval: []byte(on)})
 		w := rk.w[0]
-		w.until(fmt.Sprint(ranks, " ranks have names of it"), func() bool { return w.r.sharing(d) == ranks && len(w.r.dirSpreads) == 0 })
+		w.until(fmt.Sprint(ranks, " ranks have names of it"), func() bool { return w.r.distributor.Ranks(d) == ranks && !w.r.distributor.Running(d) })
 		if got := u.vxattr(d, sharedXattr); got != fmt.Sprint(ranks) {
 			t.Errorf("%s ranks have names of it, it says; and %d do", got, ranks)
 		}
@@ -64,8 +64,8 @@ func TestADirectoryIsRemovedWhileItBecomesShared(t *testing.T) {
 		}
 		u.must(&wire.Request{Op: wire.OpSetxattr, Ino: d, Xname: sharedXattr, Xval: []byte("1")})
 		r := rk.w[i%3].r
-		rk.w[0].until("two ranks have names of it", func() bool { return r.sharing(d) > 1 })
-		c, went, leaving := u.c[0], r.freezes.Moved, uint64(len(r.exports))
+		rk.w[0].until("two ranks have names of it", func() bool { return r.distributor.Ranks(d) > 1 })
+		c, went, leaving := u.c[0], r.Freezes().Moved, uint64(r.subtrees.NumExports())
 		tid := c.ask(&wire.Request{Op: wire.OpRmdir, Ino: root, Name: name})
 		for n := 0; c.replies[tid] == nil; n++ { // time passes: it wants to hand out the next part
 			if n == 300 {
@@ -79,7 +79,7 @@ func TestADirectoryIsRemovedWhileItBecomesShared(t *testing.T) {
 		if e := c.replies[tid].Errno; e != 0 {
 			t.Errorf("rmdir: errno %d", e)
 		}
-		if went = r.freezes.Moved - went; went > leaving+1 { // those that were on their way, and the directory itself
+		if went = r.Freezes().Moved - went; went > leaving+1 { // those that were on their way, and the directory itself
 			t.Errorf("%d parts went away meanwhile, %d were about to", went, leaving)
 		}
 	}

@@ -1,7 +1,6 @@
 package mds
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/ancestry"
@@ -14,7 +13,6 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/purge"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
-	"github.com/capstan-fs/capstan/mds/internal/update"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -30,18 +28,12 @@ func (r *Rank) initRequests() {
 	walker := &ancestry.Walker{Env: &r.env, Log: &r.log, Cache: r.cache, Subtrees: r.subtrees, Locator: r.locator,
 		Peers: r.peers, Replicated: r.replicas.Ancestors.Within}
 	r.txns.Init(crossrank.Deps{Tree: r.names, Strays: r.strays, Requests: r.requests, Leases: r.leases,
-		Ancestry: walker, Peers: r.peers, Migrator: opsHost{r}, DropPrepare: r.dropPrepare})
+		Ancestry: walker, Peers: r.peers, DropPrepare: r.dropPrepare})
 	r.ops = &ops.Server{Tree: r.names, Strays: r.strays, Truncator: r.cuts, Requests: r.requests, Caps: r.caps,
-		Transactions: r.txns, Ancestry: walker, Guard: r.guard, Placement: opsHost{r},
+		Transactions: r.txns, Ancestry: walker, Guard: r.guard,
 		DataPool: r.cfg.DataPool, ObjectSize: r.cfg.ObjectSize,
 		Recreated: func(s *sessions.Session, in *cache.Inode) { r.recovery.Recreated(s, in) }}
 	r.ops.Register()
-
-	r.ops.AddVxattr(pinXattr, ops.Vxattr{Set: boundOp{r, &opSetPin}, Get: func(in *cache.Inode) string { return fmt.Sprint(in.Rec.ExportPin() - 1) }})
-	r.ops.AddVxattr(sharedXattr, ops.Vxattr{Set: boundOp{r, &opShare}, Get: func(in *cache.Inode) string { return fmt.Sprint(r.sharing(in.Ino())) }})
-	for _, name := range []string{distributedXattr, randomXattr} {
-		r.ops.AddVxattr(name, ops.Vxattr{Set: boundOp{r, &opSetRule}, Get: func(in *cache.Inode) string { return string(appendRule(in, nil, name)) }})
-	}
 }
 
 func (r *Rank) settle() { r.requests.Settle() }
@@ -53,24 +45,18 @@ func (r *Rank) dropPrepare(from wire.Rank, id uint64) {
 	})
 }
 
-// opsHost implements namespace.Host, crossrank.Migrator and ops.Placement.
+// opsHost implements namespace.Host.
 type opsHost struct{ *Rank }
 
 func (r opsHost) Full() bool { return r.full() }
+
+func (r opsHost) Dissolve(q *request.Request, in *cache.Inode) errno.Code {
+	return r.migrator.Dissolve(q, in)
+}
 
 func (r opsHost) Unlinked(in, dir *cache.Inode) {
 	if r.env.Now >= r.strays.HeldUntil() {
 		dir = nil // only just after an import can its users be without caps
 	}
 	r.guard.Unlinked(in, dir)
-}
-
-func (r opsHost) Created(dn *cache.Dentry)                                { r.placeNew(dn) }
-func (r opsHost) Renamed(dn *cache.Dentry)                                { r.placeMoved(dn) }
-func (r opsHost) Recall(q *request.Request, dn *cache.Dentry) errno.Code  { return r.wantBack(q, dn) }
-func (r opsHost) Dissolve(q *request.Request, in *cache.Inode) errno.Code { return r.dissolve(q, in) }
-func (r opsHost) Rejoined(ent *update.Entry, in *cache.Inode)             { r.comeHome(ent, in) }
-func (r opsHost) Detach(ent *update.Entry, in *cache.Inode, name string)  { r.ceded(ent, in, name) }
-func (r opsHost) StableFrag(q *request.Request, in *cache.Inode) (*cache.Dir, errno.Code) {
-	return r.resting(q, in)
 }

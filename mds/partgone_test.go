@@ -76,7 +76,7 @@ func TestADirectoryIsRemovedThatIsBeingPinned(t *testing.T) {
 		rk.rest()
 		r, line, pin := rk.w[0].r, [2]wire.Rank{1, 0}, wire.Tid(0)
 		rk.crash = func(int) bool { // a part on its way home takes its time
-			if len(rk.mail[line]) == 0 || r.exports[d] != nil || v.c[0].replies[pin] != nil {
+			if len(rk.mail[line]) == 0 || r.subtrees.Export(d) != nil || v.c[0].replies[pin] != nil {
 				return false
 			}
 			_, is := rk.mail[line][0].(*wire.Export)

@@ -1,7 +1,6 @@
 package mds
 
 import (
-	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -18,11 +17,16 @@ func (r *Rank) fromPeer(ev *Event) {
 	if r.env.State == stateStopped { // perhaps before it had read what it needs: it is said to the next holder again
 		return
 	}
-	if r.aboutLoad(ev) || r.locks.Handle(ev.Rank, ev.Msg) || r.guard.Handle(ev.Rank, ev.Msg) {
+	if r.locks.Handle(ev.Rank, ev.Msg) || r.guard.Handle(ev.Rank, ev.Msg) {
 		return
 	}
 	starts := replica.Starts(ev.Msg)
 	switch ev.Msg.(type) {
+	case *wire.RankLoad, *wire.MoveDir, *wire.SpreadDir, *wire.MoveEnded: // these may be lost
+		if r.env.Active() && !r.placer.Handle(ev.Rank, ev.Msg) {
+			r.balancer.Handle(ev.Rank, ev.Msg)
+		}
+		return
 	case *wire.Export, *wire.GiveBack, *wire.Sums, *wire.HandOn, *wire.Prepare, *wire.Climb, *wire.Charge:
 		starts = true
 	}
@@ -32,28 +36,11 @@ func (r *Rank) fromPeer(ev *Event) {
 		}
 		return
 	}
-	if r.replicas.Handle(ev.Rank, ev.Instance, ev.Msg) || r.stats.Handle(ev.Rank, ev.Msg) || r.txns.Handle(ev.Rank, ev.Msg) {
-		return
-	}
-	switch m := ev.Msg.(type) {
-	case *wire.QuotaNotice:
+	switch from, msg := ev.Rank, ev.Msg; {
+	case r.replicas.Handle(from, ev.Instance, msg), r.stats.Handle(from, msg):
+	case r.txns.Handle(from, msg), r.migrator.Handle(from, msg):
+	case msg.WireType() == wire.TQuotaNotice:
 		r.quotas.NotifyClients()
-	case *wire.Export:
-		r.onExport(ev.Rank, m)
-	case *wire.Imported:
-		r.onImported(ev.Rank, m)
-	case *wire.ExportEnd:
-		r.onExportEnd(ev.Rank, m)
-	case *wire.ExportAsk:
-		r.onExportAsk(ev.Rank, m)
-	case *wire.ImportEnded:
-		r.onImportEnded(ev.Rank, m)
-	case *wire.GiveBack:
-		r.onGiveBack(ev.Rank, m)
-	case *wire.Kept:
-		r.onKept(m)
-	case *wire.HandOn:
-		r.onHandOn(ev.Rank, m)
 	default:
 		r.logf(LogWarn, "mds.%d: unexpected %v", ev.Rank, ev.Msg.WireType())
 	}
@@ -87,39 +74,17 @@ func (r *Rank) peerUp(to wire.Rank) {
 	r.locks.Deadlocks.PeerUp(r.env.Now)
 	r.stats.PeerUp(to)
 	r.replicas.PeerUp(to)
-	r.spread.PeerUp(to)
-	for _, x := range r.sortedExports() {
-		if x.To == to && x.offered && !x.acked {
-			r.offer(x)
-		}
-	}
-	for _, m := range r.subtrees.Sorted() {
-		if m.Rank != to {
-			continue
-		}
-		switch {
-		case m.State == record.Importing && !m.Installing:
-			r.peers.Send(to, r.log.End(), &wire.Imported{Ino: m.Ino, Attempt: m.Attempt})
-			r.peers.Send(to, r.log.End(), &wire.ExportAsk{Ino: m.Ino, Attempt: m.Attempt})
-		case m.State == record.Exported && !m.Acknowledged:
-			r.peers.Send(to, r.log.End(), r.subtrees.Outcome(m))
-		}
-		if m.State == record.Exported && m.Awaited() {
-			r.peers.Send(to, 0, &wire.GiveBack{Ino: m.Ino})
-		}
-	}
+	r.placer.PeerUp(to)
+	r.migrator.PeerUp(to)
 }
 
-// askEnds is peerUp for what a replay found undecided: the ranks it came from are asked.
-func (r *Rank) askEnds() {
-	if r.fault(FaultNoAsk) {
+// answerForStopped stands in for the answers of stopped ranks, which a failover may have lost.
+func (r *Rank) answerForStopped() {
+	if !r.log.Writable() || r.env.State < stateReconnect && !r.txns.Resolving() {
 		return
 	}
-	asked := map[wire.Rank]bool{}
-	for _, m := range r.subtrees.Sorted() {
-		if (m.State == record.Importing || m.State == record.Exported && !m.Named) && !asked[m.Rank] {
-			asked[m.Rank] = true
-			r.peerUp(m.Rank)
-		}
+	if r.txns.RanksStopped(); r.env.Active() {
+		r.migrator.RanksStopped()
+		r.stats.RanksStopped()
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/crossrank"
+	"github.com/capstan-fs/capstan/mds/internal/diag"
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/guard"
@@ -91,7 +92,7 @@ func (c *Config) fill() {
 	c.MaxCaps = cmp.Or(c.MaxCaps, 1_000_000)
 	c.MaxFileLocks = cmp.Or(c.MaxFileLocks, 100_000)
 	c.SegmentBytes = cmp.Or(c.SegmentBytes, 2<<20)
-	c.ExportNames = cmp.Or(c.ExportNames, exportNames)
+	c.ExportNames = cmp.Or(c.ExportNames, 20_000)
 	c.DirSplit = cmp.Or(c.DirSplit, 10_000)
 	c.DirMerge = cmp.Or(c.DirMerge, c.DirSplit/64)
 	c.MaxSegments = cmp.Or(c.MaxSegments, 8)
@@ -123,7 +124,6 @@ type Rank struct {
 	locator  *subtree.Locator
 	replicas *replica.Manager
 	stats    *rstat.Tracker
-	delay    subtree.Delay
 	data     purge.IO
 	strays   *namespace.Strays
 	cuts     *purge.Truncator
@@ -132,15 +132,10 @@ type Rank struct {
 
 	root *cache.Inode
 
-	partHomes  partHomes
-	dirSpreads []*dirSpread         // directories whose names become several ranks' (fragspread.go)
-	exports    map[wire.Ino]*export // on their way to another rank
-	freezes    FreezeCounts
-	evac       evacuation
-	gone       []*cache.Inode // given away in this step
+	migration
+	explain *diag.Explainer
 
 	earlyPeers []Event
-	ended      []func() // who wanted hand-overs that have ended
 
 	// sessions and requests
 	requests *request.Pipeline
@@ -150,8 +145,6 @@ type Rank struct {
 	ops      *ops.Server
 
 	reserve reserveState
-	bal     balance
-	spread  spread
 	counts  Counts
 	trace   trace.Tracer
 }
@@ -171,7 +164,6 @@ func New(cfg Config) *Rank {
 		cfg:      cfg,
 		env:      env.Env{Rank: cfg.Rank, Epoch: cfg.Epoch, InoRanges: cfg.InoRanges, State: clustermap.RankBoot},
 		subtrees: subtree.NewTable(cfg.Rank),
-		exports:  map[wire.Ino]*export{},
 	}
 	r.env.Log = func(l env.Level, format string, args ...any) { r.logf(LogLevel(l), format, args...) }
 	r.env.Exit = func(err error) { r.eff.Exit = err }
@@ -188,7 +180,7 @@ func New(cfg Config) *Rank {
 	r.cache.SetLimit(cfg.CacheBytes)
 	r.updates = update.New(&r.log, r.cache, update.Hooks{Changing: func(dn *cache.Dentry) { r.stats.NoteChange(dn) },
 		Submitted: func(ch *cache.Change) { r.frags.Updated(ch) }})
-	r.frags = dirfrag.New(fragHost{r, r.updates}, r.cache, &r.inos)
+	r.frags = dirfrag.New(fragHost{r, r.updates, r.subtrees}, r.cache, &r.inos)
 	r.locator = &subtree.Locator{Env: &r.env, Table: r.subtrees, Cache: r.cache, Index: r.index, Frags: r.frags}
 	r.txns = &crossrank.Manager{}
 	r.initSessions()
@@ -197,7 +189,9 @@ func New(cfg Config) *Rank {
 	r.initRequests()
 	r.initQuotas()
 	r.initFileLocks()
+	r.initMigration()
 	r.initRecovery()
+	r.initDiagnostics()
 	r.seedBugs()
 	return r
 }
@@ -245,11 +239,9 @@ func (r *Rank) Step(ev Event) *Effects {
 
 // armTimers sets the deadlines that follow from the state in which a step ends.
 func (r *Rank) armTimers() {
-	r.env.Timers.Set(&r.spread.timer, r.spreadDeadline())
-	for _, x := range r.exports {
-		r.env.Timers.Set(&x.timer, r.exportDeadline(x))
-	}
-	if len(r.ended)+r.requests.Ready() > 0 {
+	r.placer.ArmTimer()
+	r.migrator.ArmTimers()
+	if r.requests.Ready() > 0 {
 		r.env.StepSoon()
 	}
 }
@@ -284,7 +276,7 @@ func (r *Rank) dispatch(ev *Event) {
 		if ev.FSMap != nil {
 			alone := !r.env.HadOthers()
 			if r.env.FSMap = ev.FSMap; alone && r.env.HadOthers() && r.env.State == stateActive {
-				r.indexDirs()
+				r.cache.IndexDirs()
 			}
 			r.env.WakeMapWaiters(true)
 			r.answerForStopped()
@@ -306,21 +298,16 @@ func (r *Rank) dispatch(ev *Event) {
 func (r *Rank) background() {
 	r.requests.ReleaseThrottled()
 	r.quotas.Run()
-	r.tendBalance()
-	r.tendFrags()
-	r.tendDirSpreads()
-	if r.replicas.Run() {
-		r.settle()
-	}
-	r.tendParts()
-	r.tendExports()
-	r.tellEnded()
-	r.tendSpread()
+	r.settleIf(r.env.Active() && r.balancer.Run())
+	r.runFrags()
+	r.settleIf(r.env.Active() && r.distributor.Run())
+	r.settleIf(r.replicas.Run())
+	r.settleIf(r.env.Active() && r.distributor.ReturnIdle(r.cfg.BalanceNs, 2*uint64(r.cfg.DirSplit)))
+	r.migrator.Run()
+	r.settleIf(r.env.Active() && r.placer.Run())
 	r.txns.Run()
 	r.replayPeers()
-	if r.env.WakeMapWaiters(false) {
-		r.settle()
-	}
+	r.settleIf(r.env.WakeMapWaiters(false))
 	if r.env.State == stateActive { // earlier, a client may still report that it has a stray open
 		r.strays.Run(r.env.Now, r.inos.Next(), r.log.InFlight() == 0)
 	}
@@ -328,10 +315,8 @@ func (r *Rank) background() {
 		r.cuts.Run(r.log.Durable())
 		r.settle()
 	}
-	if r.stats.Run() {
-		r.settle()
-	}
-	r.beginAnew()
+	r.settleIf(r.stats.Run())
+	r.migrator.Trim()
 	r.cache.RunIndexWaits()
 	r.segmentHead()
 	r.log.ExpireIfDue()
@@ -339,8 +324,15 @@ func (r *Rank) background() {
 	r.cache.DropIdle()
 	r.recall.Run(r.requests.Crowded())
 	r.requests.AdmitWaiting()
-	r.evacuate()
-	r.retire()
+	if r.evacuator.Needed() {
+		r.retire()
+	}
+}
+
+func (r *Rank) settleIf(worked bool) {
+	if worked {
+		r.settle()
+	}
 }
 
 // awaited reports whether an effect waits for the journal.

@@ -253,7 +253,7 @@ func (rk *ranks) oneOwner(u *user, ino wire.Ino) {
 		if in := w.r.cache.Inode(ino); in != nil && !in.IsStub() && w.cfg.Rank != own {
 			rk.t.Errorf("%v is mds.%d's, and in the cache of mds.%d", ino, own, w.cfg.Rank)
 		}
-		if m := w.r.subtrees.Get(ino); m != nil && m.State == record.Importing || len(w.r.exports) > 0 {
+		if m := w.r.subtrees.Get(ino); m != nil && m.State == record.Importing || w.r.subtrees.NumExports() > 0 {
 			rk.t.Errorf("%v is pending at mds.%d, or that is exporting", ino, w.cfg.Rank)
 		}
 	}

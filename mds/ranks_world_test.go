@@ -432,7 +432,7 @@ func (rk *ranks) owner(ino wire.Ino) wire.Rank {
 		if m := w.r.subtrees.Get(ino); m != nil && m.State == record.Importing {
 			rk.t.Fatalf("%v is pending at mds.%d", ino, w.cfg.Rank)
 		}
-		if len(w.r.exports) > 0 {
+		if w.r.subtrees.NumExports() > 0 {
 			rk.t.Fatalf("mds.%d is exporting", w.cfg.Rank)
 		}
 	}

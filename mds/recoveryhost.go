@@ -78,13 +78,15 @@ func (r recoveryHost) FinishTruncations(done func()) {
 func (r recoveryHost) Enter(state clustermap.RankState) {
 	switch r.setState(state); state {
 	case clustermap.RankReconnect:
-		r.askEnds()
+		for _, rank := range r.migrator.Hooks.Unresolved() {
+			r.peerUp(rank)
+		}
 	case clustermap.RankClientReplay:
-		r.uniteAll() // the replayed requests may have run after that
+		r.migrator.Resume() // the replayed requests may have run after that
 	case clustermap.RankActive:
 		if r.env.HadOthers() {
-			r.awaitGuests() // an import may have ended just before the failure
-			r.indexDirs()
+			r.migrator.Host.HoldPurges() // an import may have ended just before the failure
+			r.cache.IndexDirs()
 		}
 		r.stats.Resume()
 	}

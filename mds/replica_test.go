@@ -210,13 +210,13 @@ func TestAWayUpThatLeadsInACircleEnds(t *testing.T) {
 	rk.rest()
 	u.create(in, "f") // so that it is in the cache
 	r := rk.w[1].r
-	r.setPin(r.cache.Inode(d), 0)
+	r.cache.Inode(d).Rec.SetExportPin(0)
 	r.replicas.Ancestors.Value(up).Up = in
 	r.subtrees.Set(r.subtrees.Get(d).Subtree) // so that it looks for rules
 	if path := r.replicas.Ancestors.Path(r.cache.Inode(in)); len(path) > 1<<16 {
 		t.Errorf("%d bytes", len(path))
 	}
-	if _, why, _ := r.ruleFor(r.cache.Inode(in), in); why != "" {
+	if _, why, _ := r.placer.Target(r.cache.Inode(in), in); why != "" {
 		t.Errorf("a rule that nobody has set: %s", why)
 	}
 	if yes, _ := r.replicas.Ancestors.Within(up, 12345); yes {

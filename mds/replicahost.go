@@ -12,8 +12,6 @@ func (r *Rank) initReplicas() {
 	deps := replica.Deps{Env: &r.env, Cache: r.cache, Subtrees: r.subtrees, Locator: r.locator,
 		Updates: r.updates, Peers: r.peers, Engine: r.engine, Log: &r.log}
 	r.replicas = replica.New(deps, r.sessions.Quiet)
-	r.replicas.Ancestors.OnChange = r.spread.RetryDeferred
-	r.replicas.Attrs.OnChange = r.noteRule
 	r.stats = rstat.New(deps, &r.replicas.Rstats, r.txns, &r.cfg.NestLagNs)
 }
 

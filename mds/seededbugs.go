@@ -10,8 +10,10 @@ import (
 	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/deadlock"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/migrate"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/ops"
 	"github.com/capstan-fs/capstan/mds/internal/output"
@@ -127,6 +129,23 @@ func (r *Rank) seedFault(f Fault) {
 		r.replicas.Ancestors.Hooks.Lock = func(wire.Ino) *locker.Lock { return nil }
 
 		// Migration.
+	case FaultServePending:
+		accept := r.migrator.Hooks.Accept
+		r.migrator.Hooks.Accept = func(row *subtree.Row) {
+			accept(row)
+			r.migrator.Handle(row.Rank, &wire.ExportEnd{Ino: row.Ino, Attempt: row.Attempt, Won: true})
+		}
+	case FaultNoAsk:
+		r.migrator.Hooks.Unresolved = func() []wire.Rank { return nil }
+	case FaultLeasesStay:
+		r.migrator.Hooks.Leases = func(*cache.Dentry) []*cache.Lease { return nil }
+	case FaultOldJournal:
+		r.migrator.Hooks.Trim = func() journal.Pos {
+			r.cache.FlushAll()
+			return 0
+		}
+	case FaultNoGuests:
+		r.migrator.Host = eagerPurges{r.migrator.Host}
 	}
 }
 
@@ -165,6 +184,10 @@ func (r guessingResolve) Resolve(done func()) {
 	r.txns.AbortFrom(func(wire.Rank) bool { return true })
 	r.recoveryHost.Resolve(done)
 }
+
+type eagerPurges struct{ migrate.Host }
+
+func (eagerPurges) HoldPurges() {}
 
 type allDurable struct{}
 

@@ -304,8 +304,8 @@ func TestEphemeralPinsOutliveARank(t *testing.T) {
 		if want := placement.RankFor(d, 2); own != want {
 			t.Errorf("directory %d is at mds.%d, belongs to mds.%d", i, own, want)
 		}
-		if in := rk.w[own].r.cache.Inode(d); in != nil && !strings.Contains(rk.w[own].r.mustStay(in), "place") {
-			t.Errorf("directory %d may be moved on: %q", i, rk.w[own].r.mustStay(in))
+		if in := rk.w[own].r.cache.Inode(d); in != nil && !strings.Contains(rk.w[own].r.placer.Holds(in), "place") {
+			t.Errorf("directory %d may be moved on: %q", i, rk.w[own].r.placer.Holds(in))
 		}
 	}
 	rk.fsck("in the end")
@@ -330,12 +330,12 @@ func TestPlacingWaitsForNoLostWord(t *testing.T) {
 		return asks
 	}
 	w := rk.w[0]
-	w.r.spread.ScanAt(root, w.now) // as after a start
+	w.r.placer.ScanAt(root, w.now) // as after a start
 	for range 3 {
 		w.tick(1e6)
 		rk.quiet()
 	}
-	if lost == 0 || w.r.spread.Current() == 0 {
+	if lost == 0 || w.r.placer.Current() == 0 {
 		t.Fatal("mds.1 was not asked whether a rule has placed /far")
 	}
 	rk.dial[[2]wire.Rank{0, 1}] = true

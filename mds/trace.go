@@ -33,7 +33,7 @@ type TraceBatch struct {
 func (r *Rank) TraceOn(name string) error {
 	var only wire.Ino
 	if name != "" {
-		in, err := r.find(name)
+		in, err := r.explain.Find(name)
 		if err != nil {
 			return err
 		}

@@ -5,11 +5,10 @@ import (
 	"math"
 	"slices"
 
-	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
-	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/crossrank"
+	"github.com/capstan-fs/capstan/mds/internal/diag"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
-	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/waits"
@@ -66,16 +65,24 @@ type JournalInfo struct {
 }
 
 // Journal shows it; zero before there is one.
-func (r *Rank) Journal() (j JournalInfo) {
+func (r *Rank) Journal() JournalInfo {
 	if !r.log.Writable() {
-		return j
+		return JournalInfo{}
 	}
-	j = JournalInfo{Durable: uint64(r.log.Durable()), End: uint64(r.log.End()), InFlight: r.log.InFlight()}
-	if j.InFlight > 0 {
-		j.SinceMs = (r.env.Now - r.log.LastWrite()) / 1e6
-	}
-	return j
+	return JournalInfo{uint64(r.log.Durable()), uint64(r.log.End()), r.log.InFlight(), r.explain.WriteAgeMs()}
 }
+
+func (r *Rank) initDiagnostics() {
+	x := &diag.Explainer{Pipeline: r.requests}
+	x.Waits = append(x.Waits, r.txns.Blockers, r.ops.Blockers, r.locks.Blockers, r.quotas.Blockers,
+		func(q *request.Request) []waits.Blocker { return r.migrator.Blockers(q, x.Inode) })
+	x.Holders = append(x.Holders, r.txns.Holder, func(o locker.Owner, _ string) []waits.Blocker { return r.ops.Holder(o) })
+	r.explain = x
+}
+
+// Throttling says why the rank holds requests back, one sentence for each cause. Short waits are
+// normal under load and are left out.
+func (r *Rank) Throttling() []string { return r.requests.Throttling() }
 
 // Why lists what waits, requests first.
 func (r *Rank) Why() []Wait { return r.waits(asksShown) }
@@ -95,7 +102,7 @@ func (r *Rank) waits(asks int) []Wait {
 	}
 	for _, q := range r.requests.Internals() { // a directory that another rank asks back
 		w := r.waitOf(q)
-		w.Who = r.asker(q)
+		w.Who = r.migrator.Initiator(q)
 		out = append(out, w)
 	}
 	for _, s := range r.sessions.All() {
@@ -125,7 +132,7 @@ func (r *Rank) waits(asks int) []Wait {
 
 // WhyOf is what of it concerns an inode, by number or path.
 func (r *Rank) WhyOf(name string) ([]Wait, error) {
-	in, err := r.find(name)
+	in, err := r.explain.Find(name)
 	if err != nil {
 		return nil, err
 	}
@@ -138,38 +145,13 @@ func (r *Rank) Clock(now int64) { r.env.Now = max(r.env.Now, now) }
 func (r *Rank) waitOf(q *request.Request) Wait {
 	s := q.Session
 	w := Wait{Kind: "request", What: q.String(), Who: r.nameOfClient(s.ID()), Client: s.Instance.String(), Host: s.Mount(), Tid: uint64(q.Tid), PID: q.PID,
-		Op: q.Verb(), Ino: q.Ino.String(), Name: q.Name, Stage: q.Stage(), SinceMs: (r.env.Now - q.Began()) / 1e6, about: r.about(q), ForRanks: r.ranksBehind(q)}
-	switch w.Stage {
-	case "lock":
-		if l := q.WaitingOn(); l != nil {
-			w.Lock, w.On = l.String(), r.ownersOf(l, q)
-		}
-	case "caps":
-		if q.In != nil {
-			w.On = r.asksOn(q.In, s.ID())
-		}
-	case "file-lock":
-		for _, b := range r.locks.Blockers(q) {
-			w.On = append(w.On, On(b))
-		}
-	case "quiet":
-		w.On = []On{{Kind: "silence", Text: "sessions of before the take-over to be silent long enough", DeadlineMs: max(0, (r.sessions.QuietUntil()-r.env.Now)/1e6)}}
-	case "numbers":
-		w.On = []On{r.onJournal(r.log.End())}
-	case "object":
-		w.On = []On{{Kind: "object", Text: "the OSDs: " + q.Reason, Ino: q.Ino.String()}}
+		Op: q.Verb(), Ino: q.Ino.String(), Name: q.Name, Stage: q.Stage(), SinceMs: (r.env.Now - q.Began()) / 1e6, about: r.about(q),
+		ForRanks: crossrank.Dependents(q), On: blockersOn(r.explain.Request(q))}
+	if l := q.WaitingOn(); l != nil && q.Reason == request.WaitLock {
+		w.Lock = l.String()
 	}
-	if on := r.throttleOwners(q); len(on) > 0 {
-		w.On = on
-	}
-	if on := r.moveOwners(q); len(on) > 0 {
-		w.On = on
-	}
-	if on := blockersOn(append(r.txns.Blockers(q), r.ops.Blockers(q)...)); len(on) > 0 {
-		w.On = on
-	}
-	if len(w.On) == 0 { // woken and not yet run, or a reason of a later day
-		w.On = []On{{Kind: "rank", Text: fmt.Sprintf("mds rank %d: %s", r.cfg.Rank, q.Reason), Rank: int32(r.cfg.Rank)}}
+	if to := r.migrator.Target(q); to != wire.NoRank {
+		w.ForRanks = append(w.ForRanks, int32(to))
 	}
 	return w
 }
@@ -185,77 +167,6 @@ func (r *Rank) about(q *request.Request) []wire.Ino {
 	return list
 }
 
-// ownersOf names whom a lock waits for: clients that have more than the row it is heading for
-// allows, replicas, holders, and for q those before it in the queue.
-func (r *Rank) ownersOf(l *locker.Lock, q *request.Request) (out []On) {
-	obj := l.Object()
-	if mask := l.Type().Mask(); mask != 0 {
-		in, _ := obj.(*cache.Inode)
-		dn, _ := obj.(*cache.Dentry)
-		if in == nil {
-			in = replica.InodeOf(obj)
-		}
-		for i, n := 0, obj.Clients(); i < n; i++ {
-			c := obj.Client(i)
-			if c.Issued&mask&^locker.AllowedAtGoal(obj, c.Client) != 0 {
-				out = append(out, On(r.caps.Revokes.Blocker(c.Client, in, dn)))
-			}
-		}
-	}
-	for _, rank := range l.Gathering() {
-		out = append(out, On{Kind: "rank", Rank: rank, Text: fmt.Sprintf("mds rank %d to acknowledge %v", rank, l)})
-	}
-	if l.Recovering() {
-		out = append(out, On{Kind: "recovery", Text: "the size, which is being read from the objects"})
-	}
-	for _, o := range l.Owners() {
-		if q == nil || o != q.Locks.Owner {
-			out = append(out, r.onRequest(o, "holds it"))
-		}
-	}
-	if q != nil && len(out) == 0 {
-		for _, o := range l.Queue() {
-			if o == q.Locks.Owner {
-				break
-			}
-			out = append(out, r.onRequest(o, "is before it in the queue"))
-		}
-	}
-	return out
-}
-
-// onRequest names another request by whom a lock is held, or who is first.
-func (r *Rank) onRequest(o locker.Owner, how string) On {
-	if on := append(r.txns.Holder(o, how), r.ops.Holder(o)...); on != nil {
-		return On(on[0])
-	}
-	s := r.sessions.Find(o.Client)
-	if s == nil {
-		return On{Kind: "rank", Rank: int32(r.cfg.Rank), Text: fmt.Sprintf("the rank's own work (%v) %s", o, how)}
-	}
-	for _, q := range r.requests.Parked(s) {
-		if q.Locks.Owner == o {
-			return On{Kind: "request", Client: s.Instance.String(), Host: s.Mount(), Tid: uint64(q.Tid), SinceMs: (r.env.Now - q.Began()) / 1e6, Text: fmt.Sprintf("%v of %s %s", q, s.Mount(), how)}
-		}
-	}
-	return On{Kind: "request", Client: s.Instance.String(), Host: s.Mount(), Text: fmt.Sprintf("a request of %s (%v) %s", s.Mount(), o, how)}
-}
-
-// asksOn names the clients but one that owe something of in.
-func (r *Rank) asksOn(in *cache.Inode, but uint64) (out []On) {
-	for _, rec := range in.Caps.All() {
-		if rec.Client != but && rec.Revoking() {
-			out = append(out, On(r.caps.Revokes.Blocker(rec.Client, in, nil)))
-		}
-	}
-	if len(out) == 0 {
-		for i := range in.Lock {
-			out = append(out, r.ownersOf(&in.Lock[i], nil)...)
-		}
-	}
-	return out
-}
-
 // heldAnswers are the replies to s that wait for the journal.
 func (r *Rank) heldAnswers(s *sessions.Session) (out []Wait) {
 	for pos, m := range s.Held {
@@ -263,16 +174,11 @@ func (r *Rank) heldAnswers(s *sessions.Session) (out []Wait) {
 		if !ok {
 			continue
 		}
-		on := r.onJournal(pos)
+		on := On(r.explain.Journal(pos)[0])
 		out = append(out, Wait{Kind: "answer", What: fmt.Sprintf("the answer to tid %d", rep.Tid&^wire.ReadTid), Who: r.nameOfClient(s.ID()), Client: s.Instance.String(),
 			Host: s.Mount(), Tid: uint64(rep.Tid), Stage: "journal", SinceMs: on.SinceMs, On: []On{on}})
 	}
 	return out
-}
-
-func (r *Rank) onJournal(pos journal.Pos) On {
-	j := r.Journal()
-	return On{Kind: "journal", SinceMs: j.SinceMs, Text: fmt.Sprintf("the journal of rank %d: durable up to %d, %d is needed; %d writes under way, the newest for %d ms", r.cfg.Rank, j.Durable, pos, j.InFlight, j.SinceMs)}
 }
 
 func (r *Rank) waitOfAsk(a *issuer.Revoke, stage issuer.Stage) Wait {

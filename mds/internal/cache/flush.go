@@ -216,3 +216,15 @@ func (c *Cache) RunIndexWaits() {
 		c.WhenIndexed(w.dn, w.fn)
 	}
 }
+
+// IndexDirs writes the index entries of all dirty directories, once other ranks depend on them. An
+// old entry of a directory and a new one of its former ancestor could form a cycle.
+func (c *Cache) IndexDirs() {
+	isDir := func(dn *Dentry) bool { return dn.kind == record.Primary && dn.typ == record.ModeDir }
+	for _, d := range slices.Clone(c.dirty) {
+		dirty := d.DirtyDentries()
+		if i := slices.IndexFunc(dirty, isDir); i >= 0 {
+			c.WhenIndexed(dirty[i], func() {}) // the whole dirfrag is written
+		}
+	}
+}

@@ -24,6 +24,7 @@ const (
 	ENOSPC       Code = 28
 	EROFS        Code = 30
 	EMLINK       Code = 31
+	EDOM         Code = 33
 	ERANGE       Code = 34
 	EDEADLK      Code = 35
 	ENAMETOOLONG Code = 36

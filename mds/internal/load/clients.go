@@ -3,8 +3,6 @@ package load
 import (
 	"math"
 	"math/bits"
-
-	"github.com/capstan-fs/capstan/mds/internal/placement"
 )
 
 // clientSet estimates how many clients have changed a directory recently. Each sets one of 128
@@ -31,7 +29,7 @@ func (c *clientSet) rotate(epoch uint32) {
 
 func (c *clientSet) add(epoch uint32, client uint64) {
 	c.rotate(epoch)
-	h := placement.Mix(client ^ placement.Mix(uint64(c.since)+1))
+	h := Mix(client ^ Mix(uint64(c.since)+1))
 	c.now[h>>6&1] |= 1 << (h & 63)
 }
 
@@ -39,4 +37,13 @@ func (c *clientSet) count(epoch uint32) uint32 {
 	c.rotate(epoch)
 	n := max(bits.OnesCount64(c.now[0])+bits.OnesCount64(c.now[1]), bits.OnesCount64(c.before[0])+bits.OnesCount64(c.before[1]))
 	return uint32(math.Round(-128 * math.Log(1-min(float64(n), 127.5)/128)))
+}
+
+// Mix scrambles the bits of a number.
+func Mix(h uint64) uint64 {
+	h ^= h >> 33
+	h *= 0xff51afd7ed558ccd
+	h ^= h >> 33
+	h *= 0xc4ceb9fe1a85ec53
+	return h ^ h>>33
 }

@@ -100,6 +100,14 @@ func (f *Fixture) add(dir *cache.Inode, name string, ino wire.Ino, mode uint32) 
 	return in
 }
 
+// SetRanks installs an FSMap with n active ranks.
+func (f *Fixture) SetRanks(n int) {
+	f.Env.FSMap = &clustermap.FSMap{MaxRanks: uint32(n), Ranks: map[wire.Rank]clustermap.RankInfo{}}
+	for i := range wire.Rank(n) {
+		f.Env.FSMap.Ranks[i] = clustermap.RankInfo{State: clustermap.RankActive, InoRanges: []uint64{uint64(i) + 1}}
+	}
+}
+
 // Client opens a session.
 func (f *Fixture) Client(id uint64) *sessions.Session {
 	return f.Sessions.Add(wire.Instance{Nonce: id}, "host:/mnt", sessions.Open)
@@ -186,6 +194,11 @@ func (cacheHost) Dropped(wire.Ino)                     {}
 func (capHost) Released(*cache.Inode)                  {}
 func (cacheHost) Released(*cache.Inode)                {}
 func (cacheHost) WatchLoner(*cache.Inode, int64)       {}
+func (cacheHost) Dropped(wire.Ino)                     {}
+func (host) OldestDirty() (journal.Pos, bool)          { return 0, false }
+func (host) FlushBefore(journal.Pos)                   {}
+func (fragHost) MustMerge(*cache.Dir) bool             { return false }
+func (fragHost) MustStaySplit(*cache.Dir) bool         { return false }
 func (fragHost) Limits() dirfrag.Limits                { return dirfrag.Limits{Split: 1 << 30} }
 func (capHost) Prepared(*cache.Inode) bool             { return false }
 func (capHost) Distributed(*cache.Inode) bool          { return false }

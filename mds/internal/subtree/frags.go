@@ -142,3 +142,26 @@ func RejoinedDir(c *cache.Cache, in *cache.Inode) *cache.Inode {
 	}
 	return nil
 }
+
+// MaxEntries is how many entries an export can afford to walk several times in a step.
+const MaxEntries = 100_000
+
+// MustMerge reports whether d is an imported fragment that is to return in one piece.
+func (t *Table) MustMerge(d *cache.Dir) bool {
+	m := t.FragRow(d.Inode())
+	return m != nil && m.MustMerge && d.Header.Entries <= MaxEntries
+}
+
+// MovesInPieces reports whether a migration needs the fragments of d.
+func (t *Table) MovesInPieces(d *cache.Dir) bool {
+	m := t.FragRow(d.Inode())
+	return m != nil && m.MustDetach || t.exports[d.Inode().Ino()] != nil || t.FragExporting(d)
+}
+
+// Range returns the fragment numbers of d: fewer than all if it is an imported fragment.
+func (t *Table) Range(d *cache.Dir) (begin, end uint64) {
+	if m := t.FragRow(d.Inode()); m != nil {
+		begin, _ = cache.FragNumber(m.Name)
+	}
+	return begin, FragEnd(d.Inode()) >> cache.FragShift
+}

@@ -104,3 +104,9 @@ func (t *Table) WhenThawed(c *cache.Cache, m *Row, fn func()) bool {
 	}
 	return x != nil
 }
+
+// NumExports counts the exports in progress.
+func (t *Table) NumExports() int { return len(t.exports) }
+
+// Frozen reports whether d is in a frozen subtree.
+func (t *Table) Frozen(d *cache.Dir) bool { return t.FrozenBy(d.Inode()) != nil }

@@ -181,8 +181,13 @@ func (t *Table) Sorted() []*Row {
 	return slices.SortedFunc(maps.Values(t.rows), func(a, b *Row) int { return cmp.Compare(a.Ino, b.Ino) })
 }
 
+// Roots lists the subtrees that are here or arriving, and whose dentries are not.
+func (t *Table) Roots() []*Row {
+	return slices.DeleteFunc(t.Sorted(), func(m *Row) bool { return m.Named || m.Is(record.Exported) })
+}
+
 // Apart reports whether this rank has both the directory and its dentry, but has yet to link them.
-func (t *Table) Apart(m *Row) bool { return m.Apart(t.self) }
+func (t *Table) Apart(m *Row) bool { return m != nil && m.Apart(t.self) }
 
 // Outcome is the message that tells the importer of m that the export is committed.
 func (t *Table) Outcome(m *Row) *wire.ExportEnd {

@@ -1,0 +1,154 @@
+package migrate
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
+)
+
+const (
+	precopyTimeoutNs = 5e9  // for the next answer; slower clients are left to the freeze
+	precopyBatch     = 1024 // inodes per step
+
+	// Answers arrive roughly in order, so each step checks the oldest revokes. Tens of thousands
+	// may be open: above scanAlways, a scan of all is followed by scanPauseNs for each.
+	scanAlways  = 256
+	scanPauseNs = 5000
+)
+
+// precopy is the state of the Recalling phase. Clients return idle caps and all leases before the
+// freeze, because a kernel cannot drop a name while a request is parked in its directory.
+type precopy struct {
+	inodes     []*cache.Inode  // to visit
+	secondPass []*cache.Inode  // nil once it has begun
+	dentries   []*cache.Dentry // with leases, in the directory last visited
+	caps       []*cache.Inode  // with open revokes
+	leases     []*cache.Dentry // with open revokes
+	window     subtree.Window
+	lastAnswer int64
+	nextScan   int64
+	scanDue    bool
+}
+
+func (p *precopy) open() int { return len(p.caps) + len(p.leases) }
+
+func (p *precopy) deadline(now int64) int64 {
+	switch {
+	case p.scanDue:
+		return p.nextScan
+	case len(p.inodes)+len(p.dentries) > 0 && p.open() < p.window.Size():
+		return now + 1e5 // other events go first
+	}
+	return p.lastAnswer + precopyTimeoutNs
+}
+
+// collect forgets the revokes that were answered.
+func (p *precopy) collect(now int64) {
+	before := p.open()
+	for len(p.caps) > 0 && capsReturned(p.caps[0]) {
+		p.caps = p.caps[1:]
+	}
+	for len(p.leases) > 0 && leasesReturned(p.leases[0]) {
+		p.leases = p.leases[1:]
+	}
+	if p.scanDue = p.open() > scanAlways && now < p.nextScan; !p.scanDue {
+		p.nextScan = now + int64(before)*scanPauseNs
+		p.caps = slices.DeleteFunc(p.caps, capsReturned)
+		p.leases = slices.DeleteFunc(p.leases, leasesReturned)
+	}
+	if p.open() < before {
+		p.lastAnswer = now
+		p.window.Answered(before-p.open(), now)
+	}
+}
+
+func capsReturned(in *cache.Inode) bool {
+	return in.Dropped() || !slices.ContainsFunc(in.Caps.All(), (*caps.Record).Revoking)
+}
+
+func leasesReturned(dn *cache.Dentry) bool {
+	revoked := func(l *cache.Lease) bool { return l.RevokedAt != 0 }
+	return dn.Dropped() || !slices.ContainsFunc(dn.Leases(), revoked)
+}
+
+func (x *export) beginPrecopy() errno.Code {
+	inodes, e := x.walk()
+	if e == uncached {
+		return x.reread()
+	} else if e != errno.OK {
+		return e
+	}
+	p := &x.precopy
+	p.inodes, p.secondPass, p.window, p.lastAnswer = inodes, inodes, x.Delay.Window(x.Env.Now), x.Env.Now
+	for _, dn := range x.bounds {
+		x.announce(x.Table.Get(dn.Ino()))
+	}
+	x.phase, x.Root.Freezing = Recalling, true
+	return errno.OK
+}
+
+// recallIdle fills the window. It reports whether all answers have come, or clients have gone silent.
+func (x *export) recallIdle() bool {
+	p := &x.precopy
+	p.collect(x.Env.Now)
+	silent := x.Env.Now-p.lastAnswer >= precopyTimeoutNs
+	for n := 0; p.open() < p.window.Size() && n < precopyBatch; n++ {
+		switch {
+		case len(p.dentries) > 0:
+			if dn := pop(&p.dentries); x.revokeLeases(dn) {
+				p.leases = append(p.leases, dn)
+			}
+		case len(p.inodes) > 0:
+			x.visit(pop(&p.inodes))
+		case p.secondPass != nil && len(p.caps) == 0:
+			// A client that returned Fs on a directory may have kept leases in it.
+			p.inodes, p.secondPass = p.secondPass, nil
+		default:
+			return p.open() == 0 || silent
+		}
+	}
+	return silent
+}
+
+func (x *export) visit(in *cache.Inode) {
+	p := &x.precopy
+	if in.Dropped() {
+		return
+	}
+	if p.secondPass != nil && in.Caps.Len() > 0 {
+		if x.Caps.Reissue(in); !capsReturned(in) {
+			p.caps = append(p.caps, in)
+		}
+	}
+	p.dentries = x.leasedIn(in)
+}
+
+// leasedIn lists by name the dentries in a directory that have leases.
+func (x *export) leasedIn(in *cache.Inode) (list []*cache.Dentry) {
+	if in.Dir() == nil {
+		return nil
+	}
+	for _, dn := range in.Dir().All {
+		if len(x.Hooks.Leases(dn)) > 0 {
+			list = append(list, dn)
+		}
+	}
+	slices.SortFunc(list, func(a, b *cache.Dentry) int { return cmp.Compare(a.Name(), b.Name()) })
+	return list
+}
+
+// revokeLeases reports whether dn has any.
+func (x *export) revokeLeases(dn *cache.Dentry) bool {
+	x.Caps.Leases.RevokeAll(dn)
+	return len(dn.Leases()) > 0
+}
+
+func pop[T any](stack *[]T) T {
+	top := (*stack)[len(*stack)-1]
+	*stack = (*stack)[:len(*stack)-1]
+	return top
+}

@@ -1,0 +1,150 @@
+package migrate
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
+)
+
+// MaxFreezeNs ends a freeze that has no budget, which then starts over. What it waits for may be
+// waiting for it, through other ranks.
+const MaxFreezeNs = 10e9
+
+func (m *Migrator) sorted() []*export {
+	if len(m.exports) == 0 {
+		return nil
+	}
+	byRoot := func(a, b *export) int { return cmp.Compare(a.Root.Ino(), b.Root.Ino()) }
+	return slices.SortedFunc(maps.Values(m.exports), byRoot)
+}
+
+// Run continues the exports that can go on, cancels those whose request has ended, and reports the
+// moves that have ended.
+func (m *Migrator) Run() {
+	if len(m.exports)+len(m.exported)+len(m.callbacks) == 0 {
+		return
+	}
+	passed := func(deadline int64) bool { return deadline != 0 && deadline <= m.Env.Now }
+	for _, x := range m.sorted() {
+		if passed(x.lockDeadline()) {
+			x.phase, x.refusal = Answered, errno.EBUSY
+		}
+		x.late = x.late || passed(x.freezeDeadline())
+		if x.q.Alive() && (x.late || x.canAdvance() || !m.mayImport(x.Root, x.To) && x.To != m.Env.Rank) {
+			x.q.Requeue()
+		}
+	}
+	m.Requests.Settle()
+	for _, x := range m.sorted() {
+		if !x.q.Alive() {
+			x.cancel()
+		}
+	}
+	m.Requests.Settle()
+	for _, in := range m.exported {
+		m.Cache.Forget(in)
+	}
+	callbacks := m.callbacks
+	m.exported, m.callbacks = nil, nil
+	for _, fn := range callbacks {
+		fn()
+	}
+	m.Requests.Settle()
+}
+
+func (x *export) canAdvance() bool {
+	switch x.phase {
+	case Recalling:
+		return x.Env.Now >= x.deadline() || x.recallIdle()
+	case Flushing:
+		return x.trimDue || x.Env.Now >= x.deadline() || x.trimmed() && x.Table.Acknowledged(x.bounds)
+	case Draining:
+		return x.drained()
+	case Trimming:
+		return x.trimmed()
+	}
+	return x.phase == Ready || x.phase == Answered
+}
+
+// ArmTimers sets the deadlines at the end of a step.
+func (m *Migrator) ArmTimers() {
+	for _, x := range m.sorted() {
+		m.Env.Timers.Set(&x.timer, x.deadline())
+	}
+	if len(m.callbacks) > 0 {
+		m.Env.StepSoon()
+	}
+}
+
+func (x *export) deadline() int64 {
+	switch x.phase {
+	case Recalling:
+		return x.precopy.deadline(x.Env.Now)
+	case Flushing:
+		return x.precopy.lastAnswer + 2*precopyTimeoutNs
+	}
+	return timer.Earliest(x.lockDeadline(), x.freezeDeadline())
+}
+
+// lockDeadline limits the wait for clients to declare their file locks to the importer; 0: none.
+func (x *export) lockDeadline() int64 {
+	if x.phase != Offered || len(x.lockClients) == 0 {
+		return 0
+	}
+	return x.offeredAt + x.Sessions.Times.Revoke
+}
+
+func (x *export) hasBudget() bool { return !x.options.Patient && x.Config.FreezeNs != 0 }
+
+// freezeDeadline returns when the freeze must end; 0: never. At a busy rank, the answers to revokes
+// wait in its queue, perhaps twice. That does not count, since all other requests wait as long.
+func (x *export) freezeDeadline() int64 {
+	switch {
+	case !x.Root.Frozen:
+		return 0
+	case x.hasBudget():
+		return x.frozenAt + x.Config.FreezeNs + 2*x.Delay.Ns()
+	case x.phase == Answered || x.lockDeadline() != 0:
+		return 0
+	}
+	return x.frozenAt + MaxFreezeNs
+}
+
+// Trim starts the journal trims that exports have asked for in this step. Recursive statistics are
+// propagated first, because that changes records in the subtree.
+func (m *Migrator) Trim() {
+	m.trimmedAt = 0
+	for _, x := range m.sorted() {
+		if !x.trimDue && (x.phase == Flushing || x.phase == Trimming) {
+			m.Log.ExpireSoon() // the new segment may be durable by now
+		}
+		if !x.trimDue || !x.q.Alive() {
+			continue
+		}
+		x.trimDue = false
+		switch m.Stats.PropagateAll(); {
+		case x.phase == Flushing:
+			x.trimTo = m.trim()
+		case len(m.Stats.Loading()) > 0:
+			x.phase, x.busy, x.q.Reason = Draining, nil, "recursive statistics are being read"
+		default:
+			x.trimTo = m.Hooks.Trim()
+		}
+	}
+}
+
+// trim expires the whole journal, and returns its next start. The exports of one step share that.
+func (m *Migrator) trim() journal.Pos {
+	if m.Log.End() != m.trimmedAt {
+		m.Host.NewSegment()
+		m.trimmedAt = m.Log.End()
+	}
+	m.Log.ExpireBefore(m.Log.LastSegment())
+	return m.Log.LastSegment()
+}
+
+func (x *export) trimmed() bool { return !x.trimDue && x.Log.Start() >= x.trimTo }

@@ -1,0 +1,97 @@
+package placement
+
+import (
+	"fmt"
+
+	"github.com/capstan-fs/capstan/mds/internal/ancestry"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/replica"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Ephemeral pins are hidden xattrs. A directory's rank follows from them, its inode number and the
+// number of ranks, so nothing else is stored.
+const (
+	DistributedXattr = "ceph.dir.pin.distributed" // 1 hashes every child directory to a rank
+	RandomXattr      = "ceph.dir.pin.random"      // hashes this fraction of new descendants
+	placedXattr      = "ceph.dir.pin.placed"      // marks a directory that one of them has exported
+)
+
+// pinOf returns the rank of an export pin, or NoRank.
+func pinOf(in *cache.Inode) wire.Rank { return wire.Rank(in.Rec.ExportPin() - 1) }
+
+func has(in *cache.Inode, xattr string) bool {
+	_, ok := in.Rec.Xattr(xattr)
+	return ok
+}
+
+// setXattr removes the xattr if the value is empty. It reports whether anything has changed.
+func setXattr(in *cache.Inode, name, value string) bool {
+	switch old, _ := in.Rec.Xattr(name); value {
+	case string(old):
+		return false
+	case "":
+		in.Rec.Xattrs = record.DropXattr(in.Rec.Xattrs, name)
+	default:
+		in.Rec.Xattrs = record.SetXattr(in.Rec.Xattrs, name, []byte(value))
+	}
+	return true
+}
+
+// MarkPlaced records whether an ephemeral pin is the reason for a directory's next export.
+func (p *Placer) MarkPlaced(in *cache.Inode, placed bool) {
+	if placed && setXattr(in, placedXattr, "1") || !placed && setXattr(in, placedXattr, "") {
+		p.Updates.SubmitInode(in)
+	}
+}
+
+// Target returns the rank that an ephemeral pin chooses for a child of parent, or NoRank and "". The
+// nearest pin of any kind wins. known is false while the replica of an ancestor is missing.
+func (p *Placer) Target(parent *cache.Inode, ino wire.Ino) (to wire.Rank, why string, known bool) {
+	if !p.Env.Several() || len(p.ephemeral) == 0 && !p.Ancestors.MayHaveRules() {
+		return wire.NoRank, "", true
+	}
+	dir, known := replica.LocalDir(parent), true
+	for depth := 0; known && dir.Ino() != 0 && depth < ancestry.MaxSegments; depth++ {
+		xattr, applies := RandomXattr, Drawn(ino, dir.Xattr(RandomXattr))
+		if dir.Xattr(DistributedXattr) != nil {
+			xattr, applies = DistributedXattr, depth == 0
+		}
+		if applies {
+			why = fmt.Sprintf("%s of %s places it", xattr, p.Ancestors.DirPath(dir))
+			return RankFor(ino, p.Env.FSMap.MaxRanks), why, true
+		}
+		if dir.Xattr(xattr) != nil || dir.Pinned() {
+			break
+		}
+		dir, known = p.Ancestors.Parent(dir)
+	}
+	return wire.NoRank, "", known
+}
+
+// pinnedElsewhere reports whether a directory within a local subtree is pinned to another live rank.
+func (p *Placer) pinnedElsewhere(in *cache.Inode) bool {
+	to := pinOf(in)
+	return to >= 0 && to != p.Env.Rank && p.Env.Several() && uint32(to) < p.Env.FSMap.MaxRanks &&
+		in.Primary() != nil && !in.IsStray() && p.Table.Get(in.Ino()) == nil
+}
+
+// Holds names the pin that keeps a directory at this rank, or returns "".
+func (p *Placer) Holds(in *cache.Inode) (why string) {
+	for at := in; at != nil && why == ""; at = at.Parent() {
+		if isRoot := p.Table.Get(at.Ino()) != nil; isRoot && has(at, placedXattr) {
+			why = "an ephemeral pin placed it there"
+		} else if !isRoot && at.Parent() != nil && !at.Parent().IsSystem() {
+			_, why, _ = p.Target(at.Parent(), at.Ino())
+		}
+		switch pin := at.Rec.ExportPin(); {
+		case why != "" || pin == 0:
+		case at == in:
+			why = fmt.Sprintf("it is pinned to rank %d", pin-1)
+		default:
+			why = fmt.Sprintf("%s above it is pinned to rank %d", p.Ancestors.Path(at), pin-1)
+		}
+	}
+	return why
+}

@@ -1,0 +1,181 @@
+// Package rebalance connects mds/balancer to the ranks (docs/internals/balancer.md). Each rank
+// reports its load to the leader, which plans and asks the ranks to move their directories. Nothing
+// moves without a recent report from every rank.
+package rebalance
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/capstan-fs/capstan/mds/balancer"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/load"
+	"github.com/capstan-fs/capstan/mds/internal/mdlog"
+	"github.com/capstan-fs/capstan/mds/internal/migrate"
+	"github.com/capstan-fs/capstan/mds/internal/output"
+	"github.com/capstan-fs/capstan/mds/internal/subtree"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const (
+	// Leader is the rank that plans.
+	Leader wire.Rank = 0
+	// MaxExports run at once. Each waits for answers in the clients' queues, so they wait together.
+	MaxExports = 16
+
+	warmupIntervals = 3 // before the first report, so that a new rank does not look idle
+	staleIntervals  = 3 // after which a report does not count
+)
+
+// Pins are the placements that take precedence over the balancer.
+type Pins interface {
+	Holds(in *cache.Inode) (why string)
+	MarkPlaced(in *cache.Inode, placed bool)
+}
+
+// Deps are the components below a Driver.
+type Deps struct {
+	*subtree.Locator
+	Log        *mdlog.Log
+	Peers      *output.Peers
+	Load       *load.Tracker
+	Migrator   migrate.Starter
+	Pins       Pins
+	Path       func(*cache.Inode) string
+	Distribute func(dir wire.Ino, ranks []wire.Rank, why string, done func(errno.Code))
+}
+
+// Driver is one rank's part of balancing.
+type Driver struct {
+	Deps
+	Planner *balancer.Balancer // only the leader's is used
+
+	intervalNs  int64
+	next        timer.Timer
+	activeSince int64
+	reports     map[wire.Rank]report
+	running     int
+	queued      []func()
+}
+
+type report struct {
+	at   int64
+	load balancer.Rank
+}
+
+// New returns a Driver that knows no loads.
+func New(cfg balancer.Config, deps Deps) *Driver {
+	return &Driver{Deps: deps, Planner: balancer.New(cfg), intervalNs: cfg.Interval, reports: map[wire.Rank]report{}}
+}
+
+// Run reports and plans once per interval, at an active rank. It reports whether it has planned.
+func (d *Driver) Run() bool {
+	now := d.Env.Now
+	if now < d.next.At() {
+		return false
+	}
+	d.Env.Timers.Set(&d.next, now+d.intervalNs)
+	if d.activeSince = cmp.Or(d.activeSince, now); !d.Env.Several() {
+		d.Load.Hottest(now, 0) // forgets idle directories
+	} else if now-d.activeSince >= warmupIntervals*d.intervalNs {
+		if d.send(Leader, d.Report()); d.Env.Rank == Leader {
+			d.plan()
+			return true
+		}
+	}
+	return false
+}
+
+func (d *Driver) plan() {
+	loads, blocked := d.loads()
+	moves := d.Planner.Look(balancer.Time{Mono: d.Env.Now, Wall: d.Env.Wall}, loads, blocked)
+	slices.SortStableFunc(moves, func(a, b balancer.Move) int { return cmp.Compare(a.Load, b.Load) }) // quick ones first
+	for _, m := range moves {
+		if m.Over != nil {
+			d.Env.Infof("balancer: names of %s are to be with %s: %s", m.Path, balancer.Ranks(m.Over), m.Why)
+			d.send(m.From, &wire.SpreadDir{Ino: m.Ino, Over: m.Over, Why: m.Why})
+		} else {
+			d.Env.Infof("balancer: %s goes from rank %d to rank %d: %s", m.Path, m.From, m.To, m.Why)
+			d.send(m.From, &wire.MoveDir{Ino: m.Ino, To: m.To, Why: m.Why})
+		}
+	}
+}
+
+// send treats the leader's own rank like any other.
+func (d *Driver) send(to wire.Rank, msg wire.Message) {
+	if to == d.Env.Rank {
+		d.handle(to, msg, d.ended)
+	} else {
+		d.Peers.Send(to, 0, msg)
+	}
+}
+
+// Handle takes another rank's message at an active rank.
+func (d *Driver) Handle(from wire.Rank, msg wire.Message) {
+	d.handle(from, msg, func(ino wire.Ino, e errno.Code) {
+		d.Peers.Send(from, d.Log.End(), &wire.MoveEnded{Ino: ino, Errno: uint32(e)})
+	})
+}
+
+func (d *Driver) handle(from wire.Rank, msg wire.Message, answer func(wire.Ino, errno.Code)) {
+	switch msg := msg.(type) {
+	case *wire.RankLoad:
+		d.reports[from] = report{d.Env.Now, decode(from, msg)}
+	case *wire.MoveDir:
+		if from == Leader {
+			d.Open(msg.Ino, func(in *cache.Inode) { d.move(in, msg, func(e errno.Code) { answer(msg.Ino, e) }) })
+		}
+	case *wire.SpreadDir:
+		switch {
+		case from != Leader:
+		case len(msg.Over) == 0 || slices.Min(msg.Over) < 0 || uint32(slices.Max(msg.Over)) >= d.Env.FSMap.MaxRanks:
+			answer(msg.Ino, errno.EINVAL) // there are fewer ranks by now
+		default:
+			d.Distribute(msg.Ino, msg.Over, msg.Why, func(e errno.Code) { answer(msg.Ino, e) })
+		}
+	case *wire.MoveEnded:
+		if _, planning := d.reports[Leader]; planning {
+			d.ended(msg.Ino, errno.Code(msg.Errno))
+		}
+	}
+}
+
+func (d *Driver) ended(ino wire.Ino, e errno.Code) {
+	why := ""
+	if e != errno.OK {
+		why = migrate.Explain(e)
+		d.Env.Infof("balancer: %v stays: %s", ino, why)
+	}
+	d.Planner.Ended(d.Env.Now, ino, why)
+}
+
+func (d *Driver) move(in *cache.Inode, msg *wire.MoveDir, done func(errno.Code)) {
+	switch {
+	case in == nil:
+		done(errno.ESTALE)
+	case d.mustStay(in) != "": // since the report
+		done(errno.EBUSY)
+	default:
+		d.Pins.MarkPlaced(in, false)
+		d.Export(migrate.Move{Ino: msg.Ino, To: msg.To, Why: msg.Why}, done)
+	}
+}
+
+// Export starts a move as soon as fewer than MaxExports are running.
+func (d *Driver) Export(mv migrate.Move, done func(errno.Code)) {
+	if d.running == MaxExports {
+		d.queued = append(d.queued, func() { d.Export(mv, done) })
+		return
+	}
+	d.running++
+	mv.Balancing = true
+	d.Migrator.Start(mv, func(e errno.Code) {
+		if d.running--; len(d.queued) > 0 {
+			d.queued[0]()
+			d.queued = d.queued[1:]
+		}
+		done(e)
+	})
+}
