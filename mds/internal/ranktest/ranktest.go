@@ -194,7 +194,6 @@ func (cacheHost) Dropped(wire.Ino)                     {}
 func (capHost) Released(*cache.Inode)                  {}
 func (cacheHost) Released(*cache.Inode)                {}
 func (cacheHost) WatchLoner(*cache.Inode, int64)       {}
-func (cacheHost) Dropped(wire.Ino)                     {}
 func (host) OldestDirty() (journal.Pos, bool)          { return 0, false }
 func (host) FlushBefore(journal.Pos)                   {}
 func (fragHost) MustMerge(*cache.Dir) bool             { return false }
