@@ -51,7 +51,7 @@ func (c *Client) charge(k *Caller, ch *charge, in *Inode, n wire.QuotaAmount) er
 		switch err := c.obtain(k, r, need); {
 		case err == nil:
 			ch.spent = append(ch.spent, spending{r, need})
-		case !isGone(err):
+		case !noQuota(err):
 			return err
 		}
 	}
@@ -142,7 +142,11 @@ func (c *Client) chargeName(k *Caller, ch *charge, dir *Inode, r *wire.Request) 
 	if other != nil && other != dir && (!dir.unlimited() || !other.unlimited()) {
 		c.ref(other)
 		defer c.unref(other)
-		if err := c.sameQuotas(k, dir, other); err != nil {
+		err := c.sameQuotas(k, dir, other)
+		if from := c.inodes[other.parent]; errors.Is(err, syscall.EXDEV) && r.Op == wire.OpLink && from != nil {
+			err = c.sameQuotas(k, dir, from) // it had links on both sides before the quota was set
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -154,43 +158,73 @@ func (c *Client) chargeName(k *Caller, ch *charge, dir *Inode, r *wire.Request) 
 
 // onQuotaRecall gives an allowance back, once the ranks have the sizes that were written under it.
 func (s *session) onQuotaRecall(m *wire.QuotaRecall) {
-	c := s.c
+	c, k := s.c, &Caller{Op: "quota recall", Ino: m.Ino}
 	r, link := c.realm(m.Ino), s.link
 	r.allowance = wire.QuotaAmount{}
+	if r.releasing != nil && r.releasing.Seq == m.Seq {
+		return // repeated
+	}
 	release := &wire.QuotaRelease{Ino: m.Ino, Seq: m.Seq, Busy: r.busy}
+	r.releasing = release
 	go func() {
 		c.mu.Lock()
 		defer c.unlockFlush()
 		var err error
-		release.Unlinked, err = c.flushRealm(&Caller{Op: "quota recall", Ino: m.Ino}, r)
+		if m.Seq == 0 {
+			err = c.followRealm(k, r)
+		} else if err = c.flushRealm(k, r); err == nil {
+			release.Unlinked, err = c.unlinkedIn(k, r)
+		}
+		if r.releasing == release {
+			r.releasing = nil
+		}
 		switch {
 		case err != nil:
-			c.log.Debug().Err(err).Stringer("ino", m.Ino).Msg("the client ended during a quota recall")
-		case s.link == link && s.state == sessOpen:
+			c.log.Debug().Err(err).Stringer("ino", m.Ino).Msg("quota recall")
+		case m.Seq != 0 && s.link == link && s.state == sessOpen:
 			s.send(0, release)
 		}
 	}()
 }
 
-// flushRealm makes the sizes of the files in r durable, and returns those of the unlinked ones.
-func (c *Client) flushRealm(k *Caller, r *realm) (unlinked wire.QuotaAmount, err error) {
-	var files []*Inode
+// mayLieIn errs towards yes.
+func (c *Client) mayLieIn(in *Inode, r *realm) bool {
+	limited, stale := c.cachedQuotas(in.quota.realm)
+	return stale != nil || slices.Contains(limited, r)
+}
+
+// filesIn lists the files that are open or dirty and may lie in r.
+func (c *Client) filesIn(r *realm) (files []*Inode) {
 	for in := range c.dirty {
-		limited, stale := c.cachedQuotas(in.quota.realm)
-		switch {
-		case stale == nil && !slices.Contains(limited, r):
-		case !in.quota.unlinked:
+		if c.mayLieIn(in, r) {
 			files = append(files, in)
-		case in.used():
-			unlinked = unlinked.Plus(wire.QuotaAmount{Bytes: in.attr.Size, Files: 1})
 		}
 	}
+	return files
+}
+
+// followRealm takes an allowance from the quota's next rank, so that its rounds wait for our files.
+func (c *Client) followRealm(k *Caller, r *realm) error {
+	if !slices.ContainsFunc(c.filesIn(r), func(in *Inode) bool { return in.dirty || in.opens.wr > 0 }) {
+		return nil
+	}
+	least := wire.QuotaAmount{Bytes: 1}.Under(r.limit)
+	err := c.obtain(k, r, least)
+	if err == nil {
+		r.busy = r.busy.Minus(least)
+	}
+	return err
+}
+
+// flushRealm makes the sizes of the files in r durable.
+func (c *Client) flushRealm(k *Caller, r *realm) error {
+	files := slices.DeleteFunc(c.filesIn(r), func(in *Inode) bool { return in.quota.unlinked && !in.used() })
 	for _, in := range files {
 		c.flushData(in)
 	}
 	for _, in := range files {
 		if err := c.settleData(k, in); err != nil {
-			return unlinked, err
+			return err
 		}
 		if in.dirty {
 			c.update(in, 0)
@@ -198,12 +232,37 @@ func (c *Client) flushRealm(k *Caller, r *realm) (unlinked wire.QuotaAmount, err
 	}
 	upTo := map[*session]wire.Tid{}
 	for _, s := range c.sessions {
-		upTo[s] = s.unsafeTid()
+		for _, sent := range s.kept {
+			if sent.flush != nil && !sent.dropped && c.mayLieIn(sent.in, r) {
+				upTo[s] = sent.tid
+			}
+		}
 	}
 	for s, tid := range upTo {
 		if err := s.waitSafe(k, tid); err != nil {
-			return unlinked, err
+			return err
 		}
 	}
-	return unlinked, nil
+	return nil
+}
+
+// unlinkedIn adds up the files of r that are open for writing and have no name.
+func (c *Client) unlinkedIn(k *Caller, r *realm) (sum wire.QuotaAmount, err error) {
+	for _, in := range c.filesIn(r) {
+		linked := !in.quota.unlinked && c.mayAttr(in, wire.MaskLink) != NoRight
+		if in.opens.wr == 0 || linked {
+			continue
+		}
+		if !in.quota.unlinked {
+			in.quota.gen = 0 // another host may have unlinked it
+		}
+		limited, err := c.quotasOf(k, in)
+		if err != nil {
+			return sum, err
+		}
+		if in.quota.unlinked && in.opens.wr > 0 && slices.Contains(limited, r) {
+			sum = sum.Plus(wire.QuotaAmount{Bytes: in.attr.Size, Files: 1})
+		}
+	}
+	return sum, nil
 }

@@ -38,6 +38,7 @@ type realm struct {
 	busy      wire.QuotaAmount // spent by operations in progress
 	asking    bool
 	answered  event
+	releasing *wire.QuotaRelease // the answer to a recall in progress
 }
 
 // inodeQuota places an inode in a realm.
@@ -76,7 +77,7 @@ func (c *Client) realm(ino wire.Ino) *realm {
 	}
 	if len(q.realms) >= maxRealms {
 		maps.DeleteFunc(q.realms, func(_ wire.Ino, r *realm) bool {
-			return !r.asking && r.allowance.IsZero() && r.busy.IsZero()
+			return !r.asking && r.releasing == nil && r.allowance.IsZero() && r.busy.IsZero()
 		})
 	}
 	r = &realm{ino: ino, at: c.rank0}
@@ -115,7 +116,7 @@ func (c *Client) quotasOf(k *Caller, in *Inode) ([]*realm, error) {
 		if gen := c.quotas.gen; !c.quotas.trusts(in.quota.gen, in.at) {
 			cl, err := c.do(k, &wire.Request{Op: wire.OpGetattr, Ino: in.ino})
 			c.doneWith(cl)
-			if err != nil && !isGone(err) { // the operation itself will tell
+			if err != nil && !noQuota(err) { // the operation itself will tell
 				return nil, err
 			}
 			in.quota.gen = max(in.quota.gen, gen)
@@ -130,7 +131,7 @@ func (c *Client) quotasOf(k *Caller, in *Inode) ([]*realm, error) {
 		case errors.Is(err, eSTALE) && !in.quota.unlinked && misses < realmTries:
 			misses++ // it was removed, so the chain has changed
 			c.quotas.gen++
-		case isGone(err), errors.Is(err, syscall.ENOSYS): // the latter from release c03c92e
+		case noQuota(err):
 			stale.gen, stale.limit = c.quotas.gen, wire.QuotaAmount{}
 		default:
 			return nil, err
@@ -138,9 +139,10 @@ func (c *Client) quotasOf(k *Caller, in *Inode) ([]*realm, error) {
 	}
 }
 
-// isGone reports whether err says that an inode was removed or is out of the key's reach.
-func isGone(err error) bool {
-	return errors.Is(err, eSTALE) || errors.Is(err, eNOENT) || errors.Is(err, syscall.EACCES)
+// noQuota reports whether err says that an inode was removed, is out of the key's reach, or is with
+// a rank of release c03c92e, which has no quotas.
+func noQuota(err error) bool {
+	return slices.Contains([]error{eSTALE, eNOENT, syscall.EACCES, syscall.ENOSYS}, err)
 }
 
 func (c *Client) askQuota(k *Caller, r *realm, q wire.QuotaRequest) (*wire.QuotaReply, error) {
@@ -223,6 +225,9 @@ func (c *Client) limitStatfs(k *Caller, st *wire.Statfs) error {
 	}
 	for _, r := range slices.Backward(limited) {
 		m, err := c.askQuota(k, r, wire.QuotaRequest{Usage: true})
+		if noQuota(err) {
+			continue
+		}
 		if err != nil {
 			return err
 		}

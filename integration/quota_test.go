@@ -172,6 +172,22 @@ func TestQuotas(t *testing.T) {
 		must(t, f.Close())
 		wantRoom(t, a+"/g", 0)
 	})
+	run("unlinked-by-another-host", func(t *testing.T, a, b string) {
+		setLimit(t, a+"/logs", maxBytes, 3*mib)
+		f, err := os.Create(a + "/logs/f")
+		must(t, errors.Join(err, os.Remove(b+"/logs/f")))
+		if n := writeToLimit(t, f, 64<<10); n != 3*mib {
+			t.Errorf("it took %d bytes, want %d", n, 3*mib)
+		}
+		setLimit(t, a+"/other", maxBytes, 3*mib)
+		wantRoom(t, a+"/other/f", 3*mib)
+		must(t, f.Close())
+	})
+	run("older-links", func(t *testing.T, a, _ string) {
+		must(t, errors.Join(os.Mkdir(a+"/q", 0o755), os.WriteFile(a+"/f", nil, 0o644), os.Link(a+"/f", a+"/q/f")))
+		setLimit(t, a+"/q", maxBytes, mib)
+		must(t, os.Link(a+"/q/f", a+"/q/g"))
+	})
 	run("shared-file", func(t *testing.T, a, b string) {
 		const block = 512 << 10
 		setLimit(t, a, maxBytes, 8*block)

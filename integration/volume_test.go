@@ -87,7 +87,7 @@ func TestVolumes(t *testing.T) {
 		}
 	})
 	t.Run("rm", func(t *testing.T) {
-		must(t, os.MkdirAll(web+"/a/b/c", 0o755))
+		must(t, os.MkdirAll(web+"/a/b"+strings.Repeat("/c", 220), 0o755))
 		for i := range 300 {
 			must(t, os.Link(web+"/g", fmt.Sprint(web, "/a/b/", i)))
 		}

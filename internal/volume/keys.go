@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/capstan-fs/capstan/internal/adminc"
 	"github.com/capstan-fs/capstan/internal/auth"
@@ -34,7 +35,14 @@ func (m *Manager) Config(ctx context.Context, name, host string) (*conf.Config, 
 	if _, err := m.Get(ctx, name); err != nil {
 		return nil, err
 	}
-	return m.config(ctx, name, host)
+	c, err := m.config(ctx, name, host)
+	if err == nil {
+		_, err = m.Get(ctx, name)
+	}
+	if errors.Is(err, ErrNotFound) { // the key would reach the next volume of this name
+		return nil, errors.Join(err, m.Fence(ctx, name, host))
+	}
+	return c, err
 }
 
 func (m *Manager) config(ctx context.Context, name, host string) (*conf.Config, error) {
@@ -54,6 +62,11 @@ func (m *Manager) Fence(ctx context.Context, name, host string) error {
 		return err
 	}
 	return m.revoke(ctx, func(key auth.Entry) bool { return key.Name == keyName(name, host) })
+}
+
+// revokeAll revokes every key that is confined to a volume.
+func (m *Manager) revokeAll(ctx context.Context, name string) error {
+	return m.revoke(ctx, func(key auth.Entry) bool { return strings.HasPrefix(key.Path+"/", Path(name)+"/") })
 }
 
 func (m *Manager) revoke(ctx context.Context, match func(auth.Entry) bool) error {

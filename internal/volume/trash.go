@@ -2,8 +2,10 @@ package volume
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -12,7 +14,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/capstan-fs/capstan/client"
-	"github.com/capstan-fs/capstan/internal/auth"
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
@@ -23,6 +24,8 @@ import (
 const (
 	removedPrefix = ".removed."
 	deleteBatch   = 256 // entries that each level of the tree holds in memory
+	maxDepth      = 100 // deeper directories are moved to the top of the volume
+	maxPasses     = 32  // over one directory, before the next attempt
 	reapInterval  = time.Second
 	reapRetry     = 10 * time.Second
 )
@@ -33,15 +36,18 @@ func (m *Manager) Remove(ctx context.Context, name string) error {
 	_, err := m.onVolume(ctx, name, func(t *tree) (Info, error) {
 		_, dir, err := t.open(name)
 		if err == nil {
-			err = m.revoke(ctx, func(key auth.Entry) bool { return strings.HasPrefix(key.Path+"/", Path(name)+"/") })
+			err = m.revokeAll(ctx, name)
 		}
 		if err == nil {
 			err = t.discard(name, dir)
 		}
-		if err != nil && !errors.Is(err, ErrNotFound) {
+		if err != nil && (!errors.Is(err, ErrNotFound) || dir != 0) {
 			return Info{}, err
 		}
-		// Also if it is gone: an earlier call may have ended here.
+		// Also if it is gone: an earlier call may have ended here. A key may have been made meanwhile.
+		if err := m.revokeAll(ctx, name); err != nil {
+			return Info{}, err
+		}
 		if _, err := m.env.MonCommand(ctx, "trash", "filled"); err != nil {
 			return Info{}, err
 		}
@@ -105,7 +111,7 @@ func Reap(ctx context.Context, env *connect.Env, monitor Monitor) {
 func (t *tree) deleteRemoved() error {
 	top, err := t.lookup(wire.RootIno, volumesDir)
 	if err == nil {
-		err = t.deleteEntries(top.Ino, isRemoved)
+		err = t.deleteEntries([]wire.Ino{top.Ino})
 	}
 	if missing(err) {
 		return nil
@@ -113,52 +119,63 @@ func (t *tree) deleteRemoved() error {
 	return err
 }
 
-// deleteEntries goes on after a failure, and returns the first.
-func (t *tree) deleteEntries(dir wire.Ino, match func(client.DirEntry) bool) error {
+// deleteEntries empties the last directory of a path that begins at /volumes, where it deletes only
+// what was removed. It goes on after a failure, and returns the first.
+func (t *tree) deleteEntries(path []wire.Ino) error {
 	var g errgroup.Group
 	g.SetLimit(parallel)
 	for cookie := uint64(0); ; {
-		entries, next, err := t.readDir(dir, cookie, deleteBatch)
+		entries, next, err := t.readDir(path[len(path)-1], cookie, deleteBatch)
 		if cookie = next; err != nil || len(entries) == 0 {
 			return errors.Join(err, g.Wait())
 		}
 		for _, e := range entries {
 			switch {
-			case !match(e):
+			case len(path) == 1 && !isRemoved(e):
 			case isDir(e.Mode): // one at a time
-				err := t.delete(dir, e)
+				err := t.delete(path, e)
 				g.Go(func() error { return err })
 			default:
-				g.Go(func() error { return t.delete(dir, e) })
+				g.Go(func() error { return t.delete(path, e) })
 			}
 		}
 	}
 }
 
-func (t *tree) delete(dir wire.Ino, e client.DirEntry) error {
-	t = t.branch()
-	defer t.close()
-	remove := t.Unlink
+func (t *tree) delete(path []wire.Ino, e client.DirEntry) error {
+	dir, remove := path[len(path)-1], t.Unlink
 	if isDir(e.Mode) {
 		remove = t.Rmdir
 	}
 	err := remove(t.caller(), dir, e.Name)
-	if errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.ENOTEMPTY) {
-		var found client.Entry
-		if found, err = t.lookup(dir, e.Name); err == nil {
-			err = t.clearFlags(found.Ino)
+	for pass := 0; pass < maxPasses && (errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.ENOTEMPTY)); pass++ {
+		if err := t.makeRemovable(path, e); err != nil && !missing(err) {
+			return err
 		}
-		if err == nil && isDir(e.Mode) {
-			if err := t.deleteEntries(found.Ino, func(client.DirEntry) bool { return true }); err != nil && !missing(err) {
-				return err
-			}
-		}
-		if err == nil {
-			err = remove(t.caller(), dir, e.Name)
-		}
+		err = remove(t.caller(), dir, e.Name)
 	}
 	if err != nil && !missing(err) {
 		return fmt.Errorf("delete %q in directory %v: %w", e.Name, dir, err)
 	}
 	return nil
+}
+
+func (t *tree) makeRemovable(path []wire.Ino, e client.DirEntry) error {
+	t = t.branch()
+	defer t.close()
+	dir := path[len(path)-1]
+	found, err := t.lookup(dir, e.Name)
+	if err == nil {
+		err = t.clearFlags(found.Ino)
+	}
+	if err != nil || !isDir(e.Mode) {
+		return err
+	}
+	if len(path) > maxDepth {
+		err := t.Rename(t.caller(), dir, e.Name, path[1], rand.Text(), wire.RenameNoReplace)
+		if !errors.Is(err, syscall.EXDEV) { // an administrator has set a quota in between
+			return err
+		}
+	}
+	return t.deleteEntries(append(slices.Clip(path), found.Ino))
 }

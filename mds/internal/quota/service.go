@@ -58,7 +58,7 @@ type account struct {
 	dir      *cache.Inode
 	phase    phase
 	seq      uint64 // of the last recall
-	deadline int64  // of the recall; while granting, when the account is idle
+	deadline int64  // of the recall; after the read, when the account is idle
 	waiters  []func()
 }
 
@@ -125,7 +125,7 @@ func (s *Service) readIfReleased(a *account) {
 
 // readUsage repeats a read that was slow enough to have given up on some rank.
 func (s *Service) readUsage(a *account, rereads int) {
-	seq, late := a.seq, s.Env.Now+rstat.TimeoutNs/2
+	seq, late := a.seq, s.Env.Now+rstat.TimeoutNs*3/4
 	a.phase = reading
 	s.Stats.Read(a.dir.Ino(), func() {
 		switch {
@@ -133,7 +133,7 @@ func (s *Service) readUsage(a *account, rereads int) {
 		case s.Env.Now >= late && rereads > 0:
 			s.readUsage(a, rereads-1)
 		default:
-			a.phase = read
+			a.phase, a.deadline = read, s.Env.Now+idleNs
 			a.wake()
 		}
 	})
@@ -156,17 +156,21 @@ func (s *Service) Run() {
 func (s *Service) sweep() {
 	var next int64
 	for _, ino := range slices.Sorted(maps.Keys(s.accounts)) {
-		switch a := s.accounts[ino]; {
-		case a.dir.Dropped(), (a.phase == granting || a.phase == read) && s.Env.Now >= a.deadline:
+		a := s.accounts[ino]
+		resting := a.phase == granting || a.phase == read
+		switch idle := resting && s.Env.Now >= a.deadline; {
+		case a.dir.Dropped(), idle && len(a.holders) == 0:
 			delete(s.accounts, ino)
 			a.recall()
 			a.seq = 0
 			s.sendRecalls(a)
 			a.wake()
-		case a.phase == granting:
+		case resting && !idle:
 			next = timer.Earliest(next, a.deadline)
 		default:
-			if a.phase == recalling {
+			if idle {
+				s.recall(a)
+			} else if a.phase == recalling {
 				s.sendRecalls(a)
 				s.readIfReleased(a)
 			}
