@@ -113,7 +113,12 @@ func TestAncestorsShowOnlyTheWayToThePath(t *testing.T) {
 		w.tenant.fails(&wire.Request{Op: wire.OpLookup, Ino: w.top, Name: ".."}, eSTALE)
 		w.tenant.fails(&wire.Request{Op: wire.OpRmdir, Ino: w.home, Name: "a"}, eACCES)
 		for _, m := range append(everyOperation(root), everyOperation(w.home)...) {
-			if m.Op != wire.OpGetattr {
+			if m.Op == wire.OpQuota {
+				m.Quota = &wire.QuotaRequest{Usage: true}
+				if got := w.tenant.must(m).Quota; !got.Used.IsZero() {
+					t.Errorf("an ancestor without a quota shows %+v", got)
+				}
+			} else if m.Op != wire.OpGetattr {
 				w.tenant.fails(m, eACCES)
 			} else if st := w.tenant.must(m).Target; st.Attr != confine.AncestorStat(m.Ino, record.ModeDir).Attr {
 				t.Errorf("ancestor shows %+v", st)

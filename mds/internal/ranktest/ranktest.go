@@ -190,7 +190,6 @@ func (lockHost) Base(*locker.Lock)                     {}
 func (lockHost) Absorb(*locker.Lock) bool              { return true }
 func (cacheHost) Now() int64                           { return 1 }
 func (cacheHost) Added(*cache.Inode)                   {}
-func (cacheHost) Dropped(wire.Ino)                     {}
 func (capHost) Released(*cache.Inode)                  {}
 func (cacheHost) Released(*cache.Inode)                {}
 func (cacheHost) WatchLoner(*cache.Inode, int64)       {}
