@@ -9,7 +9,7 @@ import (
 
 // Fragments (mds/internal/dirfrag): a divided directory's names are in directories of their own that it has under names
 // with a slash. What is said of a directory is said of all its names; what an object must say, of its own.
-// A fragment that another rank has (mds/fragfar.go) is a directory there: its own header counts its names, and the name
+// A fragment that another rank has (mds/internal/migrate) is a directory there: its own header counts its names, and the name
 // that it has here what lies below it.
 
 // isFrag reports whether n is the place of a fragment and no name.

@@ -2,11 +2,15 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // cacheHost implements cache.Host.
-type cacheHost struct{ reporter }
+type cacheHost struct {
+	*Rank
+	*env.Env
+}
 
 func (r cacheHost) Now() int64               { return r.env.Now }
 func (r cacheHost) Added(in *cache.Inode)    { r.placer.NoteXattrs(in) }

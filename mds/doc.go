@@ -18,12 +18,9 @@
 // inode), null dentry (a name known to be absent), base directory (where root, links and stray
 // directories have their dentries).
 //
-// The journal, the cache and the other components are packages under internal/, listed in
-// docs/internals/architecture.md. New wires them up. What one needs from the rest of the rank is a
-// small adapter here, such as logHost or cacheHost.
+// This package is wiring (rank.go), Step (step.go) and the exported types. The logic is in the
+// components under internal/, which docs/internals/architecture.md lists. What a component needs
+// from those above it is a small adapter here, such as logHost or cacheHost.
 //
-// Start at rank.go, then request.go and op_lookup.go, entry.go, internal/cache, internal/mdlog.
-//
-// Several ranks (docs/internals/ranks.md): internal/subtree says who has what, export.go and import.go hand it over, pact.go changes names together; what a
-// rank knows of others' directories is in replica.go (those above its own), copies.go (those it has names of) and gather.go (sums).
+// Start at step.go, then internal/request, internal/ops/create.go and internal/cache.
 package mds

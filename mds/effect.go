@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -87,24 +88,8 @@ func (e *Effects) reset() {
 		Peers: e.Peers[:0], Hangup: e.Hangup[:0], Logs: e.Logs[:0]}
 }
 
-func (r *Rank) logf(l LogLevel, format string, args ...any) {
-	if l < r.cfg.LogLevel {
-		return
+func (r *Rank) logf(level env.Level, format string, args ...any) {
+	if l := LogLevel(level); l >= r.cfg.LogLevel {
+		r.eff.Logs = append(r.eff.Logs, LogLine{l, fmt.Sprintf(format, args...)})
 	}
-	r.eff.Logs = append(r.eff.Logs, LogLine{l, fmt.Sprintf(format, args...)})
-}
-
-// reporter gives components the rank's log. The hosts of the components embed it.
-type reporter struct{ *Rank }
-
-func (r reporter) Debugf(format string, args ...any) { r.logf(LogDebug, format, args...) }
-func (r reporter) Warnf(format string, args ...any)  { r.logf(LogWarn, format, args...) }
-func (r reporter) Fail(err error)                    { r.damaged(err) }
-
-func (r reporter) Errorf(format string, args ...any) { r.logf(LogError, format, args...) }
-
-// damaged stops the rank: what it cannot read it must not guess.
-func (r *Rank) damaged(err error) {
-	r.logf(LogError, "%v", err)
-	r.eff.Exit = err
 }

@@ -2,6 +2,7 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 )
@@ -11,7 +12,10 @@ import (
 // lacks records from it.
 
 // logHost implements mdlog.Host.
-type logHost struct{ reporter }
+type logHost struct {
+	*Rank
+	*env.Env
+}
 
 func (r logHost) Write(off journal.Pos, b []byte) {
 	r.eff.Journal = append(r.eff.Journal, JournalWrite{off, b})

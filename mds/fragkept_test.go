@@ -48,7 +48,7 @@ func TestKeptNamesInMoreFragmentsThanFit(t *testing.T) {
 	a.post(0, m)
 	for i := 0; b.replies[tid] == nil; i++ {
 		if i == 5000 {
-			t.Fatalf("%+v\n%s", w.r.counts, w.dump())
+			t.Fatalf("%+v\n%s", w.r.Counts(), w.dump())
 		}
 		if !w.progress() {
 			w.tick(100e6)

@@ -29,7 +29,7 @@ func TestADirectoryLargerThanTheCacheIsDivided(t *testing.T) {
 		t.Helper()
 		for i := 0; !cond(); i++ {
 			if i == 1000 {
-				t.Fatalf("%s: %+v, %+v, %+v", what, w.r.Memory(), w.r.counts, w.r.cache.Inode(d).Dir().Header)
+				t.Fatalf("%s: %+v, %+v, %+v", what, w.r.Memory(), w.r.Counts(), w.r.cache.Inode(d).Dir().Header)
 			}
 			c.post(0, &wire.Renew{Seq: uint64(w.now)})
 			w.tick(10e6)

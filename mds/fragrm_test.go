@@ -30,7 +30,7 @@ func TestADividedDirectoryIsRemovedWithAFullCache(t *testing.T) {
 	tid := c.ask(&wire.Request{Op: wire.OpRmdir, Ino: root, Name: "d"})
 	for i := 0; c.replies[tid] == nil; i++ {
 		if i == 3000 {
-			t.Fatalf("%+v\n%s", w.r.counts, w.dump())
+			t.Fatalf("%+v\n%s", w.r.Counts(), w.dump())
 		}
 		if !w.progress() {
 			w.tick(100e6)

@@ -1,8 +1,6 @@
 package mds
 
 import (
-	"slices"
-
 	"github.com/capstan-fs/capstan/mds/internal/ancestry"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/crossrank"
@@ -13,7 +11,6 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/purge"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
-	"github.com/capstan-fs/capstan/wire"
 )
 
 func (r *Rank) initRequests() {
@@ -34,15 +31,6 @@ func (r *Rank) initRequests() {
 		DataPool: r.cfg.DataPool, ObjectSize: r.cfg.ObjectSize,
 		Recreated: func(s *sessions.Session, in *cache.Inode) { r.recovery.Recreated(s, in) }}
 	r.ops.Register()
-}
-
-func (r *Rank) settle() { r.requests.Settle() }
-
-func (r *Rank) dropPrepare(from wire.Rank, id uint64) {
-	r.earlyPeers = slices.DeleteFunc(r.earlyPeers, func(ev Event) bool {
-		m, is := ev.Msg.(*wire.Prepare)
-		return is && ev.Rank == from && m.ID == id
-	})
 }
 
 // opsHost implements namespace.Host.

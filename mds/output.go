@@ -25,3 +25,8 @@ func (r *Rank) releaseOutput() {
 	r.sessions.SendSafe()
 	r.store.Release()
 }
+
+// awaited reports whether an effect waits for the journal.
+func (r *Rank) awaited() bool {
+	return r.sessions.Waiting() || r.peers.Waiting() || r.store.Waiting() || r.env.State != stateActive
+}

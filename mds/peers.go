@@ -1,6 +1,8 @@
 package mds
 
 import (
+	"slices"
+
 	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -42,7 +44,7 @@ func (r *Rank) fromPeer(ev *Event) {
 	case msg.WireType() == wire.TQuotaNotice:
 		r.quotas.NotifyClients()
 	default:
-		r.logf(LogWarn, "mds.%d: unexpected %v", ev.Rank, ev.Msg.WireType())
+		r.env.Warnf("mds.%d: unexpected %v", ev.Rank, ev.Msg.WireType())
 	}
 }
 
@@ -59,7 +61,7 @@ func (r *Rank) replayPeers() {
 	for i := range list {
 		r.fromPeer(&list[i])
 	}
-	r.settle() // some of it were wishes
+	r.settle()
 }
 
 // peerUp says everything again that waits for an answer of a rank.
@@ -87,4 +89,11 @@ func (r *Rank) answerForStopped() {
 		r.migrator.RanksStopped()
 		r.stats.RanksStopped()
 	}
+}
+
+func (r *Rank) dropPrepare(from wire.Rank, id uint64) {
+	r.earlyPeers = slices.DeleteFunc(r.earlyPeers, func(ev Event) bool {
+		m, is := ev.Msg.(*wire.Prepare)
+		return is && ev.Rank == from && m.ID == id
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/replica"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/rstat"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -35,5 +36,15 @@ func (r *Rank) Reissue(o locker.Object) {
 		if in := replica.InodeOf(o); in != nil {
 			r.caps.Reissue(in)
 		}
+	}
+}
+
+// Wake implements locker.Host: the awaited lock is held.
+func (r *Rank) Wake(set *locker.LockSet) {
+	switch user := set.User.(type) {
+	case *request.Request:
+		user.Requeue()
+	case func():
+		user()
 	}
 }

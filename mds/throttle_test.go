@@ -51,8 +51,8 @@ func (w *world) mustReportThrottling(why, ownerKind string) {
 
 func (c *client) mustResume(tid wire.Tid) {
 	c.w.t.Helper()
-	if e := c.wait(tid).Errno; e != 0 || c.w.r.counts.Evictions != 0 || len(c.w.r.Throttling()) != 0 {
-		c.w.t.Errorf("errno %d, %d evictions, health %q", e, c.w.r.counts.Evictions, c.w.r.Throttling())
+	if e := c.wait(tid).Errno; e != 0 || c.w.r.Counts().Evictions != 0 || len(c.w.r.Throttling()) != 0 {
+		c.w.t.Errorf("errno %d, %d evictions, health %q", e, c.w.r.Counts().Evictions, c.w.r.Throttling())
 	}
 }
 
@@ -143,7 +143,7 @@ func TestStalledJournalEvictsNobody(t *testing.T) {
 				}
 			}
 			pass(100)
-			if w.r.counts.Evictions != 0 {
+			if w.r.Counts().Evictions != 0 {
 				t.Fatal("a client was evicted while the journal stalled")
 			}
 			w.hold = false

@@ -1,6 +1,6 @@
 package wire
 
-// The conversation of ranks about circles of waiting for file locks (mds/deadlock.go). Nothing here is kept or
+// The conversation of ranks about circles of waiting for file locks (mds/internal/deadlock). Nothing here is kept or
 // said again: who hears no answer looks again a little later.
 const (
 	TLocksAsk Type = BasePeer + 0x80 + iota

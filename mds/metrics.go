@@ -83,3 +83,38 @@ func OpName(i int) string {
 	}
 	return ""
 }
+
+// Counts are totals for `capstan status` and tests.
+type Counts struct {
+	Requests, Entries, Fetches, Flushes, Trimmed, Purged, Strays, Crowded uint64
+	Parked, Grants, Revokes, AskedAgain, Evictions, Redirects, Pacts      uint64
+	Splits, Joins, MovedNames                                             uint64 // of fragments
+}
+
+// Counts shows the totals.
+func (r *Rank) Counts() Counts {
+	c, s, f := Counts{}, r.cache.Stats(), r.frags.Stats()
+	sent := r.caps.Stats()
+	c.Grants, c.Revokes, c.AskedAgain, c.Evictions = sent.Grants, sent.Revokes, sent.Repeats, r.sessions.Evictions()
+	reqs := r.requests.Stats()
+	c.Requests, c.Parked, c.Redirects, c.Crowded = reqs.Requests, reqs.Parked, reqs.Redirects, reqs.Crowded
+	c.Entries, c.Pacts = r.updates.Count(), r.txns.Commits()
+	c.Strays, c.Purged = r.strays.Counts()
+	c.Splits, c.Joins, c.MovedNames = f.Splits, f.Merges, f.MovedNames
+	c.Fetches, c.Flushes, c.Trimmed = s.Fetches, s.Flushes, s.Trimmed
+	return c
+}
+
+// Memory is the account, for `capstan status` and tests.
+type Memory struct {
+	Budget   int64 `json:"budget_bytes"`
+	Used     int64 `json:"used_bytes"`
+	Inodes   int   `json:"inodes"`
+	Dentries int   `json:"dentries"`
+	Caps     int   `json:"caps"`
+}
+
+// Memory shows it.
+func (r *Rank) Memory() Memory {
+	return Memory{r.cache.Limit(), r.cache.Used(), r.cache.Len(), r.cache.NumDentries(), r.cache.NumCaps()}
+}

@@ -1,0 +1,160 @@
+package mds
+
+import (
+	"cmp"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Step applies one event and returns what the shell must now do. The effects belong to the
+// rank and are valid until the next Step.
+func (r *Rank) Step(ev Event) *Effects {
+	r.eff.reset()
+	r.env.Now = max(r.env.Now, ev.Now)
+	if ev.Wall != (wire.Time{}) {
+		r.env.Wall = ev.Wall
+	}
+	r.dispatch(&ev)
+	r.recovery.Continue()
+	r.settle()
+	r.background()
+	r.log.Pump(r.env.Now, r.cfg.LingerNs, r.awaited())
+	r.eff.State = r.env.State
+	r.armTimers()
+	r.eff.NextTick = r.env.Timers.Next()
+	if r.cfg.Check {
+		r.mustHold()
+	}
+	return &r.eff
+}
+
+func (r *Rank) dispatch(ev *Event) {
+	switch ev.Kind {
+	case Start:
+		r.recovery.Start()
+	case FromSession:
+		r.fromClient(ev)
+	case SessionGone:
+		r.sessions.Disconnected(uint64(ev.Session))
+		r.recovery.Disconnected(uint64(ev.Session))
+	case SessionDenied:
+		if s := r.sessions.Get(uint64(ev.Session)); s != nil && r.env.State >= clustermap.RankReconnect {
+			r.sessions.Evict(s, "it has no valid key")
+		}
+	case JournalDone:
+		r.reserve.journaled(ev.LowSpace, r.env.Now)
+		r.log.Written(ev.Off, r.env.Now, r.releaseOutput)
+	case ObjectDone:
+		r.store.Answer(ev.Token, ev.Errno, ev.Res)
+	case Tick:
+		r.tick()
+	case Blocklisted:
+		r.sessions.Blocklisted(ev.Instance, ev.Epoch)
+	case Maps:
+		r.onMaps(ev.OSDMap, ev.FSMap)
+	case FromPeer:
+		r.fromPeer(ev)
+	case PeerUp:
+		r.quotas.PeerUp(ev.Rank)
+		r.peerUp(ev.Rank)
+	case Stop:
+		r.stop()
+	default:
+		must.Holdf(false, "event of kind %d", ev.Kind)
+	}
+}
+
+func (r *Rank) tick() {
+	r.env.Timers.Tick(r.env.Now)
+	r.sessions.Tick()
+	r.caps.Tick()
+	r.recovery.Tick()
+	r.recall.Tick()
+	r.locks.Tick()
+	r.guard.Tick()
+	r.requests.Tick()
+}
+
+// onMaps takes new maps, either of which may be nil.
+func (r *Rank) onMaps(osds *clustermap.OSDMap, fs *clustermap.FSMap) {
+	alone := !r.env.HadOthers()
+	r.env.OSDMap, r.env.FSMap = cmp.Or(osds, r.env.OSDMap), cmp.Or(fs, r.env.FSMap)
+	if r.reserve.resize(r.env.OSDMap, r.env.FSMap); fs == nil {
+		return
+	}
+	if alone && r.env.HadOthers() && r.env.Active() {
+		r.cache.IndexDirs()
+	}
+	r.env.WakeMapWaiters(true)
+	r.answerForStopped()
+	r.replicas.MapChanged()
+}
+
+// background gives each component a turn once the requests have come to rest. The order is fixed:
+// what changes the namespace, then its statistics, then the journal and the cache.
+func (r *Rank) background() {
+	r.requests.ReleaseThrottled()
+	r.quotas.Run()
+	r.settleIf(r.env.Active() && r.balancer.Run())
+	r.runFrags()
+	r.settleIf(r.env.Active() && r.distributor.Run())
+	r.settleIf(r.replicas.Run())
+	r.settleIf(r.env.Active() && r.distributor.ReturnIdle(r.cfg.BalanceNs, 2*uint64(r.cfg.DirSplit)))
+	r.migrator.Run()
+	r.settleIf(r.env.Active() && r.placer.Run())
+	r.txns.Run()
+	r.replayPeers()
+	r.settleIf(r.env.WakeMapWaiters(false))
+	if r.env.Active() { // earlier, a client may still report that it has a stray open
+		r.strays.Run(r.env.Now, r.inos.Next(), r.log.InFlight() == 0)
+	}
+	if r.cuts.Len() > 0 {
+		r.cuts.Run(r.log.Durable())
+		r.settle()
+	}
+	r.settleIf(r.stats.Run())
+	r.migrator.Trim()
+	r.cache.RunIndexWaits()
+	r.segmentHead()
+	r.log.ExpireIfDue()
+	r.cache.Trim(r.requests.Crowded())
+	r.cache.DropIdle()
+	r.recall.Run(r.requests.Crowded())
+	r.requests.AdmitWaiting()
+	if r.evacuator.Needed() {
+		r.retire()
+	}
+}
+
+func (r *Rank) settle() { r.requests.Settle() }
+
+func (r *Rank) settleIf(worked bool) {
+	if worked {
+		r.settle()
+	}
+}
+
+// armTimers sets the deadlines that follow from the state in which a step ends.
+func (r *Rank) armTimers() {
+	r.placer.ArmTimer()
+	r.migrator.ArmTimers()
+	if r.requests.Ready() > 0 {
+		r.env.StepSoon()
+	}
+}
+
+// mustHold walks the invariants beside each structure. Tests run it after every step.
+func (r *Rank) mustHold() {
+	must.Holdf(!r.updates.Busy(), "an entry was begun and not submitted")
+	must.Holdf(r.requests.Ready() == 0, "requests are ready after a step: %d", r.requests.Ready())
+	r.caps.Check()
+	r.subtrees.Check(r.cache)
+	r.cache.Check(!r.recovery.Running())
+	for _, in := range r.cache.All {
+		if in.Dir() != nil && !r.recovery.Running() {
+			r.stats.Check(in.Dir())
+		}
+	}
+}
