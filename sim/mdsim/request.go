@@ -68,6 +68,9 @@ func (s *session) onRedirect(m *wire.Redirect) {
 	c.w.res.Redirects++
 	to := c.sessionWith(m.Rank)
 	switch in := c.directory(m.Ino); {
+	case in == nil && m.Frag != nil: // an eviction took the inode, so the fragment cannot be recorded
+		cl.done(nil)
+		return
 	case in == nil:
 	case m.Frag != nil:
 		c.learnPart(in, m.Frag, m.Rank)
