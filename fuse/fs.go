@@ -29,9 +29,12 @@ type fileSystem struct {
 	squash             bool // see squashing
 }
 
-func newFileSystem(c *client.Client, _ options, log zerolog.Logger) *fileSystem {
+func newFileSystem(c *client.Client, o options, log zerolog.Logger) *fileSystem {
 	fs := &fileSystem{RawFileSystem: fuse.NewDefaultRawFileSystem(), c: c, log: log, places: newPlaces(c.Root()), squash: c.SquashesRoot()}
 	fs.unlocker = fs
+	if o.innerRoot && canCloneMounts() {
+		fs.places.top = innerRootNode
+	}
 	return fs
 }
 
@@ -60,6 +63,9 @@ func (fs *fileSystem) callerOf(h *fuse.InHeader) client.Caller {
 }
 
 func (fs *fileSystem) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
+	if h.NodeId == rootNode && fs.places.top != rootNode {
+		return lookupInnerRoot(name, out)
+	}
 	if w := fs.own.walkOf(h); w != nil {
 		return fs.own.lookup(w, place{h.NodeId, name}, out)
 	}
@@ -95,8 +101,8 @@ func (fs *fileSystem) follow(p place, e *client.Entry, thread uint32) {
 func (fs *fileSystem) entry(dir uint64, name string, out *fuse.EntryOut, e *client.Entry) {
 	fillEntry(out, e)
 	fs.aliases.lookedUp(place{dir, name}, out.NodeId, e.Attr.Mode&unix.S_IFMT == unix.S_IFDIR)
-	if name == "." && dir == rootNode {
-		out.NodeId, out.Generation = rootNode, 0
+	if name == "." && dir == fs.places.top {
+		out.NodeId, out.Generation = dir, 0
 		return
 	}
 	if e.Attr.Mode&unix.S_IFMT != unix.S_IFDIR {
@@ -105,7 +111,7 @@ func (fs *fileSystem) entry(dir uint64, name string, out *fuse.EntryOut, e *clie
 	}
 	id, fresh := fs.places.show(dir, name, e.Ino)
 	out.NodeId = id
-	if id == rootNode {
+	if id == fs.places.top {
 		out.Generation = 0 // the kernel's own idea of it
 	}
 	if fresh {
@@ -114,6 +120,9 @@ func (fs *fileSystem) entry(dir uint64, name string, out *fuse.EntryOut, e *clie
 }
 
 func (fs *fileSystem) Forget(nodeid, nlookup uint64) {
+	if nodeid == innerRootNode {
+		return
+	}
 	fs.places.forget(nodeid, nlookup)
 	fs.aliases.forget(nodeid, nlookup)
 	fs.c.Forget(fs.ino(nodeid), nlookup)

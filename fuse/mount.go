@@ -20,6 +20,7 @@ type options struct {
 	names      names
 	noBoost    bool     // no_thread_boost
 	noRWCache  bool     // no_rw_cache
+	innerRoot  bool     // cache_root_acl
 	labels     []string // SELinux contexts, as given
 }
 
@@ -63,6 +64,8 @@ func parseOptions(list []string) (options, error) {
 				o.names = n
 			case "no_thread_boost":
 				o.noBoost = true
+			case "cache_root_acl":
+				o.innerRoot = true
 			case "no_rw_cache":
 				o.noRWCache = true
 			case "ro":

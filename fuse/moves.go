@@ -155,7 +155,7 @@ func (t *places) isAncestor(id, node uint64) bool {
 func (t *places) path(node uint64) (names []string, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for node != rootNode {
+	for node != t.top {
 		s := t.all[node]
 		if s == nil || t.at[s.at] != node || len(names) > len(t.all) {
 			return nil, false
@@ -179,7 +179,7 @@ func (t *places) nodes(dir wire.Ino) []uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	ids := slices.Clone(t.ids[dir])
-	if id := t.first(dir); id == rootNode || t.all[id] != nil {
+	if id := t.first(dir); id == t.top || t.all[id] != nil {
 		ids = append(ids, id)
 	}
 	return ids

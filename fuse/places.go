@@ -15,7 +15,8 @@ import (
 // A node id is an inode number with the count of its directory's earlier places in the bits
 // above; other things than directories may have many dentries, and have count 0.
 type places struct {
-	root wire.Ino // shown as node 1: the volume's root, or a sub-directory that is mounted
+	root wire.Ino // the volume's root, or a sub-directory that is mounted
+	top  uint64   // its node id: rootNode or innerRootNode
 
 	mu  sync.Mutex
 	at  map[place]uint64      // the node id shown there
@@ -45,12 +46,12 @@ const (
 )
 
 func newPlaces(root wire.Ino) places {
-	return places{root: root, at: map[place]uint64{}, all: map[uint64]*shown{}, ids: map[wire.Ino][]uint64{}}
+	return places{root: root, top: rootNode, at: map[place]uint64{}, all: map[uint64]*shown{}, ids: map[wire.Ino][]uint64{}}
 }
 
 // ino is the inode that a node id stands for.
 func (t *places) ino(n uint64) wire.Ino {
-	if n == rootNode {
+	if n == rootNode || n == innerRootNode {
 		return t.root
 	}
 	return wire.Ino(n & (1<<inoBits - 1))
@@ -59,7 +60,7 @@ func (t *places) ino(n uint64) wire.Ino {
 // first is the node id of i, of a directory its first.
 func (t *places) first(i wire.Ino) uint64 {
 	if i == t.root {
-		return rootNode
+		return t.top
 	}
 	return uint64(i)
 }

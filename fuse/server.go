@@ -127,6 +127,12 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 	plain := s.attach(o)
 	go s.serve()
 	s.warmPoll(plain)
+	if s.fs.places.top == innerRootNode {
+		if err := exposeInnerRoot(s.dir); err != nil {
+			s.abortFailed()
+			return nil, err
+		}
+	}
 	if !s.grows.Load() {
 		cfg.Log.Warn().Msg("this kernel cannot be told that a file has grown: it gets no pages to keep")
 	}
