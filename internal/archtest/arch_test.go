@@ -86,6 +86,17 @@ var allowed = map[string][]string{
 		"internal/metrics", "internal/monlist", "internal/netaddr", "internal/supervise", "mon",
 		"monc", "msgr", "osd/server/store", "wire",
 	},
+	"internal/csi": {
+		"internal/csi/attach", "internal/csi/host", "internal/volume", "internal/cluster/connect",
+		"internal/cluster/localmount", "internal/cluster/mount", "fuse", "internal/admin",
+		"internal/atomicfile", "internal/auth", "msgr", "wire",
+	},
+	"internal/csi/attach": {"internal/cluster/connect", "internal/cluster/mount", "client", "wire"},
+	"internal/csi/host":   {"internal/atomicfile"},
+	"internal/csi/serverpod": {
+		"internal/cluster/connect", "internal/cluster/health", "internal/cluster/node",
+		"internal/auth", "internal/conf",
+	},
 	"internal/cluster/dev": {
 		"internal/cluster/connect", "internal/cluster/datadir", "internal/cluster/mount",
 		"internal/cluster/proc", "clustermap", "internal/admin", "internal/auth", "internal/conf",

@@ -38,6 +38,12 @@ type Setup struct {
 // ConfPath is the host's configuration file.
 func (o Setup) ConfPath() string { return filepath.Join(o.Dir, confName) }
 
+// Complete reports whether Init or Join has finished setting up a server in the directory.
+func (o Setup) Complete() bool {
+	s, err := loadState(o.Dir)
+	return err == nil && s.Joined && exists(o.ConfPath())
+}
+
 // locked completes the options and runs f while no other process uses the directory.
 func (o *Setup) locked(f func() error) (err error) {
 	if o.Dir == "" {

@@ -1,0 +1,91 @@
+package main
+
+import (
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/internal/csi"
+	"github.com/capstan-fs/capstan/internal/csi/host"
+	"github.com/capstan-fs/capstan/internal/csi/serverpod"
+)
+
+func csiCmd() *cobra.Command {
+	var f confFlags
+	o := csi.Options{Version: release(), SealSecret: os.Getenv(csi.SealSecretEnv)}
+	cmd := &cobra.Command{Use: "csi --endpoint unix://PATH", Short: "Run the CSI driver for Kubernetes", Args: cobra.NoArgs,
+		Long: "Runs the CSI driver for Kubernetes. The configuration needs an admin key.\n\n" +
+			"A node that shares $" + csi.SealSecretEnv + " with the controller needs no configuration.",
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			c := conf.Default()
+			nodeOnly := o.NodeID != "" && o.SealSecret != "" && f.path == ""
+			if nodeOnly {
+				err = f.over.Apply(c)
+			} else {
+				c, err = f.load()
+			}
+			if err != nil {
+				return err
+			}
+			if o.Log, err = connect.Logger(c.LogLevel, os.Stderr); err != nil {
+				return err
+			}
+			if !nodeOnly {
+				if o.Cluster, err = connect.ToolEnv(c); err != nil {
+					return err
+				}
+			}
+			return csi.Serve(cmd.Context(), o)
+		}}
+	f.add(cmd, "log_level")
+	cmd.Flags().StringVar(&o.Endpoint, "endpoint", "", "`address` to listen on, as unix://PATH")
+	cmd.Flags().StringVar(&o.NodeID, "node-id", "", "`name` of this node; without it, only the controller runs")
+	cmd.Flags().StringVar(&o.Name, "driver-name", csi.DefaultName, "`name` of the driver")
+	cmd.Flags().StringVar(&o.StateDir, "state-dir", "", "`directory` for the mounts' keys and logs (default: PATH.state)")
+	cmd.Flags().BoolVar(&o.HostMounts, "host-mounts", false, "run mounts outside this container, so that they outlive it")
+	return cmd
+}
+
+// kubeCmd holds the verbs that only the Helm chart and the driver run.
+func kubeCmd() *cobra.Command {
+	cmd := &cobra.Command{Use: "kube", Short: "Helpers of the Helm chart", Hidden: true}
+	cmd.AddCommand(kubeServerCmd(), kubeReadyCmd(),
+		&cobra.Command{Use: "probe ENDPOINT", Short: "Check that a CSI driver answers", Args: cobra.ExactArgs(1),
+			RunE: func(cmd *cobra.Command, args []string) error { return csi.Probe(cmd.Context(), args[0]) }},
+		&cobra.Command{Use: "host-exec PROGRAM [ARG...]", Short: "Run a program outside this container",
+			Args: cobra.MinimumNArgs(1), DisableFlagParsing: true,
+			RunE: func(_ *cobra.Command, args []string) error { return host.Exec(args) }})
+	return cmd
+}
+
+func kubeServerCmd() *cobra.Command {
+	var o serverpod.Options
+	cmd := &cobra.Command{Use: "server", Short: "Create or join a cluster, then run its daemons", Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if o.Log, err = connect.Logger("info", os.Stderr); err != nil {
+				return err
+			}
+			return serverpod.Serve(cmd.Context(), o)
+		}}
+	setupFlags(cmd, &o.Setup)
+	o.Settings.Flags(cmd.Flags(), "osd_size", "log_level", "metrics_listen")
+	cmd.Flags().StringVar(&o.Founder, "founder", "", "`name` of the server that creates the cluster")
+	cmd.Flags().StringVar(&o.Secret, "secret", "", "`name` of the Secret for the admin configuration")
+	return cmd
+}
+
+func kubeReadyCmd() *cobra.Command {
+	var f confFlags
+	cmd := &cobra.Command{Use: "ready", Short: "Check that the cluster serves with clean PGs", Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			env, err := f.tool()
+			if err != nil {
+				return err
+			}
+			return serverpod.Ready(cmd.Context(), env)
+		}}
+	f.add(cmd)
+	return cmd
+}

@@ -1,0 +1,142 @@
+package csi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	spec "github.com/container-storage-interface/spec/lib/go/csi"
+	"golang.org/x/sys/unix"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+func (n *node) NodePublishVolume(ctx context.Context, req *spec.NodePublishVolumeRequest) (*spec.NodePublishVolumeResponse, error) {
+	want, err := parseCapability(req.VolumeCapability)
+	if err = cmp.Or(checkPath("target path", req.TargetPath), err); err != nil {
+		return nil, err
+	}
+	target := filepath.Clean(req.TargetPath)
+	return &spec.NodePublishVolumeResponse{}, n.change(ctx, req.VolumeId, func(r *record) error {
+		if r.Staging != filepath.Clean(req.StagingTargetPath) {
+			return status.Errorf(codes.FailedPrecondition, "volume %s is not staged at %q", r.id, req.StagingTargetPath)
+		}
+		flags := bindFlags(slices.Concat(r.Options, want.options))
+		if req.Readonly {
+			flags |= unix.MS_RDONLY
+		}
+		if err := checkPublishable(r, target, flags, want.onePod); err != nil {
+			return err
+		}
+		// Kubelet stages only for the first pod, and the mount may have died since.
+		if err := n.ensureMounted(ctx, r, want, req.PublishContext); err != nil {
+			return err
+		}
+		if want.group >= 0 && flags&unix.MS_RDONLY == 0 {
+			if err := grantGroup(r.Staging, want.group); err != nil {
+				return fmt.Errorf("apply fsGroup %d to volume %s: %w", want.group, r.id, err)
+			}
+		}
+		r.Targets[target] = flags
+		if err := r.save(); err != nil {
+			return err
+		}
+		return n.bind(r.Staging, target, flags)
+	})
+}
+
+func checkPublishable(r *record, target string, flags uintptr, onePod bool) error {
+	table, err := readMounts()
+	if err != nil {
+		return err
+	}
+	if other := r.otherTarget(table, target); onePod && other != "" {
+		return status.Errorf(codes.FailedPrecondition, "volume %s is ReadWriteOncePod and in use at %s", r.id, other)
+	}
+	switch earlier, ours := r.Targets[target]; {
+	case table.at(target) == nil:
+	case !ours:
+		return errOccupied(target)
+	case earlier != flags:
+		return status.Errorf(codes.AlreadyExists, "volume %s is already published at %s with other options", r.id, target)
+	}
+	return nil
+}
+
+// bindFlags returns the flags that each bind mount has for itself. Access time flags are inherited.
+func bindFlags(options []string) (flags uintptr) {
+	set := map[string]uintptr{
+		"ro": unix.MS_RDONLY, "nosuid": unix.MS_NOSUID, "nodev": unix.MS_NODEV,
+		"noexec": unix.MS_NOEXEC, "nosymfollow": unix.MS_NOSYMFOLLOW,
+	}
+	for _, o := range options {
+		flags = flags&^set["no"+o] | set[o]
+	}
+	return flags
+}
+
+// bind makes target a bind mount of the mount that is at staging.
+func (n *node) bind(staging, target string, flags uintptr) error {
+	table, err := readMounts()
+	if err != nil {
+		return err
+	}
+	source, bound := table.at(staging), table.at(target)
+	if source == nil { // or the pod would write to the node's disk
+		return fmt.Errorf("the mount at %s is gone, or does not propagate to the driver", staging)
+	}
+	if bound == nil || device(bound) != device(source) {
+		if err := unmount(target); err != nil {
+			return err
+		}
+		if err := os.MkdirAll(target, 0o750); err != nil {
+			return err
+		}
+		if err := n.host.Mount(staging, target, unix.MS_BIND); err != nil {
+			return err
+		}
+	}
+	return n.host.Mount("", target, unix.MS_BIND|unix.MS_REMOUNT|flags)
+}
+
+// grantGroup gives a volume's root to a group. What is created below inherits the group through
+// the setgid bit, so no tree is walked.
+func grantGroup(root string, gid int) error {
+	const bits = unix.S_ISGID | unix.S_IRWXG
+	var st unix.Stat_t
+	if err := unix.Stat(root, &st); err != nil {
+		return err
+	}
+	if int(st.Gid) == gid && st.Mode&bits == bits {
+		return nil
+	}
+	if err := os.Chown(root, -1, gid); err != nil {
+		return err
+	}
+	return unix.Chmod(root, st.Mode&0o7777|bits)
+}
+
+func (n *node) NodeUnpublishVolume(ctx context.Context, req *spec.NodeUnpublishVolumeRequest) (*spec.NodeUnpublishVolumeResponse, error) {
+	if err := checkPath("target path", req.TargetPath); err != nil {
+		return nil, err
+	}
+	target := filepath.Clean(req.TargetPath)
+	return &spec.NodeUnpublishVolumeResponse{}, ignoreNotFound(n.change(ctx, req.VolumeId, func(r *record) error {
+		if _, ours := r.Targets[target]; !ours {
+			return nil
+		}
+		if err := unmount(target); err != nil {
+			return err
+		}
+		if err := os.Remove(target); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		delete(r.Targets, target)
+		return r.save()
+	}))
+}
