@@ -48,6 +48,16 @@ package-test: ARCHES = $(shell $(GO) env GOHOSTARCH)
 package-test: package test-binaries ## the unpacked packages and make install each run a cluster
 	CAPSTAN_DIST=$(CURDIR)/dist .ci/integration '^TestPackages'
 
+.PHONY: image kube-test kube-bench
+image: ## the container image as an OCI archive in dist/; IMAGE=name:tag ARCH=arm64
+	deploy/image/build.sh
+
+kube-test: ## the image and the Helm chart in a real Kubernetes, which it installs and starts
+	.ci/kube-test
+
+kube-bench: ## there, the time from a claim to its pod, and the memory of idle mounts
+	.ci/kube-test ./kube.test -test.v -test.run '^$$' -test.bench . -test.benchtime 1x
+
 test: unit integration ## everything due on every change
 
 .NOTPARALLEL:
@@ -64,6 +74,7 @@ race: ## the sweeps with the race detector
 test-binaries: build
 	$(GO) test -vet=off -c -o bin/integration.test ./integration
 	$(GO) build -o bin/testrun ./integration/internal/testrun
+	$(GO) tool -n csi-sanity >/dev/null
 	.ci/release-binary || [ $$? = 3 ]
 
 integration: test-binaries ## clusters of real processes, through real mounts

@@ -1,0 +1,45 @@
+{{- define "capstan.image" -}}
+image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+{{- end }}
+
+{{/* These two take (list $ COMPONENT). */}}
+{{- define "capstan.labels" -}}
+app.kubernetes.io/name: capstan
+app.kubernetes.io/instance: {{ (first .).Release.Name }}
+app.kubernetes.io/component: {{ last . }}
+{{- end }}
+
+{{- define "capstan.metadata" -}}
+name: {{ (first .).Release.Name }}-{{ last . }}
+namespace: {{ (first .).Release.Namespace }}
+labels: {{- include "capstan.labels" . | nindent 2 }}
+{{- end }}
+
+{{- define "capstan.unprivileged" -}}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+  seccompProfile: {type: RuntimeDefault}
+{{- end }}
+
+{{- define "capstan.sealEnv" -}}
+- name: CAPSTAN_CSI_SEAL_SECRET
+  valueFrom:
+    secretKeyRef:
+      name: {{ .Values.sealSecret | default (printf "%s-seal" .Release.Name) }}
+      key: secret
+{{- end }}
+
+{{- define "capstan.driverProbes" -}}
+startupProbe:
+  exec: {command: [capstan, kube, probe, "unix:///csi/csi.sock"]}
+  periodSeconds: 2
+  timeoutSeconds: 15
+  failureThreshold: 60
+livenessProbe:
+  exec: {command: [capstan, kube, probe, "unix:///csi/csi.sock"]}
+  periodSeconds: 30
+  timeoutSeconds: 15
+{{- end }}

@@ -1,0 +1,86 @@
+{{- if .Values.servers.nodes }}
+{{- $self := list . "server" }}
+{{- $servers := .Values.servers }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {{- include "capstan.metadata" $self | nindent 2 }}
+spec:
+  replicas: {{ len $servers.nodes }}
+  serviceName: {{ .Release.Name }}-server
+  podManagementPolicy: Parallel # none is ready before the monitors have a majority
+  minReadySeconds: {{ $servers.minReadySeconds }}
+  selector:
+    matchLabels: {{- include "capstan.labels" $self | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "capstan.labels" $self | nindent 8 }}
+    spec:
+      # A server has the name, address and directories of its node, whichever pod runs there.
+      hostNetwork: true
+      affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+              {{- range $servers.nodes }}
+              - matchFields: [{key: metadata.name, operator: In, values: [{{ quote . }}]}]
+              {{- end }}
+      serviceAccountName: {{ .Release.Name }}-server
+      priorityClassName: {{ quote $servers.priorityClassName }}
+      tolerations: {{ toJson $servers.tolerations }}
+      imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+      terminationGracePeriodSeconds: 120
+      containers:
+        - name: server
+          image: {{ .Values.image.repository }}:{{ coalesce $servers.imageTag .Values.image.tag .Chart.AppVersion }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          args:
+            - kube
+            - server
+            - --name=$(NODE_NAME)
+            - --advertise=$(NODE_IP)
+            - --founder={{ first $servers.nodes }}
+            - --secret={{ .Release.Name }}-admin
+            - --log-level={{ .Values.logLevel }}
+            {{- range $servers.disks }}
+            - --osd={{ . }}
+            {{- end }}
+            {{- with $servers.osdSize }}
+            - --osd-size={{ . }}
+            {{- end }}
+          env:
+            - {name: CAPSTAN_CONF, value: /var/lib/capstan/capstan.conf}
+            - name: NODE_NAME
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            - name: NODE_IP
+              valueFrom: {fieldRef: {fieldPath: status.hostIP}}
+          ports:
+            - {name: monitor, containerPort: 6789, hostPort: 6789} # keeps two servers off one node
+          {{- include "capstan.unprivileged" . | nindent 10 }}
+          # No liveness probe: the server restarts its daemons itself.
+          readinessProbe:
+            exec: {command: [capstan, kube, ready]}
+            periodSeconds: 10
+            timeoutSeconds: 15
+            failureThreshold: 1
+          resources: {{ toJson $servers.resources }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/capstan}
+            {{- range $i, $dir := $servers.disks }}
+            - {name: disk-{{ $i }}, mountPath: {{ quote $dir }}}
+            {{- end }}
+      volumes:
+        - name: data
+          hostPath: {path: {{ quote $servers.dataDir }}, type: DirectoryOrCreate}
+        {{- range $i, $dir := $servers.disks }}
+        - name: disk-{{ $i }}
+          hostPath: {path: {{ quote $dir }}, type: Directory}
+        {{- end }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {{- include "capstan.metadata" $self | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- include "capstan.labels" $self | nindent 6 }}
+{{- end }}

@@ -1,0 +1,67 @@
+# Set either cluster.secret or servers.nodes.
+
+cluster:
+  # A Secret whose entry capstan.conf holds an admin key of a cluster outside Kubernetes.
+  secret: ""
+
+servers:
+  # The nodes that run a server each. The first one creates the cluster. Their addresses must not
+  # change. With three, any one may fail.
+  nodes: []
+  # Holds the monitor and the keys on each of them, and the data unless there are disks.
+  dataDir: /var/lib/capstan
+  # Empty directories that exist on each of them, one on each disk.
+  disks: []
+  # The most that an OSD may store, such as 500GiB. The default is nine tenths of its file system.
+  osdSize: ""
+  # Keeps the servers on this tag when image.tag changes.
+  imageTag: ""
+  # How long the cluster must be clean before an update stops the next server.
+  minReadySeconds: 20
+  priorityClassName: system-cluster-critical
+  tolerations: []
+  resources:
+    requests: {cpu: 250m, memory: 1Gi}
+
+# The image of `make image` or the Dockerfile. It holds capstan and the CSI sidecars.
+image:
+  repository: localhost/capstan
+  tag: "" # the chart's appVersion
+  pullPolicy: IfNotPresent
+  pullSecrets: [] # such as {name: my-registry}
+
+# Each release in one Kubernetes cluster needs its own driverName and storageClass.name.
+driverName: csi.capstan-fs.github.io
+logLevel: info
+
+# A Secret whose entry "secret" has 32 or more random characters. It encrypts keys on their way to
+# the nodes. The chart generates one, but can keep it across upgrades only if Helm talks to the
+# cluster: with `helm template` or Argo CD, supply your own.
+sealSecret: ""
+
+storageClass:
+  create: true
+  name: capstan
+  default: false
+  reclaimPolicy: Delete
+  parameters: {} # maxFiles, mode, uid, gid; all as strings
+  mountOptions: []
+
+controller:
+  replicas: 1
+  priorityClassName: system-cluster-critical
+  nodeSelector: {kubernetes.io/os: linux}
+  tolerations: []
+  resources: # of each container
+    requests: {cpu: 10m, memory: 32Mi}
+
+node:
+  kubeletDir: /var/lib/kubelet
+  # Holds the mounts' program, keys and logs. It must not be mounted noexec.
+  stateDir: /var/lib/capstan-csi
+  priorityClassName: system-node-critical
+  nodeSelector: {kubernetes.io/os: linux}
+  tolerations:
+    - operator: Exists
+  resources: # of each container; mounts run outside the pod
+    requests: {cpu: 10m, memory: 32Mi}

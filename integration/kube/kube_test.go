@@ -1,0 +1,183 @@
+package kube
+
+import (
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"testing"
+)
+
+// Each step builds on those before it.
+func TestKubernetes(t *testing.T) {
+	needKubernetes(t)
+	for _, step := range []struct {
+		name string
+		run  func(cluster)
+	}{
+		{"install", install},
+		{"two pods share a claim", shareClaim},
+		{"quota and expansion", fillAndExpand},
+		{"the kernel caches stats", cachedStats},
+		{"restarts", restarts},
+		{"space returns", deleteClaim},
+		{"static volume after a restart of the servers", staticVolume},
+		{"bad parameter", badParameter},
+		{"outside cluster", outsideCluster},
+		{"nothing tried to leave the network", stayedInside},
+		{"lost node", loseNode},
+	} {
+		if !t.Run(step.name, func(t *testing.T) { step.run(cluster{t}) }) {
+			return
+		}
+	}
+}
+
+func install(c cluster) {
+	c.fails("set either cluster.secret", "helm template ./chart")
+	c.installWithServers()
+	c.await("192.0.2.2:6789", `kubectl -n capstan get secret capstan-admin -o jsonpath='{.data.capstan\.conf}' | base64 -d | grep mon_addrs`)
+	c.await("node2", "kubectl -n capstan exec deploy/capstan-controller -c driver -- capstan server ls")
+}
+
+func shareClaim(c cluster) {
+	c.create(claim("shared", "capstan", "ReadWriteMany"),
+		pod{name: "a", node: "node1", claim: "shared"}.manifest(),
+		pod{name: "b", node: "node2", claim: "shared", user: 1}.manifest())
+	c.awaitPods("a b")
+	c.sh(inPod("a", "umask 007; echo one >/data/note"))
+	c.sh(inPod("b", "echo two >>/data/note"))
+	c.prints("one\ntwo\n1000:2000", inPod("a", "cat /data/note; stat -c %u:%g /data/note"))
+}
+
+func fillAndExpand(c cluster) {
+	const size = `echo $(($(stat -f -c "%b*%S" /data) >> 20))Mi`
+	c.prints("32Mi", inPod("a", size))
+	for _, pod := range []string{"a", "b"} {
+		c.fails("quota exceeded", inPod(pod, "dd if=/dev/urandom bs=1M count=40 of=/data/"+pod))
+	}
+	c.sh(`kubectl patch pvc shared -p '{"spec": {"resources": {"requests": {"storage": "128Mi"}}}}'`)
+	c.await("128Mi", "kubectl get pvc shared -o jsonpath={.status.capacity.storage}")
+	for _, pod := range []string{"a", "b"} {
+		c.await("128Mi", inPod(pod, size))
+		c.sh(inPod(pod, "dd if=/dev/urandom bs=1M count=40 conv=fsync of=/data/"+pod))
+	}
+}
+
+// cachedStats counts the reads of the mount process: each request of the kernel takes one.
+func cachedStats(c cluster) {
+	const calls = 100_000
+	pid, path := c.mountProcess()
+	reads := func() int {
+		n, err := strconv.Atoi(c.sh(onNode("node1", `sed -n "s/syscr: //p" /proc/`+pid+"/io")))
+		c.must(err)
+		return n
+	}
+	c.eventually(func() error {
+		before := reads()
+		took := c.sh(inPod("a", fmt.Sprint("cd /data; workload stat note ", calls)))
+		if n := reads() - before; n > calls/100 {
+			return fmt.Errorf("%d stats in a pod caused %d reads", calls, n)
+		}
+		c.Logf("a stat takes %s in the pod and %s on its node", took,
+			c.sh(onNode("node1", fmt.Sprint("cd ", path, "; $CAPSTAN_KUBE/workload/bin/workload stat note ", calls))))
+		return nil
+	})
+}
+
+func deleteClaim(c cluster) {
+	const metrics = "kubectl get --raw /api/v1/nodes/node2/proxy/metrics | grep ^kubelet_volume_stats"
+	const labels = `{namespace="default",persistentvolumeclaim="shared"} `
+	c.await("capacity_bytes"+labels+"1.34217728e+08", metrics)
+	c.await("health_status_abnormal"+labels+"0", metrics)
+
+	used := func() (bytes int) {
+		var status struct{ OSDs []struct{ Used int } }
+		c.must(json.Unmarshal([]byte(c.sh(admin+"status --json")), &status))
+		for _, osd := range status.OSDs {
+			bytes += osd.Used
+		}
+		return bytes
+	}
+	before := used()
+	c.sh("kubectl delete pods,pvc --all")
+	c.eventually(func() error {
+		if freed := before - used(); freed < 140<<20 {
+			return fmt.Errorf("deleting two replicas of 80 MiB has freed %d MiB", freed>>20)
+		}
+		return nil
+	})
+	c.await("[]", "kubectl get pv -o jsonpath={.items}")
+	c.prints("[]", admin+"volume ls --json")
+	for _, node := range []string{"node1", "node2"} {
+		c.await("populated 0", "cat /sys/fs/cgroup/"+node+"/capstan-mounts/cgroup.events")
+		c.prints("", "ls "+node+"/lib/capstan-csi/*/volumes")
+	}
+}
+
+func staticVolume(c cluster) {
+	c.sh(admin + "volume create dataset --size 32MiB; mkdir mnt; " + admin + `mount --subdir /volumes/dataset mnt
+		echo hello >mnt/greeting; capstan umount mnt`)
+	c.sh("kubectl -n capstan delete pods -l app.kubernetes.io/component=server")
+	c.create(`{apiVersion: v1, kind: PersistentVolume, metadata: {name: dataset}, spec: {
+  accessModes: [ReadOnlyMany], capacity: {storage: 32Mi},
+  csi: {driver: csi.capstan-fs.github.io, volumeHandle: dataset}}}`,
+		claim("dataset", "", "ReadOnlyMany"), pod{name: "reader", node: "node1", claim: "dataset"}.manifest())
+	c.awaitPods("reader")
+	c.prints("hello", inPod("reader", "cat /data/greeting"))
+	c.fails("Read-only file system", inPod("reader", "touch /data/new"))
+	c.sh("kubectl delete pod/reader pvc/dataset --wait=false")
+}
+
+func badParameter(c cluster) {
+	c.create(`{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: typo},
+  provisioner: csi.capstan-fs.github.io, parameters: {maxfiles: "10"}}`, claim("typo", "typo", "ReadWriteOnce"))
+	c.await(`unknown StorageClass parameter "maxfiles": Capstan has maxFiles`, "kubectl events --for pvc/typo")
+	c.sh("kubectl delete pvc typo")
+}
+
+func outsideCluster(c cluster) {
+	c.sh(`capstan init --advertise 192.0.2.254
+		capstan server --osd-size 1GiB >/var/log/capstan-server.log 2>&1 &`)
+	c.await("created", "capstan auth create kubernetes --role admin --out capstan.conf --conf /var/lib/capstan/capstan.conf 2>&1")
+	c.sh("kubectl -n capstan create secret generic outside --from-file capstan.conf")
+	c.helmInstall("outside", "--set cluster.secret=outside,driverName=outside.test,storageClass.name=outside")
+	c.create(claim("single", "outside", "ReadWriteOncePod"),
+		pod{name: "old", node: "node2", claim: "single", args: "hold, /data"}.manifest())
+	c.awaitPods("old")
+	c.sh(inPod("old", "echo saved | dd conv=fsync of=/data/note"))
+}
+
+func stayedInside(c cluster) {
+	const count = `nstat -asz IpOutNoRoutes UdpOutDatagrams | grep -cE "^\w+ +0 "`
+	for _, script := range []string{count, onNode("node1", count), onNode("node2", count)} {
+		c.prints("2", script)
+	}
+}
+
+// loseNode cuts a node off from Kubernetes but not from Capstan. Its pod keeps writing and keeps its
+// locks, so only fencing lets the volume move.
+func loseNode(c cluster) {
+	old := c.logger("old")
+	old.progress()
+	c.sh(onNode("node2", "ip route replace blackhole 10.96.0.1"))
+	c.sh(`kubectl taint node node2 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute
+		kubectl delete pod old --force --ignore-not-found # as Kubernetes does once the node is NotReady`)
+	c.create(pod{name: "new", node: "node1", claim: "single", args: "hold, /data"}.manifest())
+	c.awaitPods("new")
+	last := old.report().Records
+
+	if r := c.logger("new").progress(); len(r.Errors) > 0 {
+		c.Fatal("the new pod cannot write: ", r.Errors)
+	}
+	c.prints("saved", inPod("new", fmt.Sprint("cat /data/note; workload check /data ", last)))
+	c.eventually(func() error {
+		r := old.report()
+		if r.Records != last {
+			c.Fatalf("the lost node wrote %d records after its volume had moved", r.Records-last)
+		}
+		if len(r.Errors) == 0 {
+			return fmt.Errorf("the lost node gets no error after record %d", last)
+		}
+		return nil
+	})
+}
