@@ -26,7 +26,8 @@ func (m *Manager) Blockers(q *request.Request) []waits.Blocker {
 func (m *Manager) Holder(o locker.Owner, how string) []waits.Blocker {
 	for _, x := range m.Parts() {
 		if r := x.Request; x.q != nil && x.q.Locks.Owner == o {
-			return waits.Rank(x.Coordinator, "to decide about the %v of %s: our part of it %s (%s)", r.Op, r.Host, how, describe(r))
+			return waits.Rank(x.Coordinator, "to decide about the %v of %s: our part of it %s (%s)",
+				r.Op, r.Host, how, describe(r))
 		}
 	}
 	return nil
@@ -36,7 +37,8 @@ func (m *Manager) Holder(o locker.Owner, how string) []waits.Blocker {
 func (m *Manager) InDoubt() (list []waits.Blocker) {
 	for _, x := range m.Parts() {
 		if r := x.Request; m.Resolving() {
-			list = append(list, waits.Rank(x.Coordinator, "to say what became of the %v of %s (%s)", r.Op, r.Host, describe(r))...)
+			list = append(list, waits.Rank(x.Coordinator, "to say what became of the %v of %s (%s)",
+				r.Op, r.Host, describe(r))...)
 		}
 	}
 	return list

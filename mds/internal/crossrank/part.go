@@ -56,7 +56,8 @@ func isFrag(name wire.NameAt) bool {
 func (p *part) valid() bool {
 	ok := len(p.names) <= 2 && len(p.inodes) <= 2 && len(p.ancestors) <= 2*ancestry.MaxSegments
 	for _, n := range p.names {
-		ok = ok && n.Name.At == p.Env.Rank && (isFrag(n.Name) || wire.ValidName(n.Name.Name)) && len(n.Name.Name) <= wire.MaxName
+		ok = ok && n.Name.At == p.Env.Rank &&
+			(isFrag(n.Name) || wire.ValidName(n.Name.Name)) && len(n.Name.Name) <= wire.MaxName
 	}
 	for _, x := range p.inodes {
 		ok = ok && x.Ino >= wire.FirstFreeIno && (!x.Lost.None() || !x.Got.None())
@@ -105,7 +106,8 @@ func (p *part) plan(q *request.Request, version locker.Mode) errno.Code {
 }
 
 func (p *part) planName(q *request.Request, n *nameChange) errno.Code {
-	if in := p.Cache.Inode(n.Name.Dir); in != nil && (p.Subtrees.FrozenBy(in) != nil || p.Subtrees.NameFrozen(in, n.Name.Name)) {
+	if in := p.Cache.Inode(n.Name.Dir); in != nil &&
+		(p.Subtrees.FrozenBy(in) != nil || p.Subtrees.NameFrozen(in, n.Name.Name)) {
 		return errno.EAGAIN
 	}
 	dir, e := q.Dir(n.Name.Dir)
@@ -137,7 +139,8 @@ func (p *part) planName(q *request.Request, n *nameChange) errno.Code {
 
 func (p *part) planInode(q *request.Request, x *inodeChange) (e errno.Code) {
 	// Only a dentry leads to an inode that was never flushed.
-	switch i := slices.IndexFunc(p.names, func(n nameChange) bool { return n.dn.Ino() == x.Ino && !n.dn.IsForeign() }); {
+	i := slices.IndexFunc(p.names, func(n nameChange) bool { return n.dn.Ino() == x.Ino && !n.dn.IsForeign() })
+	switch {
 	case i >= 0:
 		x.in, e = q.Follow(p.names[i].dn)
 	case p.Subtrees.FrozenBy(p.Cache.Inode(x.Ino)) != nil:
@@ -234,7 +237,8 @@ func (p *part) check() (vote wire.Prepared) {
 	}
 	for _, a := range p.ancestors {
 		in := p.Cache.Inode(a.From)
-		if c, stub := p.Ancestry.Local(in, a.Look); in == nil || stub != nil || c.Errno != 0 || c.Met || c.Up != a.Up {
+		c, stub := p.Ancestry.Local(in, a.Look)
+		if in == nil || stub != nil || c.Errno != 0 || c.Met || c.Up != a.Up {
 			return refusal(errno.EAGAIN)
 		}
 	}

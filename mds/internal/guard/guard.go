@@ -82,7 +82,8 @@ func authoriseEntry(q *request.Request, dn *cache.Dentry, in *cache.Inode) errno
 	if dn == nil || in == nil {
 		return errno.OK
 	}
-	return errno.Code(q.Session.Policy.CheckEntry(q.Request, facts(dn.Parent(), confine.Unknown), facts(in, confine.Unknown)))
+	return errno.Code(q.Session.Policy.CheckEntry(q.Request,
+		facts(dn.Parent(), confine.Unknown), facts(in, confine.Unknown)))
 }
 
 // named has the inodes that a request names, if the cache did not tell where they lie.
@@ -165,7 +166,8 @@ func (g *Guard) WithinScope(s *sessions.Session, done func(subtree.Place)) func(
 			return
 		}
 		p.Inode.Pin()
-		g.find(s.Policy.Scope, p.Inode.Ino(), func() bool { return s.State() != sessions.Dead }, func(in confine.Inode) {
+		wanted := func() bool { return s.State() != sessions.Dead }
+		g.find(s.Policy.Scope, p.Inode.Ino(), wanted, func(in confine.Inode) {
 			if s.Policy.Scope.Contains(in.Position) {
 				done(p)
 			} else {

@@ -163,7 +163,8 @@ func (g *Guard) findOnce(scope confine.Scope, ino wire.Ino, hops uint32, done fu
 			at, gaps := g.cached(scope, p.Inode)
 			g.closeGaps(scope, facts(p.Inode, at), gaps, hops, done)
 		default:
-			question := confine.Question{To: p.Rank, Query: wire.ScopeQuery{Ino: ino, Path: scope.String(), Hops: hops + 1}}
+			question := confine.Question{To: p.Rank,
+				Query: wire.ScopeQuery{Ino: ino, Path: scope.String(), Hops: hops + 1}}
 			if !g.Env.Wanted(p.Rank) {
 				question.To = 0 // it inherits from a rank that has stopped
 			}
@@ -240,7 +241,9 @@ func (g *Guard) Handle(from wire.Rank, msg wire.Message) bool {
 		g.queries.Answer(m)
 	case *wire.ScopeQuery:
 		if g.Requests.Log.Writable() && g.Env.State >= clustermap.RankReconnect {
-			g.findOnce(confine.ParseScope(m.Path), m.Ino, m.Hops, func(in confine.Inode) { g.Peers.Send(from, 0, in.Reply(m.ID)) })
+			g.findOnce(confine.ParseScope(m.Path), m.Ino, m.Hops, func(in confine.Inode) {
+				g.Peers.Send(from, 0, in.Reply(m.ID))
+			})
 		}
 	default:
 		return false

@@ -42,7 +42,8 @@ func (t *Tree) reclaim(ino wire.Ino) bool {
 	if in == nil {
 		return true
 	}
-	if d := in.Dir(); !in.IsStub() || in.Primary() != nil || in.Pins() != 0 || d != nil && (d.Dirty() || d.Len() > 0) {
+	if d := in.Dir(); !in.IsStub() || in.Primary() != nil || in.Pins() != 0 ||
+		d != nil && (d.Dirty() || d.Len() > 0) {
 		return false
 	}
 	t.Cache.Forget(in)

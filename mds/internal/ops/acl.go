@@ -42,7 +42,8 @@ func parseACL(b []byte) acl {
 	last := uint16(0)
 	named := false
 	for b = b[4:]; len(b) > 0; b = b[8:] {
-		e := aclEntry{binary.LittleEndian.Uint16(b), binary.LittleEndian.Uint16(b[2:]), binary.LittleEndian.Uint32(b[4:])}
+		e := aclEntry{binary.LittleEndian.Uint16(b), binary.LittleEndian.Uint16(b[2:]),
+			binary.LittleEndian.Uint32(b[4:])}
 		switch e.tag {
 		case aclUserObj, aclGroupObj, aclMask, aclOther:
 			if seen&e.tag != 0 {
@@ -95,7 +96,8 @@ func (a acl) groupClass() *aclEntry {
 
 // applyToMode is mode with the permissions of an access ACL.
 func (a acl) applyToMode(mode uint32) uint32 {
-	return mode&^0o777 | uint32(a.entry(aclUserObj).perm)<<6 | uint32(a.groupClass().perm)<<3 | uint32(a.entry(aclOther).perm)
+	return mode&^0o777 | uint32(a.entry(aclUserObj).perm)<<6 |
+		uint32(a.groupClass().perm)<<3 | uint32(a.entry(aclOther).perm)
 }
 
 // equalsMode reports whether the ACL says no more than a mode: it need not be stored.

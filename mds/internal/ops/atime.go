@@ -44,7 +44,8 @@ func (s atime) Apply(q *request.Request) errno.Code {
 		}
 	}
 	for _, holder := range table.All() {
-		if list := notices[holder.ID()]; list != nil && holder.Alive() && holder.Features&wire.ClientAtimeNotice != 0 {
+		list := notices[holder.ID()]
+		if list != nil && holder.Alive() && holder.Features&wire.ClientAtimeNotice != 0 {
 			table.Send(holder, 0, 0, &wire.AtimeNotice{Atimes: list})
 		}
 	}

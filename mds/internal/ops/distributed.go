@@ -76,7 +76,8 @@ func (s *Server) ReplyAttrs(q *request.Request) errno.Code {
 // unfinished repeats ReplyAttrs for a change that was journaled, but not answered, before a failover.
 func (s *Server) unfinished(m *wire.Request, ino wire.Ino) request.Op {
 	in, setsAttrs := s.Cache.Inode(ino), m.Op == wire.OpSetattr || m.Op == wire.OpSetxattr || m.Op == wire.OpRmxattr
-	if !setsAttrs || m.Flags&wire.ReqReplay != 0 || ino != m.Ino || in == nil || !s.Replicas.FragStats.Distributed(in) {
+	if !setsAttrs || m.Flags&wire.ReqReplay != 0 || ino != m.Ino ||
+		in == nil || !s.Replicas.FragStats.Distributed(in) {
 		return nil
 	}
 	return request.Steps(s.Requests.Handler(m.Op).Plan, s.ReplyAttrs)

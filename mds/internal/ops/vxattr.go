@@ -33,10 +33,13 @@ func (s *Server) statisticsVxattrs() map[string]Vxattr {
 		}}
 	}
 	sum := func(pick func(record.Rstat) uint64) Vxattr {
-		return Vxattr{recursive: true, Get: func(dir *cache.Inode) string { return fmt.Sprint(pick(dir.Dir().Header.Rstat)) }}
+		return Vxattr{recursive: true, Get: func(dir *cache.Inode) string {
+			return fmt.Sprint(pick(dir.Dir().Header.Rstat))
+		}}
 	}
 	rctime := func(dir *cache.Inode) string {
-		t := wire.MaxTime(dir.Dir().Header.RCtime, wire.MaxTime(s.Replicas.FragStats.Remote(dir).Ctime, dir.Attr().Ctime))
+		t := wire.MaxTime(dir.Dir().Header.RCtime, dir.Attr().Ctime)
+		t = wire.MaxTime(t, s.Replicas.FragStats.Remote(dir).Ctime)
 		return fmt.Sprintf("%d.%09d", t.Sec, t.Nsec)
 	}
 	return map[string]Vxattr{

@@ -72,7 +72,8 @@ func (p *Pipeline) FindSlow(limitNs int64, blockers func(*Request) string) (ende
 	for _, s := range p.Sessions.All() {
 		for _, q := range p.Parked(s) {
 			if q.slow == nil && p.Env.Now-q.began >= limitNs && q.Reason != WaitFileLock {
-				q.slow = &SlowOp{What: q.String(), For: s.Name() + " " + s.Mount(), Stage: q.Stage(), Owner: blockers(q)}
+				q.slow = &SlowOp{What: q.String(), For: s.Name() + " " + s.Mount(),
+					Stage: q.Stage(), Owner: blockers(q)}
 			}
 		}
 	}

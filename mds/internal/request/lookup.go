@@ -218,7 +218,8 @@ func (q *Request) loadRemote(dn *cache.Dentry) errno.Code {
 	if e != errno.OK {
 		return e
 	}
-	if home := links.Lookup(cache.StrayName(ino)); home != nil && home.Kind() == record.Primary && home.Inode() == nil {
+	home := links.Lookup(cache.StrayName(ino))
+	if home != nil && home.Kind() == record.Primary && home.Inode() == nil {
 		p.Cache.LoadInode(home, q.Waker())
 		return q.Park(WaitInode)
 	}

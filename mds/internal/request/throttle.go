@@ -96,7 +96,8 @@ func (p *Pipeline) throttleReason(q *Request) string {
 		return WaitBacklog
 	case p.Log.Segments() > p.maxUntrimmed(q):
 		return WaitUntrimmed
-	case s.Done.Len() > sessions.Share(p.Cache.Limit(), p.Sessions.Len()) && q.Tid > s.Done.Oldest() && s.OldestUnfinished():
+	case s.Done.Len() > sessions.Share(p.Cache.Limit(), p.Sessions.Len()) &&
+		q.Tid > s.Done.Oldest() && s.OldestUnfinished():
 		return WaitCompleted
 	}
 	return ""

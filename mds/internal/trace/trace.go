@@ -74,7 +74,9 @@ func (t *Tracer) Lock(l *locker.Lock, from, to string) {
 	t.Add(k.Ino, nil, Event{Kind: "lock", Name: k.Name, Lock: l.Type().String(), From: from, To: to})
 }
 
-var capKinds = map[wire.CapOp]string{wire.CapGrantOp: "grant", wire.CapRevoke: "revoke", wire.CapTrunc: "trunc", wire.CapRange: "range"}
+var capKinds = map[wire.CapOp]string{
+	wire.CapGrantOp: "grant", wire.CapRevoke: "revoke", wire.CapTrunc: "trunc", wire.CapRange: "range",
+}
 
 // Cap records a cap message to a client.
 func (t *Tracer) Cap(c Client, rec *caps.Record, op wire.CapOp, again bool) {
