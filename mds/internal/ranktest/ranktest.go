@@ -191,6 +191,7 @@ func (lockHost) Absorb(*locker.Lock) bool              { return true }
 func (cacheHost) Now() int64                           { return 1 }
 func (cacheHost) Added(*cache.Inode)                   {}
 func (capHost) Released(*cache.Inode)                  {}
+func (cacheHost) Dropped(wire.Ino)                     {}
 func (cacheHost) Released(*cache.Inode)                {}
 func (cacheHost) WatchLoner(*cache.Inode, int64)       {}
 func (host) OldestDirty() (journal.Pos, bool)          { return 0, false }
