@@ -97,7 +97,7 @@ var Knobs = []Knob{
 	{Name: "pg_num_data", Group: "Storage", Unit: "PGs", Def: "16", Min: "1", Max: "65536", Doc: "Initial PG count of the data pool.",
 		field: func(c *Config) any { return &c.PGNumData }},
 	{Name: "mds_cache_memory", Group: "Storage", Unit: "bytes", Def: "1GiB", Min: "96MiB", Max: "4TiB",
-		Doc:   "Memory budget of an MDS process. The cache gets three quarters of what exceeds 32 MiB, at about 1 KiB per file.",
+		Doc:   "Memory budget of an MDS process. The cache gets three quarters of what exceeds 48 MiB, at about 1 KiB per file.",
 		field: func(c *Config) any { return &c.MDSMemory }},
 	{Name: "mds_max_caps_per_client", Group: "Storage", Unit: "caps", Def: "1000000", Min: "1000", Max: "1000000000",
 		Doc:   "Caps per client before the rank recalls some.",

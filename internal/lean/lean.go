@@ -14,6 +14,8 @@ const (
 	every    = 200 * time.Millisecond
 	patience = 15 // idle turns before a processor is given back
 	gcGrowth = 300
+
+	programBytes = 24 << 20 // resident pages of the binary, which the runtime's limit does not count
 )
 
 // Run fits the process until ctx ends; most is the largest number of processors, 0: all.
@@ -52,7 +54,7 @@ func Run(ctx context.Context, most int) {
 // room, more of them near the limit. It is a soft limit: what is alive stays alive.
 func Memory(limit int64) {
 	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(limit)
+		debug.SetMemoryLimit(limit - programBytes)
 	}
 }
 

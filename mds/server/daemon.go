@@ -61,7 +61,7 @@ type Config struct {
 }
 
 // baseMemory is what a daemon takes besides its cache: code, connections, journal buffers, maps.
-const baseMemory = 32 << 20
+const baseMemory = 48 << 20
 
 // CacheShare is what a rank may cache in a process of so many bytes. A quarter of the rest is
 // the collector's: it runs when the garbage of requests has filled that, so a smaller part
