@@ -90,10 +90,10 @@ func volumeCreateCmd() *cobra.Command {
 		Long: `Creates /volumes/NAME with a quota and, in a secure cluster, a key. It succeeds if the
 volume exists with the same limits. Space is not reserved.`}
 	size := cmd.Flags().String("size", "", sizeHelp)
-	mode := cmd.Flags().String("mode", "755", "octal `permissions` of its directory")
-	cmd.Flags().Uint64Var(&spec.MaxFiles, "max-files", 0, "limit on the `number` of files and directories")
-	cmd.Flags().Uint32Var(&spec.UID, "uid", 0, "`id` of the directory's owner")
-	cmd.Flags().Uint32Var(&spec.GID, "gid", 0, "`id` of the directory's group")
+	mode := cmd.Flags().String("mode", "755", "octal permissions of its directory")
+	cmd.Flags().Uint64Var(&spec.MaxFiles, "max-files", 0, "limit on the number of files and directories")
+	cmd.Flags().Uint32Var(&spec.UID, "uid", 0, "id of the directory's owner")
+	cmd.Flags().Uint32Var(&spec.GID, "gid", 0, "id of the directory's group")
 	return volumeVerb(cmd, volumeSummary, func(ctx context.Context, m *volume.Manager, name string) (volume.Info, error) {
 		bits, err := strconv.ParseUint(*mode, 8, 12)
 		if err != nil || bits == 0 {
