@@ -150,3 +150,17 @@ func TestOnlyTheLatestAckEndsALease(t *testing.T) {
 		}
 	}
 }
+
+// A split whose dirfrags are cached resumes at once, before the update has begun to wait for it.
+func TestKeptNamesDuringASplit(t *testing.T) {
+	f := open(0)
+	dn := f.file.Primary()
+	f.file = f.Root
+	f.Caps.RootStat(f.client)
+	reply := f.xlock(&f.Root.Lock[cache.LockFile])
+	f.Root.Dir().Header.From = f.Root.Ino()
+	f.answer(wire.CapUpdate{Names: []string{dn.Name()}})
+	if f.Flush(); reply() == nil || dn.LeaseOf(f.client) == nil {
+		t.Errorf("reply %v, leases %v", reply(), dn.Leases())
+	}
+}
