@@ -105,7 +105,7 @@ func (w *world) tree() string {
 			}
 		}
 	}
-	walk(w.r.root, "")
+	walk(w.r.cache.Inode(wire.RootIno), "")
 	return b.String()
 }
 

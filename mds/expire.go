@@ -21,13 +21,7 @@ func (r logHost) Write(off journal.Pos, b []byte) {
 	r.eff.Journal = append(r.eff.Journal, JournalWrite{off, b})
 }
 
-func (r logHost) Limits() mdlog.Limits {
-	if !r.spaceLow() {
-		return mdlog.Limits{SegmentBytes: r.cfg.SegmentBytes, Segments: r.cfg.MaxSegments}
-	}
-	size := min(r.cfg.SegmentBytes, max(r.reserve.segmentBytes, minSegmentBytes))
-	return mdlog.Limits{SegmentBytes: size, Segments: r.maxSegments(), SpaceLow: true}
-}
+func (r logHost) Limits() mdlog.Limits { return r.space.Limits() }
 
 func (r logHost) OldestDirty() (journal.Pos, bool) {
 	if len(r.cache.DirtyDirs()) == 0 {

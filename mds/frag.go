@@ -43,9 +43,9 @@ func (r *Rank) runFrags() {
 	if r.frags.Idle() || r.env.State != stateActive && r.env.State != stateClientReplay || r.log.Draining() {
 		return
 	}
-	moved := r.frags.MoveBatch(r.log.Durable(), r.full())
+	moved := r.frags.MoveBatch(r.log.Durable(), r.space.Full())
 	r.settle()
-	if !moved && !r.full() && r.env.State == stateActive {
+	if !moved && !r.space.Full() && r.env.State == stateActive {
 		r.frags.Reshape()
 	}
 }

@@ -58,7 +58,7 @@ func TestLoadIsCountedWhereItIs(t *testing.T) {
 func BenchmarkHeat(b *testing.B) {
 	br := newBench(b)
 	r := br.r
-	cost := load.Request{Dir: wire.RootIno, Counter: &r.root.Dir().Load}
+	cost := load.Request{Dir: wire.RootIno, Counter: &r.cache.Inode(wire.RootIno).Dir().Load}
 	b.ReportAllocs()
 	b.ResetTimer()
 	for i := 0; i < b.N; i++ {

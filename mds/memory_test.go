@@ -35,7 +35,7 @@ func fill(r *Rank, s *sessions.Session, n int, leases bool) {
 		}
 		return r.cache.Inode(rec.Ino)
 	}
-	root := r.cache.DirOf(r.root)
+	root := r.cache.DirOf(r.cache.Inode(wire.RootIno))
 	for i := range n {
 		if i%100 == 0 {
 			in := load(root, fmt.Sprintf("directory-%d", i/100), next(record.ModeDir))

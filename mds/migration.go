@@ -32,7 +32,7 @@ func (r *Rank) initMigration() {
 		Stats: r.stats, Ancestors: &r.replicas.Ancestors, FileLocks: r.locks, Names: r.names,
 		Transactions: r.txns, Host: migrateHost{r}})
 	r.distributor = &distribute.Distributor{Deps: distribute.Deps{Locator: r.locator, Peers: r.peers,
-		Load: r.heat, Migrator: r.migrator, Full: r.full}}
+		Load: r.heat, Migrator: r.migrator, Full: r.space.Full}}
 	r.placer = placement.New(placement.Deps{Locator: r.locator, Log: &r.log, Peers: r.peers,
 		Updates: r.updates, Ancestors: &r.replicas.Ancestors, Migrator: r.migrator})
 	r.replicas.Ancestors.OnChange = r.placer.RetryDeferred
@@ -45,11 +45,11 @@ func (r *Rank) initMigration() {
 		*placement.Placer
 	}{r.migrator, r.placer}
 
-	pin := placement.SetPin{Placer: r.placer, Exporter: r.migrator, Full: r.full}
+	pin := placement.SetPin{Placer: r.placer, Exporter: r.migrator, Full: r.space.Full}
 	r.ops.AddVxattr(placement.PinXattr, ops.Vxattr{Set: pin, Get: placement.ShowPin})
 	r.ops.AddVxattr(distribute.Xattr, ops.Vxattr{Set: r.distributor,
 		Get: func(in *cache.Inode) string { return fmt.Sprint(r.distributor.Ranks(in.Ino())) }})
-	ephemeral := placement.SetEphemeralPin{Placer: r.placer, Full: r.full, Reply: r.ops.ReplyAttrs}
+	ephemeral := placement.SetEphemeralPin{Placer: r.placer, Full: r.space.Full, Reply: r.ops.ReplyAttrs}
 	for _, name := range []string{placement.DistributedXattr, placement.RandomXattr} {
 		r.ops.AddVxattr(name, ops.Vxattr{Set: ephemeral, Get: placement.ShowEphemeralPin(name)})
 	}
@@ -58,7 +58,7 @@ func (r *Rank) initMigration() {
 // migrateHost implements migrate.Host.
 type migrateHost struct{ *Rank }
 
-func (r migrateHost) Full() bool  { return r.full() }
+func (r migrateHost) Full() bool  { return r.space.Full() }
 func (r migrateHost) NewSegment() { r.newSegment() }
 func (r migrateHost) HoldPurges() {
 	r.strays.Hold(r.env.Now+2*r.sessions.Times.Validity, r.inos.Next())
@@ -122,7 +122,7 @@ func (r *Rank) listSubtrees(loads bool) []Subtree {
 		}
 		list = append(list, s)
 	}
-	if r.cfg.Rank == 0 && r.root != nil {
+	if r.cfg.Rank == 0 && r.cache.Inode(wire.RootIno) != nil {
 		add(wire.RootIno, "/", "")
 	}
 	for _, row := range r.subtrees.Roots() {

@@ -81,7 +81,7 @@ func (s *sums) check(when string) {
 	s.w.t.Helper()
 	s.settle()
 	s.w.tree() // everything is in the cache now
-	s.walk(s.w.r.root, when, "")
+	s.walk(s.w.r.cache.Inode(wire.RootIno), when, "")
 }
 
 func (s *sums) walk(in *cache.Inode, when, path string) (n record.Rstat) {
@@ -228,7 +228,7 @@ func TestSumsAfterACrashAtEachJournalWrite(t *testing.T) {
 // cost its ancestors one record each.
 func TestSumsCostAncestorsOneRecordPerLag(t *testing.T) {
 	w := newWorld(t, 3)
-	w.r.cfg.NestLagNs, w.r.cfg.SegmentBytes = 5e9, 1<<20
+	w.r.cfg.NestLagNs, w.r.space.Normal.SegmentBytes = 5e9, 1<<20
 	c := w.client()
 	deep := root
 	for i := range 5 {
@@ -244,7 +244,7 @@ func TestSumsCostAncestorsOneRecordPerLag(t *testing.T) {
 		t.Fatalf("%d entries for 1000 creates", n)
 	}
 	s := newSums(w, c)
-	if got := w.r.root.Dir().Header.RFiles; got != 0 {
+	if got := w.r.cache.Inode(wire.RootIno).Dir().Header.RFiles; got != 0 {
 		t.Fatalf("the root counts %d files before it is told", got)
 	}
 	before = w.r.updates.Count()

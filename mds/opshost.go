@@ -36,7 +36,7 @@ func (r *Rank) initRequests() {
 // opsHost implements namespace.Host.
 type opsHost struct{ *Rank }
 
-func (r opsHost) Full() bool { return r.full() }
+func (r opsHost) Full() bool { return r.space.Full() }
 
 func (r opsHost) Dissolve(q *request.Request, in *cache.Inode) errno.Code {
 	return r.migrator.Dissolve(q, in)

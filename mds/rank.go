@@ -39,16 +39,15 @@ type Rank struct {
 	trace trace.Tracer
 
 	// storage
-	log     mdlog.Log
-	store   *objio.Client
-	data    purge.IO
-	reserve reserveState
-	inos    inonum.Table
-	index   *inonum.Index
+	log   mdlog.Log
+	store *objio.Client
+	data  purge.IO
+	space mdlog.Space
+	inos  inonum.Table
+	index *inonum.Index
 
 	// metadata
 	cache   *cache.Cache
-	root    *cache.Inode // once rank 0 has recovered it
 	updates *update.Journal
 	frags   *dirfrag.Fragmenter
 	heat    *load.Tracker
@@ -113,6 +112,7 @@ func New(cfg Config) *Rank {
 }
 
 func (r *Rank) initMetadata(cfg Config) {
+	r.space = mdlog.Space{Env: &r.env, Normal: mdlog.Limits{SegmentBytes: cfg.SegmentBytes, Segments: cfg.MaxSegments}}
 	r.log.Init(mdlog.Config{Rank: cfg.Rank, Pool: cfg.MetaPool, Incarnation: cfg.Incarnation, Create: cfg.Create,
 		SlowNs: cfg.RevokeNs / 4, MaxLagGraceNs: cfg.ValidityNs}, logHost{r, &r.env}, r.store, &r.env.Timers)
 	r.data = purge.IO{Store: r.store, Report: &r.env}

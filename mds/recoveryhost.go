@@ -68,12 +68,7 @@ func (r recoveryHost) OpenJournal() {
 	r.newSegment()
 }
 
-func (r recoveryHost) FinishTruncations(done func()) {
-	if !r.cfg.FlushOnly {
-		r.root = r.cache.Inode(wire.RootIno)
-	}
-	r.ops.RedoTruncations(done)
-}
+func (r recoveryHost) FinishTruncations(done func()) { r.ops.RedoTruncations(done) }
 
 func (r recoveryHost) Enter(state clustermap.RankState) {
 	switch r.setState(state); state {

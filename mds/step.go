@@ -44,7 +44,7 @@ func (r *Rank) dispatch(ev *Event) {
 			r.sessions.Evict(s, "it has no valid key")
 		}
 	case JournalDone:
-		r.reserve.journaled(ev.LowSpace, r.env.Now)
+		r.space.Written(ev.LowSpace)
 		r.log.Written(ev.Off, r.env.Now, r.releaseOutput)
 	case ObjectDone:
 		r.store.Answer(ev.Token, ev.Errno, ev.Res)
@@ -81,7 +81,7 @@ func (r *Rank) tick() {
 func (r *Rank) onMaps(osds *clustermap.OSDMap, fs *clustermap.FSMap) {
 	alone := !r.env.HadOthers()
 	r.env.OSDMap, r.env.FSMap = cmp.Or(osds, r.env.OSDMap), cmp.Or(fs, r.env.FSMap)
-	if r.reserve.resize(r.env.OSDMap, r.env.FSMap); fs == nil {
+	if r.space.Resize(r.env.OSDMap, r.env.FSMap); fs == nil {
 		return
 	}
 	if alone && r.env.HadOthers() && r.env.Active() {

@@ -21,7 +21,7 @@ func TestWhyIsShortHoweverMuchIsAsked(t *testing.T) {
 	w.quiet()
 	a.passive = true
 	for i := range asksShown + more {
-		b.ask(&wire.Request{Op: wire.OpSetattr, Ino: w.r.root.Dir().Lookup(fmt.Sprint("f", i)).Ino(), Set: wire.SetMode, Attr: wire.SetAttr{Mode: 0o600}})
+		b.ask(&wire.Request{Op: wire.OpSetattr, Ino: w.r.cache.Inode(wire.RootIno).Dir().Lookup(fmt.Sprint("f", i)).Ino(), Set: wire.SetMode, Attr: wire.SetAttr{Mode: 0o600}})
 	}
 	w.quiet()
 	shown, rest := 0, ""

@@ -81,7 +81,7 @@ func (x *Service) Restore() {
 	slices.SortStableFunc(claims, byTurn)
 	for i := range claims {
 		l, s := &claims[i], claims[i].session
-		if in := x.Cache.Inode(l.Ino); l.in == nil && in != nil && x.Caps.Host.Permitted(s, in, caps.Pin) != 0 {
+		if in := x.Cache.Inode(l.Ino); l.in == nil && in != nil && x.Guard.PermittedCaps(s, in, caps.Pin) != 0 {
 			l.pin(in) // client replay has created it
 		}
 		switch {

@@ -1,0 +1,63 @@
+package mdlog
+
+import (
+	"math"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/env"
+)
+
+const (
+	lowSpaceRefusalNs  = 1e9  // by then the map's flag says whether the volume is full
+	lowSpaceTrimmingNs = 30e9 // trimming may end the shortage for a moment only
+	lowSpaceSegments   = 2
+	minSegmentBytes    = 64 << 10
+)
+
+// Space fits the journal into the OSDs' reserve. On a full volume the journals of all ranks live in
+// the 2 % of each OSD that file data cannot take. Deletions write to the journal too, so a rank keeps
+// its journal short there, and refuses requests that add metadata.
+type Space struct {
+	Env    *env.Env
+	Normal Limits
+
+	refuseUntil, trimUntil int64
+	segmentBytes           int // while space is low
+}
+
+// Written takes in what the OSDs said with a journal write. That comes sooner than the map's flag.
+func (s *Space) Written(lowSpace bool) {
+	if s.refuseUntil = 0; lowSpace {
+		s.refuseUntil, s.trimUntil = s.Env.Now+lowSpaceRefusalNs, s.Env.Now+lowSpaceTrimmingNs
+	}
+}
+
+// Resize lets eight segments of each rank fit into 1 % of the smallest OSD.
+func (s *Space) Resize(m *clustermap.OSDMap, fs *clustermap.FSMap) {
+	if m == nil || fs == nil {
+		return
+	}
+	smallest := uint64(math.MaxUint64)
+	for _, o := range m.OSDs {
+		if o.In && o.Total > 0 {
+			smallest = min(smallest, o.Total)
+		}
+	}
+	s.segmentBytes = int(min(smallest/100/8/uint64(max(fs.MaxRanks, 1)), math.MaxInt32))
+}
+
+// Full reports whether the OSDs keep their last space for deletions.
+func (s *Space) Full() bool {
+	return s.Env.OSDMap != nil && s.Env.OSDMap.Full || s.Env.Now < s.refuseUntil
+}
+
+// Limits returns the current limits. On small OSDs they shrink as soon as those are nearly full,
+// because one burst of an ordinary journal would use the reserve up.
+func (s *Space) Limits() Limits {
+	tight := s.segmentBytes < s.Normal.SegmentBytes && s.Env.OSDMap != nil && s.Env.OSDMap.NearFull
+	if !tight && !s.Full() && s.Env.Now >= s.trimUntil {
+		return s.Normal
+	}
+	return Limits{SegmentBytes: min(s.Normal.SegmentBytes, max(s.segmentBytes, minSegmentBytes)),
+		Segments: min(s.Normal.Segments, lowSpaceSegments), SpaceLow: true}
+}
