@@ -90,7 +90,10 @@ func (s *Service) grant(q *request.Request, need wire.QuotaAmount) (wire.QuotaAm
 
 // Blockers names whom a request with the reason Wait waits for.
 func (s *Service) Blockers(q *request.Request) (list []waits.Blocker) {
-	if a := s.accounts[q.Ino]; q.Reason == Wait && a != nil && !q.Quota.Usage {
+	if q.Reason != Wait {
+		return nil
+	}
+	if a := s.accounts[q.Ino]; a != nil && !q.Quota.Usage {
 		for _, id := range a.awaited() {
 			if c := s.Sessions.Get(id); c != nil {
 				list = append(list, waits.Blocker{Kind: "client", Client: c.Instance.String(), Host: c.Mount(),
