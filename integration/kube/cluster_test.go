@@ -154,7 +154,7 @@ func (p pod) manifest() string {
 		p.name, p.node, 1000+p.user, p.claim, p.args, p.subPath)
 }
 
-const staged = "findmnt -ln -t fuse.capstan -o TARGET | grep globalmount"
+const mountStatus = "capstan daemon $(findmnt -ln -t fuse.capstan -o TARGET | grep globalmount) status --json"
 
 // mountProcess describes the only volume that is staged on node1.
 func (c cluster) mountProcess() (pid, path string) {
@@ -163,6 +163,6 @@ func (c cluster) mountProcess() (pid, path string) {
 		PID        json.Number
 		Mountpoint string
 	}
-	c.must(json.Unmarshal([]byte(c.sh(onNode("node1", "capstan daemon $("+staged+") status --json"))), &status))
+	c.must(json.Unmarshal([]byte(c.sh(onNode("node1", mountStatus))), &status))
 	return status.PID.String(), status.Mountpoint
 }

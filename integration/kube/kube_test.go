@@ -138,7 +138,9 @@ func badParameter(c cluster) {
 func outsideCluster(c cluster) {
 	c.sh(`capstan init --advertise 192.0.2.254
 		capstan server --osd-size 1GiB >/var/log/capstan-server.log 2>&1 &`)
-	c.await("created", "capstan auth create kubernetes --role admin --out capstan.conf --conf /var/lib/capstan/capstan.conf 2>&1")
+	const conf = " --conf /var/lib/capstan/capstan.conf"
+	c.await("", "capstan kube ready"+conf)
+	c.sh("capstan auth create kubernetes --role admin --out capstan.conf" + conf)
 	c.sh("kubectl -n capstan create secret generic outside --from-file capstan.conf")
 	c.helmInstall("outside", "--set cluster.secret=outside,driverName=outside.test,storageClass.name=outside")
 	c.create(claim("single", "outside", "ReadWriteOncePod"),

@@ -110,4 +110,5 @@ func upgradeDriver(c cluster) {
 func killMount(c cluster) {
 	pid, _ := c.mountProcess()
 	c.sh(onNode("node1", "kill -9 "+pid))
+	c.await(`"generation":2`, onNode("node1", mountStatus)+" | tr -d ' '") // the upgrade was the first successor
 }
