@@ -41,10 +41,27 @@ func (x *Service) Freeze(root wire.Ino, attempt uint64, to wire.Rank, inodes []*
 	for _, s := range x.Sessions.All() {
 		if inos := byClient[s.ID()]; inos != nil {
 			clients = append(clients, s.ID())
-			x.Sessions.Send(s, 0, 0, &wire.LocksLeave{Dir: root, Attempt: attempt, To: to, Inos: inos})
+			m, c := &wire.LocksLeave{Dir: root, Attempt: attempt, To: to, Inos: inos}, x.client(s)
+			c.leaving = append(slices.DeleteFunc(c.leaving, func(old *wire.LocksLeave) bool {
+				return old.Dir == root || !x.exporting(old)
+			}), m)
+			x.Sessions.Send(s, 0, 0, m)
 		}
 	}
 	return clients, true
+}
+
+func (x *Service) exporting(m *wire.LocksLeave) bool {
+	return slices.ContainsFunc(m.Inos, func(ino wire.Ino) bool { return x.frozen[x.Cache.Inode(ino)] == m.Dir })
+}
+
+// Resumed asks the new process of a mount for the declarations that an export may be waiting for.
+func (x *Service) Resumed(s *sessions.Session) {
+	for _, m := range x.client(s).leaving {
+		if x.exporting(m) {
+			x.Sessions.Send(s, 0, 0, m)
+		}
+	}
 }
 
 // Thaw undoes Freeze after an export has failed.

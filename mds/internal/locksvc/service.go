@@ -53,7 +53,8 @@ type client struct {
 	waiters      map[wire.Tid]*waiter
 	claims       []claim
 	incoming     map[wire.Ino]*incoming
-	refusedAt    int64 // when one of its locks first made a request fail while it was stale
+	leaving      []*wire.LocksLeave // of exports that may still be running
+	refusedAt    int64              // when one of its locks first made a request fail while it was stale
 	probeOverdue bool
 }
 

@@ -122,3 +122,18 @@ func TestImportInstallsOnlyItsOwnAttempt(t *testing.T) {
 	f.locks.Import(wire.RootIno, 2)
 	f.expect(t, f.b)
 }
+
+func TestASuccessorIsAskedToDeclareOnlyDuringTheExport(t *testing.T) {
+	f := newFixture()
+	f.locks.Restore()
+	f.setlk(f.a, wire.LockWrite, true)
+	f.locks.Freeze(wire.RootIno, 1, 1, []*cache.Inode{f.file})
+	f.Flush()
+	f.Sent = nil
+	f.locks.Resumed(f.a)
+	f.locks.Thaw(wire.RootIno)
+	f.locks.Resumed(f.a)
+	if len(f.Sent) != 1 || f.Sent[0].WireType() != wire.TLocksLeave {
+		t.Errorf("sent %v, want one LocksLeave", f.Sent)
+	}
+}

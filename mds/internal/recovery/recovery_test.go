@@ -46,6 +46,7 @@ type (
 func (h host) Enter(s clustermap.RankState)                  { h.env.State = s }
 func (host) ReleaseStopped()                                 {}
 func (others) Blocklist(wire.Instance, string)               {}
+func (others) Resumed(*sessions.Session)                     {}
 func (others) KeepPlaces(*sessions.Session, []wire.Tid)      {}
 func (others) Hangup(uint64)                                 {}
 func (others) Restore()                                      {}

@@ -20,6 +20,7 @@ func (h *host) Blocklist(i wire.Instance, _ string)      { h.fence = append(h.fe
 func (h *host) WantedSince(*sessions.Session) int64      { return h.wanted }
 func (*host) DropAll(*sessions.Session, journal.Pos)     {}
 func (*host) Identify(*sessions.Session, *wire.Identity) {}
+func (*host) Resumed(*sessions.Session)                  {}
 func (*host) KeepPlaces(*sessions.Session, []wire.Tid)   {}
 func (*host) Hangup(uint64)                              {}
 func (*host) Greeting(*sessions.Session) (*wire.SessionOpened, journal.Pos) {

@@ -46,6 +46,7 @@ func (t *Table) completeResume(s *Session) {
 		t.Send(s, pos, 0, reply)
 	})
 	t.sendOpened(s, 0)
+	t.Locks.Resumed(s)
 }
 
 // SetOf indexes a list of a message.

@@ -72,6 +72,7 @@ type Deps struct {
 		WantedSince(*Session) int64
 		// KeepPlaces takes these requests out of their queues, whose places wait for a repetition.
 		KeepPlaces(s *Session, tids []wire.Tid)
+		Resumed(*Session)
 		DropAll(s *Session, closed journal.Pos)
 	}
 }
