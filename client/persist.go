@@ -1,6 +1,7 @@
 package client
 
 import (
+	"slices"
 	"syscall"
 
 	"github.com/capstan-fs/capstan/internal/mountstate"
@@ -46,6 +47,7 @@ func (c *Client) saveInstance() {
 	for _, s := range c.sessions {
 		s.save()
 	}
+	state.Fenced = false
 }
 
 func (s *session) save() {
@@ -78,11 +80,12 @@ func (in *Inode) save() {
 	}
 	r.Parent, r.Size, r.Mode, r.UID, r.GID, r.Nlink = in.parent, a.Size, a.Mode, a.UID, a.GID, a.Nlink
 	r.Pool, r.ObjectSize, r.TruncSeq = in.pool, uint32(in.osize), in.tseq
+	r.Realm = in.quota.realm
 	errno, _ := in.errWhat.(syscall.Errno)
 	r.Errno, r.ErrorReported, r.Errors, r.LocksLost = uint32(errno), in.errTold, in.errSeq, in.lostGen
 	r.Dirty = in.dirty || in.flushing > 0
 	in.saved.attrsSet = in.saved.attrsSet && r.Dirty
-	r.Unsynced = in.buf != nil || in.saved.attrsSet
+	r.Unsynced = in.buf != nil || in.saved.attrsSet || in.truncating
 	stale := in.oldPages || in.hasStalePages()
 	r.Cached, r.Mapped = in.pages || stale, in.mapping.mayBeDirty()
 	r.Current = r.Mapped && !stale && !in.mapping.lost()
@@ -154,6 +157,21 @@ func (c *Client) startUnlock(ino wire.Ino, l wire.FileLock) {
 	}
 	cl.savedUnlock = saved
 	c.closes.add(cl)
+}
+
+// abandon follows the death of a request's caller. A lock that is granted all the same must be given
+// back, by a successor too. If its owner has other locks on the file, their release covers it.
+func (cl *call) abandon() {
+	cl.gone, cl.progress = true, nil
+	c, l := cl.s.c, cl.req.Lock
+	if c.succession.state == nil || cl.req.Op != wire.OpSetlk {
+		return
+	}
+	sameOwner := func(h wire.FileLock) bool { return h.Owner == l.Owner && h.Flock == l.Flock }
+	if !slices.ContainsFunc(c.inodes[cl.req.Ino].locks, sameOwner) {
+		l.Type = wire.LockUnlock
+		cl.savedUnlock = c.succession.state.Locks.Add(lockRecord(cl.req.Ino, &l))
+	}
 }
 
 // SaveFile records the number by which the kernel knows an open file.

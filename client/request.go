@@ -279,7 +279,7 @@ func (c *Client) do(k *Caller, r *wire.Request) (*call, error) {
 func (c *Client) finish(k *Caller, cl *call) error {
 	k.why = reason{kind: waitRequest, call: cl}
 	if err := c.await(k, cl.done); err != nil && !cl.ended() {
-		cl.gone, cl.progress = true, nil
+		cl.abandon()
 		return err
 	} // else its answer came while the lock was waited for, and was taken in as one that is heard
 	if cl.err != nil {

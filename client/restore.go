@@ -20,6 +20,7 @@ func (r *Resumption) restoreInodes() {
 		in := c.inodeFor(saved.Ino)
 		in.saved.record, in.parent, in.nlookup = saved, saved.Parent, saved.Lookups
 		in.attr = wire.Attr{Size: saved.Size, Mode: saved.Mode, UID: saved.UID, GID: saved.GID, Nlink: saved.Nlink}
+		in.quota.realm = saved.Realm
 		in.pool, in.osize, in.tseq = saved.Pool, uint64(saved.ObjectSize), saved.TruncSeq
 		in.errSeq, in.errTold, in.errWhat, in.lostGen = saved.Errors, saved.ErrorReported, ErrLost, saved.LocksLost
 		if saved.Errno != 0 {

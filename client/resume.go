@@ -176,7 +176,7 @@ func (r *Resumption) Finish(ctx context.Context) error {
 	if err := r.awaitRanks(ctx); err != nil { // a link may have ended since Connect
 		return err
 	}
-	evicted := slices.ContainsFunc(c.sessions, func(s *session) bool {
+	evicted := r.state.Fenced || slices.ContainsFunc(c.sessions, func(s *session) bool {
 		return r.state.Sessions[s.num] == mountstate.SessionOpen && !r.of(s).known()
 	})
 	r.settleRequests()
@@ -225,7 +225,7 @@ func (r *Resumption) settleRequests() {
 
 func (r *Resumption) startAnew() {
 	c := r.c
-	c.log.Error().Stringer("instance", c.inst).Msg("a rank cannot resume the session: the mount goes on without its file locks")
+	c.log.Error().Stringer("instance", c.inst).Msg("the session cannot be resumed: the mount goes on without its file locks")
 	for _, s := range c.sessions {
 		if r.of(s).known() {
 			s.send(0, &wire.SessionClose{}) // so that nobody waits for the locks there

@@ -20,6 +20,7 @@ func (c *Client) sendTruncate(k *Caller, in *Inode, r *wire.Request) (*call, err
 	var result error
 	waiting := true
 	in.truncating = true
+	in.save()
 	c.ref(in)
 	go func() {
 		c.mu.Lock()
@@ -27,6 +28,7 @@ func (c *Client) sendTruncate(k *Caller, in *Inode, r *wire.Request) (*call, err
 		defer c.unref(in)
 		result = c.finish(&Caller{Op: "SETATTR", Ino: in.ino}, cl)
 		in.truncating = false
+		defer in.save()
 		in.blocks.forget()
 		in.changed.wake()
 		if waiting {

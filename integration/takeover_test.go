@@ -160,6 +160,7 @@ func unlinkedFile(t *testing.T, s survivor) func() {
 		_, err := f.WriteString(" after")
 		must(t, errors.Join(err, f.Sync()))
 		expectPrefix(t, fmt.Sprintf("/proc/self/fd/%d", f.Fd()), "before after")
+		expectErrno(t, "growing past the quota", f.Truncate(2<<30), syscall.EDQUOT)
 	}
 }
 
@@ -323,6 +324,13 @@ func TestRestartWhenMoreGoesWrong(t *testing.T) {
 	expectErrno(t, "close without the lock", holder.Close(), syscall.EIO)
 	_, err = bystander.Stat()
 	must(t, errors.Join(err, bystander.Close()))
+
+	// A successor does not escape an administrator's fence.
+	holder = openWith(t, s.mnt+"/bystander", "")
+	must(t, unix.Flock(int(holder.Fd()), unix.LOCK_EX))
+	c.Must("blocklist", "add", s.process(t).Client)
+	s.crash(t)
+	expectErrno(t, "close after a fence", holder.Close(), syscall.EIO)
 
 	// No successor can start: the guard gives up, and nobody hangs.
 	must(t, errors.Join(os.Remove(conf), syscall.Kill(s.process(t).PID, syscall.SIGKILL)))

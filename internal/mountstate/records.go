@@ -15,6 +15,7 @@ type Header struct {
 
 	Cluster    wire.UUID
 	Clean      bool // the last process flushed everything before it ended
+	Fenced     bool // it was on the blocklist, so its sessions must not go on
 	Num        uint32
 	Nonce      uint64
 	Life       uint64 // rises with each eviction
@@ -72,6 +73,7 @@ const (
 // Inode is an inode that the kernel knows or knew, with its last known attributes.
 type Inode struct {
 	Ino, Parent wire.Ino
+	Realm       wire.Ino // of quotas; no rank knows that of an unlinked file
 	Lookups     uint64
 	Size        uint64
 	Errors      uint64 // counts losses of data

@@ -120,6 +120,8 @@ func Continue(ctx context.Context, e *connect.Env, spec Spec, from *guard.Inheri
 		return nil, err
 	}
 	state.Load()
+	// A rank cannot tell an administrator's fence from the one that another rank is about to ask for.
+	state.Fenced = state.Fenced || mons.OSDMap().IsBlocklisted(state.Instance())
 	sessions := client.Resume(clientConfig(e, mons, spec.Mountpoint), state)
 	sessions.Client().SetSlow(e.Conf.SlowOp)
 	cfg := fuse.Config{Client: sessions.Client(), Mountpoint: spec.Mountpoint, Options: options,
