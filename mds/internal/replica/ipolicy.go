@@ -131,20 +131,24 @@ func (a *Ancestors) missing(ino wire.Ino) bool {
 	return ino != 0 && a.p.replicas[ino] == nil && a.p.localDir(ino) == nil
 }
 
-// discover gets a directory that was last seen at a rank. Its parent follows in updated.
+// discover asks, or asks again, for a directory that was last seen at a rank. Its parent follows in
+// updated.
 func (a *Ancestors) discover(ino wire.Ino, at wire.Rank) {
-	switch {
-	case !a.missing(ino):
-	case at != a.p.Env.Rank:
-		a.p.newReplica(ino).discover(at)
-	default: // it was exported or trimmed since
+	answers := func(n wire.Rank) bool { return n != wire.NoRank && n != a.p.Env.Rank && !a.p.Env.Stopped(n) }
+	switch r := a.p.replicas[ino]; {
+	case ino == 0 || a.p.localDir(ino) != nil || r != nil && r.id != 0:
+	case !answers(at): // it was exported or trimmed since
 		a.p.Locator.Locate(ino, func(p subtree.Place) {
 			if p.Inode != nil {
 				a.changed()
-			} else if p.Rank != wire.NoRank && p.Rank != at {
+			} else if answers(p.Rank) {
 				a.discover(ino, p.Rank)
 			}
 		})
+	case r == nil:
+		a.p.newReplica(ino).discover(at)
+	default:
+		r.retry(at)
 	}
 }
 
@@ -170,17 +174,11 @@ func (a *Ancestors) maintain() {
 		for row.State == record.Imported && !needed[ino] && a.p.localDir(ino) == nil {
 			needed[ino] = true
 			a.discover(ino, at)
-			r := a.p.replicas[ino]
-			if r != nil && r.id != 0 && r.value.Policy != nil {
+			if r := a.p.replicas[ino]; r != nil && r.id != 0 && r.value.Policy != nil {
 				ino, at = r.value.Policy.Up, r.value.Policy.At
-				continue
+			} else {
+				a.p.maintainIn(RetryNs)
 			}
-			if r != nil && at == a.p.Env.Rank {
-				r.retry(r.auth)
-			} else if r != nil {
-				r.retry(at)
-			}
-			a.p.maintainIn(RetryNs)
 		}
 	}
 	for _, r := range sorted(a.p.replicas) {

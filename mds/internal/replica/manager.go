@@ -121,6 +121,12 @@ func (m *Manager) MapChanged() {
 			o.dropIf(func(h *holder) bool { return p.Env.Holder(h.rank) != h.daemon || p.Env.Stopped(h.rank) })
 			o.forgetIfUnused()
 		}
+		for _, r := range sorted(p.replicas) {
+			if p.Env.Stopped(r.auth) { // its revoke may be lost, and no new session follows
+				r.release()
+				p.maintainIn(0)
+			}
+		}
 	}
 	if m.Ancestors.Len() > 0 {
 		m.Ancestors.changed()

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/ranktest"
@@ -161,5 +162,17 @@ func TestLateReadersShareTheNextGather(t *testing.T) {
 	}
 	if !p.auth.m.Rstats.TryWrite(dir) || !p.other.m.Rstats.TryWrite(dir) {
 		t.Errorf("not writable afterwards: %v", p.auth.m.Locks(dir))
+	}
+}
+
+func TestAncestorLastSeenAtAStoppedRankIsLocated(t *testing.T) {
+	p := newPair("sub", false)
+	dir := p.auth.Add(p.auth.Root, "e", record.ModeDir)
+	p.other.Env.FSMap = &clustermap.FSMap{MaxRanks: 2, Ranks: map[wire.Rank]clustermap.RankInfo{
+		0: {State: clustermap.RankActive, InoRanges: []uint64{1}}, 2: {State: clustermap.RankStopped}}}
+	p.other.Subtrees.Set(record.Subtree{Ino: p.child.Ino(), State: record.Imported, Rank: 2,
+		Parent: dir.Ino(), Name: "sub"})
+	if p.run(); p.other.m.Ancestors.Value(dir.Ino()) == nil {
+		t.Error("no replica of the parent")
 	}
 }
