@@ -140,13 +140,16 @@ func (r *Rank) DumpLocks(name string) (*InodeInfo, error) {
 	}
 	out := r.info(in)
 	if in.Primary() != nil {
-		out.Locks = append(out.Locks, r.lockInfo(&in.Primary().Lock[0]), r.lockInfo(r.requests.Version(in.Primary())))
+		out.Locks = append(out.Locks, r.lockInfo(&in.Primary().Lock[0]))
 	}
 	for i := range in.Lock {
 		out.Locks = append(out.Locks, r.lockInfo(&in.Lock[i]))
 	}
 	for _, l := range r.replicas.Locks(in.Ino()) {
 		out.Locks = append(out.Locks, r.lockInfo(l))
+	}
+	if in.Primary() != nil {
+		out.Locks = append(out.Locks, r.lockInfo(r.requests.Version(in.Primary())))
 	}
 	out.Locks = append(out.Locks, r.lockInfo(r.requests.Version(in)))
 	for _, l := range r.locks.Dump(in) {

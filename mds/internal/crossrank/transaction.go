@@ -64,8 +64,9 @@ func (m *Manager) Begin(q *request.Request, remote wire.Ino) errno.Code {
 // DetachFrags turns the fragments of an imported fragment into its siblings, one by one. Each is
 // a rename into the other rank's directory, of a name that clients do not see.
 func (m *Manager) DetachFrags(ino wire.Ino) {
-	if !m.Requests.HasInternal("detach", ino) {
-		m.add(m.Requests.Internal("detach", ino, nil)).q.Wake()
+	const verb = "cede" // as `capstan why --json` shows it
+	if !m.Requests.HasInternal(verb, ino) {
+		m.add(m.Requests.Internal(verb, ino, nil)).q.Wake()
 	}
 }
 

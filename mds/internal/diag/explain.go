@@ -3,6 +3,7 @@
 package diag
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -50,6 +51,8 @@ func (x *Explainer) Request(q *request.Request) (list []waits.Blocker) {
 			Tid: uint64(q.Session.Done.Oldest()), Text: q.Reason}}
 	case q.Reason == request.WaitRoom:
 		list = x.self("room: %s", x.CacheFullText())
+	case q.Reason == request.WaitUntrimmed:
+		list = []waits.Blocker{{Kind: "object", Text: "the OSDs: " + q.Reason}}
 	case q.Stage() == "object":
 		list = waits.OSDs(q.Ino, "%s", q.Reason)
 	}
@@ -67,10 +70,11 @@ func (x *Explainer) self(format string, args ...any) []waits.Blocker {
 // requests ahead of q, which may be nil.
 func (x *Explainer) Lock(l *locker.Lock, q *request.Request) (list []waits.Blocker) {
 	obj := l.Object()
+	in, _ := obj.(*cache.Inode)
 	dn, _ := obj.(*cache.Dentry)
 	for i := range obj.Clients() {
 		if c := obj.Client(i); c.Issued&l.Type().Mask()&^locker.AllowedAtGoal(obj, c.Client) != 0 {
-			list = append(list, x.Caps.Revokes.Blocker(c.Client, replica.InodeOf(obj), dn))
+			list = append(list, x.Caps.Revokes.Blocker(c.Client, cmp.Or(in, replica.InodeOf(obj)), dn))
 		}
 	}
 	for _, rank := range l.Gathering() {

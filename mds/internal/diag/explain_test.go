@@ -1,6 +1,7 @@
 package diag
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
@@ -42,6 +43,27 @@ func TestFindTakesPathsAndNumbers(t *testing.T) {
 		"/d/g": nil, "/d/f/g": nil, "0x99999": nil} {
 		if got, err := (&Explainer{Pipeline: f.Pipeline}).Find(name); got != want || (err != nil) != (want == nil) {
 			t.Errorf("%s: %v, %v", name, got, err)
+		}
+	}
+}
+
+func TestEachWaitNamesTheRevokeOfItsOwnInode(t *testing.T) {
+	f := ranktest.New(0)
+	f.Register(wire.OpSetattr, request.Steps(func(q *request.Request) errno.Code {
+		q.Locks.X(&f.Cache.Inode(q.Ino).Lock[cache.LockAuth])
+		return errno.OK
+	}, func(*request.Request) errno.Code { return errno.OK }))
+	holder, waiter := f.Client(1), f.Client(2)
+	for _, name := range []string{"a", "b"} {
+		in := f.Add(f.Root, name, record.ModeReg)
+		f.Caps.Stat(in, holder, wire.MaskAll, 0)
+		f.Send(waiter, wire.Request{Op: wire.OpSetattr, Ino: in.Ino()})
+	}
+	for i := range 2 {
+		q := f.Parked(waiter)[i]
+		got := (&Explainer{Pipeline: f.Pipeline}).Request(q)[0]
+		if got.Kind != "client" || got.Ino != q.Ino.String() || !strings.Contains(got.Text, got.Ino) {
+			t.Errorf("%v waits for %+v", q, got)
 		}
 	}
 }
