@@ -122,10 +122,15 @@ func (m *Manager) Run() {
 	}
 }
 
+// Resend repeats the unanswered votes and commits to a rank; with NoRank, to all.
+func (m *Manager) Resend(to wire.Rank) {
+	m.Participant.Resend(to)
+	m.Coordinator.Resend(to)
+}
+
 // PeerUp repeats all that awaits an answer of a rank.
 func (m *Manager) PeerUp(rank wire.Rank) {
-	m.Participant.Resend(rank)
-	m.Coordinator.Resend(rank)
+	m.Resend(rank)
 	m.Ancestry.PeerUp(rank)
 	for _, t := range m.open {
 		if voter, prepare := t.ballot.Awaited(); voter == rank {
@@ -162,8 +167,7 @@ func (m *Manager) Resolve(done func()) {
 	for _, x := range m.Parts() {
 		m.Env.Infof("mds.%d is asked what became of its %v", x.Coordinator, x.Request.Op)
 	}
-	m.Participant.Resend(wire.NoRank)
-	m.Coordinator.Resend(wire.NoRank)
+	m.Resend(wire.NoRank)
 	m.RanksStopped()
 }
 
