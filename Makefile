@@ -6,7 +6,7 @@ SHELL := /bin/bash -o pipefail
 # Cores and simulations are single-threaded (internal/archtest), so the race detector would find
 # nothing there, at ten times the cost. Every package that is not named here runs with it.
 PLAIN := ./caps/... ./wire/... ./locker/... ./clustermap/... ./crush/... ./journal/... ./mds ./mds/balancer \
-         ./mds/filelock ./osd ./mon ./fsck/... ./lockcert/... ./sim/... ./bench/... ./integration/...
+         ./mds/filelock ./mds/internal/... ./osd ./mon ./fsck/... ./lockcert/... ./sim/... ./bench/... ./integration/...
 plain = $(filter-out $(shell $(GO) list ./integration),$(shell $(GO) list -e $(PLAIN)))
 raced = $(filter-out $(shell $(GO) list -e $(PLAIN)),$(shell $(GO) list -e ./...))
 race  = $(if $(shell [ "$$($(GO) env CGO_ENABLED)" = 1 ] && $$($(GO) env CC) -E -include stdlib.h - </dev/null >/dev/null 2>&1 && echo yes),-race)
