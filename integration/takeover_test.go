@@ -325,10 +325,12 @@ func TestRestartWhenMoreGoesWrong(t *testing.T) {
 	_, err = bystander.Stat()
 	must(t, errors.Join(err, bystander.Close()))
 
-	// A successor does not escape an administrator's fence.
+	// An administrator's fence takes the locks of a running mount, and its successor knows.
 	holder = openWith(t, s.mnt+"/bystander", "")
 	must(t, unix.Flock(int(holder.Fd()), unix.LOCK_EX))
 	c.Must("blocklist", "add", s.process(t).Client)
+	rival = openWith(t, s.other+"/bystander", "")
+	within(t, 60, "the fenced mount loses its lock", func() bool { return tryLockKinds["flock"](rival) == nil })
 	s.crash(t)
 	expectErrno(t, "close after a fence", holder.Close(), syscall.EIO)
 

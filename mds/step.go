@@ -81,6 +81,9 @@ func (r *Rank) tick() {
 func (r *Rank) onMaps(osds *clustermap.OSDMap, fs *clustermap.FSMap) {
 	alone := !r.env.HadOthers()
 	r.env.OSDMap, r.env.FSMap = cmp.Or(osds, r.env.OSDMap), cmp.Or(fs, r.env.FSMap)
+	if osds != nil {
+		r.sessions.EvictBlocklisted()
+	}
 	if r.space.Resize(r.env.OSDMap, r.env.FSMap); fs == nil {
 		return
 	}

@@ -2,6 +2,7 @@ package sessions
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
@@ -33,6 +34,16 @@ func (t *Table) Evict(s *Session, why string) {
 	t.Requests.Kill(s)
 	t.Host.Blocklist(s.Instance, why)
 	t.Host.Hangup(s.ID())
+}
+
+// EvictBlocklisted evicts the sessions that `blocklist add` has named. A fence that another rank has
+// asked for does not count: it may be that of a mount process whose successor is about to resume.
+func (t *Table) EvictBlocklisted() {
+	for _, s := range t.order {
+		if s.Alive() && strings.HasPrefix(t.Env.OSDMap.Blocklist[s.Instance].Reason, "operator") {
+			t.Evict(s, ReasonFenced)
+		}
+	}
 }
 
 // Evictions counts the evicted sessions.
