@@ -16,6 +16,9 @@ import (
 // fromPeer takes a message of another rank. Before the journal has been read nothing can be
 // answered, and nothing new is begun before the rank is active.
 func (r *Rank) fromPeer(ev *Event) {
+	if _, query := ev.Msg.(*wire.SumsAsk); query && !r.env.Active() {
+		return // its sender repeats it for as long as it waits
+	}
 	if r.env.State == stateStopped { // perhaps before it had read what it needs: it is said to the next holder again
 		return
 	}

@@ -106,7 +106,9 @@ func (n *Rstats) current(dir wire.Ino) *gather {
 // enlist grants the missing replicas. They start in lock, and report before they confirm.
 func (n *Rstats) enlist(o *original, g *gather) {
 	for _, rank := range slices.Sorted(maps.Keys(g.roots)) {
-		o.enlist(rank)
+		if n.p.Env.FSMap == nil || n.p.Env.PeerActive(rank) { // or it would drop the grant, or serve it late
+			o.enlist(rank)
+		}
 		n.p.maintainIn(g.deadline - n.p.Env.Now)
 	}
 }

@@ -73,7 +73,7 @@ func New(d Deps, quiet func() bool) *Manager {
 // before, because its sender repeats it or times out.
 func Starts(msg wire.Message) bool {
 	l := wire.AsDirLock(msg)
-	return msg.WireType() == wire.TSumsAsk || l != nil && (l.Op == wire.ReplicaDiscover ||
+	return l != nil && (l.Op == wire.ReplicaDiscover ||
 		l.Op < wire.ReplicaDiscover && (l.Lock == wire.DirLockFile || l.Lock == wire.DirLockNest))
 }
 
@@ -127,6 +127,9 @@ func (m *Manager) MapChanged() {
 				p.maintainIn(0)
 			}
 		}
+	}
+	if len(m.Rstats.reads) > 0 {
+		m.Rstats.p.maintainIn(0)
 	}
 	if m.Ancestors.Len() > 0 {
 		m.Ancestors.changed()

@@ -1,6 +1,7 @@
 package rstat
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
@@ -21,7 +22,7 @@ type boundSearch struct {
 
 func gatherSubtrees(dirs []wire.Ino) step {
 	return func(t *Task) func() bool {
-		b := &boundSearch{Task: t, dirs: slices.Sorted(slices.Values(dirs))}
+		b := &boundSearch{Task: t, dirs: slices.Compact(slices.Sorted(slices.Values(dirs)))}
 		t.awaits = func() []wire.Rank { return t.s.locks.Awaits(dirs[0]) }
 		b.scan()
 		return b.run
@@ -50,9 +51,12 @@ func (b *boundSearch) run() bool {
 // scan queues the new rows whose dentries are here.
 func (b *boundSearch) scan() {
 	table := b.s.d.Subtrees
-	b.todo = slices.DeleteFunc(table.Sorted(), func(row *subtree.Row) bool {
-		return row.Version() <= b.version || !row.Named && !table.Apart(row)
-	})
+	for _, row := range table.All {
+		if row.Version() > b.version && (row.Named || table.Apart(row)) {
+			b.todo = append(b.todo, row)
+		}
+	}
+	slices.SortFunc(b.todo, func(x, y *subtree.Row) int { return cmp.Compare(x.Ino, y.Ino) })
 	b.version, b.found = table.Version(), map[wire.Ino][]*subtree.Row{}
 }
 
@@ -84,7 +88,10 @@ func (b *boundSearch) walk(row *subtree.Row, ino wire.Ino, done func()) {
 }
 
 func (b *boundSearch) gather() {
-	for _, dir := range b.dirs {
+	for i, dir := range b.dirs {
+		if i > 0 && len(b.found[dir]) == 0 {
+			continue // any gather absorbs all local deltas
+		}
 		roots, done := map[wire.Rank][]wire.Ino{}, b.wait()
 		for _, row := range b.found[dir] {
 			switch {

@@ -27,6 +27,7 @@ func (s *Tracker) Run() bool {
 	for _, t := range slices.Backward(slices.Clone(s.tasks)) { // a task may wait for a later one
 		t.advance()
 	}
+	s.tasks = slices.DeleteFunc(s.tasks, (*Task).Done)
 	return true
 }
 

@@ -13,6 +13,7 @@ const (
 	// TimeoutNs is how long a read waits for other ranks. Then their last reports count.
 	TimeoutNs = 1e9
 
+	maxReads = 8    // in progress; further readers share the next one
 	maxTasks = 4096 // beyond these, the gathers of other ranks are left to time out
 	maxWalks = 64   // directories that one read locates at a time
 )
@@ -24,6 +25,7 @@ type Task struct {
 	over     func() bool // of the step in progress
 	deadline timer.Timer
 	done     func()
+	ended    bool
 	waits    int                // callbacks that it waits for
 	awaits   func() []wire.Rank // for display
 }
@@ -36,7 +38,35 @@ type step func(*Task) (over func() bool)
 // before the call. It gathers twice. Any rank may have a file whose first link is below dir, so the
 // first gather is of the base directory's inest, which all ranks replicate. The second is of dir's.
 func (s *Tracker) Read(dir wire.Ino, done func()) *Task {
-	return s.start(s.d.Env.Now+TimeoutNs, done, (*Task).gatherFiles, gatherSubtrees([]wire.Ino{dir}))
+	if s.next == nil {
+		s.next = &sharedRead{}
+	}
+	r := s.next
+	r.dirs, r.readers = append(r.dirs, dir), append(r.readers, done)
+	s.startNextRead()
+	return &r.Task
+}
+
+type sharedRead struct {
+	Task
+	dirs    []wire.Ino
+	readers []func()
+}
+
+func (s *Tracker) startNextRead() {
+	r := s.next
+	if r == nil || s.reads == maxReads {
+		return
+	}
+	s.next, s.reads = nil, s.reads+1
+	r.steps, r.done = []step{(*Task).gatherFiles, gatherSubtrees(r.dirs)}, func() {
+		for _, done := range r.readers {
+			done()
+		}
+		s.reads--
+		s.startNextRead()
+	}
+	s.run(&r.Task, s.d.Env.Now+TimeoutNs)
 }
 
 // Absorb implements replica.Deltas.
@@ -66,7 +96,11 @@ func fileSteps() []step {
 func (s *Tracker) Tasks() int { return len(s.tasks) }
 
 func (s *Tracker) start(deadline int64, done func(), steps ...step) *Task {
-	t := &Task{s: s, steps: steps, done: done, awaits: func() []wire.Rank { return nil }}
+	return s.run(&Task{steps: steps, done: done}, deadline)
+}
+
+func (s *Tracker) run(t *Task, deadline int64) *Task {
+	t.s = s
 	s.d.Env.Timers.Set(&t.deadline, deadline)
 	s.tasks = append(s.tasks, t)
 	t.advance()
@@ -74,13 +108,18 @@ func (s *Tracker) start(deadline int64, done func(), steps ...step) *Task {
 }
 
 // Done reports whether the task has ended.
-func (t *Task) Done() bool { return t.done == nil }
+func (t *Task) Done() bool { return t.ended }
 
 // Awaits lists the ranks that it is waiting for.
-func (t *Task) Awaits() []wire.Rank { return t.awaits() }
+func (t *Task) Awaits() []wire.Rank {
+	if t.awaits == nil {
+		return nil
+	}
+	return t.awaits()
+}
 
 func (t *Task) advance() {
-	s, done := t.s, t.done
+	s := t.s
 	if t.Done() || !s.d.Env.Active() {
 		return
 	}
@@ -90,9 +129,8 @@ func (t *Task) advance() {
 		return
 	}
 	s.d.Env.Timers.Stop(&t.deadline)
-	s.tasks = slices.DeleteFunc(s.tasks, func(x *Task) bool { return x == t })
-	t.done = nil
-	done()
+	t.ended = true
+	t.done()
 }
 
 func (t *Task) runSteps() bool {

@@ -83,12 +83,29 @@ func (s *Tracker) Handle(from wire.Rank, msg wire.Message) bool {
 		s.onFileReport(from, m)
 	case *wire.Charged:
 		s.onFileAck(m)
-	case *wire.SumsAsk: // the gather of a rank of level 1
-		s.Report(from, m.Below, m.Left, func() { s.d.Peers.Send(from, 0, &wire.SumsSaid{Seq: m.Seq}) })
+	case *wire.SumsAsk:
+		s.onQuery(query{from, m.Seq}, m)
 	default:
 		return false
 	}
 	return true
+}
+
+// query is the gather of a rank of level 1, which repeats it until it is answered.
+type query struct {
+	from wire.Rank
+	seq  uint64
+}
+
+func (s *Tracker) onQuery(q query, m *wire.SumsAsk) {
+	if s.queries[q] || len(s.tasks) >= maxTasks {
+		return
+	}
+	s.queries[q] = true
+	s.Report(q.from, m.Below, m.Left, func() {
+		delete(s.queries, q)
+		s.d.Peers.Send(q.from, 0, &wire.SumsSaid{Seq: q.seq})
+	})
 }
 
 func dirStat(m *wire.Sums) record.Rstat {

@@ -97,3 +97,24 @@ func TestSubtreeRootIsPendingUntilAcknowledged(t *testing.T) {
 		t.Errorf("recorded %v, pending %v", root.Rec.Rstat(), w.stats.Pending())
 	}
 }
+
+func TestTasksDoNotGrowWithRootsRepeatsOrReaders(t *testing.T) {
+	w := newWorld()
+	w.f.Subtrees.Set(record.Subtree{Ino: 1 << 50, State: record.Exported, Rank: 1, Named: true,
+		Parent: w.top.Ino(), Name: "exported"})
+	roots, served := []wire.Ino{w.top.Ino()}, 0
+	for i := range wire.Ino(100) {
+		roots = append(roots, 1<<51+i)
+	}
+	for range 100 {
+		w.stats.Handle(2, &wire.SumsAsk{Seq: 1, Below: roots, Left: 1e9})
+		w.stats.Read(w.top.Ino(), func() { served++ })
+	}
+	if w.filesAfter(0); w.stats.Tasks() != 9 {
+		t.Errorf("%d tasks, want one report and eight reads", w.stats.Tasks())
+	}
+	w.filesAfter(rstat.TimeoutNs)
+	if w.filesAfter(rstat.TimeoutNs); served != 100 {
+		t.Errorf("%d readers served", served)
+	}
+}

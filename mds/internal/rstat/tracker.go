@@ -51,12 +51,16 @@ type Tracker struct {
 	frozen  []wire.Ino // files whose first link is in a frozen subtree
 
 	reports map[wire.Ino]*report
-	tasks   []*Task
+	tasks   []*Task // Run removes those that have ended
+	reads   int
+	next    *sharedRead
+	queries map[query]bool // in progress
 }
 
 // New returns a Tracker that owns the deltas under locks. Without a reader they wait for lagNs.
 func New(d replica.Deps, locks *replica.Rstats, txns Transactions, lagNs *int64) *Tracker {
-	s := &Tracker{d: d, txns: txns, lagNs: lagNs, locks: locks, reports: map[wire.Ino]*report{}}
+	s := &Tracker{d: d, txns: txns, lagNs: lagNs, locks: locks, reports: map[wire.Ino]*report{},
+		queries: map[query]bool{}}
 	s.Hooks.Gather, locks.Deltas = locks.Read, s
 	return s
 }
