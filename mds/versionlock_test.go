@@ -11,22 +11,23 @@ import (
 
 func TestVersionLocksShowInLocksAndWhy(t *testing.T) {
 	w := newPactWorld(t, 1, 2)
-	w.file("d1/f")
-	file, r, c := w.ino["d1/f"], w.rk.w[1].r, w.u.c[1]
+	w.dir("d0/e")
+	w.dir("d1/f")
+	replaced, r, c := w.ino["d1/f"], w.rk.w[1].r, w.u.c[1]
 	w.rk.rest()
 	arrive := w.undelivered("wire.Decided at mds.1")
-	w.must(&wire.Request{Op: wire.OpLink, Ino: w.d[0], Name: "g", Other: file})
-	tid := c.ask(&wire.Request{Op: wire.OpSetattr, Ino: file, Set: wire.SetMode})
+	w.must(&wire.Request{Op: wire.OpRename, Ino: w.d[0], Name: "e", NewDir: w.d[1], NewName: "f"})
+	tid := c.ask(&wire.Request{Op: wire.OpSetattr, Ino: replaced, Set: wire.SetMode})
 	for range 300 {
 		w.rk.progress()
 	}
-	const blocker = "mds rank 0 to decide about the link"
+	const blocker = "mds rank 0 to decide about the rename"
 	if !slices.ContainsFunc(r.Why(), func(x Wait) bool {
 		return strings.Contains(x.Lock, "iversion") && strings.Contains(fmt.Sprint(x.For), blocker)
 	}) {
 		t.Errorf("why: %+v", r.Why())
 	}
-	info, err := r.DumpLocks(file.String())
+	info, err := r.DumpLocks(replaced.String())
 	if err != nil {
 		t.Fatal(err)
 	}

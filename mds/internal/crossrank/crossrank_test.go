@@ -61,7 +61,7 @@ func prepareLink() (a, b *rank, file *cache.Inode, reply func() *wire.Reply) {
 	return a, b, file, reply
 }
 
-func TestPreparedPartHoldsIversionAgainstOtherUpdates(t *testing.T) {
+func TestPreparedPartSharesIversionWithOtherUpdates(t *testing.T) {
 	a, b, file, reply := prepareLink()
 	var seenLinks uint32
 	b.Register(wire.OpSetattr, request.Steps(func(q *request.Request) errno.Code {
@@ -72,11 +72,11 @@ func TestPreparedPartHoldsIversionAgainstOtherUpdates(t *testing.T) {
 		return errno.OK
 	}))
 	other := b.Client(2)
-	if b.Send(other, wire.Request{Op: wire.OpSetattr}); len(other.Parked) != 1 {
-		t.Fatal("an update ran on top of a prepared transaction")
+	if b.Send(other, wire.Request{Op: wire.OpSetattr}); len(other.Parked) != 0 {
+		t.Fatal("an unrelated update waits for the coordinator")
 	}
-	if l := b.Parked(other)[0].WaitingOn(); l != b.Version(file) || b.txns.Holder(l.Owners()[0], "") == nil {
-		t.Errorf("it waits for %v", l)
+	if l := b.Version(file); len(l.Owners()) != 1 || b.txns.Holder(l.Owners()[0], "") == nil {
+		t.Errorf("iversion is held by %v", l.Owners())
 	}
 	if !b.Prepared(file) || a.Prepared(a.dir) || a.Version(a.dir.Dir().Lookup("g")).Idle() {
 		t.Error("the participant must count as prepared, and the coordinator only hold its dversion")
@@ -84,7 +84,7 @@ func TestPreparedPartHoldsIversionAgainstOtherUpdates(t *testing.T) {
 	b.deliver(a)
 	a.deliver(b)
 	b.deliver(a)
-	if reply() == nil || reply().Early || reply().Far.Type != record.ModeReg || seenLinks != 2 {
+	if reply() == nil || reply().Early || reply().Far.Type != record.ModeReg || seenLinks != 1 || file.Rec.Nlink != 2 {
 		t.Errorf("reply %+v; the other update saw %d links", reply(), seenLinks)
 	}
 	if b.Prepared(file) || a.txns.Len()+b.txns.Len() != 0 {

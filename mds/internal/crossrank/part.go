@@ -93,7 +93,11 @@ func (p *part) plan(q *request.Request, version locker.Mode) errno.Code {
 		if e := p.planInode(q, &p.inodes[i]); e != errno.OK {
 			return e
 		}
-		q.HoldVersion(p.inodes[i].in, version)
+		if x := &p.inodes[i]; x.in.IsDir() && x.Got.None() {
+			q.HoldVersion(x.in, version) // it must stay empty
+		} else {
+			q.HoldVersion(x.in, locker.Wr) // other updates commute with a change of its links
+		}
 	}
 	for _, a := range p.ancestors {
 		if e := planAncestors(q, a.From); e == errno.Parked {

@@ -14,8 +14,8 @@ import (
 )
 
 // Participation is this rank's part of another rank's transaction. It runs as an internal request,
-// which keeps its locks from the vote until the outcome. It xlocks the version locks of what it
-// changes, so that no other request builds on a state that may be outdated.
+// which keeps its locks from the vote until the outcome. It xlocks the version locks of its
+// dentries and of a directory that it removes.
 type Participation struct {
 	twophase.Part
 	part part

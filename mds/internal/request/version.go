@@ -51,6 +51,14 @@ func (p *Pipeline) Prepared(in *cache.Inode) bool {
 	})
 }
 
+// entriesPrepared reports whether such a transaction changes an entry of dir.
+func (p *Pipeline) entriesPrepared(dir *cache.Inode) bool {
+	inDir := func(dn *cache.Dentry) bool { return dn.Parent() == dir }
+	return p.Prepared(dir) && slices.ContainsFunc(p.detached, func(q *Request) bool {
+		return slices.ContainsFunc(q.dentries[:q.nDentries], inDir)
+	})
+}
+
 // acquireVersions takes the version locks that the request has named or that its locks imply.
 func (q *Request) acquireVersions() bool {
 	for i := range q.Locks.Len() {
@@ -60,7 +68,7 @@ func (q *Request) acquireVersions() bool {
 		case version == nil || l.Type() == locker.IFlock: // file locks are not journaled
 		case q.Locks.Holds(l, locker.Wr):
 			q.versionLocks().Wr(version)
-		case l.Type() == locker.IFile && in.IsDir() && q.p.Prepared(in):
+		case l.Type() == locker.IFile && q.p.entriesPrepared(in):
 			// ifile lets the loner read beside its own transaction, whose reply it may have by now.
 			q.versionLocks().X(version)
 		}
