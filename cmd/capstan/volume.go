@@ -92,8 +92,8 @@ volume exists with the same limits. Space is not reserved.`}
 	size := cmd.Flags().String("size", "", sizeHelp)
 	mode := cmd.Flags().String("mode", "755", "octal permissions of its directory")
 	cmd.Flags().Uint64Var(&spec.MaxFiles, "max-files", 0, "limit on the number of files and directories")
-	cmd.Flags().Uint32Var(&spec.UID, "uid", 0, "id of the directory's owner")
-	cmd.Flags().Uint32Var(&spec.GID, "gid", 0, "id of the directory's group")
+	cmd.Flags().Uint32Var(&spec.UID, "uid", 0, "owner of its directory, as an `int`")
+	cmd.Flags().Uint32Var(&spec.GID, "gid", 0, "group of its directory, as an `int`")
 	return volumeVerb(cmd, volumeSummary, func(ctx context.Context, m *volume.Manager, name string) (volume.Info, error) {
 		bits, err := strconv.ParseUint(*mode, 8, 12)
 		if err != nil || bits == 0 {
