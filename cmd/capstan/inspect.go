@@ -113,7 +113,7 @@ func sessionsCmd() *cobra.Command {
 	return cmd
 }
 
-const pathHelp = "PATH is on a local mount or relative to the volume root. INO is an inode number."
+const pathHelp = "PATH is on a local mount or relative to the root. INO is an inode number."
 
 func capsCmd() *cobra.Command {
 	var w where

@@ -32,7 +32,7 @@ func mountCmd() *cobra.Command {
 	var f confFlags
 	var options, logFile, subdir string
 	var foreground, takeover bool
-	cmd := &cobra.Command{Use: "mount MOUNTPOINT", Short: "Mount the volume", Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{Use: "mount MOUNTPOINT", Short: "Mount the file system", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o, err := mount.ParseOptions(options, false)
 			if err != nil {
@@ -82,7 +82,7 @@ func mountCmd() *cobra.Command {
 	cmd.Flags().StringVarP(&options, "options", "o", "", "mount `options`, such as ro,allow_other")
 	cmd.Flags().BoolVarP(&foreground, "foreground", "f", false, "stay in the foreground")
 	cmd.Flags().BoolVar(&takeover, "takeover", false, "replace the process of a running mount")
-	cmd.Flags().StringVar(&subdir, "subdir", "", "mount this `directory` of the volume instead of its root")
+	cmd.Flags().StringVar(&subdir, "subdir", "", "mount this `directory` instead of the root")
 	cmd.Flags().StringVar(&logFile, "log", "", "log `file` (default: in log/ beside --conf, or /var/log/capstan)")
 	return cmd
 }
@@ -165,7 +165,7 @@ func mountHere(ctx context.Context, c *conf.Config, spec mount.Spec, from *guard
 
 func umountCmd() *cobra.Command {
 	var lazy, force bool
-	cmd := &cobra.Command{Use: "umount MOUNTPOINT", Short: "Unmount a volume", Args: cobra.ExactArgs(1),
+	cmd := &cobra.Command{Use: "umount MOUNTPOINT", Short: "Unmount the file system", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case force:
