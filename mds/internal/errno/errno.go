@@ -32,7 +32,6 @@ const (
 	ENOSYS       Code = 38
 	ENOTEMPTY    Code = 39
 	ENODATA      Code = 61
-	EOVERFLOW    Code = 75
 	EOPNOTSUPP   Code = 95
 	ETIMEDOUT    Code = 110
 	ESTALE       Code = 116

@@ -11,9 +11,6 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// FragVersion rises when a fragment of a local directory leaves or returns.
-func (t *Table) FragVersion() uint64 { return t.fragVersion }
-
 // ExportedFrags lists the fragments of a local directory that other ranks have.
 func (t *Table) ExportedFrags(dir wire.Ino) []*Row { return t.exportedFrags[dir] }
 

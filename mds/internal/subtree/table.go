@@ -93,13 +93,13 @@ func (m *Row) DentryMoved(by *wire.ExportEnd) bool {
 
 // Table is the subtree table of one rank.
 type Table struct {
-	self                 wire.Rank
-	rows                 map[wire.Ino]*Row
-	exportedFrags        map[wire.Ino][]*Row // by directory
-	importedFrags        int
-	version, fragVersion uint64
-	exports              map[wire.Ino]*Export
-	watchers             []func(old, m *Row)
+	self          wire.Rank
+	rows          map[wire.Ino]*Row
+	exportedFrags map[wire.Ino][]*Row // by directory
+	importedFrags int
+	version       uint64
+	exports       map[wire.Ino]*Export
+	watchers      []func(old, m *Row)
 }
 
 // NewTable returns an empty table.
@@ -122,14 +122,12 @@ func (t *Table) Set(rec record.Subtree) (old, m *Row) {
 		t.importedFrags++
 	}
 	if t.IsExportedFrag(old) {
-		t.fragVersion++
 		list := slices.DeleteFunc(t.exportedFrags[old.Parent], func(x *Row) bool { return x == old })
 		if t.exportedFrags[old.Parent] = list; len(list) == 0 {
 			delete(t.exportedFrags, old.Parent)
 		}
 	}
 	if t.IsExportedFrag(m) {
-		t.fragVersion++
 		t.exportedFrags[m.Parent] = append(t.exportedFrags[m.Parent], m)
 	}
 	for _, fn := range t.watchers {
