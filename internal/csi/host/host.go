@@ -64,7 +64,15 @@ func install(path string, code []byte) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	return atomicfile.Write(path, code, 0o755)
+	if err := atomicfile.Write(path, code, 0o755); err != nil {
+		return err
+	}
+	// The write leaves large folios in the page cache, which a mount would map whole, used or not.
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close())
 }
 
 // Command runs this program on the host, with an empty environment.
