@@ -162,19 +162,27 @@ func TestCSIFencesANodeBeforeItsVolumeMoves(t *testing.T) {
 
 	b.wantCode(codes.FailedPrecondition, b.attach(id))
 	b.wantCode(codes.FailedPrecondition, b.delete(id))
-	must(t, errors.Join(b.detach(id, "a"), b.attach(id), b.stage(id)))
+	b.use.AccessMode.Mode = spec.VolumeCapability_AccessMode_MULTI_NODE_MULTI_WRITER
+	b.wantCode(codes.FailedPrecondition, b.attach(id))
+	must(t, b.detach(id, "a"))
+	a.awaitHealth(id, "Fenced")
+	a.wantCode(codes.FailedPrecondition, a.stage(id))
+	must(t, errors.Join(b.attach(id), b.stage(id)))
 	if errors.Join(csiErr(held.WriteString("late")), held.Sync(), held.Close()) == nil {
 		t.Error("the fenced node can still write")
 	}
 	b.wantFile("stage/f", "first")
-	a.awaitHealth(id, "Fenced")
-	a.wantCode(codes.FailedPrecondition, a.stage(id))
 
 	// The volume moves back with data that nobody synced, and replaces the fenced mount.
 	must(t, os.WriteFile(b.path("stage/f"), []byte("second"), 0o644))
 	must(t, errors.Join(b.unstage(id), b.detach(id, "b"), a.attach(id), a.stage(id), a.publish(id, "pod", false)))
 	a.wantFile("pod/f", "second")
-	must(t, errors.Join(a.unpublish(id, "pod"), a.unstage(id), a.detach(id, ""), a.delete(id)))
+	must(t, errors.Join(a.unpublish(id, "pod"), a.unstage(id), a.detach(id, "")))
+
+	// A node that has staged it without an attachment is fenced too.
+	must(t, errors.Join(b.stage(id), a.attach(id)))
+	b.awaitHealth(id, "Fenced")
+	must(t, errors.Join(b.unstage(id), a.detach(id, "a"), a.delete(id)))
 }
 
 func TestCSIRepeatsCallsAfterACrash(t *testing.T) {
@@ -249,5 +257,8 @@ func TestCSINamesAndGroups(t *testing.T) {
 			t.Errorf("%s has group and mode %s, want %s", name, got, want)
 		}
 	}
-	must(t, errors.Join(d.unpublish(id, "pod"), d.unstage(id)))
+
+	// The mounts go even if their record is lost.
+	must(t, errors.Join(os.RemoveAll(d.path("sock.state")), d.unpublish(id, "pod"), d.unstage(id)))
+	d.wantMounts()
 }

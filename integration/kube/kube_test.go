@@ -161,6 +161,7 @@ func stayedInside(c cluster) {
 func loseNode(c cluster) {
 	old := c.logger("old")
 	old.progress()
+	c.sh("ip rule add from 10.96.0.1 to 192.0.2.2 blackhole")
 	c.sh(onNode("node2", "ip route replace blackhole 10.96.0.1"))
 	c.sh(`kubectl taint node node2 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute
 		kubectl delete pod old --force --ignore-not-found # as Kubernetes does once the node is NotReady`)

@@ -26,13 +26,18 @@ func (c *controller) ControllerPublishVolume(ctx context.Context, req *spec.Cont
 	if _, err := c.get(ctx, id); err != nil {
 		return nil, err
 	}
-	if c.seal == nil { // a node that depends on sealed keys cannot register
+	if c.seal == nil && node != c.ownNode { // a node that depends on sealed keys cannot register
 		if err := c.registry.CheckRegistered(ctx, node); err != nil {
 			return nil, err
 		}
 	}
 	if err := c.registry.Attach(ctx, id, node, want.oneNode); err != nil {
 		return nil, err
+	}
+	if want.oneNode { // a node with an admin key may have staged it without an attachment
+		if err := c.volumes.FenceOthers(ctx, id, node); err != nil {
+			return nil, err
+		}
 	}
 	if c.seal == nil {
 		return &spec.ControllerPublishVolumeResponse{}, nil

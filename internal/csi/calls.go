@@ -58,7 +58,7 @@ func withCode(err error) error {
 		code = codes.InvalidArgument
 	case errors.Is(err, volume.ErrNotFound), errors.Is(err, attach.ErrUnknownNode):
 		code = codes.NotFound
-	case errors.Is(err, volume.ErrExists):
+	case errors.Is(err, volume.ErrExists), errors.Is(err, attach.ErrOtherMode):
 		code = codes.AlreadyExists
 	case errors.Is(err, volume.ErrTooSmall):
 		code = codes.OutOfRange

@@ -21,6 +21,7 @@ type controller struct {
 	volumes  *volume.Manager
 	registry *attach.Registry
 	seal     *sealer // nil: nodes fetch their keys themselves
+	ownNode  string  // served by this process
 	locks    volumeLocks
 }
 

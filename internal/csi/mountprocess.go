@@ -2,13 +2,17 @@ package csi
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	mountutils "k8s.io/mount-utils"
 
 	"github.com/capstan-fs/capstan/internal/admin"
@@ -32,7 +36,7 @@ func (n *node) ensureMounted(ctx context.Context, r *record, want capability, pu
 	if !beyondRecovery(err) {
 		return fmt.Errorf("volume %s: %w", r.id, err)
 	}
-	config, err := n.config(ctx, r.id, want, publishContext)
+	config, err := n.config(ctx, r.id, want, publishContext, errors.Is(err, unix.EACCES))
 	if err != nil {
 		return err
 	}
@@ -60,11 +64,20 @@ func beyondRecovery(err error) bool {
 }
 
 // config returns a configuration with this node's key for a volume.
-func (n *node) config(ctx context.Context, id string, want capability, publishContext map[string]string) (string, error) {
+func (n *node) config(ctx context.Context, id string, want capability, publishContext map[string]string, fenced bool) (string, error) {
 	if n.seal != nil {
 		return n.seal.open(publishContext, id, n.id)
 	}
-	if want.oneNode { // a node that was fenced must not give itself a new key
+	if fenced {
+		nodes, err := n.controller.registry.Nodes(ctx, id)
+		if err != nil {
+			return "", err
+		}
+		if !slices.Contains(nodes, n.id) {
+			return "", status.Errorf(codes.FailedPrecondition, "node %s is fenced from volume %s until it is attached again", n.id, id)
+		}
+	}
+	if want.oneNode {
 		if err := n.controller.registry.CheckFree(ctx, id, n.id); err != nil {
 			return "", err
 		}
@@ -103,7 +116,11 @@ func (n *node) stopMount(ctx context.Context, r *record, m *mountutils.MountInfo
 	defer cancel()
 	socket := localmount.ControlSocket(device(m))
 	var process struct{ PID int }
-	if err = localmount.Ask(ctx, socket, "status", &process); err == nil {
+	answer, err := admin.Call(ctx, socket, "status", nil)
+	if err == nil {
+		err = json.Unmarshal(answer, &process)
+	}
+	if err == nil {
 		_, err = admin.Call(ctx, socket, "sync", nil)
 	}
 	if err != nil {

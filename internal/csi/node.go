@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"time"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	"github.com/rs/zerolog"
@@ -50,11 +51,11 @@ func newNode(o Options, c *controller, seal *sealer) (*node, error) {
 	}, nil
 }
 
-func (n *node) start(ctx context.Context) {
-	if err := n.register(ctx); err != nil {
+// announce registers the node even if nobody calls NodeGetInfo.
+func (n *node) announce(ctx context.Context) {
+	for err := n.register(ctx); err != nil && sleep(ctx, time.Second); err = n.register(ctx) {
 		n.log.Warn().Err(err).Msg("the node is not registered yet")
 	}
-	n.upgradeMounts(ctx)
 }
 
 func (n *node) register(ctx context.Context) error {
@@ -144,8 +145,11 @@ func (n *node) NodeUnstageVolume(ctx context.Context, req *spec.NodeUnstageVolum
 		return nil, err
 	}
 	return &spec.NodeUnstageVolumeResponse{}, ignoreNotFound(n.change(ctx, req.VolumeId, func(r *record) error {
-		if r.Staging != filepath.Clean(req.StagingTargetPath) {
-			return nil
+		if path := filepath.Clean(req.StagingTargetPath); r.Staging != path {
+			if orphan, err := n.records.orphaned(path); !orphan || r.Staging != "" {
+				return err
+			}
+			r.Staging = path
 		}
 		table, err := readMounts()
 		if err != nil {

@@ -37,12 +37,13 @@ func (n *node) NodePublishVolume(ctx context.Context, req *spec.NodePublishVolum
 		if err := n.ensureMounted(ctx, r, want, req.PublishContext); err != nil {
 			return err
 		}
-		if want.group >= 0 && flags&unix.MS_RDONLY == 0 {
+		// A restarted kubelet publishes again for running pods, which may have changed the mode.
+		if _, again := r.Targets[target]; !again && want.group >= 0 && flags&unix.MS_RDONLY == 0 {
 			if err := grantGroup(r.Staging, want.group); err != nil {
 				return fmt.Errorf("apply fsGroup %d to volume %s: %w", want.group, r.id, err)
 			}
 		}
-		r.Targets[target] = flags
+		r.Targets[target], r.OnePod = flags, want.onePod
 		if err := r.save(); err != nil {
 			return err
 		}
@@ -55,7 +56,7 @@ func checkPublishable(r *record, target string, flags uintptr, onePod bool) erro
 	if err != nil {
 		return err
 	}
-	if other := r.otherTarget(table, target); onePod && other != "" {
+	if other := r.otherTarget(table, target); (onePod || r.OnePod) && other != "" {
 		return status.Errorf(codes.FailedPrecondition, "volume %s is ReadWriteOncePod and in use at %s", r.id, other)
 	}
 	switch earlier, ours := r.Targets[target]; {
@@ -127,14 +128,20 @@ func (n *node) NodeUnpublishVolume(ctx context.Context, req *spec.NodeUnpublishV
 	}
 	target := filepath.Clean(req.TargetPath)
 	return &spec.NodeUnpublishVolumeResponse{}, ignoreNotFound(n.change(ctx, req.VolumeId, func(r *record) error {
-		if _, ours := r.Targets[target]; !ours {
-			return nil
+		_, recorded := r.Targets[target]
+		if !recorded {
+			if orphan, err := n.records.orphaned(target); !orphan {
+				return err
+			}
 		}
 		if err := unmount(target); err != nil {
 			return err
 		}
 		if err := os.Remove(target); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
+		}
+		if !recorded {
+			return nil
 		}
 		delete(r.Targets, target)
 		return r.save()

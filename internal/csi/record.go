@@ -32,6 +32,7 @@ type record struct {
 	Options []string           `json:"options"`
 	Build   string             `json:"build"`   // of the program that serves the mount
 	Targets map[string]uintptr `json:"targets"` // with their mount(2) flags
+	OnePod  bool               `json:"one_pod"` // the target admits no second one
 }
 
 func (rs records) ids() ([]string, error) { return fs.Glob(os.DirFS(string(rs)), "*") }
@@ -52,6 +53,25 @@ func (rs records) load(id string) (*record, error) {
 		return nil, fmt.Errorf("%s has format %d, and this driver reads format %d", r.file(recordFile), r.Format, recordFormat)
 	}
 	return r, nil
+}
+
+// orphaned reports whether path has a mount that no record names, as after a loss of the records.
+func (rs records) orphaned(path string) (bool, error) {
+	table, err := readMounts()
+	if err != nil || table.at(path) == nil {
+		return false, err
+	}
+	ids, err := rs.ids()
+	for _, id := range ids {
+		r, err := rs.load(id)
+		if err != nil {
+			return false, err
+		}
+		if _, published := r.Targets[path]; published || r.Staging == path {
+			return false, nil
+		}
+	}
+	return err == nil, err
 }
 
 func (r *record) file(name string) string { return filepath.Join(r.dir, name) }

@@ -154,10 +154,11 @@ func parseCapability(vc *spec.VolumeCapability) (capability, error) {
 	if err != nil {
 		return c, invalid("mountOptions: %v", err)
 	}
+	o.Restart = false // always on
 	if o != (mount.Options{Kernel: o.Kernel}) {
 		return c, invalid("mountOptions: conf, log, subdir and remount are reserved for the driver")
 	}
-	if c.options = fuse.SplitOptions(o.Kernel); c.readOnly {
+	if c.options = fuse.SplitOptions(o.Kernel); c.readOnly || slices.Contains(c.options, "ro") {
 		c.options = append(c.options, "ro")
 	}
 	return c, nil

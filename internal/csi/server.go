@@ -69,7 +69,10 @@ func Serve(ctx context.Context, o Options) (err error) {
 
 	var ctl *controller
 	if o.Cluster != nil {
-		ctl = &controller{volumes: volume.NewManager(o.Cluster), registry: attach.New(o.Cluster), seal: seal}
+		ctl = &controller{
+			volumes: volume.NewManager(o.Cluster), registry: attach.New(o.Cluster),
+			seal: seal, ownNode: o.NodeID,
+		}
 		defer func() { err = errors.Join(err, ctl.volumes.Close()) }()
 		spec.RegisterControllerServer(server, ctl)
 	}
@@ -82,7 +85,8 @@ func Serve(ctx context.Context, o Options) (err error) {
 			return errors.Join(err, listener.Close())
 		}
 		spec.RegisterNodeServer(server, n)
-		go n.start(ctx)
+		go n.announce(ctx)
+		go n.upgradeMounts(ctx)
 	}
 
 	defer context.AfterFunc(ctx, func() {

@@ -69,6 +69,13 @@ func (m *Manager) revokeAll(ctx context.Context, name string) error {
 	return m.revoke(ctx, func(key auth.Entry) bool { return strings.HasPrefix(key.Path+"/", Path(name)+"/") })
 }
 
+// FenceOthers revokes a volume's keys of all hosts but one.
+func (m *Manager) FenceOthers(ctx context.Context, name, host string) error {
+	return m.revoke(ctx, func(key auth.Entry) bool {
+		return strings.HasPrefix(key.Name, keyName(name, "")+"@") && key.Name != keyName(name, host)
+	})
+}
+
 func (m *Manager) revoke(ctx context.Context, match func(auth.Entry) bool) error {
 	if !m.hasKeys() {
 		return nil

@@ -10,12 +10,15 @@ servers:
   nodes: []
   # Holds the monitor and the keys on each of them, and the data unless there are disks.
   dataDir: /var/lib/capstan
-  # Empty directories that exist on each of them, one on each disk.
+  # Empty directories that exist on each of them, one on each disk. Use one below the mount point,
+  # such as /mnt/disk1/osd, so that the server does not start while the disk is not mounted.
   disks: []
   # The most that an OSD may store, such as 500GiB. The default is nine tenths of its file system.
   osdSize: ""
   # Keeps the servers on this tag when image.tag changes.
   imageTag: ""
+  # With OnDelete, a change restarts no server until you delete its pod.
+  updateStrategy: RollingUpdate
   # How long the cluster must be clean before an update stops the next server.
   minReadySeconds: 20
   priorityClassName: system-cluster-critical

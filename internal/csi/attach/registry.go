@@ -3,6 +3,7 @@
 //
 //	/.csi/nodes/NODE
 //	/.csi/attached/VOLUME/NODE
+//	/.csi/exclusive/VOLUME    while attached, it admits no second node
 //
 // The caller runs the changes to one volume in turn.
 package attach
@@ -22,12 +23,14 @@ import (
 var (
 	ErrUnknownNode = errors.New("unknown node")
 	ErrInUse       = errors.New("the volume is in use")
+	ErrOtherMode   = errors.New("the volume is attached to this node with another access mode")
 )
 
 const (
-	nodesDir    = ".csi/nodes/"
-	attachedDir = ".csi/attached/"
-	maxNodeID   = 253 // as a Kubernetes node's name
+	nodesDir     = ".csi/nodes/"
+	attachedDir  = ".csi/attached/"
+	exclusiveDir = ".csi/exclusive/"
+	maxNodeID    = 253 // as a Kubernetes node's name
 )
 
 // CheckNodeID refuses an id that cannot be a file name.
@@ -71,24 +74,40 @@ func (r *Registry) Nodes(ctx context.Context, volume string) (nodes []string, er
 
 // CheckFree returns ErrInUse if a volume is attached to a node other than except.
 func (r *Registry) CheckFree(ctx context.Context, volume, except string) error {
-	return r.withSession(ctx, func(s session) error { return checkFree(s, volume, except) })
-}
-
-func checkFree(s session, volume, except string) error {
-	nodes, err := s.list(attachedDir + volume)
+	nodes, err := r.Nodes(ctx, volume)
 	if nodes = slices.DeleteFunc(nodes, func(n string) bool { return n == except }); len(nodes) > 0 {
-		return fmt.Errorf("%w: %s is attached to node %s", ErrInUse, volume, strings.Join(nodes, ", "))
+		return inUse(volume, nodes)
 	}
 	return err
 }
 
-// Attach records an attachment. An exclusive one fails with ErrInUse beside that of another node.
+func inUse(volume string, nodes []string) error {
+	return fmt.Errorf("%w: %s is attached to node %s", ErrInUse, volume, strings.Join(nodes, ", "))
+}
+
+// Attach records an attachment. It fails with ErrInUse if that would put an exclusive one beside
+// another.
 func (r *Registry) Attach(ctx context.Context, volume, node string, exclusive bool) error {
 	return r.withSession(ctx, func(s session) error {
-		if exclusive {
-			if err := checkFree(s, volume, node); err != nil {
-				return err
-			}
+		nodes, err := s.list(attachedDir + volume)
+		if err != nil {
+			return err
+		}
+		_, err = s.walk(exclusiveDir+volume, false)
+		wasExclusive := err == nil
+		switch err = ignoreAbsent(err); {
+		case err != nil:
+		case len(nodes) == 0 && exclusive:
+			err = s.mkdirAll(exclusiveDir + volume)
+		case len(nodes) == 0:
+			err = s.rmdir(exclusiveDir + volume)
+		case !slices.Contains(nodes, node) && (exclusive || wasExclusive):
+			err = inUse(volume, nodes)
+		case exclusive != wasExclusive:
+			err = ErrOtherMode
+		}
+		if err != nil {
+			return err
 		}
 		return s.mkdirAll(attachedDir + volume + "/" + node)
 	})
@@ -97,11 +116,12 @@ func (r *Registry) Attach(ctx context.Context, volume, node string, exclusive bo
 // Detach removes an attachment, if there is one.
 func (r *Registry) Detach(ctx context.Context, volume, node string) error {
 	return r.withSession(ctx, func(s session) error {
-		if err := s.rmdir(attachedDir + volume + "/" + node); err != nil {
-			return err
-		}
-		if err := s.rmdir(attachedDir + volume); !errors.Is(err, syscall.ENOTEMPTY) {
-			return err
+		for _, dir := range []string{attachedDir + volume + "/" + node, attachedDir + volume, exclusiveDir + volume} {
+			if err := s.rmdir(dir); errors.Is(err, syscall.ENOTEMPTY) {
+				break
+			} else if err != nil {
+				return err
+			}
 		}
 		return nil
 	})

@@ -8,6 +8,7 @@ spec:
   replicas: {{ len $servers.nodes }}
   serviceName: {{ .Release.Name }}-server
   podManagementPolicy: Parallel # none is ready before the monitors have a majority
+  updateStrategy: {type: {{ $servers.updateStrategy }}}
   minReadySeconds: {{ $servers.minReadySeconds }}
   selector:
     matchLabels: {{- include "capstan.labels" $self | nindent 6 }}

@@ -16,6 +16,9 @@ mountOptions: {{ toJson . }}
 {{- with .parameters }}
 parameters:
   {{- range $name, $value := . }}
+  {{- if kindIs "float64" $value }}{{/* YAML has turned 0770 into 504 */}}
+  {{- fail (printf "put the value of storageClass.parameters.%s in quotes" $name) }}
+  {{- end }}
   {{ $name }}: {{ quote $value }}
   {{- end }}
 {{- end }}
