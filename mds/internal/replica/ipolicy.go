@@ -22,8 +22,9 @@ type Ancestors struct {
 	OnChange func()
 	Hooks    struct{ Lock func(wire.Ino) *locker.Lock }
 
-	p     *protocol
-	rules bool
+	p       *protocol
+	rules   bool
+	imports bool // the rank has had an imported subtree
 }
 
 // Lock returns the lock to xlock before in is renamed, removed or pinned; nil without replicas.
@@ -152,8 +153,9 @@ func (a *Ancestors) discover(ino wire.Ino, at wire.Rank) {
 	}
 }
 
-func (a *Ancestors) subtreeChanged(old, row *subtree.Row) {
-	if !old.Is(record.Imported) && !row.Is(record.Imported) && a.Len() == 0 {
+func (a *Ancestors) subtreeChanged(row *subtree.Row) {
+	// An export matters too: it may take away the parent of an imported subtree.
+	if a.imports = a.imports || row.Is(record.Imported); !a.imports {
 		return
 	}
 	a.rules = true

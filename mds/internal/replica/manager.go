@@ -57,7 +57,7 @@ func New(d Deps, quiet func() bool) *Manager {
 	f.Hooks.FragLock, f.Hooks.Clients, f.Hooks.Receive = f.fragLock, f.clients, f.p.receive
 	f.quiet, m.Attrs.m, n.reads = quiet, m, map[wire.Ino][]*gather{}
 	d.Subtrees.Watch(func(old, row *subtree.Row) {
-		a.subtreeChanged(old, row)
+		a.subtreeChanged(row)
 		for _, x := range [...]*subtree.Row{old, row} {
 			if x != nil && x.ImportedFrag() || d.Subtrees.IsExportedFrag(x) {
 				f.fragMoved(x.Parent)

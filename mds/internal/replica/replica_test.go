@@ -176,3 +176,21 @@ func TestAncestorLastSeenAtAStoppedRankIsLocated(t *testing.T) {
 		t.Error("no replica of the parent")
 	}
 }
+
+// A subtree can have a local parent, if its entry is in another rank's fragment.
+func TestExportedParentOfAnImportedSubtreeIsDiscovered(t *testing.T) {
+	n := newNode(0)
+	dir, child := n.Add(n.Root, "d", record.ModeDir), n.Add(n.Cache.LinksDir(0).Inode(), "child", record.ModeDir)
+	for _, row := range []record.Subtree{
+		{Ino: child.Ino(), State: record.Imported, Rank: 1, Parent: dir.Ino(), Name: "sub"},
+		{Ino: dir.Ino(), State: record.Exported, Rank: 1, Parent: wire.RootIno, Name: "d", Named: true},
+	} {
+		n.Subtrees.Set(row)
+		n.Env.Now += replica.RetryNs
+		n.m.Run()
+		n.m.Settle()
+	}
+	if n.m.Ancestors.Len() != 1 {
+		t.Error("the rank has not asked for the parent")
+	}
+}
