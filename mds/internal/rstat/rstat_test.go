@@ -118,3 +118,14 @@ func TestTasksDoNotGrowWithRootsRepeatsOrReaders(t *testing.T) {
 		t.Errorf("%d readers served", served)
 	}
 }
+
+func TestFileReportWaitsForAFragmentBeingImported(t *testing.T) {
+	w := newWorld()
+	const dir, frag, file = 1 << 50, 1<<50 + 1, 1<<50 + 2
+	w.f.Subtrees.Set(record.Subtree{Ino: dir, State: record.Exported, Rank: 1, Parent: wire.RootIno, Name: "d"})
+	w.f.Subtrees.Set(record.Subtree{Ino: frag, State: record.Importing, Rank: 1, Parent: dir, Name: "/80000"})
+	w.stats.Handle(2, &wire.Charge{Ino: file, Dir: dir, Name: "f"})
+	if w.f.Flush(); len(w.f.ToPeers) != 0 {
+		t.Errorf("the sender was sent back to the exporter: %+v", w.f.ToPeers[0])
+	}
+}

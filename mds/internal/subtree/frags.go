@@ -162,3 +162,14 @@ func (t *Table) Range(d *cache.Dir) (begin, end uint64) {
 	}
 	return begin, FragEnd(d.Inode()) >> cache.FragShift
 }
+
+// ImportingFrag returns the first fragment of a directory whose import is undecided, or nil.
+func (t *Table) ImportingFrag(dir wire.Ino) (first *Row) {
+	for _, row := range t.rows {
+		if row.State == record.Importing && row.Parent == dir && strings.HasPrefix(row.Name, "/") &&
+			(first == nil || row.Ino < first.Ino) {
+			first = row
+		}
+	}
+	return first
+}
