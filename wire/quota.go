@@ -77,7 +77,7 @@ type QuotaNotice struct {
 type QuotaRecall struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Ino      Ino
-	Seq      uint64
+	Seq      uint64 // 0: the directory has left the rank, and no answer is due
 }
 
 // QuotaRelease answers QuotaRecall once the ranks know of all that the client has used, except for
