@@ -73,6 +73,14 @@ func (c *Client) startLock(in *Inode, r *wire.Request, progress *mountstate.Prog
 	return cl
 }
 
+// lockWaitedUs is the age of a blocking lock request, by which ranks find the newest wait of a cycle.
+func (c *Client) lockWaitedUs(cl *call) uint64 {
+	if !cl.req.Lock.Wait {
+		return 0
+	}
+	return uint64(c.now()-cl.asked) / 1000
+}
+
 // lockReplied records what the rank answered, in the order of its answers: the next rank
 // hears of a lock from here, or of its waiter, at every moment.
 func (c *Client) lockReplied(cl *call) {

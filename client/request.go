@@ -128,6 +128,7 @@ func (c *Client) startOn(s *session, ino wire.Ino, cl *call) {
 		again := *cl.req
 		if again.Ino = ino; cl.s != nil {
 			again.Release, again.Flags = nil, 0
+			again.WaitedUs = c.lockWaitedUs(cl)
 		}
 		again.PartEnd = c.partEnd(ino)
 		cl.req = &again
@@ -505,7 +506,7 @@ func (s *session) resendUnanswered(fl wire.ReqFlags) {
 		case cl.said && fl == wire.ReqRetry:
 			continue // it was declared as a waiter; the rank answers its tid
 		}
-		cl.req.Flags = fl
+		cl.req.Flags, cl.req.WaitedUs = fl, s.c.lockWaitedUs(cl)
 		s.send(uint64(tid), cl.req)
 	}
 }

@@ -303,6 +303,7 @@ type Request struct {
 	InodeFlags *InodeFlags   `wire:"optional"` // setxattr of InodeFlagsXattr: the new flags
 	Atimes     []AtimeUpdate `wire:"optional"` // atime
 	Quota      *QuotaRequest `wire:"optional"`
+	WaitedUs   uint64        `wire:"optional"` // blocking setlk that is sent again: the time since the call
 }
 
 // WireType implements Message, as do the methods of the same name below.

@@ -65,3 +65,10 @@ func (t *Table) Resume(l wire.FileLock, client, req uint64) (ticket uint64, foun
 	}
 	return 0, false
 }
+
+// Queue adds a waiter that Lock has refused with Deadlock. The caller must break the cycle.
+func (t *Table) Queue(l wire.FileLock, client, req uint64) (ticket uint64) {
+	l.Ticket = t.g.draw()
+	t.space(l.Flock).enqueue(Waiter{Held: heldOf(l, client), Req: req})
+	return l.Ticket
+}

@@ -59,7 +59,8 @@ func (x waitGraph) Waits(owners []wire.LockOwner) (list []*deadlock.Wait) {
 	room := wire.MaxLockGrants
 	for _, o := range owners[:min(len(owners), wire.MaxLockOwners)] {
 		x.Graph.WaitsOf(filelock.Owner{Client: o.Client, Token: o.Token}, func(place *filelock.Waiter, behind []wire.LockGrant) {
-			wait := wire.LockWait{Owner: o, Ticket: place.Ticket, Behind: behind[:min(len(behind), room)]}
+			// A place whose request is still on its way counts as the newest, which postpones the choice.
+			wait := wire.LockWait{Owner: o, Ticket: place.Ticket, Since: x.Env.Wall, Behind: behind[:min(len(behind), room)]}
 			if w := x.waiters[place.Req]; w != nil {
 				wait.Since = w.sinceWall
 			}

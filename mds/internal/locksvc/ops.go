@@ -69,7 +69,12 @@ func (x setlk) Apply(q *request.Request) errno.Code {
 		if x.probeHolders(q) {
 			return errno.Parked
 		}
-		return errno.EDEADLK
+		if q.WaitedUs == 0 || calledAt(q) >= x.newestCall {
+			return errno.EDEADLK
+		}
+		// It was overtaken on its way here, so the call that closed the cycle may be another.
+		ticket = t.Queue(q.Lock, client, q.ID())
+		x.Deadlocks.Imported(x.Env.Now)
 	}
 	newWaiter(q, ticket)
 	return x.enqueue(q)

@@ -99,15 +99,16 @@ func (x *Service) Restore() {
 	x.resumeImports(roots)
 	for _, l := range unplaced {
 		if l.session.Alive() {
-			x.Receive(l.session, l.request())
+			x.Receive(l.session, l.request(x.Env.Now))
 		}
 	}
 	x.unpin(claims)
 }
 
-func (l *claim) request() *wire.Request {
+func (l *claim) request(now int64) *wire.Request {
 	l.Lock.Wait = true
-	return &wire.Request{Tid: l.Tid, Op: wire.OpSetlk, Ino: l.Ino, Lock: l.Lock, Oldest: l.session.Done.Oldest()}
+	return &wire.Request{Tid: l.Tid, Op: wire.OpSetlk, Ino: l.Ino, Lock: l.Lock, Oldest: l.session.Done.Oldest(),
+		WaitedUs: uint64(max(now-l.asked, 0)) / 1000}
 }
 
 // accepted logs a claim that its table has rejected.
@@ -123,7 +124,7 @@ func (x *Service) restoreWaiter(l *claim) bool {
 	if l.Lock.Ticket == 0 || l.in == nil {
 		return false
 	}
-	q := x.New(l.session, l.request())
+	q := x.New(l.session, l.request(x.Env.Now))
 	if q.In = l.in; !x.accepted(l, x.ensureTable(l.in).RedeclareWaiter(l.Lock, l.session.ID(), q.ID())) {
 		q.Finish()
 		return false

@@ -42,6 +42,8 @@ type Service struct {
 	probes  probes
 	yields  yields
 
+	newestCall int64 // the latest calledAt of any waiter
+
 	frozen      map[*cache.Inode]wire.Ino // files that are being exported, with the subtree's root
 	offers      map[wire.Ino]offer
 	importing   int // imports whose locks are being installed

@@ -2,6 +2,7 @@ package locksvc
 
 import (
 	"slices"
+	"time"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
@@ -23,7 +24,7 @@ type waiter struct {
 	*request.Request
 	ticket     uint64
 	since      int64
-	sinceWall  wire.Time // comparable between ranks
+	sinceWall  wire.Time // of the program's call; comparable between ranks
 	yieldUntil int64     // see maxYieldNs; 0: it has not yielded
 	queued     bool
 	told       bool // its client knows the ticket
@@ -36,6 +37,9 @@ func newWaiter(q *request.Request, ticket uint64) *waiter {
 	return w
 }
 
+// calledAt is when the program asked, which may be before a migration or a failover.
+func calledAt(q *request.Request) int64 { return q.Began() - int64(min(q.WaitedUs, 1<<40))*1000 }
+
 // enqueue parks a request that the table has queued.
 func (x *Service) enqueue(q *request.Request) errno.Code {
 	w := request.State[waiter](q)
@@ -43,7 +47,9 @@ func (x *Service) enqueue(q *request.Request) errno.Code {
 		x.withdraw(w)
 		return errno.EINTR
 	}
-	w.queued, w.since, w.sinceWall = true, x.Env.Now, x.Env.Wall
+	w.queued, w.since = true, x.Env.Now
+	w.sinceWall = wire.TimeOf(time.Unix(x.Env.Wall.Sec, int64(x.Env.Wall.Nsec)+calledAt(q)-x.Env.Now))
+	x.newestCall = max(x.newestCall, calledAt(q))
 	x.waiters[q.ID()], x.client(q.Session).waiters[q.Tid] = w, w
 	x.untold = append(x.untold, w)
 	x.tellTickets(0)
