@@ -16,10 +16,10 @@ const (
 
 // blockMap counts the blocks of a file: those that a listing found, and those written since.
 type blockMap struct {
-	objectBytes uint64
-	bytes       uint64              // exact if nothing is unsure, otherwise an upper bound
-	listed      []wire.ListedObject // sorted
-	written     map[uint64]*objectBlocks
+	layout  wire.Layout
+	bytes   uint64              // exact if nothing is unsure, otherwise an upper bound
+	listed  []wire.ListedObject // sorted
+	written map[uint64]*objectBlocks
 	// unsure are written objects of which it is not known which blocks the listing counted.
 	unsure map[uint64]struct{}
 }
@@ -30,8 +30,8 @@ type objectBlocks struct {
 	listed uint64 // bytes that are counted besides the bitmap and may overlap it
 }
 
-func newBlockMap(objectBytes uint64) *blockMap {
-	return &blockMap{objectBytes: objectBytes, written: map[uint64]*objectBlocks{}, unsure: map[uint64]struct{}{}}
+func newBlockMap(layout wire.Layout) *blockMap {
+	return &blockMap{layout: layout, written: map[uint64]*objectBlocks{}, unsure: map[uint64]struct{}{}}
 }
 
 // object returns the entry of an object, and makes it if there is none.
@@ -40,7 +40,7 @@ func (m *blockMap) object(index uint64) *objectBlocks {
 	if o != nil {
 		return o
 	}
-	o = &objectBlocks{bitmap: make([]uint64, m.objectBytes/blockBytes/64+1)}
+	o = &objectBlocks{bitmap: make([]uint64, m.layout.ObjectSize/blockBytes/64+1)}
 	m.written[index] = o
 	if i, ok := slices.BinarySearchFunc(m.listed, index, func(l wire.ListedObject, i uint64) int { return cmp.Compare(l.Index, i) }); ok {
 		m.doubt(index, m.listed[i].Allocated)
@@ -68,23 +68,26 @@ func (m *blockMap) addListed(l wire.ListedObject) {
 // addData counts the blocks that hold the bytes [off, end) of the file.
 func (m *blockMap) addData(off, end uint64) {
 	for off < end {
-		at := off % m.objectBytes
-		n := min(m.objectBytes-at, end-off)
-		o := m.object(off / m.objectBytes)
-		for b := at / blockBytes; b*blockBytes < at+n; b++ {
-			word, bit := &o.bitmap[b/64], uint64(1)<<(b%64)
-			m.bytes += uint64(bits.OnesCount64(bit&^*word)) * blockBytes
-			*word |= bit
-		}
+		index, at, n := m.layout.Locate(off)
+		m.addToObject(index, at, at+min(n, end-off))
 		off += n
+	}
+}
+
+// addToObject counts the blocks that hold the bytes [off, end) of an object.
+func (m *blockMap) addToObject(index, off, end uint64) {
+	o := m.object(index)
+	for b := off / blockBytes; off < end && b*blockBytes < end; b++ {
+		word, bit := &o.bitmap[b/64], uint64(1)<<(b%64)
+		m.bytes += uint64(bits.OnesCount64(bit&^*word)) * blockBytes
+		*word |= bit
 	}
 }
 
 // resolve replaces what the listing counted for an unsure object by its extents before the file's size.
 func (m *blockMap) resolve(index uint64, stored []wire.Extent, size uint64) {
-	start := index * m.objectBytes
 	for _, e := range stored {
-		m.addData(start+e.Off, min(start+e.Off+e.Len, size))
+		m.addToObject(index, e.Off, min(e.Off+e.Len, m.layout.Below(index, size)))
 	}
 	o := m.written[index]
 	m.bytes -= o.listed

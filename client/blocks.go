@@ -93,7 +93,7 @@ func (n blockCount) apply(a Attr) Attr {
 // precedes a read or a seek, and the OSDs are asked rarely. The lock may be dropped.
 func (c *Client) countBlocks(k *Caller, in *Inode, forStat bool) (blockCount, error) {
 	b := &in.blocks
-	if !in.isReg() || !in.attr.Sparse || in.osize == 0 {
+	if !in.isReg() || !in.attr.Sparse || in.layout.ObjectSize == 0 {
 		return blockCount{}, nil
 	}
 	if n, ok := c.cachedBlocks(in); ok {
@@ -114,7 +114,7 @@ func (c *Client) countBlocks(k *Caller, in *Inode, forStat bool) (blockCount, er
 		size = in.attr.Size
 	}
 	if m == nil || !cacheable {
-		m = newBlockMap(in.osize)
+		m = newBlockMap(in.layout)
 		if err := c.listBlocks(k, in, m, size); err != nil {
 			return blockCount{}, err
 		}
@@ -153,17 +153,17 @@ func (c *Client) listBlocks(k *Caller, in *Inode, m *blockMap, size uint64) erro
 	if in.buf != nil {
 		for _, ob := range in.buf.objs {
 			for _, e := range slices.Concat(ob.dirty, ob.fly) {
-				m.addData(ob.idx*in.osize+e.off, ob.idx*in.osize+e.end())
+				m.addToObject(ob.idx, e.off, e.end())
 			}
 		}
 	}
-	for from, to := uint64(0), in.objectsBelow(size); from < to; {
+	for from, to := m.layout.Objects(0, size); from < to; {
 		l, err := c.listObjects(k, in, from, to, wire.MaxListed)
 		if err != nil {
 			return err
 		}
 		for _, o := range l.Objects {
-			if o.Index*in.osize+o.Size > size {
+			if m.layout.FileEnd(o.Index, o.Size) > size {
 				m.object(o.Index) // a truncation may still be cutting it
 			}
 			m.addListed(o)
@@ -175,7 +175,9 @@ func (c *Client) listBlocks(k *Caller, in *Inode, m *blockMap, size uint64) erro
 
 // resolveBlocks reads the extents of the objects whose count is unsure.
 func (c *Client) resolveBlocks(k *Caller, in *Inode, m *blockMap, size uint64) error {
-	extents := func(uint64) []wire.ObjOp { return []wire.ObjOp{{Kind: wire.ObjExtents, Len: m.objectBytes}} }
+	extents := func(uint64) []wire.ObjOp {
+		return []wire.ObjOp{{Kind: wire.ObjExtents, Len: uint64(m.layout.ObjectSize)}}
+	}
 	for indexes := range slices.Chunk(slices.Sorted(maps.Keys(m.unsure)), objectBatch) {
 		results, err := c.callObjects(k, in, indexes, extents)
 		if err != nil {

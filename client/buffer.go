@@ -104,8 +104,8 @@ func (c *Client) hold(in *Inode, data []byte, off uint64) {
 	c.wb.buffered++
 	in.noteWritten(off, off+uint64(len(data)))
 	for len(data) > 0 {
-		idx, at := off/in.osize, off%in.osize
-		n := min(in.osize-at, uint64(len(data)))
+		idx, at, n := in.layout.Locate(off)
+		n = min(n, uint64(len(data)))
 		ob := c.objBuf(in, idx)
 		near := ob.dirty.around(at, at+n)
 		space, memory := near.space(), near.memory()
@@ -119,7 +119,7 @@ func (c *Client) hold(in *Inode, data []byte, off uint64) {
 		ob.bytes += grew
 		c.wb.held += int64(grew)
 		// An object that is written to its end, or all over, will hardly be written again soon.
-		if full := uint64(ob.bytes) >= in.osize; full || at+n == in.osize && ob.bytes >= joinMax || ob.bytes >= maxFlight {
+		if size := uint64(in.layout.ObjectSize); uint64(ob.bytes) >= size || at+n == size && ob.bytes >= joinMax || ob.bytes >= maxFlight {
 			c.launch(in, ob)
 		}
 		data, off = data[n:], off+n
@@ -155,7 +155,7 @@ func (c *Client) objBuf(in *Inode, idx uint64) *objBuf {
 	b := in.buf
 	i, ok := b.at(idx)
 	if !ok {
-		b.objs = slices.Insert(b.objs, i, &objBuf{idx: idx, id: wire.DataObject(in.pool, in.ino, idx)})
+		b.objs = slices.Insert(b.objs, i, &objBuf{idx: idx, id: in.object(idx)})
 		c.wb.addMemory(objectOverhead)
 	}
 	return b.objs[i]
@@ -176,7 +176,7 @@ func (in *Inode) lowest() uint64 {
 	for _, ob := range in.buf.objs {
 		for _, x := range []extents{ob.dirty, ob.fly} {
 			if len(x) > 0 {
-				low = min(low, ob.idx*in.osize+x[0].off)
+				low = min(low, in.layout.FileOffset(ob.idx, x[0].off))
 			}
 		}
 	}
@@ -189,7 +189,7 @@ func (in *Inode) holds(off, end uint64) bool {
 		return false
 	}
 	for _, s := range in.spans(off, end-off) {
-		if i, ok := in.buf.at((off + s.at) / in.osize); ok {
+		if i, ok := in.buf.at(s.index); ok {
 			ob := in.buf.objs[i]
 			if ob.dirty.within(s.off, s.off+s.len) || ob.fly.within(s.off, s.off+s.len) {
 				return true
@@ -208,9 +208,9 @@ func (in *Inode) pieces(off, n uint64) (out extents, all bool) {
 	}
 	all = true
 	for at := uint64(0); at < n; {
-		o := (off + at) % in.osize
-		l := min(in.osize-o, n-at)
-		if i, ok := in.buf.at((off + at) / in.osize); ok {
+		idx, o, l := in.layout.Locate(off + at)
+		l = min(l, n-at)
+		if i, ok := in.buf.at(idx); ok {
 			ob := in.buf.objs[i]
 			for _, x := range []extents{ob.fly, ob.dirty} {
 				for j := x.find(o); j < len(x) && x[j].off < o+l; j++ {

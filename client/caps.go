@@ -137,10 +137,10 @@ func (c *Client) onExported(s *session, in *Inode, to wire.Rank) {
 // sayBusy answers a second ask for what is at work: if an operation at the store is what it
 // waits for, the rank can see for itself whether its PG serves anybody (4.7).
 func (c *Client) sayBusy(in *Inode) {
-	prefix, _, _ := strings.Cut(wire.DataObject(in.pool, in.ino, 0).Name, ".")
+	prefix, _, _ := strings.Cut(in.object(0).Name, ".")
 	pg, ok := c.objects.Waiting(func(o wire.ObjectID) bool {
 		p, _, _ := strings.Cut(o.Name, ".")
-		return o.Pool == in.pool && p == prefix
+		return o.Pool == in.layout.Pool && p == prefix
 	})
 	if ok && (in.nwr+in.nrd > 0 || in.buf != nil) && in.at.state == sessOpen {
 		in.at.send(0, &wire.CapBusy{Ino: in.ino, PG: pg})

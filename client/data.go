@@ -9,22 +9,27 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// File data: block i of ObjectSize bytes lives in wire.DataObject(pool, ino, i). A hole is an
-// object that is absent or ends early.
+// File data lies in the objects that its wire.Layout names. A hole is an object that is absent or
+// ends early.
+
+func (in *Inode) object(index uint64) wire.ObjectID {
+	return wire.DataObject(in.layout.Pool, in.ino, index)
+}
 
 // span is the part of a file range that lies in one object.
 type span struct {
 	obj      wire.ObjectID
 	off, len uint64 // in the object
 	at       uint64 // in the range
+	index    uint64 // of the object
 }
 
 func (in *Inode) spans(off, n uint64) []span {
 	var out []span
 	for at := uint64(0); at < n; {
-		o := (off + at) % in.osize
-		l := min(in.osize-o, n-at)
-		out = append(out, span{wire.DataObject(in.pool, in.ino, (off+at)/in.osize), o, l, at})
+		index, o, l := in.layout.Locate(off + at)
+		l = min(l, n-at)
+		out = append(out, span{in.object(index), o, l, at, index})
 		at += l
 	}
 	return out

@@ -358,6 +358,9 @@ func (c *Client) Getxattr(k *Caller, ino wire.Ino, name string) ([]byte, error) 
 const virtual = "ceph."
 
 func (c *Client) virtualXattr(k *Caller, ino wire.Ino, name string) ([]byte, error) {
+	if val := c.identityXattr(name); val != nil {
+		return val, nil
+	}
 	in, err := c.byIno(ino)
 	if err != nil {
 		return nil, err

@@ -124,19 +124,20 @@ func (c *Client) fallocate(k *Caller, f *File, off, n uint64, mode uint32) error
 
 // punch makes [off, end) read as zeros and gives its space back. The lock is dropped meanwhile.
 func (c *Client) punch(k *Caller, in *Inode, off, end uint64) error {
-	osize, gen := in.osize, c.gen
+	layout, gen := in.layout, c.gen
 	vector := func(index uint64) []wire.ObjOp {
-		from, to := max(off, index*osize), min(end, (index+1)*osize)
-		if to-from == osize {
+		from, to := layout.Below(index, off), layout.Below(index, end)
+		if to-from == uint64(layout.ObjectSize) {
 			return []wire.ObjOp{{Kind: wire.ObjRemove}}
 		}
-		return []wire.ObjOp{{Kind: wire.ObjZero, Off: from % osize, Len: to - from}}
+		return []wire.ObjOp{{Kind: wire.ObjZero, Off: from, Len: to - from}}
 	}
-	for from, to := off/osize, in.objectsBelow(end); from < to; {
+	for from, to := layout.Objects(off, end); from < to; {
 		indexes, next, err := c.objectsWithData(k, in, from, to, wire.MaxListed)
 		if err != nil {
 			return err
 		}
+		indexes = slices.DeleteFunc(indexes, func(i uint64) bool { return layout.Below(i, off) == layout.Below(i, end) })
 		for batch := range slices.Chunk(indexes, objectBatch) {
 			if gen != c.gen {
 				return ErrLost // the new instance has no Fw

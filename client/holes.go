@@ -93,7 +93,7 @@ func (c *Client) Lseek(k *Caller, f *File, off uint64, hole bool) (uint64, error
 // nextHole returns the first offset from at on that holds no data, or size.
 func (c *Client) nextHole(k *Caller, in *Inode, at, size uint64) (uint64, error) {
 	for batch := uint64(1); at < size; batch = min(2*batch, objectBatch) {
-		end := min(size, at+batch*in.osize-at%in.osize)
+		end := min(size, at+batch*in.layout.Run()-at%in.layout.Run())
 		es, err := c.dataIn(k, in, at, end-at)
 		if err != nil || len(es) == 0 || es[0].Off > at {
 			return at, err
@@ -120,25 +120,53 @@ func (c *Client) nextData(k *Caller, in *Inode, off, size uint64) (uint64, error
 	return at, err
 }
 
+// findData visits objects in the order of their first bytes, until none can have earlier data.
 func (c *Client) findData(k *Caller, in *Inode, off, size uint64) (uint64, error) {
-	indexes, next, last := []uint64{off / in.osize}, off/in.osize+1, in.objectsBelow(size)
+	layout, found := in.layout, size
+	first, _, _ := layout.Locate(off)
+	indexes := []uint64{first}
+	next, _ := layout.Objects(off, size)
+	if next == first {
+		next++
+	}
 	for perPG := uint32(1); ; perPG = min(4*perPG, wire.MaxListed) {
 		for _, i := range indexes {
-			from, to := max(off, i*in.osize), min(size, (i+1)*in.osize)
-			if es, err := c.dataIn(k, in, from, to-from); err != nil {
+			from, to := layout.Below(i, off), layout.Below(i, found)
+			if at, err := c.firstData(k, in, i, from, to); err != nil {
 				return 0, err
-			} else if len(es) > 0 {
-				return es[0].Off, nil
+			} else if at < to {
+				found = layout.FileOffset(i, at)
 			}
 		}
+		_, last := layout.Objects(off, found)
 		if next >= last {
-			return size, nil
+			return found, nil
 		}
 		var err error
 		if indexes, next, err = c.objectsWithData(k, in, next, last, perPG); err != nil {
 			return 0, err
 		}
 	}
+}
+
+// firstData returns the first offset in [from, to) of an object that holds data, or to.
+func (c *Client) firstData(k *Caller, in *Inode, index, from, to uint64) (uint64, error) {
+	if from >= to {
+		return to, nil
+	}
+	res, err := c.callObjects(k, in, []uint64{index}, func(uint64) []wire.ObjOp {
+		return []wire.ObjOp{{Kind: wire.ObjExtents, Off: from, Len: to - from}}
+	})
+	if err != nil || len(res[0]) == 0 {
+		return to, err
+	}
+	stored, err := wire.Extents(res[0][0].Data)
+	for _, e := range stored {
+		if e.Off+e.Len > from {
+			return min(max(e.Off, from), to), err
+		}
+	}
+	return to, err
 }
 
 // settle makes the store tell the truth of f: the caps to look are here, pages that were

@@ -18,8 +18,7 @@ type Inode struct {
 	fresh  wire.AttrMask // groups that are current while the bit behind them is issued
 	ever   wire.AttrMask // groups that were ever known
 	target string        // symlink
-	pool   uint32
-	osize  uint64 // bytes per object
+	layout wire.Layout
 	tseq   uint32 // truncations seen
 	// timeSeq rises whenever mtime or atime are set, here or elsewhere: times under a higher one are newer, whoever says so and whenever.
 	timeSeq uint32
@@ -206,13 +205,11 @@ func (in *Inode) applyAttr(st *wire.InodeStat) {
 	}
 	if in.ever == 0 {
 		a.Rdev, a.Btime = m.Rdev, m.Btime
-		in.target, in.pool, in.osize = st.Target, st.Pool, uint64(st.ObjectSize)
+		in.target = st.Target
 	}
-	if st.Pool != 0 {
-		in.pool = st.Pool
-	}
-	if st.ObjectSize != 0 {
-		in.osize = uint64(st.ObjectSize)
+	if l := st.FileLayout(); l.ObjectSize != 0 && l != in.layout {
+		in.layout = l
+		in.blocks.forget()
 	}
 	if st.Valid&wire.MaskAuth != 0 {
 		a.Mode, a.UID, a.GID, a.Btime, a.Rdev = m.Mode, m.UID, m.GID, m.Btime, m.Rdev

@@ -14,9 +14,6 @@ const (
 	objectBatch = 128
 )
 
-// objectsBelow is the number of objects that the bytes before end lie in.
-func (in *Inode) objectsBelow(end uint64) uint64 { return (end + in.osize - 1) / in.osize }
-
 // listObjects returns the first existing objects of in with indexes in [from, to), up to about perPG
 // of each PG. The lock is dropped meanwhile.
 func (c *Client) listObjects(k *Caller, in *Inode, from, to uint64, perPG uint32) (wire.ObjListing, error) {
@@ -63,7 +60,7 @@ func indexRange(from, to uint64) (indexes []uint64) {
 // callObjects sends one vector to each of some objects of in and waits for the results, which are nil
 // for an absent object. The lock is dropped meanwhile.
 func (c *Client) callObjects(k *Caller, in *Inode, indexes []uint64, vector func(index uint64) []wire.ObjOp) ([][]wire.ObjResult, error) {
-	o, pool, barrier := c.objects, in.pool, c.barrier
+	o, pool, barrier := c.objects, in.layout.Pool, c.barrier
 	c.unlockFlush()
 	g, results, mutates := newGather(len(indexes)), make([][]wire.ObjResult, len(indexes)), false
 	for i, index := range indexes {

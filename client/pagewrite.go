@@ -210,7 +210,7 @@ func (c *Client) writeChanges(k *Caller, in *Inode, off uint64, s span, changes 
 	}
 	gen := c.gen
 	err = storeChanges(s, changes, func(ops ...wire.ObjOp) ([]wire.ObjResult, error) {
-		res, err := c.callObjects(k, in, []uint64{off / in.osize}, func(uint64) []wire.ObjOp { return ops })
+		res, err := c.callObjects(k, in, []uint64{s.index}, func(uint64) []wire.ObjOp { return ops })
 		if gen != c.gen {
 			return nil, ErrLost
 		}

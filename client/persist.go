@@ -79,7 +79,7 @@ func (in *Inode) save() {
 		in.saved.record = r
 	}
 	r.Parent, r.Size, r.Mode, r.UID, r.GID, r.Nlink = in.parent, a.Size, a.Mode, a.UID, a.GID, a.Nlink
-	r.Pool, r.ObjectSize, r.TruncSeq = in.pool, uint32(in.osize), in.tseq
+	r.Pool, r.ObjectSize, r.TruncSeq = in.layout.Pool, in.layout.ObjectSize, in.tseq
 	r.Realm = in.quota.realm
 	errno, _ := in.errWhat.(syscall.Errno)
 	r.Errno, r.ErrorReported, r.Errors, r.LocksLost = uint32(errno), in.errTold, in.errSeq, in.lostGen

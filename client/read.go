@@ -86,7 +86,7 @@ func (c *Client) readLocked(k *Caller, f *File, off uint64, n int, page bool) ([
 	if f.gen < in.lostGen {
 		return nil, ErrLost
 	}
-	if !in.isReg() || in.osize == 0 {
+	if !in.isReg() || in.layout.ObjectSize == 0 {
 		return nil, syscall.EINVAL
 	}
 	in.lastRd = c.now()

@@ -363,6 +363,10 @@ func (s *session) onReply(m *wire.Reply) {
 			}
 			if m.Target != nil {
 				k.call.req.GivenIno = m.Target.Ino
+				op, layout := k.call.req.Op, m.Target.FileLayout()
+				if layout.ObjectSize != 0 && (op == wire.OpCreate || op == wire.OpTmpfile || op == wire.OpMknod) {
+					k.call.req.Layout = new(layout) // the directory's may change before a replay
+				}
 			}
 		} else {
 			k.dropped = true

@@ -73,7 +73,9 @@ func (c *Client) awaitRoom(k *Caller, in *Inode, off uint64, n int) (writeRoom, 
 	}
 	room, end := roomGranted, off+uint64(n)
 	memory := n + n/4 // the allocator rounds up
-	for idx := off / in.osize; idx*in.osize < end; idx++ {
+	for at := off; at < end; {
+		idx, _, run := in.layout.Locate(at)
+		at += run
 		memory += objectOverhead + extentOverhead
 		ob := in.buf.find(idx)
 		if ob != nil && len(ob.dirty) >= maxObjectExtents {
@@ -107,7 +109,7 @@ func (in *Inode) objectOf(ob *objBuf, idx uint64) wire.ObjectID {
 	if ob != nil {
 		return ob.id
 	}
-	return wire.DataObject(in.pool, in.ino, idx)
+	return in.object(idx)
 }
 
 func (c *Client) dirtyLimit() int64 {

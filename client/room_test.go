@@ -12,7 +12,7 @@ import (
 // bufferingClient has one file and no cluster: its flights stay in the outbox.
 func bufferingClient(now *int64) (*Client, *Inode) {
 	c := &Client{now: func() int64 { return *now }, wb: writeback{bufs: map[*Inode]struct{}{}}}
-	return c, &Inode{c: c, osize: 4 << 20, refs: 1, attr: wire.Attr{Nlink: 1}}
+	return c, &Inode{c: c, layout: wire.PlainLayout(0, 4<<20), refs: 1, attr: wire.Attr{Nlink: 1}}
 }
 
 func TestAccountingOfAWriteMatchesTheWholeBuffer(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 )
 
 // features are announced to every rank.
-const features = wire.ClientLockProbe | wire.ClientAtimeNotice | wire.ClientQuota
+const features = wire.ClientLockProbe | wire.ClientAtimeNotice | wire.ClientQuota | wire.ClientStriping
 
 type sessState uint8
 

@@ -37,7 +37,7 @@ func (c *Client) writeData(k *Caller, f *File, data []byte, off uint64, fl Write
 	if f.gen < in.lostGen {
 		return 0, ErrLost
 	}
-	if !in.isReg() || in.osize == 0 {
+	if !in.isReg() || in.layout.ObjectSize == 0 {
 		return 0, syscall.EINVAL
 	}
 	if err := c.checkWrite(k, f, fl); err != nil {

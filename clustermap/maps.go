@@ -108,6 +108,8 @@ type FSMap struct {
 	NextInoRange uint64
 	// MaxRanks is how many ranks there should be: 0 to MaxRanks-1. A rank above that stops when it owns nothing.
 	MaxRanks uint32
+	// AddedPools are the data pools besides DataPool. The slice is never changed in place.
+	AddedPools []uint32
 }
 
 // Wanted reports whether rank r should be held by a daemon: it is one of those that there should
@@ -124,7 +126,7 @@ func (m *FSMap) UseOf(pool uint32) string {
 		return ""
 	case pool == m.MetaPool:
 		return "metadata"
-	case pool == m.DataPool:
+	case m.IsDataPool(pool):
 		return "data"
 	}
 	return ""

@@ -35,7 +35,10 @@ func (r *Rank) initMigration() {
 		Load: r.heat, Migrator: r.migrator, Full: r.space.Full}}
 	r.placer = placement.New(placement.Deps{Locator: r.locator, Log: &r.log, Peers: r.peers,
 		Updates: r.updates, Ancestors: &r.replicas.Ancestors, Migrator: r.migrator})
-	r.replicas.Ancestors.OnChange = r.placer.RetryDeferred
+	r.replicas.Ancestors.OnChange = func() {
+		r.placer.RetryDeferred()
+		r.ops.Layouts.AncestorsChanged()
+	}
 	r.replicas.Attrs.OnChange = r.placer.NoteXattrs
 	r.evacuator = retire.New(r.locator, r.migrator)
 	r.initBalancer()

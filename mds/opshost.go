@@ -6,11 +6,13 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/crossrank"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/guard"
+	"github.com/capstan-fs/capstan/mds/internal/layout"
 	"github.com/capstan-fs/capstan/mds/internal/namespace"
 	"github.com/capstan-fs/capstan/mds/internal/ops"
 	"github.com/capstan-fs/capstan/mds/internal/purge"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 func (r *Rank) initRequests() {
@@ -28,7 +30,8 @@ func (r *Rank) initRequests() {
 		Ancestry: walker, Peers: r.peers, DropPrepare: r.dropPrepare})
 	r.ops = &ops.Server{Tree: r.names, Strays: r.strays, Truncator: r.cuts, Requests: r.requests, Caps: r.caps,
 		Transactions: r.txns, Ancestry: walker, Guard: r.guard,
-		DataPool: r.cfg.DataPool, ObjectSize: r.cfg.ObjectSize,
+		Layouts: &layout.Policy{Env: &r.env, Ancestors: &r.replicas.Ancestors,
+			Default: wire.PlainLayout(r.cfg.DataPool, r.cfg.ObjectSize)},
 		Recreated: func(s *sessions.Session, in *cache.Inode) { r.recovery.Recreated(s, in) }}
 	r.ops.Register()
 }

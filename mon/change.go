@@ -51,6 +51,7 @@ var kinds = map[byte]func() Change{
 	40: func() Change { return &ServerRemove{} },
 	41: func() Change { return &PoolGrow{} },
 	42: func() Change { return &PoolSpread{} },
+	43: func() Change { return &DataPoolAdd{} },
 }
 
 func kindOf(c Change) byte {

@@ -156,6 +156,7 @@ var verbs = []verb{
 		}
 		return &MDSRepaired{Rank: wire.Rank(r)}, nil
 	}},
+	{"fs add-data-pool", "NAME", 1, 1, (*Leader).addDataPool},
 	{"fs set ranks", "N", 1, 1, (*Leader).setRanks},
 	{"pg give-up", "PG OSD UUID", 3, 3, func(l *Leader, a []string) (Change, error) {
 		m := l.state.OSD
@@ -546,7 +547,9 @@ func (l *Leader) showFS() any {
 		MaxRanks uint32   `json:"max_ranks"`
 		Ranks    []rank   `json:"ranks"`
 		Standbys []string `json:"standbys"`
-	}{Epoch: uint64(l.state.FS.Epoch), MetaPool: l.state.FS.MetaPool, DataPool: l.state.FS.DataPool, MaxRanks: l.state.FS.MaxRanks, Ranks: []rank{}, Standbys: []string{}}
+
+		DataPools []uint32 `json:"data_pools"`
+	}{DataPools: l.state.FS.DataPools(), Epoch: uint64(l.state.FS.Epoch), MetaPool: l.state.FS.MetaPool, DataPool: l.state.FS.DataPool, MaxRanks: l.state.FS.MaxRanks, Ranks: []rank{}, Standbys: []string{}}
 	for _, r := range sortedKeys(l.state.FS.Ranks) {
 		in := l.state.FS.Ranks[r]
 		out.Ranks = append(out.Ranks, rank{int32(r), in.State.String(), in.Daemon.Name, in.Daemon.Instance.String(), in.Daemon.Addr, l.state.FS.Wanted(r), in.LeaseWait, uint64(in.FencedAt), in.InoRanges})

@@ -9,4 +9,5 @@ const (
 	ClientLockProbe   ClientFeatures = 1 << iota // answers LockProbe
 	ClientAtimeNotice                            // accepts AtimeNotice
 	ClientQuota                                  // accepts QuotaNotice
+	ClientStriping                               // reads InodeStat.Striping
 )

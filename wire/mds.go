@@ -303,6 +303,7 @@ type Request struct {
 	InodeFlags *InodeFlags   `wire:"optional"` // setxattr of InodeFlagsXattr: the new flags
 	Atimes     []AtimeUpdate `wire:"optional"` // atime
 	Quota      *QuotaRequest `wire:"optional"`
+	Layout     *Layout       `wire:"optional"` // create: the layout that the client already writes by
 	WaitedUs   uint64        `wire:"optional"` // blocking setlk that is sent again: the time since the call
 }
 
@@ -379,6 +380,8 @@ type InodeStat struct {
 	// know; 0: no quota applies. It is valid whenever Attr.Mode is set.
 	Realm  Ino         `wire:"optional"`
 	Ticket *FileTicket `wire:"optional"` // of a file, for a key with a path
+
+	Striping *Layout `wire:"optional"` // of a file whose layout is not plain; see FileLayout
 }
 
 // Cap is the state of the client's cap as the rank last told it.

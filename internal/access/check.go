@@ -2,6 +2,7 @@ package access
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -99,13 +100,17 @@ func (p *peer) checkContents(m wire.Message) *denial {
 	return nil
 }
 
-// maySet leaves pins and quotas to the keys that may change the whole tree, and other ceph.*
+// maySet leaves pins, quotas and layouts to the keys that may change the whole tree, and other ceph.*
 // xattrs to none.
 func (p *peer) maySet(xattr string) bool {
+	wholeTree := p.id.Path == "" && !p.id.RootSquash && !p.id.ReadOnly
 	switch xattr {
 	case "ceph.dir.pin", "ceph.dir.pin.distributed", "ceph.dir.pin.random", "ceph.dir.pin.shared",
 		wire.QuotaBytesXattr, wire.QuotaFilesXattr:
-		return p.id.Path == "" && !p.id.RootSquash && !p.id.ReadOnly
+		return wholeTree
+	}
+	if strings.HasPrefix(xattr, wire.DirLayoutXattr) || strings.HasPrefix(xattr, wire.FileLayoutXattr) {
+		return wholeTree
 	}
 	return !strings.HasPrefix(xattr, "ceph.")
 }
@@ -127,7 +132,7 @@ func (p *peer) checkInstance(named wire.Instance) *denial {
 
 func (p *peer) checkObjectOp(m *wire.OSDOp) *denial {
 	ino, _, ok := wire.ParseDataObject(m.Object)
-	if !ok || m.PG.Pool != *p.guard.dataPool.Load() {
+	if !ok || !slices.Contains(*p.guard.dataPools.Load(), m.PG.Pool) {
 		return p.deny(syscall.EACCES, "may use only file data in the data pool")
 	}
 	if p.needsTickets() && !p.validTicket(ino, m.Ticket) {

@@ -31,11 +31,11 @@ var clientFrames = map[wire.Kind]msgr.Limits{
 
 // Guard screens the peers of one daemon.
 type Guard struct {
-	daemon   wire.Kind
-	limits   limits
-	audit    auditLog
-	dataPool atomic.Pointer[uint32]
-	tickets  ticketSource // nil in an open cluster
+	daemon    wire.Kind
+	limits    limits
+	audit     auditLog
+	dataPools atomic.Pointer[[]uint32]
+	tickets   ticketSource // nil in an open cluster
 
 	mu    sync.Mutex
 	conns int
@@ -48,13 +48,13 @@ func NewGuard(daemon wire.Kind, log zerolog.Logger) *Guard {
 		audit: auditLog{log: log.Level(zerolog.InfoLevel)}}
 }
 
-// SetDataPool names the pool that client keys may use. Until then an OSD admits none of them.
-func (g *Guard) SetDataPool(pool uint32) { g.dataPool.Store(&pool) }
+// SetDataPools names the pools that client keys may use. Until then an OSD admits none of them.
+func (g *Guard) SetDataPools(pools ...uint32) { g.dataPools.Store(&pools) }
 
 // Screen is a msgr.Screen.
 func (g *Guard) Screen(c *msgr.Conn, from net.Addr) (msgr.Filter, error) {
 	p := &peer{guard: g, conn: c, id: c.Identity(), instance: c.Peer().Instance, from: from.String()}
-	if p.isClient() && g.daemon == wire.KindOSD && g.dataPool.Load() == nil {
+	if p.isClient() && g.daemon == wire.KindOSD && g.dataPools.Load() == nil {
 		return nil, fmt.Errorf("%v is starting", c.Self())
 	}
 	err := p.checkHello()

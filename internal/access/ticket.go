@@ -49,7 +49,7 @@ func (p *peer) validTicket(ino wire.Ino, shown *wire.FileTicket) bool {
 // addTickets completes a rank's message. Only files within the key's path come with a layout.
 func (p *peer) addTickets(m wire.Message) {
 	add := func(st *wire.InodeStat) {
-		if st != nil && st.ObjectSize != 0 {
+		if st != nil && st.FileLayout().ObjectSize != 0 {
 			st.Ticket = p.ticket(st.Ino)
 		}
 	}

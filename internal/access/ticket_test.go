@@ -22,7 +22,7 @@ func TestTicketIsForOneKeyAndOneFile(t *testing.T) {
 		}
 		g := NewGuard(wire.KindOSD, zerolog.Nop())
 		g.tickets = fixedSecret{block}
-		g.SetDataPool(0)
+		g.SetDataPools(0)
 		return &peer{guard: g, id: &wire.Identity{Key: key, Role: wire.RoleClient, Path: "/a"}}
 	}
 	const ours, foreign = "0123456789abcdef", "fedcba9876543210"

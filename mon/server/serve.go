@@ -286,7 +286,7 @@ func (d *Daemon) sendMaps(cn *conn, s mon.State, deltas map[wire.Epoch][]byte, a
 		always = true
 	}
 	if s.FS.Epoch > cn.fs {
-		m.FSMap = s.FS.Encode()
+		m.FSMap = s.FS.EncodeFor(cn.c.Level())
 		always = true
 	}
 	if s.Mon.Epoch > cn.mon {

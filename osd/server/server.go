@@ -155,7 +155,7 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 	if err = keeper.checkMonitors(ctx); err != nil {
 		return nil, err
 	}
-	d.mon.OnMaps(func(_ *clustermap.OSDMap, fs *clustermap.FSMap) { guard.SetDataPool(fs.DataPool) })
+	d.mon.OnMaps(func(_ *clustermap.OSDMap, fs *clustermap.FSMap) { guard.SetDataPools(fs.DataPools()...) })
 	d.wg.Add(4)
 	go d.commits()
 	go d.arrivals()

@@ -147,7 +147,9 @@ func (c *Caps) fillStat(in *cache.Inode, s *sessions.Session, st *wire.InodeStat
 	v := &in.Rec
 	st.Ino, st.Attr, st.Target, st.Flags = v.Ino, in.Attr(), v.Target, v.Flags()
 	st.Realm = c.Subtrees.Realm(in)
-	st.Pool, st.ObjectSize, st.TruncSeq, st.TimeSeq = v.Pool, v.ObjectSize, v.TruncSeq, v.TimeSeq
+	if st.TruncSeq, st.TimeSeq = v.TruncSeq, v.TimeSeq; in.IsReg() {
+		st.SetFileLayout(v.Layout())
+	}
 	st.HasACL = v.HasACL()
 	if xattrs {
 		st.HasXattrs, st.Xattrs = true, v.VisibleXattrs()

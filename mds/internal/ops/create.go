@@ -40,6 +40,10 @@ func (s create) Plan(q *request.Request) errno.Code {
 		return s.planTarget(q)
 	case q.Dn.IsNull() && s.Full():
 		return errno.ENOSPC
+	case q.Dn.IsNull() && request.CreatedType(q.Request) == record.ModeReg:
+		if e := s.Layouts.Await(q, dir); e != errno.OK {
+			return e
+		}
 	}
 	q.In = nil
 	q.Locks.X(&q.Dn.Lock[0])
@@ -96,7 +100,7 @@ func (s tmpfile) Plan(q *request.Request) (e errno.Code) {
 		return cmp.Or(e, errno.ENOSPC)
 	}
 	q.Locks.Rd(&q.In.Lock[cache.LockAuth])
-	return errno.OK
+	return s.Layouts.Await(q, q.In)
 }
 
 func (s tmpfile) Apply(q *request.Request) errno.Code {
@@ -128,7 +132,11 @@ func (s *Server) newInode(q *request.Request, dir *cache.Inode, ino wire.Ino) (*
 	case 0:
 		return nil, errno.EINVAL
 	case record.ModeReg:
-		rec.Pool, rec.ObjectSize = s.DataPool, s.ObjectSize
+		l, e := s.Layouts.ForCreate(q, dir)
+		if e != errno.OK {
+			return nil, e
+		}
+		rec.SetLayout(l)
 	case record.ModeDir:
 		rec.Mode |= dir.Rec.Mode & record.ModeSGID
 	case record.ModeLink:

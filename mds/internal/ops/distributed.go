@@ -20,6 +20,8 @@ const (
 type peerWork struct {
 	rstats *rstat.Task
 	push   *replica.Push
+
+	awaitedMap bool
 }
 
 // lockFragStats names the lock under which the counts and times of all fragments of q.In are known.

@@ -28,6 +28,9 @@ func (s *Server) mayOpen(q *request.Request) errno.Code {
 	case !flagsOf(q, q.In).AllowsOpen(q.OpenFlags):
 		q.DependOn(&q.In.Stamp)
 		return errno.EPERM
+	case q.In.IsReg() && !understands(q.Session, q.In.Rec.Layout()):
+		q.DependOn(&q.In.Stamp)
+		return errno.EOPNOTSUPP
 	case q.Replayed || s.Caps.MayOpen(q.In, q.Session, q.Want): // a replay gets no caps
 		return errno.OK
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/guard"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
+	"github.com/capstan-fs/capstan/mds/internal/layout"
 	"github.com/capstan-fs/capstan/mds/internal/namespace"
 	"github.com/capstan-fs/capstan/mds/internal/purge"
 	"github.com/capstan-fs/capstan/mds/internal/request"
@@ -39,8 +40,8 @@ type Server struct {
 	Guard        *guard.Guard
 	Placement    Placement
 	// Recreated reports the inode of a replayed create, on which its client may have claimed caps.
-	Recreated            func(*sessions.Session, *cache.Inode)
-	DataPool, ObjectSize uint32 // of new files
+	Recreated func(*sessions.Session, *cache.Inode)
+	Layouts   *layout.Policy
 
 	vxattrs map[string]Vxattr
 }
@@ -68,6 +69,7 @@ func (s *Server) Register() {
 	add(atime{s}, wire.OpAtime)
 	s.Requests.Unfinished = s.unfinished
 	s.vxattrs = s.statisticsVxattrs()
+	s.addLayoutVxattrs()
 }
 
 // planInode sets q.In to the inode that q addresses, with all its attributes cached.

@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
+	"github.com/capstan-fs/capstan/mds/internal/layout"
 	"github.com/capstan-fs/capstan/mds/internal/namespace"
 	"github.com/capstan-fs/capstan/mds/internal/purge"
 	"github.com/capstan-fs/capstan/mds/internal/ranktest"
@@ -45,7 +46,8 @@ func setup(t *testing.T) *fixture {
 		Subtrees: f.Subtrees, Replicas: replicas, Stats: rstat.New(deps, &replicas.Rstats, nil, new(int64))}
 	data := purge.IO{Store: f.Store, Report: f.Env}
 	s := &Server{Tree: tree, Strays: namespace.NewStrays(tree, f.Sessions, data), Truncator: purge.NewTruncator(data),
-		Requests: f.Pipeline, Caps: f.Caps, Placement: host{}, ObjectSize: 1 << 22}
+		Requests: f.Pipeline, Caps: f.Caps, Placement: host{},
+		Layouts: &layout.Policy{Env: tree.Env, Ancestors: &tree.Replicas.Ancestors, Default: wire.PlainLayout(0, 1<<22)}}
 	s.Register()
 	return &fixture{f, t, s, f.Client(1)}
 }

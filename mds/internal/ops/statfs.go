@@ -20,7 +20,7 @@ func (s statfs) Apply(q *request.Request) errno.Code {
 				total, used = total+o.Total, used+min(o.Used, o.Total)
 			}
 		}
-		replicas := uint64(max(m.Pools[s.DataPool].Size, 1))
+		replicas := uint64(max(m.Pools[s.Layouts.Default.Pool].Size, 1))
 		if st.Total = total / replicas; !m.Full {
 			st.Avail = (total - used) / replicas
 		}

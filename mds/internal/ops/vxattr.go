@@ -10,13 +10,15 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Vxattr is a virtual xattr of directories, which no listing shows. Names and formats are CephFS's.
+// Vxattr is a virtual xattr, which no listing shows. Names and formats are CephFS's.
 type Vxattr struct {
 	Get func(dir *cache.Inode) string // "" if it is not set
 	Set request.Op                    // also removes it; nil if it is read-only
 
 	entries   bool // it counts the directory's entries, of which other ranks may have some
 	recursive bool // it is a sum over the subtree
+	inherited bool // it depends on the layouts of ancestors
+	file      bool // regular files have it, and not directories
 }
 
 // AddVxattr adds that of another component, after Register.
@@ -59,8 +61,11 @@ type getvxattr struct{ *Server }
 
 func (s getvxattr) Plan(q *request.Request) errno.Code {
 	v, e := s.vxattrs[q.Xname], planInode(q)
-	if e == errno.OK && (v.Get == nil || !q.In.IsDir()) {
+	if e == errno.OK && (v.Get == nil || v.file && !q.In.IsReg() || !v.file && !q.In.IsDir()) {
 		return errno.ENODATA
+	}
+	if e == errno.OK && v.inherited {
+		e = s.Layouts.Await(q, q.In)
 	}
 	if e == errno.OK && v.recursive {
 		e = s.gatherRstats(q)

@@ -125,7 +125,7 @@ func TestTruncationWaitsForItsIntentAndProbeFindsTheEnd(t *testing.T) {
 	x, tr := f.write(1, 1000), NewTruncator(io)
 	x.Rec.Size = 25
 	var size uint64
-	tr.Start(x, 1000, func() { io.ProbeSize(Layout{Ino: 1, ObjectSize: 10}, 2000, func(n uint64) { size = n }) })
+	tr.Start(x, 1000, func() { io.ProbeSize(Layout{Ino: 1, Data: wire.PlainLayout(0, 10)}, 2000, func(n uint64) { size = n }) })
 	if f.settle(func() { tr.Run(6) }); tr.Len() == 0 {
 		t.Error("done before the intent is durable")
 	}

@@ -59,13 +59,13 @@ func (t *Truncator) Run(durable journal.Pos) {
 	}
 }
 
-// cut removes one object, or shortens the one in which the file ends.
+// cut removes one object, or shortens one that the file still reaches.
 func (t *Truncator) cut(j *truncation, index uint64) {
 	l := LayoutOf(j.file)
 	obj, ops := l.object(index), []wire.ObjOp{{Kind: wire.ObjRemove}}
-	if start := index * l.ObjectSize; start < l.Size {
+	if keep := l.Data.Below(index, l.Size); keep > 0 {
 		// A truncate alone would create an absent object. The stat fails first.
-		ops = []wire.ObjOp{{Kind: wire.ObjStat}, {Kind: wire.ObjTruncate, Off: l.Size - start}}
+		ops = []wire.ObjOp{{Kind: wire.ObjStat}, {Kind: wire.ObjTruncate, Off: keep}}
 	}
 	t.io.Store.Do(l.Stamp, obj, ops, func(e uint32, _ []wire.ObjResult) {
 		j.inFlight--

@@ -20,22 +20,22 @@ const (
 
 // Layout is the current state of a file.
 type Layout struct {
-	Ino              wire.Ino
-	Pool             uint32
-	ObjectSize, Size uint64      // ObjectSize is 0 unless it is a regular file
-	Stamp            journal.Pos // of its last update, which deletions wait for (ES3)
+	Ino   wire.Ino
+	Data  wire.Layout // zero unless it is a regular file
+	Size  uint64
+	Stamp journal.Pos // of its last update, which deletions wait for (ES3)
 }
 
 // LayoutOf returns the current layout of in.
 func LayoutOf(in *cache.Inode) Layout {
-	l := Layout{Ino: in.Ino(), Pool: in.Rec.Pool, Size: in.Rec.Size, Stamp: in.Stamp.Pos()}
+	l := Layout{Ino: in.Ino(), Size: in.Rec.Size, Stamp: in.Stamp.Pos()}
 	if in.IsReg() {
-		l.ObjectSize = uint64(in.Rec.ObjectSize)
+		l.Data = in.Rec.Layout()
 	}
 	return l
 }
 
-func (l Layout) object(index uint64) wire.ObjectID { return wire.DataObject(l.Pool, l.Ino, index) }
+func (l Layout) object(index uint64) wire.ObjectID { return wire.DataObject(l.Data.Pool, l.Ino, index) }
 
 // Reporter is the rank's log.
 type Reporter interface {
@@ -60,10 +60,8 @@ type walk struct {
 }
 
 func (l Layout) walk(fromByte, toByte uint64) walk {
-	if l.ObjectSize == 0 {
-		return walk{}
-	}
-	return walk{next: fromByte / l.ObjectSize, end: (toByte + l.ObjectSize - 1) / l.ObjectSize}
+	next, end := l.Data.Objects(fromByte, toByte)
+	return walk{next: next, end: end}
 }
 
 // take returns the next index. If there is none and the walk is not done, it needs a listing.
@@ -123,7 +121,7 @@ func (io IO) ProbeSize(l Layout, limit uint64, done func(size uint64)) {
 	stat := func(i uint64) {
 		io.Store.Do(0, l.object(i), []wire.ObjOp{{Kind: wire.ObjStat}}, func(e uint32, res []wire.ObjResult) {
 			if e == 0 && len(res) > 0 && res[0].Size > 0 {
-				size = max(size, i*l.ObjectSize+res[0].Size)
+				size = max(size, l.Data.FileEnd(i, res[0].Size))
 			}
 			w.inFlight--
 			next()

@@ -12,7 +12,7 @@ import (
 )
 
 // policyXattrs are the xattrs that apply to a directory's descendants.
-var policyXattrs = []string{"ceph.dir.pin.distributed", "ceph.dir.pin.random"}
+var policyXattrs = []string{"ceph.dir.pin.distributed", "ceph.dir.pin.random", record.LayoutXattr}
 
 // Ancestors replicates ipolicy, which guards a directory's location and pins. A rank has replicas
 // of the ancestors of its subtrees, so paths and inherited pins need no messages. It reads them

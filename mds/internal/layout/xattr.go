@@ -1,0 +1,137 @@
+package layout
+
+import (
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Fields are the parts of a layout that have an xattr of their own.
+var Fields = []string{"stripe_unit", "stripe_count", "object_size", "pool", "pool_name", "pool_id", "pool_namespace", JSON}
+
+// JSON is the only field that also shows an inherited layout.
+const JSON = "json"
+
+type document struct {
+	StripeUnit  uint32 `json:"stripe_unit"`
+	StripeCount uint32 `json:"stripe_count"`
+	ObjectSize  uint32 `json:"object_size"`
+	PoolName    string `json:"pool_name"`
+	PoolID      uint32 `json:"pool_id"`
+	Namespace   string `json:"pool_namespace"`
+	Inheritance string `json:"inheritance"`
+}
+
+// Effective returns the layout of a file, or that of new files in a directory.
+func (p *Policy) Effective(in *cache.Inode) wire.Layout {
+	if !in.IsDir() {
+		return in.Rec.Layout()
+	}
+	l, _ := p.Inherited(in)
+	return l
+}
+
+// Show returns a field of the layout of in, or all of it for "". It returns "" if there is none.
+func (p *Policy) Show(in *cache.Inode, field string) string {
+	l, own := p.Effective(in), in.Rec.Layout().ObjectSize != 0
+	if !own && field != JSON && in.Ino() != wire.RootIno {
+		return ""
+	}
+	switch field {
+	case "":
+		return fmt.Sprintf("stripe_unit=%d stripe_count=%d object_size=%d pool=%s",
+			l.StripeUnit, l.StripeCount, l.ObjectSize, p.poolName(l.Pool))
+	case "pool", "pool_name":
+		return p.poolName(l.Pool)
+	case JSON:
+		doc := document{l.StripeUnit, l.StripeCount, l.ObjectSize, p.poolName(l.Pool), l.Pool, "", "@default"}
+		if own {
+			doc.Inheritance = "@set"
+		} else if val, _ := p.Ancestors.Nearest(in, record.LayoutXattr); val != nil {
+			doc.Inheritance = "@inherited"
+		}
+		text, err := json.Marshal(doc)
+		must.NoErr(err, "encode a layout")
+		return string(text)
+	}
+	if n := number(&l, field); n != nil {
+		return fmt.Sprint(*n)
+	}
+	return ""
+}
+
+func number(l *wire.Layout, field string) *uint32 {
+	switch field {
+	case "stripe_unit":
+		return &l.StripeUnit
+	case "stripe_count":
+		return &l.StripeCount
+	case "object_size":
+		return &l.ObjectSize
+	case "pool", "pool_id":
+		return &l.Pool
+	}
+	return nil
+}
+
+func (p *Policy) poolName(id uint32) string {
+	if m := p.Env.OSDMap; m != nil && m.Pools[id].Name != "" {
+		return m.Pools[id].Name
+	}
+	return fmt.Sprint(id)
+}
+
+// poolID returns 0 for an unknown name.
+func (p *Policy) poolID(name string) uint32 {
+	if m := p.Env.OSDMap; m != nil {
+		for id, pool := range m.Pools {
+			if pool.Name == name {
+				return id
+			}
+		}
+	}
+	return 0
+}
+
+// Parse applies the value of a field to l, and reports whether it is well formed. The caller
+// checks the resulting sizes and pool.
+func (p *Policy) Parse(l *wire.Layout, field, value string) bool {
+	switch value = strings.TrimRight(value, "\x00\n"); field {
+	case "":
+		pairs := strings.Fields(value)
+		for _, pair := range pairs {
+			if key, val, ok := strings.Cut(pair, "="); !ok || !p.parseField(l, key, val) {
+				return false
+			}
+		}
+		return len(pairs) > 0
+	case JSON:
+		var doc document
+		err := json.Unmarshal([]byte(value), &doc)
+		if doc.PoolName != "" {
+			doc.PoolID = p.poolID(doc.PoolName)
+		}
+		*l = wire.Layout{Pool: doc.PoolID, ObjectSize: doc.ObjectSize, StripeUnit: doc.StripeUnit, StripeCount: doc.StripeCount}
+		return err == nil && doc.Namespace == ""
+	}
+	return p.parseField(l, field, value)
+}
+
+func (p *Policy) parseField(l *wire.Layout, field, value string) bool {
+	n, err := strconv.ParseUint(value, 10, 32)
+	switch target := number(l, field); {
+	case field == "pool_name" || field == "pool" && err != nil:
+		l.Pool = p.poolID(value)
+		return true
+	case target != nil && err == nil:
+		*target = uint32(n)
+		return true
+	}
+	return field == "pool_namespace" && value == "" // pools have no namespaces
+}

@@ -1,0 +1,28 @@
+package mon
+
+import (
+	"fmt"
+	"slices"
+)
+
+// DataPoolAdd lets layouts name a pool, and client keys use it. It can then not be removed.
+type DataPoolAdd struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Name     string
+}
+
+func (c *DataPoolAdd) String() string { return fmt.Sprintf("add data pool %q", c.Name) }
+
+func (c *DataPoolAdd) apply(e *edit) error {
+	switch pool, ok := poolNamed(e.old.OSD, c.Name); {
+	case !ok:
+		return refuse(ENOENT, "no pool %q: `capstan pool create` makes one", c.Name)
+	case pool.ID == e.old.FS.MetaPool:
+		return refuse(EINVAL, "pool %q has the metadata of the file system", c.Name)
+	case !e.old.FS.IsDataPool(pool.ID):
+		e.fsMap().AddedPools = append(slices.Clone(e.old.FS.AddedPools), pool.ID)
+	}
+	return nil
+}
+
+func (*Leader) addDataPool(args []string) (Change, error) { return &DataPoolAdd{Name: args[0]}, nil }
