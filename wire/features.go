@@ -10,4 +10,5 @@ const (
 	ClientAtimeNotice                            // accepts AtimeNotice
 	ClientQuota                                  // accepts QuotaNotice
 	ClientStriping                               // reads InodeStat.Striping
+	ClientPause                                  // sends CapUpdate.BufferedSize
 )

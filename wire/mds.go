@@ -305,6 +305,7 @@ type Request struct {
 	Quota      *QuotaRequest `wire:"optional"`
 	Layout     *Layout       `wire:"optional"` // create: the layout that the client already writes by
 	WaitedUs   uint64        `wire:"optional"` // blocking setlk that is sent again: the time since the call
+	StatOnly   bool          `wire:"optional"` // getattr: a writer may keep its buffer; see BufferedSize
 }
 
 // WireType implements Message, as do the methods of the same name below.
@@ -382,6 +383,8 @@ type InodeStat struct {
 	Ticket *FileTicket `wire:"optional"` // of a file, for a key with a path
 
 	Striping *Layout `wire:"optional"` // of a file whose layout is not plain; see FileLayout
+	// BufferedSize answers StatOnly: the size with what a writer has buffered, if Attr.Size is less.
+	BufferedSize uint64 `wire:"optional"`
 }
 
 // Cap is the state of the client's cap as the rank last told it.
@@ -393,6 +396,8 @@ type Cap struct {
 	Pending  caps.Bits
 	MaxSize  uint64 // write range [0, MaxSize)
 	Barrier  Epoch
+
+	Region *caps.Region `wire:"optional"` // confines Fr and Fw; only for a client that sent a Claim
 }
 
 // Lease lets the client trust one name → inode binding (or its absence) until its session's
@@ -486,6 +491,9 @@ type CapUpdate struct {
 	Attr     SetAttr
 	Xattrs   []KV
 	Names    []string // of a directory whose Fs is given up: kept under leases (4.12); at most MaxKept
+
+	BufferedSize uint64       `wire:"optional"` // with Fb but not Fw retained: the size with the buffer
+	Claim        *caps.Region `wire:"optional"` // the part of the file that the client uses
 }
 
 // MaxKept bounds the names that one answer to a REVOKE keeps under leases.
@@ -607,6 +615,8 @@ type ReconnectCap struct {
 	Wanted   caps.Bits
 	Size     uint64
 	Mtime    Time
+
+	Region *caps.Region `wire:"optional"`
 }
 
 // ReconnectLock is a held or awaited file lock; Tid is that of the waiting request, WaitedUs for
