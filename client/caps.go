@@ -65,7 +65,7 @@ func (in *Inode) wanted() caps.Bits {
 	if in.parkedRd > 0 || in.nrd > 0 || in.opens.rd > 0 && now-in.lastRd < delay {
 		w |= wantRead
 	}
-	if in.late != (wire.Time{}) || in.parked > 0 || in.nwr > 0 || in.buf != nil || in.opens.wr > 0 && now-in.lastWr < delay {
+	if in.writing() || in.opens.wr > 0 && now-in.lastWr < delay {
 		w |= wantWrite
 		if in.opens.app > 0 && (in.parked > 0 || in.append || now-in.lastWr < int64(time.Second)) {
 			w |= caps.FileExcl
@@ -74,7 +74,12 @@ func (in *Inode) wanted() caps.Bits {
 	if in.mapping.mayBeDirty() && in.cap.pending.Has(caps.FileBuffer) {
 		w |= wantWrite // giving it up would drop the pages
 	}
-	return w
+	return w &^ in.unusedCaps(now)
+}
+
+// writing reports whether a write is waiting, in progress or buffered.
+func (in *Inode) writing() bool {
+	return in.late != (wire.Time{}) || in.parked > 0 || in.nwr > 0 || in.buf != nil
 }
 
 // onCap handles GRANT, REVOKE, TRUNC and RANGE.
@@ -176,6 +181,7 @@ func (c *Client) applyCap(in *Inode, m *wire.Cap, owe, own bool) {
 		}
 	}
 	r.pending = m.Pending
+	c.watchReader(in)
 	in.unplaced = in.unplaced && m.Pending == 0
 	r.owed = r.owed || owe
 	leaving := r.implemented &^ r.pending
@@ -228,6 +234,7 @@ func (c *Client) makeUpdate(in *Inode, wantMax uint64) *wire.CapUpdate {
 	r, s := &in.cap, in.at
 	u := &wire.CapUpdate{Ino: in.ino, CapID: r.id, Seq: r.applied, Mseq: r.mseq, Retained: r.implemented, Wanted: in.wanted(), WantMax: wantMax}
 	r.told = u.Wanted
+	c.watchReader(in)
 	if size, ok := c.mayHandIn(in); ok {
 		in.dirtyFields(u, size)
 		in.dirty, in.dirtySet, in.ahead = false, 0, false

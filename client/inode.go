@@ -51,6 +51,8 @@ type Inode struct {
 	append   bool
 	parked   int // WRITEs waiting for bits not issued; they may own folios
 
+	turns turns
+
 	ownChanges int // our setattr and xattr requests at the rank
 
 	parkedRd int // reads that wait for Fr

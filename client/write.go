@@ -104,6 +104,9 @@ func (c *Client) writeOut(k *Caller, f *File, data []byte, off uint64, app bool)
 			}
 			c.hold(in, data, off)
 			c.wrote(in, off, end)
+			if app {
+				c.countAppend(in, off, end)
+			}
 			k.reach(mountstate.Written)
 			return nil
 		case in.unborn(), in.holds(off, end):

@@ -160,6 +160,8 @@ func (c *Client) bufferShrank(in *Inode, ob *objBuf) {
 	case in.at.state != sessOpen || in.cap.job || in.cap.id == 0:
 	case in.opens.wr == 0:
 		c.partWithWriter(in)
+	case in.turnIsOver():
+		c.endTurn(in)
 	case in.dirty && c.now()-in.dirtyAt >= int64(c.cfg.DirtyExpire)/2:
 		in.at.sendSoon(c.makeUpdate(in, 0))
 	}

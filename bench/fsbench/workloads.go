@@ -67,6 +67,13 @@ var workloads = []workload{
 	{"rename-visibility", twoMounts, "", (*bench).renameVisibility},
 	{"append-2", twoMounts, "", func(b *bench) (result, error) { return b.appendFromBoth(1) }},
 	{"append-2-concurrent", twoMounts, "", func(b *bench) (result, error) { return b.appendFromBoth(2) }},
+	{"log-alone", twoMounts, "", logWriter{}.run},
+	{"log-statted", twoMounts, "", logWriter{stat: true}.run},
+	{"log-followed", twoMounts, "", logWriter{stat: true, read: true}.run},
+	{"ckpt-file-each", twoMounts, "", checkpoint{}.run},
+	{"ckpt-regions", twoMounts, "", checkpoint{shared: true}.run},
+	{"ckpt-interleaved", twoMounts, "", checkpoint{shared: true, interleaved: true}.run},
+	{"ckpt-interleaved-lazy", twoMounts, "", checkpoint{shared: true, interleaved: true, lazy: true}.run},
 	{"fcntl-pingpong", twoMounts, "", func(b *bench) (result, error) { return b.pingPong("fcntl") }},
 	{"flock-pingpong", twoMounts, "", func(b *bench) (result, error) { return b.pingPong("flock") }},
 }
