@@ -33,8 +33,6 @@ var reserved = []struct{ class, states, reason string }{
 	{"scatter", "lock>mix",
 		"inest gets replicas only on its way to tsyn, and idft rests in sync until it has some"},
 	{"scatter", "tsyn>sync", "only the auth rank reads inest, so a gathered value is never published"},
-	{"file", "xsyn excl>xsyn xsyn>sync xsyn>lock xsyn>excl",
-		"a stat would journal a size whose bytes exist only in the writer's buffer"},
 }
 
 // Reserved says why no rank enters a row. It is empty for the rows in use.

@@ -23,6 +23,7 @@ type crowd struct {
 	reqs   []string // "rdlock a.iauth by=c1; xlock …": one request each
 	wishes []string // scene commands, each at most once at any time
 	pause  bool
+	data   string // the request that sets NeedsData
 	fault  string
 }
 
@@ -38,6 +39,10 @@ var crowds = []crowd{
 		given:  []string{"given a wanted=(c1:FsFxFcFrFwFb)"},
 		reqs:   []string{"xlock a.ifile by=c1", "rdlock a.ifile a.iauth by=c2", "rdlock a.ifile by=c1b"},
 		wishes: []string{"want a c2:FrFw", "want a c1:-"}},
+	{name: "a stat and a reader of data beside a loner", pause: true, data: "c3",
+		given:  []string{"given a wanted=(c1:FsFxFcFrFwFb)"},
+		reqs:   []string{"rdlock a.ifile by=c2", "rdlock a.ifile by=c3", "rdlock a.ifile by=c2b"},
+		wishes: []string{"want a c1:-"}},
 	{name: "readers pause a loner", pause: true,
 		given:  []string{"given a wanted=(c1:FsFxFcFrFwFb)"},
 		reqs:   []string{"rdlock a.ifile by=c2", "rdlock a.ifile by=c3", "xlock a.ifile by=c3b"},
@@ -99,6 +104,7 @@ func (a *actor) start(i int) {
 		panic(err)
 	}
 	set.Begin()
+	set.NeedsData = a.who(i) == a.c.data
 	for _, part := range strings.Split(a.c.reqs[i], ";") {
 		f := strings.Fields(part)
 		for _, n := range f[1 : len(f)-1] {

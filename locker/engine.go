@@ -20,6 +20,8 @@ type Engine struct {
 	Trace func(l *Lock, from, to string)
 	// Pause lets a reader of a file under a loner be answered from xsyn.
 	Pause bool
+	// MayPause, when set, limits Pause to some objects.
+	MayPause func(Object) bool
 	// Moves counts transitions since the start.
 	Moves uint64
 	// Coverage, when set, counts them by row.

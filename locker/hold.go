@@ -119,7 +119,7 @@ func (e *Engine) serve(l *Lock) (need Mode, by Owner, served bool) {
 	mode := x.waiters[turn].mode
 	for i := turn; i < len(x.waiters); {
 		w := x.waiters[i]
-		if w.mode == mode && l.mayTake(mode, w.set.Owner) {
+		if w.mode == mode && l.mayTake(mode, w.set.Owner) && !w.set.awaitsData(l, mode) {
 			e.grant(l, i)
 			served = true
 			if mode == X {

@@ -6,6 +6,8 @@ import "github.com/capstan-fs/capstan/internal/must"
 type LockSet struct {
 	Owner Owner
 	User  any // for the host: what to run again at Wake
+	// NeedsData makes a rdlock wait until a loner has flushed its buffer: xsyn does not serve it.
+	NeedsData bool
 
 	items   []item
 	waiting *Lock // in whose queue we stand
@@ -72,7 +74,7 @@ func (s *LockSet) Acquire(e *Engine) (done bool, waitingOn *Lock) {
 		if it.held == it.want {
 			continue
 		}
-		if s.waiting == nil && e.Try(it.l, it.want, s.Owner) {
+		if s.waiting == nil && !s.awaitsData(it.l, it.want) && e.Try(it.l, it.want, s.Owner) {
 			it.held = it.want
 			continue
 		}
@@ -105,7 +107,7 @@ func (s *LockSet) Try(e *Engine, l *Lock, m Mode) bool {
 	if it.held >= m {
 		return true
 	}
-	if it.held == None && s.waiting == nil && e.Try(l, m, s.Owner) {
+	if it.held == None && s.waiting == nil && !s.awaitsData(l, m) && e.Try(l, m, s.Owner) {
 		it.held = m
 		return true
 	}

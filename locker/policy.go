@@ -218,7 +218,7 @@ func (e *Engine) conditions(l *Lock, need Mode, by Owner) cond {
 	switch need {
 	case Rd:
 		c |= needRd
-		if e.Pause && traits&IsDir == 0 && loner != 0 && by.Client != loner {
+		if traits&IsDir == 0 && loner != 0 && by.Client != loner && e.mayPause(l) {
 			c |= mayPause
 		}
 	case Wr:

@@ -121,6 +121,7 @@ type Row struct {
 
 	fromMix  bool // leaves mix: every wrlock drains, whatever the goal admits (E1)
 	forLoner bool // excl or xsyn, or on the way there: the loner cannot be cleared (SO1)
+	paused   bool // xsyn, or leaving it: readers are admitted beside b
 }
 
 // Table is a class: its rows in text order.
@@ -271,6 +272,7 @@ func (t *Table) link() {
 			end = row.Goal
 		}
 		row.fromMix = strings.HasPrefix(row.Name, "mix>")
+		row.paused = strings.HasPrefix(row.Name, "xsyn")
 		row.forLoner = end == t.excl || end == t.xsyn
 		t.via[a] = make([]State, len(t.Rows))
 		for b := range t.Rows {

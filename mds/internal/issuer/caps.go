@@ -78,6 +78,7 @@ type Caps struct {
 	Leases  *Leases
 	Revokes *Revokes
 	Sizes   Sizes
+	Regions Regions
 
 	stats    Stats
 	lastID   uint64
@@ -85,6 +86,7 @@ type Caps struct {
 	replying *caps.Record // a reply with this cap is being built
 	loners   agenda.Agenda[*cache.Inode]
 	delayed  map[holding][]*wire.CapUpdate // the first waits for a dirfrag, the others for the first
+	buffered map[*caps.Record]uint64       // the sizes that paused writers have reported
 }
 
 // holding names what one session holds on one inode.
@@ -97,6 +99,8 @@ type holding struct {
 func New(d *Deps) *Caps {
 	c := &Caps{Deps: d, Sizes: Sizes{Deps: d}, lastID: uint64(d.Env.Epoch) << 40,
 		delayed: map[holding][]*wire.CapUpdate{}}
+	c.Regions = Regions{Conflict: (*caps.Region).Conflicts, files: map[uint64]*division{}}
+	c.buffered = map[*caps.Record]uint64{}
 	c.Revokes = &Revokes{Deps: d, caps: c, blocked: map[*caps.Record]blockedFlush{}}
 	c.Leases = &Leases{Deps: d, revokes: c.Revokes, heldFs: map[*cache.Dir]map[uint64]*heldFs{}}
 	return c
@@ -116,7 +120,7 @@ const (
 // Issuable returns the caps that are ever issued on in. Ax, Lx and Xx would only save requests.
 func Issuable(in *cache.Inode) caps.Bits {
 	if in.IsReg() {
-		return IdleCaps | rangeCaps | caps.FileExcl | caps.FileBuffer
+		return IdleCaps | rangeCaps | caps.FileLazy | caps.FileExcl | caps.FileBuffer
 	}
 	return caps.AllShared
 }
@@ -141,7 +145,10 @@ func (c *Caps) allowed(in *cache.Inode, rec *caps.Record) caps.Bits {
 	if c.Subtrees.FrozenBy(in) != nil {
 		return caps.Pin
 	}
-	b := locker.Allowed(in, rec.Client)
+	b := locker.Allowed(in, rec.Client) &^ c.Regions.forbidden(in, rec)
+	if !b.Has(caps.FileWr) {
+		b &^= caps.FileLazy // reads are never lazy
+	}
 	if b.Has(caps.FileWr) {
 		b |= caps.FileAppend
 	}
@@ -167,7 +174,7 @@ func (c *Caps) desired(in *cache.Inode, rec *caps.Record) caps.Bits {
 		b = rec.Wanted
 	}
 	if in.Caps.LonerOf() == rec.Client && rec.Wanted&(caps.FileWr|caps.FileExcl|caps.FileBuffer) != 0 {
-		b |= caps.FileMask
+		b |= caps.FileMask &^ caps.FileLazy
 	}
 	return b
 }
@@ -183,6 +190,7 @@ func (c *Caps) withheld(in *cache.Inode) caps.Bits {
 
 // Reissue revokes the caps on in that are not allowed, and grants those that are allowed and wanted.
 func (c *Caps) Reissue(in *cache.Inode) {
+	c.Regions.plan(in)
 	for _, rec := range in.Caps.All() {
 		// A client learns of a new cap from a reply. During reconnect the lock states are not known.
 		if s := c.Sessions.Find(rec.Client); rec.IssueSeq != 0 && s.State() != sessions.Reconnecting {

@@ -59,7 +59,7 @@ func (c *Caps) issue(in *cache.Inode, s *sessions.Session, wanted, extra caps.Bi
 
 func (c *Caps) wireCap(rec *caps.Record) *wire.Cap {
 	return &wire.Cap{ID: rec.ID, Seq: rec.Seq, Mseq: rec.Mseq, Pending: rec.Pending, MaxSize: rec.MaxSize,
-		Barrier: c.Store.Barrier()}
+		Barrier: c.Store.Barrier(), Region: c.Regions.Held(rec)}
 }
 
 // groups lists the groups of attributes, with the caps that let a client trust each.

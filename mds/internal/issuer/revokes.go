@@ -233,6 +233,6 @@ func (r *Revokes) endOverdue(v *Revoke) bool {
 		return true
 	}
 	v.Cap.Seize(v.Cap.Owed() &^ writeCaps)
-	r.Engine.Changed(r.Cache.Inode(wire.Ino(v.Cap.Ino)))
+	r.caps.changed(r.Cache.Inode(wire.Ino(v.Cap.Ino)))
 	return !v.Cap.Revoking()
 }

@@ -54,7 +54,7 @@ func (c *Caps) Fence(s *sessions.Session) {
 		if rec.Wanted = 0; rec.Issued&^caps.Pin == 0 {
 			c.drop(in, s, rec)
 		} else {
-			c.Engine.Changed(in)
+			c.changed(in)
 		}
 	}
 }

@@ -84,6 +84,9 @@ func (c *Caps) update(s *sessions.Session, in *cache.Inode, rec *caps.Record, m 
 		c.Flush(s, in, m)
 	}
 	c.setWanted(in, rec, m.Wanted&rec.Wanted|c.Host.Permitted(s, in, m.Wanted&^rec.Wanted))
+	c.noteBuffered(in, rec, m.BufferedSize)
+	c.Regions.claim(rec, m.Claim)
+	c.replan(in)
 	if m.WantMax > rec.MaxSize && rec.MaxSize != 0 {
 		c.growRange(s, in, rec, m.WantMax)
 	}
@@ -102,7 +105,7 @@ func (c *Caps) setWanted(in *cache.Inode, rec *caps.Record, wanted caps.Bits) {
 	}
 	if wanted != rec.Wanted {
 		rec.Wanted = wanted
-		c.Engine.Changed(in)
+		c.changed(in)
 	}
 }
 
@@ -172,7 +175,7 @@ func (c *Caps) OnRelease(s *sessions.Session, m *wire.CapRelease) {
 
 func (c *Caps) drop(in *cache.Inode, s *sessions.Session, rec *caps.Record) {
 	c.Forget(in, s, rec)
-	c.Engine.Changed(in)
+	c.changed(in)
 	if in.Caps.Len() > 0 {
 		return
 	}
@@ -189,5 +192,7 @@ func (c *Caps) Forget(in *cache.Inode, s *sessions.Session, rec *caps.Record) {
 	delete(c.Revokes.blocked, rec)
 	s.Caps.Remove(rec)
 	c.Cache.RemoveCap(in, rec.Client)
+	delete(c.buffered, rec)
+	c.Regions.forget(in, rec)
 	wakeOpens(in) // some may have died with the session
 }

@@ -27,6 +27,7 @@ func (s getattr) Plan(q *request.Request) errno.Code {
 	}
 	// A directory's link count is a sum over its entries, which ifile covers.
 	if q.Mask&wire.MaskFile != 0 || q.Mask&wire.MaskLink != 0 && in.IsDir() {
+		q.Locks.NeedsData = !q.StatOnly
 		if q.Locks.Rd(&in.Lock[cache.LockFile]); in.IsDir() {
 			return s.lockFragStats(q)
 		}
@@ -34,10 +35,13 @@ func (s getattr) Plan(q *request.Request) errno.Code {
 	return errno.OK
 }
 
-func (getattr) Apply(q *request.Request) errno.Code {
+func (s getattr) Apply(q *request.Request) errno.Code {
 	st := q.Stat(q.In)
 	if q.Op == wire.OpGetxattrs && st != nil {
 		st.HasXattrs, st.Xattrs = true, q.In.Rec.VisibleXattrs()
+	}
+	if q.StatOnly && q.Mask&wire.MaskFile != 0 && st != nil && !q.Masked {
+		s.Caps.ShowBuffered(q.In, st)
 	}
 	return q.Reply(&wire.Reply{Target: st})
 }

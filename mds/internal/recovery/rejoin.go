@@ -34,7 +34,8 @@ func (r *Recovery) installCap(s *sessions.Session, in *cache.Inode, c wire.Recon
 	if rec.Wanted = c.Wanted & issuer.Issuable(in); !r.Access.MayWrite(s, in) {
 		rec.Wanted &^= confine.WriteCaps
 	}
-	if issued.Has(caps.FileWr) {
+	r.Caps.Regions.Restore(rec, c.Region)
+	if issued&(caps.FileWr|caps.FileBuffer) != 0 {
 		rec.MaxSize = issuer.RangeEnd(in, s)
 	}
 	return true
