@@ -26,7 +26,8 @@ func (c *Client) attrOf(in *Inode) Attr {
 
 // lookOf is attrOf for an answer that the kernel learns nothing from.
 func (c *Client) lookOf(in *Inode) Attr {
-	a := Attr{Attr: in.attr, Ino: in.ino, Blocks: (in.attr.Size + 511) / 512}
+	a := Attr{Attr: in.attr, Ino: in.ino, Blocks: (in.statSize() + 511) / 512}
+	a.Size = in.statSize()
 	sums := true
 	switch {
 	case !in.isReg():
@@ -50,8 +51,14 @@ func (c *Client) lookOf(in *Inode) Attr {
 // group may be missing from the answer: meanwhile a GRANT made us its only user, and our own
 // copy is the truth; or the lock moved on between, and we ask again.
 func (c *Client) fetch(k *Caller, in *Inode, mask wire.AttrMask) error {
+	return c.fetchFor(k, in, mask, false)
+}
+
+// fetchFor is fetch. With statOnly, another host's writes need not have reached the OSDs.
+func (c *Client) fetchFor(k *Caller, in *Inode, mask wire.AttrMask, statOnly bool) error {
+	statOnly = statOnly && (c.pages.pager != nil || in.opens.rd == 0) // else reads do not wait for Fr
 	for try := 0; ; try++ {
-		cl, err := c.do(k, &wire.Request{Op: wire.OpGetattr, Ino: in.ino, Mask: mask})
+		cl, err := c.do(k, &wire.Request{Op: wire.OpGetattr, Ino: in.ino, Mask: mask, StatOnly: statOnly})
 		c.doneWith(cl)
 		if err != nil {
 			return err
@@ -108,7 +115,7 @@ func (c *Client) getattr(k *Caller, ino wire.Ino, forStat bool, stale func(*Inod
 		mask |= wire.MaskXattr // a change of xattrs moves ctime
 	}
 	if c.mayAttr(in, mask) == NoRight {
-		if err := c.fetch(k, in, mask); err != nil {
+		if err := c.fetchFor(k, in, mask, forStat); err != nil {
 			return Attr{}, err
 		}
 	}

@@ -29,8 +29,8 @@ func (s toldAttr) is(a *wire.Attr) bool { return s.size == a.Size && s.mtime == 
 
 // show notes what an answer says.
 func (in *Inode) show() {
-	in.shown = toldAttr{in.attr.Size, in.attr.Mtime}
-	in.most = max(in.most, in.attr.Size)
+	in.shown = toldAttr{in.statSize(), in.attr.Mtime}
+	in.most = max(in.most, in.statSize())
 }
 
 // changedFrom notes that a rank has told of size and mtime that were others before.

@@ -213,15 +213,14 @@ func (in *Inode) dirtyFields(u *wire.CapUpdate, size uint64) {
 
 // mayHandIn is the size that an UPDATE may hand in now. While data is buffered that is none,
 // since a size ahead of its data would outlive us. But fsync insists, a writer that never pauses
-// is told by and by, both as far as data is in the store, and when w and x go the size is the
-// rank's to tell.
+// is told by and by, and a stat needs the times: all as far as data is in the store.
 func (c *Client) mayHandIn(in *Inode) (size uint64, ok bool) {
 	switch {
 	case !in.dirty || in.homeless:
 		return 0, false
-	case in.buf == nil || in.cap.implemented&(caps.FileWr|caps.FileExcl) == 0:
+	case in.buf == nil || in.cap.implemented&(caps.FileWr|caps.FileExcl|caps.FileBuffer) == 0:
 		return in.attr.Size, true
-	case in.buf.insist || c.now()-in.dirtyAt >= int64(c.cfg.DirtyExpire):
+	case in.buf.insist || in.paused() || c.now()-in.dirtyAt >= int64(c.cfg.DirtyExpire):
 		in.buf.insist = false
 		return min(in.attr.Size, max(in.lowest(), in.buf.sure)), true
 	}
@@ -245,6 +244,9 @@ func (c *Client) makeUpdate(in *Inode, wantMax uint64) *wire.CapUpdate {
 		s.lastTid++
 		u.FlushTid = s.lastTid
 		s.kept = append(s.kept, &kept{tid: u.FlushTid, flush: u, in: in, turn: s.nextTurn()})
+	}
+	if in.paused() && in.dirty {
+		u.BufferedSize = in.attr.Size
 	}
 	u.Oldest = s.oldest()
 	if in.dir != nil && len(in.dir.keep) > 0 && r.implemented&caps.FileShared == 0 {

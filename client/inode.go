@@ -51,7 +51,8 @@ type Inode struct {
 	append   bool
 	parked   int // WRITEs waiting for bits not issued; they may own folios
 
-	turns turns
+	turns        turns
+	bufferedSize uint64 // with a paused writer's buffer; 0: there is none
 
 	ownChanges int // our setattr and xattr requests at the rank
 
@@ -201,6 +202,7 @@ func (in *Inode) applyAttr(st *wire.InodeStat) {
 	defer func() { in.changedFrom(was); in.save() }()
 	defer in.keepAtime(a.Atime, in.timeSeq)
 	in.c.tickets.learn(st)
+	in.applyBufferedSize(st)
 	if t := m.Mode & 0170000; t != 0 {
 		a.Mode = a.Mode&07777 | t
 		in.quota.learn(st.Realm, in.c.quotas.gen)
@@ -245,7 +247,7 @@ func (in *Inode) applyFile(st *wire.InodeStat) {
 	// has us hold Fw all along: after we gave it up, the rank had the flush when it said this.
 	// But a new incarnation speaks of the file before it has run the resent flush.
 	ours := in.dirty || in.nwr > 0 ||
-		in.flushing > 0 && (in.resent || st.Cap != nil && (in.cap.pending&st.Cap.Pending).Has(caps.FileWr))
+		in.flushing > 0 && (in.resent || st.Cap != nil && in.cap.pending&st.Cap.Pending&(caps.FileWr|caps.FileBuffer) != 0)
 	switch {
 	case st.TruncSeq > in.tseq:
 		in.applyCut(st)

@@ -314,7 +314,7 @@ func (c *Client) entry(k *Caller, in *Inode) (Entry, error) {
 	defer c.unref(in)
 	const all = wire.MaskAuth | wire.MaskLink | wire.MaskFile
 	if in.ever&all != all {
-		if err := c.fetch(k, in, all); err != nil {
+		if err := c.fetchFor(k, in, all, true); err != nil {
 			return Entry{}, err
 		}
 	}

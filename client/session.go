@@ -15,7 +15,7 @@ import (
 )
 
 // features are announced to every rank.
-const features = wire.ClientLockProbe | wire.ClientAtimeNotice | wire.ClientQuota | wire.ClientStriping
+const features = wire.ClientPause | wire.ClientLockProbe | wire.ClientAtimeNotice | wire.ClientQuota | wire.ClientStriping
 
 type sessState uint8
 
