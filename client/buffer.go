@@ -59,6 +59,7 @@ type writeback struct {
 	full     bool
 	losses   uint64 // flights that failed, of any file
 	lossWhat error
+	lazy     bool // see ForceLazyIO
 	// counters
 	buffered, through, flights uint64
 }

@@ -21,10 +21,11 @@ type capRec struct {
 	told        caps.Bits // wanted, as the rank knows it
 	maxSize     uint64
 	askedMax    uint64
-	job         bool // a revoke is being worked off
-	owed        bool // … and must be answered
-	unsaid      bool // an UPDATE found no session to be sent in
-	surrendered bool // given back unasked while the kernel knew the inode
+	region      *caps.Region // confines Fr and Fw
+	job         bool         // a revoke is being worked off
+	owed        bool         // … and must be answered
+	unsaid      bool         // an UPDATE found no session to be sent in
+	surrendered bool         // given back unasked while the kernel knew the inode
 }
 
 // noCap forgets in's cap.
@@ -47,7 +48,7 @@ var groups = [...]struct {
 }
 
 // writeBits are those whose loss takes the long way of 4.5.
-const writeBits = caps.FileWr | caps.FileBuffer | caps.FileExcl | caps.FileAppend
+const writeBits = caps.FileWr | caps.FileBuffer | caps.FileExcl | caps.FileAppend | caps.FileLazy
 
 const (
 	wantRead   = caps.FileShared | caps.FileCache | caps.FileRd | caps.AuthShared | caps.XattrShared
@@ -67,6 +68,9 @@ func (in *Inode) wanted() caps.Bits {
 	}
 	if in.writing() || in.opens.wr > 0 && now-in.lastWr < delay {
 		w |= wantWrite
+		if in.opens.lazy > 0 {
+			w |= caps.FileLazy
+		}
 		if in.opens.app > 0 && (in.parked > 0 || in.append || now-in.lastWr < int64(time.Second)) {
 			w |= caps.FileExcl
 		}
@@ -162,12 +166,13 @@ func (c *Client) applyCap(in *Inode, m *wire.Cap, owe, own bool) {
 		if r.id == 0 {
 			c.ncaps++
 		}
-		*r = capRec{id: m.ID, implemented: r.implemented, issued: r.issued, pending: r.pending, job: r.job, owed: r.owed, told: 0}
+		*r = capRec{id: m.ID, implemented: r.implemented, issued: r.issued, pending: r.pending, job: r.job, owed: r.owed, region: r.region}
 	}
 	r.mseq, r.seq, r.surrendered = m.Mseq, m.Seq, false
 	if in.lru == nil && in.refs == 0 && in.nlookup > 0 {
 		c.byKernel.push(in)
 	}
+	c.applyRegion(in, m)
 	r.maxSize = m.MaxSize
 	if r.maxSize < r.askedMax {
 		r.askedMax = 0
@@ -232,7 +237,7 @@ func (c *Client) mayHandIn(in *Inode) (size uint64, ok bool) {
 func (c *Client) makeUpdate(in *Inode, wantMax uint64) *wire.CapUpdate {
 	r, s := &in.cap, in.at
 	u := &wire.CapUpdate{Ino: in.ino, CapID: r.id, Seq: r.applied, Mseq: r.mseq, Retained: r.implemented, Wanted: in.wanted(), WantMax: wantMax}
-	r.told = u.Wanted
+	r.told, u.Claim = u.Wanted, in.claim(u.Wanted)
 	c.watchReader(in)
 	if size, ok := c.mayHandIn(in); ok {
 		in.dirtyFields(u, size)
@@ -343,20 +348,23 @@ func (c *Client) tickInode(in *Inode, now int64) {
 // theirs after it returns, under the same lock. folio: the caller may own a kernel folio
 // that a revoke's invalidation waits for, so the revoke must know of it.
 func (c *Client) need(k *Caller, in *Inode, f *File, b caps.Bits, folio bool) error {
-	return c.needUnless(k, in, f, b, folio, nil)
+	return c.needUnless(k, in, f, b, wholeFile, folio, nil)
 }
 
-// needUnless is need that also returns when excused, if there is one, says so.
-func (c *Client) needUnless(k *Caller, in *Inode, f *File, b caps.Bits, folio bool, excused func() bool) error {
+// needUnless is need for the bytes of r. It also returns when excused, if there is one, says so.
+func (c *Client) needUnless(k *Caller, in *Inode, f *File, b caps.Bits, r byteRange, folio bool, excused func() bool) error {
 	asked := uint32(0)
-	first := true
+	first, missed := true, false
 	var probe *accessProbe
 	defer func() { probe.stop() }()
 	for {
 		if f != nil && f.gen < in.lostGen {
 			return ErrLost
 		}
-		if in.cap.issued.Has(b) && in.usable() && !in.truncating || excused != nil && excused() {
+		if !in.inRegion(r) {
+			first = in.footprint.missed(r) || first
+			folio, missed = folio || !missed, true
+		} else if in.cap.issued.Has(b) && in.usable() && !in.truncating || excused != nil && excused() {
 			return nil
 		}
 		if in.cap.id == 0 && in.at.state == sessOpen {

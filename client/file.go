@@ -16,6 +16,7 @@ type File struct {
 	gen    uint64 // session generation it was opened in
 	rd, wr bool
 	app    bool
+	lazy   bool
 	Direct bool // the kernel goes around its page cache
 	Keep   bool // the kernel's pages may stay over this open
 
@@ -79,6 +80,7 @@ func (c *Client) openFile(in *Inode, rd, wr, app bool) *File {
 	}
 	if in.isReg() {
 		c.dirty[in] = struct{}{}
+		f.setLazy(c.wb.lazy)
 		c.choosePageCache(f)
 	}
 	return f
@@ -147,6 +149,7 @@ func (c *Client) Release(f *File) {
 	if f.app {
 		in.opens.app--
 	}
+	f.setLazy(false)
 	f.dropSaved()
 	c.releasePages(in)
 	switch {

@@ -52,7 +52,8 @@ type Inode struct {
 	parked   int // WRITEs waiting for bits not issued; they may own folios
 
 	turns        turns
-	bufferedSize uint64 // with a paused writer's buffer; 0: there is none
+	footprint    *footprint // while it writes beside other hosts
+	bufferedSize uint64     // with a paused writer's buffer; 0: there is none
 
 	ownChanges int // our setattr and xattr requests at the rank
 
@@ -103,7 +104,7 @@ type Inode struct {
 }
 
 // opens counts open files by what they need.
-type opens struct{ rd, wr, rw, app int }
+type opens struct{ rd, wr, rw, app, lazy int }
 
 func (c *Client) inodeFor(i wire.Ino) *Inode {
 	in := c.inodes[i]

@@ -198,7 +198,7 @@ func (c *Client) needForPages(k *Caller, in *Inode, bit caps.Bits) error {
 	if c.pages.pager == nil {
 		return nil
 	}
-	return c.needUnless(k, in, nil, bit, false, func() bool { return in.paging.revoking })
+	return c.needUnless(k, in, nil, bit, wholeFile, false, func() bool { return in.paging.revoking })
 }
 
 // readPages reads for the page cache and records the bases.

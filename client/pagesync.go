@@ -71,10 +71,13 @@ func (c *Client) AfterLock(k *Caller, f *File) error {
 	})
 }
 
-// BeforeUnlock makes stores to mappings visible to other hosts. It precedes the release of a lock.
+// BeforeUnlock makes lazy writes and stores to mappings visible to other hosts before an unlock.
 func (c *Client) BeforeUnlock(k *Caller) error {
 	c.mu.Lock()
 	defer c.unlockFlush()
+	if err := c.storeLazyWrites(k); err != nil {
+		return err
+	}
 	return c.eachShared(func(in *Inode) error {
 		if !in.hidesStores() {
 			return nil

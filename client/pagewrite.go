@@ -40,7 +40,7 @@ func (c *Client) checkWrite(k *Caller, f *File, fl WriteFlags) error {
 // that may hold one waits for the rank.
 func (in *Inode) pagesWaitForRank(m *mapping) bool {
 	admitted := in.cap.issued.Has(caps.FileWr|caps.FileExcl) && in.usable()
-	return in.parked > m.waiting && !admitted || m.asking > 0 && !m.hasBaseless()
+	return in.parked > m.waiting && !admitted || m.asking > 0 && !m.hasBaseless() || in.waitsForRegion()
 }
 
 // writeWithPages writes the data of a write(), and keeps the kernel's pages and size in step.

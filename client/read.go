@@ -91,7 +91,7 @@ func (c *Client) readLocked(k *Caller, f *File, off uint64, n int, page bool) ([
 	}
 	in.lastRd = c.now()
 	if !page {
-		if err := c.need(k, in, f, caps.FileRd, false); err != nil {
+		if err := c.needUnless(k, in, f, caps.FileRd, byteRange{off, off + uint64(n)}, false, nil); err != nil {
 			return nil, err
 		}
 	} else {

@@ -24,7 +24,7 @@ func (c *Client) revoke(in *Inode) {
 	c.lose(in, leaving)
 	long := in.endsWriting(leaving)
 	drain := long && in.nwr > 0 || in.nrd > 0 && leaving&caps.FileRd != 0
-	flush := leaving&caps.FileBuffer != 0 && in.buf != nil
+	flush := in.endsBuffering(leaving)
 	kernel := c.notifier != nil && (in.attrUntil > c.now() || in.known && (long && in.mayBeMapped() ||
 		leaving&caps.FileShared != 0 && c.bareNames(in)))
 	if !drain && !flush && !kernel && !c.showsOldOwner(in, leaving) {
@@ -126,7 +126,7 @@ func (c *Client) runRevoke(in *Inode) {
 		c.expireOldOwner(in, leaving)
 		r.issued &= target // step 2: no new use
 		for r.pending == target {
-			flush := long && in.nwr == 0 && leaving&caps.FileBuffer != 0 && in.buf != nil
+			flush := long && in.nwr == 0 && in.endsBuffering(leaving)
 			if flush {
 				c.flushData(in) // step 4: nobody adds to it any more
 			} else if !(long && in.nwr > 0 || leaving&caps.FileRd != 0 && in.nrd > 0) {

@@ -568,6 +568,7 @@ func (s *session) sendReconnect() {
 			m.Caps = append(m.Caps, wire.ReconnectCap{
 				Ino: in.ino, Parent: in.parent, Name: in.name,
 				Issued: in.cap.implemented, Wanted: in.wanted(), Size: in.attr.Size, Mtime: in.attr.Mtime,
+				Region: in.cap.region,
 			})
 			cut()
 		}

@@ -97,7 +97,8 @@ func (c *Client) writeOut(k *Caller, f *File, data []byte, off uint64, app bool)
 			return err
 		case room == roomAwaited:
 			continue
-		case room == roomGranted && c.mayBuffer(in):
+		case room == roomGranted && (c.mayBuffer(in) || c.mayBufferShared(f)):
+			c.noteFootprint(f, byteRange{off, end})
 			in.lastWr = c.now()
 			if app {
 				k.reach(mountstate.Uncertain)
@@ -118,6 +119,7 @@ func (c *Client) writeOut(k *Caller, f *File, data []byte, off uint64, app bool)
 			}
 			continue
 		}
+		c.noteFootprint(f, byteRange{off, end})
 		in.nwr++ // from here to the flush of what it changed, w is not given up
 		in.lastWr = c.now()
 		if app {
@@ -142,12 +144,12 @@ func (c *Client) writeOut(k *Caller, f *File, data []byte, off uint64, app bool)
 // revoke's invalidation must not wait for the folio it owns.
 func (c *Client) admit(k *Caller, f *File, off *uint64, n uint64, app bool) (end uint64, err error) {
 	in := f.in
-	bits := caps.FileWr
+	bits, r := caps.FileWr, byteRange{*off, *off + n}
 	if app {
-		bits |= caps.FileExcl
+		bits, r = bits|caps.FileExcl, wholeFile
 	}
 	for {
-		if err := c.need(k, in, f, bits, true); err != nil {
+		if err := c.needUnless(k, in, f, bits, r, true, nil); err != nil {
 			return 0, err
 		}
 		if app {

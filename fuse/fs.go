@@ -32,6 +32,7 @@ type fileSystem struct {
 func newFileSystem(c *client.Client, o options, log zerolog.Logger) *fileSystem {
 	fs := &fileSystem{RawFileSystem: fuse.NewDefaultRawFileSystem(), c: c, log: log, places: newPlaces(c.Root()), squash: c.SquashesRoot()}
 	fs.unlocker = fs
+	c.ForceLazyIO(o.lazyIO)
 	if o.innerRoot && canCloneMounts() {
 		fs.places.top = innerRootNode
 	}

@@ -21,10 +21,14 @@ const (
 	xflagsShift = 1    // both lie one bit below their flags
 )
 
-// Ioctl serves the lock ticket and the inode flags.
+const lazyIOIoctl = 0x9704 // CEPH_IOC_LAZYIO
+
+// Ioctl serves the lock ticket, lazy I/O and the inode flags.
 func (fs *fileSystem) Ioctl(_ <-chan struct{}, in *fuse.IoctlIn, arg []byte, _ *fuse.IoctlOut, buf []byte) fuse.Status {
 	if h := fs.fhs.get(in.Fh); h != nil {
 		switch in.Cmd {
+		case lazyIOIoctl:
+			return status(fs.c.LazyIO(h.f))
 		case ticketIoctl:
 			return fs.getTicket(h, in, buf)
 		case unix.FS_IOC_GETFLAGS, getFsxattrIoctl:

@@ -1,6 +1,7 @@
 package fuse
 
 import (
+	"cmp"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -20,8 +21,10 @@ func (fs *fileSystem) Flush(_ <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 		k := fs.caller(&in.InHeader)
 		fs.syncPages(fs.c.BeforeUnlock(&k))
 	}
+	closer := fs.callerOf(&in.InHeader)
+	err := fs.c.BeforeClose(&closer, h.f)
 	fs.unlocker.unlockClosed(h, in.LockOwner)
-	return status(fs.c.CloseError(h.f))
+	return status(cmp.Or(fs.c.CloseError(h.f), err))
 }
 
 func (fs *fileSystem) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {

@@ -20,6 +20,7 @@ type options struct {
 	names      names
 	noBoost    bool     // no_thread_boost
 	noRWCache  bool     // no_rw_cache
+	lazyIO     bool     // lazyio
 	innerRoot  bool     // cache_root_acl
 	labels     []string // SELinux contexts, as given
 }
@@ -64,6 +65,11 @@ func parseOptions(list []string) (options, error) {
 				o.names = n
 			case "no_thread_boost":
 				o.noBoost = true
+			case "lazyio":
+				if s != key {
+					return o, fmt.Errorf("mount option %q: lazyio takes no value", s)
+				}
+				o.lazyIO = true
 			case "cache_root_acl":
 				o.innerRoot = true
 			case "no_rw_cache":
