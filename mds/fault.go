@@ -33,4 +33,5 @@ const (
 	FaultCopyUntold                     // clients are not told that other ranks have names of it
 	FaultSumsAlone                      // a read of recursive statistics asks no other rank
 	FaultReplicaStays                   // what other ranks know of a directory is not taken back before it changes
+	FaultRegionEarly                    // a region is granted before those in its way are returned
 )

@@ -68,6 +68,8 @@ func (r *Rank) seedFault(f Fault) {
 				r.engine.Changed(in)
 			}
 		})
+	case FaultRegionEarly:
+		r.caps.Regions.Conflict = func(_, _ *caps.Region) bool { return false }
 	case FaultDoneLost:
 		r.editReplay(func(e *record.Entry, _ *record.Tables) { e.Tid = 0 })
 	case FaultInosLost:

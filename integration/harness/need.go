@@ -16,6 +16,8 @@ var debianPackages = map[string]string{
 	"findmnt":         "util-linux",
 	"flock":           "util-linux",
 	"fusermount3":     "fuse3",
+	"mpicc.mpich":     "mpich libmpich-dev",
+	"mpiexec.mpich":   "mpich libmpich-dev",
 	"getfacl":         "acl",
 	"getfattr":        "attr",
 	"ip":              "iproute2",

@@ -232,10 +232,16 @@ func (w *World) checkCaps(c *client, in *node) {
 		if o == c || o.dead || x == nil || x.cap.issued&^caps.Pin == 0 || !x.at.usable() {
 			continue
 		}
+		writers := in.claim != nil || x.claim != nil
+		if writers && (c.fenced() || o.fenced()) {
+			continue
+		}
 		if x.at.num != in.at.num {
 			w.fail("two ranks speak for %v: c%d has %v of rank %d, c%d has %v of rank %d", in.ino, c.num, in.cap.issued, in.at.num, o.num, x.cap.issued, x.at.num)
 		}
-		if (in.cap.issued|x.cap.issued)&caps.FileExcl != 0 {
+		if writers {
+			w.checkFileCaps(in, x)
+		} else if (in.cap.issued|x.cap.issued)&caps.FileExcl != 0 {
 			w.fail("c%d has %v of %v, beside c%d with %v", c.num, in.cap.issued, in.ino, o.num, x.cap.issued)
 		}
 	}

@@ -155,6 +155,7 @@ type node struct {
 	locks []wire.FileLock // held
 	names map[string]*name
 	dir   *dirState
+	claim *caps.Region // not nil: it is open for writing
 }
 
 type capState struct {
@@ -166,6 +167,7 @@ type capState struct {
 	job          bool      // something is being given up
 	owed, unsaid bool
 	told         caps.Bits // wanted, as the rank knows it
+	region       *caps.Region
 }
 
 type dirState struct {
@@ -210,6 +212,9 @@ func (in *node) dirState() *dirState {
 func (in *node) wanted() caps.Bits {
 	if in.opens == 0 {
 		return 0
+	}
+	if in.claim != nil {
+		return caps.FileShared | caps.FileRd | caps.FileWr
 	}
 	return caps.FileShared | caps.FileCache | caps.FileRd | caps.AuthShared | caps.XattrShared
 }
@@ -391,7 +396,7 @@ func (in *node) settleFresh(had caps.Bits, st *wire.InodeStat) {
 func (c *client) applyCap(in *node, m *wire.Cap, owe bool) {
 	r := &in.cap
 	if r.id != m.ID {
-		*r = capState{id: m.ID, issued: r.issued, pending: r.pending, job: r.job, owed: r.owed}
+		*r = capState{id: m.ID, issued: r.issued, pending: r.pending, job: r.job, owed: r.owed, region: r.region}
 	}
 	r.mseq, r.seq = m.Mseq, m.Seq
 	if m.Pending&^r.pending&caps.FileShared != 0 && in.isDir() {
@@ -399,7 +404,9 @@ func (c *client) applyCap(in *node, m *wire.Cap, owe bool) {
 		d.gen++
 		d.complete = false
 	}
-	r.pending = m.Pending
+	if r.pending = m.Pending; m.Pending&(caps.FileRd|caps.FileWr) != 0 {
+		r.region = m.Region
+	}
 	r.owed = r.owed || owe
 	if r.job {
 		return
@@ -490,7 +497,7 @@ func (c *client) update(in *node, names []string) {
 		return
 	}
 	r.told = in.wanted()
-	s.send(0, &wire.CapUpdate{Ino: in.ino, CapID: r.id, Seq: r.applied, Mseq: r.mseq, Retained: r.issued, Wanted: r.told, Oldest: s.oldest(), Names: names})
+	s.send(0, &wire.CapUpdate{Ino: in.ino, CapID: r.id, Seq: r.applied, Mseq: r.mseq, Retained: r.issued, Wanted: r.told, Oldest: s.oldest(), Names: names, Claim: in.claim})
 }
 
 func (c *client) onCap(s *session, m *wire.CapGrant) {

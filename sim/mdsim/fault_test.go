@@ -48,6 +48,7 @@ func TestSeededFaultsAreCaught(t *testing.T) {
 		{"clients do not know that other ranks have names", mds.FaultCopyUntold, 39, "busy", 0},
 		{"a read of sums asks no other rank", mds.FaultSumsAlone, 1, "sums", 0},
 		{"a directory changes while other ranks trust what they know of it", mds.FaultReplicaStays, 1, "pins", 0},
+		{"a region is granted while another client has it", mds.FaultRegionEarly, 1, "regions", 0},
 		{"file locks forgotten by a restart", 0, 7, "locks", wrong.Of(wrong.LockLostOnRestart)},
 		{"waiters for file locks forgotten by a restart", 0, 3, "locks", wrong.Of(wrong.WaiterLostOnRestart)},
 	} {

@@ -193,6 +193,9 @@ func (w *World) drawPlan() {
 }
 
 func (w *World) class() class {
+	if w.opt.Class == regionsClass.name {
+		return regionsClass
+	}
 	i := slices.IndexFunc(classes, func(c class) bool { return c.name == w.opt.Class })
 	if i < 0 {
 		i = int(w.opt.Seed % uint64(len(classes)))

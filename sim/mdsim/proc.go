@@ -122,6 +122,7 @@ const (
 	doForget
 	doLock
 	doSums
+	doClaim
 	dos
 )
 
@@ -217,6 +218,12 @@ func (p *proc) act(dir wire.Ino) {
 			return
 		}
 		p.lockFile()
+	case doClaim:
+		if len(p.open) == 0 {
+			p.find(dir, p.hold)
+			return
+		}
+		p.claim()
 	case doSums:
 		p.then(func(k func(*record)) { c.sums(dir, k) })
 	case doForget:

@@ -432,7 +432,7 @@ func (s *session) sendReconnect() {
 			continue
 		}
 		if in.cap.id != 0 {
-			m.Caps = append(m.Caps, wire.ReconnectCap{Ino: in.ino, Parent: in.parent, Name: in.name, Issued: in.cap.issued, Wanted: in.wanted()})
+			m.Caps = append(m.Caps, wire.ReconnectCap{Ino: in.ino, Parent: in.parent, Name: in.name, Issued: in.cap.issued, Wanted: in.wanted(), Region: in.cap.region})
 		}
 	}
 	s.declareLocks(m)
