@@ -18,6 +18,8 @@ type handle struct {
 	table *handles
 	reads atomic.Bool // it is open for reading, without O_NOATIME
 
+	created atomic.Bool // it is among the creators
+
 	// Page reads and writes, each of which delays the RELEASE; and whether that has been read.
 	pagesBegun, pagesEnded atomic.Uint64
 	releasing              atomic.Bool
@@ -39,6 +41,7 @@ type handles struct {
 	tab map[uint64]*handle
 
 	lockers     lockers
+	creators    creators
 	savedOwners *mountstate.Table[mountstate.LockOwner]
 }
 
@@ -61,7 +64,7 @@ func (t *handles) add(fh uint64, f *client.File) *handle {
 func (t *handles) get(fh uint64) *handle {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return t.tab[fh]
+	return t.tab[fh].named()
 }
 
 func (t *handles) remove(fh uint64) *handle {
@@ -69,6 +72,15 @@ func (t *handles) remove(fh uint64) *handle {
 	defer t.mu.Unlock()
 	h := t.tab[fh]
 	delete(t.tab, fh)
+	return h.named()
+}
+
+// named notes that a request names h, which may be nil.
+func (h *handle) named() *handle {
+	if h != nil && h.created.Load() {
+		h.created.Store(false)
+		h.table.creators.applied(h.f.Ino(), h.fh)
+	}
 	return h
 }
 

@@ -82,6 +82,9 @@ func (fs *fileSystem) created(h *fuse.InHeader, name string, e client.Entry, f *
 		return st
 	}
 	out.Fh = fs.addHandle(h, f)
+	if name != "" {
+		fs.trustCreated(h, e.Ino, &out.EntryOut)
+	}
 	out.OpenFlags = openFlags(f)
 	return fuse.OK
 }

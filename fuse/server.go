@@ -198,7 +198,7 @@ func (s *Server) attach(o options) *notifier {
 	blind := watchable()
 	watching := watcher{plain, !o.noBoost}
 	if s.fs.watches = blind == nil; s.fs.watches {
-		names = &watching
+		names, s.fs.fhs.creators.watcher = &watching, &watching
 	}
 	if s.granted&fuse.CAP_HAS_EXPIRE_ONLY != 0 && o.names != never && !s.fs.squash {
 		if blind != nil {

@@ -149,6 +149,7 @@ func mountHere(ctx context.Context, c *conf.Config, spec mount.Spec, from *guard
 	dev.LogSeededBugs(log, c)
 	log.Info().Str("mountpoint", mnt).Int("pid", os.Getpid()).Msg("mounted")
 	proc.NotifyParent(mnt, nil)
+	lean.Processors(ctx, 0) // with an idle one, each request would wake a second thread
 	go lean.ReleaseWhenIdle(ctx)
 	select {
 	case <-ctx.Done():

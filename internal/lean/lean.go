@@ -23,6 +23,11 @@ func Run(ctx context.Context, most int) {
 	if os.Getenv("GOGC") == "" && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetGCPercent(gcGrowth) // live heaps are small, and most garbage is whole buffers
 	}
+	Processors(ctx, most)
+}
+
+// Processors is the part of Run that leaves the collector alone.
+func Processors(ctx context.Context, most int) {
 	if os.Getenv("GOMAXPROCS") != "" {
 		return
 	}
