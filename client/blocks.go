@@ -50,6 +50,7 @@ func (b *blockCache) hasHolePages() bool { return b.holePages > b.holePagesFlush
 func (in *Inode) noteWritten(off, end uint64) {
 	m := in.blocks.detail
 	in.blocks.forget()
+	in.c.reads.written(in, byteRange{off, end})
 	if m != nil && !m.overflowed() {
 		m.addData(off, end)
 		in.blocks.detail = m

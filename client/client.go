@@ -108,6 +108,9 @@ type Caller struct {
 	squashed squashedIDs
 
 	Progress *mountstate.Progress // lets a successor process finish the request; may be nil
+
+	Loan     *Loan // if set, the result of a read is valid only until its Return
+	Uncached bool  // reads bypass the read cache, as with O_DIRECT
 }
 
 // Client is one mount's sessions, cache and I/O. Its methods may be called from any goroutine.
@@ -141,6 +144,7 @@ type Client struct {
 	moves    uint64     // our renames into directories of other ranks than the one that answered
 	wb       writeback
 	pages    pageCache
+	reads    readCache
 
 	toldDirs map[*Inode]struct{} // whose names the kernel may trust
 	answers  uint64              // with timeouts of names, so far

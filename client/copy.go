@@ -101,7 +101,9 @@ func (cp *rangeCopy) copyData(n uint64) error {
 		return err
 	}
 	defer c.freeCopyMemory(int64(n))
-	b, err := c.read(cp.k, cp.from, cp.at, int(n), false)
+	reader := *cp.k
+	reader.Uncached = true // its memory counts against dirty_max
+	b, err := c.read(&reader, cp.from, cp.at, int(n), false)
 	if err != nil {
 		return err
 	}

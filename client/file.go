@@ -23,6 +23,7 @@ type File struct {
 	askedCaps bool    // whether it has security.capability
 	errSeen   uint64  // losses reported
 	cur       listing // directories
+	stream    stream
 
 	saved *mountstate.File
 }
@@ -152,6 +153,7 @@ func (c *Client) Release(f *File) {
 	f.setLazy(false)
 	f.dropSaved()
 	c.releasePages(in)
+	c.reads.closed(f)
 	switch {
 	case in.at.state != sessOpen || in.cap.job:
 	case in.buf != nil:

@@ -114,6 +114,9 @@ func (c *Client) readLocked(k *Caller, f *File, off uint64, n int, page bool) ([
 				return nil, nil
 			}
 			n = int(min(uint64(n), size-off))
+			if out, err := c.readCached(k, f, byteRange{off, off + uint64(n)}, page); out != nil || err != nil {
+				return out, err
+			}
 		}
 		out, end, err := c.fill(k, in, off, uint64(n), exact)
 		if err != nil || exact {

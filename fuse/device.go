@@ -15,6 +15,7 @@ import (
 	"github.com/rs/zerolog"
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/mountstate"
 )
 
@@ -65,6 +66,7 @@ type job struct {
 	data   []byte           // … the bytes that a READ found, which are not copied
 	after  func()           // called when the answer is written; or nil
 
+	loan      client.Loan // of data
 	arrival   arrival
 	writeBack uint64 // see writtenBack
 	mayBlock  bool   // see replyMayBlock
@@ -343,6 +345,7 @@ func (d *device) work(ps *fuse.ProtocolServer, j *job) {
 	if j.after != nil {
 		j.after()
 	}
+	j.loan.Return()
 	d.arrivals.end(j.arrival)
 	d.slots.Put(j.slot)
 	j.data, j.after, j.arrival, j.vec = nil, nil, arrival{}, vector{} // nothing is kept alive by a job that rests
@@ -503,6 +506,13 @@ func nameOf(op uint32) string {
 		return opNames[op]
 	}
 	return fmt.Sprintf("number %d", op)
+}
+
+// loan returns the loan that ends when a request has been answered.
+func (d *device) loan(unique uint64) *client.Loan {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return &d.open[unique].loan
 }
 
 // read hands a READ's bytes to its answer as they are. after, if any, is called when that is written.

@@ -255,6 +255,7 @@ func (fs *fileSystem) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) 
 	}
 	k := fs.caller(&in.InHeader)
 	fs.fileRead(h, in.Flags)
+	k.Loan, k.Uncached = fs.dev.loan(in.Unique), in.Flags&unix.O_DIRECT != 0
 	if in.ReadFlags&readLockOwner != 0 { // only a read() that bypasses the pages has an owner
 		b, err := fs.c.Read(&k, h.f, in.Offset, int(in.Size))
 		if err != nil {
