@@ -21,6 +21,7 @@ type Params struct {
 	Others             []Other   // the other ranks of the file system
 	Live               bool      // the rank runs: what the journal does not speak of may be under way
 	Now                wire.Time // for times of what a repair makes
+	AddedPools         []uint32  // data pools besides DataPool
 }
 
 // Other is a further rank: its journal speaks of directories too.
@@ -109,6 +110,7 @@ type indexLine struct {
 type Block struct {
 	Index uint64
 	Size  uint64
+	Pool  uint32
 }
 
 // New makes an empty model.
@@ -324,13 +326,16 @@ func (m *Model) IndexLine(ino wire.Ino, val []byte) {
 }
 
 // Data takes one object of the data pool.
-func (m *Model) Data(object string, size uint64) {
+func (m *Model) Data(object string, size uint64) { m.DataIn(m.p.DataPool, object, size) }
+
+// DataIn takes one object of any data pool.
+func (m *Model) DataIn(pool uint32, object string, size uint64) {
 	ino, block, ok := mds.DataObjectParts(object)
 	if !ok {
-		m.unknown = append(m.unknown, fmt.Sprintf("%d/%s", m.p.DataPool, object))
+		m.unknown = append(m.unknown, fmt.Sprintf("%d/%s", pool, object))
 		return
 	}
-	m.data[ino] = append(m.data[ino], Block{block, size})
+	m.data[ino] = append(m.data[ino], Block{block, size, pool})
 }
 
 // Sum counts what was looked at.

@@ -35,7 +35,7 @@ func (m *Model) checkData() {
 		}
 		hs := m.homes[ino]
 		if len(hs) == 0 {
-			m.find(DataOrphan, ino.String(), "", func() { m.adoptData(ino) }, "%d objects, %d bytes at most, of no inode", len(blocks), endOf(blocks, uint64(m.p.ObjectSize)))
+			m.find(DataOrphan, ino.String(), "", func() { m.adoptData(ino) }, "%d objects, %d bytes at most, of no inode", len(blocks), endOf(blocks, m.guessLayout(blocks)))
 			continue
 		}
 		h := hs[0]
@@ -43,32 +43,47 @@ func (m *Model) checkData() {
 		if h.dir.isStray(m) {
 			continue // being purged
 		}
-		limit, unit := top(in), uint64(max(in.ObjectSize, 1))
+		limit, layout := top(in), layoutOf(in)
 		var over []Block
 		for _, b := range blocks {
-			if b.Index*unit+min(b.Size, 1) > limit || b.Index*unit+b.Size > limit {
+			if layout.FileEnd(b.Index, b.Size) > limit {
 				over = append(over, b)
 			}
 		}
 		if len(over) > 0 {
-			m.find(DataBeyond, ino.String(), m.pathOf(ino), func() { m.cutData(ino, limit, unit) }, "size %d, %d objects reach up to %d", in.Size, len(over), endOf(over, unit))
+			m.find(DataBeyond, ino.String(), m.pathOf(ino), func() { m.cutData(ino, limit, layout) }, "size %d, %d objects reach up to %d", in.Size, len(over), endOf(over, layout))
 		}
 	}
 	for _, ino := range sortedKeys(m.homes) {
 		h := m.homes[ino][0]
 		if in := h.rec.Inode; in.CutFrom != 0 && !m.touched[ino] && !h.dir.isStray(m) {
 			m.find(CutForgotten, ino.String(), m.pathOf(ino), func() {
-				size, unit := in.Size, uint64(max(in.ObjectSize, 1))
+				size, layout := in.Size, layoutOf(in)
 				m.rewrite(h, func() { in.CutFrom, in.Reach = 0, in.Size })
-				m.cutData(ino, size, unit)
+				m.cutData(ino, size, layout)
 			}, "objects between %d and %d were to be cut off", in.Size, in.CutFrom)
 		}
 	}
 }
 
-func endOf(blocks []Block, unit uint64) (end uint64) {
+func layoutOf(in *mds.InodeRecord) wire.Layout {
+	l := mds.LayoutOf(in)
+	l.ObjectSize = max(l.ObjectSize, 1)
+	return l
+}
+
+// guessLayout gives objects without an inode a layout that shows all their bytes.
+func (m *Model) guessLayout(blocks []Block) wire.Layout {
+	l := wire.PlainLayout(m.p.DataPool, m.p.ObjectSize)
 	for _, b := range blocks {
-		end = max(end, b.Index*unit+b.Size)
+		l = wire.PlainLayout(b.Pool, max(l.ObjectSize, uint32(b.Size)))
+	}
+	return l
+}
+
+func endOf(blocks []Block, layout wire.Layout) (end uint64) {
+	for _, b := range blocks {
+		end = max(end, layout.FileEnd(b.Index, b.Size))
 	}
 	return end
 }

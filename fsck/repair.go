@@ -236,24 +236,25 @@ func (m *Model) moveToStray(h *name) {
 func (m *Model) adoptData(ino wire.Ino) {
 	top := m.dir(wire.RootIno)
 	in := m.freshInode(ino, modeReg|0o600)
-	in.Pool, in.ObjectSize = m.p.DataPool, m.p.ObjectSize
-	in.Size = endOf(m.data[ino], uint64(in.ObjectSize))
+	layout := m.guessLayout(m.data[ino])
+	in.Pool, in.ObjectSize = layout.Pool, layout.ObjectSize
+	in.Size = endOf(m.data[ino], layout)
 	in.Reach, in.Sparse = in.Size, true
 	m.addHome(m.lostFound(top), m.lostName(top, ino), in)
 }
 
 // cutData removes what lies behind a byte.
-func (m *Model) cutData(ino wire.Ino, limit, unit uint64) {
+func (m *Model) cutData(ino wire.Ino, limit uint64, layout wire.Layout) {
 	var keep []Block
 	for _, b := range m.data[ino] {
-		begin, end := b.Index*unit, b.Index*unit+b.Size
-		obj := wire.DataObject(m.p.DataPool, ino, b.Index)
+		below := layout.Below(b.Index, limit)
+		obj := wire.DataObject(b.Pool, ino, b.Index)
 		switch {
-		case begin+min(b.Size, 1) > limit || begin >= limit:
+		case below == 0:
 			m.cut = append(m.cut, DataChange{Object: obj, Remove: true})
-		case end > limit:
-			m.cut = append(m.cut, DataChange{Object: obj, Size: limit - begin})
-			keep = append(keep, Block{b.Index, limit - begin})
+		case layout.FileEnd(b.Index, b.Size) > limit:
+			m.cut = append(m.cut, DataChange{Object: obj, Size: below})
+			keep = append(keep, Block{b.Index, below, b.Pool})
 		default:
 			keep = append(keep, b)
 		}

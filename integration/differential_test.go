@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -65,10 +66,13 @@ func differSetting(t *testing.T, name string, fallback uint64) uint64 {
 	return n
 }
 
-func runDifferential(t *testing.T, a, b, local string, servers []int) {
+func runDifferential(t *testing.T, a, b, local string, servers []int, only ...string) {
 	const maxReports = 3 // for each profile
 	from, scale := differSetting(t, "FROM", 1), max(1, differSetting(t, "SCALE", 1))
 	for _, profile := range differ.Profiles {
+		if len(only) > 0 && !slices.Contains(only, profile.Name) {
+			continue
+		}
 		t.Run(profile.Name, func(t *testing.T) {
 			r, err := differ.Start(a, b, local, servers)
 			must(t, err)

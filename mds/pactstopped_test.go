@@ -82,6 +82,7 @@ func TestAPromiseEndsWhenWhoWasToDecideHasStopped(t *testing.T) {
 	c := w.v.c[2]
 	c.ask(w.rename("d2/f", "d1/g", 0))
 	w.rk.w[0].until("mds.1 to be away", func() bool { return w.rk.w[1].dead })
+	delete(w.rk.mail, [2]wire.Rank{1, 2}) // else the rename may commit, and mds.1 is waited for
 	c.post(0, &wire.SessionClose{})
 	w.stops()
 }

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/capstan-fs/capstan/internal/scene"
@@ -47,8 +48,9 @@ func TestVxattrDocsAreFresh(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, name := range regexp.MustCompile(`ceph\.dir\.[a-z.]*[a-z]`).FindAllString(string(text), -1) {
-			if !slices.ContainsFunc(vxattrs[:], func(v struct{ name, says, page string }) bool { return v.name == name }) {
+		for _, name := range regexp.MustCompile(`ceph\.dir\.[a-z._]*[a-z]`).FindAllString(string(text), -1) {
+			layout := strings.HasPrefix(name, wire.DirLayoutXattr) && New(Config{}).ops.Vxattr(name).Get != nil
+			if !layout && !slices.ContainsFunc(vxattrs[:], func(v struct{ name, says, page string }) bool { return v.name == name }) {
 				t.Errorf("%s names %s, which there is not", p, name)
 			}
 		}

@@ -79,6 +79,8 @@ var exampleArgs = map[string]string{
 	"auth require":     "",
 	"auth revoke":      "web",
 	"auth token":       "--client --ttl 1h",
+	"fs add-data-pool": "fast",
+	"warmup":           "/mnt/a/dataset --jobs 16",
 	"fs dump":          "--json",
 	"fs repaired":      "0",
 	"fs set":           "ranks 2",

@@ -89,6 +89,7 @@ var fsWords = []word{
 	{use: "status", short: "Show ranks and standbys", ask: []string{"fs", "dump"}, print: printFS},
 	{use: "dump", short: "Print the file system map", ask: []string{"fs", "dump"}},
 	{use: "set ranks N", short: "Set the number of active ranks", ask: []string{"fs", "set"}, args: 2},
+	{use: "add-data-pool NAME", short: "Let layouts put file data into a pool", ask: []string{"fs", "add-data-pool"}, args: 1},
 	{use: "repaired RANK", short: "Allow a damaged rank to start again", ask: []string{"fs", "repaired"}, args: 1},
 }
 

@@ -91,18 +91,20 @@ func read(ctx context.Context, o Objects, p fsck.Params, prog Progress) (*fsck.M
 	if err := r.meanwhile(ctx, func(ctx context.Context) error { return r.objects(ctx, names) }); err != nil {
 		return nil, nil, err
 	}
-	err = r.meanwhile(ctx, func(ctx context.Context) error {
-		return o.List(ctx, p.DataPool, func(objs []wire.PGObject, done, total int) {
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			for _, ob := range objs {
-				r.m.Data(ob.Name, ob.Size)
-			}
-			r.prog("listing data", done, total)
+	for _, pool := range append([]uint32{p.DataPool}, p.AddedPools...) {
+		err = r.meanwhile(ctx, func(ctx context.Context) error {
+			return o.List(ctx, pool, func(objs []wire.PGObject, done, total int) {
+				r.mu.Lock()
+				defer r.mu.Unlock()
+				for _, ob := range objs {
+					r.m.DataIn(pool, ob.Name, ob.Size)
+				}
+				r.prog("listing data", done, total)
+			})
 		})
-	})
-	if err != nil {
-		return nil, nil, err
+		if err != nil {
+			return nil, nil, err
+		}
 	}
 	return r.m, lives, r.follow(ctx)
 }

@@ -68,6 +68,7 @@ var allowed = map[string][]string{
 	"internal/supervise":  {},
 	"internal/monlist":    {"clustermap", "internal/atomicfile", "internal/conf"},
 
+	"internal/warmup":          {},
 	"client/internal/pagebase": {"internal/chain"},
 	"internal/mountstate":      {"wire"},
 

@@ -55,7 +55,7 @@ func Fsck(ctx context.Context, e *connect.Env, opt FsckOptions) (rep *walk.Repor
 	}
 	s.barrier = in.FencedAt
 	p := fsck.Params{Rank: fsckRank, MetaPool: fs.MetaPool, DataPool: fs.DataPool, ObjectSize: uint32(e.Conf.ObjectSize), InoRanges: in.InoRanges,
-		Live: held(in.State), Now: wire.TimeOf(time.Now())}
+		AddedPools: fs.AddedPools, Live: held(in.State), Now: wire.TimeOf(time.Now())}
 	for _, r := range slices.Sorted(maps.Keys(fs.Ranks)) {
 		if o := fs.Ranks[r]; r != fsckRank && o.Created {
 			p.Others = append(p.Others, fsck.Other{Rank: r, InoRanges: o.InoRanges})

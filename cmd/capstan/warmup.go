@@ -1,0 +1,84 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/capstan-fs/capstan/internal/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/cluster/report"
+	"github.com/capstan-fs/capstan/internal/printable"
+	"github.com/capstan-fs/capstan/internal/warmup"
+)
+
+const maxWarmupJobs = 256
+
+type warmupResult struct {
+	warmup.Totals
+	Seconds float64 `json:"seconds"`
+}
+
+func (r warmupResult) String() string {
+	return fmt.Sprintf("%d files in %d directories, %s in %.1f s (%s/s)", r.Files, r.Dirs,
+		report.Size(r.Bytes), r.Seconds, report.Size(uint64(float64(r.Bytes)/r.Seconds)))
+}
+
+func warmupCmd() *cobra.Command {
+	var walk warmup.Walk
+	var asJSON bool
+	cmd := &cobra.Command{Use: "warmup PATH...", Short: "Read files into this host's cache", Args: cobra.MinimumNArgs(1),
+		Long: `Reads files and directory trees of a mount, so that a job finds them in memory. They stay cached
+until another host changes them or memory is needed. Progress goes to standard error.`,
+		RunE: func(cmd *cobra.Command, paths []string) error {
+			if walk.Jobs < 1 || walk.Jobs > maxWarmupJobs {
+				return fmt.Errorf("--jobs is %d, and must be from 1 to %d", walk.Jobs, maxWarmupJobs)
+			}
+			for _, path := range paths {
+				resolved, err := filepath.EvalSymlinks(path)
+				if err == nil {
+					_, err = localmount.Containing(resolved)
+				}
+				if err != nil {
+					return err
+				}
+			}
+			result, err := runWarmup(cmd.Context(), &walk, paths, cmd.PrintErrln)
+			switch {
+			case err != nil:
+				return fmt.Errorf("stopped after %v: %w", result, err)
+			case asJSON:
+				err = printJSON(cmd, result)
+			default:
+				_, err = fmt.Fprintln(cmd.OutOrStdout(), "warmed up", result)
+			}
+			if err == nil && result.Errors > 0 {
+				err = fmt.Errorf("%d files or directories could not be read", result.Errors)
+			}
+			return err
+		}}
+	cmd.Flags().IntVarP(&walk.Jobs, "jobs", "j", 8, "files to read at a time")
+	cmd.Flags().BoolVar(&walk.MetadataOnly, "metadata", false, "read only directories and attributes")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	return cmd
+}
+
+// runWarmup reports errors at once, and progress every two seconds.
+func runWarmup(ctx context.Context, walk *warmup.Walk, paths []string, progress func(...any)) (warmupResult, error) {
+	start, tick, failed, done := time.Now(), time.Tick(2*time.Second), make(chan error), make(chan error)
+	result := func() warmupResult { return warmupResult{walk.Totals(), time.Since(start).Seconds()} }
+	walk.OnError = func(err error) { failed <- err }
+	go func() { done <- walk.Run(ctx, paths) }()
+	for {
+		select {
+		case <-tick:
+			progress(result())
+		case err := <-failed:
+			progress(printable.Escape(err.Error()))
+		case err := <-done:
+			return result(), err
+		}
+	}
+}
