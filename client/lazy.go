@@ -45,6 +45,9 @@ func (f *File) setLazy(on bool) {
 // a lazy handle first needs it.
 func (c *Client) mayBufferShared(f *File) bool {
 	in := f.in
+	if in.cap.implemented.Has(caps.FileBuffer) {
+		return false // a revoke of Fb waits until the buffer is empty
+	}
 	lazy := f.lazy && in.cap.issued.Has(caps.FileLazy)
 	if f.lazy && !lazy && !in.cap.told.Has(caps.FileLazy) {
 		in.lastWr = c.now()
