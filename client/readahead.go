@@ -71,13 +71,16 @@ func (c *Client) readCached(k *Caller, f *File, r byteRange, page bool) ([]byte,
 	if page {
 		slack = kernelWindow
 	}
-	first := f.stream.next == 0
+	first, fetchedTo := f.stream.next == 0, f.stream.ahead
 	ahead := f.stream.advance(r, slack, window)
 	if (first || page && f.stream.ahead == 0) && c.reads.files[in] == nil {
 		return nil, nil // many handles read only once, and the kernel keeps its pages
 	}
 	file := c.reads.of(in)
 	fetches := c.planFetches(nil, in, file, byteRange{r.off / blockBytes * blockBytes, min(roundUp(r.end, blockBytes), in.attr.Size)})
+	if len(fetches) > 0 && r.end <= min(fetchedTo, f.stream.ahead) { // read-ahead was dropped: start small again
+		f.stream.run, f.stream.ahead, ahead = 0, 0, byteRange{}
+	}
 	i, j := file.overlapping(r)
 	chunks, missing := slices.Clone(file.chunks[i:j]), r.end-r.off
 	for _, ch := range chunks {

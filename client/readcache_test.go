@@ -76,7 +76,7 @@ func TestReadCacheSavesObjectReads(t *testing.T) {
 	scan("second scan", client.Caller{}, 1, 1) // the first read was not kept
 	m.write(3<<20, 10)
 	m.must(m.c.Fsync(&client.Caller{}, m.f))
-	scan("after a write", client.Caller{}, 1, 1)
+	scan("after a write", client.Caller{}, 1, 12) // the window grows again within one chunk
 	scan("O_DIRECT", client.Caller{Uncached: true}, size/4096, size/4096)
 }
 

@@ -157,6 +157,17 @@ func TestLayouts(t *testing.T) {
 		must(t, f.Close())
 		wantReadBack(t, b+"/f", data)
 	})
+	t.Run("volume-key", func(t *testing.T) {
+		key := t.TempDir() + "/web.conf"
+		c.Must("volume", "create", "web", "--size", "1G")
+		c.Must("volume", "key", "web", "--out", key)
+		must(t, setLayout(first+"/volumes", dirLayout, stripedLayout))
+		web := c.Mount("--conf", key)
+		failsWith(t, "setting a layout", setLayout(web, dirLayout, defaultLayout), unix.EPERM)
+		must(t, os.WriteFile(web+"/f", data, 0o644))
+		wantLayout(t, web+"/f", fileLayout, stripedLayout)
+		wantReadBack(t, second+"/volumes/web/f", data)
+	})
 	run("holes", func(t *testing.T, a, b string) {
 		const unit = 64 << 10
 		f, err := os.Create(a + "/f")
@@ -184,6 +195,14 @@ func TestLayouts(t *testing.T) {
 		if must(t, unix.Stat(b+"/f", &st)); st.Blocks != 3*8 {
 			t.Errorf("st_blocks is %d, want 24", st.Blocks)
 		}
+	})
+	run("failover", func(t *testing.T, a, b string) {
+		must(t, setPin(mkdir(t, a+"/d"), "1"))
+		must(t, os.WriteFile(a+"/d/f", data, 0o644))
+		c.Kill("mds.a", "mds.b")
+		c.Start()
+		wantReadBack(t, b+"/d/f", data)
+		wantNewFiles(t, b+"/d", stripedLayout)
 	})
 }
 

@@ -1,0 +1,33 @@
+package purge
+
+import (
+	"testing"
+
+	"github.com/capstan-fs/capstan/wire"
+)
+
+func TestStripedFileIsCutAndProbedAtEverySize(t *testing.T) {
+	const written = 50
+	layout := wire.Layout{Pool: 3, ObjectSize: 6, StripeUnit: 2, StripeCount: 3}
+	for size := range uint64(written) {
+		f, io := setup(t)
+		file, tr := f.write(1, 0), NewTruncator(io)
+		for off := range uint64(written) {
+			index, _, _ := layout.Locate(off)
+			f.sizes[wire.DataObject(3, 1, index)]++
+		}
+		file.Rec.SetLayout(layout)
+		file.Rec.Size = size
+		var probed, left uint64
+		tr.Start(file, written, func() {
+			io.ProbeSize(Layout{Ino: 1, Data: layout, Size: size / 2}, 90, func(n uint64) { probed = n })
+		})
+		f.settle(func() { tr.Run(7) })
+		for _, n := range f.sizes {
+			left += n
+		}
+		if probed != size || left != size {
+			t.Errorf("cut to %d: %d bytes are left, and the probe finds %d", size, left, probed)
+		}
+	}
+}
