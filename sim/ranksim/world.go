@@ -69,10 +69,11 @@ func New(n int, p Params) (*World, error) {
 	w := &World{p: p, now: 1e9, store: objects.Store{}, lines: map[[2]wire.Rank]bool{}}
 	w.fsmap = (&clustermap.FSMap{Epoch: 5, MaxRanks: uint32(n), NextInoRange: uint64(n) + 1}).Clone()
 	for i := range n {
-		w.fsmap.Ranks[wire.Rank(i)] = clustermap.RankInfo{State: clustermap.RankActive, Created: true, InoRanges: []uint64{uint64(i) + 1}}
+		w.fsmap.Ranks[wire.Rank(i)] = clustermap.RankInfo{State: clustermap.RankActive, Created: true, InoRanges: []uint64{uint64(i) + 1},
+			Daemon: clustermap.DaemonInfo{Instance: wire.Instance{Kind: wire.KindMDS, Num: uint32(i), Nonce: 1000 + uint64(i)}}}
 	}
 	for i := range n {
-		r := &rank{w: w, n: wire.Rank(i), inst: wire.Instance{Kind: wire.KindMDS, Num: uint32(i), Nonce: 1000 + uint64(i)}}
+		r := &rank{w: w, n: wire.Rank(i), inst: w.fsmap.Ranks[wire.Rank(i)].Daemon.Instance}
 		r.core = mds.New(mds.Config{Rank: r.n, Instance: r.inst, Incarnation: 1, MetaPool: 1, DataPool: 2, Create: true, InoRanges: []uint64{uint64(i) + 1},
 			Epoch: 5, CacheBytes: 16 << 30, MaxCaps: 1 << 30, LogLevel: mds.LogError, LingerNs: 200_000, SafeRideNs: 10_000_000,
 			FreezeNs: p.FreezeNs, Balance: p.Balance, BalanceNames: 8, BalanceNs: p.BalanceNs, BalanceLoad: p.BalanceLoad})
