@@ -23,9 +23,7 @@ func (c *Client) LazyIO(f *File) error {
 	if !f.in.isReg() {
 		return syscall.EINVAL
 	}
-	if f.setLazy(true); f.saved != nil {
-		f.saved.Lazy = true
-	}
+	f.setLazy(true)
 	return nil
 }
 

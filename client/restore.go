@@ -46,7 +46,6 @@ func (r *Resumption) Files() map[uint64]*File {
 		in := c.inodeFor(saved.Ino)
 		f := c.openFile(in, saved.Read, saved.Write, saved.Append)
 		f.saved, f.gen, f.errSeen, f.Direct = saved, saved.Life, saved.ErrorsSeen, saved.Direct
-		f.setLazy(f.lazy || saved.Lazy)
 		in.known, in.name, in.cap.surrendered = true, saved.Name.String(), in.isDir()
 		in.lastRd, in.lastWr = 0, 0 // it wants no caps before its next use
 		if in.mapping != nil && in.saved.record.Mapped {

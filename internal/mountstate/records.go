@@ -101,7 +101,6 @@ type File struct {
 
 	Read, Write, Append, Direct bool
 	Name                        Name // at the open
-	Lazy                        bool // by ioctl
 }
 
 // Lock is a granted file lock or, with the type wire.LockUnlock, an unlock without a reply.
