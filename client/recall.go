@@ -5,6 +5,10 @@ import "github.com/capstan-fs/capstan/wire"
 // onRecall gives caps back until the rank's target is met, least recently used first: those of
 // inodes that the kernel has forgotten, then those of inodes that it knows and nobody has open.
 func (c *Client) onRecall(s *session, m *wire.Recall) {
+	if m.Unused != nil {
+		c.releaseUnused(s, m.Unused)
+		return
+	}
 	excess := c.capsOf(s) - int(m.Max)
 	for in := range c.idle.heldFrom(s) {
 		if excess <= 0 {
@@ -56,6 +60,7 @@ func (c *Client) surrender(in *Inode) bool {
 	if in.cap.id == 0 || in.refs > 0 || in.unsettled() || in.redo > 0 || len(in.locks) > 0 || in.at.state != sessOpen {
 		return false
 	}
+	c.sendAtimeOf(in)
 	in.unlist()
 	in.cap.pending, in.cap.surrendered, in.unplaced = 0, true, false
 	c.revoke(in)

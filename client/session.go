@@ -92,6 +92,7 @@ func (s *session) send(tid uint64, m wire.Message) {
 	if s.link == nil {
 		return
 	}
+	m = withUnlinkOp(m)
 	s.trace("send", m)
 	if err := s.link.Send(tid, m); err != nil {
 		s.c.log.Debug().Err(err).Int32("rank", int32(s.num)).Msg("send to rank")

@@ -54,6 +54,7 @@ func (in *Inode) unsettled() bool {
 
 // drop forgets an inode and queues the release of its cap.
 func (c *Client) drop(in *Inode) {
+	c.sendAtimeOf(in)
 	in.unlist()
 	delete(c.inodes, in.ino)
 	c.tickets.forget(in.ino)

@@ -35,6 +35,9 @@ func (r *Rank) fromClient(ev *Event) {
 	case *wire.Reconnect:
 		r.recovery.OnReconnect(id, ev.Tid, m)
 	case *wire.Request:
+		if m.Op == wire.OpUnlinkUnused {
+			m.Op = wire.OpUnlink
+		}
 		switch m.Tid = wire.Tid(ev.Tid); {
 		case s == nil || s.Ending():
 			r.sessions.NoSession(id, ev.Tid)

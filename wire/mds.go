@@ -156,6 +156,8 @@ type Evicted struct {
 type Recall struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Max      uint32
+
+	Unused *Unused `wire:"optional"` // also release this inode's cap, unless the client uses it
 }
 
 // Safe is the watermark of section 7: everything ≤ Tid that it covers is durable, requests
@@ -195,10 +197,13 @@ const (
 	OpGetvxattr               // Ino, Xname: a virtual xattr → Reply.Value
 	OpAtime                   // Atimes, of which the first is of Ino → Reply.Skipped
 	OpQuota                   // Ino = directory; Quota → Reply.Quota
+	// OpUnlinkUnused is OpUnlink with Expect.Unused. An older rank would ignore that field.
+	OpUnlinkUnused
 )
 
 var opNames = [...]string{"?", "lookup", "getattr", "readdir", "open", "create", "mkdir", "mknod", "symlink", "link",
-	"unlink", "rmdir", "rename", "setattr", "setxattr", "rmxattr", "getxattrs", "setlk", "getlk", "tmpfile", "statfs", "getvxattr", "atime", "quota"}
+	"unlink", "rmdir", "rename", "setattr", "setxattr", "rmxattr", "getxattrs", "setlk", "getlk", "tmpfile", "statfs", "getvxattr", "atime", "quota",
+	"unlink-unused"}
 
 func (o Op) String() string {
 	if int(o) < len(opNames) {
@@ -211,7 +216,8 @@ func (o Op) String() string {
 // the client until safe. File locks are not journaled (4.13): they do not count.
 func (o Op) Mutates() bool {
 	switch o {
-	case OpCreate, OpMkdir, OpMknod, OpSymlink, OpLink, OpUnlink, OpRmdir, OpRename, OpSetattr, OpSetxattr, OpRmxattr, OpTmpfile:
+	case OpCreate, OpMkdir, OpMknod, OpSymlink, OpLink, OpUnlink, OpRmdir, OpRename, OpSetattr, OpSetxattr, OpRmxattr, OpTmpfile,
+		OpUnlinkUnused:
 		return true
 	}
 	return false

@@ -7,6 +7,8 @@ type Expect struct {
 	Name     *Ino     // unlink, rmdir, rename: the inode of Name, 0 for none; nil: any
 	NewName  *Ino     // rename: the same for NewName
 	Owner    bool     // setattr, setxattr, rmxattr: the request's UID owns the inode
+
+	Unused *Unused `wire:"optional"` // unlink; it has its own errors
 }
 
 // InodeFlags are the flags of chattr(1), with Linux's values.

@@ -68,7 +68,12 @@ func TestEveryTruncationIsRefused(t *testing.T) {
 // older program sent under the same version byte, or what a hostile one sent to buy memory.
 func TestNilAndShortRecordsAreRefused(t *testing.T) {
 	for typ := range Types() {
-		fields := reflect.TypeOf(Types()[typ]()).Elem().NumField() - 1
+		fields := -1
+		for f := range reflect.TypeOf(Types()[typ]()).Elem().Fields() {
+			if fieldLevel(f) == Level1 {
+				fields++
+			}
+		}
 		for _, b := range [][]byte{{1, 0xc0}, {1, 0x91, 0}, {1, 0x80}} {
 			if _, err := Decode(typ, b); err == nil && !(fields == 1 && b[1] == 0x91) {
 				t.Errorf("%v: %x is taken", typ, b)

@@ -64,6 +64,8 @@ type InodeChange struct {
 	_msgpack  struct{} `msgpack:",as_array"`
 	Ino       Ino
 	Lost, Got NameAt
+
+	Unused *Unused `wire:"optional"` // the condition of an unlink
 }
 
 // Ascent is a part of the way from a directory up to the root, as far as one rank has it: from From up to

@@ -33,7 +33,7 @@ func (d *Daemon) sendPeers(list []mds.PeerSend) {
 			d.wg.Add(1)
 			go d.keepLine(line)
 		}
-		if m, is := p.Msg.(*wire.DirLock); is && line.conn != nil && line.conn.Level() == wire.Level1 {
+		if m, is := p.Msg.(interface{ AtLevel1() wire.Message }); is && line.conn != nil && line.conn.Level() == wire.Level1 {
 			p.Msg = m.AtLevel1()
 		}
 		if line.conn == nil || p.Msg == nil {

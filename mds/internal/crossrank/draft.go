@@ -50,7 +50,9 @@ func (t *transaction) draft() errno.Code {
 		d.failIf(namespace.Rebound(q, was.Ino, 0), errno.EAGAIN)
 		d.failIf(was.Type == record.ModeDir, errno.EISDIR)
 		d.name(name, was, wire.Lead{})
-		d.inode(was, name, link{})
+		if d.inode(was, name, link{}); was.Ino != 0 {
+			d.at(was.At).Inodes[0].Unused = q.Condition()
+		}
 	case wire.OpLink:
 		target := t.located(wire.Lead{Ino: q.Other, At: t.Env.Rank})
 		d.failIf(was.Ino != 0, errno.EEXIST)

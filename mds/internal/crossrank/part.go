@@ -155,6 +155,12 @@ func (p *part) planInode(q *request.Request, x *inodeChange) (e errno.Code) {
 	if e != errno.OK || x.in.Frozen {
 		return cmp.Or(e, errno.EAGAIN)
 	}
+	if x.Unused != nil && !p.committed {
+		if e = p.Strays.CheckUnused(x.in, p.prepare.Client, x.Unused); e != errno.OK {
+			return e
+		}
+		q.Locks.X(&x.in.Lock[cache.LockAuth]) // no open between the vote and the commit
+	}
 	if p.LockLinks(q, x.in); !p.has(x.in.Primary()) {
 		q.Locks.X(&q.PinDentry(x.in.Primary()).Lock[0])
 	}

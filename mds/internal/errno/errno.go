@@ -34,8 +34,10 @@ const (
 	ENODATA      Code = 61
 	EOPNOTSUPP   Code = 95
 	ETIMEDOUT    Code = 110
+	EINPROGRESS  Code = 115
 	ESTALE       Code = 116
 	EDQUOT       Code = 122
+	ECANCELED    Code = 125
 )
 
 // States, which no reply carries.

@@ -33,6 +33,10 @@ func (s unlink) Plan(q *request.Request) (e errno.Code) {
 	if q.In, e = q.Follow(dn); e != errno.OK || q.In.IsDir() && !rmdir { // Apply answers EISDIR
 		return e
 	}
+	if e = s.Strays.CheckUnused(q.In, q.Session.ID(), q.Condition()); e != errno.OK && !q.Replayed {
+		q.DependOn(&q.In.Stamp)
+		return e
+	}
 	s.LockEntries(q, dn.Parent())
 	return s.PlanUnlink(q, q.In)
 }
