@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -69,7 +70,7 @@ type Cache struct {
 	dentries   int
 	idle       []*Dentry // null dentries that may be unused
 	dirty      []*Dir    // by since
-	indexWaits []indexWait
+	indexWaits waits.List
 	partial    map[*Dentry]*record.History // replayed records that lack a large list
 	seek       *Dentry                     // the key of searches by cookie, which would otherwise be allocated
 

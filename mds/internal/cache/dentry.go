@@ -6,6 +6,7 @@ import (
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/stamp"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -33,7 +34,7 @@ type Dentry struct {
 
 // dentryExtra holds the fields that few dentries use.
 type dentryExtra struct {
-	waiters []func() // of a bare dentry whose inode is being read
+	waiters waits.List // of a bare dentry whose inode is being read
 	charged bool
 	charge  record.Charge
 	rstat   record.Rstat // of a foreign directory

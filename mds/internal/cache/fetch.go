@@ -23,7 +23,7 @@ func (d *Dir) Reading() bool {
 }
 
 // OnRead runs fn when the next Fetch or FetchHeader of d ends.
-func (d *Dir) OnRead(fn func()) { d.waiters = append(d.waiters, fn) }
+func (d *Dir) OnRead(fn func()) { d.waiters.Wait(fn) }
 
 // WhenComplete runs fn once d is complete, which may be at once.
 func (c *Cache) WhenComplete(d *Dir, fn func()) {
@@ -31,7 +31,7 @@ func (c *Cache) WhenComplete(d *Dir, fn func()) {
 		fn()
 		return
 	}
-	d.waiters = append(d.waiters, func() { c.WhenComplete(d, fn) }) // a header read wakes it too
+	d.waiters.Wait(func() { c.WhenComplete(d, fn) }) // a header read wakes it too
 	c.Fetch(d)
 }
 
@@ -106,21 +106,13 @@ func (c *Cache) fetched(d *Dir, h record.Header) {
 			c.noteIdle(dn) // none could be dropped during the fetch
 		}
 	}
-	c.runWaiters(d)
+	d.waiters.Wake()
 	if d.in.stub {
 		return
 	}
 	c.host.Fetched(d)
 	c.Touch(d.in)
 	c.host.Released(d.in)
-}
-
-func (c *Cache) runWaiters(d *Dir) {
-	w := d.waiters
-	d.waiters = nil
-	for _, fn := range w {
-		fn()
-	}
 }
 
 // FetchHeader starts to read only the header of d.
@@ -148,7 +140,7 @@ func (c *Cache) FetchHeader(d *Dir) {
 			}
 		}
 		c.loadHeader(d, h)
-		c.runWaiters(d)
+		d.waiters.Wake()
 		c.Touch(d.in)
 		c.host.Released(d.in)
 	})

@@ -190,32 +190,18 @@ func (c *Cache) indexEntries(d *Dir) (entries []inonum.Entry) {
 	return entries
 }
 
-type indexWait struct {
-	dn *Dentry
-	fn func()
-}
-
 // WhenIndexed flushes dn and runs fn once its dirfrag and the index have it.
 func (c *Cache) WhenIndexed(dn *Dentry, fn func()) {
 	if !dn.dirty || dn.dropped {
 		fn()
 		return
 	}
-	c.indexWaits = append(c.indexWaits, indexWait{dn, fn})
+	c.indexWaits.Wait(func() { c.WhenIndexed(dn, fn) })
 	c.Flush(dn.dir)
 }
 
 // RunIndexWaits continues those waits at the end of a step.
-func (c *Cache) RunIndexWaits() {
-	if len(c.indexWaits) == 0 {
-		return
-	}
-	list := c.indexWaits
-	c.indexWaits = nil
-	for _, w := range list {
-		c.WhenIndexed(w.dn, w.fn)
-	}
-}
+func (c *Cache) RunIndexWaits() { c.indexWaits.Wake() }
 
 // IndexDirs writes the index entries of all dirty directories, once other ranks depend on them. An
 // old entry of a directory and a new one of its former ancestor could form a cycle.

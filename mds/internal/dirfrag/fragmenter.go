@@ -22,6 +22,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/update"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -244,7 +245,7 @@ func (f *Fragmenter) crowded(a, b *cache.Dentry) bool {
 
 // Dissolve removes all fragments of an empty directory. Their inodes must be cached.
 func (f *Fragmenter) Dissolve(d *cache.Dir) {
-	var waiters []func()
+	var waiters waits.List
 	if m := f.moveOf(d); m != nil {
 		waiters, m.waiters = m.waiters, nil // woken sooner, they would resume the move
 		f.dropMove(m)
@@ -263,7 +264,5 @@ func (f *Fragmenter) Dissolve(d *cache.Dir) {
 		}
 		f.host.RemoveFrags(d, gone...)
 	}
-	for _, fn := range waiters {
-		fn()
-	}
+	waiters.Wake()
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 )
 
 // Limits of one batch, which keep a step short.
@@ -25,7 +26,7 @@ type move struct {
 	busy    bool        // it waits for I/O
 	ended   bool
 	indexed bool // the index has the new places; other ranks need that before src is removed
-	waiters []func()
+	waiters waits.List
 }
 
 func (f *Fragmenter) moveOf(d *cache.Dir) *move {
@@ -44,7 +45,7 @@ func (f *Fragmenter) State(d *cache.Dir) (moving, ready bool) {
 // AfterMove runs fn when the move in d stops. Resume must have returned nil.
 func (f *Fragmenter) AfterMove(d *cache.Dir, fn func()) {
 	m := f.moveOf(d)
-	m.waiters = append(m.waiters, fn)
+	m.waiters.Wait(fn)
 }
 
 // Resume returns nil unless the header of d names a move whose dirfrags must be read first.
@@ -106,10 +107,7 @@ func (f *Fragmenter) readyMove(m *move) {
 	m.ready = true
 	m.d.SetSource(m.src)
 	f.takeNulls(m)
-	for _, fn := range m.waiters {
-		fn()
-	}
-	m.waiters = nil
+	m.waiters.Wake()
 }
 
 // targets lists the fragments that receive entries; nil is the directory itself.
@@ -158,9 +156,7 @@ func (f *Fragmenter) dropMove(m *move) {
 		f.cache.Unpin(in)
 	}
 	f.moves = slices.DeleteFunc(f.moves, func(x *move) bool { return x == m })
-	for _, fn := range m.waiters {
-		fn()
-	}
+	m.waiters.Wake()
 }
 
 // MoveBatch works on one batch and reports whether it did. A move waits until its last batch is
@@ -245,21 +241,18 @@ func (f *Fragmenter) moveSome(m *move) {
 
 // indexNames runs fn once the index has the current entries of the dirfrags.
 func (f *Fragmenter) indexNames(in []*cache.Inode, fn func()) {
-	left := 1
-	done := func() {
-		if left--; left == 0 {
-			fn()
-		}
-	}
+	var dirty []*cache.Dentry
 	for _, at := range in {
-		for _, dn := range slices.Clone(at.Dir().DirtyDentries()) {
-			if dn.Kind() == record.Primary && !dn.Indexed() {
-				left++
-				f.cache.WhenIndexed(dn, done)
-			}
+		dirty = append(dirty, at.Dir().DirtyDentries()...)
+	}
+	done := waits.Countdown(len(dirty), fn)
+	for _, dn := range dirty {
+		if dn.Kind() == record.Primary && !dn.Indexed() {
+			f.cache.WhenIndexed(dn, done)
+		} else {
+			done()
 		}
 	}
-	done()
 }
 
 // takeNulls moves the null dentries that clients or requests depend on.

@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -18,7 +19,7 @@ import (
 // on, so ranks that recover together do not wait for each other.
 type search struct {
 	queries       confine.Queries
-	retries       []func()
+	retries       waits.List
 	retry, expiry timer.Timer
 	giveUp        int64    // when a recovering rank stops waiting for other ranks; 0: it has not waited
 	names         []string // scratch
@@ -145,7 +146,7 @@ func (g *Guard) find(scope confine.Scope, ino wire.Ino, wanted func() bool, done
 			if in.Position == confine.Unknown {
 				g.giveUp = timer.Earliest(g.giveUp, g.Env.Now+recoveryNs)
 			}
-			g.retries = append(g.retries, try)
+			g.retries.Wait(try)
 			g.Env.Timers.Advance(&g.retry, g.Env.Now+retryNs)
 		})
 	}
@@ -255,11 +256,8 @@ func (g *Guard) Handle(from wire.Rank, msg wire.Message) bool {
 func (g *Guard) Tick() {
 	g.queries.Expire(g.Env.Now)
 	g.Env.Timers.Set(&g.expiry, g.queries.Due())
-	if retries := g.retries; g.retry.Due(g.Env.Now) {
-		g.retries = nil
+	if g.retry.Due(g.Env.Now) {
 		g.Env.Timers.Stop(&g.retry)
-		for _, try := range retries {
-			try()
-		}
+		g.retries.Wake()
 	}
 }

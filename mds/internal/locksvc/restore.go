@@ -140,7 +140,7 @@ func (x *Service) resumeImports(roots []wire.Ino) {
 	slices.Sort(roots)
 	roots = slices.Compact(roots)
 	x.importing += len(roots) + 1
-	x.afterImport = append(x.afterImport, func() {
+	x.afterImport.Wait(func() {
 		x.Graph.Thaw()
 		for _, in := range slices.Clone(x.files) {
 			x.changed(in, table(in).Settle(), 0)

@@ -45,7 +45,7 @@ func (m *Migrator) onOffer(from wire.Rank, msg *wire.Export) {
 	}
 	row := m.journalRow(rec)
 	if old != nil {
-		row.TakeWaiters(old)
+		row.List = old.List
 	}
 	m.Hooks.Accept(row)
 }

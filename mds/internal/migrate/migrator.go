@@ -30,6 +30,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/update"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -105,7 +106,7 @@ type Migrator struct {
 
 	exports   map[wire.Ino]*export
 	exported  []*cache.Inode // roots that leave the cache once their requests have ended
-	callbacks []func()       // of ended moves
+	callbacks waits.List     // of ended moves
 	trimmedAt journal.Pos    // the journal's end after the last trim of this step
 	counts    Counts
 }
@@ -172,7 +173,7 @@ func (m *Migrator) PeerUp(to wire.Rank) {
 			m.accept(row)
 			m.send(to, &wire.ExportAsk{Ino: row.Ino, Attempt: row.Attempt})
 		case row.Is(record.Exported):
-			if m.announce(row); row.Awaited() {
+			if m.announce(row); len(row.List) > 0 {
 				m.Peers.Send(to, 0, &wire.GiveBack{Ino: row.Ino})
 			}
 		}

@@ -109,7 +109,7 @@ func (m *move) report(q *request.Request, e errno.Code) errno.Code {
 		e = errno.ESTALE
 	}
 	if e != errno.Parked {
-		m.Log.WhenDurable(q.Pos, func() { m.callbacks = append(m.callbacks, func() { m.done(e) }) })
+		m.Log.WhenDurable(q.Pos, func() { m.callbacks.Wait(func() { m.done(e) }) })
 	}
 	return e
 }

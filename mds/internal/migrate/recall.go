@@ -20,7 +20,7 @@ func (m *Migrator) Recall(q *request.Request, dn *cache.Dentry) errno.Code {
 	if e != errno.OK {
 		return e
 	}
-	if !row.Awaited() { // later requests ask again, since this answer may be older than they are
+	if len(row.List) == 0 { // later requests ask again, since this answer may be older than they are
 		m.Peers.Send(row.Rank, 0, &wire.GiveBack{Ino: row.Ino})
 		row.Wait(func() { state.refusal = errno.Code(row.Refusal) })
 	}

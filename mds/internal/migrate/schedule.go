@@ -48,11 +48,8 @@ func (m *Migrator) Run() {
 	for _, in := range m.exported {
 		m.Cache.Forget(in)
 	}
-	callbacks := m.callbacks
-	m.exported, m.callbacks = nil, nil
-	for _, fn := range callbacks {
-		fn()
-	}
+	m.exported = nil
+	m.callbacks.Wake()
 	m.Requests.Settle()
 }
 

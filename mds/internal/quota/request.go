@@ -84,7 +84,7 @@ func (s *Service) grant(q *request.Request, need wire.QuotaAmount) (wire.QuotaAm
 		}
 		s.recall(a)
 	}
-	a.waiters = append(a.waiters, q.Waker())
+	a.waiters.Wait(q.Waker())
 	return wire.QuotaAmount{}, q.Park(Wait)
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/mds/internal/update"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -59,7 +60,7 @@ type account struct {
 	phase    phase
 	seq      uint64 // of the last recall
 	deadline int64  // of the recall; after the read, when the account is idle
-	waiters  []func()
+	waiters  waits.List
 }
 
 // New returns a service without accounts.
@@ -134,16 +135,9 @@ func (s *Service) readUsage(a *account, rereads int) {
 			s.readUsage(a, rereads-1)
 		default:
 			a.phase, a.deadline = read, s.Env.Now+idleNs
-			a.wake()
+			a.waiters.Wake()
 		}
 	})
-}
-
-func (a *account) wake() {
-	for _, wake := range a.waiters {
-		wake()
-	}
-	a.waiters = nil
 }
 
 // Run repeats recalls, and closes the accounts that are idle or whose directory has left.
@@ -164,7 +158,7 @@ func (s *Service) sweep() {
 			a.recall()
 			a.seq = 0
 			s.sendRecalls(a)
-			a.wake()
+			a.waiters.Wake()
 		case resting && !idle:
 			next = timer.Earliest(next, a.deadline)
 		default:

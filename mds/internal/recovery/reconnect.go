@@ -51,10 +51,7 @@ func (r *Recovery) startReconnect() {
 			r.evictSilent(s, sessions.ReasonFenced)
 		}
 	}
-	for _, handle := range r.early {
-		handle()
-	}
-	r.early = nil
+	r.early.Wake()
 	r.checkWindow()
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/update"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -95,7 +96,7 @@ type Recovery struct {
 	InoFloor  wire.Ino
 
 	clients map[*sessions.Session]*client // nil unless recovery is running
-	early   []func()                      // handle the messages that arrived during replay
+	early   waits.List                    // handle the messages that arrived during replay
 	held    []heldRequest                 // new requests
 	window  window
 
@@ -115,7 +116,7 @@ func (r *Recovery) Start() {
 func (r *Recovery) Running() bool { return r.clients != nil }
 
 // AfterReplay calls fn when reconnect begins. No session is known before.
-func (r *Recovery) AfterReplay(fn func()) { r.early = append(r.early, fn) }
+func (r *Recovery) AfterReplay(fn func()) { r.early.Wait(fn) }
 
 func (r *Recovery) activate() {
 	clients, held := r.clients, r.held

@@ -7,6 +7,7 @@ import (
 
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -108,14 +109,12 @@ func (r *Recovery) createSystemDirs() {
 
 // loadStrays reads the stray directories. Their inodes must be purged, unless a client reclaims them.
 func (r *Recovery) loadStrays() {
-	left := wire.SystemShards
+	loaded := waits.Countdown(wire.SystemShards, func() {
+		r.Inos.Refill()
+		r.resolve()
+	})
 	for i := range wire.SystemShards {
-		r.Cache.WhenComplete(r.Cache.StrayDir(wire.Ino(i)), func() {
-			if left--; left == 0 {
-				r.Inos.Refill()
-				r.resolve()
-			}
-		})
+		r.Cache.WhenComplete(r.Cache.StrayDir(wire.Ino(i)), loaded)
 	}
 }
 

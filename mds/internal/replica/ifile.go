@@ -90,7 +90,7 @@ func (f *FragStats) ReadLock(in *cache.Inode) (l *locker.Lock, ready bool) {
 // Wait calls fn when ReadLock is ready.
 func (f *FragStats) Wait(in *cache.Inode, fn func()) {
 	o := f.original(in.Ino())
-	o.waiters = append(o.waiters, fn)
+	o.waiters.Wait(fn)
 }
 
 // Awaits returns a rank whose fragments of a directory are not counted yet, or NoRank.
@@ -241,9 +241,7 @@ func (f *FragStats) hasFrags(dir wire.Ino) bool {
 
 func (f *FragStats) wake(o *original) {
 	if f.ready(o) {
-		for _, fn := range o.waiters {
-			f.p.m.later(fn)
-		}
+		f.p.m.deferred = append(f.p.m.deferred, o.waiters...)
 		o.waiters = nil
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -25,7 +26,7 @@ import (
 type Row struct {
 	record.Subtree
 	version uint64
-	waitList
+	waits.List
 
 	// Exported.
 	Acknowledged bool   // the importer knows the outcome
@@ -47,26 +48,6 @@ func (m *Row) Version() uint64 { return m.version }
 
 // Is reports whether m, which may be nil, is in the given state.
 func (m *Row) Is(state record.SubtreeState) bool { return m != nil && m.State == state }
-
-type waitList struct{ waiters []func() }
-
-// Wait runs fn at the next Wake.
-func (m *waitList) Wait(fn func()) { m.waiters = append(m.waiters, fn) }
-
-// Awaited reports whether anything waits.
-func (m *waitList) Awaited() bool { return len(m.waiters) > 0 }
-
-// TakeWaiters inherits the waiters of the row that m replaces.
-func (m *Row) TakeWaiters(old *Row) { m.waiters = old.waiters }
-
-// Wake runs the waiters.
-func (m *waitList) Wake() {
-	w := m.waiters
-	m.waiters = nil
-	for _, fn := range w {
-		fn()
-	}
-}
 
 // Local reports whether the directory is this rank's. m may be nil.
 func (m *Row) Local() bool { return m == nil || m.State == record.Imported }

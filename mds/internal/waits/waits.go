@@ -1,5 +1,5 @@
-// Package waits lets a component say whom its work waits for. Every wait has a named blocker (L1),
-// which `capstan why` links with those of mounts and OSDs.
+// Package waits keeps the callbacks of work that waits, and lets a component say whom it waits for.
+// Every wait has a named blocker (L1), which `capstan why` links with those of mounts and OSDs.
 package waits
 
 import (
@@ -27,4 +27,31 @@ func Rank(n wire.Rank, format string, args ...any) []Blocker {
 // OSDs names object I/O for an inode.
 func OSDs(ino wire.Ino, format string, args ...any) []Blocker {
 	return []Blocker{{Kind: "object", Ino: ino.String(), Text: "the OSDs: " + fmt.Sprintf(format, args...)}}
+}
+
+// List holds the callbacks that wait for one event.
+type List []func()
+
+// Wait runs fn at the next Wake.
+func (l *List) Wait(fn func()) { *l = append(*l, fn) }
+
+// Wake runs the callbacks in order. Those that they add wait for the next Wake.
+func (l *List) Wake() {
+	woken := *l
+	*l = nil
+	for _, fn := range woken {
+		fn()
+	}
+}
+
+// Countdown returns a function whose nth call runs done. If n is 0, it runs done at once.
+func Countdown(n int, done func()) func() {
+	if n == 0 {
+		done()
+	}
+	return func() {
+		if n--; n == 0 {
+			done()
+		}
+	}
 }
