@@ -15,7 +15,6 @@ type (
 )
 
 type inodeRec struct {
-	_msgpack   struct{} `msgpack:",as_array"`
 	Ino        wire.Ino
 	Mode       uint32
 	UID, GID   uint32
@@ -50,39 +49,34 @@ type inodeRoom struct {
 }
 
 type inodeDisk struct {
-	_msgpack struct{} `msgpack:",as_array"`
 	inodeRec
 	inodeRoom
 	TimeSeq uint32
 }
 
 type rangeRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Session  SessionKey
-	Max      uint64
+	Session SessionKey
+	Max     uint64
 }
 
 type backRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Dir      wire.Ino
-	Name     string
+	Dir  wire.Ino
+	Name string
 }
 
 type dentryRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Version  uint64
-	Hash     uint64
-	Kind     dentryKind
-	Ino      wire.Ino
-	Type     uint32
-	Inode    *inodeDisk
-	Charge   *chargeRec
-	Nest     *nestRec
-	At       int32
+	Version uint64
+	Hash    uint64
+	Kind    dentryKind
+	Ino     wire.Ino
+	Type    uint32
+	Inode   *inodeDisk
+	Charge  *chargeRec
+	Nest    *nestRec
+	At      int32
 }
 
 type nestRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
 	RBytes   uint64
 	RFiles   uint64
 	RSubdirs uint64
@@ -90,18 +84,16 @@ type nestRec struct {
 }
 
 type chargeRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Bytes    uint64
+	Bytes uint64
 }
 
 type headerRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Version  uint64
-	Entries  uint64
-	Subdirs  uint64
-	Mtime    wire.Time
-	Ctime    wire.Time
-	Change   uint64
+	Version uint64
+	Entries uint64
+	Subdirs uint64
+	Mtime   wire.Time
+	Ctime   wire.Time
+	Change  uint64
 	nestRec
 	Of    wire.Ino
 	Frags uint32
@@ -110,7 +102,6 @@ type headerRec struct {
 }
 
 type entryRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
 	Session  SessionKey
 	Tid      wire.Tid
 	Ino      wire.Ino
@@ -126,22 +117,19 @@ type entryRec struct {
 }
 
 type entryDentry struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Dir      wire.Ino
-	Name     string
-	Rec      []byte
+	Dir  wire.Ino
+	Name string
+	Rec  []byte
 
 	Delta *DeltaRecord `wire:"optional"`
 }
 
 type entryHeader struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Dir      wire.Ino
-	Rec      []byte
+	Dir wire.Ino
+	Rec []byte
 }
 
 type sessionRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
 	Instance wire.Instance
 	Host     string
 	Oldest   wire.Tid
@@ -149,7 +137,6 @@ type sessionRec struct {
 }
 
 type tablesRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
 	Sessions []sessionRec
 	InoEnd   wire.Ino
 	InoMax   wire.Ino
@@ -159,41 +146,37 @@ type tablesRec struct {
 }
 
 type doneReq struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Tid      wire.Tid
-	Ino      wire.Ino
+	Tid wire.Tid
+	Ino wire.Ino
 }
 
 type moveRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Ino      wire.Ino
-	State    moveState
-	Rank     wire.Rank
-	Attempt  uint64
-	Named    bool
-	Parent   wire.Ino
-	Name     string
-	Path     string
-	Pin      int32
-	Dentry   []byte
-	Header   []byte
-	Bounds   []wire.Bound
+	Ino     wire.Ino
+	State   moveState
+	Rank    wire.Rank
+	Attempt uint64
+	Named   bool
+	Parent  wire.Ino
+	Name    string
+	Path    string
+	Pin     int32
+	Dentry  []byte
+	Header  []byte
+	Bounds  []wire.Bound
 }
 
 type partRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	State    partState
-	By       wire.Rank
-	ID       uint64
-	Left     []wire.Rank
-	Path     string
-	Part     []byte
+	State partState
+	By    wire.Rank
+	ID    uint64
+	Left  []wire.Rank
+	Path  string
+	Part  []byte
 }
 
 type indexRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Dir      wire.Ino
-	Name     string
+	Dir  wire.Ino
+	Name string
 }
 
 func (*dentryRec) WireVersion() byte { return record.DentryVersion }

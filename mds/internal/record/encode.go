@@ -200,8 +200,7 @@ func (m *Subtree) put(b []byte) []byte {
 	b = putInt(b, int64(m.Pin))
 	b = putBytes(b, m.Dentry)
 	b = putArray(putBytes(b, m.Header), len(m.Bounds))
-	for i := range m.Bounds {
-		x := &m.Bounds[i]
+	for _, x := range m.Bounds {
 		b = putInt(putUint(putArray(b, 6), uint64(x.Ino)), int64(x.Rank))
 		b = putUint(putUint(b, x.Attempt), uint64(x.Parent))
 		b = putString(putString(b, x.Name), x.Path)

@@ -92,8 +92,7 @@ func putKVs(b []byte, kvs []wire.KV) []byte {
 func putNested(b []byte, put func([]byte) []byte) []byte {
 	at := len(b)
 	b = put(append(b, 0xc6, 0, 0, 0, 0))
-	n := len(b) - at - 5
-	b[at+1], b[at+2], b[at+3], b[at+4] = byte(n>>24), byte(n>>16), byte(n>>8), byte(n)
+	binary.BigEndian.PutUint32(b[at+1:], uint32(len(b)-at-5))
 	return b
 }
 
