@@ -2,12 +2,13 @@ package record
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Records are decoded by reflection but encoded by hand. Every update encodes several, and
-// reflection would cost more than the rest of a create.
+// Records are decoded by reflection. Those of every update are encoded by hand, because reflection
+// would cost more than the rest of a create.
 
 func putArray(b []byte, n int) []byte {
 	switch {
@@ -110,4 +111,18 @@ func putList[T any](b []byte, list []T, put func(*T, []byte) []byte) []byte {
 		b = put(&list[i], b)
 	}
 	return b
+}
+
+// putRecord encodes a rare record by reflection, without its version byte.
+func putRecord(b []byte, rec any) []byte {
+	out, _ := wire.Append(b, rec) // it never fails
+	return slices.Delete(out, len(b), len(b)+1)
+}
+
+// orEmpty makes putRecord store a nil list as an empty one.
+func orEmpty[T any](list []T) []T {
+	if list == nil {
+		return []T{}
+	}
+	return list
 }
