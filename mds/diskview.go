@@ -14,6 +14,17 @@ type (
 	partState  uint8
 )
 
+// These have no field of a type of this package, so they need not repeat their fields.
+type (
+	backRec     record.Backpointer
+	nestRec     record.Rstat
+	chargeRec   record.Charge
+	indexRec    record.Location
+	doneReq     record.Completed
+	entryHeader record.EntryHeader
+	entryDentry record.EntryDentry
+)
+
 type inodeRec struct {
 	Ino        wire.Ino
 	Mode       uint32
@@ -59,11 +70,6 @@ type rangeRec struct {
 	Max     uint64
 }
 
-type backRec struct {
-	Dir  wire.Ino
-	Name string
-}
-
 type dentryRec struct {
 	Version uint64
 	Hash    uint64
@@ -74,17 +80,6 @@ type dentryRec struct {
 	Charge  *chargeRec
 	Nest    *nestRec
 	At      int32
-}
-
-type nestRec struct {
-	RBytes   uint64
-	RFiles   uint64
-	RSubdirs uint64
-	RCtime   wire.Time
-}
-
-type chargeRec struct {
-	Bytes uint64
 }
 
 type headerRec struct {
@@ -116,19 +111,6 @@ type entryRec struct {
 	Parts    []partRec
 }
 
-type entryDentry struct {
-	Dir  wire.Ino
-	Name string
-	Rec  []byte
-
-	Delta *DeltaRecord `wire:"optional"`
-}
-
-type entryHeader struct {
-	Dir wire.Ino
-	Rec []byte
-}
-
 type sessionRec struct {
 	Instance wire.Instance
 	Host     string
@@ -143,11 +125,6 @@ type tablesRec struct {
 	Owing    []wire.Ino
 	Moves    []moveRec
 	Parts    []partRec
-}
-
-type doneReq struct {
-	Tid wire.Tid
-	Ino wire.Ino
 }
 
 type moveRec struct {
@@ -174,18 +151,11 @@ type partRec struct {
 	Part  []byte
 }
 
-type indexRec struct {
-	Dir  wire.Ino
-	Name string
-}
-
 func (*dentryRec) WireVersion() byte { return record.DentryVersion }
 func (*headerRec) WireVersion() byte { return record.HeaderVersion }
 func (*entryRec) WireVersion() byte  { return record.EntryVersion }
 
-func (v *nestRec) String() string {
-	return (&record.Rstat{RBytes: v.RBytes, RFiles: v.RFiles, RSubdirs: v.RSubdirs, RCtime: v.RCtime}).String()
-}
+func (v *nestRec) String() string { return (*record.Rstat)(v).String() }
 
 // Over reports whether the record removes a row of the subtree table.
 func (m *moveRec) Over() bool { return m.State == moveState(record.NoSubtree) }

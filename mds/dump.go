@@ -7,6 +7,7 @@ import (
 
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/locksvc"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
@@ -83,6 +84,9 @@ type InodeInfo struct {
 	FileLocks []FileLockInfo `json:"file_locks,omitempty"`
 }
 
+// FileLockInfo is one flock or fcntl lock that is held or awaited.
+type FileLockInfo = locksvc.FileLockInfo
+
 // LockInfo is one lock of it. For names in words what Awaits names by session key.
 type LockInfo struct {
 	locker.Info
@@ -152,9 +156,7 @@ func (r *Rank) DumpLocks(name string) (*InodeInfo, error) {
 		out.Locks = append(out.Locks, r.lockInfo(r.requests.Version(in.Primary())))
 	}
 	out.Locks = append(out.Locks, r.lockInfo(r.requests.Version(in)))
-	for _, l := range r.locks.Dump(in) {
-		out.FileLocks = append(out.FileLocks, FileLockInfo(l))
-	}
+	out.FileLocks = r.locks.Dump(in)
 	return out, nil
 }
 

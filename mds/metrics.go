@@ -3,7 +3,6 @@ package mds
 import (
 	"strings"
 
-	"github.com/capstan-fs/capstan/internal/watch"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
@@ -11,41 +10,28 @@ import (
 
 // Latency is how long requests took, by operation: from when the rank took one until its answer
 // was made. Waits holds those that had to wait for something.
-type Latency struct {
-	Ops   [opKinds]watch.Hist
-	Waits watch.Hist
-}
-
-// opKinds is more than there are operations.
-const opKinds = 32
+type Latency = request.Latency
 
 // SlowOp is a request that took longer than it may, and whom it waited for.
-type SlowOp struct {
-	What, For, Stage, Owner string
-	TookNs                  int64
-}
+type SlowOp = request.SlowOp
 
 // FindSlow looks for requests that have waited for longer than limit (ns) and notes why, once
 // each; then it hands over those that have ended since. The shell calls it now and then: what
 // is fast pays nothing for it. Who stands in the queue of a file lock is not among them: an
 // application keeps that, for as long as it likes (`capstan locks` and `why` show the wait).
-func (r *Rank) FindSlow(now, limit int64) (list []SlowOp) {
+func (r *Rank) FindSlow(now, limit int64) []SlowOp {
 	r.Clock(now)
-	blockers := func(q *request.Request) string {
+	return r.requests.FindSlow(limit, func(q *request.Request) string {
 		var texts []string
 		for _, on := range r.waitOf(q).On {
 			texts = append(texts, on.Text)
 		}
 		return strings.Join(texts, "; ")
-	}
-	for _, op := range r.requests.FindSlow(limit, blockers) {
-		list = append(list, SlowOp(op))
-	}
-	return list
+	})
 }
 
 // Latency shows the durations so far.
-func (r *Rank) Latency() *Latency { return (*Latency)(r.requests.Latency()) }
+func (r *Rank) Latency() *Latency { return r.requests.Latency() }
 
 // LockMoves counts lock transitions.
 func (r *Rank) LockMoves() uint64 { return r.engine.Moves }

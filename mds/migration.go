@@ -87,16 +87,10 @@ func (r *Rank) retire() {
 }
 
 // FreezeCounts are the totals of a rank's exports.
-type FreezeCounts struct {
-	Moved     uint64 // directories that went to another rank
-	Pieces    uint64 // those that went ahead of an ancestor
-	GaveUp    uint64 // exports that exceeded the freeze budget
-	FrozenNs  int64  // the sum of all freezes
-	LongestNs int64
-}
+type FreezeCounts = migrate.FreezeCounts
 
 // Freezes returns the totals.
-func (r *Rank) Freezes() FreezeCounts { return FreezeCounts(r.migrator.Counts()) }
+func (r *Rank) Freezes() FreezeCounts { return r.migrator.Counts() }
 
 // Subtree is a directory with all that lies between it and the subtrees of other ranks.
 type Subtree struct {

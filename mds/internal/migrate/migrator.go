@@ -91,10 +91,13 @@ type Hooks struct {
 	Unresolved func() []wire.Rank                 // the peers to ask after a replay
 }
 
-// Counts are totals since the start. See mds.FreezeCounts.
-type Counts struct {
-	Moved, Pieces, GaveUp uint64
-	FrozenNs, LongestNs   int64
+// FreezeCounts are the totals of a rank's exports.
+type FreezeCounts struct {
+	Moved     uint64 // directories that went to another rank
+	Pieces    uint64 // those that went ahead of an ancestor
+	GaveUp    uint64 // exports that exceeded the freeze budget
+	FrozenNs  int64  // the sum of all freezes
+	LongestNs int64
 }
 
 // Migrator runs a rank's exports and imports. The state of an import is its row in the table.
@@ -108,7 +111,7 @@ type Migrator struct {
 	exported  []*cache.Inode // roots that leave the cache once their requests have ended
 	callbacks waits.List     // of ended moves
 	trimmedAt journal.Pos    // the journal's end after the last trim of this step
-	counts    Counts
+	counts    FreezeCounts
 }
 
 // New returns an idle Migrator.
@@ -119,7 +122,7 @@ func New(cfg Config, deps Deps) *Migrator {
 }
 
 // Counts returns the totals.
-func (m *Migrator) Counts() Counts { return m.counts }
+func (m *Migrator) Counts() FreezeCounts { return m.counts }
 
 // send sends a message once all that has been journaled is durable.
 func (m *Migrator) send(to wire.Rank, msg wire.Message) { m.Peers.Send(to, m.Log.End(), msg) }

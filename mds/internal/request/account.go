@@ -9,13 +9,14 @@ import (
 // Stats are totals since the start.
 type Stats struct{ Requests, Parked, Redirects, Crowded uint64 }
 
-// Latency has the fields of mds.Latency.
+// Latency is how long requests took, by operation: from when the rank took one until its answer
+// was made. Waits holds those that had to wait for something.
 type Latency struct {
-	Ops   [32]watch.Hist
+	Ops   [32]watch.Hist // more than there are operations
 	Waits watch.Hist
 }
 
-// SlowOp has the fields of mds.SlowOp.
+// SlowOp is a request that took longer than it may, and whom it waited for.
 type SlowOp struct {
 	What, For, Stage, Owner string
 	TookNs                  int64

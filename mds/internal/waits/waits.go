@@ -8,14 +8,18 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Blocker has the fields of mds.On, which documents them.
+// Blocker is one thing that a wait waits for.
 type Blocker struct {
-	Kind, Text, Client, Host string
-	PID                      uint32
-	Tid                      uint64
-	Ino                      string
-	SinceMs, DeadlineMs      int64
-	Rank                     int32
+	Kind       string `json:"kind"` // client, request, file-lock, rank, recovery, object, journal, monitors, silence
+	Text       string `json:"text"`
+	Client     string `json:"client,omitempty"`
+	Host       string `json:"host,omitempty"`
+	PID        uint32 `json:"pid,omitempty"` // client: the mount's process; file-lock: the holder
+	Tid        uint64 `json:"tid,omitempty"` // request
+	Ino        string `json:"ino,omitempty"`
+	SinceMs    int64  `json:"since_ms,omitempty"`
+	DeadlineMs int64  `json:"deadline_ms,omitempty"` // the wait ends by force then
+	Rank       int32  `json:"rank,omitempty"`
 }
 
 // Rank names a rank. The text completes "waits for mds rank n".
