@@ -232,11 +232,11 @@ func TestQhAFlushIsAppliedOnce(t *testing.T) {
 		t.Fatalf("size %d mtime %d safe %d", rec.Size, rec.Mtime.Sec, c1.safe)
 	}
 	c1.must(wire.Request{Op: wire.OpSetattr, Ino: ino, Set: wire.SetMtime, Attr: wire.SetAttr{Mtime: wire.Time{Sec: 7}}})
-	entries := w.r.updates.Count()
+	entries := w.r.Counts().Entries
 	c1.tid, flushed = flushed, c1.tid
 	flush()
 	c1.tid = flushed
-	if rec.Mtime.Sec != 7 || w.r.updates.Count() != entries {
+	if rec.Mtime.Sec != 7 || w.r.Counts().Entries != entries {
 		t.Fatalf("the second copy was applied: mtime %d", rec.Mtime.Sec)
 	}
 	// And over a failover: the tid is in the journal with the update.

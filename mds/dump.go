@@ -85,7 +85,7 @@ type InodeInfo struct {
 }
 
 // FileLockInfo is one flock or fcntl lock that is held or awaited.
-type FileLockInfo = locksvc.FileLockInfo
+type FileLockInfo locksvc.FileLockInfo
 
 // LockInfo is one lock of it. For names in words what Awaits names by session key.
 type LockInfo struct {
@@ -156,7 +156,9 @@ func (r *Rank) DumpLocks(name string) (*InodeInfo, error) {
 		out.Locks = append(out.Locks, r.lockInfo(r.requests.Version(in.Primary())))
 	}
 	out.Locks = append(out.Locks, r.lockInfo(r.requests.Version(in)))
-	out.FileLocks = r.locks.Dump(in)
+	for _, l := range r.locks.Dump(in) {
+		out.FileLocks = append(out.FileLocks, FileLockInfo(l))
+	}
 	return out, nil
 }
 

@@ -5,7 +5,6 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/update"
-	"github.com/capstan-fs/capstan/wire"
 )
 
 // fragHost implements dirfrag.Host.
@@ -18,8 +17,6 @@ type fragHost struct {
 func (r fragHost) Limits() dirfrag.Limits {
 	return dirfrag.Limits{Split: r.cfg.DirSplit, Merge: r.cfg.DirMerge}
 }
-func (r fragHost) IndexShared() bool { return r.env.HadOthers() }
-func (r fragHost) Wall() wire.Time   { return r.env.Wall }
 
 func (r fragHost) MustStaySplit(d *cache.Dir) bool {
 	return r.MovesInPieces(d) || r.distributor.Running(d.Inode().Ino())
@@ -43,9 +40,9 @@ func (r *Rank) runFrags() {
 	if r.frags.Idle() || r.env.State != stateActive && r.env.State != stateClientReplay || r.log.Draining() {
 		return
 	}
-	moved := r.frags.MoveBatch(r.log.Durable(), r.space.Full())
+	moved := r.frags.MoveBatch(r.log.Durable(), r.log.Full())
 	r.settle()
-	if !moved && !r.space.Full() && r.env.State == stateActive {
+	if !moved && !r.log.Full() && r.env.State == stateActive {
 		r.frags.Reshape()
 	}
 }

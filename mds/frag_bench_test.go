@@ -29,7 +29,7 @@ func largeDirectory(b *testing.B, names, split int) {
 	defer runtime.UnlockOSThread()
 	br := newBench(b)
 	br.r.cfg.DirSplit, br.r.cfg.DirMerge = split, split/64
-	br.r.space.Normal.SegmentBytes = 2 << 20 // as in a daemon
+	br.r.log.Normal.SegmentBytes = 2 << 20 // as in a daemon
 	br.timed = true
 	var m wire.Request
 	for i := range names {

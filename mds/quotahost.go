@@ -9,7 +9,7 @@ import (
 
 func (r *Rank) initQuotas() {
 	r.quotas = quota.New(quota.Deps{Env: &r.env, Sessions: r.sessions, Subtrees: r.subtrees, Peers: r.peers,
-		Updates: r.updates, Stats: r.stats})
+		Updates: r.updates, ReadStats: r.stats.Read})
 	r.requests.Register(wire.OpQuota, r.quotas)
 	for _, name := range []string{wire.QuotaBytesXattr, wire.QuotaFilesXattr} {
 		get := func(in *cache.Inode) string { return string(quota.Xattr(in, name)) }

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
-	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/output"
@@ -28,12 +27,9 @@ const (
 
 // Walker asks and answers ancestor queries.
 type Walker struct {
-	Env      *env.Env
-	Log      *mdlog.Log
-	Cache    *cache.Cache
-	Subtrees *subtree.Table
-	Locator  *subtree.Locator
-	Peers    *output.Peers
+	*subtree.Locator
+	Log   *mdlog.Log
+	Peers *output.Peers
 	// Replicated answers Within from the replicas of other ranks' directories, if they suffice.
 	Replicated func(ino, top wire.Ino) (within, known bool)
 

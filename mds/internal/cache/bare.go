@@ -64,13 +64,13 @@ func (c *Cache) readBare(d *Dir, bare []*Dentry, then func()) {
 // loadedInode caches what was read for a bare dentry. It returns false if the rank must stop.
 func (c *Cache) loadedInode(dn *Dentry, e uint32, val []byte) bool {
 	if e != 0 || val == nil {
-		c.host.Fail(fmt.Errorf("mds: read %v: errno %d", dn, e))
+		c.env.Fail(fmt.Errorf("mds: read %v: errno %d", dn, e))
 		return false
 	}
 	if dn.kind == record.Primary && dn.in == nil {
 		rec, err := record.DecodeDentry(val)
 		if err != nil || !rec.HasInode() || rec.Ino != dn.ino {
-			c.host.Fail(fmt.Errorf("mds: record of %v is not its inode %v: %v", dn, dn.ino, err))
+			c.env.Fail(fmt.Errorf("mds: record of %v is not its inode %v: %v", dn, dn.ino, err))
 			return false
 		}
 		in := c.install(&rec)

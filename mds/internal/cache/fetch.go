@@ -46,7 +46,7 @@ func (c *Cache) Fetch(d *Dir) {
 	}
 	d.fetching = true
 	d.in.pins++
-	c.stats.Fetches++
+	c.env.Counts.Fetches++
 	c.fetchFrom(d, "", 0)
 }
 
@@ -61,14 +61,14 @@ func (c *Cache) fetchFrom(d *Dir, from string, round int) {
 			return
 		}
 		if e != 0 || len(res) != len(ops) {
-			c.host.Fail(fmt.Errorf("mds: read directory %v: errno %d", d.in.Ino(), e))
+			c.env.Fail(fmt.Errorf("mds: read directory %v: errno %d", d.in.Ino(), e))
 			return
 		}
 		var h record.Header
 		if round == 0 {
 			var err error
 			if h, err = record.HeaderOf(res[1].Pairs); err != nil {
-				c.host.Fail(fmt.Errorf("mds: directory %v: %w", d.in.Ino(), err))
+				c.env.Fail(fmt.Errorf("mds: directory %v: %w", d.in.Ino(), err))
 				return
 			}
 			d.fetchHdr = h
@@ -81,7 +81,7 @@ func (c *Cache) fetchFrom(d *Dir, from string, round int) {
 				continue // reserved for snapshots
 			}
 			if err := c.LoadDentry(d, name, kv.Val); err != nil {
-				c.host.Fail(fmt.Errorf("mds: directory %v, name %q: %w", d.in.Ino(), name, err))
+				c.env.Fail(fmt.Errorf("mds: directory %v, name %q: %w", d.in.Ino(), name, err))
 				return
 			}
 		}
@@ -98,7 +98,7 @@ func (c *Cache) fetched(d *Dir, h record.Header) {
 	d.fetching, d.complete = false, true
 	d.in.pins--
 	if n := uint64(d.order.Len()); n != d.Header.Entries && d.Header.Frags == 0 {
-		c.host.Errorf("directory %v has %d entries, its header says %d", d.in.Ino(), n, d.Header.Entries)
+		c.env.Errorf("directory %v has %d entries, its header says %d", d.in.Ino(), n, d.Header.Entries)
 		d.Header.Entries = n
 	}
 	for _, dn := range d.names {
@@ -135,7 +135,7 @@ func (c *Cache) FetchHeader(d *Dir) {
 				h, err = record.HeaderOf(res[0].Pairs)
 			}
 			if err != nil {
-				c.host.Fail(fmt.Errorf("mds: header of directory %v: %w", d.in.Ino(), err))
+				c.env.Fail(fmt.Errorf("mds: header of directory %v: %w", d.in.Ino(), err))
 				return
 			}
 		}

@@ -72,7 +72,7 @@ func (c *Cache) Flush(d *Dir) {
 	}
 	d.flushing, d.again, d.unborn = true, 0, false
 	d.in.pins++
-	c.stats.Flushes++
+	c.env.Counts.Flushes++
 	d.changed = slices.DeleteFunc(d.changed, func(dn *Dentry) bool { return dn.dir != d || dn.dropped })
 	slices.SortFunc(d.changed, byName)
 	d.changed = slices.Compact(d.changed)
@@ -135,7 +135,7 @@ func (c *Cache) flushed(d *Dir, written []dentryVersion, errno uint32) {
 	d.flushing = false
 	c.Unpin(d.in) // it may have become a stray meanwhile
 	if errno != 0 {
-		c.host.Fail(fmt.Errorf("mds: write directory %v: errno %d", d.in.Ino(), errno))
+		c.env.Fail(fmt.Errorf("mds: write directory %v: errno %d", d.in.Ino(), errno))
 		return
 	}
 	for _, w := range written {

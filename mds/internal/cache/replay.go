@@ -153,9 +153,9 @@ func (c *Cache) readBase(dn *Dentry, done func()) {
 		case err == nil:
 			c.partial[dn].Base(&rec.Inode.Inode, rec.Version)
 		case c.cfg.Repair: // fsck rebuilds the back-pointers
-			c.host.Errorf("%v keeps only the xattrs and back-pointers that the journal has: %v", dn, err)
+			c.env.Errorf("%v keeps only the xattrs and back-pointers that the journal has: %v", dn, err)
 		default:
-			c.host.Fail(fmt.Errorf("mds: read the record of %v that the journal edits: %w", dn, err))
+			c.env.Fail(fmt.Errorf("mds: read the record of %v that the journal edits: %w", dn, err))
 			return
 		}
 		done()

@@ -19,11 +19,11 @@ import (
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/update"
 	"github.com/capstan-fs/capstan/mds/internal/waits"
-	"github.com/capstan-fs/capstan/wire"
 )
 
 const (
@@ -47,37 +47,28 @@ type Host interface {
 	MustStaySplit(d *cache.Dir) bool
 	// Range returns the fragment numbers of d: fewer than all if it is an imported fragment.
 	Range(d *cache.Dir) (begin, end uint64)
-	// IndexShared reports whether other ranks use the inode index.
-	IndexShared() bool
 	// BeginUnstamped and Submit journal a change that clients cannot see.
 	BeginUnstamped() *update.Entry
 	Submit(*update.Entry) journal.Pos
 	// RemoveFrags journals the header of d, and that empty fragments have become strays.
 	RemoveFrags(d *cache.Dir, frags ...*cache.Inode)
-	Wall() wire.Time
 }
-
-// Stats are totals since the start.
-type Stats struct{ Splits, Merges, MovedNames uint64 }
 
 // Fragmenter keeps the dirfrags of a rank within their limits.
 type Fragmenter struct {
+	env        *env.Env
 	host       Host
 	cache      *cache.Cache
 	inos       *inonum.Table
 	moves      []*move
 	candidates []*cache.Dir    // may need a split or merge
 	listed     []*cache.Dentry // the result of Entries
-	stats      Stats
 }
 
 // New returns an idle Fragmenter.
-func New(host Host, c *cache.Cache, inos *inonum.Table) *Fragmenter {
-	return &Fragmenter{host: host, cache: c, inos: inos}
+func New(e *env.Env, host Host, c *cache.Cache, inos *inonum.Table) *Fragmenter {
+	return &Fragmenter{env: e, host: host, cache: c, inos: inos}
 }
-
-// Stats returns the totals.
-func (f *Fragmenter) Stats() Stats { return f.stats }
 
 // Idle reports whether MoveBatch and Reshape have nothing to do.
 func (f *Fragmenter) Idle() bool { return len(f.moves)+len(f.candidates) == 0 }
@@ -197,13 +188,13 @@ func (f *Fragmenter) Split(d *cache.Dir, frag *cache.Dentry) (later bool) {
 	ch.AddHeader(d)
 	m.pos = f.host.Submit(ch)
 	f.takeNulls(m)
-	f.stats.Splits++
+	f.env.Counts.Splits++
 	return false
 }
 
 // newFrag makes an empty fragment that begins at n.
 func (f *Fragmenter) newFrag(d *cache.Dir, n uint64) *cache.Inode {
-	v, now := &d.Inode().Rec, f.host.Wall()
+	v, now := &d.Inode().Rec, f.env.Wall
 	in := f.cache.Add(record.Inode{Ino: f.inos.Take(), Mode: v.Mode, UID: v.UID, GID: v.GID, Nlink: 1,
 		Atime: now, Mtime: now, Ctime: now, Btime: now, Change: 1})
 	dn := f.cache.Dentry(d, cache.FragName(n))
@@ -229,7 +220,7 @@ func (f *Fragmenter) merge(d *cache.Dir) {
 	ch := f.host.BeginUnstamped()
 	ch.AddHeader(d)
 	f.addMove(&move{d: d, pos: f.host.Submit(ch)})
-	f.stats.Merges++
+	f.env.Counts.Joins++
 }
 
 // crowded reports whether the union of two fragments would soon be split again.

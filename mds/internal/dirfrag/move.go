@@ -215,7 +215,7 @@ func (f *Fragmenter) moveSome(m *move) {
 	case len(list) == 0 && m.at > 0:
 		m.at = 0
 		return
-	case len(list) == 0 && m.d.Header.Whole && m.src != m.d && f.host.IndexShared() && !m.indexed:
+	case len(list) == 0 && m.d.Header.Whole && m.src != m.d && f.env.HadOthers() && !m.indexed:
 		m.busy = true
 		f.indexNames(m.into, func() { m.busy, m.indexed = false, true })
 		return
@@ -236,7 +236,7 @@ func (f *Fragmenter) moveSome(m *move) {
 		f.cache.Move(&ch.Change, dn, m.dirOf(dn.Cookie()))
 	}
 	m.pos = f.host.Submit(ch)
-	f.stats.MovedNames += uint64(len(list))
+	f.env.Counts.MovedNames += uint64(len(list))
 }
 
 // indexNames runs fn once the index has the current entries of the dirfrags.

@@ -54,7 +54,7 @@ func (g *Guard) cached(scope confine.Scope, in *cache.Inode) (confine.Position, 
 	if len(scope) == 0 {
 		return scope.Below(), nil
 	}
-	g.changing = g.Requests.Prepared(in)
+	g.changing = g.Prepared(in)
 	at, gaps := g.walkLinks(scope, in)
 	return unlessChanging(at, g.changing), gaps
 }
@@ -92,8 +92,8 @@ func (g *Guard) walkLinks(scope confine.Scope, in *cache.Inode) (confine.Positio
 func (g *Guard) walk(scope confine.Scope, ino wire.Ino, gaps []gap) (confine.Position, []gap) {
 	// What is known of several ranks is of different moments and may form a cycle.
 	for steps := g.Cache.Len() + g.Ancestors.Len(); ino != wire.RootIno; steps-- {
-		in, m := g.Cache.Inode(ino), g.Requests.Subtrees.Get(ino)
-		g.changing = g.changing || g.Requests.Prepared(in)
+		in, m := g.Cache.Inode(ino), g.Subtrees.Get(ino)
+		g.changing = g.changing || g.Prepared(in)
 		switch {
 		case steps < 0:
 			return confine.Unknown, gaps
@@ -154,7 +154,7 @@ func (g *Guard) find(scope confine.Scope, ino wire.Ino, wanted func() bool, done
 }
 
 func (g *Guard) findOnce(scope confine.Scope, ino wire.Ino, hops uint32, done func(confine.Inode)) {
-	g.Requests.Locator.Locate(ino, func(p subtree.Place) {
+	g.Locator.Locate(ino, func(p subtree.Place) {
 		switch {
 		case p.Undecided != nil:
 			done(confine.Inode{Position: confine.Unknown})
@@ -223,7 +223,7 @@ func (g *Guard) Unlinked(in, dir *cache.Inode) {
 	var paths []string
 	if g.inUse {
 		for _, rec := range in.Caps.All() {
-			if s := g.Requests.Sessions.Get(rec.Client); s != nil && s.Policy.HasPath() {
+			if s := g.Sessions.Get(rec.Client); s != nil && s.Policy.HasPath() {
 				paths = append(paths, s.Policy.Scope.String())
 			}
 		}
@@ -241,7 +241,7 @@ func (g *Guard) Handle(from wire.Rank, msg wire.Message) bool {
 	case *wire.ScopeReply:
 		g.queries.Answer(m)
 	case *wire.ScopeQuery:
-		if g.Requests.Log.Writable() && g.Env.State >= clustermap.RankReconnect {
+		if g.Log.Writable() && g.Env.State >= clustermap.RankReconnect {
 			g.findOnce(confine.ParseScope(m.Path), m.Ino, m.Hops, func(in confine.Inode) {
 				g.Peers.Send(from, 0, in.Reply(m.ID))
 			})

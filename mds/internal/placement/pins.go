@@ -74,13 +74,13 @@ func (p *Placer) Target(parent *cache.Inode, ino wire.Ino) (to wire.Rank, why st
 func (p *Placer) pinnedElsewhere(in *cache.Inode) bool {
 	to := pinOf(in)
 	return to >= 0 && to != p.Env.Rank && p.Env.Several() && uint32(to) < p.Env.FSMap.MaxRanks &&
-		in.Primary() != nil && !in.IsStray() && p.Table.Get(in.Ino()) == nil
+		in.Primary() != nil && !in.IsStray() && p.Subtrees.Get(in.Ino()) == nil
 }
 
 // Holds names the pin that keeps a directory at this rank, or returns "".
 func (p *Placer) Holds(in *cache.Inode) (why string) {
 	for at := in; at != nil && why == ""; at = at.Parent() {
-		if isRoot := p.Table.Get(at.Ino()) != nil; isRoot && has(at, placedXattr) {
+		if isRoot := p.Subtrees.Get(at.Ino()) != nil; isRoot && has(at, placedXattr) {
 			why = "an ephemeral pin placed it there"
 		} else if !isRoot && at.Parent() != nil && !at.Parent().IsSystem() {
 			_, why, _ = p.Target(at.Parent(), at.Ino())

@@ -39,7 +39,7 @@ func (s *Service) Plan(q *request.Request) (e errno.Code) {
 		p.asked, p.arrived = true, s.Env.LastID()
 		if q.Quota.Usage {
 			wake := q.Waker()
-			s.Stats.Read(q.Ino, func() {
+			s.ReadStats(q.Ino, func() {
 				p.hasUsage = true
 				wake()
 			})

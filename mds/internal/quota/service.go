@@ -26,14 +26,12 @@ const (
 
 // Deps are the components that a Service uses.
 type Deps struct {
-	Env      *env.Env
-	Sessions *sessions.Table
-	Subtrees *subtree.Table
-	Peers    *output.Peers
-	Updates  *update.Journal
-	Stats    interface {
-		Read(dir wire.Ino, done func()) *rstat.Task
-	}
+	Env       *env.Env
+	Sessions  *sessions.Table
+	Subtrees  *subtree.Table
+	Peers     *output.Peers
+	Updates   *update.Journal
+	ReadStats func(dir wire.Ino, done func()) *rstat.Task
 }
 
 // Service keeps an account for each of the rank's quotas that is in use.
@@ -128,7 +126,7 @@ func (s *Service) readIfReleased(a *account) {
 func (s *Service) readUsage(a *account, rereads int) {
 	seq, late := a.seq, s.Env.Now+rstat.TimeoutNs*3/4
 	a.phase = reading
-	s.Stats.Read(a.dir.Ino(), func() {
+	s.ReadStats(a.dir.Ino(), func() {
 		switch {
 		case a.seq != seq:
 		case s.Env.Now >= late && rereads > 0:

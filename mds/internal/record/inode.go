@@ -29,6 +29,7 @@ const (
 	ModeFifo   = 0o010000
 	ModeSUID   = 0o4000
 	ModeSGID   = 0o2000
+	ModeSticky = 0o1000
 	ModePerm   = 0o7777
 )
 

@@ -13,7 +13,6 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
-	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
@@ -72,13 +71,11 @@ type Access interface {
 
 // Recovery is ready to Start once its exported fields are set.
 type Recovery struct {
-	Env      *env.Env
+	*subtree.Locator
 	Log      *mdlog.Log
 	Updates  *update.Journal
 	Store    *objio.Client
-	Cache    *cache.Cache
 	Inos     *inonum.Table
-	Locator  *subtree.Locator
 	Sessions *sessions.Table
 	Caps     *issuer.Caps
 	Requests Requests

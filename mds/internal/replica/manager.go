@@ -12,7 +12,6 @@ import (
 
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
-	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/update"
@@ -21,14 +20,11 @@ import (
 
 // Deps are the components below a Manager.
 type Deps struct {
-	Env      *env.Env
-	Cache    *cache.Cache
-	Subtrees *subtree.Table
-	Locator  *subtree.Locator
-	Updates  *update.Journal
-	Peers    *output.Peers
-	Engine   *locker.Engine
-	Log      cache.Journal
+	*subtree.Locator
+	Updates *update.Journal
+	Peers   *output.Peers
+	Engine  *locker.Engine
+	Log     cache.Journal
 }
 
 // Manager holds the replicated locks of one rank.

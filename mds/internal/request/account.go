@@ -6,9 +6,6 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/load"
 )
 
-// Stats are totals since the start.
-type Stats struct{ Requests, Parked, Redirects, Crowded uint64 }
-
 // Latency is how long requests took, by operation: from when the rank took one until its answer
 // was made. Waits holds those that had to wait for something.
 type Latency struct {
@@ -22,15 +19,6 @@ type SlowOp struct {
 	TookNs                  int64
 }
 
-type accounts struct {
-	stats   Stats
-	latency Latency
-	slow    []SlowOp // ended since the last FindSlow
-}
-
-func (p *Pipeline) Stats() Stats      { return p.stats }
-func (p *Pipeline) Latency() *Latency { return &p.latency }
-
 // account records the duration and the load of a request that is answered.
 func (p *Pipeline) account(q *Request) {
 	if q.began == 0 {
@@ -39,10 +27,10 @@ func (p *Pipeline) account(q *Request) {
 	took := p.Env.Now - q.began
 	q.began = 0
 	if !q.IsInternal() {
-		p.latency.Ops[q.Op].Add(took)
+		p.Latency.Ops[q.Op].Add(took)
 	}
 	if q.Reason != "" {
-		p.latency.Waits.Add(took)
+		p.Latency.Waits.Add(took)
 	}
 	if q.slow != nil {
 		q.slow.TookNs = took

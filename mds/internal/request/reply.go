@@ -92,7 +92,7 @@ func (q *Request) send(after journal.Pos, m wire.Message) errno.Code {
 // whether its updates to the inode are safe.
 func (q *Request) redirect() {
 	p := q.p
-	p.stats.Redirects++
+	p.Env.Counts.Redirects++
 	m := wire.Redirect{Tid: q.Tid, Ino: q.Ino, Rank: q.Remote.Rank, Frag: q.Remote.Frag}
 	in := p.Cache.Inode(q.Ino)
 	if m.Frag != nil && q.Flags&wire.ReqParted != 0 && in != nil && in.Dir() != nil && in.Dir().ForeignFrags() > 1 {

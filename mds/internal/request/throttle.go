@@ -43,7 +43,7 @@ func (q *Request) Admit() errno.Code {
 		p.Recall.Hurry()
 	}
 	p.crowded.Wait(q.Waker())
-	p.stats.Crowded++
+	p.Env.Counts.Crowded++
 	return q.Park(WaitRoom)
 }
 
