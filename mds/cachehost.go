@@ -15,7 +15,7 @@ func (r cacheHost) Released(in *cache.Inode) { r.strays.Consider(in) }
 func (r cacheHost) EndLease(l *cache.Lease)  { r.leases.Drop(l) }
 
 func (r cacheHost) HeaderLoaded(d *cache.Dir) {
-	if r.env.State == stateActive {
+	if r.env.Active() {
 		r.stats.MarkIfStale(d.Inode())
 	}
 }

@@ -246,7 +246,7 @@ func TestQhAFlushIsAppliedOnce(t *testing.T) {
 		u.Set, u.Attr = wire.SetMtime, wire.SetAttr{Mtime: wire.Time{Sec: 500}}
 	})
 	c1.send(0, c1.claims(map[wire.Ino]string{ino: "f"}))
-	if w.r.env.State != stateActive {
+	if !w.r.env.Active() {
 		t.Fatal(w.r.env.State)
 	}
 	if got := w.r.cache.Inode(ino).Rec.Mtime.Sec; got != 7 {

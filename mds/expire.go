@@ -1,6 +1,7 @@
 package mds
 
 import (
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 )
@@ -66,7 +67,7 @@ func (r *Rank) stop() {
 	if !r.updates.Busy() {
 		r.newSegment()
 	}
-	r.log.Drain(func() { r.setState(stateStopped) })
+	r.log.Drain(func() { r.setState(clustermap.RankStopped) })
 }
 
 // tables is the head of a segment.

@@ -1,6 +1,7 @@
 package mds
 
 import (
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
@@ -37,12 +38,12 @@ func (r fragHost) RemoveFrags(d *cache.Dir, frags ...*cache.Inode) {
 
 // runFrags continues splits and merges, also during client replay, whose requests may wait for one.
 func (r *Rank) runFrags() {
-	if r.frags.Idle() || r.env.State != stateActive && r.env.State != stateClientReplay || r.log.Draining() {
+	if r.frags.Idle() || !r.env.Active() && r.env.State != clustermap.RankClientReplay || r.log.Draining() {
 		return
 	}
 	moved := r.frags.MoveBatch(r.log.Durable(), r.log.Full())
 	r.settle()
-	if !moved && !r.log.Full() && r.env.State == stateActive {
+	if !moved && !r.log.Full() && r.env.Active() {
 		r.frags.Reshape()
 	}
 }

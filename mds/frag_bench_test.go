@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"testing"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -51,7 +52,7 @@ func largeDirectory(b *testing.B, names, split int) {
 	next.r = New(cfg)
 	next.step(Event{Kind: Start})
 	next.step(Event{Kind: FromSession, Session: next.key, Msg: &wire.SessionOpen{Instance: wire.Instance{Kind: wire.KindClient, Nonce: uint64(next.key)}}})
-	if next.r.State() != stateActive {
+	if next.r.State() != clustermap.RankActive {
 		b.Fatalf("the next life is in state %d", next.r.State())
 	}
 	next.timed = true

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
@@ -160,7 +161,7 @@ func TestSumsAreThoseOfTheTree(t *testing.T) {
 			}
 			s.check("in the end")
 			w.step(Event{Kind: Stop})
-			w.until("stopped", func() bool { return w.r.State() == stateStopped })
+			w.until("stopped", func() bool { return w.r.State() == clustermap.RankStopped })
 			w.fsck("stopped")
 		})
 	}
@@ -350,7 +351,7 @@ func TestAFirstNameGoesWhileItsDirectoryIsRead(t *testing.T) {
 	}
 	w.quiet()
 	w.step(Event{Kind: Stop})
-	w.until("the journal is in the objects", func() bool { return w.r.State() == stateStopped })
+	w.until("the journal is in the objects", func() bool { return w.r.State() == clustermap.RankStopped })
 	w.crash()
 	c.gone = true
 	w.restart()

@@ -7,14 +7,6 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-const (
-	stateReplay       = clustermap.RankReplay
-	stateReconnect    = clustermap.RankReconnect
-	stateClientReplay = clustermap.RankClientReplay
-	stateActive       = clustermap.RankActive
-	stateStopped      = clustermap.RankStopped
-)
-
 func (r *Rank) initRecovery() {
 	r.recovery = &recovery.Recovery{Locator: r.locator, Log: &r.log, Updates: r.updates, Store: r.store,
 		Inos: &r.inos, Sessions: r.sessions, Caps: r.caps, Locks: r.locks,

@@ -103,9 +103,7 @@ func (c *Cache) Add(rec record.Inode) *Inode {
 	for i := range in.Lock {
 		in.Lock[i].Init(inodeLockTypes[i], in)
 	}
-	if c.inodes[rec.Ino] != nil {
-		must.Holdf(false, "%v is in the cache twice", in)
-	}
+	must.Holdf(c.inodes[rec.Ino] == nil, "%v is in the cache twice", in)
 	c.inodes[rec.Ino] = in
 	c.used += inodeCost
 	c.grown++

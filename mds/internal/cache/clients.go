@@ -153,10 +153,5 @@ func (dn *Dentry) Client(i int) locker.ClientCaps {
 	return locker.ClientCaps{Client: l.Holder.ID(), Issued: locker.Lease}
 }
 
-func (dn *Dentry) Locks() []locker.Lock  { return dn.Lock[:] }
-func (dn *Dentry) Clients() int          { return len(dn.leases) }
-func (dn *Dentry) Loner() uint64         { return 0 }
-func (dn *Dentry) IdealLoner() uint64    { return 0 }
-func (dn *Dentry) SetLoner(uint64)       {}
-func (dn *Dentry) Traits() locker.Traits { return 0 }
-func (dn *Dentry) Replicas() []wire.Rank { return nil }
+func (dn *Dentry) Locks() []locker.Lock { return dn.Lock[:] }
+func (dn *Dentry) Clients() int         { return len(dn.leases) }

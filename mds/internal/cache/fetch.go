@@ -47,12 +47,12 @@ func (c *Cache) Fetch(d *Dir) {
 	d.fetching = true
 	d.in.pins++
 	c.env.Counts.Fetches++
-	c.fetchFrom(d, "", 0)
+	c.fetchFrom(d, "")
 }
 
-func (c *Cache) fetchFrom(d *Dir, from string, round int) {
+func (c *Cache) fetchFrom(d *Dir, from string) {
 	ops := []wire.ObjOp{{Kind: wire.ObjOmapRange, From: from, Max: fetchKeys}}
-	if round == 0 {
+	if from == "" {
 		ops = append(ops, wire.ObjOp{Kind: wire.ObjGetXattrs})
 	}
 	c.store.Do(0, c.dirObject(d.in.Ino()), ops, func(e uint32, res []wire.ObjResult) {
@@ -64,14 +64,12 @@ func (c *Cache) fetchFrom(d *Dir, from string, round int) {
 			c.env.Fail(fmt.Errorf("mds: read directory %v: errno %d", d.in.Ino(), e))
 			return
 		}
-		var h record.Header
-		if round == 0 {
+		if from == "" {
 			var err error
-			if h, err = record.HeaderOf(res[1].Pairs); err != nil {
+			if d.fetchHdr, err = record.HeaderOf(res[1].Pairs); err != nil {
 				c.env.Fail(fmt.Errorf("mds: directory %v: %w", d.in.Ino(), err))
 				return
 			}
-			d.fetchHdr = h
 		}
 		last := from
 		for _, kv := range res[0].Pairs {
@@ -86,7 +84,7 @@ func (c *Cache) fetchFrom(d *Dir, from string, round int) {
 			}
 		}
 		if res[0].More && last != from {
-			c.fetchFrom(d, last, round+1)
+			c.fetchFrom(d, last)
 			return
 		}
 		c.fetched(d, d.fetchHdr)
@@ -126,18 +124,13 @@ func (c *Cache) FetchHeader(d *Dir) {
 	c.store.Do(0, c.dirObject(d.in.Ino()), ops, func(e uint32, res []wire.ObjResult) {
 		d.fetchingHeader = false
 		d.in.pins--
-		var h record.Header
-		if e != objio.NotFound {
-			var err error
-			if e != 0 || len(res) != 1 {
-				err = fmt.Errorf("errno %d", e)
-			} else {
-				h, err = record.HeaderOf(res[0].Pairs)
-			}
-			if err != nil {
-				c.env.Fail(fmt.Errorf("mds: header of directory %v: %w", d.in.Ino(), err))
-				return
-			}
+		h, err := record.Header{}, fmt.Errorf("errno %d", e)
+		if e == 0 && len(res) == 1 {
+			h, err = record.HeaderOf(res[0].Pairs)
+		}
+		if err != nil && e != objio.NotFound {
+			c.env.Fail(fmt.Errorf("mds: header of directory %v: %w", d.in.Ino(), err))
+			return
 		}
 		c.loadHeader(d, h)
 		d.waiters.Wake()

@@ -59,7 +59,7 @@ func (c *Cache) markClean(d *Dir) {
 
 // FlushAll flushes every dirty dirfrag.
 func (c *Cache) FlushAll() {
-	for _, d := range append([]*Dir(nil), c.dirty...) {
+	for _, d := range slices.Clone(c.dirty) {
 		c.Flush(d)
 	}
 }

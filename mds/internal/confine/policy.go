@@ -25,11 +25,8 @@ type Policy struct {
 	rootSquash bool
 }
 
-// For returns the policy of a key, or nil if it is unrestricted.
+// For returns the policy of a restricted key.
 func For(id *wire.Identity) *Policy {
-	if !id.Restricted() {
-		return nil
-	}
 	return &Policy{Scope: ParseScope(id.Path), readOnly: id.ReadOnly, rootSquash: id.RootSquash}
 }
 

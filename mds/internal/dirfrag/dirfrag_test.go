@@ -92,7 +92,7 @@ func (x *fixture) finish(t *testing.T) {
 			continue
 		}
 		list := x.frags.Entries(&page, 2*entries)
-		if len(list) != entries || !page.Last() {
+		if len(list) != entries || !page.Last {
 			t.Fatalf("%d entries are listed", len(list))
 		}
 		for _, dn := range list {

@@ -86,8 +86,8 @@ func (f *Fragmenter) Consider(d *cache.Dir) {
 func (f *Fragmenter) ConsiderAll(d *cache.Dir) {
 	f.Consider(d)
 	for _, frag := range d.Frags() {
-		if frag.Inode() != nil && frag.Inode().Dir() != nil {
-			f.Consider(frag.Inode().Dir())
+		if at := frag.Contents(); at != nil {
+			f.Consider(at)
 		}
 	}
 }
@@ -118,27 +118,20 @@ func (f *Fragmenter) Reshape() {
 // reshape reports whether d must be tried again. The next fetch of d, and the end of a move in
 // it, consider it anyway.
 func (f *Fragmenter) reshape(d *cache.Dir) (later bool) {
-	if d.Inode().Dropped() || d.Inode().IsStub() || d.Inode().Primary() == nil || d.Inode().Rec.Nlink == 0 || !d.Complete() || f.host.Frozen(d) {
+	switch in := d.Inode(); {
+	case in.Dropped() || in.IsStub() || in.Primary() == nil || in.IsStray() || !d.Complete(),
+		f.host.Frozen(d) || d.FragOf() != nil || d.Header.From != 0:
 		return false
-	}
-	if d.FragOf() != nil {
-		return false
-	}
-	if d.Header.From != 0 {
-		return false
-	}
-	if f.host.FragExporting(d) {
+	case f.host.FragExporting(d):
 		return true
-	}
-	if len(d.Frags()) > 0 && f.host.MustMerge(d) {
+	case len(d.Frags()) > 0 && f.host.MustMerge(d):
 		f.merge(d)
 		return false
-	}
-	if f.tooBig(d) && !f.host.MustMerge(d) {
+	case f.tooBig(d) && !f.host.MustMerge(d):
 		return f.Split(d, nil)
 	}
 	for _, frag := range d.Frags() {
-		if frag.Inode() != nil && frag.Inode().Dir() != nil && frag.Inode().Dir().Complete() && f.tooBig(frag.Inode().Dir()) {
+		if at := frag.Contents(); at != nil && at.Complete() && f.tooBig(at) {
 			return f.Split(d, frag)
 		}
 	}
@@ -151,6 +144,7 @@ func (f *Fragmenter) reshape(d *cache.Dir) (later bool) {
 // Split starts to split a fragment of d, or d itself if frag is nil. A range that is too narrow
 // stays as it is. later says that no inode numbers are available yet.
 func (f *Fragmenter) Split(d *cache.Dir, frag *cache.Dentry) (later bool) {
+	must.Holdf(frag != nil || len(d.Frags()) == 0, "%v: divided, and has names of its own", d.Inode())
 	src := d
 	begin, end := f.host.Range(d)
 	if frag != nil {
@@ -158,8 +152,6 @@ func (f *Fragmenter) Split(d *cache.Dir, frag *cache.Dentry) (later bool) {
 		if i := d.FragAfter(frag.Cookie()); i < len(d.Frags()) {
 			end = d.Frags()[i].FragNumber()
 		}
-	} else if len(d.Frags()) > 0 {
-		must.Holdf(false, "%v: divided, and has names of its own", d.Inode())
 	}
 	step := (end - begin) / Fanout
 	if step == 0 {
@@ -227,8 +219,8 @@ func (f *Fragmenter) merge(d *cache.Dir) {
 func (f *Fragmenter) crowded(a, b *cache.Dentry) bool {
 	n := uint64(0)
 	for _, frag := range []*cache.Dentry{a, b} {
-		if frag.Inode() != nil && frag.Inode().Dir() != nil && frag.Inode().Dir().HasHeader() {
-			n += frag.Inode().Dir().Header.Entries
+		if at := frag.Contents(); at != nil && at.HasHeader() {
+			n += at.Header.Entries
 		}
 	}
 	return n > uint64(f.host.Limits().Split/2)

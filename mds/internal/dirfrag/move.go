@@ -36,12 +36,6 @@ func (f *Fragmenter) moveOf(d *cache.Dir) *move {
 	return nil
 }
 
-// State reports whether a move in d has been started or resumed, and whether its dirfrags are read.
-func (f *Fragmenter) State(d *cache.Dir) (moving, ready bool) {
-	m := f.moveOf(d)
-	return m != nil, m != nil && m.ready
-}
-
 // AfterMove runs fn when the move in d stops. Resume must have returned nil.
 func (f *Fragmenter) AfterMove(d *cache.Dir, fn func()) {
 	m := f.moveOf(d)
@@ -112,20 +106,13 @@ func (f *Fragmenter) readyMove(m *move) {
 
 // targets lists the fragments that receive entries; nil is the directory itself.
 func (m *move) targets() (list []*cache.Dentry) {
-	add := func(frag *cache.Dentry) {
-		if !slices.Contains(list, frag) {
+	for dn := range m.src.Ascend {
+		if frag := m.d.FragFor(dn.Cookie()); !dn.IsFrag() && !slices.Contains(list, frag) {
 			list = append(list, frag)
 		}
 	}
-	m.src.Ascend(func(dn *cache.Dentry) bool {
-		if dn.IsFrag() {
-			return false
-		}
-		add(m.d.FragFor(dn.Cookie()))
-		return true
-	})
-	if primary := m.src.Inode().Primary(); m.d.Header.Whole && m.src != m.d {
-		add(m.d.FragFor(primary.Cookie() &^ cache.FragCookie))
+	if m.d.Header.Whole && m.src != m.d {
+		list = append(list, m.d.FragFor(m.src.Inode().Primary().Cookie()&^cache.FragCookie))
 	}
 	return list
 }
@@ -133,10 +120,7 @@ func (m *move) targets() (list []*cache.Dentry) {
 // dirOf returns the dirfrag for a cookie, or nil if it is not cached.
 func (m *move) dirOf(cookie uint64) *cache.Dir {
 	if frag := m.d.FragFor(cookie); frag != nil {
-		if frag.Inode() == nil {
-			return nil
-		}
-		return frag.Inode().Dir()
+		return frag.Contents()
 	}
 	return m.d
 }
@@ -228,9 +212,7 @@ func (f *Fragmenter) moveSome(m *move) {
 		return
 	}
 	m.at = list[len(list)-1].Cookie() + 1
-	if len(bare) > 0 {
-		list = slices.DeleteFunc(list, func(dn *cache.Dentry) bool { return dn.Kind() == record.Primary && dn.Inode() == nil })
-	}
+	list = slices.DeleteFunc(list, func(dn *cache.Dentry) bool { return dn.Kind() == record.Primary && dn.Inode() == nil })
 	ch := f.host.BeginUnstamped()
 	for _, dn := range list {
 		f.cache.Move(&ch.Change, dn, m.dirOf(dn.Cookie()))

@@ -99,9 +99,9 @@ func (g *Guard) walk(scope confine.Scope, ino wire.Ino, gaps []gap) (confine.Pos
 			return confine.Unknown, gaps
 		case ino < wire.FirstFreeIno:
 			return confine.Gone, gaps
-		case m != nil && m.Taken() && g.gaveUp():
+		case m.Is(record.Imported) && g.gaveUp():
 			return scope.Descend(scope.Locate(m.Path), g.names), gaps
-		case m != nil && m.Taken():
+		case m.Is(record.Imported):
 			if ino = m.Parent; !m.ImportedFrag() {
 				g.names = append(g.names, m.Name)
 			}

@@ -121,21 +121,15 @@ func (r *reader) apply(rec journal.Record) error {
 }
 
 // read is the replay's journal.ReadFunc.
-func (r *reader) read(off journal.Pos, n int) ([]byte, error) {
-	var out []byte
+func (r *reader) read(off journal.Pos, n int) (out []byte, _ error) {
 	for len(out) < n {
-		at := off / chunkBytes * chunkBytes
-		c := r.chunks[at]
-		skip := int(off - at)
+		c, skip := r.chunks[off/chunkBytes*chunkBytes], int(off%chunkBytes)
 		if skip >= len(c) {
 			break
 		}
 		part := c[skip:min(len(c), skip+n-len(out))]
 		out = append(out, part...)
 		off += journal.Pos(len(part))
-		if skip+len(part) < chunkBytes {
-			break
-		}
 	}
 	return out, nil
 }

@@ -215,10 +215,7 @@ func (m *Migrator) makePrimary(ent *update.Entry, dn *cache.Dentry, in *cache.In
 	if !dn.IsNull() {
 		in.Rec.SetRstat(dn.ForeignRstat())
 		in.Rec.Backs = nil
-		m.Stats.Count(dn, -1)
-		m.Cache.Unbind(dn)
+		m.Names.Unbind(ent, dn)
 	}
-	m.Cache.Bind(dn, record.Primary, in)
-	m.Stats.Count(dn, +1)
-	ent.AddDentry(dn)
+	m.Names.Bind(ent, dn, record.Primary, in)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/locksvc"
+	"github.com/capstan-fs/capstan/mds/internal/namespace"
 	"github.com/capstan-fs/capstan/mds/internal/ranktest"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/replica"
@@ -39,9 +40,10 @@ func newSide(rank wire.Rank) *side {
 	deps := replica.Deps{Locator: f.Locator,
 		Updates: f.Updates, Peers: f.Peers, Engine: f.Engine, Log: f.Log}
 	replicas := replica.New(deps, f.Sessions.Quiet)
+	stats := rstat.New(deps, &replicas.Rstats, nil, new(int64))
 	return &side{f: f, result: errno.Parked, Migrator: New(Config{Entries: 10, FreezeNs: 1e9}, Deps{
 		Pipeline: f.Pipeline, Peers: f.Peers, Ancestors: &replicas.Ancestors,
-		Stats:        rstat.New(deps, &replicas.Rstats, nil, new(int64)),
+		Stats: stats, Names: &namespace.Tree{Locator: f.Locator, Stats: stats},
 		FileLocks:    locksvc.New(locksvc.Deps{Pipeline: f.Pipeline, Graph: &filelock.Graph{}}),
 		Transactions: host{}, Host: host{}})}
 }

@@ -63,8 +63,7 @@ func (s *Service) Apply(q *request.Request) (e errno.Code) {
 		}
 	}
 	q.DependOn(&q.In.Stamp)
-	q.Reply(&wire.Reply{Tid: q.Tid, Quota: m})
-	return errno.OK
+	return q.Reply(&wire.Reply{Tid: q.Tid, Quota: m})
 }
 
 func (s *Service) grant(q *request.Request, need wire.QuotaAmount) (wire.QuotaAmount, errno.Code) {

@@ -140,12 +140,9 @@ func (s *Service) readUsage(a *account, rereads int) {
 
 // Run repeats recalls, and closes the accounts that are idle or whose directory has left.
 func (s *Service) Run() {
-	if s.timer.Due(s.Env.Now) {
-		s.sweep()
+	if !s.timer.Due(s.Env.Now) {
+		return
 	}
-}
-
-func (s *Service) sweep() {
 	var next int64
 	for _, ino := range slices.Sorted(maps.Keys(s.accounts)) {
 		a := s.accounts[ino]

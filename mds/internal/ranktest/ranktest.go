@@ -4,6 +4,7 @@ package ranktest
 
 import (
 	"cmp"
+	"fmt"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
@@ -80,8 +81,8 @@ func New(rank wire.Rank) *Fixture {
 	f.Cache.CreateDir(base)
 	f.Root = f.add(base, record.RootName, wire.RootIno, record.ModeDir)
 	for i := range wire.SystemShards {
-		f.add(base, record.StrayDirName(i), wire.StrayDir(rank, i), record.ModeDir)
-		f.add(base, record.LinksDirName(i), wire.LinksDir(rank, i), record.ModeDir)
+		f.add(base, fmt.Sprint("stray", i), wire.StrayDir(rank, i), record.ModeDir)
+		f.add(base, fmt.Sprint("links", i), wire.LinksDir(rank, i), record.ModeDir)
 	}
 	return f
 }

@@ -86,12 +86,6 @@ type Subtree struct {
 	Bounds []wire.Bound // nested subtrees, whose dentries come along
 }
 
-// Taken reports whether the subtree is imported.
-func (s *Subtree) Taken() bool { return s.State == Imported }
-
-// Apart reports whether rank by has both the directory and its dentry, but has yet to link them.
-func (s *Subtree) Apart(by wire.Rank) bool { return s.Taken() && s.Rank == by }
-
 // TransactionState is the state of a two-phase commit at one rank.
 type TransactionState uint8
 

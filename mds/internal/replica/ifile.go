@@ -32,9 +32,7 @@ type FragStats struct {
 	quiet func() bool
 }
 
-func (f *FragStats) exported(ino wire.Ino) bool {
-	return f.p.Subtrees.NumDistributed() > 0 && len(f.p.Subtrees.ExportedFrags(ino)) > 0
-}
+func (f *FragStats) exported(ino wire.Ino) bool { return len(f.p.Subtrees.ExportedFrags(ino)) > 0 }
 
 // Distributed reports whether other ranks have, or are about to get, fragments of in.
 func (f *FragStats) Distributed(in *cache.Inode) bool {
@@ -236,7 +234,7 @@ func (f *FragStats) maintain() {
 }
 
 func (f *FragStats) hasFrags(dir wire.Ino) bool {
-	return len(f.p.Subtrees.ImportedFrags(dir)) > 0 || f.p.Subtrees.IncomingFrag(dir) != nil
+	return len(f.p.Subtrees.ImportedFrags(dir)) > 0 || f.p.Subtrees.ImportingFrag(dir, false) != nil
 }
 
 func (f *FragStats) wake(o *original) {
@@ -268,7 +266,7 @@ func (f *FragStats) accept(from wire.Rank, m *wire.DirLock) *replica {
 
 func (f *FragStats) collect(r *replica, done func(wire.FragStat, journal.Pos)) {
 	again := func() { f.collect(r, done) }
-	if row := f.p.Subtrees.IncomingFrag(r.ino); row != nil {
+	if row := f.p.Subtrees.ImportingFrag(r.ino, false); row != nil {
 		row.Wait(again)
 		return
 	}

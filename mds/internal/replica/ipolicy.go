@@ -146,10 +146,8 @@ func (a *Ancestors) discover(ino wire.Ino, at wire.Rank) {
 				a.discover(ino, p.Rank)
 			}
 		})
-	case r == nil:
-		a.p.newReplica(ino).discover(at)
 	default:
-		r.retry(at)
+		a.p.seek(ino, at)
 	}
 }
 

@@ -55,7 +55,7 @@ func New(d Deps, quiet func() bool) *Manager {
 	d.Subtrees.Watch(func(old, row *subtree.Row) {
 		a.subtreeChanged(row)
 		for _, x := range [...]*subtree.Row{old, row} {
-			if x != nil && x.ImportedFrag() || d.Subtrees.IsExportedFrag(x) {
+			if x.ImportedFrag() || d.Subtrees.IsExportedFrag(x) {
 				f.fragMoved(x.Parent)
 				t.fragMoved(x.Parent)
 				m.Attrs.fragMoved(x.Parent)

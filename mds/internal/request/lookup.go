@@ -252,10 +252,7 @@ func (q *Request) Fetch(dir *cache.Inode) (*cache.Dir, errno.Code) {
 	if d.Complete() {
 		return d, errno.OK
 	}
-	return nil, q.AwaitRead(func(wake func()) {
-		q.p.Cache.Fetch(d)
-		d.OnRead(wake)
-	})
+	return nil, q.AwaitRead(q.p.Frags.Fetch(d))
 }
 
 // FetchHeader reads the counts and times of in, if it is a directory.

@@ -23,11 +23,7 @@ func (q *Request) DependOn(objects ...*stamp.Object) {
 
 // Commit submits the request's entry. ino is the inode that the reply to a resend will show.
 func (q *Request) Commit(e *update.Entry, ino wire.Ino) {
-	if q.IsInternal() {
-		q.Pos = q.p.Updates.Submit(e)
-	} else {
-		q.Pos = q.p.Sessions.Commit(e, q.Session, q.Tid, ino, q.Stamp)
-	}
+	q.Pos = q.p.Sessions.Commit(e, q.Session, q.Tid, ino, q.Stamp)
 }
 
 // Stat describes in for the reply, with the caps that cost other clients nothing.

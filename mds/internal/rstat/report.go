@@ -168,7 +168,7 @@ func (s *Tracker) onFileReport(from wire.Rank, m *wire.Charge) {
 		ack := &wire.Charged{Charge: *m, Gone: true, At: rank}
 		switch {
 		case d == nil:
-			if row := s.d.Subtrees.ImportingFrag(m.Dir); row != nil { // its exporter may already point here
+			if row := s.d.Subtrees.ImportingFrag(m.Dir, true); row != nil { // its exporter may already point here
 				row.Wait(again)
 				return
 			}

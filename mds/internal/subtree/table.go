@@ -53,9 +53,7 @@ func (m *Row) Is(state record.SubtreeState) bool { return m != nil && m.State ==
 func (m *Row) Local() bool { return m == nil || m.State == record.Imported }
 
 // ImportedFrag reports whether this rank has it as a fragment of another rank's directory.
-func (m *Row) ImportedFrag() bool {
-	return m.State == record.Imported && strings.HasPrefix(m.Name, "/")
-}
+func (m *Row) ImportedFrag() bool { return m.Is(record.Imported) && strings.HasPrefix(m.Name, "/") }
 
 // ExportedBound describes an exported directory whose dentry is here. While it is coming back,
 // its first bound keeps that: if it stays, its rank accepts only higher attempt numbers.
@@ -96,7 +94,7 @@ func (t *Table) Set(rec record.Subtree) (old, m *Row) {
 	if t.rows[rec.Ino] = m; rec.State == record.NoSubtree {
 		delete(t.rows, rec.Ino)
 	}
-	if old != nil && old.ImportedFrag() {
+	if old.ImportedFrag() {
 		t.importedFrags--
 	}
 	if m.ImportedFrag() {
@@ -166,7 +164,7 @@ func (t *Table) Roots() []*Row {
 }
 
 // Apart reports whether this rank has both the directory and its dentry, but has yet to link them.
-func (t *Table) Apart(m *Row) bool { return m != nil && m.Apart(t.self) }
+func (t *Table) Apart(m *Row) bool { return m.Is(record.Imported) && m.Rank == t.self }
 
 // Outcome is the message that tells the importer of m that the export is committed.
 func (t *Table) Outcome(m *Row) *wire.ExportEnd {
