@@ -200,3 +200,8 @@ func decodeView[V, R any](b []byte, decode func([]byte) (R, error)) (view V, err
 	}
 	return upgraded, err
 }
+
+// LayoutOf returns the layout of a stored inode, for tools. Its ObjectSize is 0 if it has none.
+func LayoutOf(in *InodeRecord) wire.Layout {
+	return (&record.Inode{Pool: in.Pool, ObjectSize: in.ObjectSize, Xattrs: in.Xattrs}).Layout()
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/namespace"
 	"github.com/capstan-fs/capstan/mds/internal/ops"
 	"github.com/capstan-fs/capstan/mds/internal/purge"
+	"github.com/capstan-fs/capstan/mds/internal/quota"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
@@ -39,4 +40,14 @@ func (r *Rank) unlinked(in, dir *cache.Inode) {
 		dir = nil // only just after an import can its users be without caps
 	}
 	r.guard.Unlinked(in, dir)
+}
+
+func (r *Rank) initQuotas() {
+	r.quotas = quota.New(quota.Deps{Env: &r.env, Sessions: r.sessions, Subtrees: r.subtrees, Peers: r.peers,
+		Updates: r.updates, ReadStats: r.stats.Read})
+	r.requests.Register(wire.OpQuota, r.quotas)
+	for _, name := range []string{wire.QuotaBytesXattr, wire.QuotaFilesXattr} {
+		get := func(in *cache.Inode) string { return string(quota.Xattr(in, name)) }
+		r.ops.AddVxattr(name, ops.Vxattr{Get: get, Set: r.quotas.SetXattr()})
+	}
 }

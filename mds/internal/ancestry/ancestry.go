@@ -220,7 +220,7 @@ func (w *Walker) OnQuery(from wire.Rank, m *wire.Climb) {
 		c.ID, c.Ino, c.Look = m.ID, m.Ino, m.Look
 		w.Peers.Send(from, w.Log.End(), &c)
 	}
-	w.Locator.Locate(m.Ino, func(p subtree.Place) {
+	w.Locate(m.Ino, func(p subtree.Place) {
 		switch c, stub := w.Local(p.Inode, m.Look); {
 		case p.Undecided != nil:
 			answer(failed(errno.EAGAIN, 0))
@@ -231,7 +231,7 @@ func (w *Walker) OnQuery(from wire.Rank, m *wire.Climb) {
 		case stub == nil:
 			answer(c)
 		default:
-			w.Locator.Open(stub.Ino(), func(in *cache.Inode) {
+			w.Open(stub.Ino(), func(in *cache.Inode) {
 				if in == nil || p.Inode.Dropped() {
 					answer(failed(errno.EAGAIN, 0))
 				} else {

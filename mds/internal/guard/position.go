@@ -154,7 +154,7 @@ func (g *Guard) find(scope confine.Scope, ino wire.Ino, wanted func() bool, done
 }
 
 func (g *Guard) findOnce(scope confine.Scope, ino wire.Ino, hops uint32, done func(confine.Inode)) {
-	g.Locator.Locate(ino, func(p subtree.Place) {
+	g.Locate(ino, func(p subtree.Place) {
 		switch {
 		case p.Undecided != nil:
 			done(confine.Inode{Position: confine.Unknown})

@@ -195,7 +195,7 @@ func (x *Service) Import(root wire.Ino, attempt uint64) {
 	x.Deadlocks.Imported(x.Env.Now)
 	located := waits.Countdown(len(claims), func() { x.install(claims) })
 	for i, l := range claims {
-		x.Locator.Locate(l.Ino, x.WithinScope(l.session, func(p subtree.Place) {
+		x.Locate(l.Ino, x.WithinScope(l.session, func(p subtree.Place) {
 			claims[i].pin(p.Inode)
 			located()
 		}))

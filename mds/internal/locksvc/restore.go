@@ -147,7 +147,7 @@ func (x *Service) resumeImports(roots []wire.Ino) {
 		}
 	})
 	for _, root := range roots {
-		x.Locator.Open(root, func(in *cache.Inode) {
+		x.Open(root, func(in *cache.Inode) {
 			if in != nil {
 				x.Import(root, 0)
 			}

@@ -118,7 +118,7 @@ func (m *Migrator) onOutcome(from wire.Rank, msg *wire.ExportEnd) {
 		m.abortImport(row)
 	case row.Named:
 		row.Installing = true
-		m.Locator.OpenName(row.Parent, row.Name, func(d *cache.Dir) { m.install(row, d, row.Name) })
+		m.OpenName(row.Parent, row.Name, func(d *cache.Dir) { m.install(row, d, row.Name) })
 	default:
 		row.Installing = true
 		links := m.Cache.LinksDir(row.Ino)

@@ -6,7 +6,8 @@
 //	object index.<ino/4096>     omap "<ino>"        Location
 //	journal                                         Entry
 //
-// Package mds declares the same layouts for tools. A new field goes into both, and into encode.go.
+// Package mds declares the same layouts for tools. A new field goes into both, and into encode.go if
+// its record is encoded by hand.
 package record
 
 import (

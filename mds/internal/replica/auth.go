@@ -151,7 +151,7 @@ func (p *protocol) withdraw(ino wire.Ino) {
 }
 
 func (p *protocol) onDiscover(from wire.Rank, sender wire.Instance, m *wire.DirLock) {
-	p.Locator.Locate(m.Ino, func(at subtree.Place) {
+	p.Locate(m.Ino, func(at subtree.Place) {
 		switch in := at.Inode; {
 		case at.Undecided != nil:
 		case in == nil:

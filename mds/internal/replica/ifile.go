@@ -274,7 +274,7 @@ func (f *FragStats) collect(r *replica, done func(wire.FragStat, journal.Pos)) {
 	for _, ino := range f.p.Subtrees.ImportedFrags(r.ino) {
 		in := f.p.localDir(ino)
 		if in == nil {
-			f.p.Locator.Open(ino, func(*cache.Inode) { again() })
+			f.p.Open(ino, func(*cache.Inode) { again() })
 			return
 		}
 		if !f.p.HasHeader(in, again) {

@@ -78,7 +78,7 @@ func (q *Request) Find(ino wire.Ino) errno.Code {
 	if s.misses == 2 || ino < wire.FirstFreeIno {
 		return errno.ESTALE
 	}
-	q.p.Locator.Locate(ino, func(at subtree.Place) {
+	q.p.Locate(ino, func(at subtree.Place) {
 		if at.Inode == nil && ref.Alive() && s.ino == ino {
 			if at.Undecided != nil {
 				at.Undecided.Wait(wake)
