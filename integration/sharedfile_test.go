@@ -149,7 +149,6 @@ func TestSharedFileLazyIO(t *testing.T) {
 		h.write(1, 0, 8192)
 		must(t, unix.IoctlSetInt(int(h.files[0].Fd()), 0x9704, 0)) // CEPH_IOC_LAZYIO
 		if name == "unlock" {
-			h.Must("mount", "--takeover", h.mounts[0])
 			must(t, unix.Flock(int(h.files[0].Fd()), unix.LOCK_EX))
 		}
 		// Not by stats: a child process closes its copy of the descriptor, which stores the data.
@@ -204,7 +203,6 @@ func TestSharedFileRegions(t *testing.T) {
 			must(t, unix.Setxattr(h.mounts[0]+"/d", "ceph.dir.pin", []byte("1"), 0))
 		}},
 		{"failover", func() { h.Kill(holders[0]) }},
-		{"takeover", func() { h.Must("mount", "--takeover", h.mounts[0]) }},
 	} {
 		h.divide(step.name)
 		step.run()
