@@ -87,7 +87,7 @@ func (l *Ledger) Turns() bool {
 func (l *Ledger) Ideal(dir bool, now int64, t LonerTimes) (client uint64, again int64) {
 	if dir {
 		// Of a directory: whoever is alone with it.
-		if len(l.recs) == 1 && !l.recs[0].Stale {
+		if len(l.recs) == 1 && (!l.recs[0].Stale || l.LeftAlone(l.recs[0])) {
 			return l.recs[0].Client, 0
 		}
 		return 0, 0

@@ -33,6 +33,7 @@ func (in *Inode) noCap() {
 	if in.cap.id != 0 {
 		in.c.ncaps--
 	}
+	in.c.endDelegation(in)
 	in.cap = capRec{surrendered: in.cap.surrendered}
 }
 
@@ -160,6 +161,9 @@ func (c *Client) sayBusy(in *Inode) {
 func (c *Client) applyCap(in *Inode, m *wire.Cap, owe, own bool) {
 	c.barrier = max(c.barrier, m.Barrier)
 	r := &in.cap
+	if in.isDir() && c.takeDelegationBit(in, m) {
+		owe = true
+	}
 	if r.id != m.ID {
 		// A new life of the cap: after a release, a stale spell or a failover. What is in
 		// progress goes on; what it used is taken back like any other bit.
@@ -236,7 +240,7 @@ func (c *Client) mayHandIn(in *Inode) (size uint64, ok bool) {
 // A flush draws its tid here and is kept until safe.
 func (c *Client) makeUpdate(in *Inode, wantMax uint64) *wire.CapUpdate {
 	r, s := &in.cap, in.at
-	u := &wire.CapUpdate{Ino: in.ino, CapID: r.id, Seq: r.applied, Mseq: r.mseq, Retained: r.implemented, Wanted: in.wanted(), WantMax: wantMax}
+	u := &wire.CapUpdate{Ino: in.ino, CapID: r.id, Seq: r.applied, Mseq: r.mseq, Retained: in.retained(), Wanted: in.wanted(), WantMax: wantMax}
 	r.told, u.Claim = u.Wanted, in.claim(u.Wanted)
 	c.watchReader(in)
 	if size, ok := c.mayHandIn(in); ok {

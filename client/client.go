@@ -132,10 +132,11 @@ type Client struct {
 	idle     lruList // nobody uses them, and the kernel has forgotten them
 	byKernel lruList // the kernel knows them, and nobody has them open
 
-	dentries   dentryCache
-	linkChecks linkChecks
-	quotas     quotas
-	tickets    *tickets
+	dentries    dentryCache
+	linkChecks  linkChecks
+	quotas      quotas
+	delegations delegations
+	tickets     *tickets
 
 	rank0    *session
 	sessions []*session // with each rank that was ever asked, by rank
@@ -348,6 +349,7 @@ func (c *Client) runTicks() {
 			s.renewIfDue(now)
 		}
 		c.tickData(now)
+		c.returnIdleDelegations(now)
 		for in := range c.dirty {
 			c.tickInode(in, now)
 		}
@@ -434,6 +436,9 @@ func (c *Client) sleep(k *Caller, ch <-chan struct{}) error {
 
 // await unlocks, waits for ch and locks again.
 func (c *Client) await(k *Caller, ch <-chan struct{}) error {
+	for _, s := range c.sessions { // what it waits for may depend on them
+		s.needSend = s.needSend || s.async.queue > 0 && s.link != nil
+	}
 	c.unlockFlush()
 	err := c.sleep(k, ch)
 	c.mu.Lock()

@@ -64,7 +64,7 @@ func (c *Client) create(k *Caller, r *wire.Request) (e Entry, f *File, err error
 	var cl *call
 	ended := c.ownChange(d)
 	defer func() { ended(err, cl, r.Name) }()
-	cl, err = c.do(k, r)
+	cl, err = c.change(k, r)
 	defer c.doneWith(cl)
 	if err != nil {
 		return e, nil, err

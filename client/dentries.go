@@ -18,6 +18,8 @@ type dirState struct {
 	keep     []string        // names to be kept under leases when Fs is given up
 	parts    []part          // that other ranks have, and had
 	shared   bool            // others have names of it, by the last word on its cap: its rank keeps none for us
+
+	delegation delegation
 }
 
 // dentry is one name; ino 0: it does not exist.

@@ -27,6 +27,9 @@ type Inode struct {
 	flags   wire.InodeFlags
 	quota   inodeQuota
 
+	embedded   bool // a delegation of its directory covers it
+	unanswered int  // asynchronous requests that change it, and that the rank has yet to run
+
 	parent wire.Ino // how it was reached last: a hint for a new rank
 	name   string
 
@@ -198,6 +201,7 @@ func (c *Client) applyStat(s *session, st *wire.InodeStat) *Inode {
 // applyAttr merges attributes: what we changed and have not handed in is newer than what
 // the rank says; a truncation it tells of is newer than our size.
 func (in *Inode) applyAttr(st *wire.InodeStat) {
+	in.hideOutdated(st)
 	a, m := &in.attr, &st.Attr
 	was := toldAttr{a.Size, a.Mtime}
 	defer func() { in.changedFrom(was); in.save() }()
@@ -205,7 +209,7 @@ func (in *Inode) applyAttr(st *wire.InodeStat) {
 	in.c.tickets.learn(st)
 	in.applyBufferedSize(st)
 	if t := m.Mode & 0170000; t != 0 {
-		a.Mode = a.Mode&07777 | t
+		a.Mode, in.embedded = a.Mode&07777|t, st.Embedded
 		in.quota.learn(st.Realm, in.c.quotas.gen)
 	}
 	if in.ever == 0 {
@@ -229,10 +233,9 @@ func (in *Inode) applyAttr(st *wire.InodeStat) {
 	switch {
 	case st.Valid&wire.MaskFile != 0:
 		in.applyFile(st)
-	case st.TruncSeq > in.tseq && st.Cap != nil && st.Cap.Pending&(caps.FileWr|caps.FileRd) != 0:
+	case st.TruncSeq > in.tseq && st.Cap != nil && st.Cap.Pending.Has(caps.FileWr):
 		// Others write as well, so the size is not the rank's to tell. But what we write from now on comes
-		// after this truncation: a flush that knows of older ones only changes no size. And a read would
-		// return zeros up to the old size.
+		// after this truncation: a flush that knows of older ones only changes no size.
 		in.applyCut(st)
 	}
 	if st.TimeSeq > in.timeSeq { // also when it is not all: what we write from now on comes after that

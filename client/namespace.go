@@ -119,13 +119,10 @@ func (c *Client) nameOp(k *Caller, r *wire.Request, entry bool) (e Entry, err er
 	var cl *call
 	ended := c.ownChange(dirs...)
 	defer func() { ended(err, cl, r.Name, r.NewName) }()
-	switch r.Op {
-	case wire.OpUnlink, wire.OpRmdir, wire.OpRename:
-		c.releaseLink(d, r)
-	case wire.OpMknod:
+	if r.Op == wire.OpMknod {
 		r.Mode = modeInDir(k, d, r.Mode)
 	}
-	cl, err = c.do(k, r)
+	cl, err = c.change(k, r)
 	defer c.doneWith(cl)
 	if err != nil && len(r.Release) > 0 { // the kernel does not count the name as gone, and Ls is
 		if in := c.inodes[r.Release[0].Ino]; in != nil && in.attrUntil > c.now() && c.notifier != nil {

@@ -206,7 +206,7 @@ func (c *Client) doAsOwner(k *Caller, in *Inode, r *wire.Request) (*call, error)
 	defer func() { in.ownChanges-- }()
 	const reserved = wire.SetMode | wire.SetUID | wire.SetGID | wire.SetAtime | wire.SetMtime
 	if !k.restricted() || r.Set&reserved == 0 && r.Xname != perm.ACLXattr && r.Xname != "system.posix_acl_default" {
-		return c.do(k, r)
+		return c.change(k, r)
 	}
 	for {
 		try := *r
@@ -215,7 +215,7 @@ func (c *Client) doAsOwner(k *Caller, in *Inode, r *wire.Request) (*call, error)
 		} else if err := c.permitStranger(k, in, r); err != nil {
 			return nil, err
 		}
-		if cl, err := c.do(k, &try); try.Expect == nil || !errors.Is(err, errUnexpected) {
+		if cl, err := c.change(k, &try); try.Expect == nil || !errors.Is(err, errUnexpected) {
 			return cl, err
 		}
 		if err := c.fetch(k, in, wire.MaskAuth); err != nil {

@@ -32,6 +32,9 @@ type call struct {
 	moves uint64          // Client.moves when it was sent
 	under uint64          // dirState.gen of the directory then, if we held its Fs
 
+	async  bool      // the client has made its reply
+	awaits [4]*Inode // … and holds these until the rank's comes
+
 	progress    *mountstate.Progress // of the kernel's request, while that waits
 	savedUnlock *mountstate.Lock     // see startUnlock
 }
@@ -357,6 +360,7 @@ func (s *session) onReply(m *wire.Reply) {
 		delete(s.reads, m.Tid)
 	} else if k := s.find(m.Tid); k != nil && !k.dropped && k.call != nil {
 		cl = k.call
+		c.onAsyncReply(cl, m.Errno)
 		if m.Early && m.Errno == 0 {
 			if !k.early {
 				k.early, k.turn = true, s.nextTurn()
@@ -372,6 +376,7 @@ func (s *session) onReply(m *wire.Reply) {
 			k.dropped = true
 			c.born(k)
 			c.redone(k)
+			s.endAsync(k)
 			s.trim()
 			s.safeWait.wake()
 		}
@@ -400,6 +405,7 @@ func (s *session) onReply(m *wire.Reply) {
 	}
 	c.answerAsRemoved(cl.req, m)
 	cl.reply = m
+	s.onDelegated(m)
 	c.applyReply(cl)
 	cl.saveReply()
 	if cl.in != nil && m.Early && makesFile(cl.req.Op) {
@@ -431,6 +437,7 @@ func (s *session) onSafe(t wire.Tid) {
 		k.dropped, any = true, true
 		c.born(k)
 		c.redone(k)
+		s.endAsync(k)
 		if k.in != nil {
 			if k.in.flushing--; k.in.flushing == 0 {
 				k.in.resent = false
@@ -561,6 +568,7 @@ func (s *session) loseRequests() {
 					in.lose(ErrLost)
 				}
 			}
+			s.endAsync(k)
 		default:
 			if p := k.call.progress; p != nil {
 				p.Stage = mountstate.Uncertain

@@ -56,6 +56,7 @@ type session struct {
 	mismatch  error // the rank is incompatible
 
 	atimes atimeQueue
+	async  asyncSession
 }
 
 // sessionWith is the session with a rank; the first time somebody asks for it, it is begun.
@@ -150,7 +151,7 @@ func (c *Client) unlockFlush() {
 		default:
 			more = append(more, s.link)
 		}
-		s.needSend = false
+		s.needSend, s.async.queue = false, 0
 	}
 	out := c.wb.outbox
 	c.wb.outbox = nil

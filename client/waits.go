@@ -256,6 +256,7 @@ type Metrics struct {
 	ValidMs             int64
 	Lives               uint64 // of the session: more than 1 after an eviction
 	Slow                uint64
+	Async               uint64 // operations completed under a delegation
 	Objects             objecter.Stats
 }
 
@@ -269,6 +270,7 @@ func (c *Client) Metrics() Metrics {
 	c.sleepers.mu.Unlock()
 	c.mu.Lock()
 	m.Inodes, m.ValidMs, m.Lives = len(c.inodes), (c.rank0.valid-c.now())/1e6, c.gen
+	m.Async = c.delegations.ops
 	for _, s := range c.sessions {
 		m.Kept += len(s.kept)
 	}

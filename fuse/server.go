@@ -159,6 +159,9 @@ func newServer(cfg Config) (*Server, options, error) {
 	}
 	s := &Server{dir: dir, log: cfg.Log, done: make(chan struct{}), succession: cfg.Succession}
 	s.fs = newFileSystem(cfg.Client, o, cfg.Log)
+	// A successor could not make good what a crashed process has completed and not sent.
+	restarts := s.succession != nil && s.succession.Restart
+	cfg.Client.SetAsync(!restarts && o.flags&(unix.MS_DIRSYNC|unix.MS_SYNCHRONOUS) == 0)
 	s.fs.seedBugs(cfg.Wrong)
 	s.fs.own.fs, s.fs.own.mountpoint = s.fs, dir
 	if s.succession != nil {

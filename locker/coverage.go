@@ -28,7 +28,7 @@ func (c *Coverage) Entered(table *Table, s State) (n uint64, by []Type) {
 // reserved lists the rows that are model-checked, but that no rank enters.
 var reserved = []struct{ class, states, reason string }{
 	{"simple", "excl sync>excl lock>excl excl>sync excl>lock",
-		"clients are not issued Ax, Lx or Xx: every change of these attributes is a request"},
+		"clients are not issued Ax, Lx or Xx: Fx on a directory covers the attributes of its entries"},
 	{"simple", "xlockdone", "only a truncation keeps an xlock after its reply, and that is on ifile"},
 	{"scatter", "lock>mix",
 		"inest gets replicas only on its way to tsyn, and idft rests in sync until it has some"},

@@ -1,8 +1,9 @@
 package mds
 
 import (
-	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/env"
+	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 )
 
@@ -11,11 +12,16 @@ import (
 // lacks records from it.
 
 // logHost implements mdlog.Host.
-type logHost struct{ *Rank }
+type logHost struct {
+	*Rank
+	*env.Env
+}
 
 func (r logHost) Write(off journal.Pos, b []byte) {
 	r.eff.Journal = append(r.eff.Journal, JournalWrite{off, b})
 }
+
+func (r logHost) Limits() mdlog.Limits { return r.space.Limits() }
 
 func (r logHost) OldestDirty() (journal.Pos, bool) {
 	if len(r.cache.DirtyDirs()) == 0 {
@@ -67,7 +73,7 @@ func (r *Rank) stop() {
 	if !r.updates.Busy() {
 		r.newSegment()
 	}
-	r.log.Drain(func() { r.setState(clustermap.RankStopped) })
+	r.log.Drain(func() { r.setState(stateStopped) })
 }
 
 // tables is the head of a segment.

@@ -260,9 +260,11 @@ func TestAnAbsentNameGoesAlong(t *testing.T) {
 }
 
 func (w *world) moving(d *cache.Dir) bool {
-	return d.Header.From != 0
+	moving, _ := w.r.frags.State(d)
+	return moving
 }
 
 func (w *world) moveReady(d *cache.Dir) bool {
-	return w.moving(d) && w.r.frags.Resume(d) == nil
+	_, ready := w.r.frags.State(d)
+	return ready
 }

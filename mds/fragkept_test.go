@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -25,7 +24,7 @@ func TestKeptNamesInMoreFragmentsThanFit(t *testing.T) {
 	}
 	w.quiet()
 	w.step(Event{Kind: Stop})
-	w.until("stopped", func() bool { return w.r.State() == clustermap.RankStopped })
+	w.until("stopped", func() bool { return w.r.State() == stateStopped })
 	w.cfg.CacheBytes = 150 << 10
 	w.crash()
 	w.restart()
@@ -71,7 +70,7 @@ func TestKeptNamesAreNotOvertaken(t *testing.T) {
 	}
 	w.quiet()
 	w.step(Event{Kind: Stop})
-	w.until("stopped", func() bool { return w.r.State() == clustermap.RankStopped })
+	w.until("stopped", func() bool { return w.r.State() == stateStopped })
 	w.crash()
 	w.restart()
 	b := w.client()

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -24,7 +23,7 @@ func TestADividedDirectoryIsRemovedWithAFullCache(t *testing.T) {
 	}
 	w.quiet()
 	w.step(Event{Kind: Stop})
-	w.until("stopped", func() bool { return w.r.State() == clustermap.RankStopped })
+	w.until("stopped", func() bool { return w.r.State() == stateStopped })
 	w.cfg.CacheBytes = 1
 	w.crash()
 	w.restart()

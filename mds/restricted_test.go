@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
@@ -56,7 +55,7 @@ func (w *tenancy) failOver(claims func()) {
 		x.nextLife()
 	}
 	for _, x := range w.w {
-		x.until("reconnect", func() bool { return x.r.env.State == clustermap.RankReconnect })
+		x.until("reconnect", func() bool { return x.r.env.State == stateReconnect })
 	}
 	claims()
 	for _, x := range w.w {
@@ -65,7 +64,7 @@ func (w *tenancy) failOver(claims func()) {
 		}
 	}
 	for _, x := range w.w {
-		x.until("active", func() bool { return x.r.env.Active() })
+		x.until("active", func() bool { return x.r.env.State == stateActive })
 	}
 }
 

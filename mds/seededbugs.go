@@ -70,6 +70,10 @@ func (r *Rank) seedFault(f Fault) {
 		})
 	case FaultRegionEarly:
 		r.caps.Regions.Conflict = func(_, _ *caps.Region) bool { return false }
+	case FaultDelegateShared:
+		r.delegate.Shared = func(*cache.Dir, uint64) bool { return false }
+	case FaultAsyncUncounted:
+		r.stats.RecallDelegations = nil
 	case FaultDoneLost:
 		r.editReplay(func(e *record.Entry, _ *record.Tables) { e.Tid = 0 })
 	case FaultInosLost:
@@ -160,7 +164,7 @@ func (r *Rank) seedOpBugs() {
 	}
 	if rename := r.requests.Handler(wire.OpRename); r.cfg.Wrong.Has(wrong.LostRename) {
 		r.requests.Register(wire.OpRename, request.Steps(rename.Plan, func(q *request.Request) errno.Code {
-			if q.In != nil && r.env.Counts.Requests%3 == 0 {
+			if q.In != nil && r.requests.Stats().Requests%3 == 0 {
 				return q.ReplyInode(q.In)
 			}
 			return rename.Apply(q)

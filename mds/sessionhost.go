@@ -26,6 +26,11 @@ func (r *Rank) fromClient(ev *Event) {
 	}
 	id := uint64(ev.Session)
 	s := r.sessions.Get(id)
+	if s != nil && s.Backlogged && keepsOrder(ev.Msg) {
+		held := *ev
+		r.delegate.Hold(s, func() { r.fromClient(&held) })
+		return
+	}
 	r.guard.Identify(s, ev.Identity)
 	switch m := ev.Msg.(type) {
 	case *wire.SessionOpen:

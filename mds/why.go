@@ -43,7 +43,18 @@ type Wait struct {
 }
 
 // On is one owner of a wait.
-type On waits.Blocker
+type On struct {
+	Kind       string `json:"kind"` // client, request, file-lock, rank, recovery, object, journal, monitors, silence
+	Text       string `json:"text"`
+	Client     string `json:"client,omitempty"`
+	Host       string `json:"host,omitempty"`
+	PID        uint32 `json:"pid,omitempty"` // client: the mount's process; file-lock: the holder
+	Tid        uint64 `json:"tid,omitempty"` // request
+	Ino        string `json:"ino,omitempty"`
+	SinceMs    int64  `json:"since_ms,omitempty"`
+	DeadlineMs int64  `json:"deadline_ms,omitempty"` // the wait ends by force then
+	Rank       int32  `json:"rank,omitempty"`
+}
 
 // JournalInfo is how far the rank's journal is.
 type JournalInfo struct {
@@ -64,6 +75,7 @@ func (r *Rank) Journal() JournalInfo {
 func (r *Rank) initDiagnostics() {
 	x := &diag.Explainer{Pipeline: r.requests}
 	x.Waits = append(x.Waits, r.txns.Blockers, r.ops.Blockers, r.locks.Blockers, r.quotas.Blockers,
+		(*request.Request).DelegateBlockers,
 		func(q *request.Request) []waits.Blocker { return r.migrator.Blockers(q, x.Inode) })
 	x.Holders = append(x.Holders, r.txns.Holder, func(o locker.Owner, _ string) []waits.Blocker { return r.ops.Holder(o) })
 	r.explain = x

@@ -199,11 +199,12 @@ const (
 	OpQuota                   // Ino = directory; Quota → Reply.Quota
 	// OpUnlinkUnused is OpUnlink with Expect.Unused. An older rank would ignore that field.
 	OpUnlinkUnused
+	OpDelegate // Ino = directory; Max inode numbers → Reply.Delegation
 )
 
 var opNames = [...]string{"?", "lookup", "getattr", "readdir", "open", "create", "mkdir", "mknod", "symlink", "link",
 	"unlink", "rmdir", "rename", "setattr", "setxattr", "rmxattr", "getxattrs", "setlk", "getlk", "tmpfile", "statfs", "getvxattr", "atime", "quota",
-	"unlink-unused"}
+	"unlink-unused", "delegate"}
 
 func (o Op) String() string {
 	if int(o) < len(opNames) {
@@ -263,6 +264,7 @@ const (
 	ReqReplay ReqFlags = 1 << iota // unsafe, resent during reconnect (7)
 	ReqRetry                       // unanswered, resent to an active rank
 	ReqParted                      // who asks knows Parted
+	ReqAsync                       // completed at Attr.Ctime under a delegation; a create names GivenIno
 )
 
 // Rename flags, as renameat2's.
@@ -350,6 +352,8 @@ type Reply struct {
 	Existed bool        `wire:"optional"` // create: the name was there, and nothing was created
 	Skipped []Ino       `wire:"optional"` // atime: inodes that the rank did not have at hand
 	Quota   *QuotaReply `wire:"optional"`
+
+	Delegation *Delegation `wire:"optional"`
 }
 
 // Attr is what stat shows.
@@ -391,6 +395,8 @@ type InodeStat struct {
 	Striping *Layout `wire:"optional"` // of a file whose layout is not plain; see FileLayout
 	// BufferedSize answers StatOnly: the size with what a writer has buffered, if Attr.Size is less.
 	BufferedSize uint64 `wire:"optional"`
+	// Embedded says that a delegation of its directory covers the inode. It is valid like Realm.
+	Embedded bool `wire:"optional"`
 }
 
 // Cap is the state of the client's cap as the rank last told it.

@@ -14,7 +14,7 @@ var rankLayers = []string{
 	"replica rstat",
 	"confine sessions issuer recall",
 	"request ranktest guard deadlock locksvc quota",
-	"namespace ancestry twophase crossrank layout ops",
+	"namespace ancestry twophase crossrank layout ops delegate",
 	"migrate distribute placement rebalance retire",
 	"recovery diag",
 }

@@ -18,7 +18,7 @@ import (
 // Result is what a run did.
 type Result struct {
 	Class                                                     string
-	Runs, Ops, Asked, Cached, Steps                           int
+	Runs, Ops, Asked, Cached, Async, Steps                    int
 	Lives, Deaths, Deposed, Stopped                           int
 	Pins, Moves, Pieces, Parts, Locks, Redirects, XDEV, Words int
 	Evicted, Unjudged, Sums, SumsJudged                       int
@@ -233,7 +233,8 @@ func (w *World) checkCaps(c *client, in *node) {
 			continue
 		}
 		writers := in.claim != nil || x.claim != nil
-		if writers && (c.fenced() || o.fenced()) {
+		excl := (in.cap.issued|x.cap.issued)&caps.FileExcl != 0
+		if (writers || excl) && (c.fenced() || o.fenced()) {
 			continue
 		}
 		if x.at.num != in.at.num {
@@ -241,7 +242,7 @@ func (w *World) checkCaps(c *client, in *node) {
 		}
 		if writers {
 			w.checkFileCaps(in, x)
-		} else if (in.cap.issued|x.cap.issued)&caps.FileExcl != 0 {
+		} else if excl && (!in.isDir() || in.cap.issued&x.cap.issued&caps.FileShared != 0) {
 			w.fail("c%d has %v of %v, beside c%d with %v", c.num, in.cap.issued, in.ino, o.num, x.cap.issued)
 		}
 	}

@@ -156,6 +156,10 @@ type node struct {
 	names map[string]*name
 	dir   *dirState
 	claim *caps.Region // not nil: it is open for writing
+
+	layout     wire.Layout // of new files, under a delegation
+	embedded   bool
+	unanswered int // asynchronous requests that change it
 }
 
 type capState struct {
@@ -369,8 +373,11 @@ func (c *client) applyStat(s *session, st *wire.InodeStat) *node {
 }
 
 func (in *node) applyAttr(st *wire.InodeStat) {
+	in.hideOutdated(st)
 	a, m := &in.attr, &st.Attr
-	a.Mode = a.Mode&07777 | m.Mode&0170000
+	if m.Mode != 0 {
+		a.Mode, in.embedded = a.Mode&07777|m.Mode&0170000, st.Embedded
+	}
 	if st.Valid&wire.MaskAuth != 0 {
 		a.Mode, a.UID = m.Mode, m.UID
 	}
@@ -559,7 +566,7 @@ func (c *client) onLeaseRevoke(s *session, m *wire.LeaseRevoke) {
 
 // forget drops an inode that nobody uses, and its cap.
 func (c *client) forget(in *node) {
-	if in.opens > 0 || in.cap.job || in.ino == wire.RootIno || c.asking(in.ino) {
+	if in.opens > 0 || in.unanswered > 0 || in.cap.job || in.ino == wire.RootIno || c.asking(in.ino) {
 		return
 	}
 	delete(c.nodes, in.ino)

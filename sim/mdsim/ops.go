@@ -120,10 +120,14 @@ func (w *World) doubt(client, gen int) {
 		return
 	}
 	for _, r := range w.history {
-		if r.client == client && r.gen == gen && !r.maybe && (r.ret == 0 || r.ret >= first) && (!r.changes() || r.errno != 0 || w.found(r)) {
+		if r.client == client && r.gen == gen && !r.maybe && (r.ret == 0 || r.ret >= first) && (!r.changes() || r.errno != 0 || w.found(r) || r.ontoItself()) {
 			r.void = true
 		}
 	}
+}
+
+func (r *record) ontoItself() bool {
+	return r.op == wire.OpRename && r.dir == r.dir2 && r.name == r.name2
 }
 
 // found: r was to make a file, and opened one that was there.
@@ -151,6 +155,22 @@ func (w *World) identify(st *wire.InodeStat) {
 // ask sends a request and notes its answer; then goes on.
 func (c *client) ask(r *wire.Request, rec *record, then func(*record)) {
 	w := c.w
+	if c.tryAsync(r, rec) {
+		then(rec)
+		return
+	}
+	if gen := c.gen; c.outrunsAsync(r) {
+		w.after(ms, func() {
+			c.do(func() {
+				if rec.void = c.gen != gen; rec.void {
+					then(rec)
+				} else {
+					c.ask(r, rec, then)
+				}
+			})
+		})
+		return
+	}
 	w.res.Asked++
 	c.start(r, rec, func(m *wire.Reply) {
 		if m == nil {

@@ -41,6 +41,7 @@ type plan struct {
 	balance          bool  // the ranks' balancer is on, and in a hurry
 	balanceNames     int   // … and lets several ranks have names of one directory
 	rules            bool  // half of the pins are ephemeral ones
+	async            bool  // clients ask for delegations, and the first is mostly alone
 	powerOff         bool  // all ranks die at once in the end, and begin again
 }
 
@@ -180,6 +181,7 @@ func (w *World) drawPlan() {
 	if s := w.opt.Seed; s/4%2 == 0 && w.opt.Faults == 0 {
 		w.mix[doSums] = 5
 	}
+	w.async = w.opt.Seed%7 < 2 && w.opt.Faults == 0 && w.opt.Wrong == 0 && w.opt.Class != regionsClass.name
 	for i := range w.weight {
 		if w.dice(0.6) {
 			w.weight[i] = 1 + w.rng.IntN(9)
@@ -195,6 +197,9 @@ func (w *World) drawPlan() {
 func (w *World) class() class {
 	if w.opt.Class == regionsClass.name {
 		return regionsClass
+	}
+	if w.opt.Class == delegatedClass.name {
+		return delegatedClass
 	}
 	i := slices.IndexFunc(classes, func(c class) bool { return c.name == w.opt.Class })
 	if i < 0 {

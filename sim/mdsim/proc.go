@@ -33,7 +33,7 @@ func (p *proc) rest() {
 	if w.dice(0.02) {
 		d = w.between(0, 40*w.pace)
 	}
-	w.after(d, func() { p.c.do(p.next) })
+	w.after(d+p.c.standBack(), func() { p.c.do(p.next) })
 }
 
 // next does something somewhere: it walks down from the root by names, as a kernel does.
@@ -144,6 +144,10 @@ func (w *World) pick(weights []int) int {
 func (p *proc) act(dir wire.Ino) {
 	c, w := p.c, p.c.w
 	w.res.Ops++
+	if w.async && dir != wire.RootIno && (c.num == 1 && w.dice(0.3) || w.dice(0.03)) {
+		p.startBurst(dir)
+		return
+	}
 	switch w.pick(w.mix[:]) {
 	case doLookup:
 		p.then(func(k func(*record)) { c.lookup(dir, w.anyName(), k) })

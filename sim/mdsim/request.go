@@ -19,6 +19,8 @@ type call struct {
 	said  bool // a waiter for a lock that was declared in the last reconnect
 	asked int64
 	over  bool
+
+	awaits []*node // what an asynchronous or replayed request has changed, until the rank has run it
 }
 
 // start queues a request with the rank that has what it names, as far as is known.
@@ -115,6 +117,7 @@ func (s *session) onReply(m *wire.Reply) {
 		delete(s.reads, m.Tid)
 	} else if k := s.find(m.Tid); k != nil && !k.dropped {
 		cl = k.call
+		cl.answered()
 		if m.Early && m.Errno == 0 {
 			if !k.early {
 				s.turns++

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/wire"
@@ -88,6 +89,8 @@ const (
 // session is what a client has with one rank, as client/session.go has it: tids, what is not safe yet, the
 // times of validity.
 type session struct {
+	inos inoRange
+
 	c     *client
 	num   wire.Rank
 	link  *link
@@ -295,6 +298,7 @@ func (s *session) takeBack(tid wire.Tid) *call {
 func (s *session) onSafe(t wire.Tid) {
 	for _, k := range s.kept {
 		if k.tid <= t && k.early {
+			k.call.answered()
 			k.dropped = true
 			if k.call != nil && k.call.rec != nil {
 				k.call.rec.safe = true
@@ -312,7 +316,7 @@ func (s *session) hear(m wire.Message) {
 	switch m := m.(type) {
 	case *wire.SessionOpened:
 		s.validity = int64(m.ValidityMs) * ms
-		s.known, s.state = true, sessOpen
+		s.known, s.state, s.inos = true, sessOpen, inoRange{asking: s.inos.asking}
 		s.extend(s.openSent)
 		s.lastRenew = s.openSent
 		if m.RootStat.Ino != 0 {
@@ -423,6 +427,7 @@ func (s *session) sendReconnect() {
 		}
 	}
 	s.sayAllComing()
+	s.inos.next = s.inos.end
 	m := &wire.Reconnect{Instance: c.inst, Oldest: s.oldest()}
 	for _, in := range c.all {
 		if in.at == s || in.partsAt(s) { // a new holder knows of no lease
@@ -430,6 +435,9 @@ func (s *session) sendReconnect() {
 		}
 		if in.at != s {
 			continue
+		}
+		if in.isDir() {
+			in.cap.issued, in.cap.pending = in.cap.issued&^caps.FileExcl, in.cap.pending&^caps.FileExcl
 		}
 		if in.cap.id != 0 {
 			m.Caps = append(m.Caps, wire.ReconnectCap{Ino: in.ino, Parent: in.parent, Name: in.name, Issued: in.cap.issued, Wanted: in.wanted(), Region: in.cap.region})
@@ -443,6 +451,7 @@ func (s *session) sendReconnect() {
 		if k.early && !k.dropped {
 			r := k.call.req
 			r.Flags, r.Oldest = wire.ReqReplay, s.oldest()
+			k.call.await(c.nodes[k.call.ino], c.nodes[r.NewDir], c.nodes[r.Other], c.nodes[r.GivenIno]) // client/redone.go
 			s.send(k.tid, r)
 		}
 	}

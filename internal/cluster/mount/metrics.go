@@ -22,6 +22,7 @@ func mountMetrics(cl *client.Client) metrics.Source {
 		k.Put("mount_open_inodes", float64(m.Open))
 		k.Put("mount_dirty_inodes", float64(m.Dirty))
 		k.Put("mount_unsafe_requests", float64(m.Kept))
+		k.Count("mount_async_ops_total", m.Async)
 		k.Put("mount_revokes_open", float64(m.Revoking))
 		k.Put("mount_caps_valid_seconds", float64(m.ValidMs)/1e3)
 		k.Count("mount_sessions_total", m.Lives)

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/output"
@@ -27,9 +28,12 @@ const (
 
 // Walker asks and answers ancestor queries.
 type Walker struct {
-	*subtree.Locator
-	Log   *mdlog.Log
-	Peers *output.Peers
+	Env      *env.Env
+	Log      *mdlog.Log
+	Cache    *cache.Cache
+	Subtrees *subtree.Table
+	Locator  *subtree.Locator
+	Peers    *output.Peers
 	// Replicated answers Within from the replicas of other ranks' directories, if they suffice.
 	Replicated func(ino, top wire.Ino) (within, known bool)
 
@@ -220,7 +224,7 @@ func (w *Walker) OnQuery(from wire.Rank, m *wire.Climb) {
 		c.ID, c.Ino, c.Look = m.ID, m.Ino, m.Look
 		w.Peers.Send(from, w.Log.End(), &c)
 	}
-	w.Locate(m.Ino, func(p subtree.Place) {
+	w.Locator.Locate(m.Ino, func(p subtree.Place) {
 		switch c, stub := w.Local(p.Inode, m.Look); {
 		case p.Undecided != nil:
 			answer(failed(errno.EAGAIN, 0))
@@ -231,7 +235,7 @@ func (w *Walker) OnQuery(from wire.Rank, m *wire.Climb) {
 		case stub == nil:
 			answer(c)
 		default:
-			w.Open(stub.Ino(), func(in *cache.Inode) {
+			w.Locator.Open(stub.Ino(), func(in *cache.Inode) {
 				if in == nil || p.Inode.Dropped() {
 					answer(failed(errno.EAGAIN, 0))
 				} else {

@@ -11,7 +11,6 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/load"
 	"github.com/capstan-fs/capstan/mds/internal/record"
-	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -33,7 +32,7 @@ type Dir struct {
 	source  *Dir      // where a split or merge takes entries from, once it can proceed
 
 	fetchingHeader bool
-	waiters        waits.List // for the header or the entries
+	waiters        []func() // for the header or the entries
 	fetching       bool
 	fetchHdr       record.Header
 	wantFetch      bool // a fetch follows the flush in progress

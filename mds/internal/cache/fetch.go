@@ -23,7 +23,7 @@ func (d *Dir) Reading() bool {
 }
 
 // OnRead runs fn when the next Fetch or FetchHeader of d ends.
-func (d *Dir) OnRead(fn func()) { d.waiters.Wait(fn) }
+func (d *Dir) OnRead(fn func()) { d.waiters = append(d.waiters, fn) }
 
 // WhenComplete runs fn once d is complete, which may be at once.
 func (c *Cache) WhenComplete(d *Dir, fn func()) {
@@ -31,7 +31,7 @@ func (c *Cache) WhenComplete(d *Dir, fn func()) {
 		fn()
 		return
 	}
-	d.waiters.Wait(func() { c.WhenComplete(d, fn) }) // a header read wakes it too
+	d.waiters = append(d.waiters, func() { c.WhenComplete(d, fn) }) // a header read wakes it too
 	c.Fetch(d)
 }
 
@@ -46,13 +46,13 @@ func (c *Cache) Fetch(d *Dir) {
 	}
 	d.fetching = true
 	d.in.pins++
-	c.env.Counts.Fetches++
-	c.fetchFrom(d, "")
+	c.stats.Fetches++
+	c.fetchFrom(d, "", 0)
 }
 
-func (c *Cache) fetchFrom(d *Dir, from string) {
+func (c *Cache) fetchFrom(d *Dir, from string, round int) {
 	ops := []wire.ObjOp{{Kind: wire.ObjOmapRange, From: from, Max: fetchKeys}}
-	if from == "" {
+	if round == 0 {
 		ops = append(ops, wire.ObjOp{Kind: wire.ObjGetXattrs})
 	}
 	c.store.Do(0, c.dirObject(d.in.Ino()), ops, func(e uint32, res []wire.ObjResult) {
@@ -61,15 +61,17 @@ func (c *Cache) fetchFrom(d *Dir, from string) {
 			return
 		}
 		if e != 0 || len(res) != len(ops) {
-			c.env.Fail(fmt.Errorf("mds: read directory %v: errno %d", d.in.Ino(), e))
+			c.host.Fail(fmt.Errorf("mds: read directory %v: errno %d", d.in.Ino(), e))
 			return
 		}
-		if from == "" {
+		var h record.Header
+		if round == 0 {
 			var err error
-			if d.fetchHdr, err = record.HeaderOf(res[1].Pairs); err != nil {
-				c.env.Fail(fmt.Errorf("mds: directory %v: %w", d.in.Ino(), err))
+			if h, err = record.HeaderOf(res[1].Pairs); err != nil {
+				c.host.Fail(fmt.Errorf("mds: directory %v: %w", d.in.Ino(), err))
 				return
 			}
+			d.fetchHdr = h
 		}
 		last := from
 		for _, kv := range res[0].Pairs {
@@ -79,12 +81,12 @@ func (c *Cache) fetchFrom(d *Dir, from string) {
 				continue // reserved for snapshots
 			}
 			if err := c.LoadDentry(d, name, kv.Val); err != nil {
-				c.env.Fail(fmt.Errorf("mds: directory %v, name %q: %w", d.in.Ino(), name, err))
+				c.host.Fail(fmt.Errorf("mds: directory %v, name %q: %w", d.in.Ino(), name, err))
 				return
 			}
 		}
 		if res[0].More && last != from {
-			c.fetchFrom(d, last)
+			c.fetchFrom(d, last, round+1)
 			return
 		}
 		c.fetched(d, d.fetchHdr)
@@ -96,7 +98,7 @@ func (c *Cache) fetched(d *Dir, h record.Header) {
 	d.fetching, d.complete = false, true
 	d.in.pins--
 	if n := uint64(d.order.Len()); n != d.Header.Entries && d.Header.Frags == 0 {
-		c.env.Errorf("directory %v has %d entries, its header says %d", d.in.Ino(), n, d.Header.Entries)
+		c.host.Errorf("directory %v has %d entries, its header says %d", d.in.Ino(), n, d.Header.Entries)
 		d.Header.Entries = n
 	}
 	for _, dn := range d.names {
@@ -104,13 +106,21 @@ func (c *Cache) fetched(d *Dir, h record.Header) {
 			c.noteIdle(dn) // none could be dropped during the fetch
 		}
 	}
-	d.waiters.Wake()
+	c.runWaiters(d)
 	if d.in.stub {
 		return
 	}
 	c.host.Fetched(d)
 	c.Touch(d.in)
 	c.host.Released(d.in)
+}
+
+func (c *Cache) runWaiters(d *Dir) {
+	w := d.waiters
+	d.waiters = nil
+	for _, fn := range w {
+		fn()
+	}
 }
 
 // FetchHeader starts to read only the header of d.
@@ -124,16 +134,21 @@ func (c *Cache) FetchHeader(d *Dir) {
 	c.store.Do(0, c.dirObject(d.in.Ino()), ops, func(e uint32, res []wire.ObjResult) {
 		d.fetchingHeader = false
 		d.in.pins--
-		h, err := record.Header{}, fmt.Errorf("errno %d", e)
-		if e == 0 && len(res) == 1 {
-			h, err = record.HeaderOf(res[0].Pairs)
-		}
-		if err != nil && e != objio.NotFound {
-			c.env.Fail(fmt.Errorf("mds: header of directory %v: %w", d.in.Ino(), err))
-			return
+		var h record.Header
+		if e != objio.NotFound {
+			var err error
+			if e != 0 || len(res) != 1 {
+				err = fmt.Errorf("errno %d", e)
+			} else {
+				h, err = record.HeaderOf(res[0].Pairs)
+			}
+			if err != nil {
+				c.host.Fail(fmt.Errorf("mds: header of directory %v: %w", d.in.Ino(), err))
+				return
+			}
 		}
 		c.loadHeader(d, h)
-		d.waiters.Wake()
+		c.runWaiters(d)
 		c.Touch(d.in)
 		c.host.Released(d.in)
 	})

@@ -3,8 +3,6 @@ package confine
 import (
 	"strings"
 
-	"github.com/capstan-fs/capstan/mds/internal/errno"
-	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -15,22 +13,28 @@ const (
 	search = 1
 	write  = 2
 	read   = 4
+
+	modeType   = 0o170000
+	modeBlock  = 0o060000
+	modeChar   = 0o020000
+	modeSetgid = 0o2000
+	modeSticky = 0o1000
 )
 
 // require denies rights that only root has.
-func (in Inode) require(rights uint32) errno.Code {
+func (in Inode) require(rights uint32) Verdict {
 	byGroup := (in.GID != 0 || in.HasACL) && in.Mode>>3&rights == rights
 	if in.UID != 0 || byGroup || in.Mode&rights == rights {
-		return errno.OK
+		return Allowed
 	}
-	return errno.EACCES
+	return Denied
 }
 
 // needsPrivilege reports whether m takes a capability, whoever owns the inode.
 func needsPrivilege(m *wire.Request) bool {
 	switch m.Op {
 	case wire.OpMknod: // anybody may make a whiteout
-		return m.Mode&record.ModeType == record.ModeBlock || m.Mode&record.ModeType == record.ModeChar && m.Rdev != 0
+		return m.Mode&modeType == modeBlock || m.Mode&modeType == modeChar && m.Rdev != 0
 	case wire.OpSetxattr, wire.OpRmxattr:
 		return m.InodeFlags != nil || strings.HasPrefix(m.Xname, "trusted.") ||
 			m.Op == wire.OpSetxattr && m.Xname == "security.capability"
@@ -40,11 +44,11 @@ func needsPrivilege(m *wire.Request) bool {
 
 // checkSquashed judges m by the inode m.Ino. It drops a setgid bit for root's group from m, as
 // Linux does for a caller outside the group.
-func checkSquashed(m *wire.Request, in Inode) errno.Code {
+func checkSquashed(m *wire.Request, in Inode) Verdict {
 	switch m.Op {
 	case wire.OpLookup:
 		if m.Name == "." {
-			return errno.OK
+			return Allowed
 		}
 		return in.require(search)
 	case wire.OpReaddir:
@@ -55,7 +59,7 @@ func checkSquashed(m *wire.Request, in Inode) errno.Code {
 		return checkSetattr(m, in)
 	case wire.OpSetxattr, wire.OpRmxattr:
 		if in.UID == 0 && !strings.HasPrefix(m.Xname, "user.") && m.Xname != "security.capability" {
-			return errno.EPERM
+			return NotPermitted
 		}
 		if in.GID == 0 {
 			m.Set |= wire.SetKillSgid // applies if it sets the ACL
@@ -63,51 +67,51 @@ func checkSquashed(m *wire.Request, in Inode) errno.Code {
 		return in.require(write)
 	}
 	if !m.Op.Mutates() {
-		return errno.OK
+		return Allowed
 	}
-	if in.GID == 0 && in.Mode&record.ModeSGID != 0 {
-		m.Mode &^= record.ModeSGID
+	if in.GID == 0 && in.Mode&modeSetgid != 0 {
+		m.Mode &^= modeSetgid
 	}
 	return in.require(write | search)
 }
 
-func checkOpen(m *wire.Request, in Inode) errno.Code {
+func checkOpen(m *wire.Request, in Inode) Verdict {
 	switch {
 	case opensForWriting(m):
 		return in.require(write)
-	case m.Want == 0, in.require(search) == errno.OK: // a host must read a program to run it
-		return errno.OK
+	case m.Want == 0, in.require(search) == Allowed: // a host must read a program to run it
+		return Allowed
 	}
 	return in.require(read)
 }
 
-func checkSetattr(m *wire.Request, in Inode) errno.Code {
+func checkSetattr(m *wire.Request, in Inode) Verdict {
 	const ownerOnly = wire.SetMode | wire.SetUID | wire.SetGID | wire.SetAtime | wire.SetMtime | wire.SetBtime
 	gid := in.GID
 	if m.Set&wire.SetGID != 0 {
 		gid = m.Attr.GID
 	}
 	if m.Set&wire.SetUID != 0 && m.Attr.UID != in.UID || gid == 0 && in.GID != 0 || in.UID == 0 && m.Set&ownerOnly != 0 {
-		return errno.EPERM
+		return NotPermitted
 	}
 	if gid == 0 {
-		m.Attr.Mode &^= record.ModeSGID
+		m.Attr.Mode &^= modeSetgid
 	}
 	return in.require(write)
 }
 
 // CheckEntry judges m by the inode that one of its names leads to, and that name's directory.
-func (p *Policy) CheckEntry(m *wire.Request, dir, in Inode) errno.Code {
+func (p *Policy) CheckEntry(m *wire.Request, dir, in Inode) Verdict {
 	if !p.rootSquash {
-		return errno.OK
+		return Allowed
 	}
 	switch m.Op {
 	case wire.OpCreate:
 		return checkOpen(m, in)
 	case wire.OpUnlink, wire.OpRmdir, wire.OpRename:
-		if dir.Mode&record.ModeSticky != 0 && dir.UID == 0 && in.UID == 0 {
-			return errno.EPERM
+		if dir.Mode&modeSticky != 0 && dir.UID == 0 && in.UID == 0 {
+			return NotPermitted
 		}
 	}
-	return errno.OK
+	return Allowed
 }

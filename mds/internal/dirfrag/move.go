@@ -7,7 +7,6 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
-	"github.com/capstan-fs/capstan/mds/internal/waits"
 )
 
 // Limits of one batch, which keep a step short.
@@ -26,7 +25,7 @@ type move struct {
 	busy    bool        // it waits for I/O
 	ended   bool
 	indexed bool // the index has the new places; other ranks need that before src is removed
-	waiters waits.List
+	waiters []func()
 }
 
 func (f *Fragmenter) moveOf(d *cache.Dir) *move {
@@ -36,10 +35,16 @@ func (f *Fragmenter) moveOf(d *cache.Dir) *move {
 	return nil
 }
 
+// State reports whether a move in d has been started or resumed, and whether its dirfrags are read.
+func (f *Fragmenter) State(d *cache.Dir) (moving, ready bool) {
+	m := f.moveOf(d)
+	return m != nil, m != nil && m.ready
+}
+
 // AfterMove runs fn when the move in d stops. Resume must have returned nil.
 func (f *Fragmenter) AfterMove(d *cache.Dir, fn func()) {
 	m := f.moveOf(d)
-	m.waiters.Wait(fn)
+	m.waiters = append(m.waiters, fn)
 }
 
 // Resume returns nil unless the header of d names a move whose dirfrags must be read first.
@@ -101,18 +106,28 @@ func (f *Fragmenter) readyMove(m *move) {
 	m.ready = true
 	m.d.SetSource(m.src)
 	f.takeNulls(m)
-	m.waiters.Wake()
+	for _, fn := range m.waiters {
+		fn()
+	}
+	m.waiters = nil
 }
 
 // targets lists the fragments that receive entries; nil is the directory itself.
 func (m *move) targets() (list []*cache.Dentry) {
-	for dn := range m.src.Ascend {
-		if frag := m.d.FragFor(dn.Cookie()); !dn.IsFrag() && !slices.Contains(list, frag) {
+	add := func(frag *cache.Dentry) {
+		if !slices.Contains(list, frag) {
 			list = append(list, frag)
 		}
 	}
-	if m.d.Header.Whole && m.src != m.d {
-		list = append(list, m.d.FragFor(m.src.Inode().Primary().Cookie()&^cache.FragCookie))
+	m.src.Ascend(func(dn *cache.Dentry) bool {
+		if dn.IsFrag() {
+			return false
+		}
+		add(m.d.FragFor(dn.Cookie()))
+		return true
+	})
+	if primary := m.src.Inode().Primary(); m.d.Header.Whole && m.src != m.d {
+		add(m.d.FragFor(primary.Cookie() &^ cache.FragCookie))
 	}
 	return list
 }
@@ -120,7 +135,10 @@ func (m *move) targets() (list []*cache.Dentry) {
 // dirOf returns the dirfrag for a cookie, or nil if it is not cached.
 func (m *move) dirOf(cookie uint64) *cache.Dir {
 	if frag := m.d.FragFor(cookie); frag != nil {
-		return frag.Contents()
+		if frag.Inode() == nil {
+			return nil
+		}
+		return frag.Inode().Dir()
 	}
 	return m.d
 }
@@ -140,7 +158,9 @@ func (f *Fragmenter) dropMove(m *move) {
 		f.cache.Unpin(in)
 	}
 	f.moves = slices.DeleteFunc(f.moves, func(x *move) bool { return x == m })
-	m.waiters.Wake()
+	for _, fn := range m.waiters {
+		fn()
+	}
 }
 
 // MoveBatch works on one batch and reports whether it did. A move waits until its last batch is
@@ -199,7 +219,7 @@ func (f *Fragmenter) moveSome(m *move) {
 	case len(list) == 0 && m.at > 0:
 		m.at = 0
 		return
-	case len(list) == 0 && m.d.Header.Whole && m.src != m.d && f.env.HadOthers() && !m.indexed:
+	case len(list) == 0 && m.d.Header.Whole && m.src != m.d && f.host.IndexShared() && !m.indexed:
 		m.busy = true
 		f.indexNames(m.into, func() { m.busy, m.indexed = false, true })
 		return
@@ -212,29 +232,34 @@ func (f *Fragmenter) moveSome(m *move) {
 		return
 	}
 	m.at = list[len(list)-1].Cookie() + 1
-	list = slices.DeleteFunc(list, func(dn *cache.Dentry) bool { return dn.Kind() == record.Primary && dn.Inode() == nil })
+	if len(bare) > 0 {
+		list = slices.DeleteFunc(list, func(dn *cache.Dentry) bool { return dn.Kind() == record.Primary && dn.Inode() == nil })
+	}
 	ch := f.host.BeginUnstamped()
 	for _, dn := range list {
 		f.cache.Move(&ch.Change, dn, m.dirOf(dn.Cookie()))
 	}
 	m.pos = f.host.Submit(ch)
-	f.env.Counts.MovedNames += uint64(len(list))
+	f.stats.MovedNames += uint64(len(list))
 }
 
 // indexNames runs fn once the index has the current entries of the dirfrags.
 func (f *Fragmenter) indexNames(in []*cache.Inode, fn func()) {
-	var dirty []*cache.Dentry
-	for _, at := range in {
-		dirty = append(dirty, at.Dir().DirtyDentries()...)
-	}
-	done := waits.Countdown(len(dirty), fn)
-	for _, dn := range dirty {
-		if dn.Kind() == record.Primary && !dn.Indexed() {
-			f.cache.WhenIndexed(dn, done)
-		} else {
-			done()
+	left := 1
+	done := func() {
+		if left--; left == 0 {
+			fn()
 		}
 	}
+	for _, at := range in {
+		for _, dn := range slices.Clone(at.Dir().DirtyDentries()) {
+			if dn.Kind() == record.Primary && !dn.Indexed() {
+				left++
+				f.cache.WhenIndexed(dn, done)
+			}
+		}
+	}
+	done()
 }
 
 // takeNulls moves the null dentries that clients or requests depend on.

@@ -14,8 +14,11 @@ const (
 	chunk     = 8192 // numbers that one journal entry reserves
 )
 
-// Journal records that numbers below end may be in use, and calls durable when that is so.
-type Journal func(end wire.Ino, durable func()) journal.Pos
+// Journal is what a Table needs from its rank.
+type Journal interface {
+	// Reserve journals that numbers below end may be in use, and calls durable when that is so.
+	Reserve(end wire.Ino, durable func()) journal.Pos
+}
 
 // Table allocates numbers. A number's reservation is durable, not merely stamped, before its use.
 //
@@ -62,10 +65,13 @@ func (t *Table) Available() int { return int(t.durable - t.next) }
 func (t *Table) Exhausted() bool { return t.next >= t.limit }
 
 // Take allocates a number. One must be available.
-func (t *Table) Take() wire.Ino {
-	must.Holdf(t.next < t.durable, "no inode number is reserved")
-	t.next++
-	return t.next - 1
+func (t *Table) Take() wire.Ino { return t.TakeRange(1) }
+
+// TakeRange allocates n consecutive numbers and returns the first.
+func (t *Table) TakeRange(n int) wire.Ino {
+	must.Holdf(n <= t.Available(), "no inode number is reserved")
+	t.next += wire.Ino(n)
+	return t.next - wire.Ino(n)
 }
 
 // Refill reserves more numbers if few are left. It returns the position of the last reservation.
@@ -73,7 +79,7 @@ func (t *Table) Refill() journal.Pos {
 	if t.reserved == t.durable && t.Available() <= chunk/2 && t.reserved < t.limit {
 		end := min(t.reserved+chunk, t.limit)
 		t.reserved = end
-		t.reservedAt = t.log(end, func() { t.durable = end })
+		t.reservedAt = t.log.Reserve(end, func() { t.durable = end })
 	}
 	return t.reservedAt
 }

@@ -80,6 +80,8 @@ type Caps struct {
 	Sizes   Sizes
 	Regions Regions
 
+	Delegations Delegations
+
 	stats    Stats
 	lastID   uint64
 	timer    timer.Timer
@@ -100,6 +102,7 @@ func New(d *Deps) *Caps {
 	c := &Caps{Deps: d, Sizes: Sizes{Deps: d}, lastID: uint64(d.Env.Epoch) << 40,
 		delayed: map[holding][]*wire.CapUpdate{}}
 	c.Regions = Regions{Conflict: (*caps.Region).Conflicts, files: map[uint64]*division{}}
+	c.Delegations.caps = c
 	c.buffered = map[*caps.Record]uint64{}
 	c.Revokes = &Revokes{Deps: d, caps: c, blocked: map[*caps.Record]blockedFlush{}}
 	c.Leases = &Leases{Deps: d, revokes: c.Revokes, heldFs: map[*cache.Dir]map[uint64]*heldFs{}}
@@ -117,7 +120,8 @@ const (
 	IdleCaps = caps.AllShared | caps.FileRd | caps.FileCache
 )
 
-// Issuable returns the caps that are ever issued on in. Ax, Lx and Xx would only save requests.
+// Issuable returns the caps that a client can get by wanting them. Fx on a directory is delegated on
+// request, and takes the place of Ax, Lx and Xx on its entries.
 func Issuable(in *cache.Inode) caps.Bits {
 	if in.IsReg() {
 		return IdleCaps | rangeCaps | caps.FileLazy | caps.FileExcl | caps.FileBuffer
@@ -158,12 +162,12 @@ func (c *Caps) allowed(in *cache.Inode, rec *caps.Record) caps.Bits {
 	if in.IsDir() && c.Subtrees.Freezing(in) {
 		// A kernel cannot drop a name while its own update waits in the directory, and during the
 		// freeze all updates wait.
-		b &^= caps.FileShared
+		b &^= caps.FileShared | caps.FileExcl
 	}
 	if in.IsDir() && c.FragStats.Distributed(in) {
 		b &^= (caps.FileShared | caps.LinkShared) &^ c.FragStats.Allowed(in, rec.Client)
 	}
-	return b&Issuable(in) | caps.Pin
+	return b&(Issuable(in)|caps.FileExcl) | caps.Pin
 }
 
 // desired returns what rec should have if allowed. A loner that writes gets all file caps, since
@@ -212,7 +216,12 @@ func (c *Caps) reissue(s *sessions.Session, in *cache.Inode, rec *caps.Record) {
 	if rec == c.replying || in.Frozen || isOpening(in, rec.Client) {
 		may &= before // a reply will carry the rest
 	}
-	may &^= c.withheld(in) &^ before
+	c.tell(s, in, rec, may&^(c.withheld(in)&^before))
+}
+
+// tell sends the grant or revoke that leads to may.
+func (c *Caps) tell(s *sessions.Session, in *cache.Inode, rec *caps.Record, may caps.Bits) {
+	before, revoking := rec.Pending, rec.Revoking()
 	switch rec.Tell(may|caps.Pin, c.Env.Now) {
 	case caps.Grant:
 		c.Send(s, in, rec, wire.CapGrantOp, rec.Pending&^before)

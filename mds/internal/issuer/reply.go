@@ -89,7 +89,7 @@ func Unwritten(in *cache.Inode) wire.AttrMask {
 	for _, rec := range in.Caps.All() {
 		issued |= rec.Issued
 	}
-	m := wire.MaskAll &^ trusted(issued&^caps.AllShared)
+	m := wire.MaskAll &^ trusted(issued&Issuable(in)&^caps.AllShared)
 	if issued&(caps.FileWr|caps.FileBuffer) != 0 || probing(in) {
 		m &^= wire.MaskFile
 	}
@@ -146,7 +146,7 @@ func (c *Caps) RootStat(s *sessions.Session) (*wire.InodeStat, journal.Pos) {
 func (c *Caps) fillStat(in *cache.Inode, s *sessions.Session, st *wire.InodeStat, xattrs bool) journal.Pos {
 	v := &in.Rec
 	st.Ino, st.Attr, st.Target, st.Flags = v.Ino, in.Attr(), v.Target, v.Flags()
-	st.Realm = c.Subtrees.Realm(in)
+	st.Realm, st.Embedded = c.Subtrees.Realm(in), c.Embedded(in)
 	if st.TruncSeq, st.TimeSeq = v.TruncSeq, v.TimeSeq; in.IsReg() {
 		st.SetFileLayout(v.Layout())
 	}
@@ -155,7 +155,8 @@ func (c *Caps) fillStat(in *cache.Inode, s *sessions.Session, st *wire.InodeStat
 		st.HasXattrs, st.Xattrs = true, v.VisibleXattrs()
 	}
 	if in.IsDir() {
-		if in.Dir() == nil || !in.Dir().HasHeader() || !c.FragStats.Exact(in) {
+		holder := Delegate(in)
+		if in.Dir() == nil || !in.Dir().HasHeader() || !c.FragStats.Exact(in) || holder != nil && holder.Client != s.ID() {
 			st.Valid &^= wire.MaskFile | wire.MaskLink
 		} else if st.Valid&wire.MaskFile != 0 {
 			st.Valid |= wire.MaskLink // a directory's link count follows from its entries

@@ -11,7 +11,6 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/mds/internal/request"
-	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -32,7 +31,7 @@ type Policy struct {
 	Default   wire.Layout
 
 	gaps    map[wire.Ino]*gap
-	waiters waits.List
+	waiters []func()
 }
 
 // gap is an ancestor that requests have waited for.
@@ -69,7 +68,7 @@ func (p *Policy) Await(q *request.Request, dir *cache.Inode) errno.Code {
 		p.Ancestors.Refresh()
 	}
 	if p.Env.Now < g.deadline {
-		p.waiters.Wait(q.Waker())
+		p.waiters = append(p.waiters, q.Waker())
 		return q.ParkUntil(g.deadline, Wait)
 	}
 	if !g.logged {
@@ -85,7 +84,10 @@ func (p *Policy) AncestorsChanged() {
 		_, known := p.Ancestors.Find(ino)
 		return known || p.Env.Now > g.deadline+forgetNs
 	})
-	p.waiters.Wake()
+	for _, wake := range p.waiters {
+		wake()
+	}
+	p.waiters = nil
 }
 
 // ForCreate returns the layout of the file that q creates in dir. A client that already writes by a

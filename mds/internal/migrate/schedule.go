@@ -38,19 +38,22 @@ func (m *Migrator) Run() {
 			x.q.Requeue()
 		}
 	}
-	m.Settle()
+	m.Requests.Settle()
 	for _, x := range m.sorted() {
 		if !x.q.Alive() {
 			x.cancel()
 		}
 	}
-	m.Settle()
+	m.Requests.Settle()
 	for _, in := range m.exported {
 		m.Cache.Forget(in)
 	}
-	m.exported = nil
-	m.callbacks.Wake()
-	m.Settle()
+	callbacks := m.callbacks
+	m.exported, m.callbacks = nil, nil
+	for _, fn := range callbacks {
+		fn()
+	}
+	m.Requests.Settle()
 }
 
 func (x *export) canAdvance() bool {
@@ -58,7 +61,7 @@ func (x *export) canAdvance() bool {
 	case Recalling:
 		return x.Env.Now >= x.deadline() || x.recallIdle()
 	case Flushing:
-		return x.trimDue || x.Env.Now >= x.deadline() || x.trimmed() && x.Subtrees.Acknowledged(x.bounds)
+		return x.trimDue || x.Env.Now >= x.deadline() || x.trimmed() && x.Table.Acknowledged(x.bounds)
 	case Draining:
 		return x.drained()
 	case Trimming:

@@ -10,7 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Reserve is the rank's inonum.Journal.
+// Reserve implements inonum.Journal.
 func (t *Tree) Reserve(end wire.Ino, durable func()) journal.Pos {
 	ent := t.Updates.Begin()
 	ent.InoEnd = end
@@ -19,9 +19,9 @@ func (t *Tree) Reserve(end wire.Ino, durable func()) journal.Pos {
 	return pos
 }
 
-// AllocIno returns a number that was never used, or the one that a replayed create had.
+// AllocIno returns a number that was never used, or that of an asynchronous or replayed create.
 func (t *Tree) AllocIno(q *request.Request) (wire.Ino, errno.Code) {
-	if q.Replayed && t.Inos.Burned(q.GivenIno) && t.reclaim(q.GivenIno) {
+	if q.Async() || q.Replayed && t.Inos.Burned(q.GivenIno) && t.reclaim(q.GivenIno) {
 		return q.GivenIno, errno.OK
 	}
 	reserved := t.Inos.Refill()

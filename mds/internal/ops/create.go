@@ -38,7 +38,7 @@ func (s create) Plan(q *request.Request) errno.Code {
 		return e
 	case opensExisting(q):
 		return s.planTarget(q)
-	case q.Dn.IsNull() && s.Full():
+	case q.Dn.IsNull() && s.Full() && !q.Async():
 		return errno.ENOSPC
 	case q.Dn.IsNull() && request.CreatedType(q.Request) == record.ModeReg:
 		if e := s.Layouts.Await(q, dir); e != errno.OK {

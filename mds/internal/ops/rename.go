@@ -58,6 +58,9 @@ func (s rename) planLocal(q *request.Request, srcDir, dstDir *cache.Inode) (e er
 	if q.In, e = q.Follow(q.Dn); e == errno.OK && !q.Dn2.IsNull() {
 		q.In2, e = q.Follow(q.Dn2)
 	}
+	if e == errno.OK && srcDir != dstDir { // what lies below may inherit another layout
+		e = q.RecallBelow(q.In)
+	}
 	if e != errno.OK {
 		return e
 	}

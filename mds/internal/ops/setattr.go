@@ -68,25 +68,9 @@ func (s setattr) Apply(q *request.Request) errno.Code {
 }
 
 func setOwnerAndMode(q *request.Request, rec *record.Inode) {
-	if q.Set&wire.SetUID != 0 {
-		rec.UID = q.Attr.UID
-	}
-	if q.Set&wire.SetGID != 0 {
-		rec.GID = q.Attr.GID
-	}
+	rec.Mode, rec.UID, rec.GID = q.OwnerAndMode(rec.Mode, rec.UID, rec.GID)
 	if q.Set&wire.SetMode != 0 {
-		rec.Mode = rec.Mode&record.ModeType | q.Attr.Mode&record.ModePerm
 		chmodACL(rec)
-	}
-	if q.In.IsDir() {
-		return
-	}
-	killSuid := q.Set&wire.SetKillSuid != 0 || q.Set&(wire.SetUID|wire.SetGID) != 0 && q.Set&wire.SetMode == 0
-	if killSuid {
-		rec.Mode &^= record.ModeSUID
-	}
-	if q.Set&wire.SetKillSgid != 0 || killSuid && rec.Mode&0o010 != 0 { // else it means mandatory locking
-		rec.Mode &^= record.ModeSGID
 	}
 }
 

@@ -49,7 +49,7 @@ func (s setlayout) Plan(q *request.Request) errno.Code {
 	}
 	q.Locks.X(s.Replicas.Ancestors.Lock(q.In))
 	q.Locks.X(&q.In.Lock[cache.LockXattr])
-	return errno.OK
+	return q.RecallBelow(q.In) // their holders know the old layout
 }
 
 func (s setlayout) Apply(q *request.Request) errno.Code {

@@ -10,6 +10,12 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
+// Flags of setxattr, as on Linux.
+const (
+	xattrCreate  = 1
+	xattrReplace = 2
+)
+
 // setxattr is also rmxattr.
 type setxattr struct{ *Server }
 
@@ -33,7 +39,7 @@ func (s setxattr) Plan(q *request.Request) errno.Code {
 		return e
 	case len(q.Xval) > wire.MaxXattrValue:
 		return errno.ERANGE
-	case q.Op == wire.OpSetxattr && s.Full():
+	case q.Op == wire.OpSetxattr && s.Full() && !q.Async():
 		return errno.ENOSPC
 	case q.Xname == record.XattrACLAccess: // the mode mirrors it
 		q.Locks.X(&q.In.Lock[cache.LockAuth])
@@ -70,11 +76,11 @@ func (s setxattr) Apply(q *request.Request) errno.Code {
 	switch {
 	case remove && !exists && isACL(q.Xname):
 		return q.ReplyInode(q.In)
-	case !exists && (remove || q.OpenFlags&record.XattrReplace != 0):
+	case !exists && (remove || q.OpenFlags&xattrReplace != 0):
 		return errno.ENODATA
 	case remove:
 		list = record.DropXattr(list, q.Xname)
-	case exists && q.OpenFlags&record.XattrCreate != 0:
+	case exists && q.OpenFlags&xattrCreate != 0:
 		return errno.EEXIST
 	default:
 		list = record.SetXattr(list, q.Xname, q.Xval)

@@ -53,10 +53,16 @@ func (s *Server) Truncating(recovering bool) (list []*cache.Inode) {
 // RedoTruncations finishes the replayed ones before any client may use the files, and calls done.
 func (s *Server) RedoTruncations(done func()) {
 	files := s.Truncating(true)
-	ended := waits.Countdown(len(files), done)
-	for _, in := range files {
-		s.removeData(in, ended)
+	left := len(files) + 1
+	step := func() {
+		if left--; left == 0 {
+			done()
+		}
 	}
+	for _, in := range files {
+		s.removeData(in, step)
+	}
+	step()
 }
 
 // Holder names the OSDs if o holds its locks for a truncation.

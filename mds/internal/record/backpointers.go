@@ -10,8 +10,9 @@ import (
 
 // Backpointer names one remote dentry of an inode.
 type Backpointer struct {
-	Dir  wire.Ino
-	Name string
+	_msgpack struct{} `msgpack:",as_array"`
+	Dir      wire.Ino
+	Name     string
 }
 
 // An inode's back-pointers are the first InlineBacks in Inode.Backs and the others in a backSet,
@@ -80,8 +81,13 @@ func (v *Inode) AllBacks() iter.Seq[Backpointer] {
 
 func (v *Inode) putBacks(b []byte) []byte {
 	b = putArray(b, len(v.Backs)+v.spilledBacks())
-	for back := range v.AllBacks() {
+	for _, back := range v.Backs {
 		b = back.put(b)
+	}
+	if l := v.large(); l != nil {
+		for n := l.backs.order.First(); n != nil; n = n.Next() {
+			b = n.put(b)
+		}
 	}
 	return b
 }

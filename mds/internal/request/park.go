@@ -36,7 +36,7 @@ const (
 )
 
 var stages = map[string]string{
-	WaitLock: "lock", WaitCaps: "caps", WaitFileLock: "file-lock", WaitQuiet: "quiet",
+	WaitLock: "lock", WaitCaps: "caps", WaitDelegation: "caps", WaitFileLock: "file-lock", WaitQuiet: "quiet",
 	WaitNumbers: "numbers", WaitBacklog: "journal", WaitUntrimmed: "object",
 	WaitDir: "object", WaitHeader: "object", WaitInode: "object", WaitIndex: "object",
 }
@@ -84,7 +84,7 @@ func (q *Request) ParkLocked(reason string) errno.Code {
 		q.p.Trace.Add(q.Ino, q.Session, trace.Event{Kind: "park", Name: q.Name, What: what})
 	}
 	if q.slot == 0 {
-		q.p.Env.Counts.Parked++
+		q.p.stats.Parked++
 		q.Session.Parked = append(q.Session.Parked, q)
 		q.slot = len(q.Session.Parked)
 	}
@@ -140,9 +140,9 @@ func (q *Request) AwaitRead(wait dirfrag.Wait) errno.Code {
 	return q.Park(WaitDir)
 }
 
-// AwaitExport parks it until x ends, unless x is nil or the request drives it.
+// AwaitExport parks it until x ends, unless x is nil, the request drives it, or x waits for its Fx.
 func (q *Request) AwaitExport(x *subtree.Export) errno.Code {
-	if x == nil || x.Req == q.ID() {
+	if x == nil || x.Req == q.ID() || q.Async() {
 		return errno.OK
 	}
 	x.Wait(q.Waker())

@@ -8,6 +8,8 @@ import (
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/load"
@@ -31,11 +33,15 @@ type Guard interface {
 
 // Deps are the components that a Pipeline uses.
 type Deps struct {
-	*subtree.Locator
+	Env      *env.Env
 	Log      *mdlog.Log
+	Cache    *cache.Cache
 	Updates  *update.Journal
 	Engine   *locker.Engine
 	Sessions *sessions.Table
+	Subtrees *subtree.Table
+	Locator  *subtree.Locator
+	Frags    *dirfrag.Fragmenter
 	Load     *load.Tracker
 	Trace    *trace.Tracer
 	Caps     *issuer.Caps
@@ -44,6 +50,8 @@ type Deps struct {
 
 	// SettleLocks brings all locks to rest, which may wake requests.
 	SettleLocks func()
+	// StartAsync runs a request that its client has completed under a delegation.
+	StartAsync func(*Request)
 	// Unfinished returns what is left to do of a completed request that is resent, or nil.
 	Unfinished func(m *wire.Request, ino wire.Ino) Op
 }
@@ -59,9 +67,7 @@ type Pipeline struct {
 	detached    []*Request
 	versions    map[locker.Object]*locker.Lock
 	throttle
-
-	Latency Latency
-	slow    []SlowOp // ended since the last FindSlow
+	accounts
 }
 
 // NewPipeline returns a pipeline without operations.
@@ -81,7 +87,7 @@ func (p *Pipeline) Receive(s *sessions.Session, m *wire.Request) {
 		p.Sessions.Evict(s, "it does not acknowledge its completed requests")
 		return
 	}
-	p.Env.Counts.Requests++
+	p.stats.Requests++
 	s.LastRequest = p.Env.Now
 	if p.ops[m.Op] == nil {
 		p.Sessions.Fail(s, m.Tid, errno.ENOSYS)
@@ -90,7 +96,9 @@ func (p *Pipeline) Receive(s *sessions.Session, m *wire.Request) {
 	if m.Flags&(wire.ReqReplay|wire.ReqRetry) != 0 && m.Op.Mutates() && p.duplicate(s, m) {
 		return
 	}
-	if q := p.New(s, m); !p.throttled(q) {
+	if q := p.New(s, m); q.Async() {
+		p.StartAsync(q)
+	} else if !p.throttled(q) {
 		q.Run()
 	}
 }

@@ -23,13 +23,17 @@ func (q *Request) DependOn(objects ...*stamp.Object) {
 
 // Commit submits the request's entry. ino is the inode that the reply to a resend will show.
 func (q *Request) Commit(e *update.Entry, ino wire.Ino) {
-	q.Pos = q.p.Sessions.Commit(e, q.Session, q.Tid, ino, q.Stamp)
+	if q.IsInternal() {
+		q.Pos = q.p.Updates.Submit(e)
+	} else {
+		q.Pos = q.p.Sessions.Commit(e, q.Session, q.Tid, ino, q.Stamp)
+	}
 }
 
 // Stat describes in for the reply, with the caps that cost other clients nothing.
 func (q *Request) Stat(in *cache.Inode) *wire.InodeStat {
 	switch {
-	case q.Replayed:
+	case q.Replayed || q.Async():
 		return nil // no caller waits for this reply, so its caps would be lost
 	case q.Masked:
 		return confine.AncestorStat(in.Ino(), in.Rec.Mode)
@@ -43,12 +47,12 @@ func (q *Request) Stat(in *cache.Inode) *wire.InodeStat {
 // its client holds Fs. It returns nil rather than wait for the changes of other clients (ES2).
 func (q *Request) StatDir(dir *cache.Inode) *wire.InodeStat {
 	rec := dir.Caps.Get(q.Session.ID())
-	if rec == nil || rec.Pending&caps.FileShared == 0 || rec.Revoking() || rec.Stale ||
+	if rec == nil || rec.Pending&caps.FileShared == 0 || rec.Revoking() || rec.Stale || q.Async() ||
 		issuer.StampFor(dir, q.Session, wire.MaskFile) > max(q.Stamp, q.p.Log.Durable()) {
 		return nil
 	}
 	return &wire.InodeStat{Ino: dir.Ino(), Valid: wire.MaskFile | wire.MaskLink, Attr: dir.Attr(),
-		Realm: q.p.Subtrees.Realm(dir)}
+		Realm: q.p.Subtrees.Realm(dir), Embedded: q.p.Caps.Embedded(dir)}
 }
 
 // Reply sends rep once Stamp is durable, and returns OK. The reply to an update is early: it does
@@ -88,7 +92,7 @@ func (q *Request) send(after journal.Pos, m wire.Message) errno.Code {
 // whether its updates to the inode are safe.
 func (q *Request) redirect() {
 	p := q.p
-	p.Env.Counts.Redirects++
+	p.stats.Redirects++
 	m := wire.Redirect{Tid: q.Tid, Ino: q.Ino, Rank: q.Remote.Rank, Frag: q.Remote.Frag}
 	in := p.Cache.Inode(q.Ino)
 	if m.Frag != nil && q.Flags&wire.ReqParted != 0 && in != nil && in.Dir() != nil && in.Dir().ForeignFrags() > 1 {
@@ -104,7 +108,8 @@ func (p *Pipeline) AnswerCompleted(s *sessions.Session, m *wire.Request, ino wir
 	rep, after := &wire.Reply{Tid: m.Tid}, journal.Pos(0)
 	switch in := p.Cache.Inode(ino); {
 	case m.Flags&wire.ReqReplay != 0 || m.Op == wire.OpUnlink || m.Op == wire.OpRmdir:
-	case in != nil && !in.IsStub() && !in.Purging && (s.Policy == nil || !p.Guard.Outside(s, in)):
+	case in != nil && !in.IsStub() && !in.Purging && issuer.Delegate(in.Parent()) == nil &&
+		(s.Policy == nil || !p.Guard.Outside(s, in)):
 		want := m.Want
 		if s.Policy != nil {
 			want = p.Guard.PermittedCaps(s, in, want)

@@ -8,7 +8,6 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
-	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -28,22 +27,22 @@ var throttleReasons = []string{WaitBacklog, WaitUntrimmed, WaitCompleted}
 
 type throttle struct {
 	held                    []Ref // oldest first; a client has at most one for each calling thread
-	crowded                 waits.List
+	crowded                 []func()
 	crowdedAt, starvedUntil int64
 }
 
 // Admit parks the request while the cache is too full, at most once.
 func (q *Request) Admit() errno.Code {
 	p := q.p
-	if q.admitted || q.Replayed || !p.Cache.Crowded() {
+	if q.admitted || q.Replayed || q.Async() || !p.Cache.Crowded() {
 		return errno.OK
 	}
 	if q.admitted = true; len(p.crowded) == 0 {
 		p.crowdedAt = p.Env.Now
 		p.Recall.Hurry()
 	}
-	p.crowded.Wait(q.Waker())
-	p.Env.Counts.Crowded++
+	p.crowded = append(p.crowded, q.Waker())
+	p.stats.Crowded++
 	return q.Park(WaitRoom)
 }
 
@@ -61,7 +60,10 @@ func (p *Pipeline) AdmitWaiting() {
 		}
 		p.starvedUntil = p.Env.Now + starvedWarningNs
 	}
-	p.crowded.Wake()
+	for _, wake := range p.crowded {
+		wake()
+	}
+	p.crowded = nil
 	p.Settle()
 }
 
@@ -100,6 +102,9 @@ func (p *Pipeline) throttleReason(q *Request) string {
 	}
 	return ""
 }
+
+// Throttles reports whether an update like q would have to wait.
+func (p *Pipeline) Throttles(q *Request) bool { return p.throttleReason(q) != "" }
 
 // throttled parks a new request if it would add to the journal and a limit is reached.
 func (p *Pipeline) throttled(q *Request) bool {

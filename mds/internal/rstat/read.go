@@ -59,7 +59,7 @@ func (s *Tracker) startNextRead() {
 		return
 	}
 	s.next, s.reads = nil, s.reads+1
-	r.steps, r.done = []step{(*Task).gatherFiles, gatherSubtrees(r.dirs)}, func() {
+	r.steps, r.done = []step{(*Task).gatherFiles, awaitClients(r.dirs), gatherSubtrees(r.dirs)}, func() {
 		for _, done := range r.readers {
 			done()
 		}
@@ -79,7 +79,7 @@ func (s *Tracker) Report(to wire.Rank, roots []wire.Ino, timeoutNs int64, done f
 	case len(roots) == 0:
 		s.start(deadline, done, fileSteps()...)
 	default:
-		s.start(deadline, done, awaitImports(roots), gatherSubtrees(roots), reportRoots(to, roots))
+		s.start(deadline, done, awaitImports(roots), awaitClients(roots), gatherSubtrees(roots), reportRoots(to, roots))
 	}
 }
 
@@ -207,6 +207,16 @@ func (t *Task) gatherFiles() func() bool {
 	})
 	t.awaits = func() []wire.Rank { return append(s.locks.Awaits(base), local.Awaits()...) }
 	return nil
+}
+
+// awaitClients waits for the asynchronous operations that have returned.
+func awaitClients(dirs []wire.Ino) step {
+	return func(t *Task) func() bool {
+		if recall, done := t.s.RecallDelegations, t.wait(); recall == nil || !recall(dirs, done) {
+			done()
+		}
+		return nil
+	}
 }
 
 func awaitImports(roots []wire.Ino) step {

@@ -35,6 +35,9 @@ type Tracker struct {
 	Hooks struct {
 		Gather func(dir wire.Ino, roots map[wire.Rank][]wire.Ino, deadline int64, fn func())
 	}
+	// RecallDelegations has clients send their changes below dirs. If there are any, it calls done.
+	RecallDelegations func(dirs []wire.Ino, done func()) bool
+
 	d     replica.Deps
 	txns  Transactions
 	lagNs *int64
@@ -91,7 +94,7 @@ func (s *Tracker) Count(dn *cache.Dentry, by int) {
 		d.SubRstat(dn.Counted())
 	}
 	s.MarkDirty(d.Whole().Inode())
-	s.d.Frags.Consider(d)
+	s.d.Locator.Frags.Consider(d)
 }
 
 func (s *Tracker) add(d *cache.Dir, delta record.Rstat) {

@@ -56,6 +56,7 @@ type Session struct {
 	LastRenew, LastRequest int64
 	Released               int  // counts the caps that it has released
 	Declared               bool // its reconnect is complete
+	Backlogged             bool // its messages wait behind an asynchronous request
 
 	state       State
 	evictReason string

@@ -2,7 +2,6 @@ package subtree
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
-	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -13,7 +12,7 @@ type Export struct {
 	To       wire.Rank
 	Req      uint64 // the request that drives it, which alone may use the frozen subtree
 	KeepDirs bool   // the subtree's directories have evicted each other from the cache
-	waits.List
+	waitList
 }
 
 // FragOf returns the directory whose fragment is being exported, or nil if Root is no fragment.

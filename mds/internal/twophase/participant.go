@@ -7,7 +7,6 @@ import (
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/record"
-	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -20,7 +19,7 @@ type Part struct {
 	pos     journal.Pos // of the "prepared" record
 	found   wire.Lead
 	path    string
-	waiters waits.List
+	waiters []func()
 }
 
 type partState uint8
@@ -75,7 +74,7 @@ type Participant[W Work] struct {
 	out   Sender
 	log   Journal
 	parts []W
-	woken waits.List
+	woken []func()
 }
 
 // NewParticipant returns a participant without parts.
@@ -216,7 +215,7 @@ func (t *Participant[W]) AfterCommit(id uint64, fn func()) bool {
 func (t *Participant[W]) after(fn func(), match func(*wire.Prepare) bool) bool {
 	for _, w := range t.parts {
 		if p := w.base(); p.Prepared() && match(p.Request) {
-			p.waiters.Wait(fn)
+			p.waiters = append(p.waiters, fn)
 			return true
 		}
 	}
@@ -242,9 +241,12 @@ func (t *Participant[W]) Undecided() func() []wire.Rank {
 
 // RunWaiters runs the waiters of the parts that have ended, and reports whether there were any.
 func (t *Participant[W]) RunWaiters() bool {
-	ran := len(t.woken) > 0
-	t.woken.Wake()
-	return ran
+	woken := t.woken
+	t.woken = nil
+	for _, fn := range woken {
+		fn()
+	}
+	return len(woken) > 0
 }
 
 // Records returns the open records for a segment head.

@@ -1,0 +1,206 @@
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+)
+
+var asyncOpsMetric = regexp.MustCompile(`mount_async_ops_total\{[^}]*\} (\d+)`)
+
+func asyncOps(t *testing.T, c *harness.Cluster, mnt string) int {
+	t.Helper()
+	m := asyncOpsMetric.FindStringSubmatch(c.Must("daemon", mnt, "metrics"))
+	if m == nil {
+		t.Fatal("the mount does not count asynchronous operations")
+	}
+	n, err := strconv.Atoi(m[1])
+	must(t, err)
+	return n
+}
+
+// randomChange returns an operation below root that a delegation may cover. Many fail.
+func randomChange(r *rand.Rand) func(root string) error {
+	name := func() string {
+		return filepath.Join([]string{"", "", "d0", "d1"}[r.IntN(4)], fmt.Sprint("f", r.IntN(5)))
+	}
+	p, q, dir := name(), name(), fmt.Sprint("d", r.IntN(2))
+	mode, id, value := uint32(r.IntN(0o10000)), r.IntN(3), []byte(strconv.Itoa(r.IntN(1000)))
+	changes := []func(p, q, dir string) error{
+		func(p, _, _ string) error { return os.WriteFile(p, value, fs.FileMode(mode&0o777)) },
+		func(p, _, _ string) error { return unix.Mknod(p, unix.S_IFREG|mode, 0) },
+		func(p, _, _ string) error { return unix.Symlink("f0", p+"l") },
+		func(p, _, _ string) error { return unix.Unlink(p + "l") },
+		func(p, _, _ string) error { return unix.Mkfifo(p+"l", mode) },
+		func(p, _, _ string) error { return unix.Unlink(p) },
+		func(p, _, _ string) error { return unix.Unlink(p) },
+		func(p, q, _ string) error { return unix.Rename(p, q) },
+		func(_, _, dir string) error { return unix.Mkdir(dir, mode) },
+		func(_, _, dir string) error { return unix.Rmdir(dir) },
+		func(_, _, dir string) error { return unix.Chmod(dir, mode) },
+		func(_, _, dir string) error { return unix.Chown(dir, id, id+1) },
+		func(p, _, _ string) error { return unix.Chmod(p, mode) },
+		func(p, _, _ string) error { return unix.Chown(p, id, -1) },
+		func(p, _, _ string) error { return unix.Setxattr(p, fmt.Sprint("user.", id), value, int(mode%3)) },
+		func(p, _, _ string) error { return unix.Removexattr(p, fmt.Sprint("user.", id)) },
+	}
+	change := changes[r.IntN(len(changes))]
+	return func(root string) error {
+		return change(filepath.Join(root, p), filepath.Join(root, q), filepath.Join(root, dir))
+	}
+}
+
+// changeBoth runs n random operations below dir and below a local directory.
+func changeBoth(r *rand.Rand, n int, dir, local string) error {
+	for i := range n {
+		change := randomChange(r)
+		var got, want syscall.Errno
+		errors.As(change(dir), &got)
+		if errors.As(change(local), &want); got != want {
+			return fmt.Errorf("operation %d in %s: %v, want %v", i, dir, got, want)
+		}
+	}
+	return nil
+}
+
+// describeAll has a line for each inode below root, with or without its times.
+func describeAll(t *testing.T, root string, times bool) map[string]string {
+	t.Helper()
+	all := map[string]string{}
+	must(t, filepath.WalkDir(root, func(p string, e fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		st := lstatOf(t, p)
+		line := fmt.Sprintf("%o %d:%d links %d", st.Mode, st.Uid, st.Gid, st.Nlink)
+		if times {
+			line += fmt.Sprint(" ", st.Ino, st.Size, st.Mtim, st.Ctim)
+		}
+		for id := 0; e.Type().IsRegular() && id < 3; id++ {
+			value := make([]byte, 8)
+			n, err := unix.Getxattr(p, fmt.Sprint("user.", id), value)
+			line += fmt.Sprintf(" %q %v", value[:max(n, 0)], err)
+		}
+		if e.Type().IsRegular() && !times { // reading sets the access time
+			data, err := os.ReadFile(p)
+			line += fmt.Sprintf(" %q %v", data, err)
+		}
+		all[p[len(root):]] = line
+		return nil
+	}))
+	return all
+}
+
+func TestAsyncOperationsAgreeWithLocalOnes(t *testing.T) {
+	c := harness.Up(t)
+	a, b, local := c.Mount(), c.Mount(), t.TempDir()
+	for seed := range uint64(30) {
+		name := fmt.Sprint(seed)
+		dir, oracle := mkdir(t, filepath.Join(a, name)), mkdir(t, filepath.Join(local, name))
+		must(t, changeBoth(rand.New(rand.NewPCG(seed, 0)), 200, dir, oracle))
+		var own map[string]string
+		if seed%2 == 0 { // else the other mount looks while requests are still queued
+			own = describeAll(t, dir, true)
+			sameTree(t, describeAll(t, filepath.Join(b, name), true), own)
+		}
+		sameTree(t, describeAll(t, filepath.Join(b, name), false), describeAll(t, oracle, false))
+		sameTree(t, describeAll(t, dir, false), describeAll(t, oracle, false))
+	}
+	if n := asyncOps(t, c, a); n < 1000 {
+		t.Errorf("only %d operations were asynchronous", n)
+	}
+}
+
+// Each way of looking must recall what the first mount has not sent yet.
+func TestAsyncOperationsAreSeenAtOnce(t *testing.T) {
+	c := harness.Up(t, harness.Args("--ranks", "2"))
+	a, b := c.Mount(), c.Mount()
+	const files = 20
+	for name, look := range map[string]func(top string) bool{
+		"lookup": func(top string) bool { return unix.Access(top+"/d/19", 0) == nil },
+		"list":   func(top string) bool { return countNames(t, top+"/d") == files },
+		"stat":   func(top string) bool { return lstatOf(t, top+"/d").Size == files },
+		"create": func(top string) bool { return errors.Is(unix.Mkdir(top+"/d/19", 0o755), unix.EEXIST) },
+		"rfiles": func(top string) bool { return vxattr(t, top, "rfiles") == strconv.Itoa(files) },
+		"move":   func(top string) bool { return setPin(top, "1") == nil && countNames(t, top+"/d") == files },
+	} {
+		round := 0
+		within(t, 60, name+": operations are asynchronous", func() bool {
+			round++
+			top := fmt.Sprint(name, round)
+			dir := mkdir(t, filepath.Join(mkdir(t, filepath.Join(a, top)), "d"))
+			before := asyncOps(t, c, a)
+			for i := range files {
+				must(t, unix.Mknod(filepath.Join(dir, strconv.Itoa(i)), unix.S_IFREG|0o644, 0))
+			}
+			if !look(filepath.Join(b, top)) {
+				t.Fatalf("%s: the other mount misses a change", name)
+			}
+			return asyncOps(t, c, a)-before >= files/2
+		})
+	}
+}
+
+func TestAsyncOperationsSurviveFailover(t *testing.T) {
+	c := harness.Up(t, harness.Args("--standbys", "1", "--beacon-interval", "500ms"))
+	a, b, local := c.Mount(), c.Mount(), t.TempDir()
+	holder := awaitHolders(t, c, 1, 1)[0]
+	dir := mkdir(t, filepath.Join(a, "d"))
+	r := rand.New(rand.NewPCG(1, 0))
+	local = mkdir(t, filepath.Join(local, "d"))
+	must(t, changeBoth(r, 100, dir, local))
+	must(t, syscall.Kill(c.Proc(holder).PID, syscall.SIGSTOP))
+	done := make(chan error, 1)
+	go func() { done <- changeBoth(r, 200, dir, local) }()
+	time.Sleep(100 * time.Millisecond) // more of them pile up; the result does not depend on it
+	c.Kill(holder)
+	must(t, <-done)
+	sameTree(t, describeAll(t, filepath.Join(b, "d"), false), describeAll(t, local, false))
+	if asyncOps(t, c, a) == 0 {
+		t.Error("no operation was asynchronous")
+	}
+}
+
+func TestAsyncOperationsAreDurableAfterFsync(t *testing.T) {
+	c := harness.Up(t)
+	a := c.Mount()
+	dir := mkdir(t, filepath.Join(a, "d"))
+	must(t, fill(filepath.Join(dir, "e"), 100))
+	f, err := os.Open(filepath.Join(dir, "e"))
+	must(t, err)
+	must(t, errors.Join(f.Sync(), f.Close()))
+	c.KillMounts()
+	if n := countNames(t, filepath.Join(c.Mount(), "d", "e")); n != 100 {
+		t.Errorf("%d of 100 files are left", n)
+	}
+}
+
+func TestAsyncOperationsKeepQuotasAndOptions(t *testing.T) {
+	c := harness.Up(t)
+	for _, option := range []string{"dirsync", "restart", "rw"} {
+		mnt := c.Mount("-o", option)
+		dir := filepath.Join(mnt, option)
+		setLimit(t, dir, "ceph.quota.max_files", 302)
+		if err := fill(filepath.Join(dir, "d"), 400); !errors.Is(err, unix.EDQUOT) {
+			t.Errorf("-o %s: %v, want EDQUOT", option, err)
+		}
+		if n := countNames(t, filepath.Join(dir, "d")); n != 300 {
+			t.Errorf("-o %s: %d files were created, want 300", option, n)
+		}
+		if n := asyncOps(t, c, mnt); (n > 0) != (option == "rw") {
+			t.Errorf("-o %s: %d asynchronous operations", option, n)
+		}
+	}
+}

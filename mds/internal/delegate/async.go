@@ -1,0 +1,167 @@
+package delegate
+
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/issuer"
+	"github.com/capstan-fs/capstan/mds/internal/request"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// maxBacklog limits the messages that wait behind one asynchronous request.
+const maxBacklog = 200_000
+
+// backlog is the messages of a session behind an asynchronous request that had to wait (D3).
+type backlog struct {
+	session *sessions.Session
+	blocked bool
+	held    []func()
+}
+
+// async runs an operation under its client's Fx, in place of its locks.
+type async Service
+
+// Start runs an asynchronous request. If it has to wait, so do the session's later messages.
+func (s *Service) Start(q *request.Request) {
+	ref, client := q.Ref(), q.Session
+	q.Handler = (*async)(s)
+	if q.Run(); !ref.Alive() {
+		return
+	}
+	b := s.backlogOf(client)
+	if b == nil {
+		b = &backlog{session: client}
+		s.backlogs = append(s.backlogs, b)
+	}
+	b.blocked, client.Backlogged = true, true
+	q.OnFinish(func() {
+		b.blocked = false
+		s.Requests.Env.StepSoon()
+	})
+}
+
+func (s *Service) backlogOf(client *sessions.Session) *backlog {
+	if i := slices.IndexFunc(s.backlogs, func(b *backlog) bool { return b.session == client }); i >= 0 {
+		return s.backlogs[i]
+	}
+	return nil
+}
+
+// Hold keeps a message of a session that is Backlogged. handle must process it.
+func (s *Service) Hold(client *sessions.Session, handle func()) {
+	b := s.backlogOf(client)
+	if b.held = append(b.held, handle); len(b.held) > maxBacklog {
+		s.Requests.Sessions.Evict(client, "too many of its messages wait behind an asynchronous request")
+	}
+}
+
+// Run processes the messages that no longer wait, and ends the waits for delegations.
+func (s *Service) Run() {
+	for _, b := range s.backlogs {
+		for len(b.held) > 0 && !b.blocked && !b.session.Ending() {
+			next := b.held[0]
+			b.held, b.session.Backlogged = b.held[1:], false
+			next()
+			s.Requests.Settle()
+		}
+		b.session.Backlogged = b.blocked
+	}
+	s.backlogs = slices.DeleteFunc(s.backlogs, func(b *backlog) bool { return !b.session.Backlogged })
+	for s.Requests.Caps.Delegations.Run() {
+		s.Requests.Settle()
+	}
+}
+
+func (s *async) Plan(q *request.Request) errno.Code {
+	dir := s.Requests.Cache.Inode(q.Ino)
+	if dir != nil && !q.Op.ChangesEntries() {
+		dir = dir.Parent()
+	}
+	if !s.predictable(q) || !holds(q, dir) || q.Op == wire.OpRename && !holds(q, s.Requests.Cache.Inode(q.NewDir)) {
+		return s.report(q, errno.EINVAL)
+	}
+	if e := s.Requests.Handler(q.Op).Plan(q); e != errno.OK {
+		return s.report(q, e)
+	}
+	for _, in := range [...]*cache.Inode{q.In, q.In2} {
+		if in != nil && (!s.Requests.Caps.Embedded(in) || in.IsDir() && q.Op == wire.OpRename) {
+			return s.report(q, errno.EINVAL)
+		}
+	}
+	if q.Locks.Begin(); q.Op == wire.OpRmdir && q.In != nil { // Fx does not cover other ranks' replicas
+		q.Locks.X(s.Tree.Replicas.Ancestors.Lock(q.In))
+	}
+	return errno.OK
+}
+
+func holds(q *request.Request, dir *cache.Inode) bool {
+	rec := issuer.Delegate(dir)
+	return rec != nil && rec.Client == q.Session.ID()
+}
+
+// predictable reports whether a client may run the request asynchronously.
+func (s *async) predictable(q *request.Request) bool {
+	switch q.Op {
+	case wire.OpCreate, wire.OpMkdir, wire.OpMknod, wire.OpSymlink:
+		r := s.numbers[q.Session]
+		return r != nil && q.GivenIno >= r.next && q.GivenIno < r.end && (q.Op != wire.OpCreate || q.Layout != nil)
+	case wire.OpRename:
+		return q.RenameFlags&^wire.RenameNoReplace == 0
+	case wire.OpSetattr:
+		return q.Set&^wire.SetOwnerAndMode == 0
+	case wire.OpSetxattr, wire.OpRmxattr:
+		return q.InodeFlags == nil && wire.IsUserXattr(q.Xname)
+	}
+	return q.Op == wire.OpUnlink || q.Op == wire.OpRmdir
+}
+
+// Apply runs the operation at the time that its client has shown.
+func (s *async) Apply(q *request.Request) errno.Code {
+	p, creates := s.Requests, request.CreatedType(q.Request) != 0
+	if creates {
+		if !q.Dn.IsNull() {
+			return s.report(q, errno.EEXIST)
+		}
+		s.numbers[q.Session].next = q.GivenIno + 1
+	}
+	now := p.Env.Wall
+	p.Env.Wall = q.Attr.Ctime
+	e := p.Handler(q.Op).Apply(q)
+	if p.Env.Wall = now; e != errno.OK {
+		return s.report(q, e)
+	}
+	if q.Dn == nil {
+		return s.review(q, q.In.Parent())
+	}
+	if creates {
+		p.Caps.Delegations.Imply(q.Dn.Inode(), q.Session, q.Request)
+	}
+	return s.review(q, q.Dn.Parent())
+}
+
+// review revokes a delegation that would not be granted now (D4).
+func (s *async) review(q *request.Request, dir *cache.Inode) errno.Code {
+	outdated := false
+	if q.Layout != nil {
+		l, _ := s.Layouts.Inherited(dir)
+		outdated = l != *q.Layout
+	}
+	if outdated || (*Service)(s).strained(q) {
+		s.Requests.Caps.Delegations.Revoke(dir)
+		if q.Op == wire.OpMkdir {
+			s.Requests.Caps.Delegations.Revoke(q.Dn.Inode())
+		}
+	}
+	return errno.OK
+}
+
+// report logs a failure, which only a faulty client or damaged metadata can cause.
+func (s *async) report(q *request.Request, e errno.Code) errno.Code {
+	if e != errno.Parked {
+		s.Requests.Env.Errorf("session %v: asynchronous %v failed with errno %d", q.Session.Instance, q, e)
+	}
+	return e
+}

@@ -1,0 +1,119 @@
+// Package delegate lets a client that alone uses a directory change it without waiting for the rank.
+// It grants delegations with inode numbers, and applies the asynchronous requests made under them.
+// docs/internals/delegation.md has the rules D1 to D4.
+package delegate
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/issuer"
+	"github.com/capstan-fs/capstan/mds/internal/layout"
+	"github.com/capstan-fs/capstan/mds/internal/namespace"
+	"github.com/capstan-fs/capstan/mds/internal/request"
+	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Service is the request.Op of OpDelegate, and runs asynchronous requests.
+type Service struct {
+	Requests *request.Pipeline
+	Tree     *namespace.Tree
+	Layouts  *layout.Policy
+	Shared   func(d *cache.Dir, client uint64) bool // the function Shared, unless a bug is seeded
+	Off      bool                                   // nothing is delegated
+
+	numbers  map[*sessions.Session]*inoRange
+	backlogs []*backlog
+}
+
+// inoRange is the unused part of a session's inode numbers.
+type inoRange struct{ next, end wire.Ino }
+
+// Plan implements request.Op. It takes no locks: a delegation is granted at once or refused.
+func (s *Service) Plan(q *request.Request) (e errno.Code) {
+	if s.Off || q.Session.Policy != nil { // the guard must be able to refuse a request
+		return errno.ENOSYS
+	}
+	if q.In, e = q.Dir(q.Ino); e != errno.OK {
+		return e
+	}
+	if reserved := s.Tree.Inos.Refill(); q.Max > 0 && s.Tree.Inos.Available() == 0 && !s.Tree.Inos.Exhausted() {
+		s.Tree.Log.WhenDurable(reserved, q.Waker())
+		return q.Park(request.WaitNumbers)
+	}
+	return q.FetchHeader(q.In)
+}
+
+// Apply implements request.Op.
+func (s *Service) Apply(q *request.Request) errno.Code {
+	p, dir := s.Requests, q.In
+	l, known := s.Layouts.Inherited(dir)
+	switch held := issuer.Delegate(dir) != nil; {
+	case !known || s.strained(q) || p.Sessions.Quiet() || p.Subtrees.NumExports() > 0:
+		return errno.EBUSY
+	case !held && !s.alone(q, dir), !p.Caps.Delegations.Grant(dir, q.Session):
+		return errno.EBUSY
+	}
+	m := &wire.Delegation{Layout: l}
+	if n := min(int(min(q.Max, wire.MaxDelegatedInos)), s.Tree.Inos.Available()); n > 0 {
+		m.FirstIno, m.Inos = s.Tree.Inos.TakeRange(n), uint32(n)
+		s.setNumbers(q.Session, &inoRange{m.FirstIno, m.FirstIno + wire.Ino(n)})
+	}
+	return q.Reply(&wire.Reply{Target: q.Stat(dir), Delegation: m})
+}
+
+func (s *Service) setNumbers(client *sessions.Session, r *inoRange) {
+	if s.numbers == nil {
+		s.numbers = map[*sessions.Session]*inoRange{}
+	}
+	if s.numbers[client] = r; len(s.numbers) > 2*s.Requests.Sessions.Len() {
+		maps.DeleteFunc(s.numbers, func(client *sessions.Session, _ *inoRange) bool { return client.Closed() })
+	}
+}
+
+// strained reports whether updates must wait or fail, which asynchronous ones cannot (D4).
+func (s *Service) strained(q *request.Request) bool {
+	return s.Tree.Full() || s.Requests.Cache.Crowded() || s.Requests.Throttles(q)
+}
+
+// alone reports whether only the client of q caches or uses anything that a delegation covers (D1).
+func (s *Service) alone(q *request.Request, dir *cache.Inode) bool {
+	if dir.Caps.Len() != 1 || dir.IsStray() || dir.Rec.Flags() != 0 || s.Tree.Replicas.FragStats.Distributed(dir) {
+		return false
+	}
+	for _, client := range s.Requests.Sessions.All() { // it would only recall the delegation
+		if slices.ContainsFunc(client.Parked, func(p sessions.Request) bool { return p != q && names(p, dir) }) {
+			return false
+		}
+	}
+	return !s.Requests.Prepared(dir) && !s.Shared(dir.Dir(), q.Session.ID())
+}
+
+func names(parked sessions.Request, dir *cache.Inode) bool {
+	q, ok := parked.(*request.Request)
+	return ok && (q.Ino == dir.Ino() || q.NewDir == dir.Ino())
+}
+
+// Shared reports whether another client or a request uses an entry of d or of its fragments.
+func Shared(d *cache.Dir, client uint64) bool {
+	for _, dn := range d.All {
+		if dn.Pins() > 0 || slices.ContainsFunc(dn.Leases(), func(l *cache.Lease) bool { return l.Holder.ID() != client }) {
+			return true
+		}
+		switch in := dn.Inode(); {
+		case in == nil:
+		case dn.IsFrag():
+			if in.Dir() != nil && Shared(in.Dir(), client) {
+				return true
+			}
+		case in.Primary() != dn:
+		case in.Pins() > 0 || slices.ContainsFunc(in.Caps.All(), func(c *caps.Record) bool { return c.Client != client }):
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,74 @@
+package wire
+
+import (
+	"strings"
+
+	"github.com/capstan-fs/capstan/caps"
+)
+
+// Asynchronous directory operations; see docs/internals/delegation.md.
+
+// MaxDelegatedInos is the most inode numbers that one OpDelegate returns.
+const MaxDelegatedInos = 1024
+
+// Delegation answers OpDelegate. The cap in the reply's Target has Fx.
+type Delegation struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Layout   Layout   // of new files
+	FirstIno Ino      // if Request.Max asked for numbers; they replace the session's earlier ones
+	Inos     uint32
+}
+
+// ImpliedCap returns the cap that a client has on the inode of its asynchronous create, mkdir, mknod
+// or symlink. No message announces it.
+func (r *Request) ImpliedCap() Cap {
+	c := Cap{ID: uint64(r.GivenIno) | 1<<63, Seq: 1, Pending: caps.AllShared}
+	switch {
+	case r.Op == OpMkdir:
+		c.Pending |= caps.FileExcl
+	case r.Op != OpCreate:
+	case r.Want.Has(caps.FileWr):
+		c.Pending |= caps.FileMask &^ caps.FileLazy
+		c.MaxSize = uint64(r.Layout.ObjectSize)
+	default:
+		c.Pending |= caps.FileRd | caps.FileCache
+	}
+	return c
+}
+
+// ChangesEntries reports whether the operation adds, removes or moves a directory entry.
+func (o Op) ChangesEntries() bool { return o >= OpCreate && o <= OpRename }
+
+// IsUserXattr reports whether name is a valid name in the user namespace.
+func IsUserXattr(name string) bool {
+	rest, ok := strings.CutPrefix(name, "user.")
+	return ok && rest != "" && len(name) <= MaxXattrName
+}
+
+// SetOwnerAndMode are the fields of a setattr that OwnerAndMode applies.
+const SetOwnerAndMode = SetMode | SetUID | SetGID | SetKillSuid | SetKillSgid
+
+// OwnerAndMode returns the mode and owner of an inode after a setattr.
+func (r *Request) OwnerAndMode(mode, uid, gid uint32) (newMode, newUID, newGID uint32) {
+	const typeBits, directory, setuid, setgid, groupExec = 0o170000, 0o040000, 0o4000, 0o2000, 0o010
+	if r.Set&SetUID != 0 {
+		uid = r.Attr.UID
+	}
+	if r.Set&SetGID != 0 {
+		gid = r.Attr.GID
+	}
+	if r.Set&SetMode != 0 {
+		mode = mode&typeBits | r.Attr.Mode&0o7777
+	}
+	if mode&typeBits == directory {
+		return mode, uid, gid
+	}
+	killSuid := r.Set&SetKillSuid != 0 || r.Set&(SetUID|SetGID) != 0 && r.Set&SetMode == 0
+	if killSuid {
+		mode &^= setuid
+	}
+	if r.Set&SetKillSgid != 0 || killSuid && mode&groupExec != 0 { // else it means mandatory locking
+		mode &^= setgid
+	}
+	return mode, uid, gid
+}
