@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -43,7 +44,7 @@ func TestANameGoesOnAfterItsDirectoryDidNotComeBack(t *testing.T) {
 	u := rk.user()
 	w := rk.w[0]
 	w.crash() // its numbers are higher than those of the others then
-	w.until("a holder", func() bool { return !w.dead && w.r.State() == stateActive })
+	w.until("a holder", func() bool { return !w.dead && w.r.State() == clustermap.RankActive })
 	g := u.mkdir(root, "g")
 	d := u.mkdir(g, "d")
 	u.pin(d, 2)

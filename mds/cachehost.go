@@ -2,17 +2,12 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
-	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // cacheHost implements cache.Host.
-type cacheHost struct {
-	*Rank
-	*env.Env
-}
+type cacheHost struct{ *Rank }
 
-func (r cacheHost) Now() int64               { return r.env.Now }
 func (r cacheHost) Added(in *cache.Inode)    { r.placer.NoteXattrs(in) }
 func (r cacheHost) Dropped(ino wire.Ino)     { r.replicas.Dropped(ino) }
 func (r cacheHost) Fetched(d *cache.Dir)     { r.frags.Consider(d) }
@@ -20,7 +15,7 @@ func (r cacheHost) Released(in *cache.Inode) { r.strays.Consider(in) }
 func (r cacheHost) EndLease(l *cache.Lease)  { r.leases.Drop(l) }
 
 func (r cacheHost) HeaderLoaded(d *cache.Dir) {
-	if r.env.State == stateActive {
+	if r.env.Active() {
 		r.stats.MarkIfStale(d.Inode())
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/locksvc"
-	"github.com/capstan-fs/capstan/mds/internal/purge"
 	"github.com/capstan-fs/capstan/mds/internal/recall"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
@@ -49,5 +48,5 @@ func (r capHost) Intercept(s *sessions.Session, m *wire.CapUpdate) bool {
 }
 
 func (r capHost) ProbeSize(in *cache.Inode, limit uint64, done func(uint64)) {
-	r.data.ProbeSize(purge.LayoutOf(in), limit, done)
+	r.data.ProbeSize(in, limit, done)
 }

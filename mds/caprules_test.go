@@ -232,11 +232,11 @@ func TestQhAFlushIsAppliedOnce(t *testing.T) {
 		t.Fatalf("size %d mtime %d safe %d", rec.Size, rec.Mtime.Sec, c1.safe)
 	}
 	c1.must(wire.Request{Op: wire.OpSetattr, Ino: ino, Set: wire.SetMtime, Attr: wire.SetAttr{Mtime: wire.Time{Sec: 7}}})
-	entries := w.r.updates.Count()
+	entries := w.r.Counts().Entries
 	c1.tid, flushed = flushed, c1.tid
 	flush()
 	c1.tid = flushed
-	if rec.Mtime.Sec != 7 || w.r.updates.Count() != entries {
+	if rec.Mtime.Sec != 7 || w.r.Counts().Entries != entries {
 		t.Fatalf("the second copy was applied: mtime %d", rec.Mtime.Sec)
 	}
 	// And over a failover: the tid is in the journal with the update.
@@ -246,7 +246,7 @@ func TestQhAFlushIsAppliedOnce(t *testing.T) {
 		u.Set, u.Attr = wire.SetMtime, wire.SetAttr{Mtime: wire.Time{Sec: 500}}
 	})
 	c1.send(0, c1.claims(map[wire.Ino]string{ino: "f"}))
-	if w.r.env.State != stateActive {
+	if !w.r.env.Active() {
 		t.Fatal(w.r.env.State)
 	}
 	if got := w.r.cache.Inode(ino).Rec.Mtime.Sec; got != 7 {

@@ -311,7 +311,7 @@ func TestReconnectKeepsCapsAndLocks(t *testing.T) {
 		}
 		c.send(0, m)
 	}
-	if c1.recon == nil || !c1.recon.Known || w.r.env.State != stateActive {
+	if c1.recon == nil || !c1.recon.Known || !w.r.env.Active() {
 		t.Fatalf("%+v, state %v", c1.recon, w.r.env.State)
 	}
 	c1.has(ino, "pAsLsXsFsxcrwba")
@@ -344,11 +344,11 @@ func silentAtTakeover(t *testing.T, grace, want int64) {
 	w.boot(false, 6)
 	start := w.now
 	c2.send(0, &wire.Reconnect{Instance: c2.inst, Last: true})
-	if w.r.env.State == stateActive {
+	if w.r.env.Active() {
 		t.Fatal("active beside a session that is not fenced")
 	}
 	w.pass(4e9)
-	if w.r.env.State != stateActive || w.fenced[c1.inst] == 0 {
+	if !w.r.env.Active() || w.fenced[c1.inst] == 0 {
 		t.Fatalf("state %v", w.r.env.State)
 	}
 	rep := c2.must(wire.Request{Op: wire.OpLookup, Ino: wire.RootIno, Name: "f"})

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -73,7 +74,7 @@ func TestCopiesOfADirectory(t *testing.T) {
 	stat(v, names)
 	for _, w := range rk.w { // whoever begins anew
 		w.crash()
-		w.until("a holder", func() bool { return !w.dead && w.r.State() == stateActive })
+		w.until("a holder", func() bool { return !w.dead && w.r.State() == clustermap.RankActive })
 		stat(u, names)
 		u.create(p.dir, p.nameAt(w.cfg.Rank, fmt.Sprint("after", w.cfg.Rank)))
 		names++

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/record"
@@ -545,7 +546,7 @@ func TestStopLeavesNothingToReplay(t *testing.T) {
 		w.quiet()
 		want := w.tree()
 		w.step(Event{Kind: Stop})
-		w.until("stopped", func() bool { return w.r.State() == stateStopped })
+		w.until("stopped", func() bool { return w.r.State() == clustermap.RankStopped })
 		w.crash()
 		c.gone = true
 		w.restart()
@@ -570,7 +571,7 @@ func TestStopLeavesNothingToReplay(t *testing.T) {
 		// Stopped again with nothing dirty: no flush will end, and still it stops.
 		w.quiet()
 		w.step(Event{Kind: Stop})
-		w.until("stopped again", func() bool { return w.r.State() == stateStopped })
+		w.until("stopped again", func() bool { return w.r.State() == clustermap.RankStopped })
 	}
 }
 

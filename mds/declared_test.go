@@ -21,7 +21,7 @@ func TestASessionThatWasNotHeardOfIsOpenedAgain(t *testing.T) {
 		if !early {
 			c1.send(0, &wire.Reconnect{Instance: c1.inst, Last: true})
 		}
-		if w.r.env.State != stateActive {
+		if !w.r.env.Active() {
 			t.Fatalf("early %v: state %v: %+v", early, w.r.env.State, w.r.Why())
 		}
 		if c2.open == nil || c2.recon != nil {
@@ -117,7 +117,7 @@ func TestALockThatIsDeclaredTwice(t *testing.T) {
 	c2.send(0, m2)
 	c3.send(0, c3.claims(nil))
 	c1.send(0, m1)
-	if w.r.env.State != stateActive || c2.gone != "" {
+	if !w.r.env.Active() || c2.gone != "" {
 		t.Fatal(w.r.env.State, c2.gone)
 	}
 	c2.send(0, &wire.LockCancel{Tid: t2})
@@ -142,7 +142,7 @@ func TestACreateIsAskedForAgainWhileItsFileIsPurged(t *testing.T) {
 	c1.deafTo = nil
 	c1.send(0, c1.claims(nil))
 	c2.send(0, c2.claims(nil))
-	if w.r.env.State != stateActive {
+	if !w.r.env.Active() {
 		t.Fatal(w.r.env.State)
 	}
 	c2.must(wire.Request{Op: wire.OpLookup, Ino: wire.RootIno, Name: "f"})

@@ -26,7 +26,7 @@ func largeRanks(t *testing.T, n int) *ranks {
 	rk := newRanks(t, 1, n)
 	for _, w := range rk.w {
 		w.cfg.Check, w.cfg.SegmentBytes = false, 2<<20
-		w.r.cfg.Check, w.r.space.Normal.SegmentBytes = false, 2<<20
+		w.r.cfg.Check, w.r.log.Normal.SegmentBytes = false, 2<<20
 	}
 	return rk
 }

@@ -111,16 +111,7 @@ func ShardOf(ino wire.Ino) int { return int(uint64(ino) % wire.SystemShards) }
 func StrayName(ino wire.Ino) string { return cache.StrayName(ino) }
 
 // SystemDirs lists the names in a rank's base directory and their inode numbers.
-func SystemDirs(r wire.Rank) (names []string, inos []wire.Ino) {
-	if r == 0 {
-		names, inos = []string{record.RootName}, []wire.Ino{wire.RootIno}
-	}
-	for i := range wire.SystemShards {
-		names = append(names, record.StrayDirName(i), record.LinksDirName(i))
-		inos = append(inos, wire.StrayDir(r, i), wire.LinksDir(r, i))
-	}
-	return names, inos
-}
+func SystemDirs(r wire.Rank) (names []string, inos []wire.Ino) { return record.SystemDirs(r) }
 
 // DentryKey is a name's key in its directory's omap; DentryName undoes it.
 func DentryKey(name string) string { return name + record.KeySuffix }

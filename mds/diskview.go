@@ -14,8 +14,18 @@ type (
 	partState  uint8
 )
 
+// These have no field of a type of this package, so they need not repeat their fields.
+type (
+	backRec     record.Backpointer
+	nestRec     record.Rstat
+	chargeRec   record.Charge
+	indexRec    record.Location
+	doneReq     record.Completed
+	entryHeader record.EntryHeader
+	entryDentry record.EntryDentry
+)
+
 type inodeRec struct {
-	_msgpack   struct{} `msgpack:",as_array"`
 	Ino        wire.Ino
 	Mode       uint32
 	UID, GID   uint32
@@ -50,58 +60,35 @@ type inodeRoom struct {
 }
 
 type inodeDisk struct {
-	_msgpack struct{} `msgpack:",as_array"`
 	inodeRec
 	inodeRoom
 	TimeSeq uint32
 }
 
 type rangeRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Session  SessionKey
-	Max      uint64
-}
-
-type backRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Dir      wire.Ino
-	Name     string
+	Session SessionKey
+	Max     uint64
 }
 
 type dentryRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Version  uint64
-	Hash     uint64
-	Kind     dentryKind
-	Ino      wire.Ino
-	Type     uint32
-	Inode    *inodeDisk
-	Charge   *chargeRec
-	Nest     *nestRec
-	At       int32
-}
-
-type nestRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	RBytes   uint64
-	RFiles   uint64
-	RSubdirs uint64
-	RCtime   wire.Time
-}
-
-type chargeRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Bytes    uint64
+	Version uint64
+	Hash    uint64
+	Kind    dentryKind
+	Ino     wire.Ino
+	Type    uint32
+	Inode   *inodeDisk
+	Charge  *chargeRec
+	Nest    *nestRec
+	At      int32
 }
 
 type headerRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Version  uint64
-	Entries  uint64
-	Subdirs  uint64
-	Mtime    wire.Time
-	Ctime    wire.Time
-	Change   uint64
+	Version uint64
+	Entries uint64
+	Subdirs uint64
+	Mtime   wire.Time
+	Ctime   wire.Time
+	Change  uint64
 	nestRec
 	Of    wire.Ino
 	Frags uint32
@@ -110,7 +97,6 @@ type headerRec struct {
 }
 
 type entryRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
 	Session  SessionKey
 	Tid      wire.Tid
 	Ino      wire.Ino
@@ -125,23 +111,7 @@ type entryRec struct {
 	Parts    []partRec
 }
 
-type entryDentry struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Dir      wire.Ino
-	Name     string
-	Rec      []byte
-
-	Delta *DeltaRecord `wire:"optional"`
-}
-
-type entryHeader struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Dir      wire.Ino
-	Rec      []byte
-}
-
 type sessionRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
 	Instance wire.Instance
 	Host     string
 	Oldest   wire.Tid
@@ -149,7 +119,6 @@ type sessionRec struct {
 }
 
 type tablesRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
 	Sessions []sessionRec
 	InoEnd   wire.Ino
 	InoMax   wire.Ino
@@ -158,51 +127,35 @@ type tablesRec struct {
 	Parts    []partRec
 }
 
-type doneReq struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Tid      wire.Tid
-	Ino      wire.Ino
-}
-
 type moveRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Ino      wire.Ino
-	State    moveState
-	Rank     wire.Rank
-	Attempt  uint64
-	Named    bool
-	Parent   wire.Ino
-	Name     string
-	Path     string
-	Pin      int32
-	Dentry   []byte
-	Header   []byte
-	Bounds   []wire.Bound
+	Ino     wire.Ino
+	State   moveState
+	Rank    wire.Rank
+	Attempt uint64
+	Named   bool
+	Parent  wire.Ino
+	Name    string
+	Path    string
+	Pin     int32
+	Dentry  []byte
+	Header  []byte
+	Bounds  []wire.Bound
 }
 
 type partRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	State    partState
-	By       wire.Rank
-	ID       uint64
-	Left     []wire.Rank
-	Path     string
-	Part     []byte
-}
-
-type indexRec struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Dir      wire.Ino
-	Name     string
+	State partState
+	By    wire.Rank
+	ID    uint64
+	Left  []wire.Rank
+	Path  string
+	Part  []byte
 }
 
 func (*dentryRec) WireVersion() byte { return record.DentryVersion }
 func (*headerRec) WireVersion() byte { return record.HeaderVersion }
 func (*entryRec) WireVersion() byte  { return record.EntryVersion }
 
-func (v *nestRec) String() string {
-	return (&record.Rstat{RBytes: v.RBytes, RFiles: v.RFiles, RSubdirs: v.RSubdirs, RCtime: v.RCtime}).String()
-}
+func (v *nestRec) String() string { return (*record.Rstat)(v).String() }
 
 // Over reports whether the record removes a row of the subtree table.
 func (m *moveRec) Over() bool { return m.State == moveState(record.NoSubtree) }
@@ -246,4 +199,9 @@ func decodeView[V, R any](b []byte, decode func([]byte) (R, error)) (view V, err
 		err = wire.Unmarshal(EncodeRecord(&rec), &upgraded)
 	}
 	return upgraded, err
+}
+
+// LayoutOf returns the layout of a stored inode, for tools. Its ObjectSize is 0 if it has none.
+func LayoutOf(in *InodeRecord) wire.Layout {
+	return (&record.Inode{Pool: in.Pool, ObjectSize: in.ObjectSize, Xattrs: in.Xattrs}).Layout()
 }

@@ -27,7 +27,7 @@ func TestWhatWasMadeIsFoundAtAnotherRank(t *testing.T) {
 		}
 		w.quiet()
 		w.crash()
-		w.until("the next holder", func() bool { return !w.dead && w.r.env.State == stateActive })
+		w.until("the next holder", func() bool { return !w.dead && w.r.env.Active() })
 		again := *m
 		again.Flags |= wire.ReqRetry
 		delete(c.replies, m.Tid)

@@ -2,13 +2,14 @@ package mds
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/locksvc"
 	"github.com/capstan-fs/capstan/mds/internal/record"
-	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -40,16 +41,10 @@ func (r *Rank) DumpSessions() []SessionInfo {
 	for _, a := range r.caps.Revokes.Pending {
 		asked[a.Session.ID()]++
 	}
-	show := func(s *sessions.Session) {
+	for _, s := range slices.Concat(r.sessions.All(), r.sessions.Fenced()) {
 		out = append(out, SessionInfo{Client: s.Instance.String(), Key: fmt.Sprintf("%x", s.ID()), Host: s.Mount(), PID: s.PID(), State: s.State().String(),
 			Caps: s.Caps.Len(), Leases: s.Leases.Len(), Parked: len(s.Parked), Unsafe: s.Unsafe(), Asked: asked[s.ID()],
 			RenewSec: (r.env.Now - s.LastRenew) / 1e9, Queued: s.Queued()})
-	}
-	for _, s := range r.sessions.All() {
-		show(s)
-	}
-	for _, s := range r.sessions.Fenced() {
-		show(s)
 	}
 	return out
 }
@@ -82,6 +77,9 @@ type InodeInfo struct {
 
 	FileLocks []FileLockInfo `json:"file_locks,omitempty"`
 }
+
+// FileLockInfo is one flock or fcntl lock that is held or awaited.
+type FileLockInfo locksvc.FileLockInfo
 
 // LockInfo is one lock of it. For names in words what Awaits names by session key.
 type LockInfo struct {
@@ -131,37 +129,35 @@ func (r *Rank) DumpCaps(name string) (*InodeInfo, error) {
 func (r *Rank) DumpLocks(name string) (*InodeInfo, error) {
 	in, err := r.explain.Find(name)
 	if err != nil {
-		if n, e := strconv.ParseUint(name, 0, 64); e == nil {
-			if out := r.replicaLocks(wire.Ino(n)); out != nil {
-				return out, nil
-			}
+		if n, e := strconv.ParseUint(name, 0, 64); e == nil && len(r.replicas.Locks(wire.Ino(n))) > 0 {
+			return r.replicaLocks(wire.Ino(n)), nil
 		}
 		return nil, err
 	}
 	out := r.info(in)
 	if in.Primary() != nil {
-		out.Locks = append(out.Locks, r.lockInfo(&in.Primary().Lock[0]))
+		r.addLocks(out, &in.Primary().Lock[0])
 	}
 	for i := range in.Lock {
-		out.Locks = append(out.Locks, r.lockInfo(&in.Lock[i]))
+		r.addLocks(out, &in.Lock[i])
 	}
-	for _, l := range r.replicas.Locks(in.Ino()) {
-		out.Locks = append(out.Locks, r.lockInfo(l))
-	}
+	r.addLocks(out, r.replicas.Locks(in.Ino())...)
 	if in.Primary() != nil {
-		out.Locks = append(out.Locks, r.lockInfo(r.requests.Version(in.Primary())))
+		r.addLocks(out, r.requests.Version(in.Primary()))
 	}
-	out.Locks = append(out.Locks, r.lockInfo(r.requests.Version(in)))
+	r.addLocks(out, r.requests.Version(in))
 	for _, l := range r.locks.Dump(in) {
 		out.FileLocks = append(out.FileLocks, FileLockInfo(l))
 	}
 	return out, nil
 }
 
-func (r *Rank) lockInfo(l *locker.Lock) LockInfo {
-	d := LockInfo{Info: l.Describe()}
-	if len(d.Awaits) > 0 {
-		d.For = blockersOn(r.explain.Lock(l, nil))
+func (r *Rank) addLocks(out *InodeInfo, locks ...*locker.Lock) {
+	for _, l := range locks {
+		d := LockInfo{Info: l.Describe()}
+		if len(d.Awaits) > 0 {
+			d.For = blockersOn(r.explain.Lock(l, nil))
+		}
+		out.Locks = append(out.Locks, d)
 	}
-	return d
 }

@@ -28,10 +28,7 @@ func (r *Rank) Replicas() []ReplicaInfo {
 // Lost lists what this rank was given and does not know the place of: it is being found out.
 func (r *Rank) Lost() (list []string) {
 	for _, m := range r.subtrees.Sorted() {
-		if m.State != record.Imported {
-			continue
-		}
-		if _, known := r.replicas.Ancestors.Within(m.Parent, 0); !known {
+		if _, known := r.replicas.Ancestors.Within(m.Parent, 0); m.Is(record.Imported) && !known {
 			list = append(list, fmt.Sprintf("%v %s", m.Ino, r.replicas.Ancestors.RowPath(m)))
 		}
 	}
@@ -41,17 +38,11 @@ func (r *Rank) Lost() (list []string) {
 // KnownAs is what other ranks are to know of a directory; nil: it is not ours.
 func (r *Rank) KnownAs(ino wire.Ino) *wire.Upper { return r.replicas.Ancestors.Published(ino) }
 
-// replicaLocks describes a directory of another rank that we have a replica or a copy of; nil: none.
+// replicaLocks describes a directory of another rank that we have a replica or a copy of.
 func (r *Rank) replicaLocks(ino wire.Ino) *InodeInfo {
-	list := r.replicas.Locks(ino)
-	if len(list) == 0 {
-		return nil
-	}
-	out := &InodeInfo{Ino: ino.String(), Rank: int32(r.cfg.Rank), Caps: []CapInfo{}}
 	dir, _ := r.replicas.Ancestors.Find(ino)
-	out.Path = r.replicas.Ancestors.DirPath(dir)
-	for _, l := range list {
-		out.Locks = append(out.Locks, r.lockInfo(l))
-	}
+	out := &InodeInfo{Ino: ino.String(), Rank: int32(r.cfg.Rank), Caps: []CapInfo{},
+		Path: r.replicas.Ancestors.DirPath(dir)}
+	r.addLocks(out, r.replicas.Locks(ino)...)
 	return out
 }

@@ -54,7 +54,7 @@ func TestRanksThatAreToStopHandOverWhatTheyHave(t *testing.T) {
 		rk.want(1)
 		rk.w[0].until("the others have stopped", func() bool {
 			for _, w := range rk.w[1:] {
-				if w.dead || w.r.Owned()+w.r.subtrees.Len() > 0 || w.r.State() != clustermap.RankStopping && w.r.State() != stateStopped {
+				if w.dead || w.r.Owned()+w.r.subtrees.Len() > 0 || w.r.State() != clustermap.RankStopping && w.r.State() != clustermap.RankStopped {
 					return false
 				}
 			}
@@ -87,7 +87,7 @@ func TestPinsCountAgainWhenTheirRankIsThereAgain(t *testing.T) {
 		rk.rest()
 		rk.want(1)
 		one := rk.w[1]
-		one.until("rank 1 has stopped", func() bool { return one.r.Owned()+one.r.subtrees.Len() == 0 && one.r.State() == stateStopped })
+		one.until("rank 1 has stopped", func() bool { return one.r.Owned()+one.r.subtrees.Len() == 0 && one.r.State() == clustermap.RankStopped })
 		u.at[d] = 0
 		if rk.owner(d) != 0 {
 			t.Fatalf("the directory is at mds.%d", rk.owner(d))
@@ -129,7 +129,9 @@ func TestAPinBelowAPinCountsAgain(t *testing.T) {
 	u.pin(e, 2)
 	rk.rest()
 	rk.want(1)
-	rk.w[0].until("two ranks have stopped", func() bool { return rk.w[1].r.State() == stateStopped && rk.w[2].r.State() == stateStopped })
+	rk.w[0].until("two ranks have stopped", func() bool {
+		return rk.w[1].r.State() == clustermap.RankStopped && rk.w[2].r.State() == clustermap.RankStopped
+	})
 	rk.want(3)
 	rk.w[1].crash()
 	rk.w[2].crash()
@@ -182,7 +184,7 @@ func TestARankStopsWhenItsAnswersHaveArrived(t *testing.T) {
 	w := rk.w[1]
 	answered := w.now
 	rk.want(1)
-	w.until("the rank has stopped", func() bool { return w.r.State() == clustermap.RankStopping || w.r.State() == stateStopped })
+	w.until("the rank has stopped", func() bool { return w.r.State() == clustermap.RankStopping || w.r.State() == clustermap.RankStopped })
 	if took := w.now - answered; took < retire.LingerNs/2 {
 		t.Errorf("it stopped %d ms after an answer", took/1e6)
 	}

@@ -1,9 +1,8 @@
 package mds
 
 import (
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/journal"
-	"github.com/capstan-fs/capstan/mds/internal/env"
-	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 )
 
@@ -12,16 +11,11 @@ import (
 // lacks records from it.
 
 // logHost implements mdlog.Host.
-type logHost struct {
-	*Rank
-	*env.Env
-}
+type logHost struct{ *Rank }
 
 func (r logHost) Write(off journal.Pos, b []byte) {
 	r.eff.Journal = append(r.eff.Journal, JournalWrite{off, b})
 }
-
-func (r logHost) Limits() mdlog.Limits { return r.space.Limits() }
 
 func (r logHost) OldestDirty() (journal.Pos, bool) {
 	if len(r.cache.DirtyDirs()) == 0 {
@@ -73,7 +67,7 @@ func (r *Rank) stop() {
 	if !r.updates.Busy() {
 		r.newSegment()
 	}
-	r.log.Drain(func() { r.setState(stateStopped) })
+	r.log.Drain(func() { r.setState(clustermap.RankStopped) })
 }
 
 // tables is the head of a segment.

@@ -1,11 +1,11 @@
 package mds
 
 import (
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/update"
-	"github.com/capstan-fs/capstan/wire"
 )
 
 // fragHost implements dirfrag.Host.
@@ -18,8 +18,6 @@ type fragHost struct {
 func (r fragHost) Limits() dirfrag.Limits {
 	return dirfrag.Limits{Split: r.cfg.DirSplit, Merge: r.cfg.DirMerge}
 }
-func (r fragHost) IndexShared() bool { return r.env.HadOthers() }
-func (r fragHost) Wall() wire.Time   { return r.env.Wall }
 
 func (r fragHost) MustStaySplit(d *cache.Dir) bool {
 	return r.MovesInPieces(d) || r.distributor.Running(d.Inode().Ino())
@@ -40,12 +38,12 @@ func (r fragHost) RemoveFrags(d *cache.Dir, frags ...*cache.Inode) {
 
 // runFrags continues splits and merges, also during client replay, whose requests may wait for one.
 func (r *Rank) runFrags() {
-	if r.frags.Idle() || r.env.State != stateActive && r.env.State != stateClientReplay || r.log.Draining() {
+	if r.frags.Idle() || !r.env.Active() && r.env.State != clustermap.RankClientReplay || r.log.Draining() {
 		return
 	}
-	moved := r.frags.MoveBatch(r.log.Durable(), r.space.Full())
+	moved := r.frags.MoveBatch(r.log.Durable(), r.log.Full())
 	r.settle()
-	if !moved && !r.space.Full() && r.env.State == stateActive {
+	if !moved && !r.log.Full() && r.env.Active() {
 		r.frags.Reshape()
 	}
 }

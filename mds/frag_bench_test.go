@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"testing"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -29,7 +30,7 @@ func largeDirectory(b *testing.B, names, split int) {
 	defer runtime.UnlockOSThread()
 	br := newBench(b)
 	br.r.cfg.DirSplit, br.r.cfg.DirMerge = split, split/64
-	br.r.space.Normal.SegmentBytes = 2 << 20 // as in a daemon
+	br.r.log.Normal.SegmentBytes = 2 << 20 // as in a daemon
 	br.timed = true
 	var m wire.Request
 	for i := range names {
@@ -51,7 +52,7 @@ func largeDirectory(b *testing.B, names, split int) {
 	next.r = New(cfg)
 	next.step(Event{Kind: Start})
 	next.step(Event{Kind: FromSession, Session: next.key, Msg: &wire.SessionOpen{Instance: wire.Instance{Kind: wire.KindClient, Nonce: uint64(next.key)}}})
-	if next.r.State() != stateActive {
+	if next.r.State() != clustermap.RankActive {
 		b.Fatalf("the next life is in state %d", next.r.State())
 	}
 	next.timed = true

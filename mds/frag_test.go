@@ -260,11 +260,9 @@ func TestAnAbsentNameGoesAlong(t *testing.T) {
 }
 
 func (w *world) moving(d *cache.Dir) bool {
-	moving, _ := w.r.frags.State(d)
-	return moving
+	return d.Header.From != 0
 }
 
 func (w *world) moveReady(d *cache.Dir) bool {
-	_, ready := w.r.frags.State(d)
-	return ready
+	return w.moving(d) && w.r.frags.Resume(d) == nil
 }

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/replica"
@@ -91,7 +92,7 @@ func (rk *ranks) spread(ino wire.Ino, over ...wire.Rank) bool {
 	over = append([]wire.Rank{own}, over...)
 	for try := range 20 {
 		w := rk.w[own]
-		w.until("a holder", func() bool { return !w.dead && w.r.State() == stateActive })
+		w.until("a holder", func() bool { return !w.dead && w.r.State() == clustermap.RankActive })
 		life, done := w.r, false
 		life.distributor.Start(ino, over, "the test wants it", func(e errno.Code) { end, done = e, true })
 		w.until("the parts to go", func() bool { return done || w.r != life || w.dead })

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -24,7 +25,7 @@ func TestKeptNamesInMoreFragmentsThanFit(t *testing.T) {
 	}
 	w.quiet()
 	w.step(Event{Kind: Stop})
-	w.until("stopped", func() bool { return w.r.State() == stateStopped })
+	w.until("stopped", func() bool { return w.r.State() == clustermap.RankStopped })
 	w.cfg.CacheBytes = 150 << 10
 	w.crash()
 	w.restart()
@@ -70,7 +71,7 @@ func TestKeptNamesAreNotOvertaken(t *testing.T) {
 	}
 	w.quiet()
 	w.step(Event{Kind: Stop})
-	w.until("stopped", func() bool { return w.r.State() == stateStopped })
+	w.until("stopped", func() bool { return w.r.State() == clustermap.RankStopped })
 	w.crash()
 	w.restart()
 	b := w.client()

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -23,7 +24,7 @@ func TestADividedDirectoryIsRemovedWithAFullCache(t *testing.T) {
 	}
 	w.quiet()
 	w.step(Event{Kind: Stop})
-	w.until("stopped", func() bool { return w.r.State() == stateStopped })
+	w.until("stopped", func() bool { return w.r.State() == clustermap.RankStopped })
 	w.cfg.CacheBytes = 1
 	w.crash()
 	w.restart()

@@ -29,7 +29,7 @@ func benchHandOver(b *testing.B, files int) {
 	defer runtime.UnlockOSThread()
 	rk := newRanks(b, 1, 2)
 	for _, w := range rk.w {
-		w.r.cfg.Check, w.r.space.Normal.SegmentBytes = false, 2<<20
+		w.r.cfg.Check, w.r.log.Normal.SegmentBytes = false, 2<<20
 		w.r.cache.SetLimit(1 << 40)
 	}
 	u := rk.user()

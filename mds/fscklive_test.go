@@ -14,7 +14,7 @@ func TestFsckWhileTheTreeMoves(t *testing.T) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			w := newWorld(t, seed)
 			cs := scramble(w, 3, 60)
-			w.r.space.Normal.Segments = 1000 // what is read too slowly is another matter (overtaken)
+			w.r.log.Normal.Segments = 1000 // what is read too slowly is another matter (overtaken)
 			dirs := []wire.Ino{root}
 			for i := range 3 {
 				dirs = append(dirs, cs[0].lookup(root, fmt.Sprintf("d%d", i)))

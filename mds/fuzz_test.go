@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -262,7 +263,7 @@ func sayAnything(t *testing.T, seed int64, steps int) {
 			w.hold = true
 			for _, c := range append(mad, honest) {
 				if c == honest {
-					for n := 0; w.r.env.State < stateReconnect && n < 10000; n++ {
+					for n := 0; w.r.env.State < clustermap.RankReconnect && n < 10000; n++ {
 						w.one(b.Intn)
 					}
 					c.send(0, &wire.Reconnect{Instance: c.inst, Last: true})
@@ -286,7 +287,7 @@ func sayAnything(t *testing.T, seed int64, steps int) {
 	for range 120 {
 		w.pass(1e9)
 	}
-	if honest.gone != "" || w.r.env.State != stateActive {
+	if honest.gone != "" || !w.r.env.Active() {
 		t.Fatalf("honest: %q, rank in state %v", honest.gone, w.r.env.State)
 	}
 	q := wire.Request{Op: wire.OpCreate, Ino: home, Name: "mine", Mode: 0o644, Want: wW}

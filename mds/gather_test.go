@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/rstat"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -347,7 +348,7 @@ func TestSumsOfARankThatHasDied(t *testing.T) {
 			what := s.change()
 			w := s.rk.w[i%3]
 			w.crash()
-			w.until("a holder", func() bool { return !w.dead && w.r.State() == stateActive })
+			w.until("a holder", func() bool { return !w.dead && w.r.State() == clustermap.RankActive })
 			if s.check(fmt.Sprintf("%s and the end of mds.%d", what, i%3)); t.Failed() {
 				t.Fatalf("seed %d", seed)
 			}

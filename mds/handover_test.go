@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/migrate"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
@@ -16,7 +17,7 @@ import (
 func (rk *ranks) handOver(from, to wire.Rank, ino wire.Ino) (e errno.Code, died bool) {
 	rk.t.Helper()
 	w := rk.w[from]
-	w.until("a holder", func() bool { return !w.dead && w.r.State() == stateActive })
+	w.until("a holder", func() bool { return !w.dead && w.r.State() == clustermap.RankActive })
 	life, ended := w.r, false
 	w.r.migrator.Start(migrate.Move{Ino: ino, To: to, Why: "a test"}, func(how errno.Code) { e, ended = how, true })
 	w.step(Event{Kind: Tick})
@@ -90,7 +91,7 @@ func TestAHandOverIsRefused(t *testing.T) {
 	rk.rest()
 	down := rk.fsmap.Clone()
 	in := down.Ranks[0]
-	in.State = stateReplay
+	in.State = clustermap.RankReplay
 	down.Ranks[0] = in
 	rk.w[1].step(Event{Kind: Maps, FSMap: down})
 	if e, _ := rk.handOver(1, 0, d); e != eAGAIN {

@@ -3,6 +3,7 @@ package mds
 import (
 	"testing"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -27,7 +28,7 @@ func TestAVolumeOfBeforeFragments(t *testing.T) {
 	f := c.create(d, "f")
 	w.quiet()
 	w.step(Event{Kind: Stop})
-	w.until("stopped", func() bool { return w.r.State() == stateStopped })
+	w.until("stopped", func() bool { return w.r.State() == clustermap.RankStopped })
 	w.crash()
 	n := 0
 	for name, o := range w.store {

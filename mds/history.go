@@ -14,7 +14,7 @@ type RecordHistory struct{ record.History }
 func listsOf(rec *DentryRecord) *record.Inode {
 	in := &record.Inode{Xattrs: rec.Inode.Xattrs}
 	for _, b := range rec.Inode.Backs {
-		in.Backs = append(in.Backs, record.Backpointer{Dir: b.Dir, Name: b.Name})
+		in.Backs = append(in.Backs, record.Backpointer(b))
 	}
 	return in
 }
@@ -31,7 +31,7 @@ func (h *RecordHistory) Add(rec *DentryRecord, d *DeltaRecord) {
 func (h *RecordHistory) Lists() (backs []BackPointer, xattrs []wire.KV) {
 	all, xattrs := h.History.Lists()
 	for _, b := range all {
-		backs = append(backs, BackPointer{Dir: b.Dir, Name: b.Name})
+		backs = append(backs, BackPointer(b))
 	}
 	return backs, xattrs
 }

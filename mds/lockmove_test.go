@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/migrate"
 	"github.com/capstan-fs/capstan/wire"
@@ -41,7 +42,7 @@ func (l *lockCall) ask(at wire.Rank) {
 }
 
 func (l *lockCall) send() {
-	if c := l.u.c[l.at]; !l.sent && !c.w.dead && c.w.r.State() == stateActive {
+	if c := l.u.c[l.at]; !l.sent && !c.w.dead && c.w.r.State() == clustermap.RankActive {
 		l.sent = true
 		c.post(l.tid, &wire.Request{Tid: l.tid, Op: wire.OpSetlk, Ino: l.ino, Lock: l.lock})
 	}
@@ -145,7 +146,7 @@ func (u *user) sayComing(to wire.Rank, again bool) {
 func (rk *ranks) renew() {
 	for _, u := range rk.users {
 		for _, c := range u.c {
-			if len(u.locks) > 0 && c.open && !c.w.dead && c.w.r.State() == stateActive {
+			if len(u.locks) > 0 && c.open && !c.w.dead && c.w.r.State() == clustermap.RankActive {
 				c.post(0, &wire.Renew{Seq: 1})
 			}
 		}

@@ -3,7 +3,7 @@ package mds
 import (
 	"strings"
 
-	"github.com/capstan-fs/capstan/internal/watch"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
@@ -11,19 +11,10 @@ import (
 
 // Latency is how long requests took, by operation: from when the rank took one until its answer
 // was made. Waits holds those that had to wait for something.
-type Latency struct {
-	Ops   [opKinds]watch.Hist
-	Waits watch.Hist
-}
-
-// opKinds is more than there are operations.
-const opKinds = 32
+type Latency request.Latency
 
 // SlowOp is a request that took longer than it may, and whom it waited for.
-type SlowOp struct {
-	What, For, Stage, Owner string
-	TookNs                  int64
-}
+type SlowOp request.SlowOp
 
 // FindSlow looks for requests that have waited for longer than limit (ns) and notes why, once
 // each; then it hands over those that have ended since. The shell calls it now and then: what
@@ -45,7 +36,7 @@ func (r *Rank) FindSlow(now, limit int64) (list []SlowOp) {
 }
 
 // Latency shows the durations so far.
-func (r *Rank) Latency() *Latency { return (*Latency)(r.requests.Latency()) }
+func (r *Rank) Latency() *Latency { return (*Latency)(&r.requests.Latency) }
 
 // LockMoves counts lock transitions.
 func (r *Rank) LockMoves() uint64 { return r.engine.Moves }
@@ -85,23 +76,12 @@ func OpName(i int) string {
 }
 
 // Counts are totals for `capstan status` and tests.
-type Counts struct {
-	Requests, Entries, Fetches, Flushes, Trimmed, Purged, Strays, Crowded uint64
-	Parked, Grants, Revokes, AskedAgain, Evictions, Redirects, Pacts      uint64
-	Splits, Joins, MovedNames                                             uint64 // of fragments
-}
+type Counts env.Counts
 
 // Counts shows the totals.
 func (r *Rank) Counts() Counts {
-	c, s, f := Counts{}, r.cache.Stats(), r.frags.Stats()
-	sent := r.caps.Stats()
+	c, sent := Counts(r.env.Counts), r.caps.Stats()
 	c.Grants, c.Revokes, c.AskedAgain, c.Evictions = sent.Grants, sent.Revokes, sent.Repeats, r.sessions.Evictions()
-	reqs := r.requests.Stats()
-	c.Requests, c.Parked, c.Redirects, c.Crowded = reqs.Requests, reqs.Parked, reqs.Redirects, reqs.Crowded
-	c.Entries, c.Pacts = r.updates.Count(), r.txns.Commits()
-	c.Strays, c.Purged = r.strays.Counts()
-	c.Splits, c.Joins, c.MovedNames = f.Splits, f.Merges, f.MovedNames
-	c.Fetches, c.Flushes, c.Trimmed = s.Fetches, s.Flushes, s.Trimmed
 	return c
 }
 

@@ -11,28 +11,17 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/migrate"
 	"github.com/capstan-fs/capstan/mds/internal/ops"
 	"github.com/capstan-fs/capstan/mds/internal/placement"
-	"github.com/capstan-fs/capstan/mds/internal/rebalance"
 	"github.com/capstan-fs/capstan/mds/internal/retire"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// migration holds the components that move authority between ranks, and those that decide to.
-type migration struct {
-	migrator    *migrate.Migrator
-	distributor *distribute.Distributor
-	placer      *placement.Placer
-	balancer    *rebalance.Driver
-	evacuator   *retire.Evacuator
-}
-
 func (r *Rank) initMigration() {
 	r.migrator = migrate.New(migrate.Config{Entries: r.cfg.ExportNames, FreezeNs: r.cfg.FreezeNs}, migrate.Deps{
-		Env: &r.env, Log: &r.log, Peers: r.peers, Cache: r.cache, Frags: r.frags, Updates: r.updates,
-		Table: r.subtrees, Locator: r.locator, Sessions: r.sessions, Caps: r.caps, Requests: r.requests,
+		Pipeline: r.requests, Peers: r.peers,
 		Stats: r.stats, Ancestors: &r.replicas.Ancestors, FileLocks: r.locks, Names: r.names,
 		Transactions: r.txns, Host: migrateHost{r}})
-	r.distributor = &distribute.Distributor{Deps: distribute.Deps{Locator: r.locator, Peers: r.peers,
-		Load: r.heat, Migrator: r.migrator, Full: r.space.Full}}
+	r.distributor = &distribute.Distributor{Deps: distribute.Deps{Locator: r.locator, Log: &r.log, Peers: r.peers,
+		Load: r.heat, Migrator: r.migrator}}
 	r.placer = placement.New(placement.Deps{Locator: r.locator, Log: &r.log, Peers: r.peers,
 		Updates: r.updates, Ancestors: &r.replicas.Ancestors, Migrator: r.migrator})
 	r.replicas.Ancestors.OnChange = func() {
@@ -42,17 +31,17 @@ func (r *Rank) initMigration() {
 	r.replicas.Attrs.OnChange = r.placer.NoteXattrs
 	r.evacuator = retire.New(r.locator, r.migrator)
 	r.initBalancer()
-	r.txns.Migrator = r.migrator
+	r.txns.Migrator, r.names.Dissolve = r.migrator, r.migrator.Dissolve
 	r.ops.Placement = struct {
 		*migrate.Migrator
 		*placement.Placer
 	}{r.migrator, r.placer}
 
-	pin := placement.SetPin{Placer: r.placer, Exporter: r.migrator, Full: r.space.Full}
+	pin := placement.SetPin{Placer: r.placer, Exporter: r.migrator}
 	r.ops.AddVxattr(placement.PinXattr, ops.Vxattr{Set: pin, Get: placement.ShowPin})
 	r.ops.AddVxattr(distribute.Xattr, ops.Vxattr{Set: r.distributor,
 		Get: func(in *cache.Inode) string { return fmt.Sprint(r.distributor.Ranks(in.Ino())) }})
-	ephemeral := placement.SetEphemeralPin{Placer: r.placer, Full: r.space.Full, Reply: r.ops.ReplyAttrs}
+	ephemeral := placement.SetEphemeralPin{Placer: r.placer, Reply: r.ops.ReplyAttrs}
 	for _, name := range []string{placement.DistributedXattr, placement.RandomXattr} {
 		r.ops.AddVxattr(name, ops.Vxattr{Set: ephemeral, Get: placement.ShowEphemeralPin(name)})
 	}
@@ -61,7 +50,6 @@ func (r *Rank) initMigration() {
 // migrateHost implements migrate.Host.
 type migrateHost struct{ *Rank }
 
-func (r migrateHost) Full() bool  { return r.space.Full() }
 func (r migrateHost) NewSegment() { r.newSegment() }
 func (r migrateHost) HoldPurges() {
 	r.strays.Hold(r.env.Now+2*r.sessions.Times.Validity, r.inos.Next())
@@ -87,16 +75,10 @@ func (r *Rank) retire() {
 }
 
 // FreezeCounts are the totals of a rank's exports.
-type FreezeCounts struct {
-	Moved     uint64 // directories that went to another rank
-	Pieces    uint64 // those that went ahead of an ancestor
-	GaveUp    uint64 // exports that exceeded the freeze budget
-	FrozenNs  int64  // the sum of all freezes
-	LongestNs int64
-}
+type FreezeCounts migrate.FreezeCounts
 
 // Freezes returns the totals.
-func (r *Rank) Freezes() FreezeCounts { return FreezeCounts(r.migrator.Counts()) }
+func (r *Rank) Freezes() FreezeCounts { return FreezeCounts(r.migrator.Counts) }
 
 // Subtree is a directory with all that lies between it and the subtrees of other ranks.
 type Subtree struct {

@@ -63,7 +63,7 @@ func playFilesLeave(t *testing.T, n int, victims []wire.Rank) int {
 	rk.want(1)
 	rk.w[0].until("the others have stopped", func() bool {
 		for _, w := range rk.w[1:] {
-			if w.dead || w.r.Owned()+w.r.subtrees.Len() > 0 || w.r.State() != clustermap.RankStopping && w.r.State() != stateStopped {
+			if w.dead || w.r.Owned()+w.r.subtrees.Len() > 0 || w.r.State() != clustermap.RankStopping && w.r.State() != clustermap.RankStopped {
 				return false
 			}
 		}
@@ -113,7 +113,7 @@ func playFilesLeave(t *testing.T, n int, victims []wire.Rank) int {
 	rk.fsmap = rk.fsmap.Clone()
 	for i := range wire.Rank(2) {
 		s := rk.fsmap.Ranks[i+1]
-		s.State = stateActive
+		s.State = clustermap.RankActive
 		rk.fsmap.Ranks[i+1] = s
 	}
 	rk.want(3)

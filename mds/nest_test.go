@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
@@ -160,7 +161,7 @@ func TestSumsAreThoseOfTheTree(t *testing.T) {
 			}
 			s.check("in the end")
 			w.step(Event{Kind: Stop})
-			w.until("stopped", func() bool { return w.r.State() == stateStopped })
+			w.until("stopped", func() bool { return w.r.State() == clustermap.RankStopped })
 			w.fsck("stopped")
 		})
 	}
@@ -228,29 +229,29 @@ func TestSumsAfterACrashAtEachJournalWrite(t *testing.T) {
 // cost its ancestors one record each.
 func TestSumsCostAncestorsOneRecordPerLag(t *testing.T) {
 	w := newWorld(t, 3)
-	w.r.cfg.NestLagNs, w.r.space.Normal.SegmentBytes = 5e9, 1<<20
+	w.r.cfg.NestLagNs, w.r.log.Normal.SegmentBytes = 5e9, 1<<20
 	c := w.client()
 	deep := root
 	for i := range 5 {
 		deep = c.mkdir(deep, fmt.Sprintf("d%d", i))
 	}
 	w.quiet()
-	before := w.r.updates.Count()
+	before := w.r.Counts().Entries
 	for i := range 1000 {
 		c.create(deep, fmt.Sprintf("f%d", i))
 	}
 	w.quiet()
-	if n := w.r.updates.Count() - before; n > 1020 { // now and then one for inode numbers
+	if n := w.r.Counts().Entries - before; n > 1020 { // now and then one for inode numbers
 		t.Fatalf("%d entries for 1000 creates", n)
 	}
 	s := newSums(w, c)
 	if got := w.r.cache.Inode(wire.RootIno).Dir().Header.RFiles; got != 0 {
 		t.Fatalf("the root counts %d files before it is told", got)
 	}
-	before = w.r.updates.Count()
+	before = w.r.Counts().Entries
 	w.now += 5e9
 	w.step(Event{Kind: Tick})
-	if n := w.r.updates.Count() - before; n != 1 || len(w.r.stats.Pending()) != 0 {
+	if n := w.r.Counts().Entries - before; n != 1 || len(w.r.stats.Pending()) != 0 {
 		t.Fatalf("%d entries tell the ancestors, %d owe still", n, len(w.r.stats.Pending()))
 	}
 	s.check("then")
@@ -350,7 +351,7 @@ func TestAFirstNameGoesWhileItsDirectoryIsRead(t *testing.T) {
 	}
 	w.quiet()
 	w.step(Event{Kind: Stop})
-	w.until("the journal is in the objects", func() bool { return w.r.State() == stateStopped })
+	w.until("the journal is in the objects", func() bool { return w.r.State() == clustermap.RankStopped })
 	w.crash()
 	c.gone = true
 	w.restart()

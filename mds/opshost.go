@@ -4,28 +4,27 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/ancestry"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/crossrank"
-	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/guard"
 	"github.com/capstan-fs/capstan/mds/internal/layout"
 	"github.com/capstan-fs/capstan/mds/internal/namespace"
 	"github.com/capstan-fs/capstan/mds/internal/ops"
 	"github.com/capstan-fs/capstan/mds/internal/purge"
+	"github.com/capstan-fs/capstan/mds/internal/quota"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 func (r *Rank) initRequests() {
-	r.requests = request.NewPipeline(request.Deps{Env: &r.env, Log: &r.log, Cache: r.cache, Updates: r.updates,
-		Engine: r.engine, Sessions: r.sessions, Subtrees: r.subtrees, Locator: r.locator, Frags: r.frags,
-		Load: r.heat, Trace: &r.trace, Caps: r.caps, Recall: r.recall, SettleLocks: r.replicas.Settle})
-	r.guard = &guard.Guard{Env: &r.env, Cache: r.cache, Peers: r.peers, Requests: r.requests, Ancestors: &r.replicas.Ancestors}
+	r.requests = request.NewPipeline(request.Deps{Locator: r.locator, Log: &r.log, Updates: r.updates,
+		Engine: r.engine, Sessions: r.sessions, Load: r.heat, Trace: &r.trace, Caps: r.caps,
+		Recall: r.recall, SettleLocks: r.replicas.Settle})
+	r.guard = &guard.Guard{Pipeline: r.requests, Peers: r.peers, Ancestors: &r.replicas.Ancestors}
 	r.sessions.Requests, r.requests.Guard = r.requests, r.guard
-	r.names = &namespace.Tree{Env: &r.env, Log: &r.log, Cache: r.cache, Updates: r.updates, Inos: &r.inos,
-		Subtrees: r.subtrees, Stats: r.stats, Replicas: r.replicas, Host: opsHost{r}}
+	r.names = &namespace.Tree{Locator: r.locator, Log: &r.log, Updates: r.updates, Inos: &r.inos,
+		Stats: r.stats, Replicas: r.replicas, Unlinked: r.unlinked}
 	r.strays, r.cuts = namespace.NewStrays(r.names, r.sessions, r.data), purge.NewTruncator(r.data)
-	walker := &ancestry.Walker{Env: &r.env, Log: &r.log, Cache: r.cache, Subtrees: r.subtrees, Locator: r.locator,
-		Peers: r.peers, Replicated: r.replicas.Ancestors.Within}
+	walker := &ancestry.Walker{Locator: r.locator, Log: &r.log, Peers: r.peers, Replicated: r.replicas.Ancestors.Within}
 	r.txns.Init(crossrank.Deps{Tree: r.names, Strays: r.strays, Requests: r.requests, Leases: r.leases,
 		Ancestry: walker, Peers: r.peers, DropPrepare: r.dropPrepare})
 	r.ops = &ops.Server{Tree: r.names, Strays: r.strays, Truncator: r.cuts, Requests: r.requests, Caps: r.caps,
@@ -36,18 +35,19 @@ func (r *Rank) initRequests() {
 	r.ops.Register()
 }
 
-// opsHost implements namespace.Host.
-type opsHost struct{ *Rank }
-
-func (r opsHost) Full() bool { return r.space.Full() }
-
-func (r opsHost) Dissolve(q *request.Request, in *cache.Inode) errno.Code {
-	return r.migrator.Dissolve(q, in)
-}
-
-func (r opsHost) Unlinked(in, dir *cache.Inode) {
+func (r *Rank) unlinked(in, dir *cache.Inode) {
 	if r.env.Now >= r.strays.HeldUntil() {
 		dir = nil // only just after an import can its users be without caps
 	}
 	r.guard.Unlinked(in, dir)
+}
+
+func (r *Rank) initQuotas() {
+	r.quotas = quota.New(quota.Deps{Env: &r.env, Sessions: r.sessions, Subtrees: r.subtrees, Peers: r.peers,
+		Updates: r.updates, ReadStats: r.stats.Read})
+	r.requests.Register(wire.OpQuota, r.quotas)
+	for _, name := range []string{wire.QuotaBytesXattr, wire.QuotaFilesXattr} {
+		get := func(in *cache.Inode) string { return string(quota.Xattr(in, name)) }
+		r.ops.AddVxattr(name, ops.Vxattr{Get: get, Set: r.quotas.SetXattr()})
+	}
 }

@@ -28,5 +28,5 @@ func (r *Rank) releaseOutput() {
 
 // awaited reports whether an effect waits for the journal.
 func (r *Rank) awaited() bool {
-	return r.sessions.Waiting() || r.peers.Waiting() || r.store.Waiting() || r.env.State != stateActive
+	return r.sessions.Waiting() || r.peers.Waiting() || r.store.Waiting() || !r.env.Active()
 }

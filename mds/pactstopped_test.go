@@ -12,7 +12,9 @@ import (
 func (w *pactWorld) stops() {
 	rk, one, two := w.rk, w.rk.w[1], w.rk.w[2]
 	rk.want(2)
-	one.until("mds.2 to stop", func() bool { return two.r.State() == clustermap.RankStopping || two.r.State() == stateStopped })
+	one.until("mds.2 to stop", func() bool {
+		return two.r.State() == clustermap.RankStopping || two.r.State() == clustermap.RankStopped
+	})
 	for rk.progress() {
 	}
 	rk.fsmap = rk.fsmap.Clone()

@@ -3,6 +3,7 @@ package mds
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -19,7 +20,7 @@ func (r *Rank) fromPeer(ev *Event) {
 	if _, query := ev.Msg.(*wire.SumsAsk); query && !r.env.Active() {
 		return // its sender repeats it for as long as it waits
 	}
-	if r.env.State == stateStopped { // perhaps before it had read what it needs: it is said to the next holder again
+	if r.env.State == clustermap.RankStopped { // perhaps before it had read what it needs: it is said to the next holder again
 		return
 	}
 	if r.locks.Handle(ev.Rank, ev.Msg) || r.guard.Handle(ev.Rank, ev.Msg) {
@@ -35,8 +36,8 @@ func (r *Rank) fromPeer(ev *Event) {
 	case *wire.Export, *wire.GiveBack, *wire.Sums, *wire.HandOn, *wire.Prepare, *wire.Climb, *wire.Charge:
 		starts = true
 	}
-	if !r.log.Writable() || r.env.State < stateReconnect && !r.txns.Resolves(ev.Msg) || starts && r.env.State != stateActive {
-		if r.env.State <= stateActive && !(len(r.earlyPeers) >= earlyAsked && replica.Starts(ev.Msg)) {
+	if !r.log.Writable() || r.env.State < clustermap.RankReconnect && !r.txns.Resolves(ev.Msg) || starts && !r.env.Active() {
+		if r.env.State <= clustermap.RankActive && !(len(r.earlyPeers) >= earlyAsked && replica.Starts(ev.Msg)) {
 			r.earlyPeers = append(r.earlyPeers, *ev)
 		}
 		return
@@ -56,7 +57,7 @@ const earlyAsked = 1000
 
 // replayPeers takes what came too early, once it may be taken.
 func (r *Rank) replayPeers() {
-	if len(r.earlyPeers) == 0 || r.env.State < stateReconnect && !r.txns.Resolving() {
+	if len(r.earlyPeers) == 0 || r.env.State < clustermap.RankReconnect && !r.txns.Resolving() {
 		return
 	}
 	list := r.earlyPeers
@@ -69,7 +70,7 @@ func (r *Rank) replayPeers() {
 
 // peerUp says everything again that waits for an answer of a rank.
 func (r *Rank) peerUp(to wire.Rank) {
-	if !r.log.Writable() || r.env.State < stateReconnect && !r.txns.Resolving() {
+	if !r.log.Writable() || r.env.State < clustermap.RankReconnect && !r.txns.Resolving() {
 		return // asked when the journal has been read
 	}
 	r.peers.Discard(to) // what was queued is said again by what follows, or is an answer to a life that is over
@@ -85,7 +86,7 @@ func (r *Rank) peerUp(to wire.Rank) {
 
 // answerForStopped stands in for the answers of stopped ranks, which a failover may have lost.
 func (r *Rank) answerForStopped() {
-	if !r.log.Writable() || r.env.State < stateReconnect && !r.txns.Resolving() {
+	if !r.log.Writable() || r.env.State < clustermap.RankReconnect && !r.txns.Resolving() {
 		return
 	}
 	if r.txns.RanksStopped(); r.env.Active() {

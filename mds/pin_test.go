@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/wire"
@@ -420,7 +421,7 @@ func TestAPinWaitsForItsRank(t *testing.T) {
 	w := rk.w[0]
 	down := rk.fsmap.Clone()
 	in := down.Ranks[1]
-	in.State = stateReplay
+	in.State = clustermap.RankReplay
 	down.Ranks[1] = in
 	w.step(Event{Kind: Maps, FSMap: down})
 	tid := u.c[0].ask(&wire.Request{Op: wire.OpSetxattr, Ino: d, Xname: pinXattr, Xval: []byte("1")})

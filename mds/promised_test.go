@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
@@ -200,7 +201,7 @@ func TestAStopWhileOthersAreAsked(t *testing.T) {
 	r = rk.w[1].r
 	rk.w[1].until("the journal is read", func() bool { return r.txns.Resolving() })
 	rk.w[1].step(Event{Kind: Stop})
-	rk.w[1].until("stopped", func() bool { return r.State() == stateStopped })
+	rk.w[1].until("stopped", func() bool { return r.State() == clustermap.RankStopped })
 	rk.w[1].step(Event{Kind: FromPeer, Rank: 0, Msg: &wire.ExportEnd{Ino: s, Attempt: attempt, Won: true}})
 	silent = false
 	rk.w[1].crash()

@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/delegate"
 	"github.com/capstan-fs/capstan/mds/internal/diag"
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
+	"github.com/capstan-fs/capstan/mds/internal/distribute"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/guard"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
@@ -15,16 +16,20 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/load"
 	"github.com/capstan-fs/capstan/mds/internal/locksvc"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
+	"github.com/capstan-fs/capstan/mds/internal/migrate"
 	"github.com/capstan-fs/capstan/mds/internal/namespace"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/ops"
 	"github.com/capstan-fs/capstan/mds/internal/output"
+	"github.com/capstan-fs/capstan/mds/internal/placement"
 	"github.com/capstan-fs/capstan/mds/internal/purge"
 	"github.com/capstan-fs/capstan/mds/internal/quota"
+	"github.com/capstan-fs/capstan/mds/internal/rebalance"
 	"github.com/capstan-fs/capstan/mds/internal/recall"
 	"github.com/capstan-fs/capstan/mds/internal/recovery"
 	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/mds/internal/request"
+	"github.com/capstan-fs/capstan/mds/internal/retire"
 	"github.com/capstan-fs/capstan/mds/internal/rstat"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
@@ -43,7 +48,6 @@ type Rank struct {
 	log   mdlog.Log
 	store *objio.Client
 	data  purge.IO
-	space mdlog.Space
 	inos  inonum.Table
 	index *inonum.Index
 
@@ -61,15 +65,18 @@ type Rank struct {
 	locator    *subtree.Locator
 	replicas   *replica.Manager
 	stats      *rstat.Tracker
-	migration
-
-	// clients
-	sessions *sessions.Table
-	caps     *issuer.Caps
-	leases   *issuer.Leases
-	recall   *recall.Recaller
-	locks    *locksvc.Service
-	quotas   *quota.Service
+	// migration
+	migrator    *migrate.Migrator
+	distributor *distribute.Distributor
+	placer      *placement.Placer
+	balancer    *rebalance.Driver
+	evacuator   *retire.Evacuator // clients
+	sessions    *sessions.Table
+	caps        *issuer.Caps
+	leases      *issuer.Leases
+	recall      *recall.Recaller
+	locks       *locksvc.Service
+	quotas      *quota.Service
 
 	// requests
 	requests *request.Pipeline
@@ -115,19 +122,19 @@ func New(cfg Config) *Rank {
 }
 
 func (r *Rank) initMetadata(cfg Config) {
-	r.space = mdlog.Space{Env: &r.env, Normal: mdlog.Limits{SegmentBytes: cfg.SegmentBytes, Segments: cfg.MaxSegments}}
 	r.log.Init(mdlog.Config{Rank: cfg.Rank, Pool: cfg.MetaPool, Incarnation: cfg.Incarnation, Create: cfg.Create,
-		SlowNs: cfg.RevokeNs / 4, MaxLagGraceNs: cfg.ValidityNs}, logHost{r, &r.env}, r.store, &r.env.Timers)
-	r.data = purge.IO{Store: r.store, Report: &r.env}
+		Limits: mdlog.Limits{SegmentBytes: cfg.SegmentBytes, Segments: cfg.MaxSegments},
+		SlowNs: cfg.RevokeNs / 4, MaxLagGraceNs: cfg.ValidityNs}, &r.env, logHost{r}, r.store)
+	r.data = purge.IO{Store: r.store, Env: &r.env}
 	r.index = inonum.NewIndex(r.store, cfg.MetaPool)
 	r.heat = load.New(loadHost{r})
 	r.cache = cache.New(cache.Config{Rank: cfg.Rank, Pool: cfg.MetaPool, Repair: cfg.FlushOnly},
-		cacheHost{r, &r.env}, &r.log, r.store, r.index)
+		&r.env, cacheHost{r}, &r.log, r.store, r.index)
 	r.cache.SetLimit(cfg.CacheBytes)
 	r.updates = update.New(&r.log, r.cache, update.Hooks{Changing: func(dn *cache.Dentry) { r.stats.NoteChange(dn) },
 		Submitted: func(ch *cache.Change) { r.frags.Updated(ch) }})
-	r.frags = dirfrag.New(fragHost{r, r.updates, r.subtrees}, r.cache, &r.inos)
-	r.locator = &subtree.Locator{Env: &r.env, Table: r.subtrees, Cache: r.cache, Index: r.index, Frags: r.frags}
+	r.frags = dirfrag.New(&r.env, fragHost{r, r.updates, r.subtrees}, r.cache, &r.inos)
+	r.locator = &subtree.Locator{Env: &r.env, Subtrees: r.subtrees, Cache: r.cache, Index: r.index, Frags: r.frags}
 }
 
 // State is where the rank is in its life.

@@ -7,17 +7,9 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-const (
-	stateReplay       = clustermap.RankReplay
-	stateReconnect    = clustermap.RankReconnect
-	stateClientReplay = clustermap.RankClientReplay
-	stateActive       = clustermap.RankActive
-	stateStopped      = clustermap.RankStopped
-)
-
 func (r *Rank) initRecovery() {
-	r.recovery = &recovery.Recovery{Env: &r.env, Log: &r.log, Updates: r.updates, Store: r.store, Cache: r.cache,
-		Inos: &r.inos, Locator: r.locator, Sessions: r.sessions, Caps: r.caps, Locks: r.locks,
+	r.recovery = &recovery.Recovery{Locator: r.locator, Log: &r.log, Updates: r.updates, Store: r.store,
+		Inos: &r.inos, Sessions: r.sessions, Caps: r.caps, Locks: r.locks,
 		Host: recoveryHost{r}, Decode: record.DecodeEntry,
 		Instance: r.cfg.Instance, FlushOnly: r.cfg.FlushOnly, InoFloor: r.cfg.InoFloor,
 		Requests: r.requests, Access: r.guard, Stray: r.strays.Consider}
@@ -64,7 +56,7 @@ func (r recoveryHost) Restore(t *record.Tables) error {
 }
 
 func (r recoveryHost) OpenJournal() {
-	r.inos.Start(r.names, r.cfg.InoRanges)
+	r.inos.Start(r.names.Reserve, r.cfg.InoRanges)
 	r.newSegment()
 }
 

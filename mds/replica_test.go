@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/wire"
@@ -16,12 +17,12 @@ import (
 func (rk *ranks) mustKnowAbove() {
 	rk.t.Helper()
 	for _, w := range rk.w {
-		if w.dead || w.r.State() != stateActive {
+		if w.dead || w.r.State() != clustermap.RankActive {
 			continue
 		}
 		for _, c := range w.r.Replicas() {
 			of := rk.w[c.Rank]
-			if !c.Readable || of.dead || of.r.State() != stateActive || c.Of != of.cfg.Instance {
+			if !c.Readable || of.dead || of.r.State() != clustermap.RankActive || c.Of != of.cfg.Instance {
 				continue // a life before has given it: the next one's session ends it
 			}
 			is := of.r.KnownAs(c.Ino)

@@ -10,8 +10,7 @@ import (
 )
 
 func (r *Rank) initReplicas() {
-	deps := replica.Deps{Env: &r.env, Cache: r.cache, Subtrees: r.subtrees, Locator: r.locator,
-		Updates: r.updates, Peers: r.peers, Engine: r.engine, Log: &r.log}
+	deps := replica.Deps{Locator: r.locator, Updates: r.updates, Peers: r.peers, Engine: r.engine, Log: &r.log}
 	r.replicas = replica.New(deps, r.sessions.Quiet)
 	r.stats = rstat.New(deps, &r.replicas.Rstats, r.txns, &r.cfg.NestLagNs)
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
@@ -55,7 +56,7 @@ func (w *tenancy) failOver(claims func()) {
 		x.nextLife()
 	}
 	for _, x := range w.w {
-		x.until("reconnect", func() bool { return x.r.env.State == stateReconnect })
+		x.until("reconnect", func() bool { return x.r.env.State == clustermap.RankReconnect })
 	}
 	claims()
 	for _, x := range w.w {
@@ -64,7 +65,7 @@ func (w *tenancy) failOver(claims func()) {
 		}
 	}
 	for _, x := range w.w {
-		x.until("active", func() bool { return x.r.env.State == stateActive })
+		x.until("active", func() bool { return x.r.env.Active() })
 	}
 }
 

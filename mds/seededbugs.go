@@ -164,7 +164,7 @@ func (r *Rank) seedOpBugs() {
 	}
 	if rename := r.requests.Handler(wire.OpRename); r.cfg.Wrong.Has(wrong.LostRename) {
 		r.requests.Register(wire.OpRename, request.Steps(rename.Plan, func(q *request.Request) errno.Code {
-			if q.In != nil && r.requests.Stats().Requests%3 == 0 {
+			if q.In != nil && r.env.Counts.Requests%3 == 0 {
 				return q.ReplyInode(q.In)
 			}
 			return rename.Apply(q)

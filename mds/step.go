@@ -20,7 +20,7 @@ func (r *Rank) Step(ev Event) *Effects {
 	r.recovery.Continue()
 	r.settle()
 	r.background()
-	r.log.Pump(r.env.Now, r.cfg.LingerNs, r.awaited())
+	r.log.Pump(r.cfg.LingerNs, r.awaited())
 	r.eff.State = r.env.State
 	r.armTimers()
 	r.eff.NextTick = r.env.Timers.Next()
@@ -44,8 +44,7 @@ func (r *Rank) dispatch(ev *Event) {
 			r.sessions.Evict(s, "it has no valid key")
 		}
 	case JournalDone:
-		r.space.Written(ev.LowSpace)
-		r.log.Written(ev.Off, r.env.Now, r.releaseOutput)
+		r.log.Written(ev.Off, ev.LowSpace, r.releaseOutput)
 	case ObjectDone:
 		r.store.Answer(ev.Token, ev.Errno, ev.Res)
 	case Tick:
@@ -84,7 +83,7 @@ func (r *Rank) onMaps(osds *clustermap.OSDMap, fs *clustermap.FSMap) {
 	if osds != nil {
 		r.sessions.EvictBlocklisted()
 	}
-	if r.space.Resize(r.env.OSDMap, r.env.FSMap); fs == nil {
+	if r.log.Resize(r.env.OSDMap, r.env.FSMap); fs == nil {
 		return
 	}
 	if alone && r.env.HadOthers() && r.env.Active() {
@@ -112,7 +111,7 @@ func (r *Rank) background() {
 	r.replayPeers()
 	r.settleIf(r.env.WakeMapWaiters(false))
 	if r.env.Active() { // earlier, a client may still report that it has a stray open
-		r.strays.Run(r.env.Now, r.inos.Next(), r.log.InFlight() == 0)
+		r.strays.Run(r.inos.Next(), r.log.InFlight() == 0)
 	}
 	if r.cuts.Len() > 0 {
 		r.cuts.Run(r.log.Durable())

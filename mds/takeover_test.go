@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -65,7 +66,7 @@ func TestResentFlushOfAWriterThatGaveUp(t *testing.T) {
 	c2.want[ino] = wR
 	c2.send(0, c2.claims(names))
 	c1.send(0, c1.claims(names))
-	if w.r.env.State != stateActive {
+	if !w.r.env.Active() {
 		t.Fatal(w.r.env.State)
 	}
 	if rep := c2.must(wire.Request{Op: wire.OpGetattr, Ino: ino, Mask: wire.MaskFile}); rep.Target.Attr.Size != 100 {
@@ -112,7 +113,7 @@ func TestCapOnAFileWhoseCreateWasLost(t *testing.T) {
 	c1.send(0, &flush)
 	c1.send(0, c1.claims(map[wire.Ino]string{ino: "f"}))
 	c2.send(0, c2.claims(nil))
-	if w.r.env.State != stateActive || c1.gone != "" {
+	if !w.r.env.Active() || c1.gone != "" {
 		t.Fatal(w.r.env.State, c1.gone)
 	}
 	k, rec := c1.caps[ino], w.r.cache.Inode(ino).Caps.Get(uint64(c1.key))
@@ -167,11 +168,11 @@ func TestClientIsLostInClientReplay(t *testing.T) {
 	c1.send(77, q)
 	c1.send(0, c1.claims(names))
 	c2.send(0, c2.claims(names))
-	if w.r.env.State != stateClientReplay {
+	if w.r.env.State != clustermap.RankClientReplay {
 		t.Fatal(w.r.env.State)
 	}
 	c1.send(0, c1.claims(names)) // it lost the thread
-	if w.r.env.State != stateActive {
+	if !w.r.env.Active() {
 		t.Fatalf("state %v: %+v", w.r.env.State, w.r.Why())
 	}
 }
@@ -184,14 +185,14 @@ func TestSizeOfAFileThatTheJournalForgot(t *testing.T) {
 	ino := c1.create("f", wW)
 	c1.write(ino, 1000)
 	w.step(Event{Kind: Stop})
-	if w.r.State() != stateStopped {
+	if w.r.State() != clustermap.RankStopped {
 		t.Fatal(w.r.State())
 	}
 	c1.deaf, c1.mute = true, true
 	w.crash(6)
 	c2.send(0, c2.claims(nil))
 	w.pass(4e9)
-	if w.r.State() != stateActive || w.r.cache.Inode(ino) != nil {
+	if w.r.State() != clustermap.RankActive || w.r.cache.Inode(ino) != nil {
 		t.Fatal(w.r.State(), w.r.cache.Inode(ino))
 	}
 	c2.must(wire.Request{Op: wire.OpLookup, Ino: wire.RootIno, Name: "f"})
@@ -245,7 +246,7 @@ func TestNobodyIsAskedBeforeAllHaveSpoken(t *testing.T) {
 	}})
 	w.pass(1e9)
 	c2.send(0, &wire.Reconnect{Instance: c2.inst, Last: true})
-	if w.r.env.State != stateActive {
+	if !w.r.env.Active() {
 		t.Fatalf("state %v", w.r.env.State)
 	}
 	if rec := w.r.cache.Inode(ino).Caps.Get(uint64(c1.inst.Nonce)); rec == nil || rec.Revoking() || !rec.Pending.Has(k.bits) {
@@ -316,7 +317,7 @@ func TestK2TheNextRankKnowsWhoIsFencedAndStillCaches(t *testing.T) {
 	w.pass(1e9)
 	w.crash(6)
 	c2.send(0, c2.claims(nil))
-	for w.r.env.State != stateActive && w.now < heard+40e9 {
+	for !w.r.env.Active() && w.now < heard+40e9 {
 		w.pass(1e9)
 	}
 	active := w.now
@@ -333,7 +334,7 @@ func TestK2TheNextRankKnowsWhoIsFencedAndStillCaches(t *testing.T) {
 	w.pass(5e9)
 	w.crash(7)
 	c2.send(0, c2.claims(nil))
-	if w.r.env.State != stateActive || w.r.sessions.QuietUntil() > w.now {
+	if !w.r.env.Active() || w.r.sessions.QuietUntil() > w.now {
 		t.Fatalf("state %v: the laid ghost is waited for again", w.r.env.State)
 	}
 }
@@ -347,7 +348,7 @@ func TestQdAFlushUnderAnOldIdIsNotLostBehindALaterWatermark(t *testing.T) {
 	old := *c1.caps[ino]
 	w.crash(6)
 	c1.send(0, c1.claims(map[wire.Ino]string{ino: "f", other: "g"}))
-	if w.r.env.State != stateActive {
+	if !w.r.env.Active() {
 		t.Fatal(w.r.env.State)
 	}
 	c1.tid++

@@ -78,7 +78,7 @@ func TestUpdatesWaitForAStalledJournal(t *testing.T) {
 func TestUpdatesWaitForStalledDirfragWrites(t *testing.T) {
 	withRanks(t, func(t *testing.T, n int) {
 		w, a, _, dir := lastRank(t, n, 1<<20)
-		w.r.space.Normal.SegmentBytes = 16 << 10
+		w.r.log.Normal.SegmentBytes = 16 << 10
 		file := a.create(dir, "file")
 		a.create(dir, "other")
 		var stalled []ObjectOp

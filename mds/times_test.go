@@ -32,7 +32,7 @@ func TestTimesThatWereSetOutliveTheRank(t *testing.T) {
 	c1.want[ino] = 0
 	c1.send(0, &flush)
 	c1.send(0, c1.claims(map[wire.Ino]string{ino: "f"}))
-	if w.r.env.State != stateActive {
+	if !w.r.env.Active() {
 		t.Fatal(w.r.env.State)
 	}
 	if rec := &w.r.cache.Inode(ino).Rec; rec.Mtime.Sec != 7 || rec.Atime.Sec != 8 {
@@ -59,7 +59,7 @@ func TestWhatIsDoneAgainKeepsItsTime(t *testing.T) {
 	q.Flags, q.Attr.Ctime = wire.ReqReplay, was.Ctime
 	c1.send(q.Tid, &q)
 	c1.send(0, c1.claims(map[wire.Ino]string{ino: "f"}))
-	if rec := &w.r.cache.Inode(ino).Rec; w.r.env.State != stateActive || rec.Mode != was.Mode || rec.Mtime != was.Mtime || rec.Ctime != was.Ctime {
+	if rec := &w.r.cache.Inode(ino).Rec; !w.r.env.Active() || rec.Mode != was.Mode || rec.Mtime != was.Mtime || rec.Ctime != was.Ctime {
 		t.Fatalf("state %v, mode %o, mtime %v, ctime %v; its author was shown %+v", w.r.env.State, rec.Mode, rec.Mtime, rec.Ctime, was)
 	}
 }

@@ -1,25 +1,12 @@
 package mds
 
-import "github.com/capstan-fs/capstan/wire"
+import (
+	"github.com/capstan-fs/capstan/mds/internal/trace"
+	"github.com/capstan-fs/capstan/wire"
+)
 
 // TraceEvent is one line of `capstan trace`. Fields that an event has not are left out.
-type TraceEvent struct {
-	Seq   uint64 `json:"seq"`
-	Us    int64  `json:"us"`   // µs on the rank's clock; only differences mean anything
-	Kind  string `json:"kind"` // lock, park, grant, revoke, revoke-again, trunc, range, update, release, lease-revoke, evict
-	Ino   string `json:"ino"`
-	Name  string `json:"name,omitempty"` // dentry locks, parked requests
-	Lock  string `json:"lock,omitempty"`
-	From  string `json:"from,omitempty"`
-	To    string `json:"to,omitempty"`
-	For   string `json:"client,omitempty"`
-	Host  string `json:"host,omitempty"`
-	Caps  string `json:"caps,omitempty"`   // pending after a message to a client; retained by one from it
-	Want  string `json:"wanted,omitempty"` // update
-	Dirty string `json:"dirty,omitempty"`  // update
-	Bits  uint32 `json:"cap_seq,omitempty"`
-	What  string `json:"what,omitempty"` // park: the request and why
-}
+type TraceEvent trace.Event
 
 // TraceBatch is what has been traced since it was last asked for.
 type TraceBatch struct {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -46,7 +47,7 @@ func TestANameIsMadeAgainInAPartThatHadComeHome(t *testing.T) {
 		ino := v.create(d, in("v"))
 		to.writes = nil
 		to.crash()
-		to.until("the next life", func() bool { return !to.dead && to.r.State() == stateReconnect })
+		to.until("the next life", func() bool { return !to.dead && to.r.State() == clustermap.RankReconnect })
 		if m := to.r.subtrees.Get(parts[0].Frag.Ino); m == nil || !to.r.subtrees.Apart(m) {
 			continue // the journal has it
 		}
@@ -58,7 +59,7 @@ func TestANameIsMadeAgainInAPartThatHadComeHome(t *testing.T) {
 		o.c[1].ask(q)
 		o.c[1].early[q.Tid] = &wire.Reply{Tid: q.Tid, Early: true}
 		to.inbox = nil
-		to.until("it to be active", func() bool { return to.r.State() == stateActive })
+		to.until("it to be active", func() bool { return to.r.State() == clustermap.RankActive })
 		if got := v.lookup(d, in("v")); got != ino {
 			t.Errorf("seed %d: the name leads to %v, not %v", seed, got, ino)
 		}

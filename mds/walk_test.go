@@ -22,7 +22,7 @@ type walker struct {
 func newWalker(t *testing.T, budget int64) *walker {
 	w := &walker{benchRank: newBench(t), caps: map[wire.Ino]wire.ReleasedCap{}}
 	w.r.cache.SetLimit(budget)
-	w.r.space.Normal.SegmentBytes, w.r.space.Normal.Segments = 256<<10, 4
+	w.r.log.Normal.SegmentBytes, w.r.log.Normal.Segments = 256<<10, 4
 	w.onMsg = w.hear
 	return w
 }

@@ -43,18 +43,7 @@ type Wait struct {
 }
 
 // On is one owner of a wait.
-type On struct {
-	Kind       string `json:"kind"` // client, request, file-lock, rank, recovery, object, journal, monitors, silence
-	Text       string `json:"text"`
-	Client     string `json:"client,omitempty"`
-	Host       string `json:"host,omitempty"`
-	PID        uint32 `json:"pid,omitempty"` // client: the mount's process; file-lock: the holder
-	Tid        uint64 `json:"tid,omitempty"` // request
-	Ino        string `json:"ino,omitempty"`
-	SinceMs    int64  `json:"since_ms,omitempty"`
-	DeadlineMs int64  `json:"deadline_ms,omitempty"` // the wait ends by force then
-	Rank       int32  `json:"rank,omitempty"`
-}
+type On waits.Blocker
 
 // JournalInfo is how far the rank's journal is.
 type JournalInfo struct {

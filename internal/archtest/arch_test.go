@@ -73,7 +73,7 @@ var allowed = map[string][]string{
 	"internal/mountstate":      {"wire"},
 
 	"internal/access":      {"msgr", "wire"},
-	"mds/internal/confine": {"caps", "wire"},
+	"mds/internal/confine": {"caps", "wire", "mds/internal/errno", "mds/internal/record"},
 
 	"internal/auth":         {"internal/auth/keyring", "internal/conf", "internal/atomicfile", "internal/monlist", "clustermap", "msgr", "wire"},
 	"internal/auth/keyring": {"wire"},

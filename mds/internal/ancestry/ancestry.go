@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
-	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/output"
@@ -28,12 +27,9 @@ const (
 
 // Walker asks and answers ancestor queries.
 type Walker struct {
-	Env      *env.Env
-	Log      *mdlog.Log
-	Cache    *cache.Cache
-	Subtrees *subtree.Table
-	Locator  *subtree.Locator
-	Peers    *output.Peers
+	*subtree.Locator
+	Log   *mdlog.Log
+	Peers *output.Peers
 	// Replicated answers Within from the replicas of other ranks' directories, if they suffice.
 	Replicated func(ino, top wire.Ino) (within, known bool)
 
@@ -224,7 +220,7 @@ func (w *Walker) OnQuery(from wire.Rank, m *wire.Climb) {
 		c.ID, c.Ino, c.Look = m.ID, m.Ino, m.Look
 		w.Peers.Send(from, w.Log.End(), &c)
 	}
-	w.Locator.Locate(m.Ino, func(p subtree.Place) {
+	w.Locate(m.Ino, func(p subtree.Place) {
 		switch c, stub := w.Local(p.Inode, m.Look); {
 		case p.Undecided != nil:
 			answer(failed(errno.EAGAIN, 0))
@@ -235,7 +231,7 @@ func (w *Walker) OnQuery(from wire.Rank, m *wire.Climb) {
 		case stub == nil:
 			answer(c)
 		default:
-			w.Locator.Open(stub.Ino(), func(in *cache.Inode) {
+			w.Open(stub.Ino(), func(in *cache.Inode) {
 				if in == nil || p.Inode.Dropped() {
 					answer(failed(errno.EAGAIN, 0))
 				} else {

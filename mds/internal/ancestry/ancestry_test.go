@@ -12,7 +12,7 @@ import (
 )
 
 func walker(f *ranktest.Fixture) *Walker {
-	return &Walker{Env: f.Env, Log: f.Log, Cache: f.Cache, Subtrees: f.Subtrees, Locator: f.Locator, Peers: f.Peers,
+	return &Walker{Log: f.Log, Locator: f.Locator, Peers: f.Peers,
 		Replicated: func(_, _ wire.Ino) (bool, bool) { return false, false }}
 }
 

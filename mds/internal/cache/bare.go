@@ -2,6 +2,7 @@ package cache
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/record"
@@ -10,13 +11,10 @@ import (
 
 // LoadInode reads the inode of a bare dentry and then runs fn.
 func (c *Cache) LoadInode(dn *Dentry, fn func()) {
-	if dn.more != nil {
-		dn.more.waiters = append(dn.more.waiters, fn)
-		return
+	if dn.more == nil {
+		c.readBare(dn.dir, []*Dentry{dn}, func() {})
 	}
-	dn.more = &dentryExtra{waiters: []func(){fn}}
-	dn.pins++
-	objio.ReadKey(c.store, c.dirObject(dn.dir.in.Ino()), dn.name+record.KeySuffix, func(e uint32, val []byte) { c.loadedInode(dn, e, val) })
+	dn.more.waiters.Wait(fn)
 }
 
 // LoadInodes does so for several, with one read per dirfrag. It overwrites the list.
@@ -27,27 +25,20 @@ func (c *Cache) LoadInodes(bare []*Dentry, then func()) {
 			then()
 		}
 	}
-	var mine []*Dentry
 	for len(bare) > 0 {
-		d := bare[0].dir
-		mine = mine[:0:0]
-		n := 0
-		for _, dn := range bare {
-			switch {
-			case dn.dir != d:
-				bare[n] = dn
-				n++
-			case dn.more != nil:
+		d, unread := bare[0].dir, []*Dentry(nil)
+		bare = slices.DeleteFunc(bare, func(dn *Dentry) bool {
+			if dn.dir == d && dn.more != nil {
 				left++
-				c.LoadInode(dn, ended)
-			default:
-				mine = append(mine, dn)
+				dn.more.waiters.Wait(ended)
+			} else if dn.dir == d {
+				unread = append(unread, dn)
 			}
-		}
-		bare = bare[:n]
-		if len(mine) > 0 {
+			return dn.dir == d
+		})
+		if len(unread) > 0 {
 			left++
-			c.readBare(d, mine, ended)
+			c.readBare(d, unread, ended)
 		}
 	}
 }
@@ -73,13 +64,13 @@ func (c *Cache) readBare(d *Dir, bare []*Dentry, then func()) {
 // loadedInode caches what was read for a bare dentry. It returns false if the rank must stop.
 func (c *Cache) loadedInode(dn *Dentry, e uint32, val []byte) bool {
 	if e != 0 || val == nil {
-		c.host.Fail(fmt.Errorf("mds: read %v: errno %d", dn, e))
+		c.env.Fail(fmt.Errorf("mds: read %v: errno %d", dn, e))
 		return false
 	}
 	if dn.kind == record.Primary && dn.in == nil {
 		rec, err := record.DecodeDentry(val)
 		if err != nil || !rec.HasInode() || rec.Ino != dn.ino {
-			c.host.Fail(fmt.Errorf("mds: record of %v is not its inode %v: %v", dn, dn.ino, err))
+			c.env.Fail(fmt.Errorf("mds: record of %v is not its inode %v: %v", dn, dn.ino, err))
 			return false
 		}
 		in := c.install(&rec)
@@ -92,9 +83,7 @@ func (c *Cache) loadedInode(dn *Dentry, e uint32, val []byte) bool {
 	waiters := dn.more.waiters
 	dn.more = nil
 	c.UnpinDentry(dn)
-	for _, fn := range waiters {
-		fn()
-	}
+	waiters.Wake()
 	return true
 }
 

@@ -163,7 +163,7 @@ func (c *Cache) Trim(urgent bool) {
 		return
 	}
 	in := c.lru.First()
-	before := c.stats.Trimmed
+	before := c.env.Counts.Trimmed
 	for n := 0; in != nil && c.used > bound && n < look; n++ {
 		next := in.Next()
 		switch {
@@ -180,7 +180,7 @@ func (c *Cache) Trim(urgent bool) {
 		}
 		in = next
 	}
-	if c.starved = c.stats.Trimmed == before; c.starved {
+	if c.starved = c.env.Counts.Trimmed == before; c.starved {
 		c.pause = 16
 	}
 	if c.starved || c.used > c.limit {
@@ -222,7 +222,7 @@ func (c *Cache) trimInode(in *Inode) {
 	parent := in.primary.dir
 	in.primary.in = nil
 	c.Forget(in)
-	c.stats.Trimmed++
+	c.env.Counts.Trimmed++
 	if parent.resident--; parent.resident == 0 {
 		c.trimNext(parent.in) // only bare dentries are left, which go with it
 	}

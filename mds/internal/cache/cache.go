@@ -7,9 +7,11 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -46,30 +48,23 @@ type Host interface {
 	EndLease(l *Lease)
 	// WatchLoner asks for a new choice of the inode's loner at the given time.
 	WatchLoner(in *Inode, at int64)
-	Now() int64
-	Errorf(format string, args ...any)
-	// Fail stops the rank.
-	Fail(err error)
 }
-
-// Stats are totals since the start.
-type Stats struct{ Fetches, Flushes, Trimmed uint64 }
 
 // Cache is the metadata that one rank has in memory.
 type Cache struct {
 	cfg   Config
+	env   *env.Env
 	host  Host
 	log   Journal
 	store objio.Store
 	index *inonum.Index
-	stats Stats
 
 	inodes     map[wire.Ino]*Inode
 	base       *Inode
 	dentries   int
 	idle       []*Dentry // null dentries that may be unused
 	dirty      []*Dir    // by since
-	indexWaits []indexWait
+	indexWaits waits.List
 	partial    map[*Dentry]*record.History // replayed records that lack a large list
 	seek       *Dentry                     // the key of searches by cookie, which would otherwise be allocated
 
@@ -77,15 +72,12 @@ type Cache struct {
 }
 
 // New returns a cache with only the base directory's inode, which is not stored.
-func New(cfg Config, host Host, log Journal, store objio.Store, index *inonum.Index) *Cache {
-	c := &Cache{cfg: cfg, host: host, log: log, store: store, index: index, seek: &Dentry{},
+func New(cfg Config, e *env.Env, host Host, log Journal, store objio.Store, index *inonum.Index) *Cache {
+	c := &Cache{cfg: cfg, env: e, host: host, log: log, store: store, index: index, seek: &Dentry{},
 		inodes: map[wire.Ino]*Inode{}, partial: map[*Dentry]*record.History{}}
 	c.base = c.Add(record.Inode{Ino: wire.BaseDir(cfg.Rank), Mode: record.ModeDir | 0o700, Nlink: 1})
 	return c
 }
-
-// Stats returns the totals.
-func (c *Cache) Stats() Stats { return c.stats }
 
 // Base returns the directory that holds the root and the stray and links directories.
 func (c *Cache) Base() *Inode { return c.base }
@@ -111,9 +103,7 @@ func (c *Cache) Add(rec record.Inode) *Inode {
 	for i := range in.Lock {
 		in.Lock[i].Init(inodeLockTypes[i], in)
 	}
-	if c.inodes[rec.Ino] != nil {
-		must.Holdf(false, "%v is in the cache twice", in)
-	}
+	must.Holdf(c.inodes[rec.Ino] == nil, "%v is in the cache twice", in)
 	c.inodes[rec.Ino] = in
 	c.used += inodeCost
 	c.grown++

@@ -10,6 +10,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/record"
@@ -28,7 +29,9 @@ type fixture struct {
 
 func start(objects map[string]map[string][]byte) *fixture {
 	f := &fixture{objects: objects}
-	f.Cache = New(Config{}, f, f, f, inonum.NewIndex(f, 0))
+	e := &env.Env{Now: 1, Exit: func(err error) { f.err = err },
+		Log: func(_ env.Level, format string, args ...any) { f.err = fmt.Errorf(format, args...) }}
+	f.Cache = New(Config{}, e, f, f, f, inonum.NewIndex(f, 0))
 	f.SetLimit(1 << 30)
 	return f
 }
@@ -41,23 +44,20 @@ func withRoot() (*fixture, *Dir) {
 	return f, root.Dir()
 }
 
-func (f *fixture) Writable() bool                    { return true }
-func (f *fixture) End() journal.Pos                  { return journal.Pos(len(f.entries)) }
-func (f *fixture) Durable() journal.Pos              { return f.durable }
-func (f *fixture) Expire()                           {}
-func (f *fixture) Added(*Inode)                      {}
-func (f *fixture) Loaded(*Inode)                     {}
-func (f *fixture) Dropped(wire.Ino)                  {}
-func (f *fixture) HeaderLoaded(*Dir)                 {}
-func (f *fixture) Fetched(*Dir)                      {}
-func (f *fixture) Released(*Inode)                   {}
-func (f *fixture) Retains(*Inode) bool               { return false }
-func (f *fixture) EndLease(l *Lease)                 { f.RemoveLease(l) }
-func (f *fixture) WatchLoner(*Inode, int64)          {}
-func (f *fixture) Now() int64                        { return 1 }
-func (f *fixture) Errorf(format string, args ...any) { f.err = fmt.Errorf(format, args...) }
-func (f *fixture) Fail(err error)                    { f.err = err }
-func (f *fixture) ID() uint64                        { return 7 }
+func (f *fixture) Writable() bool           { return true }
+func (f *fixture) End() journal.Pos         { return journal.Pos(len(f.entries)) }
+func (f *fixture) Durable() journal.Pos     { return f.durable }
+func (f *fixture) Expire()                  {}
+func (f *fixture) Added(*Inode)             {}
+func (f *fixture) Loaded(*Inode)            {}
+func (f *fixture) Dropped(wire.Ino)         {}
+func (f *fixture) HeaderLoaded(*Dir)        {}
+func (f *fixture) Fetched(*Dir)             {}
+func (f *fixture) Released(*Inode)          {}
+func (f *fixture) Retains(*Inode) bool      { return false }
+func (f *fixture) EndLease(l *Lease)        { f.RemoveLease(l) }
+func (f *fixture) WatchLoner(*Inode, int64) {}
+func (f *fixture) ID() uint64               { return 7 }
 
 func (f *fixture) Do(_ journal.Pos, obj wire.ObjectID, ops []wire.ObjOp, done objio.Done) {
 	f.pending = append(f.pending, func() {

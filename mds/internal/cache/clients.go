@@ -97,7 +97,7 @@ func (in *Inode) Key() locker.Key        { return locker.Key{Ino: in.Rec.Ino} }
 func (in *Inode) Locks() []locker.Lock   { return in.Lock[:] }
 func (in *Inode) Clients() int           { return in.Caps.Len() }
 func (in *Inode) Loner() uint64          { return in.Caps.LonerOf() }
-func (in *Inode) SetLoner(client uint64) { in.Caps.SetLoner(client, in.cache.host.Now()) }
+func (in *Inode) SetLoner(client uint64) { in.Caps.SetLoner(client, in.cache.env.Now) }
 
 // Replicas is empty: the state that ranks share of a directory has its own locks.
 func (in *Inode) Replicas() []wire.Rank { return nil }
@@ -123,7 +123,7 @@ func (in *Inode) IdealLoner() uint64 {
 	if in.Caps.Len() == 0 {
 		return 0
 	}
-	c, again := in.Caps.Ideal(in.IsDir(), in.cache.host.Now(), lonerTimes)
+	c, again := in.Caps.Ideal(in.IsDir(), in.cache.env.Now, lonerTimes)
 	if again != 0 {
 		in.cache.host.WatchLoner(in, again)
 	}
@@ -153,10 +153,5 @@ func (dn *Dentry) Client(i int) locker.ClientCaps {
 	return locker.ClientCaps{Client: l.Holder.ID(), Issued: locker.Lease}
 }
 
-func (dn *Dentry) Locks() []locker.Lock  { return dn.Lock[:] }
-func (dn *Dentry) Clients() int          { return len(dn.leases) }
-func (dn *Dentry) Loner() uint64         { return 0 }
-func (dn *Dentry) IdealLoner() uint64    { return 0 }
-func (dn *Dentry) SetLoner(uint64)       {}
-func (dn *Dentry) Traits() locker.Traits { return 0 }
-func (dn *Dentry) Replicas() []wire.Rank { return nil }
+func (dn *Dentry) Locks() []locker.Lock { return dn.Lock[:] }
+func (dn *Dentry) Clients() int         { return len(dn.leases) }

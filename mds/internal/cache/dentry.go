@@ -6,11 +6,13 @@ import (
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/stamp"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // Dentry is a cached name. A null one stays until its removal is durable and written back (ES2).
 type Dentry struct {
+	locker.Plain
 	Lock  [1]locker.Lock
 	Stamp stamp.Object
 
@@ -33,7 +35,7 @@ type Dentry struct {
 
 // dentryExtra holds the fields that few dentries use.
 type dentryExtra struct {
-	waiters []func() // of a bare dentry whose inode is being read
+	waiters waits.List // of a bare dentry whose inode is being read
 	charged bool
 	charge  record.Charge
 	rstat   record.Rstat // of a foreign directory
@@ -49,6 +51,14 @@ func (dn *Dentry) String() string    { return fmt.Sprintf("dn %v/%s", dn.Parent(
 
 // Inode returns the inode if it is cached and, for a remote dentry, resolved.
 func (dn *Dentry) Inode() *Inode { return dn.in }
+
+// Contents returns the dirfrag that the dentry links to, or nil if that is not cached.
+func (dn *Dentry) Contents() *Dir {
+	if dn.in == nil {
+		return nil
+	}
+	return dn.in.dir
+}
 
 // Type returns the file type bits, so that a listing needs no inode.
 func (dn *Dentry) Type() uint32 { return dn.typ }
@@ -128,10 +138,9 @@ func (dn *Dentry) Counted() record.Rstat {
 			n.RSubdirs++
 		}
 		return n
+	case dn.Charge() != nil:
+		return record.Rstat{RBytes: dn.Charge().Bytes, RFiles: 1}
 	case dn.kind == record.Remote:
-		if c := dn.Charge(); c != nil {
-			return record.Rstat{RBytes: c.Bytes, RFiles: 1}
-		}
 		return record.Rstat{}
 	case dn.in.IsDir():
 		n := dn.in.Rec.Rstat()

@@ -11,6 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/load"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -32,7 +33,7 @@ type Dir struct {
 	source  *Dir      // where a split or merge takes entries from, once it can proceed
 
 	fetchingHeader bool
-	waiters        []func() // for the header or the entries
+	waiters        waits.List // for the header or the entries
 	fetching       bool
 	fetchHdr       record.Header
 	wantFetch      bool // a fetch follows the flush in progress

@@ -23,7 +23,7 @@ func (d *Dir) Reading() bool {
 }
 
 // OnRead runs fn when the next Fetch or FetchHeader of d ends.
-func (d *Dir) OnRead(fn func()) { d.waiters = append(d.waiters, fn) }
+func (d *Dir) OnRead(fn func()) { d.waiters.Wait(fn) }
 
 // WhenComplete runs fn once d is complete, which may be at once.
 func (c *Cache) WhenComplete(d *Dir, fn func()) {
@@ -31,7 +31,7 @@ func (c *Cache) WhenComplete(d *Dir, fn func()) {
 		fn()
 		return
 	}
-	d.waiters = append(d.waiters, func() { c.WhenComplete(d, fn) }) // a header read wakes it too
+	d.waiters.Wait(func() { c.WhenComplete(d, fn) }) // a header read wakes it too
 	c.Fetch(d)
 }
 
@@ -46,13 +46,13 @@ func (c *Cache) Fetch(d *Dir) {
 	}
 	d.fetching = true
 	d.in.pins++
-	c.stats.Fetches++
-	c.fetchFrom(d, "", 0)
+	c.env.Counts.Fetches++
+	c.fetchFrom(d, "")
 }
 
-func (c *Cache) fetchFrom(d *Dir, from string, round int) {
+func (c *Cache) fetchFrom(d *Dir, from string) {
 	ops := []wire.ObjOp{{Kind: wire.ObjOmapRange, From: from, Max: fetchKeys}}
-	if round == 0 {
+	if from == "" {
 		ops = append(ops, wire.ObjOp{Kind: wire.ObjGetXattrs})
 	}
 	c.store.Do(0, c.dirObject(d.in.Ino()), ops, func(e uint32, res []wire.ObjResult) {
@@ -61,17 +61,15 @@ func (c *Cache) fetchFrom(d *Dir, from string, round int) {
 			return
 		}
 		if e != 0 || len(res) != len(ops) {
-			c.host.Fail(fmt.Errorf("mds: read directory %v: errno %d", d.in.Ino(), e))
+			c.env.Fail(fmt.Errorf("mds: read directory %v: errno %d", d.in.Ino(), e))
 			return
 		}
-		var h record.Header
-		if round == 0 {
+		if from == "" {
 			var err error
-			if h, err = record.HeaderOf(res[1].Pairs); err != nil {
-				c.host.Fail(fmt.Errorf("mds: directory %v: %w", d.in.Ino(), err))
+			if d.fetchHdr, err = record.HeaderOf(res[1].Pairs); err != nil {
+				c.env.Fail(fmt.Errorf("mds: directory %v: %w", d.in.Ino(), err))
 				return
 			}
-			d.fetchHdr = h
 		}
 		last := from
 		for _, kv := range res[0].Pairs {
@@ -81,12 +79,12 @@ func (c *Cache) fetchFrom(d *Dir, from string, round int) {
 				continue // reserved for snapshots
 			}
 			if err := c.LoadDentry(d, name, kv.Val); err != nil {
-				c.host.Fail(fmt.Errorf("mds: directory %v, name %q: %w", d.in.Ino(), name, err))
+				c.env.Fail(fmt.Errorf("mds: directory %v, name %q: %w", d.in.Ino(), name, err))
 				return
 			}
 		}
 		if res[0].More && last != from {
-			c.fetchFrom(d, last, round+1)
+			c.fetchFrom(d, last)
 			return
 		}
 		c.fetched(d, d.fetchHdr)
@@ -98,7 +96,7 @@ func (c *Cache) fetched(d *Dir, h record.Header) {
 	d.fetching, d.complete = false, true
 	d.in.pins--
 	if n := uint64(d.order.Len()); n != d.Header.Entries && d.Header.Frags == 0 {
-		c.host.Errorf("directory %v has %d entries, its header says %d", d.in.Ino(), n, d.Header.Entries)
+		c.env.Errorf("directory %v has %d entries, its header says %d", d.in.Ino(), n, d.Header.Entries)
 		d.Header.Entries = n
 	}
 	for _, dn := range d.names {
@@ -106,21 +104,13 @@ func (c *Cache) fetched(d *Dir, h record.Header) {
 			c.noteIdle(dn) // none could be dropped during the fetch
 		}
 	}
-	c.runWaiters(d)
+	d.waiters.Wake()
 	if d.in.stub {
 		return
 	}
 	c.host.Fetched(d)
 	c.Touch(d.in)
 	c.host.Released(d.in)
-}
-
-func (c *Cache) runWaiters(d *Dir) {
-	w := d.waiters
-	d.waiters = nil
-	for _, fn := range w {
-		fn()
-	}
 }
 
 // FetchHeader starts to read only the header of d.
@@ -134,21 +124,16 @@ func (c *Cache) FetchHeader(d *Dir) {
 	c.store.Do(0, c.dirObject(d.in.Ino()), ops, func(e uint32, res []wire.ObjResult) {
 		d.fetchingHeader = false
 		d.in.pins--
-		var h record.Header
-		if e != objio.NotFound {
-			var err error
-			if e != 0 || len(res) != 1 {
-				err = fmt.Errorf("errno %d", e)
-			} else {
-				h, err = record.HeaderOf(res[0].Pairs)
-			}
-			if err != nil {
-				c.host.Fail(fmt.Errorf("mds: header of directory %v: %w", d.in.Ino(), err))
-				return
-			}
+		h, err := record.Header{}, fmt.Errorf("errno %d", e)
+		if e == 0 && len(res) == 1 {
+			h, err = record.HeaderOf(res[0].Pairs)
+		}
+		if err != nil && e != objio.NotFound {
+			c.env.Fail(fmt.Errorf("mds: header of directory %v: %w", d.in.Ino(), err))
+			return
 		}
 		c.loadHeader(d, h)
-		c.runWaiters(d)
+		d.waiters.Wake()
 		c.Touch(d.in)
 		c.host.Released(d.in)
 	})

@@ -59,7 +59,7 @@ func (c *Cache) markClean(d *Dir) {
 
 // FlushAll flushes every dirty dirfrag.
 func (c *Cache) FlushAll() {
-	for _, d := range append([]*Dir(nil), c.dirty...) {
+	for _, d := range slices.Clone(c.dirty) {
 		c.Flush(d)
 	}
 }
@@ -72,7 +72,7 @@ func (c *Cache) Flush(d *Dir) {
 	}
 	d.flushing, d.again, d.unborn = true, 0, false
 	d.in.pins++
-	c.stats.Flushes++
+	c.env.Counts.Flushes++
 	d.changed = slices.DeleteFunc(d.changed, func(dn *Dentry) bool { return dn.dir != d || dn.dropped })
 	slices.SortFunc(d.changed, byName)
 	d.changed = slices.Compact(d.changed)
@@ -135,7 +135,7 @@ func (c *Cache) flushed(d *Dir, written []dentryVersion, errno uint32) {
 	d.flushing = false
 	c.Unpin(d.in) // it may have become a stray meanwhile
 	if errno != 0 {
-		c.host.Fail(fmt.Errorf("mds: write directory %v: errno %d", d.in.Ino(), errno))
+		c.env.Fail(fmt.Errorf("mds: write directory %v: errno %d", d.in.Ino(), errno))
 		return
 	}
 	for _, w := range written {
@@ -190,32 +190,18 @@ func (c *Cache) indexEntries(d *Dir) (entries []inonum.Entry) {
 	return entries
 }
 
-type indexWait struct {
-	dn *Dentry
-	fn func()
-}
-
 // WhenIndexed flushes dn and runs fn once its dirfrag and the index have it.
 func (c *Cache) WhenIndexed(dn *Dentry, fn func()) {
 	if !dn.dirty || dn.dropped {
 		fn()
 		return
 	}
-	c.indexWaits = append(c.indexWaits, indexWait{dn, fn})
+	c.indexWaits.Wait(func() { c.WhenIndexed(dn, fn) })
 	c.Flush(dn.dir)
 }
 
 // RunIndexWaits continues those waits at the end of a step.
-func (c *Cache) RunIndexWaits() {
-	if len(c.indexWaits) == 0 {
-		return
-	}
-	list := c.indexWaits
-	c.indexWaits = nil
-	for _, w := range list {
-		c.WhenIndexed(w.dn, w.fn)
-	}
-}
+func (c *Cache) RunIndexWaits() { c.indexWaits.Wake() }
 
 // IndexDirs writes the index entries of all dirty directories, once other ranks depend on them. An
 // old entry of a directory and a new one of its former ancestor could form a cycle.

@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sort"
@@ -56,12 +57,7 @@ func (d *Dir) AddFrozenFrags(n int) { d.foreign += n }
 func (d *Dir) SetSource(source *Dir) { d.source = source }
 
 // Whole returns the directory of a fragment, or else d.
-func (d *Dir) Whole() *Dir {
-	if d.of != nil {
-		return d.of
-	}
-	return d
-}
+func (d *Dir) Whole() *Dir { return cmp.Or(d.of, d) }
 
 func (d *Dir) partOf(of *Dir) {
 	if d.of != nil {
@@ -110,26 +106,20 @@ func (d *Dir) FragRange(i int) *wire.Frag {
 
 // FragWidth returns the share of fragment i, out of MaxFrags.
 func (d *Dir) FragWidth(i int) uint64 {
-	end := uint64(MaxFrags)
-	if i+1 < len(d.frags) {
-		end = d.frags[i+1].FragNumber()
-	}
-	return end - d.frags[i].FragNumber()
+	r := d.FragRange(i)
+	return (r.To - r.From) >> FragShift
 }
 
-// CachedDir returns the dirfrag that has or would have a name; nil if that needs a read.
+// CachedDir returns the dirfrag that has or would have a name; nil if that needs a read. d may be nil.
 func (d *Dir) CachedDir(name string) *Dir {
-	if !d.complete || d.Header.From != 0 && d.source == nil {
+	if d == nil || !d.complete || d.Header.From != 0 && d.source == nil {
 		return nil
 	}
 	at := d
 	if f := d.FragFor(Cookie(name)); f != nil {
-		if f.in == nil || f.in.dir == nil {
-			return nil
-		}
-		at = f.in.dir
+		at = f.Contents()
 	}
-	if d.source.Has(name) {
+	if at != nil && d.source.Has(name) {
 		return d.source
 	}
 	return at
@@ -137,9 +127,6 @@ func (d *Dir) CachedDir(name string) *Dir {
 
 // CachedName looks a name up in any fragment. If dn is nil, known says that it is absent.
 func (in *Inode) CachedName(name string) (dn *Dentry, known bool) {
-	if in.dir == nil {
-		return nil, false
-	}
 	d := in.dir.CachedDir(name)
 	if d == nil {
 		return nil, false
@@ -154,23 +141,18 @@ func (c *Cache) Move(ch *Change, dn *Dentry, to *Dir) {
 	from.remove(dn)
 	c.takeOver(dn, to)
 	to.insert(dn)
-	for _, x := range [...]struct {
-		d  *Dir
-		by uint64
-	}{{from, ^uint64(0)}, {to, 1}} {
-		if x.d.of == nil {
-			continue
-		}
-		x.d.Header.Entries += x.by
-		if dn.typ == record.ModeDir {
-			x.d.Header.Subdirs += x.by
-		}
-		if x.by == 1 {
-			x.d.Header.Add(n)
-			x.d.Header.RCtime = wire.MaxTime(x.d.Header.RCtime, from.Header.RCtime)
-		} else {
-			x.d.Header.Sub(n)
-		}
+	subdirs := uint64(0)
+	if dn.typ == record.ModeDir {
+		subdirs = 1
+	}
+	if h := &from.Header; from.of != nil {
+		h.Entries, h.Subdirs = h.Entries-1, h.Subdirs-subdirs
+		h.Sub(n)
+	}
+	if h := &to.Header; to.of != nil {
+		h.Entries, h.Subdirs = h.Entries+1, h.Subdirs+subdirs
+		h.Add(n)
+		h.RCtime = wire.MaxTime(h.RCtime, from.Header.RCtime)
 	}
 	if dn.kind == record.Primary {
 		to.resident++
@@ -189,25 +171,21 @@ func (c *Cache) Move(ch *Change, dn *Dentry, to *Dir) {
 func (c *Cache) takeOver(dn *Dentry, to *Dir) {
 	from := dn.dir
 	delete(from.names, dn.name)
-	old := to.names[dn.name]
-	if old != nil {
-		must.Holdf(old.IsNull() && old.pins == 0 && len(old.leases) == 0, "%v is in use in two places", dn)
-		c.dropDentry(old)
-		if old.dirty {
-			to.changed = slices.DeleteFunc(to.changed, func(x *Dentry) bool { return x == old })
-		}
-	}
 	if !dn.IsNull() || dn.dirty {
 		left := c.Dentry(from, dn.name)
 		left.version, left.cookie = dn.version, dn.cookie
 		c.markDirty(left)
 	}
 	dn.dir, dn.dirty, dn.version = to, false, 0
-	to.names[dn.name] = dn
-	if old != nil && old.dirty {
-		dn.version = old.version
-		c.markDirty(dn)
+	if old := to.names[dn.name]; old != nil {
+		must.Holdf(old.IsNull() && old.pins == 0 && len(old.leases) == 0, "%v is in use in two places", dn)
+		if c.dropDentry(old); old.dirty {
+			to.changed = slices.DeleteFunc(to.changed, func(x *Dentry) bool { return x == old })
+			dn.version = old.version
+			c.markDirty(dn)
+		}
 	}
+	to.names[dn.name] = dn
 }
 
 // UsedNulls lists by name the null dentries that are in use.

@@ -70,17 +70,16 @@ func (dn *Dentry) Resolve(in *Inode) {
 func (c *Cache) attach(dn *Dentry, kind record.Kind, in *Inode) {
 	dn.kind, dn.in, dn.ino, dn.typ = kind, in, in.Rec.Ino, in.Rec.Mode&record.ModeType
 	dn.dir.insert(dn)
-	if kind == record.Primary {
-		in.primary = dn
-		dn.dir.resident++
-		if in.dir != nil && (in.dir.of != nil || dn.IsFrag()) {
-			in.dir.partOf(nil)
-			if dn.IsFrag() {
-				in.dir.partOf(dn.dir)
-			}
-		}
-	} else {
+	if kind != record.Primary {
 		in.addRemote(dn)
+		return
+	}
+	in.primary = dn
+	dn.dir.resident++
+	if in.dir != nil && dn.IsFrag() {
+		in.dir.partOf(dn.dir)
+	} else if in.dir != nil {
+		in.dir.partOf(nil)
 	}
 }
 
@@ -105,20 +104,17 @@ func (c *Cache) attachRemote(dn *Dentry, rec *record.Dentry) {
 func (c *Cache) Unbind(dn *Dentry) {
 	must.Holdf(dn.kind != record.Null, "unbind %v: null", dn)
 	dn.dir.remove(dn)
-	if dn.in != nil {
-		if dn.kind == record.Primary {
-			if dn.dir.resident--; dn.dir.resident == 0 {
-				c.Touch(dn.dir.in)
-			}
-			if dn.in.primary == dn {
-				dn.in.primary = nil
-			}
-		} else {
+	if dn.kind == record.Remote {
+		if dn.more = nil; dn.in != nil {
 			dn.in.dropRemote(dn)
 		}
-	}
-	if dn.kind == record.Remote {
-		dn.more = nil
+	} else if dn.in != nil {
+		if dn.dir.resident--; dn.dir.resident == 0 {
+			c.Touch(dn.dir.in)
+		}
+		if dn.in.primary == dn {
+			dn.in.primary = nil
+		}
 	}
 	dn.kind, dn.in, dn.ino, dn.typ, dn.indexed = record.Null, nil, 0, 0, false
 	c.noteIdle(dn)
@@ -137,9 +133,8 @@ func (d *Dir) insert(dn *Dentry) {
 }
 
 func (d *Dir) remove(dn *Dentry) {
-	if _, there := d.order.Delete(dn); !there {
-		must.Holdf(false, "%v: not in order", dn)
-	}
+	_, there := d.order.Delete(dn)
+	must.Holdf(there, "%v: not in order", dn)
 	if dn.IsFrag() {
 		if dn.IsForeignDir() {
 			d.foreign--

@@ -148,31 +148,26 @@ func (c *Cache) FinishReplay(done func()) {
 func (c *Cache) readBase(dn *Dentry, done func()) {
 	key, got := dn.name+record.KeySuffix, map[string][]byte{}
 	objio.ReadKeys(c.store, c.dirObject(dn.dir.in.Ino()), []string{key}, got, func(e uint32) {
-		rec, err := decodeBase(e, got[key], dn.ino)
+		rec, err := record.DecodeDentry(got[key])
+		switch {
+		case e != 0:
+			err = fmt.Errorf("errno %d", e)
+		case got[key] == nil:
+			err = errors.New("it is missing")
+		case err == nil && (rec.Inode == nil || rec.Ino != dn.ino):
+			err = fmt.Errorf("it does not hold inode %v", dn.ino)
+		}
 		switch {
 		case err == nil:
 			c.partial[dn].Base(&rec.Inode.Inode, rec.Version)
 		case c.cfg.Repair: // fsck rebuilds the back-pointers
-			c.host.Errorf("%v keeps only the xattrs and back-pointers that the journal has: %v", dn, err)
+			c.env.Errorf("%v keeps only the xattrs and back-pointers that the journal has: %v", dn, err)
 		default:
-			c.host.Fail(fmt.Errorf("mds: read the record of %v that the journal edits: %w", dn, err))
+			c.env.Fail(fmt.Errorf("mds: read the record of %v that the journal edits: %w", dn, err))
 			return
 		}
 		done()
 	})
-}
-
-func decodeBase(e uint32, val []byte, ino wire.Ino) (rec record.Dentry, err error) {
-	if e != 0 {
-		return rec, fmt.Errorf("errno %d", e)
-	}
-	if val == nil {
-		return rec, errors.New("it is missing")
-	}
-	if rec, err = record.DecodeDentry(val); err == nil && (rec.Inode == nil || rec.Ino != ino) {
-		err = fmt.Errorf("it does not hold inode %v", ino)
-	}
-	return rec, err
 }
 
 func (c *Cache) completeRecord(dn *Dentry) {

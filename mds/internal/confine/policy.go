@@ -2,19 +2,9 @@ package confine
 
 import (
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
-)
-
-// Verdict is a Linux error number, or Allowed.
-type Verdict uint32
-
-// Verdicts.
-const (
-	Allowed      Verdict = 0
-	NotPermitted Verdict = 1   // EPERM
-	Denied       Verdict = 13  // EACCES
-	ReadOnly     Verdict = 30  // EROFS
-	Stale        Verdict = 116 // ESTALE
 )
 
 // WriteCaps let their holder change a file.
@@ -35,11 +25,8 @@ type Policy struct {
 	rootSquash bool
 }
 
-// For returns the policy of a key, or nil if it is unrestricted.
+// For returns the policy of a restricted key.
 func For(id *wire.Identity) *Policy {
-	if !id.Restricted() {
-		return nil
-	}
 	return &Policy{Scope: ParseScope(id.Path), readOnly: id.ReadOnly, rootSquash: id.RootSquash}
 }
 
@@ -57,20 +44,20 @@ func opensForWriting(m *wire.Request) bool {
 
 // Screen applies the rules that need no inode. It squashes the ids in m, and leaves write caps to
 // the requests that open a file.
-func (p *Policy) Screen(m *wire.Request) Verdict {
+func (p *Policy) Screen(m *wire.Request) errno.Code {
 	if !opens(m) {
 		m.Want &^= WriteCaps
 	}
 	if p.readOnly && (m.Op.Mutates() || m.Op == wire.OpAtime || opensForWriting(m)) {
-		return ReadOnly
+		return errno.EROFS
 	}
 	if p.rootSquash {
 		m.UID, m.GID = wire.SquashID(m.UID), wire.SquashID(m.GID)
 		if needsPrivilege(m) {
-			return NotPermitted
+			return errno.EPERM
 		}
 	}
-	return Allowed
+	return errno.OK
 }
 
 // Exempt reports whether m is allowed on any inode. A lock on a file that has left the scope must
@@ -81,23 +68,23 @@ func Exempt(m *wire.Request) bool {
 
 // Check judges m by the inode m.Ino. If ancestor is set, the reply is about a directory above the
 // scope and must show AncestorStat.
-func (p *Policy) Check(m *wire.Request, in Inode) (v Verdict, ancestor bool) {
+func (p *Policy) Check(m *wire.Request, in Inode) (v errno.Code, ancestor bool) {
 	lookup := m.Op == wire.OpLookup
 	switch at := in.Position; {
 	case at == Gone, lookup && m.Name == "." && at < Root,
 		lookup && m.Name == ".." && at != p.Scope.Below():
-		return Stale, false
+		return errno.ESTALE, false
 	case p.Scope.Contains(at) && p.rootSquash:
 		return checkSquashed(m, in), false
 	case p.Scope.Contains(at):
-		return Allowed, false
+		return errno.OK, false
 	case at < Root:
 	case m.Op == wire.OpGetattr, m.Op == wire.OpQuota, lookup && m.Name == ".":
-		return Allowed, true
+		return errno.OK, true
 	case lookup && p.Scope.Child(at, m.Name) != Outside:
-		return Allowed, !p.Scope.Contains(at + 1)
+		return errno.OK, !p.Scope.Contains(at + 1)
 	}
-	return Denied, false
+	return errno.EACCES, false
 }
 
 // Second returns the other inode that m names by number, if there is one.
@@ -109,24 +96,24 @@ func Second(m *wire.Request) (wire.Ino, bool) {
 }
 
 // CheckSecond judges m by the inode that Second names.
-func (p *Policy) CheckSecond(m *wire.Request, in Inode) Verdict {
+func (p *Policy) CheckSecond(m *wire.Request, in Inode) errno.Code {
 	switch {
 	case in.Position == Gone:
-		return Stale
+		return errno.ESTALE
 	case !p.Scope.Contains(in.Position):
-		return Denied
+		return errno.EACCES
 	case p.rootSquash && m.Op == wire.OpRename:
 		return in.require(write | search)
 	}
-	return Allowed
+	return errno.OK
 }
 
 // MayWrite reports whether the key may change the contents of an inode in its scope.
 func (p *Policy) MayWrite(in Inode) bool {
-	return !p.readOnly && (!p.rootSquash || in.require(write) == Allowed)
+	return !p.readOnly && (!p.rootSquash || in.require(write) == errno.OK)
 }
 
 // AncestorStat is all that a key sees of an inode above its scope. It comes without a cap.
 func AncestorStat(ino wire.Ino, mode uint32) *wire.InodeStat {
-	return &wire.InodeStat{Ino: ino, Valid: wire.MaskAll, Attr: wire.Attr{Mode: mode&modeType | 0o111, Nlink: 1}}
+	return &wire.InodeStat{Ino: ino, Valid: wire.MaskAll, Attr: wire.Attr{Mode: mode&record.ModeType | 0o111, Nlink: 1}}
 }

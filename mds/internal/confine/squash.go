@@ -3,6 +3,8 @@ package confine
 import (
 	"strings"
 
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -13,28 +15,22 @@ const (
 	search = 1
 	write  = 2
 	read   = 4
-
-	modeType   = 0o170000
-	modeBlock  = 0o060000
-	modeChar   = 0o020000
-	modeSetgid = 0o2000
-	modeSticky = 0o1000
 )
 
 // require denies rights that only root has.
-func (in Inode) require(rights uint32) Verdict {
+func (in Inode) require(rights uint32) errno.Code {
 	byGroup := (in.GID != 0 || in.HasACL) && in.Mode>>3&rights == rights
 	if in.UID != 0 || byGroup || in.Mode&rights == rights {
-		return Allowed
+		return errno.OK
 	}
-	return Denied
+	return errno.EACCES
 }
 
 // needsPrivilege reports whether m takes a capability, whoever owns the inode.
 func needsPrivilege(m *wire.Request) bool {
 	switch m.Op {
 	case wire.OpMknod: // anybody may make a whiteout
-		return m.Mode&modeType == modeBlock || m.Mode&modeType == modeChar && m.Rdev != 0
+		return m.Mode&record.ModeType == record.ModeBlock || m.Mode&record.ModeType == record.ModeChar && m.Rdev != 0
 	case wire.OpSetxattr, wire.OpRmxattr:
 		return m.InodeFlags != nil || strings.HasPrefix(m.Xname, "trusted.") ||
 			m.Op == wire.OpSetxattr && m.Xname == "security.capability"
@@ -44,11 +40,11 @@ func needsPrivilege(m *wire.Request) bool {
 
 // checkSquashed judges m by the inode m.Ino. It drops a setgid bit for root's group from m, as
 // Linux does for a caller outside the group.
-func checkSquashed(m *wire.Request, in Inode) Verdict {
+func checkSquashed(m *wire.Request, in Inode) errno.Code {
 	switch m.Op {
 	case wire.OpLookup:
 		if m.Name == "." {
-			return Allowed
+			return errno.OK
 		}
 		return in.require(search)
 	case wire.OpReaddir:
@@ -59,7 +55,7 @@ func checkSquashed(m *wire.Request, in Inode) Verdict {
 		return checkSetattr(m, in)
 	case wire.OpSetxattr, wire.OpRmxattr:
 		if in.UID == 0 && !strings.HasPrefix(m.Xname, "user.") && m.Xname != "security.capability" {
-			return NotPermitted
+			return errno.EPERM
 		}
 		if in.GID == 0 {
 			m.Set |= wire.SetKillSgid // applies if it sets the ACL
@@ -67,51 +63,51 @@ func checkSquashed(m *wire.Request, in Inode) Verdict {
 		return in.require(write)
 	}
 	if !m.Op.Mutates() {
-		return Allowed
+		return errno.OK
 	}
-	if in.GID == 0 && in.Mode&modeSetgid != 0 {
-		m.Mode &^= modeSetgid
+	if in.GID == 0 && in.Mode&record.ModeSGID != 0 {
+		m.Mode &^= record.ModeSGID
 	}
 	return in.require(write | search)
 }
 
-func checkOpen(m *wire.Request, in Inode) Verdict {
+func checkOpen(m *wire.Request, in Inode) errno.Code {
 	switch {
 	case opensForWriting(m):
 		return in.require(write)
-	case m.Want == 0, in.require(search) == Allowed: // a host must read a program to run it
-		return Allowed
+	case m.Want == 0, in.require(search) == errno.OK: // a host must read a program to run it
+		return errno.OK
 	}
 	return in.require(read)
 }
 
-func checkSetattr(m *wire.Request, in Inode) Verdict {
+func checkSetattr(m *wire.Request, in Inode) errno.Code {
 	const ownerOnly = wire.SetMode | wire.SetUID | wire.SetGID | wire.SetAtime | wire.SetMtime | wire.SetBtime
 	gid := in.GID
 	if m.Set&wire.SetGID != 0 {
 		gid = m.Attr.GID
 	}
 	if m.Set&wire.SetUID != 0 && m.Attr.UID != in.UID || gid == 0 && in.GID != 0 || in.UID == 0 && m.Set&ownerOnly != 0 {
-		return NotPermitted
+		return errno.EPERM
 	}
 	if gid == 0 {
-		m.Attr.Mode &^= modeSetgid
+		m.Attr.Mode &^= record.ModeSGID
 	}
 	return in.require(write)
 }
 
 // CheckEntry judges m by the inode that one of its names leads to, and that name's directory.
-func (p *Policy) CheckEntry(m *wire.Request, dir, in Inode) Verdict {
+func (p *Policy) CheckEntry(m *wire.Request, dir, in Inode) errno.Code {
 	if !p.rootSquash {
-		return Allowed
+		return errno.OK
 	}
 	switch m.Op {
 	case wire.OpCreate:
 		return checkOpen(m, in)
 	case wire.OpUnlink, wire.OpRmdir, wire.OpRename:
-		if dir.Mode&modeSticky != 0 && dir.UID == 0 && in.UID == 0 {
-			return NotPermitted
+		if dir.Mode&record.ModeSticky != 0 && dir.UID == 0 && in.UID == 0 {
+			return errno.EPERM
 		}
 	}
-	return Allowed
+	return errno.OK
 }

@@ -15,11 +15,6 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-type host struct{ namespace.Host }
-
-func (host) Full() bool                 { return false }
-func (host) Unlinked(_, _ *cache.Inode) {}
-
 // rank has one directory.
 type rank struct {
 	*ranktest.Fixture
@@ -29,13 +24,13 @@ type rank struct {
 
 func newRank(n wire.Rank) *rank {
 	f := ranktest.New(n)
-	deps := replica.Deps{Env: f.Env, Cache: f.Cache, Subtrees: f.Subtrees, Locator: f.Locator,
+	deps := replica.Deps{Locator: f.Locator,
 		Updates: f.Updates, Peers: f.Peers, Engine: f.Engine, Log: f.Log}
 	replicas := replica.New(deps, f.Sessions.Quiet)
-	tree := &namespace.Tree{Host: host{}, Env: f.Env, Log: f.Log, Cache: f.Cache, Updates: f.Updates, Inos: &f.Inos,
-		Subtrees: f.Subtrees, Replicas: replicas, Stats: rstat.New(deps, &replicas.Rstats, nil, new(int64))}
+	tree := &namespace.Tree{Locator: f.Locator, Log: f.Log, Updates: f.Updates, Inos: &f.Inos,
+		Unlinked: func(_, _ *cache.Inode) {}, Replicas: replicas, Stats: rstat.New(deps, &replicas.Rstats, nil, new(int64))}
 	r := &rank{Fixture: f, dir: f.Add(f.Root, "d", record.ModeDir)}
-	r.txns.Init(Deps{Tree: tree, Strays: namespace.NewStrays(tree, f.Sessions, purge.IO{}), Requests: f.Pipeline,
+	r.txns.Init(Deps{Tree: tree, Strays: namespace.NewStrays(tree, f.Sessions, purge.IO{Env: f.Env}), Requests: f.Pipeline,
 		Leases: f.Caps.Leases, Peers: f.Peers})
 	return r
 }

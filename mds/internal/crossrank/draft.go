@@ -82,7 +82,7 @@ func (d draft) detach() errno.Code {
 	}
 	if len(dir.Frags()) < 2 { // the work is done
 		row.MustDetach, row.MustMerge = false, true
-		d.Requests.Frags.Consider(dir)
+		d.Frags.Consider(dir)
 		return errno.EINVAL
 	}
 	dn := dir.Frags()[len(dir.Frags())-1]

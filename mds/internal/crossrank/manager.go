@@ -57,7 +57,6 @@ type Manager struct {
 	Hooks struct{ GainsLink func(*wire.InodeChange) bool }
 
 	open     []*transaction
-	commits  uint64
 	resolved func()
 }
 
@@ -68,9 +67,6 @@ func (m *Manager) Init(d Deps) {
 	m.Participant = twophase.NewParticipant(participantHost{m}, d.Peers, d.Log)
 	m.Hooks.GainsLink = func(c *wire.InodeChange) bool { return c.Lost.None() }
 }
-
-// Commits counts the transactions that this rank has committed.
-func (m *Manager) Commits() uint64 { return m.commits }
 
 // Voting counts those that it has begun and not decided.
 func (m *Manager) Voting() int { return len(m.open) }

@@ -203,7 +203,7 @@ func (m *Manager) target(dn *cache.Dentry) (l wire.Lead, decided bool) {
 	case dn.IsForeignDir():
 		l.At = row.Rank
 	case dn.IsForeignFile():
-		l.At = m.Requests.Locator.FileRank(dn)
+		l.At = m.FileRank(dn)
 	case !dn.IsNull():
 		l.At = m.Env.Rank
 	}

@@ -251,7 +251,7 @@ func (t *transaction) commit(whiteout wire.Ino) {
 	t.Coordinator.Announce(t.id)
 	t.local.submitted()
 	t.ballot = twophase.Ballot{}
-	t.commits++
+	t.Env.Counts.Pacts++
 }
 
 // reply describes this rank's dentries and directories.

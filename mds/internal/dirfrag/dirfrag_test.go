@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/update"
@@ -29,11 +30,11 @@ const entries = 1000
 
 func setup() *fixture {
 	x := &fixture{limits: Limits{Split: 100}}
-	x.cache = cache.New(cache.Config{}, x, x, nil, nil)
+	x.cache = cache.New(cache.Config{}, &env.Env{}, x, x, nil, nil)
 	x.cache.SetLimit(1 << 30)
-	x.inos.Start(x, nil)
+	x.inos.Start(x.Reserve, nil)
 	x.inos.Refill()
-	x.frags = New(x, x.cache, &x.inos)
+	x.frags = New(&env.Env{}, x, x.cache, &x.inos)
 	add := func(d *cache.Dir, name string, mode uint32) *cache.Inode {
 		in := x.cache.Add(record.Inode{Ino: x.inos.Take(), Mode: mode, Nlink: 1})
 		x.cache.Bind(x.cache.Dentry(d, name), record.Primary, in)
@@ -58,8 +59,6 @@ func (x *fixture) FragExporting(*cache.Dir) bool     { return false }
 func (x *fixture) MustMerge(*cache.Dir) bool         { return false }
 func (x *fixture) MustStaySplit(*cache.Dir) bool     { return false }
 func (x *fixture) Range(*cache.Dir) (uint64, uint64) { return 0, cache.MaxFrags }
-func (x *fixture) IndexShared() bool                 { return false }
-func (x *fixture) Wall() wire.Time                   { return wire.Time{} }
 func (x *fixture) BeginUnstamped() *update.Entry     { return &update.Entry{} }
 
 func (x *fixture) Submit(*update.Entry) journal.Pos {
@@ -93,7 +92,7 @@ func (x *fixture) finish(t *testing.T) {
 			continue
 		}
 		list := x.frags.Entries(&page, 2*entries)
-		if len(list) != entries || !page.Last() {
+		if len(list) != entries || !page.Last {
 			t.Fatalf("%d entries are listed", len(list))
 		}
 		for _, dn := range list {

@@ -19,10 +19,11 @@ import (
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/update"
-	"github.com/capstan-fs/capstan/wire"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 )
 
 const (
@@ -46,37 +47,28 @@ type Host interface {
 	MustStaySplit(d *cache.Dir) bool
 	// Range returns the fragment numbers of d: fewer than all if it is an imported fragment.
 	Range(d *cache.Dir) (begin, end uint64)
-	// IndexShared reports whether other ranks use the inode index.
-	IndexShared() bool
 	// BeginUnstamped and Submit journal a change that clients cannot see.
 	BeginUnstamped() *update.Entry
 	Submit(*update.Entry) journal.Pos
 	// RemoveFrags journals the header of d, and that empty fragments have become strays.
 	RemoveFrags(d *cache.Dir, frags ...*cache.Inode)
-	Wall() wire.Time
 }
-
-// Stats are totals since the start.
-type Stats struct{ Splits, Merges, MovedNames uint64 }
 
 // Fragmenter keeps the dirfrags of a rank within their limits.
 type Fragmenter struct {
+	env        *env.Env
 	host       Host
 	cache      *cache.Cache
 	inos       *inonum.Table
 	moves      []*move
 	candidates []*cache.Dir    // may need a split or merge
 	listed     []*cache.Dentry // the result of Entries
-	stats      Stats
 }
 
 // New returns an idle Fragmenter.
-func New(host Host, c *cache.Cache, inos *inonum.Table) *Fragmenter {
-	return &Fragmenter{host: host, cache: c, inos: inos}
+func New(e *env.Env, host Host, c *cache.Cache, inos *inonum.Table) *Fragmenter {
+	return &Fragmenter{env: e, host: host, cache: c, inos: inos}
 }
-
-// Stats returns the totals.
-func (f *Fragmenter) Stats() Stats { return f.stats }
 
 // Idle reports whether MoveBatch and Reshape have nothing to do.
 func (f *Fragmenter) Idle() bool { return len(f.moves)+len(f.candidates) == 0 }
@@ -94,8 +86,8 @@ func (f *Fragmenter) Consider(d *cache.Dir) {
 func (f *Fragmenter) ConsiderAll(d *cache.Dir) {
 	f.Consider(d)
 	for _, frag := range d.Frags() {
-		if frag.Inode() != nil && frag.Inode().Dir() != nil {
-			f.Consider(frag.Inode().Dir())
+		if at := frag.Contents(); at != nil {
+			f.Consider(at)
 		}
 	}
 }
@@ -126,27 +118,20 @@ func (f *Fragmenter) Reshape() {
 // reshape reports whether d must be tried again. The next fetch of d, and the end of a move in
 // it, consider it anyway.
 func (f *Fragmenter) reshape(d *cache.Dir) (later bool) {
-	if d.Inode().Dropped() || d.Inode().IsStub() || d.Inode().Primary() == nil || d.Inode().Rec.Nlink == 0 || !d.Complete() || f.host.Frozen(d) {
+	switch in := d.Inode(); {
+	case in.Dropped() || in.IsStub() || in.Primary() == nil || in.IsStray() || !d.Complete(),
+		f.host.Frozen(d) || d.FragOf() != nil || d.Header.From != 0:
 		return false
-	}
-	if d.FragOf() != nil {
-		return false
-	}
-	if d.Header.From != 0 {
-		return false
-	}
-	if f.host.FragExporting(d) {
+	case f.host.FragExporting(d):
 		return true
-	}
-	if len(d.Frags()) > 0 && f.host.MustMerge(d) {
+	case len(d.Frags()) > 0 && f.host.MustMerge(d):
 		f.merge(d)
 		return false
-	}
-	if f.tooBig(d) && !f.host.MustMerge(d) {
+	case f.tooBig(d) && !f.host.MustMerge(d):
 		return f.Split(d, nil)
 	}
 	for _, frag := range d.Frags() {
-		if frag.Inode() != nil && frag.Inode().Dir() != nil && frag.Inode().Dir().Complete() && f.tooBig(frag.Inode().Dir()) {
+		if at := frag.Contents(); at != nil && at.Complete() && f.tooBig(at) {
 			return f.Split(d, frag)
 		}
 	}
@@ -159,6 +144,7 @@ func (f *Fragmenter) reshape(d *cache.Dir) (later bool) {
 // Split starts to split a fragment of d, or d itself if frag is nil. A range that is too narrow
 // stays as it is. later says that no inode numbers are available yet.
 func (f *Fragmenter) Split(d *cache.Dir, frag *cache.Dentry) (later bool) {
+	must.Holdf(frag != nil || len(d.Frags()) == 0, "%v: divided, and has names of its own", d.Inode())
 	src := d
 	begin, end := f.host.Range(d)
 	if frag != nil {
@@ -166,8 +152,6 @@ func (f *Fragmenter) Split(d *cache.Dir, frag *cache.Dentry) (later bool) {
 		if i := d.FragAfter(frag.Cookie()); i < len(d.Frags()) {
 			end = d.Frags()[i].FragNumber()
 		}
-	} else if len(d.Frags()) > 0 {
-		must.Holdf(false, "%v: divided, and has names of its own", d.Inode())
 	}
 	step := (end - begin) / Fanout
 	if step == 0 {
@@ -196,13 +180,13 @@ func (f *Fragmenter) Split(d *cache.Dir, frag *cache.Dentry) (later bool) {
 	ch.AddHeader(d)
 	m.pos = f.host.Submit(ch)
 	f.takeNulls(m)
-	f.stats.Splits++
+	f.env.Counts.Splits++
 	return false
 }
 
 // newFrag makes an empty fragment that begins at n.
 func (f *Fragmenter) newFrag(d *cache.Dir, n uint64) *cache.Inode {
-	v, now := &d.Inode().Rec, f.host.Wall()
+	v, now := &d.Inode().Rec, f.env.Wall
 	in := f.cache.Add(record.Inode{Ino: f.inos.Take(), Mode: v.Mode, UID: v.UID, GID: v.GID, Nlink: 1,
 		Atime: now, Mtime: now, Ctime: now, Btime: now, Change: 1})
 	dn := f.cache.Dentry(d, cache.FragName(n))
@@ -228,15 +212,15 @@ func (f *Fragmenter) merge(d *cache.Dir) {
 	ch := f.host.BeginUnstamped()
 	ch.AddHeader(d)
 	f.addMove(&move{d: d, pos: f.host.Submit(ch)})
-	f.stats.Merges++
+	f.env.Counts.Joins++
 }
 
 // crowded reports whether the union of two fragments would soon be split again.
 func (f *Fragmenter) crowded(a, b *cache.Dentry) bool {
 	n := uint64(0)
 	for _, frag := range []*cache.Dentry{a, b} {
-		if frag.Inode() != nil && frag.Inode().Dir() != nil && frag.Inode().Dir().HasHeader() {
-			n += frag.Inode().Dir().Header.Entries
+		if at := frag.Contents(); at != nil && at.HasHeader() {
+			n += at.Header.Entries
 		}
 	}
 	return n > uint64(f.host.Limits().Split/2)
@@ -244,7 +228,7 @@ func (f *Fragmenter) crowded(a, b *cache.Dentry) bool {
 
 // Dissolve removes all fragments of an empty directory. Their inodes must be cached.
 func (f *Fragmenter) Dissolve(d *cache.Dir) {
-	var waiters []func()
+	var waiters waits.List
 	if m := f.moveOf(d); m != nil {
 		waiters, m.waiters = m.waiters, nil // woken sooner, they would resume the move
 		f.dropMove(m)
@@ -263,7 +247,5 @@ func (f *Fragmenter) Dissolve(d *cache.Dir) {
 		}
 		f.host.RemoveFrags(d, gone...)
 	}
-	for _, fn := range waiters {
-		fn()
-	}
+	waiters.Wake()
 }

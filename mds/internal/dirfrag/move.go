@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 )
 
 // Limits of one batch, which keep a step short.
@@ -25,7 +26,7 @@ type move struct {
 	busy    bool        // it waits for I/O
 	ended   bool
 	indexed bool // the index has the new places; other ranks need that before src is removed
-	waiters []func()
+	waiters waits.List
 }
 
 func (f *Fragmenter) moveOf(d *cache.Dir) *move {
@@ -35,16 +36,10 @@ func (f *Fragmenter) moveOf(d *cache.Dir) *move {
 	return nil
 }
 
-// State reports whether a move in d has been started or resumed, and whether its dirfrags are read.
-func (f *Fragmenter) State(d *cache.Dir) (moving, ready bool) {
-	m := f.moveOf(d)
-	return m != nil, m != nil && m.ready
-}
-
 // AfterMove runs fn when the move in d stops. Resume must have returned nil.
 func (f *Fragmenter) AfterMove(d *cache.Dir, fn func()) {
 	m := f.moveOf(d)
-	m.waiters = append(m.waiters, fn)
+	m.waiters.Wait(fn)
 }
 
 // Resume returns nil unless the header of d names a move whose dirfrags must be read first.
@@ -106,28 +101,18 @@ func (f *Fragmenter) readyMove(m *move) {
 	m.ready = true
 	m.d.SetSource(m.src)
 	f.takeNulls(m)
-	for _, fn := range m.waiters {
-		fn()
-	}
-	m.waiters = nil
+	m.waiters.Wake()
 }
 
 // targets lists the fragments that receive entries; nil is the directory itself.
 func (m *move) targets() (list []*cache.Dentry) {
-	add := func(frag *cache.Dentry) {
-		if !slices.Contains(list, frag) {
+	for dn := range m.src.Ascend {
+		if frag := m.d.FragFor(dn.Cookie()); !dn.IsFrag() && !slices.Contains(list, frag) {
 			list = append(list, frag)
 		}
 	}
-	m.src.Ascend(func(dn *cache.Dentry) bool {
-		if dn.IsFrag() {
-			return false
-		}
-		add(m.d.FragFor(dn.Cookie()))
-		return true
-	})
-	if primary := m.src.Inode().Primary(); m.d.Header.Whole && m.src != m.d {
-		add(m.d.FragFor(primary.Cookie() &^ cache.FragCookie))
+	if m.d.Header.Whole && m.src != m.d {
+		list = append(list, m.d.FragFor(m.src.Inode().Primary().Cookie()&^cache.FragCookie))
 	}
 	return list
 }
@@ -135,10 +120,7 @@ func (m *move) targets() (list []*cache.Dentry) {
 // dirOf returns the dirfrag for a cookie, or nil if it is not cached.
 func (m *move) dirOf(cookie uint64) *cache.Dir {
 	if frag := m.d.FragFor(cookie); frag != nil {
-		if frag.Inode() == nil {
-			return nil
-		}
-		return frag.Inode().Dir()
+		return frag.Contents()
 	}
 	return m.d
 }
@@ -158,9 +140,7 @@ func (f *Fragmenter) dropMove(m *move) {
 		f.cache.Unpin(in)
 	}
 	f.moves = slices.DeleteFunc(f.moves, func(x *move) bool { return x == m })
-	for _, fn := range m.waiters {
-		fn()
-	}
+	m.waiters.Wake()
 }
 
 // MoveBatch works on one batch and reports whether it did. A move waits until its last batch is
@@ -219,7 +199,7 @@ func (f *Fragmenter) moveSome(m *move) {
 	case len(list) == 0 && m.at > 0:
 		m.at = 0
 		return
-	case len(list) == 0 && m.d.Header.Whole && m.src != m.d && f.host.IndexShared() && !m.indexed:
+	case len(list) == 0 && m.d.Header.Whole && m.src != m.d && f.env.HadOthers() && !m.indexed:
 		m.busy = true
 		f.indexNames(m.into, func() { m.busy, m.indexed = false, true })
 		return
@@ -232,34 +212,29 @@ func (f *Fragmenter) moveSome(m *move) {
 		return
 	}
 	m.at = list[len(list)-1].Cookie() + 1
-	if len(bare) > 0 {
-		list = slices.DeleteFunc(list, func(dn *cache.Dentry) bool { return dn.Kind() == record.Primary && dn.Inode() == nil })
-	}
+	list = slices.DeleteFunc(list, func(dn *cache.Dentry) bool { return dn.Kind() == record.Primary && dn.Inode() == nil })
 	ch := f.host.BeginUnstamped()
 	for _, dn := range list {
 		f.cache.Move(&ch.Change, dn, m.dirOf(dn.Cookie()))
 	}
 	m.pos = f.host.Submit(ch)
-	f.stats.MovedNames += uint64(len(list))
+	f.env.Counts.MovedNames += uint64(len(list))
 }
 
 // indexNames runs fn once the index has the current entries of the dirfrags.
 func (f *Fragmenter) indexNames(in []*cache.Inode, fn func()) {
-	left := 1
-	done := func() {
-		if left--; left == 0 {
-			fn()
-		}
-	}
+	var dirty []*cache.Dentry
 	for _, at := range in {
-		for _, dn := range slices.Clone(at.Dir().DirtyDentries()) {
-			if dn.Kind() == record.Primary && !dn.Indexed() {
-				left++
-				f.cache.WhenIndexed(dn, done)
-			}
+		dirty = append(dirty, at.Dir().DirtyDentries()...)
+	}
+	done := waits.Countdown(len(dirty), fn)
+	for _, dn := range dirty {
+		if dn.Kind() == record.Primary && !dn.Indexed() {
+			f.cache.WhenIndexed(dn, done)
+		} else {
+			done()
 		}
 	}
-	done()
 }
 
 // takeNulls moves the null dentries that clients or requests depend on.

@@ -11,6 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/load"
+	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/migrate"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
@@ -30,7 +31,7 @@ type Deps struct {
 	Peers    *output.Peers
 	Load     *load.Tracker
 	Migrator migrate.Starter
-	Full     func() bool
+	Log      *mdlog.Log
 }
 
 // Distributor runs a rank's distributions.
@@ -131,16 +132,16 @@ func (j *job) step() {
 		})
 		return
 	}
-	if !in.IsDir() || in.IsStray() || j.Table.FragRow(in) != nil || in.IsFrag() {
+	if !in.IsDir() || in.IsStray() || j.Subtrees.FragRow(in) != nil || in.IsFrag() {
 		j.end(errno.EINVAL)
 		return
 	}
 	switch d := j.Cache.DirOf(in); {
 	case !d.Complete():
 		j.await(func(then func()) { j.Cache.WhenComplete(d, then) })
-	case j.Table.FrozenBy(in) != nil:
+	case j.Subtrees.FrozenBy(in) != nil:
 		j.retry(errno.EBUSY)
-	case d.Header.From != 0 || j.Table.FragExporting(d):
+	case d.Header.From != 0 || j.Subtrees.FragExporting(d):
 		j.await(j.Frags.Resume(d))
 	case len(j.ranks) > 1:
 		if !j.split(d) {
@@ -149,7 +150,7 @@ func (j *job) step() {
 	case d.ForeignFrags() == 0:
 		j.end(errno.OK)
 	default:
-		for _, f := range j.Table.ForeignFrags(d) {
+		for _, f := range j.Subtrees.ForeignFrags(d) {
 			j.Peers.Send(f.Rank, 0, &wire.HandOn{Ino: f.Frag.Ino, To: j.Env.Rank, Why: j.why})
 		}
 		j.retry(errno.EBUSY)
@@ -193,7 +194,7 @@ func (j *job) export(d *cache.Dir) {
 	var local []int
 	for i, f := range d.Frags() {
 		rank := self
-		if row := j.Table.Get(f.Ino()); !f.IsForeignFrag() {
+		if row := j.Subtrees.Get(f.Ino()); !f.IsForeignFrag() {
 			local = append(local, i)
 		} else if row != nil {
 			rank = row.Rank

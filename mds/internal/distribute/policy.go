@@ -24,7 +24,7 @@ func (d *Distributor) Plan(q *request.Request) (e errno.Code) {
 		return errno.ENOTDIR
 	case q.Op == wire.OpSetxattr && string(q.Xval) != "0" && string(q.Xval) != "1":
 		return errno.EINVAL
-	case d.Full():
+	case d.Log.Full():
 		return errno.ENOSPC
 	}
 	return q.FetchHeader(q.In)
@@ -51,7 +51,7 @@ func (d *Distributor) Apply(q *request.Request) errno.Code {
 // Ranks counts the ranks that share a local directory.
 func (d *Distributor) Ranks(ino wire.Ino) int {
 	ranks := map[wire.Rank]bool{d.Env.Rank: true}
-	for _, row := range d.Table.ExportedFrags(ino) {
+	for _, row := range d.Subtrees.ExportedFrags(ino) {
 		ranks[row.Rank] = true
 	}
 	return len(ranks)
@@ -61,12 +61,12 @@ func (d *Distributor) Ranks(ino wire.Ino) int {
 // Those above maxEntries stay, as their directory would only have to split them. It reports whether
 // requests may be ready.
 func (d *Distributor) ReturnIdle(intervalNs int64, maxEntries uint64) bool {
-	if d.Table.NumImportedFrags() == 0 || d.Env.Now < d.nextAging.At() || d.Env.Retiring() {
+	if d.Subtrees.NumImportedFrags() == 0 || d.Env.Now < d.nextAging.At() || d.Env.Retiring() {
 		return false
 	}
 	d.Env.Timers.Set(&d.nextAging, d.Env.Now+intervalNs)
-	for _, row := range d.Table.Sorted() {
-		if !row.ImportedFrag() || d.Table.Apart(row) {
+	for _, row := range d.Subtrees.Sorted() {
+		if !row.ImportedFrag() || d.Subtrees.Apart(row) {
 			continue
 		}
 		row.Idle++
@@ -75,7 +75,7 @@ func (d *Distributor) ReturnIdle(intervalNs int64, maxEntries uint64) bool {
 			row.Idle = 0
 		}
 		// The directory of a retiring rank may be on its way here.
-		if row.Idle > idleIntervals && !d.returning && d.Table.Export(row.Ino) == nil && d.Env.InService(row.Rank) {
+		if row.Idle > idleIntervals && !d.returning && d.Subtrees.Export(row.Ino) == nil && d.Env.InService(row.Rank) {
 			d.returning = true
 			d.Migrator.Start(migrate.Move{Ino: row.Ino, To: row.Rank, Why: "nobody uses it"}, func(e errno.Code) {
 				if d.returning, row.Idle = false, 0; e == errno.EBUSY {

@@ -1,5 +1,5 @@
 // Package env is what all components of a rank know of their surroundings: the time of the current
-// step, the rank's state, the FSMap, the timer queue and the log.
+// step, the rank's state, the FSMap, the timer queue, the counters and the log.
 package env
 
 import (
@@ -19,6 +19,13 @@ const (
 	Error
 )
 
+// Counts are the totals of a rank since its start.
+type Counts struct {
+	Requests, Entries, Fetches, Flushes, Trimmed, Purged, Strays, Crowded uint64
+	Parked, Grants, Revokes, AskedAgain, Evictions, Redirects, Pacts      uint64
+	Splits, Joins, MovedNames                                             uint64 // of fragments
+}
+
 // Env is shared by pointer. The zero value is a rank 0 without peers that logs nothing.
 type Env struct {
 	Rank      wire.Rank
@@ -33,6 +40,7 @@ type Env struct {
 	FSMap  *clustermap.FSMap  // nil until the first one arrives
 	OSDMap *clustermap.OSDMap // likewise
 	Timers timer.Queue
+	Counts Counts
 
 	ids      uint64
 	nextStep timer.Timer

@@ -8,7 +8,6 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
-	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/output"
@@ -21,10 +20,8 @@ import (
 
 // Guard checks the sessions of one rank.
 type Guard struct {
-	Requests  *request.Pipeline
+	*request.Pipeline
 	Ancestors *replica.Ancestors
-	Env       *env.Env
-	Cache     *cache.Cache
 	Peers     *output.Peers
 
 	inUse bool // a key with a path has had a session here
@@ -54,8 +51,8 @@ func (g *Guard) Plan(q *request.Request) errno.Code {
 
 func (g *Guard) authorise(q *request.Request, policy *confine.Policy) errno.Code {
 	v := policy.Screen(q.Request)
-	if v != confine.Allowed || confine.Exempt(q.Request) {
-		return errno.Code(v)
+	if v != errno.OK || confine.Exempt(q.Request) {
+		return v
 	}
 	if _, e := q.Inode(q.Ino); e != errno.OK {
 		return e
@@ -69,21 +66,20 @@ func (g *Guard) authorise(q *request.Request, policy *confine.Policy) errno.Code
 		q.Mask = 0 // it recalls nobody's caps
 	}
 	second, has := confine.Second(q.Request)
-	if v != confine.Allowed || !has {
-		return errno.Code(v)
+	if v != errno.OK || !has {
+		return v
 	}
 	if in, e = g.namedInode(q, 1, second); e != errno.OK {
 		return e
 	}
-	return errno.Code(policy.CheckSecond(q.Request, in))
+	return policy.CheckSecond(q.Request, in)
 }
 
 func authoriseEntry(q *request.Request, dn *cache.Dentry, in *cache.Inode) errno.Code {
 	if dn == nil || in == nil {
 		return errno.OK
 	}
-	return errno.Code(q.Session.Policy.CheckEntry(q.Request,
-		facts(dn.Parent(), confine.Unknown), facts(in, confine.Unknown)))
+	return q.Session.Policy.CheckEntry(q.Request, facts(dn.Parent(), confine.Unknown), facts(in, confine.Unknown))
 }
 
 // named has the inodes that a request names, if the cache did not tell where they lie.

@@ -16,8 +16,8 @@ import (
 
 func TestKeyReachesOnlyItsPathAndItsOwnUnlinkedFiles(t *testing.T) {
 	f := ranktest.New(0)
-	replicas := replica.New(replica.Deps{Env: f.Env, Cache: f.Cache, Subtrees: f.Subtrees}, f.Sessions.Quiet)
-	g := &Guard{Requests: f.Pipeline, Ancestors: &replicas.Ancestors, Env: f.Env, Cache: f.Cache, inUse: true}
+	replicas := replica.New(replica.Deps{Locator: f.Locator}, f.Sessions.Quiet)
+	g := &Guard{Pipeline: f.Pipeline, Ancestors: &replicas.Ancestors, inUse: true}
 	f.Guard = g
 	f.Register(wire.OpOpen, request.Steps(
 		func(*request.Request) errno.Code { return errno.OK },

@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -18,7 +19,7 @@ import (
 // on, so ranks that recover together do not wait for each other.
 type search struct {
 	queries       confine.Queries
-	retries       []func()
+	retries       waits.List
 	retry, expiry timer.Timer
 	giveUp        int64    // when a recovering rank stops waiting for other ranks; 0: it has not waited
 	names         []string // scratch
@@ -53,7 +54,7 @@ func (g *Guard) cached(scope confine.Scope, in *cache.Inode) (confine.Position, 
 	if len(scope) == 0 {
 		return scope.Below(), nil
 	}
-	g.changing = g.Requests.Prepared(in)
+	g.changing = g.Prepared(in)
 	at, gaps := g.walkLinks(scope, in)
 	return unlessChanging(at, g.changing), gaps
 }
@@ -91,16 +92,16 @@ func (g *Guard) walkLinks(scope confine.Scope, in *cache.Inode) (confine.Positio
 func (g *Guard) walk(scope confine.Scope, ino wire.Ino, gaps []gap) (confine.Position, []gap) {
 	// What is known of several ranks is of different moments and may form a cycle.
 	for steps := g.Cache.Len() + g.Ancestors.Len(); ino != wire.RootIno; steps-- {
-		in, m := g.Cache.Inode(ino), g.Requests.Subtrees.Get(ino)
-		g.changing = g.changing || g.Requests.Prepared(in)
+		in, m := g.Cache.Inode(ino), g.Subtrees.Get(ino)
+		g.changing = g.changing || g.Prepared(in)
 		switch {
 		case steps < 0:
 			return confine.Unknown, gaps
 		case ino < wire.FirstFreeIno:
 			return confine.Gone, gaps
-		case m != nil && m.Taken() && g.gaveUp():
+		case m.Is(record.Imported) && g.gaveUp():
 			return scope.Descend(scope.Locate(m.Path), g.names), gaps
-		case m != nil && m.Taken():
+		case m.Is(record.Imported):
 			if ino = m.Parent; !m.ImportedFrag() {
 				g.names = append(g.names, m.Name)
 			}
@@ -145,7 +146,7 @@ func (g *Guard) find(scope confine.Scope, ino wire.Ino, wanted func() bool, done
 			if in.Position == confine.Unknown {
 				g.giveUp = timer.Earliest(g.giveUp, g.Env.Now+recoveryNs)
 			}
-			g.retries = append(g.retries, try)
+			g.retries.Wait(try)
 			g.Env.Timers.Advance(&g.retry, g.Env.Now+retryNs)
 		})
 	}
@@ -153,7 +154,7 @@ func (g *Guard) find(scope confine.Scope, ino wire.Ino, wanted func() bool, done
 }
 
 func (g *Guard) findOnce(scope confine.Scope, ino wire.Ino, hops uint32, done func(confine.Inode)) {
-	g.Requests.Locator.Locate(ino, func(p subtree.Place) {
+	g.Locate(ino, func(p subtree.Place) {
 		switch {
 		case p.Undecided != nil:
 			done(confine.Inode{Position: confine.Unknown})
@@ -222,7 +223,7 @@ func (g *Guard) Unlinked(in, dir *cache.Inode) {
 	var paths []string
 	if g.inUse {
 		for _, rec := range in.Caps.All() {
-			if s := g.Requests.Sessions.Get(rec.Client); s != nil && s.Policy.HasPath() {
+			if s := g.Sessions.Get(rec.Client); s != nil && s.Policy.HasPath() {
 				paths = append(paths, s.Policy.Scope.String())
 			}
 		}
@@ -240,7 +241,7 @@ func (g *Guard) Handle(from wire.Rank, msg wire.Message) bool {
 	case *wire.ScopeReply:
 		g.queries.Answer(m)
 	case *wire.ScopeQuery:
-		if g.Requests.Log.Writable() && g.Env.State >= clustermap.RankReconnect {
+		if g.Log.Writable() && g.Env.State >= clustermap.RankReconnect {
 			g.findOnce(confine.ParseScope(m.Path), m.Ino, m.Hops, func(in confine.Inode) {
 				g.Peers.Send(from, 0, in.Reply(m.ID))
 			})
@@ -255,11 +256,8 @@ func (g *Guard) Handle(from wire.Rank, msg wire.Message) bool {
 func (g *Guard) Tick() {
 	g.queries.Expire(g.Env.Now)
 	g.Env.Timers.Set(&g.expiry, g.queries.Due())
-	if retries := g.retries; g.retry.Due(g.Env.Now) {
-		g.retries = nil
+	if g.retry.Due(g.Env.Now) {
 		g.Env.Timers.Stop(&g.retry)
-		for _, try := range retries {
-			try()
-		}
+		g.retries.Wake()
 	}
 }

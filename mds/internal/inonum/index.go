@@ -46,7 +46,8 @@ func (x *Index) object(ino wire.Ino) wire.ObjectID {
 
 // Lookup reads the location of ino, which is nil if the index has none.
 func (x *Index) Lookup(ino wire.Ino, done func(errno uint32, location []byte)) {
-	objio.ReadKey(x.store, x.object(ino), Key(ino), done)
+	key, got := Key(ino), map[string][]byte{}
+	objio.ReadKeys(x.store, x.object(ino), []string{key}, got, func(e uint32) { done(e, got[key]) })
 }
 
 // Update writes entries once the journal is durable up to after. It returns how often it will call

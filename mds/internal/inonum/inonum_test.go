@@ -19,7 +19,7 @@ func (r *reservations) Reserve(_ wire.Ino, durable func()) journal.Pos {
 func TestNumbersAreDurableBeforeUseAndNeverRepeat(t *testing.T) {
 	var log reservations
 	var first, second Table
-	first.Start(&log, []uint64{3})
+	first.Start(log.Reserve, []uint64{3})
 	first.Refill()
 	if pos := first.Refill(); pos != 1 || first.Available() != 0 {
 		t.Fatalf("%d reservations, %d numbers before any is durable", pos, first.Available())
@@ -27,7 +27,7 @@ func TestNumbersAreDurableBeforeUseAndNeverRepeat(t *testing.T) {
 	log[0]()
 	ino := first.Take()
 	second.Replay(first.Reserved(), first.Reserved()+1)
-	second.Start(&log, []uint64{3})
+	second.Start(log.Reserve, []uint64{3})
 	second.Refill()
 	log[1]()
 	next := second.Take()

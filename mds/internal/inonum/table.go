@@ -14,11 +14,8 @@ const (
 	chunk     = 8192 // numbers that one journal entry reserves
 )
 
-// Journal is what a Table needs from its rank.
-type Journal interface {
-	// Reserve journals that numbers below end may be in use, and calls durable when that is so.
-	Reserve(end wire.Ino, durable func()) journal.Pos
-}
+// Journal records that numbers below end may be in use, and calls durable when that is so.
+type Journal func(end wire.Ino, durable func()) journal.Pos
 
 // Table allocates numbers. A number's reservation is durable, not merely stamped, before its use.
 //
@@ -79,7 +76,7 @@ func (t *Table) Refill() journal.Pos {
 	if t.reserved == t.durable && t.Available() <= chunk/2 && t.reserved < t.limit {
 		end := min(t.reserved+chunk, t.limit)
 		t.reserved = end
-		t.reservedAt = t.log.Reserve(end, func() { t.durable = end })
+		t.reservedAt = t.log(end, func() { t.durable = end })
 	}
 	return t.reservedAt
 }

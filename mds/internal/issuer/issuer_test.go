@@ -82,7 +82,7 @@ func TestEveryRevokeEnds(t *testing.T) {
 		reply := f.xlock(&f.file.Lock[cache.LockFile])
 		if c.lags { // this entry takes until the first tick
 			f.Updates.Submit(f.Updates.Begin())
-			f.Log.Lagged(0, f.Env.Now)
+			f.Log.Lagged(0)
 		}
 		var log []string
 		for reply() == nil && f.Env.Timers.Next() != 0 && f.Env.Now < 1000*second {

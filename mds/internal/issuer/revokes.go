@@ -201,7 +201,7 @@ func (r *Revokes) expire(v Revoke) {
 // behind a reply that waits for the journal, and the client's flush needs the same OSDs. A client
 // that does not renew its session gets no extension. Its answer may also be in its backlog.
 func (r *Revokes) restart(v Revoke) bool {
-	if v.Session.State() != sessions.Open || !v.Session.Backlogged && !r.Log.Lagged(v.Since, r.Env.Now) {
+	if v.Session.State() != sessions.Open || !v.Session.Backlogged && !r.Log.Lagged(v.Since) {
 		return false
 	}
 	v.redate(r.Env.Now)

@@ -11,6 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/mds/internal/request"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -31,7 +32,7 @@ type Policy struct {
 	Default   wire.Layout
 
 	gaps    map[wire.Ino]*gap
-	waiters []func()
+	waiters waits.List
 }
 
 // gap is an ancestor that requests have waited for.
@@ -68,7 +69,7 @@ func (p *Policy) Await(q *request.Request, dir *cache.Inode) errno.Code {
 		p.Ancestors.Refresh()
 	}
 	if p.Env.Now < g.deadline {
-		p.waiters = append(p.waiters, q.Waker())
+		p.waiters.Wait(q.Waker())
 		return q.ParkUntil(g.deadline, Wait)
 	}
 	if !g.logged {
@@ -84,10 +85,7 @@ func (p *Policy) AncestorsChanged() {
 		_, known := p.Ancestors.Find(ino)
 		return known || p.Env.Now > g.deadline+forgetNs
 	})
-	for _, wake := range p.waiters {
-		wake()
-	}
-	p.waiters = nil
+	p.waiters.Wake()
 }
 
 // ForCreate returns the layout of the file that q creates in dir. A client that already writes by a

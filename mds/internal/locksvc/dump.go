@@ -10,20 +10,26 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Info has the fields of mds.FileLockInfo.
-type Info struct {
-	Kind, Client, Host, Owner string
-	PID                       uint32
-	Type                      string
-	Start, End, Ticket        uint64
-	Waiting                   bool
-	Thread                    uint32
-	WaitsMs                   int64
-	Told                      bool
+// FileLockInfo is one flock or fcntl lock that is held or awaited. The ticket is the grant's,
+// or a waiter's place in the queue.
+type FileLockInfo struct {
+	Kind    string `json:"kind"` // flock, or fcntl: POSIX and OFD locks
+	Client  string `json:"client"`
+	Host    string `json:"host,omitempty"`
+	Owner   string `json:"owner"`
+	PID     uint32 `json:"pid"`
+	Type    string `json:"type"` // read or write
+	Start   uint64 `json:"start"`
+	End     uint64 `json:"end"` // inclusive; 9223372036854775807: to the end of the file
+	Ticket  uint64 `json:"ticket"`
+	Waiting bool   `json:"waiting,omitempty"`
+	Thread  uint32 `json:"thread,omitempty"` // of a waiter: its thread on that host, unless a failover has come between
+	WaitsMs int64  `json:"waits_ms,omitempty"`
+	Told    bool   `json:"told,omitempty"` // its client knows its place: the next rank will too
 }
 
 // Dump lists the grants and queues of a file.
-func (x *Service) Dump(in *cache.Inode) (list []Info) {
+func (x *Service) Dump(in *cache.Inode) (list []FileLockInfo) {
 	if table(in) == nil {
 		return nil
 	}
@@ -43,8 +49,8 @@ func (x *Service) Dump(in *cache.Inode) (list []Info) {
 	return list
 }
 
-func (x *Service) info(kind string, h filelock.Held) Info {
-	f := Info{Kind: kind, Client: fmt.Sprintf("%x", h.Owner.Client), Owner: fmt.Sprintf("%x", h.Owner.Token),
+func (x *Service) info(kind string, h filelock.Held) FileLockInfo {
+	f := FileLockInfo{Kind: kind, Client: fmt.Sprintf("%x", h.Owner.Client), Owner: fmt.Sprintf("%x", h.Owner.Token),
 		PID: h.PID, Type: filelock.TypeName(h.Type), Start: h.Start, End: h.End, Ticket: h.Ticket}
 	if s := x.Sessions.Find(h.Owner.Client); s != nil {
 		f.Client, f.Host = s.Name(), s.Host

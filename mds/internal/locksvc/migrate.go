@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -187,18 +188,16 @@ func (x *Service) Import(root wire.Ino, attempt uint64) {
 		}
 	}
 	x.AbortImport(root, 0)
-	left := len(claims)
-	if left == 0 {
+	if len(claims) == 0 {
 		return
 	}
 	x.importing++
 	x.Deadlocks.Imported(x.Env.Now)
+	located := waits.Countdown(len(claims), func() { x.install(claims) })
 	for i, l := range claims {
-		x.Locator.Locate(l.Ino, x.WithinScope(l.session, func(p subtree.Place) {
+		x.Locate(l.Ino, x.WithinScope(l.session, func(p subtree.Place) {
 			claims[i].pin(p.Inode)
-			if left--; left == 0 {
-				x.install(claims)
-			}
+			located()
 		}))
 	}
 }
@@ -223,17 +222,14 @@ func (x *Service) install(claims []claim) {
 
 func (x *Service) endImport() {
 	if x.importing--; x.importing == 0 {
-		for _, fn := range x.afterImport {
-			fn()
-		}
-		x.afterImport = nil
+		x.afterImport.Wake()
 	}
 }
 
 // AwaitImports parks q while imported locks are being installed, and reports whether it did.
 func (x *Service) AwaitImports(q *request.Request) bool {
 	if x.importing > 0 {
-		x.afterImport = append(x.afterImport, q.Waker())
+		x.afterImport.Wait(q.Waker())
 		q.Park("file locks come from another rank")
 	}
 	return x.importing > 0

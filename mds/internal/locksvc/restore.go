@@ -140,14 +140,14 @@ func (x *Service) resumeImports(roots []wire.Ino) {
 	slices.Sort(roots)
 	roots = slices.Compact(roots)
 	x.importing += len(roots) + 1
-	x.afterImport = append(x.afterImport, func() {
+	x.afterImport.Wait(func() {
 		x.Graph.Thaw()
 		for _, in := range slices.Clone(x.files) {
 			x.changed(in, table(in).Settle(), 0)
 		}
 	})
 	for _, root := range roots {
-		x.Locator.Open(root, func(in *cache.Inode) {
+		x.Open(root, func(in *cache.Inode) {
 			if in != nil {
 				x.Import(root, 0)
 			}

@@ -15,6 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -47,7 +48,7 @@ type Service struct {
 	frozen      map[*cache.Inode]wire.Ino // files that are being exported, with the subtree's root
 	offers      map[wire.Ino]offer
 	importing   int // imports whose locks are being installed
-	afterImport []func()
+	afterImport waits.List
 }
 
 // client is what the service knows of a session.

@@ -41,7 +41,9 @@ func (f *fixture) declaration(ticket uint64, waiting bool) wire.ReconnectLock {
 func (f *fixture) expect(t *testing.T, want ...*sessions.Session) {
 	t.Helper()
 	got := f.locks.Dump(f.file)
-	if !slices.EqualFunc(got, want, func(l Info, s *sessions.Session) bool { return l.Client == s.Name() && l.Waiting == (s != want[0]) }) {
+	if !slices.EqualFunc(got, want, func(l FileLockInfo, s *sessions.Session) bool {
+		return l.Client == s.Name() && l.Waiting == (s != want[0])
+	}) {
 		t.Fatalf("locks %+v", got)
 	}
 }

@@ -26,9 +26,6 @@ type expiry struct {
 	drained  func()
 }
 
-// Limits returns the current limits.
-func (l *Log) Limits() Limits { return l.host.Limits() }
-
 // Start returns where a replay would begin.
 func (l *Log) Start() journal.Pos { return l.start }
 
@@ -62,7 +59,7 @@ func (l *Log) SegmentFull() bool {
 		return false
 	}
 	s := l.segments[len(l.segments)-1]
-	return l.End()-s.headEnd >= max(journal.Pos(l.host.Limits().SegmentBytes), s.headEnd-s.start.Pos)
+	return l.End()-s.headEnd >= max(journal.Pos(l.Limits().SegmentBytes), s.headEnd-s.start.Pos)
 }
 
 // ExpireSoon makes the next ExpireIfDue look for work.
@@ -84,7 +81,7 @@ func (l *Log) Expire() {
 	if l.w == nil || len(l.segments) == 0 {
 		return
 	}
-	n := l.surplus(l.host.Limits().Segments)
+	n := l.surplus(l.Limits().Segments)
 	if n > 0 {
 		l.host.FlushBefore(l.segments[n].start.Pos)
 	}
@@ -133,13 +130,13 @@ func (l *Log) freeBefore(pos journal.Pos) {
 	}
 	const block = 4096
 	n := uint64(pos) % journal.ObjectBytes / block * block
-	if n == 0 || !l.host.Limits().SpaceLow {
+	if n == 0 || !l.Limits().SpaceLow {
 		return
 	}
 	obj := l.object(uint64(pos) / journal.ObjectBytes)
 	l.store.Do(0, obj, []wire.ObjOp{{Kind: wire.ObjZero, Len: n}}, func(e uint32, _ []wire.ObjResult) {
 		if e != 0 && e != objio.NotFound {
-			l.host.Warnf("free the expired part of %v: errno %d", obj, e)
+			l.env.Warnf("free the expired part of %v: errno %d", obj, e)
 		}
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -23,6 +24,7 @@ type Config struct {
 	Rank          wire.Rank
 	Pool          uint32
 	Incarnation   journal.Incarnation // the least that this writer may use
+	Limits        Limits              // unless space is low
 	Create        bool                // a missing journal is an empty one
 	SlowNs        int64               // a commit that takes longer counts as lag
 	MaxLagGraceNs int64               // the longest that lag counts after its end
@@ -32,8 +34,6 @@ type Config struct {
 type Host interface {
 	// Write starts a journal write, which Log.Written completes.
 	Write(off journal.Pos, b []byte)
-	// Limits returns the journal's current size limits.
-	Limits() Limits
 	// OldestDirty returns the start of the oldest entry whose changes the objects lack.
 	OldestDirty() (pos journal.Pos, dirty bool)
 	// FlushBefore starts to write back changes from before pos, and calls Log.Expire afterwards.
@@ -42,17 +42,14 @@ type Host interface {
 	FlushAll() bool
 	// Expired says that no replay will read entries before pos.
 	Expired(pos journal.Pos)
-	Warnf(format string, args ...any)
-	// Fail stops the rank.
-	Fail(err error)
 }
 
 // Log is the journal of one rank. Replay opens it for writing.
 type Log struct {
-	cfg    Config
-	host   Host
-	store  objio.Store
-	timers *timer.Queue
+	Space
+	cfg   Config
+	host  Host
+	store objio.Store
 
 	reader     *reader         // during replay
 	w          *journal.Writer // after replay
@@ -78,8 +75,8 @@ type waiter struct {
 }
 
 // Init prepares the zero Log. The store may depend on l.Durable.
-func (l *Log) Init(cfg Config, host Host, store objio.Store, timers *timer.Queue) {
-	*l = Log{cfg: cfg, host: host, store: store, timers: timers}
+func (l *Log) Init(cfg Config, e *env.Env, host Host, store objio.Store) {
+	*l = Log{Space: Space{env: e, Normal: cfg.Limits}, cfg: cfg, host: host, store: store}
 }
 
 // Prefix begins the names of a rank's journal objects.
@@ -98,7 +95,7 @@ func (l *Log) writeHeader(h journal.Header, then func()) {
 	ops := []wire.ObjOp{{Kind: wire.ObjWriteFull, Data: b, DataLen: uint32(len(b))}}
 	l.store.Do(0, l.headerObject(), ops, func(e uint32, _ []wire.ObjResult) {
 		if e != 0 {
-			l.host.Fail(fmt.Errorf("mds: write journal header: errno %d", e))
+			l.env.Fail(fmt.Errorf("mds: write journal header: errno %d", e))
 			return
 		}
 		then()
@@ -126,6 +123,7 @@ func (l *Log) Begin() []byte { return l.w.Begin() }
 // Commit queues the entry and returns its end. An urgent entry does not linger.
 func (l *Log) Commit(b []byte, urgent bool) journal.Pos {
 	pos := l.w.CommitSplit(b)
+	l.env.Counts.Entries++
 	if urgent {
 		l.prevUrgent, l.urgent = l.urgent, pos
 	}
@@ -143,33 +141,34 @@ func (l *Log) RepliedEarly(pos journal.Pos) {
 // flight. Otherwise they go as one group when that write ends (ES7), and if none is urgent, no
 // sooner than lingerNs after it began. A write of any size costs every OSD a commit, so without
 // lingering each create of a single client on a fast disk would pay for its own.
-func (l *Log) Pump(now, lingerNs int64, awaited bool) {
+func (l *Log) Pump(lingerNs int64, awaited bool) {
 	if l.w == nil {
 		return
 	}
-	for awaited || len(l.waiters) > 0 || l.InFlight() == 0 && (l.urgent > l.sent || now-l.sentAt >= lingerNs) {
+	for awaited || len(l.waiters) > 0 || l.InFlight() == 0 && (l.urgent > l.sent || l.env.Now-l.sentAt >= lingerNs) {
 		off, b, ok := l.w.Next()
 		if !ok {
 			break
 		}
 		l.host.Write(off, b)
-		l.sentAt, l.sent = now, l.End()
+		l.sentAt, l.sent = l.env.Now, l.End()
 	}
 	if l.End() > l.sent && l.InFlight() == 0 {
-		l.timers.Set(&l.linger, l.sentAt+lingerNs)
+		l.env.Timers.Set(&l.linger, l.sentAt+lingerNs)
 	} else {
-		l.timers.Stop(&l.linger)
+		l.env.Timers.Stop(&l.linger)
 	}
-	l.watchLag(now)
+	l.watchLag()
 }
 
 // Written completes the write at off. If more is durable, it calls release and then the waiters.
-func (l *Log) Written(off journal.Pos, now int64, release func()) {
+func (l *Log) Written(off journal.Pos, lowSpace bool, release func()) {
+	l.noteSpace(lowSpace)
 	durable := l.w.Done(off)
 	if durable <= l.durable {
 		return
 	}
-	l.watchLag(now)
+	l.watchLag()
 	l.durable = durable
 	release()
 	for i := 0; i < len(l.waiters); {
@@ -195,13 +194,13 @@ func (l *Log) WhenDurable(pos journal.Pos, fn func()) {
 }
 
 // Lagged reports whether commits were slow at any time since the given one.
-func (l *Log) Lagged(since, now int64) bool {
-	l.watchLag(now)
+func (l *Log) Lagged(since int64) bool {
+	l.watchLag()
 	return l.lagUntil >= since
 }
 
-func (l *Log) watchLag(now int64) {
-	switch {
+func (l *Log) watchLag() {
+	switch now := l.env.Now; {
 	case l.w == nil:
 	case l.probe <= l.durable:
 		l.probe, l.probedAt = l.End(), now

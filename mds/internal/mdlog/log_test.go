@@ -8,15 +8,15 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
-	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // fixture is the host, store and applier of a log. An entry is known by its first byte.
 type fixture struct {
 	log         Log
-	ticks       timer.Queue
+	env         env.Env
 	objects     map[string][]byte
 	pending     []func()
 	dirty       []journal.Pos
@@ -27,7 +27,10 @@ type fixture struct {
 
 func start(objects map[string][]byte, create bool) *fixture {
 	f := &fixture{objects: objects}
-	f.log.Init(Config{Create: create, SlowNs: 100, MaxLagGraceNs: 50}, f, f, &f.ticks)
+	f.env.Exit = func(err error) { f.err = err }
+	f.env.Log = func(_ env.Level, format string, args ...any) { f.err = fmt.Errorf(format, args...) }
+	limits := Limits{SegmentBytes: 1000, Segments: 2}
+	f.log.Init(Config{Create: create, Limits: limits, SlowNs: 100, MaxLagGraceNs: 50}, &f.env, f, f)
 	f.log.Replay(f)
 	return f
 }
@@ -39,7 +42,7 @@ func (f *fixture) step() {
 	f.pending = f.pending[1:]
 	next()
 	f.log.ExpireIfDue()
-	f.log.Pump(0, 0, false)
+	f.log.Pump(0, false)
 }
 
 func (f *fixture) settle() *fixture {
@@ -82,17 +85,14 @@ func (f *fixture) Write(off journal.Pos, b []byte) {
 			f.objects[name] = append(f.objects[name], b[:n]...)
 			b, at = b[n:], at+n
 		}
-		f.log.Written(off, 0, func() {})
+		f.log.Written(off, false, func() {})
 	})
 }
 
-func (f *fixture) Limits() Limits                   { return Limits{SegmentBytes: 1000, Segments: 2} }
 func (f *fixture) OldestDirty() (journal.Pos, bool) { return cmp.Or(f.dirty...), len(f.dirty) > 0 }
 func (f *fixture) FlushBefore(pos journal.Pos)      { f.flushBefore = pos }
 func (f *fixture) FlushAll() bool                   { return len(f.dirty) > 0 }
 func (f *fixture) Expired(journal.Pos)              {}
-func (f *fixture) Warnf(format string, args ...any) { f.err = fmt.Errorf(format, args...) }
-func (f *fixture) Fail(err error)                   { f.err = err }
 func (f *fixture) Finish(resume func())             { resume() }
 func (f *fixture) Opened(bool)                      { f.head() }
 
@@ -177,14 +177,19 @@ func TestEntryLingersUntilItIsAwaited(t *testing.T) {
 	f := created()
 	pos, ran := f.add("a"), false
 	f.log.RepliedEarly(pos)
-	if f.log.Pump(5, 10, false); f.log.InFlight() != 0 || f.ticks.Next() != 10 {
-		t.Fatalf("%d writes, next tick at %d", f.log.InFlight(), f.ticks.Next())
+	f.env.Now = 5
+	if f.log.Pump(10, false); f.log.InFlight() != 0 || f.env.Timers.Next() != 10 {
+		t.Fatalf("%d writes, next tick at %d", f.log.InFlight(), f.env.Timers.Next())
 	}
 	f.log.WhenDurable(pos, func() { ran = true })
-	if f.log.Pump(5, 10, false); f.log.InFlight() != 1 || ran {
+	if f.log.Pump(10, false); f.log.InFlight() != 1 || ran {
 		t.Fatalf("%d writes, waiter ran: %v", f.log.InFlight(), ran)
 	}
-	if f.log.Lagged(1, 105) || !f.log.Lagged(1, 106) {
+	lagged := func(now int64) bool {
+		f.env.Now = now
+		return f.log.Lagged(1)
+	}
+	if lagged(105) || !lagged(106) {
 		t.Error("lag does not begin after SlowNs")
 	}
 	if f.settle(); !ran {

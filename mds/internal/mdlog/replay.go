@@ -46,12 +46,12 @@ func (l *Log) Replay(to Applier) {
 			l.open(to, journal.Header{}, journal.End{})
 			return
 		case e != 0 || len(res) != 1:
-			l.host.Fail(fmt.Errorf("mds: read journal header: errno %d", e))
+			l.env.Fail(fmt.Errorf("mds: read journal header: errno %d", e))
 			return
 		}
 		h, err := journal.DecodeHeader(res[0].Data)
 		if err != nil {
-			l.host.Fail(fmt.Errorf("mds: rank %d: %w", l.cfg.Rank, err))
+			l.env.Fail(fmt.Errorf("mds: rank %d: %w", l.cfg.Rank, err))
 			return
 		}
 		at := h.Expire.Pos / chunkBytes * chunkBytes
@@ -71,7 +71,7 @@ func (l *Log) readChunks() {
 			case e == objio.NotFound:
 				l.applyChunk(at, nil)
 			case e != 0 || len(res) != 1:
-				l.host.Fail(fmt.Errorf("mds: read journal at %d: errno %d", at, e))
+				l.env.Fail(fmt.Errorf("mds: read journal at %d: errno %d", at, e))
 			default:
 				l.applyChunk(at, res[0].Data)
 			}
@@ -93,7 +93,7 @@ func (l *Log) applyChunk(at journal.Pos, data []byte) {
 	if r.absent > journal.DefaultLimits.Window()+chunkBytes {
 		l.reader = nil
 		if end, err := r.frames.Finish(r.apply); err != nil {
-			l.host.Fail(err)
+			l.env.Fail(err)
 		} else {
 			r.to.Finish(func() { l.wipe(end.Pos, func() { l.open(r.to, r.header, end) }) })
 		}
@@ -102,7 +102,7 @@ func (l *Log) applyChunk(at journal.Pos, data []byte) {
 	if ahead := journal.Pos(journal.DefaultLimits.Ahead()); r.have > ahead {
 		// At most two chunks, so that answers out of order do not add up to one long step.
 		if err := r.frames.Until(min(r.have-ahead, r.frames.Pos()+2*chunkBytes), r.apply); err != nil {
-			l.host.Fail(err)
+			l.env.Fail(err)
 			return
 		}
 		for ; r.first+chunkBytes <= r.frames.Pos(); r.first += chunkBytes {
@@ -121,21 +121,15 @@ func (r *reader) apply(rec journal.Record) error {
 }
 
 // read is the replay's journal.ReadFunc.
-func (r *reader) read(off journal.Pos, n int) ([]byte, error) {
-	var out []byte
+func (r *reader) read(off journal.Pos, n int) (out []byte, _ error) {
 	for len(out) < n {
-		at := off / chunkBytes * chunkBytes
-		c := r.chunks[at]
-		skip := int(off - at)
+		c, skip := r.chunks[off/chunkBytes*chunkBytes], int(off%chunkBytes)
 		if skip >= len(c) {
 			break
 		}
 		part := c[skip:min(len(c), skip+n-len(out))]
 		out = append(out, part...)
 		off += journal.Pos(len(part))
-		if skip+len(part) < chunkBytes {
-			break
-		}
 	}
 	return out, nil
 }
@@ -150,7 +144,7 @@ func (l *Log) wipe(end journal.Pos, then func()) {
 		left++
 		l.store.Do(0, l.object(p.Index), []wire.ObjOp{op}, func(e uint32, _ []wire.ObjResult) {
 			if e != 0 && e != objio.NotFound {
-				l.host.Fail(fmt.Errorf("mds: wipe journal at %d: errno %d", end, e))
+				l.env.Fail(fmt.Errorf("mds: wipe journal at %d: errno %d", end, e))
 			} else if left--; left == 0 {
 				then()
 			}

@@ -18,17 +18,17 @@ const (
 // the 2 % of each OSD that file data cannot take. Deletions write to the journal too, so a rank keeps
 // its journal short there, and refuses requests that add metadata.
 type Space struct {
-	Env    *env.Env
+	env    *env.Env
 	Normal Limits
 
 	refuseUntil, trimUntil int64
 	segmentBytes           int // while space is low
 }
 
-// Written takes in what the OSDs said with a journal write. That comes sooner than the map's flag.
-func (s *Space) Written(lowSpace bool) {
+// noteSpace takes in what the OSDs said with a journal write. That comes sooner than the map's flag.
+func (s *Space) noteSpace(lowSpace bool) {
 	if s.refuseUntil = 0; lowSpace {
-		s.refuseUntil, s.trimUntil = s.Env.Now+lowSpaceRefusalNs, s.Env.Now+lowSpaceTrimmingNs
+		s.refuseUntil, s.trimUntil = s.env.Now+lowSpaceRefusalNs, s.env.Now+lowSpaceTrimmingNs
 	}
 }
 
@@ -48,14 +48,14 @@ func (s *Space) Resize(m *clustermap.OSDMap, fs *clustermap.FSMap) {
 
 // Full reports whether the OSDs keep their last space for deletions.
 func (s *Space) Full() bool {
-	return s.Env.OSDMap != nil && s.Env.OSDMap.Full || s.Env.Now < s.refuseUntil
+	return s.env.OSDMap != nil && s.env.OSDMap.Full || s.env.Now < s.refuseUntil
 }
 
 // Limits returns the current limits. On small OSDs they shrink as soon as those are nearly full,
 // because one burst of an ordinary journal would use the reserve up.
 func (s *Space) Limits() Limits {
-	tight := s.segmentBytes < s.Normal.SegmentBytes && s.Env.OSDMap != nil && s.Env.OSDMap.NearFull
-	if !tight && !s.Full() && s.Env.Now >= s.trimUntil {
+	tight := s.segmentBytes < s.Normal.SegmentBytes && s.env.OSDMap != nil && s.env.OSDMap.NearFull
+	if !tight && !s.Full() && s.env.Now >= s.trimUntil {
 		return s.Normal
 	}
 	return Limits{SegmentBytes: min(s.Normal.SegmentBytes, max(s.segmentBytes, minSegmentBytes)),

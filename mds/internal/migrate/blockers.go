@@ -37,12 +37,12 @@ func (m *Migrator) Blockers(q *request.Request, users Users) []waits.Blocker {
 		return x.blockers(users)
 	case q.Reason == request.WaitExport:
 		for _, ino := range []wire.Ino{q.Ino, q.NewDir, q.Other} {
-			if frozen := m.Table.FrozenBy(m.Cache.Inode(ino)); frozen != nil {
+			if frozen := m.Subtrees.FrozenBy(m.Cache.Inode(ino)); frozen != nil {
 				return m.exports[frozen.Root.Ino()].asBlocker()
 			}
 		}
 	case q.Reason == request.WaitImport:
-		for _, row := range m.Table.Sorted() {
+		for _, row := range m.Subtrees.Sorted() {
 			if row.Is(record.Importing) {
 				return waits.Rank(row.Rank, "to say whether %s is ours now", row.Path)
 			}

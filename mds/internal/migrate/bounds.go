@@ -25,9 +25,9 @@ import (
 
 func (x *export) describeBounds() (bounds []wire.Bound) {
 	for _, dn := range x.bounds {
-		row, parent := x.Table.Get(dn.Ino()), dn.Parent().Ino()
+		row, parent := x.Subtrees.Get(dn.Ino()), dn.Parent().Ino()
 		if dn.Dir().Inode() == x.Root { // a fragment is a directory of its own, unless it is returning
-			parent = x.Table.KnownIno(x.Root)
+			parent = x.Subtrees.KnownIno(x.Root)
 		}
 		bounds = append(bounds, wire.Bound{Ino: row.Ino, Rank: row.Rank, Attempt: max(row.Attempt+1, x.attempt),
 			Parent: parent, Name: row.Name, Path: row.Path})
@@ -43,22 +43,22 @@ func boundRow(b wire.Bound) record.Subtree {
 // submitWithBounds adds the rows of an import's bounds to its entry, and tells their ranks.
 func (m *Migrator) submitWithBounds(ent *update.Entry, bounds []wire.Bound) journal.Pos {
 	for _, b := range bounds {
-		switch row := m.Table.Get(b.Ino); {
+		switch row := m.Subtrees.Get(b.Ino); {
 		case b.Rank != m.Env.Rank:
-			m.Table.Replace(&ent.Update, boundRow(b))
+			m.Subtrees.Replace(&ent.Update, boundRow(b))
 		case row.Is(record.Imported):
 			m.Stats.Forget(b.Ino)
 			rec := row.Subtree
 			rec.Rank, rec.Attempt, rec.Parent = b.Rank, b.Attempt, b.Parent
-			m.Table.Replace(&ent.Update, rec)
+			m.Subtrees.Replace(&ent.Update, rec)
 		default:
 			m.Env.Fail(fmt.Errorf("mds: imported the dentry of %v (%s), which should be here but is not", b.Ino, b.Path))
 		}
 	}
 	pos := m.Updates.Submit(ent)
 	for _, b := range bounds {
-		m.announce(m.Table.Get(b.Ino))
-		m.rejoinIfApart(m.Table.Get(b.Ino))
+		m.announce(m.Subtrees.Get(b.Ino))
+		m.rejoinIfApart(m.Subtrees.Get(b.Ino))
 	}
 	return pos
 }
@@ -68,7 +68,7 @@ func (m *Migrator) submitWithBounds(ent *update.Entry, bounds []wire.Bound) jour
 func (x *export) followDentry() errno.Code {
 	const maxRetries = 20
 	type retries int
-	q, row, n := x.q, x.Table.Get(x.Root.Ino()), request.State[retries](x.q.Request)
+	q, row, n := x.q, x.Subtrees.Get(x.Root.Ino()), request.State[retries](x.q.Request)
 	_, isMove := q.Handler.(*move)
 	if *n++; isMove || *n > maxRetries {
 		return errno.EBUSY
@@ -83,14 +83,14 @@ func (x *export) followDentry() errno.Code {
 
 // Resume continues the rejoins that a failover interrupted.
 func (m *Migrator) Resume() {
-	for _, row := range m.Table.Sorted() {
+	for _, row := range m.Subtrees.Sorted() {
 		m.rejoinIfApart(row)
 	}
 }
 
 func (m *Migrator) rejoinIfApart(row *subtree.Row) {
-	if m.Table.Apart(row) {
-		m.Requests.Internal("unite", row.Ino, rejoin{m}).Requeue()
+	if m.Subtrees.Apart(row) {
+		m.Internal("unite", row.Ino, rejoin{m}).Requeue()
 	}
 }
 
@@ -98,8 +98,8 @@ func (m *Migrator) rejoinIfApart(row *subtree.Row) {
 type rejoin struct{ *Migrator }
 
 func (m rejoin) Plan(q *request.Request) errno.Code {
-	row := m.Table.Get(q.Ino)
-	if !m.Table.Apart(row) {
+	row := m.Subtrees.Get(q.Ino)
+	if !m.Subtrees.Apart(row) {
 		return errno.ESTALE
 	}
 	e := m.plan(q, row)
@@ -153,8 +153,8 @@ func (m rejoin) Apply(q *request.Request) errno.Code {
 
 // Rejoined removes the row, if any, of a directory that has become part of a local subtree.
 func (m *Migrator) Rejoined(ent *update.Entry, in *cache.Inode) {
-	if m.Table.Get(in.Ino()) != nil {
+	if m.Subtrees.Get(in.Ino()) != nil {
 		m.Stats.Rejoined(in)
-		m.Table.Replace(&ent.Update, record.Subtree{Ino: in.Ino()})
+		m.Subtrees.Replace(&ent.Update, record.Subtree{Ino: in.Ino()})
 	}
 }

@@ -96,7 +96,7 @@ func (m *Migrator) Cancel(q *request.Request) {
 // mayImport reports whether a rank may be given in. A retiring rank takes only what it has the
 // dentry of: it recalls that to remove it, and cannot stop before.
 func (m *Migrator) mayImport(in *cache.Inode, to wire.Rank) bool {
-	row := m.Table.Get(in.Ino())
+	row := m.Subtrees.Get(in.Ino())
 	return m.Env.InService(to) || row.Is(record.Imported) && row.Rank == to && m.Env.Wanted(to)
 }
 
@@ -112,7 +112,7 @@ func (m *Migrator) Plan(q *request.Request, to wire.Rank, pin int32, options Opt
 			return e
 		}
 	}
-	if row := m.Table.Get(q.Ino); row != nil && m.Table.Apart(row) {
+	if row := m.Subtrees.Get(q.Ino); row != nil && m.Subtrees.Apart(row) {
 		m.Cancel(q) // its dentry has come here meanwhile, and the rejoin waits for this export
 		return q.AwaitImport(row)
 	}
@@ -140,7 +140,7 @@ func (m *Migrator) Plan(q *request.Request, to wire.Rank, pin int32, options Opt
 		x.Export = subtree.Export{Root: q.In, To: to, Req: q.ID()}
 		x.restart(0)
 		m.exports[q.Ino] = x
-		m.Table.BeginExport(&x.Export)
+		m.Subtrees.BeginExport(&x.Export)
 	}
 	if x.Req != q.ID() {
 		return q.AwaitExport(&x.Export)
@@ -184,7 +184,7 @@ func (x *export) prepare() errno.Code {
 		return x.freeze()
 	}
 	if x.late {
-		x.counts.GaveUp++
+		x.Counts.GaveUp++
 		return errno.ETIMEDOUT
 	}
 	return errno.OK
@@ -203,7 +203,7 @@ func (m *Migrator) Apply(q *request.Request) errno.Code {
 		fallthrough
 	case x.phase == Offered:
 		return q.ParkLocked("another rank is asked to take the directory")
-	case x.refusal == errno.ESTALE && m.Table.Get(q.Ino) != nil:
+	case x.refusal == errno.ESTALE && m.Subtrees.Get(q.Ino) != nil:
 		return x.followDentry()
 	case x.refusal == errno.OK:
 		x.commit(inodes)
@@ -215,7 +215,7 @@ func (m *Migrator) Apply(q *request.Request) errno.Code {
 // of its dentry, or is a file.
 func (x *export) row() record.Subtree {
 	rec := record.Subtree{Ino: x.Root.Ino(), State: record.Exported, Rank: x.To, Attempt: x.attempt}
-	if old := x.Table.Get(rec.Ino); old != nil {
+	if old := x.Subtrees.Get(rec.Ino); old != nil {
 		rec.Parent, rec.Name, rec.Path = old.Parent, old.Name, old.Path
 		return rec
 	}
@@ -226,8 +226,8 @@ func (x *export) row() record.Subtree {
 
 func (x *export) offer() {
 	in, row := x.Root, x.row()
-	msg := &wire.Export{Ino: in.Ino(), Attempt: x.attempt, Pin: x.pin, Back: x.Table.Get(in.Ino()) != nil,
-		Parent: x.Table.KnownDir(row.Parent), Name: row.Name, Path: row.Path,
+	msg := &wire.Export{Ino: in.Ino(), Attempt: x.attempt, Pin: x.pin, Back: x.Subtrees.Get(in.Ino()) != nil,
+		Parent: x.Subtrees.KnownDir(row.Parent), Name: row.Name, Path: row.Path,
 		Lockers: x.lockClients, Bounds: x.describeBounds()}
 	if in.IsDir() {
 		header := in.Dir().Header
@@ -273,9 +273,9 @@ func (x *export) commit(inodes []*cache.Inode) {
 		x.Stats.Count(dn, +1)
 	}
 	ent.AddDentry(dn)
-	x.Table.Journal(&ent.Update, row)
+	x.Subtrees.Journal(&ent.Update, row)
 	for _, bound := range x.bounds {
-		x.Table.Replace(&ent.Update, record.Subtree{Ino: bound.Ino()})
+		x.Subtrees.Replace(&ent.Update, record.Subtree{Ino: bound.Ino()})
 	}
 	if row.Named {
 		q.Commit(ent, row.Ino)
@@ -290,8 +290,8 @@ func (x *export) commit(inodes []*cache.Inode) {
 		}
 	}
 	x.Caps.SendExports(notices, x.To, q.Pos)
-	x.Peers.Send(x.To, q.Pos, x.Table.Outcome(x.Table.Get(row.Ino)))
-	x.counts.Moved++
+	x.Peers.Send(x.To, q.Pos, x.Subtrees.Outcome(x.Subtrees.Get(row.Ino)))
+	x.Counts.Moved++
 	x.end(true)
 }
 
@@ -304,7 +304,7 @@ func (x *export) cancel() {
 
 func (x *export) end(committed bool) {
 	delete(x.exports, x.Root.Ino())
-	x.Table.EndExport(&x.Export)
+	x.Subtrees.EndExport(&x.Export)
 	x.Env.Timers.Stop(&x.timer)
 	if x.Root.Freezing = false; x.Root.Frozen {
 		x.thaw(committed)
@@ -320,14 +320,14 @@ func committed(row *subtree.Row, to wire.Rank, attempt uint64) bool {
 // repeatOutcome answers from the table (XP2). An attempt in progress announces its own end.
 func (m *Migrator) repeatOutcome(to wire.Rank, ino wire.Ino, attempt uint64) {
 	if x := m.exports[ino]; x == nil || x.attempt != attempt {
-		m.send(to, &wire.ExportEnd{Ino: ino, Attempt: attempt, Won: committed(m.Table.Get(ino), to, attempt)})
+		m.send(to, &wire.ExportEnd{Ino: ino, Attempt: attempt, Won: committed(m.Subtrees.Get(ino), to, attempt)})
 	}
 }
 
 // announce sends an exported row to its rank, unless that has acknowledged it.
 func (m *Migrator) announce(row *subtree.Row) {
 	if row.Is(record.Exported) && !row.Acknowledged {
-		m.send(row.Rank, m.Table.Outcome(row))
+		m.send(row.Rank, m.Subtrees.Outcome(row))
 	}
 }
 

@@ -23,7 +23,7 @@ import (
 
 // planFrag does nothing unless in is a fragment that is leaving or returning to its directory.
 func (m *Migrator) planFrag(q *request.Request, in *cache.Inode) errno.Code {
-	if row := m.Table.FragRow(in); row != nil {
+	if row := m.Subtrees.FragRow(in); row != nil {
 		return m.planReturn(q, in.Dir(), row)
 	} else if !in.IsFrag() {
 		return errno.OK
@@ -64,12 +64,12 @@ func (m *Migrator) planReturn(q *request.Request, d *cache.Dir, row *subtree.Row
 // Dissolve recalls and removes the fragments of an empty directory, so that it can be removed.
 func (m *Migrator) Dissolve(q *request.Request, in *cache.Inode) errno.Code {
 	m.Host.StopDistributing(in.Ino())
-	if x := m.Table.FrozenBy(in); x != nil && x.Req != q.ID() {
+	if x := m.Subtrees.FrozenBy(in); x != nil && x.Req != q.ID() {
 		return q.AwaitExport(x)
 	}
 	var bare []*cache.Dentry
 	for _, f := range in.Dir().Frags() {
-		switch x := m.Table.Export(in.Ino()); {
+		switch x := m.Subtrees.Export(in.Ino()); {
 		case f.IsForeignFrag() && x != nil && x.Req != q.ID():
 			return q.AwaitExport(x) // see sentAhead
 		case f.IsForeignFrag():
@@ -77,7 +77,7 @@ func (m *Migrator) Dissolve(q *request.Request, in *cache.Inode) errno.Code {
 		case f.Inode() == nil:
 			bare = append(bare, f)
 		case f.Inode().Frozen:
-			return q.AwaitExport(m.Table.Export(f.Ino()))
+			return q.AwaitExport(m.Subtrees.Export(f.Ino()))
 		}
 	}
 	if len(bare) > 0 {
@@ -128,11 +128,11 @@ func (m *Migrator) Detach(ent *update.Entry, in *cache.Inode, name string) {
 
 // reparentRows records that an imported fragment's dentries from a cookie on have a new parent.
 func (m *Migrator) reparentRows(ent *update.Entry, frag *cache.Inode, from uint64, to *cache.Inode) {
-	for _, row := range m.Table.NamedIn(frag) {
+	for _, row := range m.Subtrees.NamedIn(frag) {
 		if cache.Cookie(row.Name) >= from {
 			rec := row.Subtree
 			rec.Parent = to.Ino()
-			m.Table.Journal(&ent.Update, rec).Acknowledged = row.Acknowledged
+			m.Subtrees.Journal(&ent.Update, rec).Acknowledged = row.Acknowledged
 			row.Wake()
 		}
 	}
@@ -148,7 +148,7 @@ func (m *Migrator) StableFrag(q *request.Request, in *cache.Inode) (*cache.Dir, 
 	if d.Header.From != 0 {
 		return nil, q.AwaitSplit(d)
 	}
-	for _, row := range m.Table.NamedIn(in) {
+	for _, row := range m.Subtrees.NamedIn(in) {
 		if !row.Is(record.Exported) {
 			return nil, q.AwaitImport(row)
 		}

@@ -19,7 +19,7 @@ func (x *export) freeze() errno.Code {
 		}
 		nested = nested || in != x.Root && x.exports[in.Ino()] != nil
 	}
-	switch acknowledged := x.Table.Acknowledged(x.bounds); {
+	switch acknowledged := x.Subtrees.Acknowledged(x.bounds); {
 	case e == uncached || visible > 2*x.limit():
 		return x.reread()
 	case e != errno.OK:
@@ -46,7 +46,7 @@ func (x *export) freeze() errno.Code {
 	}
 	// Parked requests may hold or await locks in the subtree. Run again, they find it frozen.
 	for _, s := range x.Sessions.All() {
-		for _, q := range x.Requests.Parked(s) {
+		for _, q := range x.Parked(s) {
 			if q != x.q.Request && !x.FileLocks.Queued(q) {
 				q.Wake()
 			}
@@ -74,8 +74,8 @@ func (x *export) revokeLeasesIn(in *cache.Inode) bool {
 
 func (x *export) thaw(committed bool) {
 	took := x.Env.Now - x.frozenAt
-	x.counts.FrozenNs += took
-	x.counts.LongestNs = max(x.counts.LongestNs, took)
+	x.Counts.FrozenNs += took
+	x.Counts.LongestNs = max(x.Counts.LongestNs, took)
 	logf := x.Env.Infof
 	if !x.Root.IsDir() {
 		logf = x.Env.Debugf // there may be many
@@ -103,7 +103,7 @@ func (x *export) drained() bool {
 	for ; len(x.busy) > 0; pop(&x.busy) {
 		switch in := x.busy[len(x.busy)-1]; {
 		case in.Dropped():
-		case x.Table.FrozenBy(in) != &x.Export:
+		case x.Subtrees.FrozenBy(in) != &x.Export:
 			x.FileLocks.ThawFile(in) // a link that began before the freeze has moved it to links/
 		case !x.idle(in):
 			return false

@@ -14,7 +14,7 @@ import (
 
 // onOffer journals an offer. The subtree is not served until the exporter has committed (XP4).
 func (m *Migrator) onOffer(from wire.Rank, msg *wire.Export) {
-	old, retry := m.Table.Get(msg.Ino), func() { m.onOffer(from, msg) }
+	old, retry := m.Subtrees.Get(msg.Ino), func() { m.onOffer(from, msg) }
 	switch {
 	case old != nil && old.Rank == from && old.Attempt >= msg.Attempt && !old.Is(record.Exported):
 		if old.Is(record.Importing) && old.Attempt == msg.Attempt { // repeated, not outdated
@@ -23,10 +23,10 @@ func (m *Migrator) onOffer(from wire.Rank, msg *wire.Export) {
 		return
 	case old.Is(record.Exported) && !old.Named && old.Rank == from && !msg.Back:
 		// The offer suggests that our export has arrived, but it may be from before a failover.
-		m.send(from, m.Table.Outcome(old))
+		m.send(from, m.Subtrees.Outcome(old))
 		old.Wait(retry)
 		return
-	case msg.Back && (m.Transactions.AfterLinking(msg.Ino, retry) || m.Table.WhenThawed(m.Cache, old, retry)):
+	case msg.Back && (m.Transactions.AfterLinking(msg.Ino, retry) || m.Subtrees.WhenThawed(m.Cache, old, retry)):
 		return
 	}
 	if e := m.checkOffer(from, old, msg); e != errno.OK {
@@ -45,7 +45,7 @@ func (m *Migrator) onOffer(from wire.Rank, msg *wire.Export) {
 	}
 	row := m.journalRow(rec)
 	if old != nil {
-		row.TakeWaiters(old)
+		row.List = old.List
 	}
 	m.Hooks.Accept(row)
 }
@@ -76,7 +76,7 @@ func (m *Migrator) checkOffer(from wire.Rank, row *subtree.Row, msg *wire.Export
 // sentAhead reports whether row is a fragment whose directory is following it, so that it must not
 // return. A directory that is recalled for its removal does collect its fragments first.
 func (m *Migrator) sentAhead(row *subtree.Row, to wire.Rank) bool {
-	if !m.Table.IsExportedFrag(row) {
+	if !m.Subtrees.IsExportedFrag(row) {
 		return false
 	}
 	x := m.exports[row.Parent]
@@ -103,7 +103,7 @@ func (m *Migrator) onOutcome(from wire.Rank, msg *wire.ExportEnd) {
 	} else if m.Transactions.AfterCommit(msg.Attempt, func() { m.onOutcome(from, msg) }) {
 		return // a rename has moved the dentry, and its commit has not arrived yet
 	}
-	row := m.Table.Get(msg.Ino)
+	row := m.Subtrees.Get(msg.Ino)
 	switch current := row != nil && row.Rank == from && row.Attempt == msg.Attempt; {
 	case msg.Won && row != nil && row.DentryMoved(msg):
 		rec := row.Subtree
@@ -118,7 +118,7 @@ func (m *Migrator) onOutcome(from wire.Rank, msg *wire.ExportEnd) {
 		m.abortImport(row)
 	case row.Named:
 		row.Installing = true
-		m.Locator.OpenName(row.Parent, row.Name, func(d *cache.Dir) { m.install(row, d, row.Name) })
+		m.OpenName(row.Parent, row.Name, func(d *cache.Dir) { m.install(row, d, row.Name) })
 	default:
 		row.Installing = true
 		links := m.Cache.LinksDir(row.Ino)
@@ -188,7 +188,7 @@ func (m *Migrator) install(row *subtree.Row, into *cache.Dir, name string) {
 	if !in.IsDir() || !in.Dir().Complete() {
 		m.Host.HoldPurges()
 	}
-	m.Table.Journal(&ent.Update, next)
+	m.Subtrees.Journal(&ent.Update, next)
 	pos := m.submitWithBounds(ent, bounds)
 	m.acknowledge(row.Rank, row.Ino, row.Attempt, func() journal.Pos { return pos })
 	m.Cache.Touch(in)
@@ -215,10 +215,7 @@ func (m *Migrator) makePrimary(ent *update.Entry, dn *cache.Dentry, in *cache.In
 	if !dn.IsNull() {
 		in.Rec.SetRstat(dn.ForeignRstat())
 		in.Rec.Backs = nil
-		m.Stats.Count(dn, -1)
-		m.Cache.Unbind(dn)
+		m.Names.Unbind(ent, dn)
 	}
-	m.Cache.Bind(dn, record.Primary, in)
-	m.Stats.Count(dn, +1)
-	ent.AddDentry(dn)
+	m.Names.Bind(ent, dn, record.Primary, in)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/locksvc"
+	"github.com/capstan-fs/capstan/mds/internal/namespace"
 	"github.com/capstan-fs/capstan/mds/internal/ranktest"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/replica"
@@ -25,7 +26,6 @@ type side struct {
 
 type host struct{ Transactions }
 
-func (host) Full() bool                         { return false }
 func (host) NewSegment()                        {}
 func (host) HoldPurges()                        {}
 func (host) StopDistributing(wire.Ino)          {}
@@ -37,13 +37,13 @@ func newSide(rank wire.Rank) *side {
 	f := ranktest.New(rank)
 	f.SetRanks(2)
 	f.Log.StartSegment(func() journal.Pos { return f.Updates.Submit(f.Updates.Begin()) })
-	deps := replica.Deps{Env: f.Env, Cache: f.Cache, Subtrees: f.Subtrees, Locator: f.Locator,
+	deps := replica.Deps{Locator: f.Locator,
 		Updates: f.Updates, Peers: f.Peers, Engine: f.Engine, Log: f.Log}
 	replicas := replica.New(deps, f.Sessions.Quiet)
+	stats := rstat.New(deps, &replicas.Rstats, nil, new(int64))
 	return &side{f: f, result: errno.Parked, Migrator: New(Config{Entries: 10, FreezeNs: 1e9}, Deps{
-		Env: f.Env, Log: f.Log, Peers: f.Peers, Cache: f.Cache, Updates: f.Updates, Table: f.Subtrees,
-		Sessions: f.Sessions, Caps: f.Caps, Requests: f.Pipeline, Ancestors: &replicas.Ancestors,
-		Stats:        rstat.New(deps, &replicas.Rstats, nil, new(int64)),
+		Pipeline: f.Pipeline, Peers: f.Peers, Ancestors: &replicas.Ancestors,
+		Stats: stats, Names: &namespace.Tree{Locator: f.Locator, Stats: stats},
 		FileLocks:    locksvc.New(locksvc.Deps{Pipeline: f.Pipeline, Graph: &filelock.Graph{}}),
 		Transactions: host{}, Host: host{}})}
 }
@@ -85,10 +85,10 @@ func TestAuthorityChangesAtTheCommit(t *testing.T) {
 	x.Handle(1, answer)
 	i.Handle(0, x.run())
 	x.Handle(1, i.run())
-	if row := x.Table.Get(offer.Ino); x.result != errno.OK || !row.Acknowledged || x.Cache.Inode(offer.Ino) != nil {
+	if row := x.Subtrees.Get(offer.Ino); x.result != errno.OK || !row.Acknowledged || x.Cache.Inode(offer.Ino) != nil {
 		t.Errorf("exporter: errno %d, row %+v", x.result, row)
 	}
-	if row := i.Table.Get(offer.Ino); !row.Is(record.Imported) || i.Cache.Inode(offer.Ino) == nil {
+	if row := i.Subtrees.Get(offer.Ino); !row.Is(record.Imported) || i.Cache.Inode(offer.Ino) == nil {
 		t.Errorf("importer: row %+v", row)
 	}
 }
@@ -104,8 +104,8 @@ func TestExportOverItsBudgetIsAborted(t *testing.T) {
 	x.f.ToPeers = nil // the abort is lost
 	i.PeerUp(0)
 	x.Handle(1, i.run())
-	if i.Handle(0, x.run()); i.Table.Len()+x.Table.Len() != 0 {
-		t.Errorf("rows remain: %+v", i.Table.Get(offer.Ino))
+	if i.Handle(0, x.run()); i.Subtrees.Len()+x.Subtrees.Len() != 0 {
+		t.Errorf("rows remain: %+v", i.Subtrees.Get(offer.Ino))
 	}
 }
 
@@ -125,7 +125,7 @@ func TestBadOffersAreRefused(t *testing.T) {
 		i := newSide(1)
 		spoil(i, offer)
 		i.Handle(0, offer)
-		if got := i.run().(*wire.Imported).Errno; errno.Code(got) != want || i.Table.Len() != 0 {
+		if got := i.run().(*wire.Imported).Errno; errno.Code(got) != want || i.Subtrees.Len() != 0 {
 			t.Errorf("errno %d, want %d", got, want)
 		}
 	}
@@ -133,7 +133,7 @@ func TestBadOffersAreRefused(t *testing.T) {
 
 func TestFragmentReturnsOnlyAfterItsDirectoryStopsFollowing(t *testing.T) {
 	x, offer := offered()
-	_, row := x.Table.Set(record.Subtree{Ino: 99, State: record.Exported, Rank: 1, Named: true,
+	_, row := x.Subtrees.Set(record.Subtree{Ino: 99, State: record.Exported, Rank: 1, Named: true,
 		Parent: offer.Ino, Name: cache.FragName(0)})
 	if !x.sentAhead(row, 1) {
 		t.Error("it may return during the export")

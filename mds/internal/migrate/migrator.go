@@ -16,20 +16,15 @@ import (
 
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
-	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
-	"github.com/capstan-fs/capstan/mds/internal/env"
-	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/locksvc"
-	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/namespace"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/rstat"
-	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
-	"github.com/capstan-fs/capstan/mds/internal/update"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -41,17 +36,8 @@ type Config struct {
 
 // Deps are the components below a Migrator.
 type Deps struct {
-	Env          *env.Env
-	Log          *mdlog.Log
+	*request.Pipeline
 	Peers        *output.Peers
-	Cache        *cache.Cache
-	Frags        *dirfrag.Fragmenter
-	Updates      *update.Journal
-	Table        *subtree.Table
-	Locator      *subtree.Locator
-	Sessions     *sessions.Table
-	Caps         *issuer.Caps
-	Requests     *request.Pipeline
 	Stats        *rstat.Tracker
 	Ancestors    *replica.Ancestors
 	FileLocks    *locksvc.Service
@@ -62,7 +48,6 @@ type Deps struct {
 
 // Host is the rest of the rank.
 type Host interface {
-	Full() bool
 	NewSegment()
 	// HoldPurges keeps the existing strays while clients that have them open find this rank.
 	HoldPurges()
@@ -90,10 +75,13 @@ type Hooks struct {
 	Unresolved func() []wire.Rank                 // the peers to ask after a replay
 }
 
-// Counts are totals since the start. See mds.FreezeCounts.
-type Counts struct {
-	Moved, Pieces, GaveUp uint64
-	FrozenNs, LongestNs   int64
+// FreezeCounts are the totals of a rank's exports.
+type FreezeCounts struct {
+	Moved     uint64 // directories that went to another rank
+	Pieces    uint64 // those that went ahead of an ancestor
+	GaveUp    uint64 // exports that exceeded the freeze budget
+	FrozenNs  int64  // the sum of all freezes
+	LongestNs int64
 }
 
 // Migrator runs a rank's exports and imports. The state of an import is its row in the table.
@@ -105,9 +93,9 @@ type Migrator struct {
 
 	exports   map[wire.Ino]*export
 	exported  []*cache.Inode // roots that leave the cache once their requests have ended
-	callbacks []func()       // of ended moves
+	callbacks waits.List     // of ended moves
 	trimmedAt journal.Pos    // the journal's end after the last trim of this step
-	counts    Counts
+	Counts    FreezeCounts
 }
 
 // New returns an idle Migrator.
@@ -117,16 +105,13 @@ func New(cfg Config, deps Deps) *Migrator {
 	return m
 }
 
-// Counts returns the totals.
-func (m *Migrator) Counts() Counts { return m.counts }
-
 // send sends a message once all that has been journaled is durable.
 func (m *Migrator) send(to wire.Rank, msg wire.Message) { m.Peers.Send(to, m.Log.End(), msg) }
 
 // journalRow submits an entry with one row.
 func (m *Migrator) journalRow(rec record.Subtree) *subtree.Row {
 	ent := m.Updates.Begin()
-	row := m.Table.Journal(&ent.Update, rec)
+	row := m.Subtrees.Journal(&ent.Update, rec)
 	m.Updates.Submit(ent)
 	return row
 }
@@ -143,7 +128,7 @@ func (m *Migrator) Handle(from wire.Rank, msg wire.Message) bool {
 	case *wire.ExportAsk:
 		m.repeatOutcome(from, msg.Ino, msg.Attempt)
 	case *wire.ImportEnded:
-		if row := m.Table.Get(msg.Ino); committed(row, from, msg.Attempt) {
+		if row := m.Subtrees.Get(msg.Ino); committed(row, from, msg.Attempt) {
 			m.acknowledged(row)
 		}
 	case *wire.GiveBack:
@@ -165,14 +150,14 @@ func (m *Migrator) PeerUp(to wire.Rank) {
 			x.offer()
 		}
 	}
-	for _, row := range m.Table.Sorted() {
+	for _, row := range m.Subtrees.Sorted() {
 		switch {
 		case row.Rank != to:
 		case row.Is(record.Importing) && !row.Installing:
 			m.accept(row)
 			m.send(to, &wire.ExportAsk{Ino: row.Ino, Attempt: row.Attempt})
 		case row.Is(record.Exported):
-			if m.announce(row); row.Awaited() {
+			if m.announce(row); len(row.List) > 0 {
 				m.Peers.Send(to, 0, &wire.GiveBack{Ino: row.Ino})
 			}
 		}
@@ -181,7 +166,7 @@ func (m *Migrator) PeerUp(to wire.Rank) {
 
 // unresolved lists the ranks that must be asked about a migration after a replay (XP5).
 func (m *Migrator) unresolved() (ranks []wire.Rank) {
-	for _, row := range m.Table.Sorted() {
+	for _, row := range m.Subtrees.Sorted() {
 		open := row.Is(record.Importing) || row.Is(record.Exported) && !row.Named
 		if open && !slices.Contains(ranks, row.Rank) {
 			ranks = append(ranks, row.Rank)
@@ -193,7 +178,7 @@ func (m *Migrator) unresolved() (ranks []wire.Rank) {
 // RanksStopped stands in for the lost answers of stopped ranks. A rank stops only after it has
 // learned the outcome of its imports, and its committed exports were acknowledged.
 func (m *Migrator) RanksStopped() {
-	for _, row := range m.Table.Sorted() {
+	for _, row := range m.Subtrees.Sorted() {
 		switch {
 		case !m.Env.Stopped(row.Rank):
 		case row.Is(record.Exported):

@@ -33,7 +33,7 @@ type Starter interface {
 // Start queues a move. Unless the rank crashes, Run calls done when the subtree has durably left
 // this rank and its cache, or with the reason why it stays; see Explain.
 func (m *Migrator) Start(mv Move, done func(errno.Code)) {
-	q := m.Requests.Internal("handover", mv.Ino, &move{m, mv, done})
+	q := m.Internal("handover", mv.Ino, &move{m, mv, done})
 	q.AllowFrag = true
 	q.Requeue()
 }
@@ -64,7 +64,7 @@ func (m *move) String() string {
 
 func (m *move) Plan(q *request.Request) (e errno.Code) {
 	next, begun := m.To, m.exports[m.Ino] != nil
-	if row := m.Table.Get(m.Ino); row != nil {
+	if row := m.Subtrees.Get(m.Ino); row != nil {
 		next = row.Rank
 	}
 	q.Disown()
@@ -81,7 +81,7 @@ func (m *move) Plan(q *request.Request) (e errno.Code) {
 		e = errno.EBUSY
 	case !begun && !m.Env.PeerActive(next):
 		e = errno.EAGAIN // only a pin waits for a failover
-	case m.Host.Full():
+	case m.Log.Full():
 		e = errno.ENOSPC
 	default:
 		e = m.Migrator.Plan(q, next, q.In.Rec.ExportPin(), m.Options)
@@ -109,14 +109,14 @@ func (m *move) report(q *request.Request, e errno.Code) errno.Code {
 		e = errno.ESTALE
 	}
 	if e != errno.Parked {
-		m.Log.WhenDurable(q.Pos, func() { m.callbacks = append(m.callbacks, func() { m.done(e) }) })
+		m.Log.WhenDurable(q.Pos, func() { m.callbacks.Wait(func() { m.done(e) }) })
 	}
 	return e
 }
 
 // onForward continues another rank's move.
 func (m *Migrator) onForward(from wire.Rank, msg *wire.HandOn) {
-	if row := m.Table.Get(msg.Ino); row.Is(record.Importing) {
+	if row := m.Subtrees.Get(msg.Ino); row.Is(record.Importing) {
 		row.Wait(func() { m.onForward(from, msg) })
 		return
 	}

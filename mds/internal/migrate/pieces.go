@@ -69,7 +69,7 @@ func (x *export) split() errno.Code {
 	if d.Header.From == 0 {
 		return errno.E2BIG // it was split already, or its range of hashes is too narrow
 	}
-	if row := x.Table.FragRow(x.Root); row != nil {
+	if row := x.Subtrees.FragRow(x.Root); row != nil {
 		row.MustDetach, row.MustMerge = true, false
 	}
 	x.restart(0)
@@ -153,7 +153,7 @@ func (x *export) sendPiece(in *cache.Inode) {
 	x.Start(Move{Ino: ino, To: x.To, Why: why, Options: x.options}, func(e errno.Code) {
 		switch e {
 		case errno.OK:
-			if x.counts.Pieces++; !isFrag {
+			if x.Counts.Pieces++; !isFrag {
 				p.done++
 			}
 		case errno.EAGAIN:

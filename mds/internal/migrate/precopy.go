@@ -85,7 +85,7 @@ func (x *export) beginPrecopy() errno.Code {
 	p := &x.precopy
 	p.inodes, p.secondPass, p.window, p.lastAnswer = inodes, inodes, x.Delay.Window(x.Env.Now), x.Env.Now
 	for _, dn := range x.bounds {
-		x.announce(x.Table.Get(dn.Ino()))
+		x.announce(x.Subtrees.Get(dn.Ino()))
 	}
 	x.phase, x.Root.Freezing = Recalling, true
 	return errno.OK

@@ -101,7 +101,7 @@ func (x *export) walk() (inodes []*cache.Inode, e errno.Code) {
 		for dn := range d.Ascend {
 			switch {
 			case dn.IsForeignDir():
-				if x.bounds = append(x.bounds, dn); x.Table.Get(dn.Ino()) == nil {
+				if x.bounds = append(x.bounds, dn); x.Subtrees.Get(dn.Ino()) == nil {
 					x.Env.Errorf("%v links to another rank's directory that is not in the subtree table", dn)
 					e = errno.EIO
 				}

@@ -20,7 +20,7 @@ func (m *Migrator) Recall(q *request.Request, dn *cache.Dentry) errno.Code {
 	if e != errno.OK {
 		return e
 	}
-	if !row.Awaited() { // later requests ask again, since this answer may be older than they are
+	if len(row.List) == 0 { // later requests ask again, since this answer may be older than they are
 		m.Peers.Send(row.Rank, 0, &wire.GiveBack{Ino: row.Ino})
 		row.Wait(func() { state.refusal = errno.Code(row.Refusal) })
 	}
@@ -30,7 +30,7 @@ func (m *Migrator) Recall(q *request.Request, dn *cache.Dentry) errno.Code {
 }
 
 func (m *Migrator) onRecallRefused(msg *wire.Kept) {
-	if row := m.Table.Get(msg.Ino); row.Is(record.Exported) {
+	if row := m.Subtrees.Get(msg.Ino); row.Is(record.Exported) {
 		if row.Refusal = msg.Errno; row.Denied { // the obstacle was here, so the request tries again
 			row.Refusal, row.Denied = 0, false
 		}
@@ -41,14 +41,14 @@ func (m *Migrator) onRecallRefused(msg *wire.Kept) {
 
 func (m *Migrator) onRecall(from wire.Rank, ino wire.Ino) {
 	retry := func() { m.onRecall(from, ino) }
-	switch row := m.Table.Get(ino); {
+	switch row := m.Subtrees.Get(ino); {
 	case m.Transactions.AfterLinking(ino, retry):
 	case row == nil || row.Rank != from:
 		m.send(from, &wire.Kept{Ino: ino, Errno: uint32(errno.ESTALE)})
 	case row.Is(record.Importing):
 		row.Wait(retry)
-	case row.Is(record.Imported) && !m.Requests.HasInternal("giveback", ino):
-		m.Requests.Internal("giveback", ino, giveBack{m}).Run()
+	case row.Is(record.Imported) && !m.HasInternal("giveback", ino):
+		m.Internal("giveback", ino, giveBack{m}).Run()
 	}
 }
 
@@ -63,7 +63,7 @@ func (m giveBack) plan(q *request.Request) (e errno.Code) {
 		return e
 	}
 	q.Disown()
-	row := m.Table.Get(q.Ino)
+	row := m.Subtrees.Get(q.Ino)
 	switch d, e := q.Fetch(q.In); {
 	case e != errno.OK:
 		return e
@@ -80,7 +80,7 @@ func (m giveBack) plan(q *request.Request) (e errno.Code) {
 
 // report sends a refusal. If the directory has moved on, its new rank announces that instead.
 func (m giveBack) report(q *request.Request, e errno.Code) errno.Code {
-	if row := m.Table.Get(q.Ino); row != nil && e != errno.OK && e != errno.Parked && e != errno.Redirected {
+	if row := m.Subtrees.Get(q.Ino); row != nil && e != errno.OK && e != errno.Parked && e != errno.Redirected {
 		m.send(row.Rank, &wire.Kept{Ino: q.Ino, Errno: uint32(e)})
 	}
 	return e

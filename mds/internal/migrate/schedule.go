@@ -38,22 +38,19 @@ func (m *Migrator) Run() {
 			x.q.Requeue()
 		}
 	}
-	m.Requests.Settle()
+	m.Settle()
 	for _, x := range m.sorted() {
 		if !x.q.Alive() {
 			x.cancel()
 		}
 	}
-	m.Requests.Settle()
+	m.Settle()
 	for _, in := range m.exported {
 		m.Cache.Forget(in)
 	}
-	callbacks := m.callbacks
-	m.exported, m.callbacks = nil, nil
-	for _, fn := range callbacks {
-		fn()
-	}
-	m.Requests.Settle()
+	m.exported = nil
+	m.callbacks.Wake()
+	m.Settle()
 }
 
 func (x *export) canAdvance() bool {
@@ -61,7 +58,7 @@ func (x *export) canAdvance() bool {
 	case Recalling:
 		return x.Env.Now >= x.deadline() || x.recallIdle()
 	case Flushing:
-		return x.trimDue || x.Env.Now >= x.deadline() || x.trimmed() && x.Table.Acknowledged(x.bounds)
+		return x.trimDue || x.Env.Now >= x.deadline() || x.trimmed() && x.Subtrees.Acknowledged(x.bounds)
 	case Draining:
 		return x.drained()
 	case Trimming:

@@ -10,7 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Reserve implements inonum.Journal.
+// Reserve is the rank's inonum.Journal.
 func (t *Tree) Reserve(end wire.Ino, durable func()) journal.Pos {
 	ent := t.Updates.Begin()
 	ent.InoEnd = end

@@ -12,19 +12,14 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/rstat"
 )
 
-type host struct{ namespace.Host }
-
-func (host) Full() bool                 { return false }
-func (host) Unlinked(_, _ *cache.Inode) {}
-
 func TestUnlinkedFileIsPurgedOnceUnused(t *testing.T) {
 	f := ranktest.New(0)
-	deps := replica.Deps{Env: f.Env, Cache: f.Cache, Subtrees: f.Subtrees, Locator: f.Locator,
+	deps := replica.Deps{Locator: f.Locator,
 		Updates: f.Updates, Peers: f.Peers, Engine: f.Engine, Log: f.Log}
 	replicas := replica.New(deps, f.Sessions.Quiet)
-	tree := &namespace.Tree{Host: host{}, Env: f.Env, Log: f.Log, Cache: f.Cache, Updates: f.Updates, Inos: &f.Inos,
-		Subtrees: f.Subtrees, Replicas: replicas, Stats: rstat.New(deps, &replicas.Rstats, nil, new(int64))}
-	strays := namespace.NewStrays(tree, f.Sessions, purge.IO{Store: f.Store, Report: f.Env})
+	tree := &namespace.Tree{Locator: f.Locator, Log: f.Log, Updates: f.Updates, Inos: &f.Inos,
+		Unlinked: func(_, _ *cache.Inode) {}, Replicas: replicas, Stats: rstat.New(deps, &replicas.Rstats, nil, new(int64))}
+	strays := namespace.NewStrays(tree, f.Sessions, purge.IO{Store: f.Store, Env: f.Env})
 	in := f.Add(f.Root, "f", record.ModeReg)
 	in.Rec.Size = 100
 	in.Pin()
@@ -34,7 +29,7 @@ func TestUnlinkedFileIsPurgedOnceUnused(t *testing.T) {
 	purged := func() bool {
 		strays.Consider(in)
 		for range 2 {
-			strays.Run(f.Env.Now, 0, true)
+			strays.Run(0, true)
 			f.Flush()
 		}
 		return in.Dropped()

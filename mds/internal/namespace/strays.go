@@ -12,20 +12,16 @@ import (
 // rank's next holder delete again what may be gone.
 type Strays struct {
 	*purge.Queue
-	tree            *Tree
-	sessions        *sessions.Table
-	claimed, purged uint64
+	tree     *Tree
+	sessions *sessions.Table
 }
 
 // NewStrays returns an empty queue.
 func NewStrays(tree *Tree, table *sessions.Table, data purge.IO) *Strays {
 	s := &Strays{tree: tree, sessions: table}
-	s.Queue = purge.NewQueue(data, s, &tree.Env.Timers)
+	s.Queue = purge.NewQueue(data, s)
 	return s
 }
-
-// Counts returns how many purges have begun and ended.
-func (s *Strays) Counts() (claimed, purged uint64) { return s.claimed, s.purged }
 
 // Consider is called when in may have lost its last link, cap, lock or pin.
 func (s *Strays) Consider(in *cache.Inode) {
@@ -54,7 +50,7 @@ func (s *Strays) Unused(in *cache.Inode) bool {
 
 func (s *Strays) Claim(in *cache.Inode) uint64 {
 	s.tree.Cache.BeginPurge(in)
-	s.claimed++
+	s.tree.Env.Counts.Strays++
 	return s.Extent(in)
 }
 
@@ -71,7 +67,7 @@ func (s *Strays) Remove(purged []*cache.Inode) {
 		in.Primary().Dir().NotePurged(in.Ino(), in.IsDir() && s.tree.Env.HadOthers())
 		s.tree.RemovePrimary(ent, in)
 		s.tree.Cache.Forget(in)
-		s.purged++
+		s.tree.Env.Counts.Purged++
 	}
 	s.tree.Updates.Submit(ent)
 }

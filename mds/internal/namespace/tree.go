@@ -8,7 +8,6 @@ package namespace
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
-	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
@@ -21,27 +20,19 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Host is the rest of the rank.
-type Host interface {
-	// Full reports whether the OSDs' remaining space is kept for deletions.
-	Full() bool
-	// Unlinked reports that in has lost its last link, which was in dir if that is not nil.
-	Unlinked(in, dir *cache.Inode)
-	// Dissolve removes the fragments of a directory that has no local entry.
-	Dissolve(q *request.Request, dir *cache.Inode) errno.Code
-}
-
 // Tree changes a rank's namespace.
 type Tree struct {
-	Host
-	Env      *env.Env
+	*subtree.Locator
 	Log      *mdlog.Log
-	Cache    *cache.Cache
 	Updates  *update.Journal
 	Inos     *inonum.Table
-	Subtrees *subtree.Table
 	Stats    *rstat.Tracker
 	Replicas *replica.Manager
+
+	// Unlinked reports that in has lost its last link, which was in dir if that is not nil.
+	Unlinked func(in, dir *cache.Inode)
+	// Dissolve removes the fragments of a directory that has no local entry.
+	Dissolve func(q *request.Request, dir *cache.Inode) errno.Code
 }
 
 // Bind links a null dentry to in.
@@ -122,3 +113,6 @@ func (t *Tree) IndexSoon(in *cache.Inode) {
 		t.Cache.WhenIndexed(in.Primary(), func() {})
 	}
 }
+
+// Full reports whether the OSDs' remaining space is kept for deletions.
+func (t *Tree) Full() bool { return t.Log.Full() }

@@ -78,17 +78,6 @@ func (c *Client) Answer(token uint64, errno uint32, res []wire.ObjResult) {
 	}
 }
 
-// ReadKey reads one omap value, which is nil if it is absent.
-func ReadKey(s Store, obj wire.ObjectID, key string, done func(errno uint32, val []byte)) {
-	s.Do(0, obj, []wire.ObjOp{{Kind: wire.ObjOmapGet, Keys: []string{key}}}, func(e uint32, res []wire.ObjResult) {
-		var val []byte
-		if e == 0 && len(res) == 1 && len(res[0].Pairs) == 1 {
-			val = res[0].Pairs[0].Val
-		}
-		done(e, val)
-	})
-}
-
 // ReadKeys reads omap values into got. It repeats the request for those that did not fit an answer.
 func ReadKeys(s Store, o wire.ObjectID, keys []string, got map[string][]byte, then func(errno uint32)) {
 	s.Do(0, o, []wire.ObjOp{{Kind: wire.ObjOmapGet, Keys: keys}}, func(e uint32, res []wire.ObjResult) {

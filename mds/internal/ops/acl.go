@@ -1,7 +1,9 @@
 package ops
 
 import (
+	"cmp"
 	"encoding/binary"
+	"math/bits"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
@@ -19,6 +21,9 @@ const (
 	aclGroup    = 0x08
 	aclMask     = 0x10
 	aclOther    = 0x20
+
+	aclBasic = aclUserObj | aclGroupObj | aclOther
+	aclNamed = aclUser | aclGroup
 )
 
 type aclEntry struct {
@@ -39,29 +44,18 @@ func parseACL(b []byte) acl {
 	}
 	var a acl
 	var seen uint16
-	last := uint16(0)
-	named := false
 	for b = b[4:]; len(b) > 0; b = b[8:] {
 		e := aclEntry{binary.LittleEndian.Uint16(b), binary.LittleEndian.Uint16(b[2:]),
 			binary.LittleEndian.Uint32(b[4:])}
-		switch e.tag {
-		case aclUserObj, aclGroupObj, aclMask, aclOther:
-			if seen&e.tag != 0 {
-				return nil
-			}
-		case aclUser, aclGroup:
-			named = true
-		default:
+		known := bits.OnesCount16(e.tag) == 1 && e.tag <= aclOther
+		repeated := seen&e.tag&^aclNamed != 0
+		if !known || repeated || len(a) > 0 && e.tag < a[len(a)-1].tag || e.perm > 7 {
 			return nil
 		}
-		if e.tag < last || e.perm > 7 {
-			return nil
-		}
-		last = e.tag
 		seen |= e.tag
 		a = append(a, e)
 	}
-	if seen&aclUserObj == 0 || seen&aclGroupObj == 0 || seen&aclOther == 0 || named && seen&aclMask == 0 {
+	if seen&aclBasic != aclBasic || seen&aclNamed != 0 && seen&aclMask == 0 {
 		return nil
 	}
 	return a
@@ -87,12 +81,7 @@ func (a acl) entry(tag uint16) *aclEntry {
 }
 
 // groupClass is the entry that the mode's group bits show: the mask, else the owning group.
-func (a acl) groupClass() *aclEntry {
-	if m := a.entry(aclMask); m != nil {
-		return m
-	}
-	return a.entry(aclGroupObj)
-}
+func (a acl) groupClass() *aclEntry { return cmp.Or(a.entry(aclMask), a.entry(aclGroupObj)) }
 
 // applyToMode is mode with the permissions of an access ACL.
 func (a acl) applyToMode(mode uint32) uint32 {
@@ -103,19 +92,19 @@ func (a acl) applyToMode(mode uint32) uint32 {
 // equalsMode reports whether the ACL says no more than a mode: it need not be stored.
 func (a acl) equalsMode() bool { return len(a) == 3 }
 
-// setMode brings an access ACL in line with a new mode.
-func (a acl) setMode(mode uint32) {
-	a.entry(aclUserObj).perm = uint16(mode >> 6 & 7)
-	a.groupClass().perm = uint16(mode >> 3 & 7)
-	a.entry(aclOther).perm = uint16(mode & 7)
+// store makes a the access ACL of rec, with the permissions of its mode.
+func (a acl) store(rec *record.Inode) {
+	a.entry(aclUserObj).perm = uint16(rec.Mode >> 6 & 7)
+	a.groupClass().perm = uint16(rec.Mode >> 3 & 7)
+	a.entry(aclOther).perm = uint16(rec.Mode & 7)
+	rec.Xattrs = record.SetXattr(rec.Xattrs, record.XattrACLAccess, a.encode())
 }
 
 // chmodACL updates the access ACL, if any, after a change of the mode.
 func chmodACL(rec *record.Inode) {
 	val, _ := rec.Xattr(record.XattrACLAccess)
 	if a := parseACL(val); a != nil {
-		a.setMode(rec.Mode)
-		rec.Xattrs = record.SetXattr(rec.Xattrs, record.XattrACLAccess, a.encode())
+		a.store(rec)
 	}
 }
 
@@ -132,7 +121,6 @@ func inheritACL(rec *record.Inode, dir *cache.Inode, umask uint32) {
 		rec.Xattrs = record.SetXattr(rec.Xattrs, record.XattrACLDefault, val)
 	}
 	if rec.Mode &= a.applyToMode(rec.Mode); !a.equalsMode() {
-		a.setMode(rec.Mode)
-		rec.Xattrs = record.SetXattr(rec.Xattrs, record.XattrACLAccess, a.encode())
+		a.store(rec)
 	}
 }

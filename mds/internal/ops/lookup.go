@@ -44,7 +44,7 @@ func (s *Server) planTarget(q *request.Request) (e errno.Code) {
 	q.Locks.Rd(&dn.Lock[0])
 	switch q.In, q.Far = nil, nil; {
 	case dn.IsForeignFile():
-		q.Far = &wire.Far{Ino: dn.Ino(), Rank: s.Requests.Locator.FileRank(dn), Type: dn.Type()}
+		q.Far = &wire.Far{Ino: dn.Ino(), Rank: s.FileRank(dn), Type: dn.Type()}
 	case dn.IsForeignDir():
 		var row *subtree.Row
 		if row, e = q.SubtreeOf(dn); e == errno.OK {

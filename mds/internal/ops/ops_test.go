@@ -19,14 +19,11 @@ import (
 )
 
 type host struct {
-	namespace.Host
 	Placement
 }
 
-func (host) Full() bool                 { return false }
-func (host) Unlinked(_, _ *cache.Inode) {}
-func (host) Created(*cache.Dentry)      {}
-func (host) Renamed(*cache.Dentry)      {}
+func (host) Created(*cache.Dentry) {}
+func (host) Renamed(*cache.Dentry) {}
 
 type fixture struct {
 	*ranktest.Fixture
@@ -39,12 +36,12 @@ const root = wire.RootIno
 
 func setup(t *testing.T) *fixture {
 	f := ranktest.New(0)
-	deps := replica.Deps{Env: f.Env, Cache: f.Cache, Subtrees: f.Subtrees, Locator: f.Locator,
+	deps := replica.Deps{Locator: f.Locator,
 		Updates: f.Updates, Peers: f.Peers, Engine: f.Engine, Log: f.Log}
 	replicas := replica.New(deps, f.Sessions.Quiet)
-	tree := &namespace.Tree{Host: host{}, Env: f.Env, Log: f.Log, Cache: f.Cache, Updates: f.Updates, Inos: &f.Inos,
-		Subtrees: f.Subtrees, Replicas: replicas, Stats: rstat.New(deps, &replicas.Rstats, nil, new(int64))}
-	data := purge.IO{Store: f.Store, Report: f.Env}
+	tree := &namespace.Tree{Locator: f.Locator, Log: f.Log, Updates: f.Updates, Inos: &f.Inos,
+		Unlinked: func(_, _ *cache.Inode) {}, Replicas: replicas, Stats: rstat.New(deps, &replicas.Rstats, nil, new(int64))}
+	data := purge.IO{Store: f.Store, Env: f.Env}
 	s := &Server{Tree: tree, Strays: namespace.NewStrays(tree, f.Sessions, data), Truncator: purge.NewTruncator(data),
 		Requests: f.Pipeline, Caps: f.Caps, Placement: host{},
 		Layouts: &layout.Policy{Env: tree.Env, Ancestors: &tree.Replicas.Ancestors, Default: wire.PlainLayout(0, 1<<22)}}

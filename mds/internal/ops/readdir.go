@@ -39,13 +39,13 @@ func (s readdir) Plan(q *request.Request) (e errno.Code) {
 		return e
 	}
 	list := request.State[listing](q)
-	if wait := s.Requests.Frags.List(s.Cache.DirOf(q.In), &list.Listing, q.Cookie+1, s.limit(q)); wait != nil {
+	if wait := s.Frags.List(s.Cache.DirOf(q.In), &list.Listing, q.Cookie+1, s.limit(q)); wait != nil {
 		return q.AwaitRead(wait)
 	}
-	if list.Foreign() && list.End() == q.Cookie+1 {
-		return q.RedirectToFrag(q.In.Dir(), list.End())
+	if list.Foreign() && list.End == q.Cookie+1 {
+		return q.RedirectToFrag(q.In.Dir(), list.End)
 	}
-	for _, d := range list.Dirs() {
+	for _, d := range list.Dirs {
 		if e := q.AwaitExport(s.Subtrees.FrozenFrag(d)); e != errno.OK {
 			return e
 		}
@@ -56,7 +56,7 @@ func (s readdir) Plan(q *request.Request) (e errno.Code) {
 	// A walk of a directory that is larger than the cache must not read its inodes one by one.
 	list.prefetched = true
 	var bare []*cache.Dentry
-	for _, dn := range s.Requests.Frags.Entries(&list.Listing, s.limit(q)) {
+	for _, dn := range s.Frags.Entries(&list.Listing, s.limit(q)) {
 		if dn.Kind() == record.Primary && dn.Inode() == nil && !dn.Loading() {
 			bare = append(bare, dn)
 		}
@@ -73,10 +73,10 @@ func (s readdir) Apply(q *request.Request) errno.Code {
 		return q.Park(request.WaitDir)
 	}
 	if list.Foreign() { // the local fragments before it are empty
-		return q.RedirectToFrag(q.In.Dir(), list.End())
+		return q.RedirectToFrag(q.In.Dir(), list.End)
 	}
 	limit, size := s.limit(q), 0
-	dentries := s.Requests.Frags.Entries(list, limit+1)
+	dentries := s.Frags.Entries(list, limit+1)
 	rep := &wire.Reply{Entries: make([]wire.DirEntry, 0, min(limit, len(dentries)))}
 	q.DependOn(&q.In.Stamp, &q.In.ContentsStamp) // which covers the removed entries
 	for q.Listed = 0; q.Listed < cap(rep.Entries) && size <= maxReaddirBytes; q.Listed++ {
@@ -86,7 +86,7 @@ func (s readdir) Apply(q *request.Request) errno.Code {
 	if s.Subtrees.FragRow(q.In) == nil { // clients have no caps on a fragment
 		rep.Dir = q.Stat(q.In)
 	}
-	rep.End = list.Last() && q.Listed == len(dentries)
+	rep.End = list.Last && q.Listed == len(dentries)
 	rep.Complete = rep.End && q.Cookie == 0 // otherwise only the client knows if it held Fs throughout
 	return q.Reply(rep)
 }

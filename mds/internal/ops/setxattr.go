@@ -10,12 +10,6 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Flags of setxattr, as on Linux.
-const (
-	xattrCreate  = 1
-	xattrReplace = 2
-)
-
 // setxattr is also rmxattr.
 type setxattr struct{ *Server }
 
@@ -76,11 +70,11 @@ func (s setxattr) Apply(q *request.Request) errno.Code {
 	switch {
 	case remove && !exists && isACL(q.Xname):
 		return q.ReplyInode(q.In)
-	case !exists && (remove || q.OpenFlags&xattrReplace != 0):
+	case !exists && (remove || q.OpenFlags&record.XattrReplace != 0):
 		return errno.ENODATA
 	case remove:
 		list = record.DropXattr(list, q.Xname)
-	case exists && q.OpenFlags&xattrCreate != 0:
+	case exists && q.OpenFlags&record.XattrCreate != 0:
 		return errno.EEXIST
 	default:
 		list = record.SetXattr(list, q.Xname, q.Xval)

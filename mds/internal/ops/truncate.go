@@ -53,16 +53,10 @@ func (s *Server) Truncating(recovering bool) (list []*cache.Inode) {
 // RedoTruncations finishes the replayed ones before any client may use the files, and calls done.
 func (s *Server) RedoTruncations(done func()) {
 	files := s.Truncating(true)
-	left := len(files) + 1
-	step := func() {
-		if left--; left == 0 {
-			done()
-		}
-	}
+	ended := waits.Countdown(len(files), done)
 	for _, in := range files {
-		s.removeData(in, step)
+		s.removeData(in, ended)
 	}
-	step()
 }
 
 // Holder names the OSDs if o holds its locks for a truncation.

@@ -27,7 +27,6 @@ func ShowEphemeralPin(name string) func(*cache.Inode) string {
 type SetPin struct {
 	*Placer
 	Exporter *migrate.Migrator
-	Full     func() bool
 }
 
 func parsePin(q *request.Request) (rank wire.Rank, valid bool) {
@@ -40,7 +39,7 @@ func parsePin(q *request.Request) (rank wire.Rank, valid bool) {
 
 func (p SetPin) Plan(q *request.Request) (e errno.Code) {
 	to, valid := parsePin(q)
-	imported, patient := p.Table.Get(q.Ino), migrate.Options{Patient: true}
+	imported, patient := p.Subtrees.Get(q.Ino), migrate.Options{Patient: true}
 	q.Disown()
 	switch q.In, e = q.Inode(q.Ino); {
 	case e != errno.OK:
@@ -55,7 +54,7 @@ func (p SetPin) Plan(q *request.Request) (e errno.Code) {
 		p.Exporter.Cancel(q) // it was returning to its dentry, which has come here meanwhile
 		p.lockPolicy(q)
 		return errno.OK
-	case p.Full():
+	case p.Log.Full():
 		return errno.ENOSPC
 	case imported != nil: // it returns first, and the client repeats the request there
 		return p.Exporter.Plan(q, imported.Rank, 0, patient)
@@ -64,7 +63,7 @@ func (p SetPin) Plan(q *request.Request) (e errno.Code) {
 }
 
 func (p SetPin) Apply(q *request.Request) errno.Code {
-	in, importer, returning := q.In, p.Exporter.Target(q), p.Table.Get(q.Ino) != nil
+	in, importer, returning := q.In, p.Exporter.Target(q), p.Subtrees.Get(q.Ino) != nil
 	q.DependOn(&in.Stamp)
 	if importer == wire.NoRank {
 		to, _ := parsePin(q)
@@ -101,7 +100,6 @@ func (p *Placer) commit(q *request.Request) {
 // SetEphemeralPin is the operation that sets DistributedXattr or RandomXattr.
 type SetEphemeralPin struct {
 	*Placer
-	Full  func() bool
 	Reply func(*request.Request) errno.Code // once the ranks with fragments have the change
 }
 
@@ -127,7 +125,7 @@ func (p SetEphemeralPin) Plan(q *request.Request) (e errno.Code) {
 		return errno.ENOTDIR
 	case invalid != errno.OK:
 		return invalid
-	case p.Full():
+	case p.Log.Full():
 		return errno.ENOSPC
 	}
 	p.lockPolicy(q)

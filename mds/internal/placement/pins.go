@@ -1,10 +1,14 @@
+// Package placement implements export pins and ephemeral pins. It migrates the directories that are
+// at the wrong rank, one at a time (docs/internals/balancer.md).
 package placement
 
 import (
 	"fmt"
+	"strconv"
 
 	"github.com/capstan-fs/capstan/mds/internal/ancestry"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/load"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/wire"
@@ -74,13 +78,13 @@ func (p *Placer) Target(parent *cache.Inode, ino wire.Ino) (to wire.Rank, why st
 func (p *Placer) pinnedElsewhere(in *cache.Inode) bool {
 	to := pinOf(in)
 	return to >= 0 && to != p.Env.Rank && p.Env.Several() && uint32(to) < p.Env.FSMap.MaxRanks &&
-		in.Primary() != nil && !in.IsStray() && p.Table.Get(in.Ino()) == nil
+		in.Primary() != nil && !in.IsStray() && p.Subtrees.Get(in.Ino()) == nil
 }
 
 // Holds names the pin that keeps a directory at this rank, or returns "".
 func (p *Placer) Holds(in *cache.Inode) (why string) {
 	for at := in; at != nil && why == ""; at = at.Parent() {
-		if isRoot := p.Table.Get(at.Ino()) != nil; isRoot && has(at, placedXattr) {
+		if isRoot := p.Subtrees.Get(at.Ino()) != nil; isRoot && has(at, placedXattr) {
 			why = "an ephemeral pin placed it there"
 		} else if !isRoot && at.Parent() != nil && !at.Parent().IsSystem() {
 			_, why, _ = p.Target(at.Parent(), at.Ino())
@@ -94,4 +98,22 @@ func (p *Placer) Holds(in *cache.Inode) (why string) {
 		}
 	}
 	return why
+}
+
+// RankFor picks one of n ranks by rendezvous hashing: a new rank takes its share from all others,
+// and nothing moves between those.
+func RankFor(ino wire.Ino, n uint32) (best wire.Rank) {
+	most := uint64(0)
+	for i := range n {
+		if h := load.Mix(uint64(ino) ^ load.Mix(uint64(i)+1)); h > most {
+			most, best = h, wire.Rank(i)
+		}
+	}
+	return best
+}
+
+// Drawn reports whether a random pin of probability p selects a new directory.
+func Drawn(ino wire.Ino, p []byte) bool {
+	x, err := strconv.ParseFloat(string(p), 64)
+	return err == nil && float64(load.Mix(uint64(ino)^0x72616e646f6d)>>11)/(1<<53) < x
 }

@@ -136,7 +136,7 @@ func (p *Placer) scanAll() {
 	for _, ino := range slices.Sorted(maps.Keys(p.ephemeral)) {
 		p.ScanAt(ino, p.Env.Now)
 	}
-	for _, row := range p.Table.Sorted() {
+	for _, row := range p.Subtrees.Sorted() {
 		if row.Is(record.Exported) && row.Named {
 			p.ScanAt(row.Parent, p.Env.Now)
 		}
@@ -184,7 +184,7 @@ func (p *Placer) scanDirfrag(d *cache.Dir) {
 // own rank knows whether a pin or the balancer has exported it.
 func (p *Placer) misplaced(dn *cache.Dentry) bool {
 	to, _, known := p.Target(dn.Parent(), dn.Ino())
-	switch row := p.Table.Get(dn.Ino()); {
+	switch row := p.Subtrees.Get(dn.Ino()); {
 	case dn.Inode() != nil && pinOf(dn.Inode()) != wire.NoRank:
 		return p.pinnedElsewhere(dn.Inode())
 	case !known:
@@ -220,7 +220,7 @@ func (p *Placer) place(d Dentry) {
 	case why == "":
 		to, why = p.Env.Rank, "no ephemeral pin places it any more"
 	}
-	mv, row := migrate.Move{Ino: dn.Ino(), To: to, Why: why}, p.Table.Get(dn.Ino())
+	mv, row := migrate.Move{Ino: dn.Ino(), To: to, Why: why}, p.Subtrees.Get(dn.Ino())
 	switch foreign := dn.IsForeignDir(); {
 	case foreign && (!row.Is(record.Exported) || row.Rank == to), !foreign && to == p.Env.Rank:
 	case foreign && !p.Env.PeerActive(row.Rank): // the queue does not wait for a failover
@@ -229,9 +229,9 @@ func (p *Placer) place(d Dentry) {
 		p.Begin(mv.Ino, p.Env.Now)
 		p.Requested(d, row.Rank)
 		p.Peers.Send(row.Rank, 0, &wire.MoveDir{Ino: mv.Ino, To: to, Why: why, Rule: true})
-	case p.Table.Len() >= maxRows:
+	case p.Subtrees.Len() >= maxRows:
 		p.Env.Warnf("%s/%s stays: %d directories are at other ranks already, which is all that ephemeral pins "+
-			"may give away", p.Ancestors.Path(parent), d.Name, p.Table.Len())
+			"may give away", p.Ancestors.Path(parent), d.Name, p.Subtrees.Len())
 	default:
 		p.Begin(mv.Ino, p.Env.Now)
 		p.Cache.OpenIn(dn.Dir(), mv.Ino, d.Name, func() { p.export(d.Parent, p.Cache.Inode(mv.Ino), mv) })
@@ -269,7 +269,7 @@ func (p *Placer) Handle(from wire.Rank, msg wire.Message) bool {
 	}
 	answer := func(e errno.Code) { p.Peers.Send(from, p.Log.End(), &wire.MoveEnded{Ino: m.Ino, Errno: uint32(e)}) }
 	p.Open(m.Ino, func(in *cache.Inode) {
-		switch row := p.Table.Get(m.Ino); {
+		switch row := p.Subtrees.Get(m.Ino); {
 		case in == nil:
 			answer(errno.ESTALE)
 		case pinOf(in) != wire.NoRank || row == nil || row.Rank != from || !has(in, placedXattr) && m.To == from:

@@ -26,7 +26,7 @@ func (r *recorder) Start(mv migrate.Move, done func(errno.Code)) {
 func setup() (*ranktest.Fixture, *Placer, *recorder) {
 	f, rec := ranktest.New(0), &recorder{}
 	f.SetRanks(3)
-	replicas := replica.New(replica.Deps{Env: f.Env, Cache: f.Cache, Subtrees: f.Subtrees}, f.Sessions.Quiet)
+	replicas := replica.New(replica.Deps{Locator: f.Locator}, f.Sessions.Quiet)
 	return f, New(Deps{Locator: f.Locator, Updates: f.Updates, Ancestors: &replicas.Ancestors, Migrator: rec}), rec
 }
 

@@ -6,9 +6,9 @@ import (
 
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/record"
-	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -24,7 +24,7 @@ type fixture struct {
 
 func setup(t *testing.T) (*fixture, IO) {
 	f := &fixture{t: t, sizes: map[wire.ObjectID]uint64{}}
-	return f, IO{f, f}
+	return f, IO{f, &env.Env{Now: 1, Exit: func(err error) { f.err = err }}}
 }
 
 func (f *fixture) write(ino wire.Ino, size uint64) *cache.Inode {
@@ -65,8 +65,6 @@ func (f *fixture) settle(run func()) {
 	}
 }
 
-func (f *fixture) Debugf(string, ...any)                           {}
-func (f *fixture) Fail(err error)                                  { f.err = err }
 func (f *fixture) Unused(x *cache.Inode) bool                      { return !x.Purging }
 func (f *fixture) DropContents(*cache.Inode) (wire.ObjectID, bool) { return wire.ObjectID{}, true }
 
@@ -83,13 +81,13 @@ func (f *fixture) Remove(purged []*cache.Inode) {
 
 func TestLargeFileDelaysNoOtherAndOpenFileStays(t *testing.T) {
 	f, io := setup(t)
-	q := NewQueue(io, f, &timer.Queue{})
+	q := NewQueue(io, f)
 	large, small, open := f.write(1, 20_000), f.write(2, 25), f.write(3, 5)
 	open.Purging = true
 	for _, x := range []*cache.Inode{large, small, small, open} {
 		q.Consider(x)
 	}
-	f.settle(func() { q.Run(1, 0, true) })
+	f.settle(func() { q.Run(0, true) })
 	if !slices.Equal(f.removed, []wire.Ino{2, 1}) || len(f.sizes) != 1 || q.Busy() {
 		t.Errorf("removed %v, %d objects left", f.removed, len(f.sizes))
 	}
@@ -97,14 +95,15 @@ func TestLargeFileDelaysNoOtherAndOpenFileStays(t *testing.T) {
 
 func TestHoldSparesNewFilesAndIsNotExtended(t *testing.T) {
 	f, io := setup(t)
-	var ticks timer.Queue
-	q := NewQueue(io, f, &ticks)
+	ticks := &io.Env.Timers
+	q := NewQueue(io, f)
 	q.Hold(100, 5)
 	q.Consider(f.write(4, 1))
 	q.Consider(f.write(5, 1))
-	f.settle(func() { q.Run(1, 6, true) })
+	f.settle(func() { q.Run(6, true) })
 	q.Hold(200, 6)
-	f.settle(func() { q.Run(ticks.Next(), 6, true) })
+	io.Env.Now = ticks.Next()
+	f.settle(func() { q.Run(6, true) })
 	if !slices.Equal(f.removed, []wire.Ino{5, 4}) || ticks.Next() != 0 {
 		t.Errorf("removed %v, next tick at %d", f.removed, ticks.Next())
 	}
@@ -112,10 +111,10 @@ func TestHoldSparesNewFilesAndIsNotExtended(t *testing.T) {
 
 func TestFailedDeletionKeepsTheStray(t *testing.T) {
 	f, io := setup(t)
-	q := NewQueue(io, f, &timer.Queue{})
+	q := NewQueue(io, f)
 	f.errno = 5
 	q.Consider(f.write(1, 1))
-	if f.settle(func() { q.Run(1, 0, true) }); f.err == nil || len(f.removed) > 0 {
+	if f.settle(func() { q.Run(0, true) }); f.err == nil || len(f.removed) > 0 {
 		t.Errorf("removed %v, error %v", f.removed, f.err)
 	}
 }
@@ -125,7 +124,7 @@ func TestTruncationWaitsForItsIntentAndProbeFindsTheEnd(t *testing.T) {
 	x, tr := f.write(1, 1000), NewTruncator(io)
 	x.Rec.Size = 25
 	var size uint64
-	tr.Start(x, 1000, func() { io.ProbeSize(Layout{Ino: 1, Data: wire.PlainLayout(0, 10)}, 2000, func(n uint64) { size = n }) })
+	tr.Start(x, 1000, func() { io.ProbeSize(f.write(1, 0), 2000, func(n uint64) { size = n }) })
 	if f.settle(func() { tr.Run(6) }); tr.Len() == 0 {
 		t.Error("done before the intent is durable")
 	}

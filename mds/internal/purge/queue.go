@@ -32,12 +32,10 @@ type Host interface {
 
 // Queue deletes the objects of strays. It holds cached inodes only.
 type Queue struct {
-	io     IO
-	host   Host
-	timers *timer.Queue
-
+	io         IO
+	host       Host
 	candidates []*cache.Inode
-	jobs       []*job // they take turns, so that a large file delays no other
+	jobs       []*walk // they take turns, so that a large file delays no other
 	inFlight   int
 	purged     []*cache.Inode // their entry is due
 
@@ -47,11 +45,6 @@ type Queue struct {
 	release   timer.Timer
 }
 
-type job struct {
-	file *cache.Inode
-	walk
-}
-
 // heldStray has its own deadline, or a rank that imports often would never free any space.
 type heldStray struct {
 	file  *cache.Inode
@@ -59,9 +52,7 @@ type heldStray struct {
 }
 
 // NewQueue returns an empty queue.
-func NewQueue(io IO, host Host, timers *timer.Queue) *Queue {
-	return &Queue{io: io, host: host, timers: timers}
-}
+func NewQueue(io IO, host Host) *Queue { return &Queue{io: io, host: host} }
 
 // Consider makes the next Run purge f if it is unused by then.
 func (q *Queue) Consider(f *cache.Inode) { q.candidates = append(q.candidates, f) }
@@ -77,8 +68,8 @@ func (q *Queue) HeldUntil() int64 { return q.holdUntil }
 func (q *Queue) Busy() bool { return len(q.jobs)+q.inFlight > 0 }
 
 // Run starts and continues deletions at the end of a step.
-func (q *Queue) Run(now int64, nextIno wire.Ino, journalIdle bool) {
-	q.admit(now, nextIno)
+func (q *Queue) Run(nextIno wire.Ino, journalIdle bool) {
+	q.admit(q.io.Env.Now, nextIno)
 	for len(q.jobs) > 0 && q.inFlight < MaxInFlight {
 		j := q.jobs[0]
 		obj, ready := q.host.DropContents(j.file)
@@ -101,7 +92,7 @@ func (q *Queue) Run(now int64, nextIno wire.Ino, journalIdle bool) {
 
 func (q *Queue) admit(now int64, nextIno wire.Ino) {
 	for _, f := range q.candidates {
-		if ino := LayoutOf(f).Ino; ino >= q.localFrom && ino < nextIno || now >= q.holdUntil {
+		if ino := f.Ino(); ino >= q.localFrom && ino < nextIno || now >= q.holdUntil {
 			q.start(f)
 		} else if q.host.Unused(f) {
 			q.held = append(q.held, heldStray{f, q.holdUntil})
@@ -111,27 +102,27 @@ func (q *Queue) admit(now int64, nextIno wire.Ino) {
 	for len(q.held) > 0 && now >= min(q.held[0].until, q.holdUntil) {
 		q.start(q.held[0].file)
 		q.held[0], q.held = heldStray{}, q.held[1:]
-		q.timers.Stop(&q.release)
+		q.io.Env.Timers.Stop(&q.release)
 	}
 	if len(q.held) > 0 {
-		q.timers.Set(&q.release, q.held[0].until)
+		q.io.Env.Timers.Set(&q.release, q.held[0].until)
 	}
 }
 
 func (q *Queue) start(f *cache.Inode) {
 	if q.host.Unused(f) {
-		q.jobs = append(q.jobs, &job{f, LayoutOf(f).walk(0, q.host.Claim(f))})
+		q.jobs = append(q.jobs, newWalk(f, 0, q.host.Claim(f)))
 	}
 }
 
 // takeTurn starts one operation of j.
-func (q *Queue) takeTurn(j *job) {
+func (q *Queue) takeTurn(j *walk) {
 	switch index, ok := j.take(); {
 	case ok:
-		q.remove(j, LayoutOf(j.file).object(index))
+		q.remove(j, j.object(index))
 	case !j.done():
 		q.inFlight++
-		q.io.list(LayoutOf(j.file), &j.walk, func() {
+		q.io.list(j, func() {
 			q.inFlight--
 			q.requeue(j)
 		})
@@ -140,7 +131,7 @@ func (q *Queue) takeTurn(j *job) {
 	q.requeue(j)
 }
 
-func (q *Queue) requeue(j *job) {
+func (q *Queue) requeue(j *walk) {
 	if !j.done() {
 		q.jobs = append(q.jobs, j)
 	} else if j.inFlight == 0 {
@@ -148,14 +139,14 @@ func (q *Queue) requeue(j *job) {
 	}
 }
 
-func (q *Queue) remove(j *job, obj wire.ObjectID) {
+func (q *Queue) remove(j *walk, obj wire.ObjectID) {
 	q.inFlight++
 	j.inFlight++
-	q.io.Store.Do(LayoutOf(j.file).Stamp, obj, []wire.ObjOp{{Kind: wire.ObjRemove}}, func(e uint32, _ []wire.ObjResult) {
+	q.io.Store.Do(j.file.Stamp.Pos(), obj, []wire.ObjOp{{Kind: wire.ObjRemove}}, func(e uint32, _ []wire.ObjResult) {
 		q.inFlight--
 		j.inFlight--
 		if e != 0 && e != objio.NotFound {
-			q.io.Report.Fail(fmt.Errorf("mds: purge %v: errno %d", obj, e))
+			q.io.Env.Fail(fmt.Errorf("mds: purge %v: errno %d", obj, e))
 		} else if j.done() {
 			q.requeue(j)
 		}

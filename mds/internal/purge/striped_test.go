@@ -20,7 +20,8 @@ func TestStripedFileIsCutAndProbedAtEverySize(t *testing.T) {
 		file.Rec.Size = size
 		var probed, left uint64
 		tr.Start(file, written, func() {
-			io.ProbeSize(Layout{Ino: 1, Data: layout, Size: size / 2}, 90, func(n uint64) { probed = n })
+			file.Rec.Size = size / 2
+			io.ProbeSize(file, 90, func(n uint64) { probed = n })
 		})
 		f.settle(func() { tr.Run(7) })
 		for _, n := range f.sizes {

@@ -18,7 +18,7 @@ type Truncator struct {
 }
 
 type truncation struct {
-	job
+	*walk
 	intent journal.Pos
 	then   func()
 }
@@ -28,8 +28,7 @@ func NewTruncator(io IO) *Truncator { return &Truncator{io: io} }
 
 // Start truncates f, whose last update journaled the intent and which has no data past oldEnd.
 func (t *Truncator) Start(f *cache.Inode, oldEnd uint64, done func()) {
-	l := LayoutOf(f)
-	t.jobs = append(t.jobs, &truncation{job{f, l.walk(l.Size, oldEnd)}, l.Stamp, done})
+	t.jobs = append(t.jobs, &truncation{newWalk(f, f.Rec.Size, oldEnd), f.Stamp.Pos(), done})
 }
 
 // Len counts the truncations in progress.
@@ -48,7 +47,7 @@ func (t *Truncator) Run(durable journal.Pos) {
 	jobs := t.jobs
 	t.jobs = nil
 	for _, j := range jobs {
-		finished := t.io.advance(LayoutOf(j.file), &j.walk, truncateFlight, func(i uint64) { t.cut(j, i) }, func() {})
+		finished := t.io.advance(j.walk, truncateFlight, func(i uint64) { t.cut(j, i) }, func() {})
 		// Even without objects the intent must be durable. Otherwise the client could replay the
 		// request and truncate what was written since.
 		if finished && durable >= j.intent {
@@ -61,16 +60,15 @@ func (t *Truncator) Run(durable journal.Pos) {
 
 // cut removes one object, or shortens one that the file still reaches.
 func (t *Truncator) cut(j *truncation, index uint64) {
-	l := LayoutOf(j.file)
-	obj, ops := l.object(index), []wire.ObjOp{{Kind: wire.ObjRemove}}
-	if keep := l.Data.Below(index, l.Size); keep > 0 {
+	obj, ops := j.object(index), []wire.ObjOp{{Kind: wire.ObjRemove}}
+	if keep := j.layout.Below(index, j.file.Rec.Size); keep > 0 {
 		// A truncate alone would create an absent object. The stat fails first.
 		ops = []wire.ObjOp{{Kind: wire.ObjStat}, {Kind: wire.ObjTruncate, Off: keep}}
 	}
-	t.io.Store.Do(l.Stamp, obj, ops, func(e uint32, _ []wire.ObjResult) {
+	t.io.Store.Do(j.file.Stamp.Pos(), obj, ops, func(e uint32, _ []wire.ObjResult) {
 		j.inFlight--
 		if e != 0 && e != objio.NotFound {
-			t.io.Report.Fail(fmt.Errorf("mds: truncate %v: errno %d", obj, e))
+			t.io.Env.Fail(fmt.Errorf("mds: truncate %v: errno %d", obj, e))
 		}
 	})
 }

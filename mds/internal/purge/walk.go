@@ -6,8 +6,8 @@
 package purge
 
 import (
-	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -18,50 +18,34 @@ const (
 	probeFlight = 64   // stats in flight for one size probe
 )
 
-// Layout is the current state of a file.
-type Layout struct {
-	Ino   wire.Ino
-	Data  wire.Layout // zero unless it is a regular file
-	Size  uint64
-	Stamp journal.Pos // of its last update, which deletions wait for (ES3)
-}
-
-// LayoutOf returns the current layout of in.
-func LayoutOf(in *cache.Inode) Layout {
-	l := Layout{Ino: in.Ino(), Size: in.Rec.Size, Stamp: in.Stamp.Pos()}
-	if in.IsReg() {
-		l.Data = in.Rec.Layout()
-	}
-	return l
-}
-
-func (l Layout) object(index uint64) wire.ObjectID { return wire.DataObject(l.Data.Pool, l.Ino, index) }
-
-// Reporter is the rank's log.
-type Reporter interface {
-	Debugf(format string, args ...any)
-	// Fail stops the rank.
-	Fail(err error)
-}
-
 // IO is how the package reaches the OSDs.
 type IO struct {
-	Store  objio.Store
-	Report Reporter
+	Store objio.Store
+	Env   *env.Env
 }
 
 // walk yields the indexes of a file's objects that may exist in a range. It lists a long range at
 // the OSDs, so its cost follows the file's data and not its length.
 type walk struct {
-	next, end uint64   // not listed yet
-	listed    []uint64 // listed and not yet taken
+	file      *cache.Inode
+	layout    wire.Layout // zero unless it is a regular file
+	next, end uint64      // not listed yet
+	listed    []uint64    // listed and not yet taken
 	listing   bool
 	inFlight  int // operations on objects that were taken
 }
 
-func (l Layout) walk(fromByte, toByte uint64) walk {
-	next, end := l.Data.Objects(fromByte, toByte)
-	return walk{next: next, end: end}
+func newWalk(f *cache.Inode, fromByte, toByte uint64) *walk {
+	w := &walk{file: f}
+	if f.IsReg() {
+		w.layout = f.Rec.Layout()
+	}
+	w.next, w.end = w.layout.Objects(fromByte, toByte)
+	return w
+}
+
+func (w *walk) object(index uint64) wire.ObjectID {
+	return wire.DataObject(w.layout.Pool, w.file.Ino(), index)
 }
 
 // take returns the next index. If there is none and the walk is not done, it needs a listing.
@@ -80,9 +64,9 @@ func (w *walk) take() (index uint64, ok bool) {
 func (w *walk) done() bool { return len(w.listed) == 0 && w.next >= w.end }
 
 // list fetches the next indexes of w and then calls resume.
-func (io IO) list(l Layout, w *walk, resume func()) {
+func (io IO) list(w *walk, resume func()) {
 	w.listing = true
-	first := l.object(w.next)
+	first := w.object(w.next)
 	io.Store.Do(0, first, wire.ListObjects(w.next, w.end, wire.MaxListed), func(e uint32, res []wire.ObjResult) {
 		w.listing = false
 		if l, err := wire.DecodeListing(res, w.next, w.end); e == 0 && err == nil {
@@ -91,7 +75,7 @@ func (io IO) list(l Layout, w *walk, resume func()) {
 			}
 			w.next = l.Next
 		} else { // an OSD of an earlier release cannot list
-			io.Report.Debugf("list from %v: errno %d, %v: visiting every object", first, e, err)
+			io.Env.Debugf("list from %v: errno %d, %v: visiting every object", first, e, err)
 			for stop := min(w.end, w.next+BlindWalk); w.next < stop; w.next++ {
 				w.listed = append(w.listed, w.next)
 			}
@@ -102,33 +86,33 @@ func (io IO) list(l Layout, w *walk, resume func()) {
 
 // advance visits objects until limit are in flight, and reports whether the walk has finished. If
 // it needs a listing, it calls resume when that has arrived.
-func (io IO) advance(l Layout, w *walk, limit int, visit func(index uint64), resume func()) bool {
+func (io IO) advance(w *walk, limit int, visit func(index uint64), resume func()) bool {
 	for !w.done() && !w.listing && w.inFlight < limit {
 		if index, ok := w.take(); ok {
 			w.inFlight++
 			visit(index)
 		} else {
-			io.list(l, w, resume)
+			io.list(w, resume)
 		}
 	}
 	return w.inFlight == 0 && w.done()
 }
 
 // ProbeSize finds the size of a file whose writer vanished and could write up to limit (R1).
-func (io IO) ProbeSize(l Layout, limit uint64, done func(size uint64)) {
-	w, size := l.walk(l.Size, limit), l.Size
+func (io IO) ProbeSize(f *cache.Inode, limit uint64, done func(size uint64)) {
+	w, size := newWalk(f, f.Rec.Size, limit), f.Rec.Size
 	var next func()
 	stat := func(i uint64) {
-		io.Store.Do(0, l.object(i), []wire.ObjOp{{Kind: wire.ObjStat}}, func(e uint32, res []wire.ObjResult) {
+		io.Store.Do(0, w.object(i), []wire.ObjOp{{Kind: wire.ObjStat}}, func(e uint32, res []wire.ObjResult) {
 			if e == 0 && len(res) > 0 && res[0].Size > 0 {
-				size = max(size, l.Data.FileEnd(i, res[0].Size))
+				size = max(size, w.layout.FileEnd(i, res[0].Size))
 			}
 			w.inFlight--
 			next()
 		})
 	}
 	next = func() {
-		if io.advance(l, &w, probeFlight, stat, next) {
+		if io.advance(w, probeFlight, stat, next) {
 			done(size)
 		}
 	}

@@ -8,14 +8,9 @@ import (
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
-)
-
-// Flags of setxattr.
-const (
-	xattrCreate  = 1
-	xattrReplace = 2
 )
 
 var limitSyntax = regexp.MustCompile(`^\s*(\d+)(?:([KMGTPE])I?B?|B)?[\s\x00]*$`)
@@ -71,9 +66,9 @@ func (s *Service) applyLimit(q *request.Request) errno.Code {
 		n = 0
 	case !valid:
 		return errno.EINVAL
-	case q.OpenFlags&xattrCreate != 0 && *part != 0:
+	case q.OpenFlags&record.XattrCreate != 0 && *part != 0:
 		return errno.EEXIST
-	case q.OpenFlags&xattrReplace != 0 && limit.IsZero():
+	case q.OpenFlags&record.XattrReplace != 0 && limit.IsZero():
 		return errno.ENODATA
 	}
 	if *part != n {
@@ -89,6 +84,5 @@ func (s *Service) applyLimit(q *request.Request) errno.Code {
 		s.NotifyClients()
 		s.PeerUp(0)
 	}
-	q.ReplyInode(q.In)
-	return errno.OK
+	return q.ReplyInode(q.In)
 }

@@ -39,7 +39,7 @@ func (s *Service) Plan(q *request.Request) (e errno.Code) {
 		p.asked, p.arrived = true, s.Env.LastID()
 		if q.Quota.Usage {
 			wake := q.Waker()
-			s.Stats.Read(q.Ino, func() {
+			s.ReadStats(q.Ino, func() {
 				p.hasUsage = true
 				wake()
 			})
@@ -63,8 +63,7 @@ func (s *Service) Apply(q *request.Request) (e errno.Code) {
 		}
 	}
 	q.DependOn(&q.In.Stamp)
-	q.Reply(&wire.Reply{Tid: q.Tid, Quota: m})
-	return errno.OK
+	return q.Reply(&wire.Reply{Tid: q.Tid, Quota: m})
 }
 
 func (s *Service) grant(q *request.Request, need wire.QuotaAmount) (wire.QuotaAmount, errno.Code) {
@@ -84,7 +83,7 @@ func (s *Service) grant(q *request.Request, need wire.QuotaAmount) (wire.QuotaAm
 		}
 		s.recall(a)
 	}
-	a.waiters = append(a.waiters, q.Waker())
+	a.waiters.Wait(q.Waker())
 	return wire.QuotaAmount{}, q.Park(Wait)
 }
 

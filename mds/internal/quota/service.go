@@ -14,6 +14,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/mds/internal/update"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -25,14 +26,12 @@ const (
 
 // Deps are the components that a Service uses.
 type Deps struct {
-	Env      *env.Env
-	Sessions *sessions.Table
-	Subtrees *subtree.Table
-	Peers    *output.Peers
-	Updates  *update.Journal
-	Stats    interface {
-		Read(dir wire.Ino, done func()) *rstat.Task
-	}
+	Env       *env.Env
+	Sessions  *sessions.Table
+	Subtrees  *subtree.Table
+	Peers     *output.Peers
+	Updates   *update.Journal
+	ReadStats func(dir wire.Ino, done func()) *rstat.Task
 }
 
 // Service keeps an account for each of the rank's quotas that is in use.
@@ -59,7 +58,7 @@ type account struct {
 	phase    phase
 	seq      uint64 // of the last recall
 	deadline int64  // of the recall; after the read, when the account is idle
-	waiters  []func()
+	waiters  waits.List
 }
 
 // New returns a service without accounts.
@@ -127,33 +126,23 @@ func (s *Service) readIfReleased(a *account) {
 func (s *Service) readUsage(a *account, rereads int) {
 	seq, late := a.seq, s.Env.Now+rstat.TimeoutNs*3/4
 	a.phase = reading
-	s.Stats.Read(a.dir.Ino(), func() {
+	s.ReadStats(a.dir.Ino(), func() {
 		switch {
 		case a.seq != seq:
 		case s.Env.Now >= late && rereads > 0:
 			s.readUsage(a, rereads-1)
 		default:
 			a.phase, a.deadline = read, s.Env.Now+idleNs
-			a.wake()
+			a.waiters.Wake()
 		}
 	})
 }
 
-func (a *account) wake() {
-	for _, wake := range a.waiters {
-		wake()
-	}
-	a.waiters = nil
-}
-
 // Run repeats recalls, and closes the accounts that are idle or whose directory has left.
 func (s *Service) Run() {
-	if s.timer.Due(s.Env.Now) {
-		s.sweep()
+	if !s.timer.Due(s.Env.Now) {
+		return
 	}
-}
-
-func (s *Service) sweep() {
 	var next int64
 	for _, ino := range slices.Sorted(maps.Keys(s.accounts)) {
 		a := s.accounts[ino]
@@ -164,7 +153,7 @@ func (s *Service) sweep() {
 			a.recall()
 			a.seq = 0
 			s.sendRecalls(a)
-			a.wake()
+			a.waiters.Wake()
 		case resting && !idle:
 			next = timer.Earliest(next, a.deadline)
 		default:

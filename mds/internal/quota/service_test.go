@@ -28,7 +28,7 @@ func (*fixture) Read(_ wire.Ino, done func()) *rstat.Task {
 func newFixture(t *testing.T) *fixture {
 	f := &fixture{Fixture: ranktest.New(0)}
 	f.Sessions.Times.Revoke = 10e9
-	f.service = New(Deps{Env: f.Env, Sessions: f.Sessions, Subtrees: f.Subtrees, Stats: f})
+	f.service = New(Deps{Env: f.Env, Sessions: f.Sessions, Subtrees: f.Subtrees, ReadStats: f.Read})
 	f.Register(wire.OpQuota, f.service)
 	f.dir, f.holder = f.Add(f.Root, "d", record.ModeDir), f.Client(1)
 	f.dir.Rec.SetLimits(bytes(100))

@@ -4,6 +4,7 @@ package ranktest
 
 import (
 	"cmp"
+	"fmt"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
@@ -47,8 +48,8 @@ func New(rank wire.Rank) *Fixture {
 	f := &Fixture{}
 	e := &env.Env{Rank: rank, Now: 1, State: clustermap.RankActive, Exit: func(err error) { panic(err) }}
 	h := host{f: f}
-	f.Pipeline = request.NewPipeline(request.Deps{Env: e, Log: &mdlog.Log{}, Trace: &trace.Tracer{},
-		Engine: locker.New(lockHost{f: f}), Subtrees: subtree.NewTable(rank), Load: load.New(h),
+	f.Pipeline = request.NewPipeline(request.Deps{Log: &mdlog.Log{}, Trace: &trace.Tracer{},
+		Engine: locker.New(lockHost{f: f}), Locator: &subtree.Locator{Env: e, Subtrees: subtree.NewTable(rank)}, Load: load.New(h),
 		Recall: &recall.Recaller{}, SettleLocks: func() { f.Engine.Settle() }})
 	f.Unfinished = func(*wire.Request, wire.Ino) request.Op { return nil }
 	f.Peers = output.NewPeers(f.Log, func(_ wire.Rank, m wire.Message) { f.ToPeers = append(f.ToPeers, m) })
@@ -59,13 +60,13 @@ func New(rank wire.Rank) *Fixture {
 		}
 		f.pending = append(f.pending, func() { f.Store.Answer(op.Token, code, nil) })
 	})
-	f.Log.Init(mdlog.Config{Rank: rank, Create: true}, h, f.Store, &e.Timers)
-	index := inonum.NewIndex(f.Store, 0)
-	f.Cache = cache.New(cache.Config{Rank: rank}, cacheHost{}, f.Log, f.Store, index)
+	f.Log.Init(mdlog.Config{Rank: rank, Create: true, Limits: mdlog.Limits{SegmentBytes: 1 << 20, Segments: 8}},
+		e, h, f.Store)
+	f.Index = inonum.NewIndex(f.Store, 0)
+	f.Cache = cache.New(cache.Config{Rank: rank}, e, cacheHost{}, f.Log, f.Store, f.Index)
 	f.Cache.SetLimit(1 << 30)
 	f.Updates = update.New(f.Log, f.Cache, update.Hooks{})
-	f.Frags = dirfrag.New(fragHost{}, f.Cache, &f.Inos)
-	f.Locator = &subtree.Locator{Env: e, Table: f.Subtrees, Cache: f.Cache, Index: index, Frags: f.Frags}
+	f.Frags = dirfrag.New(e, fragHost{}, f.Cache, &f.Inos)
 	out := output.NewClients(f.Log, 0, func(_ *sessions.Session, m output.Message) { f.Sent = append(f.Sent, m.Body) })
 	f.Sessions = sessions.NewTable(out, sessions.Deps{Env: e, Log: f.Log, Updates: f.Updates, Store: f.Store,
 		Trace: f.Trace, Requests: f.Pipeline})
@@ -74,14 +75,14 @@ func New(rank wire.Rank) *Fixture {
 		FragStats: capHost{}, Host: capHost{}})
 	f.Log.Replay(h)
 	f.Flush()
-	f.Inos.Start(h, []uint64{uint64(rank) + 1})
+	f.Inos.Start(h.Reserve, []uint64{uint64(rank) + 1})
 	f.Inos.Refill()
 	base := f.Cache.Base()
 	f.Cache.CreateDir(base)
 	f.Root = f.add(base, record.RootName, wire.RootIno, record.ModeDir)
 	for i := range wire.SystemShards {
-		f.add(base, record.StrayDirName(i), wire.StrayDir(rank, i), record.ModeDir)
-		f.add(base, record.LinksDirName(i), wire.LinksDir(rank, i), record.ModeDir)
+		f.add(base, fmt.Sprint("stray", i), wire.StrayDir(rank, i), record.ModeDir)
+		f.add(base, fmt.Sprint("links", i), wire.LinksDir(rank, i), record.ModeDir)
 	}
 	return f
 }
@@ -135,7 +136,7 @@ func (f *Fixture) Flush() {
 	for f.pending = append(f.pending, func() {}); len(f.pending) > 0; f.pending = f.pending[1:] {
 		f.pending[0]()
 		f.Settle()
-		f.Log.Pump(f.Env.Now, 0, true)
+		f.Log.Pump(0, true)
 	}
 }
 
@@ -158,7 +159,7 @@ type (
 func (h host) Write(off journal.Pos, _ []byte) {
 	f := h.f
 	f.pending = append(f.pending, func() {
-		f.Log.Written(off, f.Env.Now, f.Sessions.Release)
+		f.Log.Written(off, false, f.Sessions.Release)
 		f.Peers.Release()
 		f.Store.Release()
 	})
@@ -178,7 +179,6 @@ func (h lockHost) Reissue(o locker.Object) {
 	}
 }
 
-func (host) Limits() mdlog.Limits                      { return mdlog.Limits{SegmentBytes: 1 << 20, Segments: 8} }
 func (host) Finish(resume func())                      { resume() }
 func (host) Opened(bool)                               {}
 func (host) HalfLifeNs() int64                         { return 10e9 }
@@ -188,7 +188,6 @@ func (lockHost) Wake(set *locker.LockSet)              { set.User.(*request.Requ
 func (lockHost) Pin(locker.Object, int)                {}
 func (lockHost) Base(*locker.Lock)                     {}
 func (lockHost) Absorb(*locker.Lock) bool              { return true }
-func (cacheHost) Now() int64                           { return 1 }
 func (cacheHost) Added(*cache.Inode)                   {}
 func (capHost) Released(*cache.Inode)                  {}
 func (cacheHost) Dropped(wire.Ino)                     {}

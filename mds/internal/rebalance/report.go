@@ -38,9 +38,9 @@ func (d *Driver) Report() *wire.RankLoad {
 // mustStay says why the balancer may not move a directory, or returns "".
 func (d *Driver) mustStay(in *cache.Inode) string {
 	switch dir := in.Dir(); {
-	case d.Table.Export(in.Ino()) != nil:
+	case d.Subtrees.Export(in.Ino()) != nil:
 		return "it is on its way already"
-	case d.Table.FragRow(in) != nil:
+	case d.Subtrees.FragRow(in) != nil:
 		return "it is a part of a directory that ranks have together"
 	case dir != nil && dir.ForeignFrags() > 0 && 2*dir.ForeignFrags() >= len(dir.Frags()):
 		return "ranks have its names together" // with fewer, fragments have returned to be split

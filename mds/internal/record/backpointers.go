@@ -10,9 +10,8 @@ import (
 
 // Backpointer names one remote dentry of an inode.
 type Backpointer struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Dir      wire.Ino
-	Name     string
+	Dir  wire.Ino
+	Name string
 }
 
 // An inode's back-pointers are the first InlineBacks in Inode.Backs and the others in a backSet,
@@ -81,13 +80,8 @@ func (v *Inode) AllBacks() iter.Seq[Backpointer] {
 
 func (v *Inode) putBacks(b []byte) []byte {
 	b = putArray(b, len(v.Backs)+v.spilledBacks())
-	for _, back := range v.Backs {
+	for back := range v.AllBacks() {
 		b = back.put(b)
-	}
-	if l := v.large(); l != nil {
-		for n := l.backs.order.First(); n != nil; n = n.Next() {
-			b = n.put(b)
-		}
 	}
 	return b
 }

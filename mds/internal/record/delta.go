@@ -112,16 +112,9 @@ func diffXattrs(from, to []wire.KV) (edits []xattrEdit) {
 	return edits
 }
 
-func (d *Delta) put(b []byte) []byte {
-	b = putArray(putBool(putArray(b, 4), d.PartialBacks), len(d.Backs))
-	for _, e := range d.Backs {
-		b = putBool(e.Back.put(putArray(b, 2)), e.Removed)
-	}
-	b = putArray(putBool(b, d.PartialXattrs), len(d.Xattrs))
-	for _, e := range d.Xattrs {
-		b = putBool(putBytes(putString(putArray(b, 3), e.Key), e.Val), e.Removed)
-	}
-	return b
+func (d Delta) put(b []byte) []byte {
+	d.Backs, d.Xattrs = orEmpty(d.Backs), orEmpty(d.Xattrs)
+	return putRecord(b, &d)
 }
 
 func (v *Inode) ensureLarge() *largeLists {

@@ -27,16 +27,15 @@ const (
 
 // Dentry is one directory entry as it is decoded.
 type Dentry struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Version  uint64
-	Hash     uint64 // its readdir cookie
-	Kind     Kind
-	Ino      wire.Ino
-	Type     uint32
-	Inode    *StoredInode // if primary
-	Charge   *Charge      // if remote, and the file is counted at this dentry
-	Nest     *Rstat       // of another rank's directory
-	At       int32        // of a remote file: its rank + 1
+	Version uint64
+	Hash    uint64 // its readdir cookie
+	Kind    Kind
+	Ino     wire.Ino
+	Type    uint32
+	Inode   *StoredInode // if primary
+	Charge  *Charge      // if remote, and the file is counted at this dentry
+	Nest    *Rstat       // of another rank's directory
+	At      int32        // of a remote file: its rank + 1
 }
 
 // HasInode reports whether d is primary and embeds the inode that it names.
@@ -44,15 +43,13 @@ func (d *Dentry) HasInode() bool { return d.Kind == Primary && d.Inode != nil &&
 
 // Charge is what a directory counts for a remote dentry: one file of this size.
 type Charge struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Bytes    uint64
+	Bytes uint64
 }
 
 // Rstat is the recursive statistics of a directory, without the directory itself.
 type Rstat struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	RBytes   uint64   // of files and symlinks
-	RFiles   uint64   // non-directories; a file with several links counts once
+	RBytes   uint64 // of files and symlinks
+	RFiles   uint64 // non-directories; a file with several links counts once
 	RSubdirs uint64
 	RCtime   wire.Time // the latest change
 }
@@ -78,23 +75,21 @@ func (v *Rstat) String() string {
 
 // Header summarises a dirfrag. That of a fragmented directory includes its local fragments.
 type Header struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Version  uint64   // rises with each change of the header or a dentry, and numbers both
-	Entries  uint64
-	Subdirs  uint64
-	Mtime    wire.Time
-	Ctime    wire.Time
-	Change   uint64
-	Rstat             // the sum of what each dentry counts for
-	Of       wire.Ino // of a fragment: its directory
-	Frags    uint32
-	From     wire.Ino // the dirfrag that a split or merge moves entries out of; 0: none
-	Whole    bool     // all its entries move
+	Version uint64 // rises with each change of the header or a dentry, and numbers both
+	Entries uint64
+	Subdirs uint64
+	Mtime   wire.Time
+	Ctime   wire.Time
+	Change  uint64
+	Rstat            // the sum of what each dentry counts for
+	Of      wire.Ino // of a fragment: its directory
+	Frags   uint32
+	From    wire.Ino // the dirfrag that a split or merge moves entries out of; 0: none
+	Whole   bool     // all its entries move
 }
 
 // Location is an inode's entry in the index.
 type Location struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Dir      wire.Ino
-	Name     string
+	Dir  wire.Ino
+	Name string
 }

@@ -67,7 +67,7 @@ func (u *HeaderUpdate) put(b []byte) []byte {
 
 func (u *DentryUpdate) put(b []byte) []byte {
 	if u.Delta == nil {
-		return u.putRecord(putArray(b, 3))
+		return u.putFields(putArray(b, 3))
 	}
 	v := u.Link.Inode
 	lists, xattrs := v.extra.lists, v.Xattrs
@@ -77,12 +77,12 @@ func (u *DentryUpdate) put(b []byte) []byte {
 	if u.Delta.PartialXattrs {
 		v.Xattrs = nil
 	}
-	b = u.putRecord(putArray(b, 4))
+	b = u.putFields(putArray(b, 4))
 	v.extra.lists, v.Xattrs = lists, xattrs
 	return u.Delta.put(b)
 }
 
-func (u *DentryUpdate) putRecord(b []byte) []byte {
+func (u *DentryUpdate) putFields(b []byte) []byte {
 	return putNested(putString(putUint(b, uint64(u.Dir)), u.Name), u.Link.Append)
 }
 
@@ -172,53 +172,19 @@ func (v *Rstat) putOptional(b []byte) []byte {
 	return v.putFields(putArray(b, 4))
 }
 
-func (s *Session) put(b []byte) []byte {
-	b = putArray(b, 4)
-	b = putArray(b, 3)
-	b = putUint(b, uint64(s.Instance.Kind))
-	b = putUint(b, uint64(s.Instance.Num))
-	b = putUint(b, s.Instance.Nonce)
-	b = putString(b, s.Host)
-	b = putUint(b, uint64(s.Oldest))
-	b = putArray(b, len(s.Done))
-	for _, d := range s.Done {
-		b = putUint(putUint(putArray(b, 2), uint64(d.Tid)), uint64(d.Ino))
-	}
-	return b
+func (s Session) put(b []byte) []byte {
+	s.Done = orEmpty(s.Done)
+	return putRecord(b, &s)
 }
 
-func (m *Subtree) put(b []byte) []byte {
-	b = putArray(b, 12)
-	b = putUint(b, uint64(m.Ino))
-	b = putUint(b, uint64(m.State))
-	b = putInt(b, int64(m.Rank))
-	b = putUint(b, m.Attempt)
-	b = putBool(b, m.Named)
-	b = putUint(b, uint64(m.Parent))
-	b = putString(b, m.Name)
-	b = putString(b, m.Path)
-	b = putInt(b, int64(m.Pin))
-	b = putBytes(b, m.Dentry)
-	b = putArray(putBytes(b, m.Header), len(m.Bounds))
-	for i := range m.Bounds {
-		x := &m.Bounds[i]
-		b = putInt(putUint(putArray(b, 6), uint64(x.Ino)), int64(x.Rank))
-		b = putUint(putUint(b, x.Attempt), uint64(x.Parent))
-		b = putString(putString(b, x.Name), x.Path)
-	}
-	return b
+func (m Subtree) put(b []byte) []byte {
+	m.Bounds = orEmpty(m.Bounds)
+	return putRecord(b, &m)
 }
 
-func (v *Transaction) put(b []byte) []byte {
-	b = putArray(b, 6)
-	b = putUint(b, uint64(v.State))
-	b = putInt(b, int64(v.By))
-	b = putUint(b, v.ID)
-	b = putArray(b, len(v.Left))
-	for _, n := range v.Left {
-		b = putInt(b, int64(n))
-	}
-	return putBytes(putString(b, v.Path), v.Part)
+func (v Transaction) put(b []byte) []byte {
+	v.Left = orEmpty(v.Left)
+	return putRecord(b, &v)
 }
 
 // EncodeLocation encodes a Location.

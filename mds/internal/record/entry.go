@@ -5,7 +5,6 @@ import "github.com/capstan-fs/capstan/wire"
 // Entry is a journal entry as it is decoded. It has the new records of all that an update changed
 // (ES5), and names the request (X-1).
 type Entry struct {
-	_msgpack struct{} `msgpack:",as_array"`
 	Session  uint64
 	Tid      wire.Tid
 	Ino      wire.Ino
@@ -22,23 +21,20 @@ type Entry struct {
 
 // EntryDentry holds an encoded Dentry.
 type EntryDentry struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Dir      wire.Ino
-	Name     string
-	Rec      []byte
-	Delta    *Delta `wire:"optional"` // what Rec leaves out
+	Dir   wire.Ino
+	Name  string
+	Rec   []byte
+	Delta *Delta `wire:"optional"` // what Rec leaves out
 }
 
 // EntryHeader holds an encoded Header.
 type EntryHeader struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Dir      wire.Ino
-	Rec      []byte
+	Dir wire.Ino
+	Rec []byte
 }
 
 // Session is the durable part of a client's session.
 type Session struct {
-	_msgpack struct{} `msgpack:",as_array"`
 	Instance wire.Instance
 	Host     string
 	Oldest   wire.Tid
@@ -47,14 +43,12 @@ type Session struct {
 
 // Completed is a request or flush that took effect, and its inode.
 type Completed struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Tid      wire.Tid
-	Ino      wire.Ino
+	Tid wire.Tid
+	Ino wire.Ino
 }
 
 // Tables begins a segment. It has all state that is not in dirfrags, so replay may start there.
 type Tables struct {
-	_msgpack struct{} `msgpack:",as_array"`
 	Sessions []Session
 	InoEnd   wire.Ino
 	InoMax   wire.Ino
@@ -76,15 +70,14 @@ const (
 
 // Subtree is a row of the subtree table.
 type Subtree struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Ino      wire.Ino
-	State    SubtreeState
-	Rank     wire.Rank
-	Attempt  uint64
-	Named    bool // this rank has the dentry
-	Parent   wire.Ino
-	Name     string
-	Path     string // at the time of the export
+	Ino     wire.Ino
+	State   SubtreeState
+	Rank    wire.Rank
+	Attempt uint64
+	Named   bool // this rank has the dentry
+	Parent  wire.Ino
+	Name    string
+	Path    string // at the time of the export
 
 	// While importing: what to install, as the exporter sent it.
 	Pin    int32 // rank + 1
@@ -92,12 +85,6 @@ type Subtree struct {
 	Header []byte
 	Bounds []wire.Bound // nested subtrees, whose dentries come along
 }
-
-// Taken reports whether the subtree is imported.
-func (s *Subtree) Taken() bool { return s.State == Imported }
-
-// Apart reports whether rank by has both the directory and its dentry, but has yet to link them.
-func (s *Subtree) Apart(by wire.Rank) bool { return s.Taken() && s.Rank == by }
 
 // TransactionState is the state of a two-phase commit at one rank.
 type TransactionState uint8
@@ -111,11 +98,10 @@ const (
 
 // Transaction is a rank's record of a two-phase commit.
 type Transaction struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	State    TransactionState
-	By       wire.Rank // the coordinator
-	ID       uint64
-	Left     []wire.Rank // committed: participants that have not acknowledged
-	Path     string      // committed: the destination directory, for display
-	Part     []byte      // prepared: the encoded wire.Prepare
+	State TransactionState
+	By    wire.Rank // the coordinator
+	ID    uint64
+	Left  []wire.Rank // committed: participants that have not acknowledged
+	Path  string      // committed: the destination directory, for display
+	Part  []byte      // prepared: the encoded wire.Prepare
 }

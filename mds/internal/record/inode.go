@@ -6,7 +6,8 @@
 //	object index.<ino/4096>     omap "<ino>"        Location
 //	journal                                         Entry
 //
-// Package mds declares the same layouts for tools. A new field goes into both, and into encode.go.
+// Package mds declares the same layouts for tools. A new field goes into both, and into encode.go if
+// its record is encoded by hand.
 package record
 
 import (
@@ -36,7 +37,6 @@ const (
 // Inode is the durable state of an inode. A directory's entry count, mtime and change counter are
 // in its Header instead, so that a create does not rewrite the parent's inode.
 type Inode struct {
-	_msgpack   struct{} `msgpack:",as_array"`
 	Ino        wire.Ino
 	Mode       uint32
 	UID, GID   uint32
@@ -75,14 +75,12 @@ type Extra struct {
 
 // Range is a client's write range [0, Max) (4.9).
 type Range struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Session  uint64
-	Max      uint64
+	Session uint64
+	Max     uint64
 }
 
 // StoredInode is an inode as it is decoded.
 type StoredInode struct {
-	_msgpack struct{} `msgpack:",as_array"`
 	Inode
 	Extra
 	TimeSeq uint32
@@ -174,10 +172,8 @@ func (v *Inode) ExportPin() int32 {
 
 // SetExportPin changes it.
 func (v *Inode) SetExportPin(pin int32) {
-	if v.ExportPin() != pin {
-		v.ensureExtra().Pin = pin
-		v.dropEmptyExtra()
-	}
+	v.ensureExtra().Pin = pin
+	v.dropEmptyExtra()
 }
 
 // SetAtime sets the access time, overriding earlier flushes.

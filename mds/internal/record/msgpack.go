@@ -2,12 +2,13 @@ package record
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Records are decoded by reflection but encoded by hand. Every update encodes several, and
-// reflection would cost more than the rest of a create.
+// Records are decoded by reflection. Those of every update are encoded by hand, because reflection
+// would cost more than the rest of a create.
 
 func putArray(b []byte, n int) []byte {
 	switch {
@@ -92,8 +93,7 @@ func putKVs(b []byte, kvs []wire.KV) []byte {
 func putNested(b []byte, put func([]byte) []byte) []byte {
 	at := len(b)
 	b = put(append(b, 0xc6, 0, 0, 0, 0))
-	n := len(b) - at - 5
-	b[at+1], b[at+2], b[at+3], b[at+4] = byte(n>>24), byte(n>>16), byte(n>>8), byte(n)
+	binary.BigEndian.PutUint32(b[at+1:], uint32(len(b)-at-5))
 	return b
 }
 
@@ -111,4 +111,18 @@ func putList[T any](b []byte, list []T, put func(*T, []byte) []byte) []byte {
 		b = put(&list[i], b)
 	}
 	return b
+}
+
+// putRecord encodes a rare record by reflection, without its version byte.
+func putRecord(b []byte, rec any) []byte {
+	out, _ := wire.Append(b, rec) // it never fails
+	return slices.Delete(out, len(b), len(b)+1)
+}
+
+// orEmpty makes putRecord store a nil list as an empty one.
+func orEmpty[T any](list []T) []T {
+	if list == nil {
+		return []T{}
+	}
+	return list
 }

@@ -7,11 +7,23 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// RootName, StrayDirName and LinksDirName name the entries of a rank's base directory.
+// RootName names the root in the base directory of rank 0.
 const RootName = "root"
 
-func StrayDirName(shard int) string { return fmt.Sprintf("stray%d", shard) }
-func LinksDirName(shard int) string { return fmt.Sprintf("links%d", shard) }
+// SystemDirs lists the names in a rank's base directory and their inode numbers.
+func SystemDirs(r wire.Rank) (names []string, inos []wire.Ino) {
+	if r == 0 {
+		names, inos = []string{RootName}, []wire.Ino{wire.RootIno}
+	}
+	for i := range wire.SystemShards {
+		names = append(names, fmt.Sprintf("stray%d", i), fmt.Sprintf("links%d", i))
+		inos = append(inos, wire.StrayDir(r, i), wire.LinksDir(r, i))
+	}
+	return names, inos
+}
+
+// Flags of setxattr, as on Linux.
+const XattrCreate, XattrReplace = 1, 2
 
 // Xattrs that a rank interprets.
 const (

@@ -11,33 +11,31 @@ import "github.com/capstan-fs/capstan/wire"
 //	entry 4    has no nested subtrees
 
 type header1 struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Version  uint64
-	Entries  uint64
-	Subdirs  uint64
-	Mtime    wire.Time
-	Ctime    wire.Time
-	Change   uint64
+	Version uint64
+	Entries uint64
+	Subdirs uint64
+	Mtime   wire.Time
+	Ctime   wire.Time
+	Change  uint64
 	Rstat
 	Frags []uint32
 }
 
 type dentry3 struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Version  uint64
-	Hash     uint64
-	Kind     Kind
-	Ino      wire.Ino
-	Type     uint32
-	Inode    *inode4
-	Charge   *Charge
-	Nest     *Rstat
+	Version uint64
+	Hash    uint64
+	Kind    Kind
+	Ino     wire.Ino
+	Type    uint32
+	Inode   *inode4
+	Charge  *Charge
+	Nest    *Rstat
 }
 
 func (*dentry3) WireVersion() byte { return 3 }
 
-type entry3 struct {
-	_msgpack struct{} `msgpack:",as_array"`
+// entryHead is the fields before an entry's tables.
+type entryHead struct {
 	Session  uint64
 	Tid      wire.Tid
 	Ino      wire.Ino
@@ -47,14 +45,17 @@ type entry3 struct {
 	Opened   []Session
 	Closed   []uint64
 	InoEnd   wire.Ino
-	Tables   *tables3
-	Moves    []subtree4
+}
+
+type entry3 struct {
+	entryHead
+	Tables *tables3
+	Moves  []subtree4
 }
 
 func (*entry3) WireVersion() byte { return 3 }
 
 type tables3 struct {
-	_msgpack struct{} `msgpack:",as_array"`
 	Sessions []Session
 	InoEnd   wire.Ino
 	InoMax   wire.Ino
@@ -63,90 +64,86 @@ type tables3 struct {
 }
 
 type inode4 struct {
-	_msgpack struct{} `msgpack:",as_array"`
 	Inode
 	Extra
 }
 
-func (v *inode4) inode() *StoredInode {
-	if v == nil {
-		return nil
-	}
-	return &StoredInode{Inode: v.Inode, Extra: v.Extra}
-}
-
+// dentry4 has the fields of version 3 first, as do the other records of version 4.
 type dentry4 struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Version  uint64
-	Hash     uint64
-	Kind     Kind
-	Ino      wire.Ino
-	Type     uint32
-	Inode    *inode4
-	Charge   *Charge
-	Nest     *Rstat
-	At       int32
+	dentry3
+	At int32
 }
 
 func (*dentry4) WireVersion() byte { return 4 }
 
 type subtree4 struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Ino      wire.Ino
-	State    SubtreeState
-	Rank     wire.Rank
-	Attempt  uint64
-	Named    bool
-	Parent   wire.Ino
-	Name     string
-	Path     string
-	Pin      int32
-	Dentry   []byte
-	Header   []byte
+	Ino     wire.Ino
+	State   SubtreeState
+	Rank    wire.Rank
+	Attempt uint64
+	Named   bool
+	Parent  wire.Ino
+	Name    string
+	Path    string
+	Pin     int32
+	Dentry  []byte
+	Header  []byte
 }
 
 type entry4 struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Session  uint64
-	Tid      wire.Tid
-	Ino      wire.Ino
-	Oldest   wire.Tid
-	Dentries []EntryDentry
-	Headers  []EntryHeader
-	Opened   []Session
-	Closed   []uint64
-	InoEnd   wire.Ino
-	Tables   *tables4
-	Moves    []subtree4
-	Parts    []Transaction
+	entryHead
+	Tables *tables4
+	Moves  []subtree4
+	Parts  []Transaction
 }
 
 func (*entry4) WireVersion() byte { return 4 }
 
 type tables4 struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Sessions []Session
-	InoEnd   wire.Ino
-	InoMax   wire.Ino
-	Owing    []wire.Ino
-	Moves    []subtree4
-	Parts    []Transaction
+	tables3
+	Parts []Transaction
 }
 
 func subtreesOf4(list []subtree4) (out []Subtree) {
-	for i := range list {
-		m := &list[i]
+	for _, m := range list {
 		out = append(out, Subtree{Ino: m.Ino, State: m.State, Rank: m.Rank, Attempt: m.Attempt, Named: m.Named, Parent: m.Parent, Name: m.Name,
 			Path: m.Path, Pin: m.Pin, Dentry: m.Dentry, Header: m.Header})
 	}
 	return out
 }
 
-func (v *entry4) entry() *Entry {
-	e := &Entry{Session: v.Session, Tid: v.Tid, Ino: v.Ino, Oldest: v.Oldest, Dentries: v.Dentries, Headers: v.Headers, Opened: v.Opened,
-		Closed: v.Closed, InoEnd: v.InoEnd, Moves: subtreesOf4(v.Moves), Parts: v.Parts}
-	if t := v.Tables; t != nil {
-		e.Tables = &Tables{Sessions: t.Sessions, InoEnd: t.InoEnd, InoMax: t.InoMax, Owing: t.Owing, Moves: subtreesOf4(t.Moves), Parts: t.Parts}
+func decodeOldDentry(b []byte) (rec Dentry, err error) {
+	var v dentry4
+	if b[0] == 3 {
+		err = wire.Unmarshal(b, &v.dentry3)
+	} else {
+		err = wire.Unmarshal(b, &v)
 	}
-	return e
+	rec = Dentry{Version: v.Version, Hash: v.Hash, Kind: v.Kind, Ino: v.Ino, Type: v.Type,
+		Charge: v.Charge, Nest: v.Nest, At: v.At}
+	if v.Inode != nil {
+		rec.Inode = &StoredInode{Inode: v.Inode.Inode, Extra: v.Inode.Extra}
+	}
+	return rec, err
+}
+
+func decodeOldEntry(b []byte) (e Entry, err error) {
+	var v entry4
+	if b[0] == 3 {
+		var old entry3
+		err = wire.Unmarshal(b, &old)
+		if v.entryHead, v.Moves = old.entryHead, old.Moves; old.Tables != nil {
+			v.Tables = &tables4{tables3: *old.Tables}
+		}
+	} else {
+		err = wire.Unmarshal(b, &v)
+	}
+	e = Entry{Session: v.Session, Tid: v.Tid, Ino: v.Ino, Oldest: v.Oldest, Dentries: v.Dentries,
+		Headers: v.Headers, Opened: v.Opened, Closed: v.Closed, InoEnd: v.InoEnd,
+		Moves: subtreesOf4(v.Moves), Parts: v.Parts}
+	if t := v.Tables; t != nil {
+		e.Tables = &Tables{Sessions: t.Sessions, InoEnd: t.InoEnd, InoMax: t.InoMax, Owing: t.Owing,
+			Moves: subtreesOf4(t.Moves), Parts: t.Parts}
+	}
+	return e, err
 }

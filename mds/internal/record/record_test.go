@@ -124,7 +124,7 @@ func TestRecordsOfVersion3(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Fatalf("got  %+v, %v\nwant %+v", got, err, want)
 	}
-	b, err = wire.Append(nil, &entry3{Session: 5, Tid: 6, Dentries: []EntryDentry{{Dir: 1, Name: "x", Rec: b}},
+	b, err = wire.Append(nil, &entry3{entryHead: entryHead{Session: 5, Tid: 6, Dentries: []EntryDentry{{Dir: 1, Name: "x", Rec: b}}},
 		Tables: &tables3{InoEnd: 8, Moves: []subtree4{{Ino: 9, State: Exported}}}})
 	if err != nil {
 		t.Fatal(err)
@@ -137,7 +137,8 @@ func TestRecordsOfVersion3(t *testing.T) {
 
 func TestEntriesOfVersion4(t *testing.T) {
 	line := []subtree4{{Ino: 9, State: Exported, Rank: 2, Attempt: 3, Named: true, Parent: 4, Name: "x"}}
-	b, err := wire.Append(nil, &entry4{Session: 5, Tid: 6, Moves: line, Tables: &tables4{InoEnd: 8, Moves: line, Parts: []Transaction{{ID: 7}}}})
+	b, err := wire.Append(nil, &entry4{entryHead: entryHead{Session: 5, Tid: 6}, Moves: line,
+		Tables: &tables4{tables3: tables3{InoEnd: 8, Moves: line}, Parts: []Transaction{{ID: 7}}}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -34,7 +34,7 @@ func (r *Recovery) Hold(s *sessions.Session, m *wire.Request) {
 func (r *Recovery) checkGivenIno(s *sessions.Session, m *wire.Request) {
 	if ino := m.GivenIno; s.Policy != nil && ino != 0 {
 		m.GivenIno = 0
-		r.Locator.Locate(ino, r.lookup(s, func(p subtree.Place) {
+		r.Locate(ino, r.lookup(s, func(p subtree.Place) {
 			if p == (subtree.Place{Rank: wire.NoRank}) {
 				m.GivenIno = ino
 			}

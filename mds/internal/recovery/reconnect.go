@@ -51,10 +51,7 @@ func (r *Recovery) startReconnect() {
 			r.evictSilent(s, sessions.ReasonFenced)
 		}
 	}
-	for _, handle := range r.early {
-		handle()
-	}
-	r.early = nil
+	r.early.Wake()
 	r.checkWindow()
 }
 
@@ -103,7 +100,7 @@ func (r *Recovery) OnReconnect(id, tid uint64, m *wire.Reconnect) {
 	s.Declared, c.hasLocks = s.Declared || m.Last, c.hasLocks || len(m.Locks) > 0
 	for _, l := range m.Locks {
 		asked := r.Env.Now - int64(min(l.WaitedUs, 1<<40))*1000
-		r.Locator.Locate(l.Ino, r.Access.WithinScope(s, r.lookup(s, func(p subtree.Place) {
+		r.Locate(l.Ino, r.Access.WithinScope(s, r.lookup(s, func(p subtree.Place) {
 			if l.Waiting || !c.noteExport(l.Ino, p) { // the importer has the granted locks
 				r.Locks.Claim(s, l, p, asked)
 			}
@@ -148,13 +145,13 @@ func (r *Recovery) lookup(s *sessions.Session, found func(subtree.Place)) func(s
 
 // locateByHint first tries the dentry that the client names. That is wrong after a lost rename.
 func (r *Recovery) locateByHint(c wire.ReconnectCap, done func(subtree.Place)) {
-	byNumber := func() { r.Locator.Locate(c.Ino, done) }
+	byNumber := func() { r.Locate(c.Ino, done) }
 	in, dir := r.Cache.Inode(c.Ino), r.Cache.Inode(c.Parent)
 	if in != nil && !in.IsStub() || dir == nil || dir.IsStub() || !dir.IsDir() {
 		byNumber()
 		return
 	}
-	r.Locator.WhenNamed(dir, c.Name, func(d *cache.Dir) { r.Cache.OpenIn(d, c.Ino, c.Name, byNumber) })
+	r.WhenNamed(dir, c.Name, func(d *cache.Dir) { r.Cache.OpenIn(d, c.Ino, c.Name, byNumber) })
 }
 
 // Disconnected forgets an unfinished declaration, which the client repeats over its next transport.

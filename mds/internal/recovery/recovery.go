@@ -13,7 +13,6 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
-	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
@@ -22,6 +21,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/update"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -71,13 +71,11 @@ type Access interface {
 
 // Recovery is ready to Start once its exported fields are set.
 type Recovery struct {
-	Env      *env.Env
+	*subtree.Locator
 	Log      *mdlog.Log
 	Updates  *update.Journal
 	Store    *objio.Client
-	Cache    *cache.Cache
 	Inos     *inonum.Table
-	Locator  *subtree.Locator
 	Sessions *sessions.Table
 	Caps     *issuer.Caps
 	Requests Requests
@@ -95,7 +93,7 @@ type Recovery struct {
 	InoFloor  wire.Ino
 
 	clients map[*sessions.Session]*client // nil unless recovery is running
-	early   []func()                      // handle the messages that arrived during replay
+	early   waits.List                    // handle the messages that arrived during replay
 	held    []heldRequest                 // new requests
 	window  window
 
@@ -115,7 +113,7 @@ func (r *Recovery) Start() {
 func (r *Recovery) Running() bool { return r.clients != nil }
 
 // AfterReplay calls fn when reconnect begins. No session is known before.
-func (r *Recovery) AfterReplay(fn func()) { r.early = append(r.early, fn) }
+func (r *Recovery) AfterReplay(fn func()) { r.early.Wait(fn) }
 
 func (r *Recovery) activate() {
 	clients, held := r.clients, r.held

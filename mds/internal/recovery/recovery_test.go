@@ -64,7 +64,7 @@ func newFixture() *fixture {
 	f.Sessions.Replay([]record.Session{
 		{Instance: wire.Instance{Nonce: 1}, Done: []record.Completed{{Tid: 1}}}, {Instance: wire.Instance{Nonce: 2}}}, nil)
 	f.a, f.b = f.Sessions.Get(1), f.Sessions.Get(2)
-	f.r = &Recovery{Env: f.Env, Log: f.Log, Store: f.Store, Cache: f.Cache, Locator: f.Locator, Sessions: f.Sessions,
+	f.r = &Recovery{Log: f.Log, Store: f.Store, Locator: f.Locator, Sessions: f.Sessions,
 		Caps: f.Caps, Requests: f, Locks: others{}, Access: others{}, Host: host{env: f.Env},
 		clients: map[*sessions.Session]*client{}}
 	f.r.startReconnect()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -83,8 +84,13 @@ func (r applier) Opened(empty bool) {
 // createSystemDirs makes a new rank's stray and links directories, and the root, in one entry.
 func (r *Recovery) createSystemDirs() {
 	base, e, now := r.Cache.ImportDir(r.Cache.Base(), record.Header{}), r.Updates.Begin(), r.Env.Wall
-	add := func(name string, ino wire.Ino, mode uint32) {
-		in := r.Cache.Add(record.Inode{Ino: ino, Mode: record.ModeDir | mode, Nlink: 1, Change: 1,
+	names, inos := record.SystemDirs(r.Env.Rank)
+	for i, name := range names {
+		mode := uint32(0o700)
+		if name == record.RootName {
+			mode = 0o755
+		}
+		in := r.Cache.Add(record.Inode{Ino: inos[i], Mode: record.ModeDir | mode, Nlink: 1, Change: 1,
 			Atime: now, Mtime: now, Ctime: now, Btime: now})
 		dn := r.Cache.Dentry(base, name)
 		r.Cache.Bind(dn, record.Primary, in)
@@ -94,13 +100,6 @@ func (r *Recovery) createSystemDirs() {
 		e.AddDentry(dn)
 		e.AddHeader(in.Dir())
 	}
-	if r.Env.Rank == 0 {
-		add(record.RootName, wire.RootIno, 0o755)
-	}
-	for i := range wire.SystemShards {
-		add(record.StrayDirName(i), wire.StrayDir(r.Env.Rank, i), 0o700)
-		add(record.LinksDirName(i), wire.LinksDir(r.Env.Rank, i), 0o700)
-	}
 	pos := r.Updates.Submit(e)
 	r.Inos.Refill()
 	r.Log.WhenDurable(pos, r.resolve)
@@ -108,14 +107,12 @@ func (r *Recovery) createSystemDirs() {
 
 // loadStrays reads the stray directories. Their inodes must be purged, unless a client reclaims them.
 func (r *Recovery) loadStrays() {
-	left := wire.SystemShards
+	loaded := waits.Countdown(wire.SystemShards, func() {
+		r.Inos.Refill()
+		r.resolve()
+	})
 	for i := range wire.SystemShards {
-		r.Cache.WhenComplete(r.Cache.StrayDir(wire.Ino(i)), func() {
-			if left--; left == 0 {
-				r.Inos.Refill()
-				r.resolve()
-			}
-		})
+		r.Cache.WhenComplete(r.Cache.StrayDir(wire.Ino(i)), loaded)
 	}
 }
 

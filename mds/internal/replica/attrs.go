@@ -165,7 +165,7 @@ func (a *Attrs) peerUp(to wire.Rank) {
 	}
 	for _, row := range d.Subtrees.Sorted() {
 		if row.Rank == to && d.Subtrees.IsExportedFrag(row) {
-			d.Locator.Open(row.Parent, func(in *cache.Inode) {
+			d.Open(row.Parent, func(in *cache.Inode) {
 				if in != nil && d.Log.Writable() {
 					d.Peers.Send(to, d.Log.End(), &wire.PartAsk{Ino: row.Ino, Set: attrsOf(in)})
 				}
@@ -180,7 +180,7 @@ func (a *Attrs) onPush(from wire.Rank, m *wire.PartAsk) {
 		d.Env.Errorf("mds.%d sent no attributes for fragment %v", from, m.Ino)
 		return
 	}
-	d.Locator.Open(m.Ino, func(in *cache.Inode) {
+	d.Open(m.Ino, func(in *cache.Inode) {
 		switch row := d.Subtrees.Get(m.Ino); {
 		case row.Is(record.Importing):
 			row.Wait(again)

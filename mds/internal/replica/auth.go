@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -16,9 +17,9 @@ type original struct {
 	set     locker.LockSet // for withLock
 
 	// Of ifile.
-	stale   bool     // a fragment has moved, so the holders' shares are void
-	former  *replica // from before the directory came here; it may still have writers
-	waiters []func() // until all replicas are confirmed
+	stale   bool       // a fragment has moved, so the holders' shares are void
+	former  *replica   // from before the directory came here; it may still have writers
+	waiters waits.List // until all replicas are confirmed
 }
 
 // holder is a rank with a replica.
@@ -150,7 +151,7 @@ func (p *protocol) withdraw(ino wire.Ino) {
 }
 
 func (p *protocol) onDiscover(from wire.Rank, sender wire.Instance, m *wire.DirLock) {
-	p.Locator.Locate(m.Ino, func(at subtree.Place) {
+	p.Locate(m.Ino, func(at subtree.Place) {
 		switch in := at.Inode; {
 		case at.Undecided != nil:
 		case in == nil:

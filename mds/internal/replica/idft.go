@@ -21,10 +21,8 @@ type FragTrees struct{ p *protocol }
 func (t *FragTrees) Lookup(dir wire.Ino, name string) wire.Lead {
 	r := t.p.replicas[dir]
 	if r == nil || r.id == 0 {
-		if auth := t.authOf(dir); auth != t.p.Env.Rank && r == nil {
-			t.p.newReplica(dir).discover(auth)
-		} else if auth != t.p.Env.Rank {
-			r.retry(auth)
+		if auth := t.authOf(dir); auth != t.p.Env.Rank {
+			t.p.seek(dir, auth)
 		}
 		return wire.Lead{}
 	}

@@ -32,9 +32,7 @@ type FragStats struct {
 	quiet func() bool
 }
 
-func (f *FragStats) exported(ino wire.Ino) bool {
-	return f.p.Subtrees.NumDistributed() > 0 && len(f.p.Subtrees.ExportedFrags(ino)) > 0
-}
+func (f *FragStats) exported(ino wire.Ino) bool { return len(f.p.Subtrees.ExportedFrags(ino)) > 0 }
 
 // Distributed reports whether other ranks have, or are about to get, fragments of in.
 func (f *FragStats) Distributed(in *cache.Inode) bool {
@@ -90,7 +88,7 @@ func (f *FragStats) ReadLock(in *cache.Inode) (l *locker.Lock, ready bool) {
 // Wait calls fn when ReadLock is ready.
 func (f *FragStats) Wait(in *cache.Inode, fn func()) {
 	o := f.original(in.Ino())
-	o.waiters = append(o.waiters, fn)
+	o.waiters.Wait(fn)
 }
 
 // Awaits returns a rank whose fragments of a directory are not counted yet, or NoRank.
@@ -236,14 +234,12 @@ func (f *FragStats) maintain() {
 }
 
 func (f *FragStats) hasFrags(dir wire.Ino) bool {
-	return len(f.p.Subtrees.ImportedFrags(dir)) > 0 || f.p.Subtrees.IncomingFrag(dir) != nil
+	return len(f.p.Subtrees.ImportedFrags(dir)) > 0 || f.p.Subtrees.ImportingFrag(dir, false) != nil
 }
 
 func (f *FragStats) wake(o *original) {
 	if f.ready(o) {
-		for _, fn := range o.waiters {
-			f.p.m.later(fn)
-		}
+		f.p.m.deferred = append(f.p.m.deferred, o.waiters...)
 		o.waiters = nil
 	}
 }
@@ -270,7 +266,7 @@ func (f *FragStats) accept(from wire.Rank, m *wire.DirLock) *replica {
 
 func (f *FragStats) collect(r *replica, done func(wire.FragStat, journal.Pos)) {
 	again := func() { f.collect(r, done) }
-	if row := f.p.Subtrees.IncomingFrag(r.ino); row != nil {
+	if row := f.p.Subtrees.ImportingFrag(r.ino, false); row != nil {
 		row.Wait(again)
 		return
 	}
@@ -278,7 +274,7 @@ func (f *FragStats) collect(r *replica, done func(wire.FragStat, journal.Pos)) {
 	for _, ino := range f.p.Subtrees.ImportedFrags(r.ino) {
 		in := f.p.localDir(ino)
 		if in == nil {
-			f.p.Locator.Open(ino, func(*cache.Inode) { again() })
+			f.p.Open(ino, func(*cache.Inode) { again() })
 			return
 		}
 		if !f.p.HasHeader(in, again) {

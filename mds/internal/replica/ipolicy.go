@@ -139,17 +139,15 @@ func (a *Ancestors) discover(ino wire.Ino, at wire.Rank) {
 	switch r := a.p.replicas[ino]; {
 	case ino == 0 || a.p.localDir(ino) != nil || r != nil && r.id != 0:
 	case !answers(at): // it was exported or trimmed since
-		a.p.Locator.Locate(ino, func(p subtree.Place) {
+		a.p.Locate(ino, func(p subtree.Place) {
 			if p.Inode != nil {
 				a.changed()
 			} else if answers(p.Rank) {
 				a.discover(ino, p.Rank)
 			}
 		})
-	case r == nil:
-		a.p.newReplica(ino).discover(at)
 	default:
-		r.retry(at)
+		a.p.seek(ino, at)
 	}
 }
 

@@ -12,7 +12,6 @@ import (
 
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
-	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/update"
@@ -21,14 +20,11 @@ import (
 
 // Deps are the components below a Manager.
 type Deps struct {
-	Env      *env.Env
-	Cache    *cache.Cache
-	Subtrees *subtree.Table
-	Locator  *subtree.Locator
-	Updates  *update.Journal
-	Peers    *output.Peers
-	Engine   *locker.Engine
-	Log      cache.Journal
+	*subtree.Locator
+	Updates *update.Journal
+	Peers   *output.Peers
+	Engine  *locker.Engine
+	Log     cache.Journal
 }
 
 // Manager holds the replicated locks of one rank.
@@ -59,7 +55,7 @@ func New(d Deps, quiet func() bool) *Manager {
 	d.Subtrees.Watch(func(old, row *subtree.Row) {
 		a.subtreeChanged(row)
 		for _, x := range [...]*subtree.Row{old, row} {
-			if x != nil && x.ImportedFrag() || d.Subtrees.IsExportedFrag(x) {
+			if x.ImportedFrag() || d.Subtrees.IsExportedFrag(x) {
 				f.fragMoved(x.Parent)
 				t.fragMoved(x.Parent)
 				m.Attrs.fragMoved(x.Parent)

@@ -53,9 +53,11 @@ func (r *replica) discover(auth wire.Rank) {
 	r.p.published.updated(r)
 }
 
-// retry repeats a discovery that has had no success for RetryNs.
-func (r *replica) retry(auth wire.Rank) {
-	if r.id == 0 && r.p.Env.Now >= r.used+RetryNs {
+// seek starts a discovery, or repeats one that has had no success for RetryNs.
+func (p *protocol) seek(ino wire.Ino, auth wire.Rank) {
+	if r := p.replicas[ino]; r == nil {
+		p.newReplica(ino).discover(auth)
+	} else if r.id == 0 && p.Env.Now >= r.used+RetryNs {
 		r.redirects = 0
 		r.discover(auth)
 	}

@@ -46,7 +46,7 @@ type pair struct {
 func newNode(rank wire.Rank) *node {
 	f, h := ranktest.New(rank), &lockHost{}
 	engine := locker.New(h)
-	h.Manager = replica.New(replica.Deps{Env: f.Env, Cache: f.Cache, Subtrees: f.Subtrees, Locator: f.Locator,
+	h.Manager = replica.New(replica.Deps{Locator: f.Locator,
 		Updates: f.Updates, Peers: f.Peers, Engine: engine, Log: f.Log}, func() bool { return false })
 	n := &node{Fixture: f, m: h.Manager, engine: engine}
 	n.m.Rstats.Deltas = n

@@ -6,29 +6,18 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/load"
 )
 
-// Stats are totals since the start.
-type Stats struct{ Requests, Parked, Redirects, Crowded uint64 }
-
-// Latency has the fields of mds.Latency.
+// Latency is how long requests took, by operation: from when the rank took one until its answer
+// was made. Waits holds those that had to wait for something.
 type Latency struct {
-	Ops   [32]watch.Hist
+	Ops   [32]watch.Hist // more than there are operations
 	Waits watch.Hist
 }
 
-// SlowOp has the fields of mds.SlowOp.
+// SlowOp is a request that took longer than it may, and whom it waited for.
 type SlowOp struct {
 	What, For, Stage, Owner string
 	TookNs                  int64
 }
-
-type accounts struct {
-	stats   Stats
-	latency Latency
-	slow    []SlowOp // ended since the last FindSlow
-}
-
-func (p *Pipeline) Stats() Stats      { return p.stats }
-func (p *Pipeline) Latency() *Latency { return &p.latency }
 
 // account records the duration and the load of a request that is answered.
 func (p *Pipeline) account(q *Request) {
@@ -38,10 +27,10 @@ func (p *Pipeline) account(q *Request) {
 	took := p.Env.Now - q.began
 	q.began = 0
 	if !q.IsInternal() {
-		p.latency.Ops[q.Op].Add(took)
+		p.Latency.Ops[q.Op].Add(took)
 	}
 	if q.Reason != "" {
-		p.latency.Waits.Add(took)
+		p.Latency.Waits.Add(took)
 	}
 	if q.slow != nil {
 		q.slow.TookNs = took

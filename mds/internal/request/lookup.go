@@ -81,7 +81,7 @@ func (q *Request) Find(ino wire.Ino) errno.Code {
 	if s.misses == 2 || ino < wire.FirstFreeIno {
 		return errno.ESTALE
 	}
-	q.p.Locator.Locate(ino, func(at subtree.Place) {
+	q.p.Locate(ino, func(at subtree.Place) {
 		if at.Inode == nil && ref.Alive() && s.ino == ino {
 			if at.Undecided != nil {
 				at.Undecided.Wait(wake)
@@ -255,10 +255,7 @@ func (q *Request) Fetch(dir *cache.Inode) (*cache.Dir, errno.Code) {
 	if d.Complete() {
 		return d, errno.OK
 	}
-	return nil, q.AwaitRead(func(wake func()) {
-		q.p.Cache.Fetch(d)
-		d.OnRead(wake)
-	})
+	return nil, q.AwaitRead(q.p.Frags.Fetch(d))
 }
 
 // FetchHeader reads the counts and times of in, if it is a directory.

@@ -84,7 +84,7 @@ func (q *Request) ParkLocked(reason string) errno.Code {
 		q.p.Trace.Add(q.Ino, q.Session, trace.Event{Kind: "park", Name: q.Name, What: what})
 	}
 	if q.slot == 0 {
-		q.p.stats.Parked++
+		q.p.Env.Counts.Parked++
 		q.Session.Parked = append(q.Session.Parked, q)
 		q.slot = len(q.Session.Parked)
 	}

@@ -8,8 +8,6 @@ import (
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
-	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
-	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/load"
@@ -33,15 +31,11 @@ type Guard interface {
 
 // Deps are the components that a Pipeline uses.
 type Deps struct {
-	Env      *env.Env
+	*subtree.Locator
 	Log      *mdlog.Log
-	Cache    *cache.Cache
 	Updates  *update.Journal
 	Engine   *locker.Engine
 	Sessions *sessions.Table
-	Subtrees *subtree.Table
-	Locator  *subtree.Locator
-	Frags    *dirfrag.Fragmenter
 	Load     *load.Tracker
 	Trace    *trace.Tracer
 	Caps     *issuer.Caps
@@ -67,7 +61,9 @@ type Pipeline struct {
 	detached    []*Request
 	versions    map[locker.Object]*locker.Lock
 	throttle
-	accounts
+
+	Latency Latency
+	slow    []SlowOp // ended since the last FindSlow
 }
 
 // NewPipeline returns a pipeline without operations.
@@ -87,7 +83,7 @@ func (p *Pipeline) Receive(s *sessions.Session, m *wire.Request) {
 		p.Sessions.Evict(s, "it does not acknowledge its completed requests")
 		return
 	}
-	p.stats.Requests++
+	p.Env.Counts.Requests++
 	s.LastRequest = p.Env.Now
 	if p.ops[m.Op] == nil {
 		p.Sessions.Fail(s, m.Tid, errno.ENOSYS)

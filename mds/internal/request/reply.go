@@ -23,11 +23,7 @@ func (q *Request) DependOn(objects ...*stamp.Object) {
 
 // Commit submits the request's entry. ino is the inode that the reply to a resend will show.
 func (q *Request) Commit(e *update.Entry, ino wire.Ino) {
-	if q.IsInternal() {
-		q.Pos = q.p.Updates.Submit(e)
-	} else {
-		q.Pos = q.p.Sessions.Commit(e, q.Session, q.Tid, ino, q.Stamp)
-	}
+	q.Pos = q.p.Sessions.Commit(e, q.Session, q.Tid, ino, q.Stamp)
 }
 
 // Stat describes in for the reply, with the caps that cost other clients nothing.
@@ -92,7 +88,7 @@ func (q *Request) send(after journal.Pos, m wire.Message) errno.Code {
 // whether its updates to the inode are safe.
 func (q *Request) redirect() {
 	p := q.p
-	p.stats.Redirects++
+	p.Env.Counts.Redirects++
 	m := wire.Redirect{Tid: q.Tid, Ino: q.Ino, Rank: q.Remote.Rank, Frag: q.Remote.Frag}
 	in := p.Cache.Inode(q.Ino)
 	if m.Frag != nil && q.Flags&wire.ReqParted != 0 && in != nil && in.Dir() != nil && in.Dir().ForeignFrags() > 1 {

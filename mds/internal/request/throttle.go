@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -27,7 +28,7 @@ var throttleReasons = []string{WaitBacklog, WaitUntrimmed, WaitCompleted}
 
 type throttle struct {
 	held                    []Ref // oldest first; a client has at most one for each calling thread
-	crowded                 []func()
+	crowded                 waits.List
 	crowdedAt, starvedUntil int64
 }
 
@@ -41,8 +42,8 @@ func (q *Request) Admit() errno.Code {
 		p.crowdedAt = p.Env.Now
 		p.Recall.Hurry()
 	}
-	p.crowded = append(p.crowded, q.Waker())
-	p.stats.Crowded++
+	p.crowded.Wait(q.Waker())
+	p.Env.Counts.Crowded++
 	return q.Park(WaitRoom)
 }
 
@@ -60,10 +61,7 @@ func (p *Pipeline) AdmitWaiting() {
 		}
 		p.starvedUntil = p.Env.Now + starvedWarningNs
 	}
-	for _, wake := range p.crowded {
-		wake()
-	}
-	p.crowded = nil
+	p.crowded.Wake()
 	p.Settle()
 }
 

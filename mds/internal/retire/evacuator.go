@@ -58,9 +58,9 @@ func (v *Evacuator) Run() {
 		return
 	}
 	v.Env.Timers.Set(&v.next, v.Env.Now+retryNs)
-	roots := v.Table.Roots()
+	roots := v.Subtrees.Roots()
 	for _, row := range roots {
-		if row.Is(record.Imported) && !v.Table.Apart(row) && v.claim(row.Ino, dirsAtOnce) {
+		if row.Is(record.Imported) && !v.Subtrees.Apart(row) && v.claim(row.Ino, dirsAtOnce) {
 			v.export(row.Ino, row.Path, row.Rank)
 		}
 	}
@@ -76,7 +76,7 @@ func (v *Evacuator) Run() {
 
 // claim reports whether an export of ino may start, and counts it.
 func (v *Evacuator) claim(ino wire.Ino, limit int) bool {
-	if len(v.moving) >= limit || v.moving[ino] || v.Table.Export(ino) != nil {
+	if len(v.moving) >= limit || v.moving[ino] || v.Subtrees.Export(ino) != nil {
 		return false
 	}
 	v.moving[ino] = true
@@ -148,5 +148,5 @@ func (v *Evacuator) Done(clients []*sessions.Session) bool {
 	mayRepeat := func(s *sessions.Session) bool {
 		return s.Alive() && s.Done.Len() > 0 && (s.Queued() > 0 || v.Env.Now < s.LastReply()+LingerNs)
 	}
-	return v.Table.Len()+v.Table.NumExports() == 0 && v.Unlinked(true) == 0 && !slices.ContainsFunc(clients, mayRepeat)
+	return v.Subtrees.Len()+v.Subtrees.NumExports() == 0 && v.Unlinked(true) == 0 && !slices.ContainsFunc(clients, mayRepeat)
 }

@@ -78,7 +78,7 @@ func (b *boundSearch) walk(row *subtree.Row, ino wire.Ino, done func()) {
 		}
 		ino = in.Parent().Ino()
 	}
-	b.s.d.Locator.Open(ino, func(in *cache.Inode) {
+	b.s.d.Open(ino, func(in *cache.Inode) {
 		if in == nil || in.Primary() == nil {
 			done() // it is migrating, so the row will change
 		} else {

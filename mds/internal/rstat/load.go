@@ -67,7 +67,7 @@ func (s *Tracker) Resume() {
 			s.running--
 			s.Resume()
 		}
-		s.d.Locator.Open(l.ino, func(in *cache.Inode) {
+		s.d.Open(l.ino, func(in *cache.Inode) {
 			if in == nil {
 				done()
 				return
@@ -133,12 +133,12 @@ func (s *Tracker) findLink(link record.Backpointer, fn func(*cache.Dir, wire.Ran
 			row.Wait(again)
 		}
 	}
-	s.d.Locator.InFrags(link.Dir, link.Name, func(d *cache.Dir) {
+	s.d.InFrags(link.Dir, link.Name, func(d *cache.Dir) {
 		if d != nil {
 			fn(d, wire.NoRank)
 			return
 		}
-		s.d.Locator.Locate(link.Dir, func(at subtree.Place) {
+		s.d.Locate(link.Dir, func(at subtree.Place) {
 			switch {
 			case at.Undecided != nil:
 				at.Undecided.Wait(again)
@@ -147,7 +147,7 @@ func (s *Tracker) findLink(link record.Backpointer, fn func(*cache.Dir, wire.Ran
 			case !at.Inode.IsDir():
 				fn(nil, wire.NoRank)
 			default:
-				s.d.Locator.WhenNamed(at.Inode, link.Name, inDir)
+				s.d.WhenNamed(at.Inode, link.Name, inDir)
 			}
 		})
 	})

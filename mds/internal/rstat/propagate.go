@@ -146,7 +146,7 @@ func (b *batch) file(in *cache.Inode) {
 	}
 	var dn *cache.Dentry
 	ino, first, known := in.Ino(), in.Rec.Backs[0], false
-	if dir := cmp.Or(b.d.Locator.FragWith(&first), b.d.Cache.Inode(first.Dir)); hasHeader(dir) {
+	if dir := cmp.Or(b.d.FragWith(&first), b.d.Cache.Inode(first.Dir)); hasHeader(dir) {
 		dn, known = dir.CachedName(first.Name)
 	}
 	if dn == nil || dn.Kind() != record.Remote || dn.Ino() != ino {

@@ -146,7 +146,7 @@ func (s *Tracker) onDirReport(from wire.Rank, m *wire.Sums) {
 	case !row.Is(record.Exported) || row.Rank != from || !row.Named:
 		// The subtree has returned with its sums, or the dentry's next rank gets the report.
 	case !s.d.Subtrees.WhenThawed(s.d.Cache, row, again):
-		s.d.Locator.OpenName(row.Parent, row.Name, func(d *cache.Dir) {
+		s.d.OpenName(row.Parent, row.Name, func(d *cache.Dir) {
 			if d == nil {
 				s.d.Env.Errorf("directory %v, which has the dentry %q of %v, is missing", row.Parent, row.Name, m.Ino)
 			} else if dn := d.Lookup(row.Name); dn != nil && dn.IsForeignDir() && dn.Ino() == m.Ino {
@@ -168,7 +168,7 @@ func (s *Tracker) onFileReport(from wire.Rank, m *wire.Charge) {
 		ack := &wire.Charged{Charge: *m, Gone: true, At: rank}
 		switch {
 		case d == nil:
-			if row := s.d.Subtrees.ImportingFrag(m.Dir); row != nil { // its exporter may already point here
+			if row := s.d.Subtrees.ImportingFrag(m.Dir, true); row != nil { // its exporter may already point here
 				row.Wait(again)
 				return
 			}

@@ -33,7 +33,7 @@ func newWorld() *world {
 	f := ranktest.New(0)
 	w := &world{f: f, top: f.Add(f.Root, "top", record.ModeDir)}
 	w.leaf = f.Add(w.top, "leaf", record.ModeDir)
-	deps := replica.Deps{Env: f.Env, Cache: f.Cache, Subtrees: f.Subtrees, Locator: f.Locator,
+	deps := replica.Deps{Locator: f.Locator,
 		Updates: f.Updates, Peers: f.Peers, Engine: locker.New(w), Log: f.Log}
 	w.Manager = replica.New(deps, func() bool { return false })
 	w.stats = rstat.New(deps, &w.Rstats, w, new(int64(lagNs)))

@@ -94,7 +94,7 @@ func (s *Tracker) Count(dn *cache.Dentry, by int) {
 		d.SubRstat(dn.Counted())
 	}
 	s.MarkDirty(d.Whole().Inode())
-	s.d.Locator.Frags.Consider(d)
+	s.d.Frags.Consider(d)
 }
 
 func (s *Tracker) add(d *cache.Dir, delta record.Rstat) {

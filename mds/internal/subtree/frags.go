@@ -14,9 +14,6 @@ import (
 // ExportedFrags lists the fragments of a local directory that other ranks have.
 func (t *Table) ExportedFrags(dir wire.Ino) []*Row { return t.exportedFrags[dir] }
 
-// NumDistributed counts the directories with such fragments.
-func (t *Table) NumDistributed() int { return len(t.exportedFrags) }
-
 // Distributed lists them in order.
 func (t *Table) Distributed() []wire.Ino { return slices.Sorted(maps.Keys(t.exportedFrags)) }
 
@@ -31,11 +28,8 @@ func (t *Table) NumImportedFrags() int { return t.importedFrags }
 
 // FragRow returns the row of in if it is such a fragment, or nil.
 func (t *Table) FragRow(in *cache.Inode) *Row {
-	if t.importedFrags == 0 {
-		return nil
-	}
-	if m := t.rows[in.Ino()]; m != nil && m.ImportedFrag() {
-		return m
+	if t.importedFrags > 0 && t.rows[in.Ino()].ImportedFrag() {
+		return t.rows[in.Ino()]
 	}
 	return nil
 }
@@ -54,41 +48,21 @@ func (t *Table) ImportedFrags(of wire.Ino) (list []wire.Ino) {
 	return list
 }
 
-// IncomingFrag returns a fragment of the directory that is being imported, or nil.
-func (t *Table) IncomingFrag(of wire.Ino) *Row {
-	for _, m := range t.Sorted() {
-		if m.Parent == of && m.State == record.Importing && !m.Named && strings.HasPrefix(m.Name, "/") {
-			return m
-		}
-	}
-	return nil
-}
-
 // KnownDir maps an imported fragment to its directory, and any other number to itself.
 func (t *Table) KnownDir(up wire.Ino) wire.Ino {
-	if m := t.rows[up]; m != nil && m.ImportedFrag() {
-		return m.Parent
+	if t.importedFrags > 0 && t.rows[up].ImportedFrag() {
+		return t.rows[up].Parent
 	}
 	return up
 }
 
 // NamedIn lists the subtrees whose remote dentries are in an imported fragment.
-func (t *Table) NamedIn(part *cache.Inode) (list []*Row) {
-	for _, m := range t.Sorted() {
-		if m.Parent == part.Ino() && (m.Named || t.Apart(m)) {
-			list = append(list, m)
-		}
-	}
-	return list
+func (t *Table) NamedIn(part *cache.Inode) []*Row {
+	return slices.DeleteFunc(t.Sorted(), func(m *Row) bool { return m.Parent != part.Ino() || !m.Named && !t.Apart(m) })
 }
 
 // KnownIno returns the number by which users know a directory or an imported fragment.
-func (t *Table) KnownIno(in *cache.Inode) wire.Ino {
-	if m := t.FragRow(in); m != nil {
-		return m.Parent
-	}
-	return in.Ino()
-}
+func (t *Table) KnownIno(in *cache.Inode) wire.Ino { return t.KnownDir(in.Ino()) }
 
 // Backpointer names dn in a way that stays true while fragments move between ranks.
 func (t *Table) Backpointer(dn *cache.Dentry) record.Backpointer {
@@ -163,11 +137,12 @@ func (t *Table) Range(d *cache.Dir) (begin, end uint64) {
 	return begin, FragEnd(d.Inode()) >> cache.FragShift
 }
 
-// ImportingFrag returns the first fragment of a directory whose import is undecided, or nil.
-func (t *Table) ImportingFrag(dir wire.Ino) (first *Row) {
+// ImportingFrag returns the first fragment of a directory whose import is undecided, or nil. One
+// that is coming back to a local directory counts only with returning.
+func (t *Table) ImportingFrag(dir wire.Ino, returning bool) (first *Row) {
 	for _, row := range t.rows {
 		if row.State == record.Importing && row.Parent == dir && strings.HasPrefix(row.Name, "/") &&
-			(first == nil || row.Ino < first.Ino) {
+			(returning || !row.Named) && (first == nil || row.Ino < first.Ino) {
 			first = row
 		}
 	}

@@ -2,6 +2,7 @@ package subtree
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -12,7 +13,7 @@ type Export struct {
 	To       wire.Rank
 	Req      uint64 // the request that drives it, which alone may use the frozen subtree
 	KeepDirs bool   // the subtree's directories have evicted each other from the cache
-	waitList
+	waits.List
 }
 
 // FragOf returns the directory whose fragment is being exported, or nil if Root is no fragment.

@@ -23,11 +23,11 @@ type Place struct {
 // exporter keeps its row until the importer has indexed the root. So an outdated entry still leads
 // to the right rank. An inode without an entry has never left the rank that allocated its number.
 type Locator struct {
-	Env   *env.Env
-	Table *Table
-	Cache *cache.Cache
-	Index *inonum.Index
-	Frags *dirfrag.Fragmenter
+	Env      *env.Env
+	Subtrees *Table
+	Cache    *cache.Cache
+	Index    *inonum.Index
+	Frags    *dirfrag.Fragmenter
 }
 
 // Open reads an inode of this rank and its ancestors. done gets nil if it is not here.
@@ -53,7 +53,7 @@ func (l *Locator) cachedOr(ino wire.Ino, rank wire.Rank) Place {
 // any depth, so a long walk ends only if it meets mark again (Brent's algorithm).
 func (l *Locator) walk(ino wire.Ino, depth int, mark wire.Ino, done func(Place)) {
 	here := func() { done(l.cachedOr(ino, wire.NoRank)) }
-	switch m := l.Table.Get(ino); {
+	switch m := l.Subtrees.Get(ino); {
 	case l.cachedOr(ino, wire.NoRank).Inode != nil, depth > 4096 && ino == mark:
 		here()
 	case ino < wire.FirstFreeIno:
@@ -116,7 +116,7 @@ func (l *Locator) OpenName(dir wire.Ino, name string, fn func(*cache.Dir)) {
 
 // InFrags looks for a name in the imported fragments of dir. fn gets nil if none has it.
 func (l *Locator) InFrags(dir wire.Ino, name string, fn func(*cache.Dir)) {
-	frags := l.Table.ImportedFrags(dir)
+	frags := l.Subtrees.ImportedFrags(dir)
 	var next func(*cache.Dir)
 	next = func(d *cache.Dir) {
 		switch {
@@ -135,7 +135,7 @@ func (l *Locator) InFrags(dir wire.Ino, name string, fn func(*cache.Dir)) {
 
 // FragWith returns the imported fragment in which a name is cached, or nil.
 func (l *Locator) FragWith(b *record.Backpointer) *cache.Inode {
-	for _, ino := range l.Table.ImportedFrags(b.Dir) {
+	for _, ino := range l.Subtrees.ImportedFrags(b.Dir) {
 		if in := l.Cache.Inode(ino); in != nil {
 			if dn, _ := in.CachedName(b.Name); dn != nil && !dn.IsNull() {
 				return in

@@ -55,7 +55,7 @@ func TestFragmentIndexesFollowTheRows(t *testing.T) {
 		{record.NoSubtree, other, false, 0, 0},
 	} {
 		table.Set(record.Subtree{Ino: frag, Parent: dir, Name: "/20000", State: c.state, Rank: c.rank, Named: c.named})
-		got := [...]int{len(table.ExportedFrags(dir)), table.NumDistributed(), len(table.ImportedFrags(dir)), table.NumImportedFrags()}
+		got := [...]int{len(table.ExportedFrags(dir)), len(table.Distributed()), len(table.ImportedFrags(dir)), table.NumImportedFrags()}
 		if got != [...]int{c.exported, c.exported, c.imported, c.imported} || (table.KnownDir(frag) == dir) != (c.imported > 0) {
 			t.Errorf("%+v: %v, known as %v", c, got, table.KnownDir(frag))
 		}

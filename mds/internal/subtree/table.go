@@ -18,6 +18,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -25,7 +26,7 @@ import (
 type Row struct {
 	record.Subtree
 	version uint64
-	waitList
+	waits.List
 
 	// Exported.
 	Acknowledged bool   // the importer knows the outcome
@@ -48,33 +49,11 @@ func (m *Row) Version() uint64 { return m.version }
 // Is reports whether m, which may be nil, is in the given state.
 func (m *Row) Is(state record.SubtreeState) bool { return m != nil && m.State == state }
 
-type waitList struct{ waiters []func() }
-
-// Wait runs fn at the next Wake.
-func (m *waitList) Wait(fn func()) { m.waiters = append(m.waiters, fn) }
-
-// Awaited reports whether anything waits.
-func (m *waitList) Awaited() bool { return len(m.waiters) > 0 }
-
-// TakeWaiters inherits the waiters of the row that m replaces.
-func (m *Row) TakeWaiters(old *Row) { m.waiters = old.waiters }
-
-// Wake runs the waiters.
-func (m *waitList) Wake() {
-	w := m.waiters
-	m.waiters = nil
-	for _, fn := range w {
-		fn()
-	}
-}
-
 // Local reports whether the directory is this rank's. m may be nil.
 func (m *Row) Local() bool { return m == nil || m.State == record.Imported }
 
 // ImportedFrag reports whether this rank has it as a fragment of another rank's directory.
-func (m *Row) ImportedFrag() bool {
-	return m.State == record.Imported && strings.HasPrefix(m.Name, "/")
-}
+func (m *Row) ImportedFrag() bool { return m.Is(record.Imported) && strings.HasPrefix(m.Name, "/") }
 
 // ExportedBound describes an exported directory whose dentry is here. While it is coming back,
 // its first bound keeps that: if it stays, its rank accepts only higher attempt numbers.
@@ -115,7 +94,7 @@ func (t *Table) Set(rec record.Subtree) (old, m *Row) {
 	if t.rows[rec.Ino] = m; rec.State == record.NoSubtree {
 		delete(t.rows, rec.Ino)
 	}
-	if old != nil && old.ImportedFrag() {
+	if old.ImportedFrag() {
 		t.importedFrags--
 	}
 	if m.ImportedFrag() {
@@ -185,7 +164,7 @@ func (t *Table) Roots() []*Row {
 }
 
 // Apart reports whether this rank has both the directory and its dentry, but has yet to link them.
-func (t *Table) Apart(m *Row) bool { return m != nil && m.Apart(t.self) }
+func (t *Table) Apart(m *Row) bool { return m.Is(record.Imported) && m.Rank == t.self }
 
 // Outcome is the message that tells the importer of m that the export is committed.
 func (t *Table) Outcome(m *Row) *wire.ExportEnd {

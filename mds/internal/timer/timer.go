@@ -43,12 +43,8 @@ func (q *Queue) Advance(t *Timer, at int64) {
 	q.Set(t, at)
 }
 
-// Stop clears the deadlines of the timers.
-func (q *Queue) Stop(timers ...*Timer) {
-	for _, t := range timers {
-		q.Set(t, 0)
-	}
-}
+// Stop clears the deadline of t.
+func (q *Queue) Stop(t *Timer) { q.Set(t, 0) }
 
 // Next returns when the next tick is needed, or 0.
 func (q *Queue) Next() int64 {

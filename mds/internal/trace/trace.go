@@ -13,14 +13,23 @@ import (
 // MaxEvents limits the unread events. Later ones are dropped and counted.
 const MaxEvents = 65536
 
-// Event has the fields of mds.TraceEvent.
+// Event is one line of `capstan trace`. Fields that do not apply to its kind are left out.
 type Event struct {
-	Seq                             uint64
-	Us                              int64
-	Kind, Ino, Name, Lock, From, To string
-	For, Host, Caps, Want, Dirty    string
-	Bits                            uint32
-	What                            string
+	Seq   uint64 `json:"seq"`
+	Us    int64  `json:"us"`   // µs on the rank's clock; only differences mean anything
+	Kind  string `json:"kind"` // lock, park, grant, revoke, revoke-again, trunc, range, update, release, lease-revoke, evict
+	Ino   string `json:"ino"`
+	Name  string `json:"name,omitempty"` // dentry locks, parked requests
+	Lock  string `json:"lock,omitempty"`
+	From  string `json:"from,omitempty"`
+	To    string `json:"to,omitempty"`
+	For   string `json:"client,omitempty"`
+	Host  string `json:"host,omitempty"`
+	Caps  string `json:"caps,omitempty"`   // pending after a message to a client; retained by one from it
+	Want  string `json:"wanted,omitempty"` // update
+	Dirty string `json:"dirty,omitempty"`  // update
+	Bits  uint32 `json:"cap_seq,omitempty"`
+	What  string `json:"what,omitempty"` // park: the request and why
 }
 
 // Client is the session that an event concerns.

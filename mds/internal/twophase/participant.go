@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -19,7 +20,7 @@ type Part struct {
 	pos     journal.Pos // of the "prepared" record
 	found   wire.Lead
 	path    string
-	waiters []func()
+	waiters waits.List
 }
 
 type partState uint8
@@ -74,7 +75,7 @@ type Participant[W Work] struct {
 	out   Sender
 	log   Journal
 	parts []W
-	woken []func()
+	woken waits.List
 }
 
 // NewParticipant returns a participant without parts.
@@ -215,7 +216,7 @@ func (t *Participant[W]) AfterCommit(id uint64, fn func()) bool {
 func (t *Participant[W]) after(fn func(), match func(*wire.Prepare) bool) bool {
 	for _, w := range t.parts {
 		if p := w.base(); p.Prepared() && match(p.Request) {
-			p.waiters = append(p.waiters, fn)
+			p.waiters.Wait(fn)
 			return true
 		}
 	}
@@ -241,12 +242,9 @@ func (t *Participant[W]) Undecided() func() []wire.Rank {
 
 // RunWaiters runs the waiters of the parts that have ended, and reports whether there were any.
 func (t *Participant[W]) RunWaiters() bool {
-	woken := t.woken
-	t.woken = nil
-	for _, fn := range woken {
-		fn()
-	}
-	return len(woken) > 0
+	ran := len(t.woken) > 0
+	t.woken.Wake()
+	return ran
 }
 
 // Records returns the open records for a segment head.

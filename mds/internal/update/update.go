@@ -33,7 +33,6 @@ type Journal struct {
 	entry    Entry
 	open     bool
 	deferred []record.Transaction
-	count    uint64
 }
 
 // New returns a journal that appends to log.
@@ -43,9 +42,6 @@ func New(log *mdlog.Log, c *cache.Cache, hooks Hooks) *Journal {
 
 // Busy reports whether an entry is open.
 func (j *Journal) Busy() bool { return j.open }
-
-// Count returns the number of submitted entries.
-func (j *Journal) Count() uint64 { return j.count }
 
 // Defer adds a record that needs no entry of its own to the next one.
 func (j *Journal) Defer(rec record.Transaction) { j.deferred = append(j.deferred, rec) }
@@ -82,7 +78,6 @@ func (j *Journal) Submit(e *Entry) journal.Pos {
 	pos := j.log.Commit(e.Append(j.log.Begin()), !e.unstamped)
 	j.cache.Journaled(&e.Change, start, pos)
 	j.open = false
-	j.count++
 	if !e.unstamped {
 		e.Stamp(pos, e.Session, e.ReplyStamp)
 		if j.hooks.Submitted != nil {
