@@ -233,9 +233,10 @@ func (in *Inode) applyAttr(st *wire.InodeStat) {
 	switch {
 	case st.Valid&wire.MaskFile != 0:
 		in.applyFile(st)
-	case st.TruncSeq > in.tseq && st.Cap != nil && st.Cap.Pending.Has(caps.FileWr):
+	case st.TruncSeq > in.tseq && st.Cap != nil && st.Cap.Pending&(caps.FileWr|caps.FileRd) != 0:
 		// Others write as well, so the size is not the rank's to tell. But what we write from now on comes
-		// after this truncation: a flush that knows of older ones only changes no size.
+		// after this truncation: a flush that knows of older ones only changes no size. And a read would
+		// return zeros up to the old size.
 		in.applyCut(st)
 	}
 	if st.TimeSeq > in.timeSeq { // also when it is not all: what we write from now on comes after that

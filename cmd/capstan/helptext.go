@@ -81,6 +81,8 @@ var exampleArgs = map[string]string{
 	"auth token":       "--client --ttl 1h",
 	"fs add-data-pool": "fast",
 	"warmup":           "/mnt/a/dataset --jobs 16",
+	"purge":            "/mnt/a/scratch --unused 30d --apply",
+	"bench":            "/mnt/a --jobs 8 --time 30s",
 	"fs dump":          "--json",
 	"fs repaired":      "0",
 	"fs set":           "ranks 2",

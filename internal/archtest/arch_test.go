@@ -122,7 +122,7 @@ var allowed = map[string][]string{
 	"internal/cluster/mount": {
 		"internal/cluster/connect", "internal/cluster/health", "internal/cluster/localmount",
 		"internal/cluster/report", "client", "clustermap", "fuse", "internal/access",
-		"fuse/guard", "internal/cluster/proc", "internal/mountstate", "msgr",
+		"fuse/guard", "internal/cluster/proc", "internal/cluster/session", "internal/mountstate", "msgr",
 		"internal/admin", "internal/auth", "internal/conf", "internal/metrics", "monc", "wire",
 	},
 	"internal/cluster/repair": {
@@ -144,6 +144,22 @@ var allowed = map[string][]string{
 	"internal/cluster/inspect": {
 		"internal/cluster/connect", "internal/cluster/localmount", "internal/admin",
 		"internal/adminc", "internal/printable", "mds", "osd", "wire",
+	},
+	"internal/iobench": {"capstanfs"},
+	"internal/scratch": {
+		"internal/vfs", "internal/cluster/connect", "internal/cluster/report", "client",
+		"internal/perm", "internal/printable", "wire",
+	},
+	"capstanfs": {
+		"internal/vfs", "internal/cluster/connect", "client", "internal/conf", "internal/logs",
+		"internal/perm", "wire",
+	},
+	"internal/vfs": {
+		"internal/cluster/connect", "internal/cluster/session", "client", "internal/access",
+		"internal/auth", "internal/perm", "monc", "wire",
+	},
+	"internal/cluster/session": {
+		"internal/cluster/connect", "client", "clustermap", "internal/auth", "internal/conf", "monc", "wire",
 	},
 	"internal/cluster/connect": {
 		"internal/cluster/datadir", "clustermap", "internal/admin", "internal/adminc",

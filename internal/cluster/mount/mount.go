@@ -9,10 +9,8 @@ import (
 	"net"
 	"os"
 	"strings"
-	"sync/atomic"
 
 	"github.com/capstan-fs/capstan/client"
-	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/fuse"
 	"github.com/capstan-fs/capstan/internal/access"
 	"github.com/capstan-fs/capstan/internal/admin"
@@ -20,9 +18,8 @@ import (
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/cluster/health"
 	"github.com/capstan-fs/capstan/internal/cluster/localmount"
-	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/internal/cluster/session"
 	"github.com/capstan-fs/capstan/monc"
-	"github.com/capstan-fs/capstan/wire"
 )
 
 // Mounted is a mount served by this process.
@@ -44,52 +41,9 @@ type Mounted struct {
 
 // DialClient connects a new client, with its own instance, session and caches.
 func DialClient(ctx context.Context, e *connect.Env, what string) (*client.Client, *monc.Client, error) {
-	self := connect.NewInstance(wire.KindClient, 0)
-	mons, err := e.DialMonitorsAs(ctx, self)
-	if err != nil {
-		return nil, nil, err
-	}
-	// Do not wait for a damaged rank: it stays down until an operator repairs it.
-	open, giveUp := context.WithCancelCause(ctx)
-	var opened atomic.Bool
-	mons.OnMaps(func(_ *clustermap.OSDMap, f *clustermap.FSMap) {
-		for r, in := range f.Ranks {
-			if in.State == clustermap.RankDamaged && !opened.Load() {
-				giveUp(fmt.Errorf("rank %d is damaged", r))
-			}
-		}
+	return session.Dial(ctx, e, sessionHost()+":"+what, func(mons *monc.Client) string {
+		return "the monitors say: " + health.StatusOf(mons.OSDMap(), mons.FSMap()).Health + "; "
 	})
-	cl, err := client.New(open, clientConfig(e, mons, what))
-	opened.Store(true)
-	if err == nil {
-		cl.SetSlow(e.Conf.SlowOp)
-	} else {
-		if ctx.Err() == nil && open.Err() != nil {
-			err = context.Cause(open)
-		}
-		waits := health.StatusOf(mons.OSDMap(), mons.FSMap()).Health
-		mons.Close()
-		giveUp(nil)
-		return nil, nil, fmt.Errorf("no session with the MDS: %w (the monitors say: %s; `capstan status` says what helps)", err, waits)
-	}
-	return cl, mons, nil
-}
-
-func clientConfig(e *connect.Env, mons *monc.Client, what string) client.Config {
-	return client.Config{
-		Cluster: client.NewCluster(client.ClusterConfig{Net: e.Net, Maps: mons, Cluster: mons.OSDMap().Cluster, Log: e.Log, SpreadReads: e.Conf.ReadSpread}),
-		Host:    fmt.Sprintf("%s:%s pid %d", sessionHost(), what, os.Getpid()), Log: e.Log, Wrong: e.SeededBugs(),
-		DirtyExpire: e.Conf.DirtyExpire, DirtyMax: dirtyMax(e.Conf), WantedDelay: e.Conf.WantedDelay,
-		Identity: auth.IdentityOf(e.Net),
-	}
-}
-
-// dirtyMax converts the setting for client.Config, where 0 selects the default.
-func dirtyMax(c *conf.Config) int64 {
-	if c.DirtyMax == 0 {
-		return -1
-	}
-	return int64(c.DirtyMax)
 }
 
 // Start dials the cluster, opens a session and mounts it at dir. Options are those of -o.

@@ -20,6 +20,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/cluster/proc"
+	"github.com/capstan-fs/capstan/internal/cluster/session"
 	"github.com/capstan-fs/capstan/internal/mountstate"
 	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/msgr"
@@ -122,7 +123,7 @@ func Continue(ctx context.Context, e *connect.Env, spec Spec, from *guard.Inheri
 	state.Load()
 	// A rank cannot tell an administrator's fence from the one that another rank is about to ask for.
 	state.Fenced = state.Fenced || mons.OSDMap().IsBlocklisted(state.Instance())
-	sessions := client.Resume(clientConfig(e, mons, spec.Mountpoint), state)
+	sessions := client.Resume(session.Config(e, mons, sessionHost()+":"+spec.Mountpoint), state)
 	sessions.Client().SetSlow(e.Conf.SlowOp)
 	cfg := fuse.Config{Client: sessions.Client(), Mountpoint: spec.Mountpoint, Options: options,
 		Log: e.Log, Wrong: e.SeededBugs(), Succession: spec.succession(state)}

@@ -1,0 +1,61 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/internal/scratch"
+)
+
+const maxPurgeJobs = 1024
+
+func purgeCmd() *cobra.Command {
+	var f confFlags
+	var purge scratch.Purge
+	var printer scratch.Printer
+	var unused string
+	var direct bool
+	cmd := &cobra.Command{Use: "purge PATH", Short: "List or delete the files that nobody has used lately", Args: cobra.ExactArgs(1),
+		Long: `Lists the files and symbolic links below PATH whose access, modification and change times are all
+older than --unused. With --apply it deletes them. Directories stay, and so do files that are open on
+any host or are used meanwhile. Each line has the outcome, last use, owner, size and path. Progress
+goes to standard error.`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			age, err := conf.ParseDuration(unused)
+			switch {
+			case unused == "":
+				return errors.New("say for how long a file must be unused, as in --unused 30d")
+			case err != nil:
+				return fmt.Errorf("--unused: %w", err)
+			case age <= 0:
+				return fmt.Errorf("--unused is %s, and must be positive", unused)
+			case purge.Jobs < 1 || purge.Jobs > maxPurgeJobs:
+				return fmt.Errorf("--jobs is %d, and must be from 1 to %d", purge.Jobs, maxPurgeJobs)
+			}
+			tree := scratch.Tree{Path: args[0]}
+			if !direct {
+				if tree, err = scratch.OnMount(args[0]); err != nil {
+					return err
+				}
+			}
+			env, err := f.tool()
+			if err != nil {
+				return err
+			}
+			purge.Since, printer.Out, printer.Progress = time.Now().Add(-age), cmd.OutOrStdout(), cmd.PrintErrln
+			surviveClosedPipe()
+			return printer.Run(cmd.Context(), env, &purge, tree)
+		}}
+	f.add(cmd)
+	cmd.Flags().StringVar(&unused, "unused", "", "`duration` without use, such as 30d (required)")
+	cmd.Flags().BoolVar(&purge.Apply, "apply", false, "delete the files")
+	cmd.Flags().BoolVar(&direct, "direct", false, "PATH is a path in the file system, not on a mount")
+	cmd.Flags().IntVarP(&purge.Jobs, "jobs", "j", 128, "requests in flight")
+	cmd.Flags().BoolVarP(&printer.Quiet, "quiet", "q", false, "do not list the files")
+	cmd.Flags().BoolVar(&printer.JSON, "json", false, "print a line of JSON for each file, and one for the totals")
+	return cmd
+}
