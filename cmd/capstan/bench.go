@@ -13,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/capstanfs"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/iobench"
+	"github.com/capstan-fs/capstan/internal/printable"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -72,6 +73,7 @@ func (f *benchFlags) run(cmd *cobra.Command, dir string) (err error) {
 		out = cmd.ErrOrStderr()
 	}
 	f.OnProgress = func(r iobench.Result) { cmd.PrintErrln(r, "so far") }
+	f.OnAbort = func(dir string) { cmd.PrintErrln("removing", printable.Escape(dir)) }
 	f.OnResult = func(r iobench.Result) error {
 		_, err := fmt.Fprintln(out, r)
 		return err

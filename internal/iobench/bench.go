@@ -54,6 +54,7 @@ type Bench struct {
 
 	OnProgress func(Result)       // every two seconds of a phase
 	OnResult   func(Result) error // an error ends the run
+	OnAbort    func(dir string)   // before what a failed run has left is removed, which takes time
 
 	dir string
 }
@@ -69,6 +70,9 @@ func (b *Bench) Run(ctx context.Context, parent string) (report Report, err erro
 		return Report{}, err
 	}
 	defer func() {
+		if err != nil {
+			b.OnAbort(b.dir)
+		}
 		if left := b.Clients[0].RemoveAll(b.dir); left != nil {
 			// The cause is only text, or the end of ctx would keep this from being printed.
 			err = fmt.Errorf("%s is left behind: %v", b.dir, errors.Join(left, err))

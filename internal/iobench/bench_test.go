@@ -14,7 +14,7 @@ import (
 func run(ctx context.Context, t *testing.T, client FS, onResult func(Result) error) (Report, error) {
 	dir := t.TempDir()
 	b := Bench{Clients: slices.Repeat([]FS{client}, 3), Bytes: 3 * hardTransfer, Files: 5, Time: time.Hour,
-		OnProgress: func(Result) {}, OnResult: onResult}
+		OnProgress: func(Result) {}, OnResult: onResult, OnAbort: func(string) {}}
 	report, err := b.Run(ctx, dir)
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)
