@@ -116,6 +116,15 @@ func TestPurgeCommand(t *testing.T) {
 	}
 	shellIn(t, mnt, "", "rmdir s/d; test -e other/f")
 
+	// The mount has yet to report this read when the rank asks it for the cap.
+	shellIn(t, mnt, "", "echo x > s/read")
+	c.Must("sync", mnt)
+	since := time.Now()
+	_, err := os.ReadFile(sub + "/read")
+	must(t, err)
+	runPurge(t, c, &scratch.Purge{Since: since, Apply: true, Jobs: 1}, "s")
+	must(t, os.Remove(mnt+"/s/read"))
+
 	// A directory that its owner moves away during the purge is saved.
 	fsys := connectLibrary(t, capstanfs.Options{Conf: c.Conf()})
 	shellIn(t, mnt, "", "mkdir s/job; touch s/job/1 s/job/2 s/job/3")
