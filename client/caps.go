@@ -34,6 +34,7 @@ func (in *Inode) noCap() {
 		in.c.ncaps--
 	}
 	in.c.endDelegation(in)
+	in.inline.max = 0
 	in.cap = capRec{surrendered: in.cap.surrendered}
 }
 
@@ -79,7 +80,7 @@ func (in *Inode) wanted() caps.Bits {
 	if in.mapping.mayBeDirty() && in.cap.pending.Has(caps.FileBuffer) {
 		w |= wantWrite // giving it up would drop the pages
 	}
-	return w &^ in.unusedCaps(now)
+	return w &^ in.unusedCaps(now) &^ in.inlineUnwanted()
 }
 
 // writing reports whether a write is waiting, in progress or buffered.
@@ -126,6 +127,7 @@ func (c *Client) onCap(s *session, m *wire.CapGrant) {
 	}
 	in.doubt(st)
 	in.applyAttr(st)
+	c.applyInline(in, st)
 	c.applyCap(in, st.Cap, m.Op == wire.CapRevoke, true)
 	in.settleFresh(had, st)
 	in.changed.wake()
@@ -307,6 +309,7 @@ func (c *Client) updateSoon(in *Inode) {
 // giveUp ends the use of bits that nothing uses any more; the next UPDATE says so (DROP, 4.3).
 func (in *Inode) giveUp(bits caps.Bits) {
 	r := &in.cap
+	in.inline.max = 0
 	r.implemented &^= bits
 	r.pending &^= bits
 	r.issued &^= bits

@@ -146,6 +146,7 @@ type Client struct {
 	wb       writeback
 	pages    pageCache
 	reads    readCache
+	inlines  inlineCache
 
 	toldDirs map[*Inode]struct{} // whose names the kernel may trust
 	answers  uint64              // with timeouts of names, so far

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"syscall"
 
+	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -72,6 +73,9 @@ func (c *Client) create(k *Caller, r *wire.Request) (e Entry, f *File, err error
 	in := cl.in
 	if in == nil {
 		return e, nil, eIO
+	}
+	if in.cap.pending.Has(caps.FileBuffer) && in.attr.Size == 0 && in.tseq == 0 && in.opens == (opens{}) {
+		in.inline.max = cl.reply.InlineMax
 	}
 	if r.Op == wire.OpTmpfile {
 		in.quota.realm = d.quota.realm

@@ -32,11 +32,12 @@ type delegations struct {
 
 // delegation is the state for one directory.
 type delegation struct {
-	link    uint64 // session.linkGen under which it was granted; 0: it is not held
-	layout  wire.Layout
-	usedAt  int64
-	ops     int // under the delegation, or else synchronous ones in a row
-	backoff int
+	link      uint64 // session.linkGen under which it was granted; 0: it is not held
+	layout    wire.Layout
+	inlineMax uint32
+	usedAt    int64
+	ops       int // under the delegation, or else synchronous ones in a row
+	backoff   int
 }
 
 // asyncSession is the state for one rank.
@@ -69,12 +70,12 @@ func (s *session) asyncState() *asyncSession {
 	return &s.async
 }
 
-func (c *Client) holdDelegation(dir *Inode, layout wire.Layout) {
+func (c *Client) holdDelegation(dir *Inode, layout wire.Layout, inlineMax uint32) {
 	d := &dir.dirState().delegation
 	if !dir.delegated() {
 		d.link, d.ops = dir.at.linkGen, 0
 	}
-	d.layout, d.usedAt = layout, c.now()
+	d.layout, d.inlineMax, d.usedAt = layout, inlineMax, c.now()
 	if c.delegations.dirs == nil {
 		c.delegations.dirs = map[*Inode]struct{}{}
 	}
@@ -182,6 +183,6 @@ func (s *session) onDelegated(m *wire.Reply) {
 		a.nextIno, a.end = d.FirstIno, d.FirstIno+wire.Ino(d.Inos)
 	}
 	if dir := s.c.inodes[m.Target.Ino]; dir != nil && dir.at == s {
-		s.c.holdDelegation(dir, d.Layout)
+		s.c.holdDelegation(dir, d.Layout, m.InlineMax)
 	}
 }

@@ -20,6 +20,7 @@ type dirState struct {
 	shared   bool            // others have names of it, by the last word on its cap: its rank keeps none for us
 
 	delegation delegation
+	prefetched uint64 // the gen in which its inline files were fetched
 }
 
 // dentry is one name; ino 0: it does not exist.

@@ -160,7 +160,7 @@ func (c *Client) rows(k *Caller, f *File, cookie uint64) ([]wire.DirEntry, bool,
 // ones come after that cookie. A part without rows is passed by.
 func (c *Client) readRows(k *Caller, in *Inode, after uint64) (cl *call, on uint64, err error) {
 	for passed := (*call)(nil); ; passed = cl {
-		cl, err = c.do(k, &wire.Request{Op: wire.OpReaddir, Ino: in.ino, Cookie: after, Max: chunk})
+		cl, err = c.do(k, &wire.Request{Op: wire.OpReaddir, Ino: in.ino, Cookie: after, Max: chunk, Flags: c.readAheadFlag()})
 		if err != nil {
 			return cl, 0, err
 		}

@@ -127,6 +127,7 @@ func (c *Client) Open(k *Caller, ino wire.Ino, flags uint32, killPriv bool) (*Fi
 			return nil, err
 		}
 	}
+	c.noteInlineOpen(in)
 	f := c.openFile(in, rd, wr, app)
 	f.Direct = f.Direct || flags&syscall.O_DIRECT != 0 && c.cachePolicy() != CacheMappable
 	return f, nil
@@ -213,6 +214,7 @@ func (c *Client) fsync(k *Caller, f *File) error {
 	if err := f.lost(); err != nil {
 		return err
 	}
+	c.flushInline(in, true)
 	if err := c.settleData(k, in); err != nil {
 		return err
 	}

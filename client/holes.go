@@ -15,6 +15,9 @@ import (
 // dataIn lists the parts of [off, off+n) that hold data, in the order of the file. The lock is
 // dropped meanwhile.
 func (c *Client) dataIn(k *Caller, in *Inode, off, n uint64) ([]wire.Extent, error) {
+	if in.inline.set {
+		return []wire.Extent{{Off: off, Len: n}}, nil
+	}
 	spans := in.spans(off, n)
 	o, barrier := c.objects, c.barrier
 	c.unlockFlush()
@@ -74,7 +77,7 @@ func (c *Client) Lseek(k *Caller, f *File, off uint64, hole bool) (uint64, error
 	if off >= size {
 		return 0, syscall.ENXIO
 	}
-	if !in.isReg() {
+	if !in.isReg() || in.inline.set { // neither has holes
 		if hole {
 			return size, nil
 		}

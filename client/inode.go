@@ -87,6 +87,7 @@ type Inode struct {
 	errTold        bool   // one of them did
 
 	blocks blockCache // of a sparse file
+	inline inlineFile
 
 	shown    toldAttr // what the kernel was told last
 	most     uint64   // … and the largest size that it may believe in
@@ -189,6 +190,7 @@ func (c *Client) applyStat(s *session, st *wire.InodeStat) *Inode {
 	had, before := in.cap.issued, in.cap
 	in.applyAttr(st)
 	if st.Cap != nil {
+		c.applyInline(in, st)
 		c.applyCap(in, st.Cap, false, false)
 		if r := &in.cap; r.issued != before.issued || r.pending != before.pending || r.maxSize != before.maxSize {
 			in.changed.wake() // a GRANT would have said it, had there been no answer to say it with
@@ -278,7 +280,7 @@ func (in *Inode) applyFile(st *wire.InodeStat) {
 
 // applyCut takes a truncation in that is newer than those we know of.
 func (in *Inode) applyCut(st *wire.InodeStat) {
-	in.tseq = st.TruncSeq
+	in.tseq, in.inline.max = st.TruncSeq, 0
 	in.blocks.forget()
 	in.attr.Size = st.Attr.Size
 }

@@ -267,7 +267,7 @@ func (c *Client) lookupName(k *Caller, dir wire.Ino, name string) (e Entry, err 
 	if right == NoRight || ino != 0 && (in == nil || in.cap.id == 0) {
 		c.ref(d)
 		defer c.unref(d)
-		cl, err := c.do(k, &wire.Request{Op: wire.OpLookup, Ino: dir, Name: name})
+		cl, err := c.do(k, &wire.Request{Op: wire.OpLookup, Ino: dir, Name: name, Flags: c.readAheadFlag()})
 		defer c.doneWith(cl)
 		switch {
 		case err == eNOENT:

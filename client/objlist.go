@@ -60,6 +60,7 @@ func indexRange(from, to uint64) (indexes []uint64) {
 // callObjects sends one vector to each of some objects of in and waits for the results, which are nil
 // for an absent object. The lock is dropped meanwhile.
 func (c *Client) callObjects(k *Caller, in *Inode, indexes []uint64, vector func(index uint64) []wire.ObjOp) ([][]wire.ObjResult, error) {
+	in.inline.max = 0 // it may write
 	o, pool, barrier := c.objects, in.layout.Pool, c.barrier
 	c.unlockFlush()
 	g, results, mutates := newGather(len(indexes)), make([][]wire.ObjResult, len(indexes)), false

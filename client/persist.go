@@ -85,7 +85,7 @@ func (in *Inode) save() {
 	r.Errno, r.ErrorReported, r.Errors, r.LocksLost = uint32(errno), in.errTold, in.errSeq, in.lostGen
 	r.Dirty = in.dirty || in.flushing > 0
 	in.saved.attrsSet = in.saved.attrsSet && r.Dirty
-	r.Unsynced = in.buf != nil || in.saved.attrsSet || in.truncating
+	r.Unsynced = in.buf != nil || in.inline.sending || in.saved.attrsSet || in.truncating
 	stale := in.oldPages || in.hasStalePages()
 	r.Cached, r.Mapped = in.pages || stale, in.mapping.mayBeDirty()
 	r.Current = r.Mapped && !stale && !in.mapping.lost()

@@ -157,7 +157,9 @@ func (c *Client) applyPrediction(cl *call, p *prediction, now wire.Time) {
 		return
 	}
 	if in == nil {
-		cl.reply.Target = newInodeStat(r, p.dir, now)
+		if cl.reply.Target = newInodeStat(r, p.dir, now); p.dir.attr.Size < wire.MaxInlineEntries {
+			cl.reply.InlineMax = p.dir.dir.delegation.inlineMax
+		}
 	}
 	c.applyReply(cl)
 	switch r.Op {
@@ -177,7 +179,7 @@ func (c *Client) applyPrediction(cl *call, p *prediction, now wire.Time) {
 	default:
 		p.in, cl.in.quota = cl.in, p.dir.quota
 		if p.dir.countEntry(cl.in, +1, now); r.Op == wire.OpMkdir {
-			c.holdDelegation(cl.in, p.dir.dir.delegation.layout)
+			c.holdDelegation(cl.in, p.dir.dir.delegation.layout, p.dir.dir.delegation.inlineMax)
 		}
 	}
 }

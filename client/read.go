@@ -97,6 +97,9 @@ func (c *Client) readLocked(k *Caller, f *File, off uint64, n int, page bool) ([
 	} else {
 		c.notePageFill(in)
 	}
+	if out, inline, err := c.readInline(k, f, off, n); inline || err != nil {
+		return out, err
+	}
 	counted := in.cap.issued.Has(caps.FileRd) && in.usable()
 	if counted {
 		in.nrd++

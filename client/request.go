@@ -439,6 +439,7 @@ func (s *session) onSafe(t wire.Tid) {
 		c.redone(k)
 		s.endAsync(k)
 		if k.in != nil {
+			k.in.inline.sending = k.in.inline.sending && k.flush.Inline == nil
 			if k.in.flushing--; k.in.flushing == 0 {
 				k.in.resent = false
 			}

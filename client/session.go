@@ -15,7 +15,8 @@ import (
 )
 
 // features are announced to every rank.
-const features = wire.ClientPause | wire.ClientLockProbe | wire.ClientAtimeNotice | wire.ClientQuota | wire.ClientStriping
+const features = wire.ClientPause | wire.ClientLockProbe | wire.ClientAtimeNotice | wire.ClientQuota | wire.ClientStriping |
+	wire.ClientInline
 
 type sessState uint8
 
@@ -489,6 +490,8 @@ func (c *Client) startAnew() {
 	for _, in := range c.inodes {
 		if n := c.dropBuffer(in); n > 0 {
 			c.dataLost(in, uint64(n), ErrLost)
+		} else if in.inline.sending {
+			c.dataLost(in, in.attr.Size, ErrLost)
 		} else if in.dirty || in.flushing > 0 || in.nwr > 0 {
 			in.lose(ErrLost)
 			c.log.Error().Stringer("ino", in.ino).Str("file", c.pathHint(in)).Msg("evicted: size and times of the last writes may be lost")
@@ -501,6 +504,8 @@ func (c *Client) startAnew() {
 		in.voidShared(true)
 		in.noCap()
 		in.dirty, in.ahead, in.flushing, in.dirtySet, in.resent, in.unplaced, in.homeless = false, false, 0, 0, false, false, false
+		in.inline.sending = false
+		c.uncacheInline(in)
 		in.late, in.born, in.redo = wire.Time{}, nil, 0
 		in.save()
 		in.saveLocks()

@@ -58,6 +58,7 @@ func (c *Client) drop(in *Inode) {
 	in.unlist()
 	delete(c.inodes, in.ino)
 	c.tickets.forget(in.ino)
+	c.uncacheInline(in)
 	in.dropSaved()
 	c.dropParts(in)
 	if in.dir != nil {

@@ -190,6 +190,7 @@ func (c *Client) admit(k *Caller, f *File, off *uint64, n uint64, app bool) (end
 // store writes to the OSDs; the lock is dropped meanwhile.
 func (c *Client) store(k *Caller, in *Inode, data []byte, off uint64, room writeRoom) error {
 	gen := c.gen
+	in.inline.max = 0
 	g := c.writeThrough(in, data, off, room)
 	k.why = reason{kind: waitObjects, ino: in.ino}
 	err := c.sleep(k, g.done)

@@ -42,7 +42,7 @@ type flight struct {
 // flushData sends what is buffered of in; what is written later is not meant.
 func (c *Client) flushData(in *Inode) {
 	b := in.buf
-	if b == nil {
+	if b == nil || c.flushInline(in, false) {
 		return
 	}
 	b.goal, b.since = c.wb.seq, 0
@@ -61,7 +61,7 @@ func (c *Client) launch(in *Inode, ob *objBuf) {
 		in.buf.kept = true
 		return
 	}
-	in.ahead = true
+	in.ahead, in.inline.max = true, 0
 	memory := ob.dirty.memory()
 	ob.fly, ob.dirty = ob.dirty.take(ob.from)
 	ob.flyMemory = memory - ob.dirty.memory()

@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"syscall"
 	"testing"
@@ -18,17 +17,9 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 )
 
-var asyncOpsMetric = regexp.MustCompile(`mount_async_ops_total\{[^}]*\} (\d+)`)
-
 func asyncOps(t *testing.T, c *harness.Cluster, mnt string) int {
 	t.Helper()
-	m := asyncOpsMetric.FindStringSubmatch(c.Must("daemon", mnt, "metrics"))
-	if m == nil {
-		t.Fatal("the mount does not count asynchronous operations")
-	}
-	n, err := strconv.Atoi(m[1])
-	must(t, err)
-	return n
+	return mountCounter(t, c, mnt, "mount_async_ops_total")
 }
 
 // randomChange returns an operation below root that a delegation may cover. Many fail.

@@ -299,11 +299,11 @@ func TestLongHundredThousandFiles(t *testing.T) {
 	}
 	done := make(chan struct{})
 	go func() { wg.Wait(); close(done) }()
-	for listing := true; listing; {
+	for listing, pause := true, 200*time.Millisecond; listing; pause += pause / 2 { // a listing stalls creates
 		select {
 		case <-done:
 			listing = false
-		case <-time.After(200 * time.Millisecond):
+		case <-time.After(pause):
 		}
 		before := countNames(t, filepath.Join(a, "d"))
 		got := countNames(t, filepath.Join(b, "d"))

@@ -16,6 +16,7 @@ type Config struct {
 	MetaPool    uint32
 	DataPool    uint32
 	ObjectSize  uint32     // of new files
+	InlineMax   uint32     // new files up to this size may be inline, after the event Upgraded; 0: none
 	Create      bool       // nothing exists yet: make the journal and the root
 	InoRanges   []uint64   // ranges of 2^40 numbers that this rank owns; the first is used
 	Barrier     wire.Epoch // OSDMap epoch of all object operations at the start

@@ -39,6 +39,8 @@ const (
 	Start
 	// SessionDenied: the key of Session was revoked.
 	SessionDenied
+	// Upgraded: the holders of all ranks read metadata of the current Format.
+	Upgraded
 )
 
 // Event is one thing that happened. It is a flat value so that the hot path makes no garbage.

@@ -58,6 +58,8 @@ func (r *Rank) dispatch(ev *Event) {
 	case PeerUp:
 		r.quotas.PeerUp(ev.Rank)
 		r.peerUp(ev.Rank)
+	case Upgraded:
+		r.ops.Layouts.InlineLimit = min(r.cfg.InlineMax, wire.MaxInlineBytes)
 	case Stop:
 		r.stop()
 	default:

@@ -144,11 +144,22 @@ func (l *Leader) verified(n uint64) {
 			m.State = uint8(clustermap.RankStandby)
 		}
 		if r, in, ok := l.state.FS.Holder(a.inst); ok {
-			m.Rank, m.State = r, uint8(in.State)
+			m.Rank, m.State, m.OldestFormat = r, uint8(in.State), w.oldestFormat(l.state.FS)
 		}
 		l.send(a.to, a.tid, m)
 	}
 	w.asked = nil
+}
+
+// oldestFormat returns the metadata format that every rank is known to read.
+func (w *mdsWatch) oldestFormat(fs *clustermap.FSMap) uint32 {
+	oldest := w.formats[0]
+	for r, in := range fs.Ranks {
+		if in.State != clustermap.RankStopped && (in.Created || !in.Daemon.Instance.IsZero()) {
+			oldest = min(oldest, w.formats[r])
+		}
+	}
+	return oldest
 }
 
 // decideRanks fills ranks, replaces holders and fails silent ones.
@@ -223,7 +234,7 @@ func (l *Leader) decideRank(r wire.Rank, in clustermap.RankInfo) {
 	if w.decided[holder] != "" {
 		return // it is stopping: its rank is free when that is committed
 	}
-	heir := w.heir(l, in.Daemon, w.formats[r])
+	heir := w.heir(l, in.Daemon, max(w.formats[r], w.oldestFormat(l.state.FS)))
 	switch {
 	case holder.IsZero() && heir == nil:
 	case holder.IsZero():

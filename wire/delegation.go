@@ -11,6 +11,10 @@ import (
 // MaxDelegatedInos is the most inode numbers that one OpDelegate returns.
 const MaxDelegatedInos = 1024
 
+// Limits of inline data: the size of a file, and the entries of a directory whose new files get it.
+// The second bounds what the fetch of a dirfrag reads.
+const MaxInlineBytes, MaxInlineEntries = 4 << 10, 4096
+
 // Delegation answers OpDelegate. The cap in the reply's Target has Fx.
 type Delegation struct {
 	_msgpack struct{} `msgpack:",as_array"`

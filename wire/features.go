@@ -11,4 +11,5 @@ const (
 	ClientQuota                                  // accepts QuotaNotice
 	ClientStriping                               // reads InodeStat.Striping
 	ClientPause                                  // sends CapUpdate.BufferedSize
+	ClientInline                                 // reads InodeStat.InlineData
 )

@@ -261,10 +261,11 @@ type ReqFlags uint8
 
 // Request flags.
 const (
-	ReqReplay ReqFlags = 1 << iota // unsafe, resent during reconnect (7)
-	ReqRetry                       // unanswered, resent to an active rank
-	ReqParted                      // who asks knows Parted
-	ReqAsync                       // completed at Attr.Ctime under a delegation; a create names GivenIno
+	ReqReplay    ReqFlags = 1 << iota // unsafe, resent during reconnect (7)
+	ReqRetry                          // unanswered, resent to an active rank
+	ReqParted                         // who asks knows Parted
+	ReqAsync                          // completed at Attr.Ctime under a delegation; a create names GivenIno
+	ReqReadAhead                      // lookup, readdir: inline files come with their data, Fr and Fc
 )
 
 // Rename flags, as renameat2's.
@@ -354,6 +355,7 @@ type Reply struct {
 	Quota   *QuotaReply `wire:"optional"`
 
 	Delegation *Delegation `wire:"optional"`
+	InlineMax  uint32      `wire:"optional"` // create, delegate: new files may be inline up to this size
 }
 
 // Attr is what stat shows.
@@ -397,6 +399,8 @@ type InodeStat struct {
 	BufferedSize uint64 `wire:"optional"`
 	// Embedded says that a delegation of its directory covers the inode. It is valid like Realm.
 	Embedded bool `wire:"optional"`
+	// InlineData is all of an inline file. It comes with an open, and when Fr or Fc is gained.
+	InlineData []byte `wire:"optional"`
 }
 
 // Cap is the state of the client's cap as the rank last told it.
@@ -410,6 +414,7 @@ type Cap struct {
 	Barrier  Epoch
 
 	Region *caps.Region `wire:"optional"` // confines Fr and Fw; only for a client that sent a Claim
+	Inline bool         `wire:"optional"` // the data is in the inode, and no object has it
 }
 
 // Lease lets the client trust one name → inode binding (or its absence) until its session's
@@ -506,6 +511,7 @@ type CapUpdate struct {
 
 	BufferedSize uint64       `wire:"optional"` // with Fb but not Fw retained: the size with the buffer
 	Claim        *caps.Region `wire:"optional"` // the part of the file that the client uses
+	Inline       []byte       `wire:"optional"` // with the size of a new file: all its data
 }
 
 // MaxKept bounds the names that one answer to a REVOKE keeps under leases.

@@ -242,6 +242,8 @@ type MDSBeaconAck struct {
 	FSEpoch  Epoch
 	OSDEpoch Epoch
 	Replaced bool
+
+	OldestFormat uint32 `wire:"optional"` // the lowest MDSBeacon.Format among the holders of all ranks
 }
 
 // InoRange asks for another range of 2^40 inode numbers for a rank.

@@ -38,6 +38,7 @@ type Config struct {
 	PGNumMeta    int
 	PGNumData    int
 	ObjectSize   uint64
+	InlineMax    uint64
 
 	SessionValidity time.Duration // V
 	RevokeDeadline  time.Duration // R

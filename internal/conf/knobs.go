@@ -107,6 +107,9 @@ var Knobs = []Knob{
 		field: func(c *Config) any { return &c.MDSDirSplit }},
 	{Name: "object_size", Group: "Storage", Unit: "bytes", Def: "4MiB", Min: "64KiB", Max: "16MiB", Doc: "Data object size for new files.",
 		field: func(c *Config) any { return &c.ObjectSize }},
+	{Name: "inline_max", Group: "Storage", Unit: "bytes", Def: "4KiB", Min: "0", Max: "4KiB",
+		Doc:   "Largest new file whose data is stored in its inode. 0 turns that off.",
+		field: func(c *Config) any { return &c.InlineMax }},
 
 	{Name: "session_validity", Group: "Times", Unit: "s", Def: "15s", Min: "3s", Max: "5m",
 		Doc:   "Time a client may use its caps after a renewal. Clients renew three times per period.",

@@ -99,6 +99,9 @@ func (d *Daemon) beacon(seq uint64, sent int64) {
 		return
 	}
 	d.lease.Store(sent + d.grace())
+	if ack.OldestFormat >= mds.Format {
+		d.upgraded.Store(true)
+	}
 	if d.freeing.CompareAndSwap(false, true) {
 		d.wg.Add(1)
 		go d.free()
@@ -110,6 +113,10 @@ func (d *Daemon) free() {
 	defer d.wg.Done()
 	d.mu.Lock()
 	d.freeing.Store(false)
+	if d.upgraded.Load() && !d.toldUpgraded {
+		d.toldUpgraded = true
+		d.event(mds.Event{Kind: mds.Upgraded})
+	}
 	d.release(now())
 	touched := d.takeTouched()
 	d.mu.Unlock()
@@ -254,7 +261,7 @@ func (d *Daemon) makeRank(rank wire.Rank, in clustermap.RankInfo, at int64) {
 	}
 	d.rank = mds.New(mds.Config{
 		Rank: rank, Instance: d.self.Instance, Incarnation: journal.Incarnation(in.Assigned),
-		MetaPool: f.MetaPool, DataPool: f.DataPool, ObjectSize: d.cfg.ObjectSize, Create: !in.Created, InoRanges: ranges,
+		MetaPool: f.MetaPool, DataPool: f.DataPool, ObjectSize: d.cfg.ObjectSize, InlineMax: d.cfg.InlineMax, Create: !in.Created, InoRanges: ranges,
 		Barrier: max(barrier, o.Epoch), Epoch: in.Assigned, QuietUntil: d.quiet,
 		ValidityNs: int64(d.cfg.Validity), RevokeNs: int64(d.cfg.Revoke), GraceNs: d.grace(), NestLagNs: int64(d.cfg.RstatLag),
 		FreezeNs: int64(d.cfg.FreezeBudget), ExportNames: d.cfg.FreezeNames, Balance: d.cfg.Balance, BalanceNames: d.cfg.BalanceNames, BalanceNs: int64(d.cfg.BalanceInterval), BalanceGain: d.cfg.BalanceGain, BalanceLoad: d.cfg.BalanceLoad, LingerNs: 2e6, SafeRideNs: 2e6, CacheBytes: d.cfg.CacheBytes, MaxCaps: d.cfg.MaxCaps, DirSplit: d.cfg.DirSplit, MaxFileLocks: d.cfg.MaxFileLocks, LogLevel: mds.LogInfo,

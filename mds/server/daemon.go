@@ -52,6 +52,7 @@ type Config struct {
 	FreezeNames int           // names that go to another rank at once; 0: the rank's default
 	DirSplit    int           // names of a directory before it is divided; 0: the rank's default
 	ObjectSize  uint32        // of new files; 0: 4 MiB
+	InlineMax   uint32        // new files up to this size keep their data in the inode; 0: none
 	Wrong       wrong.Set
 	Slow        time.Duration // operations that take longer are logged and kept; 0: none
 	Log         zerolog.Logger
@@ -95,6 +96,9 @@ type Daemon struct {
 	saidAt  time.Time
 	lease   atomic.Int64 // answers may leave until then
 	freeing atomic.Bool  // somebody is about to let go what waited for it
+
+	upgraded     atomic.Bool // every rank reads the current metadata format
+	toldUpgraded bool        // guarded by mu
 
 	door     sync.Mutex // what clients send takes it before mu: see Frames
 	mu       sync.Mutex

@@ -63,7 +63,7 @@ func (s *Service) Apply(q *request.Request) errno.Code {
 		m.FirstIno, m.Inos = s.Tree.Inos.TakeRange(n), uint32(n)
 		s.setNumbers(q.Session, &inoRange{m.FirstIno, m.FirstIno + wire.Ino(n)})
 	}
-	return q.Reply(&wire.Reply{Target: q.Stat(dir), Delegation: m})
+	return q.Reply(&wire.Reply{Target: q.Stat(dir), Delegation: m, InlineMax: s.Layouts.InlineMax(l, p.Log.Limits().SpaceLow)})
 }
 
 func (s *Service) setNumbers(client *sessions.Session, r *inoRange) {

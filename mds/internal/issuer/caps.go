@@ -82,6 +82,7 @@ type Caps struct {
 
 	Delegations Delegations
 
+	moves    inlineMoves
 	stats    Stats
 	lastID   uint64
 	timer    timer.Timer
@@ -150,7 +151,7 @@ func (c *Caps) allowed(in *cache.Inode, rec *caps.Record) caps.Bits {
 		return caps.Pin
 	}
 	b := locker.Allowed(in, rec.Client) &^ c.Regions.forbidden(in, rec)
-	if !b.Has(caps.FileWr) {
+	if b &^= c.inlineForbids(in, rec.Client, b); !b.Has(caps.FileWr) {
 		b &^= caps.FileLazy // reads are never lazy
 	}
 	if b.Has(caps.FileWr) {
@@ -195,6 +196,7 @@ func (c *Caps) withheld(in *cache.Inode) caps.Bits {
 // Reissue revokes the caps on in that are not allowed, and grants those that are allowed and wanted.
 func (c *Caps) Reissue(in *cache.Inode) {
 	c.Regions.plan(in)
+	c.moveIfWanted(in)
 	for _, rec := range in.Caps.All() {
 		// A client learns of a new cap from a reply. During reconnect the lock states are not known.
 		if s := c.Sessions.Find(rec.Client); rec.IssueSeq != 0 && s.State() != sessions.Reconnecting {

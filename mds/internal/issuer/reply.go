@@ -54,7 +54,9 @@ func (c *Caps) issue(in *cache.Inode, s *sessions.Session, wanted, extra caps.Bi
 	}
 	rec.Show(gain)
 	c.served(in, rec)
-	return c.wireCap(rec), gain
+	shown := c.wireCap(rec)
+	shown.Inline = in.Rec.Inline() != nil
+	return shown, gain
 }
 
 func (c *Caps) wireCap(rec *caps.Record) *wire.Cap {
@@ -116,7 +118,19 @@ func StampFor(in *cache.Inode, s *sessions.Session, mask wire.AttrMask) journal.
 // Stat shows in to s in a reply: its cap, the attributes of mask, those that come with new caps, and
 // those that cost no wait. It returns the stamp of all that.
 func (c *Caps) Stat(in *cache.Inode, s *sessions.Session, mask wire.AttrMask, wanted caps.Bits) (*wire.InodeStat, journal.Pos) {
+	return c.stat(in, s, mask, wanted, caps.AllShared)
+}
+
+// StatFor is Stat for the reply to m, which may ask for inline data ahead of an open.
+func (c *Caps) StatFor(m *wire.Request, in *cache.Inode, s *sessions.Session) (*wire.InodeStat, journal.Pos) {
 	extra := caps.AllShared
+	if m.Flags&wire.ReqReadAhead != 0 && in.Rec.Inline() != nil {
+		extra |= c.Host.Permitted(s, in, readCaps)
+	}
+	return c.stat(in, s, wire.MaskAll, m.Want, extra)
+}
+
+func (c *Caps) stat(in *cache.Inode, s *sessions.Session, mask wire.AttrMask, wanted, extra caps.Bits) (*wire.InodeStat, journal.Pos) {
 	switch { // only a client that asks for a directory's contents waits for another's update of them
 	case !in.IsDir():
 	case StampFor(in, s, wire.MaskFile) <= c.Log.Durable():
@@ -128,6 +142,9 @@ func (c *Caps) Stat(in *cache.Inode, s *sessions.Session, mask wire.AttrMask, wa
 	}
 	issued, gain := c.issue(in, s, wanted, extra)
 	st := &wire.InodeStat{Cap: issued, Valid: mask&c.Current(in) | trusted(gain)}
+	if (gain|wanted)&readCaps != 0 {
+		showInline(in, st)
+	}
 	return st, max(c.fillStat(in, s, st, gain.Has(caps.XattrShared)), rangeStamp(in, issued))
 }
 
@@ -180,15 +197,19 @@ func (c *Caps) Send(s *sessions.Session, in *cache.Inode, rec *caps.Record, op w
 	if m.Stat.Valid = c.Current(in); in.IsDir() {
 		m.Stat.Valid &^= wire.MaskFile
 	}
-	m.Stat.Valid |= trusted(gain)
+	if m.Stat.Valid |= trusted(gain); gain&readCaps != 0 {
+		showInline(in, &m.Stat)
+	}
 	stamp := c.fillStat(in, s, &m.Stat, gain.Has(caps.XattrShared))
 	c.Sessions.Send(s, max(stamp, rangeStamp(in, m.Stat.Cap)), 0, m)
 }
 
 func (c *Caps) message(s *sessions.Session, in *cache.Inode, rec *caps.Record, op wire.CapOp, again bool) *wire.CapGrant {
 	c.Trace.Cap(s, rec, op, again)
+	shown := c.wireCap(rec)
+	shown.Inline = in.Rec.Inline() != nil
 	return &wire.CapGrant{Op: op, Again: again, Shared: c.FragStats.Distributed(in),
-		Stat: wire.InodeStat{Ino: in.Ino(), Cap: c.wireCap(rec)}}
+		Stat: wire.InodeStat{Ino: in.Ino(), Cap: shown}}
 }
 
 // Truncated tells the clients that may have clean pages of a truncation (4.3). Nobody holds Fr or Fw,

@@ -144,6 +144,9 @@ func (c *Caps) Flush(s *sessions.Session, in *cache.Inode, m *wire.CapUpdate) {
 	v := &in.Rec
 	if m.Set&wire.SetSize != 0 && m.TruncSeq == v.TruncSeq && in.IsReg() {
 		c.extend(in, min(m.Attr.Size, v.Reach)) // no range has ever gone beyond Reach
+		if n := len(m.Inline); n > 0 && n <= wire.MaxInlineBytes && uint64(n) == v.Size && !c.Moving(in) {
+			c.storeInline(in, m.Inline)
+		}
 	}
 	v.MergeTimes(m)
 	if m.Set&wire.SetCtime != 0 {

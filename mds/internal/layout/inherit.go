@@ -31,6 +31,8 @@ type Policy struct {
 	Ancestors *replica.Ancestors
 	Default   wire.Layout
 
+	InlineLimit uint32 // 0: no file becomes inline
+
 	gaps    map[wire.Ino]*gap
 	waiters waits.List
 }
@@ -105,6 +107,15 @@ func (p *Policy) ForCreate(q *request.Request, dir *cache.Inode) (wire.Layout, e
 		l = wire.PlainLayout(l.Pool, l.ObjectSize)
 	}
 	return l, errno.OK
+}
+
+// InlineMax returns the size up to which a new file with layout l may be inline. A chosen layout says
+// where the data is to go, and a journal in the OSDs' reserve has no room for it.
+func (p *Policy) InlineMax(l wire.Layout, spaceLow bool) uint32 {
+	if l != p.Default || spaceLow || p.Env.OSDMap != nil && p.Env.OSDMap.NearFull {
+		return 0
+	}
+	return p.InlineLimit
 }
 
 // IsDataPool reports whether a layout may name the pool.

@@ -30,9 +30,12 @@ func (s *Strays) Consider(in *cache.Inode) {
 	}
 }
 
-// Extent returns the offset past which in has no data, provided that nobody holds Fw or Fb. All
+// Extent returns the offset past which in has no objects, provided that nobody holds Fw or Fb. All
 // sizes are flushed then, and only the write range of a vanished session can hide more.
 func (s *Strays) Extent(in *cache.Inode) uint64 {
+	if in.Rec.Inline() != nil {
+		return in.Rec.Reach // 0, unless a move to an object has begun
+	}
 	end := max(in.Rec.Size, in.Rec.CutFrom)
 	for _, r := range in.Rec.Ranges {
 		if !s.sessions.Get(r.Session).Alive() {

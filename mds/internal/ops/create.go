@@ -70,7 +70,11 @@ func (s create) Apply(q *request.Request) errno.Code {
 	}
 	s.TouchDir(dn.Dir())
 	s.commitInode(q, dn, in)
-	q.Reply(&wire.Reply{Target: q.Stat(in), Lease: s.Caps.Leases.GrantOwn(dn, q.Session), Dir: q.StatDir(dir)})
+	rep := &wire.Reply{Target: q.Stat(in), Lease: s.Caps.Leases.GrantOwn(dn, q.Session), Dir: q.StatDir(dir)}
+	if q.Op == wire.OpCreate && !q.Async() && dir.Dir().Header.Entries <= wire.MaxInlineEntries {
+		rep.InlineMax = s.Layouts.InlineMax(in.Rec.Layout(), s.Log.Limits().SpaceLow)
+	}
+	q.Reply(rep)
 	if in.IsDir() {
 		s.Placement.Created(dn)
 	}

@@ -1,6 +1,7 @@
 package ops
 
 import (
+	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/request"
@@ -35,5 +36,8 @@ func (s *Server) mayOpen(q *request.Request) errno.Code {
 		return errno.OK
 	}
 	s.Caps.AwaitOpen(q.In, q.Session, q.Waker())
+	if q.In.Rec.Inline() != nil && q.Want.Has(caps.FileWr) {
+		return q.Park(request.WaitInline)
+	}
 	return q.Park(request.WaitCaps)
 }

@@ -39,6 +39,7 @@ func (s readdir) Plan(q *request.Request) (e errno.Code) {
 		return e
 	}
 	list := request.State[listing](q)
+	q.Want = 0 // it would apply to every entry
 	if wait := s.Frags.List(s.Cache.DirOf(q.In), &list.Listing, q.Cookie+1, s.limit(q)); wait != nil {
 		return q.AwaitRead(wait)
 	}
@@ -102,12 +103,12 @@ func (s readdir) entry(q *request.Request, dn *cache.Dentry) (e wire.DirEntry, s
 	if !hasAttrs(in) {
 		return e, size
 	}
-	st, after := s.Caps.Stat(in, q.Session, wire.MaskAll, 0)
+	st, after := s.Caps.StatFor(q.Request, in, q.Session)
 	e.Stat, q.Stamp = st, max(q.Stamp, after)
 	if q.Session.Leases.Len() < issuer.MaxLeases || dn.LeaseOf(q.Session) != nil { // else each would revoke another
 		e.Lease = s.Caps.Leases.Grant(dn, q.Session)
 	}
-	return e, size + 160 + len(st.Target) + xattrBytes(st.Xattrs)
+	return e, size + 160 + len(st.Target) + len(st.InlineData) + xattrBytes(st.Xattrs)
 }
 
 // hasAttrs reports whether all attributes of in, which may be nil, are cached.

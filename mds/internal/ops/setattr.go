@@ -16,6 +16,9 @@ func setsMtime(q *request.Request) bool {
 	return q.Op == wire.OpSetattr && q.Set&(wire.SetMtime|wire.SetMtimeNow) != 0
 }
 
+// mustMoveInline reports whether a truncation keeps some of the data that is in the inode.
+func mustMoveInline(q *request.Request) bool { return q.In.Rec.Inline() != nil && q.Attr.Size > 0 }
+
 func (s setattr) Plan(q *request.Request) errno.Code {
 	switch e := planInode(q); {
 	case e != errno.OK:
@@ -27,6 +30,9 @@ func (s setattr) Plan(q *request.Request) errno.Code {
 		return errno.EINVAL
 	case q.Attr.Size > wire.MaxFileBytes:
 		return errno.EFBIG
+	case mustMoveInline(q), s.Caps.Moving(q.In):
+		s.Caps.MoveInline(q.In, q.Waker())
+		return q.Park(request.WaitInline)
 	default:
 		q.HoldVersion(q.In, locker.Wr)
 	}
@@ -77,6 +83,9 @@ func setOwnerAndMode(q *request.Request, rec *record.Inode) {
 // setSize reports whether data lies past the new size. Nobody holds Fw or Fb under the xlock.
 func (s setattr) setSize(in *cache.Inode, size uint64) (shrinks bool) {
 	rec, old, extent := &in.Rec, in.Rec.Size, s.Strays.Extent(in)
+	if rec.Inline() != nil {
+		rec.SetInline(nil)
+	}
 	if shrinks = extent > size; shrinks {
 		rec.CutFrom = extent
 	}

@@ -87,7 +87,7 @@ func (s setlayout) requested(q *request.Request) (wire.Layout, errno.Code) {
 		return l, errno.ENODATA
 	case remove:
 		return wire.Layout{}, errno.OK
-	case s.file && s.Strays.Extent(q.In) != 0:
+	case s.file && q.In.Rec.Size+s.Strays.Extent(q.In) != 0:
 		return l, errno.ENOTEMPTY
 	case !s.Layouts.Parse(&l, s.field, string(q.Xval)) || !l.Valid():
 		return l, errno.EINVAL

@@ -66,7 +66,7 @@ type Inode struct {
 type Extra struct {
 	lists *largeLists // not stored
 
-	Inline []byte   // reserved
+	Inline []byte   // all data of a small file; never changed in place
 	Quota  []uint64 // see Limits
 	Pin    int32
 	Snaps  []byte // reserved
@@ -120,6 +120,20 @@ func (v *Inode) dropEmptyExtra() {
 	if v.extra.empty() {
 		v.extra = nil
 	}
+}
+
+// Inline returns the data of a file that has it in its inode, or nil.
+func (v *Inode) Inline() []byte {
+	if v.extra == nil || len(v.extra.Inline) == 0 {
+		return nil
+	}
+	return v.extra.Inline
+}
+
+// SetInline changes it.
+func (v *Inode) SetInline(data []byte) {
+	v.ensureExtra().Inline = data
+	v.dropEmptyExtra()
 }
 
 // Limits returns the quota of a directory.

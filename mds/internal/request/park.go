@@ -23,6 +23,7 @@ const (
 	WaitDir       = "directory is being read"
 	WaitHeader    = "directory header is being read"
 	WaitInode     = "inode is being read"
+	WaitInline    = "the file's data is moving from its inode to an object"
 	WaitIndex     = "inode is being looked for by number"
 	WaitMap       = "a newer map is needed to tell which rank allocated the inode"
 	WaitImport    = "the directory is on its way from another rank"
@@ -38,7 +39,7 @@ const (
 var stages = map[string]string{
 	WaitLock: "lock", WaitCaps: "caps", WaitDelegation: "caps", WaitFileLock: "file-lock", WaitQuiet: "quiet",
 	WaitNumbers: "numbers", WaitBacklog: "journal", WaitUntrimmed: "object",
-	WaitDir: "object", WaitHeader: "object", WaitInode: "object", WaitIndex: "object",
+	WaitDir: "object", WaitHeader: "object", WaitInode: "object", WaitIndex: "object", WaitInline: "object",
 }
 
 // Stage classifies the wait for `capstan why`.

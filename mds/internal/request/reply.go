@@ -34,7 +34,7 @@ func (q *Request) Stat(in *cache.Inode) *wire.InodeStat {
 	case q.Masked:
 		return confine.AncestorStat(in.Ino(), in.Rec.Mode)
 	}
-	st, after := q.p.Caps.Stat(in, q.Session, wire.MaskAll, q.Want)
+	st, after := q.p.Caps.StatFor(q.Request, in, q.Session)
 	q.Stamp = max(q.Stamp, after)
 	return st
 }
