@@ -63,14 +63,15 @@ func Connect(ctx context.Context, o Options) (*FS, error) {
 		return nil, err
 	}
 	s.Client.ForceLazyIO(o.LazyIO)
+	s.Client.SetAsync(true)
 	return &FS{s}, nil
 }
 
 // Close waits for the calls in progress, makes all changes durable and ends the session. Later calls,
 // also on open files, fail with [fs.ErrClosed]. If ctx ends first, changes may be lost.
 //
-// A program that exits without Close loses its buffered writes, and other clients wait until its
-// session has expired.
+// A program that exits without Close loses its buffered writes and its last changes of names, and
+// other clients wait until its session has expired.
 func (fsys *FS) Close(ctx context.Context) error {
 	if err := fsys.session.Close(ctx); err != nil {
 		return fmt.Errorf("close the session: %w", err)
