@@ -108,7 +108,10 @@ func (c *Client) runAsync(k *Caller, r *wire.Request, p prediction) *call {
 		if r.GivenIno = s.async.nextIno; createdType(r) == syscall.S_IFREG {
 			r.Layout = new(p.dir.dir.delegation.layout)
 		}
-		s.async.nextIno++
+		if s.async.nextIno++; len(s.async.tickets) > 0 {
+			c.tickets.learn(&wire.InodeStat{Ino: r.GivenIno, Ticket: s.async.tickets[0]})
+			s.async.tickets = s.async.tickets[1:]
+		}
 	} else {
 		r.GivenIno = p.in.ino
 	}

@@ -44,9 +44,10 @@ type delegation struct {
 type asyncSession struct {
 	link          uint64 // session.linkGen to which the numbers and refused belong
 	nextIno, end  wire.Ino
-	refused       bool  // the rank delegates nothing to this client
-	refill        *call // asks for numbers
-	unsafe, queue int   // requests that are not durable, and that wait for a flush
+	tickets       []*wire.FileTicket // of the numbers from nextIno on
+	refused       bool               // the rank delegates nothing to this client
+	refill        *call              // asks for numbers
+	unsafe, queue int                // requests that are not durable, and that wait for a flush
 }
 
 // SetAsync lets the client change directories that it uses alone before the rank has heard of it.
@@ -180,7 +181,7 @@ func (s *session) onDelegated(m *wire.Reply) {
 		return
 	}
 	if a := s.asyncState(); d.Inos > 0 {
-		a.nextIno, a.end = d.FirstIno, d.FirstIno+wire.Ino(d.Inos)
+		a.nextIno, a.end, a.tickets = d.FirstIno, d.FirstIno+wire.Ino(d.Inos), d.Tickets
 	}
 	if dir := s.c.inodes[m.Target.Ino]; dir != nil && dir.at == s {
 		s.c.holdDelegation(dir, d.Layout, m.InlineMax)

@@ -195,3 +195,25 @@ func TestAsyncOperationsKeepQuotasAndOptions(t *testing.T) {
 		}
 	}
 }
+
+// The OSDs demand a ticket even for the hole of a file that the rank has not heard of.
+func TestAsyncOperationsWithAVolumeKey(t *testing.T) {
+	c := harness.Up(t, harness.Secure())
+	key := filepath.Join(t.TempDir(), "volume.conf")
+	c.Must("volume", "create", "v", "--size", "64MiB")
+	c.Must("volume", "key", "v", "--out", key)
+	a, b := c.Mount("--conf", key), c.Mount("--conf", key)
+	dir, want := mkdir(t, filepath.Join(a, "d")), append(make([]byte, 10_000), 'x')
+	for i := range 50 {
+		f, err := os.Create(filepath.Join(dir, strconv.Itoa(i)))
+		must(t, err)
+		_, err = f.WriteAt([]byte("x"), 10_000)
+		must(t, err)
+		_, err = f.ReadAt(make([]byte, 100), 0)
+		must(t, errors.Join(err, f.Close()))
+	}
+	wantContents(t, filepath.Join(b, "d", "49"), want)
+	if asyncOps(t, c, a) == 0 {
+		t.Error("no operation was asynchronous")
+	}
+}

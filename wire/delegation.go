@@ -21,6 +21,7 @@ type Delegation struct {
 	Layout   Layout   // of new files
 	FirstIno Ino      // if Request.Max asked for numbers; they replace the session's earlier ones
 	Inos     uint32
+	Tickets  []*FileTicket // of each number, for a key with a path
 }
 
 // ImpliedCap returns the cap that a client has on the inode of its asynchronous create, mkdir, mknod

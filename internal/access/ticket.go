@@ -58,6 +58,9 @@ func (p *peer) addTickets(m wire.Message) {
 		add(&m.Stat)
 	case *wire.Reply:
 		add(m.Target)
+		for d := m.Delegation; d != nil && len(d.Tickets) < int(d.Inos); { // no other file gets these numbers
+			d.Tickets = append(d.Tickets, p.ticket(d.FirstIno+wire.Ino(len(d.Tickets))))
+		}
 		for i := range m.Entries {
 			add(m.Entries[i].Stat)
 		}

@@ -33,6 +33,9 @@ func For(id *wire.Identity) *Policy {
 // HasPath reports whether the key is limited to a directory. p may be nil.
 func (p *Policy) HasPath() bool { return p != nil && len(p.Scope) > 0 }
 
+// RefusesChanges reports whether a change within the scope may be refused. p may be nil.
+func (p *Policy) RefusesChanges() bool { return p != nil && (p.readOnly || p.rootSquash) }
+
 func opens(m *wire.Request) bool {
 	return m.Op == wire.OpOpen || m.Op == wire.OpCreate || m.Op == wire.OpTmpfile
 }

@@ -35,7 +35,7 @@ type inoRange struct{ next, end wire.Ino }
 
 // Plan implements request.Op. It takes no locks: a delegation is granted at once or refused.
 func (s *Service) Plan(q *request.Request) (e errno.Code) {
-	if s.Off || q.Session.Policy != nil { // the guard must be able to refuse a request
+	if s.Off || q.Session.Policy.RefusesChanges() {
 		return errno.ENOSYS
 	}
 	if q.In, e = q.Dir(q.Ino); e != errno.OK {
