@@ -10,7 +10,9 @@ import (
 // The zero value is empty. It is not to be copied once it was used.
 type Ledger struct {
 	recs []*Record
-	one  [1]*Record // where recs lies while it is alone
+	// Until there is a second record, recs lies in one. From then on, one holds a record that
+	// covers all others (see Bounds). A field for that would put inodes in a larger size class.
+	one [1]*Record
 	Loner
 }
 
@@ -43,7 +45,46 @@ func (l *Ledger) Put(r *Record) {
 	if l.recs == nil {
 		l.recs = l.one[:0:1]
 	}
+	spills := len(l.recs) == 1 && cap(l.recs) == 1
 	l.recs = slices.Insert(l.recs, i, r)
+	if spills {
+		l.one[0] = new(Record)
+		l.Tighten()
+	}
+	l.Note(r)
+}
+
+// Bounds returns supersets of what the clients were issued and of what they seek, in constant time.
+// With them, an update of a directory need not visit hundreds of caps that it does not affect.
+func (l *Ledger) Bounds() (issued, sought Bits) {
+	if len(l.recs) == 0 {
+		return 0, 0
+	}
+	return l.one[0].Issued, l.one[0].Sought()
+}
+
+// Note widens the bounds to cover r. It must follow each change that adds to r.Issued or r.Sought.
+func (l *Ledger) Note(r *Record) {
+	if cap(l.recs) > 1 {
+		l.one[0].Issued |= r.Issued
+		l.one[0].Wanted |= r.Sought()
+	}
+}
+
+// Tighten makes the bounds exact.
+func (l *Ledger) Tighten() {
+	if cap(l.recs) > 1 {
+		*l.one[0] = Record{Pending: Pin}
+		for _, r := range l.recs {
+			l.Note(r)
+		}
+	}
+}
+
+// Covers reports whether the bounds cover r.
+func (l *Ledger) Covers(r *Record) bool {
+	issued, sought := l.Bounds()
+	return issued.Has(r.Issued) && sought.Has(r.Sought())
 }
 
 // Remove drops the client's record.
@@ -54,7 +95,7 @@ func (l *Ledger) Remove(client uint64) {
 	}
 	l.recs = slices.Delete(l.recs, i, i+1)
 	if len(l.recs) == 0 {
-		l.recs = nil
+		l.recs, l.one[0] = nil, nil
 	}
 	l.Loner.forget(client)
 }

@@ -50,6 +50,9 @@ func (r *Record) Revoking() bool { return r.Issued&^r.Pending != 0 }
 // Owed are the bits whose return is awaited.
 func (r *Record) Owed() Bits { return r.Issued &^ r.Pending }
 
+// Sought are the bits that a grant may have to bring: the wanted ones, and p if it is missing.
+func (r *Record) Sought() Bits { return r.Wanted | Pin&^r.Pending }
+
 // Tell moves what the client is told toward may and returns the message this takes. Bits
 // that must go are taken first; none is added while a REVOKE is unanswered or in the
 // message that takes some (Q-e): an answer could not say which of the two it saw.

@@ -305,8 +305,11 @@ func (l *Lock) blocked(row *Row, tell func(string)) (why int) {
 	ti := &types[l.typ]
 	if ti.mask != 0 {
 		replica := l.replica()
-		loner := l.obj.Loner()
-		for i, n := 0, l.obj.Clients(); i < n; i++ {
+		loner, n := l.obj.Loner(), l.obj.Clients()
+		if issued, _ := bounds(l.obj, n); ti.letters(issued)&^l.letters(goal, 0, loner, replica) == 0 {
+			n = 0 // nobody has more than the goal allows to all
+		}
+		for i := range n {
 			cl := l.obj.Client(i)
 			if over := ti.letters(cl.Issued) &^ l.letters(goal, cl.Client, loner, replica); over != 0 {
 				why |= byCaps

@@ -243,7 +243,11 @@ func (e *Engine) conditions(l *Lock, need Mode, by Owner) cond {
 	}
 	excl := ti.bits(lx)
 	write := ti.bits(lw | lb)
-	for i, n := 0, l.obj.Clients(); i < n; i++ {
+	n := l.obj.Clients()
+	if _, wanted := bounds(l.obj, n); wanted&(excl|write) == 0 && c&isIdle == 0 {
+		return c
+	}
+	for i := range n {
 		cl := l.obj.Client(i)
 		if cl.Wanted&excl != 0 {
 			c |= wantX

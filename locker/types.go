@@ -190,6 +190,22 @@ type Object interface {
 	Replicas() []wire.Rank
 }
 
+// Bounded is an Object that can spare the engine a visit to each of many clients.
+type Bounded interface {
+	// Bounds returns supersets of the Issued and the Wanted bits of all clients.
+	Bounds() (issued, wanted caps.Bits)
+}
+
+// bounds returns the Bounds of an object with n clients, or all bits.
+func bounds(obj Object, n int) (issued, wanted caps.Bits) {
+	if n > 1 {
+		if b, ok := obj.(Bounded); ok {
+			return b.Bounds()
+		}
+	}
+	return ^caps.Bits(0), ^caps.Bits(0)
+}
+
 // Plain answers for an object without clients, loner and replicas.
 type Plain struct{}
 

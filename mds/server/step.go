@@ -180,14 +180,12 @@ func (d *Daemon) sendOne(s *mds.Send) {
 	d.touch(c)
 }
 
-// touch notes that something was queued on a connection.
+// touch notes that something was queued on a connection. It may be listed twice: a second flush
+// costs less than a search among the hundreds of connections that one commit touches.
 func (d *Daemon) touch(c *msgr.Conn) {
-	for _, t := range d.touched {
-		if t == c {
-			return
-		}
+	if n := len(d.touched); n == 0 || d.touched[n-1] != c {
+		d.touched = append(d.touched, c)
 	}
-	d.touched = append(d.touched, c)
 }
 
 func (d *Daemon) hang(k mds.SessionKey) {

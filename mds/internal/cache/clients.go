@@ -99,6 +99,9 @@ func (in *Inode) Clients() int           { return in.Caps.Len() }
 func (in *Inode) Loner() uint64          { return in.Caps.LonerOf() }
 func (in *Inode) SetLoner(client uint64) { in.Caps.SetLoner(client, in.cache.env.Now) }
 
+// Bounds implements locker.Bounded.
+func (in *Inode) Bounds() (issued, wanted caps.Bits) { return in.Caps.Bounds() }
+
 // Replicas is empty: the state that ranks share of a directory has its own locks.
 func (in *Inode) Replicas() []wire.Rank { return nil }
 

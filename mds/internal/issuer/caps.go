@@ -197,13 +197,33 @@ func (c *Caps) withheld(in *cache.Inode) caps.Bits {
 func (c *Caps) Reissue(in *cache.Inode) {
 	c.Regions.plan(in)
 	c.moveIfWanted(in)
-	for _, rec := range in.Caps.All() {
-		// A client learns of a new cap from a reply. During reconnect the lock states are not known.
-		if s := c.Sessions.Find(rec.Client); rec.IssueSeq != 0 && s.State() != sessions.Reconnecting {
-			c.reissue(s, in, rec)
+	keep := c.allowedToAll(in)
+	if issued, sought := in.Caps.Bounds(); sought != 0 || !keep.Has(issued) {
+		for _, rec := range in.Caps.All() {
+			// A client learns of a new cap from a reply.
+			if rec.IssueSeq == 0 || rec.Sought() == 0 && keep.Has(rec.Pending) {
+				continue
+			}
+			// During reconnect the lock states are not known.
+			if s := c.Sessions.Find(rec.Client); s.State() != sessions.Reconnecting {
+				c.reissue(s, in, rec)
+			}
 		}
+		in.Caps.Tighten()
 	}
 	wakeOpens(in)
+}
+
+// allowedToAll returns caps that allowed and desired leave to every client of a shared directory.
+func (c *Caps) allowedToAll(in *cache.Inode) caps.Bits {
+	if in.Caps.Len() < 2 || !in.IsDir() || c.Subtrees.FrozenBy(in) != nil || c.Subtrees.Freezing(in) {
+		return 0
+	}
+	b := locker.Allowed(in, 0) & caps.AllShared
+	if c.FragStats.Distributed(in) {
+		b &^= caps.FileShared | caps.LinkShared
+	}
+	return b
 }
 
 func (c *Caps) reissue(s *sessions.Session, in *cache.Inode, rec *caps.Record) {
@@ -226,6 +246,7 @@ func (c *Caps) tell(s *sessions.Session, in *cache.Inode, rec *caps.Record, may 
 	before, revoking := rec.Pending, rec.Revoking()
 	switch rec.Tell(may|caps.Pin, c.Env.Now) {
 	case caps.Grant:
+		in.Caps.Note(rec)
 		c.Send(s, in, rec, wire.CapGrantOp, rec.Pending&^before)
 		c.served(in, rec)
 	case caps.Revoke:
@@ -282,6 +303,7 @@ func (c *Caps) Check() {
 		must.Holdf(err == nil, "%v: %v", in, err)
 		for _, rec := range in.Caps.All() {
 			must.Holdf(rec.Issued == 0 || rec.Pending.Has(caps.Pin), "%v: %v has no p", in, rec)
+			must.Holdf(in.Caps.Covers(rec), "%v: %v exceeds the ledger's bounds", in, rec)
 		}
 	}
 	for _, s := range slices.Concat(c.Sessions.All(), c.Sessions.Fenced()) {

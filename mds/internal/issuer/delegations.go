@@ -54,6 +54,7 @@ func (d *Delegations) Grant(dir *cache.Inode, s *sessions.Session) bool {
 		return false
 	}
 	rec.Show(caps.FileExcl)
+	dir.Caps.Note(rec)
 	d.add(dir)
 	return true
 }
@@ -64,6 +65,7 @@ func (d *Delegations) Imply(in *cache.Inode, s *sessions.Session, m *wire.Reques
 	rec := c.Ensure(in, s)
 	rec.ID, rec.MaxSize, rec.Wanted = implied.ID, implied.MaxSize, m.Want&Issuable(in)
 	rec.Show(implied.Pending)
+	in.Caps.Note(rec)
 	if implied.Pending.Has(caps.FileExcl) {
 		excl, _ := locker.IFile.Table().State("excl")
 		in.SetLoner(s.ID())

@@ -53,6 +53,7 @@ func (c *Caps) issue(in *cache.Inode, s *sessions.Session, wanted, extra caps.Bi
 		gain = 0
 	}
 	rec.Show(gain)
+	in.Caps.Note(rec)
 	c.served(in, rec)
 	shown := c.wireCap(rec)
 	shown.Inline = in.Rec.Inline() != nil
@@ -87,9 +88,9 @@ func trusted(b caps.Bits) (m wire.AttrMask) {
 
 // Unwritten returns the attributes that no client may have changed locally.
 func Unwritten(in *cache.Inode) wire.AttrMask {
-	var issued caps.Bits
-	for _, rec := range in.Caps.All() {
-		issued |= rec.Issued
+	issued, _ := in.Caps.Bounds()
+	if !IdleCaps.Has(issued) {
+		issued = in.Caps.Issued(0)
 	}
 	m := wire.MaskAll &^ trusted(issued&Issuable(in)&^caps.AllShared)
 	if issued&(caps.FileWr|caps.FileBuffer) != 0 || probing(in) {

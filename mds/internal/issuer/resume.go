@@ -40,7 +40,9 @@ func (c *Caps) Resume(s *sessions.Session, m *wire.SessionResume, announce func(
 		c.Send(s, in, &issued, wire.CapGrantOp, rec.Issued)
 	}
 	for _, in := range pinned {
-		c.Ensure(in, s).Show(caps.Pin)
+		rec := c.Ensure(in, s)
+		rec.Show(caps.Pin)
+		in.Caps.Note(rec)
 	}
 	c.Resend(s)
 }

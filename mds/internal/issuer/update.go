@@ -105,6 +105,7 @@ func (c *Caps) setWanted(in *cache.Inode, rec *caps.Record, wanted caps.Bits) {
 	}
 	if wanted != rec.Wanted {
 		rec.Wanted = wanted
+		in.Caps.Note(rec)
 		c.changed(in)
 	}
 }
