@@ -9,7 +9,7 @@ func (r *Rank) initDelegations() {
 	r.delegate = &delegate.Service{Requests: r.requests, Tree: r.names, Layouts: r.ops.Layouts,
 		Shared: delegate.Shared, Off: r.cfg.Wrong != 0}
 	r.requests.Register(wire.OpDelegate, r.delegate)
-	r.requests.StartAsync = r.delegate.Start
+	r.requests.StartAsync, r.replicas.Ancestors.AfterRecall = r.delegate.Start, r.delegate.RecallUnsure
 	r.stats.RecallDelegations = func(dirs []wire.Ino, done func()) bool {
 		below := r.caps.Delegations.Below(dirs...)
 		if len(below) > 0 {

@@ -161,6 +161,9 @@ func (p *part) planInode(q *request.Request, x *inodeChange) (e errno.Code) {
 		}
 		q.Locks.X(&x.in.Lock[cache.LockAuth]) // no open between the vote and the commit
 	}
+	if e = q.RecallBelow(x.in); e != errno.OK {
+		return e
+	}
 	if p.LockLinks(q, x.in); !p.has(x.in.Primary()) {
 		q.Locks.X(&q.PinDentry(x.in.Primary()).Lock[0])
 	}

@@ -27,7 +27,7 @@ type async Service
 // Start runs an asynchronous request. If it has to wait, so do the session's later messages.
 func (s *Service) Start(q *request.Request) {
 	ref, client := q.Ref(), q.Session
-	q.Handler = (*async)(s)
+	q.Handler, q.Authorised = (*async)(s), true // its key was checked for the delegation
 	if q.Run(); !ref.Alive() {
 		return
 	}
@@ -144,12 +144,7 @@ func (s *async) Apply(q *request.Request) errno.Code {
 
 // review revokes a delegation that would not be granted now (D4).
 func (s *async) review(q *request.Request, dir *cache.Inode) errno.Code {
-	outdated := false
-	if q.Layout != nil {
-		l, _ := s.Layouts.Inherited(dir)
-		outdated = l != *q.Layout
-	}
-	if outdated || (*Service)(s).strained(q) {
+	if (*Service)(s).strained(q) {
 		s.Requests.Caps.Delegations.Revoke(dir)
 		if q.Op == wire.OpMkdir {
 			s.Requests.Caps.Delegations.Revoke(q.Dn.Inode())

@@ -66,6 +66,21 @@ func (s *Service) Apply(q *request.Request) errno.Code {
 	return q.Reply(&wire.Reply{Target: q.Stat(dir), Delegation: m, InlineMax: s.Layouts.InlineMax(l, p.Log.Limits().SpaceLow)})
 }
 
+// RecallUnsure recalls the delegations below another rank's directory that is about to change, and
+// then runs done.
+func (s *Service) RecallUnsure(done func()) {
+	all := &s.Requests.Caps.Delegations
+	unsure := slices.DeleteFunc(all.All(), func(dir *cache.Inode) bool {
+		_, known := s.Layouts.Inherited(dir)
+		return known
+	})
+	if len(unsure) == 0 {
+		done()
+	} else {
+		all.Recall(unsure, done)
+	}
+}
+
 func (s *Service) setNumbers(client *sessions.Session, r *inoRange) {
 	if s.numbers == nil {
 		s.numbers = map[*sessions.Session]*inoRange{}

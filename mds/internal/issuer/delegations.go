@@ -92,6 +92,12 @@ func (d *Delegations) prune() {
 	d.pruneAt = 2*len(d.dirs) + 64
 }
 
+// All lists the delegated directories.
+func (d *Delegations) All() []*cache.Inode {
+	d.prune()
+	return slices.Clone(d.dirs)
+}
+
 // Below lists the delegated directories that may be at or below any of the given ones.
 func (d *Delegations) Below(roots ...wire.Ino) (list []*cache.Inode) {
 	d.prune()

@@ -16,8 +16,11 @@ var policyXattrs = []string{"ceph.dir.pin.distributed", "ceph.dir.pin.random", r
 
 // Ancestors replicates ipolicy, which guards a directory's location and pins. A rank has replicas
 // of the ancestors of its subtrees, so paths and inherited pins need no messages. It reads them
-// within a step and holds no lock, so it acknowledges at once.
+// within a step and holds no lock, so an acknowledgement waits only for delegations.
 type Ancestors struct {
+	// AfterRecall runs fn once no delegation rests on a replica that is no longer readable.
+	AfterRecall func(fn func())
+
 	// OnChange is called when more may be known about the ancestors.
 	OnChange func()
 	Hooks    struct{ Lock func(wire.Ino) *locker.Lock }

@@ -49,7 +49,7 @@ func New(d Deps, quiet func() bool) *Manager {
 	a.p, f.p = m.add(d, locker.IPolicy, a), m.add(d, locker.IFile, f)
 	n.p, t.p = m.add(d, locker.INest, n), m.add(d, locker.IDft, t)
 	m.Hooks.SameReplica = func(a, b uint64) bool { return a == b }
-	a.Hooks.Lock, a.OnChange = a.lock, func() {}
+	a.Hooks.Lock, a.OnChange, a.AfterRecall = a.lock, func() {}, func(fn func()) { fn() }
 	f.Hooks.FragLock, f.Hooks.Clients, f.Hooks.Receive = f.fragLock, f.clients, f.p.receive
 	f.quiet, m.Attrs.m, n.reads = quiet, m, map[wire.Ino][]*gather{}
 	d.Subtrees.Watch(func(old, row *subtree.Row) {

@@ -168,6 +168,15 @@ func (r *replica) answer(msg locker.Msg) {
 		r.p.m.later(r.start)
 	case len(r.outbox) > 0 || msg.Sums() && r.p.gathered != nil:
 		r.report(m)
+	case msg == locker.MsgLockAck && r.p.published != nil:
+		id := r.id
+		r.p.m.later(func() {
+			r.p.m.Ancestors.AfterRecall(func() {
+				if r.id == id {
+					r.send(0, m)
+				}
+			})
+		})
 	default:
 		r.send(0, m)
 	}
