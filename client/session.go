@@ -380,7 +380,15 @@ func (s *session) onOpened(m *wire.SessionOpened) {
 	}
 	s.sayAllComing()
 	s.resendUnanswered(0)
+	s.closeIfClosing()
 	c.wakeAll()
+}
+
+// closeIfClosing ends a session that has opened only after Close had ended the others.
+func (s *session) closeIfClosing() {
+	if s.c.closing {
+		s.send(0, &wire.SessionClose{})
+	}
 }
 
 // extend moves the validity: V from when the acknowledged message was sent, never from when
@@ -460,6 +468,7 @@ func (s *session) onReconnected(m *wire.Reconnected) {
 			c.update(in, 0) // a REVOKE of the new rank that was worked off too early to answer
 		}
 	}
+	s.closeIfClosing()
 	c.wakeAll()
 }
 
