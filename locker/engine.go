@@ -78,9 +78,9 @@ func (e *Engine) Touch(l *Lock) {
 // changed: an ack came, a session died, an open file was closed.
 func (e *Engine) Changed(obj Object) {
 	e.reconsider(obj)
-	locks := obj.Locks()
+	locks, wanted := obj.Locks(), wantedOf(obj)
 	for i := range locks {
-		if l := &locks[i]; types[l.typ].mask != 0 || l.ext != nil || !l.Steady() {
+		if l := &locks[i]; types[l.typ].mask != 0 && !l.rests(wanted) || l.ext != nil || !l.Steady() {
 			e.Touch(l)
 		}
 	}
@@ -306,8 +306,10 @@ func (l *Lock) blocked(row *Row, tell func(string)) (why int) {
 	if ti.mask != 0 {
 		replica := l.replica()
 		loner, n := l.obj.Loner(), l.obj.Clients()
-		if issued, _ := bounds(l.obj, n); ti.letters(issued)&^l.letters(goal, 0, loner, replica) == 0 {
-			n = 0 // nobody has more than the goal allows to all
+		if n > 1 {
+			if issued, _ := bounds(l.obj); ti.letters(issued)&^l.letters(goal, 0, loner, replica) == 0 {
+				n = 0 // nobody has more than the goal allows to all
+			}
 		}
 		for i := range n {
 			cl := l.obj.Client(i)
@@ -380,10 +382,10 @@ func (e *Engine) reconsider(obj Object) {
 }
 
 func (e *Engine) touchCaps(obj Object) {
-	locks := obj.Locks()
+	locks, wanted := obj.Locks(), wantedOf(obj)
 	for i := range locks {
-		if types[locks[i].typ].mask != 0 {
-			e.Touch(&locks[i])
+		if l := &locks[i]; types[l.typ].mask != 0 && !l.rests(wanted) {
+			e.Touch(l)
 		}
 	}
 }

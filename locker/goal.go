@@ -1,6 +1,10 @@
 package locker
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/caps"
+)
 
 // demands are the conditions that hold only while a request waits or the object is read-only.
 const demands = needRd | needWr | needX | isReadonly
@@ -17,6 +21,33 @@ var idlePolicy = func() (p [numTypes][][]policyLine) {
 	}
 	return p
 }()
+
+// restful marks the steady states that the policy leaves only for a demand, for mix, or for a client
+// that wants to change what the lock guards. Three of the four locks of a new file stay in one.
+var restful = func() (r [numTypes][]bool) {
+	for t := range numTypes {
+		for s, row := range types[t].table.Rows {
+			moves := func(ln policyLine) bool { return ln.to != State(s) && ln.yes&(wantX|wantW|isScatter) == 0 }
+			r[t] = append(r[t], row.Steady && !slices.ContainsFunc(idlePolicy[t][s], moves))
+		}
+	}
+	return r
+}()
+
+// wantedOf returns a superset of what the clients of obj want; all bits if it is read-only.
+func wantedOf(obj Object) caps.Bits {
+	if obj.Traits()&ReadOnly != 0 {
+		return ^caps.Bits(0)
+	}
+	_, wanted := bounds(obj)
+	return wanted
+}
+
+// rests reports whether an evaluation of l would certainly do nothing.
+func (l *Lock) rests(wanted caps.Bits) bool {
+	return restful[l.typ][l.state] && l.ext == nil && l.flags&(wantMix|wantSync) == 0 &&
+		wanted&types[l.typ].bits(lx|lw|lb) == 0
+}
 
 // goal returns where the policy sends a steady lock.
 func (l *Lock) goal(c cond) State {

@@ -14,3 +14,20 @@ func TestGoalAgreesWithTheWholePolicy(t *testing.T) {
 		}
 	}
 }
+
+func TestRestfulStatesAreLeftOnlyWhenWanted(t *testing.T) {
+	found := 0
+	for typ := range numTypes {
+		for s, rests := range restful[typ] {
+			for c := cond(0); rests && c < 1<<len(condNames); c++ {
+				if c&(demands|wantX|wantW|isScatter) == 0 && decide(policyByType[typ], State(s), c) != State(s) {
+					t.Fatalf("%v leaves state %d with conditions %#x", typ, s, c)
+				}
+				found++
+			}
+		}
+	}
+	if found == 0 {
+		t.Error("no state is restful")
+	}
+}

@@ -244,8 +244,10 @@ func (e *Engine) conditions(l *Lock, need Mode, by Owner) cond {
 	excl := ti.bits(lx)
 	write := ti.bits(lw | lb)
 	n := l.obj.Clients()
-	if _, wanted := bounds(l.obj, n); wanted&(excl|write) == 0 && c&isIdle == 0 {
-		return c
+	if n > 1 && c&isIdle == 0 {
+		if _, wanted := bounds(l.obj); wanted&(excl|write) == 0 {
+			return c
+		}
 	}
 	for i := range n {
 		cl := l.obj.Client(i)

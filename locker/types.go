@@ -196,12 +196,10 @@ type Bounded interface {
 	Bounds() (issued, wanted caps.Bits)
 }
 
-// bounds returns the Bounds of an object with n clients, or all bits.
-func bounds(obj Object, n int) (issued, wanted caps.Bits) {
-	if n > 1 {
-		if b, ok := obj.(Bounded); ok {
-			return b.Bounds()
-		}
+// bounds returns the Bounds of an object, or all bits.
+func bounds(obj Object) (issued, wanted caps.Bits) {
+	if b, ok := obj.(Bounded); ok {
+		return b.Bounds()
 	}
 	return ^caps.Bits(0), ^caps.Bits(0)
 }

@@ -60,6 +60,15 @@ func (s *Service) Hold(client *sessions.Session, handle func()) {
 
 // Run processes the messages that no longer wait, and ends the waits for delegations.
 func (s *Service) Run() {
+	if len(s.backlogs) > 0 {
+		s.drain()
+	}
+	for s.Requests.Caps.Delegations.Run() {
+		s.Requests.Settle()
+	}
+}
+
+func (s *Service) drain() {
 	for _, b := range s.backlogs {
 		for len(b.held) > 0 && !b.blocked && !b.session.Ending() {
 			next := b.held[0]
@@ -70,9 +79,6 @@ func (s *Service) Run() {
 		b.session.Backlogged = b.blocked
 	}
 	s.backlogs = slices.DeleteFunc(s.backlogs, func(b *backlog) bool { return !b.session.Backlogged })
-	for s.Requests.Caps.Delegations.Run() {
-		s.Requests.Settle()
-	}
 }
 
 func (s *async) Plan(q *request.Request) errno.Code {
