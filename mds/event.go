@@ -67,4 +67,5 @@ type Event struct {
 	FSMap  *clustermap.FSMap
 
 	Identity *wire.Identity // FromSession: the key of its connection; nil: none
+	More     bool           // another event follows at once, and may share this one's journal write
 }

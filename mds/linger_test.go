@@ -3,6 +3,7 @@ package mds
 import (
 	"testing"
 
+	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -36,5 +37,21 @@ func TestEarlyUpdatesShareAWriteUntilSomebodyWaits(t *testing.T) {
 	w.quiet()
 	if queued() || w.r.log.Durable() != w.r.log.End() {
 		t.Fatal("time passed, and it is not written")
+	}
+}
+
+func TestRequestsOfOneBatchShareAWrite(t *testing.T) {
+	w := newWorld(t, 9)
+	a := w.client()
+	a.create(root, "first")
+	w.quiet()
+	for i, name := range []string{"x", "y", "z"} {
+		a.ask(&wire.Request{Op: wire.OpMkdir, Ino: root, Name: name, Mode: 0o755})
+		ev := w.inbox[0]
+		w.inbox, ev.More = w.inbox[1:], i < 2
+		w.step(ev)
+	}
+	if len(w.writes) != 1 || w.writes[0].Off+journal.Pos(len(w.writes[0].Bytes)) < w.r.log.End() {
+		t.Errorf("%d writes, which do not hold all three entries", len(w.writes))
 	}
 }

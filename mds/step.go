@@ -20,7 +20,9 @@ func (r *Rank) Step(ev Event) *Effects {
 	r.recovery.Continue()
 	r.settle()
 	r.background()
-	r.log.Pump(r.cfg.LingerNs, r.awaited())
+	if !ev.More {
+		r.log.Pump(r.cfg.LingerNs, r.awaited())
+	}
 	r.eff.State = r.env.State
 	r.armTimers()
 	r.eff.NextTick = r.env.Timers.Next()

@@ -43,7 +43,8 @@ func (d *Daemon) Frames(c *msgr.Conn, batch []msgr.Frame) {
 	for i := range batch {
 		f := &batch[i]
 		d.stats.Frames++
-		d.event(mds.Event{Kind: mds.FromSession, Session: key, Tid: f.Tid, Msg: f.Msg, Instance: inst, Identity: c.Identity()})
+		d.event(mds.Event{Kind: mds.FromSession, Session: key, Tid: f.Tid, Msg: f.Msg, Instance: inst, Identity: c.Identity(),
+			More: i < len(batch)-1})
 	}
 	touched := d.takeTouched()
 	d.mu.Unlock()

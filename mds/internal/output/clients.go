@@ -26,6 +26,7 @@ type Outbox struct {
 	delayed      wire.Tid    // a watermark that waits for the next reply; 0: none
 	delayedUntil int64
 	lastReply    int64
+	async        bool // that reply's client did not wait for it, so the next may be long in coming
 }
 
 func (o *Outbox) outbox() *Outbox { return o }

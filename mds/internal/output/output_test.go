@@ -77,7 +77,7 @@ func TestWatermarkOfABusySessionWaitsForAReply(t *testing.T) {
 	}
 	commit(2)
 	var rep wire.Reply
-	if s.Piggyback(&rep, 1); rep.Safe != 2 {
+	if s.Piggyback(&rep, 1, false); rep.Safe != 2 {
 		t.Fatalf("the reply carries %d", rep.Safe)
 	}
 	commit(4)
@@ -85,6 +85,9 @@ func TestWatermarkOfABusySessionWaitsForAReply(t *testing.T) {
 	s.expect(t)
 	c.SendDelayed(c.Deadline())
 	s.expect(t, 4)
+	s.Piggyback(&rep, 1, true)
+	commit(6)
+	s.expect(t, 6) // no reply is due to an asynchronous client
 }
 
 func TestPeersHaveSeparateQueues(t *testing.T) {

@@ -33,9 +33,9 @@ func (o *Outbox) SafeAt(tid wire.Tid) journal.Pos {
 
 // Piggyback puts a delayed watermark on a reply whose stamp is durable. The watermark counts as sent
 // before the reply, so it does not cover the reply's own request.
-func (o *Outbox) Piggyback(rep *wire.Reply, now int64) {
+func (o *Outbox) Piggyback(rep *wire.Reply, now int64, async bool) {
 	if o.Queued() == 0 {
-		rep.Safe, o.delayed, o.lastReply = o.delayed, 0, now
+		rep.Safe, o.delayed, o.lastReply, o.async = o.delayed, 0, now, async
 	}
 }
 
@@ -77,12 +77,12 @@ func (c *Clients[S]) AdvanceSafe(now int64) {
 
 // sendSafe sends a watermark that covers n more tids. A busy session gets it with its next reply,
 // which saves a message, a system call and a wake-up per commit. A session with one request at a
-// time gets it at once, because its fsync would pay for the delay.
+// time, or with asynchronous ones, gets it at once, because its fsync would pay for the delay.
 func (c *Clients[S]) sendSafe(s S, mark wire.Tid, n int, now int64) {
 	switch o := s.outbox(); {
 	case o.delayed != 0:
 		o.delayed = max(o.delayed, mark)
-	case n < 2 || o.Queued() > 0 || now-o.lastReply >= c.delayNs || !s.Unblocked():
+	case n < 2 || o.async || o.Queued() > 0 || now-o.lastReply >= c.delayNs || !s.Unblocked():
 		c.Send(s, 0, 0, &wire.Safe{Tid: mark})
 	default:
 		o.delayed, o.delayedUntil = mark, now+c.delayNs

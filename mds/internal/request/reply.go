@@ -59,7 +59,7 @@ func (q *Request) Reply(rep *wire.Reply) errno.Code {
 		after = max(after, q.Pos)
 	}
 	if after <= q.p.Log.Durable() {
-		q.Session.Piggyback(rep, q.p.Env.Now)
+		q.Session.Piggyback(rep, q.p.Env.Now, q.Async())
 		if rep.Early {
 			q.p.Log.RepliedEarly(q.Pos)
 		}
