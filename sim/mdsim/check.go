@@ -240,7 +240,8 @@ func (w *World) checkCaps(c *client, in *node) {
 		if x.at.num != in.at.num {
 			w.fail("two ranks speak for %v: c%d has %v of rank %d, c%d has %v of rank %d", in.ino, c.num, in.cap.issued, in.at.num, o.num, x.cap.issued, x.at.num)
 		}
-		if writers {
+		// An open for writing that is resent after an eviction gets its caps without a claim.
+		if writers || w.opt.Class == regionsClass.name && !in.isDir() {
 			w.checkFileCaps(in, x)
 		} else if excl && (!in.isDir() || in.cap.issued&x.cap.issued&caps.FileShared != 0) {
 			w.fail("c%d has %v of %v, beside c%d with %v", c.num, in.cap.issued, in.ino, o.num, x.cap.issued)
