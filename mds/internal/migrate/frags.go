@@ -67,21 +67,18 @@ func (m *Migrator) Dissolve(q *request.Request, in *cache.Inode) errno.Code {
 	if x := m.Subtrees.FrozenBy(in); x != nil && x.Req != q.ID() {
 		return q.AwaitExport(x)
 	}
-	var bare []*cache.Dentry
 	for _, f := range in.Dir().Frags() {
 		switch x := m.Subtrees.Export(in.Ino()); {
 		case f.IsForeignFrag() && x != nil && x.Req != q.ID():
 			return q.AwaitExport(x) // see sentAhead
 		case f.IsForeignFrag():
 			return m.Recall(q, f)
-		case f.Inode() == nil:
-			bare = append(bare, f)
-		case f.Inode().Frozen:
+		case f.Inode() != nil && f.Inode().Frozen:
 			return q.AwaitExport(m.Subtrees.Export(f.Ino()))
 		}
 	}
-	if len(bare) > 0 {
-		return q.LoadInodes(bare)
+	if e := q.LoadFrags(in.Dir()); e != errno.OK {
+		return e
 	}
 	m.Frags.Dissolve(in.Dir())
 	return errno.OK
@@ -166,16 +163,16 @@ func (m *Migrator) planRejoinFrag(q *request.Request, dir *cache.Inode, name str
 	if e != errno.OK {
 		return nil, e
 	}
-	var bare []*cache.Dentry
 	for _, f := range frag.Frags() {
 		if f.Inode() == nil {
-			bare = append(bare, f)
-		} else if e := q.FetchHeader(f.Inode()); e != errno.OK {
+			continue
+		}
+		if e := q.FetchHeader(f.Inode()); e != errno.OK {
 			return nil, e
 		}
 	}
-	if len(bare) > 0 {
-		return nil, q.LoadInodes(bare)
+	if e := q.LoadFrags(frag); e != errno.OK {
+		return nil, e
 	}
 	q.XLockAll(q.In) // no update may be under these locks when the directory's take over
 	return q.PinDentry(m.Cache.Dentry(d, name)), errno.OK

@@ -249,6 +249,34 @@ func (q *Request) LoadInodes(bare []*cache.Dentry) errno.Code {
 	return q.Park(WaitInode)
 }
 
+// LoadFrags does so for the bare fragments of d. The others stay cached meanwhile, or a full cache
+// would trade the two groups for each other without end.
+func (q *Request) LoadFrags(d *cache.Dir) errno.Code {
+	var bare []*cache.Dentry
+	var cached []*cache.Inode
+	for _, f := range d.Frags() {
+		if in := f.Inode(); in != nil {
+			cached = append(cached, in)
+		} else {
+			bare = append(bare, f)
+		}
+	}
+	if len(bare) == 0 {
+		return errno.OK
+	}
+	for _, in := range cached {
+		in.Pin()
+	}
+	c, wake := q.p.Cache, q.Waker()
+	c.LoadInodes(bare, func() {
+		for _, in := range cached {
+			c.Unpin(in)
+		}
+		wake()
+	})
+	return q.Park(WaitInode)
+}
+
 // Fetch returns the contents of a directory with all its entries.
 func (q *Request) Fetch(dir *cache.Inode) (*cache.Dir, errno.Code) {
 	d := q.p.Cache.DirOf(dir)
