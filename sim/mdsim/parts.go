@@ -119,7 +119,9 @@ func (c *client) listFrom(dir wire.Ino, after, gen uint64, all map[string]wire.I
 		if in := c.nodes[dir]; gen != 0 && in.held() == gen && rec.ret != 0 && rec.errno == 0 && !rec.maybe {
 			in.dir.complete = true
 			for n, ino := range all {
-				in.dir.names[n] = &name{ino: ino, gen: gen}
+				if e := in.dir.names[n]; e == nil || e.gen != gen { // else it may be a later change of ours
+					in.dir.names[n] = &name{ino: ino, gen: gen}
+				}
 			}
 			for n, e := range in.dir.names {
 				if all[n] == 0 && e.gen != gen {
