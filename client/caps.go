@@ -218,7 +218,6 @@ func (in *Inode) dirtyFields(u *wire.CapUpdate, size uint64) {
 	u.Dirty = caps.FileWr
 	u.Set = in.dirtySet
 	u.TruncSeq, u.TimeSeq = in.tseq, in.timeSeq
-	in.c.bugs.beforeFlush(in, u)
 	u.Attr = wire.SetAttr{Size: size, Mtime: in.attr.Mtime, Ctime: in.attr.Ctime, Atime: in.attr.Atime}
 }
 
@@ -259,6 +258,7 @@ func (c *Client) makeUpdate(in *Inode, wantMax uint64) *wire.CapUpdate {
 	if in.paused() && in.dirty {
 		u.BufferedSize = in.attr.Size
 	}
+	c.bugs.beforeFlush(in, u)
 	u.Oldest = s.oldest()
 	if in.dir != nil && len(in.dir.keep) > 0 && r.implemented&caps.FileShared == 0 {
 		u.Names, in.dir.keep = in.dir.keep, nil

@@ -104,7 +104,7 @@ type Inode struct {
 
 	saved savedInode
 
-	sizeSaid bool // of a seeded bug: the rank was told a size once
+	sizeSaid uint64 // of a seeded bug: the first size that the rank was told
 }
 
 // opens counts open files by what they need.

@@ -91,13 +91,19 @@ func (b *seededBugs) beforeRename(k *Caller, dir wire.Ino, name string, flags ui
 	}
 }
 
-// beforeFlush removes the size from all cap flushes of an inode but the first.
+// beforeFlush removes from a cap update any size but the first that the file grew to.
 func (b *seededBugs) beforeFlush(in *Inode, u *wire.CapUpdate) {
-	if b.has(wrong.SizeUnflushed) && u.Set&wire.SetSize != 0 {
-		if in.sizeSaid {
-			u.Set &^= wire.SetSize
-		}
-		in.sizeSaid = true
+	if !b.has(wrong.SizeUnflushed) {
+		return
+	}
+	size := u.BufferedSize
+	if u.Set&wire.SetSize != 0 {
+		size = max(size, u.Attr.Size)
+	}
+	if in.sizeSaid == 0 {
+		in.sizeSaid = size
+	} else if size != in.sizeSaid {
+		u.Set, u.BufferedSize = u.Set&^wire.SetSize, 0
 	}
 }
 
