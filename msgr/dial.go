@@ -85,7 +85,7 @@ func Redial(ctx context.Context, net Network, addr string, self Peer, h Handler,
 }
 
 // Backoff spaces attempts: each wait is about twice the last one, with jitter so that a
-// hundred clients do not come back in step. The zero value begins at 20 ms and ends at 2 s.
+// hundred clients do not come back in step. The zero value begins at 20 ms and ends at 0.5 s.
 type Backoff struct {
 	Min, Max time.Duration
 	last     time.Duration
@@ -97,7 +97,7 @@ func (b *Backoff) Next() time.Duration {
 		b.Min = 20 * time.Millisecond
 	}
 	if b.Max == 0 {
-		b.Max = 2 * time.Second
+		b.Max = 500 * time.Millisecond
 	}
 	b.last = min(max(2*b.last, b.Min), b.Max)
 	return b.last/2 + mrand.N(b.last/2+1)

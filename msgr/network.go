@@ -18,6 +18,14 @@ type Network interface {
 // unackedTimeout ends a TCP stream whose peer's machine is gone without a word.
 const unackedTimeout = 20 * time.Second
 
+// maxRetransmitGap caps TCP's exponential backoff, so that a stream goes on soon after its network
+// has returned. It is the lowest value that Linux accepts; kernels before 6.15 accept none.
+const maxRetransmitGap = time.Second
+
+// keepAlive probes as often. A dialler that waits for a reply has nothing to retransmit, and would
+// not learn that its peer has given the stream up.
+var keepAlive = net.KeepAliveConfig{Enable: true, Idle: unackedTimeout / 2, Interval: maxRetransmitGap, Count: 10}
+
 type tcp struct{}
 
 // TCP is the network between processes; addresses are host:port.
@@ -27,15 +35,17 @@ func tune(_, _ string, rc syscall.RawConn) error {
 	return rc.Control(func(fd uintptr) {
 		// Best effort: without it a dead peer is noticed later, by keepalive.
 		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(unackedTimeout.Milliseconds()))
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_RTO_MAX_MS, int(maxRetransmitGap.Milliseconds()))
 	})
 }
 
 func (tcp) Listen(addr string) (net.Listener, error) {
-	lc := net.ListenConfig{Control: tune} // accepted sockets inherit the option
+	lc := net.ListenConfig{Control: tune} // accepted sockets inherit the options
+	lc.SetMultipathTCP(false)             // Go would listen with MPTCP, which refuses them
 	return lc.Listen(context.Background(), "tcp", addr)
 }
 
 func (tcp) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	d := net.Dialer{Timeout: 10 * time.Second, Control: tune}
+	d := net.Dialer{Timeout: 10 * time.Second, Control: tune, KeepAliveConfig: keepAlive}
 	return d.DialContext(ctx, "tcp", addr)
 }
