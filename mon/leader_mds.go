@@ -30,6 +30,7 @@ type mdsLife struct {
 	conn    ConnID
 	heardAt int64
 	format  uint32
+	follows wire.Rank // as in wire.MDSBeacon
 }
 
 type ack struct {
@@ -88,6 +89,7 @@ func (l *Leader) beacon(ev Message, m *wire.MDSBeacon) {
 	if holds {
 		w.formats[rank] = max(w.formats[rank], m.Format)
 	}
+	w.chooseFollowed(l.state.FS, d, m)
 	want := clustermap.RankState(m.State)
 	switch {
 	case want == clustermap.RankStopped && holds:
@@ -142,6 +144,9 @@ func (l *Leader) verified(n uint64) {
 		m := &wire.MDSBeaconAck{Seq: a.seq, Rank: wire.NoRank, State: uint8(clustermap.RankBoot), FSEpoch: l.state.FS.Epoch, OSDEpoch: l.state.OSD.Epoch}
 		if _, ok := l.state.FS.Standbys[a.inst]; ok {
 			m.State = uint8(clustermap.RankStandby)
+		}
+		if d := w.find(a.inst); d != nil {
+			m.Follow = d.follows
 		}
 		if r, in, ok := l.state.FS.Holder(a.inst); ok {
 			m.Rank, m.State, m.OldestFormat = r, uint8(in.State), w.oldestFormat(l.state.FS)
@@ -259,6 +264,7 @@ func (l *Leader) decideRank(r wire.Rank, in clustermap.RankInfo) {
 }
 
 func (l *Leader) assign(key string, r wire.Rank, d clustermap.DaemonInfo, old wire.Instance) {
+	d = l.preferFollower(r, d)
 	l.propose(&MDSAssign{Rank: r, Daemon: d, Old: old}, request{key: key, heir: d.Instance})
 	if !old.IsZero() {
 		l.mdss.decided[old] = key
@@ -278,7 +284,9 @@ func (w *mdsWatch) heir(l *Leader, holder clustermap.DaemonInfo, format uint32) 
 		if d.info.Name == holder.Name {
 			return d
 		}
-		first = d
+		if first == nil || first.follows != 0 || d.follows == 0 { // another rank's follower comes last
+			first = d
+		}
 	}
 	return first
 }

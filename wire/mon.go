@@ -229,6 +229,9 @@ type MDSBeacon struct {
 	Subtrees uint32 // directories that the rank owns: with any it cannot stop. Behind RankStopped: what it leaves to its next holder
 
 	Format uint32 `wire:"optional"` // the newest metadata format that the daemon reads and writes; 0: format 1
+
+	CanFollow bool `wire:"optional"` // as a standby it follows the journal that the ack names
+	Follows   Rank `wire:"optional"` // the rank whose journal it follows, plus 1; 0: none
 }
 
 // MDSBeaconAck acks beacon Seq (rule LS: only by a confirmed leader and only to a holder
@@ -244,6 +247,7 @@ type MDSBeaconAck struct {
 	Replaced bool
 
 	OldestFormat uint32 `wire:"optional"` // the lowest MDSBeacon.Format among the holders of all ranks
+	Follow       Rank   `wire:"optional"` // the rank whose journal a standby should follow, plus 1; 0: none
 }
 
 // InoRange asks for another range of 2^40 inode numbers for a rank.
