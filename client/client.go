@@ -439,6 +439,9 @@ func (c *Client) sleep(k *Caller, ch <-chan struct{}) error {
 func (c *Client) await(k *Caller, ch <-chan struct{}) error {
 	for _, s := range c.sessions { // what it waits for may depend on them
 		s.needSend = s.needSend || s.async.queue > 0 && s.link != nil
+		if k.why.kind == waitSafe && k.why.rank == s.num {
+			s.hurryJournal()
+		}
 	}
 	c.unlockFlush()
 	err := c.sleep(k, ch)

@@ -69,7 +69,7 @@ func (c *Client) mayTell(k *Caller, dir *Inode, name string, right Right) int64 
 	if calm && t.stalls > 0 && now-t.stalled < int64(time.Minute)<<min(t.stalls-1, 6) {
 		return 0 // who makes names here does it beside others
 	}
-	if calm && (t.taken != 0 && now-t.taken < calmTaken || t.own != 0 && now-t.own < calmOwn) {
+	if calm && (t.taken != 0 && now-t.taken < calmTaken || t.own != 0 && now-t.own < calmOwn && !c.namesDir(dir, name)) {
 		return 0
 	}
 	ttl := min(timeoutOf(c.namer), c.kernel, dir.at.valid-now)
@@ -77,6 +77,14 @@ func (c *Client) mayTell(k *Caller, dir *Inode, name string, right Right) int64 
 		return 0
 	}
 	return ttl
+}
+
+// namesDir reports whether a name is known to lead to a directory. Such names are few, and every
+// path walk below them asks for them, so they get timeouts even just after a change beside them.
+func (c *Client) namesDir(dir *Inode, name string) bool {
+	ino, _ := c.cover(dir, name)
+	in := c.inodes[ino]
+	return in != nil && in.isDir()
 }
 
 func timeoutOf(n Namer) int64 {

@@ -66,6 +66,7 @@ type kept struct {
 type requests struct {
 	lastTid  wire.Tid
 	turns    uint64
+	hurried  uint64 // turns when AwaitingSafe was last sent
 	readTid  wire.Tid
 	reads    map[wire.Tid]*call // that change nothing
 	kept     []*kept            // in tid order

@@ -16,7 +16,7 @@ import (
 
 // features are announced to every rank.
 const features = wire.ClientPause | wire.ClientLockProbe | wire.ClientAtimeNotice | wire.ClientQuota | wire.ClientStriping |
-	wire.ClientInline
+	wire.ClientInline | wire.ClientAwaitingSafe
 
 type sessState uint8
 

@@ -59,6 +59,7 @@ func (c *Client) launch(in *Inode, ob *objBuf) {
 	}
 	if in.unborn() {
 		in.buf.kept = true
+		in.at.hurryJournal()
 		return
 	}
 	in.ahead, in.inline.max = true, 0

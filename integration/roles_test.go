@@ -33,7 +33,7 @@ var messageRoles = []struct {
 	{"mon", wire.RoleClient, "MonSubscribe MonCommand"},
 	{"osd", wire.RoleClient, "OSDOp SpaceRequest"},
 	{"mds", wire.RoleClient, `SessionOpen SessionClose Renew Reconnect Request CapUpdate CapRelease CapBusy LeaseAck
-		LockCancel LocksComing LockProbeAck SessionResume QuotaRelease`},
+		LockCancel LocksComing LockProbeAck SessionResume QuotaRelease AwaitingSafe`},
 	{"mds", wire.RoleDaemon, "QuotaNotice"},
 	{"mon osd mds", wire.RoleAdmin, "AdminCommand"},
 	{"mon", wire.RoleAdmin, "MonHello"},

@@ -55,3 +55,29 @@ func TestRequestsOfOneBatchShareAWrite(t *testing.T) {
 		t.Errorf("%d writes, which do not hold all three entries", len(w.writes))
 	}
 }
+
+func TestDeferredUpdatesAreWrittenWhenTheClientWaits(t *testing.T) {
+	w := newWorld(t, 9)
+	a := w.client()
+	w.quiet()
+	w.r.cfg.LingerNs = 1e8
+	for _, s := range w.r.sessions.All() {
+		s.Features |= wire.ClientAwaitingSafe
+	}
+	queuedAfter := func(ns int64) bool {
+		w.now += ns
+		w.step(Event{Kind: Tick})
+		w.quiet()
+		return w.r.log.End() > w.r.log.Durable()
+	}
+
+	if a.create(root, "x"); !queuedAfter(2e8) {
+		t.Fatal("written after the short time")
+	}
+	if a.post(0, &wire.AwaitingSafe{}); queuedAfter(0) {
+		t.Fatal("the client waits, and it is not written")
+	}
+	if a.create(root, "y"); queuedAfter(1e9) {
+		t.Fatal("not written after the long time")
+	}
+}

@@ -6,10 +6,11 @@ type ClientFeatures uint32
 
 // Client features.
 const (
-	ClientLockProbe   ClientFeatures = 1 << iota // answers LockProbe
-	ClientAtimeNotice                            // accepts AtimeNotice
-	ClientQuota                                  // accepts QuotaNotice
-	ClientStriping                               // reads InodeStat.Striping
-	ClientPause                                  // sends CapUpdate.BufferedSize
-	ClientInline                                 // reads InodeStat.InlineData
+	ClientLockProbe    ClientFeatures = 1 << iota // answers LockProbe
+	ClientAtimeNotice                             // accepts AtimeNotice
+	ClientQuota                                   // accepts QuotaNotice
+	ClientStriping                                // reads InodeStat.Striping
+	ClientPause                                   // sends CapUpdate.BufferedSize
+	ClientInline                                  // reads InodeStat.InlineData
+	ClientAwaitingSafe                            // sends AwaitingSafe
 )

@@ -157,7 +157,9 @@ func (c *Caps) Flush(s *sessions.Session, in *cache.Inode, m *wire.CapUpdate) {
 	PruneRanges(in)
 	e := c.Updates.Begin()
 	e.AddInode(in)
-	c.Sessions.Commit(e, s, m.FlushTid, v.Ino, 0)
+	if pos := c.Sessions.Commit(e, s, m.FlushTid, v.Ino, 0); s.Hurries() {
+		c.Log.Defer(pos)
+	}
 }
 
 // OnRelease drops caps under which nothing is dirty.

@@ -60,6 +60,7 @@ type Log struct {
 	sent               journal.Pos // end of what the host was asked to write
 	sentAt             int64
 	urgent, prevUrgent journal.Pos // ends of the last two entries whose authors may be waiting
+	soon, deferred     journal.Pos // ends of the last entries that linger for the short and the long time
 	linger             timer.Timer
 
 	probe    journal.Pos // the end of the journal at probedAt
@@ -130,10 +131,25 @@ func (l *Log) Commit(b []byte, urgent bool) journal.Pos {
 	return pos
 }
 
-// RepliedEarly says that the author of the entry at pos does not wait for it.
-func (l *Log) RepliedEarly(pos journal.Pos) {
+// RepliedEarly says that the author of the entry at pos does not wait for it yet.
+func (l *Log) RepliedEarly(pos journal.Pos) { l.relax(pos, &l.soon) }
+
+// Defer is RepliedEarly for an author that will have Hurry called when it begins to wait. The entry
+// lingers deferFactor times as long.
+func (l *Log) Defer(pos journal.Pos) { l.relax(pos, &l.deferred) }
+
+const deferFactor = 10
+
+func (l *Log) relax(pos journal.Pos, class *journal.Pos) {
 	if l.urgent == pos {
-		l.urgent = l.prevUrgent
+		l.urgent, *class = l.prevUrgent, pos
+	}
+}
+
+// Hurry makes all queued entries urgent.
+func (l *Log) Hurry() {
+	if l.w != nil {
+		l.urgent, l.prevUrgent = l.End(), l.End()
 	}
 }
 
@@ -144,6 +160,9 @@ func (l *Log) RepliedEarly(pos journal.Pos) {
 func (l *Log) Pump(lingerNs int64, awaited bool) {
 	if l.w == nil {
 		return
+	}
+	if l.deferred > l.sent && l.soon <= l.sent {
+		lingerNs *= deferFactor
 	}
 	for awaited || len(l.waiters) > 0 || l.InFlight() == 0 && (l.urgent > l.sent || l.env.Now-l.sentAt >= lingerNs) {
 		off, b, ok := l.w.Next()

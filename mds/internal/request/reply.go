@@ -60,7 +60,9 @@ func (q *Request) Reply(rep *wire.Reply) errno.Code {
 	}
 	if after <= q.p.Log.Durable() {
 		q.Session.Piggyback(rep, q.p.Env.Now, q.Async())
-		if rep.Early {
+		if rep.Early && q.Session.Hurries() && (q.Op.ChangesEntries() || q.Async()) {
+			q.p.Log.Defer(q.Pos)
+		} else if rep.Early {
 			q.p.Log.RepliedEarly(q.Pos)
 		}
 	}

@@ -82,6 +82,9 @@ func (s *Session) EvictReason() string { return s.evictReason }
 // Alive reports whether s exists and may be sent caps and replies.
 func (s *Session) Alive() bool { return s != nil && s.state <= Stale }
 
+// Hurries reports whether the client says when it waits for the journal.
+func (s *Session) Hurries() bool { return s.Features&wire.ClientAwaitingSafe != 0 }
+
 // Closed reports whether s has been closed or fenced.
 func (s *Session) Closed() bool { return s.state == Closing || s.state == Dead }
 
