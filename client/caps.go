@@ -15,7 +15,8 @@ type capRec struct {
 	seq     uint32 // of the last message received
 	applied uint32 // highest one whose duties are done: what we echo (Q-a)
 
-	pending     caps.Bits // as told last
+	granted     caps.Bits // as told last
+	pending     caps.Bits // granted, less what we have dropped unasked
 	issued      caps.Bits // something new may start under these
 	implemented caps.Bits // something may still be using these
 	told        caps.Bits // wanted, as the rank knows it
@@ -191,7 +192,7 @@ func (c *Client) applyCap(in *Inode, m *wire.Cap, owe, own bool) {
 			in.dirState().gen++ // names learned before are not covered
 		}
 	}
-	r.pending = m.Pending
+	r.granted, r.pending = m.Pending, m.Pending
 	c.watchReader(in)
 	in.unplaced = in.unplaced && m.Pending == 0
 	r.owed = r.owed || owe

@@ -252,10 +252,11 @@ func (in *Inode) applyAttr(st *wire.InodeStat) {
 func (in *Inode) applyFile(st *wire.InodeStat) {
 	a, m := &in.attr, &st.Attr
 	// Our size and times may be newer. Of a flush on its way that is so only while the rank
-	// has us hold Fw all along: after we gave it up, the rank had the flush when it said this.
+	// has us hold Fw all along: after it took Fw back, the rank had the flush when it said this. A
+	// flush with which we drop Fw unasked may cross the message.
 	// But a new incarnation speaks of the file before it has run the resent flush.
 	ours := in.dirty || in.nwr > 0 ||
-		in.flushing > 0 && (in.resent || st.Cap != nil && in.cap.pending&st.Cap.Pending&(caps.FileWr|caps.FileBuffer) != 0)
+		in.flushing > 0 && (in.resent || st.Cap != nil && in.cap.granted&st.Cap.Pending&(caps.FileWr|caps.FileBuffer) != 0)
 	switch {
 	case st.TruncSeq > in.tseq:
 		in.applyCut(st)
