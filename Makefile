@@ -89,6 +89,20 @@ kernel-test: test-binaries ## the mount tests with older FUSE protocols and on L
 kernel-test-short: test-binaries ## the part of it that CI runs
 	.ci/kernel-test short $(ON)
 
+FAULTS_RUN = CAPSTAN_FAULTS=1 CAPSTAN_BIN=$${CAPSTAN_BIN:-$(CURDIR)/bin/capstan} bin/faults.test -test.v -test.timeout 0 -test.parallel $(or $(JOBS),3) -test.run
+.PHONY: faults fault-times fault-load faults-binaries
+faults-binaries: build
+	$(GO) test -vet=off -c -o bin/faults.test ./integration/faults
+
+faults: faults-binaries ## kills, pauses, partitions, full disks and power loss under checkers; CYCLES=n SEED=n JOBS=clusters FAULTS=regexp
+	$(FAULTS_RUN) '^TestFaults$$'
+
+fault-times: faults-binaries ## how long applications pause for each fault; ROWS="1 2b" N=rounds JOBS=clusters
+	$(FAULTS_RUN) '^TestFaultTimes$$'
+
+fault-load: faults-binaries ## a busy machine must cause no failover and no eviction; MINUTES=10 LOAD=20
+	$(FAULTS_RUN) '^TestLoad$$'
+
 .PHONY: lint compat
 lint: ## golangci-lint on the files added after the release; DIRS="client fuse" for some of them
 	.ci/lint $(DIRS)

@@ -26,6 +26,7 @@ var debianPackages = map[string]string{
 	"man":             "man-db",
 	"mkfs.ext4":       "e2fsprogs",
 	"mkswap":          "util-linux",
+	"nft":             "nftables",
 	"nsenter":         "util-linux",
 	"ping_pong":       "ctdb",
 	"setfacl":         "acl",

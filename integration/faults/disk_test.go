@@ -1,0 +1,61 @@
+package faults
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/leash"
+)
+
+// disk is an ext4 file system on a loop device, with all files of a server.
+type disk struct {
+	host
+	dir string
+}
+
+func newDisk(h host) *disk {
+	harness.Need(h.t, "mkfs.ext4")
+	d := &disk{h, filepath.Join(h.Dir, "var")}
+	d.Must("mkdir var && mkfs.ext4 -q -m 0 -b 4096 -E lazy_itable_init,lazy_journal_init disk.img 2G")
+	d.mount()
+	h.t.Cleanup(func() { leash.Unmount(d.dir) })
+	return d
+}
+
+func (d *disk) mount() { d.Must("mount -o loop,noinit_itable disk.img var") }
+
+// EXT4_IOC_SHUTDOWN and its flag EXT4_GOING_FLAGS_NOLOGFLUSH, from fs/ext4/ext4.h.
+const (
+	iocShutdown = 0x8004587d
+	noLogFlush  = 2
+)
+
+// losePower drops the dirty pages and the open journal transaction. No process may use the disk.
+func (d *disk) losePower() {
+	dir, err := os.Open(d.dir)
+	must(d.t, err)
+	must(d.t, errors.Join(unix.IoctlSetPointerInt(int(dir.Fd()), iocShutdown, noLogFlush), dir.Close()))
+	await(d.t, 20*time.Millisecond, func() error { return unix.Unmount(d.dir, 0) })
+	d.mount()
+}
+
+// fill takes all free space.
+func (d *disk) fill() (free func()) {
+	f, err := os.Create(filepath.Join(d.dir, "filler"))
+	must(d.t, err)
+	for off, size := int64(0), int64(1<<30); size >= 4096; {
+		if err := unix.Fallocate(int(f.Fd()), 0, off, size); errors.Is(err, unix.ENOSPC) {
+			size /= 8
+		} else {
+			must(d.t, err)
+			off += size
+		}
+	}
+	must(d.t, f.Close())
+	return func() { d.Must("rm var/filler && sync -f var") } // ext4 frees the blocks at its next commit
+}

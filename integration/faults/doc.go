@@ -1,0 +1,9 @@
+// Package faults injects faults into a cluster of real processes at default settings: three servers
+// and two clients, each in a network namespace of its own.
+//
+//	test ── signals, nftables, disks ──▶ servers and mounts
+//	     ── system calls ──▶ agents ──▶ mounts
+//
+// `make faults` runs TestFaults, `make fault-times` TestFaultTimes and `make fault-load` TestLoad.
+// Start at cluster_test.go, then faults_test.go and checkers_test.go.
+package faults

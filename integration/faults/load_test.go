@@ -1,0 +1,44 @@
+package faults
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestLoad checks that a busy machine is not taken for a failed one.
+func TestLoad(t *testing.T) {
+	onRequest(t, "fault-load")
+	lasts := time.Duration(number(t, "MINUTES", 10)) * time.Minute
+	c := newCluster(t, options{limit: lasts + 5*time.Minute})
+	k := startCheckers(c, 1)
+	// These show every failover, boot of an OSD and eviction.
+	const identities = `capstan fs dump --json; capstan blocklist ls --json; capstan osd dump --json | grep -E '"(up|boot_epoch)"'`
+	before := c.admin.Must(identities)
+
+	var spinners []*exec.Cmd
+	for range number(t, "LOAD", 20) {
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", "while :; do :; done", c.admin.Dir) // by which leash finds it
+		must(t, cmd.Start())
+		spinners = append(spinners, cmd)
+	}
+	for end := time.Now().Add(lasts); time.Now().Before(end); time.Sleep(5 * time.Second) {
+		k.awaitProgress()
+		k.checkHistories()
+	}
+	load, err := os.ReadFile("/proc/loadavg")
+	must(t, err)
+	for _, cmd := range spinners {
+		must(t, cmd.Process.Kill())
+		_ = cmd.Wait() // it was killed
+	}
+
+	if after := c.admin.Must(identities); after != before {
+		t.Fatalf("a daemon or client was taken for dead. Before:\n%s\nAfter:\n%s", before, after)
+	}
+	t.Logf("%v at load average %s: no failover, no eviction; the longest step took %.1f s",
+		lasts, strings.Fields(string(load))[0], k.longestStep().Seconds())
+	k.finish()
+}

@@ -1,0 +1,179 @@
+package faults
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+var rows = []row{
+	{id: "1", fault: "kill -9 of the active MDS", target: "1.5 s", round: killMDS},
+	{id: "1m", fault: "the same with a million cached inodes", target: "1.5 s", round: killLargeMDS,
+		settings: `mds_cache_memory = "4GiB"`, optional: true},
+	{id: "2a", fault: "the active MDS falls silent", target: "5 s", round: silenceMDS},
+	{id: "2b", fault: "an OSD falls silent", target: "5 s", round: silenceOSD},
+	{id: "2c", fault: "the server with rank 0 falls silent", target: "5 s", round: silenceServer},
+	{id: "3", fault: "the server with the monitor leader and rank 0 falls silent", target: "6 s", round: silenceLeader},
+	{id: "4a", fault: "an OSD restarts after SIGTERM", target: "0.3 s", round: restartOSD},
+	{id: "4b", fault: "a server restarts after SIGTERM", target: "0.3 s", round: restartServer},
+	{id: "5", fault: "all daemons are killed and restarted", target: "no error", round: restartAll},
+	{id: "6", fault: "kill -9 of a mount that holds caps and locks", target: "2 s", round: killMount},
+	{id: "7", fault: "a client is cut off while a peer wants its file", target: "other files are kept", round: contestFile},
+	{id: "8", fault: "a client's network returns", target: "2 s", round: returnClient},
+}
+
+func killMDS(b *bench) time.Duration {
+	_, holder := b.roles()
+	return b.longestPause(func() func() {
+		holder.signal(mdsProcess, syscall.SIGKILL)
+		return nil
+	})
+}
+
+func killLargeMDS(b *bench) time.Duration {
+	other := b.clients[1]
+	if b.n == 0 {
+		other.Must(fmt.Sprintf("cd mnt && for d in $(seq %d); do mkdir d$d && (cd d$d && touch $(seq 1000)) || exit; done",
+			number(b.t, "INODES", 1_000_000)/1000))
+	}
+	// Listing fills the rank's cache. The new mount holds no caps on the files.
+	other.Must("ls -f mnt/d* >/dev/null")
+	other.remount()
+	_, holder := b.roles()
+	b.t.Log(b.admin.Must("capstan metrics mds." + holder.Name + " | grep ^capstan_mds_inodes"))
+	return killMDS(b)
+}
+
+func silenceMDS(b *bench) time.Duration {
+	_, holder := b.roles()
+	return b.longestPause(func() func() { return holder.pause(mdsProcess) })
+}
+
+func silenceOSD(b *bench) time.Duration {
+	return b.longestPause(func() func() { return b.servers[b.n%3].pause(osdProcess) })
+}
+
+func silenceServer(b *bench) time.Duration {
+	s := b.moveRank(false)
+	return b.longestPause(func() func() { return b.isolate(s.host) })
+}
+
+func silenceLeader(b *bench) time.Duration {
+	s := b.moveRank(true)
+	return b.longestPause(func() func() { return b.isolate(s.host) })
+}
+
+// moveRank restarts the holders of rank 0 until it is on the leader's server, or on another.
+func (b *bench) moveRank(toLeader bool) *server {
+	for range 10 {
+		leader, holder := b.roles()
+		if (leader == holder) == toLeader {
+			return holder
+		}
+		holder.stop(syscall.SIGTERM)
+		holder.start()
+		b.awaitHealthy()
+	}
+	b.t.Fatal("rank 0 does not move")
+	return nil
+}
+
+func restartOSD(b *bench) time.Duration {
+	s := b.servers[b.n%3]
+	return b.longestPause(func() func() {
+		s.signal(osdProcess, syscall.SIGTERM)
+		return nil
+	})
+}
+
+func restartServer(b *bench) time.Duration {
+	s := b.servers[b.n%3]
+	return b.longestPause(func() func() {
+		s.stop(syscall.SIGTERM)
+		return s.start
+	})
+}
+
+func restartAll(b *bench) time.Duration {
+	return b.longestPause(func() func() {
+		for _, s := range b.servers {
+			s.signal(anyProcess, syscall.SIGKILL)
+		}
+		for _, s := range b.servers {
+			s.awaitEnd(anyProcess)
+		}
+		for _, s := range b.servers {
+			s.start()
+		}
+		return nil
+	})
+}
+
+// killMount kills a mount and its application. It times a peer that wants their lock and file.
+func killMount(b *bench) time.Duration {
+	victim, peer, path := b.clients[0], b.clients[1], fmt.Sprint("held", b.n)
+	f, err := victim.open(path, creating)
+	must(b.t, err)
+	must(b.t, flock(f))
+	must(b.t, f.writeSynced(0, contentOf(path)))
+	must(b.t, f.writeAt(0, contentOf(path)))
+
+	began := time.Now()
+	victim.signal(mountProcess, syscall.SIGKILL)
+	victim.kill()
+	must(b.t, peer.with(path, unix.O_RDWR, flock))
+	must(b.t, verifyFile(peer.agent, path))
+	took := time.Since(began)
+	victim.SwitchOff()
+	victim.Plug()
+	victim.mount()
+	return took
+}
+
+// contestFile cuts a client off until a peer has taken over one of its files, and for at least
+// 10 s. It times the peer, and checks that the client's other buffered files arrive.
+func contestFile(b *bench) time.Duration {
+	victim, peer, dir := b.clients[0], b.clients[1], fmt.Sprint("cut", b.n)
+	must(b.t, victim.mkdir(dir))
+	var paths []string
+	for i := range 10 {
+		paths = append(paths, fmt.Sprintf("%s/%d", dir, i))
+		must(b.t, victim.put(paths[i], nil))
+	}
+	for _, path := range paths {
+		must(b.t, victim.with(path, unix.O_WRONLY, func(f file) error { return f.writeAt(0, contentOf(path)) }))
+	}
+	heal := b.isolate(victim.host)
+	began, theirs := time.Now(), bytes.Repeat([]byte("peer"), 1<<16)
+	must(b.t, peer.put(paths[0], theirs))
+	took := time.Since(began)
+	time.Sleep(10*time.Second - took)
+	heal()
+
+	await(b.t, 100*time.Millisecond, func() error { return victim.put(dir+"/back", nil) })
+	victim.remount()
+	for _, path := range paths[1:] {
+		must(b.t, verifyFile(peer.agent, path))
+	}
+	if got, err := peer.get(paths[0], len(theirs)); err != nil || !bytes.Equal(got, theirs) {
+		b.t.Fatalf("the peer's write to %s was overwritten (%v)", paths[0], err)
+	}
+	return took
+}
+
+// returnClient times a busy client from the end of a partition of 10 to 20 s.
+func returnClient(b *bench) time.Duration {
+	w := b.probe(b.clients[0])
+	heal := b.isolate(b.clients[0].host)
+	time.Sleep(10*time.Second + rand.N(10*time.Second))
+	heal()
+	began := time.Now()
+	w.awaitProgress()
+	took := time.Since(began)
+	w.stop()
+	return took
+}

@@ -1,0 +1,133 @@
+package faults
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// row is a fault whose pause is measured.
+type row struct {
+	id       string // its number, and a letter for a variant
+	fault    string
+	target   string
+	round    func(*bench) time.Duration
+	settings string
+	optional bool // runs only if ROWS names it exactly
+}
+
+func (r row) selected(ids []string) bool {
+	return slices.Contains(ids, r.id) || !r.optional && (len(ids) == 0 || slices.Contains(ids, r.id[:1]))
+}
+
+// bench is a healthy cluster in round n of a row.
+type bench struct {
+	*cluster
+	n int
+}
+
+// TestFaultTimes is a benchmark: it fails on errors and lost data, never on a time.
+func TestFaultTimes(t *testing.T) {
+	onRequest(t, "fault-times")
+	rounds, ids := number(t, "N", 10), strings.Fields(strings.ReplaceAll(os.Getenv("ROWS"), ",", " "))
+	for _, id := range ids {
+		if !slices.ContainsFunc(rows, func(r row) bool { return r.selected([]string{id}) }) {
+			t.Fatalf("ROWS: there is no row %q", id)
+		}
+	}
+	lines := make([]string, len(rows))
+	t.Cleanup(func() {
+		fmt.Printf("\n| row | fault | median of %d | worst | target |\n|---|---|---|---|---|\n%s\n", rounds, strings.Join(lines, ""))
+	})
+	for i, r := range rows {
+		if !r.selected(ids) {
+			continue
+		}
+		t.Run(r.id, func(t *testing.T) {
+			t.Parallel()
+			lines[i] = fmt.Sprintf("| %s | %s | failed | | %s |\n", r.id, r.fault, r.target)
+			times := measure(t, r, rounds)
+			median := (times[(rounds-1)/2] + times[rounds/2]) / 2
+			lines[i] = fmt.Sprintf("| %s | %s | %.2f s | %.2f s | %s |\n", r.id, r.fault, median.Seconds(), times[rounds-1].Seconds(), r.target)
+		})
+	}
+}
+
+func measure(t *testing.T, r row, rounds int) (times []time.Duration) {
+	c := newCluster(t, options{settings: r.settings, limit: time.Duration(20+3*rounds) * time.Minute})
+	for n := range rounds {
+		c.awaitHealthy()
+		took := r.round(&bench{c, n})
+		t.Logf("%s round %d: %.2f s", time.Now().Format("15:04:05.000"), n+1, took.Seconds())
+		times = append(times, took)
+	}
+	slices.Sort(times)
+	return times
+}
+
+// probedFiles is enough to have objects on every primary.
+const probedFiles = 12
+
+// probe starts applications that need the rank, writes to every OSD and reads from them.
+func (b *bench) probe(c *client) *workload {
+	dir := fmt.Sprint("probe", b.n)
+	must(b.t, c.mkdir(dir))
+	block := make([]byte, 64<<10)
+	var files []file
+	for i := range 2 * probedFiles {
+		f, err := c.open(fmt.Sprintf("%s/%d", dir, i), creating|unix.O_DIRECT)
+		must(b.t, err)
+		must(b.t, f.writeSynced(0, block))
+		files = append(files, f)
+	}
+	w := newWorkload(b.t, uint64(b.n), 20*time.Millisecond)
+	n := 0
+	w.add("mkdir", c, func(*rand.Rand) error {
+		if n++; n == 1 {
+			return c.mkdir(dir + "/d1")
+		}
+		if err := c.rename(fmt.Sprint(dir, "/d", n-1), fmt.Sprint(dir, "/d", n)); err != nil {
+			return err
+		}
+		return c.syncDir(dir)
+	})
+	w.add("write", c, func(rng *rand.Rand) error { return files[rng.IntN(probedFiles)].writeSynced(0, block[:4096]) })
+	w.add("read", c, func(rng *rand.Rand) error {
+		_, err := files[probedFiles+rng.IntN(probedFiles)].readAt(0, 4096)
+		return err
+	})
+	w.awaitProgress()
+	// Faults should not keep step with the daemons' periodic messages.
+	time.Sleep(time.Second + rand.N(time.Second))
+	w.longestStep()
+	return w
+}
+
+// settle waits until the probes have run for a while without a pause.
+func (w *workload) settle() {
+	for calm := 0; calm < 10; calm++ {
+		began := time.Now()
+		if w.awaitProgress(); time.Since(began) > 500*time.Millisecond {
+			calm = 0
+		}
+	}
+}
+
+// longestPause returns the longest step of the probes from a fault until its repair is complete.
+func (b *bench) longestPause(inject func() (repair func())) time.Duration {
+	w := b.probe(b.clients[0])
+	repair := inject()
+	if w.settle(); repair != nil {
+		repair()
+	}
+	b.awaitHealthy()
+	w.settle()
+	w.stop()
+	return w.longestStep()
+}
