@@ -145,6 +145,9 @@ func (c *Client) Modes(ino wire.Ino) (Attr, bool) {
 	if in == nil || !in.isDir() || c.bugs != nil || in.ever&statMask != statMask || c.mayAttr(in, statMask) != NoRight || c.mayAttr(in, wire.MaskAuth) == NoRight {
 		return Attr{}, false
 	}
+	if d := in.dirState(); len(d.parts) == 0 && !d.shared && d.regainDue(c.now()) {
+		return Attr{}, false
+	}
 	return Attr{Attr: in.attr, Ino: ino, Blocks: 8}, true
 }
 

@@ -20,6 +20,7 @@ type dirState struct {
 	shared   bool            // others have names of it, by the last word on its cap: its rank keeps none for us
 
 	delegation delegation
+	regain     regain
 	prefetched uint64 // the gen in which its inline files were fetched
 }
 

@@ -69,7 +69,8 @@ func (c *Client) mayTell(k *Caller, dir *Inode, name string, right Right) int64 
 	if calm && t.stalls > 0 && now-t.stalled < int64(time.Minute)<<min(t.stalls-1, 6) {
 		return 0 // who makes names here does it beside others
 	}
-	if calm && (t.taken != 0 && now-t.taken < calmTaken || t.own != 0 && now-t.own < calmOwn && !c.namesDir(dir, name)) {
+	within := func(since, span int64) bool { return since != 0 && now-since < span }
+	if calm && (within(t.unleased, calmTaken) || (within(t.taken, calmTaken) || within(t.own, calmOwn)) && !c.namesDir(dir, name)) {
 		return 0
 	}
 	ttl := min(timeoutOf(c.namer), c.kernel, dir.at.valid-now)

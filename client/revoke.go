@@ -48,6 +48,7 @@ func (c *Client) lose(in *Inode, leaving caps.Bits) {
 		in.dir.gen++
 		in.dir.listing, in.dir.complete = nil, false
 		in.dir.told.taken = in.c.now()
+		in.dir.regain.lost(in.dir.told.taken)
 	}
 	if leaving&caps.FileCache != 0 && in.pages {
 		in.oldPages = true
@@ -219,7 +220,7 @@ func (c *Client) onLeaseRevoke(s *session, m *wire.LeaseRevoke) {
 		s.send(0, ack)
 		return
 	}
-	in.dir.told.taken = c.now()
+	in.dir.told.taken, in.dir.told.unleased = c.now(), c.now()
 	in.dir.unlease(m.Name)
 	if t := &in.dir.told; c.namer == nil || t.until[m.Name] == 0 && t.leaving[m.Name] == 0 {
 		s.send(0, ack)

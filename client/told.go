@@ -15,6 +15,7 @@ type toldNames struct {
 	threads  map[uint32]answer // that may not have taken in what they were told last
 	writing  int               // answers with a timeout that are not written yet
 	taken    int64             // when a right was last taken back
+	unleased int64             // … and when that was a lease
 	changing int               // changes of names of ours under way
 	own      int64             // when the last one ended
 	leaving  map[string]int    // names that are being expired, by how many

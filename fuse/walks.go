@@ -33,13 +33,8 @@ func readCall(thread uint32) (line []byte, running bool) {
 	if thread == 0 {
 		return nil, false
 	}
-	fd, err := unix.Open("/proc/"+strconv.Itoa(int(thread))+"/syscall", unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return nil, false
-	}
-	defer unix.Close(fd)
 	b := make([]byte, 256)
-	n, err := unix.Read(fd, b)
+	n, err := readCallFile(thread, b)
 	if running = bytes.HasPrefix(b, []byte("running")); err != nil || running {
 		return nil, running
 	}
