@@ -1,6 +1,7 @@
 package client
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -189,7 +190,7 @@ func (c *Client) expire(dir *Inode, pass func(name string) bool) {
 }
 
 // voidAttrs makes the kernel ask for attributes again. One that first heard of the inode by a row of
-// a listing must have taken that in: before, it would not find what to void. The lock is held before
+// a listing, or by trustPrefetched, must have taken that in: before, it would not find what to void. The lock is held before
 // and after, not meanwhile.
 func (c *Client) voidAttrs(in *Inode) {
 	n := c.notifier
@@ -199,7 +200,7 @@ func (c *Client) voidAttrs(in *Inode) {
 		c.ref(dir)
 		for t.writing > 0 && c.unlockedWait(dir.changed.wait()) {
 		}
-		if threads := t.of(rows); len(threads) > 0 {
+		if threads := slices.Collect(maps.Keys(t.threads)); len(threads) > 0 {
 			c.unlockFlush()
 			c.tookIn(c.namer, dir.ino, threads)
 			c.mu.Lock()

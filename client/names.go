@@ -297,6 +297,7 @@ func (c *Client) lookupName(k *Caller, dir wire.Ino, name string) (e Entry, err 
 	// The wait for attributes, if there was one, may have changed what the name leads to.
 	if at, right := c.mayName(d, name); err == nil && at == in.ino && in.steady(shown) && in.cap.issued.Has(caps.AuthShared) {
 		e.TTL, e.at = c.tell(k, d, name, right)
+		c.trustPrefetched(d, in, &e)
 	}
 	return e, err
 }

@@ -35,6 +35,16 @@ func (c *Client) readAheadFlag() wire.ReqFlags {
 	return 0
 }
 
+// trustPrefetched gives a timeout to the attributes of a prefetched file that is new to the kernel,
+// which saves a GETATTR before its open. As after a listing, their invalidation then waits until the
+// thread has applied the reply.
+func (c *Client) trustPrefetched(dir, in *Inode, e *Entry) {
+	if e.TTL > 0 && in.inline.unread && !in.known && in.shownBy == nil && in.nlookup == 1 {
+		in.shownBy = dir
+		e.Attr = c.attrOf(in)
+	}
+}
+
 // noteInlineOpen counts the first open of an inline file.
 func (c *Client) noteInlineOpen(in *Inode) {
 	if !in.inline.unread {

@@ -21,6 +21,7 @@ func (fs *fileSystem) tell(k *client.Caller, h *fuse.InHeader, name string, out 
 	st := status(err)
 	if fs.c.Late(e.At()) {
 		fs.c.Told(fs.ino(h.NodeId), name, e, false)
+		out.SetAttrTimeout(0)
 		return st
 	}
 	out.SetEntryTimeout(e.TTL)
