@@ -60,6 +60,9 @@ const (
 )
 
 func (pl *plan) build(t *osd.Txn, directMin int) error {
+	if isLoneUnalignedWrite(t) {
+		directMin *= 2
+	}
 	pl.t = t
 	pl.bytes = txnOverhead + strOverhead + len(t.ClearMeta)
 	for i := range t.Append {
@@ -90,6 +93,16 @@ func (pl *plan) build(t *osd.Txn, directMin int) error {
 		}
 	}
 	return nil
+}
+
+// isLoneUnalignedWrite reports whether t is likely a record that an application waits for. Up to a
+// larger size such a write travels in the log, which takes one sync instead of two.
+func isLoneUnalignedWrite(t *osd.Txn) bool {
+	if len(t.Objs) != 1 || len(t.Objs[0].Muts) != 1 {
+		return false
+	}
+	m := &t.Objs[0].Muts[0]
+	return m.Kind == wire.ObjWrite && (m.Off|uint64(len(m.Data)))%BlockBytes != 0
 }
 
 // maxName keeps keys below what bbolt takes.
