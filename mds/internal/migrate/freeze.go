@@ -166,7 +166,8 @@ func (x *export) quiesce() ([]*cache.Inode, errno.Code) {
 		x.phase = Ready
 	}
 	inodes, e := x.walk()
-	if e == uncached {
+	// A rename that was prepared before the freeze may have brought more bounds.
+	if e == uncached || !x.Subtrees.Acknowledged(x.bounds) {
 		return nil, errno.EBUSY
 	} else if e != errno.OK {
 		return nil, e
