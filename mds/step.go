@@ -115,7 +115,7 @@ func (r *Rank) background() {
 	r.replayPeers()
 	r.settleIf(r.env.WakeMapWaiters(false))
 	if r.env.Active() { // earlier, a client may still report that it has a stray open
-		r.strays.Run(r.inos.Next(), r.log.InFlight() == 0)
+		r.strays.Run(r.inos.Next(), r.log.InFlight() == 0 && !r.log.Deferring())
 	}
 	if r.cuts.Len() > 0 {
 		r.cuts.Run(r.log.Durable())

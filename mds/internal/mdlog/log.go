@@ -140,6 +140,9 @@ func (l *Log) Defer(pos journal.Pos) { l.relax(pos, &l.deferred) }
 
 const deferFactor = 10
 
+// Deferring reports whether the queued entries linger for the long time.
+func (l *Log) Deferring() bool { return l.deferred > l.sent && l.soon <= l.sent }
+
 func (l *Log) relax(pos journal.Pos, class *journal.Pos) {
 	if l.urgent == pos {
 		l.urgent, *class = l.prevUrgent, pos
@@ -161,7 +164,7 @@ func (l *Log) Pump(lingerNs int64, awaited bool) {
 	if l.w == nil {
 		return
 	}
-	if l.deferred > l.sent && l.soon <= l.sent {
+	if l.Deferring() {
 		lingerNs *= deferFactor
 	}
 	for awaited || len(l.waiters) > 0 || l.InFlight() == 0 && (l.urgent > l.sent || l.env.Now-l.sentAt >= lingerNs) {
