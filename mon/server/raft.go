@@ -3,7 +3,6 @@ package server
 import (
 	"bytes"
 	"fmt"
-	"io"
 	"path/filepath"
 	"strings"
 	"time"
@@ -27,7 +26,7 @@ type raftParts struct {
 	raft  *raft.Raft
 	store *raftboltdb.BoltStore
 	snaps *raft.FileSnapshotStore
-	trans raft.Transport
+	trans *witnessTransport
 	peers *streams  // below trans
 	port  *raftPort // below peers
 }
@@ -68,7 +67,7 @@ func (d *Daemon) openRaft(how beginning) error {
 	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout, rc.CommitTimeout = t, t, t/2, max(t/20, time.Millisecond)
 	p.port = &raftPort{ready: make(chan struct{})}
 	p.peers = &streams{Listener: p.port, net: cfg.Net, self: raftAddress(d.member, cfg.self().RaftAddr), cluster: cfg.Cluster, open: map[*greeted]struct{}{}}
-	p.trans = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: p.peers, MaxPool: 3, Timeout: 5 * time.Second, Logger: logger})
+	p.trans = newWitnessTransport(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: p.peers, MaxPool: pooledStreams, Timeout: 5 * time.Second, Logger: logger}))
 	if !d.has && how == bootstrap {
 		var servers []raft.Server
 		for _, in := range cfg.Mons {
@@ -87,11 +86,7 @@ func (d *Daemon) openRaft(how beginning) error {
 	if q := d.Quorum(); len(q) != 1 || q[0].Member != d.member {
 		return d.openRaftPort()
 	}
-	// A quorum of one has nobody to wait for. Raft checks for a leader at once when its heartbeat
-	// timeout is lowered, by however little.
-	sooner := r.ReloadableConfig()
-	sooner.HeartbeatTimeout--
-	return r.ReloadConfig(sooner)
+	return d.checkLeaderNow() // a quorum of one has nobody to wait for
 }
 
 func (p *raftParts) close() error {
@@ -99,8 +94,8 @@ func (p *raftParts) close() error {
 	if p.raft != nil {
 		err = p.raft.Shutdown().Error()
 	}
-	if c, ok := p.trans.(io.Closer); ok {
-		c.Close()
+	if p.trans != nil {
+		p.trans.Close()
 	}
 	if p.peers != nil {
 		p.peers.end()

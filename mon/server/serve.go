@@ -33,7 +33,7 @@ type proposal struct {
 	mon.Proposal
 }
 
-type verifyJob struct{ term, n uint64 }
+type verifyJob struct{ term, raftTerm, n uint64 }
 
 type handler struct{ d *Daemon }
 
@@ -140,7 +140,7 @@ func (d *Daemon) step(ev mon.Event) {
 		poke(d.queued)
 	}
 	if eff.Verify != 0 {
-		d.job = verifyJob{d.term, eff.Verify} // the core asks for one at a time; one of an earlier term is moot
+		d.job = verifyJob{d.term, d.raftTerm, eff.Verify} // the core asks for one at a time; one of an earlier term is moot
 		poke(d.verify)
 	}
 }
@@ -214,7 +214,7 @@ func (d *Daemon) verifier() {
 			d.mu.Lock()
 			j := d.job
 			d.mu.Unlock()
-			if err := d.raft.Load().VerifyLeader().Error(); err == nil {
+			if d.confirmLeadership(j.raftTerm) {
 				d.event(j.term, mon.Verified{Verify: j.n})
 			}
 		}

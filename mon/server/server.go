@@ -89,7 +89,6 @@ func (c *Config) self() clustermap.MonInfo {
 type Daemon struct {
 	cfg     Config
 	addr    string
-	start   time.Time
 	log     zerolog.Logger
 	fsm     *fsm
 	keys    *auth.Authority
@@ -123,6 +122,9 @@ type Daemon struct {
 	job    verifyJob
 	queued chan struct{}
 	flush  map[*conn]struct{} // written to during this step
+
+	raftTerm uint64 // in which leader took office
+	clock    listeningClock
 }
 
 // Start starts a monitor and returns when it listens; ctx bounds only that. Whether it leads
@@ -135,7 +137,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, wrap(err)
 	}
-	d := &Daemon{start: time.Now(), log: cfg.Log, fsm: newFSM(), failed: make(chan error, 1),
+	d := &Daemon{log: cfg.Log, fsm: newFSM(), failed: make(chan error, 1),
 		push: make(chan struct{}, 1), verify: make(chan struct{}, 1), lead: make(chan struct{}), conns: map[mon.ConnID]*conn{}, queued: make(chan struct{}, 1), flush: map[*conn]struct{}{}}
 	d.keys, cfg.Net = auth.NewAuthority(cfg.Net, auth.AuthorityConfig{Monitor: keyStore{d}, Cluster: cfg.Cluster, Dir: cfg.Dir, Seed: cfg.KeySeed, Lifetime: cfg.CertLifetime, Log: cfg.Log})
 	l := cfg.Listener
@@ -273,6 +275,7 @@ func (d *Daemon) takeOffice() error {
 		d.resign() // the loss in between was not heard of
 	}
 	r := d.raft.Load()
+	raftTerm := r.CurrentTerm()
 	if err := r.Barrier(0).Error(); err != nil {
 		return err
 	}
@@ -298,6 +301,7 @@ func (d *Daemon) takeOffice() error {
 	}
 	d.mu.Lock()
 	d.term++
+	d.raftTerm = raftTerm
 	d.leader = mon.NewLeader(d.cfg.Settings, d.now(), d.fsm.now(), fresh)
 	close(d.lead)
 	d.lead = make(chan struct{})
@@ -352,4 +356,4 @@ func (d *Daemon) leaderAddr() string {
 	return ""
 }
 
-func (d *Daemon) now() int64 { return int64(time.Since(d.start)) }
+func (d *Daemon) now() int64 { return d.clock.at(time.Now()) }
