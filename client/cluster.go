@@ -63,6 +63,8 @@ func (m *netCluster) Changed() <-chan struct{} {
 }
 
 func (m *netCluster) Dial(ctx context.Context, addr string, self wire.Instance, r Receiver) (Link, error) {
+	ctx, cancel := m.cfg.Maps.WhileRankAt(ctx, addr)
+	defer cancel()
 	c, err := msgr.DialSession(ctx, m.cfg.Net, addr, msgr.Peer{Instance: self, Cluster: m.cfg.Cluster}, &frames{r: r}, msgr.Options{Log: m.cfg.Log})
 	if err != nil {
 		return nil, err

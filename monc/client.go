@@ -217,15 +217,20 @@ func (c *Client) target() string {
 		c.leader = ""
 		return a
 	}
+	addrs := c.addrs()
+	a := addrs[c.next%len(addrs)]
+	c.next++
+	return a
+}
+
+func (c *Client) addrs() []string {
 	addrs := c.cfg.Addrs
 	if m := c.mon.Load(); m != nil {
 		for _, in := range m.Mons {
 			addrs = appendNew(addrs, in.Addr)
 		}
 	}
-	a := addrs[c.next%len(addrs)]
-	c.next++
-	return a
+	return addrs
 }
 
 func appendNew(addrs []string, a string) []string {
@@ -262,8 +267,24 @@ func (c *Client) serve(addr string) (served bool, err error) {
 	}
 	ping := time.NewTicker(pingEvery)
 	defer ping.Stop()
+	seeking, stopSeeking := context.WithCancel(c.ctx)
+	defer stopSeeking()
+	var doubt <-chan time.Time
+	var found chan string // not nil while a search runs
 	for {
 		select {
+		case <-doubt:
+			if found == nil && c.heard.Load() > 0 {
+				found = make(chan string, 1)
+				go func(found chan<- string) { found <- c.seekLeader(seeking, addr) }(found)
+			}
+		case leader := <-found:
+			if found = nil; leader != "" {
+				c.mu.Lock()
+				c.leader = leader
+				c.mu.Unlock()
+				return h.led.Load(), fmt.Errorf("monc: %s is silent, and %s leads", addr, leader)
+			}
 		case <-h.closed:
 			return h.led.Load(), h.err
 		case <-c.ctx.Done():
@@ -273,11 +294,14 @@ func (c *Client) serve(addr string) (served bool, err error) {
 				return h.led.Load(), fmt.Errorf("monc: %s: silent", addr)
 			}
 			c.subscribe(conn)
+			doubt = time.After(doubtAfter)
 		}
 	}
 }
 
-func (c *Client) subscribe(conn *msgr.Conn) {
+func (c *Client) subscribe(conn *msgr.Conn) { _ = conn.SendNow(0, c.subscription()) }
+
+func (c *Client) subscription() *wire.MonSubscribe {
 	m := &wire.MonSubscribe{}
 	if o := c.OSDMap(); o != nil {
 		m.OSDEpoch = o.Epoch
@@ -285,7 +309,7 @@ func (c *Client) subscribe(conn *msgr.Conn) {
 	if f := c.FSMap(); f != nil {
 		m.FSEpoch = f.Epoch
 	}
-	_ = conn.SendNow(0, m)
+	return m
 }
 
 // handler is the receiving side of one connection.

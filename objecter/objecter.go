@@ -366,6 +366,7 @@ func (o *Objecter) newMap(m *clustermap.OSDMap) {
 		o.mu.Unlock()
 		return
 	}
+	old := o.m
 	o.m = m
 	if m.IsBlocklisted(o.cfg.Self.Instance) {
 		o.fence()
@@ -373,7 +374,7 @@ func (o *Objecter) newMap(m *clustermap.OSDMap) {
 	}
 	var drop []*msgr.Conn
 	for id, l := range o.lines {
-		if d, ok := m.OSD(id); !ok || !d.Up || d.Instance != l.inst {
+		if d, ok := m.OSD(id); !ok || !d.Up || d.Instance != l.inst || d.BootEpoch != old.OSDs[id].BootEpoch {
 			if l.conn != nil {
 				drop = append(drop, l.conn)
 			}

@@ -84,7 +84,9 @@ func (d *Daemon) talk(line *peerLine) (begun bool) {
 		return false
 	}
 	h := &lineHandler{done: make(chan error, 1)}
-	conn, err := msgr.DialSession(d.ctx, d.cfg.Net, in.Daemon.Addr, d.self, h, msgr.Options{Log: d.log})
+	ctx, cancel := d.mon.WhileRankAt(d.ctx, in.Daemon.Addr)
+	conn, err := msgr.DialSession(ctx, d.cfg.Net, in.Daemon.Addr, d.self, h, msgr.Options{Log: d.log})
+	cancel()
 	if err != nil {
 		d.log.Debug().Err(err).Int32("rank", int32(line.rank)).Msg("no session with a rank")
 		return false

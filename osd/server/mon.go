@@ -69,6 +69,7 @@ func (d *Daemon) newMap(m *clustermap.OSDMap) {
 		if m.Epoch <= d.m.Epoch {
 			return
 		}
+		d.dropStaleLines(m)
 		d.m = m
 		// The life that is down is this one, or an earlier one of this very store whose word came late.
 		if o, ok := m.OSD(d.cfg.ID); ok && o.UUID == d.store.UUID() && !o.Up {

@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/wire"
@@ -59,6 +60,23 @@ func (d *Daemon) sendPeer(s *osd.Send) {
 		p.queue = append(p.queue, *s)
 	}
 	p.redial()
+}
+
+// dropStaleLines closes the lines to peers that m shows down or booted anew, and all lines after
+// this OSD's own boot. TCP may be backing off on them. Called with mu held, before m is adopted.
+func (d *Daemon) dropStaleLines(m *clustermap.OSDMap) {
+	changed := func(id wire.OSDID) bool {
+		old, next := d.m.OSDs[id], m.OSDs[id]
+		return old.Up != next.Up || old.BootEpoch != next.BootEpoch
+	}
+	for id, p := range d.peers {
+		if !changed(id) && !changed(d.cfg.ID) {
+			continue
+		}
+		if delete(d.peers, id); p.conn != nil {
+			p.conn.Close()
+		}
+	}
 }
 
 // redial dials unless that is under way or was tried a moment ago; called with mu held.
