@@ -27,6 +27,7 @@ type Settings struct {
 	UsageEvery  int64 // usage is recorded at most so often, flags at once
 	FullPct     uint64
 	NearFullPct uint64
+	DropEnded   bool // an OSD whose process has ended does not get DropGrace
 }
 
 const second = int64(1e9)
@@ -38,7 +39,7 @@ const flapAsk = 5 * second
 func Defaults() Settings {
 	return Settings{OSDSilence: 6 * second, OSDBroken: 2 * second, ReportAge: 8 * second, DropGrace: 2 * second, Cold: 30 * second,
 		OutAfter: 600 * second, FlapWindow: 600 * second, FlapBoots: 5, BalanceWait: 30 * second, MDSLease: 3 * second, CreateWait: 10 * second, CleanExpiry: 3600 * second, UsageEvery: 5 * second,
-		FullPct: 95, NearFullPct: 85}
+		FullPct: 95, NearFullPct: 85, DropEnded: true}
 }
 
 // ConnID names a connection of the shell.
@@ -129,7 +130,7 @@ type request struct {
 // nobody's boot can be outstanding and the cold start is over.
 func NewLeader(set Settings, now int64, s State, fresh bool) *Leader {
 	return &Leader{set: set, now: now, since: now, state: s, cold: !fresh, waiting: map[uint64]request{}, inFlight: map[string]uint64{},
-		osds: map[wire.OSDID]*osdLife{}, mdss: newMDSWatch(), cleanAt: map[wire.Instance]int64{}, pgStats: map[wire.PGID]wire.PGStat{}}
+		osds: map[wire.OSDID]*osdLife{}, mdss: newMDSWatch(now, fresh), cleanAt: map[wire.Instance]int64{}, pgStats: map[wire.PGID]wire.PGStat{}}
 }
 
 // State is the newest the leader knows.
@@ -237,7 +238,12 @@ func (l *Leader) message(ev Message) {
 			errno, text := errnoOf(err)
 			return &wire.OSDBooted{Errno: errno, Text: text, Epoch: s.OSD.Epoch}
 		})
+	case *wire.DaemonEnded:
+		l.daemonEnded(ev, m.Instance)
 	case *wire.OSDStopping:
+		if l.state.OSD.OSDs[m.ID].Instance == m.Instance {
+			l.propose(&Block{Instance: m.Instance, Reason: "stopped", Clean: true}, request{})
+		}
 		ask(&OSDDown{ID: m.ID, Instance: m.Instance, Reason: "stopped"}, monReply)
 	case *wire.OSDStats:
 		l.stats(m, ev.From)

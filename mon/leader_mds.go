@@ -19,6 +19,7 @@ type mdsWatch struct {
 	asked   []ack // wait for one that is under way
 	next    uint64
 	running uint64
+	leases  rankLeases
 
 	// formats has the newest metadata format that a holder of each rank has reported to this leader.
 	// An older daemon would take the rank's journal for damaged, so it is not assigned the rank.
@@ -40,7 +41,9 @@ type ack struct {
 	inst wire.Instance
 }
 
-func newMDSWatch() mdsWatch { return mdsWatch{decided: map[wire.Instance]string{}} }
+func newMDSWatch(now int64, fresh bool) mdsWatch {
+	return mdsWatch{decided: map[wire.Instance]string{}, leases: newRankLeases(now, fresh)}
+}
 
 func (w *mdsWatch) find(i wire.Instance) *mdsLife {
 	for _, d := range w.daemons {
@@ -85,6 +88,7 @@ func (l *Leader) beacon(ev Message, m *wire.MDSBeacon) {
 	}
 	d.info = clustermap.DaemonInfo{Name: m.Name, Instance: m.Instance, Addr: m.Addr}
 	d.conn, d.heardAt, d.format = ev.From, l.now, m.Format
+	w.leases.heard(m.Instance, l.now)
 	rank, in, holds := l.state.FS.Holder(m.Instance)
 	if holds {
 		w.formats[rank] = max(w.formats[rank], m.Format)
@@ -102,6 +106,7 @@ func (l *Leader) beacon(ev Message, m *wire.MDSBeacon) {
 		l.propose(&MDSState{Rank: rank, Instance: inst, State: want}, request{to: ev.From, tid: ev.Tid, reply: func(s State, err error) wire.Message {
 			delete(w.decided, inst)
 			w.forget(inst)
+			w.leases.void(inst)
 			return &wire.MDSBeaconAck{Seq: seq, Rank: rank, State: uint8(s.FS.Ranks[rank].State), FSEpoch: s.FS.Epoch, OSDEpoch: s.OSD.Epoch}
 		}})
 		return
@@ -150,6 +155,7 @@ func (l *Leader) verified(n uint64) {
 		}
 		if r, in, ok := l.state.FS.Holder(a.inst); ok {
 			m.Rank, m.State, m.OldestFormat = r, uint8(in.State), w.oldestFormat(l.state.FS)
+			m.FormerLeaseAgeMs = l.formerLeaseAgeMs(r, a.inst)
 		}
 		l.send(a.to, a.tid, m)
 	}
@@ -170,6 +176,7 @@ func (w *mdsWatch) oldestFormat(fs *clustermap.FSMap) uint32 {
 // decideRanks fills ranks, replaces holders and fails silent ones.
 func (l *Leader) decideRanks() {
 	w := &l.mdss
+	w.leases.update(l.state.FS, l.now-2*l.set.MDSLease)
 	for i, why := range w.decided { // a proposal that failed or was refused decides nothing
 		if _, busy := l.inFlight[why]; !busy && why != "stopped" {
 			delete(w.decided, i)

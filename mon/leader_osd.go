@@ -112,6 +112,8 @@ func (l *Leader) decideDown() {
 		}
 		reason := ""
 		switch {
+		case m.InstanceEnded(o.Instance):
+			reason = "its process ended"
 		case life.refused && reports > 0:
 			reason = "connection refused"
 		case reports >= min(2, max(up-1, 1)):
@@ -141,9 +143,8 @@ func (l *Leader) decideDrops() {
 			if m.IsUp(mb) || len(cfg.InSync) == 1 || mayDrop(l.state, pg, cfg, mb) != nil {
 				continue
 			}
-			life := l.osds[mb.ID]
-			if o, ok := m.OSDs[mb.ID]; ok && o.UUID == mb.UUID && (life == nil || life.downAt == 0 || l.now-life.downAt < l.set.DropGrace) {
-				continue // it may be back soon, and copying takes longer
+			if l.mayReturn(mb) {
+				continue
 			}
 			if drops[mb] == nil {
 				order = append(order, mb)

@@ -156,12 +156,8 @@ func TestSilentOSDIsMarkedDownThenDroppedInOneChange(t *testing.T) {
 		t.Fatal("too soon")
 	}
 	g.pass(2*second, 0, 1)
-	if g.s.OSD.OSDs[2].Up || g.inSync(2) != 8 {
+	if g.s.OSD.OSDs[2].Up || g.inSync(2) != 0 { // its silence counts towards the drop grace
 		t.Fatalf("up %v, in sync %d", g.s.OSD.OSDs[2].Up, g.inSync(2))
-	}
-	g.pass(3*second, 0, 1)
-	if g.inSync(2) != 0 {
-		t.Fatalf("in sync in %d", g.inSync(2))
 	}
 	drops := 0
 	for _, c := range g.log {

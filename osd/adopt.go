@@ -44,6 +44,7 @@ func (p *pg) adopt(cfg clustermap.PGConfig) {
 	}
 	o := p.o
 	wasPrimary, lent := p.primary(), p.reads.until > o.now
+	p.granted.changeMembers(p.cfg.InSync, cfg.InSync, o.m)
 	p.cfg, p.interval, p.adoptedAt = cfg, cfg.Interval, o.now
 	p.reads = readLease{used: p.reads.used}
 	p.active, p.pending, p.stage, p.confirm, p.reconciled, p.gap, p.crowded = false, nil, nil, false, false, false, 0
@@ -139,7 +140,7 @@ func (p *pg) tryActivate() {
 			return
 		}
 	}
-	if p.leaseUntil > p.o.now && !p.o.fault(FaultNoLeaseWait) {
+	if p.leaseLeft() > 0 && !p.o.fault(FaultNoLeaseWait) {
 		return
 	}
 	p.active = true
@@ -328,6 +329,9 @@ func (p *pg) considerAddition(q *peer) {
 // for them.
 func (p *pg) proposePending() {
 	q := p.pending
+	if p.heldBack() != nil {
+		return // the newcomer may not know of that member, and would not wait for it if this OSD ended
+	}
 	if q.leaseSent < p.pendingAt && len(p.lentNow()) > 0 && !p.o.fault(FaultLendPending) {
 		p.o.send(q.m.ID, &wire.LeaseReq{Epoch: p.o.m.Epoch, Sent: p.o.now, PGs: []wire.PGInterval{{PG: p.id, Interval: p.interval}}})
 		return

@@ -176,7 +176,7 @@ func (p *pg) heldBack() *lent {
 		return nil
 	}
 	for i, l := range p.lentNow() {
-		if !slices.Contains(p.cfg.InSync, l.m) {
+		if !slices.Contains(p.cfg.InSync, l.m) && !p.o.m.Ended(l.m) {
 			return &p.lent[i]
 		}
 	}

@@ -48,13 +48,13 @@ func TestASilentPeerIsReported(t *testing.T) {
 		t.Fatalf("reported at rest: %v", w.failed)
 	}
 	w.frozen[2] = true
-	w.run(40)
+	w.run(29) // it was last heard up to a heartbeat ago
 	if len(w.failed) > 0 {
-		t.Fatalf("after four heartbeats: reported %v", w.failed)
+		t.Fatalf("before four heartbeats: reported %v", w.failed)
 	}
-	w.run(20)
+	w.run(12)
 	if len(w.failed) == 0 || slices.ContainsFunc(w.failed, func(id wire.OSDID) bool { return id != 2 }) {
-		t.Fatalf("after six heartbeats: reported %v, want osd.2", w.failed)
+		t.Fatalf("after four heartbeats: reported %v, want osd.2", w.failed)
 	}
 	w.frozen[2] = false
 	w.run(20)

@@ -400,12 +400,16 @@ func (l *learner) settle(p *pg) {
 		p.submit(&Txn{Meta: []wire.KV{l.kv()}})
 		return
 	}
+	if p.o.now < p.o.bootLease {
+		return // as a member it may become the primary, and the PG would wait for that lease
+	}
 	l.complete = true
 	p.ackDue = true
 	p.touch()
 }
 
 func (l *learner) tick(p *pg) {
+	l.settle(p)
 	if p.o.now-l.askedAt < p.o.cfg.ResendNs {
 		return
 	}

@@ -58,14 +58,7 @@ func (o *OSD) askLeases(now bool) {
 
 // grant gives a lease to the primary of the adopted interval.
 func (p *pg) grant(to wire.Instance) {
-	until := p.o.now + p.o.leaseSlack
-	if p.leaseUntil > p.o.now && p.leaseTo != to {
-		p.leaseTo = wire.Instance{} // two holders: no single one can hand it back
-	} else {
-		p.leaseTo = to
-	}
-	p.leaseUntil = max(p.leaseUntil, until)
-	p.leaseInterval = p.interval
+	p.granted.extend(to, p.interval, p.o.now+p.o.leaseSlack, p.o.m)
 }
 
 func (o *OSD) leaseReq(from wire.OSDID, inst wire.Instance, m *wire.LeaseReq) {
@@ -114,9 +107,9 @@ func (p *pg) leaseFrom(q *peer, sent int64) {
 
 // released takes a lease back: its holder lives and answers nothing below interval any more.
 func (p *pg) released(from wire.Instance, m *wire.LeaseReleased) {
-	if p.leaseTo == from && m.Interval > p.leaseInterval {
+	if p.granted.to == from && m.Interval > p.granted.interval {
 		p.takeLent(m.Lent)
-		p.leaseUntil = 0
+		p.granted.until = 0
 		if p.primary() {
 			p.tryActivate()
 		}

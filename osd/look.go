@@ -103,7 +103,20 @@ func (p *pg) peeringOn() (out []WaitOn) {
 			out = append(out, WaitOn{"osd", q.m.ID, fmt.Sprintf("osd.%d (%s) to reconcile its log with osd.%d", q.m.ID, p.o.upText(q.m.ID), p.o.cfg.ID)})
 		}
 	}
-	if left := p.leaseUntil - p.o.now; left > 0 {
+	up := 0
+	for _, m := range p.cfg.InSync {
+		if p.o.m.IsUp(m) {
+			up++
+		}
+	}
+	if up < p.minSize() { // the return of a member that was dropped helps as well
+		for _, id := range p.o.m.Wanted(p.id) {
+			if !p.o.m.OSDs[id].Up && p.peer(id) == nil {
+				out = append(out, WaitOn{"osd", id, fmt.Sprintf("osd.%d (down) to return: %d of the %d members that writes need are up", id, up, p.minSize())})
+			}
+		}
+	}
+	if left := p.leaseLeft(); left > 0 {
 		out = append(out, WaitOn{"osd", p.o.cfg.ID, fmt.Sprintf("the lease that osd.%d gave to the primary before to run out in %d ms", p.o.cfg.ID, left/1e6)})
 	}
 	if len(out) == 0 {

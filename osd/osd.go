@@ -214,7 +214,8 @@ type OSD struct {
 	waitMap     []*op // ops whose barrier is ahead of the map
 	later       []Event
 	heard       map[wire.OSDID]int64
-	pinged      int64
+	nextPing    int64
+	ticked      int64
 	total, used uint64 // of the store at the last look; used includes what was submitted since
 	reserved    reservations
 	headroom    uint64                  // of a thinStore at the last look, less what was submitted since
@@ -598,8 +599,13 @@ func (o *OSD) tick() {
 	o.deleteGone()
 	o.refillShare()
 	o.askLeases(false)
-	if o.now-o.pinged >= o.cfg.HeartbeatNs {
-		o.pinged = o.now
+	if stalled := o.now - o.ticked; stalled > o.cfg.HeartbeatNs { // its own standstill is not their silence
+		for id, at := range o.heard {
+			o.heard[id] = min(at+stalled, o.now)
+		}
+	}
+	if o.ticked = o.now; o.now >= o.nextPing {
+		o.nextPing = o.now + o.cfg.HeartbeatNs
 		o.heartbeat()
 	}
 	if len(o.waitMap) > 0 {
@@ -638,8 +644,10 @@ func (o *OSD) heartbeat() {
 		if o.now-at >= o.cfg.HeartbeatNs-o.cfg.HeartbeatNs/8 || o.fullPeers[id] != hasRoom {
 			o.send(id, &wire.OSDPing{Epoch: o.m.Epoch})
 		}
-		if o.now-at > 4*o.cfg.HeartbeatNs {
+		if due := at + 4*o.cfg.HeartbeatNs; o.now >= due {
 			o.eff.Failures = append(o.eff.Failures, id)
+		} else {
+			o.nextPing = min(o.nextPing, due)
 		}
 	}
 }

@@ -76,10 +76,7 @@ type pg struct {
 	adoptedAt int64
 	up        []wire.OSDID // primary: where CRUSH wants it, of the newest map
 
-	// The lease given to primaries (R6, R7).
-	leaseUntil    int64
-	leaseTo       wire.Instance
-	leaseInterval uint64
+	granted granted
 
 	// Primary.
 	active     bool
@@ -131,7 +128,7 @@ type object struct {
 }
 
 func newPG(o *OSD, id wire.PGID) *pg {
-	return &pg{o: o, id: id, pgNum: o.m.Pools[id.Pool].PGNum, dedup: newTable(), base: newTable(), objs: map[string]*object{}, leaseUntil: o.bootLease, cause: wire.NoOSD}
+	return &pg{o: o, id: id, pgNum: o.m.Pools[id.Pool].PGNum, dedup: newTable(), base: newTable(), objs: map[string]*object{}, granted: granted{earlier: o.bootLease}, cause: wire.NoOSD}
 }
 
 // load reads a PG from the store at start.

@@ -92,7 +92,7 @@ func (p *pg) state() PGState {
 			s.Missing += int(f.Missing)
 		}
 	}
-	if left := p.leaseUntil - o.now; left > 0 {
+	if left := p.leaseLeft(); left > 0 {
 		s.LeaseGiven = left / 1e6
 	}
 	wait := func(f string, a ...any) { s.Waits = append(s.Waits, fmt.Sprintf(f, a...)) }
@@ -132,7 +132,7 @@ func (p *pg) state() PGState {
 			}
 		}
 		if s.LeaseGiven > 0 {
-			wait("the lease given to %v to run out in %d ms", p.leaseTo, s.LeaseGiven)
+			wait("the lease given to %v to run out in %d ms", p.granted.to, s.LeaseGiven)
 		}
 	}
 	if n := p.minSize(); len(p.cfg.InSync) < n {

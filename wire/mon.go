@@ -248,6 +248,10 @@ type MDSBeaconAck struct {
 
 	OldestFormat uint32 `wire:"optional"` // the lowest MDSBeacon.Format among the holders of all ranks
 	Follow       Rank   `wire:"optional"` // the rank whose journal a standby should follow, plus 1; 0: none
+
+	// FormerLeaseAgeMs is how long ago, at least, the last lease of an earlier holder of Rank began.
+	// Holders whose process has ended do not count.
+	FormerLeaseAgeMs uint32 `wire:"optional"`
 }
 
 // InoRange asks for another range of 2^40 inode numbers for a rank.

@@ -24,7 +24,7 @@ import (
 
 func devCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "dev", Short: "Manage a test cluster on this host"}
-	cmd.AddCommand(devUpCmd(), devDownCmd(), devKillCmd(), devStatusCmd(), devScoreCmd())
+	cmd.AddCommand(devUpCmd(), devDownCmd(), devKillCmd(), devStatusCmd(), devScoreCmd(), devWatchCmd())
 	return cmd
 }
 

@@ -38,6 +38,7 @@ var exampleArgs = map[string]string{
 	"mon backup":       "/var/backups/capstan.mon",
 	"mon restore":      "/var/backups/capstan.mon --data /var/lib/capstan/mon.a",
 	"mds":              "--name a --data /var/lib/capstan/mds.a",
+	"report-exit":      "/var/lib/capstan/mds.a",
 	"osd":              "--id 0 --data /var/lib/capstan/osd.0 --osd-size 4TiB",
 	"osd add":          "--dir /var/tmp/capstan",
 	"osd crush class":  "3 ssd",

@@ -70,7 +70,7 @@ func root() *cobra.Command {
 	group("try", "Try it on this machine:", demoCmd(), devCmd())
 	group("setup", "Set up a cluster:", initCmd(), joinCmd(), serverCmd())
 	group("use", "Use the file system:", mountCmd(), umountCmd(), syncCmd(), warmupCmd(), purgeCmd(), mountHelperCmd(), csiCmd())
-	group("run", "Run and manage daemons:", monCmd(), osd, mdsCmd(), pg, poolCmd(),
+	group("run", "Run and manage daemons:", monCmd(), osd, mdsCmd(), reportExitCmd(), pg, poolCmd(),
 		fs, authCmd(), volumeCmd(), monWords("blocklist", "Manage fenced clients and daemons", blocklistWords))
 	group("see", "Inspect a cluster:", statusCmd(), healthCmd(), sessionsCmd(), capsCmd(), locksCmd(), whyCmd(), balanceCmd(), traceCmd(), daemonCmd(), metricsCmd(), versionsCmd(), configCmd(), versionCmd())
 	group("check", "Check a file system:", fsckCmd(), lockcertCmd(), benchCmd())
@@ -102,7 +102,9 @@ func explainArgs(cmd *cobra.Command) {
 func explainVerbs(cmd *cobra.Command) {
 	var known []string
 	for _, c := range cmd.Commands() {
-		known = append(known, c.Name())
+		if !c.Hidden {
+			known = append(known, c.Name())
+		}
 	}
 	run := cmd.RunE
 	cmd.Args = cobra.ArbitraryArgs

@@ -53,11 +53,13 @@ type server struct {
 type client struct {
 	host
 	*agent
+	flags string // of its mount
 }
 
 type options struct {
 	disks    bool // that can fill up and lose power
 	ranks    int
+	mount    string // flags
 	settings string // lines for the servers' configuration
 	limit    time.Duration
 }
@@ -90,7 +92,7 @@ func newCluster(t *testing.T, o options) *cluster {
 		c.awaitHealthy()
 	}
 	for i := range 2 {
-		cl := &client{host: host{c.lan.Add(fmt.Sprint("client", i+1)), t}}
+		cl := &client{host: host{c.lan.Add(fmt.Sprint("client", i+1)), t}, flags: o.mount}
 		cl.Must(join + " --client")
 		cl.mount()
 		c.clients = append(c.clients, cl)
@@ -126,7 +128,7 @@ func (s *server) stop(sig syscall.Signal) {
 func (c *client) mountpoint() string { return filepath.Join(c.Dir, "mnt") }
 
 func (c *client) mount() {
-	c.Must("capstan mount --foreground $PWD/mnt &")
+	c.Must("capstan mount --foreground $PWD/mnt " + c.flags + " &")
 	await(c.t, 50*time.Millisecond, func() error {
 		_, err := c.Run("grep -q \" $PWD/mnt \" /proc/self/mounts")
 		return err

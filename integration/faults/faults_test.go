@@ -195,7 +195,7 @@ func TestFaults(t *testing.T) {
 }
 
 func runCycles(t *testing.T, seed uint64, cycles int, kinds []fault) {
-	cl := newCluster(t, options{disks: true, ranks: 1 + int(seed%2), limit: time.Duration(5+cycles) * time.Minute})
+	cl := newCluster(t, options{disks: true, mount: "-o restart", ranks: 1 + int(seed%2), limit: time.Duration(5+cycles) * time.Minute})
 	c := cycle{startCheckers(cl, seed), rand.New(rand.NewPCG(seed, 0))}
 	for n := range cycles {
 		if n%len(kinds) == 0 {

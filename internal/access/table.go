@@ -18,7 +18,7 @@ var table = []struct {
 	{wire.KindMon, wire.RoleAdmin, []wire.Type{wire.TAdminCommand, wire.TMonHello}},
 	{wire.KindMon, wire.RoleDaemon, []wire.Type{
 		wire.TOSDBoot, wire.TOSDStopping, wire.TOSDStats, wire.TOSDFailure, wire.TPGCAS,
-		wire.TBlocklistAdd, wire.TMDSBeacon, wire.TInoRange, wire.TMonJoin}},
+		wire.TBlocklistAdd, wire.TMDSBeacon, wire.TInoRange, wire.TMonJoin, wire.TDaemonEnded}},
 
 	{wire.KindOSD, wire.RoleClient, []wire.Type{wire.TOSDOp, wire.TSpaceRequest}},
 	{wire.KindOSD, wire.RoleAdmin, []wire.Type{wire.TAdminCommand, wire.TPGScrub, wire.TPGList, wire.TPGLook}},

@@ -82,6 +82,7 @@ var allowed = map[string][]string{
 
 	// The assembly behind cmd/capstan, from the top down. No package outside it imports it.
 	"internal/cluster/node": {
+		"internal/cluster/exits",
 		"internal/cluster/connect", "internal/cluster/datadir", "clustermap", "internal/adminc",
 		"internal/atomicfile", "internal/auth", "internal/blockdev", "internal/conf",
 		"internal/metrics", "internal/monlist", "internal/netaddr", "internal/supervise", "mon",
@@ -99,6 +100,7 @@ var allowed = map[string][]string{
 		"internal/auth", "internal/conf",
 	},
 	"internal/cluster/dev": {
+		"internal/cluster/exits",
 		"internal/cluster/connect", "internal/cluster/datadir", "internal/cluster/mount",
 		"internal/cluster/proc", "clustermap", "internal/admin", "internal/auth", "internal/conf",
 		"internal/monlist", "wire",
@@ -112,7 +114,7 @@ var allowed = map[string][]string{
 		"internal/adminc", "internal/auth", "internal/conf", "mds", "mon", "monc", "wire",
 	},
 	"internal/cluster/daemon": {
-		"internal/volume",
+		"internal/volume", "internal/cluster/exits",
 		"internal/cluster/connect", "internal/cluster/datadir", "internal/cluster/health",
 		"internal/cluster/monbackup", "internal/cluster/report", "clustermap", "internal/admin",
 		"internal/atomicfile", "internal/auth", "internal/conf", "internal/mapfile",
@@ -169,6 +171,7 @@ var allowed = map[string][]string{
 	"internal/cluster/localmount": {
 		"internal/cluster/proc", "fuse/guard", "internal/admin", "internal/printable",
 	},
+	"internal/cluster/exits":     {"internal/cluster/connect", "internal/cluster/datadir", "wire"},
 	"internal/cluster/datadir":   {"wire"},
 	"internal/cluster/proc":      {},
 	"internal/cluster/monbackup": {"internal/adminc", "internal/mapfile", "mon", "wire"},

@@ -126,7 +126,7 @@ var Knobs = []Knob{
 		field: func(c *Config) any { return &c.OSDHeartbeat }},
 	{Name: "osd_down_grace", Group: "Times", Unit: "s", Def: "5s", Min: "500ms", Max: "10m", Doc: "Silence before the monitors mark an OSD down. Values below 3s count as 3s. Reports from its peers act at once.",
 		field: func(c *Config) any { return &c.DownGrace }},
-	{Name: "osd_drop_grace", Group: "Times", Unit: "s", Def: "2s", Min: "100ms", Max: "10m", Doc: "Time before a down OSD leaves its in-sync sets. Writes wait meanwhile. Longer values avoid recovery after short restarts.",
+	{Name: "osd_drop_grace", Group: "Times", Unit: "s", Def: "2s", Min: "100ms", Max: "10m", Doc: "Time before a lost OSD leaves its in-sync sets. Writes wait meanwhile. One that stopped or crashed leaves at once, unless this is raised to cover restarts.",
 		field: func(c *Config) any { return &c.DropGrace }},
 	{Name: "scrub_every", Group: "Times", Unit: "s", Def: "168h", Min: "0s", Max: "8760h", Doc: "Deep-scrub period of each PG, 0 for never. Scrubs read one PG at a time, at about 40 MB/s.",
 		field: func(c *Config) any { return &c.ScrubEvery }},

@@ -33,8 +33,9 @@ type Child struct {
 	process atomic.Pointer[os.Process]
 }
 
-// Start runs the command until Stop, with this process's standard error as its output.
-func Start(name string, command Command, log zerolog.Logger) *Child {
+// Start runs the command until Stop, with this process's standard error as its output. It calls
+// exited with the command line whenever a process has ended.
+func Start(name string, command Command, exited func(argv []string), log zerolog.Logger) *Child {
 	ctx, cancel := context.WithCancel(context.Background())
 	c := &Child{name: name, cancel: cancel, done: make(chan struct{})}
 	go func() {
@@ -44,7 +45,7 @@ func Start(name string, command Command, log zerolog.Logger) *Child {
 		defer close(c.done)
 		for delay := time.Duration(0); ctx.Err() == nil; {
 			began := time.Now()
-			err := c.run(ctx, command)
+			err := c.run(ctx, command, exited)
 			if ctx.Err() != nil {
 				log.Info().Str("child", name).Msg("stopped")
 				return
@@ -67,7 +68,7 @@ func nextDelay(last, ran time.Duration) time.Duration {
 	return min(max(2*last, firstDelay), maxDelay)
 }
 
-func (c *Child) run(ctx context.Context, command Command) error {
+func (c *Child) run(ctx context.Context, command Command, exited func([]string)) error {
 	argv, err := command(ctx)
 	if err != nil {
 		return err
@@ -82,6 +83,7 @@ func (c *Child) run(ctx context.Context, command Command) error {
 		return err
 	}
 	c.process.Store(cmd.Process)
+	defer exited(argv)
 	return cmd.Wait()
 }
 

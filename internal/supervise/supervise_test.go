@@ -21,7 +21,7 @@ func TestRestartsBackOffUntilAChildStaysUp(t *testing.T) {
 			}
 			ended = time.Now()
 			return nil, errors.New("crashed")
-		}, zerolog.Nop())
+		}, nil, zerolog.Nop())
 		time.Sleep(time.Hour)
 		if err := Stop(c); err != nil {
 			t.Fatal(err)

@@ -42,6 +42,7 @@ func (d *Daemon) beacons() {
 const (
 	lockPatience = 50 * time.Millisecond // the core's news is waited for so long
 	stuckAfter   = 30 * time.Second
+	repeatState  = 50 * time.Millisecond
 )
 
 // word is what the next beacon says, nil: nothing any more. While the core is busy it is what
@@ -99,6 +100,11 @@ func (d *Daemon) beacon(seq uint64, sent int64) {
 		return
 	}
 	d.lease.Store(sent + d.grace())
+	d.noteFormerLease(ack)
+	if ack.Rank != wire.NoRank && ack.State < m.State && m.State <= uint8(clustermap.RankActive) {
+		// Clients wait for that state in the map, and a change of leader may have lost the proposal.
+		time.AfterFunc(repeatState, d.beaconNow)
+	}
 	if ack.OldestFormat >= mds.Format {
 		d.upgraded.Store(true)
 	}
@@ -148,6 +154,9 @@ func (d *Daemon) reported() clustermap.RankState {
 func (d *Daemon) sayStopped(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
+	if d.stopWhileQuiet(ctx) {
+		return
+	}
 	m := &wire.MDSBeacon{Seq: 1 << 62, Name: d.cfg.Name, Instance: d.self.Instance, Addr: d.self.Addr, Rank: d.num, State: uint8(clustermap.RankStopped)}
 	d.mu.Lock()
 	if d.rank != nil {

@@ -97,6 +97,8 @@ type Daemon struct {
 	lease   atomic.Int64 // answers may leave until then
 	freeing atomic.Bool  // somebody is about to let go what waited for it
 
+	formerLeaseEnd atomic.Int64 // of earlier holders of its rank; 0: unknown
+
 	upgraded     atomic.Bool // every rank reads the current metadata format
 	toldUpgraded bool        // guarded by mu
 

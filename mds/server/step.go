@@ -146,7 +146,7 @@ func level(l mds.LogLevel) zerolog.Level {
 
 // sends hands messages to their connections while the lease holds; else they wait in order.
 func (d *Daemon) sends(list []mds.Send, hangup []mds.SessionKey, at int64) {
-	if at >= d.lease.Load() || at < d.quiet || len(d.held) > 0 {
+	if at >= d.lease.Load() || d.isQuiet(at) || len(d.held) > 0 {
 		d.held = append(d.held, list...)
 		d.hangup = append(d.hangup, hangup...)
 		return
@@ -161,7 +161,7 @@ func (d *Daemon) sends(list []mds.Send, hangup []mds.SessionKey, at int64) {
 
 // toPeers is sends for other ranks.
 func (d *Daemon) toPeers(list []mds.PeerSend, at int64) {
-	if at >= d.lease.Load() || at < d.quiet || len(d.heldFor) > 0 {
+	if at >= d.lease.Load() || d.isQuiet(at) || len(d.heldFor) > 0 {
 		d.heldFor = append(d.heldFor, list...)
 		return
 	}
@@ -200,7 +200,7 @@ func (d *Daemon) hang(k mds.SessionKey) {
 
 // release lets out what waited for the lease.
 func (d *Daemon) release(at int64) {
-	if len(d.held)+len(d.hangup)+len(d.heldFor) == 0 || at >= d.lease.Load() || at < d.quiet {
+	if len(d.held)+len(d.hangup)+len(d.heldFor) == 0 || at >= d.lease.Load() || d.isQuiet(at) {
 		return
 	}
 	held, hangup := d.held, d.hangup
@@ -336,6 +336,10 @@ func (d *Daemon) stateChanged(s clustermap.RankState) {
 			go d.retired()
 		}
 	}
+	d.beaconNow()
+}
+
+func (d *Daemon) beaconNow() {
 	select {
 	case d.nudge <- struct{}{}:
 	default:

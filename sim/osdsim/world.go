@@ -562,6 +562,9 @@ func (n *node) crash() {
 	n.life++
 	conn := n.conn
 	n.w.carry(int(n.id), -1, func() { n.w.mon.step(mon.Gone{From: conn}) })
+	if ended := (&wire.DaemonEnded{Instance: n.inst}); n.life%2 == 1 { // a supervisor has survived it
+		n.w.carry(int(n.id), -1, func() { n.w.mon.message(0, wire.Instance{}, ended) })
+	}
 	n.store = n.store.Crash(func(_ wire.PGID, k int) int { return n.w.rng.IntN(k + 1) })
 }
 

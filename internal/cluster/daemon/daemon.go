@@ -18,9 +18,11 @@ import (
 	"github.com/capstan-fs/capstan/internal/admin"
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/cluster/datadir"
+	"github.com/capstan-fs/capstan/internal/cluster/exits"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/metrics"
 	"github.com/capstan-fs/capstan/msgr"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // Daemon is a running monitor, OSD or MDS.
@@ -37,6 +39,7 @@ type Daemon struct {
 	socket        *admin.Server
 	source        metrics.Source
 	env           *connect.Env
+	instance      wire.Instance // of an OSD or MDS
 }
 
 // Close stops the daemon cleanly and unlocks its directory.
@@ -44,6 +47,9 @@ func (d *Daemon) Close() error {
 	d.env.Metrics.Remove(d.Name)
 	d.socket.Close()
 	err := d.close()
+	if err == nil {
+		err = exits.Forget(d.dir)
+	}
 	d.dir.Close()
 	if err != nil {
 		return fmt.Errorf("stop %s: %w", d.Name, err)
@@ -58,7 +64,15 @@ func start(ctx context.Context, e *connect.Env, dir, role, name string, run func
 		return nil, err
 	}
 	d := &Daemon{Name: name, Role: role, dir: data, admin: admin.NewRegistry(), env: e}
+	if err := exits.ReportPredecessor(e, data); err != nil {
+		e.Log.Warn().Err(err).Msg("the monitors will wait for the previous process's leases")
+	}
 	err = recoverDamage(dir, e.Log, func() error { return run(d) })
+	if err == nil && !d.instance.IsZero() {
+		if err := exits.Record(data, d.instance); err != nil {
+			e.Log.Warn().Err(err).Msg("a crash of this daemon will not be reported at once")
+		}
+	}
 	if err == nil {
 		started := time.Now()
 		d.admin.Register("status", func(json.RawMessage) (any, error) {

@@ -27,7 +27,7 @@ func StartMDS(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 		if err != nil {
 			return explainStartError("mds."+name, listen, "mds_listen", err)
 		}
-		d.Addr, d.close, d.Failed = run.Addr(), run.Close, run.Failed()
+		d.Addr, d.close, d.Failed, d.instance = run.Addr(), run.Close, run.Failed(), run.Instance()
 		d.ShouldRestart = func(ctx context.Context, err error) bool {
 			return errors.Is(err, mdsserver.ErrRetired) || errors.Is(err, mdsserver.ErrReplaced) && !run.NameTaken(ctx)
 		}

@@ -104,6 +104,7 @@ func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 		settings.OSDSilence = int64(max(e.Conf.DownGrace, 3*time.Second))
 		settings.MDSLease = int64(e.Conf.RankLease())
 		settings.DropGrace, settings.OutAfter, settings.BalanceWait = int64(e.Conf.DropGrace), int64(e.Conf.OutAfter), int64(e.Conf.BalanceEvery)
+		settings.DropEnded = settings.DropGrace <= mon.Defaults().DropGrace // a longer one is meant to cover restarts
 		run, err := monserver.Start(ctx, monserver.Config{
 			Admin: d.admin,
 			Net:   e.Net, Dir: d.dir.File("store"), Name: name, Addr: listen, Cluster: e.Conf.Cluster, Mons: mons, RaftTimeout: e.Conf.MonElection,
@@ -119,6 +120,9 @@ func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 		d.Addr, d.Failed = run.Addr(), run.Failed()
 		d.close = func() error {
 			stopReaper()
+			if err := run.HandOver(); err != nil {
+				e.Log.Info().Err(err).Msg("the others will hold an election")
+			}
 			return run.Close()
 		}
 		d.admin.Register("maps", func(json.RawMessage) (any, error) {

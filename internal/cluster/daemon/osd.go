@@ -28,7 +28,7 @@ func StartOSD(ctx context.Context, e *connect.Env, id int, dir, listen string) (
 		if err != nil {
 			return explainStartError(name, listen, "osd_listen", err)
 		}
-		d.Addr, d.close, d.Failed = run.Addr(), run.Close, run.Failed()
+		d.Addr, d.close, d.Failed, d.instance = run.Addr(), run.Close, run.Failed(), run.Instance()
 		d.source = osdMetrics(run)
 		run.Register(d.admin)
 		return nil

@@ -91,5 +91,5 @@ func AddOSD(ctx context.Context, dir string) (string, error) {
 	if err := d.spawn(name); err != nil {
 		return name, err
 	}
-	return name, d.markJoined(d.Conf.OSDs - 1)
+	return name, errors.Join(d.markJoined(d.Conf.OSDs-1), d.startWatcher(name))
 }

@@ -140,7 +140,7 @@ func (d *Cluster) startAll(ctx context.Context) (started []string, err error) {
 	}
 	more, err := d.startMissing(func(string) bool { return true })
 	if err == nil {
-		err = d.markJoined()
+		err = errors.Join(d.markJoined(), d.startWatcher(more...))
 	}
 	return append(started, more...), err
 }

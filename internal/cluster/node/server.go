@@ -15,6 +15,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/cluster/exits"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/monlist"
 	"github.com/capstan-fs/capstan/internal/supervise"
@@ -190,7 +191,13 @@ func (s *server) follow(m *clustermap.MonMap) error {
 func (s *server) start(role, name string, command supervise.Command) {
 	s.childMu.Lock()
 	defer s.childMu.Unlock()
-	s.children[role] = append(s.children[role], supervise.Start(name, command, s.env.Log))
+	s.children[role] = append(s.children[role], supervise.Start(name, command, s.reportExit, s.env.Log))
+}
+
+func (s *server) reportExit(argv []string) {
+	if err := exits.Report(s.env, argv[slices.Index(argv, "--data")+1]); err != nil {
+		s.env.Log.Warn().Err(err).Msg("the monitors will wait for the daemon's leases")
+	}
 }
 
 func (s *server) stop(role string) error {

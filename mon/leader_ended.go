@@ -1,0 +1,55 @@
+package mon
+
+import (
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// daemonEnded acts on a death that is certain. The instance is fenced before anything else changes.
+func (l *Leader) daemonEnded(ev Message, i wire.Instance) {
+	const reason = "its process ended"
+	_, _, holds := l.state.FS.Holder(i)
+	done := func(s State, err error) wire.Message {
+		l.mdss.leases.void(i)
+		return monReply(s, err)
+	}
+	switch {
+	case i.Kind == wire.KindOSD || holds:
+		l.propose(&Block{Instance: i, Reason: reason, Clean: true}, request{to: ev.From, tid: ev.Tid, reply: done})
+	case i.Kind == wire.KindMDS:
+		l.mdss.forget(i)
+		l.send(ev.From, ev.Tid, done(l.state, nil))
+	default:
+		l.send(ev.From, ev.Tid, monReply(l.state, refuse(EINVAL, "%v is neither an OSD nor an MDS", i)))
+	}
+}
+
+// mayReturn reports whether a member that is down keeps its place for now, since copying takes
+// longer than a short absence.
+func (l *Leader) mayReturn(mb clustermap.Member) bool {
+	o, known := l.state.OSD.OSDs[mb.ID]
+	life := l.osds[mb.ID]
+	switch {
+	case !known || o.UUID != mb.UUID:
+		return false
+	case life == nil || life.downAt == 0:
+		return true
+	case l.set.DropEnded && l.state.OSD.Ended(mb) && l.serving():
+		return false
+	}
+	absent := l.since
+	if life.heardAt != 0 {
+		absent = life.heardAt + second // when its next report was due
+	}
+	return l.now-min(absent, life.downAt) < l.set.DropGrace
+}
+
+// serving reports whether some rank has a holder. None has while a whole cluster stops.
+func (l *Leader) serving() bool {
+	for _, in := range l.state.FS.Ranks {
+		if !in.Daemon.Instance.IsZero() {
+			return true
+		}
+	}
+	return false
+}
