@@ -78,6 +78,14 @@ type ownRename struct {
 	names   [2]string
 }
 
+// expireSource ends the timeout of a name that is about to be renamed to another rank. The kernel
+// would carry it to the new name (N5), for which that rank gives no lease. It may drop the lock.
+func (c *Client) expireSource(from *Inode, name string, to *Inode) {
+	if (from.at != to.at || len(to.dirState().parts) > 0) && from.dirState().told.tracks(name) {
+		c.expire(from, func(n string) bool { return n == name })
+	}
+}
+
 // noteRename remembers a rename that was just sent.
 func (c *Client) noteRename(k *Caller, r *wire.Request, cl *call) {
 	from, to := c.directory(r.Ino), c.directory(r.NewDir)

@@ -119,6 +119,9 @@ func (c *Client) nameOp(k *Caller, r *wire.Request, entry bool) (e Entry, err er
 	var cl *call
 	ended := c.ownChange(dirs...)
 	defer func() { ended(err, cl, r.Name, r.NewName) }()
+	if r.Op == wire.OpRename {
+		c.expireSource(d, r.Name, dirs[len(dirs)-1])
+	}
 	if r.Op == wire.OpMknod {
 		r.Mode = modeInDir(k, d, r.Mode)
 	}
