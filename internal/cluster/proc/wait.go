@@ -3,6 +3,7 @@ package proc
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -14,6 +15,12 @@ func (p Process) Wait() error {
 		defer func() { _ = unix.Close(fd) }()
 	}
 	if !p.Alive() { // checked after the open, which may have found a reused pid
+		return nil
+	}
+	if errors.Is(err, unix.ENOSYS) { // before Linux 5.3
+		for p.Alive() {
+			time.Sleep(100 * time.Millisecond)
+		}
 		return nil
 	}
 	if err == nil {
