@@ -37,11 +37,16 @@ const (
 
 // losePower drops the dirty pages and the open journal transaction. No process may use the disk.
 func (d *disk) losePower() {
+	unsynced := filepath.Join(d.dir, "unsynced")
 	dir, err := os.Open(d.dir)
-	must(d.t, err)
+	must(d.t, errors.Join(err, os.WriteFile(unsynced, []byte("data"), 0o644)))
 	must(d.t, errors.Join(unix.IoctlSetPointerInt(int(dir.Fd()), iocShutdown, noLogFlush), dir.Close()))
 	await(d.t, 20*time.Millisecond, func() error { return unix.Unmount(d.dir, 0) })
 	d.mount()
+	if data, _ := os.ReadFile(unsynced); len(data) > 0 { // mostly there is no such file
+		d.t.Fatal("the power loss kept an unsynced write")
+	}
+	must(d.t, os.RemoveAll(unsynced))
 }
 
 // fill takes all free space.

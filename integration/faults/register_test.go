@@ -63,10 +63,10 @@ func newRegister(c *client, file string, s store) *register {
 
 func (r *register) now() int64 { return int64(time.Since(r.began)) }
 
-func (r *register) note(a access, call, ret int64) {
+func (r *register) note(c *client, a access, call, ret int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.history = append(r.history, porcupine.Operation{Input: a, Call: call, Return: ret})
+	r.history = append(r.history, porcupine.Operation{Metadata: c.Name, Input: a, Call: call, Return: ret})
 }
 
 func (r *register) user(c *client) step {
@@ -87,10 +87,10 @@ func (r *register) write(c *client) error {
 	r.mu.Unlock()
 	call := r.now()
 	if err := r.store(c, r.path, a.value); err != nil {
-		r.note(a, call, unknown)
+		r.note(c, a, call, unknown)
 		return err
 	}
-	r.note(a, call, r.now())
+	r.note(c, a, call, r.now())
 	return nil
 }
 
@@ -101,7 +101,7 @@ func (r *register) read(c *client) error {
 	case errors.Is(err, unix.ENOENT) || err == nil && len(data) != 8:
 		return violated("%s has no value: %d bytes (%v)", r.path, len(data), err)
 	case err == nil:
-		r.note(access{value: binary.BigEndian.Uint64(data)}, call, r.now())
+		r.note(c, access{value: binary.BigEndian.Uint64(data)}, call, r.now())
 	}
 	return err
 }
@@ -140,7 +140,7 @@ func (r *register) check(c *client) error {
 	if !porcupine.CheckOperations(registerModel, effective) {
 		var text strings.Builder
 		for _, op := range effective {
-			fmt.Fprintf(&text, "%v to %v: %+v\n", time.Duration(op.Call), time.Duration(op.Return), op.Input)
+			fmt.Fprintf(&text, "%v to %v: %v %+v\n", time.Duration(op.Call), time.Duration(op.Return), op.Metadata, op.Input)
 		}
 		return violated("the history of %s since %s is not linearizable:\n%s", r.path, r.began.Format("15:04:05.000"), &text)
 	}

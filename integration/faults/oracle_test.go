@@ -1,0 +1,39 @@
+package faults
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+)
+
+// Each checker accepts the local file system, and objects once a synced write is undone.
+func TestCheckersNoticeLostWrites(t *testing.T) {
+	dir := t.TempDir()
+	c := &client{host: host{&harness.Node{Name: "local"}, t}, agent: startAgent(t, dir)}
+	undo := func(path string, data []byte) { must(t, os.WriteFile(filepath.Join(dir, path), data, 0o644)) }
+	objects := func(what string, err error) {
+		t.Helper()
+		if _, ok := errors.AsType[violation](err); !ok {
+			t.Errorf("%s: got %v, want a violation", what, err)
+		}
+	}
+
+	files := &syncedFiles{dir: "."}
+	must(t, errors.Join(files.writer(c)(nil), files.verifyAll(c)))
+	undo("1", nil)
+	objects("an emptied file", files.verifyAll(c))
+
+	counter := newLockedCounter(c, "counter", flock)
+	increment := counter.incrementer(c)
+	must(t, errors.Join(increment(nil), increment(nil)))
+	undo("counter", encode(1))
+	objects("a lost increment", increment(nil))
+
+	r := newRegister(c, "register", overwrite)
+	must(t, errors.Join(r.write(c), r.check(c), r.write(c), r.check(c)))
+	undo("register", encode(1))
+	objects("a stale value", r.check(c))
+}
