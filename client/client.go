@@ -159,6 +159,8 @@ type Client struct {
 	sleepers sleepers
 	closes   closes
 	denial   denial
+	reclaim  *reclaim // nil unless it has just been evicted
+	losses   LossReport
 
 	succession succession
 

@@ -21,5 +21,5 @@ func (c *Client) deny(cause error) {
 	c.log.Error().Err(cause).Msg("the cluster refuses this mount: unmount it and mount with a valid key")
 	c.denial.cause = cause
 	close(c.denial.done)
-	c.startAnew()
+	c.startAnew(false)
 }

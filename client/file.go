@@ -207,6 +207,10 @@ func (c *Client) Fsync(k *Caller, f *File) error {
 }
 
 func (c *Client) fsync(k *Caller, f *File) error {
+	return c.acrossEvictions(k, func() error { return c.flushAndWait(k, f) })
+}
+
+func (c *Client) flushAndWait(k *Caller, f *File) error {
 	in := f.in
 	if err := c.awaitTruncate(k, in); err != nil {
 		return err

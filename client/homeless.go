@@ -23,7 +23,7 @@ func (c *Client) handInAnew(in *Inode) {
 			c.flushData(in)
 			c.tellWanted(in)
 		default:
-			c.dropBuffer(in)
+			c.losses.add(Loss{Path: c.pathHint(in), What: lostData, Bytes: uint64(c.dropBuffer(in)), file: in}, err)
 			in.dirty, in.dirtySet, in.late, in.homeless = false, 0, wire.Time{}, false
 			in.lose(err)
 			c.log.Warn().Err(err).Stringer("ino", in.ino).Str("file", c.pathHint(in)).Uint64("size", in.attr.Size).

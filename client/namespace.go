@@ -70,6 +70,9 @@ func (c *Client) removeName(k *Caller, r wire.Request) error {
 		if err := c.permitNames(k, &try, again); err != nil {
 			return err
 		}
+		if err := c.storeBeforeReplace(k, &try, again); err != nil {
+			return err
+		}
 		if _, err := c.nameOp(k, &try, false); try.Expect == nil || !errors.Is(err, errUnexpected) {
 			return err
 		}

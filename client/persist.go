@@ -41,13 +41,15 @@ func (c *Client) saveInstance() {
 		return
 	}
 	for _, l := range state.Locks.All() {
-		state.Locks.Remove(l) // unlocks of the evicted instance
+		if l.Type == wire.LockUnlock { // of the evicted instance
+			state.Locks.Remove(l)
+		}
 	}
+	state.Fenced = c.reclaim != nil // a successor could not tell which locks it has got back
 	state.Life, state.Num, state.Nonce = c.gen, c.inst.Num, c.inst.Nonce
 	for _, s := range c.sessions {
 		s.save()
 	}
-	state.Fenced = false
 }
 
 func (s *session) save() {
@@ -85,7 +87,7 @@ func (in *Inode) save() {
 	r.Errno, r.ErrorReported, r.Errors, r.LocksLost = uint32(errno), in.errTold, in.errSeq, in.lostGen
 	r.Dirty = in.dirty || in.flushing > 0
 	in.saved.attrsSet = in.saved.attrsSet && r.Dirty
-	r.Unsynced = in.buf != nil || in.inline.sending || in.saved.attrsSet || in.truncating
+	r.Unsynced = in.buf != nil || in.inline.sending || in.saved.attrsSet || in.truncating || in.stranded() != nil
 	stale := in.oldPages || in.hasStalePages()
 	r.Cached, r.Mapped = in.pages || stale, in.mapping.mayBeDirty()
 	r.Current = r.Mapped && !stale && !in.mapping.lost()

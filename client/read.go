@@ -1,6 +1,7 @@
 package client
 
 import (
+	"errors"
 	"slices"
 	"syscall"
 
@@ -81,7 +82,23 @@ func (c *Client) read(k *Caller, f *File, off uint64, n int, page bool) ([]byte,
 	return c.readLocked(k, f, off, n, page)
 }
 
+// readLocked reads again if an eviction has failed the read.
 func (c *Client) readLocked(k *Caller, f *File, off uint64, n int, page bool) ([]byte, error) {
+	for {
+		if f.in.stranded() != nil {
+			if err := c.awaitReclaim(k); err != nil {
+				return nil, err
+			}
+		}
+		gen := c.gen
+		out, err := c.readOnce(k, f, off, n, page)
+		if c.noteFence(gen, err); gen == c.gen || !errors.Is(err, ErrObject) {
+			return out, err
+		}
+	}
+}
+
+func (c *Client) readOnce(k *Caller, f *File, off uint64, n int, page bool) ([]byte, error) {
 	in := f.in
 	if f.gen < in.lostGen {
 		return nil, ErrLost

@@ -35,6 +35,9 @@ type call struct {
 	async  bool      // the client has made its reply
 	awaits [4]*Inode // … and holds these until the rank's comes
 
+	reclaims bool   // it is not held back by a reclaim, being part of it
+	then     func() // runs when a successful reply has been applied
+
 	progress    *mountstate.Progress // of the kernel's request, while that waits
 	savedUnlock *mountstate.Lock     // see startUnlock
 }
@@ -131,7 +134,7 @@ func (c *Client) startOn(s *session, ino wire.Ino, cl *call) {
 		c.sleepers.mu.Lock()
 		again := *cl.req
 		if again.Ino = ino; cl.s != nil {
-			again.Release, again.Flags = nil, 0
+			again.Release, again.Flags = nil, again.Flags&wire.ReqReclaim
 			again.WaitedUs = c.lockWaitedUs(cl)
 		}
 		again.PartEnd = c.partEnd(ino)
@@ -144,6 +147,10 @@ func (c *Client) startOn(s *session, ino wire.Ino, cl *call) {
 	if c.denial.cause != nil {
 		cl.err = errDenied
 		close(cl.done)
+		return
+	}
+	if c.reclaim != nil && !cl.reclaims {
+		c.reclaim.held = append(c.reclaim.held, cl)
 		return
 	}
 	if r.Op.Mutates() {
@@ -404,6 +411,12 @@ func (s *session) onReply(m *wire.Reply) {
 		c.askAgain(cl, in.at, in.ino)
 		return
 	}
+	s.complete(cl, m)
+}
+
+// complete applies the first reply to a call, and wakes its caller.
+func (s *session) complete(cl *call, m *wire.Reply) {
+	c := s.c
 	c.answerAsRemoved(cl.req, m)
 	cl.reply = m
 	s.onDelegated(m)
@@ -415,6 +428,9 @@ func (s *session) onReply(m *wire.Reply) {
 	c.onQuotaReply(cl)
 	if cl.req.Op == wire.OpSetlk {
 		c.lockReplied(cl)
+	}
+	if cl.then != nil && m.Errno == 0 {
+		cl.then()
 	}
 	if cl.gone {
 		c.doneWith(cl)
@@ -497,7 +513,7 @@ func (s *session) resendUnanswered(fl wire.ReqFlags) {
 		switch {
 		case k.dropped || k.early:
 		case k.call != nil:
-			k.call.req.Flags = fl
+			k.call.req.Flags = fl | k.call.req.Flags&wire.ReqReclaim
 			k.call.req.Oldest = s.oldest()
 			s.send(uint64(k.tid), k.call.req)
 		case k.unsent:
@@ -519,7 +535,7 @@ func (s *session) resendUnanswered(fl wire.ReqFlags) {
 		case cl.said && fl == wire.ReqRetry:
 			continue // it was declared as a waiter; the rank answers its tid
 		}
-		cl.req.Flags, cl.req.WaitedUs = fl, s.c.lockWaitedUs(cl)
+		cl.req.Flags, cl.req.WaitedUs = fl|cl.req.Flags&wire.ReqReclaim, s.c.lockWaitedUs(cl)
 		s.send(uint64(tid), cl.req)
 	}
 }
@@ -554,38 +570,4 @@ func (s *session) replayKept() {
 			s.send(0, k.flush)
 		}
 	}
-}
-
-// loseRequests ends everything the evicted instance had asked for. What was answered early
-// and never became safe is reported by the next fsync of what it changed. Requests that
-// change nothing are asked again by the new one.
-func (s *session) loseRequests() {
-	c := s.c
-	for _, k := range s.kept {
-		switch {
-		case k.dropped || k.call == nil:
-		case k.early:
-			for _, ino := range []wire.Ino{k.call.req.Ino, k.call.req.NewDir, k.call.req.GivenIno} {
-				if in := c.directory(ino); in != nil {
-					in.lose(ErrLost)
-				}
-			}
-			s.endAsync(k)
-		default:
-			if p := k.call.progress; p != nil {
-				p.Stage = mountstate.Uncertain
-			}
-			k.call.err = ErrLost
-			close(k.call.done)
-		}
-	}
-	s.kept = nil
-	for tid, cl := range s.reads {
-		if op := cl.req.Op; op == wire.OpSetlk || op == wire.OpOpen {
-			cl.err = ErrLost
-			close(cl.done)
-			delete(s.reads, tid)
-		}
-	}
-	s.safeWait.wake()
 }

@@ -100,6 +100,7 @@ func (r *Resumption) reportLosses(evicted bool) {
 			in.lose(ErrLost)
 		}
 		if saved != nil && saved.Unsynced {
+			r.c.losses.add(Loss{Path: r.c.pathHint(in), What: lostData, file: in}, errCrashed)
 			r.c.log.Error().Stringer("ino", in.ino).Str("file", r.c.pathHint(in)).
 				Msg("unsynced changes died with the previous mount process: fsync and close report EIO")
 		}

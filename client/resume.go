@@ -201,6 +201,7 @@ func (r *Resumption) Finish(ctx context.Context) error {
 	}
 	c.wg.Add(1)
 	go c.runTicks()
+	go c.nameLosses()
 	return r.state.Pages.Clear()
 }
 
@@ -232,7 +233,7 @@ func (r *Resumption) startAnew() {
 			s.link.Flush()
 		}
 	}
-	c.startAnew()
+	c.startAnew(false)
 }
 
 func (r *Resumption) continueSessions(unlocks []*mountstate.Lock) {

@@ -10,6 +10,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -54,7 +55,8 @@ type session struct {
 	lastRenew int64
 	openSent  int64
 	evicted   bool
-	mismatch  error // the rank is incompatible
+	previous  wire.Instance // that was evicted
+	mismatch  error         // the rank is incompatible
 
 	atimes atimeQueue
 	async  asyncSession
@@ -84,7 +86,7 @@ func (s *session) gone() bool {
 }
 
 // usable reports whether caps may be used now: past its validity a client must not (4.7).
-func (s *session) usable() bool { return s.c.now() < s.valid }
+func (s *session) usable() bool { return s.c.now() < s.valid && s.c.reclaim == nil }
 
 // usable reports it for the caps on in.
 func (in *Inode) usable() bool { return in.at.usable() }
@@ -233,7 +235,7 @@ func (s *session) run() {
 				return
 			case <-changed:
 			case <-time.After(backoff):
-				backoff = min(2*backoff, time.Second)
+				backoff = min(2*backoff, 500*time.Millisecond)
 			}
 			continue
 		}
@@ -250,13 +252,16 @@ func (s *session) run() {
 // connect dials and says who we are: a new session, or one that this rank may know.
 func (s *session) connect(addr string, inst wire.Instance, r *receiver) bool {
 	c := s.c
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
 	c.mu.Lock()
 	s.linkGen++
 	r.gen = s.linkGen
-	self, life := c.inst, c.gen
+	self, life, reclaim := c.inst, c.gen, c.reclaim
 	c.mu.Unlock()
+	if reclaim != nil {
+		<-reclaim.forgotten
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
 	c.expireLeased()
 	l, err := c.cfg.Cluster.Dial(ctx, addr, self, r)
 	if errors.Is(err, msgr.ErrDenied) {
@@ -265,6 +270,10 @@ func (s *session) connect(addr string, inst wire.Instance, r *receiver) bool {
 	if err != nil {
 		c.log.Debug().Err(err).Int32("rank", int32(s.num)).Str("addr", addr).Msg("dial rank")
 		s.endOnMismatch(err)
+		return false
+	}
+	if !reaches(l, inst) && !c.bugs.has(wrong.AnyDaemonAtAddress) {
+		l.Close()
 		return false
 	}
 	c.mu.Lock()
@@ -283,11 +292,19 @@ func (s *session) connect(addr string, inst wire.Instance, r *receiver) bool {
 		s.state = sessOpening
 		s.openSent = c.now()
 		s.save()
-		s.send(0, &wire.SessionOpen{Instance: c.inst, Host: c.cfg.Host, Features: features})
+		s.send(0, &wire.SessionOpen{Instance: c.inst, Host: c.cfg.Host, Features: features, Previous: s.previous})
 	}
 	s.rank = inst
 	c.unlockFlush()
 	return true
+}
+
+// reaches reports whether l leads to the daemon that our map names. After a restart on a fixed port
+// its successor answers there. The next map would make us drop that link and reconnect a second
+// time, and a rank evicts a client that does so.
+func reaches(l Link, daemon wire.Instance) bool {
+	net, ok := l.(netLink)
+	return !ok || net.c.Peer().Instance == daemon
 }
 
 // stay keeps the link until it ends, another daemon takes the rank over, or we were evicted, by
@@ -321,7 +338,7 @@ func (s *session) stay(inst wire.Instance, r *receiver) {
 	if s.evicted {
 		s.evicted = false
 		if s.life == c.gen {
-			c.startAnew()
+			c.startAnew(true)
 		}
 	}
 	s.sess.wake()
@@ -367,7 +384,8 @@ func (s *session) onOpened(m *wire.SessionOpened) {
 	c := s.c
 	s.opened = *m
 	s.rank = m.RankInstance
-	s.known = true
+	s.known, s.previous = true, wire.Instance{}
+	c.reclaim.opened(s, m)
 	s.save()
 	s.state = sessOpen
 	s.validity = int64(m.ValidityMs) * int64(time.Millisecond)
@@ -480,11 +498,13 @@ func (s *session) onEvicted(m *wire.Evicted) {
 
 // startAnew drops everything the old instance had, with every rank, since the fence is of the
 // instance: caps, leases, locks, unsafe requests and
-// dirty fields, with an error on every file that lost something (4.7).
-func (c *Client) startAnew() {
+// dirty fields. With inherit it reclaims what it can. Every file that loses something gets an error (4.7).
+func (c *Client) startAnew(inherit bool) {
 	c.gen++
+	reclaim := c.beginReclaim(inherit)
 	for _, s := range c.sessions {
-		s.known, s.state = false, sessNone
+		s.known, s.state, s.evicted = false, sessNone, false
+		s.linkGen++
 		s.valid, s.lastRenew = 0, 0
 		clear(s.renewSent)
 		s.releases, s.coming = nil, nil
@@ -495,21 +515,8 @@ func (c *Client) startAnew() {
 	c.quotas.reset()
 	go old.Close()
 	c.wb.outbox, c.wb.full = nil, false
-	var known []wire.Ino
+	var known []*Inode
 	for _, in := range c.inodes {
-		if n := c.dropBuffer(in); n > 0 {
-			c.dataLost(in, uint64(n), ErrLost)
-		} else if in.inline.sending {
-			c.dataLost(in, in.attr.Size, ErrLost)
-		} else if in.dirty || in.flushing > 0 || in.nwr > 0 {
-			in.lose(ErrLost)
-			c.log.Error().Stringer("ino", in.ino).Str("file", c.pathHint(in)).Msg("evicted: size and times of the last writes may be lost")
-		}
-		if len(in.locks) > 0 {
-			in.lostGen = c.gen
-			in.locks = nil
-			in.locksVer++
-		}
 		in.voidShared(true)
 		in.noCap()
 		in.dirty, in.ahead, in.flushing, in.dirtySet, in.resent, in.unplaced, in.homeless = false, false, 0, 0, false, false, false
@@ -517,26 +524,14 @@ func (c *Client) startAnew() {
 		c.uncacheInline(in)
 		in.late, in.born, in.redo = wire.Time{}, nil, 0
 		in.save()
-		in.saveLocks()
 		if in.known || in.attrUntil != 0 {
-			known = append(known, in.ino)
+			known = append(known, in)
 			in.attrUntil = 0
 		}
 	}
 	clear(c.dirty)
-	c.expireAll()
-	for _, s := range c.sessions {
-		s.loseRequests()
-	}
 	c.saveInstance()
-	slices.Sort(known)
-	if n := c.notifier; n != nil {
-		go func() {
-			for _, i := range known {
-				n.Attrs(i)
-			}
-		}()
-	}
+	go reclaim.run(known)
 	c.wakeAll()
 }
 
@@ -587,6 +582,9 @@ func (s *session) sendReconnect() {
 				Region: in.cap.region,
 			})
 			cut()
+		}
+		if f := in.stranded(); f != nil && f.unlocked {
+			continue
 		}
 		for _, l := range in.locks {
 			m.Locks = append(m.Locks, wire.ReconnectLock{Ino: in.ino, Lock: l})

@@ -125,6 +125,7 @@ func (c *Client) writeOut(k *Caller, f *File, data []byte, off uint64, app bool)
 		if app {
 			k.reach(mountstate.Uncertain)
 		}
+		gen, losses := c.gen, in.errSeq
 		err = c.store(k, in, data, off, room)
 		in.lastWr = c.now()
 		if err == nil {
@@ -134,6 +135,9 @@ func (c *Client) writeOut(k *Caller, f *File, data []byte, off uint64, app bool)
 		}
 		if in.nwr--; in.nwr == 0 {
 			in.changed.wake()
+		}
+		if gen != c.gen && !app && c.awaitReclaim(k) == nil && in.errSeq == losses {
+			continue // the file is ours again, and writing in place twice does no harm
 		}
 		return err
 	}
@@ -198,7 +202,7 @@ func (c *Client) store(k *Caller, in *Inode, data []byte, off uint64, room write
 		err = g.err
 	}
 	c.mu.Lock()
-	if gen != c.gen {
+	if c.noteFence(gen, err); gen != c.gen {
 		return ErrLost // the new life has not the right to say what the old one wrote
 	}
 	if err == ErrInterrupted {
@@ -276,6 +280,11 @@ func (c *Client) writePages(k *Caller, in *Inode, data []byte, off uint64) (int,
 	n := len(data)
 	var room writeRoom
 	for room == roomAwaited {
+		if in.stranded() != nil { // older data is still to be written
+			if err := c.awaitReclaim(k); err != nil {
+				return 0, err
+			}
+		}
 		if off >= in.attr.Size {
 			return n, nil
 		}

@@ -113,6 +113,7 @@ func (c *Client) keepRefused(fl *flight) bool {
 // landed takes in the end of a flight.
 func (c *Client) landed(fl *flight, err error) {
 	in, ob := fl.in, fl.ob
+	c.noteFence(fl.gen, err)
 	dropped := fl.gen != c.gen || in.buf.find(ob.idx) != ob
 	if !dropped && err == syscall.ENOSPC && c.keepRefused(fl) {
 		return
@@ -203,6 +204,16 @@ func (c *Client) Sync(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.unlockFlush()
 	lost := c.wb.losses
+	if err := c.acrossEvictions(k, func() error { return c.syncAll(k) }); err != nil {
+		return err
+	}
+	if c.wb.losses > lost {
+		return fmt.Errorf("client: sync: some writes are lost: %w", c.wb.lossWhat)
+	}
+	return nil
+}
+
+func (c *Client) syncAll(k *Caller) error {
 	for in := range c.wb.bufs {
 		c.flushData(in)
 	}
@@ -228,19 +239,19 @@ func (c *Client) Sync(ctx context.Context) error {
 			return err
 		}
 	}
-	if c.wb.losses > lost {
-		return fmt.Errorf("client: sync: some writes are lost: %w", c.wb.lossWhat)
-	}
 	return nil
 }
 
 // dataLost notes that bytes of in will never reach the store.
-func (c *Client) dataLost(in *Inode, n uint64, why error) {
+func (c *Client) dataLost(in *Inode, n uint64, why error) { c.dataLostAt(in, c.pathHint(in), n, why) }
+
+func (c *Client) dataLostAt(in *Inode, path string, n uint64, why error) {
+	c.losses.add(Loss{Path: path, What: lostData, Bytes: n, file: in}, why)
 	c.wb.losses++
 	c.wb.lossWhat = why
 	in.lose(why)
 	in.blocks.forget()
-	c.log.Error().Err(why).Stringer("ino", in.ino).Str("file", c.pathHint(in)).Uint64("bytes", n).
+	c.log.Error().Err(why).Stringer("ino", in.ino).Str("file", path).Uint64("bytes", n).
 		Msg("buffered writes are lost: fsync and close say so")
 }
 
@@ -300,7 +311,7 @@ func (c *Client) tickPeriod() time.Duration {
 // pathHint is where in was seen last, for people.
 func (c *Client) pathHint(in *Inode) string {
 	var parts []string
-	for n := 0; in != nil && in.ino != wire.RootIno && n < 64; n++ {
+	for n := 0; in != nil && in != c.root && n < 64; n++ {
 		if in.name == "" {
 			return fmt.Sprintf("?/%s (%v)", strings.Join(parts, "/"), in.ino)
 		}

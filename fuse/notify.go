@@ -71,14 +71,17 @@ func (n *notifier) inode(id uint64, off int64) { n.inodeRange(id, off, 0) }
 
 // inodeRange is inode for length bytes; 0: to the end.
 func (n *notifier) inodeRange(id uint64, off, length int64) {
-	const size = 16 + 24
-	var b [size]byte
-	binary.NativeEndian.PutUint32(b[0:], size)
+	b := invalInode(id, off, length)
+	n.dev.notify(b[:]) // ENOENT: it does not have the inode
+}
+
+func invalInode(id uint64, off, length int64) (b [16 + 24]byte) {
+	binary.NativeEndian.PutUint32(b[0:], uint32(len(b)))
 	binary.NativeEndian.PutUint32(b[4:], 2) // FUSE_NOTIFY_INVAL_INODE; unique 0: a notification
 	binary.NativeEndian.PutUint64(b[16:], id)
 	binary.NativeEndian.PutUint64(b[24:], uint64(off))
 	binary.NativeEndian.PutUint64(b[32:], uint64(length))
-	n.dev.notify(b[:]) // ENOENT: it does not have the inode
+	return b
 }
 
 // Prune lets the kernel drop the inode if nobody uses it. Kernels before FUSE 7.45 refuse

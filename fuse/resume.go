@@ -16,6 +16,8 @@ type Succession struct {
 	State *mountstate.State
 	// The guard starts this program as a successor with this command line and environment.
 	Command, Env []string
+	// Reporter is the command line that it starts instead if the mount gets no successor.
+	Reporter []string
 	// Restart makes it do so after a crash, and not only after a takeover that failed half way.
 	Restart bool
 }
@@ -132,15 +134,17 @@ func (a *aliases) restore(inodes []*mountstate.Inode) {
 }
 
 func (s *Server) successor() guard.Successor {
-	return guard.Successor{Command: s.succession.Command, Env: s.succession.Env,
+	return guard.Successor{Command: s.succession.Command, Reporter: s.succession.Reporter, Env: s.succession.Env,
 		Device: s.dev.fd, State: s.succession.State.FD()}
 }
 
 func (s *Server) armGuard() {
+	arm := s.guard.Watch
 	if s.succession.Restart {
-		if err := s.guard.Arm(s.successor()); err != nil {
-			s.log.Error().Err(err).Msg("the mount will not be restarted after a crash")
-		}
+		arm = s.guard.Arm
+	}
+	if err := arm(s.successor()); err != nil {
+		s.log.Error().Err(err).Msg("a crash of the mount will be neither repaired nor reported")
 	}
 }
 

@@ -48,6 +48,7 @@ type Event struct {
 	Kind    EventKind
 	Now     int64     // monotonic nanoseconds
 	Wall    wire.Time // the clock on the wall, for timestamps of files
+	Muted   bool      // the rank has no lease, so what it sends now waits
 	Session SessionKey
 	Tid     uint64
 	Msg     wire.Message

@@ -16,6 +16,9 @@ func (r *Rank) Step(ev Event) *Effects {
 	if ev.Wall != (wire.Time{}) {
 		r.env.Wall = ev.Wall
 	}
+	if ev.Muted {
+		r.env.MutedAt = r.env.Now
+	}
 	r.dispatch(&ev)
 	r.recovery.Continue()
 	r.settle()

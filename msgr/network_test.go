@@ -2,6 +2,7 @@ package msgr
 
 import (
 	"errors"
+	"io"
 	"net"
 	"testing"
 	"time"
@@ -9,23 +10,31 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+func closeAtEnd(t *testing.T, c io.Closer) {
+	t.Cleanup(func() {
+		if err := c.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // Either end may have data to retransmit when the network returns.
 func TestBothEndsOfAStreamCapTheirBackoff(t *testing.T) {
 	l, err := TCP().Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close()
+	closeAtEnd(t, l)
 	dialled, err := TCP().Dial(t.Context(), l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer dialled.Close()
+	closeAtEnd(t, dialled)
 	accepted, err := l.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer accepted.Close()
+	closeAtEnd(t, accepted)
 	for end, stream := range map[string]net.Conn{"dialled": dialled, "accepted": accepted} {
 		file, err := stream.(*net.TCPConn).File()
 		if err != nil {

@@ -104,6 +104,8 @@ type SessionOpen struct {
 	Host     string // for people: host name and mountpoint, shown by `capstan sessions`
 
 	Features ClientFeatures `wire:"optional"`
+	// Previous is the client's evicted instance. Neither it nor its kernel caches anything any more.
+	Previous Instance `wire:"optional"`
 }
 
 // SessionOpened confirms it; the times are milliseconds (reference 4.7).
@@ -116,6 +118,11 @@ type SessionOpened struct {
 	LayoutPool   uint32   // data pool of new files
 	ObjectSize   uint32   // bytes per data object of new files
 	RootStat     InodeStat
+
+	// Inherited says that the session may use ReqReclaim. Of the requests and flushes that
+	// SessionOpen.Previous had not acknowledged, those in Applied took effect and no other ever will.
+	Inherited bool             `wire:"optional"`
+	Applied   []AppliedRequest `wire:"optional"`
 }
 
 // WireVersion is 2 since there is a TimeSeq.
@@ -266,6 +273,9 @@ const (
 	ReqParted                         // who asks knows Parted
 	ReqAsync                          // completed at Attr.Ctime under a delegation; a create names GivenIno
 	ReqReadAhead                      // lookup, readdir: inline files come with their data, Fr and Fc
+	// ReqReclaim repeats an asynchronous request, a setlk or an open for writing up to Attr.Size of an
+	// evicted session. It fails with ESTALE if another client has used the inode since.
+	ReqReclaim
 )
 
 // Rename flags, as renameat2's.

@@ -29,6 +29,7 @@ var exampleArgs = map[string]string{
 	"mount":            "-o allow_other /mnt/a",
 	"umount":           "/mnt/a",
 	"sync":             "/mnt/a",
+	"lost":             "/mnt/a",
 	"mount-helper":     "",
 	"csi":              "--endpoint unix:///run/capstan-csi.sock --node-id node1",
 	"mon":              "--name a --data /var/lib/capstan/mon.a",

@@ -69,12 +69,12 @@ func root() *cobra.Command {
 	fs.AddCommand(subtreesCmd())
 	group("try", "Try it on this machine:", demoCmd(), devCmd())
 	group("setup", "Set up a cluster:", initCmd(), joinCmd(), serverCmd())
-	group("use", "Use the file system:", mountCmd(), umountCmd(), syncCmd(), warmupCmd(), purgeCmd(), mountHelperCmd(), csiCmd())
+	group("use", "Use the file system:", mountCmd(), umountCmd(), syncCmd(), lostCmd(), warmupCmd(), purgeCmd(), mountHelperCmd(), csiCmd())
 	group("run", "Run and manage daemons:", monCmd(), osd, mdsCmd(), reportExitCmd(), pg, poolCmd(),
 		fs, authCmd(), volumeCmd(), monWords("blocklist", "Manage fenced clients and daemons", blocklistWords))
 	group("see", "Inspect a cluster:", statusCmd(), healthCmd(), sessionsCmd(), capsCmd(), locksCmd(), whyCmd(), balanceCmd(), traceCmd(), daemonCmd(), metricsCmd(), versionsCmd(), configCmd(), versionCmd())
 	group("check", "Check a file system:", fsckCmd(), lockcertCmd(), benchCmd())
-	cmd.AddCommand(lockcertWorkerCmd(), manPagesCmd(), kubeCmd())
+	cmd.AddCommand(lockcertWorkerCmd(), reportDeadMountCmd(), manPagesCmd(), kubeCmd())
 	explainArgs(cmd)
 	setUpHelp(cmd)
 	return cmd

@@ -16,7 +16,8 @@
 // that is how a guard knows the right one.
 //
 // An armed guard holds the FUSE descriptor and the mount's state. It passes them to a successor
-// instead, and ends when that has a guard of its own (successor.go, restart.go).
+// instead, and ends when that has a guard of its own (successor.go, restart.go). If the mount gets no
+// successor, it passes them to a reporter, which ends the mount's sessions (report.go).
 //
 // Start at Start in guard.go; watch.go is the other process.
 package guard

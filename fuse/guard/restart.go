@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -23,25 +22,38 @@ const (
 type restarter struct {
 	dir                   string
 	command, env          []string
+	reporter              []string
 	stderr, device, state int
 	waiting               []int // the link to a process that is taking over, if any
 	restarts              int
 }
 
 func newRestarter(dir string, order message) (*restarter, error) {
-	words := strings.Split(order.text, "\x00")
-	n, err := strconv.Atoi(words[0])
-	if err != nil || n >= len(words) || len(order.fds) < 3 {
-		return nil, fmt.Errorf("malformed order with %d words and %d descriptors", len(words), len(order.fds))
+	command, rest := cutList(strings.Split(order.text, "\x00"))
+	reporter, env := cutList(rest)
+	if len(command) == 0 || len(order.fds) < 2 {
+		return nil, fmt.Errorf("malformed order with %d bytes and %d descriptors", len(order.text), len(order.fds))
 	}
-	r := &restarter{dir: dir, command: words[1 : 1+n], stderr: order.fds[0], device: order.fds[1],
-		state: order.fds[2], waiting: order.fds[3:]}
-	for _, v := range words[1+n:] {
+	r := &restarter{dir: dir, command: command, reporter: reporter, device: order.fds[0], state: order.fds[1], stderr: unix.Stderr}
+	if len(order.fds) > 2 {
+		r.stderr, r.waiting = order.fds[2], order.fds[3:]
+	}
+	for _, v := range env {
 		if _, err := fmt.Sscanf(v, restartsEnv+"=%d", &r.restarts); err != nil {
 			r.env = append(r.env, v)
 		}
 	}
 	return r, nil
+}
+
+// cutList splits off a list that begins with its length.
+func cutList(words []string) (list, rest []string) {
+	if len(words) > 0 {
+		if n, err := strconv.Atoi(words[0]); err == nil && n >= 0 && n < len(words) {
+			return words[1 : 1+n], words[1+n:]
+		}
+	}
+	return nil, nil
 }
 
 // restart reports whether a successor has taken the mount over. lived is the dead process's age.
@@ -80,21 +92,12 @@ func follow(link int) bool {
 }
 
 func (r *restarter) spawn() (served bool, err error) {
-	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
+	pid, link, err := r.start(r.command, r.stderr)
 	if err != nil {
 		return false, err
 	}
-	defer message{fds: pair[:1]}.close()
-	pid, err := syscall.ForkExec("/proc/self/exe", r.command, &syscall.ProcAttr{
-		Env:   append(slices.Clip(r.env), restartsEnv+"="+strconv.Itoa(r.restarts)),
-		Files: []uintptr{0, 1, uintptr(r.stderr), uintptr(r.device), uintptr(r.state), uintptr(pair[1])},
-		Sys:   &syscall.SysProcAttr{Setsid: true},
-	})
-	message{fds: pair[1:]}.close()
-	if err != nil {
-		return false, err
-	}
-	if follow(pair[0]) {
+	defer message{fds: []int{link}}.close()
+	if follow(link) {
 		return true, nil
 	}
 	_, err = unix.Wait4(pid, nil, 0, nil)

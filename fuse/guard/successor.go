@@ -15,9 +15,10 @@ import (
 )
 
 // Messages between guards and mount processes are packets that begin with one of these bytes.
-// Different releases exchange all but the first two.
+// Different releases exchange all but the first three.
 const (
 	msgArm    = 'A' // to the own guard: a command, its descriptors, and perhaps a link to the successor
+	msgWatch  = 'W' // the same without the standard error, and only for the reporter
 	msgDisarm = 'N'
 
 	msgOffer   = 'O' // old process to new: the FUSE descriptor and the state
@@ -99,15 +100,16 @@ func hungUp(fd int) bool {
 }
 
 // Successor tells a guard how to continue a mount: it starts its own program with Command, Env
-// and the standard error of this process.
+// and the standard error of this process. If the mount does not go on, it starts Reporter.
 type Successor struct {
 	Command, Env  []string
+	Reporter      []string
 	Device, State int // descriptors
 }
 
 func (s Successor) message() message {
-	words := slices.Concat([]string{strconv.Itoa(len(s.Command))}, s.Command, s.Env)
-	return message{msgArm, strings.Join(words, "\x00"), []int{unix.Stderr, s.Device, s.State}}
+	words := slices.Concat([]string{strconv.Itoa(len(s.Command))}, s.Command, []string{strconv.Itoa(len(s.Reporter))}, s.Reporter, s.Env)
+	return message{msgArm, strings.Join(words, "\x00"), []int{s.Device, s.State, unix.Stderr}}
 }
 
 var errNoGuard = errors.New("the mount has no guard")
@@ -115,7 +117,14 @@ var errNoGuard = errors.New("the mount has no guard")
 // Arm makes the guard hold the mount and start a successor when this process dies.
 func (g *Guard) Arm(s Successor) error { return g.order(s.message()) }
 
-// Disarm undoes Arm.
+// Watch makes the guard hold the mount and start only the reporter when this process dies.
+func (g *Guard) Watch(s Successor) error {
+	m := s.message()
+	m.kind, m.fds = msgWatch, m.fds[:2] // whoever reads our standard error must not wait for the guard
+	return g.order(m)
+}
+
+// Disarm undoes Arm and Watch.
 func (g *Guard) Disarm() error {
 	if g == nil {
 		return nil

@@ -68,6 +68,11 @@ func watch(dir string, dev uint64, pid, tid int) {
 	awaitInert(pid, gone)
 	if m := *order.Load(); m.kind == msgArm && restart(dir, m, time.Since(began)) {
 		return
+	} else if m.kind == msgArm || m.kind == msgWatch {
+		select {
+		case <-report(dir, m):
+		case <-gone:
+		}
 	}
 	wait := time.After(grace / 10)
 	for range tries {

@@ -40,6 +40,13 @@ const (
 	numFaults
 )
 
+// Faults that only a test can select. They depend on a race between daemons, which sim/livesim
+// provokes and a suite of file system calls cannot.
+const (
+	// AnyDaemonAtAddress makes a client reconnect to whichever daemon listens at a rank's address.
+	AnyDaemonAtAddress = numFaults + iota
+)
+
 // Info says what a fault does and how it is found.
 type Info struct {
 	Name  string

@@ -109,6 +109,7 @@ func (d *Daemon) step(ev mds.Event) {
 	}
 	ev.Now = now()
 	ev.Wall = wire.TimeOf(time.Now())
+	ev.Muted = ev.Now >= d.lease.Load() || ev.Now < d.quiet
 	d.stats.Steps++
 	eff := d.rank.Step(ev)
 	for i := range eff.Logs {

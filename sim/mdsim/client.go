@@ -18,6 +18,7 @@ type client struct {
 	gen      int    // counts instances
 	moves    uint64 // renames into directories of other ranks than the one that answered
 	inst     wire.Instance
+	previous wire.Instance // that was evicted
 	dead     bool
 	fsmap    *clustermap.FSMap
 	sessions []*session
@@ -104,6 +105,7 @@ func (c *client) startAnew(why string) {
 	w.res.Evicted++
 	c.lose()
 	c.gen++
+	c.previous = c.inst
 	c.inst.Nonce = w.draw()
 	var again, lost []*call
 	for _, s := range c.sessions {

@@ -198,6 +198,7 @@ func (d *daemon) step(ev mds.Event) {
 	ev.Now, ev.Wall = w.now, wire.Time{Sec: w.now / 1e9, Nsec: uint32(w.now % 1e9)}
 	life := d.life
 	before := d.core.Freezes().Pieces
+	ev.Muted = !d.mayAnswer()
 	eff := d.core.Step(ev)
 	w.traceEffects(d.rank, eff)
 	if w.res.Steps%16 == 0 {

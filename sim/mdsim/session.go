@@ -194,7 +194,7 @@ func (s *session) connect(d *daemon) {
 	}
 	s.state = sessOpening
 	s.openSent = c.w.now
-	s.send(0, &wire.SessionOpen{Instance: c.inst, Host: "sim"})
+	s.send(0, &wire.SessionOpen{Instance: c.inst, Host: "sim", Previous: c.previous})
 }
 
 func (s *session) unlink() {

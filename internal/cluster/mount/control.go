@@ -46,6 +46,7 @@ func (m *Mounted) serveControl() (*admin.Server, error) {
 	})
 	reg.Register("metrics", func(json.RawMessage) (any, error) { return metrics.Text("mount:"+m.Point, mountMetrics(m.client)) })
 	reg.Register("waits", func(json.RawMessage) (any, error) { return m.client.Waits(), nil })
+	reg.Register("lost", func(json.RawMessage) (any, error) { return m.client.Losses(), nil })
 	reg.Register("slow", func(json.RawMessage) (any, error) { return m.client.Slow(), nil })
 	return admin.Serve(localmount.ControlSocket(m.dev), reg)
 }

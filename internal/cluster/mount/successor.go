@@ -63,7 +63,7 @@ func (s *Spec) succession(state *mountstate.State) *fuse.Succession {
 		}
 	}
 	return &fuse.Succession{State: state, Command: append([]string{os.Args[0]}, s.Args()...),
-		Env: proc.Environ(), Restart: s.Restart}
+		Reporter: []string{os.Args[0], ReportVerb, s.Conf, s.Mountpoint}, Env: proc.Environ(), Restart: s.Restart}
 }
 
 func sessionHost() string {

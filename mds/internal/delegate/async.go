@@ -112,8 +112,7 @@ func holds(q *request.Request, dir *cache.Inode) bool {
 func (s *async) predictable(q *request.Request) bool {
 	switch q.Op {
 	case wire.OpCreate, wire.OpMkdir, wire.OpMknod, wire.OpSymlink:
-		r := s.numbers[q.Session]
-		return r != nil && q.GivenIno >= r.next && q.GivenIno < r.end && (q.Op != wire.OpCreate || q.Layout != nil)
+		return q.Session.Inos.Has(q.GivenIno) && (q.Op != wire.OpCreate || q.Layout != nil)
 	case wire.OpRename:
 		return q.RenameFlags&^wire.RenameNoReplace == 0
 	case wire.OpSetattr:
@@ -131,7 +130,7 @@ func (s *async) Apply(q *request.Request) errno.Code {
 		if !q.Dn.IsNull() {
 			return s.report(q, errno.EEXIST)
 		}
-		s.numbers[q.Session].next = q.GivenIno + 1
+		q.Session.Inos.Next = q.GivenIno + 1
 	}
 	now := p.Env.Wall
 	p.Env.Wall = q.Attr.Ctime

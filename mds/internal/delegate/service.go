@@ -4,7 +4,6 @@
 package delegate
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/capstan-fs/capstan/caps"
@@ -26,12 +25,8 @@ type Service struct {
 	Shared   func(d *cache.Dir, client uint64) bool // the function Shared, unless a bug is seeded
 	Off      bool                                   // nothing is delegated
 
-	numbers  map[*sessions.Session]*inoRange
 	backlogs []*backlog
 }
-
-// inoRange is the unused part of a session's inode numbers.
-type inoRange struct{ next, end wire.Ino }
 
 // Plan implements request.Op. It takes no locks: a delegation is granted at once or refused.
 func (s *Service) Plan(q *request.Request) (e errno.Code) {
@@ -61,7 +56,7 @@ func (s *Service) Apply(q *request.Request) errno.Code {
 	m := &wire.Delegation{Layout: l}
 	if n := min(int(min(q.Max, wire.MaxDelegatedInos)), s.Tree.Inos.Available()); n > 0 {
 		m.FirstIno, m.Inos = s.Tree.Inos.TakeRange(n), uint32(n)
-		s.setNumbers(q.Session, &inoRange{m.FirstIno, m.FirstIno + wire.Ino(n)})
+		q.Session.Inos = sessions.InoRange{Next: m.FirstIno, End: m.FirstIno + wire.Ino(n)}
 	}
 	return q.Reply(&wire.Reply{Target: q.Stat(dir), Delegation: m, InlineMax: s.Layouts.InlineMax(l, p.Log.Limits().SpaceLow)})
 }
@@ -78,15 +73,6 @@ func (s *Service) RecallUnsure(done func()) {
 		done()
 	} else {
 		all.Recall(unsure, done)
-	}
-}
-
-func (s *Service) setNumbers(client *sessions.Session, r *inoRange) {
-	if s.numbers == nil {
-		s.numbers = map[*sessions.Session]*inoRange{}
-	}
-	if s.numbers[client] = r; len(s.numbers) > 2*s.Requests.Sessions.Len() {
-		maps.DeleteFunc(s.numbers, func(client *sessions.Session, _ *inoRange) bool { return client.Closed() })
 	}
 }
 

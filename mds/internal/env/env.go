@@ -42,6 +42,8 @@ type Env struct {
 	Timers timer.Queue
 	Counts Counts
 
+	MutedAt int64 // when the shell last held output back (LS)
+
 	ids      uint64
 	nextStep timer.Timer
 	mapWaits []*mapWait

@@ -116,6 +116,7 @@ func (c *Caps) Stats() Stats { return c.stats }
 const (
 	writeCaps = caps.AnyWrite | caps.FileAppend
 	rangeCaps = caps.FileWr | caps.FileAppend // need a write range
+	dataCaps  = caps.FileRd | caps.FileWr
 
 	// IdleCaps are what a client keeps on a file that it does not change.
 	IdleCaps = caps.AllShared | caps.FileRd | caps.FileCache

@@ -67,6 +67,11 @@ func (c *Caps) growRange(s *sessions.Session, in *cache.Inode, rec *caps.Record,
 	}
 }
 
+// CoverRange gives s, which is about to get Fw, a range for all that it has buffered.
+func (c *Caps) CoverRange(s *sessions.Session, in *cache.Inode, size uint64) {
+	c.journalRange(s, in, c.Ensure(in, s), min(max(size, in.Rec.Size), wire.MaxFileBytes-1)+1)
+}
+
 func (c *Caps) journalRange(s *sessions.Session, in *cache.Inode, rec *caps.Record, size uint64) {
 	setRange(in, s, size)
 	in.EnsureFile().RangePos = c.Updates.SubmitInode(in)
@@ -141,6 +146,15 @@ func (z *Sizes) Loaded(in *cache.Inode) {
 
 func (z *Sizes) orphaned(g record.Range) bool { return z.Sessions.Get(g.Session) == nil }
 
+// claimForWriter lets an evicted writer come back to a file that it had to itself (K3).
+func (z *Sizes) claimForWriter(in *cache.Inode) {
+	if g := in.Rec.Ranges; len(g) == 1 && !slices.ContainsFunc(in.Caps.All(), func(rec *caps.Record) bool {
+		return rec.Client != g[0].Session && (rec.Issued|rec.Wanted)&dataCaps != 0
+	}) {
+		z.Sessions.Claim(z.Sessions.LegacyOf(g[0].Session), in.Ino(), sessions.Data)
+	}
+}
+
 func (z *Sizes) probe(in *cache.Inode) {
 	f := in.EnsureFile()
 	// A writer that was fenced during a probe may have written to objects that it had passed.
@@ -150,6 +164,7 @@ func (z *Sizes) probe(in *cache.Inode) {
 	f.Probing = true
 	z.probes++
 	in.Pin()
+	z.claimForWriter(in)
 	var limit uint64
 	for _, g := range in.Rec.Ranges {
 		limit = max(limit, g.Max)

@@ -199,9 +199,10 @@ func (r *Revokes) expire(v Revoke) {
 
 // restart sets a new deadline if the journal lagged during the old one. The revoke may still be queued
 // behind a reply that waits for the journal, and the client's flush needs the same OSDs. A client
-// that does not renew its session gets no extension. Its answer may also be in its backlog.
+// that does not renew its session gets no extension. Its answer may also be in its backlog, or the
+// revoke may have waited for the rank's lease.
 func (r *Revokes) restart(v Revoke) bool {
-	if v.Session.State() != sessions.Open || !v.Session.Backlogged && !r.Log.Lagged(v.Since) {
+	if v.Session.State() != sessions.Open || !v.Session.Backlogged && !r.Log.Lagged(v.Since) && r.Env.MutedAt < v.Since {
 		return false
 	}
 	v.redate(r.Env.Now)

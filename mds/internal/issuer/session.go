@@ -50,11 +50,29 @@ func (c *Caps) Fence(s *sessions.Session) {
 		if in.IsReg() && rec.MaxSize != 0 && RangeEnd(in, s) != 0 {
 			c.Sizes.probe(in)
 		}
+		if Delegate(in) == rec {
+			c.Sessions.Claim(c.Sessions.LegacyOf(s.ID()), in.Ino(), sessions.Entries)
+		}
 		rec.Seize(sessions.FencedCaps)
 		if rec.Wanted = 0; rec.Issued&^caps.Pin == 0 {
 			c.drop(in, s, rec)
 		} else {
 			c.changed(in)
+		}
+	}
+}
+
+// Void ends the caps and leases of a fenced session that caches nothing any more. Deleted files stay
+// pinned, since its client may open them again.
+func (c *Caps) Void(s *sessions.Session) {
+	for s.Leases.Len() > 0 {
+		c.Leases.Drop(s.Leases.First())
+	}
+	for in, rec := range c.Of(s) {
+		if rec.Seize(caps.All &^ caps.Pin); in.IsStray() {
+			c.changed(in)
+		} else {
+			c.drop(in, s, rec)
 		}
 	}
 }
@@ -102,6 +120,7 @@ func (c *Caps) Export(in *cache.Inode, notices ExportNotices) {
 
 // SendExports sends the notices once the export is durable at pos.
 func (c *Caps) SendExports(notices ExportNotices, to wire.Rank, pos journal.Pos) {
+	c.Sessions.DropClaims()
 	for _, s := range c.Sessions.All() {
 		if m := notices[s]; m != nil {
 			m.To = to

@@ -99,7 +99,9 @@ func (c *Caps) update(s *sessions.Session, in *cache.Inode, rec *caps.Record, m 
 }
 
 func (c *Caps) setWanted(in *cache.Inode, rec *caps.Record, wanted caps.Bits) {
-	wanted &= Issuable(in)
+	if wanted &= Issuable(in); wanted&dataCaps != 0 {
+		c.Sessions.Use(rec.Client, in)
+	}
 	if wanted&^rec.Pending != 0 {
 		in.Caps.Ask(rec.Client)
 	}

@@ -138,6 +138,9 @@ func (x *Service) DropAll(s *sessions.Session, closed journal.Pos) {
 	for _, in := range slices.Clone(x.files) {
 		if table(in).Holds(s.ID()) {
 			granted, _ := table(in).DropClient(s.ID())
+			if table(in).Empty() {
+				x.Sessions.Claim(x.Sessions.LegacyOf(s.ID()), in.Ino(), sessions.Locks)
+			}
 			x.changed(in, granted, closed)
 		}
 	}

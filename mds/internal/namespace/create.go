@@ -19,10 +19,13 @@ func (t *Tree) Reserve(end wire.Ino, durable func()) journal.Pos {
 	return pos
 }
 
-// AllocIno returns a number that was never used, or that of an asynchronous or replayed create.
+// AllocIno returns a number that was never used, or that of an asynchronous, replayed or reclaimed create.
 func (t *Tree) AllocIno(q *request.Request) (wire.Ino, errno.Code) {
 	if q.Async() || q.Replayed && t.Inos.Burned(q.GivenIno) && t.reclaim(q.GivenIno) {
 		return q.GivenIno, errno.OK
+	}
+	if q.Reclaims() {
+		return q.ReclaimIno()
 	}
 	reserved := t.Inos.Refill()
 	switch {

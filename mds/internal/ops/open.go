@@ -21,6 +21,9 @@ func (s open) Apply(q *request.Request) errno.Code {
 	if e := s.mayOpen(q); e != errno.OK {
 		return e
 	}
+	if q.Reclaims() && q.In.IsReg() && q.Want.Has(caps.FileWr) {
+		s.Caps.CoverRange(q.Session, q.In, q.Attr.Size)
+	}
 	return q.ReplyInode(q.In)
 }
 

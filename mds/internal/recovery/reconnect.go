@@ -58,7 +58,7 @@ func (r *Recovery) startReconnect() {
 // evictSilent evicts a session that may cache anything.
 func (r *Recovery) evictSilent(s *sessions.Session, why string) {
 	r.Sessions.Evict(s, why)
-	r.Sessions.BeginQuiet(r.window.began, r.Sessions.Times.Grace)
+	r.Sessions.BeginQuiet(s, r.window.began, r.Sessions.Times.Grace)
 }
 
 func reconnecting(s *sessions.Session) bool { return s != nil && s.State() == sessions.Reconnecting }

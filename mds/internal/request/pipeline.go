@@ -276,6 +276,9 @@ func (q *Request) attempt() (e errno.Code) {
 	if len(p.versions) > 0 && !q.acquireVersions() {
 		return q.ParkLocked(WaitLock)
 	}
+	if !q.checkClaims() {
+		return errno.ESTALE
+	}
 	return q.Handler.Apply(q)
 }
 

@@ -40,10 +40,15 @@ func (t *Table) Evict(s *Session, why string) {
 // asked for does not count: it may be that of a mount process whose successor is about to resume.
 func (t *Table) EvictBlocklisted() {
 	for _, s := range t.order {
-		if s.Alive() && strings.HasPrefix(t.Env.OSDMap.Blocklist[s.Instance].Reason, "operator") {
+		if s.Alive() && t.fencedByOperator(s.Instance) {
 			t.Evict(s, ReasonFenced)
 		}
 	}
+	t.retryOpens()
+}
+
+func (t *Table) fencedByOperator(i wire.Instance) bool {
+	return strings.HasPrefix(t.Env.OSDMap.Blocklist[i].Reason, "operator")
 }
 
 // Evictions counts the evicted sessions.
@@ -53,16 +58,17 @@ func (t *Table) Evictions() uint64 { return t.evictions }
 func (t *Table) Blocklisted(instance wire.Instance, epoch wire.Epoch) {
 	t.Store.RaiseBarrier(epoch)
 	s := t.byID[instance.Nonce]
-	if s.Alive() && s.resume != nil && s.Instance == instance {
-		t.completeResume(s)
-	}
-	if s == nil || s.state != Evicting || s.Instance != instance {
+	if s == nil || s.Instance != instance || s.state != Evicting && (!s.Alive() || s.resume == nil) {
 		return
 	}
 	for _, other := range t.order {
 		if other.Alive() { // the grant of a file lock has no barrier of its own (K1)
 			t.Send(other, 0, 0, &wire.RenewAck{Barrier: t.Store.Barrier()})
 		}
+	}
+	if s.Alive() {
+		t.completeResume(s)
+		return
 	}
 	if s.mayCache() {
 		// The close is journaled later, because a successor must wait for this kernel too. It will
@@ -90,12 +96,14 @@ func (t *Table) fence(s *Session, closed journal.Pos) {
 	}
 	t.remove(s)
 	t.fenced = append(t.fenced, s)
+	t.bequeath(s)
 	t.Locks.DropAll(s, closed)
 	t.Caps.Fence(s)
 	if !s.mayCache() {
 		t.fenced = t.fenced[:len(t.fenced)-1]
 	}
 	t.CheckAt(s.LastRenew + t.Times.Silence())
+	t.retryOpens()
 }
 
 // closeFenced closes the fenced sessions whose kernels have forgotten everything.
@@ -114,9 +122,10 @@ func (t *Table) closeFenced() {
 	})
 }
 
-// BeginQuiet forbids changes until a client with unknown caps has forgotten them (section 6). Its
+// BeginQuiet forbids changes until s, whose caps are unknown, has forgotten them (section 6). Its
 // session was last renewed no later than grace after since.
-func (t *Table) BeginQuiet(since, grace int64) {
+func (t *Table) BeginQuiet(s *Session, since, grace int64) {
+	t.quietFor = append(t.quietFor, s)
 	t.quietUntil = max(t.quietUntil, since+t.Times.Silence()+withDrift(grace))
 	t.CheckAt(t.quietUntil)
 }
@@ -135,6 +144,6 @@ func (t *Table) endQuiet() {
 	for _, wake := range t.afterQuiet {
 		wake()
 	}
-	t.quietUntil, t.afterQuiet = 0, nil
+	t.quietUntil, t.quietFor, t.afterQuiet = 0, nil, nil
 	t.Host.QuietEnded()
 }

@@ -33,7 +33,7 @@ func (t *Table) Open(m OpenRequest) {
 		return
 	}
 	switch {
-	case !t.Env.Active():
+	case !t.Env.Active(), s == nil && !t.fencePrevious(m):
 		t.earlyOpens = append(t.earlyOpens, m)
 	case s != nil:
 		t.sendOpened(s, m.Tid)
@@ -46,6 +46,7 @@ func (t *Table) create(m OpenRequest) {
 	s := t.Add(m.Instance, m.Host, Opening)
 	s.Features = m.Features
 	t.Host.Identify(s, m.Identity)
+	t.inherit(s, m)
 	e := t.Updates.Begin()
 	e.Opened = append(e.Opened, s.Record())
 	t.Log.WhenDurable(t.Updates.Submit(e), func() {
@@ -59,17 +60,25 @@ func (t *Table) create(m OpenRequest) {
 func (t *Table) sendOpened(s *Session, tid uint64) {
 	m, stamp := t.Host.Greeting(s)
 	m.ValidityMs, m.KernelMs = uint32(t.Times.Validity/1e6), uint32(t.Times.Kernel()/1e6)
-	m.Barrier = t.Store.Barrier()
+	if m.Barrier = t.Store.Barrier(); s.Legacy != nil {
+		m.Inherited, m.Applied = true, s.Legacy.applied
+	}
 	t.Send(s, stamp, tid, m)
 }
 
 // Activate serves the opens that arrived before the rank was active.
 func (t *Table) Activate() {
-	for _, m := range t.earlyOpens {
-		t.Open(m)
-	}
-	t.earlyOpens = nil
+	t.retryOpens()
 	t.CheckAt(t.Env.Now)
+}
+
+func (t *Table) retryOpens() {
+	if opens := t.earlyOpens; t.Env.Active() {
+		t.earlyOpens = nil
+		for _, m := range opens {
+			t.Open(m)
+		}
+	}
 }
 
 // Disconnected reports that a transport has ended. The client may be alive, so its session stays
@@ -133,6 +142,7 @@ func (t *Table) Tick() {
 	t.SendSafe()
 	t.expire()
 	t.closeFenced()
+	t.expireLegacies()
 	t.endQuiet()
 }
 

@@ -52,6 +52,8 @@ type Session struct {
 	Parked []Request // unordered
 	Caps   caps.List
 	Leases Leases
+	Inos   InoRange // for asynchronous creates
+	Legacy *Legacy  // of its client's evicted session; nil: none
 
 	LastRenew, LastRequest int64
 	Released               int  // counts the caps that it has released

@@ -66,6 +66,7 @@ type Deps struct {
 		Resend(*Session)
 		Resume(s *Session, m *wire.SessionResume, announce func(kept []wire.Ino))
 		Fence(*Session)
+		Void(*Session)
 		DropAll(*Session)
 	}
 	Locks interface {
@@ -85,15 +86,18 @@ type Table struct {
 	byID             map[uint64]*Session
 	order, fenced    []*Session
 	earlyOpens       []OpenRequest
+	legacies         []*Legacy // oldest first
+	claims           map[wire.Ino]claim
 	evictions        uint64
 	timer, safeTimer timer.Timer
 	quietUntil       int64
+	quietFor         []*Session
 	afterQuiet       []func()
 }
 
 // NewTable returns an empty table.
 func NewTable(out *output.Clients[*Session], d Deps) *Table {
-	return &Table{Clients: out, Deps: d, byID: map[uint64]*Session{}}
+	return &Table{Clients: out, Deps: d, byID: map[uint64]*Session{}, claims: map[wire.Ino]claim{}}
 }
 
 // Get returns a session that is not dead, or nil.
