@@ -185,7 +185,8 @@ func TestWhyNamesTheMissingMember(t *testing.T) {
 	if !strings.Contains(health, "OSD_DOWN") || !strings.Contains(health, "osd.1") {
 		t.Errorf("health does not name the OSDs:\n%s", health)
 	}
-	says(t, c, []string{"osds", "not_asked", "osd.1"}, "pg", "query", "2.0")
+	// The one whose death is reported first leaves the in-sync set at once.
+	says(t, c, []string{"osds", "not_asked", "is down and still in sync"}, "pg", "query", "2.0")
 	c.Start()
 	for end := time.Now().Add(60 * time.Second); syscall.Kill(pid, 0) == nil; time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(end) {

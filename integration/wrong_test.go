@@ -115,6 +115,9 @@ func TestSeededBugsAreLoud(t *testing.T) {
 	}
 	logs, _ := filepath.Glob(filepath.Join(c.Dir, "log", "*.log"))
 	for _, l := range logs {
+		if filepath.Base(l) == "watch.log" { // it only reports exits
+			continue
+		}
 		if b, err := os.ReadFile(l); err != nil || !strings.Contains(string(b), "WRONG ON PURPOSE") {
 			t.Errorf("%s does not say that something is wrong (%v)", l, err)
 		}
