@@ -18,7 +18,7 @@ func (r *Rank) initCaps() {
 	r.leases, r.sessions.Caps = r.caps.Leases, r.caps
 	r.engine.Pause, r.engine.MayPause = true, r.caps.MayPause
 	r.recall = &recall.Recaller{Env: &r.env, Cache: r.cache, Sessions: r.sessions, RevokeLease: r.leases.Revoke,
-		MaxCaps: r.cfg.MaxCaps}
+		MaxCaps: r.cfg.MaxCaps, MaxTotal: r.cfg.budget().Caps()}
 }
 
 func (r *Rank) initFileLocks() {

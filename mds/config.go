@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/wrong"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/recovery"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -28,6 +29,7 @@ type Config struct {
 	NestLagNs            int64 // how long a directory above may count what was; 0: 1 s
 	LingerNs             int64 // how long an update that was answered early may wait for others to share its journal write; 0: not at all
 	SafeRideNs           int64 // how long a watermark may wait for a reply to ride on; 0: not at all
+	RecoveryNs           int64 // the recovery budget, which limits the journal and the number of caps; 0: 5 s
 
 	Balance  bool  // directories go to ranks with less to do (internal/rebalance); else it is only said what would
 	FreezeNs int64 // how long a directory may stand still that the rank hands over by itself; 0: as long as it takes
@@ -40,7 +42,8 @@ type Config struct {
 	CacheBytes   int64 // what the cache may take of the heap (internal/cache); 0: 256 MiB
 	MaxCaps      int   // caps of one session beyond which it is asked to trim; 0: 1 000 000
 	MaxFileLocks int   // file locks held and awaited by one client; beyond it ENOLCK; 0: 100 000
-	SegmentBytes int   // 0: 2 MiB
+	GrantBatch   int   // idle caps that are granted at a time after a failover; 0: 1000
+	SegmentBytes int   // 0: 2 MiB, or a 24th of the journal that RecoveryNs allows
 	ExportNames  int   // names below a directory that goes to another rank at once; 0: 20 000
 	DirSplit     int   // names beyond which a directory, or a fragment of one, is divided; 0: 10 000
 	DirMerge     int   // … and names per fragment below which two become one; 0: DirSplit / 64
@@ -63,9 +66,13 @@ func (c *Config) fill() {
 	c.CacheBytes = cmp.Or(c.CacheBytes, 256<<20)
 	c.MaxCaps = cmp.Or(c.MaxCaps, 1_000_000)
 	c.MaxFileLocks = cmp.Or(c.MaxFileLocks, 100_000)
-	c.SegmentBytes = cmp.Or(c.SegmentBytes, 2<<20)
+	c.RecoveryNs = cmp.Or(c.RecoveryNs, 5e9)
+	c.GrantBatch = cmp.Or(c.GrantBatch, 1000)
+	c.SegmentBytes = cmp.Or(c.SegmentBytes, int(min(2<<20, c.budget().JournalBytes()/24)))
 	c.ExportNames = cmp.Or(c.ExportNames, 20_000)
 	c.DirSplit = cmp.Or(c.DirSplit, 10_000)
 	c.DirMerge = cmp.Or(c.DirMerge, c.DirSplit/64)
 	c.MaxSegments = cmp.Or(c.MaxSegments, 8)
 }
+
+func (c *Config) budget() recovery.Budget { return recovery.Budget(c.RecoveryNs) }

@@ -163,6 +163,9 @@ func TestCrashAtAnyMomentLosesNothingAnswered(t *testing.T) {
 	for seed := int64(1); seed <= 200; seed++ {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			w := newWorld(t, seed)
+			if seed%4 < 2 {
+				w.startStandby()
+			}
 			c := w.client()
 			m := newModel()
 			d := []wire.Ino{root}

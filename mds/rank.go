@@ -32,6 +32,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/retire"
 	"github.com/capstan-fs/capstan/mds/internal/rstat"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/standby"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/trace"
 	"github.com/capstan-fs/capstan/mds/internal/update"
@@ -94,7 +95,9 @@ type Rank struct {
 
 // New makes a rank in its first state. Nothing happens before the first event; the shell
 // sends Start first.
-func New(cfg Config) *Rank {
+func New(cfg Config) *Rank { return newRank(cfg, standby.Handover{}) }
+
+func newRank(cfg Config, warm standby.Handover) *Rank {
 	cfg.fill()
 	r := &Rank{
 		cfg:      cfg,
@@ -105,7 +108,7 @@ func New(cfg Config) *Rank {
 	r.env.Exit = func(err error) { r.eff.Exit = err }
 	r.engine = locker.New(r)
 	r.initOutput()
-	r.initMetadata(cfg)
+	r.initMetadata(cfg, warm.Cache)
 	r.txns = &crossrank.Manager{} // initRequests completes it
 	r.initSessions()
 	r.initReplicas()
@@ -116,20 +119,25 @@ func New(cfg Config) *Rank {
 	r.initFileLocks()
 	r.initMigration()
 	r.initRecovery()
+	r.recovery.Followed, r.recovery.Applied = warm.Segments, warm.Applied
 	r.initDiagnostics()
 	r.seedBugs()
 	return r
 }
 
-func (r *Rank) initMetadata(cfg Config) {
+func (r *Rank) initMetadata(cfg Config, warm *cache.Cache) {
 	r.log.Init(mdlog.Config{Rank: cfg.Rank, Pool: cfg.MetaPool, Incarnation: cfg.Incarnation, Create: cfg.Create,
-		Limits: mdlog.Limits{SegmentBytes: cfg.SegmentBytes, Segments: cfg.MaxSegments},
-		SlowNs: cfg.RevokeNs / 4, MaxLagGraceNs: cfg.ValidityNs}, &r.env, logHost{r}, r.store)
+		Limits:   mdlog.Limits{SegmentBytes: cfg.SegmentBytes, Segments: cfg.MaxSegments},
+		MaxBytes: cfg.budget().JournalBytes(), SlowNs: cfg.RevokeNs / 4, MaxLagGraceNs: cfg.ValidityNs}, &r.env, logHost{r}, r.store)
 	r.data = purge.IO{Store: r.store, Env: &r.env}
 	r.index = inonum.NewIndex(r.store, cfg.MetaPool)
 	r.heat = load.New(loadHost{r})
-	r.cache = cache.New(cache.Config{Rank: cfg.Rank, Pool: cfg.MetaPool, Repair: cfg.FlushOnly},
-		&r.env, cacheHost{r}, &r.log, r.store, r.index)
+	if r.cache = warm; warm != nil {
+		warm.Attach(&r.env, cacheHost{r}, &r.log, r.store, r.index)
+	} else {
+		r.cache = cache.New(cache.Config{Rank: cfg.Rank, Pool: cfg.MetaPool, Repair: cfg.FlushOnly},
+			&r.env, cacheHost{r}, &r.log, r.store, r.index)
+	}
 	r.cache.SetLimit(cfg.CacheBytes)
 	r.updates = update.New(&r.log, r.cache, update.Hooks{Changing: func(dn *cache.Dentry) { r.stats.NoteChange(dn) },
 		Submitted: func(ch *cache.Change) { r.frags.Updated(ch) }})

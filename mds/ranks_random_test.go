@@ -41,6 +41,9 @@ func TestRanksHandDirectoriesAround(t *testing.T) {
 func playRanks(t *testing.T, seed int64) (pins, filled, deaths, together int) {
 	rk := newRanks(t, seed, 3)
 	us := []*user{rk.user(), rk.user()}
+	for _, w := range rk.w[:seed%4] {
+		w.startStandby()
+	}
 	rk.crash = func(int) bool {
 		if rk.rng.Intn(25) > 0 {
 			return false

@@ -11,12 +11,33 @@ func (r *Rank) initRecovery() {
 	r.recovery = &recovery.Recovery{Locator: r.locator, Log: &r.log, Updates: r.updates, Store: r.store,
 		Inos: &r.inos, Sessions: r.sessions, Caps: r.caps, Locks: r.locks,
 		Host: recoveryHost{r}, Decode: record.DecodeEntry,
-		Instance: r.cfg.Instance, FlushOnly: r.cfg.FlushOnly, InoFloor: r.cfg.InoFloor,
+		Instance: r.cfg.Instance, FlushOnly: r.cfg.FlushOnly, InoFloor: r.cfg.InoFloor, GrantBatch: r.cfg.GrantBatch,
 		Requests: r.requests, Access: r.guard, Stray: r.strays.Consider}
 }
 
 // InoEnd is the number below which inode numbers may have been given out.
 func (r *Rank) InoEnd() wire.Ino { return r.inos.Reserved() }
+
+// RecoveryEstimate is the work that a successor without a warm cache would have now.
+type RecoveryEstimate struct {
+	Millis       int64  `json:"estimate_ms"`
+	BudgetMillis int64  `json:"budget_ms"`
+	JournalBytes uint64 `json:"journal_bytes"`
+	Caps         int    `json:"caps"`
+	Strays       int    `json:"strays"`
+}
+
+// RecoveryEstimate returns the current one.
+func (r *Rank) RecoveryEstimate() RecoveryEstimate {
+	e := RecoveryEstimate{BudgetMillis: r.cfg.RecoveryNs / 1e6, JournalBytes: r.log.Size(), Caps: r.cache.NumCaps()}
+	for i := range wire.SystemShards {
+		if in := r.cache.Inode(wire.StrayDir(r.cfg.Rank, i)); in != nil && in.Dir() != nil {
+			e.Strays += in.Dir().Len()
+		}
+	}
+	e.Millis = recovery.Estimate(e.JournalBytes, e.Caps, e.Strays) / 1e6
+	return e
+}
 
 func (r *Rank) setState(s clustermap.RankState) {
 	if s != r.env.State {

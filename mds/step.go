@@ -161,9 +161,10 @@ func (r *Rank) mustHold() {
 	must.Holdf(r.requests.Ready() == 0, "requests are ready after a step: %d", r.requests.Ready())
 	r.caps.Check()
 	r.subtrees.Check(r.cache)
-	r.cache.Check(!r.recovery.Running())
+	recovered := r.log.Writable() && !r.recovery.Running()
+	r.cache.Check(recovered)
 	for _, in := range r.cache.All {
-		if in.Dir() != nil && !r.recovery.Running() {
+		if in.Dir() != nil && recovered {
 			r.stats.Check(in.Dir())
 		}
 	}

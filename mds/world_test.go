@@ -48,6 +48,9 @@ type world struct {
 	recon   bool                // its clients have not reconnected yet
 	rk      *ranks              // of several ranks (ranks_world_test.go); nil: it is alone
 	timed   func(time.Duration) // hears what steps took of a processor
+
+	standby      *Standby // nil: successors start cold
+	cleanRecords int      // that standbys have handed over
 }
 
 type object struct {
@@ -109,7 +112,9 @@ func (w *world) step(ev Event) {
 	if w.dead {
 		return
 	}
-	w.now += 1000
+	if w.now += 1000; w.standby != nil && w.now%7000 == 0 {
+		w.follow()
+	}
 	ev.Now, ev.Wall = w.now, wire.Time{Sec: w.now / 1e9, Nsec: uint32(w.now % 1e9)}
 	if w.keep {
 		w.trace = append(w.trace, fmt.Sprintf("event %d %d %T", ev.Kind, ev.Session, ev.Msg))
@@ -303,7 +308,7 @@ func (w *world) crash() {
 // nextLife starts the next holder.
 func (w *world) nextLife() {
 	w.cfg.Instance.Nonce++
-	w.r = New(w.cfg)
+	w.r = w.successor()
 	w.r.engine.Coverage = lockCoverage
 	w.dead = false
 	if w.rk != nil {

@@ -16,7 +16,7 @@ var rankLayers = []string{
 	"request ranktest guard deadlock locksvc quota",
 	"namespace ancestry twophase crossrank layout ops delegate",
 	"migrate distribute placement rebalance retire",
-	"recovery diag",
+	"standby recovery diag",
 }
 
 var rankLeaves = []string{"caps", "clustermap", "journal", "locker", "wire", "mds/balancer", "mds/filelock",

@@ -62,6 +62,7 @@ type Config struct {
 	BalanceEvery    time.Duration
 	MonElection     time.Duration
 	RecoveryBudget  time.Duration
+	StandbyReplay   bool
 
 	DirtyExpire time.Duration
 	DirtyMax    uint64

@@ -92,10 +92,6 @@ func (c *Config) Check() error {
 	if n := c.Mons; n%2 == 0 && n > 0 {
 		return fmt.Errorf("%d monitors bear no more losses than %d: choose an odd number", n, n-1)
 	}
-	// Known and checked, but nothing reads them yet: better a refusal than a setting without effect.
-	if c.RecoveryBudget != 5*time.Second {
-		return fmt.Errorf("mds_recovery_budget = %v: only the default, 5s, works so far", c.RecoveryBudget)
-	}
 	_, err := wrong.Parse(c.Wrong)
 	return err
 }

@@ -99,6 +99,8 @@ var Knobs = []Knob{
 	{Name: "mds_cache_memory", Group: "Storage", Unit: "bytes", Def: "1GiB", Min: "96MiB", Max: "4TiB",
 		Doc:   "Memory budget of an MDS process. The cache gets three quarters of what exceeds 48 MiB, at about 1 KiB per file.",
 		field: func(c *Config) any { return &c.MDSMemory }},
+	{Name: "mds_standby_replay", Group: "Storage", Def: "true", Doc: "As a standby, follow a rank's journal to keep the cache warm. The standby then uses up to mds_cache_memory.",
+		field: func(c *Config) any { return &c.StandbyReplay }},
 	{Name: "mds_max_caps_per_client", Group: "Storage", Unit: "caps", Def: "1000000", Min: "1000", Max: "1000000000",
 		Doc:   "Caps per client before the rank recalls some.",
 		field: func(c *Config) any { return &c.MDSMaxCaps }},
@@ -136,7 +138,7 @@ var Knobs = []Knob{
 		field: func(c *Config) any { return &c.BalanceEvery }},
 	{Name: "mon_election", Group: "Times", Unit: "s", Def: "1s", Min: "100ms", Max: "30s", Doc: "Election timeout of the monitors. Allow at least ten round trips.",
 		field: func(c *Config) any { return &c.MonElection }},
-	{Name: "mds_recovery_budget", Group: "Times", Unit: "s", Def: "5s", Min: "1s", Max: "10m", Doc: "Target failover time of a rank. It has no effect, and only the default is accepted.",
+	{Name: "mds_recovery_budget", Group: "Times", Unit: "s", Def: "5s", Min: "1s", Max: "10m", Doc: "Longest recovery of a rank without a warm standby. Each second allows 15 MiB of journal and 187 000 caps.",
 		field: func(c *Config) any { return &c.RecoveryBudget }},
 
 	{Name: "dirty_expire", Group: "Client", Unit: "s", Def: "1s", Min: "10ms", Max: "1m", Doc: "Longest time a mount buffers a write. Write-back starts at half of it.",

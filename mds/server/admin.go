@@ -34,6 +34,10 @@ func (d *Daemon) Register(reg *admin.Registry) {
 		if d.rank != nil {
 			st["core"] = d.rank.Counts()
 			st["memory"] = d.rank.Memory()
+			st["recovery"] = d.rank.RecoveryEstimate()
+		}
+		if f := d.standby.status(); f != nil {
+			st["follows"] = f
 		}
 		return st, nil
 	})

@@ -68,6 +68,10 @@ func (d *Daemon) word(seq uint64) *wire.MDSBeacon {
 		return nil
 	}
 	d.said = &wire.MDSBeacon{Seq: seq, Name: d.cfg.Name, Instance: d.self.Instance, Addr: d.self.Addr, Rank: d.num, State: uint8(d.reported()), Format: mds.Format}
+	d.said.CanFollow = d.cfg.StandbyReplay
+	if f := d.standby.status(); f != nil {
+		d.said.Follows = wire.Rank(f.Rank) + 1
+	}
 	if d.rank != nil {
 		d.said.Subtrees = uint32(d.rank.Owned())
 	}
@@ -104,6 +108,9 @@ func (d *Daemon) beacon(seq uint64, sent int64) {
 	if ack.Rank != wire.NoRank && ack.State < m.State && m.State <= uint8(clustermap.RankActive) {
 		// Clients wait for that state in the map, and a change of leader may have lost the proposal.
 		time.AfterFunc(repeatState, d.beaconNow)
+	}
+	if ack.Rank == wire.NoRank {
+		d.followRank(ack.Follow - 1)
 	}
 	if ack.OldestFormat >= mds.Format {
 		d.upgraded.Store(true)
@@ -257,24 +264,25 @@ func (d *Daemon) makeRank(rank wire.Rank, in clustermap.RankInfo, at int64) {
 	if err != nil {
 		return
 	}
+	newRank := d.endStandby(rank, barrier)
 	f := d.mon.FSMap()
 	d.mu.Lock()
 	if d.ended {
 		d.mu.Unlock()
 		return
 	}
-	d.assigned = in.Assigned
+	d.assigned, d.madeAt = in.Assigned, at
 	if in.LeaseWait {
 		// Rule LS: the holder before may answer from memory until its lease is over.
 		d.quiet = at + d.grace() + d.grace()/100
 	}
-	d.rank = mds.New(mds.Config{
+	d.rank = newRank(mds.Config{
 		Rank: rank, Instance: d.self.Instance, Incarnation: journal.Incarnation(in.Assigned),
 		MetaPool: f.MetaPool, DataPool: f.DataPool, ObjectSize: d.cfg.ObjectSize, InlineMax: d.cfg.InlineMax, Create: !in.Created, InoRanges: ranges,
 		Barrier: max(barrier, o.Epoch), Epoch: in.Assigned, QuietUntil: d.quiet,
 		ValidityNs: int64(d.cfg.Validity), RevokeNs: int64(d.cfg.Revoke), GraceNs: d.grace(), NestLagNs: int64(d.cfg.RstatLag),
 		FreezeNs: int64(d.cfg.FreezeBudget), ExportNames: d.cfg.FreezeNames, Balance: d.cfg.Balance, BalanceNames: d.cfg.BalanceNames, BalanceNs: int64(d.cfg.BalanceInterval), BalanceGain: d.cfg.BalanceGain, BalanceLoad: d.cfg.BalanceLoad, LingerNs: 2e6, SafeRideNs: 2e6, CacheBytes: d.cfg.CacheBytes, MaxCaps: d.cfg.MaxCaps, DirSplit: d.cfg.DirSplit, MaxFileLocks: d.cfg.MaxFileLocks, LogLevel: mds.LogInfo,
-		Wrong: d.cfg.Wrong,
+		Wrong: d.cfg.Wrong, RecoveryNs: int64(d.cfg.RecoveryBudget),
 	})
 	d.log.Info().Int32("rank", int32(rank)).Bool("create", !in.Created).Bool("leasewait", in.LeaseWait).Uint64("barrier", uint64(barrier)).Msg("rank assigned")
 	d.step(mds.Event{Kind: mds.Maps, OSDMap: o, FSMap: f})

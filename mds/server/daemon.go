@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -45,6 +47,9 @@ type Config struct {
 	BalanceInterval time.Duration // 0: 10 s
 	BalanceGain     float64       // 0 to 1; 0: 0.2
 	BalanceLoad     float64       // 0 to 1; 0: 0.25
+
+	StandbyReplay  bool          // as a standby, follow a rank's journal
+	RecoveryBudget time.Duration // 0: the rank's default
 
 	Beacon      time.Duration // 0: 1 s; the rank lease G is three of them
 	CacheBytes  int64         // what the rank may cache; 0: the rank's default
@@ -99,6 +104,8 @@ type Daemon struct {
 
 	formerLeaseEnd atomic.Int64 // of earlier holders of its rank; 0: unknown
 
+	standby standby
+
 	upgraded     atomic.Bool // every rank reads the current metadata format
 	toldUpgraded bool        // guarded by mu
 
@@ -107,7 +114,8 @@ type Daemon struct {
 	rank     *mds.Rank // nil until a rank was assigned
 	num      wire.Rank
 	assigned wire.Epoch
-	making   bool // a rank is being made
+	making   bool  // a rank is being made
+	madeAt   int64 // when the map named this daemon
 	conns    map[mds.SessionKey]*msgr.Conn
 	early    []mds.Event // what came before the rank
 	lines    map[wire.Rank]*peerLine
@@ -207,8 +215,10 @@ func (d *Daemon) NameTaken(ctx context.Context) bool {
 	d.mu.Lock()
 	rank := d.num
 	d.mu.Unlock()
-	in, ok := d.mon.FSMap().Ranks[rank]
-	return ok && in.Daemon.Name == d.cfg.Name && in.Daemon.Instance != d.self.Instance
+	f := d.mon.FSMap()
+	namesake := func(o clustermap.DaemonInfo) bool { return o.Name == d.cfg.Name && o.Instance != d.self.Instance }
+	// If the rank went to its follower, the namesake is a standby.
+	return namesake(f.Ranks[rank].Daemon) || slices.ContainsFunc(slices.Collect(maps.Values(f.Standbys)), namesake)
 }
 
 // State is where its rank is in its life.

@@ -327,7 +327,7 @@ func (d *Daemon) awaitSpace(obj wire.ObjectID, retry func()) {
 
 // stateChanged tells the monitors at once.
 func (d *Daemon) stateChanged(s clustermap.RankState) {
-	d.log.Info().Stringer("state", s).Msg("rank")
+	d.log.Info().Stringer("state", s).Int64("since_assigned_ms", (now()-d.madeAt)/1e6).Msg("rank")
 	d.state = s
 	if s == clustermap.RankStopped {
 		close(d.stopped)

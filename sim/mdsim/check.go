@@ -19,7 +19,7 @@ import (
 type Result struct {
 	Class                                                     string
 	Runs, Ops, Asked, Cached, Async, Steps                    int
-	Lives, Deaths, Deposed, Stopped                           int
+	Lives, Warm, Deaths, Deposed, Stopped                     int
 	Pins, Moves, Pieces, Parts, Locks, Redirects, XDEV, Words int
 	Evicted, Unjudged, Sums, SumsJudged                       int
 	Virtual                                                   int64

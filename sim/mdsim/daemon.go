@@ -25,6 +25,8 @@ type daemon struct {
 	core *mds.Rank
 	rank wire.Rank
 
+	follower *follower
+
 	prefix   string
 	assigned wire.Epoch
 	state    clustermap.RankState
@@ -72,6 +74,7 @@ func (d *daemon) start() {
 	d.life++
 	d.up = true
 	d.inst = wire.Instance{Kind: wire.KindMDS, Num: uint32(d.num), Nonce: w.draw()}
+	d.follower = nil
 	d.core, d.rank, d.state = nil, wire.NoRank, clustermap.RankBoot
 	d.lease, d.quiet, d.tickAt, d.assigned, d.beacon, d.asking = 0, 0, 0, 0, 0, 0
 	d.heldTo, d.heldFor, d.hangups, d.early, d.inbox = nil, nil, nil, nil, nil
@@ -348,6 +351,9 @@ func (d *daemon) sendBeacon() {
 	d.beacon++
 	d.sentAt[d.beacon] = d.w.now
 	m := &wire.MDSBeacon{Seq: d.beacon, Name: d.name, Instance: d.inst, Addr: d.name, Rank: d.rank, State: uint8(d.reported())}
+	if m.CanFollow = d.w.follow; d.follower != nil {
+		m.Follows = d.follower.rank + 1
+	}
 	if d.core != nil {
 		m.Subtrees = uint32(d.core.Owned())
 	}
@@ -397,7 +403,9 @@ func (d *daemon) heard(tid uint64, m wire.Message) {
 			if sent, ok := d.sentAt[m.Seq]; ok {
 				delete(d.sentAt, m.Seq)
 				d.lease = max(d.lease, sent+d.w.grace)
-				d.release()
+				if d.release(); m.Rank == wire.NoRank && d.life == life {
+					d.follow(m.Follow - 1)
+				}
 			}
 		case *wire.MonReply:
 			if b, ok := d.blocks[tid]; ok && m.Errno == 0 {
@@ -406,7 +414,7 @@ func (d *daemon) heard(tid uint64, m wire.Message) {
 			}
 		case *wire.InoRangeReply:
 			if d.making && tid == d.asking && m.Errno == 0 {
-				d.make([]uint64{m.Range})
+				d.takeOver([]uint64{m.Range})
 			}
 		}
 	})
@@ -444,7 +452,7 @@ func (d *daemon) mapped(o *clustermap.OSDMap, f *clustermap.FSMap) {
 				d.quiet = d.w.now + d.w.grace + d.w.grace/100
 			}
 			if len(in.InoRanges) > 0 {
-				d.make(in.InoRanges)
+				d.takeOver(in.InoRanges)
 				return
 			}
 			d.askRange(life)
@@ -463,19 +471,19 @@ func (d *daemon) askRange(life int) {
 }
 
 // make starts the core.
-func (d *daemon) make(ranges []uint64) {
+func (d *daemon) make(ranges []uint64, newRank func(mds.Config) *mds.Rank) {
 	w := d.w
 	in := d.fsmap.Ranks[d.rank]
-	if d.core != nil {
+	if d.core != nil || in.Daemon.Instance != d.inst { // it may have been replaced while it caught up
 		return
 	}
 	d.assigned, d.prefix = in.Assigned, mds.JournalPrefix(d.rank)
-	d.core = mds.New(mds.Config{
+	d.core = newRank(mds.Config{
 		Rank: d.rank, Instance: d.inst, Incarnation: journal.Incarnation(in.Assigned), MetaPool: metaPool, DataPool: dataPool,
 		ObjectSize: 1 << 12, Create: !in.Created, InoRanges: ranges, Barrier: max(in.FencedAt, d.osdmap.Epoch), Epoch: in.Assigned, QuietUntil: d.quiet,
 		ValidityNs: w.validity, RevokeNs: w.revoke, GraceNs: w.grace, NestLagNs: 100 * ms, LingerNs: w.linger, SafeRideNs: w.linger,
 		SegmentBytes: w.segment, MaxSegments: 3, CacheBytes: w.cache, LogLevel: w.logLevel(), Balance: w.balance, BalanceNames: w.balanceNames, BalanceNs: 100 * ms, BalanceGain: 0.01, BalanceLoad: 0.001, Faults: w.opt.Faults, Wrong: w.opt.Wrong, Check: w.opt.Walk,
-		DirSplit: w.dirSplit, DirMerge: 1, ExportNames: w.exportNames,
+		DirSplit: w.dirSplit, DirMerge: 1, ExportNames: w.exportNames, GrantBatch: w.grantBatch,
 	})
 	w.res.Lives++
 	d.step(mds.Event{Kind: mds.Maps, OSDMap: d.osdmap, FSMap: d.fsmap})

@@ -42,6 +42,8 @@ type plan struct {
 	balanceNames     int   // … and lets several ranks have names of one directory
 	rules            bool  // half of the pins are ephemeral ones
 	async            bool  // clients ask for delegations, and the first is mostly alone
+	follow           bool  // standbys follow journals
+	grantBatch       int   // of idle caps after a failover; 0: all there ever are
 	powerOff         bool  // all ranks die at once in the end, and begin again
 }
 
@@ -182,6 +184,9 @@ func (w *World) drawPlan() {
 		w.mix[doSums] = 5
 	}
 	w.async = w.opt.Seed%7 < 2 && w.opt.Faults == 0 && w.opt.Wrong == 0 && w.opt.Class != regionsClass.name
+	if s := w.opt.Seed; w.opt.Faults == 0 && w.opt.Wrong == 0 && !w.opt.NoLease {
+		w.follow, w.grantBatch = s/3%4 != 0, int(s/11%2)
+	}
 	for i := range w.weight {
 		if w.dice(0.6) {
 			w.weight[i] = 1 + w.rng.IntN(9)

@@ -75,6 +75,7 @@ func (r *Result) add(o *Result) {
 	r.Async += o.Async
 	r.Steps += o.Steps
 	r.Lives += o.Lives
+	r.Warm += o.Warm
 	r.Deaths += o.Deaths
 	r.Deposed += o.Deposed
 	r.Stopped += o.Stopped
@@ -94,6 +95,6 @@ func (r *Result) add(o *Result) {
 }
 
 func (r *Result) String() string {
-	return fmt.Sprintf("%3d runs of %4.1f s: %5d things done, %5d requests, %5d answers from caches, %d asynchronous, %d steps, %3d lives of ranks, %3d deaths, %d deposed, %d stopped, %3d hand-overs by pins, %d wished for, %d in pieces, %d parts of directories found, %d file locks, %d redirects, %d EXDEV, %d words between ranks, %d reads of sums of which %d are judged, %d evictions, %d without a verdict",
-		r.Runs, float64(r.Virtual)/1e9/float64(r.Runs), r.Ops, r.Asked, r.Cached, r.Async, r.Steps, r.Lives, r.Deaths, r.Deposed, r.Stopped, r.Pins, r.Moves, r.Pieces, r.Parts, r.Locks, r.Redirects, r.XDEV, r.Words, r.Sums, r.SumsJudged, r.Evicted, r.Unjudged)
+	return fmt.Sprintf("%3d runs of %4.1f s: %5d things done, %5d requests, %5d answers from caches, %d asynchronous, %d steps, %3d lives of ranks (%d warm), %3d deaths, %d deposed, %d stopped, %3d hand-overs by pins, %d wished for, %d in pieces, %d parts of directories found, %d file locks, %d redirects, %d EXDEV, %d words between ranks, %d reads of sums of which %d are judged, %d evictions, %d without a verdict",
+		r.Runs, float64(r.Virtual)/1e9/float64(r.Runs), r.Ops, r.Asked, r.Cached, r.Async, r.Steps, r.Lives, r.Warm, r.Deaths, r.Deposed, r.Stopped, r.Pins, r.Moves, r.Pieces, r.Parts, r.Locks, r.Redirects, r.XDEV, r.Words, r.Sums, r.SumsJudged, r.Evicted, r.Unjudged)
 }

@@ -18,6 +18,7 @@ func StartMDS(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 			FreezeBudget: e.Conf.FreezeBudget, FreezeNames: e.Conf.FreezeNames,
 			Balance: e.Conf.Balance, BalanceNames: e.Conf.BalanceNames, BalanceInterval: e.Conf.BalanceInterval,
 			BalanceGain: float64(e.Conf.BalanceGain) / 100, BalanceLoad: float64(e.Conf.BalanceLoad) / 100,
+			StandbyReplay: e.Conf.StandbyReplay, RecoveryBudget: e.Conf.RecoveryBudget,
 			Beacon:     e.Conf.BeaconInterval,
 			CacheBytes: mdsserver.CacheShare(e.Conf.MDSMemory), MaxCaps: e.Conf.MDSMaxCaps, DirSplit: e.Conf.MDSDirSplit,
 			InlineMax:  uint32(e.Conf.InlineMax),

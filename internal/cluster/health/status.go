@@ -57,6 +57,8 @@ type RankStatus struct {
 	Name  string `json:"name"`
 	State string `json:"state"`
 	Addr  string `json:"addr"`
+
+	Failover *Failover `json:"failover,omitempty"`
 }
 
 // PGStatus counts placement groups. A clean PG has all its replicas in sync. A stuck one has no

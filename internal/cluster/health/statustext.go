@@ -28,6 +28,9 @@ func (s *Status) Text() string {
 			continue
 		}
 		printable.Writef(&b, "rank %d   %s %s at %s\n", r.Rank, r.State, r.Name, r.Addr)
+		if r.Failover != nil {
+			printable.Writef(&b, "         %s\n", r.Failover.text())
+		}
 	}
 	if len(s.Standbys) > 0 {
 		printable.Writef(&b, "standby  %s\n", strings.Join(s.Standbys, ", "))

@@ -217,12 +217,27 @@ func (c *Cache) mayTrim(in *Inode) bool {
 	return true
 }
 
-// trimInode leaves the primary dentry bare, so that the directory stays complete.
+// Evict drops an inode if it is clean and unused, and reports whether it did.
+func (c *Cache) Evict(in *Inode) bool {
+	if !c.mayTrim(in) {
+		return false
+	}
+	c.trimInode(in)
+	return true
+}
+
+// trimInode leaves the primary dentry bare, so that the directory stays complete. None is complete
+// during a replay.
 func (c *Cache) trimInode(in *Inode) {
-	parent := in.primary.dir
-	in.primary.in = nil
+	dn, parent := in.primary, in.primary.dir
+	if c.env.Counts.Trimmed++; !parent.complete && !c.log.Writable() {
+		c.Unbind(dn)
+		c.dropDentry(dn)
+		c.Forget(in)
+		return
+	}
+	dn.in = nil
 	c.Forget(in)
-	c.env.Counts.Trimmed++
 	if parent.resident--; parent.resident == 0 {
 		c.trimNext(parent.in) // only bare dentries are left, which go with it
 	}

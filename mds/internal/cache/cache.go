@@ -2,7 +2,6 @@ package cache
 
 import (
 	"maps"
-	"slices"
 	"strconv"
 
 	"github.com/capstan-fs/capstan/internal/must"
@@ -60,6 +59,7 @@ type Cache struct {
 	index *inonum.Index
 
 	inodes     map[wire.Ino]*Inode
+	dirs       map[wire.Ino]*Inode // those that are directories
 	base       *Inode
 	dentries   int
 	idle       []*Dentry // null dentries that may be unused
@@ -69,12 +69,13 @@ type Cache struct {
 	seek       *Dentry                     // the key of searches by cookie, which would otherwise be allocated
 
 	budget
+	recovering
 }
 
 // New returns a cache with only the base directory's inode, which is not stored.
 func New(cfg Config, e *env.Env, host Host, log Journal, store objio.Store, index *inonum.Index) *Cache {
 	c := &Cache{cfg: cfg, env: e, host: host, log: log, store: store, index: index, seek: &Dentry{},
-		inodes: map[wire.Ino]*Inode{}, partial: map[*Dentry]*record.History{}}
+		inodes: map[wire.Ino]*Inode{}, dirs: map[wire.Ino]*Inode{}, partial: map[*Dentry]*record.History{}}
 	c.base = c.Add(record.Inode{Ino: wire.BaseDir(cfg.Rank), Mode: record.ModeDir | 0o700, Nlink: 1})
 	return c
 }
@@ -94,9 +95,6 @@ func (c *Cache) Inode(ino wire.Ino) *Inode { return c.inodes[ino] }
 // All yields the cached inodes in no fixed order.
 func (c *Cache) All(yield func(wire.Ino, *Inode) bool) { maps.All(c.inodes)(yield) }
 
-// SortedInos lists the numbers of the cached inodes.
-func (c *Cache) SortedInos() []wire.Ino { return slices.Sorted(maps.Keys(c.inodes)) }
-
 // Add caches an inode, which the caller then binds.
 func (c *Cache) Add(rec record.Inode) *Inode {
 	in := &Inode{Rec: rec, cache: c}
@@ -104,7 +102,12 @@ func (c *Cache) Add(rec record.Inode) *Inode {
 		in.Lock[i].Init(inodeLockTypes[i], in)
 	}
 	must.Holdf(c.inodes[rec.Ino] == nil, "%v is in the cache twice", in)
-	c.inodes[rec.Ino] = in
+	if c.inodes[rec.Ino] = in; in.IsDir() {
+		c.dirs[rec.Ino] = in
+	}
+	if c.recovering.active {
+		c.recovery = append(c.recovery, in)
+	}
 	c.used += inodeCost
 	c.grown++
 	c.account(in)
@@ -132,6 +135,8 @@ func (c *Cache) Hide(in *Inode) {
 		in.file.remotes = nil
 	}
 	delete(c.inodes, in.Ino())
+	delete(c.dirs, in.Ino())
+	delete(c.writers, in.Ino())
 	c.host.Dropped(in.Ino())
 }
 

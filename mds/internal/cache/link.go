@@ -179,6 +179,7 @@ func (c *Cache) inUse(dn *Dentry) bool {
 
 func (c *Cache) dropDentry(dn *Dentry) {
 	delete(dn.dir.names, dn.name)
+	delete(c.partial, dn)
 	dn.dropped = true
 	c.dentries--
 	c.used -= dentryBytes(dn.name)

@@ -49,7 +49,7 @@ func (c *Cache) Replay(e *record.Entry, start, end journal.Pos) error {
 	}
 	for _, in := range unbound {
 		if in.primary == nil && !in.dropped {
-			c.Forget(in)
+			c.forgetTree(in)
 		}
 	}
 	for _, x := range e.Headers {
@@ -66,6 +66,33 @@ func (c *Cache) Replay(e *record.Entry, start, end journal.Pos) error {
 		}
 	}
 	return nil
+}
+
+// ForgetExported drops a subtree whose export was replayed, if its root is a stub.
+func (c *Cache) ForgetExported(root wire.Ino) {
+	if in := c.inodes[root]; in != nil && in.primary == nil {
+		c.forgetTree(in)
+	}
+}
+
+// forgetTree drops an inode and all that a standby has kept below it.
+func (c *Cache) forgetTree(in *Inode) {
+	if d := in.dir; d != nil {
+		for _, dn := range d.Sorted() {
+			if child := dn.in; dn.kind == record.Primary && child != nil {
+				c.Unbind(dn)
+				c.forgetTree(child)
+			}
+		}
+		if d.held > 0 {
+			for _, frag := range c.Dirs() {
+				if frag.stub && !frag.dropped && frag.dir != nil && frag.dir.of == d {
+					c.forgetTree(frag)
+				}
+			}
+		}
+	}
+	c.Forget(in)
 }
 
 func (c *Cache) replayLink(dn *Dentry, rec *record.Dentry) error {

@@ -137,11 +137,13 @@ func (d *Deps) Refresh(o locker.Object) {
 	d.Engine.Reissue(o)
 }
 
-// RefreshAll refreshes every inode with caps.
+// RefreshAll refreshes every inode with caps, except idle ones that recovery has yet to grant.
 func (c *Caps) RefreshAll() {
-	for _, ino := range c.Cache.SortedInos() {
-		if in := c.Cache.Inode(ino); in.Caps.Len() > 0 {
-			c.Refresh(in)
+	for _, s := range slices.Concat(c.Sessions.All(), c.Sessions.Fenced()) {
+		for rec := s.Caps.First(); rec != nil; rec = rec.Next() {
+			if rec.Seq != 0 || rec.Wanted != 0 {
+				c.Refresh(c.Cache.Inode(wire.Ino(rec.Ino)))
+			}
 		}
 	}
 }
@@ -202,7 +204,7 @@ func (c *Caps) Reissue(in *cache.Inode) {
 	if issued, sought := in.Caps.Bounds(); sought != 0 || !keep.Has(issued) {
 		for _, rec := range in.Caps.All() {
 			// A client learns of a new cap from a reply.
-			if rec.IssueSeq == 0 || rec.Sought() == 0 && keep.Has(rec.Pending) {
+			if rec.IssueSeq == 0 && rec.Issued == 0 || rec.Sought() == 0 && keep.Has(rec.Pending) {
 				continue
 			}
 			// During reconnect the lock states are not known.

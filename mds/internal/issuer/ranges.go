@@ -124,12 +124,15 @@ type Sizes struct {
 
 func probing(in *cache.Inode) bool { return in.File() != nil && in.File().Probing }
 
-// Start checks all cached files after reconnect. It calls idle whenever no probe is left.
+// Start checks all cached files after reconnect. It calls idle whenever no probe is left. A file
+// that can leave the cache does, so that its probe waits until it is used.
 func (z *Sizes) Start(idle func()) {
 	z.idle = idle
-	for _, ino := range z.Cache.SortedInos() {
-		if in := z.Cache.Inode(ino); in.Primary() != nil {
-			z.Loaded(in)
+	z.Cache.RecoverWriters(func(session uint64) bool { return z.Sessions.Get(session) == nil })
+	for _, in := range z.Cache.Recovering() {
+		if in.Primary() != nil && slices.ContainsFunc(in.Rec.Ranges, z.orphaned) && !z.Cache.Evict(in) {
+			z.probe(in)
+			z.Refresh(in)
 		}
 	}
 	if z.probes == 0 {

@@ -16,12 +16,18 @@ import (
 func (c *Caps) Ensure(in *cache.Inode, s *sessions.Session) *caps.Record {
 	rec := in.Caps.Get(s.ID())
 	if rec == nil {
-		c.lastID++
-		rec = &caps.Record{Client: s.ID(), Ino: uint64(in.Ino()), ID: c.lastID, Stale: s.State() == sessions.Stale}
-		c.Cache.AddCap(in, rec)
-		s.Caps.Add(rec)
+		rec = c.Add(in, s)
 		c.Engine.Changed(in)
 	}
+	return rec
+}
+
+// Add gives s, which has none, an empty cap on in. It does not evaluate the locks.
+func (c *Caps) Add(in *cache.Inode, s *sessions.Session) *caps.Record {
+	c.lastID++
+	rec := &caps.Record{Client: s.ID(), Ino: uint64(in.Ino()), ID: c.lastID, Stale: s.State() == sessions.Stale}
+	c.Cache.AddCap(in, rec)
+	s.Caps.Add(rec)
 	return rec
 }
 

@@ -43,6 +43,16 @@ func (l *Log) Size() uint64 {
 	return uint64(l.End() - l.segments[0].start.Pos)
 }
 
+// OverBudget reports whether updates must wait for expiry. Only deletions may use the last quarter,
+// because dirfrag writes may be waiting for space.
+func (l *Log) OverBudget(deletes bool) bool {
+	limit := l.cfg.MaxBytes
+	if !deletes {
+		limit -= limit / 4
+	}
+	return limit > 0 && l.Size() > limit && len(l.segments) > l.Limits().Segments
+}
+
 // ReplayedHead records that a replayed entry began a segment.
 func (l *Log) ReplayedHead(at journal.Mark) { l.segments = append(l.segments, segment{start: at}) }
 

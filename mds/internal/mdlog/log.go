@@ -25,6 +25,7 @@ type Config struct {
 	Pool          uint32
 	Incarnation   journal.Incarnation // the least that this writer may use
 	Limits        Limits              // unless space is low
+	MaxBytes      uint64              // the longest journal within the recovery budget; 0: no limit
 	Create        bool                // a missing journal is an empty one
 	SlowNs        int64               // a commit that takes longer counts as lag
 	MaxLagGraceNs int64               // the longest that lag counts after its end

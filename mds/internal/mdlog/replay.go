@@ -38,7 +38,11 @@ type reader struct {
 
 // Replay applies all entries, wipes what lies past the last one, and writes a header with a new
 // incarnation. Only then is the log writable (section 6).
-func (l *Log) Replay(to Applier) {
+func (l *Log) Replay(to Applier) { l.Resume(to, nil) }
+
+// Resume is Replay for a standby that has followed the segments with these starts. It reads only
+// the last of them and what follows.
+func (l *Log) Resume(to Applier, followed []journal.Mark) {
 	ops := []wire.ObjOp{{Kind: wire.ObjRead, Len: journal.EncodedHeader}}
 	l.store.Do(0, l.headerObject(), ops, func(e uint32, res []wire.ObjResult) {
 		switch {
@@ -54,9 +58,20 @@ func (l *Log) Replay(to Applier) {
 			l.env.Fail(fmt.Errorf("mds: rank %d: %w", l.cfg.Rank, err))
 			return
 		}
-		at := h.Expire.Pos / chunkBytes * chunkBytes
+		from := h
+		if n := len(followed); n > 0 {
+			if followed[0].Pos != h.Expire.Pos {
+				l.env.Fail(fmt.Errorf("mds: the journal begins at %d, and was followed from %d", h.Expire.Pos, followed[0].Pos))
+				return
+			}
+			for _, start := range followed[:n-1] {
+				l.ReplayedHead(start)
+			}
+			from.Expire = followed[n-1]
+		}
+		at := from.Expire.Pos / chunkBytes * chunkBytes
 		l.reader = &reader{to: to, header: h, chunks: map[journal.Pos][]byte{}, first: at, have: at, asked: at}
-		l.reader.frames = journal.NewReplayer(l.reader.read, h, journal.DefaultLimits)
+		l.reader.frames = journal.NewReplayer(l.reader.read, from, journal.DefaultLimits)
 		l.readChunks()
 	})
 }

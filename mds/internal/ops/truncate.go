@@ -1,9 +1,6 @@
 package ops
 
 import (
-	"cmp"
-	"slices"
-
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
@@ -41,12 +38,11 @@ func (s *Server) Truncating(recovering bool) (list []*cache.Inode) {
 	if !recovering {
 		return s.Truncator.Files()
 	}
-	for _, in := range s.Cache.All {
+	for _, in := range s.Cache.Recovering() {
 		if in.Rec.CutFrom != 0 && in.Primary() != nil {
 			list = append(list, in)
 		}
 	}
-	slices.SortFunc(list, func(a, b *cache.Inode) int { return cmp.Compare(a.Ino(), b.Ino()) })
 	return list
 }
 

@@ -100,9 +100,9 @@ func (p *Placer) Run() bool {
 		return false
 	}
 	if p.ranks == 0 {
-		for _, ino := range p.Cache.SortedInos() { // from the journal
-			p.NoteXattrs(p.Cache.Inode(ino))
-			p.notePin(p.Cache.Inode(ino))
+		for _, in := range p.Cache.Dirs() { // from the journal
+			p.NoteXattrs(in)
+			p.notePin(in)
 		}
 	}
 	if !p.Env.Several() {

@@ -37,6 +37,7 @@ type Budget interface {
 	Limit() int64
 	Overflowing() bool
 	ExcessCaps() int
+	NumCaps() int
 }
 
 // Recaller decides whom to ask for how many caps and leases.
@@ -46,6 +47,7 @@ type Recaller struct {
 	Sessions    *sessions.Table
 	RevokeLease func(*cache.Lease)
 	MaxCaps     int // of one session
+	MaxTotal    int // of all sessions, by the recovery budget; 0: no limit
 
 	asked                map[*sessions.Session]progress
 	recent               decay
@@ -76,6 +78,9 @@ func (r *Recaller) Hurry() { r.nextCaps = 0 }
 // While requests wait for room, it asks for regular ticks.
 func (r *Recaller) Run(requestsWait bool) {
 	excess := r.Cache.ExcessCaps()
+	if over := r.Cache.NumCaps() - r.MaxTotal; over > 0 && r.MaxTotal > 0 {
+		excess = max(excess, over+r.MaxTotal/16)
+	}
 	if requestsWait || excess > 0 {
 		r.Env.TickBy(&r.timer, r.Env.Now+IntervalNs)
 	}

@@ -18,6 +18,7 @@ type pressure int
 
 func (pressure) Used() int64       { return 0 }
 func (pressure) Limit() int64      { return 100 }
+func (pressure) NumCaps() int      { return 1000 }
 func (pressure) Overflowing() bool { return false }
 func (p pressure) ExcessCaps() int { return int(p) }
 
@@ -39,6 +40,17 @@ func TestLargestSessionsAreRecalledFirst(t *testing.T) {
 	var sent []uint64
 	if newRecaller(250, &sent, 200, 150, 300).Run(false); !slices.Equal(sent, []uint64{3, 1}) {
 		t.Errorf("recalled %v", sent)
+	}
+}
+
+func TestCapsBeyondTheRecoveryBudgetAreRecalled(t *testing.T) {
+	for limit, want := range map[int][]uint64{1000: nil, 900: {2}} {
+		var sent []uint64
+		r := newRecaller(0, &sent, 300, 700)
+		r.MaxTotal = limit
+		if r.Run(false); !slices.Equal(sent, want) {
+			t.Errorf("limit %d: recalled %v", limit, sent)
+		}
 	}
 }
 

@@ -22,6 +22,7 @@ type editedList[T, E any] struct {
 	base    []T
 	version uint64 // of base; 0: unknown
 	edits   []E
+	made    []uint64 // the version that brought each edit
 }
 
 func (l *editedList[T, E]) offer(base []T, version uint64) {
@@ -32,11 +33,23 @@ func (l *editedList[T, E]) offer(base []T, version uint64) {
 
 func (l *editedList[T, E]) add(partial bool, list []T, edits []E, version uint64) {
 	if partial {
-		l.edits = append(l.edits, edits...)
+		l.edits, l.made = append(l.edits, edits...), append(l.made, slices.Repeat([]uint64{version}, len(edits))...)
 		return
 	}
 	l.offer(list, version)
-	l.edits = nil
+	l.edits, l.made = nil, nil
+}
+
+func (l *editedList[T, E]) stored(version uint64) {
+	if n, _ := slices.BinarySearch(l.made, version+1); l.version == 0 {
+		l.edits, l.made = slices.Delete(l.edits, 0, n), slices.Delete(l.made, 0, n)
+	}
+}
+
+// Stored promises that a missing base will be of this version or newer, and drops the edits in it.
+func (h *History) Stored(version uint64) {
+	h.backs.stored(version)
+	h.xattrs.stored(version)
 }
 
 // Base offers a whole record, at any time. The newest one is used.

@@ -55,6 +55,9 @@ func (r *Recovery) CancelLock(s *sessions.Session, tid wire.Tid) {
 
 // Intercept takes over the cap updates that belong to the rank's previous holder.
 func (r *Recovery) Intercept(s *sessions.Session, m *wire.CapUpdate) bool {
+	if len(r.regrants.queue) > 0 {
+		r.regrant(s, m.Ino) // the update has the old id, and the client repeats it with the new one
+	}
 	c := r.clients[s]
 	switch missing := c.findMissing(m.Ino) >= 0; {
 	case !reconnecting(s) && !m.Replay && !missing:

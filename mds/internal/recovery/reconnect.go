@@ -107,18 +107,33 @@ func (r *Recovery) OnReconnect(id, tid uint64, m *wire.Reconnect) {
 		})))
 	}
 	for _, declared := range m.Caps {
-		r.locateByHint(declared, r.Access.WithinScope(s, r.lookup(s, func(p subtree.Place) {
-			switch ino := declared.Ino; {
-			case c.noteExport(ino, p), !reconnecting(s), ino != wire.RootIno && ino < wire.FirstFreeIno:
-			case p.Inode == nil:
-				c.missing = append(c.missing, declared)
-			case r.installCap(s, p.Inode, declared):
-				r.window.reclaimed = append(r.window.reclaimed, p.Inode)
-			}
-		})))
+		if in := r.Cache.Inode(declared.Ino); in != nil && !in.IsStub() && !s.Policy.HasPath() {
+			r.reclaim(s, declared, subtree.Place{Inode: in})
+		} else {
+			r.locateAndReclaim(s, declared)
+		}
 	}
 	c.lookups--
 	r.checkWindow()
+}
+
+func (r *Recovery) locateAndReclaim(s *sessions.Session, declared wire.ReconnectCap) {
+	r.locateByHint(declared, r.Access.WithinScope(s, r.lookup(s, func(p subtree.Place) { r.reclaim(s, declared, p) })))
+}
+
+// reclaim takes a declared cap once the place of its inode is known.
+func (r *Recovery) reclaim(s *sessions.Session, declared wire.ReconnectCap, p subtree.Place) {
+	switch c, ino := r.clients[s], declared.Ino; {
+	case c.noteExport(ino, p), !reconnecting(s), ino != wire.RootIno && ino < wire.FirstFreeIno:
+	case p.Inode == nil:
+		c.missing = append(c.missing, declared)
+	case r.mayDefer(p.Inode, declared):
+		if r.installCap(s, p.Inode, declared, r.Caps.Add) {
+			r.deferGrant(p.Inode.Caps.Get(s.ID()))
+		}
+	case r.installCap(s, p.Inode, declared, r.Caps.Ensure):
+		r.window.reclaimed = append(r.window.reclaimed, p.Inode)
+	}
 }
 
 func (c *client) noteExport(ino wire.Ino, p subtree.Place) bool {
@@ -168,8 +183,9 @@ func (r *Recovery) windowEnd() int64 {
 	return min(r.window.lastAnswer+windowIdleNs, r.window.began+min(r.Sessions.Times.Revoke, windowMaxNs))
 }
 
-// Tick evicts the sessions that have missed the window.
+// Tick sends deferred grants, and evicts the sessions that have missed the window.
 func (r *Recovery) Tick() {
+	r.regrantBatch()
 	if !r.window.open || r.Env.Now < r.windowEnd() {
 		return
 	}

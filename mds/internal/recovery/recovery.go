@@ -12,6 +12,7 @@ package recovery
 import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
@@ -91,6 +92,14 @@ type Recovery struct {
 	// allocated afterwards.
 	FlushOnly bool
 	InoFloor  wire.Ino
+	// After standby replay, Followed has the starts of the segments, and the cache has the entries up
+	// to Applied.
+	Followed   []journal.Mark
+	Applied    journal.Pos
+	GrantBatch int // see regrant.go
+
+	restored bool // a segment head has been applied
+	regrants regrants
 
 	clients map[*sessions.Session]*client // nil unless recovery is running
 	early   waits.List                    // handle the messages that arrived during replay
@@ -106,7 +115,7 @@ func (r *Recovery) Start() {
 	must.Holdf(!r.Running() && !r.Log.Writable(), "rank started twice")
 	r.clients = map[*sessions.Session]*client{}
 	r.Host.Enter(clustermap.RankReplay)
-	r.Log.Replay(applier{r})
+	r.Log.Resume(applier{r}, r.Followed)
 }
 
 // Running reports whether the rank has started and has not been active yet.
@@ -128,9 +137,8 @@ func (r *Recovery) activate() {
 		}
 	}
 	r.Caps.RefreshAll()
-	for _, ino := range r.Cache.SortedInos() {
-		r.Cache.Touch(r.Cache.Inode(ino)) // lets replayed inodes be trimmed
-	}
+	r.Cache.EndRecovery()
+	r.regrantBatch()
 	r.Locks.Restore() // only now, because client replay may have created their files
 	r.Host.ReleaseStopped()
 	for _, h := range held {

@@ -14,11 +14,12 @@ import (
 )
 
 // installCap gives a declared cap a new id, and reports whether it was new and acceptable.
-func (r *Recovery) installCap(s *sessions.Session, in *cache.Inode, c wire.ReconnectCap) bool {
+func (r *Recovery) installCap(s *sessions.Session, in *cache.Inode, c wire.ReconnectCap,
+	add func(*cache.Inode, *sessions.Session) *caps.Record) bool {
 	if in.Caps.Get(s.ID()) != nil {
 		return false
 	}
-	rec, issued := r.Caps.Ensure(in, s), c.Issued&issuer.Issuable(in)|caps.Pin
+	rec, issued := add(in, s), c.Issued&issuer.Issuable(in)|caps.Pin
 	if issuer.RangeEnd(in, s) == 0 {
 		issued &^= caps.AnyWrite | caps.FileAppend // Fw is never issued before its range is durable
 	}
@@ -55,8 +56,10 @@ func (r *Recovery) rejoin() {
 			continue
 		}
 		r.Sessions.Reconnected(s)
-		for in, rec := range r.Caps.Of(s) {
-			r.Caps.Send(s, in, rec, wire.CapGrantOp, 0)
+		for rec := s.Caps.First(); rec != nil; rec = rec.Next() {
+			if rec.Seq != 0 {
+				r.Caps.Send(s, r.Cache.Inode(wire.Ino(rec.Ino)), rec, wire.CapGrantOp, 0)
+			}
 		}
 		r.Sessions.Send(s, 0, 0, r.reconnected(true))
 		for _, x := range r.clients[s].exported {
@@ -112,7 +115,7 @@ func (r *Recovery) Recreated(s *sessions.Session, in *cache.Inode) {
 	declared := c.missing[i]
 	c.missing = slices.Delete(c.missing, i, i+1)
 	issuer.InitRange(in, s, declared.Issued&caps.FileWr) // as in the lost entry
-	if r.installCap(s, in, declared) {
+	if r.installCap(s, in, declared, r.Caps.Ensure) {
 		r.chooseLockState(in)
 	}
 	r.Caps.Send(s, in, in.Caps.Get(s.ID()), wire.CapGrantOp, 0)

@@ -30,7 +30,8 @@ func (r *Recovery) apply(e *record.Entry, rec journal.Record) error {
 	if t := e.Tables; t != nil {
 		r.Log.ReplayedHead(journal.Mark{Pos: rec.Pos, Seq: rec.Seq, Inc: rec.Inc})
 		r.Inos.Replay(t.InoEnd, t.InoMax)
-		if r.Log.Segments() == 1 { // later heads repeat what the entries have said
+		if !r.restored { // later heads repeat what the entries have said
+			r.restored = true
 			r.Sessions.Replay(t.Sessions, nil)
 			if err := r.Host.Restore(t); err != nil {
 				return err
@@ -43,8 +44,13 @@ func (r *Recovery) apply(e *record.Entry, rec journal.Record) error {
 		s.Done.Acknowledge(e.Oldest)
 		s.Complete(e.Tid, e.Ino)
 	}
-	if err := r.Cache.Replay(e, rec.Pos, rec.End); err != nil || len(e.Moves)+len(e.Parts) == 0 {
-		return err
+	if rec.End > r.Applied {
+		if err := r.Cache.Replay(e, rec.Pos, rec.End); err != nil {
+			return err
+		}
+	}
+	if len(e.Moves)+len(e.Parts) == 0 {
+		return nil
 	}
 	return r.Host.Restore(&record.Tables{Moves: e.Moves, Parts: e.Parts})
 }
@@ -63,11 +69,15 @@ func (r applier) Finish(resume func()) {
 			}
 		}
 	}
+	r.Cache.BeginRecovery()
 	r.Host.Replayed()
 	r.Cache.FinishReplay(resume)
 }
 
 func (r applier) Opened(empty bool) {
+	if len(r.Followed) > 0 {
+		r.Cache.MarkComplete()
+	}
 	r.Host.OpenJournal()
 	if r.FlushOnly {
 		r.Host.FinishTruncations(func() {

@@ -81,10 +81,14 @@ func (p *Pipeline) maxUntrimmed(q *Request) int {
 		return 2*limits.Segments + 1
 	}
 	n := max(2*limits.Segments+2, int(p.Cache.Limit()/8)/limits.SegmentBytes)
-	if q.Op == wire.OpUnlink || q.Op == wire.OpRmdir || q.Op == wire.OpSetattr && q.Set&wire.SetSize != 0 {
+	if q.freesSpace() {
 		return 2 * n
 	}
 	return n
+}
+
+func (q *Request) freesSpace() bool {
+	return q.Op == wire.OpUnlink || q.Op == wire.OpRmdir || q.Op == wire.OpSetattr && q.Set&wire.SetSize != 0
 }
 
 // throttleReason says why q may not start; "" if it may.
@@ -92,7 +96,7 @@ func (p *Pipeline) throttleReason(q *Request) string {
 	switch s := q.Session; {
 	case p.backlog() > p.MaxBacklog():
 		return WaitBacklog
-	case p.Log.Segments() > p.maxUntrimmed(q):
+	case p.Log.Segments() > p.maxUntrimmed(q) || p.Log.OverBudget(q.freesSpace()):
 		return WaitUntrimmed
 	case s.Done.Len() > sessions.Share(p.Cache.Limit(), p.Sessions.Len()) &&
 		q.Tid > s.Done.Oldest() && s.OldestUnfinished():

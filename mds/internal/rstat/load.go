@@ -41,9 +41,9 @@ func (s *Tracker) Recover() {
 	for _, l := range s.loads {
 		suspect[l.ino] = true
 	}
-	for ino, in := range s.d.Cache.All {
+	for _, in := range s.d.Cache.Recovering() {
 		if in.IsStray() || !in.IsDir() || hasHeader(in) {
-			suspect[ino] = stale(in) || in.IsStub() && hasHeader(in) && in.Dir().FragOf() == nil
+			suspect[in.Ino()] = stale(in) || in.IsStub() && hasHeader(in) && in.Dir().FragOf() == nil
 		}
 	}
 	maps.DeleteFunc(suspect, func(ino wire.Ino, is bool) bool { return !is || ino < wire.FirstFreeIno })

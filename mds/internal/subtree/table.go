@@ -136,8 +136,8 @@ func (t *Table) Replace(u *record.Update, rec record.Subtree) {
 // Replay sets a row from the journal. An exported directory leaves the cache unflushed.
 func (t *Table) Replay(c *cache.Cache, rec *record.Subtree) {
 	t.Set(*rec)
-	if in := c.Inode(rec.Ino); rec.State == record.Exported && in != nil && in.Primary() == nil {
-		c.Forget(in)
+	if rec.State == record.Exported {
+		c.ForgetExported(rec.Ino)
 	}
 }
 

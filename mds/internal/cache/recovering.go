@@ -1,0 +1,61 @@
+package cache
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// recovering lets a recovery examine the inodes that may need it. It must not visit the clean files
+// of a standby's cache: merely touching a million of them takes a quarter of a second.
+type recovering struct {
+	active   bool
+	recovery []*Inode            // from the unexpired journal, or added since
+	writers  map[wire.Ino]uint64 // clean files with write ranges: their session, or 0 for several
+}
+
+// BeginRecovery follows the last replayed entry.
+func (c *Cache) BeginRecovery() {
+	c.recovering.active = true
+	for _, d := range c.dirty {
+		c.recovery = append(c.recovery, d.in)
+		for _, dn := range d.changed {
+			if dn.kind == record.Primary {
+				c.recovery = append(c.recovery, dn.in)
+			}
+		}
+	}
+}
+
+// Recovering lists the inodes that were replayed or have been cached since.
+func (c *Cache) Recovering() []*Inode {
+	c.recovery = slices.DeleteFunc(c.recovery, (*Inode).Dropped)
+	slices.SortFunc(c.recovery, byIno)
+	c.recovery = slices.Compact(c.recovery)
+	return slices.Clone(c.recovery)
+}
+
+// RecoverWriters adds to them the clean files in which a session that is gone may have a range.
+func (c *Cache) RecoverWriters(gone func(session uint64) bool) {
+	for ino, session := range c.writers {
+		if gone(session) && c.inodes[ino] != nil {
+			c.recovery = append(c.recovery, c.inodes[ino])
+		}
+	}
+}
+
+// EndRecovery lets the replayed inodes be trimmed.
+func (c *Cache) EndRecovery() {
+	for _, in := range c.Recovering() {
+		c.Touch(in)
+	}
+	c.recovering = recovering{}
+}
+
+// Dirs lists the cached directories by number.
+func (c *Cache) Dirs() []*Inode { return slices.SortedFunc(maps.Values(c.dirs), byIno) }
+
+func byIno(a, b *Inode) int { return cmp.Compare(a.Ino(), b.Ino()) }
