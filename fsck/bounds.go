@@ -143,6 +143,8 @@ func (m *Model) fixOrphan(d *dir) func() {
 		return func() { m.rehome(d.ino, by) }
 	}
 	if of := m.dirs[d.hdr.Of]; of != nil && len(m.homes[of.ino]) > 0 {
+		d.needNames()
+		of.needNames()
 		if back := slices.DeleteFunc(d.sorted(), func(n *name) bool { return n.bad != "" || of.named(n.name) != nil }); len(back) > 0 {
 			return func() {
 				for _, n := range back { // it was a fragment of that one

@@ -149,7 +149,10 @@ func (m *Model) better(a, b *name) int {
 			return -1
 		}
 	}
-	if x, y := a.dir.isStray(m), b.dir.isStray(m); x != y {
+	unnamed := func(n *name) bool { // a directory in links is left over from an import that has ended
+		return n.dir.isStray(m) || n.isDir() && n.dir.isLinks(m) && len(m.remotes[n.rec.Ino]) == 0
+	}
+	if x, y := unnamed(a), unnamed(b); x != y {
 		if x {
 			return -1
 		}
@@ -202,7 +205,7 @@ func (m *Model) checkReach() {
 		if m.inTransit(d.ino) || m.p.Live && m.touched[d.ino] {
 			continue // just removed; its object is being deleted
 		}
-		m.find(DirOrphan, d.ino.String(), "", m.fixOrphan(d), "%d names, and no name leads to it", len(d.sorted()))
+		m.find(DirOrphan, d.ino.String(), "", m.fixOrphan(d), "%d names, and no name leads to it", uint64(len(d.sorted()))+d.folded.files)
 	}
 }
 
@@ -294,12 +297,12 @@ func (m *Model) checkDirs() {
 		if !d.ino.IsBaseDir() && (len(h) == 0 || h[0].dir.isStray(m)) || !d.hasHdr {
 			continue // removed, or being removed
 		}
-		newest := uint64(0)
+		newest := d.folded.version
 		for _, n := range d.sorted() {
 			newest = max(newest, n.rec.Version)
 		}
 		names := d.all()
-		subdirs, readable := uint64(0), true
+		entries, subdirs, readable := uint64(len(names))+d.foldedAll().files, uint64(0), true
 		for _, n := range names {
 			readable = readable && n.bad == ""
 			if n.bad == "" && n.rec.Type == modeDir {
@@ -310,8 +313,8 @@ func (m *Model) checkDirs() {
 			m.find(DirVersion, d.ino.String(), m.pathOf(d.ino), func() { m.raise(d, newest) }, "version %d, a name has %d", d.hdr.Version, newest)
 		}
 		system := d.ino != wire.RootIno && d.ino < wire.FirstFreeIno // nobody asks for subdirectories there
-		if readable && (d.hdr.Entries != uint64(len(names)) || !system && d.hdr.Subdirs != subdirs) {
-			m.find(DirCounts, d.ino.String(), m.pathOf(d.ino), func() { m.recount(d) }, "its header says %d names and %d subdirectories, it holds %d and %d", d.hdr.Entries, d.hdr.Subdirs, len(names), subdirs)
+		if readable && (d.hdr.Entries != entries || !system && d.hdr.Subdirs != subdirs) {
+			m.find(DirCounts, d.ino.String(), m.pathOf(d.ino), func() { m.recount(d) }, "its header says %d names and %d subdirectories, it holds %d and %d", d.hdr.Entries, d.hdr.Subdirs, entries, subdirs)
 		}
 	}
 }

@@ -12,6 +12,7 @@ type Code string
 // The codes. What each means and what --repair does about it is in Codes.
 const (
 	JournalDamaged   Code = "JOURNAL_DAMAGED"
+	UpdatesLost      Code = "UPDATES_LOST"
 	JournalLeftover  Code = "JOURNAL_LEFTOVER"
 	DentryUnreadable Code = "DENTRY_UNREADABLE"
 	HeaderUnreadable Code = "HEADER_UNREADABLE"
@@ -52,7 +53,8 @@ type CodeInfo struct {
 
 // Codes is the table of docs/reference/fsck.md, in the order in which things are looked at.
 var Codes = []CodeInfo{
-	{JournalDamaged, "A journal is unreadable or lost durable records. The check stops.", ""},
+	{JournalDamaged, "A journal is unreadable or lost durable records. The check stops.", "apply the readable entries and start a new journal (--undo leaves this)"},
+	{UpdatesLost, "A directory changed in a lost part of a journal. Only a repair reports this.", "keep what the other entries say; review the directory"},
 	{DentryUnreadable, "A dentry record is unreadable.", "remove it and recover its target as an orphan; a subtree root keeps its name"},
 	{HeaderUnreadable, "A directory header is missing or unreadable.", "rebuild it from the entries"},
 	{SystemMissing, "The root, a links or a stray directory has no entry.", "recreate the entry, keeping the contents"},

@@ -14,6 +14,8 @@
 // (data objects, index lines) may race with a living rank and is judged only where the journal
 // is silent, and by several readings (walk).
 //
+// Sound files do not stay in the model (fold.go). salvage.go handles damaged journals.
+//
 // The package is pure. Package walk reads objects, writes changes, keeps the undo log.
 //
 // Words: home (the name that embeds an inode), remote (another name of it, its home in a links

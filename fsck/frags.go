@@ -71,10 +71,12 @@ func (d *dir) all() (out []*name) {
 
 // owner is where a name of d must be, unless it is on its way.
 func (d *dir) owner(what string) *dir {
-	at := d
-	for _, f := range slices.Concat(d.frags, d.far) {
-		if f.from <= mds.FragPlace(what) && !(d.hdr.Whole && d.hdr.From == f.ino) && (at == d || at.from < f.from) {
-			at = f
+	at, place := d, mds.FragPlace(what)
+	for _, list := range [...][]*dir{d.frags, d.far} {
+		for _, f := range list {
+			if f.from <= place && !(d.hdr.Whole && d.hdr.From == f.ino) && (at == d || at.from < f.from) {
+				at = f
+			}
 		}
 	}
 	return at

@@ -144,7 +144,7 @@ func (m *Model) moveToLost(top *dir, h *name) {
 
 // adoptDir attaches a directory that no name leads to; an empty one goes, unless a rank will have names in it again.
 func (m *Model) adoptDir(top, d *dir) {
-	if len(d.sorted()) == 0 && len(m.namers(d.ino)) == 0 {
+	if len(d.sorted()) == 0 && d.folded.files == 0 && len(m.namers(d.ino)) == 0 {
 		d.remove = true
 		delete(m.dirs, d.ino)
 		m.drop = append(m.drop, wire.ObjectID{Pool: m.p.MetaPool, Name: mds.DirObjectName(d.ino)})

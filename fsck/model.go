@@ -22,6 +22,9 @@ type Params struct {
 	Live               bool      // the rank runs: what the journal does not speak of may be under way
 	Now                wire.Time // for times of what a repair makes
 	AddedPools         []uint32  // data pools besides DataPool
+
+	Unfolded    map[wire.Ino]bool // directories whose files all enter the model (fold.go)
+	JournalLost bool              // entries are lost, so a repair trusts data objects over sizes
 }
 
 // Other is a further rank: its journal speaks of directories too.
@@ -38,7 +41,7 @@ type ledger struct {
 	journals []uint64
 }
 
-// Model is the file system as the facts show it. A file costs it some 700 bytes.
+// Model is the file system as the facts show it. An inode that is not folded costs it some 700 bytes.
 type Model struct {
 	p     Params
 	dirs  map[wire.Ino]*dir
@@ -59,6 +62,7 @@ type Model struct {
 	names    int
 
 	partial partialRecords
+	folding folding
 
 	homes   map[wire.Ino][]*name // by inode; built by each check
 	remotes map[wire.Ino][]*name
@@ -87,6 +91,9 @@ type dir struct {
 
 	partOf *dir   // the same of one that another rank has, too
 	far    []*dir // … and those of a directory
+
+	folded            totals
+	hasFolded, needed bool // in it or its fragments; by a repair
 
 	write  bool // a repair changed it
 	remove bool
@@ -302,17 +309,23 @@ func (m *Model) Gone(ino wire.Ino) { m.dir(ino).object = false }
 
 // Damage is the finding of a journal that cannot be read.
 func Damage(subject, what string) Finding {
-	return Finding{Code: JournalDamaged, Subject: subject, What: what, Means: infoOf(JournalDamaged).Means}
+	return Finding{Code: JournalDamaged, Subject: subject, What: what, Means: infoOf(JournalDamaged).Means, Repair: infoOf(JournalDamaged).Repair}
 }
 
 // IndexKey takes one pair of an index object.
 func (m *Model) IndexKey(object, key string, val []byte) {
-	n, err := strconv.ParseUint(key, 16, 64)
-	if err != nil || mds.IndexKey(wire.Ino(n)) != key || mds.IndexObjectName(wire.Ino(n)) != object {
+	ino, ok := IndexedIno(object, key)
+	if !ok {
 		m.unknown = append(m.unknown, object+" key "+key)
 		return
 	}
-	m.IndexLine(wire.Ino(n), val)
+	m.IndexLine(ino, val)
+}
+
+// IndexedIno returns the inode that a key of an index object is about; false: no rank writes it.
+func IndexedIno(object, key string) (wire.Ino, bool) {
+	n, err := strconv.ParseUint(key, 16, 64)
+	return wire.Ino(n), err == nil && mds.IndexKey(wire.Ino(n)) == key && mds.IndexObjectName(wire.Ino(n)) == object
 }
 
 // IndexLine takes one pair of an index object.
@@ -350,6 +363,7 @@ type Sum struct {
 
 // Sum counts; after a Check.
 func (m *Model) Sum() (s Sum) {
+	s = m.folding.sum
 	for _, d := range m.dirs {
 		for _, n := range d.names {
 			if !n.null() && !n.isFrag() {

@@ -2,6 +2,7 @@ package fsck
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/capstan-fs/capstan/journal"
@@ -25,6 +26,7 @@ func top(in *mds.InodeRecord) uint64 {
 
 func (m *Model) checkData() {
 	newest := map[wire.Ino]wire.Ino{} // by range: each rank gives out of its own
+	maps.Copy(newest, m.folding.newest)
 	for ino := range m.homes {
 		newest[ino>>40] = max(newest[ino>>40], ino)
 	}
@@ -52,6 +54,9 @@ func (m *Model) checkData() {
 		}
 		if len(over) > 0 {
 			m.find(DataBeyond, ino.String(), m.pathOf(ino), func() { m.cutData(ino, limit, layout) }, "size %d, %d objects reach up to %d", in.Size, len(over), endOf(over, layout))
+			if f := &m.found[len(m.found)-1]; m.p.JournalLost && h.rec.Type == modeReg {
+				f.fix, f.Repair = func() { m.keepData(h, endOf(over, layout)) }, "extend the file, whose size was in a lost journal entry"
+			}
 		}
 	}
 	for _, ino := range sortedKeys(m.homes) {

@@ -131,14 +131,17 @@ func (m *Model) addRemote(d *dir, what string, in *mds.InodeRecord) *name {
 
 // freeCookie is a place in listings that no other name has.
 func (d *dir) freeCookie(what string) uint64 {
-	used := map[uint64]bool{}
-	for _, n := range d.whole().all() {
-		if n.bad == "" {
-			used[n.rec.Hash] = true
-		}
-	}
+	d.needNames()
 	h := mds.HashName(what)
-	for used[h] {
+	used := func(at *dir) bool {
+		for _, n := range at.names {
+			if n.rec.Hash == h && n.bad == "" && !n.null() && !n.isFrag() {
+				return true
+			}
+		}
+		return false
+	}
+	for used(d.whole()) || slices.ContainsFunc(d.whole().frags, used) {
 		h++
 	}
 	return h
@@ -162,7 +165,7 @@ func (m *Model) freshDir(ino wire.Ino) *mds.InodeRecord {
 
 // rebuildHeader makes a header of the names.
 func (m *Model) rebuildHeader(d *dir) {
-	h := mds.HeaderRecord{Mtime: m.p.Now, Ctime: m.p.Now}
+	h := mds.HeaderRecord{Mtime: m.p.Now, Ctime: m.p.Now, Version: d.folded.version, Change: d.folded.change}
 	for _, n := range d.names {
 		h.Version = max(h.Version, n.rec.Version)
 		if n.home() {
@@ -179,7 +182,7 @@ func (m *Model) rebuildHeader(d *dir) {
 
 func (m *Model) recount(d *dir) {
 	names := d.all()
-	d.hdr.Entries, d.hdr.Subdirs = uint64(len(names)), 0
+	d.hdr.Entries, d.hdr.Subdirs = uint64(len(names))+d.foldedAll().files, 0
 	for _, n := range names {
 		if n.bad == "" && n.rec.Type == modeDir {
 			d.hdr.Subdirs++

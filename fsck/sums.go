@@ -28,6 +28,7 @@ func chargeOf(in *mds.InodeRecord) mds.NestRecord {
 
 // sumOf is what d's names count for; false: one cannot be read.
 func (m *Model) sumOf(d *dir) (s mds.NestRecord, ok bool) {
+	s = d.foldedAll().rstat
 	for _, f := range d.far {
 		if c := m.remotes[f.ino][0].rec.Nest; c != nil {
 			s.RBytes, s.RFiles, s.RSubdirs = s.RBytes+c.RBytes, s.RFiles+c.RFiles, s.RSubdirs+c.RSubdirs

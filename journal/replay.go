@@ -1,7 +1,6 @@
 package journal
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"math"
@@ -128,24 +127,20 @@ func (h Header) admits(f frameHeader, at Mark, lim Limits) bool {
 // of the highest durable position. Frames of an earlier round over the same place claim
 // other positions and do not count.
 func beyond(read ReadFunc, end Pos, lim Limits) (best frameHeader, err error) {
-	r := reader{read: read, pos: end}
-	buf, err := r.have(lim.Window() + FrameBytes(lim.Record))
-	if err != nil {
-		return best, err
-	}
-	for i := 0; ; {
-		k := bytes.Index(buf[i:], []byte(frameMagic))
-		if k < 0 {
-			return best, nil
+	for at, limit := end, end+Pos(lim.Window()+lim.Ahead()); at < limit; {
+		r := reader{read: read, pos: at}
+		buf, err := r.have(int(limit - at))
+		if err != nil {
+			return best, err
 		}
-		i += k
-		f, ok := parse(buf[i:])
-		if ok && f.pos == end+Pos(i) && int64(f.length) <= int64(lim.Record) &&
-			len(buf)-i >= HeaderBytes+int(f.length) && f.durable > best.durable && f.intact(buf[i:]) {
-			best = f
+		for rec, durable := range Scan(buf, at) {
+			if len(rec.Data) <= lim.Record && durable > best.durable {
+				best = frameHeader{pos: rec.Pos, durable: durable}
+			}
 		}
-		i++
+		at = (at+Pos(len(buf)))/ObjectBytes*ObjectBytes + ObjectBytes // an object may be short or missing
 	}
+	return best, nil
 }
 
 // Wipe tells a new writer what to overwrite with zeros (or to remove) durably before its

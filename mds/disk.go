@@ -40,6 +40,18 @@ const (
 	DentryRemote = DentryKind(record.Remote)
 )
 
+// States of a MoveRecord.
+const (
+	MoveExported = moveState(record.Exported)
+	MoveImported = moveState(record.Imported)
+)
+
+// SegmentHead returns the first entry of a journal without sessions or subtrees. Inode numbers from
+// inoEnd up to inoMax are free.
+func SegmentHead(inoEnd, inoMax wire.Ino) *EntryRecord {
+	return &EntryRecord{Tables: &tablesRec{InoEnd: inoEnd, InoMax: inoMax}}
+}
+
 // Names of what a directory's object has.
 const (
 	BaseIno     = wire.Ino(2)

@@ -53,6 +53,10 @@ func init() {
 		}
 		return out, rep.Exit() == walk.ExitRepaired
 	}
+	mds.TryRepair = func(s mds.StoreView, undo string) error {
+		_, err := walk.Repair(context.Background(), &viewed{s: s}, params(s), walk.RepairOptions{UndoPath: undo, Allowed: func() error { return nil }})
+		return err
+	}
 	mds.UndoStore = func(t testing.TB, s mds.StoreView, undo string) {
 		t.Helper()
 		f, err := os.Open(undo)

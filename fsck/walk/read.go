@@ -1,6 +1,8 @@
 package walk
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +13,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/capstan-fs/capstan/fsck"
+	"github.com/capstan-fs/capstan/fsck/internal/extsort"
+	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -37,9 +41,10 @@ type reading struct {
 	p    fsck.Params
 	prog Progress
 
-	mu sync.Mutex
-	m  *fsck.Model
-	ts []*tail // of each rank
+	mu    sync.Mutex
+	m     *fsck.Model
+	later deferred
+	ts    []*tail // of each rank
 }
 
 // ranksOf are all ranks, the one with the root first.
@@ -48,15 +53,19 @@ func ranksOf(p fsck.Params) []fsck.Other {
 }
 
 // read makes a model of the objects as they are, or of a moment while this runs. A *damage
-// error says that the journal cannot be read.
-func read(ctx context.Context, o Objects, p fsck.Params, prog Progress) (*fsck.Model, []life, error) {
-	r := &reading{o: o, p: p, prog: prog, m: fsck.New(p)}
+// error says that the journal cannot be read. Wrecks stand in for the journals of their ranks.
+func read(ctx context.Context, o Objects, p fsck.Params, prog Progress, wrecks map[wire.Rank]*wreck) (_ *fsck.Model, _ []life, err error) {
+	r := &reading{o: o, p: p, prog: prog, m: fsck.New(p), later: deferred{Sorter: extsort.New(sortBytes)}}
+	defer func() { err = errors.Join(err, r.later.Close()) }()
 	if r.prog == nil {
 		r.prog = func(string, int, int) {}
 	}
 	var lives []life
 	for _, of := range ranksOf(p) {
-		t := &tail{o: o, pool: p.MetaPool, rank: of.Rank, each: func(e *mds.EntryRecord) error {
+		if wrecks[of.Rank] != nil {
+			continue
+		}
+		t := &tail{o: o, pool: p.MetaPool, rank: of.Rank, live: p.Live, each: func(e *mds.EntryRecord) error {
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			return r.m.Entry(of.Rank, e)
@@ -74,18 +83,21 @@ func read(ctx context.Context, o Objects, p fsck.Params, prog Progress) (*fsck.M
 		r.m.Expire(t.rank, t.head.Expire.Pos) // before the listing: what is trimmed after it is no leftover
 	}
 	var names []string
-	err := o.List(ctx, p.MetaPool, func(objs []wire.PGObject, done, total int) {
+	var cutOff error
+	err = o.List(ctx, p.MetaPool, func(objs []wire.PGObject, done, total int) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		for _, ob := range objs {
 			r.m.MetaObject(ob.Name)
-			if k, _, _ := mds.MetaObject(ob.Name); k == mds.MetaDir || k == mds.MetaIndex {
+			if k, n, rank := mds.MetaObject(ob.Name); k == mds.MetaDir || k == mds.MetaIndex {
 				names = append(names, ob.Name)
+			} else if k == mds.MetaJournal && !p.Live && cutOff == nil {
+				cutOff = r.checkReached(rank, n)
 			}
 		}
 		r.prog("listing metadata", done, total)
 	})
-	if err != nil {
+	if err = cmp.Or(err, cutOff); err != nil {
 		return nil, nil, err
 	}
 	if err := r.meanwhile(ctx, func(ctx context.Context) error { return r.objects(ctx, names) }); err != nil {
@@ -97,7 +109,11 @@ func read(ctx context.Context, o Objects, p fsck.Params, prog Progress) (*fsck.M
 				r.mu.Lock()
 				defer r.mu.Unlock()
 				for _, ob := range objs {
-					r.m.DataIn(pool, ob.Name, ob.Size)
+					if ino, index, ok := mds.DataObjectParts(ob.Name); ok {
+						r.later.block(ino, fsck.Block{Index: index, Size: ob.Size, Pool: pool})
+					} else {
+						r.m.DataIn(pool, ob.Name, ob.Size)
+					}
 				}
 				r.prog("listing data", done, total)
 			})
@@ -106,7 +122,43 @@ func read(ctx context.Context, o Objects, p fsck.Params, prog Progress) (*fsck.M
 			return nil, nil, err
 		}
 	}
-	return r.m, lives, r.follow(ctx)
+	if err := r.follow(ctx); err != nil {
+		return nil, nil, err
+	}
+	for _, of := range ranksOf(p) {
+		if w := wrecks[of.Rank]; w != nil {
+			if err := r.m.AddSalvage(&w.Salvage); err != nil {
+				return nil, nil, err
+			}
+		}
+	}
+	return r.m, lives, r.later.into(r.m)
+}
+
+// checkReached reports a journal object that lies further past the journal's end than a write can.
+func (r *reading) checkReached(rank wire.Rank, index uint64) error {
+	for _, t := range r.ts {
+		if t.rank == rank && journal.Pos(index*journal.ObjectBytes) > t.mark.Pos+journal.Pos(journal.DefaultLimits.Window()) {
+			return &damage{rank, fmt.Errorf("the journal breaks off at position %d, long before %v", t.mark.Pos, journalObject(t.pool, rank, index))}
+		}
+	}
+	return nil
+}
+
+// pair takes a pair of a directory or index object.
+func (r *reading) pair(object string, kind mds.MetaObjectKind, dir wire.Ino, kv wire.KV) {
+	x := fsck.StoredDentry{Dir: dir, Key: kv.Key, Val: kv.Val}
+	if kind == mds.MetaDir {
+		if ino, ok := x.Deferrable(); ok {
+			r.later.dentry(ino, x)
+		} else {
+			r.m.Dentry(dir, kv.Key, bytes.Clone(kv.Val)) // a record could otherwise pin its whole page
+		}
+	} else if ino, ok := fsck.IndexedIno(object, kv.Key); ok {
+		r.later.index(ino, kv.Val)
+	} else {
+		r.m.IndexKey(object, kv.Key, kv.Val)
+	}
 }
 
 // follow reads what was appended to the journals since.
@@ -202,11 +254,7 @@ func (r *reading) object(ctx context.Context, name string, kind mds.MetaObjectKi
 		last := from
 		for _, kv := range res[0].Pairs {
 			last = kv.Key
-			if kind == mds.MetaDir {
-				r.m.Dentry(ino, kv.Key, kv.Val)
-			} else {
-				r.m.IndexKey(name, kv.Key, kv.Val)
-			}
+			r.pair(name, kind, ino, kv)
 		}
 		r.mu.Unlock()
 		if !res[0].More || last == from {

@@ -20,6 +20,8 @@ type Report struct {
 	Readings int            `json:"readings"`
 	Changes  int            `json:"changes"`  // of objects, by a repair
 	UndoLog  string         `json:"undo_log"` // "": nothing was changed
+
+	Salvaged []wire.Rank `json:"salvaged,omitempty"` // ranks whose journals a repair has replaced
 }
 
 // Exit statuses, those of fsck(8).
@@ -100,7 +102,7 @@ func both(a, b []fsck.Finding) []fsck.Finding {
 // judge is one reading. A journal that cannot be read is a finding.
 func judge(ctx context.Context, o Objects, p fsck.Params, prog Progress) (m *fsck.Model, found []fsck.Finding, sum fsck.Sum, err error) {
 	for try := 0; ; try++ {
-		m, _, err = read(ctx, o, p, prog)
+		m, _, err = read(ctx, o, p, prog, nil)
 		var dam *damage
 		switch {
 		case errors.As(err, &dam):
@@ -138,12 +140,51 @@ func Repair(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions) (*
 	if err != nil || len(rep.Findings) == 0 {
 		return rep, err
 	}
-	if rep.Findings[0].Code == fsck.JournalDamaged {
-		return rep, nil
+	if rep.Findings[0].Code != fsck.JournalDamaged {
+		return mend(ctx, o, p, opt, rep)
 	}
+	saved := &Report{}
+	if err := salvage(ctx, o, p, opt, saved); err != nil {
+		return nil, fmt.Errorf("fsck: %w", err)
+	}
+	p.JournalLost = true
+	if rep, err = Check(ctx, o, p, opt.Progress); err == nil && len(rep.Findings) > 0 {
+		rep, err = mend(ctx, o, p, opt, rep)
+	}
+	if err != nil {
+		return nil, err
+	}
+	rep.Findings, rep.Salvaged = append(saved.Findings, rep.Findings...), saved.Salvaged
+	return rep, nil
+}
+
+// plan reads a model and repairs it. It reads again while the repair needs names that were folded.
+func plan(ctx context.Context, o Objects, p fsck.Params, prog Progress, free wire.Ino) ([]fsck.Finding, []fsck.Change, []life, error) {
+	p.Unfolded = map[wire.Ino]bool{}
+	for {
+		m, lives, err := read(ctx, o, p, prog, nil)
+		if err != nil {
+			return nil, nil, nil, fmt.Errorf("fsck: %w", err)
+		}
+		found := m.Repair(free)
+		needed := m.Unfold()
+		if len(needed) == 0 {
+			return found, m.Changes(), lives, nil
+		}
+		for _, ino := range needed {
+			p.Unfolded[ino] = true
+		}
+	}
+}
+
+// mend repairs the findings of a check that could read all journals.
+func mend(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions, rep *Report) (*Report, error) {
 	m, _, _, err := judge(ctx, o, p, opt.Progress)
 	if err != nil {
 		return nil, err
+	}
+	if m == nil {
+		return nil, errors.New("fsck: a journal has become unreadable during the repair: run it again")
 	}
 	_, free := m.Floor(p.Rank)
 	for _, r := range ranksOf(p) {
@@ -155,12 +196,11 @@ func Repair(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions) (*
 			return nil, fmt.Errorf("fsck: bring the journal of rank %d into the objects: %w", r.Rank, err)
 		}
 	}
-	m, lives, err := read(ctx, o, p, opt.Progress)
+	found, changes, lives, err := plan(ctx, o, p, opt.Progress, free)
 	if err != nil {
-		return nil, fmt.Errorf("fsck: %w", err)
+		return nil, err
 	}
-	found := merge(rep.Findings, m.Repair(free))
-	changes := m.Changes()
+	found = merge(rep.Findings, found)
 	if err := write(ctx, o, p, opt, lives, changes, rep); err != nil {
 		return nil, err
 	}

@@ -33,6 +33,7 @@ type tail struct {
 	o    Objects
 	pool uint32
 	rank wire.Rank
+	live bool
 	each func(*mds.EntryRecord) error
 
 	join journal.Joiner
@@ -102,7 +103,7 @@ func (t *tail) follow(ctx context.Context) error {
 		switch {
 		case h.Expire.Pos > t.mark.Pos:
 			return errOvertaken
-		case errors.Is(err, journal.ErrHole) && try < holeRetries:
+		case errors.Is(err, journal.ErrHole) && t.live && try < holeRetries:
 			select {
 			case <-time.After(holePause):
 			case <-ctx.Done():
@@ -127,6 +128,8 @@ func (t *tail) read(ctx context.Context) journal.ReadFunc {
 			return nil, err
 		case syscall.Errno(e) == syscall.ENOENT:
 			return nil, nil
+		case syscall.Errno(e) == syscall.EIO:
+			return nil, &damage{t.rank, fmt.Errorf("read %v: %w", obj, syscall.EIO)}
 		case e != 0:
 			return nil, fmt.Errorf("read %v: %w", obj, syscall.Errno(e))
 		}

@@ -36,7 +36,7 @@ func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus) []Warni
 				add("RANK_SURPLUS", subject, "", "rank %d is to stop, and still owns directories: it hands them over", r)
 			}
 		case clustermap.RankDamaged:
-			add("RANK_DAMAGED", subject, fmt.Sprintf("the log of the metadata daemon names the object; restore it, then `capstan fs repaired %d` and start the daemon", r), "rank %d is damaged: it found an object that it cannot read, and stopped", r)
+			add("RANK_DAMAGED", subject, fmt.Sprintf("the log of the metadata daemon names the object; restore it, then `capstan fs repaired %d` and start the daemon; for a journal, run `capstan fsck --repair`", r), "rank %d is damaged: it found an object that it cannot read, and stopped", r)
 		case clustermap.RankFailed, clustermap.RankStopped:
 			add("RANK_FAILED", subject, "", "rank %d is %v: no daemon holds it", r, in.State)
 		case clustermap.RankNone:

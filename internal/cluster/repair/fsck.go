@@ -89,10 +89,26 @@ func Fsck(ctx context.Context, e *connect.Env, opt FsckOptions) (rep *walk.Repor
 			return nil, 0, err
 		}
 		rep, err = walk.Repair(ctx, s, p, walk.RepairOptions{Cluster: peer.Cluster.String(), UndoPath: opt.UndoPath, Allowed: down, Progress: opt.Progress})
+		if err == nil {
+			err = clearDamaged(ctx, m, rep)
+		}
 	default:
 		rep, err = walk.Check(ctx, s, p, opt.Progress)
 	}
 	return rep, 0, err
+}
+
+// clearDamaged lets daemons take the ranks whose journals were replaced, if nothing is left to repair.
+func clearDamaged(ctx context.Context, m *monc.Client, rep *walk.Report) error {
+	for _, rank := range rep.Salvaged {
+		if rep.Exit() != walk.ExitRepaired || m.FSMap().Ranks[rank].State != clustermap.RankDamaged {
+			continue
+		}
+		if _, err := connect.MonCommand(ctx, m, "fs", "repaired", fmt.Sprint(int(rank))); err != nil {
+			return fmt.Errorf("the journal is repaired, but `capstan fs repaired %d` failed: %w", rank, err)
+		}
+	}
+	return nil
 }
 
 // held reports whether a daemon works on the rank, or may begin to.

@@ -1,0 +1,184 @@
+package fsck
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/capstan-fs/capstan/mds"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// inoMargin is skipped by a salvaged rank. Clients may know numbers from reservations that are lost.
+const inoMargin = 1 << 24
+
+// Salvage is what could be read of a damaged journal. Entries hold whole records with versions, so
+// those after a gap apply as well.
+type Salvage struct {
+	Other
+	Entries    []*mds.EntryRecord
+	TablesLost bool // the last segment is not whole
+
+	tables  []*mds.EntryRecord // the last segment without its records
+	missing map[wire.Ino]uint64
+}
+
+// AddSalvage takes the place of Entry for that rank. It follows the directory objects. Changes then
+// writes the records that those lack.
+func (m *Model) AddSalvage(s *Salvage) error {
+	s.splitTables()
+	s.missing = map[wire.Ino]uint64{}
+	stored := map[wire.Ino]uint64{} // an object's header is written last, so it has all before that
+	for _, e := range s.Entries {
+		fresh := mds.EntryRecord{Headers: e.Headers}
+		count := map[wire.Ino]uint64{}
+		for _, h := range e.Headers {
+			if _, seen := stored[h.Dir]; !seen {
+				stored[h.Dir] = m.dir(h.Dir).hdr.Version
+			}
+		}
+		for _, x := range e.Dentries {
+			count[x.Dir]++
+			if rec, err := mds.DecodeDentry(x.Rec); err != nil || rec.Version > stored[x.Dir] {
+				fresh.Dentries = append(fresh.Dentries, x)
+			}
+		}
+		for _, x := range e.Headers { // each record of a directory raises its version by one
+			d := m.dir(x.Dir)
+			if h, err := mds.DecodeHeaderBytes(x.Rec); err == nil && h.Version > d.hdr.Version {
+				d.write = true
+				s.missing[d.ino] += h.Version - min(h.Version, d.hdr.Version+count[d.ino]+1)
+			}
+		}
+		if err := m.Entry(s.Rank, &fresh); err != nil {
+			return err
+		}
+		for _, x := range fresh.Dentries {
+			m.dirs[x.Dir].names[x.Name].write = true
+		}
+	}
+	for _, e := range s.tables {
+		if err := m.Entry(s.Rank, e); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// splitTables fills tables, which begins with a segment head even if none was read.
+func (s *Salvage) splitTables() {
+	first := wire.FirstFreeIno
+	if len(s.InoRanges) > 0 {
+		first = wire.Ino(s.InoRanges[0] << 40)
+	}
+	inoEnd := first
+	s.tables = []*mds.EntryRecord{mds.SegmentHead(first, first+1<<40)}
+	for _, e := range s.Entries {
+		rest := *e
+		rest.Dentries, rest.Headers = nil, nil
+		if inoEnd = max(inoEnd, e.InoEnd); e.Tables != nil {
+			rest.Tables = new(*e.Tables)
+			inoEnd, s.tables = max(inoEnd, e.Tables.InoEnd), nil
+		}
+		s.tables = append(s.tables, &rest)
+	}
+	head := s.tables[0].Tables
+	head.InoEnd = min(inoEnd+inoMargin, head.InoMax)
+}
+
+// FinishSalvage follows all facts. It returns the entries of the rank's new journal, and a finding
+// for each directory that is known to have lost updates.
+func (m *Model) FinishSalvage(s *Salvage) (entries []*mds.EntryRecord, lost []Finding) {
+	m.completeRecords()
+	m.link()
+	head := s.tables[0].Tables
+	for _, ino := range sortedKeys(s.missing) {
+		d := m.dirs[ino]
+		if !d.object && len(m.homes[ino])+len(d.sorted()) == 0 && !ino.IsBaseDir() {
+			d.write = false // it was removed
+			continue
+		}
+		head.Owing = append(head.Owing, ino) // a replay would have found their stale statistics
+		for _, n := range sortedNames(d) {
+			n.bad = "" // without its base, it keeps the xattrs and back-pointers that the journal has
+			if n.home() && n.rec.Ino >= wire.FirstFreeIno {
+				m.setLine(n.rec.Ino, &mds.IndexRecord{Dir: ino, Name: n.name})
+				if d.isLinks(m) {
+					head.Owing = append(head.Owing, n.rec.Ino)
+				}
+			}
+		}
+		if n := s.missing[ino]; n > 0 && !m.system(ino) && (len(m.homes[ino]) == 0 || !m.homes[ino][0].dir.isStray(m)) {
+			info := infoOf(UpdatesLost)
+			lost = append(lost, Finding{Code: UpdatesLost, Subject: ino.String(), Path: m.pathOf(ino), Means: info.Means, Repair: info.Repair,
+				What: fmt.Sprintf("%d journaled records of the directory and its entries are lost", n), Repaired: true})
+		}
+	}
+	head.Owing = slices.DeleteFunc(head.Owing, func(ino wire.Ino) bool { return ino < wire.FirstFreeIno })
+	for _, ino := range sortedKeys(m.index) {
+		if m.touched[ino] && len(m.homes[ino]) == 0 && !m.inTransit(ino) {
+			m.setLine(ino, nil)
+		}
+	}
+	if !s.TablesLost {
+		return s.tables, lost
+	}
+	return append(s.tables, &mds.EntryRecord{Moves: m.correctSubtrees(s.Rank)}), lost
+}
+
+// correctSubtrees returns the rows that make the subtree table of rank agree with the other ranks'
+// tables, and with the tree where those are lost too.
+func (m *Model) correctSubtrees(rank wire.Rank) (rows []mds.MoveRecord) {
+	want := map[wire.Ino]mds.MoveRecord{}
+	add := func(row mds.MoveRecord, holder, namer wire.Rank) {
+		switch rank {
+		case holder:
+			row.State, row.Rank, row.Named = mds.MoveImported, namer, false
+		case namer:
+			row.State, row.Rank, row.Named = mds.MoveExported, holder, true
+			if names := m.remotes[row.Ino]; len(names) > 0 {
+				row.Parent = names[0].dir.whole().ino
+			}
+		default:
+			return
+		}
+		want[row.Ino] = row
+	}
+	for ino, homes := range m.homes {
+		if h, names := homes[0], m.remotes[ino]; h.isDir() && h.dir.isLinks(m) && len(names) > 0 && m.rankOf(names[0].dir.ino) != wire.NoRank {
+			n := names[0]
+			add(mds.MoveRecord{Ino: ino, Parent: n.dir.known().ino, Name: n.name, Path: m.pathOfName(n)}, h.dir.ino.SystemRank(), m.rankOf(n.dir.ino))
+		}
+	}
+	migrating := map[wire.Ino]bool{} // the ranks settle those
+	for _, k := range m.sortedLines() {
+		l := m.lines[k]
+		switch row := (mds.MoveRecord{Ino: l.Ino, Attempt: l.Attempt, Parent: l.Parent, Name: l.Name, Path: l.Path}); {
+		case l.Pending():
+			migrating[k.ino] = true
+		case k.by == rank:
+		case l.Taken():
+			add(row, k.by, l.Rank)
+		case l.Named:
+			add(row, l.Rank, k.by)
+		}
+	}
+	for _, k := range m.sortedLines() {
+		if _, wanted := want[k.ino]; k.by == rank && !wanted && !migrating[k.ino] && (m.lines[k].Taken() || m.lines[k].Named) {
+			rows = append(rows, mds.MoveRecord{Ino: k.ino})
+		}
+	}
+	for _, ino := range sortedKeys(want) {
+		if have, row := m.lines[lineKey{rank, ino}], want[ino]; have == nil ||
+			!migrating[ino] && (have.State != row.State || have.Rank != row.Rank || have.Name != row.Name) {
+			rows = append(rows, row)
+		}
+	}
+	return rows
+}
+
+// keepData extends a file over objects beyond its size. After the loss of journal entries they are
+// written data, since a truncation removes objects only once it is journaled.
+func (m *Model) keepData(h *name, end uint64) {
+	in := h.rec.Inode
+	m.rewrite(h, func() { in.Size, in.Reach, in.Sparse, in.Inline = end, max(in.Reach, end), true, nil })
+}
