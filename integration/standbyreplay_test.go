@@ -54,7 +54,7 @@ func TestStandbyReplay(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer f.Close()
+		defer func() { _ = f.Close() }()
 		open = append(open, f)
 	}
 	rank := awaitFollower(t, c, files)

@@ -18,52 +18,52 @@ const module = "github.com/capstan-fs/capstan/"
 // allowed lists, for each package, which of ours it may import besides internal/must. A
 // package that is missing here may import nothing of ours; those of `anything` may import all.
 var allowed = map[string][]string{
-	"caps":               {"internal/chain"},
-	"crush":              {},
-	"wire":               {"caps"},
-	"locker":             {"caps", "wire"},
-	"clustermap":         {"crush", "wire"},
-	"journal":            {"wire"},
-	"mds":                {"mds/internal/confine", "locker", "caps", "journal", "clustermap", "wire", "mds/filelock", "mds/balancer", "internal/agenda", "internal/chain", "internal/wrong", "internal/watch"}, // wrong: seeded bugs, a value in the configuration of whoever has them
-	"mds/filelock":       {"wire", "internal/wrong"},
-	"mds/balancer":       {"wire"},
-	"osd":                {"journal", "clustermap", "wire", "internal/watch"},
-	"mon":                {"clustermap", "crush", "wire", "internal/auth/keyring"}, // crush: it builds the CRUSH tree that clustermap carries
-	"msgr":               {"wire"},
-	"monc":               {"clustermap", "msgr", "wire"}, // the line to the monitors that daemons and clients share
-	"objecter":           {"clustermap", "msgr", "wire", "monc", "internal/chain", "internal/watch"},
-	"client":             {"internal/mountstate", "internal/chain", "client/internal/pagebase", "caps", "clustermap", "objecter", "monc", "msgr", "wire", "internal/watch", "internal/wrong", "internal/boottime", "internal/perm"}, // monc: it dials the monitors itself
-	"fuse":               {"internal/mountstate", "internal/perm", "client", "wire", "internal/wrong", "fuse/guard"},
-	"fuse/guard":         {},                                                                                                                                                                                 // another process: it begins before the packages of a mount do
-	"fsck":               {"mds", "journal", "wire"},                                                                                                                                                         // mds: the records of a rank's objects
+	"caps":                  {"internal/chain"},
+	"crush":                 {},
+	"wire":                  {"caps"},
+	"locker":                {"caps", "wire"},
+	"clustermap":            {"crush", "wire"},
+	"journal":               {"wire"},
+	"mds":                   {"mds/internal/confine", "locker", "caps", "journal", "clustermap", "wire", "mds/filelock", "mds/balancer", "internal/agenda", "internal/chain", "internal/wrong", "internal/watch"}, // wrong: seeded bugs, a value in the configuration of whoever has them
+	"mds/filelock":          {"wire", "internal/wrong"},
+	"mds/balancer":          {"wire"},
+	"osd":                   {"journal", "clustermap", "wire", "internal/watch"},
+	"mon":                   {"clustermap", "crush", "wire", "internal/auth/keyring"}, // crush: it builds the CRUSH tree that clustermap carries
+	"msgr":                  {"wire"},
+	"monc":                  {"clustermap", "msgr", "wire"}, // the line to the monitors that daemons and clients share
+	"objecter":              {"clustermap", "msgr", "wire", "monc", "internal/chain", "internal/watch"},
+	"client":                {"internal/mountstate", "internal/chain", "client/internal/pagebase", "caps", "clustermap", "objecter", "monc", "msgr", "wire", "internal/watch", "internal/wrong", "internal/boottime", "internal/perm"}, // monc: it dials the monitors itself
+	"fuse":                  {"internal/mountstate", "internal/perm", "client", "wire", "internal/wrong", "fuse/guard"},
+	"fuse/guard":            {},                         // another process: it begins before the packages of a mount do
+	"fsck":                  {"mds", "journal", "wire"}, // mds: the records of a rank's objects
 	"fsck/internal/extsort": {},
-	"fsck/walk":          {"fsck", "fsck/internal/extsort", "mds", "journal", "clustermap", "wire"},                                                                                                                                   // mds, clustermap: it lets a rank's core bring the journal into the objects
-	"mds/server":         {"internal/access", "mds", "mds/balancer", "objecter", "monc", "msgr", "wire", "clustermap", "journal", "internal/admin", "internal/watch", "internal/wrong", "internal/boottime"}, // journal: it does the core's I/O on the rank's journal objects
-	"osd/server":         {"internal/access", "osd", "osd/server/store", "internal/mapfile", "objecter", "monc", "msgr", "wire", "clustermap", "internal/admin", "internal/watch", "internal/boottime"},
-	"osd/server/store":   {"osd", "journal", "wire", "internal/blockdev", "internal/chain", "internal/crashdisk", "internal/watch"}, // osd: the Store interface it implements
-	"mon/server":         {"internal/access", "internal/netaddr", "mon", "internal/auth", "internal/auth/keyring", "msgr", "wire", "clustermap", "internal/admin"},
-	"internal/must":      {},
-	"internal/agenda":    {},
-	"internal/chain":     {},
-	"internal/watch":     {}, // histograms and slow operations: plain values that a core may fill
-	"internal/metrics":   {"internal/watch"},
-	"internal/scene":     {},
-	"internal/conf":      {"internal/atomicfile", "wire", "internal/wrong"}, // the UUID's text form; names of seeded bugs
-	"internal/wrong":     {},
-	"internal/admin":     {"msgr", "wire", "internal/printable"},
-	"internal/adminc":    {"internal/admin", "clustermap", "msgr", "wire"},
-	"internal/mapfile":   {"internal/atomicfile", "clustermap", "wire"},
-	"internal/logs":      {"internal/printable"},
-	"internal/printable": {},
-	"internal/blockdev":  {},
-	"internal/boottime":  {},
-	"internal/crashdisk": {},
-	"internal/perm":      {},
-	"internal/netaddr":   {"msgr"},
-	"internal/lean":      {},
-	"internal/archtest":  {},
-	"internal/doctest":   {},
-	"lockcert":           {}, // knows no file system, ours included
+	"fsck/walk":             {"fsck", "fsck/internal/extsort", "mds", "journal", "clustermap", "wire"},                                                                                                          // mds, clustermap: it lets a rank's core bring the journal into the objects
+	"mds/server":            {"internal/access", "mds", "mds/balancer", "objecter", "monc", "msgr", "wire", "clustermap", "journal", "internal/admin", "internal/watch", "internal/wrong", "internal/boottime"}, // journal: it does the core's I/O on the rank's journal objects
+	"osd/server":            {"internal/access", "osd", "osd/server/store", "internal/mapfile", "objecter", "monc", "msgr", "wire", "clustermap", "internal/admin", "internal/watch", "internal/boottime"},
+	"osd/server/store":      {"osd", "journal", "wire", "internal/blockdev", "internal/chain", "internal/crashdisk", "internal/watch"}, // osd: the Store interface it implements
+	"mon/server":            {"internal/access", "internal/netaddr", "mon", "internal/auth", "internal/auth/keyring", "msgr", "wire", "clustermap", "internal/admin"},
+	"internal/must":         {},
+	"internal/agenda":       {},
+	"internal/chain":        {},
+	"internal/watch":        {}, // histograms and slow operations: plain values that a core may fill
+	"internal/metrics":      {"internal/watch"},
+	"internal/scene":        {},
+	"internal/conf":         {"internal/atomicfile", "wire", "internal/wrong"}, // the UUID's text form; names of seeded bugs
+	"internal/wrong":        {},
+	"internal/admin":        {"msgr", "wire", "internal/printable"},
+	"internal/adminc":       {"internal/admin", "clustermap", "msgr", "wire"},
+	"internal/mapfile":      {"internal/atomicfile", "clustermap", "wire"},
+	"internal/logs":         {"internal/printable"},
+	"internal/printable":    {},
+	"internal/blockdev":     {},
+	"internal/boottime":     {},
+	"internal/crashdisk":    {},
+	"internal/perm":         {},
+	"internal/netaddr":      {"msgr"},
+	"internal/lean":         {},
+	"internal/archtest":     {},
+	"internal/doctest":      {},
+	"lockcert":              {}, // knows no file system, ours included
 
 	"internal/atomicfile": {},
 	"internal/supervise":  {},

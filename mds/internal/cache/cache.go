@@ -105,7 +105,7 @@ func (c *Cache) Add(rec record.Inode) *Inode {
 	if c.inodes[rec.Ino] = in; in.IsDir() {
 		c.dirs[rec.Ino] = in
 	}
-	if c.recovering.active {
+	if c.tracking {
 		c.recovery = append(c.recovery, in)
 	}
 	c.used += inodeCost

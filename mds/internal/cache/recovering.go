@@ -12,14 +12,14 @@ import (
 // recovering lets a recovery examine the inodes that may need it. It must not visit the clean files
 // of a standby's cache: merely touching a million of them takes a quarter of a second.
 type recovering struct {
-	active   bool
+	tracking bool
 	recovery []*Inode            // from the unexpired journal, or added since
 	writers  map[wire.Ino]uint64 // clean files with write ranges: their session, or 0 for several
 }
 
 // BeginRecovery follows the last replayed entry.
 func (c *Cache) BeginRecovery() {
-	c.recovering.active = true
+	c.tracking = true
 	for _, d := range c.dirty {
 		c.recovery = append(c.recovery, d.in)
 		for _, dn := range d.changed {
