@@ -230,7 +230,10 @@ func TestClientThatMissesAFailoverWritesBack(t *testing.T) {
 func TestClientWorksSoonAfterItsNetworkReturns(t *testing.T) {
 	duringOutage(t, func(o outage) {
 		o.cutOff()
-		o.evict()
+		var peer sync.WaitGroup
+		defer peer.Wait()
+		peer.Go(o.evict)
+		time.Sleep(11 * time.Second) // it is fenced, and the rank still waits for its caches
 		o.away.setCut(false)
 		began := time.Now()
 		f := o.mustOpen(o.away, "new")
