@@ -182,10 +182,13 @@ type dirState struct {
 	complete bool
 	parts    []part // that other ranks have
 	shared   bool   // others have names of it, by the last word on its cap
+
+	forgotten uint64 // counts the calls of forget
 }
 
 // forget ends what is known of a name.
 func (d *dirState) forget(n string) {
+	d.forgotten++
 	delete(d.names, n)
 	d.complete = false
 }

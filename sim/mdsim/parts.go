@@ -88,11 +88,21 @@ func (c *client) partGone(cl *call) {
 // list shows a directory, by the cache if that may. What several ranks have is asked for piece by piece: each is true at
 // a moment of its own.
 func (c *client) list(dir wire.Ino, then func(*record)) {
-	c.listFrom(dir, 0, c.nodes[dir].held(), map[string]wire.Ino{}, then)
+	c.listFrom(dir, 0, c.nodes[dir].listingAge(), map[string]wire.Ino{}, then)
 }
 
-// listFrom goes on after a cookie. All pieces under one gen of Fs are the whole directory.
-func (c *client) listFrom(dir wire.Ino, after, gen uint64, all map[string]wire.Ino, then func(*record)) {
+// listingAge changes when the pieces read so far may no longer add up to the directory.
+type listingAge struct{ gen, forgotten uint64 }
+
+func (in *node) listingAge() listingAge {
+	if gen := in.held(); gen != 0 {
+		return listingAge{gen, in.dir.forgotten}
+	}
+	return listingAge{}
+}
+
+// listFrom goes on after a cookie. All pieces of one age, under Fs, are the whole directory.
+func (c *client) listFrom(dir wire.Ino, after uint64, age listingAge, all map[string]wire.Ino, then func(*record)) {
 	rec := c.note(record{op: wire.OpReaddir, dir: dir, lo: after + 1, hi: wire.MaxCookie + 1})
 	if in := c.nodes[dir]; in != nil && in.dir != nil && after == 0 {
 		if _, ok := in.mayName(""); ok { // complete under Fs
@@ -113,10 +123,10 @@ func (c *client) listFrom(dir wire.Ino, after, gen uint64, all map[string]wire.I
 			all[n] = ino
 		}
 		if rec.ret != 0 && rec.errno == 0 && !rec.maybe && rec.hi <= wire.MaxCookie {
-			c.listFrom(dir, rec.hi-1, gen, all, then)
+			c.listFrom(dir, rec.hi-1, age, all, then)
 			return
 		}
-		if in := c.nodes[dir]; gen != 0 && in.held() == gen && rec.ret != 0 && rec.errno == 0 && !rec.maybe {
+		if in, gen := c.nodes[dir], age.gen; gen != 0 && in.listingAge() == age && rec.ret != 0 && rec.errno == 0 && !rec.maybe {
 			in.dir.complete = true
 			for n, ino := range all {
 				if e := in.dir.names[n]; e == nil || e.gen != gen { // else it may be a later change of ours
