@@ -2,6 +2,7 @@ package client
 
 import (
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
@@ -318,6 +319,14 @@ func (in *Inode) giveUp(bits caps.Bits) {
 	if r.implemented&(caps.FileExcl|caps.FileShared) == 0 {
 		in.fresh &^= wire.MaskFile
 	}
+}
+
+// soleWriter reports whether st says that nobody else may write the file. The rank then does not vouch
+// for its size and times, but only our own changes can be newer. We may need them all the same: a
+// message that crosses our giving up of caps brings those back without attributes.
+func soleWriter(st *wire.InodeStat) bool {
+	return st.Attr.Mode&syscall.S_IFMT == syscall.S_IFREG && st.Cap != nil &&
+		st.Cap.Pending&(caps.FileWr|caps.FileBuffer|caps.FileExcl) != 0 && st.Cap.Pending&(caps.FileShared|caps.FileExcl) != 0
 }
 
 // tellWanted sends an UPDATE if the rank's idea of wanted is not ours.

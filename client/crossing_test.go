@@ -35,3 +35,37 @@ func TestGrantThatCrossesAFlushKeepsTheSize(t *testing.T) {
 		}
 	})
 }
+
+// A message that crosses the client's giving up of its caps brings them back without the size, and the
+// rank does not show a writer its size either.
+func TestSoleWriterWithoutASizeCanStat(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newRanksWorld(t)
+		w.knows()
+		stat := func(seq uint32, valid wire.AttrMask) *wire.InodeStat {
+			st := shown(fileF)
+			st.Valid, st.HasXattrs, st.Attr = valid, true, wire.Attr{Mode: 0o100644, Nlink: 1, Size: 100}
+			st.Cap = &wire.Cap{ID: 3, Seq: seq, Pending: caps.Pin | caps.AllShared | caps.FileMask, MaxSize: 1 << 20}
+			return st
+		}
+		const hidden = wire.MaskAll &^ wire.MaskFile
+		c := w.c
+		c.mu.Lock()
+		in := c.applyStat(c.rank0, stat(1, wire.MaskAll))
+		c.ref(in)
+		c.endTurn(in)
+		c.applyStat(c.rank0, stat(2, hidden))
+		c.unlockFlush()
+
+		var attr Attr
+		done := w.run(func(k *Caller) (err error) { attr, err = c.Getattr(k, fileF); return err })
+		w.tell(0, &wire.Reply{Tid: w.next(0).Tid, Target: stat(3, hidden)})
+		synctest.Wait()
+		if attr.Size != 100 {
+			t.Fatalf("the first reply gave a size of %d", attr.Size)
+		}
+		if err := done(); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -30,6 +30,9 @@ func (c *Client) applyReply(cl *call) {
 		c.applyStat(cl.s, m.Dir2)
 	}
 	if m.Target != nil {
+		if r.Op == wire.OpGetattr && soleWriter(m.Target) {
+			m.Target.Valid |= r.Mask & wire.MaskFile
+		}
 		cl.in = c.applyStat(cl.s, m.Target)
 		c.ref(cl.in)
 		if cl.before(cl.in) {
