@@ -66,7 +66,7 @@ func (r recoveryHost) Restore(t *record.Tables) error {
 		r.stats.Restore(t.Owing)
 	}
 	for i := range t.Moves {
-		r.subtrees.Replay(r.cache, &t.Moves[i])
+		r.subtrees.Set(t.Moves[i])
 	}
 	for i := range t.Parts {
 		if err := r.txns.Replay(&t.Parts[i]); err != nil {

@@ -292,3 +292,25 @@ func TestRecoveryBudgetLimitsTheJournal(t *testing.T) {
 	}
 	c.wait(tid)
 }
+
+// The successor reads the last segment again, for its tables. Their rows of past exports must not drop
+// what has come back and changed since.
+func TestWarmSuccessorKeepsChangesInAReturnedSubtree(t *testing.T) {
+	rk := newRanks(t, 1, 2)
+	u, w := rk.user(), rk.w[0]
+	w.startStandby()
+	top := u.mkdir(root, "top")
+	sub := u.mkdir(top, "sub")
+	u.pin(sub, 1)
+	u.pin(top, 1)
+	u.pin(sub, -1)
+	u.pin(top, 0)
+	u.create(sub, "f")
+	rk.rest()
+	for !w.follow() {
+	}
+	w.crash()
+	if got := u.list(sub); len(got) != 1 {
+		t.Errorf("the directory has %q", got)
+	}
+}

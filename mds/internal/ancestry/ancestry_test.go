@@ -20,7 +20,7 @@ func TestWalkCrossesRanksAndRepeatsALostQuery(t *testing.T) {
 	upper, lower := ranktest.New(0), ranktest.New(1)
 	a, other := upper.Add(upper.Root, "a", record.ModeDir), upper.Add(upper.Root, "other", record.ModeDir)
 	b, sub := upper.Add(a, "b", record.ModeDir), lower.Add(lower.Root, "sub", record.ModeDir)
-	lower.Subtrees.Replay(lower.Cache, &record.Subtree{Ino: sub.Ino(), State: record.Imported, Parent: b.Ino()})
+	lower.Subtrees.Set(record.Subtree{Ino: sub.Ino(), State: record.Imported, Parent: b.Ino()})
 	w, client := walker(lower), lower.Client(1)
 	lower.Register(wire.OpLookup, request.Steps(
 		func(q *request.Request) errno.Code { return w.Within(q, sub, q.Other) },

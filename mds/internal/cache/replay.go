@@ -65,14 +65,12 @@ func (c *Cache) Replay(e *record.Entry, start, end journal.Pos) error {
 			}
 		}
 	}
-	return nil
-}
-
-// ForgetExported drops a subtree whose export was replayed, if its root is a stub.
-func (c *Cache) ForgetExported(root wire.Ino) {
-	if in := c.inodes[root]; in != nil && in.primary == nil {
-		c.forgetTree(in)
+	for _, row := range e.Moves { // an exported subtree leaves the cache unflushed
+		if in := c.inodes[row.Ino]; row.State == record.Exported && in != nil && in.primary == nil {
+			c.forgetTree(in)
+		}
 	}
+	return nil
 }
 
 // forgetTree drops an inode and all that a standby has kept below it.

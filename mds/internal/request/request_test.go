@@ -94,7 +94,7 @@ func TestUncachedInodeIsRedirectedOrStale(t *testing.T) {
 	if x.Flush(); missing() == nil || errno.Code(missing().Errno) != errno.ESTALE {
 		t.Errorf("unknown inode: %+v", missing())
 	}
-	x.Subtrees.Replay(x.Cache, &record.Subtree{Ino: m.Ino, State: record.Exported, Rank: 3})
+	x.Subtrees.Set(record.Subtree{Ino: m.Ino, State: record.Exported, Rank: 3})
 	x.Send(s, m)
 	if to, ok := x.Sent[len(x.Sent)-1].(*wire.Redirect); !ok || to.Rank != 3 {
 		t.Errorf("exported inode: %+v", x.Sent[len(x.Sent)-1])

@@ -74,11 +74,6 @@ func (f *Follower) apply(rec journal.Record) error {
 	if err != nil {
 		return fmt.Errorf("journal entry at %d: %w", rec.Pos, err)
 	}
-	for _, row := range e.Moves {
-		if row.State == record.Exported {
-			f.cache.ForgetExported(row.Ino)
-		}
-	}
 	f.applied = rec.End
 	return nil
 }

@@ -133,14 +133,6 @@ func (t *Table) Replace(u *record.Update, rec record.Subtree) {
 	}
 }
 
-// Replay sets a row from the journal. An exported directory leaves the cache unflushed.
-func (t *Table) Replay(c *cache.Cache, rec *record.Subtree) {
-	t.Set(*rec)
-	if rec.State == record.Exported {
-		c.ForgetExported(rec.Ino)
-	}
-}
-
 // Get returns the row of a directory, or nil.
 func (t *Table) Get(ino wire.Ino) *Row { return t.rows[ino] }
 
