@@ -306,7 +306,8 @@ func TestWarmSuccessorKeepsChangesInAReturnedSubtree(t *testing.T) {
 	u.pin(sub, -1)
 	u.pin(top, 0)
 	u.create(sub, "f")
-	rk.rest()
+	// Before its statistics are propagated, the journal has no record of sub itself.
+	w.until("the create is durable", func() bool { return len(u.c[0].unsafe) == 0 })
 	for !w.follow() {
 	}
 	w.crash()
