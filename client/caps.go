@@ -248,7 +248,7 @@ func (c *Client) makeUpdate(in *Inode, wantMax uint64) *wire.CapUpdate {
 	c.watchReader(in)
 	if size, ok := c.mayHandIn(in); ok {
 		in.dirtyFields(u, size)
-		in.dirty, in.dirtySet, in.ahead = false, 0, false
+		in.dirty, in.dirtySet, in.ahead = false, 0, in.ahead && size < in.attr.Size
 		if size < in.attr.Size {
 			in.dirty, in.dirtySet, in.dirtyAt = true, wire.SetSize, c.now()
 		}
@@ -258,7 +258,9 @@ func (c *Client) makeUpdate(in *Inode, wantMax uint64) *wire.CapUpdate {
 		s.kept = append(s.kept, &kept{tid: u.FlushTid, flush: u, in: in, turn: s.nextTurn()})
 	}
 	if in.paused() && in.dirty {
-		u.BufferedSize = in.attr.Size
+		if u.BufferedSize = in.attr.Size; in.buf != nil {
+			in.buf.shown = true
+		}
 	}
 	c.bugs.beforeFlush(in, u)
 	u.Oldest = s.oldest()

@@ -77,7 +77,7 @@ type Inode struct {
 	dirtySet       wire.SetMask
 	dirtyAt        int64
 	homeless       bool // what is dirty has no cap behind it: a rank would refuse the flush
-	ahead          bool // data went to the store since the rank was told a size
+	ahead          bool // the store may have data beyond the size that the rank was told
 	flushing       int
 	resent         bool   // … to a new incarnation of the rank, some of them
 	unplaced       bool   // … of which it is not known yet that it has the file

@@ -280,6 +280,10 @@ func (c *Client) dropBuffer(in *Inode) (n int64) {
 // the file open. It reports whether nothing is on its way either.
 func (c *Client) discardUnlinked(in *Inode) bool {
 	if in.buf != nil {
+		if in.buf.shown {
+			c.flushData(in)
+			return false
+		}
 		if in.buf.flying() {
 			return false // the rank cuts the objects when it hears that we let go: no write may come behind that
 		}
