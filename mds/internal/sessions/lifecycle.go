@@ -68,6 +68,7 @@ func (t *Table) sendOpened(s *Session, tid uint64) {
 
 // Activate serves the opens that arrived before the rank was active.
 func (t *Table) Activate() {
+	t.SendSafe()
 	t.retryOpens()
 	t.CheckAt(t.Env.Now)
 }

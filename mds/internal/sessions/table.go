@@ -186,8 +186,12 @@ func (t *Table) Commit(e *update.Entry, s *Session, tid wire.Tid, ino wire.Ino, 
 	return pos
 }
 
-// SendSafe tells clients which of their updates have become durable.
+// SendSafe tells clients which of their updates have become durable. It waits for the end of
+// client replay, which does not go by tid: a watermark could cover a request that has yet to run.
 func (t *Table) SendSafe() {
+	if t.Env.State == clustermap.RankClientReplay {
+		return
+	}
 	t.AdvanceSafe(t.Env.Now)
 	if t.Env.Timers.Stop(&t.safeTimer); t.Deadline() != 0 {
 		t.Env.TickBy(&t.safeTimer, t.Deadline())
