@@ -143,7 +143,7 @@ func newSearch(w *World) *search {
 	for _, r := range w.history {
 		if r.op == wire.OpCreate || r.op == wire.OpMkdir {
 			ino := w.born[r.mark]
-			if r.ret != 0 && r.errno == 0 && ino == 0 && w.marks[r.got] == 0 {
+			if r.ret != 0 && r.errno == 0 && ino == 0 && w.marks[r.got] == 0 && !r.existed {
 				ino = r.got // nobody has seen its mark
 			}
 			if ino != 0 || r.ret == 0 || r.maybe || r.errno == 0 && r.got == 0 { // the answer to a request that is sent again may show nothing

@@ -40,19 +40,20 @@ type record struct {
 	mode        uint32   // of a setattr
 	mark        uint32   // of what it makes
 
-	errno  errno
-	got    wire.Ino // what it leads to, or what was made
-	attr   wire.Attr
-	valid  wire.AttrMask
-	list   map[string]wire.Ino
-	lo, hi uint64              // cookies of the names that a listing speaks of
-	whole  map[string]wire.Ino // all that a listing in pieces has shown
-	sum    int                 // of names below a directory: files, or with dirs directories
-	dirs   bool
-	cached bool // answered by the client alone
-	safe   bool
-	maybe  bool // its client is gone: it happened or not
-	void   bool // it says nothing any more
+	errno   errno
+	got     wire.Ino // what it leads to, or what was made
+	existed bool     // the create opened a file of another rank that was there
+	attr    wire.Attr
+	valid   wire.AttrMask
+	list    map[string]wire.Ino
+	lo, hi  uint64              // cookies of the names that a listing speaks of
+	whole   map[string]wire.Ino // all that a listing in pieces has shown
+	sum     int                 // of names below a directory: files, or with dirs directories
+	dirs    bool
+	cached  bool // answered by the client alone
+	safe    bool
+	maybe   bool // its client is gone: it happened or not
+	void    bool // it says nothing any more
 }
 
 func (r *record) changes() bool { return r.op.Mutates() && r.op != wire.OpSetxattr }
@@ -196,7 +197,7 @@ func (rec *record) take(m *wire.Reply) {
 		}
 	}
 	if m.Far != nil {
-		rec.got = m.Far.Ino
+		rec.got, rec.existed = m.Far.Ino, m.Existed
 	}
 	if rec.op == wire.OpGetvxattr {
 		rec.takeSum(m.Value)
