@@ -265,19 +265,33 @@ func (f *FragStats) accept(from wire.Rank, m *wire.DirLock) *replica {
 }
 
 func (f *FragStats) collect(r *replica, done func(wire.FragStat, journal.Pos)) {
-	again := func() { f.collect(r, done) }
 	if row := f.p.Subtrees.ImportingFrag(r.ino, false); row != nil {
-		row.Wait(again)
+		row.Wait(func() { f.collect(r, done) })
 		return
+	}
+	// What is cached stays so during a read, or a full cache would drop it to make room for the next.
+	var read []*cache.Inode
+	keep := func() {
+		for _, in := range read {
+			in.Pin()
+		}
+	}
+	again := func() {
+		f.collect(r, done)
+		for _, in := range read {
+			f.p.Cache.Unpin(in)
+		}
 	}
 	sum, after := wire.FragStat{Mtime: Never, Ctime: Never}, journal.Pos(0)
 	for _, ino := range f.p.Subtrees.ImportedFrags(r.ino) {
 		in := f.p.localDir(ino)
 		if in == nil {
+			keep()
 			f.p.Open(ino, func(*cache.Inode) { again() })
 			return
 		}
-		if !f.p.HasHeader(in, again) {
+		if read = append(read, in); !f.p.HasHeader(in, again) {
+			keep()
 			return
 		}
 		h := &in.Dir().Header
