@@ -257,16 +257,18 @@ func silentHolder(s *silentScene, sc silentCase, silence, wake func(string)) {
 }
 
 // nobodyAsks: what a silent holder has stays its own for as long as nobody asks for it, though others
-// work beside it, and it loses nothing. In the long form its session ends after 20 V (4.7, autoclose).
+// work beside it, and it loses nothing. In the long form its session ends after 20 V (4.7, autoclose),
+// and it reclaims the file.
 func nobodyAsks(s *silentScene, silence, wake func(string)) {
 	t, sc := s.t, silentCases["Fb"]
 	s.has(sc)
+	fenced := s.c.Must("blocklist", "ls", "--json", "--conf", s.c.Conf())
 	silence(s.holder)
 	woken := sync.OnceFunc(func() { wake(s.holder) })
 	defer woken()
 	quiet, want := silentBound()-silentAllowance+silentR, "old, and LATE" // longer than anybody would have waited
 	if long() {
-		quiet, want = 25*silentV, "old"
+		quiet = 25 * silentV
 	}
 	for began := time.Now(); time.Since(began) < quiet; time.Sleep(100 * time.Millisecond) {
 		must(t, os.WriteFile(filepath.Join(filepath.Dir(s.theirs), "../elsewhere/f"), []byte("x"), 0o644))
@@ -274,8 +276,11 @@ func nobodyAsks(s *silentScene, silence, wake func(string)) {
 	woken()
 	// A read of the other's asks the holder, who has its say first: it comes back with what it has.
 	err := s.f.Sync()
-	if lost := err != nil; lost != long() {
+	if err != nil {
 		t.Errorf("fsync after %v of silence: %v", quiet, err)
+	}
+	if evicted := s.c.Must("blocklist", "ls", "--json", "--conf", s.c.Conf()) != fenced; evicted != long() {
+		t.Errorf("evicted after %v of silence: %v", quiet, evicted)
 	}
 	got, err := os.ReadFile(s.theirs)
 	must(t, err)
