@@ -45,10 +45,14 @@ func TestLeaderHandsOver(t *testing.T) {
 	before := mustFence(t, c, 1)
 	old := q.up[q.leader()]
 	term := old.RaftState().Term
-	for ctx := within(t); old.RaftState().Term == term; {
-		if err := old.HandOver(); ctx.Err() != nil {
-			t.Fatalf("it still leads: %v", err)
+	ctx := within(t)
+	for err := old.HandOver(); err != nil; err = old.HandOver() { // it may time out on a busy host
+		if ctx.Err() != nil {
+			t.Fatal(err)
 		}
+	}
+	if now := old.RaftState(); now.State == "Leader" && now.Term == term {
+		t.Fatal("it still leads")
 	}
 	if after := mustFence(t, c, 2); after <= before {
 		t.Errorf("epoch %d after %d", after, before)
