@@ -154,7 +154,7 @@ func (z *Sizes) claimForWriter(in *cache.Inode) {
 	if g := in.Rec.Ranges; len(g) == 1 && !slices.ContainsFunc(in.Caps.All(), func(rec *caps.Record) bool {
 		return rec.Client != g[0].Session && (rec.Issued|rec.Wanted)&dataCaps != 0
 	}) {
-		z.Sessions.Claim(z.Sessions.LegacyOf(g[0].Session), in.Ino(), sessions.Data)
+		z.Sessions.Claim(z.Sessions.ReclaimStateOf(g[0].Session), in.Ino(), sessions.Data)
 	}
 }
 

@@ -51,7 +51,7 @@ func (c *Caps) Fence(s *sessions.Session) {
 			c.Sizes.probe(in)
 		}
 		if Delegate(in) == rec {
-			c.Sessions.Claim(c.Sessions.LegacyOf(s.ID()), in.Ino(), sessions.Entries)
+			c.Sessions.Claim(c.Sessions.ReclaimStateOf(s.ID()), in.Ino(), sessions.Entries)
 		}
 		rec.Seize(sessions.FencedCaps)
 		if rec.Wanted = 0; rec.Issued&^caps.Pin == 0 {

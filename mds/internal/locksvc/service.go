@@ -139,7 +139,7 @@ func (x *Service) DropAll(s *sessions.Session, closed journal.Pos) {
 		if table(in).Holds(s.ID()) {
 			granted, _ := table(in).DropClient(s.ID())
 			if table(in).Empty() {
-				x.Sessions.Claim(x.Sessions.LegacyOf(s.ID()), in.Ino(), sessions.Locks)
+				x.Sessions.Claim(x.Sessions.ReclaimStateOf(s.ID()), in.Ino(), sessions.Locks)
 			}
 			x.changed(in, granted, closed)
 		}

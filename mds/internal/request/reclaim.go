@@ -35,7 +35,7 @@ func (q *Request) checkClaims() bool {
 
 // ReclaimIno returns the number of a create that the evicted session had completed on its own.
 func (q *Request) ReclaimIno() (wire.Ino, errno.Code) {
-	l := q.Session.Legacy
+	l := q.Session.Reclaim
 	if l == nil || !l.Inos.Has(q.GivenIno) {
 		return 0, errno.ESTALE
 	}

@@ -96,7 +96,7 @@ func (t *Table) fence(s *Session, closed journal.Pos) {
 	}
 	t.remove(s)
 	t.fenced = append(t.fenced, s)
-	t.bequeath(s)
+	t.keepReclaimState(s)
 	t.Locks.DropAll(s, closed)
 	t.Caps.Fence(s)
 	if !s.mayCache() {

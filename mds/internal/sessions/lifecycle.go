@@ -60,8 +60,8 @@ func (t *Table) create(m OpenRequest) {
 func (t *Table) sendOpened(s *Session, tid uint64) {
 	m, stamp := t.Host.Greeting(s)
 	m.ValidityMs, m.KernelMs = uint32(t.Times.Validity/1e6), uint32(t.Times.Kernel()/1e6)
-	if m.Barrier = t.Store.Barrier(); s.Legacy != nil {
-		m.Inherited, m.Applied = true, s.Legacy.applied
+	if m.Barrier = t.Store.Barrier(); s.Reclaim != nil {
+		m.Inherited, m.Applied = true, s.Reclaim.applied
 	}
 	t.Send(s, stamp, tid, m)
 }
@@ -143,7 +143,7 @@ func (t *Table) Tick() {
 	t.SendSafe()
 	t.expire()
 	t.closeFenced()
-	t.expireLegacies()
+	t.expireReclaimStates()
 	t.endQuiet()
 }
 

@@ -49,11 +49,11 @@ type Session struct {
 	Policy   *confine.Policy // nil: its key is unrestricted
 
 	output.Outbox
-	Parked []Request // unordered
-	Caps   caps.List
-	Leases Leases
-	Inos   InoRange // for asynchronous creates
-	Legacy *Legacy  // of its client's evicted session; nil: none
+	Parked  []Request // unordered
+	Caps    caps.List
+	Leases  Leases
+	Inos    InoRange      // for asynchronous creates
+	Reclaim *ReclaimState // of its client's evicted session; nil: none
 
 	LastRenew, LastRequest int64
 	Released               int  // counts the caps that it has released

@@ -86,7 +86,7 @@ type Table struct {
 	byID             map[uint64]*Session
 	order, fenced    []*Session
 	earlyOpens       []OpenRequest
-	legacies         []*Legacy // oldest first
+	reclaimStates    []*ReclaimState // oldest first
 	claims           map[wire.Ino]claim
 	evictions        uint64
 	timer, safeTimer timer.Timer

@@ -8,19 +8,19 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// An evicted client returns with a new session. A Legacy lets that one finish the old one's work on
-// the inodes that no other client has used since (K3). None of it is journaled: without it the client
-// reports the work as lost.
+// An evicted client returns with a new session. A ReclaimState lets that one finish the old one's
+// work on the inodes that no other client has used since (K3). None of it is journaled: without it
+// the client reports the work as lost.
 
 const (
-	maxLegacies = 256
-	maxApplied  = 8192 // completed requests of one legacy
-	maxClaims   = 1 << 17
-	legacyNs    = 24 * 3600e9
+	maxReclaimStates = 256
+	maxApplied       = 8192 // completed requests of one ReclaimState
+	maxClaims        = 1 << 17
+	reclaimStateNs   = 24 * 3600e9
 )
 
-// Legacy is what a rank remembers of an evicted session.
-type Legacy struct {
+// ReclaimState is what a rank remembers of an evicted session.
+type ReclaimState struct {
 	Inos InoRange
 
 	instance wire.Instance
@@ -35,7 +35,7 @@ type InoRange struct{ Next, End wire.Ino }
 // Has reports whether ino is among them.
 func (r InoRange) Has(ino wire.Ino) bool { return ino >= r.Next && ino < r.End }
 
-// Rights are what a legacy's heir may take back on an inode.
+// Rights are what the client's new session may take back on an inode.
 type Rights uint8
 
 // The evicted session was the only one to have these.
@@ -47,36 +47,36 @@ const (
 
 // claim has no rights once another client has used its inode.
 type claim struct {
-	legacy *Legacy
+	state  *ReclaimState
 	rights Rights
 }
 
-func (t *Table) bequeath(s *Session) {
+func (t *Table) keepReclaimState(s *Session) {
 	if s.Done.Len() > maxApplied {
 		return
 	}
-	l := &Legacy{Inos: s.Inos, instance: s.Instance, until: t.Env.Now + legacyNs}
+	l := &ReclaimState{Inos: s.Inos, instance: s.Instance, until: t.Env.Now + reclaimStateNs}
 	for _, done := range s.Done.Records() {
 		l.applied = append(l.applied, wire.AppliedRequest{Tid: done.Tid, Ino: done.Ino})
 	}
-	if t.legacies = append(t.legacies, l); len(t.legacies) > maxLegacies {
-		t.legacies[0].until = 0
-		t.expireLegacies()
+	if t.reclaimStates = append(t.reclaimStates, l); len(t.reclaimStates) > maxReclaimStates {
+		t.reclaimStates[0].until = 0
+		t.expireReclaimStates()
 	}
 }
 
-func (t *Table) expireLegacies() {
-	expired := func(l *Legacy) bool { return l.until <= t.Env.Now }
-	if slices.ContainsFunc(t.legacies, expired) {
-		t.legacies = slices.DeleteFunc(t.legacies, expired)
-		maps.DeleteFunc(t.claims, func(_ wire.Ino, c claim) bool { return expired(c.legacy) })
+func (t *Table) expireReclaimStates() {
+	expired := func(l *ReclaimState) bool { return l.until <= t.Env.Now }
+	if slices.ContainsFunc(t.reclaimStates, expired) {
+		t.reclaimStates = slices.DeleteFunc(t.reclaimStates, expired)
+		maps.DeleteFunc(t.claims, func(_ wire.Ino, c claim) bool { return expired(c.state) })
 	}
 }
 
-// LegacyOf returns that of an evicted session, or nil.
-func (t *Table) LegacyOf(id uint64) *Legacy {
-	if i := slices.IndexFunc(t.legacies, func(l *Legacy) bool { return l.instance.Nonce == id }); i >= 0 {
-		return t.legacies[i]
+// ReclaimStateOf returns that of an evicted session, or nil.
+func (t *Table) ReclaimStateOf(id uint64) *ReclaimState {
+	if i := slices.IndexFunc(t.reclaimStates, func(l *ReclaimState) bool { return l.instance.Nonce == id }); i >= 0 {
+		return t.reclaimStates[i]
 	}
 	return nil
 }
@@ -96,11 +96,11 @@ func (t *Table) fencePrevious(m OpenRequest) bool {
 		t.Evict(old, "its client has opened a new session")
 		return false
 	}
-	l := t.LegacyOf(m.previous())
+	l := t.ReclaimStateOf(m.previous())
 	return l == nil || t.Env.Blocklisted(l.instance)
 }
 
-// inherit ends the wait for the caches of the last session (K2), and gives its legacy to s. An
+// inherit ends the wait for the caches of the last session (K2), and gives its state to s. An
 // operator's fence is meant to stop that session's writes for good.
 func (t *Table) inherit(s *Session, m OpenRequest) {
 	if old := t.Find(m.previous()); old != nil && old.state == Dead {
@@ -114,14 +114,14 @@ func (t *Table) inherit(s *Session, m OpenRequest) {
 			t.closeFenced()
 		}
 	}
-	if l := t.LegacyOf(m.previous()); l != nil && !l.taken && !t.fencedByOperator(l.instance) {
-		s.Legacy, l.taken, l.until = l, true, t.Env.Now+t.Times.Autoclose()
+	if l := t.ReclaimStateOf(m.previous()); l != nil && !l.taken && !t.fencedByOperator(l.instance) {
+		s.Reclaim, l.taken, l.until = l, true, t.Env.Now+t.Times.Autoclose()
 	}
 }
 
-// Claim adds to the rights of a legacy, which may be nil.
-func (t *Table) Claim(l *Legacy, ino wire.Ino, r Rights) {
-	if c := t.claims[ino]; c.legacy == l {
+// Claim adds to the rights of an evicted session, which may be nil.
+func (t *Table) Claim(l *ReclaimState, ino wire.Ino, r Rights) {
+	if c := t.claims[ino]; c.state == l {
 		r |= c.rights
 	}
 	if l != nil && len(t.claims) < maxClaims {
@@ -137,18 +137,18 @@ func (t *Table) Use(client uint64, in *cache.Inode) {
 	if len(t.claims) == 0 || in == nil {
 		return
 	}
-	var own *Legacy
+	var own *ReclaimState
 	if s := t.byID[client]; s != nil {
-		own = s.Legacy
+		own = s.Reclaim
 	}
-	if c := t.claims[in.Ino()]; c.legacy != nil && c.legacy != own {
-		t.claims[in.Ino()] = claim{legacy: c.legacy}
+	if c := t.claims[in.Ino()]; c.state != nil && c.state != own {
+		t.claims[in.Ino()] = claim{state: c.state}
 	}
 	if dir := in.Parent(); dir != nil {
-		if c := t.claims[dir.Ino()]; c.rights&Entries == 0 || c.legacy == own {
+		if c := t.claims[dir.Ino()]; c.rights&Entries == 0 || c.state == own {
 			return
 		} else if len(t.claims) < maxClaims {
-			t.claims[in.Ino()] = claim{legacy: c.legacy}
+			t.claims[in.Ino()] = claim{state: c.state}
 		} else {
 			delete(t.claims, dir.Ino())
 		}
@@ -158,7 +158,7 @@ func (t *Table) Use(client uint64, in *cache.Inode) {
 // MayReclaim reports whether s has inherited a right that still stands.
 func (t *Table) MayReclaim(s *Session, ino wire.Ino, r Rights) bool {
 	c := t.claims[ino]
-	return c.legacy == s.Legacy && c.rights&r != 0
+	return c.state == s.Reclaim && c.rights&r != 0
 }
 
 // UsedByOthers reports that of an entry of a directory whose Entries s may reclaim. in may be nil.
@@ -167,5 +167,5 @@ func (t *Table) UsedByOthers(s *Session, in *cache.Inode) bool {
 		return false
 	}
 	c, known := t.claims[in.Ino()]
-	return known && (c.legacy != s.Legacy || c.rights == 0)
+	return known && (c.state != s.Reclaim || c.rights == 0)
 }
