@@ -1,7 +1,7 @@
 // Command ranksim prints how throughput grows from 1 to 128 ranks in the simulator (sim/ranksim): real rank
 // cores whose steps are timed on this processor first, one virtual processor each. With -svg it draws it.
 //
-//	ranksim [-ranks 1,2,4,…] [-span 300ms] [-frame 40us] [-svg FILE]
+//	ranksim [-ranks 1,2,4,…] [-span 300ms] [-frame 15us] [-svg FILE]
 //	ranksim -only shared -ranks 1,16,32
 //	ranksim -balance -ranks 2,4,8
 //	ranksim -balance -only "after 15 s" -ranks 2,4,8
@@ -38,6 +38,9 @@ var loads = []load{
 	{"creates, an uneven tree and the balancer", ranksim.Load{Clients: 2, Window: 8, Warm: int64(12 * time.Second), Free: true, Skewed: true}},
 }
 
+// maxSkewedRanks bounds the memory of the skewed load, whose long warm-up creates millions of files.
+const maxSkewedRanks = 32
+
 // params are those of a column. The balancer looks ten times a second instead of every ten.
 func (l *load) params(p ranksim.Params) ranksim.Params {
 	if l.l.Skewed {
@@ -49,7 +52,7 @@ func (l *load) params(p ranksim.Params) ranksim.Params {
 func main() {
 	ranks := flag.String("ranks", "1,2,4,8,16,32,64,128", "how many ranks, the first is what the others are measured by")
 	span := flag.Duration("span", 300*time.Millisecond, "virtual time that is counted")
-	frame := flag.Duration("frame", 40*time.Microsecond, "what the daemon around the core spends on a message, in CPU")
+	frame := flag.Duration("frame", 15*time.Microsecond, "what the daemon around the core spends on a message, in CPU")
 	svg := flag.String("svg", "", "a plot")
 	only := flag.String("only", "", "only loads with this in their names")
 	onoff := flag.Bool("balance", false, "print what the balancer brings instead, for uniform and skewed loads (-ranks 2,4,8 will do)")
@@ -77,6 +80,9 @@ func main() {
 	for _, l := range loads {
 		one := 0.0
 		for _, n := range counts {
+			if l.l.Skewed && n > maxSkewedRanks {
+				continue
+			}
 			l.l.Span = span.Nanoseconds() * int64(max(1, 8/n)) // a few hundred operations would be too few
 			r, err := ranksim.Run(n, l.params(p), l.l)
 			check(err)
