@@ -97,3 +97,27 @@ func TestClientCannotBeReportedAsEnded(t *testing.T) {
 		t.Errorf("answered %+v", r)
 	}
 }
+
+func TestFencedStandbyLeavesTheMap(t *testing.T) {
+	g := withStandby(t)
+	g.command("blocklist", "add", inst(wire.KindMDS, 'b', 2).String())
+	if len(g.s.FS.Standbys) > 0 {
+		t.Errorf("standbys: %v", g.s.FS.Standbys)
+	}
+}
+
+// Release c03c92e could store such a map.
+func TestLeaderProposesNothingForAListedStandbyThatIsFenced(t *testing.T) {
+	g := withStandby(t)
+	fenced, err := g.s.Apply(&Block{Instance: inst(wire.KindMDS, 'b', 2)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	g.s, g.l, g.held = fenced, NewLeader(Defaults(), g.now, fenced, false), true
+	g.pass(10*second, 0, 1, 2)
+	for _, p := range g.wait {
+		if _, ok := p.Change.(*MDSStandby); ok {
+			t.Errorf("proposed %v, which would be refused", p.Change)
+		}
+	}
+}

@@ -159,6 +159,9 @@ func (l *Leader) Step(now int64, ev Event) Effects {
 }
 
 func (l *Leader) propose(c Change, r request) {
+	if b, ok := c.(*Block); ok {
+		l.removeStandby(b.Instance)
+	}
 	l.nextID++
 	l.waiting[l.nextID] = r
 	if r.key != "" {

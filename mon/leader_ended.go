@@ -24,6 +24,13 @@ func (l *Leader) daemonEnded(ev Message, i wire.Instance) {
 	}
 }
 
+// removeStandby precedes a fence, after which the FSMap's list of standbys could not lose i.
+func (l *Leader) removeStandby(i wire.Instance) {
+	if _, _, holds := l.state.FS.Holder(i); i.Kind == wire.KindMDS && !holds {
+		l.propose(&MDSStandby{Daemon: clustermap.DaemonInfo{Instance: i}, Gone: true}, request{})
+	}
+}
+
 // mayReturn reports whether a member that is down keeps its place for now, since copying takes
 // longer than a short absence.
 func (l *Leader) mayReturn(mb clustermap.Member) bool {

@@ -190,7 +190,7 @@ func (l *Leader) decideRanks() {
 		}
 	}
 	for i, info := range sortedStandbys(l.state.FS) {
-		if d := w.find(info.Instance); d == nil && l.now-l.since >= l.set.MDSLease {
+		if d := w.find(info.Instance); d == nil && l.now-l.since >= l.set.MDSLease && !l.state.OSD.IsBlocklisted(info.Instance) {
 			l.decideOnce(fmt.Sprintf("gone %d %s", i, info.Name), &MDSStandby{Daemon: info, Gone: true})
 		}
 	}
