@@ -89,7 +89,8 @@ kernel-test: test-binaries ## the mount tests with older FUSE protocols and on L
 kernel-test-short: test-binaries ## the part of it that CI runs
 	.ci/kernel-test short $(ON)
 
-FAULTS_RUN = CAPSTAN_FAULTS=1 CAPSTAN_BIN=$${CAPSTAN_BIN:-$(CURDIR)/bin/capstan} bin/faults.test -test.v -test.timeout 0 -test.parallel $(or $(JOBS),3) -test.run
+# A mount namespace that another program makes meanwhile would otherwise keep the test's disks mounted.
+FAULTS_RUN = CAPSTAN_FAULTS=1 CAPSTAN_BIN=$${CAPSTAN_BIN:-$(CURDIR)/bin/capstan} unshare --mount bin/faults.test -test.v -test.timeout 0 -test.parallel $(or $(JOBS),3) -test.run
 .PHONY: faults fault-times fault-load faults-binaries
 faults-binaries: build
 	$(GO) test -vet=off -c -o bin/faults.test ./integration/faults
