@@ -496,6 +496,13 @@ func (l *Lock) BeginReplica(s State) {
 	l.flags &^= askedAuth
 }
 
+// Set is BeginReplica with a trace event, whose from is empty.
+func (e *Engine) Set(l *Lock, s State) {
+	if l.BeginReplica(s); e.Trace != nil {
+		e.Trace(l, "", l.State())
+	}
+}
+
 // Receive applies a lock message from another rank (2.7). An error is a violation of the
 // protocol by the peer, or of ours.
 func (e *Engine) Receive(l *Lock, from wire.Rank, m Msg) error {

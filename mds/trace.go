@@ -13,6 +13,7 @@ type TraceBatch struct {
 	Events  []TraceEvent `json:"events"`
 	Dropped uint64       `json:"dropped"` // since the trace began
 	On      bool         `json:"on"`
+	Version int          `json:"version"` // of the events
 }
 
 // TraceOn begins a trace of one inode (and of dentries in it), or of all when name is empty. A
@@ -40,7 +41,7 @@ func (r *Rank) TraceOff() {
 // TraceRead takes up to max events out.
 func (r *Rank) TraceRead(max int) TraceBatch {
 	events, dropped := r.trace.Read(max)
-	b := TraceBatch{Events: []TraceEvent{}, Dropped: dropped, On: r.trace.On()}
+	b := TraceBatch{Events: []TraceEvent{}, Dropped: dropped, On: r.trace.On(), Version: trace.Version}
 	for _, ev := range events {
 		b.Events = append(b.Events, TraceEvent(ev))
 	}

@@ -69,7 +69,7 @@ func (d *Delegations) Imply(in *cache.Inode, s *sessions.Session, m *wire.Reques
 	if implied.Pending.Has(caps.FileExcl) {
 		excl, _ := locker.IFile.Table().State("excl")
 		in.SetLoner(s.ID())
-		in.Lock[cache.LockFile].BeginReplica(excl)
+		c.Engine.Set(&in.Lock[cache.LockFile], excl)
 	}
 	if in.IsDir() {
 		d.add(in)

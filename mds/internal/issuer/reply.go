@@ -59,6 +59,7 @@ func (c *Caps) issue(in *cache.Inode, s *sessions.Session, wanted, extra caps.Bi
 		gain = 0
 	}
 	rec.Show(gain)
+	c.Trace.Reply(s, rec)
 	in.Caps.Note(rec)
 	c.served(in, rec)
 	shown := c.wireCap(rec)

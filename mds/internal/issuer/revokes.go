@@ -233,7 +233,7 @@ func (r *Revokes) endOverdue(v *Revoke) bool {
 		r.caps.Leases.Drop(v.Lease)
 		return true
 	}
-	v.Cap.Seize(v.Cap.Owed() &^ writeCaps)
+	r.caps.seize(s, v.Cap, v.Cap.Owed()&^writeCaps)
 	r.caps.changed(r.Cache.Inode(wire.Ino(v.Cap.Ino)))
 	return !v.Cap.Revoking()
 }

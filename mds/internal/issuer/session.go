@@ -44,6 +44,12 @@ func (c *Caps) Resend(s *sessions.Session) {
 	}
 }
 
+// seize takes bits back without an answer.
+func (c *Caps) seize(s *sessions.Session, rec *caps.Record, bits caps.Bits) {
+	rec.Seize(bits)
+	c.Trace.Seize(s, rec)
+}
+
 // Fence takes back sessions.FencedCaps, and recovers the sizes of the files that s was writing.
 func (c *Caps) Fence(s *sessions.Session) {
 	for in, rec := range c.Of(s) {
@@ -53,7 +59,7 @@ func (c *Caps) Fence(s *sessions.Session) {
 		if Delegate(in) == rec {
 			c.Sessions.Claim(c.Sessions.ReclaimStateOf(s.ID()), in.Ino(), sessions.Entries)
 		}
-		rec.Seize(sessions.FencedCaps)
+		c.seize(s, rec, sessions.FencedCaps)
 		if rec.Wanted = 0; rec.Issued&^caps.Pin == 0 {
 			c.drop(in, s, rec)
 		} else {
@@ -69,7 +75,7 @@ func (c *Caps) Void(s *sessions.Session) {
 		c.Leases.Drop(s.Leases.First())
 	}
 	for in, rec := range c.Of(s) {
-		if rec.Seize(caps.All &^ caps.Pin); in.IsStray() {
+		if c.seize(s, rec, caps.All&^caps.Pin); in.IsStray() {
 			c.changed(in)
 		} else {
 			c.drop(in, s, rec)

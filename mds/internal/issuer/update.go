@@ -197,6 +197,7 @@ func (c *Caps) drop(in *cache.Inode, s *sessions.Session, rec *caps.Record) {
 
 // Forget removes a cap without evaluating the locks, as for an inode that leaves the cache.
 func (c *Caps) Forget(in *cache.Inode, s *sessions.Session, rec *caps.Record) {
+	c.Trace.Add(in.Ino(), s, trace.Event{Kind: "drop"})
 	delete(c.Revokes.blocked, rec)
 	s.Caps.Remove(rec)
 	c.Cache.RemoveCap(in, rec.Client)

@@ -93,7 +93,7 @@ func (r *Recovery) chooseLockState(in *cache.Inode) {
 			state, _ = locker.IFile.Table().State("excl")
 			in.Caps.SetLoner(writer, r.Env.Now)
 		}
-		in.Lock[cache.LockFile].BeginReplica(state)
+		r.Caps.Engine.Set(&in.Lock[cache.LockFile], state)
 	}
 	r.Caps.Refresh(in)
 }

@@ -40,7 +40,8 @@ func (p *protocol) newOriginal(ino wire.Ino) *original {
 	o := &original{object: object{p: p, ino: ino}}
 	o.lock().Init(p.typ, o)
 	if p.typ == locker.INest {
-		o.setState("lock") // deltas may be waiting
+		lock, _ := p.typ.Table().State("lock") // deltas may be waiting
+		o.lock().BeginReplica(lock)
 	}
 	return o
 }

@@ -118,11 +118,6 @@ func (o *object) Key() locker.Key {
 func (o *object) Locks() []locker.Lock { return o.locks[:] }
 func (o *object) lock() *locker.Lock   { return &o.locks[0] }
 
-func (o *object) setState(name string) {
-	s, _ := o.p.typ.Table().State(name)
-	o.lock().BeginReplica(s)
-}
-
 // sorted lists a map's values by inode number.
 func sorted[T any](m map[wire.Ino]T) (list []T) {
 	for _, ino := range slices.Sorted(maps.Keys(m)) {

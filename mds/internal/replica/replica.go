@@ -34,6 +34,11 @@ func (p *protocol) newReplica(ino wire.Ino) *replica {
 	return r
 }
 
+func (r *replica) setState(name string) {
+	s, _ := r.p.typ.Table().State(name)
+	r.p.Engine.Set(r.lock(), s)
+}
+
 // readable reports whether the value is current. r may be nil.
 func (r *replica) readable() bool {
 	return r != nil && r.id != 0 && r.daemon == r.p.Env.Holder(r.auth) && locker.Readable(r.lock(), 0)

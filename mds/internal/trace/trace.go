@@ -13,14 +13,19 @@ import (
 // MaxEvents limits the unread events. Later ones are dropped and counted.
 const MaxEvents = 65536
 
+// Version tells a checker which events it can rely on. Ranks of version 0 omit roles, and the kinds
+// set, reply, seize and drop.
+const Version = 1
+
 // Event is one line of `capstan trace`. Fields that do not apply to its kind are left out.
 type Event struct {
 	Seq   uint64 `json:"seq"`
 	Us    int64  `json:"us"`   // µs on the rank's clock; only differences mean anything
-	Kind  string `json:"kind"` // lock, park, grant, revoke, revoke-again, trunc, range, update, release, lease-revoke, evict
+	Kind  string `json:"kind"` // see docs/reference/diagnostics.md
 	Ino   string `json:"ino"`
 	Name  string `json:"name,omitempty"` // dentry locks, parked requests
 	Lock  string `json:"lock,omitempty"`
+	Role  string `json:"role,omitempty"` // of a lock that ranks share: auth or replica
 	From  string `json:"from,omitempty"`
 	To    string `json:"to,omitempty"`
 	For   string `json:"client,omitempty"`
@@ -77,10 +82,19 @@ func (t *Tracer) Add(ino wire.Ino, c Client, ev Event) {
 	}
 }
 
-// Lock records a lock transition.
+// Lock records a lock transition or, if from is empty, a state that was set.
 func (t *Tracer) Lock(l *locker.Lock, from, to string) {
 	k := l.Object().Key()
-	t.Add(k.Ino, nil, Event{Kind: "lock", Name: k.Name, Lock: l.Type().String(), From: from, To: to})
+	ev := Event{Kind: "lock", Name: k.Name, Lock: l.Type().String(), From: from, To: to}
+	if from == "" {
+		ev.Kind = "set"
+	}
+	if l.Object().Traits()&locker.Replica != 0 {
+		ev.Role = "replica"
+	} else if k.Shared {
+		ev.Role = "auth"
+	}
+	t.Add(k.Ino, nil, ev)
 }
 
 var capKinds = map[wire.CapOp]string{
@@ -97,6 +111,20 @@ func (t *Tracer) Cap(c Client, rec *caps.Record, op wire.CapOp, again bool) {
 		ev.Kind += "-again"
 	}
 	t.Add(wire.Ino(rec.Ino), c, ev)
+}
+
+// Reply records the cap that a reply carries.
+func (t *Tracer) Reply(c Client, rec *caps.Record) {
+	if t.On() {
+		t.Add(wire.Ino(rec.Ino), c, Event{Kind: "reply", Caps: rec.Pending.String(), Bits: rec.Seq})
+	}
+}
+
+// Seize records what is left of a cap after the rank took bits without an answer.
+func (t *Tracer) Seize(c Client, rec *caps.Record) {
+	if t.On() {
+		t.Add(wire.Ino(rec.Ino), c, Event{Kind: "seize", Caps: rec.Issued.String()})
+	}
 }
 
 // Update records a cap message from a client.
