@@ -17,6 +17,7 @@ import (
 func TestStormOverRanks(t *testing.T) {
 	c := harness.Up(t, harness.Among(3))
 	a, b := c.Mount(), c.Mount()
+	defer recordTrace(t, c).mustBeLegal()
 	seed := uint64(time.Now().UnixNano())
 	var all sync.WaitGroup
 	for name, run := range map[string]func(context.Context, storm.Config) (int, error){

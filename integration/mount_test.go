@@ -63,6 +63,7 @@ func TestGoFusePosixtest(t *testing.T) {
 func TestStormOfTwoMounts(t *testing.T) {
 	c := harness.Up(t)
 	a, b := c.Mount(), c.Mount()
+	defer recordTrace(t, c).mustBeLegal()
 	ctx := context.Background()
 	seed := uint64(time.Now().UnixNano())
 	cfg := func(sub string, d time.Duration) storm.Config {

@@ -80,7 +80,7 @@ func TestOperateOverTheNetwork(t *testing.T) {
 	says(t, c, []string{"primary"}, "pg", "query", "2.0", remote)
 	within(t, 40, "an event of rank 1 in the trace", func() bool {
 		blocked(t, "sh", "-c", `for i in 1 2 3 4; do sleep 0.1; chmod 60$i "$0"; done`, b+dir+"/f")
-		return strings.Contains(c.Must("trace", "--for", "500ms", "--ino", dir+"/f", remote), `"daemon":"mds.`)
+		return strings.Contains(c.Must("trace", "--for", "500ms", "--ino", dir+"/f", remote), `"kind":"lock"`)
 	})
 	saysEventually(t, c, []string{"mds.b", strings.Fields(c.Must("version"))[1], "mon.a", "osd.0", b}, "versions", remote)
 

@@ -58,6 +58,8 @@ func TestStormUnderRestarts(t *testing.T) {
 	if s := envInt("CAPSTAN_RESTART_SECONDS", 0); s > 0 {
 		d = time.Duration(s) * time.Second
 	}
+	trace := recordTrace(t, c)
+	defer trace.mustBeLegal()
 	defer wg.Wait()
 	defer stop()
 	end := time.Now().Add(d)
@@ -69,6 +71,7 @@ func TestStormUnderRestarts(t *testing.T) {
 	}
 	for i := 0; time.Now().Before(end) && !t.Failed(); i++ {
 		victim := []string{"", "osd.0", "", "osd.1", "mon.a", "", "osd.2"}[i%7]
+		endsTrace := victim == ""
 		if victim == "" {
 			victim = mds[0]
 			mds = append(mds[1:], victim)
@@ -78,5 +81,10 @@ func TestStormUnderRestarts(t *testing.T) {
 		time.Sleep(time.Duration(i%3) * 300 * time.Millisecond)
 		c.Start()
 		t.Logf("%s was killed and is up again", victim)
+		if endsTrace {
+			trace.stop()
+			trace = recordTrace(t, c)
+			defer trace.mustBeLegal()
+		}
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -14,58 +16,163 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/adminc"
 	"github.com/capstan-fs/capstan/internal/cluster/inspect"
+	"github.com/capstan-fs/capstan/internal/printable"
+	"github.com/capstan-fs/capstan/internal/tracecheck"
 )
 
-// traceEvery is how often a running trace is read out.
-const traceEvery = 100 * time.Millisecond
+const (
+	// traceEvery is how often a running trace is read out.
+	traceEvery = 100 * time.Millisecond
+	// traceBacklog is the size of a batch after which the next one is read at once.
+	traceBacklog = 4096
+)
+
+// Exit statuses of trace --check.
+const (
+	traceIllegal   exitError = 1
+	traceNoVerdict exitError = 2
+)
 
 func traceCmd() *cobra.Command {
 	var w where
-	var ino string
+	var ino, check string
 	var long time.Duration
-	cmd := &cobra.Command{Use: "trace [MDS]", Short: "Stream lock and cap events as JSON lines", Args: cobra.MaximumNArgs(1),
-		Long: `Prints one JSON object per lock or cap event. See docs/reference/diagnostics.md.
-` + pathHelp,
-		RunE: w.run(func(cmd *cobra.Command, names []string) error {
-			if len(names) == 0 {
-				found, missing, err := w.admin.Holders(cmd.Context(), w.num)
-				if err != nil {
-					return err
-				}
-				sayMissing(cmd, missing...)
-				for _, h := range found {
-					names = append(names, h.Daemon)
-				}
+	record := w.run(func(cmd *cobra.Command, names []string) error {
+		out := &traceOutput{w: cmd.OutOrStdout()}
+		if len(names) == 0 {
+			found, missing, err := w.admin.Holders(cmd.Context(), w.num)
+			if err != nil {
+				return err
 			}
-			return traceAll(cmd, w.admin, names, ino, long)
-		})}
+			sayMissing(cmd, missing...)
+			out.missing = errors.Join(missing...)
+			for _, h := range found {
+				names = append(names, h.Daemon)
+			}
+		}
+		return out.end(traceAll(cmd, w.admin, names, ino, long, out))
+	})
+	cmd := &cobra.Command{Use: "trace [MDS]", Short: "Stream lock and cap events as JSON lines, or check them", Args: cobra.MaximumNArgs(1),
+		Long: `Prints one JSON object per lock or cap event. See docs/reference/diagnostics.md.
+
+--check verifies a recorded trace against the lock tables and names the first illegal step. It
+needs no cluster. Exit status: 0 legal, 1 illegal, 2 incomplete or unreadable.
+` + pathHelp,
+		RunE: func(cmd *cobra.Command, names []string) error {
+			f := cmd.Flags()
+			switch {
+			case !f.Changed("check"):
+				return record(cmd, names)
+			case len(names) > 0 || slices.ContainsFunc([]string{"rank", "ino", "for"}, f.Changed):
+				sayMissing(cmd, errors.New("--check reads one whole file: it takes no MDS, --rank, --ino or --for"))
+				return traceNoVerdict
+			}
+			return checkTrace(cmd, check)
+		}}
 	cmd.Flags().StringVar(&w.dir, "dir", "", "`directory` above the daemons' data (default: that of --conf)")
 	cmd.Flags().StringVar(&w.conf, "conf", "", confHelp)
 	cmd.Flags().IntVar(&w.num, "rank", adminc.AllRanks, "trace only this metadata `rank`")
 	cmd.Flags().Lookup("rank").DefValue = "0" // not shown
 	cmd.Flags().StringVar(&ino, "ino", "", "trace only this `PATH|INO` and its entries")
 	cmd.Flags().DurationVar(&long, "for", 10*time.Second, "how long to trace; 0 runs until Ctrl-C")
+	cmd.Flags().StringVar(&check, "check", "", "verify the trace in this `file`; - is standard input")
 	return cmd
+}
+
+func checkTrace(cmd *cobra.Command, path string) error {
+	in := cmd.InOrStdin()
+	if path != "-" {
+		f, err := os.Open(path)
+		if err != nil {
+			sayMissing(cmd, err)
+			return traceNoVerdict
+		}
+		defer f.Close()
+		in = f
+	}
+	sum, err := tracecheck.Check(in)
+	if _, illegal := errors.AsType[*tracecheck.Illegal](err); illegal {
+		printable.Fprintf(cmd.OutOrStdout(), "%v\n", err)
+		return traceIllegal
+	}
+	if err != nil {
+		if sum.Events > 0 {
+			err = fmt.Errorf("%w (no illegal step in the %d events read)", err, sum.Events)
+		}
+		sayMissing(cmd, fmt.Errorf("%s: %w", path, err))
+		return traceNoVerdict
+	}
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "ok: %d events, with %d lock transitions and %d cap messages\n", sum.Events, sum.Moves, sum.Caps)
+	return err
 }
 
 type traceBatch struct {
 	Events  []json.RawMessage
 	Dropped uint64
 	On      bool
+	Version int
+}
+
+// traceOutput merges the traces of several daemons, between begin lines and one end line.
+type traceOutput struct {
+	w       io.Writer
+	missing error // ranks that no daemon holds
+
+	mu      sync.Mutex
+	begun   bool
+	events  int
+	dropped uint64
+}
+
+func (o *traceOutput) begin(daemon string, version int) error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.begun = true
+	return json.NewEncoder(o.w).Encode(tracecheck.Begin{Kind: "begin", Version: version, Daemon: daemon})
+}
+
+// add prints a batch, with so many events lost since the daemon's previous one.
+func (o *traceOutput) add(daemon string, events []json.RawMessage, dropped uint64) error {
+	name, err := json.Marshal(daemon)
+	if err != nil {
+		return err
+	}
+	var lines []byte
+	for _, e := range events {
+		lines = fmt.Appendf(lines, "%s,\"daemon\":%s}\n", bytes.TrimSuffix(e, []byte("}")), name)
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.events += len(events)
+	o.dropped += dropped
+	_, err = o.w.Write(lines)
+	return err
+}
+
+// end prints the end line of a trace that has begun. It returns the error that the trace ended with.
+func (o *traceOutput) end(err error) error {
+	if !o.begun {
+		return err
+	}
+	end := tracecheck.End{Kind: "end", Events: o.events, Dropped: o.dropped}
+	if why := errors.Join(o.missing, err); why != nil {
+		end.Error = why.Error()
+	}
+	return errors.Join(err, json.NewEncoder(o.w).Encode(end))
 }
 
 // traceAll traces the named daemons at once. With an inode, those that do not have it are left out.
-func traceAll(cmd *cobra.Command, c *adminc.Client, names []string, ino string, long time.Duration) (err error) {
+func traceAll(cmd *cobra.Command, c *adminc.Client, names []string, ino string, long time.Duration, out *traceOutput) (err error) {
 	if ino != "" {
 		if ino, err = inspect.InodeNumber(cmd.Context(), c, ino); err != nil {
 			return err
 		}
 	}
-	var output sync.Mutex
 	refused, failed := make([]error, len(names)), make([]error, len(names))
 	adminc.Each(names, func(i int, name string) {
-		if _, refused[i] = c.Call(cmd.Context(), name, "trace-on", ino); refused[i] == nil {
-			failed[i] = trace(cmd, c, name, long, &output)
+		var on json.RawMessage
+		if on, refused[i] = c.Call(cmd.Context(), name, "trace-on", ino); refused[i] == nil {
+			failed[i] = trace(cmd, c, name, on, long, out)
 		}
 	})
 	if ino == "" || !slices.Contains(refused, nil) {
@@ -74,26 +181,29 @@ func traceAll(cmd *cobra.Command, c *adminc.Client, names []string, ino string, 
 	return errors.Join(failed...)
 }
 
-// trace prints the events of a daemon whose trace is on, and switches it off.
-func trace(cmd *cobra.Command, c *adminc.Client, name string, long time.Duration, output *sync.Mutex) error {
-	ask := func(what string) (b traceBatch, err error) {
-		// Not the command's context: at Ctrl-C the trace must still be switched off.
-		v, err := c.Call(context.WithoutCancel(cmd.Context()), name, what)
-		if err == nil {
-			err = json.Unmarshal(v, &b)
-		}
-		return b, err
-	}
-	daemon, err := json.Marshal(name)
-	if err != nil {
+// trace prints the events of a daemon that has answered trace-on, and switches its trace off.
+func trace(cmd *cobra.Command, c *adminc.Client, name string, on json.RawMessage, long time.Duration, out *traceOutput) error {
+	var last traceBatch
+	if err := json.Unmarshal(on, &last); err != nil {
 		return err
 	}
-	print := func(b traceBatch) {
-		output.Lock()
-		defer output.Unlock()
-		for _, e := range b.Events {
-			fmt.Fprintf(cmd.OutOrStdout(), "%s,\"daemon\":%s}\n", bytes.TrimSuffix(e, []byte("}")), daemon)
+	if err := out.begin(name, last.Version); err != nil {
+		return err
+	}
+	read := func(what string) error {
+		// Not the command's context: at Ctrl-C the trace must still be switched off.
+		v, err := c.Call(context.WithoutCancel(cmd.Context()), name, what)
+		if err != nil {
+			return err
 		}
+		dropped := last.Dropped
+		if err := json.Unmarshal(v, &last); err != nil {
+			return err
+		}
+		if !last.On {
+			return errors.New("the trace was switched off by somebody else, or the rank moved")
+		}
+		return out.add(name, last.Events, max(last.Dropped, dropped)-dropped)
 	}
 	ctx := cmd.Context()
 	if long > 0 {
@@ -101,28 +211,20 @@ func trace(cmd *cobra.Command, c *adminc.Client, name string, long time.Duration
 		ctx, cancel = context.WithTimeout(ctx, long)
 		defer cancel()
 	}
-	t := time.NewTicker(traceEvery)
-	defer t.Stop()
-	for {
-		select {
-		case <-t.C:
-			b, err := ask("trace-read")
-			if err != nil {
-				return err
+	for ctx.Err() == nil {
+		if len(last.Events) < traceBacklog {
+			select {
+			case <-time.After(traceEvery):
+			case <-ctx.Done():
 			}
-			print(b)
-			if !b.On {
-				return errors.New("the trace was switched off by somebody else, or the rank moved")
-			}
-			continue
-		case <-ctx.Done():
 		}
-		break
+		if err := read("trace-read"); err != nil {
+			return err
+		}
 	}
-	b, err := ask("trace-off")
-	print(b)
-	if b.Dropped > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "%d events were dropped\n", b.Dropped)
+	err := read("trace-off")
+	if last.Dropped > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "%d events were dropped\n", last.Dropped)
 	}
 	return err
 }

@@ -81,6 +81,8 @@ var allowed = map[string][]string{
 
 	"internal/errtest": {},
 
+	"internal/tracecheck": {"caps", "locker"},
+
 	// The assembly behind cmd/capstan, from the top down. No package outside it imports it.
 	"internal/cluster/node": {
 		"internal/cluster/exits",
@@ -185,7 +187,7 @@ var anything = []string{"cmd/", "integration", "osd/server/store/storetest", "cl
 
 // cores are pure: no sockets, files, clocks or goroutines. wire may use time for
 // conversions; so may they, for time.Duration and constants (see noClock).
-var cores = []string{"mds", "mds/internal/confine", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "clustermap", "fsck", "internal/auth/keyring"}
+var cores = []string{"mds", "mds/internal/confine", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "clustermap", "fsck", "internal/auth/keyring", "internal/tracecheck"}
 
 var impure = []string{"net", "os", "os/exec", "syscall", "math/rand", "math/rand/v2", "crypto/rand", "io/ioutil",
 	"golang.org/x/sys/unix", "sync/atomic", "github.com/rs/zerolog", "log", "log/slog"}

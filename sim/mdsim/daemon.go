@@ -202,6 +202,9 @@ func (d *daemon) step(ev mds.Event) {
 	life := d.life
 	before := d.core.Freezes().Pieces
 	ev.Muted = !d.mayAnswer()
+	if w.opt.BeforeStep != nil {
+		w.opt.BeforeStep(d.core)
+	}
 	eff := d.core.Step(ev)
 	w.traceEffects(d.rank, eff)
 	if w.res.Steps%16 == 0 {

@@ -26,6 +26,9 @@ type Options struct {
 	Verbose func(format string, args ...any)
 	Result  *Result   // filled in when not nil
 	Trace   io.Writer // gets every effect of every rank when not nil
+
+	// BeforeStep, if set, gets a rank before each of its steps.
+	BeforeStep func(*mds.Rank)
 }
 
 const (
