@@ -27,7 +27,7 @@ func blocksCoverData(t *T) {
 func futureMtime(t *T) {
 	w := t.file("f", 2)
 	a, b := w[0], w[1]
-	tomorrow := time.Now().Add(24 * time.Hour).Unix()
+	tomorrow := t.latestTime() + 24*60*60
 	a.ok(pwrite(0, 0, "old"))
 	a.ok(Step{Op: "utimes", P: "f", Len: tomorrow})
 	b.says("old", pread(0, 0, 3))
@@ -56,11 +56,7 @@ func appendPosition(t *T) {
 func accessTime(t *T) {
 	const longAgo = 1_000_000_000
 	a, b := t.W(0), t.W(1)
-	var fs unix.Statfs_t
-	if err := unix.Statfs(t.dirs[a.w.mount], &fs); err != nil {
-		panic(broken{err})
-	}
-	if fs.Flags&unix.ST_NOATIME != 0 {
+	if a.order(order{Action: isNoatime, Path: t.dirs[a.w.mount]}).Yes {
 		t.skipf("the mount says noatime")
 	}
 	a.ok(create("f", "data"))
@@ -68,11 +64,12 @@ func accessTime(t *T) {
 	b.ok(stat("f"))
 	a.says("data", readAll("f"))
 	for end := time.Now().Add(t.patience); ; time.Sleep(t.grace) {
+		inTime := time.Now().Before(end)
 		e := b.ok(stat("f"))
 		if e.Stat.Atime > longAgo {
 			return
 		}
-		b.must(e, time.Now().Before(end), "accessed today")
+		b.must(e, inTime, "accessed today")
 		t.trace = t.trace[:len(t.trace)-1]
 	}
 }

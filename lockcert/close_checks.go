@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// raceOK is race for programs whose steps must all succeed.
+// raceOK is freeRace for programs whose steps must all succeed.
 func (t *T) raceOK(programs ...[]Step) []Event {
-	all := t.race(programs)
+	all := t.freeRace(programs)
 	if i := slices.IndexFunc(all, func(e Event) bool { return e.Errno != 0 }); i >= 0 {
 		t.blame(all, fmt.Sprintf("%s answered %s, must succeed", all[i].Step, errnoName(all[i].Errno)), i)
 	}

@@ -165,7 +165,7 @@ func appends(t *T) {
 				wrote[w]++
 			}
 		}
-		all := t.race(programs)
+		all := t.freeRace(programs)
 		total := 0
 		for i, e := range all {
 			total += len(e.Data)

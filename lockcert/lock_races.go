@@ -105,6 +105,9 @@ func (k kind) history(t *T) {
 	for _, x := range w {
 		pids[x.pid()] = x.id
 	}
+	if slices.ContainsFunc(w, func(x *W) bool { return !x.seesPID(w[0]) }) {
+		clear(pids) // two hosts may use the same
+	}
 	t.again(func(int) {
 		programs := make([][]Step, raceWorkers)
 		for i := range programs {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -230,9 +229,7 @@ func (k kind) killHolder(t *T) {
 func (t *T) soon(why string, w *W, s Step) {
 	p := &pending{w, w.w.send(request{Dir: t.dirs[w.w.mount], Steps: []Step{wait(s)}}, w.id)}
 	t.began = append(t.began, p.c)
-	select {
-	case <-p.c.done:
-	case <-time.After(t.patience):
+	if !t.await(t.patience, p.c) {
 		t.failf("%s: %s is not granted for %v, though %s", w, s, t.patience, why)
 	}
 	p.returns(0)
@@ -435,8 +432,11 @@ func posixGetlk(t *T) {
 	}
 	is := func(w *W, typ string, off, n int64, by *W, gotType string, gotOff, gotLen int64) {
 		e := get(w, typ, off, n)
-		want := fmt.Sprintf("%s [%d,+%d) of pid %d", gotType, gotOff, gotLen, by.pid())
-		w.must(e, e.Got.Type == gotType && e.Got.Off == gotOff && e.Got.Len == gotLen && e.Got.PID == by.pid(), "%s", want)
+		want, pidOK := fmt.Sprintf("%s [%d,+%d)", gotType, gotOff, gotLen), true
+		if w.seesPID(by) {
+			want, pidOK = fmt.Sprintf("%s of pid %d", want, by.pid()), e.Got.PID == by.pid()
+		}
+		w.must(e, e.Got.Type == gotType && e.Got.Off == gotOff && e.Got.Len == gotLen && pidOK, "%s", want)
 	}
 	none(b, "W", 0, 0)
 	a.ok(k.on(0, "W", 100, 50))
@@ -492,7 +492,7 @@ func ofdGetlkPid(t *T) {
 	a.ok(o.unlock())
 	a.ok(k.exclusive())
 	e = getlkExclusive(b, "ofd")
-	b.must(e, e.Got.PID == a.pid(), "of pid %d: the holder is a process", a.pid())
+	b.must(e, e.Got.PID == a.pid() || !b.seesPID(a), "of pid %d: the holder is a process", a.pid())
 }
 
 func posixDeadlock(t *T) {

@@ -19,6 +19,7 @@ import (
 
 // The workers are this test binary, started again.
 func TestMain(m *testing.M) {
+	playRemoteParts()
 	if len(os.Args) == 3 && os.Args[1] == Verb {
 		if err := Worker(os.Args[2]); err != nil {
 			fmt.Fprintln(os.Stderr, err)

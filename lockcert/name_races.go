@@ -41,7 +41,7 @@ func winners(op string) func(*T) {
 					programs[w] = append(programs[w], s)
 				}
 			}
-			all := t.race(programs)
+			all := t.freeRace(programs)
 			for i := range names {
 				var won, seen []int
 				for j, e := range all {

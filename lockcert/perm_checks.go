@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
 
 	"golang.org/x/sys/unix"
 )
@@ -40,7 +41,7 @@ func (p *player) playAsUser(s Step) Event {
 
 // needUsers opens the check's directory to all, or skips a check that cannot act as other users.
 func (t *T) needUsers() {
-	if os.Geteuid() != 0 {
+	if slices.ContainsFunc(t.hosts(), func(h *host) bool { return h.info.UID != 0 }) {
 		t.skipf("it needs root, to act as other users")
 	}
 	t.W(0).ok(chmod(".", 0o777))
@@ -59,7 +60,7 @@ func createAsUsers(t *T) {
 	t.again(func(round int) {
 		for i := range racesPerRound {
 			s := put(fmt.Sprintf("r%d-%d", round, i), "")
-			all := t.race([][]Step{{as(firstUser, s)}, {as(firstUser+1, s)}})
+			all := t.freeRace([][]Step{{as(firstUser, s)}, {as(firstUser+1, s)}})
 			if x, y := all[0].Errno, all[1].Errno; min(x, y) != 0 || max(x, y) != unix.EACCES {
 				t.blame(all, "one user must succeed and the other get EACCES", 0, 1)
 			}
@@ -71,7 +72,7 @@ func createOverSymlink(t *T) {
 	t.again(func(round int) {
 		for i := range racesPerRound {
 			name := fmt.Sprintf("r%d-%d", round, i)
-			all := t.race([][]Step{{put(name, name)}, {{Op: "symlink", P: name, Data: "target"}}})
+			all := t.freeRace([][]Step{{put(name, name)}, {{Op: "symlink", P: name, Data: "target"}}})
 			for j, e := range all {
 				if e.Errno != 0 && (e.Op != "symlink" || e.Errno != unix.EEXIST) {
 					t.blame(all, fmt.Sprintf("%s answered %s", e.Step, errnoName(e.Errno)), j)

@@ -1,58 +1,64 @@
 package lockcert
 
 import (
-	"encoding/gob"
-	"encoding/json"
-	"fmt"
-	"io"
-	"os"
-	"os/exec"
-	"strings"
+	"context"
 	"sync"
-	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // worker is the driver's end of one worker process.
 type worker struct {
+	host  *host
+	id    int // at its agent
 	mount int
-	cmd   *exec.Cmd
-	in    io.WriteCloser
-	enc   *gob.Encoder
+	pid   int
+
+	life context.Context // ends with the process or its host, and says why
+	end  context.CancelCauseFunc
 
 	mu    sync.Mutex
 	next  int
 	calls map[int]*call
-	gone  bool
 }
 
 // call is a request on its way.
 type call struct {
-	w      *worker
-	id     int // of the worker in this check
-	steps  []Step
-	sent   int64
-	began  chan struct{} // closed when the thread is known
-	tid    int
-	done   chan struct{} // closed at the end, also of the worker
-	mu     sync.Mutex
-	events []Event
+	w     *worker
+	id    int // of the worker in this check
+	dir   string
+	steps []Step
+	// paced says that each step is sent when the one before has been answered.
+	paced bool
+	sent  int64
+	began chan struct{} // closed when the thread is known
+	tid   int
+	done  chan struct{} // closed at the end
+
+	events []Event // under w.mu, as is asked
+	asked  int64   // when the latest request was sent
 }
 
 // snapshot is what has returned so far.
 func (c *call) snapshot() []Event {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.w.mu.Lock()
+	defer c.w.mu.Unlock()
 	return append([]Event(nil), c.events...)
+}
+
+func (c *call) ended() bool {
+	select {
+	case <-c.done:
+		return true
+	default:
+		return false
+	}
 }
 
 // pool keeps idle workers of each mount for the next check.
 type pool struct {
-	argv []string
-	su   setup
-	idle map[int][]*worker
+	hosts []*host // by mount
+	su    setup
+	idle  map[int][]*worker
 }
 
 func (p *pool) get(mount int) (*worker, error) {
@@ -62,142 +68,100 @@ func (p *pool) get(mount int) (*worker, error) {
 	}
 	su := p.su
 	su.Mount = mount
-	arg, err := json.Marshal(su)
-	if err != nil {
-		return nil, err
-	}
-	w := &worker{mount: mount, calls: map[int]*call{}}
-	w.cmd = exec.Command(p.argv[0], append(p.argv[1:], string(arg))...)
-	// Go's own preemption signal would restart a waiting lock call, which on some file
-	// systems then queues again at the tail.
-	w.cmd.Env = append(os.Environ(), "GODEBUG=asyncpreemptoff=1")
-	w.cmd.Stderr = os.Stderr
-	w.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // ^C ends the driver, and through it the workers
-	if w.in, err = w.cmd.StdinPipe(); err != nil {
-		return nil, err
-	}
-	out, err := w.cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	if err := w.cmd.Start(); err != nil {
-		return nil, fmt.Errorf("start a worker: %w", err)
-	}
-	w.enc = gob.NewEncoder(w.in)
-	go w.listen(out)
-	return w, nil
+	return p.hosts[mount].startWorker(su)
 }
 
 // put takes a worker back; one that is gone or still inside a call is ended.
 func (p *pool) put(w *worker) {
 	w.mu.Lock()
-	busy := w.gone || len(w.calls) > 0
+	busy := len(w.calls) > 0
 	w.mu.Unlock()
 	if !busy {
-		c := w.send(request{}, 0)
 		select {
-		case <-c.done:
+		case <-w.send(request{}, 0).done:
+			p.idle[w.mount] = append(p.idle[w.mount], w)
+			return
+		case <-w.life.Done():
 		case <-time.After(5 * time.Second):
-			busy = true
 		}
 	}
-	if busy {
-		w.kill()
-		return
-	}
-	p.idle[w.mount] = append(p.idle[w.mount], w)
+	_, _ = w.order(order{Action: killWorker}) // if that fails it has ended, or its agent will end it
 }
 
-func (p *pool) close() {
-	for _, l := range p.idle {
-		for _, w := range l {
-			w.exit()
-		}
-	}
-}
-
-func (w *worker) listen(out io.Reader) {
-	dec := gob.NewDecoder(out)
-	for {
-		var r reply
-		if dec.Decode(&r) != nil {
-			break
-		}
-		w.mu.Lock()
-		c := w.calls[r.ID]
-		if r.Done {
-			delete(w.calls, r.ID)
-		}
-		w.mu.Unlock()
-		if c == nil {
-			continue
-		}
-		if r.TID != 0 {
-			c.tid = r.TID
-			close(c.began)
-		}
-		if r.Event != nil {
-			r.Event.Worker, r.Event.Mount = c.id, w.mount
-			c.mu.Lock()
-			c.events = append(c.events, *r.Event)
-			c.mu.Unlock()
-		}
-		if r.Done {
-			close(c.done)
-		}
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.gone = true
-	for id, c := range w.calls {
-		delete(w.calls, id)
-		close(c.done)
-	}
+func (w *worker) order(o order) (answer, error) {
+	o.Worker = w.id
+	return w.host.ask(o)
 }
 
 // send hands a request to the worker; id is its number in the check.
-func (w *worker) send(rq request, id int) *call {
+func (w *worker) send(rq request, id int) *call { return w.start(rq, id, false) }
+
+func (w *worker) start(rq request, id int, paced bool) *call {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.next++
 	rq.ID = w.next
-	c := &call{w: w, id: id, steps: rq.Steps, sent: now(), began: make(chan struct{}), done: make(chan struct{})}
-	if w.gone || w.enc.Encode(rq) != nil {
-		close(c.done)
-		return c
-	}
+	c := &call{w: w, id: id, dir: rq.Dir, steps: rq.Steps, paced: paced, sent: now(), began: make(chan struct{}), done: make(chan struct{})}
 	w.calls[rq.ID] = c
+	if paced {
+		rq.Steps = rq.Steps[:1]
+	}
+	w.forward(c, rq)
 	return c
 }
 
-// kill ends the process at once, as kill -9 does, and waits until the kernel has let go of
-// its files. A process inside an uninterruptible call is given up after a while.
-func (w *worker) kill() {
-	w.cmd.Process.Signal(syscall.SIGKILL)
-	w.reap()
+func (w *worker) forward(c *call, rq request) {
+	c.asked = now()
+	o := order{Action: forward, Worker: w.id, Request: rq}
+	if w.host.remote() && rq.At != 0 { // it has another clock
+		o.Request.At, o.Delay = 0, time.Duration(rq.At-c.asked)-w.host.rtt/2
+	}
+	w.host.send(o)
 }
 
-// exit lets the process end by itself with whatever it has open.
-func (w *worker) exit() {
-	w.in.Close()
-	w.reap()
-}
-
-func (w *worker) reap() {
-	done := make(chan struct{})
-	go func() { w.cmd.Wait(); close(done) }()
-	select {
-	case <-done:
-	case <-time.After(10 * time.Second):
+func (w *worker) receive(r *reply) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	c := w.calls[r.ID]
+	if c == nil {
+		return
+	}
+	if r.TID != 0 && c.tid == 0 {
+		c.tid = r.TID
+		close(c.began)
+	}
+	if r.Event != nil {
+		c.record(*r.Event, r.Queued)
+	}
+	if r.Done && !(c.paced && w.pace(c, r.ID)) {
+		delete(w.calls, r.ID)
+		close(c.done)
 	}
 }
 
-// inLockCall reports whether the thread sits in a lock call, as far as /proc tells.
-func (c *call) inLockCall() bool {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/syscall", c.w.cmd.Process.Pid, c.tid))
-	if err != nil {
-		return true // not told; the grace that follows has to do
+// record adds an event. That of a remote worker gets the coordinator's times: the call was made after
+// its request left, and returned before its reply came. No delay or clock can make that untrue.
+func (c *call) record(e Event, queued int64) {
+	e.Worker, e.Mount = c.id, c.w.mount
+	if c.w.host.remote() && !e.Skip {
+		e.Call, e.Ret = c.asked, now()
+		if len(c.steps) > 1 && !c.paced { // an estimate, for the timeline only
+			e.Call = min(e.Call+queued, e.Ret-1)
+		}
 	}
-	nr, _, _ := strings.Cut(string(b), " ")
-	return nr == fmt.Sprint(unix.SYS_FCNTL) || nr == fmt.Sprint(unix.SYS_FLOCK)
+	c.events = append(c.events, e)
+}
+
+// pace sends the next step of a paced call, and reports whether there was one.
+func (w *worker) pace(c *call, id int) bool {
+	for len(c.events) < len(c.steps) {
+		s := c.steps[len(c.events)]
+		if s.If == 0 || c.events[s.If-1].ok() {
+			s.If = 0
+			w.forward(c, request{ID: id, Dir: c.dir, Steps: []Step{s}})
+			return true
+		}
+		c.events = append(c.events, Event{Step: s, Skip: true})
+	}
+	return false
 }

@@ -13,27 +13,25 @@ import (
 // decideTime bounds porcupine on one history. Rounds are small, so that it is rarely used up.
 const decideTime = 5 * time.Second
 
-// race gives each worker a program and returns everything that happened, by time of call.
-func (t *T) race(programs [][]Step) []Event {
-	at := now() + int64(2*time.Millisecond)
+// race gives each worker a program and returns everything that happened, by time of call. Between
+// hosts the coordinator sends each step by itself, because only its own clock can order them.
+func (t *T) race(programs [][]Step) []Event { return t.runPrograms(programs, t.remote()) }
+
+// freeRace is race for a verdict that does not depend on the order of different workers' calls.
+// The programs run at full speed on any host.
+func (t *T) freeRace(programs [][]Step) []Event { return t.runPrograms(programs, false) }
+
+func (t *T) runPrograms(programs [][]Step, paced bool) []Event {
+	for i := range programs {
+		t.W(i)
+	}
+	at := now() + int64(2*time.Millisecond+t.rtt())
 	calls := make([]*call, len(programs))
 	for i, prog := range programs {
 		w := t.W(i)
-		calls[i] = w.w.send(request{Dir: t.dirs[w.w.mount], At: at, Steps: prog}, i)
+		calls[i] = w.w.start(request{Dir: t.dirs[w.w.mount], At: at, Steps: prog}, i, paced)
 	}
-	limit := time.NewTimer(t.patience + 2*time.Second)
-	defer limit.Stop()
-	stuck := -1
-	for i, c := range calls {
-		select {
-		case <-c.done:
-		case <-limit.C:
-			stuck = i
-		}
-		if stuck >= 0 {
-			break
-		}
-	}
+	t.await(t.patience+2*time.Second, calls...)
 	var all []Event
 	hung := ""
 	for i, c := range calls {

@@ -46,6 +46,8 @@ type Report struct {
 	Seconds float64   `json:"seconds"`
 	Places  []string  `json:"placements"`
 	Results []Result  `json:"results"`
+	// Error says why the run stopped early. It has no verdict then.
+	Error string `json:"error,omitempty"`
 }
 
 // add files a result; a later lap's goes into the first one's.
@@ -76,6 +78,11 @@ func (r *Report) end() *Report {
 	return r
 }
 
+func (r *Report) abort(err error) (*Report, error) {
+	r.Error = err.Error()
+	return r.end(), err
+}
+
 // Failures are the results that count against the file system.
 func (r *Report) Failures() (f []Result) {
 	for _, x := range r.Results {
@@ -87,7 +94,25 @@ func (r *Report) Failures() (f []Result) {
 }
 
 // Conformant reports whether every promise that counts was kept.
-func (r *Report) Conformant() bool { return len(r.Failures()) == 0 }
+func (r *Report) Conformant() bool { return r.Error == "" && len(r.Failures()) == 0 }
+
+func (r *Report) verdict() string {
+	switch failed := len(r.Failures()); {
+	case r.Error != "":
+		return "COULD NOT RUN"
+	case failed > 0:
+		return fmt.Sprintf("NOT CONFORMANT: %d failed", failed)
+	}
+	return "CONFORMANT"
+}
+
+func (r *Report) totals() string {
+	calls := 0
+	for _, x := range r.Results {
+		calls += x.Calls
+	}
+	return fmt.Sprintf("%d checks, %d calls, %.0f s, seed %d", len(r.Results), calls, r.Seconds, r.Seed)
+}
 
 func (x *Result) word() string {
 	switch {
@@ -143,28 +168,30 @@ func (r *Report) WriteMatrix(w io.Writer) error {
 			fmt.Fprintf(w, "\n%s was skipped: %s\n", x.Check, x.Detail)
 		}
 	}
-	calls := 0
-	for _, x := range r.Results {
-		calls += x.Calls
-	}
-	verdict := "CONFORMANT"
-	if f := r.Failures(); len(f) > 0 {
-		verdict = fmt.Sprintf("NOT CONFORMANT: %d failed", len(f))
-	}
-	_, err := fmt.Fprintf(w, "\n%s. %d checks, %d calls, %.0f s, seed %d.\n", verdict, len(r.Results), calls, r.Seconds, r.Seed)
+	_, err := fmt.Fprintf(w, "\n%s. %s.\n", r.verdict(), r.totals())
 	return err
 }
+
+var placeNames = map[string]string{Same: "on one mount", Across: "across mounts"}
 
 func (x *Result) write(w io.Writer) {
 	note := ""
 	if x.Apart {
 		note = " (reported apart: does not count)"
 	}
-	where := map[string]string{Same: "on one mount", Across: "across mounts"}[x.Place]
-	fmt.Fprintf(w, "%s, %s%s\n  promise: %s\n  found:   %s\n", x.Check, where, note, x.Promise, x.Detail)
+	fmt.Fprintf(w, "%s, %s%s\n  promise: %s\n  found:   %s\n", x.Check, placeNames[x.Place], note, x.Promise, x.Detail)
 	for _, l := range Timeline(x.Trace) {
 		fmt.Fprintln(w, "  "+l)
 	}
+}
+
+// timeSpan returns an interval that is not empty and holds all events, of which there is at least one.
+func timeSpan(evs []Event) (from, to int64) {
+	from, to = evs[0].Call, evs[0].Call+1
+	for _, e := range evs {
+		from, to = min(from, e.Call), max(to, e.Ret, e.Call)
+	}
+	return from, to
 }
 
 // Timeline renders events: when each call began and returned, in ms since the first, as
@@ -174,10 +201,7 @@ func Timeline(evs []Event) []string {
 		return nil
 	}
 	const bar = 20
-	from, to := evs[0].Call, evs[0].Call+1
-	for _, e := range evs {
-		from, to = min(from, e.Call), max(to, e.Ret, e.Call)
-	}
+	from, to := timeSpan(evs)
 	at := func(ns int64) int { return int((ns - from) * (bar - 1) / (to - from)) }
 	ms := func(ns int64) string { return fmt.Sprintf("%.3f", float64(ns-from)/1e6) }
 	lines := []string{fmt.Sprintf("%10s %10s  %-*s  who  call → answer", "ms", "ms", bar, "time")}

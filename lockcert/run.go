@@ -1,6 +1,7 @@
 package lockcert
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -10,7 +11,6 @@ import (
 	mrand "math/rand/v2"
 	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -18,7 +18,7 @@ import (
 
 // Config says what to check.
 type Config struct {
-	Dirs []string // the mount points, or directories: one file system, seen under each
+	Dirs []string // the mount points, or directories, each DIR or HOST:/DIR: one file system, seen under each
 	Seed uint64   // 0: drawn
 	// Slice is how long a race runs in each placement (default 700 ms). With Minutes all
 	// races are made again, with new seeds, until so much time has passed.
@@ -33,6 +33,13 @@ type Config struct {
 	// take over; it returns when that has begun. Without it the checks that need it are left out.
 	Disturb string
 	Worker  []string // the command that calls Worker with one more argument; default: this program with Verb
+	// Launch is a shell command that runs its arguments on another host (default DefaultLaunch).
+	// {host} stands for the host, which is appended otherwise.
+	Launch string
+	// RemoteBinary is the program on other hosts that calls Worker (default DefaultRemoteBinary).
+	RemoteBinary string
+	// HostTimeout is how long a host or worker may be silent before the run is given up (default 1 min).
+	HostTimeout time.Duration
 	// Enough, asked after every check made, ends the run when it says so; nil: never.
 	Enough   func(*Report) bool
 	Progress io.Writer // one line per check as it ends; may be nil
@@ -95,18 +102,21 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 		impatient = 3
 	}
 	cfg.fill()
-	bases, err := prepare(cfg.Dirs, cfg.Seed, cfg.Patience)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrSetup, err)
+	var s site
+	defer func() {
+		if err := s.close(); err != nil && cfg.Progress != nil && ctx.Err() == nil {
+			fmt.Fprintln(cfg.Progress, err)
+		}
+	}()
+	if err := s.open(ctx, &cfg); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrSetup, cmp.Or(ctx.Err(), err))
 	}
-	defer os.RemoveAll(bases[0])
 	state, err := os.MkdirTemp("", "lockcert-state")
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrSetup, err)
 	}
 	defer os.RemoveAll(state)
-	p := &pool{argv: cfg.Worker, su: setup{Wrong: cfg.wrong, State: state}, idle: map[int][]*worker{}}
-	defer p.close()
+	p := &pool{hosts: s.hosts, su: setup{Wrong: cfg.wrong, State: state}, idle: map[int][]*worker{}}
 
 	places := []string{Same}
 	if len(cfg.Dirs) > 1 {
@@ -122,15 +132,15 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 			}
 			for _, place := range places {
 				if ctx.Err() != nil {
-					return rep.end(), fmt.Errorf("%w: %w", ErrSetup, ctx.Err())
+					return rep.abort(fmt.Errorf("%w: %w", ErrSetup, ctx.Err()))
 				}
 				if rep.failed(c.Name, place) {
 					continue // its first counter-example is what counts
 				}
 				made++
-				r, err := one(&cfg, p, c, place, bases, lap, i)
+				r, err := one(&cfg, p, c, place, s.bases, lap, i)
 				if err != nil {
-					return rep.end(), fmt.Errorf("%w: %s: %w", ErrSetup, c.Name, err)
+					return rep.abort(fmt.Errorf("%w: %s: %w", ErrSetup, c.Name, cmp.Or(ctx.Err(), err)))
 				}
 				rep.add(r)
 				// A file system that loses calls would make the run last minutes longer, to say the same.
@@ -170,54 +180,13 @@ func (cfg *Config) fill() {
 		cfg.Grace = 40 * time.Millisecond
 	}
 	if len(cfg.Worker) == 0 {
-		cfg.Worker = []string{"/proc/self/exe", Verb}
+		cfg.Worker = selfAsWorker()
 	}
-}
-
-// prepare makes a directory of this run's own through the first mount and makes sure that the
-// others show the same one.
-func prepare(dirs []string, seed uint64, patience time.Duration) ([]string, error) {
-	if len(dirs) == 0 {
-		return nil, errors.New("no directory given")
+	cfg.Launch = cmp.Or(strings.TrimSpace(cfg.Launch), DefaultLaunch)
+	cfg.RemoteBinary = cmp.Or(cfg.RemoteBinary, DefaultRemoteBinary)
+	if cfg.HostTimeout <= 0 {
+		cfg.HostTimeout = defaultHostTimeout
 	}
-	for i := range dirs {
-		abs, err := filepath.Abs(dirs[i])
-		if err != nil {
-			return nil, err
-		}
-		if _, err := os.Stat(abs); err != nil {
-			return nil, err
-		}
-		dirs[i] = abs
-	}
-	sub := fmt.Sprintf("lockcert-%d-%d", os.Getpid(), seed)
-	bases := inDirs(dirs, sub)
-	if err := os.Mkdir(bases[0], 0o755); err != nil {
-		return nil, err
-	}
-	token := fmt.Sprint(seed, now())
-	err := os.WriteFile(filepath.Join(bases[0], "token"), []byte(token), 0o644)
-	for _, b := range bases {
-		if err != nil {
-			break
-		}
-		// A file system with weak coherence may need a moment to show a name.
-		for end := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
-			var got []byte
-			if got, err = os.ReadFile(filepath.Join(b, "token")); err == nil && string(got) == token {
-				break
-			}
-			if time.Now().After(end) {
-				err = fmt.Errorf("%s does not show what was made in %s: not one file system?", filepath.Dir(b), dirs[0])
-				break
-			}
-		}
-	}
-	if err != nil {
-		os.RemoveAll(bases[0])
-		return nil, err
-	}
-	return bases, nil
 }
 
 // one makes one check in one placement.
@@ -232,7 +201,7 @@ func one(cfg *Config, p *pool, c Check, place string, bases []string, lap, index
 			t.mounts = append(t.mounts, i)
 		}
 	}
-	if err := os.Mkdir(t.dirs[0], 0o755); err != nil {
+	if _, err := p.hosts[0].ask(order{Action: makeDir, Path: t.dirs[0]}); err != nil {
 		return r, err
 	}
 	began := time.Now()
@@ -250,10 +219,15 @@ func one(cfg *Config, p *pool, c Check, place string, bases []string, lap, index
 		default:
 			panic(v)
 		}
+		if err == nil {
+			err = t.ping() // a lost worker has lost its locks, which would look like the file system's fault
+		}
 		t.done()
 		r.Seconds = time.Since(began).Seconds()
 		r.Rounds, r.Calls, r.Undecided = t.rounds, t.ops, t.unsure
-		os.RemoveAll(t.dirs[0])
+		if err == nil {
+			_, _ = p.hosts[0].try(order{Action: removeDir, Path: t.dirs[0]}) // what stays goes with the run's directory
+		}
 	}()
 	c.run(t)
 	return r, nil

@@ -82,23 +82,25 @@ func (t *T) W(i int) *W {
 		return w
 	}
 	p, err := t.pool.get(t.mounts[i%len(t.mounts)])
-	if err != nil {
-		panic(broken{err})
-	}
+	orBroken(err)
 	w := &W{t, i, p}
 	t.workers[i] = w
 	return w
 }
 
-func (w *W) pid() int { return w.w.cmd.Process.Pid }
+func (w *W) pid() int { return w.w.pid }
+
+// order has the worker's agent act on it.
+func (w *W) order(o order) answer {
+	ans, err := w.w.order(o)
+	orBroken(err)
+	return ans
+}
 
 // do makes one step and returns what came back, whatever it is.
 func (w *W) do(s Step) *Event {
 	c := w.w.send(request{Dir: w.t.dirs[w.w.mount], Steps: []Step{s}}, w.id)
-	select {
-	case <-c.done:
-	case <-time.After(w.t.patience):
-	}
+	w.t.await(w.t.patience, c)
 	return w.take(c)
 }
 
@@ -107,12 +109,6 @@ func (w *W) take(c *call) *Event {
 	t := w.t
 	if len(evs) == 0 {
 		t.trace = append(t.trace, Event{Step: c.steps[0], Worker: c.id, Mount: w.w.mount, Call: c.sent})
-		select {
-		case <-c.done:
-			t.trace[len(t.trace)-1].mark = "its process ended"
-			t.failf("%s died of %q", w, c.steps[0])
-		default:
-		}
 		t.failf("%s: %q has not returned after %v", w, c.steps[0], t.patience)
 	}
 	t.ops++
@@ -184,13 +180,8 @@ func (w *W) waits(s Step) *pending {
 	c := w.w.send(request{Dir: t.dirs[w.w.mount], Steps: []Step{s}}, w.id)
 	t.began = append(t.began, c)
 	p := &pending{w, c}
-	select {
-	case <-c.began:
-	case <-c.done:
-	case <-time.After(t.patience):
-		w.take(c)
-	}
-	for end := time.Now().Add(t.grace); !c.inLockCall() && time.Now().Before(end); {
+	orBroken(c.expect(c.began))
+	for end := time.Now().Add(t.grace); !w.order(order{Action: isInLockCall, TID: c.tid}).Yes && time.Now().Before(end); {
 		time.Sleep(500 * time.Microsecond)
 	}
 	p.stillWaits()
@@ -199,12 +190,13 @@ func (w *W) waits(s Step) *pending {
 
 // stillWaits gives the call some time, after which it must not have returned.
 func (p *pending) stillWaits() {
-	select {
-	case <-p.c.done:
+	if !waitFor(p.w.t.grace, p.c) {
+		p.w.t.mustPing() // its reply may be on the way
+	}
+	if p.c.ended() {
 		e := p.forget()
 		e.mark = "must wait"
 		p.w.t.failf("%s: %s: %s, must wait", p.w, e.Step, e.result())
-	case <-time.After(p.w.t.grace):
 	}
 }
 
@@ -229,9 +221,7 @@ func (p *pending) granted(cause *Event) *Event {
 }
 
 func (p *pending) returns(want syscall.Errno) *Event {
-	select {
-	case <-p.c.done:
-	case <-time.After(p.w.t.patience):
+	if !p.w.t.await(p.w.t.patience, p.c) {
 		p.w.t.failf("%s: %s has not returned after %v, must be %s by now", p.w, p.c.steps[0], p.w.t.patience, errnoName(want))
 	}
 	e := p.forget()
@@ -245,24 +235,20 @@ func (p *pending) returns(want syscall.Errno) *Event {
 // signal interrupts the waiting thread.
 func (p *pending) signal(s syscall.Signal) {
 	p.w.t.note(p.w, "signal "+unix.SignalName(s))
-	unix.Tgkill(p.w.pid(), p.c.tid, s)
+	p.w.order(order{Action: signalThread, TID: p.c.tid, Signal: s})
 }
 
 // interrupted signals until the call has returned EINTR. Once may be too little: if an earlier
 // signal with SA_RESTART has not been taken yet, one return of the call answers both, and the
 // kernel restarts it by the first.
 func (p *pending) interrupted() *Event {
-	for end := time.Now().Add(p.w.t.patience); ; {
-		p.signal(unix.SIGUSR2)
-		select {
-		case <-p.c.done:
-		case <-time.After(p.w.t.patience / 10):
-			if time.Now().Before(end) {
-				continue
-			}
+	const tries = 10
+	for range tries {
+		if p.signal(unix.SIGUSR2); p.w.t.await(p.w.t.patience/tries, p.c) {
+			break
 		}
-		return p.returns(syscall.EINTR)
 	}
+	return p.returns(syscall.EINTR)
 }
 
 // note puts something the driver did into the trace.
@@ -273,20 +259,15 @@ func (t *T) note(w *W, what string) *Event {
 }
 
 // kill ends the worker as kill -9 does. What it waited for is forgotten.
-func (w *W) kill() *Event {
-	e := *w.t.note(w, "killed")
-	w.w.kill()
-	return w.ended(e)
-}
+func (w *W) kill() *Event { return w.end("killed", killWorker) }
 
 // exit lets it end with its files open.
-func (w *W) exit() *Event {
-	e := *w.t.note(w, "exits")
-	w.w.exit()
-	return w.ended(e)
-}
+func (w *W) exit() *Event { return w.end("exits", endWorker) }
 
-func (w *W) ended(e Event) *Event {
+func (w *W) end(note string, how action) *Event {
+	e := *w.t.note(w, note)
+	w.t.mustPing() // or it was lost before the time of the note
+	w.order(order{Action: how})
 	w.t.began = slices.DeleteFunc(w.t.began, func(c *call) bool { return c.w == w.w })
 	delete(w.t.workers, w.id)
 	return &e
@@ -340,14 +321,12 @@ func inDirs(dirs []string, sub string) []string {
 
 // oneOf waits until one of the calls has returned and says which.
 func (t *T) oneOf(ps []*pending) int {
+	returned := func(p *pending) bool { return waitFor(0, p.c) }
 	for end := time.Now().Add(t.patience); time.Now().Before(end); time.Sleep(100 * time.Microsecond) {
-		for i, p := range ps {
-			select {
-			case <-p.c.done:
-				return i
-			default:
-			}
+		if i := slices.IndexFunc(ps, returned); i >= 0 {
+			return i
 		}
 	}
-	return 0
+	t.mustPing()
+	return max(slices.IndexFunc(ps, returned), 0)
 }

@@ -248,8 +248,8 @@ func (p *player) playIn(dir string, s Step) Event {
 	case "reap":
 		err = p.kids[s.To].end()
 		delete(p.kids, s.To)
-	default:
-		err = syscall.ENOSYS
+	default: // an errno would count against the file system
+		panic("lockcert: this worker does not know the step " + s.Op)
 	}
 	if e.Ret == 0 {
 		e.Ret = now()

@@ -34,6 +34,9 @@ type request struct {
 	Dir   string
 	At    int64 // do not start before
 	Steps []Step
+	Ping  bool // only reply, whatever the other calls do
+
+	received int64
 }
 
 // reply: the thread that will make the calls, then each event as it happens, then Done.
@@ -41,12 +44,18 @@ type reply struct {
 	ID    int
 	TID   int
 	Event *Event
-	Done  bool
+	// Queued is the time between the request's arrival and the event's call.
+	Queued int64
+	Done   bool
 }
 
 // Worker is the life of one worker process: requests on standard input, replies on standard
-// output, until the input ends. arg is what followed Verb.
+// output, until the input ends. arg is what followed Verb. It also serves as the agent that starts
+// the workers on another host.
 func Worker(arg string) error {
+	if arg == agentArg {
+		return serveAgent(protocolVersion)
+	}
 	var su setup
 	if err := json.Unmarshal([]byte(arg), &su); err != nil {
 		return err
@@ -73,12 +82,22 @@ func Worker(arg string) error {
 		defer mu.Unlock()
 		enc.Encode(r) // a driver that went away ends our input as well
 	}
-	dec := gob.NewDecoder(os.Stdin)
-	for {
-		var rq request
-		if err := dec.Decode(&rq); err != nil {
-			os.Exit(0) // also when a thread is still inside a call
+	requests := make(chan request, maxQueued)
+	go func() {
+		for dec := gob.NewDecoder(os.Stdin); ; {
+			var rq request
+			if err := dec.Decode(&rq); err != nil {
+				os.Exit(0) // also when a thread is still inside a call
+			}
+			if rq.received = now(); rq.Ping {
+				say(reply{ID: rq.ID, Done: true})
+			} else {
+				requests <- rq
+			}
 		}
+	}()
+	for {
+		rq := <-requests
 		if len(rq.Steps) == 0 {
 			p.reset()
 			say(reply{ID: rq.ID, Done: true})
@@ -102,7 +121,7 @@ func Worker(arg string) error {
 					e = p.play(s)
 					done[i] = e.Errno == 0
 				}
-				say(reply{ID: rq.ID, Event: &e, Done: i == len(rq.Steps)-1})
+				say(reply{ID: rq.ID, Event: &e, Queued: e.Call - rq.received, Done: i == len(rq.Steps)-1})
 			}
 		}()
 	}

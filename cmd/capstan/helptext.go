@@ -110,7 +110,7 @@ var exampleArgs = map[string]string{
 	"config":           "",
 	"version":          "",
 	"fsck":             "--repair",
-	"lockcert":         "/mnt/a /mnt/b",
+	"lockcert":         "--html report.html /mnt/a node2:/mnt/a",
 }
 
 // commonFlags lead the help of any verb that has them, in this order.

@@ -1,14 +1,18 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/internal/printable"
 	"github.com/capstan-fs/capstan/lockcert"
 )
 
@@ -21,11 +25,15 @@ const (
 func lockcertCmd() *cobra.Command {
 	var cfg lockcert.Config
 	var tap, json, listOnly, quiet bool
+	var files lockcertFiles
 	cmd := &cobra.Command{
-		Use:   "lockcert DIR [DIR…]",
+		Use:   "lockcert [HOST:]DIR…",
 		Short: "Test any file system's locking and coherence",
 		Long: `Tests locks, names, listings, attributes and data through one or more mounts of any file
 system. Works in a temporary lockcert-* directory. See docs/guides/conformance.md.
+
+HOST:/DIR is a mount on another machine, which needs this version of capstan. --launch starts it
+there: a shell command in which {host} stands for the host, such as 'kubectl exec -i {host} --'.
 
 Exit status: 0 conformant, 1 not conformant, 2 could not run.`,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -44,7 +52,7 @@ Exit status: 0 conformant, 1 not conformant, 2 could not run.`,
 			if !quiet {
 				cfg.Progress = os.Stderr
 			}
-			status, err := runLockcert(c.Context(), cfg, out, tap, json)
+			status, err := runLockcert(c.Context(), cfg, out, tap, json, files)
 			if status != 0 {
 				lockcertExit(status, err)
 			}
@@ -60,6 +68,11 @@ Exit status: 0 conformant, 1 not conformant, 2 could not run.`,
 	f.DurationVar(&cfg.Grace, "grace", 40*time.Millisecond, "time after which a lock call counts as blocked")
 	f.StringSliceVar(&cfg.Only, "only", nil, "check names or `patterns`; a leading ! excludes")
 	f.StringVar(&cfg.Disturb, "disturb", "", "shell `command` that restarts the server, for */failover")
+	f.StringVar(&cfg.Launch, "launch", lockcert.DefaultLaunch, "shell `command` that runs its arguments on {host}")
+	f.StringVar(&cfg.RemoteBinary, "remote-binary", lockcert.DefaultRemoteBinary, "the capstan `file` on other hosts")
+	f.DurationVar(&cfg.HostTimeout, "host-timeout", time.Minute, "time after which a silent host or worker ends the run")
+	f.StringVar(&files.junit, "junit", "", "also write JUnit XML to this `file`")
+	f.StringVar(&files.html, "html", "", "also write an HTML report with timelines to this `file`")
 	f.BoolVar(&listOnly, "list", false, "list the checks without running them")
 	f.BoolVar(&tap, "tap", false, "print TAP")
 	f.BoolVar(&json, "json", false, "print JSON, including counterexamples")
@@ -67,10 +80,47 @@ Exit status: 0 conformant, 1 not conformant, 2 could not run.`,
 	return cmd
 }
 
-func runLockcert(ctx context.Context, cfg lockcert.Config, out io.Writer, tap, json bool) (int, error) {
+// lockcertFiles are the paths of the reports that are asked for.
+type lockcertFiles struct{ junit, html string }
+
+func (f lockcertFiles) write(rep *lockcert.Report) error {
+	if f.junit != "" && filepath.Clean(f.junit) == filepath.Clean(f.html) {
+		return errors.New("--junit and --html name the same file")
+	}
+	return errors.Join(writeReport(f.junit, rep.WriteJUnit), writeReport(f.html, rep.WriteHTML))
+}
+
+// regular leaves out devices and pipes, which cannot be written twice.
+func (f lockcertFiles) regular() lockcertFiles {
+	for _, path := range []*string{&f.junit, &f.html} {
+		if info, err := os.Stat(*path); err == nil && !info.Mode().IsRegular() && !info.IsDir() {
+			*path = ""
+		}
+	}
+	return f
+}
+
+func writeReport(path string, write func(io.Writer) error) error {
+	if path == "" {
+		return nil
+	}
+	f, err := os.Create(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(write(f), f.Close())
+}
+
+func runLockcert(ctx context.Context, cfg lockcert.Config, out io.Writer, tap, json bool, files lockcertFiles) (int, error) {
+	// A path that cannot be written is found now, and a run that is killed leaves no older verdict.
+	unfinished := &lockcert.Report{Dirs: cfg.Dirs, Seed: cfg.Seed, Began: time.Now(), Error: "the run has not finished"}
+	if err := files.regular().write(unfinished); err != nil {
+		return lockcertBroken, err
+	}
 	rep, err := lockcert.Run(ctx, cfg)
 	if err != nil {
-		return lockcertBroken, err
+		unfinished.Error = err.Error()
+		return lockcertBroken, errors.Join(err, files.write(cmp.Or(rep, unfinished)))
 	}
 	write := rep.WriteMatrix
 	switch {
@@ -79,7 +129,7 @@ func runLockcert(ctx context.Context, cfg lockcert.Config, out io.Writer, tap, j
 	case json:
 		write = rep.WriteJSON
 	}
-	if err := write(out); err != nil {
+	if err := errors.Join(write(out), files.write(rep)); err != nil {
 		return lockcertBroken, err
 	}
 	if !rep.Conformant() {
@@ -91,7 +141,7 @@ func runLockcert(ctx context.Context, cfg lockcert.Config, out io.Writer, tap, j
 // lockcertExit ends the program with a status of its own, which RunE's error cannot carry.
 func lockcertExit(status int, err error) {
 	if err != nil {
-		fmt.Fprintf(os.Stderr, "capstan: lockcert: %v\n", err)
+		fmt.Fprintf(os.Stderr, "capstan: lockcert: %s\n", printable.Message(err.Error(), os.Args))
 	}
 	os.Exit(status)
 }
