@@ -224,9 +224,10 @@ func TestLostWorkerIsNoVerdict(t *testing.T) {
 			cfg.Worker = []string{"env", "TEST_PIDS=" + pids, cfg.RemoteBinary, Verb}
 			cfg.Launch = fmt.Sprintf(`env TEST_PIDS="$([ {host} = other ] || echo %s)" %s {host}`, pids, cfg.Launch)
 			cfg.Only, cfg.Disturb = []string{"flock/failover"}, fmt.Sprintf("kill -%s $(sed -n %dp %s)", c.signal, c.process, pids)
+			cfg.Enough = func(*Report) bool { return true } // the pid is good for one signal only
 			if c.signal == "STOP" {
 				cfg.HostTimeout = 4 * time.Second
-				cfg.Disturb += fmt.Sprintf("; until grep -q '^State:.T' /proc/$(sed -n 2p %s)/status; do sleep 0.01; done", pids)
+				cfg.Disturb += fmt.Sprintf("; while grep -q '^State:.[RSD]' /proc/$(sed -n 2p %s)/status; do sleep 0.01; done", pids)
 			}
 			rep, err := Run(t.Context(), cfg)
 			if !errors.Is(err, ErrSetup) || !strings.Contains(err.Error(), c.want) {
