@@ -373,7 +373,7 @@ func (c *Client) need(k *Caller, in *Inode, f *File, b caps.Bits, folio bool) er
 // needUnless is need for the bytes of r. It also returns when excused, if there is one, says so.
 func (c *Client) needUnless(k *Caller, in *Inode, f *File, b caps.Bits, r byteRange, folio bool, excused func() bool) error {
 	asked := uint32(0)
-	first, missed := true, false
+	first, missed, waited := true, false, false
 	var probe *accessProbe
 	defer func() { probe.stop() }()
 	for {
@@ -422,7 +422,10 @@ func (c *Client) needUnless(k *Caller, in *Inode, f *File, b caps.Bits, r byteRa
 			c.update(in, 0)
 		}
 		k.why = reason{kind: waitCaps, rank: in.at.num, ino: in.ino, bits: b &^ in.cap.issued}
+		began := c.now()
 		err := c.await(k, ev)
+		in.countWait(k, began, !waited)
+		waited = true
 		if write {
 			in.parked--
 		} else {

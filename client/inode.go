@@ -98,6 +98,7 @@ type Inode struct {
 
 	locks    []wire.FileLock // granted
 	locksVer uint64          // counts changes of locks
+	lockUID  uint32          // who asked for one last: `capstan top` charges it with the unlock at a close
 
 	dir   *dirState
 	moved uint64 // the last of Client.moves into it: what was asked of its rank before shows it as it may have been then

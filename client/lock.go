@@ -28,6 +28,7 @@ func (c *Client) Setlk(k *Caller, f *File, l wire.FileLock) error {
 	if l.Wait && k.Progress != nil && k.Progress.Stage == mountstate.Locking {
 		l.Ticket = 1 // any ticket tells the rank that a cancel must free the place that it has kept
 	}
+	in.lockUID = k.UID
 	cl := c.startLock(in, &wire.Request{Op: wire.OpSetlk, Ino: in.ino, Lock: l, UID: k.UID, GID: k.GID, PID: k.PID}, k.Progress)
 	if !l.Wait {
 		return c.finish(k, cl)

@@ -153,6 +153,7 @@ func (c *Client) startUnlock(ino wire.Ino, l wire.FileLock) {
 	var cl *call
 	r := &wire.Request{Op: wire.OpSetlk, Ino: ino, Lock: l}
 	if in := c.inodes[ino]; in != nil {
+		r.UID = in.lockUID
 		cl = c.startLock(in, r, nil)
 	} else {
 		cl = c.start(r)

@@ -146,7 +146,7 @@ func noQuota(err error) bool {
 }
 
 func (c *Client) askQuota(k *Caller, r *realm, q wire.QuotaRequest) (*wire.QuotaReply, error) {
-	cl := &call{req: &wire.Request{Op: wire.OpQuota, Ino: r.ino, PID: k.PID, Quota: &q}, done: make(chan struct{})}
+	cl := &call{req: &wire.Request{Op: wire.OpQuota, Ino: r.ino, UID: k.UID, PID: k.PID, Quota: &q}, done: make(chan struct{})}
 	if r.at.gone() {
 		r.at = c.rank0
 	}

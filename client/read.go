@@ -93,6 +93,7 @@ func (c *Client) readLocked(k *Caller, f *File, off uint64, n int, page bool) ([
 		gen := c.gen
 		out, err := c.readOnce(k, f, off, n, page)
 		if c.noteFence(gen, err); gen == c.gen || !errors.Is(err, ErrObject) {
+			f.in.countRead(k, len(out))
 			return out, err
 		}
 	}

@@ -332,6 +332,8 @@ func (c *Client) handle(s *session, m wire.Message) {
 		c.quotas.gen++
 	case *wire.QuotaRecall:
 		s.onQuotaRecall(m)
+	case *wire.UsageAsk:
+		s.onUsageAsk(m)
 	case *wire.LockProbe:
 		s.onLockProbe(m)
 	case *wire.LockQueued:

@@ -17,7 +17,7 @@ import (
 
 // features are announced to every rank.
 const features = wire.ClientPause | wire.ClientLockProbe | wire.ClientAtimeNotice | wire.ClientQuota | wire.ClientStriping |
-	wire.ClientInline | wire.ClientAwaitingSafe
+	wire.ClientInline | wire.ClientAwaitingSafe | wire.ClientUsage
 
 type sessState uint8
 
@@ -60,6 +60,7 @@ type session struct {
 
 	atimes atimeQueue
 	async  asyncSession
+	usage  *usageMeter // nil unless somebody watches the rank
 }
 
 // sessionWith is the session with a rank; the first time somebody asks for it, it is begun.

@@ -71,7 +71,7 @@ func (c *Client) lieDown(k *Caller) *sleeper {
 	} else {
 		s.free = w.next
 	}
-	*w = sleeper{k: Caller{PID: k.PID, Op: k.Op, Ino: k.Ino}, why: k.why, since: now, prev: s.head.prev, next: &s.head}
+	*w = sleeper{k: Caller{UID: k.UID, PID: k.PID, Op: k.Op, Ino: k.Ino}, why: k.why, since: now, prev: s.head.prev, next: &s.head}
 	w.prev.next, w.next.prev = w, w
 	s.mu.Unlock()
 	return w

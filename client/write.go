@@ -47,6 +47,7 @@ func (c *Client) writeData(k *Caller, f *File, data []byte, off uint64, fl Write
 		if err := c.writeBack(k, in, data, off); err != nil {
 			return 0, err
 		}
+		in.countWrite(k, len(data), true)
 		return len(data), nil
 	}
 	if fl.Append {
@@ -66,6 +67,7 @@ func (c *Client) writeData(k *Caller, f *File, data []byte, off uint64, fl Write
 	if err := c.writeWithPages(k, f, data, off, fl); err != nil {
 		return 0, err
 	}
+	in.countWrite(k, len(data), false)
 	if fl.Sync {
 		if err := c.fsync(k, f); err != nil {
 			return 0, err

@@ -33,7 +33,7 @@ var messageRoles = []struct {
 	{"mon", wire.RoleClient, "MonSubscribe MonCommand"},
 	{"osd", wire.RoleClient, "OSDOp SpaceRequest"},
 	{"mds", wire.RoleClient, `SessionOpen SessionClose Renew Reconnect Request CapUpdate CapRelease CapBusy LeaseAck
-		LockCancel LocksComing LockProbeAck SessionResume QuotaRelease AwaitingSafe`},
+		LockCancel LocksComing LockProbeAck SessionResume QuotaRelease AwaitingSafe UsageReport`},
 	{"mds", wire.RoleDaemon, "QuotaNotice"},
 	{"mon osd mds", wire.RoleAdmin, "AdminCommand"},
 	{"mon", wire.RoleAdmin, "MonHello"},
@@ -48,7 +48,7 @@ var messageRoles = []struct {
 	{"none", 0, `Hello HelloRefused SessionAck Goodbye Refusal AdminReply MonMaps MonNotLeader MonReply OSDBooted
 		PGCASReply MDSBeaconAck InoRangeReply MonCommandReply MonStanding MonJoined OSDReply PGScrubReply PGListed
 		PGLooked SpaceGrant SessionOpened SessionResumed SessionClosed RenewAck Reply Safe CapGrant Recall LeaseRevoke Reconnected
-		Evicted LockQueued LocksLeave Redirect Parted LockProbe AtimeNotice QuotaRecall`},
+		Evicted LockQueued LocksLeave Redirect Parted LockProbe AtimeNotice QuotaRecall UsageAsk`},
 }
 
 func roleMaySend(t *testing.T, role wire.Role, daemon string, typ wire.Type) bool {

@@ -72,6 +72,8 @@ func (r *Rank) fromSession(s *sessions.Session, ev *Event) {
 		r.caps.OnRelease(s, m)
 	case *wire.QuotaRelease:
 		r.quotas.OnRelease(s, m)
+	case *wire.UsageReport:
+		r.onUsageReport(s, m)
 	case *wire.AwaitingSafe:
 		r.log.Hurry()
 	case *wire.CapBusy:

@@ -83,7 +83,7 @@ const asksShown = 200
 func (r *Rank) waits(asks int) []Wait {
 	out := []Wait{}
 	if on := r.Resolving(); len(on) > 0 {
-		out = append(out, Wait{Kind: "request", What: "the start of this rank", Who: fmt.Sprintf("mds rank %d", r.cfg.Rank), Stage: "rank", On: on})
+		out = append(out, r.waitOfStart(on))
 	}
 	for _, s := range r.sessions.All() {
 		for _, q := range r.requests.Parked(s) {
@@ -118,6 +118,10 @@ func (r *Rank) waits(asks int) []Wait {
 		}
 	}
 	return out
+}
+
+func (r *Rank) waitOfStart(on []On) Wait {
+	return Wait{Kind: "request", What: "the start of this rank", Who: fmt.Sprintf("mds rank %d", r.cfg.Rank), Stage: "rank", On: on}
 }
 
 // WhyOf is what of it concerns an inode, by number or path.

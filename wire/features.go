@@ -13,4 +13,5 @@ const (
 	ClientPause                                   // sends CapUpdate.BufferedSize
 	ClientInline                                  // reads InodeStat.InlineData
 	ClientAwaitingSafe                            // sends AwaitingSafe
+	ClientUsage                                   // answers UsageAsk
 )

@@ -620,3 +620,12 @@ func (r *Rank) request(l *link, q *wire.Request) {
 }
 
 const errParked = syscall.Errno(1 << 20)
+
+// Tell sends a message to every client.
+func (r *Rank) Tell(m wire.Message) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for l := range r.links {
+		l.send(m)
+	}
+}

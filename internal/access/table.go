@@ -33,7 +33,7 @@ var table = []struct {
 		wire.TSessionOpen, wire.TSessionClose, wire.TRenew, wire.TReconnect, wire.TRequest,
 		wire.TCapUpdate, wire.TCapRelease, wire.TCapBusy, wire.TLeaseAck,
 		wire.TLockCancel, wire.TLocksComing, wire.TLockProbeAck, wire.TSessionResume, wire.TQuotaRelease,
-		wire.TAwaitingSafe}},
+		wire.TAwaitingSafe, wire.TUsageReport}},
 	{wire.KindMDS, wire.RoleAdmin, []wire.Type{wire.TAdminCommand}},
 	{wire.KindMDS, wire.RoleDaemon, []wire.Type{
 		wire.TQuotaNotice,
@@ -71,6 +71,6 @@ var monQueries = map[string]wire.Role{
 }
 
 // daemonQueries are the AdminCommands that change nothing and show no secret. All others are audited.
-var daemonQueries = []string{"balance", "caps", "client-levels", "health", "help", "locks", "maps", "metrics", "objects",
-	"ops", "perf", "pgs", "quorum", "raft", "rank", "saved-maps", "sessions", "slow", "stats", "status", "store",
-	"subtrees", "throttle", "trace-read", "version", "why"}
+var daemonQueries = []string{"balance", "caps", "client-levels", "health", "help", "locks", "long-waits", "maps", "metrics", "objects",
+	"ops", "path", "perf", "pgs", "quorum", "raft", "rank", "saved-maps", "sessions", "slow", "stats", "status", "store",
+	"subtrees", "throttle", "top", "trace-read", "version", "why"}

@@ -24,7 +24,7 @@ var allowed = map[string][]string{
 	"locker":                {"caps", "wire"},
 	"clustermap":            {"crush", "wire"},
 	"journal":               {"wire"},
-	"mds":                   {"mds/internal/confine", "locker", "caps", "journal", "clustermap", "wire", "mds/filelock", "mds/balancer", "internal/agenda", "internal/chain", "internal/wrong", "internal/watch"}, // wrong: seeded bugs, a value in the configuration of whoever has them
+	"mds":                   {"internal/usage", "mds/internal/confine", "locker", "caps", "journal", "clustermap", "wire", "mds/filelock", "mds/balancer", "internal/agenda", "internal/chain", "internal/wrong", "internal/watch"}, // wrong: seeded bugs, a value in the configuration of whoever has them
 	"mds/filelock":          {"wire", "internal/wrong"},
 	"mds/balancer":          {"wire"},
 	"osd":                   {"journal", "clustermap", "wire", "internal/watch"},
@@ -37,8 +37,8 @@ var allowed = map[string][]string{
 	"fuse/guard":            {},                         // another process: it begins before the packages of a mount do
 	"fsck":                  {"mds", "journal", "wire"}, // mds: the records of a rank's objects
 	"fsck/internal/extsort": {},
-	"fsck/walk":             {"fsck", "fsck/internal/extsort", "mds", "journal", "clustermap", "wire"},                                                                                                          // mds, clustermap: it lets a rank's core bring the journal into the objects
-	"mds/server":            {"internal/access", "mds", "mds/balancer", "objecter", "monc", "msgr", "wire", "clustermap", "journal", "internal/admin", "internal/watch", "internal/wrong", "internal/boottime"}, // journal: it does the core's I/O on the rank's journal objects
+	"fsck/walk":             {"fsck", "fsck/internal/extsort", "mds", "journal", "clustermap", "wire"},                                                                                                                            // mds, clustermap: it lets a rank's core bring the journal into the objects
+	"mds/server":            {"internal/usage", "internal/access", "mds", "mds/balancer", "objecter", "monc", "msgr", "wire", "clustermap", "journal", "internal/admin", "internal/watch", "internal/wrong", "internal/boottime"}, // journal: it does the core's I/O on the rank's journal objects
 	"osd/server":            {"internal/access", "osd", "osd/server/store", "internal/mapfile", "objecter", "monc", "msgr", "wire", "clustermap", "internal/admin", "internal/watch", "internal/boottime"},
 	"osd/server/store":      {"osd", "journal", "wire", "internal/blockdev", "internal/chain", "internal/crashdisk", "internal/watch"}, // osd: the Store interface it implements
 	"mon/server":            {"internal/access", "internal/netaddr", "mon", "internal/auth", "internal/auth/keyring", "msgr", "wire", "clustermap", "internal/admin"},
@@ -80,6 +80,7 @@ var allowed = map[string][]string{
 	"internal/auth/keyring": {"wire"},
 
 	"internal/errtest": {},
+	"internal/usage":   {"wire"},
 
 	"internal/tracecheck": {"caps", "locker"},
 
@@ -136,6 +137,11 @@ var allowed = map[string][]string{
 		"internal/auth", "internal/mapfile", "mon", "mon/server", "monc", "msgr", "objecter", "osd",
 		"wire",
 	},
+	"internal/cluster/dashboard": {
+		"internal/cluster/connect", "internal/cluster/health", "internal/cluster/inspect", "internal/cluster/top",
+		"internal/cluster/why", "internal/adminc", "internal/usage", "locker",
+	},
+	"internal/cluster/top": {"internal/adminc", "internal/printable", "internal/usage", "wire"},
 	"internal/cluster/why": {
 		"internal/cluster/connect", "internal/cluster/inspect", "internal/cluster/localmount",
 		"internal/cluster/proc", "internal/cluster/report", "client", "clustermap",
@@ -187,7 +193,7 @@ var anything = []string{"cmd/", "integration", "osd/server/store/storetest", "cl
 
 // cores are pure: no sockets, files, clocks or goroutines. wire may use time for
 // conversions; so may they, for time.Duration and constants (see noClock).
-var cores = []string{"mds", "mds/internal/confine", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "clustermap", "fsck", "internal/auth/keyring", "internal/tracecheck"}
+var cores = []string{"mds", "mds/internal/confine", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "clustermap", "fsck", "internal/auth/keyring", "internal/tracecheck", "internal/usage"}
 
 var impure = []string{"net", "os", "os/exec", "syscall", "math/rand", "math/rand/v2", "crypto/rand", "io/ioutil",
 	"golang.org/x/sys/unix", "sync/atomic", "github.com/rs/zerolog", "log", "log/slog"}

@@ -16,11 +16,11 @@ var rankLayers = []string{
 	"request ranktest guard deadlock locksvc quota",
 	"namespace ancestry twophase crossrank layout ops delegate",
 	"migrate distribute placement rebalance retire",
-	"standby recovery diag",
+	"standby recovery diag accounting",
 }
 
 var rankLeaves = []string{"caps", "clustermap", "journal", "locker", "wire", "mds/balancer", "mds/filelock",
-	"internal/agenda", "internal/chain", "internal/watch"}
+	"internal/agenda", "internal/chain", "internal/watch", "internal/usage"}
 
 func init() {
 	below := slices.Clone(rankLeaves)

@@ -56,6 +56,9 @@ func (d *Daemon) Register(reg *admin.Registry) {
 	reg.Register("caps", ask(func(r *mds.Rank, args json.RawMessage) (any, error) { return r.DumpCaps(word(args)) }))
 	reg.Register("locks", ask(func(r *mds.Rank, args json.RawMessage) (any, error) { return r.DumpLocks(word(args)) }))
 	reg.Register("why", ask(func(r *mds.Rank, args json.RawMessage) (any, error) { return d.waits(word(args)) }))
+	reg.Register("long-waits", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return d.withState(r.LongWaits()), nil }))
+	reg.Register("path", ask(func(r *mds.Rank, args json.RawMessage) (any, error) { return r.PathOfDir(word(args)) }))
+	reg.Register("top", (&topService{d: d}).command)
 	reg.Register("trace-on", ask(func(r *mds.Rank, args json.RawMessage) (any, error) {
 		if err := r.TraceOn(word(args)); err != nil {
 			return nil, err
@@ -102,15 +105,17 @@ type Waits struct {
 }
 
 // waits is called with mu held and a rank.
-func (d *Daemon) waits(name string) (w Waits, err error) {
-	w = Waits{Daemon: "mds." + d.cfg.Name, Rank: int32(d.num), State: d.state.String(), LeaseMs: (d.lease.Load() - now()) / 1e6, Held: len(d.held),
-		Journal: d.rank.Journal(), Objects: d.obj.Open(1000)}
+func (d *Daemon) waits(name string) (Waits, error) {
 	if name == "" {
-		w.Waits = d.rank.Why()
-	} else {
-		w.Waits, err = d.rank.WhyOf(name)
+		return d.withState(d.rank.Why()), nil
 	}
-	return w, err
+	list, err := d.rank.WhyOf(name)
+	return d.withState(list), err
+}
+
+func (d *Daemon) withState(list []mds.Wait) Waits {
+	return Waits{Daemon: "mds." + d.cfg.Name, Rank: int32(d.num), State: d.state.String(), LeaseMs: (d.lease.Load() - now()) / 1e6, Held: len(d.held),
+		Journal: d.rank.Journal(), Objects: d.obj.Open(1000), Waits: list}
 }
 
 // Why lists what waits in the rank, and for whom: for tests that would hang otherwise.

@@ -25,7 +25,9 @@ func (p *Pipeline) account(q *Request) {
 		return
 	}
 	took := p.Env.Now - q.began
-	q.began = 0
+	if q.began = 0; p.Observer != nil {
+		p.Observer.Ended(q)
+	}
 	if !q.IsInternal() {
 		p.Latency.Ops[q.Op].Add(took)
 	}

@@ -77,7 +77,10 @@ func (p *Pipeline) Tick() {
 
 // ParkLocked is Park, but keeps the locks.
 func (q *Request) ParkLocked(reason string) errno.Code {
-	if q.Reason = reason; q.p.Trace.On() {
+	if q.p.Observer != nil {
+		q.p.Observer.Parking(q, reason)
+	}
+	if q.Reason, q.parkedAt = reason, q.p.Env.Now; q.p.Trace.On() {
 		what := fmt.Sprintf("%v: %s", q, reason)
 		if l := q.WaitingOn(); l != nil && reason == WaitLock {
 			what += " " + l.String()

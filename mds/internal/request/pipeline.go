@@ -62,8 +62,9 @@ type Pipeline struct {
 	versions    map[locker.Object]*locker.Lock
 	throttle
 
-	Latency Latency
-	slow    []SlowOp // ended since the last FindSlow
+	Latency  Latency
+	Observer Observer // nil: none
+	slow     []SlowOp // ended since the last FindSlow
 }
 
 // NewPipeline returns a pipeline without operations.

@@ -91,6 +91,7 @@ func (q *Request) send(after journal.Pos, m wire.Message) errno.Code {
 func (q *Request) redirect() {
 	p := q.p
 	p.Env.Counts.Redirects++
+	q.redirected = true
 	m := wire.Redirect{Tid: q.Tid, Ino: q.Ino, Rank: q.Remote.Rank, Frag: q.Remote.Frag}
 	in := p.Cache.Inode(q.Ino)
 	if m.Frag != nil && q.Flags&wire.ReqParted != 0 && in != nil && in.Dir() != nil && in.Dir().ForeignFrags() > 1 {

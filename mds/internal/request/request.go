@@ -63,7 +63,9 @@ type Request struct {
 	p                        *Pipeline // nil once it has ended
 	slot                     int       // index in Session.Parked + 1
 	began                    int64     // 0 once it is accounted for
-	verb                     string    // of an internal request
+	parkedAt                 int64
+	redirected               bool
+	verb                     string // of an internal request
 	resume                   func() errno.Code
 	done                     func()
 	slow                     *SlowOp
