@@ -1,10 +1,13 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
+	"time"
 
 	"github.com/capstan-fs/capstan/internal/printable"
 	"github.com/capstan-fs/capstan/msgr"
@@ -85,61 +88,85 @@ func sendReply(c *msgr.Conn, tid uint64, rep reply) {
 
 // CallRemote is Call for the daemon that listens at addr.
 func CallRemote(ctx context.Context, network msgr.Network, addr string, self msgr.Peer, cmd string, args []string) (json.RawMessage, error) {
+	r, err := dialRemote(ctx, network, addr, self)
+	if err != nil {
+		return nil, err
+	}
+	defer r.conn.Close()
+	return r.call(ctx, cmd, args)
+}
+
+// remote is a connection that runs one command at a time.
+type remote struct {
+	conn     *msgr.Conn
+	results  chan result
+	answered bool        // the daemon has answered the last command, so another may follow
+	expiry   *time.Timer // while it is idle in a Pool
+}
+
+type result struct {
+	value    []byte
+	err      error
+	answered bool
+}
+
+func dialRemote(ctx context.Context, network msgr.Network, addr string, self msgr.Peer) (*remote, error) {
+	results := make(chan result, 2) // an answer, and the end of the connection
+	conn, err := msgr.Dial(ctx, network, addr, self, &resultReader{results: results})
+	return &remote{conn: conn, results: results}, err
+}
+
+func (r *remote) call(ctx context.Context, cmd string, args []string) (json.RawMessage, error) {
+	r.answered = false
 	encoded, err := json.Marshal(args)
 	if err != nil {
 		return nil, err
 	}
-	r := &resultReader{done: make(chan struct{})}
-	c, err := msgr.Dial(ctx, network, addr, self, r)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	if err := c.SendNow(1, &wire.AdminCommand{Cmd: cmd, Args: encoded}); err != nil {
+	if err := r.conn.SendNow(1, &wire.AdminCommand{Cmd: cmd, Args: encoded}); err != nil {
 		return nil, err
 	}
 	select {
-	case <-r.done:
-		if r.err != nil {
-			return nil, fmt.Errorf("%s: %w", cmd, r.err)
+	case res := <-r.results:
+		if r.answered = res.answered; res.err != nil {
+			return nil, fmt.Errorf("%s: %w", cmd, res.err)
 		}
-		return r.value, nil
+		return res.value, nil
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%s: %w", cmd, ctx.Err())
 	}
 }
 
-// resultReader joins the pieces of one result.
+// resultReader joins the pieces of each result.
 type resultReader struct {
-	value []byte
-	err   error
-	ended bool
-	done  chan struct{}
+	value   []byte
+	results chan<- result
 }
 
 func (r *resultReader) Frames(_ *msgr.Conn, batch []msgr.Frame) {
 	for _, f := range batch {
 		switch m, ok := f.Msg.(*wire.AdminReply); {
-		case r.ended:
 		case !ok:
-			r.end(fmt.Errorf("unexpected reply %v", f.Type))
+			r.end(result{err: fmt.Errorf("unexpected reply %v", f.Type)})
 		case m.Error != "":
-			r.end(errors.New(printable.Escape(m.Error)))
+			r.end(result{err: errors.New(printable.Escape(m.Error)), answered: true})
 		case len(r.value)+len(f.Data) > resultBytes:
-			r.end(msgr.ErrTooLarge)
+			r.end(result{err: msgr.ErrTooLarge})
 		default:
 			if r.value = append(r.value, f.Data...); !m.More {
-				r.end(nil)
+				r.end(result{value: r.value, answered: true})
 			}
 		}
 	}
 }
 
-func (r *resultReader) Closed(_ *msgr.Conn, err error) { r.end(err) }
+func (r *resultReader) Closed(_ *msgr.Conn, err error) {
+	r.end(result{err: cmp.Or(err, net.ErrClosed)})
+}
 
-func (r *resultReader) end(err error) {
-	if !r.ended {
-		r.ended, r.err = true, err
-		close(r.done)
+func (r *resultReader) end(res result) {
+	r.value = nil
+	select {
+	case r.results <- res:
+	default: // the caller stops at the first failure
 	}
 }

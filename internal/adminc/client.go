@@ -73,6 +73,12 @@ type Client struct {
 	// ClientKey is set if Net has a client key. Daemons refuse and log its admin commands, so
 	// callers that can do without an answer should not ask.
 	ClientKey bool
+
+	// Pool keeps connections between commands, if it is set. They must all be queries then.
+	Pool *admin.Pool
+
+	// LongWaits makes AskWaits ask only for the longest waits, which costs a busy rank little.
+	LongWaits bool
 }
 
 // Names lists the daemons whose names have the prefix, in order.
@@ -105,7 +111,7 @@ func (c *Client) call(ctx context.Context, name, cmd string, args []string) (jso
 	m := c.Maps()
 	switch addr, known := m.Addrs()[name]; {
 	case addr != "":
-		return admin.CallRemote(ctx, c.Net, addr, c.Self, cmd, args)
+		return c.Pool.Call(ctx, c.Net, addr, c.Self, cmd, args)
 	case known:
 		return nil, errors.New("it is marked down")
 	case socketErr != nil:
@@ -125,6 +131,21 @@ func (c *Client) Ask(ctx context.Context, name, cmd string, into any, args ...st
 		return err
 	}
 	return json.Unmarshal(v, into)
+}
+
+// AskWaits asks a metadata daemon what waits in its rank.
+func (c *Client) AskWaits(ctx context.Context, name string, into any) error {
+	if c.LongWaits {
+		if err := c.Ask(ctx, name, "long-waits", into); !LacksCommand(err) {
+			return err
+		}
+	}
+	return c.Ask(ctx, name, "why", into)
+}
+
+// LacksCommand reports whether err says that the daemon's release does not have the command.
+func LacksCommand(err error) bool {
+	return err != nil && strings.Contains(err.Error(), `: no command "`)
 }
 
 // maxParallel bounds the connections of one survey.

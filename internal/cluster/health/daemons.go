@@ -96,7 +96,7 @@ func rankHealth(ctx context.Context, c *adminc.Client, name string, add func(War
 			SinceMs    int64 `json:"since_ms"`
 		}
 	}
-	if c.Ask(ctx, name, "why", &w) == nil {
+	if c.AskWaits(ctx, name, &w) == nil {
 		for _, x := range w.Waits {
 			if x.Kind == "request" && x.SinceMs > 5000 {
 				add(warn("WAITING", name, "", "%s has waited for %s: %s", x.What, report.Millis(x.SinceMs), strings.Join(x.For, "; ")))

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/capstan-fs/capstan/internal/adminc"
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/printable"
 )
@@ -38,12 +39,16 @@ func Check(ctx context.Context, e *connect.Env, dir string) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := e.Admin(ctx, dir)
+	return s.Check(ctx, e.Admin(ctx, dir)), nil
+}
+
+// Check adds what the daemons and this host's mounts say to the monitors' warnings.
+func (s *Status) Check(ctx context.Context, c *adminc.Client) *Report {
 	h := healthOf(append(s.Warnings, daemonHealth(ctx, c, s.Cluster)...))
 	if c.ClientKey {
 		h.Note = connect.DaemonsNotChecked
 	}
-	return h, nil
+	return h
 }
 
 func healthOf(list []Warning) *Report {

@@ -25,6 +25,15 @@ func AskInode(ctx context.Context, c *adminc.Client, what, inode string) (json.R
 	if err != nil {
 		return nil, err
 	}
+	v, err := AskOwner(ctx, c, ranks, what, inode)
+	if err != nil {
+		return nil, errors.Join(append([]error{err}, silent...)...)
+	}
+	return v, nil
+}
+
+// AskOwner is AskInode for a caller that knows the subtrees of at least one rank.
+func AskOwner(ctx context.Context, c *adminc.Client, ranks []RankSubtrees, what, inode string) (json.RawMessage, error) {
 	if strings.HasPrefix(inode, "/") {
 		ranks, inode = belowSubtree(ranks, inode)
 	}
@@ -36,7 +45,7 @@ func AskInode(ctx context.Context, c *adminc.Client, what, inode string) (json.R
 		}
 		errs = append(errs, fmt.Errorf("rank %d: %w", r.Rank, err))
 	}
-	return nil, errors.Join(append(errs, silent...)...)
+	return nil, errors.Join(errs...)
 }
 
 // InodeNumber is InodeOf, with a path in the volume resolved by the rank that owns it.

@@ -111,7 +111,7 @@ func (s *snapshot) askDaemons(ctx context.Context) {
 		case "mds":
 			var held adminc.Holder
 			if err = s.admin.Ask(ctx, name, "rank", &held); err == nil && held.Rank >= 0 {
-				err = cmp.Or(s.admin.Ask(ctx, name, "why", &waits), s.admin.Ask(ctx, name, "sessions", &sessions))
+				err = cmp.Or(s.admin.AskWaits(ctx, name, &waits), s.admin.Ask(ctx, name, "sessions", &sessions))
 			}
 		case "osd":
 			err = s.admin.Ask(ctx, name, "ops", &ops)
