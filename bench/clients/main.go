@@ -2,7 +2,7 @@
 // the MDS's CPU µs per create, in all and in user mode, and the creates per second.
 // bench/clients.sh makes a table of that.
 //
-//	clients -conf FILE -mds PID [-clients 50] [-shared] [-creates 40000]
+//	clients -conf FILE -mds PID [-clients 50] [-shared] [-creates 40000] [-read]
 package main
 
 import (
@@ -39,6 +39,7 @@ func main() {
 	clients := flag.Int("clients", 50, "sessions")
 	shared := flag.Bool("shared", false, "create in one directory, not in one for each session")
 	creates := flag.Int("creates", 40000, "creates of all sessions together")
+	read := flag.Bool("read", false, "instead, read a cached file in each session twice a second, until killed")
 	flag.Parse()
 	debug.SetGCPercent(400) // the clients share the CPUs with the MDS
 	cfg, err := conf.Load(*path)
@@ -81,6 +82,9 @@ func main() {
 	})
 	each(-1, func(s *session) error { return s.create(1) }) // revokes what the lookups granted
 
+	if *read {
+		each(-1, (*session).keepReading)
+	}
 	share := max(1, *creates / *clients)
 	user0, system0 := cpu(*mds)
 	began := time.Now()
@@ -109,6 +113,19 @@ func (s *session) create(n int) error {
 		s.Release(f)
 	}
 	return nil
+}
+
+// keepReading gives a session something to report to `capstan top`, and the MDS nothing else to do.
+func (s *session) keepReading() error {
+	k := &client.Caller{}
+	_, f, err := s.Create(k, s.dir, fmt.Sprint("read", s.id), 0o644, 0, syscall.O_RDWR|syscall.O_CREAT)
+	if err == nil {
+		_, err = s.Write(k, f, []byte("x"), 0, client.WriteFlags{})
+	}
+	for ; err == nil; time.Sleep(500 * time.Millisecond) {
+		_, err = s.Read(k, f, 1, 1) // at the end of the file, which needs no OSD
+	}
+	return err
 }
 
 // cpu returns the µs that a process has run in user and in system mode.

@@ -25,7 +25,7 @@ func demoCmd() *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{Use: "demo [MOUNTPOINT]", Short: "Run a cluster and a mount in one process", Args: cobra.MaximumNArgs(1),
 		Long: `Runs a monitor, three OSDs, an MDS and a mount in one process until Ctrl-C. The data
-directory persists between runs.`,
+directory persists between runs. It prints the address of a dashboard on 127.0.0.1.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			mnt := filepath.Join(dir, "mnt")
 			if len(args) == 1 {
@@ -62,8 +62,9 @@ func runDemo(cmd *cobra.Command, dir, mnt string, over *conf.Overrides) error {
 		return err
 	}
 	m, err := l.Mount(ctx, mnt, "fsname=capstan-demo")
+	pageCtx, stopPage := context.WithCancel(ctx)
 	if err == nil {
-		printDemo(cmd, l, dir, mnt, time.Since(began))
+		printDemo(cmd, l, dir, mnt, serveDemoDashboard(pageCtx, l.Env), time.Since(began))
 		proc.NotifyParent(mnt, nil)
 		select {
 		case <-ctx.Done():
@@ -75,6 +76,7 @@ func runDemo(cmd *cobra.Command, dir, mnt string, over *conf.Overrides) error {
 	} else if ctx.Err() == nil {
 		err = fmt.Errorf("%w\n%s says why; if it names an unknown record version, the directory is of another capstan: use that one, or give another --dir", err, filepath.Join(dir, "demo.log"))
 	}
+	stopPage()
 	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 20*time.Second)
 	defer cancel()
 	notes, cerr := l.Close(stopCtx)
@@ -116,7 +118,7 @@ func startDemo(ctx context.Context, dir, mnt string, c *conf.Config) (*demo.Clus
 	return l, nil
 }
 
-func printDemo(cmd *cobra.Command, l *demo.Cluster, dir, mnt string, took time.Duration) {
+func printDemo(cmd *cobra.Command, l *demo.Cluster, dir, mnt, page string, took time.Duration) {
 	var names []string
 	for _, d := range l.Daemons() {
 		names = append(names, d.Name)
@@ -125,6 +127,7 @@ func printDemo(cmd *cobra.Command, l *demo.Cluster, dir, mnt string, took time.D
 
   mounted on   %s
   data in      %s   (log: demo.log)
+  dashboard    %[7]s
 
 Three things to try in another terminal:
 
@@ -133,5 +136,5 @@ Three things to try in another terminal:
   kill -9 %[6]d; capstan demo   nothing that was fsynced is lost
 
 Ctrl-C stops it; the next `+"`capstan demo`"+` finds everything again.
-`, took.Seconds(), strings.Join(names, ", "), l.Env.Conf.PoolSize, mnt, dir, os.Getpid())
+`, took.Seconds(), strings.Join(names, ", "), l.Env.Conf.PoolSize, mnt, dir, os.Getpid(), page)
 }

@@ -94,6 +94,8 @@ var exampleArgs = map[string]string{
 	"blocklist ls":     "",
 	"status":           "",
 	"health":           "--json",
+	"top":              "/scratch --by user,dir --depth 1",
+	"dashboard":        "--token-file ~/.capstan-token",
 	"sessions":         "--rank 1",
 	"caps":             "/mnt/a/file",
 	"locks":            "/mnt/a/file",

@@ -24,13 +24,20 @@ type where struct {
 	dir, conf string
 	json      bool
 	num       int            // of the rank
+	follow    bool           // the verb keeps running, so its maps must follow the monitors
 	admin     *adminc.Client // set by open
+	env       *connect.Env   // set by open, if there is a configuration
 }
 
 func (w *where) add(cmd *cobra.Command) {
+	w.addCluster(cmd)
+	cmd.Flags().BoolVar(&w.json, "json", false, "print JSON")
+}
+
+// addCluster is add for a verb without --json.
+func (w *where) addCluster(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&w.dir, "dir", "", "`directory` above the daemons' data (default: that of --conf)")
 	cmd.Flags().StringVar(&w.conf, "conf", "", confHelp)
-	cmd.Flags().BoolVar(&w.json, "json", false, "print JSON")
 }
 
 // open finds the cluster. Without a usable configuration, as in a demo, the daemons in the
@@ -49,7 +56,11 @@ func (w *where) open(cmd *cobra.Command) error {
 	if w.dir == "" && env.Conf.Secure() && filepath.Base(conf.Find(f.path)) != "capstan.conf" {
 		dir = "" // a key's file has the key's rights wherever it lies
 	}
-	w.admin = env.Admin(cmd.Context(), dir)
+	if w.env = env; w.follow {
+		w.admin = env.FollowAdmin(cmd.Context(), dir)
+	} else {
+		w.admin = env.Admin(cmd.Context(), dir)
+	}
 	return nil
 }
 

@@ -1,0 +1,171 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/user"
+	"path"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/capstan-fs/capstan/internal/cluster/inspect"
+	"github.com/capstan-fs/capstan/internal/cluster/top"
+	"github.com/capstan-fs/capstan/internal/printable"
+	"github.com/capstan-fs/capstan/internal/usage"
+	"github.com/capstan-fs/capstan/mds"
+)
+
+type topFlags struct {
+	where
+	query      top.Query
+	by         []string
+	sort, user string
+	interval   time.Duration
+	count      int
+}
+
+// defaultTopRows is the length of a table that no screen bounds.
+const defaultTopRows = 10
+
+func topCmd() *cobra.Command {
+	f := topFlags{where: where{follow: true}}
+	cmd := &cobra.Command{Use: "top [DIRECTORY]", Short: "Show the busiest users, clients and directories", Args: cobra.MaximumNArgs(1),
+		Long: `Shows metadata operations, bytes and lock waits per second, in all or below DIRECTORY.
+It keeps a terminal up to date until q is pressed. Elsewhere it prints one report, or --count.
+DIRECTORY is on a local mount or relative to the root.`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := f.parse(); err != nil {
+				return err
+			}
+			if err := f.open(cmd); err != nil {
+				return err
+			}
+			if len(args) == 1 {
+				if err := f.selectDir(cmd.Context(), args[0]); err != nil {
+					return err
+				}
+			}
+			sampler := top.NewSampler(f.admin)
+			if !f.json && !cmd.Flags().Changed("count") && top.IsTerminal(os.Stdout) {
+				return (&top.Screen{In: os.Stdin, Out: os.Stdout, Query: f.query}).Run(cmd.Context(), sampler, f.interval)
+			}
+			if !cmd.Flags().Changed("rows") {
+				f.query.Limit = defaultTopRows
+			}
+			return f.print(cmd, sampler)
+		}}
+	f.add(cmd)
+	cmd.Flags().StringArrayVar(&f.by, "by", nil, "add a table by user, client, dir or a `list` such as user,dir")
+	cmd.Flags().StringVar(&f.sort, "sort", string(top.ByLoad), "sort by load, ops, bytes or waits")
+	cmd.Flags().StringVar(&f.user, "user", "", "show only the user with this `name` or uid")
+	cmd.Flags().StringVar(&f.query.Client, "client", "", "show only clients whose id or host:mountpoint contains this")
+	cmd.Flags().IntVar(&f.query.Depth, "depth", 0, "sum up directories so many levels below DIRECTORY")
+	cmd.Flags().IntVar(&f.query.Limit, "rows", 0, "rows in each table, 0 for all (default: what fits, or 10)")
+	cmd.Flags().DurationVar(&f.interval, "interval", 2*time.Second, "least time that a report covers")
+	cmd.Flags().IntVar(&f.count, "count", 1, "reports to print, 0 for no end")
+	return cmd
+}
+
+func (f *topFlags) parse() (err error) {
+	switch {
+	case f.interval < time.Second:
+		return fmt.Errorf("--interval %v: ranks count in steps of 1s or more", f.interval)
+	case f.count < 0 || f.query.Depth < 0 || f.query.Limit < 0:
+		return errors.New("--count, --depth and --rows cannot be negative")
+	case f.by == nil:
+		f.by = []string{"user", "client", "dir"}
+	}
+	for _, list := range f.by {
+		by, err := top.ParseGrouping(list)
+		if err != nil {
+			return err
+		}
+		f.query.Tables = append(f.query.Tables, by)
+	}
+	if f.user != "" {
+		uid, err := uidOf(f.user)
+		if err != nil {
+			return err
+		}
+		f.query.UID = &uid
+	}
+	f.query.UserName = top.UserNames()
+	f.query.Sort, err = top.ParseOrder(f.sort)
+	return err
+}
+
+func uidOf(name string) (uint32, error) {
+	uid, err := strconv.ParseUint(name, 10, 32)
+	if err != nil {
+		u, lookupErr := user.Lookup(name)
+		if lookupErr != nil {
+			return 0, fmt.Errorf("--user: %w; give the uid", lookupErr)
+		}
+		uid, err = strconv.ParseUint(u.Uid, 10, 32)
+	}
+	return uint32(uid), err
+}
+
+// selectDir finds the directory's path in the volume. One that is given by that path need not exist.
+func (f *topFlags) selectDir(ctx context.Context, dir string) error {
+	name, err := inspect.InodeOf(ctx, f.admin, dir)
+	if err != nil {
+		return err
+	}
+	if strings.HasPrefix(name, "0x") {
+		v, err := inspect.AskInode(ctx, f.admin, "path", name)
+		if err != nil {
+			return err
+		}
+		var found mds.DirPath
+		if err := json.Unmarshal(v, &found); err != nil {
+			return err
+		}
+		name = found.Path
+	}
+	f.query.Under = usage.Text(path.Join("/", name))
+	return nil
+}
+
+// print writes reports one after the other. After the first, it outlasts failures of the cluster.
+func (f *topFlags) print(cmd *cobra.Command, sampler *top.Sampler) error {
+	ctx := cmd.Context()
+	for n := 0; f.count == 0 || n < f.count; {
+		sample, err := sampler.Next(ctx, f.interval)
+		switch {
+		case err == nil:
+			err, n = f.printFrame(cmd, f.query.Run(sample), n == 0), n+1
+		case n > 0 && ctx.Err() == nil:
+			sayMissing(cmd, err)
+			err = top.Sleep(ctx, f.interval)
+		}
+		if f.count == 0 && ctx.Err() != nil {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f *topFlags) printFrame(cmd *cobra.Command, frame top.Frame, first bool) error {
+	text := strings.Join(frame.Lines(0), "\n")
+	if f.json {
+		encoded, err := json.Marshal(frame)
+		if err != nil {
+			return err
+		}
+		text = string(printable.JSON(encoded))
+	} else if !first {
+		text = "\n" + text
+	}
+	_, err := fmt.Fprintln(cmd.OutOrStdout(), text)
+	return err
+}

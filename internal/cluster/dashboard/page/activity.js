@@ -1,0 +1,61 @@
+// The busiest clients, users and directories, and the chains of waits.
+
+import { h } from "./dom.js";
+import { advice, choice, clock, count, duration, empty, failure, pathText, problem, size, table, title } from "./format.js";
+
+const TABS = { client: "Clients", user: "Users", dir: "Directories" };
+const MAX_BRANCHES = 4;
+
+const andMore = (name, n) => [h("bdi", name), n > 1 && h("span.muted", ` +${n - 1}`)];
+const figure = (x, format) => (x >= 0.05 ? format(x) : h("span.muted", "–"));
+
+const NAMES = {
+  client: ["Client", "name", (r) => h("span", { title: `${r.host} ${r.client}${r.pid ? ", pid " + r.pid : ""}` }, andMore(r.host || "(others)", r.clients))],
+  user: ["User", "short", (r) => h("span", { title: `uid ${r.uid}` }, andMore(r.user, r.users))],
+  dir: ["Directory", "path", (r) => (r.path
+    ? h("button.link", choice(r.path, r.ino), pathText(r.path), r.below && h("span.muted", r.path === "/" ? "**" : "/**"))
+    : h("span.muted", "(unknown)"))],
+};
+
+export function busiestCard({ top }, { tab }) {
+  const rows = top.value?.tables.find((t) => t.by === tab).rows ?? [];
+  const most = Math.max(1, ...rows.map((r) => r.ops_per_s));
+  const operations = (r) => Object.entries(r.by_op).sort((a, b) => b[1] - a[1]).map(([op, n]) => `${op} ${count(n)}`).join(", ");
+  const columns = [
+    NAMES[tab],
+    ...Object.keys(NAMES).filter((key) => key !== tab).map((key) => NAMES[key]),
+    ["Ops/s", "num", (r) => h("span.bar", { vars: { share: (r.ops_per_s / most).toFixed(2) }, title: operations(r) }, figure(r.ops_per_s, count))],
+    ["Read/s", "num", (r) => figure(r.read_bytes_per_s, size)],
+    ["Write/s", "num", (r) => figure(r.write_bytes_per_s, size)],
+    ["Waiting", "num", (r) => figure(r.lock_waiting, count)],
+  ];
+  return [
+    title("Busiest", h("div.tabs", Object.entries(TABS).map(([key, name]) => h("button", { "data-tab": key, "aria-pressed": key === tab }, name)))),
+    failure(top),
+    !top.error && top.value?.notes.map(problem),
+    !top.error && (rows.length ? table(columns, rows) : empty(top.value ? "No requests and no I/O." : "Counting …")),
+  ];
+}
+
+export function waitsCard({ waits }) {
+  const { chains, more, notes } = (!waits.error && waits.value) || {};
+  return [
+    title("Waits", chains?.length > 0 && h("span.muted", `at ${clock(waits.at)}`)),
+    failure(waits),
+    notes?.map(problem),
+    chains?.length > 0 && h("div.scroll.chains", chains.map((link) => h("ul", chain(link)))),
+    more && advice("there are more: `capstan why` lists all"),
+    chains?.length === 0 && empty(notes ? "Nothing waits long at the daemons that answer." : "Nothing has waited for longer than 250 ms."),
+    !chains && !waits.error && empty("Asking …"),
+  ];
+}
+
+function chain(link) {
+  const on = link.on ?? [];
+  return h("li", { class: on.length ? null : "cause" },
+    h("b", link.at), " ", link.what,
+    link.since_ms > 0 && [" ", h("span.age", duration(link.since_ms))],
+    link.deadline_ms > 0 && h("span.muted", ` at most ${duration(link.deadline_ms)} more`),
+    link.do && advice(link.do),
+    on.length > 0 && h("ul", on.slice(0, MAX_BRANCHES).map(chain), on.length > MAX_BRANCHES && h("li.muted", "and others")));
+}
