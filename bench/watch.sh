@@ -57,6 +57,7 @@ for row in ${ROWS:-read private shared}; do
 	started+=($!)
 	sleep 8
 	if [ "$row" = read ]; then
+		sleep 25 # for the flushes of the new files
 		alone=$(percent)
 		watch
 		echo "read: $alone % of a CPU unwatched, $(percent) % watched"
