@@ -58,6 +58,13 @@ kube-test: ## the image and the Helm chart in a real Kubernetes, which it instal
 kube-bench: ## there, the time from a claim to its pod, and the memory of idle mounts
 	.ci/kube-test ./kube.test -test.v -test.run '^$$' -test.bench . -test.benchtime 1x
 
+.PHONY: gateway-test gateway-test-short
+gateway-test: build ## NFS, SMB and CTDB on mounts, with Linux's own clients; installs the servers
+	.ci/gateway-test
+
+gateway-test-short: build ## the part of it that CI runs: all but the loss of a CTDB node
+	.ci/gateway-test -test.short
+
 test: unit integration ## everything due on every change
 
 .NOTPARALLEL:

@@ -46,3 +46,54 @@ install_tool() { say "building $1"; GOBIN=$2 go install "$1"; }
 # release_source unpacks the release into $cache/source-$release.
 release_source() { cached "source-$release" unpack_release; }
 unpack_release() { need_release; git archive "$release" | tar -x -C "$1"; }
+
+# guest_kernel NAME MODULE... sets $kernel to a directory with Debian 12's vmlinuz and those modules,
+# numbered in load order. $deb may name another linux-image package.
+guest_kernel() {
+  local name
+  name=$1-$(basename "${deb:-6.1}" .deb)
+  cached "$name" unpack_kernel "${*:2}"
+  kernel=$cache/$name
+}
+unpack_kernel() {
+  local tree=$2/package package version module n=100
+  mkdir "$tree" "$2/modules"
+  if [ -z "${deb:-}" ]; then
+    package=$(apt-cache depends linux-image-amd64 | awk '/Depends/ { print $2 }' || true)
+    if [[ $package != linux-image-6.1.* ]]; then
+      say "apt offers no Linux 6.1: run apt-get update on Debian 12, or set VM_KERNEL_DEB"
+      exit 1
+    fi
+    (cd "$tree" && apt-get download -q "$package")
+    deb=$(echo "$tree"/*.deb)
+  fi
+  dpkg-deb -x "$deb" "$tree"
+  [ -e "$tree/lib" ] || ln -s usr/lib "$tree/lib"
+  version=$(ls "$tree/lib/modules")
+  depmod -b "$tree" "$version"
+  cp "$tree/boot/vmlinuz-$version" "$2/vmlinuz"
+  for module in $(modprobe -d "$tree" -S "$version" --show-depends -a $1 |
+    awk '$1 == "insmod" && !seen[$2]++ { print $2 }'); do
+    cp "$module" "$2/modules/$((n++))-$(basename "$module")"
+  done
+  rm -r "$tree"
+}
+
+# install_packages PACKAGE... installs the missing ones, and starts no service.
+install_packages() {
+  local p missing=() sudo="" installed=0
+  for p; do
+    dpkg-query -W -f='${Status}' "$p" 2>/dev/null | grep -q 'ok installed' || missing+=("$p")
+  done
+  [ ${#missing[@]} -gt 0 ] || return 0
+  say "installing ${missing[*]}"
+  [ "$(id -u)" = 0 ] || sudo=sudo
+  # Maintainer scripts ask policy-rc.d before they start a service, and 101 means no.
+  local policy=/usr/sbin/policy-rc.d
+  [ -e $policy ] && policy=""
+  [ -z "$policy" ] || { printf '#!/bin/sh\nexit 101\n' | $sudo tee $policy >/dev/null && $sudo chmod 755 $policy; }
+  $sudo apt-get update -q && $sudo env DEBIAN_FRONTEND=noninteractive \
+    apt-get install -y -q --no-install-recommends -o Dpkg::Options::=--force-confold "${missing[@]}" || installed=$?
+  [ -z "$policy" ] || $sudo rm -f $policy
+  [ $installed = 0 ] || { say "could not install ${missing[*]}"; exit 1; }
+}

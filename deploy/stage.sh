@@ -16,3 +16,4 @@ gzip -9nf "$to"/share/man/man8/capstan*.8
 "$capstan" completion zsh >"$to/share/zsh/site-functions/_capstan"
 "$capstan" completion fish >"$to/share/fish/vendor_completions.d/capstan.fish"
 install -D -m 644 -t "$to/share/capstan/prometheus" "$deploy"/prometheus/alerts.yml
+install -D -m 644 -t "$to/share/capstan/gateways" "$deploy"/gateways/*

@@ -60,6 +60,7 @@ func runInstallation(t *testing.T, root, prefix string) {
 	must(t, err)
 	usr, work := root+prefix, leash.Dir(t, "capstan-installed")
 	capstan, state := usr+"/bin/capstan", work+"/state"
+	mustExec(t, "diff", "-r", "../deploy/gateways", usr+"/share/capstan/gateways")
 	t.Chdir(work)
 	if got := mustExec(t, capstan, "version"); strings.Fields(got)[1]+"\n" != string(version) {
 		t.Errorf("version: %s", got)
