@@ -12,8 +12,10 @@ import (
 
 var rows = []row{
 	{id: "1", fault: "kill -9 of the active MDS", target: "1.5 s", round: killMDS},
-	{id: "1m", fault: "the same with a million cached inodes", target: "1.5 s", round: killLargeMDS,
-		settings: `mds_cache_memory = "4GiB"`, optional: true},
+	{id: "1c", fault: "the same after one client has created a million files", target: "1.5 s", round: killMDSWithCaps,
+		large: true},
+	{id: "1m", fault: "the same with a million cached inodes and few caps", target: "1.5 s", round: killLargeMDS,
+		large: true},
 	{id: "2a", fault: "the active MDS falls silent", target: "5 s", round: silenceMDS},
 	{id: "2b", fault: "an OSD falls silent", target: "5 s", round: silenceOSD},
 	{id: "2c", fault: "the server with rank 0 falls silent", target: "5 s", round: silenceServer},
@@ -34,18 +36,23 @@ func killMDS(b *bench) time.Duration {
 	})
 }
 
-func killLargeMDS(b *bench) time.Duration {
-	other := b.clients[1]
-	if b.n == 0 {
-		other.Must(fmt.Sprintf("cd mnt && for d in $(seq %d); do mkdir d$d && (cd d$d && touch $(seq 1000)) || exit; done",
-			number(b.t, "INODES", 1_000_000)/1000))
-	}
-	// Listing fills the rank's cache. The new mount holds no caps on the files.
-	other.Must("ls -f mnt/d* >/dev/null")
-	other.remount()
+// createFiles prepares the cluster of the large rows. The second client keeps the caps.
+func (c *cluster) createFiles() {
+	c.clients[1].Must(fmt.Sprintf("cd mnt && for d in $(seq %d); do mkdir d$d && for f in $(seq 1000); do true >d$d/$f || exit; done; done",
+		number(c.t, "INODES", 1_000_000)/1000))
+}
+
+func killMDSWithCaps(b *bench) time.Duration {
 	_, holder := b.roles()
-	b.t.Log(b.admin.Must("capstan metrics mds." + holder.Name + " | grep ^capstan_mds_inodes"))
+	b.t.Log(b.admin.Must("capstan metrics mds." + holder.Name + " | grep -E '^capstan_mds_(inodes|caps)[{ ]'"))
 	return killMDS(b)
+}
+
+// killLargeMDS fills the rank's cache by a lookup in each directory.
+func killLargeMDS(b *bench) time.Duration {
+	b.clients[1].remount()
+	b.clients[1].Must("for d in mnt/d*; do test -e $d/1 || exit; done")
+	return killMDSWithCaps(b)
 }
 
 func silenceMDS(b *bench) time.Duration {

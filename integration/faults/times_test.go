@@ -14,16 +14,15 @@ import (
 
 // row is a fault whose pause is measured.
 type row struct {
-	id       string // its number, and a letter for a variant
-	fault    string
-	target   string
-	round    func(*bench) time.Duration
-	settings string
-	optional bool // runs only if ROWS names it exactly
+	id     string // its number, and a letter for a variant
+	fault  string
+	target string
+	round  func(*bench) time.Duration
+	large  bool // runs only if ROWS names it exactly; these rows share a cluster with many files
 }
 
 func (r row) selected(ids []string) bool {
-	return slices.Contains(ids, r.id) || !r.optional && (len(ids) == 0 || slices.Contains(ids, r.id[:1]))
+	return slices.Contains(ids, r.id) || !r.large && (len(ids) == 0 || slices.Contains(ids, r.id[:1]))
 }
 
 // bench is a healthy cluster in round n of a row.
@@ -45,26 +44,43 @@ func TestFaultTimes(t *testing.T) {
 	t.Cleanup(func() {
 		fmt.Printf("\n| row | fault | median of %d | worst | target |\n|---|---|---|---|---|\n%s\n", rounds, strings.Join(lines, ""))
 	})
+	run := func(c *cluster, i int) {
+		r := rows[i]
+		lines[i] = fmt.Sprintf("| %s | %s | failed | | %s |\n", r.id, r.fault, r.target)
+		times := measure(c, r, rounds)
+		median := (times[(rounds-1)/2] + times[rounds/2]) / 2
+		lines[i] = fmt.Sprintf("| %s | %s | %.2f s | %.2f s | %s |\n", r.id, r.fault, median.Seconds(), times[rounds-1].Seconds(), r.target)
+	}
+	limit := time.Duration(20+3*rounds) * time.Minute
+	var large []int
 	for i, r := range rows {
-		if !r.selected(ids) {
-			continue
+		switch {
+		case !r.selected(ids):
+		case r.large:
+			large = append(large, i)
+		default:
+			t.Run(r.id, func(t *testing.T) {
+				t.Parallel()
+				run(newCluster(t, options{limit: limit}), i)
+			})
 		}
-		t.Run(r.id, func(t *testing.T) {
-			t.Parallel()
-			lines[i] = fmt.Sprintf("| %s | %s | failed | | %s |\n", r.id, r.fault, r.target)
-			times := measure(t, r, rounds)
-			median := (times[(rounds-1)/2] + times[rounds/2]) / 2
-			lines[i] = fmt.Sprintf("| %s | %s | %.2f s | %.2f s | %s |\n", r.id, r.fault, median.Seconds(), times[rounds-1].Seconds(), r.target)
+	}
+	if len(large) > 0 {
+		t.Run("large", func(t *testing.T) {
+			c := newCluster(t, options{settings: `mds_cache_memory = "4GiB"`, limit: limit})
+			c.createFiles()
+			for _, i := range large {
+				run(c, i)
+			}
 		})
 	}
 }
 
-func measure(t *testing.T, r row, rounds int) (times []time.Duration) {
-	c := newCluster(t, options{settings: r.settings, limit: time.Duration(20+3*rounds) * time.Minute})
+func measure(c *cluster, r row, rounds int) (times []time.Duration) {
 	for n := range rounds {
 		c.awaitHealthy()
 		took := r.round(&bench{c, n})
-		t.Logf("%s round %d: %.2f s", time.Now().Format("15:04:05.000"), n+1, took.Seconds())
+		c.t.Logf("%s round %d: %.2f s", time.Now().Format("15:04:05.000"), n+1, took.Seconds())
 		times = append(times, took)
 	}
 	slices.Sort(times)
@@ -76,7 +92,7 @@ const probedFiles = 12
 
 // probe starts applications that need the rank, writes to every OSD and reads from them.
 func (b *bench) probe(c *client) *workload {
-	dir := fmt.Sprint("probe", b.n)
+	dir := fmt.Sprint("probe", time.Now().UnixNano())
 	must(b.t, c.mkdir(dir))
 	block := make([]byte, 64<<10)
 	var files []file
