@@ -98,10 +98,12 @@ func Touch(in *cache.Inode, now wire.Time) {
 
 // TouchDir records a change of a directory's entries.
 func (t *Tree) TouchDir(d *cache.Dir) {
+	var latest wire.Time // a fragment's may be ahead of its directory's, if a client's clock is behind
 	for at := d; at != nil; at = at.FragOf() {
 		h := &at.Header
 		h.Mtime, h.Ctime = t.Env.Wall, wire.MaxTime(h.Ctime, t.Env.Wall)
-		h.RCtime = wire.MaxTime(h.RCtime, h.Ctime)
+		latest = wire.MaxTime(latest, h.Ctime)
+		h.RCtime = wire.MaxTime(h.RCtime, latest)
 		h.Change++
 	}
 	t.Stats.MarkDirty(d.Whole().Inode())
