@@ -50,6 +50,9 @@ func (r *Recovery) rejoin() {
 			r.chooseLockState(in)
 		}
 	}
+	// A lock may be in excl for a client that was alone when it reconnected. It must move on before
+	// caps are sent and requests run, which happens within this step.
+	r.Caps.Engine.Settle()
 	r.window = window{}
 	for _, s := range r.Sessions.All() {
 		if !reconnecting(s) {
