@@ -10,15 +10,32 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/mds/internal/rstat"
+	"github.com/capstan-fs/capstan/wire"
 )
 
-func TestUnlinkedFileIsPurgedOnceUnused(t *testing.T) {
-	f := ranktest.New(0)
+func newTree(f *ranktest.Fixture) *namespace.Tree {
 	deps := replica.Deps{Locator: f.Locator,
 		Updates: f.Updates, Peers: f.Peers, Engine: f.Engine, Log: f.Log}
 	replicas := replica.New(deps, f.Sessions.Quiet)
-	tree := &namespace.Tree{Locator: f.Locator, Log: f.Log, Updates: f.Updates, Inos: &f.Inos,
+	return &namespace.Tree{Locator: f.Locator, Log: f.Log, Updates: f.Updates, Inos: &f.Inos,
 		Unlinked: func(_, _ *cache.Inode) {}, Replicas: replicas, Stats: rstat.New(deps, &replicas.Rstats, nil, new(int64))}
+}
+
+// An asynchronous request runs at its client's time, which may be before the split.
+func TestRctimeOfADirectoryIsNotBehindItsFragments(t *testing.T) {
+	f := ranktest.New(0)
+	dir := f.Add(f.Root, "d", record.ModeDir)
+	frag := f.Add(dir, "/00000", record.ModeDir).Dir()
+	frag.Header.Ctime, f.Env.Wall = wire.Time{Sec: 9}, wire.Time{Sec: 5}
+	newTree(f).TouchDir(frag)
+	if whole, part := dir.Dir().Header.RCtime, frag.Header.RCtime; whole != part || part.Sec != 9 {
+		t.Errorf("the directory has %v, and its fragment %v", whole, part)
+	}
+}
+
+func TestUnlinkedFileIsPurgedOnceUnused(t *testing.T) {
+	f := ranktest.New(0)
+	tree := newTree(f)
 	strays := namespace.NewStrays(tree, f.Sessions, purge.IO{Store: f.Store, Env: f.Env})
 	in := f.Add(f.Root, "f", record.ModeReg)
 	in.Rec.Size = 100
