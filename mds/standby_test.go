@@ -111,6 +111,18 @@ func TestWarmSuccessorReadsNoDirectory(t *testing.T) {
 	}
 }
 
+func TestColdSuccessorSearchesOnceForTheCapsOfADirectory(t *testing.T) {
+	w := newWorld(t, 1)
+	c := w.client()
+	files := c.createMany(c.mkdir(c.mkdir(root, "top"), "d"), 50)
+	w.fillJournal(c)
+	w.crash()
+	w.indexOps = 0
+	if w.restart(); w.indexOps > 5 || w.r.cache.NumCaps() < len(files) {
+		t.Errorf("%d reads of the index restored %d caps", w.indexOps, w.r.cache.NumCaps())
+	}
+}
+
 func TestStandbyKeepsToItsBudget(t *testing.T) {
 	w := newWorld(t, 1)
 	small := w.cfg

@@ -51,6 +51,7 @@ type world struct {
 
 	standby      *Standby // nil: successors start cold
 	cleanRecords int      // that standbys have handed over
+	indexOps     int
 }
 
 type object struct {
@@ -377,6 +378,9 @@ func (o *object) write(off int, b []byte) {
 func (w *world) apply(id wire.ObjectID, ops []wire.ObjOp) (uint32, []wire.ObjResult) {
 	if id.Pool == 2 {
 		w.dataOps++
+	}
+	if kind, _, _ := MetaObject(id.Name); kind == MetaIndex {
+		w.indexOps++
 	}
 	if ops[0].Kind == wire.ObjList {
 		if w.cannotList {

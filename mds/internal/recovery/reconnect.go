@@ -22,6 +22,7 @@ type window struct {
 	open              bool
 	began, lastAnswer int64
 	reclaimed         []*cache.Inode
+	opening           map[wire.Ino][]func() // searches that wait for a directory
 	timer             timer.Timer
 }
 
@@ -44,7 +45,7 @@ type exported struct {
 func (r *Recovery) startReconnect() {
 	r.Host.Enter(clustermap.RankReconnect)
 	now := r.Env.Now
-	r.window = window{open: true, began: now, lastAnswer: now}
+	r.window = window{open: true, began: now, lastAnswer: now, opening: map[wire.Ino][]func(){}}
 	for _, s := range r.Sessions.All() {
 		r.clients[s], s.LastRenew, s.LastRequest = &client{}, now, now
 		if r.Env.Blocklisted(s.Instance) { // the previous holder died before the eviction was complete
@@ -160,6 +161,30 @@ func (r *Recovery) lookup(s *sessions.Session, found func(subtree.Place)) func(s
 
 // locateByHint first tries the dentry that the client names. That is wrong after a lost rename.
 func (r *Recovery) locateByHint(c wire.ReconnectCap, done func(subtree.Place)) {
+	if dir := r.Cache.Inode(c.Parent); c.Name != "" && (dir == nil || dir.IsStub()) {
+		r.afterOpening(c.Parent, func() { r.locateInParent(c, done) })
+	} else {
+		r.locateInParent(c, done)
+	}
+}
+
+// afterOpening calls then once dir is cached or is known not to be here. All caps in a directory
+// share one search, where each would otherwise read its own index entry.
+func (r *Recovery) afterOpening(dir wire.Ino, then func()) {
+	opening := r.window.opening
+	if opening[dir] = append(opening[dir], then); len(opening[dir]) > 1 {
+		return
+	}
+	r.Open(dir, func(*cache.Inode) {
+		waiting := opening[dir]
+		delete(opening, dir)
+		for _, then := range waiting {
+			then()
+		}
+	})
+}
+
+func (r *Recovery) locateInParent(c wire.ReconnectCap, done func(subtree.Place)) {
 	byNumber := func() { r.Locate(c.Ino, done) }
 	in, dir := r.Cache.Inode(c.Ino), r.Cache.Inode(c.Parent)
 	if in != nil && !in.IsStub() || dir == nil || dir.IsStub() || !dir.IsDir() {
