@@ -15,6 +15,9 @@ import (
 // keptFiles is how many newer files are written, over several faults, before a file is read.
 const keptFiles = 200
 
+// readsPerStep keeps the reader's steps short when it falls behind the writer on a busy machine.
+const readsPerStep = 20
+
 // syncedFiles checks that a file is whole once it and its directory have been synced.
 type syncedFiles struct {
 	dir string
@@ -64,7 +67,7 @@ func (s *syncedFiles) writer(c *client) step {
 func (s *syncedFiles) reader(c *client) step {
 	return func(*rand.Rand) error {
 		s.mu.Lock()
-		old := slices.Clone(s.synced[:max(0, len(s.synced)-keptFiles)])
+		old := slices.Clone(s.synced[:min(max(0, len(s.synced)-keptFiles), readsPerStep)])
 		s.mu.Unlock()
 		for _, path := range old {
 			if err := verifyFile(c.agent, path); err != nil {
