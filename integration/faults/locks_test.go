@@ -7,10 +7,15 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/integration/internal/sys"
 )
 
-func flock(f file) error     { return f.do(sysFlock, unix.LOCK_EX) }
-func fcntlLock(f file) error { return f.do(sysFcntlLock, unix.F_WRLCK) }
+func flock(f file) error { return f.do(sys.Flock, unix.LOCK_EX) }
+
+func fcntlLock(f file) error {
+	return f.a.do(sys.Call{Verb: sys.Fcntl, Path: f.path, FD: f.fd, N: unix.F_OFD_SETLKW, Lock: unix.Flock_t{Type: unix.F_WRLCK}})
+}
 
 func encode(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/integration/internal/sys"
 )
 
 func random(seed byte, n int) []byte {
@@ -19,14 +21,14 @@ func random(seed byte, n int) []byte {
 // testData has the reader look before each change, so that any cache on its way is filled.
 func testData(_ *testing.T, writer, reader client) {
 	reader.lists()
-	reader.fails(Call{Verb: sysStat, Path: "f"}, unix.ENOENT)
+	reader.fails(sys.Call{Verb: sys.Stat, Path: "f"}, unix.ENOENT)
 	data := random(0, 1<<20+13)
 	writer.put("f", 0, data)
 	reader.lists("f")
 	reader.sees("f", data)
 
 	data = data[:9000]
-	writer.must(Call{Verb: sysTruncate, Path: "f", Off: 9000})
+	writer.must(sys.Call{Verb: sys.Truncate, Path: "f", Off: 9000})
 	reader.sees("f", data)
 	for seed := range byte(3) { // the size stays, and the time changes by less than a second
 		copy(data[4000:], random(1+seed, 200))
@@ -37,12 +39,12 @@ func testData(_ *testing.T, writer, reader client) {
 	data = append(data, "more"...)
 	reader.sees("f", data)
 
-	writer.must(Call{Verb: sysRename, Path: "f", To: "g"})
-	reader.fails(Call{Verb: sysOpen, Path: "f"}, unix.ENOENT)
+	writer.must(sys.Call{Verb: sys.Rename, Path: "f", To: "g"})
+	reader.fails(sys.Call{Verb: sys.Open, Path: "f"}, unix.ENOENT)
 	reader.lists("g")
 	reader.sees("g", data)
 	writer.put("new", 0, []byte("replaced"))
-	writer.must(Call{Verb: sysRename, Path: "new", To: "g"})
+	writer.must(sys.Call{Verb: sys.Rename, Path: "new", To: "g"})
 	reader.sees("g", []byte("replaced"))
 
 	// With an oplock or a delegation, a client would keep what it has written or read.
@@ -50,7 +52,7 @@ func testData(_ *testing.T, writer, reader client) {
 	for _, text := range []string{"one more", "and last"} {
 		w.write(0, []byte(text))
 		if writer.nfs {
-			w.must(Call{Verb: sysFsync, FD: w.fd})
+			w.must(sys.Call{Verb: sys.Fsync, FD: w.fd})
 		}
 		if reader.nfs {
 			reader.sees("g", []byte(text)) // NFS checks its cache at an open
@@ -60,8 +62,8 @@ func testData(_ *testing.T, writer, reader client) {
 	w.close()
 	r.close()
 
-	writer.must(Call{Verb: sysUnlink, Path: "g"})
-	reader.fails(Call{Verb: sysOpen, Path: "g"}, unix.ENOENT)
+	writer.must(sys.Call{Verb: sys.Unlink, Path: "g"})
+	reader.fails(sys.Call{Verb: sys.Open, Path: "g"}, unix.ENOENT)
 	reader.lists()
 }
 
@@ -75,9 +77,9 @@ func (s *site) testPermissions(t *testing.T) {
 		f := remote.open("f", unix.O_RDONLY)
 		f.holds([]byte("root's"))
 		f.close()
-		remote.fails(Call{Verb: sysOpen, Path: "f", N: unix.O_WRONLY}, unix.EACCES)
+		remote.fails(sys.Call{Verb: sys.Open, Path: "f", N: unix.O_WRONLY}, unix.EACCES)
 		must(t, os.Chmod(path, 0o600))
-		remote.fails(Call{Verb: sysOpen, Path: "f"}, unix.EACCES)
+		remote.fails(sys.Call{Verb: sys.Open, Path: "f"}, unix.EACCES)
 	}
 }
 

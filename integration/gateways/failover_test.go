@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/integration/internal/sys"
 )
 
 // handles is what an NFS client has open while its server changes.
@@ -19,7 +21,7 @@ type handles struct {
 }
 
 func openHandles(remote, plain client) handles {
-	remote.must(Call{Verb: sysMkdir, Path: "dir"})
+	remote.must(sys.Call{Verb: sys.Mkdir, Path: "dir"})
 	remote.put("dir/f", 0, []byte("inside"))
 	h := handles{plain: plain, dir: remote.open("dir", unix.O_RDONLY|unix.O_DIRECTORY)}
 	h.log = remote.open("log", unix.O_RDWR|unix.O_CREAT|unix.O_DIRECT)
@@ -28,9 +30,9 @@ func openHandles(remote, plain client) handles {
 	h.locked = remote.open("locked", unix.O_RDWR|unix.O_CREAT|unix.O_DIRECT)
 	h.locked.lock(unix.F_WRLCK, 0, 0)
 	// From here on, only their handles lead to them.
-	plain.must(Call{Verb: sysRename, Path: "dir", To: "moved"})
-	plain.must(Call{Verb: sysRename, Path: "log", To: "moved/log"})
-	plain.must(Call{Verb: sysUnlink, Path: "deleted"})
+	plain.must(sys.Call{Verb: sys.Rename, Path: "dir", To: "moved"})
+	plain.must(sys.Call{Verb: sys.Rename, Path: "log", To: "moved/log"})
+	plain.must(sys.Call{Verb: sys.Unlink, Path: "deleted"})
 	return h
 }
 
@@ -39,10 +41,10 @@ func (h handles) stillWork() {
 	h.log.holds([]byte("before"))
 	h.log.write(6, []byte(", after"))
 	h.plain.sees("moved/log", []byte("before, after"))
-	h.dir.opened(Call{Verb: sysOpen, FD: h.dir.fd, Path: "f"}).holds([]byte("inside"))
-	h.deleted.fails(Call{Verb: sysPread, FD: h.deleted.fd, N: 1}, unix.ESTALE, unix.EIO, unix.EBADF)
+	h.dir.opened(sys.Call{Verb: sys.Open, FD: h.dir.fd, Path: "f"}).holds([]byte("inside"))
+	h.deleted.fails(sys.Call{Verb: sys.Pread, FD: h.deleted.fd, N: 1}, unix.ESTALE, unix.EIO, unix.EBADF)
 
-	h.locked.fails(Call{Verb: sysPwrite, FD: h.locked.fd, Data: []byte("late")}, unix.EIO)
+	h.locked.fails(sys.Call{Verb: sys.Pwrite, FD: h.locked.fd, Data: []byte("late")}, unix.EIO)
 	next := h.plain.open("locked", unix.O_RDWR)
 	next.must(next.fcntl(unix.F_SETLKW, unix.F_WRLCK, 0, 0))
 	next.holds(nil)
@@ -97,7 +99,7 @@ func (s *site) lose(t *testing.T, lost, survivor *gateway) string {
 	smb, plain := meet(t, s.guest.smb(t, "smb", address), s.plain)
 	f := smb.open("f", unix.O_RDWR|unix.O_CREAT)
 	f.write(0, []byte("before"))
-	f.must(Call{Verb: sysFsync, FD: f.fd})
+	f.must(sys.Call{Verb: sys.Fsync, FD: f.fd})
 
 	began := time.Now()
 	lost.Unplug()
@@ -107,7 +109,7 @@ func (s *site) lose(t *testing.T, lost, survivor *gateway) string {
 	t.Logf("the address moved after %.0f s", time.Since(began).Seconds())
 	s.lockIsHeldBy(t, survivor)
 	h.stillWork()
-	await(t, "the SMB client to reconnect", func() (string, error) { return "", smb.try(Call{Verb: sysStat, Path: "f"}).err })
+	await(t, "the SMB client to reconnect", func() (string, error) { return "", smb.try(sys.Call{Verb: sys.Stat, Path: "f"}).err })
 	f.write(6, []byte(", after"))
 	plain.sees("f", []byte("before, after"))
 	t.Logf("both clients worked after %.0f s", time.Since(began).Seconds())

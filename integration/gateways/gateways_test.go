@@ -7,8 +7,23 @@ import (
 	"testing"
 	"time"
 
+	"github.com/capstan-fs/capstan/integration/internal/sys"
 	"github.com/capstan-fs/capstan/integration/leash"
 )
+
+// The test makes the same system calls on the plain mount and, through an agent, in the guest.
+const (
+	agentArg = "agent"
+	userID   = 2000 // makes all calls but mount and umount
+)
+
+func serveAgent(port string) error {
+	conn, err := os.OpenFile(port, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	return sys.Kernel{User: userID}.Serve(conn)
+}
 
 func TestMain(m *testing.M) {
 	if len(os.Args) == 3 && os.Args[1] == agentArg {

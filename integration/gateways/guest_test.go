@@ -3,18 +3,18 @@ package gateways
 import (
 	"fmt"
 	"net"
-	"net/rpc"
 	"os"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/internal/sys"
 )
 
 // guest is Linux in QEMU, which has NFS and SMB clients whatever the machine's own kernel has.
 type guest struct {
-	agent *rpc.Client
+	agent sys.Agent
 }
 
 // bootGuest returns while the guest is still booting. It shares the host's network interface.
@@ -38,7 +38,7 @@ func bootGuest(t *testing.T, host *harness.Node, kernel string) *guest {
 	must(t, listener.SetDeadline(time.Now().Add(patience)))
 	conn, err := listener.Accept()
 	must(t, err)
-	return &guest{agent: rpc.NewClient(conn)}
+	return &guest{agent: sys.NewAgent(conn)}
 }
 
 // The clients' own caches of names and attributes are off, so whatever is stale is the gateway's.
@@ -56,9 +56,9 @@ func (g *guest) smb(t *testing.T, name, address string) mount {
 func (g *guest) mount(t *testing.T, name, source, kind, options string) mount {
 	t.Helper()
 	m := mount{name: name, dir: "/mnt/" + name, nfs: kind == "nfs4"}
-	m.do = func(c Call, r *Result) error { return g.agent.Call("Kernel.Do", c, r) }
+	m.do = g.agent.Do
 	c := client{m, t}
-	c.must(Call{Verb: sysMount, Path: source, To: m.dir, Type: kind, Options: options})
-	t.Cleanup(func() { c.must(Call{Verb: sysUmount}) })
+	c.must(sys.Call{Verb: sys.Mount, Path: source, To: m.dir, Type: kind, Options: options})
+	t.Cleanup(func() { c.must(sys.Call{Verb: sys.Umount}) })
 	return m
 }

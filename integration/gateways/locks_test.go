@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/integration/internal/sys"
 )
 
 func openTwice(a, b client) (*file, *file) {
@@ -52,7 +54,7 @@ func testLocks(t *testing.T, a, b client) {
 	case <-time.After(200 * time.Millisecond):
 	}
 	holder.close()
-	must(t, other.finish(sysFcntl, waiter).err)
+	must(t, other.finish(sys.Fcntl, waiter).err)
 }
 
 // A client's flock arrives as a byte-range lock, so it is independent of a plain mount's flock.
@@ -65,7 +67,7 @@ func (s *site) testFlock(t *testing.T) {
 		if m.nfs {
 			remote.holds([]byte("0"))
 		} else { // SMB's locks are mandatory
-			remote.fails(Call{Verb: sysPread, FD: remote.fd, N: 1}, unix.EACCES)
+			remote.fails(sys.Call{Verb: sys.Pread, FD: remote.fd, N: 1}, unix.EACCES)
 		}
 		plain.lock(unix.F_UNLCK, 0, 0)
 

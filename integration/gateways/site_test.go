@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/internal/sys"
 )
 
 const (
@@ -44,7 +45,7 @@ func newSite(t *testing.T, kernel string) *site {
 	server.Must("capstan server --osd-size 1GiB" + serverDir + " &")
 	await(t, "the plain mount", func() (string, error) { return server.Run("capstan mount -o allow_other mnt") })
 	server.Must(fmt.Sprintf("chmod 755 . .. && mkdir -m 700 mnt/ctdb && install -d -o %d mnt/share", userID))
-	s.plain = mount{name: "plain", dir: filepath.Join(server.Dir, "mnt/share"), do: Kernel{}.Do}
+	s.plain = mount{name: "plain", dir: filepath.Join(server.Dir, "mnt/share"), do: sys.Kernel{User: userID}.Do}
 
 	for _, g := range s.gateways {
 		g.must(t, fmt.Sprintf("groupadd -g %[1]d %[2]s && useradd -l -u %[1]d -g %[1]d %[2]s", userID, userName))
