@@ -181,6 +181,8 @@ func TestTopInATerminal(t *testing.T) {
 	tty, err := os.OpenFile(fmt.Sprint("/dev/pts/", n), os.O_RDWR|unix.O_NOCTTY, 0)
 	must(t, err)
 	defer func() { must(t, errors.Join(tty.Close(), master.Close())) }()
+	shellMode, err := unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS)
+	must(t, err)
 	cmd := exec.Command(harness.Binary(t), "top", "--conf", c.Conf(), "--interval", "1s")
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = tty, tty, tty
 	keepRunning(t, cmd)
@@ -197,6 +199,15 @@ func TestTopInATerminal(t *testing.T) {
 	await("no figures; trying again")
 	c.Start()
 	await(hostileText)
+	// What a shell does at Ctrl-Z and fg.
+	must(t, errors.Join(cmd.Process.Signal(unix.SIGSTOP), unix.IoctlSetTermios(int(tty.Fd()), unix.TCSETS, shellMode),
+		cmd.Process.Signal(unix.SIGCONT)))
+	for range 3 {
+		await("sorted by load")
+	}
+	if mode, err := unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS); err != nil || mode.Lflag&unix.ICANON != 0 {
+		t.Fatalf("keys wait for Enter after fg: %v", err)
+	}
 	_, err = io.WriteString(master, "b")
 	must(t, err)
 	await("sorted by bytes")

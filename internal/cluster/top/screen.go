@@ -40,14 +40,15 @@ type result struct {
 func (s *Screen) Run(ctx context.Context, sampler *Sampler, interval time.Duration) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	keys, restore, err := readKeys(ctx, s.In)
-	if err != nil {
+	signals := make(chan os.Signal, 2)
+	signal.Notify(signals, unix.SIGWINCH, unix.SIGCONT)
+	defer signal.Stop(signals)
+	board := openKeyboard(s.In)
+	if err := board.grab(); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, restore()) }()
-	resized := make(chan os.Signal, 1)
-	signal.Notify(resized, unix.SIGWINCH)
-	defer signal.Stop(resized)
+	defer func() { err = errors.Join(err, board.restore()) }()
+	keys := board.keys(ctx)
 	results := make(chan result)
 	go follow(ctx, sampler, interval, results)
 	for {
@@ -57,7 +58,10 @@ func (s *Screen) Run(ctx context.Context, sampler *Sampler, interval time.Durati
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-resized:
+		case <-signals: // a shell resets the terminal's mode while the program is stopped
+			if err := board.grab(); err != nil {
+				return err
+			}
 		case r := <-results:
 			if s.sample, s.err = r.sample, r.err; errors.Is(r.err, ErrClientKey) {
 				return r.err
@@ -85,35 +89,6 @@ func follow(ctx context.Context, sampler *Sampler, interval time.Duration, resul
 			return
 		}
 	}
-}
-
-// readKeys passes on single keys without echo, if in is a terminal.
-func readKeys(ctx context.Context, in *os.File) (keys chan byte, restore func() error, err error) {
-	fd := int(in.Fd())
-	saved, err := unix.IoctlGetTermios(fd, unix.TCGETS)
-	if err != nil {
-		return nil, func() error { return nil }, nil
-	}
-	mode := *saved
-	mode.Lflag &^= unix.ICANON | unix.ECHO
-	mode.Cc[unix.VMIN], mode.Cc[unix.VTIME] = 1, 0
-	if err := unix.IoctlSetTermios(fd, unix.TCSETS, &mode); err != nil {
-		return nil, nil, fmt.Errorf("set the terminal's mode: %w", err)
-	}
-	keys = make(chan byte)
-	go func() {
-		for key := make([]byte, 1); ; {
-			if _, err := in.Read(key); err != nil {
-				return // signals still end the program
-			}
-			select {
-			case keys <- key[0]:
-			case <-ctx.Done():
-				return
-			}
-		}
-	}()
-	return keys, func() error { return unix.IoctlSetTermios(fd, unix.TCSETS, saved) }, nil
 }
 
 // Control sequences. Wrapping is off while a frame is drawn, since wide characters may overrun a line.
