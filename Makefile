@@ -7,6 +7,8 @@ SHELL := /bin/bash -o pipefail
 # nothing there, at ten times the cost. Every package that is not named here runs with it.
 PLAIN := ./caps/... ./wire/... ./locker/... ./clustermap/... ./crush/... ./journal/... ./mds ./mds/balancer \
          ./mds/filelock ./mds/internal/... ./osd ./mon ./fsck/... ./lockcert/... ./sim/... ./bench/... ./integration/...
+# These take most of the time, and use no real clock.
+SIMULATED := ./mds ./locker ./sim/...
 plain = $(filter-out $(shell $(GO) list ./integration),$(shell $(GO) list -e $(PLAIN)))
 raced = $(filter-out $(shell $(GO) list -e $(PLAIN)),$(shell $(GO) list -e ./...))
 race  = $(if $(shell [ "$$($(GO) env CGO_ENABLED)" = 1 ] && $$($(GO) env CC) -E -include stdlib.h - </dev/null >/dev/null 2>&1 && echo yes),-race)
@@ -15,7 +17,7 @@ SWEEPS   := Test(CrashAtEveryIO|ADayOfChurn|WhatIsMadeReady|FsckNamesWhatIsWrong
 SWEEPS_IN = $(sort $(dir $(shell grep -rlE --include='*_test.go' '^func $(SWEEPS)' .)))
 
 # The compiler and the simulations otherwise spend much of their time collecting small heaps.
-build unit test-binaries lint compat check: export GOGC ?= 400
+build unit-simulated unit-timed test-binaries lint compat check: export GOGC ?= 400
 # make check runs vet.
 GOTEST = $(GO) test -vet=off -timeout 20m
 
@@ -65,12 +67,19 @@ gateway-test: build ## NFS, SMB and CTDB on mounts, with Linux's own clients; in
 gateway-test-short: build ## the part of it that CI runs: all but the loss of a CTDB node
 	.ci/gateway-test -test.short
 
-test: unit integration ## everything due on every change
+# The simulations run in the time that the other tests spend waiting. The pipe only runs both at once.
+test: ## everything due on every change
+	exec 3>&1; nice -n 19 $(MAKE) -s unit-simulated >&3 | $(MAKE) --no-print-directory unit-timed integration
 
 .NOTPARALLEL:
-.PHONY: unit race integration test-binaries differential kernel-test kernel-test-short
-unit: ## every package but the cluster tests
-	$(GOTEST) $(plain)
+.PHONY: unit unit-simulated unit-timed race integration test-binaries differential kernel-test kernel-test-short
+unit: unit-simulated unit-timed ## every package but the cluster tests
+
+unit-simulated:
+	$(GOTEST) -p 1 $(SIMULATED)
+
+unit-timed:
+	$(GOTEST) $(filter-out $(shell $(GO) list $(SIMULATED)),$(plain))
 	$(GOTEST) -run '$(SWEEPS)' $(SWEEPS_IN)
 	@[ -n "$(race)" ] || { echo "skipped the race detector: apt-get install gcc libc6-dev"; [ "$$CI" != true ]; }
 	$(GOTEST) $(race) -skip '$(SWEEPS)' $(raced)
