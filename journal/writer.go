@@ -1,6 +1,10 @@
 package journal
 
-import "github.com/capstan-fs/capstan/internal/must"
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/internal/must"
+)
 
 // maxFlight is the number of writes under way: one on its way to the disk while the next
 // one is prepared. More would only make the groups smaller.
@@ -47,14 +51,17 @@ func (w *Writer) Append(rec []byte) Pos {
 
 // Begin returns a buffer to which the caller appends one record's bytes in place; Commit
 // then makes a frame of it. A Begin without Commit leaves no trace.
-func (w *Writer) Begin() []byte {
-	if n := len(w.queue); n > 0 && len(w.queue[n-1].buf)+HeaderBytes < w.lim.Run {
+func (w *Writer) Begin() []byte { return w.BeginSized(0) }
+
+// BeginSized is Begin with room for a record of size bytes, which then is not copied again.
+func (w *Writer) BeginSized(size int) []byte {
+	if n := len(w.queue); n > 0 && len(w.queue[n-1].buf)+HeaderBytes+size < w.lim.Run {
 		w.begun = w.queue[n-1].buf
 	} else {
 		w.begun = w.buffer()
 	}
 	var zero [HeaderBytes]byte
-	return append(w.begun, zero[:]...)
+	return append(slices.Grow(w.begun, FrameBytes(size)), zero[:]...)
 }
 
 // Len is the size of the record so far in a buffer that came from Begin.

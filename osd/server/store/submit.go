@@ -69,7 +69,7 @@ func (s *Store) Submit(t *osd.Txn, done func(error)) {
 func (s *Store) log(pl *plan) (pos journal.Pos) {
 	limit := s.o.Limits.Record
 	if pl.bytes < limit {
-		b := s.w.Begin()
+		b := s.w.BeginSized(pl.bytes)
 		b = append(b, partFirst|partLast)
 		b = pl.encode(b)
 		if s.w.Len(b) > pl.bytes {
@@ -85,7 +85,7 @@ func (s *Store) log(pl *plan) (pos journal.Pos) {
 		if n == len(rec) {
 			part |= partLast
 		}
-		b := append(s.w.Begin(), part)
+		b := append(s.w.BeginSized(1+n), part)
 		pos = s.w.Commit(append(b, rec[:n]...))
 		rec, part = rec[n:], 0
 	}
