@@ -121,7 +121,8 @@ func (c *Client) hold(in *Inode, data []byte, off uint64) {
 		ob.bytes += grew
 		c.wb.held += int64(grew)
 		// An object that is written to its end, or all over, will hardly be written again soon.
-		if size := uint64(in.layout.ObjectSize); uint64(ob.bytes) >= size || at+n == size && ob.bytes >= joinMax || ob.bytes >= maxFlight {
+		if size := uint64(in.layout.ObjectSize); uint64(ob.bytes) >= size || at+n == size && ob.bytes >= joinMax || ob.bytes >= maxFlight ||
+			len(ob.dirty) >= scatteredExtents {
 			c.launch(in, ob)
 		}
 		data, off = data[n:], off+n

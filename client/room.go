@@ -21,6 +21,9 @@ const (
 
 	// maxObjectExtents limits the flights that an object needs; they go one after the other.
 	maxObjectExtents = 32 * wire.MaxObjOps
+	// scatteredExtents is where an object's write-back begins, so that an fsync or a revoke has few
+	// of those flights left to wait for.
+	scatteredExtents = 4 * wire.MaxObjOps
 
 	// minMemoryLimit leaves room for the overhead under a dirty_max of a few bytes.
 	minMemoryLimit = 16 << 10

@@ -62,6 +62,19 @@ func TestCountedMemoryCoversTheHeap(t *testing.T) {
 	}
 }
 
+func TestScatteredWritesAreSentBeforeTheyNeedManyFlights(t *testing.T) {
+	c, in := bufferingClient(new(int64))
+	for i := range uint64(scatteredExtents) {
+		if len(c.wb.outbox) > 0 {
+			t.Fatalf("write-back began after %d writes", i)
+		}
+		c.hold(in, make([]byte, blockBytes), 2*i*blockBytes)
+	}
+	if len(c.wb.outbox) != 1 {
+		t.Errorf("%d flights, want 1", len(c.wb.outbox))
+	}
+}
+
 func TestRefusedFlightIsKeptUntilItBlocksSomebody(t *testing.T) {
 	now := int64(1)
 	c, in := bufferingClient(&now)
