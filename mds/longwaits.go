@@ -16,7 +16,7 @@ const (
 )
 
 // LongWaits is the part of Why that has waited longest, for tools that ask again and again. Why
-// names every request ahead of each one in a queue, which costs too much with hundreds of clients.
+// explains every wait, which costs too much with hundreds of clients.
 func (r *Rank) LongWaits() []Wait {
 	out := []Wait{}
 	if on := r.Resolving(); len(on) > 0 {

@@ -66,8 +66,11 @@ func (x *Explainer) self(format string, args ...any) []waits.Blocker {
 	return []waits.Blocker{{Kind: "rank", Rank: int32(x.Env.Rank), Text: fmt.Sprintf(format, args...)}}
 }
 
+// maxQueueShown keeps the explanation of a whole queue linear in its length.
+const maxQueueShown = 8
+
 // Lock names the clients, replicas and holders that a lock waits for. Without any, it names the
-// requests ahead of q, which may be nil.
+// first requests ahead of q, which may be nil.
 func (x *Explainer) Lock(l *locker.Lock, q *request.Request) (list []waits.Blocker) {
 	obj := l.Object()
 	in, _ := obj.(*cache.Inode)
@@ -89,7 +92,7 @@ func (x *Explainer) Lock(l *locker.Lock, q *request.Request) (list []waits.Block
 		}
 	}
 	if queue := l.Queue(); q != nil && len(list) == 0 {
-		for ; len(queue) > 0 && queue[0] != q.Locks.Owner; queue = queue[1:] {
+		for ; len(queue) > 0 && queue[0] != q.Locks.Owner && len(list) < maxQueueShown; queue = queue[1:] {
 			list = append(list, x.owner(queue[0], "is before it in the queue")...)
 		}
 	}
