@@ -122,10 +122,14 @@ func (l *Log) Expire() {
 	})
 }
 
-// surplus counts the segments that should expire if keep may stay.
+// surplus counts the segments that should expire if keep may stay. One step can write a segment of
+// any length, so their bytes count too.
 func (l *Log) surplus(keep int) int {
 	n := max(0, len(l.segments)-keep)
-	for n+1 < len(l.segments) && l.segments[n+1].start.Pos <= l.target {
+	tooLong := func() bool {
+		return l.cfg.MaxBytes > 0 && uint64(l.End()-l.segments[n].start.Pos) > l.cfg.MaxBytes/2
+	}
+	for n+1 < len(l.segments) && (l.segments[n+1].start.Pos <= l.target || tooLong()) {
 		n++
 	}
 	return n

@@ -173,6 +173,15 @@ func TestSegmentsExpireOnlyWhenClean(t *testing.T) {
 	}
 }
 
+func TestOneLongSegmentExpires(t *testing.T) {
+	f := created()
+	f.log.cfg.MaxBytes = 10_000
+	f.add(strings.Repeat("a", 9000))
+	f.head()
+	f.settle().log.Expire()
+	f.mustReplay(t, "|")
+}
+
 func TestEntryLingersUntilItIsAwaited(t *testing.T) {
 	f := created()
 	pos, ran := f.add("a"), false
