@@ -27,6 +27,9 @@ func (s *Standby) Done(errno uint32, res []wire.ObjResult) (caughtUp bool, err e
 // Inodes counts the cached inodes.
 func (s *Standby) Inodes() int { return s.follower.Inodes() }
 
+// Overtaken counts how often the standby has lost its cache because it was too slow.
+func (s *Standby) Overtaken() int { return s.follower.Overtaken() }
+
 // Promote is New for the followed rank, and ends the standby. Before it, reads that carry the
 // barrier of cfg must have caught up.
 func (s *Standby) Promote(cfg Config) *Rank { return newRank(cfg, s.follower.Handover()) }

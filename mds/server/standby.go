@@ -91,8 +91,11 @@ func (d *Daemon) catchUp(ctx context.Context, f *follower, barrier wire.Epoch) e
 	for caughtUp := false; !caughtUp; {
 		obj, ops := f.core.Next()
 		r, err := d.obj.Do(ctx, obj, ops, objecter.Options{Barrier: barrier})
-		if err == nil {
-			caughtUp, err = f.core.Done(r.Errno, r.Ops)
+		if before := f.core.Overtaken(); err == nil {
+			if caughtUp, err = f.core.Done(r.Errno, r.Ops); f.core.Overtaken() > before {
+				d.log.Warn().Int32("rank", int32(f.rank)).Int64("inodes", f.inodes.Load()).
+					Msg("the standby fell behind the journal and starts over with an empty cache")
+			}
 		}
 		if f.inodes.Store(int64(f.core.Inodes())); err != nil {
 			return err

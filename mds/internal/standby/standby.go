@@ -25,6 +25,8 @@ type Follower struct {
 	cache    *cache.Warm
 	segments []segment // not expired
 	applied  journal.Pos
+
+	overtaken int
 }
 
 type segment struct {
@@ -56,11 +58,19 @@ func (f *Follower) Done(errno uint32, res []wire.ObjResult) (caughtUp bool, err 
 		f.cache.Shrink()
 		return caughtUp, nil
 	}
-	if *f = *New(f.cfg, f.limit); errors.Is(err, errNewWriter) || errors.Is(err, errOvertaken) {
+	overtaken := f.overtaken
+	if errors.Is(err, errOvertaken) {
+		overtaken++
+	}
+	*f = *New(f.cfg, f.limit)
+	if f.overtaken = overtaken; errors.Is(err, errNewWriter) || errors.Is(err, errOvertaken) {
 		return false, nil
 	}
 	return false, err
 }
+
+// Overtaken counts how often the follower has lost its cache because it was too slow.
+func (f *Follower) Overtaken() int { return f.overtaken }
 
 func (f *Follower) apply(rec journal.Record) error {
 	e, err := record.DecodeEntry(rec.Data)
