@@ -16,6 +16,7 @@ func (r *Rank) initCaps() {
 		Frags: r.frags, Subtrees: r.subtrees, Engine: r.engine, Sessions: r.sessions, Trace: &r.trace,
 		FragStats: &r.replicas.FragStats, Host: capHost{r}})
 	r.leases, r.sessions.Caps = r.caps.Leases, r.caps
+	r.caps.Trimmer.Batch = r.cfg.GrantBatch
 	r.engine.Pause, r.engine.MayPause = true, r.caps.MayPause
 	r.recall = &recall.Recaller{Env: &r.env, Cache: r.cache, Sessions: r.sessions, RevokeLease: r.leases.Revoke,
 		MaxCaps: r.cfg.MaxCaps, MaxTotal: r.cfg.budget().Caps()}

@@ -42,7 +42,7 @@ type Config struct {
 	CacheBytes   int64 // what the cache may take of the heap (internal/cache); 0: 256 MiB
 	MaxCaps      int   // caps of one session beyond which it is asked to trim; 0: 1 000 000
 	MaxFileLocks int   // file locks held and awaited by one client; beyond it ENOLCK; 0: 100 000
-	GrantBatch   int   // idle caps that are granted at a time after a failover; 0: 1000
+	GrantBatch   int   // idle caps granted at a time after a failover, and unused ranges removed at a time; 0: 1000
 	SegmentBytes int   // 0: 2 MiB, or a 24th of the journal that RecoveryNs allows
 	ExportNames  int   // names below a directory that goes to another rank at once; 0: 20 000
 	DirSplit     int   // names beyond which a directory, or a fragment of one, is divided; 0: 10 000

@@ -81,6 +81,7 @@ type Caps struct {
 	Regions Regions
 
 	Delegations Delegations
+	Trimmer     RangeTrimmer
 
 	moves    inlineMoves
 	stats    Stats
@@ -103,7 +104,7 @@ func New(d *Deps) *Caps {
 	c := &Caps{Deps: d, Sizes: Sizes{Deps: d}, lastID: uint64(d.Env.Epoch) << 40,
 		delayed: map[holding][]*wire.CapUpdate{}}
 	c.Regions = Regions{Conflict: (*caps.Region).Conflicts, files: map[uint64]*division{}}
-	c.Delegations.caps = c
+	c.Delegations.caps, c.Trimmer.caps = c, c
 	c.buffered = map[*caps.Record]uint64{}
 	c.Revokes = &Revokes{Deps: d, caps: c, blocked: map[*caps.Record]blockedFlush{}}
 	c.Leases = &Leases{Deps: d, revokes: c.Revokes, heldFs: map[*cache.Dir]map[uint64]*heldFs{}}
@@ -283,6 +284,7 @@ func (c *Caps) WatchLoner(in *cache.Inode, at int64) {
 func (c *Caps) Tick() {
 	c.Env.Timers.Stop(&c.timer)
 	c.Revokes.tick()
+	c.Trimmer.tick()
 	for c.loners.Next() <= c.Env.Now {
 		if at, in := c.loners.Take(); in.File() != nil && in.File().LonerAt == at && !in.Dropped() {
 			in.File().LonerAt = 0

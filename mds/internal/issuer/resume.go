@@ -30,7 +30,7 @@ func (c *Caps) Resume(s *sessions.Session, m *wire.SessionResume, announce func(
 			c.Forget(in, s, rec) // the new cap has another id, and is no loner
 			pinned = append(pinned, in)
 		} else {
-			c.drop(in, s, rec)
+			c.drop(in, s, rec, c.TrimRanges)
 		}
 	}
 	announce(kept)

@@ -61,7 +61,7 @@ func (c *Caps) Fence(s *sessions.Session) {
 		}
 		c.seize(s, rec, sessions.FencedCaps)
 		if rec.Wanted = 0; rec.Issued&^caps.Pin == 0 {
-			c.drop(in, s, rec)
+			c.drop(in, s, rec, c.TrimRanges)
 		} else {
 			c.changed(in)
 		}
@@ -78,7 +78,7 @@ func (c *Caps) Void(s *sessions.Session) {
 		if c.seize(s, rec, caps.All&^caps.Pin); in.IsStray() {
 			c.changed(in)
 		} else {
-			c.drop(in, s, rec)
+			c.drop(in, s, rec, c.TrimRanges)
 		}
 	}
 }
@@ -89,7 +89,7 @@ func (c *Caps) DropAll(s *sessions.Session) {
 		c.Leases.Drop(s.Leases.First())
 	}
 	for in, rec := range c.Of(s) {
-		c.drop(in, s, rec)
+		c.drop(in, s, rec, c.TrimRanges)
 	}
 }
 

@@ -172,7 +172,7 @@ func (c *Caps) OnRelease(s *sessions.Session, m *wire.CapRelease) {
 		case rec.Releasable(x.IssueSeq):
 			s.Released++
 			c.Trace.Add(x.Ino, s, trace.Event{Kind: "release"})
-			c.drop(in, s, rec)
+			c.drop(in, s, rec, c.Trimmer.add)
 		case rec.Revoking() && x.IssueSeq >= rec.NarrowAt && x.IssueSeq < rec.Seq:
 			// The release crossed a reply, from which the client takes the cap again (Q-f). It will
 			// send no other answer to the revoke that it had seen.
@@ -181,7 +181,8 @@ func (c *Caps) OnRelease(s *sessions.Session, m *wire.CapRelease) {
 	}
 }
 
-func (c *Caps) drop(in *cache.Inode, s *sessions.Session, rec *caps.Record) {
+// drop ends a cap. If it was the last, trim gets to remove the file's ranges.
+func (c *Caps) drop(in *cache.Inode, s *sessions.Session, rec *caps.Record, trim func(*cache.Inode)) {
 	c.Forget(in, s, rec)
 	c.changed(in)
 	if in.Caps.Len() > 0 {
@@ -190,7 +191,7 @@ func (c *Caps) drop(in *cache.Inode, s *sessions.Session, rec *caps.Record) {
 	if in.IsStray() {
 		c.Host.Released(in)
 	} else if in.Primary() != nil && c.Log.Writable() {
-		c.TrimRanges(in) // they would keep it cached
+		trim(in)
 	}
 	c.Cache.Touch(in)
 }

@@ -1,0 +1,65 @@
+package issuer
+
+import (
+	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const trimIntervalNs = 40e6
+
+// RangeTrimmer removes the ranges of released caps at a limited rate. A file that was created and
+// never written still has one, and a kernel may release a million such files at once. Their entries
+// would stall the rank and outrun its standby. A range that stays behind only costs a size probe.
+type RangeTrimmer struct {
+	Batch int // entries per interval; 0: no limit
+
+	caps    *Caps
+	queue   []wire.Ino // no longer than the cache
+	used    int        // of the current batch
+	batchAt int64
+	timer   timer.Timer
+}
+
+// allows reports whether the current batch has room.
+func (t *RangeTrimmer) allows() bool {
+	if now := t.caps.Env.Now; now-t.batchAt >= trimIntervalNs {
+		t.batchAt, t.used = now, 0
+	}
+	return t.Batch == 0 || t.used < t.Batch
+}
+
+func (t *RangeTrimmer) add(in *cache.Inode) {
+	switch {
+	case len(in.Rec.Ranges) == 0:
+	case t.allows() || len(t.queue) >= t.caps.Cache.Len():
+		t.used++
+		t.caps.TrimRanges(in)
+	default:
+		t.queue = append(t.queue, in.Ino())
+		t.caps.Env.Timers.Advance(&t.timer, t.batchAt+trimIntervalNs)
+	}
+}
+
+func (t *RangeTrimmer) tick() {
+	if !t.timer.Due(t.caps.Env.Now) {
+		return
+	}
+	t.caps.Env.Timers.Stop(&t.timer)
+	for ; len(t.queue) > 0 && t.allows(); t.queue = t.queue[1:] {
+		if in := t.caps.Cache.Inode(t.queue[0]); in != nil && t.mayTrim(in) {
+			t.used++
+			t.caps.TrimRanges(in)
+		}
+	}
+	if len(t.queue) > 0 {
+		t.caps.Env.Timers.Set(&t.timer, t.batchAt+trimIntervalNs)
+	} else {
+		t.queue = nil
+	}
+}
+
+// mayTrim reports whether a queued file is still unused.
+func (t *RangeTrimmer) mayTrim(in *cache.Inode) bool {
+	return len(in.Rec.Ranges) > 0 && in.Caps.Len() == 0 && in.Primary() != nil && !in.IsStray() && t.caps.Env.Active()
+}
