@@ -123,6 +123,57 @@ func TestColdSuccessorSearchesOnceForTheCapsOfADirectory(t *testing.T) {
 	}
 }
 
+func TestColdSuccessorReadsOnlyTheNamesThatClientsHold(t *testing.T) {
+	for _, split := range []int{1000, 40} {
+		w := newWorld(t, 1)
+		w.cfg.DirSplit = split
+		w.crash()
+		w.restart()
+		c := w.client()
+		dir := c.mkdir(root, "d")
+		files := c.createMany(dir, 200)
+		for _, ino := range files[3:] {
+			c.drop(ino)
+		}
+		w.fillJournal(c)
+		w.crash()
+		w.restart()
+		if in := w.r.cache.Inode(dir); (in.Dir().Header.Frags > 0) != (split == 40) {
+			t.Fatalf("split at %d: %d fragments", split, in.Dir().Header.Frags)
+		}
+		for i, ino := range files {
+			if in := w.r.cache.Inode(ino); (in != nil) != (i < 3) || in != nil && in.Caps.Len() != 1 {
+				t.Fatalf("split at %d: file %d is cached as %v", split, i, in)
+			}
+		}
+		if got := c.list(dir); len(got) != len(files) {
+			t.Errorf("split at %d: %d names are listed", split, len(got))
+		}
+	}
+}
+
+func TestRangesOfReleasedCapsAreRemovedInBatches(t *testing.T) {
+	w := newWorld(t, 1)
+	w.r.caps.Trimmer.Batch = 4
+	c := w.client()
+	release := &wire.CapRelease{}
+	for i := range 10 {
+		ino := c.must(&wire.Request{Op: wire.OpCreate, Ino: root, Name: fmt.Sprint(i), Mode: 0o644, Want: caps.FileWr}).Target.Ino
+		release.Caps = append(release.Caps, wire.ReleasedCap{Ino: ino, CapID: c.caps[ino].ID, IssueSeq: c.caps[ino].Seq})
+	}
+	w.step(Event{Kind: FromSession, Session: c.key, Msg: release})
+	for _, want := range []int{6, 2, 0} {
+		left := 0
+		for _, x := range release.Caps {
+			left += len(w.r.cache.Inode(x.Ino).Rec.Ranges)
+		}
+		if left != want {
+			t.Fatalf("%d ranges are left, want %d", left, want)
+		}
+		w.tick(40e6)
+	}
+}
+
 func TestStandbyKeepsToItsBudget(t *testing.T) {
 	w := newWorld(t, 1)
 	small := w.cfg

@@ -2,6 +2,7 @@ package cache
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/capstan-fs/capstan/mds/internal/objio"
@@ -71,38 +72,50 @@ func (c *Cache) fetchFrom(d *Dir, from string) {
 				return
 			}
 		}
-		last := from
-		for _, kv := range res[0].Pairs {
-			last = kv.Key
-			name, ok := strings.CutSuffix(kv.Key, record.KeySuffix)
-			if !ok {
-				continue // reserved for snapshots
-			}
-			if err := c.LoadDentry(d, name, kv.Val); err != nil {
-				c.env.Fail(fmt.Errorf("mds: directory %v, name %q: %w", d.in.Ino(), name, err))
-				return
-			}
+		pairs := res[0].Pairs
+		if !c.loadEntries(d, pairs) {
+			return
 		}
-		if res[0].More && last != from {
-			c.fetchFrom(d, last)
+		if res[0].More && len(pairs) > 0 {
+			c.fetchFrom(d, pairs[len(pairs)-1].Key)
 			return
 		}
 		c.fetched(d, d.fetchHdr)
 	})
 }
 
-func (c *Cache) fetched(d *Dir, h record.Header) {
-	c.loadHeader(d, h)
-	d.fetching, d.complete = false, true
-	d.in.pins--
-	if n := uint64(d.order.Len()); n != d.Header.Entries && d.Header.Frags == 0 {
-		c.env.Errorf("directory %v has %d entries, its header says %d", d.in.Ino(), n, d.Header.Entries)
-		d.Header.Entries = n
+// loadEntries caches what was read of d. It returns false if the rank must stop.
+func (c *Cache) loadEntries(d *Dir, pairs []wire.KV) bool {
+	for _, kv := range pairs {
+		name, ok := strings.CutSuffix(kv.Key, record.KeySuffix)
+		if !ok {
+			continue // reserved for snapshots
+		}
+		if err := c.LoadDentry(d, name, kv.Val); err != nil {
+			c.env.Fail(fmt.Errorf("mds: directory %v, name %q: %w", d.in.Ino(), name, err))
+			return false
+		}
 	}
+	return true
+}
+
+func (c *Cache) endFetch(d *Dir, h record.Header) {
+	c.loadHeader(d, h)
+	d.fetching = false
+	d.in.pins--
 	for _, dn := range d.names {
 		if dn.IsNull() {
 			c.noteIdle(dn) // none could be dropped during the fetch
 		}
+	}
+}
+
+func (c *Cache) fetched(d *Dir, h record.Header) {
+	c.endFetch(d, h)
+	d.complete = true
+	if n := uint64(d.order.Len()); n != d.Header.Entries && d.Header.Frags == 0 {
+		c.env.Errorf("directory %v has %d entries, its header says %d", d.in.Ino(), n, d.Header.Entries)
+		d.Header.Entries = n
 	}
 	d.waiters.Wake()
 	if d.in.stub {
@@ -111,6 +124,47 @@ func (c *Cache) fetched(d *Dir, h record.Header) {
 	c.host.Fetched(d)
 	c.Touch(d.in)
 	c.host.Released(d.in)
+}
+
+// FetchNames tries to cache the header of d and the entries of some names, and then runs fn. The
+// cost does not depend on the size of d, which stays incomplete. Names may be left unread.
+func (c *Cache) FetchNames(d *Dir, names []string, fn func()) {
+	if d.fetching {
+		d.waiters.Wait(func() { c.FetchNames(d, names, fn) })
+		return
+	}
+	var keys []string
+	for _, name := range names {
+		if d.names[name] == nil {
+			keys = append(keys, name+record.KeySuffix)
+		}
+	}
+	if len(keys) == 0 || d.complete || d.flushing {
+		fn()
+		return
+	}
+	d.fetching = true
+	d.in.pins++
+	slices.Sort(keys) // as the OSD stores them
+	ops := []wire.ObjOp{{Kind: wire.ObjOmapGet, Keys: keys}, {Kind: wire.ObjGetXattrs}}
+	c.store.Do(0, c.dirObject(d.in.Ino()), ops, func(e uint32, res []wire.ObjResult) {
+		var h record.Header
+		var pairs []wire.KV
+		err := fmt.Errorf("errno %d", e)
+		if e == 0 && len(res) == len(ops) {
+			h, err = record.HeaderOf(res[1].Pairs)
+			pairs = res[0].Pairs
+		}
+		if err != nil && e != objio.NotFound {
+			c.env.Fail(fmt.Errorf("mds: read directory %v: %w", d.in.Ino(), err))
+		} else if c.loadEntries(d, pairs) {
+			c.endFetch(d, h)
+			fn()
+			d.waiters.Wake()
+			c.Touch(d.in)
+			c.host.Released(d.in)
+		}
+	})
 }
 
 // FetchHeader starts to read only the header of d.

@@ -32,9 +32,21 @@ func (c *Cache) BeginRecovery() {
 
 // Recovering lists the inodes that were replayed or have been cached since.
 func (c *Cache) Recovering() []*Inode {
-	c.recovery = slices.DeleteFunc(c.recovery, (*Inode).Dropped)
-	slices.SortFunc(c.recovery, byIno)
-	c.recovery = slices.Compact(c.recovery)
+	type keyed struct { // the sort would otherwise miss the processor's cache at each comparison
+		ino wire.Ino
+		in  *Inode
+	}
+	list := make([]keyed, 0, len(c.recovery))
+	for _, in := range c.recovery {
+		if !in.dropped {
+			list = append(list, keyed{in.Ino(), in})
+		}
+	}
+	slices.SortFunc(list, func(a, b keyed) int { return cmp.Compare(a.ino, b.ino) })
+	c.recovery = c.recovery[:0]
+	for _, k := range slices.Compact(list) {
+		c.recovery = append(c.recovery, k.in)
+	}
 	return slices.Clone(c.recovery)
 }
 

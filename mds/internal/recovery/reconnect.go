@@ -31,7 +31,8 @@ type client struct {
 	lookups  int // of declared inodes, in flight
 	attempt  int // counts lost transports
 	hasLocks bool
-	missing  []wire.ReconnectCap // on inodes that client replay may create again
+	uncached map[wire.Ino][]wire.ReconnectCap // by directory: their inodes are yet to be read
+	missing  []wire.ReconnectCap              // on inodes that client replay may create again
 	exported []exported
 	resent   []wire.Message // requests and flushes, in their original order
 }
@@ -71,7 +72,7 @@ func (r *Recovery) reconnected(known bool) *wire.Reconnected {
 // OnOpen opens a session. If the journal has it, the client missed the reply and so holds nothing.
 func (r *Recovery) OnOpen(m sessions.OpenRequest) {
 	s := r.Sessions.Get(m.ID)
-	if c := r.clients[s]; c != nil && reconnecting(s) && c.lookups+s.Caps.Len() == 0 &&
+	if c := r.clients[s]; c != nil && reconnecting(s) && c.lookups+len(c.uncached)+s.Caps.Len() == 0 &&
 		!c.hasLocks && !r.Env.Blocklisted(m.Instance) {
 		r.window.lastAnswer = r.Env.Now
 		r.Sessions.Reconnected(s)
@@ -108,18 +109,13 @@ func (r *Recovery) OnReconnect(id, tid uint64, m *wire.Reconnect) {
 		})))
 	}
 	for _, declared := range m.Caps {
-		if in := r.Cache.Inode(declared.Ino); in != nil && !in.IsStub() && !s.Policy.HasPath() {
-			r.reclaim(s, declared, subtree.Place{Inode: in})
-		} else {
-			r.locateAndReclaim(s, declared)
-		}
+		r.declare(s, declared)
+	}
+	if s.Declared {
+		r.readUncached(s)
 	}
 	c.lookups--
 	r.checkWindow()
-}
-
-func (r *Recovery) locateAndReclaim(s *sessions.Session, declared wire.ReconnectCap) {
-	r.locateByHint(declared, r.Access.WithinScope(s, r.lookup(s, func(p subtree.Place) { r.reclaim(s, declared, p) })))
 }
 
 // reclaim takes a declared cap once the place of its inode is known.
@@ -152,46 +148,12 @@ func (r *Recovery) lookup(s *sessions.Session, found func(subtree.Place)) func(s
 	attempt := c.attempt
 	c.lookups++
 	return func(p subtree.Place) {
-		if c.lookups--; c.attempt == attempt && s.State() != sessions.Dead {
+		if c.attempt == attempt && s.State() != sessions.Dead {
 			found(p)
 		}
+		c.lookups--
 		r.checkWindow()
 	}
-}
-
-// locateByHint first tries the dentry that the client names. That is wrong after a lost rename.
-func (r *Recovery) locateByHint(c wire.ReconnectCap, done func(subtree.Place)) {
-	if dir := r.Cache.Inode(c.Parent); c.Name != "" && (dir == nil || dir.IsStub()) {
-		r.afterOpening(c.Parent, func() { r.locateInParent(c, done) })
-	} else {
-		r.locateInParent(c, done)
-	}
-}
-
-// afterOpening calls then once dir is cached or is known not to be here. All caps in a directory
-// share one search, where each would otherwise read its own index entry.
-func (r *Recovery) afterOpening(dir wire.Ino, then func()) {
-	opening := r.window.opening
-	if opening[dir] = append(opening[dir], then); len(opening[dir]) > 1 {
-		return
-	}
-	r.Open(dir, func(*cache.Inode) {
-		waiting := opening[dir]
-		delete(opening, dir)
-		for _, then := range waiting {
-			then()
-		}
-	})
-}
-
-func (r *Recovery) locateInParent(c wire.ReconnectCap, done func(subtree.Place)) {
-	byNumber := func() { r.Locate(c.Ino, done) }
-	in, dir := r.Cache.Inode(c.Ino), r.Cache.Inode(c.Parent)
-	if in != nil && !in.IsStub() || dir == nil || dir.IsStub() || !dir.IsDir() {
-		byNumber()
-		return
-	}
-	r.WhenNamed(dir, c.Name, func(d *cache.Dir) { r.Cache.OpenIn(d, c.Ino, c.Name, byNumber) })
 }
 
 // Disconnected forgets an unfinished declaration, which the client repeats over its next transport.
