@@ -138,7 +138,7 @@ var Knobs = []Knob{
 		field: func(c *Config) any { return &c.BalanceEvery }},
 	{Name: "mon_election", Group: "Times", Unit: "s", Def: "1s", Min: "100ms", Max: "30s", Doc: "Election timeout of the monitors. Allow at least ten round trips.",
 		field: func(c *Config) any { return &c.MonElection }},
-	{Name: "mds_recovery_budget", Group: "Times", Unit: "s", Def: "5s", Min: "1s", Max: "10m", Doc: "Longest recovery of a rank without a warm standby. Each second allows 15 MiB of journal and 187 000 caps.",
+	{Name: "mds_recovery_budget", Group: "Times", Unit: "s", Def: "5s", Min: "1s", Max: "10m", Doc: "Longest recovery of a rank without a warm standby. Each second allows 9 MiB of journal and 60 000 caps.",
 		field: func(c *Config) any { return &c.RecoveryBudget }},
 
 	{Name: "dirty_expire", Group: "Client", Unit: "s", Def: "1s", Min: "10ms", Max: "1m", Doc: "Longest time a mount buffers a write. Write-back starts at half of it.",
