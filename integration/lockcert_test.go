@@ -2,11 +2,13 @@ package integration
 
 import (
 	"context"
+	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/storm"
 	"github.com/capstan-fs/capstan/lockcert"
 )
 
@@ -19,6 +21,19 @@ func TestLockcert(t *testing.T) {
 	if long() {
 		cfg.Slice, cfg.Minutes = 0, 1
 	}
+	mode, err := storm.LinearizableWriteMode()
+	must(t, err)
+	if mode != os.O_RDWR { // this kernel needs a mount option for one order of reads and writes (P2)
+		direct := cfg
+		direct.Dirs = []string{c.Mount("-o", "no_rw_cache"), c.Mount("-o", "no_rw_cache")}
+		direct.Only, direct.Minutes = []string{"data/history"}, 0
+		mustConform(t, direct)
+		cfg.Only = []string{"!data/history", "!*/failover"}
+	}
+	mustConform(t, cfg)
+}
+
+func mustConform(t *testing.T, cfg lockcert.Config) {
 	rep, err := lockcert.Run(context.Background(), cfg)
 	if err != nil {
 		t.Fatal(err)

@@ -57,7 +57,7 @@ func Blocks(ctx context.Context, cfg Config, workersPerMount int) (rounds int, e
 
 func blockRound(cfg Config, round, workersPerMount int) error {
 	const blocks = 4
-	writeMode, err := linearizableWriteMode()
+	writeMode, err := LinearizableWriteMode()
 	if err != nil {
 		return err
 	}

@@ -8,10 +8,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// linearizableWriteMode returns the access mode of a descriptor whose writes become visible on all
+// LinearizableWriteMode returns the access mode of a descriptor whose writes become visible on all
 // mounts at once. Before Linux 6.6 (FUSE 7.39) an O_RDWR descriptor writes through the page cache,
 // where local readers see the data first (P2).
-func linearizableWriteMode() (int, error) {
+func LinearizableWriteMode() (int, error) {
 	var name unix.Utsname
 	if err := unix.Uname(&name); err != nil {
 		return 0, err
