@@ -3,10 +3,13 @@ GO      ?= go
 FUZZTIME ?= 20s
 SHELL := /bin/bash -o pipefail
 
+# The race detector slows the store's tests too much for make test. CI runs make race-store.
+STORE := ./osd/server/store
 # Cores and simulations are single-threaded (internal/archtest), so the race detector would find
 # nothing there, at ten times the cost. Every package that is not named here runs with it.
 PLAIN := ./caps/... ./wire/... ./locker/... ./clustermap/... ./crush/... ./journal/... ./mds ./mds/balancer \
-         ./mds/filelock ./mds/internal/... ./osd ./mon ./fsck/... ./lockcert/... ./sim/... ./bench/... ./integration/...
+         ./mds/filelock ./mds/internal/... ./osd ./mon ./fsck/... ./lockcert/... ./sim/... ./bench/... ./integration/... \
+         $(STORE)
 # These take most of the time, and use no real clock.
 SIMULATED := ./mds ./locker ./sim/...
 plain = $(filter-out $(shell $(GO) list ./integration),$(shell $(GO) list -e $(PLAIN)))
@@ -72,19 +75,22 @@ test: ## everything due on every change
 	exec 3>&1; nice -n 19 $(MAKE) -s unit-simulated >&3 | $(MAKE) --no-print-directory unit-timed integration
 
 .NOTPARALLEL:
-.PHONY: unit unit-simulated unit-timed race integration test-binaries differential kernel-test kernel-test-short
+.PHONY: unit unit-simulated unit-timed race race-store integration test-binaries differential kernel-test kernel-test-short
 unit: unit-simulated unit-timed ## every package but the cluster tests
 
 unit-simulated:
 	$(GOTEST) -p 1 $(SIMULATED)
 
 unit-timed:
-	$(GOTEST) $(filter-out $(shell $(GO) list $(SIMULATED)),$(plain))
+	$(GOTEST) -skip '$(SWEEPS)' $(filter-out $(shell $(GO) list $(SIMULATED)),$(plain))
 	$(GOTEST) -run '$(SWEEPS)' $(SWEEPS_IN)
 	@[ -n "$(race)" ] || { echo "skipped the race detector: apt-get install gcc libc6-dev"; [ "$$CI" != true ]; }
 	$(GOTEST) $(race) -skip '$(SWEEPS)' $(raced)
 
-race: ## the sweeps with the race detector
+race-store: ## the store's tests with the race detector, without the sweeps
+	$(GOTEST) -race -skip '$(SWEEPS)' $(STORE)
+
+race: race-store ## that and the sweeps
 	$(GOTEST) -race -run '$(SWEEPS)' $(SWEEPS_IN)
 
 test-binaries: build
