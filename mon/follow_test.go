@@ -52,3 +52,26 @@ func TestRankGoesToItsFollower(t *testing.T) {
 		}
 	}
 }
+
+// The deposed daemon exits only if the map that fences it shows its namesake.
+func TestNamesakeIsAStandbyBeforeTheFollowerGetsTheRank(t *testing.T) {
+	g := twoActiveRanks(t)
+	g.follow("c", 3, 1)
+	g.follow("d", 4, 2)
+	g.held = true
+	g.beacon("b", 6, 1, clustermap.RankBoot)
+	s := g.s
+	for _, p := range g.wait {
+		var err error
+		if s, err = s.Apply(p.Change); err != nil {
+			t.Fatal(err)
+		}
+		if s.OSD.IsBlocklisted(inst(wire.KindMDS, 'b', 2)) {
+			if s.FS.Standbys[inst(wire.KindMDS, 'b', 6)].Name != "b" {
+				t.Errorf("the standbys are %v", s.FS.Standbys)
+			}
+			return
+		}
+	}
+	t.Error("the first daemon was not fenced")
+}

@@ -271,7 +271,13 @@ func (l *Leader) decideRank(r wire.Rank, in clustermap.RankInfo) {
 }
 
 func (l *Leader) assign(key string, r wire.Rank, d clustermap.DaemonInfo, old wire.Instance) {
-	d = l.preferFollower(r, d)
+	if follower := l.preferFollower(r, d); follower != d {
+		// A deposed namesake of d must find d in the map that fences it, or it would come back.
+		if l.state.FS.Standbys[d.Instance] != d {
+			l.decideOnce("standby "+d.Name, &MDSStandby{Daemon: d})
+		}
+		d = follower
+	}
 	l.propose(&MDSAssign{Rank: r, Daemon: d, Old: old}, request{key: key, heir: d.Instance})
 	if !old.IsZero() {
 		l.mdss.decided[old] = key
