@@ -11,7 +11,7 @@ PLAIN := ./caps/... ./wire/... ./locker/... ./clustermap/... ./crush/... ./journ
          ./mds/filelock ./mds/internal/... ./osd ./mon ./fsck/... ./lockcert/... ./sim/... ./bench/... ./integration/... \
          $(STORE)
 # These take most of the time, and use no real clock.
-SIMULATED := ./mds ./locker ./sim/...
+SIMULATED := ./mds ./locker
 plain = $(filter-out $(shell $(GO) list ./integration),$(shell $(GO) list -e $(PLAIN)))
 raced = $(filter-out $(shell $(GO) list -e $(PLAIN)),$(shell $(GO) list -e ./...))
 race  = $(if $(shell [ "$$($(GO) env CGO_ENABLED)" = 1 ] && $$($(GO) env CC) -E -include stdlib.h - </dev/null >/dev/null 2>&1 && echo yes),-race)
@@ -70,19 +70,19 @@ gateway-test: build ## NFS, SMB and CTDB on mounts, with Linux's own clients; in
 gateway-test-short: build ## the part of it that CI runs: all but the loss of a CTDB node
 	.ci/gateway-test -test.short
 
-# The simulations run in the time that the other tests spend waiting. The pipe only runs both at once.
-test: ## everything due on every change
+# The longest unit tests run in the time that the other tests spend waiting. The pipe only runs both at once.
+test: ## unit and cluster tests; .ci/run has the rest that is due on every change
 	exec 3>&1; nice -n 19 $(MAKE) -s unit-simulated >&3 | $(MAKE) --no-print-directory unit-timed integration
 
 .NOTPARALLEL:
 .PHONY: unit unit-simulated unit-timed race race-store integration test-binaries differential kernel-test kernel-test-short
-unit: unit-simulated unit-timed ## every package but the cluster tests
+unit: unit-simulated unit-timed ## every package but the cluster tests and the simulators
 
 unit-simulated:
 	$(GOTEST) -p 1 $(SIMULATED)
 
 unit-timed:
-	$(GOTEST) -skip '$(SWEEPS)' $(filter-out $(shell $(GO) list $(SIMULATED)),$(plain))
+	$(GOTEST) -skip '$(SWEEPS)' $(filter-out $(shell $(GO) list $(SIMULATED) ./sim/...),$(plain))
 	$(GOTEST) -run '$(SWEEPS)' $(SWEEPS_IN)
 	@[ -n "$(race)" ] || { echo "skipped the race detector: apt-get install gcc libc6-dev"; [ "$$CI" != true ]; }
 	$(GOTEST) $(race) -skip '$(SWEEPS)' $(raced)
@@ -168,7 +168,11 @@ sim: ## OSDs and monitors (200 000 runs), ranks and clients under faults, from s
 	CAPSTAN_SIM_LONG=1 $(if $(SEEDS),CAPSTAN_SIM_SEEDS=$(SEEDS)) $(if $(FROM),CAPSTAN_SIM_FROM=$(FROM)) $(GO) test -vet=off -count=1 -v -timeout 0 $(SIM) | \
 	  awk '/^=== /{next} {print} /TOTAL|^(ok|FAIL|--- FAIL)/{all=all "\n" $$0} END{print all}'
 
-.PHONY: sim-seeds sim-digests
+.PHONY: sim-short sim-seeds sim-digests
+sim-short: export GOGC ?= 400
+sim-short: ## the few seeds of each simulator that CI runs, and their seeded bugs
+	$(GOTEST) ./sim/...
+
 sim-digests: ## a digest of all effects of all ranks for each seed of sim/mdsim; SEEDS=n FROM=n for others
 	@CAPSTAN_SIM_DIGESTS=$(or $(SEEDS),45) CAPSTAN_SIM_FROM=$(FROM) $(GO) test -vet=off -count=1 -v -run TestPrintDigests ./sim/mdsim
 
