@@ -69,7 +69,7 @@ func (t *witnessTransport) majority(members []QuorumMember, self string, want wi
 // confirmLeadership reports whether no other monitor had been elected when it was called.
 func (d *Daemon) confirmLeadership(raftTerm uint64) bool {
 	r, want := d.raft.Load(), witness{raftTerm, time.Now()}
-	if r.VerifyLeader().Error() != nil {
+	if d.await(r.VerifyLeader()) != nil {
 		return false
 	}
 	for r.State() == raft.Leader && r.CurrentTerm() == raftTerm {

@@ -53,7 +53,7 @@ func (d *Daemon) HandOver() error {
 	if r == nil || r.State() != raft.Leader || !slices.ContainsFunc(d.Quorum(), heir) {
 		return nil
 	}
-	if err := r.LeadershipTransfer().Error(); err != nil {
+	if err := d.await(r.LeadershipTransfer()); err != nil {
 		return fmt.Errorf("mon.%s: hand over the leadership: %w", d.cfg.Name, err)
 	}
 	return nil

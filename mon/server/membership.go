@@ -41,7 +41,7 @@ func (d *Daemon) expectPeers() error {
 		return err
 	}
 	me := d.info()
-	if err := d.raft.Load().AddVoter(raft.ServerID(d.member), raftAddress(d.member, me.RaftAddr), 0, 0).Error(); err != nil {
+	if err := d.await(d.raft.Load().AddVoter(raft.ServerID(d.member), raftAddress(d.member, me.RaftAddr), 0, 0)); err != nil {
 		return err
 	}
 	return d.commit(&mon.MonSet{Info: me})
@@ -94,7 +94,7 @@ func (d *Daemon) isCurrent(m QuorumMember) bool {
 func (d *Daemon) promoteOthers(except string) error {
 	for _, m := range d.Quorum() {
 		if !m.Voter && nameOf(m.Member) != except && d.isCurrent(m) {
-			if err := d.raft.Load().AddVoter(raft.ServerID(m.Member), raft.ServerAddress(m.Addr), 0, 0).Error(); err != nil {
+			if err := d.await(d.raft.Load().AddVoter(raft.ServerID(m.Member), raft.ServerAddress(m.Addr), 0, 0)); err != nil {
 				return err
 			}
 		}
@@ -167,8 +167,8 @@ func (d *Daemon) removeMember(leaving QuorumMember) error {
 			"without mon.%s there would be no quorum, since %d of the other %d voters answer: first start or remove the monitors that are down", name, len(current), len(rest))}
 	}
 	if leaving.Member != d.member {
-		return r.RemoveServer(raft.ServerID(leaving.Member), 0, 0).Error()
+		return d.await(r.RemoveServer(raft.ServerID(leaving.Member), 0, 0))
 	}
 	heir := current[0]
-	return cmp.Or(r.LeadershipTransferToServer(raft.ServerID(heir.Member), raft.ServerAddress(heir.Addr)).Error(), raft.ErrNotLeader)
+	return cmp.Or(d.await(r.LeadershipTransferToServer(raft.ServerID(heir.Member), raft.ServerAddress(heir.Addr))), raft.ErrNotLeader)
 }

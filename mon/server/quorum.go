@@ -270,7 +270,7 @@ func (d *Daemon) admit(m *wire.MonJoin) *wire.MonJoined {
 			if err := d.promoteOthers(m.Name); err != nil {
 				return no(mon.EAGAIN, err)
 			}
-			if err := r.AddVoter(id, addr, 0, 0).Error(); err != nil {
+			if err := d.await(r.AddVoter(id, addr, 0, 0)); err != nil {
 				return no(mon.EAGAIN, err)
 			}
 			d.log.Info().Str("member", m.Member).Msg("votes")
@@ -283,13 +283,13 @@ func (d *Daemon) admit(m *wire.MonJoin) *wire.MonJoined {
 		if s, err := d.hello(in.Addr); err == nil && s.Member == string(old) {
 			return no(mon.EEXIST, fmt.Errorf("mon.%s lives at %s: two monitors have that name", m.Name, in.Addr))
 		}
-		if err := r.RemoveServer(old, 0, 0).Error(); err != nil {
+		if err := d.await(r.RemoveServer(old, 0, 0)); err != nil {
 			return no(mon.EAGAIN, err)
 		}
 		d.log.Info().Str("member", string(old)).Msg("left the quorum: its store is lost")
 	}
 	added := r.AddNonvoter(id, addr, 0, 0)
-	if err := added.Error(); err != nil {
+	if err := d.await(added); err != nil {
 		return no(mon.EAGAIN, err)
 	}
 	d.lastAdded = addition{added.Index(), time.Now()}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -29,6 +30,9 @@ type raftParts struct {
 	trans *witnessTransport
 	peers *streams  // below trans
 	port  *raftPort // below peers
+
+	stopped     chan struct{} // closed once raft has shut down
+	markStopped func()
 }
 
 // openStore opens raft's files and reports whether anything is in them.
@@ -81,7 +85,8 @@ func (d *Daemon) openRaft(how beginning) error {
 	if err != nil {
 		return fmt.Errorf("start raft on %s: %w", cfg.Dir, err)
 	}
-	p.raft = r
+	p.raft, p.stopped = r, make(chan struct{})
+	p.markStopped = sync.OnceFunc(func() { close(p.stopped) })
 	d.raft.Store(r)
 	if q := d.Quorum(); len(q) != 1 || q[0].Member != d.member {
 		return d.openRaftPort()
@@ -89,10 +94,24 @@ func (d *Daemon) openRaft(how beginning) error {
 	return d.checkLeaderNow() // a quorum of one has nobody to wait for
 }
 
+// await replaces f.Error, which blocks forever if the request is still in one of Raft's queues when
+// Raft shuts down. Such a request leaks a goroutine. After an error, f must not be used.
+func (d *Daemon) await(f raft.Future) error {
+	answer := make(chan error, 1)
+	go func() { answer <- f.Error() }()
+	select {
+	case err := <-answer:
+		return err
+	case <-d.parts.stopped:
+		return raft.ErrRaftShutdown
+	}
+}
+
 func (p *raftParts) close() error {
 	var err error
 	if p.raft != nil {
 		err = p.raft.Shutdown().Error()
+		p.markStopped()
 	}
 	if p.trans != nil {
 		p.trans.Close()

@@ -190,7 +190,7 @@ func (d *Daemon) proposer() {
 		}
 		for i, f := range fs {
 			ev := mon.Committed{ID: ps[i].ID}
-			if ev.Err = f.Error(); ev.Err == nil {
+			if ev.Err = d.await(f); ev.Err == nil {
 				a := f.Response().(applied)
 				ev.State, ev.Err = a.state, a.err
 				if a.err != nil {

@@ -276,7 +276,7 @@ func (d *Daemon) takeOffice() error {
 	}
 	r := d.raft.Load()
 	raftTerm := r.CurrentTerm()
-	if err := r.Barrier(0).Error(); err != nil {
+	if err := d.await(r.Barrier(0)); err != nil {
 		return err
 	}
 	fresh := false
@@ -314,7 +314,7 @@ func (d *Daemon) takeOffice() error {
 // commit proposes a change and waits for it.
 func (d *Daemon) commit(c mon.Change) error {
 	f := d.propose(c)
-	if err := f.Error(); err != nil {
+	if err := d.await(f); err != nil {
 		return err
 	}
 	return f.Response().(applied).err
