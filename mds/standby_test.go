@@ -252,6 +252,9 @@ func TestStandbyStartsOver(t *testing.T) {
 		if w.restart(); !slices.Equal(c.list(dir), []string{"f1", "f2"}) {
 			t.Errorf("%s: the directory has %q", name, c.list(dir))
 		}
+		if n := paused.Overtaken(); (n > 0) != (name == "trimmed") {
+			t.Errorf("%s: the standby fell behind %d times", name, n)
+		}
 	}
 }
 

@@ -35,6 +35,26 @@ func TestWaiterNamesTheHolderOfItsLock(t *testing.T) {
 	}
 }
 
+func TestLastOfALongQueueNamesOnlyItsHead(t *testing.T) {
+	f := ranktest.New(0)
+	in := f.Add(f.Root, "f", record.ModeReg)
+	f.Register(wire.OpSetattr, request.Steps(func(q *request.Request) errno.Code {
+		q.Locks.X(&in.Lock[cache.LockAuth])
+		return errno.OK
+	}, func(q *request.Request) errno.Code { return q.ParkLocked("stuck") }))
+	holder, queued, last := f.Client(1), f.Client(2), f.Client(3)
+	f.Send(holder, wire.Request{Op: wire.OpSetattr})
+	for range 3 * maxQueueShown {
+		f.Send(queued, wire.Request{Op: wire.OpSetattr})
+	}
+	f.Send(last, wire.Request{Op: wire.OpSetattr})
+	f.Parked(holder)[0].Unlock()
+	got := (&Explainer{Pipeline: f.Pipeline}).Request(f.Parked(last)[0])
+	if len(got) != maxQueueShown || !strings.Contains(got[0].Text, "before it in the queue") {
+		t.Errorf("%d blockers: %+v", len(got), got)
+	}
+}
+
 func TestFindTakesPathsAndNumbers(t *testing.T) {
 	f := ranktest.New(0)
 	dir := f.Add(f.Root, "d", record.ModeDir)
