@@ -81,3 +81,19 @@ func TestDeferredUpdatesAreWrittenWhenTheClientWaits(t *testing.T) {
 		t.Fatal("not written after the long time")
 	}
 }
+
+func TestChangeThatRevokedACapIsWrittenAtOnce(t *testing.T) {
+	w := newWorld(t, 9)
+	a, b := w.client(), w.client()
+	watched, unwatched := a.mkdir(root, "watched"), a.mkdir(root, "unwatched")
+	b.list(watched)
+	w.quiet()
+	w.r.cfg.LingerNs = 1e9
+	for _, dir := range []wire.Ino{unwatched, watched} {
+		a.create(dir, "f")
+		w.quiet()
+		if written := w.r.log.End() == w.r.log.Durable(); written != (dir == watched) {
+			t.Errorf("watched %v: written %v", dir == watched, written)
+		}
+	}
+}

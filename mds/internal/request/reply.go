@@ -60,9 +60,11 @@ func (q *Request) Reply(rep *wire.Reply) errno.Code {
 	}
 	if after <= q.p.Log.Durable() {
 		q.Session.Piggyback(rep, q.p.Env.Now, q.Async())
-		if rep.Early && q.Session.Hurries() && (q.Op.ChangesEntries() || q.Async()) {
+		// A client that had to give way to this change is likely to wait for its entry next.
+		linger := rep.Early && !IsLockWait(q.Reason)
+		if linger && q.Session.Hurries() && (q.Op.ChangesEntries() || q.Async()) {
 			q.p.Log.Defer(q.Pos)
-		} else if rep.Early {
+		} else if linger {
 			q.p.Log.RepliedEarly(q.Pos)
 		}
 	}
