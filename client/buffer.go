@@ -22,7 +22,6 @@ type buffer struct {
 	// insist: the next UPDATE hands dirty fields in although newer data is buffered.
 	insist bool
 	kept   bool // a flight was held back: the journal does not hold the file yet
-	shown  bool // another host has seen its size, and may open the file even after an unlink
 }
 
 // objBuf is the part of one object. One flight of it at most is under way, so that two writes

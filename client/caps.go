@@ -258,9 +258,7 @@ func (c *Client) makeUpdate(in *Inode, wantMax uint64) *wire.CapUpdate {
 		s.kept = append(s.kept, &kept{tid: u.FlushTid, flush: u, in: in, turn: s.nextTurn()})
 	}
 	if in.paused() && in.dirty {
-		if u.BufferedSize = in.attr.Size; in.buf != nil {
-			in.buf.shown = true
-		}
+		u.BufferedSize = in.attr.Size
 	}
 	c.bugs.beforeFlush(in, u)
 	u.Oldest = s.oldest()

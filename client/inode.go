@@ -78,6 +78,7 @@ type Inode struct {
 	dirtyAt        int64
 	homeless       bool // what is dirty has no cap behind it: a rank would refuse the flush
 	ahead          bool // the store may have data beyond the size that the rank was told
+	heldElsewhere  bool // it is deleted, but another host may still open it
 	flushing       int
 	resent         bool   // … to a new incarnation of the rank, some of them
 	unplaced       bool   // … of which it is not known yet that it has the file
@@ -228,7 +229,7 @@ func (in *Inode) applyAttr(st *wire.InodeStat) {
 		in.hasACL, in.flags = st.HasACL, st.Flags
 	}
 	if st.Valid&wire.MaskLink != 0 {
-		a.Nlink = m.Nlink
+		a.Nlink, in.heldElsewhere = m.Nlink, st.HeldElsewhere
 	}
 	if st.HasXattrs {
 		in.xattrs, in.hasACL = st.Xattrs, st.HasACL

@@ -279,11 +279,13 @@ func (c *Client) dropBuffer(in *Inode) (n int64) {
 // discardUnlinked drops what nobody can read any more: the last name is gone, and nobody has
 // the file open. It reports whether nothing is on its way either.
 func (c *Client) discardUnlinked(in *Inode) bool {
-	if in.buf != nil {
-		if in.buf.shown {
-			c.flushData(in)
-			return false
+	if in.heldElsewhere {
+		if c.flushData(in); in.buf == nil && in.dirty && in.cap.id != 0 {
+			c.partWithWriter(in)
 		}
+		return in.buf == nil
+	}
+	if in.buf != nil {
 		if in.buf.flying() {
 			return false // the rank cuts the objects when it hears that we let go: no write may come behind that
 		}

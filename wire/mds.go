@@ -411,6 +411,8 @@ type InodeStat struct {
 	Embedded bool `wire:"optional"`
 	// InlineData is all of an inline file. It comes with an open, and when Fr or Fc is gained.
 	InlineData []byte `wire:"optional"`
+	// HeldElsewhere says that the file has no link, and another client has a cap and may still open it.
+	HeldElsewhere bool `wire:"optional"`
 }
 
 // Cap is the state of the client's cap as the rank last told it.

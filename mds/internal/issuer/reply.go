@@ -174,6 +174,7 @@ func (c *Caps) fillStat(in *cache.Inode, s *sessions.Session, st *wire.InodeStat
 	st.Realm, st.Embedded = c.Subtrees.Realm(in), c.Embedded(in)
 	if st.TruncSeq, st.TimeSeq = v.TruncSeq, v.TimeSeq; in.IsReg() {
 		st.SetFileLayout(v.Layout())
+		st.HeldElsewhere = v.Nlink == 0 && in.Caps.Len() > 1 // one is that of s
 	}
 	st.HasACL = v.HasACL()
 	if xattrs {
