@@ -1,6 +1,7 @@
 package mds
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
@@ -38,6 +39,37 @@ func TestResentCreateRevokesFsOfTheLastClientToReconnect(t *testing.T) {
 		}
 		if bits := c2.caps[dir].bits; bits.Has(caps.FileShared) {
 			t.Errorf("flags %v: the directory has changed, and c2 still has %v", flags, bits)
+		}
+	}
+}
+
+// Clients that only want to write reconnect first, which takes ifile to excl or mix. They must still
+// wait until a reader that reconnects last has dropped its cache.
+func TestWriteCapsWaitForTheLastReaderToReconnect(t *testing.T) {
+	for _, writers := range []int{1, 2} {
+		w := newCapWorld(t)
+		reader := w.client("reader")
+		ino := reader.create("f", caps.FileRd)
+		var early []*capClient
+		for i := range writers {
+			c := w.client(fmt.Sprint("writer", i))
+			c.must(wire.Request{Op: wire.OpLookup, Ino: wire.RootIno, Name: "f"})
+			early = append(early, c)
+		}
+		reader.openFile(ino, caps.FileRd|caps.FileCache)
+		w.crash(6)
+		names := map[wire.Ino]string{ino: "f"}
+		for _, c := range early {
+			c.want[ino] = wW
+			c.caps[ino].bits &^= caps.FileShared // it has answered the revoke that its open caused
+			c.send(0, c.claims(names))
+			w.run()
+		}
+		reader.want[ino], reader.stuck = 0, true
+		reader.send(0, reader.claims(names))
+		w.pass(1e9)
+		if held, got := w.bound(reader, ino), early[0].caps[ino].bits; !held.Has(caps.FileCache) || got.Has(caps.FileWr) {
+			t.Errorf("%d writers: one has %v beside a reader with %v", writers, got, held)
 		}
 	}
 }

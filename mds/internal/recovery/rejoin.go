@@ -78,7 +78,8 @@ func (r *Recovery) rejoin() {
 }
 
 // chooseLockState fits ifile to the declared caps (5.7): a writer that is alone becomes the loner,
-// and one with company means mix. Whatever that state does not allow is then revoked.
+// one with company means mix, and none means sync. That undoes any move of the lock for the clients
+// that reconnected first. Whatever the state does not allow is then revoked.
 func (r *Recovery) chooseLockState(in *cache.Inode) {
 	var writer uint64
 	users := 0
@@ -90,13 +91,19 @@ func (r *Recovery) chooseLockState(in *cache.Inode) {
 			writer = rec.Client
 		}
 	}
-	if writer != 0 {
-		state, _ := locker.IFile.Table().State("mix")
-		if users == 1 {
-			state, _ = locker.IFile.Table().State("excl")
-			in.Caps.SetLoner(writer, r.Env.Now)
-		}
-		r.Caps.Engine.Set(&in.Lock[cache.LockFile], state)
+	l := &in.Lock[cache.LockFile]
+	set := func(name string, loner uint64) {
+		state, _ := locker.IFile.Table().State(name)
+		in.Caps.SetLoner(loner, r.Env.Now)
+		r.Caps.Engine.Set(l, state)
+	}
+	switch {
+	case writer != 0 && users == 1:
+		set("excl", writer)
+	case writer != 0:
+		set("mix", 0)
+	case in.IsReg() && l.State() != "sync" && !in.Busy() && len(l.Owners()) == 0:
+		set("sync", 0)
 	}
 	r.Caps.Refresh(in)
 }
