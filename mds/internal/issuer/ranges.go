@@ -107,6 +107,15 @@ func (c *Caps) TrimRanges(in *cache.Inode) {
 	}
 }
 
+// EndRanges is TrimRanges for a file on which nothing is issued. It includes a range whose grant was
+// never sent, which a silent client would otherwise keep.
+func (c *Caps) EndRanges(in *cache.Inode) {
+	for _, rec := range in.Caps.All() {
+		rec.MaxSize = 0
+	}
+	c.TrimRanges(in)
+}
+
 func (d *Deps) extend(in *cache.Inode, size uint64) {
 	old := in.Rec.Size
 	in.Rec.Size = max(old, size)

@@ -130,10 +130,13 @@ func (x *export) idle(in *cache.Inode) bool {
 			}
 		}
 	}
+	if f := in.File(); f != nil && len(f.Opens) > 0 {
+		x.Caps.Refresh(in) // ends their wait, though no cap may ever come back
+	}
 	if !idle || in.IsStub() || in.Purging || in.Busy() {
 		return false
 	}
-	if x.Caps.TrimRanges(in); len(in.Rec.Ranges) > 0 {
+	if x.Caps.EndRanges(in); len(in.Rec.Ranges) > 0 {
 		return false
 	}
 	d := in.Dir()
