@@ -79,11 +79,22 @@ type ownRename struct {
 }
 
 // expireSource ends the timeout of a name that is about to be renamed to another rank. The kernel
-// would carry it to the new name (N5), for which that rank gives no lease. It may drop the lock.
-func (c *Client) expireSource(from *Inode, name string, to *Inode) {
-	if (from.at != to.at || len(to.dirState().parts) > 0) && from.dirState().told.tracks(name) {
-		c.expire(from, func(n string) bool { return n == name })
+// would carry it to the new name (N5), for which that rank gives no lease. If both names seem to be
+// on one rank, r is made conditional on that instead. It may drop the lock.
+func (c *Client) expireSource(r *wire.Request, from, to *Inode) {
+	switch {
+	case !from.dirState().told.tracks(r.Name):
+	case from.at != to.at || len(to.dirState().parts) > 0:
+		c.expireName(from, r.Name)
+	case r.Expect == nil:
+		r.Expect = &wire.Expect{OneRank: true}
+	default:
+		r.Expect.OneRank = true
 	}
+}
+
+func (c *Client) expireName(dir *Inode, name string) {
+	c.expire(dir, func(n string) bool { return n == name })
 }
 
 // noteRename remembers a rename that was just sent.

@@ -123,13 +123,16 @@ func (c *Client) nameOp(k *Caller, r *wire.Request, entry bool) (e Entry, err er
 	ended := c.ownChange(dirs...)
 	defer func() { ended(err, cl, r.Name, r.NewName) }()
 	if r.Op == wire.OpRename {
-		c.expireSource(d, r.Name, dirs[len(dirs)-1])
+		c.expireSource(r, d, dirs[len(dirs)-1])
 	}
 	if r.Op == wire.OpMknod {
 		r.Mode = modeInDir(k, d, r.Mode)
 	}
 	cl, err = c.change(k, r)
 	defer c.doneWith(cl)
+	if errors.Is(err, errUnexpected) && r.Expect != nil && r.Expect.OneRank {
+		c.expireName(d, r.Name) // the next attempt then needs no condition
+	}
 	if err != nil && len(r.Release) > 0 { // the kernel does not count the name as gone, and Ls is
 		if in := c.inodes[r.Release[0].Ino]; in != nil && in.attrUntil > c.now() && c.notifier != nil {
 			in.attrUntil = 0

@@ -55,3 +55,41 @@ func TestRenameToAnotherRankLeavesNoStaleName(t *testing.T) {
 	must(t, <-renamed)
 	expect(replace())
 }
+
+// The same, but the target's directory leaves the rank while the rename waits there.
+func TestRenameAcrossAMigrationLeavesNoStaleName(t *testing.T) {
+	t.Parallel()
+	c := harness.Up(t, harness.Args("--ranks", "2"))
+	a, b, slow := c.Mount(), c.Mount(), c.Mount()
+	awaitHolders(t, c, 2, 0)
+	must(t, os.Mkdir(a+"/from", 0o755))
+	must(t, os.Mkdir(a+"/to", 0o755))
+	must(t, os.WriteFile(a+"/from/f", []byte("moved"), 0o644))
+	time.Sleep(2100 * time.Millisecond) // names get no timeouts just after a change
+
+	replace := func(text string) {
+		t.Helper()
+		must(t, os.WriteFile(b+"/to/new", []byte(text), 0o644))
+		must(t, os.Rename(b+"/to/new", b+"/to/f"))
+		if got, err := os.ReadFile(a + "/to/f"); err != nil || string(got) != text {
+			t.Errorf("read %q (%v), want %q", got, err, text)
+		}
+	}
+	replace("first")
+	replace("second")
+	for _, mount := range []string{slow, a} {
+		_, err := os.ReadFile(mount + "/from/f")
+		must(t, err)
+	}
+
+	holder := pidOfMount(t, c, slow)
+	must(t, syscall.Kill(holder, syscall.SIGSTOP))
+	renamed := make(chan error, 1)
+	go func() { renamed <- os.Rename(a+"/from/f", a+"/to/f") }()
+	time.Sleep(100 * time.Millisecond)
+	pinned := setPin(b+"/to", "1")
+	must(t, syscall.Kill(holder, syscall.SIGCONT))
+	must(t, pinned)
+	must(t, <-renamed)
+	replace("third")
+}

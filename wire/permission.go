@@ -9,6 +9,8 @@ type Expect struct {
 	Owner    bool     // setattr, setxattr, rmxattr: the request's UID owns the inode
 
 	Unused *Unused `wire:"optional"` // unlink; it has its own errors
+	// OneRank, for a rename: this rank has both names, so it can give a lease on the new one.
+	OneRank bool `wire:"optional"`
 }
 
 // InodeFlags are the flags of chattr(1), with Linux's values.

@@ -94,6 +94,8 @@ func (t *transaction) Plan(q *request.Request) errno.Code {
 		q.Unpin() // the plan of the part looks the same objects up
 	}
 	switch e := t.local.plan(q, locker.Wr); {
+	case e == errno.OK && q.Expect != nil && q.Expect.OneRank && len(t.local.names) < 2:
+		return errno.EAGAIN
 	case e == errno.OK:
 		return t.collectVotes(t.Env.Rank)
 	case e == errno.Parked: // participants must not hold their locks meanwhile
