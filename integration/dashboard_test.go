@@ -162,7 +162,7 @@ func TestDashboardInABrowser(t *testing.T) {
 
 // pauseProcess stops a process until resume is called or the test ends.
 func pauseProcess(t *testing.T, pid int) (resume func()) {
-	must(t, syscall.Kill(pid, syscall.SIGSTOP))
+	sigstop(t, pid)
 	resume = func() { must(t, syscall.Kill(pid, syscall.SIGCONT)) }
 	t.Cleanup(resume)
 	return resume

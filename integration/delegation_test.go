@@ -152,7 +152,7 @@ func TestAsyncOperationsSurviveFailover(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 0))
 	local = mkdir(t, filepath.Join(local, "d"))
 	must(t, changeBoth(r, 100, dir, local))
-	must(t, syscall.Kill(c.Proc(holder).PID, syscall.SIGSTOP))
+	sigstop(t, c.Proc(holder).PID)
 	done := make(chan error, 1)
 	go func() { done <- changeBoth(r, 200, dir, local) }()
 	time.Sleep(100 * time.Millisecond) // more of them pile up; the result does not depend on it

@@ -131,7 +131,7 @@ func TestStoppedHolderIsFenced(t *testing.T) {
 	must(t, unix.Flock(int(f.Fd()), unix.LOCK_EX))
 	old := ticketOf(t, f)
 	pid := server(t, c, b)
-	must(t, syscall.Kill(pid, syscall.SIGSTOP))
+	sigstop(t, pid)
 	start := time.Now()
 	flock(t, filepath.Join(a, "f"), held)
 	var next *os.File

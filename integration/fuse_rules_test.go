@@ -451,7 +451,7 @@ func ruleB6(t *testing.T, c *harness.Cluster, a, b string) {
 	time.Sleep(200 * time.Millisecond)
 	warm()
 	pid := server(t, c, b)
-	must(t, syscall.Kill(pid, syscall.SIGSTOP))
+	sigstop(t, pid)
 	stopped := time.Now()
 	cont := sync.OnceFunc(func() { syscall.Kill(pid, syscall.SIGCONT) })
 	defer cont()

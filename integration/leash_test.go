@@ -5,7 +5,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"syscall"
 	"testing"
 	"time"
 
@@ -29,7 +28,7 @@ func TestAHungTestIsFreed(t *testing.T) {
 	c := harness.Up(l)
 	m := c.Mount()
 	for _, pid := range c.MountPIDs() {
-		must(t, syscall.Kill(pid, syscall.SIGSTOP))
+		sigstop(t, pid)
 	}
 	leash.Hold(l, 2*time.Second, nil)
 	hung := make(chan error, 1)

@@ -156,7 +156,7 @@ func TestAStoppedHolderDoesNotBlockANonBlockingLock(t *testing.T) {
 	pid := c.MountPIDs()[0]
 	holder, other := keptFD(t, a+"/f", unix.O_RDONLY|unix.O_CREAT), keptFD(t, c.Mount()+"/f", unix.O_RDONLY)
 	must(t, lockKinds["flock"](holder))
-	must(t, unix.Kill(pid, unix.SIGSTOP))
+	sigstop(t, pid)
 	defer func() { must(t, unix.Kill(pid, unix.SIGCONT)) }()
 	for range 200 {
 		expectErrno(t, "flock", lockKinds["flock"](other), unix.EAGAIN)

@@ -92,7 +92,7 @@ func TestOperateOverTheNetwork(t *testing.T) {
 		must(t, err)
 	}
 	stopped := pidOfMount(t, c, a)
-	must(t, syscall.Kill(stopped, syscall.SIGSTOP))
+	sigstop(t, stopped)
 	defer func() { must(t, syscall.Kill(stopped, syscall.SIGCONT)) }()
 	pid := blocked(t, "link", b+dir+"/g", b+"/e/link")
 	saysEventually(t, c, []string{"mount " + b, "mds rank 0", "mds rank 1", a, "is stopped"}, "why", strconv.Itoa(pid), remote)

@@ -46,7 +46,7 @@ func TestRenameToAnotherRankLeavesNoStaleName(t *testing.T) {
 	must(t, err)
 
 	// The rename waits for its coordinator, and loses its lease on the target meanwhile.
-	must(t, syscall.Kill(coordinator, syscall.SIGSTOP))
+	sigstop(t, coordinator)
 	renamed := make(chan error, 1)
 	go func() { renamed <- os.Rename(source, target) }()
 	time.Sleep(100 * time.Millisecond)
@@ -83,7 +83,7 @@ func TestRenameAcrossAMigrationLeavesNoStaleName(t *testing.T) {
 	}
 
 	holder := pidOfMount(t, c, slow)
-	must(t, syscall.Kill(holder, syscall.SIGSTOP))
+	sigstop(t, holder)
 	renamed := make(chan error, 1)
 	go func() { renamed <- os.Rename(a+"/from/f", a+"/to/f") }()
 	time.Sleep(100 * time.Millisecond)

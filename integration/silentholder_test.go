@@ -149,7 +149,7 @@ func TestSilentHolders(t *testing.T) {
 // long after the signal was sent.
 func stopProcess(t *testing.T, pid int) {
 	t.Helper()
-	must(t, syscall.Kill(pid, syscall.SIGSTOP))
+	sigstop(t, pid)
 	within(t, 60, "every thread to stop", func() bool {
 		tasks, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 		must(t, err)

@@ -211,7 +211,7 @@ func TestSizeRecoveryOfSparseFileCostsByItsData(t *testing.T) {
 		pid := server(t, c, a[:len(a)-len("/d")])
 		defer func() { t.Logf("close after the eviction: %v", f.Close()) }()
 		requestsAtMost(t, c, 150, "recovery and stat", func() {
-			must(t, syscall.Kill(pid, syscall.SIGSTOP))
+			sigstop(t, pid)
 			defer func() { must(t, syscall.Kill(pid, syscall.SIGCONT)) }()
 			st, err := os.Stat(b + "/f")
 			must(t, err)

@@ -317,7 +317,7 @@ func TestRestartWhenMoreGoesWrong(t *testing.T) {
 	holder, bystander := openWith(t, s.mnt+"/lock", ""), openWith(t, s.mnt+"/bystander", "")
 	must(t, unix.Flock(int(holder.Fd()), unix.LOCK_EX))
 	rival, old := openWith(t, s.other+"/lock", ""), s.process(t)
-	must(t, syscall.Kill(old.PID, syscall.SIGSTOP))
+	sigstop(t, old.PID)
 	must(t, errors.Join(unix.Flock(int(rival.Fd()), unix.LOCK_EX), syscall.Kill(old.PID, syscall.SIGKILL)))
 	_, err := holder.WriteString("x")
 	expectErrno(t, "write without the lock", err, syscall.EIO)

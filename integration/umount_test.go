@@ -20,7 +20,7 @@ func TestUmountLeavesNothingBuffered(t *testing.T) {
 	must(t, os.WriteFile(mounts.join("first")[0], want, 0o644))
 	c.Must("sync", writer)
 	osd, resumed := c.Proc("osd.0").PID, make(chan error, 1)
-	must(t, syscall.Kill(osd, syscall.SIGSTOP)) // makes the flush slower than the unmount
+	sigstop(t, osd) // makes the flush slower than the unmount
 	time.AfterFunc(time.Second, func() { resumed <- syscall.Kill(osd, syscall.SIGCONT) })
 	defer func() { must(t, <-resumed) }()
 	const files = 20

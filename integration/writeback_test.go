@@ -307,7 +307,7 @@ func TestEvictedMountSaysWhatItLost(t *testing.T) {
 		defer f.Close()
 		_, err = f.Write([]byte("lost"))
 		must(t, err)
-		must(t, syscall.Kill(pid, syscall.SIGSTOP))
+		sigstop(t, pid)
 		got, err := os.ReadFile(filepath.Join(b, name)) // waits until A is fenced
 		must(t, syscall.Kill(pid, syscall.SIGCONT))
 		must(t, err)

@@ -1,0 +1,31 @@
+package integration
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// sigstop stops a process and waits for that. kill(2) returns earlier, and on a busy machine other
+// threads of the process may still answer requests.
+func sigstop(t *testing.T, pid int) {
+	t.Helper()
+	must(t, syscall.Kill(pid, syscall.SIGSTOP))
+	mayRun := func(path string) bool {
+		stat, err := os.ReadFile(path) // fails if the thread has ended
+		state := stat[bytes.LastIndexByte(stat, ')')+1:]
+		return err == nil && (bytes.HasPrefix(state, []byte(" R")) || bytes.HasPrefix(state, []byte(" S")))
+	}
+	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
+		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
+		if must(t, err); !slices.ContainsFunc(threads, mayRun) {
+			return
+		}
+	}
+	t.Errorf("process %d still runs after SIGSTOP", pid)
+}
