@@ -12,6 +12,7 @@ import (
 func TestEarlyUpdatesShareAWriteUntilSomebodyWaits(t *testing.T) {
 	w := newWorld(t, 9)
 	a, b := w.client(), w.client()
+	a.create(root, "first") // revokes the caps that b got with its session
 	w.quiet()
 	w.r.cfg.LingerNs = 1e9 // a step of this world takes a microsecond
 	queued := func() bool { return w.r.log.End() > w.r.log.Durable() }
