@@ -11,11 +11,12 @@ type Level uint8
 
 // Protocol levels.
 const (
-	Level1 Level = 1 + iota // release c03c92e
-	Level2
+	Level1 Level = 1 + iota // version 0.1.0
+	Level2                  // version 0.2.0
+	Level3
 
 	// CurrentLevel is the level of this program.
-	CurrentLevel = Level2
+	CurrentLevel = Level3
 )
 
 // levelShift is the first bit of Hello.Features that announces levels. There is one bit for each
@@ -37,6 +38,8 @@ var releasedTypes = [CurrentLevel][]typeRange{
 	Level1: {{0x001, 0x004}, {0x100, 0x115}, {0x200, 0x220}, {0x300, 0x318}, {0x400, 0x40a},
 		{0x440, 0x443}, {0x460, 0x467}, {0x480, 0x481}, {0x490, 0x491}, {0x4a0, 0x4a1},
 		{0x4b0, 0x4b1}, {0x4c0, 0x4c2}},
+	Level2: {{0x018, 0x019}, {0x022, 0x022}, {0x120, 0x120}, {0x240, 0x241}, {0x319, 0x31b},
+		{0x328, 0x329}, {0x32f, 0x332}, {0x338, 0x339}, {0x4e0, 0x4e2}},
 }
 
 // Level returns the level that added t.
