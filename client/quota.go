@@ -140,7 +140,7 @@ func (c *Client) quotasOf(k *Caller, in *Inode) ([]*realm, error) {
 }
 
 // noQuota reports whether err says that an inode was removed, is out of the key's reach, or is with
-// a rank of release c03c92e, which has no quotas.
+// a rank of version 0.1.0, which has no quotas.
 func noQuota(err error) bool {
 	return slices.Contains([]error{eSTALE, eNOENT, syscall.EACCES, syscall.ENOSYS}, err)
 }

@@ -106,7 +106,7 @@ func TestFencedStandbyLeavesTheMap(t *testing.T) {
 	}
 }
 
-// Release c03c92e could store such a map.
+// Version 0.1.0 could store such a map.
 func TestLeaderProposesNothingForAListedStandbyThatIsFenced(t *testing.T) {
 	g := withStandby(t)
 	fenced, err := g.s.Apply(&Block{Instance: inst(wire.KindMDS, 'b', 2)})

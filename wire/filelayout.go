@@ -103,7 +103,7 @@ func (st *InodeStat) FileLayout() Layout {
 	return PlainLayout(st.Pool, st.ObjectSize)
 }
 
-// SetFileLayout shows l. Clients of c03c92e see no object size of a striped file, and refuse its I/O.
+// SetFileLayout shows l. Clients of 0.1.0 see no object size of a striped file, and refuse its I/O.
 func (st *InodeStat) SetFileLayout(l Layout) {
 	st.Pool, st.ObjectSize, st.Striping = l.Pool, l.ObjectSize, nil
 	if l != PlainLayout(l.Pool, l.ObjectSize) {

@@ -2,7 +2,7 @@
 //
 // It finds daemons in the monitors' maps and reaches them over the messenger. A daemon whose
 // socket is at hand is asked through that instead, which also works without a quorum and with
-// daemons of release c03c92e.
+// daemons of version 0.1.0.
 package adminc
 
 import (

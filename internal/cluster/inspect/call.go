@@ -46,7 +46,7 @@ func MetricsOf(ctx context.Context, c *adminc.Client, name string) (text string,
 		err = json.Unmarshal(v, &text)
 		return text, err
 	}
-	// A local process of release c03c92e serves them over HTTP only.
+	// A local process of version 0.1.0 serves them over HTTP only.
 	var s struct{ Metrics string }
 	if v, serr := CallDaemon(ctx, c, name, "status", nil); serr != nil || json.Unmarshal(v, &s) != nil || s.Metrics == "" {
 		return "", err

@@ -27,7 +27,7 @@ func WriteLabel(dev, cluster string) error {
 	return os.WriteFile(labelPath(dev), b, 0o600)
 }
 
-// label returns the mount's label. A mount of release c03c92e or of another user has none.
+// label returns the mount's label. A mount of version 0.1.0 or of another user has none.
 func (m *Info) label() (l mountLabel, ok bool) {
 	b, err := os.ReadFile(labelPath(m.Dev))
 	if err != nil || json.Unmarshal(b, &l) != nil || !(proc.Process{PID: l.PID, Start: l.Start}).Alive() {

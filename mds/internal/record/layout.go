@@ -28,7 +28,7 @@ func (v *Inode) Layout() wire.Layout {
 	return wire.PlainLayout(v.Pool, v.ObjectSize)
 }
 
-// SetLayout changes it. ObjectSize is 0 in a striped file, so that c03c92e leaves its objects alone.
+// SetLayout changes it. ObjectSize is 0 in a striped file, so that 0.1.0 leaves its objects alone.
 func (v *Inode) SetLayout(l wire.Layout) {
 	file := v.Mode&ModeType == ModeReg
 	if file {

@@ -221,7 +221,7 @@ func (k *checker) readMeta() (err error) {
 			}
 		})
 		if b == bktSummary && errors.Is(err, errNoBucket) {
-			continue // release c03c92e keeps none
+			continue // version 0.1.0 keeps none
 		}
 		if b == bktSummary && err == nil && k.Found == 0 {
 			k.checkSummary()

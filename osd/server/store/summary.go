@@ -9,7 +9,7 @@ import (
 // The summary holds what Open would otherwise compute from all object records: the taken blocks and
 // each PG's usage. It changes in the same database transactions as the records.
 //
-// Release c03c92e ignores the summary but raises the log's incarnation at every start. So a summary
+// Version 0.1.0 ignores the summary but raises the log's incarnation at every start. So a summary
 // counts only if its stamp names the current incarnation. Otherwise Open builds a new one.
 
 // A key is one of these bytes and a number. Open reads the keys from keyCounts on.
