@@ -22,7 +22,11 @@ type Effects struct {
 	NextTick  int64 // monotonic nanoseconds; 0: no timer needed
 	State     clustermap.RankState
 	Exit      error // not nil: the rank must stop; it was replaced or cannot go on
+	Work      int   // elements that the step visited: inodes, caps, requests and the like
 }
+
+// MaxStepWork bounds Effects.Work. The simulator fails a step that does more.
+const MaxStepWork = env.MaxStepWork
 
 // Send is one message to a session.
 type Send struct {

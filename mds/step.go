@@ -12,6 +12,8 @@ import (
 // rank and are valid until the next Step.
 func (r *Rank) Step(ev Event) *Effects {
 	r.eff.reset()
+	r.env.BeginStep()
+	r.env.Work(1)
 	r.env.Now = max(r.env.Now, ev.Now)
 	if ev.Wall != (wire.Time{}) {
 		r.env.Wall = ev.Wall
@@ -29,6 +31,7 @@ func (r *Rank) Step(ev Event) *Effects {
 	r.eff.State = r.env.State
 	r.armTimers()
 	r.eff.NextTick = r.env.Timers.Next()
+	r.eff.Work = r.env.StepWork()
 	if r.cfg.Check {
 		r.mustHold()
 	}

@@ -145,6 +145,7 @@ type Metrics struct {
 	Load    float64 // part of a processor that requests take
 	Balance balancer.Counts
 	Freezes mds.FreezeCounts
+	Steps   StepCosts
 }
 
 // Metrics reads the counters.
@@ -153,7 +154,7 @@ func (d *Daemon) Metrics() (m Metrics) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	m.State, m.Rank, m.Held, m.Shell = d.state.String(), int32(d.num), len(d.held), d.stats
-	m.LeaseMs, m.Journal = (d.lease.Load()-now())/1e6, d.journalTook
+	m.LeaseMs, m.Journal, m.Steps = (d.lease.Load()-now())/1e6, d.journalTook, d.stepCosts
 	if d.rank != nil {
 		m.Counts, m.Gauges, m.Latency, m.Moves = d.rank.Counts(), d.rank.Gauges(), *d.rank.Latency(), d.rank.LockMoves()
 		m.Load, m.Balance = d.rank.Load()

@@ -134,6 +134,7 @@ type Daemon struct {
 
 	slow        watch.Ring
 	journalTook watch.Hist
+	stepCosts   StepCosts
 	traceRead   time.Time // when a trace was last read; zero: none is on
 }
 

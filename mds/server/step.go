@@ -108,7 +108,8 @@ func (d *Daemon) step(ev mds.Event) {
 		return
 	}
 	ev.Now = now()
-	ev.Wall = wire.TimeOf(time.Now())
+	began := time.Now()
+	ev.Wall = wire.TimeOf(began)
 	ev.Muted = ev.Now >= d.lease.Load() || ev.Now < d.quiet
 	d.stats.Steps++
 	eff := d.rank.Step(ev)
@@ -139,6 +140,7 @@ func (d *Daemon) step(ev mds.Event) {
 		d.stateChanged(eff.State)
 	}
 	d.arm(eff.NextTick, ev.Now)
+	d.stepCosts.add(time.Since(began), eff.Work)
 }
 
 func level(l mds.LogLevel) zerolog.Level {

@@ -116,6 +116,10 @@ func mdsMetrics(run *mdsserver.Daemon) metrics.Source {
 		k.Put("mds_state", 1, m.State)
 		k.Put("mds_lease_seconds", float64(m.LeaseMs)/1e3)
 		k.Put("mds_held_messages", float64(m.Held))
+		k.Hist("mds_step_duration_seconds", &m.Steps.Durations)
+		k.Put("mds_step_longest_seconds", m.Steps.Longest.Seconds())
+		k.Count("mds_step_work_total", m.Steps.Work)
+		k.Put("mds_step_work_max", float64(m.Steps.MostWork))
 		k.Count("mds_requests_total", m.Counts.Requests)
 		for i := range m.Latency.Ops {
 			if name := mds.OpName(i); name != "" && m.Latency.Ops[i].Count() > 0 {

@@ -45,6 +45,7 @@ type Env struct {
 	MutedAt int64 // when the shell last held output back (LS)
 
 	ids      uint64
+	work     int
 	nextStep timer.Timer
 	mapWaits []*mapWait
 }
