@@ -1,6 +1,10 @@
 package locker
 
-import "github.com/capstan-fs/capstan/internal/must"
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/internal/must"
+)
 
 // LockSet is the locks of one request. The zero value with Owner (and User) set is ready.
 type LockSet struct {
@@ -13,7 +17,12 @@ type LockSet struct {
 	waiting *Lock // in whose queue we stand
 	inCall  bool  // Acquire is running: a grant needs no Wake
 	room    [6]item
+	index   map[*Lock]int // of a large set, until its items move
 }
+
+// largeSet is the size beyond which linear searches cost too much. A rename across ranks locks all
+// ancestors of its target.
+const largeSet = 32
 
 type item struct {
 	l          *Lock
@@ -50,16 +59,31 @@ func (s *LockSet) add(l *Lock, m Mode) {
 	if l == nil {
 		return
 	}
-	for i := range s.items {
-		if s.items[i].l == l {
-			s.items[i].want = max(s.items[i].want, m)
-			return
-		}
+	if i := s.find(l); i >= 0 {
+		s.items[i].want = max(s.items[i].want, m)
+		return
 	}
 	if s.items == nil {
 		s.items = s.room[:0]
 	}
 	s.items = append(s.items, item{l: l, want: m})
+}
+
+// find returns the index of l in items, or -1.
+func (s *LockSet) find(l *Lock) int {
+	if len(s.items) <= largeSet {
+		return slices.IndexFunc(s.items, func(it item) bool { return it.l == l })
+	}
+	if s.index == nil {
+		s.index = map[*Lock]int{}
+	}
+	for i := len(s.index); i < len(s.items); i++ {
+		s.index[s.items[i].l] = i
+	}
+	if i, found := s.index[l]; found {
+		return i
+	}
+	return -1
 }
 
 // Acquire takes what is wanted, in the canonical order (O1). True: everything is held. False:
@@ -196,7 +220,7 @@ func (s *LockSet) trim(e *Engine) {
 		kept = append(kept, it)
 	}
 	clear(s.items[len(kept):])
-	s.items = kept
+	s.items, s.index = kept, nil
 }
 
 // imply adds the locks that others imply: quiesce for every inode lock, the version lock for
@@ -219,6 +243,15 @@ func (s *LockSet) imply() {
 
 // sort puts the items into the order O1. Sets are small and nearly sorted.
 func (s *LockSet) sort() {
+	if len(s.items) > largeSet {
+		slices.SortFunc(s.items, func(a, b item) int {
+			if before(a.l, b.l) {
+				return -1
+			}
+			return 1 // no two are equal
+		})
+		return
+	}
 	for i := 1; i < len(s.items); i++ {
 		for j := i; j > 0 && before(s.items[j].l, s.items[j-1].l); j-- {
 			s.items[j], s.items[j-1] = s.items[j-1], s.items[j]
@@ -268,7 +301,7 @@ func (s *LockSet) Release(e *Engine) {
 		s.drop(e, &s.items[i])
 	}
 	clear(s.items)
-	s.items = s.items[:0]
+	s.items, s.index = s.items[:0], nil
 }
 
 // ReleaseBut drops everything but one lock: the xlock that rests (ES6).

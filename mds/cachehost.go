@@ -9,10 +9,14 @@ import (
 type cacheHost struct{ *Rank }
 
 func (r cacheHost) Added(in *cache.Inode)    { r.placer.NoteXattrs(in) }
-func (r cacheHost) Dropped(ino wire.Ino)     { r.replicas.Dropped(ino) }
 func (r cacheHost) Fetched(d *cache.Dir)     { r.frags.Consider(d) }
 func (r cacheHost) Released(in *cache.Inode) { r.strays.Consider(in) }
 func (r cacheHost) EndLease(l *cache.Lease)  { r.leases.Drop(l) }
+
+func (r cacheHost) Dropped(ino wire.Ino) {
+	r.subtrees.Shortcuts.Dropped(ino)
+	r.replicas.Dropped(ino)
+}
 
 func (r cacheHost) HeaderLoaded(d *cache.Dir) {
 	if r.env.Active() {

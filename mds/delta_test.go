@@ -27,6 +27,7 @@ func largeRanks(t *testing.T, n int) *ranks {
 	for _, w := range rk.w {
 		w.cfg.Check, w.cfg.SegmentBytes = false, 2<<20
 		w.r.cfg.Check, w.r.log.Normal.SegmentBytes = false, 2<<20
+		w.r.subtrees.Shortcuts.Eager = false
 	}
 	return rk
 }

@@ -89,13 +89,18 @@ type LockInfo struct {
 
 func (r *Rank) dumpPath(in *cache.Inode) string {
 	var parts []string
+	walk := r.subtrees.Walk()
 	for p := in; p != nil && p.Primary() != nil; p = p.Parent() {
+		if to := walk.Visit(p); to != p {
+			parts, p = append(parts, "…"), to
+		}
 		if m := r.subtrees.Get(p.Ino()); m != nil && m.State == record.Imported {
-			parts = append([]string{strings.TrimPrefix(r.replicas.Ancestors.RowPath(m), "/")}, parts...)
+			parts = append(parts, strings.TrimPrefix(r.replicas.Ancestors.RowPath(m), "/"))
 			break
 		}
-		parts = append([]string{p.Primary().Name()}, parts...)
+		parts = append(parts, p.Primary().Name())
 	}
+	slices.Reverse(parts)
 	return strings.Join(parts, "/")
 }
 

@@ -93,7 +93,7 @@ func (r *Rank) Subtrees() []Subtree { return r.listSubtrees(false) }
 
 // SubtreeLoads lists them with their loads.
 func (r *Rank) SubtreeLoads() []Subtree {
-	r.heat.Hottest(r.env.Now, 0)
+	r.heat.Sum(&r.env)
 	return r.listSubtrees(true)
 }
 

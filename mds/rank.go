@@ -100,10 +100,11 @@ func New(cfg Config) *Rank { return newRank(cfg, standby.Handover{}) }
 func newRank(cfg Config, warm standby.Handover) *Rank {
 	cfg.fill()
 	r := &Rank{
-		cfg:      cfg,
-		env:      env.Env{Rank: cfg.Rank, Epoch: cfg.Epoch, InoRanges: cfg.InoRanges, State: clustermap.RankBoot},
-		subtrees: subtree.NewTable(cfg.Rank),
+		cfg: cfg,
+		env: env.Env{Rank: cfg.Rank, Epoch: cfg.Epoch, InoRanges: cfg.InoRanges, State: clustermap.RankBoot},
 	}
+	r.subtrees = subtree.NewTable(&r.env)
+	r.subtrees.Shortcuts.Eager = cfg.Check
 	r.env.Log = r.logf
 	r.env.Exit = func(err error) { r.eff.Exit = err }
 	r.engine = locker.New(r)
@@ -139,7 +140,11 @@ func (r *Rank) initMetadata(cfg Config, warm *cache.Cache) {
 			&r.env, cacheHost{r}, &r.log, r.store, r.index)
 	}
 	r.cache.SetLimit(cfg.CacheBytes)
-	r.updates = update.New(&r.log, r.cache, update.Hooks{Changing: func(dn *cache.Dentry) { r.stats.NoteChange(dn) },
+	changing := func(dn *cache.Dentry) {
+		r.subtrees.Shortcuts.Changed(dn.Ino())
+		r.stats.NoteChange(dn)
+	}
+	r.updates = update.New(&r.log, r.cache, update.Hooks{Changing: changing,
 		Submitted: func(ch *cache.Change) { r.frags.Updated(ch) }})
 	r.frags = dirfrag.New(&r.env, fragHost{r, r.updates, r.subtrees}, r.cache, &r.inos)
 	r.locator = &subtree.Locator{Env: &r.env, Subtrees: r.subtrees, Cache: r.cache, Index: r.index, Frags: r.frags}

@@ -77,6 +77,9 @@ func (r *Rank) dispatch(ev *Event) {
 
 func (r *Rank) tick() {
 	r.env.Timers.Tick(r.env.Now)
+	if r.env.State != clustermap.RankStopped {
+		r.env.RunJobs()
+	}
 	r.sessions.Tick()
 	r.caps.Tick()
 	r.recovery.Tick()

@@ -52,6 +52,8 @@ type world struct {
 	standby      *Standby // nil: successors start cold
 	cleanRecords int      // that standbys have handed over
 	indexOps     int
+
+	work, mostWork int // of all steps, and of the longest
 }
 
 type object struct {
@@ -128,6 +130,7 @@ func (w *world) step(ev Event) {
 	if w.timed != nil {
 		w.timed(threadTime() - at)
 	}
+	w.work, w.mostWork = w.work+eff.Work, max(w.mostWork, eff.Work)
 	for _, l := range eff.Logs {
 		w.t.Logf("rank: %s", l.Text)
 	}

@@ -63,7 +63,9 @@ func failed(e errno.Code, at wire.Rank) wire.Climbed { return wire.Climbed{Errno
 // Local returns this rank's segment above in, which ends early at directory look. If stub is not
 // nil, that ancestor must be read first.
 func (w *Walker) Local(in *cache.Inode, look wire.Ino) (c wire.Climbed, stub *cache.Inode) {
-	for ; in != nil && !in.IsSystem(); in = in.Parent() {
+	walk := w.Subtrees.Walk()
+	for walk.Exact = look != 0; in != nil && !in.IsSystem(); in = in.Parent() {
+		in = walk.Visit(in)
 		switch row := w.Subtrees.Get(in.Ino()); {
 		case in.Ino() == look:
 			return wire.Climbed{Met: true}, nil

@@ -46,6 +46,7 @@ type Env struct {
 
 	ids      uint64
 	work     int
+	jobs     []Job
 	nextStep timer.Timer
 	mapWaits []*mapWait
 }

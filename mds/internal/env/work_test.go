@@ -16,3 +16,23 @@ func TestTurnEndsAndAsksForAnotherStep(t *testing.T) {
 		t.Errorf("a step begins with %d units", e.StepWork())
 	}
 }
+
+func TestJobsTakeTurnsAndNewOnesWaitInALongStep(t *testing.T) {
+	var e Env
+	var visited [10]int
+	for i := range visited {
+		e.Do(Each(make([]bool, 3*TurnWork), func(bool) { visited[i]++ }, nil))
+	}
+	if e.StepWork() != eagerWork || visited[0] != TurnWork || visited[9] != 0 {
+		t.Fatalf("the first step did %d units: %v", e.StepWork(), visited)
+	}
+	for e.Jobs() > 0 {
+		e.BeginStep()
+		if e.RunJobs(); e.StepWork() > TurnWork || visited[0] > visited[9]+2*TurnWork {
+			t.Fatalf("a tick did %d units: %v", e.StepWork(), visited)
+		}
+	}
+	if visited[0] != 3*TurnWork || visited[9] != 3*TurnWork {
+		t.Errorf("visited %v", visited)
+	}
+}

@@ -21,9 +21,10 @@ type search struct {
 	queries       confine.Queries
 	retries       waits.List
 	retry, expiry timer.Timer
-	giveUp        int64    // when a recovering rank stops waiting for other ranks; 0: it has not waited
-	names         []string // scratch
-	changing      bool     // the last walk met an inode of a prepared transaction
+	giveUp        int64        // when a recovering rank stops waiting for other ranks; 0: it has not waited
+	names         []string     // scratch
+	ancestors     subtree.Walk // the current one
+	changing      bool         // the last walk met an inode of a prepared transaction
 }
 
 const (
@@ -54,8 +55,13 @@ func (g *Guard) cached(scope confine.Scope, in *cache.Inode) (confine.Position, 
 	if len(scope) == 0 {
 		return scope.Below(), nil
 	}
-	g.changing = g.Prepared(in)
+	g.changing, g.ancestors = g.Prepared(in), g.Subtrees.Walk()
+	g.ancestors.Exact = len(scope) >= subtree.KeptLevels
 	at, gaps := g.walkLinks(scope, in)
+	if g.ancestors.Skipped && !scope.Contains(at) { // a transaction may be moving a skipped ancestor
+		g.ancestors.Exact = true
+		at, gaps = g.walkLinks(scope, in)
+	}
 	return unlessChanging(at, g.changing), gaps
 }
 
@@ -92,7 +98,11 @@ func (g *Guard) walkLinks(scope confine.Scope, in *cache.Inode) (confine.Positio
 func (g *Guard) walk(scope confine.Scope, ino wire.Ino, gaps []gap) (confine.Position, []gap) {
 	// What is known of several ranks is of different moments and may form a cycle.
 	for steps := g.Cache.Len() + g.Ancestors.Len(); ino != wire.RootIno; steps-- {
-		in, m := g.Cache.Inode(ino), g.Subtrees.Get(ino)
+		in := g.ancestors.Visit(g.Cache.Inode(ino))
+		if in != nil {
+			ino = in.Ino()
+		}
+		m := g.Subtrees.Get(ino)
 		g.changing = g.changing || g.Prepared(in)
 		switch {
 		case steps < 0:

@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -101,12 +102,9 @@ func (d *Delegations) All() []*cache.Inode {
 // Below lists the delegated directories that may be at or below any of the given ones.
 func (d *Delegations) Below(roots ...wire.Ino) (list []*cache.Inode) {
 	d.prune()
+	below := d.caps.Subtrees.Below(roots...)
 	for _, dir := range d.dirs {
-		at := dir
-		for at.Container() != nil && !slices.Contains(roots, at.Ino()) {
-			at = at.Container()
-		}
-		if !at.IsSystem() { // a root, or a stub whose ancestors are unknown
+		if !below.Top(dir).IsSystem() { // a root, or a stub whose ancestors are unknown
 			list = append(list, dir)
 		}
 	}
@@ -122,9 +120,7 @@ func (d *Delegations) Revoke(dir *cache.Inode) {
 
 // Recall revokes the delegations of dirs, and calls done when they have ended.
 func (d *Delegations) Recall(dirs []*cache.Inode, done func()) {
-	for _, dir := range dirs {
-		d.Revoke(dir)
-	}
+	d.caps.Env.Do(env.Each(dirs, d.Revoke, nil))
 	d.recalls = append(d.recalls, delegationRecall{dirs, done})
 }
 

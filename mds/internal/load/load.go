@@ -3,10 +3,7 @@
 package load
 
 import (
-	"cmp"
-	"maps"
 	"math"
-	"slices"
 
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -73,7 +70,9 @@ type Tracker struct {
 	epochEnd     int64
 	all, changes cost
 	active       []wire.Ino // twice, if a directory left the cache and came back
-	round        uint32     // counts the calls of Hottest
+	summed       uint32     // counts the finished rounds
+	summing      bool
+	hottest      []wire.Ino
 }
 
 // New returns a tracker without load.
@@ -138,52 +137,10 @@ func (t *Tracker) Idle(c *Counter) bool { return c.own.at(t.epoch).sum < idleCos
 // Clients estimates how many clients change a directory.
 func (t *Tracker) Clients(c *Counter) uint32 { return c.clients.count(t.epoch) }
 
-// Of returns the load of a directory and of its subtree. Hottest must just have run.
+// Of returns the load of a directory, and of its subtree as of the latest Sum.
 func (t *Tracker) Of(c *Counter) (own, subtree float64) {
-	if c.own.epoch == t.epoch {
-		own = t.share(c.own.sum)
-	}
-	if c.round == t.round {
+	if c.round >= t.summed {
 		subtree = t.share(c.subtree)
 	}
-	return own, subtree
-}
-
-// Hottest sums loads up the tree and forgets idle directories. It returns the roots of the n busiest
-// subtrees, ancestors first.
-func (t *Tracker) Hottest(now int64, n int) (dirs []wire.Ino) {
-	t.advance(now)
-	t.round++
-	t.active = slices.DeleteFunc(t.active, func(dir wire.Ino) bool {
-		c := t.host.Counter(dir)
-		if c == nil || !c.listed {
-			return true
-		}
-		c.listed, c.own = false, c.own.at(t.epoch)
-		return t.Idle(c)
-	})
-	sums := map[wire.Ino]float32{}
-	for _, dir := range t.active {
-		c := t.host.Counter(dir)
-		c.listed = true
-		for up := c; up != nil && (dir == wire.RootIno || dir >= wire.FirstFreeIno); up = t.host.Counter(dir) {
-			sums[dir] += c.own.sum
-			up.round, up.subtree = t.round, sums[dir]
-			dir = t.host.Parent(dir)
-		}
-	}
-	if n == 0 {
-		return nil
-	}
-	dirs = slices.SortedFunc(maps.Keys(sums), func(a, b wire.Ino) int { return cmp.Or(cmp.Compare(sums[b], sums[a]), cmp.Compare(a, b)) })
-	dirs = dirs[:min(n, len(dirs))]
-	slices.SortStableFunc(dirs, func(a, b wire.Ino) int { return t.depth(a) - t.depth(b) })
-	return dirs
-}
-
-func (t *Tracker) depth(dir wire.Ino) (n int) {
-	for ; dir != 0; dir = t.host.Parent(dir) {
-		n++
-	}
-	return n
+	return t.share(c.own.at(t.epoch).sum), subtree
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -53,13 +54,54 @@ func TestLoadSumsUpTheTreeAndDecays(t *testing.T) {
 	tr.Add(0, Request{Dir: left, Counter: dirs[left]})
 	tr.Add(0, Request{Dir: right, Counter: dirs[right], Mutates: true})
 	all, _ := tr.Total(0)
-	if got := tr.Hottest(1e9, 2); !slices.Equal(got, []wire.Ino{top, right}) {
+	tr.Sum(&env.Env{Now: 1e9})
+	if got := tr.Hottest(); !slices.Equal(got, []wire.Ino{top, right, left}) {
 		t.Errorf("hottest: %v", got)
 	}
 	if own, subtree := tr.Of(dirs[top]); own != 0 || subtree != all/2 || all == 0 {
 		t.Errorf("after a half-life the root has %g and %g of %g", own, subtree, all)
 	}
-	if got := tr.Hottest(10e9, 2); len(got)+len(tr.active) > 0 {
+	tr.Sum(&env.Env{Now: 10e9})
+	if got := tr.Hottest(); len(got)+len(tr.active) > 0 {
 		t.Errorf("idle directories are kept: %v", tr.active)
+	}
+}
+
+// chain has each directory below the one before it, and counts how often it is asked for a parent.
+type chain struct {
+	counters []Counter
+	asked    int
+}
+
+func (*chain) HalfLifeNs() int64 { return 1e9 }
+
+func (c *chain) Counter(dir wire.Ino) *Counter { return &c.counters[dir-wire.FirstFreeIno] }
+
+func (c *chain) Parent(dir wire.Ino) wire.Ino {
+	if c.asked++; dir == wire.FirstFreeIno {
+		return 0
+	}
+	return dir - 1
+}
+
+func TestDeepChainIsSummedOnceAndInTurns(t *testing.T) {
+	const depth = 10_000
+	dirs, e := &chain{counters: make([]Counter, depth)}, &env.Env{}
+	tr := New(dirs)
+	for i := depth - 1; i >= 0; i-- {
+		tr.Add(0, Request{Dir: wire.FirstFreeIno + wire.Ino(i), Counter: &dirs.counters[i]})
+	}
+	for tr.Sum(e); tr.Summing(); e.RunJobs() {
+		if e.StepWork() > env.TurnWork {
+			t.Fatalf("a step did %d units", e.StepWork())
+		}
+		e.BeginStep()
+	}
+	all, _ := tr.Total(0)
+	if _, subtree := tr.Of(&dirs.counters[0]); subtree != all || dirs.asked != depth {
+		t.Errorf("the top has %g of %g, after %d visits", subtree, all, dirs.asked)
+	}
+	if hot := tr.Hottest(); len(hot) != wire.MaxLoadDirs || hot[0] != wire.FirstFreeIno || !slices.IsSorted(hot) {
+		t.Errorf("hottest: %v", hot)
 	}
 }

@@ -98,8 +98,8 @@ func (s rename) planCycleCheck(q *request.Request, from, to *cache.Inode) errno.
 }
 
 func (s rename) subtreeRoot(in *cache.Inode) *cache.Inode {
-	for !in.IsStub() && s.Subtrees.Get(in.Ino()) == nil && in.Parent() != nil {
-		in = in.Parent()
+	for walk := s.Subtrees.Walk(); !in.IsStub() && s.Subtrees.Get(in.Ino()) == nil && in.Parent() != nil; {
+		in = walk.Visit(in.Parent())
 	}
 	return in
 }

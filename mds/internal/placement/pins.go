@@ -57,7 +57,9 @@ func (p *Placer) Target(parent *cache.Inode, ino wire.Ino) (to wire.Rank, why st
 		return wire.NoRank, "", true
 	}
 	dir, known := replica.LocalDir(parent), true
+	walk := p.Subtrees.Walk()
 	for depth := 0; known && dir.Ino() != 0 && depth < ancestry.MaxSegments; depth++ {
+		dir = dir.Visit(&walk)
 		xattr, applies := RandomXattr, Drawn(ino, dir.Xattr(RandomXattr))
 		if dir.Xattr(DistributedXattr) != nil {
 			xattr, applies = DistributedXattr, depth == 0

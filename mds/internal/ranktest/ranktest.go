@@ -49,7 +49,7 @@ func New(rank wire.Rank) *Fixture {
 	e := &env.Env{Rank: rank, Now: 1, State: clustermap.RankActive, Exit: func(err error) { panic(err) }}
 	h := host{f: f}
 	f.Pipeline = request.NewPipeline(request.Deps{Log: &mdlog.Log{}, Trace: &trace.Tracer{},
-		Engine: locker.New(lockHost{f: f}), Locator: &subtree.Locator{Env: e, Subtrees: subtree.NewTable(rank)}, Load: load.New(h),
+		Engine: locker.New(lockHost{f: f}), Locator: &subtree.Locator{Env: e, Subtrees: subtree.NewTable(e)}, Load: load.New(h),
 		Recall: &recall.Recaller{}, SettleLocks: func() { f.Engine.Settle() }})
 	f.Unfinished = func(*wire.Request, wire.Ino) request.Op { return nil }
 	f.Peers = output.NewPeers(f.Log, func(_ wire.Rank, m wire.Message) { f.ToPeers = append(f.ToPeers, m) })

@@ -58,6 +58,7 @@ type Driver struct {
 	reports     map[wire.Rank]report
 	running     int
 	queued      []func()
+	reportDue   bool // when the loads are summed
 }
 
 type report struct {
@@ -73,19 +74,22 @@ func New(cfg balancer.Config, deps Deps) *Driver {
 // Run reports and plans once per interval, at an active rank. It reports whether it has planned.
 func (d *Driver) Run() bool {
 	now := d.Env.Now
-	if now < d.next.At() {
-		return false
-	}
-	d.Env.Timers.Set(&d.next, now+d.intervalNs)
-	if d.activeSince = cmp.Or(d.activeSince, now); !d.Env.Several() {
-		d.Load.Hottest(now, 0) // forgets idle directories
-	} else if now-d.activeSince >= warmupIntervals*d.intervalNs {
-		if d.send(Leader, d.Report()); d.Env.Rank == Leader {
-			d.plan()
-			return true
+	if now >= d.next.At() {
+		d.Env.Timers.Set(&d.next, now+d.intervalNs)
+		d.activeSince = cmp.Or(d.activeSince, now)
+		d.reportDue = d.Env.Several() && now-d.activeSince >= warmupIntervals*d.intervalNs
+		if d.reportDue || !d.Env.Several() { // it also forgets idle directories
+			d.Load.Sum(d.Env)
 		}
 	}
-	return false
+	if !d.reportDue || d.Load.Summing() {
+		return false
+	}
+	d.reportDue = false
+	if d.send(Leader, d.lastSums()); d.Env.Rank == Leader {
+		d.plan()
+	}
+	return d.Env.Rank == Leader
 }
 
 func (d *Driver) plan() {

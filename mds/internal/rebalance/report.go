@@ -9,10 +9,18 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Report describes this rank's load and its busiest directories.
+// Report describes this rank's load and its busiest directories. If very many are active, their
+// loads are those of the last interval.
 func (d *Driver) Report() *wire.RankLoad {
-	hot := d.Load.Hottest(d.Env.Now, wire.MaxLoadDirs)
-	hot = slices.DeleteFunc(hot, func(ino wire.Ino) bool { return ino == wire.RootIno })
+	d.Load.Sum(d.Env)
+	return d.lastSums()
+}
+
+func (d *Driver) lastSums() *wire.RankLoad {
+	hot := slices.DeleteFunc(d.Load.Hottest(), func(ino wire.Ino) bool {
+		in := d.Cache.Inode(ino)
+		return ino == wire.RootIno || in == nil || in.Dir() == nil
+	})
 	all, changes := d.Load.Total(d.Env.Now)
 	msg := &wire.RankLoad{Load: uint64(all * 1e6), Changes: uint64(changes * 1e6), Dirs: []wire.DirLoad{}}
 	for _, ino := range hot {

@@ -27,6 +27,7 @@ type Ancestors struct {
 
 	p       *protocol
 	rules   bool
+	recheck bool // rules may be outdated
 	imports bool // the rank has had an imported subtree
 }
 
@@ -42,11 +43,10 @@ func (a *Ancestors) lock(ino wire.Ino) *locker.Lock {
 
 // LockBelow adds those locks for all of a subtree or fragment, which is to be exported.
 func (a *Ancestors) LockBelow(set *locker.LockSet, root *cache.Inode) {
+	below := a.p.Subtrees.Below(root.Ino())
 	for _, o := range sorted(a.p.originals) {
-		for at := a.p.Cache.Inode(o.ino); at != nil; at = at.Container() {
-			if at == root {
-				set.X(o.lock())
-			}
+		if in := a.p.Cache.Inode(o.ino); in != nil && below.Top(in) == root {
+			set.X(o.lock())
 		}
 	}
 }
@@ -89,7 +89,17 @@ func (a *Ancestors) Each(fn func(ino wire.Ino, auth wire.Rank, daemon wire.Insta
 }
 
 // MayHaveRules is false if no ancestor on another rank has an ephemeral pin.
-func (a *Ancestors) MayHaveRules() bool { return a.rules }
+func (a *Ancestors) MayHaveRules() bool {
+	if a.recheck {
+		a.rules, a.recheck = false, false
+		a.p.Env.Work(len(a.p.replicas))
+		for ino, r := range a.p.replicas {
+			v := a.Value(ino)
+			a.rules = a.rules || v == nil || !r.lock().Steady() || len(v.Rules) > 0 || a.missing(v.Up)
+		}
+	}
+	return a.rules
+}
 
 func (a *Ancestors) traits(*original) locker.Traits { return 0 }
 func (a *Ancestors) absorb(*original) bool          { return true }
@@ -112,7 +122,7 @@ func (a *Ancestors) admit(in *cache.Inode, grant func()) {
 
 func (a *Ancestors) updated(r *replica) {
 	if r.id == 0 {
-		a.rules = true
+		a.rules, a.recheck = true, false
 		a.p.maintainIn(RetryNs)
 		return
 	}
@@ -123,11 +133,7 @@ func (a *Ancestors) updated(r *replica) {
 }
 
 func (a *Ancestors) changed() {
-	a.rules = false
-	for ino, r := range a.p.replicas {
-		v := a.Value(ino)
-		a.rules = a.rules || v == nil || !r.lock().Steady() || len(v.Rules) > 0 || a.missing(v.Up)
-	}
+	a.recheck = true
 	a.OnChange()
 }
 
@@ -159,7 +165,7 @@ func (a *Ancestors) subtreeChanged(row *subtree.Row) {
 	if a.imports = a.imports || row.Is(record.Imported); !a.imports {
 		return
 	}
-	a.rules = true
+	a.rules, a.recheck = true, false
 	a.p.maintainIn(RetryNs)
 	switch {
 	case !a.p.Env.Active() || a.p.Subtrees.Len() == 0: // a rank that stops must not be waited for

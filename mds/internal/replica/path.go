@@ -10,9 +10,16 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// MaxDepth bounds a walk over ancestors. What is known of several ranks may be of different moments
-// and form a cycle.
-const MaxDepth = 1024
+// maxHops bounds the replicas and subtree roots on a walk over ancestors. What is known of several
+// ranks may be of different moments and form a cycle.
+func (a *Ancestors) maxHops() int { return 2*(a.Len()+a.p.Subtrees.Len()) + 2 }
+
+// A path is abridged in the middle of a long run of directories, and after MaxPathBytes. What remains
+// is enough to match it with the path of a key.
+const (
+	MaxPathBytes = 4096
+	elided       = "…"
+)
 
 // Dir is a local or replicated directory on the way to the root. The zero Dir is above the root.
 type Dir struct {
@@ -67,12 +74,23 @@ func (a *Ancestors) Parent(d Dir) (parent Dir, known bool) {
 	return Dir{}, true // the root, or removed
 }
 
+// Visit is subtree.Walk.Visit for a directory that may be a replica.
+func (d Dir) Visit(walk *subtree.Walk) Dir {
+	if in := walk.Visit(d.local); in != d.local {
+		return LocalDir(in)
+	}
+	return d
+}
+
 // Within reports whether a directory is top or lies below it.
 func (a *Ancestors) Within(ino, top wire.Ino) (yes, known bool) {
 	d, known := a.Find(ino)
-	for n := 0; known && d.ino != 0 && n < MaxDepth; n++ {
-		if d.ino == top {
+	for remote := 0; known && d.ino != 0 && remote < a.maxHops(); {
+		if a.p.Env.Work(1); d.ino == top {
 			return true, true
+		}
+		if d.local == nil || a.p.Subtrees.Get(d.ino) != nil {
+			remote++
 		}
 		d, known = a.Parent(d)
 	}
@@ -90,7 +108,11 @@ func (a *Ancestors) path(ino wire.Ino, in *cache.Inode, row *subtree.Row) string
 	var names []string
 	var last *subtree.Row
 	below := 0 // the names below last
-	for hops := 0; ino != wire.RootIno && hops < MaxDepth; in, row = a.p.localDir(ino), nil {
+	walk := a.p.Subtrees.Walk()
+	for hops := 0; ino != wire.RootIno && hops < a.maxHops(); in, row = a.p.localDir(ino), nil {
+		if to := walk.Visit(in); to != in {
+			names, in, ino = append(names, elided), to, to.Ino()
+		}
 		if in != nil && a.p.Subtrees.Get(ino).Is(record.Imported) {
 			row = a.p.Subtrees.Get(ino)
 		}
@@ -104,16 +126,28 @@ func (a *Ancestors) path(ino wire.Ino, in *cache.Inode, row *subtree.Row) string
 		case r != nil && r.value.Policy != nil:
 			names, ino, hops = append(names, r.value.Policy.Name), r.value.Policy.Up, hops+1
 		default:
-			hops = MaxDepth
+			hops = a.maxHops()
 		}
 	}
 	if ino != wire.RootIno && last != nil {
 		names = append(names[:below], strings.TrimPrefix(last.Path, "/"))
 	} else if ino != wire.RootIno {
-		names = append(names, "…")
+		names = append(names, elided)
 	}
 	names = slices.DeleteFunc(names, func(n string) bool { return n == "" || n[0] == '/' }) // fragments
 	slices.Reverse(names)
+	return abridge(names)
+}
+
+func abridge(names []string) string {
+	size := 0
+	for i, name := range names {
+		if size > MaxPathBytes {
+			names = append(names[:i], elided)
+			break
+		}
+		size += 1 + len(name)
+	}
 	return "/" + strings.Join(names, "/")
 }
 
@@ -121,7 +155,9 @@ func (a *Ancestors) path(ino wire.Ino, in *cache.Inode, row *subtree.Row) string
 // Where a replica is not readable, it goes by its last value. gap is the first ancestor that is
 // worth waiting for: one that is unknown, or that an active rank is changing.
 func (a *Ancestors) Nearest(dir *cache.Inode, xattr string) (val []byte, gap wire.Ino) {
-	for d, remote := LocalDir(dir), 0; d.ino != 0 && remote < MaxDepth; {
+	walk := a.p.Subtrees.Walk()
+	for d, remote := LocalDir(dir), 0; d.ino != 0 && remote < a.maxHops(); {
+		d = d.Visit(&walk)
 		if val = d.Xattr(xattr); val != nil {
 			break
 		}

@@ -25,7 +25,10 @@ func (x *Export) FragOf() *cache.Dir {
 }
 
 // BeginExport registers x.
-func (t *Table) BeginExport(x *Export) { t.exports[x.Root.Ino()] = x }
+func (t *Table) BeginExport(x *Export) {
+	t.exports[x.Root.Ino()] = x
+	t.Shortcuts.forget()
+}
 
 // EndExport removes x. The caller wakes it once the subtree is thawed.
 func (t *Table) EndExport(x *Export) { delete(t.exports, x.Root.Ino()) }
@@ -35,8 +38,8 @@ func (t *Table) Export(root wire.Ino) *Export { return t.exports[root] }
 
 // above reports the nearest export at or above in that matches, or nil.
 func (t *Table) above(in *cache.Inode, match func(root *cache.Inode) bool) *Export {
-	for ; len(t.exports) > 0 && in != nil; in = in.Container() {
-		if match(in) {
+	for walk := t.Walk(); len(t.exports) > 0 && in != nil; in = in.Container() {
+		if in = walk.Visit(in); match(in) {
 			return t.exports[in.Ino()]
 		}
 	}

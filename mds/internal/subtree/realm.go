@@ -16,7 +16,7 @@ func (t *Table) Realm(in *cache.Inode) wire.Ino {
 // RealmAbove returns the nearest ancestor of in that has a quota or is not known here. A file with
 // several links lies where it is counted, under the oldest.
 func (t *Table) RealmAbove(in *cache.Inode) wire.Ino {
-	for in.Ino() != wire.RootIno {
+	for walk := t.Walk(); in.Ino() != wire.RootIno; {
 		if in.Primary() == nil {
 			return t.KnownIno(in)
 		}
@@ -25,7 +25,7 @@ func (t *Table) RealmAbove(in *cache.Inode) wire.Ino {
 		case up.IsStub() && !up.IsSystem(), !up.Rec.Limits().IsZero():
 			return up.Ino()
 		case !up.IsSystem():
-			in = up
+			in = walk.Visit(up)
 		case in.IsStray():
 			return wire.RealmUnlinked
 		case t.Get(in.Ino()) != nil && in.IsDir():

@@ -3,6 +3,7 @@ package subtree
 import (
 	"testing"
 
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -39,7 +40,7 @@ func TestWindowFollowsTheAnswers(t *testing.T) {
 
 func TestFragmentIndexesFollowTheRows(t *testing.T) {
 	const self, other, dir, frag = 1, 2, 10, 11
-	table := NewTable(self)
+	table := NewTable(&env.Env{Rank: self})
 	for _, c := range []struct {
 		state              record.SubtreeState
 		rank               wire.Rank

@@ -17,6 +17,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
@@ -72,6 +73,9 @@ func (m *Row) DentryMoved(by *wire.ExportEnd) bool {
 
 // Table is the subtree table of one rank.
 type Table struct {
+	Shortcuts Shortcuts
+
+	env           *env.Env
 	self          wire.Rank
 	rows          map[wire.Ino]*Row
 	exportedFrags map[wire.Ino][]*Row // by directory
@@ -82,14 +86,17 @@ type Table struct {
 }
 
 // NewTable returns an empty table.
-func NewTable(self wire.Rank) *Table {
-	return &Table{self: self, rows: map[wire.Ino]*Row{}, exportedFrags: map[wire.Ino][]*Row{},
+func NewTable(e *env.Env) *Table {
+	t := &Table{env: e, self: e.Rank, rows: map[wire.Ino]*Row{}, exportedFrags: map[wire.Ino][]*Row{},
 		exports: map[wire.Ino]*Export{}}
+	t.Shortcuts.table = t
+	return t
 }
 
 // Set replaces or removes a row. It returns the old one, or nil, and one for rec.
 func (t *Table) Set(rec record.Subtree) (old, m *Row) {
 	t.version++
+	t.Shortcuts.forget()
 	old, m = t.rows[rec.Ino], &Row{Subtree: rec, version: t.version}
 	if t.rows[rec.Ino] = m; rec.State == record.NoSubtree {
 		delete(t.rows, rec.Ino)
@@ -180,6 +187,7 @@ func (t *Table) Acknowledged(far []*cache.Dentry) bool {
 // Check panics unless each directory is cached only by its authority, where its row says. An
 // exported row without a dentry only redirects until the index does, and is not checked.
 func (t *Table) Check(c *cache.Cache) {
+	t.Shortcuts.Check()
 	for ino, m := range t.rows {
 		in := c.Inode(ino)
 		switch m.State {
