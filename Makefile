@@ -127,10 +127,10 @@ fault-load: faults-binaries ## a busy machine must cause no failover and no evic
 	$(FAULTS_RUN) '^TestLoad$$'
 
 .PHONY: lint compat
-lint: ## golangci-lint on the files added after the release; DIRS="client fuse" for some of them
+lint: ## golangci-lint on the files added after version 0.1.0; DIRS="client fuse" for some of them
 	.ci/lint $(DIRS)
 
-compat: ## the Go API, verbs, flags, settings and metrics of the release are all there
+compat: ## the Go API, verbs, flags, settings and metrics of every release are all there
 	.ci/apidiff
 	$(GO) test -run ReleasedNames ./cmd/capstan
 

@@ -1,8 +1,10 @@
 # Shared by the scripts of this directory. Sourcing it changes to the repository's root.
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-# The release that every later commit must stay compatible with.
-release=c03c92e0dca6eff0e96d62a32c37e3d4dd597fd4
+# The releases that every later commit must stay compatible with, oldest first.
+releases=(0.1.0 0.2.0)
+declare -A commits=([0.1.0]=c03c92e0dca6eff0e96d62a32c37e3d4dd597fd4
+  [0.2.0]=a594c16015e0a76238833dc59d5de9e3bb5d04b5)
 cache=${CAPSTAN_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/capstan}
 
 say() { echo "$(basename "$0"): $*" >&2; }
@@ -10,10 +12,13 @@ say() { echo "$(basename "$0"): $*" >&2; }
 # Whoever runs this clone's scripts trusts it, even if another user owns it (sudo make test).
 git() { command git -c safe.directory="$PWD" "$@"; }
 
+# select_release VERSION sets $version and $commit for the functions below.
+select_release() { version=$1 commit=${commits[$1]:?$1 is not a released version}; }
+
 # need_release exits with status 3 unless the history contains the release.
 need_release() {
-  git cat-file -e "$release^{commit}" 2>/dev/null && return
-  say "needs git and a clone that contains commit ${release:0:7} (git fetch --unshallow)"
+  git cat-file -e "$commit^{commit}" 2>/dev/null && return
+  say "needs git and a clone that contains version $version (git fetch --unshallow)"
   exit 3
 }
 
@@ -43,9 +48,9 @@ tool() {
 }
 install_tool() { say "building $1"; GOBIN=$2 go install "$1"; }
 
-# release_source unpacks the release into $cache/source-$release.
-release_source() { cached "source-$release" unpack_release; }
-unpack_release() { need_release; git archive "$release" | tar -x -C "$1"; }
+# release_source unpacks the release into $cache/source-$commit.
+release_source() { cached "source-$commit" unpack_release; }
+unpack_release() { need_release; git archive "$commit" | tar -x -C "$1"; }
 
 # guest_kernel NAME MODULE... sets $kernel to a directory with Debian 12's vmlinuz and those modules,
 # numbered in load order. $deb may name another linux-image package.

@@ -65,7 +65,7 @@ func (c *Client) checkResumable() error {
 		case s.state != sessOpen || !s.usable() || state != clustermap.RankActive || holder != s.rank:
 			return fmt.Errorf("rank %d is not active or does not answer", s.num)
 		case !resumes(s.link):
-			return fmt.Errorf("rank %d runs a release that cannot resume a session", s.num)
+			return fmt.Errorf("rank %d runs version 0.1.0, which cannot resume a session", s.num)
 		}
 	}
 	return nil

@@ -33,7 +33,7 @@ func TestNewChangesWaitForTheLastMonitor(t *testing.T) {
 	pid := blocked(t, release, oldMonitor...)
 	saysEventually(t, c, []string{"upgrade mon.c"}, "mon", "rm", "b")
 	saysEventually(t, c, []string{"3 of 3"}, "status")
-	saysEventually(t, c, []string{"mon.c", "c03c92e", "osd.0", "c03c92e", old, "needs upgrade"}, "versions", remote)
+	saysEventually(t, c, []string{"mon.c", "0.1.0", "osd.0", "0.1.0", old, "needs upgrade"}, "versions", remote)
 
 	must(t, syscall.Kill(pid, syscall.SIGKILL))
 	c.Start()

@@ -20,11 +20,25 @@ import (
 	"github.com/capstan-fs/capstan/integration/internal/sampletree"
 )
 
-// Release c03c92e writes a volume with two ranks and is killed with unflushed journals. This build
+// Each release writes a volume with two ranks and is killed with unflushed journals. This build
 // must show the same tree, change it as a local file system does, and free all of it.
 func TestReleasedVolumeOpensWhole(t *testing.T) {
-	c := harness.Up(t, harness.WithBinary(harness.ReleaseBinary(t)),
-		harness.Args("--ranks", "2", "--mds-dir-split", "100", "--mds-balance=false", "--session-validity", "6s"))
+	for _, version := range harness.Releases {
+		t.Run(version, func(t *testing.T) { openReleasedVolume(t, version) })
+	}
+}
+
+func openReleasedVolume(t *testing.T, version string) {
+	binary := harness.BinaryOf(t, version)
+	args := []string{"--ranks", "2", "--mds-dir-split", "100", "--mds-balance=false", "--session-validity", "6s"}
+	if version != "0.1.0" {
+		args = append(args, "--secure", "--osds", "1", "--osd-lease", "1s")
+	}
+	c := harness.Up(t, harness.WithBinary(binary), harness.Args(args...))
+	var added *addedState
+	if version != "0.1.0" {
+		added = newAddedState(t, c, binary)
+	}
 	v := &releasedVolume{t: t, c: c, local: mkdir(t, t.TempDir()+"/top")}
 	v.mount()
 	mkdir(t, v.root)
@@ -42,6 +56,9 @@ func TestReleasedVolumeOpensWhole(t *testing.T) {
 	v.pin("journaled/rank1", "ceph.dir.pin")
 	v.onBoth("journaled", sampletree.Fill)
 	v.onBoth("flushed", sampletree.Amend)
+	if added != nil {
+		added.write(filepath.Dir(v.root))
+	}
 	// Recovery advances the mtime of every file that a dead mount could still have written to.
 	c.Must("sync", v.root)
 	c.Unmount(filepath.Dir(v.root))
@@ -61,6 +78,10 @@ func TestReleasedVolumeOpensWhole(t *testing.T) {
 	}
 
 	c.UseBinary(harness.Binary(t))
+	if added != nil {
+		added.osd.kill()
+		added.osd.start(t, harness.Binary(t))
+	}
 	c.Start()
 	v.mount()
 	v.matchExactly("after the upgrade", written)
@@ -68,6 +89,9 @@ func TestReleasedVolumeOpensWhole(t *testing.T) {
 		t.Errorf("virtual xattrs after the upgrade:\n%s\nbefore:\n%s", got, attributes)
 	}
 	v.fsck()
+	if added != nil {
+		added.checkAndRemove(filepath.Dir(v.root))
+	}
 
 	v.onBoth("flushed", sampletree.Change)
 	v.onBoth("journaled", sampletree.Change)
@@ -164,7 +188,7 @@ func (v *releasedVolume) matchLocal(when string) map[string]differ.File {
 func (v *releasedVolume) matchExactly(when string, want map[string]differ.File) {
 	v.t.Helper()
 	v.match(when, want, func(got, want differ.File) bool {
-		want.Allocated = got.Allocated // the release only estimates it
+		want.Allocated = got.Allocated // 0.1.0 only estimates it
 		return got == want && got.Allocated >= got.DataBytes
 	})
 }

@@ -35,7 +35,11 @@ type mountProcess struct {
 // newSurvivor mounts a directory with a key that is restricted to it. Nothing times out and nothing
 // is written back within a test, so a wait for the dead process would hang.
 func newSurvivor(t *testing.T, args ...string) survivor {
-	c := harness.Up(t, harness.Secure(), harness.Args("--osds", "1", "--ranks", "2",
+	return newSurvivorOf(t, harness.Binary(t), args...)
+}
+
+func newSurvivorOf(t *testing.T, binary string, args ...string) survivor {
+	c := harness.Up(t, harness.WithBinary(binary), harness.Args("--secure", "--osds", "1", "--ranks", "2",
 		"--session-validity", "5m", "--revoke-deadline", "2m"))
 	other := filepath.Join(c.Mount(), "volume")
 	must(t, os.MkdirAll(other+"/far", 0o755))
@@ -253,6 +257,25 @@ func TestTakeoverKeepsEverything(t *testing.T) {
 		t.Errorf("a takeover fenced a client:\n%s", fenced)
 	}
 	s.underLoad(t, s.takeOver, false)
+}
+
+// This build takes over a mount of version 0.2.0, whose daemons still run that version.
+func TestReleasedMountIsTakenOver(t *testing.T) {
+	s := newSurvivorOf(t, harness.BinaryOf(t, "0.2.0"))
+	check := s.setUpStates(t)
+	buffered := openWith(t, s.mnt+"/buffered", "not synced")
+
+	s.UseBinary(harness.Binary(t))
+	s.takeOver(t)
+	check()
+	must(t, buffered.Sync())
+	expectPrefix(t, s.other+"/buffered", "not synced")
+	saysEventually(t, s.Cluster, []string{s.mnt, "0.2.0 or later"}, "versions")
+
+	s.Kill("mds.a", "mds.b")
+	s.Start()
+	saysEventually(t, s.Cluster, []string{s.mnt, "0.3.0"}, "versions")
+	expectPrefix(t, s.mnt+"/buffered", "not synced")
 }
 
 func TestRestartAfterKill(t *testing.T) {

@@ -223,7 +223,7 @@ func TestTopWithAReleasedRankAndMount(t *testing.T) {
 	c := harness.Up(t, harness.WithBinary(harness.ReleaseBinary(t)), harness.Args("--ranks", "1"))
 	old := c.Mount()
 	c.UseBinary(harness.Binary(t))
-	if out, err := c.Run("top"); err == nil || !strings.Contains(out, "rank 0 runs a release that counts nothing") {
+	if out, err := c.Run("top"); err == nil || !strings.Contains(out, "rank 0 runs version 0.1.0, which counts nothing") {
 		t.Errorf("%v: %s", err, out)
 	}
 	c.Kill("mds.a")
@@ -231,7 +231,7 @@ func TestTopWithAReleasedRankAndMount(t *testing.T) {
 	must(t, os.Mkdir(old+"/d", 0o755))
 	w := watchTop(t, c)
 	must(t, durable(old+"/d", "f", []byte("x")))
-	if w.reach("0 "+old+" /d", "create", 1); !strings.Contains(w.notes, "older release report no bytes: 1") {
+	if w.reach("0 "+old+" /d", "create", 1); !strings.Contains(w.notes, "version 0.1.0 report no bytes: 1") {
 		t.Errorf("notes: %q", w.notes)
 	}
 }

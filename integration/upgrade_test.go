@@ -15,7 +15,13 @@ import (
 // The daemons of a released cluster are replaced one at a time, while a released mount and a new one
 // work on the same files.
 func TestRollingUpgradeUnderLoad(t *testing.T) {
-	c := harness.Up(t, harness.WithBinary(harness.ReleaseBinary(t)), harness.Args("--ranks", "2"))
+	for _, version := range harness.Releases {
+		t.Run(version, func(t *testing.T) { upgradeUnderLoad(t, version) })
+	}
+}
+
+func upgradeUnderLoad(t *testing.T, version string) {
+	c := harness.Up(t, harness.WithBinary(harness.BinaryOf(t, version)), harness.Args("--ranks", "2"))
 	old := c.Mount()
 	c.UseBinary(harness.Binary(t))
 	mounts := hostPair{old, c.Mount()}
@@ -35,6 +41,7 @@ func TestRollingUpgradeUnderLoad(t *testing.T) {
 			return err
 		})
 	}
+	saysEventually(t, c, []string{"mon.a", version, "needs upgrade"}, "versions")
 	must(t, setPin(mounts.join("sequential")[1], "1"))
 	for _, p := range c.Procs() {
 		c.Kill(p.Name)

@@ -49,16 +49,18 @@ func commandNames(cmd *cobra.Command) []string {
 	return names
 }
 
-// The file holds what publicNames returns at the release. It never changes.
+// Each file holds what publicNames returned at a release. The files never change.
 func TestReleasedNamesStay(t *testing.T) {
-	released, err := os.ReadFile("testdata/names-c03c92e.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
 	current := publicNames()
-	for name := range strings.SplitSeq(strings.TrimSpace(string(released)), "\n") {
-		if !slices.Contains(current, name) {
-			t.Errorf("released in c03c92e and gone: %s", name)
+	for _, version := range []string{"0.1.0", "0.2.0"} {
+		released, err := os.ReadFile("testdata/names-" + version + ".txt")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for name := range strings.SplitSeq(strings.TrimSpace(string(released)), "\n") {
+			if !slices.Contains(current, name) {
+				t.Errorf("released in %s and gone: %s", version, name)
+			}
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -15,36 +16,49 @@ import (
 // noHistory is the exit status of .ci/release-binary in a shallow clone or a source archive.
 const noHistory = 3
 
-var buildRelease = sync.OnceValues(func() (string, error) {
-	if bin := os.Getenv("CAPSTAN_RELEASE_BIN"); bin != "" {
-		return bin, nil
+// Releases lists the released versions, oldest first.
+var Releases = []string{"0.1.0", "0.2.0"}
+
+var buildReleases = sync.OnceValues(func() ([]string, error) {
+	if bins := os.Getenv("CAPSTAN_RELEASE_BIN"); bins != "" {
+		return filepath.SplitList(bins), nil
 	}
 	gomod, err := exec.Command("go", "env", "GOMOD").Output()
 	if err != nil {
-		return "", fmt.Errorf("go env GOMOD: %w", err)
+		return nil, fmt.Errorf("go env GOMOD: %w", err)
 	}
 	var stderr bytes.Buffer
-	cmd := exec.Command(filepath.Join(filepath.Dir(string(gomod)), ".ci", "release-binary"))
+	cmd := exec.Command(filepath.Join(filepath.Dir(string(gomod)), ".ci", "release-binary"), Releases...)
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("%s: %w\n%s", cmd, err, &stderr)
+		return nil, fmt.Errorf("%s: %w\n%s", cmd, err, &stderr)
 	}
-	return strings.TrimSpace(string(out)), nil
+	return strings.Split(strings.TrimSpace(string(out)), "\n"), nil
 })
 
-// ReleaseBinary is $CAPSTAN_RELEASE_BIN, or release c03c92e built from the git history and kept in
-// the user's cache directory.
-func ReleaseBinary(t testing.TB) string {
+// BinaryOf returns one of the Releases, built from the git history and kept in the user's cache
+// directory. $CAPSTAN_RELEASE_BIN may list their binaries instead, separated by colons.
+func BinaryOf(t testing.TB, version string) string {
 	t.Helper()
-	bin, err := buildRelease()
+	bins, err := buildReleases()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == noHistory {
-		Missing(t, "git and commit c03c92e", "apt-get install git; git fetch --unshallow")
+		Missing(t, "git and the commits of the releases", "apt-get install git; git fetch --unshallow")
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	return bin
+	i := slices.Index(Releases, version)
+	if i < 0 || i >= len(bins) {
+		t.Fatalf("no binary of version %s among %q", version, bins)
+	}
+	return bins[i]
+}
+
+// ReleaseBinary returns the first release, version 0.1.0.
+func ReleaseBinary(t testing.TB) string {
+	t.Helper()
+	return BinaryOf(t, Releases[0])
 }
 
 // WithBinary starts the cluster with another binary than Binary.

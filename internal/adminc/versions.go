@@ -19,11 +19,13 @@ type Version struct {
 	Note    string     `json:"note"`
 }
 
+// releaseOfLevel names the version of mounts, which report only their level, and of daemons that are
+// too old to be asked.
+var releaseOfLevel = map[wire.Level]string{wire.Level1: "0.1.0", wire.Level2: "0.2.0", wire.Level3: "0.3.0"}
+
 func (v *Version) setLevel(level wire.Level) {
 	v.Level = level
-	if level == wire.Level1 {
-		v.Release = "c03c92e"
-	}
+	v.Release = releaseOfLevel[level]
 	if level < wire.CurrentLevel {
 		v.Note = "needs upgrade"
 	}
@@ -44,17 +46,23 @@ func (c *Client) Versions(ctx context.Context) ([]Version, error) {
 			list[i].Note = err.Error()
 		}
 	})
-	if slices.ContainsFunc(list, func(v Version) bool {
-		return v.Name == "mds."+m.FS.Ranks[0].Daemon.Name && v.Level == wire.Level1
-	}) {
-		return append(list, Version{Name: "mounts", Note: "unknown until rank 0 is upgraded"}), nil
+	var rankLevel wire.Level
+	if i := slices.Index(names, "mds."+m.FS.Ranks[0].Daemon.Name); i >= 0 {
+		rankLevel = list[i].Level
+	}
+	const unknown = "unknown until rank 0 is upgraded"
+	if rankLevel == wire.Level1 {
+		return append(list, Version{Name: "mounts", Note: unknown}), nil
 	}
 	ranks, _, err := SurveyRanks[[]Version](ctx, c, 0, "client-levels")
 	if err != nil {
 		return append(list, Version{Name: "mounts", Note: err.Error()}), nil
 	}
 	for _, v := range ranks[0].Value {
-		v.setLevel(v.Level)
+		// A connection has the lower level of its ends.
+		if v.setLevel(v.Level); v.Level == rankLevel && rankLevel < wire.CurrentLevel {
+			v.Release, v.Note = v.Release+" or later", unknown
+		}
 		list = append(list, v)
 	}
 	return list, nil

@@ -21,7 +21,7 @@ type Admin func(ctx context.Context, words ...string) (json.RawMessage, error)
 func (a Admin) call(ctx context.Context, words ...string) (reply commandReply, err error) {
 	b, err := a(ctx, append([]string{"auth"}, words...)...)
 	if err != nil && strings.HasPrefix(err.Error(), `unknown command "auth `) { // the answer of version 0.1.0
-		return reply, errors.New("the monitors run a release without keys: upgrade and restart them first")
+		return reply, errors.New("the monitors run version 0.1.0, which has no keys: upgrade and restart them first")
 	}
 	if err == nil {
 		err = json.Unmarshal(b, &reply)

@@ -33,7 +33,7 @@ var (
 	ErrExists   = errors.New("already exists")
 	ErrTooSmall = errors.New("cannot shrink below its contents")
 
-	errNoQuotas = errors.New("the MDS runs a release without quotas: upgrade it first")
+	errNoQuotas = errors.New("the MDS runs version 0.1.0, which has no quotas: upgrade it first")
 )
 
 // Spec describes a new volume.

@@ -125,7 +125,7 @@ func newSample(at time.Time, sums map[int]*rankSum, missing []error) *Sample {
 		}
 	}
 	if oldClients > 0 {
-		s.Notes = append(s.Notes, fmt.Sprintf("clients of an older release report no bytes: %d (`capstan versions` names them)", oldClients))
+		s.Notes = append(s.Notes, fmt.Sprintf("clients of version 0.1.0 report no bytes: %d (`capstan versions` names them)", oldClients))
 	}
 	return s
 }

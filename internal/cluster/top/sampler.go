@@ -93,7 +93,7 @@ func (s *Sampler) poll(ctx context.Context) (replies map[int]reply, missing []er
 
 func rankError(rank int, err error) error {
 	if adminc.LacksCommand(err) {
-		return fmt.Errorf("rank %d runs a release that counts nothing: upgrade it", rank)
+		return fmt.Errorf("rank %d runs version 0.1.0, which counts nothing: upgrade it", rank)
 	}
 	return fmt.Errorf("rank %d does not answer: %w", rank, err)
 }
