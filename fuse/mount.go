@@ -84,6 +84,7 @@ func parseOptions(list []string) (options, error) {
 				if _, err := fmt.Sscan(val, &o.max); err != nil || o.max < 4096 {
 					return o, fmt.Errorf("mount option %q: want a number of bytes of at least 4096", s)
 				}
+				o.max = max(o.max, os.Getpagesize()) // the page cache reads whole pages
 			case "nosuid":
 				o.flags |= unix.MS_NOSUID
 			case "suid":

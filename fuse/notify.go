@@ -2,6 +2,7 @@ package fuse
 
 import (
 	"encoding/binary"
+	"os"
 	"sync"
 	"sync/atomic"
 
@@ -41,7 +42,8 @@ func (n *notifier) Pages(ino wire.Ino) { n.inode(uint64(ino), 0) }
 // which makes the file as long before it takes what is stored (S2). That cannot be read: nothing is stored,
 // and no byte can come to be older than one that the kernel has. The page that it may have made for that goes again.
 func (n *notifier) Size(ino wire.Ino, size uint64) {
-	const head, page = 16 + 24, 4096
+	const head = 16 + 24
+	page := uint64(os.Getpagesize())
 	var b [head]byte
 	binary.NativeEndian.PutUint32(b[0:], head+1)
 	binary.NativeEndian.PutUint32(b[4:], 4) // FUSE_NOTIFY_STORE; unique 0: a notification

@@ -28,6 +28,8 @@ var signatures = []struct {
 	{512, "LABELONE", "an LVM physical volume"},
 	{1080, "\x53\xef", "an ext2, ext3 or ext4 file system"},
 	{4086, "SWAPSPACE2", "swap space"},
+	{16374, "SWAPSPACE2", "swap space"}, // at the end of the first page
+	{65526, "SWAPSPACE2", "swap space"},
 	{4096, "\xfc\x4e\x2b\xa9", "a RAID member"},
 	{65600, "_BHRfS_M", "a Btrfs file system"},
 	{510, "\x55\xaa", "a partition table"},

@@ -76,7 +76,7 @@ func (d osFS) open(name string, flags int) (File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return osFile{f}, nil
+	return Wrap(f), nil
 }
 
 func (d osFS) List() ([]string, error) {
@@ -102,12 +102,37 @@ type CachedFile interface {
 	ReadCached(p []byte, off int64) bool
 	NoReadAhead()
 	Forget(off, n int64)
+	// CacheUnit is the least number of bytes that the page cache reads, writes back or drops.
+	CacheUnit() int64
 }
 
 // Wrap adapts an open file.
-func Wrap(f *os.File) CachedFile { return osFile{f} }
+func Wrap(f *os.File) CachedFile { return osFile{f, cacheUnit(int(f.Fd()))} }
 
-type osFile struct{ *os.File }
+type osFile struct {
+	*os.File
+	unit int64
+}
+
+func (f osFile) CacheUnit() int64 { return f.unit }
+
+// cacheUnit is the page size, or the block size of the device or file system if that is larger.
+func cacheUnit(fd int) int64 {
+	const largest = 64 << 10 // that Linux allows for a block
+	var st unix.Stat_t
+	var host unix.Statfs_t
+	if unix.Fstat(fd, &st) != nil || unix.Fstatfs(fd, &host) != nil {
+		return largest
+	}
+	block := int64(host.Bsize)
+	if st.Mode&unix.S_IFMT == unix.S_IFBLK {
+		size, err := unix.IoctlGetUint32(fd, unix.BLKBSZGET)
+		if block = int64(size); err != nil {
+			return largest
+		}
+	}
+	return max(int64(os.Getpagesize()), min(block, largest))
+}
 
 // Sync is fdatasync: size and bytes, not the times, which would cost a journal commit.
 func (f osFile) Sync() error {
@@ -132,7 +157,11 @@ func (f osFile) ReadCached(p []byte, off int64) bool {
 func (f osFile) NoReadAhead() { _ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_RANDOM) } // a hint
 
 // Forget lets go of what the page cache has of a range and has written.
-func (f osFile) Forget(off, n int64) { _ = unix.Fadvise(int(f.Fd()), off, n, unix.FADV_DONTNEED) } // a hint
+// The kernel would keep a unit that the range covers in part.
+func (f osFile) Forget(off, n int64) {
+	from, to := off/f.unit*f.unit, (off+n+f.unit-1)/f.unit*f.unit
+	_ = unix.Fadvise(int(f.Fd()), from, to-from, unix.FADV_DONTNEED) // a hint
+}
 
 func (f osFile) Size() (int64, error) {
 	st, err := f.Stat()

@@ -200,12 +200,12 @@ func (b *blockFile) write(e extent, p []byte) error {
 
 // openDirect looks for a way past the page cache: a large write is then copied once less, and
 // does not push out what is read. Without one everything works the same.
-func openDirect(fs crashdisk.FS, name string) crashdisk.File {
+func openDirect(fs crashdisk.FS, name string, buffered crashdisk.File) crashdisk.File {
 	if d, ok := fs.(interface {
 		OpenDirect(string) (crashdisk.File, error)
 	}); ok {
 		if f, err := d.OpenDirect(name); err == nil {
-			return f
+			return newDirectFile(f, buffered)
 		}
 	}
 	return nil

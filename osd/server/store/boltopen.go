@@ -180,6 +180,7 @@ func openBolt(path string) (_ *boltDB, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	m.db, err = bbolt.Open(path, 0o600, &bbolt.Options{
 		Timeout: time.Second, FreelistType: bbolt.FreelistMapType, InitialMmapSize: 16 << 20,
+		PageSize: BlockBytes, // of a new file; with 64 KiB, each changed key would rewrite 16 times as much
 		OpenFile: func(name string, flags int, mode os.FileMode) (_ *os.File, err error) {
 			m.file, err = os.OpenFile(name, flags, mode)
 			return m.file, err

@@ -21,7 +21,7 @@ import (
 const (
 	deviceMagic = "CAPDEV\x00"
 	// deviceMargin holds no data at either end, where udev would take a stored disk image for a
-	// partition table or a RAID member.
+	// partition table or a RAID member. It is a multiple of every page size.
 	deviceMargin   = 1 << 20
 	minDeviceBytes = 64 << 20
 )
@@ -185,7 +185,7 @@ func (b *blockFile) openDevice(sp *super, path string, mode int) (int64, error) 
 			return 0, err
 		}
 		if f, err := d.OpenDirect(); err == nil { // buffered writes work too
-			b.direct = deviceFile{crashdisk.Wrap(f)}
+			b.direct = newDirectFile(deviceFile{crashdisk.Wrap(f)}, b.f)
 		}
 	}
 	sp.Device, sp.Bytes = path, d.Bytes

@@ -183,7 +183,10 @@ func metaFits(path string) error {
 		return err
 	}
 	b := make([]byte, 128)
-	page := int64(os.Getpagesize())
+	page := int64(BlockBytes)
+	if h, err := readBoltHead(f); err == nil { // the file may come from a host with other pages
+		page = int64(h.PageSize)
+	}
 	for at := int64(0); at < 2*page; at += page {
 		n, _ := f.ReadAt(b, at)
 		if n < len(b) {

@@ -52,7 +52,7 @@ func (b *blockFile) openFiles(dir crashdisk.FS, sp *super, want int64) (size int
 	if sp.FirstBytes == 0 {
 		if want <= max(size, maxFileBytes) {
 			if grown, err := growBlockFile(b.f, size, want); !errors.Is(err, syscall.EFBIG) {
-				b.direct = openDirect(dir, blockName)
+				b.direct = openDirect(dir, blockName, b.f)
 				return grown, err
 			}
 		}
@@ -127,8 +127,8 @@ func (b *blockFile) openSegments(dir crashdisk.FS, sp *super, want int64) error 
 		all.writes[i].done.Store(1) // a killed process may have left data in the page cache
 	}
 	direct := &segments{first: all.first, writes: all.writes}
-	for i := range all.files {
-		f := openDirect(dir, segmentName(i))
+	for i, buffered := range all.files {
+		f := openDirect(dir, segmentName(i), buffered)
 		if f == nil {
 			return direct.Close()
 		}
