@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -164,7 +165,8 @@ func (r *Rank) armTimers() {
 // mustHold walks the invariants beside each structure. Tests run it after every step.
 func (r *Rank) mustHold() {
 	must.Holdf(!r.updates.Busy(), "an entry was begun and not submitted")
-	must.Holdf(r.requests.Ready() == 0, "requests are ready after a step: %d", r.requests.Ready())
+	must.Holdf(r.requests.Ready() == 0 || r.eff.Work >= request.SettleWork,
+		"requests are ready after a step: %d", r.requests.Ready())
 	r.caps.Check()
 	r.subtrees.Check(r.cache)
 	recovered := r.log.Writable() && !r.recovery.Running()

@@ -109,7 +109,7 @@ type Daemon struct {
 	upgraded     atomic.Bool // every rank reads the current metadata format
 	toldUpgraded bool        // guarded by mu
 
-	door     sync.Mutex // what clients send takes it before mu: see Frames
+	gate     *gate // clients pass it before they take mu
 	mu       sync.Mutex
 	rank     *mds.Rank // nil until a rank was assigned
 	num      wire.Rank
@@ -154,7 +154,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	def(&cfg.Validity, 15*time.Second)
 	def(&cfg.Revoke, 10*time.Second)
 	def(&cfg.Beacon, time.Second)
-	d := &Daemon{cfg: cfg, log: cfg.Log, num: wire.NoRank, conns: map[mds.SessionKey]*msgr.Conn{}, lines: map[wire.Rank]*peerLine{}, state: clustermap.RankBoot,
+	d := &Daemon{cfg: cfg, log: cfg.Log, gate: newGate(now), num: wire.NoRank, conns: map[mds.SessionKey]*msgr.Conn{}, lines: map[wire.Rank]*peerLine{}, state: clustermap.RankBoot,
 		failed: make(chan error, 1), nudge: make(chan struct{}, 1), mapped: make(chan struct{}, 1), stopped: make(chan struct{})}
 	d.ctx, d.cancel = context.WithCancel(context.Background())
 	l, err := cfg.Net.Listen(cfg.Listen)

@@ -8,8 +8,7 @@
 // One lock guards the core. Whoever has an event takes it, steps, acts on the effects, and
 // lets it go: a connection's reader for up to 64 frames at once, so that a request costs no
 // goroutine hop. What was sent to other connections is flushed after the lock is gone.
-// Clients' readers take another lock first (door, before mu): one of them waits for mu, not all, so
-// that what goes on with something begun is not the last in a long line.
+// Clients' readers pass the gate first (gate.go), which shares the rank's time fairly among them.
 //
 // A rank answers only while its lease holds (rule LS): what leaves later than G after the
 // last acked beacon was sent waits in held until an ack comes, or dies with the daemon.

@@ -20,41 +20,56 @@ func (d *Daemon) accept(c *msgr.Conn) msgr.Handler { return d }
 
 func keyOf(c *msgr.Conn) mds.SessionKey { return mds.SessionKey(c.Peer().Instance.Nonce) }
 
-// Frames steps the core with what has arrived on one connection. What goes on with something that was begun (a journal
-// write that is durable, an object that was read, a word of another rank) comes before what clients ask for: they
-// wait for each other at the door, so a rank with a thousand busy clients makes it wait for one of them, not for all.
+// Frames steps the core with what has arrived on one connection. Clients wait for each other at the
+// gate. So a finished journal write, an object or a message of another rank waits for one of them,
+// not for all.
 func (d *Daemon) Frames(c *msgr.Conn, batch []msgr.Frame) {
 	key, inst := keyOf(c), c.Peer().Instance
 	if inst.Kind == wire.KindMDS {
 		d.peerFrames(c, batch)
 		return
 	}
-	d.door.Lock()
-	d.mu.Lock()
-	if old := d.conns[key]; old != c && old != nil && inst.Precedes(old.Peer().Instance) {
-		batch = nil // late messages of a mount process that has a successor
-	} else if old != c {
-		d.conns[key] = c
-		if old != nil {
-			go old.Close()
-			d.event(mds.Event{Kind: mds.SessionGone, Session: key}) // the new link begins anew
-		}
+	var touched []*msgr.Conn
+	first := true
+	begin := func() bool {
+		d.mu.Lock()
+		return d.conns[key] == c || first && d.adopt(c)
 	}
-	for i := range batch {
+	step := func(i int) {
 		f := &batch[i]
 		d.stats.Frames++
 		d.event(mds.Event{Kind: mds.FromSession, Session: key, Tid: f.Tid, Msg: f.Msg, Instance: inst, Identity: c.Identity(),
 			More: i < len(batch)-1})
 	}
-	touched := d.takeTouched()
-	d.mu.Unlock()
-	d.door.Unlock()
-	flush(touched, c) // msgr flushes c itself
+	end := func() {
+		touched = d.takeTouched()
+		d.mu.Unlock()
+	}
+	for ; len(batch) > 0; first = false {
+		served := d.gate.serve(key, len(batch), begin, step, end)
+		batch = batch[served:]
+		flush(touched, c) // msgr flushes c itself
+	}
+}
+
+// adopt makes c the connection of its session, unless its mount process has a successor.
+func (d *Daemon) adopt(c *msgr.Conn) bool {
+	key := keyOf(c)
+	old := d.conns[key]
+	if old != nil && c.Peer().Instance.Precedes(old.Peer().Instance) {
+		return false
+	}
+	if d.conns[key] = c; old != nil {
+		go old.Close()
+		d.event(mds.Event{Kind: mds.SessionGone, Session: key}) // the new link begins anew
+	}
+	return true
 }
 
 // Closed: the session's transport ended for good.
 func (d *Daemon) Closed(c *msgr.Conn, err error) {
 	key := keyOf(c)
+	d.gate.forget(key)
 	d.mu.Lock()
 	if d.conns[key] == c {
 		delete(d.conns, key)

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/request"
@@ -16,9 +17,10 @@ const maxBacklog = 200_000
 
 // backlog is the messages of a session behind an asynchronous request that had to wait (D3).
 type backlog struct {
-	session *sessions.Session
-	blocked bool
-	held    []func()
+	session  *sessions.Session
+	blocked  bool
+	draining bool // a job processes held
+	held     []func()
 }
 
 // async runs an operation under its client's Fx, in place of its locks.
@@ -70,15 +72,28 @@ func (s *Service) Run() {
 
 func (s *Service) drain() {
 	for _, b := range s.backlogs {
-		for len(b.held) > 0 && !b.blocked && !b.session.Ending() {
-			next := b.held[0]
-			b.held, b.session.Backlogged = b.held[1:], false
-			next()
-			s.Requests.Settle()
+		if !b.draining && (!b.blocked || b.session.Ending()) {
+			b.draining = true
+			s.Requests.Env.Do(func(turn env.Turn) bool { return s.process(b, turn) })
 		}
-		b.session.Backlogged = b.blocked
 	}
 	s.backlogs = slices.DeleteFunc(s.backlogs, func(b *backlog) bool { return !b.session.Backlogged })
+}
+
+// process is the job that handles the messages of b until one has to wait.
+func (s *Service) process(b *backlog, turn env.Turn) (done bool) {
+	for len(b.held) > 0 && !b.blocked && !b.session.Ending() {
+		if !turn.Next() {
+			b.session.Backlogged = true
+			return false
+		}
+		next := b.held[0]
+		b.held, b.session.Backlogged = b.held[1:], false
+		next()
+		s.Requests.Settle()
+	}
+	b.draining, b.session.Backlogged = false, b.blocked
+	return true
 }
 
 func (s *async) Plan(q *request.Request) errno.Code {

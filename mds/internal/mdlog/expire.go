@@ -43,13 +43,17 @@ func (l *Log) Size() uint64 {
 	return uint64(l.End() - l.segments[0].start.Pos)
 }
 
-// OverBudget reports whether updates must wait for expiry. Only deletions may use the last quarter,
-// because dirfrag writes may be waiting for space.
-func (l *Log) OverBudget(deletes bool) bool {
-	limit := l.cfg.MaxBytes
-	if !deletes {
-		limit -= limit / 4
-	}
+// The eighths of the journal's budget that updates may fill. Deletions get most, because dirfrag
+// writes may be waiting for space.
+const (
+	UpdateEighths = 6
+	LightEighths  = 7 // for a client that adds little
+	DeleteEighths = 8
+)
+
+// OverBudget reports whether updates that may fill so many eighths must wait for expiry.
+func (l *Log) OverBudget(eighths uint64) bool {
+	limit := l.cfg.MaxBytes / 8 * eighths
 	return limit > 0 && l.Size() > limit && len(l.segments) > l.Limits().Segments
 }
 

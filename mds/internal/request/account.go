@@ -38,6 +38,7 @@ func (p *Pipeline) account(q *Request) {
 		q.slow.TookNs = took
 		p.slow = append(p.slow, *q.slow)
 	}
+	p.Env.Work(q.Listed)
 	cost := load.Request{Mutates: q.Op.Mutates(), Listed: q.Listed, Client: q.Session.ID()}
 	if d := q.chargedDir(); d != nil {
 		cost.Dir, cost.Counter = d.Whole().Inode().Ino(), &d.Whole().Load

@@ -115,7 +115,7 @@ func (q *Request) unpark() {
 }
 
 // Requeue runs the request in the next Settle.
-func (q *Request) Requeue() { q.p.ready = append(q.p.ready, q) }
+func (q *Request) Requeue() { q.p.ready = append(q.p.ready, q.Ref()) }
 
 // Wake does so once, however often it is called.
 func (q *Request) Wake() {

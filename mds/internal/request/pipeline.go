@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/load"
@@ -18,6 +19,15 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/trace"
 	"github.com/capstan-fs/capstan/mds/internal/update"
 	"github.com/capstan-fs/capstan/wire"
+)
+
+const (
+	// requestWork is what one attempt of a request counts as: it costs as much as that many items.
+	requestWork = 16
+	// SettleWork is the length of a step at which woken requests are left for the next.
+	SettleWork = env.MaxStepWork / 2
+	// MaxParked limits the requests of a session that wait. Each has a calling thread.
+	MaxParked = 1 << 17
 )
 
 // Guard applies the rules of restricted keys. It is asked only about sessions with a policy.
@@ -53,13 +63,14 @@ type Deps struct {
 // Pipeline holds the requests of a rank.
 type Pipeline struct {
 	Deps
-	ops         [256]Op
-	self        *sessions.Session
-	lastID      uint64
-	ready, free []*Request
-	sleeping    []*Request
-	detached    []*Request
-	versions    map[locker.Object]*locker.Lock
+	ops      [256]Op
+	self     *sessions.Session
+	lastID   uint64
+	ready    []Ref
+	free     []*Request
+	sleeping []*Request
+	detached []*Request
+	versions map[locker.Object]*locker.Lock
 	throttle
 
 	Latency  Latency
@@ -69,7 +80,8 @@ type Pipeline struct {
 
 // NewPipeline returns a pipeline without operations.
 func NewPipeline(d Deps) *Pipeline {
-	return &Pipeline{Deps: d, self: sessions.Internal(), versions: map[locker.Object]*locker.Lock{}}
+	return &Pipeline{Deps: d, self: sessions.Internal(), versions: map[locker.Object]*locker.Lock{},
+		throttle: newThrottle()}
 }
 
 // Register sets the handler of an operation.
@@ -94,7 +106,11 @@ func (p *Pipeline) Receive(s *sessions.Session, m *wire.Request) {
 		return
 	}
 	if q := p.New(s, m); q.Async() {
+		p.chargeUpdate(q)
 		p.StartAsync(q)
+	} else if len(s.Parked) >= MaxParked && m.Op != wire.OpSetlk { // file locks have their own limit
+		p.Sessions.RefuseExcess(s, m.Tid, "requests wait")
+		q.Finish()
 	} else if !p.throttled(q) {
 		q.Run()
 	}
@@ -102,6 +118,7 @@ func (p *Pipeline) Receive(s *sessions.Session, m *wire.Request) {
 
 // duplicate reports whether m is in progress or completed, and answers it in the second case.
 func (p *Pipeline) duplicate(s *sessions.Session, m *wire.Request) bool {
+	p.Env.Work(len(s.Parked) / requestWork)
 	if slices.ContainsFunc(s.Parked, func(q sessions.Request) bool { return q.RequestTid() == m.Tid }) {
 		return true
 	}
@@ -187,11 +204,19 @@ func (p *Pipeline) Kill(s *sessions.Session) {
 // Ready counts the requests that the next Settle will run.
 func (p *Pipeline) Ready() int { return len(p.ready) }
 
-// Settle brings the locks to rest and runs the woken requests, until nothing moves.
+// Settle brings the locks to rest and runs the woken requests, until nothing moves or the step
+// has become too long.
 func (p *Pipeline) Settle() {
 	for p.SettleLocks(); len(p.ready) > 0; p.SettleLocks() {
 		for i := 0; i < len(p.ready); i++ { // the list grows
-			p.rerun(p.ready[i])
+			if p.Env.StepWork() >= SettleWork {
+				p.ready = p.ready[i:]
+				p.SettleLocks()
+				return
+			}
+			if q := p.ready[i]; q.Alive() {
+				p.rerun(q.Request)
+			}
 		}
 		p.ready = p.ready[:0]
 	}
@@ -247,10 +272,10 @@ func (q *Request) Run() {
 }
 
 func (q *Request) attempt() (e errno.Code) {
-	if q.resume != nil {
+	p := q.p
+	if p.Env.Work(requestWork); q.resume != nil {
 		return q.resume()
 	}
-	p := q.p
 	q.Unpin()
 	q.Locks.Begin()
 	if q.Stamp, q.multiStep = 0, false; q.versions != nil {
@@ -269,6 +294,7 @@ func (q *Request) attempt() (e errno.Code) {
 		q.releaseVersions()
 		return e
 	}
+	p.Env.Work(q.Locks.Len())
 	if held, _ := q.Locks.Acquire(p.Engine); !held {
 		q.releaseVersions()
 		q.recheckLeases() // it may have left one queue for an earlier one

@@ -7,6 +7,8 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/fairshare"
+	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
@@ -18,24 +20,41 @@ import (
 //
 // A request that would add to an overfull cache waits for clients to release caps (4.8). A recall
 // is only a hint, so that wait has a limit.
+//
+// Both hold back the clients that cause the pressure. One that has lately added less than half as
+// much as the heaviest does not wait for the cache, and may exceed the journal's limits by a quarter.
 const (
 	// AdmitWaitNs is that limit.
 	AdmitWaitNs      = int64(1e9)
 	starvedWarningNs = 10e9 // how long health reports that it was reached
+
+	shareHalfLifeNs = 1e9
+	// releaseBurst limits the held updates that a step runs, since its own reply waits for them.
+	releaseBurst = 16
 )
 
 var throttleReasons = []string{WaitBacklog, WaitUntrimmed, WaitCompleted}
 
 type throttle struct {
-	held                    []Ref // oldest first; a client has at most one for each calling thread
+	held                    heldUpdates
+	updates, loads          fairshare.Ledger
 	crowded                 waits.List
 	crowdedAt, starvedUntil int64
+}
+
+func newThrottle() throttle {
+	shares := fairshare.Ledger{HalfLifeNs: shareHalfLifeNs}
+	return throttle{updates: shares, loads: shares}
 }
 
 // Admit parks the request while the cache is too full, at most once.
 func (q *Request) Admit() errno.Code {
 	p := q.p
-	if q.admitted || q.Replayed || q.Async() || !p.Cache.Crowded() {
+	if q.admitted || q.Replayed {
+		return errno.OK
+	}
+	p.loads.Charge(&q.Session.Loads, p.Env.Now, 1)
+	if q.Async() || !p.Cache.Crowded() || p.loads.Light(q.Session.Loads) {
 		return errno.OK
 	}
 	if q.admitted = true; len(p.crowded) == 0 {
@@ -61,7 +80,11 @@ func (p *Pipeline) AdmitWaiting() {
 		}
 		p.starvedUntil = p.Env.Now + starvedWarningNs
 	}
-	p.crowded.Wake()
+	burst := p.crowded[:min(len(p.crowded), releaseBurst)]
+	if p.crowded = p.crowded[len(burst):]; len(p.crowded) > 0 {
+		p.Env.StepSoon()
+	}
+	burst.Wake()
 	p.Settle()
 }
 
@@ -75,7 +98,7 @@ func (p *Pipeline) backlog() journal.Pos { return p.Log.End() - p.Log.Durable() 
 
 // maxUntrimmed limits the journal's segments. Requests that free space get twice as many, because
 // dirfrag writes may be waiting for space. On a full volume the journal must fit the OSDs' reserve.
-func (p *Pipeline) maxUntrimmed(q *Request) int {
+func (p *Pipeline) maxUntrimmed(q *Request, light bool) int {
 	limits := p.Log.Limits()
 	if limits.SpaceLow {
 		return 2*limits.Segments + 1
@@ -83,6 +106,9 @@ func (p *Pipeline) maxUntrimmed(q *Request) int {
 	n := max(2*limits.Segments+2, int(p.Cache.Limit()/8)/limits.SegmentBytes)
 	if q.freesSpace() {
 		return 2 * n
+	}
+	if light {
+		return n + n/4
 	}
 	return n
 }
@@ -93,10 +119,18 @@ func (q *Request) freesSpace() bool {
 
 // throttleReason says why q may not start; "" if it may.
 func (p *Pipeline) throttleReason(q *Request) string {
-	switch s := q.Session; {
-	case p.backlog() > p.MaxBacklog():
+	s, maxBacklog, eighths := q.Session, p.MaxBacklog(), uint64(mdlog.UpdateEighths)
+	light := p.updates.Light(s.Updates) && !p.Log.Limits().SpaceLow
+	if light {
+		maxBacklog, eighths = maxBacklog+maxBacklog/4, mdlog.LightEighths
+	}
+	if q.freesSpace() {
+		eighths = mdlog.DeleteEighths
+	}
+	switch {
+	case p.backlog() > maxBacklog:
 		return WaitBacklog
-	case p.Log.Segments() > p.maxUntrimmed(q) || p.Log.OverBudget(q.freesSpace()):
+	case p.Log.Segments() > p.maxUntrimmed(q, light) || p.Log.OverBudget(eighths):
 		return WaitUntrimmed
 	case s.Done.Len() > sessions.Share(p.Cache.Limit(), p.Sessions.Len()) &&
 		q.Tid > s.Done.Oldest() && s.OldestUnfinished():
@@ -114,12 +148,16 @@ func (p *Pipeline) throttled(q *Request) bool {
 		return false
 	}
 	reason := p.throttleReason(q)
-	if reason != "" {
-		p.held = append(p.held, q.Ref())
-		q.ParkLocked(reason)
+	if reason == "" {
+		p.chargeUpdate(q)
+		return false
 	}
-	return reason != ""
+	p.held.add(q)
+	q.ParkLocked(reason)
+	return true
 }
+
+func (p *Pipeline) chargeUpdate(q *Request) { p.updates.Charge(&q.Session.Updates, p.Env.Now, 1) }
 
 // opensForWriting reports whether q journals a write range and leads to flushes. A client without a
 // cap announces a file that it has open after a migration. If that waited, the file could be purged.
@@ -135,33 +173,50 @@ func (r Ref) throttled() bool {
 	return r.Alive() && r.slot != 0 && slices.Contains(throttleReasons, r.Reason)
 }
 
-// ReleaseThrottled runs the held updates that the limits allow, one by one.
+// ReleaseThrottled runs held updates as the limits allow, those of the lightest client first.
 func (p *Pipeline) ReleaseThrottled() {
-	if len(p.held) == 0 || p.backlog() > p.MaxBacklog() {
+	if len(p.held.lanes) == 0 {
 		return
 	}
-	if p.Log.Segments() > p.Log.Limits().Segments {
+	if p.backlog() <= p.MaxBacklog() && p.Log.Segments() > p.Log.Limits().Segments {
 		p.Log.ExpireSoon() // no new segment would prompt it
 	}
-	p.held = slices.DeleteFunc(p.held, func(q Ref) bool {
-		if !q.throttled() {
-			return true
+	for range releaseBurst {
+		l := p.nextLane()
+		if l == nil {
+			return
 		}
-		if reason := p.throttleReason(q.Request); reason != "" {
-			q.Reason = reason
-			return false
-		}
+		q := l.head()
+		l.pop()
+		p.chargeUpdate(q)
 		q.Wake()
 		p.Settle()
-		return true
-	})
+	}
+	p.Env.StepSoon()
+}
+
+// nextLane returns the lane of the lightest client that may run an update, or nil.
+func (p *Pipeline) nextLane() (next *lane) {
+	p.held.prune()
+	p.Env.Work(len(p.held.lanes))
+	for _, l := range p.held.lanes {
+		if next != nil && l.session.Updates.Compare(next.session.Updates) >= 0 {
+			continue
+		}
+		if reason := p.throttleReason(l.head()); reason != "" {
+			l.setReason(reason)
+		} else {
+			next = l
+		}
+	}
+	return next
 }
 
 // Throttling gives one sentence for each cause of delays. Short waits are normal and left out.
 func (p *Pipeline) Throttling() []string {
 	out, waiting := []string{}, map[string]int{}
-	for _, q := range p.held {
-		if q.throttled() && p.Env.Now-q.began >= AdmitWaitNs {
+	for q := range p.held.all {
+		if p.Env.Now-q.began >= AdmitWaitNs {
 			waiting[q.Reason]++
 		}
 	}

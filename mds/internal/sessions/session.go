@@ -14,6 +14,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/chain"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
+	"github.com/capstan-fs/capstan/mds/internal/fairshare"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
@@ -55,6 +56,8 @@ type Session struct {
 	Inos    InoRange      // for asynchronous creates
 	Reclaim *ReclaimState // of its client's evicted session; nil: none
 
+	Updates, Loads fairshare.Account // its recent additions to the journal, and to the cache
+
 	LastRenew, LastRequest int64
 	Released               int  // counts the caps that it has released
 	Declared               bool // its reconnect is complete
@@ -62,6 +65,7 @@ type Session struct {
 
 	state       State
 	evictReason string
+	warnAt      int64               // see RefuseExcess
 	resume      *wire.SessionResume // waits for the fence of Instance
 	unknownCaps bool                // evicted before it had declared them
 }

@@ -203,6 +203,15 @@ func (t *Table) Fail(s *Session, tid wire.Tid, code errno.Code) {
 	t.Send(s, 0, uint64(tid), &wire.Reply{Tid: tid, Errno: uint32(code)})
 }
 
+// RefuseExcess answers a request beyond a limit with EAGAIN. It logs the cause at most once a minute.
+func (t *Table) RefuseExcess(s *Session, tid wire.Tid, what string) {
+	if t.Env.Now >= s.warnAt {
+		s.warnAt = t.Env.Now + 60e9
+		t.Env.Warnf("session %v (%s): too many of its %s; further ones fail with EAGAIN", s.Instance, s.Host, what)
+	}
+	t.Fail(s, tid, errno.EAGAIN)
+}
+
 // NoSession answers a message without a session. The client of a retiring rank is not evicted: it
 // will see the session close, and ask another rank.
 func (t *Table) NoSession(id, tid uint64) {
