@@ -122,7 +122,9 @@ func (m *Model) FinishSalvage(s *Salvage) (entries []*mds.EntryRecord, lost []Fi
 	if !s.TablesLost {
 		return s.tables, lost
 	}
-	return append(s.tables, &mds.EntryRecord{Moves: m.correctSubtrees(s.Rank)}), lost
+	rows := m.correctSubtrees(s.Rank)
+	m.moves(s.Rank, rows) // the next salvaged rank must agree with these, not with what they replace
+	return append(s.tables, &mds.EntryRecord{Moves: rows}), lost
 }
 
 // correctSubtrees returns the rows that make the subtree table of rank agree with the other ranks'
