@@ -21,8 +21,7 @@ type totals struct {
 
 func (t *totals) add(o totals) {
 	t.files, t.version, t.change = t.files+o.files, max(t.version, o.version), max(t.change, o.change)
-	t.rstat.RBytes, t.rstat.RFiles = t.rstat.RBytes+o.rstat.RBytes, t.rstat.RFiles+o.rstat.RFiles
-	t.rstat.RCtime = wire.MaxTime(t.rstat.RCtime, o.rstat.RCtime)
+	addSums(&t.rstat, o.rstat)
 }
 
 // foldedAll is to folded what all is to sorted.

@@ -23,16 +23,30 @@ func nestOf(in *mds.InodeRecord) mds.NestRecord {
 }
 
 func chargeOf(in *mds.InodeRecord) mds.NestRecord {
-	return mds.NestRecord{RBytes: in.Size, RFiles: 1, RCtime: in.Ctime}
+	return mds.NestRecord{RBytes: in.Size, RFiles: 1, RCtime: in.Ctime, RXattrBytes: uint64(in.XattrBytes), RLinks: uint64(in.Links)}
+}
+
+// chargeIn is the part of a file's statistics that its charged name stores.
+func chargeIn(n mds.NestRecord) mds.ChargeRecord {
+	return mds.ChargeRecord{Bytes: n.RBytes, XattrBytes: n.RXattrBytes, Links: n.RLinks}
+}
+
+func addSums(s *mds.NestRecord, c mds.NestRecord) {
+	s.RBytes, s.RFiles, s.RSubdirs = s.RBytes+c.RBytes, s.RFiles+c.RFiles, s.RSubdirs+c.RSubdirs
+	s.RXattrBytes, s.RLinks = s.RXattrBytes+c.RXattrBytes, s.RLinks+c.RLinks
+	s.RCtime = wire.MaxTime(s.RCtime, c.RCtime)
 }
 
 // sumOf is what d's names count for; false: one cannot be read.
 func (m *Model) sumOf(d *dir) (s mds.NestRecord, ok bool) {
 	s = d.foldedAll().rstat
+	s.RChange = d.hdr.RChange // it is no sum
+	if h := m.homes[d.ino]; len(h) > 0 {
+		s.RXattrBytes += uint64(h[0].rec.Inode.XattrBytes)
+	}
 	for _, f := range d.far {
 		if c := m.remotes[f.ino][0].rec.Nest; c != nil {
-			s.RBytes, s.RFiles, s.RSubdirs = s.RBytes+c.RBytes, s.RFiles+c.RFiles, s.RSubdirs+c.RSubdirs
-			s.RCtime = wire.MaxTime(s.RCtime, c.RCtime)
+			addSums(&s, *c)
 		}
 	}
 	for _, n := range d.all() {
@@ -41,19 +55,16 @@ func (m *Model) sumOf(d *dir) (s mds.NestRecord, ok bool) {
 			return s, false
 		case n.null():
 		case n.isDir():
-			in := n.rec.Inode
-			c := nestOf(in)
-			s.RBytes, s.RFiles, s.RSubdirs = s.RBytes+c.RBytes, s.RFiles+c.RFiles, s.RSubdirs+c.RSubdirs+1
-			s.RCtime = wire.MaxTime(s.RCtime, wire.MaxTime(c.RCtime, in.Ctime))
+			addSums(&s, nestOf(n.rec.Inode))
+			addSums(&s, mds.NestRecord{RSubdirs: 1, RCtime: n.rec.Inode.Ctime})
 		case n.home():
-			s.RBytes, s.RFiles = s.RBytes+n.rec.Inode.Size, s.RFiles+1
-			s.RCtime = wire.MaxTime(s.RCtime, n.rec.Inode.Ctime)
+			addSums(&s, chargeOf(n.rec.Inode))
 		case n.rec.Nest != nil: // a directory of another rank
-			c := *n.rec.Nest
-			s.RBytes, s.RFiles, s.RSubdirs = s.RBytes+c.RBytes, s.RFiles+c.RFiles, s.RSubdirs+c.RSubdirs+1
-			s.RCtime = wire.MaxTime(s.RCtime, c.RCtime)
+			addSums(&s, *n.rec.Nest)
+			s.RSubdirs++
 		case n.rec.Charge != nil:
-			s.RBytes, s.RFiles = s.RBytes+n.rec.Charge.Bytes, s.RFiles+1
+			c := n.rec.Charge
+			addSums(&s, mds.NestRecord{RBytes: c.Bytes, RFiles: 1, RXattrBytes: c.XattrBytes, RLinks: c.Links})
 			if h := m.homes[n.rec.Ino]; len(h) > 0 {
 				s.RCtime = wire.MaxTime(s.RCtime, nestOf(h[0].rec.Inode).RCtime)
 			}
@@ -64,7 +75,9 @@ func (m *Model) sumOf(d *dir) (s mds.NestRecord, ok bool) {
 
 // sumsOf is what d's header says.
 func sumsOf(d *dir) mds.NestRecord {
-	return mds.NestRecord{RBytes: d.hdr.RBytes, RFiles: d.hdr.RFiles, RSubdirs: d.hdr.RSubdirs, RCtime: d.hdr.RCtime}
+	h := &d.hdr
+	return mds.NestRecord{RBytes: h.RBytes, RFiles: h.RFiles, RSubdirs: h.RSubdirs, RCtime: h.RCtime,
+		RChange: h.RChange, RXattrBytes: h.RXattrBytes, RLinks: h.RLinks}
 }
 
 // counted reports whether d is a directory of the tree, whose sums count.
@@ -124,7 +137,7 @@ func (m *Model) wrongCharge(h *name, settled bool) string {
 		switch {
 		case len(in.Backs) == 0 || in.Backs[0] != mds.BackPointer{Dir: n.dir.known().ino, Name: n.name}:
 			return n.String() + " counts it and is not its first name"
-		case in.Nest == nil || in.Nest.RBytes != n.rec.Charge.Bytes:
+		case in.Nest == nil || chargeIn(*in.Nest) != *n.rec.Charge:
 			if !settled && len(m.others) > 0 {
 				return "" // the name has come to this rank, and with it what another one counted there: the inode hears of it
 			}
@@ -160,7 +173,7 @@ func (m *Model) settle() {
 			m.recharge(h)
 		}
 	}
-	depth := map[*dir]int{}
+	depth, changed := map[*dir]int{}, map[wire.Ino]bool{} // changed: a subdirectory's statistics have
 	dirs := m.sortedDirs()
 	for _, d := range dirs {
 		for at := d.ino; depth[d] < 4096 && at != wire.RootIno && len(m.homes[at]) > 0; at = m.above(at) {
@@ -174,16 +187,20 @@ func (m *Model) settle() {
 			continue
 		}
 		sum.RCtime = wire.MaxTime(sum.RCtime, d.hdr.RCtime)
-		if sumsOf(d) != sum {
+		if sumsOf(d) != sum || changed[d.ino] {
+			sum.RChange += min(sum.RChange, 1) // 0 stays, for older versions
+			d.hdr.RChange, d.hdr.RXattrBytes, d.hdr.RLinks = sum.RChange, sum.RXattrBytes, sum.RLinks
 			d.hdr.RBytes, d.hdr.RFiles, d.hdr.RSubdirs, d.hdr.RCtime = sum.RBytes, sum.RFiles, sum.RSubdirs, sum.RCtime
 			d.touch()
 		}
 		if h := m.homes[d.ino][0]; d.ino != wire.RootIno && d.of == nil && nestOf(h.rec.Inode) != sum {
 			m.rewrite(h, func() { h.rec.Inode.Nest = &sum })
+			changed[h.dir.whole().ino] = true
 		}
 		for _, n := range m.remotes[d.ino] { // its name is another rank's
 			if m.counted(n.dir.whole()) && (n.rec.Nest == nil || *n.rec.Nest != sum) {
 				m.rewrite(n, func() { n.rec.Nest = &sum })
+				changed[n.dir.whole().ino] = true
 			}
 		}
 	}
@@ -205,6 +222,6 @@ func (m *Model) recharge(h *name) {
 		}
 	}
 	want := chargeOf(in)
-	m.rewrite(first, func() { first.rec.Charge = &mds.ChargeRecord{Bytes: want.RBytes} })
+	m.rewrite(first, func() { first.rec.Charge = new(chargeIn(want)) })
 	m.rewrite(h, func() { in.Nest = &want })
 }

@@ -11,18 +11,19 @@ import (
 
 // Config is what a rank is told at its start.
 type Config struct {
-	Rank        wire.Rank
-	Instance    wire.Instance
-	Incarnation journal.Incarnation // higher than any holder's before: the FSMap epoch of the assignment
-	MetaPool    uint32
-	DataPool    uint32
-	ObjectSize  uint32     // of new files
-	InlineMax   uint32     // new files up to this size may be inline, after the event Upgraded; 0: none
-	Create      bool       // nothing exists yet: make the journal and the root
-	InoRanges   []uint64   // ranges of 2^40 numbers that this rank owns; the first is used
-	Barrier     wire.Epoch // OSDMap epoch of all object operations at the start
-	Epoch       wire.Epoch // FSMap epoch of the assignment: upper half of tickets (4.13)
-	QuietUntil  int64      // nothing is answered before (rule LS); monotonic ns
+	Rank         wire.Rank
+	Instance     wire.Instance
+	Incarnation  journal.Incarnation // higher than any holder's before: the FSMap epoch of the assignment
+	MetaPool     uint32
+	DataPool     uint32
+	ObjectSize   uint32     // of new files
+	InlineMax    uint32     // new files up to this size may be inline, after the event Upgraded; 0: none
+	MixedFormats bool       // some rank may not read CurrentFormat, until the event Upgraded
+	Create       bool       // nothing exists yet: make the journal and the root
+	InoRanges    []uint64   // ranges of 2^40 numbers that this rank owns; the first is used
+	Barrier      wire.Epoch // OSDMap epoch of all object operations at the start
+	Epoch        wire.Epoch // FSMap epoch of the assignment: upper half of tickets (4.13)
+	QuietUntil   int64      // nothing is answered before (rule LS); monotonic ns
 
 	ValidityNs, RevokeNs int64 // V, R (4.7); 0: 15 s, 10 s
 	GraceNs              int64 // G, how long a rank that was replaced may go on answering (LS); 0: 3 s

@@ -30,7 +30,10 @@ type (
 	DentryKind   = dentryKind
 )
 
-// Format is the version of the metadata that a rank writes. It reads all earlier ones.
+// CurrentFormat is the version of the metadata that a rank writes. It reads all earlier ones.
+const CurrentFormat = 3
+
+// Format is the CurrentFormat of version 0.2.0.
 const Format = 2
 
 // Kinds of dentry records.

@@ -57,6 +57,10 @@ type inodeRoom struct {
 	Pin    int32
 	Snaps  []byte
 	Nest   *nestRec
+
+	XattrBytes uint32 `wire:"optional,3"`
+	Links      uint32 `wire:"optional,3"`
+	Edited     bool   `wire:"optional,3"`
 }
 
 type inodeDisk struct {

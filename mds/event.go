@@ -39,7 +39,7 @@ const (
 	Start
 	// SessionDenied: the key of Session was revoked.
 	SessionDenied
-	// Upgraded: the holders of all ranks read metadata of the current Format.
+	// Upgraded: the holders of all ranks read metadata of CurrentFormat.
 	Upgraded
 )
 

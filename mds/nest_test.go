@@ -38,7 +38,7 @@ func (s *sums) op() {
 		return s.files[s.w.rng.Intn(len(s.files))]
 	}
 	m := &wire.Request{Ino: dir(), Name: name(), Mode: 0o644, OpenFlags: oEXCL}
-	switch s.w.rng.Intn(16) {
+	switch s.w.rng.Intn(19) {
 	case 0, 1:
 		m.Op = wire.OpCreate
 	case 2:
@@ -56,6 +56,12 @@ func (s *sums) op() {
 		}
 	case 11, 12:
 		m.Op, m.Other = wire.OpLink, file()
+	case 16, 17, 18:
+		m = &wire.Request{Op: wire.OpSetxattr, Ino: []wire.Ino{file(), dir()}[s.w.rng.Intn(2)], Xname: "user." + name(),
+			Xval: make([]byte, s.w.rng.Intn(3000))}
+		if s.w.rng.Intn(3) == 0 {
+			m.Op = wire.OpRmxattr
+		}
 	default:
 		m = &wire.Request{Op: wire.OpSetattr, Ino: file(), Set: wire.SetSize, Attr: wire.SetAttr{Size: uint64(s.w.rng.Intn(20000))}}
 	}
@@ -88,6 +94,13 @@ func (s *sums) check(when string) {
 func (s *sums) walk(in *cache.Inode, when, path string) (n record.Rstat) {
 	s.w.t.Helper()
 	entries, subdirs := 0, 0
+	xattrBytes := func(x *cache.Inode) (sum uint64) {
+		for _, kv := range x.Rec.VisibleXattrs() {
+			sum += uint64(len(kv.Key) + len(kv.Val))
+		}
+		return sum
+	}
+	n.RXattrBytes = xattrBytes(in)
 	all := s.w.names(in)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		dn := all[name]
@@ -100,7 +113,7 @@ func (s *sums) walk(in *cache.Inode, when, path string) (n record.Rstat) {
 			below.RSubdirs++
 			n.Add(below)
 		case dn.Kind() == record.Primary || x.Rec.Backs[0] == record.Backpointer{Dir: in.Ino(), Name: dn.Name()}:
-			n.Add(record.Rstat{RBytes: x.Rec.Size, RFiles: 1})
+			n.Add(record.Rstat{RBytes: x.Rec.Size, RFiles: 1, RXattrBytes: xattrBytes(x), RLinks: uint64(x.Rec.Nlink - 1)})
 		default:
 			continue
 		}
@@ -111,6 +124,7 @@ func (s *sums) walk(in *cache.Inode, when, path string) (n record.Rstat) {
 		return string(rep.Value)
 	}
 	for name, want := range map[string]uint64{"entries": uint64(entries), "subdirs": uint64(subdirs), "files": uint64(entries - subdirs),
+		"rxattrbytes": n.RXattrBytes, "rlinks": n.RLinks,
 		"rbytes": n.RBytes, "rfiles": n.RFiles, "rsubdirs": n.RSubdirs + 1, "rentries": n.RFiles + n.RSubdirs + 1} {
 		if got := show(name); got != strconv.FormatUint(want, 10) {
 			s.w.t.Errorf("%s: %s/ %s is %s, it holds %d", when, path, name, got, want)

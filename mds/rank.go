@@ -140,9 +140,9 @@ func (r *Rank) initMetadata(cfg Config, warm *cache.Cache) {
 			&r.env, cacheHost{r}, &r.log, r.store, r.index)
 	}
 	r.cache.SetLimit(cfg.CacheBytes)
-	changing := func(dn *cache.Dentry) {
+	changing := func(e *update.Entry, dn *cache.Dentry) {
 		r.subtrees.Shortcuts.Changed(dn.Ino())
-		r.stats.NoteChange(dn)
+		r.stats.NoteChange(e, dn)
 	}
 	r.updates = update.New(&r.log, r.cache, update.Hooks{Changing: changing,
 		Submitted: func(ch *cache.Change) { r.frags.Updated(ch) }})

@@ -13,6 +13,7 @@ func (r *Rank) initReplicas() {
 	deps := replica.Deps{Locator: r.locator, Updates: r.updates, Peers: r.peers, Engine: r.engine, Log: &r.log}
 	r.replicas = replica.New(deps, r.sessions.Quiet)
 	r.stats = rstat.New(deps, &r.replicas.Rstats, r.txns, &r.cfg.NestLagNs)
+	r.stats.MixedFormats = r.cfg.MixedFormats
 }
 
 // Tell implements locker.Host, as do Pin, Absorb and Base.

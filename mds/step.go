@@ -68,6 +68,7 @@ func (r *Rank) dispatch(ev *Event) {
 		r.quotas.PeerUp(ev.Rank)
 		r.peerUp(ev.Rank)
 	case Upgraded:
+		r.stats.MixedFormats = false
 		r.ops.Layouts.InlineLimit = min(r.cfg.InlineMax, wire.MaxInlineBytes)
 	case Stop:
 		r.stop()

@@ -18,12 +18,15 @@ var vxattrs = [...]struct{ name, says, page string }{
 	{"ceph.dir.rsubdirs", "directories in the subtree, including itself", "rstats"},
 	{"ceph.dir.rentries", "rfiles + rsubdirs", "rstats"},
 	{"ceph.dir.rctime", "latest ctime in the subtree, as seconds.nanoseconds", "rstats"},
+	{"ceph.dir.rchange", "a token that changes with every change in the subtree, whatever the clocks say", "rstats"},
+	{"ceph.dir.rxattrbytes", "total size of the names and values of xattrs and ACLs in the subtree", "rstats"},
+	{"ceph.dir.rlinks", "hard links of the subtree's files beyond their first", "rstats"},
 	{"ceph.dir.pin", "rank that serves the subtree; -1 follows the parent", "ranks"},
 	{"ceph.dir.pin.distributed", "1 hashes the subdirectories over the ranks", "balancer"},
 	{"ceph.dir.pin.random", "fraction (0 to 1) of new descendant directories to hash over the ranks", "balancer"},
 	{"ceph.dir.pin.shared", "1 spreads the entries over the ranks; reads as the number of ranks", "frags"},
-	{wire.QuotaBytesXattr, "limit on rbytes, with an optional unit such as G; 0 removes it", "quotas"},
-	{wire.QuotaFilesXattr, "limit on rentries; 0 removes it", "quotas"},
+	{wire.QuotaBytesXattr, "limit on rbytes + rxattrbytes, with an optional unit such as G; 0 removes it", "quotas"},
+	{wire.QuotaFilesXattr, "limit on rentries + rlinks; 0 removes it", "quotas"},
 }
 
 // WriteVxattrs writes the table of docs/reference/vxattrs.md.

@@ -1,9 +1,11 @@
 package wire
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"unsafe"
@@ -54,12 +56,32 @@ func fieldLevel(f reflect.StructField) Level {
 	return Level(n)
 }
 
+// encodedOrder lists the encoded fields of struct t, with their offsets in t. The optional fields
+// of an embedded struct move behind all fields of a lower level, so that it can grow too.
+func encodedOrder(t reflect.Type) (fields []reflect.StructField) {
+	last := Level1
+	for f := range t.Fields() {
+		switch {
+		case f.Name == "_msgpack" || f.Tag.Get("msgpack") == "-":
+		case f.Anonymous && f.Type.Kind() == reflect.Struct:
+			for _, inner := range encodedOrder(f.Type) {
+				inner.Offset += f.Offset
+				fields = append(fields, inner)
+			}
+		case f.IsExported():
+			if fieldLevel(f) < last {
+				panic(fmt.Sprintf("wire: %v: field %s follows one of a higher level", t, f.Name))
+			}
+			fields, last = append(fields, f), fieldLevel(f)
+		}
+	}
+	slices.SortStableFunc(fields, func(a, b reflect.StructField) int { return cmp.Compare(fieldLevel(a), fieldLevel(b)) })
+	return fields
+}
+
 // addLevel accounts for field f, which was just added to the struct's shape.
 func (s *shape) addLevel(f reflect.StructField) {
 	level := fieldLevel(f)
-	if n := len(s.levels); n > 0 && s.levels[n-1] > level {
-		panic(fmt.Sprintf("wire: %v: field %s follows one of a higher level", s.typ, f.Name))
-	}
 	s.levels = append(s.levels, level)
 	if level == Level1 {
 		s.required++

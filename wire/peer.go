@@ -133,6 +133,10 @@ type Sums struct {
 	Files    uint64
 	Subdirs  uint64
 	Ctime    Time
+
+	Change     uint64 `wire:"optional,3"` // rises with every change in the subtree
+	XattrBytes uint64 `wire:"optional,3"`
+	Links      uint64 `wire:"optional,3"` // beyond the first of each file
 }
 
 // SumsTaken answers Sums.

@@ -86,7 +86,7 @@ func makeShape(t reflect.Type) *shape {
 		s.kind, s.min = shapeArray, 2+t.Len()
 	case reflect.Struct:
 		s.kind = shapeStruct
-		s.addFields(t, 0)
+		s.addFields(t)
 		if s.required > 15 {
 			s.min += 2
 		}
@@ -100,18 +100,11 @@ func makeShape(t reflect.Type) *shape {
 }
 
 // addFields follows the encoder: embedded structs bring their fields with them.
-func (s *shape) addFields(t reflect.Type, at uintptr) {
-	for i := range t.NumField() {
-		f := t.Field(i)
-		switch {
-		case f.Name == "_msgpack" || f.Tag.Get("msgpack") == "-":
-		case f.Anonymous && f.Type.Kind() == reflect.Struct:
-			s.addFields(f.Type, at+f.Offset)
-		case f.IsExported():
-			s.fields = append(s.fields, makeShape(f.Type))
-			s.offsets = append(s.offsets, at+f.Offset)
-			s.addLevel(f)
-		}
+func (s *shape) addFields(t reflect.Type) {
+	for _, f := range encodedOrder(t) {
+		s.fields = append(s.fields, makeShape(f.Type))
+		s.offsets = append(s.offsets, f.Offset)
+		s.addLevel(f)
 	}
 }
 

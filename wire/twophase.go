@@ -157,6 +157,11 @@ type Charge struct {
 	Bytes    uint64
 	Ctime    Time
 	Seq      uint64 // of the sender: the name may have gone and come back since
+
+	XattrBytes uint64 `wire:"optional,3"`
+	Links      uint64 `wire:"optional,3"` // beyond the first
+	// Edited says only that the file has changed. The name may be any of its links, and is not charged.
+	Edited bool `wire:"optional,3"`
 }
 
 // Charged answers a Charge.

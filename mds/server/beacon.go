@@ -67,7 +67,7 @@ func (d *Daemon) word(seq uint64) *wire.MDSBeacon {
 		d.said = nil
 		return nil
 	}
-	d.said = &wire.MDSBeacon{Seq: seq, Name: d.cfg.Name, Instance: d.self.Instance, Addr: d.self.Addr, Rank: d.num, State: uint8(d.reported()), Format: mds.Format}
+	d.said = &wire.MDSBeacon{Seq: seq, Name: d.cfg.Name, Instance: d.self.Instance, Addr: d.self.Addr, Rank: d.num, State: uint8(d.reported()), Format: mds.CurrentFormat}
 	d.said.CanFollow = d.cfg.StandbyReplay
 	if f := d.standby.status(); f != nil {
 		d.said.Follows = wire.Rank(f.Rank) + 1
@@ -112,7 +112,7 @@ func (d *Daemon) beacon(seq uint64, sent int64) {
 	if ack.Rank == wire.NoRank {
 		d.followRank(ack.Follow - 1)
 	}
-	if ack.OldestFormat >= mds.Format {
+	if ack.OldestFormat >= mds.CurrentFormat {
 		d.upgraded.Store(true)
 	}
 	if d.freeing.CompareAndSwap(false, true) {
@@ -281,7 +281,7 @@ func (d *Daemon) makeRank(rank wire.Rank, in clustermap.RankInfo, at int64) {
 		MetaPool: f.MetaPool, DataPool: f.DataPool, ObjectSize: d.cfg.ObjectSize, InlineMax: d.cfg.InlineMax, Create: !in.Created, InoRanges: ranges,
 		Barrier: max(barrier, o.Epoch), Epoch: in.Assigned, QuietUntil: d.quiet,
 		ValidityNs: int64(d.cfg.Validity), RevokeNs: int64(d.cfg.Revoke), GraceNs: d.grace(), NestLagNs: int64(d.cfg.RstatLag),
-		FreezeNs: int64(d.cfg.FreezeBudget), ExportNames: d.cfg.FreezeNames, Balance: d.cfg.Balance, BalanceNames: d.cfg.BalanceNames, BalanceNs: int64(d.cfg.BalanceInterval), BalanceGain: d.cfg.BalanceGain, BalanceLoad: d.cfg.BalanceLoad, LingerNs: 2e6, SafeRideNs: 2e6, CacheBytes: d.cfg.CacheBytes, MaxCaps: d.cfg.MaxCaps, DirSplit: d.cfg.DirSplit, MaxFileLocks: d.cfg.MaxFileLocks, LogLevel: mds.LogInfo,
+		FreezeNs: int64(d.cfg.FreezeBudget), ExportNames: d.cfg.FreezeNames, Balance: d.cfg.Balance, BalanceNames: d.cfg.BalanceNames, BalanceNs: int64(d.cfg.BalanceInterval), BalanceGain: d.cfg.BalanceGain, BalanceLoad: d.cfg.BalanceLoad, MixedFormats: !d.upgraded.Load(), LingerNs: 2e6, SafeRideNs: 2e6, CacheBytes: d.cfg.CacheBytes, MaxCaps: d.cfg.MaxCaps, DirSplit: d.cfg.DirSplit, MaxFileLocks: d.cfg.MaxFileLocks, LogLevel: mds.LogInfo,
 		Wrong: d.cfg.Wrong, RecoveryNs: int64(d.cfg.RecoveryBudget),
 	})
 	d.log.Info().Int32("rank", int32(rank)).Bool("create", !in.Created).Bool("leasewait", in.LeaseWait).Uint64("barrier", uint64(barrier)).Msg("rank assigned")

@@ -21,9 +21,9 @@ import (
 const MetaFile = "capstan.meta"
 
 // Format is the newest version of data directories that this program writes and reads.
-const Format = 2
+const Format = 3
 
-// formatOf is the version that a role's directory gets. Format 2 changed only what ranks store, so
+// formatOf is the version that a role's directory gets. Formats 2 and 3 changed only what ranks store, so
 // monitors and OSDs can still be downgraded.
 func formatOf(role string) int {
 	if role == "mon" || role == "osd" {
@@ -41,13 +41,16 @@ func (m *Meta) RaiseFormat(dir string) error {
 	return WriteMeta(dir, *m)
 }
 
-// RequireNewestFormat makes older programs refuse the directory, whatever its role.
+// monitorFormat is the newest format that changed what monitors store.
+const monitorFormat = 2
+
+// RequireNewestFormat makes programs that do not know monitorFormat refuse the directory.
 func (d *Dir) RequireNewestFormat() error {
 	m, err := ReadMeta(d.Path)
-	if err != nil || m.Format == Format {
+	if err != nil || m.Format >= monitorFormat {
 		return err
 	}
-	m.Format = Format
+	m.Format = monitorFormat
 	return WriteMeta(d.Path, m)
 }
 

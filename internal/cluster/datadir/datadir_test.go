@@ -36,7 +36,7 @@ func TestDirectoryBelongsToOneDaemon(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = Claim(dir, us, "osd", "osd.0")
-	errtest.Contains(t, err, dir, "data format 3", "newer capstan")
+	errtest.Contains(t, err, dir, "data format 4", "newer capstan")
 	if err := os.WriteFile(filepath.Join(dir, MetaFile), []byte("\x00\x01"), 0o644); err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 func TestClaimRaisesTheFormatWhereRanksRun(t *testing.T) {
-	for role, want := range map[string]int{"mon": 1, "osd": 1, "mds": 2, "demo": 2} {
+	for role, want := range map[string]int{"mon": 1, "osd": 1, "mds": 3, "demo": 3} {
 		dir := t.TempDir()
 		if err := WriteMeta(dir, Meta{Role: role, Name: role, Format: 1}); err != nil {
 			t.Fatal(err)

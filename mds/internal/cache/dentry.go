@@ -125,8 +125,8 @@ func (dn *Dentry) Charge() *record.Charge {
 }
 
 // SetCharge counts a file of this rank at the dentry. SetFileRank may follow.
-func (dn *Dentry) SetCharge(bytes uint64) {
-	dn.more = &dentryExtra{charged: true, charge: record.Charge{Bytes: bytes}}
+func (dn *Dentry) SetCharge(c record.Charge) {
+	dn.more = &dentryExtra{charged: true, charge: c}
 }
 
 // Counted returns the dentry's share of its directory's statistics.
@@ -139,7 +139,7 @@ func (dn *Dentry) Counted() record.Rstat {
 		}
 		return n
 	case dn.Charge() != nil:
-		return record.Rstat{RBytes: dn.Charge().Bytes, RFiles: 1}
+		return dn.Charge().Rstat()
 	case dn.kind == record.Remote:
 		return record.Rstat{}
 	case dn.in.IsDir():
@@ -147,7 +147,7 @@ func (dn *Dentry) Counted() record.Rstat {
 		n.RSubdirs++
 		return n
 	}
-	return record.Rstat{RBytes: dn.in.Rec.Size, RFiles: 1}
+	return dn.in.Rec.Charge().Rstat()
 }
 
 // linkage fills the dentry's record.

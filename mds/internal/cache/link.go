@@ -86,7 +86,7 @@ func (c *Cache) attach(dn *Dentry, kind record.Kind, in *Inode) {
 func (c *Cache) attachRemote(dn *Dentry, rec *record.Dentry) {
 	dn.kind, dn.ino, dn.typ = record.Remote, rec.Ino, rec.Type
 	if rec.Charge != nil {
-		dn.SetCharge(rec.Charge.Bytes)
+		dn.SetCharge(*rec.Charge)
 	}
 	if rec.Nest != nil {
 		dn.SetForeignRstat(*rec.Nest)

@@ -196,7 +196,9 @@ func (z *Sizes) probe(in *cache.Inode) {
 		}
 		in.Rec.Mtime = wire.MaxTime(in.Rec.Mtime, z.Env.Wall)
 		in.Rec.Ranges = slices.DeleteFunc(slices.Clone(in.Rec.Ranges), z.orphaned)
-		z.Updates.SubmitInode(in)
+		e := z.Updates.Begin()
+		e.AddEdit(in) // the writer may have overwritten data
+		z.Updates.Submit(e)
 		z.Cache.Unpin(in)
 		z.Host.Released(in)
 		z.Refresh(in)

@@ -158,7 +158,11 @@ func (c *Caps) Flush(s *sessions.Session, in *cache.Inode, m *wire.CapUpdate) {
 	v.Sparse = v.Sparse || m.Set&wire.SetSparse != 0
 	PruneRanges(in)
 	e := c.Updates.Begin()
-	e.AddInode(in)
+	if m.Set&(wire.SetSize|wire.SetMtime|wire.SetCtime) != 0 {
+		e.AddEdit(in)
+	} else {
+		e.AddInode(in)
+	}
 	if pos := c.Sessions.Commit(e, s, m.FlushTid, v.Ino, 0); s.Hurries() {
 		c.Log.Defer(pos)
 	}

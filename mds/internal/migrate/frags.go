@@ -103,6 +103,9 @@ func addFrag(d, frag *cache.Dir, counted record.Rstat) {
 	h.Ctime = wire.MaxTime(h.Ctime, frag.Header.Ctime)
 	h.Sub(counted)
 	h.Add(frag.Header.Rstat)
+	if counted.RChange != frag.Header.RChange {
+		h.RChange++
+	}
 	frag.Header.Of = d.Inode().Ino()
 	frag.Inode().Rec.DropRstat()
 }

@@ -70,8 +70,9 @@ func (t *Tree) MakeRemote(ent *update.Entry, in *cache.Inode) {
 	t.AddPrimary(ent, in, t.Cache.LinksDir(in.Ino()))
 	t.Cache.Bind(old, record.Remote, in)
 	in.Rec.Backs = []record.Backpointer{t.Subtrees.Backpointer(old)}
-	old.Dir().SubRstat(record.Rstat{RBytes: in.Rec.Size, RFiles: 1}) // they become the link's charge
+	old.Dir().SubRstat(in.Rec.Charge().Rstat()) // they become the link's charge
 	t.Stats.Charge(old, in)
+	t.Stats.CountChange(old.Dir())
 }
 
 // Unlink removes the link dn of in.
@@ -106,7 +107,7 @@ func (t *Tree) TouchDir(d *cache.Dir) {
 		h.RCtime = wire.MaxTime(h.RCtime, latest)
 		h.Change++
 	}
-	t.Stats.MarkDirty(d.Whole().Inode())
+	t.Stats.CountChange(d)
 }
 
 // IndexSoon writes the index entry of a directory that has moved, for other ranks to find it.

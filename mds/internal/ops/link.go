@@ -52,11 +52,12 @@ func (s link) Apply(q *request.Request) errno.Code {
 	case !namespace.CanLink(in):
 		return errno.EMLINK
 	}
-	ent, kind := s.Updates.Begin(), record.Remote
-	if namespace.Touch(in, s.Env.Wall); hasPrimaryLink(in) {
+	ent, kind, first, second := s.Updates.Begin(), record.Remote, in.IsStray(), hasPrimaryLink(in)
+	in.Rec.Nlink++
+	if namespace.Touch(in, s.Env.Wall); second {
 		s.MakeRemote(ent, in)
 	}
-	if in.IsStray() {
+	if first {
 		kind = record.Primary
 		guard.SetScopes(in)
 		s.RemovePrimary(ent, in)
@@ -64,7 +65,6 @@ func (s link) Apply(q *request.Request) errno.Code {
 		in.Rec.AddBack(s.Subtrees.Backpointer(dn))
 		ent.AddDentry(in.Primary())
 	}
-	in.Rec.Nlink++
 	s.Bind(ent, dn, kind, in)
 	s.TouchDir(dn.Dir())
 	q.Commit(ent, in.Ino())

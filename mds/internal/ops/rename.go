@@ -210,7 +210,7 @@ func (s rename) take(ent *update.Entry, from, to *cache.Dentry) linkage {
 
 func (s rename) put(ent *update.Entry, dn *cache.Dentry, l linkage) {
 	if s.Cache.Bind(dn, l.kind, l.in); l.charge != nil {
-		dn.SetCharge(l.charge.Bytes)
+		dn.SetCharge(*l.charge)
 		dn.Dir().AddRstat(record.Rstat{RCtime: l.in.Rec.Rstat().RCtime}) // perhaps by another rank's clock
 	}
 	s.Stats.Count(dn, +1)

@@ -17,6 +17,7 @@ type Vxattr struct {
 
 	entries   bool // it counts the directory's entries, of which other ranks may have some
 	recursive bool // it is a sum over the subtree
+	durable   bool // a value that was shown must survive a failover, also after the reader's own changes
 	inherited bool // it depends on the layouts of ancestors
 	file      bool // regular files have it, and not directories
 }
@@ -44,15 +45,25 @@ func (s *Server) statisticsVxattrs() map[string]Vxattr {
 		t = wire.MaxTime(t, s.Replicas.FragStats.Remote(dir).Ctime)
 		return fmt.Sprintf("%d.%09d", t.Sec, t.Nsec)
 	}
+	// The inode number tells apart two directories that a rename has exchanged.
+	rchange := func(dir *cache.Inode) string {
+		if s.Stats.MixedFormats {
+			return ""
+		}
+		return fmt.Sprintf("%d.%d", uint64(dir.Ino()), dir.Dir().Header.RChange)
+	}
 	return map[string]Vxattr{
-		"ceph.dir.entries":  count(func(entries, _ uint64) uint64 { return entries }),
-		"ceph.dir.files":    count(func(entries, subdirs uint64) uint64 { return entries - subdirs }),
-		"ceph.dir.subdirs":  count(func(_, subdirs uint64) uint64 { return subdirs }),
-		"ceph.dir.rbytes":   sum(func(r record.Rstat) uint64 { return r.RBytes }),
-		"ceph.dir.rfiles":   sum(func(r record.Rstat) uint64 { return r.RFiles }),
-		"ceph.dir.rsubdirs": sum(func(r record.Rstat) uint64 { return r.RSubdirs + 1 }),
-		"ceph.dir.rentries": sum(func(r record.Rstat) uint64 { return r.RFiles + r.RSubdirs + 1 }),
-		"ceph.dir.rctime":   {entries: true, recursive: true, Get: rctime},
+		"ceph.dir.rchange":     {recursive: true, durable: true, Get: rchange},
+		"ceph.dir.rxattrbytes": sum(func(r record.Rstat) uint64 { return r.RXattrBytes }),
+		"ceph.dir.rlinks":      sum(func(r record.Rstat) uint64 { return r.RLinks }),
+		"ceph.dir.entries":     count(func(entries, _ uint64) uint64 { return entries }),
+		"ceph.dir.files":       count(func(entries, subdirs uint64) uint64 { return entries - subdirs }),
+		"ceph.dir.subdirs":     count(func(_, subdirs uint64) uint64 { return subdirs }),
+		"ceph.dir.rbytes":      sum(func(r record.Rstat) uint64 { return r.RBytes }),
+		"ceph.dir.rfiles":      sum(func(r record.Rstat) uint64 { return r.RFiles }),
+		"ceph.dir.rsubdirs":    sum(func(r record.Rstat) uint64 { return r.RSubdirs + 1 }),
+		"ceph.dir.rentries":    sum(func(r record.Rstat) uint64 { return r.RFiles + r.RSubdirs + 1 }),
+		"ceph.dir.rctime":      {entries: true, recursive: true, Get: rctime},
 	}
 }
 
@@ -77,7 +88,9 @@ func (s getvxattr) Plan(q *request.Request) errno.Code {
 }
 
 func (s getvxattr) Apply(q *request.Request) errno.Code {
-	q.Stamp = s.Stats.Pos()
+	if q.Stamp = s.Stats.Pos(); s.vxattrs[q.Xname].durable {
+		q.Stamp = s.Log.End()
+	}
 	q.DependOn(&q.In.Stamp, &q.In.ContentsStamp)
 	value := s.vxattrs[q.Xname].Get(q.In)
 	if value == "" {

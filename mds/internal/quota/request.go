@@ -20,7 +20,7 @@ type progress struct {
 // usage counts the directory itself, as CephFS does.
 func usage(dir *cache.Inode) wire.QuotaAmount {
 	sums := &dir.Dir().Header
-	return wire.QuotaAmount{Bytes: sums.RBytes, Files: sums.RFiles + sums.RSubdirs + 1}
+	return wire.QuotaAmount{Bytes: sums.RBytes + sums.RXattrBytes, Files: sums.RFiles + sums.RLinks + sums.RSubdirs + 1}
 }
 
 // Plan implements request.Op for OpQuota, which takes no locks.

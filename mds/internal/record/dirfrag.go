@@ -41,9 +41,16 @@ type Dentry struct {
 // HasInode reports whether d is primary and embeds the inode that it names.
 func (d *Dentry) HasInode() bool { return d.Kind == Primary && d.Inode != nil && d.Inode.Ino == d.Ino }
 
-// Charge is what a directory counts for a remote dentry: one file of this size.
+// Charge is what a directory counts for one file.
 type Charge struct {
-	Bytes uint64
+	Bytes      uint64
+	XattrBytes uint64 `wire:"optional,3"`
+	Links      uint64 `wire:"optional,3"` // beyond the first
+}
+
+// Rstat returns the file's share of the statistics.
+func (c Charge) Rstat() Rstat {
+	return Rstat{RBytes: c.Bytes, RFiles: 1, RXattrBytes: c.XattrBytes, RLinks: c.Links}
 }
 
 // Rstat is the recursive statistics of a directory, without the directory itself.
@@ -52,25 +59,36 @@ type Rstat struct {
 	RFiles   uint64 // non-directories; a file with several links counts once
 	RSubdirs uint64
 	RCtime   wire.Time // the latest change
+
+	// RChange is no sum. It rises with each change of the directory or an entry, and whenever the
+	// RChange of a subdirectory has risen.
+	RChange     uint64 `wire:"optional,3"`
+	RXattrBytes uint64 `wire:"optional,3"` // includes those of the directory itself
+	RLinks      uint64 `wire:"optional,3"` // of files, beyond their first
 }
 
-// Add adds b to n.
+// Add adds b to n, except for RChange.
 func (n *Rstat) Add(b Rstat) {
 	n.RBytes += b.RBytes
 	n.RFiles += b.RFiles
 	n.RSubdirs += b.RSubdirs
+	n.RXattrBytes += b.RXattrBytes
+	n.RLinks += b.RLinks
 	n.RCtime = wire.MaxTime(n.RCtime, b.RCtime)
 }
 
-// Sub subtracts b from n. RCtime never goes back.
+// Sub subtracts b from n. RCtime and RChange never go back.
 func (n *Rstat) Sub(b Rstat) {
 	n.RBytes -= b.RBytes
 	n.RFiles -= b.RFiles
 	n.RSubdirs -= b.RSubdirs
+	n.RXattrBytes -= b.RXattrBytes
+	n.RLinks -= b.RLinks
 }
 
 func (v *Rstat) String() string {
-	return fmt.Sprintf("%d bytes, %d files, %d directories, changed at %d.%09d", v.RBytes, v.RFiles, v.RSubdirs, v.RCtime.Sec, v.RCtime.Nsec)
+	return fmt.Sprintf("%d bytes, %d files, %d directories, %d bytes of xattrs, %d further links, change %d at %d.%09d",
+		v.RBytes, v.RFiles, v.RSubdirs, v.RXattrBytes, v.RLinks, v.RChange, v.RCtime.Sec, v.RCtime.Nsec)
 }
 
 // Header summarises a dirfrag. That of a fragmented directory includes its local fragments.

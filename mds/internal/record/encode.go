@@ -97,13 +97,21 @@ func (l *Linkage) Append(b []byte) []byte {
 	if b = append(b, 0xc0); l.Charge == nil {
 		b = append(b, 0xc0)
 	} else {
-		b = putUint(putArray(b, 1), l.Charge.Bytes)
+		more := usedOptional(l.Charge.XattrBytes, l.Charge.Links)
+		b = putEach(putUint(putArray(b, 1+len(more)), l.Charge.Bytes), more)
 	}
 	return putUint(l.Nest.putOptional(b), uint64(l.At))
 }
 
 func (v *Inode) put(b []byte) []byte {
-	b = putArray(b, 28)
+	var counts []uint64
+	flags := 0
+	if x := v.extra; x != nil && x.Edited {
+		counts, flags = []uint64{uint64(x.XattrBytes), uint64(x.Links)}, 1
+	} else if x != nil {
+		counts = usedOptional(uint64(x.XattrBytes), uint64(x.Links))
+	}
+	b = putArray(b, 28+len(counts)+flags)
 	b = putUint(b, uint64(v.Ino))
 	b = putUint(b, uint64(v.Mode))
 	b = putUint(b, uint64(v.UID))
@@ -129,7 +137,11 @@ func (v *Inode) put(b []byte) []byte {
 	}
 	b = v.putBacks(b)
 	b = putUint(b, v.Reach)
-	return putUint(v.putExtra(b), uint64(v.TimeSeq))
+	b = putEach(putUint(v.putExtra(b), uint64(v.TimeSeq)), counts)
+	if flags > 0 {
+		b = putBool(b, true)
+	}
+	return b
 }
 
 func (v *Inode) putExtra(b []byte) []byte {
@@ -144,7 +156,8 @@ func (v *Inode) putExtra(b []byte) []byte {
 // Append encodes the header.
 func (v *Header) Append(b []byte) []byte {
 	b = append(b, HeaderVersion)
-	b = putArray(b, 14)
+	more := usedOptional(v.RChange, v.RXattrBytes, v.RLinks)
+	b = putArray(b, 14+len(more))
 	b = putUint(b, v.Version)
 	b = putUint(b, v.Entries)
 	b = putUint(b, v.Subdirs)
@@ -155,7 +168,7 @@ func (v *Header) Append(b []byte) []byte {
 	b = putUint(b, uint64(v.Of))
 	b = putUint(b, uint64(v.Frags))
 	b = putUint(b, uint64(v.From))
-	return putBool(b, v.Whole)
+	return putEach(putBool(b, v.Whole), more)
 }
 
 func (v *Rstat) putFields(b []byte) []byte {
@@ -169,7 +182,23 @@ func (v *Rstat) putOptional(b []byte) []byte {
 	if v == nil {
 		return append(b, 0xc0)
 	}
-	return v.putFields(putArray(b, 4))
+	more := usedOptional(v.RChange, v.RXattrBytes, v.RLinks)
+	return putEach(v.putFields(putArray(b, 4+len(more))), more)
+}
+
+// usedOptional leaves out the trailing zeros, so that older versions can read a record without them.
+func usedOptional(fields ...uint64) []uint64 {
+	for len(fields) > 0 && fields[len(fields)-1] == 0 {
+		fields = fields[:len(fields)-1]
+	}
+	return fields
+}
+
+func putEach(b []byte, fields []uint64) []byte {
+	for _, n := range fields {
+		b = putUint(b, n)
+	}
+	return b
 }
 
 func (s Session) put(b []byte) []byte {

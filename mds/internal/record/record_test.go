@@ -28,6 +28,10 @@ func TestRecordsSurviveTheirEncoding(t *testing.T) {
 			extra: &Extra{Quota: []uint64{}, Pin: rapid.Int32().Draw(t, "pin"), Inline: rapid.SliceOfN(rapid.Byte(), 1, 300).Draw(t, "inline")},
 		}
 		nest := Rstat{RBytes: rapid.Uint64().Draw(t, "rbytes"), RFiles: in.Size, RSubdirs: in.Reach, RCtime: drawTime(t)}
+		count := rapid.Uint64Range(0, 2)
+		nest.RChange, nest.RXattrBytes, nest.RLinks = count.Draw(t, "rchange"), count.Draw(t, "rxattr"), count.Draw(t, "rlinks")
+		in.extra.XattrBytes, in.extra.Links = uint32(count.Draw(t, "xattrBytes")), uint32(count.Draw(t, "links"))
+		in.extra.Edited = rapid.Bool().Draw(t, "edited")
 		if rapid.Bool().Draw(t, "nest") {
 			in.extra.Nest = &nest
 		}

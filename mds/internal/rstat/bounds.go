@@ -16,8 +16,15 @@ type boundSearch struct {
 	*Task
 	dirs    []wire.Ino // sorted
 	version uint64     // of the subtree table when it was last scanned
-	todo    []*subtree.Row
+	todo    []*ascent
+	under   map[wire.Ino]wire.Ino       // for the ancestors passed so far: one of dirs, or 0
 	found   map[wire.Ino][]*subtree.Row // by directory; nil once they are being gathered
+}
+
+// ascent walks upwards from a row.
+type ascent struct {
+	row  *subtree.Row
+	path []wire.Ino // it begins with the row's parent
 }
 
 func gatherSubtrees(dirs []wire.Ino) step {
@@ -30,12 +37,13 @@ func gatherSubtrees(dirs []wire.Ino) step {
 }
 
 func (b *boundSearch) run() bool {
-	for {
+	for turn := b.s.d.Env.Turn(); ; {
 		switch {
 		case len(b.todo) > 0 && b.waits < maxWalks:
-			row := b.todo[0]
-			b.todo = b.todo[1:]
-			b.walk(row, row.Parent, b.wait())
+			if !turn.Next() {
+				return false
+			}
+			b.climb()
 		case b.waits > 0:
 			return false
 		case b.found != nil:
@@ -52,37 +60,45 @@ func (b *boundSearch) run() bool {
 func (b *boundSearch) scan() {
 	table := b.s.d.Subtrees
 	for _, row := range table.All {
-		if row.Version() > b.version && (row.Named || table.Apart(row)) {
-			b.todo = append(b.todo, row)
+		if b.s.d.Env.Work(1); row.Version() > b.version && (row.Named || table.Apart(row)) {
+			b.todo = append(b.todo, &ascent{row, []wire.Ino{row.Parent}})
 		}
 	}
-	slices.SortFunc(b.todo, func(x, y *subtree.Row) int { return cmp.Compare(x.Ino, y.Ino) })
+	slices.SortFunc(b.todo, func(x, y *ascent) int { return cmp.Compare(y.row.Ino, x.row.Ino) })
+	b.under = map[wire.Ino]wire.Ino{}
+	for _, dir := range b.dirs {
+		b.under[dir] = dir
+	}
 	b.version, b.found = table.Version(), map[wire.Ino][]*subtree.Row{}
 }
 
-// walk files a row under the directory that it lies below, if any. It reads uncached ancestors
-// instead of guessing: a gather of a subtree that is not below could come back here and deadlock.
-func (b *boundSearch) walk(row *subtree.Row, ino wire.Ino, done func()) {
-	for {
-		_, wanted := slices.BinarySearch(b.dirs, ino)
-		if wanted {
-			b.found[ino] = append(b.found[ino], row)
-		}
-		if wanted || ino < wire.FirstFreeIno {
-			done()
-			return
-		}
-		in := b.s.d.Cache.Inode(ino)
-		if in == nil || in.Primary() == nil {
-			break
-		}
-		ino = in.Parent().Ino()
+// climb takes the last ascent up by one directory, or files its row under the directory that it lies
+// below, if any. It reads uncached ancestors instead of guessing: a gather of a subtree that is not
+// below could come back here and deadlock.
+func (b *boundSearch) climb() {
+	last := len(b.todo) - 1
+	a := b.todo[last]
+	ino := a.path[len(a.path)-1]
+	dir, known := b.under[ino]
+	ends := known || ino < wire.FirstFreeIno
+	if in := b.s.d.Cache.Inode(ino); !ends && in != nil && in.Primary() != nil {
+		a.path = append(a.path, in.Parent().Ino())
+		return
 	}
+	if b.todo = b.todo[:last]; ends {
+		for _, passed := range a.path {
+			b.under[passed] = dir
+		}
+		if dir != 0 {
+			b.found[dir] = append(b.found[dir], a.row)
+		}
+		return
+	}
+	done := b.wait()
 	b.s.d.Open(ino, func(in *cache.Inode) {
-		if in == nil || in.Primary() == nil {
-			done() // it is migrating, so the row will change
-		} else {
-			b.walk(row, ino, done)
+		if done(); in != nil && in.Primary() != nil { // else it is migrating, so the row will change
+			a.path = append(a.path, in.Parent().Ino())
+			b.todo = append(b.todo, a)
 		}
 	})
 }

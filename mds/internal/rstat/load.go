@@ -86,6 +86,7 @@ func (s *Tracker) read(in *cache.Inode, done func()) {
 	case in.Dropped() || in.IsStray() || !in.IsDir() && len(in.Rec.Backs) == 0:
 		done()
 	case !in.IsDir():
+		s.queueEdit(in)
 		s.readFirstLink(in, in.Rec.Backs[0], done)
 	case s.d.HasHeader(in, func() { s.read(in, done) }):
 		s.MarkIfStale(in)

@@ -85,7 +85,7 @@ func (s *Tracker) Report(to wire.Rank, roots []wire.Ino, timeoutNs int64, done f
 
 // localSteps propagate twice, because an inode that had to be read may turn out to be dirty.
 func localSteps() []step {
-	return []step{(*Task).propagate, (*Task).awaitThaw, (*Task).awaitLoads, (*Task).propagate}
+	return []step{(*Task).propagate, (*Task).awaitThaw, (*Task).awaitLoads, (*Task).awaitEdits, (*Task).propagate}
 }
 
 func fileSteps() []step {

@@ -59,6 +59,11 @@ func (s *Tracker) PeerUp(rank wire.Rank) {
 			s.send(ino, r)
 		}
 	}
+	for _, e := range s.edits.running() {
+		if e.report != nil && e.report.to == rank {
+			s.reportEdit(e, rank, e.report.redirects)
+		}
+	}
 }
 
 // RanksStopped looks again for the links that stopped ranks had.
@@ -66,6 +71,11 @@ func (s *Tracker) RanksStopped() {
 	for _, ino := range slices.Sorted(maps.Keys(s.reports)) {
 		if r := s.reports[ino]; r.file != nil && s.d.Env.Stopped(r.to) {
 			s.onFileAck(&wire.Charged{Charge: *r.file, Gone: true, At: wire.NoRank})
+		}
+	}
+	for _, e := range s.edits.running() {
+		if e.report != nil && s.d.Env.Stopped(e.report.to) {
+			s.pause(e)
 		}
 	}
 }
@@ -82,7 +92,11 @@ func (s *Tracker) Handle(from wire.Rank, msg wire.Message) bool {
 	case *wire.Charge:
 		s.onFileReport(from, m)
 	case *wire.Charged:
-		s.onFileAck(m)
+		if m.Charge.Edited {
+			s.onEditAck(m)
+		} else {
+			s.onFileAck(m)
+		}
 	case *wire.SumsAsk:
 		s.onQuery(query{from, m.Seq}, m)
 	default:
@@ -109,11 +123,12 @@ func (s *Tracker) onQuery(q query, m *wire.SumsAsk) {
 }
 
 func dirStat(m *wire.Sums) record.Rstat {
-	return record.Rstat{RBytes: m.Bytes, RFiles: m.Files, RSubdirs: m.Subdirs, RCtime: m.Ctime}
+	return record.Rstat{RBytes: m.Bytes, RFiles: m.Files, RSubdirs: m.Subdirs, RCtime: m.Ctime,
+		RChange: m.Change, RXattrBytes: m.XattrBytes, RLinks: m.Links}
 }
 
 func fileStat(m *wire.Charge) record.Rstat {
-	return record.Rstat{RBytes: m.Bytes, RFiles: 1, RCtime: m.Ctime}
+	return record.Rstat{RBytes: m.Bytes, RFiles: 1, RCtime: m.Ctime, RXattrBytes: m.XattrBytes, RLinks: m.Links}
 }
 
 // reportDir leaves a subtree root dirty, but out of the queue, until the acknowledgement or Rejoined.
@@ -123,14 +138,16 @@ func (s *Tracker) reportDir(in *cache.Inode) {
 	case !row.Is(record.Imported):
 		s.d.Env.Errorf("%v is stored as %v, but no rank has its dentry", in, in.Primary())
 	case s.reports[row.Ino] == nil && !s.d.Subtrees.Apart(row):
-		m := &wire.Sums{Ino: row.Ino, Bytes: h.RBytes, Files: h.RFiles, Subdirs: h.RSubdirs, Ctime: h.RCtime}
+		m := &wire.Sums{Ino: row.Ino, Bytes: h.RBytes, Files: h.RFiles, Subdirs: h.RSubdirs, Ctime: h.RCtime,
+			Change: h.RChange, XattrBytes: h.RXattrBytes, Links: h.RLinks}
 		s.send(row.Ino, &report{to: row.Rank, dir: m})
 	}
 }
 
 func (s *Tracker) reportFile(in *cache.Inode, to wire.Rank, redirects int) {
 	v, first := &in.Rec, in.Rec.Backs[0]
-	m := &wire.Charge{Seq: s.d.Env.NewID(), Ino: v.Ino, Dir: first.Dir, Name: first.Name, Bytes: v.Size, Ctime: v.Ctime}
+	m := &wire.Charge{Seq: s.d.Env.NewID(), Ino: v.Ino, Dir: first.Dir, Name: first.Name, Bytes: v.Size, Ctime: v.Ctime,
+		XattrBytes: v.Charge().XattrBytes, Links: v.Charge().Links}
 	r := &report{to: to, file: m, since: m.Seq, redirects: redirects}
 	if old := s.reports[v.Ino]; old != nil {
 		r.since = old.since
@@ -151,9 +168,9 @@ func (s *Tracker) onDirReport(from wire.Rank, m *wire.Sums) {
 				s.d.Env.Errorf("directory %v, which has the dentry %q of %v, is missing", row.Parent, row.Name, m.Ino)
 			} else if dn := d.Lookup(row.Name); dn != nil && dn.IsForeignDir() && dn.Ino() == m.Ino {
 				if dn.ForeignRstat() != dirStat(m) {
-					d.SubRstat(dn.Counted())
+					s.replace(d, dn.ForeignRstat(), dirStat(m))
 					dn.SetForeignRstat(dirStat(m))
-					s.add(d, dn.Counted())
+					s.MarkDirty(d.Whole().Inode())
 					s.commit(dn)
 				}
 				s.d.Peers.Send(from, s.d.Log.End(), &wire.SumsTaken{Sums: *m})
@@ -175,6 +192,8 @@ func (s *Tracker) onFileReport(from wire.Rank, m *wire.Charge) {
 		case s.d.Subtrees.FrozenBy(d.Inode()) != nil:
 			s.d.Subtrees.FrozenBy(d.Inode()).Wait(again)
 			return
+		case m.Edited:
+			s.countEdit(d.Lookup(m.Name), m.Ino)
 		case s.chargeForeign(d.Lookup(m.Name), from, m):
 			ack.Gone = false
 		case s.txns.AfterLinking(m.Ino, again):
@@ -192,10 +211,11 @@ func (s *Tracker) chargeForeign(dn *cache.Dentry, rank wire.Rank, m *wire.Charge
 	if !dn.IsForeignFile() {
 		dn.SetFileRank(rank) // it was exported
 	}
-	if c, d := dn.Charge(), dn.Dir(); c == nil || c.Bytes != m.Bytes || d.Header.RCtime.Before(m.Ctime) {
+	charge := record.Charge{Bytes: m.Bytes, XattrBytes: m.XattrBytes, Links: m.Links}
+	if c, d := dn.Charge(), dn.Dir(); c == nil || *c != charge || d.Header.RCtime.Before(m.Ctime) {
 		rank = dn.FileRank()
-		d.SubRstat(dn.Counted())
-		dn.SetCharge(m.Bytes)
+		s.uncharge(dn, charge)
+		dn.SetCharge(charge)
 		dn.SetFileRank(rank)
 		s.add(d, fileStat(m))
 		s.commit(dn)

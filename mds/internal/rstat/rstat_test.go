@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/ranktest"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/replica"
@@ -127,5 +128,27 @@ func TestFileReportWaitsForAFragmentBeingImported(t *testing.T) {
 	w.stats.Handle(2, &wire.Charge{Ino: file, Dir: dir, Name: "f"})
 	if w.f.Flush(); len(w.f.ToPeers) != 0 {
 		t.Errorf("the sender was sent back to the exporter: %+v", w.f.ToPeers[0])
+	}
+}
+
+func TestDeepTreeIsPropagatedInTurns(t *testing.T) {
+	const depth = 10_000
+	w := newWorld()
+	for dir, i := w.leaf, 0; i < depth; i++ {
+		w.f.Inos.Refill()
+		dir = w.f.Add(dir, "d", record.ModeDir)
+		w.create(dir, "f")
+	}
+	total := 0
+	for files := uint64(0); files < depth; total += w.f.Env.StepWork() {
+		w.f.Env.BeginStep()
+		entries := w.f.Env.Counts.Entries
+		files = w.filesAfter(lagNs)
+		if work, n := w.f.Env.StepWork(), w.f.Env.Counts.Entries-entries; work > 2*env.TurnWork || n > 20 {
+			t.Fatalf("a step did %d units of work and journaled %d entries", work, n)
+		}
+	}
+	if total > 20*depth {
+		t.Errorf("%d units of work for %d directories", total, depth)
 	}
 }

@@ -37,6 +37,9 @@ type Tracker struct {
 	}
 	// RecallDelegations has clients send their changes below dirs. If there are any, it calls done.
 	RecallDelegations func(dirs []wire.Ino, done func()) bool
+	// MixedFormats keeps RChange, RXattrBytes and RLinks at zero, so that ranks of older versions
+	// can read all records.
+	MixedFormats bool
 
 	d     replica.Deps
 	txns  Transactions
@@ -47,12 +50,14 @@ type Tracker struct {
 	dirty           []*cache.Inode // oldest first
 	taken, required uint64         // how many have left that list, and how many readers wait for
 	due             timer.Timer
+	batch           *batch // in progress
 
 	loads   []load // the first running ones are being read
 	running int
 	loadSeq uint64
 	frozen  []wire.Ino // files whose first link is in a frozen subtree
 
+	edits   edits
 	reports map[wire.Ino]*report
 	tasks   []*Task // Run removes those that have ended
 	reads   int
@@ -64,6 +69,7 @@ type Tracker struct {
 func New(d replica.Deps, locks *replica.Rstats, txns Transactions, lagNs *int64) *Tracker {
 	s := &Tracker{d: d, txns: txns, lagNs: lagNs, locks: locks, reports: map[wire.Ino]*report{},
 		queries: map[query]bool{}}
+	s.edits.byIno = map[wire.Ino]*edit{}
 	s.Hooks.Gather, locks.Deltas = locks.Read, s
 	return s
 }
@@ -109,26 +115,21 @@ func (s *Tracker) Resized(in *cache.Inode, old uint64) {
 	}
 }
 
-// NoteChange is called with every primary dentry that an update journals. It counts the ctime, and
-// any change of a hard-linked file.
-func (s *Tracker) NoteChange(dn *cache.Dentry) {
-	switch in, d := dn.Inode(), dn.Dir(); {
-	case d.Inode().IsSystem():
-		if !in.IsDir() && !in.IsStray() && in.Rec.Rstat() != chargeOf(in) {
-			s.MarkDirty(in)
-		}
-	case !dn.IsFrag() && d.Header.RCtime.Before(in.Rec.Ctime):
-		s.add(d, record.Rstat{RCtime: in.Rec.Ctime})
-	}
+func chargeOf(in *cache.Inode) record.Rstat {
+	n := in.Rec.Charge().Rstat()
+	n.RCtime = in.Rec.Ctime
+	return n
 }
 
-func chargeOf(in *cache.Inode) record.Rstat {
-	return record.Rstat{RBytes: in.Rec.Size, RFiles: 1, RCtime: in.Rec.Ctime}
+func sameCharge(n record.Rstat, c record.Charge) bool {
+	n.RCtime = wire.Time{}
+	return n == c.Rstat()
 }
 
 // Charge counts a hard-linked file at dn, which counts nothing so far.
 func (s *Tracker) Charge(dn *cache.Dentry, in *cache.Inode) {
-	dn.SetCharge(in.Rec.Size)
+	s.recount(in)
+	dn.SetCharge(in.Rec.Charge())
 	in.Rec.SetRstat(chargeOf(in))
 	s.add(dn.Dir(), chargeOf(in))
 }
@@ -167,7 +168,7 @@ func stale(in *cache.Inode) bool {
 	case in.IsStub() || in.IsStray() || in.Ino() < wire.FirstFreeIno:
 		return false
 	case !in.IsDir():
-		return in.InLinksDir() && in.Rec.Rstat() != chargeOf(in)
+		return in.InLinksDir() && (in.Rec.Rstat() != chargeOf(in) || in.Rec.Edited())
 	}
 	return hasHeader(in) && in.Dir().FragOf() == nil && in.Dir().Header.Rstat != in.Rec.Rstat()
 }
@@ -177,7 +178,7 @@ func (s *Tracker) Pending() (list []wire.Ino) {
 	for _, in := range s.dirty {
 		list = append(list, in.Ino())
 	}
-	return slices.Concat(list, s.Loading(), s.frozen, slices.Sorted(maps.Keys(s.reports)))
+	return slices.Concat(list, s.batch.pending(), s.Loading(), s.frozen, s.edits.pending(), slices.Sorted(maps.Keys(s.reports)))
 }
 
 // Check panics unless a header is the sum over its dentries, and every delta is pending.
@@ -189,7 +190,7 @@ func (s *Tracker) Check(d *cache.Dir) {
 	if stale(in) && !in.RstatDirty && !slices.Contains(s.Loading(), in.Ino()) {
 		must.Failf("%v holds %v and is counted as %v, but is not dirty", in, &d.Header.Rstat, in.Rec.Rstat())
 	}
-	var sum record.Rstat
+	sum := record.Rstat{RChange: d.Header.RChange, RXattrBytes: in.Rec.Charge().XattrBytes}
 	for _, dn := range d.All {
 		switch child := dn.Inode(); {
 		case dn.IsNull():
@@ -214,7 +215,7 @@ func (s *Tracker) Check(d *cache.Dir) {
 // checkCharge allows for a dentry that has just arrived from another rank with its directory.
 func (s *Tracker) checkCharge(dn *cache.Dentry, in *cache.Inode) {
 	if c := dn.Charge(); c != nil && in != nil {
-		agrees := in.Rec.Rstat().RBytes == c.Bytes && len(in.Rec.Backs) > 0 && in.Rec.Backs[0] == s.d.Subtrees.Backpointer(dn)
+		agrees := sameCharge(in.Rec.Rstat(), *c) && len(in.Rec.Backs) > 0 && in.Rec.Backs[0] == s.d.Subtrees.Backpointer(dn)
 		must.Holdf(agrees || s.d.Env.HadOthers() && slices.Contains(s.Pending(), in.Ino()),
 			"%v does not record its charge at %v", in, dn)
 	}

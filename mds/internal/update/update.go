@@ -15,13 +15,21 @@ import (
 type Entry struct {
 	record.Update
 	cache.Change
-	ReplyStamp journal.Pos // of the early reply to Update.Session
+	ReplyStamp journal.Pos  // of the early reply to Update.Session
+	Edited     *cache.Inode // see AddEdit
 	unstamped  bool
+}
+
+// AddEdit is AddInode for a change of data or attributes, which a backup must see. An entry has at
+// most one.
+func (e *Entry) AddEdit(in *cache.Inode) {
+	e.AddInode(in)
+	e.Edited = in
 }
 
 // Hooks tell the components above of stamped entries. Either may be nil.
 type Hooks struct {
-	Changing  func(primary *cache.Dentry) // before its record is encoded
+	Changing  func(e *Entry, primary *cache.Dentry) // before its record is encoded
 	Submitted func(*cache.Change)
 }
 
@@ -52,7 +60,7 @@ func (j *Journal) Begin() *Entry {
 	e := &j.entry
 	e.Reset()
 	e.Update = record.Update{Dentries: e.Dentries[:0], Headers: e.Headers[:0], Parts: j.deferred}
-	e.ReplyStamp, e.unstamped = 0, false
+	e.ReplyStamp, e.Edited, e.unstamped = 0, nil, false
 	j.open, j.deferred = true, nil
 	return e
 }
@@ -70,7 +78,7 @@ func (j *Journal) Submit(e *Entry) journal.Pos {
 	must.Holdf(j.open && j.log.Writable(), "no entry to submit, or no journal")
 	for _, dn := range e.Changed() {
 		if dn.Kind() == record.Primary && !e.unstamped && j.hooks.Changing != nil {
-			j.hooks.Changing(dn)
+			j.hooks.Changing(e, dn)
 		}
 	}
 	e.Fill(&e.Update)
