@@ -21,7 +21,8 @@ type mountState struct {
 	mu    sync.Mutex
 	flags mountFlags
 	dir   string // empty: the mount table is not watched
-	table int    // descriptor of the mount table, which polls as changed once for each change
+	dev   uint64
+	table int // descriptor of the mount table, which polls as changed once for each change
 	log   zerolog.Logger
 }
 
@@ -52,7 +53,7 @@ func resolve(dir string) string {
 }
 
 // watch begins with the flags given to mount(2).
-func (m *mountState) watch(dir string, flags uintptr, log zerolog.Logger) {
+func (m *mountState) watch(at mountpoint, flags uintptr, log zerolog.Logger) {
 	m.flags = mountFlags{readOnly: flags&unix.MS_RDONLY != 0, noatime: flags&unix.MS_NOATIME != 0,
 		nodiratime: flags&unix.MS_NODIRATIME != 0, strictatime: flags&unix.MS_STRICTATIME != 0}
 	fd, err := unix.Open("/proc/self/mountinfo", unix.O_RDONLY|unix.O_CLOEXEC, 0)
@@ -60,7 +61,7 @@ func (m *mountState) watch(dir string, flags uintptr, log zerolog.Logger) {
 		log.Warn().Err(err).Msg("cannot watch the mount table: a remount will not change how access times are kept")
 		return
 	}
-	m.dir, m.table, m.log = dir, fd, log
+	m.dir, m.dev, m.table, m.log = at.dir, at.dev, fd, log
 }
 
 func (m *mountState) close() {
@@ -95,7 +96,7 @@ func (m *mountState) refresh() mountFlags {
 // reread is called with mu held, or before the first request.
 func (m *mountState) reread() mountFlags {
 	info, err := mountAt(m.dir)
-	if err != nil {
+	if err != nil || unix.Mkdev(uint32(info.Major), uint32(info.Minor)) != m.dev {
 		m.log.Debug().Err(err).Msg("the mount was moved or detached: its flags stay")
 		return m.flags
 	}

@@ -30,6 +30,7 @@ func Resume(ctx context.Context, cfg Config, from *guard.Inheritance, sessions *
 		return nil, err
 	}
 	state := cfg.Succession.State
+	s.point.dev = state.Dev
 	if s.dev, err = openDevice(from.Device, s.fs.served(), deviceOptions(cfg, o), cfg.Log, s.abortFailed); err != nil {
 		return nil, err
 	}
@@ -47,7 +48,7 @@ func Resume(ctx context.Context, cfg Config, from *guard.Inheritance, sessions *
 	if err := sessions.Connect(ctx, inFlight.progress()); err != nil {
 		return nil, fmt.Errorf("resume the session: %w", err)
 	}
-	if s.guard, err = guard.StartFor(s.dir, state.Dev); err != nil {
+	if s.guard, err = guard.StartFor(s.point.dir, state.Dev); err != nil {
 		return nil, fmt.Errorf("start a guard: %w", err)
 	}
 	from.Dismiss()

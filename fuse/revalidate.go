@@ -29,7 +29,7 @@ import (
 // is dropped without a LOOKUP; the thread then queues for the directory's lock and is left there.
 type revalidator struct {
 	fs         *fileSystem
-	mountpoint string
+	mountpoint *mountpoint
 
 	active atomic.Int32 // threads in a walk
 	mu     sync.Mutex
@@ -93,14 +93,14 @@ func (r *revalidator) openDir(node uint64) (fd int, err error) {
 		return -1, errors.New("the directory has no path in this mount")
 	}
 	defer r.begin(&ownWalk{})()
-	fd, err = unix.Open(r.mountpoint, unix.O_PATH|unix.O_CLOEXEC, 0)
+	fd, err = r.mountpoint.open()
 	for ; err == nil && len(path) > 0; path = path[1:] {
 		parent := fd
 		fd, err = openName(parent, path[0])
 		err = errors.Join(err, unix.Close(parent))
 	}
 	if err != nil {
-		return -1, fmt.Errorf("open the directory through %s: %w", r.mountpoint, err)
+		return -1, fmt.Errorf("open the directory through %s: %w", r.mountpoint.dir, err)
 	}
 	return fd, nil
 }

@@ -2,9 +2,9 @@ package fuse
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -79,7 +79,7 @@ type Config struct {
 
 // Server is a mounted file system.
 type Server struct {
-	dir     string
+	point   mountpoint
 	dev     *device
 	fs      *fileSystem
 	log     zerolog.Logger
@@ -98,24 +98,27 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	fd, err := mount(s.dir, o)
+	fd, err := mount(s.point.dir, o)
 	if err != nil {
 		return nil, err
 	}
-	if s.guard, err = guard.Start(s.dir); err != nil {
+	if err := s.point.identify(); err != nil {
+		return nil, errors.Join(err, unix.Close(fd), unmount(s.point.dir, true))
+	}
+	if s.guard, err = guard.StartFor(s.point.dir, s.point.dev); err != nil {
 		cfg.Log.Warn().Err(err).Msg("the mount has no guard: should this process be killed and hang in the kernel, then `capstan umount --force` ends the mount")
 	}
 	var offered uint64
 	if s.dev, offered, err = newDevice(fd, s.fs.served(), deviceOptions(cfg, o), cfg.Log, s.abortFailed); err != nil {
-		unmount(s.dir, true)
+		s.point.unmount(true)
 		s.guard.End()
-		return nil, fmt.Errorf("fuse: %s: %w", s.dir, err)
+		return nil, fmt.Errorf("fuse: %s: %w", s.point.dir, err)
 	}
 	if miss := uint64(wantCaps) &^ offered; miss != 0 {
 		cfg.Log.Info().Str("missing", flagNames(miss)).Msg("this kernel does not offer everything; going without")
 		if miss&needCaps != 0 {
 			s.dev.file.Close()
-			unmount(s.dir, true)
+			s.point.unmount(true)
 			s.guard.End()
 			return nil, fmt.Errorf("fuse: this kernel lacks %s, without which two mounts would not stay coherent", flagNames(miss&needCaps))
 		}
@@ -128,7 +131,7 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 	go s.serve()
 	s.warmPoll(plain)
 	if s.fs.places.top == innerRootNode {
-		if err := exposeInnerRoot(s.dir); err != nil {
+		if err := exposeInnerRoot(s.point.dir); err != nil {
 			s.abortFailed()
 			return nil, err
 		}
@@ -157,13 +160,13 @@ func newServer(cfg Config) (*Server, options, error) {
 	if err != nil {
 		return nil, o, err
 	}
-	s := &Server{dir: dir, log: cfg.Log, done: make(chan struct{}), succession: cfg.Succession}
+	s := &Server{point: mountpoint{dir: dir}, log: cfg.Log, done: make(chan struct{}), succession: cfg.Succession}
 	s.fs = newFileSystem(cfg.Client, o, cfg.Log)
 	// A successor could not make good what a crashed process has completed and not sent.
 	restarts := s.succession != nil && s.succession.Restart
 	cfg.Client.SetAsync(!restarts && o.flags&(unix.MS_DIRSYNC|unix.MS_SYNCHRONOUS) == 0)
 	s.fs.seedBugs(cfg.Wrong)
-	s.fs.own.fs, s.fs.own.mountpoint = s.fs, dir
+	s.fs.own.fs, s.fs.own.mountpoint = s.fs, &s.point
 	if s.succession != nil {
 		s.fs.persist(s.succession.State)
 	}
@@ -211,7 +214,7 @@ func (s *Server) attach(o options) *notifier {
 		}
 	}
 	s.fs.drops.expires = s.granted&fuse.CAP_HAS_EXPIRE_ONLY != 0
-	s.fs.mounted.watch(resolve(s.dir), o.flags, s.log)
+	s.fs.mounted.watch(mountpoint{resolve(s.point.dir), s.point.dev}, o.flags, s.log)
 	s.fs.c.SetNotifier(names)
 	return &plain
 }
@@ -228,7 +231,7 @@ func (s *Server) serve() {
 // very process polls a file of the mount: that could take the last thread that serves it. It also tries
 // notifier.Size.
 func (s *Server) warmPoll(n *notifier) {
-	fd, err := unix.Open(filepath.Join(s.dir, ".go-fuse-epoll-hack"), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	fd, err := unix.Open(filepath.Join(s.point.dir, ".go-fuse-epoll-hack"), unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return
 	}
@@ -245,8 +248,16 @@ func (s *Server) warmPoll(n *notifier) {
 // Abort ends the connection: whoever waits for an answer gets ENOTCONN. The last resort of a
 // process that must end while somebody uses its mount.
 func (s *Server) Abort() error {
-	err := unix.Unmount(s.dir, unix.MNT_FORCE|unix.MNT_DETACH) // as root; else only where fusectl is mounted
-	if s.guard != nil && os.WriteFile(guard.AbortFile(s.guard.Dev), []byte("1"), 0) == nil {
+	if s.dev != nil && !s.dev.connected() {
+		return nil
+	}
+	root, err := s.point.open()
+	if err == nil {
+		defer unix.Close(root)
+		// As root; else only where fusectl is mounted.
+		err = unix.Unmount(fmt.Sprintf("/proc/self/fd/%d", root), unix.MNT_FORCE|unix.MNT_DETACH)
+	}
+	if err != nil && guard.AbortDevice(s.point.dev) == nil {
 		return nil
 	}
 	return err
@@ -266,7 +277,7 @@ func Upcalls() (n uint64) {
 }
 
 // Mountpoint is where it is mounted.
-func (s *Server) Mountpoint() string { return s.dir }
+func (s *Server) Mountpoint() string { return s.point.dir }
 
 // Wait returns when the file system is unmounted, by whomever.
 func (s *Server) Wait() { <-s.done }
@@ -274,22 +285,30 @@ func (s *Server) Wait() { <-s.done }
 // Done is closed then.
 func (s *Server) Done() <-chan struct{} { return s.done }
 
-// Unmount unmounts; a busy mount is an error and stays.
+// Unmount unmounts; a busy mount is an error and stays. ErrDetached means that it is not at its
+// mountpoint any more.
 func (s *Server) Unmount() error {
 	select {
 	case <-s.done:
 		return nil
 	default:
 	}
-	if err := unmount(s.dir, false); err != nil {
-		return err
+	if s.dev.connected() {
+		if err := s.point.unmount(false); err != nil {
+			return err
+		}
 	}
 	<-s.done
 	return nil
 }
 
 // Detach unmounts at once from the tree; what is open goes on until it is closed.
-func (s *Server) Detach() error { return unmount(s.dir, true) }
+func (s *Server) Detach() error {
+	if !s.dev.connected() {
+		return ErrDetached // its device number may be another mount's by now
+	}
+	return s.point.unmount(true)
+}
 
 type logWriter struct{ log zerolog.Logger }
 

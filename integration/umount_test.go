@@ -2,6 +2,8 @@ package integration
 
 import (
 	"bytes"
+	"encoding/json"
+	"fmt"
 	"os"
 	"strconv"
 	"syscall"
@@ -36,4 +38,33 @@ func TestUmountLeavesNothingBuffered(t *testing.T) {
 			t.Fatalf("file %d: read %d bytes, %v; they differ from the %d written", i, len(got), err, len(want))
 		}
 	}
+}
+
+func TestSIGTERMLeavesAnotherMountAlone(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	for _, takeover := range []bool{false, true} {
+		mnt := c.Mount()
+		if takeover {
+			c.Must("mount", "--takeover", mnt)
+		}
+		old := mountPID(t, c, mnt)
+		held, err := syscall.Open(mnt, syscall.O_RDONLY|syscall.O_CLOEXEC, 0)
+		must(t, err)
+		c.Must("umount", "--lazy", mnt)
+		c.Must("mount", mnt)
+		must(t, syscall.Kill(old, syscall.SIGTERM))
+		within(t, 30, "the old process ends", func() bool {
+			_, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", old))
+			return err != nil
+		})
+		must(t, syscall.Close(held))
+		c.Must("sync", mnt) // fails unless a mount is there and answers
+	}
+}
+
+func mountPID(t *testing.T, c *harness.Cluster, mnt string) int {
+	t.Helper()
+	var status struct{ PID int }
+	must(t, json.Unmarshal([]byte(c.Must("daemon", mnt, "status", "--json")), &status))
+	return status.PID
 }

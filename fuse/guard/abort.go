@@ -48,16 +48,23 @@ func abort(dir string, dev uint64) error {
 
 // devAt is the device number of what is mounted at dir.
 func devAt(dir string) (uint64, error) {
-	fd, err := unix.Open(dir, unix.O_PATH|unix.O_CLOEXEC, 0)
+	fd, dev, err := OpenRoot(dir)
 	if err != nil {
-		return 0, fmt.Errorf("open %s: %w", dir, err)
+		return 0, err
 	}
-	defer unix.Close(fd)
-	dev, err := devOf(fd)
-	if err != nil {
-		return 0, fmt.Errorf("stat %s: %w", dir, err)
+	return dev, unix.Close(fd)
+}
+
+// OpenRoot returns an O_PATH descriptor and the device number of what is mounted at dir. It works on
+// a dead or hung mount. No other file system gets that number while the descriptor is open.
+func OpenRoot(dir string) (fd int, dev uint64, err error) {
+	if fd, err = unix.Open(dir, unix.O_PATH|unix.O_CLOEXEC, 0); err != nil {
+		return -1, 0, fmt.Errorf("open %s: %w", dir, err)
 	}
-	return dev, nil
+	if dev, err = devOf(fd); err != nil {
+		return -1, 0, errors.Join(fmt.Errorf("stat %s: %w", dir, err), unix.Close(fd))
+	}
+	return fd, dev, nil
 }
 
 // devOf asks for nothing that the file system would be asked for.

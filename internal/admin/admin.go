@@ -107,6 +107,7 @@ func (r *Registry) run(req request) (rep reply) {
 
 // Server serves a registry on a socket.
 type Server struct {
+	file  fs.FileInfo // of the socket
 	l     net.Listener
 	path  string
 	wg    sync.WaitGroup
@@ -140,7 +141,12 @@ func Serve(path string, r *Registry) (*Server, error) {
 		l.Close()
 		return nil, err
 	}
-	s := &Server{l: l, path: path, conns: map[net.Conn]struct{}{}}
+	file, err := os.Lstat(path)
+	if err != nil {
+		l.Close()
+		return nil, err
+	}
+	s := &Server{l: l, path: path, file: file, conns: map[net.Conn]struct{}{}}
 	s.wg.Go(func() { s.loop(r) })
 	return s, nil
 }
@@ -194,9 +200,11 @@ func (s *Server) Close() {
 	}
 	s.conns = nil
 	s.mu.Unlock()
+	if now, err := os.Lstat(s.path); err == nil && os.SameFile(now, s.file) { // else another process has taken the path
+		_ = os.Remove(s.path)
+	}
 	s.l.Close()
 	s.wg.Wait()
-	_ = os.Remove(s.path)
 }
 
 // Call asks the daemon behind path.

@@ -76,8 +76,16 @@ func (m *Info) probe() mountState {
 // ClearDead detaches a mount at dir whose process is gone, and leaves any other alone.
 func ClearDead(dir string) (cleared bool, err error) {
 	m, err := At(dir)
-	if err != nil || m == nil || m.probe() != mountDead {
+	if err != nil || m == nil || !m.isCapstan() {
 		return false, err
+	}
+	root, _, err := guard.OpenRoot(m.Point) // keeps its device number from going to another mount
+	if err != nil {
+		return false, err
+	}
+	defer unix.Close(root)
+	if m.probe() != mountDead || !m.isOnTop() {
+		return false, nil
 	}
 	return true, Unmount(dir, Lazy)
 }

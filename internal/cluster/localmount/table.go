@@ -85,3 +85,9 @@ func At(dir string) (*Info, error) {
 	}
 	return found, nil
 }
+
+// isOnTop reports whether the mountpoint still leads to this mount.
+func (m *Info) isOnTop() bool {
+	now, err := At(m.Point)
+	return err == nil && now != nil && now.Dev == m.Dev
+}

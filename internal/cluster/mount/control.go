@@ -25,6 +25,10 @@ func (m *Mounted) serveControl() (*admin.Server, error) {
 	if err := localmount.WriteLabel(m.dev, m.mons.OSDMap().Cluster.String()); err != nil {
 		return nil, err
 	}
+	// A predecessor, or the process of an earlier mount with this number, may not have ended yet.
+	if err := removeSocket(localmount.ControlSocket(m.dev)); err != nil {
+		return nil, err
+	}
 	reg, started := admin.NewRegistry(), time.Now()
 	reg.Register("sync", func(json.RawMessage) (any, error) {
 		began := time.Now()

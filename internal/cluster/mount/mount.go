@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"strings"
 
@@ -36,7 +35,7 @@ type Mounted struct {
 
 	spec       *Spec // nil: no other process can take over
 	generation uint32
-	takeovers  *net.UnixListener
+	takeovers  *takeoverListener
 }
 
 // DialClient connects a new client, with its own instance, session and caches.
@@ -124,7 +123,9 @@ func (m *Mounted) Unmount(ctx context.Context) (note string, err error) {
 	if m.takeovers != nil {
 		stopping = errors.Join(stopping, m.takeovers.Close())
 	}
-	if err = m.server.Unmount(); err != nil {
+	if err = m.server.Unmount(); errors.Is(err, fuse.ErrDetached) {
+		err, note = nil, fmt.Sprintf("%s leads to another file system, which stays: what is open on this mount fails from now on", m.Point)
+	} else if err != nil {
 		used := localmount.UsedBy(m.Point)
 		if derr := m.server.Detach(); derr == nil {
 			err, note = nil, fmt.Sprintf("%s was busy%s: it is detached, and what is open there fails from now on", m.Point, used)

@@ -18,7 +18,6 @@ import (
 	"github.com/capstan-fs/capstan/internal/access"
 	"github.com/capstan-fs/capstan/internal/auth"
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/cluster/proc"
 	"github.com/capstan-fs/capstan/internal/cluster/session"
 	"github.com/capstan-fs/capstan/internal/mountstate"
@@ -135,10 +134,6 @@ func Continue(ctx context.Context, e *connect.Env, spec Spec, from *guard.Inheri
 	m := &Mounted{Point: spec.Mountpoint, Done: server.Done(), server: server, client: cfg.Client,
 		mons: mons, env: e, spec: &spec, generation: state.Generation,
 		dev: fmt.Sprintf("%d:%d", unix.Major(state.Dev), unix.Minor(state.Dev))}
-	// A predecessor with a thread in the kernel has not closed its socket yet.
-	if err := removeSocket(localmount.ControlSocket(m.dev)); err != nil {
-		e.Log.Warn().Err(err).Msg("remove the control socket of the previous process")
-	}
 	m.announce()
 	return m, nil
 }

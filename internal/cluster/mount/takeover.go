@@ -35,8 +35,20 @@ func removeSocket(path string) error {
 	return nil
 }
 
+// takeoverListener leaves its path alone once a later mount with the same device number has taken it.
+type takeoverListener struct {
+	*net.UnixListener
+	file fs.FileInfo
+}
+
+func (l *takeoverListener) Close() error {
+	now, err := os.Lstat(l.Addr().String())
+	l.SetUnlinkOnClose(err == nil && os.SameFile(now, l.file))
+	return l.UnixListener.Close()
+}
+
 // serveTakeovers lets one process at a time try to take the mount over.
-func (m *Mounted) serveTakeovers() (*net.UnixListener, error) {
+func (m *Mounted) serveTakeovers() (*takeoverListener, error) {
 	path := takeoverSocket(m.dev)
 	if err := removeSocket(path); err != nil {
 		return nil, err
@@ -44,6 +56,10 @@ func (m *Mounted) serveTakeovers() (*net.UnixListener, error) {
 	l, err := net.ListenUnix("unixpacket", &net.UnixAddr{Name: path})
 	if err != nil {
 		return nil, err
+	}
+	file, err := os.Lstat(path)
+	if err != nil {
+		return nil, errors.Join(err, l.Close())
 	}
 	go func() {
 		for {
@@ -58,7 +74,7 @@ func (m *Mounted) serveTakeovers() (*net.UnixListener, error) {
 			time.Sleep(100 * time.Millisecond)
 		}
 	}()
-	return l, nil
+	return &takeoverListener{l, file}, nil
 }
 
 // handOver returns only on failure.
