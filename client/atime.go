@@ -37,14 +37,21 @@ func (c *Client) Accessed(ino wire.Ino, strict bool) {
 }
 
 // AccessedIfCached records a read that the kernel may serve without a READ: from its page cache,
-// or because the file is empty. opening: so far the file has only been opened.
+// or because it begins at the end of the file. opening: so far the file has only been opened.
 func (c *Client) AccessedIfCached(f *File, opening, strict bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	empty := f.in.attr.Size == 0
-	if opening && f.Keep && f.in.pages && !empty || !opening && (f.in.pages || empty) {
+	if !opening || empty && !f.Direct || !empty && f.Keep && f.in.pages {
 		c.accessed(f.in, strict)
 	}
+}
+
+// AtimeMayMove reports whether a read of f now would be recorded.
+func (c *Client) AtimeMayMove(f *File, strict bool) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return strict || f.in.attr.AtimeDue(wire.TimeOf(time.Now())) || c.mayAttr(f.in, wire.MaskFile) == NoRight
 }
 
 func (c *Client) accessed(in *Inode, strict bool) {

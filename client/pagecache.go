@@ -138,6 +138,8 @@ func (c *Client) choosePageCache(f *File) {
 	case !f.rd || f.app || c.notifier != nil && !c.notifier.Grows():
 		f.Direct = true
 	case policy == CacheMappable:
+	case in.attr.Size == 0 && c.pages.pager != nil:
+		f.Direct = true // the kernel would answer a cached read itself, and the access time would stay
 	case in.cap.issued&(caps.FileShared|caps.FileExcl) == 0:
 		f.Direct = true // another host may be writing
 	default:

@@ -8,7 +8,8 @@ import (
 
 // The kernel keeps no access times for a FUSE mount, and does not report reads from its page
 // cache. These count as reads: READ, READDIR, READLINK, COPY_FILE_RANGE, the GETATTR that precedes
-// a cached read() when the attributes have expired, and the OPEN of a file with cached pages.
+// a cached read() when the attributes have expired, and the OPEN of a file with cached pages. Handles
+// of empty files are direct so that their reads arrive; where they cannot be, the OPEN counts.
 
 func (m mountFlags) keepsAtime() bool { return !m.readOnly && !m.noatime }
 
@@ -47,9 +48,10 @@ func (fs *fileSystem) linkRead(ino wire.Ino) {
 	}
 }
 
-// revalidated records the GETATTR of an open file, which precedes a read() or an lseek().
-func (fs *fileSystem) revalidated(h *handle) {
-	if m := fs.mounted.last(); m.keepsAtime() && h.reads.Load() && !h.f.Direct {
+// revalidated records the GETATTR of an open file, unless it precedes an lseek() and not a read().
+func (fs *fileSystem) revalidated(h *handle, seeks func() bool) {
+	m := fs.mounted.last()
+	if m.keepsAtime() && h.reads.Load() && !h.f.Direct && fs.c.AtimeMayMove(h.f, m.strictatime) && !seeks() {
 		fs.c.AccessedIfCached(h.f, false, m.strictatime)
 	}
 }

@@ -152,7 +152,7 @@ func (fs *fileSystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *f
 func (fs *fileSystem) getattr(k *client.Caller, in *fuse.GetAttrIn) (client.Attr, error) {
 	if in.Flags()&fuse.FUSE_GETATTR_FH != 0 {
 		if h := fs.fhs.get(in.Fh()); h != nil {
-			fs.revalidated(h)
+			fs.revalidated(h, func() bool { return fs.watches && inCall(in.Pid, seeks) })
 			return fs.c.Revalidate(k, h.f, func() bool { return !fs.watches || inCall(in.Pid, seeks) })
 		}
 	}

@@ -43,7 +43,9 @@ func TestAccessTimes(t *testing.T) {
 	a, b := mnt+"/d/", c.Mount()+"/d/"
 	mkdir(t, a+"dir")
 	must(t, errors.Join(os.Symlink("file", a+"link"), os.WriteFile(a+"file", []byte("#!/bin/true\n"), 0o755)))
+	must(t, os.WriteFile(a+"empty", nil, 0o644))
 	read := readWith(unix.O_RDONLY)
+	statAndRead := func(p string) error { _, err := os.ReadFile(p); return err }
 	list := func(p string) error { _, err := os.ReadDir(p); return err }
 
 	// expect uses name on one mount while both cache its attributes.
@@ -70,6 +72,8 @@ func TestAccessTimes(t *testing.T) {
 		{"open alone", "", "file", func(p string) error { return withFD(p, unix.O_RDONLY, func(int) error { return nil }) }, false},
 		{"read", "", "file", read, true},
 		{"cached read", "", "file", read, true},
+		{"open of an empty file", "", "empty", func(p string) error { return withFD(p, unix.O_RDONLY, func(int) error { return nil }) }, false},
+		{"read of an empty file", "", "empty", statAndRead, true},
 		{"mmap", "", "file", readMapped, true},
 		{"exec", "", "file", func(p string) error { return exec.Command(p).Run() }, true},
 		{"readdir", "", "dir", list, true},

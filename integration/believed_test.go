@@ -153,7 +153,7 @@ func TestReadsShowWhatOthersHaveWritten(t *testing.T) {
 	a, b := c.Mount(), c.Mount()
 	for name, s := range scenes {
 		t.Run(name, func(t *testing.T) {
-			must(t, os.WriteFile(filepath.Join(a, name), nil, 0o644))
+			must(t, os.WriteFile(filepath.Join(a, name), []byte("x"), 0o644)) // handles of an empty file are direct
 			var fs [readers]*os.File
 			for i := range fs {
 				f, err := os.Open(filepath.Join(b, name))
@@ -202,6 +202,7 @@ func TestReadsShowWhatOthersHaveWritten(t *testing.T) {
 		w, err := os.Create(filepath.Join(a, "cut2"))
 		must(t, err)
 		defer w.Close()
+		must(t, w.Truncate(1))
 		r, err := os.Open(filepath.Join(b, "cut2"))
 		must(t, err)
 		defer r.Close()
