@@ -90,7 +90,12 @@ const statMask = wire.MaskAuth | wire.MaskLink | wire.MaskFile
 // Getattr is what stat shows. By another size or mtime the kernel drops pages that may be older (B3, F9);
 // where both are what it was shown last, teach sees to it.
 func (c *Client) Getattr(k *Caller, ino wire.Ino) (Attr, error) {
-	return c.getattr(k, ino, true, func(in *Inode) (bool, error) { return in.oldPages && in.shown.is(&in.attr), nil })
+	return c.getattr(k, ino, true, func(in *Inode) (bool, error) {
+		in.kernelSize.statBy(k.PID, c.now())
+		err := c.shrinkKernelSize(k, in)
+		short := in.teaching.begun > in.teaching.ended || in.kernelSize.short && in.most <= in.statSize()
+		return short || in.oldPages && in.shown.is(&in.attr), err
+	})
 }
 
 // getattr asks stale, when the attributes are known, whether the kernel must be taught before the answer.
@@ -187,7 +192,9 @@ func (c *Client) Setattr(k *Caller, ino wire.Ino, s SetAttr) (Attr, error) {
 			a.TTL = 0
 			return a, err
 		}
-		if cl, err = c.truncate(k, in, r); cl == nil && err == nil {
+		cl, err = c.truncate(k, in, r)
+		in.kernelSize.truncater, in.kernelSize.truncatedAt = k.PID, c.now()
+		if cl == nil && err == nil {
 			a := c.attrOf(in)
 			a.TTL = 0
 			return a, nil
@@ -316,6 +323,7 @@ func (c *Client) truncate(k *Caller, in *Inode, r *wire.Request) (*call, error) 
 		if cl == nil {
 			in.attr.Size = r.Attr.Size
 		}
+		in.kernelSize = kernelSize{}
 		in.behind, in.most = false, in.attr.Size // the kernel takes the answer to its own change in, whatever came between
 	}
 	return cl, err

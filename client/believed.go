@@ -45,7 +45,7 @@ func (in *Inode) changedFrom(was toldAttr) {
 // inode of what we say, whatever went before.
 func (in *Inode) kernelRef() {
 	if in.nlookup == 0 {
-		in.behind, in.most = false, 0
+		in.behind, in.most, in.kernelSize = false, 0, kernelSize{}
 	}
 	in.nlookup++
 	in.save()
@@ -65,7 +65,13 @@ func (c *Client) Revalidate(k *Caller, f *File, seeks func() bool) (Attr, error)
 			}
 		}
 		// Nothing but an answer makes a file shorter for who seeks.
-		return (in.behind || in.oldPages) && (in.attr.Size >= in.most || !f.Direct && !seeks()), nil
+		seeking := (in.kernelSize.unknown || in.most > in.attr.Size) && (f.Direct || seeks())
+		if seeking {
+			if err := c.shrinkKernelSize(k, in); err != nil {
+				return false, err
+			}
+		}
+		return (in.behind || in.oldPages) && (in.attr.Size >= in.most || !seeking), nil
 	})
 }
 
@@ -98,13 +104,13 @@ func (c *Client) teach(k *Caller, in *Inode) error {
 			}
 			continue
 		}
-		n, size := c.notifier, in.attr.Size
+		n, size := c.notifier, in.statSize()
 		if n == nil {
 			return nil // unmounted
 		}
 		t.begun++
 		in.behind, in.pages, in.oldPages = false, false, false
-		in.most = max(in.most, size)
+		in.most, in.kernelSize.short = max(in.most, size), false
 		c.unlockFlush()
 		w := c.lieDown(k)
 		n.Pages(in.ino)
@@ -113,6 +119,7 @@ func (c *Client) teach(k *Caller, in *Inode) error {
 		}
 		c.getUp(k, w)
 		c.mu.Lock()
+		in.most = max(in.most, size) // a truncation may have come between
 		t.ended++
 		t.over.wake()
 	}

@@ -97,6 +97,8 @@ type Inode struct {
 	teaching teaching
 	mapping  *mapping // while it is open for reading and writing
 
+	kernelSize kernelSize
+
 	locks    []wire.FileLock // granted
 	locksVer uint64          // counts changes of locks
 	lockUID  uint32          // who asked for one last: `capstan top` charges it with the unlock at a close
@@ -207,8 +209,12 @@ func (c *Client) applyStat(s *session, st *wire.InodeStat) *Inode {
 func (in *Inode) applyAttr(st *wire.InodeStat) {
 	in.hideOutdated(st)
 	a, m := &in.attr, &st.Attr
-	was := toldAttr{a.Size, a.Mtime}
-	defer func() { in.changedFrom(was); in.save() }()
+	was, size := toldAttr{a.Size, a.Mtime}, in.statSize()
+	defer func() {
+		in.changedFrom(was)
+		in.kernelSize.short = in.kernelSize.short || in.statSize() > size
+		in.save()
+	}()
 	defer in.keepAtime(a.Atime, in.timeSeq)
 	in.c.tickets.learn(st)
 	in.applyBufferedSize(st)

@@ -20,7 +20,7 @@ type Pager interface {
 	DropPages(ino wire.Ino, off, end uint64)
 	// Peek returns n bytes of one cached page without taking its lock, or nil if it is not cached.
 	Peek(ino wire.Ino, off uint64, n int) []byte
-	// Refresh makes the kernel ask for the attributes of the file under a name.
+	// Refresh makes the kernel adopt the cached size of the file under a name, and calls SizeAdopted.
 	Refresh(dir wire.Ino, name string) error
 	// Policy says which handles may use the page cache.
 	Policy() CachePolicy

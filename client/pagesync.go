@@ -35,7 +35,7 @@ func (in *Inode) hidesStores() bool {
 }
 
 func (in *Inode) hasStaleSize() bool {
-	return in.behind || in.most > in.attr.Size || in.c.mayAttr(in, wire.MaskFile) == NoRight
+	return in.behind || in.kernelSizeTooLarge() || in.c.mayAttr(in, wire.MaskFile) == NoRight
 }
 
 // eachShared runs fn, which may drop the lock, on the files that are shared.
@@ -118,16 +118,8 @@ func (c *Client) refreshSize(k *Caller, in *Inode) error {
 			return err
 		}
 	}
-	if pager := c.pages.pager; pager != nil && in.most > in.attr.Size {
-		// Only the reply to a GETATTR makes a file shorter.
-		dir, name := in.parent, in.name
-		in.most = in.attr.Size
-		c.unlockFlush()
-		err := pager.Refresh(dir, name)
-		c.mu.Lock()
-		if err != nil {
-			return err
-		}
+	if err := c.shrinkKernelSize(k, in); err != nil {
+		return err
 	}
 	if !in.behind {
 		return nil

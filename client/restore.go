@@ -47,6 +47,7 @@ func (r *Resumption) Files() map[uint64]*File {
 		f := c.openFile(in, saved.Read, saved.Write, saved.Append)
 		f.saved, f.gen, f.errSeen, f.Direct = saved, saved.Life, saved.ErrorsSeen, saved.Direct
 		in.known, in.name, in.cap.surrendered = true, saved.Name.String(), in.isDir()
+		in.kernelSize.unknown = true
 		in.lastRd, in.lastWr = 0, 0 // it wants no caps before its next use
 		if in.mapping != nil && in.saved.record.Mapped {
 			in.mapping.fills = 1

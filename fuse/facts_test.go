@@ -36,6 +36,8 @@ type script struct {
 	park  map[string]chan struct{} // a LOOKUP or CREATE of this name waits for it
 	in    map[string]chan struct{} // … and closes this when it has come
 	size  func() uint64            // answers a GETATTR of a file; may wait
+
+	truncations chan struct{} // a SETATTR sends twice: when it has come, and before its reply
 }
 
 func runScript(t *testing.T, plus bool) *script {

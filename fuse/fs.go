@@ -67,7 +67,7 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name stri
 	if h.NodeId == rootNode && fs.places.top != rootNode {
 		return lookupInnerRoot(name, out)
 	}
-	if w := fs.own.walkOf(h); w != nil {
+	if w := fs.own.walkOf(h); w != nil && !w.toFile {
 		return fs.own.lookup(w, place{h.NodeId, name}, out)
 	}
 	k := fs.caller(h)

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/wire"
@@ -44,16 +43,7 @@ func (n *notifier) Peek(ino wire.Ino, off uint64, size int) []byte {
 
 // Refresh implements client.Pager.
 func (n *notifier) Refresh(dir wire.Ino, name string) error {
-	nodes := n.places.nodes(dir)
-	if len(nodes) == 0 {
-		return fmt.Errorf("refresh %q: the kernel does not have directory %v", name, dir)
-	}
-	fd, err := n.own.openDir(nodes[0])
-	if err != nil {
-		return fmt.Errorf("refresh %q: %w", name, err)
-	}
-	err = unix.Statx(fd, name, unix.AT_SYMLINK_NOFOLLOW|unix.AT_STATX_FORCE_SYNC, unix.STATX_SIZE, &unix.Statx_t{})
-	if err = errors.Join(err, unix.Close(fd)); err != nil {
+	if err := n.own.withFile(dir, name, n.own.adoptSize); err != nil {
 		return fmt.Errorf("refresh %q: %w", name, err)
 	}
 	return nil

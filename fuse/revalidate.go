@@ -42,6 +42,9 @@ type ownWalk struct {
 	thread  atomic.Uint32
 	retried atomic.Bool // it was answered ESTALE
 	over    atomic.Bool // nobody waits for its result
+
+	toFile bool          // see withFile; its LOOKUP is served like any other
+	size   atomic.Uint64 // in the last reply to its GETATTR
 }
 
 const (
@@ -203,6 +206,7 @@ func (r *revalidator) getAttr(w *ownWalk, node uint64, out *fuse.AttrOut) fuse.S
 	}
 	a, err := r.fs.c.CachedAttr(r.fs.ino(node))
 	fillAttr(&out.Attr, &a)
+	w.size.Store(a.Size)
 	return status(err)
 }
 

@@ -87,3 +87,36 @@ func TestFactS2AStoreMakesAFileLonger(t *testing.T) {
 	expect(t, "S3: bytes of a read() whose READ ended early", n, 100)
 	expect(t, "S3: the size after it", s.sizeOf(t, unix.AT_STATX_DONT_SYNC), uint64(100))
 }
+
+func (s *script) SetAttr(_ <-chan struct{}, in *raw.SetAttrIn, out *raw.AttrOut) raw.Status {
+	s.mu.Lock()
+	steps := s.truncations
+	s.mu.Unlock()
+	if steps == nil {
+		return raw.ENOSYS
+	}
+	steps <- struct{}{}
+	steps <- struct{}{}
+	out.Attr = raw.Attr{Ino: in.NodeId, Mode: unix.S_IFREG | 0o644, Nlink: 1, Size: in.Size}
+	return raw.OK
+}
+
+// S4: no reply changes the size while a truncation is parked. Recent kernels do not even show it to
+// the stat that asked.
+func TestFactS4RepliesBesideATruncationAreIgnored(t *testing.T) {
+	var size atomic.Uint64
+	size.Store(10)
+	s, _ := sized(t, size.Load)
+	expect(t, "the size at first", s.sizeOf(t, unix.AT_STATX_FORCE_SYNC), uint64(10))
+	steps, done := make(chan struct{}), make(chan error)
+	s.mu.Lock()
+	s.truncations = steps
+	s.mu.Unlock()
+	go func() { done <- unix.Truncate(s.path("f"), 30) }()
+	<-steps
+	size.Store(20)
+	t.Log("a stat that was answered 20 shows", s.sizeOf(t, unix.AT_STATX_FORCE_SYNC))
+	expect(t, "what the kernel believes", s.sizeOf(t, unix.AT_STATX_DONT_SYNC), uint64(10))
+	<-steps
+	must(t, <-done)
+}

@@ -1,0 +1,78 @@
+package client
+
+import (
+	"time"
+
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// A reply to GETATTR does not always change the kernel's size of a file (S1). lseek then goes by the
+// old size, and so does a stat while another thread is resizing the file (S4). So after a change by
+// another host, the kernel gets the size before the reply: a larger one by a notification (teach), a
+// smaller one by a stat of the mount process's own, repeated until it has taken effect.
+
+// shrinkLimit bounds the wait for that stat, whose path walk may need a lock that the caller holds.
+const shrinkLimit = time.Second
+
+// kernelSize says how the kernel's size of a file may be wrong, besides Inode.most.
+type kernelSize struct {
+	short   bool   // the file has grown
+	unknown bool   // after a takeover or beside a truncation
+	stuckAt uint64 // Inode.most when it could not be lowered
+
+	adoptions uint32 // counts SizeAdopted
+
+	// The thread that may still be applying the reply to its truncation, and since when.
+	truncater   uint32
+	truncatedAt int64
+}
+
+// statBy notes that a thread asks for a stat. Until a truncating thread has applied its reply, the
+// kernel shows others the size from before, which may lack another host's change.
+func (s *kernelSize) statBy(thread uint32, now int64) {
+	if s.truncater != 0 && s.truncater != thread && now-s.truncatedAt < int64(shrinkLimit) {
+		s.unknown = true
+	}
+	s.truncater = 0
+}
+
+func (in *Inode) kernelSizeTooLarge() bool {
+	return in.kernelSize.unknown || in.most > in.statSize() && in.most != in.kernelSize.stuckAt
+}
+
+// shrinkKernelSize makes the kernel adopt the cached size if its own may be larger. If the file has
+// lost the name under which it was opened, that is left to the next reply. It may drop the lock.
+func (c *Client) shrinkKernelSize(k *Caller, in *Inode) error {
+	pager, dir, name, most := c.pages.pager, in.parent, in.name, in.most
+	if pager == nil || name == "" || !in.kernelSizeTooLarge() {
+		return nil
+	}
+	done, adoptions := make(chan struct{}), in.kernelSize.adoptions
+	limit := time.AfterFunc(shrinkLimit, func() { close(done) })
+	go func() {
+		if err := pager.Refresh(dir, name); err != nil {
+			c.log.Debug().Err(err).Stringer("ino", in.ino).Msg("the kernel's size of a file may stay too large")
+		}
+		if limit.Stop() {
+			close(done)
+		}
+	}()
+	k.why = reason{kind: waitKernel, ino: in.ino}
+	if err := c.await(k, done); err != nil {
+		return err
+	}
+	if in.kernelSize.adoptions == adoptions {
+		in.kernelSize.unknown, in.kernelSize.stuckAt = false, most
+	}
+	return nil
+}
+
+// SizeAdopted reports the size that the kernel was seen to have after a Pager's Refresh.
+func (c *Client) SizeAdopted(ino wire.Ino, size uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if in := c.inodes[ino]; in != nil {
+		in.most = max(size, in.statSize())
+		in.kernelSize = kernelSize{short: size < in.statSize(), adoptions: in.kernelSize.adoptions + 1}
+	}
+}
