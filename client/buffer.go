@@ -60,6 +60,7 @@ type writeback struct {
 	losses   uint64 // flights that failed, of any file
 	lossWhat error
 	lazy     bool // see ForceLazyIO
+	usedLazy bool // some handle has been lazy
 	// counters
 	buffered, through, flights uint64
 }

@@ -33,6 +33,7 @@ func (f *File) setLazy(on bool) {
 		return
 	case on:
 		f.in.opens.lazy++
+		f.in.c.wb.usedLazy = true
 	default:
 		f.in.opens.lazy--
 	}
@@ -77,6 +78,9 @@ func (c *Client) BeforeClose(k *Caller, f *File) error {
 
 // storeLazyWrites precedes an unlock. It covers all files, because a lock file usually guards others.
 func (c *Client) storeLazyWrites(k *Caller) error {
+	if !c.wb.usedLazy {
+		return nil
+	}
 	var files []*Inode
 	for in := range c.wb.bufs {
 		if in.buffersShared() {

@@ -56,6 +56,7 @@ type pageCache struct {
 	bases pagebase.Cache[*mapping]
 	// shared are the open files that a file lock has to bring up to date (pagesync.go).
 	shared map[*Inode]struct{}
+	ends   map[*Inode]*endRefreshes // under way
 }
 
 // mapping is the state of a file that is open for reading and writing, and so may be mapped.
@@ -176,6 +177,9 @@ func (c *Client) releasePages(in *Inode) {
 		in.mapping.bases.Clear()
 		in.mapping = nil
 	}
+	if refreshes := c.pages.ends[in]; refreshes != nil && in.opens.app == 0 {
+		refreshes.end() // a hold would keep the mount busy
+	}
 	if in.opens == (opens{}) {
 		delete(c.pages.shared, in)
 	}
@@ -203,13 +207,25 @@ func (c *Client) needForPages(k *Caller, in *Inode, bit caps.Bits) error {
 	return c.needUnless(k, in, nil, bit, wholeFile, false, func() bool { return in.paging.revoking })
 }
 
+// admitPageRead waits for Fr. The kernel keeps the pages of r locked meanwhile.
+func (c *Client) admitPageRead(k *Caller, in *Inode, r byteRange) error {
+	p := &in.paging
+	p.blocked = append(p.blocked, r)
+	err := c.needForPages(k, in, caps.FileRd)
+	i := slices.Index(p.blocked, r)
+	if p.blocked = slices.Delete(p.blocked, i, i+1); len(p.blocked) == 0 {
+		p.blocked = nil
+	}
+	return err
+}
+
 // readPages reads for the page cache and records the bases.
 func (c *Client) readPages(k *Caller, f *File, off uint64, n int) ([]byte, error) {
 	in := f.in
 	in.lastRd = c.now()
 	m := in.mapping
 	if m == nil {
-		if err := c.needForPages(k, in, caps.FileRd); err != nil {
+		if err := c.admitPageRead(k, in, byteRange{off, off + uint64(n)}); err != nil {
 			return nil, err
 		}
 		return c.readLocked(k, f, off, n, true)
@@ -217,7 +233,7 @@ func (c *Client) readPages(k *Caller, f *File, off uint64, n int) ([]byte, error
 	io := m.begin(byteRange{off, off + uint64(n)}, true)
 	defer m.end(io)
 	c.evictBases(n)
-	if err := c.needForPages(k, in, caps.FileRd); err != nil {
+	if err := c.admitPageRead(k, in, io.byteRange); err != nil {
 		return nil, err
 	}
 	epoch := m.exclusive()

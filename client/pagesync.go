@@ -1,8 +1,9 @@
 package client
 
 import (
+	"cmp"
+	"context"
 	"errors"
-	"maps"
 	"slices"
 
 	"github.com/capstan-fs/capstan/caps"
@@ -38,37 +39,86 @@ func (in *Inode) hasStaleSize() bool {
 	return in.behind || in.kernelSizeTooLarge() || in.c.mayAttr(in, wire.MaskFile) == NoRight
 }
 
-// eachShared runs fn, which may drop the lock, on the files that are shared.
-func (c *Client) eachShared(fn func(*Inode) error) (err error) {
-	if len(c.pages.shared) == 0 {
-		return nil
-	}
-	for _, in := range slices.Collect(maps.Keys(c.pages.shared)) {
-		if !in.hasStalePages() && !in.hidesStores() && (in.opens.app == 0 || !in.hasStaleSize()) {
+// sharedFiles returns the files that a lock or an unlock may have to act on.
+func (c *Client) sharedFiles() (files []*Inode) {
+	for in := range c.pages.shared {
+		if in.hasStalePages() || in.hidesStores() || in.opens.app > 0 && in.hasStaleSize() {
+			files = append(files, in)
+		} else {
 			delete(c.pages.shared, in)
-			continue
 		}
-		c.ref(in)
-		err = errors.Join(err, fn(in))
-		c.unref(in)
 	}
-	return err
+	return files
 }
 
-// AfterLock makes mappings and the ends of appended files current. It follows a granted lock on f.
-func (c *Client) AfterLock(k *Caller, f *File) error {
+// AfterLock makes mappings and the ends of appended files current, all at once. It follows a granted
+// lock on f.
+func (c *Client) AfterLock(k *Caller, f *File) (err error) {
 	c.mu.Lock()
 	defer c.unlockFlush()
-	return c.eachShared(func(in *Inode) error {
-		var err error
-		if (in.opens.app > 0 || in == f.in) && in.hasStaleSize() {
-			err = c.refreshSize(k, in)
+	files := c.sharedFiles()
+	if len(files) == 0 {
+		return nil
+	}
+	if in := f.in; in.opens.app == 0 && in.hasStaleSize() && slices.Contains(files, in) {
+		err = c.refreshSize(k, in)
+	}
+	ends, drops := map[*Inode]*endRefresh{}, map[*Inode]*staleDrop{}
+	for _, in := range files {
+		if in.opens.app > 0 && (in.hasStaleSize() || c.pages.ends[in] != nil) {
+			ends[in] = c.refreshEnd(in)
 		}
 		if in.hasStalePages() {
-			err = errors.Join(err, c.flushPages(k, in))
+			drops[in] = c.dropStalePages(in)
 		}
-		return err
-	})
+	}
+	return errors.Join(err, c.awaitEnds(k, ends), c.awaitDrops(k, drops))
+}
+
+// staleDrop is the invalidation of a file's pages for a lock. It leaves out those whose READ waits for
+// another host: they stay locked for as long, and will be newer than the lock.
+type staleDrop struct {
+	except []byteRange
+	done   context.Context
+}
+
+func (c *Client) dropStalePages(in *Inode) *staleDrop {
+	except := slices.Clone(in.paging.blocked)
+	var parts []<-chan struct{}
+	rest := wholeFile
+	for _, r := range slices.SortedFunc(slices.Values(except), func(a, b byteRange) int { return cmp.Compare(a.off, b.off) }) {
+		if rest.off < r.off {
+			parts = append(parts, c.dropPages(in, byteRange{rest.off, r.off}))
+		}
+		rest.off = max(rest.off, r.end)
+	}
+	parts = append(parts, c.dropPages(in, rest))
+	done, finish := context.WithCancel(context.Background())
+	go func() {
+		defer finish()
+		for _, part := range parts {
+			<-part
+		}
+	}()
+	return &staleDrop{except, done}
+}
+
+// awaitDrops begins a drop anew if another READ has come to block it. It drops the lock.
+func (c *Client) awaitDrops(k *Caller, drops map[*Inode]*staleDrop) error {
+	for in, drop := range drops {
+		for drop.done.Err() == nil {
+			patience, stop := context.WithTimeout(context.Background(), lockPatience)
+			err := c.awaitEither(k, in, drop.done, patience)
+			if stop(); err != nil {
+				return err
+			}
+			isNew := func(r byteRange) bool { return !slices.Contains(drop.except, r) }
+			if drop.done.Err() == nil && slices.ContainsFunc(in.paging.blocked, isNew) {
+				drop = c.dropStalePages(in)
+			}
+		}
+	}
+	return nil
 }
 
 // BeforeUnlock makes lazy writes and stores to mappings visible to other hosts before an unlock.
@@ -78,15 +128,21 @@ func (c *Client) BeforeUnlock(k *Caller) error {
 	if err := c.storeLazyWrites(k); err != nil {
 		return err
 	}
-	return c.eachShared(func(in *Inode) error {
-		if !in.hidesStores() {
-			return nil
-		}
-		if err := c.flushPages(k, in); err != nil {
-			return err
-		}
-		return c.announcePages(k, in)
-	})
+	files := slices.DeleteFunc(c.sharedFiles(), func(in *Inode) bool { return !in.hidesStores() })
+	if len(files) == 0 {
+		return nil
+	}
+	drops := map[*Inode]*staleDrop{}
+	for _, in := range files {
+		c.ref(in)
+		defer c.unref(in)
+		drops[in] = c.dropStalePages(in)
+	}
+	err := c.awaitDrops(k, drops)
+	for _, in := range files {
+		err = errors.Join(err, c.announcePages(k, in))
+	}
+	return err
 }
 
 func (c *Client) flushPages(k *Caller, in *Inode) error {

@@ -71,6 +71,8 @@ type paging struct {
 	learn      []uint32 // threads that were answered that the file is shorter
 	waits      bool     // somebody waits for such threads
 	revoking   bool     // a revoke waits for the pages
+
+	blocked []byteRange // of those that wait for Fr
 }
 
 // read: a READ for the page cache does not wait for Fc (B3): without Fc its pages are marked

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/wire"
@@ -66,4 +67,44 @@ func (r *revalidator) adoptSize(w *ownWalk, fd int) error {
 		}
 	}
 	return fmt.Errorf("the kernel has ignored the size for %v", patience)
+}
+
+// holdXattr is removed only to take the inode's lock. The VFS checks no permission for its prefix.
+const holdXattr = "system.capstan.hold"
+
+// HoldAppends keeps the kernel's lock of an inode, which an append takes before it chooses its
+// position. It does so with a request that is answered when release is closed.
+func (n *notifier) HoldAppends(ino, dir wire.Ino, name string, held func(), release <-chan struct{}) error {
+	return n.own.withFile(dir, name, func(w *ownWalk, fd int) error {
+		found, _, err := statFile(fd, unix.AT_STATX_DONT_SYNC)
+		if err != nil {
+			return err
+		}
+		if found != ino {
+			return fmt.Errorf("%q is another file by now", name)
+		}
+		w.hold.Store(&inodeHold{held, release})
+		if err := unix.Removexattr(fmt.Sprintf("/proc/self/fd/%d", fd), holdXattr); !errors.Is(err, unix.ENODATA) {
+			return err
+		}
+		return nil
+	})
+}
+
+type inodeHold struct {
+	held    func()
+	release <-chan struct{}
+}
+
+// serve parks the request of HoldAppends.
+func (h *inodeHold) serve(d *device) fuse.Status {
+	h.held()
+	for tick := time.Tick(100 * time.Millisecond); !d.ended(); {
+		select {
+		case <-h.release:
+			return fuse.ENODATA
+		case <-tick:
+		}
+	}
+	return fuse.EIO
 }

@@ -45,6 +45,7 @@ type ownWalk struct {
 
 	toFile bool          // see withFile; its LOOKUP is served like any other
 	size   atomic.Uint64 // in the last reply to its GETATTR
+	hold   atomic.Pointer[inodeHold]
 }
 
 const (

@@ -67,6 +67,9 @@ func (fs *fileSystem) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, name
 }
 
 func (fs *fileSystem) RemoveXAttr(cancel <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {
+	if w := fs.own.walkOf(h); w != nil && w.hold.Load() != nil {
+		return w.hold.Load().serve(fs.dev)
+	}
 	k := fs.caller(h)
 	return status(fs.c.Removexattr(&k, fs.ino(h.NodeId), name))
 }
