@@ -76,6 +76,7 @@ type Stats struct {
 	Losses         uint64 `json:"flights_lost"`
 	Memory         int64  `json:"dirty_memory_bytes"` // what counts against dirty_max
 	PeakMemory     int64  `json:"dirty_memory_peak_bytes"`
+	PageBases      int64  `json:"page_base_bytes"` // copies of mapped pages
 }
 
 // Stats looks at what is held back.
@@ -83,7 +84,7 @@ func (c *Client) Stats() Stats {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w := &c.wb
-	return Stats{w.held, w.flying, len(w.bufs), w.buffered, w.through, w.flights, w.losses, w.memory + w.copying, w.peak}
+	return Stats{w.held, w.flying, len(w.bufs), w.buffered, w.through, w.flights, w.losses, w.memory + w.copying, w.peak, c.pages.bases.Bytes()}
 }
 
 // mayBuffer: under Fb. While a REVOKE is at work it stays issued until step 2.

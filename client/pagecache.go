@@ -232,7 +232,7 @@ func (c *Client) readPages(k *Caller, f *File, off uint64, n int) ([]byte, error
 	}
 	io := m.begin(byteRange{off, off + uint64(n)}, true)
 	defer m.end(io)
-	c.evictBases(n)
+	c.evictBases(m, n)
 	if err := c.admitPageRead(k, in, io.byteRange); err != nil {
 		return nil, err
 	}
@@ -247,10 +247,22 @@ func (c *Client) readPages(k *Caller, f *File, off uint64, n int) ([]byte, error
 	return data, err
 }
 
-// evictBases makes room for n bytes of bases. It may drop the lock.
-func (c *Client) evictBases(n int) {
+// baseLimit is what the bases may take while those of m grow. Under Fb they are a mere copy of the
+// file, and leave half of dirty_max to its write-back. Once some are gone, the others are worth little.
+func (c *Client) baseLimit(m *mapping) int64 {
+	switch {
+	case !m.mayLackBases():
+		return max(c.dirtyLimit(), minBaseBytes)
+	case !m.hasBaseless():
+		return max(c.dirtyLimit()/2, minBaseBytes)
+	}
+	return minBaseBytes
+}
+
+// evictBases makes room for n bytes of bases of a file. It may drop the lock.
+func (c *Client) evictBases(of *mapping, n int) {
 	bases, limit := &c.pages.bases, max(c.dirtyLimit(), minBaseBytes)
-	for tries := 2*n/pagebase.PageSize + 2; tries > 0 && bases.Bytes()+int64(n) > limit; tries-- {
+	for tries := 2*n/pagebase.PageSize + 2; tries > 0 && bases.Bytes()+int64(n) > c.baseLimit(of); tries-- {
 		ch := bases.Oldest()
 		if ch == nil {
 			return
@@ -262,9 +274,11 @@ func (c *Client) evictBases(n int) {
 			// Its pages may be locked, by our own caller too.
 		case !m.mayBeDirty():
 			ch.Drop(clock)
+		case m != of && bases.Bytes()+int64(n) <= limit:
 		case ch.Current(m.exclusive()) && m.mayLackBases():
 			m.noteBaseless()
 			ch.Drop(clock)
+		case bases.Bytes()+int64(n) <= limit:
 		case c.dropPagesBriefly(m.in, r):
 			ch.Drop(clock)
 		default:

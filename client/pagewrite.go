@@ -108,7 +108,7 @@ func (c *Client) throughPages(k *Caller, in *Inode, data []byte, off uint64, wri
 			m.bases.Write(at, part, m.exclusive())
 		}
 	}
-	c.evictBases(len(data))
+	c.evictBases(m, len(data))
 	err := write()
 	if err != nil {
 		m.bases.Outdate(io.off, io.end)

@@ -115,6 +115,9 @@ func (in *Inode) objectOf(ob *objBuf, idx uint64) wire.ObjectID {
 	return in.object(idx)
 }
 
+// DirtyLimit is the memory that writes may take: dirty_max, or its stand-in if nothing is buffered.
+func (c *Client) DirtyLimit() int64 { return c.dirtyLimit() }
+
 func (c *Client) dirtyLimit() int64 {
 	if c.cfg.DirtyMax <= 0 {
 		return unbufferedMax

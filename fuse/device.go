@@ -35,6 +35,8 @@ type device struct {
 	log  zerolog.Logger
 	max  int // bytes of a request
 
+	background uint64 // requests that the kernel sends at most without a thread that waits
+
 	protocol protocol
 	init     []byte // the INIT request
 
@@ -126,6 +128,7 @@ func openDevice(fd int, fs fuse.RawFileSystem, opt *fuse.MountOptions, log zerol
 	}
 	d = &device{ps: fuse.NewProtocolServer(fs, logPanics(*opt, log)), file: os.NewFile(uintptr(fd), "/dev/fuse"), fd: fd, log: log, max: opt.MaxWrite + maxHead + 4096,
 		failed: failed, scratch: make([]byte, opt.MaxWrite), open: map[uint64]*job{}, slots: &mountstate.Requests{}}
+	d.background = uint64(opt.MaxBackground)
 	d.workers = newWorkers(d.run)
 	d.rooms.New = func() any { b := make([]byte, midAnswer); return &b }
 	d.jobs.New = func() any { return &job{} }

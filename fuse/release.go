@@ -193,7 +193,7 @@ func (fs *fileSystem) drainReleases(ino wire.Ino, match func(*handle) bool) {
 		await(func() bool {
 			ended := fs.dev.arrivals.ended.Load()
 			fs.dev.readQueue(ino)
-			return fs.dev.arrivals.begun.Load()-ended < maxBackground
+			return fs.dev.arrivals.begun.Load()-ended < fs.dev.background
 		})
 		for _, h := range suspects {
 			if begun := h.pagesBegun.Load(); pass == 0 {

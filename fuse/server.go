@@ -23,7 +23,14 @@ import (
 const (
 	maxWrite      = 1 << 20
 	maxBackground = 128
+	minBackground = 16
 )
+
+// backgroundFor limits background requests by dirty_max. Each may be a write-back of maxWrite bytes
+// that waits for room in the buffer.
+func backgroundFor(c *client.Client) int {
+	return int(min(max(c.DirtyLimit()/maxWrite, minBackground), maxBackground))
+}
 
 // wantCaps are asked for in INIT besides what go-fuse asks for by itself (B11). Never
 // WRITEBACK_CACHE: with it the kernel would ignore the size and mtime we report (F11, B4).
@@ -175,7 +182,7 @@ func newServer(cfg Config) (*Server, options, error) {
 
 func deviceOptions(cfg Config, o options) *fuse.MountOptions {
 	return &fuse.MountOptions{
-		MaxBackground:        maxBackground,
+		MaxBackground:        backgroundFor(cfg.Client),
 		MaxWrite:             maxWrite,
 		MaxReadAhead:         maxWrite,
 		EnableLocks:          true,

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -333,5 +334,26 @@ func TestSharedWriteResetsAFutureMtime(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestLargeMappingKeepsFewBases(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	const size, dirtyMax = 96 << 20, 64 << 20
+	mnt := c.Mount()
+	f := openUntilEnd(t, mnt+"/f", os.O_RDWR)
+	must(t, f.Truncate(size))
+	pages := mapUntilEnd(t, f, size)
+	for at := 0; at < size; at += 1 << 20 {
+		must(t, unix.Madvise(pages[at:at+1<<20], unix.MADV_POPULATE_WRITE))
+	}
+	var status struct {
+		Data struct {
+			Bases int64 `json:"page_base_bytes"`
+		}
+	}
+	must(t, json.Unmarshal([]byte(c.Must("daemon", mnt, "status", "--json")), &status))
+	if bases := status.Data.Bases; bases == 0 || bases > dirtyMax/4 {
+		t.Errorf("the bases of a large file that one host maps take %d bytes", bases)
 	}
 }
