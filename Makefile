@@ -43,6 +43,7 @@ install: build ## the program, units, man pages and completions in PREFIX, and t
 	install -d $(DESTDIR)$(SBINDIR)
 	ln -sf $(PREFIX)/bin/capstan $(DESTDIR)$(SBINDIR)/mount.fuse.capstan
 	ln -sf $(PREFIX)/bin/capstan $(DESTDIR)$(SBINDIR)/mount.capstan
+	ln -sf $(PREFIX)/bin/capstan $(DESTDIR)$(SBINDIR)/umount.fuse.capstan
 	deploy/stage.sh bin/capstan "$(PREFIX)" "$(DESTDIR)"
 
 ARCHES ?= amd64 arm64

@@ -46,6 +46,7 @@ type writeback struct {
 	bufs      map[*Inode]struct{}
 	room      event // held became less
 	outbox    []*flight
+	storedAt  int64     // when a flight last reached the store
 	kicked    int64     // when all buffers were flushed for want of room
 	kickedSeq uint64    // seq at that time
 	refused   []*flight // by a full OSD; sent again with the next tick

@@ -132,6 +132,8 @@ func (c *Client) landed(fl *flight, err error) {
 		if err == syscall.ENOSPC {
 			c.wb.full = true
 		}
+	} else {
+		c.wb.storedAt = c.now()
 	}
 	if ob.dirty.oldest() <= in.buf.goal {
 		c.launch(in, ob)

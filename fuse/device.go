@@ -29,6 +29,7 @@ import (
 // their way is bounded by the kernel: one for each thread that waits, and maxBackground.
 type device struct {
 	ps   *fuse.ProtocolServer
+	sync syncer // nil: SYNCFS is not served
 	file *os.File
 	conn syscall.RawConn
 	fd   int // of file; good until serve returns
@@ -128,6 +129,7 @@ func openDevice(fd int, fs fuse.RawFileSystem, opt *fuse.MountOptions, log zerol
 	}
 	d = &device{ps: fuse.NewProtocolServer(fs, logPanics(*opt, log)), file: os.NewFile(uintptr(fd), "/dev/fuse"), fd: fd, log: log, max: opt.MaxWrite + maxHead + 4096,
 		failed: failed, scratch: make([]byte, opt.MaxWrite), open: map[uint64]*job{}, slots: &mountstate.Requests{}}
+	d.sync, _ = fs.(syncer)
 	d.background = uint64(opt.MaxBackground)
 	d.workers = newWorkers(d.run)
 	d.rooms.New = func() any { b := make([]byte, midAnswer); return &b }
@@ -336,6 +338,8 @@ func (d *device) work(ps *fuse.ProtocolServer, j *job) {
 	in := [1][]byte{req}
 	if ps == nil {
 		d.refuse(j, op)
+	} else if op == opSyncfs && d.sync != nil {
+		d.answerSyncfs(j, d.sync)
 	} else if n, st := ps.HandleRequest(in[:], out); st != fuse.OK {
 		d.log.Error().Str("op", nameOf(op)).Stringer("status", st).Msg("a request of the kernel's that is not understood")
 		d.refuse(j, op)

@@ -202,3 +202,20 @@ func TestOneAnswerEach(t *testing.T) {
 	k.file.Close()
 	<-ended
 }
+
+func (s *scripted) syncAll(h *fuse.InHeader) fuse.Status {
+	if h.Unique == 4 {
+		return fuse.OK
+	}
+	return fuse.EIO
+}
+
+func TestSyncfsGetsTheResultOfTheFlush(t *testing.T) {
+	k, _, _ := startDevice(t, &scripted{})
+	for request, want := range map[uint64]syscall.Errno{4: 0, 6: syscall.EIO} {
+		k.send(opSyncfs, request, make([]byte, 8))
+		if unique, errno, body := k.answer(); unique != request || errno != want || len(body) != 0 {
+			t.Errorf("SYNCFS %d: reply to %d with errno %d and %d bytes, want errno %d", request, unique, errno, len(body), want)
+		}
+	}
+}

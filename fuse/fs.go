@@ -234,6 +234,9 @@ func openFlags(f *client.File) uint32 {
 }
 
 func (fs *fileSystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
+	if st := fs.beforeOpen(in); !st.Ok() {
+		return st
+	}
 	k := fs.caller(&in.InHeader)
 	f, err := fs.c.Open(&k, fs.ino(in.NodeId), in.Flags, in.Mode&fuse.OPEN_KILL_SUIDGID != 0)
 	if err != nil {
@@ -346,6 +349,9 @@ func (fs *fileSystem) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRan
 // ---- directories -----------------------------------------------------------------------
 
 func (fs *fileSystem) OpenDir(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
+	if st := fs.beforeOpen(in); !st.Ok() {
+		return st
+	}
 	k := fs.caller(&in.InHeader)
 	f, err := fs.c.Open(&k, fs.ino(in.NodeId), 0, false)
 	if err != nil {
@@ -402,6 +408,7 @@ func (fs *fileSystem) FsyncDir(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.St
 }
 
 func (fs *fileSystem) StatFs(cancel <-chan struct{}, h *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
+	fs.beforeStatfs(h)
 	k := fs.caller(h)
 	s, err := fs.c.Statfs(&k)
 	if err != nil {

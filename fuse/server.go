@@ -188,7 +188,7 @@ func deviceOptions(cfg Config, o options) *fuse.MountOptions {
 		EnableLocks:          true,
 		EnableAcl:            true,
 		DisableSplice:        true,
-		ExtraCapabilities:    wantCaps | fuse.CAP_HANDLE_KILLPRIV, // or a kernel without V2 writes back a mode from its cache
+		ExtraCapabilities:    wantCaps | capSyncfs | fuse.CAP_HANDLE_KILLPRIV, // or a kernel without V2 writes back a mode from its cache
 		DisabledCapabilities: fuse.CAP_WRITEBACK_CACHE | fuse.CAP_NO_OPEN_SUPPORT | fuse.CAP_PASSTHROUGH | fuse.CAP_FILE_OPS,
 		Debug:                cfg.Debug,
 		Logger:               log.New(logWriter{cfg.Log}, "", 0),

@@ -15,10 +15,27 @@ import (
 
 func TestUmountLeavesNothingBuffered(t *testing.T) {
 	c := harness.Up(t)
-	writer := c.Mount()
-	process, err := os.FindProcess(c.MountPIDs()[0])
+	reader, helpers := c.Mount(), t.TempDir()
+	c.Must("mount-helper", "--dir", helpers)
+	for name, command := range map[string][]string{
+		"capstan umount": {harness.Binary(t), "umount"},
+		"umount":         {harness.Need(t, "umount"), "--internal-only"},
+		"umount helper":  {helpers + "/umount.fuse.capstan"},
+		"sync -f":        {harness.Need(t, "sync"), "-f"},
+	} {
+		writer := c.Mount()
+		hostPair{writer, reader}.run(t, name, func(t *testing.T, dir hostPair) {
+			expectDurable(t, c, writer, dir, func() { mustExec(t, command[0], append(command[1:], writer)...) })
+		})
+	}
+}
+
+// expectDurable writes files in a directory, and kills the writer's process right after barrier.
+func expectDurable(t *testing.T, c *harness.Cluster, writer string, mounts hostPair, barrier func()) {
+	t.Helper()
+	process, err := os.FindProcess(mountPID(t, c, writer))
 	must(t, err)
-	mounts, want := hostPair{writer, c.Mount()}, bytes.Repeat([]byte("data"), 16<<10)
+	want := bytes.Repeat([]byte("data"), 16<<10)
 	must(t, os.WriteFile(mounts.join("first")[0], want, 0o644))
 	c.Must("sync", writer)
 	osd, resumed := c.Proc("osd.0").PID, make(chan error, 1)
@@ -29,7 +46,7 @@ func TestUmountLeavesNothingBuffered(t *testing.T) {
 	for i := range files {
 		must(t, os.WriteFile(mounts.join(strconv.Itoa(i))[0], want, 0o644))
 	}
-	c.Unmount(mounts[0])
+	barrier()
 	if err := process.Kill(); err != os.ErrProcessDone {
 		must(t, err)
 	}

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"strings"
 	"syscall"
 
@@ -25,6 +26,9 @@ import (
 func main() {
 	if isMountHelper(os.Args[0]) {
 		os.Exit(mountHelper(os.Args[1:]))
+	}
+	if filepath.Base(os.Args[0]) == umountHelperName {
+		os.Exit(umountHelper(os.Args[1:]))
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	context.AfterFunc(ctx, stop) // a second Ctrl-C ends a stop that takes too long

@@ -156,7 +156,7 @@ func mountHelperCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			for _, n := range helperNames {
+			for _, n := range append(slices.Clone(helperNames), umountHelperName) {
 				p := filepath.Join(dir, n)
 				if to, err := os.Readlink(p); err == nil && to == exe {
 					continue

@@ -18,6 +18,7 @@ contents:
   - {src: dist/stage/capstan, dst: /usr/bin/capstan}
   - {src: ../bin/capstan, dst: /usr/sbin/mount.capstan, type: symlink}
   - {src: ../bin/capstan, dst: /usr/sbin/mount.fuse.capstan, type: symlink}
+  - {src: ../bin/capstan, dst: /usr/sbin/umount.fuse.capstan, type: symlink}
   - {src: dist/stage/usr/lib/systemd/system/*, dst: /usr/lib/systemd/system/}
   - {src: dist/stage/usr/share/man/man8/*, dst: /usr/share/man/man8/}
   - {src: dist/stage/usr/share/bash-completion/completions/*, dst: /usr/share/bash-completion/completions/}

@@ -133,6 +133,8 @@ func (m *Mounted) Unmount(ctx context.Context) (note string, err error) {
 	}
 	m.env.Metrics.Remove("mount:" + m.Point)
 	m.control.Close()
+	ctx, cancel := m.client.WhileFlushing(ctx)
+	defer cancel()
 	err = errors.Join(err, stopping, m.client.Close(ctx))
 	m.mons.Close()
 	return note, err

@@ -1,0 +1,94 @@
+package fuse
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/client"
+)
+
+// The kernel ends the connection at umount(2) without a request, and passes syncfs(2) on only if it
+// offers HAS_SYNCFS (F13). But umount(8) calls statfs just before, and `sync -f` opens its argument.
+// The mount answers these two programs once its changes are durable.
+
+const (
+	opSyncfs  = 50
+	capSyncfs = 1 << 43 // FUSE_HAS_SYNCFS, offered only to root
+)
+
+// syncAll makes all changes durable. It gives up if the caller is killed or write-back stands still.
+func (fs *fileSystem) syncAll(h *fuse.InHeader) fuse.Status {
+	limit, stop := context.WithTimeout(context.Background(), client.FlushStall)
+	defer stop()
+	ctx, cancel := fs.c.WhileFlushing(limit)
+	defer cancel()
+	thread := h.Pid
+	go func() {
+		for tick := time.Tick(100 * time.Millisecond); !fs.killed(thread); {
+			select {
+			case <-ctx.Done():
+				return
+			case <-tick:
+			}
+		}
+		cancel()
+	}()
+	if err := fs.c.Sync(ctx); err != nil {
+		fs.log.Error().Err(err).Msg("a sync or an unmount goes on although some changes are not durable")
+		return fuse.EIO
+	}
+	return fuse.OK
+}
+
+// runs reports whether a thread belongs to a program of that name.
+func runs(thread uint32, program string) bool {
+	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", thread))
+	return err == nil && string(name) == program+"\n"
+}
+
+// beforeStatfs flushes for umount(8), which goes on whatever the result.
+func (fs *fileSystem) beforeStatfs(h *fuse.InHeader) {
+	if runs(h.Pid, "umount") {
+		fs.syncAll(h)
+	}
+}
+
+// beforeOpen flushes for `sync -f`. Few other programs open with its flags, and only they pay for a
+// look into /proc.
+func (fs *fileSystem) beforeOpen(in *fuse.OpenIn) fuse.Status {
+	const telling = unix.O_NONBLOCK | unix.O_DIRECTORY | unix.O_NOFOLLOW
+	if in.Flags&telling != unix.O_NONBLOCK || !runs(in.Pid, "sync") {
+		return fuse.OK
+	}
+	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", in.Pid))
+	if err == nil && !slices.ContainsFunc(strings.Split(string(line), "\x00"), isFileSystemFlag) {
+		return fuse.OK // it calls fsync
+	}
+	return fs.syncAll(&in.InHeader)
+}
+
+// isFileSystemFlag matches -f and --file-system, which may be abbreviated.
+func isFileSystemFlag(arg string) bool { return arg == "-f" || strings.HasPrefix(arg, "--f") }
+
+// syncer is a file system that serves SYNCFS, which go-fuse does not know.
+type syncer interface {
+	syncAll(*fuse.InHeader) fuse.Status
+}
+
+func (d *device) answerSyncfs(j *job, fs syncer) {
+	var h fuse.InHeader
+	st := fuse.EINVAL
+	if _, err := binary.Decode(j.slot.Request(), binary.NativeEndian, &h); err == nil {
+		st = fs.syncAll(&h)
+	}
+	j.answered(0, unix.Errno(st))
+	d.answer(j, opSyncfs, [][]byte{j.head[:outHeader]}, outHeader)
+}
