@@ -8,6 +8,8 @@ type thinStore interface {
 	SetAside(n uint64) uint64
 	// Headroom returns what is left of that and of a margin, and the store's nominal size.
 	Headroom() (bytes, size uint64)
+	// BlockSpace is Space without the store's database.
+	BlockSpace() (total, used uint64)
 }
 
 // minHeadroom is left for the entries in flight when a member reports that it takes no more.
@@ -18,6 +20,15 @@ func (o *OSD) setAside(n uint64) uint64 {
 		return s.SetAside(n)
 	}
 	return n
+}
+
+// blockSpace decides on granted writes and journal writes. A database that has grown into the
+// reserve, or that was never counted before an upgrade, must not stop the deletes that shrink it.
+func (o *OSD) blockSpace() (total, used uint64) {
+	if s, ok := o.store.(thinStore); ok {
+		return s.BlockSpace()
+	}
+	return o.store.Space()
 }
 
 // storeHeadroom never reaches into the ranks' reserve of the nominal size.

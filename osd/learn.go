@@ -557,7 +557,7 @@ func (p *pg) onCopyObj(m *wire.CopyObj, data []byte) {
 	}
 	need, miss := l.missing[c.Name]
 	if miss && !m.At.Less(need) {
-		if !p.takesCopy(c) {
+		if !p.takesCopy(c, m.More) {
 			l.asked, l.askedAt = nil, p.o.now // the next ticks look again
 			return
 		}

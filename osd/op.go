@@ -166,7 +166,7 @@ func (p *pg) full(q *op) bool {
 	case try && most < isFailsafe:
 		return false
 	case q.msg.Flags&wire.OSDGranted != 0 && most < isFailsafe:
-		if total, used := o.store.Space(); total == 0 || used <= dataLimit(total) || size+minHeadroom <= o.storeHeadroom(used) {
+		if total, used := o.blockSpace(); total == 0 || used <= dataLimit(total) || size+minHeadroom <= o.storeHeadroom(used) {
 			return false
 		}
 	case !o.m.Full && most == hasRoom:

@@ -216,7 +216,8 @@ type OSD struct {
 	heard       map[wire.OSDID]int64
 	nextPing    int64
 	ticked      int64
-	total, used uint64 // of the store at the last look; used includes what was submitted since
+	total, used uint64                       // of the store at the last look; used includes what was submitted since
+	blocks      struct{ total, used uint64 } // likewise, without the database
 	reserved    reservations
 	headroom    uint64                  // of a thinStore at the last look, less what was submitted since
 	room        uint64                  // what the store had left at the last look, less what was submitted since

@@ -38,7 +38,7 @@ func (o *OSD) fullness() fullness {
 	level := func() fullness {
 		switch {
 		case o.total == 0:
-		case o.used > o.total/100*failsafePct && o.headroom < minHeadroom:
+		case o.blocks.used > o.blocks.total/100*failsafePct && o.headroom < minHeadroom:
 			return isFailsafe
 		case o.used+o.reserved.bytes > o.total/100*fullPct:
 			return isFull
@@ -55,12 +55,18 @@ func (o *OSD) fullness() fullness {
 func (p *pg) fullness() fullness { return max(p.o.fullness(), p.membersFull()) }
 
 // takesCopy is takes for an object that a learner is filled with. Filling leaves granted space and the
-// ranks' reserve alone.
-func (p *pg) takesCopy(c *wire.ObjCopy) bool {
+// ranks' reserve alone. More says that the object comes in parts.
+func (p *pg) takesCopy(c *wire.ObjCopy, more bool) bool {
 	o := p.o
-	old, _ := o.store.Stat(p.id, c.Name)
+	old, exists := o.store.Stat(p.id, c.Name)
 	total, used := o.lookForRoom()
-	if n := excess(c.DataLen(), old.Allocated); n > 0 && total > 0 && used+o.reserved.bytes+n > dataLimit(total) && !o.fault(FaultNoRoom) {
+	n := excess(c.DataLen(), old.Allocated)
+	if !exists || more { // else the copy replaces about as many pairs
+		for _, pair := range c.Omap {
+			n += uint64(len(pair.Key) + len(pair.Val))
+		}
+	}
+	if n > 0 && total > 0 && used+o.reserved.bytes+n > dataLimit(total) && !o.fault(FaultNoRoom) {
 		p.crowded = copyGrowth(c)
 		return false
 	}
@@ -145,17 +151,19 @@ func (o *OSD) spend(n uint64) {
 	o.room -= min(n, o.room)
 	o.headroom = excess(o.headroom, n)
 	o.used += n
+	o.blocks.used += n
 }
 
 // lookForRoom asks the store. A fiftieth is left, 2 MiB of a large one, for what gives space back.
 func (o *OSD) lookForRoom() (total, used uint64) {
-	total, used = o.store.Space()
-	o.total, o.used = total, used
+	o.total, o.used = o.store.Space()
+	total, used = o.blockSpace()
+	o.blocks.total, o.blocks.used = total, used
 	limit := total - min(total/50, 2<<20)
 	if total == 0 {
 		limit = 1 << 62
 	}
 	o.headroom = o.storeHeadroom(used)
 	o.room = excess(max(limit, used+o.headroom), used+o.promised)
-	return total, used
+	return o.total, o.used
 }

@@ -89,7 +89,7 @@ type Store interface {
 	Count(pg wire.PGID) int
 	Bytes(pg wire.PGID) uint64
 
-	// Space is the store's size and what is taken of it, in bytes.
+	// Space is the store's size and what is taken of it, in bytes. Omaps, xattrs and logs may count.
 	Space() (total, used uint64)
 	Close() error
 }

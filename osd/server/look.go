@@ -27,7 +27,7 @@ func (d *Daemon) Register(reg *admin.Registry) {
 // StoreState is what `capstan daemon osd.N store` shows.
 type StoreState struct {
 	Dir      string         `json:"dir"`
-	Total    uint64         `json:"total_bytes"` // of the block file, or as many as its host has room for
+	Total    uint64         `json:"total_bytes"` // of the store, or as many as its host has room for
 	Used     uint64         `json:"used_bytes"`
 	HostFull bool           `json:"host_full"` // writes wait: the host's file system has no room
 	Counters store.Counters `json:"counters"`

@@ -120,7 +120,9 @@ func (s *Store) Headroom() (bytes, size uint64) {
 	if size = (s.alloc.total - 1) * BlockBytes; s.host.metaOnly {
 		return size, size
 	}
-	return s.promised, size
+	s.host.room() // looks again if that is due
+	// A journal that is trimmed returns what it took, so deleting goes on below the margin.
+	return max(s.promised, excess(s.host.spare.Load(), s.unwrittenBytes()+s.metaGrowth.queued)), size
 }
 
 // excess is a-b, or 0 if b is larger.

@@ -110,6 +110,8 @@ func (h *boltHead) freeListIsIntact(f *os.File) (bool, error) {
 
 // commit runs a transaction and records the checksum of the free list.
 func (m *boltDB) commit(fn func(*bbolt.Tx) error) error {
+	m.writing.Lock()
+	defer m.writing.Unlock()
 	if err := m.db.Update(fn); err != nil {
 		return err
 	}
@@ -117,6 +119,7 @@ func (m *boltDB) commit(fn func(*bbolt.Tx) error) error {
 	if err != nil {
 		return err
 	}
+	m.live.Store(excess(h.Pages*uint64(h.PageSize), uint64(m.db.Stats().FreeAlloc)))
 	sum, err := h.freeSum(m.file)
 	if err != nil {
 		return err

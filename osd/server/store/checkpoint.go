@@ -52,7 +52,11 @@ func (s *Store) checkpointLoop() {
 		case <-s.kick:
 		case <-tick:
 		}
-		if err := s.checkpoint(); err != nil {
+		err := s.checkpoint()
+		if err == nil {
+			err = s.reclaimMeta()
+		}
+		if err != nil {
 			s.mu.Lock()
 			s.fail(fmt.Errorf("checkpoint: %w", err))
 			s.mu.Unlock()
@@ -141,6 +145,7 @@ func (s *Store) freeze() *checkpoint {
 	s.alloc.save(c.batch, c.freed)
 	c.batch.set(bktState, []byte("omap"), binary.BigEndian.AppendUint64(nil, s.nextOmap))
 	s.dirtyKeys, s.dirtyBufs, s.freeing = 0, 0, c.n
+	s.metaGrowth = metaGrowth{storing: s.metaGrowth.queued}
 	return c
 }
 
@@ -260,7 +265,7 @@ func (s *Store) finish(c *checkpoint, h journal.Header) {
 	for _, o := range c.objs {
 		s.settle(o)
 	}
-	s.omapOld = nil
+	s.omapOld, s.metaGrowth.storing = nil, 0
 	s.header = h
 	s.ckptCount++
 	s.count.Checkpoints++

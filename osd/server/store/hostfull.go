@@ -30,6 +30,7 @@ type host struct {
 	dir     string
 	at      atomic.Int64 // of the last look
 	free    atomic.Uint64
+	spare   atomic.Uint64 // what deletes may use of the host, at the last look
 	leaving chan struct{} // closed: nobody waits any more
 	once    sync.Once
 	waited  atomic.Uint64 // Counters.HostFull
@@ -49,12 +50,17 @@ func (h *host) room() uint64 {
 	return h.free.Load()
 }
 
+// short reports whether the host had only its reserve left at the last look.
+func (h *host) short() bool { return h.free.Load() == 0 }
+
 func (h *host) look() uint64 {
 	free, reserve, ok := h.statfs()
 	if !ok {
 		return 1 << 62
 	}
-	room := excess(free+h.ballast.bytes.Load(), reserve)
+	free += h.ballast.bytes.Load()
+	h.spare.Store(excess(free, reserve/4)) // the rest is for meta.db
+	room := excess(free, reserve)
 	if h.metaOnly {
 		return min(room, maxStoreBytes) * dataPerMetaByte
 	}
@@ -123,19 +129,6 @@ func (f patientFile) WriteAt(p []byte, off int64) (n int, err error) {
 	for {
 		if n, err = f.File.WriteAt(p, off); err == nil || !f.h.waits(err) {
 			return n, err
-		}
-	}
-}
-
-// updateMeta is meta.update, which changes nothing when it fails.
-func (s *Store) updateMeta(b *batch) error {
-	update := s.meta.update
-	if s.audit != nil {
-		update = s.audit.update
-	}
-	for {
-		if err := update(b); err == nil || !s.host.waits(err) {
-			return err
 		}
 	}
 }

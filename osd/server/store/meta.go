@@ -9,6 +9,7 @@ import (
 	"os"
 	"runtime/debug"
 	"sort"
+	"sync"
 	"sync/atomic"
 
 	"github.com/capstan-fs/capstan/internal/crashdisk"
@@ -28,6 +29,10 @@ type metaDB interface {
 	// walk is scan that also checks the structure, and passes damaged records on with their error.
 	walk(bucket byte, from []byte, fn func(k, v []byte, err error) bool) error
 	update(b *batch) error
+	// liveBytes is the size of the pages in use.
+	liveBytes() uint64
+	// reclaim returns free pages to the host, if at least so many bytes were freed since it last did.
+	reclaim(least uint64) error
 	close() error
 }
 
@@ -122,6 +127,10 @@ type boltDB struct {
 	db      *bbolt.DB
 	file    *os.File // db's own; nil if read-only
 	sumFile *os.File // freeSumName; likewise
+	live    atomic.Uint64
+
+	writing   sync.Mutex // held by commit and reclaim
+	keptSlack uint64     // free bytes that reclaim could not return
 }
 
 const sumBytes = 4
@@ -396,5 +405,8 @@ func (m *cellDB) update(b *batch) error {
 	m.trees.Store(&next)
 	return nil
 }
+
+func (m *cellDB) liveBytes() uint64    { return 0 }
+func (m *cellDB) reclaim(uint64) error { return nil }
 
 func (m *cellDB) close() error { return nil }

@@ -134,7 +134,7 @@ func (s *Store) recover() error {
 		return fmt.Errorf("%s: %w", blockName, err)
 	}
 	c.batch.set(bktState, []byte("header"), h.Encode())
-	if err := s.meta.update(c.batch); err != nil {
+	if err := s.updateMetaWith(c.batch, func(error) bool { return false }); err != nil {
 		return fmt.Errorf("%s: %w", metaName, err)
 	}
 	s.finish(c, h)

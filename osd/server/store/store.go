@@ -128,6 +128,8 @@ type Store struct {
 	dirtyBufs int // buffers that are not yet on their way to the block file
 	dirtyKeys int // objects and pairs changed since the last checkpoint began
 
+	metaGrowth metaGrowth
+
 	w         *journal.Writer
 	header    journal.Header // as the last checkpoint stored it
 	flights   []*flight      // large writes that have not landed, or not all before them
@@ -195,23 +197,6 @@ func (s *Store) UUID() wire.UUID { return s.uuid }
 
 // Fresh reports that this Open made the store.
 func (s *Store) Fresh() bool { return s.fresh }
-
-// Space is the size of the block file, or what its host's file system lets it be, and what is
-// taken or promised of it.
-func (s *Store) Space() (total, used uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	total, used = (s.alloc.total-1)*BlockBytes, (s.alloc.total-1-s.avail()-s.ahead)*BlockBytes
-	unwritten := uint64(s.dirtyBufs*BlockBytes + s.aloft)
-	if room := excess(s.host.room(), unwritten); room < total-used {
-		if room == 0 {
-			used = max(used, BlockBytes) // a total of 0 would mean no limit
-		}
-		return used + room, used
-	}
-	// Freed blocks count as free: a transaction that needs them waits for a checkpoint (admit).
-	return total, used - min(used, (s.nfreed+s.freeing)*BlockBytes)
-}
 
 // avail is how many blocks can still be promised. Caller holds mu.
 func (s *Store) avail() uint64 {

@@ -55,6 +55,7 @@ func (s *Store) Submit(t *osd.Txn, done func(error)) {
 	if s.host.tight.Load() {
 		s.promised = excess(s.promised, excess(avail, s.avail())*BlockBytes)
 	}
+	s.metaGrowth.add(t)
 	s.count.Txns++
 	s.waiting = append(s.waiting, completion{pos: s.log(pl), done: done})
 	if s.w.InFlight() < 2 {
@@ -123,7 +124,7 @@ func (s *Store) admit(pl *plan) error {
 		}
 		if s.logBytes(pl) > s.wal.ring.Room(s.header.Expire.Pos, s.w.End(), s.o.Limits) ||
 			(s.dirtyBufs+len(s.frozen)) > 0 && (s.dirtyBufs+len(s.frozen)+pl.small)*BlockBytes > s.o.DirtyBytes ||
-			s.dirtyKeys > 4*s.o.DirtyObjects {
+			s.dirtyKeys > 4*s.dirtyKeyLimit() {
 			s.askCheckpoint()
 			s.room.Wait()
 			continue
@@ -150,7 +151,7 @@ func (s *Store) wantsCheckpoint() bool {
 		return false
 	}
 	room := s.wal.ring.Room(s.header.Expire.Pos, s.w.End(), s.o.Limits)
-	return s.dirtyBufs*BlockBytes > s.o.DirtyBytes/2 || s.dirtyKeys > s.o.DirtyObjects ||
+	return s.dirtyBufs*BlockBytes > s.o.DirtyBytes/2 || s.dirtyKeys > s.dirtyKeyLimit() ||
 		room < (s.wal.ring.Size-int64(s.o.Limits.Window()))/2 ||
-		s.nfreed > s.alloc.total/8 || s.alloc.cached > 2*maxCachedGroups
+		s.nfreed > s.alloc.total/8 || s.alloc.cached > 2*maxCachedGroups || s.spaceWantsCheckpoint()
 }

@@ -1,0 +1,90 @@
+package integration
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+)
+
+const xattrBytesPerFile = 4 * 64000
+
+// fillWithXattrs stores xattrs on empty files until it gets ENOSPC, and returns the number of files.
+func fillWithXattrs(t *testing.T, dir string, limit int) int {
+	t.Helper()
+	value := make([]byte, xattrBytesPerFile/4)
+	_, err := rand.Read(value)
+	must(t, err)
+	for n := range limit / xattrBytesPerFile {
+		path := fmt.Sprint(dir, "/", n)
+		err := os.WriteFile(path, nil, 0o644)
+		for k := 0; k < 4 && err == nil; k++ {
+			err = unix.Setxattr(path, fmt.Sprint("user.", k), value, 0)
+		}
+		if errors.Is(err, syscall.ENOSPC) {
+			return n
+		}
+		must(t, err)
+	}
+	t.Fatalf("%d MiB of xattrs did not fill the OSD", limit>>20)
+	return 0
+}
+
+// deleteFromFullDatabase fills a cluster, without any quota, and gets the space back for data.
+func deleteFromFullDatabase(t *testing.T, c *harness.Cluster, least, most int) {
+	mnt := c.Mount()
+	before := free(t, mnt)
+	files := fillWithXattrs(t, mkdir(t, mnt+"/d"), most)
+	t.Logf("ENOSPC after %d MiB of xattrs, with %d MiB free at first", files*xattrBytesPerFile>>20, before>>20)
+	if files*xattrBytesPerFile < least {
+		t.Fatalf("want at least %d MiB", least>>20)
+	}
+	within(t, 30, "df to show the xattrs", func() bool { return free(t, mnt) < before-uint64(least) })
+
+	// Deleting every other file makes the database rewrite all of its pages.
+	for n := 0; n < files; n += 2 {
+		must(t, os.Remove(fmt.Sprint(mnt, "/d/", n)))
+	}
+	must(t, os.RemoveAll(mnt+"/d"))
+	data := make([]byte, least)
+	within(t, 90, "data fits where the xattrs were", func() bool {
+		if free(t, mnt) < uint64(least)*5/4 {
+			return false
+		}
+		return durable(mnt, "data", data) == nil
+	})
+}
+
+func TestFullDatabaseCountsAgainstOSDSize(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1", "--osd-size", "64MiB"))
+	deleteFromFullDatabase(t, c, 24<<20, 64<<20)
+}
+
+func TestFullDatabaseOnASmallHost(t *testing.T) {
+	harness.NeedMount(t)
+	host := mountDisk(t, "tmpfs", "tmpfs", "size=220m")
+	c := harness.Up(t, harness.Args("--osds", "1", "--osd-lease", "500ms"))
+	c.Stop()
+	mustExec(t, "mv", c.Dir+"/osd.0", host)
+	must(t, os.Symlink(host+"/osd.0", c.Dir+"/osd.0"))
+	c.Start()
+	deleteFromFullDatabase(t, c, 64<<20, 220<<20)
+}
+
+func TestFullDatabaseOfARawDevice(t *testing.T) {
+	if os.Getenv("CAPSTAN_REAL") == "" {
+		t.Skip("long: CAPSTAN_REAL=1")
+	}
+	harness.NeedMount(t)
+	host := mountDisk(t, "tmpfs", "tmpfs", "size=220m")
+	device, _ := attachDisk(t, diskImage(t, 4096))
+	c := harness.Up(t, harness.Args("--osds", "1", "--osd-lease", "500ms"))
+	moveToRawDevice(t, c, harness.Binary(t), host, device)
+	deleteFromFullDatabase(t, c, 64<<20, 220<<20)
+}
