@@ -52,6 +52,7 @@ type session struct {
 	valid     int64 // boottime until which caps may be used
 	renewSeq  uint64
 	renewSent map[uint64]int64
+	clock     rankClock
 	lastRenew int64
 	openSent  int64
 	evicted   bool
@@ -393,6 +394,7 @@ func (s *session) onOpened(m *wire.SessionOpened) {
 	c.kernel = int64(m.KernelMs) * int64(time.Millisecond)
 	s.extend(s.openSent)
 	s.lastRenew = s.openSent
+	s.clock.observe(m.Wall, s.openSent, c.now())
 	c.barrier = max(c.barrier, m.Barrier)
 	if m.RootStat.Ino != 0 {
 		c.applyStat(s, &m.RootStat)
@@ -425,7 +427,7 @@ func (s *session) renewIfDue(now int64) {
 	s.lastRenew = now
 	s.renewSeq++
 	s.renewSent[s.renewSeq] = now
-	s.send(0, &wire.Renew{Seq: s.renewSeq})
+	s.send(0, &wire.Renew{Seq: s.renewSeq, ClockSkewMs: s.clock.skew.Milliseconds()})
 }
 
 func (s *session) onRenewAck(m *wire.RenewAck) {
@@ -449,6 +451,7 @@ func (s *session) onRenewAck(m *wire.RenewAck) {
 		}
 	}
 	s.extend(sent)
+	s.clock.observe(m.Wall, sent, c.now())
 	c.wakeAll()
 }
 

@@ -84,6 +84,7 @@ func TestPurgeCommand(t *testing.T) {
 	mnt := c.Mount()
 	shellIn(t, mnt, "", `mkdir -p s/d other; echo x > "$(printf 's/d/a\n\033b')"; : > other/f; ln -s s link`)
 	c.Must("sync", mnt)
+	tenant := createKey(c, "tenant", "--path", "/s")
 	for want, args := range map[string][]string{
 		"--unused 30d":      {mnt + "/s"},
 		"must be positive":  {mnt + "/s", "--unused=-1d"},
@@ -93,7 +94,10 @@ func TestPurgeCommand(t *testing.T) {
 		"not a directory":   {mnt + "/other/f", "--unused=1ms"},
 		"no such file":      {"--direct", "", "--unused=1ms"},
 		"not on a Capstan":  {t.TempDir(), "--unused=1ms"},
-		"outside the path":  {mnt + "/other", "--unused=1ms", "--conf", createKey(c, "tenant", "--path", "/s")},
+		"outside the path":  {mnt + "/other", "--unused=1ms", "--conf", tenant},
+		"of the key, /s":    {"--direct", "/d", "--unused=1ms", "--conf", tenant},
+		"/s/../d: it is":    {"--direct", "/s/../d", "--unused=1ms", "--conf", tenant},
+		"/: it is outside":  {"--direct", "/", "--unused=1ms", "--conf", tenant},
 		"key is read-only":  {mnt + "/s", "--unused=1ms", "--conf", createKey(c, "reader", "--ro")},
 		"permission denied": {mnt + "/s", "--unused=1ms", "--conf", createKey(c, "squashed", "--root-squash")},
 	} {
@@ -104,6 +108,8 @@ func TestPurgeCommand(t *testing.T) {
 	if out := c.Must("purge", mnt+"/s", "--unused=1ms"); !strings.Contains(out, `/s/d/a\n\x1bb`+"\nwould delete 1 of 1 files") {
 		t.Errorf("dry run: %q", out)
 	}
+	says(t, c, []string{"cut-off: last used before " + time.Now().Format("2006-"), "  /s/d/a", "would delete 1 of 1"},
+		"purge", "--direct", "/s/d", "--unused=1ms", "--conf", tenant)
 	sub := c.Mount("--subdir", "/s")
 	if out := c.Must("purge", sub, "--unused=30d", "--apply"); !strings.Contains(out, "deleted 0 of 1 files") {
 		t.Errorf("recent files: %q", out)

@@ -266,6 +266,7 @@ func TestReleasedMountIsTakenOver(t *testing.T) {
 	buffered := openWith(t, s.mnt+"/buffered", "not synced")
 
 	s.UseBinary(harness.Binary(t))
+	authRefused(t, s.Cluster, "does not report its time", "purge", "--direct", "/", "--unused=1h")
 	s.takeOver(t)
 	check()
 	must(t, buffered.Sync())

@@ -123,6 +123,8 @@ type SessionOpened struct {
 	// SessionOpen.Previous had not acknowledged, those in Applied took effect and no other ever will.
 	Inherited bool             `wire:"optional"`
 	Applied   []AppliedRequest `wire:"optional"`
+
+	Wall Time `wire:"optional,3"` // the rank's clock
 }
 
 // WireVersion is 2 since there is a TimeSeq.
@@ -142,6 +144,8 @@ type SessionClosed struct {
 type Renew struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Seq      uint64
+
+	ClockSkewMs int64 `wire:"optional,3"` // how far the client's clock is ahead of the rank's, at least
 }
 
 // RenewAck names the renewal that it answers. Stale: the session had gone stale, caps may
@@ -151,6 +155,8 @@ type RenewAck struct {
 	Seq      uint64
 	Stale    bool
 	Barrier  Epoch
+
+	Wall Time `wire:"optional,3"` // the rank's clock
 }
 
 // Evicted tells an instance that its session is gone and its instance fenced.

@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -21,9 +20,9 @@ func purgeCmd() *cobra.Command {
 	var direct bool
 	cmd := &cobra.Command{Use: "purge PATH", Short: "List or delete the files that nobody has used lately", Args: cobra.ExactArgs(1),
 		Long: `Lists the files and symbolic links below PATH whose access, modification and change times are all
-older than --unused. With --apply it deletes them. Directories stay, and so do files that are open on
-any host or are used meanwhile. Each line has the outcome, last use, owner, size and path. Progress
-goes to standard error.`,
+older than --unused, by the cluster's clock. With --apply it deletes them. Directories stay, and so do
+files that are open on any host or are used meanwhile. Each line has the outcome, last use, owner, size
+and path. The cut-off date and progress go to standard error.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			age, err := conf.ParseDuration(unused)
 			switch {
@@ -46,9 +45,9 @@ goes to standard error.`,
 			if err != nil {
 				return err
 			}
-			purge.Since, printer.Out, printer.Progress = time.Now().Add(-age), cmd.OutOrStdout(), cmd.PrintErrln
+			printer.Out, printer.Progress = cmd.OutOrStdout(), cmd.PrintErrln
 			surviveClosedPipe()
-			return printer.Run(cmd.Context(), env, &purge, tree)
+			return printer.Run(cmd.Context(), env, &purge, tree, age)
 		}}
 	f.add(cmd)
 	cmd.Flags().StringVar(&unused, "unused", "", "`duration` without use, such as 30d (required)")

@@ -59,6 +59,7 @@ var leastRole = func() map[route]wire.Role {
 // what `capstan status` needs. Any other command takes an admin key and is audited.
 var monQueries = map[string]wire.Role{
 	"status":       wire.RoleClient,
+	"time":         wire.RoleClient,
 	"mon dump":     wire.RoleClient,
 	"osd df":       wire.RoleClient,
 	"pg dump":      wire.RoleClient,
@@ -71,6 +72,6 @@ var monQueries = map[string]wire.Role{
 }
 
 // daemonQueries are the AdminCommands that change nothing and show no secret. All others are audited.
-var daemonQueries = []string{"balance", "caps", "client-levels", "health", "help", "locks", "long-waits", "maps", "metrics", "objects",
-	"ops", "path", "perf", "pgs", "quorum", "raft", "rank", "saved-maps", "sessions", "slow", "stats", "status", "store",
+var daemonQueries = []string{"balance", "caps", "client-clocks", "client-levels", "health", "help", "locks", "long-waits", "maps",
+	"metrics", "objects", "ops", "path", "perf", "pgs", "quorum", "raft", "rank", "saved-maps", "sessions", "slow", "stats", "status", "store",
 	"subtrees", "throttle", "top", "trace-read", "version", "why"}

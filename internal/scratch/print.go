@@ -25,8 +25,9 @@ const (
 // Summary is the last line of the output.
 type Summary struct {
 	Totals
-	Applied bool    `json:"applied"`
-	Seconds float64 `json:"seconds"`
+	CutOff  time.Time `json:"cut_off"`
+	Applied bool      `json:"applied"`
+	Seconds float64   `json:"seconds"`
 }
 
 func (s Summary) String() string {
@@ -49,18 +50,25 @@ type Printer struct {
 	out *bufio.Writer
 }
 
-// Run connects and purges. It prints the summary even if the purge is stopped.
-func (pr *Printer) Run(ctx context.Context, env *connect.Env, p *Purge, tree Tree) error {
+// Run connects and purges what has been unused for age, by the cluster's time. It prints the summary
+// even if the purge is stopped.
+func (pr *Printer) Run(ctx context.Context, env *connect.Env, p *Purge, tree Tree, age time.Duration) error {
 	dial, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	session, err := vfs.Connect(dial, env, "purge", "")
 	if err != nil {
 		return err
 	}
+	now, err := session.ClusterTime(dial)
+	if err != nil {
+		return errors.Join(err, session.Close(dial))
+	}
+	p.Since = now.Add(-age)
+	pr.Progress(fmt.Sprintf("cut-off: last used before %s, by the cluster's clock", p.Since.Local().Format(time.DateTime+" MST")))
 	pr.out = bufio.NewWriter(pr.Out)
 	p.OnFile, p.OnError = pr.file, func(err error) { pr.progress(printable.Escape(err.Error())) }
 	start, done := time.Now(), make(chan error)
-	summary := func() Summary { return Summary{p.Totals(), p.Apply, time.Since(start).Seconds()} }
+	summary := func() Summary { return Summary{p.Totals(), p.Since.UTC(), p.Apply, time.Since(start).Seconds()} }
 	go func() {
 		err := p.Run(ctx, session, tree)
 		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -37,7 +38,7 @@ func OnMount(path string) (tree Tree, err error) {
 	id := make([]byte, 64)
 	n, err := unix.Fgetxattr(fd, "ceph.cluster_fsid", id)
 	if err != nil {
-		return Tree{}, fmt.Errorf("%s is not on a Capstan mount of this release (%w); --direct needs no mount", path, err)
+		return Tree{}, fmt.Errorf("%s is not on a Capstan mount of version 0.2.0 or later (%w); --direct needs no mount", path, err)
 	}
 	return Tree{Path: path, cluster: string(id[:n]), ino: wire.Ino(st.Ino)}, nil
 }
@@ -84,12 +85,25 @@ func (t Tree) find(c *vfs.Call) (wire.Ino, error) {
 	return e.Ino, err
 }
 
+func components(path string) []string {
+	return slices.DeleteFunc(strings.Split(path, "/"), func(name string) bool { return name == "" || name == "." })
+}
+
 func (t Tree) findByPath(c *vfs.Call) (wire.Ino, error) {
 	if err := vfs.CheckPath(t.Path); err != nil {
 		return 0, err
 	}
+	// The session begins at the path of its key, and t.Path at the root of the file system.
+	names, root := components(t.Path), components(c.RootPath)
+	outside := fmt.Errorf("it is outside the path of the key, %s", c.RootPath)
+	if len(names) < len(root) || !slices.Equal(names[:len(root)], root) {
+		return 0, outside
+	}
 	dir := c.Root()
-	for name := range strings.SplitSeq(t.Path, "/") {
+	for _, name := range names[len(root):] {
+		if name == ".." && len(root) > 0 && dir.Ino == c.Root().Ino {
+			return 0, outside
+		}
 		err := c.May(dir.Ino, vfs.Search)
 		if err == nil {
 			dir, err = c.Existing(vfs.Place{Dir: dir, Name: name})

@@ -31,7 +31,8 @@ type Session struct {
 	Client   *client.Client
 	Creds    perm.Creds
 	Umask    uint32
-	ReadOnly bool // by its key
+	ReadOnly bool   // by its key
+	RootPath string // where its root lies in the file system
 
 	mons   *monc.Client
 	caller client.Caller
@@ -49,7 +50,7 @@ func Connect(ctx context.Context, e *connect.Env, name, subdir string) (*Session
 	if err != nil {
 		return nil, err
 	}
-	s := &Session{Umask: processUmask(), ReadOnly: key != nil && key.ReadOnly}
+	s := &Session{RootPath: "/" + strings.TrimLeft(subdir, "/"), Umask: processUmask(), ReadOnly: key != nil && key.ReadOnly}
 	if err := s.adoptCreds(key != nil && key.RootSquash); err != nil {
 		return nil, err
 	}

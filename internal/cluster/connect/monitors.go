@@ -115,3 +115,16 @@ func dialCause(err error) error {
 	}
 	return cmp.Or(errors.Unwrap(err), err)
 }
+
+// MonitorTime reads the clock of the leading monitor. It reports false if that is older than
+// version 0.3.0.
+func MonitorTime(ctx context.Context, m *monc.Client) (now time.Time, ok bool, err error) {
+	reply, err := MonCommand(ctx, m, "time")
+	if _, unknown := errors.AsType[*mon.Refused](err); unknown {
+		return now, false, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(reply, &now)
+	}
+	return now, err == nil, err
+}

@@ -78,7 +78,7 @@ func start(ctx context.Context, e *connect.Env, dir, role, name string, run func
 		d.admin.Register("status", func(json.RawMessage) (any, error) {
 			return statusReply{
 				Name: name, Role: role, Addr: d.Addr, PID: os.Getpid(), Cluster: data.Meta.Cluster,
-				SeededBugs: e.SeededBugs().Names(), Started: started, Metrics: e.Metrics.Addr(),
+				SeededBugs: e.SeededBugs().Names(), Started: started, Now: time.Now(), Metrics: e.Metrics.Addr(),
 			}, nil
 		})
 		d.admin.Register("metrics", func(json.RawMessage) (any, error) { return metrics.Text(name, d.source) })
@@ -147,6 +147,7 @@ type statusReply struct {
 	Cluster    string    `json:"cluster"`
 	Metrics    string    `json:"metrics"`
 	Name       string    `json:"name"`
+	Now        time.Time `json:"now"`
 	PID        int       `json:"pid"`
 	Role       string    `json:"role"`
 	Started    time.Time `json:"started"`

@@ -40,6 +40,7 @@ var codes = []codeInfo{
 	{"RANK_THROTTLED", sevWarn, "A rank holds requests back to stay within its memory: the OSDs do not keep up with its writes, or its cache is full.", "`capstan why` shows what the requests wait for; check the OSDs, or raise mds_cache_memory"},
 	{"SLOW_OPS", sevWarn, "Operations exceeded `slow_op` in the last minute (a process's first 5 s excepted).", "`capstan daemon NAME slow` shows the slow stage"},
 	{"WAITING", sevWarn, "A request has waited at a rank for over 5 s.", "`capstan why` shows the cause"},
+	{"CLOCK_SKEW", sevWarn, "The clock of a daemon or mount differs from the monitors' by over 2 s. Files get wrong times, which misleads `make`, backups and `purge`.", "synchronize the host's clock, for example with chrony"},
 	{"CLIENT_SILENT", sevWarn, "A client's session is stale or being evicted.", "find it with `capstan sessions`, then resume or stop it"},
 }
 

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -34,11 +35,11 @@ func daemonHealth(ctx context.Context, c *adminc.Client, cluster string) []Warni
 	}
 	slow := func(name, path string) (answers bool) {
 		var r watch.Report
-		var st struct{ Started time.Time }
+		var st struct{ Started, Now time.Time }
 		if ask(path, "slow", &r) != nil || ask(path, "status", &st) != nil {
 			return false
 		}
-		if n, o := recentSlowOps(r.Ops, st.Started, time.Now()); n > 0 {
+		if n, o := recentSlowOps(r.Ops, st.Started, cmp.Or(st.Now, time.Now())); n > 0 {
 			add(warn("SLOW_OPS", name, fmt.Sprintf("`capstan daemon %s slow` names the stages", name), "slow operations in the last minute: %d; the newest took %.1f s: %s, %s: %s", n, o.Ms/1000, o.What, o.Stage, o.Owner))
 		}
 		return true
@@ -46,6 +47,11 @@ func daemonHealth(ctx context.Context, c *adminc.Client, cluster string) []Warni
 	var daemons []string
 	if !c.ClientKey {
 		daemons = c.Names("")
+		wg.Go(func() {
+			for _, w := range skewWarnings(readClocks(ctx, c)) {
+				add(w)
+			}
+		})
 	}
 	for _, name := range daemons {
 		wg.Go(func() {

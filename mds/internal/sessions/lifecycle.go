@@ -59,6 +59,7 @@ func (t *Table) create(m OpenRequest) {
 
 func (t *Table) sendOpened(s *Session, tid uint64) {
 	m, stamp := t.Host.Greeting(s)
+	m.Wall = t.Env.Wall
 	m.ValidityMs, m.KernelMs = uint32(t.Times.Validity/1e6), uint32(t.Times.Kernel()/1e6)
 	if m.Barrier = t.Store.Barrier(); s.Reclaim != nil {
 		m.Inherited, m.Applied = true, s.Reclaim.applied
@@ -94,8 +95,8 @@ func (t *Table) Reconnected(s *Session) { s.state = Open }
 // Renew extends a session. The reply names the renewal, because the client counts its validity from
 // when it sent that one.
 func (t *Table) Renew(s *Session, m *wire.Renew) {
-	s.LastRenew = t.Env.Now
-	t.Send(s, 0, 0, &wire.RenewAck{Seq: m.Seq, Barrier: t.Store.Barrier(), Stale: s.state == Stale})
+	s.LastRenew, s.ClockSkewMs = t.Env.Now, m.ClockSkewMs
+	t.Send(s, 0, 0, &wire.RenewAck{Seq: m.Seq, Barrier: t.Store.Barrier(), Stale: s.state == Stale, Wall: t.Env.Wall})
 	if s.state == Stale {
 		t.setStale(s, false)
 		t.Caps.Resend(s)

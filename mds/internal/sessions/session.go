@@ -59,9 +59,10 @@ type Session struct {
 	Updates, Loads fairshare.Account // its recent additions to the journal, and to the cache
 
 	LastRenew, LastRequest int64
-	Released               int  // counts the caps that it has released
-	Declared               bool // its reconnect is complete
-	Backlogged             bool // its messages wait behind an asynchronous request
+	ClockSkewMs            int64 // as its last renewal said
+	Released               int   // counts the caps that it has released
+	Declared               bool  // its reconnect is complete
+	Backlogged             bool  // its messages wait behind an asynchronous request
 
 	state       State
 	evictReason string
