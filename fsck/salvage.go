@@ -145,6 +145,10 @@ func (m *Model) correctSubtrees(rank wire.Rank) (rows []mds.MoveRecord) {
 		}
 		want[row.Ino] = row
 	}
+	for _, homes := range m.homes { // go by the home that the repair will keep
+		i := slices.Index(homes, slices.MaxFunc(homes, m.better))
+		homes[0], homes[i] = homes[i], homes[0]
+	}
 	for ino, homes := range m.homes {
 		if h, names := homes[0], m.remotes[ino]; h.isDir() && h.dir.isLinks(m) && len(names) > 0 && m.rankOf(names[0].dir.ino) != wire.NoRank {
 			n := names[0]
