@@ -145,8 +145,8 @@ func mdsCmd() *cobra.Command {
 				return err
 			}
 			lean.Run(cmd.Context(), 0)
-			lean.Memory(int64(c.MDSMemory))
 			return serve(cmd.Context(), c, func(e *connect.Env, at string) (*daemon.Daemon, error) {
+				lean.Memory(int64(daemon.MDSMemory(e)))
 				return daemon.StartMDS(cmd.Context(), e, name, orSetting(data, c.MDSData), cmp.Or(at, listen, c.MDSListen, netaddr.ForMDS()))
 			})
 		}}

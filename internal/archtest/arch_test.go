@@ -118,7 +118,7 @@ var allowed = map[string][]string{
 		"internal/adminc", "internal/auth", "internal/conf", "mds", "mon", "monc", "wire",
 	},
 	"internal/cluster/daemon": {
-		"internal/volume", "internal/cluster/exits",
+		"internal/lean", "internal/volume", "internal/cluster/exits",
 		"internal/cluster/connect", "internal/cluster/datadir", "internal/cluster/health",
 		"internal/cluster/monbackup", "internal/cluster/report", "clustermap", "internal/admin",
 		"internal/atomicfile", "internal/auth", "internal/conf", "internal/mapfile",

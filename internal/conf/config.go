@@ -27,7 +27,7 @@ type Config struct {
 	OSDSize      uint64
 	OSDDevice    string
 	RecoveryRate uint64
-	MDSMemory    uint64 // mds_cache_memory
+	MDSMemory    uint64 // mds_cache_memory; 0: auto
 	MDSMaxCaps   int    // mds_max_caps_per_client
 	MDSDirSplit  int    // mds_dir_split
 	OSDHost      string

@@ -178,6 +178,9 @@ func (k *Knob) text(c *Config) string {
 	case *int:
 		return fmt.Sprint(*f)
 	case *uint64:
+		if *f == 0 && k.Def == auto {
+			return fmt.Sprintf("%q", auto)
+		}
 		for _, u := range byteUnits {
 			if *f >= u.n && *f%u.n == 0 {
 				return fmt.Sprintf("\"%d%s\"", *f/u.n, u.name)

@@ -16,6 +16,9 @@ type Knob struct {
 	Secret bool // never displayed
 }
 
+// auto is the default of a size that its user derives from the host. The field is 0 then.
+const auto = "auto"
+
 // Knobs is the table.
 var Knobs = []Knob{
 	{Name: "cluster", Group: "Cluster", Doc: "UUID of the cluster. Peers with another UUID are refused.",
@@ -96,8 +99,8 @@ var Knobs = []Knob{
 		field: func(c *Config) any { return &c.PGNumMeta }},
 	{Name: "pg_num_data", Group: "Storage", Unit: "PGs", Def: "16", Min: "1", Max: "65536", Doc: "Initial PG count of the data pool.",
 		field: func(c *Config) any { return &c.PGNumData }},
-	{Name: "mds_cache_memory", Group: "Storage", Unit: "bytes", Def: "1GiB", Min: "96MiB", Max: "4TiB",
-		Doc:   "Memory budget of an MDS process. The cache gets three quarters of what exceeds 48 MiB, at about 1 KiB per file.",
+	{Name: "mds_cache_memory", Group: "Storage", Unit: "bytes", Def: auto, Min: "96MiB", Max: "4TiB",
+		Doc:   "Memory budget of an MDS process. `auto` is a quarter of the host's memory or of the cgroup's limit, at most 64 GiB. The cache gets three quarters of what exceeds 48 MiB, at about 1 KiB per file.",
 		field: func(c *Config) any { return &c.MDSMemory }},
 	{Name: "mds_standby_replay", Group: "Storage", Def: "true", Doc: "As a standby, follow a rank's journal to keep the cache warm. The standby then uses up to mds_cache_memory.",
 		field: func(c *Config) any { return &c.StandbyReplay }},

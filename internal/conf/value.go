@@ -55,6 +55,9 @@ func (k *Knob) want() string {
 	if k.Min != "" {
 		s += " between " + k.Min + " and " + k.Max
 	}
+	if k.Def == auto {
+		s += `, or "auto"`
+	}
 	return s
 }
 
@@ -97,10 +100,11 @@ func (k *Knob) set(c *Config, v any) error {
 		*f = u
 	default:
 		n, ok := k.number(v)
-		if !ok {
+		automatic := k.Def == auto && choice(text) == auto
+		if !ok && !automatic {
 			return bad
 		}
-		if k.Min != "" {
+		if k.Min != "" && !automatic {
 			lo, _ := k.number(k.Min)
 			hi, _ := k.number(k.Max)
 			if n < lo || n > hi {

@@ -23,6 +23,7 @@ servers:
   minReadySeconds: 20
   priorityClassName: system-cluster-critical
   tolerations: []
+  # The metadata cache may grow to a quarter of the memory limit or, without one, of the node's memory.
   resources:
     requests: {cpu: 250m, memory: 1Gi}
 

@@ -20,7 +20,7 @@ func StartMDS(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 			BalanceGain: float64(e.Conf.BalanceGain) / 100, BalanceLoad: float64(e.Conf.BalanceLoad) / 100,
 			StandbyReplay: e.Conf.StandbyReplay, RecoveryBudget: e.Conf.RecoveryBudget,
 			Beacon:     e.Conf.BeaconInterval,
-			CacheBytes: mdsserver.CacheShare(e.Conf.MDSMemory), MaxCaps: e.Conf.MDSMaxCaps, DirSplit: e.Conf.MDSDirSplit,
+			CacheBytes: mdsserver.CacheShare(MDSMemory(e)), MaxCaps: e.Conf.MDSMaxCaps, DirSplit: e.Conf.MDSDirSplit,
 			InlineMax:  uint32(e.Conf.InlineMax),
 			ObjectSize: uint32(e.Conf.ObjectSize), Log: e.Log.With().Str("daemon", "mds."+name).Logger(),
 			Wrong: e.SeededBugs(), Slow: e.Conf.SlowOp,
