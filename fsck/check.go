@@ -243,7 +243,8 @@ func (m *Model) checkNames() {
 			if n.bad != "" || d.of != nil {
 				continue
 			}
-			if first := seen[n.rec.Hash]; first != nil {
+			// Two names with the same hash are no damage: a rank separates them when it reads both.
+			if first := seen[n.rec.Hash]; first != nil && wire.NameCookie(n.name) != wire.NameCookie(first.name) {
 				m.find(CookieTwice, n.String(), m.pathOfName(n), func() { m.rewrite(n, func() { n.rec.Hash = n.dir.freeCookie(n.name) }) }, "cookie %#x is also that of %q", n.rec.Hash, first.name)
 				continue
 			}

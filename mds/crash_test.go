@@ -620,11 +620,11 @@ func TestDirectoryLargerThanTheCache(t *testing.T) {
 	}
 	c.must(&wire.Request{Op: wire.OpUnlink, Ino: root, Name: "f5"})
 	c.must(&wire.Request{Op: wire.OpRename, Ino: root, Name: "f6", NewDir: root, NewName: "f7"})
-	if got := len(c.list(root)); got != 600 {
-		t.Fatalf("%d names", got)
-	}
 	if w.r.Counts().Fetches != fetches {
 		t.Fatal("the directory was read again")
+	}
+	if got := len(c.list(root)); got != 600 {
+		t.Fatalf("%d names", got)
 	}
 	w.crash()
 	w.restart()

@@ -18,7 +18,7 @@ import (
 func (r *Rank) initRequests() {
 	r.requests = request.NewPipeline(request.Deps{Locator: r.locator, Log: &r.log, Updates: r.updates,
 		Engine: r.engine, Sessions: r.sessions, Load: r.heat, Trace: &r.trace, Caps: r.caps,
-		Recall: r.recall, SettleLocks: r.replicas.Settle})
+		Recall: r.recall, SettleLocks: r.replicas.Settle, PurgeBacklog: func() int { return r.strays.Backlog() }})
 	r.guard = &guard.Guard{Pipeline: r.requests, Peers: r.peers, Ancestors: &r.replicas.Ancestors}
 	r.sessions.Requests, r.requests.Guard = r.requests, r.guard
 	r.names = &namespace.Tree{Locator: r.locator, Log: &r.log, Updates: r.updates, Inos: &r.inos,

@@ -28,7 +28,7 @@ func (r *Rank) fromClient(ev *Event) {
 	s := r.sessions.Get(id)
 	if s != nil && s.Backlogged && keepsOrder(ev.Msg) {
 		held := *ev
-		r.delegate.Hold(s, func() { r.fromClient(&held) })
+		r.delegate.Hold(s, ev.Msg, func() { r.fromClient(&held) })
 		return
 	}
 	r.guard.Identify(s, ev.Identity)

@@ -53,6 +53,8 @@ type world struct {
 	cleanRecords int      // that standbys have handed over
 	indexOps     int
 
+	omapReads, omapPairs int // reads of omaps, and the records that they returned
+
 	work, mostWork int // of all steps, and of the longest
 }
 
@@ -273,6 +275,10 @@ func (w *world) endOp(i int) {
 	op := w.ops[i]
 	w.ops = append(w.ops[:i:i], w.ops[i+1:]...)
 	e, res := w.apply(op.Obj, op.Ops)
+	if kind := op.Ops[0].Kind; kind == wire.ObjOmapGet || kind == wire.ObjOmapRange {
+		w.omapReads++
+		w.omapPairs += len(res[0].Pairs)
+	}
 	w.step(Event{Kind: ObjectDone, Token: op.Token, Errno: e, Res: res})
 }
 

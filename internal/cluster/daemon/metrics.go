@@ -153,6 +153,7 @@ func mdsMetrics(run *mdsserver.Daemon) metrics.Source {
 		k.Put("mds_dentries", float64(m.Gauges.Dentries))
 		k.Count("mds_trimmed_total", m.Counts.Trimmed)
 		k.Count("mds_fetches_total", m.Counts.Fetches)
+		k.Count("mds_name_reads_total", m.Counts.NameReads)
 		k.Count("mds_flushes_total", m.Counts.Flushes)
 		k.Count("mds_purged_total", m.Counts.Purged)
 		k.Count("mds_journal_writes_total", m.Shell.JournalWrites)

@@ -77,6 +77,7 @@ func (c *Cache) loadedInode(dn *Dentry, e uint32, val []byte) bool {
 		c.host.Added(in) // it may have been a stub
 		dn.in, in.primary, dn.indexed = in, dn, true
 		dn.dir.resident++
+		c.loose.remove(dn)
 		c.Touch(in)
 		c.host.Loaded(in)
 	}
@@ -87,9 +88,9 @@ func (c *Cache) loadedInode(dn *Dentry, e uint32, val []byte) bool {
 	return true
 }
 
-// OpenIn reads d, and inode ino if name links to it.
+// OpenIn reads a name of d, and inode ino if the name links to it.
 func (c *Cache) OpenIn(d *Dir, ino wire.Ino, name string, then func()) {
-	c.WhenComplete(d, func() {
+	c.WhenKnown(d, name, func() {
 		dn := d.names[name]
 		switch {
 		case dn == nil || dn.ino != ino || dn.in != nil:

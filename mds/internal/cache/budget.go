@@ -4,6 +4,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/internal/chain"
 	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -14,9 +15,10 @@ type budget struct {
 	limit, used int64
 	caps        int
 	lru         chain.List[Inode, *Inode] // least recently used first
-	grown       int                       // inodes added since the last Trim
-	starved     bool                      // the last Trim could free nothing
-	pause       int                       // steps until Trim looks again
+	loose       looseNames
+	grown       int  // inodes added since the last Trim
+	starved     bool // the last Trim could free nothing
+	pause       int  // steps until Trim looks again
 }
 
 // Sizes on the heap. Map slots count as two thirds full.
@@ -148,23 +150,44 @@ func (c *Cache) unlist(in *Inode) {
 // write of its own before it can leave the cache.
 const trimFlushes = 32
 
-// Trim drops unused inodes while the cache is nearly full: few enough to keep a step short, but
-// more than were added. Unless urgent, it pauses after finding none.
+// Trim drops unused inodes and loose names while the cache is nearly full: few enough to keep a step
+// short, but more than were added. Unless urgent, it pauses after finding none.
 func (c *Cache) Trim(urgent bool) {
-	look := 64 + 2*c.grown
-	c.grown = 0
-	bound := c.limit - c.limit/32
-	if c.used <= bound {
+	switch bound := c.limit - c.limit/32; {
+	case c.used <= bound:
 		c.starved = false
-		return
-	}
-	if c.pause > 0 && !urgent {
+	case c.pause > 0 && !urgent:
 		c.pause--
-		return
+	default:
+		c.trimTo(bound)
 	}
-	in := c.lru.First()
-	before := c.env.Counts.Trimmed
-	for n := 0; in != nil && c.used > bound && n < look; n++ {
+	c.grown, c.loose.grown = 0, 0
+}
+
+func (c *Cache) trimTo(bound int64) {
+	names := c.trimNames(c.limit/looseShare, bound)
+	stuck := c.used > bound && !c.trimInodes(bound)
+	if stuck {
+		names = c.trimNames(0, c.limit) || names
+	}
+	if c.starved = stuck && !names; c.starved {
+		c.pause = 16
+	}
+	if stuck || c.used > c.limit {
+		// Nothing may be written during replay, and later writes would queue behind a flush.
+		turn := c.env.Turn()
+		for i := 0; c.log.Writable() && i < min(len(c.dirty), trimFlushes) && turn.Next(); i++ {
+			c.Flush(c.dirty[i])
+		}
+	}
+}
+
+// trimInodes reports whether it has evicted any.
+func (c *Cache) trimInodes(bound int64) bool {
+	look := 64 + 2*c.grown
+	before, end := c.env.Counts.Trimmed, c.env.StepWork()+look+env.TurnWork // a directory costs by its names
+	for in := c.lru.First(); in != nil && c.used > bound && look > 0 && c.env.StepWork() < end; look-- {
+		c.env.Work(1)
 		next := in.Next()
 		switch {
 		case c.mayTrim(in):
@@ -180,21 +203,13 @@ func (c *Cache) Trim(urgent bool) {
 		}
 		in = next
 	}
-	if c.starved = c.env.Counts.Trimmed == before; c.starved {
-		c.pause = 16
-	}
-	if c.starved || c.used > c.limit {
-		// Nothing may be written during replay, and later writes would queue behind a flush.
-		for i := 0; c.log.Writable() && i < len(c.dirty) && i < trimFlushes; i++ {
-			c.Flush(c.dirty[i])
-		}
-	}
+	return c.env.Counts.Trimmed > before
 }
 
 // mayTrim reports whether in is clean, unused and without cached children.
 func (c *Cache) mayTrim(in *Inode) bool {
 	if in.dropped || in.pins != 0 || in.RstatDirty || in.stub || in.primary == nil || in.primary.dir.in == c.base || in.Held() || in.Busy() ||
-		in.Purging || in.Rec.Nlink == 0 || c.host.Retains(in) || in.Stamp.Pos() > c.log.Durable() || in.primary.dirty || in.primary.pins != 0 || in.primary.dir.flushing {
+		in.Purging || in.Rec.Nlink == 0 || c.host.Retains(in) || in.Stamp.Pos() > c.log.Durable() || in.primary.dirty || in.primary.pins != 0 {
 		return false
 	}
 	for i := range in.Lock {
@@ -209,8 +224,9 @@ func (c *Cache) mayTrim(in *Inode) bool {
 	if d.resident != 0 || d.held != 0 || d.dirty || d.fetching || d.fetchingHeader || d.flushing || len(d.waiters) != 0 || in.ContentsStamp.Pos() > c.log.Durable() {
 		return false
 	}
+	c.env.Work(len(d.names))
 	for _, dn := range d.names {
-		if dn.idle || c.inUse(dn) {
+		if dn.idle && dn.IsNull() || c.inUse(dn) {
 			return false
 		}
 	}
@@ -226,19 +242,19 @@ func (c *Cache) Evict(in *Inode) bool {
 	return true
 }
 
-// trimInode leaves the primary dentry bare, so that the directory stays complete. None is complete
-// during a replay.
+// trimInode leaves the primary dentry bare if that keeps its dirfrag complete, or if it is in use. A
+// replay needs the inode of every primary dentry, and has no complete dirfrag.
 func (c *Cache) trimInode(in *Inode) {
 	dn, parent := in.primary, in.primary.dir
-	if c.env.Counts.Trimmed++; !parent.complete && !c.log.Writable() {
-		c.Unbind(dn)
-		c.dropDentry(dn)
-		c.Forget(in)
-		return
-	}
+	c.env.Counts.Trimmed++
 	dn.in = nil
 	c.Forget(in)
+	if !parent.complete && (!c.log.Writable() || c.mayDrop(dn)) {
+		c.evictName(dn)
+	} else {
+		c.noteIdle(dn)
+	}
 	if parent.resident--; parent.resident == 0 {
-		c.trimNext(parent.in) // only bare dentries are left, which go with it
+		c.trimNext(parent.in) // only loose names are left, which go with it
 	}
 }

@@ -62,7 +62,7 @@ type Cache struct {
 	dirs       map[wire.Ino]*Inode // those that are directories
 	base       *Inode
 	dentries   int
-	idle       []*Dentry // null dentries that may be unused
+	idle       []*Dentry // loose names that DropIdle must look at
 	dirty      []*Dir    // by since
 	indexWaits waits.List
 	partial    map[*Dentry]*record.History // replayed records that lack a large list
@@ -159,6 +159,7 @@ func (c *Cache) ForgetDir(in *Inode) {
 	if d == nil {
 		return
 	}
+	c.env.Work(len(d.names))
 	for _, dn := range d.Sorted() {
 		if dn.kind != record.Null {
 			c.Unbind(dn)
@@ -183,7 +184,7 @@ func (c *Cache) BeginPurge(in *Inode) {
 // while I/O on that object is in flight.
 func (c *Cache) DropContents(in *Inode) (obj wire.ObjectID, ready bool) {
 	d := in.dir
-	if d != nil && (d.flushing || d.fetching) {
+	if d != nil && (d.flushing || d.fetching || len(d.kept) > 0) {
 		return obj, false
 	}
 	if in.IsDir() && (d == nil || !d.unborn) {

@@ -74,9 +74,7 @@ func (c *Cache) RemoveLease(l *Lease) {
 	i, _ := l.dn.findLease(l.Holder)
 	l.dropped, l.dn.leases = true, slices.Delete(l.dn.leases, i, i+1)
 	c.used -= leaseCost
-	if l.dn.IsNull() {
-		c.noteIdle(l.dn)
-	}
+	c.noteIdle(l.dn)
 }
 
 // HolderIsNext reports whether the next change of the dentry is the holder's own. Its reply

@@ -3,6 +3,7 @@ package cache
 import (
 	"fmt"
 
+	"github.com/capstan-fs/capstan/internal/chain"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/stamp"
@@ -16,6 +17,8 @@ type Dentry struct {
 	Lock  [1]locker.Lock
 	Stamp stamp.Object
 
+	chain.Links[Dentry] // among the loose names
+
 	dir     *Dir
 	name    string
 	cookie  uint64
@@ -27,7 +30,7 @@ type Dentry struct {
 
 	kind                    record.Kind
 	dirty, dropped, indexed bool
-	idle                    bool   // in Cache.idle
+	idle, listed            bool   // in Cache.idle, and among the loose names
 	slot                    uint16 // index in File.remotes; wire.MaxLink fits
 	typ                     uint32
 	pins                    int32
@@ -51,6 +54,9 @@ func (dn *Dentry) String() string    { return fmt.Sprintf("dn %v/%s", dn.Parent(
 
 // Inode returns the inode if it is cached and, for a remote dentry, resolved.
 func (dn *Dentry) Inode() *Inode { return dn.in }
+
+func (dn *Dentry) embedsInode() bool { return dn.kind == record.Primary && dn.in != nil }
+func (dn *Dentry) isBare() bool      { return dn.kind == record.Primary && dn.in == nil }
 
 // Contents returns the dirfrag that the dentry links to, or nil if that is not cached.
 func (dn *Dentry) Contents() *Dir {

@@ -35,8 +35,9 @@ type Dir struct {
 	fetchingHeader bool
 	waiters        waits.List // for the header or the entries
 	fetching       bool
-	fetchHdr       record.Header
-	wantFetch      bool // a fetch follows the flush in progress
+	wantFetch      bool   // a fetch follows the flush in progress
+	misses         uint32 // reads of single names
+	kept           map[string]*keptName
 
 	changed          []*Dentry
 	dirty            bool
@@ -56,6 +57,13 @@ func (d *Dir) HasHeader() bool { return d.hasHeader }
 
 // Complete reports whether all entries are cached, so that any other name is absent.
 func (d *Dir) Complete() bool { return d.complete }
+
+// Fragmented reports whether the header says that d has fragments. Their dentries are all the entries
+// that it has itself, except during a split or merge. Once it is complete, it stays so.
+func (d *Dir) Fragmented() bool { return d.Header.Frags > 0 || d.Header.From != 0 }
+
+// FragsKnown reports whether Frags lists all fragments, if there are any.
+func (d *Dir) FragsKnown() bool { return d.complete || d.hasHeader && !d.Fragmented() }
 
 // Lookup returns a cached dentry, which may be null, or nil.
 func (d *Dir) Lookup(name string) *Dentry { return d.names[name] }

@@ -11,4 +11,7 @@
 // A primary dentry embeds its inode's record. It is bare while that inode is not cached. A stub is a
 // directory whose contents were replayed but whose inode was not read yet. A foreign dentry links
 // to an inode of another rank.
+//
+// A dirfrag is complete if all its entries are cached, which listings, splits and exports need. All
+// else reads single names (names.go), and any unused dentry can be evicted (loose.go).
 package cache

@@ -2,8 +2,6 @@ package cache
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/record"
@@ -20,11 +18,28 @@ func (c *Cache) dirObject(ino wire.Ino) wire.ObjectID {
 
 // Reading reports whether a read of d is in progress or awaited.
 func (d *Dir) Reading() bool {
-	return d.fetching || d.fetchingHeader || d.wantFetch || len(d.waiters) > 0
+	return d.fetching || d.fetchingHeader || d.wantFetch || len(d.waiters)+len(d.kept) > 0
 }
+
+// Fetching reports whether a read of all entries is in progress or awaited.
+func (d *Dir) Fetching() bool { return d.fetching || d.wantFetch }
 
 // OnRead runs fn when the next Fetch or FetchHeader of d ends.
 func (d *Dir) OnRead(fn func()) { d.waiters.Wait(fn) }
+
+// WhenFragsKnown runs fn once d.FragsKnown, which may be at once.
+func (c *Cache) WhenFragsKnown(d *Dir, fn func()) {
+	if d.FragsKnown() {
+		fn()
+		return
+	}
+	d.waiters.Wait(func() { c.WhenFragsKnown(d, fn) })
+	if d.hasHeader {
+		c.Fetch(d)
+	} else {
+		c.FetchHeader(d)
+	}
+}
 
 // WhenComplete runs fn once d is complete, which may be at once.
 func (c *Cache) WhenComplete(d *Dir, fn func()) {
@@ -58,40 +73,54 @@ func (c *Cache) fetchFrom(d *Dir, from string) {
 	}
 	c.store.Do(0, c.dirObject(d.in.Ino()), ops, func(e uint32, res []wire.ObjResult) {
 		if e == objio.NotFound {
-			c.fetched(d, record.Header{}) // never flushed: the journal had everything
+			c.loadHeader(d, record.Header{}) // never flushed: the journal had everything
+			c.fetched(d)
 			return
 		}
 		if e != 0 || len(res) != len(ops) {
 			c.env.Fail(fmt.Errorf("mds: read directory %v: errno %d", d.in.Ino(), e))
 			return
 		}
-		if from == "" {
-			var err error
-			if d.fetchHdr, err = record.HeaderOf(res[1].Pairs); err != nil {
-				c.env.Fail(fmt.Errorf("mds: directory %v: %w", d.in.Ino(), err))
-				return
-			}
+		if from == "" && !c.readHeader(d, res) {
+			return
 		}
 		pairs := res[0].Pairs
-		if !c.loadEntries(d, pairs) {
+		if !c.loadEntries(d, pairs, false) {
 			return
 		}
 		if res[0].More && len(pairs) > 0 {
 			c.fetchFrom(d, pairs[len(pairs)-1].Key)
 			return
 		}
-		c.fetched(d, d.fetchHdr)
+		c.fetched(d)
 	})
 }
 
-// loadEntries caches what was read of d. It returns false if the rank must stop.
-func (c *Cache) loadEntries(d *Dir, pairs []wire.KV) bool {
-	for _, kv := range pairs {
-		name, ok := strings.CutSuffix(kv.Key, record.KeySuffix)
-		if !ok {
-			continue // reserved for snapshots
+// readHeader takes the header from the last result of a read, which has none if the object is
+// absent. It returns false if the rank must stop.
+func (c *Cache) readHeader(d *Dir, res []wire.ObjResult) bool {
+	var h record.Header
+	if len(res) > 0 {
+		var err error
+		if h, err = record.HeaderOf(res[len(res)-1].Pairs); err != nil {
+			c.env.Fail(fmt.Errorf("mds: directory %v: %w", d.in.Ino(), err))
+			return false
 		}
-		if err := c.LoadDentry(d, name, kv.Val); err != nil {
+	}
+	c.loadHeader(d, h)
+	return true
+}
+
+// loadEntries caches what was read of d. It returns false if the rank must stop. Unless they are
+// wanted, inodes that do not fit are left out, so that a large directory does not evict all else.
+func (c *Cache) loadEntries(d *Dir, pairs []wire.KV, wanted bool) bool {
+	c.env.Work(len(pairs))
+	for _, kv := range pairs {
+		name, ok := record.NameOfKey(kv.Key)
+		if !ok {
+			continue
+		}
+		if err := c.loadDentry(d, name, kv.Val, !wanted && c.used > c.limit && !d.in.IsSystem()); err != nil {
 			c.env.Fail(fmt.Errorf("mds: directory %v, name %q: %w", d.in.Ino(), name, err))
 			return false
 		}
@@ -99,20 +128,18 @@ func (c *Cache) loadEntries(d *Dir, pairs []wire.KV) bool {
 	return true
 }
 
-func (c *Cache) endFetch(d *Dir, h record.Header) {
-	c.loadHeader(d, h)
-	d.fetching = false
+func (c *Cache) fetched(d *Dir) {
+	d.fetching, d.complete = false, true
 	d.in.pins--
+	c.env.Work(len(d.names))
+	for dn := range d.Ascend {
+		c.noteIdle(dn) // the eviction of one that was cached earlier would undo the fetch
+	}
 	for _, dn := range d.names {
 		if dn.IsNull() {
 			c.noteIdle(dn) // none could be dropped during the fetch
 		}
 	}
-}
-
-func (c *Cache) fetched(d *Dir, h record.Header) {
-	c.endFetch(d, h)
-	d.complete = true
 	if n := uint64(d.order.Len()); n != d.Header.Entries && d.Header.Frags == 0 {
 		c.env.Errorf("directory %v has %d entries, its header says %d", d.in.Ino(), n, d.Header.Entries)
 		d.Header.Entries = n
@@ -126,47 +153,6 @@ func (c *Cache) fetched(d *Dir, h record.Header) {
 	c.host.Released(d.in)
 }
 
-// FetchNames tries to cache the header of d and the entries of some names, and then runs fn. The
-// cost does not depend on the size of d, which stays incomplete. Names may be left unread.
-func (c *Cache) FetchNames(d *Dir, names []string, fn func()) {
-	if d.fetching {
-		d.waiters.Wait(func() { c.FetchNames(d, names, fn) })
-		return
-	}
-	var keys []string
-	for _, name := range names {
-		if d.names[name] == nil {
-			keys = append(keys, name+record.KeySuffix)
-		}
-	}
-	if len(keys) == 0 || d.complete || d.flushing {
-		fn()
-		return
-	}
-	d.fetching = true
-	d.in.pins++
-	slices.Sort(keys) // as the OSD stores them
-	ops := []wire.ObjOp{{Kind: wire.ObjOmapGet, Keys: keys}, {Kind: wire.ObjGetXattrs}}
-	c.store.Do(0, c.dirObject(d.in.Ino()), ops, func(e uint32, res []wire.ObjResult) {
-		var h record.Header
-		var pairs []wire.KV
-		err := fmt.Errorf("errno %d", e)
-		if e == 0 && len(res) == len(ops) {
-			h, err = record.HeaderOf(res[1].Pairs)
-			pairs = res[0].Pairs
-		}
-		if err != nil && e != objio.NotFound {
-			c.env.Fail(fmt.Errorf("mds: read directory %v: %w", d.in.Ino(), err))
-		} else if c.loadEntries(d, pairs) {
-			c.endFetch(d, h)
-			fn()
-			d.waiters.Wake()
-			c.Touch(d.in)
-			c.host.Released(d.in)
-		}
-	})
-}
-
 // FetchHeader starts to read only the header of d.
 func (c *Cache) FetchHeader(d *Dir) {
 	if d.hasHeader || d.fetching || d.fetchingHeader || d.wantFetch {
@@ -178,15 +164,16 @@ func (c *Cache) FetchHeader(d *Dir) {
 	c.store.Do(0, c.dirObject(d.in.Ino()), ops, func(e uint32, res []wire.ObjResult) {
 		d.fetchingHeader = false
 		d.in.pins--
-		h, err := record.Header{}, fmt.Errorf("errno %d", e)
-		if e == 0 && len(res) == 1 {
-			h, err = record.HeaderOf(res[0].Pairs)
-		}
-		if err != nil && e != objio.NotFound {
-			c.env.Fail(fmt.Errorf("mds: header of directory %v: %w", d.in.Ino(), err))
+		if e != objio.NotFound && (e != 0 || len(res) != 1) {
+			c.env.Fail(fmt.Errorf("mds: header of directory %v: errno %d", d.in.Ino(), e))
 			return
 		}
-		c.loadHeader(d, h)
+		if e != 0 {
+			res = nil
+		}
+		if !c.readHeader(d, res) {
+			return
+		}
 		d.waiters.Wake()
 		c.Touch(d.in)
 		c.host.Released(d.in)
@@ -206,6 +193,10 @@ func (c *Cache) loadHeader(d *Dir, h record.Header) {
 
 // LoadDentry caches a record of d's object. A dentry that is cached already is never older.
 func (c *Cache) LoadDentry(d *Dir, name string, b []byte) error {
+	return c.loadDentry(d, name, b, false)
+}
+
+func (c *Cache) loadDentry(d *Dir, name string, b []byte, bare bool) error {
 	if dn := d.names[name]; dn != nil && (dn.dirty || dn.version > 0 || !dn.IsNull()) {
 		return nil
 	}
@@ -218,13 +209,19 @@ func (c *Cache) LoadDentry(d *Dir, name string, b []byte) error {
 	}
 	dn := c.Dentry(d, name)
 	dn.version, dn.cookie = rec.Version, rec.Hash
+	if dn.IsFrag() && d.order.Has(dn) {
+		return fmt.Errorf("two fragments have cookie %#x", rec.Hash)
+	}
+	if changed := dn.resolveCookie(); changed != nil {
+		// This needs no journal entry: if the flush is lost, the next read finds the collision again.
+		bare = false
+		c.markDirty(changed)
+		c.markDirDirty(d, c.log.End(), c.log.End())
+	}
 	switch in := c.inodes[rec.Ino]; {
-	case d.order.Has(dn):
-		return fmt.Errorf("two names have cookie %#x", rec.Hash)
 	case rec.Kind == record.Remote:
 		c.attachRemote(dn, &rec)
-	case in == nil && c.used > c.limit && !d.in.IsSystem():
-		// The dentry stays bare, so that a directory larger than the cache does not evict all else.
+	case in == nil && bare:
 		dn.kind, dn.ino, dn.typ = record.Primary, rec.Ino, rec.Type
 		d.insert(dn)
 	case in == nil || in.stub:

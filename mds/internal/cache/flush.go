@@ -76,9 +76,10 @@ func (c *Cache) Flush(d *Dir) {
 	d.changed = slices.DeleteFunc(d.changed, func(dn *Dentry) bool { return dn.dir != d || dn.dropped })
 	slices.SortFunc(d.changed, byName)
 	d.changed = slices.Compact(d.changed)
+	c.env.Work(len(d.changed))
 	written := make([]dentryVersion, len(d.changed))
 	for i, dn := range d.changed {
-		written[i] = dentryVersion{dn, dn.version}
+		written[i] = dentryVersion{dn, dn.version, dn.cookie}
 	}
 	writes := d.writes()
 	left, failed := len(writes), uint32(0)
@@ -95,8 +96,8 @@ func (c *Cache) Flush(d *Dir) {
 }
 
 type dentryVersion struct {
-	dn      *Dentry
-	version uint64
+	dn              *Dentry
+	version, cookie uint64
 }
 
 // writes returns the operations of a flush.
@@ -139,10 +140,9 @@ func (c *Cache) flushed(d *Dir, written []dentryVersion, errno uint32) {
 		return
 	}
 	for _, w := range written {
-		if w.dn.version == w.version && w.dn.dir == d {
-			if w.dn.dirty = false; w.dn.IsNull() {
-				c.noteIdle(w.dn)
-			}
+		if w.dn.version == w.version && w.dn.cookie == w.cookie && w.dn.dir == d {
+			w.dn.dirty = false
+			c.noteIdle(w.dn)
 		}
 	}
 	d.changed = slices.DeleteFunc(d.changed, func(dn *Dentry) bool { return !dn.dirty || dn.dir != d })

@@ -112,7 +112,7 @@ func (d *Dir) FragWidth(i int) uint64 {
 
 // CachedDir returns the dirfrag that has or would have a name; nil if that needs a read. d may be nil.
 func (d *Dir) CachedDir(name string) *Dir {
-	if d == nil || !d.complete || d.Header.From != 0 && d.source == nil {
+	if d == nil || !d.FragsKnown() || d.in.stub && !d.complete || d.Header.From != 0 && d.source == nil {
 		return nil
 	}
 	at := d
@@ -131,7 +131,7 @@ func (in *Inode) CachedName(name string) (dn *Dentry, known bool) {
 	if d == nil {
 		return nil, false
 	}
-	return d.names[name], d.complete
+	return d.names[name], d.Knows(name)
 }
 
 // Move transfers a non-null dentry to another dirfrag of its directory, with its lock,
@@ -171,10 +171,11 @@ func (c *Cache) Move(ch *Change, dn *Dentry, to *Dir) {
 func (c *Cache) takeOver(dn *Dentry, to *Dir) {
 	from := dn.dir
 	delete(from.names, dn.name)
-	if !dn.IsNull() || dn.dirty {
+	if stored := !dn.IsNull() || dn.dirty; stored || from.kept[dn.name] != nil {
 		left := c.Dentry(from, dn.name)
-		left.version, left.cookie = dn.version, dn.cookie
-		c.markDirty(left)
+		if left.version, left.cookie = dn.version, dn.cookie; stored {
+			c.markDirty(left)
+		}
 	}
 	dn.dir, dn.dirty, dn.version = to, false, 0
 	if old := to.names[dn.name]; old != nil {
@@ -190,6 +191,7 @@ func (c *Cache) takeOver(dn *Dentry, to *Dir) {
 
 // UsedNulls lists by name the null dentries that are in use.
 func (c *Cache) UsedNulls(d *Dir) (list []*Dentry) {
+	c.env.Work(len(d.names))
 	for _, dn := range d.names {
 		if dn.IsNull() && c.inUse(dn) {
 			list = append(list, dn)

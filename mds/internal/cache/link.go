@@ -9,8 +9,8 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Dentry returns the cached dentry of a name, or a new null one. d must be complete, unless
-// a record is about to fill the dentry.
+// Dentry returns the cached dentry of a name, or a new null one. The name must be known to be
+// absent, unless a record is about to fill the dentry.
 func (c *Cache) Dentry(d *Dir, name string) *Dentry {
 	if dn := d.names[name]; dn != nil {
 		return dn
@@ -22,30 +22,6 @@ func (c *Cache) Dentry(d *Dir, name string) *Dentry {
 	c.used += dentryBytes(name)
 	c.noteIdle(dn)
 	return dn
-}
-
-// Cookie returns the cookie that a name gets unless another name has it.
-func Cookie(name string) uint64 {
-	if n, ok := FragNumber(name); ok {
-		return FragCookie | n<<FragShift
-	}
-	return wire.NameCookie(name)
-}
-
-// chooseCookie keeps the cookie of dn if it is free. Collisions probe within the smallest fragment.
-func (dn *Dentry) chooseCookie() {
-	if dn.cookie != 0 && !dn.cookieTaken() {
-		return
-	}
-	const low = 1<<FragShift - 1
-	for dn.cookie = Cookie(dn.name); dn.cookieTaken(); {
-		dn.cookie = max(dn.cookie&^low|(dn.cookie+1)&low, 3)
-	}
-}
-
-func (dn *Dentry) cookieTaken() bool {
-	source := dn.dir.Whole().source
-	return dn.dir.order.Has(dn) || source != nil && source.order.Has(dn)
 }
 
 // Bind links a null dentry to in. The caller updates the header.
@@ -76,6 +52,7 @@ func (c *Cache) attach(dn *Dentry, kind record.Kind, in *Inode) {
 	}
 	in.primary = dn
 	dn.dir.resident++
+	c.loose.remove(dn)
 	if in.dir != nil && dn.IsFrag() {
 		in.dir.partOf(dn.dir)
 	} else if in.dir != nil {
@@ -148,39 +125,7 @@ func (d *Dir) remove(dn *Dentry) {
 func (c *Cache) UnpinDentry(dn *Dentry) {
 	dn.pins--
 	must.Holdf(dn.pins >= 0, "%v: unpinned too often", dn)
-	if dn.pins == 0 && dn.kind == record.Null {
+	if dn.pins == 0 {
 		c.noteIdle(dn)
 	}
-}
-
-func (c *Cache) noteIdle(dn *Dentry) {
-	if !dn.idle {
-		dn.idle = true
-		c.idle = append(c.idle, dn)
-	}
-}
-
-// DropIdle ends a step by dropping unused null dentries. A dirty one stays, because the object may
-// still have the name.
-func (c *Cache) DropIdle() {
-	for _, dn := range c.idle {
-		dn.idle = false
-		if dn.IsNull() && !dn.dropped && !dn.dirty && !dn.dir.fetching && !c.inUse(dn) {
-			c.dropDentry(dn)
-		}
-	}
-	c.idle = slices.Delete(c.idle, 0, len(c.idle))
-}
-
-// inUse reports whether a request, a lease or an update that is not durable (ES2) needs dn.
-func (c *Cache) inUse(dn *Dentry) bool {
-	return dn.pins > 0 || len(dn.leases) > 0 || !dn.Lock[0].Idle() || dn.Stamp.Pos() > c.log.Durable()
-}
-
-func (c *Cache) dropDentry(dn *Dentry) {
-	delete(dn.dir.names, dn.name)
-	delete(c.partial, dn)
-	dn.dropped = true
-	c.dentries--
-	c.used -= dentryBytes(dn.name)
 }

@@ -2,7 +2,6 @@ package cache
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/record"
@@ -67,7 +66,15 @@ func (c *Cache) EndRecovery() {
 	c.recovering = recovering{}
 }
 
-// Dirs lists the cached directories by number.
-func (c *Cache) Dirs() []*Inode { return slices.SortedFunc(maps.Values(c.dirs), byIno) }
+// Dirs lists the cached directories that match, by number.
+func (c *Cache) Dirs(match func(*Inode) bool) (list []*Inode) {
+	for _, in := range c.dirs {
+		if match(in) {
+			list = append(list, in)
+		}
+	}
+	slices.SortFunc(list, byIno)
+	return list
+}
 
 func byIno(a, b *Inode) int { return cmp.Compare(a.Ino(), b.Ino()) }

@@ -83,8 +83,8 @@ func (c *Cache) forgetTree(in *Inode) {
 			}
 		}
 		if d.held > 0 {
-			for _, frag := range c.Dirs() {
-				if frag.stub && !frag.dropped && frag.dir != nil && frag.dir.of == d {
+			for _, frag := range c.Dirs(func(x *Inode) bool { return x.stub && x.dir != nil && x.dir.of == d }) {
+				if !frag.dropped {
 					c.forgetTree(frag)
 				}
 			}
@@ -94,6 +94,11 @@ func (c *Cache) forgetTree(in *Inode) {
 }
 
 func (c *Cache) replayLink(dn *Dentry, rec *record.Dentry) error {
+	if rec.Kind != record.Null {
+		if changed := dn.resolveCookie(); changed != nil {
+			c.markDirty(changed)
+		}
+	}
 	switch in := c.inodes[rec.Ino]; {
 	case rec.Kind == record.Null:
 	case rec.Kind == record.Remote:

@@ -87,9 +87,9 @@ func (c *Warm) clean(dn *Dentry, flushed uint64) bool {
 	if dn.version > flushed {
 		return false
 	}
-	if dn.dirty = false; dn.IsNull() {
+	if dn.dirty = false; dn.kind != record.Primary {
 		c.noteIdle(dn)
-	} else if dn.kind == record.Primary {
+	} else {
 		dn.indexed = true
 		c.Touch(dn.in)
 		c.noteWriters(dn.in)

@@ -167,12 +167,8 @@ func (p *part) planInode(q *request.Request, x *inodeChange) (e errno.Code) {
 	if p.LockLinks(q, x.in); !p.has(x.in.Primary()) {
 		q.Locks.X(&q.PinDentry(x.in.Primary()).Lock[0])
 	}
-	switch e = q.FetchHeader(x.in); { // its statistics go to the new name
-	case e != errno.OK:
-	case x.Got.None():
+	if e = q.FetchHeader(x.in); e == errno.OK && x.Got.None() { // its statistics go to the new name
 		e = p.PlanUnlink(q, x.in)
-	case !x.in.Container().Ino().IsLinksDir():
-		_, e = q.LinksDentry(x.Ino)
 	}
 	return e
 }

@@ -20,7 +20,14 @@ type backlog struct {
 	session  *sessions.Session
 	blocked  bool
 	draining bool // a job processes held
-	held     []func()
+	held     []heldMessage
+	ahead    int // the names of this many were read ahead
+	reads    int // in progress for that
+}
+
+type heldMessage struct {
+	request *wire.Request // nil for other messages
+	handle  func()
 }
 
 // async runs an operation under its client's Fx, in place of its locks.
@@ -53,9 +60,10 @@ func (s *Service) backlogOf(client *sessions.Session) *backlog {
 }
 
 // Hold keeps a message of a session that is Backlogged. handle must process it.
-func (s *Service) Hold(client *sessions.Session, handle func()) {
+func (s *Service) Hold(client *sessions.Session, m wire.Message, handle func()) {
 	b := s.backlogOf(client)
-	if b.held = append(b.held, handle); len(b.held) > maxBacklog {
+	q, _ := m.(*wire.Request)
+	if b.held = append(b.held, heldMessage{q, handle}); len(b.held) > maxBacklog {
 		s.Requests.Sessions.Evict(client, "too many of its messages wait behind an asynchronous request")
 	}
 }
@@ -76,6 +84,9 @@ func (s *Service) drain() {
 			b.draining = true
 			s.Requests.Env.Do(func(turn env.Turn) bool { return s.process(b, turn) })
 		}
+		if b.blocked {
+			s.readAhead(b)
+		}
 	}
 	s.backlogs = slices.DeleteFunc(s.backlogs, func(b *backlog) bool { return !b.session.Backlogged })
 }
@@ -89,7 +100,8 @@ func (s *Service) process(b *backlog, turn env.Turn) (done bool) {
 		}
 		next := b.held[0]
 		b.held, b.session.Backlogged = b.held[1:], false
-		next()
+		b.ahead = max(b.ahead-1, 0)
+		next.handle()
 		s.Requests.Settle()
 	}
 	b.draining, b.session.Backlogged = false, b.blocked
@@ -101,7 +113,7 @@ func (s *async) Plan(q *request.Request) errno.Code {
 	if dir != nil && !q.Op.ChangesEntries() {
 		dir = dir.Parent()
 	}
-	if !s.predictable(q) || !holds(q, dir) || q.Op == wire.OpRename && !holds(q, s.Requests.Cache.Inode(q.NewDir)) {
+	if !s.predictable(q) || !holds(q.Session, dir) || q.Op == wire.OpRename && !holds(q.Session, s.Requests.Cache.Inode(q.NewDir)) {
 		return s.report(q, errno.EINVAL)
 	}
 	if e := s.Requests.Handler(q.Op).Plan(q); e != errno.OK {
@@ -118,9 +130,9 @@ func (s *async) Plan(q *request.Request) errno.Code {
 	return errno.OK
 }
 
-func holds(q *request.Request, dir *cache.Inode) bool {
+func holds(client *sessions.Session, dir *cache.Inode) bool {
 	rec := issuer.Delegate(dir)
-	return rec != nil && rec.Client == q.Session.ID()
+	return rec != nil && rec.Client == client.ID()
 }
 
 // predictable reports whether a client may run the request asynchronously.

@@ -51,7 +51,7 @@ func (x *Explainer) Request(q *request.Request) (list []waits.Blocker) {
 			Tid: uint64(q.Session.Done.Oldest()), Text: q.Reason}}
 	case q.Reason == request.WaitRoom:
 		list = x.self("room: %s", x.CacheFullText())
-	case q.Reason == request.WaitUntrimmed:
+	case q.Reason == request.WaitUntrimmed, q.Reason == request.WaitPurge:
 		list = []waits.Blocker{{Kind: "object", Text: "the OSDs: " + q.Reason}}
 	case q.Stage() == "object":
 		list = waits.OSDs(q.Ino, "%s", q.Reason)

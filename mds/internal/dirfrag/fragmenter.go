@@ -14,6 +14,7 @@
 package dirfrag
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/must"
@@ -31,6 +32,8 @@ const (
 	Fanout = 8
 	// DissolveBatch is the number of empty fragments that one journal entry removes.
 	DissolveBatch = 64
+	// maxSplitReads limits the dirfrags that are held in memory for splits that have not begun.
+	maxSplitReads = 2
 )
 
 // Limits are the entry counts above which a dirfrag is split and, on average, below which two merge.
@@ -62,6 +65,8 @@ type Fragmenter struct {
 	inos       *inonum.Table
 	moves      []*move
 	candidates []*cache.Dir    // may need a split or merge
+	reading    int             // dirfrags that are being read for a split
+	read       []*cache.Inode  // those that were read, pinned until the next Reshape
 	listed     []*cache.Dentry // the result of Entries
 }
 
@@ -71,7 +76,7 @@ func New(e *env.Env, host Host, c *cache.Cache, inos *inonum.Table) *Fragmenter 
 }
 
 // Idle reports whether MoveBatch and Reshape have nothing to do.
-func (f *Fragmenter) Idle() bool { return len(f.moves)+len(f.candidates) == 0 }
+func (f *Fragmenter) Idle() bool { return len(f.moves)+len(f.candidates)+len(f.read) == 0 }
 
 // Consider notes for Reshape that the size of d has changed.
 func (f *Fragmenter) Consider(d *cache.Dir) {
@@ -93,7 +98,11 @@ func (f *Fragmenter) ConsiderAll(d *cache.Dir) {
 }
 
 func (f *Fragmenter) tooBig(d *cache.Dir) bool {
-	return d.Len()-len(d.Frags()) > f.host.Limits().Split && !d.Inode().IsSystem()
+	own := d.Header.Entries
+	if d.Fragmented() { // the header counts the entries of its fragments too
+		own = uint64(d.Len() - len(d.Frags()))
+	}
+	return own > uint64(f.host.Limits().Split) && !d.Inode().IsSystem()
 }
 
 // tooThin goes by the mean, because hashes spread entries evenly.
@@ -106,20 +115,37 @@ func (f *Fragmenter) tooThin(d *cache.Dir) bool {
 
 // Reshape starts the splits and merges that are due.
 func (f *Fragmenter) Reshape() {
-	list := f.candidates
-	f.candidates = nil
+	list, read := f.candidates, f.read
+	f.candidates, f.read = nil, nil
 	for _, d := range list {
 		if f.reshape(d) {
 			f.candidates = append(f.candidates, d)
 		}
 	}
+	for _, in := range read {
+		f.cache.Unpin(in)
+	}
+}
+
+// readForSplit reads a dirfrag before its split begins, because lookups in the whole directory would
+// wait for a later read. If too many are under way, the next create in d considers it again.
+func (f *Fragmenter) readForSplit(d *cache.Dir) {
+	if d.Fetching() || f.reading+len(f.read) >= maxSplitReads {
+		return
+	}
+	f.reading++
+	d.Inode().Pin()
+	f.cache.WhenComplete(d, func() {
+		f.reading--
+		f.read = append(f.read, d.Inode())
+	})
 }
 
 // reshape reports whether d must be tried again. The next fetch of d, and the end of a move in
 // it, consider it anyway.
 func (f *Fragmenter) reshape(d *cache.Dir) (later bool) {
 	switch in := d.Inode(); {
-	case in.Dropped() || in.IsStub() || in.Primary() == nil || in.IsStray() || !d.Complete(),
+	case in.Dropped() || in.IsStub() || in.Primary() == nil || in.IsStray() || !d.FragsKnown(),
 		f.host.Frozen(d) || d.FragOf() != nil || d.Header.From != 0:
 		return false
 	case f.host.FragExporting(d):
@@ -128,12 +154,23 @@ func (f *Fragmenter) reshape(d *cache.Dir) (later bool) {
 		f.merge(d)
 		return false
 	case f.tooBig(d) && !f.host.MustMerge(d):
-		return f.Split(d, nil)
-	}
-	for _, frag := range d.Frags() {
-		if at := frag.Contents(); at != nil && at.Complete() && f.tooBig(at) {
-			return f.Split(d, frag)
+		if d.Complete() {
+			return f.Split(d, nil)
 		}
+		f.readForSplit(d)
+	}
+	f.env.Work(len(d.Frags()))
+	var unread *cache.Dir
+	for _, frag := range d.Frags() {
+		if at := frag.Contents(); at != nil && f.tooBig(at) {
+			if at.Complete() {
+				return f.Split(d, frag)
+			}
+			unread = cmp.Or(unread, at)
+		}
+	}
+	if unread != nil {
+		f.readForSplit(unread)
 	}
 	if f.tooThin(d) {
 		f.merge(d)
@@ -141,8 +178,8 @@ func (f *Fragmenter) reshape(d *cache.Dir) (later bool) {
 	return false
 }
 
-// Split starts to split a fragment of d, or d itself if frag is nil. A range that is too narrow
-// stays as it is. later says that no inode numbers are available yet.
+// Split starts to split a complete fragment of d, or d itself if frag is nil. A range that is too
+// narrow stays as it is. later says that no inode numbers are available yet.
 func (f *Fragmenter) Split(d *cache.Dir, frag *cache.Dentry) (later bool) {
 	must.Holdf(frag != nil || len(d.Frags()) == 0, "%v: divided, and has names of its own", d.Inode())
 	src := d

@@ -5,44 +5,111 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 )
 
 // Wait starts a read that a result needs, and runs then when it is worth asking again.
 type Wait func(then func())
 
-// DirFor returns the one dirfrag of d that has or would have a name, or a Wait. With neither,
-// another rank has it.
-func (f *Fragmenter) DirFor(d *cache.Dir, name string) (at *cache.Dir, wait Wait) {
-	if !d.Complete() {
-		return nil, f.Fetch(d)
-	}
-	if _, is := cache.FragNumber(name); is || d.Header.From == 0 && len(d.Frags()) == 0 {
-		return d, nil
-	}
-	if wait = f.Resume(d); wait == nil {
-		at, wait = f.FragDir(d, d.FragFor(cache.Cookie(name)))
-	}
-	if m := f.moveOf(d); wait == nil && m != nil && m.src.Has(name) {
-		return m.src, nil
+// DirFor returns the one dirfrag of d that has or would have a name, and knows it; or a Wait. With
+// neither, another rank has it.
+func (f *Fragmenter) DirFor(d *cache.Dir, name string) (*cache.Dir, Wait) {
+	at, wait := f.route(d, name)
+	if at != nil && !at.Knows(name) {
+		return nil, func(then func()) {
+			f.cache.FetchNames(at, []string{name}, func() {
+				f.Consider(at)
+				then()
+			})
+		}
 	}
 	return at, wait
 }
 
-// FragDir returns the complete contents of a fragment, or d if frag is nil, in the same way.
-func (f *Fragmenter) FragDir(d *cache.Dir, frag *cache.Dentry) (*cache.Dir, Wait) {
-	if frag == nil {
+// route is DirFor without the read of the name. Without a header, d is taken to have no fragments:
+// that read brings the header too.
+func (f *Fragmenter) route(d *cache.Dir, name string) (*cache.Dir, Wait) {
+	if !d.Fragmented() {
 		return d, nil
 	}
-	if frag.IsForeignFrag() {
-		return nil, nil
+	if !d.Complete() {
+		return nil, f.Fetch(d)
 	}
-	if frag.Inode() == nil {
+	if _, is := cache.FragNumber(name); is {
+		return d, nil
+	}
+	if wait := f.Resume(d); wait != nil {
+		return nil, wait
+	}
+	if m := f.moveOf(d); m != nil && m.src.Has(name) {
+		return m.src, nil
+	}
+	return f.openFrag(d, d.FragFor(cache.Cookie(name)))
+}
+
+// Load returns nil if DirFor needs no Wait for any of the names. Otherwise its Wait reads the missing
+// ones, with one read for each dirfrag. What is cached stays so until the Wait has ended, or a full
+// cache would prevent progress.
+func (f *Fragmenter) Load(d *cache.Dir, names []string) Wait {
+	var dirs []*cache.Dir
+	var first Wait
+	byDir, missing := map[*cache.Dir][]string{}, false
+	for _, name := range names {
+		at, wait := f.route(d, name)
+		if first == nil {
+			first = wait
+		}
+		if at == nil {
+			continue
+		}
+		if byDir[at] = append(byDir[at], name); len(byDir[at]) == 1 {
+			dirs = append(dirs, at)
+		}
+		missing = missing || !at.Knows(name)
+	}
+	if first == nil && !missing {
+		return nil
+	}
+	return func(then func()) {
+		var releases waits.List
+		for _, at := range dirs {
+			releases.Wait(f.cache.Keep(at, byDir[at]))
+		}
+		done := waits.Countdown(len(dirs)+1, func() {
+			then()
+			releases.Wake()
+		})
+		for _, at := range dirs {
+			f.cache.FetchNames(at, byDir[at], done)
+		}
+		if first != nil {
+			first(done)
+		} else {
+			done()
+		}
+	}
+}
+
+// openFrag returns a fragment of d, or d if frag is nil, like DirFor. It reads no entry.
+func (f *Fragmenter) openFrag(d *cache.Dir, frag *cache.Dentry) (*cache.Dir, Wait) {
+	switch {
+	case frag == nil:
+		return d, nil
+	case frag.IsForeignFrag():
+		return nil, nil
+	case frag.Inode() == nil:
 		return nil, func(then func()) { f.cache.LoadInode(frag, then) }
 	}
-	if at := f.cache.DirOf(frag.Inode()); !at.Complete() {
+	return f.cache.DirOf(frag.Inode()), nil
+}
+
+// FragDir is openFrag with all entries.
+func (f *Fragmenter) FragDir(d *cache.Dir, frag *cache.Dentry) (*cache.Dir, Wait) {
+	at, wait := f.openFrag(d, frag)
+	if at != nil && !at.Complete() {
 		return nil, f.Fetch(at)
 	}
-	return frag.Inode().Dir(), nil
+	return at, wait
 }
 
 // Fetch returns the Wait for all entries of d.

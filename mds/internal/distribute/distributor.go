@@ -116,7 +116,7 @@ func (j *job) remove(e errno.Code) {
 
 func (j *job) end(e errno.Code) {
 	j.remove(e)
-	if in := j.Cache.Inode(j.ino); in != nil && in.Dir() != nil && in.Dir().Complete() {
+	if in := j.Cache.Inode(j.ino); in != nil && in.Dir() != nil && in.Dir().FragsKnown() {
 		j.Frags.Consider(in.Dir()) // it may have been split in vain
 	}
 }

@@ -21,9 +21,9 @@ const (
 
 // Counts are the totals of a rank since its start.
 type Counts struct {
-	Requests, Entries, Fetches, Flushes, Trimmed, Purged, Strays, Crowded uint64
-	Parked, Grants, Revokes, AskedAgain, Evictions, Redirects, Pacts      uint64
-	Splits, Joins, MovedNames                                             uint64 // of fragments
+	Requests, Entries, Fetches, NameReads, Flushes, Trimmed, Purged, Strays, Crowded uint64
+	Parked, Grants, Revokes, AskedAgain, Evictions, Redirects, Pacts                 uint64
+	Splits, Joins, MovedNames                                                        uint64 // of fragments
 }
 
 // Env is shared by pointer. The zero value is a rank 0 without peers that logs nothing.

@@ -2,7 +2,6 @@ package issuer
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/internal/must"
@@ -176,31 +175,13 @@ func (x *Leases) Drop(l *cache.Lease) {
 
 func keptNames(m *wire.CapUpdate) []string { return m.Names[:min(len(m.Names), wire.MaxKept)] }
 
-// loadNames reports whether the dirfrags of all kept names are cached. If not, it reads one more and
-// calls retry. The others stay pinned until then, or a full cache would prevent progress.
+// loadNames reports whether all kept names are known. If not, it reads some and calls retry.
 func (x *Leases) loadNames(in *cache.Inode, m *wire.CapUpdate, retry func()) bool {
-	var pinned []*cache.Inode
-	unpin := func() {
-		for _, frag := range pinned {
-			x.Cache.Unpin(frag)
-		}
+	wait := x.Frags.Load(x.Cache.DirOf(in), keptNames(m))
+	if wait != nil {
+		wait(retry)
 	}
-	for _, name := range keptNames(m) {
-		d, wait := x.Frags.DirFor(x.Cache.DirOf(in), name)
-		if wait != nil {
-			wait(func() {
-				retry()
-				unpin()
-			})
-			return false
-		}
-		if d != nil && !slices.Contains(pinned, d.Inode()) {
-			d.Inode().Pin()
-			pinned = append(pinned, d.Inode())
-		}
-	}
-	unpin()
-	return true
+	return wait == nil
 }
 
 // keepNames replaces Fs on a directory by leases without a gap, so the client's kernel can keep those
@@ -214,7 +195,7 @@ func (x *Leases) keepNames(s *sessions.Session, in *cache.Inode, m *wire.CapUpda
 			continue
 		}
 		d, wait := x.Frags.DirFor(dir, name)
-		must.Holdf(wait == nil, "%v: the fragment of %q is not known", in, name)
+		must.Holdf(wait == nil, "%v: %q is not known", in, name)
 		if d == nil {
 			continue // exported since
 		}

@@ -40,7 +40,7 @@ func (c *Caps) OnUpdate(s *sessions.Session, m *wire.CapUpdate) {
 	}
 }
 
-// delay holds an update back until the dirfrags of the names that it keeps are read. Later updates
+// delay holds an update back until the names that it keeps are read. Later updates
 // of the inode wait too: if one gave up Fs first, no name would be kept.
 func (c *Caps) delay(s *sessions.Session, in *cache.Inode, m *wire.CapUpdate) bool {
 	key := holding{s, m.Ino}

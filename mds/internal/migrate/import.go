@@ -29,6 +29,10 @@ func (m *Migrator) onOffer(from wire.Rank, msg *wire.Export) {
 	case msg.Back && (m.Transactions.AfterLinking(msg.Ino, retry) || m.Subtrees.WhenThawed(m.Cache, old, retry)):
 		return
 	}
+	if links, name := m.Cache.LinksDir(msg.Ino), cache.StrayName(msg.Ino); len(msg.Header) == 0 && !links.Knows(name) {
+		m.Cache.WhenKnown(links, name, retry) // the file may be here already
+		return
+	}
 	if e := m.checkOffer(from, old, msg); e != errno.OK {
 		m.send(from, &wire.Imported{Ino: msg.Ino, Attempt: msg.Attempt, Errno: uint32(e)})
 		return
@@ -121,8 +125,8 @@ func (m *Migrator) onOutcome(from wire.Rank, msg *wire.ExportEnd) {
 		m.OpenName(row.Parent, row.Name, func(d *cache.Dir) { m.install(row, d, row.Name) })
 	default:
 		row.Installing = true
-		links := m.Cache.LinksDir(row.Ino)
-		m.Cache.WhenComplete(links, func() { m.install(row, links, cache.StrayName(row.Ino)) })
+		links, name := m.Cache.LinksDir(row.Ino), cache.StrayName(row.Ino)
+		m.Cache.WhenKnown(links, name, func() { m.install(row, links, name) })
 	}
 }
 

@@ -56,7 +56,8 @@ func (t *Tree) RemovePrimary(ent *update.Entry, in *cache.Inode) {
 	}
 }
 
-// AddPrimary moves in to a stray or links directory.
+// AddPrimary moves in to a stray or links directory. Its name there needs no read: an inode has only
+// one primary dentry.
 func (t *Tree) AddPrimary(ent *update.Entry, in *cache.Inode, d *cache.Dir) {
 	t.RemovePrimary(ent, in)
 	t.Bind(ent, t.Cache.Dentry(d, cache.StrayName(in.Ino())), record.Primary, in)

@@ -37,9 +37,8 @@ func (s link) Plan(q *request.Request) errno.Code {
 	s.LockEntries(q, dir)
 	if s.LockLinks(q, q.In); hasPrimaryLink(q.In) {
 		q.Locks.X(&q.PinDentry(q.In.Primary()).Lock[0]) // it keeps its target; this keeps others out
-		_, e = q.LinksDentry(q.Other)
 	}
-	return e
+	return errno.OK
 }
 
 func (s link) Apply(q *request.Request) errno.Code {

@@ -100,7 +100,8 @@ func (p *Placer) Run() bool {
 		return false
 	}
 	if p.ranks == 0 {
-		for _, in := range p.Cache.Dirs() { // from the journal
+		mayBePinned := func(in *cache.Inode) bool { return len(in.Rec.Xattrs) > 0 || in.Rec.ExportPin() != 0 }
+		for _, in := range p.Cache.Dirs(mayBePinned) { // from the journal
 			p.NoteXattrs(in)
 			p.notePin(in)
 		}
@@ -204,7 +205,17 @@ func (p *Placer) place(d Dentry) {
 	if parent == nil {
 		return // it is scanned when it is read again
 	}
-	dn, _ := parent.CachedName(d.Name)
+	dn, cached := parent.CachedName(d.Name)
+	if !cached && parent.IsDir() && !parent.IsStub() && !parent.IsStray() {
+		if _, wait := p.Frags.DirFor(p.Cache.DirOf(parent), d.Name); wait != nil { // evicted since the scan
+			p.Begin(d.Parent, p.Env.Now)
+			wait(func() {
+				p.End(d.Parent)
+				p.Resume(d)
+			})
+			return
+		}
+	}
 	if dn == nil || dn.Type() != record.ModeDir {
 		return
 	}

@@ -39,6 +39,9 @@ type scan struct {
 // Add queues a directory.
 func (q *Queue) Add(d Dentry) { q.todo = append(q.todo, d) }
 
+// Resume puts a directory at the head of the queue.
+func (q *Queue) Resume(d Dentry) { q.todo = slices.Insert(q.todo, 0, d) }
+
 // Defer keeps a directory until more is known of its ancestors' pins.
 func (q *Queue) Defer(d Dentry) {
 	if len(q.deferred) < maxDeferred {

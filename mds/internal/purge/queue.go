@@ -64,6 +64,9 @@ func (q *Queue) Hold(until int64, nextIno wire.Ino) { q.holdUntil, q.localFrom =
 // HeldUntil returns the end of the last Hold.
 func (q *Queue) HeldUntil() int64 { return q.holdUntil }
 
+// Backlog counts the strays that wait for their turn.
+func (q *Queue) Backlog() int { return len(q.jobs) }
+
 // Busy reports whether objects are being deleted.
 func (q *Queue) Busy() bool { return len(q.jobs)+q.inFlight > 0 }
 

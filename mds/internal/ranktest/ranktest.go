@@ -48,7 +48,8 @@ func New(rank wire.Rank) *Fixture {
 	f := &Fixture{}
 	e := &env.Env{Rank: rank, Now: 1, State: clustermap.RankActive, Exit: func(err error) { panic(err) }}
 	h := host{f: f}
-	f.Pipeline = request.NewPipeline(request.Deps{Log: &mdlog.Log{}, Trace: &trace.Tracer{},
+	f.Pipeline = request.NewPipeline(request.Deps{PurgeBacklog: func() int { return 0 },
+		Log: &mdlog.Log{}, Trace: &trace.Tracer{},
 		Engine: locker.New(lockHost{f: f}), Locator: &subtree.Locator{Env: e, Subtrees: subtree.NewTable(e)}, Load: load.New(h),
 		Recall: &recall.Recaller{}, SettleLocks: func() { f.Engine.Settle() }})
 	f.Unfinished = func(*wire.Request, wire.Ino) request.Op { return nil }

@@ -16,7 +16,7 @@ import (
 
 const (
 	MinCaps    = 100 // a session may always keep this many,
-	fewestCaps = 4   // or this many while the cache overflows: one directory pins all its names
+	fewestCaps = 4   // or this many while the cache overflows
 	maxStep    = 10_000
 
 	IntervalNs = int64(50e6) // between two checks under pressure
@@ -105,7 +105,7 @@ func (r *Recaller) Run(requestsWait bool) {
 }
 
 // revokeLeases revokes each session's oldest leases while all leases may pin more than an eighth of
-// the cache, or the cache overflows. A lease pins its dentry and so the whole dirfrag.
+// the cache, or the cache overflows.
 func (r *Recaller) revokeLeases() {
 	total := 0
 	for _, s := range r.Sessions.All() {

@@ -2,6 +2,7 @@ package record
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -14,6 +15,9 @@ const (
 
 // DirObjectName names the object of a directory or fragment.
 func DirObjectName(ino wire.Ino) string { return fmt.Sprintf("%x.00000000.dir", uint64(ino)) }
+
+// NameOfKey returns the name of the dentry that an omap key holds. Other keys are reserved for snapshots.
+func NameOfKey(key string) (name string, ok bool) { return strings.CutSuffix(key, KeySuffix) }
 
 // Kind says how a dentry links to its inode.
 type Kind uint8

@@ -11,8 +11,8 @@ import (
 )
 
 // A declared cap names a dentry. Only those dentries are read, so the work follows the number of caps
-// and not the size of their directories. A name can be wrong, as after a lost rename. Then the whole
-// dirfrag is read, and at last the index.
+// and not the size of their directories. A name can be wrong, as after a lost rename. Then the index
+// is read.
 
 // namesPerRead keeps an OSD's answer within one message for inodes of ordinary size.
 const namesPerRead = 1024

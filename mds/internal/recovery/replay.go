@@ -116,13 +116,15 @@ func (r *Recovery) createSystemDirs() {
 }
 
 // loadStrays reads the stray directories. Their inodes must be purged, unless a client reclaims them.
+// Of the links directories, an update needs only the header.
 func (r *Recovery) loadStrays() {
-	loaded := waits.Countdown(wire.SystemShards, func() {
+	loaded := waits.Countdown(2*wire.SystemShards, func() {
 		r.Inos.Refill()
 		r.resolve()
 	})
 	for i := range wire.SystemShards {
 		r.Cache.WhenComplete(r.Cache.StrayDir(wire.Ino(i)), loaded)
+		r.Cache.WhenFragsKnown(r.Cache.LinksDir(wire.Ino(i)), loaded)
 	}
 }
 

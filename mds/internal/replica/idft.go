@@ -61,7 +61,7 @@ func (t *FragTrees) traits(*original) locker.Traits { return locker.Boundary }
 func (t *FragTrees) updated(*replica)               {}
 
 func (t *FragTrees) admit(in *cache.Inode, grant func()) {
-	t.p.Cache.WhenComplete(t.p.Cache.DirOf(in), func() {
+	t.p.Cache.WhenFragsKnown(t.p.Cache.DirOf(in), func() {
 		if t.p.localDir(in.Ino()) == in {
 			grant()
 		}
@@ -70,10 +70,10 @@ func (t *FragTrees) admit(in *cache.Inode, grant func()) {
 
 func (t *FragTrees) absorb(o *original) bool {
 	in := InodeOf(o)
-	if in == nil || t.p.Cache.DirOf(in).Complete() {
+	if in == nil || t.p.Cache.DirOf(in).FragsKnown() {
 		return true
 	}
-	t.p.Cache.WhenComplete(in.Dir(), func() { t.p.Engine.Touch(o.lock()) })
+	t.p.Cache.WhenFragsKnown(in.Dir(), func() { t.p.Engine.Touch(o.lock()) })
 	return false
 }
 

@@ -217,12 +217,12 @@ func (q *Request) Follow(dn *cache.Dentry) (*cache.Inode, errno.Code) {
 // another rank, it corrects the dentry.
 func (q *Request) loadRemote(dn *cache.Dentry) errno.Code {
 	p, ino := q.p, dn.Ino()
-	links, e := q.Fetch(p.Cache.LinksDir(ino).Inode())
-	if e != errno.OK {
-		return e
+	links, name := p.Cache.LinksDir(ino), cache.StrayName(ino)
+	if !links.Knows(name) {
+		return q.AwaitRead(func(then func()) { p.Cache.WhenKnown(links, name, then) })
 	}
-	home := links.Lookup(cache.StrayName(ino))
-	if home != nil && home.Kind() == record.Primary && home.Inode() == nil {
+	home := q.PinDentry(p.Cache.Dentry(links, name)) // or a full cache would read it again after each wait
+	if home.Kind() == record.Primary && home.Inode() == nil {
 		p.Cache.LoadInode(home, q.Waker())
 		return q.Park(WaitInode)
 	}
@@ -299,16 +299,8 @@ func (q *Request) FetchHeader(in *cache.Inode) errno.Code {
 // StrayDentry returns the dentry that ino gets with its last unlink. It needs no lock: nobody looks
 // it up, and the requests that change it hold the inode's ilink.
 func (q *Request) StrayDentry(ino wire.Ino) (*cache.Dentry, errno.Code) {
-	return q.systemDentry(q.p.Cache.StrayDir(ino), ino)
-}
-
-// LinksDentry returns the primary dentry that ino gets when its links become remote.
-func (q *Request) LinksDentry(ino wire.Ino) (*cache.Dentry, errno.Code) {
-	return q.systemDentry(q.p.Cache.LinksDir(ino), ino)
-}
-
-func (q *Request) systemDentry(d *cache.Dir, ino wire.Ino) (*cache.Dentry, errno.Code) {
-	if _, e := q.Fetch(d.Inode()); e != errno.OK {
+	d, e := q.Fetch(q.p.Cache.StrayDir(ino).Inode())
+	if e != errno.OK {
 		return nil, e
 	}
 	return q.PinDentry(q.p.Cache.Dentry(d, cache.StrayName(ino))), errno.OK

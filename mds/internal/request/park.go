@@ -33,12 +33,13 @@ const (
 	WaitRoom      = "the cache is full: clients were asked to give up caps"
 	WaitBacklog   = "too much of the journal is not durable yet"
 	WaitUntrimmed = "the journal is too long: directories are not written yet"
+	WaitPurge     = "too many deleted files wait for their data to be removed"
 	WaitCompleted = "the client has too many completed requests behind an unfinished one"
 )
 
 var stages = map[string]string{
 	WaitLock: "lock", WaitCaps: "caps", WaitDelegation: "caps", WaitFileLock: "file-lock", WaitQuiet: "quiet",
-	WaitNumbers: "numbers", WaitBacklog: "journal", WaitUntrimmed: "object",
+	WaitNumbers: "numbers", WaitBacklog: "journal", WaitUntrimmed: "object", WaitPurge: "object",
 	WaitDir: "object", WaitHeader: "object", WaitInode: "object", WaitIndex: "object", WaitInline: "object",
 }
 

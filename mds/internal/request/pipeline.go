@@ -52,6 +52,8 @@ type Deps struct {
 	Recall   *recall.Recaller
 	Guard    Guard
 
+	// PurgeBacklog counts the unused strays whose objects are still to be deleted.
+	PurgeBacklog func() int
 	// SettleLocks brings all locks to rest, which may wake requests.
 	SettleLocks func()
 	// StartAsync runs a request that its client has completed under a delegation.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/fairshare"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
@@ -16,7 +17,7 @@ import (
 
 // Back-pressure. Updates are answered before they are durable, so clients can outrun the OSDs, and
 // an update stays in memory until its entry and its dirfrag are written. New updates therefore
-// wait, before they take any lock, while one of three limits is reached. Reads go on.
+// wait, before they take any lock, while one of four limits is reached. Reads go on.
 //
 // A request that would add to an overfull cache waits for clients to release caps (4.8). A recall
 // is only a hint, so that wait has a limit.
@@ -33,7 +34,7 @@ const (
 	releaseBurst = 16
 )
 
-var throttleReasons = []string{WaitBacklog, WaitUntrimmed, WaitCompleted}
+var throttleReasons = []string{WaitBacklog, WaitUntrimmed, WaitCompleted, WaitPurge}
 
 type throttle struct {
 	held                    heldUpdates
@@ -117,6 +118,16 @@ func (q *Request) freesSpace() bool {
 	return q.Op == wire.OpUnlink || q.Op == wire.OpRmdir || q.Op == wire.OpSetattr && q.Set&wire.SetSize != 0
 }
 
+func (q *Request) mayLeaveStray() bool {
+	return q.Op == wire.OpUnlink || q.Op == wire.OpRmdir || q.Op == wire.OpRename || q.Op == wire.OpTmpfile
+}
+
+// maxPurgeBacklog limits the deleted files whose data is still to be removed. They cannot leave the
+// cache, and a successor must read them all.
+func (p *Pipeline) maxPurgeBacklog() int {
+	return int(min(max(p.Cache.Limit()/8/cache.CapBytes(), 1000), 100_000))
+}
+
 // throttleReason says why q may not start; "" if it may.
 func (p *Pipeline) throttleReason(q *Request) string {
 	s, maxBacklog, eighths := q.Session, p.MaxBacklog(), uint64(mdlog.UpdateEighths)
@@ -132,6 +143,8 @@ func (p *Pipeline) throttleReason(q *Request) string {
 		return WaitBacklog
 	case p.Log.Segments() > p.maxUntrimmed(q, light) || p.Log.OverBudget(eighths):
 		return WaitUntrimmed
+	case !light && q.mayLeaveStray() && p.PurgeBacklog() > p.maxPurgeBacklog():
+		return WaitPurge
 	case s.Done.Len() > sessions.Share(p.Cache.Limit(), p.Sessions.Len()) &&
 		q.Tid > s.Done.Oldest() && s.OldestUnfinished():
 		return WaitCompleted

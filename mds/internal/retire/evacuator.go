@@ -21,6 +21,7 @@ const (
 	retryNs       = 1e9
 	dirsAtOnce    = 4
 	filesAtOnce   = 64
+	filesPerRead  = 256
 	budgetedTries = 5 // later ones may exceed the freeze budget
 
 	// LingerNs is how long the rank stays after a reply to an update. A client that missed the reply
@@ -35,6 +36,7 @@ type Evacuator struct {
 	next     timer.Timer
 	tries    map[wire.Ino]int
 	moving   map[wire.Ino]bool
+	pages    [wire.SystemShards]page
 }
 
 // New returns an idle Evacuator.
@@ -68,10 +70,30 @@ func (v *Evacuator) Run() {
 		return // files can still get new links here
 	}
 	for i := range wire.SystemShards {
-		if in := v.Cache.Inode(wire.LinksDir(v.Env.Rank, i)); in != nil && v.Cache.DirOf(in).Complete() {
-			v.exportFiles(in.Dir())
+		if in := v.Cache.Inode(wire.LinksDir(v.Env.Rank, i)); in != nil {
+			v.exportFiles(v.Cache.DirOf(in))
+			v.readFiles(in.Dir(), &v.pages[i])
 		}
 	}
+}
+
+// page is the position in a links directory, which may be far larger than the cache.
+type page struct {
+	from    string
+	reading bool
+}
+
+// readFiles reads more of a links directory if its cached files are too few to keep the exports busy.
+func (v *Evacuator) readFiles(links *cache.Dir, p *page) {
+	if p.reading || links.Complete() || len(v.moving) >= filesAtOnce || links.Header.Entries <= uint64(links.Len()) {
+		return
+	}
+	p.reading = true
+	v.Cache.FetchPage(links, p.from, filesPerRead, func(next string) {
+		if *p = (page{from: next}); v.Env.Retiring() && len(v.Subtrees.Roots()) == 0 {
+			v.exportFiles(links)
+		}
+	})
 }
 
 // claim reports whether an export of ino may start, and counts it.
@@ -84,14 +106,16 @@ func (v *Evacuator) claim(ino wire.Ino, limit int) bool {
 }
 
 func (v *Evacuator) exportFiles(links *cache.Dir) {
-	if len(v.moving) >= filesAtOnce {
-		return
-	}
-	for _, dn := range links.Sorted() {
-		ino := dn.Ino()
-		if dn.Kind() != record.Primary || dn.Type() == record.ModeDir || !v.claim(ino, filesAtOnce) {
-			continue
+	var claimed []wire.Ino
+	for dn := range links.Ascend {
+		if v.Env.Work(1); len(v.moving) >= filesAtOnce {
+			break
 		}
+		if dn.Kind() == record.Primary && dn.Type() != record.ModeDir && v.claim(dn.Ino(), filesAtOnce) {
+			claimed = append(claimed, dn.Ino())
+		}
+	}
+	for _, ino := range claimed {
 		found := func(p subtree.Place) {
 			if p.Inode != nil || !v.Env.InService(p.Rank) {
 				p.Rank = 0
@@ -127,16 +151,22 @@ func (v *Evacuator) export(ino wire.Ino, path string, to wire.Rank) {
 	})
 }
 
-// Unlinked counts the inodes in the stray and links directories, and one for each of those that is
-// unread. With fetch, it reads such a directory if all before it are empty.
+// Unlinked counts the inodes in the stray and links directories, and one for each of those that seems
+// empty but is unread. With fetch, it reads such a directory if all before it are empty.
 func (v *Evacuator) Unlinked(fetch bool) (n int) {
 	for i := range wire.SystemShards {
 		for _, ino := range []wire.Ino{wire.StrayDir(v.Env.Rank, i), wire.LinksDir(v.Env.Rank, i)} {
-			in := v.Cache.Inode(ino)
-			if in != nil && in.Dir() != nil && in.Dir().Complete() {
+			switch in := v.Cache.Inode(ino); {
+			case in == nil:
+				n++
+			case v.Cache.DirOf(in).Complete():
 				n += in.Dir().Len()
-			} else if n++; fetch && n == 1 && in != nil {
-				v.Cache.Fetch(v.Cache.DirOf(in))
+			case in.Dir().Header.Entries > filesPerRead:
+				n += int(in.Dir().Header.Entries)
+			default:
+				if n++; fetch && n == 1 {
+					v.Cache.Fetch(in.Dir())
+				}
 			}
 		}
 	}
