@@ -9,9 +9,9 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Directories that one rank has and another one the name of (mds/internal/subtree). Both ranks have a line of it in their
-// journals, which no repair writes: it mends names and homes to what the lines say, and what it moves stays with the rank
-// that has the names in it (lost.go).
+// Subtree roots: directories that one rank has, and another one the name of (mds/internal/subtree).
+// A repair takes their rows as hints for where a lost name or inode was. It then corrects the rows
+// (subtrees.go).
 
 // lineKey is a line in a rank's table.
 type lineKey struct {
@@ -114,27 +114,64 @@ func (m *Model) fixUnnamed(h *name) func() {
 	if !h.isDir() {
 		return func() { m.nameInLost(h) }
 	}
-	l := m.placeOf(ino)
-	if l == nil {
-		return m.fixLost(ino, func(top *dir) { m.moveToLost(top, h) })
+	if l := m.lastPlace(h); l != nil && m.mayNameIn(l.Parent) && m.dirs[l.Parent].named(l.Name) == nil {
+		return func() {
+			if m.dirs[l.Parent].named(l.Name) == nil { // else another has just got it, and the next round decides
+				m.nameBack(ino, l)
+			}
+		}
 	}
-	up := m.dirs[l.Parent]
-	if up == nil || len(m.homes[l.Parent]) == 0 || up.named(l.Name) != nil {
-		return nil
+	return m.fixLost(ino, func(top *dir) { m.moveToLost(top, h) })
+}
+
+// lastPlace returns where the dentry of a subtree root should be, or nil if nothing says so.
+func (m *Model) lastPlace(h *name) *mds.MoveRecord {
+	_, taken := m.lineOf(h.rec.Ino, (*mds.MoveRecord).Taken)
+	row := cmp.Or(m.placeOf(h.rec.Ino), taken)
+	if backs := h.rec.Inode.Backs; row == nil && len(backs) > 0 {
+		return &mds.MoveRecord{Parent: backs[0].Dir, Name: backs[0].Name}
 	}
-	return func() { m.nameBack(ino, l) }
+	return row
+}
+
+// mayNameIn reports whether a directory exists, if only as an orphan, and has not been removed.
+func (m *Model) mayNameIn(ino wire.Ino) bool {
+	if homes := m.homes[ino]; len(homes) > 0 {
+		return homes[0].isDir() && !homes[0].dir.isStray(m) && m.dirs[ino] != nil
+	}
+	return m.hasContents(ino)
+}
+
+// hasContents reports whether a directory has an object or entries.
+func (m *Model) hasContents(ino wire.Ino) bool {
+	d := m.dirs[ino]
+	return d != nil && (d.object || len(d.sorted()) > 0)
+}
+
+// bestName chooses among the remote dentries of a subtree root.
+func (m *Model) bestName(h *name) *name {
+	names, l := m.remotes[h.rec.Ino], m.lastPlace(h)
+	return names[max(0, slices.IndexFunc(names, func(n *name) bool { return l != nil && n.isAt(l) }))]
+}
+
+// isAt reports whether n is the dentry that a row speaks of.
+func (n *name) isAt(l *mds.MoveRecord) bool {
+	return l.Name == n.name && (l.Parent == n.dir.whole().ino || l.Parent == n.dir.known().ino)
 }
 
 // fixDangling is what can be done about a name whose inode is nowhere.
 func (m *Model) fixDangling(n *name) func() {
 	ino := n.rec.Ino
-	if by := m.takenBy(ino); by != wire.NoRank && n.rec.Type == modeDir {
-		return func() { m.rehome(ino, by) }
+	by := m.takenBy(ino)
+	if n.rec.Type != modeDir || by == wire.NoRank && !m.hasContents(ino) {
+		return func() { m.removeName(n) }
 	}
-	if n.rec.Type == modeDir && m.placeOf(ino) != nil {
-		return nil
+	if l := m.placeOf(ino); by == wire.NoRank && l != nil {
+		by = l.Rank
+	} else if by == wire.NoRank {
+		by = m.p.Rank
 	}
-	return func() { m.removeName(n) }
+	return func() { m.rehome(ino, by) }
 }
 
 // fixOrphan is what can be done about a directory's object without an inode.

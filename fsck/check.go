@@ -16,6 +16,7 @@ var phases = []func(*Model){
 	(*Model).checkHomes,
 	(*Model).checkReach,
 	(*Model).checkFrags,
+	(*Model).checkSubtrees,
 	(*Model).checkNames,
 	(*Model).checkDirs,
 	(*Model).checkSums,
@@ -30,16 +31,21 @@ func (m *Model) Check() []Finding {
 	m.found = nil
 	m.completeRecords()
 	m.link()
+	m.findDoubts()
+	for _, phase := range phases {
+		phase(m)
+	}
+	return m.found
+}
+
+// findDoubts notes the inodes of prepared transactions.
+func (m *Model) findDoubts() {
 	m.doubt = map[wire.Ino]bool{}
 	for _, p := range m.parts { // the ranks settle it before they serve anybody
 		for _, ino := range p.About() {
 			m.doubt[ino] = true
 		}
 	}
-	for _, phase := range phases {
-		phase(m)
-	}
-	return m.found
 }
 
 // link finds out which names lead to which inode.
@@ -129,6 +135,13 @@ func (m *Model) checkHomes() {
 			m.find(HomeMisplaced, ino.String(), "", func() { m.moveToStray(h) }, "a stray filed as %v", h)
 		case links && rem == 0:
 			m.find(InodeUnnamed, ino.String(), "", m.fixUnnamed(h), "%v has no name", h)
+		case rem > 1 && h.isDir():
+			keep := m.bestName(h)
+			for _, n := range m.remotes[ino] {
+				if n != keep {
+					m.find(InodeTwice, ino.String()+" at "+n.String(), m.pathOfName(n), func() { m.removeName(n) }, "the directory is %v as well", keep)
+				}
+			}
 		}
 	}
 	for _, ino := range sortedKeys(m.remotes) {
@@ -149,8 +162,9 @@ func (m *Model) better(a, b *name) int {
 			return -1
 		}
 	}
-	unnamed := func(n *name) bool { // a directory in links is left over from an import that has ended
-		return n.dir.isStray(m) || n.isDir() && n.dir.isLinks(m) && len(m.remotes[n.rec.Ino]) == 0
+	unnamed := func(n *name) bool { // a directory in links is left over from an import that has ended, unless it is newer
+		return n.dir.isStray(m) || n.isDir() && n.dir.isLinks(m) && len(m.remotes[n.rec.Ino]) == 0 &&
+			n.rec.Inode.Change <= min(a.rec.Inode.Change, b.rec.Inode.Change)
 	}
 	if x, y := unnamed(a), unnamed(b); x != y {
 		if x {

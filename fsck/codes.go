@@ -26,6 +26,7 @@ const (
 	DirMissing       Code = "DIR_OBJECT_MISSING"
 	FragHeader       Code = "FRAG_HEADER"
 	NameMisfiled     Code = "NAME_MISFILED"
+	SubtreeTable     Code = "SUBTREE_TABLE"
 	LinkCount        Code = "LINK_COUNT"
 	BackPointers     Code = "BACK_POINTERS"
 	TypeWrong        Code = "TYPE_WRONG"
@@ -58,8 +59,8 @@ var Codes = []CodeInfo{
 	{DentryUnreadable, "A dentry record is unreadable.", "remove it and recover its target as an orphan; a subtree root keeps its name"},
 	{HeaderUnreadable, "A directory header is missing or unreadable.", "rebuild it from the entries"},
 	{SystemMissing, "The root, a links or a stray directory has no entry.", "recreate the entry, keeping the contents"},
-	{InodeTwice, "Two dentries embed one inode.", "keep the newer; the other becomes a hard link (file) or is removed (directory)"},
-	{NameDangling, "A dentry points to a missing inode.", "remove it; for a subtree root, recreate the inode"},
+	{InodeTwice, "Two dentries embed one inode, or name one directory.", "keep the newer; the other becomes a hard link (file) or is removed (directory)"},
+	{NameDangling, "A dentry points to a missing inode.", "remove it; for a directory with contents, recreate the inode"},
 	{HomeMisplaced, "An inode is misfiled in, or missing from, its links or stray directory.", "move it"},
 	{InodeUnnamed, "An inode in a links directory has no name.", "link it under its journaled name or in /lost+found"},
 	{DirLoop, "A directory is its own ancestor.", "move one directory of the cycle to /lost+found"},
@@ -67,6 +68,7 @@ var Codes = []CodeInfo{
 	{DirMissing, "A directory has no object; its entries are lost.", "create an empty one"},
 	{FragHeader, "Directory and fragment headers disagree.", "rewrite them"},
 	{NameMisfiled, "An entry is in the wrong fragment, so lookups miss it.", "move it"},
+	{SubtreeTable, "The ranks' subtree tables disagree with the tree.", "rewrite the rows from the tree (--undo leaves this)"},
 	{LinkCount, "A link count is wrong.", "recount"},
 	{BackPointers, "An inode's back-pointers differ from its names.", "rewrite them"},
 	{TypeWrong, "Dentry and inode differ in file type.", "use the inode's type"},

@@ -7,9 +7,9 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// What lost its place comes to /lost+found. A directory in which a rank has names of other ranks' directories must stay
-// that rank's, or the lines that both have of them would be wrong: it comes to a lost+found below a directory that this
-// rank has.
+// What lost its place comes to /lost+found. A directory with the names of subtree roots stays with its
+// rank if it can, so that their rows remain true and --undo is complete: it comes to a lost+found below
+// a directory that this rank has.
 
 // namers are the ranks that have names of other ranks' directories in ino, or in what is with it on one rank.
 func (m *Model) namers(ino wire.Ino) (by []wire.Rank) {
@@ -46,27 +46,22 @@ func (m *Model) within(at, top wire.Ino) bool {
 	return false
 }
 
-// shelter is the directory whose lost+found may take ino; nil: there is none, or ranks do not agree whose it would be.
+// shelter is the directory whose lost+found takes ino; nil: the ranks have yet to settle whose it is.
 func (m *Model) shelter(ino wire.Ino) *dir {
-	for _, r := range m.ranks() {
-		if l := m.lines[lineKey{r, ino}]; l != nil && (l.Named || l.Pending()) {
-			return nil // it has a place, or will have one
-		}
+	if m.inTransit(ino) {
+		return nil
 	}
 	root := m.dir(wire.RootIno)
 	by := m.namers(ino)
-	switch {
-	case len(by) == 0 || len(by) == 1 && by[0] == m.rankOf(root.ino):
+	if len(by) != 1 || by[0] == m.rankOf(root.ino) {
 		return root
-	case len(by) > 1 || m.dir(ino).hdr.Of != 0: // the names in a fragment are its directory's
-		return nil
 	}
 	for _, k := range m.sortedLines() {
 		if d := m.dirs[k.ino]; k.by == by[0] && m.lines[k].Taken() && d != nil && d.partOf == nil && m.pathOf(k.ino) != "" {
 			return d
 		}
 	}
-	return nil
+	return root
 }
 
 // fixLost is what moves ino to a lost+found; nil when it cannot be.
@@ -92,13 +87,22 @@ func (m *Model) fixLoop(ino wire.Ino) func() {
 			return fix
 		}
 	}
+	for at, n := ino, 0; n < 4096 && (n == 0 || at != ino); at, n = m.above(at), n+1 { // a loop of subtree roots
+		if h := m.homes[at][0]; h.dir.isLinks(m) && !m.remotes[at][0].isFrag() {
+			far := m.remotes[at][0]
+			return m.fixLost(at, func(top *dir) {
+				m.removeName(far)
+				m.moveToLost(top, h)
+			})
+		}
+	}
 	return nil
 }
 
 // astray: n leads to another rank's directory, which has its name elsewhere.
 func (m *Model) astray(n *name) bool {
 	l := m.placeOf(n.rec.Ino)
-	return l != nil && (l.Name != n.name || l.Parent != n.dir.ino && l.Parent != n.dir.known().ino)
+	return l != nil && !n.isAt(l)
 }
 
 // lostFound is the lost+found in top, made when it is first needed. Top's rank has it.

@@ -51,6 +51,7 @@ type Model struct {
 	touched  map[wire.Ino]bool           // inodes and directories that the journal speaks of
 	owing    map[wire.Ino]bool           // inodes that the journal lists as owing to the directory above, or will unite with their names
 	parts    map[partKey]*mds.PartRecord // what several ranks do together, and one has only promised as yet
+	commits  map[partKey][]wire.Rank     // the participants of transactions that a coordinator has committed
 	doubt    map[wire.Ino]bool           // … the inodes that this is about
 	lines    map[lineKey]*mds.MoveRecord // directories that change hands, or have (bounds.go)
 	expire   journal.Pos
@@ -73,6 +74,8 @@ type Model struct {
 	setIndex map[wire.Ino]*mds.IndexRecord // nil value: the line goes
 	cut      []DataChange
 	drop     []wire.ObjectID
+
+	amendments map[wire.Rank]*mds.EntryRecord
 }
 
 // dir is one directory's contents.
@@ -130,7 +133,7 @@ func New(p Params) *Model {
 		others[o.Rank] = &ledger{Other: o}
 	}
 	return &Model{p: p, others: others, dirs: map[wire.Ino]*dir{}, index: map[wire.Ino]indexLine{}, data: map[wire.Ino][]Block{}, touched: map[wire.Ino]bool{}, owing: map[wire.Ino]bool{}, lines: map[lineKey]*mds.MoveRecord{}, parts: map[partKey]*mds.PartRecord{},
-		partial: partialRecords{}, setIndex: map[wire.Ino]*mds.IndexRecord{}}
+		commits: map[partKey][]wire.Rank{}, amendments: map[wire.Rank]*mds.EntryRecord{}, partial: partialRecords{}, setIndex: map[wire.Ino]*mds.IndexRecord{}}
 }
 
 func (m *Model) dir(ino wire.Ino) *dir {
@@ -281,6 +284,9 @@ func (m *Model) promised(of wire.Rank, list []mds.PartRecord) {
 			m.parts[k] = &list[i]
 		} else {
 			delete(m.parts, k)
+			if m.commits[k] = list[i].Left; len(list[i].Left) == 0 {
+				delete(m.commits, k)
+			}
 		}
 	}
 }

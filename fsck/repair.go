@@ -205,6 +205,10 @@ func (m *Model) makeDir(ino wire.Ino) {
 // dropHome ends that n embeds an inode that lives in best.
 func (m *Model) dropHome(n, best *name) {
 	in := best.rec.Inode
+	if n.isDir() && !m.system(n.dir.ino) && best.dir.isLinks(m) && len(m.remotes[in.Ino]) == 0 { // the only name of a subtree root
+		m.rewrite(n, func() { n.rec.Kind, n.rec.Inode, n.rec.Nest = mds.DentryRemote, nil, &mds.NestRecord{} })
+		return
+	}
 	if in.Mode&modeType == modeDir || n.dir.isStray(m) || n.dir.isLinks(m) {
 		m.removeName(n)
 		return

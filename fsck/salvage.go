@@ -119,67 +119,10 @@ func (m *Model) FinishSalvage(s *Salvage) (entries []*mds.EntryRecord, lost []Fi
 			m.setLine(ino, nil)
 		}
 	}
-	if !s.TablesLost {
-		return s.tables, lost
+	if e := m.Amendment(s.Rank); e != nil {
+		return append(s.tables, e), lost
 	}
-	rows := m.correctSubtrees(s.Rank)
-	m.moves(s.Rank, rows) // the next salvaged rank must agree with these, not with what they replace
-	return append(s.tables, &mds.EntryRecord{Moves: rows}), lost
-}
-
-// correctSubtrees returns the rows that make the subtree table of rank agree with the other ranks'
-// tables, and with the tree where those are lost too.
-func (m *Model) correctSubtrees(rank wire.Rank) (rows []mds.MoveRecord) {
-	want := map[wire.Ino]mds.MoveRecord{}
-	add := func(row mds.MoveRecord, holder, namer wire.Rank) {
-		switch rank {
-		case holder:
-			row.State, row.Rank, row.Named = mds.MoveImported, namer, false
-		case namer:
-			row.State, row.Rank, row.Named = mds.MoveExported, holder, true
-			if names := m.remotes[row.Ino]; len(names) > 0 {
-				row.Parent = names[0].dir.whole().ino
-			}
-		default:
-			return
-		}
-		want[row.Ino] = row
-	}
-	for _, homes := range m.homes { // go by the home that the repair will keep
-		i := slices.Index(homes, slices.MaxFunc(homes, m.better))
-		homes[0], homes[i] = homes[i], homes[0]
-	}
-	for ino, homes := range m.homes {
-		if h, names := homes[0], m.remotes[ino]; h.isDir() && h.dir.isLinks(m) && len(names) > 0 && m.rankOf(names[0].dir.ino) != wire.NoRank {
-			n := names[0]
-			add(mds.MoveRecord{Ino: ino, Parent: n.dir.known().ino, Name: n.name, Path: m.pathOfName(n)}, h.dir.ino.SystemRank(), m.rankOf(n.dir.ino))
-		}
-	}
-	migrating := map[wire.Ino]bool{} // the ranks settle those
-	for _, k := range m.sortedLines() {
-		l := m.lines[k]
-		switch row := (mds.MoveRecord{Ino: l.Ino, Attempt: l.Attempt, Parent: l.Parent, Name: l.Name, Path: l.Path}); {
-		case l.Pending():
-			migrating[k.ino] = true
-		case k.by == rank:
-		case l.Taken():
-			add(row, k.by, l.Rank)
-		case l.Named:
-			add(row, l.Rank, k.by)
-		}
-	}
-	for _, k := range m.sortedLines() {
-		if _, wanted := want[k.ino]; k.by == rank && !wanted && !migrating[k.ino] && (m.lines[k].Taken() || m.lines[k].Named) {
-			rows = append(rows, mds.MoveRecord{Ino: k.ino})
-		}
-	}
-	for _, ino := range sortedKeys(want) {
-		if have, row := m.lines[lineKey{rank, ino}], want[ino]; have == nil ||
-			!migrating[ino] && (have.State != row.State || have.Rank != row.Rank || have.Name != row.Name) {
-			rows = append(rows, row)
-		}
-	}
-	return rows
+	return s.tables, lost
 }
 
 // keepData extends a file over objects beyond its size. After the loss of journal entries they are

@@ -159,7 +159,7 @@ func Repair(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions) (*
 }
 
 // plan reads a model and repairs it. It reads again while the repair needs names that were folded.
-func plan(ctx context.Context, o Objects, p fsck.Params, prog Progress, free wire.Ino) ([]fsck.Finding, []fsck.Change, []life, error) {
+func plan(ctx context.Context, o Objects, p fsck.Params, prog Progress, free wire.Ino) ([]fsck.Finding, *fsck.Model, []life, error) {
 	p.Unfolded = map[wire.Ino]bool{}
 	for {
 		m, lives, err := read(ctx, o, p, prog, nil)
@@ -169,7 +169,7 @@ func plan(ctx context.Context, o Objects, p fsck.Params, prog Progress, free wir
 		found := m.Repair(free)
 		needed := m.Unfold()
 		if len(needed) == 0 {
-			return found, m.Changes(), lives, nil
+			return found, m, lives, nil
 		}
 		for _, ino := range needed {
 			p.Unfolded[ino] = true
@@ -196,12 +196,15 @@ func mend(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions, rep 
 			return nil, fmt.Errorf("fsck: bring the journal of rank %d into the objects: %w", r.Rank, err)
 		}
 	}
-	found, changes, lives, err := plan(ctx, o, p, opt.Progress, free)
+	found, m, lives, err := plan(ctx, o, p, opt.Progress, free)
 	if err != nil {
 		return nil, err
 	}
 	found = merge(rep.Findings, found)
-	if err := write(ctx, o, p, opt, lives, changes, rep); err != nil {
+	if err := amendAll(ctx, o, p, opt, m, lives); err != nil { // first: the undo log names the incarnations
+		return nil, fmt.Errorf("fsck: %w", err)
+	}
+	if err := write(ctx, o, p, opt, lives, m.Changes(), rep); err != nil {
 		return nil, err
 	}
 	_, left, sum, err := judge(ctx, o, p, opt.Progress)

@@ -40,7 +40,7 @@ type gap struct {
 // objects. A journal changes only with the write of its header, so an interrupted salvage starts over.
 func salvage(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions, rep *Report) error {
 	wrecks := map[wire.Rank]*wreck{}
-	m, _, err := read(ctx, o, p, opt.Progress, wrecks)
+	m, lives, err := read(ctx, o, p, opt.Progress, wrecks)
 	for dam := new(damage); errors.As(err, &dam); {
 		i := slices.IndexFunc(ranksOf(p), func(r fsck.Other) bool { return r.Rank == dam.rank })
 		w := &wreck{Salvage: fsck.Salvage{Other: ranksOf(p)[i]}}
@@ -48,12 +48,17 @@ func salvage(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions, r
 			return fmt.Errorf("read the damaged journal of rank %d: %w", w.Rank, err)
 		}
 		wrecks[w.Rank] = w
-		m, _, err = read(ctx, o, p, opt.Progress, wrecks)
+		m, lives, err = read(ctx, o, p, opt.Progress, wrecks)
 	}
 	if err != nil {
 		return err
 	}
-	var steps []func() error
+	salvaged := map[wire.Rank]*fsck.Salvage{}
+	for rank, w := range wrecks {
+		salvaged[rank] = &w.Salvage
+	}
+	m.EndHandovers(salvaged)
+	steps := []func() error{func() error { return amendAll(ctx, o, p, opt, m, lives) }} // the intact journals
 	for _, rank := range slices.Sorted(maps.Keys(wrecks)) {
 		w := wrecks[rank]
 		entries, lost := m.FinishSalvage(&w.Salvage)
@@ -274,33 +279,12 @@ func (w *wreck) summary() string {
 
 // replace returns the steps that write a new journal past the old one, switch to it, and remove that.
 func (w *wreck) replace(ctx context.Context, o Objects, pool uint32, entries []*mds.EntryRecord) (steps []func() error) {
-	write := func(obj wire.ObjectID, kind wire.ObjOpKind, off int, b []byte) {
-		op := wire.ObjOp{Kind: kind, Off: uint64(off), Data: slices.Clone(b), DataLen: uint32(len(b))}
-		steps = append(steps, func() error {
-			e, _, err := o.Do(ctx, obj, []wire.ObjOp{op})
-			if err == nil && e != 0 {
-				err = syscall.Errno(e)
-			}
-			if err != nil {
-				return fmt.Errorf("write %v: %w", obj, err)
-			}
-			return nil
-		})
-	}
 	index := slices.Max(append([]uint64{uint64(w.durable) / journal.ObjectBytes}, w.objects...)) + 1
 	start := journal.Mark{Pos: journal.Pos(index * journal.ObjectBytes), Seq: w.mark.Seq, Inc: max(w.mark.Inc, w.header.Inc)}
 	log := journal.NewWriter(start, start.Inc+1, journal.DefaultLimits)
-	for _, e := range entries {
-		log.CommitSplit(append(log.Begin(), mds.EncodeRecord(e)...))
-	}
-	for off, b, ok := log.Next(); ok; off, b, ok = log.Next() {
-		for _, p := range journal.Pieces(off, len(b)) {
-			write(journalObject(pool, w.Rank, p.Index), wire.ObjWrite, p.Off, b[p.Skip:][:p.Len])
-		}
-		log.Done(off)
-	}
+	steps = writeEntries(ctx, o, pool, w.Rank, log, entries...)
 	header := journal.Header{Expire: start, Inc: log.Incarnation(), Start: start.Pos, Durable: log.End()}
-	write(headObject(pool, w.Rank), wire.ObjWriteFull, 0, header.Encode())
+	steps = append(steps, writeHeader(ctx, o, pool, w.Rank, header))
 	for _, index := range w.objects {
 		steps = append(steps, func() error {
 			return apply(ctx, o, &fsck.Change{Object: journalObject(pool, w.Rank, index), Remove: true})

@@ -1,0 +1,59 @@
+package fsck
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/capstan-fs/capstan/mds"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// EndHandovers follows all facts and precedes FinishSalvage. Ranks settle migrations and transactions
+// from each other's journals, which they cannot do after a loss. So it ends those here, and empties
+// the subtree tables that may be outdated. The repair then derives all tables from the tree.
+// The changes are in each rank's Amendment.
+func (m *Model) EndHandovers(salvaged map[wire.Rank]*Salvage) {
+	m.completeRecords()
+	m.link()
+	outdated := func(rank wire.Rank) bool { return salvaged[rank] != nil && salvaged[rank].TablesLost }
+	for _, k := range slices.SortedFunc(maps.Keys(m.parts), partKey.compare) {
+		if outdated(k.of) || !slices.Contains(m.commits[partKey{k.by, k.by, k.id}], k.of) {
+			delete(m.parts, k)
+			e := m.amendment(k.of)
+			e.Parts = append(e.Parts, mds.PartRecord{By: k.by, ID: k.id})
+		}
+	}
+	m.findDoubts()
+	for _, k := range m.sortedLines() {
+		row := m.lines[k]
+		if row.Pending() && len(m.homes[k.ino]) == 0 { // the exporter has let go of it
+			m.finishImport(k.by, row, salvaged[k.by] != nil)
+		}
+		if row.Pending() || outdated(k.by) && !m.doubt[k.ino] {
+			m.setRow(k.by, k.ino, nil)
+		}
+	}
+}
+
+func (k partKey) compare(o partKey) int {
+	return cmp.Or(cmp.Compare(k.of, o.of), cmp.Compare(k.by, o.by), cmp.Compare(k.id, o.id))
+}
+
+// finishImport puts the inode of an Importing row into the importer's links directory.
+func (m *Model) finishImport(rank wire.Rank, row *mds.MoveRecord, salvaged bool) {
+	rec, err := mds.DecodeDentry(row.Dentry)
+	if err != nil || rec.Inode == nil {
+		return // the repair reports the dangling name
+	}
+	if len(row.Header) > 0 {
+		rec.Inode.Pin, rec.Inode.Backs = row.Pin, []mds.BackPointer{{Dir: row.Parent, Name: row.Name}}
+	}
+	links := m.dir(wire.LinksDir(rank, mds.ShardOf(row.Ino)))
+	n := m.addHome(links, mds.StrayName(row.Ino), rec.Inode)
+	if salvaged {
+		return
+	}
+	links.write = false // the object may lack records of the rank's journal, so this one follows them there
+	m.amendment(rank).AddDentry(links.ino, n.name, &n.rec, &links.hdr)
+}
