@@ -100,7 +100,7 @@ var Knobs = []Knob{
 	{Name: "pg_num_data", Group: "Storage", Unit: "PGs", Def: "16", Min: "1", Max: "65536", Doc: "Initial PG count of the data pool.",
 		field: func(c *Config) any { return &c.PGNumData }},
 	{Name: "mds_cache_memory", Group: "Storage", Unit: "bytes", Def: auto, Min: "96MiB", Max: "4TiB",
-		Doc:   "Memory budget of an MDS process. `auto` is a quarter of the host's memory or of the cgroup's limit, at most 64 GiB. The cache gets three quarters of what exceeds 48 MiB, at about 1 KiB per file.",
+		Doc:   "Memory budget of an MDS process. `auto` is a quarter of the host's memory or of the cgroup's limit, at most 64 GiB. A cached file takes about 1.3 KiB of it.",
 		field: func(c *Config) any { return &c.MDSMemory }},
 	{Name: "mds_standby_replay", Group: "Storage", Def: "true", Doc: "As a standby, follow a rank's journal to keep the cache warm. The standby then uses up to mds_cache_memory.",
 		field: func(c *Config) any { return &c.StandbyReplay }},
