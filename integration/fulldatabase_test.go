@@ -15,7 +15,8 @@ import (
 
 const xattrBytesPerFile = 4 * 64000
 
-// fillWithXattrs stores xattrs on empty files until it gets ENOSPC, and returns the number of files.
+// fillWithXattrs stores up to limit bytes of xattrs on empty files, or until it gets ENOSPC, and
+// returns the number of files.
 func fillWithXattrs(t *testing.T, dir string, limit int) int {
 	t.Helper()
 	value := make([]byte, xattrBytesPerFile/4)
@@ -32,8 +33,7 @@ func fillWithXattrs(t *testing.T, dir string, limit int) int {
 		}
 		must(t, err)
 	}
-	t.Fatalf("%d MiB of xattrs did not fill the OSD", limit>>20)
-	return 0
+	return limit / xattrBytesPerFile
 }
 
 // deleteFromFullDatabase fills a cluster, without any quota, and gets the space back for data.
@@ -41,20 +41,23 @@ func deleteFromFullDatabase(t *testing.T, c *harness.Cluster, least, most int) {
 	mnt := c.Mount()
 	before := free(t, mnt)
 	files := fillWithXattrs(t, mkdir(t, mnt+"/d"), most)
-	t.Logf("ENOSPC after %d MiB of xattrs, with %d MiB free at first", files*xattrBytesPerFile>>20, before>>20)
-	if files*xattrBytesPerFile < least {
-		t.Fatalf("want at least %d MiB", least>>20)
+	t.Logf("stored %d MiB of xattrs, with %d MiB free at first", files*xattrBytesPerFile>>20, before>>20)
+	if files*xattrBytesPerFile < least || files == most/xattrBytesPerFile {
+		t.Fatalf("want ENOSPC between %d and %d MiB", least>>20, most>>20)
 	}
 	within(t, 30, "df to show the xattrs", func() bool { return free(t, mnt) < before-uint64(least) })
+	replaceXattrsWithData(t, mnt, files, least)
+}
 
+func replaceXattrsWithData(t *testing.T, mnt string, files, size int) {
 	// Deleting every other file makes the database rewrite all of its pages.
 	for n := 0; n < files; n += 2 {
 		must(t, os.Remove(fmt.Sprint(mnt, "/d/", n)))
 	}
 	must(t, os.RemoveAll(mnt+"/d"))
-	data := make([]byte, least)
+	data := make([]byte, size)
 	within(t, 90, "data fits where the xattrs were", func() bool {
-		if free(t, mnt) < uint64(least)*5/4 {
+		if free(t, mnt) < uint64(size)*5/4 {
 			return false
 		}
 		return durable(mnt, "data", data) == nil
@@ -66,7 +69,23 @@ func TestFullDatabaseCountsAgainstOSDSize(t *testing.T) {
 	deleteFromFullDatabase(t, c, 24<<20, 64<<20)
 }
 
+// Version 0.2.0 did not count the database, so the upgrade finds the OSD beyond its size.
+func TestFullDatabaseAfterAnUpgrade(t *testing.T) {
+	c := harness.Up(t, harness.WithBinary(harness.BinaryOf(t, "0.2.0")), harness.Args("--osds", "1", "--osd-size", "64MiB"))
+	mnt := c.Mount()
+	files := fillWithXattrs(t, mkdir(t, mnt+"/d"), 80<<20)
+	c.Unmount(mnt)
+	c.Stop()
+	c.UseBinary(harness.Binary(t))
+	c.Start()
+	saysEventually(t, c, []string{"osd.0 is full"}, "status")
+	replaceXattrsWithData(t, c.Mount(), files, 24<<20)
+}
+
 func TestFullDatabaseOnASmallHost(t *testing.T) {
+	if os.Getenv("CAPSTAN_REAL") == "" {
+		t.Skip("long: CAPSTAN_REAL=1")
+	}
 	harness.NeedMount(t)
 	host := mountDisk(t, "tmpfs", "tmpfs", "size=220m")
 	c := harness.Up(t, harness.Args("--osds", "1", "--osd-lease", "500ms"))

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -182,7 +183,8 @@ func (d *Cluster) waitProbe(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 60*time.Second)
 	defer cancel()
-	if err := mount.Probe(ctx, env); err != nil {
+	// A full cluster must start, or nothing could be deleted from it.
+	if err := mount.Probe(ctx, env); err != nil && !errors.Is(err, syscall.ENOSPC) {
 		return fmt.Errorf("the daemons run, but no file could be written: %w; see %s", err, filepath.Join(d.Dir, "log"))
 	}
 	return nil
