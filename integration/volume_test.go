@@ -58,18 +58,40 @@ func TestVolumes(t *testing.T) {
 		t.Errorf("info shows %+v", v)
 	}
 
+	t.Run("file limit", func(t *testing.T) {
+		for _, step := range []struct {
+			line string
+			want uint64
+		}{
+			{"create files --size 1MiB", 1024},
+			{"resize files --size 1GiB", 1 << 18},
+			{"create files --size 1GiB", 1 << 18},
+			{"resize files --size 8MiB", 2048},
+			{"resize files --size 8MiB --max-files 10", 10},
+			{"resize files --size 1GiB", 10},
+			{"resize files --size 1GiB --max-files 0", 0},
+			{"create files --size 1GiB", 0}, // as version 0.2.0 made it
+			{"resize files --size 2GiB", 0},
+		} {
+			if got := volumeJSON[volume.Info](t, c, step.line).MaxFiles; got != step.want {
+				t.Errorf("after %q the limit is %d, want %d", step.line, got, step.want)
+			}
+		}
+		c.Must("volume", "rm", "files")
+	})
 	t.Run("bad input", func(t *testing.T) {
 		must(t, os.MkdirAll(whole+"/volumes/plain/data", 0o755))
 		for line, want := range map[string]string{
-			"create ../etc --size 1G": "invalid volume name",
-			"create x":                "--size is missing",
-			"create x --size 0":       "invalid volume size",
-			"create web --size 1G":    "already exists with a size of 6 MiB",
-			"create plain --size 1G":  "has no quota",
-			"resize web --size 1MiB":  "cannot shrink below its contents of 6 MiB",
-			"rm plain":                "volume plain: does not exist",
-			"key db --out " + webKey:  "choose another --out",
-			"rm db --conf " + webKey:  "role admin",
+			"create ../etc --size 1G":            "invalid volume name",
+			"create x":                           "--size is missing",
+			"create x --size 0":                  "invalid volume size",
+			"create web --size 1G":               "already exists with a size of 6 MiB",
+			"create plain --size 1G":             "has no quota",
+			"resize web --size 1MiB":             "cannot shrink below its contents of 6 MiB",
+			"resize web --size 1G --max-files 2": "its contents of 3 files",
+			"rm plain":                           "volume plain: does not exist",
+			"key db --out " + webKey:             "choose another --out",
+			"rm db --conf " + webKey:             "role admin",
 		} {
 			authRefused(t, c, want, strings.Fields("volume "+line)...)
 		}

@@ -84,6 +84,17 @@ func volumeFiles(v volume.Info) string {
 	return fmt.Sprintf("%d/%d", v.Files, v.MaxFiles)
 }
 
+// maxFilesFlag adds --max-files. The result returns nil unless it was given.
+func maxFilesFlag(cmd *cobra.Command) func() *uint64 {
+	n := cmd.Flags().Uint64("max-files", 0, "limit on files, directories and links; 0: none (default: one per 4 KiB of the size)")
+	return func() *uint64 {
+		if !cmd.Flags().Changed("max-files") {
+			return nil
+		}
+		return n
+	}
+}
+
 func volumeCreateCmd() *cobra.Command {
 	var spec volume.Spec
 	cmd := &cobra.Command{Use: "create NAME --size SIZE", Short: "Create a volume", Args: cobra.ExactArgs(1),
@@ -91,7 +102,7 @@ func volumeCreateCmd() *cobra.Command {
 volume exists with the same limits. Space is not reserved.`}
 	size := cmd.Flags().String("size", "", sizeHelp)
 	mode := cmd.Flags().String("mode", "755", "octal permissions of its directory")
-	cmd.Flags().Uint64Var(&spec.MaxFiles, "max-files", 0, "limit on the number of files and directories")
+	maxFiles := maxFilesFlag(cmd)
 	cmd.Flags().Uint32Var(&spec.UID, "uid", 0, "owner of its directory, as an `int`")
 	cmd.Flags().Uint32Var(&spec.GID, "gid", 0, "group of its directory, as an `int`")
 	return volumeVerb(cmd, volumeSummary, func(ctx context.Context, m *volume.Manager, name string) (volume.Info, error) {
@@ -102,7 +113,7 @@ volume exists with the same limits. Space is not reserved.`}
 		if spec.Size, err = parseVolumeSize(*size); err != nil {
 			return volume.Info{}, err
 		}
-		spec.Name, spec.Mode = name, uint32(bits)
+		spec.Name, spec.Mode, spec.MaxFiles = name, uint32(bits), maxFiles()
 		return m.Create(ctx, spec)
 	})
 }
@@ -135,13 +146,13 @@ func volumeInfoCmd() *cobra.Command {
 
 func volumeResizeCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "resize NAME --size SIZE", Short: "Grow or shrink a volume", Args: cobra.ExactArgs(1)}
-	flag := cmd.Flags().String("size", "", sizeHelp)
+	flag, maxFiles := cmd.Flags().String("size", "", sizeHelp), maxFilesFlag(cmd)
 	return volumeVerb(cmd, volumeSummary, func(ctx context.Context, m *volume.Manager, name string) (volume.Info, error) {
 		size, err := parseVolumeSize(*flag)
 		if err != nil {
 			return volume.Info{}, err
 		}
-		return m.Resize(ctx, name, size)
+		return m.Resize(ctx, name, size, maxFiles())
 	})
 }
 

@@ -80,7 +80,7 @@ func (c *controller) CreateVolume(ctx context.Context, req *spec.CreateVolumeReq
 		return nil, err
 	case !fits(v.Size, req.CapacityRange):
 		return nil, status.Errorf(codes.AlreadyExists, "volume %s exists with a size of %d bytes", v.Name, v.Size)
-	case v.MaxFiles != want.MaxFiles:
+	case !want.AcceptsFileLimit(v):
 		return nil, status.Errorf(codes.AlreadyExists, "volume %s exists with maxFiles %d", v.Name, v.MaxFiles)
 	}
 	return &spec.CreateVolumeResponse{Volume: describe(v)}, nil
@@ -148,7 +148,7 @@ func (c *controller) ControllerExpandVolume(ctx context.Context, req *spec.Contr
 	case v.Size > size:
 		err = status.Errorf(codes.OutOfRange, "volume %s has %d bytes and cannot shrink", v.Name, v.Size)
 	default:
-		v, err = c.volumes.Resize(ctx, v.Name, size)
+		v, err = c.volumes.Resize(ctx, v.Name, size, nil)
 	}
 	return &spec.ControllerExpandVolumeResponse{CapacityBytes: int64(v.Size)}, err
 }

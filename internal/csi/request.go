@@ -92,7 +92,7 @@ func parseParameters(params map[string]string) (s volume.Spec, err error) {
 		}
 		switch key {
 		case "maxFiles":
-			s.MaxFiles = number(10, 0, math.MaxInt64, "a number of files")
+			s.MaxFiles = new(number(10, 0, math.MaxInt64, "a number of files"))
 		case "mode":
 			s.Mode = uint32(number(8, 1, 0o7777, "an octal mode such as 0770"))
 		case "uid":

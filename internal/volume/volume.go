@@ -21,9 +21,11 @@ import (
 )
 
 const (
-	volumesDir = "volumes"
-	maxName    = 80
-	parallel   = 16 // requests of one listing or deletion
+	volumesDir   = "volumes"
+	maxName      = 80
+	bytesPerFile = 4 << 10 // of the default file limit
+	minFiles     = 1024
+	parallel     = 16 // requests of one listing or deletion
 )
 
 // Causes of failures.
@@ -40,8 +42,28 @@ var (
 type Spec struct {
 	Name           string
 	Size           uint64
-	MaxFiles       uint64 // 0: no limit
-	Mode, UID, GID uint32 // of its directory; mode 0 stands for 0755
+	MaxFiles       *uint64 // 0: no limit; nil: DefaultMaxFiles
+	Mode, UID, GID uint32  // of its directory; mode 0 stands for 0755
+}
+
+// DefaultMaxFiles is the file limit of a volume of that size. Empty files, directories and links
+// take space too, which the size does not limit.
+func DefaultMaxFiles(size uint64) uint64 { return max(size/bytesPerFile, minFiles) }
+
+func (s Spec) maxFiles() uint64 {
+	if s.MaxFiles != nil {
+		return *s.MaxFiles
+	}
+	return DefaultMaxFiles(s.Size)
+}
+
+// AcceptsFileLimit reports whether an existing volume has the file limit that s asks for. Version
+// 0.2.0 set none by default.
+func (s Spec) AcceptsFileLimit(v Info) bool {
+	if s.MaxFiles != nil {
+		return v.MaxFiles == *s.MaxFiles
+	}
+	return v.MaxFiles == 0 || v.MaxFiles == DefaultMaxFiles(v.Size)
 }
 
 // Info describes a volume.
@@ -120,7 +142,7 @@ func (t *tree) setLimit(dir wire.Ino, xattr string, n uint64, flags uint32) erro
 
 // Create makes a volume. If one exists with other limits, it is returned with ErrExists.
 func (m *Manager) Create(ctx context.Context, spec Spec) (Info, error) {
-	if err := checkLimits(spec.Size, spec.MaxFiles); err != nil {
+	if err := checkLimits(spec.Size, spec.maxFiles()); err != nil {
 		return Info{}, err
 	}
 	if spec.Mode > 0o7777 {
@@ -141,7 +163,7 @@ func (m *Manager) Create(ctx context.Context, spec Spec) (Info, error) {
 			return Info{}, err
 		case info.Size != spec.Size:
 			return info, fmt.Errorf("%w with a size of %s", ErrExists, report.Size(info.Size))
-		case info.MaxFiles != spec.MaxFiles:
+		case !spec.AcceptsFileLimit(info):
 			return info, fmt.Errorf("%w with another file limit", ErrExists)
 		}
 		if err := t.Sync(ctx); err != nil {
@@ -169,7 +191,7 @@ func (t *tree) create(spec Spec) error {
 		err = t.setOwner(dir.Ino, wire.SetAttr{Mode: cmp.Or(spec.Mode, 0o755), UID: spec.UID, GID: spec.GID})
 	}
 	if err == nil {
-		err = t.setLimit(dir.Ino, wire.QuotaFilesXattr, spec.MaxFiles, 0)
+		err = t.setLimit(dir.Ino, wire.QuotaFilesXattr, spec.maxFiles(), 0)
 	}
 	if err == nil {
 		err = t.setLimit(dir.Ino, wire.QuotaBytesXattr, spec.Size, xattrCreate)
@@ -222,9 +244,11 @@ func (m *Manager) List(ctx context.Context) ([]Info, error) {
 	return list, err
 }
 
-// Resize changes the size of a volume, also while it is mounted.
-func (m *Manager) Resize(ctx context.Context, name string, size uint64) (Info, error) {
-	if err := checkLimits(size, 0); err != nil {
+// Resize changes the size of a volume, also while it is mounted. If maxFiles is nil, a default file
+// limit follows the size, and any other stays.
+func (m *Manager) Resize(ctx context.Context, name string, size uint64, maxFiles *uint64) (Info, error) {
+	files := Spec{Size: size, MaxFiles: maxFiles}.maxFiles()
+	if err := checkLimits(size, files); err != nil {
 		return Info{}, err
 	}
 	return m.onVolume(ctx, name, func(t *tree) (Info, error) {
@@ -234,6 +258,17 @@ func (m *Manager) Resize(ctx context.Context, name string, size uint64) (Info, e
 		}
 		if size < min(info.Used, info.Size) {
 			return info, fmt.Errorf("%w of %s", ErrTooSmall, report.Size(info.Used))
+		}
+		if maxFiles != nil || info.MaxFiles == DefaultMaxFiles(info.Size) {
+			if files != 0 && files < min(info.Files, cmp.Or(info.MaxFiles, info.Files)) {
+				return info, fmt.Errorf("%w of %d files: the file limit would be %d; set it with --max-files",
+					ErrTooSmall, info.Files, files)
+			}
+			// This goes first: after the size has changed, a repeated call could not tell a default.
+			if err := t.setLimit(dir, wire.QuotaFilesXattr, files, 0); err != nil {
+				return info, err
+			}
+			info.MaxFiles = files
 		}
 		if err := t.setLimit(dir, wire.QuotaBytesXattr, size, 0); err != nil {
 			return info, err
