@@ -45,6 +45,10 @@ func (c *Client) charge(k *Caller, ch *charge, in *Inode, n wire.QuotaAmount) er
 	if err != nil {
 		return err
 	}
+	// A quota that is likely to refuse goes first, so that the others grant nothing in vain.
+	if i := slices.IndexFunc(limited, func(r *realm) bool { return r.mayRefuse(n.Under(r.limit)) }); i > 0 {
+		limited[0], limited[i] = limited[i], limited[0]
+	}
 	for _, r := range limited {
 		r = c.realm(r.ino) // it may have left the cache during a wait
 		need := n.Under(r.limit)
@@ -59,7 +63,12 @@ func (c *Client) charge(k *Caller, ch *charge, in *Inode, n wire.QuotaAmount) er
 	return nil
 }
 
-// obtain spends need, and asks the rank if the allowance is too small. One caller asks at a time.
+func (r *realm) mayRefuse(need wire.QuotaAmount) bool {
+	return !r.refused.IsZero() && need.Covers(r.refused)
+}
+
+// obtain spends need, and asks the rank if the allowance is too small. One caller asks at a time,
+// but nobody waits for a request that is likely to be refused.
 func (c *Client) obtain(k *Caller, r *realm, need wire.QuotaAmount) error {
 	for r.asking && !r.allowance.Covers(need) {
 		k.why = reason{kind: waitLocal, ino: r.ino}
@@ -71,10 +80,25 @@ func (c *Client) obtain(k *Caller, r *realm, need wire.QuotaAmount) error {
 		r.spend(need)
 		return nil
 	}
-	r.asking = true
-	defer func() { r.asking = false; r.answered.wake() }()
+	likelyRefused := r.mayRefuse(need)
+	if !likelyRefused {
+		r.asking = true
+		defer func() { r.asking = false; r.answered.wake() }()
+	}
+	err := c.askAllowance(k, r, need)
+	if errors.Is(err, syscall.EDQUOT) {
+		r.refused = need
+	} else if likelyRefused {
+		r.refused = wire.QuotaAmount{}
+	}
+	return err
+}
+
+func (c *Client) askAllowance(k *Caller, r *realm, need wire.QuotaAmount) error {
 	for pause := time.Millisecond; pause <= maxQuotaPause; pause *= 2 {
-		if _, err := c.askQuota(k, r, wire.QuotaRequest{Need: need}); !errors.Is(err, syscall.EAGAIN) {
+		uncounted := !r.joined && len(c.quotas.toJoin) > 0
+		q := wire.QuotaRequest{Need: need, Join: uncounted, Uncounted: uncounted}
+		if _, err := c.askQuota(k, r, q); !errors.Is(err, syscall.EAGAIN) {
 			return err
 		}
 		over := make(chan struct{})
@@ -137,7 +161,6 @@ func (c *Client) chargeName(k *Caller, ch *charge, dir *Inode, r *wire.Request) 
 		creates, other = r.RenameFlags&wire.RenameWhiteout != 0, c.inodes[r.NewDir]
 	case wire.OpLink:
 		other = c.inodes[r.Other]
-		creates = other != nil && other.quota.unlinked
 	}
 	if other != nil && other != dir && (!dir.unlimited() || !other.unlimited()) {
 		c.ref(other)
@@ -153,27 +176,36 @@ func (c *Client) chargeName(k *Caller, ch *charge, dir *Inode, r *wire.Request) 
 	if !creates || dir.unlimited() {
 		return nil
 	}
-	return c.charge(k, ch, dir, wire.QuotaAmount{Files: 1, Bytes: uint64(len(r.Target))})
+	inherited, err := c.inheritedBytes(k, dir, r)
+	if err != nil {
+		return err
+	}
+	return c.charge(k, ch, dir, wire.QuotaAmount{Files: 1, Bytes: uint64(len(r.Target)) + inherited})
 }
 
 // onQuotaRecall gives an allowance back, once the ranks have the sizes that were written under it.
 func (s *session) onQuotaRecall(m *wire.QuotaRecall) {
 	c, k := s.c, &Caller{Op: "quota recall", Ino: m.Ino}
 	r, link := c.realm(m.Ino), s.link
-	r.allowance = wire.QuotaAmount{}
-	if r.releasing != nil && r.releasing.Seq == m.Seq {
-		return // repeated
-	}
 	release := &wire.QuotaRelease{Ino: m.Ino, Seq: m.Seq, Busy: r.busy}
-	r.releasing = release
+	if !m.Poll {
+		r.allowance = wire.QuotaAmount{}
+		if r.releasing != nil && r.releasing.Seq == m.Seq {
+			return // repeated
+		}
+		r.releasing, r.joined = release, false
+	}
 	go func() {
 		c.mu.Lock()
 		defer c.unlockFlush()
 		var err error
 		if m.Seq == 0 {
 			err = c.followRealm(k, r)
-		} else if err = c.flushRealm(k, r); err == nil {
-			release.Unlinked, err = c.unlinkedIn(k, r)
+		} else if !m.Poll {
+			err = c.flushRealm(k, r)
+		}
+		if m.Seq != 0 && err == nil {
+			err = c.reportUnlinked(k, r, release)
 		}
 		if r.releasing == release {
 			r.releasing = nil
@@ -182,6 +214,7 @@ func (s *session) onQuotaRecall(m *wire.QuotaRecall) {
 		case err != nil:
 			c.log.Debug().Err(err).Stringer("ino", m.Ino).Msg("quota recall")
 		case m.Seq != 0 && s.link == link && s.state == sessOpen:
+			r.joined = r.joined || !m.Poll && (release.Stay || !release.Unlinked.IsZero())
 			s.send(0, release)
 		}
 	}()
@@ -244,25 +277,4 @@ func (c *Client) flushRealm(k *Caller, r *realm) error {
 		}
 	}
 	return nil
-}
-
-// unlinkedIn adds up the files of r that are open for writing and have no name.
-func (c *Client) unlinkedIn(k *Caller, r *realm) (sum wire.QuotaAmount, err error) {
-	for _, in := range c.filesIn(r) {
-		linked := !in.quota.unlinked && c.mayAttr(in, wire.MaskLink) != NoRight
-		if in.opens.wr == 0 || linked {
-			continue
-		}
-		if !in.quota.unlinked {
-			in.quota.gen = 0 // another host may have unlinked it
-		}
-		limited, err := c.quotasOf(k, in)
-		if err != nil {
-			return sum, err
-		}
-		if in.quota.unlinked && in.opens.wr > 0 && slices.Contains(limited, r) {
-			sum = sum.Plus(wire.QuotaAmount{Bytes: in.attr.Size, Files: 1})
-		}
-	}
-	return sum, nil
 }

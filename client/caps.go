@@ -345,6 +345,9 @@ func (c *Client) tickInode(in *Inode, now int64) {
 	if in.at.state != sessOpen {
 		return
 	}
+	if in.mayBeUnlinked() { // after a failover or migration, the quota's rank does not know it
+		c.joinQuotas(in, in.quota.unlinked)
+	}
 	age := int64(c.cfg.DirtyExpire)
 	if in.buf == nil {
 		age /= 2

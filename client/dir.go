@@ -416,6 +416,11 @@ func (c *Client) xattrOp(k *Caller, r *wire.Request) error {
 	}
 	c.ref(in)
 	defer c.unref(in)
+	var ch charge
+	defer ch.end()
+	if err := c.chargeXattr(k, &ch, in, r); err != nil {
+		return err
+	}
 	cl, err := c.doAsOwner(k, in, r)
 	if err == nil && (cl.reply.Target == nil || !cl.reply.Target.HasXattrs) {
 		in.fresh &^= wire.MaskXattr | wire.MaskAuth

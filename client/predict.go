@@ -218,6 +218,7 @@ func (in *Inode) countEntry(entry *Inode, n int, now wire.Time) {
 
 func (in *Inode) noteUnlinked(now wire.Time) {
 	in.attr.Nlink, in.quota.unlinked, in.embedded = 0, true, false
+	in.c.joinQuotas(in, false)
 	in.setCtime(now)
 }
 

@@ -24,6 +24,7 @@ const (
 type quotas struct {
 	gen    uint32 // what was learned under an older one must be asked again
 	realms map[wire.Ino]*realm
+	toJoin map[*Inode]struct{} // files whose quotas are being looked up; see joinSoon
 }
 
 // realm is a directory with a quota, or one at which a rank's knowledge of ancestors ends.
@@ -39,6 +40,8 @@ type realm struct {
 	asking    bool
 	answered  event
 	releasing *wire.QuotaRelease // the answer to a recall in progress
+	refused   wire.QuotaAmount   // the last need that did not fit; zero once as much has
+	joined    bool               // the next recall will include this client
 }
 
 // inodeQuota places an inode in a realm.
@@ -59,7 +62,7 @@ func (q *inodeQuota) learn(realm wire.Ino, gen uint32) {
 func (q *quotas) reset() {
 	q.gen++
 	for _, r := range q.realms {
-		r.allowance = wire.QuotaAmount{}
+		r.allowance, r.joined = wire.QuotaAmount{}, false
 	}
 }
 
@@ -77,7 +80,7 @@ func (c *Client) realm(ino wire.Ino) *realm {
 	}
 	if len(q.realms) >= maxRealms {
 		maps.DeleteFunc(q.realms, func(_ wire.Ino, r *realm) bool {
-			return !r.asking && r.releasing == nil && r.allowance.IsZero() && r.busy.IsZero()
+			return !r.asking && !r.joined && r.releasing == nil && r.allowance.IsZero() && r.busy.IsZero()
 		})
 	}
 	r = &realm{ino: ino, at: c.rank0}
@@ -145,12 +148,17 @@ func noQuota(err error) bool {
 	return slices.Contains([]error{eSTALE, eNOENT, syscall.EACCES, syscall.ENOSYS}, err)
 }
 
-func (c *Client) askQuota(k *Caller, r *realm, q wire.QuotaRequest) (*wire.QuotaReply, error) {
+func (c *Client) sendQuota(k *Caller, r *realm, q wire.QuotaRequest) *call {
 	cl := &call{req: &wire.Request{Op: wire.OpQuota, Ino: r.ino, UID: k.UID, PID: k.PID, Quota: &q}, done: make(chan struct{})}
 	if r.at.gone() {
 		r.at = c.rank0
 	}
 	c.startOn(r.at, r.ino, cl)
+	return cl
+}
+
+func (c *Client) askQuota(k *Caller, r *realm, q wire.QuotaRequest) (*wire.QuotaReply, error) {
+	cl := c.sendQuota(k, r, q)
 	if err := c.finish(k, cl); err != nil {
 		return nil, err
 	}
@@ -170,6 +178,7 @@ func (c *Client) onQuotaReply(cl *call) {
 	r, need := c.realm(cl.req.Ino), cl.req.Quota.Need
 	r.at, r.gen, r.parent, r.limit = cl.s, c.quotas.gen, m.Parent, m.Limit
 	r.allowance = r.allowance.Plus(m.Grant)
+	r.joined = !m.Limit.IsZero() && (r.joined || !m.Grant.IsZero())
 	if !cl.gone {
 		r.spend(need)
 	}

@@ -329,7 +329,7 @@ func (c *Client) handle(s *session, m wire.Message) {
 	case *wire.AtimeNotice:
 		c.onAtimeNotice(m)
 	case *wire.QuotaNotice:
-		c.quotas.gen++
+		c.onQuotaNotice()
 	case *wire.QuotaRecall:
 		s.onQuotaRecall(m)
 	case *wire.UsageAsk:

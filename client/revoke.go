@@ -53,6 +53,9 @@ func (c *Client) lose(in *Inode, leaving caps.Bits) {
 	if leaving&caps.FileCache != 0 && in.pages {
 		in.oldPages = true
 	}
+	if leaving&caps.LinkShared != 0 {
+		c.joinQuotas(in, false)
+	}
 	c.noteShared(in)
 }
 

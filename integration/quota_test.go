@@ -183,6 +183,81 @@ func TestQuotas(t *testing.T) {
 		wantRoom(t, a+"/other/f", 3*mib)
 		must(t, f.Close())
 	})
+	run("unlinked-with-readers", func(t *testing.T, a, b string) {
+		setLimit(t, a, maxBytes, 5*mib)
+		setLimit(t, a+"/d", "ceph.dir.pin", 1)
+		var readers []*os.File
+		for _, name := range []string{"/here", "/d/there", "/both"} {
+			must(t, os.WriteFile(a+name, make([]byte, mib), 0o644))
+		}
+		for _, path := range []string{a + "/here", b + "/d/there", a + "/both", b + "/both"} {
+			f, err := os.Open(path)
+			must(t, err)
+			readers = append(readers, f)
+		}
+		must(t, errors.Join(os.Remove(a+"/here"), os.Remove(a+"/d/there"), os.Remove(a+"/both")))
+		wantRoom(t, a+"/f", 2*mib)
+		for _, f := range readers {
+			must(t, f.Close())
+		}
+		within(t, 10, "room after the last close", func() bool { return os.Truncate(a+"/f", 5*mib) == nil })
+	})
+	run("buffered-when-set", func(t *testing.T, a, _ string) {
+		f, err := os.Create(a + "/f")
+		must(t, err)
+		_, err = f.Write(make([]byte, 15*mib))
+		must(t, err)
+		setLimit(t, a, maxBytes, 20*mib)
+		if n := writeToLimit(t, f, mib); n != 5*mib {
+			t.Errorf("it took %d more bytes, want %d", n, 5*mib)
+		}
+		must(t, f.Close())
+	})
+	run("xattrs", func(t *testing.T, a, b string) {
+		setLimit(t, a, maxBytes, 3000)
+		must(t, os.WriteFile(a+"/f", nil, 0o644))
+		value := make([]byte, 1000-len("user.a"))
+		must(t, errors.Join(unix.Setxattr(a, "user.a", value, 0), unix.Setxattr(b+"/f", "user.a", value, 0),
+			unix.Setxattr(a+"/f", "user.b", value, 0)))
+		failsWith(t, "one more xattr", unix.Setxattr(b+"/f", "user.c", nil, 0), syscall.EDQUOT)
+		failsWith(t, "a write", os.WriteFile(a+"/f", []byte{1}, 0o644), syscall.EDQUOT)
+		must(t, errors.Join(unix.Setxattr(b+"/f", "user.b", value, 0), unix.Removexattr(a, "user.a")))
+		if n := fillQuota(t, b+"/g", 100); n != 1000 {
+			t.Errorf("a removed xattr made room for %d bytes, want 1000", n)
+		}
+	})
+	run("inherited-acls", func(t *testing.T, a, b string) {
+		const access, inherited = "system.posix_acl_access", "system.posix_acl_default"
+		acl := []byte{2, 0, 0, 0}
+		for _, tag := range []byte{1, 2, 4, 0x10, 0x20} {
+			acl = append(acl, tag, 0, 7, 0, 9, 0, 0, 0)
+		}
+		setLimit(t, a, maxBytes, int64(len(inherited)+len(acl)+2*(len(access)+len(acl))))
+		must(t, unix.Setxattr(a, inherited, acl, 0))
+		must(t, errors.Join(os.WriteFile(a+"/1", nil, 0o644), os.WriteFile(b+"/2", nil, 0o644)))
+		failsWith(t, "the third create", os.WriteFile(a+"/3", nil, 0o644), syscall.EDQUOT)
+	})
+	run("refusals-beside-a-writer", func(t *testing.T, a, b string) {
+		setLimit(t, a, maxBytes, 100*mib)
+		writer, err := os.Create(c.Mount("--dirty-expire", "1m") + "/refusals-beside-a-writer/f")
+		must(t, err)
+		_, err = writer.Write(make([]byte, mib))
+		must(t, errors.Join(err, os.WriteFile(b+"/job", nil, 0o644)))
+		for range 50 {
+			failsWith(t, "a truncation", os.Truncate(b+"/job", 101*mib), syscall.EDQUOT)
+		}
+		value := make([]byte, 32)
+		n, err := unix.Getxattr(b, "ceph.dir.rbytes", value)
+		if must(t, errors.Join(err, writer.Close())); string(value[:n]) != "0" {
+			t.Errorf("the refusals have flushed %s bytes of the writer", value[:n])
+		}
+	})
+	run("links", func(t *testing.T, a, b string) {
+		setLimit(t, a, maxFiles, 4)
+		must(t, errors.Join(os.WriteFile(a+"/f", nil, 0o644), os.Link(a+"/f", a+"/1"), os.Link(b+"/f", b+"/2")))
+		failsWith(t, "the third link", os.Link(a+"/f", a+"/3"), syscall.EDQUOT)
+		must(t, errors.Join(os.Remove(b+"/f"), os.Link(a+"/1", a+"/3")))
+	})
 	run("older-links", func(t *testing.T, a, _ string) {
 		must(t, errors.Join(os.Mkdir(a+"/q", 0o755), os.WriteFile(a+"/f", nil, 0o644), os.Link(a+"/f", a+"/q/f")))
 		setLimit(t, a+"/q", maxBytes, mib)

@@ -44,7 +44,7 @@ func (r *Rank) unlinked(in, dir *cache.Inode) {
 
 func (r *Rank) initQuotas() {
 	r.quotas = quota.New(quota.Deps{Env: &r.env, Sessions: r.sessions, Subtrees: r.subtrees, Peers: r.peers,
-		Updates: r.updates, ReadStats: r.stats.Read})
+		Updates: r.updates, ReadStats: r.stats.Read, PeekStats: r.stats.Peek})
 	r.requests.Register(wire.OpQuota, r.quotas)
 	for _, name := range []string{wire.QuotaBytesXattr, wire.QuotaFilesXattr} {
 		get := func(in *cache.Inode) string { return string(quota.Xattr(in, name)) }

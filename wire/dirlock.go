@@ -23,6 +23,8 @@ type DirLock struct {
 	Stat    FragStat // ifile, when the replica confirms or stops writing
 	Roots   []Ino    // inest: the subtrees to report; none stands for the hard-linked files
 	Timeout int64    // inest: nanoseconds that the gather lasts; 0 outside a gather
+
+	KeepDelegations bool `wire:"optional,3"` // inest: the gather may miss asynchronous operations
 }
 
 // WireType implements Message.

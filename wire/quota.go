@@ -56,6 +56,11 @@ type QuotaRequest struct {
 	_msgpack struct{}    `msgpack:",as_array"`
 	Need     QuotaAmount // the least allowance to grant
 	Usage    bool        // report the exact usage
+
+	// Join asks to be included in the next recall, also without an allowance.
+	Join bool `wire:"optional,3"`
+	// Uncounted adds that the client has usage for which it has spent no allowance of this rank.
+	Uncounted bool `wire:"optional,3"`
 }
 
 // QuotaReply describes a directory's quota.
@@ -78,6 +83,9 @@ type QuotaRecall struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Ino      Ino
 	Seq      uint64 // 0: the directory has left the rank, and no answer is due
+
+	// Poll asks for the unlinked files only. The client keeps its allowance and its buffers.
+	Poll bool `wire:"optional,3"`
 }
 
 // QuotaRelease answers QuotaRecall once the ranks know of all that the client has used, except for
@@ -88,6 +96,21 @@ type QuotaRelease struct {
 	Seq      uint64
 	Busy     QuotaAmount // of operations in progress, which the ranks may have counted by now
 	Unlinked QuotaAmount // of open files without a name
+
+	// Files lists those, up to MaxUnlinkedFiles, so that one which several clients hold counts once.
+	Files []UnlinkedFile `wire:"optional,3"`
+	// Stay asks to be included in the next recall.
+	Stay bool `wire:"optional,3"`
+}
+
+// MaxUnlinkedFiles limits QuotaRelease.Files.
+const MaxUnlinkedFiles = 4096
+
+// UnlinkedFile is an open file without a name.
+type UnlinkedFile struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Ino      Ino
+	Bytes    uint64 // its size and its xattrs
 }
 
 // WireType implements Message.

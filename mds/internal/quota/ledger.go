@@ -41,7 +41,9 @@ type ledger struct {
 // holding is what a client has said in its last release.
 type holding struct {
 	recalled       bool // and not released yet
+	stays          bool // it has asked for the next recall
 	busy, unlinked wire.QuotaAmount
+	files          []wire.UnlinkedFile // part of unlinked
 }
 
 // grant decides a request. Only a round that began after its arrival may refuse it, since files may
@@ -57,7 +59,7 @@ func (l *ledger) grant(session uint64, need wire.QuotaAmount, newRound bool) (wi
 	default:
 		return wire.QuotaAmount{}, exceeded
 	}
-	l.holders[session] = holding{}
+	l.join(session)
 	shares := uint64(max(minShares, 4*len(l.holders), 2*l.lastHolders))
 	allowance := wire.QuotaAmount{
 		Bytes: max(need.Bytes, min(l.budget.Bytes/shares, left.Bytes)),
@@ -65,6 +67,14 @@ func (l *ledger) grant(session uint64, need wire.QuotaAmount, newRound bool) (wi
 	}.Under(need)
 	l.granted = l.granted.Plus(allowance)
 	return allowance, granted
+}
+
+// join includes a client in the next recall, and reports whether it is new.
+func (l *ledger) join(session uint64) bool {
+	h, known := l.holders[session]
+	h.stays = true
+	l.holders[session] = h
+	return !known
 }
 
 // recall ends the round.
@@ -87,16 +97,35 @@ func (l *ledger) release(session uint64, h holding) {
 		return
 	}
 	l.recalled--
-	if l.holders[session] = h; h == (holding{}) {
+	h.stays = h.stays || l.holders[session].stays // it has joined again meanwhile
+	if l.holders[session] = h; !h.stays && h.busy.IsZero() && h.unlinked.IsZero() {
 		delete(l.holders, session)
 	}
 }
 
+// unlinked adds up the open files without a name.
+func (l *ledger) unlinked() (sum wire.QuotaAmount) {
+	sizes := map[wire.Ino]uint64{}
+	for _, h := range l.holders {
+		unlisted := h.unlinked
+		for _, f := range h.files {
+			unlisted = unlisted.Minus(wire.QuotaAmount{Bytes: f.Bytes, Files: 1})
+			sizes[f.Ino] = max(sizes[f.Ino], f.Bytes)
+		}
+		sum = sum.Plus(unlisted)
+	}
+	for _, size := range sizes {
+		sum = sum.Plus(wire.QuotaAmount{Bytes: size, Files: 1})
+	}
+	return sum
+}
+
 // begin starts a round.
 func (l *ledger) begin(limit, used wire.QuotaAmount) {
-	*l = ledger{holders: l.holders, lastHolders: l.lastHolders, free: limit.Minus(used)}
+	*l = ledger{holders: l.holders, lastHolders: l.lastHolders}
+	l.free = limit.Minus(used).Minus(l.unlinked())
 	for _, h := range l.holders {
-		l.free, l.busy = l.free.Minus(h.unlinked), l.busy.Plus(h.busy)
+		l.busy = l.busy.Plus(h.busy)
 	}
 	sure := l.free.Minus(l.busy)
 	l.budget = wire.QuotaAmount{

@@ -13,8 +13,8 @@ const Wait = "the usage of a quota"
 
 // progress is the state of an OpQuota.
 type progress struct {
-	arrived         uint64 // the last id before it
-	asked, hasUsage bool
+	arrived                 uint64 // the last id before it
+	asked, hasUsage, joined bool
 }
 
 // usage counts the directory itself, as CephFS does.
@@ -57,6 +57,10 @@ func (s *Service) Apply(q *request.Request) (e errno.Code) {
 	if q.Quota.Usage && (!q.Masked || !m.Limit.IsZero()) {
 		m.Used = usage(q.In)
 	}
+	if p := request.State[progress](q); q.Quota.Join && !m.Limit.IsZero() && !p.joined {
+		p.joined = true
+		s.join(s.account(q.In), q.Session, q.Quota.Uncounted)
+	}
 	if need := q.Quota.Need.Under(m.Limit); !need.IsZero() {
 		if m.Grant, e = s.grant(q, need); e != errno.OK {
 			return e
@@ -67,19 +71,29 @@ func (s *Service) Apply(q *request.Request) (e errno.Code) {
 }
 
 func (s *Service) grant(q *request.Request, need wire.QuotaAmount) (wire.QuotaAmount, errno.Code) {
-	a := s.account(q.In)
+	a, arrived := s.account(q.In), request.State[progress](q).arrived
 	for a.phase == read || a.phase == granting {
 		if a.phase == read {
+			s.Env.Work(len(a.holders))
 			a.begin(q.In.Rec.Limits(), usage(q.In))
 		}
 		a.phase, a.deadline = granting, s.Env.Now+idleNs
-		switch allowance, v := a.grant(q.Session.ID(), need, a.seq > request.State[progress](q).arrived); v {
+		switch allowance, v := a.grant(q.Session.ID(), need, a.seq > arrived); v {
 		case granted:
 			return allowance, errno.OK
 		case exceeded:
 			return allowance, errno.EDQUOT
 		case uncertain:
 			return allowance, errno.EAGAIN
+		}
+		switch p := &a.probe; {
+		case a.free.Covers(need): // a round is likely to grant it
+		case p.done <= arrived:
+			p.waiters.Wait(q.Waker())
+			s.startProbe(a)
+			return wire.QuotaAmount{}, q.Park(Wait)
+		case !p.late && !q.In.Rec.Limits().Minus(usage(q.In)).Minus(p.unlinked).Covers(need):
+			return wire.QuotaAmount{}, errno.EDQUOT
 		}
 		s.recall(a)
 	}

@@ -32,6 +32,7 @@ type Deps struct {
 	Peers     *output.Peers
 	Updates   *update.Journal
 	ReadStats func(dir wire.Ino, done func()) *rstat.Task
+	PeekStats func(dir wire.Ino, done func()) *rstat.Task
 }
 
 // Service keeps an account for each of the rank's quotas that is in use.
@@ -39,7 +40,8 @@ type Service struct {
 	Deps
 	accounts map[wire.Ino]*account
 	timer    timer.Timer
-	noticed  bool // this rank has changed a quota
+	sweep    []wire.Ino // the accounts that Run has yet to look at
+	noticed  bool       // this rank has changed a quota
 }
 
 type phase uint8
@@ -58,7 +60,9 @@ type account struct {
 	phase    phase
 	seq      uint64 // of the last recall
 	deadline int64  // of the recall; after the read, when the account is idle
+	reads    int    // of the usage, of which only the last counts
 	waiters  waits.List
+	probe    probe
 }
 
 // New returns a service without accounts.
@@ -88,13 +92,36 @@ func (s *Service) account(dir *cache.Inode) *account {
 // recall ends a round.
 func (s *Service) recall(a *account) {
 	a.recall()
-	a.phase, a.seq, a.deadline = recalling, s.Env.NewID(), s.Env.Now+s.Sessions.Times.Revoke
-	s.Env.Timers.Advance(&s.timer, s.Env.Now+recallAgainNs)
+	a.seq = s.Env.NewID()
+	s.awaitReleases(a)
 	s.sendRecalls(a)
 	s.readIfReleased(a)
 }
 
+// join includes a client in the rounds. If one is about to begin, it waits for this client too, since
+// the usage that it reads may no longer include the client's files.
+func (s *Service) join(a *account, client *sessions.Session, uncounted bool) {
+	switch isNew := a.join(client.ID()); {
+	case a.phase == granting && uncounted:
+		a.budget = wire.QuotaAmount{}
+	case a.phase != granting && (isNew || uncounted) && !a.holders[client.ID()].recalled:
+		a.holders[client.ID()] = holding{recalled: true}
+		a.recalled++
+		if a.phase != recalling {
+			s.awaitReleases(a)
+		}
+		s.Sessions.Send(client, 0, 0, &wire.QuotaRecall{Ino: a.dir.Ino(), Seq: a.seq})
+	}
+}
+
+func (s *Service) awaitReleases(a *account) {
+	a.phase, a.deadline = recalling, s.Env.Now+s.Sessions.Times.Revoke
+	a.reads++
+	s.Env.Timers.Advance(&s.timer, s.Env.Now+recallAgainNs)
+}
+
 func (s *Service) sendRecalls(a *account) {
+	s.Env.Work(len(a.holders))
 	for _, id := range a.awaited() {
 		switch client := s.Sessions.Get(id); {
 		case client == nil || !client.Alive():
@@ -110,9 +137,14 @@ func (s *Service) sendRecalls(a *account) {
 
 // OnRelease takes a client's answer to a recall.
 func (s *Service) OnRelease(client *sessions.Session, m *wire.QuotaRelease) {
-	if a := s.accounts[m.Ino]; a != nil && a.phase == recalling && a.seq == m.Seq {
-		a.release(client.ID(), holding{busy: m.Busy, unlinked: m.Unlinked})
+	h := holding{stays: m.Stay, busy: m.Busy, unlinked: m.Unlinked, files: m.Files[:min(len(m.Files), wire.MaxUnlinkedFiles)]}
+	switch a := s.accounts[m.Ino]; {
+	case a == nil:
+	case a.phase == recalling && a.seq == m.Seq:
+		a.release(client.ID(), h)
 		s.readIfReleased(a)
+	case a.probe.seq == m.Seq:
+		s.onPolled(a, client.ID(), h)
 	}
 }
 
@@ -124,11 +156,11 @@ func (s *Service) readIfReleased(a *account) {
 
 // readUsage repeats a read that was slow enough to have given up on some rank.
 func (s *Service) readUsage(a *account, rereads int) {
-	seq, late := a.seq, s.Env.Now+rstat.TimeoutNs*3/4
+	reads, late := a.reads, s.Env.Now+rstat.TimeoutNs*3/4
 	a.phase = reading
 	s.ReadStats(a.dir.Ino(), func() {
 		switch {
-		case a.seq != seq:
+		case a.reads != reads:
 		case s.Env.Now >= late && rereads > 0:
 			s.readUsage(a, rereads-1)
 		default:
@@ -140,39 +172,54 @@ func (s *Service) readUsage(a *account, rereads int) {
 
 // Run repeats recalls, and closes the accounts that are idle or whose directory has left.
 func (s *Service) Run() {
-	if !s.timer.Due(s.Env.Now) {
-		return
+	if len(s.sweep) == 0 && s.timer.Due(s.Env.Now) {
+		s.Env.Timers.Stop(&s.timer)
+		s.sweep = slices.Sorted(maps.Keys(s.accounts))
 	}
-	var next int64
-	for _, ino := range slices.Sorted(maps.Keys(s.accounts)) {
-		a := s.accounts[ino]
-		resting := a.phase == granting || a.phase == read
-		switch idle := resting && s.Env.Now >= a.deadline; {
-		case a.dir.Dropped(), idle && len(a.holders) == 0:
-			delete(s.accounts, ino)
-			a.recall()
-			a.seq = 0
-			s.sendRecalls(a)
-			a.waiters.Wake()
-		case resting && !idle:
-			next = timer.Earliest(next, a.deadline)
-		default:
-			if idle {
-				s.recall(a)
-			} else if a.phase == recalling {
-				s.sendRecalls(a)
-				s.readIfReleased(a)
-			}
-			next = timer.Earliest(next, s.Env.Now+recallAgainNs)
+	for turn := s.Env.Turn(); len(s.sweep) > 0 && turn.Next(); s.sweep = s.sweep[1:] {
+		if next := s.tend(s.sweep[0]); next != 0 {
+			s.Env.Timers.Advance(&s.timer, next)
 		}
 	}
-	s.Env.Timers.Set(&s.timer, next)
+	if len(s.sweep) == 0 && s.timer.Due(s.Env.Now) { // it expired during the sweep
+		s.Env.StepSoon()
+	}
+}
+
+// tend returns when the account needs it again, or 0.
+func (s *Service) tend(ino wire.Ino) (next int64) {
+	a := s.accounts[ino]
+	if p := &a.probe; len(p.polled) > 0 && s.Env.Now >= p.pollEnd {
+		s.endPoll(a)
+	} else if len(p.polled) > 0 {
+		next = p.pollEnd
+	}
+	resting := a.phase == granting || a.phase == read
+	switch idle := resting && s.Env.Now >= a.deadline; {
+	case a.dir.Dropped(), idle && len(a.holders) == 0:
+		delete(s.accounts, ino)
+		a.recall()
+		a.seq = 0
+		a.reads++
+		s.sendRecalls(a)
+		a.waiters.Wake()
+		a.probe.waiters.Wake()
+		return 0
+	case resting && !idle:
+		return timer.Earliest(next, a.deadline)
+	case idle:
+		s.recall(a)
+	case a.phase == recalling:
+		s.sendRecalls(a)
+		s.readIfReleased(a)
+	}
+	return timer.Earliest(next, s.Env.Now+recallAgainNs)
 }
 
 // NotifyClients tells this rank's clients that a quota has changed.
 func (s *Service) NotifyClients() {
 	for _, client := range s.Sessions.All() {
-		if client.Alive() && client.Features&wire.ClientQuota != 0 {
+		if s.Env.Work(1); client.Alive() && client.Features&wire.ClientQuota != 0 {
 			s.Sessions.Send(client, 0, 0, &wire.QuotaNotice{})
 		}
 	}

@@ -15,7 +15,7 @@ const idleNs = 3e9
 // Deltas is the owner of the recursive statistics. It calls done by the deadline.
 type Deltas interface {
 	// Report sends the changes below some subtree roots to the rank that has their dentries.
-	Report(to wire.Rank, roots []wire.Ino, timeoutNs int64, done func())
+	Report(to wire.Rank, roots []wire.Ino, timeoutNs int64, keepDelegations bool, done func())
 	// Absorb propagates the changes that this rank has made or received.
 	Absorb(deadline int64, done func())
 }
@@ -37,6 +37,7 @@ type gather struct {
 	roots    map[wire.Rank][]wire.Ino
 	deadline int64
 	readers  []func()
+	exact    bool // some reader needs the asynchronous operations
 
 	started, absorbing, absorbed bool
 }
@@ -53,6 +54,15 @@ func (n *Rstats) TryWrite(dir wire.Ino) bool {
 // Read calls fn under the rdlock of a directory. roots are the subtrees below it, by rank. Ranks
 // that have not reported by the deadline lose their replicas.
 func (n *Rstats) Read(dir wire.Ino, roots map[wire.Rank][]wire.Ino, deadline int64, fn func()) {
+	n.join(dir, roots, deadline, fn).exact = true
+}
+
+// Peek is Read, but the other ranks recall no delegations for it.
+func (n *Rstats) Peek(dir wire.Ino, roots map[wire.Rank][]wire.Ino, deadline int64, fn func()) {
+	n.join(dir, roots, deadline, fn)
+}
+
+func (n *Rstats) join(dir wire.Ino, roots map[wire.Rank][]wire.Ino, deadline int64, fn func()) *gather {
 	queue := n.reads[dir]
 	if len(queue) == 0 {
 		n.p.m.later(func() { n.next(dir) })
@@ -68,6 +78,7 @@ func (n *Rstats) Read(dir wire.Ino, roots map[wire.Rank][]wire.Ino, deadline int
 		slices.Sort(list)
 		g.roots[rank] = slices.Compact(list)
 	}
+	return g
 }
 
 // next starts a gather. The previous one is over, and the lock is writable again.
@@ -133,7 +144,7 @@ func (n *Rstats) traits(o *original) locker.Traits {
 
 func (n *Rstats) fill(o *original, to wire.Rank, m *wire.DirLock) journal.Pos {
 	if g := n.current(o.ino); g != nil && (m.Op == wire.ReplicaGrant || locker.Msg(m.Msg) == locker.MsgLock) {
-		m.Roots, m.Timeout = g.roots[to], max(g.deadline-n.p.Env.Now, 1)
+		m.Roots, m.Timeout, m.KeepDelegations = g.roots[to], max(g.deadline-n.p.Env.Now, 1), !g.exact
 	}
 	return 0
 }
@@ -161,7 +172,7 @@ func (n *Rstats) accept(_ wire.Rank, m *wire.DirLock) *replica {
 }
 
 func (n *Rstats) collect(r *replica, done func(wire.FragStat, journal.Pos)) {
-	n.Deltas.Report(r.auth, r.value.Roots, r.value.Timeout, func() { done(wire.FragStat{}, 0) })
+	n.Deltas.Report(r.auth, r.value.Roots, r.value.Timeout, r.value.KeepDelegations, func() { done(wire.FragStat{}, 0) })
 }
 
 func (n *Rstats) maintain() {

@@ -22,7 +22,7 @@ type node struct {
 }
 
 func (n *node) Absorb(_ int64, done func()) { done() }
-func (n *node) Report(_ wire.Rank, _ []wire.Ino, _ int64, done func()) {
+func (n *node) Report(_ wire.Rank, _ []wire.Ino, _ int64, _ bool, done func()) {
 	n.reports = append(n.reports, done)
 }
 

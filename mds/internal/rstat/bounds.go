@@ -118,7 +118,11 @@ func (b *boundSearch) gather() {
 				row.Wait(b.wait())
 			}
 		}
-		b.s.Hooks.Gather(dir, roots, b.deadline.At(), func() {
+		gather := b.s.locks.Peek
+		if b.exact {
+			gather = b.s.Hooks.Gather
+		}
+		gather(dir, roots, b.deadline.At(), func() {
 			done()
 			b.advance()
 		})

@@ -26,6 +26,7 @@ type Task struct {
 	deadline timer.Timer
 	done     func()
 	ended    bool
+	exact    bool               // it recalls delegations
 	waits    int                // callbacks that it waits for
 	awaits   func() []wire.Rank // for display
 }
@@ -37,11 +38,17 @@ type step func(*Task) (over func() bool)
 // Read calls done when the header of a local directory counts every change that was acknowledged
 // before the call. It gathers twice. Any rank may have a file whose first link is below dir, so the
 // first gather is of the base directory's inest, which all ranks replicate. The second is of dir's.
-func (s *Tracker) Read(dir wire.Ino, done func()) *Task {
+func (s *Tracker) Read(dir wire.Ino, done func()) *Task { return s.addReader(dir, true, done) }
+
+// Peek is Read without the asynchronous operations that have not arrived. It disturbs no client.
+func (s *Tracker) Peek(dir wire.Ino, done func()) *Task { return s.addReader(dir, false, done) }
+
+func (s *Tracker) addReader(dir wire.Ino, exact bool, done func()) *Task {
 	if s.next == nil {
 		s.next = &sharedRead{}
 	}
 	r := s.next
+	r.exact = r.exact || exact
 	r.dirs, r.readers = append(r.dirs, dir), append(r.readers, done)
 	s.startNextRead()
 	return &r.Task
@@ -73,13 +80,14 @@ func (s *Tracker) startNextRead() {
 func (s *Tracker) Absorb(deadline int64, done func()) { s.start(deadline, done, localSteps()...) }
 
 // Report implements replica.Deltas. It gives up early enough for the other rank to use the answer.
-func (s *Tracker) Report(to wire.Rank, roots []wire.Ino, timeoutNs int64, done func()) {
+func (s *Tracker) Report(to wire.Rank, roots []wire.Ino, timeoutNs int64, keepDelegations bool, done func()) {
 	switch deadline := s.d.Env.Now + min(max(timeoutNs, 0), TimeoutNs)*7/8; {
 	case len(s.tasks) >= maxTasks:
 	case len(roots) == 0:
 		s.start(deadline, done, fileSteps()...)
 	default:
-		s.start(deadline, done, awaitImports(roots), awaitClients(roots), gatherSubtrees(roots), reportRoots(to, roots))
+		steps := []step{awaitImports(roots), awaitClients(roots), gatherSubtrees(roots), reportRoots(to, roots)}
+		s.run(&Task{steps: steps, done: done, exact: !keepDelegations}, deadline)
 	}
 }
 
@@ -212,7 +220,7 @@ func (t *Task) gatherFiles() func() bool {
 // awaitClients waits for the asynchronous operations that have returned.
 func awaitClients(dirs []wire.Ino) step {
 	return func(t *Task) func() bool {
-		if recall, done := t.s.RecallDelegations, t.wait(); recall == nil || !recall(dirs, done) {
+		if recall, done := t.s.RecallDelegations, t.wait(); !t.exact || recall == nil || !recall(dirs, done) {
 			done()
 		}
 		return nil

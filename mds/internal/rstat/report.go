@@ -116,7 +116,7 @@ func (s *Tracker) onQuery(q query, m *wire.SumsAsk) {
 		return
 	}
 	s.queries[q] = true
-	s.Report(q.from, m.Below, m.Left, func() {
+	s.Report(q.from, m.Below, m.Left, false, func() {
 		delete(s.queries, q)
 		s.d.Peers.Send(q.from, 0, &wire.SumsSaid{Seq: q.seq})
 	})

@@ -1,0 +1,130 @@
+package client
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// The ranks' statistics omit open files without a name, and writes that were buffered before a quota
+// was set. A client that may have either joins the quota's rounds, also without an allowance.
+
+// mayBeUnlinked reports whether in is open and has no name, or could lose it without a revoke.
+func (in *Inode) mayBeUnlinked() bool {
+	return in.opens != (opens{}) && (in.quota.unlinked || in.cap.issued&caps.LinkShared == 0)
+}
+
+// joinQuotas does not wait. Its requests precede whatever the caller sends next, such as the answer
+// to the revoke that lets an unlink go ahead.
+func (c *Client) joinQuotas(in *Inode, uncounted bool) {
+	if !in.isReg() || in.opens == (opens{}) || in.quota.realm == 0 || in.at.state != sessOpen {
+		return
+	}
+	limited, stale := c.cachedQuotas(in.quota.realm)
+	if stale != nil {
+		limited = append(limited, stale)
+	}
+	c.join(limited, uncounted)
+	if stale != nil || !c.quotas.trusts(in.quota.gen, in.at) {
+		c.joinSoon(in)
+	}
+}
+
+func (c *Client) join(realms []*realm, uncounted bool) {
+	for _, r := range realms {
+		if !r.joined {
+			r.joined = true
+			c.sendQuota(&Caller{}, r, wire.QuotaRequest{Join: true, Uncounted: uncounted})
+		}
+	}
+}
+
+// joinSoon looks up the quotas of in, and joins them.
+func (c *Client) joinSoon(in *Inode) {
+	q := &c.quotas
+	if q.toJoin == nil {
+		q.toJoin = map[*Inode]struct{}{}
+		go c.runJoins()
+	}
+	if _, queued := q.toJoin[in]; !queued {
+		q.toJoin[in] = struct{}{}
+		c.ref(in)
+	}
+}
+
+func (c *Client) runJoins() {
+	c.mu.Lock()
+	defer c.unlockFlush()
+	q := &c.quotas
+	for len(q.toJoin) > 0 {
+		for in := range q.toJoin {
+			limited, err := c.quotasOf(&Caller{Op: "quota lookup", Ino: in.ino}, in)
+			if err != nil && !errors.Is(err, ErrClosed) {
+				c.log.Debug().Err(err).Stringer("ino", in.ino).Msg("look up the quotas of a file")
+			}
+			c.join(limited, true)
+			delete(q.toJoin, in)
+			c.unref(in)
+		}
+	}
+	q.toJoin = nil
+}
+
+// onQuotaNotice makes all chains doubtful. Buffered growth may now lie under a new quota.
+func (c *Client) onQuotaNotice() {
+	c.quotas.gen++
+	for in := range c.dirty {
+		if in.dirty && in.dirtySet&wire.SetSize != 0 {
+			c.joinSoon(in)
+		}
+	}
+}
+
+// reportUnlinked adds the open files of r that have no name to an answer.
+func (c *Client) reportUnlinked(k *Caller, r *realm, m *wire.QuotaRelease) error {
+	for _, in := range c.filesIn(r) {
+		linked := !in.quota.unlinked && c.mayAttr(in, wire.MaskLink) != NoRight
+		if in.opens == (opens{}) || linked {
+			continue
+		}
+		size, err := c.peekSize(k, in)
+		if err != nil {
+			return err
+		}
+		limited, err := c.quotasOf(k, in)
+		switch {
+		case err != nil:
+			return err
+		case !in.mayBeUnlinked() || !slices.Contains(limited, r):
+		case !in.quota.unlinked:
+			m.Stay = true
+		default:
+			file := wire.UnlinkedFile{Ino: in.ino, Bytes: size + xattrBytes(in.xattrs...)}
+			m.Unlinked = m.Unlinked.Plus(wire.QuotaAmount{Bytes: file.Bytes, Files: 1})
+			if len(m.Files) < wire.MaxUnlinkedFiles {
+				m.Files = append(m.Files, file)
+			}
+		}
+	}
+	return nil
+}
+
+// peekSize returns the size of in, and learns whether it has a name. It takes no lock at the rank,
+// because a writer that would have to give one up may be waiting for the round.
+func (c *Client) peekSize(k *Caller, in *Inode) (uint64, error) {
+	known := in.opens.wr > 0 || c.mayAttr(in, wire.MaskFile) != NoRight
+	if known && in.quota.unlinked {
+		return in.attr.Size, nil
+	}
+	cl, err := c.do(k, &wire.Request{Op: wire.OpGetattr, Ino: in.ino})
+	defer c.doneWith(cl)
+	switch {
+	case err != nil && !noQuota(err):
+		return 0, err
+	case err != nil || known || cl.reply.Target == nil:
+		return in.attr.Size, nil
+	}
+	return cl.reply.Target.Attr.Size, nil
+}
