@@ -245,6 +245,9 @@ func (c *Client) makeUpdate(in *Inode, wantMax uint64) *wire.CapUpdate {
 	r, s := &in.cap, in.at
 	u := &wire.CapUpdate{Ino: in.ino, CapID: r.id, Seq: r.applied, Mseq: r.mseq, Retained: in.retained(), Wanted: in.wanted(), WantMax: wantMax}
 	r.told, u.Claim = u.Wanted, in.claim(u.Wanted)
+	if u.Wanted != 0 {
+		c.dirty[in] = struct{}{} // a tick lowers it again
+	}
 	c.watchReader(in)
 	if size, ok := c.mayHandIn(in); ok {
 		in.dirtyFields(u, size)
@@ -358,10 +361,16 @@ func (c *Client) tickInode(in *Inode, now int64) {
 	if due := in.dirty && !in.homeless; due && now-in.dirtyAt >= age || !due && in.cap.id != 0 && in.wanted() != in.cap.told {
 		c.update(in, 0)
 	}
-	if !in.dirty && in.buf == nil && in.opens == (opens{}) && in.cap.told == 0 {
+	if !in.dirty && in.buf == nil && in.cap.told == 0 && (in.opens == (opens{}) || in.rests(now)) {
 		delete(c.dirty, in)
 		c.maybeIdle(in)
 	}
+}
+
+// rests reports whether an open file will want no caps before its next use, so that ticks can skip it.
+func (in *Inode) rests(now int64) bool {
+	return now-max(in.lastRd, in.lastWr) >= int64(in.c.cfg.WantedDelay) && in.flushing == 0 &&
+		!in.mapping.mayBeDirty() && in.wanted() == 0
 }
 
 // need waits until all bits of b are issued and usable. It drops no reference: callers take

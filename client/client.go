@@ -152,6 +152,8 @@ type Client struct {
 	answers  uint64              // with timeouts of names, so far
 	ncaps    int                 // caps held: inodes with a cap id
 	dirty    map[*Inode]struct{} // have fields to flush or a wanted to lower
+	revoking map[*Inode]struct{} // runRevoke is at work
+	open     int                 // inodes that are open for reading or writing
 	closed   chan struct{}
 	closing  bool
 	wg       sync.WaitGroup
@@ -188,6 +190,7 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 		inodes:   map[wire.Ino]*Inode{},
 		parts:    map[wire.Ino]*Inode{},
 		dirty:    map[*Inode]struct{}{},
+		revoking: map[*Inode]struct{}{},
 		toldDirs: map[*Inode]struct{}{},
 		closed:   make(chan struct{}),
 		gen:      1,

@@ -65,6 +65,9 @@ func (c *Client) openFile(in *Inode, rd, wr, app bool) *File {
 		f.errSeen = in.errSeq
 	}
 	c.ref(in)
+	if in.opens.rd+in.opens.wr == 0 && (rd || wr) {
+		c.open++
+	}
 	if rd {
 		in.opens.rd++
 		in.lastRd = c.now()
@@ -150,6 +153,9 @@ func (c *Client) Release(f *File) {
 	}
 	if f.app {
 		in.opens.app--
+	}
+	if in.opens.rd+in.opens.wr == 0 && (f.rd || f.wr) {
+		c.open--
 	}
 	f.setLazy(false)
 	f.dropSaved()

@@ -110,6 +110,9 @@ func (c *Client) readOnce(k *Caller, f *File, off uint64, n int, page bool) ([]b
 		return nil, syscall.EINVAL
 	}
 	in.lastRd = c.now()
+	if in.cap.told == 0 {
+		c.dirty[in] = struct{}{} // a tick tells the rank what it wants
+	}
 	if !page {
 		if err := c.needUnless(k, in, f, caps.FileRd, byteRange{off, off + uint64(n)}, false, nil); err != nil {
 			return nil, err

@@ -33,6 +33,7 @@ func (c *Client) revoke(in *Inode) {
 	}
 	r.issued &= r.pending | leaving&writeBits
 	r.job, in.jobAt = true, time.Now()
+	c.revoking[in] = struct{}{}
 	c.ref(in)
 	go c.runRevoke(in)
 }
@@ -150,6 +151,7 @@ func (c *Client) runRevoke(in *Inode) {
 		}
 	}
 	r.job = false
+	delete(c.revoking, in)
 	c.finishRevoke(in)
 	in.changed.wake()
 	c.unref(in)

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -442,7 +443,8 @@ func (s *session) onRenewAck(m *wire.RenewAck) {
 			delete(s.renewSent, n)
 		}
 	}
-	if m.Stale || !s.usable() {
+	lapsed := m.Stale || !s.usable()
+	if lapsed {
 		// What may be taken back in silence is gone until a GRANT says otherwise (K2).
 		for _, in := range c.inodes {
 			if in.at == s {
@@ -452,7 +454,26 @@ func (s *session) onRenewAck(m *wire.RenewAck) {
 	}
 	s.extend(sent)
 	s.clock.observe(m.Wall, sent, c.now())
-	c.wakeAll()
+	if lapsed {
+		c.wakeAll()
+	} else {
+		c.wakeSleepers()
+	}
+}
+
+// wakeSleepers lets waiting calls look again. Unlike wakeAll it does not visit every cached inode.
+func (c *Client) wakeSleepers() {
+	for _, s := range c.sessions {
+		s.sess.wake()
+	}
+	all := &c.sleepers
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	for w := all.head.next; w != &all.head; w = w.next {
+		if in := c.inodes[cmp.Or(w.why.ino, w.k.Ino)]; in != nil {
+			in.changed.wake()
+		}
+	}
 }
 
 // wakeAll lets everybody look again.

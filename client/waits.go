@@ -210,7 +210,7 @@ func (c *Client) Waits() Report {
 	for _, s := range c.sessions {
 		r.Sessions = append(r.Sessions, SessionReport{Rank: int32(s.num), State: sessNames[s.state], With: s.rank.String(), ValidMs: (s.valid - c.now()) / 1e6, Kept: len(s.kept)})
 	}
-	for _, in := range c.inodes {
+	for in := range c.revoking {
 		if !in.cap.job {
 			continue
 		}
@@ -274,15 +274,10 @@ func (c *Client) Metrics() Metrics {
 	for _, s := range c.sessions {
 		m.Kept += len(s.kept)
 	}
-	for _, in := range c.inodes {
-		if in.opens != (opens{}) {
-			m.Open++
-		}
+	m.Open, m.Revoking = c.open, len(c.revoking)
+	for in := range c.dirty {
 		if in.dirty {
 			m.Dirty++
-		}
-		if in.cap.job {
-			m.Revoking++
 		}
 	}
 	o := c.objects
