@@ -41,7 +41,9 @@ func TestLockWaitsForNoStoppedHost(t *testing.T) {
 	pages, err := unix.Mmap(int(mapped.Fd()), 0, 2*half, unix.PROT_READ, unix.MAP_SHARED)
 	must(t, err)
 	defer func() { must(t, unix.Munmap(pages)) }()
-	must(t, unix.Madvise(pages[half:half+4096], unix.MADV_POPULATE_READ))
+	if pages[half] != 'a' {
+		t.Fatalf("the mapping shows %q at first", pages[half])
+	}
 	writer := openUntilEnd(t, table[1], os.O_WRONLY)
 	must(t, writer.Truncate(2*half)) // takes the reader's caps
 	_, err = writer.WriteAt([]byte("b"), half)
@@ -78,7 +80,6 @@ func TestLockWaitsForNoStoppedHost(t *testing.T) {
 	}
 	resume()
 	must(t, appends.Wait())
-	must(t, unix.Madvise(pages[half:half+4096], unix.MADV_POPULATE_READ))
 	if pages[half] != 'b' {
 		t.Errorf("after the lock the mapping shows %q, want the other host's write", pages[half])
 	}

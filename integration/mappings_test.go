@@ -344,8 +344,8 @@ func TestLargeMappingKeepsFewBases(t *testing.T) {
 	f := openUntilEnd(t, mnt+"/f", os.O_RDWR)
 	must(t, f.Truncate(size))
 	pages := mapUntilEnd(t, f, size)
-	for at := 0; at < size; at += 1 << 20 {
-		must(t, unix.Madvise(pages[at:at+1<<20], unix.MADV_POPULATE_WRITE))
+	for at := 0; at < size; at += 4096 {
+		pages[at] = 1
 	}
 	var status struct {
 		Data struct {
