@@ -338,7 +338,8 @@ func TestRecoveryBudgetLimitsTheJournal(t *testing.T) {
 	w.crash()
 	w.restart()
 	c := w.client()
-	c.create(root, "reads the root")
+	c.list(root) // so that the creates need no read
+	c.create(root, "first")
 	var tid wire.Tid
 	for i := 0; i < 2000 && (tid == 0 || c.replies[tid] != nil); i++ {
 		tid = c.ask(&wire.Request{Op: wire.OpCreate, Ino: root, Name: fmt.Sprint("f", i), Mode: 0o644})
