@@ -89,8 +89,11 @@ func TestParkedRequestsAreLimitedAndResumeInSeveralSteps(t *testing.T) {
 	for range request.MaxParked + 1 {
 		a.inject(&wire.Request{Op: wire.OpUnlink, Ino: dir, Name: "missing"})
 	}
-	if rep := a.replies[a.tid]; rep == nil || rep.Errno != uint32(errno.EAGAIN) || len(woken.Parked) != request.MaxParked {
+	if rep := a.replies[a.tid]; rep == nil || rep.Errno != uint32(errno.EBUSY) || len(woken.Parked) != request.MaxParked {
 		t.Fatalf("%d requests wait, and the next got %+v", len(woken.Parked), rep)
+	}
+	if shown := w.r.Why(); len(shown) != requestsShown+1 {
+		t.Errorf("%d waits are shown", len(shown))
 	}
 	w.until("all have run", func() bool { return len(woken.Parked) == 0 })
 	if b.stat(file); w.mostWork > MaxStepWork {

@@ -188,6 +188,7 @@ func TestAbsentNamesAreForgotten(t *testing.T) {
 		t.Fatalf("%d dentries more, %d leases", n, w.r.sessions.Get(uint64(c2.key)).Leases.Len())
 	}
 	c2.send(0, &wire.SessionClose{})
+	w.pass(100e6)
 	if n := w.r.cache.NumDentries() - before; n > 10 {
 		t.Fatalf("%d dentries are left", n)
 	}

@@ -25,9 +25,7 @@ func (r *Rank) LongWaits() []Wait {
 	parked, answers := r.requests.Internals(), []Wait{}
 	for _, s := range r.sessions.All() {
 		parked = append(parked, r.requests.Parked(s)...)
-		if len(answers) < maxLongWaits {
-			answers = append(answers, r.heldAnswers(s)...)
-		}
+		answers = append(answers, r.heldAnswers(s, maxLongWaits-len(answers))...)
 	}
 	for _, q := range oldest(parked, r.env.Now, (*request.Request).Began) {
 		w := r.waitOf(q)
@@ -36,7 +34,7 @@ func (r *Rank) LongWaits() []Wait {
 		}
 		out = append(out, w)
 	}
-	out = append(out, answers[:min(len(answers), maxLongWaits)]...)
+	out = append(out, answers...)
 	type revoke struct {
 		issuer.Revoke
 		stage issuer.Stage

@@ -87,7 +87,9 @@ func TestAccountOfMemoryIsTheHeaps(t *testing.T) {
 				t.Errorf("%.0f bytes per cached inode with its dentry and one cap", per)
 			}
 			// And all of it goes again.
-			br.r.caps.DropAll(s)
+			for br.r.caps.DropAll(s); s.Busy(); {
+				br.r.env.RunJobs()
+			}
 			br.r.engine.Settle()
 			br.r.cache.DropIdle()
 			br.r.cache.SetLimit(1)

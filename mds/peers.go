@@ -37,7 +37,7 @@ func (r *Rank) fromPeer(ev *Event) {
 		starts = true
 	}
 	if !r.log.Writable() || r.env.State < clustermap.RankReconnect && !r.txns.Resolves(ev.Msg) || starts && !r.env.Active() {
-		if r.env.State <= clustermap.RankActive && !(len(r.earlyPeers) >= earlyAsked && replica.Starts(ev.Msg)) {
+		if r.env.State <= clustermap.RankActive && !(len(r.earlyPeers) >= earlyAsked && repeated(ev.Msg)) {
 			r.earlyPeers = append(r.earlyPeers, *ev)
 		}
 		return
@@ -55,6 +55,13 @@ func (r *Rank) fromPeer(ev *Event) {
 // earlyAsked is how much is kept of what came too early before that is left out which is said again every second.
 const earlyAsked = 1000
 
+// repeated reports whether the sender of m sends it again until it has an answer. Each of the other
+// messages belongs to a transaction or an export that waits, so their number does not grow with time.
+func repeated(m wire.Message) bool {
+	_, climb := m.(*wire.Climb)
+	return climb || replica.Starts(m)
+}
+
 // replayPeers takes what came too early, once it may be taken.
 func (r *Rank) replayPeers() {
 	if len(r.earlyPeers) == 0 || r.env.State < clustermap.RankReconnect && !r.txns.Resolving() {
@@ -62,6 +69,7 @@ func (r *Rank) replayPeers() {
 	}
 	list := r.earlyPeers
 	r.earlyPeers = nil
+	r.env.Work(len(list))
 	for i := range list {
 		r.fromPeer(&list[i])
 	}

@@ -1,7 +1,6 @@
 package mds
 
 import (
-	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
@@ -17,13 +16,18 @@ func (r *Rank) initSessions() {
 		Times: sessions.Times{Validity: r.cfg.ValidityNs, Revoke: r.cfg.RevokeNs, Grace: r.cfg.GraceNs}})
 }
 
+// receive takes a client's message, which may have to wait for recovery.
+func (r *Rank) receive(ev *Event) {
+	if id := uint64(ev.Session); r.recovery.Defers(id) {
+		early := *ev
+		r.recovery.Defer(id, ev.Msg, func() { r.fromClient(&early) })
+	} else {
+		r.fromClient(ev)
+	}
+}
+
 // fromClient passes a client's message to its component.
 func (r *Rank) fromClient(ev *Event) {
-	if r.env.State < clustermap.RankReconnect {
-		early := *ev
-		r.recovery.AfterReplay(func() { r.fromClient(&early) })
-		return
-	}
 	id := uint64(ev.Session)
 	s := r.sessions.Get(id)
 	if s != nil && s.Backlogged && keepsOrder(ev.Msg) {

@@ -44,7 +44,7 @@ func (r *Rank) dispatch(ev *Event) {
 	case Start:
 		r.recovery.Start()
 	case FromSession:
-		r.fromClient(ev)
+		r.receive(ev)
 	case SessionGone:
 		r.sessions.Disconnected(uint64(ev.Session))
 		r.recovery.Disconnected(uint64(ev.Session))

@@ -1,6 +1,7 @@
 package mds
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -75,33 +76,49 @@ func (r *Rank) initDiagnostics() {
 func (r *Rank) Throttling() []string { return r.requests.Throttling() }
 
 // Why lists what waits, requests first.
-func (r *Rank) Why() []Wait { return r.waits(asksShown) }
+func (r *Rank) Why() []Wait { return r.waits(asksShown, 0) }
 
 // asksShown bounds how many of the caps and leases that clients are asked for are shown one by one: there may be tens of thousands.
 const asksShown = 200
 
-func (r *Rank) waits(asks int) []Wait {
+// requestsShown does so for requests, and for replies that wait for the journal.
+const requestsShown = 2000
+
+// waits leaves out requests and cap revokes that do not concern the given inode, unless that is 0.
+func (r *Rank) waits(asks int, of wire.Ino) []Wait {
 	out := []Wait{}
 	if on := r.Resolving(); len(on) > 0 {
 		out = append(out, r.waitOfStart(on))
 	}
+	var parked []*request.Request
 	for _, s := range r.sessions.All() {
-		for _, q := range r.requests.Parked(s) {
-			out = append(out, r.waitOf(q))
-		}
+		parked = append(parked, r.requests.Parked(s)...)
+	}
+	if of != 0 {
+		parked = slices.DeleteFunc(parked, func(q *request.Request) bool { return !slices.Contains(r.about(q), of) })
+	}
+	if more := len(parked) - requestsShown; more > 0 {
+		slices.SortStableFunc(parked, func(a, b *request.Request) int { return cmp.Compare(a.Began(), b.Began()) })
+		parked = parked[:requestsShown]
+		out = append(out, Wait{Kind: "request", Stage: "rank", What: fmt.Sprintf("%d newer requests", more),
+			Who: "clients", about: []wire.Ino{of}})
+	}
+	for _, q := range parked {
+		out = append(out, r.waitOf(q))
 	}
 	for _, q := range r.requests.Internals() { // a directory that another rank asks back
 		w := r.waitOf(q)
 		w.Who = r.migrator.Initiator(q)
 		out = append(out, w)
 	}
+	room := len(out) + requestsShown
 	for _, s := range r.sessions.All() {
-		out = append(out, r.heldAnswers(s)...)
+		out = append(out, r.heldAnswers(s, room-len(out))...)
 	}
 	for stage := range issuer.Overdue + 1 {
 		n := 0
 		for at, a := range r.caps.Revokes.Pending {
-			if at != stage {
+			if at != stage || of != 0 && a.Cap != nil && wire.Ino(a.Cap.Ino) != of {
 				continue
 			}
 			if n++; n <= asks {
@@ -130,7 +147,7 @@ func (r *Rank) WhyOf(name string) ([]Wait, error) {
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(r.waits(math.MaxInt), func(w Wait) bool { return !slices.Contains(w.about, in.Rec.Ino) }), nil
+	return slices.DeleteFunc(r.waits(math.MaxInt, in.Ino()), func(w Wait) bool { return !slices.Contains(w.about, in.Rec.Ino) }), nil
 }
 
 // Clock is the time of the newest event, as SinceMs counts; the shell sets it before it asks.
@@ -162,8 +179,11 @@ func (r *Rank) about(q *request.Request) []wire.Ino {
 }
 
 // heldAnswers are the replies to s that wait for the journal.
-func (r *Rank) heldAnswers(s *sessions.Session) (out []Wait) {
+func (r *Rank) heldAnswers(s *sessions.Session, most int) (out []Wait) {
 	for pos, m := range s.Held {
+		if len(out) >= most {
+			break
+		}
 		rep, ok := m.Body.(*wire.Reply)
 		if !ok {
 			continue

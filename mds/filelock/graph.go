@@ -119,3 +119,6 @@ func (g *Graph) deadlock(s *space, w *Waiter) (found bool) {
 	}
 	return found
 }
+
+// Count returns how many ranges and waiters a client has in all tables.
+func (g *Graph) Count(client uint64) int { return g.count[client] }

@@ -321,3 +321,8 @@ func (s *space) check() error {
 	}
 	return nil
 }
+
+// Len counts the grants and the waiters.
+func (t *Table) Len() int {
+	return len(t.spaces[0].held) + len(t.spaces[0].wait) + len(t.spaces[1].held) + len(t.spaces[1].wait)
+}

@@ -117,7 +117,8 @@ type Daemon struct {
 	making   bool  // a rank is being made
 	madeAt   int64 // when the map named this daemon
 	conns    map[mds.SessionKey]*msgr.Conn
-	early    []mds.Event // what came before the rank
+	early    []mds.Event         // what came before the rank
+	refused  map[*msgr.Conn]bool // being closed, because early is full
 	lines    map[wire.Rank]*peerLine
 	heldFor  []mds.PeerSend // rule LS, toward ranks
 	touched  []*msgr.Conn
@@ -155,7 +156,8 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	def(&cfg.Revoke, 10*time.Second)
 	def(&cfg.Beacon, time.Second)
 	d := &Daemon{cfg: cfg, log: cfg.Log, gate: newGate(now), num: wire.NoRank, conns: map[mds.SessionKey]*msgr.Conn{}, lines: map[wire.Rank]*peerLine{}, state: clustermap.RankBoot,
-		failed: make(chan error, 1), nudge: make(chan struct{}, 1), mapped: make(chan struct{}, 1), stopped: make(chan struct{})}
+		refused: map[*msgr.Conn]bool{},
+		failed:  make(chan error, 1), nudge: make(chan struct{}, 1), mapped: make(chan struct{}, 1), stopped: make(chan struct{})}
 	d.ctx, d.cancel = context.WithCancel(context.Background())
 	l, err := cfg.Net.Listen(cfg.Listen)
 	if err != nil {

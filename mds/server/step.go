@@ -33,7 +33,7 @@ func (d *Daemon) Frames(c *msgr.Conn, batch []msgr.Frame) {
 	first := true
 	begin := func() bool {
 		d.mu.Lock()
-		return d.conns[key] == c || first && d.adopt(c)
+		return !d.refused[c] && (d.conns[key] == c || first && d.adopt(c))
 	}
 	step := func(i int) {
 		f := &batch[i]
@@ -71,6 +71,7 @@ func (d *Daemon) Closed(c *msgr.Conn, err error) {
 	key := keyOf(c)
 	d.gate.forget(key)
 	d.mu.Lock()
+	delete(d.refused, c)
 	if d.conns[key] == c {
 		delete(d.conns, key)
 		if errors.Is(err, msgr.ErrDenied) {
@@ -86,12 +87,29 @@ func (d *Daemon) Closed(c *msgr.Conn, err error) {
 // event steps the core, or keeps the event for the core to come.
 func (d *Daemon) event(ev mds.Event) {
 	if d.rank == nil {
-		if len(d.early) < 10_000 && !d.ended {
-			d.early = append(d.early, ev)
-		}
+		d.keepEarly(ev)
 		return
 	}
 	d.step(ev)
+}
+
+// maxEarly limits the events that are kept while the rank is being made.
+const maxEarly = 10_000
+
+// keepEarly keeps such an event. Clients may fill half of the room. One that sends more loses its
+// connection, so that it repeats its messages.
+func (d *Daemon) keepEarly(ev mds.Event) {
+	switch {
+	case d.ended:
+	case ev.Kind == mds.FromSession && len(d.early) >= maxEarly/2:
+		if c := d.conns[ev.Session]; !d.refused[c] {
+			d.log.Warn().Stringer("peer", c.Peer()).Msg("disconnected: too many messages wait for a rank")
+			d.refused[c] = true
+			go c.Close()
+		}
+	case len(d.early) < maxEarly:
+		d.early = append(d.early, ev)
+	}
 }
 
 // enter is event for those who do not hold the lock.

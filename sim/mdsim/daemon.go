@@ -207,6 +207,9 @@ func (d *daemon) step(ev mds.Event) {
 	}
 	eff := d.core.Step(ev)
 	w.traceEffects(d.rank, eff)
+	if bound := cmp.Or(w.opt.MaxWork, mds.MaxStepWork); eff.Work > bound {
+		w.fail("rank %d: a step did %d units of work; the bound is %d", d.rank, eff.Work, bound)
+	}
 	if w.res.Steps%16 == 0 {
 		w.judgeReplicas(d)
 	}

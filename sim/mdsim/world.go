@@ -23,6 +23,7 @@ type Options struct {
 	Wrong   wrong.Set // bugs that test suites are scored by (internal/wrong)
 	NoLease bool      // daemons answer whether their lease holds or not (rule LS)
 	Walk    bool      // the ranks walk their own invariants after every step: several times slower
+	MaxWork int       // of a step; 0: mds.MaxStepWork
 	Verbose func(format string, args ...any)
 	Result  *Result   // filled in when not nil
 	Trace   io.Writer // gets every effect of every rank when not nil

@@ -111,10 +111,11 @@ func (x *Explainer) owner(o locker.Owner, how string) []waits.Blocker {
 	}
 	b := waits.Blocker{Kind: "request", Client: s.Instance.String(), Host: s.Mount(),
 		Text: fmt.Sprintf("a request of %s (%v) %s", s.Mount(), o, how)}
-	for _, q := range x.Parked(s) {
-		if q.Locks.Owner == o {
+	for _, parked := range s.Parked {
+		if q := parked.(*request.Request); q.Locks.Owner == o {
 			b.Tid, b.SinceMs = uint64(q.Tid), (x.Env.Now-q.Began())/1e6
 			b.Text = fmt.Sprintf("%v of %s %s", q, s.Mount(), how)
+			break
 		}
 	}
 	return []waits.Blocker{b}

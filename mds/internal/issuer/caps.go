@@ -141,11 +141,11 @@ func (d *Deps) Refresh(o locker.Object) {
 // RefreshAll refreshes every inode with caps, except idle ones that recovery has yet to grant.
 func (c *Caps) RefreshAll() {
 	for _, s := range slices.Concat(c.Sessions.All(), c.Sessions.Fenced()) {
-		for rec := s.Caps.First(); rec != nil; rec = rec.Next() {
+		c.each(s, func(in *cache.Inode, rec *caps.Record) {
 			if rec.Seq != 0 || rec.Wanted != 0 {
-				c.Refresh(c.Cache.Inode(wire.Ino(rec.Ino)))
+				c.Refresh(in)
 			}
-		}
+		})
 	}
 }
 
@@ -203,6 +203,7 @@ func (c *Caps) Reissue(in *cache.Inode) {
 	c.moveIfWanted(in)
 	keep := c.allowedToAll(in)
 	if issued, sought := in.Caps.Bounds(); sought != 0 || !keep.Has(issued) {
+		c.Env.Work(in.Caps.Len() / 8) // most are passed over
 		for _, rec := range in.Caps.All() {
 			// A client learns of a new cap from a reply.
 			if rec.IssueSeq == 0 && rec.Issued == 0 || rec.Sought() == 0 && keep.Has(rec.Pending) {
@@ -285,7 +286,7 @@ func (c *Caps) Tick() {
 	c.Env.Timers.Stop(&c.timer)
 	c.Revokes.tick()
 	c.Trimmer.tick()
-	for c.loners.Next() <= c.Env.Now {
+	for turn := c.Env.Turn(); c.loners.Next() <= c.Env.Now && turn.Next(); {
 		if at, in := c.loners.Take(); in.File() != nil && in.File().LonerAt == at && !in.Dropped() {
 			in.File().LonerAt = 0
 			c.Engine.Changed(in)

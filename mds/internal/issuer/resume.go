@@ -1,6 +1,8 @@
 package issuer
 
 import (
+	"slices"
+
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
@@ -23,9 +25,7 @@ func (c *Caps) Resume(s *sessions.Session, m *wire.SessionResume, announce func(
 			kept = append(kept, in.Ino())
 			continue
 		}
-		if !m.Clean && in.IsReg() && rec.MaxSize != 0 && RangeEnd(in, s) != 0 {
-			c.Sizes.probe(in)
-		}
+		c.probeAfterCrash(s, in, rec, m)
 		if open[in.Ino()] {
 			c.Forget(in, s, rec) // the new cap has another id, and is no loner
 			pinned = append(pinned, in)
@@ -44,5 +44,25 @@ func (c *Caps) Resume(s *sessions.Session, m *wire.SessionResume, announce func(
 		rec.Show(caps.Pin)
 		in.Caps.Note(rec)
 	}
-	c.Resend(s)
+	for in, rec := range c.Of(s) {
+		c.resend(s, in, rec)
+	}
+}
+
+// Shed drops, in jobs, the leases and caps that Resume would drop.
+func (c *Caps) Shed(s *sessions.Session, m *wire.SessionResume) {
+	needed := sessions.SetOf(slices.Concat(m.Open, m.Mapped))
+	c.dropLeases(s)
+	c.each(s, func(in *cache.Inode, rec *caps.Record) {
+		if !needed[in.Ino()] {
+			c.probeAfterCrash(s, in, rec, m)
+			c.drop(in, s, rec, c.TrimRanges)
+		}
+	})
+}
+
+func (c *Caps) probeAfterCrash(s *sessions.Session, in *cache.Inode, rec *caps.Record, m *wire.SessionResume) {
+	if !m.Clean && in.IsReg() && rec.MaxSize != 0 && RangeEnd(in, s) != 0 {
+		c.Sizes.probe(in)
+	}
 }

@@ -123,6 +123,7 @@ func (r *Revokes) tick() {
 	r.escalate(Sent, r.repeat)
 	r.pauseBlocked()
 	r.escalate(Repeated, r.expire)
+	r.Env.Work(len(r.stages[Overdue]))
 	keep := r.stages[Overdue][:0]
 	for _, v := range r.stages[Overdue] {
 		if r.pending(v) && !r.endOverdue(&v) {
@@ -134,7 +135,7 @@ func (r *Revokes) tick() {
 }
 
 func (r *Revokes) escalate(s Stage, step func(Revoke)) {
-	for ; len(r.stages[s]) > 0; r.stages[s] = r.stages[s][1:] {
+	for turn := r.Env.Turn(); len(r.stages[s]) > 0 && turn.Next(); r.stages[s] = r.stages[s][1:] {
 		if v := r.stages[s][0]; r.pending(v) {
 			if r.due(s, v) > r.Env.Now {
 				r.checkAt(r.due(s, v))

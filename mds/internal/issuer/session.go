@@ -6,6 +6,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -15,6 +16,7 @@ func (c *Caps) Of(s *sessions.Session) iter.Seq2[*cache.Inode, *caps.Record] {
 	return func(yield func(*cache.Inode, *caps.Record) bool) {
 		for rec := s.Caps.First(); rec != nil; {
 			next := rec.Next()
+			c.Env.Work(1)
 			if !yield(c.Cache.Inode(wire.Ino(rec.Ino)), rec) {
 				return
 			}
@@ -23,25 +25,46 @@ func (c *Caps) Of(s *sessions.Session) iter.Seq2[*cache.Inode, *caps.Record] {
 	}
 }
 
+// each visits the caps of s in a job.
+func (c *Caps) each(s *sessions.Session, visit func(*cache.Inode, *caps.Record)) {
+	c.Sessions.EachCap(s, func(rec *caps.Record) { visit(c.Cache.Inode(wire.Ino(rec.Ino)), rec) })
+}
+
+// dropLeases ends the leases of s in a job.
+func (c *Caps) dropLeases(s *sessions.Session) {
+	c.Sessions.Queue(s, func(turn env.Turn) bool {
+		for s.Leases.Len() > 0 && turn.Next() {
+			c.Leases.Drop(s.Leases.First())
+		}
+		return s.Leases.Len() == 0
+	})
+}
+
 // SetStale stops or resumes grants to s.
 func (c *Caps) SetStale(s *sessions.Session, stale bool) {
-	for in, rec := range c.Of(s) {
+	c.each(s, func(in *cache.Inode, rec *caps.Record) {
 		rec.Stale = stale
 		c.Engine.Changed(in)
-	}
+	})
 }
 
 // Resend tells a session that was stale what it still holds.
 func (c *Caps) Resend(s *sessions.Session) {
-	for in, rec := range c.Of(s) {
-		rec.Seq++
-		op := wire.CapGrantOp
-		if rec.Revoking() {
-			op, rec.NarrowAt = wire.CapRevoke, rec.Seq
+	c.each(s, func(in *cache.Inode, rec *caps.Record) {
+		if s.Alive() {
+			c.resend(s, in, rec)
 		}
-		c.Send(s, in, rec, op, 0)
-		c.Engine.Reissue(in)
+	})
+}
+
+func (c *Caps) resend(s *sessions.Session, in *cache.Inode, rec *caps.Record) {
+	rec.Seq++
+	op := wire.CapGrantOp
+	if rec.Revoking() {
+		op, rec.NarrowAt = wire.CapRevoke, rec.Seq
 	}
+	c.Send(s, in, rec, op, 0)
+	c.Engine.Reissue(in)
 }
 
 // seize takes bits back without an answer.
@@ -52,7 +75,7 @@ func (c *Caps) seize(s *sessions.Session, rec *caps.Record, bits caps.Bits) {
 
 // Fence takes back sessions.FencedCaps, and recovers the sizes of the files that s was writing.
 func (c *Caps) Fence(s *sessions.Session) {
-	for in, rec := range c.Of(s) {
+	c.each(s, func(in *cache.Inode, rec *caps.Record) {
 		if in.IsReg() && rec.MaxSize != 0 && RangeEnd(in, s) != 0 {
 			c.Sizes.probe(in)
 		}
@@ -65,32 +88,26 @@ func (c *Caps) Fence(s *sessions.Session) {
 		} else {
 			c.changed(in)
 		}
-	}
+	})
 }
 
 // Void ends the caps and leases of a fenced session that caches nothing any more. Deleted files stay
 // pinned, since its client may open them again.
 func (c *Caps) Void(s *sessions.Session) {
-	for s.Leases.Len() > 0 {
-		c.Leases.Drop(s.Leases.First())
-	}
-	for in, rec := range c.Of(s) {
+	c.dropLeases(s)
+	c.each(s, func(in *cache.Inode, rec *caps.Record) {
 		if c.seize(s, rec, caps.All&^caps.Pin); in.IsStray() {
 			c.changed(in)
 		} else {
 			c.drop(in, s, rec, c.TrimRanges)
 		}
-	}
+	})
 }
 
 // DropAll ends every cap and lease of s without asking.
 func (c *Caps) DropAll(s *sessions.Session) {
-	for s.Leases.Len() > 0 {
-		c.Leases.Drop(s.Leases.First())
-	}
-	for in, rec := range c.Of(s) {
-		c.drop(in, s, rec, c.TrimRanges)
-	}
+	c.dropLeases(s)
+	c.each(s, func(in *cache.Inode, rec *caps.Record) { c.drop(in, s, rec, c.TrimRanges) })
 }
 
 // Reject tells s to give up a cap that this rank does not know.

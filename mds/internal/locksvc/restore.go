@@ -7,6 +7,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
@@ -68,32 +69,58 @@ func (x *Service) DropClaims(s *sessions.Session) {
 }
 
 // Restore rebuilds the tables from the claims and starts granting. A session that is being fenced
-// keeps its locks until then.
+// keeps its locks until then. The granted locks are installed in a job, for which lock requests wait.
 func (x *Service) Restore() {
-	var claims, unplaced []claim
-	var roots []wire.Ino
+	granted := x.takeClaims(false)
+	x.importing++
+	x.Env.Do(env.Each(granted, func(l claim) {
+		switch x.place(&l); {
+		case l.session.Closed():
+		case l.in == nil:
+			x.Env.Errorf("session %v: its file lock on %v, which is not there, is lost", l.session.Instance, l.Ino)
+		default:
+			x.accepted(&l, x.ensureTable(l.in).Redeclare(l.Lock, l.session.ID()))
+		}
+		x.unpin([]claim{l})
+	}, x.restoreWaiters))
+}
+
+// takeClaims removes the claims of waiters or those of granted locks, and returns them in order.
+func (x *Service) takeClaims(waiting bool) (claims []claim) {
 	for _, s := range x.Sessions.All() {
 		if c := x.clients[s]; c != nil {
-			claims, c.claims = append(claims, c.claims...), nil
-			roots = slices.AppendSeq(roots, maps.Keys(c.incoming))
+			c.claims = slices.DeleteFunc(c.claims, func(l claim) bool {
+				if l.Waiting == waiting {
+					claims = append(claims, l)
+				}
+				return l.Waiting == waiting
+			})
 		}
 	}
 	slices.SortStableFunc(claims, byTurn)
-	for i := range claims {
-		l, s := &claims[i], claims[i].session
-		if in := x.Cache.Inode(l.Ino); l.in == nil && in != nil && x.Guard.PermittedCaps(s, in, caps.Pin) != 0 {
-			l.pin(in) // client replay has created it
+	return claims
+}
+
+// place finds the file of a claim if client replay has created it.
+func (x *Service) place(l *claim) {
+	if in := x.Cache.Inode(l.Ino); l.in == nil && in != nil && x.Guard.PermittedCaps(l.session, in, caps.Pin) != 0 {
+		l.pin(in)
+	}
+}
+
+func (x *Service) restoreWaiters() {
+	var unplaced []claim
+	var roots []wire.Ino
+	for _, s := range x.Sessions.All() {
+		if c := x.clients[s]; c != nil {
+			roots = slices.AppendSeq(roots, maps.Keys(c.incoming))
 		}
-		switch {
-		case s.Closed():
-		case l.Waiting:
-			if s.Alive() && !x.restoreWaiter(l) {
-				unplaced = append(unplaced, *l)
-			}
-		case l.in == nil:
-			x.Env.Errorf("session %v: its file lock on %v, which is not there, is lost", s.Instance, l.Ino)
-		default:
-			x.accepted(l, x.ensureTable(l.in).Redeclare(l.Lock, s.ID()))
+	}
+	claims := x.takeClaims(true)
+	for i := range claims {
+		l := &claims[i]
+		if x.place(l); l.session.Alive() && !x.restoreWaiter(l) {
+			unplaced = append(unplaced, *l)
 		}
 	}
 	x.resumeImports(roots)
@@ -139,7 +166,7 @@ func (x *Service) restoreWaiter(l *claim) bool {
 func (x *Service) resumeImports(roots []wire.Ino) {
 	slices.Sort(roots)
 	roots = slices.Compact(roots)
-	x.importing += len(roots) + 1
+	x.importing += len(roots) // and one of Restore
 	x.afterImport.Wait(func() {
 		x.Graph.Thaw()
 		for _, in := range slices.Clone(x.files) {

@@ -4,6 +4,7 @@
 package locksvc
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/capstan-fs/capstan/journal"
@@ -100,12 +101,31 @@ func table(in *cache.Inode) *filelock.Table {
 	return in.File().Locks
 }
 
+// scan is table for a caller that will look at all its locks.
+func (x *Service) scan(in *cache.Inode) *filelock.Table {
+	x.Env.Work(1 + table(in).Len()/locksPerUnit)
+	return table(in)
+}
+
+// locksPerUnit is how many ranges are compared for one unit of work.
+const locksPerUnit = 64
+
+// contended lists the files that have waiters, in no fixed order.
+func (x *Service) contended() []*cache.Inode {
+	files := map[*cache.Inode]bool{}
+	for _, w := range x.waiters {
+		files[w.In] = true
+	}
+	x.Env.Work(len(x.waiters))
+	return slices.Collect(maps.Keys(files))
+}
+
 func (x *Service) ensureTable(in *cache.Inode) *filelock.Table {
 	if f := in.EnsureFile(); f.Locks == nil {
 		f.Locks, f.LockIndex = x.Graph.NewTable(), len(x.files)
 		x.files = append(x.files, in)
 	}
-	return table(in)
+	return x.scan(in)
 }
 
 // changed follows every change of a table. It answers the waiters that got their locks, once the
@@ -135,8 +155,11 @@ func (x *Service) changed(in *cache.Inode, granted []filelock.Waiter, after jour
 func (x *Service) DropAll(s *sessions.Session, closed journal.Pos) {
 	x.DropClaims(s)
 	delete(x.clients, s)
+	if x.Graph.Count(s.ID()) == 0 {
+		return
+	}
 	for _, in := range slices.Clone(x.files) {
-		if table(in).Holds(s.ID()) {
+		if x.scan(in).Holds(s.ID()) {
 			granted, _ := table(in).DropClient(s.ID())
 			if table(in).Empty() {
 				x.Sessions.Claim(x.Sessions.ReclaimStateOf(s.ID()), in.Ino(), sessions.Locks)
@@ -151,8 +174,11 @@ func (x *Service) WantedSince(s *sessions.Session) (since int64) {
 	if c := x.client(s); c.refusedAt > s.LastRenew {
 		since = c.refusedAt
 	}
-	for _, in := range x.files {
-		table(in).Blocked(s.ID(), func(blocked *filelock.Waiter) bool {
+	if len(x.waiters) == 0 || x.Graph.Count(s.ID()) == 0 {
+		return since
+	}
+	for _, in := range x.contended() {
+		x.scan(in).Blocked(s.ID(), func(blocked *filelock.Waiter) bool {
 			w := x.waiters[blocked.Req]
 			if w == nil || w.Session == s {
 				return false

@@ -71,6 +71,9 @@ type Log struct {
 	expiry
 }
 
+// entryWork is what an entry counts as: it costs as much as that many items.
+const entryWork = 4
+
 type waiter struct {
 	pos journal.Pos
 	fn  func()
@@ -126,6 +129,7 @@ func (l *Log) Begin() []byte { return l.w.Begin() }
 func (l *Log) Commit(b []byte, urgent bool) journal.Pos {
 	pos := l.w.CommitSplit(b)
 	l.env.Counts.Entries++
+	l.env.Work(entryWork)
 	if urgent {
 		l.prevUrgent, l.urgent = l.urgent, pos
 	}
@@ -194,13 +198,16 @@ func (l *Log) Written(off journal.Pos, lowSpace bool, release func()) {
 	l.watchLag()
 	l.durable = durable
 	release()
-	for i := 0; i < len(l.waiters); {
-		if w := l.waiters[i]; w.pos <= durable {
-			l.waiters = slices.Delete(l.waiters, i, i+1)
-			w.fn() // may add waiters
-		} else {
-			i++
+	l.env.Work(len(l.waiters))
+	var due []waiter
+	l.waiters = slices.DeleteFunc(l.waiters, func(w waiter) bool {
+		if w.pos <= durable {
+			due = append(due, w)
 		}
+		return w.pos <= durable
+	})
+	for _, w := range due {
+		w.fn()
 	}
 	if l.Draining() {
 		l.ExpireSoon() // with nothing dirty, no flush would prompt it

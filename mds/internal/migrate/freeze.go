@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/replica"
 )
@@ -12,6 +13,7 @@ import (
 // freeze parks the requests in the subtree and recalls all that clients have of it, except for p.
 func (x *export) freeze() errno.Code {
 	inodes, e := x.walk()
+	x.Env.Work(len(inodes))
 	visible, nested := 0, false
 	for _, in := range inodes {
 		if !in.IsFrag() { // a directory may have very many empty ones
@@ -88,9 +90,11 @@ func (x *export) thaw(committed bool) {
 	}
 	x.FileLocks.Thaw(x.Root.Ino())
 	inodes, _ := x.walk() // what is not cached has no caps
-	for _, in := range inodes {
-		x.Caps.Refresh(in)
-	}
+	x.Env.Do(env.Each(inodes, func(in *cache.Inode) {
+		if !in.Dropped() {
+			x.Caps.Refresh(in)
+		}
+	}, nil))
 }
 
 // drained reports whether the subtree is out of use, and recalls what is not.
@@ -169,6 +173,7 @@ func (x *export) quiesce() ([]*cache.Inode, errno.Code) {
 		x.phase = Ready
 	}
 	inodes, e := x.walk()
+	x.Env.Work(len(inodes))
 	// A rename that was prepared before the freeze may have brought more bounds.
 	if e == uncached || !x.Subtrees.Acknowledged(x.bounds) {
 		return nil, errno.EBUSY

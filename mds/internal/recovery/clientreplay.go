@@ -22,11 +22,42 @@ func (r *Recovery) Hold(s *sessions.Session, m *wire.Request) {
 	switch {
 	case !r.Running():
 	case m.Flags&wire.ReqReplay != 0 && m.Op.Mutates() && r.Env.State == clustermap.RankReconnect:
-		r.clients[s].resent = append(r.clients[s].resent, m)
-		r.checkGivenIno(s, m)
+		if r.keepResent(s, m) {
+			r.checkGivenIno(s, m)
+		}
+	case r.inbox.reserve(s.ID(), m) == 0:
+		r.Sessions.RefuseExcess(s, m.Tid, "requests wait for the recovery of the rank")
 	default:
 		r.held = append(r.held, heldRequest{m, s})
 	}
+}
+
+// keepResent keeps a request or a flush for client replay. Beyond the limit it evicts the session,
+// because its client has seen these succeed.
+func (r *Recovery) keepResent(s *sessions.Session, m wire.Message) bool {
+	if r.inbox.reserve(s.ID(), m) == 0 {
+		r.evictSilent(s, "it resends more than a recovering rank can hold")
+		return false
+	}
+	r.clients[s].resent = append(r.clients[s].resent, m)
+	return true
+}
+
+// receiveHeld runs the held requests, before the messages that are still in the inbox.
+func (r *Recovery) receiveHeld(held []heldRequest) {
+	b := &r.inbox
+	var first []heldMessage
+	for _, h := range held {
+		from := b.sender(h.session.ID())
+		from.queued++
+		first = append(first, heldMessage{from: from, handle: func() {
+			if h.session.Alive() {
+				r.Requests.Receive(h.session, h.Request)
+			}
+		}})
+	}
+	b.queue = append(first, b.queue...)
+	r.drainInbox()
 }
 
 // checkGivenIno lets a restricted key's create keep its inode number only if no inode has it. The key
@@ -59,12 +90,12 @@ func (r *Recovery) Intercept(s *sessions.Session, m *wire.CapUpdate) bool {
 		r.regrant(s, m.Ino) // the update has the old id, and the client repeats it with the new one
 	}
 	c := r.clients[s]
-	switch missing := c.findMissing(m.Ino) >= 0; {
+	switch missing := c.misses(m.Ino); {
 	case !reconnecting(s) && !m.Replay && !missing:
 		return false
 	case m.Dirty == 0:
 	case r.window.open || missing:
-		c.resent = append(c.resent, m)
+		r.keepResent(s, m)
 	default:
 		r.replayFlush(s, m)
 	}
@@ -80,8 +111,12 @@ func (r *Recovery) Continue() {
 	}
 	r.replaying = true
 	defer func() { r.replaying = false }()
+	turn := r.Env.Turn()
 	for _, s := range r.Sessions.All() {
 		for c := r.clients[s]; len(c.resent) > 0 && s.Alive(); {
+			if !turn.Next() {
+				return
+			}
 			next := c.resent[0]
 			c.resent = c.resent[1:]
 			if m, isFlush := next.(*wire.CapUpdate); isFlush {

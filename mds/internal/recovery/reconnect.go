@@ -20,6 +20,7 @@ const windowIdleNs, windowMaxNs = 3e9, 10e9
 // window is the time in which clients may reconnect.
 type window struct {
 	open              bool
+	rejoining         bool // all have declared, and their messages wait
 	began, lastAnswer int64
 	reclaimed         []*cache.Inode
 	opening           map[wire.Ino][]func() // searches that wait for a directory
@@ -32,7 +33,7 @@ type client struct {
 	attempt  int // counts lost transports
 	hasLocks bool
 	uncached map[wire.Ino][]wire.ReconnectCap // by directory: their inodes are yet to be read
-	missing  []wire.ReconnectCap              // on inodes that client replay may create again
+	missing  map[wire.Ino]wire.ReconnectCap   // on inodes that client replay may create again
 	exported []exported
 	resent   []wire.Message // requests and flushes, in their original order
 }
@@ -53,7 +54,7 @@ func (r *Recovery) startReconnect() {
 			r.evictSilent(s, sessions.ReasonFenced)
 		}
 	}
-	r.early.Wake()
+	r.drainInbox()
 	r.checkWindow()
 }
 
@@ -100,6 +101,7 @@ func (r *Recovery) OnReconnect(id, tid uint64, m *wire.Reconnect) {
 	c := r.clients[s]
 	c.lookups++ // keeps the window open while cached inodes are found at once
 	s.Declared, c.hasLocks = s.Declared || m.Last, c.hasLocks || len(m.Locks) > 0
+	r.Env.Work(len(m.Locks) + len(m.Caps))
 	for _, l := range m.Locks {
 		asked := r.Env.Now - int64(min(l.WaitedUs, 1<<40))*1000
 		r.Locate(l.Ino, r.Access.WithinScope(s, r.lookup(s, func(p subtree.Place) {
@@ -123,7 +125,10 @@ func (r *Recovery) reclaim(s *sessions.Session, declared wire.ReconnectCap, p su
 	switch c, ino := r.clients[s], declared.Ino; {
 	case c.noteExport(ino, p), !reconnecting(s), ino != wire.RootIno && ino < wire.FirstFreeIno:
 	case p.Inode == nil:
-		c.missing = append(c.missing, declared)
+		if c.missing == nil {
+			c.missing = map[wire.Ino]wire.ReconnectCap{}
+		}
+		c.missing[ino] = declared
 	case r.mayDefer(p.Inode, declared):
 		if r.installCap(s, p.Inode, declared, r.Caps.Add) {
 			r.deferGrant(p.Inode.Caps.Get(s.ID()))
@@ -151,16 +156,18 @@ func (r *Recovery) lookup(s *sessions.Session, found func(subtree.Place)) func(s
 		if c.attempt == attempt && s.State() != sessions.Dead {
 			found(p)
 		}
-		c.lookups--
-		r.checkWindow()
+		if c.lookups--; c.lookups == 0 {
+			r.checkWindow()
+		}
 	}
 }
 
 // Disconnected forgets an unfinished declaration, which the client repeats over its next transport.
 // Its caps stay, since declaring one twice does no harm.
 func (r *Recovery) Disconnected(id uint64) {
+	r.inbox.disconnected(id)
 	s := r.Sessions.Get(id)
-	if c := r.clients[s]; c != nil && reconnecting(s) {
+	if c := r.clients[s]; c != nil && reconnecting(s) && !r.window.rejoining {
 		*c, s.Declared = client{lookups: c.lookups, attempt: c.attempt + 1}, false
 		r.Locks.DropClaims(s)
 	}
@@ -173,7 +180,7 @@ func (r *Recovery) windowEnd() int64 {
 // Tick sends deferred grants, and evicts the sessions that have missed the window.
 func (r *Recovery) Tick() {
 	r.regrantBatch()
-	if !r.window.open || r.Env.Now < r.windowEnd() {
+	if !r.window.open || r.Env.Now < r.windowEnd() || len(r.inbox.queue) > 0 {
 		return
 	}
 	for _, s := range r.Sessions.All() {
@@ -187,7 +194,7 @@ func undeclared(s *sessions.Session) bool { return reconnecting(s) && !s.Declare
 
 // checkWindow goes on to rejoin once every session has declared all or has been fenced.
 func (r *Recovery) checkWindow() {
-	if !r.window.open || r.Env.State != clustermap.RankReconnect {
+	if !r.window.open || r.window.rejoining || r.Env.State != clustermap.RankReconnect {
 		return
 	}
 	busy := func(s *sessions.Session) bool {

@@ -10,6 +10,9 @@
 package recovery
 
 import (
+	"maps"
+	"slices"
+
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/journal"
@@ -22,7 +25,6 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/mds/internal/update"
-	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -102,8 +104,8 @@ type Recovery struct {
 	regrants regrants
 
 	clients map[*sessions.Session]*client // nil unless recovery is running
-	early   waits.List                    // handle the messages that arrived during replay
-	held    []heldRequest                 // new requests
+	inbox   inbox
+	held    []heldRequest // new requests
 	window  window
 
 	replaying bool              // Continue is on the stack
@@ -121,9 +123,6 @@ func (r *Recovery) Start() {
 // Running reports whether the rank has started and has not been active yet.
 func (r *Recovery) Running() bool { return r.clients != nil }
 
-// AfterReplay calls fn when reconnect begins. No session is known before.
-func (r *Recovery) AfterReplay(fn func()) { r.early.Wait(fn) }
-
 func (r *Recovery) activate() {
 	clients, held := r.clients, r.held
 	r.clients, r.held = nil, nil
@@ -131,9 +130,10 @@ func (r *Recovery) activate() {
 	r.Env.StepSoon()
 	r.Log.ExpireSoon()
 	for _, s := range r.Sessions.All() {
-		for _, c := range clients[s].missing {
-			r.Env.Warnf("session %v: cap on %v cannot be placed", s.Instance, c.Ino)
-			r.Caps.Reject(s, c.Ino)
+		for _, ino := range slices.Sorted(maps.Keys(clients[s].missing)) {
+			r.Env.Work(1)
+			r.Env.Warnf("session %v: cap on %v cannot be placed", s.Instance, ino)
+			r.Caps.Reject(s, ino)
 		}
 	}
 	r.Caps.RefreshAll()
@@ -141,10 +141,6 @@ func (r *Recovery) activate() {
 	r.regrantBatch()
 	r.Locks.Restore() // only now, because client replay may have created their files
 	r.Host.ReleaseStopped()
-	for _, h := range held {
-		if h.session.Alive() {
-			r.Requests.Receive(h.session, h.Request)
-		}
-	}
+	r.receiveHeld(held)
 	r.Sessions.Activate()
 }

@@ -8,8 +8,10 @@ import (
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -44,27 +46,43 @@ func (r *Recovery) installCap(s *sessions.Session, in *cache.Inode, c wire.Recon
 	return true
 }
 
+// rejoin is a job, during which the messages of clients wait.
 func (r *Recovery) rejoin() {
-	for _, in := range r.window.reclaimed {
+	r.window.rejoining = true
+	choose := func(in *cache.Inode) {
 		if !in.Dropped() {
 			r.chooseLockState(in)
 		}
 	}
+	r.Env.Do(env.Each(r.window.reclaimed, choose, r.announceCaps))
+}
+
+// announceCaps sends the new ids of the caps that were not deferred.
+func (r *Recovery) announceCaps() {
 	// A lock may be in excl for a client that was alone when it reconnected. It must move on before
-	// caps are sent and requests run, which happens within this step.
+	// caps are sent and requests run, which may happen within this step.
 	r.Caps.Engine.Settle()
+	all := slices.Clone(r.Sessions.All())
+	announced := waits.Countdown(len(all), r.endRejoin)
+	for _, s := range all {
+		r.Sessions.EachCap(s, func(rec *caps.Record) {
+			if rec.Seq != 0 && reconnecting(s) {
+				r.Caps.Send(s, r.Cache.Inode(wire.Ino(rec.Ino)), rec, wire.CapGrantOp, 0)
+			}
+		})
+		r.Sessions.Then(s, announced)
+	}
+}
+
+func (r *Recovery) endRejoin() {
 	r.window = window{}
 	for _, s := range r.Sessions.All() {
 		if !reconnecting(s) {
 			continue
 		}
 		r.Sessions.Reconnected(s)
-		for rec := s.Caps.First(); rec != nil; rec = rec.Next() {
-			if rec.Seq != 0 {
-				r.Caps.Send(s, r.Cache.Inode(wire.Ino(rec.Ino)), rec, wire.CapGrantOp, 0)
-			}
-		}
 		r.Sessions.Send(s, 0, 0, r.reconnected(true))
+		r.Env.Work(len(r.clients[s].exported))
 		for _, x := range r.clients[s].exported {
 			r.Caps.Redirect(s, x.ino, x.to, 0)
 		}
@@ -75,6 +93,7 @@ func (r *Recovery) rejoin() {
 			r.Continue()
 		}
 	})
+	r.drainInbox()
 }
 
 // chooseLockState fits ifile to the declared caps (5.7): a writer that is alone becomes the loner,
@@ -108,22 +127,22 @@ func (r *Recovery) chooseLockState(in *cache.Inode) {
 	r.Caps.Refresh(in)
 }
 
-func (c *client) findMissing(ino wire.Ino) int {
+func (c *client) misses(ino wire.Ino) bool {
 	if c == nil {
-		return -1
+		return false
 	}
-	return slices.IndexFunc(c.missing, func(m wire.ReconnectCap) bool { return m.Ino == ino })
+	_, missing := c.missing[ino]
+	return missing
 }
 
 // Recreated installs the cap that s has declared on an inode which its replayed request has made.
 func (r *Recovery) Recreated(s *sessions.Session, in *cache.Inode) {
 	c := r.clients[s]
-	i := c.findMissing(in.Ino())
-	if i < 0 {
+	if !c.misses(in.Ino()) {
 		return
 	}
-	declared := c.missing[i]
-	c.missing = slices.Delete(c.missing, i, i+1)
+	declared := c.missing[in.Ino()]
+	delete(c.missing, in.Ino())
 	issuer.InitRange(in, s, declared.Issued&caps.FileWr) // as in the lost entry
 	if r.installCap(s, in, declared, r.Caps.Ensure) {
 		r.chooseLockState(in)

@@ -24,9 +24,10 @@ func Share(cacheBytes int64, n int) int {
 
 // Completed is the requests and flushes of a session that took effect and may be resent.
 type Completed struct {
-	list           []record.Completed
-	oldest, newest wire.Tid
-	excused        int // members that the client had no chance to acknowledge
+	list    []record.Completed
+	highest []wire.Tid // of the members up to each index; tids complete roughly in order
+	oldest  wire.Tid
+	excused int // members that the client had no chance to acknowledge
 }
 
 // Len counts the members.
@@ -43,7 +44,11 @@ func (c *Completed) Overfull() bool { return len(c.list) > maxCompleted+c.excuse
 
 // Add adds a member. oldestUnfinished says whether the rank keeps the client from acknowledging.
 func (c *Completed) Add(done record.Completed, oldestUnfinished func() bool) {
-	c.list, c.newest = append(c.list, done), max(c.newest, done.Tid)
+	highest := done.Tid
+	if n := len(c.highest); n > 0 {
+		highest = max(highest, c.highest[n-1])
+	}
+	c.list, c.highest = append(c.list, done), append(c.highest, highest)
 	if len(c.list) > maxCompleted/2 && oldestUnfinished() {
 		c.excused = len(c.list) // flushes cannot be throttled
 	}
@@ -51,9 +56,10 @@ func (c *Completed) Add(done record.Completed, oldestUnfinished func() bool) {
 
 // Find reports whether tid took effect, and on which inode.
 func (c *Completed) Find(tid wire.Tid) (wire.Ino, bool) {
-	for i := len(c.list) - 1; i >= 0 && tid <= c.newest; i-- {
-		if c.list[i].Tid == tid {
-			return c.list[i].Ino, true
+	first, _ := slices.BinarySearch(c.highest, tid)
+	for _, done := range c.list[first:] {
+		if done.Tid == tid {
+			return done.Ino, true
 		}
 	}
 	return 0, false
@@ -67,9 +73,19 @@ func (c *Completed) Acknowledge(oldest wire.Tid) {
 	if c.oldest = oldest; len(c.list) < 32 {
 		return // cheaper to keep a few than to filter every time
 	}
-	c.list = slices.DeleteFunc(c.list, func(d record.Completed) bool { return d.Tid < oldest })
-	if cap(c.list) > minShare && len(c.list) < cap(c.list)/8 {
-		c.list = append([]record.Completed(nil), c.list...)
+	n, _ := slices.BinarySearch(c.highest, oldest) // one behind a higher tid goes with that
+	if n < len(c.list)-n {
+		c.list, c.highest = c.list[n:], c.highest[n:]
+	} else {
+		c.list, c.highest = dropFirst(c.list, n), dropFirst(c.highest, n)
 	}
 	c.excused = min(c.excused, len(c.list))
+}
+
+// dropFirst removes n elements, and frees a large array that is mostly unused.
+func dropFirst[T any](list []T, n int) []T {
+	if cap(list) > minShare && len(list)-n < cap(list)/8 {
+		return append([]T(nil), list[n:]...)
+	}
+	return slices.Delete(list, 0, n)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/trace"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -28,9 +29,7 @@ func (t *Table) Evict(s *Session, why string) {
 	t.Send(s, 0, 0, &wire.Evicted{Reason: why})
 	s.unknownCaps = s.state == Reconnecting && !s.Declared
 	s.state, s.evictReason = Evicting, why
-	for rec := s.Caps.First(); rec != nil; rec = rec.Next() {
-		rec.Stale = true
-	}
+	t.EachCap(s, func(rec *caps.Record) { rec.Stale = true })
 	t.Requests.Kill(s)
 	t.Host.Blocklist(s.Instance, why)
 	t.Host.Hangup(s.ID())
@@ -61,16 +60,17 @@ func (t *Table) Blocklisted(instance wire.Instance, epoch wire.Epoch) {
 	if s == nil || s.Instance != instance || s.state != Evicting && (!s.Alive() || s.resume == nil) {
 		return
 	}
+	t.Env.Work(len(t.order))
 	for _, other := range t.order {
 		if other.Alive() { // the grant of a file lock has no barrier of its own (K1)
 			t.Send(other, 0, 0, &wire.RenewAck{Barrier: t.Store.Barrier()})
 		}
 	}
 	if s.Alive() {
-		t.completeResume(s)
+		t.shedAndResume(s)
 		return
 	}
-	if s.mayCache() {
+	if s.Caps.Len() > env.TurnWork || s.mayCache() {
 		// The close is journaled later, because a successor must wait for this kernel too. It will
 		// refuse a reconnect, since its maps have the fence.
 		t.fence(s, 0)
@@ -95,31 +95,44 @@ func (t *Table) fence(s *Session, closed journal.Pos) {
 		return
 	}
 	t.remove(s)
-	t.fenced = append(t.fenced, s)
+	t.fenced, t.fencedByID[s.ID()] = append(t.fenced, s), s
 	t.keepReclaimState(s)
 	t.Locks.DropAll(s, closed)
 	t.Caps.Fence(s)
-	if !s.mayCache() {
-		t.fenced = t.fenced[:len(t.fenced)-1]
-	}
+	listed := closed == 0 || s.Busy() // the journal has it, or a segment head may come to list it
+	t.Then(s, func() {
+		if !s.mayCache() {
+			if t.forgetFenced(s); listed {
+				t.journalClose(s)
+			}
+		}
+	})
 	t.CheckAt(s.LastRenew + t.Times.Silence())
 	t.retryOpens()
 }
 
+func (t *Table) forgetFenced(s *Session) {
+	t.fenced = slices.DeleteFunc(t.fenced, func(other *Session) bool { return other == s })
+	delete(t.fencedByID, s.ID())
+}
+
 // closeFenced closes the fenced sessions whose kernels have forgotten everything.
 func (t *Table) closeFenced() {
-	t.fenced = slices.DeleteFunc(t.fenced, func(s *Session) bool {
+	for _, s := range slices.Clone(t.fenced) {
 		due := s.LastRenew + t.Times.Silence()
 		if s.unknownCaps {
 			due = max(due, t.quietUntil)
 		}
-		if !t.reached(due) {
-			return false
+		if s.expired || !t.reached(due) {
+			continue
 		}
+		s.expired = true
 		t.Caps.DropAll(s)
-		t.journalClose(s)
-		return true
-	})
+		t.Then(s, func() {
+			t.forgetFenced(s)
+			t.journalClose(s)
+		})
+	}
 }
 
 // BeginQuiet forbids changes until s, whose caps are unknown, has forgotten them (section 6). Its

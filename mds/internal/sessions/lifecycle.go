@@ -33,7 +33,7 @@ func (t *Table) Open(m OpenRequest) {
 		return
 	}
 	switch {
-	case !t.Env.Active(), s == nil && !t.fencePrevious(m):
+	case !t.Env.Active(), s == nil && !(t.fencePrevious(m) && t.voidPrevious(m)):
 		t.earlyOpens = append(t.earlyOpens, m)
 	case s != nil:
 		t.sendOpened(s, m.Tid)
@@ -104,6 +104,9 @@ func (t *Table) Renew(s *Session, m *wire.Renew) {
 }
 
 func (t *Table) setStale(s *Session, stale bool) {
+	if stale == (s.state == Stale) && s.state != Opening {
+		return
+	}
 	if s.state = Open; stale {
 		s.state = Stale
 		t.Env.Infof("session %v (%s) is stale", s.Instance, s.Host)
@@ -115,10 +118,14 @@ func (t *Table) setStale(s *Session, stale bool) {
 func (t *Table) Close(s *Session, tid uint64) {
 	t.Requests.Kill(s)
 	t.Locks.DropAll(s, 0)
+	s.state = Closing
 	t.Caps.DropAll(s)
+	t.Then(s, func() { t.completeClose(s, tid) })
+}
+
+func (t *Table) completeClose(s *Session, tid uint64) {
 	pos := t.journalClose(s)
 	t.Send(s, pos, tid, &wire.SessionClosed{})
-	s.state = Closing
 	t.Log.WhenDurable(pos, func() {
 		t.Release() // SessionClosed leaves first
 		t.remove(s)
@@ -150,6 +157,7 @@ func (t *Table) Tick() {
 
 // expire marks silent sessions stale and evicts them in the end.
 func (t *Table) expire() {
+	t.Env.Work(len(t.order))
 	for _, s := range t.order {
 		if s.state == Open && t.reached(s.LastRenew+withDrift(t.Times.Validity)) {
 			t.setStale(s, true)

@@ -100,6 +100,19 @@ func (t *Table) fencePrevious(m OpenRequest) bool {
 	return l == nil || t.Env.Blocklisted(l.instance)
 }
 
+// voidPrevious ends the caps of the client's last session, and reports whether that is done.
+func (t *Table) voidPrevious(m OpenRequest) bool {
+	old := t.Find(m.previous())
+	if old == nil || old.state != Dead {
+		return true
+	}
+	if !old.voided {
+		old.voided = true
+		t.Caps.Void(old)
+	}
+	return !old.Busy()
+}
+
 // inherit ends the wait for the caches of the last session (K2), and gives its state to s. An
 // operator's fence is meant to stop that session's writes for good.
 func (t *Table) inherit(s *Session, m OpenRequest) {
@@ -109,7 +122,7 @@ func (t *Table) inherit(s *Session, m OpenRequest) {
 			t.quietUntil = t.Env.Now
 			t.CheckAt(t.quietUntil)
 		}
-		if t.Caps.Void(old); old.Caps.Len() == 0 {
+		if old.Caps.Len() == 0 {
 			old.LastRenew, old.unknownCaps = t.Env.Now-t.Times.Silence(), false
 			t.closeFenced()
 		}

@@ -1,6 +1,9 @@
 package sessions
 
-import "github.com/capstan-fs/capstan/wire"
+import (
+	"github.com/capstan-fs/capstan/mds/internal/env"
+	"github.com/capstan-fs/capstan/wire"
+)
 
 // Resume gives a session to the next process of its mount. Unless the previous one ended cleanly it
 // is fenced first, because its last writes may still be on their way to the OSDs.
@@ -18,10 +21,22 @@ func (t *Table) Resume(id uint64, m *wire.SessionResume) {
 	switch {
 	case fencing:
 	case m.Clean || s.Instance == m.Instance: // the second: its first reply was lost
-		t.completeResume(s)
+		t.shedAndResume(s)
 	default:
 		t.Host.Blocklist(s.Instance, "its mount process died and has a successor")
 	}
+}
+
+// shedAndResume first drops what the successor does not need, if that is too much for one step.
+func (t *Table) shedAndResume(s *Session) {
+	if s.Caps.Len()+s.Leases.Len() > env.TurnWork {
+		t.Caps.Shed(s, s.resume)
+	}
+	t.Then(s, func() {
+		if s.Alive() && s.resume != nil {
+			t.completeResume(s)
+		}
+	})
 }
 
 func (t *Table) completeResume(s *Session) {

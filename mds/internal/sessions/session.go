@@ -65,6 +65,9 @@ type Session struct {
 	Backlogged             bool  // its messages wait behind an asynchronous request
 
 	state       State
+	jobs        jobs
+	voided      bool // its caps have been ended for its client's next session
+	expired     bool // it is fenced, and its kernel has forgotten everything
 	evictReason string
 	warnAt      int64               // see RefuseExcess
 	resume      *wire.SessionResume // waits for the fence of Instance

@@ -61,9 +61,11 @@ type Deps struct {
 	Host    Host
 
 	Requests interface{ Kill(*Session) }
-	Caps     interface {
+	// All methods of Caps but Resume queue jobs of the session.
+	Caps interface {
 		SetStale(s *Session, stale bool)
 		Resend(*Session)
+		Shed(s *Session, m *wire.SessionResume)
 		Resume(s *Session, m *wire.SessionResume, announce func(kept []wire.Ino))
 		Fence(*Session)
 		Void(*Session)
@@ -85,6 +87,7 @@ type Table struct {
 
 	byID             map[uint64]*Session
 	order, fenced    []*Session
+	fencedByID       map[uint64]*Session
 	earlyOpens       []OpenRequest
 	reclaimStates    []*ReclaimState // oldest first
 	claims           map[wire.Ino]claim
@@ -97,7 +100,8 @@ type Table struct {
 
 // NewTable returns an empty table.
 func NewTable(out *output.Clients[*Session], d Deps) *Table {
-	return &Table{Clients: out, Deps: d, byID: map[uint64]*Session{}, claims: map[wire.Ino]claim{}}
+	return &Table{Clients: out, Deps: d, byID: map[uint64]*Session{}, claims: map[wire.Ino]claim{},
+		fencedByID: map[uint64]*Session{}}
 }
 
 // Get returns a session that is not dead, or nil.
@@ -117,12 +121,7 @@ func (t *Table) Find(id uint64) *Session {
 	if s := t.byID[id]; s != nil {
 		return s
 	}
-	for _, s := range t.fenced {
-		if s.ID() == id {
-			return s
-		}
-	}
-	return nil
+	return t.fencedByID[id]
 }
 
 // Add adds a session without journaling it.
@@ -145,6 +144,7 @@ func (t *Table) remove(s *Session) {
 func (t *Table) Records() (list []record.Session) {
 	for _, s := range slices.Concat(t.order, t.fenced) {
 		if s.state != Closing {
+			t.Env.Work(1 + s.Done.Len()/16)
 			list = append(list, s.Record())
 		}
 	}
@@ -203,13 +203,13 @@ func (t *Table) Fail(s *Session, tid wire.Tid, code errno.Code) {
 	t.Send(s, 0, uint64(tid), &wire.Reply{Tid: tid, Errno: uint32(code)})
 }
 
-// RefuseExcess answers a request beyond a limit with EAGAIN. It logs the cause at most once a minute.
+// RefuseExcess answers a request beyond a limit with EBUSY. It logs the cause at most once a minute.
 func (t *Table) RefuseExcess(s *Session, tid wire.Tid, what string) {
 	if t.Env.Now >= s.warnAt {
 		s.warnAt = t.Env.Now + 60e9
-		t.Env.Warnf("session %v (%s): too many of its %s; further ones fail with EAGAIN", s.Instance, s.Host, what)
+		t.Env.Warnf("session %v (%s): too many of its %s; further ones fail with EBUSY", s.Instance, s.Host, what)
 	}
-	t.Fail(s, tid, errno.EAGAIN)
+	t.Fail(s, tid, errno.EBUSY)
 }
 
 // NoSession answers a message without a session. The client of a retiring rank is not evicted: it

@@ -28,6 +28,8 @@ type Locator struct {
 	Cache    *cache.Cache
 	Index    *inonum.Index
 	Frags    *dirfrag.Fragmenter
+
+	sought map[wire.Ino]*sought
 }
 
 // Open reads an inode of this rank and its ancestors. done gets nil if it is not here.
@@ -36,7 +38,7 @@ func (l *Locator) Open(ino wire.Ino, done func(*cache.Inode)) {
 }
 
 // Locate is Open for an inode of any rank.
-func (l *Locator) Locate(ino wire.Ino, done func(Place)) { l.walk(ino, 0, 0, done) }
+func (l *Locator) Locate(ino wire.Ino, done func(Place)) { l.walk(ino, nil, done) }
 
 // cachedOr returns the cached inode or else the given rank, unless that is this one.
 func (l *Locator) cachedOr(ino wire.Ino, rank wire.Rank) Place {
@@ -51,10 +53,10 @@ func (l *Locator) cachedOr(ino wire.Ino, rank wire.Rank) Place {
 
 // walk follows one index entry. Outdated entries can form a cycle for a while, and a tree can be of
 // any depth, so a long walk ends only if it meets mark again (Brent's algorithm).
-func (l *Locator) walk(ino wire.Ino, depth int, mark wire.Ino, done func(Place)) {
+func (l *Locator) walk(ino wire.Ino, s *search, done func(Place)) {
 	here := func() { done(l.cachedOr(ino, wire.NoRank)) }
 	switch m := l.Subtrees.Get(ino); {
-	case l.cachedOr(ino, wire.NoRank).Inode != nil, depth > 4096 && ino == mark:
+	case l.cachedOr(ino, wire.NoRank).Inode != nil, s != nil && s.depth > 4096 && ino == s.mark:
 		here()
 	case ino < wire.FirstFreeIno:
 		done(l.cachedOr(ino, ino.SystemRank()))
@@ -65,8 +67,14 @@ func (l *Locator) walk(ino wire.Ino, depth int, mark wire.Ino, done func(Place))
 	case m.Is(record.Imported):
 		l.Cache.OpenIn(l.Cache.LinksDir(ino), ino, cache.StrayName(ino), here)
 	default:
-		if depth&(depth-1) == 0 {
-			mark = ino
+		if s == nil {
+			s = &search{}
+		}
+		if s.depth&(s.depth-1) == 0 {
+			s.mark = ino
+		}
+		if done = l.share(s, ino, done); done == nil {
+			return
 		}
 		l.Index.Lookup(ino, func(_ uint32, location []byte) {
 			var rec record.Location
@@ -74,7 +82,8 @@ func (l *Locator) walk(ino wire.Ino, depth int, mark wire.Ino, done func(Place))
 				done(l.cachedOr(ino, l.Env.Allocator(ino)))
 				return
 			}
-			l.walk(rec.Dir, depth+1, mark, func(p Place) {
+			s.depth++
+			l.walk(rec.Dir, s, func(p Place) {
 				switch {
 				case p.Inode == nil:
 					done(p)

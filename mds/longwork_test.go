@@ -1,0 +1,194 @@
+package mds
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/env"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/recovery"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// manyCaps is enough for several turns, and fewStepWork is less than a step that visits all would do.
+const (
+	manyCaps    = 6 * env.TurnWork
+	fewStepWork = manyCaps - env.TurnWork/2
+)
+
+// hoarder returns a client that has created manyCaps files for writing, and another client.
+func hoarder(t *testing.T) (w *world, c, other *client, files []wire.Ino) {
+	w, c, other, top := lastRank(t, 1, 1<<30)
+	var dir wire.Ino
+	for i := range manyCaps {
+		if i%256 == 0 {
+			dir = c.mkdir(top, fmt.Sprint(i))
+		}
+		m := &wire.Request{Op: wire.OpCreate, Ino: dir, Name: fmt.Sprint(i), Mode: 0o644, Want: caps.FileWr}
+		files = append(files, c.made(m, c.must(m)))
+	}
+	w.quiet()
+	w.mostWork = 0
+	return w, c, other, files
+}
+
+// finishJobs runs the rank's jobs, and fails unless they took several short steps.
+func (w *world) finishJobs(what string) {
+	w.t.Helper()
+	if w.r.env.Jobs() == 0 {
+		w.t.Errorf("%s took one step", what)
+	}
+	for w.r.env.Jobs() > 0 {
+		w.tick(1e6)
+	}
+	if w.mostWork > fewStepWork {
+		w.t.Errorf("%s: a step did %d units", what, w.mostWork)
+	}
+}
+
+func (c *client) deliver(m wire.Message) {
+	c.w.step(Event{Kind: FromSession, Session: c.key, Msg: m, Identity: c.id})
+}
+
+func (c *client) count(kind wire.Type) (n int) {
+	for _, m := range c.msgs {
+		if m.WireType() == kind {
+			n++
+		}
+	}
+	return n
+}
+
+func TestManyCapsGoStaleReturnAndCloseInTurns(t *testing.T) {
+	w, c, other, files := hoarder(t)
+	s := w.r.sessions.Get(uint64(c.key))
+	w.tick(16e9)
+	w.finishJobs("going stale")
+	c.msgs = nil
+	c.deliver(&wire.Renew{})
+	w.finishJobs("the renewal")
+	if w.quiet(); c.count(wire.TCapGrant) < s.Caps.Len() || s.Caps.Len() < manyCaps {
+		t.Errorf("%d grants for %d caps", c.count(wire.TCapGrant), s.Caps.Len())
+	}
+
+	other.deliver(&wire.Renew{})
+	c.deliver(&wire.SessionClose{})
+	last := files[manyCaps-1]
+	tid := other.ask(chmodRequest(last))
+	if w.quiet(); other.replies[tid] != nil || c.count(wire.TSessionClosed) > 0 {
+		t.Error("a cap that is not dropped yet does not block, or the session is closed already")
+	}
+	w.finishJobs("the close")
+	if w.quiet(); other.wait(tid).Errno != 0 || c.count(wire.TSessionClosed) != 1 || s.Caps.Len() != 0 ||
+		len(w.r.cache.Inode(last).Rec.Ranges) != 0 {
+		t.Errorf("%d caps are left; the last file has %v", s.Caps.Len(), w.r.cache.Inode(last).Rec.Ranges)
+	}
+	w.r.caps.Check()
+}
+
+func TestManyCapsAreFencedInTurns(t *testing.T) {
+	w, c, _, files := hoarder(t)
+	s := w.r.sessions.Get(uint64(c.key))
+	w.step(Event{Kind: SessionDenied, Session: c.key})
+	w.quiet()
+	w.finishJobs("the eviction")
+	for _, ino := range files {
+		if in := w.r.cache.Inode(ino); in.Caps.Get(s.ID()).Issued&caps.AnyWrite != 0 || !in.File().Probing {
+			t.Fatalf("%v is not fenced, or its size is not being recovered", in)
+		}
+	}
+	w.tick(30e9)
+	w.finishJobs("the end of the fenced session")
+	if w.r.caps.Check(); s.Caps.Len()+len(w.r.sessions.Fenced()) != 0 {
+		t.Errorf("%d caps of %d fenced sessions are left", s.Caps.Len(), len(w.r.sessions.Fenced()))
+	}
+}
+
+func TestManyCapsAreShedInTurnsForTheNextProcess(t *testing.T) {
+	w, c, _, files := hoarder(t)
+	c.deliver(&wire.SessionResume{Instance: c.inst, Clean: true, Open: files[:3]})
+	w.finishJobs("the takeover")
+	if w.quiet(); c.count(wire.TSessionResumed) != 1 || w.r.sessions.Get(uint64(c.key)).Caps.Len() > 4 ||
+		w.r.cache.Inode(files[2]).Caps.Len() != 1 {
+		t.Errorf("%d caps are left", w.r.sessions.Get(uint64(c.key)).Caps.Len())
+	}
+}
+
+func TestManyCapsAndHeldRequestsAreRecoveredInTurns(t *testing.T) {
+	w, c, other, files := hoarder(t)
+	w.rk.rest()
+	w.crash()
+	w.nextLife()
+	w.until("reconnect", func() bool { return w.r.State() == clustermap.RankReconnect })
+	c.passive = true // the world is slow with so many answers
+	other.reconnect()
+	w.quiet()
+	const held = 2000
+	for range held {
+		other.inject(&wire.Request{Op: wire.OpUnlink, Ino: root, Name: "missing"})
+	}
+	for i, ino := range files {
+		declared := wire.ReconnectCap{Ino: ino, Parent: c.names[ino].parent, Name: c.names[ino].name, Issued: c.caps[ino].Pending}
+		c.deliver(&wire.Reconnect{Instance: c.inst, Caps: []wire.ReconnectCap{declared}})
+		if i%256 == 0 {
+			w.quiet()
+		}
+	}
+	w.quiet()
+	c.msgs, c.known, other.order, w.mostWork = nil, false, nil, 0
+	c.deliver(&wire.Reconnect{Instance: c.inst, Last: true})
+	late := other.inject(&wire.Request{Op: wire.OpUnlink, Ino: root, Name: "missing"})
+	w.finishJobs("the recovery")
+	if w.quiet(); !c.known || c.count(wire.TCapGrant) < manyCaps || len(other.order) != held+1 || other.order[held] != late {
+		t.Errorf("known: %v, %d grants, %d replies", c.known, c.count(wire.TCapGrant), len(other.order))
+	}
+}
+
+func TestRecoveringRankLimitsWhatItHolds(t *testing.T) {
+	w, a, b, dir := lastRank(t, 1, 1<<20)
+	const size = 60 << 10
+	value := make([]byte, size)
+	flood := func(c *client, flags wire.ReqFlags) (hangups int) {
+		for range recovery.MaxHeldBytes/size + 1 {
+			c.inject(&wire.Request{Op: wire.OpSetxattr, Ino: dir, Xname: "user.x", Xval: value, Flags: flags})
+			hangups += len(w.r.eff.Hangup)
+		}
+		return hangups
+	}
+	w.crash()
+	w.nextLife()
+	if n := flood(a, 0); n != 1 {
+		t.Errorf("during replay: %d hang-ups", n)
+	}
+	w.step(Event{Kind: SessionGone, Session: a.key})
+	w.until("reconnect", func() bool { return w.r.State() == clustermap.RankReconnect })
+	first := a.tid + 1
+	if flood(a, 0); a.replies[first] != nil || a.replies[a.tid] == nil || a.replies[a.tid].Errno != uint32(errno.EBUSY) {
+		t.Errorf("the first new request got %+v, and the last %+v", a.replies[first], a.replies[a.tid])
+	}
+	if flood(b, wire.ReqReplay); !b.evicted || a.evicted {
+		t.Errorf("evicted for resent requests: %v; for new ones: %v", b.evicted, a.evicted)
+	}
+}
+
+func TestCapsOnADeepChainAreReclaimedWithFewReads(t *testing.T) {
+	const depth = 600
+	w, a, _, dir := lastRank(t, 1, 256<<20)
+	for range depth {
+		dir = a.mkdir(dir, "d")
+	}
+	w.rk.rest()
+	w.r.newSegment()
+	w.r.log.ExpireBefore(w.r.log.End())
+	w.rk.rest()
+	w.r.log.ExpireSoon()
+	w.rk.rest()
+	w.crash()
+	w.indexOps = 0
+	w.restart()
+	if got := w.r.sessions.Get(uint64(a.key)).Caps.Len(); got < depth || w.indexOps < depth/2 || w.indexOps > 12*depth {
+		t.Errorf("%d caps were reclaimed with %d reads of the index", got, w.indexOps)
+	}
+}
