@@ -155,7 +155,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	def(&cfg.Validity, 15*time.Second)
 	def(&cfg.Revoke, 10*time.Second)
 	def(&cfg.Beacon, time.Second)
-	d := &Daemon{cfg: cfg, log: cfg.Log, gate: newGate(now), num: wire.NoRank, conns: map[mds.SessionKey]*msgr.Conn{}, lines: map[wire.Rank]*peerLine{}, state: clustermap.RankBoot,
+	d := &Daemon{cfg: cfg, log: cfg.Log, gate: newGate(), num: wire.NoRank, conns: map[mds.SessionKey]*msgr.Conn{}, lines: map[wire.Rank]*peerLine{}, state: clustermap.RankBoot,
 		refused: map[*msgr.Conn]bool{},
 		failed:  make(chan error, 1), nudge: make(chan struct{}, 1), mapped: make(chan struct{}, 1), stopped: make(chan struct{})}
 	d.ctx, d.cancel = context.WithCancel(context.Background())

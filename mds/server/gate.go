@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/mds/internal/fairshare"
@@ -15,7 +16,7 @@ const gateHalfLifeNs = 20e6
 // gate lets one client at a time into the rank: the one that has lately spent least time there. A
 // much lighter client waits only for the current message of a flood, not for its whole batch.
 type gate struct {
-	now     func() int64
+	start   time.Time
 	waiting atomic.Int32 // len(queue)
 
 	mu       sync.Mutex // guards the fields below
@@ -35,10 +36,13 @@ type gateWaiter struct {
 	overtaken, admitted bool
 }
 
-func newGate(now func() int64) *gate {
-	return &gate{now: now, ledger: fairshare.Ledger{HalfLifeNs: gateHalfLifeNs},
+func newGate() *gate {
+	return &gate{start: time.Now(), ledger: fairshare.Ledger{HalfLifeNs: gateHalfLifeNs},
 		accounts: map[mds.SessionKey]*fairshare.Account{}}
 }
+
+// now is cheaper to read than the clock of leases.
+func (g *gate) now() int64 { return int64(time.Since(g.start)) }
 
 // enter returns when it is the client's turn. leave must follow.
 func (g *gate) enter(client mds.SessionKey) {

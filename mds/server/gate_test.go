@@ -22,10 +22,7 @@ type crowd struct {
 	floods sync.WaitGroup
 }
 
-func newCrowd(t *testing.T) *crowd {
-	start := time.Now().Add(-time.Hour)
-	return &crowd{gate: newGate(func() int64 { return int64(time.Since(start)) }), t: t}
-}
+func newCrowd(t *testing.T) *crowd { return &crowd{gate: newGate(), t: t} }
 
 func (c *crowd) send(client mds.SessionKey, n int) {
 	for n > 0 {
