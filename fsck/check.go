@@ -31,21 +31,16 @@ func (m *Model) Check() []Finding {
 	m.found = nil
 	m.completeRecords()
 	m.link()
-	m.findDoubts()
-	for _, phase := range phases {
-		phase(m)
-	}
-	return m.found
-}
-
-// findDoubts notes the inodes of prepared transactions.
-func (m *Model) findDoubts() {
 	m.doubt = map[wire.Ino]bool{}
 	for _, p := range m.parts { // the ranks settle it before they serve anybody
 		for _, ino := range p.About() {
 			m.doubt[ino] = true
 		}
 	}
+	for _, phase := range phases {
+		phase(m)
+	}
+	return m.found
 }
 
 // link finds out which names lead to which inode.

@@ -10,30 +10,41 @@ import (
 )
 
 // EndHandovers follows all facts and precedes FinishSalvage. Ranks settle migrations and transactions
-// from each other's journals, which they cannot do after a loss. So it ends those here, and empties
-// the subtree tables that may be outdated. The repair then derives all tables from the tree.
+// from each other's journals, which they cannot do after a loss. So it ends all migrations, and
+// aborts all transactions except those committed among ranks that have kept their tables. It also
+// empties the subtree tables that may be outdated, which the repair then derives from the tree.
 // The changes are in each rank's Amendment.
 func (m *Model) EndHandovers(salvaged map[wire.Rank]*Salvage) {
 	m.completeRecords()
 	m.link()
 	outdated := func(rank wire.Rank) bool { return salvaged[rank] != nil && salvaged[rank].TablesLost }
 	for _, k := range slices.SortedFunc(maps.Keys(m.parts), partKey.compare) {
-		if outdated(k.of) || !slices.Contains(m.commits[partKey{k.by, k.by, k.id}], k.of) {
+		if left := m.commits[partKey{k.by, k.by, k.id}]; !slices.Contains(left, k.of) || outdated(k.by) ||
+			slices.ContainsFunc(left, outdated) || slices.ContainsFunc(m.ranksAbout(m.parts[k]), outdated) {
 			delete(m.parts, k)
 			e := m.amendment(k.of)
 			e.Parts = append(e.Parts, mds.PartRecord{By: k.by, ID: k.id})
 		}
 	}
-	m.findDoubts()
 	for _, k := range m.sortedLines() {
 		row := m.lines[k]
 		if row.Pending() && len(m.homes[k.ino]) == 0 { // the exporter has let go of it
 			m.finishImport(k.by, row, salvaged[k.by] != nil)
 		}
-		if row.Pending() || outdated(k.by) && !m.doubt[k.ino] {
+		if row.Pending() || outdated(k.by) {
 			m.setRow(k.by, k.ino, nil)
 		}
 	}
+}
+
+// ranksAbout lists the ranks that have the inodes of a transaction, or names of them.
+func (m *Model) ranksAbout(p *mds.PartRecord) (ranks []wire.Rank) {
+	for _, ino := range p.About() {
+		for _, n := range slices.Concat(m.homes[ino], m.remotes[ino]) {
+			ranks = append(ranks, m.rankOf(n.dir.ino))
+		}
+	}
+	return ranks
 }
 
 func (k partKey) compare(o partKey) int {

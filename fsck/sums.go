@@ -44,6 +44,9 @@ func (m *Model) sumOf(d *dir) (s mds.NestRecord, ok bool) {
 	if h := m.homes[d.ino]; len(h) > 0 {
 		s.RXattrBytes += uint64(h[0].rec.Inode.XattrBytes)
 	}
+	for _, f := range d.frags {
+		s.RCtime = wire.MaxTime(s.RCtime, f.hdr.RCtime)
+	}
 	for _, f := range d.far {
 		if c := m.remotes[f.ino][0].rec.Nest; c != nil {
 			addSums(&s, *c)
@@ -156,8 +159,8 @@ func (m *Model) wrongCharge(h *name, settled bool) string {
 
 // rankOf is who has a directory: that of the first one above which is at home in a links directory, or of the root.
 func (m *Model) rankOf(ino wire.Ino) wire.Rank {
-	for range 4096 {
-		if at := ino.SystemRank(); at != wire.NoRank || len(m.homes[ino]) == 0 {
+	for range len(m.dirs) + 1 { // a longer way is a loop
+		if at := ino.SystemRank(); at != wire.NoRank || len(m.homes[ino]) != 1 {
 			return at
 		}
 		ino = m.homes[ino][0].dir.ino

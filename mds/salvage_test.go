@@ -170,33 +170,120 @@ var TryRepair func(s StoreView, undo string) error
 
 // Whatever parts of three ranks' journals are lost, the ranks then agree on who has what.
 func TestRanksServeAfterASalvage(t *testing.T) {
-	seeds, _ := strconv.Atoi(os.Getenv("CAPSTAN_SEEDS"))
-	for seed := range int64(max(seeds, 24)) {
+	salvageSeeds(t, 24, func(rk *ranks, u *user) {
+		rk.growTree(u, 12)
+		rk.rest()
+	})
+}
+
+// The same after renames and removals, when the ranks die in the middle of an operation.
+func TestRanksServeAfterASalvageInMidOperation(t *testing.T) {
+	salvageSeeds(t, 12, func(rk *ranks, u *user) {
+		dirs := rk.growTree(u, 6)[1:]
+		type place struct {
+			dir  wire.Ino
+			name string
+		}
+		at := map[wire.Ino]place{}
+		for _, dir := range append(dirs, root) {
+			for _, e := range u.list(dir) {
+				at[u.lookup(dir, e)] = place{dir, e}
+			}
+		}
+		rk.dieDuring(1+rk.rng.Intn(200), func() {
+			for i := 0; ; i++ {
+				a, b, name := dirs[rk.rng.Intn(len(dirs))], dirs[rk.rng.Intn(len(dirs))], fmt.Sprint("r", i)
+				switch rk.rng.Intn(5) {
+				case 0, 1:
+					u.pin(a, rk.rng.Intn(3))
+				case 2, 3:
+					if u.ask(&wire.Request{Op: wire.OpRename, Ino: at[a].dir, Name: at[a].name, NewDir: b, NewName: name}).Errno == 0 {
+						at[a] = place{b, name}
+					}
+				default:
+					u.pin(u.mkdir(a, name), rk.rng.Intn(3))
+					u.must(&wire.Request{Op: wire.OpRmdir, Ino: a, Name: name})
+				}
+			}
+		})
+	})
+}
+
+// salvageSeeds runs a history on three ranks, damages their journals, repairs, and uses all that is left.
+func salvageSeeds(t *testing.T, seeds int, history func(*ranks, *user)) {
+	more, _ := strconv.Atoi(os.Getenv("CAPSTAN_SEEDS"))
+	for seed := range int64(max(seeds, more)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			rk := newRanks(t, seed, 3)
-			u := rk.user()
-			dirs := []wire.Ino{root}
-			for i := range 12 {
-				dir := u.mkdir(dirs[rk.rng.Intn(len(dirs))], fmt.Sprint("d", i))
-				dirs = append(dirs, dir)
-				f := u.create(dir, "f")
-				u.must(&wire.Request{Op: wire.OpLink, Ino: dirs[rk.rng.Intn(len(dirs))], Name: fmt.Sprint("l", i), Other: f})
-				u.pin(dirs[1+rk.rng.Intn(i+1)], rk.rng.Intn(3))
-			}
-			rk.rest()
+			history(rk, rk.user())
 			rk.die()
+			stored := rk.storedFiles("kept")
 			for i, w := range rk.w {
 				if int64(i) == seed%3 || seed%4 == 3 {
 					w.wreckJournal(seed / 3 % 3)
 				}
 			}
 			t.Log(rk.w[0].salvage(rk.w[0].view()))
-			u = rk.user()
-			rk.visit(u, root)
-			rk.rest()
-			rk.fsck("after use")
+			seen := rk.useAll()
+			for _, ino := range stored {
+				if !slices.Contains(seen, ino) {
+					t.Errorf("file %v was in a directory object, and is lost", ino)
+				}
+			}
 		})
 	}
+}
+
+// growTree makes n directories with hard links between them, and pins some. It returns the root too.
+func (rk *ranks) growTree(u *user, n int) []wire.Ino {
+	dirs := []wire.Ino{root}
+	for i := range n {
+		dir := u.mkdir(dirs[rk.rng.Intn(len(dirs))], fmt.Sprint("d", i))
+		dirs = append(dirs, dir)
+		u.create(dir, "kept")
+		f := u.create(dir, "f")
+		u.must(&wire.Request{Op: wire.OpLink, Ino: dirs[rk.rng.Intn(len(dirs))], Name: fmt.Sprint("l", i), Other: f})
+		u.pin(dirs[1+rk.rng.Intn(i+1)], rk.rng.Intn(3))
+	}
+	return dirs
+}
+
+// dieDuring ends all ranks at the n-th journal write or peer message of run, and abandons run.
+func (rk *ranks) dieDuring(n int, run func()) {
+	type died struct{}
+	defer func() {
+		if p := recover(); p != nil && p != (died{}) {
+			panic(p)
+		}
+		rk.crash = nil
+	}()
+	rk.events = 0
+	rk.crash = func(at int) bool {
+		if at == n {
+			rk.die()
+			panic(died{})
+		}
+		return false
+	}
+	run()
+}
+
+// storedFiles lists the inodes that directory objects have under a name.
+func (rk *ranks) storedFiles(name string) (inos []wire.Ino) {
+	for _, o := range rk.w[0].store {
+		if rec, err := DecodeDentry(o.omap[DentryKey(name)]); err == nil {
+			inos = append(inos, rec.Ino)
+		}
+	}
+	return inos
+}
+
+// useAll starts the ranks, visits the tree, checks it, and returns its inodes.
+func (rk *ranks) useAll() []wire.Ino {
+	seen := rk.visit(rk.user(), root)
+	rk.rest()
+	rk.fsck("after use")
+	return seen
 }
 
 // wreckJournal erases all of the journal, its end, or a part.
@@ -216,18 +303,26 @@ func (w *world) wreckJournal(how int64) {
 	w.store[w.journalHead()].data = h.Encode()
 }
 
-// visit uses every inode below dir, and moves each directory to rank 0.
-func (rk *ranks) visit(u *user, dir wire.Ino) {
+// visit uses every inode below dir, which it returns, and moves each directory to rank 0.
+func (rk *ranks) visit(u *user, dir wire.Ino) (seen []wire.Ino) {
 	u.create(dir, "new")
+	var subdirs []wire.Ino
 	for _, name := range u.list(dir) {
 		ino := u.lookup(dir, name)
-		rk.rest() // a directory that is away from its pin migrates when it is read
-		rk.oneOwner(u, ino)
+		seen = append(seen, ino)
 		if u.must(&wire.Request{Op: wire.OpGetattr, Ino: ino}).Target.Attr.Mode&record.ModeType == record.ModeDir {
-			rk.visit(u, ino)
-			if rep := u.pin(ino, 0); rep.Errno != 0 {
-				rk.t.Errorf("pin %v: errno %d", ino, rep.Errno)
-			}
+			subdirs = append(subdirs, ino)
 		}
 	}
+	rk.rest() // a directory that is away from its pin migrates when it is read
+	for _, ino := range seen {
+		rk.oneOwner(u, ino)
+	}
+	for _, ino := range subdirs {
+		seen = append(seen, rk.visit(u, ino)...)
+		if rep := u.pin(ino, 0); rep.Errno != 0 {
+			rk.t.Errorf("pin %v: errno %d", ino, rep.Errno)
+		}
+	}
+	return seen
 }
