@@ -61,7 +61,8 @@ mount -t fuse.capstan $conf $mnt >/dev/null; say busy $?
 mount -o remount,ro,noatime $mnt; say remount $? $(findmnt -n -o VFS-OPTIONS $mnt); touch $mnt/x; say remounted $?
 mount -o remount,rw,relatime $mnt; say back $? $(findmnt -n -o VFS-OPTIONS $mnt)
 /sbin/mount.capstan $conf $mnt2 -o 'lazytime,norelatime,context="u:r:t:s0:c1,c2"'; say labelled $? $(findmnt -n $mnt2 | grep -c lazytime); umount $mnt2
-echo via-mount > $mnt/made; umount $mnt; say umount $?
+(cd $mnt; umount -c $mnt; say in-use $?)
+echo via-mount > $mnt/made; umount -c $mnt; say umount $?
 mount -f -t fuse.capstan $conf $mnt; say fake $?; mountpoint -q $mnt; say mountpoint $?
 mount -t capstan -o subdir=/pods/one $conf $mnt; say two $? $(cat $mnt/f); umount $mnt
 mount -t fuse.capstan $conf:/pods/one $mnt; say three $? $(ls $mnt); umount $mnt
@@ -76,7 +77,7 @@ umount $mnt $mnt2; say end $?
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	for _, want := range []string{"[one 0 top]", c.Conf() + " fuse.capstan", "[busy 32]", "[umount 0]", "[fake 0]", "[mountpoint 32]|[mountpoint 1]", "[two 0 one]",
+	for _, want := range []string{"[one 0 top]", c.Conf() + " fuse.capstan", "[busy 32]", "[in-use 32]", "[umount 0]", "[fake 0]", "[mountpoint 32]|[mountpoint 1]", "[two 0 one]",
 		"[three 0 f]", "[unknown 1]", "frobnicate", "[sloppy 0]", "[nothing 32]", "/nothing", "[noconf 32]", "/no/such.conf", "[fstab 0 top]", "[readonly 1]",
 		"[remount 0 ro,noatime]", "[remounted 1]", "[back 0 rw,relatime]", "[labelled 0 1]", "[all 0 one]", "[again 0 1]", "[end 0]"} {
 		ok := false

@@ -83,7 +83,7 @@ func ClearDead(dir string) (cleared bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	defer unix.Close(root)
+	defer func() { err = errors.Join(err, unix.Close(root)) }()
 	if m.probe() != mountDead || !m.isOnTop() {
 		return false, nil
 	}
