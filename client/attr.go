@@ -182,6 +182,9 @@ func (c *Client) Setattr(k *Caller, ino wire.Ino, s SetAttr) (Attr, error) {
 	r := &wire.Request{Op: wire.OpSetattr, Ino: ino, Set: s.Set, Attr: s.Attr}
 	var cl *call
 	if s.Set&wire.SetSize != 0 && in.isReg() {
+		if s.Attr.Size > wire.MaxFileBytes { // the rank's refusal would cost the caps and the block count
+			return Attr{}, syscall.EFBIG
+		}
 		var ch charge
 		defer ch.end()
 		if err := c.chargeResize(k, &ch, in, s.Attr.Size); err != nil {

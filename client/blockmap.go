@@ -21,7 +21,8 @@ type blockMap struct {
 	listed  []wire.ListedObject // sorted
 	written map[uint64]*objectBlocks
 	// unsure are written objects of which it is not known which blocks the listing counted.
-	unsure map[uint64]struct{}
+	unsure   map[uint64]struct{}
+	recounts uint64 // calls of recount
 }
 
 // objectBlocks are the blocks of one object that are known to hold data.
@@ -81,6 +82,20 @@ func (m *blockMap) addToObject(index, off, end uint64) {
 		word, bit := &o.bitmap[b/64], uint64(1)<<(b%64)
 		m.bytes += uint64(bits.OnesCount64(bit&^*word)) * blockBytes
 		*word |= bit
+	}
+}
+
+// recount makes the objects [from, to) unsure, because they may have lost blocks.
+func (m *blockMap) recount(from, to uint64) {
+	m.recounts++
+	for index := from; index < to; index++ {
+		o := m.object(index)
+		counted := o.listed
+		for _, word := range o.bitmap {
+			counted += uint64(bits.OnesCount64(word)) * blockBytes
+		}
+		clear(o.bitmap)
+		m.doubt(index, counted)
 	}
 }
 

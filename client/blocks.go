@@ -57,6 +57,17 @@ func (in *Inode) noteWritten(off, end uint64) {
 	}
 }
 
+// notePunched has the next stat count only the objects of r again. That needs a punch that
+// was undisturbed: the blocks of a concurrent write may not be at the OSDs yet.
+func (in *Inode) notePunched(r byteRange, undisturbed bool) {
+	m := in.blocks.detail
+	in.blocks.forget()
+	if from, to := in.layout.Objects(r.off, r.end); m != nil && undisturbed && !m.overflowed() && to-from <= shortRange {
+		m.recount(from, to)
+		in.blocks.detail = m
+	}
+}
+
 func (in *Inode) mayHaveDirtyHoles() bool { return in.opens.rw > 0 && in.blocks.hasHolePages() }
 
 // cachedBlocks returns st_blocks of a sparse file if it is known exactly.
@@ -180,8 +191,9 @@ func (c *Client) resolveBlocks(k *Caller, in *Inode, m *blockMap, size uint64) e
 		return []wire.ObjOp{{Kind: wire.ObjExtents, Len: uint64(m.layout.ObjectSize)}}
 	}
 	for indexes := range slices.Chunk(slices.Sorted(maps.Keys(m.unsure)), objectBatch) {
+		recounts := m.recounts
 		results, err := c.callObjects(k, in, indexes, extents)
-		if err != nil {
+		if err != nil || m.recounts != recounts { // after a punch meanwhile, the upper bound stays
 			return err
 		}
 		for i, res := range results {

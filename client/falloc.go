@@ -100,10 +100,12 @@ func (c *Client) fallocate(k *Caller, f *File, off, n uint64, mode uint32) error
 	in.nwr++
 	in.lastWr = c.now()
 	var err error
+	var punched byteRange
+	version := in.blocks.version
 	if stop := min(off+n, max(size, in.attr.Size)); mode&(FallocPunch|FallocZero) != 0 && off < stop {
-		err = c.punch(k, in, off, stop)
+		punched, err = byteRange{off, stop}, c.punch(k, in, off, stop)
 	}
-	in.blocks.forget()
+	in.notePunched(punched, err == nil && in.blocks.version == version && in.buf == nil && in.nwr == 1)
 	if err == nil {
 		end := in.attr.Size
 		if grow {

@@ -169,6 +169,14 @@ func sparseFileCosts(t *testing.T, c *harness.Cluster, a, b string, size int64) 
 			wantBlocks(t, 4, a)
 		}
 	})
+	requestsAtMost(t, c, 100, "10 punches and writes, each with a stat", func() {
+		for range 10 {
+			must(t, unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, size/4, storeBlock))
+			wantBlocks(t, 3, a)
+			writeBlocks(t, f, size/4)
+			wantBlocks(t, 4, a)
+		}
+	})
 	requestsAtMost(t, c, 150, "seek", func() { wantDataAt(t, f, offsets...) })
 	out := sparseFile(t, a+".copy", 0)
 	requestsAtMost(t, c, 250, "copy", func() {
