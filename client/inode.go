@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/heldlocks"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -99,9 +100,8 @@ type Inode struct {
 
 	kernelSize kernelSize
 
-	locks    []wire.FileLock // granted
-	locksVer uint64          // counts changes of locks
-	lockUID  uint32          // who asked for one last: `capstan top` charges it with the unlock at a close
+	locks   heldlocks.Set
+	lockUID uint32 // who asked for one last: `capstan top` charges it with the unlock at a close
 
 	dir   *dirState
 	moved uint64 // the last of Client.moves into it: what was asked of its rank before shows it as it may have been then

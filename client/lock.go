@@ -65,9 +65,9 @@ func (c *Client) Setlk(k *Caller, f *File, l wire.FileLock) error {
 
 // startLock sends a request for a lock.
 func (c *Client) startLock(in *Inode, r *wire.Request, progress *mountstate.Progress) *call {
-	lost := in.weaken(r.Lock)
+	lost := in.locks.Weaken(in.lockMirror(), r.Lock)
 	cl := c.startFor(r, progress)
-	cl.lost, cl.vers = lost, in.locksVer
+	cl.lost, cl.vers = lost, in.locks.Version()
 	if r.Lock.Wait {
 		cl.asked = c.now()
 	}
@@ -93,10 +93,10 @@ func (c *Client) lockReplied(cl *call) {
 	switch l := cl.req.Lock; {
 	case cl.reply.Errno == 0:
 		l.Ticket = cl.reply.Lock.Ticket
-		in.lockGranted(l)
-	case !l.Flock && cl.vers == in.locksVer:
+		in.locks.Grant(in.lockMirror(), l)
+	case !l.Flock && cl.vers == in.locks.Version():
 		for _, h := range cl.lost { // refused: the owner has what it had
-			in.lockGranted(h)
+			in.locks.Grant(in.lockMirror(), h)
 		}
 	}
 }
@@ -146,11 +146,7 @@ func (c *Client) UnlockOwner(f *File, owner uint64, flock bool) {
 	c.mu.Lock()
 	in := f.in
 	l := wire.FileLock{Owner: owner, Flock: flock, End: EndOfFile}
-	held := false
-	for _, h := range in.locks {
-		held = held || h.Owner == owner && h.Flock == flock
-	}
-	if held {
+	if in.locks.HasOwner(owner, flock) {
 		c.startUnlock(in.ino, l)
 	}
 	c.unlockFlush()
@@ -160,12 +156,7 @@ func (c *Client) UnlockOwner(f *File, owner uint64, flock bool) {
 func (c *Client) Holds(f *File, owner uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, h := range f.in.locks {
-		if h.Owner == owner && !h.Flock {
-			return true
-		}
-	}
-	return false
+	return f.in.locks.HasOwner(owner, false)
 }
 
 // LockTickets lists the process and the ticket of each lock that this client holds on ino.
@@ -173,74 +164,8 @@ func (c *Client) LockTickets(ino wire.Ino, fn func(*wire.FileLock)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if in := c.inodes[ino]; in != nil {
-		for i := range in.locks {
-			fn(&in.locks[i])
+		for l := range in.locks.All() {
+			fn(&l)
 		}
 	}
-}
-
-// weaken takes from the record, when a request is sent, what the owner may have lost by it by
-// the time its answer comes, and returns that. A rank that dies in between may have given it
-// to somebody who declares it too, and two who declare the same cannot both be believed. So an
-// unlock counts at once, a write lock that becomes a read lock is one, and a flock that
-// changes its type is none (its conversion is not atomic).
-func (in *Inode) weaken(l wire.FileLock) (lost []wire.FileLock) {
-	if l.Type == wire.LockWrite && !l.Flock {
-		return nil
-	}
-	for _, h := range in.locks {
-		if h.Owner == l.Owner && h.Flock == l.Flock && h.End >= l.Start && h.Start <= l.End && h.Type != l.Type {
-			h.Start, h.End = max(h.Start, l.Start), min(h.End, l.End)
-			lost = append(lost, h)
-		}
-	}
-	for _, h := range lost {
-		h.Type = wire.LockUnlock
-		if !l.Flock {
-			h.Type = l.Type // read, or none
-		}
-		in.lockGranted(h)
-	}
-	return lost
-}
-
-// lockGranted records a grant: the owner's own ranges under it are replaced, those beside it
-// of the same type melt with it.
-func (in *Inode) lockGranted(n wire.FileLock) {
-	in.locksVer++
-	n.Wait = false
-	var right []wire.FileLock
-	keep := in.locks[:0]
-	for _, h := range in.locks {
-		switch {
-		case h.Owner != n.Owner || h.Flock != n.Flock:
-			keep = append(keep, h)
-			continue
-		case h.End < n.Start || h.Start > n.End:
-			if h.Type != n.Type || h.End+1 != n.Start && n.End+1 != h.Start {
-				keep = append(keep, h)
-				continue
-			}
-			n.Start, n.End, n.Ticket = min(n.Start, h.Start), max(n.End, h.End), max(n.Ticket, h.Ticket)
-			continue
-		}
-		l, r := h, h
-		l.End, r.Start = n.Start-1, n.End+1
-		if h.Start < n.Start && h.Type == n.Type || h.End > n.End && h.Type == n.Type {
-			n.Start, n.End, n.Ticket = min(n.Start, h.Start), max(n.End, h.End), max(n.Ticket, h.Ticket)
-			continue
-		}
-		if h.Start < n.Start {
-			keep = append(keep, l)
-		}
-		if h.End > n.End {
-			right = append(right, r)
-		}
-	}
-	keep = append(keep, right...)
-	if n.Type != wire.LockUnlock {
-		keep = append(keep, n)
-	}
-	in.locks = keep
-	in.saveLocks()
 }

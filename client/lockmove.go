@@ -83,7 +83,7 @@ func (s *session) sayComing(l *leaving) {
 		if in == nil || in.at != l.from {
 			continue
 		}
-		for _, h := range in.locks {
+		for h := range in.locks.All() {
 			add(wire.ReconnectLock{Ino: ino, Lock: h})
 		}
 	}

@@ -198,5 +198,5 @@ func (c *Client) appended(in *Inode, kernelEnd uint64) {
 func (c *Client) HoldsWriteLock(f *File) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return slices.ContainsFunc(f.in.locks, func(l wire.FileLock) bool { return l.Type == wire.LockWrite })
+	return f.in.locks.HasWriteLock()
 }

@@ -1,9 +1,9 @@
 package client
 
 import (
-	"slices"
 	"syscall"
 
+	"github.com/capstan-fs/capstan/client/internal/heldlocks"
 	"github.com/capstan-fs/capstan/internal/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -21,7 +21,6 @@ type succession struct {
 // savedInode holds the records of an inode.
 type savedInode struct {
 	record *mountstate.Inode
-	locks  []*mountstate.Lock // in the order of Inode.locks
 	// attrsSet: times or a size were changed under Fx, which no size recovery would find.
 	attrsSet bool
 }
@@ -103,52 +102,23 @@ func (in *Inode) saveSetAttrs() {
 func (in *Inode) dropSaved() {
 	if state := in.c.succession.state; state != nil {
 		state.Inodes.Remove(in.saved.record)
-		for _, l := range in.saved.locks {
-			state.Locks.Remove(l)
-		}
+		in.locks.Unmirror(in.lockMirror())
 		in.saved = savedInode{}
 	}
 }
 
-func lockRecord(ino wire.Ino, l *wire.FileLock) mountstate.Lock {
-	return mountstate.Lock{Ino: ino, Owner: l.Owner, Start: l.Start, End: l.End, Ticket: l.Ticket,
-		PID: l.PID, Type: l.Type, Flock: l.Flock}
-}
-
-func lockOf(r *mountstate.Lock) wire.FileLock {
-	return wire.FileLock{Owner: r.Owner, Start: r.Start, End: r.End, Ticket: r.Ticket,
-		PID: r.PID, Type: r.Type, Flock: r.Flock}
-}
-
-// saveLocks adds records before it removes any. A crash in between leaves too many, which the
-// repetition of the request corrects.
-func (in *Inode) saveLocks() {
-	state := in.c.succession.state
-	if state == nil {
-		return
+func (in *Inode) lockMirror() heldlocks.Mirror {
+	if state := in.c.succession.state; state != nil {
+		return heldlocks.Mirror{Table: &state.Locks, Ino: in.ino}
 	}
-	kept, outdated := in.saved.locks[:0], make([]*mountstate.Lock, 0, 4)
-	for _, r := range in.saved.locks {
-		if len(kept) < len(in.locks) && *r == lockRecord(in.ino, &in.locks[len(kept)]) {
-			kept = append(kept, r)
-		} else {
-			outdated = append(outdated, r)
-		}
-	}
-	for len(kept) < len(in.locks) {
-		kept = append(kept, state.Locks.Add(lockRecord(in.ino, &in.locks[len(kept)])))
-	}
-	for _, r := range outdated {
-		state.Locks.Remove(r)
-	}
-	in.saved.locks = kept
+	return heldlocks.Mirror{}
 }
 
 // startUnlock sends an unlock for which no request of the kernel waits.
 func (c *Client) startUnlock(ino wire.Ino, l wire.FileLock) {
 	var saved *mountstate.Lock
 	if state := c.succession.state; state != nil {
-		saved = state.Locks.Add(lockRecord(ino, &l))
+		saved = state.Locks.Add(heldlocks.Record(ino, &l))
 	}
 	var cl *call
 	r := &wire.Request{Op: wire.OpSetlk, Ino: ino, Lock: l}
@@ -170,10 +140,9 @@ func (cl *call) abandon() {
 	if c.succession.state == nil || cl.req.Op != wire.OpSetlk {
 		return
 	}
-	sameOwner := func(h wire.FileLock) bool { return h.Owner == l.Owner && h.Flock == l.Flock }
-	if !slices.ContainsFunc(c.inodes[cl.req.Ino].locks, sameOwner) {
+	if !c.inodes[cl.req.Ino].locks.HasOwner(l.Owner, l.Flock) {
 		l.Type = wire.LockUnlock
-		cl.savedUnlock = c.succession.state.Locks.Add(lockRecord(cl.req.Ino, &l))
+		cl.savedUnlock = c.succession.state.Locks.Add(heldlocks.Record(cl.req.Ino, &l))
 	}
 }
 

@@ -57,7 +57,7 @@ func (c *Client) capsOf(s *session) (n int) {
 // is a revoke of every bit, so the kernel's attributes and names expire before the release is sent.
 // The inode stays, and its next use asks the rank by number.
 func (c *Client) surrender(in *Inode) bool {
-	if in.cap.id == 0 || in.refs > 0 || in.unsettled() || in.redo > 0 || len(in.locks) > 0 || in.at.state != sessOpen {
+	if in.cap.id == 0 || in.refs > 0 || in.unsettled() || in.redo > 0 || !in.locks.Empty() || in.at.state != sessOpen {
 		return false
 	}
 	c.sendAtimeOf(in)

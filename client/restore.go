@@ -116,7 +116,7 @@ func (r *Resumption) restoreLocks() (unlocks []*mountstate.Lock) {
 			continue
 		}
 		in := r.c.inodeFor(l.Ino)
-		in.locks, in.saved.locks = append(in.locks, lockOf(l)), append(in.saved.locks, l)
+		in.locks.Restore(in.lockMirror(), l)
 	}
 	return unlocks
 }

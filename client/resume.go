@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/heldlocks"
 	"github.com/capstan-fs/capstan/internal/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -256,7 +257,7 @@ func (r *Resumption) continueSessions(unlocks []*mountstate.Lock) {
 		}
 	}
 	for _, l := range unlocks {
-		c.startUnlock(l.Ino, lockOf(l))
+		c.startUnlock(l.Ino, heldlocks.LockOf(l))
 		r.state.Locks.Remove(l)
 	}
 }

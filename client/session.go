@@ -611,7 +611,7 @@ func (s *session) sendReconnect() {
 		if f := in.stranded(); f != nil && f.unlocked {
 			continue
 		}
-		for _, l := range in.locks {
+		for l := range in.locks.All() {
 			m.Locks = append(m.Locks, wire.ReconnectLock{Ino: in.ino, Lock: l})
 			cut()
 		}

@@ -31,12 +31,12 @@ type strandedFile struct {
 // strand takes the buffer out of in. It returns nil if the eviction costs in nothing.
 func (c *Client) strand(in *Inode) *strandedFile {
 	unstored := in.buf != nil || in.dirty || in.nwr > 0
-	if !unstored && in.flushing == 0 && len(in.locks) == 0 {
+	if !unstored && in.flushing == 0 && in.locks.Empty() {
 		return nil
 	}
 	c.ref(in)
 	f := &strandedFile{in: in, path: c.pathHint(in), deleted: in.attr.Nlink == 0 && !in.used(), attr: in.attr,
-		set: in.dirtySet, tseq: in.tseq, timeSeq: in.timeSeq, unstored: unstored, unlocked: len(in.locks) > 0}
+		set: in.dirtySet, tseq: in.tseq, timeSeq: in.timeSeq, unstored: unstored, unlocked: !in.locks.Empty()}
 	if in.buf == nil {
 		return f
 	}
@@ -74,7 +74,7 @@ func (r *reclaim) restore(f *strandedFile) bool {
 }
 
 func (r *reclaim) relock(f *strandedFile) error {
-	locks := slices.Clone(f.in.locks)
+	locks := slices.Collect(f.in.locks.All())
 	f.unlocked = len(locks) > 0
 	for i, l := range locks {
 		l.Ticket, f.asked = 0, locks[:i+1]
@@ -132,10 +132,9 @@ func (c *Client) rebuffer(f *strandedFile) {
 // lose gives up what has not been restored, and reports it.
 func (r *reclaim) lose(f *strandedFile) {
 	c, in := r.c, f.in
-	if f.unlocked && len(in.locks) > 0 {
+	if f.unlocked && !in.locks.Empty() {
 		r.lostLocks, in.lostGen = true, r.gen
-		in.locks, in.locksVer = nil, in.locksVer+1
-		in.saveLocks()
+		in.locks.Clear(in.lockMirror())
 		for _, l := range f.asked {
 			c.startUnlock(in.ino, wire.FileLock{Owner: l.Owner, Flock: l.Flock, End: EndOfFile})
 		}

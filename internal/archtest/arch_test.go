@@ -32,7 +32,7 @@ var allowed = map[string][]string{
 	"msgr":                  {"wire"},
 	"monc":                  {"clustermap", "msgr", "wire"}, // the line to the monitors that daemons and clients share
 	"objecter":              {"clustermap", "msgr", "wire", "monc", "internal/chain", "internal/watch"},
-	"client":                {"internal/mountstate", "internal/chain", "client/internal/pagebase", "caps", "clustermap", "objecter", "monc", "msgr", "wire", "internal/watch", "internal/wrong", "internal/boottime", "internal/perm"}, // monc: it dials the monitors itself
+	"client":                {"internal/mountstate", "internal/chain", "client/internal/pagebase", "client/internal/heldlocks", "caps", "clustermap", "objecter", "monc", "msgr", "wire", "internal/watch", "internal/wrong", "internal/boottime", "internal/perm"}, // monc: it dials the monitors itself
 	"fuse":                  {"internal/mountstate", "internal/perm", "client", "wire", "internal/wrong", "fuse/guard"},
 	"fuse/guard":            {},                         // another process: it begins before the packages of a mount do
 	"fsck":                  {"mds", "journal", "wire"}, // mds: the records of a rank's objects
@@ -69,9 +69,10 @@ var allowed = map[string][]string{
 	"internal/supervise":  {},
 	"internal/monlist":    {"clustermap", "internal/atomicfile", "internal/conf"},
 
-	"internal/warmup":          {},
-	"client/internal/pagebase": {"internal/chain"},
-	"internal/mountstate":      {"wire"},
+	"internal/warmup":           {},
+	"client/internal/pagebase":  {"internal/chain"},
+	"client/internal/heldlocks": {"internal/mountstate", "wire"},
+	"internal/mountstate":       {"wire"},
 
 	"internal/access":      {"msgr", "wire"},
 	"mds/internal/confine": {"caps", "wire", "mds/internal/errno", "mds/internal/record"},
