@@ -71,7 +71,7 @@ written, synced and read back.`,
 	cmd.Flags().StringArrayVar(&wrongs, "wrong", nil, "enable the seeded bug `name` (repeatable; \"list\" shows all)")
 	over.Flags(cmd.Flags(), "mons", "ranks", "standbys", "mds_balance", "mds_balance_names", "mds_balance_interval", "mds_balance_min_gain", "mds_balance_min_load", "osds", "osd_size", "pool_size", "pool_min_size", "pg_num_meta", "pg_num_data", "object_size", "log_level",
 		"session_validity", "revoke_deadline", "beacon_interval", "osd_lease", "repl_grace", "osd_heartbeat", "osd_down_grace", "osd_drop_grace", "scrub_every", "recovery_rate", "osd_out_after", "balance_every", "mon_election", "mds_recovery_budget", "dirty_expire", "dirty_max", "read_spread", "caps_wanted_delay", "metrics_listen", "slow_op")
-	over.Flags(cmd.Flags(), "mds_cache_memory", "mds_standby_replay", "mds_max_caps_per_client", "mds_dir_split", "mds_freeze_names", "auth_cert_lifetime")
+	over.Flags(cmd.Flags(), "mds_cache_memory", "mds_standby_replay", "mds_max_caps_per_client", "mds_dir_split", "mds_freeze_names", "mds_rstat_lag", "auth_cert_lifetime")
 	return cmd
 }
 
