@@ -127,6 +127,17 @@ fault-times: faults-binaries ## how long applications pause for each fault; ROWS
 fault-load: faults-binaries ## a busy machine must cause no failover and no eviction; MINUTES=10 LOAD=20
 	$(FAULTS_RUN) '^TestLoad$$'
 
+SCALE_RUN = CAPSTAN_SCALE=1 CAPSTAN_BIN=$${CAPSTAN_BIN:-$(CURDIR)/bin/capstan} bin/scale.test -test.v -test.timeout 0 $(if $(RUN),-test.run 'TestScale/($(RUN))')
+.PHONY: scale scale-short scale-binaries
+scale-binaries: build
+	$(GO) test -vet=off -c -o bin/scale.test ./integration/scale
+
+scale: scale-binaries ## the cost of each operation at 1 and 10 times a usual size; RUN=regexp of rows, BEYOND=50 times the rank's cache
+	$(SCALE_RUN)
+
+scale-short: scale-binaries ## the same at the small sizes that CI runs
+	seq 3 | xargs -P 3 -I {} env PARTS=3 PART={} $(SCALE_RUN) -test.short
+
 .PHONY: lint compat
 lint: ## golangci-lint on the files added after version 0.1.0; DIRS="client fuse" for some of them
 	.ci/lint $(DIRS)
