@@ -38,6 +38,9 @@ func (in *Inode) noCap() {
 	in.c.endDelegation(in)
 	in.inline.max = 0
 	in.cap = capRec{surrendered: in.cap.surrendered}
+	if in.quota.realm != 0 && in.mayBeUnlinked() {
+		in.c.dirty[in] = struct{}{} // a tick joins its quotas
+	}
 }
 
 // groups of attributes with the bits that guard them.
@@ -370,7 +373,7 @@ func (c *Client) tickInode(in *Inode, now int64) {
 // rests reports whether an open file will want no caps before its next use, so that ticks can skip it.
 func (in *Inode) rests(now int64) bool {
 	return now-max(in.lastRd, in.lastWr) >= int64(in.c.cfg.WantedDelay) && in.flushing == 0 &&
-		!in.mapping.mayBeDirty() && in.wanted() == 0
+		!in.mapping.mayBeDirty() && in.wanted() == 0 && (in.quota.realm == 0 || !in.mayBeUnlinked())
 }
 
 // need waits until all bits of b are issued and usable. It drops no reference: callers take

@@ -19,7 +19,11 @@ func (in *Inode) mayBeUnlinked() bool {
 // joinQuotas does not wait. Its requests precede whatever the caller sends next, such as the answer
 // to the revoke that lets an unlink go ahead.
 func (c *Client) joinQuotas(in *Inode, uncounted bool) {
-	if !in.isReg() || in.opens == (opens{}) || in.quota.realm == 0 || in.at.state != sessOpen {
+	if !in.isReg() || in.opens == (opens{}) || in.quota.realm == 0 {
+		return
+	}
+	c.dirty[in] = struct{}{} // where recalls and ticks look for it
+	if in.at.state != sessOpen {
 		return
 	}
 	limited, stale := c.cachedQuotas(in.quota.realm)

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -201,6 +202,18 @@ func TestQuotas(t *testing.T) {
 			must(t, f.Close())
 		}
 		within(t, 10, "room after the last close", func() bool { return os.Truncate(a+"/f", 5*mib) == nil })
+	})
+	run("unlinked-while-idle", func(t *testing.T, a, _ string) {
+		setLimit(t, a, maxBytes, 3*mib)
+		must(t, os.WriteFile(a+"/f", make([]byte, mib), 0o644))
+		f, err := os.Open(c.Mount("--caps-wanted-delay", "100ms") + "/unlinked-while-idle/f")
+		must(t, err)
+		const idle = time.Second // the mount's ticks skip the file by then
+		time.Sleep(idle)
+		must(t, os.Remove(a+"/f"))
+		time.Sleep(idle)
+		wantRoom(t, a+"/g", 2*mib)
+		must(t, f.Close())
 	})
 	run("buffered-when-set", func(t *testing.T, a, _ string) {
 		f, err := os.Create(a + "/f")
