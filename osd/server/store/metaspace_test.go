@@ -178,8 +178,8 @@ func TestCrashBetweenThePartsOfACheckpoint(t *testing.T) {
 		if err := m.s.Close(); (err == nil) != done {
 			t.Fatalf("after %d updates: %v", updates, err)
 		}
-		if done && updates < keys/2 {
-			t.Fatalf("the checkpoint had only %d parts", updates)
+		if done && updates < keys/2 || updates > 2*keys {
+			t.Fatalf("the checkpoint has %d parts for %d keys", updates, keys)
 		}
 		m.s = mustOpen(t, dir, m.s.o)
 		m.wantEven(keys)
