@@ -107,8 +107,11 @@ func (c *Client) reportUnlinked(k *Caller, r *realm, m *wire.QuotaRelease) error
 		default:
 			file := wire.UnlinkedFile{Ino: in.ino, Bytes: size + xattrBytes(in.xattrs...)}
 			m.Unlinked = m.Unlinked.Plus(wire.QuotaAmount{Bytes: file.Bytes, Files: 1})
-			if len(m.Files) < wire.MaxUnlinkedFiles {
-				m.Files = append(m.Files, file)
+			if m.Listed == nil {
+				m.Listed = &wire.UnlinkedFiles{}
+			}
+			if len(m.Listed.Files) < wire.MaxUnlinkedFiles {
+				m.Listed.Files = append(m.Listed.Files, file)
 			}
 		}
 	}

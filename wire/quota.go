@@ -97,13 +97,20 @@ type QuotaRelease struct {
 	Busy     QuotaAmount // of operations in progress, which the ranks may have counted by now
 	Unlinked QuotaAmount // of open files without a name
 
-	// Files lists those, up to MaxUnlinkedFiles, so that one which several clients hold counts once.
-	Files []UnlinkedFile `wire:"optional,3"`
+	// Listed names those, so that one which several clients hold counts once.
+	Listed *UnlinkedFiles `wire:"optional,3"`
 	// Stay asks to be included in the next recall.
 	Stay bool `wire:"optional,3"`
 }
 
-// MaxUnlinkedFiles limits QuotaRelease.Files.
+// UnlinkedFiles is a list of at most MaxUnlinkedFiles. It is a struct of its own so that QuotaRelease
+// stays comparable, as released.
+type UnlinkedFiles struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Files    []UnlinkedFile
+}
+
+// MaxUnlinkedFiles limits UnlinkedFiles.
 const MaxUnlinkedFiles = 4096
 
 // UnlinkedFile is an open file without a name.

@@ -137,7 +137,10 @@ func (s *Service) sendRecalls(a *account) {
 
 // OnRelease takes a client's answer to a recall.
 func (s *Service) OnRelease(client *sessions.Session, m *wire.QuotaRelease) {
-	h := holding{stays: m.Stay, busy: m.Busy, unlinked: m.Unlinked, files: m.Files[:min(len(m.Files), wire.MaxUnlinkedFiles)]}
+	h := holding{stays: m.Stay, busy: m.Busy, unlinked: m.Unlinked}
+	if l := m.Listed; l != nil {
+		h.files = l.Files[:min(len(l.Files), wire.MaxUnlinkedFiles)]
+	}
 	switch a := s.accounts[m.Ino]; {
 	case a == nil:
 	case a.phase == recalling && a.seq == m.Seq:
