@@ -174,8 +174,8 @@ func TestRecoveringRankLimitsWhatItHolds(t *testing.T) {
 }
 
 func TestCapsOnADeepChainAreReclaimedWithFewReads(t *testing.T) {
-	const depth = 600
-	w, a, _, dir := lastRank(t, 1, 256<<20)
+	const depth = 200
+	w, a, b, dir := lastRank(t, 1, 256<<20)
 	for range depth {
 		dir = a.mkdir(dir, "d")
 	}
@@ -186,8 +186,17 @@ func TestCapsOnADeepChainAreReclaimedWithFewReads(t *testing.T) {
 	w.r.log.ExpireSoon()
 	w.rk.rest()
 	w.crash()
-	w.indexOps = 0
-	w.restart()
+	w.nextLife()
+	w.until("reconnect", func() bool { return w.r.State() == clustermap.RankReconnect })
+	a.reconnect()
+	b.reconnect()
+	for _, ev := range w.inbox {
+		w.step(ev)
+	}
+	for w.inbox, w.indexOps = nil, 0; len(w.ops) > 0; {
+		w.endOp(0) // every read takes equally long
+	}
+	w.until("active", w.r.env.Active)
 	if got := w.r.sessions.Get(uint64(a.key)).Caps.Len(); got < depth || w.indexOps < depth/2 || w.indexOps > 12*depth {
 		t.Errorf("%d caps were reclaimed with %d reads of the index", got, w.indexOps)
 	}

@@ -91,7 +91,7 @@ func TestDeepChainIsSummedOnceAndInTurns(t *testing.T) {
 	for i := depth - 1; i >= 0; i-- {
 		tr.Add(0, Request{Dir: wire.FirstFreeIno + wire.Ino(i), Counter: &dirs.counters[i]})
 	}
-	for tr.Sum(e); tr.Summing(); e.RunJobs() {
+	for tr.Sum(e); e.StepWork() > 0; e.RunJobs() {
 		if e.StepWork() > env.TurnWork {
 			t.Fatalf("a step did %d units", e.StepWork())
 		}

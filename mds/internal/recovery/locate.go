@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
 	"github.com/capstan-fs/capstan/wire"
@@ -50,10 +51,14 @@ func (r *Recovery) step(s *sessions.Session, then func()) func() {
 	return func() { done(subtree.Place{}) }
 }
 
+// readUncached starts the remaining reads in a job, which keeps the window open.
 func (r *Recovery) readUncached(s *sessions.Session) {
-	for _, dir := range slices.Sorted(maps.Keys(r.clients[s].uncached)) {
-		r.readIn(s, dir)
-	}
+	c := r.clients[s]
+	r.Env.Do(env.Each(slices.Sorted(maps.Keys(c.uncached)), func(dir wire.Ino) {
+		if reconnecting(s) && len(c.uncached[dir]) > 0 { // else its transport has ended
+			r.readIn(s, dir)
+		}
+	}, r.step(s, func() {})))
 }
 
 // readIn reclaims the caps that were kept for a directory.
