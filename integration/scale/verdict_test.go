@@ -32,7 +32,7 @@ var costs = [numCosts]struct {
 }{
 	work:     {"work", 60},
 	requests: {"requests", 2},
-	reads:    {"reads", 2},
+	reads:    {"reads", 4},
 	writes:   {"writes", 2},
 	journal:  {"journal B", 300},
 }
