@@ -64,7 +64,7 @@ var Codes = []CodeInfo{
 	{HomeMisplaced, "An inode is misfiled in, or missing from, its links or stray directory.", "move it"},
 	{InodeUnnamed, "An inode in a links directory has no name.", "link it under its journaled name or in /lost+found"},
 	{DirLoop, "A directory is its own ancestor.", "move one directory of the cycle to /lost+found"},
-	{DirOrphan, "A directory object has no dentry.", "reattach it where it belongs or as /lost+found/NUMBER; remove it if empty"},
+	{DirOrphan, "A directory object has no dentry, or a removed one has entries.", "reattach it where it belongs or as /lost+found/NUMBER; remove it if empty"},
 	{DirMissing, "A directory has no object; its entries are lost.", "create an empty one"},
 	{FragHeader, "Directory and fragment headers disagree.", "rewrite them"},
 	{NameMisfiled, "An entry is in the wrong fragment, so lookups miss it.", "move it"},

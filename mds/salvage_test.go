@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -193,13 +194,17 @@ func TestRanksServeAfterASalvageInMidOperation(t *testing.T) {
 		rk.dieDuring(1+rk.rng.Intn(200), func() {
 			for i := 0; ; i++ {
 				a, b, name := dirs[rk.rng.Intn(len(dirs))], dirs[rk.rng.Intn(len(dirs))], fmt.Sprint("r", i)
-				switch rk.rng.Intn(5) {
+				switch rk.rng.Intn(6) {
 				case 0, 1:
 					u.pin(a, rk.rng.Intn(3))
 				case 2, 3:
 					if u.ask(&wire.Request{Op: wire.OpRename, Ino: at[a].dir, Name: at[a].name, NewDir: b, NewName: name}).Errno == 0 {
 						at[a] = place{b, name}
 					}
+				case 4:
+					u.list(a) // so that its rank has it cached
+					rk.w[u.said].r.distributor.Start(a, []wire.Rank{0, 1, 2}, "a test", func(errno.Code) {})
+					rk.rest()
 				default:
 					u.pin(u.mkdir(a, name), rk.rng.Intn(3))
 					u.must(&wire.Request{Op: wire.OpRmdir, Ino: a, Name: name})

@@ -172,3 +172,17 @@ func TestRepairRaisesRctimeToThatOfAFragment(t *testing.T) {
 	}
 	x.check(nil)
 }
+
+// The stray directory's object has the removal of /o/deep, but the entries that emptied it are lost.
+func TestRepairKeepsTheEntriesOfARemovedDirectory(t *testing.T) {
+	x := newLostTree(t, 1)
+	rk := x.rk
+	rk.hurt(x.o, "deep", func(rec *DentryRecord) []byte {
+		rec.Hash, rec.Inode.Nlink = HashName(StrayName(x.deep)), 0
+		rk.w[0].put(wire.ObjectID{Pool: 1, Name: DirObjectName(wire.StrayDir(0, ShardOf(x.deep)))}, DentryKey(StrayName(x.deep)), EncodeRecord(rec))
+		return nil
+	})
+	rk.w[0].eraseJournal()
+	t.Log(rk.w[0].salvage(rk.w[0].view()))
+	rk.stillHas(map[string]wire.Ino{"lost+found/" + StrayName(x.deep) + "/f": x.inDeep})
+}
