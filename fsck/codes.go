@@ -67,7 +67,7 @@ var Codes = []CodeInfo{
 	{DirOrphan, "A directory object has no dentry, or a removed one has entries.", "reattach it where it belongs or as /lost+found/NUMBER; remove it if empty"},
 	{DirMissing, "A directory has no object; its entries are lost.", "create an empty one"},
 	{FragHeader, "Directory and fragment headers disagree.", "rewrite them"},
-	{NameMisfiled, "An entry is in the wrong fragment, so lookups miss it.", "move it"},
+	{NameMisfiled, "An entry is in the wrong fragment, or in two.", "move it; of two, keep the one in the right fragment"},
 	{SubtreeTable, "The ranks' subtree tables disagree with the tree.", "rewrite the rows from the tree (--undo leaves this)"},
 	{LinkCount, "A link count is wrong.", "recount"},
 	{BackPointers, "An inode's back-pointers differ from its names.", "rewrite them"},

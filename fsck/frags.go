@@ -112,12 +112,44 @@ func (m *Model) checkFrags() {
 		for _, f := range d.far {
 			names = append(names, f.all()...)
 		}
+		twice := d.duplicates(names)
 		for _, n := range names {
-			if to := d.owner(n.name); n.bad == "" && n.dir != to && n.dir.of != to && n.dir.ino != d.hdr.From {
+			if kept := twice[n]; kept != nil {
+				m.find(NameMisfiled, n.String(), m.pathOfName(n), m.fixDuplicate(n), "fragment %v has that name too", kept.dir.ino)
+			} else if to := d.owner(n.name); n.bad == "" && n.dir != to && n.dir.of != to && n.dir.ino != d.hdr.From {
 				m.find(NameMisfiled, n.String(), m.pathOfName(n), func() { m.refile(n, to) }, "it belongs into %v", to.ino)
 			}
 		}
 	}
+}
+
+// duplicates finds the names of d that two fragments have. It maps each entry that must go to the one
+// that stays, which is in the proper fragment if any is.
+func (d *dir) duplicates(names []*name) map[*name]*name {
+	if len(d.frags)+len(d.far) == 0 {
+		return nil
+	}
+	first, twice := map[string]*name{}, map[*name]*name{}
+	for _, n := range names {
+		switch other := first[n.name]; {
+		case n.bad != "":
+		case other == nil:
+			first[n.name] = n
+		case n.dir == d.owner(n.name):
+			first[n.name], twice[other] = n, n
+		default:
+			twice[n] = other
+		}
+	}
+	return twice
+}
+
+// fixDuplicate removes such an entry. An inode that it embeds goes to lost+found.
+func (m *Model) fixDuplicate(n *name) func() {
+	if !n.home() {
+		return func() { m.removeName(n) }
+	}
+	return m.fixLost(n.rec.Ino, func(top *dir) { m.moveToLost(top, n) })
 }
 
 func (m *Model) markFrags(d *dir) {

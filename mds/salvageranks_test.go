@@ -186,3 +186,22 @@ func TestRepairKeepsTheEntriesOfARemovedDirectory(t *testing.T) {
 	t.Log(rk.w[0].salvage(rk.w[0].view()))
 	rk.stillHas(map[string]wire.Ino{"lost+found/" + StrayName(x.deep) + "/f": x.inDeep})
 }
+
+// Of an entry's move between fragments, only the destination's object has anything. The split goes on.
+func TestRepairKeepsANameInOneFragment(t *testing.T) {
+	x := newLostTree(t, 2)
+	w, obj := x.rk.w[0], wire.ObjectID{Pool: 1, Name: DirObjectName(x.sub)}
+	frag := wire.ObjectID{Pool: 1, Name: DirObjectName(x.rk.holder(x.sub, "f"))}
+	h, err := DecodeHeaderBytes(w.store[obj].x[HeaderXattr])
+	if err != nil || frag == obj {
+		t.Fatalf("no fragment: %+v, %v", h, err)
+	}
+	h.From = x.sub
+	w.apply(obj, []wire.ObjOp{{Kind: wire.ObjSetXattr, Key: HeaderXattr, Data: EncodeRecord(&h)}})
+	w.put(obj, DentryKey("f"), w.store[frag].omap[DentryKey("f")])
+	found, mended := RepairStore(t, w.view(), filepath.Join(t.TempDir(), "undo"))
+	if !mended || w.store[obj].omap[DentryKey("f")] != nil {
+		t.Fatalf("mended %v, or the name is still there twice:\n%s", mended, strings.Join(found, "\n"))
+	}
+	x.check(nil)
+}
