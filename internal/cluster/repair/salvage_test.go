@@ -63,7 +63,7 @@ func TestRepairMakesADamagedRankStartable(t *testing.T) {
 func TestSalvageMayBeInterrupted(t *testing.T) {
 	pt := newFixture(t)
 	sound := pt.image()
-	for stop := range 3 {
+	for stop := range 4 {
 		pt.do(wire.ObjectID{Pool: pt.p.MetaPool, Name: "journal.0.head"}, wire.ObjOp{Kind: wire.ObjWriteFull, Data: []byte("garbage")})
 		undo := filepath.Join(t.TempDir(), "undo")
 		_, err := pt.repair(undo, func(n int) bool { return n == stop })
