@@ -33,7 +33,7 @@ func (t *Table) Open(m OpenRequest) {
 		return
 	}
 	switch {
-	case !t.Env.Active(), s == nil && !(t.fencePrevious(m) && t.voidPrevious(m)):
+	case !t.Env.Active(), s == nil && (!t.fencePrevious(m) || !t.voidPrevious(m)):
 		t.earlyOpens = append(t.earlyOpens, m)
 	case s != nil:
 		t.sendOpened(s, m.Tid)
