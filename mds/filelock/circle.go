@@ -13,12 +13,11 @@ import (
 // Awaited lists the owners of fcntl locks that somebody may wait for: all who are waited for, perhaps a few more.
 func (t *Table) Awaited() (out []Owner) {
 	s := &t.spaces[0]
-	if len(s.wait) == 0 || len(s.held) == 0 {
+	if len(s.wait) == 0 || s.held.len == 0 {
 		return nil
 	}
 	wanted := s.wanted()
-	for i := range s.held {
-		h := &s.held[i]
+	for h := range s.held.all {
 		k, _ := slices.BinarySearchFunc(wanted, h.Start, func(w [2]uint64, start uint64) int { return cmp.Compare(w[1], start) })
 		if k < len(wanted) && wanted[k][0] <= h.End && (len(out) == 0 || out[len(out)-1] != h.Owner) {
 			out = append(out, h.Owner)
@@ -46,7 +45,7 @@ func (s *space) wanted() (out [][2]uint64) {
 }
 
 // Crowd is how many fcntl locks are held, and awaited.
-func (t *Table) Crowd() (held, awaited int) { return len(t.spaces[0].held), len(t.spaces[0].wait) }
+func (t *Table) Crowd() (held, awaited int) { return t.spaces[0].held.len, len(t.spaces[0].wait) }
 
 // WaitsOf calls fn for each fcntl lock that o is queued for, with what it waits for.
 func (g *Graph) WaitsOf(o Owner, fn func(w *Waiter, behind []wire.LockGrant)) {
@@ -61,8 +60,8 @@ func (g *Graph) WaitsOf(o Owner, fn func(w *Waiter, behind []wire.LockGrant)) {
 // behind lists the grants that must go before the waiter i is served.
 func (s *space) behind(i int) (out []wire.LockGrant) {
 	seen := map[wire.LockGrant]bool{}
-	for j := range s.held {
-		if h := &s.held[j]; clash(h, &s.wait[i].Held) {
+	for h := range s.held.against(&s.wait[i].Held) {
+		if clash(h, &s.wait[i].Held) {
 			if g := (wire.LockGrant{Owner: h.Owner.wire(), Ticket: h.Ticket}); !seen[g] {
 				seen[g] = true
 				out = append(out, g)

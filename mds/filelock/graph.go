@@ -22,6 +22,7 @@ type Graph struct {
 	base   uint64                     // those of earlier incarnations are not above it
 	frozen bool
 	looked int // comparisons of one range with another so far: what a long queue costs (tests)
+	taken  int // of looked, what TakeWork has returned
 	rules  rules
 }
 
@@ -122,3 +123,10 @@ func (g *Graph) deadlock(s *space, w *Waiter) (found bool) {
 
 // Count returns how many ranges and waiters a client has in all tables.
 func (g *Graph) Count(client uint64) int { return g.count[client] }
+
+// TakeWork returns how many ranges and waiters were looked at since its last call.
+func (g *Graph) TakeWork() int {
+	n := g.looked - g.taken
+	g.taken = g.looked
+	return n
+}

@@ -16,8 +16,8 @@ func (t *Table) Hold(on bool) { t.spaces[0].still, t.spaces[1].still = on, on }
 // Clients lists who holds or awaits anything.
 func (t *Table) Clients() (out []uint64) {
 	for i := range t.spaces {
-		for k := range t.spaces[i].held {
-			out = append(out, t.spaces[i].held[k].Owner.Client)
+		for h := range t.spaces[i].held.all {
+			out = append(out, h.Owner.Client)
 		}
 		for k := range t.spaces[i].wait {
 			out = append(out, t.spaces[i].wait[k].Owner.Client)

@@ -40,12 +40,15 @@ func (g *Graph) countHeld(p process, s *space, n int) {
 // awaited reports whether p holds a lock that somebody waits for.
 func (g *Graph) awaited(p process) bool {
 	for s := range g.has[p] {
-		for i := 0; len(s.wait) > 0 && i < len(s.held); i++ {
-			if processOf(&s.held[i]) != p {
+		if len(s.wait) == 0 {
+			continue
+		}
+		for h := range s.held.overlapping(s.hull[0], s.hull[1], false) {
+			if processOf(h) != p {
 				continue
 			}
 			for k := range s.wait {
-				if clash(&s.held[i], &s.wait[k].Held) {
+				if clash(h, &s.wait[k].Held) {
 					return true
 				}
 			}
@@ -61,10 +64,10 @@ func (s *space) mayYield() bool {
 	if len(s.wait) < 2 || s.stands() {
 		return false
 	}
-	if len(s.held) != 1 {
+	if s.held.len != 1 {
 		return true
 	}
-	h := &s.held[0]
+	h := s.held.byStart.held
 	return h.Type != wire.LockWrite || h.Start > s.hull[0] || h.End < s.hull[1]
 }
 

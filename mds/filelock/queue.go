@@ -45,11 +45,9 @@ func (s *space) dequeue(i int) Waiter {
 // inTheWay calls fn for each grant, and each waiter of the first n, that keeps h from being
 // granted, until fn says stop.
 func (s *space) inTheWay(h *Held, n int, fn func(Owner) (stop bool)) {
-	if s.writers > 0 || h.Type == wire.LockWrite || !s.g.rules.readersShare {
-		for i := range s.held {
-			if s.clash(&s.held[i], h) && fn(s.held[i].Owner) {
-				return
-			}
+	for o := range s.candidates(h) {
+		if s.clash(o, h) && fn(o.Owner) {
+			return
 		}
 	}
 	if n == 0 || s.covered(h) {
@@ -103,11 +101,11 @@ func (s *space) barred(i int) bool {
 	if s.again == 0 || s.again == 1 && s.holds(w.Owner) {
 		return true // the one who holds something and waits is w's owner
 	}
-	if len(s.held) > 8 {
+	if s.held.len > 8 {
 		return false
 	}
-	for k := range s.held {
-		for _, at := range s.g.waits[s.held[k].Owner] {
+	for h := range s.held.all {
+		for _, at := range s.g.waits[h.Owner] {
 			if at.s == s && at.ticket > w.Ticket {
 				return false
 			}

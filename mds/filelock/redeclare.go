@@ -53,9 +53,9 @@ func (t *Table) declare(l wire.FileLock, client uint64) error {
 	}
 	s := t.space(l.Flock)
 	h := heldOf(l, client)
-	for i := range s.held {
-		if clash(&s.held[i], &h) {
-			return fmt.Errorf("filelock: re-declared %v clashes with %v", h, s.held[i])
+	for o := range s.held.against(&h) {
+		if clash(o, &h) {
+			return fmt.Errorf("filelock: re-declared %v clashes with %v", h, *o)
 		}
 	}
 	s.put(h)

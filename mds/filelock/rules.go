@@ -1,5 +1,11 @@
 package filelock
 
+import (
+	"iter"
+
+	"github.com/capstan-fs/capstan/wire"
+)
+
 // rules are the decisions of a table that seeded bugs replace.
 type rules struct {
 	conflict       func(flock bool, a, b Held) bool // of two ranges that overlap
@@ -24,6 +30,11 @@ func standardRules() rules {
 		check:        (*Table).check,
 		readersShare: true,
 	}
+}
+
+// candidates yields by start the grants that the rules may find to conflict with h.
+func (s *space) candidates(h *Held) iter.Seq[*Held] {
+	return s.held.overlapping(h.Start, h.End, h.Type != wire.LockWrite && s.g.rules.readersShare)
 }
 
 func (s *space) clash(a, b *Held) bool {

@@ -1,8 +1,8 @@
 package filelock
 
 import (
-	"cmp"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/capstan-fs/capstan/wire"
@@ -54,17 +54,15 @@ func (o Outcome) String() string {
 	return [...]string{"granted", "conflict", "queued", "deadlock", "full"}[o]
 }
 
-// space is one name space: fcntl's or flock's. held is sorted by owner, then start; wait by
-// ticket.
+// space is one name space: fcntl's or flock's. wait is sorted by ticket.
 type space struct {
-	g       *Graph
-	held    []Held
-	writers int // of held
-	wait    []Waiter
-	again   int       // of wait, those whose owner holds something here too
-	hull    [2]uint64 // nobody waits for anything outside of it
-	flock   bool
-	still   bool // nothing is granted: see Hold
+	g     *Graph
+	held  grants
+	wait  []Waiter
+	again int       // of wait, those whose owner holds something here too
+	hull  [2]uint64 // nobody waits for anything outside of it
+	flock bool
+	still bool // nothing is granted: see Hold
 }
 
 // Table is the locks of one inode.
@@ -83,7 +81,7 @@ func (t *Table) space(flock bool) *space {
 // Empty reports whether nothing is held and nobody waits.
 func (t *Table) Empty() bool {
 	for i := range t.spaces {
-		if len(t.spaces[i].held)+len(t.spaces[i].wait) > 0 {
+		if t.spaces[i].held.len+len(t.spaces[i].wait) > 0 {
 			return false
 		}
 	}
@@ -94,8 +92,10 @@ func (t *Table) Empty() bool {
 func (t *Table) Holds(client uint64) bool {
 	for i := range t.spaces {
 		s := &t.spaces[i]
-		if slices.ContainsFunc(s.held, func(h Held) bool { return h.Owner.Client == client }) ||
-			slices.ContainsFunc(s.wait, func(w Waiter) bool { return w.Owner.Client == client }) {
+		for range s.held.ofClient(client) {
+			return true
+		}
+		if slices.ContainsFunc(s.wait, func(w Waiter) bool { return w.Owner.Client == client }) {
 			return true
 		}
 	}
@@ -104,8 +104,10 @@ func (t *Table) Holds(client uint64) bool {
 
 // Held lists the grants of a name space by start, Waiting its queue: for dumps.
 func (t *Table) Held(flock bool) []Held {
-	l := slices.Clone(t.space(flock).held)
-	slices.SortStableFunc(l, func(a, b Held) int { return cmp.Compare(a.Start, b.Start) })
+	var l []Held
+	for h := range t.space(flock).held.overlapping(0, math.MaxUint64, false) {
+		l = append(l, *h)
+	}
 	return l
 }
 
@@ -185,20 +187,21 @@ func (t *Table) Cancel(client, req, ticket uint64) (Waiter, bool, []Waiter) {
 // What it waits for goes too; dropped are those waiters.
 func (t *Table) UnlockOwner(o Owner, flock bool) (woken, dropped []Waiter) {
 	s := t.space(flock)
-	dropped = s.drop(func(h *Held) bool { return h.Owner == o })
+	dropped = s.drop(o, func(h *Held) bool { return h.Owner == o })
 	return s.wake(), dropped
 }
 
 // DropClient forgets a session: closed, or evicted and fenced.
 func (t *Table) DropClient(client uint64) (woken, dropped []Waiter) {
 	for i := range t.spaces {
-		dropped = append(dropped, t.spaces[i].drop(func(h *Held) bool { return h.Owner.Client == client })...)
+		dropped = append(dropped, t.spaces[i].drop(Owner{Client: client}, func(h *Held) bool { return h.Owner.Client == client })...)
 		woken = append(woken, t.spaces[i].wake()...)
 	}
 	return woken, dropped
 }
 
-func (s *space) drop(gone func(*Held) bool) (dropped []Waiter) {
+// drop removes the grants and waiters of consecutive owners, the first of which is first.
+func (s *space) drop(first Owner, gone func(*Held) bool) (dropped []Waiter) {
 	stay := s.wait[:0:0]
 	for _, w := range s.wait {
 		if !gone(&w.Held) {
@@ -212,13 +215,17 @@ func (s *space) drop(gone func(*Held) bool) (dropped []Waiter) {
 	if len(stay) == 0 {
 		s.wait = nil
 	}
-	s.held = slices.DeleteFunc(s.held, func(h Held) bool {
-		if !gone(&h) {
-			return false
+	var held []*Held
+	for h := range s.held.from(first, 0) {
+		if !gone(h) {
+			break
 		}
-		s.noted(&h, -1)
-		return true
-	})
+		held = append(held, h)
+	}
+	s.g.looked += len(held)
+	for _, h := range held {
+		s.remove(h)
+	}
 	s.again = 0
 	for i := range s.wait {
 		if s.holds(s.wait[i].Owner) {
@@ -234,12 +241,12 @@ func (t *Table) Test(l wire.FileLock, client uint64) (first Held, found bool) {
 }
 
 func (s *space) test(h Held) (first Held, found bool) {
-	for i := range s.held {
-		if o := &s.held[i]; s.clash(o, &h) && (!found || o.Start < first.Start) {
-			first, found = *o, true
+	for o := range s.candidates(&h) {
+		if s.clash(o, &h) {
+			return *o, true
 		}
 	}
-	return first, found
+	return first, false
 }
 
 // Blocked calls fn for the waiters of whom a grant of the client is in the way, for each grant in
@@ -247,12 +254,12 @@ func (s *space) test(h Held) (first Held, found bool) {
 func (t *Table) Blocked(client uint64, fn func(*Waiter) (enough bool)) {
 	for i := range t.spaces {
 		s := &t.spaces[i]
-		for k := range s.held {
-			if s.held[k].Owner.Client != client {
-				continue
+		for h := range s.held.ofClient(client) {
+			if len(s.wait) == 0 {
+				break
 			}
 			for j := range s.wait {
-				if clash(&s.held[k], &s.wait[j].Held) && fn(&s.wait[j]) {
+				if clash(h, &s.wait[j].Held) && fn(&s.wait[j]) {
 					break
 				}
 			}
@@ -264,9 +271,9 @@ func (t *Table) Blocked(client uint64, fn func(*Waiter) (enough bool)) {
 func (t *Table) Holders(l wire.FileLock, client uint64, fn func(client uint64)) {
 	h := heldOf(l, client)
 	s := t.space(l.Flock)
-	for i := range s.held {
-		if clash(&s.held[i], &h) {
-			fn(s.held[i].Owner.Client)
+	for o := range s.held.against(&h) {
+		if t.g.looked++; clash(o, &h) {
+			fn(o.Owner.Client)
 		}
 	}
 }
@@ -285,7 +292,7 @@ func (t *Table) check() error {
 }
 
 func (s *space) check() error {
-	writers, again := 0, 0
+	again := 0
 	for a := range s.wait {
 		if s.holds(s.wait[a].Owner) {
 			again++
@@ -294,22 +301,16 @@ func (s *space) check() error {
 	if again != s.again {
 		return fmt.Errorf("filelock: %d waiters are counted whose owners hold something, there are %d", s.again, again)
 	}
-	for a := range s.held {
-		h := &s.held[a]
-		if h.Type == wire.LockWrite {
-			writers++
-		}
+	held := slices.Collect(s.held.all)
+	for a, h := range held {
 		if h.Start > h.End {
 			return fmt.Errorf("filelock: empty range %v", *h)
 		}
-		for b := range a {
-			if clash(h, &s.held[b]) || h.Owner == s.held[b].Owner && overlap(h, &s.held[b]) {
-				return fmt.Errorf("filelock: %v beside %v", *h, s.held[b])
+		for _, o := range held[:a] {
+			if clash(h, o) || h.Owner == o.Owner && overlap(h, o) {
+				return fmt.Errorf("filelock: %v beside %v", *h, *o)
 			}
 		}
-	}
-	if writers != s.writers {
-		return fmt.Errorf("filelock: %d writers are counted, %d are there", s.writers, writers)
 	}
 	for a := range s.wait {
 		if a > 0 && s.wait[a-1].Ticket >= s.wait[a].Ticket {
@@ -324,5 +325,5 @@ func (s *space) check() error {
 
 // Len counts the grants and the waiters.
 func (t *Table) Len() int {
-	return len(t.spaces[0].held) + len(t.spaces[0].wait) + len(t.spaces[1].held) + len(t.spaces[1].wait)
+	return t.spaces[0].held.len + len(t.spaces[0].wait) + t.spaces[1].held.len + len(t.spaces[1].wait)
 }

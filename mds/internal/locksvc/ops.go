@@ -35,6 +35,7 @@ func (x setlk) Plan(q *request.Request) errno.Code {
 }
 
 func (x setlk) Apply(q *request.Request) errno.Code {
+	defer x.countWork()
 	t, client := x.ensureTable(q.In), q.Session.ID()
 	if q.Lock.Type == wire.LockUnlock {
 		granted, full := t.Unlock(q.Lock, client)

@@ -125,8 +125,11 @@ func (x *Service) ensureTable(in *cache.Inode) *filelock.Table {
 		f.Locks, f.LockIndex = x.Graph.NewTable(), len(x.files)
 		x.files = append(x.files, in)
 	}
-	return x.scan(in)
+	return table(in)
 }
+
+// countWork counts what the tables have looked at.
+func (x *Service) countWork() { x.Env.Work(1 + x.Graph.TakeWork()/locksPerUnit) }
 
 // changed follows every change of a table. It answers the waiters that got their locks, once the
 // journal is durable up to after, and drops the table if it is empty.
