@@ -311,6 +311,24 @@ func TestDeletionsWaitForThePurge(t *testing.T) {
 	w.until("all are purged", func() bool { return w.r.Counts().Purged == files })
 }
 
+// A hard link's record is small, however many links its inode lists.
+func TestASplitMovesHardLinksInBatches(t *testing.T) {
+	const links = 1500
+	w, c := smallCacheWorld(t, 1, links, false)
+	w.r.cache.SetLimit(64 << 20)
+	ino := c.create(root, "f")
+	for i := range links - 1 {
+		c.link(root, fmt.Sprintf("%0200d", i), ino)
+	}
+	c.rest()
+	before := w.r.Counts().Entries
+	c.create(root, "one too many")
+	c.rest()
+	if n := w.r.Counts(); n.MovedNames <= links || n.Entries-before > 50 {
+		t.Errorf("%d journal entries moved %d names", n.Entries-before, n.MovedNames)
+	}
+}
+
 // Random operations agree with a model while names are evicted, read, split and replayed.
 func TestRandomOperationsBeyondTheCache(t *testing.T) {
 	type name struct {

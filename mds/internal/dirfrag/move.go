@@ -187,9 +187,11 @@ func (f *Fragmenter) moveSome(m *move) {
 		if m.dirOf(dn.Cookie()) != m.src {
 			list = append(list, dn)
 			size += 300
-			if dn.Inode() != nil {
+			switch {
+			case dn.Kind() != record.Primary: // its record has no inode
+			case dn.Inode() != nil:
 				size += int(dn.Inode().ExtraBytes())
-			} else if dn.Kind() == record.Primary {
+			default:
 				bare = append(bare, dn)
 			}
 		}
