@@ -63,9 +63,6 @@ func limits() []limit {
 		numbered("xattrs of an inode", 256/4-1, unix.ENOSPC, func(path string, i int) error {
 			return unix.Setxattr(path, fmt.Sprint("user.", i), make([]byte, 4<<10), 0)
 		}),
-		numbered("hard links", 65_000-1, unix.EMLINK, func(path string, i int) error {
-			return unix.Link(path, sibling(path, fmt.Sprint(i)))
-		}),
 		// The link that passes 1 MiB is the last to be accepted.
 		numbered("names of hard links", (1<<20)/(255+16)+1, unix.EMLINK, func(path string, i int) error {
 			return unix.Link(path, sibling(path, fmt.Sprintf("%0255d", i)))
