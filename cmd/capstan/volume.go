@@ -86,7 +86,7 @@ func volumeFiles(v volume.Info) string {
 
 // maxFilesFlag adds --max-files. The result returns nil unless it was given.
 func maxFilesFlag(cmd *cobra.Command) func() *uint64 {
-	n := cmd.Flags().Uint64("max-files", 0, "limit on files, directories and links; 0: none (default: one per 4 KiB of the size)")
+	n := cmd.Flags().Uint64("max-files", 0, "limit on files, directories and links; 0: none (default: size / 4 KiB)")
 	return func() *uint64 {
 		if !cmd.Flags().Changed("max-files") {
 			return nil
