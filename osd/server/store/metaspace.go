@@ -84,13 +84,13 @@ func (s *Store) spaceWantsCheckpoint() bool {
 // next checkpoints would use them again.
 func (s *Store) reclaimMeta() error {
 	s.mu.Lock()
-	resting := s.idle > 0
+	meta, resting := s.meta, s.idle > 0
 	s.mu.Unlock()
-	least := max(64<<20, s.meta.liveBytes()/8)
+	least := max(64<<20, meta.liveBytes()/8)
 	if s.host.room(); s.host.short() {
 		least = 2 * shortHostBytes
 	} else if resting {
 		least = 16 << 20
 	}
-	return s.meta.reclaim(least)
+	return meta.reclaim(least)
 }
