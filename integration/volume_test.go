@@ -63,10 +63,10 @@ func TestVolumes(t *testing.T) {
 			line string
 			want uint64
 		}{
-			{"create files --size 1MiB", 1024},
+			{"create files --size 1MiB", 16_384},
 			{"resize files --size 1GiB", 1 << 18},
 			{"create files --size 1GiB", 1 << 18},
-			{"resize files --size 8MiB", 2048},
+			{"resize files --size 128MiB", 1 << 15},
 			{"resize files --size 8MiB --max-files 10", 10},
 			{"resize files --size 1GiB", 10},
 			{"resize files --size 1GiB --max-files 0", 0},

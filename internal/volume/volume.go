@@ -24,7 +24,7 @@ const (
 	volumesDir   = "volumes"
 	maxName      = 80
 	bytesPerFile = 4 << 10 // of the default file limit
-	minFiles     = 1024
+	minFiles     = 16_384
 	parallel     = 16 // requests of one listing or deletion
 )
 
