@@ -185,8 +185,8 @@ sim-short: export GOGC ?= 400
 sim-short: ## the few seeds of each simulator that CI runs, and their seeded bugs
 	$(GOTEST) ./sim/...
 
-sim-digests: ## a digest of all effects of all ranks for each seed of sim/mdsim; SEEDS=n FROM=n for others
-	@CAPSTAN_SIM_DIGESTS=$(or $(SEEDS),45) CAPSTAN_SIM_FROM=$(FROM) $(GO) test -vet=off -count=1 -v -run TestPrintDigests ./sim/mdsim
+sim-digests: ## a digest of all effects for each seed of sim/mdsim and sim/osdsim; SEEDS=n FROM=n for others
+	@CAPSTAN_SIM_DIGESTS=$(or $(SEEDS),45) CAPSTAN_SIM_FROM=$(FROM) $(GO) test -vet=off -count=1 -v -run TestPrintDigests ./sim/mdsim ./sim/osdsim
 
 sim-seeds: ## find and record a new seed for each seeded bug of sim/mdsim that its seed has stopped catching
 	CAPSTAN_SIM_PIN=1 CAPSTAN_SIM_SEEDS=5000 $(GO) test -vet=off -count=1 -timeout 0 -run TestSeededFaultsAreCaught ./sim/mdsim

@@ -3,6 +3,7 @@ package osdsim
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"slices"
 
@@ -23,7 +24,8 @@ type Options struct {
 	Drain     bool // an operator drains an OSD and removes it (drain.go)
 	Remove    bool // an operator removes a pool (poolrm.go)
 	Verbose   func(format string, args ...any)
-	Result    *Result // filled in when not nil
+	Result    *Result   // filled in when not nil
+	Trace     io.Writer // gets all effects and transactions of all OSDs, one line each
 }
 
 // Result is what a run did.
@@ -322,7 +324,7 @@ func (n *node) start() {
 					n.step(&osd.Event{Kind: osd.EvStored, PG: pg, Seq: seq})
 				}
 			})
-		}}, n.store, n.clock())
+		}}, n.coreStore(), n.clock())
 	w.log("osd.%d starts life %d, uuid %x", n.id, n.life, n.store.UUID())
 	w.res.Lives++
 	inst, uuid := n.inst, n.store.UUID()
@@ -405,6 +407,7 @@ func (n *node) step(ev *osd.Event) {
 	n.core.Step(ev)
 	e := n.core.Flush()
 	n.core.Walk()
+	n.traceStep(ev, e)
 	n.write()
 	for i := range e.Sends {
 		s := &e.Sends[i]
