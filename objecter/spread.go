@@ -10,7 +10,7 @@ import (
 
 // Large reads are spread over the members of a PG: piece by piece of an object each has its
 // turn, always the same for the same piece, so that its bytes are warm in one place. A member
-// may refuse (osd/anyread.go); then, and where it is silent, the primary is asked, who is also
+// may refuse (osd/read.go); then, and where it is silent, the primary is asked, who is also
 // asked while an own change of the object is under way: reads come after it.
 
 const (

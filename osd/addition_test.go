@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -13,7 +14,7 @@ import (
 func TestNobodyIsAddedBeforeThePrimaryIsActive(t *testing.T) {
 	for _, f := range []Fault{0, FaultAddBeforeActive} {
 		w := newTrio(t)
-		w.osds[1].cfg.Faults = f
+		w.osds[1].env.Faults = env.Fault(f)
 		w.put("o", "hello")
 		w.lose = func(to wire.OSDID, _ wire.Message) bool { return to == 0 } // cut off, its leases are not handed back
 		m := testMap(2, 2, 1, 0, 1, 2)
@@ -29,9 +30,9 @@ func TestNobodyIsAddedBeforeThePrimaryIsActive(t *testing.T) {
 				return slices.ContainsFunc(p.InSync, func(m clustermap.Member) bool { return m.ID == 2 })
 			})
 		}
-		for i := 0; i < 60 && !p.active; i++ {
+		for i := 0; i < 60 && !p.set.Active; i++ {
 			w.run(1)
-			early = early || added() && !p.active
+			early = early || added() && !p.set.Active
 		}
 		if early != (f != 0) {
 			t.Errorf("fault %v: proposed before the interval was active: %v", f, early)

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/osd/internal/acting"
+	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -80,7 +82,7 @@ func (w *trio) leased(id int) {
 func TestWhatWasLentToADroppedMemberIsWaitedFor(t *testing.T) {
 	for _, f := range []Fault{0, FaultNoDropWait} {
 		w := newTrio(t)
-		w.osds[0].cfg.Faults = f
+		w.osds[0].env.Faults = env.Fault(f)
 		w.leased(2)
 		w.lose = func(to wire.OSDID, _ wire.Message) bool { return to == 2 } // nor do its own words matter
 		w.away(2)
@@ -160,7 +162,7 @@ func TestADamagedCopyFoundByAMembersReadIsMended(t *testing.T) {
 func TestNobodyLendsMoreThanHeHolds(t *testing.T) {
 	for _, f := range []Fault{0, FaultLendFreely} {
 		w := newTrio(t)
-		w.osds[0].cfg.Faults = f
+		w.osds[0].env.Faults = env.Fault(f)
 		w.leased(1)
 		w.lose = func(to wire.OSDID, m wire.Message) bool { return to == 2 }
 		late := 0
@@ -181,7 +183,7 @@ func TestNobodyLendsMoreThanHeHolds(t *testing.T) {
 func TestANewcomerCoversWhatIsLent(t *testing.T) {
 	for _, f := range []Fault{0, FaultLendPending} {
 		w := newTrio(t)
-		w.osds[0].cfg.Faults = f
+		w.osds[0].env.Faults = env.Fault(f)
 		w.away(2)
 		w.leased(1)
 		w.learning(3)
@@ -192,7 +194,7 @@ func TestANewcomerCoversWhatIsLent(t *testing.T) {
 			w.run(1)
 		}
 		w.run(12)
-		if w.osds[0].pgs[testPG].pending == nil {
+		if w.osds[0].pgs[testPG].set.Pending == nil {
 			t.Fatalf("osd.2 is not about to be added: %+v", w.osds[2].Query(w.now))
 		}
 		if (len(w.asked) > 0) != (f != 0) {
@@ -226,7 +228,7 @@ func splitMap(epoch wire.Epoch, interval uint64, s ...wire.OSDID) (*clustermap.O
 func TestAPartWaitsForWhatWasLentBeforeTheSplit(t *testing.T) {
 	for _, f := range []Fault{0, FaultSplitNoLent} {
 		w := newTrio(t)
-		w.osds[0].cfg.Faults = f
+		w.osds[0].env.Faults = env.Fault(f)
 		w.leased(2)
 		w.lose = func(to wire.OSDID, _ wire.Message) bool { return to == 2 } // it hears of nothing
 		split, part := splitMap(2, 2, 0, 1, 2)
@@ -244,13 +246,13 @@ func TestAPartWaitsForWhatWasLentBeforeTheSplit(t *testing.T) {
 func TestAMemberAnswersForNothingThatASplitTookAway(t *testing.T) {
 	for _, f := range []Fault{0, FaultSplitUnchecked} {
 		w := newTrio(t)
-		w.osds[1].cfg.Faults = f
+		w.osds[1].env.Faults = env.Fault(f)
 		w.leased(1)
 		m, part := splitMap(2, 2, 0, 1, 2)
 		w.osds[1].Step(&Event{Kind: EvMap, Now: w.now, Map: m})
 		for _, pg := range []wire.PGID{testPG, part} {
-			if p := w.osds[1].pgs[pg]; p.role != roleMember || p.reads.until != 0 {
-				t.Errorf("pg %v, at %d: %v, may answer until %d", pg, w.now, p.role, p.reads.until)
+			if p := w.osds[1].pgs[pg]; p.set.Role != acting.Member || p.leases.HoldsRead() {
+				t.Errorf("pg %v, at %d: %v, may answer: %v", pg, w.now, p.set.Role, p.leases.HoldsRead())
 			}
 		}
 		w.osds[0].Step(&Event{Kind: EvMap, Now: w.now, Map: m})
@@ -259,7 +261,7 @@ func TestAMemberAnswersForNothingThatASplitTookAway(t *testing.T) {
 		w.osds[1].pgs[testPG].wantRead()
 		w.osds[1].pgs[part].wantRead()
 		w.run(5)
-		if p := w.osds[1].pgs[testPG]; p.reads.until <= w.now {
+		if p := w.osds[1].pgs[testPG]; !p.leases.HoldsRead() {
 			t.Fatalf("pg %v: has no lease", testPG)
 		}
 		got, ok := w.ask(1, 1) // o of the old PG

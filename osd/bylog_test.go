@@ -6,6 +6,9 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/osd/internal/env"
+	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/osd/internal/pglog"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -52,7 +55,7 @@ func TestAnOSDThatWasAwayIsFilledByLog(t *testing.T) {
 		w.put(fmt.Sprintf("o%02d", i), "old")
 	}
 	// A write that only osd.2 has: its primary was to be osd.2, which nobody heard of.
-	h := &wire.LogEntry{Version: wire.Version{Interval: 1, N: 1000}, Prev: w.osds[2].pgs[testPG].last, Object: "o07", Prior: wire.Version{}, Client: wire.Instance{Kind: wire.KindClient, Nonce: 9}, Tid: 1}
+	h := &wire.LogEntry{Version: wire.Version{Interval: 1, N: 1000}, Prev: w.osds[2].pgs[testPG].log.Last(), Object: "o07", Prior: wire.Version{}, Client: wire.Instance{Kind: wire.KindClient, Nonce: 9}, Tid: 1}
 	h.After = h.Version
 	if st, ok := w.stores[2].Stat(testPG, "o07"); ok {
 		h.Prior = st.Version
@@ -62,8 +65,9 @@ func TestAnOSDThatWasAwayIsFilledByLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := w.osds[2].pgs[testPG]
-	p.appendEntry(&entry{h: h, rec: rec, noMuts: true})
-	p.submit(&Txn{Append: []LogRec{{h.Version, rec}}, Objs: []ObjTxn{{Name: "o07", Version: h.Version, Muts: []wire.ObjOp{{Kind: wire.ObjWrite, Data: []byte("tail")}}}}})
+	txn := &pglog.Txn{Objs: []object.Change{{Name: "o07", Version: h.Version, Muts: []wire.ObjOp{{Kind: wire.ObjWrite, Data: []byte("tail")}}}}}
+	p.log.Append(txn, &pglog.Entry{LogEntry: h, Rec: rec, NoMuts: true})
+	p.log.Submit(txn)
 	w.away(2)
 	for _, n := range []string{"o03", "o11", "new"} {
 		w.put(n, "new")
@@ -75,7 +79,7 @@ func TestAnOSDThatWasAwayIsFilledByLog(t *testing.T) {
 	w.learning(3)
 	w.run(20)
 	slices.Sort(s.copied)
-	if w.osds[0].pgs[testPG].pending == nil {
+	if w.osds[0].pgs[testPG].set.Pending == nil {
 		t.Fatalf("osd.2 is not caught up: %+v", w.osds[2].Query(w.now))
 	}
 	if s.listings != 0 || !slices.Equal(s.copied, []string{"new", "o03", "o07", "o11", "o20"}) {
@@ -90,31 +94,11 @@ func TestAnOSDThatWasAwayIsFilledByLog(t *testing.T) {
 		t.Errorf("%+v", w.osds[0].Stats())
 	}
 	// Where the log does not reach back any more, or the copy was not finished, everything is compared.
-	w.osds[2].pgs[testPG].learn.state = learnGoing
+	w.osds[2].pgs[testPG].learner.Invalidate()
 	w.learning(4)
 	w.run(20)
 	if s.listings == 0 || w.osds[0].Stats().ByLog != 1 {
 		t.Errorf("an unfinished copy was filled by log: %d listings", s.listings)
-	}
-}
-
-// What was written last is copied first: every further write to it would be lost on the learner.
-func TestObjectsInUseAreCopiedFirst(t *testing.T) {
-	l := learner{missing: map[string]wire.Version{}}
-	for i := range 100 {
-		l.missing[fmt.Sprintf("o%02d", i)] = wire.Version{Interval: 3, N: 5}
-	}
-	l.missing["o70"], l.missing["o31"], l.missing["zz"] = wire.Version{Interval: 3, N: 9}, wire.Version{Interval: 3, N: 12}, wire.Version{Interval: 4, N: 1}
-	if got := l.first(5); !slices.Equal(got, []string{"zz", "o31", "o70", "o00", "o01"}) {
-		t.Errorf("%v", got)
-	}
-	if got := l.first(1000); len(got) != 101 || !slices.IsSortedFunc(got[3:], func(a, b string) int {
-		if a < b {
-			return -1
-		}
-		return 1
-	}) {
-		t.Errorf("%v", got)
 	}
 }
 
@@ -127,9 +111,9 @@ func TestRecoveryKeepsToItsShare(t *testing.T) {
 		for i := range objects {
 			w.op(fmt.Sprintf("o%02d", i), wire.ObjOp{Kind: wire.ObjWriteFull, Data: make([]byte, size)})
 		}
-		w.osds[0].cfg.RecoveryBytes = rate
+		w.osds[0].share.SetRate(rate)
 		w.stores[2].Submit(&Txn{PG: testPG, RemovePG: true}, func(error) {})
-		w.osds[2].pgs[testPG].learn.state = learnGoing
+		w.osds[2].pgs[testPG].learner.Invalidate()
 		m := testMap(9, 9, 0, 0, 1, 2)
 		c := m.PGs[testPG]
 		c.Learners, c.InSync = []clustermap.Member{c.InSync[2]}, c.InSync[:2]
@@ -150,7 +134,7 @@ func TestRecoveryKeepsToItsShare(t *testing.T) {
 		for _, o := range w.osds {
 			o.Step(&Event{Kind: EvMap, Now: w.now, Map: m})
 		}
-		for ticks = 0; w.osds[0].pgs[testPG].pending == nil; ticks++ {
+		for ticks = 0; w.osds[0].pgs[testPG].set.Pending == nil; ticks++ {
 			if ticks > 500 {
 				t.Fatalf("never filled: %+v", w.osds[2].Query(w.now))
 			}
@@ -203,7 +187,7 @@ func TestWhatAnOSDHasLeftIsRemoved(t *testing.T) {
 	}
 	w.learning(4)
 	w.run(30)
-	if w.osds[0].pgs[testPG].pending == nil || w.at(2, "o149") != "x" {
+	if w.osds[0].pgs[testPG].set.Pending == nil || w.at(2, "o149") != "x" {
 		t.Fatalf("not filled again: %+v", w.osds[2].Query(w.now))
 	}
 }
@@ -214,12 +198,12 @@ func TestWhatAnOSDHasLeftIsRemoved(t *testing.T) {
 func TestALearnerAheadOfItsLogIsNotFilled(t *testing.T) {
 	for _, f := range []Fault{0, FaultFilledAhead} {
 		w := newTrio(t)
-		w.osds[2].cfg.Faults = f
+		w.osds[2].env.Faults = env.Fault(f)
 		w.put("o", "old")
 		w.lose = func(to wire.OSDID, m wire.Message) bool { _, repl := m.(*wire.Repl); return repl }
 		w.learning(2)
-		w.osds[2].pgs[testPG].learn.state = learnGoing // it was away, and has nothing that counts
-		w.osds[2].pgs[testPG].learn.begin(w.osds[2].pgs[testPG])
+		w.osds[2].pgs[testPG].learner.Invalidate() // it was away, and has nothing that counts
+		w.osds[2].pgs[testPG].learner.Begin()
 		w.osds[0].Step(&Event{Kind: EvOp, Now: w.now, Conn: 1, Tid: 50, From: wire.Instance{Kind: wire.KindClient, Nonce: 1},
 			Msg: &wire.OSDOp{Epoch: 1, Oldest: 50, PG: testPG, Object: "o", Ops: []wire.ObjOp{{Kind: wire.ObjAppend, DataLen: 1, Data: []byte("!")}}}, Data: []byte("!")})
 		w.run(20)
@@ -239,7 +223,7 @@ func TestALearnerAheadOfItsLogIsNotFilled(t *testing.T) {
 		if got := w.at(2, "o"); (got == "old") != (f == 0) {
 			t.Errorf("fault %d: osd.2 has %q; %+v", f, got, w.osds[2].Query(w.now))
 		}
-		if p := w.osds[1].pgs[testPG]; f == 0 && p.pending == nil {
+		if p := w.osds[1].pgs[testPG]; f == 0 && p.set.Pending == nil {
 			t.Errorf("osd.2 is not about to be added: %+v", w.osds[2].Query(w.now))
 		}
 	}

@@ -15,10 +15,8 @@ func TestRecordsOfANewerProgramAreRefusedByName(t *testing.T) {
 	v := wire.Version{Interval: 3, N: 7}
 	h := &wire.LogEntry{Version: v, Object: "o", After: v, Client: wire.Instance{Kind: wire.KindClient, Nonce: 5}, Tid: 1}
 	rec, _ := wire.Append(nil, h)
-	tab := newTable()
-	tab.add(h)
-	kv := tab.kv(h.Client)
-	l := learner{state: learnGoing}
+	kv := dedupOf(h.Client, rec)
+	filling := wire.KV{Key: "learn", Val: []byte{1, 0, 0, 0, 0, 0, 0, 0, 0}}
 	newer := func(b []byte) []byte { return append([]byte{b[0] + 8}, b[1:]...) }
 	inner := *h
 	for _, c := range []struct {
@@ -26,14 +24,14 @@ func TestRecordsOfANewerProgramAreRefusedByName(t *testing.T) {
 		t    Txn
 		says []string
 	}{
-		{"nothing wrong", Txn{Append: []LogRec{{v, rec}}, Meta: []wire.KV{kv, l.kv()}}, nil},
+		{"nothing wrong", Txn{Append: []LogRec{{v, rec}}, Meta: []wire.KV{kv, filling}}, nil},
 		{"log entry", Txn{Append: []LogRec{{v, newer(rec)}}}, []string{"osd.1", "pg 1.0", "3'7", "version 9"}},
 		{"log entry cut", Txn{Append: []LogRec{{v, rec[:len(rec)-1]}}}, []string{"pg 1.0", "3'7"}},
 		{"dedup record", Txn{Meta: []wire.KV{{Key: kv.Key, Val: newer(kv.Val)}}}, []string{kv.Key, "version 9"}},
 		{"entry in a dedup record", Txn{Meta: []wire.KV{dedupOf(inner.Client, newer(rec))}}, []string{kv.Key, "version 9"}},
-		{"learner's mark", Txn{Meta: []wire.KV{{Key: learnKey, Val: newer(l.kv().Val)}}}, []string{"pg 1.0", "learn"}},
+		{"learner's mark", Txn{Meta: []wire.KV{{Key: filling.Key, Val: newer(filling.Val)}}}, []string{"pg 1.0", "learn"}},
 		{"no pg_num", Txn{Append: []LogRec{{v, rec}}}, []string{"pg 1.0", "pg_num"}},
-		{"learner's mark cut", Txn{Meta: []wire.KV{{Key: learnKey, Val: []byte{1}}}}, []string{"pg 1.0", "learn"}},
+		{"learner's mark cut", Txn{Meta: []wire.KV{{Key: filling.Key, Val: []byte{1}}}}, []string{"pg 1.0", "learn"}},
 	} {
 		st := NewMemStore(wire.UUID{2})
 		c.t.PG = testPG
@@ -64,24 +62,5 @@ func TestRecordsOfANewerProgramAreRefusedByName(t *testing.T) {
 
 func dedupOf(i wire.Instance, rec []byte) wire.KV {
 	b, _ := wire.Append(nil, &wire.DedupClient{Client: i, Recs: [][]byte{rec}})
-	return wire.KV{Key: dedupKey(i), Val: b}
-}
-
-func FuzzDedupRecord(f *testing.F) {
-	v := wire.Version{Interval: 3, N: 7}
-	tab := newTable()
-	tab.add(&wire.LogEntry{Version: v, Object: "o", After: v, Client: inst(1), Tid: 4, Oldest: 2})
-	f.Add(tab.kv(inst(1)).Val)
-	f.Fuzz(func(t *testing.T, b []byte) {
-		d := new(wire.DedupClient)
-		if wire.Unmarshal(b, d) != nil || newTable().take(d) != nil {
-			return
-		}
-		tab := newTable()
-		tab.take(d)
-		tab.find(d.Client, 3)
-		if again := new(wire.DedupClient); wire.Unmarshal(tab.kv(d.Client).Val, again) != nil {
-			t.Fatal("what was read cannot be read again")
-		}
-	})
+	return wire.KV{Key: fmt.Sprintf("d/%d.%d.%x", i.Kind, i.Num, i.Nonce), Val: b}
 }

@@ -1,19 +1,20 @@
-// Package osd is the pure core of an object store daemon: replication of placement groups after
-// docs/internals/replication.md, whose rule names (R1–R9, M1–M6, I1–I7) the comments use.
+// Package osd is the pure core of an object store daemon. It replicates placement groups (PGs) as
+// docs/internals/replication.md describes, and its comments use the rule names of that page.
 //
 //	client op ──▶ ┌─────┐ ──▶ replies, after commit
-//	peer msg  ──▶ │ OSD │ ──▶ messages to peers (Repl, Recon, Copy…, leases)
-//	new map   ──▶ │     │ ──▶ proposals to the monitors (CAS with a reason)
-//	durable   ──▶ └─────┘ ──▶ Store.Submit
-//	tick      ──▶
+//	peer msg  ──▶ │ OSD │ ──▶ messages to peers
+//	new map   ──▶ │     │ ──▶ proposals to the monitors
+//	durable   ──▶ │     │ ──▶ Store.Submit
+//	tick      ──▶ └─────┘ ──▶ reads to be done outside the core
 //
-// One OSD holds many PGs; one Step at a time over all of them. There is no clock inside: every
-// event carries the time in nanoseconds of the OSD's own monotonic clock. Output gathers until
-// Flush, so that a batch of events makes one Repl and one ack per PG and peer.
+// An OSD takes one Step at a time for all its PGs. Every event carries the time of the OSD's
+// monotonic clock. Output gathers until Flush, so that a batch of events makes one Repl and one
+// acknowledgement for each PG and peer. S is a PG's in-sync set. An entry of its log is committed
+// when every member of S has acknowledged it in the current interval.
 //
-// Words: S is the in-sync set, entry an element of the PG's log, committed what every member of
-// S has durably and said so in the present interval.
+// This package dispatches events and runs clients' operations. Everything else is in the
+// components under internal/, which docs/internals/architecture.md lists.
 //
-// Start at osd.go (events and dispatch), then pg.go (what a PG is), adopt.go (a new interval),
-// op.go, recon.go, fix.go, learn.go, lease.go, dedup.go, exec.go, split.go, removed.go.
+// Start at osd.go (events), pg.go (how the components of a PG are connected), adopt.go (a new
+// interval) and op.go.
 package osd

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -35,25 +36,37 @@ type fetching struct {
 }
 
 // fetch sends for what x has left for later.
-func (p *pg) fetch(q *op, x *exec) {
+func (p *pg) fetch(q *op, x *object.Result) {
 	o := p.o
 	o.fetchID++
-	f := &fetching{q: q, p: p, r: &wire.OSDReply{Version: x.st.Version, Ops: x.results}, data: x.data}
+	f := &fetching{q: q, p: p, r: &wire.OSDReply{Version: x.Before.Version, Ops: x.Results}, data: x.Data}
 	e := Fetch{ID: o.fetchID}
-	for _, y := range x.later {
-		f.at = append(f.at, y.at)
-		e.Read = append(e.Read, y.l)
+	for _, y := range x.Deferred {
+		f.at = append(f.at, y.Index)
+		e.Read = append(e.Read, y.Read)
 	}
 	q.why = whyDisk
 	o.fetches[o.fetchID] = f
-	o.stats.Fetched++
+	o.env.Stats.Fetched++
 	o.eff.Fetches = append(o.eff.Fetches, e)
+}
+
+// readAhead reads an object for a learner.
+func (o *OSD) readAhead(l object.Later, done func([]byte, uint32)) {
+	o.fetchID++
+	o.aheads[o.fetchID] = done
+	o.eff.Fetches = append(o.eff.Fetches, Fetch{ID: o.fetchID, Read: []Later{l}})
 }
 
 // fetched answers with what has come.
 func (o *OSD) fetched(ev *Event) {
-	if a, ok := o.aheads[ev.Seq]; ok {
-		o.aheadDone(a, ev)
+	if done, ok := o.aheads[ev.Seq]; ok {
+		delete(o.aheads, ev.Seq)
+		if ev.Bad || len(ev.Got) != 1 {
+			done(nil, 0)
+		} else {
+			done(ev.Got[0], ev.CRC)
+		}
 		return
 	}
 	f := o.fetches[ev.Seq]

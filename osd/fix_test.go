@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/capstan-fs/capstan/osd/internal/env"
+	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -57,7 +59,7 @@ func (w *trio) garbage(id int, f Fault) {
 func TestAMemberDoesNotAcknowledgeGarbage(t *testing.T) {
 	for _, f := range []Fault{0, FaultAckDamaged} {
 		w := newTrio(t)
-		w.osds[1].cfg.Faults = f
+		w.osds[1].env.Faults = env.Fault(f)
 		w.put("o", "hello")
 		w.garbage(1, f)
 	}
@@ -69,11 +71,12 @@ func TestAMemberDoesNotAcknowledgeGarbage(t *testing.T) {
 func TestAProposedLearnerDoesNotAcknowledgeGarbage(t *testing.T) {
 	for _, f := range []Fault{0, FaultFilledLacks, FaultPendingLacks} {
 		w := newTrio(t)
-		w.osds[0].cfg.Faults, w.osds[2].cfg.Faults = f, f
+		w.osds[0].env.Faults = env.Fault(f)
+		w.osds[2].env.Faults = env.Fault(f)
 		w.put("o", "hello")
 		w.learning(2)
 		w.run(30)
-		if w.osds[0].pgs[testPG].pending == nil {
+		if w.osds[0].pgs[testPG].set.Pending == nil {
 			t.Fatalf("osd.2 is not about to be added: %+v", w.osds[2].Query(w.now))
 		}
 		if f == FaultPendingLacks { // it goes on, and its primary counts what it says
@@ -152,14 +155,15 @@ func TestAFixThatDoesNotFitIsNotTaken(t *testing.T) {
 		t.Fatalf("%+v", late)
 	}
 	give := func(change func(m *wire.ReconFix)) {
-		w.osds[1].pgs[testPG].stage = nil
+		w.osds[1].pgs[testPG].reconciler.NewInterval() // forgets the parts given before
+		w.osds[1].pgs[testPG].reconciler.AskFix(&wire.LogEntry{Object: "o"})
 		m := *late
 		m.Objects, m.Tail = slices.Clone(late.Objects), slices.Clone(late.Tail)
 		change(&m)
 		w.osds[1].Step(&Event{Kind: EvPeer, Now: w.now, From: inst(0), Msg: &m, Data: slices.Clone(m.Objects[0].Data)})
 	}
 	p := w.osds[1].pgs[testPG]
-	before := p.last
+	before := p.log.Last()
 	for what, change := range map[string]func(m *wire.ReconFix){
 		"a copy ahead of the log": func(m *wire.ReconFix) { m.Objects[0].Version.N++ },
 		"a copy behind it":        func(m *wire.ReconFix) { m.Objects[0].Version = before },
@@ -170,14 +174,14 @@ func TestAFixThatDoesNotFitIsNotTaken(t *testing.T) {
 		"nonsense":                func(m *wire.ReconFix) { m.Tail[0].Rec = []byte("?") },
 		"not all of the data":     func(m *wire.ReconFix) { m.Objects[0].Extents = []wire.Extent{{Len: 1 << 20}} },
 	} {
-		if give(change); p.last != before {
+		if give(change); p.log.Last() != before {
 			t.Fatalf("%s: taken", what)
 		}
 	}
 	give(func(*wire.ReconFix) {})
 	w.lose = nil
 	w.run(5)
-	if _, ok := w.replies[tid]; !ok || p.last == before {
+	if _, ok := w.replies[tid]; !ok || p.log.Last() == before {
 		t.Fatalf("not answered: %+v", w.osds[0].Query(w.now))
 	}
 	w.all("o", "hello!")
@@ -220,9 +224,9 @@ func TestLearnersAreNotHeldUpByWhatTheirPrimaryCannotRead(t *testing.T) {
 		w.send(testPG, 1, "b", bang)
 		w.run(1)
 		if restarted {
-			for _, e := range w.osds[0].pgs[testPG].log {
-				if e.h.Object == "b" {
-					e.muts, e.noMuts = nil, true
+			for _, e := range w.osds[0].pgs[testPG].log.Entries() {
+				if e.Object == "b" {
+					e.DropMuts()
 				}
 			}
 		}
@@ -231,18 +235,18 @@ func TestLearnersAreNotHeldUpByWhatTheirPrimaryCannotRead(t *testing.T) {
 		w.stores[0].Damage(testPG, "b")
 		w.stores[1].Damage(testPG, "a")
 		w.stores[2].Damage(testPG, "a")
-		if p := w.osds[1].pgs[testPG]; p.learn.state != learnFilled || len(p.log) == len(w.osds[0].pgs[testPG].log) {
+		if p := w.osds[1].pgs[testPG]; !p.learner.MayCount() || len(p.log.Entries()) == len(w.osds[0].pgs[testPG].log.Entries()) {
 			t.Fatalf("osd.1 is not filled up to where its log ends: %+v", w.osds[1].Query(w.now))
 		}
 		w.lose = nil
 		w.run(40)
 		p := w.osds[0].pgs[testPG]
-		if p.pending == nil {
+		if p.set.Pending == nil {
 			t.Fatalf("restarted %v: nobody is about to be added: %+v %+v", restarted, w.osds[0].Query(w.now), w.osds[1].Query(w.now))
 		}
 		w.config(3, 2, 0, 1)
 		w.run(10)
-		if p.committed != p.last {
+		if p.log.Committed() != p.log.Last() {
 			t.Fatalf("restarted %v: not committed: %+v", restarted, w.osds[0].Query(w.now))
 		}
 		w.config(4, 2, 0, 1, 2)
@@ -250,7 +254,7 @@ func TestLearnersAreNotHeldUpByWhatTheirPrimaryCannotRead(t *testing.T) {
 		w.all("a", "hello!")
 		got, errno := w.get("b")
 		if restarted {
-			if errno != eIO || p.broken["b"] == 0 {
+			if errno != object.EIO || !slices.Contains(p.state().BrokenNames, "b") {
 				t.Errorf("restarted: %q, errno %d: garbage, or not reported", got, errno)
 			}
 			continue

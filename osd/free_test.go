@@ -91,8 +91,8 @@ func TestALearnersNewStartGivesNothingBack(t *testing.T) {
 		peer(1, &wire.ReplAck{PG: testPG, Interval: 1, Version: wire.Version{Interval: 1, N: uint64(n) + 1}})
 		flush()
 	}
-	if p := o.pgs[testPG]; p.committed.N != 2 || !p.log[0].noMuts {
-		t.Fatalf("committed %v, the first transaction is kept: %v", p.committed, !p.log[0].noMuts)
+	if p := o.pgs[testPG]; p.log.Committed().N != 2 || !p.log.Entries()[0].NoMuts {
+		t.Fatalf("committed %v, the first transaction is kept: %v", p.log.Committed(), !p.log.Entries()[0].NoMuts)
 	}
 	if len(free) != 0 {
 		t.Errorf("%q was given back, and a message to osd.2 refers to it", free)

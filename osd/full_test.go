@@ -5,10 +5,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/osd/internal/space"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-const blocks = storeBlock
+const blocks = object.BlockBytes
 
 // A learner stops before its disk is as full as it may become, says so, and goes on when there is room.
 func TestALearnerWaitsForRoom(t *testing.T) {
@@ -28,7 +30,7 @@ func TestALearnerWaitsForRoom(t *testing.T) {
 	}
 	w.stores[2].SetTotal(1 << 20)
 	w.run(20)
-	if w.osds[0].pgs[testPG].pending == nil || w.at(2, "o39") == "" {
+	if w.osds[0].pgs[testPG].set.Pending == nil || w.at(2, "o39") == "" {
 		t.Errorf("not filled: %+v", w.osds[2].Query(w.now))
 	}
 }
@@ -129,7 +131,9 @@ func TestANewIntervalKnowsWhoIsFull(t *testing.T) {
 		w.op(fmt.Sprintf("o%03d", i), wire.ObjOp{Kind: wire.ObjWriteFull, Data: []byte("x")})
 	}
 	w.run(1)
-	clear(w.osds[0].fullPeers)
+	for id := range wire.OSDID(3) {
+		w.osds[0].space.SetPeer(id, space.HasRoom)
+	}
 	for _, o := range w.osds {
 		o.Step(&Event{Kind: EvMap, Now: w.now, Map: testMap(2, 2, 0, 0, 1, 2)})
 	}

@@ -121,8 +121,8 @@ func TestAWriteIsAcknowledgedOnce(t *testing.T) {
 		if len(e.Sends) != 1 {
 			t.Fatalf("osd.%d sends %d messages when it is", s.To, len(e.Sends))
 		}
-		if a, ok := e.Sends[0].Msg.(*wire.ReplAck); !ok || a.Version != o.order[0].last || a.Sent != w.now {
-			t.Errorf("osd.%d says %+v, want version %v and the lease of %d", s.To, e.Sends[0].Msg, o.order[0].last, w.now)
+		if a, ok := e.Sends[0].Msg.(*wire.ReplAck); !ok || a.Version != o.order[0].log.Last() || a.Sent != w.now {
+			t.Errorf("osd.%d says %+v, want version %v and the lease of %d", s.To, e.Sends[0].Msg, o.order[0].log.Last(), w.now)
 		}
 		o.Done()
 	}

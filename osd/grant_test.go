@@ -3,6 +3,7 @@ package osd
 import (
 	"testing"
 
+	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -19,7 +20,7 @@ func TestGrantsNeverExceedTheFreeSpace(t *testing.T) {
 			t.Fatal("an empty store is reported as full")
 		}
 	}
-	if granted < 93<<20 || granted > dataLimit(total) {
+	if granted < 93<<20 || granted > total/100*96 {
 		t.Errorf("%d MiB of 100 were granted", granted>>20)
 	}
 	write := wire.ObjOp{Kind: wire.ObjWrite, Data: make([]byte, need)}
@@ -30,8 +31,8 @@ func TestGrantsNeverExceedTheFreeSpace(t *testing.T) {
 		o.Step(&Event{Kind: EvConnClosed, Now: w.now, Conn: ConnID(10 + i)})
 	}
 	w.run(30)
-	if r := w.op("a", write); r.Msg.Errno != 0 || o.reserved.bytes != 0 {
-		t.Errorf("after the clients left: errno %d, %d bytes reserved", r.Msg.Errno, o.reserved.bytes)
+	if r := w.op("a", write); r.Msg.Errno != 0 || o.space.Reserved() != 0 {
+		t.Errorf("after the clients left: errno %d, %d bytes reserved", r.Msg.Errno, o.space.Reserved())
 	}
 }
 
@@ -52,10 +53,10 @@ func TestWhoMayWriteIntoTheReserve(t *testing.T) {
 		{990, wire.OSDFullTry, entry, false},
 	} {
 		w := newTrio(t)
-		w.op("filler", wire.ObjOp{Kind: wire.ObjWrite, Data: make([]byte, c.permille*storeBlock)})
-		w.stores[0].SetTotal(1000 * storeBlock)
+		w.op("filler", wire.ObjOp{Kind: wire.ObjWrite, Data: make([]byte, c.permille*object.BlockBytes)})
+		w.stores[0].SetTotal(1000 * object.BlockBytes)
 		w.run(2)
-		if got := w.osds[0].pgs[testPG].full(&op{msg: &wire.OSDOp{Flags: c.flags, Ops: []wire.ObjOp{c.step}}}); got != c.refused {
+		if got := w.osds[0].space.Refuses(&wire.OSDOp{Flags: c.flags, Ops: []wire.ObjOp{c.step}}, w.osds[0].space.Fullness()); got != c.refused {
 			t.Errorf("%v with flags %d at %d per mille: refused is %v", c.step.Kind, c.flags, c.permille, got)
 		}
 	}

@@ -23,17 +23,17 @@ func askLease(o *OSD, from uint32, interval uint64, now int64) {
 
 // reconfigure gives o the next interval, in a map that has entry for osd.0 in its blocklist.
 func reconfigure(o *OSD, entry clustermap.BlockEntry, primary wire.OSDID, members ...wire.OSDID) {
-	m := testMap(o.m.Epoch+1, o.order[0].interval+1, primary, members...)
-	m.OSDs, m.Blocklist = o.m.OSDs, map[wire.Instance]clustermap.BlockEntry{inst(0): entry}
+	m := testMap(o.env.Map.Epoch+1, o.order[0].set.Interval+1, primary, members...)
+	m.OSDs, m.Blocklist = o.env.Map.OSDs, map[wire.Instance]clustermap.BlockEntry{inst(0): entry}
 	o.Step(&Event{Kind: EvMap, Map: m})
 }
 
 func leads(o *OSD) bool {
 	p := o.order[0]
-	for _, q := range p.peers {
-		o.Step(&Event{Kind: EvPeer, From: q.inst, Msg: &wire.ReplAck{PG: testPG, Interval: p.interval, Confirm: true}})
+	for _, q := range p.set.Peers {
+		o.Step(&Event{Kind: EvPeer, From: q.Instance, Msg: &wire.ReplAck{PG: testPG, Interval: p.set.Interval, Confirm: true}})
 	}
-	return p.active
+	return p.set.Active
 }
 
 var hasEnded = clustermap.BlockEntry{Clean: true}

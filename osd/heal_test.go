@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -54,7 +55,7 @@ func TestPartialWriteOverLostBytes(t *testing.T) {
 	for i := range 3 {
 		w.stores[i].Damage(testPG, "o")
 	}
-	if errno := w.write("o", 1, "EL"); errno != eIO {
+	if errno := w.write("o", 1, "EL"); errno != object.EIO {
 		t.Fatalf("errno %d", errno)
 	}
 	if q := w.osds[0].Query(w.now)[0]; q.Broken != 1 {
@@ -90,7 +91,7 @@ func TestLearnersAndDamage(t *testing.T) {
 	w.put("kept", "world")
 	w.learning(2)
 	w.run(30)
-	if w.osds[0].pgs[testPG].pending == nil {
+	if w.osds[0].pgs[testPG].set.Pending == nil {
 		t.Fatalf("osd.2 is not about to be added: %+v", w.osds[2].Query(w.now))
 	}
 	for i := range 2 {
@@ -104,10 +105,10 @@ func TestLearnersAndDamage(t *testing.T) {
 	}
 	w.stores[2].Submit(&Txn{PG: testPG, Objs: []ObjTxn{{Name: "lost", Remove: true}}}, func(error) {})
 	w.learning(3)
-	w.osds[2].pgs[testPG].learn.state = learnGoing // as if it had been away while the object was made
-	w.osds[2].pgs[testPG].learn.begin(w.osds[2].pgs[testPG])
+	w.osds[2].pgs[testPG].learner.Invalidate() // as if it had been away while the object was made
+	w.osds[2].pgs[testPG].learner.Begin()
 	w.run(40)
-	if w.osds[0].pgs[testPG].pending == nil {
+	if w.osds[0].pgs[testPG].set.Pending == nil {
 		t.Fatalf("one broken object keeps osd.2 out: %+v", w.osds[2].Query(w.now))
 	}
 	if got := w.at(2, "lost"); got == "hello" || got == "" {
@@ -127,12 +128,12 @@ func TestAnObjectIsPutTogetherFromDamagedCopies(t *testing.T) {
 		o.Step(&Event{Kind: EvMap, Now: w.now, Map: m})
 	}
 	w.run(30)
-	data := strings.Repeat("a", storeBlock) + strings.Repeat("b", storeBlock) + "the end"
+	data := strings.Repeat("a", object.BlockBytes) + strings.Repeat("b", object.BlockBytes) + "the end"
 	w.op("o", wire.ObjOp{Kind: wire.ObjWriteFull, Data: []byte(data)}, wire.ObjOp{Kind: wire.ObjOmapSet, Pairs: []wire.KV{{Key: "k", Val: []byte("1")}, {Key: "l", Val: []byte("2")}}})
 	w.stores[0].DamageAt(testPG, "o", 0, 1)
-	w.stores[0].DamageAt(testPG, "o", 2*storeBlock, 1)
+	w.stores[0].DamageAt(testPG, "o", 2*object.BlockBytes, 1)
 	w.stores[0].DamageOmap(testPG, "o", "k")
-	w.stores[1].DamageAt(testPG, "o", storeBlock, 1)
+	w.stores[1].DamageAt(testPG, "o", object.BlockBytes, 1)
 	w.stores[1].DamageOmap(testPG, "o", "l")
 	r := w.op("o", wire.ObjOp{Kind: wire.ObjRead, Len: 1 << 20}, wire.ObjOp{Kind: wire.ObjOmapRange, Max: 9})
 	if got := string(bytes.Join(r.Data, nil)); got != data || r.Msg.Errno != 0 || show(r.Msg.Ops[1].Pairs, nil) != "k=1 l=2 " {

@@ -78,12 +78,12 @@ func TestANewPrimaryWaitsItsOwnLeaseOut(t *testing.T) {
 	o.Step(&Event{Kind: EvMap, Now: 5e9 + 1, Map: m})
 	for now := int64(5e9 + 2); now < 5e9+2e9; now += 1e8 {
 		o.Step(&Event{Kind: EvTick, Now: now})
-		if o.order[0].active || len(o.Flush().Proposals) > 0 {
+		if o.order[0].set.Active || len(o.Flush().Proposals) > 0 {
 			t.Fatalf("active %d ms after it gave a lease", (now-5e9)/1e6)
 		}
 	}
 	o.Step(&Event{Kind: EvTick, Now: 5e9 + 2e9 + 2e9/64 + 1})
-	if !o.order[0].active {
+	if !o.order[0].set.Active {
 		t.Error("not active when the lease has run out")
 	}
 }
@@ -101,11 +101,11 @@ func TestAStartedStoreCountsAsHavingGivenALease(t *testing.T) {
 			Stored: func(wire.PGID, uint64, error) {}}, st, start)
 		o.Step(&Event{Kind: EvMap, Now: start + 1, Map: testMap(1, 5, 1, 1)})
 		o.Step(&Event{Kind: EvTick, Now: start + 2e9 - 1})
-		if p := o.order[0]; p.active != fresh {
-			t.Errorf("fresh %v: active %v one lease after the start", fresh, p.active)
+		if p := o.order[0]; p.set.Active != fresh {
+			t.Errorf("fresh %v: active %v one lease after the start", fresh, p.set.Active)
 		}
 		o.Step(&Event{Kind: EvTick, Now: start + 2e9 + 2e9/64 + 1})
-		if p := o.order[0]; !p.active {
+		if p := o.order[0]; !p.set.Active {
 			t.Errorf("fresh %v: not active when the lease has run out", fresh)
 		}
 	}

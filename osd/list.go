@@ -3,6 +3,8 @@ package osd
 import (
 	"fmt"
 
+	"github.com/capstan-fs/capstan/osd/internal/acting"
+	"github.com/capstan-fs/capstan/osd/internal/recovery"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -13,7 +15,7 @@ const listMax = 4096 // names in one answer
 // is what the PG is divided for: who sees it grow lists the parts from that name on, too.
 func (o *OSD) List(id wire.PGID, after string, max int) (objs []wire.PGObject, more bool, pgNum uint32, err error) {
 	p := o.pgs[id]
-	if p == nil || !p.primary() || !p.active {
+	if p == nil || !p.primary() || !p.set.Active {
 		return nil, false, 0, fmt.Errorf("osd.%d is not primary of an active pg %v", o.cfg.ID, id)
 	}
 	if max <= 0 || max > listMax {
@@ -32,9 +34,9 @@ func (o *OSD) List(id wire.PGID, after string, max int) (objs []wire.PGObject, m
 func (o *OSD) Look(id wire.PGID) *wire.PGLooked {
 	p := o.pgs[id]
 	if p == nil || p.gone {
-		return &wire.PGLooked{Role: roleNone.String()}
+		return &wire.PGLooked{Role: acting.None.String()}
 	}
-	r := &wire.PGLooked{Whole: p.learn.state != learnGoing, Role: p.role.String(), Last: p.last, Committed: p.committed, Objects: uint64(o.store.Count(id))}
+	r := &wire.PGLooked{Whole: p.learner.Whole(), Role: p.set.Role.String(), Last: p.log.Last(), Committed: p.log.Committed(), Objects: uint64(o.store.Count(id))}
 	r.Have = r.Objects > 0 || r.Last != (wire.Version{})
 	return r
 }
@@ -42,10 +44,5 @@ func (o *OSD) Look(id wire.PGID) *wire.PGLooked {
 // Whole reports whether a store's copy of a PG is not one that was begun to be filled and is not
 // finished: only such a one may be anybody's truth.
 func Whole(st Store, id wire.PGID) bool {
-	for _, kv := range st.Meta(id, learnKey) {
-		if kv.Key == learnKey && len(kv.Val) > 0 && kv.Val[0] == learnGoing {
-			return false
-		}
-	}
-	return true
+	return recovery.StoredWhole(st.Meta(id, recovery.StateKey))
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -34,7 +35,7 @@ func TestListingPagesThroughOneFile(t *testing.T) {
 	if want := []uint64{3, 4, 900, 901, 70000}; !slices.Equal(got, want) {
 		t.Errorf("listed %v, want %v", got, want)
 	}
-	if r := w.op("journal", wire.ListObjects(0, 9, 1)...); r.Msg.Errno != eINVAL {
+	if r := w.op("journal", wire.ListObjects(0, 9, 1)...); r.Msg.Errno != object.EINVAL {
 		t.Errorf("listing from an object of no file: errno %d", r.Msg.Errno)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/watch"
+	"github.com/capstan-fs/capstan/osd/internal/acting"
+	"github.com/capstan-fs/capstan/osd/internal/pglog"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -43,18 +45,18 @@ type WaitOn struct {
 
 // Ops lists the operations under way, PG by PG, at most max.
 func (o *OSD) Ops(now int64, max int) []OpState {
-	if now > o.now {
-		o.now = now
+	if now > o.env.Now {
+		o.env.Now = now
 	}
 	out := []OpState{}
 	add := func(q *op, stage string, on []WaitOn) {
 		if len(out) < max {
 			out = append(out, OpState{Client: q.inst.String(), Tid: uint64(q.tid), PG: q.msg.PG.String(), Object: q.msg.Object, Writes: q.muts,
-				Stage: stage, SinceMs: (o.now - q.at) / 1e6, On: on})
+				Stage: stage, SinceMs: (o.env.Now - q.at) / 1e6, On: on})
 		}
 	}
 	for _, q := range o.waitMap {
-		add(q, "map", []WaitOn{{"monitors", wire.NoOSD, fmt.Sprintf("the monitors for map epoch %d; osd.%d has %d", q.msg.Epoch, o.cfg.ID, o.m.Epoch)}})
+		add(q, "map", []WaitOn{{"monitors", wire.NoOSD, fmt.Sprintf("the monitors for map epoch %d; osd.%d has %d", q.msg.Epoch, o.cfg.ID, o.env.Map.Epoch)}})
 	}
 	for _, id := range o.fetchIDs() {
 		add(o.fetches[id].q, "disk", []WaitOn{{"store", o.cfg.ID, fmt.Sprintf("osd.%d's disk", o.cfg.ID)}})
@@ -76,21 +78,20 @@ func (o *OSD) Ops(now int64, max int) []OpState {
 				case q.why == whyHeal:
 					add(q, "heal", p.healOn(ob.name))
 				default:
-					add(q, "queue", p.commitOn(p.last))
+					add(q, "queue", p.commitOn(p.log.Last()))
 				}
 			}
 		}
-		for i := p.after(p.committed); i < len(p.log) && len(out) < max; i++ {
-			e := p.log[i]
-			if len(e.waiters) == 0 {
+		for _, e := range p.log.Uncommitted() {
+			if len(e.Waiters) == 0 || len(out) >= max {
 				continue
 			}
 			stage := "replica"
-			if p.durable.Less(e.h.Version) {
+			if p.log.Durable().Less(e.Version) {
 				stage = "log"
 			}
-			out = append(out, OpState{Client: e.h.Client.String(), Tid: uint64(e.h.Tid), PG: p.id.String(), Object: e.h.Object, Writes: true, Stage: stage,
-				SinceMs: (o.now - e.at) / 1e6, On: p.commitOn(e.h.Version)})
+			out = append(out, OpState{Client: e.Client.String(), Tid: uint64(e.Tid), PG: p.id.String(), Object: e.Object, Writes: true, Stage: stage,
+				SinceMs: (o.env.Now - e.ArrivedAt) / 1e6, On: p.commitOn(e.Version)})
 		}
 	}
 	return out
@@ -98,25 +99,25 @@ func (o *OSD) Ops(now int64, max int) []OpState {
 
 // peeringOn names whom an inactive PG waits for.
 func (p *pg) peeringOn() (out []WaitOn) {
-	for _, q := range p.peers {
-		if !q.learner && !q.confirmed {
-			out = append(out, WaitOn{"osd", q.m.ID, fmt.Sprintf("osd.%d (%s) to reconcile its log with osd.%d", q.m.ID, p.o.upText(q.m.ID), p.o.cfg.ID)})
+	for _, q := range p.set.Peers {
+		if !q.Learner && !q.Confirmed {
+			out = append(out, WaitOn{"osd", q.ID, fmt.Sprintf("osd.%d (%s) to reconcile its log with osd.%d", q.ID, p.o.upText(q.ID), p.o.cfg.ID)})
 		}
 	}
 	up := 0
-	for _, m := range p.cfg.InSync {
-		if p.o.m.IsUp(m) {
+	for _, m := range p.set.InSync {
+		if p.o.env.Map.IsUp(m) {
 			up++
 		}
 	}
-	if up < p.minSize() { // the return of a member that was dropped helps as well
-		for _, id := range p.o.m.Wanted(p.id) {
-			if !p.o.m.OSDs[id].Up && p.peer(id) == nil {
-				out = append(out, WaitOn{"osd", id, fmt.Sprintf("osd.%d (down) to return: %d of the %d members that writes need are up", id, up, p.minSize())})
+	if up < p.set.Pool().MinSize { // the return of a member that was dropped helps as well
+		for _, id := range p.o.env.Map.Wanted(p.id) {
+			if !p.o.env.Map.OSDs[id].Up && p.set.Peer(id) == nil {
+				out = append(out, WaitOn{"osd", id, fmt.Sprintf("osd.%d (down) to return: %d of the %d members that writes need are up", id, up, p.set.Pool().MinSize)})
 			}
 		}
 	}
-	if left := p.leaseLeft(); left > 0 {
+	if left := p.leases.GrantLeft(); left > 0 {
 		out = append(out, WaitOn{"osd", p.o.cfg.ID, fmt.Sprintf("the lease that osd.%d gave to the primary before to run out in %d ms", p.o.cfg.ID, left/1e6)})
 	}
 	if len(out) == 0 {
@@ -126,7 +127,7 @@ func (p *pg) peeringOn() (out []WaitOn) {
 }
 
 func (o *OSD) upText(id wire.OSDID) string {
-	switch d, ok := o.m.OSDs[id]; {
+	switch d, ok := o.env.Map.OSDs[id]; {
 	case !ok:
 		return "unknown"
 	case !d.Up:
@@ -142,15 +143,15 @@ func (p *pg) missingMembers() (out []WaitOn) {
 	add := func(id wire.OSDID, why string) {
 		if !seen[id] {
 			seen[id] = true
-			out = append(out, WaitOn{"osd", id, fmt.Sprintf("osd.%d, which is %s: %d of the %d members in sync that writes to pg %v need (min_size)", id, why, len(p.cfg.InSync), p.minSize(), p.id)})
+			out = append(out, WaitOn{"osd", id, fmt.Sprintf("osd.%d, which is %s: %d of the %d members in sync that writes to pg %v need (min_size)", id, why, len(p.set.InSync), p.set.Pool().MinSize, p.id)})
 		}
 	}
-	for _, m := range p.cfg.InSync {
+	for _, m := range p.set.InSync {
 		seen[m.ID] = true
 	}
-	for _, m := range p.cfg.Learners {
+	for _, m := range p.set.Learners {
 		why := "being filled"
-		if q := p.peer(m.ID); q != nil && !q.confirmed {
+		if q := p.set.Peer(m.ID); q != nil && !q.Confirmed {
 			why = "up and has not begun to be filled"
 		}
 		if o.upText(m.ID) == "down" {
@@ -158,25 +159,25 @@ func (p *pg) missingMembers() (out []WaitOn) {
 		}
 		add(m.ID, why)
 	}
-	for _, id := range o.m.OSDIDs() {
-		if d := o.m.OSDs[id]; !d.Up && d.In {
+	for _, id := range o.env.Map.OSDIDs() {
+		if d := o.env.Map.OSDs[id]; !d.Up && d.In {
 			add(id, "down")
 		}
 	}
-	for _, id := range p.up {
+	for _, id := range p.members.Up() {
 		add(id, o.upText(id)+" and to be added by the monitors")
 	}
 	if len(out) == 0 {
-		out = append(out, WaitOn{"monitors", wire.NoOSD, fmt.Sprintf("the monitors: pg %v has %d of %d members and no OSD is left to be one", p.id, len(p.cfg.InSync), p.minSize())})
+		out = append(out, WaitOn{"monitors", wire.NoOSD, fmt.Sprintf("the monitors: pg %v has %d of %d members and no OSD is left to be one", p.id, len(p.set.InSync), p.set.Pool().MinSize)})
 	}
 	return out
 }
 
 // leasesOn names the members whose lease a read waits for.
 func (p *pg) leasesOn() (out []WaitOn) {
-	for _, q := range p.peers {
-		if !q.learner && q.leaseUntil <= p.o.now {
-			out = append(out, WaitOn{"osd", q.m.ID, fmt.Sprintf("osd.%d (%s) to grant a read lease", q.m.ID, p.o.upText(q.m.ID))})
+	for _, q := range p.set.Peers {
+		if !q.Learner && p.leases.Until(q) <= p.o.env.Now {
+			out = append(out, WaitOn{"osd", q.ID, fmt.Sprintf("osd.%d (%s) to grant a read lease", q.ID, p.o.upText(q.ID))})
 		}
 	}
 	if len(out) == 0 {
@@ -187,25 +188,24 @@ func (p *pg) leasesOn() (out []WaitOn) {
 
 // healOn names who was asked for a good copy.
 func (p *pg) healOn(name string) []WaitOn {
-	h := p.healing[name]
-	if h == nil || len(h.asked) == 0 {
+	id, ok := p.repairs.Asked(name)
+	if !ok {
 		return []WaitOn{{"op", wire.NoOSD, "its turn"}}
 	}
-	id := h.asked[len(h.asked)-1]
 	return []WaitOn{{"osd", id, fmt.Sprintf("osd.%d (%s) to send its copy of %q: osd.%d's is damaged", id, p.o.upText(id), name, p.o.cfg.ID)}}
 }
 
 // commitOn names whose log lacks version v.
 func (p *pg) commitOn(v wire.Version) (out []WaitOn) {
-	if p.durable.Less(v) {
+	if p.log.Durable().Less(v) {
 		out = append(out, WaitOn{"store", p.o.cfg.ID, fmt.Sprintf("osd.%d's own log to be on disk", p.o.cfg.ID)})
 	}
-	for _, q := range p.peers {
-		if (!q.learner || q == p.pending) && q.acked.Less(v) {
-			out = append(out, WaitOn{"osd", q.m.ID, fmt.Sprintf("osd.%d (%s) to acknowledge, silent for %d ms", q.m.ID, p.o.upText(q.m.ID), (p.o.now-p.o.heard[q.m.ID])/1e6)})
+	for _, q := range p.set.Peers {
+		if p.set.Counts(q) && q.Acked.Less(v) {
+			out = append(out, WaitOn{"osd", q.ID, fmt.Sprintf("osd.%d (%s) to acknowledge, silent for %d ms", q.ID, p.o.upText(q.ID), (p.o.env.Now-p.o.heard[q.ID])/1e6)})
 		}
 	}
-	if len(out) == 0 && len(p.cfg.InSync) < p.minSize() {
+	if len(out) == 0 && p.set.BelowMinSize() {
 		out = p.missingMembers()
 	}
 	if len(out) == 0 {
@@ -235,7 +235,7 @@ func (o *OSD) late(what, object string, pg wire.PGID, inst wire.Instance, tid wi
 // readDone notes an answered read.
 func (p *pg) readDone(q *op) {
 	o := p.o
-	took := o.now - q.at
+	took := o.env.Now - q.at
 	o.latency.Reads.Add(took)
 	if o.cfg.SlowNs == 0 || took < o.cfg.SlowNs {
 		return
@@ -257,42 +257,42 @@ func (p *pg) readDone(q *op) {
 	o.late("read", q.msg.Object, p.id, q.inst, q.tid, took, stage, owner)
 }
 
-// writeDone notes a committed write whose client waits; p.cause says whose word was the last.
-func (p *pg) writeDone(e *entry) {
+// writeDone notes a committed write whose client waits; cause says whose word was the last.
+func (p *pg) writeDone(e *pglog.Entry, cause wire.OSDID) {
 	o := p.o
-	took := o.now - e.at
+	took := o.env.Now - e.ArrivedAt
 	o.latency.Writes.Add(took)
 	if o.cfg.SlowNs == 0 || took < o.cfg.SlowNs {
 		return
 	}
 	stage, owner := "log", fmt.Sprintf("osd.%d's own log", o.cfg.ID)
 	switch {
-	case e.logged-e.at > took/2:
+	case e.LoggedAt-e.ArrivedAt > took/2:
 		stage, owner = "queue", "ops of the same object before it"
-		switch e.why {
+		switch e.WaitedFor {
 		case "", whyWrite:
 		case whyHeal:
 			stage, owner = "heal", p.memberNames()
 		default:
-			stage, owner = e.why, p.newMembers()
+			stage, owner = e.WaitedFor, p.newMembers()
 		}
-	case p.cause != o.cfg.ID && p.cause != wire.NoOSD:
-		stage, owner = "replica", fmt.Sprintf("osd.%d", p.cause)
-	case p.cause == wire.NoOSD:
+	case cause != o.cfg.ID && cause != wire.NoOSD:
+		stage, owner = "replica", fmt.Sprintf("osd.%d", cause)
+	case cause == wire.NoOSD:
 		stage, owner = "peering", p.newMembers()
 	}
-	o.late("write", e.h.Object, p.id, e.h.Client, e.h.Tid, took, stage, owner)
+	o.late("write", e.Object, p.id, e.Client, e.Tid, took, stage, owner)
 }
 
 // newMembers is the owner of a wait for peering. Those who are members now are not to blame: who left, or came, is.
 func (p *pg) newMembers() string {
-	return fmt.Sprintf("a change of members: since interval %d they are osd.%d and %s", p.interval, p.o.cfg.ID, p.memberNames())
+	return fmt.Sprintf("a change of members: since interval %d they are osd.%d and %s", p.set.Interval, p.o.cfg.ID, p.memberNames())
 }
 
 func (p *pg) memberNames() string {
 	var s []string
-	for _, q := range p.peers {
-		s = append(s, fmt.Sprintf("osd.%d", q.m.ID))
+	for _, q := range p.set.Peers {
+		s = append(s, fmt.Sprintf("osd.%d", q.ID))
 	}
 	slices.Sort(s)
 	return fmt.Sprint(s)
@@ -306,12 +306,12 @@ func (o *OSD) PGCounts() map[string]int {
 	n := map[string]int{"primary_active": 0, "primary_waiting": 0, "member": 0, "learner": 0, "none": 0}
 	for _, p := range o.order {
 		switch {
-		case p.role == rolePrimary && p.active:
+		case p.set.Role == acting.Primary && p.set.Active:
 			n["primary_active"]++
-		case p.role == rolePrimary:
+		case p.set.Role == acting.Primary:
 			n["primary_waiting"]++
 		default:
-			n[p.role.String()]++
+			n[p.set.Role.String()]++
 		}
 	}
 	return n
@@ -320,7 +320,7 @@ func (o *OSD) PGCounts() map[string]int {
 // Missing counts the objects that PGs being filled here still lack, as far as they are listed.
 func (o *OSD) Missing() (n int) {
 	for _, p := range o.order {
-		n += len(p.learn.missing)
+		n += p.learner.Missing()
 	}
 	return n
 }
@@ -334,7 +334,7 @@ func (o *OSD) InFlight() int {
 			n += len(ob.queue)
 		}
 		if p.primary() {
-			n += len(p.log) - p.after(p.committed)
+			n += len(p.log.Uncommitted())
 		}
 	}
 	return n

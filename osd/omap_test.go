@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/msgr"
+	"github.com/capstan-fs/capstan/osd/internal/env"
+	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -91,7 +93,7 @@ func TestAPairThatNobodyCanRead(t *testing.T) {
 	if q := w.osds[0].Query(w.now)[0]; q.Broken != 1 || fmt.Sprint(q.BrokenNames) != "[d]" {
 		t.Fatalf("%+v", q)
 	}
-	if got, errno := w.list("d"); errno != eIO {
+	if got, errno := w.list("d"); errno != object.EIO {
 		t.Fatalf("%q, errno %d", got, errno)
 	}
 	if r := w.op("d", wire.ObjOp{Kind: wire.ObjOmapGet, Keys: []string{"a", "c"}}); r.Msg.Errno != 0 || show(r.Msg.Ops[0].Pairs, nil) != "a=1 c=3 " {
@@ -117,15 +119,15 @@ func TestLearnersAndUnreadablePairs(t *testing.T) {
 		w := newTrio(t)
 		w.dir("d")
 		for i := range 3 {
-			w.osds[i].cfg.Faults = f
+			w.osds[i].env.Faults = env.Fault(f)
 			w.stores[i].DamageOmap(testPG, "d", "b")
 		}
 		w.stores[2].Submit(&Txn{PG: testPG, Objs: []ObjTxn{{Name: "d", Remove: true}}}, func(error) {})
 		w.learning(2)
-		w.osds[2].pgs[testPG].learn.state = learnGoing // as if it had been away while the object was made
-		w.osds[2].pgs[testPG].learn.begin(w.osds[2].pgs[testPG])
+		w.osds[2].pgs[testPG].learner.Invalidate() // as if it had been away while the object was made
+		w.osds[2].pgs[testPG].learner.Begin()
 		w.run(60)
-		if w.osds[0].pgs[testPG].pending == nil {
+		if w.osds[0].pgs[testPG].set.Pending == nil {
 			t.Fatalf("one broken object keeps osd.2 out: %+v", w.osds[2].Query(w.now))
 		}
 		got := w.stored(2, "d")
@@ -201,7 +203,7 @@ func TestAnOperationThatNoLogHoldsIsRefused(t *testing.T) {
 	}
 	half := wire.ObjOp{Kind: wire.ObjOmapSet, Pairs: many.Pairs[:20]}
 	for _, ops := range [][]wire.ObjOp{{many}, {half, half}} {
-		if r := w.op("d", ops...); r.Msg.Errno != e2BIG {
+		if r := w.op("d", ops...); r.Msg.Errno != object.E2BIG {
 			t.Errorf("10 MiB of pairs: errno %d", r.Msg.Errno)
 		}
 	}

@@ -6,6 +6,11 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/osd/internal/acting"
+	"github.com/capstan-fs/capstan/osd/internal/env"
+	"github.com/capstan-fs/capstan/osd/internal/lease"
+	"github.com/capstan-fs/capstan/osd/internal/recovery"
+	"github.com/capstan-fs/capstan/osd/internal/space"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -14,42 +19,42 @@ type Fault uint64
 
 // Seeded faults (reference §11).
 const (
-	FaultAckAnyInterval    Fault = 1 << iota // acks of another interval are counted
-	FaultNoLeaseWait                         // a new primary does not wait its lease out (R7)
-	FaultOneLease                            // the lease of one member is enough (R5)
-	FaultReadUncommitted                     // reads do not park behind uncommitted entries
-	FaultCutNotAtomic                        // R8's cut in pieces
-	FaultNoPending                           // addition proposed without needing the newcomer's acks (R9)
-	FaultNoDedupCopy                         // the table is not copied to learners
-	FaultNoBarrier                           // an op's epoch is ignored
-	FaultUUIDIgnored                         // members are known by id alone (R1)
-	FaultAddBeforeActive                     // additions are proposed by a primary that has not waited
-	FaultAckDamaged                          // a member acknowledges what it wrote over a part of damaged bytes
-	FaultMendStale                           // a scrub's copy is installed over what was written since
-	FaultLogOfUnfilled                       // a learner whose copy was not finished is filled by log
-	FaultLogNoCut                            // the objects of a learner's divergent tail are taken for good
-	FaultHealStale                           // a damaged object is replaced by whatever a replica has
-	FaultSplitNoDedup                        // the parts of a PG begin with empty tables
-	FaultSplitNotAtomic                      // a PG is divided by a transaction for each part
-	FaultSplitNoLease                        // a part does not know of the lease that was given
-	FaultSplitUnchecked                      // a primary takes operations on objects that its PG had before a split
-	FaultMemberNoLease                       // a member answers reads without a lease of the primary
-	FaultMemberUncommitted                   // a member answers reads of objects with uncommitted entries
-	FaultNoDropWait                          // writes commit while a dropped member may answer reads
-	FaultMemberNoBarrier                     // a member answers reads whose barrier the primary has not met
-	FaultLendFreely                          // a primary lends for longer than it holds leases itself
-	FaultLendPending                         // an addition is proposed before the newcomer covers what was lent
-	FaultSplitNoLent                         // a part does not know of the read leases that were given
-	FaultFilledLacks                         // a learner that was filled acknowledges what its damaged copy cannot take
-	FaultFilledAhead                         // a learner counts as filled while copies contain what its log lacks
-	FaultOmapForgotten                       // a copy of an omap leaves out what cannot be read, without a word
-	FaultFetchTorn                           // of stores: bytes that come later are those that the object has then
-	FaultPendingLacks                        // a learner that is proposed is told that it does not count
-	FaultPartsAside                          // entries are not applied to an object that is there in parts
-	FaultPartsEarly                          // an object is complete with its last part, whatever the log lacks
-	FaultNoRoom                              // what a store has no room for is submitted all the same
-	FaultEarlyAck                            // a write is answered when it is in the primary's store
-	FaultNoRecon                             // a member is taken for reconciled whatever its log has
+	FaultAckAnyInterval    = Fault(env.AckAnyInterval)    // acks of another interval are counted
+	FaultNoLeaseWait       = Fault(env.NoLeaseWait)       // a new primary does not wait its lease out (R7)
+	FaultOneLease          = Fault(env.OneLease)          // the lease of one member is enough (R5)
+	FaultReadUncommitted   = Fault(env.ReadUncommitted)   // reads do not park behind uncommitted entries
+	FaultCutNotAtomic      = Fault(env.CutNotAtomic)      // R8's cut in pieces
+	FaultNoPending         = Fault(env.NoPending)         // addition proposed without needing the newcomer's acks (R9)
+	FaultNoDedupCopy       = Fault(env.NoDedupCopy)       // the table is not copied to learners
+	FaultNoBarrier         = Fault(env.NoBarrier)         // an op's epoch is ignored
+	FaultUUIDIgnored       = Fault(env.UUIDIgnored)       // members are known by id alone (R1)
+	FaultAddBeforeActive   = Fault(env.AddBeforeActive)   // additions are proposed by a primary that has not waited
+	FaultAckDamaged        = Fault(env.AckDamaged)        // a member acknowledges what it wrote over a part of damaged bytes
+	FaultMendStale         = Fault(env.MendStale)         // a scrub's copy is installed over what was written since
+	FaultLogOfUnfilled     = Fault(env.LogOfUnfilled)     // a learner whose copy was not finished is filled by log
+	FaultLogNoCut          = Fault(env.LogNoCut)          // the objects of a learner's divergent tail are taken for good
+	FaultHealStale         = Fault(env.HealStale)         // a damaged object is replaced by whatever a replica has
+	FaultSplitNoDedup      = Fault(env.SplitNoDedup)      // the parts of a PG begin with empty tables
+	FaultSplitNotAtomic    = Fault(env.SplitNotAtomic)    // a PG is divided by a transaction for each part
+	FaultSplitNoLease      = Fault(env.SplitNoLease)      // a part does not know of the lease that was given
+	FaultSplitUnchecked    = Fault(env.SplitUnchecked)    // a primary takes operations on objects that its PG had before a split
+	FaultMemberNoLease     = Fault(env.MemberNoLease)     // a member answers reads without a lease of the primary
+	FaultMemberUncommitted = Fault(env.MemberUncommitted) // a member answers reads of objects with uncommitted entries
+	FaultNoDropWait        = Fault(env.NoDropWait)        // writes commit while a dropped member may answer reads
+	FaultMemberNoBarrier   = Fault(env.MemberNoBarrier)   // a member answers reads whose barrier the primary has not met
+	FaultLendFreely        = Fault(env.LendFreely)        // a primary lends for longer than it holds leases itself
+	FaultLendPending       = Fault(env.LendPending)       // an addition is proposed before the newcomer covers what was lent
+	FaultSplitNoLent       = Fault(env.SplitNoLent)       // a part does not know of the read leases that were given
+	FaultFilledLacks       = Fault(env.FilledLacks)       // a learner that was filled acknowledges what its damaged copy cannot take
+	FaultFilledAhead       = Fault(env.FilledAhead)       // a learner counts as filled while copies contain what its log lacks
+	FaultOmapForgotten     = Fault(env.OmapForgotten)     // a copy of an omap leaves out what cannot be read, without a word
+	FaultFetchTorn         = Fault(env.FetchTorn)         // of stores: bytes that come later are those that the object has then
+	FaultPendingLacks      = Fault(env.PendingLacks)      // a learner that is proposed is told that it does not count
+	FaultPartsAside        = Fault(env.PartsAside)        // entries are not applied to an object that is there in parts
+	FaultPartsEarly        = Fault(env.PartsEarly)        // an object is complete with its last part, whatever the log lacks
+	FaultNoRoom            = Fault(env.NoRoom)            // what a store has no room for is submitted all the same
+	FaultEarlyAck          = Fault(env.EarlyAck)          // a write is answered when it is in the primary's store
+	FaultNoRecon           = Fault(env.NoRecon)           // a member is taken for reconciled whatever its log has
 )
 
 // Config of a core. Durations are nanoseconds; zero takes the default.
@@ -198,40 +203,27 @@ type Effects struct {
 // OSD is the core.
 type OSD struct {
 	cfg   Config
+	env   env.Env
 	store Store
-	now   int64
-	m     *clustermap.OSDMap
+	space *space.Tracker
+	share *recovery.Share
 	lives bool // the map contains this boot (R2)
 	pgs   map[wire.PGID]*pg
 	order []*pg // sorted by id
 	dirty []*pg // with something for Flush to assemble
 
-	leaseSlack  int64 // L(1+ε)
-	bootLease   int64 // R2: a lease given at the start
-	fetches     map[uint64]*fetching
-	aheads      map[uint64]*ahead // objects that are being read for learners
-	fetchID     uint64
-	waitMap     []*op // ops whose barrier is ahead of the map
-	later       []Event
-	heard       map[wire.OSDID]int64
-	nextPing    int64
-	ticked      int64
-	total, used uint64                       // of the store at the last look; used includes what was submitted since
-	blocks      struct{ total, used uint64 } // likewise, without the database
-	reserved    reservations
-	headroom    uint64                  // of a thinStore at the last look, less what was submitted since
-	room        uint64                  // what the store had left at the last look, less what was submitted since
-	promised    uint64                  // of that, to a transaction that is being made
-	fullPeers   map[wire.OSDID]fullness // those that have said that they are
-	wantLeases  bool
-	wantReads   []*pg      // members that want a read lease
-	copying     []copyWait // learners in turn
-	copyLeft    int64      // of recovery's share
-	sharedAt    int64      // when it was filled up
-	clientAt    int64      // of the last client's operation
-	eff         Effects
-	stats       Stats
-	latency     Latency
+	fetches    map[uint64]*fetching
+	aheads     map[uint64]func([]byte, uint32) // objects that are being read for learners
+	fetchID    uint64
+	waitMap    []*op // ops whose barrier is ahead of the map
+	later      []Event
+	heard      map[wire.OSDID]int64
+	nextPing   int64
+	ticked     int64
+	wantLeases bool
+	wantReads  []*pg // members that want a read lease
+	eff        Effects
+	latency    Latency
 }
 
 // Stats counts what the core did.
@@ -249,11 +241,16 @@ type Stats struct {
 // New makes the core over an opened store, at time now.
 func New(cfg Config, st Store, now int64) *OSD {
 	cfg.defaults()
-	o := &OSD{cfg: cfg, store: st, now: now, sharedAt: now, copyLeft: copyBurst, clientAt: now - idleNs, m: &clustermap.OSDMap{}, pgs: map[wire.PGID]*pg{}, heard: map[wire.OSDID]int64{}, fullPeers: map[wire.OSDID]fullness{}, fetches: map[uint64]*fetching{}, aheads: map[uint64]*ahead{}}
-	o.leaseSlack = cfg.LeaseNs + cfg.LeaseNs/64 // rates differ by less than 1 %
+	o := &OSD{cfg: cfg, store: st, pgs: map[wire.PGID]*pg{}, heard: map[wire.OSDID]int64{},
+		fetches: map[uint64]*fetching{}, aheads: map[uint64]func([]byte, uint32){}}
+	o.env = env.Env{ID: cfg.ID, Instance: cfg.Instance, UUID: st.UUID(), Now: now, Map: &clustermap.OSDMap{},
+		LeaseNs: cfg.LeaseNs, GraceNs: cfg.GraceNs, ReconNs: cfg.ReconNs, ResendNs: cfg.ResendNs,
+		LogKeep: cfg.LogKeep, OmapPart: cfg.OmapPart, Faults: env.Fault(cfg.Faults), Out: output{&o.eff}}
 	if !st.Fresh() {
-		o.bootLease = now + o.leaseSlack
+		o.env.BootLease = now + lease.Span(cfg.LeaseNs)
 	}
+	o.space = space.New(&o.env, st)
+	o.share = recovery.NewShare(&o.env, cfg.RecoveryBytes, cfg.AheadFrom, o.readAhead)
 	for _, id := range st.PGs() {
 		o.load(id)
 	}
@@ -262,14 +259,14 @@ func New(cfg Config, st Store, now int64) *OSD {
 
 // Step applies one event. Call Flush after a batch of them.
 func (o *OSD) Step(ev *Event) {
-	if ev.Now > o.now {
-		o.now = ev.Now
+	if ev.Now > o.env.Now {
+		o.env.Now = ev.Now
 	}
 	switch ev.Kind {
 	case EvTick:
 		o.tick()
 	case EvOp:
-		o.clientOp(&op{conn: ev.Conn, inst: ev.From, tid: ev.Tid, msg: ev.Msg.(*wire.OSDOp), at: o.now}, ev.Data, ev.Sums)
+		o.clientOp(&op{conn: ev.Conn, inst: ev.From, tid: ev.Tid, msg: ev.Msg.(*wire.OSDOp), at: o.env.Now}, ev.Data, ev.Sums)
 	case EvConnClosed:
 		o.connClosed(ev.Conn)
 	case EvPeer:
@@ -318,24 +315,16 @@ func (o *OSD) Done() {
 }
 
 // Stats returns the counters.
-func (o *OSD) Stats() Stats { return o.stats }
+func (o *OSD) Stats() Stats { return Stats(o.env.Stats) }
 
 // Epoch is that of the newest map.
-func (o *OSD) Epoch() wire.Epoch { return o.m.Epoch }
-
-func (o *OSD) send(to wire.OSDID, m wire.Message, data ...[]byte) {
-	if to != wire.NoOSD {
-		o.eff.Sends = append(o.eff.Sends, Send{To: to, Msg: m, Data: data})
-	}
-}
+func (o *OSD) Epoch() wire.Epoch { return o.env.Map.Epoch }
 
 func (o *OSD) wantEpoch(e wire.Epoch) {
-	if e > o.m.Epoch && e > o.eff.WantEpoch {
+	if e > o.env.Map.Epoch && e > o.eff.WantEpoch {
 		o.eff.WantEpoch = e
 	}
 }
-
-func (o *OSD) fault(f Fault) bool { return o.cfg.Faults&f != 0 }
 
 func (o *OSD) get(id wire.PGID) *pg {
 	if p := o.pgs[id]; p != nil {
@@ -350,10 +339,10 @@ func (o *OSD) get(id wire.PGID) *pg {
 
 // newMap adopts a map: §6.1 for every PG it concerns.
 func (o *OSD) newMap(m *clustermap.OSDMap) {
-	if m.Epoch <= o.m.Epoch {
+	if m.Epoch <= o.env.Map.Epoch {
 		return
 	}
-	o.m = m
+	o.env.Map = m
 	me, ok := m.OSDs[o.cfg.ID]
 	o.lives = ok && me.Instance == o.cfg.Instance && me.UUID == o.store.UUID()
 	if !o.lives {
@@ -370,7 +359,7 @@ func (o *OSD) newMap(m *clustermap.OSDMap) {
 			p := o.get(id)
 			p.adopt(cfg)
 			if p.primary() {
-				p.up = o.cfg.UpSet(m, id)
+				p.members.SetUp(o.cfg.UpSet(m, id))
 			}
 		}
 	}
@@ -378,7 +367,7 @@ func (o *OSD) newMap(m *clustermap.OSDMap) {
 		if m.PoolGone(p.id.Pool) {
 			p.abandon()
 		}
-		p.forgetBlocked()
+		p.log.ForgetBlocklisted(p.set.Role != acting.None)
 	}
 	wait, later := o.waitMap, o.later
 	o.waitMap, o.later = nil, nil
@@ -390,35 +379,30 @@ func (o *OSD) newMap(m *clustermap.OSDMap) {
 	}
 }
 
-// isMember reports whether m names this store (R1).
-func (o *OSD) isMember(m clustermap.Member) bool {
-	return m.ID == o.cfg.ID && (m.UUID == o.store.UUID() || o.fault(FaultUUIDIgnored))
-}
-
 func (o *OSD) concerns(c clustermap.PGConfig) bool {
-	return slices.ContainsFunc(c.InSync, o.isMember) || slices.ContainsFunc(c.Learners, o.isMember)
+	return slices.ContainsFunc(c.InSync, o.env.IsSelf) || slices.ContainsFunc(c.Learners, o.env.IsSelf)
 }
 
 // peerMsg dispatches a message of another OSD. Its life must be the one the map knows: an ack
 // of an earlier life may speak of a log that is gone.
 func (o *OSD) peerMsg(ev *Event) {
 	from := wire.OSDID(ev.From.Num)
-	o.heard[from] = o.now
+	o.heard[from] = o.env.Now
 	switch m := ev.Msg.(type) {
 	case *wire.OSDPing:
 		o.wantEpoch(m.Epoch)
-		o.send(from, &wire.OSDPong{Epoch: o.m.Epoch, Full: o.fullness()})
+		o.eff.send(from, &wire.OSDPong{Epoch: o.env.Map.Epoch, Full: o.space.Fullness()})
 		return
 	case *wire.OSDPong:
 		o.wantEpoch(m.Epoch)
-		o.heardFull(from, m.Full)
+		o.space.SetPeer(from, m.Full)
 		return
 	}
-	if !o.lives || o.m.OSDs[from].Instance != ev.From {
+	if !o.lives || o.env.Map.OSDs[from].Instance != ev.From {
 		// Either it is a ghost, or its boot is in a map still under way.
 		_, _, epoch := route(ev.Msg)
 		o.wantEpoch(epoch)
-		if !o.lives || epoch > o.m.Epoch {
+		if !o.lives || epoch > o.env.Map.Epoch {
 			o.keep(ev)
 		}
 		return
@@ -441,13 +425,13 @@ func (o *OSD) peerMsg(ev *Event) {
 		return
 	}
 	id, interval, epoch := route(ev.Msg)
-	if o.m.PoolGone(id.Pool) {
+	if o.env.Map.PoolGone(id.Pool) {
 		return
 	}
 	p := o.pgs[id]
-	if p == nil && (epoch > o.m.Epoch || id.Num >= o.m.Pools[id.Pool].PGNum) || p != nil && interval > p.interval {
+	if p == nil && (epoch > o.env.Map.Epoch || id.Num >= o.env.Map.Pools[id.Pool].PGNum) || p != nil && interval > p.set.Interval {
 		// A newer interval: the map first.
-		o.wantEpoch(max(epoch, o.m.Epoch+1))
+		o.wantEpoch(max(epoch, o.env.Map.Epoch+1))
 		o.keep(ev)
 		return
 	}
@@ -458,68 +442,22 @@ func (o *OSD) peerMsg(ev *Event) {
 		p.released(ev.From, m)
 		return
 	}
-	if interval < p.interval {
-		if a, ok := ev.Msg.(*wire.ReplAck); ok && o.fault(FaultAckAnyInterval) && p.primary() {
+	if interval < p.set.Interval {
+		if a, ok := ev.Msg.(*wire.ReplAck); ok && o.env.Fault(env.AckAnyInterval) && p.primary() {
 			p.onAck(from, a)
 		}
-		if m, ok := ev.Msg.(*wire.Repl); ok && o.fault(FaultAckAnyInterval) && len(m.Entries) > 0 {
+		if m, ok := ev.Msg.(*wire.Repl); ok && o.env.Fault(env.AckAnyInterval) && len(m.Entries) > 0 {
 			h := new(wire.LogEntry)
 			must.NoErr(wire.Unmarshal(m.Entries[len(m.Entries)-1].Rec, h), "entry")
-			o.send(from, &wire.ReplAck{PG: id, Interval: m.Interval, Version: h.Version})
+			o.eff.send(from, &wire.ReplAck{PG: id, Interval: m.Interval, Version: h.Version})
 			return
 		}
 		if fromPrimary(ev.Msg) {
-			o.send(from, &wire.ReplNack{PG: id, Interval: p.interval, Epoch: o.m.Epoch})
+			o.eff.send(from, &wire.ReplNack{PG: id, Interval: p.set.Interval, Epoch: o.env.Map.Epoch})
 		}
 		return
 	}
-	if p.mendsByParts(from, ev) {
-		return
-	}
-	if fromPrimary(ev.Msg) {
-		_, fetch := ev.Msg.(*wire.ObjFetch)
-		if p.cfg.Primary != from || p.role == roleNone && !fetch || p.role == rolePrimary {
-			return
-		}
-	} else if p.role != rolePrimary {
-		return // of an answer to a question that nobody here has
-	}
-	switch m := ev.Msg.(type) {
-	case *wire.Repl:
-		p.onRepl(from, ev.From, m, ev.Data, ev.Sums, !ev.Lent)
-	case *wire.ReplAck:
-		p.onAck(from, m)
-	case *wire.Recon:
-		p.onRecon(from, ev.From, m)
-	case *wire.ReconState:
-		p.onReconState(from, m)
-	case *wire.ReconFix:
-		p.onReconFix(m, ev.Data)
-	case *wire.LearnReq:
-		p.onLearnReq(from, ev.From, m)
-	case *wire.LearnStart:
-		p.onLearnStart(m)
-	case *wire.CopyNext:
-		p.onCopyNext(from, m)
-	case *wire.CopyRange:
-		p.onCopyRange(m)
-	case *wire.CopyGet:
-		p.onCopyGet(from, m)
-	case *wire.CopyObj:
-		p.onCopyObj(m, ev.Data)
-	case *wire.ScrubReq:
-		p.onScrubReq(from, m)
-	case *wire.ScrubMap:
-		p.onScrubMap(from, m)
-	case *wire.ObjFetch:
-		p.onObjFetch(from, m)
-	case *wire.ObjFetched:
-		p.onObjFetched(m, ev.Data)
-	case *wire.ObjMend:
-		p.onObjMend(m, ev.Data)
-	case *wire.ObjBad:
-		p.onObjBad(from, m)
-	}
+	p.peerMsg(from, ev)
 }
 
 // keep puts a message aside until there is a newer map.
@@ -588,9 +526,7 @@ func fromPrimary(m wire.Message) bool {
 
 // tick drives everything that waits for time.
 func (o *OSD) tick() {
-	o.lookForRoom()
-	o.reserved.expire(o.now, o.m.IsBlocklisted)
-	o.setAside(o.reserved.bytes)
+	o.space.Tick()
 	if !o.lives {
 		return
 	}
@@ -598,15 +534,15 @@ func (o *OSD) tick() {
 		p.tick()
 	}
 	o.deleteGone()
-	o.refillShare()
+	o.share.Tick()
 	o.askLeases(false)
-	if stalled := o.now - o.ticked; stalled > o.cfg.HeartbeatNs { // its own standstill is not their silence
+	if stalled := o.env.Now - o.ticked; stalled > o.cfg.HeartbeatNs { // its own standstill is not their silence
 		for id, at := range o.heard {
-			o.heard[id] = min(at+stalled, o.now)
+			o.heard[id] = min(at+stalled, o.env.Now)
 		}
 	}
-	if o.ticked = o.now; o.now >= o.nextPing {
-		o.nextPing = o.now + o.cfg.HeartbeatNs
+	if o.ticked = o.env.Now; o.env.Now >= o.nextPing {
+		o.nextPing = o.env.Now + o.cfg.HeartbeatNs
 		o.heartbeat()
 	}
 	if len(o.waitMap) > 0 {
@@ -614,7 +550,7 @@ func (o *OSD) tick() {
 	}
 	for i := range o.later {
 		_, _, e := route(o.later[i].Msg)
-		o.wantEpoch(max(e, o.m.Epoch+1))
+		o.wantEpoch(max(e, o.env.Map.Epoch+1))
 	}
 }
 
@@ -622,30 +558,30 @@ func (o *OSD) tick() {
 func (o *OSD) heartbeat() {
 	var peers []wire.OSDID
 	for _, p := range o.order {
-		for _, m := range p.cfg.InSync {
+		for _, m := range p.set.InSync {
 			peers = append(peers, m.ID)
 		}
-		for _, m := range p.cfg.Learners {
+		for _, m := range p.set.Learners {
 			peers = append(peers, m.ID)
 		}
 	}
 	slices.Sort(peers)
 	for _, id := range slices.Compact(peers) {
-		if id == o.cfg.ID || !o.m.OSDs[id].Up {
+		if id == o.cfg.ID || !o.env.Map.OSDs[id].Up {
 			delete(o.heard, id)
-			delete(o.fullPeers, id)
+			o.space.SetPeer(id, space.HasRoom)
 			continue
 		}
 		at, ok := o.heard[id]
 		if !ok {
-			at = o.now
+			at = o.env.Now
 			o.heard[id] = at
 		}
 		// One that was full is asked also while it speaks: nobody writes there, so no ack tells when it has room.
-		if o.now-at >= o.cfg.HeartbeatNs-o.cfg.HeartbeatNs/8 || o.fullPeers[id] != hasRoom {
-			o.send(id, &wire.OSDPing{Epoch: o.m.Epoch})
+		if o.env.Now-at >= o.cfg.HeartbeatNs-o.cfg.HeartbeatNs/8 || o.space.Peer(id) != space.HasRoom {
+			o.eff.send(id, &wire.OSDPing{Epoch: o.env.Map.Epoch})
 		}
-		if due := at + 4*o.cfg.HeartbeatNs; o.now >= due {
+		if due := at + 4*o.cfg.HeartbeatNs; o.env.Now >= due {
 			o.eff.Failures = append(o.eff.Failures, id)
 		} else {
 			o.nextPing = min(o.nextPing, due)
@@ -654,13 +590,18 @@ func (o *OSD) heartbeat() {
 }
 
 func (o *OSD) connClosed(c ConnID) {
-	o.reserved.disconnected(c, o.now)
+	o.space.Disconnected(uint64(c))
 	gone := func(q *op) bool { return q.conn == c }
 	o.waitMap = slices.DeleteFunc(o.waitMap, gone)
 	maps.DeleteFunc(o.fetches, func(_ uint64, f *fetching) bool { return gone(f.q) })
 	for _, p := range o.order {
 		p.connClosed(gone)
 	}
+}
+
+// Reserve replaces the reservation of a client and returns its grant.
+func (o *OSD) Reserve(conn ConnID, client wire.Instance, m *wire.SpaceRequest) *wire.SpaceGrant {
+	return o.space.Reserve(uint64(conn), client, m)
 }
 
 // Walk checks everything that must hold inside one OSD; for tests.

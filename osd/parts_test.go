@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -12,7 +13,7 @@ import (
 func (w *trio) large(name string, n int) {
 	w.t.Helper()
 	for _, o := range w.osds {
-		o.cfg.OmapPart = 400
+		o.env.OmapPart = 400
 	}
 	for i := 0; i < n; i += 10 {
 		var kvs []wire.KV
@@ -58,10 +59,10 @@ func TestALargeOmapIsCopiedInParts(t *testing.T) {
 	}
 	w.stores[2].Submit(&Txn{PG: testPG, Objs: []ObjTxn{{Name: "d", Remove: true}}}, func(error) {})
 	w.learning(2)
-	w.osds[2].pgs[testPG].learn.state = learnGoing
-	w.osds[2].pgs[testPG].learn.begin(w.osds[2].pgs[testPG])
+	w.osds[2].pgs[testPG].learner.Invalidate()
+	w.osds[2].pgs[testPG].learner.Begin()
 	w.run(60)
-	if w.osds[0].pgs[testPG].pending == nil {
+	if w.osds[0].pgs[testPG].set.Pending == nil {
 		t.Fatalf("not filled: %+v", w.osds[2].Query(w.now))
 	}
 	if parts < 10 || largest > 60 {
@@ -105,15 +106,15 @@ func TestLargePairsTravelInSmallParts(t *testing.T) {
 		w.pairs("d", wire.ObjOp{Kind: wire.ObjOmapSet, Pairs: []wire.KV{{Key: keys[i], Val: []byte(strings.Repeat("x", size))}}})
 	}
 	for _, o := range w.osds {
-		o.cfg.OmapPart = 4 * size
+		o.env.OmapPart = 4 * size
 	}
 	largest := uint64(0)
 	w.lose = func(_ wire.OSDID, m wire.Message) bool {
 		switch m := m.(type) {
 		case *wire.CopyObj:
-			largest = max(largest, omapBytes(m.Object.Omap))
+			largest = max(largest, object.OmapBytes(m.Object.Omap))
 		case *wire.ObjFetched:
-			largest = max(largest, omapBytes(m.Object.Omap))
+			largest = max(largest, object.OmapBytes(m.Object.Omap))
 		}
 		return false
 	}
@@ -131,8 +132,8 @@ func TestLargePairsTravelInSmallParts(t *testing.T) {
 	largest = 0
 	w.stores[2].Submit(&Txn{PG: testPG, Objs: []ObjTxn{{Name: "d", Remove: true}}}, func(error) {})
 	w.learning(2)
-	w.osds[2].pgs[testPG].learn.state = learnGoing
-	w.osds[2].pgs[testPG].learn.begin(w.osds[2].pgs[testPG])
+	w.osds[2].pgs[testPG].learner.Invalidate()
+	w.osds[2].pgs[testPG].learner.Begin()
 	w.run(60)
 	if largest == 0 || largest > 6*size {
 		t.Errorf("a part of %d bytes", largest)
@@ -166,8 +167,8 @@ func TestALateWholeCopyDoesNotReplaceParts(t *testing.T) {
 		return false
 	}
 	w.learning(2)
-	w.osds[2].pgs[testPG].learn.state = learnGoing
-	w.osds[2].pgs[testPG].learn.begin(w.osds[2].pgs[testPG])
+	w.osds[2].pgs[testPG].learner.Invalidate()
+	w.osds[2].pgs[testPG].learner.Begin()
 	for len(whole) == 0 {
 		w.run(1)
 	}
@@ -184,7 +185,7 @@ func TestALateWholeCopyDoesNotReplaceParts(t *testing.T) {
 		w.osds[2].Step(&Event{Kind: EvPeer, Now: w.now, From: inst(0), Msg: m})
 	}
 	w.run(60)
-	if w.osds[0].pgs[testPG].pending == nil {
+	if w.osds[0].pgs[testPG].set.Pending == nil {
 		t.Errorf("not filled: %+v", w.osds[2].Query(w.now))
 	}
 	w.same("d", 0, 2)
@@ -196,7 +197,7 @@ func TestALargeCopyThatDiffersIsRepaired(t *testing.T) {
 	for wrong := range 3 {
 		w := newTrio(t)
 		for _, o := range w.osds {
-			o.cfg.OmapPart = 400
+			o.env.OmapPart = 400
 		}
 		w.put("d", "data")
 		for i := range 200 {

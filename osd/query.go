@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/osd/internal/acting"
+	"github.com/capstan-fs/capstan/osd/internal/space"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -48,30 +50,18 @@ type Filling struct {
 
 // filling says how far learners are. By copy, names that were not compared yet count as missing.
 func (p *pg) filling() (out []Filling) {
-	for _, q := range p.peers {
-		if !q.learner || q == p.pending {
-			continue
+	for _, q := range p.set.Peers {
+		if !p.set.Counts(q) {
+			how, missing := p.source.Progress(q)
+			out = append(out, Filling{OSD: q.ID, How: how, Missing: missing})
 		}
-		f := Filling{OSD: q.m.ID, Missing: q.missing}
-		switch {
-		case !q.confirmed:
-			f.Missing = uint64(p.o.store.Count(p.id))
-		case q.byLog:
-			f.How = "log"
-		default:
-			f.How = "copy"
-			if n := p.o.store.Count(p.id) - q.listed; n > 0 && !q.copied {
-				f.Missing += uint64(n)
-			}
-		}
-		out = append(out, f)
 	}
 	return out
 }
 
 // Query reports all PGs, in order.
 func (o *OSD) Query(now int64) []PGState {
-	o.now = max(o.now, now)
+	o.env.Now = max(o.env.Now, now)
 	out := make([]PGState, 0, len(o.order))
 	for _, p := range o.order {
 		out = append(out, p.state())
@@ -81,18 +71,19 @@ func (o *OSD) Query(now int64) []PGState {
 
 func (p *pg) state() PGState {
 	o := p.o
-	s := PGState{PG: p.id.String(), OSD: o.cfg.ID, Role: p.role.String(), Interval: p.interval, Active: p.active, InSync: p.cfg.InSync,
-		Learners: p.cfg.Learners, Primary: p.cfg.Primary, Tail: p.tail.String(), Last: p.last.String(), Durable: p.durable.String(),
-		Committed: p.committed.String(), Uncommitted: len(p.log) - p.after(p.committed), Missing: len(p.learn.missing), Healing: len(p.healing), Healed: p.healed, Scrub: p.scrubbed}
+	s := PGState{PG: p.id.String(), OSD: o.cfg.ID, Role: p.set.Role.String(), Interval: p.set.Interval, Active: p.set.Active, InSync: p.set.InSync,
+		Learners: p.set.Learners, Primary: p.set.Primary, Tail: p.log.Tail().String(), Last: p.log.Last().String(), Durable: p.log.Durable().String(),
+		Committed: p.log.Committed().String(), Uncommitted: len(p.log.Uncommitted()), Missing: p.learner.Missing(), Scrub: ScrubSum(p.scrubs.Summary())}
+	s.Healing, s.Healed = p.repairs.Counts()
 	s.Objects, s.Bytes, s.PGNum = o.store.Count(p.id), o.store.Bytes(p.id), p.pgNum
-	s.Broken, s.BrokenNames = p.brokenNames()
+	s.Broken, s.BrokenNames = p.repairs.Broken()
 	if p.primary() {
 		s.Filling = p.filling()
 		for _, f := range s.Filling {
 			s.Missing += int(f.Missing)
 		}
 	}
-	if left := p.leaseLeft(); left > 0 {
+	if left := p.leases.GrantLeft(); left > 0 {
 		s.LeaseGiven = left / 1e6
 	}
 	wait := func(f string, a ...any) { s.Waits = append(s.Waits, fmt.Sprintf(f, a...)) }
@@ -103,54 +94,54 @@ func (p *pg) state() PGState {
 		}
 	}
 	s.Parked += len(p.waitActive) + len(p.waitMin)
-	switch p.role {
-	case roleMember, roleLearner:
-		if p.cfg.Primary == wire.NoOSD {
+	switch p.set.Role {
+	case acting.Member, acting.Learner:
+		if p.set.Primary == wire.NoOSD {
 			wait("no member is up to be primary: monitors")
 		}
-		if p.role == roleLearner && !p.learn.started {
-			wait("osd.%d to start the copy", p.cfg.Primary)
-		} else if len(p.learn.missing) > 0 && (p.crowded > 0 || o.copyRoom() == 0) {
-			wait("room on osd.%d for %d objects of osd.%d", o.cfg.ID, len(p.learn.missing), p.cfg.Primary)
-		} else if len(p.learn.missing) > 0 {
-			wait("%d objects of osd.%d", len(p.learn.missing), p.cfg.Primary)
-		} else if p.crowded > 0 {
-			wait("room on osd.%d for what osd.%d sends", o.cfg.ID, p.cfg.Primary)
+		if p.set.Role == acting.Learner && !p.learner.Started() {
+			wait("osd.%d to start the copy", p.set.Primary)
+		} else if p.learner.Missing() > 0 && (p.claim.Refused() || o.space.CopyRoom(1) == 0) {
+			wait("room on osd.%d for %d objects of osd.%d", o.cfg.ID, p.learner.Missing(), p.set.Primary)
+		} else if p.learner.Missing() > 0 {
+			wait("%d objects of osd.%d", p.learner.Missing(), p.set.Primary)
+		} else if p.claim.Refused() {
+			wait("room on osd.%d for what osd.%d sends", o.cfg.ID, p.set.Primary)
 		}
 		return s
-	case roleNone:
+	case acting.None:
 		return s
 	}
-	if !p.active {
-		for _, q := range p.peers {
-			if !q.learner && !q.confirmed {
+	if !p.set.Active {
+		for _, q := range p.set.Peers {
+			if !q.Learner && !q.Confirmed {
 				up := "up"
-				if !o.m.OSDs[q.m.ID].Up {
+				if !o.env.Map.OSDs[q.ID].Up {
 					up = "down"
 				}
-				wait("osd.%d (%s) to reconcile to %v", q.m.ID, up, p.last)
+				wait("osd.%d (%s) to reconcile to %v", q.ID, up, p.log.Last())
 			}
 		}
 		if s.LeaseGiven > 0 {
-			wait("the lease given to %v to run out in %d ms", p.granted.to, s.LeaseGiven)
+			wait("the lease given to %v to run out in %d ms", p.leases.Holder(), s.LeaseGiven)
 		}
 	}
-	if n := p.minSize(); len(p.cfg.InSync) < n {
-		wait("min_size: %d of %d members in sync, %d writes wait", len(p.cfg.InSync), n, len(p.waitMin))
+	if n := p.set.Pool().MinSize; len(p.set.InSync) < n {
+		wait("min_size: %d of %d members in sync, %d writes wait", len(p.set.InSync), n, len(p.waitMin))
 	}
-	for _, q := range p.peers {
-		if f := o.fullPeers[q.m.ID]; f != hasRoom && !q.learner {
-			wait("room on osd.%d: writes are refused", q.m.ID)
+	for _, q := range p.set.Peers {
+		if f := o.space.Peer(q.ID); f != space.HasRoom && !q.Learner {
+			wait("room on osd.%d: writes are refused", q.ID)
 		}
-		if p.active && (!q.learner || q == p.pending) && q.acked.Less(p.last) {
-			wait("osd.%d to acknowledge (%v, last is %v)", q.m.ID, q.acked, p.last)
+		if p.set.Active && p.set.Counts(q) && q.Acked.Less(p.log.Last()) {
+			wait("osd.%d to acknowledge (%v, last is %v)", q.ID, q.Acked, p.log.Last())
 		}
-		if p.active && (!q.learner || q == p.pending) && q.leaseUntil <= o.now && len(p.parked) > 0 {
-			wait("osd.%d to grant a lease", q.m.ID)
+		if p.set.Active && p.set.Counts(q) && p.leases.Until(q) <= o.env.Now && len(p.parked) > 0 {
+			wait("osd.%d to grant a lease", q.ID)
 		}
 	}
-	if p.pending != nil {
-		wait("monitors to add osd.%d", p.pending.m.ID)
+	if p.set.Pending != nil {
+		wait("monitors to add osd.%d", p.set.Pending.ID)
 	}
 	slices.Sort(s.Waits)
 	return s

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/osd/internal/pglog"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -93,14 +95,15 @@ func TestAMemberThatNeverReconcilesIsDropped(t *testing.T) {
 	w.put("o", "old")
 	p := w.osds[1].pgs[testPG]
 	st, _ := w.stores[1].Stat(testPG, "o")
-	h := &wire.LogEntry{Version: wire.Version{Interval: 1, N: 1000}, Prev: p.last, Object: "o", Prior: st.Version, Client: wire.Instance{Kind: wire.KindClient, Nonce: 9}, Tid: 1}
+	h := &wire.LogEntry{Version: wire.Version{Interval: 1, N: 1000}, Prev: p.log.Last(), Object: "o", Prior: st.Version, Client: wire.Instance{Kind: wire.KindClient, Nonce: 9}, Tid: 1}
 	h.After = h.Version
 	rec, err := wire.Append(nil, h)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.appendEntry(&entry{h: h, rec: rec, noMuts: true})
-	p.submit(&Txn{Append: []LogRec{{h.Version, rec}}, Objs: []ObjTxn{{Name: "o", Version: h.Version}}})
+	txn := &pglog.Txn{Objs: []object.Change{{Name: "o", Version: h.Version}}}
+	p.log.Append(txn, &pglog.Entry{LogEntry: h, Rec: rec, NoMuts: true})
+	p.log.Submit(txn)
 	fixes := 0
 	w.lose = func(_ wire.OSDID, m wire.Message) bool {
 		_, fix := m.(*wire.ReconFix)

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/osd/internal/pglog"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -16,7 +18,7 @@ const goneNames = 256 // objects of removed pools that are deleted between two t
 // abandon ends the PG's part in everything. Who waits for it sends again, and is told.
 func (p *pg) abandon() {
 	if !p.removed {
-		p.adopt(clustermap.PGConfig{Interval: p.interval + 1, Primary: wire.NoOSD})
+		p.adopt(clustermap.PGConfig{Interval: p.set.Interval + 1, Primary: wire.NoOSD})
 		p.removed = true
 	}
 }
@@ -25,7 +27,7 @@ func (p *pg) abandon() {
 func (o *OSD) deleteGone() {
 	left := goneNames
 	o.order = slices.DeleteFunc(o.order, func(p *pg) bool {
-		if !p.removed || !p.quiet() {
+		if !p.removed || !p.log.Idle() {
 			return false
 		}
 		if p.gone {
@@ -36,14 +38,14 @@ func (o *OSD) deleteGone() {
 			return false
 		}
 		names := o.store.ListObjects(p.id, p.deleted, left)
-		t := &Txn{RemovePG: len(names) == 0}
+		t := &pglog.Txn{RemovePG: len(names) == 0}
 		for _, n := range names {
-			t.Objs = append(t.Objs, ObjTxn{Name: n.Name, Remove: true})
+			t.Objs = append(t.Objs, object.Change{Name: n.Name, Remove: true})
 			p.deleted = n.Name
 		}
 		left -= len(names)
 		p.gone = t.RemovePG
-		p.submit(t)
+		p.log.Submit(t)
 		return false
 	})
 }

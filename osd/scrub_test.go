@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/osd/internal/env"
+	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -179,7 +181,7 @@ func TestDamagedObjectIsHealedUnderARead(t *testing.T) {
 	for i := range 3 {
 		w.stores[i].Damage(testPG, "o")
 	}
-	if got, errno := w.get("o"); errno != eIO {
+	if got, errno := w.get("o"); errno != object.EIO {
 		t.Fatalf("%q, errno %d", got, errno)
 	}
 	if q := w.osds[0].Query(w.now)[0]; q.Broken != 1 {
@@ -287,7 +289,7 @@ func TestScrubLeavesWhatChanges(t *testing.T) {
 func TestAScrubsCopyDoesNotUndoALaterWrite(t *testing.T) {
 	for _, f := range []Fault{0, FaultMendStale} {
 		w := newTrio(t)
-		w.osds[1].cfg.Faults = f
+		w.osds[1].env.Faults = env.Fault(f)
 		w.put("o", "old")
 		w.stores[1].Spoil(testPG, "o")
 		var late *Send
@@ -366,7 +368,7 @@ func TestAScrubHealsWhatPassedForBroken(t *testing.T) {
 	w.put("o", "hello")
 	w.stores[0].Damage(testPG, "o")
 	w.stores[2].Damage(testPG, "o")
-	w.osds[0].pgs[testPG].breaks("o")
+	w.osds[0].pgs[testPG].repairs.GiveUp("o")
 	if s := w.scrub(true, false); s.Bad != 2 || s.Mended != 2 {
 		t.Errorf("%+v", s)
 	}

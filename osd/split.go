@@ -6,6 +6,9 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/osd/internal/env"
+	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/osd/internal/pglog"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -57,7 +60,7 @@ func Place(pool uint32, name string, n uint32) wire.PGID {
 // splitAll divides every PG that is not divided as the map says. False: the store has failed.
 func (o *OSD) splitAll() bool {
 	for _, p := range slices.Clone(o.order) {
-		n := o.m.Pools[p.id.Pool].PGNum
+		n := o.env.Map.Pools[p.id.Pool].PGNum
 		if n == p.pgNum || n == 0 {
 			continue
 		}
@@ -77,18 +80,18 @@ func (p *pg) split(n uint32) bool {
 	p.pgNum = n
 	if len(d.Into) == 0 { // others of the pool divide
 		if p.numStored {
-			p.submit(&Txn{Meta: d.Meta})
+			p.log.Submit(&pglog.Txn{Meta: d.Meta})
 		}
 		return true
 	}
-	pieces := o.fault(FaultSplitNotAtomic)
+	pieces := o.env.Fault(env.SplitNotAtomic)
 	if p.numStored && !pieces {
 		if err := o.store.Split(d); err != nil {
 			o.cfg.Stored(p.id, 0, err)
 			return false
 		}
 	}
-	o.stats.Splits++
+	o.env.Stats.Splits++
 	for _, id := range d.Into {
 		must.Holdf(o.pgs[id] == nil, "osd.%d: pg %v divides, and pg %v is there already", o.cfg.ID, p.id, id)
 		o.get(id).bornOf(p, d.Of)
@@ -104,39 +107,21 @@ func (p *pg) split(n uint32) bool {
 // it adopts the next interval.
 func (c *pg) bornOf(p *pg, of func(string) wire.PGID) {
 	c.pgNum, c.numStored, c.gone = p.pgNum, p.numStored, p.gone
-	c.tail, c.last, c.committed = p.tail, p.last, p.committed
-	c.durable = p.last // with the split
-	for _, e := range p.log {
-		x := *e
-		x.waiters = slices.Clone(e.waiters)
-		c.log = append(c.log, &x)
-	}
+	c.log.Inherit(p.log)
 	c.disown(of)
-	c.base, c.dedup = p.base.clone(), p.dedup.clone()
-	if p.o.fault(FaultSplitNoDedup) {
-		c.base, c.dedup = newTable(), newTable()
-	}
-	c.learn = learner{drop: slices.Clone(p.learn.drop), state: p.learn.state, interval: p.learn.interval}
-	c.cfg, c.interval, c.role, c.adoptedAt = p.cfg, p.interval, p.role, p.adoptedAt
-	c.granted = p.granted
-	if p.o.fault(FaultSplitNoLease) {
-		c.granted = granted{}
-	}
-	// Who is dropped next may not have heard of the split, and answer for what is the part's now. The
-	// leave to answer reads that this OSD had itself ends with the interval (adopt).
-	if !p.o.fault(FaultSplitNoLent) {
-		c.lent = slices.Clone(p.lent)
-	}
+	c.set.Inherit(p.set)
+	c.learner.Inherit(p.learner)
+	c.leases.Inherit(p.leases)
 }
 
 // disown leaves who waits for an entry to the part that has its object. Transactions that were
 // kept to be sent again go: the new interval sends copies of objects where one is needed, and
 // what they refer to would have several owners.
 func (p *pg) disown(of func(string) wire.PGID) {
-	for _, e := range p.log {
-		e.muts, e.noMuts, e.data = nil, true, nil
-		if of(e.h.Object) != p.id {
-			e.waiters = nil
+	for _, e := range p.log.Entries() {
+		e.DropMuts()
+		if of(e.Object) != p.id {
+			e.Waiters = nil
 		}
 	}
 }
@@ -144,20 +129,20 @@ func (p *pg) disown(of func(string) wire.PGID) {
 // splitInPieces is what FaultSplitNotAtomic does: a transaction for each part.
 func (p *pg) splitInPieces(d *Split) {
 	st, log := p.o.store, p.o.store.Log(p.id)
-	ts := map[wire.PGID]*Txn{p.id: {Meta: d.Meta}}
+	ts := map[wire.PGID]*pglog.Txn{p.id: {Meta: d.Meta}}
 	for _, id := range d.Into {
-		ts[id] = &Txn{ResetLog: true, Trim: log.Tail, Append: log.Recs, Committed: log.Committed, Meta: append(st.Meta(p.id, ""), d.Meta...)}
+		ts[id] = &pglog.Txn{ResetLog: true, Trim: log.Tail, Append: p.log.Entries(), Committed: log.Committed, Meta: append(st.Meta(p.id, ""), d.Meta...)}
 	}
 	for _, ov := range st.ListObjects(p.id, "", 1<<20) {
 		if to := d.Of(ov.Name); to != p.id {
-			c, err := p.copyOf(ov.Name)
+			c, err := p.objects.Copy(ov.Name)
 			must.NoErr(err, "%v: %q", p, ov.Name)
-			ts[to].Objs = append(ts[to].Objs, installTxn(&c))
-			ts[p.id].Objs = append(ts[p.id].Objs, ObjTxn{Name: ov.Name, Remove: true})
+			ts[to].Objs = append(ts[to].Objs, object.Install(&c))
+			ts[p.id].Objs = append(ts[p.id].Objs, object.Change{Name: ov.Name, Remove: true})
 		}
 	}
-	p.submit(ts[p.id])
+	p.log.Submit(ts[p.id])
 	for _, id := range d.Into {
-		p.o.pgs[id].submit(ts[id])
+		p.o.pgs[id].log.Submit(ts[id])
 	}
 }

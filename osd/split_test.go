@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -69,7 +70,7 @@ func TestASplitKeepsObjectsResultsAndOrder(t *testing.T) {
 			}
 		}
 		if other := (wire.PGID{Pool: 1, Num: (pg.Num + 1) % 4}); other.Num > pg.Num {
-			if r, ok := w.aim(2, m.PGs[other].Primary, other, tid, name(n), app(n)); !ok || r.Msg.Errno != eINVAL {
+			if r, ok := w.aim(2, m.PGs[other].Primary, other, tid, name(n), app(n)); !ok || r.Msg.Errno != object.EINVAL {
 				t.Errorf("tid %d aimed at pg %v, not %v: %v %+v", n, other, pg, ok, r.Msg)
 			}
 		}

@@ -4,7 +4,8 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/wire"
+	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/osd/internal/pglog"
 )
 
 const strayNames = 64 // objects removed between two ticks
@@ -16,28 +17,25 @@ const strayNames = 64 // objects removed between two ticks
 // whole any more: a learner begins there by copy.
 func (p *pg) strayTick() {
 	o := p.o
-	if p.gone || p.removed || o.now-p.adoptedAt < o.cfg.StrayNs || len(p.cfg.InSync) < o.m.Pools[p.id.Pool].Size || len(p.cfg.Learners) > 0 ||
-		!slices.ContainsFunc(p.cfg.InSync, o.m.IsUp) || slices.ContainsFunc(p.cfg.InSync, func(m clustermap.Member) bool { return !o.m.IsUp(m) }) || !p.quiet() {
+	if p.gone || p.removed || o.env.Now-p.set.AdoptedAt < o.cfg.StrayNs || len(p.set.InSync) < o.env.Map.Pools[p.id.Pool].Size || len(p.set.Learners) > 0 ||
+		!slices.ContainsFunc(p.set.InSync, o.env.Map.IsUp) || slices.ContainsFunc(p.set.InSync, func(m clustermap.Member) bool { return !o.env.Map.IsUp(m) }) || !p.log.Idle() {
 		return
 	}
-	if p.learn.state != learnGoing {
-		p.learn.state, p.learn.interval = learnGoing, p.interval
-		p.submit(&Txn{Meta: []wire.KV{p.learn.kv()}})
+	if p.learner.Whole() {
+		p.learner.Invalidate()
 		return
 	}
 	if names := o.store.ListObjects(p.id, "", strayNames); len(names) > 0 {
-		t := &Txn{}
+		t := &pglog.Txn{}
 		for _, n := range names {
-			t.Objs = append(t.Objs, ObjTxn{Name: n.Name, Remove: true})
+			t.Objs = append(t.Objs, object.Change{Name: n.Name, Remove: true})
 		}
-		p.submit(t)
+		p.log.Submit(t)
 		return
 	}
-	p.log, p.tail, p.last, p.committed = nil, wire.Version{}, wire.Version{}, wire.Version{}
-	p.base, p.learn.drop = newTable(), nil
-	p.capDurable(wire.Version{})
-	p.rebuildDedup()
-	p.learn.state, p.learn.interval, p.gone = learnNone, 0, true
-	o.stats.Strays++
-	p.submit(&Txn{RemovePG: true})
+	p.log.Clear()
+	p.learner.Forget()
+	p.gone = true
+	o.env.Stats.Strays++
+	p.log.Submit(&pglog.Txn{RemovePG: true})
 }

@@ -1,0 +1,33 @@
+package archtest
+
+import "strings"
+
+// osdComponents lists what each package of osd/internal may import of the others, besides env. Each
+// is a pure core. The protocols import only the shared state, and reach each other through
+// interfaces that package osd connects.
+var osdComponents = map[string]string{
+	"env":    "",
+	"object": "",
+	"acting": "",
+	"pglog":  "object",
+	"space":  "object",
+
+	"lease":       "acting",
+	"membership":  "acting pglog",
+	"replication": "acting pglog object space",
+	"reconcile":   "acting pglog object",
+	"recovery":    "acting pglog object",
+	"repair":      "acting pglog object",
+	"scrub":       "acting object",
+}
+
+func init() {
+	for name, uses := range osdComponents {
+		pkg := "osd/internal/" + name
+		allowed[pkg] = []string{"clustermap", "wire"}
+		for _, used := range strings.Fields("env " + uses) {
+			allowed[pkg] = append(allowed[pkg], "osd/internal/"+used)
+		}
+		allowed["osd"], cores = append(allowed["osd"], pkg), append(cores, pkg)
+	}
+}

@@ -1,0 +1,111 @@
+package osd
+
+import (
+	"github.com/capstan-fs/capstan/osd/internal/acting"
+	"github.com/capstan-fs/capstan/osd/internal/env"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// peerMsg passes a message of the current interval to its component, if the sender's role and
+// this OSD's allow it.
+func (p *pg) peerMsg(from wire.OSDID, ev *Event) {
+	if p.primary() {
+		p.fromReplica(from, ev)
+		return
+	}
+	if from != p.set.Primary {
+		return
+	}
+	if m, ok := ev.Msg.(*wire.ObjFetch); ok { // an OSD that has left may still have a good copy
+		p.repairs.OnFetch(from, m)
+	} else if p.set.Role != acting.None {
+		p.fromPrimary(ev)
+	}
+}
+
+func (p *pg) fromReplica(from wire.OSDID, ev *Event) {
+	switch m := ev.Msg.(type) {
+	case *wire.ReplAck:
+		p.onAck(from, m)
+	case *wire.ReconState:
+		p.peering.OnState(from, m)
+	case *wire.LearnReq:
+		if p.source.OnLearnReq(ev.From, m) {
+			p.touch()
+		}
+	case *wire.CopyNext:
+		p.source.OnCopyNext(from, m)
+	case *wire.CopyGet:
+		p.source.OnCopyGet(from, m)
+	case *wire.CopyObj:
+		p.scrubs.OnPart(from, m, ev.Data)
+	case *wire.ScrubMap:
+		p.scrubs.OnMap(from, m)
+	case *wire.ObjFetched:
+		p.repairs.OnFetched(m, ev.Data)
+	case *wire.ObjBad:
+		p.repairs.OnBad(from, m)
+	}
+}
+
+func (p *pg) fromPrimary(ev *Event) {
+	member := p.set.Role == acting.Member
+	switch m := ev.Msg.(type) {
+	case *wire.Repl:
+		p.receiver.OnRepl(ev.From, m, ev.Data, ev.Sums, !ev.Lent)
+	case *wire.Recon:
+		if member {
+			p.receiver.OnLeaseRequest(ev.From, m.Sent)
+			p.reconciler.OnRecon(m)
+		}
+	case *wire.ReconFix:
+		p.reconciler.OnFix(m, ev.Data)
+	case *wire.LearnStart:
+		p.learner.OnStart(m)
+	case *wire.CopyRange:
+		p.learner.OnRange(m)
+	case *wire.CopyGet:
+		if member {
+			p.scrubs.OnPartRequest(m)
+		}
+	case *wire.CopyObj:
+		if member {
+			p.scrubs.OnPart(p.set.Primary, m, ev.Data)
+		} else {
+			p.learner.OnCopy(m, ev.Data)
+		}
+	case *wire.ScrubReq:
+		p.scrubs.OnRequest(m)
+	case *wire.ObjMend:
+		p.repairs.OnMend(m, ev.Data)
+	}
+}
+
+// onAck takes an acknowledgement. It also carries a lease and the replica's fullness.
+func (p *pg) onAck(from wire.OSDID, m *wire.ReplAck) {
+	e, q := &p.o.env, p.set.Peer(from)
+	if q == nil || q.Instance != e.Map.OSDs[from].Instance && !q.Learner {
+		return
+	}
+	p.leaseFrom(q, m.Sent)
+	p.o.space.SetPeer(from, m.Full)
+	switch {
+	case q.Learner:
+		if !q.Confirmed {
+			return
+		}
+	case m.Confirm:
+		if p.peering.Confirm(q, m.Version) {
+			p.tryActivate()
+			p.advance(wire.NoOSD)
+			return
+		}
+	case !q.Confirmed && !e.Fault(env.AckAnyInterval):
+		return
+	}
+	if p.sender.OnAck(q, m) {
+		p.touch()
+	}
+	p.advance(from)
+	p.members.ConsiderAdding(q)
+}

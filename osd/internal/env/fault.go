@@ -1,0 +1,44 @@
+package env
+
+// Fault is a set of seeded faults.
+type Fault uint64
+
+// The faults of osd.Fault, which documents them, in the same order.
+const (
+	AckAnyInterval Fault = 1 << iota
+	NoLeaseWait
+	OneLease
+	ReadUncommitted
+	CutNotAtomic
+	NoPending
+	NoDedupCopy
+	NoBarrier
+	UUIDIgnored
+	AddBeforeActive
+	AckDamaged
+	MendStale
+	LogOfUnfilled
+	LogNoCut
+	HealStale
+	SplitNoDedup
+	SplitNotAtomic
+	SplitNoLease
+	SplitUnchecked
+	MemberNoLease
+	MemberUncommitted
+	NoDropWait
+	MemberNoBarrier
+	LendFreely
+	LendPending
+	SplitNoLent
+	FilledLacks
+	FilledAhead
+	OmapForgotten
+	FetchTorn
+	PendingLacks
+	PartsAside
+	PartsEarly
+	NoRoom
+	EarlyAck
+	NoRecon
+)

@@ -1,0 +1,82 @@
+package object
+
+import (
+	"errors"
+
+	"github.com/capstan-fs/capstan/osd/internal/env"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// A replica names the blocks and keys that it cannot read, and gets only those from another. So
+// two replicas with different bad blocks repair each other, and an object of any size is repaired.
+
+// maxBadKeys limits the keys of one request. The next request names the rest.
+const maxBadKeys = 4096
+
+// Unreadable reads an object and lists its damaged blocks and keys.
+func (c *Collection) Unreadable(name string) (bad wire.Pieces) {
+	if _, ok := c.Stat(name); !ok {
+		return bad
+	}
+	cp := wire.ObjCopy{Name: name}
+	c.copyData(&cp, nil)
+	bad.Parts = cp.Bad
+	for after, more := "", true; more && len(bad.Keys) < maxBadKeys; {
+		kvs, rest, err := c.store.OmapRange(c.pg, name, after, 4096)
+		var key BadKey
+		if errors.As(err, &key) {
+			after = string(key)
+			bad.Keys = append(bad.Keys, after)
+			continue
+		}
+		if more = err == nil && rest && len(kvs) > 0; more {
+			after = kvs[len(kvs)-1].Key
+		}
+	}
+	return bad
+}
+
+// Pieces reads those of the wanted blocks and keys that are readable here.
+func (c *Collection) Pieces(name string, want wire.Pieces) (cp wire.ObjCopy) {
+	cp.Name = name
+	st, ok := c.Stat(name)
+	if !ok {
+		cp.Absent = true
+		return cp
+	}
+	cp.Version, cp.Size = st.Version, st.Size
+	for _, e := range want.Parts {
+		if e.Off > st.Size || e.Len > st.Size-e.Off || cp.DataLen()+e.Len > wire.MaxObjectBytes {
+			continue
+		}
+		b := make([]byte, e.Len)
+		if n, err := c.store.Read(c.pg, name, e.Off, b); err == nil && n == len(b) {
+			cp.Extents, cp.Data = append(cp.Extents, e), append(cp.Data, b...)
+		}
+	}
+	size := uint64(0)
+	for _, k := range want.Keys {
+		if size >= c.MaxOmapCopy() {
+			break // the other replica asks for the rest
+		}
+		if kvs, err := c.store.OmapGet(c.pg, name, []string{k}); err == nil {
+			cp.Omap = append(cp.Omap, kvs...)
+			size += OmapBytes(kvs)
+		}
+	}
+	return cp
+}
+
+// HasPieces reports whether a result of Pieces contains anything.
+func HasPieces(cp *wire.ObjCopy) bool { return len(cp.Extents)+len(cp.Omap) > 0 }
+
+// Patch returns the change that writes pieces into the local object. It returns false if there
+// are none, they belong to another version, or they would build on damaged bytes.
+func (c *Collection) Patch(cp *wire.ObjCopy) (Change, bool) {
+	st, ok := c.Stat(cp.Name)
+	if !ok || cp.Absent || !HasPieces(cp) || st.Version != cp.Version && !c.env.Fault(env.HealStale) {
+		return Change{}, false
+	}
+	t := InstallPart(cp)
+	return t, !c.Damaged(&t)
+}

@@ -1,0 +1,215 @@
+// Package reconcile makes the logs of a PG's members equal to the primary's at the start of an
+// interval (§6.3).
+//
+//	Primary ── Recon: my last version ──────────────────▶ Replica
+//	        ◀─ ReconState: my uncommitted entries ───────
+//	        ── ReconFix: cut here, entries, objects ────▶ one transaction (R8)
+//	        ◀─ ReplAck with Confirm ─────────────────────
+//
+// The last two messages also serve a replica that finds its object damaged under a new entry. It
+// asks for a fix: copies of the damaged objects, and the entries that it has not appended.
+package reconcile
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/capstan-fs/capstan/osd/internal/acting"
+	"github.com/capstan-fs/capstan/osd/internal/env"
+	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/osd/internal/pglog"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// partBytes is about the most data in one ReconFix message.
+const partBytes = 8 << 20
+
+// Copier reads whole objects.
+type Copier interface {
+	Copy(name string) (wire.ObjCopy, error)
+	MaxOmapCopy() uint64
+}
+
+// Primary reconciles the members of one PG.
+type Primary struct {
+	env     *env.Env
+	set     *acting.Set
+	log     *pglog.Log
+	objects Copier
+	// unfixableAt is, by peer, since when it has needed an object that is damaged here too.
+	unfixableAt []int64
+}
+
+// NewPrimary returns the primary's side of a PG.
+func NewPrimary(e *env.Env, set *acting.Set, log *pglog.Log, objects Copier) *Primary {
+	return &Primary{env: e, set: set, log: log, objects: objects}
+}
+
+// Start asks all members for their state, in a new interval that this OSD leads.
+func (p *Primary) Start() {
+	p.unfixableAt = make([]int64, len(p.set.Peers))
+	for _, q := range p.set.Members() {
+		p.ask(q)
+	}
+}
+
+func (p *Primary) ask(q *acting.Peer) {
+	e := p.env
+	q.SentAt = e.Now
+	e.Stats.Recons++
+	e.Out.Send(q.ID, &wire.Recon{PG: p.set.PG, Interval: p.set.Interval, Epoch: e.Map.Epoch, Last: p.log.Last(), Sent: e.Now})
+}
+
+// Tick asks again, and proposes to drop a member that does not reconcile.
+func (p *Primary) Tick() {
+	e := p.env
+	for _, q := range p.set.Members() {
+		if q.Confirmed {
+			continue
+		}
+		if e.Now-q.SentAt >= e.ResendNs {
+			p.ask(q)
+		}
+		if e.Now-q.ProgressAt > e.ReconNs && p.set.SinceProposal() > acting.ProposalGapNs {
+			p.set.ProposeDrop(q, "osd.%d does not reconcile", q.ID)
+		}
+	}
+}
+
+// Confirm takes a member's confirmation that its log ends at v, and reports whether it was new.
+func (p *Primary) Confirm(q *acting.Peer, v wire.Version) bool {
+	if q.Confirmed || v != p.log.Last() && !p.env.Fault(env.NoRecon) {
+		return false
+	}
+	q.StartAt(v, p.env.Now)
+	return true
+}
+
+// Done reports whether all members are reconciled.
+func (p *Primary) Done() bool {
+	return !slices.ContainsFunc(p.set.Members(), func(q *acting.Peer) bool { return !q.Confirmed })
+}
+
+// OnState answers a member's state, or in an active interval its request for a fix.
+func (p *Primary) OnState(from wire.OSDID, m *wire.ReconState) {
+	q := p.set.Peer(from)
+	switch {
+	case q == nil || q.Confirmed != p.set.Active || len(m.Objects) != len(m.Versions):
+	case p.set.Active:
+		p.sendFix(q, m)
+	case !q.Learner:
+		p.reconcile(q, m)
+	}
+}
+
+// reconcile sends the entries after the last common version, and copies of the objects that
+// either log has changed since then.
+func (p *Primary) reconcile(q *acting.Peer, m *wire.ReconState) {
+	e, s := p.env, p.set
+	common, shared, ok := p.log.Common(m.Committed, m.Versions)
+	if !ok {
+		s.ProposeDrop(q, "osd.%d's log (committed %v) does not join this one's (%v to %v]",
+			q.ID, m.Committed, p.log.Tail(), p.log.Last())
+		return
+	}
+	names := slices.Clone(m.Objects[shared:])
+	fix := parts{template: wire.ReconFix{PG: s.PG, Interval: s.Interval, Common: common}}
+	first := fix.withRoom(0)
+	for _, x := range p.log.After(common) {
+		first.Entries = append(first.Entries, x.Rec)
+		if x.Changes() {
+			names = append(names, x.Object)
+		}
+	}
+	omaps, seen := uint64(0), map[string]bool{}
+	for _, name := range names {
+		if seen[name] {
+			continue
+		}
+		seen[name] = true
+		c, err := p.objects.Copy(name)
+		if omaps += object.OmapBytes(c.Omap); errors.Is(err, object.ErrLarge) || omaps > p.objects.MaxOmapCopy() {
+			// As a learner it gets the objects one by one, and a large one in parts.
+			s.ProposeDrop(q, "osd.%d needs a copy of %q and others whose omaps are too large to be sent together", q.ID, name)
+			return
+		}
+		if err != nil || c.Damaged() {
+			p.stepDown(name)
+			return
+		}
+		fix.addCopy(c)
+	}
+	if e.Now-s.AdoptedAt < 4*e.ReconNs { // a large fix takes long, but one that never arrives must not block the PG
+		q.ProgressAt = e.Now
+	}
+	p.send(q, &fix)
+}
+
+// stepDown proposes to drop this OSD, because a member needs an object that is damaged here. The
+// entries that the member lacks were never committed, so it can lead with its shorter log.
+func (p *Primary) stepDown(name string) {
+	if s := p.set; s.SinceProposal() >= p.env.ResendNs {
+		s.Propose(slices.DeleteFunc(slices.Clone(s.InSync), p.env.IsSelf), s.Learners,
+			"osd.%d's copy of %q is damaged, and a member needs it", p.env.ID, name)
+	}
+}
+
+// sendFix sends copies of a replica's damaged objects, and the entries that it lacks. Its other
+// objects are not copied, because the local copy of one of those may be the only bad one. A learner
+// that does not count is told so, and recovers the object like any other.
+func (p *Primary) sendFix(q *acting.Peer, m *wire.ReconState) {
+	s := p.set
+	template := wire.ReconFix{PG: s.PG, Interval: s.Interval, Common: m.Committed, Mends: true}
+	if q.Learner && (q != s.Pending || p.env.Fault(env.PendingLacks)) {
+		template.Uncounted = true
+		p.env.Out.Send(q.ID, &template)
+		return
+	}
+	if !p.log.Has(m.Committed) || len(m.Damaged) == 0 {
+		return
+	}
+	template.Upto = p.log.Last()
+	fix, copied := parts{template: template}, map[string]bool{}
+	tail := p.log.After(m.Committed)
+	for _, e := range tail {
+		if !e.Changes() || copied[e.Object] || !slices.Contains(m.Damaged, e.Object) {
+			continue
+		}
+		copied[e.Object] = true
+		c, err := p.objects.Copy(e.Object)
+		if err != nil || c.Damaged() {
+			p.unfixable(q, e.Object)
+			return
+		}
+		fix.addCopy(c)
+	}
+	for _, e := range tail {
+		withMuts := e.Changes() && !copied[e.Object]
+		if withMuts && e.NoMuts {
+			return // the replica has acknowledged this entry since it asked
+		}
+		fix.addEntry(e, withMuts)
+	}
+	p.send(q, &fix) // repl_grace keeps running, so a replica that cannot be fixed is dropped
+}
+
+// unfixable drops a member that needs an object that is damaged here too. The entry then commits,
+// and repair can ask all other OSDs. A pending learner is dropped after repl_grace anyway.
+func (p *Primary) unfixable(q *acting.Peer, name string) {
+	e, since := p.env, &p.unfixableAt[q.Index]
+	switch {
+	case q.Learner:
+	case *since == 0:
+		*since = e.Now
+	case e.Now-*since > e.GraceNs && p.set.SinceProposal() > acting.ProposalGapNs:
+		p.set.ProposeDrop(q, "osd.%d needs a good copy of %q, and osd.%d has none", q.ID, name, e.ID)
+	}
+}
+
+func (p *Primary) send(q *acting.Peer, fix *parts) {
+	q.SentAt = p.env.Now + 4*p.env.ResendNs
+	for _, m := range fix.list {
+		m.Parts = uint32(len(fix.list))
+		p.env.Out.Send(q.ID, m, dataOf(m)...)
+	}
+}

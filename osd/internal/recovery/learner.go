@@ -1,0 +1,422 @@
+// Package recovery fills a learner with the objects of a PG while clients write (§7). The learner
+// pulls, so a restart of either side loses nothing that matters.
+//
+//	Learner ── LearnReq ──▶ Source ── LearnStart: by log, or by copy
+//	        ── CopyNext ──▶        ── CopyRange: names and versions (by copy only)
+//	        ── CopyGet  ──▶        ── CopyObj
+//
+// Recovery is by log if the learner's copy is whole and the logs overlap. The learner cuts its
+// divergent entries. Their objects, and those of the entries that follow, are missing. Otherwise it
+// is by copy (Ceph's backfill): the learner compares the versions of all objects.
+package recovery
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/osd/internal/acting"
+	"github.com/capstan-fs/capstan/osd/internal/env"
+	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/osd/internal/pglog"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const (
+	rangeNames = 256 // in one CopyRange
+	// MaxOrder is the most objects in one CopyGet.
+	MaxOrder = 16
+)
+
+// LearnerObjects is the learner's view of its own objects.
+type LearnerObjects interface {
+	Stat(name string) (object.Stat, bool)
+	List(after string, max int) []wire.ObjVersion
+	Damaged(c *object.Change) bool
+	VersionAfter(name string, changes []object.Change) wire.Version
+}
+
+// Space is the room in the learner's store.
+type Space interface {
+	Take(n uint64) bool
+	CopyRoom(limit int) int
+}
+
+// LearnerDeps is what a Learner uses.
+type LearnerDeps struct {
+	Set      *acting.Set
+	Log      *pglog.Log
+	Objects  LearnerObjects
+	Space    Space
+	TakeCopy func(c *wire.ObjCopy, added uint64) bool // see space.Claim
+	Ack      func()                                   // has an acknowledgement sent
+}
+
+// Learner is the receiving side of one PG.
+type Learner struct {
+	LearnerDeps
+	env   *env.Env
+	state state  // as last submitted
+	nonce uint64 // of the newest request
+	progress
+}
+
+// progress is the state of the recovery in the current interval.
+type progress struct {
+	started  bool
+	complete bool   // nothing is missing, and that is durable
+	cursor   string // names up to it are compared
+	listed   bool   // all are
+	// missing maps each object that is behind the log to the log version that its copy must be as
+	// new as. Copies may be ahead of the log. An entry that a copy already contains then finds
+	// the object at its own version or at another, and a later entry settles it.
+	missing map[string]wire.Version
+	newest  wire.Version // the objects may contain entries up to here
+	askedAt int64
+	ordered []string // objects that are requested and have not arrived
+	partial *partial
+}
+
+// NewLearner returns the receiving side of a PG.
+func NewLearner(e *env.Env, d LearnerDeps) *Learner { return &Learner{LearnerDeps: d, env: e} }
+
+// Started reports whether the primary has said where the log continues.
+func (l *Learner) Started() bool { return l.started }
+
+// Complete reports whether the learner durably has all objects.
+func (l *Learner) Complete() bool { return l.complete }
+
+// Missing counts the objects that are known to be missing.
+func (l *Learner) Missing() int { return len(l.missing) }
+
+// Begin starts to recover in a new interval.
+func (l *Learner) Begin() {
+	l.progress = progress{missing: map[string]wire.Version{}, askedAt: l.askedAt}
+	if l.nonce == 0 {
+		l.nonce = l.env.Instance.Nonce
+	}
+	l.askToStart()
+}
+
+// End is called when this OSD has become a member.
+func (l *Learner) End() {
+	// Only an operator makes an incomplete copy a member, and then the only one (pg give-up).
+	must.Holdf(l.Whole() || len(l.Set.InSync) == 1, "%v: made a member in interval %d while it was being filled", l.Set, l.Set.Interval)
+	if l.state.phase != phaseNone {
+		l.state.phase = phaseNone
+		l.Log.SubmitMeta(wire.KV{Key: StateKey})
+	}
+	l.progress = progress{askedAt: l.askedAt}
+}
+
+// askToStart sends LearnReq. A learner that was filled in this interval before a restart may
+// already be proposed, so it offers to resume with its log.
+func (l *Learner) askToStart() {
+	s := l.Set
+	if s.Primary == wire.NoOSD {
+		return
+	}
+	l.nonce++
+	l.askedAt = l.env.Now
+	m := &wire.LearnReq{PG: s.PG, Interval: s.Interval, Epoch: l.env.Map.Epoch, Nonce: l.nonce,
+		Complete: l.MayCount(), Last: l.Log.Last(), Sound: l.mayUseLog()}
+	if m.Sound {
+		m.Committed = l.Log.Committed()
+		m.Versions, m.Objects = l.Log.Summary()
+	}
+	l.env.Out.Send(s.Primary, m)
+}
+
+func (l *Learner) mayUseLog() bool { return l.Whole() || l.env.Fault(env.LogOfUnfilled) }
+
+// OnStart begins where the primary says.
+func (l *Learner) OnStart(m *wire.LearnStart) {
+	switch {
+	case l.Set.Role != acting.Learner || l.started || m.Nonce != l.nonce:
+	case m.ByLog:
+		l.startByLog(m.From)
+	case !m.Resume:
+		l.startByCopy(m)
+	case l.MayCount() && m.From == l.Log.Last():
+		l.started, l.listed = true, true
+		l.Settle()
+		l.Ack()
+	}
+}
+
+func (l *Learner) startByLog(common wire.Version) {
+	if !l.mayUseLog() || !l.Log.Has(common) || common.Less(l.Log.Committed()) {
+		return
+	}
+	l.missing, l.listed = map[string]wire.Version{}, true
+	for _, e := range l.Log.After(common) {
+		if e.Changes() && !l.env.Fault(env.LogNoCut) {
+			l.missing[e.Object] = common
+		}
+	}
+	l.start(l.Log.Cut(common))
+}
+
+// startByCopy discards the log. The objects stay, since most are probably current.
+func (l *Learner) startByCopy(m *wire.LearnStart) {
+	t, err := l.Log.Restart(m.From, m.Dedup)
+	if err != nil {
+		return // a malformed message counts as lost
+	}
+	l.missing = map[string]wire.Version{}
+	l.start(t)
+}
+
+func (l *Learner) start(t *pglog.Txn) {
+	l.started = true
+	t.Meta = append(t.Meta, l.enter(phaseFilling))
+	l.Log.Submit(t)
+	l.next()
+}
+
+// Apply adds an entry's change to t if the object is in the state before the entry. An object
+// that is neither in that state nor in the one after the entry is missing.
+func (l *Learner) Apply(e *pglog.Entry, t *pglog.Txn) {
+	if !e.Changes() {
+		return
+	}
+	if l.partial != nil && l.partial.name == e.Object {
+		l.applyToPartial(e, t)
+		return
+	}
+	switch own := l.Objects.VersionAfter(e.Object, t.Objs); {
+	case own == e.Prior && !e.NoMuts:
+		c := e.Change()
+		if !l.canApply(&c) {
+			l.markMissing(e, t)
+			return
+		}
+		delete(l.missing, e.Object)
+		t.Objs = append(t.Objs, c)
+	case own == e.After:
+		delete(l.missing, e.Object)
+	default:
+		l.markMissing(e, t)
+	}
+}
+
+func (l *Learner) canApply(c *object.Change) bool {
+	return !l.Objects.Damaged(c) && l.Space.Take(object.Growth(c.Muts))
+}
+
+func (l *Learner) markMissing(e *pglog.Entry, t *pglog.Txn) {
+	l.missing[e.Object] = e.Version
+	t.Meta = append(t.Meta, l.unfill()...)
+}
+
+// unfill takes completeness back, and returns the stored value if that changes.
+func (l *Learner) unfill() []wire.KV {
+	l.complete = false
+	if l.state.phase != phaseFilled {
+		return nil
+	}
+	l.state.phase = phaseFilling
+	return []wire.KV{l.state.kv()}
+}
+
+// Recover marks damaged objects as missing from a version on.
+func (l *Learner) Recover(names []string, from wire.Version) {
+	for _, name := range names {
+		l.missing[name] = from
+	}
+	if kvs := l.unfill(); kvs != nil {
+		l.Log.SubmitMeta(kvs...)
+	}
+	l.next()
+}
+
+// next requests the next part, the next missing objects or the next range of names.
+func (l *Learner) next() {
+	s := l.Set
+	if !l.started || s.Primary == wire.NoOSD {
+		return
+	}
+	l.askedAt = l.env.Now
+	if l.nextPart() {
+		return
+	}
+	l.ordered = nil
+	switch {
+	case len(l.missing) > 0:
+		if n := l.Space.CopyRoom(MaxOrder); n > 0 { // else a later tick tries again
+			l.ordered = l.hottest(n)
+			l.env.Out.Send(s.Primary, &wire.CopyGet{PG: s.PG, Interval: s.Interval, Names: slices.Clone(l.ordered)})
+		}
+	case !l.listed:
+		l.nonce++
+		l.env.Out.Send(s.Primary, &wire.CopyNext{PG: s.PG, Interval: s.Interval, Nonce: l.nonce, After: l.cursor})
+	default:
+		l.Settle()
+	}
+}
+
+// hottest returns the n missing objects that were written last. They come first because each
+// further write to them cannot be applied.
+func (l *Learner) hottest(n int) []string {
+	order := func(a, b string) int {
+		switch va, vb := l.missing[a], l.missing[b]; {
+		case vb.Less(va):
+			return -1
+		case va.Less(vb):
+			return 1
+		}
+		return cmp.Compare(a, b)
+	}
+	var names []string
+	for name := range l.missing { // the order is total, so that of the map does not matter
+		if len(names) == n && order(name, names[n-1]) > 0 {
+			continue
+		}
+		i, _ := slices.BinarySearchFunc(names, name, order)
+		names = slices.Insert(names, i, name)
+		names = names[:min(len(names), n)]
+	}
+	return names
+}
+
+// copiedAt records that an object now reflects the primary's log up to v.
+func (l *Learner) copiedAt(v wire.Version) {
+	if l.newest.Less(v) {
+		l.newest = v
+	}
+}
+
+// Settle stores that the copy is finished and, once that is durable, tells the primary. The log
+// must first reach the copies. Otherwise an object could keep an entry that the next primary never
+// had, and recovery by log would not notice.
+func (l *Learner) Settle() {
+	switch {
+	case l.Set.Role != acting.Learner || !l.started || !l.listed || len(l.missing) > 0 || l.complete:
+	case !l.Log.Idle() || l.Log.Last().Less(l.newest) && !l.env.Fault(env.FilledAhead):
+	case !l.MayCount():
+		l.Log.SubmitMeta(l.enter(phaseFilled))
+	case l.env.Now >= l.env.BootLease: // as a new primary it would make the PG wait for that lease
+		l.complete = true
+		l.Ack()
+	}
+}
+
+// Tick repeats what may have been lost.
+func (l *Learner) Tick() {
+	l.Settle()
+	switch e := l.env; {
+	case e.Now-l.askedAt < e.ResendNs:
+	case !l.started:
+		l.askToStart()
+	case !l.complete:
+		l.next()
+	default:
+		l.askedAt = e.Now + 2*e.ResendNs
+		l.Ack()
+	}
+}
+
+// OnRange compares a range of names. It leaves objects that an entry after m.At changes to Apply.
+func (l *Learner) OnRange(m *wire.CopyRange) {
+	if l.Set.Role != acting.Learner || !l.started || m.Nonce != l.nonce || m.After != l.cursor || l.listed {
+		return
+	}
+	newer := map[string]bool{}
+	for _, e := range l.Log.After(m.At) {
+		if e.Changes() {
+			newer[e.Object] = true
+		}
+	}
+	own := l.ownRange(m)
+	versions := make(map[string]wire.Version, len(own))
+	for _, o := range own {
+		versions[o.Name] = o.Version
+	}
+	for _, o := range m.Objects {
+		switch v, ok := versions[o.Name]; {
+		case newer[o.Name]:
+		case ok && v == o.Version:
+			delete(l.missing, o.Name)
+		default:
+			l.missing[o.Name] = m.At
+		}
+		delete(versions, o.Name)
+	}
+	t := &pglog.Txn{}
+	for _, o := range own {
+		if _, surplus := versions[o.Name]; surplus && !newer[o.Name] {
+			delete(l.missing, o.Name)
+			t.Objs = append(t.Objs, object.Change{Name: o.Name, Remove: true})
+		}
+	}
+	if len(t.Objs) > 0 {
+		l.copiedAt(m.At)
+		l.Log.Submit(t)
+	}
+	l.cursor, l.listed = m.Upto, m.End
+	l.next()
+}
+
+// ownRange lists the local objects in the range of m.
+func (l *Learner) ownRange(m *wire.CopyRange) (own []wire.ObjVersion) {
+	for after := m.After; ; {
+		page := l.Objects.List(after, rangeNames)
+		for _, o := range page {
+			if after = o.Name; !m.End && after > m.Upto {
+				return own
+			}
+			own = append(own, o)
+		}
+		if len(page) < rangeNames {
+			return own
+		}
+	}
+}
+
+// OnCopy installs a copy if it is as new as the log requires.
+func (l *Learner) OnCopy(m *wire.CopyObj, data []byte) {
+	c := &m.Object
+	if l.Set.Role != acting.Learner || !l.started || uint64(len(data)) != c.DataLen() {
+		return
+	}
+	if need, missing := l.missing[c.Name]; missing && !m.At.Less(need) {
+		if !l.TakeCopy(c, l.addedBytes(m)) {
+			l.ordered, l.askedAt = nil, l.env.Now // a later tick tries again
+			return
+		}
+		c.Data = data
+		if m.More || m.After != "" {
+			l.installPart(m)
+			return
+		}
+		if l.partial != nil && l.partial.name == c.Name {
+			if l.Log.Changed(c.Name, m.At) {
+				return // it predates the parts, and lacks what was applied to them
+			}
+			l.partial = nil
+		}
+		l.copiedAt(m.At)
+		delete(l.missing, c.Name)
+		l.Log.SubmitChange(object.Install(c))
+	}
+	if i := slices.Index(l.ordered, c.Name); i >= 0 {
+		l.ordered = slices.Delete(l.ordered, i, i+1)
+		l.askedAt = l.env.Now
+		if len(l.ordered) == 0 {
+			l.next()
+		}
+	}
+}
+
+// addedBytes estimates what a copy needs beyond the object that it replaces.
+func (l *Learner) addedBytes(m *wire.CopyObj) uint64 {
+	c := &m.Object
+	old, exists := l.Objects.Stat(c.Name)
+	n := c.DataLen() - min(c.DataLen(), old.Allocated)
+	if !exists || m.More { // else the copy replaces about as many pairs
+		for _, pair := range c.Omap {
+			n += uint64(len(pair.Key) + len(pair.Val))
+		}
+	}
+	return n
+}

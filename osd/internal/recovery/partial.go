@@ -1,0 +1,93 @@
+package recovery
+
+import (
+	"github.com/capstan-fs/capstan/osd/internal/env"
+	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/osd/internal/pglog"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// An omap holds a directory and may be larger than a message or a transaction. A learner receives
+// a large one in parts, while clients write to the object.
+//
+// The parts are from different moments. From the first part on, the learner applies every entry to
+// what it has, even an entry that a part already contains. Entries are idempotent, so replaying one
+// and all that follow it gives the same state. The object is complete when the log has reached the
+// newest part.
+//
+// Until then the object is missing and has a version that no primary assigns, so that it does not
+// pass for a copy after a restart or in another interval.
+
+// partial is an object of which some parts have arrived.
+type partial struct {
+	name    string
+	after   string       // the last key that has arrived
+	all     bool         // the last part has arrived
+	upto    wire.Version // the end of the primary's log at the newest part
+	version wire.Version // of the object, with the entries applied since
+}
+
+// partialVersion marks an incomplete object. Intervals begin at 1.
+var partialVersion = wire.Version{N: 1}
+
+func (x *partial) raise(v wire.Version) {
+	if x.version.Less(v) {
+		x.version = v
+	}
+}
+
+func (l *Learner) installPart(m *wire.CopyObj) {
+	c, x := &m.Object, l.partial
+	var change object.Change
+	switch {
+	case m.After != "" && (x == nil || x.name != c.Name || x.after != m.After || x.all):
+		return // a duplicate
+	case l.Log.Changed(c.Name, m.At):
+		l.askedAt = l.env.Now - l.env.ResendNs // an entry has overtaken it; the next tick asks again
+		return
+	case m.After == "":
+		x, change = &partial{name: c.Name}, object.Install(c)
+	default:
+		change = object.InstallPart(c)
+	}
+	change.Version = partialVersion
+	l.partial, x.all, x.after, x.upto = x, !m.More, object.LastKey(c), m.At
+	x.raise(c.Version)
+	l.copiedAt(m.At)
+	l.env.Stats.CopiedParts++
+	l.Log.SubmitChange(change)
+	l.next()
+}
+
+// applyToPartial applies an entry to the partial object. If it cannot, the copy begins again.
+func (l *Learner) applyToPartial(e *pglog.Entry, t *pglog.Txn) {
+	c := e.Change()
+	if l.env.Fault(env.PartsAside) {
+		c.Muts = nil
+	}
+	if e.NoMuts || c.Remove || !l.canApply(&c) {
+		l.partial = nil
+		l.markMissing(e, t)
+		return
+	}
+	l.partial.raise(e.After)
+	c.Version = partialVersion
+	t.Objs = append(t.Objs, c)
+}
+
+// nextPart continues the partial object, and reports whether it is still incomplete.
+func (l *Learner) nextPart() bool {
+	switch s, x := l.Set, l.partial; {
+	case x == nil:
+		return false
+	case !x.all:
+		l.ordered = []string{x.name}
+		l.env.Out.Send(s.Primary, &wire.CopyGet{PG: s.PG, Interval: s.Interval, Names: []string{x.name}, After: x.after})
+	case !l.Log.Last().Less(x.upto) || l.env.Fault(env.PartsEarly):
+		l.partial = nil
+		delete(l.missing, x.name)
+		l.Log.SubmitChange(object.Change{Name: x.name, Version: x.version})
+		return false
+	}
+	return true
+}

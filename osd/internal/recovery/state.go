@@ -1,0 +1,70 @@
+package recovery
+
+import (
+	"encoding/binary"
+	"slices"
+
+	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// StateKey names the PG's stored value that says whether its copy is complete.
+const StateKey = "learn"
+
+// The phases of a stored copy.
+const (
+	phaseNone    = 0 // a member's, or a former member's
+	phaseFilling = 1 // incomplete: it must never become the source of others
+	phaseFilled  = 2 // completed in the recorded interval, and has followed the log since
+)
+
+// state is the stored value.
+type state struct {
+	phase    byte
+	interval uint64
+}
+
+func (s state) kv() wire.KV {
+	return wire.KV{Key: StateKey, Val: binary.BigEndian.AppendUint64([]byte{s.phase}, s.interval)}
+}
+
+// Load takes the PG's stored values. It panics on one that it does not understand, because it
+// cannot tell then whether the copy is complete.
+func (l *Learner) Load(kvs []wire.KV) {
+	for _, kv := range kvs {
+		if kv.Key == StateKey {
+			must.Holdf(len(kv.Val) == 9 && kv.Val[0] <= phaseFilled,
+				"%v: record %q of %x: written by a newer program?", l.Set, StateKey, kv.Val)
+			l.state = state{kv.Val[0], binary.BigEndian.Uint64(kv.Val[1:])}
+		}
+	}
+}
+
+// StoredWhole is Learner.Whole for a PG's stored values.
+func StoredWhole(kvs []wire.KV) bool {
+	return !slices.ContainsFunc(kvs, func(kv wire.KV) bool {
+		return kv.Key == StateKey && len(kv.Val) > 0 && kv.Val[0] == phaseFilling
+	})
+}
+
+// Inherit takes the state of the PG that this one was split from.
+func (l *Learner) Inherit(parent *Learner) { l.state = parent.state }
+
+// Whole reports whether the objects are all as the log says.
+func (l *Learner) Whole() bool { return l.state.phase != phaseFilling }
+
+// MayCount reports whether the learner was filled in this interval. The primary may then have
+// proposed it, and counts its acknowledgements as those of a member (R9).
+func (l *Learner) MayCount() bool { return l.state == state{phaseFilled, l.Set.Interval} }
+
+// Invalidate records that the copy is not whole, before its objects are deleted.
+func (l *Learner) Invalidate() { l.Log.SubmitMeta(l.enter(phaseFilling)) }
+
+// Forget is called when the PG is removed from the store.
+func (l *Learner) Forget() { l.state = state{} }
+
+// enter changes the phase, and returns the value that the caller must submit.
+func (l *Learner) enter(phase byte) wire.KV {
+	l.state = state{phase, l.Set.Interval}
+	return l.state.kv()
+}

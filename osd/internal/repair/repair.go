@@ -1,0 +1,276 @@
+// Package repair replaces damaged blocks, keys and objects of one PG with those of other replicas.
+//
+//	the primary's copy:  primary ── ObjFetch ──▶ any OSD ── ObjFetched ──▶ primary
+//	a member's copy:     member ── ObjBad ──▶ primary ── ObjMend ──▶ member
+//
+// Only committed objects are repaired, because all members have the same version of those.
+// Operations on an object wait while the primary repairs it. If no OSD has a good copy, the object
+// is unfound: reads and partial writes fail with EIO until a later attempt succeeds.
+package repair
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/capstan-fs/capstan/osd/internal/acting"
+	"github.com/capstan-fs/capstan/osd/internal/env"
+	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/osd/internal/pglog"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const (
+	// retryUnfoundNs is the time between attempts to repair an unfound object.
+	retryUnfoundNs = 10e9
+	maxNamed       = 16   // objects that Broken names
+	maxUndecided   = 1000 // objects that are remembered as undecided
+	maxReported    = 1000 // objects that a member remembers having reported
+)
+
+// Objects reads the local copies.
+type Objects interface {
+	Stat(name string) (object.Stat, bool)
+	Copy(name string) (wire.ObjCopy, error)
+	Unreadable(name string) wire.Pieces
+	Pieces(name string, want wire.Pieces) wire.ObjCopy
+	Patch(c *wire.ObjCopy) (object.Change, bool)
+}
+
+// Deps is what a Repairer uses.
+type Deps struct {
+	Set       *acting.Set
+	Log       *pglog.Log
+	Objects   Objects
+	TakeSpace func(n uint64) bool
+	Busy      func(name string) bool // the object has uncommitted entries
+	Retry     func()                 // runs the operations that wait
+}
+
+// Repairer repairs the objects of one PG.
+type Repairer struct {
+	Deps
+	env *env.Env
+
+	// On the primary.
+	repairs   map[string]*attempt
+	unfound   map[string]int64 // when the last attempt failed
+	undecided map[string]bool  // the last scrub found no majority
+	repaired  uint64
+
+	reported map[string]int64 // on a member: when it last sent ObjBad
+}
+
+// attempt is the repair of one of the primary's objects.
+type attempt struct {
+	asked    []wire.OSDID // peers, one at a time; the last one owes an answer
+	askedAll bool         // then all other OSDs, since a former member may have a good copy
+	askedAt  int64
+	lacks    wire.Pieces // none: the whole object
+}
+
+// New returns the repairer of a PG.
+func New(e *env.Env, d Deps) *Repairer {
+	return &Repairer{Deps: d, env: e, repairs: map[string]*attempt{}, unfound: map[string]int64{},
+		undecided: map[string]bool{}, reported: map[string]int64{}}
+}
+
+// NewInterval is called after the set has adopted one.
+func (r *Repairer) NewInterval() {
+	for name := range r.unfound { // a new member may have it
+		r.unfound[name] = 0
+	}
+	if r.Set.Primary != r.env.ID {
+		clear(r.unfound)
+		clear(r.undecided)
+	}
+	clear(r.repairs)
+	clear(r.reported)
+}
+
+// Repair asks the next OSD for a good copy of the primary's object. It returns false if the object
+// is unfound.
+func (r *Repairer) Repair(name string) bool {
+	e := r.env
+	if at, ok := r.unfound[name]; ok && e.Now-at < retryUnfoundNs {
+		return false
+	}
+	a := r.repairs[name]
+	if a != nil && e.Now-a.askedAt < 4*e.ResendNs {
+		return true
+	}
+	if a == nil {
+		a = &attempt{lacks: r.Objects.Unreadable(name)}
+		r.repairs[name] = a
+		e.Stats.Damaged++
+	}
+	a.askedAt = e.Now
+	ask := func(id wire.OSDID) {
+		e.Out.Send(id, &wire.ObjFetch{PG: r.Set.PG, Interval: r.Set.Interval, Name: name, Lacks: a.lacks})
+	}
+	for _, q := range r.Set.Peers {
+		if !slices.Contains(a.asked, q.ID) {
+			a.asked = append(a.asked, q.ID)
+			ask(q.ID)
+			return true
+		}
+	}
+	if a.askedAll {
+		r.GiveUp(name)
+		return false
+	}
+	a.askedAll = true
+	for _, id := range e.Map.OSDIDs() {
+		if id != e.ID && e.Map.OSDs[id].Up && !slices.Contains(a.asked, id) {
+			ask(id)
+		}
+	}
+	return true
+}
+
+// RepairFound is Repair for an object of which a member is known to have a good copy.
+func (r *Repairer) RepairFound(name string) {
+	delete(r.unfound, name)
+	r.Repair(name)
+}
+
+// GiveUp marks an object as unfound.
+func (r *Repairer) GiveUp(name string) {
+	delete(r.repairs, name)
+	r.unfound[name] = r.env.Now
+}
+
+// Replaced forgets the damage of an object that was removed or written whole.
+func (r *Repairer) Replaced(name string) {
+	delete(r.unfound, name)
+	delete(r.undecided, name)
+}
+
+// MarkUndecided records that the copies of an object differ without a majority.
+func (r *Repairer) MarkUndecided(name string) {
+	if len(r.undecided) < maxUndecided {
+		r.undecided[name] = true
+	}
+}
+
+// ClearUndecided forgets them all, at the start of a scrub.
+func (r *Repairer) ClearUndecided() { clear(r.undecided) }
+
+// Repairing reports whether the primary's copy of an object is being repaired.
+func (r *Repairer) Repairing(name string) bool { return r.repairs[name] != nil }
+
+// Asked returns the peer that owes a copy of an object.
+func (r *Repairer) Asked(name string) (wire.OSDID, bool) {
+	if a := r.repairs[name]; a != nil && len(a.asked) > 0 {
+		return a.asked[len(a.asked)-1], true
+	}
+	return wire.NoOSD, false
+}
+
+// Counts returns the number of repairs in progress, and of those that have succeeded.
+func (r *Repairer) Counts() (running int, done uint64) { return len(r.repairs), r.repaired }
+
+// Broken counts the unfound and undecided objects, and names the first few.
+func (r *Repairer) Broken() (int, []string) {
+	names := slices.AppendSeq(slices.Collect(maps.Keys(r.unfound)), maps.Keys(r.undecided))
+	slices.Sort(names)
+	names = slices.Compact(names)
+	return len(names), names[:min(len(names), maxNamed)]
+}
+
+// Tick asks another OSD where one does not answer, and tries unfound objects again.
+func (r *Repairer) Tick() {
+	if len(r.repairs)+len(r.unfound) == 0 {
+		return
+	}
+	names := slices.Collect(maps.Keys(r.repairs))
+	for name, at := range r.unfound {
+		if !r.Repairing(name) && r.env.Now-at >= retryUnfoundNs && !r.Busy(name) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		r.Repair(name)
+	}
+	r.Retry()
+}
+
+// OnFetch sends the primary what this OSD has of an object.
+func (r *Repairer) OnFetch(from wire.OSDID, m *wire.ObjFetch) {
+	reply := &wire.ObjFetched{PG: r.Set.PG, Interval: r.Set.Interval}
+	if !m.Lacks.None() {
+		reply.Object = r.Objects.Pieces(m.Name, m.Lacks)
+		reply.Patch, reply.Bad = true, !object.HasPieces(&reply.Object)
+	} else if c, err := r.Objects.Copy(m.Name); err == nil && !c.Damaged() {
+		reply.Object = c
+	} else {
+		reply.Object.Name, reply.Bad = m.Name, true
+		r.env.Out.Send(from, reply)
+		return
+	}
+	r.env.Out.Send(from, reply, reply.Object.Data)
+}
+
+// OnFetched installs a copy or pieces of the version that the primary's object has.
+func (r *Repairer) OnFetched(m *wire.ObjFetched, data []byte) {
+	c := &m.Object
+	a := r.repairs[c.Name]
+	if a == nil || uint64(len(data)) != c.DataLen() {
+		return
+	}
+	c.Data = data
+	switch st, ok := r.Objects.Stat(c.Name); {
+	case !ok || r.Busy(c.Name):
+		delete(r.repairs, c.Name) // removed or being written; waiting operations start over
+	case m.Patch:
+		if r.patch(c) {
+			r.patched(c.Name, a, r.Objects.Unreadable(c.Name))
+		} else {
+			r.askNext(c.Name, a)
+		}
+	case (m.Bad || c.Absent || c.Version != st.Version) && !r.env.Fault(env.HealStale):
+		r.askNext(c.Name, a)
+	case !r.TakeSpace(object.CopyGrowth(c)):
+		r.GiveUp(c.Name)
+	default:
+		r.succeed(c.Name)
+		r.Log.SubmitChange(object.Install(c))
+	}
+	r.Retry()
+}
+
+// patched continues an attempt, given what the object still lacks after a patch.
+func (r *Repairer) patched(name string, a *attempt, lacks wire.Pieces) {
+	if lacks.None() {
+		r.succeed(name)
+		return
+	}
+	progress := !slices.Equal(lacks.Parts, a.lacks.Parts) || !slices.Equal(lacks.Keys, a.lacks.Keys)
+	if a.lacks = lacks; progress && !a.askedAll {
+		a.asked = a.asked[:len(a.asked)-1] // the same peer may have more than fits in one answer
+	}
+	r.askNext(name, a)
+}
+
+// askNext asks the next peer at once. After all OSDs were asked, others may still answer.
+func (r *Repairer) askNext(name string, a *attempt) {
+	if !a.askedAll {
+		a.askedAt = 0
+		r.Repair(name)
+	}
+}
+
+func (r *Repairer) succeed(name string) {
+	r.env.Stats.Healed++
+	r.repaired++
+	delete(r.repairs, name)
+	r.Replaced(name)
+}
+
+func (r *Repairer) patch(c *wire.ObjCopy) bool {
+	change, ok := r.Objects.Patch(c)
+	if ok = ok && r.TakeSpace(object.Growth(change.Muts)); ok {
+		r.Log.SubmitChange(change)
+	}
+	return ok
+}

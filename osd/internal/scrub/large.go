@@ -1,0 +1,115 @@
+package scrub
+
+import (
+	"github.com/capstan-fs/capstan/osd/internal/acting"
+	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// A copy that has the right version but other content is overwritten in parts, one for each tick,
+// because its omap may not fit in a message. The scrub continues afterwards.
+//
+//	a member's copy:  primary ── CopyObj ──▶ member
+//	the primary's:    primary ── CopyGet ──▶ a member with a good copy ── CopyObj ──▶ primary
+//
+// A part replaces all keys in its range, and the first part also data and xattrs. It applies only
+// to its own version. So an interrupted repair leaves a copy that differs less than before.
+
+// largeRepair is one such repair.
+type largeRepair struct {
+	name  string
+	peer  wire.OSDID // receives the parts, or sends them if own
+	own   bool       // the primary's copy is the wrong one
+	after string     // the last key that is done
+	ticks int        // since the last part
+}
+
+// maxPartTicks is how long a repair waits for a silent peer or a busy object.
+const maxPartTicks = 100
+
+// continueLarge advances the first repair in the queue.
+func (s *Scrubber) continueLarge() {
+	x := &s.run.large[0]
+	q := s.Set.Peer(x.peer)
+	switch x.ticks++; {
+	case q == nil || q.Learner || x.ticks > maxPartTicks:
+		s.endLarge(false)
+	case s.Busy(x.name): // an uncommitted state must not spread
+	case x.own:
+		if x.ticks%10 == 1 {
+			s.env.Out.Send(x.peer, &wire.CopyGet{PG: s.Set.PG, Interval: s.Set.Interval, Names: []string{x.name}, After: x.after})
+		}
+	default:
+		if m := s.sendPart(x.peer, x.name, x.after); m != nil {
+			s.partDone(m)
+		} else {
+			s.endLarge(false)
+		}
+	}
+}
+
+// sendPart sends the part after a key. It returns nil if the local copy is absent or damaged.
+func (s *Scrubber) sendPart(to wire.OSDID, name, after string) *wire.CopyObj {
+	c, more, err := s.Objects.CopyPart(name, after, nil)
+	if err != nil || c.Absent || c.Damaged() {
+		return nil
+	}
+	m := &wire.CopyObj{PG: s.Set.PG, Interval: s.Set.Interval, At: s.Log.Last(), After: after, More: more, Object: c}
+	s.env.Out.Send(to, m, c.Data)
+	return m
+}
+
+func (s *Scrubber) partDone(m *wire.CopyObj) {
+	x := &s.run.large[0]
+	if x.after, x.ticks = object.LastKey(&m.Object), 0; !m.More {
+		s.endLarge(true)
+	}
+}
+
+func (s *Scrubber) endLarge(repaired bool) {
+	r := s.run
+	if repaired {
+		r.sum.Mended++
+		s.env.Stats.Mended++
+	} else {
+		r.sum.Unsure++
+	}
+	r.large = r.large[1:]
+}
+
+// OnPartRequest sends the primary a part of this member's copy.
+func (s *Scrubber) OnPartRequest(m *wire.CopyGet) {
+	if len(m.Names) == 1 {
+		s.sendPart(s.Set.Primary, m.Names[0], m.After)
+	}
+}
+
+// OnPart takes a part from the primary, or on the primary the part that it has requested.
+func (s *Scrubber) OnPart(from wire.OSDID, m *wire.CopyObj, data []byte) {
+	if s.Set.Role == acting.Member {
+		s.overwrite(m, data)
+		return
+	}
+	if s.run == nil || len(s.run.large) == 0 || s.Busy(m.Object.Name) {
+		return
+	}
+	x := &s.run.large[0]
+	if x.own && x.peer == from && x.name == m.Object.Name && x.after == m.After && s.overwrite(m, data) {
+		s.partDone(m)
+	}
+}
+
+func (s *Scrubber) overwrite(m *wire.CopyObj, data []byte) bool {
+	c := &m.Object
+	st, ok := s.Objects.Stat(c.Name)
+	if !ok || c.Absent || c.Damaged() || st.Version != c.Version || uint64(len(data)) != c.DataLen() {
+		return false
+	}
+	c.Data = data
+	change := s.Objects.Overwrite(m)
+	if !s.TakeSpace(object.CopyGrowth(c)) {
+		return false
+	}
+	s.Log.SubmitChange(change)
+	return true
+}

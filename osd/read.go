@@ -1,0 +1,73 @@
+package osd
+
+import (
+	"github.com/capstan-fs/capstan/osd/internal/env"
+	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// read answers a read on the primary (§5). It returns false if the operation must wait.
+func (p *pg) read(q *op) bool {
+	o := p.o
+	if p.busy(q.msg.Object) && !o.env.Fault(env.ReadUncommitted) {
+		q.why = whyWrite
+		return false
+	}
+	if !p.leases.Valid() {
+		q.why = whyLease
+		o.wantLeases = true
+		return false
+	}
+	o.env.Stats.Reads++
+	x := p.execRead(q)
+	if x.Errno == object.EIO && p.repairs.Repair(q.msg.Object) {
+		q.why = whyHeal
+		return false
+	}
+	p.answerRead(q, &x)
+	return true
+}
+
+// readHere answers a read on a member (§11). It returns false if the client must ask the primary.
+// Every member has acknowledged what is committed, so an object without uncommitted entries here
+// is in its newest committed state.
+func (p *pg) readHere(q *op) bool {
+	e, name := &p.o.env, q.msg.Object
+	if !p.leases.MayRead(q.msg.Epoch) || p.log.Mentions(name, p.log.Committed()) && !e.Fault(env.MemberUncommitted) {
+		p.wantRead()
+		return false
+	}
+	x := p.execRead(q)
+	if x.Errno == object.EIO {
+		p.repairs.Report(name)
+		return false
+	}
+	e.Stats.MemberReads++
+	p.answerRead(q, &x)
+	return true
+}
+
+func (p *pg) execRead(q *op) object.Result {
+	return p.objects.Exec(q.msg.Object, q.msg.Ops, !q.inStep && onlyReads(q.msg.Ops))
+}
+
+func (p *pg) answerRead(q *op, x *object.Result) {
+	if len(x.Deferred) > 0 {
+		p.fetch(q, x)
+		return
+	}
+	o := p.o
+	o.reply(q, &wire.OSDReply{Errno: x.Errno, Version: x.Before.Version, Ops: x.Results}, x.Data...)
+	o.eff.Replies[len(o.eff.Replies)-1].Own = onlyReads(q.msg.Ops)
+	p.readDone(q)
+}
+
+// onlyReads reports whether all data of the reply is in buffers that were allocated for it.
+func onlyReads(ops []wire.ObjOp) bool {
+	for i := range ops {
+		if ops[i].Kind != wire.ObjRead {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,150 @@
+package osd
+
+import (
+	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/osd/internal/pglog"
+	"github.com/capstan-fs/capstan/osd/internal/space"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// write runs a mutating operation on the newest state and logs its result (§4.3). It returns false
+// if the operation must wait, because it builds on damaged data.
+func (p *pg) write(q *op) bool {
+	o, name := p.o, q.msg.Object
+	x := p.objects.Exec(name, q.msg.Ops, false)
+	v := wire.Version{Interval: p.set.Interval, N: p.log.Last().N + 1}
+	if p.meetsDamage(name, &x, v) {
+		if p.busy(name) { // no replica is sure to have the newest state
+			q.why = whyWrite
+			return false
+		}
+		if p.repairs.Repair(name) {
+			q.why = whyHeal
+			return false
+		}
+		x.Errno, x.Muts = object.EIO, nil
+	}
+	o.env.Stats.Writes++
+	if q.msg.Flags&wire.OSDResent != 0 {
+		o.env.Stats.Resent++
+	}
+	e := p.newEntry(q, &x, v)
+	if o.cfg.Logged != nil {
+		o.cfg.Logged(p.id, e.LogEntry)
+	}
+	t := &pglog.Txn{}
+	p.log.Append(t, e)
+	p.queueOf(name).uncommitted++
+	if e.Changes() {
+		c := e.Change()
+		t.Objs = []object.Change{c}
+		o.space.Spend(object.Growth(c.Muts))
+		if c.Replace || c.Remove {
+			p.repairs.Replaced(name)
+		}
+	}
+	p.sender.Trim(t)
+	p.log.Submit(t)
+	p.touch()
+	return true
+}
+
+// meetsDamage reports whether an operation reads damaged data, or overwrites a part of it.
+func (p *pg) meetsDamage(name string, x *object.Result, after wire.Version) bool {
+	if x.Errno != 0 || len(x.Muts) == 0 || !x.Existed {
+		return x.Errno == object.EIO
+	}
+	c := object.ChangeOf(name, after, x.Muts)
+	return p.objects.Damaged(&c)
+}
+
+// newEntry records an operation's change and result as version v.
+func (p *pg) newEntry(q *op, x *object.Result, v wire.Version) *pglog.Entry {
+	h := &wire.LogEntry{Version: v, Prev: p.log.Last(), Object: q.msg.Object, Prior: x.Before.Version, After: x.Before.Version,
+		Client: q.inst, Tid: q.tid, Oldest: min(q.msg.Oldest, q.tid), Errno: x.Errno, NOps: uint8(len(x.Results))}
+	for i := range x.Results {
+		if r := &x.Results[i]; r.Errno != 0 || r.DataLen != 0 || r.Size != 0 || r.More || len(r.Pairs) > 0 || r.Version != (wire.Version{}) {
+			h.Results = x.Results
+			break
+		}
+	}
+	for _, d := range x.Data {
+		h.ResData = append(h.ResData, d...)
+	}
+	if x.Errno == 0 && len(x.Muts) > 0 {
+		h.After = v
+		if x.Muts[len(x.Muts)-1].Kind == wire.ObjRemove {
+			h.After = wire.Version{}
+		}
+	}
+	rec, err := wire.Append(nil, h)
+	must.NoErr(err, "encode entry %v", v)
+	e := &pglog.Entry{LogEntry: h, Rec: rec, Data: q.data, Waiters: []pglog.Waiter{q.waiter()},
+		ArrivedAt: q.at, LoggedAt: p.o.env.Now, WaitedFor: q.why}
+	if e.Changes() {
+		e.Muts = x.Muts
+	}
+	return e
+}
+
+// advance commits what it can (R4), answers the clients and resumes the operations that waited.
+// Cause is the OSD whose acknowledgement or disk was the last to be awaited, if any.
+func (p *pg) advance(cause wire.OSDID) {
+	if !p.set.Active || p.set.BelowMinSize() || p.leases.BlocksCommit() {
+		return
+	}
+	committed := p.sender.Commit()
+	if len(committed) == 0 {
+		return
+	}
+	woken := false
+	for _, e := range committed {
+		if p.o.cfg.Committed != nil {
+			p.o.cfg.Committed(p.id, e.LogEntry)
+		}
+		if len(e.Waiters) > 0 {
+			p.writeDone(e, cause)
+		}
+		for _, w := range e.Waiters {
+			p.answer(w, e.LogEntry)
+		}
+		e.Waiters = nil
+		ob := p.queues[e.Object]
+		if ob.uncommitted--; ob.uncommitted == 0 {
+			if len(ob.queue) == 0 {
+				delete(p.queues, e.Object)
+			} else {
+				woken = true
+			}
+		}
+	}
+	p.sender.Release()
+	if woken {
+		p.runParked()
+	}
+}
+
+// answer sends the recorded result.
+func (p *pg) answer(w pglog.Waiter, h *wire.LogEntry) {
+	r := &wire.OSDReply{Epoch: p.o.env.Map.Epoch, Errno: h.Errno, Version: h.Version, Ops: h.Results, LowSpace: p.fullness() != space.HasRoom}
+	if r.Ops == nil && h.NOps > 0 {
+		r.Ops = make([]wire.ObjResult, h.NOps)
+	}
+	var data [][]byte
+	if len(h.ResData) > 0 {
+		data = [][]byte{h.ResData}
+	}
+	p.o.eff.Replies = append(p.o.eff.Replies, Reply{Conn: ConnID(w.Conn), Tid: w.Tid, Msg: r, Data: data})
+}
+
+// fullness is that of the fullest replica that counts.
+func (p *pg) fullness() space.Fullness {
+	f := p.o.space.Fullness()
+	for _, q := range p.set.Peers {
+		if p.set.Counts(q) {
+			f = max(f, p.o.space.Peer(q.ID))
+		}
+	}
+	return f
+}
