@@ -22,11 +22,14 @@ import (
 
 const osdHelp = "`directory` or block device for an OSD; repeatable, remembered"
 
+const osdDBHelp = "DEVICE=DIR: where a raw OSD keeps its log and database; repeatable, remembered"
+
 func setupFlags(cmd *cobra.Command, o *node.Setup) {
 	cmd.Flags().StringVar(&o.Dir, "dir", conf.ServerDir, "`directory` for this host's configuration and state")
 	cmd.Flags().StringVar(&o.Name, "name", "", "`name` of this host in the cluster (default: its host name)")
 	cmd.Flags().StringVar(&o.Advertise, "advertise", "", "`address` at which other hosts reach this server: HOST or HOST:PORT")
 	cmd.Flags().StringArrayVar(&o.OSDs, "osd", nil, osdHelp)
+	cmd.Flags().StringArrayVar(&o.OSDDBs, "osd-db", nil, osdDBHelp)
 }
 
 func initCmd() *cobra.Command {
@@ -55,7 +58,7 @@ func joinCmd() *cobra.Command {
 	var o node.Setup
 	cmd := &cobra.Command{Use: "join TOKEN", Short: "Enrol this host as a server or a client", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if o.Client && (o.Advertise != "" || o.OSDs != nil) {
+			if o.Client && (o.Advertise != "" || o.OSDs != nil || o.OSDDBs != nil) {
 				return errors.New("--advertise and --osd are for servers, not for --client")
 			}
 			if o.Client && !cmd.Flags().Changed("dir") {
@@ -86,6 +89,7 @@ func serverCmd() *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return node.Serve(cmd.Context(), o) }
 	cmd.Flags().StringVar(&o.Dir, "dir", conf.ServerDir, "`directory` given to init or join")
 	cmd.Flags().StringArrayVar(&o.OSDs, "osd", nil, osdHelp)
+	cmd.Flags().StringArrayVar(&o.OSDDBs, "osd-db", nil, osdDBHelp)
 	cmd.Flags().StringArrayVar(&o.ForgetOSDs, "forget-osd", nil, "`directory` or block device to stop using; its data stays")
 	o.Settings.Flags(cmd.Flags(), "osd_size", "log_level", "metrics_listen")
 	return cmd

@@ -121,7 +121,7 @@ var allowed = map[string][]string{
 	"internal/cluster/daemon": {
 		"internal/lean", "internal/volume", "internal/cluster/exits",
 		"internal/cluster/connect", "internal/cluster/datadir", "internal/cluster/health",
-		"internal/cluster/monbackup", "internal/cluster/report", "clustermap", "internal/admin",
+		"internal/cluster/monbackup", "internal/cluster/report", "clustermap", "internal/admin", "internal/blockdev",
 		"internal/atomicfile", "internal/auth", "internal/conf", "internal/mapfile",
 		"internal/metrics", "mds", "mds/server", "mon", "mon/server", "msgr", "osd", "osd/server",
 		"osd/server/store", "wire",
@@ -150,7 +150,7 @@ var allowed = map[string][]string{
 	},
 	"internal/cluster/health": {
 		"internal/cluster/connect", "internal/cluster/localmount", "internal/cluster/report",
-		"clustermap", "internal/adminc", "internal/monlist", "internal/netaddr",
+		"clustermap", "crush", "internal/adminc", "internal/monlist", "internal/netaddr", "mon",
 		"internal/printable", "internal/watch", "internal/wrong", "msgr", "osd/server", "wire",
 	},
 	"internal/cluster/inspect": {

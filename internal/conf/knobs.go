@@ -89,7 +89,7 @@ var Knobs = []Knob{
 		field: func(c *Config) any { return &c.OSDHost }},
 	{Name: "osd_rack", Group: "Storage", Doc: "CRUSH rack of a new OSD.",
 		field: func(c *Config) any { return &c.OSDRack }},
-	{Name: "osd_class", Group: "Storage", Doc: "Device class of a new OSD, such as ssd or hdd.",
+	{Name: "osd_class", Group: "Storage", Doc: "Device class of a new OSD, such as ssd or hdd. By default the OSD asks the kernel whether its disk rotates; `none` sets no class.",
 		field: func(c *Config) any { return &c.OSDClass }},
 	{Name: "pool_size", Group: "Storage", Unit: "replicas", Def: "3", Min: "1", Max: "8", Doc: "Replicas per object in a new cluster. It is capped at the number of OSDs.",
 		field: func(c *Config) any { return &c.PoolSize }},

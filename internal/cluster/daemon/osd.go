@@ -19,7 +19,7 @@ func StartOSD(ctx context.Context, e *connect.Env, id int, dir, listen string) (
 		run, err := osdserver.Start(ctx, osdserver.Config{
 			Net: e.Net, Dir: d.dir.File("store"), ID: wire.OSDID(id), Listen: listen, MonAddrs: e.Monitors().Addrs(), OnMonMap: e.Monitors().Remember, Admin: d.admin,
 			Cluster: e.Conf.Cluster, Log: e.Log.With().Str("daemon", name).Logger(),
-			Host: e.Conf.OSDHost, Rack: e.Conf.OSDRack, Class: e.Conf.OSDClass,
+			Host: e.Conf.OSDHost, Rack: e.Conf.OSDRack, Class: osdClass(e, dir),
 			Store: store.Options{Bytes: int64(e.Conf.OSDSize), Device: e.Conf.OSDDevice},
 			Slow:  e.Conf.SlowOp, MapsFile: d.dir.File(mapfile.Name),
 			Core: osd.Config{LeaseNs: int64(e.Conf.OSDLease), GraceNs: int64(e.Conf.ReplGrace), HeartbeatNs: int64(e.Conf.OSDHeartbeat), ScrubNs: int64(e.Conf.ScrubEvery),

@@ -33,6 +33,9 @@ func (s *server) mdsCommand(context.Context) ([]string, error) {
 }
 
 func (s *server) osdCommand(ctx context.Context, d *disk) ([]string, error) {
+	if err := d.checkDatabaseMounted(); err != nil {
+		return nil, err
+	}
 	id, device, err := s.locate(d)
 	if err != nil {
 		device = d.Path
@@ -42,14 +45,18 @@ func (s *server) osdCommand(ctx context.Context, d *disk) ([]string, error) {
 		return nil, err
 	}
 	dir, args := s.state.file(osdName(id)), []string{"--id", fmt.Sprint(id), "--osd-host", s.state.Name}
-	if blockdev.Is(d.Path) {
-		return s.command("osd", dir, append(args, "--osd-device", device)...), nil
-	}
-	if d.Path != "" {
-		if err := linkOSD(dir, d.Path); err != nil {
+	raw := blockdev.Is(d.Path)
+	if d.DB != "" || d.Path != "" && !raw {
+		link := dir
+		if dir = d.Path; raw {
+			dir = s.state.dataDir(d, id)
+		}
+		if err := linkOSD(link, dir); err != nil {
 			s.env.Log.Warn().Err(err).Msgf("`capstan daemon` will not find %s", osdName(id))
 		}
-		dir = d.Path
+	}
+	if raw {
+		return s.command("osd", dir, append(args, "--osd-device", device)...), nil
 	}
 	if !s.sized {
 		size, err := defaultSize(dir)
@@ -66,7 +73,7 @@ func (s *server) locate(d *disk) (id wire.OSDID, device string, err error) {
 	s.stateMu.Lock()
 	id = d.OSD
 	s.stateMu.Unlock()
-	device, err = store.LocateDevice(filepath.Join(s.state.dir, osdName(id), "store"))
+	device, err = store.LocateDevice(filepath.Join(s.state.dataDir(d, id), "store"))
 	return id, device, err
 }
 
@@ -86,7 +93,7 @@ func (s *server) identify(ctx context.Context, d *disk) (id wire.OSDID, err erro
 			return 0, fmt.Errorf("the device of %s is missing, and %s is that of %s", osdName(d.OSD), d.Path, osdName(id))
 		}
 		d.OSD = id
-	case id == wire.NoOSD && blockdev.Is(d.Path) && exists(filepath.Join(s.state.dir, osdName(d.OSD), "store", "store.json")):
+	case id == wire.NoOSD && blockdev.Is(d.Path) && exists(filepath.Join(s.state.dataDir(d, d.OSD), "store", "store.json")):
 		d.Disk = unnumbered()
 	case d.OSD != wire.NoOSD:
 		return d.OSD, nil

@@ -22,7 +22,8 @@ import (
 type disk struct {
 	mon.Disk
 	Path  string `json:"path"`            // a directory or block device; empty: D/osd.N
-	Mount string `json:"mount,omitempty"` // the mount point that held the directory when it was added
+	Mount string `json:"mount,omitempty"` // the mount point that held the directory, or DB, when it was added
+	DB    string `json:"db,omitempty"`    // holds the data directory of an OSD on a block device; empty: D
 }
 
 func unnumbered() mon.Disk { return mon.Disk{Key: rand.Text(), OSD: wire.NoOSD} }
@@ -67,7 +68,13 @@ func (s *state) addDisk(path string, clusterID wire.UUID) error {
 		d.Mount = mountPoint(path)
 	}
 	// A disk that has moved to this path is no longer expected at its old one.
-	s.Disks = slices.DeleteFunc(s.Disks, func(o *disk) bool { return o.OSD == d.OSD && o.OSD != wire.NoOSD })
+	s.Disks = slices.DeleteFunc(s.Disks, func(o *disk) bool {
+		same := o.OSD == d.OSD && o.OSD != wire.NoOSD
+		if same && o.DB != "" {
+			d.DB, d.Mount = o.DB, o.Mount
+		}
+		return same
+	})
 	s.Disks = append(s.Disks, d)
 	return nil
 }

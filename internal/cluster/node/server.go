@@ -30,6 +30,7 @@ const followEvery = 250 * time.Millisecond
 type Options struct {
 	Dir        string
 	OSDs       []string // to add
+	OSDDBs     []string // DEVICE=DIRECTORY
 	ForgetOSDs []string
 	Settings   conf.Overrides
 }
@@ -116,6 +117,9 @@ func (s *server) chooseDisks(o Options) error {
 		s.env.Log.Error().Err(err).Msg("continuing with the other disks")
 	case st.Disks == nil: // not if they were all forgotten
 		st.Disks = []*disk{{Disk: unnumbered()}}
+	}
+	if err := st.placeDatabases(o.OSDDBs); err != nil {
+		return err
 	}
 	return st.save()
 }

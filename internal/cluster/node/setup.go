@@ -32,6 +32,7 @@ type Setup struct {
 	Name      string // empty: the host name
 	Advertise string // HOST or HOST:PORT; for Join, empty: the address that reaches the monitors
 	OSDs      []string
+	OSDDBs    []string // DEVICE=DIRECTORY
 	Client    bool
 }
 
@@ -94,7 +95,10 @@ func (o Setup) newState() (*state, error) {
 		return nil, fmt.Errorf("--advertise: %w", err)
 	}
 	s := &state{dir: o.Dir, Format: stateFormat, ID: rand.Text(), Name: o.Name, Addr: addr}
-	return s, s.addDisks(o.OSDs, wire.UUID{})
+	if err := s.addDisks(o.OSDs, wire.UUID{}); err != nil {
+		return s, err
+	}
+	return s, s.placeDatabases(o.OSDDBs)
 }
 
 // Init creates a cluster of one server and returns a join token. It starts nothing.
@@ -168,6 +172,11 @@ func (o Setup) checkUnchanged(s *state) error {
 	for _, path := range o.OSDs {
 		if abs, err := filepath.Abs(path); err != nil || s.findDisk(abs) < 0 {
 			return fmt.Errorf("%s has already joined: add the disk with `capstan server --osd %s`", o.Dir, path)
+		}
+	}
+	for _, value := range o.OSDDBs {
+		if d, dir, err := s.parseDatabase(value); err != nil || d.DB != dir {
+			return fmt.Errorf("%s has already joined: use `capstan server --osd-db %s`", o.Dir, value)
 		}
 	}
 	return nil
