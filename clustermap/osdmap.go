@@ -172,7 +172,7 @@ func (m *OSDMap) reweights() []uint32 {
 
 // Seal prepares a map that was just made or changed: UpSet works its placer out once.
 func (m *OSDMap) Seal() *OSDMap {
-	m.placer = &lazyPlacer{}
+	m.placer, m.shares = &lazyPlacer{}, &shareCache{}
 	return m
 }
 

@@ -49,9 +49,10 @@ func Balance(m *clustermap.OSDMap, size func(wire.PGID) uint64, tolerance float6
 
 // stale lists the exceptions that have no effect any more, or put two replicas into one domain.
 func stale(m *clustermap.OSDMap) (off []crush.Exception) {
+	domains := newDomainIndex(m)
 	for _, ex := range m.Crush.Exceptions {
 		at := m.Wanted(excepted(ex))
-		if !slices.Contains(at, wire.OSDID(ex.To)) || !apart(m, at) {
+		if !slices.Contains(at, wire.OSDID(ex.To)) || !domains.apart(excepted(ex).Pool, at) {
 			off = append(off, ex)
 		}
 	}
@@ -67,14 +68,13 @@ func withoutUnsafe(old, m *clustermap.OSDMap) *clustermap.OSDMap {
 		return m
 	}
 	var off []crush.Exception
+	domains := newDomainIndex(m)
 	for _, ex := range m.Crush.Exceptions {
-		if !apart(m, m.Wanted(excepted(ex))) {
+		if pg := excepted(ex); !domains.apart(pg.Pool, m.Wanted(pg)) {
 			off = append(off, ex)
 		}
 	}
-	for _, ex := range off {
-		m.Crush = m.Crush.WithException(crush.Exception{X: ex.X, From: ex.From, To: ex.From})
-	}
+	m.Crush = m.Crush.WithExceptions(off, nil)
 	return m.Seal()
 }
 
@@ -92,32 +92,50 @@ func excepted(ex crush.Exception) wire.PGID {
 	return wire.PGID{Pool: uint32(ex.X >> 32), Num: uint32(ex.X)}
 }
 
-// apart reports whether no two of the OSDs stand on one host.
-func apart(m *clustermap.OSDMap, ids []wire.OSDID) bool {
-	var hosts []int32
-	for _, id := range ids {
-		b, ok := m.Crush.Parent(int32(id))
-		if ok && slices.Contains(hosts, b.ID) {
+// domainIndex finds the failure domains of OSDs. An exception must also keep hosts apart in a pool
+// whose rule does not.
+type domainIndex struct {
+	m     *clustermap.OSDMap
+	pools map[uint32]map[int32]int32
+}
+
+func newDomainIndex(m *clustermap.OSDMap) *domainIndex {
+	return &domainIndex{m: m, pools: map[uint32]map[int32]int32{}}
+}
+
+func (x *domainIndex) of(pool uint32) map[int32]int32 {
+	if x.pools[pool] == nil {
+		x.pools[pool] = x.m.Crush.Domains(max(x.m.RuleOf(pool).Domain(), crush.Host))
+	}
+	return x.pools[pool]
+}
+
+// apart reports whether each of the OSDs is in a domain of its own.
+func (x *domainIndex) apart(pool uint32, ids []wire.OSDID) bool {
+	domains := x.of(pool)
+	for i, id := range ids {
+		domain, inside := domains[int32(id)]
+		if !inside || slices.ContainsFunc(ids[:i], func(o wire.OSDID) bool { return domains[int32(o)] == domain }) {
 			return false
 		}
-		hosts = append(hosts, b.ID)
 	}
 	return true
 }
 
 // balancer is one pool's load, and how it will be when what was proposed has moved.
 type balancer struct {
-	m     *clustermap.OSDMap
-	loads []load
-	at    map[wire.PGID][]wire.OSDID
-	pgs   []wire.PGID
-	size  func(wire.PGID) uint64
-	moved map[wire.PGID]bool
-	mean  float64
+	m       *clustermap.OSDMap
+	domains *domainIndex
+	loads   []load
+	at      map[wire.PGID][]wire.OSDID
+	pgs     []wire.PGID
+	size    func(wire.PGID) uint64
+	moved   map[wire.PGID]bool
+	mean    float64
 }
 
 func newBalancer(m *clustermap.OSDMap, pool clustermap.Pool, size func(wire.PGID) uint64) *balancer {
-	b := &balancer{m: m, at: map[wire.PGID][]wire.OSDID{}, moved: map[wire.PGID]bool{}}
+	b := &balancer{m: m, domains: newDomainIndex(m), at: map[wire.PGID][]wire.OSDID{}, moved: map[wire.PGID]bool{}}
 	b.size = func(pg wire.PGID) uint64 { return max(size(pg), 1) }
 	class := ""
 	if rule, ok := m.Crush.Rule(pool.Rule); ok && len(rule.Steps) > 0 {
@@ -125,6 +143,9 @@ func newBalancer(m *clustermap.OSDMap, pool clustermap.Pool, size func(wire.PGID
 	}
 	var bytes, weight float64
 	for _, d := range m.Crush.Devices {
+		if _, inside := b.domains.of(pool.ID)[d.ID]; !inside {
+			continue
+		}
 		o, ok := m.OSDs[wire.OSDID(d.ID)]
 		if ok && o.In && o.Reweight > 0 && d.Weight > 0 && (class == "" || d.Class == class) {
 			w := float64(d.Weight) * float64(o.Reweight) / crush.One
@@ -206,7 +227,7 @@ func (b *balancer) move(from, to *load) (ex crush.Exception, ok bool) {
 		}
 		next := slices.Clone(at)
 		next[k] = to.id
-		if !apart(b.m, next) {
+		if !b.domains.apart(pg.Pool, next) {
 			continue
 		}
 		best, off, ok = pg, d, true

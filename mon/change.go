@@ -52,6 +52,7 @@ var kinds = map[byte]func() Change{
 	41: func() Change { return &PoolGrow{} },
 	42: func() Change { return &PoolSpread{} },
 	43: func() Change { return &DataPoolAdd{} },
+	44: func() Change { return &PoolPlace{} },
 }
 
 func kindOf(c Change) byte {

@@ -27,6 +27,7 @@ type Bootstrap struct {
 	MetaPGs  uint32
 	DataPGs  uint32
 	Mons     []clustermap.MonInfo
+	Adaptive bool `wire:"optional,3"` // see Policy
 }
 
 func (c *Bootstrap) String() string { return fmt.Sprintf("bootstrap cluster %v", c.Cluster) }
@@ -43,6 +44,9 @@ func (c *Bootstrap) apply(e *edit) error {
 	m.Pools[DataPool] = clustermap.Pool{ID: DataPool, Name: "data", Size: c.Size, MinSize: c.MinSize, PGNum: c.DataPGs, Rule: RuleName}
 	if err := m.Check(); err != nil {
 		return refuse(EINVAL, "%v", err)
+	}
+	if c.Adaptive {
+		e.policy = adaptivePolicy()
 	}
 	fs := e.fsMap()
 	fs.MetaPool, fs.DataPool, fs.NextInoRange, fs.MaxRanks = MetaPool, DataPool, 1, 1
@@ -84,6 +88,9 @@ type PoolCreate struct {
 	PGNum    uint32
 	Rule     string
 	Class    string // not empty: Rule is made for this class of devices if it is not there
+
+	Placement  *Placement `wire:"optional,3"` // replaces Rule and Class
+	HostChosen bool       `wire:"optional,3"`
 }
 
 func (c *PoolCreate) String() string { return fmt.Sprintf("create pool %q", c.Name) }
@@ -98,14 +105,19 @@ func (c *PoolCreate) apply(e *edit) error {
 	}
 	id = max(id, e.old.OSD.LastGone+1)
 	_, ok := e.old.OSD.Crush.Rule(c.Rule)
-	if !ok && c.Class == "" {
+	if !ok && c.Class == "" && c.Placement == nil {
 		return refuse(EINVAL, "no crush rule %q", c.Rule)
 	}
 	m := e.osdMap()
-	if !ok {
+	rule := c.Rule
+	if p := c.Placement; p != nil {
+		placed := p.rule(c.HostChosen)
+		m.Crush, rule = m.Crush.WithRule(placed), placed.Name
+		e.setAutoDomain(id, p.AutoDomain)
+	} else if !ok {
 		m.Crush = m.Crush.WithRule(crush.Replicated(c.Rule, RootName, c.Class, crush.Host))
 	}
-	m.Pools[id] = clustermap.Pool{ID: id, Name: c.Name, Size: c.Size, MinSize: c.MinSize, PGNum: c.PGNum, Rule: c.Rule}
+	m.Pools[id] = clustermap.Pool{ID: id, Name: c.Name, Size: c.Size, MinSize: c.MinSize, PGNum: c.PGNum, Rule: rule}
 	if err := m.Check(); err != nil {
 		return refuse(EINVAL, "%v", err)
 	}

@@ -1,6 +1,7 @@
 package mon
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -43,6 +44,11 @@ func (c *OSDCrush) apply(e *edit) error {
 		if *l.from != "" && *l.to != *l.from {
 			*l.to, moved = *l.from, true
 		}
+	}
+	if e.old.Policy != nil && moved {
+		// An existing host or rack that the OSD joins stays where it is.
+		named := e.old.completeLocation(&old, crush.Location{Zone: c.Zone, Rack: c.Rack, Host: c.Host})
+		loc.Zone, loc.Rack = cmp.Or(named.Zone, loc.Zone), cmp.Or(named.Rack, loc.Rack)
 	}
 	cm := old
 	var err error

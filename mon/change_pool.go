@@ -34,6 +34,9 @@ func (c *PoolRemove) apply(e *edit) error {
 			m.Crush = m.Crush.WithException(crush.Exception{X: ex.X, From: ex.From, To: ex.From})
 		}
 	}
+	if e.old.policy().autoDomain(c.ID) {
+		e.setAutoDomain(c.ID, false)
+	}
 	m.LastGone = max(m.LastGone, c.ID)
 	return nil
 }

@@ -1,6 +1,7 @@
 package mon
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -123,11 +124,15 @@ var verbs = []verb{
 		}
 		return &OSDCrush{ID: o.ID, Weight: -1, Class: a[1]}, err
 	}},
-	{"pool create", "NAME [size=N] [min_size=N] [pg_num=N] [class=CLASS]", 1, 5, (*Leader).poolCreate},
-	{"pool set", "NAME size|min_size|pg_num N", 3, 3, func(l *Leader, a []string) (Change, error) {
+	{"pool create", "NAME [size=N] [min_size=N] [pg_num=N] [class=CLASS] [failure_domain=D]", 1, 6, (*Leader).poolCreate},
+	{"pool set", "NAME size|min_size|pg_num|class|failure_domain VALUE", 3, 3, func(l *Leader, a []string) (Change, error) {
 		n, err := strconv.Atoi(a[2])
 		c := &PoolSet{Name: a[0]}
 		switch {
+		case a[1] == "class" || a[1] == "failure_domain":
+			return l.setPlacement(a[0], a[1], a[2])
+		case a[1] != "size" && a[1] != "min_size" && a[1] != "pg_num":
+			return nil, fmt.Errorf("a pool has size, min_size, pg_num, class and failure_domain, no %q", a[1])
 		case err != nil || n < 1:
 			return nil, fmt.Errorf("%s is a number from 1 on, not %q", a[1], a[2])
 		case a[1] == "size":
@@ -139,8 +144,6 @@ var verbs = []verb{
 				return nil, fmt.Errorf("a pool has at most %d PGs", math.MaxUint16+1)
 			}
 			return l.setPGNum(a[0], uint32(n))
-		default:
-			return nil, fmt.Errorf("a pool has size, min_size and pg_num, no %q", a[1])
 		}
 		return l.placeable(c, a[0])
 	}},
@@ -231,7 +234,7 @@ func (l *Leader) drain(a []string) (Change, error) {
 	}
 	for _, pg := range next.OSD.PGIDs() {
 		if pool := next.OSD.Pools[pg.Pool]; len(next.OSD.Wanted(pg)) < min(pool.Size, len(l.state.OSD.Wanted(pg))) {
-			return nil, fmt.Errorf("pool %q wants %d replicas on as many hosts: without osd.%d there are too few; add an OSD, or lower the pool's size", pool.Name, pool.Size, o.ID)
+			return nil, fmt.Errorf("pool %q wants %d replicas on as many %vs: without osd.%d there are too few; add an OSD, or lower the pool's size", pool.Name, pool.Size, max(next.OSD.RuleOf(pool.ID).Domain(), crush.Host), o.ID)
 		}
 	}
 	return c, nil
@@ -243,6 +246,7 @@ func (l *Leader) poolCreate(a []string) (Change, error) {
 	if l.state.OSD.Pools[DataPool].Rule == singleHostRule {
 		c.Rule = singleHostRule
 	}
+	domain := ""
 	for _, w := range a[1:] {
 		k, v, _ := strings.Cut(w, "=")
 		n, err := strconv.ParseUint(v, 10, 16)
@@ -255,8 +259,10 @@ func (l *Leader) poolCreate(a []string) (Change, error) {
 			c.PGNum = uint32(n)
 		case "class":
 			c.Class, c.Rule, err = v, RuleName+"-"+v, nil
+		case "failure_domain":
+			domain, err = v, nil
 		default:
-			return nil, fmt.Errorf("a pool has size, min_size, pg_num and class, no %q", k)
+			return nil, fmt.Errorf("a pool has size, min_size, pg_num, class and failure_domain, no %q", k)
 		}
 		if err != nil || v == "" {
 			return nil, fmt.Errorf("%q makes no sense", w)
@@ -264,6 +270,17 @@ func (l *Leader) poolCreate(a []string) (Change, error) {
 	}
 	if c.MinSize == 0 {
 		c.MinSize = c.Size/2 + 1
+	}
+	if domain != "" || l.state.policy().Adaptive {
+		var place PoolPlace
+		if err := place.setDomain(cmp.Or(domain, "auto")); err != nil {
+			return nil, err
+		}
+		c.Placement, c.HostChosen = &place.Placement, place.HostChosen
+		c.Placement.Class = c.Class
+		if c.Placement.AutoDomain && c.Rule != singleHostRule {
+			c.Placement.Domain = l.state.OSD.WidestDomain(c.Class, c.Size)
+		}
 	}
 	return l.placeable(c, c.Name)
 }
@@ -281,11 +298,8 @@ func (l *Leader) placeable(c Change, name string) (Change, error) {
 	if !ok || pool.Size <= old.Size || n >= pool.Size || len(next.OSD.OSDs) == 0 {
 		return c, nil
 	}
-	of := ""
-	if class, is := strings.CutPrefix(pool.Rule, RuleName+"-"); is {
-		of = fmt.Sprintf(" with an OSD of class %q", class)
-	}
-	return nil, fmt.Errorf("pool %q: %d replicas need as many hosts%s, and there are %d: `capstan osd tree` shows them", name, pool.Size, of, n)
+	rule := next.OSD.RuleOf(pool.ID)
+	return nil, tooFewDomains(pool, rule.Class(), max(rule.Domain(), crush.Host), n)
 }
 
 // ParseInstance reads what Instance.String prints.
@@ -308,6 +322,7 @@ func init() {
 	shows = map[string]func(*Leader) any{
 		"status":       (*Leader).showStatus,
 		"osd tree":     (*Leader).showTree,
+		"df":           (*Leader).showPoolUsage,
 		"osd df":       (*Leader).showDF,
 		"osd dump":     (*Leader).showOSDs,
 		"pg dump":      (*Leader).showPGs,
@@ -583,6 +598,8 @@ func (l *Leader) showPools() any {
 		MinSize int    `json:"min_size"`
 		PGNum   uint32 `json:"pg_num"`
 		Rule    string `json:"rule"`
+		Domain  string `json:"failure_domain"`
+		Class   string `json:"class,omitempty"`
 
 		PGTarget uint32 `json:"pg_num_target,omitempty"` // it is growing
 		Waits    string `json:"waits,omitempty"`         // what its next step waits for
@@ -590,13 +607,13 @@ func (l *Leader) showPools() any {
 	out := []row{}
 	for _, id := range sortedKeys(l.state.OSD.Pools) {
 		p := l.state.OSD.Pools[id]
-		waits := ""
+		rule, waits := l.state.OSD.RuleOf(id), ""
 		if p.Grows() {
 			if _, err := l.nextSplit(p, p.PGTarget); err != nil {
 				waits = err.Error()
 			}
 		}
-		out = append(out, row{p.Name, p.ID, p.Size, p.MinSize, p.PGNum, p.Rule, p.PGTarget, waits})
+		out = append(out, row{p.Name, p.ID, p.Size, p.MinSize, p.PGNum, p.Rule, rule.Domain().String(), rule.Class(), p.PGTarget, waits})
 	}
 	return out
 }

@@ -39,7 +39,7 @@ func (s State) oneServerDown() bool {
 }
 
 // tooManyDown reports whether rule M5 forbids dropping members.
-func (s State) tooManyDown() bool { return ManyDown(s.OSD) && !s.oneServerDown() }
+func (s State) tooManyDown() bool { return ManyDown(s.OSD) && !s.oneServerDown() && !s.oneDomainDown() }
 
 // singleHostRule places replicas on different OSDs, whatever their hosts.
 const singleHostRule = "single-host"

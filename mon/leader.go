@@ -111,7 +111,8 @@ type Leader struct {
 	balanceAt int64
 	upAt      int64 // when the first OSD was seen up, for CreateWait; 0: none
 
-	nextSpread int64 // decideSpread waits until then
+	nextSpread    int64 // decideSpread waits until then
+	nextPlacement int64 // and decidePlacement
 
 	surplusOf *clustermap.OSDMap // of which surplus is worked out
 	surplus   []*PGDrop
@@ -304,7 +305,7 @@ func (l *Leader) isCold() bool {
 		l.cold = false
 		return false
 	}
-	oneDown := l.state.oneServerDown() // perhaps that of the previous leader: writes must go on
+	oneDown := l.state.oneServerDown() || l.state.oneDomainDown() // perhaps that of the previous leader: writes must go on
 	for id, o := range l.state.OSD.OSDs {
 		if !o.Up && oneDown {
 			continue
@@ -347,6 +348,7 @@ func (l *Leader) decideSlow() {
 	l.decideSurplus()
 	l.decideSpread()
 	l.decideGrowth()
+	l.decidePlacement()
 	l.decideSplit()
 	l.decideBalance()
 	l.decideOut()

@@ -91,6 +91,16 @@ func spread(m *clustermap.OSDMap, size func(wire.PGID) uint64) (worst float64) {
 	return worst
 }
 
+// apart reports whether no two of the OSDs stand on one host.
+func apart(m *clustermap.OSDMap, ids []wire.OSDID) bool {
+	hosts := map[int32]bool{}
+	for _, id := range ids {
+		b, _ := m.Crush.Parent(int32(id))
+		hosts[b.ID] = true
+	}
+	return len(hosts) == len(ids)
+}
+
 // balanced runs the balancer to its end as the leader does, a few moves at a time.
 func (w *world) balanced(size func(wire.PGID) uint64) (moves int) {
 	w.t.Helper()

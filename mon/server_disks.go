@@ -26,7 +26,7 @@ func (s State) placeOSD(c *OSDBoot) (crush.Map, error) {
 		above := locationOf(&m, m.Buckets[i].ID)
 		to.Zone, to.Rack = above.Zone, cmp.Or(above.Rack, to.Rack)
 	}
-	return m.WithDevice(device, to)
+	return m.WithDevice(device, s.completeLocation(&m, to))
 }
 
 // movedAway reports whether an OSD that a server still lists has booted on another server.

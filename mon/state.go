@@ -21,6 +21,7 @@ type State struct {
 	Servers *ServerTable  // nil until a server registers
 	Keys    *keyring.Ring // nil: an open cluster
 	Trash   Trash
+	Policy  *Policy // nil: created by an older release, and no placement was set since
 }
 
 // Empty is the state before the cluster is made.
@@ -83,6 +84,7 @@ type edit struct {
 	servers *ServerTable
 	keys    *keyring.Ring
 	trash   *Trash
+	policy  *Policy
 }
 
 // osdMap is the OSDMap to change, one epoch on.
@@ -119,6 +121,9 @@ func (e *edit) done() State {
 	}
 	if e.trash != nil {
 		n.Trash = *e.trash
+	}
+	if e.policy != nil {
+		n.Policy = e.policy
 	}
 	if e.keys != nil {
 		n.Keys = e.keys
@@ -186,11 +191,12 @@ type stateRecord struct {
 	Servers *ServerTable  `wire:"optional"`
 	Keys    *keyring.Ring `wire:"optional"`
 	Trash   Trash         `wire:"optional"`
+	Policy  *Policy       `wire:"optional,3"`
 }
 
 // Encode gives the bytes of a snapshot.
 func (s State) Encode() []byte {
-	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level, Servers: s.Servers, Keys: s.Keys, Trash: s.Trash})
+	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level, Servers: s.Servers, Keys: s.Keys, Trash: s.Trash, Policy: s.Policy})
 	must.NoErr(err, "encode monitor state")
 	return b
 }
@@ -202,7 +208,7 @@ func DecodeState(b []byte) (s State, err error) {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)
 	}
 	s.Level = rec.Level
-	s.Keys, s.Trash = rec.Keys, rec.Trash
+	s.Keys, s.Trash, s.Policy = rec.Keys, rec.Trash, rec.Policy
 	if s.OSD, err = clustermap.DecodeOSDMap(rec.OSD); err != nil {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)
 	}

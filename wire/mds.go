@@ -465,7 +465,7 @@ type Statfs struct {
 
 	// Under a quota:
 	MaxInodes   uint64 `wire:"optional"` // 0: no limit
-	Unavailable uint64 `wire:"optional"` // bytes that it allows, but the cluster or an outer quota lacks
+	Unavailable uint64 `wire:"optional"` // bytes that it allows, but the cluster or an outer quota lacks; else the OSDs' reserve
 }
 
 // ---- caps ------------------------------------------------------------------------------

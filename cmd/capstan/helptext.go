@@ -45,6 +45,7 @@ var exampleArgs = map[string]string{
 	"osd crush class":  "3 ssd",
 	"osd crush move":   "3 rack=r1 host=node2",
 	"osd crush weight": "3 4",
+	"df":               "",
 	"osd df":           "",
 	"osd down":         "3",
 	"osd drain":        "3",

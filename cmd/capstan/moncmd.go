@@ -76,8 +76,8 @@ var crushWords = []word{
 
 var poolWords = []word{
 	{use: "ls", short: "List the pools", ask: []string{"pool", "ls"}},
-	{use: "create NAME [size=N] [min_size=N] [pg_num=N] [class=CLASS]", short: "Create a pool", ask: []string{"pool", "create"}, args: 1, more: 4},
-	{use: "set NAME size|min_size|pg_num N", short: "Change a pool's replication or PG count", ask: []string{"pool", "set"}, args: 3},
+	{use: "create NAME [SETTING=VALUE]…", short: "Create a pool, with settings as for set", ask: []string{"pool", "create"}, args: 1, more: 5},
+	{use: "set NAME size|min_size|pg_num N | class C | failure_domain D", short: "Change a pool's replication, PG count or placement", ask: []string{"pool", "set"}, args: 3},
 }
 
 var pgWords = []word{

@@ -22,7 +22,7 @@ import (
 
 const osdHelp = "`directory` or block device for an OSD; repeatable, remembered"
 
-const osdDBHelp = "DEVICE=DIR: where a raw OSD keeps its log and database; repeatable, remembered"
+const osdDBHelp = "`directory` for a raw OSD's log and database, given as DEVICE=DIR; remembered"
 
 func setupFlags(cmd *cobra.Command, o *node.Setup) {
 	cmd.Flags().StringVar(&o.Dir, "dir", conf.ServerDir, "`directory` for this host's configuration and state")

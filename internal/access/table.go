@@ -61,6 +61,7 @@ var monQueries = map[string]wire.Role{
 	"status":       wire.RoleClient,
 	"time":         wire.RoleClient,
 	"mon dump":     wire.RoleClient,
+	"df":           wire.RoleClient,
 	"osd df":       wire.RoleClient,
 	"pg dump":      wire.RoleClient,
 	"osd tree":     wire.RoleAdmin,

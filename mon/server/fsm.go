@@ -18,9 +18,9 @@ const historyLen = 256
 
 // fsm holds the state on which raft's log has been applied.
 type fsm struct {
-	changed func()       // tells the pusher
-	fatal   func(error)  // a record this program cannot read
-	raised  func() error // Config.LevelRaised
+	changed func()                 // tells the pusher
+	fatal   func(error)            // a record this program cannot read
+	raised  func(wire.Level) error // Config.RequireLevel
 
 	mu      sync.Mutex
 	state   mon.State
@@ -63,7 +63,7 @@ func (f *fsm) Apply(l *raft.Log) any {
 
 func (f *fsm) take(s mon.State) {
 	if s.Level > f.state.Level && f.raised != nil {
-		if err := f.raised(); err != nil {
+		if err := f.raised(s.Level); err != nil {
 			f.fatal(err)
 		}
 	}

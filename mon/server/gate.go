@@ -37,7 +37,7 @@ func (refusedFuture) Response() any  { return nil }
 // the level. It may wait for askTimeout, so the caller must not hold d.mu.
 func (d *Daemon) requireLevel(level wire.Level, except ...string) error {
 	state := d.fsm.now()
-	if state.Requires(level) {
+	if state.Requires(level) || state.OSD.Epoch == 0 { // the monitors of a new cluster are of one release
 		return nil
 	}
 	members := d.Quorum()

@@ -50,6 +50,8 @@ type Config struct {
 
 	// LevelRaised, if set, is called when the store holds what older releases cannot read.
 	LevelRaised func() error
+	// RequireLevel is like LevelRaised, and gets the level that a program needs to read the store.
+	RequireLevel func(wire.Level) error
 }
 
 func (c *Config) complete() error {
@@ -78,6 +80,16 @@ func (c *Config) complete() error {
 		c.Instance = wire.Instance{Kind: wire.KindMon, Nonce: uint64(time.Now().UnixNano())}
 	}
 	return nil
+}
+
+func (c *Config) levelRaised(level wire.Level) (err error) {
+	if c.RequireLevel != nil {
+		err = c.RequireLevel(level)
+	}
+	if c.LevelRaised != nil && err == nil {
+		err = c.LevelRaised()
+	}
+	return err
 }
 
 func (c *Config) self() clustermap.MonInfo {
@@ -156,7 +168,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	d.cfg, d.addr = cfg, l.Addr().String()
 	d.ctx, d.cancel = context.WithCancel(context.Background())
 	d.fsm.changed = func() { poke(d.push) }
-	d.fsm.fatal, d.fsm.raised = d.fatal, cfg.LevelRaised
+	d.fsm.fatal, d.fsm.raised = d.fatal, cfg.levelRaised
 	fail := func(err error) (*Daemon, error) {
 		l.Close()
 		d.cancel()
@@ -282,7 +294,7 @@ func (d *Daemon) takeOffice() error {
 	fresh := false
 	s := d.fsm.now()
 	if s.OSD.Epoch == 0 {
-		b := &mon.Bootstrap{Cluster: d.cfg.Cluster, Size: d.cfg.Size, MinSize: d.cfg.MinSize, MetaPGs: d.cfg.MetaPGs, DataPGs: d.cfg.DataPGs, Mons: d.cfg.Mons}
+		b := &mon.Bootstrap{Cluster: d.cfg.Cluster, Size: d.cfg.Size, MinSize: d.cfg.MinSize, MetaPGs: d.cfg.MetaPGs, DataPGs: d.cfg.DataPGs, Mons: d.cfg.Mons, Adaptive: true}
 		if err := d.commit(b); err != nil {
 			return err
 		}

@@ -111,7 +111,7 @@ func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 			Instance: connect.NewInstance(wire.KindMon, 0), Size: e.Conf.PoolSize, MinSize: e.Conf.MinSize(),
 			MetaPGs: uint32(e.Conf.PGNumMeta), DataPGs: uint32(e.Conf.PGNumData),
 			KeySeed: filepath.Join(dir, "..", auth.SeedFile), CertLifetime: e.Conf.AuthCertLifetime,
-			Settings: settings, LevelRaised: d.dir.RequireNewestFormat, Log: e.Log.With().Str("daemon", "mon."+name).Logger(),
+			Settings: settings, RequireLevel: d.dir.RequireLevel, Log: e.Log.With().Str("daemon", "mon."+name).Logger(),
 		})
 		if err != nil {
 			return explainStartError("mon."+name, listen, "mon_listen", err)

@@ -41,16 +41,14 @@ func (m *Meta) RaiseFormat(dir string) error {
 	return WriteMeta(dir, *m)
 }
 
-// monitorFormat is the newest format that changed what monitors store.
-const monitorFormat = 2
-
-// RequireNewestFormat makes programs that do not know monitorFormat refuse the directory.
-func (d *Dir) RequireNewestFormat() error {
+// RequireLevel makes monitors of a lower protocol level refuse the directory. So far, each level
+// has come with the format of the same number.
+func (d *Dir) RequireLevel(level wire.Level) error {
 	m, err := ReadMeta(d.Path)
-	if err != nil || m.Format >= monitorFormat {
+	if err != nil || m.Format >= int(level) {
 		return err
 	}
-	m.Format = monitorFormat
+	m.Format = int(level)
 	return WriteMeta(d.Path, m)
 }
 

@@ -44,7 +44,7 @@ func setupWarnings(om *clustermap.OSDMap, fm *clustermap.FSMap, mm *clustermap.M
 			out = append(out, warn("REPLICAS_SHARE_HOST", "pool "+p.Name, "", "replicas share a host in %d PGs of pool %s", shared[id], p.Name))
 		}
 	}
-	return out
+	return append(out, placementWarnings(om)...)
 }
 
 // daemonAddrs lists the advertised addresses. That of a rank without a daemon is empty.

@@ -1,0 +1,37 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"github.com/capstan-fs/capstan/internal/cluster/report"
+	"github.com/capstan-fs/capstan/internal/printable"
+	"github.com/capstan-fs/capstan/mon"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+func dfCmd() *cobra.Command {
+	df := word{use: "df", short: "Show what each pool holds and can still take", ask: []string{"df"}, print: printPoolUsage}
+	return monWords("", "", []word{df}).Commands()[0]
+}
+
+func printPoolUsage(out io.Writer, v json.RawMessage) error {
+	var rows []mon.PoolUsage
+	if err := json.Unmarshal(v, &rows); err != nil {
+		return err
+	}
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "POOL\tSTORED\tOBJECTS\tAVAILABLE\tFILLS FIRST")
+	for _, r := range rows {
+		limit := "-"
+		if r.Limit != wire.NoOSD {
+			limit = fmt.Sprintf("osd.%d", r.Limit)
+		}
+		printable.Fprintf(w, "%s\t%s\t%d\t%s\t%s\n", r.Name, report.Size(r.Stored), r.Objects, report.Size(r.Avail), limit)
+	}
+	return w.Flush()
+}
