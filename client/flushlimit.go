@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"time"
 )
 
@@ -19,6 +20,21 @@ func (c *Client) WhileFlushing(ctx context.Context) (context.Context, context.Ca
 		}
 	})
 	return longer, func() { stop(); cancel() }
+}
+
+// Durable reports whether all changes are durable, apart from access times.
+func (c *Client) Durable() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.wb.bufs) > 0 || slices.ContainsFunc(c.sessions, func(s *session) bool { return s.unsafeTid() != 0 }) {
+		return false
+	}
+	for in := range c.dirty {
+		if in.dirty {
+			return false
+		}
+	}
+	return true
 }
 
 func (c *Client) flushProgresses() bool {

@@ -29,7 +29,8 @@ import (
 // their way is bounded by the kernel: one for each thread that waits, and maxBackground.
 type device struct {
 	ps   *fuse.ProtocolServer
-	sync syncer // nil: SYNCFS is not served
+	sync syncer       // nil: SYNCFS is not served
+	hold *unmountHold // or nil
 	file *os.File
 	conn syscall.RawConn
 	fd   int // of file; good until serve returns
@@ -86,6 +87,7 @@ const (
 const (
 	opForget      = 2
 	opReadlink    = 5
+	opOpen        = 14
 	opRead        = 15
 	opWrite       = 16
 	opRelease     = 18
@@ -255,6 +257,9 @@ func (d *device) end(err error) {
 		d.log.Error().Err(err).Msg("cannot read the kernel's requests any more: the mount ends")
 		go d.failed()
 	}
+	if d.hold != nil {
+		defer d.hold.close() // or serve would wait for its STATFS
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.over = true
@@ -336,6 +341,10 @@ func (d *device) work(ps *fuse.ProtocolServer, j *job) {
 	var two [2][]byte
 	out, room := d.answerRoom(j, op, req, two[:0])
 	in := [1][]byte{req}
+	if d.hold != nil && isChange(req) {
+		d.hold.beginChange()
+		defer d.hold.endChange()
+	}
 	if ps == nil {
 		d.refuse(j, op)
 	} else if op == opSyncfs && d.sync != nil {

@@ -26,6 +26,7 @@ type fileSystem struct {
 	retries            openRetries
 	drops              linkDrops
 	mounted            mountState
+	hold               unmountHold
 	squash             bool // see squashing
 }
 
@@ -408,6 +409,9 @@ func (fs *fileSystem) FsyncDir(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.St
 }
 
 func (fs *fileSystem) StatFs(cancel <-chan struct{}, h *fuse.InHeader, out *fuse.StatfsOut) fuse.Status {
+	if fs.hold.park(h.Pid) {
+		return fuse.OK
+	}
 	fs.beforeStatfs(h)
 	k := fs.caller(h)
 	s, err := fs.c.Statfs(&k)

@@ -1,13 +1,17 @@
 package fuse_test
 
 import (
+	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
+	"log"
 	"os"
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	raw "github.com/hanwen/go-fuse/v2/fuse"
@@ -27,6 +31,8 @@ type recorder struct {
 	openFlags uint32
 	options   []string
 	onWrite   func()
+	onStatfs  func()
+	read      atomic.Int64 // requests of any kind
 
 	mu       sync.Mutex
 	requests []string
@@ -40,17 +46,32 @@ func runRecorder(t *testing.T, r *recorder) *recorder {
 		t.Skip("needs /dev/fuse and root")
 	}
 	r.RawFileSystem, r.dir = raw.NewDefaultRawFileSystem(), leash.Dir(t, "mnt")
-	srv, err := raw.NewServer(r, r.dir, &raw.MountOptions{DirectMountStrict: true, Options: r.options})
+	srv, err := raw.NewServer(r, r.dir, &raw.MountOptions{DirectMountStrict: true, Options: r.options,
+		Debug: true, Logger: log.New(requestCounter{&r.read}, "", 0)})
 	must(t, err)
 	go srv.Serve()
 	g, err := guard.Start(r.dir)
 	must(t, err)
 	t.Cleanup(func() {
 		defer g.End()
-		must(t, unix.Unmount(r.dir, unix.MNT_FORCE|unix.MNT_DETACH))
+		if err := unix.Unmount(r.dir, unix.MNT_FORCE|unix.MNT_DETACH); !errors.Is(err, unix.EINVAL) { // by the test
+			must(t, err)
+		}
 	})
 	return r
 }
+
+// requestCounter counts the lines that go-fuse logs for requests, also for those it does not know.
+type requestCounter struct{ n *atomic.Int64 }
+
+func (c requestCounter) Write(line []byte) (int, error) {
+	if bytes.HasPrefix(line, []byte("rx ")) || bytes.HasPrefix(line, []byte("parseRequest")) {
+		c.n.Add(1)
+	}
+	return len(line), nil
+}
+
+func (r *recorder) requestsRead() int { return int(r.read.Load()) }
 
 func (r *recorder) note(request string) raw.Status {
 	r.mu.Lock()

@@ -177,6 +177,8 @@ func (s *Server) tryHandOver(ctx context.Context, socket int, limit time.Duratio
 	defer cancel()
 	s.dev.gate.Lock()
 	defer s.dev.gate.Unlock()
+	resume := s.fs.hold.suspend()
+	defer resume()
 	s.dev.drain(50 * time.Millisecond)
 	return s.fs.c.Freeze(ctx, func() error { return s.guard.ExitInFavourOf(socket, s.successor()) })
 }

@@ -202,6 +202,7 @@ func (s *Server) abortFailed() { s.Abort() }
 // attach connects the device, the file system and the client.
 func (s *Server) attach(o options) *notifier {
 	s.fs.dev = s.dev
+	s.fs.hold.start(s.fs, s.point.dev)
 	s.fs.aliases = newAliases(s.dev.protocol)
 	s.dev.arrivals.fhs = &s.fs.fhs
 	s.fs.c.SetCloseDrain(s.fs.drainAllReleases)
@@ -301,7 +302,9 @@ func (s *Server) Unmount() error {
 	default:
 	}
 	if s.dev.connected() {
+		resume := s.fs.hold.suspend()
 		if err := s.point.unmount(false); err != nil {
+			resume()
 			return err
 		}
 	}

@@ -15,24 +15,28 @@ import (
 	"github.com/capstan-fs/capstan/client"
 )
 
-// The kernel ends the connection at umount(2) without a request, and passes syncfs(2) on only if it
-// offers HAS_SYNCFS (F13). But umount(8) calls statfs just before, and `sync -f` opens its argument.
-// The mount answers these two programs once its changes are durable.
+// The kernel passes syncfs(2) on only if it offers HAS_SYNCFS (F13). But `sync -f` opens its argument
+// first, and the mount answers that program once its changes are durable.
 
 const (
 	opSyncfs  = 50
 	capSyncfs = 1 << 43 // FUSE_HAS_SYNCFS, offered only to root
 )
 
-// syncAll makes all changes durable. It gives up if the caller is killed or write-back stands still.
+// syncAll flushes for a caller, unless that is killed.
 func (fs *fileSystem) syncAll(h *fuse.InHeader) fuse.Status {
+	thread := h.Pid
+	return fs.flush(func() bool { return fs.killed(thread) })
+}
+
+// flush makes all changes durable. It gives up if write-back stands still, or nobody waits any more.
+func (fs *fileSystem) flush(abandoned func() bool) fuse.Status {
 	limit, stop := context.WithTimeout(context.Background(), client.FlushStall)
 	defer stop()
 	ctx, cancel := fs.c.WhileFlushing(limit)
 	defer cancel()
-	thread := h.Pid
 	go func() {
-		for tick := time.Tick(100 * time.Millisecond); !fs.killed(thread); {
+		for tick := time.Tick(100 * time.Millisecond); !abandoned(); {
 			select {
 			case <-ctx.Done():
 				return
@@ -54,9 +58,10 @@ func runs(thread uint32, program string) bool {
 	return err == nil && string(name) == program+"\n"
 }
 
-// beforeStatfs flushes for umount(8), which goes on whatever the result.
+// beforeStatfs stands in for unmountHold where there is no ustat(2), as on arm64. umount(8) calls
+// statfs first, and goes on whatever the result.
 func (fs *fileSystem) beforeStatfs(h *fuse.InHeader) {
-	if runs(h.Pid, "umount") {
+	if fs.hold.broken.Load() && runs(h.Pid, "umount") {
 		fs.syncAll(h)
 	}
 }

@@ -33,7 +33,8 @@ var allowed = map[string][]string{
 	"monc":                  {"clustermap", "msgr", "wire"}, // the line to the monitors that daemons and clients share
 	"objecter":              {"clustermap", "msgr", "wire", "monc", "internal/chain", "internal/watch"},
 	"client":                {"internal/mountstate", "internal/chain", "client/internal/pagebase", "client/internal/heldlocks", "caps", "clustermap", "objecter", "monc", "msgr", "wire", "internal/watch", "internal/wrong", "internal/boottime", "internal/perm"}, // monc: it dials the monitors itself
-	"fuse":                  {"internal/mountstate", "internal/perm", "client", "wire", "internal/wrong", "fuse/guard"},
+	"fuse":                  {"internal/mountstate", "internal/perm", "client", "wire", "internal/wrong", "fuse/guard", "fuse/internal/ustat"},
+	"fuse/internal/ustat":   {},
 	"fuse/guard":            {},                         // another process: it begins before the packages of a mount do
 	"fsck":                  {"mds", "journal", "wire"}, // mds: the records of a rank's objects
 	"fsck/internal/extsort": {},
