@@ -19,7 +19,7 @@ const lockPatience = 50 * time.Millisecond
 // appendHolder is a Pager that can delay appends before their position is chosen.
 type appendHolder interface {
 	// HoldAppends calls held once appends to the file wait, and returns when release is closed.
-	HoldAppends(ino, dir wire.Ino, name string, held func(), release <-chan struct{}) error
+	HoldAppends(ino wire.Ino, held func(), release <-chan struct{}) error
 }
 
 // endRefresh is one refresh of a file's end. It serves all locks that were granted before it began.
@@ -111,10 +111,9 @@ func (c *Client) holdAppends(in *Inode, r *endRefresh) {
 	}
 	var held context.CancelFunc
 	r.holding, held = context.WithTimeout(context.Background(), 4*lockPatience)
-	dir, name := in.parent, in.name
 	go func() {
 		defer held()
-		if err := holder.HoldAppends(in.ino, dir, name, held, r.over.Done()); err != nil {
+		if err := holder.HoldAppends(in.ino, held, r.over.Done()); err != nil {
 			c.log.Debug().Err(err).Stringer("ino", in.ino).Msg("cannot delay appends: the next may leave an old position")
 		}
 	}()

@@ -40,17 +40,17 @@ func (in *Inode) kernelSizeTooLarge() bool {
 	return in.kernelSize.unknown || in.most > in.statSize() && in.most != in.kernelSize.stuckAt
 }
 
-// shrinkKernelSize makes the kernel adopt the cached size if its own may be larger. If the file has
-// lost the name under which it was opened, that is left to the next reply. It may drop the lock.
+// shrinkKernelSize makes the kernel adopt the cached size if its own may be larger. It may drop the
+// lock.
 func (c *Client) shrinkKernelSize(k *Caller, in *Inode) error {
-	pager, dir, name, most := c.pages.pager, in.parent, in.name, in.most
-	if pager == nil || name == "" || !in.kernelSizeTooLarge() {
+	pager, most := c.pages.pager, in.most
+	if pager == nil || !in.kernelSizeTooLarge() {
 		return nil
 	}
 	done, adoptions := make(chan struct{}), in.kernelSize.adoptions
 	limit := time.AfterFunc(shrinkLimit, func() { close(done) })
 	go func() {
-		if err := pager.Refresh(dir, name); err != nil {
+		if err := pager.Refresh(in.ino, ""); err != nil {
 			c.log.Debug().Err(err).Stringer("ino", in.ino).Msg("the kernel's size of a file may stay too large")
 		}
 		if limit.Stop() {

@@ -20,8 +20,9 @@ type Pager interface {
 	DropPages(ino wire.Ino, off, end uint64)
 	// Peek returns n bytes of one cached page without taking its lock, or nil if it is not cached.
 	Peek(ino wire.Ino, off uint64, n int) []byte
-	// Refresh makes the kernel adopt the cached size of the file under a name, and calls SizeAdopted.
-	Refresh(dir wire.Ino, name string) error
+	// Refresh makes the kernel adopt the cached size of a file, and calls SizeAdopted. The name is
+	// empty since 0.3.0, which stands for the inode itself: an open file may have no name.
+	Refresh(ino wire.Ino, name string) error
 	// Policy says which handles may use the page cache.
 	Policy() CachePolicy
 }

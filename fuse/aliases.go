@@ -125,16 +125,22 @@ func (n *notifier) Prunes() bool { return n.aliases == nil }
 func (n *notifier) DropNames(ino wire.Ino) bool {
 	names, all := n.aliases.of(uint64(ino))
 	for _, at := range names {
-		const head = 16 + 16
-		b := make([]byte, head+len(at.name)+1)
-		binary.NativeEndian.PutUint32(b[0:], uint32(len(b)))
-		binary.NativeEndian.PutUint32(b[4:], 3) // FUSE_NOTIFY_INVAL_ENTRY; unique 0: a notification
-		binary.NativeEndian.PutUint64(b[16:], at.dir)
-		binary.NativeEndian.PutUint32(b[24:], uint32(len(at.name)))
-		copy(b[head:], at.name)
-		if err := n.dev.notify(b); err != nil && !errors.Is(err, syscall.ENOENT) { // ENOENT: dropped already
-			all = false
-		}
+		all = n.dev.dropName(at) == nil && all
 	}
 	return all
+}
+
+// dropName removes a dentry and detaches what is mounted on it. It may block (F5).
+func (d *device) dropName(at place) error {
+	const head = 16 + 16
+	b := make([]byte, head+len(at.name)+1)
+	binary.NativeEndian.PutUint32(b[0:], uint32(len(b)))
+	binary.NativeEndian.PutUint32(b[4:], 3) // FUSE_NOTIFY_INVAL_ENTRY; unique 0: a notification
+	binary.NativeEndian.PutUint64(b[16:], at.dir)
+	binary.NativeEndian.PutUint32(b[24:], uint32(len(at.name)))
+	copy(b[head:], at.name)
+	if err := d.notify(b); !errors.Is(err, syscall.ENOENT) { // ENOENT: dropped already
+		return err
+	}
+	return nil
 }

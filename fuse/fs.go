@@ -68,7 +68,7 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name stri
 	if h.NodeId == rootNode && fs.places.top != rootNode {
 		return lookupInnerRoot(name, out)
 	}
-	if w := fs.own.walkOf(h); w != nil && !w.toFile {
+	if w := fs.own.walkOf(h); w != nil {
 		return fs.own.lookup(w, place{h.NodeId, name}, out)
 	}
 	k := fs.caller(h)
@@ -122,7 +122,7 @@ func (fs *fileSystem) entry(dir uint64, name string, out *fuse.EntryOut, e *clie
 }
 
 func (fs *fileSystem) Forget(nodeid, nlookup uint64) {
-	if nodeid == innerRootNode {
+	if nodeid == innerRootNode || nodeid == backDoorNode {
 		return
 	}
 	fs.places.forget(nodeid, nlookup)

@@ -3,6 +3,9 @@ package fuse
 import (
 	"errors"
 	"fmt"
+	"os"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
@@ -17,28 +20,69 @@ import (
 // maxFileWalks leaves the other half of the threads to the revalidation of names.
 const maxFileWalks = maxOwnWalks / 2
 
-// withFile calls fn with an O_PATH descriptor of a file. The requests of fn's thread belong to w.
-func (r *revalidator) withFile(dir wire.Ino, name string, fn func(w *ownWalk, fd int) error) error {
+// The thread reaches the file through a directory that only it can look up, so the file needs no name.
+// The name of that directory is too long for a real entry.
+const backDoorNode = 2 << inoBits
+
+var backDoorName = strings.Repeat(".", wire.MaxName+1)
+
+// withFile calls fn with an O_PATH descriptor of a file that the kernel has. The requests of fn's
+// thread belong to w.
+func (r *revalidator) withFile(ino wire.Ino, fn func(w *ownWalk, fd int) error) error {
 	if r.active.Load() >= maxFileWalks {
 		return fmt.Errorf("%d walks are waiting already", maxFileWalks)
 	}
-	nodes := r.fs.places.nodes(dir)
-	if len(nodes) == 0 {
-		return fmt.Errorf("the kernel does not have directory %v", dir)
-	}
-	parent, err := r.openDir(nodes[0])
+	w := &ownWalk{file: ino}
+	defer r.begin(w)()
+	dir, err := r.openBackDoor()
 	if err != nil {
 		return err
 	}
-	w := &ownWalk{toFile: true}
-	defer r.begin(w)()
-	fd, err := openName(parent, name)
-	closeErr := unix.Close(parent)
+	name := strconv.Itoa(unix.Gettid())
+	fd, err := openName(dir, name)
+	closeErr := unix.Close(dir)
 	if err != nil {
 		return errors.Join(err, closeErr)
 	}
-	err = fn(w, fd)
-	return errors.Join(err, closeErr, unix.Close(fd))
+	// A cached name would keep the kernel from forgetting a deleted file.
+	dropErr := r.fs.dev.dropName(place{backDoorNode, name})
+	return errors.Join(fn(w, fd), dropErr, closeErr, unix.Close(fd))
+}
+
+func (r *revalidator) openBackDoor() (int, error) {
+	root, err := r.mountpoint.open()
+	if err != nil {
+		return -1, err
+	}
+	defer unix.Close(root)
+	return openName(root, backDoorName)
+}
+
+// cacheBackDoor does the first lookup, the only one that needs the lock of the root directory.
+func (r *revalidator) cacheBackDoor() error {
+	defer r.begin(&ownWalk{file: r.fs.places.root})()
+	dir, err := r.openBackDoor()
+	if err != nil {
+		return err
+	}
+	return unix.Close(dir)
+}
+
+func fillBackDoor(out *fuse.Attr) {
+	*out = fuse.Attr{Ino: backDoorNode, Mode: unix.S_IFDIR | 0o500, Nlink: 1}
+	out.Uid, out.Gid = uint32(os.Geteuid()), uint32(os.Getegid())
+}
+
+// lookupFile answers the two LOOKUPs of withFile.
+func (r *revalidator) lookupFile(w *ownWalk, dir uint64, out *fuse.EntryOut) fuse.Status {
+	if dir != backDoorNode {
+		out.NodeId = backDoorNode
+		fillBackDoor(&out.Attr)
+		return fuse.OK
+	}
+	e, err := r.fs.c.CachedEntry(w.file, false)
+	fillEntry(out, &e)
+	return status(err)
 }
 
 // statFile returns the inode number and the size. sync says whether the kernel asks for them.
@@ -74,15 +118,8 @@ const holdXattr = "system.capstan.hold"
 
 // HoldAppends keeps the kernel's lock of an inode, which an append takes before it chooses its
 // position. It does so with a request that is answered when release is closed.
-func (n *notifier) HoldAppends(ino, dir wire.Ino, name string, held func(), release <-chan struct{}) error {
-	return n.own.withFile(dir, name, func(w *ownWalk, fd int) error {
-		found, _, err := statFile(fd, unix.AT_STATX_DONT_SYNC)
-		if err != nil {
-			return err
-		}
-		if found != ino {
-			return fmt.Errorf("%q is another file by now", name)
-		}
+func (n *notifier) HoldAppends(ino wire.Ino, held func(), release <-chan struct{}) error {
+	return n.own.withFile(ino, func(w *ownWalk, fd int) error {
 		w.hold.Store(&inodeHold{held, release})
 		if err := unix.Removexattr(fmt.Sprintf("/proc/self/fd/%d", fd), holdXattr); !errors.Is(err, unix.ENODATA) {
 			return err

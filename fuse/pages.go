@@ -42,11 +42,11 @@ func (n *notifier) Peek(ino wire.Ino, off uint64, size int) []byte {
 }
 
 // Refresh implements client.Pager.
-func (n *notifier) Refresh(dir wire.Ino, name string) error {
-	if err := n.own.withFile(dir, name, n.own.adoptSize); err != nil {
-		return fmt.Errorf("refresh %q: %w", name, err)
+func (n *notifier) Refresh(ino wire.Ino, name string) error {
+	if name != "" {
+		return fmt.Errorf("refresh %q: files are refreshed by number", name)
 	}
-	return nil
+	return n.own.withFile(ino, n.own.adoptSize)
 }
 
 // writtenBack returns the node whose mapped pages a request writes back, or 0.

@@ -43,9 +43,9 @@ type ownWalk struct {
 	retried atomic.Bool // it was answered ESTALE
 	over    atomic.Bool // nobody waits for its result
 
-	toFile bool          // see withFile; its LOOKUP is served like any other
-	size   atomic.Uint64 // in the last reply to its GETATTR
-	hold   atomic.Pointer[inodeHold]
+	file wire.Ino      // see withFile
+	size atomic.Uint64 // in the last reply to its GETATTR
+	hold atomic.Pointer[inodeHold]
 }
 
 const (
@@ -205,6 +205,10 @@ func (r *revalidator) getAttr(w *ownWalk, node uint64, out *fuse.AttrOut) fuse.S
 	if node == w.target.dir && !w.retried.Swap(true) {
 		return fuse.Status(unix.ESTALE)
 	}
+	if node == backDoorNode {
+		fillBackDoor(&out.Attr)
+		return fuse.OK
+	}
 	a, err := r.fs.c.CachedAttr(r.fs.ino(node))
 	fillAttr(&out.Attr, &a)
 	w.size.Store(a.Size)
@@ -214,6 +218,9 @@ func (r *revalidator) getAttr(w *ownWalk, node uint64, out *fuse.AttrOut) fuse.S
 // getACL serves the permission check of a walk. An invalidation before the reply keeps the kernel
 // from caching an ACL that may be old.
 func (r *revalidator) getACL(node uint64, name string, dest []byte) (uint32, fuse.Status) {
+	if node == backDoorNode {
+		return 0, fuse.ENODATA
+	}
 	acl, current, err := r.fs.c.CachedXattr(r.fs.ino(node), name)
 	if !current {
 		(&notifier{dev: r.fs.dev}).inode(node, -1)
@@ -226,6 +233,9 @@ func (r *revalidator) getACL(node uint64, name string, dest []byte) (uint32, fus
 
 // lookup confirms what the kernel has under a name, without a timeout.
 func (r *revalidator) lookup(w *ownWalk, at place, out *fuse.EntryOut) fuse.Status {
+	if w.file != 0 {
+		return r.lookupFile(w, at.dir, out)
+	}
 	node, isDir := r.fs.places.nodeAt(at)
 	if w.over.Load() || at != w.target && !isDir {
 		return fuse.EINTR // the one answer that leaves a dentry as it is

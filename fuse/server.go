@@ -143,6 +143,9 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 			return nil, err
 		}
 	}
+	if err := s.fs.own.cacheBackDoor(); err != nil {
+		cfg.Log.Debug().Err(err).Msg("the mount process cannot reach its own files")
+	}
 	if !s.grows.Load() {
 		cfg.Log.Warn().Msg("this kernel cannot be told that a file has grown: it gets no pages to keep")
 	}

@@ -25,11 +25,12 @@ func TestLockWaitsForNoStoppedHost(t *testing.T) {
 	lock := int(openUntilEnd(t, mkdir(t, mounts[0]+"/private")+"/lock", os.O_RDWR).Fd())
 	mkdir(t, mounts[0]+"/logs")
 	var logs []*os.File
-	for i := range 3 {
-		path := mounts.join(fmt.Sprint("logs/", i))
-		logs = append(logs, openUntilEnd(t, path[0], os.O_WRONLY|os.O_APPEND))
-		theirs := openUntilEnd(t, path[1], os.O_WRONLY|os.O_APPEND)
-		for _, f := range []*os.File{logs[i], theirs} {
+	for name, lose := range nameLosses {
+		path := mounts.join("logs/" + name)
+		ours, theirs := openUntilEnd(t, path[0], os.O_WRONLY|os.O_APPEND), openUntilEnd(t, path[1], os.O_WRONLY|os.O_APPEND)
+		logs = append(logs, ours)
+		must(t, lose(path))
+		for _, f := range []*os.File{ours, theirs} {
 			_, err := f.WriteString("record\n")
 			must(t, err)
 		}
@@ -82,5 +83,46 @@ func TestLockWaitsForNoStoppedHost(t *testing.T) {
 	must(t, appends.Wait())
 	if pages[half] != 'b' {
 		t.Errorf("after the lock the mapping shows %q, want the other host's write", pages[half])
+	}
+}
+
+// A lock must refresh the files that other hosts have changed (P4), but no others.
+func TestLockCostsNothingForUnchangedFiles(t *testing.T) {
+	c := harness.Up(t, harness.Args("--osds", "1"))
+	mounts := hostPair{c.Mount(), c.Mount()}
+	lock := int(openUntilEnd(t, mkdir(t, mounts[0]+"/private")+"/lock", os.O_RDWR).Fd())
+	var logs [][2]*os.File
+	for i := range 50 {
+		path := mounts.join(fmt.Sprint("log", i))
+		logs = append(logs, [2]*os.File{openUntilEnd(t, path[0], os.O_WRONLY|os.O_APPEND), openUntilEnd(t, path[1], os.O_WRONLY|os.O_APPEND)})
+	}
+	appendTo := func(f *os.File) int64 {
+		_, err := f.WriteString("x")
+		must(t, err)
+		at, err := f.Seek(0, io.SeekCurrent)
+		must(t, err)
+		return at
+	}
+	for _, log := range logs {
+		appendTo(log[0])
+		appendTo(log[1])
+	}
+	getattrsOfALock := func() int {
+		count := func() int { return mountCounter(t, c, "mds.a", "capstan_mds_request_duration_seconds_count", `"getattr"`) }
+		before := count()
+		must(t, errors.Join(unix.Flock(lock, unix.LOCK_UN), unix.Flock(lock, unix.LOCK_EX)))
+		return count() - before
+	}
+	if getattrsOfALock() == 0 {
+		t.Fatal("the first lock has refreshed nothing")
+	}
+	for round := range int64(5) {
+		appendTo(logs[7][1])
+		if n := getattrsOfALock(); n > 1 {
+			t.Errorf("round %d: %d getattrs after a change of one file", round, n)
+		}
+		if at := appendTo(logs[7][0]); at != 2*round+4 {
+			t.Errorf("round %d: the append leaves position %d, want %d", round, at, 2*round+4)
+		}
 	}
 }

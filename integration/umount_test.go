@@ -19,7 +19,7 @@ import (
 )
 
 func TestUmountLeavesNothingBuffered(t *testing.T) {
-	c := harness.Up(t, harness.Args("--session-validity", "3s"))
+	c := harness.Up(t)
 	reader, helpers := c.Mount(), t.TempDir()
 	c.Must("mount-helper", "--dir", helpers)
 	for name, command := range map[string][]string{
