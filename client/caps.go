@@ -364,7 +364,8 @@ func (c *Client) tickInode(in *Inode, now int64) {
 	if due := in.dirty && !in.homeless; due && now-in.dirtyAt >= age || !due && in.cap.id != 0 && in.wanted() != in.cap.told {
 		c.update(in, 0)
 	}
-	if !in.dirty && in.buf == nil && in.cap.told == 0 && (in.opens == (opens{}) || in.rests(now)) {
+	if !in.dirty && in.buf == nil && in.cap.told == 0 && (in.opens == (opens{}) || in.rests(now)) &&
+		(in.quota.realm == 0 || !in.mayBeUnlinked()) {
 		delete(c.dirty, in)
 		c.maybeIdle(in)
 	}
@@ -373,7 +374,7 @@ func (c *Client) tickInode(in *Inode, now int64) {
 // rests reports whether an open file will want no caps before its next use, so that ticks can skip it.
 func (in *Inode) rests(now int64) bool {
 	return now-max(in.lastRd, in.lastWr) >= int64(in.c.cfg.WantedDelay) && in.flushing == 0 &&
-		!in.mapping.mayBeDirty() && in.wanted() == 0 && (in.quota.realm == 0 || !in.mayBeUnlinked())
+		!in.mapping.mayBeDirty() && in.wanted() == 0
 }
 
 // need waits until all bits of b are issued and usable. It drops no reference: callers take

@@ -49,6 +49,8 @@ type inodeQuota struct {
 	realm    wire.Ino
 	gen      uint32
 	unlinked bool // it stays in the realm of its last name
+	inUse    bool // the last answer of askKernelUse
+	asking   bool // its next one is awaited
 }
 
 func (q *inodeQuota) learn(realm wire.Ino, gen uint32) {

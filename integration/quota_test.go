@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"sync"
@@ -202,6 +203,63 @@ func TestQuotas(t *testing.T) {
 			must(t, f.Close())
 		}
 		within(t, 10, "room after the last close", func() bool { return os.Truncate(a+"/f", 5*mib) == nil })
+	})
+	withoutDelegations := c.Mount("-o", "dirsync")
+	run("unlinked-and-not-open", func(t *testing.T, a, b string) {
+		hold := map[string]func(path string) (release func() error){
+			"O_PATH": func(path string) func() error {
+				fd, err := unix.Open(path, unix.O_PATH|unix.O_CLOEXEC, 0)
+				must(t, err)
+				return func() error { return unix.Close(fd) }
+			},
+			"mapping": func(path string) func() error {
+				f, err := os.Open(path)
+				must(t, err)
+				page, err := unix.Mmap(int(f.Fd()), 0, 4096, unix.PROT_READ, unix.MAP_SHARED)
+				must(t, errors.Join(err, f.Close()))
+				return func() error { return unix.Munmap(page) }
+			},
+		}
+		c := filepath.Join(withoutDelegations, filepath.Base(a))
+		for how, hold := range hold {
+			for i, hosts := range [][3]string{{a, a, a}, {a, a, b}, {b, a, a}, {c, c, a}} {
+				dir := fmt.Sprint("/", how, i)
+				holder, remover, writer := hosts[0]+dir, hosts[1]+dir, hosts[2]+dir
+				setLimit(t, remover, maxBytes, 3*mib)
+				for _, name := range []string{"/held", "/cached"} {
+					must(t, os.WriteFile(remover+name, make([]byte, mib), 0o644))
+				}
+				release := hold(holder + "/held")
+				must(t, errors.Join(unix.Access(holder+"/cached", 0), os.Remove(remover+"/held"), os.Remove(remover+"/cached")))
+				wantRoom(t, writer+"/f", 2*mib)
+				must(t, release())
+				within(t, 10, "room after the last use", func() bool { return os.Truncate(writer+"/f", 3*mib) == nil })
+			}
+		}
+	})
+	run("removed-working-directory", func(t *testing.T, a, b string) {
+		for i, remover := range []string{a, b} {
+			dir := fmt.Sprint("/", i)
+			setLimit(t, a+dir, maxFiles, 10)
+			must(t, errors.Join(os.Mkdir(a+dir+"/cwd", 0o755), os.Mkdir(a+dir+"/cached", 0o755)))
+			failsWith(t, "a name to cache", unix.Access(a+dir+"/cached/none", 0), syscall.ENOENT)
+			user := exec.Command("sleep", "600")
+			user.Dir = a + dir + "/cwd"
+			must(t, user.Start())
+			must(t, errors.Join(os.Remove(remover+dir+"/cwd"), os.Remove(remover+dir+"/cached")))
+			made := 0
+			for os.Mkdir(fmt.Sprint(b, dir, "/d", made), 0o755) == nil {
+				made++
+			}
+			if made != 8 { // the quota's own directory counts too
+				t.Errorf("%d directories fit beside one that is in use, want 8", made)
+			}
+			must(t, user.Process.Kill())
+			if user.Wait() == nil {
+				t.Error("the directory's user ended by itself")
+			}
+			within(t, 10, "room after the last use", func() bool { return os.Mkdir(b+dir+"/last", 0o755) == nil })
+		}
 	})
 	run("unlinked-while-idle", func(t *testing.T, a, _ string) {
 		setLimit(t, a, maxBytes, 3*mib)
