@@ -146,6 +146,49 @@ func TestManyCapsAndHeldRequestsAreRecoveredInTurns(t *testing.T) {
 	}
 }
 
+func TestManyFileLocksAreDroppedInTurns(t *testing.T) {
+	w, c, other, files := hoarder(t)
+	lock := func(ino wire.Ino) *wire.Request {
+		return &wire.Request{Op: wire.OpSetlk, Ino: ino, Lock: wire.FileLock{Type: wire.LockWrite, End: EOFLock, Owner: 1, Wait: true}}
+	}
+	for _, ino := range files {
+		c.must(lock(ino))
+	}
+	waiting := other.ask(lock(files[manyCaps-1]))
+	w.quiet()
+	w.mostWork = 0
+	c.deliver(&wire.SessionClose{})
+	if w.quiet(); other.replies[waiting] != nil {
+		t.Error("the last lock was dropped in the first turn")
+	}
+	w.finishJobs("the close")
+	if w.quiet(); other.wait(waiting).Errno != 0 || w.r.locks.Files() != 1 {
+		t.Errorf("%d files are locked; want the one that the other client waited for", w.r.locks.Files())
+	}
+}
+
+func TestFilesOfADeadWriterAreCheckedInTurns(t *testing.T) {
+	w, _, other, files := hoarder(t)
+	w.crash()
+	w.nextLife()
+	w.until("reconnect", func() bool { return w.r.State() == clustermap.RankReconnect })
+	other.reconnect()
+	probing := func() (n int) {
+		for _, ino := range files {
+			if in := w.r.cache.Inode(ino); in != nil && in.File() != nil && in.File().Probing {
+				n++
+			}
+		}
+		return n
+	}
+	w.until("the first probes", func() bool {
+		return w.r.State() != clustermap.RankReconnect || w.r.env.Jobs() > 0 && probing() > 0
+	})
+	if n := probing(); n == 0 || n > env.TurnWork {
+		t.Errorf("the first turn began %d probes", n)
+	}
+}
+
 func TestRecoveringRankLimitsWhatItHolds(t *testing.T) {
 	w, a, b, dir := lastRank(t, 1, 1<<20)
 	const size = 60 << 10

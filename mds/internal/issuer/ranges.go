@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
@@ -133,18 +134,22 @@ type Sizes struct {
 
 func probing(in *cache.Inode) bool { return in.File() != nil && in.File().Probing }
 
-// Start checks all cached files after reconnect. It calls idle whenever no probe is left. A file
-// that can leave the cache does, so that its probe waits until it is used.
-func (z *Sizes) Start(idle func()) {
-	z.idle = idle
+// Check starts a job that probes the cached files after reconnect, and then calls done. A file that
+// can leave the cache does, so that its probe waits until it is used.
+func (z *Sizes) Check(done func()) {
+	z.idle = func() {}
 	z.Cache.RecoverWriters(func(session uint64) bool { return z.Sessions.Get(session) == nil })
-	for _, in := range z.Cache.Recovering() {
-		if in.Primary() != nil && slices.ContainsFunc(in.Rec.Ranges, z.orphaned) && !z.Cache.Evict(in) {
+	z.Env.Do(env.Each(z.Cache.Recovering(), func(in *cache.Inode) {
+		if !in.Dropped() && in.Primary() != nil && slices.ContainsFunc(in.Rec.Ranges, z.orphaned) && !z.Cache.Evict(in) {
 			z.probe(in)
 			z.Refresh(in)
 		}
-	}
-	if z.probes == 0 {
+	}, done))
+}
+
+// WhenIdle follows Check. It calls idle whenever no probe is left.
+func (z *Sizes) WhenIdle(idle func()) {
+	if z.idle = idle; z.probes == 0 {
 		idle()
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/filelock"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/deadlock"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
@@ -153,23 +154,24 @@ func (x *Service) changed(in *cache.Inode, granted []filelock.Waiter, after jour
 	}
 }
 
-// DropAll ends the locks of a session whose requests have been killed. Others get them only when its
-// close is durable at the given position.
+// DropAll queues a job that ends the locks of a session whose requests have been killed. Others get
+// them only when its close is durable at the given position.
 func (x *Service) DropAll(s *sessions.Session, closed journal.Pos) {
 	x.DropClaims(s)
 	delete(x.clients, s)
 	if x.Graph.Count(s.ID()) == 0 {
 		return
 	}
-	for _, in := range slices.Clone(x.files) {
-		if x.scan(in).Holds(s.ID()) {
-			granted, _ := table(in).DropClient(s.ID())
-			if table(in).Empty() {
-				x.Sessions.Claim(x.Sessions.ReclaimStateOf(s.ID()), in.Ino(), sessions.Locks)
-			}
-			x.changed(in, granted, closed)
+	x.Sessions.Queue(s, env.Each(slices.Clone(x.files), func(in *cache.Inode) {
+		if table(in) == nil || !table(in).Holds(s.ID()) {
+			return
 		}
-	}
+		granted, _ := table(in).DropClient(s.ID())
+		if x.countWork(); table(in).Empty() {
+			x.Sessions.Claim(x.Sessions.ReclaimStateOf(s.ID()), in.Ino(), sessions.Locks)
+		}
+		x.changed(in, granted, closed)
+	}, nil))
 }
 
 // WantedSince returns since when others have needed a lock of a stale session, or 0.

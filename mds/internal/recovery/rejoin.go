@@ -63,7 +63,7 @@ func (r *Recovery) announceCaps() {
 	// caps are sent and requests run, which may happen within this step.
 	r.Caps.Engine.Settle()
 	all := slices.Clone(r.Sessions.All())
-	announced := waits.Countdown(len(all), r.endRejoin)
+	announced := waits.Countdown(len(all), r.confirmSessions)
 	for _, s := range all {
 		r.Sessions.EachCap(s, func(rec *caps.Record) {
 			if rec.Seq != 0 && reconnecting(s) {
@@ -74,8 +74,9 @@ func (r *Recovery) announceCaps() {
 	}
 }
 
-func (r *Recovery) endRejoin() {
-	r.window = window{}
+// confirmSessions tells the clients that they have rejoined. Their messages still wait, until no
+// cached file can show the size that a dead writer has left.
+func (r *Recovery) confirmSessions() {
 	for _, s := range r.Sessions.All() {
 		if !reconnecting(s) {
 			continue
@@ -87,7 +88,12 @@ func (r *Recovery) endRejoin() {
 			r.Caps.Redirect(s, x.ino, x.to, 0)
 		}
 	}
-	r.Caps.Sizes.Start(func() {
+	r.Caps.Sizes.Check(r.endRejoin)
+}
+
+func (r *Recovery) endRejoin() {
+	r.window = window{}
+	r.Caps.Sizes.WhenIdle(func() {
 		if r.Env.State == clustermap.RankReconnect {
 			r.Host.Enter(clustermap.RankClientReplay)
 			r.Continue()
