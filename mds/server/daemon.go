@@ -110,6 +110,7 @@ type Daemon struct {
 	toldUpgraded bool        // guarded by mu
 
 	gate     *gate // clients pass it before they take mu
+	poller   *netPoller
 	mu       sync.Mutex
 	rank     *mds.Rank // nil until a rank was assigned
 	num      wire.Rank
@@ -168,6 +169,11 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	if err != nil {
 		l.Close()
 		return nil, fmt.Errorf("mds.%s: monitors: %w", cfg.Name, err)
+	}
+	if d.poller, err = newNetPoller(); err != nil {
+		d.mon.Close()
+		l.Close()
+		return nil, fmt.Errorf("mds.%s: %w", cfg.Name, err)
 	}
 	if d.self.Cluster.IsZero() {
 		d.self.Cluster = d.mon.OSDMap().Cluster
@@ -292,6 +298,9 @@ func (d *Daemon) shut() {
 	d.obj.Close()
 	d.wg.Wait()
 	d.mon.Close()
+	if err := d.poller.close(); err != nil {
+		d.log.Warn().Err(err).Msg("close the network poller")
+	}
 }
 
 // fail ends the daemon by itself; it writes nothing any more.

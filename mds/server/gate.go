@@ -120,16 +120,17 @@ func (g *gate) leave() {
 }
 
 // serve calls step for the messages 0 to n-1 of a client, or for fewer if it has to give way. It
-// returns how many it has served. begin and end enclose the steps, and begin may refuse them all.
-func (g *gate) serve(client mds.SessionKey, n int, begin func() bool, step func(i int), end func()) (served int) {
+// returns how many it has served. begin and end enclose the steps. begin may refuse them all, and
+// step may ask for a pause.
+func (g *gate) serve(client mds.SessionKey, n int, begin func() bool, step func(i int) (pause bool), end func()) (served int) {
 	g.enter(client)
 	defer g.leave()
 	defer end()
 	if !begin() {
 		return n
 	}
-	for ; served < n && (served == 0 || !g.contended()); served++ {
-		step(served)
+	for pause := false; served < n && !pause; served++ {
+		pause = step(served) || served+1 < n && g.contended()
 	}
 	return served
 }

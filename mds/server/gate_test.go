@@ -26,7 +26,7 @@ func newCrowd(t *testing.T) *crowd { return &crowd{gate: newGate(), t: t} }
 
 func (c *crowd) send(client mds.SessionKey, n int) {
 	for n > 0 {
-		n -= c.serve(client, n, func() bool { return true }, func(int) {
+		n -= c.serve(client, n, func() bool { return true }, func(int) bool {
 			if c.inside.Add(1) != 1 {
 				c.t.Error("two clients are in the rank")
 			}
@@ -34,6 +34,7 @@ func (c *crowd) send(client mds.SessionKey, n int) {
 			c.steps[0].Add(1)
 			c.steps[client].Add(1)
 			c.inside.Add(-1)
+			return false
 		}, func() {})
 	}
 }

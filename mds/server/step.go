@@ -30,16 +30,18 @@ func (d *Daemon) Frames(c *msgr.Conn, batch []msgr.Frame) {
 		return
 	}
 	var touched []*msgr.Conn
+	d.poll()
 	first := true
 	begin := func() bool {
 		d.mu.Lock()
 		return !d.refused[c] && (d.conns[key] == c || first && d.adopt(c))
 	}
-	step := func(i int) {
+	step := func(i int) (pause bool) {
 		f := &batch[i]
 		d.stats.Frames++
 		d.event(mds.Event{Kind: mds.FromSession, Session: key, Tid: f.Tid, Msg: f.Msg, Instance: inst, Identity: c.Identity(),
 			More: i < len(batch)-1})
+		return d.poller.due()
 	}
 	end := func() {
 		touched = d.takeTouched()
@@ -48,7 +50,9 @@ func (d *Daemon) Frames(c *msgr.Conn, batch []msgr.Frame) {
 	for ; len(batch) > 0; first = false {
 		served := d.gate.serve(key, len(batch), begin, step, end)
 		batch = batch[served:]
-		flush(touched, c) // msgr flushes c itself
+		if flush(touched, c); len(batch) > 0 { // after the last message, msgr flushes c itself
+			d.poll()
+		}
 	}
 }
 
@@ -114,11 +118,19 @@ func (d *Daemon) keepEarly(ev mds.Event) {
 
 // enter is event for those who do not hold the lock.
 func (d *Daemon) enter(ev mds.Event) {
+	d.poll()
 	d.mu.Lock()
 	d.event(ev)
 	touched := d.takeTouched()
 	d.mu.Unlock()
 	flush(touched, nil)
+}
+
+// poll gives other connections a chance, if the rank has been busy for a while.
+func (d *Daemon) poll() {
+	if err := d.poller.pollIfDue(); err != nil && d.ctx.Err() == nil {
+		d.log.Warn().Err(err).Msg("cannot poll the network between two steps")
+	}
 }
 
 func (d *Daemon) takeTouched() []*msgr.Conn {
@@ -173,7 +185,9 @@ func (d *Daemon) step(ev mds.Event) {
 		d.stateChanged(eff.State)
 	}
 	d.arm(eff.NextTick, ev.Now)
-	d.stepCosts.add(time.Since(began), eff.Work)
+	took := time.Since(began)
+	d.stepCosts.add(took, eff.Work)
+	d.poller.worked(took)
 }
 
 func level(l mds.LogLevel) zerolog.Level {
