@@ -22,6 +22,7 @@ type process struct {
 	waits *lockCall
 	asked wire.Ino // what it waits for, or has waited for
 	ring  string   // the circle that it was last seen in, while it waits
+	calls int      // tells its requests apart; their tids may repeat at another rank
 }
 
 func (p *process) String() string { return p.name }
@@ -30,7 +31,7 @@ func (p *process) String() string { return p.name }
 func (p *process) lock(ino wire.Ino) *lockCall {
 	l := p.u.lock(ino, p.owner, false)
 	l.may = true
-	p.waits, p.asked, p.ring = l, ino, ""
+	p.waits, p.asked, p.ring, p.calls = l, ino, "", p.calls+1
 	return l
 }
 
@@ -155,7 +156,7 @@ func (lr *lockRanks) queued(p *process) bool {
 func (lr *lockRanks) circleOf(p *process) string {
 	var names []string
 	for at := p; at != nil && at.waits != nil && lr.queued(at); {
-		names = append(names, fmt.Sprintf("%v waits for %v(%x)", at, at.waits.ino, uint64(at.waits.tid)))
+		names = append(names, fmt.Sprintf("%v waits for %v(%d)", at, at.waits.ino, at.calls))
 		if at = lr.holder(at.waits.ino); at == p {
 			slices.Sort(names)
 			return strings.Join(names, ", ")

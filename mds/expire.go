@@ -3,6 +3,7 @@ package mds
 import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 )
 
@@ -24,10 +25,12 @@ func (r logHost) OldestDirty() (journal.Pos, bool) {
 	return r.cache.DirtyDirs()[0].DirtySince(), true
 }
 
+// FlushBefore starts about one piece's worth of writes. Each piece that completes calls it again.
 func (r logHost) FlushBefore(pos journal.Pos) {
 	const atOnce = 16
-	for i := 0; i < min(len(r.cache.DirtyDirs()), atOnce) && r.cache.DirtyDirs()[i].DirtySince() < pos; i++ {
-		r.cache.Flush(r.cache.DirtyDirs()[i])
+	dirty, end := r.cache.DirtyDirs(), r.env.StepWork()+cache.MaxFlushPiece
+	for i := 0; i < min(len(dirty), atOnce) && dirty[i].DirtySince() < pos && r.env.StepWork() < end; i++ {
+		r.cache.Flush(dirty[i])
 	}
 }
 

@@ -139,6 +139,7 @@ func (r *Rank) initMetadata(cfg Config, warm *cache.Cache) {
 		r.cache = cache.New(cache.Config{Rank: cfg.Rank, Pool: cfg.MetaPool, Repair: cfg.FlushOnly},
 			&r.env, cacheHost{r}, &r.log, r.store, r.index)
 	}
+	r.cache.SetFlushPiece(cfg.DirSplit / 64)
 	r.cache.SetLimit(cfg.CacheBytes)
 	changing := func(e *update.Entry, dn *cache.Dentry) {
 		r.subtrees.Shortcuts.Changed(dn.Ino())

@@ -64,6 +64,7 @@ type Cache struct {
 	dentries   int
 	idle       []*Dentry // loose names that DropIdle must look at
 	dirty      []*Dir    // by since
+	pieceLen   int       // see SetFlushPiece
 	indexWaits waits.List
 	partial    map[*Dentry]*record.History // replayed records that lack a large list
 	seek       *Dentry                     // the key of searches by cookie, which would otherwise be allocated

@@ -70,7 +70,9 @@ func (f *fixture) Do(_ journal.Pos, obj wire.ObjectID, ops []wire.ObjOp, done ob
 			case wire.ObjSetXattr:
 				o[""] = op.Data
 			case wire.ObjGetXattrs:
-				res[i].Pairs = []wire.KV{{Key: record.HeaderXattr, Val: o[""]}}
+				if o[""] != nil {
+					res[i].Pairs = []wire.KV{{Key: record.HeaderXattr, Val: o[""]}}
+				}
 			case wire.ObjOmapRange:
 				op.Keys = slices.Sorted(maps.Keys(o))
 			}
@@ -188,17 +190,80 @@ func TestNullDentryStaysWhileDirtyOrLeased(t *testing.T) {
 	}
 }
 
-func TestLargeFlushWritesItsHeaderLast(t *testing.T) {
+// next completes one object operation.
+func (f *fixture) next() {
+	do := f.pending[0]
+	f.pending = f.pending[1:]
+	do()
+}
+
+func TestLargeFlushGoesInPiecesWithItsHeaderLast(t *testing.T) {
+	for _, size := range []struct{ files, bytes, perPiece int }{{3000, 1, MaxFlushPiece}, {30, flushBytes / 2, 2}} {
+		f, root := withRoot()
+		for i := range size.files {
+			f.file(root, fmt.Sprint(i)).Rec.Target = strings.Repeat("x", size.bytes)
+		}
+		stored := map[string][]byte{}
+		f.objects[record.DirObjectName(wire.RootIno)] = stored
+		for f.Flush(root); root.Flushing(); {
+			before := len(stored)
+			f.env.BeginStep()
+			f.next()
+			if len(stored)-before > size.perPiece+1 || f.env.StepWork() > 2*size.perPiece {
+				t.Fatalf("a write of %d keys, and then a step of %d units", len(stored)-before, f.env.StepWork())
+			}
+			if len(stored) == 0 {
+				continue
+			}
+			if h, err := record.DecodeHeader(stored[""]); err != nil || (h.Version != 0) != (len(stored) == size.files+1) {
+				t.Fatalf("with %d of %d entries, the header has version %d: %v", len(stored)-1, size.files, h.Version, err)
+			}
+		}
+		if root.Dirty() || len(stored) != size.files+1 {
+			t.Errorf("dirty: %v, with %d keys", root.Dirty(), len(stored))
+		}
+	}
+}
+
+func TestJournalSuppliesAHeaderThatAFlushDidNotReach(t *testing.T) {
+	for _, dirty := range []bool{true, false} {
+		f, root := withRoot()
+		f.file(root, "f")
+		if !dirty {
+			f.FlushAll()
+			f.settle()
+		}
+		f.objects[record.DirObjectName(wire.RootIno)] = map[string][]byte{}
+		root.complete = false
+		f.Fetch(root)
+		if f.next(); (f.err == nil) != dirty || root.Complete() != dirty {
+			t.Errorf("dirty: %v; complete: %v; error: %v", dirty, root.Complete(), f.err)
+		}
+	}
+}
+
+// A split moves null dentries without a journal entry, so nothing would repeat a missed removal.
+func TestFlushRemovesANameThatMovesBeforeItsPiece(t *testing.T) {
 	f, root := withRoot()
-	for i := range 5 {
-		f.file(root, fmt.Sprint(i)).Rec.Target = strings.Repeat("x", flushBytes/2)
+	f.SetFlushPiece(2)
+	other := f.create(root, "other", wire.FirstFreeIno<<1, record.ModeDir)
+	f.CreateDir(other)
+	root.Header.Subdirs++
+	var files []*Inode
+	for _, name := range []string{"a", "b", "c"} {
+		files = append(files, f.file(root, name))
 	}
-	var shape [][]wire.ObjOp
-	for _, ops := range root.writes() {
-		shape = append(shape, ops[1:]) // without the dentries
+	f.FlushAll()
+	f.settle()
+	last := files[2].Primary()
+	for _, in := range files {
+		f.rename(in, in.Primary().Name()+"2")
 	}
-	if len(shape) != 3 || len(shape[0])+len(shape[1]) > 0 || shape[2][0].Key != record.HeaderXattr {
-		t.Errorf("writes end with %v", shape)
+	f.Flush(root)
+	f.MoveNull(last, other.Dir())
+	f.settle()
+	if _, stored := f.objects[record.DirObjectName(wire.RootIno)]["c"+record.KeySuffix]; stored || root.Dirty() {
+		t.Errorf("the old name is stored: %v; dirty: %v", stored, root.Dirty())
 	}
 }
 

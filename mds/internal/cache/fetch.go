@@ -101,11 +101,17 @@ func (c *Cache) fetchFrom(d *Dir, from string) {
 func (c *Cache) readHeader(d *Dir, res []wire.ObjResult) bool {
 	var h record.Header
 	if len(res) > 0 {
+		xattrs := res[len(res)-1].Pairs
+		// Versions 0.1.0 and 0.2.0 left no header if they crashed in a directory's first large flush.
+		if len(xattrs) == 0 && d.hasHeader && d.dirty {
+			return c.readHeader(d, nil)
+		}
 		var err error
-		if h, err = record.HeaderOf(res[len(res)-1].Pairs); err != nil {
+		if h, err = record.HeaderOf(xattrs); err != nil {
 			c.env.Fail(fmt.Errorf("mds: directory %v: %w", d.in.Ino(), err))
 			return false
 		}
+		d.headerStored = true
 	}
 	c.loadHeader(d, h)
 	return true

@@ -1,17 +1,15 @@
 package cache
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sort"
 
 	"github.com/capstan-fs/capstan/journal"
-	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
-
-const flushBytes = 512 << 10 // of records per operation
 
 // Dirty reports whether the object lacks changes.
 func (d *Dir) Dirty() bool { return d.dirty }
@@ -74,63 +72,21 @@ func (c *Cache) Flush(d *Dir) {
 	d.in.pins++
 	c.env.Counts.Flushes++
 	d.changed = slices.DeleteFunc(d.changed, func(dn *Dentry) bool { return dn.dir != d || dn.dropped })
-	slices.SortFunc(d.changed, byName)
+	// Neighbouring inode numbers share an object of the index, so a piece touches few of those.
+	slices.SortFunc(d.changed, func(a, b *Dentry) int {
+		if a.ino != b.ino {
+			return cmp.Compare(a.ino, b.ino)
+		}
+		return byName(a, b)
+	})
 	d.changed = slices.Compact(d.changed)
-	c.env.Work(len(d.changed))
-	written := make([]dentryVersion, len(d.changed))
-	for i, dn := range d.changed {
-		written[i] = dentryVersion{dn, dn.version, dn.cookie}
-	}
-	writes := d.writes()
-	left, failed := len(writes), uint32(0)
-	done := func(e uint32, _ []wire.ObjResult) {
-		failed = max(failed, e)
-		if left--; left == 0 {
-			c.flushed(d, written, failed)
-		}
-	}
-	left += c.index.Update(d.last, c.indexEntries(d), done)
-	for _, ops := range writes {
-		c.store.Do(d.last, c.dirObject(d.in.Ino()), ops, done)
-	}
+	c.env.Work(len(d.changed) / sortedPerUnit)
+	f := &dirWrite{cache: c, dir: d, header: d.Header.Append(nil), rest: slices.Clone(d.changed)}
+	f.sendPiece()
 }
 
-type dentryVersion struct {
-	dn              *Dentry
-	version, cookie uint64
-}
-
-// writes returns the operations of a flush.
-func (d *Dir) writes() (all [][]wire.ObjOp) {
-	for rest := d.changed; ; {
-		var set []wire.KV
-		var remove []string
-		var ops []wire.ObjOp
-		size := 0
-		for ; len(rest) > 0 && size <= flushBytes; rest = rest[1:] {
-			kv := wire.KV{Key: rest[0].name + record.KeySuffix}
-			if rest[0].IsNull() {
-				remove = append(remove, kv.Key)
-			} else {
-				kv.Val = rest[0].Encode()
-				set = append(set, kv)
-			}
-			size += len(kv.Key) + len(kv.Val)
-		}
-		if len(set) > 0 {
-			ops = append(ops, wire.ObjOp{Kind: wire.ObjOmapSet, Pairs: set})
-		}
-		if len(remove) > 0 { // an OSD refuses to remove keys of an object that was never written
-			ops = append(ops, wire.ObjOp{Kind: wire.ObjCreate}, wire.ObjOp{Kind: wire.ObjOmapRemove, Keys: remove})
-		}
-		if size <= flushBytes {
-			h := d.Header.Append(nil)
-			header := wire.ObjOp{Kind: wire.ObjSetXattr, Key: record.HeaderXattr, Data: h, DataLen: uint32(len(h))}
-			return append(all, append(ops, header))
-		}
-		all = append(all, ops)
-	}
-}
+// sortedPerUnit is how many dentries are sorted for one unit of work.
+const sortedPerUnit = 16
 
 func (c *Cache) flushed(d *Dir, written []dentryVersion, errno uint32) {
 	d.flushing = false
@@ -168,26 +124,6 @@ func (d *Dir) NotePurged(ino wire.Ino, tombstone bool) {
 	} else {
 		d.purged = append(d.purged, ino)
 	}
-}
-
-// indexEntries returns the index changes that go with a flush of d.
-func (c *Cache) indexEntries(d *Dir) (entries []inonum.Entry) {
-	for _, dn := range d.changed {
-		if dn.kind == record.Primary && !dn.indexed && dn.ino >= wire.FirstFreeIno {
-			dn.indexed = true
-			entries = append(entries, inonum.Entry{Ino: dn.ino, Location: record.EncodeLocation(d.in.Ino(), dn.name)})
-		}
-	}
-	for _, ino := range d.tombstones {
-		entries = append(entries, inonum.Entry{Ino: ino, Location: record.EncodeLocation(d.in.Ino(), StrayName(ino))})
-		c.index.RemoveAfter(ino, c.log.End())
-	}
-	d.tombstones = nil
-	for _, ino := range d.purged {
-		entries = append(entries, inonum.Entry{Ino: ino})
-	}
-	d.purged = nil
-	return entries
 }
 
 // WhenIndexed flushes dn and runs fn once its dirfrag and the index have it.
