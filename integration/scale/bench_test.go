@@ -25,13 +25,9 @@ func (s *site) newBench(dir string) *bench {
 // mount starts a client with cold caches and returns the bench's directory in it.
 func (b *bench) mount() string {
 	point := b.cluster.Mount()
-	socket, err := localmount.ControlSocketOf(point)
-	must(b.t, err)
-	var status struct{ PID int }
-	must(b.t, call(b.t.Context(), socket, "status", &status))
-	dir := filepath.Join(point, b.dir)
+	pid, dir := b.mountPID(point), filepath.Join(point, b.dir)
 	must(b.t, os.MkdirAll(dir, 0o755))
-	b.mounts[dir], b.pids[status.PID] = status.PID, mountRole
+	b.mounts[dir], b.pids[pid] = pid, mountRole
 	return dir
 }
 

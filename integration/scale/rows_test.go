@@ -53,6 +53,9 @@ func TestScale(t *testing.T) {
 	part, parts := number(t, "PART", 1), number(t, "PARTS", 1)
 	if part == parts {
 		t.Run("limits", refusals)
+		if !testing.Short() {
+			t.Run("flood", flood)
+		}
 	}
 	for i, r := range rows(number(t, "BEYOND", 10)) {
 		if testing.Short() {

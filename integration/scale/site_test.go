@@ -11,6 +11,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
+	"github.com/capstan-fs/capstan/internal/cluster/localmount"
 )
 
 // site is the cluster of one row, with a bystander: a mount that uses nothing of the row's.
@@ -23,6 +24,7 @@ type site struct {
 	scrapeCPU map[int]time.Duration // what each daemon has spent on reporting its metrics
 
 	bystanderDir string
+	bystanderPID int               // of its mount
 	probeCost    [numCosts]float64 // of one of the bystander's requests
 }
 
@@ -36,9 +38,18 @@ func newSite(t *testing.T, opts ...harness.Option) *site {
 		}
 	}
 	s.bystanderDir = filepath.Join(s.cluster.Mount(), "bystander")
+	s.bystanderPID = s.mountPID(filepath.Dir(s.bystanderDir))
 	must(t, os.Mkdir(s.bystanderDir, 0o755))
 	s.calibrate()
 	return s
+}
+
+func (s *site) mountPID(point string) int {
+	socket, err := localmount.ControlSocketOf(point)
+	must(s.t, err)
+	var status struct{ PID int }
+	must(s.t, call(s.t.Context(), socket, "status", &status))
+	return status.PID
 }
 
 // probe is the bystander's call. No cap lets its mount answer it.
