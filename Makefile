@@ -128,12 +128,16 @@ fault-load: faults-binaries ## a busy machine must cause no failover and no evic
 	$(FAULTS_RUN) '^TestLoad$$'
 
 SCALE_RUN = CAPSTAN_SCALE=1 CAPSTAN_BIN=$${CAPSTAN_BIN:-$(CURDIR)/bin/capstan} bin/scale.test -test.v -test.timeout 0 $(if $(RUN),-test.run 'TestScale/($(RUN))')
-.PHONY: scale scale-short scale-binaries
+.PHONY: scale scale-short scale-monitors scale-binaries
 scale-binaries: build
 	$(GO) test -vet=off -c -o bin/scale.test ./integration/scale
 
 scale: scale-binaries ## the cost of each operation at 1 and 10 times a usual size; RUN=regexp of rows, BEYOND=50 times the rank's cache
 	$(SCALE_RUN)
+	$(if $(RUN),,$(MAKE) scale-monitors)
+
+scale-monitors: ## balancing, a failed server and growth on real maps of 100 and 1000 OSDs
+	$(GO) test -vet=off -run '^$$' -bench Site -benchtime 1x -timeout 0 ./mon
 
 scale-short: scale-binaries ## the same at the small sizes that CI runs
 	seq 3 | xargs -P 3 -I {} env PARTS=3 PART={} $(SCALE_RUN) -test.short

@@ -2,7 +2,6 @@ package clustermap
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/capstan-fs/capstan/crush"
@@ -27,6 +26,15 @@ type osdDelta struct {
 	Full      bool
 	NearFull  bool
 	LastGone  uint32
+
+	Exceptions *exceptionEdit `wire:"optional,3"` // if set, Crush comes without exceptions
+}
+
+// exceptionEdit replaces the exceptions of some CRUSH inputs.
+type exceptionEdit struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Inputs   []uint64
+	With     []crush.Exception
 }
 
 // WireVersion: as osdMapRecord's.
@@ -34,66 +42,46 @@ func (*osdDelta) WireVersion() byte { return 3 }
 
 // EncodeDelta gives the bytes that turn old into m.
 func (m *OSDMap) EncodeDelta(old *OSDMap) []byte {
-	d := osdDelta{From: old.Epoch, To: m.Epoch, Cluster: m.Cluster, Full: m.Full, NearFull: m.NearFull, LastGone: m.LastGone}
-	if !sameCrush(&old.Crush, &m.Crush) {
-		d.Crush = &m.Crush
+	return m.EncodeChanges(m.ChangesSince(old), wire.Level1)
+}
+
+// EncodeChanges gives the delta from epoch c.From to m, for a peer of the given level.
+func (m *OSDMap) EncodeChanges(c Changes, level wire.Level) []byte {
+	d := osdDelta{From: c.From, To: m.Epoch, Cluster: m.Cluster, Full: m.Full, NearFull: m.NearFull, LastGone: m.LastGone}
+	if c.Hierarchy || len(c.Excepted) > 0 {
+		d.setCrush(m.Crush, c, level)
 	}
-	for _, id := range slices.Sorted(maps.Keys(m.Pools)) {
-		if p, ok := old.Pools[id]; !ok || p != m.Pools[id] {
-			d.Pools = append(d.Pools, m.Pools[id])
-		}
-	}
-	d.PoolsGone = gone(old.Pools, m.Pools)
-	for _, id := range m.OSDIDs() {
-		if o, ok := old.OSDs[id]; !ok || o != m.OSDs[id] {
-			d.OSDs = append(d.OSDs, m.OSDs[id])
-		}
-	}
-	d.OSDsGone = gone(old.OSDs, m.OSDs)
-	for _, pg := range m.PGIDs() {
-		c := m.PGs[pg]
-		if o, ok := old.PGs[pg]; !ok || !c.Equal(o) {
-			d.PGs = append(d.PGs, pgRecord{PG: pg, Config: c})
-		}
-	}
-	d.PGsGone = gone(old.PGs, m.PGs)
-	for _, i := range m.BlockedInstances() {
-		if o, ok := old.Blocklist[i]; !ok || o != m.Blocklist[i] {
-			d.Block = append(d.Block, blockRecord{Instance: i, Entry: m.Blocklist[i]})
-		}
-	}
-	d.Unblock = gone(old.Blocklist, m.Blocklist)
+	d.Pools, d.PoolsGone = pick(m.Pools, c.Pools, func(_ uint32, p Pool) Pool { return p })
+	d.OSDs, d.OSDsGone = pick(m.OSDs, c.OSDs, func(_ wire.OSDID, o OSD) OSD { return o })
+	d.PGs, d.PGsGone = pick(m.PGs, c.PGs, func(pg wire.PGID, c PGConfig) pgRecord { return pgRecord{PG: pg, Config: c} })
+	d.Block, d.Unblock = pick(m.Blocklist, c.Blocked, func(i wire.Instance, e BlockEntry) blockRecord { return blockRecord{Instance: i, Entry: e} })
 	return encode(&d)
 }
 
-// sameCrush is cheap for maps that share their lists, as copies by Clone do.
-func sameCrush(a, b *crush.Map) bool {
-	return slices.Equal(a.Devices, b.Devices) && slices.Equal(a.Exceptions, b.Exceptions) &&
-		slices.EqualFunc(a.Buckets, b.Buckets, func(x, y crush.Bucket) bool {
-			return x.ID == y.ID && x.Type == y.Type && x.Name == y.Name && slices.Equal(x.Items, y.Items)
-		}) &&
-		slices.EqualFunc(a.Rules, b.Rules, func(x, y crush.Rule) bool { return x.Name == y.Name && slices.Equal(x.Steps, y.Steps) })
+func (d *osdDelta) setCrush(m crush.Map, c Changes, level wire.Level) {
+	if level < wire.Level3 {
+		d.Crush = &m
+		return
+	}
+	d.Exceptions = &exceptionEdit{Inputs: c.Excepted}
+	for _, x := range c.Excepted {
+		d.Exceptions.With = append(d.Exceptions.With, m.ExceptionsAt(x)...)
+	}
+	if c.Hierarchy {
+		m.Exceptions, d.Crush = nil, &m
+	}
 }
 
-func gone[K comparable, V any](old, now map[K]V) []K {
-	var ks []K
-	for k := range old {
-		if _, ok := now[k]; !ok {
-			ks = append(ks, k)
+// pick returns the records of those keys that the table has, and the other keys.
+func pick[K comparable, V, R any](table map[K]V, keys []K, record func(K, V) R) (records []R, gone []K) {
+	for _, k := range keys {
+		if v, ok := table[k]; ok {
+			records = append(records, record(k, v))
+		} else {
+			gone = append(gone, k)
 		}
 	}
-	slices.SortFunc(ks, func(a, b K) int { return compareText(fmt.Sprint(a), fmt.Sprint(b)) })
-	return ks
-}
-
-func compareText(a, b string) int {
-	if a < b {
-		return -1
-	}
-	if a > b {
-		return 1
-	}
-	return 0
+	return records, gone
 }
 
 // ApplyDelta gives the map that the delta was made for; old must be the one it starts from.
@@ -105,34 +93,49 @@ func (m *OSDMap) ApplyDelta(b []byte) (*OSDMap, error) {
 	if d.From != m.Epoch || d.To < d.From {
 		return nil, fmt.Errorf("osdmap delta %d..%d: the map here is %d", d.From, d.To, m.Epoch)
 	}
-	n := m.Clone()
+	n := m.Next()
 	n.Epoch, n.Cluster, n.Full, n.NearFull, n.LastGone = d.To, d.Cluster, d.Full, d.NearFull, d.LastGone
 	if d.Crush != nil {
 		n.Crush = *d.Crush
 	}
-	put(n.Pools, d.Pools, func(p Pool) (uint32, Pool) { return p.ID, p })
-	put(n.OSDs, d.OSDs, func(o OSD) (wire.OSDID, OSD) { return o.ID, o })
-	put(n.PGs, d.PGs, func(r pgRecord) (wire.PGID, PGConfig) { return r.PG, r.Config })
-	put(n.Blocklist, d.Block, func(r blockRecord) (wire.Instance, BlockEntry) { return r.Instance, r.Entry })
-	remove(n.Pools, d.PoolsGone)
-	remove(n.OSDs, d.OSDsGone)
-	remove(n.PGs, d.PGsGone)
-	remove(n.Blocklist, d.Unblock)
-	if err := n.Check(); err != nil {
+	if e := d.Exceptions; e != nil {
+		n.Crush.Exceptions = m.Crush.Exceptions
+		n.Crush = n.Crush.ReplaceExceptions(e.Inputs, e.With)
+	}
+	d.applyTables(n)
+	check := n.CheckDraft
+	if len(d.PoolsGone) > 0 || slices.ContainsFunc(d.Pools, func(p Pool) bool { return p.PGNum < m.Pools[p.ID].PGNum }) {
+		check = n.Check
+	}
+	if err := check(); err != nil {
 		return nil, err
 	}
 	return n, nil
 }
 
-func put[K comparable, V, R any](m map[K]V, rs []R, kv func(R) (K, V)) {
-	for _, r := range rs {
-		k, v := kv(r)
-		m[k] = v
+func (d *osdDelta) applyTables(n *OSDMap) {
+	for _, p := range d.Pools {
+		n.Pools[p.ID] = p
 	}
-}
-
-func remove[K comparable, V any](m map[K]V, ks []K) {
-	for _, k := range ks {
-		delete(m, k)
+	for _, id := range d.PoolsGone {
+		delete(n.Pools, id)
+	}
+	for _, o := range d.OSDs {
+		n.OSDs[o.ID] = o
+	}
+	for _, id := range d.OSDsGone {
+		delete(n.OSDs, id)
+	}
+	for _, r := range d.PGs {
+		n.SetPG(r.PG, r.Config)
+	}
+	for _, pg := range d.PGsGone {
+		n.RemovePG(pg)
+	}
+	for _, r := range d.Block {
+		n.SetBlocked(r.Instance, r.Entry)
+	}
+	for _, i := range d.Unblock {
+		n.RemoveBlocked(i)
 	}
 }

@@ -120,6 +120,7 @@ func (m *OSDMap) Encode() []byte {
 	for _, id := range m.OSDIDs() {
 		rec.OSDs = append(rec.OSDs, m.OSDs[id])
 	}
+	rec.PGs = slices.Grow(rec.PGs, len(m.PGs))
 	for _, pg := range m.PGIDs() {
 		rec.PGs = append(rec.PGs, pgRecord{PG: pg, Config: m.PGs[pg]})
 	}
@@ -169,6 +170,24 @@ func (m *OSDMap) Equal(n *OSDMap) bool {
 
 // Check verifies what every holder of a map relies on.
 func (m *OSDMap) Check() error {
+	if err := m.checkOutline(); err != nil {
+		return err
+	}
+	for pg, c := range m.PGs {
+		if err := m.checkPG(pg, c); err != nil {
+			return err
+		}
+	}
+	for i, e := range m.Blocklist {
+		if err := m.checkBlocked(i, e); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkOutline checks all but the entries of PGs and Blocklist.
+func (m *OSDMap) checkOutline() error {
 	if len(m.Pools) > maxPools || len(m.OSDs) > maxOSDs || len(m.PGs) > maxPGs || len(m.Blocklist) > maxBlocked {
 		return fmt.Errorf("osdmap %d: too large", m.Epoch)
 	}
@@ -192,18 +211,22 @@ func (m *OSDMap) Check() error {
 			return fmt.Errorf("osdmap %d: entry of osd.%d makes no sense", m.Epoch, id)
 		}
 	}
-	for pg, c := range m.PGs {
-		if pg.Num >= m.Pools[pg.Pool].PGNum {
-			return fmt.Errorf("osdmap %d: pg %v is of no pool", m.Epoch, pg)
-		}
-		if err := c.Check(); err != nil {
-			return fmt.Errorf("osdmap %d: pg %v: %w", m.Epoch, pg, err)
-		}
+	return nil
+}
+
+func (m *OSDMap) checkPG(pg wire.PGID, c PGConfig) error {
+	if pg.Num >= m.Pools[pg.Pool].PGNum {
+		return fmt.Errorf("osdmap %d: pg %v is of no pool", m.Epoch, pg)
 	}
-	for i, e := range m.Blocklist {
-		if e.Since > m.Epoch || len(e.Reason) > maxString {
-			return fmt.Errorf("osdmap %d: blocklist entry of %v makes no sense", m.Epoch, i)
-		}
+	if err := c.Check(); err != nil {
+		return fmt.Errorf("osdmap %d: pg %v: %w", m.Epoch, pg, err)
+	}
+	return nil
+}
+
+func (m *OSDMap) checkBlocked(i wire.Instance, e BlockEntry) error {
+	if e.Since > m.Epoch || len(e.Reason) > maxString {
+		return fmt.Errorf("osdmap %d: blocklist entry of %v makes no sense", m.Epoch, i)
 	}
 	return nil
 }
@@ -213,7 +236,7 @@ func (c *PGConfig) Check() error {
 	if c.Interval == 0 || len(c.InSync) == 0 || len(c.InSync) > maxMembers || len(c.Learners) > maxMembers {
 		return fmt.Errorf("interval %d with %d members and %d learners makes no sense", c.Interval, len(c.InSync), len(c.Learners))
 	}
-	all := slices.Concat(c.InSync, c.Learners)
+	all := append(append(make([]Member, 0, 8), c.InSync...), c.Learners...)
 	for i, mb := range all {
 		if mb.ID < 0 || slices.Contains(all[:i], mb) {
 			return fmt.Errorf("interval %d: osd.%d is there twice", c.Interval, mb.ID)

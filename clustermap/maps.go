@@ -23,8 +23,9 @@ type OSDMap struct {
 
 	// placer is what UpSet needs of Crush, made once; shared by copies of the map that have
 	// the same Crush. Nil in a literal: made for each call.
-	placer *lazyPlacer
-	shares *shareCache
+	placer  *lazyPlacer
+	shares  *shareCache
+	lineage lineage
 }
 
 // Pool is a set of objects with one way of placing and replicating them.

@@ -3,7 +3,6 @@ package clustermap
 import (
 	"maps"
 	"slices"
-	"sync"
 
 	"github.com/capstan-fs/capstan/crush"
 	"github.com/capstan-fs/capstan/wire"
@@ -102,7 +101,20 @@ func (m *OSDMap) Booted(id wire.OSDID, i wire.Instance) bool {
 func (m *OSDMap) OSDIDs() []wire.OSDID { return slices.Sorted(maps.Keys(m.OSDs)) }
 
 // PGIDs lists all PGs that have a configuration, by pool and number.
-func (m *OSDMap) PGIDs() []wire.PGID { return slices.SortedFunc(maps.Keys(m.PGs), ComparePG) }
+func (m *OSDMap) PGIDs() []wire.PGID {
+	ids := make([]wire.PGID, 0, len(m.PGs))
+	for _, pool := range slices.Sorted(maps.Keys(m.Pools)) {
+		for num := range m.Pools[pool].PGNum {
+			if _, ok := m.PGs[wire.PGID{Pool: pool, Num: num}]; ok {
+				ids = append(ids, wire.PGID{Pool: pool, Num: num})
+			}
+		}
+	}
+	if len(ids) < len(m.PGs) { // a map that does not pass Check
+		return slices.SortedFunc(maps.Keys(m.PGs), ComparePG)
+	}
+	return ids
+}
 
 // ComparePG orders PGs by pool and number.
 func ComparePG(a, b wire.PGID) int {
@@ -120,14 +132,23 @@ func (m *OSDMap) UpSet(pg wire.PGID) []wire.OSDID {
 }
 
 // Wanted is the up set with those that are down for the moment.
-func (m *OSDMap) Wanted(pg wire.PGID) []wire.OSDID {
+func (m *OSDMap) Wanted(pg wire.PGID) []wire.OSDID { return m.place(pg, true) }
+
+// Chosen is Wanted without the exceptions.
+func (m *OSDMap) Chosen(pg wire.PGID) []wire.OSDID { return m.place(pg, false) }
+
+func (m *OSDMap) place(pg wire.PGID, exceptions bool) []wire.OSDID {
 	pool, ok := m.Pools[pg.Pool]
 	if !ok {
 		return nil
 	}
-	p, rw := m.placerOf()
-	var ids []wire.OSDID
-	for _, d := range p.Place(pool.Rule, PlaceX(pg), pool.Size, rw) {
+	p := m.placement()
+	devices := p.choose(pg, pool)
+	if exceptions {
+		m.Crush.Substitute(PlaceX(pg), devices, p.reweight)
+	}
+	ids := slices.Grow([]wire.OSDID(nil), len(devices))
+	for _, d := range devices {
 		if d != crush.Hole {
 			ids = append(ids, wire.OSDID(d))
 		}
@@ -137,24 +158,6 @@ func (m *OSDMap) Wanted(pg wire.PGID) []wire.OSDID {
 
 // PlaceX is the number that CRUSH places a PG by; exceptions name it.
 func PlaceX(pg wire.PGID) uint64 { return uint64(pg.Pool)<<32 | uint64(pg.Num) }
-
-type lazyPlacer struct {
-	once     sync.Once
-	placer   *crush.Placer
-	reweight []uint32
-}
-
-func (m *OSDMap) placerOf() (*crush.Placer, []uint32) {
-	l := m.placer
-	if l == nil {
-		l = &lazyPlacer{}
-	}
-	l.once.Do(func() {
-		l.placer = m.Crush.Placer()
-		l.reweight = m.reweights()
-	})
-	return l.placer, l.reweight
-}
 
 // reweights is by OSD id. A device that CRUSH knows and the OSDMap does not accepts nothing.
 func (m *OSDMap) reweights() []uint32 {
@@ -172,7 +175,7 @@ func (m *OSDMap) reweights() []uint32 {
 
 // Seal prepares a map that was just made or changed: UpSet works its placer out once.
 func (m *OSDMap) Seal() *OSDMap {
-	m.placer, m.shares = &lazyPlacer{}, &shareCache{}
+	m.placer, m.shares = m.placer.successor(), &shareCache{}
 	return m
 }
 
@@ -180,6 +183,7 @@ func (m *OSDMap) Seal() *OSDMap {
 // replaced, not changed.
 func (m *OSDMap) Clone() *OSDMap {
 	n := *m
+	n.lineage = lineage{self: new(byte)}
 	n.Pools, n.OSDs, n.PGs, n.Blocklist = maps.Clone(m.Pools), maps.Clone(m.OSDs), maps.Clone(m.PGs), maps.Clone(m.Blocklist)
 	if n.Pools == nil {
 		n.Pools = map[uint32]Pool{}

@@ -19,6 +19,9 @@ func (m *Map) ExceptionsAt(x uint64) []Exception {
 // WithExceptions removes the exceptions in off and then adds those in on. It equals a call of
 // WithException for each, but copies the list only once.
 func (m *Map) WithExceptions(off, on []Exception) Map {
+	if len(off)+len(on) == 0 {
+		return *m
+	}
 	runs := map[uint64][]Exception{}
 	edit := func(e Exception) {
 		run, edited := runs[e.X]

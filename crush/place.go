@@ -102,7 +102,7 @@ func (p *Placer) Place(rule string, x uint64, n int, reweight []uint32) []int32 
 	if len(out) > q.n {
 		out = out[:q.n]
 	}
-	p.substitute(x, out, reweight)
+	p.m.Substitute(x, out, reweight)
 	return out
 }
 
@@ -116,12 +116,13 @@ func compareX(e Exception, x uint64) int {
 	return 0
 }
 
-func (p *Placer) substitute(x uint64, out []int32, reweight []uint32) {
-	ex := p.m.Exceptions
+// Substitute applies the exceptions for x to the devices that a rule chose.
+func (m *Map) Substitute(x uint64, out []int32, reweight []uint32) {
+	ex := m.Exceptions
 	i, _ := slices.BinarySearchFunc(ex, x, compareX)
 	for ; i < len(ex) && ex[i].X == x; i++ {
 		at := slices.Index(out, ex[i].From)
-		d, ok := p.m.Device(ex[i].To)
+		d, ok := m.Device(ex[i].To)
 		if at >= 0 && ok && d.Weight > 0 && !slices.Contains(out, d.ID) && accepts(x, d.ID, reweight) {
 			out[at] = d.ID
 		}
@@ -186,10 +187,16 @@ func (q *query) step(s Step) {
 // variables with the devices' weights as rates, so this is as likely to be the longest of all as
 // one drawn with the sum of the weights. But when a device comes, goes or changes its weight only
 // its own straw changes: nothing moves but to it or from it, however many are on its host. fit:
-// only devices that accept x draw. False: there is none.
-func (q *query) best(it int32, r uint32, fit bool) (top straw, ok bool) {
+// only devices that accept x draw. False: there is none that beats bar, which may be zero.
+func (q *query) best(it int32, r uint32, fit bool, bar straw) (top straw, ok bool) {
+	top, seed := bar, seedOf(q.x)
 	for _, d := range q.t.leaves[it] {
-		if s := draw(q.x, d.id, r, d.weight); (!ok || s.longer(top)) && (!fit || accepts(q.x, d.id, q.reweight)) {
+		u := uint32(hashSeeded(seed, d.id, r) >> 32)
+		if top.weight != 0 && top.longer(straw{item: -1, cost: leastCost(u), weight: d.weight}) {
+			continue // most devices end here, without a logarithm
+		}
+		s := straw{d.id, d.id, negLog2(u), d.weight}
+		if (top.weight == 0 || s.longer(top)) && (!fit || accepts(q.x, d.id, q.reweight)) {
 			top, ok = s, true
 		}
 	}
@@ -213,8 +220,12 @@ func (q *query) firstN(bucket int32, s Step, n int, taken []int32) []int32 {
 	k := n + len(taken) // as many are enough
 	straws := make([]straw, 0, k+1)
 	for _, it := range q.t.below[bucket][s.Type] {
-		st, ok := q.best(it, 0, s.gives())
-		if !ok || k <= 0 || len(straws) == k && !st.longer(straws[k-1]) {
+		var bar straw
+		if k > 0 && len(straws) == k {
+			bar = straws[k-1]
+		}
+		st, ok := q.best(it, 0, s.gives(), bar)
+		if !ok || k <= 0 {
 			continue
 		}
 		i := len(straws)
@@ -257,7 +268,7 @@ func (q *query) indep(bucket int32, s Step, n int, taken []int32) []int32 {
 				if try >= maxTries/2 && slices.Contains(domains, it) {
 					continue // few are left: look among those only
 				}
-				if st, ok := q.best(it, r, false); ok && (best.weight == 0 || st.longer(best)) {
+				if st, ok := q.best(it, r, false, best); ok {
 					best = st
 				}
 			}

@@ -39,6 +39,9 @@ func negLog2(u uint32) uint64 {
 	return 32<<fracBits - log
 }
 
+// leastCost is at most negLog2(u), since -log2(v) > 1-v.
+func leastCost(u uint32) uint64 { return uint64(^u) << (fracBits - 32) }
+
 // straw is what one device draws: the longest is the one with the smallest cost/weight.
 type straw struct {
 	item   int32 // the device
@@ -61,9 +64,12 @@ func (s straw) longer(t straw) bool {
 }
 
 // hash mixes x, an item and an attempt into 64 bits (the finalizer of splitmix64, thrice).
-func hash(x uint64, item int32, r uint32) uint64 {
-	h := mix(x + 0x9e3779b97f4a7c15)
-	h = mix(h ^ uint64(uint32(item))*0xd6e8feb86659fd93)
+func hash(x uint64, item int32, r uint32) uint64 { return hashSeeded(seedOf(x), item, r) }
+
+func seedOf(x uint64) uint64 { return mix(x + 0x9e3779b97f4a7c15) }
+
+func hashSeeded(seed uint64, item int32, r uint32) uint64 {
+	h := mix(seed ^ uint64(uint32(item))*0xd6e8feb86659fd93)
 	return mix(h + uint64(r)*0xa0761d6478bd642f)
 }
 
@@ -71,8 +77,4 @@ func mix(z uint64) uint64 {
 	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
 	z = (z ^ z>>27) * 0x94d049bb133111eb
 	return z ^ z>>31
-}
-
-func draw(x uint64, item int32, r uint32, weight uint64) straw {
-	return straw{item, item, negLog2(uint32(hash(x, item, r) >> 32)), weight}
 }

@@ -11,10 +11,21 @@ import (
 // What the pools of a cluster made by `capstan init` grow to.
 const (
 	autoReplicas  = 3
-	dataPGsPerOSD = 16
-	maxAutoPGs    = 2048
 	dataPerMetaPG = 4
+
+	// With three replicas and the metadata pool, an OSD gets 70 to 140 PGs.
+	dataPGsPerOSD = 38
+	maxAutoPGs    = 1 << 16
+
+	// Those of 0.2.0 apply until the upgrade is finalized.
+	oldDataPGsPerOSD = 16
+	oldMaxAutoPGs    = 2048
 )
+
+// DataPGsFor is the number of PGs that suits a data pool on so many OSDs.
+func DataPGsFor(osds int) uint32 { return powerOfTwoUpTo(min(osds*dataPGsPerOSD, maxAutoPGs)) }
+
+func powerOfTwoUpTo(n int) uint32 { return 1 << (bits.Len(uint(max(n, 1))) - 1) }
 
 // pin records that an administrator chose a pool's setting, so that it stops growing.
 func (e *edit) pin(pool clustermap.Pool, setting string) {
@@ -72,10 +83,18 @@ func (l *Leader) decideGrowth() {
 	if osds == 0 {
 		return
 	}
-	pgs := uint32(1) << (bits.Len(uint(min(osds*dataPGsPerOSD, maxAutoPGs))) - 1)
+	pgs := DataPGsFor(osds)
+	if !l.state.finalized() {
+		pgs = powerOfTwoUpTo(min(osds*oldDataPGsPerOSD, oldMaxAutoPGs))
+	}
 	for _, c := range []*PoolGrow{{Pool: MetaPool, PGNum: pgs / dataPerMetaPG}, {Pool: DataPool, PGNum: pgs}} {
 		c.Size = min(hosts, autoReplicas)
-		c.MinSize = fewestInSync(m, c.Pool, autoReplicas-1) // more would block writes during the copy
+		c.MinSize = autoReplicas - 1
+		if c.grown(l.state).MinSize != m.Pools[c.Pool].MinSize {
+			c.MinSize = fewestInSync(m, c.Pool, c.MinSize) // more would block writes during the copy
+		} else {
+			c.MinSize = 0
+		}
 		if c.grown(l.state) != m.Pools[c.Pool] {
 			l.decideOnce(fmt.Sprintf("grow pool %d", c.Pool), c)
 		}

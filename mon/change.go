@@ -2,6 +2,7 @@ package mon
 
 import (
 	"fmt"
+	"reflect"
 
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/wire"
@@ -53,17 +54,22 @@ var kinds = map[byte]func() Change{
 	42: func() Change { return &PoolSpread{} },
 	43: func() Change { return &DataPoolAdd{} },
 	44: func() Change { return &PoolPlace{} },
+	45: func() Change { return &Batch{} },
+	46: func() Change { return &Finalize{} },
 }
 
-func kindOf(c Change) byte {
-	t := fmt.Sprintf("%T", c)
+var kindByType = func() map[reflect.Type]byte {
+	byType := map[reflect.Type]byte{}
 	for k, mk := range kinds {
-		if fmt.Sprintf("%T", mk()) == t {
-			return k
-		}
+		byType[reflect.TypeOf(mk())] = k
 	}
-	must.Holdf(false, "change %T has no number", c)
-	return 0
+	return byType
+}()
+
+func kindOf(c Change) byte {
+	k, ok := kindByType[reflect.TypeOf(c)]
+	must.Holdf(ok, "change %T has no number", c)
+	return k
 }
 
 // EncodeChange gives a change's record: its number, a version byte, its fields.

@@ -42,7 +42,7 @@ func (c *Bootstrap) apply(e *edit) error {
 	m.Crush = m.Crush.WithRule(crush.Replicated(RuleName, RootName, "", crush.Host))
 	m.Pools[MetaPool] = clustermap.Pool{ID: MetaPool, Name: "meta", Size: c.Size, MinSize: c.MinSize, PGNum: c.MetaPGs, Rule: RuleName}
 	m.Pools[DataPool] = clustermap.Pool{ID: DataPool, Name: "data", Size: c.Size, MinSize: c.MinSize, PGNum: c.DataPGs, Rule: RuleName}
-	if err := m.Check(); err != nil {
+	if err := m.CheckDraft(); err != nil {
 		return refuse(EINVAL, "%v", err)
 	}
 	if c.Adaptive {
@@ -118,7 +118,7 @@ func (c *PoolCreate) apply(e *edit) error {
 		m.Crush = m.Crush.WithRule(crush.Replicated(c.Rule, RootName, c.Class, crush.Host))
 	}
 	m.Pools[id] = clustermap.Pool{ID: id, Name: c.Name, Size: c.Size, MinSize: c.MinSize, PGNum: c.PGNum, Rule: rule}
-	if err := m.Check(); err != nil {
+	if err := m.CheckDraft(); err != nil {
 		return refuse(EINVAL, "%v", err)
 	}
 	return nil
@@ -154,12 +154,12 @@ func (e *edit) block(i wire.Instance, reason string, clean bool) {
 	if in, ok := e.old.OSD.Blocklist[i]; ok {
 		if in.Clean && !clean {
 			in.Clean, in.Reason = false, reason
-			e.osdMap().Blocklist[i] = in
+			e.osdMap().SetBlocked(i, in)
 		}
 		return
 	}
 	m := e.osdMap()
-	m.Blocklist[i] = clustermap.BlockEntry{Since: m.Epoch, Reason: reason, Clean: clean}
+	m.SetBlocked(i, clustermap.BlockEntry{Since: m.Epoch, Reason: reason, Clean: clean})
 }
 
 // Unblock lets entries of clean ends go (rule M6); others never do.
@@ -179,7 +179,7 @@ func (c *Unblock) apply(e *edit) error {
 			return refuse(EPERM, "%v did not end cleanly: its entry does not expire", i)
 		}
 		if ok {
-			delete(e.osdMap().Blocklist, i)
+			e.osdMap().RemoveBlocked(i)
 		}
 	}
 	return nil

@@ -30,24 +30,26 @@ func (c *OSDBoot) apply(e *edit) error {
 	if known && old.Up && old.Instance == c.Instance && old.UUID == c.UUID {
 		return nil // asked twice
 	}
-	m := e.osdMap()
+	cm, err := e.old.placeOSD(c)
+	if err != nil {
+		return refuse(EINVAL, "%v", err)
+	}
+	m, before := e.osdMap(), e.old.OSD.Crush
 	o := clustermap.OSD{ID: c.ID, UUID: c.UUID, Instance: c.Instance, Addr: c.Addr, Up: true, In: true, BootEpoch: m.Epoch,
 		Total: c.Total, Used: c.Used, Reweight: crush.One}
 	if known {
 		o.Reweight = old.Reweight
 	}
-	m.OSDs[c.ID] = o
-	cm, err := e.old.placeOSD(c)
-	if err != nil {
-		return refuse(EINVAL, "%v", err)
-	}
-	m.Crush = cm
-	if err := m.Seal().Check(); err != nil {
+	m.OSDs[c.ID], m.Crush = o, cm
+	if err := m.Seal().CheckDraft(); err != nil {
+		if m.OSDs[c.ID], m.Crush = old, before; !known { // a Batch goes on with this draft
+			delete(m.OSDs, c.ID)
+		}
 		return refuse(EINVAL, "%v", err)
 	}
 	lost := clustermap.Member{ID: c.ID, UUID: old.UUID}
 	me := clustermap.Member{ID: c.ID, UUID: c.UUID}
-	for _, pg := range e.old.OSD.PGIDs() {
+	for _, pg := range pgsOf(e.old.OSD, c.ID) {
 		cfg := e.old.OSD.PGs[pg]
 		switch {
 		case known && lost != me && (cfg.HasLearner(lost) || cfg.Has(lost)):
@@ -108,7 +110,7 @@ func (c *OSDDown) apply(e *edit) error {
 	o.Up = false
 	m.OSDs[c.ID] = o
 	me := clustermap.Member{ID: c.ID, UUID: o.UUID}
-	for _, pg := range e.old.OSD.PGIDs() {
+	for _, pg := range pgsOf(e.old.OSD, c.ID) {
 		cfg := e.old.OSD.PGs[pg]
 		if p, ok := cfg.PrimaryMember(); ok && p == me || cfg.HasLearner(me) {
 			e.configure(pg, cfg.InSync, without(cfg.Learners, me))

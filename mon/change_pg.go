@@ -13,13 +13,17 @@ import (
 // such id, else none. Every change is a new interval, a learner's too: so a proposal that
 // was made in another configuration can never fit (M1).
 func (e *edit) configure(pg wire.PGID, inSync, learners []clustermap.Member) {
-	e.succeed(pg, e.old.OSD.PGs[pg], inSync, learners)
+	e.succeed(pg, e.before().PGs[pg], inSync, learners)
 }
 
 // succeed is configure of a PG whose configuration before was old: its own, or after a split
 // that of the PG that it comes from.
 func (e *edit) succeed(pg wire.PGID, old clustermap.PGConfig, inSync, learners []clustermap.Member) {
 	m := e.osdMap()
+	m.SetPG(pg, nextConfig(m, pg, old, inSync, learners))
+}
+
+func nextConfig(m *clustermap.OSDMap, pg wire.PGID, old clustermap.PGConfig, inSync, learners []clustermap.Member) clustermap.PGConfig {
 	eligible := func(mb clustermap.Member) bool { return old.Has(mb) && m.IsUp(mb) }
 	next := clustermap.PGConfig{Interval: old.Interval + 1, InSync: inSync, Learners: learners, Primary: wire.NoOSD}
 	for _, mb := range inSync {
@@ -33,7 +37,7 @@ func (e *edit) succeed(pg wire.PGID, old clustermap.PGConfig, inSync, learners [
 			break
 		}
 	}
-	m.PGs[pg] = next
+	return next
 }
 
 // PGCreate gives PGs of a pool that have none their first configuration: S is the up set.
@@ -68,7 +72,7 @@ func (c *PGCreate) apply(e *edit) error {
 		for _, id := range up {
 			cfg.InSync = append(cfg.InSync, clustermap.Member{ID: id, UUID: e.old.OSD.OSDs[id].UUID})
 		}
-		e.osdMap().PGs[pg] = cfg
+		e.osdMap().SetPG(pg, cfg)
 	}
 	return nil
 }
@@ -89,7 +93,7 @@ func (c *PGCAS) apply(e *edit) error {
 	if !ok {
 		return refuse(ENOENT, "pg %v does not exist", c.PG)
 	}
-	if cfg.Interval != c.Interval { // M1
+	if cfg.Interval != c.Interval || e.reconfigured(c.PG) { // M1
 		return refuse(ESTALE, "pg %v is in interval %d", c.PG, cfg.Interval)
 	}
 	if !m.Booted(c.From, c.Instance) {
@@ -137,7 +141,7 @@ func (c *PGCAS) apply(e *edit) error {
 		if !cfg.Has(mb) {
 			return refuse(EINVAL, "osd.%d is not in sync in pg %v", mb.ID, c.PG)
 		}
-		if err := mayDrop(e.old, c.PG, cfg, mb); err != nil {
+		if err := mayDrop(m, e.tooManyDown(), c.PG, cfg, mb); err != nil {
 			return err
 		}
 		inSync = without(inSync, mb)
@@ -149,24 +153,20 @@ func (c *PGCAS) apply(e *edit) error {
 		if !c.MovePrimary || !cfg.Has(from) {
 			return refuse(EINVAL, "pg %v: osd.%d asks for nothing it may have", c.PG, c.From)
 		}
-		e.configure(c.PG, inSync, learners)
-		if e.osd.PGs[c.PG].Primary == cfg.Primary {
-			e.osd = nil
+		if nextConfig(m, c.PG, cfg, inSync, learners).Primary == cfg.Primary {
 			return refuse(EINVAL, "pg %v: osd.%d is the right primary", c.PG, cfg.Primary)
 		}
-		return nil
 	}
 	e.configure(c.PG, inSync, learners)
 	return nil
 }
 
 // mayDrop judges rules M3 and M5 for one member, the cold start excepted, which is the leader's.
-func mayDrop(s State, pg wire.PGID, cfg clustermap.PGConfig, mb clustermap.Member) error {
-	m := s.OSD
+func mayDrop(m *clustermap.OSDMap, tooManyDown bool, pg wire.PGID, cfg clustermap.PGConfig, mb clustermap.Member) error {
 	if !slices.ContainsFunc(cfg.InSync, func(o clustermap.Member) bool { return o != mb && m.IsUp(o) }) {
 		return refuse(EPERM, "pg %v: osd.%d stays, no other member is up (M3)", pg, mb.ID)
 	}
-	if s.tooManyDown() {
+	if tooManyDown {
 		return refuse(EAGAIN, "pg %v: osd.%d stays, more than 1/3 of the OSDs are down (M5)", pg, mb.ID)
 	}
 	return nil
@@ -208,12 +208,14 @@ func (c *PGDrop) String() string {
 
 func (c *PGDrop) apply(e *edit) error {
 	var first error
+	dropped := false
 	for _, at := range c.PGs {
-		if err := c.drop(e, at); err != nil && first == nil {
+		err := c.drop(e, at)
+		if dropped = dropped || err == nil; first == nil {
 			first = err
 		}
 	}
-	if e.osd != nil {
+	if dropped {
 		return nil // refusals of single PGs do not hold up the others
 	}
 	return first
@@ -222,13 +224,13 @@ func (c *PGDrop) apply(e *edit) error {
 func (c *PGDrop) drop(e *edit, at PGAt) error {
 	m := e.old.OSD
 	cfg := m.PGs[at.PG]
-	if cfg.Interval != at.Interval || e.osd != nil && e.osd.PGs[at.PG].Interval != at.Interval {
+	if cfg.Interval != at.Interval || e.reconfigured(at.PG) {
 		return refuse(ESTALE, "pg %v is in interval %d", at.PG, cfg.Interval)
 	}
 	if !cfg.Has(c.Member) {
 		return refuse(EINVAL, "osd.%d is not in sync in pg %v", c.Member.ID, at.PG)
 	}
-	if err := mayDrop(e.old, at.PG, cfg, c.Member); err != nil {
+	if err := mayDrop(m, e.tooManyDown(), at.PG, cfg, c.Member); err != nil {
 		return err
 	}
 	switch {
@@ -293,7 +295,7 @@ func (c *PGGiveUp) apply(e *edit) error {
 	if heir == wire.NoOSD {
 		return refuse(EAGAIN, "no OSD of the up set of pg %v is up", c.PG)
 	}
-	e.osdMap().PGs[c.PG] = clustermap.PGConfig{Interval: cfg.Interval + 1, Primary: heir,
-		InSync: []clustermap.Member{{ID: heir, UUID: m.OSDs[heir].UUID}}}
+	e.osdMap().SetPG(c.PG, clustermap.PGConfig{Interval: cfg.Interval + 1, Primary: heir,
+		InSync: []clustermap.Member{{ID: heir, UUID: m.OSDs[heir].UUID}}})
 	return nil
 }

@@ -110,11 +110,9 @@ func (c *OSDRemove) apply(e *edit) error {
 	m := e.osdMap()
 	delete(m.OSDs, c.ID)
 	m.Crush = m.Crush.WithoutDevice(int32(c.ID))
-	for _, ex := range slices.Clone(m.Crush.Exceptions) {
-		if ex.From == int32(c.ID) || ex.To == int32(c.ID) {
-			m.Crush = m.Crush.WithException(crush.Exception{X: ex.X, From: ex.From, To: ex.From})
-		}
-	}
+	m.Crush.Exceptions = slices.DeleteFunc(m.Crush.Exceptions, func(ex crush.Exception) bool { // WithoutDevice has copied them
+		return ex.From == int32(c.ID) || ex.To == int32(c.ID)
+	})
 	return nil
 }
 
@@ -159,7 +157,7 @@ func (c *PoolSet) apply(e *edit) error {
 		}
 		m := e.osdMap()
 		m.Pools[id] = p
-		if err := m.Check(); err != nil {
+		if err := m.CheckDraft(); err != nil {
 			return refuse(EINVAL, "%v", err)
 		}
 		return nil
@@ -179,17 +177,14 @@ func (c *Except) String() string {
 
 func (c *Except) apply(e *edit) error {
 	m := e.osdMap()
-	for _, ex := range c.Off {
-		m.Crush = m.Crush.WithException(crush.Exception{X: ex.X, From: ex.From, To: ex.From})
-	}
 	for _, ex := range c.On {
 		if _, ok := m.OSDs[wire.OSDID(ex.To)]; !ok {
 			e.osd = nil
 			return refuse(ESTALE, "osd.%d is gone", ex.To)
 		}
-		m.Crush = m.Crush.WithException(ex)
 	}
-	if err := m.Check(); err != nil {
+	m.Crush = m.Crush.WithExceptions(c.Off, c.On)
+	if err := m.CheckDraft(); err != nil {
 		e.osd = nil
 		return refuse(EINVAL, "%v", err)
 	}

@@ -2,9 +2,8 @@ package mon
 
 import (
 	"fmt"
-	"maps"
+	"slices"
 
-	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/crush"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -28,12 +27,10 @@ func (c *PoolRemove) apply(e *edit) error {
 	}
 	m := e.osdMap()
 	delete(m.Pools, c.ID)
-	maps.DeleteFunc(m.PGs, func(pg wire.PGID, _ clustermap.PGConfig) bool { return pg.Pool == c.ID })
-	for _, ex := range e.old.OSD.Crush.Exceptions {
-		if excepted(ex).Pool == c.ID {
-			m.Crush = m.Crush.WithException(crush.Exception{X: ex.X, From: ex.From, To: ex.From})
-		}
+	for num := range e.old.OSD.Pools[c.ID].PGNum {
+		m.RemovePG(wire.PGID{Pool: c.ID, Num: num})
 	}
+	m.Crush.Exceptions = slices.DeleteFunc(slices.Clone(m.Crush.Exceptions), func(ex crush.Exception) bool { return excepted(ex).Pool == c.ID })
 	if e.old.policy().autoDomain(c.ID) {
 		e.setAutoDomain(c.ID, false)
 	}

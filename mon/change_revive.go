@@ -38,6 +38,6 @@ func (c *PGRevive) apply(e *edit) error {
 	if !m.IsUp(c.Heir) {
 		return refuse(EAGAIN, "osd.%d is not up with store %v", c.Heir.ID, c.Heir.UUID)
 	}
-	e.osdMap().PGs[c.PG] = clustermap.PGConfig{Interval: cfg.Interval + 1, Primary: c.Heir.ID, InSync: []clustermap.Member{c.Heir}}
+	e.osdMap().SetPG(c.PG, clustermap.PGConfig{Interval: cfg.Interval + 1, Primary: c.Heir.ID, InSync: []clustermap.Member{c.Heir}})
 	return nil
 }

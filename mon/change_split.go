@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/crush"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -16,6 +17,16 @@ const maxSplit = 16
 // nothing while it divides them: some 20 µs for each of the objects that move, half of them or more. A
 // PG with more divides alone.
 const splitObjects = 10_000
+
+// maxNewPGs bounds the time that a monitor needs to apply one step.
+const maxNewPGs = 2048
+
+// A step splits in place if one of its PGs holds this much. Smaller ones move to where CRUSH wants
+// them, which costs less than to keep exceptions for them.
+const (
+	inPlaceBytes   = 16 << 20
+	inPlaceObjects = 1000
+)
 
 // PoolSplit makes the PGs of a pool more: some divide, and in this very change those that come out
 // of them get their first configuration, which is the next of the PG that they come from: its S,
@@ -30,6 +41,7 @@ type PoolSplit struct {
 	PGNum    uint32
 	Target   uint32
 	Step     bool // of a pool on its way to Target: nothing, if it has been sent elsewhere since
+	InPlace  bool `wire:"optional,3"` // exceptions keep the new PGs on the OSDs of their parents
 }
 
 // WireVersion: 2 since it has a target, 3 since it says that it is a step.
@@ -76,12 +88,24 @@ func (c *PoolSplit) apply(e *edit) error {
 	grown := pool
 	grown.PGNum, grown.PGTarget = c.PGNum, target
 	n.Pools[pool.ID] = grown
-	if err := n.Check(); err != nil {
+	if err := n.CheckDraft(); err != nil {
 		e.osd = nil
 		return refuse(EINVAL, "%v", err)
 	}
 	if made == 0 {
 		return nil
+	}
+	if c.InPlace {
+		var on []crush.Exception
+		domains := newDomainIndex(m)
+		for num := pool.PGNum; num < c.PGNum; num++ {
+			parent := wire.PGID{Pool: pool.ID, Num: clustermap.SplitFrom(num, pool.PGNum)}
+			on = append(on, domains.keepOn(wire.PGID{Pool: pool.ID, Num: num}, m.PGs[parent].InSync)...)
+		}
+		n.Crush = n.Crush.WithExceptions(nil, on)
+		if err := n.CheckDraft(); err != nil {
+			return refuse(EINVAL, "%v", err)
+		}
 	}
 	for num := pool.PGNum; num < c.PGNum; num++ {
 		from := wire.PGID{Pool: pool.ID, Num: clustermap.SplitFrom(num, pool.PGNum)}
@@ -130,16 +154,19 @@ func (l *Leader) setPGNum(name string, target uint32) (Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.PGNum, c.Target = n, target
+	c.PGNum, c.Target, c.InPlace = n, target, l.splitsInPlace(pool, n)
 	return c, nil
 }
 
 // nextSplit is how many PGs the pool may have after the next step towards a target.
 func (l *Leader) nextSplit(pool clustermap.Pool, target uint32) (uint32, error) {
 	m := l.state.OSD
-	made, err := poolAtRest(m, pool)
-	if err != nil {
+	if err := l.pgs().poolAtRest(pool); err != nil {
 		return 0, err
+	}
+	made := uint32(0)
+	if _, ok := m.PGs[wire.PGID{Pool: pool.ID}]; ok {
+		made = pool.PGNum
 	}
 	for num := range made { // parts of the step before, too: they serve
 		pg := wire.PGID{Pool: pool.ID, Num: num}
@@ -150,15 +177,15 @@ func (l *Leader) nextSplit(pool clustermap.Pool, target uint32) (uint32, error) 
 	load := map[wire.OSDID]uint64{} // objects of the PGs that divide
 	divides := map[wire.PGID]bool{}
 	n := pool.PGNum
-	for ; n < min(target, pool.PGNum*maxSplit); n++ {
+	for ; n < min(target, pool.PGNum*maxSplit, pool.PGNum+maxNewPGs); n++ {
 		pg := wire.PGID{Pool: pool.ID, Num: clustermap.SplitFrom(n, pool.PGNum)}
 		if made == 0 || divides[pg] {
 			continue
 		}
 		objects, over := l.pgStats[pg].Objects, false
 		for _, mb := range m.PGs[pg].InSync {
+			over = over || load[mb.ID] > 0 && load[mb.ID]+objects > splitObjects
 			load[mb.ID] += objects
-			over = over || load[mb.ID] > splitObjects
 		}
 		if over && n > pool.PGNum {
 			break
@@ -166,6 +193,17 @@ func (l *Leader) nextSplit(pool clustermap.Pool, target uint32) (uint32, error) 
 		divides[pg] = true
 	}
 	return n, nil
+}
+
+// splitsInPlace reports whether the step to n PGs should move no data.
+func (l *Leader) splitsInPlace(pool clustermap.Pool, n uint32) bool {
+	for num := pool.PGNum; num < n && l.state.finalized(); num++ {
+		parent := l.pgStats[wire.PGID{Pool: pool.ID, Num: clustermap.SplitFrom(num, pool.PGNum)}]
+		if parent.Bytes >= inPlaceBytes || parent.Objects >= inPlaceObjects {
+			return true
+		}
+	}
+	return false
 }
 
 // decideSplit takes pools on that are growing. What is not at rest, or not known, is looked at again
@@ -180,7 +218,7 @@ func (l *Leader) decideSplit() {
 			continue
 		}
 		if n, err := l.nextSplit(pool, pool.PGTarget); err == nil {
-			l.decideOnce("split "+pool.Name, &PoolSplit{Name: pool.Name, PGNum: n, Target: pool.PGTarget, Step: true})
+			l.decideOnce("split "+pool.Name, &PoolSplit{Name: pool.Name, PGNum: n, Target: pool.PGTarget, Step: true, InPlace: l.splitsInPlace(pool, n)})
 		}
 	}
 }

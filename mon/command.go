@@ -148,6 +148,7 @@ var verbs = []verb{
 		return l.placeable(c, a[0])
 	}},
 	{"mon add", "NAME [ADDR RAFT_ADDR]", 1, 3, (*Leader).monAdd},
+	{"mon finalize", "", 0, 0, func(*Leader, []string) (Change, error) { return &Finalize{}, nil }},
 	{"server register", "JSON", 1, 1, (*Leader).serverRegister},
 	{"trash filled", "", 0, 0, (*Leader).trashFilled},
 	{"trash emptied", "COUNT", 1, 1, (*Leader).trashEmptied},
@@ -228,13 +229,15 @@ func (l *Leader) drain(a []string) (Change, error) {
 		return nil, err
 	}
 	c := &OSDPlace{ID: o.ID, In: o.In, Reweight: 0}
-	next, err := l.state.Apply(c)
-	if err != nil {
-		return nil, err
-	}
-	for _, pg := range next.OSD.PGIDs() {
-		if pool := next.OSD.Pools[pg.Pool]; len(next.OSD.Wanted(pg)) < min(pool.Size, len(l.state.OSD.Wanted(pg))) {
-			return nil, fmt.Errorf("pool %q wants %d replicas on as many %vs: without osd.%d there are too few; add an OSD, or lower the pool's size", pool.Name, pool.Size, max(next.OSD.RuleOf(pool.ID).Domain(), crush.Host), o.ID)
+	m, next := l.state.OSD, l.state.OSD.Next()
+	o.Reweight = 0
+	next.OSDs[o.ID] = o
+	for _, id := range sortedKeys(m.Pools) {
+		pool, rule := m.Pools[id], m.RuleOf(id)
+		before, _ := m.CountDomains(rule.Class(), rule.Domain())
+		after, _ := next.CountDomains(rule.Class(), rule.Domain())
+		if _, made := m.PGs[wire.PGID{Pool: id}]; made && after < min(pool.Size, before) {
+			return nil, fmt.Errorf("pool %q wants %d replicas on as many %vs: without osd.%d there are too few; add an OSD, or lower the pool's size", pool.Name, pool.Size, max(rule.Domain(), crush.Host), o.ID)
 		}
 	}
 	return c, nil
@@ -454,18 +457,19 @@ func (l *Leader) showDF() any {
 		Out   bool   `json:"out,omitempty"`
 		Gone  uint64 `json:"gone,omitempty"` // objects of removed pools, to be deleted
 	}
-	out := []df{}
+	out, pgs := []df{}, map[clustermap.Member]int{}
+	for _, cfg := range l.state.OSD.PGs {
+		for _, mb := range cfg.InSync {
+			pgs[mb]++
+		}
+	}
 	for _, id := range l.state.OSD.OSDIDs() {
 		o := l.state.OSD.OSDs[id]
 		d := df{ID: int32(id), Total: o.Total, Used: o.Used, Up: o.Up, Out: !o.In}
 		if life := l.osds[id]; life != nil && life.total != 0 {
 			d.Total, d.Used, d.Gone = life.total, life.used, life.gone
 		}
-		for _, cfg := range l.state.OSD.PGs {
-			if cfg.Has(member(l.state.OSD, id)) {
-				d.PGs++
-			}
-		}
+		d.PGs = pgs[member(l.state.OSD, id)]
 		out = append(out, d)
 	}
 	return out

@@ -114,8 +114,9 @@ type Leader struct {
 	nextSpread    int64 // decideSpread waits until then
 	nextPlacement int64 // and decidePlacement
 
-	surplusOf *clustermap.OSDMap // of which surplus is worked out
-	surplus   []*PGDrop
+	index   pgIndex
+	batcher batcher
+	round   *balanceRound // nil: the balancer rests
 }
 
 // request is whom to answer when a proposal is decided.
@@ -125,12 +126,15 @@ type request struct {
 	reply func(s State, err error) wire.Message // nil: nobody waits
 	key   string
 	heir  wire.Instance // of an assignment
+
+	members []*gathered // of a batch
 }
 
 // NewLeader starts with what raft has applied. Fresh: this leader made the cluster itself, so
 // nobody's boot can be outstanding and the cold start is over.
 func NewLeader(set Settings, now int64, s State, fresh bool) *Leader {
 	return &Leader{set: set, now: now, since: now, state: s, cold: !fresh, waiting: map[uint64]request{}, inFlight: map[string]uint64{},
+		index: newPGIndex(), batcher: newBatcher(),
 		osds: map[wire.OSDID]*osdLife{}, mdss: newMDSWatch(now, fresh), cleanAt: map[wire.Instance]int64{}, pgStats: map[wire.PGID]wire.PGStat{}}
 }
 
@@ -143,6 +147,7 @@ func (l *Leader) Step(now int64, ev Event) Effects {
 	l.eff = Effects{}
 	switch ev := ev.(type) {
 	case Tick:
+		l.index.survey()
 		l.decide()
 		l.decideSlow()
 	case Message:
@@ -155,6 +160,7 @@ func (l *Leader) Step(now int64, ev Event) Effects {
 	case Verified:
 		l.verified(ev.Verify)
 	}
+	l.sendBatch()
 	l.mdss.verify(l)
 	return l.eff
 }
@@ -163,6 +169,15 @@ func (l *Leader) propose(c Change, r request) {
 	if b, ok := c.(*Block); ok {
 		l.removeStandby(b.Instance)
 	}
+	if l.state.finalized() && passOf(l.state, c) != notBatched {
+		l.gather(c, r)
+	} else {
+		l.submit(c, r)
+	}
+}
+
+// submit hands a change to raft.
+func (l *Leader) submit(c Change, r request) {
 	l.nextID++
 	l.waiting[l.nextID] = r
 	if r.key != "" {
@@ -190,22 +205,30 @@ func (l *Leader) committed(ev Committed) {
 	}
 	r, ok := l.waiting[ev.ID]
 	delete(l.waiting, ev.ID)
-	if !ok {
-		return
+	if r.members != nil {
+		l.batchCommitted(r.members, ev)
+	} else if ok {
+		l.finish(r, ev.Err)
 	}
-	if r.key != "" {
-		delete(l.inFlight, r.key)
-	}
+}
+
+// finish ends a request whose change was decided.
+func (l *Leader) finish(r request, err error) {
+	delete(l.inFlight, r.key)
+	l.answer(r, err)
+}
+
+func (l *Leader) answer(r request, err error) {
 	if r.reply == nil {
 		return
 	}
 	var ref *Refused
-	if ev.Err != nil && !errors.As(ev.Err, &ref) {
+	if err != nil && !errors.As(err, &ref) {
 		// Nobody knows whether it was decided: whoever asked asks the next leader again.
 		l.send(r.to, r.tid, &wire.MonNotLeader{})
 		return
 	}
-	l.send(r.to, r.tid, r.reply(l.state, ev.Err))
+	l.send(r.to, r.tid, r.reply(l.state, err))
 }
 
 // errnoOf takes a refusal apart for a reply.
@@ -327,8 +350,8 @@ func (l *Leader) gone(c ConnID) {
 	l.mdss.gone(c, l.state.FS)
 }
 
-// decide looks at everything that may want a change. It is cheap for a map of some thousand
-// PGs and runs after every commit and tick.
+// decide looks at everything that may want a change. It visits no PG that is in order,
+// and runs after every commit and tick.
 func (l *Leader) decide() {
 	if l.state.OSD.Epoch == 0 {
 		return

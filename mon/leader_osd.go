@@ -59,7 +59,9 @@ func (l *Leader) stats(m *wire.OSDStats, from ConnID) {
 			l.pgStats[s.PG] = s
 		}
 	}
-	l.decideFlags()
+	if m.Used/max(m.Total/1000, 1) >= min(l.set.NearFullPct, l.set.FullPct)*10 || l.state.OSD.NearFull {
+		l.decideFlags() // it visits every OSD
+	}
 }
 
 // report takes a peer's word that an OSD does not answer. It counts only from an OSD that is
@@ -137,10 +139,10 @@ func (l *Leader) decideDrops() {
 	}
 	drops := map[clustermap.Member][]PGAt{}
 	var order []clustermap.Member
-	for _, pg := range m.PGIDs() {
+	for _, pg := range l.pgs().stranded.sorted() {
 		cfg := m.PGs[pg]
 		for _, mb := range cfg.InSync {
-			if m.IsUp(mb) || len(cfg.InSync) == 1 || mayDrop(l.state, pg, cfg, mb) != nil {
+			if m.IsUp(mb) || len(cfg.InSync) == 1 || mayDrop(m, false, pg, cfg, mb) != nil {
 				continue
 			}
 			if l.mayReturn(mb) {
@@ -159,33 +161,13 @@ func (l *Leader) decideDrops() {
 
 // decideSurplus lets members go that the up set does not want, one a time of each PG.
 func (l *Leader) decideSurplus() {
-	m := l.state.OSD
 	if l.isCold() || l.state.tooManyDown() {
 		return
 	}
-	if l.surplusOf != m { // a map says the same for as long as it is the newest: to place every PG at every tick costs
-		l.surplusOf, l.surplus = m, surpluses(m)
+	drops := l.pgs().surplus
+	for _, pg := range slices.SortedFunc(maps.Keys(drops), clustermap.ComparePG) {
+		l.decideOnce("surplus "+pg.String(), drops[pg])
 	}
-	for _, c := range l.surplus {
-		l.decideOnce(fmt.Sprintf("surplus %v", c.PGs[0].PG), c)
-	}
-}
-
-// surpluses are members that may leave their PGs, one of each.
-func surpluses(m *clustermap.OSDMap) (out []*PGDrop) {
-	for _, pg := range m.PGIDs() {
-		cfg := m.PGs[pg]
-		if len(cfg.InSync) <= 1 {
-			continue
-		}
-		for _, mb := range cfg.InSync {
-			if m.IsUp(mb) && surplus(m, pg, cfg, mb) {
-				out = append(out, &PGDrop{Member: mb, Surplus: true, PGs: []PGAt{{PG: pg, Interval: cfg.Interval}}})
-				break
-			}
-		}
-	}
-	return out
 }
 
 // decideOut gives the share of an OSD that is down for long to others, and takes it back when
@@ -258,19 +240,7 @@ func (l *Leader) decideUsage() {
 	if len(l.pgStats) > len(l.state.OSD.PGs) { // a pool was removed
 		maps.DeleteFunc(l.pgStats, func(pg wire.PGID, _ wire.PGStat) bool { _, is := l.state.OSD.PGs[pg]; return !is })
 	}
-	moved := slices.ContainsFunc(l.state.OSD.OSDIDs(), func(id wire.OSDID) bool {
-		o, life := l.state.OSD.OSDs[id], l.osds[id]
-		if life == nil || life.total == 0 {
-			return false
-		}
-		// The size changes too: with the room that others leave on the host's disk.
-		by := func(a, b uint64) bool { return max(a, b)-min(a, b) > life.total/200 }
-		return by(life.used, o.Used) || by(life.total, o.Total)
-	})
-	if moved {
-		full, near := l.flags()
-		l.usage(full, near)
-	}
+	l.recordUsage()
 }
 
 // flapping says for how long a living OSD that was marked down and came back too often is
@@ -301,50 +271,4 @@ func (l *Leader) flapping(m *wire.OSDBoot) int64 {
 	}
 	life.heldAt = max(l.now, 1)
 	return l.set.FlapWindow / 2
-}
-
-// balanceMoves is how many PGs the balancer moves at a time.
-const balanceMoves = 4
-
-// balanceTolerance is how far from the mean an OSD may be: well within the ±10 % promised.
-const balanceTolerance = 0.05
-
-// balanceFloor is what a PG counts at least: a pool that holds next to nothing is spread by the
-// number of its PGs, and not moved about for some kilobytes.
-const balanceFloor = 1 << 20
-
-// weightOf is a PG's size in the balancer's eyes.
-func (l *Leader) weightOf(pg wire.PGID) uint64 { return max(l.pgStats[pg].Bytes, balanceFloor) }
-
-// decideBalance evens the OSDs out when the cluster is at rest: nobody down, nothing to copy.
-func (l *Leader) decideBalance() {
-	m := l.state.OSD
-	if l.set.BalanceWait == 0 || l.isCold() || l.now-l.balanceAt < l.set.BalanceWait {
-		return
-	}
-	l.balanceAt = l.now
-	for _, o := range m.OSDs {
-		if !o.Up && o.In {
-			return
-		}
-	}
-	for _, p := range m.Pools {
-		if p.Grows() {
-			return // its PGs are about to divide, and to move for that
-		}
-	}
-	for pg, cfg := range m.PGs {
-		if len(cfg.Learners) > 0 || len(cfg.InSync) != len(m.Wanted(pg)) {
-			return
-		}
-	}
-	for pg := range m.PGs {
-		if _, ok := l.pgStats[pg]; !ok {
-			return // its primary has not said how much it holds: under this leader, or since a split
-		}
-	}
-	off, on := Balance(m, l.weightOf, balanceTolerance, balanceMoves)
-	if len(off)+len(on) > 0 {
-		l.decideOnce("balance", &Except{Off: off, On: on})
-	}
 }

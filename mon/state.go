@@ -1,6 +1,7 @@
 package mon
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -22,6 +23,8 @@ type State struct {
 	Keys    *keyring.Ring // nil: an open cluster
 	Trash   Trash
 	Policy  *Policy // nil: created by an older release, and no placement was set since
+
+	batch *batchResult // of the last Batch; not part of a snapshot
 }
 
 // Empty is the state before the cluster is made.
@@ -85,15 +88,39 @@ type edit struct {
 	keys    *keyring.Ring
 	trash   *Trash
 	policy  *Policy
+	batch   *batchResult
+
+	// Within a Batch, old.OSD and osd are the same draft, and base is the map before it.
+	base     *clustermap.OSDMap
+	edited   bool
+	manyDown *bool // remembers old.tooManyDown
 }
 
 // osdMap is the OSDMap to change, one epoch on.
 func (e *edit) osdMap() *clustermap.OSDMap {
 	if e.osd == nil {
-		e.osd = e.old.OSD.Clone()
-		e.osd.Epoch++
+		e.osd = e.old.OSD.Next()
 	}
+	e.edited = true
 	return e.osd
+}
+
+// before is the OSDMap of the previous epoch.
+func (e *edit) before() *clustermap.OSDMap { return cmp.Or(e.base, e.old.OSD) }
+
+// reconfigured reports whether a PG has a new interval in this epoch.
+func (e *edit) reconfigured(pg wire.PGID) bool {
+	return e.osd != nil && e.osd.PGs[pg].Interval != e.before().PGs[pg].Interval
+}
+
+// tooManyDown may be called once the edit changes no more OSDs.
+func (e *edit) tooManyDown() bool {
+	if e.manyDown == nil {
+		before := e.old
+		before.OSD = e.before()
+		e.manyDown = new(e.old.tooManyDown() || e.base != nil && before.tooManyDown())
+	}
+	return *e.manyDown
 }
 
 // fsMap is the FSMap to change, one epoch on.
@@ -108,7 +135,7 @@ func (e *edit) fsMap() *clustermap.FSMap {
 func (e *edit) done() State {
 	n := e.old
 	if e.osd != nil {
-		n.OSD = withoutUnsafe(e.old.OSD, e.osd.Seal())
+		n.OSD = withoutUnsafe(e.old.OSD, e.osd.Seal(), e.old.finalized())
 	}
 	if e.servers != nil {
 		n.Servers = e.servers
@@ -121,6 +148,9 @@ func (e *edit) done() State {
 	}
 	if e.trash != nil {
 		n.Trash = *e.trash
+	}
+	if e.batch != nil {
+		n.batch = e.batch
 	}
 	if e.policy != nil {
 		n.Policy = e.policy
@@ -141,9 +171,14 @@ func Follows(s, next State) error {
 	if next.OSD.Epoch < s.OSD.Epoch || next.FS.Epoch < s.FS.Epoch {
 		return errors.New("an epoch went back")
 	}
-	for _, pg := range s.OSD.PGIDs() {
-		a, b := s.OSD.PGs[pg], next.OSD.PGs[pg]
-		if a.Equal(b) || next.OSD.PoolGone(pg.Pool) {
+	if next.OSD == s.OSD {
+		return nil
+	}
+	changes := next.OSD.ChangesSince(s.OSD)
+	for _, pg := range changes.PGs {
+		a, old := s.OSD.PGs[pg]
+		b := next.OSD.PGs[pg]
+		if !old || a.Equal(b) || next.OSD.PoolGone(pg.Pool) {
 			continue
 		}
 		if b.Interval != a.Interval+1 {
@@ -164,16 +199,16 @@ func Follows(s, next State) error {
 			}
 		}
 	}
-	for _, pg := range next.OSD.PGIDs() {
-		if _, old := s.OSD.PGs[pg]; old {
+	for _, pg := range changes.PGs {
+		if _, old := s.OSD.PGs[pg]; old || next.OSD.PoolGone(pg.Pool) {
 			continue
 		}
 		if err := afterSplit(s, next, pg); err != nil {
 			return err
 		}
 	}
-	for i, in := range s.OSD.Blocklist {
-		if _, ok := next.OSD.Blocklist[i]; !ok && !in.Clean {
+	for _, i := range changes.Blocked {
+		if !next.OSD.IsBlocklisted(i) && s.OSD.IsBlocklisted(i) && !s.OSD.Blocklist[i].Clean {
 			return fmt.Errorf("blocklist entry of %v, which did not end cleanly, is gone", i)
 		}
 	}

@@ -94,7 +94,7 @@ func monCmd() *cobra.Command {
 	f.add(cmd, "advertise", "log_level", "metrics_listen", "slow_op", "osds", "pool_size", "pool_min_size", "pg_num_meta", "pg_num_data")
 	cmd.Flags().StringVar(&name, "name", "a", "monitor name: a, b, c, in the order of mon_addrs, or as given to mon add")
 	cmd.Flags().BoolVar(&join, "join", false, "join the running monitors; never create a cluster")
-	cmd.AddCommand(monListCmd(), monAddCmd(), monRemoveCmd())
+	cmd.AddCommand(monListCmd(), monAddCmd(), monRemoveCmd(), monFinalizeCmd())
 	cmd.Flags().StringVar(&data, "data", "", "data `directory` (default: setting mon_data)")
 	cmd.Flags().StringVar(&listen, "listen", "", "`address` to listen on (default: setting mon_listen)")
 	cmd.AddCommand(monBackupCmd(), monRestoreCmd())

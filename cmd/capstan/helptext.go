@@ -34,6 +34,7 @@ var exampleArgs = map[string]string{
 	"csi":              "--endpoint unix:///run/capstan-csi.sock --node-id node1",
 	"mon":              "--name a --data /var/lib/capstan/mon.a",
 	"mon add":          "node4",
+	"mon finalize":     "",
 	"mon ls":           "",
 	"mon rm":           "node2",
 	"mon backup":       "/var/backups/capstan.mon",

@@ -80,6 +80,11 @@ func monRemoveCmd() *cobra.Command {
 	return cmd
 }
 
+func monFinalizeCmd() *cobra.Command {
+	finalize := word{use: "finalize", short: "End an upgrade; older monitors can no longer run", ask: []string{"mon", "finalize"}}
+	return monWords("", "", []word{finalize}).Commands()[0]
+}
+
 func changeMonitors(cmd *cobra.Command, env *connect.Env, done string, words ...string) error {
 	if _, err := env.MonCommand(cmd.Context(), append([]string{"mon"}, words...)...); err != nil {
 		return err

@@ -202,7 +202,8 @@ var impure = []string{"net", "os", "os/exec", "syscall", "math/rand", "math/rand
 
 // exempt files sit in a core package but are not part of the core.
 var exempt = map[string]string{
-	"osd/memstore.go": "a store for tests and sim, which may run a goroutine of its own",
+	"osd/memstore.go":         "a store for tests and sim, which may run a goroutine of its own",
+	"clustermap/placement.go": "a cache of CRUSH results, which all goroutines that hold a map share",
 }
 
 type pkg struct {

@@ -1,6 +1,7 @@
 package mapfile
 
 import (
+	"bytes"
 	"fmt"
 
 	"github.com/capstan-fs/capstan/clustermap"
@@ -22,22 +23,24 @@ type copyRecord struct {
 	OSD, FS []byte
 }
 
-// Write stores c at path.
-func (c Copy) Write(path string) error {
-	b, err := wire.Append(nil, &copyRecord{c.Owner, c.OSD.Encode(), c.FS.Encode()})
-	if err != nil {
-		return err
-	}
-	return OSDCopy.Write(path, b)
+// Encode gives the bytes that DecodeCopy reads.
+func (c Copy) Encode() ([]byte, error) {
+	return wire.Append(nil, &copyRecord{c.Owner, c.OSD.Encode(), c.FS.Encode()})
 }
 
-// ReadCopy reads what Copy.Write stored.
-func ReadCopy(path string) (Copy, error) {
-	b, err := OSDCopy.Read(path)
+// ReadCopy reads what a Log stored, or an OSDCopy file of 0.2.0.
+func ReadCopy(path string) (c Copy, err error) {
+	b, err := readFile(path)
 	if err != nil {
 		return Copy{}, err
 	}
-	c, err := DecodeCopy(b)
+	if records, ok := bytes.CutPrefix(b, []byte(osdLog+"\n")); ok {
+		c, err = decodeLog(records)
+	} else if b, err = OSDCopy.payload(path, b); err == nil {
+		c, err = DecodeCopy(b)
+	} else {
+		return Copy{}, err
+	}
 	if err != nil {
 		return Copy{}, fmt.Errorf("%s: %w", path, err)
 	}
@@ -64,8 +67,8 @@ func (c Copy) CheckSuccessor(m *clustermap.OSDMap) error {
 		return nil
 	}
 	behind := m.Epoch < c.OSD.Epoch
-	for id, pg := range c.OSD.PGs {
-		behind = behind || m.PGs[id].Interval < pg.Interval && !m.PoolGone(id.Pool)
+	for _, id := range m.ChangesSince(c.OSD).PGs {
+		behind = behind || m.PGs[id].Interval < c.OSD.PGs[id].Interval && !m.PoolGone(id.Pool)
 	}
 	if !behind {
 		return nil

@@ -36,14 +36,23 @@ func (k Kind) Write(path string, payload []byte) error {
 
 // Read returns the payload of a file of this kind.
 func (k Kind) Read(path string) ([]byte, error) {
+	b, err := readFile(path)
+	if err != nil {
+		return nil, err
+	}
+	return k.payload(path, b)
+}
+
+func readFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
 	b, err := io.ReadAll(io.LimitReader(f, maxBytes))
-	if err = errors.Join(err, f.Close()); err != nil {
-		return nil, err
-	}
+	return b, errors.Join(err, f.Close())
+}
+
+func (k Kind) payload(path string, b []byte) ([]byte, error) {
 	b, ok := bytes.CutPrefix(b, []byte(k+"\n"))
 	if !ok {
 		return nil, fmt.Errorf("%s does not start with %q: it is another kind of file, or from a newer release", path, k)

@@ -12,10 +12,6 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// historyLen is from how many epochs back a subscriber gets a delta; from further back, or
-// from before this process, the whole map.
-const historyLen = 256
-
 // fsm holds the state on which raft's log has been applied.
 type fsm struct {
 	changed func()                 // tells the pusher
@@ -24,7 +20,7 @@ type fsm struct {
 
 	mu      sync.Mutex
 	state   mon.State
-	history []*clustermap.OSDMap // ascending epochs, the newest last
+	history clustermap.History // a subscriber from further back gets the whole map
 	broken  error
 }
 
@@ -50,7 +46,10 @@ func (f *fsm) Apply(l *raft.Log) any {
 		f.fatal(f.broken)
 		return applied{f.state, f.broken}
 	}
-	next, err := f.state.Apply(c)
+	old := f.state
+	f.mu.Unlock() // only raft's goroutine changes the state, and the leader's steps must not wait
+	next, err := old.Apply(c)
+	f.mu.Lock()
 	if level := mon.LevelOf(c); !next.Requires(level) {
 		next.Level = level // also when c was refused: it stays in the log
 	}
@@ -68,10 +67,7 @@ func (f *fsm) take(s mon.State) {
 		}
 	}
 	if s.OSD != f.state.OSD {
-		f.history = append(f.history, s.OSD)
-		if len(f.history) > historyLen {
-			f.history = append(f.history[:0:0], f.history[len(f.history)-historyLen/2:]...)
-		}
+		f.history.Add(s.OSD.ChangesSince(f.state.OSD))
 	}
 	f.state = s
 	f.changed()
@@ -84,16 +80,11 @@ func (f *fsm) now() mon.State {
 	return f.state
 }
 
-// mapAt finds the OSDMap of an epoch, if it is recent.
-func (f *fsm) mapAt(e wire.Epoch) *clustermap.OSDMap {
+// changes returns what changed in the OSDMap between two epochs, if they are recent.
+func (f *fsm) changes(from, to wire.Epoch) (clustermap.Changes, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for i := len(f.history) - 1; i >= 0; i-- {
-		if f.history[i].Epoch == e {
-			return f.history[i]
-		}
-	}
-	return nil
+	return f.history.Between(from, to)
 }
 
 // Snapshot implements raft.FSM: the state is a value, so taking one is free.

@@ -3,7 +3,6 @@ package server
 import (
 	"time"
 
-	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
@@ -58,7 +57,7 @@ func (h handler) Frames(c *msgr.Conn, batch []msgr.Frame) {
 			d.subscribe(cn, m, f.Tid)
 			continue
 		}
-		if d.keyCommand(c, f) {
+		if d.keyCommand(c, f) || d.report(d.leader, c, f) {
 			continue
 		}
 		d.step(mon.Message{From: cn.id, Peer: c.Peer().Instance, Tid: f.Tid, Msg: f.Msg})
@@ -254,17 +253,20 @@ func (d *Daemon) pusher() {
 		if err := d.keys.Refresh(); err != nil {
 			d.fatal(err)
 		}
+		var queued []*msgr.Conn
 		d.mu.Lock()
 		if d.leader != nil {
 			s := d.fsm.now()
-			deltas := map[wire.Epoch][]byte{}
 			for _, cn := range d.conns {
-				if cn.subscribed && d.sendMaps(cn, s, deltas, false, 0) {
-					cn.c.Flush()
+				if cn.subscribed && d.sendMaps(cn, s, false, 0) {
+					queued = append(queued, cn.c)
 				}
 			}
 		}
 		d.mu.Unlock()
+		for _, c := range queued {
+			c.Flush()
+		}
 	}
 }
 
@@ -278,15 +280,15 @@ func (d *Daemon) subscribe(cn *conn, m *wire.MonSubscribe, tid uint64) {
 		cn.fs = m.FSEpoch
 	}
 	cn.subscribed = true
-	d.sendMaps(cn, d.fsm.now(), nil, true, tid)
+	d.sendMaps(cn, d.fsm.now(), true, tid)
 	d.flush[cn] = struct{}{}
 }
 
-// sendMaps queues what cn lacks. Deltas from the same epoch are made once a round.
-func (d *Daemon) sendMaps(cn *conn, s mon.State, deltas map[wire.Epoch][]byte, always bool, tid uint64) bool {
+// sendMaps queues what cn lacks.
+func (d *Daemon) sendMaps(cn *conn, s mon.State, always bool, tid uint64) bool {
 	m := &wire.MonMaps{Cluster: s.OSD.Cluster}
 	if s.OSD.Epoch > cn.osd {
-		m.OSDBase, m.OSDDelta, m.OSDFull = d.osdBytes(cn.osd, s.OSD, deltas)
+		m.OSDBase, m.OSDDelta, m.OSDFull = d.osdBytes(cn.osd, s.OSD, cn.c.Level())
 		always = true
 	}
 	if s.FS.Epoch > cn.fs {
@@ -309,23 +311,4 @@ func (d *Daemon) sendMaps(cn *conn, s mon.State, deltas map[wire.Epoch][]byte, a
 	}
 	cn.osd, cn.fs, cn.mon = max(cn.osd, s.OSD.Epoch), max(cn.fs, s.FS.Epoch), max(cn.mon, s.Mon.Epoch)
 	return true
-}
-
-func (d *Daemon) osdBytes(have wire.Epoch, m *clustermap.OSDMap, deltas map[wire.Epoch][]byte) (base wire.Epoch, delta, full []byte) {
-	b, ok := deltas[have]
-	if !ok {
-		if old := d.fsm.mapAt(have); old != nil {
-			b = m.EncodeDelta(old)
-		} else {
-			b = m.Encode()
-			have = 0
-		}
-		if deltas != nil {
-			deltas[have] = b
-		}
-	}
-	if have == 0 {
-		return 0, nil, b
-	}
-	return have, b, nil
 }

@@ -135,6 +135,9 @@ type Daemon struct {
 	queued chan struct{}
 	flush  map[*conn]struct{} // written to during this step
 
+	encoded encodings
+	reports int // under way
+
 	raftTerm uint64 // in which leader took office
 	clock    listeningClock
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/admin"
-	"github.com/capstan-fs/capstan/internal/mapfile"
 	"github.com/capstan-fs/capstan/internal/watch"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/osd/server/store"
@@ -20,7 +19,7 @@ func (d *Daemon) Register(reg *admin.Registry) {
 	reg.Register("stats", func(json.RawMessage) (any, error) { return d.Stats(), nil })
 	reg.Register("perf", func(json.RawMessage) (any, error) { return d.Perf(), nil })
 	reg.Register("store", func(json.RawMessage) (any, error) { return d.StoreState(), nil })
-	reg.Register("saved-maps", func(json.RawMessage) (any, error) { return mapfile.OSDCopy.Read(d.cfg.MapsFile) })
+	reg.Register("saved-maps", func(json.RawMessage) (any, error) { return d.savedMaps() })
 	reg.Register("slow", func(json.RawMessage) (any, error) { return d.slow.Report(d.cfg.Slow), nil })
 }
 

@@ -22,6 +22,7 @@ const staleLeaderWait = 5 * time.Second
 type mapKeeper struct {
 	d    *Daemon
 	last mapfile.Copy
+	file mapfile.Log
 }
 
 // checkMonitors loads the copy and compares the monitors' map with it.
@@ -51,6 +52,7 @@ func (k *mapKeeper) follow() {
 		d.mon.OnMaps(func(m *clustermap.OSDMap, _ *clustermap.FSMap) { d.newMap(m) })
 		return
 	}
+	k.file.Path = d.cfg.MapsFile
 	newest := make(chan mapfile.Copy, 1)
 	owner := wire.Member{ID: d.cfg.ID, UUID: d.store.UUID()}
 	d.mon.OnMaps(func(m *clustermap.OSDMap, f *clustermap.FSMap) {
@@ -76,13 +78,22 @@ func (k *mapKeeper) follow() {
 	})
 }
 
+// savedMaps returns the stored copy, for a restore of the monitors.
+func (d *Daemon) savedMaps() ([]byte, error) {
+	c, err := mapfile.ReadCopy(d.cfg.MapsFile)
+	if err != nil {
+		return nil, err
+	}
+	return c.Encode()
+}
+
 func (k *mapKeeper) store(c mapfile.Copy) error {
 	if err := k.last.CheckSuccessor(c.OSD); err != nil {
 		return err
 	}
 	k.last = c
 	path := k.d.cfg.MapsFile
-	err := c.Write(path)
+	_, err := k.file.Store(c)
 	if err == nil {
 		return nil
 	}

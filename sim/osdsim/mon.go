@@ -39,7 +39,9 @@ const leaderTick = 100 * ms
 
 // newMon makes a cluster of one pool whose PGs come to life when size OSDs have booted.
 func newMon(w *World, pgs uint32, size, minSize int) *Mon {
-	s, err := mon.Empty().Apply(&mon.Bootstrap{Cluster: wire.UUID{1}, Size: size, MinSize: minSize, MetaPGs: pgs, DataPGs: 1})
+	// The others run as after an upgrade, without batches. Seeded faults act on single changes.
+	adaptive := w.opt.Seed%4 != 0 && w.opt.Faults == 0 && w.opt.MonFaults == 0
+	s, err := mon.Empty().Apply(&mon.Bootstrap{Cluster: wire.UUID{1}, Size: size, MinSize: minSize, MetaPGs: pgs, DataPGs: 1, Adaptive: adaptive})
 	if err != nil {
 		panic(err)
 	}

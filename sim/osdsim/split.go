@@ -28,7 +28,7 @@ func (w *World) grow() {
 			}
 			w.isolate(w.nodes[p], w.between(2*second, 5*second), 2)
 		}
-		w.mon.now(&mon.PoolSplit{Name: pool.Name, PGNum: n})
+		w.mon.now(&mon.PoolSplit{Name: pool.Name, PGNum: n, InPlace: w.mon.state.Policy != nil && n%2 == 0})
 	}
 }
 

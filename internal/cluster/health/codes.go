@@ -32,6 +32,7 @@ var codes = []codeInfo{
 	{"REPLICAS_SHARE_HOST", sevWarn, "Replicas of a PG share a CRUSH host, or an IP address other than loopback.", "add hosts, or give each OSD its real host with `capstan osd crush move N host=NAME`"},
 	{"REPLICAS_SHARE_DOMAIN", sevWarn, "There are several racks or zones, and a pool keeps only hosts apart.", "`capstan pool set NAME failure_domain auto`, which needs a rack for each replica; `failure_domain host` accepts the risk"},
 	{"OSD_OUTSIDE_DOMAIN", sevWarn, "A pool spreads over racks or zones, and an OSD in none gets no data.", "`capstan osd crush move N rack=NAME`"},
+	{"POOL_FEW_PGS", sevWarn, "The data pool has under 16 PG replicas for each of 32 or more OSDs, so they fill unevenly.", "`capstan mon finalize` after an upgrade, and `capstan pool set data pg_num N`"},
 	{"LOOPBACK_ADDRESS", sevWarn, "Some daemons advertise a loopback address, and others do not.", "find the daemon with `capstan status`; set `advertise`, or correct its listen address"},
 	{"CLUSTER_OPEN", sevWarn, "A daemon listens beyond loopback, and no key is required.", "secure the cluster, starting with `capstan auth enable`"},
 	{"RANK_NONE", sevError, "No MDS has ever joined.", "start a metadata daemon: `capstan dev up --dir D` or `capstan mds`"},

@@ -10,6 +10,13 @@ import (
 	"github.com/capstan-fs/capstan/mon"
 )
 
+// With fewer than fewPGsPerOSD, one PG more or less is over 6 % of an OSD. Small clusters are exempt,
+// because those made for a trial have few PGs on purpose.
+const (
+	fewPGsPerOSD = 16
+	manyOSDs     = 32
+)
+
 // placementWarnings lists the pools whose rule does not fit the CRUSH hierarchy.
 func placementWarnings(om *clustermap.OSDMap) (out []Warning) {
 	for _, id := range slices.Sorted(maps.Keys(om.Pools)) {
@@ -18,6 +25,11 @@ func placementWarnings(om *clustermap.OSDMap) (out []Warning) {
 		if _, outside := om.CountDomains(class, domain); len(outside) > 0 && domain > crush.Host {
 			out = append(out, warn("OSD_OUTSIDE_DOMAIN", subject, fmt.Sprintf("`capstan osd crush move %d %v=NAME`", outside[0], domain),
 				"%d OSDs are in no %v and get no data of pool %s; the first is osd.%d", len(outside), domain, pool.Name, outside[0]))
+		}
+		osds, replicas := len(om.DataDevices(class)), int(max(pool.PGNum, pool.PGTarget))*pool.Size
+		if want := mon.DataPGsFor(osds); id == mon.DataPool && osds >= manyOSDs && replicas < fewPGsPerOSD*osds && pool.PGNum < want {
+			out = append(out, warn("POOL_FEW_PGS", subject, fmt.Sprintf("`capstan mon finalize` after an upgrade, and `capstan pool set %s pg_num %d`", pool.Name, want),
+				"pool %s has %d PG replicas for each OSD, so they fill unevenly", pool.Name, replicas/osds))
 		}
 		if pool.Size > 1 && domain == crush.Host && !mon.HostChosen(pool) {
 			out = append(out, widerDomainWarning(om, pool, class)...)

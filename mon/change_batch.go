@@ -1,0 +1,92 @@
+package mon
+
+import (
+	"fmt"
+
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Batch applies many changes of OSDs and PGs in one epoch. Each is accepted or refused by itself.
+// Those of OSDs come first. A PG gets at most one new interval, so invariant I7 holds from epoch to
+// epoch: a proposal for a PG that the batch has changed already is stale.
+type Batch struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Records  [][]byte // from EncodeChange
+}
+
+func (c *Batch) String() string { return fmt.Sprintf("%d changes of OSDs and PGs", len(c.Records)) }
+
+// batchResult holds the refusal, or nil, of each change of a batch.
+type batchResult struct{ errs []error }
+
+// batchPass says when in a batch a change is applied.
+type batchPass uint8
+
+const (
+	notBatched batchPass = iota
+	osdPass
+	pgPass
+)
+
+// passOf lists the changes that a batch may hold. They work in place on the draft of the next map,
+// so each must read an entry before it writes it, and leave nothing behind when it is refused.
+func passOf(s State, c Change) batchPass {
+	switch c := c.(type) {
+	case *OSDBoot, *OSDDown, *OSDPlace, *Usage:
+		return osdPass
+	case *Block:
+		if _, _, holds := s.FS.Holder(c.Instance); c.Instance.Kind == wire.KindOSD && !holds {
+			return osdPass
+		}
+	case *PGCAS, *PGDrop:
+		return pgPass
+	}
+	return notBatched
+}
+
+func (c *Batch) apply(e *edit) error {
+	changes := make([]Change, len(c.Records))
+	for i, record := range c.Records {
+		var err error
+		if changes[i], err = DecodeChange(record); err != nil {
+			return refuse(EINVAL, "%v", err)
+		}
+		if passOf(e.old, changes[i]) == notBatched {
+			return refuse(EINVAL, "%v cannot be part of a batch", changes[i])
+		}
+	}
+	inPlace := &edit{old: e.old, osd: e.old.OSD.Next(), base: e.old.OSD}
+	inPlace.old.OSD = inPlace.osd
+	e.batch = &batchResult{errs: make([]error, len(changes))}
+	for _, pass := range []batchPass{osdPass, pgPass} {
+		for i, change := range changes {
+			if passOf(e.old, change) != pass {
+				continue
+			}
+			e.batch.errs[i] = change.apply(inPlace)
+			if pass == osdPass {
+				inPlace.osd.Seal() // the placement may have changed
+			}
+		}
+	}
+	if inPlace.edited {
+		e.osd = inPlace.osd
+	}
+	return nil
+}
+
+// Finalize ends an upgrade of the monitors. They then use the changes of protocol level 3 by
+// themselves: batches, and splits that move no data.
+type Finalize struct {
+	_msgpack struct{} `msgpack:",as_array"`
+}
+
+func (*Finalize) String() string { return "finalize the upgrade of the monitors" }
+
+func (*Finalize) apply(e *edit) error {
+	e.editPolicy()
+	return nil
+}
+
+// finalized reports whether the log holds a change of level 3, so that every monitor reads them.
+func (s State) finalized() bool { return s.Policy != nil }
