@@ -174,6 +174,8 @@ func (c *Checker) event(l *line) error {
 		found = h.move(l)
 		c.Moves++
 	case !h.full:
+	case l.Kind == "regroup":
+		h.regrouped[l.Ino] = l.number
 	case slices.Contains(shown, l.Kind):
 		found = h.show(l)
 		c.Caps++

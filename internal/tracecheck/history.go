@@ -36,13 +36,15 @@ type history struct {
 	full  bool
 	locks map[lockID]position
 	caps  map[string]holders // by inode
+	// regrouped is the line at which a directory last gained or lost a fragment with its dentries' locks.
+	regrouped map[string]int
 }
 
 func newHistory(ts tables, full bool) *history {
-	return &history{tables: ts, full: full, locks: map[lockID]position{}, caps: map[string]holders{}}
+	return &history{tables: ts, full: full, locks: map[lockID]position{}, caps: map[string]holders{}, regrouped: map[string]int{}}
 }
 
-func (h *history) size() int { return len(h.locks) + len(h.caps) }
+func (h *history) size() int { return len(h.locks) + len(h.caps) + len(h.regrouped) }
 
 func illegal(l *line, id lockID, state, format string, args ...any) *Illegal {
 	return &Illegal{Line: l.number, Daemon: l.Daemon, Object: id.object(), Lock: id.lock, State: state,
@@ -83,6 +85,9 @@ func (h *history) move(l *line) *Illegal {
 // forbids returns why a lock cannot move between two states now, or "".
 func (h *history) forbids(id lockID, t *lockType, from, to *state) string {
 	last, known := h.locks[id]
+	if id.name != "" && last.line < h.regrouped[id.ino] {
+		known = false
+	}
 	if known && last.state != from && !h.mayBeNew(id, last.state, from) {
 		return fmt.Sprintf("line %d left the lock in %s", last.line, last.name)
 	}

@@ -79,7 +79,7 @@ func parse(text []byte, number int) (*line, error) {
 		needed = []string{l.Client}
 	case l.Kind == "":
 		return nil, errors.New("it has no kind")
-	case l.Kind != "park" && l.Kind != "lease-revoke" && l.Kind != "evict":
+	case l.Kind != "park" && l.Kind != "lease-revoke" && l.Kind != "evict" && l.Kind != "regroup":
 		return nil, fmt.Errorf("unknown kind %q", l.Kind)
 	}
 	if l.Seq == nil || l.Ino == "" || slices.Contains(needed, "") {

@@ -142,9 +142,6 @@ func (in *Inode) Traits() locker.Traits {
 	return t
 }
 
-// DirectoryIno returns the directory in which clients see dn, also if its fragment was imported alone.
-func (dn *Dentry) DirectoryIno() wire.Ino { return cmp.Or(dn.dir.Header.Of, dn.dir.in.Ino()) }
-
 func (dn *Dentry) Key() locker.Key {
 	return locker.Key{Dentry: true, Ino: dn.Parent().Rec.Ino, Hash: Cookie(dn.name), Name: dn.name}
 }

@@ -113,6 +113,7 @@ func addFrag(d, frag *cache.Dir, counted record.Rstat) {
 // Detach makes the unlinked last fragment of an imported fragment independent of it.
 func (m *Migrator) Detach(ent *update.Entry, in *cache.Inode, name string) {
 	from, begin := in.Dir().FragOf(), cache.Cookie(name)&^cache.FragCookie
+	m.Trace.Regroup(in.Ino(), from.Inode().Ino())
 	replica.Inherit(in, from.Inode())
 	subtree.SetFragEnd(in, subtree.FragEnd(from.Inode()))
 	subtree.SetFragEnd(from.Inode(), begin)
@@ -183,6 +184,7 @@ func (m *Migrator) planRejoinFrag(q *request.Request, dir *cache.Inode, name str
 
 func (m *Migrator) rejoinFrag(ent *update.Entry, dn *cache.Dentry, in *cache.Inode) {
 	d := dn.Dir()
+	m.Trace.Regroup(d.Inode().Ino(), in.Ino())
 	addFrag(d, in.Dir(), dn.ForeignRstat())
 	m.Cache.Unbind(dn)
 	if in.Rec.Backs = nil; len(in.Dir().Frags()) == 0 {

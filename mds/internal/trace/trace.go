@@ -94,15 +94,15 @@ func (t *Tracer) Lock(l *locker.Lock, from, to string) {
 	} else if k.Shared {
 		ev.Role = "auth"
 	}
-	if dn, is := l.Object().(dentry); is {
-		k.Ino = dn.DirectoryIno()
-	}
 	t.Add(k.Ino, nil, ev)
 }
 
-// dentry is a locked entry. Its key changes when an imported fragment rejoins its directory, which may
-// happen while the lock is held, so a trace names the directory throughout.
-type dentry interface{ DirectoryIno() wire.Ino }
+// Regroup records that a fragment has left one directory number for another. Its dentries keep their
+// locks, which later events name by the new number.
+func (t *Tracer) Regroup(to, from wire.Ino) {
+	t.Add(to, nil, Event{Kind: "regroup"})
+	t.Add(from, nil, Event{Kind: "regroup"})
+}
 
 var capKinds = map[wire.CapOp]string{
 	wire.CapGrantOp: "grant", wire.CapRevoke: "revoke", wire.CapTrunc: "trunc", wire.CapRange: "range",
