@@ -18,15 +18,17 @@ func (p *pg) adopt(cfg clustermap.PGConfig) {
 	}
 	wasPrimary, couldRead, oldMembers := p.primary(), p.leases.HoldsRead(), s.InSync
 	s.Adopt(cfg)
+	p.disk.Cancel()
 	p.leases.NewInterval(oldMembers)
 	p.sender.NewInterval()
 	p.receiver.NewInterval()
 	p.reconciler.NewInterval()
 	p.source.NewInterval()
+	p.learner.NewInterval()
+	p.deleter.NewInterval()
 	p.repairs.NewInterval()
 	p.scrubs.NewInterval()
 	p.claim.Clear()
-	p.gone = false
 
 	// Operations that are not logged yet end with the interval. Their clients resend them.
 	p.waitActive, p.waitMin, p.parked = nil, nil, nil
@@ -79,7 +81,7 @@ func (p *pg) tryActivate() {
 func (p *pg) tick() {
 	switch p.set.Role {
 	case acting.None:
-		p.strayTick()
+		p.deleteTick()
 	case acting.Learner:
 		p.learner.Tick()
 	case acting.Member:
@@ -103,7 +105,7 @@ func (p *pg) activeTick() {
 		p.advance(wire.NoOSD)
 	}
 	p.repairs.Tick()
-	p.scrubTick()
+	p.scrubs.Tick()
 	for _, q := range p.set.Peers {
 		if q.Confirmed && q.Acked != p.log.Last() {
 			p.sender.ProbeIfLate(q)

@@ -16,7 +16,7 @@ func TestClientsDoNotWaitForCopies(t *testing.T) {
 		w.away(2)
 		w.put("large", large)
 		w.op("small", wire.ObjOp{Kind: wire.ObjWriteFull, Data: []byte("y")})
-		w.stores[0].SetSlow(func() bool { return true }, false)
+		w.holdJobs[0] = true
 		w.learning(3)
 		w.run(5)
 		if len(w.sentFor) != 1 || w.at(2, "large") != "" {
@@ -29,6 +29,7 @@ func TestClientsDoNotWaitForCopies(t *testing.T) {
 			}
 			want = "new" + want[3:]
 		}
+		w.holdJobs[0] = false
 		w.finish(w.sentFor[0])
 		w.run(20)
 		if got := w.at(2, "large"); got != want || w.at(2, "small") != "y" {
@@ -50,7 +51,7 @@ func TestWhatWasReadAheadIsSent(t *testing.T) {
 	for i := range objects {
 		w.put(name(i), strings.Repeat("x", 100<<10))
 	}
-	w.stores[0].SetSlow(func() bool { return true }, false)
+	w.holdJobs[0] = true
 	w.learning(3)
 	done := 0
 	for i := range 2 * objects {

@@ -107,11 +107,10 @@ func TestAnOSDThatWasAwayIsFilledByLog(t *testing.T) {
 func TestRecoveryKeepsToItsShare(t *testing.T) {
 	const objects, size, rate = 64, 64 << 10, 1 << 20
 	fill := func(clients bool, minSize int) (ticks int) {
-		w := newTrio(t)
+		w := newTrioWith(t, Config{RecoveryBytes: rate})
 		for i := range objects {
 			w.op(fmt.Sprintf("o%02d", i), wire.ObjOp{Kind: wire.ObjWriteFull, Data: make([]byte, size)})
 		}
-		w.osds[0].share.SetRate(rate)
 		w.stores[2].Submit(&Txn{PG: testPG, RemovePG: true}, func(error) {})
 		w.osds[2].pgs[testPG].learner.Invalidate()
 		m := testMap(9, 9, 0, 0, 1, 2)

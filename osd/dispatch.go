@@ -72,7 +72,7 @@ func (p *pg) fromPrimary(ev *Event) {
 		if member {
 			p.scrubs.OnPart(p.set.Primary, m, ev.Data)
 		} else {
-			p.learner.OnCopy(m, ev.Data)
+			p.learner.OnCopy(m, ev.Data, ev.Sums)
 		}
 	case *wire.ScrubReq:
 		p.scrubs.OnRequest(m)

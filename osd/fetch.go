@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -13,7 +14,7 @@ import (
 //
 //	EvOp ──▶ read: may it be answered? Store.Start ──▶ Effects.Fetches ──▶ EvFetched ──▶ reply
 //	             ▲                                                            │ bad bytes
-//	             └──────────── once more, and this time in the step ◀─────────┘
+//	             └──────────── once more, knowing of the damage ◀─────────────┘
 //
 // What is answered is fixed by Start, at an instant at which the primary holds its leases and the
 // object has no uncommitted entry (R5), or a member its read lease: the read takes place then. That a later write, map or
@@ -24,6 +25,9 @@ import (
 type Fetch struct {
 	ID   uint64
 	Read []Later
+	// Background marks a job of recovery, scrub, repair or deletion. It calls the Store and
+	// yields no bytes. It should not take the place of a client's read.
+	Background bool
 }
 
 // fetching is an operation whose bytes are on their way.
@@ -33,13 +37,17 @@ type fetching struct {
 	r    *wire.OSDReply
 	data [][]byte
 	at   []int // of data: what comes
+
+	startedAt int64
+	repairs   uint64 // Stats.Healed then
 }
 
 // fetch sends for what x has left for later.
 func (p *pg) fetch(q *op, x *object.Result) {
 	o := p.o
 	o.fetchID++
-	f := &fetching{q: q, p: p, r: &wire.OSDReply{Version: x.Before.Version, Ops: x.Results}, data: x.Data}
+	f := &fetching{q: q, p: p, r: &wire.OSDReply{Version: x.Before.Version, Ops: x.Results}, data: x.Data,
+		startedAt: o.env.Now, repairs: o.env.Stats.Healed}
 	e := Fetch{ID: o.fetchID}
 	for _, y := range x.Deferred {
 		f.at = append(f.at, y.Index)
@@ -51,22 +59,11 @@ func (p *pg) fetch(q *op, x *object.Result) {
 	o.eff.Fetches = append(o.eff.Fetches, e)
 }
 
-// readAhead reads an object for a learner.
-func (o *OSD) readAhead(l object.Later, done func([]byte, uint32)) {
-	o.fetchID++
-	o.aheads[o.fetchID] = done
-	o.eff.Fetches = append(o.eff.Fetches, Fetch{ID: o.fetchID, Read: []Later{l}})
-}
-
 // fetched answers with what has come.
 func (o *OSD) fetched(ev *Event) {
-	if done, ok := o.aheads[ev.Seq]; ok {
-		delete(o.aheads, ev.Seq)
-		if ev.Bad || len(ev.Got) != 1 {
-			done(nil, 0)
-		} else {
-			done(ev.Got[0], ev.CRC)
-		}
+	if j := o.jobs[ev.Seq]; j != nil {
+		delete(o.jobs, ev.Seq)
+		j.finish()
 		return
 	}
 	f := o.fetches[ev.Seq]
@@ -77,16 +74,17 @@ func (o *OSD) fetched(ev *Event) {
 	delete(o.fetches, ev.Seq)
 	if ev.Bad {
 		o.eff.Free = append(o.eff.Free, ev.Got...)
-		f.q.inStep, f.q.why = true, ""
+		f.q.failed, f.q.why = f, ""
 		o.start(f.q)
 		return
 	}
+	o.disk.ClientIO(sched.Read, f.startedAt)
 	for i, b := range ev.Got {
 		f.data[f.at[i]] = b
 	}
 	o.reply(f.q, f.r, f.data...)
 	r := &o.eff.Replies[len(o.eff.Replies)-1]
-	r.Own, r.Summed, r.CRC = true, len(f.data) == 1, ev.CRC
+	r.Own, r.Summed, r.CRC = onlyReads(f.q.msg.Ops), len(f.data) == 1, ev.CRC
 	f.p.readDone(f.q)
 }
 

@@ -34,8 +34,9 @@ func (w *trio) startRead(name string, lens ...uint64) (wire.Tid, Fetch) {
 	return w.tid, fs[0]
 }
 
-func (w *trio) finish(f Fetch) {
-	ev := &Event{Kind: EvFetched, Now: w.now, Seq: f.ID}
+// fetched reads f and returns the event that reports it.
+func fetched(f Fetch, now int64) *Event {
+	ev := &Event{Kind: EvFetched, Now: now, Seq: f.ID}
 	for _, l := range f.Read {
 		b, crc, err := l.Fetch(func(n int) []byte { return make([]byte, n) })
 		if err != nil {
@@ -44,7 +45,11 @@ func (w *trio) finish(f Fetch) {
 		}
 		ev.Got, ev.CRC = append(ev.Got, b), crc
 	}
-	w.osds[0].Step(ev)
+	return ev
+}
+
+func (w *trio) finish(f Fetch) {
+	w.osds[0].Step(fetched(f, w.now))
 	w.run(1)
 }
 
@@ -91,10 +96,14 @@ func TestAFetchThatFailsIsHealed(t *testing.T) {
 	w.stores[0].Damage(testPG, "o")
 	w.finish(f)
 	w.run(20)
+	if len(w.sentFor) != 1 {
+		t.Fatalf("%d more reads of the object, want one after the repair", len(w.sentFor))
+	}
+	w.finish(w.sentFor[0])
 	if r, ok := w.replies[tid]; !ok || r.Msg.Errno != 0 || string(r.Data[0]) != "hello" {
 		t.Errorf("answer %+v", r)
 	}
-	if s := w.osds[0].Stats(); s.Healed != 1 || s.Fetched != 1 {
+	if s := w.osds[0].Stats(); s.Healed != 1 || s.Fetched != 2 {
 		t.Errorf("%+v", s)
 	}
 }

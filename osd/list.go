@@ -33,7 +33,7 @@ func (o *OSD) List(id wire.PGID, after string, max int) (objs []wire.PGObject, m
 // Look tells what this OSD has of a PG, for who must choose a copy when the members are lost.
 func (o *OSD) Look(id wire.PGID) *wire.PGLooked {
 	p := o.pgs[id]
-	if p == nil || p.gone {
+	if p == nil || p.deleter.Done() {
 		return &wire.PGLooked{Role: acting.None.String()}
 	}
 	r := &wire.PGLooked{Whole: p.learner.Whole(), Role: p.set.Role.String(), Last: p.log.Last(), Committed: p.log.Committed(), Objects: uint64(o.store.Count(id))}

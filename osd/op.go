@@ -21,8 +21,8 @@ type op struct {
 	msg    *wire.OSDOp
 	data   []byte // of the frame: msg's steps refer to it
 	muts   bool
-	why    string // what it waits for, for people
-	inStep bool   // what it reads is read in the step: bytes fetched beside it were bad
+	why    string    // what it waits for, for people
+	failed *fetching // its last read outside the core, if that met damage
 }
 
 func (q *op) waiter() pglog.Waiter { return pglog.Waiter{Conn: uint64(q.conn), Tid: q.tid} }
@@ -67,7 +67,7 @@ func (o *OSD) reply(q *op, m *wire.OSDReply, data ...[]byte) {
 // clientOp is §4.1: the barrier comes before anything else.
 func (o *OSD) clientOp(q *op, data []byte, sums []uint32) {
 	o.env.Stats.Ops++
-	o.share.ClientActive()
+	o.disk.ClientOp()
 	if err := wire.CutOpData(q.msg.Ops, data); err != nil {
 		o.reply(q, &wire.OSDReply{Errno: object.EINVAL})
 		return

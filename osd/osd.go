@@ -1,6 +1,7 @@
 package osd
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/lease"
 	"github.com/capstan-fs/capstan/osd/internal/recovery"
+	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/osd/internal/space"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -55,6 +57,8 @@ const (
 	FaultNoRoom            = Fault(env.NoRoom)            // what a store has no room for is submitted all the same
 	FaultEarlyAck          = Fault(env.EarlyAck)          // a write is answered when it is in the primary's store
 	FaultNoRecon           = Fault(env.NoRecon)           // a member is taken for reconciled whatever its log has
+	FaultStaleCopy         = Fault(env.StaleCopy)         // a copy that was read outside the core is sent although the object has changed
+	FaultScrubWritten      = Fault(env.ScrubWritten)      // a scrub compares objects that are being written
 )
 
 // Config of a core. Durations are nanoseconds; zero takes the default.
@@ -72,10 +76,11 @@ type Config struct {
 	HeartbeatNs int64 // a peer silent for so long is pinged, 1 s; reported after 4 of them
 	ScrubNs     int64 // between deep scrubs of a PG that begin by themselves; 0: none do
 	LogKeep     int   // entries of log kept, 256; 8 times as many while a replica is away
-	// RecoveryBytes is how much a second is copied to learners while clients have operations; 0: no limit.
+	// RecoveryBytes limits what is copied to learners in a second while clients have operations.
+	// 0: only the disk and the clients' latency do.
 	RecoveryBytes int64
 	OmapPart      int   // bytes of an omap that are copied at a time, 4 MiB; twice as many are sent whole
-	AheadFrom     int   // bytes from which on an object is read beside the core before it is copied, 64 KiB
+	AheadFrom     int   // ignored: all objects are read outside the core
 	StrayNs       int64 // a PG that this OSD has left is removed after so long, 60 s
 	SlowNs        int64 // operations that take longer are told of; 0: none
 	Faults        Fault
@@ -109,9 +114,6 @@ func (c *Config) defaults() {
 	if c.UpSet == nil {
 		c.UpSet = (*clustermap.OSDMap).UpSet
 	}
-	if c.AheadFrom == 0 {
-		c.AheadFrom = 64 << 10
-	}
 	if c.OmapPart == 0 {
 		c.OmapPart = 4 << 20
 	}
@@ -128,7 +130,7 @@ type EventKind uint8
 
 // Events.
 const (
-	EvTick       EventKind = iota + 1 // about every 100 ms
+	EvTick       EventKind = iota + 1 // about every 100 ms; Unix
 	EvOp                              // Conn, From, Tid, Msg *wire.OSDOp, Data (owned by the core)
 	EvConnClosed                      // Conn
 	EvPeer                            // From, Msg, Data (owned by the core unless Lent)
@@ -141,6 +143,7 @@ const (
 type Event struct {
 	Kind EventKind
 	Now  int64
+	Unix int64 // the wall clock in nanoseconds, for the dates of scrubs; 0: Now
 	Conn ConnID
 	From wire.Instance
 	Tid  wire.Tid
@@ -202,18 +205,19 @@ type Effects struct {
 
 // OSD is the core.
 type OSD struct {
-	cfg   Config
-	env   env.Env
-	store Store
-	space *space.Tracker
-	share *recovery.Share
-	lives bool // the map contains this boot (R2)
-	pgs   map[wire.PGID]*pg
-	order []*pg // sorted by id
-	dirty []*pg // with something for Flush to assemble
+	cfg    Config
+	env    env.Env
+	store  Store
+	space  *space.Tracker
+	disk   *sched.Scheduler
+	window recovery.Window
+	lives  bool // the map contains this boot (R2)
+	pgs    map[wire.PGID]*pg
+	order  []*pg // sorted by id
+	dirty  []*pg // with something for Flush to assemble
 
 	fetches    map[uint64]*fetching
-	aheads     map[uint64]func([]byte, uint32) // objects that are being read for learners
+	jobs       map[uint64]*job
 	fetchID    uint64
 	waitMap    []*op // ops whose barrier is ahead of the map
 	later      []Event
@@ -242,15 +246,15 @@ type Stats struct {
 func New(cfg Config, st Store, now int64) *OSD {
 	cfg.defaults()
 	o := &OSD{cfg: cfg, store: st, pgs: map[wire.PGID]*pg{}, heard: map[wire.OSDID]int64{},
-		fetches: map[uint64]*fetching{}, aheads: map[uint64]func([]byte, uint32){}}
-	o.env = env.Env{ID: cfg.ID, Instance: cfg.Instance, UUID: st.UUID(), Now: now, Map: &clustermap.OSDMap{},
+		fetches: map[uint64]*fetching{}, jobs: map[uint64]*job{}}
+	o.env = env.Env{ID: cfg.ID, Instance: cfg.Instance, UUID: st.UUID(), Now: now, Unix: now, Map: &clustermap.OSDMap{},
 		LeaseNs: cfg.LeaseNs, GraceNs: cfg.GraceNs, ReconNs: cfg.ReconNs, ResendNs: cfg.ResendNs,
 		LogKeep: cfg.LogKeep, OmapPart: cfg.OmapPart, Faults: env.Fault(cfg.Faults), Out: output{&o.eff}}
 	if !st.Fresh() {
 		o.env.BootLease = now + lease.Span(cfg.LeaseNs)
 	}
 	o.space = space.New(&o.env, st)
-	o.share = recovery.NewShare(&o.env, cfg.RecoveryBytes, cfg.AheadFrom, o.readAhead)
+	o.disk = sched.New(&o.env, o.startJob, cfg.RecoveryBytes)
 	for _, id := range st.PGs() {
 		o.load(id)
 	}
@@ -264,6 +268,7 @@ func (o *OSD) Step(ev *Event) {
 	}
 	switch ev.Kind {
 	case EvTick:
+		o.env.Unix = cmp.Or(ev.Unix, o.env.Now)
 		o.tick()
 	case EvOp:
 		o.clientOp(&op{conn: ev.Conn, inst: ev.From, tid: ev.Tid, msg: ev.Msg.(*wire.OSDOp), at: o.env.Now}, ev.Data, ev.Sums)
@@ -300,6 +305,7 @@ func (o *OSD) Flush() *Effects {
 	if len(o.wantReads) > 0 {
 		o.askReads()
 	}
+	o.disk.Dispatch()
 	return &o.eff
 }
 
@@ -533,8 +539,8 @@ func (o *OSD) tick() {
 	for _, p := range o.order {
 		p.tick()
 	}
-	o.deleteGone()
-	o.share.Tick()
+	o.forgetRemoved()
+	o.scheduleScrub()
 	o.askLeases(false)
 	if stalled := o.env.Now - o.ticked; stalled > o.cfg.HeartbeatNs { // its own standstill is not their silence
 		for id, at := range o.heard {

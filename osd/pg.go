@@ -4,6 +4,7 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
+	"github.com/capstan-fs/capstan/osd/internal/deletion"
 	"github.com/capstan-fs/capstan/osd/internal/lease"
 	"github.com/capstan-fs/capstan/osd/internal/membership"
 	"github.com/capstan-fs/capstan/osd/internal/object"
@@ -12,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/osd/internal/recovery"
 	"github.com/capstan-fs/capstan/osd/internal/repair"
 	"github.com/capstan-fs/capstan/osd/internal/replication"
+	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/osd/internal/scrub"
 	"github.com/capstan-fs/capstan/osd/internal/space"
 	"github.com/capstan-fs/capstan/wire"
@@ -26,10 +28,12 @@ type pg struct {
 	set     *acting.Set
 	log     *pglog.Log
 	objects *object.Collection
+	disk    *sched.Lane
 	claim   *space.Claim
 	leases  *lease.Leases
 	repairs *repair.Repairer
 	scrubs  *scrub.Scrubber
+	deleter *deletion.Deleter
 
 	// The primary's side.
 	members *membership.Manager
@@ -50,33 +54,34 @@ type pg struct {
 
 	pgNum     uint32 // of the pool, when this PG was created or last split
 	numStored bool   // the store has pgNum, and so has the PG
-	gone      bool   // nothing of it is left in the store
-	removed   bool   // its pool is gone (removed.go)
-	deleted   string // objects up to this one are
+	removed   bool   // its pool is gone (delete.go)
 }
 
 func newPG(o *OSD, id wire.PGID) *pg {
 	e := &o.env
 	p := &pg{o: o, id: id, pgNum: e.Map.Pools[id.Pool].PGNum, queues: map[string]*objectQueue{}}
 	set, log := acting.New(e, id, p.propose), pglog.New(e, id, p.submit)
-	objects := object.NewCollection(e, objectStore{o.store}, id, o.cfg.Buffer, p.busyObjects)
+	p.disk = o.disk.NewLane(log.WhenStored)
+	objects := object.NewCollection(e, newObjectStore(o.store), p.disk, id, o.cfg.Buffer, p.busyObjects)
 	p.set, p.log, p.objects, p.claim = set, log, objects, o.space.NewClaim()
 	p.leases = lease.New(e, set)
 	p.repairs = repair.New(e, repair.Deps{Set: set, Log: log, Objects: objects,
 		TakeSpace: o.space.Take, Busy: p.busy, Retry: p.runParked})
 	p.scrubs = scrub.New(e, scrub.Deps{Set: set, Log: log, Objects: objects, Repairer: p.repairs,
-		TakeSpace: p.claim.Take, Busy: p.busy})
+		Disk: p.disk, TakeSpace: p.claim.Take, Busy: p.busy})
+	p.deleter = deletion.New(deletion.Deps{Disk: p.disk, Objects: objects, Submit: log.Submit,
+		Allowed: p.mayDelete, Emptied: p.emptied})
 
 	p.members = membership.New(e, set, log, p.leases)
 	p.sender = replication.NewPrimary(e, set, log)
 	p.peering = reconcile.NewPrimary(e, set, log, objects)
-	p.source = recovery.NewSource(e, recovery.SourceDeps{Set: set, Log: log, Objects: objects, Share: o.share,
+	p.source = recovery.NewSource(e, recovery.SourceDeps{Set: set, Log: log, Objects: objects, Disk: p.disk,
 		Repair:    func(name string) bool { return !p.busy(name) && p.repairs.Repair(name) },
 		Restarted: p.sender.Restarted})
 
 	ack := func() { p.receiver.Ack() }
 	p.learner = recovery.NewLearner(e, recovery.LearnerDeps{Set: set, Log: log, Objects: objects,
-		Space: o.space, TakeCopy: p.claim.TakeCopy, Ack: ack})
+		Disk: p.disk, Window: &o.window, Space: o.space, TakeCopy: p.claim.TakeCopy, Ack: ack})
 	p.reconciler = reconcile.NewReplica(e, reconcile.ReplicaDeps{Set: set, Log: log, Objects: objects,
 		TakeSpace: p.claim.Take, Wake: p.touch, Ack: ack, Recover: p.learner.Recover})
 	p.receiver = replication.NewReplica(e, replication.ReplicaDeps{Set: set, Log: log, Objects: objects,
@@ -99,6 +104,7 @@ func (o *OSD) load(id wire.PGID) {
 	must.Holdf(p.pgNum > id.Num, "%v: its record %q says %d: written by another program?", p, pgNumKey, p.pgNum)
 	p.log.Load(l.Tail, l.Committed, entries, func(prefix string) []wire.KV { return o.store.Meta(id, prefix) })
 	p.learner.Load(o.store.Meta(id, recovery.StateKey))
+	p.scrubs.Load(o.store.Meta(id, scrub.RecordKey))
 }
 
 func (p *pg) primary() bool { return p.set.Role == acting.Primary }
@@ -140,7 +146,9 @@ func (p *pg) submit(t *pglog.Txn, seq uint64) {
 }
 
 func (p *pg) stored(seq uint64) {
-	p.log.Stored(seq)
+	if since, forClients := p.log.Stored(seq); forClients {
+		p.o.disk.ClientIO(sched.Commit, since)
+	}
 	switch p.set.Role {
 	case acting.Primary:
 		p.advance(p.o.cfg.ID)

@@ -38,7 +38,10 @@ type PGState struct {
 	Broken      int                 `json:"broken_objects"`         // no good copy is left, or nobody knows which is good
 	BrokenNames []string            `json:"broken_names,omitempty"` // the first of these
 	Scrub       ScrubSum            `json:"scrub"`
-	Waits       []string            `json:"waits,omitempty"`
+	// DeepScrubbedAt is when the last deep scrub finished, in Unix seconds; 0: none has.
+	DeepScrubbedAt int64    `json:"deep_scrubbed_at,omitempty"`
+	ScrubOverdue   bool     `json:"scrub_overdue,omitempty"`
+	Waits          []string `json:"waits,omitempty"`
 }
 
 // Filling is a learner as its primary sees it.
@@ -77,7 +80,9 @@ func (p *pg) state() PGState {
 	s.Healing, s.Healed = p.repairs.Counts()
 	s.Objects, s.Bytes, s.PGNum = o.store.Count(p.id), o.store.Bytes(p.id), p.pgNum
 	s.Broken, s.BrokenNames = p.repairs.Broken()
+	s.DeepScrubbedAt = p.scrubs.LastDeep() / 1e9
 	if p.primary() {
+		s.ScrubOverdue = p.scrubs.Overdue(o.cfg.ScrubNs)
 		s.Filling = p.filling()
 		for _, f := range s.Filling {
 			s.Missing += int(f.Missing)

@@ -18,6 +18,9 @@ func (p *pg) read(q *op) bool {
 		o.wantLeases = true
 		return false
 	}
+	if p.awaitsRepair(q) {
+		return false
+	}
 	o.env.Stats.Reads++
 	x := p.execRead(q)
 	if x.Errno == object.EIO && p.repairs.Repair(q.msg.Object) {
@@ -47,8 +50,22 @@ func (p *pg) readHere(q *op) bool {
 	return true
 }
 
+// awaitsRepair keeps an operation that has met damage from reading it again before the repair ends.
+func (p *pg) awaitsRepair(q *op) bool { return q.why == whyHeal && p.repairs.Repairing(q.msg.Object) }
+
+// execRead runs a read. If it has just failed outside the core and the object is still the same,
+// the result is EIO: a disk may take seconds for each attempt at a bad sector.
 func (p *pg) execRead(q *op) object.Result {
-	return p.objects.Exec(q.msg.Object, q.msg.Ops, !q.inStep && onlyReads(q.msg.Ops))
+	f := q.failed
+	q.failed = nil
+	if f != nil && f.repairs == p.o.env.Stats.Healed {
+		if st, ok := p.objects.Stat(q.msg.Object); ok && st.Version == f.r.Version {
+			x := object.Result{Before: st, Errno: object.EIO, Results: make([]wire.ObjResult, len(q.msg.Ops))}
+			x.Results[0].Errno = object.EIO
+			return x
+		}
+	}
+	return p.objects.Exec(q.msg.Object, q.msg.Ops, true)
 }
 
 func (p *pg) answerRead(q *op, x *object.Result) {

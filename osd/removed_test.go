@@ -21,7 +21,7 @@ func withoutPool(epoch wire.Epoch) *clustermap.OSDMap {
 // a time, goes on with that after a crash, and then knows nothing of the PG any more; who comes back late, too.
 func TestWhatIsLeftOfAPoolIsDeleted(t *testing.T) {
 	w := newTrio(t)
-	const objects = 2*goneNames + 10
+	const objects = 600 // several batches
 	for i := range objects {
 		w.send(testPG, 1, fmt.Sprint("o", i), wire.ObjOp{Kind: wire.ObjAppend, Data: []byte("x")})
 	}
@@ -32,7 +32,9 @@ func TestWhatIsLeftOfAPoolIsDeleted(t *testing.T) {
 	for _, o := range w.osds[:2] {
 		o.Step(&Event{Kind: EvMap, Now: w.now, Map: withoutPool(2)})
 	}
+	w.stuck = [3]bool{true, true} // the next batch waits for the disk
 	w.run(2)
+	w.stuck = [3]bool{}
 	for i, o := range w.osds[:2] {
 		if n := o.Gone(); n == 0 || n >= objects {
 			t.Errorf("osd.%d has %d of %d objects left after two ticks", i, n, objects)

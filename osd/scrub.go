@@ -2,7 +2,6 @@ package osd
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -42,14 +41,24 @@ func (o *OSD) Scrubbed(id wire.PGID) ScrubSum {
 	return ScrubSum{}
 }
 
-// scrubTick continues the PG's scrub or starts the scheduled one. An OSD starts one at a time.
-func (p *pg) scrubTick() {
-	period := p.o.cfg.ScrubNs
-	switch {
-	case p.scrubs.Running():
-		p.scrubs.Tick()
-	case period == 0 || !p.scrubs.Due(period):
-	case !slices.ContainsFunc(p.o.order, func(q *pg) bool { return q.scrubs.Running() }):
-		p.scrubs.StartScheduled(period)
+// scheduleScrub starts the deep scrub that has been due longest. An OSD leads one at a time, and
+// none in a PG that is recovering.
+func (o *OSD) scheduleScrub() {
+	if o.cfg.ScrubNs == 0 {
+		return
+	}
+	var next *pg
+	earliest, running := o.env.Unix, false
+	for _, p := range o.order {
+		if !p.set.Active {
+			continue
+		}
+		running = running || p.scrubs.Running()
+		if due := p.scrubs.DueAt(o.cfg.ScrubNs); due < earliest && len(p.set.Learners) == 0 {
+			next, earliest = p, due
+		}
+	}
+	if next != nil && !running {
+		next.scrubs.StartScheduled()
 	}
 }

@@ -15,27 +15,31 @@ import (
 // trio is three cores with stores in memory, one PG, osd.0 its primary, and a network that
 // delivers at once.
 type trio struct {
-	t       *testing.T
-	osds    []*OSD
-	stores  []*MemStore
-	now     int64
-	tid     wire.Tid
-	replies map[wire.Tid]Reply
-	lose    func(to wire.OSDID, m wire.Message) bool
-	asked   []Proposal   // what the primary proposed; nobody decides
-	frozen  [3]bool      // says nothing and hears nothing
-	stuck   [3]bool      // its disk finishes nothing
-	slow    []SlowOp     // that osd.0 told of
-	failed  []wire.OSDID // that osd.0 reported to the monitors
-	sentFor []Fetch      // reads beside the cores, which nobody finishes but a test
+	t        *testing.T
+	osds     []*OSD
+	stores   []*MemStore
+	now      int64
+	tid      wire.Tid
+	replies  map[wire.Tid]Reply
+	lose     func(to wire.OSDID, m wire.Message) bool
+	asked    []Proposal   // what the primary proposed; nobody decides
+	frozen   [3]bool      // says nothing and hears nothing
+	stuck    [3]bool      // its disk finishes nothing
+	slow     []SlowOp     // that osd.0 told of
+	failed   []wire.OSDID // that osd.0 reported to the monitors
+	sentFor  []Fetch      // reads beside the cores, which nobody finishes but a test
+	holdJobs [3]bool      // its background jobs go there too
 }
 
-func newTrio(t *testing.T) *trio {
+func newTrio(t *testing.T) *trio { return newTrioWith(t, Config{}) }
+
+func newTrioWith(t *testing.T, cfg Config) *trio {
 	w := &trio{t: t, replies: map[wire.Tid]Reply{}}
 	for i := range 3 {
 		st := NewMemStore(wire.UUID{byte(i) + 1})
 		var o *OSD
-		o = New(Config{ID: wire.OSDID(i), Instance: inst(uint32(i)), UpSet: func(*clustermap.OSDMap, wire.PGID) []wire.OSDID { return []wire.OSDID{0, 1, 2} },
+		o = New(Config{ID: wire.OSDID(i), Instance: inst(uint32(i)), ScrubNs: cfg.ScrubNs, RecoveryBytes: cfg.RecoveryBytes,
+			UpSet: func(*clustermap.OSDMap, wire.PGID) []wire.OSDID { return []wire.OSDID{0, 1, 2} },
 			Stored: func(pg wire.PGID, seq uint64, err error) {
 				o.Step(&Event{Kind: EvStored, Now: w.now, PG: pg, Seq: seq})
 			}}, st, 0)
@@ -58,12 +62,24 @@ func (w *trio) run(ticks int) {
 					w.stores[i].Commit(-1)
 				}
 				e := *o.Flush()
-				w.asked, w.sentFor = append(w.asked, e.Proposals...), append(w.sentFor, e.Fetches...)
+				w.asked = append(w.asked, e.Proposals...)
+				var jobs []Fetch
+				for _, f := range e.Fetches {
+					if f.Background && !w.holdJobs[i] {
+						jobs = append(jobs, f)
+					} else {
+						w.sentFor = append(w.sentFor, f)
+					}
+				}
 				if i == 0 {
 					w.failed, w.slow = append(w.failed, e.Failures...), append(w.slow, e.Slow...)
 				}
 				sends, replies := append([]Send{}, e.Sends...), append([]Reply{}, e.Replies...)
 				o.Done()
+				for _, f := range jobs {
+					busy = true
+					o.Step(fetched(f, w.now))
+				}
 				for _, r := range replies {
 					w.replies[r.Tid] = r
 				}

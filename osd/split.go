@@ -106,12 +106,13 @@ func (p *pg) split(n uint32) bool {
 // bornOf makes c, in memory, the part of p that the store has made of it: p as it was, of which
 // it adopts the next interval.
 func (c *pg) bornOf(p *pg, of func(string) wire.PGID) {
-	c.pgNum, c.numStored, c.gone = p.pgNum, p.numStored, p.gone
+	c.pgNum, c.numStored = p.pgNum, p.numStored
 	c.log.Inherit(p.log)
 	c.disown(of)
 	c.set.Inherit(p.set)
 	c.learner.Inherit(p.learner)
 	c.leases.Inherit(p.leases)
+	c.scrubs.Inherit(p.scrubs)
 }
 
 // disown leaves who waits for an entry to the part that has its object. Transactions that were
@@ -135,9 +136,9 @@ func (p *pg) splitInPieces(d *Split) {
 	}
 	for _, ov := range st.ListObjects(p.id, "", 1<<20) {
 		if to := d.Of(ov.Name); to != p.id {
-			c, err := p.objects.Copy(ov.Name)
-			must.NoErr(err, "%v: %q", p, ov.Name)
-			ts[to].Objs = append(ts[to].Objs, object.Install(&c))
+			c := p.objects.Read(object.Want{Name: ov.Name})
+			must.NoErr(c.Err, "%v: %q", p, ov.Name)
+			ts[to].Objs = append(ts[to].Objs, object.Install(&c.ObjCopy))
 			ts[p.id].Objs = append(ts[p.id].Objs, object.Change{Name: ov.Name, Remove: true})
 		}
 	}

@@ -94,6 +94,19 @@ type Store interface {
 	Close() error
 }
 
+// Prefetcher is a Store whose other methods would wait for a disk while they hold its lock. These
+// methods wait without that lock, and are called without the core's, so that the calls that
+// follow find what they need in memory. They change no result and report no error.
+type Prefetcher interface {
+	// Prefetch reads an object's record, the omap pairs that steps read, and the blocks that they
+	// overwrite in part.
+	Prefetch(pg wire.PGID, name string, steps []wire.ObjOp)
+	// PrefetchList reads what ListObjects would.
+	PrefetchList(pg wire.PGID, after string, max int)
+	// AwaitRoom waits while the store is behind with writing out what was submitted.
+	AwaitRoom()
+}
+
 // BadPair is a key of an omap whose value cannot be read.
 type BadPair struct {
 	Key string

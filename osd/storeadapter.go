@@ -13,7 +13,24 @@ import (
 // The conversions here fail to compile if the copies diverge.
 
 // objectStore is a Store as package object reads it.
-type objectStore struct{ Store }
+type objectStore struct {
+	Store
+	Prefetcher
+}
+
+func newObjectStore(s Store) objectStore {
+	if p, ok := s.(Prefetcher); ok {
+		return objectStore{s, p}
+	}
+	return objectStore{s, inMemory{}}
+}
+
+// inMemory is the Prefetcher of a store that never waits for a disk.
+type inMemory struct{}
+
+func (inMemory) Prefetch(wire.PGID, string, []wire.ObjOp) {}
+func (inMemory) PrefetchList(wire.PGID, string, int)      {}
+func (inMemory) AwaitRoom()                               {}
 
 func (s objectStore) Stat(pg wire.PGID, name string) (object.Stat, bool) {
 	st, ok := s.Store.Stat(pg, name)

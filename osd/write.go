@@ -12,6 +12,9 @@ import (
 // if the operation must wait, because it builds on damaged data.
 func (p *pg) write(q *op) bool {
 	o, name := p.o, q.msg.Object
+	if p.awaitsRepair(q) {
+		return false
+	}
 	x := p.objects.Exec(name, q.msg.Ops, false)
 	v := wire.Version{Interval: p.set.Interval, N: p.log.Last().N + 1}
 	if p.meetsDamage(name, &x, v) {
@@ -36,6 +39,7 @@ func (p *pg) write(q *op) bool {
 	t := &pglog.Txn{}
 	p.log.Append(t, e)
 	p.queueOf(name).uncommitted++
+	p.scrubs.Written(name)
 	if e.Changes() {
 		c := e.Change()
 		t.Objs = []object.Change{c}

@@ -375,6 +375,8 @@ type ScrubReq struct {
 	Upto     string
 	End      bool
 	Deep     bool
+	// Record is the PG's scrub date and cursor, for the member to store. The range is then empty.
+	Record []byte `wire:"optional,3"`
 }
 
 // ScrubObj is one object as a replica has it.

@@ -7,7 +7,8 @@ import "strings"
 // interfaces that package osd connects.
 var osdComponents = map[string]string{
 	"env":    "",
-	"object": "",
+	"sched":  "",
+	"object": "sched",
 	"acting": "",
 	"pglog":  "object",
 	"space":  "object",
@@ -15,10 +16,11 @@ var osdComponents = map[string]string{
 	"lease":       "acting",
 	"membership":  "acting pglog",
 	"replication": "acting pglog object space",
-	"reconcile":   "acting pglog object",
-	"recovery":    "acting pglog object",
-	"repair":      "acting pglog object",
-	"scrub":       "acting object",
+	"reconcile":   "acting pglog object sched",
+	"recovery":    "acting pglog object sched",
+	"repair":      "acting pglog object sched",
+	"scrub":       "acting pglog object sched",
+	"deletion":    "pglog object sched",
 }
 
 func init() {

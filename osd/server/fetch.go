@@ -14,11 +14,17 @@ const maxFetchers = 16
 // none when nobody reads. They hand over what they have read and go on; they never wait for the
 // core, which may wait, in Submit, for a checkpoint that waits for them.
 type fetcher struct {
-	mu      sync.Mutex
-	queue   []osd.Fetch
+	mu sync.Mutex
+	// The clients' reads and the background jobs have goroutines of their own, so that neither
+	// waits behind the other.
+	reads, jobs fetchQueue
+	got         []osd.Event // EvFetched, for arrivals
+	kick        chan struct{}
+}
+
+type fetchQueue struct {
+	waiting []osd.Fetch
 	running int
-	got     []osd.Event // EvFetched, for arrivals
-	kick    chan struct{}
 }
 
 // fetch queues reads; called with mu held.
@@ -29,31 +35,33 @@ func (d *Daemon) fetch(list []osd.Fetch) {
 	f := &d.fetcher
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.queue = append(f.queue, list...)
-	for range list {
-		if f.running == maxFetchers {
-			return
+	for _, x := range list {
+		q := &f.reads
+		if x.Background {
+			q = &f.jobs
 		}
-		f.running++
-		d.wg.Add(1)
-		go d.fetchLoop()
+		if q.waiting = append(q.waiting, x); q.running < maxFetchers {
+			q.running++
+			d.wg.Add(1)
+			go d.fetchLoop(q)
+		}
 	}
 }
 
 // fetchLoop reads until there is nothing to read.
-func (d *Daemon) fetchLoop() {
+func (d *Daemon) fetchLoop(q *fetchQueue) {
 	defer d.wg.Done()
 	f := &d.fetcher
 	for {
 		f.mu.Lock()
-		if len(f.queue) == 0 {
-			f.running--
+		if len(q.waiting) == 0 {
+			q.running--
 			f.mu.Unlock()
 			return
 		}
-		x := f.queue[0]
-		f.queue[0] = osd.Fetch{}
-		f.queue = f.queue[1:]
+		x := q.waiting[0]
+		q.waiting[0] = osd.Fetch{}
+		q.waiting = q.waiting[1:]
 		f.mu.Unlock()
 
 		ev := osd.Event{Kind: osd.EvFetched, Seq: x.ID}

@@ -429,7 +429,7 @@ func (d *Daemon) ticks() {
 	for {
 		select {
 		case <-t.C:
-			d.enter(func(at int64) { d.core.Step(&osd.Event{Kind: osd.EvTick, Now: at}) })
+			d.enter(func(at int64) { d.core.Step(&osd.Event{Kind: osd.EvTick, Now: at, Unix: time.Now().UnixNano()}) })
 			// In the last tenth a change is reported at once: the full flag depends on it.
 			total, used := d.store.Space()
 			high, low := max(used, reported), min(used, reported)
@@ -465,6 +465,7 @@ type handler struct {
 // Frames implements msgr.Handler. The time is taken after the frames have arrived: a lease
 // that holds now holds at an instant at which their senders were already waiting.
 func (h *handler) Frames(c *msgr.Conn, batch []msgr.Frame) {
+	h.d.prefetch(batch)
 	h.d.enter(func(at int64) {
 		ev := osd.Event{Now: at, Conn: h.id, From: c.Peer().Instance}
 		for i := range batch {

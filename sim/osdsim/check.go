@@ -206,7 +206,11 @@ func (w *World) scrubAll() {
 			n := w.nodes[w.mon.M.PGs[id].Primary]
 			_ = n.core.Scrub(id, true, true) // one that runs already will do
 		}
-		w.runFor(5 * second)
+		running := func(id wire.PGID) bool { return w.nodes[w.mon.M.PGs[id].Primary].core.Scrubbed(id).Running }
+		for i := 0; i < 60 && slices.ContainsFunc(w.mon.M.PGIDs(), running); i++ {
+			w.runFor(second)
+		}
+		w.runFor(5 * second) // for the repairs that it has begun
 	}
 	for _, id := range w.mon.M.PGIDs() {
 		for _, m := range w.mon.M.PGs[id].InSync {

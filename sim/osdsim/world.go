@@ -292,14 +292,6 @@ func (w *World) sendMap(n *node) {
 
 func (n *node) clock() int64 { return n.offset + int64(float64(n.w.now)*n.rate) }
 
-// ahead is from how many bytes on objects are read before they are copied.
-func (w *World) ahead() int {
-	if w.fetched > 0 {
-		return 1
-	}
-	return 0 // as in earnest: more than any object has here
-}
-
 // start begins a life over the disk.
 func (n *node) start() {
 	if n.gone {
@@ -316,8 +308,8 @@ func (n *node) start() {
 	}
 	n.core = osd.New(osd.Config{ID: n.id, Instance: n.inst, LogKeep: 8 + w.rng.IntN(40), Faults: w.opt.Faults,
 		StrayNs: 12 * second, RecoveryBytes: []int64{0, 64 << 10, 1 << 20}[w.rng.IntN(3)],
-		OmapPart: w.parts, AheadFrom: w.ahead(),
-		Logged: w.logged, Committed: w.committed,
+		OmapPart: w.parts, ScrubNs: w.scrubPeriod(),
+		Logged:   w.logged, Committed: w.committed,
 		Stored: func(pg wire.PGID, seq uint64, err error) {
 			w.after(0, func() {
 				if n.life == life {
@@ -403,11 +395,12 @@ func (n *node) step(ev *osd.Event) {
 	if n.core == nil || w.err != nil {
 		return
 	}
-	ev.Now = n.clock()
+	ev.Now, ev.Unix = n.clock(), second+w.now
 	n.core.Step(ev)
 	e := n.core.Flush()
 	n.core.Walk()
 	n.traceStep(ev, e)
+	n.checkScrubs(ev)
 	n.write()
 	for i := range e.Sends {
 		s := &e.Sends[i]
@@ -501,6 +494,10 @@ func (n *node) fetch(f osd.Fetch) {
 	late := w.between(ms/5, 20*ms)
 	if w.dice(0.1) {
 		late = w.between(20*ms, second)
+	}
+	if f.Background {
+		n.job(f, late)
+		return
 	}
 	w.res.Fetched++
 	w.after(late, func() {

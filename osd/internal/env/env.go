@@ -13,6 +13,7 @@ type Env struct {
 	Instance wire.Instance
 	UUID     wire.UUID // of the store
 	Now      int64     // nanoseconds on this OSD's monotonic clock
+	Unix     int64     // the wall clock at the last tick, in nanoseconds; only for stored dates
 	Map      *clustermap.OSDMap
 
 	LeaseNs, GraceNs, ReconNs, ResendNs int64 // see osd.Config

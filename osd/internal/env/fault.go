@@ -41,4 +41,6 @@ const (
 	NoRoom
 	EarlyAck
 	NoRecon
+	StaleCopy
+	ScrubWritten
 )

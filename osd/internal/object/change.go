@@ -57,6 +57,16 @@ func Install(c *wire.ObjCopy) Change {
 	return t
 }
 
+// InstallSummed is Install with the checksums of the blocks of the copy's data, which spares the
+// store computing them.
+func InstallSummed(c *wire.ObjCopy, sums []uint32) Change {
+	t := Install(c)
+	if !c.Absent {
+		wire.CutSums(t.Muts[1:1+len(c.Extents)], 0, sums)
+	}
+	return t
+}
+
 // InstallPart adds a part of a copy to an existing object, and keeps that object's size.
 func InstallPart(c *wire.ObjCopy) Change {
 	t := Install(c)

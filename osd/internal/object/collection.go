@@ -10,6 +10,7 @@ import (
 	"iter"
 
 	"github.com/capstan-fs/capstan/osd/internal/env"
+	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -26,6 +27,11 @@ type Store interface {
 	ListObjects(pg wire.PGID, after string, max int) []wire.ObjVersion
 	Count(pg wire.PGID) int
 	Damaged(pg wire.PGID, c *Change) bool
+
+	// See osd.Prefetcher.
+	Prefetch(pg wire.PGID, name string, steps []wire.ObjOp)
+	PrefetchList(pg wire.PGID, after string, max int)
+	AwaitRoom()
 }
 
 // Later is osd.Later: a read that is finished outside the core.
@@ -47,10 +53,18 @@ type BadKey string
 
 func (k BadKey) Error() string { return fmt.Sprintf("omap key %q cannot be read", string(k)) }
 
-// Collection is the objects of one PG in the local store.
+// Background jobs read in small requests, so that clients' requests can pass between them.
+const (
+	readBytes = 256 << 10
+	scanKeys  = 1024
+)
+
+// Collection is the objects of one PG in the local store. Its methods may also be called outside
+// the core, except for Exec and those that take a callback.
 type Collection struct {
 	env         *env.Env
 	store       Store
+	disk        *sched.Lane
 	pg          wire.PGID
 	buffer      func(int) []byte
 	uncommitted iter.Seq[string]
@@ -58,9 +72,9 @@ type Collection struct {
 
 // NewCollection returns the objects of pg. Buffer allocates the data of replies. Uncommitted
 // yields the objects that have uncommitted log entries, in any order.
-func NewCollection(e *env.Env, store Store, pg wire.PGID, buffer func(int) []byte,
+func NewCollection(e *env.Env, store Store, disk *sched.Lane, pg wire.PGID, buffer func(int) []byte,
 	uncommitted iter.Seq[string]) *Collection {
-	return &Collection{env: e, store: store, pg: pg, buffer: buffer, uncommitted: uncommitted}
+	return &Collection{env: e, store: store, disk: disk, pg: pg, buffer: buffer, uncommitted: uncommitted}
 }
 
 // Stat describes an object, and reports whether it exists.
@@ -69,6 +83,28 @@ func (c *Collection) Stat(name string) (Stat, bool) { return c.store.Stat(c.pg, 
 // List returns up to max objects with names after the given one, in order.
 func (c *Collection) List(after string, max int) []wire.ObjVersion {
 	return c.store.ListObjects(c.pg, after, max)
+}
+
+// Scan is List for a job outside the core. It does not hold the store up while it waits.
+func (c *Collection) Scan(after string, max int) []wire.ObjVersion {
+	c.store.PrefetchList(c.pg, after, max)
+	return c.List(after, max)
+}
+
+// Prefetch brings an object's record into memory. It is for jobs outside the core.
+func (c *Collection) Prefetch(name string) { c.store.Prefetch(c.pg, name, nil) }
+
+// AwaitRoom waits until the store has caught up with earlier writes. It is for jobs outside the core.
+func (c *Collection) AwaitRoom() { c.store.AwaitRoom() }
+
+// scanOmap is Store.OmapRange for a job outside the core.
+func (c *Collection) scanOmap(name, after string) ([]wire.KV, bool, error) {
+	c.prefetchOmap(name, after)
+	return c.store.OmapRange(c.pg, name, after, scanKeys)
+}
+
+func (c *Collection) prefetchOmap(name, after string) {
+	c.store.Prefetch(c.pg, name, []wire.ObjOp{{Kind: wire.ObjOmapRange, From: after, Max: scanKeys}})
 }
 
 // Count is the number of objects.
@@ -88,9 +124,4 @@ func (c *Collection) VersionAfter(name string, changes []Change) (v wire.Version
 		}
 	}
 	return v
-}
-
-// Start begins to read a whole object.
-func (c *Collection) Start(name string, size uint64) ([]byte, Later, error) {
-	return c.store.Start(c.pg, name, 0, size, c.buffer)
 }

@@ -15,22 +15,8 @@ var ErrLarge = errors.New("its omap is too large to be sent whole")
 // below half of the smallest log that a store can have.
 func (c *Collection) MaxOmapCopy() uint64 { return 2 * uint64(c.env.OmapPart) }
 
-// Copy reads a whole object. The copy names unreadable data in Bad and unreadable keys in BadKeys.
-// It fails if the omap cannot be listed or is too large.
-func (c *Collection) Copy(name string) (wire.ObjCopy, error) {
-	cp, more, err := c.copyUpTo(name, "", c.MaxOmapCopy(), nil)
-	if err == nil && more {
-		err = ErrLarge
-	}
-	return cp, err
-}
-
-// CopyPart reads data, xattrs and the first part of the omap, or only the part after a key.
-func (c *Collection) CopyPart(name, after string, cached func(*wire.ObjCopy) bool) (cp wire.ObjCopy, more bool, err error) {
-	return c.copyUpTo(name, after, uint64(c.env.OmapPart), cached)
-}
-
-func (c *Collection) copyUpTo(name, after string, limit uint64, cached func(*wire.ObjCopy) bool) (cp wire.ObjCopy, more bool, err error) {
+// copyUpTo reads data, xattrs and about limit bytes of the omap, or only the pairs after a key.
+func (c *Collection) copyUpTo(name, after string, limit uint64) (cp wire.ObjCopy, more bool, err error) {
 	cp.Name = name
 	s, ok := c.Stat(name)
 	if !ok {
@@ -39,12 +25,13 @@ func (c *Collection) copyUpTo(name, after string, limit uint64, cached func(*wir
 	}
 	cp.Version, cp.Size = s.Version, s.Size
 	if after == "" {
-		c.copyData(&cp, cached)
+		c.copyData(&cp)
 	}
 	size := uint64(0)
 	for more = true; more && size < limit; {
 		var kvs []wire.KV
-		kvs, more, err = c.omapRange(name, after, 4096, limit-size)
+		c.prefetchOmap(name, after)
+		kvs, more, err = c.omapRange(name, after, scanKeys, limit-size)
 		cp.Omap = append(cp.Omap, kvs...)
 		size += OmapBytes(kvs)
 		var bad BadKey
@@ -67,19 +54,19 @@ func (c *Collection) copyUpTo(name, after string, limit uint64, cached func(*wir
 }
 
 // copyData reads the data and the xattrs of an object.
-func (c *Collection) copyData(cp *wire.ObjCopy, cached func(*wire.ObjCopy) bool) {
+func (c *Collection) copyData(cp *wire.ObjCopy) {
 	cp.Extents = c.store.Extents(c.pg, cp.Name)
 	cp.Xattrs = c.store.Xattrs(c.pg, cp.Name)
-	if cached != nil && cached(cp) {
-		return
-	}
 	cp.Data = make([]byte, cp.DataLen())
 	at := cp.Data
 	for _, e := range cp.Extents {
-		if _, err := c.store.Read(c.pg, cp.Name, e.Off, at[:e.Len]); err != nil {
-			c.readAroundDamage(cp, e, at[:e.Len])
+		for off, end := e.Off, e.Off+e.Len; off < end; {
+			n := min(readBytes, end-off)
+			if _, err := c.store.Read(c.pg, cp.Name, off, at[:n]); err != nil {
+				c.readAroundDamage(cp, wire.Extent{Off: off, Len: n}, at[:n])
+			}
+			off, at = off+n, at[n:]
 		}
-		at = at[e.Len:]
 	}
 }
 

@@ -16,7 +16,7 @@ func (c *Collection) Digest(name string, size uint64) (uint64, error) {
 	st, id := c.store, c.pg
 	var sum uint32
 	var at [8]byte
-	buf := make([]byte, min(size, 64<<10))
+	buf := make([]byte, min(size, readBytes))
 	for _, e := range st.Extents(id, name) {
 		for off := e.Off; off < e.Off+e.Len; {
 			n, err := st.Read(id, name, off, buf[:min(uint64(len(buf)), e.Off+e.Len-off)])
@@ -47,7 +47,7 @@ func (c *Collection) Digest(name string, size uint64) (uint64, error) {
 		pair(kv)
 	}
 	for after, more := "", true; more; {
-		kvs, m, err := st.OmapRange(id, name, after, 4096)
+		kvs, m, err := c.scanOmap(name, after)
 		if err != nil {
 			return 0, err
 		}

@@ -19,10 +19,10 @@ func (c *Collection) Unreadable(name string) (bad wire.Pieces) {
 		return bad
 	}
 	cp := wire.ObjCopy{Name: name}
-	c.copyData(&cp, nil)
+	c.copyData(&cp)
 	bad.Parts = cp.Bad
 	for after, more := "", true; more && len(bad.Keys) < maxBadKeys; {
-		kvs, rest, err := c.store.OmapRange(c.pg, name, after, 4096)
+		kvs, rest, err := c.scanOmap(name, after)
 		var key BadKey
 		if errors.As(err, &key) {
 			after = string(key)
@@ -36,8 +36,8 @@ func (c *Collection) Unreadable(name string) (bad wire.Pieces) {
 	return bad
 }
 
-// Pieces reads those of the wanted blocks and keys that are readable here.
-func (c *Collection) Pieces(name string, want wire.Pieces) (cp wire.ObjCopy) {
+// pieces reads those of the wanted blocks and keys that are readable here.
+func (c *Collection) pieces(name string, want wire.Pieces) (cp wire.ObjCopy) {
 	cp.Name = name
 	st, ok := c.Stat(name)
 	if !ok {
@@ -67,7 +67,7 @@ func (c *Collection) Pieces(name string, want wire.Pieces) (cp wire.ObjCopy) {
 	return cp
 }
 
-// HasPieces reports whether a result of Pieces contains anything.
+// HasPieces reports whether a copy of pieces contains anything.
 func HasPieces(cp *wire.ObjCopy) bool { return len(cp.Extents)+len(cp.Omap) > 0 }
 
 // Patch returns the change that writes pieces into the local object. It returns false if there

@@ -35,6 +35,10 @@ type Txn struct {
 type inFlight struct {
 	last   wire.Version // of the log when it was submitted
 	buffer []byte
+	then   []func()
+
+	submittedAt int64
+	entries     bool
 }
 
 // Log holds the entries in (Tail, Last].
@@ -257,7 +261,7 @@ func (l *Log) Trim(t *Txn, keep int, upto wire.Version) {
 
 // Submit hands a transaction to the store.
 func (l *Log) Submit(t *Txn) {
-	l.inFlight = append(l.inFlight, inFlight{last: l.last, buffer: t.Buffer})
+	l.inFlight = append(l.inFlight, inFlight{last: l.last, buffer: t.Buffer, submittedAt: l.env.Now, entries: len(t.Append) > 0})
 	l.write(t, l.stored+uint64(len(l.inFlight)))
 }
 
@@ -267,8 +271,9 @@ func (l *Log) SubmitChange(c object.Change) { l.Submit(&Txn{Objs: []object.Chang
 // SubmitMeta submits named values.
 func (l *Log) SubmitMeta(kvs ...wire.KV) { l.Submit(&Txn{Meta: kvs}) }
 
-// Stored says that the oldest transaction in flight is durable.
-func (l *Log) Stored(seq uint64) {
+// Stored says that the oldest transaction in flight is durable. It returns when that was
+// submitted, and whether it appended entries, which means that clients have waited for it.
+func (l *Log) Stored(seq uint64) (submittedAt int64, entries bool) {
 	if seq != l.stored+1 {
 		must.Holdf(false, "pg %v: transaction %d durable after %d", l.pg, seq, l.stored)
 	}
@@ -277,6 +282,20 @@ func (l *Log) Stored(seq uint64) {
 	if len(f.buffer) > 0 {
 		l.env.Out.Free(f.buffer)
 	}
+	for _, then := range f.then {
+		then()
+	}
+	return f.submittedAt, f.entries
+}
+
+// WhenStored calls then once all transactions submitted so far are durable.
+func (l *Log) WhenStored(then func()) {
+	if l.Idle() {
+		then()
+		return
+	}
+	f := &l.inFlight[len(l.inFlight)-1]
+	f.then = append(f.then, then)
 }
 
 // Idle reports whether all submitted transactions are durable.

@@ -12,12 +12,14 @@ package reconcile
 
 import (
 	"errors"
+	"math"
 	"slices"
 
 	"github.com/capstan-fs/capstan/osd/internal/acting"
 	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/pglog"
+	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -26,7 +28,7 @@ const partBytes = 8 << 20
 
 // Copier reads whole objects.
 type Copier interface {
-	Copy(name string) (wire.ObjCopy, error)
+	Load(class sched.Class, wants []object.Want, budget uint64, then func([]object.Loaded))
 	MaxOmapCopy() uint64
 }
 
@@ -36,8 +38,12 @@ type Primary struct {
 	set     *acting.Set
 	log     *pglog.Log
 	objects Copier
-	// unfixableAt is, by peer, since when it has needed an object that is damaged here too.
-	unfixableAt []int64
+	peers   []peerState
+}
+
+type peerState struct {
+	reading     bool  // objects are being read for it
+	unfixableAt int64 // since when it has needed an object that is damaged here too
 }
 
 // NewPrimary returns the primary's side of a PG.
@@ -47,7 +53,7 @@ func NewPrimary(e *env.Env, set *acting.Set, log *pglog.Log, objects Copier) *Pr
 
 // Start asks all members for their state, in a new interval that this OSD leads.
 func (p *Primary) Start() {
-	p.unfixableAt = make([]int64, len(p.set.Peers))
+	p.peers = make([]peerState, len(p.set.Peers))
 	for _, q := range p.set.Members() {
 		p.ask(q)
 	}
@@ -64,7 +70,7 @@ func (p *Primary) ask(q *acting.Peer) {
 func (p *Primary) Tick() {
 	e := p.env
 	for _, q := range p.set.Members() {
-		if q.Confirmed {
+		if q.Confirmed || p.peers[q.Index].reading {
 			continue
 		}
 		if e.Now-q.SentAt >= e.ResendNs {
@@ -95,17 +101,41 @@ func (p *Primary) OnState(from wire.OSDID, m *wire.ReconState) {
 	q := p.set.Peer(from)
 	switch {
 	case q == nil || q.Confirmed != p.set.Active || len(m.Objects) != len(m.Versions):
-	case p.set.Active:
-		p.sendFix(q, m)
+	case p.peers[q.Index].reading:
+	case p.set.Active && p.counts(q):
+		p.load(q, m.Damaged, func(copies []object.Loaded) { p.sendFix(q, m, copies) })
+	case p.set.Active: // it recovers the object like any other
+		p.env.Out.Send(q.ID, &wire.ReconFix{PG: p.set.PG, Interval: p.set.Interval, Common: m.Committed, Mends: true, Uncounted: true})
 	case !q.Learner:
 		p.reconcile(q, m)
 	}
 }
 
+func (p *Primary) counts(q *acting.Peer) bool {
+	return !q.Learner || q == p.set.Pending && !p.env.Fault(env.PendingLacks)
+}
+
+// load reads whole objects for a peer. It may read fewer if it meets an error or large omaps.
+func (p *Primary) load(q *acting.Peer, names []string, then func([]object.Loaded)) {
+	var wants []object.Want
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		wants = append(wants, object.Want{Name: name})
+	}
+	if len(wants) == 0 {
+		then(nil)
+		return
+	}
+	p.peers[q.Index].reading = true
+	p.objects.Load(sched.Urgent, wants, math.MaxUint64, func(got []object.Loaded) {
+		p.peers[q.Index].reading = false
+		then(got)
+	})
+}
+
 // reconcile sends the entries after the last common version, and copies of the objects that
 // either log has changed since then.
 func (p *Primary) reconcile(q *acting.Peer, m *wire.ReconState) {
-	e, s := p.env, p.set
+	s := p.set
 	common, shared, ok := p.log.Common(m.Committed, m.Versions)
 	if !ok {
 		s.ProposeDrop(q, "osd.%d's log (committed %v) does not join this one's (%v to %v]",
@@ -121,28 +151,31 @@ func (p *Primary) reconcile(q *acting.Peer, m *wire.ReconState) {
 			names = append(names, x.Object)
 		}
 	}
-	omaps, seen := uint64(0), map[string]bool{}
-	for _, name := range names {
-		if seen[name] {
-			continue
+	p.load(q, names, func(copies []object.Loaded) {
+		if !q.Confirmed { // so the interval is not active, and the log has not changed
+			p.sendReconciliation(q, &fix, copies)
 		}
-		seen[name] = true
-		c, err := p.objects.Copy(name)
-		if omaps += object.OmapBytes(c.Omap); errors.Is(err, object.ErrLarge) || omaps > p.objects.MaxOmapCopy() {
+	})
+}
+
+func (p *Primary) sendReconciliation(q *acting.Peer, fix *parts, copies []object.Loaded) {
+	e, s, omaps := p.env, p.set, uint64(0)
+	for _, c := range copies {
+		if omaps += object.OmapBytes(c.Omap); errors.Is(c.Err, object.ErrLarge) || omaps > p.objects.MaxOmapCopy() {
 			// As a learner it gets the objects one by one, and a large one in parts.
-			s.ProposeDrop(q, "osd.%d needs a copy of %q and others whose omaps are too large to be sent together", q.ID, name)
+			s.ProposeDrop(q, "osd.%d needs a copy of %q and others whose omaps are too large to be sent together", q.ID, c.Name)
 			return
 		}
-		if err != nil || c.Damaged() {
-			p.stepDown(name)
+		if !c.Sound() {
+			p.stepDown(c.Name)
 			return
 		}
-		fix.addCopy(c)
+		fix.addCopy(c.ObjCopy)
 	}
 	if e.Now-s.AdoptedAt < 4*e.ReconNs { // a large fix takes long, but one that never arrives must not block the PG
 		q.ProgressAt = e.Now
 	}
-	p.send(q, &fix)
+	p.send(q, fix)
 }
 
 // stepDown proposes to drop this OSD, because a member needs an object that is damaged here. The
@@ -155,20 +188,12 @@ func (p *Primary) stepDown(name string) {
 }
 
 // sendFix sends copies of a replica's damaged objects, and the entries that it lacks. Its other
-// objects are not copied, because the local copy of one of those may be the only bad one. A learner
-// that does not count is told so, and recovers the object like any other.
-func (p *Primary) sendFix(q *acting.Peer, m *wire.ReconState) {
-	s := p.set
-	template := wire.ReconFix{PG: s.PG, Interval: s.Interval, Common: m.Committed, Mends: true}
-	if q.Learner && (q != s.Pending || p.env.Fault(env.PendingLacks)) {
-		template.Uncounted = true
-		p.env.Out.Send(q.ID, &template)
-		return
-	}
+// objects are not copied, because the local copy of one of those may be the only bad one.
+func (p *Primary) sendFix(q *acting.Peer, m *wire.ReconState, copies []object.Loaded) {
 	if !p.log.Has(m.Committed) || len(m.Damaged) == 0 {
 		return
 	}
-	template.Upto = p.log.Last()
+	template := wire.ReconFix{PG: p.set.PG, Interval: p.set.Interval, Common: m.Committed, Mends: true, Upto: p.log.Last()}
 	fix, copied := parts{template: template}, map[string]bool{}
 	tail := p.log.After(m.Committed)
 	for _, e := range tail {
@@ -176,12 +201,12 @@ func (p *Primary) sendFix(q *acting.Peer, m *wire.ReconState) {
 			continue
 		}
 		copied[e.Object] = true
-		c, err := p.objects.Copy(e.Object)
-		if err != nil || c.Damaged() {
+		i := slices.IndexFunc(copies, func(c object.Loaded) bool { return c.Name == e.Object })
+		if i < 0 || !copies[i].Sound() {
 			p.unfixable(q, e.Object)
 			return
 		}
-		fix.addCopy(c)
+		fix.addCopy(copies[i].ObjCopy)
 	}
 	for _, e := range tail {
 		withMuts := e.Changes() && !copied[e.Object]
@@ -196,7 +221,7 @@ func (p *Primary) sendFix(q *acting.Peer, m *wire.ReconState) {
 // unfixable drops a member that needs an object that is damaged here too. The entry then commits,
 // and repair can ask all other OSDs. A pending learner is dropped after repl_grace anyway.
 func (p *Primary) unfixable(q *acting.Peer, name string) {
-	e, since := p.env, &p.unfixableAt[q.Index]
+	e, since := p.env, &p.peers[q.Index].unfixableAt
 	switch {
 	case q.Learner:
 	case *since == 0:

@@ -19,13 +19,17 @@ import (
 	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/pglog"
+	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 const (
-	rangeNames = 256 // in one CopyRange
+	// RangeNames is the most names in one CopyRange.
+	RangeNames = 256
 	// MaxOrder is the most objects in one CopyGet.
 	MaxOrder = 16
+	// batchBytes is about how much one job reads or installs.
+	batchBytes = 1 << 20
 )
 
 // LearnerObjects is the learner's view of its own objects.
@@ -34,6 +38,8 @@ type LearnerObjects interface {
 	List(after string, max int) []wire.ObjVersion
 	Damaged(c *object.Change) bool
 	VersionAfter(name string, changes []object.Change) wire.Version
+	Prefetch(name string)
+	AwaitRoom()
 }
 
 // Space is the room in the learner's store.
@@ -48,6 +54,8 @@ type LearnerDeps struct {
 	Log      *pglog.Log
 	Objects  LearnerObjects
 	Space    Space
+	Disk     *sched.Lane
+	Window   *Window
 	TakeCopy func(c *wire.ObjCopy, added uint64) bool // see space.Claim
 	Ack      func()                                   // has an acknowledgement sent
 }
@@ -73,8 +81,11 @@ type progress struct {
 	missing map[string]wire.Version
 	newest  wire.Version // the objects may contain entries up to here
 	askedAt int64
-	ordered []string // objects that are requested and have not arrived
 	partial *partial
+
+	request
+	answered bool   // a copy of the current request has arrived
+	copySize uint64 // the expected size of the next copy
 }
 
 // NewLearner returns the receiving side of a PG.
@@ -89,9 +100,18 @@ func (l *Learner) Complete() bool { return l.complete }
 // Missing counts the objects that are known to be missing.
 func (l *Learner) Missing() int { return len(l.missing) }
 
-// Begin starts to recover in a new interval.
+// NewInterval drops the recovery of the last interval. Its jobs are cancelled.
+func (l *Learner) NewInterval() {
+	for _, h := range l.held {
+		l.Window.held -= copyBytes(h.msg)
+	}
+	l.endOrder()
+	l.progress = progress{copySize: usualCopy}
+}
+
+// Begin starts to recover.
 func (l *Learner) Begin() {
-	l.progress = progress{missing: map[string]wire.Version{}, askedAt: l.askedAt}
+	l.NewInterval()
 	if l.nonce == 0 {
 		l.nonce = l.env.Instance.Nonce
 	}
@@ -106,7 +126,6 @@ func (l *Learner) End() {
 		l.state.phase = phaseNone
 		l.Log.SubmitMeta(wire.KV{Key: StateKey})
 	}
-	l.progress = progress{askedAt: l.askedAt}
 }
 
 // askToStart sends LearnReq. A learner that was filled in this interval before a restart may
@@ -237,16 +256,18 @@ func (l *Learner) next() {
 		return
 	}
 	l.askedAt = l.env.Now
-	if l.nextPart() {
-		return
+	if len(l.held) > 0 {
+		return // installHeld continues
 	}
-	l.ordered = nil
+	l.endOrder()
+	l.answered = false
+	defer l.Window.serve()
 	switch {
+	case l.nextPart():
+	case len(l.missing) > 0 && s.BelowMinSize(): // clients are waiting for this learner
+		l.order()
 	case len(l.missing) > 0:
-		if n := l.Space.CopyRoom(MaxOrder); n > 0 { // else a later tick tries again
-			l.ordered = l.hottest(n)
-			l.env.Out.Send(s.Primary, &wire.CopyGet{PG: s.PG, Interval: s.Interval, Names: slices.Clone(l.ordered)})
-		}
+		l.Window.wait(l)
 	case !l.listed:
 		l.nonce++
 		l.env.Out.Send(s.Primary, &wire.CopyNext{PG: s.PG, Interval: s.Interval, Nonce: l.nonce, After: l.cursor})
@@ -308,6 +329,8 @@ func (l *Learner) Tick() {
 	case e.Now-l.askedAt < e.ResendNs:
 	case !l.started:
 		l.askToStart()
+	case len(l.awaited) > 0 && l.partial == nil && e.Now-l.progressAt < patienceResends*e.ResendNs:
+		l.requestAwaited()
 	case !l.complete:
 		l.next()
 	default:
@@ -360,63 +383,15 @@ func (l *Learner) OnRange(m *wire.CopyRange) {
 // ownRange lists the local objects in the range of m.
 func (l *Learner) ownRange(m *wire.CopyRange) (own []wire.ObjVersion) {
 	for after := m.After; ; {
-		page := l.Objects.List(after, rangeNames)
+		page := l.Objects.List(after, RangeNames)
 		for _, o := range page {
 			if after = o.Name; !m.End && after > m.Upto {
 				return own
 			}
 			own = append(own, o)
 		}
-		if len(page) < rangeNames {
+		if len(page) < RangeNames {
 			return own
 		}
 	}
-}
-
-// OnCopy installs a copy if it is as new as the log requires.
-func (l *Learner) OnCopy(m *wire.CopyObj, data []byte) {
-	c := &m.Object
-	if l.Set.Role != acting.Learner || !l.started || uint64(len(data)) != c.DataLen() {
-		return
-	}
-	if need, missing := l.missing[c.Name]; missing && !m.At.Less(need) {
-		if !l.TakeCopy(c, l.addedBytes(m)) {
-			l.ordered, l.askedAt = nil, l.env.Now // a later tick tries again
-			return
-		}
-		c.Data = data
-		if m.More || m.After != "" {
-			l.installPart(m)
-			return
-		}
-		if l.partial != nil && l.partial.name == c.Name {
-			if l.Log.Changed(c.Name, m.At) {
-				return // it predates the parts, and lacks what was applied to them
-			}
-			l.partial = nil
-		}
-		l.copiedAt(m.At)
-		delete(l.missing, c.Name)
-		l.Log.SubmitChange(object.Install(c))
-	}
-	if i := slices.Index(l.ordered, c.Name); i >= 0 {
-		l.ordered = slices.Delete(l.ordered, i, i+1)
-		l.askedAt = l.env.Now
-		if len(l.ordered) == 0 {
-			l.next()
-		}
-	}
-}
-
-// addedBytes estimates what a copy needs beyond the object that it replaces.
-func (l *Learner) addedBytes(m *wire.CopyObj) uint64 {
-	c := &m.Object
-	old, exists := l.Objects.Stat(c.Name)
-	n := c.DataLen() - min(c.DataLen(), old.Allocated)
-	if !exists || m.More { // else the copy replaces about as many pairs
-		for _, pair := range c.Omap {
-			n += uint64(len(pair.Key) + len(pair.Val))
-		}
-	}
-	return n
 }

@@ -43,7 +43,7 @@ func (l *Learner) installPart(m *wire.CopyObj) {
 	case m.After != "" && (x == nil || x.name != c.Name || x.after != m.After || x.all):
 		return // a duplicate
 	case l.Log.Changed(c.Name, m.At):
-		l.askedAt = l.env.Now - l.env.ResendNs // an entry has overtaken it; the next tick asks again
+		l.askedAt, l.answered = l.env.Now-l.env.ResendNs, false // overtaken by an entry; a tick asks again
 		return
 	case m.After == "":
 		x, change = &partial{name: c.Name}, object.Install(c)
@@ -56,7 +56,7 @@ func (l *Learner) installPart(m *wire.CopyObj) {
 	l.copiedAt(m.At)
 	l.env.Stats.CopiedParts++
 	l.Log.SubmitChange(change)
-	l.next()
+	l.awaited, l.answered = nil, true // the other objects wait until this one is complete
 }
 
 // applyToPartial applies an entry to the partial object. If it cannot, the copy begins again.
@@ -81,7 +81,7 @@ func (l *Learner) nextPart() bool {
 	case x == nil:
 		return false
 	case !x.all:
-		l.ordered = []string{x.name}
+		l.awaited = []string{x.name}
 		l.env.Out.Send(s.Primary, &wire.CopyGet{PG: s.PG, Interval: s.Interval, Names: []string{x.name}, After: x.after})
 	case !l.Log.Last().Less(x.upto) || l.env.Fault(env.PartsEarly):
 		l.partial = nil

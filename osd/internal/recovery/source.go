@@ -7,16 +7,15 @@ import (
 	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/pglog"
+	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // SourceObjects is the primary's view of its objects.
 type SourceObjects interface {
-	Stat(name string) (object.Stat, bool)
-	Start(name string, size uint64) ([]byte, object.Later, error)
 	List(after string, max int) []wire.ObjVersion
 	Count() int
-	CopyPart(name, after string, cached func(*wire.ObjCopy) bool) (wire.ObjCopy, bool, error)
+	Load(class sched.Class, wants []object.Want, budget uint64, then func([]object.Loaded))
 }
 
 // SourceDeps is what a Source uses.
@@ -24,7 +23,7 @@ type SourceDeps struct {
 	Set     *acting.Set
 	Log     *pglog.Log
 	Objects SourceObjects
-	Share   *Share
+	Disk    *sched.Lane
 	// Repair starts to repair a damaged object, and reports whether that may still succeed.
 	Repair func(name string) bool
 	// Restarted is called before a learner's position in the log is reset.
@@ -40,14 +39,20 @@ type Source struct {
 
 // target is a learner that the source fills.
 type target struct {
-	source *Source
-	peer   *acting.Peer
-	nonce  uint64 // of its newest LearnReq
-	byLog  bool
-	listed int      // names that it was sent
-	wanted []string // objects that it has requested
-	after  string   // of the first of them, it wants the keys after this one
-	ahead  *readAhead
+	peer    *acting.Peer
+	nonce   uint64 // of its newest LearnReq
+	byLog   bool
+	listed  int // names that it was sent
+	wanted  []object.Want
+	reading bool
+	sent    []sentCopy // the newest last
+}
+
+// sentCopy is a copy that may still be on its way.
+type sentCopy struct {
+	name, after string
+	version     wire.Version // the end of the log then
+	at          int64
 }
 
 // NewSource returns the primary's side of a PG.
@@ -57,7 +62,7 @@ func NewSource(e *env.Env, d SourceDeps) *Source { return &Source{SourceDeps: d,
 func (s *Source) NewInterval() {
 	s.targets = nil
 	for _, q := range s.Set.Peers {
-		s.targets = append(s.targets, &target{source: s, peer: q})
+		s.targets = append(s.targets, &target{peer: q})
 	}
 }
 
@@ -98,7 +103,7 @@ func (s *Source) OnLearnReq(from wire.Instance, m *wire.LearnReq) bool {
 	s.Restarted(q)
 	q.StartAt(r.From, s.env.Now)
 	q.Instance, q.Copied = from, false
-	t.nonce, t.byLog, t.wanted, t.listed = m.Nonce, r.ByLog || r.Resume, nil, 0
+	t.nonce, t.byLog, t.wanted, t.sent, t.listed = m.Nonce, r.ByLog || r.Resume, nil, nil, 0
 	s.env.Out.Send(q.ID, r)
 	return true
 }
@@ -112,10 +117,10 @@ func (s *Source) OnCopyNext(from wire.OSDID, m *wire.CopyNext) {
 	if m.After == "" {
 		t.listed = 0
 	}
-	t.listed += rangeNames
+	t.listed += RangeNames
 	r := &wire.CopyRange{PG: s.Set.PG, Interval: s.Set.Interval, Nonce: m.Nonce, At: s.Log.Last(), After: m.After}
-	r.Objects = s.Objects.List(m.After, rangeNames)
-	if r.End = len(r.Objects) < rangeNames; !r.End {
+	r.Objects = s.Objects.List(m.After, RangeNames)
+	if r.End = len(r.Objects) < RangeNames; !r.End {
 		r.Upto = r.Objects[len(r.Objects)-1].Name
 	}
 	s.env.Out.Send(from, r)
@@ -142,39 +147,64 @@ func (s *Source) OnCopyGet(from wire.OSDID, m *wire.CopyGet) {
 	if t == nil || len(m.Names) > MaxOrder {
 		return
 	}
-	if t.wanted == nil {
-		s.Share.queue = append(s.Share.queue, t)
+	t.wanted = nil
+	for i, name := range m.Names {
+		w := object.Want{Name: name, Part: true}
+		if i == 0 {
+			w.After = m.After
+		}
+		t.wanted = append(t.wanted, w)
 	}
-	t.wanted, t.after = m.Names, m.After
-	if t.ahead != nil && m.After == "" { // what is being read comes first, or it might never be sent
-		name := t.ahead.name
-		t.wanted = append([]string{name}, slices.DeleteFunc(m.Names, func(n string) bool { return n == name })...)
-	}
-	for s.Set.BelowMinSize() && len(t.wanted) > 0 { // clients are waiting for this learner
-		s.sendNext(t)
-	}
-	s.Share.serve()
+	s.readNext(t)
 }
 
-// sendNext sends the next object that a learner wants, and returns its size.
-func (s *Source) sendNext(t *target) uint64 {
-	name, after, a := t.wanted[0], t.after, t.ahead
-	t.wanted, t.after, t.ahead = t.wanted[1:], "", nil
-	c, more, err := s.Objects.CopyPart(name, after, a.fill)
-	if (err != nil || c.Damaged()) && s.Repair(name) || err != nil {
-		return 0 // the learner asks again
+// onItsWay reports whether a current copy was sent recently. A learner repeats its request when
+// copies are slow, and sending them twice would make them slower.
+func (s *Source) onItsWay(t *target, w object.Want) bool {
+	return slices.ContainsFunc(t.sent, func(c sentCopy) bool {
+		return c.name == w.Name && c.after == w.After && s.env.Now-c.at < patienceResends*s.env.ResendNs &&
+			!s.Log.Changed(c.name, c.version)
+	})
+}
+
+// readNext reads the next batch that a learner wants, sends it and continues.
+func (s *Source) readNext(t *target) {
+	t.wanted = slices.DeleteFunc(t.wanted, func(w object.Want) bool { return s.onItsWay(t, w) })
+	if t.reading || len(t.wanted) == 0 {
+		return
 	}
-	if c.Absent {
-		after = ""
+	class, wants := sched.CopyRead, slices.Clone(t.wanted)
+	if s.Set.BelowMinSize() { // clients are waiting for this learner
+		class = sched.Urgent
 	}
-	size := c.DataLen() + object.OmapBytes(c.Omap)
+	t.reading = true
+	s.Objects.Load(class, wants, batchBytes, func(got []object.Loaded) {
+		for i := range got {
+			t.wanted = slices.DeleteFunc(t.wanted, func(w object.Want) bool {
+				// After a part that is not the last, the learner asks for this object only.
+				return w.Name == wants[i].Name && w.After == wants[i].After || got[i].More
+			})
+			s.send(t, wants[i], &got[i])
+		}
+		t.reading = false
+		s.readNext(t)
+	})
+}
+
+// copyFee is what an object counts against the copy rate beside its bytes.
+const copyFee = 16 << 10
+
+func (s *Source) send(t *target, w object.Want, c *object.Loaded) {
+	s.Disk.Copied(c.Bytes() + copyFee)
+	if !c.Sound() && s.Repair(c.Name) || c.Err != nil {
+		return // the learner asks again
+	}
+	m := &wire.CopyObj{PG: s.Set.PG, Interval: s.Set.Interval, At: s.Log.Last(), More: c.More, Object: c.ObjCopy}
+	if !c.Absent {
+		m.After = w.After
+	}
 	s.env.Stats.Copied++
-	s.env.Stats.CopiedBytes += size
-	m := &wire.CopyObj{PG: s.Set.PG, Interval: s.Set.Interval, At: s.Log.Last(), After: after, More: more, Object: c}
-	if a != nil && len(c.Data) > 0 && len(a.data) == len(c.Data) && &a.data[0] == &c.Data[0] {
-		s.env.Out.SendSummed(t.peer.ID, m, a.crc, c.Data)
-	} else {
-		s.env.Out.Send(t.peer.ID, m, c.Data)
-	}
-	return size
+	s.env.Stats.CopiedBytes += c.Bytes()
+	s.env.Out.SendSummed(t.peer.ID, m, c.CRC, c.Data)
+	t.sent = append(t.sent[max(len(t.sent)-2*MaxOrder, 0):], sentCopy{w.Name, w.After, m.At, s.env.Now})
 }

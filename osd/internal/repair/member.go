@@ -6,6 +6,7 @@ import (
 	"github.com/capstan-fs/capstan/osd/internal/acting"
 	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -20,50 +21,46 @@ func (r *Repairer) Report(name string) {
 	}
 	r.reported[name] = e.Now
 	e.Stats.Damaged++
-	e.Out.Send(r.Set.Primary, &wire.ObjBad{PG: r.Set.PG, Interval: r.Set.Interval, Name: name, Lacks: r.Objects.Unreadable(name)})
+	r.Objects.FindDamage(name, func(lacks wire.Pieces) {
+		e.Out.Send(r.Set.Primary, &wire.ObjBad{PG: r.Set.PG, Interval: r.Set.Interval, Name: name, Lacks: lacks})
+	})
 }
 
 // OnBad sends a member the pieces that it has reported. If they are damaged here too, it repairs
 // the primary's copy first, and a later read makes the member report them again.
 func (r *Repairer) OnBad(from wire.OSDID, m *wire.ObjBad) {
-	if q := r.Set.Peer(from); q == nil || q.Learner || !r.Set.Active || r.Busy(m.Name) {
+	if q := r.Set.Peer(from); q == nil || q.Learner || !r.Set.Active || r.Busy(m.Name) || m.Lacks.None() {
 		return
 	}
-	if !r.SendPieces(from, m.Name, m.Lacks) && !m.Lacks.None() {
-		r.Repair(m.Name)
-	}
+	r.SendCopy(sched.Urgent, from, m.Name, m.Lacks, func(err error) {
+		if errors.Is(err, errDamaged) {
+			r.Repair(m.Name)
+		}
+	})
 }
 
-// SendPieces sends a member the pieces that it lacks. It returns false if none is readable.
-func (r *Repairer) SendPieces(to wire.OSDID, name string, lacks wire.Pieces) bool {
-	c := r.Objects.Pieces(name, lacks)
-	if !object.HasPieces(&c) {
-		return false
-	}
-	r.sendMend(to, c, true)
-	return true
-}
+var (
+	errDamaged = errors.New("the primary's copy is damaged")
+	errBusy    = errors.New("the object is being written")
+)
 
-// errDamaged means that the primary's own copy is damaged.
-var errDamaged = errors.New("the primary's copy is damaged")
-
-// SendCopy replaces a member's copy of an object. It fails with object.ErrLarge if the object
-// does not fit in a message.
-func (r *Repairer) SendCopy(to wire.OSDID, name string) error {
-	c, err := r.Objects.Copy(name)
-	if err != nil {
-		return err
-	}
-	if c.Damaged() {
-		return errDamaged
-	}
-	r.sendMend(to, c, false)
-	return nil
-}
-
-func (r *Repairer) sendMend(to wire.OSDID, c wire.ObjCopy, patch bool) {
-	r.env.Stats.Mended++
-	r.env.Out.Send(to, &wire.ObjMend{PG: r.Set.PG, Interval: r.Set.Interval, At: r.Log.Last(), Patch: patch, Object: c}, c.Data)
+// SendCopy sends a member the pieces that it lacks, or if it names none, the whole object. Then
+// gets object.ErrLarge if that does not fit in a message.
+func (r *Repairer) SendCopy(class sched.Class, to wire.OSDID, name string, lacks wire.Pieces, then func(error)) {
+	r.Objects.LoadOne(class, object.Want{Name: name, Pieces: lacks}, func(c *object.Loaded) {
+		switch patch := !lacks.None(); {
+		case r.Busy(name):
+			then(errBusy)
+		case c.Err != nil:
+			then(c.Err)
+		case c.Damaged() || patch && !object.HasPieces(&c.ObjCopy):
+			then(errDamaged)
+		default:
+			r.env.Stats.Mended++
+			r.env.Out.Send(to, &wire.ObjMend{PG: r.Set.PG, Interval: r.Set.Interval, At: r.Log.Last(), Patch: patch, Object: c.ObjCopy}, c.Data)
+			then(nil)
+		}
+	})
 }
 
 // OnMend installs the primary's copy or pieces, unless the object may have been written since.

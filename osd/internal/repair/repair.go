@@ -16,6 +16,7 @@ import (
 	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/pglog"
+	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -30,9 +31,8 @@ const (
 // Objects reads the local copies.
 type Objects interface {
 	Stat(name string) (object.Stat, bool)
-	Copy(name string) (wire.ObjCopy, error)
-	Unreadable(name string) wire.Pieces
-	Pieces(name string, want wire.Pieces) wire.ObjCopy
+	LoadOne(class sched.Class, w object.Want, then func(*object.Loaded))
+	FindDamage(name string, then func(wire.Pieces))
 	Patch(c *wire.ObjCopy) (object.Change, bool)
 }
 
@@ -66,6 +66,7 @@ type attempt struct {
 	askedAll bool         // then all other OSDs, since a former member may have a good copy
 	askedAt  int64
 	lacks    wire.Pieces // none: the whole object
+	scans    int         // reads of the local copy that are in progress
 }
 
 // New returns the repairer of a PG.
@@ -95,22 +96,41 @@ func (r *Repairer) Repair(name string) bool {
 		return false
 	}
 	a := r.repairs[name]
-	if a != nil && e.Now-a.askedAt < 4*e.ResendNs {
-		return true
+	if a != nil {
+		return a.scans > 0 || e.Now-a.askedAt < 4*e.ResendNs || r.ask(name, a)
 	}
-	if a == nil {
-		a = &attempt{lacks: r.Objects.Unreadable(name)}
-		r.repairs[name] = a
-		e.Stats.Damaged++
-	}
+	a = &attempt{}
+	r.repairs[name] = a
+	e.Stats.Damaged++
+	r.scan(name, a, func(lacks wire.Pieces) {
+		a.lacks = lacks
+		r.ask(name, a)
+	})
+	return true
+}
+
+// scan finds out what the local copy lacks. Of overlapping scans, only the last to end counts.
+func (r *Repairer) scan(name string, a *attempt, then func(lacks wire.Pieces)) {
+	a.scans++
+	r.Objects.FindDamage(name, func(lacks wire.Pieces) {
+		if a.scans--; a.scans == 0 && r.repairs[name] == a {
+			then(lacks)
+			r.Retry()
+		}
+	})
+}
+
+// ask asks the next peer, or after the last one all other OSDs. After that it gives up.
+func (r *Repairer) ask(name string, a *attempt) bool {
+	e := r.env
 	a.askedAt = e.Now
-	ask := func(id wire.OSDID) {
+	send := func(id wire.OSDID) {
 		e.Out.Send(id, &wire.ObjFetch{PG: r.Set.PG, Interval: r.Set.Interval, Name: name, Lacks: a.lacks})
 	}
 	for _, q := range r.Set.Peers {
 		if !slices.Contains(a.asked, q.ID) {
 			a.asked = append(a.asked, q.ID)
-			ask(q.ID)
+			send(q.ID)
 			return true
 		}
 	}
@@ -121,7 +141,7 @@ func (r *Repairer) Repair(name string) bool {
 	a.askedAll = true
 	for _, id := range e.Map.OSDIDs() {
 		if id != e.ID && e.Map.OSDs[id].Up && !slices.Contains(a.asked, id) {
-			ask(id)
+			send(id)
 		}
 	}
 	return true
@@ -197,18 +217,13 @@ func (r *Repairer) Tick() {
 
 // OnFetch sends the primary what this OSD has of an object.
 func (r *Repairer) OnFetch(from wire.OSDID, m *wire.ObjFetch) {
-	reply := &wire.ObjFetched{PG: r.Set.PG, Interval: r.Set.Interval}
-	if !m.Lacks.None() {
-		reply.Object = r.Objects.Pieces(m.Name, m.Lacks)
-		reply.Patch, reply.Bad = true, !object.HasPieces(&reply.Object)
-	} else if c, err := r.Objects.Copy(m.Name); err == nil && !c.Damaged() {
-		reply.Object = c
-	} else {
-		reply.Object.Name, reply.Bad = m.Name, true
-		r.env.Out.Send(from, reply)
-		return
-	}
-	r.env.Out.Send(from, reply, reply.Object.Data)
+	r.Objects.LoadOne(sched.Urgent, object.Want{Name: m.Name, Pieces: m.Lacks}, func(c *object.Loaded) {
+		reply := &wire.ObjFetched{PG: r.Set.PG, Interval: r.Set.Interval, Patch: !m.Lacks.None(), Object: c.ObjCopy}
+		if reply.Bad = !c.Sound() || reply.Patch && !object.HasPieces(&c.ObjCopy); reply.Bad {
+			reply.Object = wire.ObjCopy{Name: m.Name}
+		}
+		r.env.Out.Send(from, reply, reply.Object.Data)
+	})
 }
 
 // OnFetched installs a copy or pieces of the version that the primary's object has.
@@ -224,7 +239,7 @@ func (r *Repairer) OnFetched(m *wire.ObjFetched, data []byte) {
 		delete(r.repairs, c.Name) // removed or being written; waiting operations start over
 	case m.Patch:
 		if r.patch(c) {
-			r.patched(c.Name, a, r.Objects.Unreadable(c.Name))
+			r.scan(c.Name, a, func(lacks wire.Pieces) { r.patched(c.Name, a, lacks) })
 		} else {
 			r.askNext(c.Name, a)
 		}
@@ -246,7 +261,7 @@ func (r *Repairer) patched(name string, a *attempt, lacks wire.Pieces) {
 		return
 	}
 	progress := !slices.Equal(lacks.Parts, a.lacks.Parts) || !slices.Equal(lacks.Keys, a.lacks.Keys)
-	if a.lacks = lacks; progress && !a.askedAll {
+	if a.lacks = lacks; progress && !a.askedAll && len(a.asked) > 0 {
 		a.asked = a.asked[:len(a.asked)-1] // the same peer may have more than fits in one answer
 	}
 	r.askNext(name, a)
@@ -254,9 +269,8 @@ func (r *Repairer) patched(name string, a *attempt, lacks wire.Pieces) {
 
 // askNext asks the next peer at once. After all OSDs were asked, others may still answer.
 func (r *Repairer) askNext(name string, a *attempt) {
-	if !a.askedAll {
-		a.askedAt = 0
-		r.Repair(name)
+	if !a.askedAll && a.scans == 0 {
+		r.ask(name, a)
 	}
 }
 

@@ -34,6 +34,8 @@ type Learner interface {
 	Missing() int
 	// MayCount reports whether the primary may be counting its acknowledgements (R9).
 	MayCount() bool
+	// BeforeEntries is called before any of them is appended.
+	BeforeEntries(entries []wire.ReplEntry)
 	// Apply adds the entry's change to t, or marks the object as missing.
 	Apply(e *pglog.Entry, t *pglog.Txn)
 }
@@ -109,6 +111,7 @@ func (r *Replica) OnRepl(from wire.Instance, m *wire.Repl, data []byte, sums []u
 	if len(m.Entries) == 0 && r.Log.Last().Less(m.Prev) {
 		r.reportGap()
 	}
+	r.Learner.BeforeEntries(m.Entries)
 	var t pglog.Txn
 	for i, off := 0, 0; i < len(m.Entries); i++ {
 		e, n := decode(&m.Entries[i], data, off, sums)

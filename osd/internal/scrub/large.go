@@ -3,6 +3,7 @@ package scrub
 import (
 	"github.com/capstan-fs/capstan/osd/internal/acting"
 	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -40,23 +41,29 @@ func (s *Scrubber) continueLarge() {
 			s.env.Out.Send(x.peer, &wire.CopyGet{PG: s.Set.PG, Interval: s.Set.Interval, Names: []string{x.name}, After: x.after})
 		}
 	default:
-		if m := s.sendPart(x.peer, x.name, x.after); m != nil {
-			s.partDone(m)
-		} else {
-			s.endLarge(false)
-		}
+		s.run.sending++
+		s.sendPart(x.peer, x.name, x.after, func(m *wire.CopyObj, damaged bool) {
+			if s.run.sending--; m != nil {
+				s.partDone(m)
+			} else if damaged {
+				s.endLarge(false)
+			}
+		})
 	}
 }
 
-// sendPart sends the part after a key. It returns nil if the local copy is absent or damaged.
-func (s *Scrubber) sendPart(to wire.OSDID, name, after string) *wire.CopyObj {
-	c, more, err := s.Objects.CopyPart(name, after, nil)
-	if err != nil || c.Absent || c.Damaged() {
-		return nil
-	}
-	m := &wire.CopyObj{PG: s.Set.PG, Interval: s.Set.Interval, At: s.Log.Last(), After: after, More: more, Object: c}
-	s.env.Out.Send(to, m, c.Data)
-	return m
+// sendPart sends the part after a key, and passes it to then. It sends none if the local copy is
+// absent or damaged, or is being written.
+func (s *Scrubber) sendPart(to wire.OSDID, name, after string, then func(m *wire.CopyObj, damaged bool)) {
+	s.Objects.LoadOne(sched.Scrub, object.Want{Name: name, Part: true, After: after}, func(c *object.Loaded) {
+		if damaged := c.Absent || !c.Sound(); damaged || s.Busy(name) {
+			then(nil, damaged)
+			return
+		}
+		m := &wire.CopyObj{PG: s.Set.PG, Interval: s.Set.Interval, At: s.Log.Last(), After: after, More: c.More, Object: c.ObjCopy}
+		s.env.Out.Send(to, m, c.Data)
+		then(m, false)
+	})
 }
 
 func (s *Scrubber) partDone(m *wire.CopyObj) {
@@ -79,8 +86,9 @@ func (s *Scrubber) endLarge(repaired bool) {
 
 // OnPartRequest sends the primary a part of this member's copy.
 func (s *Scrubber) OnPartRequest(m *wire.CopyGet) {
-	if len(m.Names) == 1 {
-		s.sendPart(s.Set.Primary, m.Names[0], m.After)
+	if len(m.Names) == 1 && !s.readingPart {
+		s.readingPart = true
+		s.sendPart(s.Set.Primary, m.Names[0], m.After, func(*wire.CopyObj, bool) { s.readingPart = false })
 	}
 }
 

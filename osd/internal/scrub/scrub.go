@@ -14,6 +14,8 @@ import (
 	"github.com/capstan-fs/capstan/osd/internal/acting"
 	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/osd/internal/pglog"
+	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -26,10 +28,11 @@ const (
 // Objects reads the local copies.
 type Objects interface {
 	Stat(name string) (object.Stat, bool)
-	List(after string, max int) []wire.ObjVersion
+	Scan(after string, max int) []wire.ObjVersion
+	Prefetch(name string)
 	Digest(name string, size uint64) (uint64, error)
 	Unreadable(name string) wire.Pieces
-	CopyPart(name, after string, cached func(*wire.ObjCopy) bool) (wire.ObjCopy, bool, error)
+	LoadOne(class sched.Class, w object.Want, then func(*object.Loaded))
 	Overwrite(m *wire.CopyObj) object.Change
 }
 
@@ -38,8 +41,7 @@ type Repairer interface {
 	Repair(name string) bool
 	RepairFound(name string)
 	Repairing(name string) bool
-	SendPieces(to wire.OSDID, name string, lacks wire.Pieces) bool
-	SendCopy(to wire.OSDID, name string) error
+	SendCopy(class sched.Class, to wire.OSDID, name string, lacks wire.Pieces, then func(error))
 	MarkUndecided(name string)
 	ClearUndecided()
 }
@@ -47,7 +49,9 @@ type Repairer interface {
 // Log is what a scrub needs of the PG's log.
 type Log interface {
 	Last() wire.Version
+	Uncommitted() []*pglog.Entry
 	SubmitChange(c object.Change)
+	SubmitMeta(kvs ...wire.KV)
 }
 
 // Deps is what a Scrubber uses.
@@ -55,6 +59,7 @@ type Deps struct {
 	Set       *acting.Set
 	Log       Log
 	Objects   Objects
+	Disk      *sched.Lane
 	Repairer  Repairer
 	TakeSpace func(n uint64) bool
 	Busy      func(name string) bool // the object has uncommitted entries
@@ -72,37 +77,51 @@ type Summary struct {
 // Scrubber scrubs one PG.
 type Scrubber struct {
 	Deps
-	env     *env.Env
+	env    *env.Env
+	record record
+
+	// On the primary.
 	run     *run // nil if no scrub is running
 	summary Summary
-	dueAt   int64 // of the next scheduled scrub; 0: not chosen yet
+	seq     uint64 // of the newest request
+	savedAt int64
+	shared  bool // the members of this interval were sent the record
+
+	// On a member.
+	readingRange, readingPart bool
 }
 
 // run is a scrub in progress on the primary.
 type run struct {
 	sum    Summary
 	repair bool
-	seq    uint64
 
 	after, upto string // the chunk
 	end         bool   // it is the last one
+	reading     bool   // the primary is reading it
 	own         map[string]wire.ScrubObj
-	skip        map[string]bool
 	maps        map[wire.OSDID]map[string]wire.ScrubObj
+	written     map[string]bool // names in it that the members may see in another state
 	askedAt     int64
 
 	// deferred holds objects that must be repaired on the primary before they can be on members.
 	// The value is true if the object was counted as undecided. A second pass looks at only these.
 	deferred   map[string]bool
 	secondPass bool
+	sending    int // copies that are being read for members
 	large      []largeRepair
 }
+
+// maxWritten limits run.written while a member does not answer.
+const maxWritten = 4096
 
 // New returns the scrubber of a PG.
 func New(e *env.Env, d Deps) *Scrubber { return &Scrubber{Deps: d, env: e} }
 
-// NewInterval ends a running scrub.
-func (s *Scrubber) NewInterval() { s.run, s.summary.Running = nil, false }
+// NewInterval ends a running scrub. Its jobs are cancelled.
+func (s *Scrubber) NewInterval() {
+	s.run, s.summary.Running, s.shared, s.readingRange, s.readingPart = nil, false, false, false, false
+}
 
 // Running reports whether this primary is scrubbing the PG.
 func (s *Scrubber) Running() bool { return s.run != nil }
@@ -111,136 +130,133 @@ func (s *Scrubber) Running() bool { return s.run != nil }
 func (s *Scrubber) Summary() Summary { return s.summary }
 
 // Start begins a scrub on an active primary.
-func (s *Scrubber) Start(deep, repair bool) {
-	s.run = &run{repair: repair, sum: Summary{Deep: deep, Running: true, At: s.env.Now}}
-	s.summary = s.run.sum
-	s.Repairer.ClearUndecided()
-	s.nextChunk()
-}
+func (s *Scrubber) Start(deep, repair bool) { s.startAfter("", deep, repair) }
 
-// Due reports whether a scheduled scrub should begin. The first ones are spread over the period,
-// so that OSDs that start together do not all read together.
-func (s *Scrubber) Due(periodNs int64) bool {
-	if s.dueAt == 0 {
-		s.dueAt = s.env.Now + periodNs/64*int64(1+(s.Set.PG.Num*37+uint32(s.env.ID)*11)%64)
+// StartScheduled begins a deep scrub, or resumes the one that was interrupted.
+func (s *Scrubber) StartScheduled() { s.startAfter(s.record.cursor, true, false) }
+
+func (s *Scrubber) startAfter(cursor string, deep, repair bool) {
+	s.run = &run{repair: repair, after: cursor, sum: Summary{Deep: deep, Running: true, At: s.env.Now}}
+	s.summary, s.savedAt = s.run.sum, s.env.Now
+	if cursor == "" {
+		s.Repairer.ClearUndecided()
 	}
-	return s.env.Now >= s.dueAt
+	s.readChunk()
 }
 
-// StartScheduled begins the deep scrub that is due.
-func (s *Scrubber) StartScheduled(periodNs int64) {
-	s.dueAt = s.env.Now + periodNs
-	s.Start(true, false)
+// Written is called for each new log entry on the primary.
+func (s *Scrubber) Written(name string) {
+	if r := s.run; r != nil && r.own != nil && name > r.after && (r.end || name <= r.upto) {
+		r.written[name] = true
+	}
 }
 
-// Tick continues a running scrub.
+// Tick repeats lost requests and continues after repairs.
 func (s *Scrubber) Tick() {
 	switch r := s.run; {
+	case r == nil:
+	case r.own != nil && len(r.written) > maxWritten:
+		s.readChunk()
 	case r.own != nil:
 		if s.env.Now-r.askedAt >= 4*s.env.ResendNs {
-			s.nextChunk() // a message was lost, so this is the same chunk again
+			s.askMembers()
 		}
-	case len(r.large) > 0:
+	case len(r.large) > 0 && r.sending == 0:
 		s.continueLarge()
+	default:
+		s.proceed()
+	}
+}
+
+// proceed goes on to the next chunk or finishes, unless the current one has work left.
+func (s *Scrubber) proceed() {
+	r := s.run
+	s.summary = r.sum
+	switch {
+	case r.reading || r.own != nil || r.sending > 0 || len(r.large) > 0:
 	case slices.ContainsFunc(slices.Collect(maps.Keys(r.deferred)), s.Repairer.Repairing):
 	case r.end && !r.secondPass:
-		s.finish()
+		s.run, s.summary.Running, s.summary.At = nil, false, s.env.Now
+		if r.sum.Deep {
+			s.save(record{scrubbed: true, at: s.env.Unix})
+		}
 	default:
-		s.nextChunk()
+		if r.sum.Deep && s.env.Now-s.savedAt >= saveEveryNs {
+			s.saveCursor()
+		}
+		s.readChunk()
 	}
 }
 
-// nextChunk reads a chunk here and asks the members for theirs.
-func (s *Scrubber) nextChunk() {
-	r := s.run
-	r.seq++
-	r.askedAt = s.env.Now
-	r.own, r.skip, r.maps = map[string]wire.ScrubObj{}, map[string]bool{}, map[wire.OSDID]map[string]wire.ScrubObj{}
-	s.readChunk()
-	for _, q := range s.Set.Members() {
-		s.env.Out.Send(q.ID, &wire.ScrubReq{PG: s.Set.PG, Interval: s.Set.Interval, Seq: r.seq,
-			After: r.after, Upto: r.upto, End: r.end, Deep: r.sum.Deep})
-	}
-	s.compare()
-}
-
+// readChunk reads the next chunk here, which fixes its end, and then asks the members.
 func (s *Scrubber) readChunk() {
-	r, size := s.run, uint64(0)
-	read := func(name string) {
-		if o := s.inspect(name, r.sum.Deep); o.Version != (wire.Version{}) {
-			r.own[name], r.skip[name] = o, s.Busy(name)
-			size += o.Size
+	r := s.run
+	r.own, r.reading = nil, true
+	c := chunk{upto: r.upto, end: r.end}
+	after, deep, again := r.after, r.sum.Deep, slices.Sorted(maps.Keys(r.deferred))
+	s.Disk.Read(sched.Scrub, func() {
+		if len(again) > 0 {
+			c.objs = inspectAll(s.Objects, again, deep)
+		} else {
+			c = readChunk(s.Objects, after, deep)
 		}
-	}
-	if r.secondPass {
-		for name := range r.deferred {
-			read(name)
+	}, func() {
+		s.seq++
+		r.reading, r.upto, r.end, r.sum.Bytes = false, c.upto, c.end, r.sum.Bytes+c.bytes
+		r.own, r.maps, r.written = byName(c.objs), map[wire.OSDID]map[string]wire.ScrubObj{}, map[string]bool{}
+		for _, e := range s.Log.Uncommitted() {
+			s.Written(e.Object)
 		}
-		return
+		s.askMembers()
+		s.compare()
+	})
+}
+
+func byName(objs []wire.ScrubObj) map[string]wire.ScrubObj {
+	m := make(map[string]wire.ScrubObj, len(objs))
+	for _, o := range objs {
+		m[o.Name] = o
 	}
-	names := s.Objects.List(r.after, chunkNames)
-	r.end, r.upto = len(names) < chunkNames, ""
-	for i, n := range names {
-		read(n.Name)
-		r.upto = n.Name
-		if r.sum.Deep && size >= chunkBytes && i < len(names)-1 {
-			r.end = false
-			break
+	return m
+}
+
+// askMembers asks those that have not answered.
+func (s *Scrubber) askMembers() {
+	r := s.run
+	r.askedAt = s.env.Now
+	for _, q := range s.Set.Members() {
+		if r.maps[q.ID] == nil {
+			s.env.Out.Send(q.ID, &wire.ScrubReq{PG: s.Set.PG, Interval: s.Set.Interval, Seq: s.seq,
+				After: r.after, Upto: r.upto, End: r.end, Deep: r.sum.Deep})
 		}
-	}
-	if r.sum.Deep {
-		r.sum.Bytes += size
 	}
 }
 
-// inspect describes the local copy of an object.
-func (s *Scrubber) inspect(name string, deep bool) wire.ScrubObj {
-	st, ok := s.Objects.Stat(name)
-	o := wire.ScrubObj{Name: name, Version: st.Version, Size: st.Size}
-	if ok && deep {
-		digest, err := s.Objects.Digest(name, st.Size)
-		o.Digest, o.Bad = digest, err != nil
-	}
-	return o
-}
-
-// OnRequest answers the primary with this member's objects in a chunk.
+// OnRequest answers the primary with this member's objects in a chunk, or stores its record. It
+// ignores requests while it reads. The primary repeats them.
 func (s *Scrubber) OnRequest(m *wire.ScrubReq) {
-	if s.Set.Role == acting.Member {
-		s.env.Out.Send(s.Set.Primary, &wire.ScrubMap{PG: s.Set.PG, Interval: s.Set.Interval, Seq: m.Seq, Objects: s.readRange(m)})
-	}
-}
-
-func (s *Scrubber) readRange(m *wire.ScrubReq) (objs []wire.ScrubObj) {
-	for after := m.After; ; {
-		names := s.Objects.List(after, chunkNames)
-		for _, n := range names {
-			if after = n.Name; !m.End && after > m.Upto {
-				return objs
-			}
-			o := s.inspect(n.Name, m.Deep)
-			if o.Bad {
-				o.Lacks = s.Objects.Unreadable(n.Name)
-			}
-			objs = append(objs, o)
+	switch {
+	case s.Set.Role != acting.Member:
+	case len(m.Record) > 0:
+		if r, ok := decodeRecord(m.Record); ok {
+			s.store(r)
 		}
-		if len(names) < chunkNames {
-			return objs
-		}
+	case !s.readingRange:
+		s.readingRange = true
+		reply := &wire.ScrubMap{PG: s.Set.PG, Interval: s.Set.Interval, Seq: m.Seq}
+		s.Disk.Read(sched.Scrub, func() { reply.Objects = readRange(s.Objects, m) }, func() {
+			s.readingRange = false
+			s.env.Out.Send(s.Set.Primary, reply)
+		})
 	}
 }
 
 // OnMap takes a member's answer.
 func (s *Scrubber) OnMap(from wire.OSDID, m *wire.ScrubMap) {
-	r, q := s.run, s.Set.Peer(from)
-	if r == nil || q == nil || q.Learner || m.Seq != r.seq || r.own == nil {
-		return
+	if r, q := s.run, s.Set.Peer(from); r != nil && r.own != nil && q != nil && !q.Learner && m.Seq == s.seq {
+		r.maps[from] = byName(m.Objects)
+		s.compare()
 	}
-	r.maps[from] = make(map[string]wire.ScrubObj, len(m.Objects))
-	for _, o := range m.Objects {
-		r.maps[from][o.Name] = o
-	}
-	s.compare()
 }
 
 // compare judges the chunk once all members have answered.
@@ -261,21 +277,13 @@ func (s *Scrubber) compare() {
 	if !r.secondPass {
 		r.after, r.deferred = r.upto, nil
 	}
-	if r.end && !r.secondPass && len(r.large) == 0 {
-		s.finish()
-	} else {
-		s.summary = r.sum
-	}
+	s.proceed()
 }
 
-func (s *Scrubber) finish() {
-	s.summary, s.run = s.run.sum, nil
-	s.summary.Running, s.summary.At = false, s.env.Now
-}
-
-// changed reports whether an object may have been written since the primary read it.
+// changed reports whether the replicas may have read an object in different states. Otherwise it
+// was committed before the members were asked, and has not changed since the primary read it.
 func (s *Scrubber) changed(name string) bool {
 	own, had := s.run.own[name]
 	st, has := s.Objects.Stat(name)
-	return s.run.skip[name] || s.Busy(name) || had != has || had && st.Version != own.Version
+	return s.run.written[name] && !s.env.Fault(env.ScrubWritten) || had != has || had && st.Version != own.Version
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/osd/internal/sched"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -119,20 +120,20 @@ func (s *Scrubber) repairCopy(name string, bad, good, own vote) {
 			s.repairOwn(name, own, good)
 		}
 		r.deferToSecondPass(name, false)
-	case !bad.obj.Lacks.None():
-		if s.Repairer.SendPieces(bad.id, name, bad.obj.Lacks) {
-			r.sum.Mended++
-		}
 	default:
-		switch err := s.Repairer.SendCopy(bad.id, name); {
-		case err == nil:
-			r.sum.Mended++
-		case !errors.Is(err, object.ErrLarge): // damaged since it was read; the next scrub repairs it
-		case bad.exists && bad.obj.Version == good.obj.Version:
-			r.large = append(r.large, largeRepair{name: name, peer: bad.id})
-		default:
-			r.sum.Unsure++
-		}
+		r.sending++
+		s.Repairer.SendCopy(sched.Scrub, bad.id, name, bad.obj.Lacks, func(err error) {
+			switch r.sending--; {
+			case err == nil:
+				r.sum.Mended++
+			case !errors.Is(err, object.ErrLarge): // changed since it was read; the next scrub repairs it
+			case bad.exists && bad.obj.Version == good.obj.Version:
+				r.large = append(r.large, largeRepair{name: name, peer: bad.id})
+			default:
+				r.sum.Unsure++
+			}
+			s.proceed()
+		})
 	}
 }
 

@@ -262,6 +262,7 @@ func (s *Store) finish(c *checkpoint, h journal.Header) {
 		s.spareBufs = s.spareBufs[:keep]
 	}
 	s.frozen = s.frozen[:0]
+	s.metaGeneration++
 	for _, o := range c.objs {
 		s.settle(o)
 	}

@@ -50,6 +50,7 @@
 //
 // Locks: mu, and pins beside it (pin.go). mu is held for memory work, for reading meta.db when an object is
 // not in memory, and for reading the base of a small partial write; never for a sync.
+// An OSD makes those reads beforehand without mu (prefetch.go).
 //
 // bbolt cannot run on the simulated disk of the crash tests. There meta.db is a cellDB, whose
 // update is atomic and durable at return by definition. What bbolt makes of a crash in the

@@ -283,12 +283,19 @@ func (s *Store) object(p *pgState, name string) (*object, error) {
 		if err := o.decode(rec); err != nil {
 			return nil, err
 		}
+	}
+	s.remember(o)
+	return o, nil
+}
+
+// remember caches an object that was read from meta.db. Caller holds mu.
+func (s *Store) remember(o *object) {
+	if o.exists {
 		s.noteScattered([]*object{o}) // of an earlier life of the process, perhaps
 	}
-	p.objs[name] = o
+	o.pg.objs[o.name] = o
 	s.lru.Add(o)
 	s.evict()
-	return o, nil
 }
 
 func (s *Store) evict() {

@@ -24,6 +24,7 @@ func (s *Store) Split(d *osd.Split) error {
 	if err := s.allStored(); err != nil {
 		return err
 	}
+	s.metaGeneration++
 	err := s.split(d)
 	if err != nil {
 		err = fmt.Errorf("pg %v is to be divided: %w", d.PG, err)

@@ -128,7 +128,8 @@ type Store struct {
 	dirtyBufs int // buffers that are not yet on their way to the block file
 	dirtyKeys int // objects and pairs changed since the last checkpoint began
 
-	metaGrowth metaGrowth
+	metaGrowth     metaGrowth
+	metaGeneration uint64 // rises when changes of object records have reached meta.db
 
 	w         *journal.Writer
 	header    journal.Header // as the last checkpoint stored it

@@ -1,0 +1,71 @@
+package osd
+
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/osd/internal/acting"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// An OSD deletes a PG whose pool was removed, or that it has left. The map remembers removed pools
+// for ever, so an OSD that returns after years still deletes their PGs.
+
+// abandon ends the PG of a removed pool. Clients that wait for it resend and get an error.
+func (p *pg) abandon() {
+	if !p.removed {
+		p.adopt(clustermap.PGConfig{Interval: p.set.Interval + 1, Primary: wire.NoOSD})
+		p.removed = true
+	}
+}
+
+// mayDelete reports whether the local copy is of no use. A former member returns only as a learner
+// (M2), so deleting its copy is always safe. It waits until the PG has all its members, and for
+// StrayNs, so that an OSD that soon returns can recover from the log.
+func (p *pg) mayDelete() bool {
+	e, s := &p.o.env, p.set
+	down := func(m clustermap.Member) bool { return !e.Map.IsUp(m) }
+	return p.removed || s.Role == acting.None && e.Now-s.AdoptedAt >= p.o.cfg.StrayNs &&
+		!s.Undersized() && len(s.InSync) > 0 && len(s.Learners) == 0 && !slices.ContainsFunc(s.InSync, down)
+}
+
+// deleteTick starts or resumes the deletion. The store first records that the copy is not whole.
+func (p *pg) deleteTick() {
+	if p.deleter.Done() || !p.mayDelete() {
+		return
+	}
+	if p.learner.Whole() {
+		p.learner.Invalidate()
+	}
+	p.deleter.Continue()
+}
+
+func (p *pg) emptied() {
+	p.log.Clear()
+	p.learner.Forget()
+	p.scrubs.Forget()
+	if !p.removed {
+		p.o.env.Stats.Strays++
+	}
+}
+
+// forgetRemoved drops the PGs of removed pools of which the store has nothing left.
+func (o *OSD) forgetRemoved() {
+	o.order = slices.DeleteFunc(o.order, func(p *pg) bool {
+		gone := p.removed && p.deleter.Done() && p.log.Idle()
+		if gone {
+			delete(o.pgs, p.id)
+		}
+		return gone
+	})
+}
+
+// Gone counts the objects of removed pools that are left here.
+func (o *OSD) Gone() (n int) {
+	for _, p := range o.order {
+		if p.removed {
+			n += p.objects.Count()
+		}
+	}
+	return n
+}

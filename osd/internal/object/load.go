@@ -1,0 +1,113 @@
+package object
+
+import (
+	"hash/crc32"
+
+	"github.com/capstan-fs/capstan/osd/internal/env"
+	"github.com/capstan-fs/capstan/osd/internal/sched"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Want names what Load reads of an object: all of it, one part, or pieces.
+type Want struct {
+	Name string
+	// Part asks for data, xattrs and the first part of the omap, or with After for the next part.
+	Part  bool
+	After string
+	// Pieces, unless empty, asks for those of these blocks and keys that are readable.
+	Pieces wire.Pieces
+}
+
+// Loaded is a copy that Load has read. It names unreadable data in Bad, and keys in BadKeys.
+type Loaded struct {
+	wire.ObjCopy
+	More bool   // the omap has further parts
+	CRC  uint32 // crc32c of Data
+	Err  error  // ErrLarge, or the omap cannot be listed
+}
+
+// Sound reports whether everything was readable.
+func (l *Loaded) Sound() bool { return l.Err == nil && !l.Damaged() }
+
+// Bytes is about the size of the copy in a message.
+func (l *Loaded) Bytes() uint64 { return l.DataLen() + OmapBytes(l.Omap) }
+
+// outsideReads is how often Load reads an object that keeps changing outside the core. It then
+// reads it in the step, by now from the page cache, or it might never be copied.
+const outsideReads = 3
+
+// Load reads objects outside the core, and passes them to then in a later step. They are as the
+// store has them in that step.
+//
+// It reads a prefix of wants, at least one. It stops after about budget bytes, an error, a part
+// that is not the last, or more than MaxOmapCopy bytes of omaps.
+func (c *Collection) Load(class sched.Class, wants []Want, budget uint64, then func([]Loaded)) {
+	var got []Loaded
+	c.disk.Read(class, func() {
+		size, omaps := uint64(0), uint64(0)
+		for _, w := range wants {
+			l := c.Read(w)
+			got = append(got, l)
+			size, omaps = size+l.Bytes(), omaps+OmapBytes(l.Omap)
+			if size >= budget || l.Err != nil || l.More || omaps > c.MaxOmapCopy() {
+				return
+			}
+		}
+	}, func() { c.refresh(wants, got, 1, then) })
+}
+
+// LoadOne is Load for one object.
+func (c *Collection) LoadOne(class sched.Class, w Want, then func(*Loaded)) {
+	c.Load(class, []Want{w}, 0, func(got []Loaded) { then(&got[0]) })
+}
+
+// refresh reads again what was written while it was read. A copy has the version that the object
+// had before the read began. Versions only rise within an interval, and a new interval cancels the
+// job, so an object that still has that version was not written.
+func (c *Collection) refresh(wants []Want, got []Loaded, reads int, then func([]Loaded)) {
+	var stale []int
+	for i := range got {
+		if st, exists := c.Stat(got[i].Name); exists == got[i].Absent || st.Version != got[i].Version {
+			stale = append(stale, i)
+		}
+	}
+	if c.env.Fault(env.StaleCopy) {
+		stale = nil
+	}
+	again := func() {
+		for _, i := range stale {
+			got[i] = c.Read(wants[i])
+		}
+	}
+	if len(stale) > 0 && reads < outsideReads {
+		c.disk.Read(sched.Urgent, again, func() { c.refresh(wants, got, reads+1, then) })
+		return
+	}
+	again()
+	then(got)
+}
+
+// Read reads one copy, and waits for the disk.
+func (c *Collection) Read(w Want) (l Loaded) {
+	c.Prefetch(w.Name)
+	switch {
+	case !w.Pieces.None():
+		l.ObjCopy = c.pieces(w.Name, w.Pieces)
+	case w.Part:
+		l.ObjCopy, l.More, l.Err = c.copyUpTo(w.Name, w.After, uint64(c.env.OmapPart))
+	default:
+		var more bool
+		if l.ObjCopy, more, l.Err = c.copyUpTo(w.Name, "", c.MaxOmapCopy()); more {
+			l.Err = ErrLarge
+		}
+	}
+	l.CRC = crc32.Checksum(l.Data, castagnoli)
+	return l
+}
+
+// FindDamage reads an object outside the core, and passes its damaged blocks and keys to then.
+// The object may have been written since.
+func (c *Collection) FindDamage(name string, then func(wire.Pieces)) {
+	var bad wire.Pieces
+	c.disk.Read(sched.Urgent, func() { bad = c.Unreadable(name) }, func() { then(bad) })
+}

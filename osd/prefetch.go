@@ -1,0 +1,39 @@
+package osd
+
+import (
+	"cmp"
+
+	"github.com/capstan-fs/capstan/osd/internal/recovery"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Prefetch has the store read what a step with this message will ask it for. A shell calls it
+// without the core's lock, so that the step does not wait for the disk.
+func Prefetch(s Prefetcher, msg wire.Message) {
+	switch m := msg.(type) {
+	case *wire.OSDOp:
+		if len(m.Object) > wire.MaxObjName || len(m.Ops) > wire.MaxObjOps {
+			return // the step refuses it
+		}
+		s.Prefetch(m.PG, m.Object, m.Ops)
+		if len(m.Ops) > 0 && m.Ops[0].Kind == wire.ObjList {
+			s.PrefetchList(m.PG, m.Object, int(min(m.Ops[0].Len, uint64(m.Ops[0].Max), wire.MaxListed)))
+		}
+	case *wire.Repl:
+		for i := range m.Entries {
+			if h := new(wire.LogEntry); wire.Unmarshal(m.Entries[i].Rec, h) == nil {
+				s.Prefetch(m.PG, h.Object, m.Entries[i].Muts)
+			}
+		}
+	case *wire.ReconFix:
+		for i := range m.Objects {
+			s.Prefetch(m.PG, m.Objects[i].Name, nil)
+		}
+	case *wire.CopyNext:
+		s.PrefetchList(m.PG, m.After, recovery.RangeNames)
+	case *wire.CopyRange:
+		s.PrefetchList(m.PG, m.After, 2*recovery.RangeNames)
+	case *wire.PGList:
+		s.PrefetchList(m.PG, m.After, min(cmp.Or(int(m.Max), listMax), listMax))
+	}
+}
