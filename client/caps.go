@@ -33,7 +33,7 @@ type capRec struct {
 // noCap forgets in's cap.
 func (in *Inode) noCap() {
 	if in.cap.id != 0 {
-		in.c.ncaps--
+		in.at.ncaps--
 	}
 	in.c.endDelegation(in)
 	in.inline.max = 0
@@ -175,7 +175,7 @@ func (c *Client) applyCap(in *Inode, m *wire.Cap, owe, own bool) {
 		// A new life of the cap: after a release, a stale spell or a failover. What is in
 		// progress goes on; what it used is taken back like any other bit.
 		if r.id == 0 {
-			c.ncaps++
+			in.at.ncaps++
 		}
 		*r = capRec{id: m.ID, implemented: r.implemented, issued: r.issued, pending: r.pending, job: r.job, owed: r.owed, region: r.region}
 	}

@@ -150,7 +150,6 @@ type Client struct {
 
 	toldDirs map[*Inode]struct{} // whose names the kernel may trust
 	answers  uint64              // with timeouts of names, so far
-	ncaps    int                 // caps held: inodes with a cap id
 	dirty    map[*Inode]struct{} // have fields to flush or a wanted to lower
 	revoking map[*Inode]struct{} // runRevoke is at work
 	open     int                 // inodes that are open for reading or writing

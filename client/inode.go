@@ -130,8 +130,10 @@ func (in *Inode) moveTo(s *session) {
 	if in.at == s {
 		return
 	}
-	in.at = s
-	if in.cap.id != 0 {
+	from := in.at
+	if in.at = s; in.cap.id != 0 {
+		from.ncaps--
+		s.ncaps++ // until noCap
 		in.voidShared(true)
 		in.noCap()
 		in.changed.wake()

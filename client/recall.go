@@ -9,7 +9,7 @@ func (c *Client) onRecall(s *session, m *wire.Recall) {
 		c.releaseUnused(s, m.Unused)
 		return
 	}
-	excess := c.capsOf(s) - int(m.Max)
+	excess := s.ncaps - int(m.Max)
 	for in := range c.idle.heldFrom(s) {
 		if excess <= 0 {
 			break
@@ -38,19 +38,6 @@ func (c *Client) onRecall(s *session, m *wire.Recall) {
 		c.prune(unused...)
 	}
 	s.flushSoon()
-}
-
-// capsOf counts the caps that the rank of s has issued.
-func (c *Client) capsOf(s *session) (n int) {
-	if len(c.sessions) == 1 {
-		return c.ncaps
-	}
-	for _, in := range c.inodes {
-		if in.cap.id != 0 && in.at == s {
-			n++
-		}
-	}
-	return n
 }
 
 // surrender gives back the cap of an inode that the kernel still knows, unless it is in use. This

@@ -37,6 +37,7 @@ type session struct {
 	c        *Client
 	num      wire.Rank
 	life     uint64 // Client.gen of the link: an eviction ends the links to all ranks
+	ncaps    int    // inodes at this rank that have a cap id
 	releases []wire.ReleasedCap
 	coming   []*leaving // files with our locks that may come to this rank
 	sess     event      // any change below

@@ -137,13 +137,15 @@ func (w *world) Do(cmd scene.Command) (out []string, err error) {
 func (c *Client) checkCaps() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	n := 0
+	held := map[*session]int{}
 	for _, in := range c.inodes {
 		if in.cap.id != 0 {
-			n++
+			held[in.at]++
 		}
 	}
-	must.Holdf(n == c.ncaps, "%d caps are held, %d counted", n, c.ncaps)
+	for _, s := range c.sessions {
+		must.Holdf(held[s] == s.ncaps, "%d caps of rank %d are held, %d counted", held[s], s.num, s.ncaps)
+	}
 }
 
 // sortUpdates puts runs of updates, or of flights, of several inodes, which a tick sends in the
