@@ -11,6 +11,9 @@ import (
 func entries(b *bench, n int) {
 	own, other, order := b.mount(), b.mount(), shuffled(n)
 	b.measure("create", n, func(i int) error { return create(file(own, i)) })
+	// The creator gives up its write caps some seconds later, which would count for another operation.
+	b.unmount(own)
+	own = b.mount()
 	b.measure("stat, other client", calls(), func(i int) error { return stat(file(other, order[i])) })
 	b.measure("stat of a missing name", calls(), func(i int) error {
 		return expect("error", stat(file(other, n+i)), error(unix.ENOENT))
