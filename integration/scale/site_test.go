@@ -110,13 +110,15 @@ func (s *site) settle() samples {
 	_, err := unix.Getxattr(filepath.Dir(s.bystanderDir), "ceph.dir.rbytes", make([]byte, 32))
 	must(s.t, err)
 	const patience = 2 * time.Minute
-	last := s.scrape().counted()
+	last, quiet := s.scrape().counted(), 0
 	for end := time.Now().Add(patience); ; {
 		time.Sleep(20 * time.Millisecond)
 		all := s.scrape()
 		now := all.counted()
 		const idleWork = 20 // ticks and session renewals
-		if now[work]-last[work] < idleWork && slices.Equal(now[requests:], last[requests:]) && all.sum("objecter_ops_open") == 0 {
+		if now[work]-last[work] >= idleWork || !slices.Equal(now[requests:], last[requests:]) || all.sum("objecter_ops_open") > 0 {
+			quiet = 0
+		} else if quiet++; quiet == 3 { // a split pauses while its last entry lingers for 20 ms
 			return all
 		}
 		if time.Now().After(end) {
