@@ -2,6 +2,7 @@ package client
 
 import (
 	"iter"
+	"slices"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/wire"
@@ -81,11 +82,16 @@ func (c *Client) drop(in *Inode) {
 	}
 }
 
+// releasesPerMessage keeps the rank's step short.
+const releasesPerMessage = 256
+
 func (s *session) sendReleases() {
 	if len(s.releases) == 0 || s.state != sessOpen {
 		return
 	}
-	s.send(0, &wire.CapRelease{Caps: s.releases})
+	for some := range slices.Chunk(s.releases, releasesPerMessage) {
+		s.send(0, &wire.CapRelease{Caps: some})
+	}
 	s.releases = nil
 }
 

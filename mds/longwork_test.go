@@ -146,6 +146,20 @@ func TestManyCapsAndHeldRequestsAreRecoveredInTurns(t *testing.T) {
 	}
 }
 
+func TestALongReleaseIsHandledInTurns(t *testing.T) {
+	w, c, _, files := hoarder(t)
+	s, m := w.r.sessions.Get(uint64(c.key)), &wire.CapRelease{}
+	for _, ino := range files {
+		rec := w.r.cache.Inode(ino).Caps.Get(s.ID())
+		m.Caps = append(m.Caps, wire.ReleasedCap{Ino: ino, CapID: rec.ID, Mseq: rec.Mseq, IssueSeq: rec.Seq})
+	}
+	others := s.Caps.Len() - manyCaps
+	c.deliver(m)
+	if w.finishJobs("the release"); s.Caps.Len() != others {
+		t.Errorf("%d caps are left, want %d", s.Caps.Len(), others)
+	}
+}
+
 func TestManyFileLocksAreDroppedInTurns(t *testing.T) {
 	w, c, other, files := hoarder(t)
 	lock := func(ino wire.Ino) *wire.Request {

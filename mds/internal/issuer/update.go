@@ -1,8 +1,11 @@
 package issuer
 
 import (
+	"slices"
+
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/trace"
 	"github.com/capstan-fs/capstan/wire"
@@ -170,18 +173,33 @@ func (c *Caps) Flush(s *sessions.Session, in *cache.Inode, m *wire.CapUpdate) {
 
 // OnRelease drops caps under which nothing is dirty.
 func (c *Caps) OnRelease(s *sessions.Session, m *wire.CapRelease) {
-	for _, x := range m.Caps {
-		switch in, rec := c.find(s, x.Ino); {
-		case rec == nil || !rec.Current(x.CapID, x.Mseq): // Q-d
-		case rec.Releasable(x.IssueSeq):
-			s.Released++
-			c.Trace.Add(x.Ino, s, trace.Event{Kind: "release"})
-			c.drop(in, s, rec, c.Trimmer.add)
-		case rec.Revoking() && x.IssueSeq >= rec.NarrowAt && x.IssueSeq < rec.Seq:
-			// The release crossed a reply, from which the client takes the cap again (Q-f). It will
-			// send no other answer to the revoke that it had seen.
-			c.OnUpdate(s, &wire.CapUpdate{Ino: x.Ino, CapID: rec.ID, Mseq: rec.Mseq, Seq: x.IssueSeq, Wanted: rec.Wanted})
-		}
+	n := min(len(m.Caps), env.TurnWork)
+	c.Env.Work(n)
+	for _, x := range m.Caps[:n] {
+		c.release(s, x)
+	}
+	// Mounts of 0.2.0 release all their caps in one message. A release that is handled after a later
+	// request is like one that has crossed its reply.
+	if rest := slices.Clone(m.Caps[n:]); len(rest) > 0 {
+		c.Sessions.Queue(s, env.Each(rest, func(x wire.ReleasedCap) {
+			if s.Alive() {
+				c.release(s, x)
+			}
+		}, nil))
+	}
+}
+
+func (c *Caps) release(s *sessions.Session, x wire.ReleasedCap) {
+	switch in, rec := c.find(s, x.Ino); {
+	case rec == nil || !rec.Current(x.CapID, x.Mseq): // Q-d
+	case rec.Releasable(x.IssueSeq):
+		s.Released++
+		c.Trace.Add(x.Ino, s, trace.Event{Kind: "release"})
+		c.drop(in, s, rec, c.Trimmer.add)
+	case rec.Revoking() && x.IssueSeq >= rec.NarrowAt && x.IssueSeq < rec.Seq:
+		// The release crossed a reply, from which the client takes the cap again (Q-f). It will
+		// send no other answer to the revoke that it had seen.
+		c.OnUpdate(s, &wire.CapUpdate{Ino: x.Ino, CapID: rec.ID, Mseq: rec.Mseq, Seq: x.IssueSeq, Wanted: rec.Wanted})
 	}
 }
 
