@@ -110,10 +110,11 @@ func TestServerFindsItsDisksAfterAReboot(t *testing.T) {
 	one, _ := attachDisk(t, diskImage(t, 80))
 	two, _ := attachDisk(t, diskImage(t, 80))
 	h := harness.NewLAN(t).Add("solo")
-	h.Must(fmt.Sprintf("ln -s %s sda && ln -s %s sdb && mkdir disk && mount -t tmpfs tmpfs disk", one, two))
-	h.Must("capstan init --advertise 10.0.0.1 --osd sda --osd sdb --osd disk" + serverDir)
+	h.Must(fmt.Sprintf("ln -s %s sda && ln -s %s sdb && mkdir disk db && mount -t tmpfs tmpfs disk", one, two))
+	h.Must("capstan init --advertise 10.0.0.1 --osd sda --osd sdb --osd-db sdb=db --osd disk" + serverDir)
 	h.Must(startServer)
 	awaitOutput(t, h, "cat log", `(?s)("osd\.\d"[^\n]*"started".*){3}`)
+	h.Must("test -f db/osd.1/store/meta.db && test -S var/lib/capstan/osd.1/admin.sock && ! test -e db/osd.0")
 	h.SwitchOff()
 
 	// The devices swap names, and the file system fails to mount.
@@ -151,13 +152,13 @@ func TestLongServersJoinAndAreReplaced(t *testing.T) {
 	}
 	// Two servers go on without the second.
 	second.Must(startServer)
-	awaitOutput(t, first, "capstan pool ls; capstan status", `(?s)data +2 +2 +1 +64 .*health +ok.*2 of 2`)
+	awaitOutput(t, first, "capstan pool ls; capstan status", `(?s)data +2 +2 +1 +128 .*health +ok.*2 of 2`)
 	second.SwitchOff()
 	files.add(t, client)
 	second.Plug()
 	second.Must(startServer)
 	third.Must(startServer)
-	awaitOutput(t, first, "capstan pool ls", `meta +1 +3 +2 .*\ndata +2 +3 +2 +64 `)
+	awaitOutput(t, first, "capstan pool ls", `meta +1 +3 +2 .*\ndata +2 +3 +2 +128 `)
 	awaitHealthy(t, first, 3)
 	refusedOn(t, second, "capstan server rm same", "is running")
 

@@ -80,7 +80,7 @@ func (c *PoolSplit) apply(e *edit) error {
 	made := uint32(0)
 	if c.PGNum > pool.PGNum {
 		var err error
-		if made, err = poolAtRest(m, pool); err != nil {
+		if made, err = c.mayDivide(m, pool); err != nil {
 			return err
 		}
 	}
@@ -116,6 +116,18 @@ func (c *PoolSplit) apply(e *edit) error {
 		}
 	}
 	return nil
+}
+
+// mayDivide is poolAtRest. A split in place moves nothing, so only its own PGs need to be at rest.
+func (c *PoolSplit) mayDivide(m *clustermap.OSDMap, pool clustermap.Pool) (made uint32, err error) {
+	if _, exists := m.PGs[wire.PGID{Pool: pool.ID}]; !c.InPlace || !exists {
+		return poolAtRest(m, pool)
+	}
+	for num := pool.PGNum; num < c.PGNum && err == nil; num++ {
+		parent := wire.PGID{Pool: pool.ID, Num: clustermap.SplitFrom(num, pool.PGNum)}
+		err = atRest(m, parent, m.PGs[parent])
+	}
+	return pool.PGNum, err
 }
 
 // poolAtRest says what is under way in a pool that keeps it from being split; made is how many of its PGs
