@@ -65,7 +65,7 @@ func TestInstallGuideSurvivesTheLossOfEachServer(t *testing.T) {
 	servers, writer, reader := hosts[:3], hosts[3], hosts[4]
 	files := writtenFiles{}
 	files.add(t, writer.Node)
-	awaitOutput(t, servers[0].Node, "capstan pool ls", `meta +1 +3 +2 +8 .*\ndata +2 +3 +2 +32 `)
+	awaitOutput(t, servers[0].Node, "capstan pool ls", `meta +1 +3 +2 +16 .*\ndata +2 +3 +2 +64 `)
 	awaitOutput(t, servers[0].Node, "capstan osd tree", `(?s)(node\d +host.*){3}`)
 	for _, server := range servers {
 		awaitHealthy(t, server.Node, 3)

@@ -161,7 +161,7 @@ func (l *Leader) patience(c Change) (wait int64, promotes bool) {
 	case *PGCAS:
 		cfg, pool := m.PGs[c.PG], m.Pools[c.PG.Pool]
 		switch {
-		case cfg.Interval != c.Interval: // it will be refused, and must not count as a promotion
+		case c.Interval < cfg.Interval: // it will be refused, and must not count as a promotion
 			return moving, false
 		case len(c.DropMembers) > 0 && strings.HasPrefix(c.Reason, "surplus"):
 			return moving, false

@@ -6,7 +6,6 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/crush"
-	"github.com/capstan-fs/capstan/wire"
 )
 
 // Policy records which choices about placement are left to the monitors. A cluster that an older
@@ -177,14 +176,15 @@ func (s State) oneDomainDown() bool {
 	if narrowest <= crush.Host || narrowest == crush.Root {
 		return false
 	}
-	down, all := map[int32]bool{}, map[int32]bool{}
-	for device, domain := range s.OSD.Crush.Domains(narrowest) {
-		if o := s.OSD.OSDs[wire.OSDID(device)]; o.In {
+	domains, down, all := s.OSD.Crush.Domains(narrowest), map[int32]bool{}, map[int32]bool{}
+	for id, o := range s.OSD.OSDs {
+		if o.In {
+			domain := domains[int32(id)] // 0 stands for all OSDs outside
 			all[domain] = true
 			if !o.Up {
 				down[domain] = true
 			}
 		}
 	}
-	return len(down) == 1 && len(all) > 1
+	return len(down) == 1 && !down[0] && len(all) > 1
 }

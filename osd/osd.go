@@ -348,6 +348,10 @@ func (o *OSD) newMap(m *clustermap.OSDMap) {
 	if m.Epoch <= o.env.Map.Epoch {
 		return
 	}
+	adopted := o.env.Map
+	if !o.lives {
+		adopted = &clustermap.OSDMap{}
+	}
 	o.env.Map = m
 	me, ok := m.OSDs[o.cfg.ID]
 	o.lives = ok && me.Instance == o.cfg.Instance && me.UUID == o.store.UUID()
@@ -358,10 +362,10 @@ func (o *OSD) newMap(m *clustermap.OSDMap) {
 		o.lives = false
 		return
 	}
-	ids := slices.SortedFunc(maps.Keys(m.PGs), comparePG)
-	for _, id := range ids {
-		cfg := m.PGs[id]
-		if o.concerns(cfg) || o.pgs[id] != nil {
+	ids := slices.AppendSeq(m.ChangesSince(adopted).PGs, maps.Keys(o.pgs))
+	slices.SortFunc(ids, comparePG)
+	for _, id := range slices.Compact(ids) {
+		if cfg, ok := m.PGs[id]; ok && (o.concerns(cfg) || o.pgs[id] != nil) {
 			p := o.get(id)
 			p.adopt(cfg)
 			if p.primary() {
