@@ -28,6 +28,7 @@ type osdDelta struct {
 	LastGone  uint32
 
 	Exceptions *exceptionEdit `wire:"optional,3"` // if set, Crush comes without exceptions
+	FenceFloor wire.Epoch     `wire:"optional,3"`
 }
 
 // exceptionEdit replaces the exceptions of some CRUSH inputs.
@@ -42,12 +43,19 @@ func (*osdDelta) WireVersion() byte { return 3 }
 
 // EncodeDelta gives the bytes that turn old into m.
 func (m *OSDMap) EncodeDelta(old *OSDMap) []byte {
-	return m.EncodeChanges(m.ChangesSince(old), wire.Level1)
+	level := wire.Level1
+	if m.FenceFloor != old.FenceFloor {
+		level = wire.Level3
+	}
+	return m.EncodeChanges(m.ChangesSince(old), level)
 }
 
 // EncodeChanges gives the delta from epoch c.From to m, for a peer of the given level.
 func (m *OSDMap) EncodeChanges(c Changes, level wire.Level) []byte {
 	d := osdDelta{From: c.From, To: m.Epoch, Cluster: m.Cluster, Full: m.Full, NearFull: m.NearFull, LastGone: m.LastGone}
+	if level >= wire.Level3 {
+		d.FenceFloor = m.FenceFloor
+	}
 	if c.Hierarchy || len(c.Excepted) > 0 {
 		d.setCrush(m.Crush, c, level)
 	}
@@ -95,6 +103,7 @@ func (m *OSDMap) ApplyDelta(b []byte) (*OSDMap, error) {
 	}
 	n := m.Next()
 	n.Epoch, n.Cluster, n.Full, n.NearFull, n.LastGone = d.To, d.Cluster, d.Full, d.NearFull, d.LastGone
+	n.FenceFloor = max(m.FenceFloor, d.FenceFloor)
 	if d.Crush != nil {
 		n.Crush = *d.Crush
 	}

@@ -38,6 +38,8 @@ type osdMapRecord struct {
 	Full      bool
 	NearFull  bool
 	LastGone  uint32
+
+	FenceFloor wire.Epoch `wire:"optional,3"`
 }
 
 // WireVersion: 2 since pools say how many PGs they are to have, 3 since they may be removed.
@@ -113,7 +115,7 @@ func encode(rec any) []byte {
 
 // Encode gives the bytes of m; equal maps have equal bytes.
 func (m *OSDMap) Encode() []byte {
-	rec := osdMapRecord{Epoch: m.Epoch, Cluster: m.Cluster, Crush: m.Crush, Full: m.Full, NearFull: m.NearFull, LastGone: m.LastGone}
+	rec := osdMapRecord{Epoch: m.Epoch, Cluster: m.Cluster, Crush: m.Crush, Full: m.Full, NearFull: m.NearFull, LastGone: m.LastGone, FenceFloor: m.FenceFloor}
 	for _, id := range slices.Sorted(maps.Keys(m.Pools)) {
 		rec.Pools = append(rec.Pools, m.Pools[id])
 	}
@@ -141,7 +143,7 @@ func DecodeOSDMap(b []byte) (*OSDMap, error) {
 	if err := rec.decode(b); err != nil {
 		return nil, fmt.Errorf("osdmap: %w", err)
 	}
-	m := (&OSDMap{Epoch: rec.Epoch, Cluster: rec.Cluster, Crush: rec.Crush, Full: rec.Full, NearFull: rec.NearFull, LastGone: rec.LastGone}).Clone()
+	m := (&OSDMap{Epoch: rec.Epoch, Cluster: rec.Cluster, Crush: rec.Crush, Full: rec.Full, NearFull: rec.NearFull, LastGone: rec.LastGone, FenceFloor: rec.FenceFloor}).Clone()
 	for _, p := range rec.Pools {
 		m.Pools[p.ID] = p
 	}
@@ -190,6 +192,9 @@ func (m *OSDMap) Check() error {
 func (m *OSDMap) checkOutline() error {
 	if len(m.Pools) > maxPools || len(m.OSDs) > maxOSDs || len(m.PGs) > maxPGs || len(m.Blocklist) > maxBlocked {
 		return fmt.Errorf("osdmap %d: too large", m.Epoch)
+	}
+	if m.FenceFloor > m.Epoch {
+		return fmt.Errorf("osdmap %d: the fence floor %d is in the future", m.Epoch, m.FenceFloor)
 	}
 	if err := m.Crush.Check(); err != nil {
 		return fmt.Errorf("osdmap %d: %w", m.Epoch, err)

@@ -21,6 +21,9 @@ type OSDMap struct {
 	NearFull  bool
 	LastGone  uint32 // the highest number of a pool that was removed: no number is given twice
 
+	// FenceFloor is the latest epoch whose blocklist entry for a live instance has expired.
+	FenceFloor wire.Epoch
+
 	// placer is what UpSet needs of Crush, made once; shared by copies of the map that have
 	// the same Crush. Nil in a literal: made for each call.
 	placer  *lazyPlacer

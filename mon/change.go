@@ -56,6 +56,7 @@ var kinds = map[byte]func() Change{
 	44: func() Change { return &PoolPlace{} },
 	45: func() Change { return &Batch{} },
 	46: func() Change { return &Finalize{} },
+	47: func() Change { return &ExpireFences{} },
 }
 
 var kindByType = func() map[reflect.Type]byte {

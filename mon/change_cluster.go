@@ -162,7 +162,7 @@ func (e *edit) block(i wire.Instance, reason string, clean bool) {
 	m.SetBlocked(i, clustermap.BlockEntry{Since: m.Epoch, Reason: reason, Clean: clean})
 }
 
-// Unblock lets entries of clean ends go (rule M6); others never do.
+// Unblock lets entries of clean ends go (rule M6); others need ExpireFences.
 type Unblock struct {
 	_msgpack  struct{} `msgpack:",as_array"`
 	Instances []wire.Instance

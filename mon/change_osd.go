@@ -13,6 +13,7 @@ import (
 type OSDBoot struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	wire.OSDBoot
+	Level wire.Level `wire:"optional,3"` // of the OSD
 }
 
 func (c *OSDBoot) String() string { return fmt.Sprintf("boot osd.%d (%v)", c.ID, c.Instance) }
@@ -20,6 +21,9 @@ func (c *OSDBoot) String() string { return fmt.Sprintf("boot osd.%d (%v)", c.ID,
 func (c *OSDBoot) apply(e *edit) error {
 	if c.ID < 0 || c.UUID.IsZero() || c.Instance.IsZero() {
 		return refuse(EINVAL, "osd.%d: id, uuid and instance must be given", c.ID)
+	}
+	if e.old.OSD.FenceFloor != 0 && c.Level < wire.Level3 {
+		return refuse(EOPNOTSUPP, "upgrade osd.%d: blocklist entries have expired, and its version would let those instances write", c.ID)
 	}
 	for _, id := range e.old.OSD.OSDIDs() {
 		if e.old.OSD.OSDs[id].UUID == c.UUID && id != c.ID {

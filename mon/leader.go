@@ -27,7 +27,8 @@ type Settings struct {
 	UsageEvery  int64 // usage is recorded at most so often, flags at once
 	FullPct     uint64
 	NearFullPct uint64
-	DropEnded   bool // an OSD whose process has ended does not get DropGrace
+	DropEnded   bool  // an OSD whose process has ended does not get DropGrace
+	FenceExpiry int64 // other blocklist entries go, later than ranks let a client reclaim; 0: never
 }
 
 const second = int64(1e9)
@@ -39,7 +40,7 @@ const flapAsk = 5 * second
 func Defaults() Settings {
 	return Settings{OSDSilence: 6 * second, OSDBroken: 2 * second, ReportAge: 8 * second, DropGrace: 2 * second, Cold: 30 * second,
 		OutAfter: 600 * second, FlapWindow: 600 * second, FlapBoots: 5, BalanceWait: 30 * second, MDSLease: 3 * second, CreateWait: 10 * second, CleanExpiry: 3600 * second, UsageEvery: 5 * second,
-		FullPct: 95, NearFullPct: 85, DropEnded: true}
+		FullPct: 95, NearFullPct: 85, DropEnded: true, FenceExpiry: 48 * 3600 * second}
 }
 
 // ConnID names a connection of the shell.
@@ -54,10 +55,11 @@ type (
 	Tick struct{}
 	// Message arrived on a connection; Peer is who the hello said it is.
 	Message struct {
-		From ConnID
-		Peer wire.Instance
-		Tid  uint64
-		Msg  wire.Message
+		From  ConnID
+		Peer  wire.Instance
+		Tid   uint64
+		Msg   wire.Message
+		Level wire.Level // of the connection
 	}
 	// Gone: the connection ended.
 	Gone struct{ From ConnID }
@@ -105,7 +107,7 @@ type Leader struct {
 	inFlight  map[string]uint64  // decisions under way, by what they are about
 	osds      map[wire.OSDID]*osdLife
 	mdss      mdsWatch
-	cleanAt   map[wire.Instance]int64 // blocklist entries of clean ends, since when known
+	expiry    expiry
 	usageAt   int64
 	pgStats   map[wire.PGID]wire.PGStat
 	balanceAt int64
@@ -135,7 +137,7 @@ type request struct {
 func NewLeader(set Settings, now int64, s State, fresh bool) *Leader {
 	return &Leader{set: set, now: now, since: now, state: s, cold: !fresh, waiting: map[uint64]request{}, inFlight: map[string]uint64{},
 		index: newPGIndex(), batcher: newBatcher(),
-		osds: map[wire.OSDID]*osdLife{}, mdss: newMDSWatch(now, fresh), cleanAt: map[wire.Instance]int64{}, pgStats: map[wire.PGID]wire.PGStat{}}
+		osds: map[wire.OSDID]*osdLife{}, mdss: newMDSWatch(now, fresh), pgStats: map[wire.PGID]wire.PGStat{}}
 }
 
 // State is the newest the leader knows.
@@ -261,7 +263,12 @@ func (l *Leader) message(ev Message) {
 			return
 		}
 		l.heard(m.ID, m.Instance, ev.From)
-		ask(&OSDBoot{OSDBoot: *m}, func(s State, err error) wire.Message {
+		l.life(m.ID).level = ev.Level
+		boot := &OSDBoot{OSDBoot: *m}
+		if l.state.finalized() || l.state.OSD.FenceFloor != 0 {
+			boot.Level = ev.Level
+		}
+		ask(boot, func(s State, err error) wire.Message {
 			errno, text := errnoOf(err)
 			return &wire.OSDBooted{Errno: errno, Text: text, Epoch: s.OSD.Epoch}
 		})
@@ -274,6 +281,9 @@ func (l *Leader) message(ev Message) {
 		ask(&OSDDown{ID: m.ID, Instance: m.Instance, Reason: "stopped"}, monReply)
 	case *wire.OSDStats:
 		l.stats(m, ev.From)
+		if life := l.osds[m.ID]; life != nil && life.instance == m.Instance {
+			life.level = ev.Level
+		}
 	case *wire.OSDFailure:
 		l.report(m, ev.Peer)
 	case *wire.PGCAS:
@@ -403,37 +413,6 @@ func (l *Leader) decidePools() {
 			}
 		}
 	}
-}
-
-func (l *Leader) decideExpiry() {
-	expired := func(i wire.Instance) bool { return l.now-l.cleanAt[i] >= l.set.CleanExpiry }
-	some := false
-	for i, b := range l.state.OSD.Blocklist { // it may be long, and this is done at every tick
-		if !b.Clean {
-			continue
-		}
-		if _, known := l.cleanAt[i]; !known {
-			l.cleanAt[i] = l.now
-		}
-		some = some || expired(i)
-	}
-	if len(l.cleanAt) > len(l.state.OSD.Blocklist) {
-		for i := range l.cleanAt {
-			if !l.state.OSD.IsBlocklisted(i) {
-				delete(l.cleanAt, i)
-			}
-		}
-	}
-	if !some {
-		return
-	}
-	var old []wire.Instance
-	for _, i := range l.state.OSD.BlockedInstances() {
-		if l.state.OSD.Blocklist[i].Clean && expired(i) {
-			old = append(old, i)
-		}
-	}
-	l.decideOnce("expire", &Unblock{Instances: old})
 }
 
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K {

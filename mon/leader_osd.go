@@ -13,6 +13,7 @@ import (
 type osdLife struct {
 	instance wire.Instance
 	conn     ConnID
+	level    wire.Level
 	heardAt  int64 // 0: never under this leader
 	brokenAt int64 // its connection ended then; 0: it stands
 	downAt   int64 // first seen down in the map; 0: up

@@ -168,7 +168,7 @@ func Follows(s, next State) error {
 	if next.OSD == s.OSD && next.FS == s.FS {
 		return nil
 	}
-	if next.OSD.Epoch < s.OSD.Epoch || next.FS.Epoch < s.FS.Epoch {
+	if next.OSD.Epoch < s.OSD.Epoch || next.FS.Epoch < s.FS.Epoch || next.OSD.FenceFloor < s.OSD.FenceFloor {
 		return errors.New("an epoch went back")
 	}
 	if next.OSD == s.OSD {
@@ -208,7 +208,7 @@ func Follows(s, next State) error {
 		}
 	}
 	for _, i := range changes.Blocked {
-		if !next.OSD.IsBlocklisted(i) && s.OSD.IsBlocklisted(i) && !s.OSD.Blocklist[i].Clean {
+		if in := s.OSD.Blocklist[i]; !next.OSD.IsBlocklisted(i) && !in.Clean && in.Since > next.OSD.FenceFloor {
 			return fmt.Errorf("blocklist entry of %v, which did not end cleanly, is gone", i)
 		}
 	}

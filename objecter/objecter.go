@@ -338,6 +338,9 @@ func (o *Objecter) sendOp(q *op) {
 		o.stats.Resent++
 	}
 	m := &wire.OSDOp{Epoch: max(o.m.Epoch, q.opt.Barrier), Oldest: o.ops.First().tid, PG: q.pg, Object: q.obj.Name, Flags: flags, Ops: q.ops, Ticket: q.opt.Ticket}
+	if m.Epoch > o.m.Epoch {
+		m.MapEpoch = o.m.Epoch
+	}
 	var few [4][]byte
 	data := few[:0]
 	for i := range q.ops {
@@ -368,7 +371,7 @@ func (o *Objecter) newMap(m *clustermap.OSDMap) {
 	}
 	old := o.m
 	o.m = m
-	if m.IsBlocklisted(o.cfg.Self.Instance) {
+	if m.IsBlocklisted(o.cfg.Self.Instance) || old.Epoch != 0 && m.MissedFence(old.Epoch) {
 		o.fence()
 		return
 	}

@@ -1,6 +1,7 @@
 package osd
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/capstan-fs/capstan/clustermap"
@@ -88,6 +89,10 @@ func (o *OSD) start(q *op) {
 		o.wantEpoch(m.Epoch)
 		return
 	}
+	if o.missedFence(q) {
+		o.reply(q, &wire.OSDReply{Status: wire.OSDBlocklisted})
+		return
+	}
 	p := o.pgs[m.PG]
 	here := p != nil && p.set.Role == acting.Member && m.Flags&wire.OSDAnyMember != 0 && !q.muts
 	if p == nil || !p.primary() && !here {
@@ -124,6 +129,11 @@ func (o *OSD) start(q *op) {
 	p.enqueue(q)
 }
 
+// missedFence reports whether an op was sent under a map below the fence floor.
+func (o *OSD) missedFence(q *op) bool {
+	return o.env.Map.MissedFence(cmp.Or(q.msg.MapEpoch, q.msg.Epoch))
+}
+
 // enqueue runs the op now, or behind those that wait for the same object: otherwise a stream
 // of writes would starve a read that waits for the last of them.
 func (p *pg) enqueue(q *op) {
@@ -153,6 +163,10 @@ func (p *pg) run(q *op) bool {
 	o := p.o
 	if o.env.Map.IsBlocklisted(q.inst) {
 		o.reply(q, &wire.OSDReply{Status: wire.OSDBlocklisted})
+		return true
+	}
+	if o.missedFence(q) { // while it waited; the sender may have a newer map by now
+		o.reply(q, &wire.OSDReply{Status: wire.OSDWrong})
 		return true
 	}
 	h, retired := p.log.Result(q.inst, q.tid)

@@ -111,6 +111,7 @@ type OSDOp struct {
 	Flags    OSDOpFlags
 	Ops      []ObjOp
 	Ticket   *FileTicket `wire:"optional"`
+	MapEpoch Epoch       `wire:"optional,3"` // of the sender's map, if a barrier has raised Epoch above it
 }
 
 // OSDStatus says whether an OSDReply is the answer of the operation.

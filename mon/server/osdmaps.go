@@ -1,6 +1,8 @@
 package server
 
 import (
+	"cmp"
+
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/msgr"
@@ -37,9 +39,17 @@ func (d *Daemon) osdBytes(have wire.Epoch, m *clustermap.OSDMap, level wire.Leve
 		return have, made[key], nil
 	}
 	if key.from = 0; made[key] == nil {
-		made[key] = m.Encode()
+		made[key] = m.EncodeFor(level)
 	}
 	return 0, nil, made[key]
+}
+
+// mayHaveMaps reports whether a peer gets newer OSDMaps than the one it is known to have. One of level
+// 3 compares its map with the fence floor itself. An older one that may have missed its blocklist
+// entry must keep its old epoch, by which the OSDs refuse it.
+func (cn *conn) mayHaveMaps(m *clustermap.OSDMap) bool {
+	has := cmp.Or(cn.osd, cn.firstOSD)
+	return has == 0 || !m.MissedFence(has) || cn.c.Level() >= wire.Level3 || cn.c.Peer().Instance.Kind == wire.KindOSD
 }
 
 // report answers a command with a long answer on a goroutine of its own; with mu held. It returns

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/capstan-fs/capstan/mon"
@@ -18,6 +19,7 @@ type conn struct {
 	// Guarded by Daemon.mu.
 	subscribed bool
 	osd        wire.Epoch // newest sent
+	firstOSD   wire.Epoch // the first that it had or got; all that is known if it cannot use a delta
 	fs         wire.Epoch
 	mon        wire.Epoch
 	keys       uint64
@@ -60,7 +62,7 @@ func (h handler) Frames(c *msgr.Conn, batch []msgr.Frame) {
 		if d.keyCommand(c, f) || d.report(d.leader, c, f) {
 			continue
 		}
-		d.step(mon.Message{From: cn.id, Peer: c.Peer().Instance, Tid: f.Tid, Msg: f.Msg})
+		d.step(mon.Message{From: cn.id, Peer: c.Peer().Instance, Tid: f.Tid, Msg: f.Msg, Level: c.Level()})
 	}
 	d.flushAll(c)
 }
@@ -279,7 +281,7 @@ func (d *Daemon) subscribe(cn *conn, m *wire.MonSubscribe, tid uint64) {
 	if !cn.subscribed || m.FSEpoch == 0 {
 		cn.fs = m.FSEpoch
 	}
-	cn.subscribed = true
+	cn.subscribed, cn.firstOSD = true, cmp.Or(cn.firstOSD, m.OSDEpoch)
 	d.sendMaps(cn, d.fsm.now(), true, tid)
 	d.flush[cn] = struct{}{}
 }
@@ -287,7 +289,8 @@ func (d *Daemon) subscribe(cn *conn, m *wire.MonSubscribe, tid uint64) {
 // sendMaps queues what cn lacks.
 func (d *Daemon) sendMaps(cn *conn, s mon.State, always bool, tid uint64) bool {
 	m := &wire.MonMaps{Cluster: s.OSD.Cluster}
-	if s.OSD.Epoch > cn.osd {
+	withOSD := cn.mayHaveMaps(s.OSD)
+	if s.OSD.Epoch > cn.osd && withOSD {
 		m.OSDBase, m.OSDDelta, m.OSDFull = d.osdBytes(cn.osd, s.OSD, cn.c.Level())
 		always = true
 	}
@@ -309,6 +312,9 @@ func (d *Daemon) sendMaps(cn *conn, s mon.State, always bool, tid uint64) bool {
 	if m.Keys != nil {
 		cn.keys = m.Keys.Epoch
 	}
-	cn.osd, cn.fs, cn.mon = max(cn.osd, s.OSD.Epoch), max(cn.fs, s.FS.Epoch), max(cn.mon, s.Mon.Epoch)
+	if withOSD {
+		cn.osd, cn.firstOSD = max(cn.osd, s.OSD.Epoch), cmp.Or(cn.firstOSD, cn.osd, s.OSD.Epoch)
+	}
+	cn.fs, cn.mon = max(cn.fs, s.FS.Epoch), max(cn.mon, s.Mon.Epoch)
 	return true
 }

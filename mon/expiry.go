@@ -1,0 +1,136 @@
+package mon
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const (
+	markEvery = 60 * second
+
+	// maxExpired is the number of blocklist entries that one change removes.
+	maxExpired = 4096
+)
+
+// ExpireFences removes the blocklist entries of instances that may still run, and raises the fence
+// floor over them (rule M6). Such an instance either has seen its entry, and has stopped for good, or
+// has no map from the floor on, and so stays fenced.
+type ExpireFences struct {
+	_msgpack  struct{}   `msgpack:",as_array"`
+	Epoch     wire.Epoch // in which every OSD that is up was known to enforce the floor
+	Instances []wire.Instance
+}
+
+func (c *ExpireFences) String() string {
+	return fmt.Sprintf("expire %d blocklist entries of fenced instances", len(c.Instances))
+}
+
+func (c *ExpireFences) apply(e *edit) error {
+	if e.old.OSD.Epoch != c.Epoch {
+		return refuse(ESTALE, "the OSD map is at epoch %d", e.old.OSD.Epoch)
+	}
+	for _, i := range c.Instances {
+		if entry, ok := e.old.OSD.Blocklist[i]; ok {
+			m := e.osdMap()
+			m.FenceFloor = max(m.FenceFloor, entry.Since)
+			m.RemoveBlocked(i)
+		}
+	}
+	return nil
+}
+
+// epochClock tells how old an epoch is at least, since maps carry no time. A new leader starts anew.
+type epochClock struct{ marks []epochMark }
+
+type epochMark struct {
+	at    int64
+	epoch wire.Epoch
+}
+
+// note records the present epoch now and then, and forgets what is too old to matter.
+func (c *epochClock) note(now int64, epoch wire.Epoch, longest int64) {
+	if n := len(c.marks); n == 0 || c.marks[n-1].epoch != epoch && now-c.marks[n-1].at >= min(markEvery, longest) {
+		c.marks = append(c.marks, epochMark{now, epoch})
+	}
+	for len(c.marks) > 1 && now-c.marks[1].at >= longest {
+		c.marks = c.marks[1:]
+	}
+}
+
+// asOf returns an epoch that existed at the given time, or 0.
+func (c *epochClock) asOf(at int64) wire.Epoch {
+	later, _ := slices.BinarySearchFunc(c.marks, at, func(m epochMark, at int64) int {
+		if m.at <= at {
+			return -1
+		}
+		return 1
+	})
+	if later == 0 {
+		return 0
+	}
+	return c.marks[later-1].epoch
+}
+
+// expiry finds the blocklist entries that are old enough to go.
+type expiry struct {
+	clock         epochClock
+	clean, fenced wire.Epoch // no entry of that kind is left from these epochs or earlier
+	next          int64      // when to look again, after a look that found some
+}
+
+// expired lists entries of one kind from the epoch upTo or earlier. It visits the blocklist only if
+// upTo is beyond done, which it raises once none is left.
+func expired(m *clustermap.OSDMap, clean bool, upTo wire.Epoch, done *wire.Epoch) (old []wire.Instance) {
+	if upTo <= *done {
+		return nil
+	}
+	for i, entry := range m.Blocklist {
+		if entry.Clean == clean && entry.Since <= upTo {
+			old = append(old, i)
+		}
+	}
+	if len(old) == 0 {
+		*done = upTo
+	}
+	slices.SortFunc(old, clustermap.CompareInstance)
+	return old[:min(len(old), maxExpired)]
+}
+
+func (l *Leader) decideExpiry() {
+	m, x := l.state.OSD, &l.expiry
+	x.clock.note(l.now, m.Epoch, max(l.set.CleanExpiry, l.set.FenceExpiry))
+	if l.now < x.next {
+		return
+	}
+	if old := expired(m, true, x.clock.asOf(l.now-l.set.CleanExpiry), &x.clean); len(old) > 0 {
+		x.next = l.now + second
+		l.decideOnce("expire", &Unblock{Instances: old})
+	} else if upTo := x.clock.asOf(l.now - l.set.FenceExpiry); upTo > x.fenced && l.mayExpireFences() {
+		if old := expired(m, false, upTo, &x.fenced); len(old) > 0 {
+			x.next = l.now + second
+			l.decideOnce("expire", &ExpireFences{Epoch: m.Epoch, Instances: old})
+		}
+	}
+}
+
+// mayExpireFences reports whether everybody can do without the entries. The OSDs must enforce the
+// floor. A rank that is not active may have yet to find a fenced session in its journal.
+func (l *Leader) mayExpireFences() bool {
+	if l.set.FenceExpiry == 0 || !l.state.finalized() {
+		return false
+	}
+	for id, o := range l.state.OSD.OSDs {
+		if life := l.osds[id]; o.Up && (life == nil || life.instance != o.Instance || life.level < wire.Level3) {
+			return false
+		}
+	}
+	for r, in := range l.state.FS.Ranks {
+		if in.Created && l.state.FS.Wanted(r) && in.State != clustermap.RankActive {
+			return false
+		}
+	}
+	return true
+}
