@@ -3,12 +3,16 @@ package fuse
 import (
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/units"
 )
 
 // options of a mount, out of the -o list.
@@ -39,6 +43,8 @@ var namesOf = map[string]names{"no_name_cache": never, "name_cache": whenCalm, "
 // nameCache is whether a mount that does not say so has name_cache.
 const nameCache = whenCalm
 
+var valueOptions = []string{"name_cache", "fsname", "max_read", "context", "fscontext", "defcontext", "rootcontext"}
+
 // CheckOptions says whether a list after -o can be mounted with.
 func CheckOptions(list string) error {
 	_, err := parseOptions([]string{list})
@@ -52,7 +58,10 @@ func parseOptions(list []string) (options, error) {
 	}
 	for _, arg := range list {
 		for _, s := range SplitOptions(arg) {
-			key, val, _ := strings.Cut(s, "=")
+			key, val, hasValue := strings.Cut(s, "=")
+			if hasValue && !slices.Contains(valueOptions, key) && CheckOptions(key) == nil {
+				return o, fmt.Errorf("mount option %q: %s takes no value", s, key)
+			}
 			switch key {
 			case "rw":
 				o.flags &^= unix.MS_RDONLY
@@ -66,9 +75,6 @@ func parseOptions(list []string) (options, error) {
 			case "no_thread_boost":
 				o.noBoost = true
 			case "lazyio":
-				if s != key {
-					return o, fmt.Errorf("mount option %q: lazyio takes no value", s)
-				}
 				o.lazyIO = true
 			case "cache_root_acl":
 				o.innerRoot = true
@@ -79,12 +85,15 @@ func parseOptions(list []string) (options, error) {
 			case "allow_other":
 				o.allowOther = true
 			case "fsname":
-				o.fsname = val
+				if o.fsname = strings.Trim(val, `"`); o.fsname == "" {
+					return o, fmt.Errorf("mount option %q: want a name, in double quotes if it has commas", s)
+				}
 			case "max_read":
-				if _, err := fmt.Sscan(val, &o.max); err != nil || o.max < 4096 {
+				n, err := units.Bytes(val)
+				if err != nil || n < 4096 {
 					return o, fmt.Errorf("mount option %q: want a number of bytes of at least 4096", s)
 				}
-				o.max = max(o.max, os.Getpagesize()) // the page cache reads whole pages
+				o.max = max(int(min(n, math.MaxInt32)), os.Getpagesize()) // the page cache reads whole pages
 			case "nosuid":
 				o.flags |= unix.MS_NOSUID
 			case "suid":
@@ -124,6 +133,8 @@ func parseOptions(list []string) (options, error) {
 				o.labels = append(o.labels, s)
 			case "sync":
 				o.flags |= unix.MS_SYNCHRONOUS
+			case "async":
+				o.flags &^= unix.MS_SYNCHRONOUS
 			case "dirsync":
 				o.flags |= unix.MS_DIRSYNC
 			case "nosymfollow":
@@ -138,7 +149,7 @@ func parseOptions(list []string) (options, error) {
 
 // mount attaches a new /dev/fuse descriptor to dir and returns it: by mount(2) as root, so
 // that the descriptor is ours, by fusermount3 otherwise.
-func mount(dir string, o options) (int, error) {
+func mount(dir string, o options, over bool) (int, error) {
 	st, err := os.Stat(dir)
 	if err != nil {
 		if errors.Is(err, syscall.ENOTCONN) {
@@ -149,7 +160,7 @@ func mount(dir string, o options) (int, error) {
 	if !st.IsDir() {
 		return -1, fmt.Errorf("mountpoint %s is not a directory", dir)
 	}
-	if busy(dir) {
+	if !over && busy(dir) {
 		return -1, fmt.Errorf("mountpoint %s is busy: something is mounted there already; unmount it first: umount %s", dir, dir)
 	}
 	fd, err := direct(dir, o)
@@ -209,18 +220,15 @@ func helper(bin, dir string, o options) (int, error) {
 	remote := os.NewFile(uintptr(pair[1]), "fusermount")
 	defer unix.Close(pair[0])
 	defer remote.Close()
-	opts := fmt.Sprintf("fsname=%s,subtype=capstan,default_permissions,max_read=%d", o.fsname, o.max)
+	fsname := strings.NewReplacer(`\`, `\\`, ",", `\,`).Replace(o.fsname)
+	opts := fmt.Sprintf("fsname=%s,subtype=capstan,default_permissions,max_read=%d", fsname, o.max)
 	if o.allowOther {
 		opts += ",allow_other"
 	}
-	if o.flags&unix.MS_RDONLY != 0 {
-		opts += ",ro"
-	}
-	if o.flags&unix.MS_NOEXEC != 0 {
-		opts += ",noexec"
-	}
-	if o.flags&unix.MS_NOATIME != 0 {
-		opts += ",noatime"
+	for _, f := range helperFlags { // fusermount3 refuses those that it does not know
+		if o.flags&f.flag != 0 {
+			opts += "," + f.name
+		}
 	}
 	opts += o.labelOptions()
 	cmd := exec.Command(bin, "-o", opts, "--", dir)

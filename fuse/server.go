@@ -80,6 +80,7 @@ type Config struct {
 	Log        zerolog.Logger
 	Wrong      wrong.Set // seeded bugs; the mount's source then names them
 	Debug      bool      // go-fuse's log of every request
+	Overmount  bool      // the mountpoint may hold another file system
 
 	Succession *Succession // nil: the mount ends with this process
 }
@@ -105,7 +106,7 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	fd, err := mount(s.point.dir, o)
+	fd, err := mount(s.point.dir, o, cfg.Overmount)
 	if err != nil {
 		return nil, err
 	}

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -21,36 +20,28 @@ import (
 	"github.com/capstan-fs/capstan/internal/cluster/proc"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/lean"
-	"github.com/capstan-fs/capstan/internal/logs"
 )
-
-// mountLimit bounds how long a mount in the background may take to come up. A cluster that is
-// recovering answers later; then -f shows what it waits for.
-const mountLimit = 60 * time.Second
 
 func mountCmd() *cobra.Command {
 	var f confFlags
-	var options, logFile, subdir string
+	var options []string
+	var logFile, subdir string
 	var foreground, takeover bool
 	cmd := &cobra.Command{Use: "mount MOUNTPOINT", Short: "Mount the file system", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			o, err := mount.ParseOptions(options, false)
+			warn := func(note string) { cmd.PrintErrln("warning:", note) }
+			o, err := mount.ParseCommandOptions(options, false)
+			if err == nil && subdir != "" {
+				subdir, err = mount.CleanSubdir(subdir)
+			}
+			if err == nil {
+				err = errors.Join(agree(&o.Subdir, subdir, "subdir"), agree(&o.Conf, f.path, "conf"), agree(&o.Log, logFile, "log"))
+			}
 			if err != nil {
 				return err
 			}
-			if o.Remount {
-				return fuse.Remount(args[0], o.Kernel)
-			}
-			if subdir != "" {
-				if o.Subdir, err = mount.CleanSubdir(subdir); err != nil {
-					return err
-				}
-			}
-			if f.path == "" {
-				f.path = o.Conf
-			}
-			if logFile != "" {
-				o.Log = logFile
+			if f.path = o.Conf; o.Remount {
+				return remount(cmd.Context(), args[0], o, warn)
 			}
 			if takeover {
 				err := takeOver(cmd, &f, args[0], o, foreground)
@@ -69,17 +60,23 @@ func mountCmd() *cobra.Command {
 			}
 			if foreground {
 				spec, err := mountSpec(&f, mnt, o)
+				if err == nil && o.Log != "" {
+					err = logTo(o.Log)
+				}
 				if err != nil {
 					return err
 				}
+				for _, note := range fuse.IgnoredOptions(o.Kernel) {
+					warn(note)
+				}
 				return mountHere(cmd.Context(), c, spec, guard.Inherited())
 			}
-			err = mountSpawn(&f, c, mnt, "", o, false)
+			err = mountSpawn(cmd.Context(), &f, mnt, "", o, false, warn)
 			sayWrong(cmd, c)
 			return err
 		}}
 	f.add(cmd, "log_level", "dirty_expire", "dirty_max", "read_spread", "caps_wanted_delay", "metrics_listen", "slow_op")
-	cmd.Flags().StringVarP(&options, "options", "o", "", "mount `options`, such as ro,allow_other")
+	cmd.Flags().StringArrayVarP(&options, "options", "o", nil, "mount `options`, such as ro,allow_other")
 	cmd.Flags().BoolVarP(&foreground, "foreground", "f", false, "stay in the foreground")
 	cmd.Flags().BoolVar(&takeover, "takeover", false, "replace the process of a running mount")
 	cmd.Flags().StringVar(&subdir, "subdir", "", "mount this `directory` instead of the root")
@@ -89,47 +86,39 @@ func mountCmd() *cobra.Command {
 
 // mountSpawn mounts in a process of its own and returns when the mount is there. source, when
 // not empty, is shown as what is mounted. dry stops short of mounting.
-func mountSpawn(f *confFlags, c *conf.Config, mnt, source string, o mount.Options, dry bool) error {
+func mountSpawn(ctx context.Context, f *confFlags, mnt, source string, o mount.Options, dry bool, warn func(string)) error {
 	// Mistakes that can be seen from here are told without a second process.
 	mnt, err := filepath.Abs(mnt)
 	if err != nil {
 		return err
 	}
-	if err := localmount.CheckMountpoint(mnt); err != nil {
-		return err
-	}
-	if err := localmount.CheckFUSE(); err != nil {
-		return err
-	}
-	if source != "" && !strings.Contains(source, ",") {
+	if source != "" && fsnameOf(o) == "" && !strings.Contains(source, `"`) {
+		if strings.Contains(source, ",") {
+			source = `"` + source + `"`
+		}
 		o.Kernel = strings.TrimPrefix(o.Kernel+",fsname="+source, ",")
 	}
 	spec, err := mountSpec(f, mnt, o)
+	if err == nil {
+		err = spec.CheckHost()
+	}
 	if err != nil || dry {
 		return err
 	}
-	return spawnMount(spec)
+	for _, note := range fuse.IgnoredOptions(o.Kernel) {
+		warn(note)
+	}
+	// An automounter's caller waits for the result, and its trigger would stop a detached process.
+	if spec.Startup.Background = o.Startup.Background && !localmount.IsAutomount(mnt); spec.Startup.Background {
+		return spawnInBackground(spec, warn)
+	}
+	return spawnMount(ctx, spec, warn)
 }
 
 func mountSpec(f *confFlags, mnt string, o mount.Options) (mount.Spec, error) {
 	path, err := filepath.Abs(conf.Find(f.path))
 	return mount.Spec{Mountpoint: mnt, Conf: path, Subdir: o.Subdir, Options: o.Kernel,
-		Restart: o.Restart, Flags: f.over.Args(), Log: o.Log}, err
-}
-
-func spawnMount(spec mount.Spec, extra ...string) (err error) {
-	if spec.Log == "" {
-		if spec.Log, err = logs.MountFile(spec.Conf, spec.Mountpoint); err != nil {
-			return err
-		}
-	}
-	began := time.Now()
-	pid, _, err := proc.Spawn(spec.Log, mountLimit, spec.Args(extra...)...)
-	if err != nil && pid > 0 && time.Since(began) >= mountLimit {
-		// It must not mount after we have reported a failure.
-		err = errors.Join(err, syscall.Kill(pid, syscall.SIGTERM))
-	}
-	return err
+		Restart: o.Restart, Flags: f.over.Args(), Log: o.Log, Startup: o.Startup}, err
 }
 
 func mountHere(ctx context.Context, c *conf.Config, spec mount.Spec, from *guard.Inheritance) error {
@@ -142,7 +131,12 @@ func mountHere(ctx context.Context, c *conf.Config, spec mount.Spec, from *guard
 		return err
 	}
 	mnt := spec.Mountpoint
-	m, err := startMount(ctx, env, spec, from)
+	starting, started := ctx, func() {}
+	if from == nil && !spec.Startup.Background { // it must not mount after its command has failed
+		starting, started = proc.WhileAwaited(ctx)
+	}
+	m, err := startMount(starting, env, spec, from)
+	started()
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/fuse"
 	"github.com/capstan-fs/capstan/internal/cluster/mount"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/printable"
@@ -104,16 +104,20 @@ func mountHelper(args []string) int {
 		say(err)
 		return mountUsage
 	}
-	o, err := mount.ParseOptions(strings.Join(h.options, ","), h.sloppy)
+	o, err := mount.ParseCommandOptions(h.options, h.sloppy)
 	if err != nil {
 		say(err)
 		return mountUsage
+	}
+	warn := func(note string) { say(errors.New(note)) }
+	if o.Skipped != "" {
+		warn("ignoring unknown options: " + o.Skipped)
 	}
 	if o.Remount {
 		if h.fake {
 			return mountOK
 		}
-		if err := fuse.Remount(h.dir, o.Kernel); err != nil {
+		if err := remount(context.Background(), h.dir, o, warn); err != nil {
 			say(err)
 			return mountFails
 		}
@@ -126,6 +130,8 @@ func mountHelper(args []string) int {
 	}
 	if o.Conf == "" {
 		o.Conf = path
+	} else if path != "" && path != o.Conf {
+		warn(fmt.Sprintf("conf=%s replaces the source's %s", o.Conf, path))
 	}
 	if o.Subdir == "" {
 		o.Subdir = sub
@@ -134,9 +140,9 @@ func mountHelper(args []string) int {
 		return mountUsage
 	}
 	f := confFlags{path: o.Conf}
-	c, err := f.load()
-	if err == nil {
-		err = mountSpawn(&f, c, h.dir, h.source, o, h.fake)
+	o.Startup.Overmount = true
+	if _, err = f.load(); err == nil && !isMountedAs(h.dir, fsnameOf(o)) {
+		err = mountSpawn(context.Background(), &f, h.dir, h.source, o, h.fake, warn)
 	}
 	if err != nil {
 		say(err)
@@ -172,7 +178,7 @@ func mountHelperCmd() *cobra.Command {
 				}
 				fmt.Fprintf(cmd.OutOrStdout(), "%s -> %s\n", p, exe)
 			}
-			fmt.Fprintf(cmd.OutOrStdout(), "now: mount -t fuse.capstan %s /mnt, and in /etc/fstab:\n%s /mnt fuse.capstan _netdev,allow_other 0 0\n", conf.SystemFile, conf.SystemFile)
+			fmt.Fprintf(cmd.OutOrStdout(), "now: mount -t fuse.capstan %s /mnt, and in /etc/fstab:\n%s /mnt fuse.capstan _netdev,allow_other,nofail,x-systemd.mount-timeout=0 0 0\n", conf.SystemFile, conf.SystemFile)
 			return nil
 		}}
 	cmd.Flags().StringVar(&dir, "dir", "/sbin", "`directory` where mount(8) looks for helpers")

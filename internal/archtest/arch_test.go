@@ -55,6 +55,7 @@ var allowed = map[string][]string{
 	"internal/adminc":       {"internal/admin", "clustermap", "msgr", "wire"},
 	"internal/mapfile":      {"internal/atomicfile", "clustermap", "wire"},
 	"internal/logs":         {"internal/printable"},
+	"internal/units":        {},
 	"internal/printable":    {},
 	"internal/blockdev":     {},
 	"internal/boottime":     {},
@@ -195,7 +196,7 @@ var anything = []string{"cmd/", "integration", "osd/server/store/storetest", "cl
 
 // cores are pure: no sockets, files, clocks or goroutines. wire may use time for
 // conversions; so may they, for time.Duration and constants (see noClock).
-var cores = []string{"mds", "mds/internal/confine", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "clustermap", "fsck", "internal/auth/keyring", "internal/tracecheck", "internal/usage"}
+var cores = []string{"mds", "mds/internal/confine", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "clustermap", "fsck", "internal/auth/keyring", "internal/tracecheck", "internal/usage", "internal/units"}
 
 var impure = []string{"net", "os", "os/exec", "syscall", "math/rand", "math/rand/v2", "crypto/rand", "io/ioutil",
 	"golang.org/x/sys/unix", "sync/atomic", "github.com/rs/zerolog", "log", "log/slog"}
@@ -240,7 +241,7 @@ func TestImportsPointDownward(t *testing.T) {
 		edges, known := allowed[p.ImportPath]
 		for _, imp := range p.Imports {
 			to, ours := strings.CutPrefix(imp, module)
-			if !ours || to == "internal/must" || slices.Contains(edges, to) {
+			if !ours || to == "internal/must" || to == "internal/units" || slices.Contains(edges, to) {
 				continue
 			}
 			t.Errorf("%s imports %s: not an edge of DESIGN §1", p.ImportPath, to)

@@ -3,8 +3,10 @@ package localmount
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -14,14 +16,20 @@ import (
 )
 
 // CheckMountpoint reports why dir cannot be mounted on. An unresponsive mount there does not hang
-// it. A dead one is accepted, because mounting calls ClearDead.
+// it. A dead one is accepted, because mounting calls ClearDead, and so is that of an automounter.
 func CheckMountpoint(dir string) error {
+	if IsAutomount(dir) {
+		return nil
+	}
 	if m, err := At(dir); err == nil && m != nil {
 		switch m.probe() {
 		case mountDead:
 			return nil
 		case mountUnresponsive:
 			return fmt.Errorf("mountpoint %s holds a mount that does not answer: `capstan umount --force %s` gives it up", dir, dir)
+		}
+		if !m.isCapstan() {
+			return fmt.Errorf("mountpoint %s is busy: %s is mounted there already (-o overmount mounts on top of it)", dir, m.Type)
 		}
 		return fmt.Errorf("mountpoint %s is busy: %s is mounted there already (capstan umount %s)", dir, m.Type, dir)
 	}
@@ -35,6 +43,34 @@ func CheckMountpoint(dir string) error {
 		return fmt.Errorf("mountpoint %s is not a directory", dir)
 	}
 	return nil
+}
+
+// IsAutomount reports whether dir is a trigger of autofs, as for x-systemd.automount.
+func IsAutomount(dir string) bool {
+	m, err := At(dir)
+	return err == nil && m != nil && m.Type == "autofs"
+}
+
+// Covers reports whether a mount at dir would cover a file system other than Capstan.
+func Covers(dir string) bool {
+	m, err := At(dir)
+	return err == nil && m != nil && !m.isCapstan()
+}
+
+// Claim makes this user's mount processes take turns at one mountpoint.
+func Claim(dir string) (release func(), err error) {
+	if err := MakePrivateDir(ControlDir()); err != nil {
+		return nil, err
+	}
+	f, err := os.OpenFile(filepath.Join(ControlDir(), "claims"), os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	byPath := unix.Flock_t{Type: unix.F_WRLCK, Start: int64(crc32.ChecksumIEEE([]byte(dir))), Len: 1}
+	if err := unix.FcntlFlock(f.Fd(), unix.F_SETLKW, &byPath); err != nil {
+		return nil, errors.Join(fmt.Errorf("lock %s: %w", f.Name(), err), f.Close())
+	}
+	return func() { _ = f.Close() }, nil
 }
 
 type mountState int

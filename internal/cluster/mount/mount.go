@@ -52,11 +52,18 @@ func Start(ctx context.Context, e *connect.Env, dir string, options ...string) (
 
 func start(ctx context.Context, e *connect.Env, spec *Spec, succession *fuse.Succession) (*Mounted, error) {
 	dir := spec.Mountpoint
-	if err := localmount.CheckMountpoint(dir); err != nil {
+	if err := spec.CheckHost(); err != nil {
 		return nil, err
 	}
-	if err := localmount.CheckFUSE(); err != nil {
-		return nil, err
+	if limit := spec.Startup.Timeout; limit > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, limit, fmt.Errorf("gave up after mount_timeout=%v", limit))
+		defer cancel()
+	}
+	if spec.Startup.Wait {
+		if err := awaitMonitors(ctx, e); err != nil {
+			return nil, err
+		}
 	}
 	// A restarted pod finds the dead mount of its previous run.
 	if cleared, err := localmount.ClearDead(dir); err != nil {
@@ -82,7 +89,7 @@ func start(ctx context.Context, e *connect.Env, spec *Spec, succession *fuse.Suc
 	if succession != nil {
 		succession.State.Cluster = mons.OSDMap().Cluster
 	}
-	s, err := fuse.Mount(ctx, fuse.Config{Client: cl, Mountpoint: dir, Options: options, Log: e.Log, Wrong: e.SeededBugs(), Succession: succession})
+	s, err := spec.mount(ctx, fuse.Config{Client: cl, Mountpoint: dir, Options: options, Log: e.Log, Wrong: e.SeededBugs(), Succession: succession})
 	if err != nil {
 		_ = cl.Close(ctx)
 		mons.Close()

@@ -18,6 +18,8 @@ type Options struct {
 
 	Remount bool // change the flags of an existing mount
 	Restart bool // the guard starts a successor if the mount process dies
+	Startup Startup
+	Skipped string // the unknown options of a sloppy list
 }
 
 // ParseOptions parses a -o list. It skips options meant for mount(8), fstab and systemd. An unknown
@@ -28,7 +30,15 @@ func ParseOptions(list string, sloppy bool) (o Options, err error) {
 	o.Remount = slices.Contains(words, "remount")
 	for _, s := range words {
 		key, val, has := strings.Cut(s, "=")
+		startup, err := o.Startup.parse(s)
+		if err != nil {
+			return o, err
+		}
+		if other := slices.IndexFunc(words, func(w string) bool { return w != s && strings.HasPrefix(w, key+"=") }); other >= 0 && has && !isFstabOption(key) && !o.Remount {
+			return o, fmt.Errorf("mount options %q and %q contradict each other", s, words[other])
+		}
 		switch {
+		case startup:
 		case key == "conf" && has:
 			o.Conf = val
 		case key == "log" && has:
@@ -44,6 +54,7 @@ func ParseOptions(list string, sloppy bool) (o Options, err error) {
 		default:
 			if err := fuse.CheckOptions(s); err != nil {
 				if sloppy {
+					o.Skipped = strings.TrimPrefix(o.Skipped+","+s, ",")
 					continue
 				}
 				return o, err
@@ -58,7 +69,7 @@ func ParseOptions(list string, sloppy bool) (o Options, err error) {
 // isFstabOption reports whether an option concerns only mount(8) or systemd.
 func isFstabOption(key string) bool {
 	switch key {
-	case "auto", "noauto", "nofail", "fail", "user", "nouser", "users", "owner", "group", "comment", "_netdev", "loud", "silent", "async":
+	case "auto", "noauto", "nofail", "fail", "user", "nouser", "users", "owner", "group", "comment", "_netdev", "loud", "silent":
 		return true
 	}
 	return strings.HasPrefix(key, "x-") || strings.HasPrefix(key, "X-")

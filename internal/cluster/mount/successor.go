@@ -39,6 +39,8 @@ type Spec struct {
 	Flags      []string `json:"flags"` // settings, as --name=value
 	Log        string   `json:"log"`   // empty: it does not log to a file
 	Host       string   `json:"host"`
+
+	Startup Startup `json:"-"` // Args leaves it out, because a successor needs none
 }
 
 // Args returns the arguments of a mount process in the foreground.

@@ -2,6 +2,7 @@ package proc
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -28,6 +29,7 @@ func NotifyParent(addr string, err error) {
 		return
 	}
 	_ = os.Unsetenv(readyEnv)
+	_, _ = unix.Setsid() // for SpawnAttached; the child of Spawn has a session already
 	f := os.NewFile(uintptr(fd), "ready")
 	defer func() { _ = f.Close() }()
 	if err != nil {
@@ -47,9 +49,23 @@ type ChildError string
 
 func (e ChildError) Error() string { return string(e) }
 
+// ErrNotReady means that a child has neither reported nor ended in time.
+var ErrNotReady = errors.New("not ready")
+
 // Spawn starts this program with args in a session of its own, its output going to logPath,
 // and waits until it is ready.
 func Spawn(logPath string, wait time.Duration, args ...string) (pid int, addr string, err error) {
+	return spawn(context.Background(), logPath, wait, true, args)
+}
+
+// SpawnAttached is Spawn for a child that stays in our process group until it is ready. autofs lets
+// only that group use a mountpoint that is being mounted. A wait of 0 has no limit but ctx.
+func SpawnAttached(ctx context.Context, logPath string, wait time.Duration, args ...string) (pid int, err error) {
+	pid, _, err = spawn(ctx, logPath, wait, false, args)
+	return pid, err
+}
+
+func spawn(ctx context.Context, logPath string, wait time.Duration, setsid bool, args []string) (pid int, addr string, err error) {
 	exe, err := os.Executable()
 	if err != nil {
 		return 0, "", err
@@ -68,7 +84,7 @@ func Spawn(logPath string, wait time.Duration, args ...string) (pid int, addr st
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.ExtraFiles = []*os.File{w} // descriptor 3
 	cmd.Env = append(os.Environ(), readyEnv+"=3")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: setsid}
 	// Do not pass on inherited descriptors: the reader of such a pipe would see no EOF until the
 	// daemon exits.
 	_ = unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC)
@@ -79,7 +95,10 @@ func Spawn(logPath string, wait time.Duration, args ...string) (pid int, addr st
 	}
 	pid = cmd.Process.Pid
 	go func() { _ = cmd.Wait() }() // reap the child
-	_ = r.SetReadDeadline(time.Now().Add(wait))
+	if wait != 0 || setsid {
+		_ = r.SetReadDeadline(time.Now().Add(wait))
+	}
+	defer context.AfterFunc(ctx, func() { _ = r.SetReadDeadline(time.Now()) })()
 	line, err := bufio.NewReader(r).ReadString('\n')
 	line = strings.TrimSuffix(line, "\n")
 	if text, ok := strings.CutPrefix(line, "error "); ok {
@@ -88,10 +107,13 @@ func Spawn(logPath string, wait time.Duration, args ...string) (pid int, addr st
 	if addr, ok := strings.CutPrefix(line, "ready "); ok {
 		return pid, addr, nil
 	}
+	if ctx.Err() != nil {
+		return pid, "", ctx.Err()
+	}
 	if errors.Is(err, io.EOF) {
 		return pid, "", fmt.Errorf("`capstan %s` exited during start-up; the end of %s:\n%s", strings.Join(args, " "), logPath, tail(logPath, 1000))
 	}
-	return pid, "", fmt.Errorf("`capstan %s` is not ready after %v; see %s", strings.Join(args, " "), wait, logPath)
+	return pid, "", fmt.Errorf("`capstan %s` is %w after %v; see %s", strings.Join(args, " "), ErrNotReady, wait, logPath)
 }
 
 func tail(path string, n int64) string {
