@@ -80,7 +80,7 @@ func TestQuotas(t *testing.T) {
 	}
 	run("values", func(t *testing.T, a, b string) {
 		value := make([]byte, 32)
-		for text, want := range map[string]string{"4096": "4096", "10G": "10737418240", "2Mi": "2097152", "7\n": "7"} {
+		for text, want := range map[string]string{"4096": "4096", "10G": "10737418240", "2Mi": "2097152", "10 GB": "10737418240", "1.5TiB": "1649267441664", "7\n": "7"} {
 			must(t, unix.Setxattr(a, maxBytes, []byte(text), 0))
 			if n, err := unix.Getxattr(b, maxBytes, value); err != nil || string(value[:n]) != want {
 				t.Errorf("%q reads as %q (%v), want %s", text, value[:max(n, 0)], err, want)
@@ -89,7 +89,13 @@ func TestQuotas(t *testing.T) {
 		for _, text := range []string{"", "-1", "many", "1.5", "9223372036854775808", "99999999P"} {
 			failsWith(t, "the value "+text, unix.Setxattr(a, maxBytes, []byte(text), 0), syscall.EINVAL)
 		}
-		must(t, unix.Removexattr(a, maxBytes))
+		must(t, errors.Join(unix.Setxattr(a, maxFiles, []byte("1.5M"), 0), unix.Setxattr(a, "ceph.dir.layout.object_size", []byte("8 MiB"), 0)))
+		for xattr, want := range map[string]string{maxFiles: "1500000", "ceph.dir.layout.object_size": "8388608"} {
+			if n, err := unix.Getxattr(b, xattr, value); err != nil || string(value[:n]) != want {
+				t.Errorf("%s reads as %q (%v), want %s", xattr, value[:max(n, 0)], err, want)
+			}
+		}
+		must(t, errors.Join(unix.Removexattr(a, maxBytes), unix.Removexattr(a, maxFiles)))
 		_, err := unix.Getxattr(b, maxBytes, value)
 		failsWith(t, "a removed quota", err, syscall.ENODATA)
 		must(t, os.WriteFile(b+"/f", make([]byte, 3*mib), 0o644))

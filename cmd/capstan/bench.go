@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/capstanfs"
-	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/iobench"
 	"github.com/capstan-fs/capstan/internal/printable"
+	"github.com/capstan-fs/capstan/internal/units"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -51,7 +51,7 @@ file system, and each job is a client of its own. Progress goes to standard erro
 }
 
 func (f *benchFlags) check() error {
-	size, err := conf.ParseBytes(f.size)
+	size, err := units.Bytes(f.size)
 	switch f.Bytes = int64(size); {
 	case err != nil:
 		return fmt.Errorf("--size: %w", err)

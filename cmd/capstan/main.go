@@ -81,6 +81,7 @@ func root() *cobra.Command {
 	cmd.AddCommand(lockcertWorkerCmd(), reportDeadMountCmd(), manPagesCmd(), kubeCmd())
 	explainArgs(cmd)
 	setUpHelp(cmd)
+	checkFlags(cmd)
 	return cmd
 }
 

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/scratch"
+	"github.com/capstan-fs/capstan/internal/units"
 )
 
 const maxPurgeJobs = 1024
@@ -24,7 +24,7 @@ older than --unused, by the cluster's clock. With --apply it deletes them. Direc
 files that are open on any host or are used meanwhile. Each line has the outcome, last use, owner, size
 and path. The cut-off date and progress go to standard error.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			age, err := conf.ParseDuration(unused)
+			age, err := units.DurationWithUnit(unused)
 			switch {
 			case unused == "":
 				return errors.New("say for how long a file must be unused, as in --unused 30d")

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/internal/cluster/report"
-	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/internal/units"
 	"github.com/capstan-fs/capstan/internal/volume"
 )
 
@@ -66,7 +66,7 @@ func parseVolumeSize(flag string) (uint64, error) {
 	if flag == "" {
 		return 0, errors.New("--size is missing: give one such as --size 10GiB")
 	}
-	size, err := conf.ParseBytes(flag)
+	size, err := units.Bytes(flag)
 	if err != nil {
 		return 0, fmt.Errorf("--size: %w", err)
 	}

@@ -207,7 +207,8 @@ func Docs() string {
 		"(`osd_size` is `--osd-size`), which override the file. `capstan config` prints the effective values.\n\n" +
 		"Write durations as `\"500ms\"`, `\"2m\"`, `\"7d\"` or `\"1w\"`, and sizes as `4096`, `\"64MiB\"` or\n" +
 		"`\"1.5TiB\"`. Every size unit is a power of 1024: `4g`, `4GB`, `4Gi` and `4GiB` are equal. Size units\n" +
-		"and log levels ignore case. Addresses are `\"HOST:PORT\"`.\n")
+		"and log levels ignore case. In counts, `\"5k\"` is 5000 and `\"1M\"` a million, while `\"1Ki\"` is 1024.\n" +
+		"Flags, mount options and xattrs take the same forms. Addresses are `\"HOST:PORT\"`.\n")
 	var groups []string
 	for _, k := range Knobs {
 		if !slices.Contains(groups, k.Group) {

@@ -15,6 +15,12 @@ type flagValue struct {
 	over *Overrides
 }
 
+// IsFlag reports whether a flag overrides a setting.
+func IsFlag(v pflag.Value) bool {
+	_, ok := v.(*flagValue)
+	return ok
+}
+
 func (f *flagValue) String() string { return f.text }
 func (f *flagValue) Type() string   { return f.knob.kind() }
 func (f *flagValue) Set(s string) error {

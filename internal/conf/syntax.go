@@ -3,56 +3,13 @@ package conf
 import (
 	"errors"
 	"fmt"
-	"math/big"
 	"net"
 	"regexp"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/BurntSushi/toml"
 )
-
-var sizeSyntax = regexp.MustCompile(`^(\d+|\d*\.\d+)[\s\p{Z}]*(?:([kmgtp])i?)?b?$`)
-
-// ParseBytes reads a size: 4096, 4g, 4GB, 4Gi, 1.5TiB. Every unit is a power of 1024. A fraction
-// needs a unit and is rounded down to whole bytes.
-func ParseBytes(s string) (uint64, error) {
-	if m := sizeSyntax.FindStringSubmatch(strings.ToLower(strings.TrimSpace(s))); m != nil {
-		x, ok := new(big.Rat).SetString(m[1])
-		if power := strings.Index(" kmgtp", m[2]); ok && (power > 0 || !strings.Contains(m[1], ".")) {
-			n := new(big.Int).Lsh(x.Num(), uint(10*power))
-			if n.Quo(n, x.Denom()).IsUint64() {
-				return n.Uint64(), nil
-			}
-		}
-	}
-	return 0, fmt.Errorf("%q is no size: write 4096, 64KiB or 1.5TiB", s)
-}
-
-var (
-	longUnit  = regexp.MustCompile(`[\d.]+[dw]`)
-	unitSpace = regexp.MustCompile(`\s*([a-zµ]+)\s*`)
-)
-
-// ParseDuration is time.ParseDuration with days (d), weeks (w) and spaces around units.
-func ParseDuration(s string) (time.Duration, error) {
-	inHours := longUnit.ReplaceAllStringFunc(unitSpace.ReplaceAllString(s, "$1"), func(part string) string {
-		days, err := strconv.ParseFloat(part[:len(part)-1], 64)
-		if err != nil {
-			return part
-		}
-		if strings.HasSuffix(part, "w") {
-			days *= 7
-		}
-		return strconv.FormatFloat(24*days, 'f', -1, 64) + "h"
-	})
-	d, err := time.ParseDuration(inHours)
-	if err != nil {
-		return 0, fmt.Errorf("%q is no duration: write 500ms, 2m or 7d", s)
-	}
-	return d, nil
-}
 
 // choice normalises a value of a setting with a fixed list of them.
 func choice(text string) string {

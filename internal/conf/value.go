@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/units"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -141,18 +142,15 @@ func (k *Knob) number(v any) (int64, bool) {
 	case string:
 		s := strings.TrimSpace(v)
 		if isTime {
-			if x, err := strconv.ParseFloat(s, 64); err == nil {
-				return seconds(x)
-			}
-			d, err := ParseDuration(s)
+			d, err := units.Duration(s)
 			return int64(d), err == nil && d >= 0
 		}
+		parse := units.Count
 		if isSize {
-			n, err := ParseBytes(s)
-			return int64(n), err == nil && n <= math.MaxInt64
+			parse = units.Bytes
 		}
-		n, err := strconv.ParseInt(s, 10, 64)
-		return n, err == nil && n >= 0
+		n, err := parse(strings.TrimPrefix(s, "+"))
+		return int64(n), err == nil && n <= math.MaxInt64
 	}
 	return 0, false
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/capstan-fs/capstan/fuse"
 	"github.com/capstan-fs/capstan/internal/cluster/mount"
+	"github.com/capstan-fs/capstan/internal/units"
 	"github.com/capstan-fs/capstan/internal/volume"
 )
 
@@ -92,7 +93,10 @@ func parseParameters(params map[string]string) (s volume.Spec, err error) {
 		}
 		switch key {
 		case "maxFiles":
-			s.MaxFiles = new(number(10, 0, math.MaxInt64, "a number of files"))
+			n, bad := units.Count(params[key])
+			if s.MaxFiles = &n; bad != nil || n > math.MaxInt64 {
+				err = invalid("StorageClass parameter %s is %q, but must be a number of files", key, params[key])
+			}
 		case "mode":
 			s.Mode = uint32(number(8, 1, 0o7777, "an octal mode such as 0770"))
 		case "uid":

@@ -3,10 +3,12 @@ package layout
 import (
 	"encoding/json"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 
 	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/internal/units"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
@@ -124,12 +126,19 @@ func (p *Policy) Parse(l *wire.Layout, field, value string) bool {
 }
 
 func (p *Policy) parseField(l *wire.Layout, field, value string) bool {
-	n, err := strconv.ParseUint(value, 10, 32)
+	parse := units.Count
+	switch field {
+	case "object_size", "stripe_unit":
+		parse = units.Bytes
+	case "pool":
+		parse = func(id string) (uint64, error) { return strconv.ParseUint(id, 10, 32) } // 1k is a name
+	}
+	n, err := parse(value)
 	switch target := number(l, field); {
 	case field == "pool_name" || field == "pool" && err != nil:
 		l.Pool = p.poolID(value)
 		return true
-	case target != nil && err == nil:
+	case target != nil && err == nil && n <= math.MaxUint32:
 		*target = uint32(n)
 		return true
 	}

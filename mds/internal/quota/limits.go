@@ -2,10 +2,10 @@ package quota
 
 import (
 	"math"
-	"regexp"
 	"strconv"
 	"strings"
 
+	"github.com/capstan-fs/capstan/internal/units"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
@@ -13,17 +13,14 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-var limitSyntax = regexp.MustCompile(`^\s*(\d+)(?:([KMGTPE])I?B?|B)?[\s\x00]*$`)
-
-// parseLimit reads a number. That of bytes may have a unit, which is a power of 1024.
+// parseLimit reads a size or a count.
 func parseLimit(xattr string, value []byte) (uint64, bool) {
-	m := limitSyntax.FindStringSubmatch(strings.ToUpper(string(value)))
-	if m == nil || m[2] != "" && xattr != wire.QuotaBytesXattr {
-		return 0, false
+	parse := units.Count
+	if xattr == wire.QuotaBytesXattr {
+		parse = units.Bytes
 	}
-	n, err := strconv.ParseUint(m[1], 10, 63)
-	shift := 10 * strings.Index(" KMGTPE", m[2])
-	return n << shift, err == nil && n <= math.MaxInt64>>shift
+	n, err := parse(strings.TrimRight(string(value), "\x00 \t\r\n"))
+	return n, err == nil && n <= math.MaxInt64
 }
 
 func field(limit *wire.QuotaAmount, xattr string) *uint64 {
