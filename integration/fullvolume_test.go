@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -150,7 +151,10 @@ func TestSmallOSDAmongLargeOnesKeepsEveryAcceptedWrite(t *testing.T) {
 	c.Start()
 	c.WaitClean(time.Minute)
 	a, b := c.Mount(), c.Mount()
-	within(t, 30, "two OSDs to grow", func() bool { return free(t, a) > 500<<20 })
+	within(t, 30, "two OSDs to grow", func() bool { return strings.Count(c.Must("status"), "of 1 GiB used") == 2 })
+	if n := free(t, a); n > 64<<20 {
+		t.Errorf("df promises %d MiB, but every object has a copy on an OSD of 64 MiB", n>>20)
+	}
 	fillFromMounts(t, c, a, b)
 	c.WaitClean(10 * time.Second) // the small one was not dropped
 	emptyAndReuse(t, a)
