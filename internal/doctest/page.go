@@ -5,6 +5,7 @@ package doctest
 import (
 	"io/fs"
 	"os"
+	"regexp"
 	"strings"
 )
 
@@ -19,6 +20,19 @@ type Line struct {
 	Number int
 	Text   string
 	Block  string // language of the enclosing code block, "text" if it names none; empty in prose
+	Hidden bool   // a command in a comment, which readers do not see
+}
+
+// hiddenStep is a command that stages a session for the tests, such as the failure of a disk:
+// <!-- $ COMMAND --> or <!-- HOST# COMMAND -->, on a line of its own.
+var hiddenStep = regexp.MustCompile(`^<!-- ((?:\$|\w+#) .*) -->$`)
+
+func parseHiddenStep(number int, comment string) Line {
+	l := Line{Number: number, Text: hiddenStep.FindStringSubmatch(comment)[1], Block: "shell-session", Hidden: true}
+	if strings.HasPrefix(l.Text, "$") {
+		l.Block = "console"
+	}
+	return l
 }
 
 // Pages reads the manual of the repository at root.
@@ -50,8 +64,10 @@ func parse(path, text string) Page {
 	for i, line := range strings.Split(text, "\n") {
 		language, fence := strings.CutPrefix(line, "```")
 		switch {
+		case hiddenStep.MatchString(line):
+			page.Lines = append(page.Lines, parseHiddenStep(i+1, line))
 		case !fence:
-			page.Lines = append(page.Lines, Line{i + 1, line, block})
+			page.Lines = append(page.Lines, Line{Number: i + 1, Text: line, Block: block})
 		case block != "":
 			block = ""
 		case language == "":

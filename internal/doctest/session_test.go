@@ -13,6 +13,16 @@ func TestSessionReadsOnlyConsoleBlocks(t *testing.T) {
 	}
 }
 
+func TestCommentsStageASession(t *testing.T) {
+	page := parse("x.md", "<!-- $ a -->\n<!-- a remark -->\n<!-- node2# b -->\n```console\n$ c\n```")
+	if got, want := page.Session(), []Step{{1, "a", nil}, {5, "c", nil}}; !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	if got, want := page.HostSession(), []HostStep{{"node2", Step{3, "b", nil}}}; !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
 func TestCheckIgnoresNumbersButNotWords(t *testing.T) {
 	for _, c := range []struct {
 		command, shown, printed string
