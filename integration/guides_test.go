@@ -2,6 +2,9 @@ package integration
 
 import (
 	"bufio"
+	"bytes"
+	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -10,10 +13,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
@@ -136,4 +142,165 @@ func (sh *guideShell) run(command string) (output string, failed bool) {
 	text, err := os.ReadFile(file)
 	sh.must(err)
 	return sh.restore.Replace(string(text)), sh.statuses.Text() != "0"
+}
+
+// systemctlStandIn runs a host's server as the package's unit does. The working directory stands
+// for the host's root.
+const systemctlStandIn = `#!/bin/bash
+set -e
+start() {
+	. etc/default/capstan
+	capstan server --dir "$PWD/var/lib/capstan" --osd-size 1GiB $CAPSTAN_OPTS >>log 2>&1 &
+	echo $! >server.pid
+}
+stop() {
+	kill "$(<server.pid)"
+	while grep -qs . "/proc/$(<server.pid)/cmdline"; do sleep 0.1; done
+}
+case "$*" in
+"start capstan" | "enable --now capstan") start ;;
+"stop capstan" | "disable --now capstan") stop ;;
+"restart capstan") stop; start ;;
+"show -P MainPID capstan") cat server.pid ;;
+*) echo "the test's systemctl does not know: $*" >&2; exit 1 ;;
+esac
+`
+
+// TestGuidesOnServers types the shell-session blocks of a guide on the servers that their prompts
+// name. Meanwhile one client writes files and another reads them, and neither may see an error.
+func TestGuidesOnServers(t *testing.T) {
+	pages, err := doctest.Pages("..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, guide := range []struct {
+		name   string
+		loaded bool
+	}{{"maintenance.md", true}, {"storage.md", true}} {
+		t.Run(guide.name, func(t *testing.T) {
+			page := pages[slices.IndexFunc(pages, func(p doctest.Page) bool { return p.Path == "docs/guides/"+guide.name })]
+			if len(page.HostSession()) == 0 {
+				t.Fatal("the guide has no shell-session block")
+			}
+			site := newGuideSite(t)
+			if guide.loaded {
+				defer site.startLoad()()
+			}
+			for _, step := range page.HostSession() {
+				site.play(page, step)
+			}
+		})
+	}
+}
+
+// guideSite is a cluster of the servers node1 to node3, each with one disk. Other hosts appear when
+// they are first named.
+type guideSite struct {
+	t     *testing.T
+	lan   *harness.LAN
+	hosts map[string]*harness.Node
+	token string // the last that a command printed
+}
+
+func newGuideSite(t *testing.T) *guideSite {
+	s := &guideSite{t: t, lan: harness.NewLAN(t), hosts: map[string]*harness.Node{}}
+	first := s.host("node1")
+	onPath := filepath.Dir(first.Dir)
+	if err := os.WriteFile(filepath.Join(onPath, "systemctl"), []byte(systemctlStandIn), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	const disk = " --osd srv/disk1" + serverDir
+	s.token = joinToken.FindString(first.Must("capstan init --advertise " + first.IP + disk))
+	for osd := range 3 {
+		h := s.host(fmt.Sprint("node", osd+1))
+		if h != first {
+			h.Must("capstan join " + s.token + disk)
+		}
+		h.Must("systemctl start capstan")
+		awaitOutput(t, h, "capstan osd df", fmt.Sprintf(`osd\.%d +up`, osd))
+	}
+	awaitHealthy(t, first, 3)
+	return s
+}
+
+func (s *guideSite) host(name string) *harness.Node {
+	if s.hosts[name] == nil {
+		s.hosts[name] = s.lan.Add(name)
+		s.hosts[name].Must("mkdir -p etc/default && touch etc/default/capstan")
+	}
+	return s.hosts[name]
+}
+
+func (s *guideSite) play(page doctest.Page, step doctest.HostStep) {
+	h := s.host(step.Host)
+	command := strings.NewReplacer(" /", " "+h.Dir+"/", "TOKEN", s.token).Replace(step.Command)
+	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(500 * time.Millisecond) {
+		output, exit := h.Run(command)
+		output = strings.ReplaceAll(output, h.Dir, "")
+		err := step.Check(output, exit != nil)
+		if err != nil && guideRepeatable.MatchString(step.Command) && time.Now().Before(deadline) {
+			continue
+		}
+		s.t.Logf("%s:%d\n%s# %s\n%s", page.Path, step.Line, step.Host, step.Command, output)
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		if token := joinToken.FindString(output); token != "" {
+			s.token = token
+		}
+		return
+	}
+}
+
+// startLoad runs until stop is called, which then reads all files through a new mount.
+func (s *guideSite) startLoad() (stop func()) {
+	mount := func(name string) *harness.Node {
+		h := s.host(name)
+		h.Must("capstan join " + s.token + serverDir + " --client && capstan mount mnt")
+		return h
+	}
+	writer, reader := mount("client1"), mount("client2")
+	files := writtenFiles{}
+	ctx, cancel := context.WithCancel(s.t.Context())
+	var load errgroup.Group
+	load.Go(func() error {
+		for ; ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
+			name := rand.Text()
+			files[name] = bytes.Repeat([]byte(name), 1000)
+			if err := passFile(writer, reader, name, files[name]); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return func() {
+		cancel()
+		if s.t.Failed() { // the load may be waiting for a cluster that is down
+			return
+		}
+		if err := load.Wait(); err != nil {
+			s.t.Fatalf("an application saw an error: %v", err)
+		}
+		unmountAndWait(s.t, reader)
+		reader.Must("capstan mount mnt")
+		files.check(s.t, reader)
+		s.t.Logf("%d files were written and read meanwhile", len(files))
+	}
+}
+
+// passFile writes a file durably on one host and compares it on another.
+func passFile(writer, reader *harness.Node, name string, data []byte) error {
+	f, err := os.Create(filepath.Join(writer.Dir, "mnt", name))
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	got, err := os.ReadFile(filepath.Join(reader.Dir, "mnt", name))
+	if err == nil && !bytes.Equal(got, data) {
+		err = fmt.Errorf("%s reads %d bytes of %s, not those written", reader.Name, len(got), name)
+	}
+	return err
 }
