@@ -134,11 +134,13 @@ scale-binaries: build
 
 scale: scale-binaries ## the cost of each operation at 1 and 10 times a usual size; RUN=regexp of rows, BEYOND=50 times the rank's cache
 	$(SCALE_RUN)
-	$(if $(RUN),,$(MAKE) scale-monitors)
+	$(if $(RUN),,$(MAKE) scale-monitors scale-disks)
 
 scale-monitors: ## balancing, a failed server and growth on real maps of 100 and 1000 OSDs
 	$(GO) test -vet=off -run '^$$' -bench Site -benchtime 1x -timeout 0 ./mon
-	$(if $(RUN),,CAPSTAN_REAL=1 $(GO) test -vet=off -count=1 -v ./sim/disksim)
+
+scale-disks: ## scrub, recovery and client latency on emulated hard disks and NVMe disks
+	CAPSTAN_REAL=1 $(GO) test -vet=off -count=1 -v ./sim/disksim
 
 scale-short: scale-binaries ## the same at the small sizes that CI runs
 	seq 3 | xargs -P 3 -I {} env PARTS=3 PART={} $(SCALE_RUN) -test.short

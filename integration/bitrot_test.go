@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -100,6 +101,9 @@ func TestBitRotIsHealed(t *testing.T) {
 	first := deepScrub(t, c)
 	if first.Unsure != 0 || first.Differ != 0 {
 		t.Fatalf("%+v", first)
+	}
+	if out, _ := c.Run("health"); !strings.Contains(out, "osd.0 (") || strings.Count(out, "OSD_BAD_BLOCKS") != 1 {
+		t.Errorf("health does not name osd.0 alone:\n%s", out)
 	}
 	if second := deepScrub(t, c); second.Bad != 0 || second.Objects < first.Objects {
 		t.Fatalf("after %+v a second look finds %+v", first, second)

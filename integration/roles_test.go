@@ -31,7 +31,7 @@ var messageRoles = []struct {
 	types string
 }{
 	{"mon", wire.RoleClient, "MonSubscribe MonCommand"},
-	{"osd", wire.RoleClient, "OSDOp SpaceRequest"},
+	{"osd", wire.RoleClient, "OSDOp SpaceRequest OSDGoodbye"},
 	{"mds", wire.RoleClient, `SessionOpen SessionClose Renew Reconnect Request CapUpdate CapRelease CapBusy LeaseAck
 		LockCancel LocksComing LockProbeAck SessionResume QuotaRelease AwaitingSafe UsageReport`},
 	{"mds", wire.RoleDaemon, "QuotaNotice"},

@@ -19,14 +19,20 @@ type line struct {
 	conn *msgr.Conn // nil: being dialed
 	dead bool       // the map has no such life any more
 	shy  time.Time  // until then it is asked for nothing as a member
+
+	used  bool          // since the last closeIdle
+	wrote bool          // it has carried a mutation
+	ended chan struct{} // see end
 }
 
 // lineTo finds or starts the line; called with mu held.
 func (o *Objecter) lineTo(d clustermap.OSD) *line {
 	if l := o.lines[d.ID]; l != nil && l.inst == d.Instance {
+		l.used = true
 		return l
 	}
-	l := &line{o: o, id: d.ID, inst: d.Instance, addr: d.Addr}
+	l := &line{o: o, id: d.ID, inst: d.Instance, addr: d.Addr, used: true, ended: make(chan struct{}, 1)}
+	o.armIdle()
 	o.lines[d.ID] = l
 	o.wg.Add(1)
 	go l.dial()
@@ -39,7 +45,7 @@ func (l *line) dial() {
 	defer o.wg.Done()
 	for wait := 10 * time.Millisecond; ; wait = min(2*wait, 500*time.Millisecond) {
 		ctx, cancel := context.WithTimeout(o.ctx, 5*time.Second)
-		c, err := msgr.DialWith(ctx, o.cfg.Net, l.addr, o.cfg.Self, l, msgr.Options{Features: wire.FeatureSpaceGrants})
+		c, err := msgr.DialWith(ctx, o.cfg.Net, l.addr, o.cfg.Self, l, msgr.Options{Features: wire.FeatureSpaceGrants | wire.FeatureGoodbye})
 		cancel()
 		if err == nil && c.Peer().Instance != l.inst {
 			o.cfg.Log.Info().Stringer("osd", l.inst).Stringer("found", c.Peer().Instance).Msg("another life answers at this address")
@@ -87,16 +93,29 @@ func (l *line) flush() {
 	}
 }
 
+// end wakes whoever waits for the answer to a goodbye.
+func (l *line) end() {
+	select {
+	case l.ended <- struct{}{}:
+	default:
+	}
+}
+
 // Frames implements msgr.Handler.
 func (l *line) Frames(_ *msgr.Conn, batch []msgr.Frame) {
 	for i := range batch {
-		l.o.answered(l, &batch[i])
+		if _, ok := batch[i].Msg.(*wire.OSDGoodbye); ok {
+			l.end()
+		} else {
+			l.o.answered(l, &batch[i])
+		}
 	}
 }
 
 // Closed implements msgr.Handler: whatever was on this connection goes to a new one.
 func (l *line) Closed(c *msgr.Conn, err error) {
 	o := l.o
+	l.end()
 	o.mu.Lock()
 	if errors.Is(err, msgr.ErrFeatures) {
 		l.fail(err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"golang.org/x/sync/semaphore"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -75,10 +76,12 @@ type Objecter struct {
 	lines   map[wire.OSDID]*line
 	retry   *time.Timer // ops that were told WRONG under a map no newer than ours
 	hedge   *time.Timer
+	idle    *time.Timer
 	blocked bool
 	closed  bool
 	grants  grants
 
+	resentAt time.Time             // when a mutation that was sent more than once was last answered
 	changing map[wire.ObjectID]int // open mutations, where reads are spread
 	ctx      context.Context
 	cancel   context.CancelFunc
@@ -109,14 +112,15 @@ type op struct {
 	done func(Result, error)
 	chain.Links[op]
 
-	line     *line  // where it was or will be sent; nil: nobody can take it under the present map
-	interval uint64 // of the PG when it was sent
-	sent     bool   // on line
-	resent   bool
-	mutates  bool
-	spread   bool // any member may serve it
-	atMember bool // line is that of a member that is not the primary
-	sentAt   time.Time
+	line       *line  // where it was or will be sent; nil: nobody can take it under the present map
+	interval   uint64 // of the PG when it was sent
+	sent       bool   // on line
+	resent     bool
+	duplicated bool // it was sent more than once
+	mutates    bool
+	spread     bool // any member may serve it
+	atMember   bool // line is that of a member that is not the primary
+	sentAt     time.Time
 }
 
 // New makes an Objecter. It follows cfg.Maps for ever after.
@@ -228,18 +232,14 @@ func (o *Objecter) Close() {
 	if o.hedge != nil {
 		o.hedge.Stop()
 	}
-	var conns []*msgr.Conn
-	for _, l := range o.lines {
-		if l.conn != nil {
-			conns = append(conns, l.conn)
-		}
+	if o.idle != nil {
+		o.idle.Stop()
 	}
+	hangUp := o.sayGoodbye(slices.Collect(maps.Values(o.lines)))
 	o.lines = map[wire.OSDID]*line{}
 	all := o.takeAll()
 	o.mu.Unlock()
-	for _, c := range conns {
-		c.Close()
-	}
+	hangUp()
 	for _, q := range all {
 		q.done(Result{}, ErrClosed)
 	}
@@ -265,19 +265,16 @@ func (o *Objecter) Waiting(about func(wire.ObjectID) bool) (pg wire.PGID, ok boo
 func (o *Objecter) link(q *op) {
 	o.open[q.tid] = q
 	o.ops.Add(q)
-	if o.cfg.SpreadReads == 0 {
-		return
-	}
 	for i := range q.ops {
 		q.mutates = q.mutates || q.ops[i].Kind.Mutates()
 	}
-	if q.mutates {
+	if q.mutates && o.cfg.SpreadReads > 0 {
 		o.changing[q.obj]++
 	}
 }
 
 func (o *Objecter) unlink(q *op) {
-	if q.mutates {
+	if q.mutates && o.cfg.SpreadReads > 0 {
 		if o.changing[q.obj]--; o.changing[q.obj] == 0 {
 			delete(o.changing, q.obj)
 		}
@@ -336,7 +333,9 @@ func (o *Objecter) sendOp(q *op) {
 	if q.resent {
 		flags |= wire.OSDResent
 		o.stats.Resent++
+		q.duplicated = true
 	}
+	q.line.wrote = q.line.wrote || q.mutates
 	m := &wire.OSDOp{Epoch: max(o.m.Epoch, q.opt.Barrier), Oldest: o.ops.First().tid, PG: q.pg, Object: q.obj.Name, Flags: flags, Ops: q.ops, Ticket: q.opt.Ticket}
 	if m.Epoch > o.m.Epoch {
 		m.MapEpoch = o.m.Epoch
@@ -489,6 +488,9 @@ func (o *Objecter) answered(l *line, f *msgr.Frame) {
 		}
 		o.mu.Unlock()
 		return
+	}
+	if q.mutates && q.duplicated {
+		o.resentAt = time.Now()
 	}
 	o.unlink(q)
 	s, slow := o.ended(q, l)

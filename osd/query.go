@@ -13,31 +13,32 @@ import (
 // PGState is what `pg query` shows of a PG at one OSD. Waits names everything that somebody
 // waits for, and whom (L1).
 type PGState struct {
-	PG          string              `json:"pg"`
-	OSD         wire.OSDID          `json:"osd"`
-	Role        string              `json:"role"`
-	Interval    uint64              `json:"interval"`
-	Active      bool                `json:"active"`
-	InSync      []clustermap.Member `json:"in_sync"`
-	Learners    []clustermap.Member `json:"learners,omitempty"`
-	Primary     wire.OSDID          `json:"primary"`
-	Tail        string              `json:"log_tail"`
-	Last        string              `json:"log_last"`
-	Durable     string              `json:"durable"`
-	Committed   string              `json:"committed"`
-	LeaseGiven  int64               `json:"lease_given_ms,omitempty"` // how long it still runs
-	Uncommitted int                 `json:"uncommitted"`
-	Parked      int                 `json:"parked_ops"`
-	Objects     int                 `json:"objects"`
-	Bytes       uint64              `json:"bytes"`           // of the store, that their data takes here
-	PGNum       uint32              `json:"pg_num"`          // of the pool, that the PG is divided for here
-	Missing     int                 `json:"missing_objects"` // here, or at a primary: in all that are being filled
-	Filling     []Filling           `json:"filling,omitempty"`
-	Healing     int                 `json:"healing_objects"`
-	Healed      uint64              `json:"healed_objects"`
-	Broken      int                 `json:"broken_objects"`         // no good copy is left, or nobody knows which is good
-	BrokenNames []string            `json:"broken_names,omitempty"` // the first of these
-	Scrub       ScrubSum            `json:"scrub"`
+	PG           string              `json:"pg"`
+	OSD          wire.OSDID          `json:"osd"`
+	Role         string              `json:"role"`
+	Interval     uint64              `json:"interval"`
+	Active       bool                `json:"active"`
+	InSync       []clustermap.Member `json:"in_sync"`
+	Learners     []clustermap.Member `json:"learners,omitempty"`
+	Primary      wire.OSDID          `json:"primary"`
+	Tail         string              `json:"log_tail"`
+	Last         string              `json:"log_last"`
+	Durable      string              `json:"durable"`
+	Committed    string              `json:"committed"`
+	LeaseGiven   int64               `json:"lease_given_ms,omitempty"` // how long it still runs
+	Uncommitted  int                 `json:"uncommitted"`
+	Parked       int                 `json:"parked_ops"`
+	Objects      int                 `json:"objects"`
+	Bytes        uint64              `json:"bytes"`           // of the store, that their data takes here
+	PGNum        uint32              `json:"pg_num"`          // of the pool, that the PG is divided for here
+	Missing      int                 `json:"missing_objects"` // here, or at a primary: in all that are being filled
+	Filling      []Filling           `json:"filling,omitempty"`
+	Healing      int                 `json:"healing_objects"`
+	Healed       uint64              `json:"healed_objects"`
+	Broken       int                 `json:"broken_objects"`         // no good copy is left, or nobody knows which is good
+	BrokenNames  []string            `json:"broken_names,omitempty"` // the first of these
+	Scrub        ScrubSum            `json:"scrub"`
+	DedupClients int                 `json:"dedup_clients"` // whose results the PG remembers
 	// DeepScrubbedAt is when the last deep scrub finished, in Unix seconds; 0: none has.
 	DeepScrubbedAt int64    `json:"deep_scrubbed_at,omitempty"`
 	ScrubOverdue   bool     `json:"scrub_overdue,omitempty"`
@@ -80,6 +81,7 @@ func (p *pg) state() PGState {
 	s.Healing, s.Healed = p.repairs.Counts()
 	s.Objects, s.Bytes, s.PGNum = o.store.Count(p.id), o.store.Bytes(p.id), p.pgNum
 	s.Broken, s.BrokenNames = p.repairs.Broken()
+	s.DedupClients = p.log.Clients()
 	s.DeepScrubbedAt = p.scrubs.LastDeep() / 1e9
 	if p.primary() {
 		s.ScrubOverdue = p.scrubs.Overdue(o.cfg.ScrubNs)

@@ -36,6 +36,28 @@ func (p *pg) write(q *op) bool {
 	if o.cfg.Logged != nil {
 		o.cfg.Logged(p.id, e.LogEntry)
 	}
+	p.appendEntry(e)
+	return true
+}
+
+// Goodbye drops a client's results from the dedup tables of the PGs that this OSD leads. An entry
+// in the log makes the replicas do the same. See wire.OSDGoodbye.
+func (o *OSD) Goodbye(client wire.Instance, m *wire.OSDGoodbye) {
+	if !o.lives || o.env.Map.IsBlocklisted(client) {
+		return
+	}
+	for _, p := range o.order {
+		if p.set.Active && !p.set.BelowMinSize() {
+			if e := p.log.Goodbye(client, m.Answered, p.set.Interval); e != nil {
+				p.appendEntry(e)
+			}
+		}
+	}
+}
+
+// appendEntry logs an entry, applies its change and has it replicated.
+func (p *pg) appendEntry(e *pglog.Entry) {
+	o, name := p.o, e.Object
 	t := &pglog.Txn{}
 	p.log.Append(t, e)
 	p.queueOf(name).uncommitted++
@@ -51,7 +73,6 @@ func (p *pg) write(q *op) bool {
 	p.sender.Trim(t)
 	p.log.Submit(t)
 	p.touch()
-	return true
 }
 
 // meetsDamage reports whether an operation reads damaged data, or overwrites a part of it.

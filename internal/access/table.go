@@ -20,7 +20,7 @@ var table = []struct {
 		wire.TOSDBoot, wire.TOSDStopping, wire.TOSDStats, wire.TOSDFailure, wire.TPGCAS,
 		wire.TBlocklistAdd, wire.TMDSBeacon, wire.TInoRange, wire.TMonJoin, wire.TDaemonEnded}},
 
-	{wire.KindOSD, wire.RoleClient, []wire.Type{wire.TOSDOp, wire.TSpaceRequest}},
+	{wire.KindOSD, wire.RoleClient, []wire.Type{wire.TOSDOp, wire.TSpaceRequest, wire.TOSDGoodbye}},
 	{wire.KindOSD, wire.RoleAdmin, []wire.Type{wire.TAdminCommand, wire.TPGScrub, wire.TPGList, wire.TPGLook}},
 	{wire.KindOSD, wire.RoleDaemon, []wire.Type{
 		wire.TRepl, wire.TReplAck, wire.TReplNack, wire.TRecon, wire.TReconState, wire.TReconFix,

@@ -2,6 +2,7 @@ package server
 
 import (
 	"sync"
+	"time"
 
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/osd"
@@ -70,7 +71,11 @@ func (d *Daemon) fetchLoop(q *fetchQueue) {
 				l.Drop()
 				continue
 			}
+			began := time.Now()
 			b, crc, err := l.Fetch(msgr.Buffer)
+			if !x.Background {
+				d.disk.read(time.Since(began), l.Len())
+			}
 			if err != nil {
 				ev.Bad = true
 				d.log.Warn().Err(err).Int32("osd", int32(d.cfg.ID)).Msg("read")

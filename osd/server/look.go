@@ -3,6 +3,7 @@ package server
 import (
 	"encoding/json"
 	"fmt"
+	"os"
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/admin"
@@ -30,13 +31,28 @@ type StoreState struct {
 	Used     uint64         `json:"used_bytes"`
 	HostFull bool           `json:"host_full"` // writes wait: the host's file system has no room
 	Counters store.Counters `json:"counters"`
+
+	Host   string `json:"host,omitempty"`
+	Device string `json:"device,omitempty"` // of a store on a raw device
+	Class  string `json:"class,omitempty"`
+	// Upper bounds of the median latencies in the last minutes; 0 if there was little I/O.
+	ReadMs   float64 `json:"read_ms,omitempty"`
+	CommitMs float64 `json:"commit_ms,omitempty"`
+	// The number of PGs that this OSD leads and that are overdue for a deep scrub, and the first.
+	OverduePGs int    `json:"scrub_overdue_pgs,omitempty"`
+	OverduePG  string `json:"scrub_overdue_pg,omitempty"`
 }
 
 // StoreState looks at the store.
 func (d *Daemon) StoreState() StoreState {
-	x := StoreState{Dir: d.cfg.Dir}
+	x := StoreState{Dir: d.cfg.Dir, Host: d.cfg.Host, Class: d.cfg.Class}
+	if name, err := os.Hostname(); err == nil && x.Host == "" {
+		x.Host = name
+	}
+	d.disk.describe(&x)
 	x.Total, x.Used = d.store.Space()
 	if s, ok := d.store.(*store.Store); ok {
+		x.Device = s.Device()
 		x.Counters, x.HostFull = s.Counters(), time.Since(s.HostFull()) < 2*time.Second
 	}
 	return x

@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/watch"
 	"github.com/capstan-fs/capstan/osd"
+	"github.com/capstan-fs/capstan/osd/server/store"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -145,7 +147,9 @@ func (d *Daemon) sendStats() {
 	m := &wire.OSDStats{ID: d.cfg.ID, Instance: d.self.Instance, Total: total, Used: used}
 	d.mu.Lock()
 	m.Epoch, m.Gone = d.m.Epoch, uint64(d.core.Gone())
-	for _, s := range d.core.Query(now()) {
+	d.closeIdleLines()
+	pgs := d.core.Query(now())
+	for _, s := range pgs {
 		if s.Role != "primary" {
 			continue
 		}
@@ -162,4 +166,9 @@ func (d *Daemon) sendStats() {
 	}
 	d.mu.Unlock()
 	d.mon.Send(m)
+	var commits watch.Hist
+	if s, ok := d.store.(*store.Store); ok {
+		commits = s.Counters().CommitTook
+	}
+	d.disk.update(time.Now(), commits, pgs)
 }

@@ -25,6 +25,7 @@ type peerLine struct {
 	refused bool // its host says that nobody listens
 	queue   []osd.Send
 	retryAt time.Time
+	used    bool // since the last closeIdleLines
 }
 
 // sendPeer is best effort; called with mu held.
@@ -41,6 +42,7 @@ func (d *Daemon) sendPeer(s *osd.Send) {
 		p = &peerLine{d: d, id: s.To, inst: o.Instance, addr: o.Addr}
 		d.peers[s.To] = p
 	}
+	p.used = true
 	if p.conn != nil {
 		var err error
 		if s.Summed {
@@ -76,6 +78,26 @@ func (d *Daemon) dropStaleLines(m *clustermap.OSDMap) {
 		if delete(d.peers, id); p.conn != nil {
 			p.conn.Close()
 		}
+	}
+}
+
+// idleLineTime is how long a line stays open without use, at least. Heartbeats keep those to the
+// OSDs that share a PG with this one in use.
+const idleLineTime = 5 * time.Minute
+
+// closeIdleLines closes the lines that were not used since it last did. Called with mu held.
+func (d *Daemon) closeIdleLines() {
+	if time.Since(d.linesSweptAt) < idleLineTime {
+		return
+	}
+	d.linesSweptAt = time.Now()
+	for id, p := range d.peers {
+		if !p.used {
+			if delete(d.peers, id); p.conn != nil {
+				p.conn.Close()
+			}
+		}
+		p.used = false
 	}
 }
 

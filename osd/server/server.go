@@ -56,7 +56,7 @@ const (
 // lineOptions let a whole object of the largest size, or one with a very large omap, pass
 // between OSDs in one frame.
 func lineOptions(log zerolog.Logger) msgr.Options {
-	return msgr.Options{Limits: msgr.Limits{Front: 96 << 20, Data: 96 << 20}, Features: wire.FeatureSpaceGrants, Log: log}
+	return msgr.Options{Limits: msgr.Limits{Front: 96 << 20, Data: 96 << 20}, Features: wire.FeatureSpaceGrants | wire.FeatureGoodbye, Log: log}
 }
 
 // Daemon is a running OSD.
@@ -72,18 +72,19 @@ type Daemon struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	mu       sync.Mutex // the core's lock
-	core     *osd.OSD
-	m        *clustermap.OSDMap
-	nextConn osd.ConnID
-	conns    map[osd.ConnID]*msgr.Conn
-	peers    map[wire.OSDID]*peerLine
-	touched  []*msgr.Conn // to be flushed when mu is free
-	wanted   wire.Epoch
-	casBusy  map[wire.PGID]bool
-	closed   bool
-	failed   error
-	ended    chan error // one value at most: failed
+	mu           sync.Mutex // the core's lock
+	core         *osd.OSD
+	m            *clustermap.OSDMap
+	nextConn     osd.ConnID
+	conns        map[osd.ConnID]*msgr.Conn
+	peers        map[wire.OSDID]*peerLine
+	linesSweptAt time.Time
+	touched      []*msgr.Conn // to be flushed when mu is free
+	wanted       wire.Epoch
+	casBusy      map[wire.PGID]bool
+	closed       bool
+	failed       error
+	ended        chan error // one value at most: failed
 
 	slow watch.Ring
 
@@ -93,6 +94,7 @@ type Daemon struct {
 	reboot chan struct{}
 
 	fetcher fetcher
+	disk    diskWatch
 }
 
 type stored struct {
@@ -480,6 +482,14 @@ func (h *handler) Frames(c *msgr.Conn, batch []msgr.Frame) {
 				if m, ok := f.Msg.(*wire.SpaceRequest); ok {
 					if err := c.Send(f.Tid, h.d.core.Reserve(h.id, ev.From, m)); err != nil {
 						c.Close() // the client asks again on a new connection
+					}
+					h.d.touch(c)
+					continue
+				}
+				if m, ok := f.Msg.(*wire.OSDGoodbye); ok {
+					h.d.core.Goodbye(ev.From, m)
+					if err := c.Send(f.Tid, m); err != nil {
+						c.Close()
 					}
 					h.d.touch(c)
 					continue

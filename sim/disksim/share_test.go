@@ -144,6 +144,9 @@ func TestRefillOverASlowLink(t *testing.T) {
 	if used := float64(need) * w.netByteNs / float64(w.now-began); used < 0.8 {
 		t.Errorf("the refill used %.0f %% of the link", 100*used)
 	}
+	if queued := float64(w.longestQueueNs) / w.netByteNs; queued > 80<<20 {
+		t.Errorf("%.0f MB were on their way at once, more than the window", queued/1e6)
+	}
 }
 
 // The old copies are deleted as fast as the store commits, not a fixed number in each tick.

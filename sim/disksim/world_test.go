@@ -48,6 +48,8 @@ type world struct {
 	tid       wire.Tid
 	sentAt    map[wire.Tid]int64
 	latencies []int64
+
+	longestQueueNs int64 // of any link
 }
 
 type node struct {
@@ -211,7 +213,7 @@ func (n *node) send(s osd.Send) {
 	if len(s.Data) > 0 { // only copies have data, and they queue on the receiver's link
 		data = s.Data[0]
 		to.linkAt = max(to.linkAt, w.now) + int64(float64(len(data))*w.netByteNs)
-		arrives = to.linkAt
+		arrives, w.longestQueueNs = to.linkAt, max(w.longestQueueNs, to.linkAt-w.now)
 	}
 	w.at(arrives+latencyNs, func() { to.step(&osd.Event{Kind: osd.EvPeer, From: instance(n.id), Msg: s.Msg, Data: data}) })
 }

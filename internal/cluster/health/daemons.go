@@ -22,6 +22,7 @@ func daemonHealth(ctx context.Context, c *adminc.Client, cluster string) []Warni
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	out := []Warning{}
+	stores := map[string]osdserver.StoreState{}
 	add := func(w Warning) {
 		mu.Lock()
 		out = append(out, w)
@@ -58,7 +59,13 @@ func daemonHealth(ctx context.Context, c *adminc.Client, cluster string) []Warni
 			switch {
 			case strings.HasPrefix(name, "osd.") && slow(name, name):
 				var st osdserver.StoreState
-				if ask(name, "store", &st) == nil && st.HostFull {
+				if ask(name, "store", &st) != nil {
+					return
+				}
+				mu.Lock()
+				stores[name] = st
+				mu.Unlock()
+				if st.HostFull {
 					add(warn("OSD_HOST_FULL", name, fmt.Sprintf("make room in the file system of %s, or delete files of Capstan", st.Dir), "writes of %s wait: the file system of %s has no room", name, st.Dir))
 				}
 			case strings.HasPrefix(name, "mds.") && slow(name, name):
@@ -72,6 +79,7 @@ func daemonHealth(ctx context.Context, c *adminc.Client, cluster string) []Warni
 		}
 	})
 	wg.Wait()
+	out = append(out, diskWarnings(stores)...)
 	slices.SortFunc(out, func(a, b Warning) int { return strings.Compare(a.Code+a.Subject, b.Code+b.Subject) })
 	return out
 }

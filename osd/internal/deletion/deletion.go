@@ -39,7 +39,7 @@ type Deleter struct {
 func New(d Deps) *Deleter { return &Deleter{Deps: d} }
 
 // NewInterval forgets the progress. The PG may get new objects, and its jobs are cancelled.
-func (d *Deleter) NewInterval() { *d = Deleter{Deps: d.Deps} }
+func (d *Deleter) NewInterval() { d.running, d.cursor, d.done = false, "", false }
 
 // Done reports whether the last transaction has been submitted.
 func (d *Deleter) Done() bool { return d.done }

@@ -24,11 +24,16 @@ type clientResults struct {
 	oldest wire.Tid // the client has the results of all lower tids
 	newest wire.Tid
 	recs   []*wire.LogEntry
+	silent int // hours; see expireSilent
 }
 
 func newTable() *table { return &table{clients: map[wire.Instance]*clientResults{}} }
 
 func (t *table) add(h *wire.LogEntry) {
+	if isGoodbye(h) {
+		delete(t.clients, h.Client)
+		return
+	}
 	c := t.clients[h.Client]
 	if c == nil {
 		c = &clientResults{}
@@ -39,7 +44,7 @@ func (t *table) add(h *wire.LogEntry) {
 		c.recs = slices.DeleteFunc(c.recs, func(r *wire.LogEntry) bool { return r.Tid < h.Oldest })
 	}
 	c.recs = append(c.recs, h)
-	c.newest = max(c.newest, h.Tid)
+	c.newest, c.silent = max(c.newest, h.Tid), 0
 }
 
 // find returns the record of (i, tid). If retired, the client already has the result.
@@ -62,7 +67,7 @@ func (t *table) find(i wire.Instance, tid wire.Tid) (h *wire.LogEntry, retired b
 func (t *table) clone() *table {
 	n := newTable()
 	for i, c := range t.clients {
-		n.clients[i] = &clientResults{c.oldest, c.newest, slices.Clone(c.recs)}
+		n.clients[i] = &clientResults{c.oldest, c.newest, slices.Clone(c.recs), c.silent}
 	}
 	return n
 }
@@ -94,7 +99,11 @@ func (t *table) client(i wire.Instance) wire.DedupClient {
 	return d
 }
 
+// kv is the stored value of a client, or its removal.
 func (t *table) kv(i wire.Instance) wire.KV {
+	if t.clients[i] == nil {
+		return wire.KV{Key: dedupKey(i)}
+	}
 	d := t.client(i)
 	b, err := wire.Append(nil, &d)
 	must.NoErr(err, "encode dedup of %v", i)

@@ -56,11 +56,12 @@ type Log struct {
 	dedup     *table    // as of last
 	base      *table    // as of tail, as the store has it
 	staleKeys []wire.KV // stored dedup records that are to be removed
+	hourAt    int64     // see expireSilent
 }
 
 // New returns an empty log. Write hands a transaction to the store, which answers with Stored.
 func New(e *env.Env, pg wire.PGID, write func(t *Txn, seq uint64)) *Log {
-	return &Log{env: e, pg: pg, write: write, dedup: newTable(), base: newTable()}
+	return &Log{env: e, pg: pg, write: write, dedup: newTable(), base: newTable(), hourAt: e.Now}
 }
 
 // Load takes the state that the store has. Meta reads the PG's named values by prefix.
@@ -257,6 +258,7 @@ func (l *Log) Trim(t *Txn, keep int, upto wire.Version) {
 		t.Meta = append(t.Meta, l.base.kv(c))
 	}
 	t.Trim, t.Committed = l.tail, l.committed
+	l.expireSilent(t)
 }
 
 // Submit hands a transaction to the store.

@@ -68,13 +68,6 @@ func newPace(now int64) pace {
 
 func (p *pace) idle(now int64) bool { return now-p.clientAt >= idleNs }
 
-func (p *pace) share(now int64) float64 {
-	if p.idle(now) {
-		return float64(p.depth)
-	}
-	return p.level
-}
-
 // account brings the credit up to date.
 func (p *pace) account(now int64) {
 	dt := float64(now - p.accountedAt)

@@ -59,9 +59,6 @@ func (s *Scheduler) ClientOp() { s.copies.clientAt = s.env.Now }
 // ClientIO records that a client's read or commit, begun at since, has finished.
 func (s *Scheduler) ClientIO(kind IO, since int64) { s.pace.sample(kind, since, s.env.Now) }
 
-// Share is how many background jobs may be running now, on average.
-func (s *Scheduler) Share() float64 { return s.pace.share(s.env.Now) }
-
 // Dispatch starts the jobs that the disk has room for. It is called after each batch of events.
 func (s *Scheduler) Dispatch() {
 	for {

@@ -1,0 +1,93 @@
+package sched
+
+import (
+	"testing"
+
+	"github.com/capstan-fs/capstan/osd/internal/env"
+)
+
+// testDisk runs each job for 100 ms, which is slow enough for a depth of one.
+type testDisk struct {
+	env     env.Env
+	s       *Scheduler
+	running []func()
+}
+
+func newTestDisk() *testDisk {
+	d := &testDisk{}
+	d.s = New(&d.env, func(work, then func()) {
+		work()
+		d.running = append(d.running, then)
+	}, 0)
+	return d
+}
+
+func (d *testDisk) run(steps int) {
+	for range steps {
+		d.s.Dispatch()
+		d.finishAfter(100e6)
+	}
+}
+
+func (d *testDisk) finishAfter(ns int64) {
+	d.env.Now += ns
+	done := d.running
+	d.running = nil
+	for _, then := range done {
+		then()
+	}
+}
+
+func TestClassesShareByWeight(t *testing.T) {
+	d := newTestDisk()
+	lane := d.s.NewLane(func(f func()) { f() })
+	var jobs [Urgent]int
+	var loop func(c Class)
+	loop = func(c Class) { lane.Read(c, func() { jobs[c]++ }, func() { loop(c) }) }
+	loop(CopyRead)
+	d.run(1000) // the others save nothing up meanwhile
+	jobs[CopyRead] = 0
+	loop(Scrub)
+	loop(Deletion)
+	d.run(600)
+	for c, want := range [Urgent]int{CopyRead: 400, Scrub: 100, Deletion: 100} {
+		if jobs[c] < want-2 || jobs[c] > want+2 {
+			t.Errorf("class %d ran %d jobs, want %d", c, jobs[c], want)
+		}
+	}
+}
+
+func TestCancelledJobsFreeTheDisk(t *testing.T) {
+	d := newTestDisk()
+	lane, ran := d.s.NewLane(func(func()) { t.Error("a cancelled job has written") }), false
+	lane.Write(Deletion, func() {}, func() { t.Error("a cancelled job has finished") })
+	lane.Read(Deletion, func() { t.Error("a cancelled job has begun") }, func() {})
+	d.s.Dispatch()
+	lane.Cancel()
+	lane.Read(Deletion, func() {}, func() { ran = true })
+	if d.run(2); !ran {
+		t.Error("the next job has not run")
+	}
+}
+
+// Clients that always suffer still leave background work an eighth of the time.
+func TestBackgroundWorkIsNotStarved(t *testing.T) {
+	d := newTestDisk()
+	lane, jobs := d.s.NewLane(nil), 0
+	var loop func()
+	loop = func() { lane.Read(Scrub, func() { jobs++ }, loop) }
+	loop()
+	for range 8000 {
+		d.s.Dispatch()
+		latency := int64(1e6)
+		if len(d.running) > 0 {
+			latency = 50e6
+		}
+		d.env.Now += latency
+		d.s.ClientIO(Read, d.env.Now-latency)
+		d.finishAfter(100e6 - latency)
+	}
+	if share := float64(jobs) / 8000; share < 0.1 || share > 0.15 {
+		t.Errorf("background work got %.2f of the time", share)
+	}
+}
