@@ -231,6 +231,7 @@ func (c *Client) Setattr(k *Caller, ino wire.Ino, s SetAttr) (Attr, error) {
 			return Attr{}, err
 		}
 	}
+	in.kernelAuth.adopted = in.kernelAuth.last // the kernel never ignores this reply
 	a := c.attrOf(in)
 	a.TTL = 0
 	return a, nil

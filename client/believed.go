@@ -46,6 +46,7 @@ func (in *Inode) changedFrom(was toldAttr) {
 func (in *Inode) kernelRef() {
 	if in.nlookup == 0 {
 		in.behind, in.most, in.kernelSize = false, 0, kernelSize{}
+		in.kernelAuth.adopted = in.kernelAuth.last
 	}
 	in.nlookup++
 	in.save()

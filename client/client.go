@@ -106,6 +106,7 @@ type Caller struct {
 	why reason   // what it is about to sleep for
 
 	squashed squashedIDs
+	Idmapped Idmapped // nil: UID and GID are the caller's ids in this file system
 
 	Progress *mountstate.Progress // lets a successor process finish the request; may be nil
 

@@ -100,6 +100,9 @@ func (c *Client) Open(k *Caller, ino wire.Ino, flags uint32, killPriv bool) (*Fi
 	}
 	c.ref(in)
 	defer c.unref(in)
+	if err := c.refreshForOpen(k, in); err != nil {
+		return nil, err
+	}
 	if in.isDir() {
 		return c.openFile(in, false, false, false), nil
 	}

@@ -29,7 +29,7 @@ func (c *Client) SetInodeFlags(k *Caller, f *File, flags wire.InodeFlags) error 
 		return err
 	}
 	switch creds := k.creds(); {
-	case !creds.Owns(in.permFile()):
+	case k.Idmapped == nil && !creds.Owns(in.permFile()):
 		return syscall.EPERM
 	case flags&^(wire.InodeImmutable|wire.InodeAppendOnly) != 0:
 		return syscall.EOPNOTSUPP
@@ -85,7 +85,11 @@ func (c *Client) permitFallocate(k *Caller, f *File, mode uint32) error {
 // maySetTimes reports whether the caller can set times without a check by the rank. The flags
 // cannot change while Fx is held.
 func (c *Client) maySetTimes(k *Caller, in *Inode) bool {
-	return in.flags == 0 && (!k.restricted() || in.attr.UID == k.UID && c.mayAttr(in, wire.MaskAuth) != NoRight)
+	owner := in.attr.UID == k.UID
+	if k.Idmapped != nil {
+		owner = !in.kernelAuth.oldOwner()
+	}
+	return in.flags == 0 && (!k.restricted() || owner && c.mayAttr(in, wire.MaskAuth) != NoRight)
 }
 
 // permitOpenFlags applies the flags to an open. The kernel's permission check has just refreshed

@@ -99,6 +99,7 @@ type Inode struct {
 	mapping  *mapping // while it is open for reading and writing
 
 	kernelSize kernelSize
+	kernelAuth kernelAuth
 
 	locks   heldlocks.Set
 	lockUID uint32 // who asked for one last: `capstan top` charges it with the unlock at a close
@@ -233,6 +234,7 @@ func (in *Inode) applyAttr(st *wire.InodeStat) {
 		in.blocks.forget()
 	}
 	if st.Valid&wire.MaskAuth != 0 {
+		in.noteAuth(m)
 		a.Mode, a.UID, a.GID, a.Btime, a.Rdev = m.Mode, m.UID, m.GID, m.Btime, m.Rdev
 		in.hasACL, in.flags = st.HasACL, st.Flags
 	}

@@ -23,6 +23,9 @@ func (k *Caller) creds() perm.Creds {
 	if k.squashed.active {
 		return k.squashedCreds()
 	}
+	if k.Idmapped != nil {
+		return perm.OnHost(k.PID)
+	}
 	if !k.Thread {
 		return perm.Assumed(k.UID, k.GID)
 	}
@@ -30,7 +33,7 @@ func (k *Caller) creds() perm.Creds {
 }
 
 // restricted reports whether ownership limits the caller.
-func (k *Caller) restricted() bool { return k.Thread && k.UID != 0 }
+func (k *Caller) restricted() bool { return k.Thread && (k.UID != 0 || k.Idmapped != nil) }
 
 func (in *Inode) permFile() perm.File {
 	return perm.File{Mode: in.attr.Mode, UID: in.attr.UID, GID: in.attr.GID}
@@ -50,7 +53,7 @@ func (c *Client) currentAuth(k *Caller, in *Inode) error {
 func (c *Client) permFileFor(k *Caller, in *Inode) (perm.File, error) {
 	err := c.currentAuth(k, in)
 	f := in.permFile()
-	if err != nil || !in.hasACL || f.UID == k.UID {
+	if err != nil || !in.hasACL || f.UID == k.UID && k.Idmapped == nil {
 		return f, err
 	}
 	xattrs, err := c.xattrsOf(k, in.ino)
@@ -73,6 +76,8 @@ func (c *Client) permitOpen(k *Caller, dir, in *Inode, flags uint32) error {
 	switch {
 	case err != nil:
 		return err
+	case k.Idmapped != nil:
+		return ErrUnchecked
 	case perm.Planted(k.UID, dir.permFile(), f, perm.Protection):
 		return syscall.EACCES
 	case f.Mode&unix.S_IFMT == unix.S_IFLNK && flags&unix.O_NOFOLLOW != 0:
@@ -129,7 +134,7 @@ func (c *Client) permitRemoval(k *Caller, x removal, ask bool) (*wire.Ino, error
 	if err != nil {
 		return nil, err
 	}
-	sticky := dir.attr.Mode&unix.S_ISVTX != 0 && dir.attr.UID != k.UID
+	sticky := dir.attr.Mode&unix.S_ISVTX != 0 && (dir.attr.UID != k.UID || k.Idmapped != nil)
 	if !sticky && !x.reparents {
 		return nil, nil
 	}
@@ -148,6 +153,8 @@ func (c *Client) permitRemoval(k *Caller, x removal, ask bool) (*wire.Ino, error
 		return new(wire.Ino), nil
 	case err != nil:
 		return nil, err
+	case k.Idmapped != nil:
+		return &ino, c.permitIdmappedRemoval(k, x, in, f, sticky)
 	case sticky && f.UID != k.UID && !k.creds().CapableOver(unix.CAP_FOWNER, f):
 		return nil, syscall.EPERM
 	case movesDir && !perm.Assumed(k.UID, k.GID).MayInAnyGroup(perm.Write, f):
@@ -188,6 +195,12 @@ func (c *Client) permitLink(k *Caller, ino wire.Ino) error {
 		return err
 	}
 	f, err := c.permFileFor(k, in)
+	if err == nil && k.Idmapped != nil {
+		if in.kernelAuth.old() && !k.creds().Owns(f) {
+			return c.recheck(k, in)
+		}
+		return nil
+	}
 	if err != nil || f.UID == k.UID || perm.Protection("hardlinks") == 0 {
 		return err
 	}
@@ -207,6 +220,9 @@ func (c *Client) doAsOwner(k *Caller, in *Inode, r *wire.Request) (*call, error)
 	const reserved = wire.SetMode | wire.SetUID | wire.SetGID | wire.SetAtime | wire.SetMtime
 	if !k.restricted() || r.Set&reserved == 0 && r.Xname != perm.ACLXattr && r.Xname != "system.posix_acl_default" {
 		return c.change(k, r)
+	}
+	if k.Idmapped != nil {
+		return c.changeAsChecked(k, in, r)
 	}
 	for {
 		try := *r

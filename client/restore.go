@@ -21,6 +21,7 @@ func (r *Resumption) restoreInodes() {
 		in.saved.record, in.parent, in.nlookup = saved, saved.Parent, saved.Lookups
 		in.attr = wire.Attr{Size: saved.Size, Mode: saved.Mode, UID: saved.UID, GID: saved.GID, Nlink: saved.Nlink}
 		in.quota.realm = saved.Realm
+		in.kernelAuth.change(true) // it is not saved
 		// Striping comes with the caps, without which no object is addressed.
 		in.layout, in.tseq = wire.PlainLayout(saved.Pool, saved.ObjectSize), saved.TruncSeq
 		in.errSeq, in.errTold, in.errWhat, in.lostGen = saved.Errors, saved.ErrorReported, ErrLost, saved.LocksLost

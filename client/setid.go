@@ -60,6 +60,9 @@ func (c *Client) addSetIDLoss(k *Caller, in *Inode, r *wire.Request) error {
 	if acl {
 		loss &= wire.SetKillSgid
 	}
+	if loss != 0 && in.isDir() && k.Idmapped != nil && !k.creds().Exact {
+		loss = 0 // its groups are unknown, and on a directory the bit grants nothing
+	}
 	r.Set |= loss
 	return nil
 }
@@ -68,7 +71,7 @@ func (c *Client) addSetIDLoss(k *Caller, in *Inode, r *wire.Request) error {
 // without being a member. Kernels before 6.0 leave that to the file system.
 func modeInDir(k *Caller, dir *Inode, mode uint32) uint32 {
 	const setgidProgram = unix.S_ISGID | unix.S_IXGRP
-	if mode&setgidProgram == setgidProgram && dir.attr.Mode&unix.S_ISGID != 0 && k.Thread && !k.creds().KeepsSetgid(dir.permFile()) {
+	if mode&setgidProgram == setgidProgram && dir.attr.Mode&unix.S_ISGID != 0 && k.Thread && k.Idmapped == nil && !k.creds().KeepsSetgid(dir.permFile()) {
 		return mode &^ unix.S_ISGID
 	}
 	return mode

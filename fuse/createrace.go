@@ -100,5 +100,6 @@ func (fs *fileSystem) retriedLookup(h *fuse.InHeader, name string, out *fuse.Ent
 	retry.lookups++
 	fs.c.Retain(retry.entry.Ino)
 	fillEntry(out, &retry.entry)
+	fs.idmap.shown(retry.at, retry.entry.Ino)
 	return true
 }

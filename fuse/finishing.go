@@ -12,7 +12,7 @@ type finishing struct{ *fileSystem }
 func (f finishing) madeBefore(h *fuse.InHeader, name string, out *fuse.EntryOut) fuse.Status {
 	k := f.caller(h)
 	e, err := f.c.EntryOf(&k, k.Progress.Ino)
-	return f.made(h.NodeId, name, e, err, out)
+	return f.made(h, name, e, err, out)
 }
 
 func (f finishing) Mknod(_ <-chan struct{}, in *fuse.MknodIn, name string, out *fuse.EntryOut) fuse.Status {
@@ -30,7 +30,7 @@ func (f finishing) Symlink(_ <-chan struct{}, h *fuse.InHeader, _, name string, 
 func (f finishing) Link(_ <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
 	k := f.caller(&in.InHeader)
 	e, err := f.c.EntryOf(&k, f.ino(in.Oldnodeid))
-	return f.made(in.NodeId, name, e, err, out)
+	return f.made(&in.InHeader, name, e, err, out)
 }
 
 func (f finishing) Create(_ <-chan struct{}, in *fuse.CreateIn, name string, out *fuse.CreateOut) fuse.Status {

@@ -26,6 +26,7 @@ type fileSystem struct {
 	retries            openRetries
 	drops              linkDrops
 	mounted            mountState
+	idmap              *idmap // nil: idmapped mounts are not allowed
 	hold               unmountHold
 	squash             bool // see squashing
 }
@@ -58,6 +59,7 @@ func (fs *fileSystem) caller(h *fuse.InHeader) client.Caller {
 func (fs *fileSystem) callerOf(h *fuse.InHeader) client.Caller {
 	k := client.Caller{UID: h.Uid, GID: h.Gid, PID: h.Pid, Thread: true, Request: h.Unique, Killed: fs.killed, Op: opNames[h.Opcode%numOps], Ino: fs.ino(h.NodeId)}
 	k.Cancel, k.Progress = fs.dev.cancel(h.Unique)
+	fs.idmap.complete(&k)
 	if fs.squash {
 		k.Squash()
 	}
@@ -76,6 +78,7 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name stri
 		return fuse.OK
 	}
 	e, err := fs.c.Lookup(&k, fs.ino(h.NodeId), name)
+	fs.idmap.shownTo(h, name, e.Ino)
 	timed := e.TTL > 0
 	fs.follow(place{h.NodeId, name}, &e, h.Pid)
 	if timed {
@@ -102,6 +105,7 @@ func (fs *fileSystem) follow(p place, e *client.Entry, thread uint32) {
 // entry fills what the kernel is told of a name.
 func (fs *fileSystem) entry(dir uint64, name string, out *fuse.EntryOut, e *client.Entry) {
 	fillEntry(out, e)
+	fs.idmap.shown(place{dir, name}, e.Ino)
 	fs.aliases.lookedUp(place{dir, name}, out.NodeId, e.Attr.Mode&unix.S_IFMT == unix.S_IFDIR)
 	if name == "." && dir == fs.places.top {
 		out.NodeId, out.Generation = dir, 0
@@ -183,11 +187,12 @@ func (fs *fileSystem) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *f
 	return fuse.OK
 }
 
-func (fs *fileSystem) made(dir uint64, name string, e client.Entry, err error, out *fuse.EntryOut) fuse.Status {
+func (fs *fileSystem) made(h *fuse.InHeader, name string, e client.Entry, err error, out *fuse.EntryOut) fuse.Status {
 	if err != nil {
 		return status(err)
 	}
-	fs.entry(dir, name, out, &e)
+	fs.entry(h.NodeId, name, out, &e)
+	fs.idmap.shownTo(h, name, e.Ino)
 	out.SetAttrTimeout(0) // the kernel does not know it yet: an invalidation would miss it
 	return fuse.OK
 }
@@ -195,19 +200,19 @@ func (fs *fileSystem) made(dir uint64, name string, e client.Entry, err error, o
 func (fs *fileSystem) Mknod(cancel <-chan struct{}, in *fuse.MknodIn, name string, out *fuse.EntryOut) fuse.Status {
 	k := fs.caller(&in.InHeader)
 	e, err := fs.c.Mknod(&k, fs.ino(in.NodeId), name, client.Make{Mode: in.Mode, Umask: in.Umask, Rdev: in.Rdev})
-	return fs.made(in.NodeId, name, e, err, out)
+	return fs.made(&in.InHeader, name, e, err, out)
 }
 
 func (fs *fileSystem) Mkdir(cancel <-chan struct{}, in *fuse.MkdirIn, name string, out *fuse.EntryOut) fuse.Status {
 	k := fs.caller(&in.InHeader)
 	e, err := fs.c.Mknod(&k, fs.ino(in.NodeId), name, client.Make{Mode: in.Mode&07777 | unix.S_IFDIR, Umask: in.Umask})
-	return fs.made(in.NodeId, name, e, err, out)
+	return fs.made(&in.InHeader, name, e, err, out)
 }
 
 func (fs *fileSystem) Symlink(cancel <-chan struct{}, h *fuse.InHeader, target, name string, out *fuse.EntryOut) fuse.Status {
 	k := fs.caller(h)
 	e, err := fs.c.Mknod(&k, fs.ino(h.NodeId), name, client.Make{Mode: 0777 | unix.S_IFLNK, Target: target})
-	return fs.made(h.NodeId, name, e, err, out)
+	return fs.made(h, name, e, err, out)
 }
 
 func (fs *fileSystem) Readlink(cancel <-chan struct{}, h *fuse.InHeader) ([]byte, fuse.Status) {

@@ -22,10 +22,11 @@ type options struct {
 	flags      uintptr
 	max        int
 	names      names
-	noBoost    bool     // no_thread_boost
-	noRWCache  bool     // no_rw_cache
-	lazyIO     bool     // lazyio
-	innerRoot  bool     // cache_root_acl
+	noBoost    bool // no_thread_boost
+	noRWCache  bool // no_rw_cache
+	lazyIO     bool // lazyio
+	innerRoot  bool // cache_root_acl
+	idmap      bool
 	labels     []string // SELinux contexts, as given
 }
 
@@ -78,6 +79,8 @@ func parseOptions(list []string) (options, error) {
 				o.lazyIO = true
 			case "cache_root_acl":
 				o.innerRoot = true
+			case "idmap", "noidmap":
+				o.idmap = key == "idmap"
 			case "no_rw_cache":
 				o.noRWCache = true
 			case "ro":

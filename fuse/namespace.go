@@ -13,7 +13,7 @@ import (
 func (fs *fileSystem) Link(cancel <-chan struct{}, in *fuse.LinkIn, name string, out *fuse.EntryOut) fuse.Status {
 	k := fs.caller(&in.InHeader)
 	e, err := fs.c.Link(&k, fs.ino(in.Oldnodeid), fs.ino(in.NodeId), name)
-	return fs.made(in.NodeId, name, e, err, out)
+	return fs.made(&in.InHeader, name, e, err, out)
 }
 
 func (fs *fileSystem) Unlink(cancel <-chan struct{}, h *fuse.InHeader, name string) fuse.Status {
@@ -52,6 +52,8 @@ func (fs *fileSystem) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to
 	}
 	err := fs.c.Rename(&k, fs.ino(in.NodeId), from, fs.ino(in.Newdir), to, fl)
 	if err == nil {
+		fs.idmap.shown(place{in.NodeId, from}, 0)
+		fs.idmap.shown(place{in.Newdir, to}, 0)
 		fs.aliases.renamed(place{in.NodeId, from}, place{in.Newdir, to}, fl&wire.RenameExchange != 0)
 		fs.places.renamed(place{in.NodeId, from}, place{in.Newdir, to}, fl&wire.RenameExchange != 0)
 	}
@@ -78,7 +80,7 @@ func (fs *fileSystem) Tmpfile(cancel <-chan struct{}, in *fuse.CreateIn, out *fu
 }
 
 func (fs *fileSystem) created(h *fuse.InHeader, name string, e client.Entry, f *client.File, err error, out *fuse.CreateOut) fuse.Status {
-	if st := fs.made(h.NodeId, name, e, err, &out.EntryOut); st != fuse.OK {
+	if st := fs.made(h, name, e, err, &out.EntryOut); st != fuse.OK {
 		return st
 	}
 	out.Fh = fs.addHandle(h, f)

@@ -120,12 +120,16 @@ const holdXattr = "system.capstan.hold"
 // position. It does so with a request that is answered when release is closed.
 func (n *notifier) HoldAppends(ino wire.Ino, held func(), release <-chan struct{}) error {
 	return n.own.withFile(ino, func(w *ownWalk, fd int) error {
-		w.hold.Store(&inodeHold{held, release})
-		if err := unix.Removexattr(fmt.Sprintf("/proc/self/fd/%d", fd), holdXattr); !errors.Is(err, unix.ENODATA) {
-			return err
-		}
-		return nil
+		return holdInode(w, fd, &inodeHold{held, release})
 	})
+}
+
+func holdInode(w *ownWalk, fd int, hold *inodeHold) error {
+	w.hold.Store(hold)
+	if err := unix.Removexattr(fmt.Sprintf("/proc/self/fd/%d", fd), holdXattr); !errors.Is(err, unix.ENODATA) {
+		return err
+	}
+	return nil
 }
 
 type inodeHold struct {

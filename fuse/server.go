@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -167,6 +168,9 @@ func newServer(cfg Config) (*Server, options, error) {
 	if cfg.Wrong != 0 {
 		o.fsname = "WRONG:" + strings.ReplaceAll(cfg.Wrong.String(), ",", "+")
 	}
+	if o.idmap && (os.Geteuid() != 0 || cfg.Client.SquashesRoot()) {
+		return nil, o, errors.New("mount option idmap needs root, and a key that does not squash root")
+	}
 	dir, err := filepath.Abs(cfg.Mountpoint)
 	if err != nil {
 		return nil, o, err
@@ -191,6 +195,7 @@ func deviceOptions(cfg Config, o options) *fuse.MountOptions {
 		MaxReadAhead:         maxWrite,
 		EnableLocks:          true,
 		EnableAcl:            true,
+		IDMappedMount:        o.idmap,
 		DisableSplice:        true,
 		ExtraCapabilities:    wantCaps | capSyncfs | fuse.CAP_HANDLE_KILLPRIV, // or a kernel without V2 writes back a mode from its cache
 		DisabledCapabilities: fuse.CAP_WRITEBACK_CACHE | fuse.CAP_NO_OPEN_SUPPORT | fuse.CAP_PASSTHROUGH | fuse.CAP_FILE_OPS,
@@ -207,6 +212,11 @@ func (s *Server) abortFailed() { s.Abort() }
 func (s *Server) attach(o options) *notifier {
 	s.fs.dev = s.dev
 	s.fs.hold.start(s.fs, s.point.dev)
+	if o.idmap && s.dev.protocol.flags&fuse.CAP_ALLOW_IDMAP != 0 {
+		s.fs.idmap = newIdmap(s.fs)
+	} else if o.idmap {
+		s.log.Info().Msg("idmapped mounts of this mount need Linux 6.12")
+	}
 	s.fs.aliases = newAliases(s.dev.protocol)
 	s.dev.arrivals.fhs = &s.fs.fhs
 	s.fs.c.SetCloseDrain(s.fs.drainAllReleases)

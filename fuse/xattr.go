@@ -5,6 +5,9 @@ import (
 	"strconv"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/perm"
 )
 
 func fit(val, dest []byte) (uint32, fuse.Status) {
@@ -55,7 +58,7 @@ func (fs *fileSystem) ListXAttr(cancel <-chan struct{}, h *fuse.InHeader, dest [
 	if err != nil {
 		return 0, status(err)
 	}
-	if k.UID != 0 {
+	if k.UID != 0 || k.Idmapped != nil && bytes.Contains(v, []byte("trusted.")) && !perm.OnHost(k.PID).Capable(unix.CAP_SYS_ADMIN) {
 		v = withoutTrusted(v)
 	}
 	return fit(v, dest)

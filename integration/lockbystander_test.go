@@ -108,7 +108,9 @@ func TestLockCostsNothingForUnchangedFiles(t *testing.T) {
 		appendTo(log[1])
 	}
 	getattrsOfALock := func() int {
-		count := func() int { return mountCounter(t, c, "mds.a", "capstan_mds_request_duration_seconds_count", `"getattr"`) }
+		count := func() int {
+			return mountCounter(t, c, "mds.a", "capstan_mds_request_duration_seconds_count", `"getattr"`)
+		}
 		before := count()
 		must(t, errors.Join(unix.Flock(lock, unix.LOCK_UN), unix.Flock(lock, unix.LOCK_EX)))
 		return count() - before

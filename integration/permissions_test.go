@@ -8,6 +8,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -63,13 +64,16 @@ type twoMountCase struct {
 
 func runOnTwoMounts(t *testing.T, cases ...twoMountCase) {
 	c := harness.Up(t, harness.Args("--osds", "1"))
-	a, b := c.Mount("-o", "allow_other"), c.Mount("-o", "allow_other")
-	for _, x := range cases {
-		t.Run(x.name, func(t *testing.T) {
-			dir := "/" + x.name + "/"
-			must(t, errors.Join(os.Mkdir(a+dir, 0), unix.Chmod(a+dir, 0o777)))
-			x.run(t, a+dir, b+dir)
-		})
+	b := c.Mount("-o", "allow_other")
+	for _, option := range []string{"noidmap", "idmap"} {
+		a := c.Mount("-o", "allow_other,"+option)
+		for _, x := range cases {
+			t.Run(x.name+"-"+option, func(t *testing.T) {
+				dir := "/" + x.name + "-" + option + "/"
+				must(t, errors.Join(os.Mkdir(a+dir, 0), unix.Chmod(a+dir, 0o777)))
+				x.run(t, a+dir, b+dir)
+			})
+		}
 	}
 }
 
@@ -180,7 +184,9 @@ func raceSwap(dirMode uint32, makeNode func(string) error, take func(x, elsewher
 			})
 			err := firstUser.do(func() error {
 				for {
-					if err := take(a+x, a+"own/"+x); !errors.Is(err, os.ErrPermission) {
+					err := take(a+x, a+"own/"+x)
+					lostTwoRaces := errors.Is(err, unix.ESTALE) && strings.HasSuffix(a, "-idmap/")
+					if !errors.Is(err, os.ErrPermission) && !lostTwoRaces {
 						return err
 					}
 				}

@@ -23,7 +23,7 @@ func takeOver(cmd *cobra.Command, f *confFlags, dir string, o mount.Options, for
 	if err != nil {
 		return err
 	}
-	if cmp.Or(o.Kernel, old.Options) != old.Options || cmp.Or(o.Subdir, old.Subdir) != old.Subdir {
+	if cmp.Or(o.Kernel, old.Options) != old.Options && o.Kernel+",idmap" != old.Options || cmp.Or(o.Subdir, old.Subdir) != old.Subdir {
 		return errors.New("a takeover cannot change the subdirectory, or any option but restart, conf and log")
 	}
 	for _, flag := range old.Flags {

@@ -51,6 +51,27 @@ func OfThread(tid, uid, gid uint32) Creds {
 	return c
 }
 
+// noID is the id of nobody, not even of the user nobody.
+const noID = ^uint32(0)
+
+// OnHost returns the credentials of a thread whose ids the kernel has not named. One that is invisible,
+// or in another user namespace, has no ids and no capabilities.
+func OnHost(tid uint32) Creds {
+	dir := fmt.Sprintf("/proc/%d/", tid)
+	if c := parseStatus(contents(dir + "status")); c.Exact && contents(dir+"uid_map") == contents("/proc/self/uid_map") {
+		return c
+	}
+	return Creds{UID: noID, GID: noID}
+}
+
+// HostIDs returns the ids with which a thread uses files, as this process sees them.
+func HostIDs(tid uint32) (uid, gid uint32) {
+	if c := parseStatus(contents(fmt.Sprintf("/proc/%d/status", tid))); c.Exact {
+		return c.UID, c.GID
+	}
+	return noID, noID
+}
+
 // contents is empty for a file of /proc that is absent or hidden.
 func contents(path string) string {
 	b, err := os.ReadFile(path)

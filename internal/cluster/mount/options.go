@@ -2,11 +2,13 @@ package mount
 
 import (
 	"fmt"
+	"os"
 	"path"
 	"slices"
 	"strings"
 
 	"github.com/capstan-fs/capstan/fuse"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // Options is a parsed -o list. Kernel holds the options that are passed on to the FUSE mount.
@@ -84,4 +86,15 @@ func CleanSubdir(p string) (string, error) {
 		}
 	}
 	return strings.TrimPrefix(path.Clean("/"+p), "/"), nil
+}
+
+// withDefaults allows idmapped mounts of a volume that root mounts for all users, as containers need.
+// The option is written out so that a successor serves the connection in the same way.
+func withDefaults(list string, id *wire.Identity) string {
+	options := fuse.SplitOptions(list)
+	isVolume := id != nil && id.Path != "" && id.Path != "/" && !id.RootSquash
+	if isVolume && os.Geteuid() == 0 && slices.Contains(options, "allow_other") && !slices.Contains(options, "noidmap") && !slices.Contains(options, "idmap") {
+		return list + ",idmap"
+	}
+	return list
 }

@@ -75,6 +75,7 @@ func sessionHost() string {
 // Serve mounts for a process that does nothing else, so that another one can take its place.
 func Serve(ctx context.Context, e *connect.Env, spec Spec) (*Mounted, error) {
 	e.ServeMetrics()
+	spec.Options = withDefaults(spec.Options, auth.IdentityOf(e.Net))
 	state, err := mountstate.New()
 	if err != nil && spec.Restart {
 		return nil, err

@@ -1,0 +1,180 @@
+package fuse
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/perm"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// idmap serves a connection that allows idmapped mounts. Its requests carry ids only if they create an
+// inode, whichever mount they come through (I1). A nil *idmap records nothing.
+type idmap struct {
+	fs *fileSystem
+
+	mu      sync.Mutex
+	names   map[entryName]lookedUp
+	threads map[uint32]hostIDs
+}
+
+type entryName struct {
+	dir  wire.Ino
+	name string
+}
+
+// lookedUp is the inode that the kernel last got for a name, and the threads that have asked for it since.
+type lookedUp struct {
+	ino     wire.Ino
+	threads []uint32
+}
+
+// hostIDs are a thread's ids as `capstan top` shows them. No permission depends on them.
+type hostIDs struct {
+	uid, gid uint32
+	read     time.Time
+}
+
+const (
+	noID = math.MaxUint32 // FUSE_INVALID_UIDGID
+
+	maxIdmapRecords = 8192 // names, and threads; a missing name costs a call one retry
+	maxNameThreads  = 16
+	hostIDsLifetime = time.Second
+)
+
+var _ client.Idmapped = (*idmap)(nil)
+
+func newIdmap(fs *fileSystem) *idmap {
+	return &idmap{fs: fs, names: map[entryName]lookedUp{}, threads: map[uint32]hostIDs{}}
+}
+
+// complete fills in what a request's header leaves open.
+func (m *idmap) complete(k *client.Caller) {
+	if m == nil {
+		return
+	}
+	if k.Idmapped = m; k.UID != noID {
+		return
+	}
+	m.mu.Lock()
+	ids := m.threads[k.PID]
+	m.mu.Unlock()
+	if time.Since(ids.read) > hostIDsLifetime {
+		ids = hostIDs{read: time.Now()}
+		ids.uid, ids.gid = perm.HostIDs(k.PID)
+		m.mu.Lock()
+		put(m.threads, k.PID, ids)
+		m.mu.Unlock()
+	}
+	k.UID, k.GID = ids.uid, ids.gid
+}
+
+// put evicts any one record if the map is full.
+func put[K comparable, V any](records map[K]V, key K, value V) {
+	if _, replaces := records[key]; !replaces && len(records) >= maxIdmapRecords {
+		for victim := range records {
+			delete(records, victim)
+			break
+		}
+	}
+	records[key] = value
+}
+
+// shown notes that the kernel gets ino for a name; 0: it is absent or was renamed.
+func (m *idmap) shown(at place, ino wire.Ino) {
+	if m == nil {
+		return
+	}
+	key := entryName{m.fs.ino(at.dir), at.name}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.names[key].ino != ino {
+		delete(m.names, key)
+	}
+}
+
+// shownTo is shown for the reply to a thread's own request.
+func (m *idmap) shownTo(h *fuse.InHeader, name string, ino wire.Ino) {
+	if m == nil {
+		return
+	}
+	if m.shown(place{h.NodeId, name}, ino); ino == 0 {
+		return
+	}
+	key := entryName{m.fs.ino(h.NodeId), name}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	r := m.names[key]
+	if r.ino != ino {
+		r = lookedUp{ino: ino}
+	}
+	if !slices.Contains(r.threads, h.Pid) {
+		r.threads = append(r.threads[max(0, len(r.threads)+1-maxNameThreads):], h.Pid)
+	}
+	put(m.names, key, r)
+}
+
+// LookedUp implements client.Idmapped.
+func (m *idmap) LookedUp(thread uint32, dir wire.Ino, name string, ino wire.Ino) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	r := m.names[entryName{dir, name}]
+	return r.ino == ino && slices.Contains(r.threads, thread)
+}
+
+// RefreshAuth implements client.Idmapped.
+func (m *idmap) RefreshAuth(ino wire.Ino, isDir, drain bool) error {
+	refresh := func(w *ownWalk, fd int) error {
+		if err := m.adoptAuth(ino, fd); err != nil || !drain {
+			return err
+		}
+		passed := make(chan struct{})
+		close(passed)
+		if err := holdInode(w, fd, &inodeHold{func() {}, passed}); !errors.Is(err, unix.EROFS) {
+			return err
+		}
+		return nil
+	}
+	own := &m.fs.own
+	if !isDir {
+		return own.withFile(ino, refresh)
+	}
+	for _, node := range m.fs.places.nodes(ino) {
+		fd, err := own.openDir(node)
+		if err != nil {
+			return err
+		}
+		w := &ownWalk{}
+		end := own.begin(w)
+		err = errors.Join(refresh(w, fd), unix.Close(fd))
+		if end(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// adoptAuth stats an inode until the kernel has not ignored the reply (S1).
+func (m *idmap) adoptAuth(ino wire.Ino, fd int) error {
+	const patience, mask = time.Second, unix.STATX_UID | unix.STATX_GID | unix.STATX_MODE
+	for began := time.Now(); time.Since(began) < patience; time.Sleep(100 * time.Microsecond) {
+		var x unix.Statx_t
+		want, err := m.fs.c.CachedAttr(ino)
+		for _, sync := range []int{unix.AT_STATX_FORCE_SYNC, unix.AT_STATX_DONT_SYNC} {
+			err = errors.Join(err, unix.Statx(fd, "", unix.AT_EMPTY_PATH|sync, mask, &x))
+		}
+		if err != nil || x.Uid == want.UID && x.Gid == want.GID && uint32(x.Mode) == want.Mode {
+			return err
+		}
+	}
+	return fmt.Errorf("the kernel has ignored the owner for %v", patience)
+}
