@@ -27,7 +27,7 @@ import (
 )
 
 // guideRepeatable matches the commands that a reader repeats until the cluster settles.
-var guideRepeatable = regexp.MustCompile(`^capstan (status|health|why|locks|pool set|fs (status|subtrees)|osd (df|tree))\b`)
+var guideRepeatable = regexp.MustCompile(`^capstan (status|health|why|locks|pool set|server ls|fs (status|subtrees)|osd (df|tree))\b`)
 
 // TestGuides types the console blocks of each page into a shell and compares the output. A page
 // that links to the README's test cluster starts from there. With -v it prints the transcripts.
@@ -176,7 +176,7 @@ func TestGuidesOnServers(t *testing.T) {
 	for _, guide := range []struct {
 		name   string
 		loaded bool
-	}{{"maintenance.md", true}, {"storage.md", true}} {
+	}{{"maintenance.md", true}, {"storage.md", true}, {"repair.md", false}} {
 		t.Run(guide.name, func(t *testing.T) {
 			page := pages[slices.IndexFunc(pages, func(p doctest.Page) bool { return p.Path == "docs/guides/"+guide.name })]
 			if len(page.HostSession()) == 0 {
