@@ -3,7 +3,7 @@
 //
 //	monitors ── change ──▶ next map, epoch+1 ── delta or whole ──▶ every daemon and client
 //
-// A map is an immutable value: to change one, Clone it, replace entries, Seal it. Only the
+// A map is an immutable value: to change one, edit its Next or a Clone, and Seal it. Only the
 // monitors do; everybody else keeps pointers to maps that never change under him.
 //
 // Encoded maps begin with a version byte and list their entries in a fixed order, so equal

@@ -13,5 +13,6 @@
 // Words: change (a typed record that raft carries), refused (the maps forbid it; nothing
 // happens), cold (this leader has not heard of every OSD yet, rule M5).
 //
-// Start at state.go, then change_pg.go; leader.go is the other half.
+// Start at state.go, then change_pg.go; leader.go is the other half. It finds PGs through
+// pgindex.go, and gathers changes into epochs in leader_batch.go.
 package mon
