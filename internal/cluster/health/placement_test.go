@@ -49,3 +49,16 @@ func TestPlacementWarnings(t *testing.T) {
 		}
 	}
 }
+
+func TestFewPGsAreReportedForALargeCluster(t *testing.T) {
+	s, err := mon.Empty().Apply(&mon.Bootstrap{Cluster: wire.UUID{1}, Size: 3, MinSize: 2, MetaPGs: 8, DataPGs: 128})
+	for id := range wire.OSDID(manyOSDs) {
+		if err != nil || len(placementWarnings(s.OSD)) > 0 {
+			t.Fatalf("with %d OSDs: %v, %v", id, placementWarnings(s.OSD), err)
+		}
+		s, err = s.Apply(&mon.OSDBoot{OSDBoot: wire.OSDBoot{ID: id, UUID: wire.UUID{1, byte(id)}, Instance: wire.Instance{Kind: wire.KindOSD, Nonce: 1}}})
+	}
+	if w := placementWarnings(s.OSD); err != nil || len(w) != 1 || !strings.Contains(w[0].Do, "pool set data pg_num 1024") {
+		t.Errorf("got %v, %v", w, err)
+	}
+}
