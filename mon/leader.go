@@ -135,9 +135,11 @@ type request struct {
 // NewLeader starts with what raft has applied. Fresh: this leader made the cluster itself, so
 // nobody's boot can be outstanding and the cold start is over.
 func NewLeader(set Settings, now int64, s State, fresh bool) *Leader {
-	return &Leader{set: set, now: now, since: now, state: s, cold: !fresh, waiting: map[uint64]request{}, inFlight: map[string]uint64{},
+	l := &Leader{set: set, now: now, since: now, state: s, cold: !fresh, waiting: map[uint64]request{}, inFlight: map[string]uint64{},
 		index: newPGIndex(), batcher: newBatcher(),
 		osds: map[wire.OSDID]*osdLife{}, mdss: newMDSWatch(now, fresh), pgStats: map[wire.PGID]wire.PGStat{}}
+	l.pgs() // this visits all PGs, which no step should
+	return l
 }
 
 // State is the newest the leader knows.

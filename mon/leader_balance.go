@@ -23,6 +23,7 @@ const (
 type balanceRound struct {
 	*balancer
 	placements uint64 // of the pgIndex when it began
+	unreported bool   // it has met a PG of unknown size
 }
 
 // weightOf is a PG's size in the balancer's eyes.
@@ -46,16 +47,27 @@ func (l *Leader) decideBalance() {
 		if l.balanceAt = l.now; !l.mayBalance() {
 			return
 		}
-		l.round = &balanceRound{newBalancer(l.state.OSD, l.weightOf, l.toleranceFor, balanceMoves), index.placements}
+		l.round = l.newRound()
 	}
 	switch r := l.round; {
 	case r.placements != index.placements || !index.allAtRest():
 		l.round = nil
 	case r.run(balanceBudget):
-		if l.round = nil; len(r.off)+len(r.on) > 0 {
+		if l.round = nil; len(r.off)+len(r.on) > 0 && !r.unreported {
 			l.decideOnce("balance", &Except{Off: r.off, On: r.on})
 		}
 	}
+}
+
+func (l *Leader) newRound() *balanceRound {
+	r := &balanceRound{placements: l.pgs().placements}
+	size := func(pg wire.PGID) uint64 {
+		_, reported := l.pgStats[pg]
+		r.unreported = r.unreported || !reported
+		return l.weightOf(pg)
+	}
+	r.balancer = newBalancer(l.state.OSD, size, l.toleranceFor, balanceMoves)
+	return r
 }
 
 func (l *Leader) mayBalance() bool {
@@ -66,7 +78,7 @@ func (l *Leader) mayBalance() bool {
 		}
 	}
 	for _, p := range m.Pools {
-		if p.Grows() || !l.sizesKnown(p) {
+		if p.Grows() {
 			return false
 		}
 	}

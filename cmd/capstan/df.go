@@ -2,8 +2,10 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
@@ -24,14 +26,16 @@ func printPoolUsage(out io.Writer, v json.RawMessage) error {
 	if err := json.Unmarshal(v, &rows); err != nil {
 		return err
 	}
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "POOL\tSTORED\tOBJECTS\tAVAILABLE\tFILLS FIRST")
+	var text strings.Builder
+	text.WriteString("POOL\tSTORED\tOBJECTS\tAVAILABLE\tFILLS FIRST\n")
 	for _, r := range rows {
 		limit := "-"
 		if r.Limit != wire.NoOSD {
 			limit = fmt.Sprintf("osd.%d", r.Limit)
 		}
-		printable.Fprintf(w, "%s\t%s\t%d\t%s\t%s\n", r.Name, report.Size(r.Stored), r.Objects, report.Size(r.Avail), limit)
+		printable.Writef(&text, "%s\t%s\t%d\t%s\t%s\n", r.Name, report.Size(r.Stored), r.Objects, report.Size(r.Avail), limit)
 	}
-	return w.Flush()
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	_, err := io.WriteString(w, text.String())
+	return errors.Join(err, w.Flush())
 }

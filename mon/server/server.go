@@ -315,9 +315,12 @@ func (d *Daemon) takeOffice() error {
 		return err
 	}
 	d.mu.Lock()
+	now := d.now()
+	d.mu.Unlock()
+	leader := mon.NewLeader(d.cfg.Settings, now, d.fsm.now(), fresh) // it indexes all PGs
+	d.mu.Lock()
 	d.term++
-	d.raftTerm = raftTerm
-	d.leader = mon.NewLeader(d.cfg.Settings, d.now(), d.fsm.now(), fresh)
+	d.raftTerm, d.leader = raftTerm, leader
 	close(d.lead)
 	d.lead = make(chan struct{})
 	d.mu.Unlock()
