@@ -377,7 +377,7 @@ type ScrubReq struct {
 	End      bool
 	Deep     bool
 	// Record is the PG's scrub date and cursor, for the member to store. The range is then empty.
-	Record []byte `wire:"optional,3"`
+	Record string `wire:"optional,3"`
 }
 
 // ScrubObj is one object as a replica has it.

@@ -82,7 +82,7 @@ func (s *Scrubber) save(r record) {
 	s.store(r)
 	s.savedAt, s.shared = s.env.Now, true
 	for _, q := range s.Set.Members() {
-		s.env.Out.Send(q.ID, &wire.ScrubReq{PG: s.Set.PG, Interval: s.Set.Interval, Record: r.encode()})
+		s.env.Out.Send(q.ID, &wire.ScrubReq{PG: s.Set.PG, Interval: s.Set.Interval, Record: string(r.encode())})
 	}
 }
 

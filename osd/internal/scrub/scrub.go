@@ -237,8 +237,8 @@ func (s *Scrubber) askMembers() {
 func (s *Scrubber) OnRequest(m *wire.ScrubReq) {
 	switch {
 	case s.Set.Role != acting.Member:
-	case len(m.Record) > 0:
-		if r, ok := decodeRecord(m.Record); ok {
+	case m.Record != "":
+		if r, ok := decodeRecord([]byte(m.Record)); ok {
 			s.store(r)
 		}
 	case !s.readingRange:
