@@ -40,7 +40,7 @@ func (c *Collection) copyUpTo(name, after string, limit uint64) (cp wire.ObjCopy
 			if !c.env.Fault(env.OmapForgotten) {
 				cp.BadKeys = append(cp.BadKeys, string(bad))
 			}
-			after, more, err = string(bad), true, nil
+			after, more = string(bad), true
 			continue
 		case err != nil:
 			return cp, false, err
