@@ -9,7 +9,7 @@ import (
 )
 
 // PoolRemove forgets a pool and its PGs for ever. The OSDs, those that are away when they come back,
-// delete what they have of it (../osd/removed.go); for that no number of a pool is given twice.
+// delete what they have of it (../osd/delete.go); for that no number of a pool is given twice.
 type PoolRemove struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Name     string
