@@ -140,6 +140,9 @@ func mountHere(ctx context.Context, c *conf.Config, spec mount.Spec, from *guard
 	if err != nil {
 		return err
 	}
+	if err := localmount.MarkNetwork(ctx, mnt); err != nil {
+		log.Warn().Err(err).Msg("at shutdown, systemd may stop the network before it unmounts")
+	}
 	dev.LogSeededBugs(log, c)
 	log.Info().Str("mountpoint", mnt).Int("pid", os.Getpid()).Msg("mounted")
 	proc.NotifyParent(mnt, nil)
