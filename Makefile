@@ -51,8 +51,9 @@ package: ## static binaries, .deb and .rpm in dist/
 	deploy/package/build.sh $(ARCHES)
 
 package-test: ARCHES = $(shell $(GO) env GOHOSTARCH)
-package-test: package test-binaries ## the unpacked packages and make install each run a cluster
+package-test: package test-binaries ## the unpacked packages and make install each run a cluster; the .deb is upgraded under systemd
 	CAPSTAN_DIST=$(CURDIR)/dist .ci/integration '^TestPackages'
+	.ci/systemd-test
 
 .PHONY: image kube-test kube-bench
 image: ## the container image as an OCI archive in dist/; IMAGE=name:tag ARCH=arm64
