@@ -36,7 +36,7 @@ func monRestoreCmd() *cobra.Command {
 	var o repair.RestoreOptions
 	cmd := &cobra.Command{Use: "restore FILE --data DIR", Short: "Rebuild a monitor after the quorum is lost", Args: cobra.ExactArgs(1),
 		Long: `Fills an empty data directory from a backup and from the newest maps that the OSDs hold.
-All monitors must be stopped. See docs/guides/operations.md.`,
+All monitors must be stopped. See docs/guides/backup.md.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			env, err := f.tool()
 			if err != nil {

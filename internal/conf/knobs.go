@@ -79,7 +79,7 @@ var Knobs = []Knob{
 	{Name: "osds", Group: "Storage", Unit: "daemons", Def: "3", Min: "1", Max: "16", Doc: "Number of OSDs in a new cluster.",
 		field: func(c *Config) any { return &c.OSDs }},
 	{Name: "osd_size", Group: "Storage", Unit: "bytes", Def: "1GiB", Min: "64MiB", Max: "64TiB",
-		Doc:   "Space of an OSD for data and its database. A larger value takes effect at the next start. An OSD never shrinks.",
+		Doc:   "Space of an OSD for data and its database. Unless set, `capstan server` takes 90 % of the file system. It can grow at a restart, but never shrink.",
 		field: func(c *Config) any { return &c.OSDSize }},
 	{Name: "osd_device", Group: "Storage", Doc: "Raw block device for an OSD's data. It replaces the block file and `osd_size`. A new OSD needs a blank one.",
 		field: func(c *Config) any { return &c.OSDDevice }},
