@@ -54,7 +54,7 @@ func (r *revalidator) openBackDoor() (int, error) {
 	if err != nil {
 		return -1, err
 	}
-	defer unix.Close(root)
+	defer func() { _ = unix.Close(root) }() // an O_PATH descriptor has nothing to flush
 	return openName(root, backDoorName)
 }
 

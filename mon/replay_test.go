@@ -61,7 +61,7 @@ func TestReleasedChangesGiveTheReleasedMaps(t *testing.T) {
 			s, _ = s.Apply(releasedChange(rng, s.OSD)) // a refusal leaves the state as it is
 			digest.Write(s.OSD.Encode())
 			for _, pg := range s.OSD.PGIDs() {
-				fmt.Fprint(digest, s.OSD.Wanted(pg))
+				digest.Write(fmt.Append(nil, s.OSD.Wanted(pg)))
 			}
 		}
 	}

@@ -32,7 +32,11 @@ func TestOlderPeerThatMissedAnExpiredFenceGetsNoOSDMap(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { d.Close() })
+	t.Cleanup(func() {
+		if err := d.Close(); err != nil {
+			t.Error(err)
+		}
+	})
 	ctx, c := within(t), client(t, net, "mem:mon.a")
 	fenced := mustFence(t, c, 1)
 	if m, err := c.WaitOSDEpoch(ctx, fenced+1); err != nil || len(m.Blocklist) > 0 || m.FenceFloor != fenced {

@@ -55,7 +55,7 @@ func Start(dev uint64) (*Caller, error) {
 			return nil, err
 		}
 		theirs := os.NewFile(uintptr(pair[1]), name)
-		defer theirs.Close()
+		defer func() { _ = theirs.Close() }() // nothing is written through our copy
 		cmd.ExtraFiles = append(cmd.ExtraFiles, theirs)
 		c.threads[i].calls = make(chan *Call, 1)
 		_ = unix.SetNonblock(pair[0], true) // else it occupies a thread
@@ -80,7 +80,7 @@ func (c *Caller) Close() {
 }
 
 func (t *thread) relay(socket *os.File) {
-	defer socket.Close()
+	defer func() { _ = socket.Close() }() // every call has been answered
 	var id, errno uint32
 	err := binary.Read(socket, binary.NativeEndian, &id)
 	t.id.Store(id)
