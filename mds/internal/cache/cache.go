@@ -4,6 +4,8 @@ import (
 	"maps"
 	"strconv"
 
+	"github.com/google/btree"
+
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/env"
@@ -62,9 +64,11 @@ type Cache struct {
 	dirs       map[wire.Ino]*Inode // those that are directories
 	base       *Inode
 	dentries   int
-	idle       []*Dentry // loose names that DropIdle must look at
-	dirty      []*Dir    // by since
-	pieceLen   int       // see SetFlushPiece
+	idle       []*Dentry                 // loose names that DropIdle must look at
+	dirty      []*Dir                    // by since
+	oversized  []*Dir                    // see shrinkDirs
+	freeNodes  *btree.FreeListG[*Dentry] // of all dirfrags' trees; each would otherwise keep its own
+	pieceLen   int                       // see SetFlushPiece
 	indexWaits waits.List
 	partial    map[*Dentry]*record.History // replayed records that lack a large list
 	seek       *Dentry                     // the key of searches by cookie, which would otherwise be allocated
@@ -76,7 +80,8 @@ type Cache struct {
 // New returns a cache with only the base directory's inode, which is not stored.
 func New(cfg Config, e *env.Env, host Host, log Journal, store objio.Store, index *inonum.Index) *Cache {
 	c := &Cache{cfg: cfg, env: e, host: host, log: log, store: store, index: index, seek: &Dentry{},
-		inodes: map[wire.Ino]*Inode{}, dirs: map[wire.Ino]*Inode{}, partial: map[*Dentry]*record.History{}}
+		freeNodes: btree.NewFreeListG[*Dentry](btree.DefaultFreeListSize),
+		inodes:    map[wire.Ino]*Inode{}, dirs: map[wire.Ino]*Inode{}, partial: map[*Dentry]*record.History{}}
 	c.base = c.Add(record.Inode{Ino: wire.BaseDir(cfg.Rank), Mode: record.ModeDir | 0o700, Nlink: 1})
 	return c
 }

@@ -25,6 +25,8 @@ type Dir struct {
 	order               *btree.BTreeG[*Dentry] // the non-null ones, by cookie
 	resident            int                    // primary dentries whose inode is cached
 	hasHeader, complete bool
+	oversized           bool  // it waits for shrinkDirs
+	mostNames           int32 // that its map has held
 
 	of      *Dir
 	held    int // fragments whose contents are cached
@@ -111,7 +113,7 @@ func (d *Dir) SubRstat(n record.Rstat) {
 // DirOf returns the contents of a directory, which may not have been read yet.
 func (c *Cache) DirOf(in *Inode) *Dir {
 	if in.dir == nil {
-		order := btree.NewG(16, func(a, b *Dentry) bool { return a.cookie < b.cookie })
+		order := btree.NewWithFreeListG(16, func(a, b *Dentry) bool { return a.cookie < b.cookie }, c.freeNodes)
 		in.dir = &Dir{in: in, names: map[string]*Dentry{}, order: order}
 		if in.primary != nil && in.primary.IsFrag() {
 			in.dir.partOf(in.primary.dir)

@@ -102,6 +102,7 @@ func (c *Cache) flushed(d *Dir, written []dentryVersion, errno uint32) {
 		}
 	}
 	d.changed = slices.DeleteFunc(d.changed, func(dn *Dentry) bool { return !dn.dirty || dn.dir != d })
+	d.changed = append([]*Dentry(nil), d.changed...) // releases the room of what was written
 	c.markClean(d)
 	if d.again != 0 {
 		d.dirty, d.since, d.again = true, d.again-1, 0

@@ -170,7 +170,7 @@ func (c *Cache) Move(ch *Change, dn *Dentry, to *Dir) {
 // one that an earlier move left. The next flush drops dn from its former dirty list.
 func (c *Cache) takeOver(dn *Dentry, to *Dir) {
 	from := dn.dir
-	delete(from.names, dn.name)
+	c.forgetName(from, dn.name)
 	if stored := !dn.IsNull() || dn.dirty; stored || from.kept[dn.name] != nil {
 		left := c.Dentry(from, dn.name)
 		if left.version, left.cookie = dn.version, dn.cookie; stored {

@@ -55,6 +55,7 @@ func (c *Cache) DropIdle() {
 	}
 	clear(c.idle)
 	c.idle = c.idle[:0]
+	c.shrinkDirs()
 }
 
 // inUse reports whether a request, a lease or an update that is not durable (ES2) needs dn.
@@ -106,7 +107,7 @@ func (c *Cache) trimNames(keep, bound int64) (evicted bool) {
 }
 
 func (c *Cache) dropDentry(dn *Dentry) {
-	delete(dn.dir.names, dn.name)
+	c.forgetName(dn.dir, dn.name)
 	delete(c.partial, dn)
 	c.loose.remove(dn)
 	dn.dropped = true
