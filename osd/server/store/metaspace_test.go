@@ -134,6 +134,7 @@ func TestKeysAreRemovedOnAFullHost(t *testing.T) {
 			if m.removeOdd(keys); crash {
 				abandon(t, m.s)
 				m.s = mustOpen(t, dir, m.s.o)
+				noError(t, m.s.audit.finish()) // its reader would put off the holes until a later tick
 			}
 			noError(t, m.s.Checkpoint())
 			noError(t, m.s.Checkpoint())
