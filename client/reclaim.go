@@ -356,6 +356,10 @@ func (r *reclaim) restart(cl *call) {
 	c, req := r.c, cl.req
 	if in := c.inodes[req.Ino]; req.Op == wire.OpSetlk && req.Lock.Type != wire.LockUnlock && in != nil && in.lostGen == r.gen {
 		cl.fail(ErrLost)
+	} else if cl.undo { // a signal has ended this wait for a lock, and no rank has it any more
+		cl.reply = &wire.Reply{Errno: uint32(syscall.EINTR)}
+		c.lockReplied(cl)
+		close(cl.done)
 	} else if cl.s.gone() {
 		c.startOn(c.rank0, req.Ino, cl)
 	} else {
