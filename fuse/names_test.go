@@ -57,8 +57,11 @@ func TestWarmCostsNothing(t *testing.T) {
 	for range 200 {
 		round()
 	}
+	atimeOwed := true // by the first read; it is sent in the background
 	for _, q := range m.rank.Sent()[rpcs:] {
-		if _, ok := q.(*wire.Request); ok {
+		if r, ok := q.(*wire.Request); ok && r.Op == wire.OpAtime && atimeOwed {
+			atimeOwed = false
+		} else if ok {
 			t.Errorf("a warm operation asked the rank: %+v", q)
 		}
 	}
