@@ -159,7 +159,8 @@ func TestBudgetHoldsWhileATreeIsWalked(t *testing.T) {
 	w.within(t, "create")
 	w.walk(dirs, files)
 	w.within(t, "walk")
-	if w.r.cache.NumCaps() > int(w.r.cache.Limit()/cache.CapBytes()) || w.r.Counts().Trimmed < dirs*files {
+	// The walk may end just before a recall, so the caps get the budget's tolerance too.
+	if w.r.cache.NumCaps() > int(w.r.cache.Limit()*11/10/cache.CapBytes()) || w.r.Counts().Trimmed < dirs*files {
 		t.Errorf("%+v", w.r.Memory())
 	}
 }
