@@ -18,8 +18,14 @@ func beyondCache(perDir int) func(*bench, int) {
 		dirSize := cmp.Or(perDir, n)
 		path := func(root string, i int) string { return file(file(root, i/dirSize), i) }
 		writer := b.mount()
-		b.prepare((n+dirSize-1)/dirSize, func(i int) error { return unix.Mkdir(file(writer, i), 0o755) })
-		b.prepare(n, func(i int) error { return unix.Mknod(path(writer, i), unix.S_IFREG|0o644, 0) })
+		b.prepare(n, func(i int) error {
+			if i%dirSize == 0 { // a new directory is cached, so its creates read nothing
+				if err := unix.Mkdir(file(writer, i/dirSize), 0o755); err != nil {
+					return err
+				}
+			}
+			return unix.Mknod(path(writer, i), unix.S_IFREG|0o644, 0)
+		})
 		b.unmount(writer)
 
 		// Each operation gets a new mount, and random files that no other operation has used.
