@@ -96,6 +96,7 @@ func TestDatabaseCountsAsUsedAndIsGivenBack(t *testing.T) {
 	wantUsed("before a checkpoint", stored, stored*3/2)
 	noError(t, m.s.Close())
 	m.s = mustOpen(t, dir, m.s.o)
+	noError(t, m.s.audit.finish()) // its reader would put off the holes until a later tick
 	wantUsed("after a restart", stored, stored*11/10)
 	if _, used := m.s.BlockSpace(); used != 0 {
 		t.Errorf("an omap takes %d bytes of blocks", used)
