@@ -93,7 +93,7 @@ func (c *Client) Getattr(k *Caller, ino wire.Ino) (Attr, error) {
 	return c.getattr(k, ino, true, func(in *Inode) (bool, error) {
 		in.kernelSize.statBy(k.PID, c.now())
 		err := c.shrinkKernelSize(k, in)
-		short := in.teaching.begun > in.teaching.ended || in.kernelSize.short && in.most <= in.statSize()
+		short := in.kernelSize.short && in.most <= in.statSize()
 		return short || in.oldPages && in.shown.is(&in.attr), err
 	})
 }

@@ -16,7 +16,7 @@ import (
 // pages that it had, and the read() that asked ends at the old end, or shows old bytes, without asking us for
 // any. So an answer is not relied on: the kernel is told before, by notifications, which it does not ignore.
 // It drops its pages, and stores nothing up to the new end, which makes the file as long (S2). That a file
-// is shorter it learns by the READ that ends early (S3).
+// is shorter it learns by a stat of our own (kernelsize.go) or, failing that, by the READ that ends early (S3).
 
 // toldAttr is the size and mtime the kernel was shown last.
 type toldAttr struct {
@@ -59,20 +59,11 @@ func (c *Client) Revalidate(k *Caller, f *File, seeks func() bool) (Attr, error)
 		return a, nil
 	}
 	return c.getattr(k, f.in.ino, false, func(in *Inode) (bool, error) {
-		for in.teaching.begun > in.teaching.ended {
-			k.why = reason{kind: waitKernel, ino: in.ino}
-			if err := c.await(k, in.teaching.over.wait()); err != nil {
-				return false, err
-			}
+		if err := c.shrinkKernelSize(k, in); err != nil {
+			return false, err
 		}
-		// Nothing but an answer makes a file shorter for who seeks.
-		seeking := (in.kernelSize.unknown || in.most > in.attr.Size) && (f.Direct || seeks())
-		if seeking {
-			if err := c.shrinkKernelSize(k, in); err != nil {
-				return false, err
-			}
-		}
-		return (in.behind || in.oldPages) && (in.attr.Size >= in.most || !seeking), nil
+		// If that has failed, nothing but an answer makes a file shorter for who seeks.
+		return (in.behind || in.oldPages) && (in.attr.Size >= in.most || !f.Direct && !seeks()), nil
 	})
 }
 

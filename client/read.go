@@ -51,6 +51,7 @@ func (c *Client) ReadPage(k *Caller, f *File, off uint64, n int) ([]byte, error)
 		if end < in.most && !slices.Contains(in.paging.learn, k.PID) {
 			in.paging.learn = append(in.paging.learn, k.PID)
 		}
+		in.kernelSize.unknown = in.kernelSize.unknown || end < in.most // the kernel may ignore the end
 		in.most = end
 	}
 	return b, nil
