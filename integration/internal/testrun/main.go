@@ -126,6 +126,9 @@ func (c config) runEach(out *log.Logger, names []string, jobs int) []result {
 		wg.Go(func() {
 			results[i] = c.runOne(name)
 			report := results[i].summary()
+			if !c.live() && results[i].err != nil {
+				report = results[i].firstMessages() + report
+			}
 			if !c.live() && (c.verbose || results[i].err != nil) {
 				report = results[i].output + report
 			}

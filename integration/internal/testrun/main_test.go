@@ -24,7 +24,7 @@ var cases = map[string]struct {
 	passes bool
 	prints string
 }{
-	"wrong":   {body: wrong},
+	"wrong":   {body: wrong, prints: "first messages of TestSubject:\n    main_test.go"},
 	"timeout": {body: timeOut, passes: true, prints: "repeated after a time-out: TestSubject"},
 	"deadline": {passes: true, prints: "repeated", body: func(t *testing.T) {
 		leash.Hold(t, time.Millisecond, nil)

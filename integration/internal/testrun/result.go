@@ -71,6 +71,19 @@ func (r result) skips() (lines []string) {
 	return lines
 }
 
+// firstMessages repeats what a test logged first. The reason of a failure is among that, while the
+// end of the output is the daemons' logs.
+func (r result) firstMessages() string {
+	const most = 8
+	var lines []string
+	for line := range strings.Lines(r.output) {
+		if logLine.MatchString(line) && len(lines) < most {
+			lines = append(lines, line)
+		}
+	}
+	return "first messages of " + r.name + ":\n" + strings.Join(lines, "")
+}
+
 func (r result) summary() string {
 	status, cause := "ok", ""
 	switch {
