@@ -134,8 +134,15 @@ scale-binaries: build
 	$(GO) test -vet=off -c -o bin/scale.test ./integration/scale
 
 scale: scale-binaries ## the cost of each operation at 1 and 10 times a usual size; RUN=regexp of rows, BEYOND=50 times the rank's cache
+ifdef RUN
 	$(SCALE_RUN)
-	$(if $(RUN),,$(MAKE) scale-monitors scale-disks)
+else
+	$(SCALE_RUN) -test.run TestScale/flood
+	$(MAKE) -j2 --output-sync scale-part-1 scale-part-2 scale-monitors scale-disks
+endif
+
+scale-part-%:
+	PARTS=2 PART=$* $(SCALE_RUN) -test.skip TestScale/flood
 
 scale-monitors: ## balancing, a failed server and growth on real maps of 100 and 1000 OSDs
 	$(GO) test -vet=off -run '^$$' -bench Site -benchtime 1x -timeout 0 ./mon

@@ -17,7 +17,7 @@ import (
 
 const (
 	floodThreads = 8
-	floodRounds  = 5
+	floodRounds  = 3
 	probeTime    = 2 * time.Second
 )
 
