@@ -60,7 +60,12 @@ ForceCommand printf 'Welcome to the site\n> '; eval "exec $SSH_ORIGINAL_COMMAND"
 }
 
 // lockcertOverSSH is the command line on the coordinator, where ssh has the site's configuration.
-const lockcertOverSSH = "PATH=$PWD/bin:$PATH capstan lockcert --slice 40ms --grace 15ms --junit r.xml --html r.html "
+func lockcertOverSSH(args string) string {
+	if !strings.Contains(args, "--slice") {
+		args = "--slice 40ms " + args
+	}
+	return "PATH=$PWD/bin:$PATH capstan lockcert --grace 15ms --junit r.xml --html r.html " + args
+}
 
 func (s *sshSite) file(name string) string {
 	text, err := os.ReadFile(filepath.Join(s.login.Dir, name))
@@ -70,7 +75,10 @@ func (s *sshSite) file(name string) string {
 
 func (s *sshSite) run(args string, status int, want ...string) {
 	s.t.Helper()
-	out, err := s.login.Run(lockcertOverSSH + args)
+	out, err := s.login.Run(lockcertOverSSH(args))
+	if _, missing := os.Stat(filepath.Join(s.login.Dir, "r.xml")); missing != nil {
+		s.t.Fatalf("lockcert %s: %v, and no report: %v\n%s", args, err, missing, out)
+	}
 	all := out + s.file("r.xml") + s.file("r.html")
 	if exitCode(err) != status || strings.Contains(out, "may be left") || slices.ContainsFunc(want, func(w string) bool { return !strings.Contains(all, w) }) {
 		s.t.Fatalf("lockcert %s: %v, want status %d and %q\n%s", args, err, status, want, out)
@@ -124,7 +132,7 @@ func TestLockcertOverSSHIsCutShort(t *testing.T) {
 	targets := fmt.Sprintf(" 10.0.0.2:%s 10.0.0.3:%s", dir, dir)
 
 	// Ctrl-C reaches the whole process group, ssh included.
-	job, err := strconv.Atoi(s.login.Must("set -m; " + lockcertOverSSH + "--only posix/counter --minutes 5" + targets + " &"))
+	job, err := strconv.Atoi(s.login.Must("set -m; " + lockcertOverSSH("--only posix/counter --minutes 5"+targets) + " &"))
 	must(t, err)
 	within(t, 60, "the run has begun", func() bool { return strings.Contains(s.login.Log(), "across") })
 	must(t, syscall.Kill(-job, syscall.SIGINT))
@@ -134,7 +142,7 @@ func TestLockcertOverSSHIsCutShort(t *testing.T) {
 	}
 
 	// The first host goes silent while its workers hold and await a lock.
-	s.login.Must(lockcertOverSSH + "--only flock/failover --host-timeout 3s --disturb 'touch held; until [ -e cut ]; do sleep 0.05; done'" + targets + " &")
+	s.login.Must(lockcertOverSSH("--only flock/failover --host-timeout 3s --disturb 'touch held; until [ -e cut ]; do sleep 0.05; done'"+targets) + " &")
 	within(t, 60, "the lock is held", func() bool { return slices.Contains(strings.Fields(s.login.Must("ls")), "held") })
 	s.nodes[0].Unplug()
 	s.login.Must("touch cut")
