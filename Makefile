@@ -141,6 +141,10 @@ else
 	$(MAKE) -j2 --output-sync scale-part-1 scale-part-2 scale-monitors scale-disks
 endif
 
+.PHONY: scale-racks
+scale-racks: test-binaries ## 12 OSDs in three racks grow, split and lose a rack under load; OBJECTS=1000000
+	OBJECTS=$(or $(OBJECTS),1000000) CAPSTAN_REAL=1 V=1 JOBS=1 .ci/integration RacksGrowSplit
+
 scale-part-%:
 	PARTS=2 PART=$* $(SCALE_RUN) -test.skip TestScale/flood
 

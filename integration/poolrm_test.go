@@ -57,8 +57,8 @@ func TestAPoolIsRemoved(t *testing.T) {
 	c.WaitClean(time.Minute)
 }
 
-// fillPool writes objects, and returns what writes another one.
-func fillPool(t *testing.T, c *harness.Cluster, name string, objects, size int) func() error {
+// dialPool connects to the monitors and OSDs, and returns the id of a pool.
+func dialPool(t *testing.T, c *harness.Cluster, name string) (*monc.Client, *objecter.Objecter, uint32) {
 	t.Helper()
 	cfg, err := conf.Load(c.Conf())
 	if err != nil {
@@ -83,6 +83,15 @@ func fillPool(t *testing.T, c *harness.Cluster, name string, objects, size int) 
 		}
 		return id != 0
 	})
+	return mons, obj, id
+}
+
+// fillPool writes objects, and returns what writes another one.
+func fillPool(t *testing.T, c *harness.Cluster, name string, objects, size int) func() error {
+	t.Helper()
+	_, obj, id := dialPool(t, c, name)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	t.Cleanup(cancel)
 	put := func(i int) error {
 		r, err := obj.Do(ctx, wire.ObjectID{Pool: id, Name: fmt.Sprint("o", i)}, []wire.ObjOp{{Kind: wire.ObjWriteFull, Data: make([]byte, size)}}, objecter.Options{})
 		if err == nil && r.Errno != 0 {

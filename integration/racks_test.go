@@ -15,9 +15,14 @@ import (
 )
 
 // settledPGs waits until every PG is on its up set, and returns the members.
-func settledPGs(t *testing.T, c *harness.Cluster) (members [][]int) {
+func settledPGs(t *testing.T, c *harness.Cluster) [][]int {
 	t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(200 * time.Millisecond) {
+	return settledPGsWithin(t, c, 2*time.Minute)
+}
+
+func settledPGsWithin(t *testing.T, c *harness.Cluster, limit time.Duration) (members [][]int) {
+	t.Helper()
+	for deadline := time.Now().Add(limit); ; time.Sleep(200 * time.Millisecond) {
 		var pgs []struct {
 			InSync []int `json:"in_sync"`
 			Up     []int `json:"up_set"`
