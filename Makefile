@@ -151,8 +151,9 @@ scale-part-%:
 scale-monitors: ## balancing, a failed server and growth on real maps of 100 and 1000 OSDs
 	$(GO) test -vet=off -run '^$$' -bench Site -benchtime 1x -timeout 0 ./mon
 
-scale-disks: ## scrub, recovery and client latency on emulated hard disks and NVMe disks
+scale-disks: ## scrub, recovery and client latency on emulated disks; the split of a large PG
 	CAPSTAN_REAL=1 $(GO) test -vet=off -count=1 -v ./sim/disksim
+	$(GO) test -vet=off -run '^$$' -bench Split -benchtime 1x ./osd/server/store
 
 scale-short: scale-binaries ## the same at the small sizes that CI runs
 	seq 3 | xargs -P 3 -I {} env PARTS=3 PART={} $(SCALE_RUN) -test.short

@@ -91,7 +91,7 @@ func TestDeltaGivesTheNewerMap(t *testing.T) {
 			case 3:
 				clear(m.Blocklist)
 			case 4:
-				m.Full = !m.Full
+				m.Full, m.DeferSplits = !m.Full, true
 			case 5:
 				m.Crush = m.Crush.WithException(crush.Exception{X: uint64(id), From: 1, To: 2})
 			case 6:

@@ -27,8 +27,9 @@ type osdDelta struct {
 	NearFull  bool
 	LastGone  uint32
 
-	Exceptions *exceptionEdit `wire:"optional,3"` // if set, Crush comes without exceptions
-	FenceFloor wire.Epoch     `wire:"optional,3"`
+	Exceptions  *exceptionEdit `wire:"optional,3"` // if set, Crush comes without exceptions
+	FenceFloor  wire.Epoch     `wire:"optional,3"`
+	DeferSplits bool           `wire:"optional,3"`
 }
 
 // exceptionEdit replaces the exceptions of some CRUSH inputs.
@@ -44,7 +45,7 @@ func (*osdDelta) WireVersion() byte { return 3 }
 // EncodeDelta gives the bytes that turn old into m.
 func (m *OSDMap) EncodeDelta(old *OSDMap) []byte {
 	level := wire.Level1
-	if m.FenceFloor != old.FenceFloor {
+	if m.FenceFloor != old.FenceFloor || m.DeferSplits != old.DeferSplits {
 		level = wire.Level3
 	}
 	return m.EncodeChanges(m.ChangesSince(old), level)
@@ -54,7 +55,7 @@ func (m *OSDMap) EncodeDelta(old *OSDMap) []byte {
 func (m *OSDMap) EncodeChanges(c Changes, level wire.Level) []byte {
 	d := osdDelta{From: c.From, To: m.Epoch, Cluster: m.Cluster, Full: m.Full, NearFull: m.NearFull, LastGone: m.LastGone}
 	if level >= wire.Level3 {
-		d.FenceFloor = m.FenceFloor
+		d.FenceFloor, d.DeferSplits = m.FenceFloor, m.DeferSplits
 	}
 	if c.Hierarchy || len(c.Excepted) > 0 {
 		d.setCrush(m.Crush, c, level)
@@ -104,6 +105,7 @@ func (m *OSDMap) ApplyDelta(b []byte) (*OSDMap, error) {
 	n := m.Next()
 	n.Epoch, n.Cluster, n.Full, n.NearFull, n.LastGone = d.To, d.Cluster, d.Full, d.NearFull, d.LastGone
 	n.FenceFloor = max(m.FenceFloor, d.FenceFloor)
+	n.DeferSplits = m.DeferSplits || d.DeferSplits
 	if d.Crush != nil {
 		n.Crush = *d.Crush
 	}

@@ -39,7 +39,8 @@ type osdMapRecord struct {
 	NearFull  bool
 	LastGone  uint32
 
-	FenceFloor wire.Epoch `wire:"optional,3"`
+	FenceFloor  wire.Epoch `wire:"optional,3"`
+	DeferSplits bool       `wire:"optional,3"`
 }
 
 // WireVersion: 2 since pools say how many PGs they are to have, 3 since they may be removed.
@@ -115,7 +116,8 @@ func encode(rec any) []byte {
 
 // Encode gives the bytes of m; equal maps have equal bytes.
 func (m *OSDMap) Encode() []byte {
-	rec := osdMapRecord{Epoch: m.Epoch, Cluster: m.Cluster, Crush: m.Crush, Full: m.Full, NearFull: m.NearFull, LastGone: m.LastGone, FenceFloor: m.FenceFloor}
+	rec := osdMapRecord{Epoch: m.Epoch, Cluster: m.Cluster, Crush: m.Crush, Full: m.Full, NearFull: m.NearFull, LastGone: m.LastGone, FenceFloor: m.FenceFloor,
+		DeferSplits: m.DeferSplits}
 	for _, id := range slices.Sorted(maps.Keys(m.Pools)) {
 		rec.Pools = append(rec.Pools, m.Pools[id])
 	}
@@ -143,7 +145,8 @@ func DecodeOSDMap(b []byte) (*OSDMap, error) {
 	if err := rec.decode(b); err != nil {
 		return nil, fmt.Errorf("osdmap: %w", err)
 	}
-	m := (&OSDMap{Epoch: rec.Epoch, Cluster: rec.Cluster, Crush: rec.Crush, Full: rec.Full, NearFull: rec.NearFull, LastGone: rec.LastGone, FenceFloor: rec.FenceFloor}).Clone()
+	m := (&OSDMap{Epoch: rec.Epoch, Cluster: rec.Cluster, Crush: rec.Crush, Full: rec.Full, NearFull: rec.NearFull, LastGone: rec.LastGone, FenceFloor: rec.FenceFloor,
+		DeferSplits: rec.DeferSplits}).Clone()
 	for _, p := range rec.Pools {
 		m.Pools[p.ID] = p
 	}

@@ -10,7 +10,7 @@ func (m *OSDMap) MissedFence(epoch wire.Epoch) bool { return epoch < m.FenceFloo
 func (m *OSDMap) EncodeFor(level wire.Level) []byte {
 	known := *m
 	if level < wire.Level3 {
-		known.FenceFloor = 0
+		known.FenceFloor, known.DeferSplits = 0, false
 	}
 	return known.Encode()
 }

@@ -23,6 +23,8 @@ type OSDMap struct {
 
 	// FenceFloor is the latest epoch whose blocklist entry for a live instance has expired.
 	FenceFloor wire.Epoch
+	// DeferSplits allows OSDs to finish splits in the background. It is never cleared.
+	DeferSplits bool
 
 	// placer is what UpSet needs of Crush, made once; shared by copies of the map that have
 	// the same Crush. Nil in a literal: made for each call.

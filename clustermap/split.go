@@ -11,6 +11,10 @@ import (
 // an object stays where it is, or moves to a PG that was not there before, and all objects of a
 // new PG come from one old one: nothing else has to be looked at.
 
+// SplitAtOnce is the most objects that an OSD visits while it splits a PG under OSDMap.DeferSplits.
+// Those of a larger PG are left to a background pass.
+const SplitAtOnce = 1000
+
 // PGNumOf is the number of an object's PG in a pool of n PGs; n is not 0.
 func PGNumOf(name string, n uint32) uint32 { return slot(nameHash(name), n) }
 

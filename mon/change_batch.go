@@ -90,3 +90,13 @@ func (*Finalize) apply(e *edit) error {
 
 // finalized reports whether the log holds a change of level 3, so that every monitor reads them.
 func (s State) finalized() bool { return s.Policy != nil }
+
+// osdsUpgraded reports whether the upgrade is finalized and every OSD that is up has level 3.
+func (l *Leader) osdsUpgraded() bool {
+	for id, o := range l.state.OSD.OSDs {
+		if life := l.osds[id]; o.Up && (life == nil || life.instance != o.Instance || life.level < wire.Level3) {
+			return false
+		}
+	}
+	return l.state.finalized()
+}

@@ -13,9 +13,9 @@ import (
 // of the dedup table, and most of the objects move afterwards.
 const maxSplit = 16
 
-// splitObjects bounds how many objects the PGs hold that divide in one step on any OSD, which answers
-// nothing while it divides them: some 20 µs for each of the objects that move, half of them or more. A
-// PG with more divides alone.
+// splitObjects bounds how many objects any OSD visits in one step, for it answers nothing meanwhile.
+// A deferred split counts as clustermap.SplitAtOnce however large the PG is, which also covers its
+// commit. Older OSDs visit every object, and a PG with more than this then divides alone.
 const splitObjects = 10_000
 
 // maxNewPGs bounds the time that a monitor needs to apply one step.
@@ -42,6 +42,7 @@ type PoolSplit struct {
 	Target   uint32
 	Step     bool // of a pool on its way to Target: nothing, if it has been sent elsewhere since
 	InPlace  bool `wire:"optional,3"` // exceptions keep the new PGs on the OSDs of their parents
+	Deferred bool `wire:"optional,3"` // sets OSDMap.DeferSplits
 }
 
 // WireVersion: 2 since it has a target, 3 since it says that it is a step.
@@ -88,6 +89,7 @@ func (c *PoolSplit) apply(e *edit) error {
 	grown := pool
 	grown.PGNum, grown.PGTarget = c.PGNum, target
 	n.Pools[pool.ID] = grown
+	n.DeferSplits = n.DeferSplits || c.Deferred
 	if err := n.CheckDraft(); err != nil {
 		e.osd = nil
 		return refuse(EINVAL, "%v", err)
@@ -166,7 +168,7 @@ func (l *Leader) setPGNum(name string, target uint32) (Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.PGNum, c.Target, c.InPlace = n, target, l.splitsInPlace(pool, n)
+	c.PGNum, c.Target, c.InPlace, c.Deferred = n, target, l.splitsInPlace(pool, n), l.osdsUpgraded()
 	return c, nil
 }
 
@@ -188,13 +190,16 @@ func (l *Leader) nextSplit(pool clustermap.Pool, target uint32) (uint32, error) 
 	}
 	load := map[wire.OSDID]uint64{} // objects of the PGs that divide
 	divides := map[wire.PGID]bool{}
-	n := pool.PGNum
+	n, deferred := pool.PGNum, l.osdsUpgraded()
 	for ; n < min(target, pool.PGNum*maxSplit, pool.PGNum+maxNewPGs); n++ {
 		pg := wire.PGID{Pool: pool.ID, Num: clustermap.SplitFrom(n, pool.PGNum)}
 		if made == 0 || divides[pg] {
 			continue
 		}
 		objects, over := l.pgStats[pg].Objects, false
+		if deferred {
+			objects = min(objects, clustermap.SplitAtOnce)
+		}
 		for _, mb := range m.PGs[pg].InSync {
 			over = over || load[mb.ID] > 0 && load[mb.ID]+objects > splitObjects
 			load[mb.ID] += objects
@@ -230,7 +235,8 @@ func (l *Leader) decideSplit() {
 			continue
 		}
 		if n, err := l.nextSplit(pool, pool.PGTarget); err == nil {
-			l.decideOnce("split "+pool.Name, &PoolSplit{Name: pool.Name, PGNum: n, Target: pool.PGTarget, Step: true, InPlace: l.splitsInPlace(pool, n)})
+			l.decideOnce("split "+pool.Name, &PoolSplit{Name: pool.Name, PGNum: n, Target: pool.PGTarget, Step: true,
+				InPlace: l.splitsInPlace(pool, n), Deferred: l.osdsUpgraded()})
 		}
 	}
 }

@@ -119,13 +119,8 @@ func (l *Leader) decideExpiry() {
 // mayExpireFences reports whether everybody can do without the entries. The OSDs must enforce the
 // floor. A rank that is not active may have yet to find a fenced session in its journal.
 func (l *Leader) mayExpireFences() bool {
-	if l.set.FenceExpiry == 0 || !l.state.finalized() {
+	if l.set.FenceExpiry == 0 || !l.osdsUpgraded() {
 		return false
-	}
-	for id, o := range l.state.OSD.OSDs {
-		if life := l.osds[id]; o.Up && (life == nil || life.instance != o.Instance || life.level < wire.Level3) {
-			return false
-		}
 	}
 	for r, in := range l.state.FS.Ranks {
 		if in.Created && l.state.FS.Wanted(r) && in.State != clustermap.RankActive {

@@ -235,3 +235,42 @@ func TestGrowthWaitsAndEnds(t *testing.T) {
 	g.refuses(EINVAL, &PoolSplit{Name: "data", PGNum: 5, Target: 1 << 17})
 	g.refuses(EINVAL, &PoolSplit{Name: "data", PGNum: 4})
 }
+
+// Once no OSD visits the objects of a large PG when it splits, its size does not slow growth.
+func TestGrowthIgnoresPGSizesOnceOSDsAreUpgraded(t *testing.T) {
+	steps := func(objects uint64, finalized bool, osd0 wire.Level) (n int, deferred bool) {
+		g := newGrowing(t, 5)
+		if finalized {
+			g.do(&Finalize{})
+		}
+		for id, o := range g.s.OSD.OSDs {
+			life := g.l.life(id)
+			life.instance, life.level = o.Instance, wire.Level3
+		}
+		g.l.life(0).level = osd0
+		for g.do(&PoolSplit{Name: "data", PGNum: g.pool().PGNum, Target: 128}); g.pool().Grows(); n++ {
+			g.settle()
+			g.report(func(uint32) uint64 { return objects })
+			if g.tick() != 1 {
+				t.Fatalf("no step from %+v", g.pool())
+			}
+		}
+		for _, level := range []wire.Level{wire.Level2, wire.Level3} {
+			m, err := clustermap.DecodeOSDMap(g.s.OSD.EncodeFor(level))
+			if err != nil || m.DeferSplits != (g.s.OSD.DeferSplits && level == wire.Level3) {
+				t.Errorf("the map for level %d: %v", level, err)
+			}
+		}
+		return n, g.s.OSD.DeferSplits
+	}
+	small, _ := steps(clustermap.SplitAtOnce, true, wire.Level3)
+	if n, deferred := steps(780_000, true, wire.Level3); n != small || !deferred {
+		t.Errorf("%d steps, and %d with small PGs; deferred: %v", n, small, deferred)
+	}
+	if n, deferred := steps(780_000, true, wire.Level2); n < 5*small || deferred {
+		t.Errorf("with an older OSD: %d steps, deferred: %v", n, deferred)
+	}
+	if n, deferred := steps(780_000, false, wire.Level3); n < 5*small || deferred {
+		t.Errorf("before the upgrade is finalized: %d steps, deferred: %v", n, deferred)
+	}
+}

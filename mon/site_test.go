@@ -167,7 +167,7 @@ func (c *site) report(pgs []wire.PGID) {
 	}
 	for _, id := range c.s.OSD.OSDIDs() {
 		if o := c.s.OSD.OSDs[id]; !c.dead[id] {
-			c.step(Message{Peer: o.Instance, Msg: &wire.OSDStats{ID: id, Instance: o.Instance, Total: diskBytes, Used: uint64(c.used[id]), PGs: stats[id]}})
+			c.step(Message{Peer: o.Instance, Level: wire.CurrentLevel, Msg: &wire.OSDStats{ID: id, Instance: o.Instance, Total: diskBytes, Used: uint64(c.used[id]), PGs: stats[id]}})
 		}
 	}
 }

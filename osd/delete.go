@@ -34,6 +34,10 @@ func (p *pg) deleteTick() {
 	if p.deleter.Done() || !p.mayDelete() {
 		return
 	}
+	// To find an emptied PG empty, the store would have to pass over all objects of the others.
+	if s, ok := p.o.store.(DeferredSplitter); ok && s.Splitting(p.id) {
+		return
+	}
 	if p.learner.Whole() {
 		p.learner.Invalidate()
 	}

@@ -77,6 +77,9 @@ func (p *pg) split(n uint32) bool {
 	o := p.o
 	d := &Split{PG: p.id, Into: clustermap.SplitInto(p.id, p.pgNum, n), Meta: []wire.KV{pgNumKV(n)},
 		Of: func(name string) wire.PGID { return Place(p.id.Pool, name, n) }}
+	if o.env.Map.DeferSplits {
+		d.DeferFor = n
+	}
 	p.pgNum = n
 	if len(d.Into) == 0 { // others of the pool divide
 		if p.numStored {

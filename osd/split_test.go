@@ -105,3 +105,40 @@ func TestASplitKeepsObjectsResultsAndOrder(t *testing.T) {
 		}
 	}
 }
+
+// deferringStore pretends to finish the splits that allow it in the background.
+type deferringStore struct {
+	Store
+	splitting bool
+}
+
+func (s *deferringStore) Split(d *Split) error {
+	s.splitting = d.DeferFor != 0
+	return s.Store.Split(d)
+}
+
+func (s *deferringStore) Splitting(wire.PGID) bool { return s.splitting }
+
+func TestTheMapAllowsDeferredSplitsAndDeletionWaitsForThem(t *testing.T) {
+	for _, allowed := range []bool{false, true} {
+		w := newTrio(t)
+		w.send(testPG, 1, "o", wire.ObjOp{Kind: wire.ObjAppend, Data: []byte("x")})
+		w.run(3)
+		o, st := w.osds[0], &deferringStore{Store: w.stores[0]}
+		o.store, w.frozen[1], w.frozen[2] = st, true, true
+		m := testMap(2, 2, 0, 0, 1, 2)
+		pool := m.Pools[1]
+		pool.PGNum, m.DeferSplits = 2, allowed
+		m.Pools[1], m.PGs[wire.PGID{Pool: 1, Num: 1}] = pool, m.PGs[testPG]
+		o.Step(&Event{Kind: EvMap, Now: w.now, Map: m})
+		o.Step(&Event{Kind: EvMap, Now: w.now, Map: withoutPool(3)})
+		w.run(6)
+		if kept := o.Gone() == 1; st.splitting != allowed || kept != allowed {
+			t.Errorf("allowed: %v, deferred: %v, deletion waits: %v", allowed, st.splitting, kept)
+		}
+		st.splitting = false
+		if w.run(6); len(st.PGs()) != 0 {
+			t.Errorf("pgs %v are left", st.PGs())
+		}
+	}
+}

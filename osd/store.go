@@ -170,6 +170,17 @@ type Split struct {
 	Into []wire.PGID                 // PGs that the store has nothing of: each gets a copy of the log and of the named values
 	Of   func(name string) wire.PGID // where an object belongs: PG, or one of Into
 	Meta []wire.KV                   // named values that all of them, PG too, have afterwards; none is nil
+
+	// DeferFor, unless it is 0, is the pg_num for which Of is Place. It allows a DeferredSplitter
+	// to finish the split in the background, in a format that 0.2.0 and 0.1.0 cannot read.
+	DeferFor uint32
+}
+
+// DeferredSplitter is a Store that can split a PG in a time that does not depend on its size.
+type DeferredSplitter interface {
+	// Splitting reports whether the PG still shares its keys with others of a split. Meanwhile its
+	// Count and Bytes are estimates, and a listing also passes over the objects of those PGs.
+	Splitting(pg wire.PGID) bool
 }
 
 // ObjTxn changes one object. An object that does not exist is made (empty) unless Remove is set.

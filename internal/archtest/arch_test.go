@@ -41,7 +41,7 @@ var allowed = map[string][]string{
 	"fsck/walk":             {"fsck", "fsck/internal/extsort", "mds", "journal", "clustermap", "wire"},                                                                                                                                                      // mds, clustermap: it lets a rank's core bring the journal into the objects
 	"mds/server":            {"mds/internal/fairshare", "internal/usage", "internal/access", "mds", "mds/balancer", "objecter", "monc", "msgr", "wire", "clustermap", "journal", "internal/admin", "internal/watch", "internal/wrong", "internal/boottime"}, // journal: it does the core's I/O on the rank's journal objects
 	"osd/server":            {"internal/access", "osd", "osd/server/store", "internal/mapfile", "objecter", "monc", "msgr", "wire", "clustermap", "internal/admin", "internal/watch", "internal/boottime"},
-	"osd/server/store":      {"osd", "journal", "wire", "internal/blockdev", "internal/chain", "internal/crashdisk", "internal/watch"}, // osd: the Store interface it implements
+	"osd/server/store":      {"osd", "clustermap", "journal", "wire", "internal/blockdev", "internal/chain", "internal/crashdisk", "internal/watch"}, // osd: the Store interface it implements
 	"mon/server":            {"internal/access", "internal/netaddr", "mon", "internal/auth", "internal/auth/keyring", "msgr", "wire", "clustermap", "internal/admin"},
 	"internal/must":         {},
 	"internal/agenda":       {},

@@ -63,6 +63,8 @@ var Defs = []Def{
 	d("osd_filled_by_log_total", Counter, "osd", "Log-based recoveries run as primary."),
 	d("osd_strays_removed_total", Counter, "osd", "Stray PG copies removed."),
 	d("osd_pgs_split_total", Counter, "osd", "PGs split."),
+	d("osd_splits_unfinished", Gauge, "osd", "PG splits whose object records still move in the background."),
+	d("osd_split_records_moved_total", Counter, "osd", "Object records moved in the background after PG splits."),
 	d("osd_missing_objects", Gauge, "osd", "Objects still to be recovered to this OSD."),
 	d("osd_pgs", Gauge, "osd", "PGs here: primary_active, primary_waiting, member, learner, none.", "state"),
 	d("osd_map_epoch", Gauge, "osd", "Latest OSDMap epoch received."),

@@ -91,6 +91,8 @@ func osdMetrics(run *osdserver.Daemon) metrics.Source {
 		k.Count("osd_filled_by_log_total", m.Stats.ByLog)
 		k.Count("osd_strays_removed_total", m.Stats.Strays)
 		k.Count("osd_pgs_split_total", m.Stats.Splits)
+		k.Put("osd_splits_unfinished", float64(m.Store.Backlogs))
+		k.Count("osd_split_records_moved_total", m.Store.Rekeyed)
 		k.Put("osd_missing_objects", float64(m.Missing))
 		for state, n := range m.PGs {
 			k.Put("osd_pgs", float64(n), state)

@@ -26,6 +26,9 @@ func (s *Store) apply(pl *plan) error {
 			s.empty(o)
 			continue
 		}
+		if heir := p.owner(x.Name); heir != p.id { // it would overwrite the heir's record
+			return fmt.Errorf("pg %v: object %q has gone to pg %v in a split", p.id, x.Name, heir)
+		}
 		s.touch(o)
 		if x.Replace {
 			s.empty(o)
@@ -284,7 +287,7 @@ func (s *Store) removePG(p *pgState) error {
 			break
 		}
 	}
-	if p.count != 0 {
+	if p.count != 0 && len(p.backlogs) == 0 {
 		return fmt.Errorf("%w: pg %v: %d objects left after all were removed", ErrCorrupt, p.id, p.count)
 	}
 	p.drop(0, len(p.log))

@@ -35,6 +35,8 @@ type checkpoint struct {
 	n     uint64 // blocks in freed
 	wrote int    // bytes of small writes, and of objects put together
 	busy  bool   // it was asked for, by who needs the room that it makes, before the clock did
+
+	drained []*backlog
 }
 
 func (s *Store) checkpointLoop() {
@@ -142,6 +144,7 @@ func (s *Store) freeze() *checkpoint {
 		s.freezePG(c, p)
 		p.saveUsage(c.batch)
 	}
+	c.drained = s.rekey.save(c.batch)
 	s.alloc.save(c.batch, c.freed)
 	c.batch.set(bktState, []byte("omap"), binary.BigEndian.AppendUint64(nil, s.nextOmap))
 	s.dirtyKeys, s.dirtyBufs, s.freeing = 0, 0, c.n
@@ -265,6 +268,9 @@ func (s *Store) finish(c *checkpoint, h journal.Header) {
 	s.metaGeneration++
 	for _, o := range c.objs {
 		s.settle(o)
+	}
+	for _, b := range c.drained {
+		s.dropBacklog(b)
 	}
 	s.omapOld, s.metaGrowth.storing = nil, 0
 	s.header = h

@@ -20,7 +20,8 @@
 //	DIR/meta.db      what the last checkpoint stored, and where the log begins
 //
 // A raw device (device.go) or several files (segments.go) can take the place of DIR/block. Open
-// reads a summary of the object records (summary.go) and checks them afterwards (audit.go).
+// reads a summary of the object records (summary.go) and checks them afterwards (audit.go). The split
+// of a large PG leaves records under the parent's key (backlog.go), to be moved later (rekey.go).
 //
 // Words. A ref leads to a durable block and carries its crc32c; a buffer is a block's newer
 // content in memory, put there by a small write. A direct write goes to fresh blocks before

@@ -253,7 +253,7 @@ func (k *checker) value(bucket byte, key, v []byte, pairs map[uint64]int) error 
 			k.s.header = h
 		}
 	case bktPG:
-		return k.s.pg(pgOfKey(key)).decodeHead(v)
+		return k.s.loadHead(k.s.pg(pgOfKey(key)), key[8:], v)
 	case bktMeta:
 		if n, ok := osd.PGNumIn(wire.KV{Key: string(key[8:]), Val: v}); ok {
 			k.pgNum[pgOfKey(key)] = n
@@ -270,7 +270,7 @@ func (k *checker) value(bucket byte, key, v []byte, pairs map[uint64]int) error 
 		p.applyLog(t)
 		k.Entries++
 	case bktObj:
-		p := k.s.pg(pgOfKey(key))
+		p := k.s.pg(k.s.pg(pgOfKey(key)).owner(string(key[8:])))
 		o := &object{pg: p, name: string(key[8:])}
 		if err := o.decode(v); err != nil {
 			return err

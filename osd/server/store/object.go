@@ -29,6 +29,7 @@ type object struct {
 	runs     uint32          // of side by side blocks, when it was last encoded
 	dirty    bool            // changed since the last checkpoint began
 	flushing bool            // part of the checkpoint under way
+	backlog  *backlog        // that its record is in; nil: the record is under the key of pg
 
 	chain.Links[object] // of the lru, while clean
 }
@@ -275,14 +276,8 @@ func (s *Store) object(p *pgState, name string) (*object, error) {
 		return o, nil
 	}
 	o := &object{pg: p, name: name}
-	rec, err := s.meta.get(bktObj, append(pgKey(p.id), name...))
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", metaName, err)
-	}
-	if rec != nil {
-		if err := o.decode(rec); err != nil {
-			return nil, err
-		}
+	if err := p.placesOf(name).read(s.meta, o); err != nil {
+		return nil, err
 	}
 	s.remember(o)
 	return o, nil
@@ -310,6 +305,9 @@ func (s *Store) evict() {
 func (s *Store) touch(o *object) {
 	if o.dirty {
 		return
+	}
+	if o.backlog != nil {
+		s.leaveBacklog(o)
 	}
 	if !o.flushing {
 		s.lru.Remove(o)

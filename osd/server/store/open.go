@@ -32,6 +32,9 @@ func Open(dir string, o Options) (*Store, error) {
 	if s.audit != nil {
 		s.wg.Go(s.auditLoop)
 	}
+	if !o.manualRekey {
+		s.wg.Go(s.rekeyLoop)
+	}
 	return s, nil
 }
 
@@ -44,6 +47,7 @@ func (o *Options) simulated() bool {
 func openStore(dir string, o Options, thorough bool) (_ *Store, err error) {
 	s := &Store{o: o, dir: dir, pgs: map[wire.PGID]*pgState{}, scattered: map[place]uint32{}, omap: newOmapTree(),
 		kick: make(chan struct{}, 1), stop: make(chan struct{}), host: &host{leaving: make(chan struct{})}}
+	s.rekey.work = make(chan struct{}, 1)
 	s.work.L, s.room.L, s.fly.L, s.down.L = &s.mu, &s.mu, &s.mu, &s.mu
 	defer func() {
 		if err != nil {

@@ -20,12 +20,14 @@ type pgState struct {
 	meta      map[string][]byte
 	objs      map[string]*object     // cached, dirty ones among them
 	dirty     *btree.BTreeG[*object] // by name: those that differ from the last checkpoint
-	count     int                    // objects that exist
+	count     int                    // objects that exist under its key
 	used      int64                  // blocks that these have
 	saved     pgUsage                // count and used in the summary
 	headDirty bool                   // tail, committed
 	metaDirty map[string]struct{}    // names changed since the last checkpoint
 	logGone   []wire.Version         // dropped entries that a checkpoint had stored
+	backlogs  []*backlog             // that it is the parent of
+	inherits  []*backlog             // that it is an heir of
 }
 
 // logRec is a log entry; stored: a checkpoint has it.
@@ -45,7 +47,24 @@ func (s *Store) pg(id wire.PGID) *pgState {
 }
 
 func (p *pgState) empty() bool {
-	return p.count == 0 && len(p.log) == 0 && len(p.meta) == 0 && p.tail == (wire.Version{}) && p.committed == (wire.Version{})
+	return p.count == 0 && !p.hasLogOrMeta()
+}
+
+func (p *pgState) hasLogOrMeta() bool {
+	return len(p.log) > 0 || len(p.meta) > 0 || p.tail != (wire.Version{}) || p.committed != (wire.Version{})
+}
+
+// holdsAnything is the opposite of empty, also while count does not say whose the objects are.
+// Caller holds mu.
+func (s *Store) holdsAnything(p *pgState) bool {
+	if !p.splitting() || p.hasLogOrMeta() {
+		return !p.empty()
+	}
+	objs, err := s.listLocked(p, "", 1)
+	if err != nil {
+		s.fail(err)
+	}
+	return len(objs) > 0
 }
 
 // drop removes log entries [i, j).
@@ -158,7 +177,7 @@ func (s *Store) Count(id wire.PGID) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p := s.pgs[id]; p != nil {
-		return p.count
+		return int(p.usage().objects)
 	}
 	return 0
 }
@@ -168,7 +187,7 @@ func (s *Store) Bytes(id wire.PGID) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if p := s.pgs[id]; p != nil {
-		return uint64(p.used) * BlockBytes
+		return uint64(p.usage().blocks) * BlockBytes
 	}
 	return 0
 }

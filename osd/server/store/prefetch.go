@@ -55,13 +55,10 @@ func (s *Store) prefetchRecord(pg wire.PGID, name string) *object {
 	if o := p.objs[name]; o != nil {
 		return o
 	}
-	generation := s.metaGeneration
+	generation, places := s.metaGeneration, p.placesOf(name)
 	s.mu.Unlock()
 	o := &object{pg: p, name: name}
-	rec, err := s.meta.get(bktObj, append(pgKey(pg), name...))
-	if err == nil && rec != nil {
-		err = o.decode(rec)
-	}
+	err := places.read(s.meta, o)
 	s.mu.Lock()
 	// An object that was changed meanwhile stays in p.objs until the generation changes.
 	if err != nil || s.metaGeneration != generation || s.pgs[pg] != p || p.objs[name] != nil {
@@ -100,7 +97,15 @@ func (s *Store) basesOf(o *object, steps []wire.ObjOp) (blocks []uint64) {
 
 // PrefetchList implements osd.Prefetcher.
 func (s *Store) PrefetchList(pg wire.PGID, after string, max int) {
-	s.prefetchRange(bktObj, pgKey(pg), after, max)
+	var ranges []keyRange
+	s.mu.Lock()
+	if p := s.pgs[pg]; p != nil {
+		ranges = p.rangesAfter(after)
+	}
+	s.mu.Unlock()
+	for _, r := range ranges {
+		s.prefetchRange(bktObj, pgKey(r.under), r.after, max*r.sharers)
+	}
 }
 
 // prefetchRange reads up to n values whose keys have a prefix, after the given rest of a key.

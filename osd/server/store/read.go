@@ -3,7 +3,9 @@ package store
 import (
 	"bytes"
 	"hash/crc32"
+	"slices"
 	"sort"
+	"strings"
 
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/wire"
@@ -296,6 +298,24 @@ func (s *Store) ListObjects(pg wire.PGID, after string, max int) []wire.ObjVersi
 }
 
 func (s *Store) listLocked(p *pgState, after string, max int) (objs []wire.ObjVersion, err error) {
+	ranges := p.rangesAfter(after)
+	if len(ranges) == 1 {
+		return s.listRange(p, ranges[0], after, max)
+	}
+	for _, r := range ranges {
+		part, err := s.listRange(p, r, after, max)
+		if err != nil {
+			return nil, err
+		}
+		objs = append(objs, part...)
+	}
+	slices.SortFunc(objs, func(a, b wire.ObjVersion) int { return strings.Compare(a.Name, b.Name) })
+	objs = slices.Compact(objs) // each part has the dirty objects
+	return objs[:min(len(objs), max)], nil
+}
+
+// listRange lists the objects of p that are dirty or have their record in r.
+func (s *Store) listRange(p *pgState, r keyRange, after string, max int) (objs []wire.ObjVersion, err error) {
 	seek := func(from string) *object { return firstAtLeast(p.dirty, from) }
 	next := seek(after + "\x00")
 	below := func(name string, last bool) bool {
@@ -310,15 +330,18 @@ func (s *Store) listLocked(p *pgState, after string, max int) (objs []wire.ObjVe
 		}
 		return len(objs) < max
 	}
-	prefix := pgKey(p.id)
+	prefix := pgKey(r.under)
 	more := true
-	err = s.meta.scan(bktObj, append(pgKey(p.id), after+"\x00"...), func(k, v []byte) bool {
+	err = s.meta.scan(bktObj, append(pgKey(r.under), r.after+"\x00"...), func(k, v []byte) bool {
 		if !bytes.HasPrefix(k, prefix) {
 			return false
 		}
 		name := string(k[8:])
 		if more = below(name, false); !more {
 			return false
+		}
+		if !r.includes(name) {
+			return true
 		}
 		if next != nil && next.name == name {
 			return true // changed or removed since: below has it next time

@@ -42,7 +42,7 @@ func (s *Store) load(rebuild bool) error {
 		}
 		return err
 	}
-	if err := each(bktPG, 8, func(p *pgState, _, v []byte) error { return p.decodeHead(v) }); err != nil {
+	if err := each(bktPG, 8, s.loadHead); err != nil {
 		return err
 	}
 	if err := each(bktMeta, 8, func(p *pgState, k, v []byte) error {

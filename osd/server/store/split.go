@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"fmt"
+	"time"
 
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/wire"
@@ -14,18 +15,23 @@ import (
 // database transaction then moves the records and copies log and values, which is what makes the
 // split atomic and durable. The log needs no record of it: it begins behind.
 //
-// Nothing is served meanwhile. Of what is moved the database writes what an object's record
-// takes, 4 bytes for each of its blocks and some 60 beside.
+// Nothing is served meanwhile. So where the caller allows it, a large PG's records stay where they
+// are, and that transaction stores a backlog instead (backlog.go).
 
 // Split implements osd.Store.
 func (s *Store) Split(d *osd.Split) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// Of cannot be stored, and moveRecords knows nothing of backlogs.
+	for d.DeferFor == 0 && s.pgs[d.PG] != nil && s.pgs[d.PG].splitting() && s.failed == nil && !s.closing {
+		s.room.Wait()
+	}
 	if err := s.allStored(); err != nil {
 		return err
 	}
 	s.metaGeneration++
 	err := s.split(d)
+	s.rekey.notBefore = time.Now().Add(rekeyAfterSplit)
 	if err != nil {
 		err = fmt.Errorf("pg %v is to be divided: %w", d.PG, err)
 		s.fail(err)
@@ -53,21 +59,29 @@ func (s *Store) allStored() error {
 
 func (s *Store) split(d *osd.Split) error {
 	into := map[wire.PGID]*pgState{}
+	var children []*pgState
 	for _, id := range d.Into {
-		if p := s.pgs[id]; p != nil && !p.empty() {
+		if p := s.pgs[id]; p != nil && (!p.empty() || p.splitting()) {
 			return fmt.Errorf("%w: pg %v is there already", ErrCorrupt, id)
 		}
 		delete(s.pgs, id) // whoever was there has left nothing but what the cache remembers as absent
 		into[id] = s.pg(id)
+		children = append(children, into[id])
 	}
 	p := s.pgs[d.PG]
 	if p == nil {
 		return nil
 	}
 	b := newBatch()
-	moved, err := s.moveRecords(b, p, d.Of, into)
-	if err != nil {
-		return err
+	switch {
+	case len(children) == 0 && d.DeferFor != 0:
+	case d.DeferFor != 0 && (p.count > s.o.splitAtOnce || p.splitting()):
+		s.deferSplit(p, children, d.DeferFor)
+		s.rekey.save(b) // none is drained, since meta.db has everything
+	default:
+		if err := s.moveRecords(b, p, d.Of, into); err != nil {
+			return err
+		}
 	}
 	for _, c := range into {
 		c.copyLog(b, p)
@@ -95,8 +109,8 @@ func (s *Store) split(d *osd.Split) error {
 	for _, kv := range d.Meta {
 		p.meta[kv.Key] = kv.Val
 	}
-	for _, name := range moved { // the next to ask reads it under its new PG
-		if o := p.objs[name]; o != nil {
+	for name, o := range p.objs { // the next to ask reads it under its new PG
+		if d.Of(name) != p.id {
 			s.lru.Remove(o)
 			delete(p.objs, name)
 		}
@@ -105,10 +119,10 @@ func (s *Store) split(d *osd.Split) error {
 }
 
 // moveRecords puts into b what takes p's objects to where they belong, and counts them there.
-func (s *Store) moveRecords(b *batch, p *pgState, of func(string) wire.PGID, into map[wire.PGID]*pgState) (moved []string, err error) {
+func (s *Store) moveRecords(b *batch, p *pgState, of func(string) wire.PGID, into map[wire.PGID]*pgState) error {
 	prefix := pgKey(p.id)
 	var bad error
-	err = s.meta.scan(bktObj, prefix, func(k, v []byte) bool {
+	err := s.meta.scan(bktObj, prefix, func(k, v []byte) bool {
 		if !bytes.HasPrefix(k, prefix) {
 			return false
 		}
@@ -130,13 +144,12 @@ func (s *Store) moveRecords(b *batch, p *pgState, of func(string) wire.PGID, int
 		c.used += int64(o.used)
 		b.set(bktObj, append(pgKey(to), name...), append([]byte{}, v...))
 		b.set(bktObj, append(pgKey(p.id), name...), nil)
-		moved = append(moved, name)
 		return true
 	})
 	if bad != nil {
 		err = bad
 	}
-	return moved, err
+	return err
 }
 
 // copyLog gives c the log of p.

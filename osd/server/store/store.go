@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/crashdisk"
 	"github.com/capstan-fs/capstan/internal/watch"
 	"github.com/capstan-fs/capstan/journal"
@@ -53,6 +54,8 @@ type Options struct {
 
 	inlineAudit  int64 // default inlineAuditBytes
 	cachedGroups int   // default maxCachedGroups
+	splitAtOnce  int   // default clustermap.SplitAtOnce
+	manualRekey  bool  // the test calls rekeyStep
 }
 
 func (o *Options) fill(dir string) {
@@ -77,6 +80,7 @@ func (o *Options) fill(dir string) {
 	def(&o.DirectBytes, osd.LendBelow)
 	def(&o.MaxRuns, 64)
 	def(&o.cachedGroups, maxCachedGroups)
+	def(&o.splitAtOnce, clustermap.SplitAtOnce)
 	if o.inlineAudit == 0 {
 		o.inlineAudit = inlineAuditBytes
 	}
@@ -118,6 +122,8 @@ type Store struct {
 	omapOld  *btree.BTreeG[omapItem] // those of the checkpoint under way
 	nextOmap uint64
 	deadOmap []uint64 // omaps that no object has any more; their pairs go with the next checkpoint
+
+	rekey rekeyer
 
 	alloc    *allocator
 	reserved uint64   // blocks promised to dirty buffers
@@ -165,7 +171,7 @@ type Store struct {
 	punches   bool             // the file system makes holes, as far as the checkpointer has tried
 	scattered map[place]uint32 // objects in so many pieces, to be put together
 	saved     int              // bytes that a busy store may put together by now
-	moved     bool             // an object waits for the next checkpoint to put it together
+	moved     bool             // an object waits for the next checkpoint to put it together, or to change its key
 	count     Counters
 }
 
@@ -190,6 +196,8 @@ type Counters struct {
 	Punched     uint64     // bytes of the block file given back to the file system
 	Moved       uint64     // bytes written anew to put a scattered object together
 	HostFull    uint64     // writes that the host's file system had no room for, and that were tried again
+	Rekeyed     uint64     // object records that have left a backlog
+	Backlogs    uint64     // deferred splits that are unfinished now
 	CommitTook  watch.Hist // a write of the log with its fdatasync, and with the large writes that it waits for
 }
 
@@ -212,6 +220,7 @@ func (s *Store) Counters() Counters {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.count
+	c.Backlogs = uint64(len(s.rekey.backlogs))
 	c.BadBlocks, c.HostFull = s.data.bad.Load(), s.host.waited.Load()
 	return c
 }
@@ -315,7 +324,7 @@ func (s *Store) PGs() []wire.PGID {
 	defer s.mu.Unlock()
 	var ids []wire.PGID
 	for id, p := range s.pgs {
-		if !p.empty() {
+		if s.holdsAnything(p) {
 			ids = append(ids, id)
 		}
 	}

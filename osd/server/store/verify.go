@@ -22,9 +22,9 @@ func (s *Store) verify() error {
 	if err := own(0, "the header"); err != nil {
 		return err
 	}
-	dirty := 0
+	dirty, under := 0, map[*pgState]share{}
 	for _, p := range s.pgs {
-		after, count, used := "", 0, int64(0)
+		after := ""
 		for {
 			objs, err := s.listLocked(p, after, 100)
 			if err != nil {
@@ -38,7 +38,11 @@ func (s *Store) verify() error {
 				if !o.exists {
 					return fmt.Errorf("%v/%s is listed but absent", p.id, v.Name)
 				}
-				used += int64(o.used)
+				key := p
+				if o.backlog != nil {
+					key = o.backlog.parent
+				}
+				under[key] = under[key].plus(share{1, int64(o.used)})
 				n := uint32(0)
 				o.blocks(func(uint32) { n++ })
 				if n != o.used {
@@ -58,12 +62,14 @@ func (s *Store) verify() error {
 					}
 				}
 				after = v.Name
-				count++
 			}
 			if len(objs) < 100 {
 				break
 			}
 		}
+	}
+	for _, p := range s.pgs {
+		count, used := int(under[p].objects), under[p].blocks
 		if used != p.used {
 			return fmt.Errorf("pg %v counts %d blocks, its objects have %d", p.id, p.used, used)
 		}
