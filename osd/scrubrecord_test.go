@@ -73,3 +73,33 @@ func TestDeepScrubResumesAndKeepsItsDate(t *testing.T) {
 		t.Errorf("not overdue after two periods: %+v", s)
 	}
 }
+
+// A primary of 0.2.0 takes only the answer to its newest request, and sends one every 1.2 s.
+func TestABusyMemberAnswersTheNewestScrubRequest(t *testing.T) {
+	w := newTrio(t)
+	w.put("o", "old")
+	var answers []*wire.ScrubMap
+	w.lose = func(_ wire.OSDID, m wire.Message) bool {
+		if m, ok := m.(*wire.ScrubMap); ok {
+			answers = append(answers, m)
+		}
+		return false
+	}
+	ask := func(seq uint64) {
+		w.osds[1].Step(&Event{Kind: EvPeer, Now: w.now, From: inst(0),
+			Msg: &wire.ScrubReq{PG: testPG, Interval: 1, Seq: seq, End: true, Deep: true}})
+		w.run(12)
+	}
+	w.holdJobs[1] = true
+	ask(1)
+	slowRead := fetched(w.sentFor[0], w.now)
+	w.put("o", "newer")
+	ask(2)
+	ask(3)
+	w.holdJobs[1] = false
+	w.osds[1].Step(slowRead)
+	w.run(1)
+	if len(answers) != 1 || answers[0].Seq != 3 || answers[0].Objects[0].Size != 5 {
+		t.Errorf("answers: %+v", answers)
+	}
+}

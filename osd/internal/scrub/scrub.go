@@ -88,7 +88,8 @@ type Scrubber struct {
 	shared  bool // the members of this interval were sent the record
 
 	// On a member.
-	readingRange, readingPart bool
+	request     *wire.ScrubReq // the newest, while a range is being read
+	readingPart bool
 }
 
 // run is a scrub in progress on the primary.
@@ -120,7 +121,7 @@ func New(e *env.Env, d Deps) *Scrubber { return &Scrubber{Deps: d, env: e} }
 
 // NewInterval ends a running scrub. Its jobs are cancelled.
 func (s *Scrubber) NewInterval() {
-	s.run, s.summary.Running, s.shared, s.readingRange, s.readingPart = nil, false, false, false, false
+	s.run, s.summary.Running, s.shared, s.request, s.readingPart = nil, false, false, nil, false
 }
 
 // Running reports whether this primary is scrubbing the PG.
@@ -232,8 +233,7 @@ func (s *Scrubber) askMembers() {
 	}
 }
 
-// OnRequest answers the primary with this member's objects in a chunk, or stores its record. It
-// ignores requests while it reads. The primary repeats them.
+// OnRequest answers the primary with this member's objects in a chunk, or stores its record.
 func (s *Scrubber) OnRequest(m *wire.ScrubReq) {
 	switch {
 	case s.Set.Role != acting.Member:
@@ -241,14 +241,27 @@ func (s *Scrubber) OnRequest(m *wire.ScrubReq) {
 		if r, ok := decodeRecord([]byte(m.Record)); ok {
 			s.store(r)
 		}
-	case !s.readingRange:
-		s.readingRange = true
-		reply := &wire.ScrubMap{PG: s.Set.PG, Interval: s.Set.Interval, Seq: m.Seq}
-		s.Disk.Read(sched.Scrub, func() { reply.Objects = readRange(s.Objects, m) }, func() {
-			s.readingRange = false
-			s.env.Out.Send(s.Set.Primary, reply)
-		})
+	case s.request == nil:
+		s.answer(sched.Scrub, m)
+	case s.request.Seq < m.Seq:
+		s.request = m
 	}
+}
+
+// answer reads the range of a request and sends it. A primary of 0.2.0 repeats its request under a
+// new number every 1.2 s and ignores answers to older ones, so a busy disk would never satisfy it.
+// The newest request is therefore read again at once, while the page cache has the objects.
+func (s *Scrubber) answer(class sched.Class, m *wire.ScrubReq) {
+	s.request = m
+	reply := &wire.ScrubMap{PG: s.Set.PG, Interval: s.Set.Interval, Seq: m.Seq}
+	s.Disk.Read(class, func() { reply.Objects = readRange(s.Objects, m) }, func() {
+		if s.request != m {
+			s.answer(sched.Urgent, s.request)
+			return
+		}
+		s.request = nil
+		s.env.Out.Send(s.Set.Primary, reply)
+	})
 }
 
 // OnMap takes a member's answer.
