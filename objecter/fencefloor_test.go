@@ -3,6 +3,7 @@ package objecter
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -24,5 +25,18 @@ func TestMapThatSkipsAnExpiredFenceEndsTheObjecter(t *testing.T) {
 	}
 	if len(done) == 0 || !errors.Is(<-done, ErrBlocklisted) {
 		t.Error("the operation goes on")
+	}
+}
+
+func TestAResentOperationTellsItsAge(t *testing.T) {
+	o, maps, osds := setup(t)
+	submit(o, "x")
+	first := <-osds[0].got
+	o.mu.Lock()
+	o.ops.First().at = time.Now().Add(-25 * time.Hour)
+	o.mu.Unlock()
+	maps.set(mapOf(2, 2, 1))
+	if again := <-osds[1].got; first.op.AgeSeconds != 0 || again.op.AgeSeconds/3600 != 25 {
+		t.Errorf("ages of %d and %d s", first.op.AgeSeconds, again.op.AgeSeconds)
 	}
 }

@@ -340,6 +340,9 @@ func (o *Objecter) sendOp(q *op) {
 	if m.Epoch > o.m.Epoch {
 		m.MapEpoch = o.m.Epoch
 	}
+	if q.resent { // only the wall clock runs on while the machine sleeps
+		m.AgeSeconds = uint32(max(time.Since(q.at), time.Since(q.at.Round(0))) / time.Second)
+	}
 	var few [4][]byte
 	data := few[:0]
 	for i := range q.ops {

@@ -1,6 +1,7 @@
 package osd
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/capstan-fs/capstan/wire"
@@ -9,14 +10,21 @@ import (
 // writeAs runs the first write of a client, and returns its version.
 func (w *trio) writeAs(client wire.Instance) wire.Version {
 	w.t.Helper()
+	return w.resendAs(client, 0).Version
+}
+
+// resendAs sends that write as one that was submitted some hours ago.
+func (w *trio) resendAs(client wire.Instance, hours uint32) *wire.OSDReply {
+	w.t.Helper()
 	delete(w.replies, 1)
 	w.osds[0].Step(&Event{Kind: EvOp, Now: w.now, Conn: 1, Tid: 1, From: client, Data: []byte("x"),
-		Msg: &wire.OSDOp{Epoch: 1, Oldest: 1, PG: testPG, Object: "o", Ops: []wire.ObjOp{{Kind: wire.ObjAppend, DataLen: 1}}}})
+		Msg: &wire.OSDOp{Epoch: 1, Oldest: 1, PG: testPG, Object: "o", AgeSeconds: hours * 3600,
+			Ops: []wire.ObjOp{{Kind: wire.ObjAppend, DataLen: 1}}}})
 	w.run(1)
 	if w.replies[1].Msg == nil {
 		w.t.Fatal("no answer")
 	}
-	return w.replies[1].Msg.Version
+	return w.replies[1].Msg
 }
 
 // trimLog writes enough for all earlier entries to be trimmed.
@@ -33,7 +41,7 @@ func (w *trio) trimLog() {
 func (w *trio) wantClients(n int) {
 	w.t.Helper()
 	for i, o := range w.osds {
-		if got, stored := o.Query(w.now)[0].DedupClients, len(w.stores[i].Meta(testPG, "d/")); got != n || stored != n {
+		if got, stored := o.Query(w.now)[0].DedupClients, len(w.stores[i].Meta(testPG, fmt.Sprintf("d/%d.", wire.KindClient))); got != n || stored != n {
 			w.t.Errorf("osd.%d remembers %d clients and stores %d, want %d", i, got, stored, n)
 		}
 	}
@@ -72,4 +80,29 @@ func TestSilentClientsExpire(t *testing.T) {
 		w.trimLog()
 	}
 	w.wantClients(1)
+}
+
+// A client may be cut off from one PG for days, with a write whose answer was lost.
+func TestAWriteWhoseResultHasExpiredDoesNotRunAgain(t *testing.T) {
+	const hour = 3600e9
+	w := newTrio(t)
+	cutOff := wire.Instance{Kind: wire.KindClient, Nonce: 7}
+	w.writeAs(cutOff)
+	for range 27 {
+		w.now += hour
+		w.run(1)
+		w.trimLog()
+	}
+	w.restart(0)
+	w.lead(2, 0)
+	w.run(30)
+	if r := w.resendAs(cutOff, 28); r.Status != wire.OSDBlocklisted || w.at(0, "o") != "x" {
+		t.Errorf("status %d, and the object has %q", r.Status, w.at(0, "o"))
+	}
+
+	w.now += 100 * hour // nothing expires in an outage, so a write that has waited for its end runs
+	w.run(1)
+	if r := w.resendAs(wire.Instance{Kind: wire.KindClient, Nonce: 8}, 100); r.Status != wire.OSDDone || w.at(0, "o") != "xx" {
+		t.Errorf("after an outage: status %d, and the object has %q", r.Status, w.at(0, "o"))
+	}
 }

@@ -189,6 +189,10 @@ func (p *pg) run(q *op) bool {
 	if !q.muts {
 		return p.read(q)
 	}
+	if p.log.MayHaveExpired(q.msg.AgeSeconds) { // it must not run twice, and its result is unknown
+		o.reply(q, &wire.OSDReply{Status: wire.OSDBlocklisted})
+		return true
+	}
 	if p.set.BelowMinSize() {
 		q.why = whyMinSize
 		p.waitMin = append(p.waitMin, q)

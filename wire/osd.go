@@ -112,6 +112,8 @@ type OSDOp struct {
 	Ops      []ObjOp
 	Ticket   *FileTicket `wire:"optional"`
 	MapEpoch Epoch       `wire:"optional,3"` // of the sender's map, if a barrier has raised Epoch above it
+
+	AgeSeconds uint32 `wire:"optional,3"` // of a resent operation: since it was submitted
 }
 
 // OSDStatus says whether an OSDReply is the answer of the operation.

@@ -24,7 +24,9 @@ type clientResults struct {
 	oldest wire.Tid // the client has the results of all lower tids
 	newest wire.Tid
 	recs   []*wire.LogEntry
-	silent int // hours; see expireSilent
+
+	silent      int   // hours; see expireSilent
+	silentSince int64 // the Unix second at which the first was counted
 }
 
 func newTable() *table { return &table{clients: map[wire.Instance]*clientResults{}} }
@@ -67,7 +69,7 @@ func (t *table) find(i wire.Instance, tid wire.Tid) (h *wire.LogEntry, retired b
 func (t *table) clone() *table {
 	n := newTable()
 	for i, c := range t.clients {
-		n.clients[i] = &clientResults{c.oldest, c.newest, slices.Clone(c.recs), c.silent}
+		n.clients[i] = &clientResults{c.oldest, c.newest, slices.Clone(c.recs), c.silent, c.silentSince}
 	}
 	return n
 }

@@ -28,15 +28,23 @@ func (l *Log) Goodbye(client wire.Instance, answered wire.Tid, interval uint64) 
 func isGoodbye(h *wire.LogEntry) bool { return h.Oldest > h.Tid }
 
 // Clients counts the clients in the dedup table.
-func (l *Log) Clients() int { return len(l.dedup.clients) }
+func (l *Log) Clients() int {
+	if l.dedup.clients[expiryMark] != nil {
+		return len(l.dedup.clients) - 1
+	}
+	return len(l.dedup.clients)
+}
 
 const (
 	hourNs = 3600e9
 	// silentHours is how long a client's results are kept. Only hours in which the log was trimmed
-	// count, so an outage does not. A client that cannot reach a PG for so long while others
-	// write to it has long been evicted.
+	// count, so an outage does not.
 	silentHours = 24
 )
+
+// expiryMark is no client. Its place in the table holds, as the oldest tid, a Unix second before
+// which all expired results were logged. So that date is stored, split and copied with the table.
+var expiryMark wire.Instance
 
 // expireSilent counts the hours, and drops silent clients in t.
 func (l *Log) expireSilent(t *Txn) {
@@ -44,14 +52,43 @@ func (l *Log) expireSilent(t *Txn) {
 		return
 	}
 	l.hourAt = l.env.Now
-	for _, c := range l.base.clients {
-		c.silent++
+	before := l.expiredBefore()
+	keys := l.base.forget(func(i wire.Instance) bool {
+		c := l.base.clients[i]
+		if c.silent++; c.silent == 1 {
+			c.silentSince = l.env.Unix / 1e9
+		}
+		if i == expiryMark || c.silent <= silentHours {
+			return false
+		}
+		before = max(before, c.silentSince)
+		return true
+	})
+	if len(keys) == 0 {
+		return
 	}
-	keys := l.base.forget(func(i wire.Instance) bool { return l.base.clients[i].silent > silentHours })
 	for _, k := range keys {
 		t.Meta = append(t.Meta, wire.KV{Key: k})
 	}
-	if len(keys) > 0 {
-		l.rebuildDedup()
+	l.base.clients[expiryMark] = &clientResults{oldest: wire.Tid(before)}
+	t.Meta = append(t.Meta, l.base.kv(expiryMark))
+	l.rebuildDedup()
+}
+
+// expiredBefore is the date of expiryMark, or 0 if no result has expired.
+func (l *Log) expiredBefore() int64 {
+	if mark := l.base.clients[expiryMark]; mark != nil {
+		return int64(mark.oldest)
 	}
+	return 0
+}
+
+// MayHaveExpired reports whether an operation that was submitted so many seconds ago may have been
+// logged, and its result dropped since. It allows an hour for the clocks of other replicas.
+func (l *Log) MayHaveExpired(ageSeconds uint32) bool {
+	if ageSeconds < (silentHours-1)*3600 {
+		return false
+	}
+	before := l.expiredBefore()
+	return before != 0 && l.env.Unix/1e9-int64(ageSeconds) <= before+3600
 }
