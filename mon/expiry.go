@@ -17,11 +17,12 @@ const (
 
 // ExpireFences removes the blocklist entries of instances that may still run, and raises the fence
 // floor over them (rule M6). Such an instance either has seen its entry, and has stopped for good, or
-// has no map from the floor on, and so stays fenced.
+// has no map from the floor on, and so stays fenced. Without instances it only begins an epoch.
 type ExpireFences struct {
 	_msgpack  struct{}   `msgpack:",as_array"`
 	Epoch     wire.Epoch // in which every OSD that is up was known to enforce the floor
 	Instances []wire.Instance
+	Floor     wire.Epoch `wire:"optional,3"` // the least new floor
 }
 
 func (c *ExpireFences) String() string {
@@ -32,10 +33,10 @@ func (c *ExpireFences) apply(e *edit) error {
 	if e.old.OSD.Epoch != c.Epoch {
 		return refuse(ESTALE, "the OSD map is at epoch %d", e.old.OSD.Epoch)
 	}
+	m := e.osdMap()
 	for _, i := range c.Instances {
 		if entry, ok := e.old.OSD.Blocklist[i]; ok {
-			m := e.osdMap()
-			m.FenceFloor = max(m.FenceFloor, entry.Since)
+			m.FenceFloor = max(m.FenceFloor, entry.Since, c.Floor)
 			m.RemoveBlocked(i)
 		}
 	}
@@ -79,7 +80,20 @@ type expiry struct {
 	clock         epochClock
 	clean, fenced wire.Epoch // no entry of that kind is left from these epochs or earlier
 	next          int64      // when to look again, after a look that found some
+	round         fenceRound
 }
+
+// fenceRound is the fences that expire next. Their floor is an epoch that begins well after them,
+// because a mount of 0.2.0 sends the OSDs a rank's barrier in place of its map's epoch. Another rank
+// may still give it barriers after it was fenced, until it has submitted its dirty data.
+type fenceRound struct {
+	upTo  wire.Epoch // of the entries
+	floor wire.Epoch // 0: there is no round
+	since int64      // the floor's epoch began
+}
+
+// settleParts: a fence joins a round after this part of FenceExpiry, by default an hour.
+const settleParts = 48
 
 // expired lists entries of one kind from the epoch upTo or earlier. It visits the blocklist only if
 // upTo is beyond done, which it raises once none is left.
@@ -101,17 +115,36 @@ func expired(m *clustermap.OSDMap, clean bool, upTo wire.Epoch, done *wire.Epoch
 
 func (l *Leader) decideExpiry() {
 	m, x := l.state.OSD, &l.expiry
-	x.clock.note(l.now, m.Epoch, max(l.set.CleanExpiry, l.set.FenceExpiry))
+	x.clock.note(l.now, m.Epoch, max(l.set.CleanExpiry, l.set.FenceExpiry/settleParts))
 	if l.now < x.next {
 		return
 	}
 	if old := expired(m, true, x.clock.asOf(l.now-l.set.CleanExpiry), &x.clean); len(old) > 0 {
 		x.next = l.now + second
 		l.decideOnce("expire", &Unblock{Instances: old})
-	} else if upTo := x.clock.asOf(l.now - l.set.FenceExpiry); upTo > x.fenced && l.mayExpireFences() {
-		if old := expired(m, false, upTo, &x.fenced); len(old) > 0 {
+	} else if l.set.FenceExpiry != 0 && l.state.finalized() {
+		l.decideFenceRound()
+	}
+}
+
+// decideFenceRound begins a round, begins its floor's epoch, or expires its entries.
+func (l *Leader) decideFenceRound() {
+	m, x := l.state.OSD, &l.expiry
+	switch r := &x.round; {
+	case r.floor == 0:
+		upTo := x.clock.asOf(l.now - l.set.FenceExpiry/settleParts)
+		if len(expired(m, false, upTo, &x.fenced)) > 0 {
+			*r = fenceRound{upTo: upTo, floor: m.Epoch + 1, since: l.now}
+		}
+	case m.Epoch < r.floor:
+		r.since, x.next = l.now, l.now+second
+		l.decideOnce("expire", &ExpireFences{Epoch: m.Epoch})
+	case l.now-r.since >= l.set.FenceExpiry && l.mayExpireFences():
+		if old := expired(m, false, r.upTo, &x.fenced); len(old) > 0 {
 			x.next = l.now + second
-			l.decideOnce("expire", &ExpireFences{Epoch: m.Epoch, Instances: old})
+			l.decideOnce("expire", &ExpireFences{Epoch: m.Epoch, Instances: old, Floor: r.floor})
+		} else {
+			*r = fenceRound{}
 		}
 	}
 }

@@ -28,21 +28,25 @@ func TestFencesExpireOnlyUnderAFloorThatEveryOSDEnforces(t *testing.T) {
 			t.Fatalf("%s: %d entries, want %d", when, n, entries)
 		}
 	}
-	unaware := g.s.OSD.Epoch
 	g.force(&Block{Instance: early})
 	g.passHours(100, wire.Level3)
 	expect("before the upgrade is finalized", 1)
-	g.passHours(1, wire.Level2)
-	g.force(&Finalize{}, &Block{Instance: late})
-	g.passHours(2, wire.Level2)
+	barrier := g.s.OSD.Epoch // another rank may have given it to the fenced mount
+	g.force(&Finalize{})
+	g.passHours(3, wire.Level2)
+	twoDaysAgo := g.s.OSD.Epoch
+	g.force(&Block{Instance: late})
+	g.passHours(60, wire.Level2)
 	expect("with an OSD of 0.2.0", 2)
-	g.passHours(40, wire.Level3)
-	expect("with one entry that is old enough", 1)
-	if m := g.s.OSD; !m.MissedFence(unaware) || m.MissedFence(unaware+1) || !m.IsBlocklisted(late) {
-		t.Errorf("the floor is %d, and the entry was made in epoch %d", m.FenceFloor, unaware+1)
+	g.passHours(5, wire.Level3)
+	expect("after the first round", 1)
+	if m := g.s.OSD; !m.MissedFence(barrier) || m.MissedFence(twoDaysAgo) || !m.IsBlocklisted(late) {
+		t.Errorf("the floor is %d, want one in (%d, %d]", m.FenceFloor, barrier, twoDaysAgo)
 	}
+	g.passHours(40, wire.Level3)
+	expect("while the second floor is under two days old", 1)
 	g.passHours(10, wire.Level3)
-	expect("two days after the last fence", 0)
+	expect("after the second round", 0)
 	if n := len(g.l.expiry.clock.marks); n > 4 {
 		t.Errorf("the leader remembers %d epochs", n)
 	}

@@ -39,14 +39,15 @@ func TestOlderPeerThatMissedAnExpiredFenceGetsNoOSDMap(t *testing.T) {
 	})
 	ctx, c := within(t), client(t, net, "mem:mon.a")
 	fenced := mustFence(t, c, 1)
-	if m, err := c.WaitOSDEpoch(ctx, fenced+1); err != nil || len(m.Blocklist) > 0 || m.FenceFloor != fenced {
+	floor := fenced + 1
+	if m, err := c.WaitOSDEpoch(ctx, floor+1); err != nil || len(m.Blocklist) > 0 || m.FenceFloor != floor {
 		t.Fatalf("the entry of epoch %d did not expire: %+v, %v", fenced, m, err)
 	}
 	for _, peer := range []struct {
 		level wire.Level
 		has   wire.Epoch
 		gets  bool
-	}{{wire.Level2, fenced - 1, false}, {wire.Level2, fenced, true}, {wire.Level2, 0, true}, {wire.Level3, fenced - 1, true}} {
+	}{{wire.Level2, fenced - 1, false}, {wire.Level2, floor, true}, {wire.Level2, 0, true}, {wire.Level3, fenced - 1, true}} {
 		maps := make(mapsHandler, 4)
 		self := msgr.Peer{Instance: wire.Instance{Kind: wire.KindClient, Nonce: uint64(time.Now().UnixNano())}, Cluster: cluster}
 		conn, err := msgr.DialWith(ctx, net, "mem:mon.a", self, maps, msgr.Options{Level: peer.level})
