@@ -19,6 +19,7 @@ func (p *pg) adopt(cfg clustermap.PGConfig) {
 	wasPrimary, couldRead, oldMembers := p.primary(), p.leases.HoldsRead(), s.InSync
 	s.Adopt(cfg)
 	p.disk.Cancel()
+	p.holds.NewInterval()
 	p.leases.NewInterval(oldMembers)
 	p.sender.NewInterval()
 	p.receiver.NewInterval()

@@ -77,6 +77,8 @@ func (o *OSD) Ops(now int64, max int) []OpState {
 					add(q, "lease", p.leasesOn())
 				case q.why == whyHeal:
 					add(q, "heal", p.healOn(ob.name))
+				case q.why == whyDisk:
+					add(q, "disk", []WaitOn{{"store", o.cfg.ID, fmt.Sprintf("osd.%d to read the object for a copy", o.cfg.ID)}})
 				default:
 					add(q, "queue", p.commitOn(p.log.Last()))
 				}
@@ -273,6 +275,8 @@ func (p *pg) writeDone(e *pglog.Entry, cause wire.OSDID) {
 		case "", whyWrite:
 		case whyHeal:
 			stage, owner = "heal", p.memberNames()
+		case whyDisk:
+			stage, owner = whyDisk, fmt.Sprintf("osd.%d", o.cfg.ID)
 		default:
 			stage, owner = e.WaitedFor, p.newMembers()
 		}

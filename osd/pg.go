@@ -28,6 +28,7 @@ type pg struct {
 	set     *acting.Set
 	log     *pglog.Log
 	objects *object.Collection
+	holds   *object.Holds
 	disk    *sched.Lane
 	claim   *space.Claim
 	leases  *lease.Leases
@@ -62,7 +63,8 @@ func newPG(o *OSD, id wire.PGID) *pg {
 	p := &pg{o: o, id: id, pgNum: e.Map.Pools[id.Pool].PGNum, queues: map[string]*objectQueue{}}
 	set, log := acting.New(e, id, p.propose), pglog.New(e, id, p.submit)
 	p.disk = o.disk.NewLane(log.WhenStored)
-	objects := object.NewCollection(e, newObjectStore(o.store), p.disk, id, o.cfg.Buffer, p.busyObjects)
+	p.holds = object.NewHolds(p.runParked)
+	objects := object.NewCollection(e, newObjectStore(o.store), p.disk, p.holds, id, o.cfg.Buffer, p.busyObjects)
 	p.set, p.log, p.objects, p.claim = set, log, objects, o.space.NewClaim()
 	p.leases = lease.New(e, set)
 	p.repairs = repair.New(e, repair.Deps{Set: set, Log: log, Objects: objects,

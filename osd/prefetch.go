@@ -20,20 +20,31 @@ func Prefetch(s Prefetcher, msg wire.Message) {
 			s.PrefetchList(m.PG, m.Object, int(min(m.Ops[0].Len, uint64(m.Ops[0].Max), wire.MaxListed)))
 		}
 	case *wire.Repl:
-		for i := range m.Entries {
-			if h := new(wire.LogEntry); wire.Unmarshal(m.Entries[i].Rec, h) == nil {
-				s.Prefetch(m.PG, h.Object, m.Entries[i].Muts)
-			}
-		}
+		prefetchEntries(s, m.PG, m.Entries)
+	case *wire.CopyObj:
+		s.Prefetch(m.PG, m.Object.Name, nil)
+	case *wire.ObjFetched:
+		s.Prefetch(m.PG, m.Object.Name, nil)
+	case *wire.ObjMend:
+		s.Prefetch(m.PG, m.Object.Name, nil)
 	case *wire.ReconFix:
+		prefetchEntries(s, m.PG, m.Tail)
 		for i := range m.Objects {
 			s.Prefetch(m.PG, m.Objects[i].Name, nil)
 		}
 	case *wire.CopyNext:
 		s.PrefetchList(m.PG, m.After, recovery.RangeNames)
 	case *wire.CopyRange:
-		s.PrefetchList(m.PG, m.After, 2*recovery.RangeNames)
+		s.PrefetchList(m.PG, m.After, recovery.OwnNames)
 	case *wire.PGList:
 		s.PrefetchList(m.PG, m.After, min(cmp.Or(int(m.Max), listMax), listMax))
+	}
+}
+
+func prefetchEntries(s Prefetcher, pg wire.PGID, entries []wire.ReplEntry) {
+	for i := range entries {
+		if h := new(wire.LogEntry); wire.Unmarshal(entries[i].Rec, h) == nil {
+			s.Prefetch(pg, h.Object, entries[i].Muts)
+		}
 	}
 }

@@ -18,6 +18,7 @@ type trio struct {
 	t        *testing.T
 	osds     []*OSD
 	stores   []*MemStore
+	caches   []*coldStore // in front of them
 	now      int64
 	tid      wire.Tid
 	replies  map[wire.Tid]Reply
@@ -37,13 +38,14 @@ func newTrioWith(t *testing.T, cfg Config) *trio {
 	w := &trio{t: t, replies: map[wire.Tid]Reply{}}
 	for i := range 3 {
 		st := NewMemStore(wire.UUID{byte(i) + 1})
+		cache := &coldStore{MemStore: st, cached: map[string]bool{}}
 		var o *OSD
 		o = New(Config{ID: wire.OSDID(i), Instance: inst(uint32(i)), ScrubNs: cfg.ScrubNs, RecoveryBytes: cfg.RecoveryBytes,
 			UpSet: func(*clustermap.OSDMap, wire.PGID) []wire.OSDID { return []wire.OSDID{0, 1, 2} },
 			Stored: func(pg wire.PGID, seq uint64, err error) {
 				o.Step(&Event{Kind: EvStored, Now: w.now, PG: pg, Seq: seq})
-			}}, st, 0)
-		w.osds, w.stores = append(w.osds, o), append(w.stores, st)
+			}}, cache, 0)
+		w.osds, w.stores, w.caches = append(w.osds, o), append(w.stores, st), append(w.caches, cache)
 	}
 	for _, o := range w.osds {
 		o.Step(&Event{Kind: EvMap, Map: testMap(1, 1, 0, 0, 1, 2)})
@@ -78,7 +80,9 @@ func (w *trio) run(ticks int) {
 				o.Done()
 				for _, f := range jobs {
 					busy = true
-					o.Step(fetched(f, w.now))
+					var done *Event
+					w.caches[i].unlocked(func() { done = fetched(f, w.now) })
+					o.Step(done)
 				}
 				for _, r := range replies {
 					w.replies[r.Tid] = r
@@ -92,6 +96,7 @@ func (w *trio) run(ticks int) {
 					if crc := crc32.Checksum(data, crc32.MakeTable(crc32.Castagnoli)); s.Summed && s.CRC != crc {
 						w.t.Errorf("%T to osd.%d: said to have the sum %08x, and has %08x", s.Msg, s.To, s.CRC, crc)
 					}
+					w.prefetch(s.To, s.Msg)
 					w.osds[s.To].Step(&Event{Kind: EvPeer, Now: w.now, From: inst(uint32(i)), Msg: s.Msg, Data: data, Sums: wire.SumBlocks(nil, data)})
 				}
 			}
@@ -111,8 +116,10 @@ func (w *trio) send(pg wire.PGID, epoch wire.Epoch, name string, ops ...wire.Obj
 		ops[i].DataLen = uint32(len(ops[i].Data))
 		data = append(data, ops[i].Data...)
 	}
+	m := &wire.OSDOp{Epoch: epoch, Oldest: w.tid, PG: pg, Object: name, Ops: ops}
+	w.prefetch(0, m)
 	w.osds[0].Step(&Event{Kind: EvOp, Now: w.now, Conn: 1, Tid: w.tid, From: wire.Instance{Kind: wire.KindClient, Nonce: 1},
-		Msg: &wire.OSDOp{Epoch: epoch, Oldest: w.tid, PG: pg, Object: name, Ops: ops}, Data: data, Sums: wire.SumBlocks(nil, data)})
+		Msg: m, Data: data, Sums: wire.SumBlocks(nil, data)})
 	return w.tid
 }
 

@@ -99,7 +99,7 @@ type Store interface {
 // follow find what they need in memory. They change no result and report no error.
 type Prefetcher interface {
 	// Prefetch reads an object's record, the omap pairs that steps read, and the blocks that they
-	// overwrite in part.
+	// overwrite in part or read while they write.
 	Prefetch(pg wire.PGID, name string, steps []wire.ObjOp)
 	// PrefetchList reads what ListObjects would.
 	PrefetchList(pg wire.PGID, after string, max int)

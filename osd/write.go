@@ -9,10 +9,14 @@ import (
 )
 
 // write runs a mutating operation on the newest state and logs its result (§4.3). It returns false
-// if the operation must wait, because it builds on damaged data.
+// if the operation must wait, because it builds on damaged data or its object is being copied.
 func (p *pg) write(q *op) bool {
 	o, name := p.o, q.msg.Object
 	if p.awaitsRepair(q) {
+		return false
+	}
+	if p.holds.Held(name) {
+		q.why = whyDisk
 		return false
 	}
 	x := p.objects.Exec(name, q.msg.Ops, false)

@@ -65,6 +65,7 @@ type Collection struct {
 	env         *env.Env
 	store       Store
 	disk        *sched.Lane
+	holds       *Holds
 	pg          wire.PGID
 	buffer      func(int) []byte
 	uncommitted iter.Seq[string]
@@ -72,9 +73,9 @@ type Collection struct {
 
 // NewCollection returns the objects of pg. Buffer allocates the data of replies. Uncommitted
 // yields the objects that have uncommitted log entries, in any order.
-func NewCollection(e *env.Env, store Store, disk *sched.Lane, pg wire.PGID, buffer func(int) []byte,
-	uncommitted iter.Seq[string]) *Collection {
-	return &Collection{env: e, store: store, disk: disk, pg: pg, buffer: buffer, uncommitted: uncommitted}
+func NewCollection(e *env.Env, store Store, disk *sched.Lane, holds *Holds, pg wire.PGID,
+	buffer func(int) []byte, uncommitted iter.Seq[string]) *Collection {
+	return &Collection{env: e, store: store, disk: disk, holds: holds, pg: pg, buffer: buffer, uncommitted: uncommitted}
 }
 
 // Stat describes an object, and reports whether it exists.

@@ -87,9 +87,10 @@ func (c *Collection) readAroundDamage(cp *wire.ObjCopy, e wire.Extent, dst []byt
 }
 
 // Overwrite makes the local object equal to a part of another replica's copy, between the keys
-// that the part covers. The first part also replaces data and xattrs.
+// that the part covers. The first part also replaces data and xattrs. It waits for the disk.
 func (c *Collection) Overwrite(m *wire.CopyObj) Change {
 	cp := &m.Object
+	c.Prefetch(cp.Name)
 	t := InstallPart(cp)
 	var first []wire.ObjOp
 	if m.After == "" {
@@ -114,7 +115,7 @@ func (c *Collection) surplusKeys(m *wire.CopyObj) (keys []string) {
 	}
 	last, size := LastKey(&m.Object), 0
 	for after, more := m.After, true; more && size < c.env.OmapPart; {
-		kvs, rest, err := c.store.OmapRange(c.pg, m.Object.Name, after, omapStep)
+		kvs, rest, err := c.scanOmap(m.Object.Name, after)
 		var bad BadKey
 		if errors.As(err, &bad) {
 			kvs, rest = append(slices.Clone(kvs), wire.KV{Key: string(bad)}), true

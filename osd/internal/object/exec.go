@@ -140,7 +140,7 @@ func (x *exec) step(op *wire.ObjOp, r *wire.ObjResult) uint32 {
 			return 0
 		}
 		n := min(op.Len, x.Before.Size-op.Off)
-		if n > wire.MaxOpData {
+		if n > wire.MaxOpData || !x.aside && n > maxWriteResult {
 			return E2BIG
 		}
 		if x.aside {

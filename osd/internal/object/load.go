@@ -1,6 +1,7 @@
 package object
 
 import (
+	"errors"
 	"hash/crc32"
 
 	"github.com/capstan-fs/capstan/osd/internal/env"
@@ -23,7 +24,7 @@ type Loaded struct {
 	wire.ObjCopy
 	More bool   // the omap has further parts
 	CRC  uint32 // crc32c of Data
-	Err  error  // ErrLarge, or the omap cannot be listed
+	Err  error  // ErrLarge, ErrChanging, or the omap cannot be listed
 }
 
 // Sound reports whether everything was readable.
@@ -32,9 +33,12 @@ func (l *Loaded) Sound() bool { return l.Err == nil && !l.Damaged() }
 // Bytes is about the size of the copy in a message.
 func (l *Loaded) Bytes() uint64 { return l.DataLen() + OmapBytes(l.Omap) }
 
-// outsideReads is how often Load reads an object that keeps changing outside the core. It then
-// reads it in the step, by now from the page cache, or it might never be copied.
-const outsideReads = 3
+// ErrChanging means that an object was written during every attempt to read it. Only a primary can
+// make writes wait.
+var ErrChanging = errors.New("it is being written")
+
+// freeReads is how often Load reads an object that keeps changing before it holds its writes.
+const freeReads = 2
 
 // Load reads objects outside the core, and passes them to then in a later step. They are as the
 // store has them in that step.
@@ -61,30 +65,42 @@ func (c *Collection) LoadOne(class sched.Class, w Want, then func(*Loaded)) {
 	c.Load(class, []Want{w}, 0, func(got []Loaded) { then(&got[0]) })
 }
 
-// refresh reads again what was written while it was read. A copy has the version that the object
-// had before the read began. Versions only rise within an interval, and a new interval cancels the
-// job, so an object that still has that version was not written.
+// refresh reads again what was written while it was read.
 func (c *Collection) refresh(wants []Want, got []Loaded, reads int, then func([]Loaded)) {
-	var stale []int
-	for i := range got {
-		if st, exists := c.Stat(got[i].Name); exists == got[i].Absent || st.Version != got[i].Version {
-			stale = append(stale, i)
-		}
-	}
-	if c.env.Fault(env.StaleCopy) {
-		stale = nil
-	}
+	stale := c.stale(got)
 	again := func() {
 		for _, i := range stale {
 			got[i] = c.Read(wants[i])
 		}
 	}
-	if len(stale) > 0 && reads < outsideReads {
+	switch {
+	case len(stale) == 0:
+		then(got)
+	case reads < freeReads:
 		c.disk.Read(sched.Urgent, again, func() { c.refresh(wants, got, reads+1, then) })
-		return
+	default:
+		c.holds.take(wants[:len(got)])
+		c.disk.Read(sched.Urgent, again, func() {
+			for _, i := range c.stale(got) {
+				got[i].Err = ErrChanging
+			}
+			then(got)
+			c.holds.release(wants[:len(got)])
+		})
 	}
-	again()
-	then(got)
+}
+
+// stale lists the copies whose objects were written since. A copy has the version that the object
+// had before the read began. Versions only rise within an interval, and a new interval cancels the
+// job, so an object that still has that version was not written.
+func (c *Collection) stale(got []Loaded) (stale []int) {
+	for i := range got {
+		st, exists := c.Stat(got[i].Name)
+		if (exists == got[i].Absent || st.Version != got[i].Version) && !c.env.Fault(env.StaleCopy) {
+			stale = append(stale, i)
+		}
+	}
+	return stale
 }
 
 // Read reads one copy, and waits for the disk.

@@ -59,7 +59,9 @@ func (c *Collection) pieces(name string, want wire.Pieces) (cp wire.ObjCopy) {
 		if size >= c.MaxOmapCopy() {
 			break // the other replica asks for the rest
 		}
-		if kvs, err := c.store.OmapGet(c.pg, name, []string{k}); err == nil {
+		keys := []string{k}
+		c.store.Prefetch(c.pg, name, []wire.ObjOp{{Kind: wire.ObjOmapGet, Keys: keys}})
+		if kvs, err := c.store.OmapGet(c.pg, name, keys); err == nil {
 			cp.Omap = append(cp.Omap, kvs...)
 			size += OmapBytes(kvs)
 		}

@@ -13,6 +13,7 @@ package recovery
 import (
 	"cmp"
 	"slices"
+	"sort"
 
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
@@ -26,6 +27,8 @@ import (
 const (
 	// RangeNames is the most names in one CopyRange.
 	RangeNames = 256
+	// OwnNames is the most of its own names that a learner compares with one.
+	OwnNames = 2 * RangeNames
 	// MaxOrder is the most objects in one CopyGet.
 	MaxOrder = 16
 	// batchBytes is about how much one job reads or installs.
@@ -38,7 +41,6 @@ type LearnerObjects interface {
 	List(after string, max int) []wire.ObjVersion
 	Damaged(c *object.Change) bool
 	VersionAfter(name string, changes []object.Change) wire.Version
-	Prefetch(name string)
 	AwaitRoom()
 }
 
@@ -350,7 +352,7 @@ func (l *Learner) OnRange(m *wire.CopyRange) {
 			newer[e.Object] = true
 		}
 	}
-	own := l.ownRange(m)
+	own, m := l.ownRange(m)
 	versions := make(map[string]wire.Version, len(own))
 	for _, o := range own {
 		versions[o.Name] = o.Version
@@ -380,18 +382,22 @@ func (l *Learner) OnRange(m *wire.CopyRange) {
 	l.next()
 }
 
-// ownRange lists the local objects in the range of m.
-func (l *Learner) ownRange(m *wire.CopyRange) (own []wire.ObjVersion) {
-	for after := m.After; ; {
-		page := l.Objects.List(after, RangeNames)
-		for _, o := range page {
-			if after = o.Name; !m.End && after > m.Upto {
-				return own
-			}
-			own = append(own, o)
-		}
-		if len(page) < RangeNames {
-			return own
-		}
+// ownRange lists the local objects in the range of m. If there are too many for one step, it
+// returns a shorter range, and the next request begins at its end.
+func (l *Learner) ownRange(m *wire.CopyRange) ([]wire.ObjVersion, *wire.CopyRange) {
+	own := l.Objects.List(m.After, OwnNames)
+	if n := len(own); n == OwnNames && (m.End || own[n-1].Name < m.Upto) {
+		short := *m
+		short.Upto, short.End = own[n-1].Name, false
+		short.Objects = namesUpTo(m.Objects, short.Upto)
+		return own, &short
 	}
+	if !m.End {
+		own = namesUpTo(own, m.Upto)
+	}
+	return own, m
+}
+
+func namesUpTo(objs []wire.ObjVersion, last string) []wire.ObjVersion {
+	return objs[:sort.Search(len(objs), func(i int) bool { return objs[i].Name > last })]
 }

@@ -116,16 +116,7 @@ func (l *Learner) scheduleInstall() {
 		return
 	}
 	l.installing = true
-	names := make([]string, len(l.held))
-	for i, h := range l.held {
-		names[i] = h.msg.Object.Name
-	}
-	l.Disk.Write(sched.CopyWrite, func() {
-		l.Objects.AwaitRoom()
-		for _, name := range names {
-			l.Objects.Prefetch(name)
-		}
-	}, func() {
+	l.Disk.Write(sched.CopyWrite, l.Objects.AwaitRoom, func() {
 		l.installing = false
 		n, size := 0, uint64(0)
 		for ; n < len(l.held) && size < batchBytes; n++ {

@@ -92,32 +92,34 @@ func (s *Scrubber) OnPartRequest(m *wire.CopyGet) {
 	}
 }
 
-// OnPart takes a part from the primary, or on the primary the part that it has requested.
+// OnPart takes a part from the primary, or on the primary the part that it has requested. A job
+// finds the local keys that the part removes.
 func (s *Scrubber) OnPart(from wire.OSDID, m *wire.CopyObj, data []byte) {
-	if s.Set.Role == acting.Member {
-		s.overwrite(m, data)
-		return
-	}
-	if s.run == nil || len(s.run.large) == 0 || s.Busy(m.Object.Name) {
-		return
-	}
-	x := &s.run.large[0]
-	if x.own && x.peer == from && x.name == m.Object.Name && x.after == m.After && s.overwrite(m, data) {
-		s.partDone(m)
-	}
-}
-
-func (s *Scrubber) overwrite(m *wire.CopyObj, data []byte) bool {
 	c := &m.Object
-	st, ok := s.Objects.Stat(c.Name)
-	if !ok || c.Absent || c.Damaged() || st.Version != c.Version || uint64(len(data)) != c.DataLen() {
-		return false
+	if c.Absent || c.Damaged() || uint64(len(data)) != c.DataLen() || !s.awaits(from, m) {
+		return
 	}
 	c.Data = data
-	change := s.Objects.Overwrite(m)
-	if !s.TakeSpace(object.CopyGrowth(c)) {
+	var change object.Change
+	s.Disk.Read(sched.Urgent, func() { change = s.Objects.Overwrite(m) }, func() {
+		st, ok := s.Objects.Stat(c.Name)
+		if !ok || st.Version != c.Version || !s.awaits(from, m) || !s.TakeSpace(object.CopyGrowth(c)) {
+			return
+		}
+		if s.Log.SubmitChange(change); s.Set.Role != acting.Member {
+			s.partDone(m)
+		}
+	})
+}
+
+// awaits reports whether this OSD wants a part. A member takes any from its primary.
+func (s *Scrubber) awaits(from wire.OSDID, m *wire.CopyObj) bool {
+	if s.Set.Role == acting.Member {
+		return true
+	}
+	if s.run == nil || len(s.run.large) == 0 || s.Busy(m.Object.Name) {
 		return false
 	}
-	s.Log.SubmitChange(change)
-	return true
+	x := &s.run.large[0]
+	return x.own && x.peer == from && x.name == m.Object.Name && x.after == m.After
 }

@@ -17,6 +17,7 @@ type allocator struct {
 	total  uint64 // blocks, the header block among them
 	free   uint64
 	cursor [2]uint64 // where the last large and the last small run ended
+	warmed [2]uint64 // for each cursor, 1 + the group from which bitmaps were prefetched
 }
 
 const (

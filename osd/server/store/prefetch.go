@@ -20,6 +20,7 @@ const prefetchBytes = 4 << 20
 // Prefetch implements osd.Prefetcher.
 func (s *Store) Prefetch(pg wire.PGID, name string, steps []wire.ObjOp) {
 	s.mu.Lock()
+	s.prefetchBitmaps()
 	o := s.prefetchRecord(pg, name)
 	if o == nil || !o.exists {
 		s.mu.Unlock()
@@ -68,7 +69,8 @@ func (s *Store) prefetchRecord(pg wire.PGID, name string) *object {
 	return o
 }
 
-// basesOf lists the stored blocks that steps overwrite in part. Caller holds mu.
+// basesOf lists the stored blocks that steps overwrite in part, and those that they read while
+// they write. Caller holds mu.
 func (s *Store) basesOf(o *object, steps []wire.ObjOp) (blocks []uint64) {
 	edge := func(off uint64) {
 		if off%BlockBytes == 0 || off >= MaxObjectBytes {
@@ -91,6 +93,9 @@ func (s *Store) basesOf(o *object, steps []wire.ObjOp) (blocks []uint64) {
 		case wire.ObjTruncate:
 			edge(step.Off)
 		}
+	}
+	if slices.ContainsFunc(steps, func(step wire.ObjOp) bool { return step.Kind.Mutates() }) {
+		blocks = append(blocks, o.blocksRead(steps)...)
 	}
 	return blocks
 }
