@@ -59,6 +59,15 @@ func (p *pg) fetch(q *op, x *object.Result) {
 	o.eff.Fetches = append(o.eff.Fetches, e)
 }
 
+// startFetches keeps a store that waits for its readers from waiting for the end of this step.
+func (o *OSD) startFetches() {
+	if len(o.eff.Fetches) > 0 && o.cfg.StartFetches != nil {
+		o.cfg.StartFetches(o.eff.Fetches)
+		clear(o.eff.Fetches)
+		o.eff.Fetches = o.eff.Fetches[:0]
+	}
+}
+
 // fetched answers with what has come.
 func (o *OSD) fetched(ev *Event) {
 	if j := o.jobs[ev.Seq]; j != nil {

@@ -92,6 +92,10 @@ type Config struct {
 	// Buffer makes room for n bytes of a reply, with any contents; nil: make.
 	Buffer func(n int) []byte
 
+	// StartFetches, if set, gets the Fetches gathered so far before a step calls Store.Submit or
+	// Store.Split. Those may wait for reads that have begun. It must not call the core.
+	StartFetches func([]Fetch)
+
 	// UpSet says where replicas should be; nil: the map's CRUSH. Sim has its own.
 	UpSet func(*clustermap.OSDMap, wire.PGID) []wire.OSDID
 }
@@ -358,7 +362,7 @@ func (o *OSD) newMap(m *clustermap.OSDMap) {
 	if !o.lives {
 		return
 	}
-	if !o.splitAll() {
+	if o.startFetches(); !o.splitAll() {
 		o.lives = false
 		return
 	}

@@ -143,6 +143,7 @@ func (p *pg) submit(t *pglog.Txn, seq uint64) {
 		p.numStored = true
 	}
 	p.o.space.Submitted()
+	p.o.startFetches()
 	id, stored := p.id, p.o.cfg.Stored
 	p.o.store.Submit(storeTxn(id, t), func(err error) { stored(id, seq, err) })
 }

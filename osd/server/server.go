@@ -146,6 +146,7 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 	d.self = msgr.Peer{Instance: inst, Addr: addr, Cluster: cfg.Cluster}
 	core := cfg.Core
 	core.ID, core.Instance, core.Stored, core.SlowNs, core.Buffer = cfg.ID, inst, d.stored, int64(cfg.Slow), msgr.Buffer
+	core.StartFetches = d.fetch
 	d.core = osd.New(core, d.store, now())
 	guard, opt := access.NewGuard(wire.KindOSD, cfg.Log).WithTickets(cfg.Net), lineOptions(cfg.Log)
 	opt.Screen = guard.Screen

@@ -1,0 +1,48 @@
+package server
+
+import (
+	"testing"
+	"time"
+
+	"github.com/capstan-fs/capstan/osd"
+	"github.com/capstan-fs/capstan/osd/server/store"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// A write may wait for a checkpoint, and a checkpoint waits for the reads that have begun. So a read
+// must not wait for the end of its batch of messages.
+func TestAReadDoesNotBlockTheWritesOfItsBatch(t *testing.T) {
+	c := newCluster(t, 3)
+	o, maps := c.client(1)
+	data := make([]byte, 128<<10)
+	write(t, o, "o", data)
+	until(t, "all PGs have their members", func() bool { return full(maps.OSDMap()) })
+	pg := maps.OSDMap().PGOf(wire.ObjectID{Pool: 2, Name: "o"})
+	read(t, o, "o") // the primary has its leases now
+	d := c.osds[maps.OSDMap().PGs[pg].Primary]
+	disk := d.store.(*store.Store)
+
+	checkpointed := make(chan error, 1)
+	d.enter(func(at int64) {
+		before := d.core.Stats().Fetched
+		for i, step := range []wire.ObjOp{{Kind: wire.ObjRead, Len: uint64(len(data))}, {Kind: wire.ObjTruncate}} {
+			d.core.Step(&osd.Event{Kind: osd.EvOp, Now: at, Tid: wire.Tid(i + 1), From: wire.Instance{Kind: wire.KindClient, Nonce: 9},
+				Msg: &wire.OSDOp{Epoch: d.m.Epoch, Oldest: 1, PG: pg, Object: "o", Ops: []wire.ObjOp{step}}})
+		}
+		if d.core.Stats().Fetched == before {
+			t.Error("the read has not waited for the disk")
+		}
+		go func() {
+			_ = disk.Checkpoint() // the second begins only after the first has seen its readers end
+			checkpointed <- disk.Checkpoint()
+		}()
+		select { // as the next write of the batch would, if the store's memory were full
+		case err := <-checkpointed:
+			if err != nil {
+				t.Error(err)
+			}
+		case <-time.After(20 * time.Second):
+			t.Error("checkpoints wait for a read that waits for the end of the batch")
+		}
+	})
+}
