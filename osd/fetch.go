@@ -28,15 +28,19 @@ type Fetch struct {
 	// Background marks a job of recovery, scrub, repair or deletion. It calls the Store and
 	// yields no bytes. It should not take the place of a client's read.
 	Background bool
+	// Reply, if its Msg is set, lacks only the bytes of the one Later. A shell may send it itself
+	// if they are good. Its EvFetched then says Answered, has no bytes, and need not hurry.
+	Reply Reply
 }
 
 // fetching is an operation whose bytes are on their way.
 type fetching struct {
 	q    *op
 	p    *pg
-	r    *wire.OSDReply
+	r    wire.OSDReply
 	data [][]byte
-	at   []int // of data: what comes
+	gaps []object.DeferredRead // in data
+	one  [1]Later              // room for the usual Fetch.Read
 
 	startedAt int64
 	repairs   uint64 // Stats.Healed then
@@ -46,12 +50,14 @@ type fetching struct {
 func (p *pg) fetch(q *op, x *object.Result) {
 	o := p.o
 	o.fetchID++
-	f := &fetching{q: q, p: p, r: &wire.OSDReply{Version: x.Before.Version, Ops: x.Results}, data: x.Data,
-		startedAt: o.env.Now, repairs: o.env.Stats.Healed}
-	e := Fetch{ID: o.fetchID}
+	f := &fetching{q: q, p: p, r: wire.OSDReply{Epoch: o.env.Map.Epoch, Version: x.Before.Version, Ops: x.Results},
+		data: x.Data, gaps: x.Deferred, startedAt: o.env.Now, repairs: o.env.Stats.Healed}
+	e := Fetch{ID: o.fetchID, Read: f.one[:0]}
 	for _, y := range x.Deferred {
-		f.at = append(f.at, y.Index)
 		e.Read = append(e.Read, y.Read)
+	}
+	if len(x.Data) == 1 {
+		e.Reply = Reply{Conn: q.conn, Tid: q.tid, Msg: &f.r}
 	}
 	q.why = whyDisk
 	o.fetches[o.fetchID] = f
@@ -88,13 +94,16 @@ func (o *OSD) fetched(ev *Event) {
 		return
 	}
 	o.disk.ClientIO(sched.Read, f.startedAt)
-	for i, b := range ev.Got {
-		f.data[f.at[i]] = b
+	f.p.readDone(f.q)
+	if ev.Answered {
+		return
 	}
-	o.reply(f.q, f.r, f.data...)
+	for i, b := range ev.Got {
+		f.data[f.gaps[i].Index] = b
+	}
+	o.reply(f.q, &f.r, f.data...)
 	r := &o.eff.Replies[len(o.eff.Replies)-1]
 	r.Own, r.Summed, r.CRC = onlyReads(f.q.msg.Ops), len(f.data) == 1, ev.CRC
-	f.p.readDone(f.q)
 }
 
 // fetchIDs are those under way, the oldest first.

@@ -140,7 +140,7 @@ const (
 	EvPeer                            // From, Msg, Data (owned by the core unless Lent)
 	EvMap                             // Map
 	EvStored                          // PG, Seq
-	EvFetched                         // Seq: Fetch.ID, Got (owned by the core, from Config.Buffer), CRC, Bad
+	EvFetched                         // Seq: Fetch.ID, Got (owned by the core, from Config.Buffer), CRC, Bad, Answered
 )
 
 // Event is one thing that happened at Now, on the OSD's own clock: monotone, running on in sleep.
@@ -161,6 +161,8 @@ type Event struct {
 	Got  [][]byte
 	CRC  uint32 // crc32c of Got when that is one slice
 	Bad  bool   // a Later has failed, and Got is what the others gave
+
+	Answered bool // the shell has sent Fetch.Reply
 }
 
 // Send is a message to a peer OSD, best effort.

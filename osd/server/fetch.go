@@ -19,20 +19,34 @@ type fetcher struct {
 	// The clients' reads and the background jobs have goroutines of their own, so that neither
 	// waits behind the other.
 	reads, jobs fetchQueue
-	got         []osd.Event // EvFetched, for arrivals
+	got         []osd.Event // EvFetched, for whoever enters the core next
 	kick        chan struct{}
 }
 
 type fetchQueue struct {
-	waiting []osd.Fetch
+	waiting []fetch
 	running int
 }
 
-// fetch queues reads; called with mu held.
-func (d *Daemon) fetch(list []osd.Fetch) {
-	if len(list) == 0 {
-		return
+// fetch is a read or a job, with the connection of its Reply if it has one.
+type fetch struct {
+	osd.Fetch
+	conn *msgr.Conn
+}
+
+// withConns appends the core's fetches to list; called with mu held.
+func (d *Daemon) withConns(list []fetch, from []osd.Fetch) []fetch {
+	for i := range from {
+		list = append(list, fetch{from[i], d.conns[from[i].Reply.Conn]})
 	}
+	return list
+}
+
+// startFetches implements osd.Config.StartFetches.
+func (d *Daemon) startFetches(list []osd.Fetch) { d.fetch(d.withConns(nil, list)) }
+
+// fetch queues reads. The caller holds mu or a count of wg.
+func (d *Daemon) fetch(list []fetch) {
 	f := &d.fetcher
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -61,66 +75,79 @@ func (d *Daemon) fetchLoop(q *fetchQueue) {
 			return
 		}
 		x := q.waiting[0]
-		q.waiting[0] = osd.Fetch{}
+		q.waiting[0] = fetch{}
 		q.waiting = q.waiting[1:]
 		f.mu.Unlock()
 
-		ev := osd.Event{Kind: osd.EvFetched, Seq: x.ID}
-		for _, l := range x.Read {
-			if ev.Bad || d.ctx.Err() != nil {
-				l.Drop()
-				continue
-			}
-			began := time.Now()
-			b, crc, err := l.Fetch(msgr.Buffer)
-			if !x.Background {
-				d.disk.read(time.Since(began), l.Len())
-			}
-			if err != nil {
-				ev.Bad = true
-				d.log.Warn().Err(err).Int32("osd", int32(d.cfg.ID)).Msg("read")
-				continue
-			}
-			ev.Got, ev.CRC = append(ev.Got, b), crc
-		}
-		if d.ctx.Err() != nil {
-			continue
-		}
-		f.mu.Lock()
-		f.got = append(f.got, ev)
-		first := len(f.got) == 1
-		f.mu.Unlock()
-		if first {
+		ev := d.read(&x.Fetch)
+		switch {
+		case d.ctx.Err() != nil:
+		case x.conn == nil || ev.Bad:
+			f.report(ev)
 			select {
 			case f.kick <- struct{}{}:
 			default:
 			}
+		default: // the core hears of it with the next message or tick
+			f.report(osd.Event{Kind: osd.EvFetched, Now: now(), Seq: x.ID, Answered: true})
+			if err := x.conn.SendSummed(uint64(x.Reply.Tid), x.Reply.Msg, ev.CRC, ev.Got[0]); err != nil {
+				x.conn.Close() // its client is gone or does not read: it will ask again
+			}
+			x.conn.Flush()
 		}
 	}
 }
 
-// arrivals tells the core what was read, all that has gathered at once.
+// read finishes every Later of x.
+func (d *Daemon) read(x *osd.Fetch) osd.Event {
+	ev := osd.Event{Kind: osd.EvFetched, Seq: x.ID}
+	for _, l := range x.Read {
+		if ev.Bad || d.ctx.Err() != nil {
+			l.Drop()
+			continue
+		}
+		began := time.Now()
+		b, crc, err := l.Fetch(msgr.Buffer)
+		if !x.Background {
+			d.disk.read(time.Since(began), l.Len())
+		}
+		if err != nil {
+			ev.Bad = true
+			d.log.Warn().Err(err).Int32("osd", int32(d.cfg.ID)).Msg("read")
+			continue
+		}
+		ev.Got, ev.CRC = append(ev.Got, b), crc
+	}
+	return ev
+}
+
+func (f *fetcher) report(ev osd.Event) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.got = append(f.got, ev)
+}
+
+// take returns the events that the core has not had yet.
+func (f *fetcher) take() []osd.Event {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	got := f.got
+	f.got = nil
+	return got
+}
+
+// catchUp tells the core what was read.
+func (d *Daemon) catchUp() { d.enter(func(int64) {}) }
+
+// arrivals does so at once for what the core has still to act on.
 func (d *Daemon) arrivals() {
 	defer d.wg.Done()
-	f := &d.fetcher
-	var spare []osd.Event
 	for {
 		select {
-		case <-f.kick:
+		case <-d.fetcher.kick:
+			d.catchUp()
 		case <-d.ctx.Done():
 			return
 		}
-		f.mu.Lock()
-		list := f.got
-		f.got = spare[:0]
-		f.mu.Unlock()
-		d.enter(func(at int64) {
-			for i := range list {
-				list[i].Now = at
-				d.core.Step(&list[i])
-			}
-		})
-		clear(list)
-		spare = list
 	}
 }

@@ -78,6 +78,7 @@ func (w *hostWatch) look(d *Daemon) {
 
 // Ops lists the operations under way.
 func (d *Daemon) Ops() []osd.OpState {
+	d.catchUp()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.core.Ops(now(), 1000)
@@ -105,6 +106,7 @@ type Metrics struct {
 
 // Metrics reads the counters.
 func (d *Daemon) Metrics() (m Metrics) {
+	d.catchUp()
 	m.Total, m.Used = d.store.Space()
 	m.Slow = d.slow.Total()
 	if s, ok := d.store.(*store.Store); ok {

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	crand "crypto/rand"
 	"encoding/binary"
@@ -146,7 +147,7 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 	d.self = msgr.Peer{Instance: inst, Addr: addr, Cluster: cfg.Cluster}
 	core := cfg.Core
 	core.ID, core.Instance, core.Stored, core.SlowNs, core.Buffer = cfg.ID, inst, d.stored, int64(cfg.Slow), msgr.Buffer
-	core.StartFetches = d.fetch
+	core.StartFetches = d.startFetches
 	d.core = osd.New(core, d.store, now())
 	guard, opt := access.NewGuard(wire.KindOSD, cfg.Log).WithTickets(cfg.Net), lineOptions(cfg.Log)
 	opt.Screen = guard.Screen
@@ -274,20 +275,27 @@ func (d *Daemon) stop() error {
 	return nil
 }
 
-// enter runs f on the core and carries out what follows.
+// enter runs f on the core, after the reads that have ended, and carries out what follows.
 func (d *Daemon) enter(f func(at int64)) {
+	fetched := d.fetcher.take()
+	var room [4]fetch
 	d.mu.Lock()
 	if d.closed {
 		d.mu.Unlock()
 		return
 	}
-	f(now())
+	at := now()
+	for i := range fetched {
+		fetched[i].Now = cmp.Or(fetched[i].Now, at)
+		d.core.Step(&fetched[i])
+	}
+	f(at)
 	e := d.core.Flush()
 	dead, _ := d.store.(*store.Store)
 	if dead != nil && dead.Failed() {
 		// What the core says may be made of what could not be read, of an object whose record has rotted
 		// that there is none. Nobody is to hear it.
-		d.fetch(e.Fetches) // they are to be dropped
+		d.startFetches(e.Fetches) // they are to be dropped
 		d.core.Done()
 		d.touched = nil
 		d.mu.Unlock()
@@ -295,10 +303,18 @@ func (d *Daemon) enter(f func(at int64)) {
 		return
 	}
 	d.carryOut(e)
+	fetches := d.withConns(room[:0], e.Fetches)
+	if len(fetches) > 0 {
+		d.wg.Add(1)
+	}
 	d.core.Done()
 	touched := d.touched
 	d.touched = nil
 	d.mu.Unlock()
+	if len(fetches) > 0 {
+		d.fetch(fetches)
+		d.wg.Done()
+	}
 	for _, c := range touched {
 		c.Flush()
 	}
@@ -328,7 +344,6 @@ func (d *Daemon) carryOut(e *osd.Effects) {
 	for i := range e.Sends {
 		d.sendPeer(&e.Sends[i])
 	}
-	d.fetch(e.Fetches)
 	if d.cfg.Opened == nil { // a store of tests may keep what it was given
 		for _, b := range e.Free {
 			msgr.Recycle(b)
