@@ -17,7 +17,10 @@ build() {
 	go test -C "$2" -vet=off -c -tags osdlock -overlay "$tmp/$1.json" -o "$tmp/$1.test" ./osd/server
 }
 
-median() { sort -n "$1" | awk '{ v[NR] = $1 } END { print v[int((NR + 1) / 2)] }'; }
+# median NAME LOAD is that of the nanoseconds under the lock.
+median() {
+	grep "^$1 $2" "$tmp/all" | grep -o '[0-9.]* locked-ns' | sort -n | awk '{ v[NR] = $1 } END { print v[int((NR + 1) / 2)] }'
+}
 
 mkdir "$tmp/tree"
 git archive "$base" | tar -x -C "$tmp/tree"
@@ -26,10 +29,11 @@ build new "$PWD"
 for ((round = 1; round <= rounds; round++)); do
 	for name in base new; do
 		"$tmp/$name.test" -test.run '^$' -test.bench Lock -test.benchtime "${reads}x" >"$tmp/out" || { cat "$tmp/out"; exit 1; }
-		grep locked-ns "$tmp/out" | sed "s/^[^[:space:]]*/$name/"
-		grep -o '[0-9.]* locked-ns' "$tmp/out" >>"$tmp/$name.ns"
+		grep locked-ns "$tmp/out" | sed "s|^BenchmarkLock/|$name |" | tee -a "$tmp/all"
 	done
 done
-awk -v rev="$base" -v base="$(median "$tmp/base.ns")" -v new="$(median "$tmp/new.ns")" 'BEGIN {
-	printf "median reads a second that the lock allows: %.0f in %s, %.0f now; %.1f times as many\n", 1e9 / base, rev, 1e9 / new, base / new
-}'
+for load in 16-readers 256-readers; do
+	awk -v load=$load -v rev="$base" -v base="$(median base $load)" -v new="$(median new $load)" 'BEGIN {
+		printf "%s: the lock allows %.0f reads a second in %s and %.0f now, %.1f times as many\n", load, 1e9 / base, rev, 1e9 / new, base / new
+	}'
+done

@@ -20,6 +20,12 @@ import (
 // object has no uncommitted entry (R5), or a member its read lease: the read takes place then. That a later write, map or
 // fence comes before its answer changes nothing. Bytes that turn out to be bad were not answered:
 // the operation begins anew, and finds the damage where it can be healed.
+//
+// For a large read the step fixes only the object's version, and Start is called outside the core.
+// If a write comes between the two, the operation begins anew, with Start in the step.
+
+// ErrOvertaken is the error of such a read's Later. It says nothing about the disk.
+var ErrOvertaken = object.ErrChanging
 
 // Fetch is a read to be finished: every Later of it, and then an EvFetched with its ID as Seq.
 type Fetch struct {
@@ -89,7 +95,11 @@ func (o *OSD) fetched(ev *Event) {
 	delete(o.fetches, ev.Seq)
 	if ev.Bad {
 		o.eff.Free = append(o.eff.Free, ev.Got...)
-		f.q.failed, f.q.why = f, ""
+		if f.q.why = ""; slices.ContainsFunc(f.gaps, object.DeferredRead.Changed) {
+			f.q.overtaken = true
+		} else {
+			f.q.failed = f
+		}
 		o.start(f.q)
 		return
 	}

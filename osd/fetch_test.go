@@ -1,6 +1,7 @@
 package osd
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/capstan-fs/capstan/wire"
@@ -120,5 +121,35 @@ func TestAFetchForAClientThatHasGone(t *testing.T) {
 	}
 	if _, ok := w.replies[tid]; ok {
 		t.Error("answered")
+	}
+}
+
+// A large read finds its blocks outside the core. It must not answer with bytes of another version,
+// least of all uncommitted ones, and a stream of writes must not starve it.
+func TestALargeReadThatIsOvertakenBeginsAnew(t *testing.T) {
+	const size = 100 << 10
+	w := slowTrio(t)
+	w.put("o", strings.Repeat("a", size))
+	w.tid += 100 // the writes must not tell the OSD that the read has its answer
+	tid, late := w.startRead("o", size)
+	w.tid -= 100
+	w.stuck[1] = true
+	w.send(testPG, 1, "o", wire.ObjOp{Kind: wire.ObjWrite, Data: []byte("b")})
+	w.finish(late)
+	if r, ok := w.replies[tid]; ok {
+		t.Fatalf("answered with %.3q while a write is uncommitted", r.Data)
+	}
+	w.stuck[1] = false
+	w.run(1)
+	w.write("o", 0, "c")
+	w.finish(w.sentFor[0])
+	if r := w.replies[tid]; len(r.Data) != 1 || len(r.Data[0]) != size || r.Data[0][0] != 'b' || w.osds[0].Stats().Damaged > 0 {
+		t.Errorf("answered with %.3q; %+v", r.Data, w.osds[0].Stats())
+	}
+
+	_, late = w.startRead("o", size)
+	w.lead(2, 0) // reconciliation may undo a write that came between, and restore the version
+	if ev := fetched(late, w.now); !ev.Bad {
+		t.Error("a read has begun in a later interval")
 	}
 }

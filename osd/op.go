@@ -24,6 +24,8 @@ type op struct {
 	muts   bool
 	why    string    // what it waits for, for people
 	failed *fetching // its last read outside the core, if that met damage
+
+	overtaken bool // by a write, before its read outside the core began
 }
 
 func (q *op) waiter() pglog.Waiter { return pglog.Waiter{Conn: uint64(q.conn), Tid: q.tid} }

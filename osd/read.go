@@ -65,7 +65,10 @@ func (p *pg) execRead(q *op) object.Result {
 			return x
 		}
 	}
-	return p.objects.Exec(q.msg.Object, q.msg.Ops, true)
+	if q.overtaken {
+		return p.objects.Exec(q.msg.Object, q.msg.Ops, object.ReadStarted)
+	}
+	return p.objects.Exec(q.msg.Object, q.msg.Ops, object.ReadLate)
 }
 
 func (p *pg) answerRead(q *op, x *object.Result) {

@@ -19,7 +19,7 @@ func (p *pg) write(q *op) bool {
 		q.why = whyDisk
 		return false
 	}
-	x := p.objects.Exec(name, q.msg.Ops, false)
+	x := p.objects.Exec(name, q.msg.Ops, object.ReadNow)
 	v := wire.Version{Interval: p.set.Interval, N: p.log.Last().N + 1}
 	if p.meetsDamage(name, &x, v) {
 		if p.busy(name) { // no replica is sure to have the newest state

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"sync"
 	"time"
 
@@ -112,8 +113,9 @@ func (d *Daemon) read(x *osd.Fetch) osd.Event {
 			d.disk.read(time.Since(began), l.Len())
 		}
 		if err != nil {
-			ev.Bad = true
-			d.log.Warn().Err(err).Int32("osd", int32(d.cfg.ID)).Msg("read")
+			if ev.Bad = true; !errors.Is(err, osd.ErrOvertaken) {
+				d.log.Warn().Err(err).Int32("osd", int32(d.cfg.ID)).Msg("read")
+			}
 			continue
 		}
 		ev.Got, ev.CRC = append(ev.Got, b), crc

@@ -1,9 +1,13 @@
 package server
 
 import (
+	"bytes"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/capstan-fs/capstan/objecter"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/osd/server/store"
 	"github.com/capstan-fs/capstan/wire"
@@ -45,4 +49,40 @@ func TestAReadDoesNotBlockTheWritesOfItsBatch(t *testing.T) {
 			t.Error("checkpoints wait for a read that waits for the end of the batch")
 		}
 	})
+}
+
+// Large reads are answered outside the core, while writes replace the object's blocks.
+func TestLargeReadsBesideWritesAreWholeAndCurrent(t *testing.T) {
+	const size, writes = 110_000, 100
+	c := newCluster(t, 3)
+	writer, _ := c.client(1)
+	reader, _ := c.client(2)
+	write(t, writer, "o", make([]byte, size))
+	var committed atomic.Int32
+	var wg sync.WaitGroup
+	for range 4 {
+		wg.Go(func() {
+			for least := int32(0); least < writes; least = committed.Load() {
+				r, err := reader.Do(t.Context(), wire.ObjectID{Pool: 2, Name: "o"}, []wire.ObjOp{{Kind: wire.ObjRead, Len: size}}, objecter.Options{})
+				if err != nil || r.Errno != 0 {
+					t.Errorf("errno %d, %v", r.Errno, err)
+					return
+				}
+				if b := r.Ops[0].Data; len(b) != size || bytes.Count(b, b[:1]) != size || int32(b[0]) < least {
+					t.Errorf("after write %d, read %d bytes that begin with %.4x", least, len(b), b)
+					return
+				}
+			}
+		})
+	}
+	for i := range int32(writes) {
+		write(t, writer, "o", bytes.Repeat([]byte{byte(i + 1)}, size))
+		committed.Store(i + 1)
+	}
+	wg.Wait()
+	for i, d := range c.osds {
+		if n := d.Stats().Damaged; n > 0 {
+			t.Errorf("osd.%d took %d overtaken reads for damage", i, n)
+		}
+	}
 }

@@ -67,10 +67,11 @@ func (c *cluster) takeLockUse() (sum lockUse) {
 	return sum
 }
 
-// BenchmarkLock reads random objects of 110 KB, 16 at a time. As on a full disk, their records are
-// seldom in the store's cache. The page cache has everything, so no time is spent on a disk.
+// BenchmarkLock reads random objects of 110 KB. As on a full disk, their records are seldom in the
+// store's cache. The page cache has everything, so no time is spent on a disk. With many readers,
+// messages queue and arrive in batches, as they do when the lock is the limit.
 func BenchmarkLock(b *testing.B) {
-	const objects, size, readers = 200, 110_000, 16
+	const objects, size = 200, 110_000
 	c := newCluster(b, 0)
 	for i := range 3 {
 		d, err := Start(b.Context(), Config{Net: c.net, Dir: fmt.Sprintf("%s/osd.%d", c.dir, i), ID: wire.OSDID(i),
@@ -92,7 +93,7 @@ func BenchmarkLock(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
-	run := func(reads int) {
+	run := func(readers, reads int) {
 		var wg sync.WaitGroup
 		var done atomic.Int64
 		for range readers {
@@ -109,7 +110,7 @@ func BenchmarkLock(b *testing.B) {
 		}
 		wg.Wait()
 	}
-	run(5 * objects)
+	run(16, 5*objects)
 	measure := func(f func()) (lockedNs, seconds float64) {
 		c.takeLockUse()
 		began := time.Now()
@@ -119,10 +120,12 @@ func BenchmarkLock(b *testing.B) {
 	}
 	// Ticks and the renewal of leases cost the same however many reads there are.
 	idleNs, idleSeconds := measure(func() { time.Sleep(2 * time.Second) })
-	b.Run("read", func(b *testing.B) {
-		ns, seconds := measure(func() { run(b.N) })
-		fixed := idleNs / idleSeconds * seconds
-		b.ReportMetric((ns-fixed)/float64(b.N), "locked-ns/op")
-		b.ReportMetric(fixed/float64(b.N), "ticks-ns/op")
-	})
+	for _, readers := range []int{16, 256} {
+		b.Run(fmt.Sprintf("%d-readers", readers), func(b *testing.B) {
+			ns, seconds := measure(func() { run(readers, b.N) })
+			fixed := idleNs / idleSeconds * seconds
+			b.ReportMetric((ns-fixed)/float64(b.N), "locked-ns/op")
+			b.ReportMetric(fixed/float64(b.N), "ticks-ns/op")
+		})
+	}
 }

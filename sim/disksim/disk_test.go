@@ -54,8 +54,8 @@ type sizeStore struct {
 	*osd.MemStore
 	n           *node
 	names       map[wire.PGID][]string // sorted
-	inJob       bool
-	jobReads    []extent
+	outside     bool                   // the core
+	requests    []extent
 	committedAt int64
 }
 
@@ -90,25 +90,24 @@ func (s *sizeStore) ListObjects(pg wire.PGID, after string, max int) (objs []wir
 }
 
 func (s *sizeStore) Read(_ wire.PGID, name string, off uint64, dst []byte) (int, error) {
-	if !s.inJob {
-		s.n.w.t.Fatalf("osd.%d reads %s under the core's lock", s.n.id, name)
-	}
-	s.jobReads = append(s.jobReads, extent{name, off, uint64(len(dst))})
+	s.request(extent{name, off, uint64(len(dst))})
 	for i := 0; i < len(dst); i += 4096 {
 		dst[i] = 1 // a digest examines blocks of zeros byte by byte
 	}
 	return len(dst), nil
 }
 
-// clientRead is a deferred read. It yields no bytes.
-type clientRead struct{ extent }
-
-func (r clientRead) Len() int                                       { return int(r.len) }
-func (r clientRead) Fetch(func(int) []byte) ([]byte, uint32, error) { return nil, 0, nil }
-func (r clientRead) Drop()                                          {}
-
+// Start yields no bytes.
 func (s *sizeStore) Start(_ wire.PGID, name string, off, n uint64, _ func(int) []byte) ([]byte, osd.Later, error) {
-	return nil, clientRead{extent{name, off, n}}, nil
+	s.request(extent{name, off, n})
+	return nil, nil, nil
+}
+
+func (s *sizeStore) request(e extent) {
+	if !s.outside {
+		s.n.w.t.Fatalf("osd.%d reads %s under the core's lock", s.n.id, e.name)
+	}
+	s.requests = append(s.requests, e)
 }
 
 func (s *sizeStore) Submit(t *osd.Txn, done func(error)) {

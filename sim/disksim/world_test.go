@@ -24,6 +24,9 @@ const (
 
 var preloaded = wire.Version{Interval: 1, N: 1}
 
+// content stands for the data of every copy, so that copies on their way take no memory.
+var content = make([]byte, 4<<20)
+
 // site describes a cluster.
 type site struct {
 	device
@@ -45,6 +48,7 @@ type world struct {
 	nodes []*node
 	names map[wire.PGID][]string
 
+	firstRead int
 	tid       wire.Tid
 	sentAt    map[wire.Tid]int64
 	latencies []int64
@@ -63,16 +67,29 @@ type node struct {
 }
 
 func member(id wire.OSDID) clustermap.Member {
-	return clustermap.Member{ID: id, UUID: wire.UUID{byte(id), 1}}
+	return clustermap.Member{ID: id, UUID: wire.UUID{byte(id), 1, byte(id >> 8)}}
 }
 
 func instance(id wire.OSDID) wire.Instance {
 	return wire.Instance{Kind: wire.KindOSD, Num: uint32(id), Nonce: 1}
 }
 
-// newWorld starts a full cluster, and one more OSD that is empty.
+// newWorld starts a full cluster, and one more OSD that is empty. The OSDs lead the PGs in turn.
 func newWorld(t *testing.T, s site) *world {
-	w := &world{site: s, t: t, rng: rand.New(rand.NewPCG(1, 2)), up: map[wire.PGID][]wire.OSDID{},
+	rng := rand.New(rand.NewPCG(3, 4))
+	placement := make([][]wire.OSDID, s.pgs)
+	for num := range placement {
+		for _, step := range append([]int{-1}, rng.Perm(s.osds - 1)[:2]...) {
+			placement[num] = append(placement[num], wire.OSDID((num+1+step)%s.osds))
+		}
+	}
+	return newPlacedWorld(t, s, placement, 0)
+}
+
+// newPlacedWorld is newWorld with the members of each PG, its primary first. Clients read the PGs
+// from firstRead on.
+func newPlacedWorld(t *testing.T, s site, placement [][]wire.OSDID, firstRead int) *world {
+	w := &world{site: s, t: t, firstRead: firstRead, rng: rand.New(rand.NewPCG(1, 2)), up: map[wire.PGID][]wire.OSDID{},
 		names: map[wire.PGID][]string{}, sentAt: map[wire.Tid]int64{}}
 	w.m = &clustermap.OSDMap{OSDs: map[wire.OSDID]clustermap.OSD{}, PGs: map[wire.PGID]clustermap.PGConfig{},
 		Pools: map[uint32]clustermap.Pool{pool: {ID: pool, Size: 3, MinSize: 2, PGNum: uint32(s.pgs)}}}
@@ -87,9 +104,8 @@ func newWorld(t *testing.T, s site) *world {
 	}
 	for num := range s.pgs {
 		pg := wire.PGID{Pool: pool, Num: uint32(num)}
-		cfg := clustermap.PGConfig{Interval: 1, Primary: wire.OSDID(num % s.osds)}
-		for _, step := range append([]int{-1}, w.rng.Perm(s.osds - 1)[:2]...) {
-			id := wire.OSDID((num + 1 + step) % s.osds)
+		cfg := clustermap.PGConfig{Interval: 1, Primary: placement[num][0]}
+		for _, id := range placement[num] {
 			w.up[pg], cfg.InSync = append(w.up[pg], id), append(cfg.InSync, member(id))
 			w.nodes[id].store.preload(pg)
 		}
@@ -162,7 +178,7 @@ func (w *world) publish() {
 
 // read sends a client's read of a random object, and schedules the next one.
 func (w *world) read() {
-	pg := wire.PGID{Pool: pool, Num: w.rng.Uint32N(uint32(w.pgs))}
+	pg := wire.PGID{Pool: pool, Num: uint32(w.firstRead + w.rng.IntN(w.pgs-w.firstRead))}
 	w.tid++
 	w.sentAt[w.tid] = w.now
 	op := &wire.OSDOp{PG: pg, Object: w.names[pg][w.rng.IntN(len(w.names[pg]))],
@@ -211,7 +227,7 @@ func (n *node) send(s osd.Send) {
 	arrives := w.now
 	var data []byte
 	if len(s.Data) > 0 { // only copies have data, and they queue on the receiver's link
-		data = s.Data[0]
+		data = content[:len(s.Data[0])]
 		to.linkAt = max(to.linkAt, w.now) + int64(float64(len(data))*w.netByteNs)
 		arrives, w.longestQueueNs = to.linkAt, max(w.longestQueueNs, to.linkAt-w.now)
 	}
@@ -220,16 +236,12 @@ func (n *node) send(s osd.Send) {
 
 // fetch makes the disk requests of a read or a job, one after the other.
 func (n *node) fetch(f osd.Fetch) {
-	var requests []extent
-	if r, ok := f.Read[0].(clientRead); ok {
-		requests = []extent{r.extent}
-	} else {
-		n.store.inJob, n.store.jobReads = true, nil
-		if _, _, err := f.Read[0].Fetch(nil); err != nil {
-			n.w.t.Fatal(err)
-		}
-		n.store.inJob, requests = false, n.store.jobReads
+	n.store.outside, n.store.requests = true, nil
+	if _, _, err := f.Read[0].Fetch(nil); err != nil {
+		n.w.t.Fatal(err)
 	}
+	n.store.outside = false
+	requests := n.store.requests
 	var next func()
 	next = func() {
 		if len(requests) == 0 {

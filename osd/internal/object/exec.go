@@ -62,11 +62,16 @@ type exec struct {
 	started Later             // by the current step
 }
 
-// Exec runs a vector on the newest state of an object. With mayDefer, reads that would wait for
-// the disk are left in Result.Deferred.
-func (c *Collection) Exec(name string, ops []wire.ObjOp, mayDefer bool) Result {
-	x := exec{c: c, name: name, aside: mayDefer}
-	x.Before, x.Existed = c.Stat(name)
+// Exec runs a vector on the newest state of an object.
+func (c *Collection) Exec(name string, ops []wire.ObjOp, reads Reads) Result {
+	before, existed := c.Stat(name)
+	if reads == ReadLate && len(ops) == 1 && ops[0].Kind == wire.ObjRead && ops[0].Off < before.Size {
+		if n := min(ops[0].Len, before.Size-ops[0].Off); n > lateBytes && n <= wire.MaxOpData {
+			return c.readLate(name, before, ops[0].Off, n)
+		}
+	}
+	x := exec{c: c, name: name, aside: reads != ReadNow}
+	x.Before, x.Existed = before, existed
 	x.exists, x.size = x.Existed, x.Before.Size
 	x.run(ops)
 	return x.Result

@@ -33,9 +33,9 @@ func (l *Loaded) Sound() bool { return l.Err == nil && !l.Damaged() }
 // Bytes is about the size of the copy in a message.
 func (l *Loaded) Bytes() uint64 { return l.DataLen() + OmapBytes(l.Omap) }
 
-// ErrChanging means that an object was written during every attempt to read it. Only a primary can
-// make writes wait.
-var ErrChanging = errors.New("it is being written")
+// ErrChanging means that an object was written while it was read. Load gives it only on a replica,
+// which cannot make writes wait.
+var ErrChanging = errors.New("the object was written while it was read")
 
 // freeReads is how often Load reads an object that keeps changing before it holds its writes.
 const freeReads = 2
