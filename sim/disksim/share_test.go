@@ -34,6 +34,15 @@ func (w *world) idleP99() int64 {
 	return w.p99()
 }
 
+// checkP99 compares the clients' latency since idleP99 with its result.
+func (w *world) checkP99(idle int64) {
+	busy := w.p99()
+	w.t.Logf("the clients' p99 goes from %.2f to %.2f ms", float64(idle)/1e6, float64(busy)/1e6)
+	if busy > 2*idle {
+		w.t.Errorf("p99 is %.1f times idle, want at most 2", float64(busy)/float64(idle))
+	}
+}
+
 // eachSite runs f with and without clients. It logs the rate at which f has moved bytes on each
 // of so many disks, and checks the clients' latency meanwhile.
 func eachSite(t *testing.T, f func(w *world) (bytes uint64, disks int)) {
@@ -46,12 +55,9 @@ func eachSite(t *testing.T, f func(w *world) (bytes uint64, disks int)) {
 				idle, began := w.idleP99(), w.now
 				bytes, disks := f(w)
 				rates = append(rates, float64(bytes)/float64(disks)/float64(w.now-began)*1e3)
-				if busy := w.p99(); reads > 0 {
-					t.Logf("%.0f MB/s per disk alone, %.0f beside clients; their p99 goes from %.2f to %.2f ms",
-						rates[0], rates[1], float64(idle)/1e6, float64(busy)/1e6)
-					if float64(busy) > 2*float64(idle) {
-						t.Errorf("p99 is %.1f times idle, want at most 2", float64(busy)/float64(idle))
-					}
+				if reads > 0 {
+					t.Logf("%.0f MB/s per disk alone, %.1f beside clients", rates[0], rates[1])
+					w.checkP99(idle)
 				}
 			}
 		})
@@ -95,16 +101,21 @@ func TestScrubYieldsToClients(t *testing.T) {
 // replaceThirdReplica drops a member of each PG and waits until the OSD that to names has its
 // objects. It checks how much was sent for that, and returns how much was needed.
 func (w *world) replaceThirdReplica(to func(up []wire.OSDID) wire.OSDID) (need uint64) {
-	for _, pg := range w.m.PGIDs() {
+	return w.replaceIn(w.m.PGIDs(), func(pg wire.PGID) wire.OSDID { return to(w.up[pg]) })
+}
+
+// replaceIn does so in some PGs.
+func (w *world) replaceIn(pgs []wire.PGID, to func(wire.PGID) wire.OSDID) (need uint64) {
+	for _, pg := range pgs {
 		cfg := w.m.PGs[pg]
-		w.up[pg][2] = to(w.up[pg])
+		w.up[pg][2] = to(pg)
 		cfg.Interval, cfg.InSync, cfg.Learners = cfg.Interval+1, cfg.InSync[:2], []clustermap.Member{member(w.up[pg][2])}
 		w.m.PGs[pg] = cfg
 		need += uint64(len(w.names[pg])) * w.objectBytes
 	}
 	w.publish()
 	w.until(func() bool {
-		return !slices.ContainsFunc(w.m.PGIDs(), func(pg wire.PGID) bool { return w.nodes[w.up[pg][2]].store.Count(pg) < w.objects })
+		return !slices.ContainsFunc(pgs, func(pg wire.PGID) bool { return w.nodes[w.up[pg][2]].store.Count(pg) < w.objects })
 	})
 	sent := uint64(0)
 	for _, n := range w.nodes {

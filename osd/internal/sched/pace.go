@@ -127,7 +127,7 @@ func (p *pace) sample(kind IO, began, now int64) {
 	usual := &p.usual[kind]
 	alone := p.running == 0 && p.endedAt <= began
 	if alone {
-		usual.add(now-began, now)
+		usual.add(now - began)
 		if now < p.probeAt || now >= max(p.probeAt, p.endedAt)+probeNs {
 			p.probeAt = now + probeEveryNs
 		}
@@ -143,24 +143,22 @@ func (p *pace) sample(kind IO, began, now int64) {
 	}
 }
 
-// A baseline covers two windows. A window ends after windowSamples, or after windowNs if it has
-// at least minSamples.
+// A baseline covers two windows of windowSamples, so its worst is about the 99th percentile. Fewer
+// would make a hard disk's usual queueing look like harm. Until it has minSamples it says nothing.
 const (
 	windowSamples = 128
 	minSamples    = 16
-	windowNs      = 10e9
 )
 
 // baseline is the worst recent latency of client requests that met no background job.
 type baseline struct {
 	previous, current int64
 	samples           int
-	startedAt         int64
 }
 
-func (b *baseline) add(latency, now int64) {
-	if b.samples >= windowSamples || b.samples >= minSamples && now-b.startedAt >= windowNs {
-		*b = baseline{previous: b.current, startedAt: now}
+func (b *baseline) add(latency int64) {
+	if b.samples >= windowSamples {
+		*b = baseline{previous: b.current}
 	}
 	b.current = max(b.current, latency, 1)
 	b.samples++
