@@ -145,7 +145,7 @@ func (m *Model) mayNameIn(ino wire.Ino) bool {
 // hasContents reports whether a directory has an object or entries.
 func (m *Model) hasContents(ino wire.Ino) bool {
 	d := m.dirs[ino]
-	return d != nil && (d.object || len(d.sorted()) > 0)
+	return d != nil && (d.object || d.nameCount() > 0)
 }
 
 // bestName chooses among the remote dentries of a subtree root.

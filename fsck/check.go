@@ -40,6 +40,9 @@ func (m *Model) Check() []Finding {
 	for _, phase := range phases {
 		phase(m)
 	}
+	if m.p.Scope != nil {
+		m.found = slices.DeleteFunc(m.found, outOfScope)
+	}
 	return m.found
 }
 
@@ -140,7 +143,7 @@ func (m *Model) checkHomes() {
 		}
 	}
 	for _, ino := range sortedKeys(m.remotes) {
-		if m.homes[ino] == nil && !m.inTransit(ino) && !m.doubt[ino] {
+		if m.homes[ino] == nil && !m.inTransit(ino) && !m.doubt[ino] && m.covers(ino) {
 			for _, n := range m.remotes[ino] {
 				m.find(NameDangling, n.String(), m.pathOfName(n), m.fixDangling(n), "it leads to inode %v, which is nowhere", ino)
 			}
@@ -209,17 +212,17 @@ func (m *Model) checkReach() {
 	}
 	for _, d := range m.sortedDirs() {
 		if h := m.homes[d.ino]; len(h) == 1 && h[0].dir.isStray(m) && !m.doubt[d.ino] && !(m.p.Live && m.touched[d.ino]) {
-			if n := uint64(len(d.all())) + d.foldedAll().files; n > 0 { // the purge would take them; an orphan keeps them
+			if n := uint64(len(d.all())) + d.foldedAll().Names; n > 0 { // the purge would take them; an orphan keeps them
 				m.find(DirOrphan, d.ino.String(), "", func() { m.removeName(h[0]) }, "%d names, and it is removed", n)
 			}
 		}
-		if len(m.homes[d.ino]) > 0 || d.ino.IsBaseDir() || !d.object && len(d.sorted()) == 0 {
+		if len(m.homes[d.ino]) > 0 || d.ino.IsBaseDir() || !d.object && d.nameCount() == 0 {
 			continue
 		}
 		if m.inTransit(d.ino) || m.p.Live && m.touched[d.ino] {
 			continue // just removed; its object is being deleted
 		}
-		m.find(DirOrphan, d.ino.String(), "", m.fixOrphan(d), "%d names, and no name leads to it", uint64(len(d.sorted()))+d.folded.files)
+		m.find(DirOrphan, d.ino.String(), "", m.fixOrphan(d), "%d names, and no name leads to it", d.nameCount())
 	}
 }
 
@@ -233,17 +236,18 @@ func (m *Model) checkNames() {
 		in := h.rec.Inode
 		want := uint32(1)
 		rem := m.remotes[ino]
+		backs, listed := m.covered(backsOf(rem)), m.covered(in.Backs)
 		switch {
 		case h.dir.isStray(m):
 			want = 0
 		case h.dir.isLinks(m) && len(rem) > 0:
-			want = uint32(len(rem))
+			want = uint32(len(backs) + len(in.Backs) - len(listed))
 		}
 		if in.Nlink != want {
 			m.find(LinkCount, ino.String(), m.pathOf(ino), func() { m.rewrite(h, func() { in.Nlink = want }) }, "the link count is %d, its names are %d", in.Nlink, want)
 		}
-		if backs := backsOf(rem); !sameBacks(in.Backs, backs) {
-			m.find(BackPointers, ino.String(), m.pathOf(ino), func() { m.rewrite(h, func() { in.Backs = backs }) }, "it lists %v, but %v lead to it", backText(in.Backs), backText(backs))
+		if !sameBacks(listed, backs) {
+			m.find(BackPointers, ino.String(), m.pathOf(ino), func() { m.rewrite(h, func() { in.Backs = backs }) }, "it lists %v, but %v lead to it", backText(listed), backText(backs))
 		}
 		for _, n := range append([]*name{h}, rem...) {
 			if typ := in.Mode & modeType; n.rec.Type != typ {
@@ -312,12 +316,12 @@ func (m *Model) checkDirs() {
 		if !d.ino.IsBaseDir() && (len(h) == 0 || h[0].dir.isStray(m)) || !d.hasHdr {
 			continue // removed, or being removed
 		}
-		newest := d.folded.version
+		newest := d.folded.Version
 		for _, n := range d.sorted() {
 			newest = max(newest, n.rec.Version)
 		}
 		names := d.all()
-		entries, subdirs, readable := uint64(len(names))+d.foldedAll().files, uint64(0), true
+		entries, subdirs, readable := uint64(len(names))+d.foldedAll().Names, d.foldedAll().Subdirs, true
 		for _, n := range names {
 			readable = readable && n.bad == ""
 			if n.bad == "" && n.rec.Type == modeDir {

@@ -106,6 +106,15 @@ type Finding struct {
 	fix func()
 }
 
+// Detach makes findings let go of their model, so that it can be freed while they are kept.
+func Detach(found []Finding) []Finding {
+	found = slices.Clone(found)
+	for i := range found {
+		found[i].fix = nil
+	}
+	return found
+}
+
 // Key tells findings apart over several readings.
 func (f *Finding) Key() string { return string(f.Code) + " " + f.Subject }
 

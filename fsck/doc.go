@@ -14,7 +14,8 @@
 // (data objects, index lines) may race with a living rank and is judged only where the journal
 // is silent, and by several readings (walk).
 //
-// Sound files do not stay in the model (fold.go). salvage.go handles damaged journals.
+// A Sieve stands before the model and keeps sound inodes out of it, so that memory depends on the
+// damage and not on the size of the tree. salvage.go handles damaged journals.
 //
 // The package is pure. Package walk reads objects, writes changes, keeps the undo log.
 //

@@ -7,22 +7,53 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Most inodes are files with one name and nothing wrong. The model does not keep those. Its caller
-// defers their records, with all index entries and data objects, and sorts them by inode number.
-// AddInode then checks each file alone and folds it into its directory's totals. Whatever fails any
-// test enters the model whole, so the checks find and repair it as usual.
+// Most inodes have nothing wrong, and the model does not keep those. Each is checked alone (sound.go),
+// and its names are folded into the totals of their directories. Whatever fails any test enters the
+// model whole, so the checks find and repair it as usual. A Sieve does that for all kinds of inodes.
+// A caller that sorts the facts itself can do it for plain files, with AddInode.
 
-// totals stand for the folded files of a directory.
+// totals stand for the folded names of a directory.
 type totals struct {
-	files           uint64
-	rstat           mds.NestRecord
-	version, change uint64 // the highest
+	Names, Subdirs  uint64
+	Rstat           mds.NestRecord
+	Version, Change uint64 // the highest
+}
+
+// totalsOf is what a name adds to its directory, unless it is that of another rank's directory.
+func totalsOf(rec *mds.DentryRecord) totals {
+	t := totals{Names: 1, Version: rec.Version}
+	if rec.Type == modeDir {
+		t.Subdirs = 1
+	}
+	switch in := rec.Inode; {
+	case rec.Kind != mds.DentryHome:
+		if c := rec.Charge; c != nil {
+			t.Rstat = mds.NestRecord{RBytes: c.Bytes, RFiles: 1, RXattrBytes: c.XattrBytes, RLinks: c.Links}
+		}
+	case in.Mode&modeType == modeDir:
+		t.Change, t.Rstat = in.Change, mds.NestRecord{RSubdirs: 1, RCtime: in.Ctime}
+		addSums(&t.Rstat, nestOf(in))
+	default:
+		t.Change, t.Rstat = in.Change, chargeOf(in)
+	}
+	return t
 }
 
 func (t *totals) add(o totals) {
-	t.files, t.version, t.change = t.files+o.files, max(t.version, o.version), max(t.change, o.change)
-	addSums(&t.rstat, o.rstat)
+	t.Names, t.Subdirs = t.Names+o.Names, t.Subdirs+o.Subdirs
+	t.Version, t.Change = max(t.Version, o.Version), max(t.Change, o.Change)
+	addSums(&t.Rstat, o.Rstat)
 }
+
+// subtract may precede the add that it undoes, since the counts wrap around. It leaves the maxima.
+func (t *totals) subtract(o totals) {
+	r := o.Rstat
+	t.add(totals{Names: -o.Names, Subdirs: -o.Subdirs, Rstat: mds.NestRecord{RBytes: -r.RBytes, RFiles: -r.RFiles,
+		RSubdirs: -r.RSubdirs, RXattrBytes: -r.RXattrBytes, RLinks: -r.RLinks}})
+}
+
+// nameCount counts the names of d itself, folded or not.
+func (d *dir) nameCount() uint64 { return uint64(len(d.sorted())) + d.folded.Names }
 
 // foldedAll is to folded what all is to sorted.
 func (d *dir) foldedAll() totals {
@@ -33,7 +64,7 @@ func (d *dir) foldedAll() totals {
 	return t
 }
 
-// folding is the model's account of folded files.
+// folding is the model's account of folded inodes.
 type folding struct {
 	sum     Sum
 	newest  map[wire.Ino]wire.Ino // by range of numbers
@@ -103,32 +134,46 @@ func (m *Model) AddInode(f *InodeFacts) {
 	}
 }
 
-// fold reports whether f is a sound file that nothing else refers to, and if so counts it.
+// fold reports whether f is a sound plain file that nothing else refers to, and if so counts it.
 func (m *Model) fold(f *InodeFacts) bool {
-	if len(f.Dentries) != 1 || len(m.homes[f.Ino])+len(m.remotes[f.Ino]) > 0 || m.dirs[f.Ino] != nil || !m.allocated(f.Ino) {
+	if len(f.Dentries) != 1 {
 		return false
 	}
 	name, rec, ok := f.Dentries[0].plainFile()
+	in := &inode{ino: f.Ino, names: []deferredName{{dir: f.Dentries[0].Dir, name: name, rec: rec}}, index: f.Index}
+	if !ok || !m.sound(in) || slices.ContainsFunc(f.Blocks, func(b Block) bool { return !m.soundBlock(in, b) }) {
+		return false
+	}
 	d := m.dir(f.Dentries[0].Dir)
-	if !ok || d.names[name] != nil || m.folding.cookies[rec.Hash] || !m.mayFoldIn(d, name) {
-		return false
-	}
-	if at, err := mds.DecodeIndex(f.Index); err != nil || at.Dir != d.ino || at.Name != name {
-		return false
-	}
-	limit, layout := top(rec.Inode), layoutOf(rec.Inode)
-	if slices.ContainsFunc(f.Blocks, func(b Block) bool { return layout.FileEnd(b.Index, b.Size) > limit }) {
-		return false
-	}
-	d.folded.add(totals{1, chargeOf(rec.Inode), rec.Version, rec.Inode.Change})
+	d.folded.add(totalsOf(&rec))
+	d.noteFolded()
+	m.folding.count(in, +1)
+	m.folding.sum.Files += min(len(f.Blocks), 1)
+	m.folding.sum.DataObjects += len(f.Blocks)
+	return true
+}
+
+func (d *dir) noteFolded() {
 	for at := range d.andWholes {
 		at.hasFolded = true
 	}
-	sum := &m.folding.sum
-	sum.Names, sum.Inodes = sum.Names+1, sum.Inodes+1
-	sum.Files, sum.DataObjects = sum.Files+min(len(f.Blocks), 1), sum.DataObjects+len(f.Blocks)
-	m.folding.newest[f.Ino>>40] = max(m.folding.newest[f.Ino>>40], f.Ino)
-	return true
+}
+
+// count adds an inode with its names to the sum, or takes it out again.
+func (f *folding) count(in *inode, by int) {
+	f.sum.Names += by * len(in.names)
+	home := in.home()
+	if home == nil {
+		return
+	}
+	f.sum.Inodes += by
+	if home.dir.IsStrayDir() {
+		f.sum.Strays += by
+	}
+	if in.contents != nil {
+		f.sum.Dirs += by
+	}
+	f.newest[in.ino>>40] = max(f.newest[in.ino>>40], in.ino)
 }
 
 // allocated reports whether the rank that owns the range of ino has given it out.
@@ -143,7 +188,14 @@ func (m *Model) allocated(ino wire.Ino) bool {
 }
 
 // mayFoldIn reports whether name is in its proper fragment, and no repair needs its directory.
-func (m *Model) mayFoldIn(d *dir, name string) bool {
+func (m *Model) mayFoldIn(ino wire.Ino, name string) bool {
+	d := m.dirs[ino]
+	if d == nil {
+		return !m.p.Unfolded[ino]
+	}
+	if d.names[name] != nil {
+		return false
+	}
 	for at := range d.andWholes {
 		if m.p.Unfolded[at.ino] {
 			return false

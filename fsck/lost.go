@@ -11,6 +11,8 @@ import (
 // rank if it can, so that their rows remain true and --undo is complete: it comes to a lost+found below
 // a directory that this rank has.
 
+const lostFoundName = "lost+found"
+
 // namers are the ranks that have names of other ranks' directories in ino, or in what is with it on one rank.
 func (m *Model) namers(ino wire.Ino) (by []wire.Rank) {
 	for _, k := range m.sortedLines() {
@@ -107,7 +109,7 @@ func (m *Model) astray(n *name) bool {
 
 // lostFound is the lost+found in top, made when it is first needed. Top's rank has it.
 func (m *Model) lostFound(top *dir) *dir {
-	what := "lost+found"
+	what := lostFoundName
 	for ; ; what += "_" {
 		n := top.named(what)
 		if n == nil && !slices.Contains(top.far, top.owner(what)) {
@@ -148,7 +150,7 @@ func (m *Model) moveToLost(top *dir, h *name) {
 
 // adoptDir attaches a directory that no name leads to; an empty one goes, unless a rank will have names in it again.
 func (m *Model) adoptDir(top, d *dir) {
-	if len(d.sorted()) == 0 && d.folded.files == 0 && len(m.namers(d.ino)) == 0 {
+	if d.nameCount() == 0 && len(m.namers(d.ino)) == 0 {
 		d.remove = true
 		delete(m.dirs, d.ino)
 		m.drop = append(m.drop, wire.ObjectID{Pool: m.p.MetaPool, Name: mds.DirObjectName(d.ino)})

@@ -23,8 +23,11 @@ type Params struct {
 	Now                wire.Time // for times of what a repair makes
 	AddedPools         []uint32  // data pools besides DataPool
 
-	Unfolded    map[wire.Ino]bool // directories whose files all enter the model (fold.go)
+	Unfolded    map[wire.Ino]bool // directories whose names all enter the model (fold.go)
 	JournalLost bool              // entries are lost, so a repair trusts data objects over sizes
+
+	Scope       *Scope // nil: the whole file system
+	MemoryBytes int64  // what a check may use; 0: no limit
 }
 
 // Other is a further rank: its journal speaks of directories too.
@@ -376,7 +379,7 @@ func (m *Model) Sum() (s Sum) {
 				s.Names++
 			}
 		}
-		if d.partOf == nil && (m.homes[d.ino] != nil || d.ino.IsBaseDir()) {
+		if d.partOf == nil && (m.homes[d.ino] != nil || d.ino.IsBaseDir() && m.p.Scope == nil) {
 			s.Dirs++
 		}
 	}
@@ -449,7 +452,10 @@ func sortedValues(in map[wire.Ino]*dir) []*dir {
 func (m *Model) pathOf(ino wire.Ino) string {
 	path := ""
 	for range 4096 {
-		if ino == wire.RootIno {
+		if s := m.p.Scope; s != nil && ino == s.Top {
+			return s.Path + path
+		}
+		if ino == wire.RootIno && m.p.Scope == nil {
 			return max("/", path)
 		}
 		if ino.IsBaseDir() {
@@ -474,6 +480,9 @@ func (m *Model) pathOf(ino wire.Ino) string {
 }
 
 func (m *Model) pathOfName(n *name) string {
+	if s := m.p.Scope; s != nil && n.dir.ino == s.Parent && n.name == s.Name {
+		return s.Path
+	}
 	if p := m.pathOf(n.dir.ino); p != "" {
 		return strings.TrimSuffix(p, "/") + "/" + n.name
 	}

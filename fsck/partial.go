@@ -11,6 +11,8 @@ import (
 // back-pointers or xattrs. Objects and journals are read in any order.
 type partialRecords map[dentryKey]*mds.RecordHistory
 
+var errNoInode = errors.New("edits without an inode")
+
 type dentryKey struct {
 	dir  wire.Ino
 	name string
@@ -34,7 +36,7 @@ func (p partialRecords) journaled(d *dir, what string, rec *mds.DentryRecord, de
 		delete(p, key)
 		return nil
 	case rec.Inode == nil:
-		return errors.New("edits without an inode")
+		return errNoInode
 	case h == nil:
 		h = &mds.RecordHistory{}
 		p[key] = h

@@ -165,7 +165,7 @@ func (m *Model) freshDir(ino wire.Ino) *mds.InodeRecord {
 
 // rebuildHeader makes a header of the names.
 func (m *Model) rebuildHeader(d *dir) {
-	h := mds.HeaderRecord{Mtime: m.p.Now, Ctime: m.p.Now, Version: d.folded.version, Change: d.folded.change}
+	h := mds.HeaderRecord{Mtime: m.p.Now, Ctime: m.p.Now, Version: d.folded.Version, Change: d.folded.Change}
 	for _, n := range d.names {
 		h.Version = max(h.Version, n.rec.Version)
 		if n.home() {
@@ -182,7 +182,7 @@ func (m *Model) rebuildHeader(d *dir) {
 
 func (m *Model) recount(d *dir) {
 	names := d.all()
-	d.hdr.Entries, d.hdr.Subdirs = uint64(len(names))+d.foldedAll().files, 0
+	d.hdr.Entries, d.hdr.Subdirs = uint64(len(names))+d.foldedAll().Names, d.foldedAll().Subdirs
 	for _, n := range names {
 		if n.bad == "" && n.rec.Type == modeDir {
 			d.hdr.Subdirs++

@@ -93,7 +93,7 @@ func (m *Model) FinishSalvage(s *Salvage) (entries []*mds.EntryRecord, lost []Fi
 	head := s.tables[0].Tables
 	for _, ino := range sortedKeys(s.missing) {
 		d := m.dirs[ino]
-		if !d.object && len(m.homes[ino])+len(d.sorted()) == 0 && !ino.IsBaseDir() {
+		if !d.object && len(m.homes[ino]) == 0 && d.nameCount() == 0 && !ino.IsBaseDir() {
 			d.write = false // it was removed
 			continue
 		}

@@ -39,7 +39,7 @@ func addSums(s *mds.NestRecord, c mds.NestRecord) {
 
 // sumOf is what d's names count for; false: one cannot be read.
 func (m *Model) sumOf(d *dir) (s mds.NestRecord, ok bool) {
-	s = d.foldedAll().rstat
+	s = d.foldedAll().Rstat
 	s.RChange = d.hdr.RChange // it is no sum
 	if h := m.homes[d.ino]; len(h) > 0 {
 		s.RXattrBytes += uint64(h[0].rec.Inode.XattrBytes)
@@ -128,6 +128,9 @@ func (m *Model) wrongCharge(h *name, settled bool) string {
 			return "it lives with another rank, and its name counts something else than it says"
 		}
 		return ""
+	}
+	if len(in.Backs) > 0 && !m.covers(in.Backs[0].Dir) {
+		return "" // it is counted outside the subtree
 	}
 	charged := false
 	for _, n := range m.remotes[in.Ino] {

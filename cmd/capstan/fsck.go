@@ -3,7 +3,9 @@ package main
 import (
 	"fmt"
 	"io"
+	"math"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,23 +15,32 @@ import (
 	"github.com/capstan-fs/capstan/fsck/walk"
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/cluster/repair"
+	"github.com/capstan-fs/capstan/internal/lean"
 	"github.com/capstan-fs/capstan/internal/printable"
+	"github.com/capstan-fs/capstan/internal/units"
 )
 
 func fsckCmd() *cobra.Command {
 	var f confFlags
 	var asJSON, docs bool
+	var memory string
 	var opt repair.FsckOptions
-	cmd := &cobra.Command{Use: "fsck", Short: "Check and repair file system consistency", Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "fsck [PATH]", Short: "Check and repair file system consistency", Args: cobra.MaximumNArgs(1),
 		Long: `Checks all metadata and the names of all data objects. Checking is safe on a running
 cluster. A repair needs all MDS daemons stopped and writes an undo log.
 
+PATH names a directory from the file system's root, such as /home/ann. Only that subtree
+is then read, and the output says what was left out. Temporary files go to $TMPDIR.
+
 Exit status: 0 clean, 1 repaired, 4 errors remain, 8 the check failed.`,
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		RunE: func(cmd *cobra.Command, args []string) error {
 			if docs {
 				return fsck.WriteCodes(cmd.OutOrStdout())
 			}
-			err := runFsck(cmd, &f, opt, asJSON)
+			if len(args) > 0 {
+				opt.Path = args[0]
+			}
+			err := runFsck(cmd, &f, opt, memory, asJSON)
 			if _, has := err.(exitError); err != nil && !has {
 				fmt.Fprintf(cmd.ErrOrStderr(), "capstan: %s\n", printable.Message(err.Error(), os.Args))
 				err = exitError(walk.ExitFailed)
@@ -40,17 +51,43 @@ Exit status: 0 clean, 1 repaired, 4 errors remain, 8 the check failed.`,
 	cmd.Flags().BoolVar(&opt.Repair, "repair", false, "repair the findings; stop all MDS daemons first")
 	cmd.Flags().StringVar(&opt.UndoPath, "undo-log", "", "new `file` for the undo log (default capstan-fsck-DATE.undo)")
 	cmd.Flags().StringVar(&opt.Undo, "undo", "", "revert a repair from its undo `file`")
+	cmd.Flags().StringVar(&memory, "memory", "", "use at most this `size` of memory (default half of the host's)")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.Flags().BoolVar(&docs, "docs", false, "print the finding codes as Markdown")
 	cmd.MarkFlagsMutuallyExclusive("repair", "undo")
 	return cmd
 }
 
-func runFsck(cmd *cobra.Command, f *confFlags, opt repair.FsckOptions, asJSON bool) error {
+const minFsckMemory = 128 << 20
+
+// fsckMemory returns the limit that the value of --memory means.
+func fsckMemory(flag string) (int64, error) {
+	if flag == "" {
+		available, err := lean.Available()
+		if err != nil {
+			return 0, fmt.Errorf("%w: give --memory", err)
+		}
+		return int64(max(available/2, minFsckMemory)), nil
+	}
+	n, err := units.Bytes(flag)
+	if err != nil {
+		return 0, fmt.Errorf("--memory: %w", err)
+	}
+	if n < minFsckMemory {
+		return 0, fmt.Errorf("--memory must be at least %dMiB", minFsckMemory>>20)
+	}
+	return int64(min(n, math.MaxInt64)), nil
+}
+
+func runFsck(cmd *cobra.Command, f *confFlags, opt repair.FsckOptions, memory string, asJSON bool) error {
 	c, err := f.load()
 	if err != nil {
 		return err
 	}
+	if opt.MemoryBytes, err = fsckMemory(memory); err != nil {
+		return err
+	}
+	lean.Memory(opt.MemoryBytes)
 	env, err := connect.ToolEnv(c)
 	if err != nil {
 		return err
@@ -96,8 +133,12 @@ func printFsck(out io.Writer, rep *walk.Report) error {
 	if rep.Live {
 		how = "the rank running"
 	}
-	s := rep.Sum
-	fmt.Fprintf(out, "%d directories, %d names, %d inodes, %d data objects, %s: ", s.Dirs, s.Names, s.Inodes, s.DataObjects, how)
+	if s := rep.Sum; rep.Path != "" {
+		fmt.Fprintf(out, "not checked: %s\n", strings.Join(rep.Unchecked, "; "))
+		fmt.Fprintf(out, "%s: %d directories, %d names, %d inodes, %s: ", printable.Escape(rep.Path), s.Dirs, s.Names, s.Inodes, how)
+	} else {
+		fmt.Fprintf(out, "%d directories, %d names, %d inodes, %d data objects, %s: ", s.Dirs, s.Names, s.Inodes, s.DataObjects, how)
+	}
 	var err error
 	switch {
 	case len(rep.Findings) == 0:
@@ -110,35 +151,40 @@ func printFsck(out io.Writer, rep *walk.Report) error {
 	return err
 }
 
-// meter shows progress and what is left on a terminal, and nothing elsewhere.
+// meter shows progress and what is left. On a terminal it rewrites one line. Elsewhere it adds a line
+// now and then, and so none during a short check.
 type meter struct {
-	out         io.Writer // nil: no terminal
+	out         io.Writer
+	terminal    bool
 	what        string
 	begun, last time.Time
 }
 
+const meterLogEvery = 30 * time.Second
+
 func newMeter(w io.Writer) *meter {
-	m := &meter{}
+	m := &meter{out: w, last: time.Now()}
 	if f, ok := w.(*os.File); ok {
-		if _, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS); err == nil {
-			m.out = w
-		}
+		_, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS)
+		m.terminal = err == nil
 	}
 	return m
 }
 
 func (m *meter) show(what string, done, total int) {
-	if m.out == nil {
-		return
-	}
-	now := time.Now()
-	if what != m.what {
+	now, changed := time.Now(), what != m.what
+	if changed {
 		m.what, m.begun = what, now
-	} else if now.Sub(m.last) < 200*time.Millisecond {
+	}
+	switch waited := now.Sub(m.last); {
+	case m.terminal && (changed || waited >= 200*time.Millisecond):
+		fmt.Fprintf(m.out, "\r\x1b[K%s", meterLine(what, done, total, now.Sub(m.begun)))
+	case !m.terminal && waited >= meterLogEvery:
+		fmt.Fprintln(m.out, meterLine(what, done, total, now.Sub(m.begun)))
+	default:
 		return
 	}
 	m.last = now
-	fmt.Fprintf(m.out, "\r\x1b[K%s", meterLine(what, done, total, now.Sub(m.begun)))
 }
 
 // meterLine is one line of progress: the time that is left is guessed by the speed so far.
@@ -151,7 +197,7 @@ func meterLine(what string, done, total int, took time.Duration) string {
 }
 
 func (m *meter) end() {
-	if m.out != nil && m.what != "" {
+	if m.terminal && m.what != "" {
 		fmt.Fprint(m.out, "\r\x1b[K")
 	}
 }

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -19,6 +21,28 @@ func TestProgressOfFsck(t *testing.T) {
 	} {
 		if got := meterLine("reading directories", x.done, 400, x.took); got != want {
 			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}
+
+func TestProgressGoesToALogNowAndThen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		m := newMeter(&log)
+		for done := range 70 {
+			m.show("listing data", done, 90)
+			time.Sleep(time.Second)
+		}
+		if m.end(); log.String() != "listing data: 30 of 90, 1m0s left\nlisting data: 60 of 90, 30s left\n" {
+			t.Errorf("the log has %q", log.String())
+		}
+	})
+}
+
+func TestFsckMemoryFlag(t *testing.T) {
+	for flag, want := range map[string]int64{"1GiB": 1 << 30, "1MiB": 0, "much": 0} {
+		if got, err := fsckMemory(flag); got != want || (err != nil) != (want == 0) {
+			t.Errorf("%s: %d, %v", flag, got, err)
 		}
 	}
 }

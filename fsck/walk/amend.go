@@ -15,7 +15,7 @@ import (
 // amend appends an entry to the intact journal of a rank that is down. It takes the journal over as
 // any new writer does, and returns its incarnation.
 func amend(ctx context.Context, o Objects, pool uint32, rank wire.Rank, e *mds.EntryRecord) (journal.Incarnation, error) {
-	t := &tail{o: o, pool: pool, rank: rank, each: func(*mds.EntryRecord) error { return nil }}
+	t := &tail{o: o, pool: pool, rank: rank, each: func(journal.Pos, []byte) error { return nil }}
 	if err := t.begin(ctx); err != nil {
 		return 0, err
 	}
@@ -56,14 +56,14 @@ func writeEntries(ctx context.Context, o Objects, pool uint32, rank wire.Rank, l
 	return steps
 }
 
-func writeHeader(ctx context.Context, o Objects, pool uint32, rank wire.Rank, h journal.Header) func() error {
-	return writeStep(ctx, o, headObject(pool, rank), wire.ObjWriteFull, 0, h.Encode())
+func writeHeader(ctx context.Context, o Objects, pool uint32, rank wire.Rank, h journal.Header, also ...wire.ObjOp) func() error {
+	return writeStep(ctx, o, headObject(pool, rank), wire.ObjWriteFull, 0, h.Encode(), also...)
 }
 
-func writeStep(ctx context.Context, o Objects, obj wire.ObjectID, kind wire.ObjOpKind, off int, b []byte) func() error {
+func writeStep(ctx context.Context, o Objects, obj wire.ObjectID, kind wire.ObjOpKind, off int, b []byte, also ...wire.ObjOp) func() error {
 	op := wire.ObjOp{Kind: kind, Off: uint64(off), Data: slices.Clone(b), DataLen: uint32(len(b))}
 	return func() error {
-		e, _, err := o.Do(ctx, obj, []wire.ObjOp{op})
+		e, _, err := o.Do(ctx, obj, append([]wire.ObjOp{op}, also...))
 		if err == nil && e != 0 {
 			err = syscall.Errno(e)
 		}

@@ -1,8 +1,10 @@
 // Package walk is the shell of fsck: it reads the objects of a rank, has package fsck judge
 // them, and writes what a repair changes, its old bytes first.
 //
-//	list pools ─▶ read directories, index ─▶ list data ─▶ Check
-//	     └── the journal's tail is followed all the while ──▶
+//	list metadata ─▶ read directories, index ─▶ list data ─▶ fsck.Sieve ─▶ Check
+//	     └── the journals are copied all the while (follow.go) ──▶
+//
+// subtree.go reads one subtree instead, and namespace.go looks up single names and paths.
 //
 // Start at read.go, then run.go, undo.go, flush.go.
 package walk

@@ -1,69 +1,17 @@
 package walk
 
 import (
-	"context"
+	"errors"
 	"fmt"
 	"runtime"
-	"strconv"
+	"runtime/debug"
+	"slices"
 	"syscall"
 	"testing"
 
 	"github.com/capstan-fs/capstan/fsck"
-	"github.com/capstan-fs/capstan/journal"
-	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/wire"
 )
-
-// generated makes up the objects of so many directories with 4095 files each. A directory and its
-// files share one index object.
-type generated int
-
-const perDir = 4096
-
-func (g generated) List(_ context.Context, pool uint32, each func([]wire.PGObject, int, int)) error {
-	for i := range int(g) {
-		dir := wire.FirstFreeIno + wire.Ino(i*perDir)
-		objs := []wire.PGObject{{Name: mds.DirObjectName(dir)}, {Name: mds.IndexObjectName(dir)}}
-		if pool == 2 {
-			objs = nil
-			for ino := dir + 1; ino < dir+perDir; ino++ {
-				objs = append(objs, wire.PGObject{Name: wire.DataObject(2, ino, 0).Name, Size: 1})
-			}
-		}
-		each(objs, i, int(g))
-	}
-	return nil
-}
-
-func (generated) Do(_ context.Context, obj wire.ObjectID, ops []wire.ObjOp) (uint32, []wire.ObjResult, error) {
-	res := make([]wire.ObjResult, len(ops))
-	kind, n, _ := mds.MetaObject(obj.Name)
-	switch {
-	case kind == mds.MetaJournalHead:
-		res[0].Data = journal.Header{Inc: 1}.Encode()
-	case kind == mds.MetaJournal && n == 0 && ops[0].Off == 0:
-		w := journal.NewWriter(journal.Mark{}, 1, journal.DefaultLimits)
-		w.Append(mds.EncodeRecord(mds.SegmentHead(wire.FirstFreeIno+1<<30, 2<<40)))
-		_, res[0].Data, _ = w.Next()
-	case kind == mds.MetaJournal:
-		return uint32(syscall.ENOENT), nil, nil
-	case kind == mds.MetaIndex:
-		dir := wire.Ino(n * perDir)
-		for ino := dir + 1; ino < dir+perDir; ino++ {
-			res[0].Pairs = append(res[0].Pairs, wire.KV{Key: mds.IndexKey(ino), Val: mds.EncodeRecord(&mds.IndexRecord{Dir: dir, Name: fileName(ino)})})
-		}
-	default:
-		for ino := wire.Ino(n + 1); ino < wire.Ino(n+perDir); ino++ {
-			in := &mds.InodeRecord{}
-			in.Ino, in.Mode, in.Nlink, in.Size, in.ObjectSize = ino, syscall.S_IFREG, 1, 1, 4<<20
-			rec := mds.DentryRecord{Version: 1, Hash: mds.HashName(fileName(ino)), Kind: mds.DentryHome, Ino: ino, Type: in.Mode, Inode: in}
-			res[0].Pairs = append(res[0].Pairs, wire.KV{Key: mds.DentryKey(fileName(ino)), Val: mds.EncodeRecord(&rec)})
-		}
-	}
-	return 0, res, nil
-}
-
-func fileName(ino wire.Ino) string { return "file-" + strconv.Itoa(int(ino%perDir)) }
 
 func heapInUse() int64 {
 	var m runtime.MemStats
@@ -72,39 +20,85 @@ func heapInUse() int64 {
 	return int64(m.HeapAlloc)
 }
 
-func readGenerated(tb testing.TB, g generated) *fsck.Model {
-	m, _, err := read(tb.Context(), g, fsck.Params{MetaPool: 1, DataPool: 2}, nil, nil)
+func checkClean(tb testing.TB, s *synthetic, limit int64, prog Progress) *Report {
+	p := syntheticParams
+	p.MemoryBytes = limit
+	rep, err := Check(tb.Context(), s, p, prog)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	m.Check()
-	if s, want := m.Sum(), int(g)*(perDir-1); s.Inodes != want || s.Names != want || s.DataObjects != want {
-		tb.Fatalf("%+v, want %d of each", s, want)
+	if len(rep.Findings) > 0 {
+		tb.Fatalf("%d findings, such as %s", len(rep.Findings), rep.Findings[0].Text())
 	}
-	return m
+	const system = 2 * wire.SystemShards
+	files := s.dirs * filesPerDir
+	want := fsck.Sum{Dirs: s.dirs + system + 1, Inodes: files + s.dirs + system, Files: files, DataObjects: files}
+	if want.Names = want.Inodes + 2*((s.dirs+9)/10); rep.Sum != want {
+		tb.Fatalf("looked at %+v, want %+v", rep.Sum, want)
+	}
+	return rep
 }
 
-// These are enough files to need the temporary file.
-func TestSoundFilesTakeNoMemory(t *testing.T) {
+// Directories, hard links and journaled names take no memory either.
+func TestMemoryStaysWithinTheLimit(t *testing.T) {
+	const limit = 8 << 20
+	for _, dirs := range []int{2000, 8000} {
+		s := newSynthetic(t, dirs)
+		var steps []string
+		before, peak, sampled := heapInUse(), int64(0), 0
+		checkClean(t, s, limit, func(what string, done, total int) {
+			if !slices.Contains(steps, what) {
+				steps, sampled = append(steps, what), -1
+			}
+			if eighth := 8 * done / total; eighth != sampled {
+				peak, sampled = max(peak, heapInUse()-before), eighth
+			}
+		})
+		if t.Logf("%d directories: %d KiB", dirs, peak>>10); peak > limit/2 {
+			t.Errorf("the check of %d directories held %d bytes", dirs, peak)
+		}
+		want := []string{"applying journals", "listing metadata", "reading directories", "listing data", "checking directories", "checking inodes"}
+		if !slices.Equal(steps, want) {
+			t.Errorf("progress was reported for %q", steps)
+		}
+	}
+}
+
+func TestDamageCountsAgainstTheLimit(t *testing.T) {
+	s, p := newSynthetic(t, 1000), syntheticParams
+	s.keep = func(wire.Ino) bool { return false }
+	p.MemoryBytes = 16 << 20
+	if _, err := Check(t.Context(), s, p, nil); !errors.Is(err, fsck.ErrMemory) {
+		t.Errorf("got %v", err)
+	}
+	p.MemoryBytes = 40 << 20
 	before := heapInUse()
-	m := readGenerated(t, 25)
-	if grown := heapInUse() - before; grown > 1<<20 {
-		t.Errorf("the model of %d files takes %d bytes", m.Sum().Inodes, grown)
+	m, found, _, err := judge(t.Context(), source{o: s, p: p}, new(int))
+	if held := heapInUse() - before; err != nil || len(found) < 9000 || held > p.MemoryBytes/2 {
+		t.Errorf("%d findings in %d bytes: %v", len(found), held, err)
 	}
 	runtime.KeepAlive(m)
 }
 
+// Run one size at a time, since the peak is that of the process.
 func BenchmarkCheck(b *testing.B) {
-	for _, dirs := range []generated{100, 1000} {
-		b.Run(fmt.Sprint("files=", dirs*(perDir-1)), func(b *testing.B) {
+	const limit = 128 << 20
+	for _, dirs := range []int{100_000, 300_000} {
+		b.Run(fmt.Sprint("files=", dirs*filesPerDir), func(b *testing.B) {
+			defer debug.SetMemoryLimit(debug.SetMemoryLimit(limit - 24<<20)) // as the verb does
+			s := newSynthetic(b, dirs)
+			var rep *Report
 			for b.Loop() {
-				readGenerated(b, dirs)
+				rep = checkClean(b, s, limit, nil)
 			}
 			var usage syscall.Rusage
 			if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
 				b.Fatal(err)
 			}
+			files := float64(dirs * filesPerDir)
 			b.ReportMetric(float64(usage.Maxrss)/1024, "peak-MiB")
+			b.ReportMetric(float64(rep.TempBytes)/files, "temp-B/file")
+			b.ReportMetric(float64(usage.Utime.Nano()+usage.Stime.Nano())/1e3/files, "CPU-µs/file")
 		})
 	}
 }

@@ -1,14 +1,11 @@
 package walk
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
-	"syscall"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -29,22 +26,28 @@ type Objects interface {
 // Progress tells how far a reading is. Total may still grow.
 type Progress func(what string, done, total int)
 
-const (
-	readers   = 16                     // objects read at once
-	pageKeys  = 2048                   // of one read of a directory
-	tailEvery = 200 * time.Millisecond // the journal is followed so often: a rank keeps it for many MiB
-)
+const readers = 16 // objects read at once
 
-// reading is one pass over all objects.
+// source says what to read.
+type source struct {
+	o      Objects
+	p      fsck.Params
+	prog   Progress
+	path   string               // of a subtree; "": everything
+	wrecks map[wire.Rank]*wreck // they stand in for the journals of their ranks
+	space  *extsort.Space       // counts the temporary files; may be nil
+}
+
+// reading is one pass over the objects.
 type reading struct {
-	o    Objects
-	p    fsck.Params
-	prog Progress
+	source
+	meta     metaPool
+	scratch  *scratch
+	journals *journals
+	fail     context.CancelCauseFunc
 
-	mu    sync.Mutex
-	m     *fsck.Model
-	later deferred
-	ts    []*tail // of each rank
+	mu    sync.Mutex // guards sieve and prog
+	sieve *fsck.Sieve
 }
 
 // ranksOf are all ranks, the one with the root first.
@@ -53,213 +56,165 @@ func ranksOf(p fsck.Params) []fsck.Other {
 }
 
 // read makes a model of the objects as they are, or of a moment while this runs. A *damage
-// error says that the journal cannot be read. Wrecks stand in for the journals of their ranks.
-func read(ctx context.Context, o Objects, p fsck.Params, prog Progress, wrecks map[wire.Rank]*wreck) (_ *fsck.Model, _ []life, err error) {
-	r := &reading{o: o, p: p, prog: prog, m: fsck.New(p), later: deferred{Sorter: extsort.New(sortBytes)}}
-	defer func() { err = errors.Join(err, r.later.Close()) }()
+// error says that the journal cannot be read.
+func read(ctx context.Context, from source) (m *fsck.Model, lives []life, err error) {
+	r := &reading{source: from, meta: metaPool{from.o, from.p.MetaPool}, scratch: &scratch{space: cmp.Or(from.space, &extsort.Space{})}}
 	if r.prog == nil {
 		r.prog = func(string, int, int) {}
 	}
-	var lives []life
-	for _, of := range ranksOf(p) {
-		if wrecks[of.Rank] != nil {
-			continue
-		}
-		t := &tail{o: o, pool: p.MetaPool, rank: of.Rank, live: p.Live, each: func(e *mds.EntryRecord) error {
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			return r.m.Entry(of.Rank, e)
-		}}
-		if err := t.begin(ctx); err != nil {
+	var tree *subtree
+	if r.path != "" {
+		if tree, err = newSubtree(ctx, r); err != nil {
 			return nil, nil, err
 		}
-		r.ts = append(r.ts, t)
-		lives = append(lives, life{of.Rank, t.head.Inc})
 	}
-	if err := r.follow(ctx); err != nil {
+	r.sieve = fsck.NewSieve(r.p, r.scratch.forSieve(ctx, r.p.MemoryBytes, r.prog))
+	defer func() { err = errors.Join(err, r.scratch.close()) }()
+	var intact []wire.Rank
+	var salvaged []*fsck.Salvage
+	for _, of := range ranksOf(r.p) {
+		if w := r.wrecks[of.Rank]; w != nil {
+			salvaged = append(salvaged, &w.Salvage)
+		} else {
+			intact = append(intact, of.Rank)
+		}
+	}
+	if err := r.gather(ctx, intact, tree); err != nil {
 		return nil, nil, err
 	}
-	for _, t := range r.ts {
-		r.m.Expire(t.rank, t.head.Expire.Pos) // before the listing: what is trimmed after it is no leftover
+	for i, rank := range intact {
+		lives = append(lives, life{rank, r.journals.heads[i].Inc})
 	}
-	var names []string
-	var cutOff error
-	err = o.List(ctx, p.MetaPool, func(objs []wire.PGObject, done, total int) {
+	m, err = r.sieve.Finish(salvaged)
+	return m, lives, err
+}
+
+// gather gives the sieve all facts. It follows the journals from before the first object is listed
+// until after the last is read.
+func (r *reading) gather(ctx context.Context, ranks []wire.Rank, tree *subtree) (err error) {
+	ctx, r.fail = context.WithCancelCause(ctx)
+	defer r.fail(nil)
+	if r.journals, err = followJournals(ctx, r.o, r.p, ranks, r.scratch, r.fail); err != nil {
+		return err
+	}
+	if tree != nil {
+		err = tree.read(ctx)
+	} else {
+		err = r.readPools(ctx)
+	}
+	if err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	return errors.Join(err, r.journals.close())
+}
+
+func (r *reading) readPools(ctx context.Context) (err error) {
+	for i, f := range r.journals.followers {
+		r.sieve.Expire(f.tail.rank, r.journals.heads[i].Expire.Pos) // what is trimmed later is no leftover
+	}
+	if err := r.journals.drain(ctx, r.prog, r.sieve.Entry); err != nil { // damage should show early
+		return err
+	}
+	names := r.scratch.spool()
+	defer func() { err = errors.Join(err, names.Close()) }()
+	err = r.list(ctx, "listing metadata", r.p.MetaPool, func(ob wire.PGObject) error {
+		r.sieve.MetaObject(ob.Name)
+		switch kind, n, rank := mds.MetaObject(ob.Name); {
+		case kind == mds.MetaDir || kind == mds.MetaIndex:
+			return names.Add(0, []byte(ob.Name))
+		case kind == mds.MetaJournal && !r.p.Live:
+			return r.checkReached(rank, n)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	done := 0
+	err = inParallel(ctx, names, func(ctx context.Context, _ uint64, name string) error {
+		err := r.meta.pages(ctx, name, func(p page) error { return r.takePage(name, p) })
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		done++
+		r.prog("reading directories", done, names.Len())
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for _, pool := range append([]uint32{r.p.DataPool}, r.p.AddedPools...) {
+		err := r.list(ctx, "listing data", pool, func(ob wire.PGObject) error {
+			r.sieve.DataIn(pool, ob.Name, ob.Size)
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if err := r.journals.advance(ctx); err != nil {
+		return err
+	}
+	r.journals.stop()
+	return r.journals.drain(ctx, r.prog, r.sieve.Entry)
+}
+
+// list passes the objects of a pool to fn, until that or the sieve fails.
+func (r *reading) list(ctx context.Context, what string, pool uint32, fn func(wire.PGObject) error) error {
+	err := r.o.List(ctx, pool, func(objs []wire.PGObject, done, total int) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		for _, ob := range objs {
-			r.m.MetaObject(ob.Name)
-			if k, n, rank := mds.MetaObject(ob.Name); k == mds.MetaDir || k == mds.MetaIndex {
-				names = append(names, ob.Name)
-			} else if k == mds.MetaJournal && !p.Live && cutOff == nil {
-				cutOff = r.checkReached(rank, n)
+			if err := cmp.Or(fn(ob), r.sieve.Err()); err != nil {
+				r.fail(err)
+				return
 			}
 		}
-		r.prog("listing metadata", done, total)
+		r.prog(what, done, total)
 	})
-	if err = cmp.Or(err, cutOff); err != nil {
-		return nil, nil, err
-	}
-	if err := r.meanwhile(ctx, func(ctx context.Context) error { return r.objects(ctx, names) }); err != nil {
-		return nil, nil, err
-	}
-	for _, pool := range append([]uint32{p.DataPool}, p.AddedPools...) {
-		err = r.meanwhile(ctx, func(ctx context.Context) error {
-			return o.List(ctx, pool, func(objs []wire.PGObject, done, total int) {
-				r.mu.Lock()
-				defer r.mu.Unlock()
-				for _, ob := range objs {
-					if ino, index, ok := mds.DataObjectParts(ob.Name); ok {
-						r.later.block(ino, fsck.Block{Index: index, Size: ob.Size, Pool: pool})
-					} else {
-						r.m.DataIn(pool, ob.Name, ob.Size)
-					}
-				}
-				r.prog("listing data", done, total)
-			})
-		})
-		if err != nil {
-			return nil, nil, err
-		}
-	}
-	if err := r.follow(ctx); err != nil {
-		return nil, nil, err
-	}
-	for _, of := range ranksOf(p) {
-		if w := wrecks[of.Rank]; w != nil {
-			if err := r.m.AddSalvage(&w.Salvage); err != nil {
-				return nil, nil, err
-			}
-		}
-	}
-	return r.m, lives, r.later.into(r.m)
+	return cmp.Or(err, ctx.Err())
+}
+
+// inParallel drains a spool, and calls fn for several records at a time.
+func inParallel(ctx context.Context, s *extsort.Spool, fn func(ctx context.Context, key uint64, value string) error) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(readers)
+	err := s.Drain(func(key uint64, b []byte) error {
+		value := string(b)
+		g.Go(func() error { return fn(ctx, key, value) })
+		return ctx.Err()
+	})
+	return cmp.Or(g.Wait(), err)
 }
 
 // checkReached reports a journal object that lies further past the journal's end than a write can.
 func (r *reading) checkReached(rank wire.Rank, index uint64) error {
-	for _, t := range r.ts {
-		if t.rank == rank && journal.Pos(index*journal.ObjectBytes) > t.mark.Pos+journal.Pos(journal.DefaultLimits.Window()) {
-			return &damage{rank, fmt.Errorf("the journal breaks off at position %d, long before %v", t.mark.Pos, journalObject(t.pool, rank, index))}
+	for i, f := range r.journals.followers {
+		if end := r.journals.ends[i]; f.tail.rank == rank && journal.Pos(index*journal.ObjectBytes) > end+journal.Pos(journal.DefaultLimits.Window()) {
+			return &damage{rank, fmt.Errorf("the journal breaks off at position %d, long before %v", end, journalObject(r.p.MetaPool, rank, index))}
 		}
 	}
 	return nil
 }
 
-// pair takes a pair of a directory or index object.
-func (r *reading) pair(object string, kind mds.MetaObjectKind, dir wire.Ino, kv wire.KV) {
-	x := fsck.StoredDentry{Dir: dir, Key: kv.Key, Val: kv.Val}
-	if kind == mds.MetaDir {
-		if ino, ok := x.Deferrable(); ok {
-			r.later.dentry(ino, x)
-		} else {
-			r.m.Dentry(dir, kv.Key, bytes.Clone(kv.Val)) // a record could otherwise pin its whole page
+// takePage gives the sieve a part of a directory or index object.
+func (r *reading) takePage(object string, p page) error {
+	kind, n, _ := mds.MetaObject(object)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if kind == mds.MetaIndex {
+		for _, kv := range p.pairs {
+			r.sieve.IndexKey(object, kv.Key, kv.Val)
 		}
-	} else if ino, ok := fsck.IndexedIno(object, kv.Key); ok {
-		r.later.index(ino, kv.Val)
-	} else {
-		r.m.IndexKey(object, kv.Key, kv.Val)
+		return r.sieve.Err()
 	}
-}
-
-// follow reads what was appended to the journals since.
-func (r *reading) follow(ctx context.Context) error {
-	for _, t := range r.ts {
-		if err := t.follow(ctx); err != nil {
-			return err
-		}
+	if p.first {
+		r.sieve.Header(wire.Ino(n), p.xattrs)
 	}
-	return nil
-}
-
-// meanwhile follows the journal while work runs.
-func (r *reading) meanwhile(ctx context.Context, work func(ctx context.Context) error) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	done := make(chan error, 1)
-	go func() { done <- work(ctx) }()
-	tick := time.NewTicker(tailEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case err := <-done:
-			return err
-		case <-tick.C:
-			if err := r.follow(ctx); err != nil {
-				cancel()
-				return errors.Join(err, ignoreCanceled(<-done))
-			}
-		}
+	if p.gone {
+		r.sieve.Gone(wire.Ino(n))
 	}
-}
-
-func ignoreCanceled(err error) error {
-	if errors.Is(err, context.Canceled) {
-		return nil
+	for _, kv := range p.pairs {
+		r.sieve.Dentry(wire.Ino(n), kv.Key, kv.Val)
 	}
-	return err
-}
-
-// objects reads directories and index objects.
-func (r *reading) objects(ctx context.Context, names []string) error {
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(readers)
-	done := 0
-	for _, name := range names {
-		if ctx.Err() != nil {
-			break
-		}
-		g.Go(func() error {
-			kind, n, _ := mds.MetaObject(name)
-			err := r.object(ctx, name, kind, wire.Ino(n))
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			done++
-			r.prog("reading directories", done, len(names))
-			return err
-		})
-	}
-	return g.Wait()
-}
-
-// object reads one of them page by page. The pages show different moments, as the objects do:
-// the journal's records are newer than what moved between them.
-func (r *reading) object(ctx context.Context, name string, kind mds.MetaObjectKind, ino wire.Ino) error {
-	obj := wire.ObjectID{Pool: r.p.MetaPool, Name: name}
-	from := ""
-	for round := 0; ; round++ {
-		ops := []wire.ObjOp{{Kind: wire.ObjOmapRange, From: from, Max: pageKeys}}
-		if round == 0 {
-			ops = append(ops, wire.ObjOp{Kind: wire.ObjGetXattrs})
-		}
-		e, res, err := r.o.Do(ctx, obj, ops)
-		switch {
-		case err != nil:
-			return fmt.Errorf("read %v: %w", obj, err)
-		case syscall.Errno(e) == syscall.ENOENT:
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			if kind == mds.MetaDir {
-				r.m.Gone(ino)
-			}
-			return nil
-		case e != 0:
-			return fmt.Errorf("read %v: %w", obj, syscall.Errno(e))
-		case len(res) != len(ops):
-			return fmt.Errorf("read %v: %d answers to %d steps", obj, len(res), len(ops))
-		}
-		r.mu.Lock()
-		if round == 0 && kind == mds.MetaDir {
-			r.m.Header(ino, res[1].Pairs)
-		}
-		last := from
-		for _, kv := range res[0].Pairs {
-			last = kv.Key
-			r.pair(name, kind, ino, kv)
-		}
-		r.mu.Unlock()
-		if !res[0].More || last == from {
-			return nil
-		}
-		from = last
-	}
+	return r.sieve.Err()
 }

@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
+	"slices"
 	"time"
 
 	"github.com/capstan-fs/capstan/fsck"
+	"github.com/capstan-fs/capstan/fsck/internal/extsort"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/wire"
@@ -22,6 +25,11 @@ type Report struct {
 	UndoLog  string         `json:"undo_log"` // "": nothing was changed
 
 	Salvaged []wire.Rank `json:"salvaged,omitempty"` // ranks whose journals a repair has replaced
+
+	Restarts  int      `json:"restarts"`            // of readings that lost track of a journal
+	TempBytes int64    `json:"temp_bytes"`          // the most in temporary files at once, during the check
+	Path      string   `json:"path,omitempty"`      // of the subtree, if only that was checked
+	Unchecked []string `json:"unchecked,omitempty"` // what was left out then
 }
 
 // Exit statuses, those of fsck(8).
@@ -53,14 +61,35 @@ const (
 // Check reads everything and judges; it writes nothing. With p.Live it reads again what it would
 // complain of.
 func Check(ctx context.Context, o Objects, p fsck.Params, prog Progress) (*Report, error) {
+	return CheckSubtree(ctx, o, p, "/", prog)
+}
+
+// CheckSubtree is Check for one directory and all below it. The path begins at the file system's root.
+func CheckSubtree(ctx context.Context, o Objects, p fsck.Params, dir string, prog Progress) (*Report, error) {
+	if !path.IsAbs(dir) {
+		return nil, fmt.Errorf("fsck: the path %q must begin with /, the root of the file system", dir)
+	}
 	rep := &Report{Live: p.Live, Findings: []fsck.Finding{}}
+	if dir = path.Clean(dir); dir != "/" {
+		rep.Path, rep.Unchecked = dir, fsck.Unchecked
+	}
+	lost, err := markedLost(ctx, o, p)
+	if err != nil {
+		return nil, fmt.Errorf("fsck: %w", err)
+	}
+	p.JournalLost = p.JournalLost || len(lost) > 0
+	from := source{o: o, p: p, prog: prog, path: rep.Path, space: &extsort.Space{}}
 	for {
-		_, found, sum, err := judge(ctx, o, p, prog)
+		if prog != nil && rep.Readings > 0 {
+			note := fmt.Sprintf("pass %d, to confirm %d findings: ", rep.Readings+1, len(rep.Findings))
+			from.prog = func(what string, done, total int) { prog(note+what, done, total) }
+		}
+		_, found, sum, err := judge(ctx, from, &rep.Restarts)
 		if err != nil {
 			return nil, err
 		}
 		rep.Readings++
-		rep.Sum = sum
+		rep.Sum, rep.TempBytes = sum, from.space.Peak()
 		if rep.Readings == 1 {
 			rep.Findings = append(rep.Findings, found...)
 		} else {
@@ -99,16 +128,18 @@ func both(a, b []fsck.Finding) []fsck.Finding {
 	return out
 }
 
-// judge is one reading. A journal that cannot be read is a finding.
-func judge(ctx context.Context, o Objects, p fsck.Params, prog Progress) (m *fsck.Model, found []fsck.Finding, sum fsck.Sum, err error) {
+// judge is one reading. A journal that cannot be read is a finding. It adds its restarts to count.
+func judge(ctx context.Context, from source, count *int) (m *fsck.Model, found []fsck.Finding, sum fsck.Sum, err error) {
+	p := from.p
 	for try := 0; ; try++ {
-		m, _, err = read(ctx, o, p, prog, nil)
+		m, _, err = read(ctx, from)
 		var dam *damage
 		switch {
 		case errors.As(err, &dam):
 			obj := wire.ObjectID{Pool: p.MetaPool, Name: journal.HeadName(mds.JournalPrefix(dam.rank))}
 			return nil, []fsck.Finding{fsck.Damage(obj.String(), dam.Error())}, sum, nil
 		case p.Live && try < restarts && (errors.Is(err, ErrMoved) || errors.Is(err, errOvertaken)):
+			*count++
 			if err := pause(ctx, 100*time.Millisecond); err != nil {
 				return nil, nil, sum, err
 			}
@@ -116,7 +147,7 @@ func judge(ctx context.Context, o Objects, p fsck.Params, prog Progress) (m *fsc
 		case err != nil:
 			return nil, nil, sum, fmt.Errorf("fsck: %w", err)
 		}
-		found = m.Check()
+		found = fsck.Detach(m.Check())
 		return m, found, m.Sum(), nil
 	}
 }
@@ -137,24 +168,34 @@ var ErrStopped = errors.New("stopped before a change")
 // old bytes of each change are made durable in the undo log, then the change is made.
 func Repair(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions) (*Report, error) {
 	rep, err := Check(ctx, o, p, opt.Progress)
-	if err != nil || len(rep.Findings) == 0 {
-		return rep, err
-	}
-	if rep.Findings[0].Code != fsck.JournalDamaged {
-		return mend(ctx, o, p, opt, rep)
+	if err != nil {
+		return nil, err
 	}
 	saved := &Report{}
-	if err := salvage(ctx, o, p, opt, saved); err != nil {
+	if len(rep.Findings) > 0 && rep.Findings[0].Code == fsck.JournalDamaged {
+		if err := salvage(ctx, o, p, opt, saved); err != nil {
+			return nil, fmt.Errorf("fsck: %w", err)
+		}
+		if rep, err = Check(ctx, o, p, opt.Progress); err != nil {
+			return nil, err
+		}
+	}
+	if rep.Salvaged, err = markedLost(ctx, o, p); err != nil { // also by a repair that was interrupted
 		return nil, fmt.Errorf("fsck: %w", err)
 	}
-	p.JournalLost = true
-	if rep, err = Check(ctx, o, p, opt.Progress); err == nil && len(rep.Findings) > 0 {
-		rep, err = mend(ctx, o, p, opt, rep)
+	p.JournalLost = p.JournalLost || len(rep.Salvaged) > 0
+	unmark := unmarkLost(p.MetaPool, rep.Salvaged)
+	if len(rep.Findings) > 0 {
+		rep, err = mend(ctx, o, p, opt, rep, unmark)
+	} else {
+		for i := 0; i < len(unmark) && err == nil; i++ {
+			err = apply(ctx, o, &unmark[i])
+		}
 	}
 	if err != nil {
 		return nil, err
 	}
-	rep.Findings, rep.Salvaged = append(saved.Findings, rep.Findings...), saved.Salvaged
+	rep.Findings = slices.Insert(rep.Findings, 0, saved.Findings...)
 	return rep, nil
 }
 
@@ -162,11 +203,11 @@ func Repair(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions) (*
 func plan(ctx context.Context, o Objects, p fsck.Params, prog Progress, free wire.Ino) ([]fsck.Finding, *fsck.Model, []life, error) {
 	p.Unfolded = map[wire.Ino]bool{}
 	for {
-		m, lives, err := read(ctx, o, p, prog, nil)
+		m, lives, err := read(ctx, source{o: o, p: p, prog: prog})
 		if err != nil {
 			return nil, nil, nil, fmt.Errorf("fsck: %w", err)
 		}
-		found := m.Repair(free)
+		found := fsck.Detach(m.Repair(free))
 		needed := m.Unfold()
 		if len(needed) == 0 {
 			return found, m, lives, nil
@@ -177,9 +218,9 @@ func plan(ctx context.Context, o Objects, p fsck.Params, prog Progress, free wir
 	}
 }
 
-// mend repairs the findings of a check that could read all journals.
-func mend(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions, rep *Report) (*Report, error) {
-	m, _, _, err := judge(ctx, o, p, opt.Progress)
+// mend repairs the findings of a check that could read all journals. Its changes end with last.
+func mend(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions, rep *Report, last []fsck.Change) (*Report, error) {
+	m, _, _, err := judge(ctx, source{o: o, p: p, prog: opt.Progress}, &rep.Restarts)
 	if err != nil {
 		return nil, err
 	}
@@ -204,10 +245,10 @@ func mend(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions, rep 
 	if err := amendAll(ctx, o, p, opt, m, lives); err != nil { // first: the undo log names the incarnations
 		return nil, fmt.Errorf("fsck: %w", err)
 	}
-	if err := write(ctx, o, p, opt, lives, m.Changes(), rep); err != nil {
+	if err := write(ctx, o, p, opt, lives, append(m.Changes(), last...), rep); err != nil {
 		return nil, err
 	}
-	_, left, sum, err := judge(ctx, o, p, opt.Progress)
+	_, left, sum, err := judge(ctx, source{o: o, p: p, prog: opt.Progress}, &rep.Restarts)
 	if err != nil {
 		return nil, err
 	}

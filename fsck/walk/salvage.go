@@ -40,7 +40,7 @@ type gap struct {
 // objects. A journal changes only with the write of its header, so an interrupted salvage starts over.
 func salvage(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions, rep *Report) error {
 	wrecks := map[wire.Rank]*wreck{}
-	m, lives, err := read(ctx, o, p, opt.Progress, wrecks)
+	m, lives, err := read(ctx, source{o: o, p: p, prog: opt.Progress, wrecks: wrecks})
 	for dam := new(damage); errors.As(err, &dam); {
 		i := slices.IndexFunc(ranksOf(p), func(r fsck.Other) bool { return r.Rank == dam.rank })
 		w := &wreck{Salvage: fsck.Salvage{Other: ranksOf(p)[i]}}
@@ -48,7 +48,7 @@ func salvage(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions, r
 			return fmt.Errorf("read the damaged journal of rank %d: %w", w.Rank, err)
 		}
 		wrecks[w.Rank] = w
-		m, lives, err = read(ctx, o, p, opt.Progress, wrecks)
+		m, lives, err = read(ctx, source{o: o, p: p, prog: opt.Progress, wrecks: wrecks})
 	}
 	if err != nil {
 		return err
@@ -65,7 +65,7 @@ func salvage(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions, r
 		steps = append(steps, w.replace(ctx, o, p.MetaPool, entries)...)
 		f := fsck.Damage(headObject(p.MetaPool, rank).String(), w.summary()+"; its readable bytes are in "+copyPath(opt, rank))
 		f.Repaired = true
-		rep.Findings, rep.Salvaged = append(append(rep.Findings, f), lost...), append(rep.Salvaged, rank)
+		rep.Findings = append(append(rep.Findings, f), lost...)
 	}
 	var records []func() error
 	for _, c := range m.Changes() {
@@ -284,7 +284,7 @@ func (w *wreck) replace(ctx context.Context, o Objects, pool uint32, entries []*
 	log := journal.NewWriter(start, start.Inc+1, journal.DefaultLimits)
 	steps = writeEntries(ctx, o, pool, w.Rank, log, entries...)
 	header := journal.Header{Expire: start, Inc: log.Incarnation(), Start: start.Pos, Durable: log.End()}
-	steps = append(steps, writeHeader(ctx, o, pool, w.Rank, header))
+	steps = append(steps, writeHeader(ctx, o, pool, w.Rank, header, markLost()))
 	for _, index := range w.objects {
 		steps = append(steps, func() error {
 			return apply(ctx, o, &fsck.Change{Object: journalObject(pool, w.Rank, index), Remove: true})

@@ -12,8 +12,8 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// ErrMoved ends a reading during which another daemon took the rank; errOvertaken one that was
-// slower than the rank trims its journal. Both are begun anew.
+// ErrMoved ends a reading during which a daemon took a rank that was down, or did not continue the
+// journal as it was read; errOvertaken one that was slower than the rank trims its journal.
 var (
 	ErrMoved     = errors.New("the rank was given to another daemon meanwhile")
 	errOvertaken = errors.New("the rank trimmed its journal faster than it was read")
@@ -34,7 +34,7 @@ type tail struct {
 	pool uint32
 	rank wire.Rank
 	live bool
-	each func(*mds.EntryRecord) error
+	each func(at journal.Pos, entry []byte) error
 
 	join journal.Joiner
 	head journal.Header
@@ -46,7 +46,7 @@ func (t *tail) begin(ctx context.Context) (err error) {
 	if t.head, err = readHead(ctx, t.o, t.pool, t.rank); err != nil {
 		return err
 	}
-	t.mark = t.head.Expire
+	t.mark, t.join = t.head.Expire, journal.Joiner{}
 	return nil
 }
 
@@ -78,7 +78,10 @@ func (t *tail) follow(ctx context.Context) error {
 			return err
 		}
 		if h.Inc != t.head.Inc {
-			return ErrMoved
+			if !t.live || t.mark.Pos > h.Start && t.mark.Inc < h.Inc {
+				return ErrMoved
+			}
+			t.head = h // a failover: the successor has replayed all that was read
 		}
 		from := h
 		from.Expire = t.mark
@@ -90,14 +93,7 @@ func (t *tail) follow(ctx context.Context) error {
 			if !complete {
 				return nil
 			}
-			e, err := mds.DecodeEntry(append([]byte(nil), rec.Data...))
-			if err == nil {
-				err = t.each(e)
-			}
-			if err != nil {
-				return &damage{t.rank, fmt.Errorf("journal entry at %d: %w", rec.Pos, err)}
-			}
-			return nil
+			return t.each(rec.Pos, rec.Data)
 		})
 		t.mark = end.Mark
 		switch {
@@ -115,6 +111,18 @@ func (t *tail) follow(ctx context.Context) error {
 		}
 		return err
 	}
+}
+
+// decodeEntry passes an entry to fn. Any failure is damage.
+func decodeEntry(rank wire.Rank, at journal.Pos, entry []byte, fn func(wire.Rank, *mds.EntryRecord) error) error {
+	e, err := mds.DecodeEntry(append([]byte(nil), entry...))
+	if err == nil {
+		err = fn(rank, e)
+	}
+	if err != nil {
+		return &damage{rank, fmt.Errorf("journal entry at %d: %w", at, err)}
+	}
+	return nil
 }
 
 // read is a journal.ReadFunc over the journal's objects.

@@ -1,166 +1,139 @@
-// Package extsort sorts more records than fit into memory. It writes sorted runs to a temporary file
-// that has no name, and merges them in one pass.
+// Package extsort holds more records than fit into memory, in temporary files that have no name.
+// A Sorter orders them, a Spool keeps their order, and a Table looks them up.
 package extsort
 
 import (
-	"bufio"
+	"bytes"
 	"cmp"
 	"container/heap"
-	"encoding/binary"
-	"errors"
-	"fmt"
-	"io"
-	"os"
 	"slices"
 )
 
-// A record is its key (8 bytes), the length of its value (4), and the value.
-const headerBytes = 12
-
-// Sorter orders values by key. Values with one key come in no fixed order.
+// Sorter orders records by key, and those with one key by value. It writes sorted runs to a file,
+// and merges them.
 type Sorter struct {
 	limit   int
 	buf     []byte
 	records []record
-	file    *os.File
-	ends    []int64 // of the runs in file
-	err     error
+	n       int
+	tape    tape
+	runs    []run
 }
 
 type record struct {
 	key        uint64
-	start, end int // in buf
+	start, end uint32 // of the value in buf
 }
 
-// New returns a sorter that holds about limit bytes of records in memory. The merge takes as much,
-// and at least 4 KiB for each run.
-func New(limit int) *Sorter { return &Sorter{limit: limit} }
+const (
+	recordBytes = 16
+	mergeBytes  = 8 << 10 // the least buffer for a run; more runs take several passes
+)
 
-// Add copies a record. Each reports any failure.
-func (s *Sorter) Add(key uint64, value []byte) {
+// run is a sorted part of the tape.
+type run struct{ start, end int64 }
+
+// New returns a sorter that takes about limit bytes of memory, which must be below 2 GiB.
+func New(limit int, space *Space) *Sorter {
+	return &Sorter{limit: limit, tape: tape{limit: min(limit, ioBytes), space: space}}
+}
+
+// Add copies a record.
+func (s *Sorter) Add(key uint64, value []byte) error {
 	start := len(s.buf)
-	s.buf = binary.LittleEndian.AppendUint32(binary.LittleEndian.AppendUint64(s.buf, key), uint32(len(value)))
-	s.buf = append(s.buf, value...)
-	if s.records = append(s.records, record{key, start, len(s.buf)}); len(s.buf) >= s.limit {
-		s.spill()
+	s.buf, s.n = append(s.buf, value...), s.n+1
+	s.records = append(s.records, record{key, uint32(start), uint32(len(s.buf))})
+	if len(s.buf)+recordBytes*len(s.records) >= s.limit {
+		return s.spill()
 	}
+	return nil
 }
 
-func (s *Sorter) sort() {
-	slices.SortFunc(s.records, func(a, b record) int { return cmp.Compare(a.key, b.key) })
-}
+// Len counts the records.
+func (s *Sorter) Len() int { return s.n }
 
-func (s *Sorter) spill() {
-	if s.err == nil {
-		s.err = s.writeRun()
-	}
-	s.buf, s.records = s.buf[:0], s.records[:0]
-}
-
-func (s *Sorter) writeRun() (err error) {
-	if s.file == nil {
-		if s.file, err = os.CreateTemp("", "capstan-fsck-"); err != nil {
-			return err
+// flushBuffer passes the records in memory to fn in order, and forgets them.
+func (s *Sorter) flushBuffer(fn func(uint64, []byte) error) error {
+	defer func() { s.buf, s.records = s.buf[:0], s.records[:0] }()
+	slices.SortFunc(s.records, func(a, b record) int {
+		if a.key != b.key {
+			return cmp.Compare(a.key, b.key)
 		}
-		if err := os.Remove(s.file.Name()); err != nil {
-			return err
-		}
-	}
-	s.sort()
-	w := bufio.NewWriterSize(s.file, 64<<10)
+		return bytes.Compare(s.buf[a.start:a.end], s.buf[b.start:b.end])
+	})
 	for _, r := range s.records {
-		if _, err := w.Write(s.buf[r.start:r.end]); err != nil {
+		if err := fn(r.key, s.buf[r.start:r.end]); err != nil {
 			return err
 		}
 	}
-	if err := w.Flush(); err != nil {
-		return err
-	}
-	end, err := s.file.Seek(0, io.SeekCurrent)
-	s.ends = append(s.ends, end)
+	return nil
+}
+
+func (s *Sorter) spill() error {
+	start := s.tape.size()
+	err := s.flushBuffer(s.tape.add)
+	s.runs = append(s.runs, run{start, s.tape.size()})
 	return err
 }
 
-// Each passes all records to fn in order. A value is valid until fn returns.
-func (s *Sorter) Each(fn func(key uint64, value []byte)) error {
-	if s.file == nil && s.err == nil {
-		s.sort()
-		for _, r := range s.records {
-			fn(r.key, s.buf[r.start+headerBytes:r.end])
+// Drain passes all records to fn in order, and frees their space as it goes. A value is valid until
+// fn returns.
+func (s *Sorter) Drain(fn func(key uint64, value []byte) error) error {
+	defer func() { s.buf, s.records, s.runs = nil, nil, nil }()
+	if len(s.runs) == 0 {
+		return s.flushBuffer(fn)
+	}
+	if err := s.spill(); err != nil {
+		return err
+	}
+	s.buf, s.records = nil, nil
+	s.tape.flush()
+	for most := max(2, s.limit/mergeBytes); len(s.runs) > most; {
+		n, start := min(most, len(s.runs)-most+1), s.tape.size()
+		if err := s.merge(s.runs[:n], s.tape.add); err != nil {
+			return err
 		}
-		return nil
+		s.runs = append(s.runs[n:], run{start, s.tape.size()})
 	}
-	if s.spill(); s.err == nil {
-		s.buf, s.records = nil, nil
-		s.err = s.merge(fn)
-	}
-	if s.err != nil {
-		return fmt.Errorf("sort in a temporary file (TMPDIR chooses its place): %w", s.err)
-	}
-	return nil
+	return s.merge(s.runs, fn)
 }
 
-func (s *Sorter) merge(fn func(uint64, []byte)) error {
-	var open runs
-	start := int64(0)
-	for _, end := range s.ends {
-		r := &run{r: bufio.NewReaderSize(io.NewSectionReader(s.file, start, end-start), max(s.limit/len(s.ends), 4<<10))}
-		if err := r.next(); err == nil {
-			heap.Push(&open, r)
-		} else if !errors.Is(err, io.EOF) {
+func (s *Sorter) merge(runs []run, fn func(uint64, []byte) error) error {
+	var open cursors
+	for _, r := range runs {
+		if c := s.tape.read(r.start, r.end, s.limit/len(runs), true); c.next() {
+			heap.Push(&open, c)
+		}
+	}
+	for len(open) > 0 && s.tape.err == nil {
+		if err := fn(open[0].key, open[0].value); err != nil {
 			return err
 		}
-		start = end
-	}
-	for len(open) > 0 {
-		fn(open[0].key, open[0].value)
-		switch err := open[0].next(); {
-		case err == nil:
+		if open[0].next() {
 			heap.Fix(&open, 0)
-		case errors.Is(err, io.EOF):
+		} else {
 			heap.Pop(&open)
-		default:
-			return err
 		}
 	}
-	return nil
+	return s.tape.err
 }
 
 // Close frees the file.
-func (s *Sorter) Close() error {
-	if s.file == nil {
-		return nil
-	}
-	return s.file.Close()
+func (s *Sorter) Close() error { return s.tape.close() }
+
+// cursors implements heap.Interface.
+type cursors []*cursor
+
+func (h cursors) Len() int      { return len(h) }
+func (h cursors) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
+func (h *cursors) Push(x any)   { *h = append(*h, x.(*cursor)) }
+
+func (h cursors) Less(i, j int) bool {
+	a, b := h[i], h[j]
+	return a.key < b.key || a.key == b.key && bytes.Compare(a.value, b.value) < 0
 }
 
-// run is a reader with its current record.
-type run struct {
-	r      *bufio.Reader
-	header [headerBytes]byte
-	key    uint64
-	value  []byte
-}
-
-func (r *run) next() error {
-	if _, err := io.ReadFull(r.r, r.header[:]); err != nil {
-		return err
-	}
-	n := int(binary.LittleEndian.Uint32(r.header[8:]))
-	r.key, r.value = binary.LittleEndian.Uint64(r.header[:]), slices.Grow(r.value[:0], n)[:n]
-	_, err := io.ReadFull(r.r, r.value)
-	return err
-}
-
-// runs implements heap.Interface.
-type runs []*run
-
-func (h runs) Len() int           { return len(h) }
-func (h runs) Less(i, j int) bool { return h[i].key < h[j].key }
-func (h runs) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *runs) Push(x any)        { *h = append(*h, x.(*run)) }
-
-func (h *runs) Pop() any {
+func (h *cursors) Pop() any {
 	last := (*h)[len(*h)-1]
 	*h = (*h)[:len(*h)-1]
 	return last

@@ -3,6 +3,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,9 @@ type FsckOptions struct {
 	UndoPath string // of a repair
 	Undo     string // undo log to apply; nothing else is done
 	Progress walk.Progress
+
+	Path        string // the directory to check, from the file system's root; "": everything
+	MemoryBytes int64  // 0: no limit
 }
 
 // fsckRank is the rank that holds the root. The other ranks are checked along with it.
@@ -36,33 +40,19 @@ const fsckRank wire.Rank = 0
 // Fsck checks the file system's consistency from its objects. Ranks may run during a check, but not
 // during a repair or undo. An undo returns the number of reverted changes and no report.
 func Fsck(ctx context.Context, e *connect.Env, opt FsckOptions) (rep *walk.Report, undone int, err error) {
-	if id := auth.IdentityOf(e.Net); id != nil && id.Role == wire.RoleClient { // refused reads would pass for damage
+	if id := clientKey(e); id != nil { // refused reads would pass for damage
 		return nil, 0, fmt.Errorf("permission denied: fsck takes a key with the role admin, and %q is a client key", id.Name)
 	}
-	self := connect.NewInstance(wire.KindTool, 0)
-	m, err := e.DialMonitorsAs(ctx, self)
+	if opt.Path != "" && (opt.Repair || opt.Undo != "") {
+		return nil, 0, errors.New("--repair and --undo take no path: a repair must see the whole file system")
+	}
+	s, p, err := openStore(ctx, e)
 	if err != nil {
 		return nil, 0, err
 	}
-	defer m.Close()
-	peer := msgr.Peer{Instance: self, Cluster: m.OSDMap().Cluster}
-	s := &objectStore{env: e, mon: m, peer: peer, obj: objecter.New(objecter.Config{Net: e.Net, Maps: m, Self: peer, Log: e.Log})}
-	defer s.obj.Close()
-	fs := m.FSMap()
-	in, ok := fs.Ranks[fsckRank]
-	if !ok || !in.Created {
-		return nil, 0, errors.New("there is no file system yet: no metadata daemon has made one")
-	}
-	s.barrier = in.FencedAt
-	p := fsck.Params{Rank: fsckRank, MetaPool: fs.MetaPool, DataPool: fs.DataPool, ObjectSize: uint32(e.Conf.ObjectSize), InoRanges: in.InoRanges,
-		AddedPools: fs.AddedPools, Live: held(in.State), Now: wire.TimeOf(time.Now())}
-	for _, r := range slices.Sorted(maps.Keys(fs.Ranks)) {
-		if o := fs.Ranks[r]; r != fsckRank && o.Created {
-			p.Others = append(p.Others, fsck.Other{Rank: r, InoRanges: o.InoRanges})
-			p.Live = p.Live || held(o.State)
-			s.barrier = max(s.barrier, o.FencedAt)
-		}
-	}
+	defer s.close()
+	m, peer := s.mon, s.peer
+	p.MemoryBytes = opt.MemoryBytes
 	down := func() error {
 		fs := m.FSMap()
 		for _, r := range slices.Sorted(maps.Keys(fs.Ranks)) {
@@ -93,15 +83,59 @@ func Fsck(ctx context.Context, e *connect.Env, opt FsckOptions) (rep *walk.Repor
 			err = clearDamaged(ctx, m, rep)
 		}
 	default:
-		rep, err = walk.Check(ctx, s, p, opt.Progress)
+		rep, err = walk.CheckSubtree(ctx, s, p, cmp.Or(opt.Path, "/"), opt.Progress)
+	}
+	if errors.Is(err, fsck.ErrMemory) {
+		err = fmt.Errorf("%w: raise --memory, or check one subtree at a time", err)
 	}
 	return rep, 0, err
+}
+
+// clientKey returns the identity of e if it is that of a client key.
+func clientKey(e *connect.Env) *wire.Identity {
+	if id := auth.IdentityOf(e.Net); id != nil && id.Role == wire.RoleClient {
+		return id
+	}
+	return nil
+}
+
+// openStore connects to the cluster, and describes its file system.
+func openStore(ctx context.Context, e *connect.Env) (*objectStore, fsck.Params, error) {
+	self := connect.NewInstance(wire.KindTool, 0)
+	m, err := e.DialMonitorsAs(ctx, self)
+	if err != nil {
+		return nil, fsck.Params{}, err
+	}
+	peer := msgr.Peer{Instance: self, Cluster: m.OSDMap().Cluster}
+	s := &objectStore{env: e, mon: m, peer: peer, obj: objecter.New(objecter.Config{Net: e.Net, Maps: m, Self: peer, Log: e.Log})}
+	fs := m.FSMap()
+	in, ok := fs.Ranks[fsckRank]
+	if !ok || !in.Created {
+		s.close()
+		return nil, fsck.Params{}, errors.New("there is no file system yet: no metadata daemon has made one")
+	}
+	s.barrier = in.FencedAt
+	p := fsck.Params{Rank: fsckRank, MetaPool: fs.MetaPool, DataPool: fs.DataPool, ObjectSize: uint32(e.Conf.ObjectSize), InoRanges: in.InoRanges,
+		AddedPools: fs.AddedPools, Live: held(in.State), Now: wire.TimeOf(time.Now())}
+	for _, r := range slices.Sorted(maps.Keys(fs.Ranks)) {
+		if o := fs.Ranks[r]; r != fsckRank && o.Created {
+			p.Others = append(p.Others, fsck.Other{Rank: r, InoRanges: o.InoRanges})
+			p.Live = p.Live || held(o.State)
+			s.barrier = max(s.barrier, o.FencedAt)
+		}
+	}
+	return s, p, nil
+}
+
+func (s *objectStore) close() {
+	s.obj.Close()
+	s.mon.Close()
 }
 
 // clearDamaged lets daemons take the ranks whose journals were replaced, if nothing is left to repair.
 func clearDamaged(ctx context.Context, m *monc.Client, rep *walk.Report) error {
 	for _, rank := range rep.Salvaged {
-		if rep.Exit() != walk.ExitRepaired || m.FSMap().Ranks[rank].State != clustermap.RankDamaged {
+		if rep.Exit() == walk.ExitLeft || m.FSMap().Ranks[rank].State != clustermap.RankDamaged {
 			continue
 		}
 		if _, err := connect.MonCommand(ctx, m, "fs", "repaired", fmt.Sprint(int(rank))); err != nil {

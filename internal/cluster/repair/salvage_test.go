@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -75,5 +76,40 @@ func TestSalvageMayBeInterrupted(t *testing.T) {
 			t.Fatalf("after a stop before step %d: %v, %+v", stop, err, rep)
 		}
 		pt.same("repaired", sound)
+	}
+}
+
+// The size of f was in the lost journal. Its data must survive wherever the repair stops, and an undo.
+func TestRepeatedRepairKeepsDataOfALostJournal(t *testing.T) {
+	pt := newFixture(t)
+	sound, block := pt.image(), wire.DataObject(pt.p.DataPool, pt.ino["f"], 1)
+	repair := func(crash func(int) bool) (*walk.Report, error) {
+		return pt.repair(filepath.Join(t.TempDir(), "undo"), crash)
+	}
+	finish := func(when string) {
+		rep, err := repair(nil)
+		if err != nil || rep.Exit() == walk.ExitLeft || len(rep.Salvaged) != 1 {
+			t.Errorf("%s: %v, %+v", when, err, rep)
+		}
+		if size := pt.get(pt.ino["d"], "f").Inode.Size; size != 4<<20+4 || string(pt.image()[block].data) != "data" {
+			t.Fatalf("%s: the file has %d bytes, and its second object %q", when, size, pt.image()[block].data)
+		}
+	}
+	for stop, finished := 0, false; !finished; stop++ {
+		pt.restore(sound)
+		pt.data(pt.ino["f"], 1, "data", 0)
+		pt.do(wire.ObjectID{Pool: pt.p.MetaPool, Name: "journal.0.head"}, wire.ObjOp{Kind: wire.ObjWriteFull, Data: []byte("garbage")})
+		steps := 0
+		rep, err := repair(func(int) bool { steps++; return steps > stop })
+		if finished = err == nil; finished {
+			pt.undo(rep.UndoLog)
+		} else {
+			errtest.Contains(t, err, walk.ErrStopped.Error())
+		}
+		finish(fmt.Sprintf("after a stop before step %d", stop))
+	}
+	pt.data(pt.ino["f"], 2, "stale", 0) // once the repair is complete, sizes count again
+	if _, err := repair(nil); err != nil || pt.get(pt.ino["d"], "f").Inode.Size != 4<<20+4 {
+		t.Errorf("a later repair has extended the file: %v", err)
 	}
 }
