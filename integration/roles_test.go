@@ -38,7 +38,7 @@ var messageRoles = []struct {
 	{"mon osd mds", wire.RoleAdmin, "AdminCommand"},
 	{"mon", wire.RoleAdmin, "MonHello"},
 	{"osd", wire.RoleAdmin, "PGScrub PGList PGLook"},
-	{"mon", wire.RoleDaemon, "OSDBoot OSDStopping OSDStats OSDFailure PGCAS BlocklistAdd MDSBeacon InoRange MonJoin DaemonEnded"},
+	{"mon", wire.RoleDaemon, "OSDBoot OSDStopping OSDStats OSDFailure PGCAS BlocklistAdd MDSBeacon InoRange MonJoin DaemonEnded OSDNote"},
 	{"osd", wire.RoleDaemon, `Repl ReplAck ReplNack Recon ReconState ReconFix LearnReq LearnStart CopyNext CopyRange
 		CopyGet CopyObj ScrubReq ScrubMap ObjFetch ObjFetched ObjMend ObjBad LeaseReq LeaseGrant LeaseReleased
 		ReadLeaseReq ReadLease OSDPing OSDPong`},

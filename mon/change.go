@@ -57,6 +57,7 @@ var kinds = map[byte]func() Change{
 	45: func() Change { return &Batch{} },
 	46: func() Change { return &Finalize{} },
 	47: func() Change { return &ExpireFences{} },
+	48: func() Change { return &NoteOSD{} },
 }
 
 var kindByType = func() map[reflect.Type]byte {

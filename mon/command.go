@@ -328,6 +328,7 @@ func init() {
 		"df":           (*Leader).showPoolUsage,
 		"osd df":       (*Leader).showDF,
 		"osd dump":     (*Leader).showOSDs,
+		"osd notes":    (*Leader).showNotes,
 		"pg dump":      (*Leader).showPGs,
 		"fs dump":      (*Leader).showFS,
 		"blocklist ls": (*Leader).showBlocklist,

@@ -276,6 +276,8 @@ func (l *Leader) message(ev Message) {
 		})
 	case *wire.DaemonEnded:
 		l.daemonEnded(ev, m.Instance)
+	case *wire.OSDNote:
+		l.noteOSD(ev, *m)
 	case *wire.OSDStopping:
 		if l.state.OSD.OSDs[m.ID].Instance == m.Instance {
 			l.propose(&Block{Instance: m.Instance, Reason: "stopped", Clean: true}, request{})

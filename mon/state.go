@@ -22,7 +22,8 @@ type State struct {
 	Servers *ServerTable  // nil until a server registers
 	Keys    *keyring.Ring // nil: an open cluster
 	Trash   Trash
-	Policy  *Policy // nil: created by an older release, and no placement was set since
+	Policy  *Policy    // nil: created by an older release, and no placement was set since
+	Notes   *NoteTable // nil until an OSD sends one
 
 	batch *batchResult // of the last Batch; not part of a snapshot
 }
@@ -88,6 +89,7 @@ type edit struct {
 	keys    *keyring.Ring
 	trash   *Trash
 	policy  *Policy
+	notes   *NoteTable
 	batch   *batchResult
 
 	// Within a Batch, old.OSD and osd are the same draft, and base is the map before it.
@@ -154,6 +156,9 @@ func (e *edit) done() State {
 	}
 	if e.policy != nil {
 		n.Policy = e.policy
+	}
+	if e.notes != nil {
+		n.Notes = e.notes
 	}
 	if e.keys != nil {
 		n.Keys = e.keys
@@ -227,11 +232,13 @@ type stateRecord struct {
 	Keys    *keyring.Ring `wire:"optional"`
 	Trash   Trash         `wire:"optional"`
 	Policy  *Policy       `wire:"optional,3"`
+
+	Notes *NoteTable `wire:"optional,3"`
 }
 
 // Encode gives the bytes of a snapshot.
 func (s State) Encode() []byte {
-	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level, Servers: s.Servers, Keys: s.Keys, Trash: s.Trash, Policy: s.Policy})
+	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level, Servers: s.Servers, Keys: s.Keys, Trash: s.Trash, Policy: s.Policy, Notes: s.Notes})
 	must.NoErr(err, "encode monitor state")
 	return b
 }
@@ -243,7 +250,7 @@ func DecodeState(b []byte) (s State, err error) {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)
 	}
 	s.Level = rec.Level
-	s.Keys, s.Trash, s.Policy = rec.Keys, rec.Trash, rec.Policy
+	s.Keys, s.Trash, s.Policy, s.Notes = rec.Keys, rec.Trash, rec.Policy, rec.Notes
 	if s.OSD, err = clustermap.DecodeOSDMap(rec.OSD); err != nil {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)
 	}

@@ -42,6 +42,7 @@ func serve(ctx context.Context, c *conf.Config, start func(e *connect.Env, at st
 		if err != nil {
 			return err
 		}
+		d.RecordCrashes()
 		log.Info().Str("daemon", d.Name).Str("addr", d.Addr).Int("pid", os.Getpid()).Msg("started")
 		if at == "" {
 			proc.NotifyParent(d.Addr, nil)

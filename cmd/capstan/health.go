@@ -11,6 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/adminc"
 	"github.com/capstan-fs/capstan/internal/cluster/health"
 	"github.com/capstan-fs/capstan/internal/cluster/inspect"
+	"github.com/capstan-fs/capstan/internal/cluster/repair"
 	"github.com/capstan-fs/capstan/internal/conf"
 )
 
@@ -37,6 +38,7 @@ func healthCmd() *cobra.Command {
 				fmt.Fprintf(cmd.ErrOrStderr(), "capstan: %v\n", err)
 				return exitError(3)
 			}
+			repair.FindPaths(cmd.Context(), env, h.Damaged)
 			if asJSON {
 				err = printJSON(cmd, h)
 			} else {
@@ -67,6 +69,7 @@ func pgQueryCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			repair.FindPaths(cmd.Context(), env, q.Damaged)
 			b, err := json.Marshal(q)
 			if err != nil {
 				return err

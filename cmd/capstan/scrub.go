@@ -1,12 +1,38 @@
 package main
 
 import (
+	"context"
 	"fmt"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/cluster/health"
+	"github.com/capstan-fs/capstan/internal/cluster/inspect"
 	"github.com/capstan-fs/capstan/internal/cluster/repair"
+	"github.com/capstan-fs/capstan/internal/conf"
 )
+
+// addDamage names the files of which the scrubs found no good copy, and returns them all.
+func addDamage(ctx context.Context, env *connect.Env, dir string, sums []repair.PGScrubbed) []health.Damage {
+	var pgs []string
+	byPG := map[string]*repair.PGScrubbed{}
+	for i, s := range sums {
+		if s.Unsure > 0 {
+			pgs, byPG[s.PG] = append(pgs, s.PG), &sums[i]
+		}
+	}
+	if len(pgs) == 0 {
+		return nil
+	}
+	damaged := inspect.Damaged(ctx, env.Admin(ctx, dir), pgs)
+	repair.FindPaths(ctx, env, damaged)
+	for _, d := range damaged {
+		byPG[d.PG].Damaged = append(byPG[d.PG].Damaged, d)
+	}
+	return damaged
+}
 
 // scrubCmds are `pg scrub`, `pg deep-scrub` and `pg repair`.
 func scrubCmds() []*cobra.Command {
@@ -28,6 +54,7 @@ func scrubCmds() []*cobra.Command {
 					return err
 				}
 				sums, err := repair.Scrub(cmd.Context(), env, args[0], k.deep, k.repair, !noWait)
+				damaged := addDamage(cmd.Context(), env, filepath.Dir(conf.Find(f.path)), sums)
 				if asJSON {
 					if perr := printJSON(cmd, sums); perr != nil {
 						return perr
@@ -37,6 +64,7 @@ func scrubCmds() []*cobra.Command {
 				for _, s := range sums {
 					fmt.Fprintln(cmd.OutOrStdout(), s.Text())
 				}
+				fmt.Fprint(cmd.OutOrStdout(), health.DamageText(damaged))
 				return err
 			}}
 		f.add(cmd)

@@ -18,7 +18,7 @@ var table = []struct {
 	{wire.KindMon, wire.RoleAdmin, []wire.Type{wire.TAdminCommand, wire.TMonHello}},
 	{wire.KindMon, wire.RoleDaemon, []wire.Type{
 		wire.TOSDBoot, wire.TOSDStopping, wire.TOSDStats, wire.TOSDFailure, wire.TPGCAS,
-		wire.TBlocklistAdd, wire.TMDSBeacon, wire.TInoRange, wire.TMonJoin, wire.TDaemonEnded}},
+		wire.TBlocklistAdd, wire.TMDSBeacon, wire.TInoRange, wire.TMonJoin, wire.TDaemonEnded, wire.TOSDNote}},
 
 	{wire.KindOSD, wire.RoleClient, []wire.Type{wire.TOSDOp, wire.TSpaceRequest, wire.TOSDGoodbye}},
 	{wire.KindOSD, wire.RoleAdmin, []wire.Type{wire.TAdminCommand, wire.TPGScrub, wire.TPGList, wire.TPGLook}},
@@ -66,6 +66,7 @@ var monQueries = map[string]wire.Role{
 	"pg dump":      wire.RoleClient,
 	"osd tree":     wire.RoleAdmin,
 	"osd dump":     wire.RoleAdmin,
+	"osd notes":    wire.RoleAdmin,
 	"fs dump":      wire.RoleAdmin,
 	"pool ls":      wire.RoleAdmin,
 	"blocklist ls": wire.RoleAdmin,
@@ -73,6 +74,6 @@ var monQueries = map[string]wire.Role{
 }
 
 // daemonQueries are the AdminCommands that change nothing and show no secret. All others are audited.
-var daemonQueries = []string{"balance", "caps", "client-clocks", "client-levels", "health", "help", "locks", "long-waits", "maps",
+var daemonQueries = []string{"bad-reads", "balance", "caps", "client-clocks", "client-levels", "health", "help", "locks", "long-waits", "maps",
 	"metrics", "objects", "ops", "path", "perf", "pgs", "quorum", "raft", "rank", "saved-maps", "sessions", "slow", "stats", "status", "store",
 	"subtrees", "throttle", "top", "trace-read", "version", "why"}

@@ -137,7 +137,7 @@ var allowed = map[string][]string{
 	"internal/cluster/repair": {
 		"internal/cluster/connect", "internal/cluster/datadir", "internal/cluster/health",
 		"internal/cluster/monbackup", "internal/cluster/report", "clustermap", "fsck", "fsck/walk",
-		"internal/auth", "internal/mapfile", "mon", "mon/server", "monc", "msgr", "objecter", "osd",
+		"internal/auth", "internal/mapfile", "mds", "mon", "mon/server", "monc", "msgr", "objecter", "osd",
 		"wire",
 	},
 	"internal/cluster/dashboard": {
@@ -151,12 +151,13 @@ var allowed = map[string][]string{
 		"internal/adminc", "internal/printable", "mds", "mds/server", "objecter", "osd", "wire",
 	},
 	"internal/cluster/health": {
+		"internal/auth", "monc",
 		"internal/cluster/connect", "internal/cluster/localmount", "internal/cluster/report",
 		"clustermap", "crush", "internal/adminc", "internal/monlist", "internal/netaddr", "mon",
 		"internal/printable", "internal/watch", "internal/wrong", "msgr", "osd/server", "wire",
 	},
 	"internal/cluster/inspect": {
-		"internal/cluster/connect", "internal/cluster/localmount", "internal/admin",
+		"internal/cluster/connect", "internal/cluster/health", "internal/cluster/localmount", "internal/admin",
 		"internal/adminc", "internal/printable", "mds", "osd", "wire",
 	},
 	"internal/iobench": {"capstanfs"},

@@ -42,6 +42,17 @@ type Daemon struct {
 	instance      wire.Instance // of an OSD or MDS
 }
 
+// RecordCrashes keeps the trace of a crash of this process in an OSD's directory. It is for a
+// process that runs nothing else.
+func (d *Daemon) RecordCrashes() {
+	if d.Role != "osd" {
+		return
+	}
+	if err := exits.RecordCrashes(d.dir.Path); err != nil {
+		d.env.Log.Warn().Err(err).Msg("health will not tell a crash of this daemon from a kill")
+	}
+}
+
 // Close stops the daemon cleanly and unlocks its directory.
 func (d *Daemon) Close() error {
 	d.env.Metrics.Remove(d.Name)

@@ -1,5 +1,5 @@
 // Package exits tells the monitors that the process of an OSD or MDS has ended, so that nobody waits
-// for its leases.
+// for its leases. For an OSD it also tells them why (reason.go).
 //
 // A daemon records its instance in its data directory, which it keeps locked while it runs. Whoever
 // gets that lock has proof that the instance is gone. A broken or refused connection is no proof:
@@ -102,10 +102,11 @@ func Report(e *connect.Env, dir string) error {
 		return err
 	}
 	i, err := ended(dir)
+	cause := causeOfDeath(dir)
 	if err := errors.Join(err, lock.Close()); err != nil {
 		return err
 	}
-	return tell(e, i)
+	return tell(e, i, cause)
 }
 
 // ReportPredecessor is Report for the next daemon on d.
@@ -114,27 +115,34 @@ func ReportPredecessor(e *connect.Env, d *datadir.Dir) error {
 	if err != nil {
 		return err
 	}
-	return tell(e, i)
+	return tell(e, i, causeOfDeath(d.Path))
 }
 
-func tell(e *connect.Env, i wire.Instance) error {
+func tell(e *connect.Env, i wire.Instance, cause string) error {
 	if i.IsZero() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	mons, err := e.DialMonitors(ctx)
-	if err != nil {
+	if err := call(ctx, e, &wire.DaemonEnded{Instance: i}); err != nil {
 		return fmt.Errorf("report the end of %v: %w", i, err)
-	}
-	defer mons.Close()
-	reply, err := mons.Call(ctx, &wire.DaemonEnded{Instance: i})
-	if err != nil {
-		return fmt.Errorf("report the end of %v: %w", i, err)
-	}
-	if r, ok := reply.(*wire.MonReply); !ok || r.Errno != 0 {
-		return fmt.Errorf("report the end of %v: the monitors answered %+v", i, reply)
 	}
 	e.Log.Info().Stringer("instance", i).Msg("reported as ended")
+	if i.Kind == wire.KindOSD {
+		Note(e, &wire.OSDNote{ID: wire.OSDID(i.Num), Instance: i, Reason: cause})
+	}
 	return nil
+}
+
+func call(ctx context.Context, e *connect.Env, m wire.Message) error {
+	mons, err := e.DialMonitors(ctx)
+	if err != nil {
+		return err
+	}
+	defer mons.Close()
+	reply, err := mons.Call(ctx, m)
+	if r, ok := reply.(*wire.MonReply); err == nil && (!ok || r.Errno != 0) {
+		return fmt.Errorf("the monitors answered %+v", reply)
+	}
+	return err
 }

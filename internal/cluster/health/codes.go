@@ -23,12 +23,12 @@ var codes = []codeInfo{
 	{"OSD_FULL", sevError, "An OSD is full; writes fail.", "delete files; `capstan osd df` shows which OSD is full"},
 	{"OSD_HOST_FULL", sevError, "The file system under an OSD is full; writes wait.", "free space on that host; see `capstan daemon osd.N store`"},
 	{"OSD_NEARFULL", sevWarn, "An OSD is nearly full.", "delete files or add OSDs; see `capstan osd df`"},
-	{"OSD_DOWN", sevWarn, "An OSD is down.", "read its log and start it (`capstan server`, `capstan dev up --dir D` or `capstan osd --id N`), or give it up with `capstan osd out N`"},
-	{"OSD_BAD_BLOCKS", sevWarn, "An OSD's disk has returned corrupt data or read errors. Other replicas replace that data.", "check the disk and replace it with `capstan osd drain N`; a restart of the OSD clears the warning"},
+	{"OSD_DOWN", sevWarn, "An OSD is down. The warning names its host, its device and why it ended.", "read its log and start it (`capstan server`, `capstan dev up --dir D` or `capstan osd --id N`), or give it up with `capstan osd out N`"},
+	{"OSD_BAD_BLOCKS", sevWarn, "An OSD's disk has returned corrupt data or read errors. Other replicas replace that data.", "check the disk and replace it with `capstan osd drain N`; to keep it, end the warning with `capstan daemon osd.N clear-bad-reads`"},
 	{"OSD_SLOW", sevWarn, "An OSD's disk takes 50 ms or more, and 8 times as long as the others of its class.", "check the disk and what else uses it; `capstan osd perf` compares the OSDs, and `capstan osd drain N` retires one"},
 	{"SCRUB_OVERDUE", sevWarn, "PGs have had no deep scrub for 1.75 times `scrub_every`.", "run `capstan pg deep-scrub PG`; if clients keep the disks too busy, raise `scrub_every` or add OSDs"},
 	{"PG_LOST", sevError, "The store of a PG's last member is gone.", "restore the disk, or find an older copy with `capstan pg copies PG` and use it with `capstan pg revive PG osd.N`"},
-	{"OBJECT_DAMAGED", sevError, "An object has no known good replica; reads fail with EIO.", "`capstan pg query PG` names it; start an OSD with a good copy or rewrite the file, then `capstan pg deep-scrub PG` or `pg repair`"},
+	{"OBJECT_DAMAGED", sevError, "An object has no known good replica; reads fail with EIO.", "`capstan health` lists the files; start an OSD with a good copy or rewrite the file, then `capstan pg deep-scrub PG` or `pg repair`"},
 	{"PG_STUCK", sevError, "PGs have no primary or are below `min_size`; I/O waits.", "`capstan pg ls` shows what each waits for"},
 	{"PG_DEGRADED", sevWarn, "PGs have too few in-sync replicas.", "recovery starts once the OSDs are up; `capstan pg ls` shows progress"},
 	{"POOL_SIZE_ONE", sevWarn, "A pool has one replica (an open cluster of one OSD on loopback excepted).", "join more servers, or run `capstan pool set NAME size 3`"},
@@ -69,6 +69,7 @@ func WriteDocs(w io.Writer) error {
 		"continues under a warning. An error means that I/O is blocked or data is at risk.\n\n" +
 		"`--json` prints `{status: ok|warn|error, warnings: [{code, severity, subject, what, do}]}`.\n" +
 		"With a client key, daemons are not asked, and a `note` says so.\n" +
+		"`damaged` lists objects without a good replica as `{pg, object, path, note}`.\n" +
 		"Codes keep their meaning; releases may add new ones.\n\n" +
 		"| code | severity | meaning | action |\n" +
 		"|---|---|---|---|\n")

@@ -23,6 +23,7 @@ func daemonHealth(ctx context.Context, c *adminc.Client, cluster string) []Warni
 	var wg sync.WaitGroup
 	out := []Warning{}
 	stores := map[string]osdserver.StoreState{}
+	badReads := map[string]BadReads{}
 	add := func(w Warning) {
 		mu.Lock()
 		out = append(out, w)
@@ -62,8 +63,12 @@ func daemonHealth(ctx context.Context, c *adminc.Client, cluster string) []Warni
 				if ask(name, "store", &st) != nil {
 					return
 				}
+				var bad BadReads
+				if ask(name, "bad-reads", &bad) != nil { // 0.2.0 counts from its start
+					bad = BadReads{Count: st.Counters.BadBlocks + st.Counters.BadPairs}
+				}
 				mu.Lock()
-				stores[name] = st
+				stores[name], badReads[name] = st, bad
 				mu.Unlock()
 				if st.HostFull {
 					add(warn("OSD_HOST_FULL", name, fmt.Sprintf("make room in the file system of %s, or delete files of Capstan", st.Dir), "writes of %s wait: the file system of %s has no room", name, st.Dir))
@@ -79,7 +84,7 @@ func daemonHealth(ctx context.Context, c *adminc.Client, cluster string) []Warni
 		}
 	})
 	wg.Wait()
-	out = append(out, diskWarnings(stores)...)
+	out = append(out, diskWarnings(stores, badReads)...)
 	slices.SortFunc(out, func(a, b Warning) int { return strings.Compare(a.Code+a.Subject, b.Code+b.Subject) })
 	return out
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	osdserver "github.com/capstan-fs/capstan/osd/server"
 )
@@ -17,14 +18,23 @@ const (
 	slowPeers  = 2
 )
 
+// BadReads counts the reads in which a disk returned corrupt data or an error.
+type BadReads struct {
+	Count uint64    `json:"count"`
+	Last  time.Time `json:"last,omitzero"`
+}
+
 // diskWarnings judges the stores of the OSDs, which are given by name.
-func diskWarnings(stores map[string]osdserver.StoreState) (out []Warning) {
+func diskWarnings(stores map[string]osdserver.StoreState, badReads map[string]BadReads) (out []Warning) {
 	overdue, example := 0, ""
 	for _, name := range slices.Sorted(maps.Keys(stores)) {
 		s := stores[name]
-		if c := s.Counters; c.BadBlocks+c.BadPairs > 0 {
-			out = append(out, warn("OSD_BAD_BLOCKS", name, "", "%s has met corrupt or unreadable data in %d reads since it started",
-				describeDisk(name, s), c.BadBlocks+c.BadPairs))
+		if bad := badReads[name]; bad.Count > 0 {
+			when := " since it started"
+			if !bad.Last.IsZero() {
+				when = ", last at " + bad.Last.Format(time.RFC3339)
+			}
+			out = append(out, warn("OSD_BAD_BLOCKS", name, "", "%s has met corrupt or unreadable data in %d reads%s", describeDisk(name, s), bad.Count, when))
 		}
 		overdue, example = overdue+s.OverduePGs, cmp.Or(example, s.OverduePG)
 	}

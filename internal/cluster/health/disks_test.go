@@ -27,11 +27,11 @@ func TestDiskWarnings(t *testing.T) {
 		{"corrupt", []disk{ssd, corrupt}, []string{"OSD_BAD_BLOCKS", "osd.1 (/dev/sdb on node7)"}},
 		{"overdue", []disk{{OverduePGs: 2, OverduePG: "2.1"}, {OverduePGs: 1, OverduePG: "1.0"}}, []string{"SCRUB_OVERDUE", "3 PGs"}},
 	} {
-		stores := map[string]disk{}
+		stores, bad := map[string]disk{}, map[string]BadReads{}
 		for i, d := range c.disks {
-			stores[fmt.Sprint("osd.", i)] = d
+			stores[fmt.Sprint("osd.", i)], bad[fmt.Sprint("osd.", i)] = d, BadReads{Count: d.Counters.BadBlocks}
 		}
-		got := diskWarnings(stores)
+		got := diskWarnings(stores, bad)
 		right := func(w Warning) bool { return w.Code == c.want[0] && strings.Contains(w.What, c.want[1]) }
 		if len(got) != len(c.want)/2 || len(got) > 0 && !slices.ContainsFunc(got, right) {
 			t.Errorf("%s: got %+v, want %q", c.name, got, c.want)

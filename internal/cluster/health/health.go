@@ -25,7 +25,8 @@ type Warning struct {
 type Report struct {
 	Status   string    `json:"status"` // ok, warn, error
 	Warnings []Warning `json:"warnings"`
-	Note     string    `json:"note,omitempty"` // what was not checked
+	Note     string    `json:"note,omitempty"`    // what was not checked
+	Damaged  []Damage  `json:"damaged,omitempty"` // the objects of OBJECT_DAMAGED
 }
 
 // Exit returns the exit status that monitoring plugins expect: 0 ok, 1 warn, 2 error.
@@ -45,6 +46,7 @@ func Check(ctx context.Context, e *connect.Env, dir string) (*Report, error) {
 // Check adds what the daemons and this host's mounts say to the monitors' warnings.
 func (s *Status) Check(ctx context.Context, c *adminc.Client) *Report {
 	h := healthOf(append(s.Warnings, daemonHealth(ctx, c, s.Cluster)...))
+	h.Damaged = s.damaged
 	if c.ClientKey {
 		h.Note = connect.DaemonsNotChecked
 	}
@@ -68,6 +70,7 @@ func (h *Report) Text() string {
 	for _, w := range h.Warnings {
 		printable.Writef(&b, "%-5s %-15s %s: %s\n      → %s\n", w.Severity, w.Code, w.Subject, w.What, w.Do)
 	}
+	b.WriteString(DamageText(h.Damaged))
 	if h.Note != "" {
 		fmt.Fprintf(&b, "note: %s\n", h.Note)
 	}

@@ -6,11 +6,12 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // warnings lists the problems that the maps show, worst first.
-func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus) []Warning {
+func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes map[wire.OSDID]mon.OSDNote) []Warning {
 	out := []Warning{}
 	add := func(code, subject, do, format string, a ...any) {
 		out = append(out, warn(code, subject, do, format, a...))
@@ -59,7 +60,7 @@ func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus) []Warni
 		if (!o.In || o.Reweight == 0) && !needed(om, id) {
 			gone = fmt.Sprintf("no PG needs it: `capstan osd rm %d` when it will not come back", id)
 		}
-		add("OSD_DOWN", fmt.Sprintf("osd.%d", id), fmt.Sprintf("start it (`capstan server`, `capstan dev up --dir D` or `capstan osd --id %d`); its log says why it ended; %s", id, gone), "osd.%d is down", id)
+		add("OSD_DOWN", fmt.Sprintf("osd.%d", id), fmt.Sprintf("start it (`capstan server`, `capstan dev up --dir D` or `capstan osd --id %d`); its log says more; %s", id, gone), "%s", describeDown(om, id, notes[id]))
 	}
 	for _, pg := range om.PGIDs() {
 		if cfg := om.PGs[pg]; om.Lost(cfg) {

@@ -9,8 +9,10 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/auth"
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/wrong"
+	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -32,6 +34,8 @@ type Status struct {
 	Growing  []Growing `json:"growing,omitempty"`
 	Gone     uint64    `json:"gone,omitempty"` // copies of objects of removed pools that OSDs have yet to delete
 	Here     []string  `json:"here"`           // local mountpoints, filled in by the caller
+
+	damaged []Damage
 }
 
 // Growing is a pool whose PGs are split in steps.
@@ -77,7 +81,13 @@ func FetchStatus(ctx context.Context, e *connect.Env) (*Status, error) {
 		return nil, err
 	}
 	defer m.Close()
-	s := StatusOf(m.OSDMap(), m.FSMap())
+	var notes map[wire.OSDID]mon.OSDNote
+	if id := auth.IdentityOf(e.Net); id == nil || id.Role != wire.RoleClient {
+		if notes, err = fetchNotes(ctx, m); err != nil {
+			return nil, err
+		}
+	}
+	s := statusOf(m.OSDMap(), m.FSMap(), notes)
 	s.addSeededBugs(e.SeededBugs())
 	dump, err := connect.MonCommand(ctx, m, "pg", "dump")
 	if err != nil {
@@ -118,9 +128,12 @@ func (s *Status) addDamaged(dump json.RawMessage) error {
 		if r.Broken == 0 {
 			continue
 		}
-		w := warn("OBJECT_DAMAGED", "pg "+r.PG, fmt.Sprintf("`capstan pg query %s` names the objects; start an OSD that may have a good copy; else rewrite the damaged part or remove the file, then `capstan pg deep-scrub %s`", r.PG, r.PG),
+		w := warn("OBJECT_DAMAGED", "pg "+r.PG, fmt.Sprintf("`capstan pg query %s` names the files; start an OSD that may have a good copy; else rewrite the damaged part or remove the file, then `capstan pg deep-scrub %s`", r.PG, r.PG),
 			"pg %s: no good copy of %d objects: %s", r.PG, r.Broken, strings.Join(r.Names, ", "))
 		s.warnFirst(w)
+		for _, name := range r.Names {
+			s.damaged = append(s.damaged, Damage{PG: r.PG, Object: name})
+		}
 	}
 	return nil
 }
@@ -143,7 +156,9 @@ func (s *Status) addPendingDeletes(df json.RawMessage) error {
 }
 
 // StatusOf is the part of the status that the maps alone show.
-func StatusOf(om *clustermap.OSDMap, fm *clustermap.FSMap) *Status {
+func StatusOf(om *clustermap.OSDMap, fm *clustermap.FSMap) *Status { return statusOf(om, fm, nil) }
+
+func statusOf(om *clustermap.OSDMap, fm *clustermap.FSMap, notes map[wire.OSDID]mon.OSDNote) *Status {
 	s := &Status{Cluster: om.Cluster.String(), OSDEpoch: om.Epoch, FSEpoch: fm.Epoch, Fenced: len(om.Blocklist),
 		Here: []string{}, Mons: []MonStatus{}, OSDs: []OSDStatus{}, Ranks: []RankStatus{}, Standbys: []string{}}
 	for _, o := range om.OSDs {
@@ -172,7 +187,7 @@ func StatusOf(om *clustermap.OSDMap, fm *clustermap.FSMap) *Status {
 	}
 	sort.Slice(s.Growing, func(i, j int) bool { return s.Growing[i].Pool < s.Growing[j].Pool })
 	s.PGs = CountPGs(om)
-	s.Warnings = warnings(om, fm, s.PGs)
+	s.Warnings = warnings(om, fm, s.PGs, notes)
 	s.Health = "ok"
 	if len(s.Warnings) > 0 {
 		var wrong []string

@@ -7,6 +7,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/adminc"
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/cluster/health"
 	"github.com/capstan-fs/capstan/osd"
 )
 
@@ -16,6 +17,7 @@ type PGQuery struct {
 	Monitors json.RawMessage `json:"monitors"`
 	OSDs     []osd.PGState   `json:"osds"`
 	Silent   []string        `json:"not_asked"` // members that do not answer
+	Damaged  []health.Damage `json:"damaged,omitempty"`
 }
 
 // QueryPG asks the monitors and the OSDs.
@@ -56,6 +58,7 @@ func QueryPG(ctx context.Context, e *connect.Env, dir, pg string) (*PGQuery, err
 			}
 		}
 	}
+	q.Damaged = damageOf(q.OSDs)
 	for _, id := range append(members.InSync, members.Learners...) {
 		if name := fmt.Sprintf("osd.%d", id); !asked[name] {
 			q.Silent = append(q.Silent, name)

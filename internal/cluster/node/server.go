@@ -22,6 +22,7 @@ import (
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/msgr"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 const followEvery = 250 * time.Millisecond
@@ -135,7 +136,13 @@ func (s *server) run(ctx context.Context) error {
 	defer mons.Close()
 	s.env.Log.Info().Str("server", s.state.Name).Int("osds", len(s.state.Disks)).Msg("registered")
 	for _, d := range s.state.Disks {
-		s.start("osd", "OSD on "+cmp.Or(d.Path, s.state.dir), func(ctx context.Context) ([]string, error) { return s.osdCommand(ctx, d) })
+		s.start("osd", "OSD on "+cmp.Or(d.Path, s.state.dir), func(ctx context.Context) ([]string, error) {
+			argv, err := s.osdCommand(ctx, d)
+			if err != nil && ctx.Err() == nil {
+				s.reportUnusable(d, err)
+			}
+			return argv, err
+		})
 	}
 	s.start("mds", "MDS", s.mdsCommand)
 	var followed *clustermap.MonMap
@@ -201,6 +208,16 @@ func (s *server) start(role, name string, command supervise.Command) {
 func (s *server) reportExit(argv []string) {
 	if err := exits.Report(s.env, argv[slices.Index(argv, "--data")+1]); err != nil {
 		s.env.Log.Warn().Err(err).Msg("the monitors will wait for the daemon's leases")
+	}
+}
+
+// reportUnusable tells the monitors why no OSD is started on a disk.
+func (s *server) reportUnusable(d *disk, cause error) {
+	s.stateMu.Lock()
+	note := wire.OSDNote{ID: d.OSD, Host: s.state.Name, Device: d.Path, Reason: cause.Error()}
+	s.stateMu.Unlock()
+	if note.ID != wire.NoOSD {
+		exits.Note(s.env, &note)
 	}
 }
 

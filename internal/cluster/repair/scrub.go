@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/cluster/health"
 	"github.com/capstan-fs/capstan/internal/cluster/report"
 	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/msgr"
@@ -19,6 +20,7 @@ type PGScrubbed struct {
 	PG  string     `json:"pg"`
 	OSD wire.OSDID `json:"osd"` // the primary
 	osd.ScrubSum
+	Damaged []health.Damage `json:"damaged,omitempty"` // filled in by the caller
 }
 
 // Text formats the result in one line.
