@@ -32,7 +32,7 @@ for ((round = 1; round <= rounds; round++)); do
 		grep locked-ns "$tmp/out" | sed "s|^BenchmarkLock/|$name |" | tee -a "$tmp/all"
 	done
 done
-for load in 16-readers 256-readers; do
+for load in readers batches; do
 	awk -v load=$load -v rev="$base" -v base="$(median base $load)" -v new="$(median new $load)" 'BEGIN {
 		printf "%s: the lock allows %.0f reads a second in %s and %.0f now, %.1f times as many\n", load, 1e9 / base, rev, 1e9 / new, base / new
 	}'

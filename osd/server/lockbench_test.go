@@ -18,6 +18,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/objecter"
 	"github.com/capstan-fs/capstan/osd/server/store"
 	"github.com/capstan-fs/capstan/wire"
@@ -68,15 +70,15 @@ func (c *cluster) takeLockUse() (sum lockUse) {
 }
 
 // BenchmarkLock reads random objects of 110 KB. As on a full disk, their records are seldom in the
-// store's cache. The page cache has everything, so no time is spent on a disk. With many readers,
-// messages queue and arrive in batches, as they do when the lock is the limit.
+// store's cache. The page cache has everything, so no time is spent on a disk. Independent
+// readers reach an idle OSD one at a time. Batches are what arrives once messages queue for the lock.
 func BenchmarkLock(b *testing.B) {
-	const objects, size = 200, 110_000
+	const objects, size = 400, 110_000
 	c := newCluster(b, 0)
 	for i := range 3 {
 		d, err := Start(b.Context(), Config{Net: c.net, Dir: fmt.Sprintf("%s/osd.%d", c.dir, i), ID: wire.OSDID(i),
 			Listen: fmt.Sprintf("mem:osd.%d", i), MonAddrs: []string{"mem:mon"}, Cluster: c.uuid, Log: c.log,
-			Store: store.Options{CacheObjects: 16}})
+			Store: store.Options{CacheObjects: 24}})
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -93,10 +95,10 @@ func BenchmarkLock(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
-	run := func(readers, reads int) {
+	run := func(reads int) {
 		var wg sync.WaitGroup
 		var done atomic.Int64
-		for range readers {
+		for range 16 {
 			wg.Go(func() {
 				for done.Add(1) <= int64(reads) {
 					obj := wire.ObjectID{Pool: 2, Name: fmt.Sprint("o", rand.IntN(objects))}
@@ -110,7 +112,8 @@ func BenchmarkLock(b *testing.B) {
 		}
 		wg.Wait()
 	}
-	run(16, 5*objects)
+	run(objects)
+	batches := c.batchReader(maps.OSDMap(), objects, size)
 	measure := func(f func()) (lockedNs, seconds float64) {
 		c.takeLockUse()
 		began := time.Now()
@@ -120,12 +123,58 @@ func BenchmarkLock(b *testing.B) {
 	}
 	// Ticks and the renewal of leases cost the same however many reads there are.
 	idleNs, idleSeconds := measure(func() { time.Sleep(2 * time.Second) })
-	for _, readers := range []int{16, 256} {
-		b.Run(fmt.Sprintf("%d-readers", readers), func(b *testing.B) {
-			ns, seconds := measure(func() { run(readers, b.N) })
+	for i, load := range []func(reads int){run, batches} {
+		b.Run([]string{"readers", "batches"}[i], func(b *testing.B) {
+			ns, seconds := measure(func() { load(b.N) })
 			fixed := idleNs / idleSeconds * seconds
 			b.ReportMetric((ns-fixed)/float64(b.N), "locked-ns/op")
 			b.ReportMetric(fixed/float64(b.N), "ticks-ns/op")
 		})
+	}
+}
+
+// replySizes is a msgr.Handler that yields the length of each frame's data, and 0 at the end.
+type replySizes chan int
+
+func (r replySizes) Frames(_ *msgr.Conn, batch []msgr.Frame) {
+	for i := range batch {
+		r <- len(batch[i].Data)
+	}
+}
+
+func (r replySizes) Closed(*msgr.Conn, error) { close(r) }
+
+// batchReader returns a function that sends osd.0 reads of its objects, 16 in each write.
+func (c *cluster) batchReader(m *clustermap.OSDMap, objects, size int) func(reads int) {
+	const batch = 16
+	var ops []*wire.OSDOp
+	for i := range objects {
+		obj := wire.ObjectID{Pool: 2, Name: fmt.Sprint("o", i)}
+		if pg := m.PGOf(obj); m.PGs[pg].Primary == 0 {
+			ops = append(ops, &wire.OSDOp{Epoch: m.Epoch, PG: pg, Object: obj.Name, Ops: []wire.ObjOp{{Kind: wire.ObjRead, Len: uint64(size)}}})
+		}
+	}
+	replies := make(replySizes, batch)
+	self := msgr.Peer{Instance: wire.Instance{Kind: wire.KindClient, Num: 2, Nonce: 2}, Cluster: c.uuid}
+	conn, err := msgr.DialWith(c.t.Context(), c.net, c.osds[0].Addr(), self, replies, msgr.Options{})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	c.t.Cleanup(conn.Close)
+	return func(reads int) {
+		for ; reads > 0; reads -= batch {
+			for tid := range min(reads, batch) {
+				if err := conn.Send(uint64(tid+1), ops[rand.IntN(len(ops))]); err != nil {
+					c.t.Error(err)
+				}
+			}
+			conn.Flush()
+			for range min(reads, batch) {
+				if n := <-replies; n != size {
+					c.t.Errorf("a reply has %d bytes", n)
+					return
+				}
+			}
+		}
 	}
 }

@@ -133,7 +133,7 @@ func TestRestoringRedundancy(t *testing.T) {
 		small, large int // objects in a PG
 	}{
 		{cluster{nvme, 3, 8, 8e12, 100, 4000}, 500, 20},
-		{cluster{hdd, 10, 12, 16e12, 25, 25}, 3000, 150},
+		{cluster{hdd, 10, 12, 16e12, 25, 25}, 3000, 450},
 		{cluster{nvme, 100, 10, 8e12, 100, 4000}, 1000, 30},
 	} {
 		osds := c.hosts * c.disksPerHost
