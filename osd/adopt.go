@@ -20,7 +20,6 @@ func (p *pg) adopt(cfg clustermap.PGConfig) {
 	s.Adopt(cfg)
 	p.disk.Cancel()
 	p.holds.NewInterval()
-	p.objects.NewInterval()
 	p.leases.NewInterval(oldMembers)
 	p.sender.NewInterval()
 	p.receiver.NewInterval()

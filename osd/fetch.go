@@ -35,7 +35,8 @@ type Fetch struct {
 	// yields no bytes. It should not take the place of a client's read.
 	Background bool
 	// Reply, if its Msg is set, lacks only the bytes of the one Later. A shell may send it itself
-	// if they are good. Its EvFetched then says Answered, has no bytes, and need not hurry.
+	// if they are good and it has given the core no map since. Its EvFetched then says Answered,
+	// has no bytes, and need not hurry.
 	Reply Reply
 }
 
@@ -49,6 +50,7 @@ type fetching struct {
 	one  [1]Later              // room for the usual Fetch.Read
 
 	startedAt int64
+	interval  uint64
 	repairs   uint64 // Stats.Healed then
 }
 
@@ -57,7 +59,7 @@ func (p *pg) fetch(q *op, x *object.Result) {
 	o := p.o
 	o.fetchID++
 	f := &fetching{q: q, p: p, r: wire.OSDReply{Epoch: o.env.Map.Epoch, Version: x.Before.Version, Ops: x.Results},
-		data: x.Data, gaps: x.Deferred, startedAt: o.env.Now, repairs: o.env.Stats.Healed}
+		data: x.Data, gaps: x.Deferred, startedAt: o.env.Now, interval: p.set.Interval, repairs: o.env.Stats.Healed}
 	e := Fetch{ID: o.fetchID, Read: f.one[:0]}
 	for _, y := range x.Deferred {
 		e.Read = append(e.Read, y.Read)
@@ -93,9 +95,10 @@ func (o *OSD) fetched(ev *Event) {
 		return
 	}
 	delete(o.fetches, ev.Seq)
-	if ev.Bad {
+	overtaken := !ev.Answered && f.gaps[0].Overtaken(f.p.set.Interval != f.interval)
+	if ev.Bad || overtaken {
 		o.eff.Free = append(o.eff.Free, ev.Got...)
-		if f.q.why = ""; slices.ContainsFunc(f.gaps, object.DeferredRead.Changed) {
+		if f.q.why = ""; overtaken {
 			f.q.overtaken = true
 		} else {
 			f.q.failed = f

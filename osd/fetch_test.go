@@ -147,9 +147,9 @@ func TestALargeReadThatIsOvertakenBeginsAnew(t *testing.T) {
 		t.Errorf("answered with %.3q; %+v", r.Data, w.osds[0].Stats())
 	}
 
-	_, late = w.startRead("o", size)
+	tid, late = w.startRead("o", size)
 	w.lead(2, 0) // reconciliation may undo a write that came between, and restore the version
-	if ev := fetched(late, w.now); !ev.Bad {
-		t.Error("a read has begun in a later interval")
+	if w.finish(late); w.replies[tid].Msg != nil {
+		t.Error("answered with bytes that were found in a later interval")
 	}
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/capstan-fs/capstan/msgr"
@@ -22,6 +23,7 @@ type fetcher struct {
 	reads, jobs fetchQueue
 	got         []osd.Event // EvFetched, for whoever enters the core next
 	kick        chan struct{}
+	epoch       atomic.Uint64 // of the core's map, stored before the core gets it
 }
 
 type fetchQueue struct {
@@ -32,13 +34,14 @@ type fetchQueue struct {
 // fetch is a read or a job, with the connection of its Reply if it has one.
 type fetch struct {
 	osd.Fetch
-	conn *msgr.Conn
+	conn  *msgr.Conn
+	epoch uint64 // fetcher.epoch in its step
 }
 
 // withConns appends the core's fetches to list; called with mu held.
 func (d *Daemon) withConns(list []fetch, from []osd.Fetch) []fetch {
 	for i := range from {
-		list = append(list, fetch{from[i], d.conns[from[i].Reply.Conn]})
+		list = append(list, fetch{from[i], d.conns[from[i].Reply.Conn], d.fetcher.epoch.Load()})
 	}
 	return list
 }
@@ -83,7 +86,7 @@ func (d *Daemon) fetchLoop(q *fetchQueue) {
 		ev := d.read(&x.Fetch)
 		switch {
 		case d.ctx.Err() != nil:
-		case x.conn == nil || ev.Bad:
+		case x.conn == nil || ev.Bad || x.epoch != f.epoch.Load():
 			f.report(ev)
 			select {
 			case f.kick <- struct{}{}:

@@ -73,6 +73,7 @@ func (d *Daemon) newMap(m *clustermap.OSDMap) {
 		}
 		d.dropStaleLines(m)
 		d.m = m
+		d.fetcher.epoch.Store(uint64(m.Epoch))
 		// The life that is down is this one, or an earlier one of this very store whose word came late.
 		if o, ok := m.OSD(d.cfg.ID); ok && o.UUID == d.store.UUID() && !o.Up {
 			select {

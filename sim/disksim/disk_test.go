@@ -97,10 +97,22 @@ func (s *sizeStore) Read(_ wire.PGID, name string, off uint64, dst []byte) (int,
 	return len(dst), nil
 }
 
-// Start yields no bytes.
+// clientRead is a deferred read. It yields no bytes.
+type clientRead struct {
+	s *sizeStore
+	extent
+}
+
+func (r clientRead) Len() int { return int(r.len) }
+func (r clientRead) Drop()    {}
+
+func (r clientRead) Fetch(func(int) []byte) ([]byte, uint32, error) {
+	r.s.request(r.extent)
+	return nil, 0, nil
+}
+
 func (s *sizeStore) Start(_ wire.PGID, name string, off, n uint64, _ func(int) []byte) ([]byte, osd.Later, error) {
-	s.request(extent{name, off, n})
-	return nil, nil, nil
+	return nil, clientRead{s, extent{name, off, n}}, nil
 }
 
 func (s *sizeStore) request(e extent) {

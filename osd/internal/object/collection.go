@@ -8,7 +8,6 @@ package object
 import (
 	"fmt"
 	"iter"
-	"sync/atomic"
 
 	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/sched"
@@ -70,7 +69,6 @@ type Collection struct {
 	pg          wire.PGID
 	buffer      func(int) []byte
 	uncommitted iter.Seq[string]
-	intervals   atomic.Uint64 // so far; reads outside the core compare it
 }
 
 // NewCollection returns the objects of pg. Buffer allocates the data of replies. Uncommitted

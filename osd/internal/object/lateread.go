@@ -24,12 +24,11 @@ const lateBytes = 64 << 10
 
 // lateRead is a Later that gets the bytes of one version of an object, or none.
 type lateRead struct {
-	c        *Collection
-	name     string
-	off, n   uint64
-	version  wire.Version
-	interval uint64 // Collection.intervals at the step
-	changed  bool
+	c       *Collection
+	name    string
+	off, n  uint64
+	version wire.Version
+	changed bool
 
 	// Room for the slices of its Result.
 	results  [1]wire.ObjResult
@@ -39,7 +38,7 @@ type lateRead struct {
 
 // readLate is the result of reading n bytes that the object has.
 func (c *Collection) readLate(name string, st Stat, off, n uint64) Result {
-	r := &lateRead{c: c, name: name, off: off, n: n, version: st.Version, interval: c.intervals.Load()}
+	r := &lateRead{c: c, name: name, off: off, n: n, version: st.Version}
 	r.results[0].DataLen, r.deferred[0].Read = uint32(n), r
 	return Result{Before: st, Existed: true, Results: r.results[:], Data: r.data[:], Deferred: r.deferred[:]}
 }
@@ -55,7 +54,7 @@ func (r *lateRead) Fetch(room func(int) []byte) ([]byte, uint32, error) {
 	c.Prefetch(r.name)
 	b, later, err := c.store.Start(c.pg, r.name, r.off, r.n, room)
 	st, exists := c.Stat(r.name)
-	switch r.changed = !exists || st.Version != r.version || c.intervals.Load() != r.interval; {
+	switch r.changed = !exists || st.Version != r.version; {
 	case r.changed:
 		if later != nil {
 			later.Drop()
@@ -67,11 +66,9 @@ func (r *lateRead) Fetch(room func(int) []byte) ([]byte, uint32, error) {
 	return b, crc32.Checksum(b, castagnoli), err
 }
 
-// Changed reports whether a read has failed because its object was written, and not for damage.
-func (d DeferredRead) Changed() bool {
-	r, ok := d.Read.(*lateRead)
-	return ok && r.changed
+// Overtaken reports whether a late read that has ended may have met another version. In a new
+// interval, reconciliation may have undone a write and so restored the version.
+func (d DeferredRead) Overtaken(newInterval bool) bool {
+	r, late := d.Read.(*lateRead)
+	return late && (r.changed || newInterval)
 }
-
-// NewInterval makes the late reads fail. It comes before anything takes an object's version back.
-func (c *Collection) NewInterval() { c.intervals.Add(1) }
