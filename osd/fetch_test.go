@@ -1,9 +1,11 @@
 package osd
 
 import (
+	"bytes"
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -151,5 +153,14 @@ func TestALargeReadThatIsOvertakenBeginsAnew(t *testing.T) {
 	w.lead(2, 0) // reconciliation may undo a write that came between, and restore the version
 	if w.finish(late); w.replies[tid].Msg != nil {
 		t.Error("answered with bytes that were found in a later interval")
+	}
+}
+
+// A vector that fails drops the reads that it has begun. Its reply must not announce their bytes.
+func TestAFailedVectorAnnouncesNoDroppedBytes(t *testing.T) {
+	w := slowTrio(t)
+	r := w.op("o", wire.ObjOp{Kind: wire.ObjRead, Len: 5}, wire.ObjOp{Kind: wire.ObjGetXattr, Key: "absent"})
+	if err := wire.CutResultData(r.Msg.Ops, bytes.Join(r.Data, nil)); err != nil || r.Msg.Errno != object.ENODATA {
+		t.Errorf("errno %d, %v", r.Msg.Errno, err)
 	}
 }

@@ -117,6 +117,9 @@ func (x *exec) run(ops []wire.ObjOp) {
 				y.Read.Drop()
 			}
 			x.Deferred = nil
+			for k := range x.Results[:i] { // a dropped read has no bytes
+				x.Results[k].DataLen = uint32(len(x.Results[k].Data))
+			}
 			return
 		}
 	}
