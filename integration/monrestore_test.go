@@ -26,7 +26,9 @@ func TestRestoreFromAnOldBackupLosesNothing(t *testing.T) {
 		c.Must("sync", m)
 	}
 	write(".", "old")
+	c.Must("config", "set", "recovery_rate", "1GiB")
 	c.Must("mon", "backup", backup)
+	c.Must("config", "set", "recovery_rate", "2GiB")
 	refuses(t, c, []string{"another file"}, "mon", "backup", c.Conf())
 	restore := []string{"mon", "restore", backup, "--data", filepath.Join(c.Dir, "mon.b")}
 	refuses(t, c, []string{"monitor is running"}, restore...)
@@ -55,6 +57,7 @@ func TestRestoreFromAnOldBackupLosesNothing(t *testing.T) {
 	c.Start()
 	c.WaitClean(time.Minute)
 	saysEventually(t, c, []string{"3 of 3"}, "status")
+	saysEventually(t, c, []string{"1GiB", "osd.0 osd.1 osd.2"}, "config", "show", "recovery_rate")
 	refuses(t, c, []string{"revoked"}, "status", "--conf", lateKey)
 	fresh := c.Mount()
 	for name, want := range files {

@@ -43,10 +43,15 @@ func upgradeUnderLoad(t *testing.T, version string) {
 	}
 	saysEventually(t, c, []string{"mon.a", version, "needs upgrade"}, "versions")
 	must(t, setPin(mounts.join("sequential")[1], "1"))
+	set := []string{"config", "set", "recovery_rate", "1GiB"}
 	for _, p := range c.Procs() {
+		refuses(t, c, []string{"mon finalize"}, set...)
 		c.Kill(p.Name)
 		c.Start()
 		c.WaitClean(time.Minute)
 		time.Sleep(500 * time.Millisecond)
 	}
+	c.Must("mon", "finalize")
+	c.Must(set...)
+	saysEventually(t, c, []string{"1GiB", "osd.0 osd.1 osd.2"}, "config", "show", "recovery_rate")
 }

@@ -58,6 +58,7 @@ var kinds = map[byte]func() Change{
 	46: func() Change { return &Finalize{} },
 	47: func() Change { return &ExpireFences{} },
 	48: func() Change { return &NoteOSD{} },
+	54: func() Change { return &SettingEdit{} },
 }
 
 var kindByType = func() map[reflect.Type]byte {

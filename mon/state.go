@@ -25,6 +25,8 @@ type State struct {
 	Policy  *Policy    // nil: created by an older release, and no placement was set since
 	Notes   *NoteTable // nil until an OSD sends one
 
+	Settings *wire.Settings // nil until one is set
+
 	batch *batchResult // of the last Batch; not part of a snapshot
 }
 
@@ -91,6 +93,8 @@ type edit struct {
 	policy  *Policy
 	notes   *NoteTable
 	batch   *batchResult
+
+	settings *wire.Settings
 
 	// Within a Batch, old.OSD and osd are the same draft, and base is the map before it.
 	base     *clustermap.OSDMap
@@ -159,6 +163,9 @@ func (e *edit) done() State {
 	}
 	if e.notes != nil {
 		n.Notes = e.notes
+	}
+	if e.settings != nil {
+		n.Settings = e.settings
 	}
 	if e.keys != nil {
 		n.Keys = e.keys
@@ -234,11 +241,13 @@ type stateRecord struct {
 	Policy  *Policy       `wire:"optional,3"`
 
 	Notes *NoteTable `wire:"optional,3"`
+
+	Settings *wire.Settings `wire:"optional,3"`
 }
 
 // Encode gives the bytes of a snapshot.
 func (s State) Encode() []byte {
-	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level, Servers: s.Servers, Keys: s.Keys, Trash: s.Trash, Policy: s.Policy, Notes: s.Notes})
+	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level, Servers: s.Servers, Keys: s.Keys, Trash: s.Trash, Policy: s.Policy, Notes: s.Notes, Settings: s.Settings})
 	must.NoErr(err, "encode monitor state")
 	return b
 }
@@ -249,7 +258,7 @@ func DecodeState(b []byte) (s State, err error) {
 	if err := wire.Unmarshal(b, &rec); err != nil {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)
 	}
-	s.Level = rec.Level
+	s.Level, s.Settings = rec.Level, rec.Settings
 	s.Keys, s.Trash, s.Policy, s.Notes = rec.Keys, rec.Trash, rec.Policy, rec.Notes
 	if s.OSD, err = clustermap.DecodeOSDMap(rec.OSD); err != nil {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)

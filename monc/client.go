@@ -52,8 +52,9 @@ type Client struct {
 	fs  atomic.Pointer[clustermap.FSMap]
 	mon atomic.Pointer[clustermap.MonMap]
 
-	maps mapState
-	auth authWatch
+	maps     mapState
+	auth     authWatch
+	settings settingsState
 
 	mu         sync.Mutex
 	conn       *msgr.Conn
@@ -327,6 +328,7 @@ func (h *handler) Frames(conn *msgr.Conn, batch []msgr.Frame) {
 		switch m := batch[i].Msg.(type) {
 		case *wire.MonMaps:
 			h.led.Store(true)
+			h.c.settings.take(m.Settings) // before the first maps end Dial
 			if err := h.c.takeMaps(m); err != nil {
 				h.c.cfg.Log.Warn().Err(err).Msg("maps from monitor are unusable, asking for whole ones")
 				_ = conn.Send(0, &wire.MonSubscribe{})

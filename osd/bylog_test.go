@@ -107,7 +107,10 @@ func TestAnOSDThatWasAwayIsFilledByLog(t *testing.T) {
 func TestRecoveryKeepsToItsShare(t *testing.T) {
 	const objects, size, rate = 64, 64 << 10, 1 << 20
 	fill := func(clients bool, minSize int) (ticks int) {
-		w := newTrioWith(t, Config{RecoveryBytes: rate})
+		w := newTrioWith(t, Config{RecoveryBytes: 8 * rate})
+		for _, o := range w.osds {
+			o.Tune(Config{RecoveryBytes: rate})
+		}
 		for i := range objects {
 			w.op(fmt.Sprintf("o%02d", i), wire.ObjOp{Kind: wire.ObjWriteFull, Data: make([]byte, size)})
 		}

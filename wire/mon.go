@@ -75,6 +75,8 @@ type MonMaps struct {
 	MonMap   []byte
 
 	Keys *KeyMap `wire:"optional"`
+
+	Settings *Settings `wire:"optional,3"` // all of them, first on each connection and then when they change
 }
 
 // MonNotLeader answers any request to a monitor that does not lead.

@@ -17,6 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/cluster/proc"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/lean"
+	"github.com/capstan-fs/capstan/internal/logs"
 	"github.com/capstan-fs/capstan/internal/netaddr"
 )
 
@@ -30,6 +31,7 @@ func serve(ctx context.Context, c *conf.Config, start func(e *connect.Env, at st
 	if err != nil {
 		return err
 	}
+	log, level := logs.Adjustable(log)
 	env, err := connect.DaemonEnv(c, log)
 	if err != nil {
 		return err
@@ -43,6 +45,7 @@ func serve(ctx context.Context, c *conf.Config, start func(e *connect.Env, at st
 			return err
 		}
 		d.RecordCrashes()
+		d.TuneProcess(level)
 		log.Info().Str("daemon", d.Name).Str("addr", d.Addr).Int("pid", os.Getpid()).Msg("started")
 		if at == "" {
 			proc.NotifyParent(d.Addr, nil)
@@ -147,7 +150,6 @@ func mdsCmd() *cobra.Command {
 			}
 			lean.Run(cmd.Context(), 0)
 			return serve(cmd.Context(), c, func(e *connect.Env, at string) (*daemon.Daemon, error) {
-				lean.Memory(int64(daemon.MDSMemory(e)))
 				return daemon.StartMDS(cmd.Context(), e, name, orSetting(data, c.MDSData), cmp.Or(at, listen, c.MDSListen, netaddr.ForMDS()))
 			})
 		}}

@@ -141,6 +141,9 @@ func (f *confFlags) load() (*conf.Config, error) {
 	if err == nil {
 		err = dev.CheckSeededBugs(c, path)
 	}
+	if err == nil {
+		err = c.ApplyEnvironment(os.Getenv)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -174,7 +177,7 @@ func later(cmd *cobra.Command, name string, only int, what string) {
 func configCmd() *cobra.Command {
 	var f confFlags
 	var docs bool
-	cmd := &cobra.Command{Use: "config", Short: "Print the effective settings", Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "config", Short: "Print this host's settings, or manage the cluster's", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if docs {
 				fmt.Fprint(cmd.OutOrStdout(), conf.Docs())
@@ -188,5 +191,6 @@ func configCmd() *cobra.Command {
 		}}
 	f.add(cmd)
 	cmd.Flags().BoolVar(&docs, "docs", false, "print the reference page as Markdown")
+	cmd.AddCommand(clusterConfigCmds()...)
 	return cmd
 }

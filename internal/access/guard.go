@@ -45,7 +45,7 @@ type Guard struct {
 // NewGuard returns the guard of a monitor, an OSD or an MDS. It audits whatever the level of log.
 func NewGuard(daemon wire.Kind, log zerolog.Logger) *Guard {
 	return &Guard{daemon: daemon, limits: defaultLimits, byKey: map[wire.KeyID]int{},
-		audit: auditLog{log: log.Level(zerolog.InfoLevel)}}
+		audit: auditLog{log: log.Level(zerolog.InfoLevel).Sample(nil)}}
 }
 
 // SetDataPools names the pools that client keys may use. Until then an OSD admits none of them.

@@ -70,10 +70,11 @@ var monQueries = map[string]wire.Role{
 	"fs dump":      wire.RoleAdmin,
 	"pool ls":      wire.RoleAdmin,
 	"blocklist ls": wire.RoleAdmin,
+	"config ls":    wire.RoleAdmin,
 	"server ls":    wire.RoleAdmin,
 }
 
 // daemonQueries are the AdminCommands that change nothing and show no secret. All others are audited.
-var daemonQueries = []string{"bad-reads", "balance", "caps", "client-clocks", "client-levels", "health", "help", "locks", "long-waits", "maps",
+var daemonQueries = []string{"bad-reads", "balance", "caps", "client-clocks", "client-levels", "config", "health", "help", "locks", "long-waits", "maps",
 	"metrics", "objects", "ops", "path", "perf", "pgs", "quorum", "raft", "rank", "saved-maps", "sessions", "slow", "stats", "status", "store",
 	"subtrees", "throttle", "top", "trace-read", "version", "why"}

@@ -42,7 +42,7 @@ var allowed = map[string][]string{
 	"mds/server":            {"mds/internal/fairshare", "internal/usage", "internal/access", "mds", "mds/balancer", "objecter", "monc", "msgr", "wire", "clustermap", "journal", "internal/admin", "internal/watch", "internal/wrong", "internal/boottime"}, // journal: it does the core's I/O on the rank's journal objects
 	"osd/server":            {"internal/access", "osd", "osd/server/store", "internal/mapfile", "objecter", "monc", "msgr", "wire", "clustermap", "internal/admin", "internal/watch", "internal/boottime"},
 	"osd/server/store":      {"osd", "clustermap", "journal", "wire", "internal/blockdev", "internal/chain", "internal/crashdisk", "internal/watch"}, // osd: the Store interface it implements
-	"mon/server":            {"internal/access", "internal/netaddr", "mon", "internal/auth", "internal/auth/keyring", "msgr", "wire", "clustermap", "internal/admin"},
+	"mon/server":            {"internal/access", "internal/conf", "internal/netaddr", "mon", "internal/auth", "internal/auth/keyring", "msgr", "wire", "clustermap", "internal/admin"},
 	"internal/must":         {},
 	"internal/agenda":       {},
 	"internal/chain":        {},
@@ -120,7 +120,9 @@ var allowed = map[string][]string{
 		"internal/cluster/connect", "internal/cluster/mount", "internal/cluster/report", "client",
 		"internal/adminc", "internal/auth", "internal/conf", "mds", "mon", "monc", "wire",
 	},
+	"internal/cluster/settings": {"internal/adminc", "internal/conf", "wire"},
 	"internal/cluster/daemon": {
+		"internal/cluster/settings", "internal/logs",
 		"internal/lean", "internal/volume", "internal/cluster/exits",
 		"internal/cluster/connect", "internal/cluster/datadir", "internal/cluster/health",
 		"internal/cluster/monbackup", "internal/cluster/report", "clustermap", "internal/admin", "internal/blockdev",

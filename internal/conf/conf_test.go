@@ -28,7 +28,7 @@ func TestEveryDefaultIsInItsRange(t *testing.T) {
 			t.Errorf("%s is not explained", k.Name)
 		}
 	}
-	if n := reflect.TypeFor[Config]().NumField() - 1; n != len(Knobs) { // Path is not a setting
+	if n := reflect.TypeFor[Config]().NumField() - 2; n != len(Knobs) { // Path and sources are no settings
 		t.Errorf("%d fields, %d rows", n, len(Knobs))
 	}
 }
@@ -48,7 +48,7 @@ func TestWhatIsSavedIsRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Path = path
+	c.Path, c.sources = path, got.sources
 	if !reflect.DeepEqual(got, c) {
 		t.Errorf("got  %+v\nwant %+v", got, c)
 	}

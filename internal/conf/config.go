@@ -77,6 +77,8 @@ type Config struct {
 	Wrong []string // names of seeded bugs, see internal/wrong
 
 	Path string // of the file that Load read; not a setting
+
+	sources map[string]Source // never changed in place
 }
 
 // KernelTimeout is K: how long the kernel may trust an attribute (V/3).

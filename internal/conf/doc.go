@@ -4,7 +4,7 @@
 // its range and what it does. The table reads the TOML file, makes the command line flags and
 // writes docs/reference/config.md, so the three cannot disagree; a test keeps the page fresh.
 //
-//	defaults ──▶ file (capstan.conf) ──▶ flags ──▶ Config, a plain struct
+//	defaults ──▶ cluster ──▶ file (capstan.conf) ──▶ environment ──▶ flags ──▶ Config
 //
 // A key that is no setting is an error that names the nearest one that is.
 package conf

@@ -82,7 +82,7 @@ func (o *Overrides) Flags(fs *pflag.FlagSet, names ...string) {
 // Apply sets what the command line said.
 func (o *Overrides) Apply(c *Config) error {
 	for _, f := range o.set {
-		if err := f.knob.Set(c, f.text); err != nil {
+		if err := f.knob.setFrom(c, f.text, FromFlag); err != nil {
 			return err
 		}
 	}

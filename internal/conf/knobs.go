@@ -55,7 +55,7 @@ var Knobs = []Knob{
 		field: func(c *Config) any { return &c.MaxFileLocks }},
 	{Name: "mds_rstat_lag", Group: "Times", Unit: "s", Def: "1s", Min: "10ms", Max: "1m", Doc: "Delay before recursive statistics propagate upward. Reading them propagates at once. Shorter delays write more journal.",
 		field: func(c *Config) any { return &c.RstatLag }},
-	{Name: "mds_balance", Group: "Balancing", Def: "true", Doc: "Move directories from busy ranks to idle ones. Rank 0's daemon reads this at startup.",
+	{Name: "mds_balance", Group: "Balancing", Def: "true", Doc: "Move directories from busy ranks to idle ones. Rank 0's daemon decides.",
 		field: func(c *Config) any { return &c.Balance }},
 	{Name: "mds_balance_names", Group: "Balancing", Unit: "clients", Def: "8", Min: "0", Max: "10000", Doc: "Writers needed to spread one directory over ranks. 0 disables spreading. Rank 0's daemon reads this at startup.",
 		field: func(c *Config) any { return &c.BalanceNames }},

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -77,7 +78,7 @@ func (d *Daemon) Register(reg *admin.Registry) {
 		return b, nil
 	}))
 	reg.Register("objects", func(json.RawMessage) (any, error) { return d.obj.Open(1000), nil })
-	reg.Register("slow", func(json.RawMessage) (any, error) { return d.slow.Report(d.cfg.Slow), nil })
+	reg.Register("slow", func(json.RawMessage) (any, error) { return d.slow.Report(d.tuning.Load().slow), nil })
 }
 
 // word is the first argument: a JSON string, an array of them, or nothing.
@@ -168,29 +169,20 @@ func (d *Daemon) Metrics() (m Metrics) {
 // that have ended.
 func (d *Daemon) slowLoop() {
 	defer d.wg.Done()
-	if d.cfg.Slow <= 0 {
-		return
-	}
-	d.obj.SetSlow(d.cfg.Slow, func(s objecter.SlowOp) {
-		what := "read"
-		if s.Writes {
-			what = "write"
-		}
-		d.late(watch.Slow{What: fmt.Sprintf("%s of object %q in pg %v", what, s.Object, s.PG), For: "mds." + d.cfg.Name, Ms: float64(s.Took.Microseconds()) / 1000,
-			Stage: "osd", Owner: fmt.Sprintf("osd.%d", s.OSD)})
-	})
-	t := time.NewTicker(max(d.cfg.Slow/4, 20*time.Millisecond))
-	defer t.Stop()
 	for {
+		slow := d.tuning.Load().slow
 		select {
-		case <-t.C:
+		case <-time.After(min(max(cmp.Or(slow/4, time.Second), 20*time.Millisecond), time.Second)):
 		case <-d.ctx.Done():
 			return
+		}
+		if slow <= 0 {
+			continue
 		}
 		d.mu.Lock()
 		var list []mds.SlowOp
 		if d.rank != nil && !d.ended {
-			list = d.rank.FindSlow(now(), int64(d.cfg.Slow))
+			list = d.rank.FindSlow(now(), int64(slow))
 			if !d.traceRead.IsZero() && time.Since(d.traceRead) > traceLimit {
 				d.rank.TraceOff() // whoever read it has gone
 				d.traceRead = time.Time{}
@@ -201,6 +193,15 @@ func (d *Daemon) slowLoop() {
 			d.late(watch.Slow{What: s.What, For: s.For, Ms: float64(s.TookNs) / 1e6, Stage: s.Stage, Owner: s.Owner})
 		}
 	}
+}
+
+func (d *Daemon) slowObjectOp(s objecter.SlowOp) {
+	what := "read"
+	if s.Writes {
+		what = "write"
+	}
+	d.late(watch.Slow{What: fmt.Sprintf("%s of object %q in pg %v", what, s.Object, s.PG), For: "mds." + d.cfg.Name, Ms: float64(s.Took.Microseconds()) / 1000,
+		Stage: "osd", Owner: fmt.Sprintf("osd.%d", s.OSD)})
 }
 
 // traceLimit is how long a trace stays on that nobody reads.

@@ -64,6 +64,10 @@ type Config struct {
 
 	OnMonMap func(*clustermap.MonMap) // see monc.Config
 	Admin    *admin.Registry          // commands that tools may run over the network; nil: none
+
+	// Connected, if set, is called when the monitors have answered, with the cluster-wide settings.
+	// It may change the fields from Validity to Slow.
+	Connected func(*Config, *wire.Settings)
 }
 
 // baseMemory is what a daemon takes besides its cache: code, connections, journal buffers, maps.
@@ -105,6 +109,7 @@ type Daemon struct {
 	formerLeaseEnd atomic.Int64 // of earlier holders of its rank; 0: unknown
 
 	standby standby
+	tuning  atomic.Pointer[tuning] // in place of its fields in cfg
 
 	upgraded     atomic.Bool // every rank reads the current metadata format
 	toldUpgraded bool        // guarded by mu
@@ -170,6 +175,11 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 		l.Close()
 		return nil, fmt.Errorf("mds.%s: monitors: %w", cfg.Name, err)
 	}
+	if cfg.Connected != nil {
+		settings, _ := d.mon.ClusterSettings()
+		cfg.Connected(&d.cfg, settings)
+	}
+	d.tuning.Store(d.cfg.tuning())
 	if d.poller, err = newNetPoller(); err != nil {
 		d.mon.Close()
 		l.Close()
@@ -179,6 +189,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 		d.self.Cluster = d.mon.OSDMap().Cluster
 	}
 	d.obj = objecter.New(objecter.Config{Net: cfg.Net, Maps: d.mon, Self: d.self, Log: cfg.Log})
+	d.obj.SetSlow(d.cfg.Slow, d.slowObjectOp)
 	d.writer = &retryingWriter{submit: d.obj.Submit, pause: d.awaitSpace, lost: func(err error) { go d.lost(err) }}
 	d.srv = msgr.ServeWith(l, d.self, cfg.Admin.Accept(d.accept), msgr.Options{Log: cfg.Log, Screen: access.NewGuard(wire.KindMDS, cfg.Log).WithTickets(cfg.Net).Screen})
 	d.mon.OnMaps(d.onMaps)

@@ -66,7 +66,7 @@ func (d *Daemon) followRank(rank wire.Rank) {
 	}
 	ctx, cancel := context.WithCancel(d.ctx)
 	f := &follower{rank: rank, cancel: cancel, done: make(chan struct{}),
-		core: mds.NewStandby(mds.Config{Rank: rank, MetaPool: d.metaPool(), CacheBytes: d.cfg.CacheBytes})}
+		core: mds.NewStandby(mds.Config{Rank: rank, MetaPool: d.metaPool(), CacheBytes: d.tuning.Load().cacheBytes})}
 	f.caughtUp.Store(now())
 	s.current = f
 	d.log.Info().Int32("rank", int32(rank)).Msg("following the journal")
@@ -89,6 +89,7 @@ func (d *Daemon) followRank(rank wire.Rank) {
 // catchUp reads to the end of the journal.
 func (d *Daemon) catchUp(ctx context.Context, f *follower, barrier wire.Epoch) error {
 	for caughtUp := false; !caughtUp; {
+		f.core.Tune(mds.Config{CacheBytes: d.tuning.Load().cacheBytes})
 		obj, ops := f.core.Next()
 		r, err := d.obj.Do(ctx, obj, ops, objecter.Options{Barrier: barrier})
 		if before := f.core.Overtaken(); err == nil {

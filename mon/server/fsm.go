@@ -22,6 +22,8 @@ type fsm struct {
 	state   mon.State
 	history clustermap.History // a subscriber from further back gets the whole map
 	broken  error
+
+	settingsChanged chan struct{} // closed and replaced when state.Settings changes
 }
 
 // applied is what Apply answers the proposer: the state right after the change.
@@ -30,7 +32,7 @@ type applied struct {
 	err   error
 }
 
-func newFSM() *fsm { return &fsm{state: mon.Empty()} }
+func newFSM() *fsm { return &fsm{state: mon.Empty(), settingsChanged: make(chan struct{})} }
 
 // Apply implements raft.FSM.
 func (f *fsm) Apply(l *raft.Log) any {
@@ -68,6 +70,10 @@ func (f *fsm) take(s mon.State) {
 	}
 	if s.OSD != f.state.OSD {
 		f.history.Add(s.OSD.ChangesSince(f.state.OSD))
+	}
+	if s.Settings != f.state.Settings {
+		close(f.settingsChanged)
+		f.settingsChanged = make(chan struct{})
 	}
 	f.state = s
 	f.changed()

@@ -23,6 +23,7 @@ type conn struct {
 	fs         wire.Epoch
 	mon        wire.Epoch
 	keys       uint64
+	settings   *wire.Settings
 }
 
 // ConnID names a connection to the core.
@@ -59,7 +60,7 @@ func (h handler) Frames(c *msgr.Conn, batch []msgr.Frame) {
 			d.subscribe(cn, m, f.Tid)
 			continue
 		}
-		if d.keyCommand(c, f) || d.report(d.leader, c, f) {
+		if d.keyCommand(c, f) || d.refuseSetting(c, f) || d.report(d.leader, c, f) {
 			continue
 		}
 		d.step(mon.Message{From: cn.id, Peer: c.Peer().Instance, Tid: f.Tid, Msg: f.Msg, Level: c.Level()})
@@ -306,9 +307,14 @@ func (d *Daemon) sendMaps(cn *conn, s mon.State, always bool, tid uint64) bool {
 		m.Keys = d.keys.KeyMap(s.Keys, cn.c.Identity())
 		always = true
 	}
+	settings := cmp.Or(s.Settings, noSettings)
+	if settings != cn.settings && cn.c.Level() >= wire.Level3 {
+		m.Settings, always = settings, true
+	}
 	if !always || cn.c.Send(tid, m) != nil {
 		return false
 	}
+	cn.settings = settings
 	if m.Keys != nil {
 		cn.keys = m.Keys.Epoch
 	}

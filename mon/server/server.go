@@ -315,12 +315,13 @@ func (d *Daemon) takeOffice() error {
 		return err
 	}
 	d.mu.Lock()
-	now := d.now()
+	now, settings := d.now(), d.cfg.Settings
 	d.mu.Unlock()
-	leader := mon.NewLeader(d.cfg.Settings, now, d.fsm.now(), fresh) // it indexes all PGs
+	leader := mon.NewLeader(settings, now, d.fsm.now(), fresh) // it indexes all PGs
 	d.mu.Lock()
 	d.term++
 	d.raftTerm, d.leader = raftTerm, leader
+	leader.Tune(d.cfg.Settings) // they may have changed meanwhile
 	close(d.lead)
 	d.lead = make(chan struct{})
 	d.mu.Unlock()

@@ -21,7 +21,7 @@ func (d *Daemon) Register(reg *admin.Registry) {
 	reg.Register("perf", func(json.RawMessage) (any, error) { return d.Perf(), nil })
 	reg.Register("store", func(json.RawMessage) (any, error) { return d.StoreState(), nil })
 	reg.Register("saved-maps", func(json.RawMessage) (any, error) { return d.savedMaps() })
-	reg.Register("slow", func(json.RawMessage) (any, error) { return d.slow.Report(d.cfg.Slow), nil })
+	reg.Register("slow", func(json.RawMessage) (any, error) { return d.slow.Report(d.slowThreshold()), nil })
 }
 
 // StoreState is what `capstan daemon osd.N store` shows.

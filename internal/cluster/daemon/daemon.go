@@ -19,6 +19,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/cluster/datadir"
 	"github.com/capstan-fs/capstan/internal/cluster/exits"
+	"github.com/capstan-fs/capstan/internal/cluster/settings"
 	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/metrics"
 	"github.com/capstan-fs/capstan/msgr"
@@ -39,6 +40,7 @@ type Daemon struct {
 	socket        *admin.Server
 	source        metrics.Source
 	env           *connect.Env
+	settings      *settings.Tracker
 	instance      wire.Instance // of an OSD or MDS
 }
 
@@ -75,6 +77,7 @@ func start(ctx context.Context, e *connect.Env, dir, role, name string, run func
 		return nil, err
 	}
 	d := &Daemon{Name: name, Role: role, dir: data, admin: admin.NewRegistry(), env: e}
+	d.settings = settings.NewTracker(role, e.Conf, e.Log.With().Str("daemon", name).Logger())
 	if err := exits.ReportPredecessor(e, data); err != nil {
 		e.Log.Warn().Err(err).Msg("the monitors will wait for the previous process's leases")
 	}
@@ -94,6 +97,7 @@ func start(ctx context.Context, e *connect.Env, dir, role, name string, run func
 		})
 		d.admin.Register("metrics", func(json.RawMessage) (any, error) { return metrics.Text(name, d.source) })
 		d.admin.Register("version", func(json.RawMessage) (any, error) { return Release, nil })
+		d.admin.Register("config", func(json.RawMessage) (any, error) { return d.settings.Report(), nil })
 		e.Metrics.Add(name, d.source)
 		path := e.Conf.AdminSocket
 		if path == "" {

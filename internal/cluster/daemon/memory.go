@@ -1,7 +1,9 @@
 package daemon
 
 import (
-	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/rs/zerolog"
+
+	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/lean"
 )
 
@@ -9,15 +11,15 @@ import (
 // takes so long that an administrator should decide.
 const minMDSMemory, maxMDSMemory = 96 << 20, 64 << 30
 
-// MDSMemory returns the memory budget of an MDS process.
-func MDSMemory(e *connect.Env) uint64 {
-	if e.Conf.MDSMemory != 0 {
-		return e.Conf.MDSMemory
+// mdsMemory returns the memory budget of an MDS process.
+func mdsMemory(c *conf.Config, log zerolog.Logger) uint64 {
+	if c.MDSMemory != 0 {
+		return c.MDSMemory
 	}
 	available, err := lean.Available()
 	budget := automaticMDSMemory(available)
 	if err != nil {
-		e.Log.Warn().Err(err).Uint64("bytes", budget).Msg("the MDS's memory budget is a guess: set mds_cache_memory")
+		log.Warn().Err(err).Uint64("bytes", budget).Msg("the MDS's memory budget is a guess: set mds_cache_memory")
 	}
 	return budget
 }

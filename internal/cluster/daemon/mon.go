@@ -98,20 +98,13 @@ func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 		if err := checkMonStore(d.dir, len(mons) > 1 || len(e.Conf.MonAddrs) > 1); err != nil {
 			return err
 		}
-		settings := mon.Defaults()
-		// Failure reports from peers count after DownGrace. Without such reports, an OSD may miss
-		// two of the messages that it sends every second.
-		settings.OSDSilence = int64(max(e.Conf.DownGrace, 3*time.Second))
-		settings.MDSLease = int64(e.Conf.RankLease())
-		settings.DropGrace, settings.OutAfter, settings.BalanceWait = int64(e.Conf.DropGrace), int64(e.Conf.OutAfter), int64(e.Conf.BalanceEvery)
-		settings.DropEnded = settings.DropGrace <= mon.Defaults().DropGrace // a longer one is meant to cover restarts
 		run, err := monserver.Start(ctx, monserver.Config{
 			Admin: d.admin,
 			Net:   e.Net, Dir: d.dir.File("store"), Name: name, Addr: listen, Cluster: e.Conf.Cluster, Mons: mons, RaftTimeout: e.Conf.MonElection,
 			Instance: connect.NewInstance(wire.KindMon, 0), Size: e.Conf.PoolSize, MinSize: e.Conf.MinSize(),
 			MetaPGs: uint32(e.Conf.PGNumMeta), DataPGs: uint32(e.Conf.PGNumData),
 			KeySeed: filepath.Join(dir, "..", auth.SeedFile), CertLifetime: e.Conf.AuthCertLifetime,
-			Settings: settings, RequireLevel: d.dir.RequireLevel, Log: e.Log.With().Str("daemon", "mon."+name).Logger(),
+			Settings: monSettings(e.Conf), RequireLevel: d.dir.RequireLevel, Log: e.Log.With().Str("daemon", "mon."+name).Logger(),
 		})
 		if err != nil {
 			return explainStartError("mon."+name, listen, "mon_listen", err)
@@ -137,11 +130,23 @@ func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 			return monbackup.Snapshot{Index: run.RaftState().Applied, State: run.State().Encode()}, nil
 		})
 		d.source = monMetrics(run)
+		d.followSettings(run.ClusterSettings, func(c *conf.Config) { run.Tune(monSettings(c)) })
 		if err := run.WaitQuorum(ctx); err != nil {
 			return err
 		}
 		return datadir.MarkServed(d.dir)
 	})
+}
+
+func monSettings(c *conf.Config) mon.Settings {
+	settings := mon.Defaults()
+	// Failure reports from peers count after DownGrace. Without such reports, an OSD may miss
+	// two of the messages that it sends every second.
+	settings.OSDSilence = int64(max(c.DownGrace, 3*time.Second))
+	settings.MDSLease = int64(c.RankLease())
+	settings.DropGrace, settings.OutAfter, settings.BalanceWait = int64(c.DropGrace), int64(c.OutAfter), int64(c.BalanceEvery)
+	settings.DropEnded = settings.DropGrace <= mon.Defaults().DropGrace // a longer one is meant to cover restarts
+	return settings
 }
 
 // startReaper deletes removed volumes in the background.

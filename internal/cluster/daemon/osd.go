@@ -8,6 +8,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/cluster/exits"
+	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/mapfile"
 	"github.com/capstan-fs/capstan/osd"
 	osdserver "github.com/capstan-fs/capstan/osd/server"
@@ -25,8 +26,7 @@ func StartOSD(ctx context.Context, e *connect.Env, id int, dir, listen string) (
 			Host: e.Conf.OSDHost, Rack: e.Conf.OSDRack, Class: osdClass(e, dir),
 			Store: store.Options{Bytes: int64(e.Conf.OSDSize), Device: e.Conf.OSDDevice},
 			Slow:  e.Conf.SlowOp, MapsFile: d.dir.File(mapfile.Name),
-			Core: osd.Config{LeaseNs: int64(e.Conf.OSDLease), GraceNs: int64(e.Conf.ReplGrace), HeartbeatNs: int64(e.Conf.OSDHeartbeat), ScrubNs: int64(e.Conf.ScrubEvery),
-				RecoveryBytes: int64(e.Conf.RecoveryRate)},
+			Core: osdCore(e.Conf),
 		})
 		if err != nil {
 			return explainStartError(name, listen, "osd_listen", err)
@@ -34,12 +34,18 @@ func StartOSD(ctx context.Context, e *connect.Env, id int, dir, listen string) (
 		d.Addr, d.close, d.Failed, d.instance = run.Addr(), watchOSD(d, run), run.Failed(), run.Instance()
 		d.source = osdMetrics(run)
 		run.Register(d.admin)
+		d.followSettings(run.ClusterSettings, func(c *conf.Config) { run.Tune(osdCore(c), c.SlowOp) })
 		return nil
 	})
 	if err != nil && ctx.Err() == nil {
 		exits.Note(e, &wire.OSDNote{ID: wire.OSDID(id), Host: e.Conf.OSDHost, Device: cmp.Or(e.Conf.OSDDevice, dir), Reason: err.Error()})
 	}
 	return d, err
+}
+
+func osdCore(c *conf.Config) osd.Config {
+	return osd.Config{LeaseNs: int64(c.OSDLease), GraceNs: int64(c.ReplGrace), HeartbeatNs: int64(c.OSDHeartbeat),
+		ScrubNs: int64(c.ScrubEvery), RecoveryBytes: int64(c.RecoveryRate)}
 }
 
 // watchOSD keeps for health what must outlast the process: the disk's bad reads, where the OSD runs

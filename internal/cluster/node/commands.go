@@ -16,7 +16,7 @@ import (
 // command is the command line of one of the server's daemons.
 func (s *server) command(role, dir string, args ...string) []string {
 	return slices.Concat([]string{s.program, role}, args, []string{"--data", dir, "--conf", s.env.Conf.Path,
-		"--advertise", netaddr.Host(s.state.Addr), "--log-level", s.env.Conf.LogLevel, "--metrics-listen="})
+		"--advertise", netaddr.Host(s.state.Addr), "--metrics-listen="}, s.flags)
 }
 
 func (s *server) monCommand(context.Context) ([]string, error) {

@@ -40,7 +40,8 @@ type Options struct {
 type server struct {
 	env     *connect.Env
 	program string
-	sized   bool // osd_size is set
+	sized   bool     // osd_size is set
+	flags   []string // of this process, for every daemon
 
 	stateMu sync.Mutex
 	state   *state
@@ -77,6 +78,9 @@ func openServer(dir string, o Options) (*server, error) {
 	}
 	c, err := conf.Load(st.file(confName))
 	if err == nil {
+		err = c.ApplyEnvironment(os.Getenv)
+	}
+	if err == nil {
 		err = o.Settings.Apply(c)
 	}
 	if err != nil {
@@ -87,6 +91,9 @@ func openServer(dir string, o Options) (*server, error) {
 		return nil, err
 	}
 	s := &server{state: st, children: map[string][]*supervise.Child{}}
+	if o.Settings.Given("log_level") {
+		s.flags = []string{"--log-level", c.LogLevel}
+	}
 	if s.sized, err = conf.Defines(c.Path, "osd_size"); err != nil {
 		return nil, err
 	}

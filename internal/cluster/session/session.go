@@ -53,10 +53,15 @@ func Dial(ctx context.Context, e *connect.Env, name string, explain func(*monc.C
 
 // Config is the configuration that Dial gives its client.
 func Config(e *connect.Env, mons *monc.Client, name string) client.Config {
+	cluster, _ := mons.ClusterSettings()
+	c, err := e.Conf.WithCluster(cluster)
+	if err != nil {
+		e.Log.Info().Err(err).Msg("ignoring a setting of the cluster")
+	}
 	return client.Config{
-		Cluster: client.NewCluster(client.ClusterConfig{Net: e.Net, Maps: mons, Cluster: mons.OSDMap().Cluster, Log: e.Log, SpreadReads: e.Conf.ReadSpread}),
+		Cluster: client.NewCluster(client.ClusterConfig{Net: e.Net, Maps: mons, Cluster: mons.OSDMap().Cluster, Log: e.Log, SpreadReads: c.ReadSpread}),
 		Host:    fmt.Sprintf("%s pid %d", name, os.Getpid()), Log: e.Log, Wrong: e.SeededBugs(),
-		DirtyExpire: e.Conf.DirtyExpire, DirtyMax: dirtyMax(e.Conf), WantedDelay: e.Conf.WantedDelay,
+		DirtyExpire: c.DirtyExpire, DirtyMax: dirtyMax(c), WantedDelay: c.WantedDelay,
 		Identity: auth.IdentityOf(e.Net),
 	}
 }

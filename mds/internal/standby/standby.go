@@ -47,6 +47,12 @@ func New(cfg cache.Config, limit int64) *Follower {
 		tail: tail{pool: cfg.Pool, prefix: mdlog.Prefix(cfg.Rank)}}
 }
 
+// SetLimit changes the size of the cache. It shrinks at the next Done.
+func (f *Follower) SetLimit(limit int64) {
+	f.limit = limit
+	f.cache.SetLimit(limit)
+}
+
 // Next returns the next read. It is the same until Done, so a read may be abandoned.
 func (f *Follower) Next() (wire.ObjectID, []wire.ObjOp) { return f.tail.next() }
 

@@ -53,6 +53,9 @@ func New(e *env.Env, outside Outside, copyRate int64) *Scheduler {
 	return &Scheduler{env: e, outside: outside, pace: newPace(e.Now), copies: newByteLimit(copyRate, e.Now)}
 }
 
+// SetCopyRate changes the rate that New was given.
+func (s *Scheduler) SetCopyRate(rate int64) { s.copies.rate = rate }
+
 // ClientOp records that a client has sent an operation, whether or not it needs the disk.
 func (s *Scheduler) ClientOp() { s.copies.clientAt = s.env.Now }
 

@@ -1,0 +1,15 @@
+package mds
+
+// Tune takes CacheBytes and MaxCaps from cfg. The next step begins to trim and to recall.
+func (r *Rank) Tune(cfg Config) {
+	cfg.fill()
+	r.cfg.CacheBytes, r.cfg.MaxCaps = cfg.CacheBytes, cfg.MaxCaps
+	r.cache.SetLimit(cfg.CacheBytes)
+	r.recall.MaxCaps = cfg.MaxCaps
+}
+
+// Tune takes CacheBytes from cfg.
+func (s *Standby) Tune(cfg Config) {
+	cfg.fill()
+	s.follower.SetLimit(cfg.CacheBytes)
+}
