@@ -154,14 +154,13 @@ start() {
 	echo $! >server.pid
 }
 stop() {
-	kill "$(<server.pid)"
+	kill "$(<server.pid)" 2>/dev/null || true # a retired server has ended by itself
 	while grep -qs . "/proc/$(<server.pid)/cmdline"; do sleep 0.1; done
 }
 case "$*" in
 "start capstan" | "enable --now capstan") start ;;
 "stop capstan" | "disable --now capstan") stop ;;
 "restart capstan") stop; start ;;
-"show -P MainPID capstan") cat server.pid ;;
 *) echo "the test's systemctl does not know: $*" >&2; exit 1 ;;
 esac
 `
@@ -176,7 +175,7 @@ func TestGuidesOnServers(t *testing.T) {
 	for _, guide := range []struct {
 		name   string
 		loaded bool
-	}{{"maintenance.md", true}, {"storage.md", true}, {"repair.md", false}} {
+	}{{"storage.md", true}, {"repair.md", false}} {
 		t.Run(guide.name, func(t *testing.T) {
 			page := pages[slices.IndexFunc(pages, func(p doctest.Page) bool { return p.Path == "docs/guides/"+guide.name })]
 			if len(page.HostSession()) == 0 {

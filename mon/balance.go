@@ -38,6 +38,8 @@ type balancer struct {
 	tolerance func(meanPGBytes float64) float64
 	moves     int // that may still be planned
 
+	movable func(pg wire.PGID, from wire.OSDID) bool // nil: every replica is
+
 	unchecked []crush.Exception
 	pools     []uint32
 	plan      *poolPlan // of pools[0]

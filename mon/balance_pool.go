@@ -95,7 +95,9 @@ func (p *poolPlan) readPG(id wire.PGID) {
 	p.bytes += pg.bytes
 	for _, osd := range pg.at {
 		if l := p.byID[osd]; l != nil {
-			l.pgs, l.bytes, l.smallest = append(l.pgs, pg), l.bytes+pg.bytes, min(l.smallest, pg.bytes)
+			if l.bytes += pg.bytes; p.movable == nil || p.movable(id, osd) {
+				l.pgs, l.smallest = append(l.pgs, pg), min(l.smallest, pg.bytes)
+			}
 		}
 	}
 }

@@ -58,6 +58,11 @@ var kinds = map[byte]func() Change{
 	46: func() Change { return &Finalize{} },
 	47: func() Change { return &ExpireFences{} },
 	48: func() Change { return &NoteOSD{} },
+	49: func() Change { return &ServerHold{} },
+	50: func() Change { return &ServerMDS{} },
+	51: func() Change { return &ServerDrain{} },
+	52: func() Change { return &ServerStopDrained{} },
+	53: func() Change { return &ServerKeep{} },
 	54: func() Change { return &SettingEdit{} },
 }
 

@@ -190,7 +190,7 @@ var verbs = []verb{
 // parse reads a command that changes something.
 func (l *Leader) parse(args []string) (Change, error) {
 	var known []string
-	for _, v := range verbs {
+	for _, v := range slices.Concat(verbs, maintenanceVerbs) {
 		words := strings.Fields(v.words)
 		n := len(args) - len(words)
 		if n >= 0 && slices.Equal(args[:len(words)], words) {
@@ -338,6 +338,8 @@ func init() {
 		"server ls":    (*Leader).showServers,
 		"pool ls":      (*Leader).showPools,
 		"mon dump":     func(l *Leader) any { return l.state.Mon },
+
+		"server maintenance": (*Leader).showMaintenance,
 	}
 }
 

@@ -36,6 +36,8 @@ type ServerRow struct {
 	Server
 	Monitor bool `json:"monitor"`
 	OSDsUp  int  `json:"osds_up"`
+
+	Maintenance *MaintenanceRow `json:"maintenance,omitempty"`
 }
 
 func (l *Leader) showServers() any {
@@ -47,6 +49,9 @@ func (l *Leader) showServers() any {
 			if l.state.OSD.OSDs[d.OSD].Up {
 				row.OSDsUp++
 			}
+		}
+		if m, active := l.maintenanceRow(l.state.table().maintenanceOf(s.Name)); active {
+			row.Maintenance = &m
 		}
 		rows = append(rows, row)
 	}

@@ -116,6 +116,8 @@ type Leader struct {
 	nextSpread    int64 // decideSpread waits until then
 	nextPlacement int64 // and decidePlacement
 
+	unixTime int64 // see SetUnixTime
+
 	index   pgIndex
 	batcher batcher
 	round   *balanceRound // nil: the balancer rests

@@ -26,6 +26,8 @@ type ServerTable struct {
 	NextOSD  wire.OSDID // lower ids have been handed out
 	Grow     bool       // made by `capstan init`: pools grow with the cluster
 	Pinned   []string   // "POOL/SETTING" for each value that an administrator set
+
+	Maintenance []Maintenance `wire:"optional,3"` // never changed in place
 }
 
 // Server is one host. Its name is also that of its CRUSH host, its monitor and its MDS.
@@ -180,7 +182,7 @@ func (c *ServerRemove) apply(e *edit) error {
 	t := e.serverTable()
 	i := t.named(c.Name)
 	if i < 0 {
-		return refuse(ENOENT, "no server %q: `capstan server ls` lists them", c.Name)
+		return errNoServer(c.Name)
 	}
 	for _, d := range t.Servers[i].Disks {
 		switch o, exists := e.old.OSD.OSDs[d.OSD]; {
@@ -195,6 +197,7 @@ func (c *ServerRemove) apply(e *edit) error {
 	}
 	t.Removed = append(t.Removed[max(0, len(t.Removed)+1-maxServers):], t.Servers[i].ID)
 	t.Servers = slices.Delete(t.Servers, i, i+1)
+	t.setMaintenance(Maintenance{Server: c.Name})
 	if _, has := e.old.Mon.ByName(c.Name); !has {
 		return nil
 	}
@@ -202,7 +205,7 @@ func (c *ServerRemove) apply(e *edit) error {
 		return err
 	}
 	for _, s := range t.Servers {
-		if slices.ContainsFunc(s.Disks, func(d Disk) bool { return e.old.OSD.OSDs[d.OSD].Up }) {
+		if t.stays(s) && slices.ContainsFunc(s.Disks, func(d Disk) bool { return e.old.OSD.OSDs[d.OSD].Up }) {
 			e.offerMonitor(s)
 		}
 	}

@@ -86,6 +86,7 @@ func serverCmd() *cobra.Command {
 		{use: "rm NAME", short: "Remove a stopped server with its monitor and OSDs", ask: []string{"server", "rm"}, args: 1,
 			done: "server %s is removed; its key works until `capstan auth revoke`"},
 	})
+	cmd.AddCommand(maintenanceCmds()...)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return node.Serve(cmd.Context(), o) }
 	cmd.Flags().StringVar(&o.Dir, "dir", conf.ServerDir, "`directory` given to init or join")
 	cmd.Flags().StringArrayVar(&o.OSDs, "osd", nil, osdHelp)
@@ -100,13 +101,14 @@ func printServers(out io.Writer, v json.RawMessage) error {
 	if err := json.Unmarshal(v, &rows); err != nil {
 		return err
 	}
-	text := "NAME\tADDRESS\tMONITOR\tOSDS\tUP\tKEY\n"
+	text := "NAME\tADDRESS\tMONITOR\tOSDS\tUP\tKEY\tMAINTENANCE\n"
 	for _, r := range rows {
 		var ids []string
 		for _, d := range r.Disks {
 			ids = append(ids, fmt.Sprint(d.OSD))
 		}
-		text += fmt.Sprintf("%s\t%s\t%v\t%s\t%d\t%s\n", r.Name, netaddr.Host(r.Addr), r.Monitor, cmp.Or(strings.Join(ids, ","), "-"), r.OSDsUp, r.Key)
+		text += fmt.Sprintf("%s\t%s\t%v\t%s\t%d\t%s\t%s\n", r.Name, netaddr.Host(r.Addr), r.Monitor, cmp.Or(strings.Join(ids, ","), "-"), r.OSDsUp, r.Key,
+			maintenanceText(r.Maintenance))
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	_, err := io.WriteString(w, text)

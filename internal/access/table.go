@@ -72,6 +72,8 @@ var monQueries = map[string]wire.Role{
 	"blocklist ls": wire.RoleAdmin,
 	"config ls":    wire.RoleAdmin,
 	"server ls":    wire.RoleAdmin,
+
+	"server maintenance": wire.RoleAdmin,
 }
 
 // daemonQueries are the AdminCommands that change nothing and show no secret. All others are audited.

@@ -146,6 +146,10 @@ var allowed = map[string][]string{
 		"internal/cluster/connect", "internal/cluster/health", "internal/cluster/inspect", "internal/cluster/top",
 		"internal/cluster/why", "internal/adminc", "internal/usage", "locker",
 	},
+	"internal/cluster/maintain": {
+		"internal/cluster/connect", "internal/cluster/report", "clustermap", "internal/adminc",
+		"internal/auth", "internal/netaddr", "mon", "monc", "wire",
+	},
 	"internal/cluster/top": {"internal/adminc", "internal/printable", "internal/usage", "wire"},
 	"internal/cluster/why": {
 		"internal/cluster/connect", "internal/cluster/inspect", "internal/cluster/localmount",

@@ -121,18 +121,6 @@ func parseRemoval(m *wire.MonCommand) (removal, bool) {
 	return removal{name, &mon.MonRemove{Name: name}}, args[0] == "mon"
 }
 
-func (d *Daemon) answerRemoval(r removal) wire.Message {
-	var refused *mon.Refused
-	switch err := d.remove(r); {
-	case errors.As(err, &refused):
-		return &wire.MonCommandReply{Errno: refused.Errno, Text: refused.Text}
-	case err != nil:
-		d.log.Info().Err(err).Stringer("change", r.change).Msg("left to the next leader")
-		return &wire.MonNotLeader{Leader: d.leaderAddr()}
-	}
-	return &wire.MonCommandReply{JSON: fmt.Appendf(nil, `{"done":%q}`, r.change)}
-}
-
 // remove changes Raft before the MonMap: a server stops its monitor as soon as the map lacks it,
 // and by then its vote must not be needed.
 func (d *Daemon) remove(r removal) error {

@@ -56,6 +56,13 @@ func TestMonitorsAreAddedAndRemovedLive(t *testing.T) {
 		t.Fatal("the removed monitor keeps running")
 	}
 	q.stop("a")
+	// The core, which answers `server ls` and `mon dump`, must see what the shell has committed.
+	command("mon add c mem:mon.c mem:raft.c", "")
+	command("mon rm c", "")
+	dump, err := c.Call(within(t), &wire.MonCommand{Args: []byte(`["mon","dump"]`)})
+	if r, ok := dump.(*wire.MonCommandReply); err != nil || !ok || strings.Contains(string(r.JSON), "mon.c") {
+		t.Errorf("after its removal, mon.c is in %s (%v)", dump, err)
+	}
 	mustFence(t, c, 2) // the client was given only the address of mon.a
 	if s := q.up["b"].State(); !fenced(s.OSD, 1) || len(s.Mon.Mons) != 1 {
 		t.Errorf("mon.b has the monitors %v, and the first commit: %v", s.Mon.Mons, fenced(s.OSD, 1))

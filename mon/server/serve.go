@@ -33,6 +33,7 @@ type ConnID = mon.ConnID
 type proposal struct {
 	term uint64
 	mon.Proposal
+	done chan<- error // of the shell's own proposal; buffered
 }
 
 type verifyJob struct{ term, raftTerm, n uint64 }
@@ -60,7 +61,7 @@ func (h handler) Frames(c *msgr.Conn, batch []msgr.Frame) {
 			d.subscribe(cn, m, f.Tid)
 			continue
 		}
-		if d.keyCommand(c, f) || d.refuseSetting(c, f) || d.report(d.leader, c, f) {
+		if d.keyCommand(c, f) || d.refuseSetting(c, f) || d.report(d.leader, c, f) || d.planned(c, f) {
 			continue
 		}
 		d.step(mon.Message{From: cn.id, Peer: c.Peer().Instance, Tid: f.Tid, Msg: f.Msg, Level: c.Level()})
@@ -94,7 +95,7 @@ func (h handler) quorum(c *msgr.Conn, f *msgr.Frame) bool {
 			return false
 		}
 		tid := f.Tid
-		h.d.loop(func() { _ = c.SendNow(tid, h.d.answerRemoval(r)) })
+		h.d.loop(func() { _ = c.SendNow(tid, h.d.commandReply(r.change, h.d.remove(r))) })
 	default:
 		return false
 	}
@@ -132,6 +133,7 @@ func (d *Daemon) known(c *msgr.Conn) *conn {
 
 // step runs the core and does what it wants; with mu held.
 func (d *Daemon) step(ev mon.Event) {
+	d.leader.SetUnixTime(time.Now().Unix())
 	eff := d.leader.Step(d.now(), ev)
 	for _, s := range eff.Send {
 		if cn := d.conns[s.To]; cn != nil {
@@ -206,6 +208,9 @@ func (d *Daemon) proposer() {
 				}
 			}
 			d.event(ps[i].term, ev)
+			if ps[i].done != nil {
+				ps[i].done <- ev.Err
+			}
 		}
 	}
 }

@@ -114,6 +114,7 @@ type Daemon struct {
 	begun     sync.WaitGroup // a begin that runs beside Start
 	lastAdded addition       // under admitting
 	admitting sync.Mutex     // one joiner at a time; before mu
+	planning  sync.Mutex     // one drain at a time; never waited for
 	self      msgr.Peer
 	srv       *msgr.Server
 	ctx       context.Context
@@ -330,8 +331,25 @@ func (d *Daemon) takeOffice() error {
 	return nil
 }
 
-// commit proposes a change and waits for it.
+// commit proposes a change and waits for it. While the core leads, the change takes the way of the
+// core's own, so that the core sees the new state, in Raft's order.
 func (d *Daemon) commit(c mon.Change) error {
+	done := make(chan error, 1)
+	d.mu.Lock()
+	leading := d.leader != nil
+	if leading {
+		d.queue = append(d.queue, proposal{term: d.term, Proposal: mon.Proposal{Change: c}, done: done})
+	}
+	d.mu.Unlock()
+	if leading {
+		poke(d.queued)
+		select {
+		case err := <-done:
+			return err
+		case <-d.ctx.Done():
+			return raft.ErrRaftShutdown
+		}
+	}
 	f := d.propose(c)
 	if err := d.await(f); err != nil {
 		return err
@@ -343,6 +361,11 @@ func (d *Daemon) commit(c mon.Change) error {
 func (d *Daemon) resign() {
 	d.mu.Lock()
 	was := d.leader != nil
+	for _, p := range d.queue {
+		if p.done != nil {
+			p.done <- raft.ErrNotLeader
+		}
+	}
 	d.leader, d.queue = nil, nil
 	d.term++
 	clear(d.flush)

@@ -106,6 +106,9 @@ func FetchStatus(ctx context.Context, e *connect.Env) (*Status, error) {
 	for _, w := range setupWarnings(m.OSDMap(), m.FSMap(), m.MonMap(), e.Conf.Secure()) {
 		s.warn(w)
 	}
+	if err := s.addMaintenance(ctx, e, m); err != nil {
+		return nil, err
+	}
 	if s.PGs.Filling > 0 {
 		if err := addRecovery(ctx, e, s); err != nil {
 			return nil, err

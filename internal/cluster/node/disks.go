@@ -79,6 +79,8 @@ func (s *state) addDisk(path string, clusterID wire.UUID) error {
 	return nil
 }
 
+var errNoDisk = errors.New("this server has no OSD there")
+
 func (s *state) forgetDisk(path string) error {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -86,7 +88,7 @@ func (s *state) forgetDisk(path string) error {
 	}
 	i := s.findDisk(path)
 	if i < 0 {
-		return fmt.Errorf("--forget-osd: %s lists no OSD at %s", s.file(stateName), path)
+		return fmt.Errorf("--forget-osd %s: %w", path, errNoDisk)
 	}
 	s.Disks = slices.Delete(s.Disks, i, i+1)
 	return nil

@@ -63,7 +63,10 @@ func Serve(ctx context.Context, o Options) error {
 		}
 		defer s.forwardHangups()()
 		exporter := s.serveMetrics(ctx)
-		if err = s.run(ctx); ctx.Err() != nil {
+		if err = s.run(ctx); errors.Is(err, errRetired) {
+			s.env.Log.Info().Msg("this server is retired, and stops")
+			err = nil
+		} else if ctx.Err() != nil {
 			err = nil
 		}
 		// An MDS needs the OSDs to stop cleanly, and both need a monitor.
@@ -114,7 +117,9 @@ func openServer(dir string, o Options) (*server, error) {
 func (s *server) chooseDisks(o Options) error {
 	st := s.state
 	for _, path := range o.ForgetOSDs {
-		if err := st.forgetDisk(path); err != nil {
+		if err := st.forgetDisk(path); errors.Is(err, errNoDisk) { // such as a flag left from the last start
+			s.env.Log.Warn().Err(err).Msg("nothing to forget")
+		} else if err != nil {
 			return err
 		}
 	}
@@ -151,13 +156,14 @@ func (s *server) run(ctx context.Context) error {
 			return argv, err
 		})
 	}
-	s.start("mds", "MDS", s.mdsCommand)
 	var followed *clustermap.MonMap
 	for wait := time.Duration(0); sleep(ctx, wait); {
 		wait = followEvery
 		if m := mons.MonMap(); m == followed {
 			continue
-		} else if err := s.follow(m); err != nil {
+		} else if err := errors.Join(s.follow(m), s.obey(ctx, mons)); errors.Is(err, errRetired) {
+			return err
+		} else if err != nil {
 			s.env.Log.Error().Err(err).Msg("cannot follow a change of the monitors")
 			wait = 10 * time.Second
 		} else {

@@ -1,0 +1,163 @@
+package maintain
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mon"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Verdict says whether the file system keeps working while some servers are stopped.
+type Verdict struct {
+	Servers []string `json:"servers"`
+	Safe    bool     `json:"safe"`
+	Reasons []Reason `json:"reasons"` // why not
+}
+
+// Reason is one thing that a stop would break.
+type Reason struct {
+	Check string `json:"check"` // quorum, pgs or ranks
+	Text  string `json:"text"`
+}
+
+func reasonsText(reasons []Reason) string {
+	var texts []string
+	for _, r := range reasons {
+		texts = append(texts, r.Text)
+	}
+	return strings.Join(texts, "; ")
+}
+
+// OKToStop judges a stop of the servers. If that is not safe, it looks again for the time given.
+func (c *Cluster) OKToStop(ctx context.Context, servers []string, wait time.Duration) (verdict Verdict, err error) {
+	deadline := time.Now().Add(wait)
+	var failure error // of the last look
+	err = c.await(ctx, func() (string, error) {
+		verdict, failure = c.judge(ctx, servers)
+		if !time.Now().Before(deadline) {
+			return "", nil
+		}
+		return reasonsText(verdict.Reasons), failure
+	})
+	if err == nil {
+		err = failure
+	}
+	return verdict, err
+}
+
+func (c *Cluster) judge(ctx context.Context, servers []string) (Verdict, error) {
+	q, quorumErr := c.quorum(ctx, c.mons.MonMap()) // first, since it may take seconds
+	v, err := c.view(ctx, servers)
+	if err != nil {
+		return Verdict{}, err
+	}
+	reasons := []Reason{}
+	if refused, ok := errors.AsType[*mon.Refused](quorumErr); ok {
+		reasons = append(reasons, Reason{"quorum", refused.Text})
+	} else {
+		reasons = append(reasons, v.quorumReasons(q)...)
+	}
+	reasons = append(append(reasons, v.pgReasons()...), v.rankReasons()...)
+	return Verdict{Servers: servers, Safe: len(reasons) == 0, Reasons: reasons}, nil
+}
+
+func (v view) quorumReasons(q quorum) []Reason {
+	left, absent := 0, ""
+	for _, name := range q.voters {
+		if !slices.Contains(q.present, name) {
+			absent += fmt.Sprintf(", mon.%s is not in the quorum", name)
+		} else if !v.has(name) {
+			left++
+		}
+	}
+	if needed := len(q.voters)/2 + 1; left < needed {
+		return []Reason{{"quorum", fmt.Sprintf("the monitors would lose their quorum: %d of %d would be left, and %d are needed%s",
+			left, len(q.voters), needed, absent)}}
+	}
+	return nil
+}
+
+// pgReasons looks only at the PGs that the stop would change. Trouble elsewhere must not keep a
+// server from being stopped for its repair.
+func (v view) pgReasons() (reasons []Reason) {
+	m, stopping := v.osd, map[wire.OSDID]bool{}
+	for _, id := range v.osds() {
+		if m.OSDs[id].Up {
+			stopping[id] = true
+		}
+	}
+	stops := func(mb clustermap.Member) bool { return stopping[mb.ID] && m.IsUp(mb) }
+	blocked, example, touched := map[uint32]int{}, map[uint32]wire.PGID{}, false
+	for _, pg := range m.PGIDs() {
+		cfg := m.PGs[pg]
+		if !slices.ContainsFunc(cfg.InSync, stops) && !slices.ContainsFunc(cfg.Learners, stops) {
+			continue
+		}
+		left := 0
+		for _, mb := range cfg.InSync {
+			if m.IsUp(mb) && !stops(mb) {
+				left++
+			}
+		}
+		if touched = true; left < m.Pools[pg.Pool].MinSize {
+			if blocked[pg.Pool]++; blocked[pg.Pool] == 1 {
+				example[pg.Pool] = pg
+			}
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(blocked)) {
+		pool := m.Pools[id]
+		reasons = append(reasons, Reason{"pgs", fmt.Sprintf("%d PGs of pool %s would have fewer than %d replicas in sync, such as %v%s",
+			blocked[id], pool.Name, pool.MinSize, example[id], v.missingReplicas(example[id]))})
+	}
+	cluster := mon.State{OSD: m, Servers: &mon.ServerTable{}}
+	if reasons == nil && touched && cluster.BlocksWritesWithout(slices.Collect(maps.Keys(stopping))) {
+		reasons = append(reasons, Reason{"pgs", "more than a third of the OSDs would be down, on several servers, and writes would wait for them"})
+	}
+	return reasons
+}
+
+// missingReplicas says which replicas a PG lacks already.
+func (v view) missingReplicas(pg wire.PGID) (text string) {
+	cfg := v.osd.PGs[pg]
+	for _, id := range v.osd.Wanted(pg) {
+		switch o := v.osd.OSDs[id]; {
+		case !o.Up:
+			text += fmt.Sprintf(", osd.%d is down", id)
+		case !cfg.Has(clustermap.Member{ID: id, UUID: o.UUID}):
+			text += fmt.Sprintf(", osd.%d is still being filled", id)
+		}
+	}
+	return text
+}
+
+func (v view) rankReasons() (reasons []Reason) {
+	held, vacant, standbys := 0, 0, 0
+	for _, r := range slices.Sorted(maps.Keys(v.fs.Ranks)) {
+		switch in := v.fs.Ranks[r]; {
+		case !v.fs.Wanted(r) || in.State == clustermap.RankDamaged:
+		case in.Daemon.Name == "":
+			vacant++
+		case v.runs(in.Daemon):
+			if held++; in.State != clustermap.RankActive {
+				reasons = append(reasons, Reason{"ranks", fmt.Sprintf("rank %d on mds.%s is not active yet, but in the state %v", r, in.Daemon.Name, in.State)})
+			}
+		}
+	}
+	for _, d := range v.fs.Standbys {
+		if !v.runs(d) {
+			standbys++
+		}
+	}
+	if held > 0 && standbys < held+vacant {
+		reasons = append(reasons, Reason{"ranks", fmt.Sprintf("%d ranks would need a standby MDS, and the other servers have %d", held+vacant, standbys)})
+	}
+	return reasons
+}

@@ -1,0 +1,190 @@
+package maintain
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/adminc"
+	"github.com/capstan-fs/capstan/internal/auth"
+	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/netaddr"
+	"github.com/capstan-fs/capstan/mon"
+	"github.com/capstan-fs/capstan/monc"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const pollEvery = 500 * time.Millisecond
+
+// Cluster is a connection to the monitors. Its maps follow theirs.
+type Cluster struct {
+	env  *connect.Env
+	mons *monc.Client
+
+	// Progress, if set, is told what a command waits for, whenever that changes.
+	Progress func(text string)
+}
+
+// Dial connects to the monitors.
+func Dial(ctx context.Context, env *connect.Env) (*Cluster, error) {
+	mons, err := env.DialMonitors(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &Cluster{env: env, mons: mons}, nil
+}
+
+// Close ends the connection.
+func (c *Cluster) Close() { c.mons.Close() }
+
+// Command sends `server VERB` for the servers.
+func (c *Cluster) Command(ctx context.Context, verb string, servers []string, args ...string) error {
+	for _, name := range servers {
+		if err := mon.CheckName(name); err != nil {
+			return err
+		}
+	}
+	_, err := connect.MonCommand(ctx, c.mons, append([]string{"server", verb, strings.Join(servers, ",")}, args...)...)
+	if refused, ok := errors.AsType[*mon.Refused](err); ok && strings.HasPrefix(refused.Text, "unknown command") {
+		return errors.New("the leading monitor is of an older release: upgrade all monitors first")
+	}
+	return err
+}
+
+// Servers lists the named servers, or all if none is named.
+func (c *Cluster) Servers(ctx context.Context, names ...string) ([]mon.ServerRow, error) {
+	var rows []mon.ServerRow
+	answer, err := connect.MonCommand(ctx, c.mons, "server", "ls")
+	if err == nil {
+		err = json.Unmarshal(answer, &rows)
+	}
+	if err != nil || len(names) == 0 {
+		return rows, err
+	}
+	for _, name := range names {
+		if !slices.ContainsFunc(rows, func(r mon.ServerRow) bool { return r.Name == name }) {
+			return nil, &mon.Refused{Errno: mon.ENOENT, Text: fmt.Sprintf("no server %q: `capstan server ls` lists them", name)}
+		}
+	}
+	return slices.DeleteFunc(rows, func(r mon.ServerRow) bool { return !slices.Contains(names, r.Name) }), nil
+}
+
+// ThisServer returns the name of the server whose configuration is in use.
+func (c *Cluster) ThisServer(ctx context.Context) (string, error) {
+	rows, err := c.Servers(ctx)
+	if err != nil {
+		return "", err
+	}
+	if i := slices.IndexFunc(rows, c.isThis); i >= 0 {
+		return rows[i].Name, nil
+	}
+	return "", fmt.Errorf("%s is not the configuration of a server: name one from `capstan server ls`", c.env.Conf.Path)
+}
+
+func (c *Cluster) isThis(s mon.ServerRow) bool {
+	key, err := auth.NameOfKey(c.env.Conf.AuthDaemonKey)
+	return err == nil && key == s.Key
+}
+
+// await repeats check until it has nothing to wait for. It outlasts an election of the monitors,
+// and refusals that ask to try again.
+func (c *Cluster) await(ctx context.Context, check func() (waitsFor string, err error)) error {
+	for said := ""; ; {
+		text, err := check()
+		switch refused, ok := errors.AsType[*mon.Refused](err); {
+		case ok && refused.Errno == mon.EAGAIN:
+			text = refused.Text
+		case errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil:
+			text = "the monitors do not answer"
+		case err != nil || text == "":
+			return err
+		}
+		if text != said && c.Progress != nil {
+			c.Progress(text)
+		}
+		said = text
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(pollEvery):
+		}
+	}
+}
+
+// view is the cluster at one moment, with some of its servers singled out.
+type view struct {
+	servers []mon.ServerRow
+	osd     *clustermap.OSDMap
+	fs      *clustermap.FSMap
+	mon     *clustermap.MonMap
+}
+
+func (c *Cluster) view(ctx context.Context, names []string) (view, error) {
+	servers, err := c.Servers(ctx, names...)
+	return view{servers: servers, osd: c.mons.OSDMap(), fs: c.mons.FSMap(), mon: c.mons.MonMap()}, err
+}
+
+func (v view) has(server string) bool {
+	return slices.ContainsFunc(v.servers, func(s mon.ServerRow) bool { return s.Name == server })
+}
+
+// osds lists the servers' OSDs. A disk that has moved stays on its old server's list until that
+// starts again, so CRUSH and the address have a say too.
+func (v view) osds() (ids []wire.OSDID) {
+	for _, s := range v.servers {
+		for _, d := range s.Disks {
+			o, exists := v.osd.OSDs[d.OSD]
+			host, _ := v.osd.Crush.Parent(int32(d.OSD))
+			if exists && (host.Name == s.Name || netaddr.Host(o.Addr) == netaddr.Host(s.Addr)) {
+				ids = append(ids, d.OSD)
+			}
+		}
+	}
+	return ids
+}
+
+// runs reports whether one of the servers runs an MDS.
+func (v view) runs(d clustermap.DaemonInfo) bool {
+	return slices.ContainsFunc(v.servers, func(s mon.ServerRow) bool {
+		return d.Name == s.Name || strings.HasPrefix(d.Name, s.Name) && netaddr.Host(d.Addr) == netaddr.Host(s.Addr)
+	})
+}
+
+// quorum is what the monitors say of themselves.
+type quorum struct {
+	voters  []string // as the leader knows them
+	present []string // they answer, and follow a leader
+}
+
+func (c *Cluster) quorum(ctx context.Context, m *clustermap.MonMap) (q quorum, err error) {
+	type reply struct {
+		Leader  string
+		Members []struct {
+			Member string
+			Voter  bool
+		}
+	}
+	admin := c.env.Admin(ctx, "")
+	admin.Maps = func() adminc.Maps { return adminc.Maps{Mons: m.Mons, Err: errors.ErrUnsupported} }
+	for _, a := range adminc.Survey[reply](ctx, admin, admin.Names("mon."), "quorum") {
+		name := strings.TrimPrefix(a.Daemon, "mon.")
+		if a.Err != nil || a.Value.Leader == "" {
+			continue
+		}
+		q.present = append(q.present, name)
+		for _, member := range a.Value.Members {
+			if voter, _, _ := strings.Cut(member.Member, "/"); member.Voter && a.Value.Leader == name && !slices.Contains(q.voters, voter) {
+				q.voters = append(q.voters, voter)
+			}
+		}
+	}
+	if q.voters == nil {
+		return q, &mon.Refused{Errno: mon.EAGAIN, Text: "no monitor leads at the moment"}
+	}
+	return q, nil
+}

@@ -1,0 +1,43 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/mon"
+	"github.com/capstan-fs/capstan/monc"
+)
+
+// errRetired ends a server that `capstan server retire` has drained.
+var errRetired = errors.New("this server is retired")
+
+// obey starts or stops the MDS as the monitors' record of this server says. The monitors begin an
+// epoch of the MonMap when there is something to do.
+func (s *server) obey(ctx context.Context, mons *monc.Client) error {
+	rows, err := connect.Maintenance(ctx, mons)
+	if err != nil {
+		return err
+	}
+	var own mon.MaintenanceRow
+	if i := slices.IndexFunc(rows, func(r mon.MaintenanceRow) bool { return r.Server == s.state.Name }); i >= 0 {
+		own = rows[i]
+	}
+	switch {
+	case own.Retirement == mon.RetirementStopping:
+		return errRetired
+	case own.MDSStopped:
+		s.env.Log.Info().Msg("no MDS runs here until `capstan server start-mds`")
+		return s.stop("mds")
+	case !s.runs("mds"):
+		s.start("mds", "MDS", s.mdsCommand)
+	}
+	return nil
+}
+
+func (s *server) runs(role string) bool {
+	s.childMu.Lock()
+	defer s.childMu.Unlock()
+	return len(s.children[role]) > 0
+}
