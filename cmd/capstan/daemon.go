@@ -82,7 +82,7 @@ func orSetting(flag, setting string) string {
 
 func monCmd() *cobra.Command {
 	var f confFlags
-	var name, data, listen string
+	var name, data, listen, raftListen string
 	var join bool
 	cmd := &cobra.Command{Use: "mon", Short: "Run a monitor in the foreground, or manage monitors", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -91,7 +91,7 @@ func monCmd() *cobra.Command {
 				return err
 			}
 			return serve(cmd.Context(), c, func(e *connect.Env, at string) (*daemon.Daemon, error) {
-				e.JoinOnly = join
+				e.JoinOnly, e.RaftListen = join, raftListen
 				return daemon.StartMon(cmd.Context(), e, name, orSetting(data, c.MonData), orSetting(at, listen))
 			})
 		}}
@@ -101,6 +101,8 @@ func monCmd() *cobra.Command {
 	cmd.AddCommand(monListCmd(), monAddCmd(), monRemoveCmd(), monFinalizeCmd())
 	cmd.Flags().StringVar(&data, "data", "", "data `directory` (default: setting mon_data)")
 	cmd.Flags().StringVar(&listen, "listen", "", "`address` to listen on (default: setting mon_listen)")
+	cmd.Flags().StringVar(&raftListen, "raft-listen", "", "`address` for the other monitors, in place of the one known to them")
+	cmd.Flags().Lookup("raft-listen").Hidden = true // the others follow only a monitor that a server runs
 	cmd.AddCommand(monBackupCmd(), monRestoreCmd())
 	return cmd
 }

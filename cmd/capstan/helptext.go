@@ -120,12 +120,13 @@ var exampleArgs = map[string]string{
 	"fsck":             "--repair",
 	"lockcert":         "--html report.html /mnt/a node2:/mnt/a",
 
-	"server ok-to-stop": "node2 --wait 10m",
-	"server hold":       "node2 --for 4h",
-	"server release":    "node2",
-	"server stop-mds":   "node2",
-	"server start-mds":  "node2",
-	"server retire":     "node2",
+	"server ok-to-stop":  "node2 --wait 10m",
+	"server hold":        "node2 --for 4h",
+	"server release":     "node2",
+	"server stop-mds":    "node2",
+	"server start-mds":   "node2",
+	"server retire":      "node2",
+	"server set-address": "10.0.1.2",
 }
 
 // commonFlags lead the help of any verb that has them, in this order.

@@ -57,7 +57,7 @@ func (v *serverVerb) execute(cmd *cobra.Command, servers []string) error {
 }
 
 func maintenanceCmds() []*cobra.Command {
-	return []*cobra.Command{okToStopCmd(), holdCmd(), releaseCmd(), stopMDSCmd(), startMDSCmd(), retireCmd()}
+	return []*cobra.Command{okToStopCmd(), holdCmd(), releaseCmd(), stopMDSCmd(), startMDSCmd(), retireCmd(), setAddressCmd()}
 }
 
 func okToStopCmd() *cobra.Command {

@@ -43,7 +43,7 @@ var Knobs = []Knob{
 		field: func(c *Config) any { return &c.OSDData }},
 	{Name: "mds_data", Group: "Daemons", Doc: "Data directory of the MDS. It holds only the admin socket and an identity file.",
 		field: func(c *Config) any { return &c.MDSData }},
-	{Name: "advertise", Group: "Daemons", Doc: "IP address at which other hosts reach this one. The default is the source of the route to the monitors.",
+	{Name: "advertise", Group: "Daemons", Doc: "IP address or DNS name at which other hosts reach this one. The default is the source of the route to the monitors.",
 		field: func(c *Config) any { return &c.Advertise }},
 	{Name: "mon_listen", Group: "Daemons", Doc: "Listen address of a single monitor. By default, monitors listen on their `mon_addrs` entries.",
 		field: func(c *Config) any { return &c.MonListen }},

@@ -58,12 +58,17 @@ func (n Network) Listen(addr string) (net.Listener, error) {
 			host = outerAddr(host)
 		}
 		at, err = net.ResolveTCPAddr("tcp", net.JoinHostPort(host, strconv.Itoa(tcp.Port)))
+	} else if !auto {
+		host = Host(addr)
 	}
 	if err == nil {
 		err = route.CheckReachable(at.String())
 	}
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
+	}
+	if tcp, ok := at.(*net.TCPAddr); ok && advertise(host, tcp) != tcp.String() {
+		at = namedAddr(advertise(host, tcp))
 	}
 	return advertised{l, at}, nil
 }
@@ -101,3 +106,9 @@ type advertised struct {
 }
 
 func (a advertised) Addr() net.Addr { return a.addr }
+
+// namedAddr is a TCP address with a DNS name.
+type namedAddr string
+
+func (namedAddr) Network() string  { return "tcp" }
+func (a namedAddr) String() string { return string(a) }

@@ -46,7 +46,32 @@ func NextPort(addr string) (string, error) {
 	return net.JoinHostPort(host, strconv.Itoa(n+1)), nil
 }
 
-// Monitor resolves HOST or HOST:PORT to an address that a monitor can advertise.
+// WithPortOf is addr, with the port of other if it has none.
+func WithPortOf(addr, other string) string {
+	_, port, err := net.SplitHostPort(other)
+	if _, _, hasNone := net.SplitHostPort(addr); hasNone == nil || err != nil {
+		return addr
+	}
+	return net.JoinHostPort(Host(addr), port)
+}
+
+// Same reports whether two addresses are equal, or resolve alike.
+func Same(a, b string) bool {
+	x, errX := net.ResolveTCPAddr("tcp", a)
+	y, errY := net.ResolveTCPAddr("tcp", b)
+	return a == b || errX == nil && errY == nil && x.String() == y.String()
+}
+
+// advertise returns what other hosts should dial to reach at, to which host has resolved. A DNS
+// name stays a name, so that its address may change. Loopback stays recognizable.
+func advertise(host string, at *net.TCPAddr) string {
+	if _, err := netip.ParseAddr(host); err == nil || at.IP.IsLoopback() {
+		return at.String()
+	}
+	return net.JoinHostPort(host, strconv.Itoa(at.Port))
+}
+
+// Monitor turns HOST or HOST:PORT into an address that a monitor can advertise.
 func Monitor(addr string) (string, error) {
 	host := Host(addr)
 	if IsWildcard(addr) {
@@ -65,7 +90,7 @@ func Monitor(addr string) (string, error) {
 	if resolved.IP.IsLoopback() && !IsLoopback(addr) {
 		return "", fmt.Errorf("%s resolves to the loopback address %s: give an IP address that other hosts can reach", host, resolved.IP)
 	}
-	return resolved.String(), nil
+	return advertise(host, resolved), nil
 }
 
 // CheckLocal fails unless this host can listen on the host part of addr.

@@ -49,6 +49,8 @@ type Env struct {
 	Metrics *metrics.Server // nil: off
 
 	JoinOnly bool // StartMon never creates a cluster
+
+	RaftListen string // StartMon's Raft address; empty: the configured or remembered one
 }
 
 // NewInstance returns a random identity for one run of a daemon, client or tool.

@@ -95,11 +95,16 @@ func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 		if listen == "" {
 			listen = at
 		}
+		for i := range mons {
+			if mons[i].Name == name && e.RaftListen != "" {
+				mons[i].Addr, mons[i].RaftAddr = listen, e.RaftListen
+			}
+		}
 		if err := checkMonStore(d.dir, len(mons) > 1 || len(e.Conf.MonAddrs) > 1); err != nil {
 			return err
 		}
 		run, err := monserver.Start(ctx, monserver.Config{
-			Admin: d.admin,
+			Admin: d.admin, RaftAddr: e.RaftListen,
 			Net:   e.Net, Dir: d.dir.File("store"), Name: name, Addr: listen, Cluster: e.Conf.Cluster, Mons: mons, RaftTimeout: e.Conf.MonElection,
 			Instance: connect.NewInstance(wire.KindMon, 0), Size: e.Conf.PoolSize, MinSize: e.Conf.MinSize(),
 			MetaPGs: uint32(e.Conf.PGNumMeta), DataPGs: uint32(e.Conf.PGNumData),
@@ -107,7 +112,11 @@ func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 			Settings: monSettings(e.Conf), RequireLevel: d.dir.RequireLevel, Log: e.Log.With().Str("daemon", "mon."+name).Logger(),
 		})
 		if err != nil {
-			return explainStartError("mon."+name, listen, "mon_listen", err)
+			setting := "mon_listen"
+			if e.RaftListen != "" { // a server runs it
+				setting = "address with `capstan server set-address`"
+			}
+			return explainStartError("mon."+name, listen, setting, err)
 		}
 		stopReaper := startReaper(e, run)
 		d.Addr, d.Failed = run.Addr(), run.Failed()

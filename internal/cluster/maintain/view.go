@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/internal/adminc"
 	"github.com/capstan-fs/capstan/internal/auth"
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/netaddr"
@@ -153,38 +152,4 @@ func (v view) runs(d clustermap.DaemonInfo) bool {
 	return slices.ContainsFunc(v.servers, func(s mon.ServerRow) bool {
 		return d.Name == s.Name || strings.HasPrefix(d.Name, s.Name) && netaddr.Host(d.Addr) == netaddr.Host(s.Addr)
 	})
-}
-
-// quorum is what the monitors say of themselves.
-type quorum struct {
-	voters  []string // as the leader knows them
-	present []string // they answer, and follow a leader
-}
-
-func (c *Cluster) quorum(ctx context.Context, m *clustermap.MonMap) (q quorum, err error) {
-	type reply struct {
-		Leader  string
-		Members []struct {
-			Member string
-			Voter  bool
-		}
-	}
-	admin := c.env.Admin(ctx, "")
-	admin.Maps = func() adminc.Maps { return adminc.Maps{Mons: m.Mons, Err: errors.ErrUnsupported} }
-	for _, a := range adminc.Survey[reply](ctx, admin, admin.Names("mon."), "quorum") {
-		name := strings.TrimPrefix(a.Daemon, "mon.")
-		if a.Err != nil || a.Value.Leader == "" {
-			continue
-		}
-		q.present = append(q.present, name)
-		for _, member := range a.Value.Members {
-			if voter, _, _ := strings.Cut(member.Member, "/"); member.Voter && a.Value.Leader == name && !slices.Contains(q.voters, voter) {
-				q.voters = append(q.voters, voter)
-			}
-		}
-	}
-	if q.voters == nil {
-		return q, &mon.Refused{Errno: mon.EAGAIN, Text: "no monitor leads at the moment"}
-	}
-	return q, nil
 }

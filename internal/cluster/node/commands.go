@@ -25,7 +25,8 @@ func (s *server) monCommand(context.Context) ([]string, error) {
 	if st.Founder && exists(st.file(auth.SeedFile)) { // the monitor deletes it once the cluster exists
 		begin = "--pool-size=1"
 	}
-	return s.command("mon", st.file("mon."+st.Name), "--name", st.Name, "--listen", st.Addr, begin), nil
+	raftAddr, err := netaddr.NextPort(st.Addr)
+	return s.command("mon", st.file("mon."+st.Name), "--name", st.Name, "--listen", st.Addr, "--raft-listen", raftAddr, begin), err
 }
 
 func (s *server) mdsCommand(context.Context) ([]string, error) {

@@ -138,6 +138,9 @@ func (s *server) chooseDisks(o Options) error {
 }
 
 func (s *server) run(ctx context.Context) error {
+	if !s.awaitAddress(ctx) {
+		return nil
+	}
 	if s.state.Monitor {
 		s.start("mon", "monitor", s.monCommand)
 	}

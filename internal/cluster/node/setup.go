@@ -166,8 +166,8 @@ func Join(ctx context.Context, o Setup, token string) (name string, err error) {
 
 // checkUnchanged refuses options of a repeated join that would have no effect.
 func (o Setup) checkUnchanged(s *state) error {
-	if addr, err := netaddr.Monitor(cmp.Or(o.Advertise, s.Addr)); err != nil || addr != s.Addr || !strings.HasPrefix(s.Name, o.Name) {
-		return fmt.Errorf("%s has already joined as %s at %s, and neither can change", o.Dir, s.Name, s.Addr)
+	if addr, err := netaddr.Monitor(cmp.Or(o.Advertise, s.Addr)); err != nil || !netaddr.Same(addr, s.Addr) || !strings.HasPrefix(s.Name, o.Name) {
+		return fmt.Errorf("%s has already joined as %s at %s: the name cannot change, and `capstan server set-address` changes the address", o.Dir, s.Name, s.Addr)
 	}
 	for _, path := range o.OSDs {
 		if abs, err := filepath.Abs(path); err != nil || s.findDisk(abs) < 0 {

@@ -1,0 +1,129 @@
+package integration
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+)
+
+// privateHosts is a mount namespace with an /etc/hosts of its own.
+type privateHosts struct {
+	t    *testing.T
+	file string
+	pid  string
+}
+
+// newPrivateHosts makes the namespace, which lasts as long as the host runs. It detaches its
+// copies of other tests' mounts, which would otherwise outlast their unmount.
+func newPrivateHosts(t *testing.T, h *harness.Node) *privateHosts {
+	p := &privateHosts{t: t, file: filepath.Join(h.Dir, "hosts")}
+	p.write()
+	p.pid = h.Must(fmt.Sprintf(`unshare --mount --propagation private sh -c 'findmnt -rno TARGET | grep ^%s/ | xargs -r umount -lc
+		mount --bind hosts /etc/hosts && touch ready && exec sleep infinity' &`, filepath.Dir(filepath.Dir(h.Dir))))
+	awaitOutput(t, h, "ls", "ready")
+	return p
+}
+
+// write gives each host the name NAME.test.
+func (p *privateHosts) write(hosts ...*harness.Node) {
+	text := "127.0.0.1 localhost\n"
+	for _, h := range hosts {
+		text += fmt.Sprintf("%s %s.test\n", h.IP, h.Name)
+	}
+	if err := os.WriteFile(p.file, []byte(text), 0o644); err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+// in returns the command that runs `capstan ARGS` in the namespace.
+func (p *privateHosts) in(args string) string {
+	return fmt.Sprintf(`nsenter --mount --target %s env --chdir "$PWD" capstan %s`, p.pid, args)
+}
+
+func stopServer(t *testing.T, h *harness.Node) {
+	t.Helper()
+	h.Must(fmt.Sprint("kill ", pidOn(t, h, "capstan server ")))
+	within(t, 90, "the server stops", func() bool { return len(h.Processes()) == 0 })
+}
+
+func moveHost(h *harness.Node, ip string) {
+	h.Must(fmt.Sprintf("ip address del %s/24 dev eth0 && ip address add %s/24 dev eth0", h.IP, ip))
+	h.IP = ip
+}
+
+func TestServersKeepTheirNamesAndChangeAddresses(t *testing.T) {
+	lan := harness.NewLAN(t)
+	a, b, c, d, client := lan.Add("a"), lan.Add("b"), lan.Add("c"), lan.Add("d"), lan.Add("client")
+	dns := newPrivateHosts(t, client)
+	start := dns.in("server --osd-size 1GiB" + serverDir + " &")
+
+	// The only monitor moves, from an IP address to a name.
+	a.Must("capstan init --advertise " + a.IP + serverDir)
+	a.Must(start)
+	awaitOutput(t, a, "capstan status", "active mds.a")
+	refusedOn(t, a, "capstan server set-address 10.0.0.1:7000"+serverDir, "stop the server first")
+	stopServer(t, a)
+	moveHost(a, "10.0.0.11")
+	dns.write(a, b, c, d)
+	a.Must(start)
+	awaitOutput(t, a, "cat log", "capstan server set-address")
+	stopServer(t, a)
+	refusedOn(t, a, "capstan server set-address 10.0.0.1"+serverDir, "not an address of this host")
+	a.Must(dns.in("server set-address a.test" + serverDir))
+	a.Must(start)
+	awaitOutput(t, a, dns.in("status"), "active mds.a at a.test:6800")
+
+	join := "join " + joinToken.FindString(a.Must(dns.in("auth token"))) + serverDir
+	for i, h := range []*harness.Node{b, c, d} {
+		h.Must(dns.in(join + " --advertise " + h.Name + ".test"))
+		h.Must(start)
+		awaitOutput(t, h, dns.in("osd df"), fmt.Sprintf(`osd\.%d +up`, i+1))
+	}
+	settled := func(pattern string) {
+		t.Helper()
+		awaitCommand(t, b, dns.in("status"), func(out string) bool {
+			return strings.Contains(out, "health   ok\nmons     3 of 3") && strings.Contains(out, pattern) && !strings.Contains(out, "\nrecovery") && !strings.Contains(out, "\ngrowing")
+		})
+	}
+	settled("160 clean")
+	client.Must(dns.in(join+" --client") + " && " + dns.in("mount mnt"))
+	mounted, files := &harness.Node{Name: "client", Dir: "/proc/" + dns.pid + "/root" + client.Dir}, writtenFiles{}
+	files.add(t, mounted)
+	stored := b.Must(dns.in("status --json") + " && " + dns.in("server ls --json") + " && cat ../*/var/lib/capstan/{server.json,capstan.conf*}")
+	if strings.Contains(stored, "10.0.0.") {
+		t.Fatalf("a name was resolved:\n%s", stored)
+	}
+
+	// Only the DNS record of a changes. Then the monitor of c moves to another port.
+	stopServer(t, a)
+	moveHost(a, "10.0.0.21")
+	dns.write(a, b, c, d)
+	a.Must(start)
+	c.Must(dns.in("server ok-to-stop --wait 2m"))
+	stopServer(t, c)
+	c.Must("ip address add 10.0.0.4/32 dev lo")
+	refusedOn(t, c, dns.in("server set-address d.test"+serverDir), "server d has the address")
+	c.Must("ip address del 10.0.0.4/32 dev lo && grep c.test:6789 var/lib/capstan/server.json")
+	c.Must(dns.in("server set-address c.test:7000" + serverDir))
+	refusedOn(t, b, dns.in("server ok-to-stop"), "mon.c is not in the quorum")
+	files.add(t, mounted)
+	c.Must(start)
+	settled("osd.2    up at c.test")
+
+	// A retirement is cancelled, and a second one is finished although the server has died.
+	refusedOn(t, a, dns.in("server retire a"), "a server that stays")
+	refusedOn(t, b, dns.in("server retire a d"), "without a, d there are 2")
+	b.Must(dns.in("server retire d --no-wait"))
+	awaitOutput(t, b, dns.in("health"), "SERVER_RETIRING")
+	b.Must(dns.in("server retire d --cancel"))
+	settled("160 clean")
+	b.Must(dns.in("server retire a --no-wait"))
+	a.SwitchOff()
+	b.Must("timeout 120 " + dns.in("server retire a"))
+	settled("mon.d")
+	files.check(t, mounted)
+}
