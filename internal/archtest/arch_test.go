@@ -157,7 +157,7 @@ var allowed = map[string][]string{
 		"internal/adminc", "internal/printable", "mds", "mds/server", "objecter", "osd", "wire",
 	},
 	"internal/cluster/health": {
-		"internal/auth", "monc",
+		"internal/auth", "monc", "internal/cluster/datadir", "internal/conf",
 		"internal/cluster/connect", "internal/cluster/localmount", "internal/cluster/report",
 		"clustermap", "crush", "internal/adminc", "internal/monlist", "internal/netaddr", "mon",
 		"internal/printable", "internal/watch", "internal/wrong", "msgr", "osd/server", "wire",

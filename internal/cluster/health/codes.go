@@ -18,12 +18,12 @@ const (
 
 // codes lists every code that `capstan health` can show.
 var codes = []codeInfo{
-	{"WRONG", sevError, "The cluster runs with seeded bugs.", "store nothing of value here; create another cluster with `capstan dev up` without --wrong"},
-	{"MON_DOWN", sevWarn, "A monitor is unreachable.", "start it: `capstan server`, `capstan dev up --dir D` or `capstan mon --name X`"},
+	{"WRONG", sevError, "The cluster runs with seeded bugs.", "store nothing of value here; create another test cluster, without --wrong"},
+	{"MON_DOWN", sevWarn, "A monitor is unreachable.", "start it: `capstan server` or `capstan mon --name X`"},
 	{"OSD_FULL", sevError, "An OSD is full; writes fail.", "delete files; `capstan osd df` shows which OSD is full"},
 	{"OSD_HOST_FULL", sevError, "The file system under an OSD is full; writes wait.", "free space on that host; see `capstan daemon osd.N store`"},
 	{"OSD_NEARFULL", sevWarn, "An OSD is nearly full.", "delete files or add OSDs; see `capstan osd df`"},
-	{"OSD_DOWN", sevWarn, "An OSD is down. The warning names its host, its device and why it ended.", "read its log and start it (`capstan server`, `capstan dev up --dir D` or `capstan osd --id N`), or give it up with `capstan osd out N`"},
+	{"OSD_DOWN", sevWarn, "An OSD is down. The warning names its host, its device and why it ended.", "read its log and start it (`capstan server` or `capstan osd --id N`), or give it up with `capstan osd out N`"},
 	{"OSD_BAD_BLOCKS", sevWarn, "An OSD's disk has returned corrupt data or read errors. Other replicas replace that data.", "check the disk and replace it with `capstan osd drain N`; to keep it, end the warning with `capstan daemon osd.N clear-bad-reads`"},
 	{"OSD_SLOW", sevWarn, "An OSD's disk takes 50 ms or more, and 8 times as long as the others of its class.", "check the disk and what else uses it; `capstan osd perf` compares the OSDs, and `capstan osd drain N` retires one"},
 	{"SCRUB_OVERDUE", sevWarn, "PGs have had no deep scrub for 1.75 times `scrub_every`.", "run `capstan pg deep-scrub PG`; if clients keep the disks too busy, raise `scrub_every` or add OSDs"},
@@ -38,8 +38,8 @@ var codes = []codeInfo{
 	{"POOL_FEW_PGS", sevWarn, "The data pool has under 16 PG replicas for each of 32 or more OSDs, so they fill unevenly.", "`capstan mon finalize` after an upgrade, and `capstan pool set data pg_num N`"},
 	{"LOOPBACK_ADDRESS", sevWarn, "Some daemons advertise a loopback address, and others do not.", "find the daemon with `capstan status`; set `advertise`, or correct its listen address"},
 	{"CLUSTER_OPEN", sevWarn, "A daemon listens beyond loopback, and no key is required.", "secure the cluster, starting with `capstan auth enable`"},
-	{"RANK_NONE", sevError, "No MDS has ever joined.", "start a metadata daemon: `capstan dev up --dir D` or `capstan mds`"},
-	{"RANK_FAILED", sevError, "A rank has no daemon; its subtrees are unavailable.", "start a metadata daemon: `capstan dev up --dir D` or `capstan mds`"},
+	{"RANK_NONE", sevError, "No MDS has ever joined.", "start a metadata daemon: `capstan server` or `capstan mds`"},
+	{"RANK_FAILED", sevError, "A rank has no daemon; its subtrees are unavailable.", "start a metadata daemon: `capstan server` or `capstan mds`"},
 	{"RANK_DAMAGED", sevError, "A rank stopped at an unreadable object.", "restore the object named in the MDS log, run `capstan fs repaired N` and start the daemon; for a journal, run `capstan fsck --repair`"},
 	{"RANK_SURPLUS", sevWarn, "A stopping rank is still exporting its subtrees.", "`capstan why` and the MDS log show what remains; `capstan fs set ranks N` can keep the rank"},
 	{"RANK_RECOVERING", sevWarn, "A rank is failing over; requests wait.", "`capstan why` shows what it waits for; `capstan pg ls` if PGs are stuck"},

@@ -11,7 +11,7 @@ import (
 )
 
 // warnings lists the problems that the maps show, worst first.
-func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes map[wire.OSDID]mon.OSDNote) []Warning {
+func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes map[wire.OSDID]mon.OSDNote, launcher Launcher) []Warning {
 	out := []Warning{}
 	add := func(code, subject, do, format string, a ...any) {
 		out = append(out, warn(code, subject, do, format, a...))
@@ -20,7 +20,7 @@ func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes m
 		add("OSD_FULL", fullest(om), "", "%s is full: nothing can be written until something is deleted", fullest(om))
 	}
 	if len(fm.Ranks) == 0 {
-		add("RANK_NONE", "rank 0", "", "no rank")
+		add("RANK_NONE", "rank 0", launcher.AddMDS(fm.MaxRanks), "no rank")
 	}
 	for _, r := range slices.Sorted(maps.Keys(fm.Ranks)) {
 		subject := fmt.Sprintf("rank %d", r)
@@ -39,10 +39,10 @@ func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes m
 		case clustermap.RankDamaged:
 			add("RANK_DAMAGED", subject, fmt.Sprintf("the log of the metadata daemon names the object; restore it, then `capstan fs repaired %d` and start the daemon; for a journal, run `capstan fsck --repair`", r), "rank %d is damaged: it found an object that it cannot read, and stopped", r)
 		case clustermap.RankFailed, clustermap.RankStopped:
-			add("RANK_FAILED", subject, "", "rank %d is %v: no daemon holds it", r, in.State)
+			add("RANK_FAILED", subject, launcher.AddMDS(fm.MaxRanks), "rank %d is %v: no daemon holds it", r, in.State)
 		case clustermap.RankNone:
 			if r > 0 {
-				add("RANK_FAILED", subject, fmt.Sprintf("start a metadata daemon (`capstan dev up --dir D --ranks %d` or `capstan mds`), or ask for fewer ranks: `capstan fs set ranks %d`", fm.MaxRanks, r),
+				add("RANK_FAILED", subject, fmt.Sprintf("%s; or ask for fewer ranks: `capstan fs set ranks %d`", launcher.AddMDS(fm.MaxRanks), r),
 					"rank %d was never held: no daemon is free for it", r)
 				break
 			}
@@ -60,7 +60,8 @@ func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes m
 		if (!o.In || o.Reweight == 0) && !needed(om, id) {
 			gone = fmt.Sprintf("no PG needs it: `capstan osd rm %d` when it will not come back", id)
 		}
-		add("OSD_DOWN", fmt.Sprintf("osd.%d", id), fmt.Sprintf("start it (`capstan server`, `capstan dev up --dir D` or `capstan osd --id %d`); its log says more; %s", id, gone), "%s", describeDown(om, id, notes[id]))
+		name := fmt.Sprintf("osd.%d", id)
+		add("OSD_DOWN", name, fmt.Sprintf("start it (%s); its log says more; %s", launcher.Start(name), gone), "%s", describeDown(om, id, notes[id]))
 	}
 	for _, pg := range om.PGIDs() {
 		if cfg := om.PGs[pg]; om.Lost(cfg) {

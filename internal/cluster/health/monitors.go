@@ -95,7 +95,7 @@ func (s *Status) addMons(mons []MonStatus) {
 	for _, m := range mons {
 		switch m.State {
 		case MonSilent:
-			s.warn(warn("MON_DOWN", m.Name, fmt.Sprintf("start it (`capstan server`, `capstan dev up --dir D` or `capstan mon --name %s`)", strings.TrimPrefix(m.Name, "mon.")), "%s at %s does not answer: %s", m.Name, m.Addr, m.Why))
+			s.warn(warn("MON_DOWN", m.Name, fmt.Sprintf("start it (%s)", s.launcher.Start(m.Name)), "%s at %s does not answer: %s", m.Name, m.Addr, m.Why))
 		case MonAlone:
 			s.warn(warn("MON_DOWN", m.Name, "it joins by itself when the other monitors reach it; its log names those that it cannot reach", "%s at %s is not in the quorum: %s", m.Name, m.Addr, m.Why))
 		}

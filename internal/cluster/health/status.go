@@ -35,7 +35,8 @@ type Status struct {
 	Gone     uint64    `json:"gone,omitempty"` // copies of objects of removed pools that OSDs have yet to delete
 	Here     []string  `json:"here"`           // local mountpoints, filled in by the caller
 
-	damaged []Damage
+	damaged  []Damage
+	launcher Launcher
 }
 
 // Growing is a pool whose PGs are split in steps.
@@ -53,6 +54,7 @@ type OSDStatus struct {
 	Addr  string `json:"addr"`
 	Total uint64 `json:"total"`
 	Used  uint64 `json:"used"`
+	Host  string `json:"host,omitempty"`
 }
 
 // RankStatus is one rank.
@@ -87,7 +89,7 @@ func FetchStatus(ctx context.Context, e *connect.Env) (*Status, error) {
 			return nil, err
 		}
 	}
-	s := statusOf(m.OSDMap(), m.FSMap(), notes)
+	s := statusOf(m.OSDMap(), m.FSMap(), notes, LauncherOf(e.Conf))
 	s.addSeededBugs(e.SeededBugs())
 	dump, err := connect.MonCommand(ctx, m, "pg", "dump")
 	if err != nil {
@@ -99,7 +101,7 @@ func FetchStatus(ctx context.Context, e *connect.Env) (*Status, error) {
 	if dump, err = connect.MonCommand(ctx, m, "osd", "df"); err != nil {
 		return nil, err
 	}
-	if err := s.addPendingDeletes(dump); err != nil {
+	if err := s.addUsage(dump); err != nil {
 		return nil, err
 	}
 	s.addMons(askMons(ctx, e, m.MonMap()))
@@ -141,16 +143,25 @@ func (s *Status) addDamaged(dump json.RawMessage) error {
 	return nil
 }
 
-// addPendingDeletes sums up what is left of removed pools on OSDs that are up.
-func (s *Status) addPendingDeletes(df json.RawMessage) error {
+// addUsage takes the OSDs' latest figures from the answer to "osd df": the map follows them only in
+// steps of half a percent. It also sums up what is left of removed pools on OSDs that are up.
+func (s *Status) addUsage(df json.RawMessage) error {
 	var rows []struct {
-		Up   bool
-		Gone uint64
+		ID                int
+		Up                bool
+		Total, Used, Gone uint64
 	}
 	if err := json.Unmarshal(df, &rows); err != nil {
 		return err
 	}
+	byName := map[string]*OSDStatus{}
+	for i := range s.OSDs {
+		byName[s.OSDs[i].Name] = &s.OSDs[i]
+	}
 	for _, r := range rows {
+		if o := byName[fmt.Sprintf("osd.%d", r.ID)]; o != nil {
+			o.Total, o.Used = r.Total, r.Used
+		}
 		if r.Up {
 			s.Gone += r.Gone
 		}
@@ -159,15 +170,18 @@ func (s *Status) addPendingDeletes(df json.RawMessage) error {
 }
 
 // StatusOf is the part of the status that the maps alone show.
-func StatusOf(om *clustermap.OSDMap, fm *clustermap.FSMap) *Status { return statusOf(om, fm, nil) }
+func StatusOf(om *clustermap.OSDMap, fm *clustermap.FSMap) *Status {
+	return statusOf(om, fm, nil, Launcher{})
+}
 
-func statusOf(om *clustermap.OSDMap, fm *clustermap.FSMap, notes map[wire.OSDID]mon.OSDNote) *Status {
-	s := &Status{Cluster: om.Cluster.String(), OSDEpoch: om.Epoch, FSEpoch: fm.Epoch, Fenced: len(om.Blocklist),
+func statusOf(om *clustermap.OSDMap, fm *clustermap.FSMap, notes map[wire.OSDID]mon.OSDNote, launcher Launcher) *Status {
+	s := &Status{Cluster: om.Cluster.String(), OSDEpoch: om.Epoch, FSEpoch: fm.Epoch, Fenced: len(om.Blocklist), launcher: launcher,
 		Here: []string{}, Mons: []MonStatus{}, OSDs: []OSDStatus{}, Ranks: []RankStatus{}, Standbys: []string{}}
-	for _, o := range om.OSDs {
-		s.OSDs = append(s.OSDs, OSDStatus{Name: fmt.Sprintf("osd.%d", o.ID), Up: o.Up, In: o.In, Addr: o.Addr, Total: o.Total, Used: o.Used})
+	hosts := mon.HostsOf(om)
+	for _, id := range om.OSDIDs() {
+		o := om.OSDs[id]
+		s.OSDs = append(s.OSDs, OSDStatus{Name: fmt.Sprintf("osd.%d", o.ID), Up: o.Up, In: o.In, Addr: o.Addr, Total: o.Total, Used: o.Used, Host: hosts[id]})
 	}
-	sort.Slice(s.OSDs, func(i, j int) bool { return s.OSDs[i].Name < s.OSDs[j].Name })
 	for r, info := range fm.Ranks {
 		if !fm.Wanted(r) {
 			continue
@@ -190,7 +204,7 @@ func statusOf(om *clustermap.OSDMap, fm *clustermap.FSMap, notes map[wire.OSDID]
 	}
 	sort.Slice(s.Growing, func(i, j int) bool { return s.Growing[i].Pool < s.Growing[j].Pool })
 	s.PGs = CountPGs(om)
-	s.Warnings = warnings(om, fm, s.PGs, notes)
+	s.Warnings = warnings(om, fm, s.PGs, notes, launcher)
 	s.Health = "ok"
 	if len(s.Warnings) > 0 {
 		var wrong []string

@@ -43,7 +43,11 @@ func (s *Status) Text() string {
 		if !o.In {
 			state += ", out"
 		}
-		printable.Writef(&b, "%-8s %s at %s, %s of %s used\n", o.Name, state, o.Addr, report.Size(o.Used), report.Size(o.Total))
+		printable.Writef(&b, "%-8s %s at %s, %s of %s used", o.Name, state, o.Addr, report.Size(o.Used), report.Size(o.Total))
+		if o.Host != "" {
+			printable.Writef(&b, ", on %s", o.Host)
+		}
+		b.WriteByte('\n')
 	}
 	fmt.Fprintf(&b, "pgs      %d, %d clean", s.PGs.Total, s.PGs.Clean)
 	if s.PGs.Stuck > 0 {
