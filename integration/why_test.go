@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -220,5 +221,21 @@ func TestWhyNamesTheMissingMonitors(t *testing.T) {
 	time.Sleep(4 * time.Second) // longer than three beacons: the rank's lease
 	pid := blocked(t, "mkdir", filepath.Join(m, "d"))
 	whyUntil(t, c, pid, "mount "+m, "mds.a", "may not answer", "the monitors", "mon.b", "mon.c", "does not run")
+	c.Start()
+}
+
+// A rank that cannot read its journal parks no request, and still everything waits for it.
+func TestWhyExplainsARankInReplay(t *testing.T) {
+	c := harness.Up(t, harness.Args("--ranks", "1", "--standbys", "1"))
+	holder := regexp.MustCompile(`mds\.\w+`).FindString(c.Must("fs", "status"))
+	c.Kill("osd.0", "osd.1")
+	c.Kill(holder)
+	for _, question := range [][]string{{"why"}, {"why", "/"}, {"why", "0x10000000000"}} {
+		saysEventually(t, c, []string{"mds rank 0: is in state replay", "└─ pg 1.", "writes wait; waiting for osd.0 on ",
+			"osd.1 on ", " at 127.0.0.1:", "dev up --dir " + c.Dir}, question...)
+		if out := c.Must(question...); strings.Contains(out, "nothing waits") {
+			t.Errorf("%v:\n%s", question, out)
+		}
+	}
 	c.Start()
 }

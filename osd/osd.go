@@ -572,17 +572,7 @@ func (o *OSD) tick() {
 
 // heartbeat pings peers that share a PG and have been silent, and reports those that stay so.
 func (o *OSD) heartbeat() {
-	var peers []wire.OSDID
-	for _, p := range o.order {
-		for _, m := range p.set.InSync {
-			peers = append(peers, m.ID)
-		}
-		for _, m := range p.set.Learners {
-			peers = append(peers, m.ID)
-		}
-	}
-	slices.Sort(peers)
-	for _, id := range slices.Compact(peers) {
+	for _, id := range o.peers() {
 		if id == o.cfg.ID || !o.env.Map.OSDs[id].Up {
 			delete(o.heard, id)
 			o.space.SetPeer(id, space.HasRoom)

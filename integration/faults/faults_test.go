@@ -182,6 +182,10 @@ func TestFaults(t *testing.T) {
 	if len(kinds) == 0 {
 		t.Fatalf("FAULTS=%q matches no fault", only)
 	}
+	t.Run("why", func(t *testing.T) {
+		t.Parallel()
+		checkWhy(t, uint64(number(t, "SEED", int(time.Now().Unix()))), kinds)
+	})
 	first, cycles := number(t, "SEED", int(time.Now().Unix())), number(t, "CYCLES", len(kinds))
 	jobs := min(number(t, "JOBS", 1), cycles)
 	for job := range jobs {

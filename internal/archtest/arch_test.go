@@ -155,6 +155,7 @@ var allowed = map[string][]string{
 		"internal/cluster/connect", "internal/cluster/inspect", "internal/cluster/localmount",
 		"internal/cluster/proc", "internal/cluster/report", "client", "clustermap",
 		"internal/adminc", "internal/printable", "mds", "mds/server", "objecter", "osd", "wire",
+		"internal/cluster/health", "mon", "osd/server",
 	},
 	"internal/cluster/health": {
 		"internal/auth", "monc", "internal/cluster/datadir", "internal/conf",

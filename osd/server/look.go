@@ -17,6 +17,7 @@ import (
 func (d *Daemon) Register(reg *admin.Registry) {
 	reg.Register("pgs", func(json.RawMessage) (any, error) { return d.Query(), nil })
 	reg.Register("ops", func(json.RawMessage) (any, error) { return d.Ops(), nil })
+	reg.Register("why", func(json.RawMessage) (any, error) { return d.waits(), nil })
 	reg.Register("stats", func(json.RawMessage) (any, error) { return d.Stats(), nil })
 	reg.Register("perf", func(json.RawMessage) (any, error) { return d.Perf(), nil })
 	reg.Register("store", func(json.RawMessage) (any, error) { return d.StoreState(), nil })

@@ -40,9 +40,9 @@ func (s *snapshot) rankStalled(n int32) []*Link {
 	case r == nil:
 		return s.rankState(n)
 	case r.LeaseMs <= 0 || r.Held > 0:
-		return []*Link{{At: r.Daemon, On: s.monitors(),
-			What: fmt.Sprintf("may not answer: the monitors have not acknowledged its beacons, its lease ended %d ms ago; %d messages are held", -r.LeaseMs, r.Held)}}
-	case r.State != "active":
+		return []*Link{{At: s.at(r.Daemon), On: s.monitors(),
+			What: fmt.Sprintf("may not answer for rank %d: the monitors have not acknowledged its beacons, its lease ended %d ms ago; %d messages are held", n, -r.LeaseMs, r.Held)}}
+	case !serves(r.State):
 		return s.rankState(n)
 	}
 	return nil

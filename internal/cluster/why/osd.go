@@ -1,10 +1,13 @@
 package why
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/objecter"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/wire"
@@ -44,67 +47,94 @@ func (s *snapshot) object(o *objecter.OpenOp) *Link {
 		l.On = s.members(o.PG)
 		return l
 	}
-	name := fmt.Sprintf("osd.%d", o.OSD)
+	name := osdName(wire.OSDID(o.OSD))
 	l.What += " at its primary " + name
-	ops, asked := s.osds[name]
+	waits, asked := s.osds[name]
 	if !asked {
-		if l.On = s.daemon(name); len(l.On) == 0 {
+		if l.On = s.trouble(name); len(l.On) == 0 {
 			l.On = s.monitors() // they did not say where it is
 		}
 		return l
 	}
-	for i := range ops {
-		if x := &ops[i]; x.Client == o.Me && x.Tid == o.Tid {
+	for i := range waits.Ops {
+		if x := &waits.Ops[i]; x.Client == o.Me && x.Tid == o.Tid {
 			l.On = []*Link{s.osdOp(name, x)}
 			return l
 		}
 	}
-	l.On = []*Link{{At: name, What: "does not have it: it is on its way"}}
+	l.On = []*Link{{At: s.at(name), What: "does not have it: it is in transit, or the sender cannot reach this OSD"}}
 	if !o.Sent {
-		l.On[0].What = "is being connected to, or refused it and is asked again"
-		if d := s.daemon(name); len(d) > 0 {
-			l.On[0].On = d
-		}
+		l.On[0].What, l.On[0].On = "is being connected to, or refused it and is asked again", s.trouble(name)
 	}
 	return l
 }
 
-// members names the members of a PG without a primary.
-func (s *snapshot) members(pg string) (out []*Link) {
-	if s.om == nil {
+func osdName(id wire.OSDID) string { return fmt.Sprintf("osd.%d", id) }
+
+// members names the OSDs that a PG without a primary waits for.
+func (s *snapshot) members(name string) (out []*Link) {
+	var pg wire.PGID
+	if _, err := fmt.Sscanf(name, "%d.%x", &pg.Pool, &pg.Num); err != nil || s.om == nil {
 		return s.monitors()
 	}
-	for id, cfg := range s.om.PGs {
-		if id.String() != pg {
-			continue
-		}
-		for _, m := range cfg.InSync {
-			name := fmt.Sprintf("osd.%d", m.ID)
-			if d, ok := s.om.OSDs[m.ID]; ok && !d.Up {
-				out = append(out, &Link{At: name, What: "a member of it, is down", Do: fmt.Sprintf("start it: `capstan dev up --dir D` or `capstan osd --id %d`", m.ID), On: s.daemon(name)})
-			} else {
-				out = append(out, &Link{At: "the monitors", What: "are to make " + name + " the primary"})
+	for _, id := range s.missingOSDs(pg) {
+		out = append(out, s.trouble(osdName(id))...)
+	}
+	if out == nil {
+		return s.monitors() // they have yet to name a primary, or the sender lacks their map
+	}
+	return out
+}
+
+// An operation that takes longOpMs at an OSD is shown even if no rank or local mount has sent it.
+const (
+	longOpMs   = 1000
+	maxLongOps = 8
+)
+
+// longOps describes the oldest operations at OSDs that no chain shows, such as those of other hosts.
+func (s *snapshot) longOps() (out []*Link) {
+	type found struct {
+		osd string
+		op  *osd.OpState
+	}
+	var long []found
+	for _, name := range s.osdNames() {
+		for i := range s.osds[name].Ops {
+			if x := &s.osds[name].Ops[i]; x.SinceMs >= longOpMs && !s.shown[x] {
+				long = append(long, found{name, x})
 			}
 		}
+	}
+	slices.SortStableFunc(long, func(a, b found) int { return cmp.Compare(b.op.SinceMs, a.op.SinceMs) })
+	for _, x := range long[:min(len(long), maxLongOps)] {
+		out = append(out, s.osdOp(x.osd, x.op))
+	}
+	if more := len(long) - len(out); more > 0 {
+		out = append(out, &Link{At: "the OSDs", What: fmt.Sprintf("have %d more operations that are older than a second", more), Do: "`capstan daemon osd.N ops` lists them"})
 	}
 	return out
 }
 
 // osdOp describes an operation at an OSD and what blocks it.
 func (s *snapshot) osdOp(name string, x *osd.OpState) *Link {
-	l := &Link{At: name, What: fmt.Sprintf("the operation on %q %s [%s tid %d]", x.Object, osdStages[x.Stage], x.Client, x.Tid), SinceMs: x.SinceMs}
+	s.shown[x] = true
+	client := x.Client
+	if i := slices.IndexFunc(s.session, func(in mds.SessionInfo) bool { return in.Client == x.Client }); i >= 0 {
+		client += " (" + s.session[i].Host + ")"
+	}
+	stage := cmp.Or(osdStages[x.Stage], "waits ("+x.Stage+")")
+	l := &Link{At: name, What: fmt.Sprintf("the operation on %q %s [%s tid %d]", x.Object, stage, client, x.Tid), SinceMs: x.SinceMs}
 	for _, on := range x.On {
 		o := &Link{At: name, What: "waits for " + on.Text}
 		switch on.Kind {
 		case "osd":
-			o.At, o.What = fmt.Sprintf("osd.%d", on.OSD), "is waited for: "+on.Text
-			if o.At != name {
-				o.On = s.daemon(o.At)
+			peer := osdName(on.OSD)
+			if o.At, o.What = peer, "is waited for: "+on.Text; peer != name {
+				o.On = s.trouble(peer)
 			}
-			if s.om != nil {
-				if d, ok := s.om.OSDs[on.OSD]; ok && !d.Up {
-					o.Do = fmt.Sprintf("start it: `capstan dev up --dir D` or `capstan osd --id %d`", on.OSD)
-				}
+			if o.On == nil {
+				o.At = s.at(peer)
 			}
 		case "monitors":
 			o.On = s.monitors()

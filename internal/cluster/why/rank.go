@@ -11,26 +11,54 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
+// serves reports whether a rank in this state answers requests.
+func serves(state string) bool {
+	return state == clustermap.RankActive.String() || state == clustermap.RankStopping.String()
+}
+
 // rankState describes a rank from the FS map, or the monitors if they did not answer.
 func (s *snapshot) rankState(n int32) []*Link {
-	if s.fm == nil {
+	at, r := fmt.Sprintf("mds rank %d", n), s.rank(n)
+	if s.fm == nil && r == nil {
 		return s.monitors()
 	}
-	at := fmt.Sprintf("mds rank %d", n)
-	in, ok := s.fm.Ranks[wire.Rank(n)]
-	if !ok {
-		return []*Link{{At: at, What: "does not exist: no metadata daemon has joined", Do: "start one: `capstan dev up --dir D` or `capstan mds`"}}
+	if s.fm == nil {
+		return []*Link{{At: at, What: fmt.Sprintf("is in state %s, held by %s", r.State, r.Daemon), On: append(s.recovery(r), s.monitors()...)}}
+	}
+	in := s.fm.Ranks[wire.Rank(n)]
+	switch {
+	case in.State == clustermap.RankDamaged:
+		return []*Link{{At: at, What: "is damaged: it has stopped at an object that it cannot read", Do: "`capstan health` says what helps"}}
+	case in.Daemon.Name == "":
+		return []*Link{{At: at, What: "has no daemon", Do: s.launcher.AddMDS(s.fm.MaxRanks)}}
 	}
 	name := "mds." + strings.TrimPrefix(in.Daemon.Name, "mds.")
-	l := &Link{At: at, What: fmt.Sprintf("is %v, held by %s at %s", in.State, name, in.Daemon.Addr)}
-	if in.Daemon.Name == "" {
-		l.What = fmt.Sprintf("is %v: no daemon holds it", in.State)
+	l := &Link{At: at, What: fmt.Sprintf("is in state %v, held by %s at %s", in.State, name, in.Daemon.Addr), On: s.trouble(name)}
+	switch {
+	case l.On != nil:
+	case r != nil:
+		l.On = s.recovery(r)
+	case !s.admin.ClientKey:
+		l.On = []*Link{{At: name, What: "has not started the rank: it waits for the newest maps, or for its predecessor's lease to end"}}
 	}
-	if in.State != clustermap.RankActive {
-		l.Do = "`capstan health` says what helps"
-	}
-	l.On = s.daemon(name)
 	return []*Link{l}
+}
+
+// recovery says what a rank waits for before it serves.
+func (s *snapshot) recovery(r *mdsserver.Waits) []*Link {
+	out := s.objectsOf(r.Objects, "")
+	for i := range r.Waits {
+		if w := &r.Waits[i]; w.Stage == "rank" && w.Client == "" {
+			out = append(out, s.owners(r, w, []*mds.Wait{w})...)
+		}
+	}
+	if hosts := s.reconnecting[r.Rank]; hosts != nil {
+		out = append(out, &Link{At: r.Daemon, What: "waits for clients to reconnect: " + nameSome(hosts, func(host string) string { return host })})
+	}
+	if out == nil {
+		out = []*Link{{At: r.Daemon, What: "waits for no OSD and no client: it is working, or waits for a lease to end"}}
+	}
+	return out
 }
 
 // rankWait describes a wait at a rank and what blocks it. Seen guards against cycles.

@@ -3,6 +3,7 @@ package why
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -12,11 +13,14 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/adminc"
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/cluster/health"
 	"github.com/capstan-fs/capstan/internal/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/cluster/proc"
 	"github.com/capstan-fs/capstan/mds"
 	mdsserver "github.com/capstan-fs/capstan/mds/server"
+	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/osd"
+	osdserver "github.com/capstan-fs/capstan/osd/server"
 )
 
 // snapshot holds the answers of all daemons and local mounts.
@@ -26,13 +30,20 @@ type snapshot struct {
 	host    string
 	mounts  []*mountState
 	ranks   []*mdsserver.Waits
-	osds    map[string][]osd.OpState // of those that answered, by name
+	osds    map[string]osdserver.Waits // of those that answered, by name
 	mons    map[string]*monState
 	om      *clustermap.OSDMap // nil: no monitor answered
 	fm      *clustermap.FSMap
 	monErr  error
 	notes   []string
 	session []mds.SessionInfo
+
+	launcher     health.Launcher
+	addrs        map[string]string  // of the daemons in the maps, those that are down included
+	hosts        map[string]string  // of the OSDs
+	down         map[string]bool    // OSDs that are marked down
+	reconnecting map[int32][]string // by rank, the mounts that it waits for
+	shown        map[*osd.OpState]bool
 }
 
 type mountState struct {
@@ -48,10 +59,25 @@ type monState struct {
 	err    error
 }
 
+// newSnapshot has what the maps say.
+func newSnapshot(c *adminc.Client) *snapshot {
+	maps := c.Maps()
+	s := &snapshot{admin: c, om: maps.OSD, fm: maps.FS, monErr: maps.Err, launcher: health.LauncherIn(c.Dir), addrs: maps.Addrs(),
+		silent: map[string]error{}, osds: map[string]osdserver.Waits{}, mons: map[string]*monState{},
+		hosts: map[string]string{}, down: map[string]bool{}, reconnecting: map[int32][]string{}, shown: map[*osd.OpState]bool{}}
+	if s.om != nil {
+		hosts := mon.HostsOf(s.om)
+		for id, o := range s.om.OSDs {
+			name := osdName(id)
+			s.addrs[name], s.hosts[name], s.down[name] = o.Addr, hosts[id], !o.Up
+		}
+	}
+	return s
+}
+
 // takeSnapshot asks all daemons, and the cluster's mounts on this machine.
 func takeSnapshot(ctx context.Context, c *adminc.Client) *snapshot {
-	maps, cluster := c.Maps(), connect.ClusterID(c)
-	s := &snapshot{admin: c, om: maps.OSD, fm: maps.FS, monErr: maps.Err, silent: map[string]error{}, osds: map[string][]osd.OpState{}, mons: map[string]*monState{}}
+	s, cluster := newSnapshot(c), connect.ClusterID(c)
 	s.host, _ = os.Hostname()
 	var wg sync.WaitGroup
 	all, err := localmount.List()
@@ -80,9 +106,13 @@ func takeSnapshot(ctx context.Context, c *adminc.Client) *snapshot {
 			}
 		}
 	}
-	// Drop mounts of other clusters, and unresponsive ones that have no session here.
+	// Drop mounts of other clusters, and unresponsive ones that have neither its label nor a session.
 	s.mounts = slices.DeleteFunc(s.mounts, func(m *mountState) bool {
-		return m.cluster != "" && m.cluster != cluster || m.err != nil && m.pid == 0 && len(s.ranks) > 0
+		if labelled := !m.MayBelongTo(""); m.err != nil && m.pid == 0 && len(s.ranks) > 0 && !labelled {
+			s.notes = append(s.notes, fmt.Sprintf("mount %s, of this or another cluster, does not answer: %v", m.Point, m.err))
+			return true
+		}
+		return m.cluster != "" && m.cluster != cluster
 	})
 	return s
 }
@@ -104,8 +134,8 @@ func (s *snapshot) askDaemons(ctx context.Context) {
 		var err error
 		var waits *mdsserver.Waits
 		var sessions []mds.SessionInfo
-		var ops []osd.OpState
-		var mon monState
+		var ops osdserver.Waits
+		var quorum monState
 		role, _, _ := strings.Cut(name, ".")
 		switch role {
 		case "mds":
@@ -114,9 +144,11 @@ func (s *snapshot) askDaemons(ctx context.Context) {
 				err = cmp.Or(s.admin.AskWaits(ctx, name, &waits), s.admin.Ask(ctx, name, "sessions", &sessions))
 			}
 		case "osd":
-			err = s.admin.Ask(ctx, name, "ops", &ops)
+			if err = s.admin.Ask(ctx, name, "why", &ops); adminc.LacksCommand(err) {
+				err = s.admin.Ask(ctx, name, "ops", &ops.Ops)
+			}
 		case "mon":
-			err = s.admin.Ask(ctx, name, "quorum", &mon)
+			err = s.admin.Ask(ctx, name, "quorum", &quorum)
 		}
 		mu.Lock()
 		defer mu.Unlock()
@@ -125,13 +157,21 @@ func (s *snapshot) askDaemons(ctx context.Context) {
 		}
 		switch {
 		case role == "mon":
-			mon.err, s.mons[name] = err, &mon
+			quorum.err, s.mons[name] = err, &quorum
 		case role == "osd" && err == nil:
 			s.osds[name] = ops
 		case role == "mds" && err != nil:
-			s.notes = append(s.notes, s.daemonState(name, err))
+			if _, inMaps := s.addrs[name]; !inMaps { // the others are listed as unavailable
+				l := s.daemon(name)
+				s.notes = append(s.notes, l.At+" "+l.What)
+			}
 		case waits != nil:
 			s.ranks, s.session = append(s.ranks, waits), append(s.session, sessions...)
+			for _, x := range sessions {
+				if x.State == "reconnect" {
+					s.reconnecting[waits.Rank] = append(s.reconnecting[waits.Rank], x.Host)
+				}
+			}
 		}
 	})
 	slices.SortFunc(s.ranks, func(a, b *mdsserver.Waits) int { return cmp.Compare(a.Rank, b.Rank) })

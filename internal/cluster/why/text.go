@@ -7,18 +7,33 @@ import (
 	"github.com/capstan-fs/capstan/internal/printable"
 )
 
+// maxUnavailable is how many things Text explains in full. The others get one line each.
+const maxUnavailable = 20
+
 // Text formats the chains as trees.
 func (c *Chains) Text() string {
 	var b strings.Builder
-	if len(c.Chains) == 0 {
-		if c.Question == "" {
-			b.WriteString("nothing waits: not in a rank that answered, nor in a mount of this machine\n")
-		} else {
-			printable.Writef(&b, "nothing waits for or because of %s\n", c.Question)
-		}
+	switch {
+	case len(c.Chains) > 0:
+	case len(c.Unavailable) > 0:
+		b.WriteString("no waiting request was found, but whatever needs the following may wait or fail\n")
+	case c.Question == "":
+		b.WriteString("nothing waits: not in a rank or OSD that was asked, nor in a mount of this machine\n")
+	default:
+		printable.Writef(&b, "nothing waits for or because of %s\n", c.Question)
 	}
 	for _, l := range c.Chains {
 		l.write(&b, "", "")
+	}
+	if len(c.Unavailable) > 0 {
+		b.WriteString("\nunavailable:\n")
+	}
+	for i, l := range c.Unavailable {
+		if i < maxUnavailable {
+			l.write(&b, "", "")
+		} else {
+			printable.Writef(&b, "%s: %s\n", l.At, l.What)
+		}
 	}
 	for _, n := range c.Notes {
 		printable.Writef(&b, "note: %s\n", n)

@@ -35,7 +35,10 @@ type Link struct {
 type Chains struct {
 	Question string   `json:"question"`
 	Chains   []*Link  `json:"chains"`
-	Notes    []string `json:"notes,omitempty"` // daemons that could not be asked
+	Notes    []string `json:"notes,omitempty"` // whom it has not asked
+
+	// Unavailable lists what cannot serve or does not answer, whatever the question was.
+	Unavailable []*Link `json:"unavailable,omitempty"`
 }
 
 // Explain returns the waits of a path, inode, process or request (CLIENT:TID), or all if what is
@@ -49,7 +52,7 @@ func Explain(ctx context.Context, c *adminc.Client, what string) (*Chains, error
 		return nil, cmp.Or(s.monErr, s.silent[names[0]])
 	}
 	if s.monErr != nil && c.Net != nil {
-		s.notes = append(s.notes, s.monErr.Error())
+		s.notes = append(s.notes, "ranks and OSDs on other hosts were not asked, because only the monitors know their addresses")
 	}
 	out := &Chains{Question: what, Chains: []*Link{}}
 	switch pid, perr := strconv.Atoi(what); {
@@ -61,14 +64,17 @@ func Explain(ctx context.Context, c *adminc.Client, what string) (*Chains, error
 		s.whyRequest(out, what)
 	default:
 		ino, err := inspect.InodeNumber(ctx, c, what)
-		if err != nil {
+		if err == nil {
+			err = s.whyInode(ctx, out, ino)
+		}
+		if err != nil && s.monErr == nil && s.unavailableRanks() == nil {
 			return nil, err
 		}
-		if err := s.whyInode(ctx, out, ino); err != nil {
-			return nil, err
+		if err != nil { // a rank that does not serve may be the one that has it
+			s.notes = append(s.notes, fmt.Sprintf("cannot find %s: %v", what, err))
 		}
 	}
-	out.Notes = s.notes
+	out.Notes, out.Unavailable = s.notes, s.unavailable()
 	return out, nil
 }
 
@@ -95,6 +101,7 @@ func (s *snapshot) whyAll(out *Chains) {
 			}
 		}
 	}
+	out.Chains = append(out.Chains, s.longOps()...)
 }
 
 func (s *snapshot) whyPID(out *Chains, pid int) {
@@ -125,7 +132,7 @@ func (s *snapshot) whyPID(out *Chains, pid int) {
 	}
 	for _, m := range s.mounts {
 		if m.err != nil {
-			out.Chains = append(out.Chains, s.process(pid, &Link{At: "mount " + m.Point, What: "does not answer: " + m.err.Error(), On: s.processState(m.pid)}))
+			out.Chains = append(out.Chains, s.process(pid, s.silentMount(m)))
 		}
 	}
 	if len(out.Chains) == 0 {
@@ -161,9 +168,9 @@ func (s *snapshot) whyRequest(out *Chains, what string) {
 			}
 		}
 	}
-	for name, ops := range s.osds {
-		for j := range ops {
-			if o := &ops[j]; o.Client == client && o.Tid == n {
+	for name, waits := range s.osds {
+		for j := range waits.Ops {
+			if o := &waits.Ops[j]; o.Client == client && o.Tid == n {
 				out.Chains = append(out.Chains, s.osdOp(name, o))
 			}
 		}
