@@ -232,7 +232,7 @@ func TestWhyExplainsARankInReplay(t *testing.T) {
 	c.Kill(holder)
 	for _, question := range [][]string{{"why"}, {"why", "/"}, {"why", "0x10000000000"}} {
 		saysEventually(t, c, []string{"mds rank 0: is in state replay", "└─ pg 1.", "writes wait; waiting for osd.0 on ",
-			"osd.1 on ", " at 127.0.0.1:", "dev up --dir " + c.Dir}, question...)
+			" at 127.0.0.1:", "osd.1 on ", "dev up --dir " + c.Dir}, question...)
 		if out := c.Must(question...); strings.Contains(out, "nothing waits") {
 			t.Errorf("%v:\n%s", question, out)
 		}

@@ -21,13 +21,11 @@ func HostsOf(m *clustermap.OSDMap) map[wire.OSDID]string {
 	return hosts
 }
 
-// nameOSD names an OSD with its device and host, as far as they are known.
-func (s State) nameOSD(id wire.OSDID) string {
+// placeOf names an OSD's device and host, as far as they are known.
+func (s State) placeOf(id wire.OSDID) string {
 	if note := s.noteOf(id); note.Device != "" {
-		return fmt.Sprintf("osd.%d (%s on %s)", id, note.Device, note.Host)
+		return fmt.Sprintf("%s on %s", note.Device, note.Host)
 	}
-	if host, ok := s.OSD.Crush.Parent(int32(id)); ok {
-		return fmt.Sprintf("osd.%d (on %s)", id, host.Name)
-	}
-	return fmt.Sprintf("osd.%d", id)
+	host, _ := s.OSD.Crush.Parent(int32(id))
+	return "on " + host.Name
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/auth/keyring"
+	"github.com/capstan-fs/capstan/internal/eventlog"
 	"github.com/capstan-fs/capstan/internal/must"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -26,6 +27,8 @@ type State struct {
 	Notes   *NoteTable // nil until an OSD sends one
 
 	Settings *wire.Settings // nil until one is set
+
+	Events *eventlog.Log // nil until there is one
 
 	batch *batchResult // of the last Batch; not part of a snapshot
 }
@@ -93,6 +96,7 @@ type edit struct {
 	policy  *Policy
 	notes   *NoteTable
 	batch   *batchResult
+	events  *eventlog.Log
 
 	settings *wire.Settings
 
@@ -166,6 +170,9 @@ func (e *edit) done() State {
 	}
 	if e.settings != nil {
 		n.Settings = e.settings
+	}
+	if e.events != nil {
+		n.Events = e.events
 	}
 	if e.keys != nil {
 		n.Keys = e.keys
@@ -243,11 +250,13 @@ type stateRecord struct {
 	Notes *NoteTable `wire:"optional,3"`
 
 	Settings *wire.Settings `wire:"optional,3"`
+
+	Events *eventlog.Log `wire:"optional,3"`
 }
 
 // Encode gives the bytes of a snapshot.
 func (s State) Encode() []byte {
-	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level, Servers: s.Servers, Keys: s.Keys, Trash: s.Trash, Policy: s.Policy, Notes: s.Notes, Settings: s.Settings})
+	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level, Servers: s.Servers, Keys: s.Keys, Trash: s.Trash, Policy: s.Policy, Notes: s.Notes, Settings: s.Settings, Events: s.Events})
 	must.NoErr(err, "encode monitor state")
 	return b
 }
@@ -263,7 +272,7 @@ func DecodeState(b []byte) (s State, err error) {
 	if s.OSD, err = clustermap.DecodeOSDMap(rec.OSD); err != nil {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)
 	}
-	s.Servers = rec.Servers
+	s.Servers, s.Events = rec.Servers, rec.Events
 	if s.FS, err = clustermap.DecodeFSMap(rec.FS); err != nil {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)
 	}

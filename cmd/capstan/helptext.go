@@ -96,6 +96,7 @@ var exampleArgs = map[string]string{
 	"blocklist ls":     "",
 	"status":           "",
 	"health":           "--json",
+	"events":           "--since 22:00 --until 06:00",
 	"top":              "/scratch --by user,dir --depth 1",
 	"dashboard":        "--token-file ~/.capstan-token",
 	"sessions":         "--rank 1",

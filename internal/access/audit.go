@@ -28,7 +28,26 @@ type auditLog struct {
 	refusals map[wire.KeyID]int
 }
 
-func (a *auditLog) command(p *peer, command, result string) { write(a.log.Info(), p, command, result) }
+// Command is an audited command that has ended.
+type Command struct {
+	Began  time.Time
+	Key    string // its name; empty if the caller has none
+	From   string // the caller's address
+	Line   string // without secrets
+	Result string // "ok", or else what is known
+}
+
+func (a *auditLog) command(p *peer, r request, result string) {
+	write(a.log.Info(), p, r.command, result)
+	if p.guard.OnCommand == nil {
+		return
+	}
+	c := Command{Began: time.UnixMicro(r.beganMicros), From: p.from, Line: r.command, Result: result}
+	if p.id != nil {
+		c.Key = p.id.Name
+	}
+	p.guard.OnCommand(c)
+}
 
 // refusal is limited for each key, so that one key can neither fill the disk nor hide another.
 func (a *auditLog) refusal(p *peer, command, reason string) {
@@ -68,8 +87,9 @@ func clip(s string) string {
 func audited(m wire.Message) bool {
 	switch m := m.(type) {
 	case *wire.MonCommand:
-		_, query := monQueries[monCommandLine(m)]
-		return !query
+		line := monCommandLine(m)
+		_, query := monQueries[line]
+		return !query && !strings.HasPrefix(line, "events ")
 	case *wire.AdminCommand:
 		return !slices.Contains(daemonQueries, m.Cmd)
 	case *wire.PGScrub:

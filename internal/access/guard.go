@@ -31,6 +31,9 @@ var clientFrames = map[wire.Kind]msgr.Limits{
 
 // Guard screens the peers of one daemon.
 type Guard struct {
+	// OnCommand, if set before the first peer, gets each command that was allowed and audited. It must not block.
+	OnCommand func(Command)
+
 	daemon    wire.Kind
 	limits    limits
 	audit     auditLog

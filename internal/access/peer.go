@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
@@ -31,6 +32,8 @@ type request struct {
 	meta    *wire.Request // if it is for a rank
 	count   int           // a peer may repeat a tid
 	bytes   int
+
+	beganMicros int64 // of the command
 }
 
 func (p *peer) isClient() bool { return p.id != nil && p.id.Role == wire.RoleClient }
@@ -91,9 +94,9 @@ func (p *peer) begin(f *msgr.Frame) *denial {
 	r := p.inFlight[f.Tid]
 	if audit {
 		if r.command != "" {
-			p.guard.audit.command(p, r.command, resultUnknown)
+			p.guard.audit.command(p, r, resultUnknown)
 		}
-		r.command = describe(f.Msg)
+		r.command, r.beganMicros = describe(f.Msg), time.Now().UnixMicro()
 	}
 	r.meta, _ = f.Msg.(*wire.Request)
 	r.count, r.bytes = r.count+1, r.bytes+f.Size()
@@ -143,7 +146,7 @@ func (p *peer) endCommand(tid uint64, errno uint32, text string) {
 		result = "failed: " + syscall.Errno(errno).Error()
 	}
 	if r := p.end(tid); r.command != "" {
-		p.guard.audit.command(p, r.command, result)
+		p.guard.audit.command(p, r, result)
 	}
 }
 
@@ -153,7 +156,7 @@ func (p *peer) Closed() {
 	defer p.mu.Unlock()
 	for _, r := range p.inFlight {
 		if r.command != "" {
-			p.guard.audit.command(p, r.command, resultUnknown)
+			p.guard.audit.command(p, r, resultUnknown)
 		}
 	}
 	p.inFlight = nil

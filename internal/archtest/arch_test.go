@@ -28,7 +28,7 @@ var allowed = map[string][]string{
 	"mds/filelock":          {"wire", "internal/wrong"},
 	"mds/balancer":          {"wire"},
 	"osd":                   {"journal", "clustermap", "wire", "internal/watch"},
-	"mon":                   {"clustermap", "crush", "wire", "internal/auth/keyring"}, // crush: it builds the CRUSH tree that clustermap carries
+	"mon":                   {"clustermap", "crush", "wire", "internal/auth/keyring", "internal/eventlog"}, // crush: it builds the CRUSH tree that clustermap carries
 	"msgr":                  {"wire"},
 	"monc":                  {"clustermap", "msgr", "wire"}, // the line to the monitors that daemons and clients share
 	"objecter":              {"clustermap", "msgr", "wire", "monc", "internal/chain", "internal/watch"},
@@ -42,7 +42,7 @@ var allowed = map[string][]string{
 	"mds/server":            {"mds/internal/fairshare", "internal/usage", "internal/access", "mds", "mds/balancer", "objecter", "monc", "msgr", "wire", "clustermap", "journal", "internal/admin", "internal/watch", "internal/wrong", "internal/boottime"}, // journal: it does the core's I/O on the rank's journal objects
 	"osd/server":            {"internal/access", "osd", "osd/server/store", "internal/mapfile", "objecter", "monc", "msgr", "wire", "clustermap", "internal/admin", "internal/watch", "internal/boottime"},
 	"osd/server/store":      {"osd", "clustermap", "journal", "wire", "internal/blockdev", "internal/chain", "internal/crashdisk", "internal/watch"}, // osd: the Store interface it implements
-	"mon/server":            {"internal/access", "internal/conf", "internal/netaddr", "mon", "internal/auth", "internal/auth/keyring", "msgr", "wire", "clustermap", "internal/admin"},
+	"mon/server":            {"internal/access", "internal/conf", "internal/eventlog", "internal/netaddr", "mon", "internal/auth", "internal/auth/keyring", "msgr", "wire", "clustermap", "internal/admin"},
 	"internal/must":         {},
 	"internal/agenda":       {},
 	"internal/chain":        {},
@@ -123,7 +123,7 @@ var allowed = map[string][]string{
 	"internal/cluster/settings": {"internal/adminc", "internal/conf", "wire"},
 	"internal/cluster/daemon": {
 		"internal/cluster/settings", "internal/logs",
-		"internal/lean", "internal/volume", "internal/cluster/exits",
+		"internal/lean", "internal/volume", "internal/cluster/exits", "internal/eventlog",
 		"internal/cluster/connect", "internal/cluster/datadir", "internal/cluster/health",
 		"internal/cluster/monbackup", "internal/cluster/report", "clustermap", "internal/admin", "internal/blockdev",
 		"internal/atomicfile", "internal/auth", "internal/conf", "internal/mapfile",
@@ -144,7 +144,7 @@ var allowed = map[string][]string{
 	},
 	"internal/cluster/dashboard": {
 		"internal/cluster/connect", "internal/cluster/health", "internal/cluster/inspect", "internal/cluster/top",
-		"internal/cluster/why", "internal/adminc", "internal/usage", "locker",
+		"internal/cluster/why", "internal/adminc", "internal/usage", "locker", "internal/eventlog", "mon",
 	},
 	"internal/cluster/maintain": {
 		"internal/cluster/connect", "internal/cluster/report", "clustermap", "internal/adminc",
@@ -158,14 +158,14 @@ var allowed = map[string][]string{
 		"internal/cluster/health", "mon", "osd/server",
 	},
 	"internal/cluster/health": {
-		"internal/auth", "monc", "internal/cluster/datadir", "internal/conf",
+		"internal/auth", "monc", "internal/admin", "internal/cluster/datadir", "internal/conf",
 		"internal/cluster/connect", "internal/cluster/localmount", "internal/cluster/report",
 		"clustermap", "crush", "internal/adminc", "internal/monlist", "internal/netaddr", "mon",
 		"internal/printable", "internal/watch", "internal/wrong", "msgr", "osd/server", "wire",
 	},
 	"internal/cluster/inspect": {
 		"internal/cluster/connect", "internal/cluster/health", "internal/cluster/localmount", "internal/admin",
-		"internal/adminc", "internal/printable", "mds", "osd", "wire",
+		"internal/adminc", "internal/printable", "mds", "osd", "wire", "internal/eventlog", "internal/units",
 	},
 	"internal/iobench": {"capstanfs"},
 	"internal/scratch": {
@@ -204,7 +204,7 @@ var anything = []string{"cmd/", "integration", "osd/server/store/storetest", "cl
 
 // cores are pure: no sockets, files, clocks or goroutines. wire may use time for
 // conversions; so may they, for time.Duration and constants (see noClock).
-var cores = []string{"mds", "mds/internal/confine", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "clustermap", "fsck", "internal/auth/keyring", "internal/tracecheck", "internal/usage", "internal/units"}
+var cores = []string{"mds", "mds/internal/confine", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "clustermap", "fsck", "internal/auth/keyring", "internal/tracecheck", "internal/usage", "internal/units", "internal/eventlog"}
 
 var impure = []string{"net", "os", "os/exec", "syscall", "math/rand", "math/rand/v2", "crypto/rand", "io/ioutil",
 	"golang.org/x/sys/unix", "sync/atomic", "github.com/rs/zerolog", "log", "log/slog"}

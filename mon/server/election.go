@@ -48,6 +48,7 @@ func (d *Daemon) checkLeaderNow() error {
 // HandOver makes another voter the leader, so that a planned stop needs no election. It does
 // nothing on a follower or a sole voter.
 func (d *Daemon) HandOver() error {
+	d.finishEvents()
 	r := d.raft.Load()
 	heir := func(m QuorumMember) bool { return m.Voter && m.Member != d.member }
 	if r == nil || r.State() != raft.Leader || !slices.ContainsFunc(d.Quorum(), heir) {

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/eventlog"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -51,6 +52,7 @@ func (f *fsm) Apply(l *raft.Log) any {
 	old := f.state
 	f.mu.Unlock() // only raft's goroutine changes the state, and the leader's steps must not wait
 	next, err := old.Apply(c)
+	next = next.Logged(old, c, eventlog.TimeOf(l.AppendedAt)) // the leader's clock, so all monitors agree
 	f.mu.Lock()
 	if level := mon.LevelOf(c); !next.Requires(level) {
 		next.Level = level // also when c was refused: it stays in the log

@@ -61,7 +61,7 @@ func (d *Daemon) begin() error {
 	if err := d.openRaft(how); err != nil {
 		return err
 	}
-	for _, loop := range []func(){d.watchLeadership, d.watchLeader, d.proposer, d.verifier, d.pusher, d.followServers, d.ticker} {
+	for _, loop := range []func(){d.watchLeadership, d.watchLeader, d.proposer, d.verifier, d.pusher, d.followServers, d.ticker, d.eventWriter, d.watchFollowers} {
 		d.loop(loop)
 	}
 	d.joining.Store(!d.votes()) // also one that was stopped before it voted

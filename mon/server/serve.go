@@ -61,7 +61,7 @@ func (h handler) Frames(c *msgr.Conn, batch []msgr.Frame) {
 			d.subscribe(cn, m, f.Tid)
 			continue
 		}
-		if d.keyCommand(c, f) || d.refuseSetting(c, f) || d.report(d.leader, c, f) || d.planned(c, f) {
+		if d.keyCommand(c, f) || d.refuseSetting(c, f) || d.report(d.leader, c, f) || d.planned(c, f) || d.eventsCommand(c, f) {
 			continue
 		}
 		d.step(mon.Message{From: cn.id, Peer: c.Peer().Instance, Tid: f.Tid, Msg: f.Msg, Level: c.Level()})

@@ -18,6 +18,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/access"
 	"github.com/capstan-fs/capstan/internal/admin"
 	"github.com/capstan-fs/capstan/internal/auth"
+	"github.com/capstan-fs/capstan/internal/eventlog"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
@@ -141,6 +142,8 @@ type Daemon struct {
 
 	raftTerm uint64 // in which leader took office
 	clock    listeningClock
+
+	events eventQueue
 }
 
 // Start starts a monitor and returns when it listens; ctx bounds only that. Whether it leads
@@ -186,8 +189,10 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	if err := d.readMember(); err != nil {
 		return fail(err)
 	}
+	guard := access.NewGuard(wire.KindMon, cfg.Log)
+	guard.OnCommand, d.events.added = d.logCommand, make(chan struct{}, 1)
 	d.self = msgr.Peer{Instance: cfg.Instance, Addr: d.addr, Cluster: cfg.Cluster}
-	d.srv = msgr.ServeWith(l, d.self, cfg.Admin.Accept(d.accept), msgr.Options{Log: cfg.Log, Screen: access.NewGuard(wire.KindMon, cfg.Log).Screen})
+	d.srv = msgr.ServeWith(l, d.self, cfg.Admin.Accept(d.accept), msgr.Options{Log: cfg.Log, Screen: guard.Screen})
 	if !d.has && len(cfg.Mons) > 1 { // has to ask the others first, who may start after us
 		d.begun.Go(func() {
 			if err := d.begin(); err != nil && d.ctx.Err() == nil {
@@ -291,7 +296,7 @@ func (d *Daemon) takeOffice() error {
 		d.resign() // the loss in between was not heard of
 	}
 	r := d.raft.Load()
-	raftTerm := r.CurrentTerm()
+	raftTerm, elected := r.CurrentTerm(), time.Now()
 	if err := d.await(r.Barrier(0)); err != nil {
 		return err
 	}
@@ -327,6 +332,7 @@ func (d *Daemon) takeOffice() error {
 	d.lead = make(chan struct{})
 	d.mu.Unlock()
 	d.log.Info().Uint64("osd_epoch", uint64(d.fsm.now().OSD.Epoch)).Msg("leading")
+	d.logEvent(elected, eventlog.Mon, eventlog.Info, "mon."+d.cfg.Name, fmt.Sprintf("elected as the leader (term %d)", raftTerm))
 	poke(d.push)
 	return nil
 }

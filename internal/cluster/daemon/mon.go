@@ -158,7 +158,7 @@ func monSettings(c *conf.Config) mon.Settings {
 	return settings
 }
 
-// startReaper deletes removed volumes in the background.
+// startReaper deletes removed volumes in the background, and logs health warnings.
 func startReaper(e *connect.Env, run *monserver.Daemon) (stop func()) {
 	env := *e
 	env.Conf = new(*e.Conf)
@@ -166,6 +166,8 @@ func startReaper(e *connect.Env, run *monserver.Daemon) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() { volume.Reap(ctx, &env, run) })
+	wg.Go(func() { logMapWarnings(ctx, &env, run) })
+	wg.Go(func() { logDaemonWarnings(ctx, &env, run) })
 	return func() {
 		cancel()
 		wg.Wait()

@@ -18,7 +18,7 @@ import (
 )
 
 // daemonHealth asks daemons and local mounts what the maps do not say.
-func daemonHealth(ctx context.Context, c *adminc.Client, cluster string) []Warning {
+func daemonHealth(ctx context.Context, c *adminc.Client, mounts func() []localmount.Info) []Warning {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	out := []Warning{}
@@ -55,8 +55,8 @@ func daemonHealth(ctx context.Context, c *adminc.Client, cluster string) []Warni
 			}
 		})
 	}
-	for _, name := range daemons {
-		wg.Go(func() {
+	wg.Go(func() {
+		adminc.Each(daemons, func(_ int, name string) {
 			switch {
 			case strings.HasPrefix(name, "osd.") && slow(name, name):
 				var st osdserver.StoreState
@@ -77,9 +77,9 @@ func daemonHealth(ctx context.Context, c *adminc.Client, cluster string) []Warni
 				rankHealth(ctx, c, name, add)
 			}
 		})
-	}
+	})
 	wg.Go(func() {
-		for _, m := range localmount.OfCluster(ctx, cluster) {
+		for _, m := range mounts() {
 			slow(m.Point, localmount.ControlSocket(m.Dev))
 		}
 	})

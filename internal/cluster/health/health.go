@@ -2,13 +2,16 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/capstan-fs/capstan/internal/admin"
 	"github.com/capstan-fs/capstan/internal/adminc"
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/printable"
 )
 
@@ -45,12 +48,25 @@ func Check(ctx context.Context, e *connect.Env, dir string) (*Report, error) {
 
 // Check adds what the daemons and this host's mounts say to the monitors' warnings.
 func (s *Status) Check(ctx context.Context, c *adminc.Client) *Report {
-	h := healthOf(append(s.Warnings, daemonHealth(ctx, c, s.Cluster)...))
+	h := healthOf(append(s.Warnings, daemonHealth(ctx, c, func() []localmount.Info { return localmount.OfCluster(ctx, s.Cluster) })...))
 	h.Damaged = s.damaged
 	if c.ClientKey {
 		h.Note = connect.DaemonsNotChecked
 	}
 	return h
+}
+
+// BeyondMaps returns the warnings that StatusOf does not show. It asks the daemons, but no mounts.
+func BeyondMaps(ctx context.Context, e *connect.Env) ([]Warning, error) {
+	s, err := FetchStatus(ctx, e)
+	if err != nil {
+		return nil, err
+	}
+	c := e.Admin(ctx, "")
+	c.LongWaits, c.Pool = true, &admin.Pool{}
+	others := slices.DeleteFunc(s.Warnings, func(w Warning) bool { return slices.Contains(s.ofMaps, w) })
+	others = append(others, daemonHealth(ctx, c, func() []localmount.Info { return nil })...)
+	return others, cmp.Or(c.Maps().Err, ctx.Err()) // a daemon that was not asked would seem to be well
 }
 
 func healthOf(list []Warning) *Report {

@@ -36,6 +36,7 @@ type Status struct {
 	Here     []string  `json:"here"`           // local mountpoints, filled in by the caller
 
 	damaged  []Damage
+	ofMaps   []Warning // those of Warnings that the maps alone show
 	launcher Launcher
 }
 
@@ -205,7 +206,7 @@ func statusOf(om *clustermap.OSDMap, fm *clustermap.FSMap, notes map[wire.OSDID]
 	sort.Slice(s.Growing, func(i, j int) bool { return s.Growing[i].Pool < s.Growing[j].Pool })
 	s.PGs = CountPGs(om)
 	s.Warnings = warnings(om, fm, s.PGs, notes, launcher)
-	s.Health = "ok"
+	s.ofMaps, s.Health = slices.Clone(s.Warnings), "ok"
 	if len(s.Warnings) > 0 {
 		var wrong []string
 		for _, w := range s.Warnings {

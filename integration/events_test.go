@@ -1,0 +1,54 @@
+package integration
+
+import (
+	"encoding/json"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/eventlog"
+)
+
+// In one night a client is evicted, and an OSD, a rank and the leading monitor die. The log tells the
+// story after a restart of everything.
+func TestEventsTellWhatHappened(t *testing.T) {
+	c := harness.Up(t, harness.Secure(), harness.Args("--mons", "3", "--ranks", "1", "--standbys", "1"))
+	var story []string
+	logged := func(words ...string) {
+		t.Helper()
+		story = append(story, words...)
+		for _, text := range words {
+			saysEventually(t, c, []string{text}, "events")
+		}
+	}
+	night, web := filepath.Join(t.TempDir(), "night.conf"), filepath.Join(t.TempDir(), "web.conf")
+	c.Must("auth", "create", "night", "--role", "admin", "--out", night)
+	c.Must("auth", "create", "web", "--out", web)
+	refuses(t, c, []string{"permission denied"}, "events", "--conf", web)
+	refuses(t, c, []string{"no OSD"}, "osd", "out", "\x1b[2J\nforged", "--conf", night)
+	c.Must("blocklist", "add", "client.7/abc", "--conf", night)
+	logged(`key night       osd out \x1b[2J\nforged (from 127.0.0.1:`, "failed: no OSD", "client.7/abc    evicted: operator")
+
+	c.Kill("osd.1")
+	logged("osd.1           down: ", "OSD_DOWN        raised for osd.1")
+	holder := regexp.MustCompile(`mds\.\w+`).FindString(c.Must("fs", "status"))
+	c.Kill(holder)
+	saysEventually(t, c, []string{" " + holder + ": "}, "events", "--kind", "mds")
+	leader := regexp.MustCompile(`(mon\.\w+) \(leads\)`).FindStringSubmatch(c.Must("status"))[1]
+	c.Kill(leader)
+	logged(leader+"           down: ", "elected as the leader")
+	c.Start()
+	logged("osd.1           up at ", "cleared for osd.1", leader+"           up: ")
+
+	c.Stop()
+	c.Start()
+	says(t, c, story, "events", "--since", "1h")
+	says(t, c, []string{"no events"}, "events", "--until", "1h")
+	var answer eventlog.Answer
+	must(t, json.Unmarshal([]byte(c.Must("events", "--json", "--kind", "command")), &answer))
+	if len(answer.Events) != 4 || !strings.HasPrefix(answer.Events[2].Text, "osd out \x1b[2J\nforged") {
+		t.Errorf("the commands are %+v", answer.Events)
+	}
+}
