@@ -32,6 +32,9 @@ type SessionInfo struct {
 	Asked    int    `json:"revokes"` // unanswered
 	RenewSec int64  `json:"renewed_seconds_ago"`
 	Queued   int    `json:"queued"` // messages that wait for the journal
+
+	AuthKey  string `json:"auth_key,omitempty"`  // the name of its key
+	AuthPath string `json:"auth_path,omitempty"` // to which that key is confined, such as a volume
 }
 
 // DumpSessions lists the sessions, evicted ones whose caches may live on included.
@@ -45,6 +48,9 @@ func (r *Rank) DumpSessions() []SessionInfo {
 		out = append(out, SessionInfo{Client: s.Instance.String(), Key: fmt.Sprintf("%x", s.ID()), Host: s.Mount(), PID: s.PID(), State: s.State().String(),
 			Caps: s.Caps.Len(), Leases: s.Leases.Len(), Parked: len(s.Parked), Unsafe: s.Unsafe(), Asked: asked[s.ID()],
 			RenewSec: (r.env.Now - s.LastRenew) / 1e9, Queued: s.Queued()})
+		if info := &out[len(out)-1]; s.Key != nil {
+			info.AuthKey, info.AuthPath = s.Key.Name, s.Key.Path
+		}
 	}
 	return out
 }

@@ -439,6 +439,7 @@ func (l *Leader) showTree() any {
 		Out      bool    `json:"out,omitempty"`
 		Reweight float64 `json:"reweight,omitempty"`
 		Children []int32 `json:"children,omitempty"`
+		Device   string  `json:"device,omitempty"`
 	}
 	m := l.state.OSD
 	out := []node{}
@@ -448,7 +449,8 @@ func (l *Leader) showTree() any {
 	}
 	for _, d := range m.Crush.Devices {
 		o := m.OSDs[wire.OSDID(d.ID)]
-		out = append(out, node{ID: d.ID, Name: fmt.Sprintf("osd.%d", d.ID), Type: "osd", Weight: float64(d.Weight) / crush.One, Class: d.Class, Up: o.Up, Out: !o.In, Reweight: float64(o.Reweight) / crush.One})
+		out = append(out, node{ID: d.ID, Name: fmt.Sprintf("osd.%d", d.ID), Type: "osd", Weight: float64(d.Weight) / crush.One, Class: d.Class, Up: o.Up, Out: !o.In, Reweight: float64(o.Reweight) / crush.One,
+			Device: l.state.noteOf(o.ID).Device})
 	}
 	return out
 }
@@ -462,8 +464,9 @@ func (l *Leader) showDF() any {
 		Up    bool   `json:"up"`
 		Out   bool   `json:"out,omitempty"`
 		Gone  uint64 `json:"gone,omitempty"` // objects of removed pools, to be deleted
+		Host  string `json:"host,omitempty"`
 	}
-	out, pgs := []df{}, map[clustermap.Member]int{}
+	out, pgs, hosts := []df{}, map[clustermap.Member]int{}, HostsOf(l.state.OSD)
 	for _, cfg := range l.state.OSD.PGs {
 		for _, mb := range cfg.InSync {
 			pgs[mb]++
@@ -471,7 +474,7 @@ func (l *Leader) showDF() any {
 	}
 	for _, id := range l.state.OSD.OSDIDs() {
 		o := l.state.OSD.OSDs[id]
-		d := df{ID: int32(id), Total: o.Total, Used: o.Used, Up: o.Up, Out: !o.In}
+		d := df{ID: int32(id), Total: o.Total, Used: o.Used, Up: o.Up, Out: !o.In, Host: hosts[id]}
 		if life := l.osds[id]; life != nil && life.total != 0 {
 			d.Total, d.Used, d.Gone = life.total, life.used, life.gone
 		}
@@ -490,8 +493,10 @@ func (l *Leader) showOSDs() any {
 		Up       bool   `json:"up"`
 		In       bool   `json:"in"`
 		Boot     uint64 `json:"boot_epoch"`
+		Host     string `json:"host"`
+		Device   string `json:"device"`
 	}
-	m := l.state.OSD
+	m, hosts := l.state.OSD, HostsOf(l.state.OSD)
 	out := struct {
 		Epoch uint64            `json:"epoch"`
 		Pools []clustermap.Pool `json:"pools"`
@@ -503,7 +508,7 @@ func (l *Leader) showOSDs() any {
 	}
 	for _, id := range m.OSDIDs() {
 		o := m.OSDs[id]
-		out.OSDs = append(out.OSDs, osd{int32(id), o.UUID.String(), o.Instance.String(), o.Addr, o.Up, o.In, uint64(o.BootEpoch)})
+		out.OSDs = append(out.OSDs, osd{int32(id), o.UUID.String(), o.Instance.String(), o.Addr, o.Up, o.In, uint64(o.BootEpoch), hosts[id], l.state.noteOf(id).Device})
 	}
 	return out
 }
@@ -522,6 +527,7 @@ func (l *Leader) showPGs() any {
 		Missing  uint64   `json:"missing"`
 		Healed   uint64   `json:"healed"`
 		Broken   uint64   `json:"broken"`
+		Pool     string   `json:"pool"`
 		Names    []string `json:"broken_names,omitempty"`
 		Waits    string   `json:"waits,omitempty"`
 	}
@@ -536,6 +542,7 @@ func (l *Leader) showPGs() any {
 	for _, pg := range l.state.OSD.PGIDs() {
 		cfg := l.state.OSD.PGs[pg]
 		r := pgRow{PG: pg.String(), Interval: cfg.Interval, InSync: ids(cfg.InSync), Learners: ids(cfg.Learners), Up: []int32{}, Primary: int32(cfg.Primary), State: "unknown", Waits: l.waits(pg, cfg)}
+		r.Pool = l.state.OSD.Pools[pg.Pool].Name
 		for _, id := range l.state.OSD.UpSet(pg) {
 			r.Up = append(r.Up, int32(id))
 		}
@@ -574,7 +581,14 @@ func (l *Leader) showFS() any {
 		Standbys []string `json:"standbys"`
 
 		DataPools []uint32 `json:"data_pools"`
+
+		MetaPoolName  string   `json:"meta_pool_name"`
+		DataPoolNames []string `json:"data_pool_names"`
 	}{DataPools: l.state.FS.DataPools(), Epoch: uint64(l.state.FS.Epoch), MetaPool: l.state.FS.MetaPool, DataPool: l.state.FS.DataPool, MaxRanks: l.state.FS.MaxRanks, Ranks: []rank{}, Standbys: []string{}}
+	out.MetaPoolName = l.state.OSD.Pools[out.MetaPool].Name
+	for _, id := range out.DataPools {
+		out.DataPoolNames = append(out.DataPoolNames, l.state.OSD.Pools[id].Name)
+	}
 	for _, r := range sortedKeys(l.state.FS.Ranks) {
 		in := l.state.FS.Ranks[r]
 		out.Ranks = append(out.Ranks, rank{int32(r), in.State.String(), in.Daemon.Name, in.Daemon.Instance.String(), in.Daemon.Addr, l.state.FS.Wanted(r), in.LeaseWait, uint64(in.FencedAt), in.InoRanges})

@@ -121,6 +121,7 @@ func printTree(out io.Writer, v json.RawMessage) error {
 		Out      bool    `json:"out"`
 		Reweight float64 `json:"reweight"`
 		Children []int32 `json:"children"`
+		Device   string  `json:"device"`
 	}
 	var nodes []node
 	if err := json.Unmarshal(v, &nodes); err != nil {
@@ -153,6 +154,9 @@ func printTree(out io.Writer, v json.RawMessage) error {
 			class := ""
 			if n.Class != "" {
 				class = ", " + n.Class
+			}
+			if n.Device != "" {
+				class += ", " + n.Device
 			}
 			printable.Fprintf(out, "%-24s %-9s weight %.4g, reweight %.4g%s\n", name, osdState(n.Up, n.Out), n.Weight, n.Reweight, class)
 		}
@@ -205,6 +209,7 @@ func printDF(out io.Writer, v json.RawMessage) error {
 		PGs         int
 		Up, Out     bool
 		Gone        uint64
+		Host        string
 	}
 	if err := json.Unmarshal(v, &rows); err != nil {
 		return err
@@ -215,6 +220,9 @@ func printDF(out io.Writer, v json.RawMessage) error {
 			percent = 100 * float64(r.Used) / float64(r.Total)
 		}
 		fmt.Fprintf(out, "osd.%-3d %-9s %9s of %9s used (%.0f%%), %d PGs", r.ID, osdState(r.Up, r.Out), report.Size(r.Used), report.Size(r.Total), percent, r.PGs)
+		if r.Host != "" {
+			printable.Fprintf(out, ", on %s", r.Host)
+		}
 		if r.Gone > 0 {
 			fmt.Fprintf(out, ", %d objects of removed pools to delete", r.Gone)
 		}

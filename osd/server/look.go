@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -134,12 +135,15 @@ type Perf struct {
 	Sync50   float64 `json:"commit_p50_ms"`
 	Sync99   float64 `json:"commit_p99_ms"`
 	Slow     uint64  `json:"slow_ops"`
+	Host     string  `json:"host"`
+	Device   string  `json:"device"`
 }
 
 // Perf sums up how fast this OSD is.
 func (d *Daemon) Perf() Perf {
-	m := d.Metrics()
+	m, disk := d.Metrics(), d.StoreState()
 	ms := func(h *watch.Hist, q float64) float64 { return float64(h.Quantile(q)) / 1e6 }
 	return Perf{OSD: fmt.Sprintf("osd.%d", d.cfg.ID), Ops: m.Stats.Ops, InFlight: m.InFlight, Read50: ms(&m.Latency.Reads, 0.5), Read99: ms(&m.Latency.Reads, 0.99),
-		Write50: ms(&m.Latency.Writes, 0.5), Write99: ms(&m.Latency.Writes, 0.99), Sync50: ms(&m.Store.CommitTook, 0.5), Sync99: ms(&m.Store.CommitTook, 0.99), Slow: m.Slow}
+		Write50: ms(&m.Latency.Writes, 0.5), Write99: ms(&m.Latency.Writes, 0.99), Sync50: ms(&m.Store.CommitTook, 0.5), Sync99: ms(&m.Store.CommitTook, 0.99), Slow: m.Slow,
+		Host: disk.Host, Device: cmp.Or(disk.Device, disk.Dir)}
 }

@@ -31,6 +31,9 @@ type Guard struct {
 // Identify gives s the policy of its key. The journal need not store it: only that key can reach
 // the session (wire.Identity.Bind).
 func (g *Guard) Identify(s *sessions.Session, id *wire.Identity) {
+	if s != nil && s.Key == nil {
+		s.Key = id
+	}
 	if s != nil && s.Policy == nil && id.Restricted() {
 		s.Policy = confine.For(id)
 		g.inUse = g.inUse || s.Policy.HasPath()

@@ -31,7 +31,7 @@ func (t *Table) Evict(s *Session, why string) {
 	s.state, s.evictReason = Evicting, why
 	t.EachCap(s, func(rec *caps.Record) { rec.Stale = true })
 	t.Requests.Kill(s)
-	t.Host.Blocklist(s.Instance, why)
+	t.Host.Blocklist(s.Instance, why+" ("+s.Mount()+")")
 	t.Host.Hangup(s.ID())
 }
 

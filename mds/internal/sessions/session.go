@@ -48,6 +48,7 @@ type Session struct {
 	Done     Completed
 	Features wire.ClientFeatures
 	Policy   *confine.Policy // nil: its key is unrestricted
+	Key      *wire.Identity  // nil: it has none, or has not reconnected yet
 
 	output.Outbox
 	Parked  []Request // unordered
