@@ -15,5 +15,5 @@ gzip -9nf "$to"/share/man/man8/capstan*.8
 "$capstan" completion bash >"$to/share/bash-completion/completions/capstan"
 "$capstan" completion zsh >"$to/share/zsh/site-functions/_capstan"
 "$capstan" completion fish >"$to/share/fish/vendor_completions.d/capstan.fish"
-install -D -m 644 -t "$to/share/capstan/prometheus" "$deploy"/prometheus/alerts.yml
+install -D -m 644 -t "$to/share/capstan/prometheus" "$deploy"/prometheus/{alerts.yml,grafana.json}
 install -D -m 644 -t "$to/share/capstan/gateways" "$deploy"/gateways/*
