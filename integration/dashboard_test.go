@@ -102,6 +102,12 @@ func TestDashboardInABrowser(t *testing.T) {
 	p.await("#busiest tr", "1001", "/scratch/"+hostileText)
 	p.await(".tile.c1", "/scratch", hostileText)
 	p.await("#capacity", "iB of 3 GiB")
+	p.await("#servers tr", "1/1")
+	p.await("#disks tr", "osd.2", c.Dir+"/osd.2")
+	p.await("#pools tr", "meta", "data3 by host")
+	p.await("#recovery", "PGs clean")
+	refuses(t, c, nil, "osd", "out", hostileName)
+	p.await("#events tr", "active on mds.", "osd out "+hostileText)
 	p.click("#busiest button", "Directories")
 	p.await("#busiest th:first-child", "Directory")
 	p.click("#busiest td button", "<img")
@@ -139,7 +145,9 @@ func TestDashboardInABrowser(t *testing.T) {
 	p.await("#busiest", "rank 1 ")
 	p.await("#health .warning", "rank 1")
 	p.await("#health .advice code", "capstan")
+	p.await("#waits", "mds rank 1 has no daemon")
 	p.shoot("rank")
+	checkAThousandDisks(p)
 	if os.Getenv("CAPSTAN_REAL") != "" { // a tool waits 10 s for monitors
 		c.Kill("mon.a")
 		p.await("#summary, #health", "No answer", "no monitor answers")
@@ -158,6 +166,35 @@ func TestDashboardInABrowser(t *testing.T) {
 	if len(p.Problems) > 0 || len(p.Requests) == 0 {
 		t.Errorf("%d requests; problems: %q", len(p.Requests), p.Problems)
 	}
+}
+
+// checkAThousandDisks multiplies the hardware in the page's answers.
+func checkAThousandDisks(p dashboardPage) {
+	p.Eval(`window.realFetch = fetch; window.fetch = async (url, options) => {
+		const response = await realFetch(url, options);
+		if (url !== "api/state") return response;
+		const state = await response.json(), many = (n, row) => Array.from({ length: n }, (_, i) => row(i));
+		state.storage.value.disks = many(1000, (id) => ({ id, host: "node" + (id >> 3), device: "/dev/nvme" + id % 8 + "n1", class: "ssd",
+			up: id > 1, used: 7e12 - id * 4e9, total: 8e12, pgs: 100 }));
+		state.storage.value.servers = many(125, (i) => ({ name: "node" + i, rack: "r" + (i >> 4), osds: 8, osds_up: i ? 8 : 6, used: 5e13, total: 64e12,
+			daemons: i < 3 ? [{ role: "monitor", ok: true }, { role: "rank " + i, ok: true }] : null }));
+		state.status.value.recovery = { pgs: 200, objects: 3e6, missing: 1e6, objects_per_second: 500, eta_seconds: 2000 };
+		return Response.json(state);
+	}`)
+	p.await("#disks", "osd.0down", "900 more")
+	p.await("#servers", "6/8", "25 more")
+	p.await("#recovery", "33 min to go")
+	p.shoot("large")
+	if got := p.Eval(`document.querySelectorAll("main *").length < 5000 && document.querySelector("#disks").offsetHeight < 400`); got != "true" {
+		p.t.Error("the page grows with the number of disks")
+	}
+	p.click("#servers button", "node12")
+	if got := p.Eval(`[...document.querySelectorAll("#disks td:first-child")].map(e => e.textContent)`); !strings.HasPrefix(got, "osd.96,") || strings.Count(got, "osd") != 8 {
+		p.t.Errorf("node12 has %s", got)
+	}
+	p.Eval(`(e => { e.value = "osd.999"; e.dispatchEvent(new Event("input")) })(document.querySelector("#search"))`)
+	p.await("#disks", "node124")
+	p.Eval(`window.fetch = realFetch; document.querySelector("#search").value = ""`)
 }
 
 // pauseProcess stops a process until resume is called or the test ends.

@@ -14,8 +14,8 @@ func dashboardCmd() *cobra.Command {
 	w := where{follow: true}
 	var cfg dashboard.Config
 	cmd := &cobra.Command{Use: "dashboard", Short: "Serve a read-only web page that shows the cluster", Args: cobra.NoArgs,
-		Long: `Serves a page with health, capacity, throughput, subtrees, the busiest clients, waits and
-locks until Ctrl-C. Open the address that it prints: it ends with the page's token.`,
+		Long: `Serves a page with health, load, servers, disks, pools, recovery, events, waits and locks
+until Ctrl-C. Open the address that it prints: it ends with the page's token.`,
 		RunE: w.run(func(cmd *cobra.Command, _ []string) error {
 			if w.env == nil { // only daemons' sockets were found
 				return w.admin.Maps().Err

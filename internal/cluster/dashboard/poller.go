@@ -13,12 +13,14 @@ import (
 	"github.com/capstan-fs/capstan/internal/cluster/inspect"
 	"github.com/capstan-fs/capstan/internal/cluster/top"
 	"github.com/capstan-fs/capstan/internal/cluster/why"
+	"github.com/capstan-fs/capstan/internal/eventlog"
 )
 
 const (
-	topInterval = 2 * time.Second
-	topRows     = 8
-	pollPause   = 5 * time.Second
+	topInterval  = 2 * time.Second
+	topRows      = 8
+	recentEvents = 50
+	pollPause    = 5 * time.Second
 	// Daemons are asked until no page has asked for so long. A browser lets a hidden page ask once
 	// a minute.
 	pageLimit = 90 * time.Second
@@ -51,6 +53,7 @@ func (p *poller) start(ctx context.Context) {
 	go p.loop(ctx, pollPause, idlePause, p.pollHealth)
 	go p.loop(ctx, pollPause, 0, p.pollSubtrees)
 	go p.loop(ctx, pollPause, 0, p.pollWaits)
+	go p.loop(ctx, pollPause, 0, p.pollEvents)
 	go p.loop(ctx, 0, 0, p.pollTop)
 }
 
@@ -104,16 +107,16 @@ func (p *poller) update(change func(s *state, now int64)) {
 }
 
 func (p *poller) pollHealth(ctx context.Context) {
-	status, capacity, err := p.askMonitors(ctx)
+	status, err := health.FetchStatus(ctx, p.env)
 	p.update(func(s *state, now int64) {
 		if s.Status.set(now, status, err); err == nil {
-			capacity.At = now
-			s.Capacity = addCapacity(s.Capacity, capacity)
+			s.Capacity = addCapacity(s.Capacity, capacityOf(status.OSDs, now))
 		}
 	})
 	if watched, _ := p.watched(); !watched {
 		return
 	}
+	p.pollStorage(ctx, status, err)
 	var report *health.Report
 	if err == nil {
 		report = status.Check(ctx, p.admin)
@@ -121,15 +124,21 @@ func (p *poller) pollHealth(ctx context.Context) {
 	p.update(func(s *state, now int64) { s.Health.set(now, report, err) })
 }
 
-func (p *poller) askMonitors(ctx context.Context) (status *health.Status, capacity capacityPoint, err error) {
-	if status, err = health.FetchStatus(ctx, p.env); err != nil {
-		return nil, capacity, err
-	}
-	df, err := p.env.MonCommand(ctx, "osd", "df")
+func (p *poller) pollStorage(ctx context.Context, status *health.Status, err error) {
+	var in inventory
+	var all *storage
 	if err == nil {
-		capacity, err = capacityOf(df)
+		in, err = askInventory(ctx, p.env)
 	}
-	return status, capacity, err
+	if err == nil {
+		all = storageOf(in, status)
+	}
+	p.update(func(s *state, now int64) { s.Storage.set(now, all, err) })
+}
+
+func (p *poller) pollEvents(ctx context.Context) {
+	answer, err := inspect.Events(ctx, p.env, eventlog.Query{Limit: recentEvents})
+	p.update(func(s *state, now int64) { s.Events.set(now, &answer, err) })
 }
 
 func (p *poller) pollTop(ctx context.Context) {

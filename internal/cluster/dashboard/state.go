@@ -2,12 +2,12 @@ package dashboard
 
 import (
 	"cmp"
-	"encoding/json"
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/cluster/health"
 	"github.com/capstan-fs/capstan/internal/cluster/top"
 	"github.com/capstan-fs/capstan/internal/cluster/why"
+	"github.com/capstan-fs/capstan/internal/eventlog"
 )
 
 // state is all that a page shows, but for the chosen inode. Times are Unix milliseconds. What it
@@ -19,6 +19,9 @@ type state struct {
 	Top      section[*top.Frame]     `json:"top"`
 	Subtrees section[[]rankTiles]    `json:"subtrees"`
 	Waits    section[*waits]         `json:"waits"`
+
+	Storage section[*storage]         `json:"storage"`
+	Events  section[*eventlog.Answer] `json:"events"`
 
 	Traffic  []trafficPoint  `json:"traffic"`
 	Capacity []capacityPoint `json:"capacity"`
@@ -79,20 +82,15 @@ func addCapacity(list []capacityPoint, p capacityPoint) []capacityPoint {
 	return slices.Delete(list, closest, closest+1)
 }
 
-// capacityOf sums up the raw space of the OSDs that are in, from the answer to "osd df". The maps
-// follow it only in steps of half a percent.
-func capacityOf(df json.RawMessage) (p capacityPoint, err error) {
-	var osds []struct {
-		Used, Total uint64
-		Out         bool
-	}
-	err = json.Unmarshal(df, &osds)
+// capacityOf sums up the raw space of the OSDs that are in.
+func capacityOf(osds []health.OSDStatus, now int64) capacityPoint {
+	p := capacityPoint{At: now}
 	for _, o := range osds {
-		if !o.Out {
+		if o.In {
 			p.Used, p.Total = p.Used+o.Used, p.Total+o.Total
 		}
 	}
-	return p, err
+	return p
 }
 
 // waits are the longest chains of `capstan why`.
@@ -100,6 +98,9 @@ type waits struct {
 	Chains []*why.Link `json:"chains"`
 	More   bool        `json:"more"`
 	Notes  []string    `json:"notes"`
+
+	Unavailable     []*why.Link `json:"unavailable"`
+	MoreUnavailable int         `json:"more_unavailable"`
 }
 
 // Shorter waits are normal. The limits lie within those of the ranks' LongWaits, so that a chain
@@ -112,7 +113,9 @@ const (
 func longestWaits(all *why.Chains) *waits {
 	chains := slices.DeleteFunc(all.Chains, func(l *why.Link) bool { return waitedMs(l) < minWaitMs })
 	slices.SortStableFunc(chains, func(a, b *why.Link) int { return cmp.Compare(waitedMs(b), waitedMs(a)) })
-	return &waits{Chains: chains[:min(len(chains), maxChains)], More: len(chains) > maxChains, Notes: all.Notes}
+	shown := min(len(all.Unavailable), maxChains)
+	return &waits{Chains: chains[:min(len(chains), maxChains)], More: len(chains) > maxChains, Notes: all.Notes,
+		Unavailable: all.Unavailable[:shown], MoreUnavailable: len(all.Unavailable) - shown}
 }
 
 // waitedMs is the first duration along a chain. That of a process is the one of its request.

@@ -38,14 +38,16 @@ export function busiestCard({ top }, { tab }) {
 }
 
 export function waitsCard({ waits }) {
-  const { chains, more, notes } = (!waits.error && waits.value) || {};
+  const { chains, more, notes, unavailable, more_unavailable: moreUnavailable } = (!waits.error && waits.value) || {};
   return [
     title("Waits", chains?.length > 0 && h("span.muted", `at ${clock(waits.at)}`)),
     failure(waits),
     notes?.map(problem),
     chains?.length > 0 && h("div.scroll.chains", chains.map((link) => h("ul", chain(link)))),
     more && advice("there are more: `capstan why` lists all"),
-    chains?.length === 0 && empty(notes ? "Nothing waits long at the daemons that answer." : "Nothing has waited for longer than 250 ms."),
+    unavailable?.length > 0 && [h("p.muted", "Unavailable"), h("div.scroll.chains", unavailable.map((link) => h("ul", chain(link))))],
+    moreUnavailable > 0 && advice(`${moreUnavailable} more: \`capstan why\` lists all`),
+    chains?.length === 0 && !unavailable?.length && empty(notes ? "Nothing waits long at the daemons that answer." : "Nothing has waited for longer than 250 ms."),
     !chains && !waits.error && empty("Asking …"),
   ];
 }

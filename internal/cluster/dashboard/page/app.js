@@ -6,10 +6,14 @@ import { h, show } from "./dom.js";
 import { clock } from "./format.js";
 import { healthCard, summary, verdict } from "./health.js";
 import { inodeCard } from "./locks.js";
+import { disksCard, eventsCard, poolsCard, recoveryCard, serversCard } from "./storage.js";
 import { subtreesCard } from "./subtrees.js";
 
 const POLL_MS = 1000;
-const CARDS = { health: healthCard, ops: opsCard, bytes: bytesCard, capacity: capacityCard, subtrees: subtreesCard, busiest: busiestCard, waits: waitsCard };
+const CARDS = {
+  health: healthCard, ops: opsCard, bytes: bytesCard, capacity: capacityCard, subtrees: subtreesCard, busiest: busiestCard, waits: waitsCard,
+  servers: serversCard, disklist: disksCard, pools: poolsCard, recovery: recoveryCard, events: eventsCard,
+};
 
 const $ = (id) => document.getElementById(id);
 const main = document.querySelector("main");
@@ -78,7 +82,7 @@ function draw() {
   document.title = `Capstan: ${verdict(state, !lost)[1]}`;
   for (const [id, card] of Object.entries(CARDS)) {
     const width = Math.max(120, $(id).clientWidth - 2 * parseFloat(getComputedStyle($(id)).paddingLeft));
-    show($(id), card(state, { width, tab: choices.tab, pointer: choices.pointer[id] }));
+    show($(id), card(state, { width, tab: choices.tab, pointer: choices.pointer[id], search: $("search").value.trim() }));
   }
   show($("inode"), inodeCard(data.inode, data.tables, choices));
 }
@@ -90,9 +94,10 @@ function choosePath(path, ino) {
 }
 
 main.addEventListener("click", ({ target }) => {
-  const { tab, lock, path, ino } = target.closest("button")?.dataset ?? {};
+  const { tab, lock, path, ino, host } = target.closest("button")?.dataset ?? {};
   choices.tab = tab ?? choices.tab;
   choices.lock = lock ?? choices.lock;
+  if (host) $("search").value = host;
   if (path) {
     $("path").value = "";
     choosePath(path, ino);
@@ -123,6 +128,7 @@ $("login").addEventListener("submit", (event) => {
   pollState().then(draw);
 });
 
+$("search").addEventListener("input", draw);
 addEventListener("hashchange", takeToken);
 addEventListener("resize", draw);
 takeToken();
