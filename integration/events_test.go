@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -27,6 +28,7 @@ func TestEventsTellWhatHappened(t *testing.T) {
 	c.Must("auth", "create", "night", "--role", "admin", "--out", night)
 	c.Must("auth", "create", "web", "--out", web)
 	refuses(t, c, []string{"permission denied"}, "events", "--conf", web)
+	c.Must("events", "--conf", night) // a query, which is not logged
 	refuses(t, c, []string{"no OSD"}, "osd", "out", "\x1b[2J\nforged", "--conf", night)
 	c.Must("blocklist", "add", "client.7/abc", "--conf", night)
 	logged(`key night       osd out \x1b[2J\nforged (from 127.0.0.1:`, "failed: no OSD", "client.7/abc    evicted: operator")
@@ -48,7 +50,8 @@ func TestEventsTellWhatHappened(t *testing.T) {
 	says(t, c, []string{"no events"}, "events", "--until", "1h")
 	var answer eventlog.Answer
 	must(t, json.Unmarshal([]byte(c.Must("events", "--json", "--kind", "command")), &answer))
-	if len(answer.Events) != 4 || !strings.HasPrefix(answer.Events[2].Text, "osd out \x1b[2J\nforged") {
-		t.Errorf("the commands are %+v", answer.Events)
+	commands := slices.DeleteFunc(answer.Events, func(e eventlog.Event) bool { return e.Subject != "key night" })
+	if len(commands) != 2 || !strings.HasPrefix(commands[0].Text, "osd out \x1b[2J\nforged") {
+		t.Errorf("the commands are %+v", commands)
 	}
 }

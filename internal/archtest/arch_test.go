@@ -85,6 +85,8 @@ var allowed = map[string][]string{
 	"internal/errtest": {},
 	"internal/usage":   {"wire"},
 
+	"internal/eventlog": {},
+
 	"internal/tracecheck": {"caps", "locker"},
 
 	// The assembly behind cmd/capstan, from the top down. No package outside it imports it.
