@@ -107,7 +107,7 @@ func TestDashboardInABrowser(t *testing.T) {
 	p.await("#pools tr", "meta", "data3 by host")
 	p.await("#recovery", "PGs clean")
 	refuses(t, c, nil, "osd", "out", hostileName)
-	p.await("#events tr", "active on mds.", "osd out "+hostileText)
+	p.await("#events tr", "active on mds.", "osd out "+strings.TrimSuffix(hostileText, `\xff`)) // a command is JSON
 	p.click("#busiest button", "Directories")
 	p.await("#busiest th:first-child", "Directory")
 	p.click("#busiest td button", "<img")

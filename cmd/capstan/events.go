@@ -47,7 +47,7 @@ health warnings and commands. A time is an age (12h, 7d), a time of day in the l
 	f.add(cmd)
 	cmd.Flags().StringVar(&since, "since", "", "show events from this `time` on")
 	cmd.Flags().StringVar(&until, "until", "", "show events before this `time`")
-	cmd.Flags().StringSliceVar(&kinds, "kind", nil, "only these `kinds`: osd,mds,mon,client,health,command")
+	cmd.Flags().StringSliceVar(&kinds, "kind", nil, "`list` of kinds to show: osd,mds,mon,client,health,command")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
