@@ -170,7 +170,7 @@ func TestDashboardInABrowser(t *testing.T) {
 
 // checkAThousandDisks multiplies the hardware in the page's answers.
 func checkAThousandDisks(p dashboardPage) {
-	p.Eval(`window.realFetch = fetch; window.fetch = async (url, options) => {
+	p.Eval(`window.realFetch = fetch, window.fetch = async (url, options) => {
 		const response = await realFetch(url, options);
 		if (url !== "api/state") return response;
 		const state = await response.json(), many = (n, row) => Array.from({ length: n }, (_, i) => row(i));
@@ -194,7 +194,7 @@ func checkAThousandDisks(p dashboardPage) {
 	}
 	p.Eval(`(e => { e.value = "osd.999"; e.dispatchEvent(new Event("input")) })(document.querySelector("#search"))`)
 	p.await("#disks", "node124")
-	p.Eval(`window.fetch = realFetch; document.querySelector("#search").value = ""`)
+	p.Eval(`window.fetch = realFetch, document.querySelector("#search").value = ""`)
 }
 
 // pauseProcess stops a process until resume is called or the test ends.
