@@ -52,10 +52,11 @@ func (q *Request) StatDir(dir *cache.Inode) *wire.InodeStat {
 }
 
 // Reply sends rep once Stamp is durable, and returns OK. The reply to an update is early: it does
-// not wait for the update's own entry, except in client replay.
+// not wait for the update's own entry, except in client replay. If the request has waited since its
+// commit and that entry is durable, the reply is final, because no further watermark will follow.
 func (q *Request) Reply(rep *wire.Reply) errno.Code {
 	after := q.Stamp
-	if rep.Tid, rep.Early = q.Tid, q.Pos != 0 && !q.Replayed; q.Replayed {
+	if rep.Tid, rep.Early = q.Tid, q.Pos > q.p.Log.Durable() && !q.Replayed; q.Replayed {
 		after = max(after, q.Pos)
 	}
 	if after <= q.p.Log.Durable() {
