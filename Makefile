@@ -138,7 +138,8 @@ ifdef RUN
 	$(SCALE_RUN)
 else
 	$(SCALE_RUN) -test.run TestScale/flood
-	$(MAKE) -j2 --output-sync scale-part-1 scale-part-2 scale-monitors scale-disks
+	printf '%s\n' scale-part-1 scale-part-2 scale-disks scale-monitors | \
+		xargs -P 3 -I {} bash -c 'output=$$($(MAKE) -s {} 2>&1); status=$$?; echo "$$output"; exit $$status'
 endif
 
 .PHONY: scale-racks

@@ -87,6 +87,42 @@ func judge(base, large run, slack float64) (faults []string) {
 	return faults
 }
 
+// lower merges two runs of one size. Periodic work, such as storing an expired journal segment, is
+// counted for whichever operation runs then. It only adds, so the lower count is the operation's own.
+// A step must keep its bound in both runs.
+func lower(a, b run) run {
+	merged := run{a.size, slices.Clone(a.results)}
+	for i, other := range b.results {
+		r := &merged.results[i]
+		for c := range numCosts {
+			r.counted[c] = min(r.counted[c], other.counted[c])
+		}
+		r.stepWork = max(r.stepWork, other.stepWork)
+	}
+	return merged
+}
+
+func TestOnlyRepeatedGrowthFails(t *testing.T) {
+	runOf := func(create, stat, step float64) run {
+		return run{1000, []result{
+			{op: "create", counted: [numCosts]float64{work: create}},
+			{op: "stat", counted: [numCosts]float64{work: stat}, stepWork: step},
+		}}
+	}
+	for name, tc := range map[string]struct {
+		first, second run
+		faults        int
+	}{
+		"periodic work in different operations": {runOf(500, 50, 0), runOf(50, 500, 0), 0},
+		"growth in both runs":                   {runOf(500, 50, 0), runOf(500, 500, 0), 1},
+		"one long step":                         {runOf(50, 50, mds.MaxStepWork+1), runOf(50, 50, 0), 1},
+	} {
+		if got := judge(runOf(50, 50, 0), lower(tc.first, tc.second), 0); len(got) != tc.faults {
+			t.Errorf("%s: got %q, want %d faults", name, got, tc.faults)
+		}
+	}
+}
+
 func TestJudge(t *testing.T) {
 	costing := func(c cost, n float64, linear ...cost) result {
 		r := result{op: "stat", linear: linear}
