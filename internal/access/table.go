@@ -27,7 +27,7 @@ var table = []struct {
 		wire.TLearnReq, wire.TLearnStart, wire.TCopyNext, wire.TCopyRange, wire.TCopyGet, wire.TCopyObj,
 		wire.TScrubReq, wire.TScrubMap, wire.TObjFetch, wire.TObjFetched, wire.TObjMend, wire.TObjBad,
 		wire.TLeaseReq, wire.TLeaseGrant, wire.TLeaseReleased, wire.TReadLeaseReq, wire.TReadLease,
-		wire.TOSDPing, wire.TOSDPong}},
+		wire.TOSDPing, wire.TOSDPong, wire.TOSDRoute}},
 
 	{wire.KindMDS, wire.RoleClient, []wire.Type{
 		wire.TSessionOpen, wire.TSessionClose, wire.TRenew, wire.TReconnect, wire.TRequest,
@@ -78,5 +78,5 @@ var monQueries = map[string]wire.Role{
 
 // daemonQueries are the AdminCommands that change nothing and show no secret. All others are audited.
 var daemonQueries = []string{"bad-reads", "balance", "caps", "client-clocks", "client-levels", "config", "health", "help", "locks", "long-waits", "maps",
-	"metrics", "objects", "ops", "path", "perf", "pgs", "quorum", "raft", "rank", "saved-maps", "sessions", "slow", "stats", "status", "store",
+	"metrics", "network", "objects", "ops", "path", "perf", "pgs", "quorum", "raft", "rank", "saved-maps", "sessions", "slow", "stats", "status", "store",
 	"subtrees", "throttle", "top", "trace-read", "version", "why"}

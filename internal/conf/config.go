@@ -20,6 +20,8 @@ type Config struct {
 	MonData, OSDData, MDSData       string
 	MonListen, OSDListen, MDSListen string
 
+	ReplicationNetwork []string
+
 	Mons         int
 	OSDs         int
 	Ranks        int

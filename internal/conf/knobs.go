@@ -51,6 +51,8 @@ var Knobs = []Knob{
 		field: func(c *Config) any { return &c.OSDListen }},
 	{Name: "mds_listen", Group: "Daemons", Doc: "Listen address of an MDS. The default is as for `osd_listen`.",
 		field: func(c *Config) any { return &c.MDSListen }},
+	{Name: "replication_network", Group: "Daemons", Doc: "Subnets for traffic between OSDs, such as 10.1.0.0/24. OSDs use the public network where this one is missing or fails.",
+		field: func(c *Config) any { return &c.ReplicationNetwork }},
 	{Name: "mds_max_file_locks", Group: "Daemons", Unit: "locks", Def: "100000", Min: "10", Max: "10000000", Doc: "File locks per client, held or waiting. Further requests fail with ENOLCK.",
 		field: func(c *Config) any { return &c.MaxFileLocks }},
 	{Name: "mds_rstat_lag", Group: "Times", Unit: "s", Def: "1s", Min: "10ms", Max: "1m", Doc: "Delay before recursive statistics propagate upward. Reading them propagates at once. Shorter delays write more journal.",

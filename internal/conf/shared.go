@@ -30,6 +30,8 @@ var shared = map[string]Scope{
 	"repl_grace":    live("osd"),
 	"osd_heartbeat": live("osd"),
 
+	"replication_network": live("osd"),
+
 	"mds_cache_memory":        live("mds"),
 	"mds_max_caps_per_client": live("mds"),
 	"mds_balance":             live("mds"),
@@ -119,6 +121,9 @@ func ParseShared(name, text string) (string, error) {
 	c := &Config{}
 	if err := k.Set(c, text); err != nil {
 		return "", err
+	}
+	if k.Value(c) == "" {
+		return "", fmt.Errorf("%s = %q: the list is empty; `capstan config unset %[1]s` removes it", name, text)
 	}
 	return k.Value(c), nil
 }

@@ -39,6 +39,9 @@ func CheckAddr(addr string) error {
 
 // checkAddrs checks the values of a setting that holds addresses.
 func (k *Knob) checkAddrs(values ...string) error {
+	if strings.HasSuffix(k.Name, "_network") {
+		return checkSubnets(values)
+	}
 	if !strings.HasSuffix(k.Name, "_listen") && !strings.HasSuffix(k.Name, "_addrs") {
 		return nil
 	}

@@ -22,6 +22,7 @@ func (d *Daemon) Register(reg *admin.Registry) {
 	reg.Register("stats", func(json.RawMessage) (any, error) { return d.Stats(), nil })
 	reg.Register("perf", func(json.RawMessage) (any, error) { return d.Perf(), nil })
 	reg.Register("store", func(json.RawMessage) (any, error) { return d.StoreState(), nil })
+	reg.Register("network", func(json.RawMessage) (any, error) { return d.NetworkState(), nil })
 	reg.Register("saved-maps", func(json.RawMessage) (any, error) { return d.savedMaps() })
 	reg.Register("slow", func(json.RawMessage) (any, error) { return d.slow.Report(d.slowThreshold()), nil })
 }

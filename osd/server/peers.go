@@ -26,6 +26,28 @@ type peerLine struct {
 	queue   []osd.Send
 	retryAt time.Time
 	used    bool // since the last closeIdleLines
+	route   route
+}
+
+// close is called with mu held.
+func (p *peerLine) close() {
+	if p.resetRoute(); p.conn != nil {
+		p.conn.Close()
+	}
+}
+
+// send reports false if the connection is closed.
+func (d *Daemon) send(c *msgr.Conn, s *osd.Send) bool {
+	var err error
+	if s.Summed {
+		err = c.SendKnown(0, s.Msg, s.CRC, s.Data...)
+	} else {
+		err = c.Send(0, s.Msg, s.Data...)
+	}
+	if err == nil {
+		d.touch(c)
+	}
+	return !errors.Is(err, msgr.ErrClosed)
 }
 
 // sendPeer is best effort; called with mu held.
@@ -36,24 +58,21 @@ func (d *Daemon) sendPeer(s *osd.Send) {
 	}
 	p := d.peers[s.To]
 	if p == nil || p.inst != o.Instance {
-		if p != nil && p.conn != nil {
-			p.conn.Close()
+		if p != nil {
+			p.close()
 		}
 		p = &peerLine{d: d, id: s.To, inst: o.Instance, addr: o.Addr}
 		d.peers[s.To] = p
 	}
 	p.used = true
+	if c := p.route.conn; c != nil {
+		if d.send(c, s) {
+			return
+		}
+		p.resetRoute() // as below
+	}
 	if p.conn != nil {
-		var err error
-		if s.Summed {
-			err = p.conn.SendKnown(0, s.Msg, s.CRC, s.Data...)
-		} else {
-			err = p.conn.Send(0, s.Msg, s.Data...)
-		}
-		if err == nil {
-			d.touch(p.conn)
-		}
-		if !errors.Is(err, msgr.ErrClosed) {
+		if d.send(p.conn, s) {
 			return
 		}
 		p.conn = nil // Closed may have come before dial had taken it, and comes no more
@@ -75,9 +94,8 @@ func (d *Daemon) dropStaleLines(m *clustermap.OSDMap) {
 		if !changed(id) && !changed(d.cfg.ID) {
 			continue
 		}
-		if delete(d.peers, id); p.conn != nil {
-			p.conn.Close()
-		}
+		delete(d.peers, id)
+		p.close()
 	}
 }
 
@@ -93,9 +111,8 @@ func (d *Daemon) closeIdleLines() {
 	d.linesSweptAt = time.Now()
 	for id, p := range d.peers {
 		if !p.used {
-			if delete(d.peers, id); p.conn != nil {
-				p.conn.Close()
-			}
+			delete(d.peers, id)
+			p.close()
 		}
 		p.used = false
 	}
@@ -137,6 +154,7 @@ func (p *peerLine) dial() {
 		return
 	}
 	p.conn = c
+	p.announce(false)
 	for i := range p.queue {
 		_ = c.Send(0, p.queue[i].Msg, p.queue[i].Data...)
 	}

@@ -96,6 +96,7 @@ type Daemon struct {
 
 	fetcher fetcher
 	disk    diskWatch
+	repl    replNet
 }
 
 type stored struct {
@@ -151,6 +152,7 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 	d.core = osd.New(core, d.store, now())
 	guard, opt := access.NewGuard(wire.KindOSD, cfg.Log).WithTickets(cfg.Net), lineOptions(cfg.Log)
 	opt.Screen = guard.Screen
+	d.repl = replNet{peers: map[wire.OSDID]peerAddr{}, changed: make(chan struct{}, 1), options: opt}
 	d.srv = msgr.ServeWith(l, d.self, cfg.Admin.Accept(d.accept), opt)
 	if d.mon, err = monc.Dial(ctx, monc.Config{Net: cfg.Net, Addrs: cfg.MonAddrs, OnMonMap: cfg.OnMonMap, Self: d.self, Log: cfg.Log}); err != nil {
 		return nil, fmt.Errorf("osd.%d: %w", cfg.ID, err)
@@ -165,6 +167,7 @@ func Start(ctx context.Context, cfg Config) (_ *Daemon, err error) {
 	go d.arrivals()
 	go d.ticks()
 	go d.boots()
+	d.wg.Go(d.keepReplNet)
 	if err = d.boot(ctx); err != nil {
 		return nil, err
 	}
@@ -261,6 +264,7 @@ func (d *Daemon) stop() error {
 		if p.conn != nil {
 			conns = append(conns, p.conn)
 		}
+		p.resetRoute()
 	}
 	d.mu.Unlock()
 	for _, c := range conns {
@@ -524,6 +528,9 @@ func (h *handler) Frames(c *msgr.Conn, batch []msgr.Frame) {
 					continue
 				}
 				ev.Kind = osd.EvOp
+			} else if m, ok := f.Msg.(*wire.OSDRoute); ok {
+				h.d.takeRoute(c, m, len(f.Data) > 0)
+				continue
 			} else if _, ok := f.Msg.(*wire.OSDOp); ok {
 				continue
 			}

@@ -34,7 +34,10 @@ func StartOSD(ctx context.Context, e *connect.Env, id int, dir, listen string) (
 		d.Addr, d.close, d.Failed, d.instance = run.Addr(), watchOSD(d, run), run.Failed(), run.Instance()
 		d.source = osdMetrics(run)
 		run.Register(d.admin)
-		d.followSettings(run.ClusterSettings, func(c *conf.Config) { run.Tune(osdCore(c), c.SlowOp) })
+		d.followSettings(run.ClusterSettings, func(c *conf.Config) {
+			run.Tune(osdCore(c), c.SlowOp)
+			run.SetReplicationNetwork(c.ReplicationSubnets())
+		})
 		return nil
 	})
 	if err != nil && ctx.Err() == nil {

@@ -26,6 +26,7 @@ var codes = []codeInfo{
 	{"OSD_DOWN", sevWarn, "An OSD is down. The warning names its host, its device and why it ended.", "read its log and start it (`capstan server` or `capstan osd --id N`), or give it up with `capstan osd out N`"},
 	{"OSD_BAD_BLOCKS", sevWarn, "An OSD's disk has returned corrupt data or read errors. Other replicas replace that data.", "check the disk and replace it with `capstan osd drain N`; to keep it, end the warning with `capstan daemon osd.N clear-bad-reads`"},
 	{"OSD_SLOW", sevWarn, "An OSD's disk takes 50 ms or more, and 8 times as long as the others of its class.", "check the disk and what else uses it; `capstan osd perf` compares the OSDs, and `capstan osd drain N` retires one"},
+	{"REPLICATION_NETWORK", sevWarn, "OSDs cannot use `replication_network`, and replicate over the public network.", "check the host's cable, switch, firewall and MTU; `capstan daemon osd.N network` lists the peers that fail"},
 	{"SCRUB_OVERDUE", sevWarn, "PGs have had no deep scrub for 1.75 times `scrub_every`.", "run `capstan pg deep-scrub PG`; if clients keep the disks too busy, raise `scrub_every` or add OSDs"},
 	{"PG_LOST", sevError, "The store of a PG's last member is gone.", "restore the disk, or find an older copy with `capstan pg copies PG` and use it with `capstan pg revive PG osd.N`"},
 	{"OBJECT_DAMAGED", sevError, "An object has no known good replica; reads fail with EIO.", "`capstan health` lists the files; start an OSD with a good copy or rewrite the file, then `capstan pg deep-scrub PG` or `pg repair`"},

@@ -24,6 +24,7 @@ func daemonHealth(ctx context.Context, c *adminc.Client, mounts func() []localmo
 	out := []Warning{}
 	stores := map[string]osdserver.StoreState{}
 	badReads := map[string]BadReads{}
+	networks := map[string]osdserver.NetworkState{}
 	add := func(w Warning) {
 		mu.Lock()
 		out = append(out, w)
@@ -67,8 +68,12 @@ func daemonHealth(ctx context.Context, c *adminc.Client, mounts func() []localmo
 				if ask(name, "bad-reads", &bad) != nil { // 0.2.0 counts from its start
 					bad = BadReads{Count: st.Counters.BadBlocks + st.Counters.BadPairs}
 				}
+				var network osdserver.NetworkState
+				hasNetwork := ask(name, "network", &network) == nil // 0.2.0 has none
 				mu.Lock()
-				stores[name], badReads[name] = st, bad
+				if stores[name], badReads[name] = st, bad; hasNetwork {
+					networks[name] = network
+				}
 				mu.Unlock()
 				if st.HostFull {
 					add(warn("OSD_HOST_FULL", name, fmt.Sprintf("make room in the file system of %s, or delete files of Capstan", st.Dir), "writes of %s wait: the file system of %s has no room", name, st.Dir))
@@ -85,6 +90,7 @@ func daemonHealth(ctx context.Context, c *adminc.Client, mounts func() []localmo
 	})
 	wg.Wait()
 	out = append(out, diskWarnings(stores, badReads)...)
+	out = append(out, networkWarnings(networks)...)
 	slices.SortFunc(out, func(a, b Warning) int { return strings.Compare(a.Code+a.Subject, b.Code+b.Subject) })
 	return out
 }
