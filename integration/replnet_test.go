@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	osdserver "github.com/capstan-fs/capstan/osd/server"
@@ -23,7 +24,7 @@ func threeServers(t *testing.T) (servers []*harness.Node, client *harness.Node) 
 		h.Must(join)
 		h.Must(startServer)
 	}
-	awaitOutput(t, servers[0], "capstan pool ls", `meta +1 +3 +2 .*\ndata +2 +3 +2 +128 `)
+	awaitOutput(t, servers[0], "capstan pool ls", `meta +1 +3 +2 .*\ndata +2 +3 +2 +64 `)
 	awaitHealthy(t, servers[0], 3)
 	client.Must(join + " --client && capstan mount mnt")
 	return servers, client
@@ -44,8 +45,13 @@ func awaitRoutes(t *testing.T, h *harness.Node, want ...int) {
 	})
 }
 
-func TestReplicationUsesItsOwnNetworkWhileThatWorks(t *testing.T) {
+func TestThreeServersAreReconfiguredWhileTheyServe(t *testing.T) {
 	servers, client := threeServers(t)
+	replicationNetwork(t, servers, client)
+	severalMDS(t, servers, client)
+}
+
+func replicationNetwork(t *testing.T, servers []*harness.Node, client *harness.Node) {
 	a, b, c := servers[0], servers[1], servers[2]
 	const size = 16 << 20
 	// write returns what the servers have sent on each network for a file, in units of its size.
@@ -57,9 +63,10 @@ func TestReplicationUsesItsOwnNetworkWhileThatWorks(t *testing.T) {
 			}
 		}
 		count(-1)
+		began := time.Now()
 		client.Must(fmt.Sprintf("head -c %d /dev/urandom > data && dd if=data of=mnt/f bs=1M conv=fsync", size))
 		count(1)
-		t.Logf("sent %.2f times the file on the public network, and %.2f times on the second", public, second)
+		t.Logf("sent %.2f times the file on the public network, and %.2f times on the second, in %v", public, second, time.Since(began))
 		return public, second
 	}
 	boots := func() []string {
@@ -86,7 +93,7 @@ func TestReplicationUsesItsOwnNetworkWhileThatWorks(t *testing.T) {
 	fault := func(begin, end func()) {
 		t.Helper()
 		begin()
-		if public, _ := write(); public < 1 { // each write has a copy to or from c
+		if public, _ := write(); public < 0.2 { // each of the four objects has a copy to or from c
 			t.Errorf("the copies of one server should cross the public network")
 		}
 		awaitOutput(t, a, "capstan health", `REPLICATION_NETWORK +10.1.0.3: .* 10.1.0.1, 10.1.0.2,`)
@@ -96,6 +103,7 @@ func TestReplicationUsesItsOwnNetworkWhileThatWorks(t *testing.T) {
 	fault(c.UnplugSecond, c.PlugSecond)
 	if os.Getenv("CAPSTAN_REAL") != "" {
 		fault(func() { c.Must("ip link set eth1 down") }, func() { c.Must("ip link set eth1 up") })
+		fault(func() { c.SetSecondSwitchMTU(1000) }, func() { c.SetSecondSwitchMTU(1500) })
 	}
 	if after := boots(); !slices.Equal(before, after) {
 		t.Errorf("an OSD was marked down: %q, then %q", before, after)

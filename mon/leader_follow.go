@@ -9,14 +9,15 @@ import (
 // this. A standby repeats its rank in every beacon, so a new leader keeps the warm caches in use.
 
 // chooseFollowed decides which rank the sender of a beacon follows.
-func (w *mdsWatch) chooseFollowed(fs *clustermap.FSMap, d *mdsLife, m *wire.MDSBeacon) {
-	d.follows = 0
-	if _, _, holds := fs.Holder(m.Instance); holds || !m.CanFollow {
+func (l *Leader) chooseFollowed(d *mdsLife, m *wire.MDSBeacon) {
+	w, fs := &l.mdss, l.state.FS
+	_, _, holds := fs.Holder(m.Instance)
+	if d.follows, d.canFollow = 0, m.CanFollow && !holds; !d.canFollow {
 		return
 	}
 	for _, r := range append([]wire.Rank{m.Follows - 1}, sortedKeys(fs.Ranks)...) {
 		in := fs.Ranks[r]
-		if in.Created && fs.Wanted(r) && in.State != clustermap.RankDamaged && w.follower(fs, r) == nil {
+		if in.Created && fs.Wanted(r) && in.State != clustermap.RankDamaged && w.follower(fs, r) == nil && l.mayFollow(d, in.Daemon) {
 			d.follows = r + 1
 			return
 		}

@@ -20,6 +20,7 @@ type mdsWatch struct {
 	next    uint64
 	running uint64
 	leases  rankLeases
+	spread  rankSpread
 
 	// formats has the newest metadata format that a holder of each rank has reported to this leader.
 	// An older daemon would take the rank's journal for damaged, so it is not assigned the rank.
@@ -32,6 +33,8 @@ type mdsLife struct {
 	heardAt int64
 	format  uint32
 	follows wire.Rank // as in wire.MDSBeacon
+
+	canFollow bool // it is a standby that would
 }
 
 type ack struct {
@@ -93,7 +96,7 @@ func (l *Leader) beacon(ev Message, m *wire.MDSBeacon) {
 	if holds {
 		w.formats[rank] = max(w.formats[rank], m.Format)
 	}
-	w.chooseFollowed(l.state.FS, d, m)
+	l.chooseFollowed(d, m)
 	want := clustermap.RankState(m.State)
 	switch {
 	case want == clustermap.RankStopped && holds:
@@ -156,6 +159,7 @@ func (l *Leader) verified(n uint64) {
 		if r, in, ok := l.state.FS.Holder(a.inst); ok {
 			m.Rank, m.State, m.OldestFormat = r, uint8(in.State), w.oldestFormat(l.state.FS)
 			m.FormerLeaseAgeMs = l.formerLeaseAgeMs(r, a.inst)
+			m.Yield = l.shouldYield(r)
 		}
 		l.send(a.to, a.tid, m)
 	}
@@ -285,10 +289,21 @@ func (l *Leader) assign(key string, r wire.Rank, d clustermap.DaemonInfo, old wi
 	}
 }
 
-// heir is who should have the rank next: the newest life of the holder's own name, else the
-// daemon that waits longest.
+// heir is who should have the rank next: the newest life of the holder's own name, else a daemon
+// on another server, on the one with the fewest ranks, that follows no rank, and that waits longest.
 func (w *mdsWatch) heir(l *Leader, holder clustermap.DaemonInfo, format uint32) *mdsLife {
 	var first *mdsLife
+	var ranks map[string]int
+	cost := func(d *mdsLife) int {
+		if ranks == nil {
+			ranks = l.ranksByHost()
+		}
+		n := 2*ranks[d.info.Host()] + min(int(d.follows), 1)
+		if !holder.Instance.IsZero() && d.info.Host() == holder.Host() { // it may have failed too
+			n += 4 * wire.MaxRanks
+		}
+		return n
+	}
 	for _, d := range slices.Backward(w.daemons) {
 		i := d.info.Instance
 		if _, _, holds := l.state.FS.Holder(i); holds || w.decided[i] != "" || l.assigning(i) || d.format < format {
@@ -297,7 +312,7 @@ func (w *mdsWatch) heir(l *Leader, holder clustermap.DaemonInfo, format uint32) 
 		if d.info.Name == holder.Name {
 			return d
 		}
-		if first == nil || first.follows != 0 || d.follows == 0 { // another rank's follower comes last
+		if first == nil || cost(d) <= cost(first) {
 			first = d
 		}
 	}

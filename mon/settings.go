@@ -45,6 +45,9 @@ func (l *Leader) editSetting(args []string) (Change, error) {
 	if len(args) > 1 {
 		c.Value = args[1]
 	}
+	if c.Name == MDSPerServer {
+		return c, checkMDSCount(l.state.FS, c.Value)
+	}
 	return c, nil
 }
 

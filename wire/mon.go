@@ -254,6 +254,8 @@ type MDSBeaconAck struct {
 	// FormerLeaseAgeMs is how long ago, at least, the last lease of an earlier holder of Rank began.
 	// Holders whose process has ended do not count.
 	FormerLeaseAgeMs uint32 `wire:"optional"`
+
+	Yield bool `wire:"optional,3"` // the holder should stop cleanly, so that another server gets its rank
 }
 
 // InoRange asks for another range of 2^40 inode numbers for a rank.

@@ -6,6 +6,9 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
+// MaxMDSPerServer is the highest mds_per_server.
+const MaxMDSPerServer = 16
+
 // Config is the value of every setting. Fields are in the order of the table.
 type Config struct {
 	Cluster      wire.UUID
@@ -32,6 +35,7 @@ type Config struct {
 	MDSMemory    uint64 // mds_cache_memory; 0: auto
 	MDSMaxCaps   int    // mds_max_caps_per_client
 	MDSDirSplit  int    // mds_dir_split
+	MDSPerServer int
 	OSDHost      string
 	OSDRack      string
 	OSDClass     string

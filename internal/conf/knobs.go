@@ -1,5 +1,7 @@
 package conf
 
+import "strconv"
+
 // Knob is one setting. Def, Min and Max are written as in the file; without bounds any value
 // of the type goes.
 type Knob struct {
@@ -53,6 +55,8 @@ var Knobs = []Knob{
 		field: func(c *Config) any { return &c.MDSListen }},
 	{Name: "replication_network", Group: "Daemons", Doc: "Subnets for traffic between OSDs, such as 10.1.0.0/24. OSDs use the public network where this one is missing or fails.",
 		field: func(c *Config) any { return &c.ReplicationNetwork }},
+	{Name: "mds_per_server", Group: "Daemons", Unit: "daemons", Def: "1", Min: "1", Max: strconv.Itoa(MaxMDSPerServer), Doc: "Number of MDS daemons that `capstan server` runs. They share the automatic `mds_cache_memory`.",
+		field: func(c *Config) any { return &c.MDSPerServer }},
 	{Name: "mds_max_file_locks", Group: "Daemons", Unit: "locks", Def: "100000", Min: "10", Max: "10000000", Doc: "File locks per client, held or waiting. Further requests fail with ENOLCK.",
 		field: func(c *Config) any { return &c.MaxFileLocks }},
 	{Name: "mds_rstat_lag", Group: "Times", Unit: "s", Def: "1s", Min: "10ms", Max: "1m", Doc: "Delay before recursive statistics propagate upward. Reading them propagates at once. Shorter delays write more journal.",
@@ -102,7 +106,7 @@ var Knobs = []Knob{
 	{Name: "pg_num_data", Group: "Storage", Unit: "PGs", Def: "16", Min: "1", Max: "65536", Doc: "Initial PG count of the data pool.",
 		field: func(c *Config) any { return &c.PGNumData }},
 	{Name: "mds_cache_memory", Group: "Storage", Unit: "bytes", Def: auto, Min: "96MiB", Max: "4TiB",
-		Doc:   "Memory budget of an MDS process. `auto` is a quarter of the host's memory or of the cgroup's limit, at most 64 GiB. A cached file takes about 1.3 KiB of it.",
+		Doc:   "Memory budget of an MDS process. `auto` is a quarter of the host's or cgroup's memory, divided by `mds_per_server`, at most 64 GiB. A cached file takes about 1.3 KiB.",
 		field: func(c *Config) any { return &c.MDSMemory }},
 	{Name: "mds_standby_replay", Group: "Storage", Def: "true", Doc: "As a standby, follow a rank's journal to keep the cache warm. The standby then uses up to mds_cache_memory.",
 		field: func(c *Config) any { return &c.StandbyReplay }},

@@ -32,6 +32,7 @@ var shared = map[string]Scope{
 
 	"replication_network": live("osd"),
 
+	"mds_per_server":          live("mds"),
 	"mds_cache_memory":        live("mds"),
 	"mds_max_caps_per_client": live("mds"),
 	"mds_balance":             live("mds"),

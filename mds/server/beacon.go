@@ -112,6 +112,12 @@ func (d *Daemon) beacon(seq uint64, sent int64) {
 	if ack.Rank == wire.NoRank {
 		d.followRank(ack.Follow - 1)
 	}
+	if ack.Yield {
+		select {
+		case d.failed <- ErrYield: // it serves until Close, which hands the rank over cleanly
+		default:
+		}
+	}
 	if ack.OldestFormat >= mds.CurrentFormat {
 		d.upgraded.Store(true)
 	}

@@ -85,6 +85,10 @@ var ErrReplaced = errors.New("mds: replaced by another daemon")
 // come back as a standby.
 var ErrRetired = errors.New("mds: its rank has stopped: fewer are wanted")
 
+// ErrYield asks the owner of a daemon to Close it, so that a server with fewer ranks gets its rank. It
+// may come back as a standby.
+var ErrYield = errors.New("mds: its rank moves to a server with fewer ranks")
+
 // Daemon is a running metadata daemon.
 type Daemon struct {
 	cfg    Config

@@ -25,7 +25,8 @@ func StartMDS(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 		}
 		d.Addr, d.close, d.Failed, d.instance = run.Addr(), run.Close, run.Failed(), run.Instance()
 		d.ShouldRestart = func(ctx context.Context, err error) bool {
-			return errors.Is(err, mdsserver.ErrRetired) || errors.Is(err, mdsserver.ErrReplaced) && !run.NameTaken(ctx)
+			return errors.Is(err, mdsserver.ErrRetired) || errors.Is(err, mdsserver.ErrYield) ||
+				errors.Is(err, mdsserver.ErrReplaced) && !run.NameTaken(ctx)
 		}
 		d.source = mdsMetrics(run)
 		run.Register(d.admin)

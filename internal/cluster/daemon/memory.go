@@ -17,7 +17,7 @@ func mdsMemory(c *conf.Config, log zerolog.Logger) uint64 {
 		return c.MDSMemory
 	}
 	available, err := lean.Available()
-	budget := automaticMDSMemory(available)
+	budget := automaticMDSMemory(available, c.MDSPerServer)
 	if err != nil {
 		log.Warn().Err(err).Uint64("bytes", budget).Msg("the MDS's memory budget is a guess: set mds_cache_memory")
 	}
@@ -25,6 +25,7 @@ func mdsMemory(c *conf.Config, log zerolog.Logger) uint64 {
 }
 
 // automaticMDSMemory leaves three quarters to the OSDs, the monitor and the page cache of the server.
-func automaticMDSMemory(available uint64) uint64 {
-	return min(max(available/4, minMDSMemory), maxMDSMemory)
+// Its MDS daemons share the rest.
+func automaticMDSMemory(available uint64, daemons int) uint64 {
+	return min(max(available/4/uint64(max(daemons, 1)), minMDSMemory), maxMDSMemory)
 }

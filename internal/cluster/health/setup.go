@@ -44,6 +44,7 @@ func setupWarnings(om *clustermap.OSDMap, fm *clustermap.FSMap, mm *clustermap.M
 			out = append(out, warn("REPLICAS_SHARE_HOST", "pool "+p.Name, "", "replicas share a host in %d PGs of pool %s", shared[id], p.Name))
 		}
 	}
+	out = append(out, standbyWarnings(om, fm)...)
 	return append(out, placementWarnings(om)...)
 }
 

@@ -29,10 +29,6 @@ func (s *server) monCommand(context.Context) ([]string, error) {
 	return s.command("mon", st.file("mon."+st.Name), "--name", st.Name, "--listen", st.Addr, "--raft-listen", raftAddr, begin), err
 }
 
-func (s *server) mdsCommand(context.Context) ([]string, error) {
-	return s.command("mds", s.state.file("mds."+s.state.Name), "--name", s.state.Name), nil
-}
-
 func (s *server) osdCommand(ctx context.Context, d *disk) ([]string, error) {
 	if err := d.checkDatabaseMounted(); err != nil {
 		return nil, err

@@ -24,20 +24,11 @@ func (s *server) obey(ctx context.Context, mons *monc.Client) error {
 	if i := slices.IndexFunc(rows, func(r mon.MaintenanceRow) bool { return r.Server == s.state.Name }); i >= 0 {
 		own = rows[i]
 	}
-	switch {
-	case own.Retirement == mon.RetirementStopping:
+	if own.Retirement == mon.RetirementStopping {
 		return errRetired
-	case own.MDSStopped:
-		s.env.Log.Info().Msg("no MDS runs here until `capstan server start-mds`")
-		return s.stop("mds")
-	case !s.runs("mds"):
-		s.start("mds", "MDS", s.mdsCommand)
 	}
-	return nil
-}
-
-func (s *server) runs(role string) bool {
-	s.childMu.Lock()
-	defer s.childMu.Unlock()
-	return len(s.children[role]) > 0
+	if s.mdsAllowed = !own.MDSStopped; own.MDSStopped {
+		s.env.Log.Info().Msg("no MDS runs here until `capstan server start-mds`")
+	}
+	return s.scaleMDS(s.wantedMDS(mons))
 }

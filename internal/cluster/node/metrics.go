@@ -7,6 +7,7 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/adminc"
 	"github.com/capstan-fs/capstan/internal/metrics"
+	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -38,7 +39,10 @@ func (s *server) daemonNames() []string {
 		s.env.Log.Error().Err(err).Msg("no metrics are served")
 		return nil
 	}
-	names := []string{"mds." + st.Name}
+	var names []string
+	for n := range max(int(s.mdsCount.Load()), 1) {
+		names = append(names, "mds."+mon.MDSName(st.Name, n+1))
+	}
 	if st.Monitor {
 		names = append(names, "mon."+st.Name)
 	}

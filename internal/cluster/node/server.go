@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -43,11 +44,14 @@ type server struct {
 	sized   bool     // osd_size is set
 	flags   []string // of this process, for every daemon
 
+	mdsAllowed bool // by the monitors' record of this server; used by run alone
+
 	stateMu sync.Mutex
 	state   *state
 
 	childMu  sync.Mutex
 	children map[string][]*supervise.Child // by role
+	mdsCount atomic.Int32                  // for the metrics, which must not wait for childMu
 }
 
 // Serve runs this host's daemons until ctx ends.
@@ -162,6 +166,9 @@ func (s *server) run(ctx context.Context) error {
 	var followed *clustermap.MonMap
 	for wait := time.Duration(0); sleep(ctx, wait); {
 		wait = followEvery
+		if err := s.scaleMDS(s.wantedMDS(mons)); err != nil {
+			s.env.Log.Error().Err(err).Msg("cannot stop the surplus MDS daemons")
+		}
 		if m := mons.MonMap(); m == followed {
 			continue
 		} else if err := errors.Join(s.follow(m), s.obey(ctx, mons)); errors.Is(err, errRetired) {
