@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
 )
@@ -83,10 +85,11 @@ func TestServersKeepTheirNamesAndChangeAddresses(t *testing.T) {
 		h.Must(start)
 		awaitOutput(t, h, dns.in("osd df"), fmt.Sprintf(`osd\.%d +up`, i+1))
 	}
+	unsettled := regexp.MustCompile(`DOWN|PG_|RANK_|RETIRING|\nrecovery|\ngrowing`)
 	settled := func(pattern string) {
 		t.Helper()
 		awaitCommand(t, b, dns.in("status"), func(out string) bool {
-			return strings.Contains(out, "health   ok\nmons     3 of 3") && strings.Contains(out, pattern) && !strings.Contains(out, "\nrecovery") && !strings.Contains(out, "\ngrowing")
+			return strings.Contains(out, "mons     3 of 3") && strings.Contains(out, pattern) && !unsettled.MatchString(out)
 		})
 	}
 	settled("160 clean")
@@ -98,11 +101,20 @@ func TestServersKeepTheirNamesAndChangeAddresses(t *testing.T) {
 		t.Fatalf("a name was resolved:\n%s", stored)
 	}
 
-	// Only the DNS record of a changes. Then the monitor of c moves to another port.
+	// Only the DNS record of a changes. Its monitor has led so far, and has taken the hold of c.
+	earliest := time.Now().Add(time.Hour - time.Second)
+	hold := jsonOn[struct{ Until time.Time }](t, b, dns.in("server hold c --for 1h --json"))
+	if hold.Until.Before(earliest) || time.Until(hold.Until) > time.Hour {
+		t.Errorf("a hold of an hour lasts until %v", hold.Until)
+	}
 	stopServer(t, a)
 	moveHost(a, "10.0.0.21")
 	dns.write(a, b, c, d)
 	a.Must(start)
+	settled("SERVER_HELD")
+
+	// The monitor of c moves to another port. Its OSD is marked out only once the hold has expired.
+	b.Must(dns.in("config set osd_out_after 1s"))
 	c.Must(dns.in("server ok-to-stop --wait 2m"))
 	stopServer(t, c)
 	c.Must("ip address add 10.0.0.4/32 dev lo")
@@ -110,9 +122,17 @@ func TestServersKeepTheirNamesAndChangeAddresses(t *testing.T) {
 	c.Must("ip address del 10.0.0.4/32 dev lo && grep c.test:6789 var/lib/capstan/server.json")
 	c.Must(dns.in("server set-address c.test:7000" + serverDir))
 	refusedOn(t, b, dns.in("server ok-to-stop"), "mon.c is not in the quorum")
+	if out := b.Must(dns.in("server ok-to-stop; echo =$?; ") + dns.in("server ok-to-stop x; echo =$?")); !regexp.MustCompile(`(?s)=1.*no server "x".*=2`).MatchString(out) {
+		t.Errorf("want the exit statuses 1 and 2:\n%s", out)
+	}
 	files.add(t, mounted)
+	if out := b.Must(dns.in("osd df | grep osd.2")); strings.Contains(out, ", out") {
+		t.Errorf("osd.2 is out in spite of the hold:\n%s", out)
+	}
+	b.Must(dns.in("server hold c --for 1s"))
+	awaitOutput(t, b, dns.in("osd df"), `osd\.2 +DOWN, out`)
 	c.Must(start)
-	settled("osd.2    up at c.test")
+	settled("health   ok")
 
 	// A retirement is cancelled, and a second one is finished although the server has died.
 	refusedOn(t, a, dns.in("server retire a"), "a server that stays")

@@ -18,6 +18,7 @@ import (
 type serverVerb struct {
 	confFlags
 	json bool
+	wait time.Duration // also for a quorum
 	run  func(ctx context.Context, c *maintain.Cluster, servers []string) (result any, text string, err error)
 }
 
@@ -38,12 +39,12 @@ func (v *serverVerb) execute(cmd *cobra.Command, servers []string) error {
 	if err != nil {
 		return err
 	}
-	c, err := maintain.Dial(cmd.Context(), env)
+	began := time.Now()
+	c, err := maintain.Dial(cmd.Context(), env, began.Add(v.wait))
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	began := time.Now()
 	c.Progress = func(text string) { cmd.PrintErrf("%4.0f s: %s\n", time.Since(began).Seconds(), printable.Escape(text)) }
 	result, text, err := v.run(cmd.Context(), c, servers)
 	if err != nil {
@@ -61,7 +62,7 @@ func maintenanceCmds() []*cobra.Command {
 }
 
 func okToStopCmd() *cobra.Command {
-	var wait time.Duration
+	var deadline time.Time
 	var verdict maintain.Verdict
 	v := &serverVerb{run: func(ctx context.Context, c *maintain.Cluster, servers []string) (_ any, _ string, err error) {
 		if len(servers) == 0 {
@@ -71,7 +72,7 @@ func okToStopCmd() *cobra.Command {
 			}
 			servers = []string{name}
 		}
-		if verdict, err = c.OKToStop(ctx, servers, wait); verdict.Safe {
+		if verdict, err = c.OKToStop(ctx, servers, deadline); verdict.Safe {
 			return verdict, "it is safe to stop " + strings.Join(servers, ", "), err
 		}
 		text := "it is NOT safe to stop " + strings.Join(servers, ", ")
@@ -86,6 +87,7 @@ has a standby while all the named servers are stopped. The default is this host.
 
 Exit status: 0 safe, 1 not safe, 2 unknown.`})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		deadline = time.Now().Add(v.wait)
 		if err := v.execute(cmd, args); err != nil {
 			cmd.PrintErrf("capstan: %s\n", printable.Message(err.Error(), args))
 			return exitError(2)
@@ -95,7 +97,7 @@ Exit status: 0 safe, 1 not safe, 2 unknown.`})
 		}
 		return nil
 	}
-	cmd.Flags().DurationVar(&wait, "wait", 0, "wait this long for it to become safe")
+	cmd.Flags().DurationVar(&v.wait, "wait", 0, "wait this long for it to become safe")
 	return cmd
 }
 

@@ -150,7 +150,7 @@ var allowed = map[string][]string{
 	},
 	"internal/cluster/maintain": {
 		"internal/cluster/connect", "internal/cluster/report", "clustermap", "internal/adminc",
-		"internal/auth", "internal/netaddr", "mon", "monc", "wire",
+		"internal/auth", "internal/netaddr", "mon", "monc", "msgr", "wire",
 	},
 	"internal/cluster/top": {"internal/adminc", "internal/printable", "internal/usage", "wire"},
 	"internal/cluster/why": {

@@ -35,9 +35,8 @@ func reasonsText(reasons []Reason) string {
 	return strings.Join(texts, "; ")
 }
 
-// OKToStop judges a stop of the servers. If that is not safe, it looks again for the time given.
-func (c *Cluster) OKToStop(ctx context.Context, servers []string, wait time.Duration) (verdict Verdict, err error) {
-	deadline := time.Now().Add(wait)
+// OKToStop judges a stop of the servers. If that is not safe, it looks again until the deadline.
+func (c *Cluster) OKToStop(ctx context.Context, servers []string, deadline time.Time) (verdict Verdict, err error) {
 	var failure error // of the last look
 	err = c.await(ctx, func() (string, error) {
 		verdict, failure = c.judge(ctx, servers)
@@ -69,17 +68,18 @@ func (c *Cluster) judge(ctx context.Context, servers []string) (Verdict, error) 
 }
 
 func (v view) quorumReasons(q quorum) []Reason {
-	left, absent := 0, ""
+	left := 0
+	var absent []string
 	for _, name := range q.voters {
 		if !slices.Contains(q.present, name) {
-			absent += fmt.Sprintf(", mon.%s is not in the quorum", name)
+			absent = append(absent, fmt.Sprintf("mon.%s is not in the quorum", name))
 		} else if !v.has(name) {
 			left++
 		}
 	}
 	if needed := len(q.voters)/2 + 1; left < needed {
 		return []Reason{{"quorum", fmt.Sprintf("the monitors would lose their quorum: %d of %d would be left, and %d are needed%s",
-			left, len(q.voters), needed, absent)}}
+			left, len(q.voters), needed, inParentheses(absent))}}
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ func (v view) pgReasons() (reasons []Reason) {
 	for _, id := range slices.Sorted(maps.Keys(blocked)) {
 		pool := m.Pools[id]
 		reasons = append(reasons, Reason{"pgs", fmt.Sprintf("%d PGs of pool %s would have fewer than %d replicas in sync, such as %v%s",
-			blocked[id], pool.Name, pool.MinSize, example[id], v.missingReplicas(example[id]))})
+			blocked[id], pool.Name, pool.MinSize, example[id], inParentheses(v.missingReplicas(example[id])))})
 	}
 	cluster := mon.State{OSD: m, Servers: &mon.ServerTable{}}
 	if reasons == nil && touched && cluster.BlocksWritesWithout(slices.Collect(maps.Keys(stopping))) {
@@ -125,17 +125,24 @@ func (v view) pgReasons() (reasons []Reason) {
 }
 
 // missingReplicas says which replicas a PG lacks already.
-func (v view) missingReplicas(pg wire.PGID) (text string) {
+func (v view) missingReplicas(pg wire.PGID) (causes []string) {
 	cfg := v.osd.PGs[pg]
 	for _, id := range v.osd.Wanted(pg) {
 		switch o := v.osd.OSDs[id]; {
 		case !o.Up:
-			text += fmt.Sprintf(", osd.%d is down", id)
+			causes = append(causes, fmt.Sprintf("osd.%d is down", id))
 		case !cfg.Has(clustermap.Member{ID: id, UUID: o.UUID}):
-			text += fmt.Sprintf(", osd.%d is still being filled", id)
+			causes = append(causes, fmt.Sprintf("osd.%d is still being filled", id))
 		}
 	}
-	return text
+	return causes
+}
+
+func inParentheses(causes []string) string {
+	if causes == nil {
+		return ""
+	}
+	return " (" + strings.Join(causes, ", ") + ")"
 }
 
 func (v view) rankReasons() (reasons []Reason) {

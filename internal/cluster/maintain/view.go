@@ -15,6 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/netaddr"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/monc"
+	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -29,13 +30,27 @@ type Cluster struct {
 	Progress func(text string)
 }
 
-// Dial connects to the monitors.
-func Dial(ctx context.Context, env *connect.Env) (*Cluster, error) {
-	mons, err := env.DialMonitors(ctx)
-	if err != nil {
-		return nil, err
+// Dial connects to the monitors. If they have no quorum, it tries again until the deadline.
+func Dial(ctx context.Context, env *connect.Env, deadline time.Time) (*Cluster, error) {
+	for {
+		mons, err := env.DialMonitors(ctx)
+		if err == nil {
+			return &Cluster{env: env, mons: mons}, nil
+		}
+		if msgr.AuthFailed(err) || !time.Now().Before(deadline) || !pause(ctx) {
+			return nil, err
+		}
 	}
-	return &Cluster{env: env, mons: mons}, nil
+}
+
+// pause is false if ctx ends first.
+func pause(ctx context.Context) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(pollEvery):
+		return true
+	}
 }
 
 // Close ends the connection.
@@ -106,11 +121,8 @@ func (c *Cluster) await(ctx context.Context, check func() (waitsFor string, err 
 		if text != said && c.Progress != nil {
 			c.Progress(text)
 		}
-		said = text
-		select {
-		case <-ctx.Done():
+		if said = text; !pause(ctx) {
 			return ctx.Err()
-		case <-time.After(pollEvery):
 		}
 	}
 }
