@@ -78,7 +78,7 @@ func kubeServerCmd() *cobra.Command {
 
 func kubeReadyCmd() *cobra.Command {
 	var f confFlags
-	cmd := &cobra.Command{Use: "ready", Short: "Check that the cluster serves with clean PGs", Args: cobra.NoArgs,
+	cmd := &cobra.Command{Use: "ready", Short: "Check that this server has caught up", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			env, err := f.tool()
 			if err != nil {

@@ -118,7 +118,7 @@ func (c cluster) helmInstall(release, flags string) {
 
 func (c cluster) installWithServers() {
 	c.Helper()
-	c.helmInstall("capstan", "--set 'servers.nodes={node1,node2}' "+
+	c.helmInstall("capstan", "--set 'servers.nodes={node1,node2,node3}' "+
 		"--set servers.osdSize=2GiB,servers.minReadySeconds=0,servers.imageTag=next")
 }
 

@@ -19,6 +19,8 @@ func TestKubernetes(t *testing.T) {
 		{"quota and expansion", fillAndExpand},
 		{"the kernel caches stats", cachedStats},
 		{"restarts", restarts},
+		{"upgrade of the servers", upgradeServers},
+		{"drain with a dead disk", drainWithDeadDisk},
 		{"space returns", deleteClaim},
 		{"static volume after a restart of the servers", staticVolume},
 		{"bad parameter", badParameter},
@@ -35,8 +37,9 @@ func TestKubernetes(t *testing.T) {
 func install(c cluster) {
 	c.fails("set either cluster.secret", "helm template ./chart")
 	c.installWithServers()
-	c.await("192.0.2.2:6789", `kubectl -n capstan get secret capstan-admin -o jsonpath='{.data.capstan\.conf}' | base64 -d | grep mon_addrs`)
-	c.await("node2", "kubectl -n capstan exec deploy/capstan-controller -c driver -- capstan server ls")
+	c.await("192.0.2.3:6789", `kubectl -n capstan get secret capstan-admin -o jsonpath='{.data.capstan\.conf}' | base64 -d | grep mon_addrs`)
+	c.await("node3", "kubectl -n capstan exec deploy/capstan-controller -c driver -- capstan server ls")
+	c.awaitHealthy()
 }
 
 func shareClaim(c cluster) {
@@ -101,8 +104,8 @@ func deleteClaim(c cluster) {
 	before := used()
 	c.sh("kubectl delete pods,pvc --all")
 	c.eventually(func() error {
-		if freed := before - used(); freed < 140<<20 {
-			return fmt.Errorf("deleting two replicas of 80 MiB has freed %d MiB", freed>>20)
+		if freed := before - used(); freed < 210<<20 {
+			return fmt.Errorf("deleting three replicas of 80 MiB has freed %d MiB", freed>>20)
 		}
 		return nil
 	})
@@ -151,7 +154,7 @@ func outsideCluster(c cluster) {
 
 func stayedInside(c cluster) {
 	const count = `nstat -asz IpOutNoRoutes UdpOutDatagrams | grep -cE "^\w+ +0 "`
-	for _, script := range []string{count, onNode("node1", count), onNode("node2", count)} {
+	for _, script := range []string{count, onNode("node1", count), onNode("node2", count), onNode("node3", count)} {
 		c.prints("2", script)
 	}
 }

@@ -106,7 +106,7 @@ var allowed = map[string][]string{
 	"internal/csi/host":   {"internal/atomicfile"},
 	"internal/csi/serverpod": {
 		"internal/cluster/connect", "internal/cluster/health", "internal/cluster/node",
-		"internal/auth", "internal/conf",
+		"internal/auth", "internal/conf", "clustermap", "wire",
 	},
 	"internal/cluster/dev": {
 		"internal/cluster/exits",

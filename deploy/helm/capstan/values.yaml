@@ -14,13 +14,20 @@ servers:
   # such as /mnt/disk1/osd, so that the server does not start while the disk is not mounted.
   disks: []
   # The most that an OSD may store, such as 500GiB. The default is nine tenths of its file system.
+  # On kubelet's own disk it is half of the space that is left until kubelet evicts pods.
   osdSize: ""
   # Keeps the servers on this tag when image.tag changes.
   imageTag: ""
   # With OnDelete, a change restarts no server until you delete its pod.
   updateStrategy: RollingUpdate
-  # How long the cluster must be clean before an update stops the next server.
+  # How long a restarted server must have caught up before an update or a drain stops the next one.
   minReadySeconds: 20
+  metrics:
+    # Serves each server's metrics on this port of its node, such as 9283, without authentication.
+    port: 0
+    # Adds a PodMonitor for the Prometheus operator, with these labels.
+    podMonitor: false
+    labels: {}
   priorityClassName: system-cluster-critical
   tolerations: []
   # The metadata cache may grow to a quarter of the memory limit or, without one, of the node's memory.
@@ -37,6 +44,10 @@ image:
 # Each release in one Kubernetes cluster needs its own driverName and storageClass.name.
 driverName: csi.capstan-fs.github.io
 logLevel: info
+
+# The SELinux type of the server and node pods, which use directories of their nodes. Nodes without
+# SELinux ignore it. Bottlerocket calls this type super_t.
+seLinuxType: spc_t
 
 # A Secret whose entry "secret" has 32 or more random characters. It encrypts keys on their way to
 # the nodes. The chart generates one, but can keep it across upgrades only if Helm talks to the

@@ -56,7 +56,7 @@ func (s *server) osdCommand(ctx context.Context, d *disk) ([]string, error) {
 		return s.command("osd", dir, append(args, "--osd-device", device)...), nil
 	}
 	if !s.sized {
-		size, err := defaultSize(dir)
+		size, err := s.defaultSize(dir)
 		if err != nil {
 			return nil, err
 		}

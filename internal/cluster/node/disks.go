@@ -144,15 +144,6 @@ func mountPoint(path string) string {
 	return path
 }
 
-// defaultSize is nine tenths of the file system of dir, within the range of osd_size.
-func defaultSize(dir string) (uint64, error) {
-	var st unix.Statfs_t
-	if err := unix.Statfs(mountPoint(dir), &st); err != nil {
-		return 0, fmt.Errorf("statfs %s: %w", dir, err)
-	}
-	return min(max(st.Blocks*uint64(st.Bsize)/10*9>>20<<20, 64<<20), 64<<40), nil
-}
-
 // linkOSD lets tools find an OSD's admin socket under the server's directory.
 func linkOSD(link, dir string) error {
 	old, err := os.Readlink(link)

@@ -35,6 +35,8 @@ type Options struct {
 	OSDDBs     []string // DEVICE=DIRECTORY
 	ForgetOSDs []string
 	Settings   conf.Overrides
+
+	KubeletFile string // in a pod: any file on kubelet's disk
 }
 
 // server runs the daemons of one host as child processes.
@@ -45,6 +47,8 @@ type server struct {
 	flags   []string // of this process, for every daemon
 
 	mdsAllowed bool // by the monitors' record of this server; used by run alone
+
+	kubeletFile string
 
 	stateMu sync.Mutex
 	state   *state
@@ -97,7 +101,7 @@ func openServer(dir string, o Options) (*server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &server{state: st, children: map[string][]*supervise.Child{}}
+	s := &server{state: st, kubeletFile: o.KubeletFile, children: map[string][]*supervise.Child{}}
 	if o.Settings.Given("log_level") {
 		s.flags = []string{"--log-level", c.LogLevel}
 	}

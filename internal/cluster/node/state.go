@@ -51,6 +51,15 @@ func loadState(dir string) (*state, error) {
 	return s, nil
 }
 
+// NameIn returns the name of the server whose directory is dir.
+func NameIn(dir string) (string, error) {
+	s, err := loadState(dir)
+	if err != nil {
+		return "", fmt.Errorf("%s is not a server's directory: %w", dir, err)
+	}
+	return s.Name, nil
+}
+
 func (s *state) file(name string) string { return filepath.Join(s.dir, name) }
 
 func (s *state) save() error {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/auth"
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/cluster/health"
 	"github.com/capstan-fs/capstan/internal/cluster/node"
 	"github.com/capstan-fs/capstan/internal/conf"
 )
@@ -23,6 +22,9 @@ import (
 const (
 	tokenTTL  = 10 * time.Minute
 	pollEvery = 2 * time.Second
+
+	// Kubelet mounts this file into every container, from its own directory.
+	kubeletFile = "/dev/termination-log"
 )
 
 // Options describe one server.
@@ -42,6 +44,9 @@ type server struct {
 
 // Serve sets the server up if it is new, and runs it until ctx ends.
 func Serve(ctx context.Context, o Options) error {
+	if err := forgetCaughtUp(o.Dir); err != nil {
+		return err
+	}
 	secret, err := openSecret(o.Secret)
 	if err != nil {
 		return err
@@ -60,7 +65,7 @@ func Serve(ctx context.Context, o Options) error {
 			}
 		}
 	}()
-	return node.Serve(ctx, node.Options{Dir: o.Dir, OSDs: o.OSDs, Settings: o.Settings})
+	return node.Serve(ctx, node.Options{Dir: o.Dir, OSDs: o.OSDs, Settings: o.Settings, KubeletFile: kubeletFile})
 }
 
 func pause(ctx context.Context) bool {
@@ -126,21 +131,4 @@ func (s *server) publish(ctx context.Context) error {
 		s.mons = local.MonAddrs
 	}
 	return err
-}
-
-// Ready fails until a rolling update may stop the next server.
-func Ready(ctx context.Context, env *connect.Env) error {
-	mons, err := env.DialMonitors(ctx)
-	if err != nil {
-		return err
-	}
-	defer mons.Close()
-	s := health.StatusOf(mons.OSDMap(), mons.FSMap())
-	if s.PGs.Total == 0 || s.PGs.Clean < s.PGs.Total {
-		return fmt.Errorf("%d of %d PGs are clean", s.PGs.Clean, s.PGs.Total)
-	}
-	if len(s.Ranks) == 0 || s.Ranks[0].State != "active" {
-		return errors.New("rank 0 is not active")
-	}
-	return nil
 }

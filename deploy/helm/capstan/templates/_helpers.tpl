@@ -24,6 +24,11 @@ securityContext:
   seccompProfile: {type: RuntimeDefault}
 {{- end }}
 
+{{/* For pods whose unprivileged containers use the node's directories. */}}
+{{- define "capstan.hostAccess" -}}
+securityContext: {{ if .Values.seLinuxType }}{seLinuxOptions: {type: {{ quote .Values.seLinuxType }}}}{{ else }}{}{{ end }}
+{{- end }}
+
 {{- define "capstan.sealEnv" -}}
 - name: CAPSTAN_CSI_SEAL_SECRET
   valueFrom:

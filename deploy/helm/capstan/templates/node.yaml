@@ -13,6 +13,7 @@ spec:
     spec:
       hostPID: true # to start mounts on the host
       automountServiceAccountToken: false
+      {{- include "capstan.hostAccess" . | nindent 6 }}
       priorityClassName: {{ quote .Values.node.priorityClassName }}
       nodeSelector: {{ toJson .Values.node.nodeSelector }}
       tolerations: {{ toJson .Values.node.tolerations }}

@@ -1,6 +1,7 @@
 {{- if .Values.servers.nodes }}
 {{- $self := list . "server" }}
 {{- $servers := .Values.servers }}
+{{- $metrics := int (dig "metrics" "port" 0 $servers) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {{- include "capstan.metadata" $self | nindent 2 }}
@@ -9,12 +10,14 @@ spec:
   serviceName: {{ .Release.Name }}-server
   podManagementPolicy: Parallel # none is ready before the monitors have a majority
   updateStrategy: {type: {{ $servers.updateStrategy }}}
-  minReadySeconds: {{ $servers.minReadySeconds }}
   selector:
     matchLabels: {{- include "capstan.labels" $self | nindent 6 }}
   template:
     metadata:
       labels: {{- include "capstan.labels" $self | nindent 8 }}
+      {{- if $metrics }}
+      annotations: {prometheus.io/scrape: "true", prometheus.io/port: {{ quote $metrics }}}
+      {{- end }}
     spec:
       # A server has the name, address and directories of its node, whichever pod runs there.
       hostNetwork: true
@@ -27,7 +30,10 @@ spec:
               {{- end }}
       serviceAccountName: {{ .Release.Name }}-server
       priorityClassName: {{ quote $servers.priorityClassName }}
-      tolerations: {{ toJson $servers.tolerations }}
+      {{- $pressure := dict "key" "node.kubernetes.io/disk-pressure" "operator" "Exists" }}
+      # A server must return to its node even then, or nobody could delete files to make room.
+      tolerations: {{ toJson (append (default list $servers.tolerations) $pressure) }}
+      {{- include "capstan.hostAccess" . | nindent 6 }}
       imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
       terminationGracePeriodSeconds: 120
       containers:
@@ -48,6 +54,9 @@ spec:
             {{- with $servers.osdSize }}
             - --osd-size={{ . }}
             {{- end }}
+            {{- if $metrics }}
+            - --metrics-listen=[$(NODE_IP)]:{{ $metrics }}
+            {{- end }}
           env:
             - {name: CAPSTAN_CONF, value: /var/lib/capstan/capstan.conf}
             - name: NODE_NAME
@@ -56,11 +65,16 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.hostIP}}
           ports:
             - {name: monitor, containerPort: 6789, hostPort: 6789} # keeps two servers off one node
+            {{- if $metrics }}
+            - {name: metrics, containerPort: {{ $metrics }}}
+            {{- end }}
           {{- include "capstan.unprivileged" . | nindent 10 }}
           # No liveness probe: the server restarts its daemons itself.
           readinessProbe:
             exec: {command: [capstan, kube, ready]}
-            periodSeconds: 10
+            periodSeconds: 5
+            # Older Kubernetes ignores a StatefulSet's minReadySeconds if its pods are managed in parallel.
+            successThreshold: {{ add1 (div (add $servers.minReadySeconds 4) 5) }}
             timeoutSeconds: 15
             failureThreshold: 1
           resources: {{ toJson $servers.resources }}
