@@ -42,13 +42,20 @@ func Ready(ctx context.Context, env *connect.Env) error {
 			return fmt.Errorf("mon.%s is not in the quorum: %s", name, why)
 		}
 	}
-	v := view{name, mons.OSDMap(), mons.FSMap()}
+	v := view{server: name, osds: mons.OSDMap(), fs: mons.FSMap()}
 	if err := v.checkDisks(); err != nil {
 		return err
 	}
 	mark := filepath.Join(dir, caughtUpFile)
 	if _, err := os.Stat(mark); !errors.Is(err, fs.ErrNotExist) {
 		return err
+	}
+	planned, err := connect.Maintenance(ctx, mons)
+	if err != nil {
+		return err
+	}
+	for _, work := range planned {
+		v.mdsStopped = v.mdsStopped || work.Server == name && work.MDSStopped
 	}
 	if err := v.checkCaughtUp(); err != nil {
 		return err
@@ -69,6 +76,8 @@ type view struct {
 	server string
 	osds   *clustermap.OSDMap
 	fs     *clustermap.FSMap
+
+	mdsStopped bool // by an administrator
 }
 
 func (v view) ownOSDs() []wire.OSDID {
@@ -140,7 +149,7 @@ func (v view) checkRanks() error {
 	for _, d := range v.fs.Standbys {
 		registered = registered || own(d)
 	}
-	if !registered {
+	if !registered && !v.mdsStopped {
 		return errors.New("the MDS of this server has not started")
 	}
 	return nil

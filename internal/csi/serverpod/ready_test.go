@@ -57,6 +57,7 @@ func (c cluster) recover() {
 // fail takes an OSD out of all PGs, and leaves it in the given state.
 func (c cluster) fail(id wire.OSDID, up, in bool) {
 	c.osds.OSDs[id] = clustermap.OSD{ID: id, Up: up, In: in, Reweight: crush.One}
+	c.osds.Seal()
 	for pg, config := range c.osds.PGs {
 		config.InSync = slices.DeleteFunc(config.InSync, func(m clustermap.Member) bool { return m.ID == id })
 		c.osds.PGs[pg] = config
@@ -84,7 +85,7 @@ func TestOnlyTheServerAtFaultIsUnready(t *testing.T) {
 		tc.change(c)
 		var running, starting []int
 		for i := range servers {
-			v := view{fmt.Sprint("h", i), c.osds, c.fs}
+			v := view{server: fmt.Sprint("h", i), osds: c.osds, fs: c.fs}
 			if v.checkDisks() != nil {
 				running = append(running, i)
 			}
