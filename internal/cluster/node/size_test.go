@@ -19,3 +19,11 @@ func TestDefaultOSDSize(t *testing.T) {
 		}
 	}
 }
+
+func TestOSDsOnKubeletsDiskAreCounted(t *testing.T) {
+	dir := t.TempDir()
+	s := &server{state: &state{dir: dir, Disks: []*disk{{}, {Path: dir + "/not/made/yet"}, {Path: "/proc/self"}}}}
+	if got := s.disksOn(dir); got != 2 {
+		t.Errorf("%d OSDs are on the file system of %s, want 2", got, dir)
+	}
+}

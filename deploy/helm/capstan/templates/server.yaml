@@ -47,7 +47,9 @@ spec:
             - --advertise=$(NODE_IP)
             - --founder={{ first $servers.nodes }}
             - --secret={{ .Release.Name }}-admin
+            {{- if ne .Values.logLevel "info" }}{{/* the flag would override `capstan config set log_level` */}}
             - --log-level={{ .Values.logLevel }}
+            {{- end }}
             {{- range $servers.disks }}
             - --osd={{ . }}
             {{- end }}
