@@ -15,12 +15,16 @@ SIMULATED := ./mds ./locker
 plain = $(filter-out $(shell $(GO) list ./integration),$(shell $(GO) list -e $(PLAIN)))
 raced = $(filter-out $(shell $(GO) list -e $(PLAIN)),$(shell $(GO) list -e ./...))
 race  = $(if $(shell [ "$$($(GO) env CGO_ENABLED)" = 1 ] && $$($(GO) env CC) -E -include stdlib.h - </dev/null >/dev/null 2>&1 && echo yes),-race)
-# These sweeps take minutes with the race detector: make test runs them without it, make race with it.
+# These sweeps take minutes with the race detector: make test-long runs them without it, make race with it.
 SWEEPS   := Test(CrashAtEveryIO|ADayOfChurn|WhatIsMadeReady|FsckNamesWhatIsWrong)
 SWEEPS_IN = $(sort $(dir $(shell grep -rlE --include='*_test.go' '^func $(SWEEPS)' .)))
+# These take four fifths of the time of ./mds. make test leaves them to make test-long.
+MDS_LONG := ^Test(AHandOverEnds|BoundsMoveAlong|RandomOperationsBeyond|RanksChangeNames|RanksServeAfterASalvage|RanksHandDirectories
+MDS_LONG := $(MDS_LONG)|ACircleOverRanks|CirclesOverRanks|ARepairBetweenTwoLives|LinkedFilesLeave|KeptNamesInMore|EvacuationReads
+MDS_LONG := $(MDS_LONG)|ABusyDirectoryIsShared|AttributesOfADirectory|SumsAreExactWhen|AnswersOfRanksFit)
 
 # The compiler and the simulations otherwise spend much of their time collecting small heaps.
-build unit-simulated unit-timed test-binaries lint compat check: export GOGC ?= 400
+build unit-simulated unit-timed unit-long test-binaries lint compat check: export GOGC ?= 400
 # make check runs vet.
 GOTEST = $(GO) test -vet=off -timeout 20m
 
@@ -73,19 +77,25 @@ gateway-test-short: build ## the part of it that CI runs: all but the loss of a 
 	.ci/gateway-test -test.short
 
 # The longest unit tests run in the time that the other tests spend waiting. The pipe only runs both at once.
-test: ## unit and cluster tests; .ci/run has the rest that is due on every change
-	exec 3>&1; nice -n 19 $(MAKE) -s unit-simulated >&3 | $(MAKE) --no-print-directory unit-timed integration
+test: ## unit and cluster tests that take ten minutes together; .ci/run has the rest that is due on every change
+	exec 3>&1; nice -n 19 $(MAKE) -s unit-simulated >&3 | SET=short $(MAKE) --no-print-directory unit-timed integration
+
+test-long: ## the unit and cluster tests that make test leaves out
+	exec 3>&1; nice -n 19 $(MAKE) -s unit-long >&3 | SET=long $(MAKE) --no-print-directory integration
 
 .NOTPARALLEL:
-.PHONY: unit unit-simulated unit-timed race race-store integration test-binaries differential kernel-test kernel-test-short
-unit: unit-simulated unit-timed ## every package but the cluster tests and the simulators
+.PHONY: test-long unit unit-long unit-simulated unit-timed race race-store integration test-binaries differential kernel-test kernel-test-short
+unit: unit-simulated unit-timed unit-long ## every package but the cluster tests and the simulators
 
 unit-simulated:
-	$(GOTEST) -p 1 $(SIMULATED)
+	$(GOTEST) -p 1 -skip '$(MDS_LONG)' $(SIMULATED)
+
+unit-long:
+	$(GO) test -vet=off -timeout 40m -run '$(MDS_LONG)' ./mds
+	$(GOTEST) -run '$(SWEEPS)' $(SWEEPS_IN)
 
 unit-timed:
 	$(GOTEST) -skip '$(SWEEPS)' $(filter-out $(shell $(GO) list $(SIMULATED) ./sim/...),$(plain))
-	$(GOTEST) -run '$(SWEEPS)' $(SWEEPS_IN)
 	@[ -n "$(race)" ] || { echo "skipped the race detector: apt-get install gcc libc6-dev"; [ "$$CI" != true ]; }
 	$(GOTEST) $(race) -skip '$(SWEEPS)' $(raced)
 
