@@ -12,6 +12,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/crush"
+	"github.com/capstan-fs/capstan/internal/units"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -126,7 +127,8 @@ var verbs = []verb{
 	}},
 	{"pool create", "NAME [size=N] [min_size=N] [pg_num=N] [class=CLASS] [failure_domain=D]", 1, 6, (*Leader).poolCreate},
 	{"pool set", "NAME size|min_size|pg_num|class|failure_domain VALUE", 3, 3, func(l *Leader, a []string) (Change, error) {
-		n, err := strconv.Atoi(a[2])
+		count, err := units.Count(a[2])
+		n := int(min(count, math.MaxInt32))
 		c := &PoolSet{Name: a[0]}
 		switch {
 		case a[1] == "class" || a[1] == "failure_domain":
@@ -216,7 +218,7 @@ func (l *Leader) osd(s string) (clustermap.OSD, error) {
 
 // setRanks reads how many ranks there should be. One that is not to be any more hands over what it has and stops.
 func (l *Leader) setRanks(a []string) (Change, error) {
-	n, err := strconv.ParseUint(a[0], 10, 32)
+	n, err := units.Count(a[0])
 	if err != nil {
 		return nil, fmt.Errorf("%q is no number of ranks", a[0])
 	}
@@ -254,7 +256,10 @@ func (l *Leader) poolCreate(a []string) (Change, error) {
 	domain := ""
 	for _, w := range a[1:] {
 		k, v, _ := strings.Cut(w, "=")
-		n, err := strconv.ParseUint(v, 10, 16)
+		n, err := units.Count(v)
+		if n > math.MaxUint16+1 {
+			err = errors.New("it is too large")
+		}
 		switch k {
 		case "size":
 			c.Size = int(n)
@@ -269,8 +274,11 @@ func (l *Leader) poolCreate(a []string) (Change, error) {
 		default:
 			return nil, fmt.Errorf("a pool has size, min_size, pg_num, class and failure_domain, no %q", k)
 		}
-		if err != nil || v == "" {
-			return nil, fmt.Errorf("%q makes no sense", w)
+		if v == "" {
+			err = errors.New("it has no value")
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%q makes no sense: %w", w, err)
 		}
 	}
 	if c.MinSize == 0 {
