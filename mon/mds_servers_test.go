@@ -114,17 +114,15 @@ func TestRanksAndFollowersSpreadOverServers(t *testing.T) {
 // The standby on the failed server was heard after the holder, so it is still listed.
 func TestRankAvoidsTheServerThatFellSilent(t *testing.T) {
 	f := &mdsFleet{stage: running(t)}
-	f.start("a", "b", "b+2", "a+2")
+	f.command("fs", "set", "ranks", "2")
+	f.start("a", "b", "a+2", "b+2")
 	for _, m := range f.daemons {
 		m.CanFollow = false
 	}
-	f.daemons[1], f.daemons[3] = f.daemons[3], f.daemons[1]
 	f.run(5)
-	f.daemons[1], f.daemons[3] = f.daemons[3], f.daemons[1]
-	f.run(2)
 	f.switchOff("a")
-	if f.run(5); f.servers() != "b" {
-		t.Errorf("the rank is on %q", f.servers())
+	if f.run(3); f.servers() != "bb" {
+		t.Errorf("the ranks are on %q", f.servers())
 	}
 }
 
