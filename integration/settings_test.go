@@ -1,14 +1,17 @@
 package integration
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/cluster/settings"
 )
 
 func TestClusterSettingsReachEveryDaemon(t *testing.T) {
@@ -53,8 +56,10 @@ func TestClusterSettingsReachEveryDaemon(t *testing.T) {
 	c.Must("config", "set", "scrub_every", "1d")
 	c.Start()
 	saysEventually(t, c, []string{"24h", "cluster", "osd.0 osd.1 osd.2"}, "config", "show", "scrub_every")
-	if out := c.Must("config", "show"); strings.Contains(out, "restart") {
-		t.Errorf("a restart is still asked for:\n%s", out)
+	var shown settings.Summary
+	must(t, json.Unmarshal([]byte(c.Must("config", "show", "--json")), &shown))
+	if len(shown.Rows) == 0 || slices.ContainsFunc(shown.Rows, func(r settings.Row) bool { return r.NeedsRestart }) {
+		t.Errorf("a restart is still asked for: %+v", shown)
 	}
 
 	f, err := os.Create(filepath.Join(c.Mount(), "f"))

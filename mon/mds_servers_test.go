@@ -120,9 +120,10 @@ func TestRankAvoidsTheServerThatFellSilent(t *testing.T) {
 		m.CanFollow = false
 	}
 	f.run(5)
+	sibling := f.daemons[2].Instance
 	f.switchOff("a")
-	if f.run(3); f.servers() != "bb" {
-		t.Errorf("the ranks are on %q", f.servers())
+	if f.run(6); f.servers() != "bb" || f.s.OSD.IsBlocklisted(sibling) {
+		t.Errorf("the ranks are on %q, or a+2 was given one and fenced", f.servers())
 	}
 }
 

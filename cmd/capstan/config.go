@@ -122,7 +122,9 @@ func configShowCmd() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if slices.Contains(k.Scope().Roles, "mount") {
+				if !k.Shared() {
+					heading = fmt.Sprintf("Each host sets %s for itself. Daemons that are not listed have the default, %s.\n", k.Name, cmp.Or(k.Def, "none"))
+				} else if slices.Contains(k.Scope().Roles, "mount") {
 					heading = "Only mounts read " + k.Name + ". `capstan config ls` shows the cluster's value.\n"
 				}
 				names, keep = settings.Readers(w.admin, k), func(v settings.Value) bool { return v.Setting == k.Name }
@@ -144,11 +146,7 @@ func configShowCmd() *cobra.Command {
 
 func printSettings(cmd *cobra.Command, w *where, heading string, s settings.Summary) error {
 	if w.json {
-		b, err := json.Marshal(s)
-		if err != nil {
-			return err
-		}
-		return printJSON(cmd, b)
+		return printJSON(cmd, s)
 	}
 	out := cmd.OutOrStdout()
 	rows := [][]string{{"SETTING", "VALUE", "SOURCE", "DAEMONS", "NOTE"}}
