@@ -152,14 +152,14 @@ func (v view) rankReasons() (reasons []Reason) {
 		case !v.fs.Wanted(r) || in.State == clustermap.RankDamaged:
 		case in.Daemon.Name == "":
 			vacant++
-		case v.runs(in.Daemon):
+		case v.hosts(in.Daemon):
 			if held++; in.State != clustermap.RankActive {
 				reasons = append(reasons, Reason{"ranks", fmt.Sprintf("rank %d on mds.%s is not active yet, but in the state %v", r, in.Daemon.Name, in.State)})
 			}
 		}
 	}
 	for _, d := range v.fs.Standbys {
-		if !v.runs(d) {
+		if !v.hosts(d) {
 			standbys++
 		}
 	}

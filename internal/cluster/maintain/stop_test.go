@@ -68,6 +68,11 @@ func TestWhichStopsAreSafe(t *testing.T) {
 		{"its own monitor is away", "e", "[]", func(_ view, q *quorum) { q.present = q.present[:3] }},
 		{"the only voter", "d", "[quorum]", func(_ view, q *quorum) { q.voters = []string{"d"} }},
 		{"no standby", "a", "[ranks]", func(v view, _ *quorum) { clear(v.fs.Standbys) }},
+		{"the standbys are on its host", "a", "[ranks]", func(v view, _ *quorum) {
+			clear(v.fs.Standbys)
+			v.fs.Standbys[wire.Instance{Num: 1}] = clustermap.DaemonInfo{Name: mon.MDSName("a", 2)}
+			v.fs.Standbys[wire.Instance{Num: 2}] = clustermap.DaemonInfo{Name: "by-hand", Addr: "a:4"}
+		}},
 		{"no standby is needed", "b", "[]", func(v view, _ *quorum) { clear(v.fs.Standbys) }},
 		{"its rank is recovering", "a", "[ranks]", func(v view, _ *quorum) {
 			v.fs.Ranks[0] = clustermap.RankInfo{State: clustermap.RankReplay, Daemon: v.fs.Ranks[0].Daemon}

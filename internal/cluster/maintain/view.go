@@ -161,7 +161,13 @@ func (v view) osds() (ids []wire.OSDID) {
 
 // runs reports whether one of the servers runs an MDS.
 func (v view) runs(d clustermap.DaemonInfo) bool {
-	return slices.ContainsFunc(v.servers, func(s mon.ServerRow) bool {
-		return d.Name == s.Name || strings.HasPrefix(d.Name, s.Name) && netaddr.Host(d.Addr) == netaddr.Host(s.Addr)
+	server, _ := mon.SplitMDSName(d.Name)
+	return v.has(server)
+}
+
+// hosts is runs, but includes an MDS that was started by hand on the host of one of the servers.
+func (v view) hosts(d clustermap.DaemonInfo) bool {
+	return v.runs(d) || !netaddr.IsLoopback(d.Addr) && slices.ContainsFunc(v.servers, func(s mon.ServerRow) bool {
+		return netaddr.Host(d.Addr) == netaddr.Host(s.Addr)
 	})
 }
