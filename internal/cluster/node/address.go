@@ -61,6 +61,17 @@ func SetAddress(ctx context.Context, dir, address string) (change AddressChange,
 	return s.setAddress(ctx, env, address)
 }
 
+// FollowAdvertise is SetAddress for a launcher that is told the host's address at every start. It
+// does nothing if that is the server's address already.
+func (o Setup) FollowAdvertise(ctx context.Context) error {
+	s, err := loadState(o.Dir)
+	if err != nil || o.Advertise == "" || netaddr.Same(netaddr.WithPortOf(o.Advertise, s.Addr), s.Addr) {
+		return err
+	}
+	_, err = SetAddress(ctx, o.Dir, o.Advertise)
+	return err
+}
+
 func (s *state) setAddress(ctx context.Context, env *connect.Env, address string) (change AddressChange, err error) {
 	change = AddressChange{Server: s.Name, Old: s.Addr, Monitor: s.Monitor}
 	if change.New, err = netaddr.Monitor(netaddr.WithPortOf(address, s.Addr)); err != nil {

@@ -79,7 +79,7 @@ func pause(ctx context.Context) bool {
 
 func (s *server) setUp(ctx context.Context) error {
 	if s.Complete() {
-		return nil
+		return s.FollowAdvertise(ctx)
 	}
 	shared, err := s.secret.load(ctx)
 	switch {
