@@ -334,6 +334,7 @@ func (c *Client) abandon() {
 // releases, renews, and notices when the process was stopped.
 func (c *Client) runTicks() {
 	defer c.wg.Done()
+	defer c.offerTickets()()
 	period := c.tickPeriod()
 	t := time.NewTicker(period)
 	defer t.Stop()

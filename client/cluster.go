@@ -118,11 +118,11 @@ func (n netObjects) Waiting(about func(wire.ObjectID) bool) (wire.PGID, bool) {
 }
 
 func (n netObjects) Submit(obj wire.ObjectID, ops []wire.ObjOp, barrier wire.Epoch, done ObjDone) {
-	n.o.Submit(obj, ops, objecter.Options{Barrier: barrier, Ticket: n.tickets.of(obj)}, func(r objecter.Result, err error) { done(r.Errno, r.Ops, err) })
+	n.o.Submit(obj, ops, n.tickets.options(obj, objecter.Options{Barrier: barrier}), func(r objecter.Result, err error) { done(r.Errno, r.Ops, err) })
 }
 
 func (n netObjects) SubmitGranted(obj wire.ObjectID, ops []wire.ObjOp, barrier wire.Epoch, done ObjDone) {
-	n.o.Submit(obj, ops, objecter.Options{Barrier: barrier, Ticket: n.tickets.of(obj), Granted: true}, func(r objecter.Result, err error) { done(r.Errno, r.Ops, err) })
+	n.o.Submit(obj, ops, n.tickets.options(obj, objecter.Options{Barrier: barrier, Granted: true}), func(r objecter.Result, err error) { done(r.Errno, r.Ops, err) })
 }
 
 func (n netObjects) Space(obj wire.ObjectID, bytes, want uint64) (objecter.SpaceState, <-chan struct{}) {

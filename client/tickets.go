@@ -3,6 +3,7 @@ package client
 import (
 	"sync"
 
+	"github.com/capstan-fs/capstan/objecter"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -36,10 +37,16 @@ func (t *tickets) forget(ino wire.Ino) {
 	}
 }
 
-func (t *tickets) of(obj wire.ObjectID) *wire.FileTicket {
-	if t == nil {
-		return nil
+// options adds the ticket of obj's file.
+func (t *tickets) options(obj wire.ObjectID, o objecter.Options) objecter.Options {
+	if t != nil {
+		o.Ticket, o.Tickets = t.Ticket(obj), t
 	}
+	return o
+}
+
+// Ticket implements objecter.TicketSource.
+func (t *tickets) Ticket(obj wire.ObjectID) *wire.FileTicket {
 	ino, _, _ := wire.ParseDataObject(obj.Name)
 	t.mu.RLock()
 	defer t.mu.RUnlock()

@@ -177,6 +177,9 @@ func TestLongServersJoinAndAreReplaced(t *testing.T) {
 	second.Must("capstan auth revoke server.same")
 	first.Must(join)
 	first.Must(startServer)
+	awaitOutput(t, first, "capstan status", "3 of 3")
+	second.Must("capstan auth replace-ca")
+	join = "capstan join " + joinToken.FindString(second.Must("capstan auth token")) + serverDir
 	awaitHealthy(t, first, 3)
 
 	// A monitor moves to a fourth server, and back when that server is removed.
@@ -190,6 +193,8 @@ func TestLongServersJoinAndAreReplaced(t *testing.T) {
 	awaitHealthy(t, first, 4)
 	fourth.SwitchOff()
 	awaitOutput(t, second, "capstan server rm fourth", "is removed")
+	awaitOutput(t, first, "capstan status", "3 of 3")
+	second.Must("capstan auth replace-ca")
 	awaitHealthy(t, first, 3)
 
 	// All servers lose power, and only two return.

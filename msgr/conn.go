@@ -53,7 +53,7 @@ type Conn struct {
 	user     atomic.Pointer[any]
 	queued   atomic.Int64
 
-	admission admission // a dialled connection has only the identity
+	admission admission // a dialled connection has no valid
 
 	mu     sync.Mutex
 	link   *link // nil: a session between two streams

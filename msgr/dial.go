@@ -25,7 +25,8 @@ func DialWith(ctx context.Context, net Network, addr string, self Peer, h Handle
 	}
 	c := newConn(self, peerOf(hello), opt.Features&hello.Features, opt)
 	c.handler, c.link = h, l
-	c.admission.identity = admissionOf(l.nc).identity
+	c.admission = admissionOf(l.nc)
+	c.admission.valid = nil
 	go c.run(l)
 	return c, nil
 }
@@ -44,7 +45,8 @@ func DialSession(ctx context.Context, net Network, addr string, self Peer, h Han
 	}
 	c := newConn(self, peerOf(hello), opt.Features&hello.Features, opt)
 	c.handler, c.link = h, l
-	c.admission.identity = admissionOf(l.nc).identity
+	c.admission = admissionOf(l.nc)
+	c.admission.valid = nil
 	c.sess = newSession(id)
 	c.sess.dialed, c.sess.net, c.sess.addr = true, net, addr
 	go c.run(l)

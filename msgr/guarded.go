@@ -34,6 +34,8 @@ type Guarded struct {
 	identity *wire.Identity
 	valid    context.Context
 	unwatch  func() bool
+	ca       uint64
+	unvouch  func() bool
 }
 
 // Guard wraps a new stream.
@@ -66,6 +68,12 @@ func (g *Guarded) StartTLS(side func(net.Conn, *tls.Config) *tls.Conn, cfg *tls.
 func (g *Guarded) Admit(id *wire.Identity, valid context.Context) {
 	g.identity, g.valid = id, valid
 	g.unwatch = context.AfterFunc(valid, func() { _ = g.Conn.Close() })
+}
+
+// Vouch records the generation of the CA that has certified both ends. When trusted ends, the
+// stream is closed. Unlike with Admit, a session on it can resume on another stream.
+func (g *Guarded) Vouch(ca uint64, trusted context.Context) {
+	g.ca, g.unvouch = ca, context.AfterFunc(trusted, func() { _ = g.Conn.Close() })
 }
 
 // Deny answers the hello of a peer without a key, which then fails with ErrDenied.
@@ -113,6 +121,9 @@ func (g *Guarded) Close() error {
 	if g.unwatch != nil {
 		g.unwatch()
 	}
+	if g.unvouch != nil {
+		g.unvouch()
+	}
 	return g.Conn.Close()
 }
 
@@ -121,11 +132,13 @@ func (g *Guarded) Close() error {
 type admission struct {
 	identity *wire.Identity
 	valid    context.Context
+	ca       uint64
+	from     net.Addr
 }
 
 func admissionOf(nc net.Conn) admission {
 	if g, ok := nc.(*Guarded); ok {
-		return admission{g.identity, g.valid}
+		return admission{g.identity, g.valid, g.ca, g.RemoteAddr()}
 	}
 	return admission{}
 }
@@ -147,6 +160,12 @@ func (a admission) withdrawn() error {
 
 // Identity is the verified identity of the peer, or nil on a plain connection. It never changes.
 func (c *Conn) Identity() *wire.Identity { return c.admission.identity }
+
+// CA is the generation of the CA under which the connection was opened.
+func (c *Conn) CA() uint64 { return c.admission.ca }
+
+// From is the address of the peer's end of the first stream, or nil if the Network does not authenticate.
+func (c *Conn) From() net.Addr { return c.admission.from }
 
 // closeOnWithdrawal ends an accepted session with its admission, also while it has no stream.
 func (c *Conn) closeOnWithdrawal() {

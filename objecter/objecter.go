@@ -1,6 +1,7 @@
 package objecter
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"golang.org/x/sync/semaphore"
@@ -51,6 +52,12 @@ type Options struct {
 	FullTry bool             // may use the reserve of a full cluster
 	Granted bool             // a Claim covers the write
 	Ticket  *wire.FileTicket // of the file, if the key has a path
+	Tickets TicketSource     // if set, it is asked at every attempt, because tickets can be replaced
+}
+
+// TicketSource knows the present tickets of files.
+type TicketSource interface {
+	Ticket(wire.ObjectID) *wire.FileTicket
 }
 
 // Result is the OSD's answer. Errno is the operation's own failure. The data of reads is in
@@ -337,6 +344,9 @@ func (o *Objecter) sendOp(q *op) {
 	}
 	q.line.wrote = q.line.wrote || q.mutates
 	m := &wire.OSDOp{Epoch: max(o.m.Epoch, q.opt.Barrier), Oldest: o.ops.First().tid, PG: q.pg, Object: q.obj.Name, Flags: flags, Ops: q.ops, Ticket: q.opt.Ticket}
+	if q.opt.Tickets != nil {
+		m.Ticket = cmp.Or(q.opt.Tickets.Ticket(q.obj), m.Ticket)
+	}
 	if m.Epoch > o.m.Epoch {
 		m.MapEpoch = o.m.Epoch
 	}

@@ -51,6 +51,10 @@ func (*ScopeReply) WireType() Type { return TScopeReply }
 type FileTicket struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	MAC      [16]byte
+
+	// While the CA is being replaced, a ticket also has the MAC that is valid afterwards.
+	Next   [16]byte `wire:"optional,3"`
+	NextCA uint64   `wire:"optional,3"` // the generation of that CA
 }
 
 // Restricted reports whether the key has a path, is read-only or squashes root. id may be nil.

@@ -57,6 +57,16 @@ type KeyMap struct {
 	Keys        []KeyID // ascending
 
 	TicketSecret [32]byte `wire:"optional"` // of file tickets; only daemon keys get it
+
+	CA               uint64   `wire:"optional,3"` // the generation of the cluster's CA; 0 for the first
+	NextCA           uint64   `wire:"optional,3"` // that of the CA which is replacing it, or 0
+	NextTicketSecret [32]byte `wire:"optional,3"` // goes with NextCA
+}
+
+// Retired reports whether the CA of a generation is no longer trusted. A generation is an epoch, so
+// a CA that is newer than the map is not retired.
+func (m *KeyMap) Retired(generation uint64) bool {
+	return generation <= m.Epoch && generation != m.CA && (m.NextCA == 0 || generation != m.NextCA)
 }
 
 // Revoked reports whether the key was revoked. A key that is newer than the map is in force.

@@ -23,7 +23,8 @@ import (
 
 func authCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "auth", Short: "Manage keys and join tokens"}
-	cmd.AddCommand(authCreateCmd(), authListCmd(), authRevokeCmd(), authTokenCmd(), authEnableCmd(), authRequireCmd())
+	cmd.AddCommand(authCreateCmd(), authListCmd(), authRevokeCmd(), authTokenCmd(), authEnableCmd(), authRequireCmd(),
+		authCACmd(), authReplaceCACmd(), authRenewCmd())
 	return cmd
 }
 

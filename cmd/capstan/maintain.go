@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/internal/auth"
 	"github.com/capstan-fs/capstan/internal/cluster/maintain"
 	"github.com/capstan-fs/capstan/internal/printable"
 	"github.com/capstan-fs/capstan/mon"
@@ -169,6 +170,7 @@ func retireCmd() *cobra.Command {
 		namedServers
 		maintain.Load
 		Removed bool `json:"removed"`
+		auth.Removal
 	}
 	v := &serverVerb{run: func(ctx context.Context, c *maintain.Cluster, servers []string) (any, string, error) {
 		names, again := strings.Join(servers, ", "), "`capstan server retire "+strings.Join(servers, " ")+"`"
@@ -180,12 +182,12 @@ func retireCmd() *cobra.Command {
 			return nil, "", err
 		}
 		if noWait {
-			return result{namedServers{servers}, r.Load, false}, fmt.Sprintf("moving %v; %s finishes the work", r.Load, again), nil
+			return result{namedServers{servers}, r.Load, false, r.Ended}, fmt.Sprintf("moving %v; %s finishes the work", r.Load, again), nil
 		}
 		if err = r.Finish(ctx); ctx.Err() != nil {
 			err = fmt.Errorf("interrupted: the data keeps moving, and %s finishes the work", again)
 		}
-		return result{namedServers{servers}, r.Load, true}, fmt.Sprintf("retired %s after moving %v", names, r.Load), err
+		return result{namedServers{servers}, r.Load, true, r.Ended}, fmt.Sprintf("retired %s after moving %v%s", names, r.Load, describeRemoval(r.Ended)), err
 	}}
 	cmd := v.command(&cobra.Command{Use: "retire NAME…", Short: "Move everything off servers, then remove them", Args: cobra.MinimumNArgs(1),
 		Long: `Moves the data, the monitor and the ranks of the servers to others. Then stops

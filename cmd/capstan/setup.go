@@ -83,8 +83,7 @@ func serverCmd() *cobra.Command {
 	var o node.Options
 	cmd := monWords("server", "Run this host's daemons, or manage servers", []word{
 		{use: "ls", short: "List the servers", ask: []string{"server", "ls"}, print: printServers},
-		{use: "rm NAME", short: "Remove a stopped server with its monitor and OSDs", ask: []string{"server", "rm"}, args: 1,
-			done: "server %s is removed; its key works until `capstan auth revoke`"},
+		{use: "rm NAME", short: "Remove a stopped server with its monitor, OSDs and keys", ask: []string{"server", "rm"}, args: 1, print: printRemoval},
 	})
 	cmd.AddCommand(maintenanceCmds()...)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return node.Serve(cmd.Context(), o) }

@@ -72,7 +72,9 @@ var monQueries = map[string]wire.Role{
 	"blocklist ls": wire.RoleAdmin,
 	"config ls":    wire.RoleAdmin,
 	"server ls":    wire.RoleAdmin,
+	"auth ca":      wire.RoleAdmin,
 
+	"auth ca-dependents": wire.RoleAdmin,
 	"server maintenance": wire.RoleAdmin,
 }
 

@@ -14,7 +14,10 @@ import (
 // secret of the daemons, which is a MAC for messages of that one length.
 
 // ticketSource is a network that has the secret before it admits a peer with a key.
-type ticketSource interface{ TicketCipher() cipher.Block }
+// While the CA is being replaced, there is a next secret, and both are accepted.
+type ticketSource interface {
+	TicketCiphers() (current, next cipher.Block, nextCA uint64)
+}
 
 // WithTickets lets g issue and check tickets with the secret that network learns from the monitors.
 // Without it, an OSD refuses all keys with a path.
@@ -30,20 +33,30 @@ func (p *peer) ticket(ino wire.Ino) *wire.FileTicket {
 	if p.guard.tickets == nil {
 		return nil
 	}
-	block := p.guard.tickets.TicketCipher()
+	block, next, nextCA := p.guard.tickets.TicketCiphers()
 	if block == nil {
 		return nil
 	}
 	var t wire.FileTicket
 	binary.BigEndian.PutUint64(t.MAC[:8], uint64(p.id.Key))
 	binary.BigEndian.PutUint64(t.MAC[8:], uint64(ino))
+	if next != nil {
+		next.Encrypt(t.Next[:], t.MAC[:])
+		t.NextCA = nextCA
+	}
 	block.Encrypt(t.MAC[:], t.MAC[:])
 	return &t
 }
 
 func (p *peer) validTicket(ino wire.Ino, shown *wire.FileTicket) bool {
 	want := p.ticket(ino)
-	return want != nil && shown != nil && subtle.ConstantTimeCompare(want.MAC[:], shown.MAC[:]) == 1
+	if want == nil || shown == nil {
+		return false
+	}
+	has := func(mac [16]byte) bool {
+		return subtle.ConstantTimeCompare(mac[:], shown.MAC[:])|subtle.ConstantTimeCompare(mac[:], shown.Next[:]) == 1
+	}
+	return has(want.MAC) || want.NextCA != 0 && has(want.Next)
 }
 
 // addTickets completes a rank's message. Only files within the key's path come with a layout.

@@ -12,7 +12,7 @@ import (
 
 type fixedSecret struct{ cipher.Block }
 
-func (s fixedSecret) TicketCipher() cipher.Block { return s.Block }
+func (s fixedSecret) TicketCiphers() (_, _ cipher.Block, _ uint64) { return s.Block, nil, 0 }
 
 func TestTicketIsForOneKeyAndOneFile(t *testing.T) {
 	peerOf := func(key wire.KeyID, secret string) *peer {

@@ -100,13 +100,13 @@ var allowed = map[string][]string{
 	"internal/csi": {
 		"internal/csi/attach", "internal/csi/host", "internal/volume", "internal/cluster/connect",
 		"internal/cluster/localmount", "internal/cluster/mount", "fuse", "internal/admin",
-		"internal/atomicfile", "internal/auth", "msgr", "wire",
+		"internal/atomicfile", "internal/auth", "internal/conf", "msgr", "wire",
 	},
 	"internal/csi/attach": {"internal/cluster/connect", "internal/cluster/mount", "client", "wire"},
 	"internal/csi/host":   {"internal/atomicfile"},
 	"internal/csi/serverpod": {
 		"internal/cluster/connect", "internal/cluster/health", "internal/cluster/node",
-		"internal/auth", "internal/conf", "clustermap", "wire",
+		"internal/auth", "internal/conf", "clustermap", "msgr", "wire",
 	},
 	"internal/cluster/dev": {
 		"internal/cluster/exits",

@@ -6,6 +6,8 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -22,6 +24,9 @@ func (a Admin) call(ctx context.Context, words ...string) (reply commandReply, e
 	b, err := a(ctx, append([]string{"auth"}, words...)...)
 	if err != nil && strings.HasPrefix(err.Error(), `unknown command "auth `) { // the answer of version 0.1.0
 		return reply, errors.New("the monitors run version 0.1.0, which has no keys: upgrade and restart them first")
+	}
+	if err != nil && strings.HasPrefix(err.Error(), "unknown command: auth ") && slices.Contains([]string{"ca", "replace-ca", "check-removal"}, words[0]) {
+		return reply, fmt.Errorf("upgrade all servers and run `capstan mon finalize` first: the monitors run version 0.2.0 (%w)", err)
 	}
 	if err == nil {
 		err = json.Unmarshal(b, &reply)

@@ -37,8 +37,16 @@ type Monitor interface {
 	Commit(keyring.Edit) error
 	// MonitorKeys returns the identities of the running monitors by name, nil for one without a key.
 	MonitorKeys() map[string]*wire.Identity
+	// Monitors connects to every monitor, this one included.
+	Monitors() []Peer
+	// Peers lists the processes that are connected to this monitor as their leader.
+	Peers() []Peer
 	// PlainPeers describes the daemons and mounts that are connected without a key.
 	PlainPeers() []string
+	// Finalized reports whether the keyring may hold what version 0.2.0 cannot read.
+	Finalized() bool
+	// Server finds a host in the table of servers.
+	Server(name string) (Server, bool)
 }
 
 // AuthorityConfig configures an Authority.
@@ -59,12 +67,15 @@ type Authority struct {
 	maps atomic.Pointer[keyMaps]
 	file keyMapFile
 
+	leadsSince atomic.Pointer[time.Time]
+
 	editing sync.Mutex // held from the checks of an edit to its commit
+	// departed lists what removals of servers have revoked while the keyring could not record it.
+	departed []string
 }
 
 // keyMaps caches the views of a ring.
 type keyMaps struct {
-	ring                     *keyring.Ring
 	all, daemons, withSecret *wire.KeyMap
 }
 
@@ -88,8 +99,9 @@ func (a *Authority) Lead() error {
 	if a.net == nil {
 		return a.Refresh()
 	}
+	a.leadsSince.Store(new(time.Now()))
 	seed, err := readSeed(a.cfg.Seed)
-	if err == nil && !bytes.Equal(seed.CACert, a.net.trust.ca.Raw) {
+	if err == nil && !bytes.Equal(seed.CACert, a.net.own.current().ca.Raw) {
 		err = fmt.Errorf("%s holds another CA", a.cfg.Seed)
 	}
 	if a.mon.Ring() == nil {
@@ -114,28 +126,41 @@ func (a *Authority) Lead() error {
 // Refresh applies the newest keyring to the monitor's own connections. An error means that the
 // monitor must stop.
 func (a *Authority) Refresh() error {
-	switch ring := a.mon.Ring(); {
+	ring := a.mon.Ring()
+	if a.net != nil {
+		a.net.own.renewLocally(a)
+	}
+	switch {
 	case ring == nil:
 	case a.net == nil && ring.Required:
 		return errors.New("the cluster requires keys, and this monitor's configuration has no auth_daemon_key")
 	case a.net == nil:
-	case !bytes.Equal(ring.CACert, a.net.trust.ca.Raw):
+	case foreign(a.net.own.all(), ring):
 		return errors.New("auth_daemon_key is not from this cluster's CA")
 	default:
 		keys := a.KeyMap(ring, nil)
-		a.net.ObserveMaps(keys, nil)
+		a.net.ObserveMaps(keys, &clustermap.MonMap{Mons: a.mon.Mons()})
 		a.file.save(keys)
 	}
 	return nil
 }
 
+// foreign reports whether the ring rules out a monitor's credentials. One that replays the log has
+// rings from before its CA.
+func foreign(own credentials, ring *keyring.Ring) bool {
+	return own[0].generation <= ring.Newest() && !trusts(ring, own[0].ca.Raw) && !trusts(ring, own.newest().ca.Raw)
+}
+
 // KeyMap is what a subscriber with this identity is told of ring.
 func (a *Authority) KeyMap(ring *keyring.Ring, to *wire.Identity) *wire.KeyMap {
 	m := a.maps.Load()
-	if m == nil || m.ring != ring {
-		m = &keyMaps{ring: ring, all: ring.Map(false), daemons: ring.Map(true)}
+	if m == nil || m.all.Epoch != ring.Epoch {
+		m = &keyMaps{all: ring.Map(false), daemons: ring.Map(true)}
 		m.withSecret = new(*m.all)
-		m.withSecret.TicketSecret = ticketSecret(ring)
+		m.withSecret.TicketSecret = ticketSecret(ring.CAKey)
+		if ring.Next != nil {
+			m.withSecret.NextTicketSecret = ticketSecret(ring.Next.Key)
+		}
 		a.maps.Store(m)
 	}
 	switch {
@@ -178,24 +203,42 @@ func (a *Authority) addHostKey(id *wire.Identity, public []byte) (Issued, error)
 	return a.addKey(*id, public)
 }
 
-// renew signs a new certificate for a verified one. Any monitor that knows the key can.
-func (a *Authority) renew(id *wire.Identity, old *x509.Certificate) verdict {
+// answer serves the holder of a key. It goes by the public key, whose possession the handshake has
+// proved, and not by the certificate's signature. So a key from before a replacement of the CA can
+// be renewed, and the old CA cannot vouch for another. Any monitor that knows the key can renew it.
+func (a *Authority) answer(cert *x509.Certificate, req request) verdict {
 	leading, ring := a.mon.Leading(), a.mon.Ring()
-	if ring == nil {
-		return refuse(busy, "%v", ErrNotLeader)
+	notLeader := verdict{Outcome: busy, Reason: ErrNotLeader.Error(), Mons: a.mon.Mons()}
+	if ring == nil || !leading && (req.Leader || req.Saved != 0 || req.Exchange != 0 || req.CA > ring.Newest()) {
+		return notLeader
 	}
-	public := old.PublicKey.(ed25519.PublicKey)
-	if k, ok := ring.ByPublic(public); !ok || k.Identity.Key != id.Key {
-		if leading {
-			return refuse(untrusted, "the monitors do not know key %q", id.Name)
+	id, err := statedIdentity(cert)
+	if err != nil {
+		return refuse(untrusted, "%v", err)
+	}
+	k, found := ring.ByID(id.Key)
+	public := cert.PublicKey.(ed25519.PublicKey)
+	proved := found && (bytes.Equal(public, k.Public) ||
+		k.Private != nil && ring.Next != nil && bytes.Equal(public, nextPair(ring.Next, id.Key).Public))
+	switch {
+	case !proved && !leading:
+		return notLeader
+	case !proved:
+		v := refuse(untrusted, "the monitors do not know key %q", id.Name)
+		if v.Final = true; k.Private != nil {
+			v.Reason += " in this form: fetch it again with `capstan volume key`"
 		}
-		return refuse(busy, "%v", ErrNotLeader)
+		return v
+	case req.Saved != 0:
+		return a.noteSaved(k, req.Saved)
+	case req.Exchange != 0:
+		return a.exchange(ring, k, req)
 	}
-	issued, err := issue(ring, public, a.cfg.Lifetime)
+	issued, err := issue(ring, k.Public, a.cfg.Lifetime)
 	if err != nil {
 		return refuse(busy, "%v", err)
 	}
-	return verdict{Outcome: accepted, Issued: issued}
+	return verdict{Outcome: accepted, Issued: issued, Mons: a.mon.Mons()}
 }
 
 // enrol trades a join token for a key.

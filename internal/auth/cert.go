@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/auth/keyring"
@@ -24,22 +25,38 @@ const (
 
 var errOtherCA = errors.New("the certificate is from the CA of another cluster")
 
-// newRing creates a CA. It never expires, because every configuration file pins it.
-func newRing(cluster wire.UUID, required bool) (*keyring.Ring, error) {
+// caName is the common name of the first CA. Later ones append their generation.
+const caName = "Capstan CA"
+
+// newCA creates a CA. It never expires, because every configuration file pins it.
+func newCA(cluster wire.UUID, generation uint64) (cert, seed []byte, err error) {
 	public, private, err := ed25519.GenerateKey(nil)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	ca := &x509.Certificate{
-		Subject:   pkix.Name{CommonName: "Capstan CA", SerialNumber: hex.EncodeToString(cluster[:])},
+		Subject:   pkix.Name{CommonName: caName, SerialNumber: hex.EncodeToString(cluster[:])},
 		NotBefore: time.Unix(0, 0), NotAfter: time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
 	}
-	der, err := x509.CreateCertificate(rand.Reader, ca, ca, public, private)
-	if err != nil {
-		return nil, fmt.Errorf("create CA: %w", err)
+	if generation != 0 {
+		ca.Subject.CommonName += " " + strconv.FormatUint(generation, 10)
 	}
-	return &keyring.Ring{Epoch: 1, CACert: der, CAKey: private.Seed(), Required: required}, nil
+	if cert, err = x509.CreateCertificate(rand.Reader, ca, ca, public, private); err != nil {
+		return nil, nil, fmt.Errorf("create CA: %w", err)
+	}
+	return cert, private.Seed(), nil
+}
+
+func newRing(cluster wire.UUID, required bool) (*keyring.Ring, error) {
+	cert, key, err := newCA(cluster, 0)
+	return &keyring.Ring{Epoch: 1, CACert: cert, CAKey: key, Required: required}, err
+}
+
+// generationOf returns 0 for a cluster's first CA, whose name has no number.
+func generationOf(ca *x509.Certificate) uint64 {
+	generation, _ := strconv.ParseUint(strings.TrimPrefix(ca.Subject.CommonName, caName+" "), 10, 64)
+	return generation
 }
 
 // clusterOf returns the cluster that a CA was made for.
@@ -55,16 +72,40 @@ func clusterOf(ca *x509.Certificate) (wire.UUID, error) {
 type Issued struct {
 	Cert []byte `json:"cert"`
 	CA   []byte `json:"ca"`
+
+	Next    *Issued `json:"next,omitempty"`    // from the CA that is replacing this one
+	Private []byte  `json:"private,omitempty"` // in Next: the seed of a shared key's new pair
 }
 
-// issue signs a certificate for the ring's key with this public half.
+func (i Issued) all() []Issued {
+	if i.Next == nil {
+		return []Issued{i}
+	}
+	return []Issued{i, *i.Next}
+}
+
+// issue signs a certificate with each CA for the ring's key with this public half.
 func issue(r *keyring.Ring, public []byte, lifetime time.Duration) (Issued, error) {
 	k, ok := r.ByPublic(public)
 	if !ok {
 		return Issued{}, errors.New("the key was revoked")
 	}
-	ca, err := x509.ParseCertificate(r.CACert)
-	if err != nil || len(r.CAKey) != ed25519.SeedSize {
+	issued, err := sign(r.CACert, r.CAKey, k, lifetime)
+	if err != nil || r.Next == nil {
+		return issued, err
+	}
+	if k.Private != nil {
+		pair := nextPair(r.Next, k.Identity.Key)
+		k.Public, k.Private = pair.Public, pair.Private
+	}
+	next, err := sign(r.Next.Cert, r.Next.Key, k, lifetime)
+	issued.Next, next.Private = &next, k.Private
+	return issued, err
+}
+
+func sign(caCert, caKey []byte, k keyring.Key, lifetime time.Duration) (Issued, error) {
+	ca, err := x509.ParseCertificate(caCert)
+	if err != nil || len(caKey) != ed25519.SeedSize {
 		return Issued{}, errors.New("the cluster's CA is damaged")
 	}
 	now := time.Now()
@@ -76,11 +117,11 @@ func issue(r *keyring.Ring, public []byte, lifetime time.Duration) (Issued, erro
 	if k.Identity.Role == wire.RoleDaemon {
 		cert.ExtKeyUsage = append(cert.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	}
-	der, err := x509.CreateCertificate(rand.Reader, cert, ca, ed25519.PublicKey(k.Public), ed25519.NewKeyFromSeed(r.CAKey))
+	der, err := x509.CreateCertificate(rand.Reader, cert, ca, ed25519.PublicKey(k.Public), ed25519.NewKeyFromSeed(caKey))
 	if err != nil {
 		return Issued{}, fmt.Errorf("sign certificate of %q: %w", k.Identity.Name, err)
 	}
-	return Issued{Cert: der, CA: r.CACert}, nil
+	return Issued{Cert: der, CA: caCert}, nil
 }
 
 // identityURI encodes an identity, as in capstan:web?id=17&path=%2Fwww&ro=1&role=client.
@@ -138,6 +179,11 @@ func verify(cert, ca *x509.Certificate) (*wire.Identity, error) {
 	if cert.CheckSignatureFrom(ca) != nil {
 		return nil, errOtherCA
 	}
+	return statedIdentity(cert)
+}
+
+// statedIdentity does not verify the certificate.
+func statedIdentity(cert *x509.Certificate) (*wire.Identity, error) {
 	if len(cert.URIs) != 1 || cert.PublicKeyAlgorithm != x509.Ed25519 {
 		return nil, errors.New("the certificate states no identity")
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -83,7 +84,7 @@ func (q *quorum) ctx() context.Context {
 // launch starts monitors without waiting for a quorum.
 func (q *quorum) launch(names ...string) {
 	for _, name := range names {
-		d, err := server.Start(q.ctx(), server.Config{Net: q.network(q.keys[name]), Dir: filepath.Join(q.dir, name), Name: name,
+		d, err := server.Start(q.ctx(), server.Config{Net: q.host(name), Dir: filepath.Join(q.dir, name), Name: name,
 			Addr: "mem:" + name, Cluster: clusterID, Mons: q.mons, KeySeed: filepath.Join(q.dir, auth.SeedFile), Log: zerolog.Nop()})
 		check(q.t, err)
 		q.running[name] = d
@@ -113,6 +114,26 @@ func (q *quorum) network(key string) msgr.Network {
 	return n
 }
 
+// file returns the configuration file of a key, which it writes at first.
+func (q *quorum) file(name string) *conf.Config {
+	path := filepath.Join(q.dir, name+".conf")
+	if _, err := os.Stat(path); err != nil {
+		c := conf.Default()
+		c.Cluster, c.MonAddrs, c.AuthKey = clusterID, monAddrs, q.keys[name]
+		check(q.t, c.Save(path))
+	}
+	c, err := conf.Load(path)
+	check(q.t, err)
+	return c
+}
+
+// host is the network of a new process that has a key in a file.
+func (q *quorum) host(name string) msgr.Network {
+	n, err := auth.ToolNetwork(q.wire, q.file(name), zerolog.Nop())
+	check(q.t, err)
+	return n
+}
+
 func (q *quorum) dial(n msgr.Network) (*monc.Client, error) {
 	return monc.Dial(q.ctx(), monc.Config{Net: n, Addrs: monAddrs, Self: tool, Log: zerolog.Nop()})
 }
@@ -128,7 +149,7 @@ func (q *quorum) connect(key string) error {
 
 func (q *quorum) as(name string) auth.Admin {
 	return func(ctx context.Context, words ...string) (json.RawMessage, error) {
-		c, err := q.dial(q.network(q.keys[name]))
+		c, err := q.dial(q.host(name))
 		check(q.t, err)
 		defer c.Close()
 		args, err := json.Marshal(words)
@@ -163,8 +184,10 @@ type daemon struct {
 	mons  *monc.Client
 }
 
-func (q *quorum) serve(key string) *daemon {
-	n, d := q.network(key), &daemon{peers: make(chan *wire.Identity, 10), ends: make(ends, 10)}
+func (q *quorum) serve(key string) *daemon { return q.serveOn(q.network(key)) }
+
+func (q *quorum) serveOn(n msgr.Network) *daemon {
+	d := &daemon{peers: make(chan *wire.Identity, 10), ends: make(ends, 10)}
 	l, err := n.Listen("mem:daemon")
 	check(q.t, err)
 	s := msgr.Serve(l, tool, func(c *msgr.Conn) msgr.Handler { d.peers <- c.Identity(); return d.ends }, zerolog.Nop())

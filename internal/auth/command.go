@@ -34,6 +34,9 @@ type commandReply struct {
 	Optional bool                 `json:"optional"` // keys are not required yet
 	Entries  []Entry              `json:"entries,omitempty"`
 	Private  []byte               `json:"private,omitempty"` // of a shared key
+	CA       CAStatus             `json:"ca,omitzero"`
+	Removal  Removal              `json:"removal,omitzero"`
+	Progress Progress             `json:"progress,omitzero"`
 }
 
 // Command runs the words after "auth" of a monitor command, as Admin sends them, and returns JSON.
@@ -54,12 +57,25 @@ func (a *Authority) Command(caller *wire.Identity, words []string) ([]byte, erro
 		err = keyring.ErrOpen
 	case is("ls", 0):
 		reply.Entries = entries(a.mon.Ring())
+	case is("ca", 0):
+		reply.CA = caStatus(a.mon.Ring())
+	case is("ca-dependents", 0):
+		monitors, others := a.dependents(a.mon.Ring())
+		reply.Progress.Dependents = append(monitors, others...)
+	case is("replace-ca", 0):
+		err = a.beginReplacement()
+		reply.CA = caStatus(a.mon.Ring())
+	case is("retire-ca", 1), is("retire-ca-force", 1):
+		reply.Progress, err = a.finishReplacement(words[1], words[0] == "retire-ca-force")
+	case is("check-removal", 1):
+		server, _ := a.mon.Server(words[1])
+		reply.Removal, err = a.PlanRemoval(caller, server)
 	case is("create", 3), is("create-host", 3):
 		reply.Issued, err = a.create(words[1], words[2], words[3], words[0] == "create-host")
 	case is("shared", 2):
 		reply.Issued, reply.Private, err = a.shared(caller, words[1], words[2])
 	case is("token", 3):
-		reply.Issued.CA, err = a.mon.Ring().CACert, a.addToken(words[1], words[2], words[3])
+		reply.Issued.CA, err = a.mon.Ring().NewestCert(), a.addToken(caller, words[1], words[2], words[3])
 	case is("revoke", 1):
 		err = a.revoke(caller, words[1])
 	case is("require", 0), is("require-force", 0):
@@ -121,7 +137,7 @@ func (a *Authority) create(name, attributes, publicHex string, forHost bool) (Is
 	return a.addKey(*id, public)
 }
 
-func (a *Authority) addToken(scope, ttlText, hashHex string) error {
+func (a *Authority) addToken(caller *wire.Identity, scope, ttlText, hashHex string) error {
 	ttl, err := time.ParseDuration(ttlText)
 	if err != nil {
 		return err
@@ -134,6 +150,10 @@ func (a *Authority) addToken(scope, ttlText, hashHex string) error {
 	if err != nil {
 		return err
 	}
+	record.CA = a.mon.Ring().Newest()
+	if caller != nil && a.mon.Finalized() {
+		record.Creator = caller.Key
+	}
 	return a.commit(keyring.Edit{AddToken: record})
 }
 
@@ -141,6 +161,9 @@ func (a *Authority) addToken(scope, ttlText, hashHex string) error {
 // monitors, so that the quorum survives.
 func (a *Authority) revoke(caller *wire.Identity, name string) error {
 	k, found := a.mon.Ring().ByName(name)
+	if !found && (a.mon.Ring().WentWithServer(name) || slices.Contains(a.departed, name)) {
+		return nil // scripts for version 0.2.0 revoke a server's keys after they have removed it
+	}
 	if found && caller != nil && caller.Key == k.Identity.Key {
 		return fmt.Errorf("key %q cannot revoke itself: use another one, from `capstan auth create NAME --role admin --out FILE`", name)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"crypto/x509"
+	"encoding/hex"
 	"errors"
 	"fmt"
 
@@ -29,15 +30,10 @@ func Enrol(ctx context.Context, inner msgr.Network, token, name string, role wir
 	e := &Enrolment{}
 	e.Key, err = newKey(func(public []byte) (Issued, error) {
 		req := request{Secret: t.secret[:], Name: name, Role: role, Public: public}
-		var backoff msgr.Backoff
-		for addrs := t.Addrs; ; {
-			v, err := askMonitors(ctx, inner, addrs, nil, req, t.checkServer)
-			if err == nil || msgr.AuthFailed(err) || !backoff.Wait(ctx) {
-				e.Mons = v.Mons
-				return v.Issued, err
-			}
-			addrs = withMons(addrs, v.Mons)
-		}
+		d := dialler{serverName: caLabel(hex.EncodeToString(t.caHash[:])), check: t.checkServer}
+		v, err := askLeader(ctx, inner, t.Addrs, d, req)
+		e.Mons = v.Mons
+		return v.Issued, err
 	})
 	if err != nil {
 		return nil, err
@@ -54,15 +50,27 @@ func Enrol(ctx context.Context, inner msgr.Network, token, name string, role wir
 func (t Token) checkServer(chain []*x509.Certificate) error {
 	ca := chain[len(chain)-1]
 	if sha256.Sum256(ca.Raw) != t.caHash {
-		return fmt.Errorf("%w: the join token is for another cluster", msgr.ErrUntrusted)
+		return fmt.Errorf("%w: the join token is for another cluster, or from before its CA was replaced", msgr.ErrUntrusted)
 	}
 	_, err := verifyServer(chain[0], ca)
 	return err
 }
 
+// askLeader repeats askMonitors until ctx ends, and follows the monitors to their leader.
+func askLeader(ctx context.Context, inner msgr.Network, addrs []string, d dialler, req request) (verdict, error) {
+	var backoff msgr.Backoff
+	for {
+		v, err := askMonitors(ctx, inner, addrs, d, req)
+		if err == nil || msgr.AuthFailed(err) || !backoff.Wait(ctx) {
+			return v, err
+		}
+		addrs = withMons(addrs, v.Mons)
+	}
+}
+
 // askMonitors asks all monitors at once, so that a dead one delays nothing. It returns the first
 // final verdict, or else the most telling failure.
-func askMonitors(ctx context.Context, inner msgr.Network, addrs []string, own *credential, req request, check serverCheck) (verdict, error) {
+func askMonitors(ctx context.Context, inner msgr.Network, addrs []string, d dialler, req request) (verdict, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	type answer struct {
@@ -72,7 +80,7 @@ func askMonitors(ctx context.Context, inner msgr.Network, addrs []string, own *c
 	answers := make(chan answer, len(addrs))
 	for _, addr := range addrs {
 		go func() {
-			v, err := askMonitor(ctx, inner, addr, own, req, check)
+			v, err := askMonitor(ctx, inner, addr, d, req)
 			if err != nil {
 				err = fmt.Errorf("monitor at %s: %w", addr, err)
 			}
@@ -82,7 +90,7 @@ func askMonitors(ctx context.Context, inner msgr.Network, addrs []string, own *c
 	best := answer{err: errors.New("no monitor address is known")}
 	for range addrs {
 		switch a := <-answers; {
-		case a.Outcome == accepted || a.Outcome == denied || len(withMons(addrs, a.Mons)) > len(addrs):
+		case a.Outcome == accepted || a.Final || a.Outcome == denied || len(withMons(addrs, a.Mons)) > len(addrs):
 			return a.verdict, a.err
 		case a.Outcome == busy || best.Outcome != busy && !msgr.AuthFailed(best.err):
 			best = a
@@ -91,7 +99,7 @@ func askMonitors(ctx context.Context, inner msgr.Network, addrs []string, own *c
 	return best.verdict, best.err
 }
 
-func askMonitor(ctx context.Context, inner msgr.Network, addr string, own *credential, req request, check serverCheck) (v verdict, err error) {
+func askMonitor(ctx context.Context, inner msgr.Network, addr string, d dialler, req request) (v verdict, err error) {
 	nc, err := inner.Dial(ctx, addr)
 	if err != nil {
 		// Not wrapped: an OSD takes ECONNREFUSED from a dial as proof that its peer is gone.
@@ -99,7 +107,7 @@ func askMonitor(ctx context.Context, inner msgr.Network, addr string, own *crede
 	}
 	g := msgr.Guard(nc)
 	err = bounded(ctx, nc, func() (err error) {
-		if err := startClient(g, own, protoCertify, check); err != nil {
+		if err := startClient(g, d, protoCertify); err != nil {
 			return err
 		}
 		if err := send(g, req); err != nil {

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -36,6 +37,12 @@ type request struct {
 	Name   string    `json:"name,omitempty"`
 	Role   wire.Role `json:"role,omitempty"`
 	Public []byte    `json:"public,omitempty"`
+
+	CA       uint64 `json:"ca,omitempty"`       // a monitor that lacks this generation of the CA must not answer
+	Leader   bool   `json:"leader,omitempty"`   // only the leader may answer
+	Saved    uint64 `json:"saved,omitempty"`    // instead of a renewal: the key's file has this generation
+	Exchange uint64 `json:"exchange,omitempty"` // instead of a renewal: convert Tickets to this generation
+	Tickets  []byte `json:"tickets,omitempty"`
 }
 
 type outcome string
@@ -53,6 +60,9 @@ type verdict struct {
 	Reason  string               `json:"reason,omitempty"`
 	Issued  Issued               `json:"issued,omitzero"`
 	Mons    []clustermap.MonInfo `json:"mons,omitempty"`
+	Final   bool                 `json:"final,omitempty"`   // from the leader: other monitors would say the same
+	Monitor bool                 `json:"monitor,omitempty"` // the stream leads to a monitor's main port
+	Tickets []byte               `json:"tickets,omitempty"`
 }
 
 func refuse(o outcome, format string, args ...any) verdict {
@@ -99,23 +109,36 @@ func receive[T request | verdict](r io.Reader) (m T, err error) {
 	return m, err
 }
 
-// tlsConfig is what both sides share. own is nil during enrolment.
-func tlsConfig(own *credential, protos ...string) *tls.Config {
-	cfg := &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: protos, SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true}
-	if own != nil {
-		cfg.Certificates = []tls.Certificate{{Certificate: [][]byte{own.cert.Raw, own.ca.Raw}, PrivateKey: own.private, Leaf: own.cert}}
-	}
-	return cfg
+// tlsConfig is what both sides share.
+func tlsConfig(protos ...string) *tls.Config {
+	return &tls.Config{MinVersion: tls.VersionTLS13, NextProtos: protos, SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true}
 }
 
-// serverCheck verifies a server's chain, which is never empty, before anything is sent to it.
-type serverCheck func(chain []*x509.Certificate) error
+func (c *credential) forTLS() *tls.Certificate {
+	return &tls.Certificate{Certificate: [][]byte{c.cert.Raw, c.ca.Raw}, PrivateKey: c.private, Leaf: c.cert}
+}
+
+// dialler is the client's side of a handshake.
+type dialler struct {
+	own        credentials // nil during enrolment
+	serverName string      // lists the CAs that check accepts
+	// check verifies a server's chain, which is never empty, before anything is sent to it.
+	check func(chain []*x509.Certificate) error
+}
 
 // startClient does the dialler's half of the handshake.
-func startClient(g *msgr.Guarded, own *credential, proto string, check serverCheck) error {
-	cfg := tlsConfig(own, proto)
+func startClient(g *msgr.Guarded, d dialler, proto string) error {
+	cfg, shown := tlsConfig(proto), &tls.Certificate{}
+	cfg.ServerName = d.serverName
 	cfg.InsecureSkipVerify = true // the built-in check wants a host name; VerifyConnection replaces it
-	cfg.VerifyConnection = func(s tls.ConnectionState) error { return check(s.PeerCertificates) }
+	cfg.VerifyConnection = func(s tls.ConnectionState) error {
+		if d.own != nil {
+			same, _ := d.own.forPeer(s.PeerCertificates) // check reports the error, unless it has a fingerprint
+			shown = cmp.Or(same, d.own.newest()).forTLS()
+		}
+		return d.check(s.PeerCertificates)
+	}
+	cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return shown, nil }
 	_, err := g.StartTLS(tls.Client, cfg)
 	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
 		return errHungUp

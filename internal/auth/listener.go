@@ -155,9 +155,12 @@ func (l *listener) open(ctx context.Context, g *msgr.Guarded) error {
 	}
 	own, err := n.credential(ctx)
 	if err != nil {
-		own = n.own.current() // the dialler then reports that it has expired
+		own = n.own.all() // the dialler then reports that it has expired
 	}
-	cfg := tlsConfig(own, protoStream, protoCertify)
+	cfg := tlsConfig(protoStream, protoCertify)
+	cfg.GetCertificate = func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+		return own.forDialler(hello.ServerName).forTLS(), nil
+	}
 	cfg.ClientAuth = tls.RequestClientCert // crypto/tls verifies possession of the key, judge the rest
 	state, err := g.StartTLS(tls.Server, cfg)
 	if err != nil {
@@ -166,11 +169,13 @@ func (l *listener) open(ctx context.Context, g *msgr.Guarded) error {
 	if state.NegotiatedProtocol == protoCertify {
 		return n.answerRequest(g, state.PeerCertificates)
 	}
-	peer, v := n.judge(state.PeerCertificates)
+	peer, used, v := n.judge(state.PeerCertificates)
+	v.Monitor = n.authority != nil && !n.daemonsOnly
 	if err := errors.Join(v.err(), send(g, v)); err != nil {
 		return err
 	}
 	g.Admit(peer, n.trust.validity(peer))
+	g.Vouch(used.generation, n.own.streamsOf(used).all.ctx)
 	return nil
 }
 
@@ -183,34 +188,38 @@ func (n *Network) admitPlain(g *msgr.Guarded) error {
 	return nil
 }
 
-// identify verifies a dialler's certificate, except for its dates.
-func (n *Network) identify(chain []*x509.Certificate) (*wire.Identity, verdict) {
+// identify verifies a dialler's certificate, except for its dates. It also returns the server's
+// credential from the same CA.
+func (n *Network) identify(chain []*x509.Certificate) (id *wire.Identity, own *credential, v verdict) {
 	if len(chain) == 0 {
-		return nil, refuse(denied, needKey)
+		return nil, nil, refuse(denied, needKey)
 	}
-	id, err := verify(chain[0], n.trust.ca)
+	own, err := n.own.all().forPeer(chain)
+	if err == nil {
+		id, err = verify(chain[0], own.ca)
+	}
 	switch {
 	case err != nil:
-		return nil, refuse(untrusted, "%v", err)
+		return nil, nil, refuse(untrusted, "%v", err)
 	case n.trust.validity(id).Err() != nil:
-		return nil, revokedVerdict(id)
+		return nil, nil, revokedVerdict(id)
 	}
-	return id, verdict{Outcome: accepted}
+	return id, own, verdict{Outcome: accepted}
 }
 
 // judge decides whether a dialler gets a stream.
-func (n *Network) judge(chain []*x509.Certificate) (*wire.Identity, verdict) {
-	id, v := n.identify(chain)
+func (n *Network) judge(chain []*x509.Certificate) (*wire.Identity, *credential, verdict) {
+	id, own, v := n.identify(chain)
 	if id == nil {
-		return nil, v
+		return nil, nil, v
 	}
 	if n.daemonsOnly && id.Role != wire.RoleDaemon {
-		return nil, refuse(untrusted, "this port is for daemons, and key %q has the role %v", id.Name, id.Role)
+		return nil, nil, refuse(untrusted, "this port is for daemons, and key %q has the role %v", id.Name, id.Role)
 	}
 	if err := checkDates(chain[0], "the server's"); err != nil && !n.ignoresDates(id) {
-		return nil, refuse(untrusted, "%v", err)
+		return nil, nil, refuse(untrusted, "%v", err)
 	}
-	return id, v
+	return id, own, v
 }
 
 // answerRequest serves an enrolment or a renewal. It never returns nil.
@@ -219,14 +228,14 @@ func (n *Network) answerRequest(g *msgr.Guarded, chain []*x509.Certificate) erro
 	if err != nil {
 		return err
 	}
-	id, v := n.identify(chain)
+	_, _, v := n.identify(chain)
 	switch {
 	case n.authority == nil || n.daemonsOnly:
 		v = refuse(busy, "this is not a monitor's port")
 	case req.Secret != nil:
 		v = n.authority.enrol(req, g.RemoteAddr())
-	case id != nil:
-		v = n.authority.renew(id, chain[0])
+	case v.Outcome != denied:
+		v = n.authority.answer(chain[0], req)
 	}
 	return cmp.Or(send(g, v), v.err(), errAnswered)
 }

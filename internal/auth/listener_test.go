@@ -32,7 +32,8 @@ func daemonOf(seed *Seed, inner msgr.Network, name string) *Network {
 func TestServerJudgesCertificates(t *testing.T) {
 	seed := must(NewSeed(wire.UUID{1}))
 	chain := func(seed *Seed, name string) []*x509.Certificate {
-		return []*x509.Certificate{daemonOf(seed, nil, name).own.cred.cert}
+		c := daemonOf(seed, nil, name).own.current()
+		return []*x509.Certificate{c.cert, c.ca}
 	}
 	future := chain(seed, "future") // the fake clock begins in 2000
 	synctest.Test(t, func(t *testing.T) {
@@ -42,11 +43,11 @@ func TestServerJudgesCertificates(t *testing.T) {
 		for want, presented := range map[string][]*x509.Certificate{
 			"requires a key":          nil,
 			"CA of another cluster":   chain(must(NewSeed(wire.UUID{1})), "foreign"),
-			"states no identity":      {server.trust.ca},
+			"states no identity":      {server.own.current().ca},
 			`"expired" is valid from`: expired,
 			"check the clocks":        future,
 		} {
-			if id, v := server.judge(presented); id != nil || !msgr.AuthFailed(v.err()) || !strings.Contains(v.Reason, want) {
+			if id, _, v := server.judge(presented); id != nil || !msgr.AuthFailed(v.err()) || !strings.Contains(v.Reason, want) {
 				t.Errorf("got %v and %+v, want a refusal with %q", id, v, want)
 			}
 		}
@@ -55,11 +56,11 @@ func TestServerJudgesCertificates(t *testing.T) {
 
 func TestDiallerNamesClockSkew(t *testing.T) {
 	seed := must(NewSeed(wire.UUID{1}))
-	future := daemonOf(seed, nil, "future").own.cred
+	future := daemonOf(seed, nil, "future").own.creds
 	synctest.Test(t, func(t *testing.T) {
 		inner := msgr.NewMemory()
 		server := daemonOf(seed, inner, "server")
-		server.own.cred = future
+		server.own.creds = future
 		server.ObserveMaps(seed.ring.Map(false), nil)
 		defer closeNow(t, must(server.Listen("mem:a")))
 		_, err := daemonOf(seed, inner, "behind").Dial(t.Context(), "mem:a")

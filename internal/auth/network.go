@@ -12,7 +12,6 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/conf"
-	"github.com/capstan-fs/capstan/internal/monlist"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -21,6 +20,7 @@ import (
 type Network struct {
 	inner msgr.Network
 	own   *renewer
+	other *renewer // of the auth_key in a daemon's file, which follows a new CA although it is unused
 	trust *trust
 	log   zerolog.Logger
 
@@ -34,7 +34,7 @@ func ToolNetwork(inner msgr.Network, c *conf.Config, log zerolog.Logger) (msgr.N
 	if c.AuthKey == "" {
 		return DaemonNetwork(inner, c, log)
 	}
-	return newNetwork(inner, c, "auth_key", c.AuthKey, log)
+	return newNetwork(inner, c, toolKey, log)
 }
 
 // DaemonNetwork secures inner with c's daemon key. Without any key it returns inner.
@@ -45,7 +45,7 @@ func DaemonNetwork(inner msgr.Network, c *conf.Config, log zerolog.Logger) (msgr
 	case c.AuthDaemonKey == "":
 		return nil, errors.New("the configuration has no auth_daemon_key, and its auth_key cannot run a daemon: enrol this server with `capstan join`")
 	}
-	n, err := newNetwork(inner, c, "auth_daemon_key", c.AuthDaemonKey, log)
+	n, err := newNetwork(inner, c, daemonKey, log)
 	if err != nil {
 		return nil, err
 	}
@@ -55,17 +55,19 @@ func DaemonNetwork(inner msgr.Network, c *conf.Config, log zerolog.Logger) (msgr
 	return n, nil
 }
 
-func newNetwork(inner msgr.Network, c *conf.Config, setting, key string, log zerolog.Logger) (msgr.Network, error) {
-	cred, err := parseCredential(key)
+func newNetwork(inner msgr.Network, c *conf.Config, setting string, log zerolog.Logger) (msgr.Network, error) {
+	t := newTrust(c.AuthOptional)
+	own, err := newRenewer(inner, c, setting, t, log)
 	if err != nil {
-		return nil, fmt.Errorf("%s is damaged (%w): copy the configuration file again", setting, err)
+		return nil, err
 	}
-	if !c.Cluster.IsZero() && c.Cluster != cred.cluster {
-		return nil, fmt.Errorf("%s is a key of cluster %v, but the configuration names cluster %v", setting, cred.cluster, c.Cluster)
+	n := &Network{inner: inner, trust: t, log: log, own: own}
+	if setting == daemonKey && c.AuthKey != "" && c.Path != "" {
+		if n.other, err = newRenewer(inner, c, toolKey, t, log); err != nil {
+			log.Warn().Err(err).Msg("tools and mounts cannot use this configuration")
+		}
 	}
-	t := newTrust(cred.ca, c.AuthOptional)
-	monitors := monlist.List{Conf: c, Log: log}.Addrs()
-	return &Network{inner: inner, trust: t, log: log, own: &renewer{inner: inner, trust: t, log: log, cred: cred, configured: monitors}}, nil
+	return n, nil
 }
 
 // IdentityOf is the identity with which a network dials, or nil if it is plain.
@@ -101,10 +103,16 @@ func DaemonsOnly(network msgr.Network) msgr.Network {
 	return &narrow
 }
 
-// ObserveMaps takes revocations and the monitors' addresses from the maps. monc calls it.
+// ObserveMaps takes revocations, changes of the CA and the monitors' addresses from the maps. monc calls it.
 func (n *Network) ObserveMaps(keys *wire.KeyMap, mons *clustermap.MonMap) {
-	if mons != nil {
-		n.own.setMons(mons.Mons)
+	for _, r := range []*renewer{n.own, n.other} { // first: listeners admit peers once trust has a map
+		if r == nil {
+			continue
+		}
+		if mons != nil {
+			r.setMons(mons.Mons)
+		}
+		r.observe(keys)
 	}
 	if keys != nil {
 		n.trust.update(keys)
@@ -112,7 +120,7 @@ func (n *Network) ObserveMaps(keys *wire.KeyMap, mons *clustermap.MonMap) {
 }
 
 // credential returns the key with a certificate for the next handshake.
-func (n *Network) credential(ctx context.Context) (*credential, error) {
+func (n *Network) credential(ctx context.Context) (credentials, error) {
 	if n.authority != nil {
 		return n.own.renewLocally(n.authority), nil
 	}
@@ -131,6 +139,9 @@ func (n *Network) Dial(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, err
 	}
 	conn, err := n.dialTLS(ctx, addr)
+	if errors.Is(err, errReplacedCA) && n.own.reload() {
+		conn, err = n.dialTLS(ctx, addr)
+	}
 	switch {
 	case errors.Is(err, msgr.ErrDenied):
 		n.trust.withdraw(IdentityOf(n), err)
@@ -152,8 +163,10 @@ func (n *Network) dialTLS(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, err
 	}
 	var server *wire.Identity
+	var used *credential
+	var v verdict
 	check := func(chain []*x509.Certificate) (err error) {
-		if server, err = n.trust.verifyServer(chain[0]); err != nil || n.ignoresDates(server) {
+		if server, used, err = n.trust.verifyServer(own, chain); err != nil || n.ignoresDates(server) {
 			return err
 		}
 		err = checkDates(chain[0], "this host's")
@@ -163,12 +176,11 @@ func (n *Network) dialTLS(ctx context.Context, addr string) (net.Conn, error) {
 		return err
 	}
 	g := msgr.Guard(nc)
-	err = bounded(ctx, nc, func() error {
-		if err := startClient(g, own, protoStream, check); err != nil {
+	err = bounded(ctx, nc, func() (err error) {
+		if err := startClient(g, dialler{own: own, serverName: own.serverName(), check: check}, protoStream); err != nil {
 			return err
 		}
-		v, err := receive[verdict](g)
-		if err != nil {
+		if v, err = receive[verdict](g); err != nil {
 			return err
 		}
 		return v.err()
@@ -177,6 +189,11 @@ func (n *Network) dialTLS(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, err
 	}
 	g.Admit(server, n.trust.validity(server))
+	if s := n.own.streamsOf(used); v.Monitor && used == own.newest() {
+		g.Vouch(used.generation, s.toMonitors.ctx)
+	} else {
+		g.Vouch(used.generation, s.all.ctx)
+	}
 	return g, nil
 }
 

@@ -3,6 +3,7 @@ package auth
 import (
 	"context"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -11,21 +12,46 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/internal/monlist"
 	"github.com/capstan-fs/capstan/msgr"
+	"github.com/capstan-fs/capstan/wire"
 )
 
-// renewer holds the credential of a process and renews its certificate at half of its lifetime.
+// renewer holds the credentials of a key. It renews their certificates at half of their lifetime,
+// and follows a replacement of the CA.
 type renewer struct {
 	inner      msgr.Network
 	trust      *trust
 	log        zerolog.Logger
 	configured []string // monitor addresses
+	file       keyFile
 
-	mu      sync.Mutex
-	cred    *credential
-	mons    []clustermap.MonInfo
-	running *renewal
-	tried   time.Time
+	mu       sync.Mutex
+	creds    credentials
+	streams  map[uint64]streams // by the generation of each CA in creds
+	keys     *wire.KeyMap
+	mons     []clustermap.MonInfo
+	running  *renewal
+	tried    time.Time
+	follower follower
+	holders  map[*TicketHolder]struct{}
+}
+
+func newRenewer(inner msgr.Network, c *conf.Config, setting string, t *trust, log zerolog.Logger) (*renewer, error) {
+	creds, err := parseCredentials(*keyIn(c, setting))
+	if err != nil {
+		return nil, fmt.Errorf("%s is damaged (%w): copy the configuration file again", setting, err)
+	}
+	if cluster := creds[0].cluster; !c.Cluster.IsZero() && c.Cluster != cluster {
+		return nil, fmt.Errorf("%s is a key of cluster %v, but the configuration names cluster %v", setting, cluster, c.Cluster)
+	}
+	r := &renewer{inner: inner, trust: t, log: log, configured: monlist.List{Conf: c, Log: log}.Addrs(),
+		file: keyFile{path: c.Path, setting: setting}, keys: &wire.KeyMap{},
+		streams: map[uint64]streams{}, holders: map[*TicketHolder]struct{}{}}
+	r.file.seen.Store(&creds)
+	r.hold(creds)
+	return r, nil
 }
 
 // renewal is one attempt, which any number of handshakes wait for.
@@ -34,10 +60,19 @@ type renewal struct {
 	err  error
 }
 
-func (r *renewer) current() *credential {
+func (r *renewer) all() credentials {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.cred
+	return r.creds
+}
+
+// current is the oldest credential. All are renewed together.
+func (r *renewer) current() *credential { return r.all()[0] }
+
+func (r *renewer) addrs() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return withMons(r.configured, r.mons)
 }
 
 func (r *renewer) setMons(mons []clustermap.MonInfo) {
@@ -53,20 +88,20 @@ func lasts(c *credential, part time.Duration) bool {
 
 func retryInterval(c *credential) time.Duration { return min(lifetimeOf(c.cert)/10, time.Hour) }
 
-// get returns a valid credential. It waits for the monitors only in the last tenth of the
+// get returns valid credentials. It waits for the monitors only in the last tenth of the
 // lifetime, in which a peer whose clock is ahead could take the certificate for expired.
-func (r *renewer) get(ctx context.Context) (*credential, error) {
+func (r *renewer) get(ctx context.Context) (credentials, error) {
 	r.mu.Lock()
-	cred := r.cred
+	held, cred := r.creds, r.creds[0]
 	usable := lasts(cred, 10)
 	if r.running == nil && (!usable || !lasts(cred, 2) && time.Since(r.tried) >= retryInterval(cred)) {
 		r.running, r.tried = &renewal{done: make(chan struct{})}, time.Now()
-		go r.run(r.running, cred, withMons(r.configured, r.mons))
+		go r.run(r.running, cred)
 	}
 	attempt := r.running
 	r.mu.Unlock()
 	if usable {
-		return cred, nil
+		return held, nil
 	}
 	select {
 	case <-ctx.Done():
@@ -77,17 +112,45 @@ func (r *renewer) get(ctx context.Context) (*credential, error) {
 	if attempt.err != nil && checkDates(cred.cert, "") != nil && !r.trust.allowsPlain() {
 		return nil, attempt.err
 	}
-	return r.current(), nil
+	return r.all(), nil
 }
 
-func (r *renewer) run(attempt *renewal, old *credential, addrs []string) {
-	v, err := askMonitors(context.Background(), r.inner, addrs, old, request{}, func(chain []*x509.Certificate) error {
-		_, err := r.trust.verifyServer(chain[0])
+func (r *renewer) dialler(own credentials) dialler {
+	return dialler{own: own, serverName: own.serverName(), check: func(chain []*x509.Certificate) error {
+		_, _, err := r.trust.verifyServer(own, chain)
 		return err
-	})
-	if err == nil {
-		err = r.install(old, v)
+	}}
+}
+
+// ask sends one request to the monitors.
+func (r *renewer) ask(ctx context.Context, req request) (verdict, error) {
+	v, err := askMonitors(ctx, r.inner, r.addrs(), r.dialler(r.all()), req)
+	if errors.Is(err, errReplacedCA) && r.reload() {
+		return askMonitors(ctx, r.inner, r.addrs(), r.dialler(r.all()), req)
 	}
+	return v, err
+}
+
+// renew gets new certificates from a monitor that has the CA of a generation.
+func (r *renewer) renew(ctx context.Context, generation uint64) error {
+	v, err := r.ask(ctx, request{CA: generation})
+	if err != nil {
+		return err
+	}
+	return r.take(v)
+}
+
+func (r *renewer) take(v verdict) error {
+	held := r.all()
+	next, err := held.accept(v, held[0].generation)
+	if err == nil {
+		r.install(next)
+	}
+	return err
+}
+
+func (r *renewer) run(attempt *renewal, old *credential) {
+	err := r.renew(context.Background(), r.all().newest().generation)
 	if err != nil {
 		attempt.err = fmt.Errorf("renew the certificate of %q: %w", old.identity.Name, err)
 		if lasts(old, 10) { // later on, each dial reports it
@@ -101,31 +164,15 @@ func (r *renewer) run(attempt *renewal, old *credential, addrs []string) {
 }
 
 // renewLocally is get for a monitor, which keeps an expired certificate until it has the keyring.
-func (r *renewer) renewLocally(a *Authority) *credential {
-	if cred := r.current(); !lasts(cred, 2) {
-		if err := r.install(cred, a.renew(cred.identity, cred.cert)); err != nil {
+// It also takes the next CA from there.
+func (r *renewer) renewLocally(a *Authority) credentials {
+	held, ring := r.all(), a.mon.Ring()
+	if cred := held.newest(); !lasts(held[0], 2) || ring != nil && ring.Newest() > cred.generation {
+		if err := r.take(a.answer(cred.cert, request{})); err != nil {
 			r.log.Debug().Err(err).Msg("certificate not renewed yet")
 		}
 	}
-	return r.current()
-}
-
-func (r *renewer) install(old *credential, v verdict) error {
-	if err := v.err(); err != nil {
-		return err
-	}
-	cred, err := newCredential(old.private, Issued{Cert: v.Issued.Cert, CA: old.ca.Raw})
-	if err != nil {
-		return err
-	}
-	if err := checkDates(cred.cert, "this host's"); err != nil {
-		return fmt.Errorf("%w: %w", msgr.ErrUntrusted, err)
-	}
-	r.mu.Lock()
-	r.cred = cred
-	r.mu.Unlock()
-	r.log.Info().Str("key", cred.identity.Name).Time("expires", cred.cert.NotAfter).Msg("certificate renewed")
-	return nil
+	return r.all()
 }
 
 // withMons returns the union of addrs and the addresses of mons.

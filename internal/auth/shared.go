@@ -21,13 +21,13 @@ func (a Admin) Shared(ctx context.Context, id wire.Identity) (*conf.Config, erro
 	if len(reply.Private) != ed25519.SeedSize {
 		return nil, fmt.Errorf("the monitors' copy of key %q is damaged", id.Name)
 	}
-	cred, err := newCredential(ed25519.NewKeyFromSeed(reply.Private), reply.Issued)
+	creds, err := newCredentials(ed25519.NewKeyFromSeed(reply.Private), reply.Issued)
 	if err != nil {
 		return nil, err
 	}
 	c := conf.Default()
-	c.Cluster, c.MonAddrs, c.AuthOptional = cred.cluster, withMons(nil, reply.Mons), reply.Optional
-	c.AuthKey, err = cred.encode()
+	c.Cluster, c.MonAddrs, c.AuthOptional = creds[0].cluster, withMons(nil, reply.Mons), reply.Optional
+	c.AuthKey, err = creds.encode()
 	return c, err
 }
 
@@ -37,6 +37,8 @@ func (a *Authority) shared(caller *wire.Identity, name, attributes string) (Issu
 	switch {
 	case err != nil:
 		return Issued{}, nil, err
+	case id.Role == wire.RoleDaemon:
+		return Issued{}, nil, errors.New("a daemon key cannot be shared")
 	case caller == nil:
 		return Issued{}, nil, errors.New("a shared key is not sent over a connection without TLS")
 	}

@@ -2,13 +2,9 @@ package auth
 
 import (
 	"context"
-	"crypto/cipher"
-	"crypto/x509"
-	"fmt"
 	"sync"
 	"sync/atomic"
 
-	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -16,11 +12,10 @@ const needKey = "this cluster requires a key: use a configuration from `capstan 
 
 // trust knows which peers a process admits, and withdraws the admission of revoked keys.
 type trust struct {
-	ca    *x509.Certificate
 	plain grant         // of connections without TLS
 	known chan struct{} // closed with the first key map
 
-	tickets atomic.Pointer[cipher.Block]
+	tickets atomic.Pointer[ticketCiphers]
 
 	mu     sync.Mutex
 	keys   *wire.KeyMap
@@ -38,8 +33,8 @@ func newGrant() grant {
 	return grant{ctx, cancel}
 }
 
-func newTrust(ca *x509.Certificate, allowPlain bool) *trust {
-	t := &trust{ca: ca, plain: newGrant(), known: make(chan struct{}), keys: &wire.KeyMap{}, grants: map[wire.Identity]grant{}}
+func newTrust(allowPlain bool) *trust {
+	t := &trust{plain: newGrant(), known: make(chan struct{}), keys: &wire.KeyMap{}, grants: map[wire.Identity]grant{}}
 	if !allowPlain {
 		t.endPlain()
 	}
@@ -58,9 +53,9 @@ func (t *trust) required() bool {
 
 // update applies a key map if it is newer.
 func (t *trust) update(keys *wire.KeyMap) {
-	t.learnTicketSecret(keys.TicketSecret)
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.learnTicketSecrets(keys)
 	if keys.Epoch <= t.keys.Epoch {
 		return
 	}
@@ -98,12 +93,4 @@ func (t *trust) grant(id *wire.Identity) grant {
 		t.grants[*id] = g
 	}
 	return g
-}
-
-func (t *trust) verifyServer(cert *x509.Certificate) (*wire.Identity, error) {
-	id, err := verifyServer(cert, t.ca)
-	if err == nil && t.validity(id).Err() != nil {
-		return nil, fmt.Errorf("%w: the server's key %q was revoked", msgr.ErrUntrusted, id.Name)
-	}
-	return id, err
 }

@@ -1,6 +1,7 @@
 package conf
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -37,10 +38,11 @@ func (c *Config) Update(names ...string) error {
 	if err != nil {
 		return err
 	}
-	info, err := os.Stat(path)
+	locked, info, err := lockFile(path)
 	if err != nil {
 		return err
 	}
+	defer locked.Close()
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return err
@@ -51,11 +53,11 @@ func (c *Config) Update(names ...string) error {
 		if err != nil {
 			return err
 		}
-		if k.Secret {
+		line := fmt.Appendf(nil, "%s = %s", name, k.text(c))
+		entry := regexp.MustCompile(`(?m)^[ \t]*` + name + `\s*=\s*(\[("[^"]*"|[^\]"])*\]|"""[^"]*"""|'''[^']*'''|"[^"]*"|\S+)`)
+		if k.Secret && !bytes.Contains(entry.Find(text), []byte("PRIVATE KEY")) { // a renewed key keeps its readers
 			mode &= c.fileMode()
 		}
-		line := fmt.Appendf(nil, "%s = %s", name, k.text(c))
-		entry := regexp.MustCompile(`(?m)^[ \t]*` + name + `\s*=\s*(\[("[^"]*"|[^\]"])*\]|"[^"]*"|\S+)`)
 		if entry.Match(text) {
 			text = entry.ReplaceAllLiteral(text, line)
 		} else {

@@ -89,12 +89,17 @@ func Serve(ctx context.Context, o Options) (err error) {
 		go n.upgradeMounts(ctx)
 	}
 
+	revoked := context.Background()
+	if o.Cluster != nil { // its next start reads the key that has replaced a revoked one
+		revoked = auth.Revocation(o.Cluster.Net)
+	}
+	defer context.AfterFunc(revoked, server.Stop)()
 	defer context.AfterFunc(ctx, func() {
 		defer time.AfterFunc(stopTimeout, server.Stop).Stop()
 		server.GracefulStop()
 	})()
 	o.Log.Info().Str("endpoint", o.Endpoint).Str("driver", o.Name).Str("node", o.NodeID).Msg("serving")
-	return server.Serve(listener)
+	return errors.Join(server.Serve(listener), context.Cause(revoked))
 }
 
 func socketPath(endpoint string) (string, error) {

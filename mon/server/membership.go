@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/auth"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -107,6 +108,7 @@ func (d *Daemon) promoteOthers(except string) error {
 type removal struct {
 	name   string
 	change mon.Change
+	caller *wire.Identity
 }
 
 func parseRemoval(m *wire.MonCommand) (removal, bool) {
@@ -115,30 +117,36 @@ func parseRemoval(m *wire.MonCommand) (removal, bool) {
 		return removal{}, false
 	}
 	if args[0] == "server" {
-		return removal{args[2], &mon.ServerRemove{Name: args[2]}}, true
+		return removal{name: args[2], change: &mon.ServerRemove{Name: args[2]}}, true
 	}
 	name := strings.TrimPrefix(args[2], "mon.")
-	return removal{name, &mon.MonRemove{Name: name}}, args[0] == "mon"
+	return removal{name: name, change: &mon.MonRemove{Name: name}}, args[0] == "mon"
 }
 
 // remove changes Raft before the MonMap: a server stops its monitor as soon as the map lacks it,
 // and by then its vote must not be needed.
-func (d *Daemon) remove(r removal) error {
+func (d *Daemon) remove(r removal) (ended auth.Removal, err error) {
 	d.admitting.Lock()
 	defer d.admitting.Unlock()
 	if _, err := d.fsm.now().Apply(r.change); err != nil {
-		return err
+		return ended, err
+	}
+	if err := d.checkCredentials(r); err != nil {
+		return ended, err
 	}
 	if err := d.requireLevel(wire.Level2, r.name); err != nil {
-		return err
+		return ended, err
 	}
 	members := d.Quorum()
 	if i := slices.IndexFunc(members, func(m QuorumMember) bool { return nameOf(m.Member) == r.name }); i >= 0 {
 		if err := d.removeMember(members[i]); err != nil {
-			return err
+			return ended, err
 		}
 	}
-	return d.commit(r.change)
+	if ended, err = d.endCredentials(r); err != nil {
+		return ended, err
+	}
+	return ended, d.commit(r.change)
 }
 
 func (d *Daemon) removeMember(leaving QuorumMember) error {

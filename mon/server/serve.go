@@ -95,7 +95,8 @@ func (h handler) quorum(c *msgr.Conn, f *msgr.Frame) bool {
 			return false
 		}
 		tid := f.Tid
-		h.d.loop(func() { _ = c.SendNow(tid, h.d.commandReply(r.change, h.d.remove(r))) })
+		r.caller = c.Identity()
+		h.d.loop(func() { _ = c.SendNow(tid, h.d.answerRemoval(r)) })
 	default:
 		return false
 	}

@@ -20,6 +20,11 @@ type Edit struct {
 	AddToken *Token
 	Revoke   string // name of a key or token
 	Require  bool
+
+	Depart  *Departure `wire:"optional,3"`
+	Begin   *NextCA    `wire:"optional,3"` // without its pending keys
+	Renewed wire.KeyID `wire:"optional,3"` // the key's file has the next CA
+	Finish  *Finish    `wire:"optional,3"`
 }
 
 // String describes the edit without its secrets.
@@ -33,6 +38,14 @@ func (e *Edit) String() string {
 		return "add " + e.AddToken.Name()
 	case e.Require:
 		return "require keys"
+	case e.Depart != nil:
+		return "record the departure of " + e.Depart.Host
+	case e.Begin != nil:
+		return "begin to replace the CA"
+	case e.Renewed != 0:
+		return fmt.Sprintf("key %d has the new CA", e.Renewed)
+	case e.Finish != nil:
+		return "retire the old CA"
 	}
 	return fmt.Sprintf("revoke %q", e.Revoke)
 }
@@ -46,6 +59,8 @@ func (r *Ring) Apply(e *Edit) (*Ring, error) {
 		return e.Init, nil
 	case r == nil:
 		return nil, ErrOpen
+	case e.Renewed != 0:
+		return r.renewed(e.Renewed), nil
 	}
 	next := *r
 	next.Epoch = max(r.Epoch+1, uint64(max(e.Now, 0)))
@@ -58,6 +73,12 @@ func (r *Ring) Apply(e *Edit) (*Ring, error) {
 		err = next.addToken(*e.AddToken)
 	case e.Require:
 		next.Required = true
+	case e.Depart != nil:
+		next.depart(*e.Depart)
+	case e.Begin != nil:
+		next.begin(*e.Begin)
+	case e.Finish != nil:
+		err = next.finish(*e.Finish)
 	default:
 		err = next.revoke(e.Revoke)
 	}

@@ -25,7 +25,7 @@ const (
 // Ring holds secrets: it must never be sent to a client or logged.
 type Ring struct {
 	_msgpack struct{} `msgpack:",as_array"`
-	// Epoch rises with every edit, at least to the time in Unix microseconds. Key ids are epochs, so
+	// Epoch rises with every edit but Renewed, at least to the time in Unix microseconds. Key ids are epochs, so
 	// they stay unique after the monitors are restored from a backup.
 	Epoch    uint64
 	CACert   []byte // DER
@@ -33,6 +33,10 @@ type Ring struct {
 	Required bool   // false while an open cluster is being secured
 	Keys     []Key  // by ascending id
 	Tokens   []Token
+
+	Departures []Departure `wire:"optional,3"` // oldest first
+	Generation uint64      `wire:"optional,3"` // of the CA; 0 for the first
+	Next       *NextCA     `wire:"optional,3"` // nil unless the CA is being replaced
 }
 
 // Key is a key in force.
@@ -51,6 +55,8 @@ type Token struct {
 	ClientOnly bool
 	Created    int64 // Unix microseconds
 	Expires    int64
+	Creator    wire.KeyID `wire:"optional,3"` // 0: unknown
+	CA         uint64     `wire:"optional,3"` // the generation of the CA that it names
 }
 
 // Name identifies the token in listings. The colon sets it apart from the names of keys.
@@ -88,7 +94,10 @@ func (r *Ring) FreeName(name string) string {
 
 // Map is the public part of the ring.
 func (r *Ring) Map(daemonsOnly bool) *wire.KeyMap {
-	m := &wire.KeyMap{Epoch: r.Epoch, Required: r.Required, DaemonsOnly: daemonsOnly}
+	m := &wire.KeyMap{Epoch: r.Epoch, Required: r.Required, DaemonsOnly: daemonsOnly, CA: r.Generation}
+	if r.Next != nil {
+		m.NextCA = r.Next.Generation
+	}
 	for i := range r.Keys {
 		if id := &r.Keys[i].Identity; !daemonsOnly || id.Role == wire.RoleDaemon {
 			m.Keys = append(m.Keys, id.Key)

@@ -39,6 +39,8 @@ var codes = []codeInfo{
 	{"POOL_FEW_PGS", sevWarn, "The data pool has under 16 PG replicas for each of 32 or more OSDs, so they fill unevenly.", "`capstan mon finalize` after an upgrade, and `capstan pool set data pg_num N`"},
 	{"LOOPBACK_ADDRESS", sevWarn, "Some daemons advertise a loopback address, and others do not.", "find the daemon with `capstan status`; set `advertise`, or correct its listen address"},
 	{"CLUSTER_OPEN", sevWarn, "A daemon listens beyond loopback, and no key is required.", "secure the cluster, starting with `capstan auth enable`"},
+	{"CA_EXPOSED", sevWarn, "A removed server ran a monitor, so its disk holds the CA's private key, which gives full access.", "run `capstan auth replace-ca`"},
+	{"CA_REPLACING", sevWarn, "A replacement of the CA has begun, and the old CA is still trusted.", "`capstan auth ca` shows what needs the old CA; `capstan auth replace-ca` finishes"},
 	{"RANK_NONE", sevError, "No MDS has ever joined.", "start a metadata daemon: `capstan server` or `capstan mds`"},
 	{"RANK_FAILED", sevError, "A rank has no daemon; its subtrees are unavailable.", "start a metadata daemon: `capstan server` or `capstan mds`"},
 	{"RANK_DAMAGED", sevError, "A rank stopped at an unreadable object.", "restore the object named in the MDS log, run `capstan fs repaired N` and start the daemon; for a journal, run `capstan fsck --repair`"},

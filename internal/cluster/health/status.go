@@ -112,6 +112,9 @@ func FetchStatus(ctx context.Context, e *connect.Env) (*Status, error) {
 	if err := s.addMaintenance(ctx, e, m); err != nil {
 		return nil, err
 	}
+	if err := s.addCA(ctx, e, m); err != nil {
+		return nil, err
+	}
 	if s.PGs.Filling > 0 {
 		if err := addRecovery(ctx, e, s); err != nil {
 			return nil, err

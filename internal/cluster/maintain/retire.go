@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/auth"
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/cluster/report"
 	"github.com/capstan-fs/capstan/mon"
@@ -32,6 +33,8 @@ type Retirement struct {
 	sizes   map[string]uint64 // of the PGs, when this run began
 
 	Load Load // what was left to move then
+
+	Ended auth.Removal // what Finish has done about the servers' credentials
 }
 
 // Drain begins to retire the servers, or takes their retirement up again.
@@ -42,6 +45,11 @@ func (c *Cluster) Drain(ctx context.Context, servers []string) (*Retirement, err
 	}
 	if i := slices.IndexFunc(v.servers, c.isThis); i >= 0 {
 		return nil, fmt.Errorf("run this on a server that stays: it uses a key of %s, and would revoke that", v.servers[i].Name)
+	}
+	for _, name := range servers { // the last step must not be the one that refuses
+		if _, err := c.credentials(ctx, name); err != nil {
+			return nil, err
+		}
 	}
 	r := &Retirement{cluster: c, servers: servers}
 	if r.sizes, err = c.pgSizes(ctx); err != nil {
@@ -123,12 +131,31 @@ func (r *Retirement) Finish(ctx context.Context) error {
 		}
 	}
 	for _, name := range r.servers {
-		err := r.cluster.await(ctx, func() (string, error) { return "", unlessGone(r.cluster.Command(ctx, "rm", []string{name})) })
+		var ended auth.Removal
+		err := r.cluster.await(ctx, func() (_ string, err error) {
+			ended, err = r.cluster.credentials(ctx, name)
+			return "", err
+		})
+		if err == nil {
+			err = r.cluster.await(ctx, func() (string, error) { return "", unlessGone(r.cluster.Command(ctx, "rm", []string{name})) })
+		}
 		if err != nil {
 			return err
 		}
+		r.Ended.Revoked, r.Ended.HoldsCA = append(r.Ended.Revoked, ended.Revoked...), r.Ended.HoldsCA || ended.HoldsCA
 	}
 	return nil
+}
+
+// credentials returns what the removal of a server would revoke. It fails if that includes the key
+// of this command.
+func (c *Cluster) credentials(ctx context.Context, server string) (auth.Removal, error) {
+	if auth.IdentityOf(c.env.Net) == nil {
+		return auth.Removal{}, nil
+	}
+	return auth.Admin(func(ctx context.Context, words ...string) (json.RawMessage, error) {
+		return connect.MonCommand(ctx, c.mons, words...)
+	}).CheckRemoval(ctx, server)
 }
 
 // unlessGone forgives a removal that was sent again after an election.

@@ -193,6 +193,9 @@ func (s *server) connect(ctx context.Context) (mons *monc.Client, err error) {
 		if err = s.state.register(ctx, s.env, true); err == nil {
 			mons, err = s.env.DialMonitors(ctx)
 		}
+		if errors.Is(err, msgr.ErrDenied) {
+			return nil, fmt.Errorf("%w: if server %s was removed from the cluster, join again with a new directory", err, s.state.Name)
+		}
 		var refused *mon.Refused
 		if err == nil || errors.As(err, &refused) || msgr.AuthFailed(err) || !sleep(ctx, time.Second) {
 			return mons, err

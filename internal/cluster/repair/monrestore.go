@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/auth"
 	"github.com/capstan-fs/capstan/internal/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/cluster/datadir"
 	"github.com/capstan-fs/capstan/internal/cluster/health"
@@ -73,6 +74,9 @@ func checkRestore(ctx context.Context, e *connect.Env, o RestoreOptions, backup 
 	}
 	if backup.Keys == nil && e.Conf.Secure() {
 		return fmt.Errorf("%s predates the cluster's keys: use a newer backup, or remove the auth_ settings on all hosts and secure the cluster again", o.Backup)
+	}
+	if key := e.Conf.AuthDaemonKey; backup.Keys != nil && key != "" && !auth.SharesCA(key, backup.Keys) {
+		return fmt.Errorf("%s and %s have different CAs: use a backup from after the last `capstan auth replace-ca`", o.Backup, e.Conf.Path)
 	}
 	var names []string
 	addrs := slices.Clone(e.Monitors().Addrs())

@@ -40,6 +40,9 @@ type server struct {
 	Options
 	secret *secret
 	mons   []string // as last seen in this server's configuration
+
+	checked    time.Time // when the Secret's key was last checked
+	checkedKey string    // this server's key at that time
 }
 
 // Serve sets the server up if it is new, and runs it until ctx ends.
@@ -62,6 +65,9 @@ func Serve(ctx context.Context, o Options) error {
 		for running := true; running; running = pause(ctx) {
 			if err := s.publish(ctx); err != nil {
 				o.Log.Warn().Err(err).Msg("cannot update the Secret")
+			}
+			if err := s.checkAdminKey(ctx); err != nil {
+				o.Log.Warn().Err(err).Msg("cannot check the key in the Secret")
 			}
 		}
 	}()
