@@ -275,7 +275,23 @@ func (w *World) rest() {
 			return
 		}
 	}
+	w.checkAllSafe()
 	w.fsck("at rest")
+}
+
+// checkAllSafe fails if a client still waits to hear that an answered request is durable. Its fsync
+// would never return.
+func (w *World) checkAllSafe() {
+	for _, c := range w.clients {
+		for _, s := range c.sessions {
+			for _, k := range s.kept {
+				if !c.dead && k.early && !k.dropped {
+					w.fail("c%d never hears that its %v (tid %d) is safe", c.num, k.call.req.Op, k.tid)
+					return
+				}
+			}
+		}
+	}
 }
 
 func (w *World) somethingWaits() bool {
