@@ -24,7 +24,7 @@ var diagnoses = map[string]string{
 	"partition":    `osd\.\d on HOST at ADDR: (is down|answers this host, but not osd\.\d on node\d at 10\.)`,
 	"one-way":      `osd\.\d on HOST at ADDR: (is down|answers this host, but not osd\.\d on node\d at 10\.)`,
 	"cut-client":   `client HOST:MOUNT \(pid \d+\): has not renewed its session|mount MOUNT: does not answer`,
-	"full-disk":    `osd\.\d on HOST at ADDR: (cannot write, because the file system of \S+ is full|is down)|the cluster: is full`,
+	"full-disk":    `osd\.\d on HOST at ADDR: (cannot write, because the file system of \S+ is full|is full)`,
 	"power-loss":   `(?s)mon\.HOST at ADDR: does not answer.*osd\.\d on HOST at ADDR: is down`,
 	"blackout":     `no monitor answers at .*ADDR`,
 }
@@ -44,6 +44,7 @@ func TestEveryFaultHasADiagnosis(t *testing.T) {
 // There is no standby and nothing restarts a process, so the result does not depend on speed.
 func checkWhy(t *testing.T, seed uint64, kinds []fault) {
 	TestEveryFaultHasADiagnosis(t)
+	t.Logf("to repeat: make faults SEED=%d", seed)
 	cl := newCluster(t, options{disks: true, ranks: 3, limit: time.Duration(5+len(kinds)) * time.Minute})
 	c := cycle{&checkers{workload: newWorkload(t, seed, 0), cluster: cl}, rand.New(rand.NewPCG(seed, 0))}
 	for _, f := range kinds {

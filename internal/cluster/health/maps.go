@@ -17,7 +17,7 @@ func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes m
 		out = append(out, warn(code, subject, do, format, a...))
 	}
 	if om.Full {
-		add("OSD_FULL", fullest(om), "", "%s is full: nothing can be written until something is deleted", fullest(om))
+		add("OSD_FULL", Fullest(om), "", "%s is full: nothing can be written until something is deleted", Fullest(om))
 	}
 	if len(fm.Ranks) == 0 {
 		add("RANK_NONE", "rank 0", launcher.AddMDS(fm.MaxRanks), "no rank")
@@ -77,7 +77,7 @@ func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes m
 		add("PG_DEGRADED", "cluster", "", "%d of %d PGs with too few replicas", n, pgs.Total)
 	}
 	if om.NearFull && !om.Full {
-		add("OSD_NEARFULL", fullest(om), "", "%s is nearly full", fullest(om))
+		add("OSD_NEARFULL", Fullest(om), "", "%s is nearly full", Fullest(om))
 	}
 	return out
 }
@@ -93,8 +93,8 @@ func needed(om *clustermap.OSDMap, id wire.OSDID) bool {
 	return false
 }
 
-// fullest names the OSD with the highest utilization.
-func fullest(om *clustermap.OSDMap) string {
+// Fullest names the OSD with the highest utilization.
+func Fullest(om *clustermap.OSDMap) string {
 	name, most := "an OSD", -1.0
 	for _, id := range om.OSDIDs() {
 		if o := om.OSDs[id]; o.Up && o.Total > 0 && float64(o.Used)/float64(o.Total) > most {

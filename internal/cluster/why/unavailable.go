@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/cluster/health"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -133,7 +134,7 @@ func (s *snapshot) missingOSDs(pg wire.PGID) []wire.OSDID {
 
 func (s *snapshot) unavailableOSDs() (out []*Link) {
 	if s.om != nil && s.om.Full {
-		out = append(out, &Link{At: "the cluster", What: "is full, so writes fail", Do: "delete files; `capstan osd df` shows which OSD is full"})
+		out = append(out, &Link{At: s.at(health.Fullest(s.om)), What: "is full, so all writes fail", Do: "delete files, or add OSDs; see `capstan osd df`"})
 	}
 	unheard := map[string][]string{} // by whom
 	for _, name := range s.osdNames() {
