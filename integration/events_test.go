@@ -31,18 +31,18 @@ func TestEventsTellWhatHappened(t *testing.T) {
 	c.Must("events", "--conf", night) // a query, which is not logged
 	refuses(t, c, []string{"no OSD"}, "osd", "out", "\x1b[2J\nforged", "--conf", night)
 	c.Must("blocklist", "add", "client.7/abc", "--conf", night)
-	logged(`key night       osd out \x1b[2J\nforged (from 127.0.0.1:`, "failed: no OSD", "client.7/abc    evicted: operator")
+	logged(`key night        osd out \x1b[2J\nforged (from 127.0.0.1:`, "failed: no OSD", "client.7/abc     evicted: operator")
 
 	c.Kill("osd.1")
-	logged("osd.1           down: ", "OSD_DOWN        raised for osd.1")
+	logged("osd.1            down: ", "OSD_DOWN         raised for osd.1")
 	holder := regexp.MustCompile(`mds\.\w+`).FindString(c.Must("fs", "status"))
 	c.Kill(holder)
 	saysEventually(t, c, []string{" " + holder + ": "}, "events", "--kind", "mds")
 	leader := regexp.MustCompile(`(mon\.\w+) \(leads\)`).FindStringSubmatch(c.Must("status"))[1]
 	c.Kill(leader)
-	logged(leader+"           down: ", "elected as the leader")
+	logged(leader+"            down: ", "elected as the leader")
 	c.Start()
-	logged("osd.1           up at ", "cleared for osd.1", leader+"           up: ")
+	logged("osd.1            up at ", "cleared for osd.1", leader+"            up: ")
 
 	c.Stop()
 	c.Start()

@@ -160,7 +160,7 @@ func (t *transition) ranks() {
 		case now.Name == before.Name:
 			add(eventlog.Warn, "failover: mds.%s has restarted at %s", now.Name, now.Addr)
 		case !now.Instance.IsZero():
-			add(eventlog.Warn, "failover from mds.%s, which missed its beacons, to mds.%s at %s", before.Name, now.Name, now.Addr)
+			add(eventlog.Warn, "failover from mds.%s, which no longer answered, to mds.%s at %s", before.Name, now.Name, now.Addr)
 		case in.State == clustermap.RankDamaged:
 			add(eventlog.Error, "damaged: mds.%s met an object that it cannot read", before.Name)
 		case in.State == clustermap.RankStopped:

@@ -58,7 +58,7 @@ func TestChangesBecomeEvents(t *testing.T) {
 	h.expect(&MDSAssign{Daemon: mds("a")}, "rank 0 taken by mds.a at a:1")
 	h.expect(&MDSState{Instance: mds("a").Instance, State: clustermap.RankActive}, "rank 0 active on mds.a")
 	h.expect(&MDSStandby{Daemon: mds("b")}, "mds.b up as a standby")
-	h.expect(&MDSAssign{Daemon: mds("b"), Old: mds("a").Instance}, "rank 0 failover from mds.a, which missed its beacons, to mds.b")
+	h.expect(&MDSAssign{Daemon: mds("b"), Old: mds("a").Instance}, "rank 0 failover from mds.a, which no longer answered, to mds.b")
 	h.expect(&Block{Instance: mds("b").Instance, Reason: "its process ended", Clean: true}, "rank 0 failed on mds.b: its process ended")
 	evict := &Block{Instance: inst(wire.KindClient, 7, 1), Reason: "too slow"}
 	h.expect(evict, evict.Instance.String()+" evicted: too slow")

@@ -35,7 +35,7 @@ func healthCmd() *cobra.Command {
 			}
 			h, err := health.Check(cmd.Context(), env, filepath.Dir(conf.Find(f.path)))
 			if err != nil {
-				fmt.Fprintf(cmd.ErrOrStderr(), "capstan: %v\n", err)
+				sayMissing(cmd, err)
 				return exitError(3)
 			}
 			repair.FindPaths(cmd.Context(), env, h.Damaged)

@@ -34,7 +34,7 @@ func Events(ctx context.Context, e *connect.Env, q eventlog.Query) (answer event
 func EventsText(events []eventlog.Event, zone *time.Location) string {
 	var b strings.Builder
 	for _, e := range events {
-		printable.Writef(&b, "%s  %-5s  %-14s  %s\n", e.At.Std().In(zone).Format(time.DateTime), string(e.Severity), e.Subject, e.Text)
+		printable.Writef(&b, "%s  %-5s  %-15s  %s\n", e.At.Std().In(zone).Format(time.DateTime), string(e.Severity), e.Subject, e.Text)
 	}
 	return b.String()
 }

@@ -30,7 +30,7 @@ func (s *snapshot) rankState(n int32) []*Link {
 	case in.State == clustermap.RankDamaged:
 		return []*Link{{At: at, What: "is damaged: it has stopped at an object that it cannot read", Do: "`capstan health` says what helps"}}
 	case in.Daemon.Name == "":
-		return []*Link{{At: at, What: "has no daemon", Do: s.launcher.AddMDS(s.fm.MaxRanks)}}
+		return []*Link{{At: at, What: "has no daemon", Do: s.launcher.AddMDS(s.fm.MaxRanks) + "; `capstan events` says which held it"}}
 	}
 	name := "mds." + strings.TrimPrefix(in.Daemon.Name, "mds.")
 	l := &Link{At: at, What: fmt.Sprintf("is in state %v, held by %s at %s", in.State, name, in.Daemon.Addr), On: s.trouble(name)}

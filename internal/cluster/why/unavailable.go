@@ -12,7 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// maxNamed is how many PGs or clients one line names.
+// maxNamed is how many PGs or clients one line names, and how many groups of PGs get a line.
 const maxNamed = 8
 
 // unavailable lists what cannot serve or could not be asked, whether or not a request waits for it.
@@ -80,15 +80,23 @@ func (s *snapshot) stuckPGs() (out []*Link) {
 	for _, pgs := range groups {
 		slices.SortFunc(pgs, clustermap.ComparePG)
 	}
+	others := 0
 	for _, c := range slices.SortedFunc(maps.Keys(groups), func(a, b cause) int {
 		return cmp.Or(cmp.Compare(len(groups[b]), len(groups[a])), clustermap.ComparePG(groups[a][0], groups[b][0]))
 	}) {
 		pgs := groups[c]
+		if len(out) == maxNamed {
+			others += len(pgs)
+			continue
+		}
 		l := &Link{At: "pg " + nameSome(pgs, wire.PGID.String), What: c.problem, Do: "`capstan pg query " + pgs[0].String() + "` says more"}
 		if missing := s.missingOSDs(pgs[0]); missing != nil { // each has a link of its own
 			l.What += "; waiting for " + nameSome(missing, func(id wire.OSDID) string { return s.at(osdName(id)) })
 		}
 		out = append(out, l)
+	}
+	if others > 0 {
+		out = append(out, &Link{At: fmt.Sprintf("%d more PGs", others), What: "wait for other OSDs", Do: "`capstan pg ls` lists all"})
 	}
 	for _, id := range slices.Sorted(maps.Keys(s.om.Pools)) {
 		if _, made := s.om.PGs[wire.PGID{Pool: id}]; !made {
@@ -187,7 +195,7 @@ func (s *snapshot) unavailableClients() (out []*Link) {
 }
 
 func (s *snapshot) silentMount(m *mountState) *Link {
-	return &Link{At: "mount " + m.Point, What: "does not answer: " + m.err.Error(), On: s.processState(m.pid)}
+	return &Link{At: "mount " + m.Point, What: "does not answer: " + shortError(m.Point, m.err), On: s.processState(m.pid)}
 }
 
 // nameSome lists the first items, and counts the rest.

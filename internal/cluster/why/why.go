@@ -54,7 +54,7 @@ func Explain(ctx context.Context, c *adminc.Client, what string) (*Chains, error
 	if s.monErr != nil && c.Net != nil {
 		s.notes = append(s.notes, "ranks and OSDs on other hosts were not asked, because only the monitors know their addresses")
 	}
-	out := &Chains{Question: what, Chains: []*Link{}}
+	out := &Chains{Question: what, Chains: []*Link{}, Unavailable: s.unavailable()}
 	switch pid, perr := strconv.Atoi(what); {
 	case what == "":
 		s.whyAll(out)
@@ -74,7 +74,7 @@ func Explain(ctx context.Context, c *adminc.Client, what string) (*Chains, error
 			s.notes = append(s.notes, fmt.Sprintf("cannot find %s: %v", what, err))
 		}
 	}
-	out.Notes, out.Unavailable = s.notes, s.unavailable()
+	out.Notes = s.notes
 	return out, nil
 }
 
