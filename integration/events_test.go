@@ -9,6 +9,9 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/cluster/health"
+	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/eventlog"
 )
 
@@ -41,6 +44,7 @@ func TestEventsTellWhatHappened(t *testing.T) {
 	leader := regexp.MustCompile(`(mon\.\w+) \(leads\)`).FindStringSubmatch(c.Must("status"))[1]
 	c.Kill(leader)
 	logged(leader+"            down: ", "elected as the leader")
+	checkMinuteWarnings(t, c, "MON_DOWN", "OSD_DOWN")
 	c.Start()
 	logged("osd.1            up at ", "cleared for osd.1", leader+"            up: ")
 
@@ -54,4 +58,20 @@ func TestEventsTellWhatHappened(t *testing.T) {
 	if len(commands) != 2 || !strings.HasPrefix(commands[0].Text, "osd out \x1b[2J\nforged") {
 		t.Errorf("the commands are %+v", commands)
 	}
+}
+
+// checkMinuteWarnings runs the check that the leader runs once a minute. It must leave out the
+// warnings of the maps, which the log has already.
+func checkMinuteWarnings(t *testing.T, c *harness.Cluster, with, without string) {
+	cfg, err := conf.Load(c.Conf())
+	must(t, err)
+	env, err := connect.ToolEnv(cfg)
+	must(t, err)
+	within(t, 40, with+" without "+without, func() bool {
+		warnings, err := health.BeyondMaps(t.Context(), env)
+		has := func(code string) bool {
+			return slices.ContainsFunc(warnings, func(w health.Warning) bool { return w.Code == code })
+		}
+		return err == nil && has(with) && !has(without)
+	})
 }

@@ -51,7 +51,9 @@ func upgradeUnderLoad(t *testing.T, version string) {
 		c.WaitClean(time.Minute)
 		time.Sleep(500 * time.Millisecond)
 	}
+	refuses(t, c, []string{"after `capstan mon finalize`"}, "events")
 	c.Must("mon", "finalize")
+	says(t, c, []string{"mon finalize (from "}, "events")
 	c.Must(set...)
 	saysEventually(t, c, []string{"1GiB", "osd.0 osd.1 osd.2"}, "config", "show", "recovery_rate")
 }

@@ -85,8 +85,11 @@ func (d *Daemon) commitEvents() error {
 
 // finishEvents commits the last events of a monitor that stops. It may have lost its quorum.
 func (d *Daemon) finishEvents() {
-	done := make(chan error, 1)
-	d.loop(func() { done <- d.commitEvents() })
+	done := make(chan struct{})
+	d.loop(func() {
+		defer close(done)
+		_ = d.commitEvents() // it has logged the error
+	})
 	select {
 	case <-done:
 	case <-time.After(tickEvery):
