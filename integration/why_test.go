@@ -231,9 +231,9 @@ func TestWhyExplainsARankInReplay(t *testing.T) {
 	c.Kill("osd.0", "osd.1")
 	c.Kill(holder)
 	for _, question := range [][]string{{"why"}, {"why", "/"}, {"why", "0x10000000000"}} {
-		saysEventually(t, c, []string{"mds rank 0: is in state replay", "└─ pg 1.", "writes wait; waiting for osd.0 on ",
+		saysEventually(t, c, []string{"mds rank 0: is in state replay", " waiting for osd.0 on ",
 			" at 127.0.0.1:", "osd.1 on ", "dev up --dir " + c.Dir}, question...)
-		if out := c.Must(question...); strings.Contains(out, "nothing waits") {
+		if out := c.Must(question...); strings.Contains(out, "nothing waits") || strings.Contains(out, "does not answer: why") {
 			t.Errorf("%v:\n%s", question, out)
 		}
 	}

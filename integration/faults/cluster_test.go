@@ -217,7 +217,9 @@ func (c *cluster) awaitHealthy() health.Status {
 	c.t.Helper()
 	return c.awaitStatus("health ok", func(s health.Status) bool {
 		c.releaseFlapping(s)
-		return s.Health == "ok" && len(s.Mons) == 3 && len(s.OSDs) == 3 && len(s.Ranks) == c.ranks &&
+		// With a rank on each server there is no standby, on purpose.
+		unwell := slices.ContainsFunc(s.Warnings, func(w health.Warning) bool { return w.Code != "STANDBYS_TOO_FEW" || c.ranks < 3 })
+		return !unwell && len(s.Mons) == 3 && len(s.OSDs) == 3 && len(s.Ranks) == c.ranks &&
 			len(s.Standbys) == 3-c.ranks && s.PGs.Filling == 0 && s.Growing == nil
 	})
 }

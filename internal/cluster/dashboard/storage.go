@@ -156,7 +156,8 @@ func storageOf(in inventory, status *health.Status) *storage {
 func addDaemons(servers map[string]*server, status *health.Status) {
 	add := func(d daemon) {
 		_, name, _ := strings.Cut(d.Name, ".")
-		if s := cmp.Or(servers[name], servers[name[:max(strings.LastIndexAny(name, ".-"), 0)]]); s != nil {
+		name, _ = mon.SplitMDSName(name)
+		if s := servers[name]; s != nil {
 			s.Daemons = append(s.Daemons, d)
 		}
 	}

@@ -22,9 +22,9 @@ func TestTroubleComesFirstAmongAThousandDisks(t *testing.T) {
 	}
 	in.tree = append(in.tree, crushNode{ID: -2, Name: "r1", Type: "rack", Children: []int32{-87}})
 	s := storageOf(in, &health.Status{Mons: []health.MonStatus{{Name: "mon.diskless", State: health.MonSilent}},
-		Ranks: []health.RankStatus{{Name: "mds.node0", State: "active"}, {Rank: 1, State: "failed"}}})
+		Ranks: []health.RankStatus{{Name: "mds.node0+2", State: "active"}, {Rank: 1, State: "failed"}}})
 
-	if got := fmt.Sprint(*s.Servers[0], s.Servers[1].Name, s.Servers[2].Daemons); len(s.Servers) != 101 || got != "{node77 r1 [] 10 8 2735 10000}diskless[{mds.node0 rank 0 true}]" {
+	if got := fmt.Sprint(*s.Servers[0], s.Servers[1].Name, s.Servers[2].Daemons); len(s.Servers) != 101 || got != "{node77 r1 [] 10 8 2735 10000}diskless[{mds.node0+2 rank 0 true}]" {
 		t.Errorf("%d servers: %s", len(s.Servers), got)
 	}
 	if down, fullest := s.Disks[0], s.Disks[2]; down.Host != "node77" || down.Device != "/dev/d776" || fullest.ID != 500 || s.Pools[1].Stored != 7 {

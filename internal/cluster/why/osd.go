@@ -86,6 +86,18 @@ func (s *snapshot) members(name string) (out []*Link) {
 	return out
 }
 
+// opsOf describes the first operations of a client or daemon that the OSDs have.
+func (s *snapshot) opsOf(instance string) (out []*Link) {
+	for _, name := range s.osdNames() {
+		for i := range s.osds[name].Ops {
+			if x := &s.osds[name].Ops[i]; x.Client == instance && len(out) < maxLongOps {
+				out = append(out, s.osdOp(name, x))
+			}
+		}
+	}
+	return out
+}
+
 // An operation that takes longOpMs at an OSD is shown even if no rank or local mount has sent it.
 const (
 	longOpMs   = 1000

@@ -39,7 +39,8 @@ func (s *snapshot) rankState(n int32) []*Link {
 	case r != nil:
 		l.On = s.recovery(r)
 	case !s.admin.ClientKey:
-		l.On = []*Link{{At: name, What: "has not started the rank: it waits for the newest maps, or for its predecessor's lease to end"}}
+		l.On = []*Link{{At: name, What: "has not started the rank: it waits for the newest maps, or is reading the journal as a standby",
+			On: s.opsOf(in.Daemon.Instance.String())}}
 	}
 	return []*Link{l}
 }

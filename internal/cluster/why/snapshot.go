@@ -143,6 +143,9 @@ func (s *snapshot) askDaemons(ctx context.Context) {
 			if err = s.admin.Ask(ctx, name, "rank", &held); err == nil && held.Rank >= 0 {
 				err = cmp.Or(s.admin.AskWaits(ctx, name, &waits), s.admin.Ask(ctx, name, "sessions", &sessions))
 			}
+			if err != nil && strings.HasSuffix(err.Error(), "this daemon has no rank") { // it has yet to start the rank
+				err, waits = nil, nil
+			}
 		case "osd":
 			if err = s.admin.Ask(ctx, name, "why", &ops); adminc.LacksCommand(err) {
 				err = s.admin.Ask(ctx, name, "ops", &ops.Ops)
