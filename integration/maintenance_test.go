@@ -31,30 +31,37 @@ func TestMaintenanceGuide(t *testing.T) {
 	site := newGuideSite(t)
 	stopFiles := site.startLoad()
 	stopLedger := startLedger(t, site.host("client1"), site.host("client2"))
-	retired := false
+	checks := 0
 	for _, step := range page.HostSession() {
-		if step.Command != "capstan server retire node1" {
+		switch h := site.host(step.Host); {
+		case step.Command == "capstan server retire node1":
+			before := replicasOn(t, h)
 			site.play(page, step)
-			continue
+			checkOnlyMovedFrom(t, before, replicasOn(t, h), 0)
+			checks++
+		case strings.HasPrefix(step.Command, "kill -9"): // the planned work ends here
+			checkNobodyWasFenced(t, h)
+			site.play(page, step)
+			checks++
+		default:
+			site.play(page, step)
 		}
-		before := replicasOn(t, site.host(step.Host))
-		site.play(page, step)
-		checkOnlyMovedFrom(t, before, replicasOn(t, site.host(step.Host)), 0)
-		retired = true
 	}
-	if !retired {
-		t.Error("the guide does not retire node1")
+	if checks != 2 {
+		t.Error("the guide must retire node1, and then replace a server that has died")
 	}
 	stopLedger()
 	stopFiles()
+	site.host("node4").Must("capstan fsck")
+}
 
-	last := site.host("node4")
-	last.Must("capstan fsck")
-	// A daemon or client that had to be fenced did not hand over its work.
+// checkNobodyWasFenced checks that each daemon that has ended had handed over its work.
+func checkNobodyWasFenced(t *testing.T, h *harness.Node) {
+	t.Helper()
 	for _, entry := range jsonOn[[]struct {
 		Instance, Reason string
 		Clean            bool
-	}](t, last, "capstan blocklist ls --json") {
+	}](t, h, "capstan blocklist ls --json") {
 		if !entry.Clean {
 			t.Errorf("%s was fenced: %s", entry.Instance, entry.Reason)
 		}
