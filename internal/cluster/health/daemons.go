@@ -93,7 +93,9 @@ func daemonHealth(ctx context.Context, c *adminc.Client, mounts func() []localmo
 	out = append(out, networkWarnings(networks)...)
 	slices.SortFunc(out, func(a, b Warning) int { return strings.Compare(a.Code+a.Subject, b.Code+b.Subject) })
 	// Each rank reports the same client.
-	return slices.CompactFunc(out, func(a, b Warning) bool { return a.Code == "CLIENT_SILENT" && b.Code == a.Code && b.Subject == a.Subject })
+	return slices.CompactFunc(out, func(a, b Warning) bool {
+		return a.Code == "CLIENT_SILENT" && b.Code == a.Code && b.Subject == a.Subject
+	})
 }
 
 // warmUp is how long a process may be slow after it starts, while it waits for others to start.
