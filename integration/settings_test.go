@@ -62,11 +62,13 @@ func TestClusterSettingsReachEveryDaemon(t *testing.T) {
 		t.Errorf("a restart is still asked for: %+v", shown)
 	}
 
-	f, err := os.Create(filepath.Join(c.Mount(), "f"))
-	must(t, err)
-	defer f.Close()
+	c.Must("config", "set", "dirty_max", "0")
+	m := c.Mount()
+	file := filepath.Join(m, "f")
+	must(t, os.WriteFile(file, make([]byte, 64<<10), 0o644))
+	says(t, c, []string{`"writes_buffered": 0`}, "daemon", m, "status", "--json")
 	size := make([]byte, 20)
-	n, err := unix.Getxattr(f.Name(), "ceph.file.layout.object_size", size)
+	n, err := unix.Getxattr(file, "ceph.file.layout.object_size", size)
 	if err != nil || string(size[:n]) != "1048576" {
 		t.Errorf("object size %q, %v", size, err)
 	}

@@ -183,13 +183,15 @@ func someNames(names []string) string {
 func printColumns(out io.Writer, rows [][]string) error {
 	var table strings.Builder
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
+	var text strings.Builder
 	for _, row := range rows {
 		for i := range row {
 			row[i] = printable.Escape(row[i])
 		}
-		fmt.Fprintln(w, strings.Join(row, "\t")) // Flush returns the error
+		text.WriteString(strings.Join(row, "\t") + "\n")
 	}
-	err := w.Flush()
+	_, err := io.WriteString(w, text.String())
+	err = cmp.Or(err, w.Flush())
 	for line := range strings.Lines(table.String()) {
 		_, writeErr := fmt.Fprintln(out, strings.TrimRight(line, " \n"))
 		err = cmp.Or(err, writeErr)
