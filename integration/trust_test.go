@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/internal/conf"
@@ -105,5 +107,51 @@ func TestRetiredServerKeepsNoCredential(t *testing.T) {
 		if n := strings.Count(h.Log(), `"started"`); n != 3 {
 			t.Errorf("%s has started %d daemons, want 3 and no restart", h.Name, n)
 		}
+	}
+}
+
+// The replacement waits for the end of an upgrade, and the CSI driver and its mount follow it.
+func TestReleasedClusterGetsANewCA(t *testing.T) {
+	released := harness.BinaryOf(t, "0.2.0")
+	c := harness.Up(t, harness.WithBinary(released), harness.Args("--secure", "--mons", "3", "--osds", "1"))
+	key := filepath.Join(c.Dir, "old.conf")
+	c.Must("auth", "create", "old", "--out", key)
+	old := c.Mount("--conf", key)
+	c.UseBinary(harness.Binary(t))
+	authRefused(t, c, "upgrade all servers", "auth", "replace-ca")
+	for _, p := range c.Procs() {
+		c.Kill(p.Name)
+		c.Start()
+	}
+	c.WaitClean(time.Minute)
+	authRefused(t, c, "capstan mon finalize", "auth", "replace-ca")
+	saysEventually(t, c, []string{"done"}, "mon", "finalize")
+
+	driver := startCSI(t, c, "node")
+	volume := driver.create("db")
+	must(t, errors.Join(driver.attach(volume), driver.stage(volume)))
+	open, err := os.Create(driver.path("stage/f"))
+	must(t, err)
+	data := bytes.Repeat([]byte("x"), 1<<17)
+	must(t, errors.Join(csiErr(open.Write(data)), open.Sync()))
+
+	// The older release can read a key file that has both CAs, and keeps working meanwhile.
+	authRefused(t, c, "(key old) runs version 0.2.0", "auth", "replace-ca", "--wait", "0s")
+	c.Must("auth", "renew", "--conf", key)
+	must(t, exec.Command(released, "status", "--conf", key).Run())
+	must(t, os.WriteFile(filepath.Join(old, "f"), data, 0o644))
+	c.Unmount(old)
+
+	c.Kill(regexp.MustCompile(`(mon\.\w) \(leads\)`).FindStringSubmatch(c.Must("status"))[1])
+	authRefused(t, c, "does not answer", "auth", "replace-ca", "--wait", "0s")
+	c.Start()
+	t.Log(c.Must("auth", "replace-ca"))
+
+	must(t, errors.Join(csiErr(open.Write(data)), open.Sync(), open.Close()))
+	must(t, errors.Join(driver.unstage(volume), driver.stage(volume)))
+	driver.wantFile("stage/f", string(data)+string(data))
+	must(t, errors.Join(driver.unstage(volume), driver.detach(volume, ""), driver.delete(driver.create("later"))))
+	if got, err := os.ReadFile(filepath.Join(c.Mount("--conf", key), "f")); err != nil || !bytes.Equal(got, data) {
+		t.Errorf("read %d bytes: %v", len(got), err)
 	}
 }

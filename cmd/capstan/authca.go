@@ -120,7 +120,7 @@ func awaitRetirement(c authCall, progress io.Writer, generation uint64, wait tim
 			return p, fmt.Errorf("the old CA is still needed:\n  %s", abridge(p.Dependents))
 		case len(p.Dependents) > 0 && time.Since(shown) > 5*time.Second:
 			shown = time.Now()
-			if _, err := fmt.Fprintf(progress, "waiting for %d processes and keys\n", len(p.Dependents)); err != nil {
+			if _, err := fmt.Fprintf(progress, "%d left: %s\n", len(p.Dependents), p.Dependents[0]); err != nil {
 				return p, err
 			}
 		}

@@ -101,6 +101,7 @@ func (q *quorum) start(names ...string) {
 func (q *quorum) stop(names ...string) {
 	for _, name := range names {
 		if d := q.running[name]; d != nil {
+			synctest.Wait() // Raft never answers a proposal that races with its shutdown
 			check(q.t, d.Close())
 			delete(q.running, name)
 		}

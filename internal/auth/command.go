@@ -72,8 +72,8 @@ func (a *Authority) Command(caller *wire.Identity, words []string) ([]byte, erro
 		reply.Removal, err = a.PlanRemoval(caller, server)
 	case is("create", 3), is("create-host", 3):
 		reply.Issued, err = a.create(words[1], words[2], words[3], words[0] == "create-host")
-	case is("shared", 2):
-		reply.Issued, reply.Private, err = a.shared(caller, words[1], words[2])
+	case is("shared", 2), is("reserve", 2):
+		reply.Issued, reply.Private, err = a.shared(caller, words[1], words[2], words[0] == "shared")
 	case is("token", 3):
 		reply.Issued.CA, err = a.mon.Ring().NewestCert(), a.addToken(caller, words[1], words[2], words[3])
 	case is("revoke", 1):

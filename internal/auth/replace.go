@@ -88,6 +88,8 @@ func (a *Authority) dependents(ring *keyring.Ring) (monitors, others []string) {
 		case !inForce:
 		case k.Identity.Role == wire.RoleDaemon:
 			others = append(others, fmt.Sprintf("key %s was not renewed: start its server, or remove that", k.Identity.Name))
+		case k.Private != nil:
+			others = append(others, fmt.Sprintf("key %s was not renewed: run `capstan auth renew` where its file is, or fetch it again after --force", k.Identity.Name))
 		default:
 			others = append(others, fmt.Sprintf("key %s was not renewed: run `capstan auth renew` where its file is, or revoke it", k.Identity.Name))
 		}

@@ -85,7 +85,7 @@ func TestReplacementKeepsSessionsThroughFailovers(t *testing.T) {
 		for range 2 {
 			ca, err := q.as("admin").ReplaceCA(q.ctx())
 			check(t, err)
-			q.failOver() // before most processes have the new CA
+			q.failOver() // before the mount has the new CA
 			if p, err := q.as("admin").RetireCA(q.ctx(), ca.NextGeneration, true); err != nil || p.Finished {
 				t.Fatalf("a new leader, which does not know all processes yet, answers %+v, %v", p, err)
 			}
@@ -200,6 +200,18 @@ func TestReplacementNamesWhoNeedsTheOldCA(t *testing.T) {
 		wantError(t, q.renew("revoked", ca.Next), "do not know key")
 		check(t, q.renew("off", ca.Next))
 		q.follow(asleep) // it finds the new CA in its file
+	})
+}
+
+func TestReplacementWaitsOnlyForSharedKeysThatWereFetched(t *testing.T) {
+	withQuorum(t, func(t *testing.T, q *quorum) {
+		for _, name := range []string{"unused", "fetched"} {
+			check(t, q.as("admin").Reserve(q.ctx(), wire.Identity{Name: name, Role: wire.RoleClient}))
+		}
+		_, err := q.as("admin").Shared(q.ctx(), wire.Identity{Name: "fetched", Role: wire.RoleClient})
+		check(t, err)
+		q.retire(q.begin(), true, "key fetched was")
+		q.retire(q.begin(), false) // its copies have become useless
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/capstan-fs/capstan/internal/auth/keyring"
 	"github.com/capstan-fs/capstan/internal/conf"
@@ -31,8 +32,18 @@ func (a Admin) Shared(ctx context.Context, id wire.Identity) (*conf.Config, erro
 	return c, err
 }
 
-// shared returns a certificate and the seed of its private key.
-func (a *Authority) shared(caller *wire.Identity, name, attributes string) (Issued, []byte, error) {
+// Reserve creates a shared key without fetching it. A replacement of the CA does not wait for it.
+func (a Admin) Reserve(ctx context.Context, id wire.Identity) error {
+	_, err := a.call(ctx, "reserve", id.Name, identityURI(id).RawQuery)
+	if err != nil && strings.HasPrefix(err.Error(), "unknown command") { // version 0.2.0
+		_, err = a.Shared(ctx, id)
+	}
+	return err
+}
+
+// shared creates a shared key unless it exists. With fetch, it returns a certificate and the seed
+// of the private key.
+func (a *Authority) shared(caller *wire.Identity, name, attributes string, fetch bool) (Issued, []byte, error) {
 	id, err := parseIdentity(name, attributes)
 	switch {
 	case err != nil:
@@ -51,8 +62,16 @@ func (a *Authority) shared(caller *wire.Identity, name, attributes string) (Issu
 		if err != nil {
 			return Issued{}, nil, err
 		}
-		k = keyring.Key{Identity: *id, Public: public, Private: private.Seed()}
+		k = keyring.Key{Identity: *id, Public: public, Private: private.Seed(), Unused: !fetch && a.mon.Finalized()}
 		if err := a.commit(keyring.Edit{AddKey: &k}); err != nil {
+			return Issued{}, nil, err
+		}
+	}
+	if !fetch {
+		return Issued{}, nil, nil
+	}
+	if k.Unused {
+		if err := a.commit(keyring.Edit{Fetched: k.Identity.Key}); err != nil {
 			return Issued{}, nil, err
 		}
 	}

@@ -51,8 +51,18 @@ func (m *Manager) config(ctx context.Context, name, host string) (*conf.Config, 
 		c.Cluster, c.MonAddrs = m.env.Conf.Cluster, m.env.Monitors().Addrs()
 		return c, nil
 	}
-	id := wire.Identity{Name: keyName(name, host), Role: wire.RoleClient, Path: Path(name)}
-	return auth.Admin(m.env.MonCommand).Shared(ctx, id)
+	return auth.Admin(m.env.MonCommand).Shared(ctx, identity(name, host))
+}
+
+func (m *Manager) reserveKey(ctx context.Context, name string) error {
+	if !m.hasKeys() {
+		return nil
+	}
+	return auth.Admin(m.env.MonCommand).Reserve(ctx, identity(name, ""))
+}
+
+func identity(name, host string) wire.Identity {
+	return wire.Identity{Name: keyName(name, host), Role: wire.RoleClient, Path: Path(name)}
 }
 
 // Fence revokes a host's key for a volume. The ranks then evict its mounts, and give their caps to

@@ -169,8 +169,7 @@ func (m *Manager) Create(ctx context.Context, spec Spec) (Info, error) {
 		if err := t.Sync(ctx); err != nil {
 			return Info{}, err
 		}
-		_, err = m.config(ctx, spec.Name, "")
-		return info, err
+		return info, m.reserveKey(ctx, spec.Name)
 	})
 }
 

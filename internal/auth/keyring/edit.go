@@ -25,6 +25,7 @@ type Edit struct {
 	Begin   *NextCA    `wire:"optional,3"` // without its pending keys
 	Renewed wire.KeyID `wire:"optional,3"` // the key's file has the next CA
 	Finish  *Finish    `wire:"optional,3"`
+	Fetched wire.KeyID `wire:"optional,3"` // the shared key is no longer unused
 }
 
 // String describes the edit without its secrets.
@@ -44,6 +45,8 @@ func (e *Edit) String() string {
 		return "begin to replace the CA"
 	case e.Renewed != 0:
 		return fmt.Sprintf("key %d has the new CA", e.Renewed)
+	case e.Fetched != 0:
+		return fmt.Sprintf("key %d is in use", e.Fetched)
 	case e.Finish != nil:
 		return "retire the old CA"
 	}
@@ -77,6 +80,8 @@ func (r *Ring) Apply(e *Edit) (*Ring, error) {
 		next.depart(*e.Depart)
 	case e.Begin != nil:
 		next.begin(*e.Begin)
+	case e.Fetched != 0:
+		next.fetched(e.Fetched)
 	case e.Finish != nil:
 		err = next.finish(*e.Finish)
 	default:

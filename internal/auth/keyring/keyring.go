@@ -45,7 +45,8 @@ type Key struct {
 	Identity wire.Identity
 	Public   []byte // Ed25519
 	Created  int64  // Unix microseconds
-	Private  []byte `wire:"optional"` // Ed25519 seed, only of a shared key
+	Private  []byte `wire:"optional"`   // Ed25519 seed, only of a shared key
+	Unused   bool   `wire:"optional,3"` // of a shared key: no file has its present private half
 }
 
 // Token lets hosts enrol until it expires.

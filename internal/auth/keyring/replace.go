@@ -78,7 +78,9 @@ func (r *Ring) begin(next NextCA) {
 	}
 	next.Pending = nil
 	for i := range r.Keys {
-		next.Pending = append(next.Pending, r.Keys[i].Identity.Key)
+		if k := &r.Keys[i]; !k.Unused {
+			next.Pending = append(next.Pending, k.Identity.Key)
+		}
 	}
 	r.Next, r.Epoch = &next, max(r.Epoch, next.Generation)
 }
@@ -94,17 +96,25 @@ func (r *Ring) renewed(id wire.KeyID) *Ring {
 	return &ring
 }
 
+func (r *Ring) fetched(id wire.KeyID) {
+	if i, found := r.index(id); found {
+		r.Keys = slices.Clone(r.Keys)
+		r.Keys[i].Unused = false
+	}
+}
+
 func (r *Ring) finish(f Finish) error {
 	if r.Next == nil || r.Next.Generation != f.Generation {
 		return errors.New("that replacement of the CA is not under way")
 	}
-	r.CACert, r.CAKey, r.Generation, r.Next = r.Next.Cert, r.Next.Key, r.Next.Generation, nil
-	r.Tokens = slices.DeleteFunc(r.Tokens, func(t Token) bool { return t.CA != r.Generation })
 	r.Keys = slices.Clone(r.Keys)
 	for _, p := range f.Shared {
 		if i, found := r.index(p.Key); found {
-			r.Keys[i].Public, r.Keys[i].Private = p.Public, p.Private
+			k := &r.Keys[i]
+			k.Public, k.Private, k.Unused = p.Public, p.Private, k.Unused || r.Pending(p.Key)
 		}
 	}
+	r.CACert, r.CAKey, r.Generation, r.Next = r.Next.Cert, r.Next.Key, r.Next.Generation, nil
+	r.Tokens = slices.DeleteFunc(r.Tokens, func(t Token) bool { return t.CA != r.Generation })
 	return nil
 }
