@@ -34,13 +34,13 @@ func TestRetiredServerKeepsNoCredential(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer open.Close()
+	defer func() { must(t, open.Close()) }()
 	block, written := bytes.Repeat([]byte("ticket"), 20000), 0
 	appendBlock := func() {
 		t.Helper()
 		written++
-		if _, err := open.Write(block); errors.Join(err, open.Sync()) != nil {
-			t.Fatalf("write %d to a file that stays open: %v", written, errors.Join(err, open.Sync()))
+		if err := errors.Join(csiErr(open.Write(block)), open.Sync()); err != nil {
+			t.Fatalf("write %d to a file that stays open: %v", written, err)
 		}
 	}
 	appendBlock()

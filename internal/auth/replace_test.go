@@ -231,6 +231,18 @@ func TestNewMonitorReplaysAReplacement(t *testing.T) {
 	})
 }
 
+func TestMonitorThatWasCutOffReturns(t *testing.T) {
+	withQuorum(t, func(t *testing.T, q *quorum) {
+		q.stop("c")
+		ca := q.begin()
+		q.retire(ca, true, "key c was", "mon.c does not answer")
+		check(t, q.renew("c", ca.Next))
+		q.start("c")
+		q.stop("a")
+		q.create(web) // needs its vote
+	})
+}
+
 func TestExpiredKeyFileWithBothCAsStillWorks(t *testing.T) {
 	withQuorum(t, func(t *testing.T, q *quorum) {
 		q.create(web)

@@ -42,7 +42,7 @@ func (c *Config) Update(names ...string) error {
 	if err != nil {
 		return err
 	}
-	defer locked.Close()
+	defer func() { _ = locked.Close() }() // nothing was written to it
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return err
