@@ -19,7 +19,7 @@ func Present(ctx context.Context, inner msgr.Network, addr, key string) error {
 	if err != nil {
 		return err
 	}
-	defer nc.Close()
+	defer func() { _ = nc.Close() }() // the verdict has been read by then
 	g := msgr.Guard(nc)
 	d := dialler{own: own, serverName: own.serverName(), check: func([]*x509.Certificate) error { return nil }}
 	if err := startClient(g, d, protoStream); err != nil {
