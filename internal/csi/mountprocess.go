@@ -16,10 +16,7 @@ import (
 	mountutils "k8s.io/mount-utils"
 
 	"github.com/capstan-fs/capstan/internal/admin"
-	"github.com/capstan-fs/capstan/internal/atomicfile"
-	"github.com/capstan-fs/capstan/internal/auth"
 	"github.com/capstan-fs/capstan/internal/cluster/localmount"
-	"github.com/capstan-fs/capstan/internal/conf"
 	"github.com/capstan-fs/capstan/internal/volume"
 )
 
@@ -49,27 +46,11 @@ func (n *node) ensureMounted(ctx context.Context, r *record, want capability, pu
 		return err
 	}
 	r.Build = n.host.Build
-	if err := r.save(); err != nil {
+	if err := r.saveWithConfig(config); err != nil {
 		return err
 	}
-	if err := r.saveConfig(config); err != nil {
-		return err
-	}
-	return n.runMount(ctx, r, "--conf", r.file("capstan.conf"), "--log", r.file("mount.log"),
+	return n.runMount(ctx, r, "--conf", r.file(configFile), "--log", r.file("mount.log"),
 		"--subdir", volume.Path(r.id), "-o", "restart,cache_root_acl,"+strings.Join(r.Options, ","))
-}
-
-// saveConfig keeps the file of an earlier mount if that has followed a replacement of the CA. The
-// key in a publish context stays as it was when the volume was attached.
-func (r *record) saveConfig(text string) error {
-	path := r.file("capstan.conf")
-	if kept, err := conf.Load(path); err == nil {
-		if given, err := conf.Parse(text); err == nil && auth.Newer(kept.AuthKey, given.AuthKey) {
-			given.AuthKey = kept.AuthKey
-			text = given.Text()
-		}
-	}
-	return atomicfile.Write(path, []byte(text), 0o600)
 }
 
 // beyondRecovery reports whether a probe has found no mount, a dead one or a fenced one.

@@ -33,6 +33,8 @@ type record struct {
 	Build   string             `json:"build"`   // of the program that serves the mount
 	Targets map[string]uintptr `json:"targets"` // with their mount(2) flags
 	OnePod  bool               `json:"one_pod"` // the target admits no second one
+
+	GivenCA string `json:"given_ca,omitempty"` // the fingerprint of the CA with which its key came
 }
 
 func (rs records) ids() ([]string, error) { return fs.Glob(os.DirFS(string(rs)), "*") }
@@ -87,7 +89,12 @@ func (r *record) save() error {
 	return atomicfile.Write(r.file(recordFile), text, 0o600)
 }
 
-func (r *record) remove() error { return os.RemoveAll(r.dir) }
+func (r *record) remove() error {
+	if err := r.keepRenewedKey(); err != nil {
+		return err
+	}
+	return os.RemoveAll(r.dir)
+}
 
 // otherTarget returns a path other than except at which the volume is published, or "".
 func (r *record) otherTarget(table mountTable, except string) string {
