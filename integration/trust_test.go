@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -44,6 +45,12 @@ func TestRetiredServerKeepsNoCredential(t *testing.T) {
 		}
 	}
 	appendBlock()
+	// No rank mentions this file again, so its ticket stays the one from before the replacement.
+	pod.Must("head -c 1M /dev/zero > mnt/idle && sync mnt/idle")
+	idle, err := os.OpenFile(filepath.Join(pod.Dir, "mnt", "idle"), os.O_RDONLY|syscall.O_DIRECT, 0)
+	must(t, err)
+	defer func() { must(t, idle.Close()) }()
+	readIdle := func() { must(t, csiErr(idle.ReadAt(make([]byte, 1<<16), 0))) }
 	laptop := keyFile(site.host("laptop"), "capstan auth create laptop")
 	retired.Must("cp $CAPSTAN_CONF " + node2.Dir + "/admin.conf && capstan mon backup old.backup")
 	daemonOnly, err := conf.Load(retired.Dir + "/var/lib/capstan/capstan.conf")
@@ -74,6 +81,7 @@ func TestRetiredServerKeepsNoCredential(t *testing.T) {
 		t.Errorf("only the token that node2 has printed should be left:\n%s", keys)
 	}
 
+	readIdle()
 	refusedOn(t, node2, "capstan auth replace-ca --wait 0s", "key laptop was not renewed")
 	awaitOutput(t, node3, "capstan auth ca", `next CA .*\nwaits for +key laptop .*\n$`)
 	awaitOutput(t, node3, "capstan status", "CA_REPLACING")
@@ -97,6 +105,7 @@ func TestRetiredServerKeepsNoCredential(t *testing.T) {
 	refusedOn(t, laptop, "capstan mount mnt", "capstan auth renew --ca")
 	laptop.Must("capstan auth renew --ca " + fingerprint + " && capstan mount mnt")
 
+	readIdle()
 	appendBlock()
 	pod.Must("head -c 200000 /dev/zero > mnt/new && sync mnt/new")
 	if got, err := os.ReadFile(filepath.Join(laptop.Dir, "mnt", "volumes", "v", "open")); err != nil || !bytes.Equal(got, bytes.Repeat(block, written)) {
