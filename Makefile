@@ -3,16 +3,16 @@ GO      ?= go
 FUZZTIME ?= 20s
 SHELL := /bin/bash -o pipefail
 
-# The race detector slows the store's tests too much for make test. CI runs make race-store.
+# The race detector slows the store's tests too much for make test-long. CI runs make race-store.
 STORE := ./osd/server/store
 # Cores and simulations are single-threaded (internal/archtest), so the race detector would find
-# nothing there, at ten times the cost. Every package that is not named here runs with it.
+# nothing there, at ten times the cost. make test-long runs every other package with it.
 PLAIN := ./caps/... ./wire/... ./locker/... ./clustermap/... ./crush/... ./journal/... ./mds ./mds/balancer \
          ./mds/filelock ./mds/internal/... ./osd ./mon ./fsck/... ./lockcert/... ./sim/... ./bench/... ./integration/... \
          $(STORE)
 # These take most of the time, and use no real clock.
 SIMULATED := ./mds ./locker
-plain = $(filter-out $(shell $(GO) list ./integration),$(shell $(GO) list -e $(PLAIN)))
+timed = $(filter-out $(shell $(GO) list ./integration $(SIMULATED) ./sim/...),$(shell $(GO) list -e ./...))
 raced = $(filter-out $(shell $(GO) list -e $(PLAIN)),$(shell $(GO) list -e ./...))
 race  = $(if $(shell [ "$$($(GO) env CGO_ENABLED)" = 1 ] && $$($(GO) env CC) -E -include stdlib.h - </dev/null >/dev/null 2>&1 && echo yes),-race)
 # These sweeps take minutes with the race detector: make test-long runs them without it, make race with it.
@@ -24,7 +24,7 @@ MDS_LONG := $(MDS_LONG)|ACircleOverRanks|CirclesOverRanks|ARepairBetweenTwoLives
 MDS_LONG := $(MDS_LONG)|ABusyDirectoryIsShared|AttributesOfADirectory|SumsAreExactWhen|AnswersOfRanksFit)
 
 # The compiler and the simulations otherwise spend much of their time collecting small heaps.
-build unit-simulated unit-timed unit-long test-binaries lint compat check: export GOGC ?= 400
+build unit-simulated unit-timed unit-long unit-raced test-binaries lint compat check: export GOGC ?= 400
 # make check runs vet.
 GOTEST = $(GO) test -vet=off -timeout 20m
 
@@ -80,12 +80,12 @@ gateway-test-short: build ## the part of it that CI runs: all but the loss of a 
 test: ## unit and cluster tests that take ten minutes together; .ci/run has the rest that is due on every change
 	exec 3>&1; nice -n 19 $(MAKE) -s unit-simulated >&3 | SET=short $(MAKE) --no-print-directory unit-timed integration
 
-test-long: ## the unit and cluster tests that make test leaves out
-	exec 3>&1; nice -n 19 $(MAKE) -s unit-long >&3 | SET=long $(MAKE) --no-print-directory integration
+test-long: ## the unit and cluster tests that make test leaves out, and the race detector
+	exec 3>&1; nice -n 19 $(MAKE) -s unit-long >&3 | SET=long $(MAKE) --no-print-directory unit-raced integration
 
 .NOTPARALLEL:
-.PHONY: test-long unit unit-long unit-simulated unit-timed race race-store integration test-binaries differential kernel-test kernel-test-short
-unit: unit-simulated unit-timed unit-long ## every package but the cluster tests and the simulators
+.PHONY: test-long unit unit-long unit-raced unit-simulated unit-timed race race-store integration test-binaries differential kernel-test kernel-test-short
+unit: unit-simulated unit-timed unit-long unit-raced ## every package but the cluster tests and the simulators
 
 unit-simulated:
 	$(GOTEST) -p 1 -skip '$(MDS_LONG)' $(SIMULATED)
@@ -95,9 +95,11 @@ unit-long:
 	$(GOTEST) -run '$(SWEEPS)' $(SWEEPS_IN)
 
 unit-timed:
-	$(GOTEST) -skip '$(SWEEPS)' $(filter-out $(shell $(GO) list $(SIMULATED) ./sim/...),$(plain))
+	@$(GOTEST) -skip '$(SWEEPS)' $(timed)
+
+unit-raced:
 	@[ -n "$(race)" ] || { echo "skipped the race detector: apt-get install gcc libc6-dev"; [ "$$CI" != true ]; }
-	$(GOTEST) $(race) -skip '$(SWEEPS)' $(raced)
+	@$(GOTEST) $(race) -skip '$(SWEEPS)' $(raced)
 
 race-store: ## the store's tests with the race detector, without the sweeps
 	$(GOTEST) -race -skip '$(SWEEPS)' $(STORE)
