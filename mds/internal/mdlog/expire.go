@@ -159,6 +159,27 @@ func (l *Log) freeBefore(pos journal.Pos) {
 	})
 }
 
+// leftoverBatch is how many objects removeLeftovers tries at once.
+const leftoverBatch = 32
+
+// removeLeftovers removes the objects before index end, which a rank leaves if it stops between
+// storing a header and freeBefore. It goes back until a whole batch is absent.
+func (l *Log) removeLeftovers(end uint64) {
+	first := end - min(end, leftoverBatch)
+	waiting, found := end-first, false
+	for i := first; i < end; i++ {
+		l.store.Do(0, l.object(i), []wire.ObjOp{{Kind: wire.ObjRemove}}, func(e uint32, _ []wire.ObjResult) {
+			if e != 0 && e != objio.NotFound {
+				l.env.Warnf("remove %v: errno %d", l.object(i), e)
+			}
+			found = found || e == 0
+			if waiting--; waiting == 0 && found {
+				l.removeLeftovers(first)
+			}
+		})
+	}
+}
+
 // Drain flushes everything, expires all segments but the last, and then calls done.
 func (l *Log) Drain(done func()) {
 	l.drained = done

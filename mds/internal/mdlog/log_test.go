@@ -205,3 +205,21 @@ func TestEntryLingersUntilItIsAwaited(t *testing.T) {
 		t.Error("the waiter did not run")
 	}
 }
+
+func TestObjectsOfAnInterruptedTrimAreRemoved(t *testing.T) {
+	f := created()
+	for f.log.End() < 2*journal.ObjectBytes {
+		f.add(strings.Repeat("a", 60<<10))
+	}
+	for range 3 {
+		f.head()
+	}
+	f.settle().log.Expire()
+	kept := len(f.settle().objects)
+	for i := range uint64(2) {
+		f.objects[f.log.object(i).Name] = []byte("left")
+	}
+	if next := start(f.objects, false).settle(); len(next.objects) != kept || next.err != nil {
+		t.Errorf("%d objects after a restart, %v; want %d", len(next.objects), next.err, kept)
+	}
+}

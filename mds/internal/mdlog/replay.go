@@ -172,6 +172,7 @@ func (l *Log) open(to Applier, old journal.Header, end journal.End) {
 	l.writeHeader(journal.Header{Expire: old.Expire, Inc: inc, Start: end.Pos, Durable: end.Pos}, func() {
 		l.w = journal.NewWriter(end.Mark, inc, journal.DefaultLimits)
 		l.start, l.firstWrite, l.durable = old.Expire.Pos, end.Pos, end.Pos
+		l.removeLeftovers(uint64(l.start) / journal.ObjectBytes)
 		to.Opened(end.Records == 0)
 	})
 }
