@@ -202,6 +202,7 @@ func (s *session) onQuotaRecall(m *wire.QuotaRecall) {
 		if m.Seq == 0 {
 			err = c.followRealm(k, r)
 		} else if !m.Poll {
+			release.Busy = release.Busy.Plus(c.unsentToHolders(r))
 			err = c.flushRealm(k, r)
 		}
 		if m.Seq != 0 && err == nil {
@@ -249,9 +250,20 @@ func (c *Client) followRealm(k *Caller, r *realm) error {
 	return err
 }
 
+// unsentToHolders adds up the deleted files in r that other hosts may use, and whose sizes the rank
+// may not have yet. Those hosts would report an old size, so the files count as busy for one round.
+func (c *Client) unsentToHolders(r *realm) (sum wire.QuotaAmount) {
+	for _, in := range c.filesIn(r) {
+		if in.quota.unlinked && in.heldElsewhere && !in.used() && (in.buf != nil || in.dirty || in.flushing > 0) {
+			sum.Bytes += in.attr.Size
+		}
+	}
+	return sum
+}
+
 // flushRealm makes the sizes of the files in r durable.
 func (c *Client) flushRealm(k *Caller, r *realm) error {
-	files := slices.DeleteFunc(c.filesIn(r), func(in *Inode) bool { return in.quota.unlinked && !in.used() })
+	files := slices.DeleteFunc(c.filesIn(r), func(in *Inode) bool { return in.quota.unlinked && !in.used() && !in.heldElsewhere })
 	for _, in := range files {
 		c.flushData(in)
 	}

@@ -243,6 +243,17 @@ func TestQuotas(t *testing.T) {
 			}
 		}
 	})
+	run("unlinked-while-buffered-elsewhere", func(t *testing.T, a, b string) {
+		for i := range 20 { // the writer's flush races with the holder's report
+			dir := fmt.Sprint("/", i)
+			setLimit(t, a+dir, maxBytes, 3*mib)
+			must(t, os.WriteFile(a+dir+"/held", make([]byte, mib), 0o644))
+			fd, err := unix.Open(b+dir+"/held", unix.O_PATH|unix.O_CLOEXEC, 0)
+			must(t, errors.Join(err, os.Remove(a+dir+"/held")))
+			wantRoom(t, a+dir+"/f", 2*mib)
+			must(t, errors.Join(unix.Close(fd), os.Remove(a+dir+"/f")))
+		}
+	})
 	run("removed-working-directory", func(t *testing.T, a, b string) {
 		for i, remover := range []string{a, b} {
 			dir := fmt.Sprint("/", i)
