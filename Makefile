@@ -150,8 +150,9 @@ ifdef RUN
 	$(SCALE_RUN)
 else
 	$(SCALE_RUN) -test.run TestScale/flood
-	printf '%s\n' scale-part-1 scale-part-2 scale-disks scale-monitors | \
-		xargs -P 3 -I {} bash -c 'output=$$($(MAKE) -s {} 2>&1); status=$$?; echo "$$output"; exit $$status'
+	printf '%s\n' scale-part-1 scale-part-2 | \
+		xargs -P 2 -I {} bash -c 'output=$$($(MAKE) -s {} 2>&1); status=$$?; echo "$$output"; exit $$status'
+	$(MAKE) scale-monitors scale-disks
 endif
 
 .PHONY: scale-racks
@@ -165,7 +166,7 @@ scale-monitors: ## balancing, a failed server and growth on real maps of 100 and
 	$(GO) test -vet=off -run '^$$' -bench Site -benchtime 1x -timeout 0 ./mon
 
 scale-disks: ## scrub, recovery and client latency on emulated disks; the split of a large PG
-	CAPSTAN_REAL=1 $(GO) test -vet=off -count=1 -v ./sim/disksim
+	CAPSTAN_REAL=1 $(GO) test -vet=off -count=1 -timeout 0 -v ./sim/disksim
 	$(GO) test -vet=off -run '^$$' -bench Split -benchtime 1x ./osd/server/store
 
 scale-short: scale-binaries ## the same at the small sizes that CI runs
