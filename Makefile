@@ -183,8 +183,8 @@ compat: ## the Go API, verbs, flags, settings and metrics of every release are a
 check: lint compat ## those two, vet, format, import rules, generated pages
 	$(GO) vet ./...
 	@bad=$$(gofmt -l .); if [ -n "$$bad" ]; then echo "not gofmt-ed:"; echo "$$bad"; exit 1; fi
-	$(GO) test ./internal/archtest ./internal/doctest ./internal/conf ./internal/metrics
-	$(GO) test -run 'Fresh|Docs|Diagram' ./locker ./osd ./mds ./internal/wrong ./internal/cluster/health ./cmd/capstan
+	$(GO) test ./internal/archtest ./internal/doctest ./internal/shell/conf ./internal/base/metrics
+	$(GO) test -run 'Fresh|Docs|Diagram' ./locker ./osd ./mds ./internal/base/wrong ./internal/app/cluster/health ./cmd/capstan
 
 times: ## the packages and cluster tests of make test, slowest first
 	GOFLAGS="$$GOFLAGS -count=1" $(MAKE) -k test | awk '/^(ok|FAIL)/ { print ($$2 ~ /^[0-9]/ ? $$2 " " $$3 : $$3 " " $$2), $$1 }' | sort -rn
@@ -229,7 +229,7 @@ diagrams docs: ## pages that come out of tables
 	$(GO) run ./cmd/capstan config --docs > docs/reference/config.md
 	$(GO) run ./cmd/capstan metrics --docs > docs/reference/metrics.md
 	$(GO) run ./cmd/capstan health --docs > docs/reference/health.md
-	$(GO) test ./locker ./internal/wrong ./mds ./cmd/capstan -run 'Fresh|Docs|Diagram' -rewrite
+	$(GO) test ./locker ./internal/base/wrong ./mds ./cmd/capstan -run 'Fresh|Docs|Diagram' -rewrite
 
 .PHONY: lock-coverage
 lock-coverage: ## the rows of the lock tables that running ranks enter, and why the others are reserved

@@ -3,7 +3,7 @@ package caps
 import (
 	"fmt"
 
-	"github.com/capstan-fs/capstan/internal/chain"
+	"github.com/capstan-fs/capstan/internal/base/chain"
 )
 
 // Record is one client's cap on one inode as the rank keeps it (4.2). It sits in the

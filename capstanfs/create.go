@@ -7,7 +7,7 @@ import (
 	"syscall"
 
 	"github.com/capstan-fs/capstan/client"
-	"github.com/capstan-fs/capstan/internal/vfs"
+	"github.com/capstan-fs/capstan/internal/app/vfs"
 )
 
 // Mkdir creates a directory.

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client"
-	"github.com/capstan-fs/capstan/internal/vfs"
+	"github.com/capstan-fs/capstan/internal/app/vfs"
 )
 
 // File is an open file or directory.

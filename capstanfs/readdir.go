@@ -9,7 +9,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/capstan-fs/capstan/internal/vfs"
+	"github.com/capstan-fs/capstan/internal/app/vfs"
 )
 
 // ReadDir returns the entries of a directory, sorted by name.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/capstan-fs/capstan/internal/perm"
-	"github.com/capstan-fs/capstan/internal/vfs"
+	"github.com/capstan-fs/capstan/internal/app/vfs"
+	"github.com/capstan-fs/capstan/internal/base/perm"
 )
 
 // Remove removes a file or an empty directory.

@@ -3,8 +3,8 @@ package capstanfs
 import (
 	"syscall"
 
-	"github.com/capstan-fs/capstan/internal/perm"
-	"github.com/capstan-fs/capstan/internal/vfs"
+	"github.com/capstan-fs/capstan/internal/app/vfs"
+	"github.com/capstan-fs/capstan/internal/base/perm"
 )
 
 // Rename moves oldname to newname, and replaces a file there atomically. Like os.Rename it does not

@@ -13,9 +13,9 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/internal/boottime"
-	"github.com/capstan-fs/capstan/internal/mountstate"
-	"github.com/capstan-fs/capstan/internal/wrong"
+	"github.com/capstan-fs/capstan/internal/base/boottime"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
+	"github.com/capstan-fs/capstan/internal/base/wrong"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -2,7 +2,7 @@ package client
 
 import (
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/internal/chain"
+	"github.com/capstan-fs/capstan/internal/base/chain"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -1,6 +1,6 @@
 package client
 
-import "github.com/capstan-fs/capstan/internal/chain"
+import "github.com/capstan-fs/capstan/internal/base/chain"
 
 // Limits of the cached names of all directories together.
 const (

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/capstan-fs/capstan/internal/perm"
+	"github.com/capstan-fs/capstan/internal/base/perm"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -1,7 +1,7 @@
 package client
 
 import (
-	"github.com/capstan-fs/capstan/internal/perm"
+	"github.com/capstan-fs/capstan/internal/base/perm"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"syscall"
 
 	"github.com/capstan-fs/capstan/client/internal/heldlocks"
-	"github.com/capstan-fs/capstan/internal/mountstate"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/capstan-fs/capstan/internal/mountstate"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/objecter"
 	"github.com/capstan-fs/capstan/wire"
 )

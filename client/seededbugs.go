@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/internal/wrong"
+	"github.com/capstan-fs/capstan/internal/base/wrong"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// seededBugs holds the logic of the client's seeded bugs (internal/wrong). It exists only if a bug
+// seededBugs holds the logic of the client's seeded bugs (internal/base/wrong). It exists only if a bug
 // is selected; on nil, the hooks other than write do nothing. It is not an interface, because
 // calls through one would move every request's Caller to the heap.
 //

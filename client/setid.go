@@ -3,7 +3,7 @@ package client
 import (
 	"golang.org/x/sys/unix"
 
-	"github.com/capstan-fs/capstan/internal/perm"
+	"github.com/capstan-fs/capstan/internal/base/perm"
 	"github.com/capstan-fs/capstan/wire"
 )
 

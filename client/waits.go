@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/internal/watch"
+	"github.com/capstan-fs/capstan/internal/base/watch"
 	"github.com/capstan-fs/capstan/objecter"
 	"github.com/capstan-fs/capstan/wire"
 )

@@ -10,7 +10,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/internal/scene"
+	"github.com/capstan-fs/capstan/internal/testkit/scene"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/crush"
-	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/fuse/guard"
-	"github.com/capstan-fs/capstan/internal/mountstate"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 )
 
 // EndDeadMount ends the connection of a mount whose process has died. Unless it fails, the kernel then

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/capstan-fs/capstan/internal/units"
+	"github.com/capstan-fs/capstan/internal/base/units"
 )
 
 // options of a mount, out of the -o list.

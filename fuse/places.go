@@ -3,7 +3,7 @@ package fuse
 import (
 	"sync"
 
-	"github.com/capstan-fs/capstan/internal/mountstate"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 

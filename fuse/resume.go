@@ -8,7 +8,7 @@ import (
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/fuse/guard"
-	"github.com/capstan-fs/capstan/internal/mountstate"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 )
 
 // Succession makes a mount able to outlive its process.

@@ -1,6 +1,6 @@
 package fuse
 
-import "github.com/capstan-fs/capstan/internal/wrong"
+import "github.com/capstan-fs/capstan/internal/base/wrong"
 
 // seedBugs installs this package's seeded bugs, if any bug is selected.
 func (fs *fileSystem) seedBugs(bugs wrong.Set) {

@@ -6,7 +6,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
-	"github.com/capstan-fs/capstan/internal/perm"
+	"github.com/capstan-fs/capstan/internal/base/perm"
 )
 
 // squashing serves a mount whose key squashes root. The kernel lets root pass every permission

@@ -7,7 +7,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
-	"github.com/capstan-fs/capstan/internal/perm"
+	"github.com/capstan-fs/capstan/internal/base/perm"
 )
 
 func fit(val, dest []byte) (uint32, fuse.Status) {

@@ -20,8 +20,8 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
-	"github.com/capstan-fs/capstan/internal/cluster/localmount"
-	"github.com/capstan-fs/capstan/internal/csi"
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/app/csi"
 )
 
 // csiDriver is a `capstan csi` process, and the calls that Kubernetes makes for a claim.

@@ -9,10 +9,10 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/internal/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/cluster/health"
-	"github.com/capstan-fs/capstan/internal/conf"
-	"github.com/capstan-fs/capstan/internal/eventlog"
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/health"
+	"github.com/capstan-fs/capstan/internal/base/eventlog"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 
 // In one night a client is evicted, and an OSD, a rank and the leading monitor die. The log tells the

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/internal/admin"
+	"github.com/capstan-fs/capstan/internal/shell/admin"
 )
 
 // TestLongWalkHoldsTheBudget makes a tree through two mounts and walks it with find -size (a stat

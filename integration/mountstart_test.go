@@ -11,7 +11,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
-	"github.com/capstan-fs/capstan/internal/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 )
 
 // sourcesAt lists what is mounted at dir, the topmost last.

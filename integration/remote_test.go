@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/internal/admin"
-	"github.com/capstan-fs/capstan/internal/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/shell/admin"
 )
 
 // confElsewhere copies the configuration to a directory without daemons, as on another host.

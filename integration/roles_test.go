@@ -16,8 +16,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/internal/auth"
-	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/internal/shell/auth"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
 	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/objecter"
@@ -57,7 +57,7 @@ func roleMaySend(t *testing.T, role wire.Role, daemon string, typ wire.Type) boo
 			return strings.Contains(row.at, daemon) && role >= row.least
 		}
 	}
-	t.Fatalf("%v has no row in messageRoles: decide who may send it, here and in internal/access/table.go", typ)
+	t.Fatalf("%v has no row in messageRoles: decide who may send it, here and in internal/shell/access/table.go", typ)
 	return false
 }
 

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/internal/cluster/settings"
+	"github.com/capstan-fs/capstan/internal/app/cluster/settings"
 )
 
 func TestClusterSettingsReachEveryDaemon(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/internal/cluster/health"
+	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 )
 
 // awaitRanksOn waits for so many standbys, and for active ranks on the servers named by one letter each.

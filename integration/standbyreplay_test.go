@@ -11,7 +11,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
-	"github.com/capstan-fs/capstan/internal/cluster/health"
+	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 )
 
 // awaitFollower waits until a standby has cached that many inodes of rank 0.

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/internal/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 )
 
 // survivor is a mount whose process gets replaced, and the same directory on another mount.

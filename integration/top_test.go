@@ -19,7 +19,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
-	"github.com/capstan-fs/capstan/internal/cluster/top"
+	"github.com/capstan-fs/capstan/internal/app/cluster/top"
 )
 
 // A name with markup, terminal commands, a direction override and a byte that is not UTF-8, and how

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 
 // A server is retired and the CA replaced, under load. The server's own files are then refused.

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/internal/volume"
+	"github.com/capstan-fs/capstan/internal/app/volume"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/internal/warmup"
+	"github.com/capstan-fs/capstan/internal/base/warmup"
 )
 
 func TestWarmupFillsThePageCache(t *testing.T) {

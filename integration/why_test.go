@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/internal/metrics"
+	"github.com/capstan-fs/capstan/internal/base/metrics"
 )
 
 // blocked starts a command that is expected to hang and ends it with the test.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
-	"github.com/capstan-fs/capstan/internal/wrong"
+	"github.com/capstan-fs/capstan/internal/base/wrong"
 	"github.com/capstan-fs/capstan/lockcert"
 )
 
@@ -19,7 +19,7 @@ import (
 var seeded = wrong.Of(wrong.TwoWriters, wrong.FlockLocal, wrong.LockLostOnRestart, wrong.ForgottenWakeup, wrong.UnfairQueue,
 	wrong.StaleRead, wrong.EnoentKept, wrong.TornAppend, wrong.LostRename, wrong.ExclTwice)
 
-// Each seeded bug of internal/wrong is found by the check that its row names, between two
+// Each seeded bug of internal/base/wrong is found by the check that its row names, between two
 // mounts, with a counter-example; one that is wrong only between mounts is not found on one.
 // Some of the time is spent waiting for locks that never come, so three clusters run at once.
 func TestLockcertFindsEverySeededBug(t *testing.T) {

@@ -3,7 +3,7 @@ package journal
 import (
 	"slices"
 
-	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/internal/base/must"
 )
 
 // maxFlight is the number of writes under way: one on its way to the disk while the next

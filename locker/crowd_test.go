@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/internal/scene"
+	"github.com/capstan-fs/capstan/internal/testkit/scene"
 )
 
 // The crowd explores several requests over several objects with the policy on: every order

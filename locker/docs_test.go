@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/capstan-fs/capstan/internal/scene"
+	"github.com/capstan-fs/capstan/internal/testkit/scene"
 )
 
 // page is written by `make diagrams` (this test with -rewrite).

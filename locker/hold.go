@@ -1,6 +1,6 @@
 package locker
 
-import "github.com/capstan-fs/capstan/internal/must"
+import "github.com/capstan-fs/capstan/internal/base/must"
 
 // Try takes l now or not at all; nobody waits and nothing is kicked. A lock that others wait
 // for is not taken past them.

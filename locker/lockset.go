@@ -3,7 +3,7 @@ package locker
 import (
 	"slices"
 
-	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/internal/base/must"
 )
 
 // LockSet is the locks of one request. The zero value with Owner (and User) set is ready.

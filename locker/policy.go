@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/internal/base/must"
 )
 
 // policyText says where a steady lock goes (§2.9): the first line of its lock's policy whose

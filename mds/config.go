@@ -3,7 +3,7 @@ package mds
 import (
 	"cmp"
 
-	"github.com/capstan-fs/capstan/internal/wrong"
+	"github.com/capstan-fs/capstan/internal/base/wrong"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/recovery"
 	"github.com/capstan-fs/capstan/wire"

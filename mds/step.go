@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )

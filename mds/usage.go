@@ -3,7 +3,7 @@ package mds
 import (
 	"fmt"
 
-	"github.com/capstan-fs/capstan/internal/usage"
+	"github.com/capstan-fs/capstan/internal/base/usage"
 	"github.com/capstan-fs/capstan/mds/internal/accounting"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"

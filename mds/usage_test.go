@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/internal/usage"
+	"github.com/capstan-fs/capstan/internal/base/usage"
 	"github.com/capstan-fs/capstan/wire"
 )
 

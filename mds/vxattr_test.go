@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/capstan-fs/capstan/internal/scene"
+	"github.com/capstan-fs/capstan/internal/testkit/scene"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -1,6 +1,6 @@
 package mon
 
-import "github.com/capstan-fs/capstan/internal/auth/keyring"
+import "github.com/capstan-fs/capstan/internal/shell/auth/keyring"
 
 // KeyringEdit changes the cluster's keys.
 type KeyringEdit struct {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/crush"
-	"github.com/capstan-fs/capstan/internal/units"
+	"github.com/capstan-fs/capstan/internal/base/units"
 	"github.com/capstan-fs/capstan/wire"
 )
 

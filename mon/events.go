@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/internal/eventlog"
+	"github.com/capstan-fs/capstan/internal/base/eventlog"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/internal/mapfile"
+	"github.com/capstan-fs/capstan/internal/shell/mapfile"
 )
 
 func TestOSDsGetAboutAHundredPGs(t *testing.T) {

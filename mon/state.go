@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/internal/auth/keyring"
-	"github.com/capstan-fs/capstan/internal/eventlog"
-	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/internal/base/eventlog"
+	"github.com/capstan-fs/capstan/internal/base/must"
+	"github.com/capstan-fs/capstan/internal/shell/auth/keyring"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/internal/chain"
-	"github.com/capstan-fs/capstan/internal/watch"
+	"github.com/capstan-fs/capstan/internal/base/chain"
+	"github.com/capstan-fs/capstan/internal/base/watch"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
 )

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/capstan-fs/capstan/internal/watch"
+	"github.com/capstan-fs/capstan/internal/base/watch"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
 	"github.com/capstan-fs/capstan/osd/internal/pglog"
 	"github.com/capstan-fs/capstan/wire"

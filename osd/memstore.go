@@ -8,7 +8,7 @@ import (
 	"sort"
 	"sync"
 
-	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -1,7 +1,7 @@
 package osd
 
 import (
-	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/pglog"
 	"github.com/capstan-fs/capstan/osd/internal/space"

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/capstan-fs/capstan/internal/scene"
+	"github.com/capstan-fs/capstan/internal/testkit/scene"
 )
 
 // One file of golden fronts for each conversation.

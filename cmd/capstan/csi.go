@@ -5,11 +5,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/conf"
-	"github.com/capstan-fs/capstan/internal/csi"
-	"github.com/capstan-fs/capstan/internal/csi/host"
-	"github.com/capstan-fs/capstan/internal/csi/serverpod"
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/csi"
+	"github.com/capstan-fs/capstan/internal/app/csi/host"
+	"github.com/capstan-fs/capstan/internal/app/csi/serverpod"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 
 func csiCmd() *cobra.Command {

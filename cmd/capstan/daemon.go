@@ -10,15 +10,15 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/auth"
-	"github.com/capstan-fs/capstan/internal/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/cluster/daemon"
-	"github.com/capstan-fs/capstan/internal/cluster/dev"
-	"github.com/capstan-fs/capstan/internal/cluster/proc"
-	"github.com/capstan-fs/capstan/internal/conf"
-	"github.com/capstan-fs/capstan/internal/lean"
-	"github.com/capstan-fs/capstan/internal/logs"
-	"github.com/capstan-fs/capstan/internal/netaddr"
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/daemon"
+	"github.com/capstan-fs/capstan/internal/app/cluster/dev"
+	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
+	"github.com/capstan-fs/capstan/internal/base/lean"
+	"github.com/capstan-fs/capstan/internal/base/logs"
+	"github.com/capstan-fs/capstan/internal/shell/auth"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
+	"github.com/capstan-fs/capstan/internal/shell/netaddr"
 )
 
 // returnAfter is how long a daemon that ended by itself waits before its next life.

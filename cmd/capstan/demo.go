@@ -13,11 +13,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/cluster/demo"
-	"github.com/capstan-fs/capstan/internal/cluster/localmount"
-	"github.com/capstan-fs/capstan/internal/cluster/proc"
-	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/demo"
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 
 func demoCmd() *cobra.Command {

@@ -13,13 +13,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/cluster/dev"
-	"github.com/capstan-fs/capstan/internal/cluster/health"
-	"github.com/capstan-fs/capstan/internal/cluster/inspect"
-	"github.com/capstan-fs/capstan/internal/cluster/localmount"
-	"github.com/capstan-fs/capstan/internal/conf"
-	"github.com/capstan-fs/capstan/internal/wrong"
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/dev"
+	"github.com/capstan-fs/capstan/internal/app/cluster/health"
+	"github.com/capstan-fs/capstan/internal/app/cluster/inspect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/base/wrong"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 
 func devCmd() *cobra.Command {

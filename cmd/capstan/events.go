@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster/inspect"
-	"github.com/capstan-fs/capstan/internal/eventlog"
+	"github.com/capstan-fs/capstan/internal/app/cluster/inspect"
+	"github.com/capstan-fs/capstan/internal/base/eventlog"
 )
 
 func eventsCmd() *cobra.Command {

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/capstan-fs/capstan/internal/errtest"
+	"github.com/capstan-fs/capstan/internal/testkit/errtest"
 )
 
 func TestEventTimes(t *testing.T) {

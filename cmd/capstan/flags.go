@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/capstan-fs/capstan/internal/conf"
-	"github.com/capstan-fs/capstan/internal/units"
+	"github.com/capstan-fs/capstan/internal/base/units"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 
 // singleValue wraps a flag that holds one value. pflag would keep the last one without a word, and

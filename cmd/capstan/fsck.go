@@ -13,11 +13,11 @@ import (
 
 	"github.com/capstan-fs/capstan/fsck"
 	"github.com/capstan-fs/capstan/fsck/walk"
-	"github.com/capstan-fs/capstan/internal/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/cluster/repair"
-	"github.com/capstan-fs/capstan/internal/lean"
-	"github.com/capstan-fs/capstan/internal/printable"
-	"github.com/capstan-fs/capstan/internal/units"
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/repair"
+	"github.com/capstan-fs/capstan/internal/base/lean"
+	"github.com/capstan-fs/capstan/internal/base/printable"
+	"github.com/capstan-fs/capstan/internal/base/units"
 )
 
 func fsckCmd() *cobra.Command {

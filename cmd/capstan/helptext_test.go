@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/capstan-fs/capstan/internal/doctest"
-	"github.com/capstan-fs/capstan/internal/scene"
+	"github.com/capstan-fs/capstan/internal/testkit/scene"
 )
 
 // visibleVerbs lists the commands below cmd, depth first.

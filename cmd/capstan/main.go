@@ -1,6 +1,6 @@
 // Command capstan is the whole of Capstan: daemons, mounts and tools, one verb each.
 //
-// The verbs parse flags and hand over to internal/cluster/*; start there to see how daemons
+// The verbs parse flags and hand over to internal/app/cluster/*; start there to see how daemons
 // are put together.
 package main
 
@@ -16,11 +16,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/cluster/dev"
-	"github.com/capstan-fs/capstan/internal/cluster/proc"
-	"github.com/capstan-fs/capstan/internal/conf"
-	"github.com/capstan-fs/capstan/internal/printable"
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/dev"
+	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
+	"github.com/capstan-fs/capstan/internal/base/printable"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 
 func main() {

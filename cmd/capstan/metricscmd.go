@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster/inspect"
-	"github.com/capstan-fs/capstan/internal/metrics"
+	"github.com/capstan-fs/capstan/internal/app/cluster/inspect"
+	"github.com/capstan-fs/capstan/internal/base/metrics"
 )
 
 func metricsCmd() *cobra.Command {

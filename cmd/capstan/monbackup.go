@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster/monbackup"
-	"github.com/capstan-fs/capstan/internal/cluster/repair"
-	"github.com/capstan-fs/capstan/internal/printable"
+	"github.com/capstan-fs/capstan/internal/app/cluster/monbackup"
+	"github.com/capstan-fs/capstan/internal/app/cluster/repair"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 )
 
 func monBackupCmd() *cobra.Command {

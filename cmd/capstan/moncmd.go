@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster/report"
-	"github.com/capstan-fs/capstan/internal/printable"
+	"github.com/capstan-fs/capstan/internal/app/cluster/report"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 )
 
 // word is one command of the monitors: words of ours, words of theirs.

@@ -13,13 +13,13 @@ import (
 
 	"github.com/capstan-fs/capstan/fuse"
 	"github.com/capstan-fs/capstan/fuse/guard"
-	"github.com/capstan-fs/capstan/internal/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/cluster/dev"
-	"github.com/capstan-fs/capstan/internal/cluster/localmount"
-	"github.com/capstan-fs/capstan/internal/cluster/mount"
-	"github.com/capstan-fs/capstan/internal/cluster/proc"
-	"github.com/capstan-fs/capstan/internal/conf"
-	"github.com/capstan-fs/capstan/internal/lean"
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/dev"
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
+	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
+	"github.com/capstan-fs/capstan/internal/base/lean"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 
 func mountCmd() *cobra.Command {

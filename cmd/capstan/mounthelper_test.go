@@ -6,7 +6,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/capstan-fs/capstan/internal/cluster/mount"
+	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
 )
 
 func TestHelperArgs(t *testing.T) {

@@ -13,10 +13,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/fuse"
-	"github.com/capstan-fs/capstan/internal/cluster/localmount"
-	"github.com/capstan-fs/capstan/internal/cluster/mount"
-	"github.com/capstan-fs/capstan/internal/cluster/proc"
-	"github.com/capstan-fs/capstan/internal/logs"
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
+	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
+	"github.com/capstan-fs/capstan/internal/base/logs"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/blockdev"
+	"github.com/capstan-fs/capstan/internal/base/blockdev"
 )
 
 func osdWipeCmd() *cobra.Command {

@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster/repair"
-	"github.com/capstan-fs/capstan/internal/cluster/report"
+	"github.com/capstan-fs/capstan/internal/app/cluster/repair"
+	"github.com/capstan-fs/capstan/internal/app/cluster/report"
 )
 
 // poolCmd is `pool`.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/scratch"
-	"github.com/capstan-fs/capstan/internal/units"
+	"github.com/capstan-fs/capstan/internal/app/scratch"
+	"github.com/capstan-fs/capstan/internal/base/units"
 )
 
 const maxPurgeJobs = 1024

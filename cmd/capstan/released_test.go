@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/capstan-fs/capstan/internal/conf"
-	"github.com/capstan-fs/capstan/internal/metrics"
+	"github.com/capstan-fs/capstan/internal/base/metrics"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 
 // publicNames lists the verbs, flags, settings and metrics that scripts may depend on.

@@ -7,10 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster/connect"
-	"github.com/capstan-fs/capstan/internal/cluster/dev"
-	"github.com/capstan-fs/capstan/internal/cluster/exits"
-	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/dev"
+	"github.com/capstan-fs/capstan/internal/app/cluster/exits"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 
 func supervisorEnv(c *conf.Config) (*connect.Env, error) {

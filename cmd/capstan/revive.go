@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster/repair"
+	"github.com/capstan-fs/capstan/internal/app/cluster/repair"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/wrong"
+	"github.com/capstan-fs/capstan/internal/base/wrong"
 )
 
 // scoring is a run of `capstan dev score`.

@@ -5,7 +5,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/capstan-fs/capstan/internal/auth"
+	"github.com/capstan-fs/capstan/internal/shell/auth"
 )
 
 // printRemoval says what `server rm` has done, and which credential is still valid.

@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster/node"
-	"github.com/capstan-fs/capstan/internal/conf"
+	"github.com/capstan-fs/capstan/internal/app/cluster/node"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 
 func setAddressCmd() *cobra.Command {

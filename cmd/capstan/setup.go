@@ -13,10 +13,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/auth"
-	"github.com/capstan-fs/capstan/internal/cluster/node"
-	"github.com/capstan-fs/capstan/internal/conf"
-	"github.com/capstan-fs/capstan/internal/netaddr"
+	"github.com/capstan-fs/capstan/internal/app/cluster/node"
+	"github.com/capstan-fs/capstan/internal/shell/auth"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
+	"github.com/capstan-fs/capstan/internal/shell/netaddr"
 	"github.com/capstan-fs/capstan/mon"
 )
 

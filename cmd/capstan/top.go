@@ -14,10 +14,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster/inspect"
-	"github.com/capstan-fs/capstan/internal/cluster/top"
-	"github.com/capstan-fs/capstan/internal/printable"
-	"github.com/capstan-fs/capstan/internal/usage"
+	"github.com/capstan-fs/capstan/internal/app/cluster/inspect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/top"
+	"github.com/capstan-fs/capstan/internal/base/printable"
+	"github.com/capstan-fs/capstan/internal/base/usage"
 	"github.com/capstan-fs/capstan/mds"
 )
 

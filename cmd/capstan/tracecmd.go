@@ -14,10 +14,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/adminc"
-	"github.com/capstan-fs/capstan/internal/cluster/inspect"
-	"github.com/capstan-fs/capstan/internal/printable"
-	"github.com/capstan-fs/capstan/internal/tracecheck"
+	"github.com/capstan-fs/capstan/internal/app/cluster/inspect"
+	"github.com/capstan-fs/capstan/internal/app/tracecheck"
+	"github.com/capstan-fs/capstan/internal/base/printable"
+	"github.com/capstan-fs/capstan/internal/shell/adminc"
 )
 
 const (

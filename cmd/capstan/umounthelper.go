@@ -8,8 +8,8 @@ import (
 	"os/exec"
 	"strings"
 
-	"github.com/capstan-fs/capstan/internal/cluster/localmount"
-	"github.com/capstan-fs/capstan/internal/printable"
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 )
 
 // umountHelperName is what `umount -c`, which systemd runs, looks for in /sbin.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster/daemon"
-	"github.com/capstan-fs/capstan/internal/cluster/datadir"
+	"github.com/capstan-fs/capstan/internal/app/cluster/daemon"
+	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
 )
 
 // versionFile is in the source, so that a build without tags or git knows its release too.

@@ -15,9 +15,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/capstan-fs/capstan/internal/cluster/report"
-	"github.com/capstan-fs/capstan/internal/units"
-	"github.com/capstan-fs/capstan/internal/volume"
+	"github.com/capstan-fs/capstan/internal/app/cluster/report"
+	"github.com/capstan-fs/capstan/internal/app/volume"
+	"github.com/capstan-fs/capstan/internal/base/units"
 )
 
 const (

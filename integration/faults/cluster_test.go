@@ -15,7 +15,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
-	"github.com/capstan-fs/capstan/internal/cluster/health"
+	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 )
 
 const dirFlag = " --dir $PWD/var/lib/capstan"

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/integration/leash"
-	"github.com/capstan-fs/capstan/internal/admin"
+	"github.com/capstan-fs/capstan/internal/shell/admin"
 )
 
 var build = sync.OnceValues(func() (string, error) {

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/capstan-fs/capstan/internal/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 )
 
 // bench is what a row works with at one size: an empty directory, and mounts that show it.

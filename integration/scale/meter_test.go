@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/common/model"
 	"golang.org/x/sys/unix"
 
-	"github.com/capstan-fs/capstan/internal/admin"
+	"github.com/capstan-fs/capstan/internal/shell/admin"
 )
 
 // role is a kind of process whose CPU and memory are printed.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/leash"
-	"github.com/capstan-fs/capstan/internal/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 )
 
 // site is the cluster of one row, with a bystander: a mount that uses nothing of the row's.

@@ -15,189 +15,189 @@ import (
 
 const module = "github.com/capstan-fs/capstan/"
 
-// allowed lists, for each package, which of ours it may import besides internal/must. A
+// allowed lists, for each package, which of ours it may import besides internal/base/must. A
 // package that is missing here may import nothing of ours; those of `anything` may import all.
 var allowed = map[string][]string{
-	"caps":                  {"internal/chain"},
-	"crush":                 {},
-	"wire":                  {"caps"},
-	"locker":                {"caps", "wire"},
-	"clustermap":            {"crush", "wire"},
-	"journal":               {"wire"},
-	"mds":                   {"internal/usage", "mds/internal/confine", "locker", "caps", "journal", "clustermap", "wire", "mds/filelock", "mds/balancer", "internal/agenda", "internal/chain", "internal/wrong", "internal/watch"}, // wrong: seeded bugs, a value in the configuration of whoever has them
-	"mds/filelock":          {"wire", "internal/wrong"},
-	"mds/balancer":          {"wire"},
-	"osd":                   {"journal", "clustermap", "wire", "internal/watch"},
-	"mon":                   {"clustermap", "crush", "wire", "internal/auth/keyring", "internal/eventlog"}, // crush: it builds the CRUSH tree that clustermap carries
-	"msgr":                  {"wire"},
-	"monc":                  {"clustermap", "msgr", "wire"}, // the line to the monitors that daemons and clients share
-	"objecter":              {"clustermap", "msgr", "wire", "monc", "internal/chain", "internal/watch"},
-	"client":                {"internal/mountstate", "internal/chain", "client/internal/pagebase", "client/internal/heldlocks", "caps", "clustermap", "objecter", "monc", "msgr", "wire", "internal/watch", "internal/wrong", "internal/boottime", "internal/perm"}, // monc: it dials the monitors itself
-	"fuse":                  {"internal/mountstate", "internal/perm", "client", "wire", "internal/wrong", "fuse/guard", "fuse/internal/ustat"},
-	"fuse/internal/ustat":   {},
-	"fuse/guard":            {},                         // another process: it begins before the packages of a mount do
-	"fsck":                  {"mds", "journal", "wire"}, // mds: the records of a rank's objects
-	"fsck/internal/extsort": {},
-	"fsck/walk":             {"fsck", "fsck/internal/extsort", "mds", "journal", "clustermap", "wire"},                                                                                                                                                      // mds, clustermap: it lets a rank's core bring the journal into the objects
-	"mds/server":            {"mds/internal/fairshare", "internal/usage", "internal/access", "mds", "mds/balancer", "objecter", "monc", "msgr", "wire", "clustermap", "journal", "internal/admin", "internal/watch", "internal/wrong", "internal/boottime"}, // journal: it does the core's I/O on the rank's journal objects
-	"osd/server":            {"internal/access", "osd", "osd/server/store", "internal/mapfile", "objecter", "monc", "msgr", "wire", "clustermap", "internal/admin", "internal/watch", "internal/boottime"},
-	"osd/server/store":      {"osd", "clustermap", "journal", "wire", "internal/blockdev", "internal/chain", "internal/crashdisk", "internal/watch"}, // osd: the Store interface it implements
-	"mon/server":            {"internal/access", "internal/conf", "internal/eventlog", "internal/netaddr", "mon", "internal/auth", "internal/auth/keyring", "msgr", "wire", "clustermap", "internal/admin"},
-	"internal/must":         {},
-	"internal/agenda":       {},
-	"internal/chain":        {},
-	"internal/watch":        {}, // histograms and slow operations: plain values that a core may fill
-	"internal/metrics":      {"internal/watch"},
-	"internal/scene":        {},
-	"internal/conf":         {"internal/atomicfile", "wire", "internal/wrong"}, // the UUID's text form; names of seeded bugs
-	"internal/wrong":        {},
-	"internal/admin":        {"msgr", "wire", "internal/printable"},
-	"internal/adminc":       {"internal/admin", "clustermap", "msgr", "wire"},
-	"internal/mapfile":      {"internal/atomicfile", "clustermap", "wire"},
-	"internal/logs":         {"internal/printable"},
-	"internal/units":        {},
-	"internal/printable":    {},
-	"internal/blockdev":     {},
-	"internal/boottime":     {},
-	"internal/crashdisk":    {},
-	"internal/perm":         {},
-	"internal/netaddr":      {"msgr"},
-	"internal/lean":         {},
-	"internal/archtest":     {},
-	"internal/doctest":      {},
-	"lockcert":              {}, // knows no file system, ours included
+	"caps":                    {"internal/base/chain"},
+	"crush":                   {},
+	"wire":                    {"caps"},
+	"locker":                  {"caps", "wire"},
+	"clustermap":              {"crush", "wire"},
+	"journal":                 {"wire"},
+	"mds":                     {"internal/base/usage", "mds/internal/confine", "locker", "caps", "journal", "clustermap", "wire", "mds/filelock", "mds/balancer", "internal/base/agenda", "internal/base/chain", "internal/base/wrong", "internal/base/watch"}, // wrong: seeded bugs, a value in the configuration of whoever has them
+	"mds/filelock":            {"wire", "internal/base/wrong"},
+	"mds/balancer":            {"wire"},
+	"osd":                     {"journal", "clustermap", "wire", "internal/base/watch"},
+	"mon":                     {"clustermap", "crush", "wire", "internal/shell/auth/keyring", "internal/base/eventlog"}, // crush: it builds the CRUSH tree that clustermap carries
+	"msgr":                    {"wire"},
+	"monc":                    {"clustermap", "msgr", "wire"}, // the line to the monitors that daemons and clients share
+	"objecter":                {"clustermap", "msgr", "wire", "monc", "internal/base/chain", "internal/base/watch"},
+	"client":                  {"internal/base/mountstate", "internal/base/chain", "client/internal/pagebase", "client/internal/heldlocks", "caps", "clustermap", "objecter", "monc", "msgr", "wire", "internal/base/watch", "internal/base/wrong", "internal/base/boottime", "internal/base/perm"}, // monc: it dials the monitors itself
+	"fuse":                    {"internal/base/mountstate", "internal/base/perm", "client", "wire", "internal/base/wrong", "fuse/guard", "fuse/internal/ustat"},
+	"fuse/internal/ustat":     {},
+	"fuse/guard":              {},                         // another process: it begins before the packages of a mount do
+	"fsck":                    {"mds", "journal", "wire"}, // mds: the records of a rank's objects
+	"fsck/internal/extsort":   {},
+	"fsck/walk":               {"fsck", "fsck/internal/extsort", "mds", "journal", "clustermap", "wire"},                                                                                                                                                                                      // mds, clustermap: it lets a rank's core bring the journal into the objects
+	"mds/server":              {"mds/internal/fairshare", "internal/base/usage", "internal/shell/access", "mds", "mds/balancer", "objecter", "monc", "msgr", "wire", "clustermap", "journal", "internal/shell/admin", "internal/base/watch", "internal/base/wrong", "internal/base/boottime"}, // journal: it does the core's I/O on the rank's journal objects
+	"osd/server":              {"internal/shell/access", "osd", "osd/server/store", "internal/shell/mapfile", "objecter", "monc", "msgr", "wire", "clustermap", "internal/shell/admin", "internal/base/watch", "internal/base/boottime"},
+	"osd/server/store":        {"osd", "clustermap", "journal", "wire", "internal/base/blockdev", "internal/base/chain", "internal/base/crashdisk", "internal/base/watch"}, // osd: the Store interface it implements
+	"mon/server":              {"internal/shell/access", "internal/shell/conf", "internal/base/eventlog", "internal/shell/netaddr", "mon", "internal/shell/auth", "internal/shell/auth/keyring", "msgr", "wire", "clustermap", "internal/shell/admin"},
+	"internal/base/must":      {},
+	"internal/base/agenda":    {},
+	"internal/base/chain":     {},
+	"internal/base/watch":     {}, // histograms and slow operations: plain values that a core may fill
+	"internal/base/metrics":   {"internal/base/watch"},
+	"internal/testkit/scene":  {},
+	"internal/shell/conf":     {"internal/base/atomicfile", "wire", "internal/base/wrong"}, // the UUID's text form; names of seeded bugs
+	"internal/base/wrong":     {},
+	"internal/shell/admin":    {"msgr", "wire", "internal/base/printable"},
+	"internal/shell/adminc":   {"internal/shell/admin", "clustermap", "msgr", "wire"},
+	"internal/shell/mapfile":  {"internal/base/atomicfile", "clustermap", "wire"},
+	"internal/base/logs":      {"internal/base/printable"},
+	"internal/base/units":     {},
+	"internal/base/printable": {},
+	"internal/base/blockdev":  {},
+	"internal/base/boottime":  {},
+	"internal/base/crashdisk": {},
+	"internal/base/perm":      {},
+	"internal/shell/netaddr":  {"msgr"},
+	"internal/base/lean":      {},
+	"internal/archtest":       {},
+	"internal/doctest":        {},
+	"lockcert":                {}, // knows no file system, ours included
 
-	"internal/atomicfile": {},
-	"internal/supervise":  {},
-	"internal/monlist":    {"clustermap", "internal/atomicfile", "internal/conf"},
+	"internal/base/atomicfile": {},
+	"internal/base/supervise":  {},
+	"internal/shell/monlist":   {"clustermap", "internal/base/atomicfile", "internal/shell/conf"},
 
-	"internal/warmup":           {},
-	"client/internal/pagebase":  {"internal/chain"},
-	"client/internal/heldlocks": {"internal/mountstate", "wire"},
-	"internal/mountstate":       {"wire"},
+	"internal/base/warmup":      {},
+	"client/internal/pagebase":  {"internal/base/chain"},
+	"client/internal/heldlocks": {"internal/base/mountstate", "wire"},
+	"internal/base/mountstate":  {"wire"},
 
-	"internal/access":      {"msgr", "wire"},
-	"mds/internal/confine": {"caps", "wire", "mds/internal/errno", "mds/internal/record"},
+	"internal/shell/access": {"msgr", "wire"},
+	"mds/internal/confine":  {"caps", "wire", "mds/internal/errno", "mds/internal/record"},
 
-	"internal/auth":         {"internal/auth/keyring", "internal/conf", "internal/atomicfile", "internal/monlist", "clustermap", "msgr", "wire"},
-	"internal/auth/keyring": {"wire"},
+	"internal/shell/auth":         {"internal/shell/auth/keyring", "internal/shell/conf", "internal/base/atomicfile", "internal/shell/monlist", "clustermap", "msgr", "wire"},
+	"internal/shell/auth/keyring": {"wire"},
 
-	"internal/errtest": {},
-	"internal/usage":   {"wire"},
+	"internal/testkit/errtest": {},
+	"internal/base/usage":      {"wire"},
 
-	"internal/eventlog": {},
+	"internal/base/eventlog": {},
 
-	"internal/tracecheck": {"caps", "locker"},
+	"internal/app/tracecheck": {"caps", "locker"},
 
 	// The assembly behind cmd/capstan, from the top down. No package outside it imports it.
-	"internal/cluster/node": {
-		"internal/cluster/exits",
-		"internal/cluster/connect", "internal/cluster/datadir", "clustermap", "internal/adminc",
-		"internal/atomicfile", "internal/auth", "internal/blockdev", "internal/conf",
-		"internal/metrics", "internal/monlist", "internal/netaddr", "internal/supervise", "mon",
+	"internal/app/cluster/node": {
+		"internal/app/cluster/exits",
+		"internal/app/cluster/connect", "internal/app/cluster/datadir", "clustermap", "internal/shell/adminc",
+		"internal/base/atomicfile", "internal/shell/auth", "internal/base/blockdev", "internal/shell/conf",
+		"internal/base/metrics", "internal/shell/monlist", "internal/shell/netaddr", "internal/base/supervise", "mon",
 		"monc", "msgr", "osd/server/store", "wire",
 	},
-	"internal/csi": {
-		"internal/csi/attach", "internal/csi/host", "internal/volume", "internal/cluster/connect",
-		"internal/cluster/localmount", "internal/cluster/mount", "fuse", "internal/admin",
-		"internal/atomicfile", "internal/auth", "internal/conf", "msgr", "wire",
+	"internal/app/csi": {
+		"internal/app/csi/attach", "internal/app/csi/host", "internal/app/volume", "internal/app/cluster/connect",
+		"internal/app/cluster/localmount", "internal/app/cluster/mount", "fuse", "internal/shell/admin",
+		"internal/base/atomicfile", "internal/shell/auth", "internal/shell/conf", "msgr", "wire",
 	},
-	"internal/csi/attach": {"internal/cluster/connect", "internal/cluster/mount", "client", "wire"},
-	"internal/csi/host":   {"internal/atomicfile"},
-	"internal/csi/serverpod": {
-		"internal/cluster/connect", "internal/cluster/health", "internal/cluster/node",
-		"internal/auth", "internal/conf", "clustermap", "msgr", "wire",
+	"internal/app/csi/attach": {"internal/app/cluster/connect", "internal/app/cluster/mount", "client", "wire"},
+	"internal/app/csi/host":   {"internal/base/atomicfile"},
+	"internal/app/csi/serverpod": {
+		"internal/app/cluster/connect", "internal/app/cluster/health", "internal/app/cluster/node",
+		"internal/shell/auth", "internal/shell/conf", "clustermap", "msgr", "wire",
 	},
-	"internal/cluster/dev": {
-		"internal/cluster/exits",
-		"internal/cluster/connect", "internal/cluster/datadir", "internal/cluster/mount",
-		"internal/cluster/proc", "clustermap", "internal/admin", "internal/auth", "internal/conf",
-		"internal/monlist", "wire",
+	"internal/app/cluster/dev": {
+		"internal/app/cluster/exits",
+		"internal/app/cluster/connect", "internal/app/cluster/datadir", "internal/app/cluster/mount",
+		"internal/app/cluster/proc", "clustermap", "internal/shell/admin", "internal/shell/auth", "internal/shell/conf",
+		"internal/shell/monlist", "wire",
 	},
-	"internal/cluster/demo": {
-		"internal/cluster/connect", "internal/cluster/daemon", "internal/cluster/datadir",
-		"internal/cluster/mount", "internal/conf", "msgr", "wire",
+	"internal/app/cluster/demo": {
+		"internal/app/cluster/connect", "internal/app/cluster/daemon", "internal/app/cluster/datadir",
+		"internal/app/cluster/mount", "internal/shell/conf", "msgr", "wire",
 	},
-	"internal/volume": {
-		"internal/cluster/connect", "internal/cluster/mount", "internal/cluster/report", "client",
-		"internal/adminc", "internal/auth", "internal/conf", "mds", "mon", "monc", "wire",
+	"internal/app/volume": {
+		"internal/app/cluster/connect", "internal/app/cluster/mount", "internal/app/cluster/report", "client",
+		"internal/shell/adminc", "internal/shell/auth", "internal/shell/conf", "mds", "mon", "monc", "wire",
 	},
-	"internal/cluster/settings": {"internal/adminc", "internal/conf", "wire"},
-	"internal/cluster/daemon": {
-		"internal/cluster/settings", "internal/logs",
-		"internal/lean", "internal/volume", "internal/cluster/exits", "internal/eventlog",
-		"internal/cluster/connect", "internal/cluster/datadir", "internal/cluster/health",
-		"internal/cluster/monbackup", "internal/cluster/report", "clustermap", "internal/admin", "internal/blockdev",
-		"internal/atomicfile", "internal/auth", "internal/conf", "internal/mapfile",
-		"internal/metrics", "mds", "mds/server", "mon", "mon/server", "msgr", "osd", "osd/server",
+	"internal/app/cluster/settings": {"internal/shell/adminc", "internal/shell/conf", "wire"},
+	"internal/app/cluster/daemon": {
+		"internal/app/cluster/settings", "internal/base/logs",
+		"internal/base/lean", "internal/app/volume", "internal/app/cluster/exits", "internal/base/eventlog",
+		"internal/app/cluster/connect", "internal/app/cluster/datadir", "internal/app/cluster/health",
+		"internal/app/cluster/monbackup", "internal/app/cluster/report", "clustermap", "internal/shell/admin", "internal/base/blockdev",
+		"internal/base/atomicfile", "internal/shell/auth", "internal/shell/conf", "internal/shell/mapfile",
+		"internal/base/metrics", "mds", "mds/server", "mon", "mon/server", "msgr", "osd", "osd/server",
 		"osd/server/store", "wire",
 	},
-	"internal/cluster/mount": {
-		"internal/cluster/connect", "internal/cluster/health", "internal/cluster/localmount",
-		"internal/cluster/report", "client", "clustermap", "fuse", "internal/access",
-		"fuse/guard", "internal/cluster/proc", "internal/cluster/session", "internal/mountstate", "msgr",
-		"internal/admin", "internal/auth", "internal/conf", "internal/metrics", "monc", "wire",
+	"internal/app/cluster/mount": {
+		"internal/app/cluster/connect", "internal/app/cluster/health", "internal/app/cluster/localmount",
+		"internal/app/cluster/report", "client", "clustermap", "fuse", "internal/shell/access",
+		"fuse/guard", "internal/app/cluster/proc", "internal/app/cluster/session", "internal/base/mountstate", "msgr",
+		"internal/shell/admin", "internal/shell/auth", "internal/shell/conf", "internal/base/metrics", "monc", "wire",
 	},
-	"internal/cluster/repair": {
-		"internal/cluster/connect", "internal/cluster/datadir", "internal/cluster/health",
-		"internal/cluster/monbackup", "internal/cluster/report", "clustermap", "fsck", "fsck/walk",
-		"internal/auth", "internal/mapfile", "mds", "mon", "mon/server", "monc", "msgr", "objecter", "osd",
+	"internal/app/cluster/repair": {
+		"internal/app/cluster/connect", "internal/app/cluster/datadir", "internal/app/cluster/health",
+		"internal/app/cluster/monbackup", "internal/app/cluster/report", "clustermap", "fsck", "fsck/walk",
+		"internal/shell/auth", "internal/shell/mapfile", "mds", "mon", "mon/server", "monc", "msgr", "objecter", "osd",
 		"wire",
 	},
-	"internal/cluster/dashboard": {
-		"internal/cluster/connect", "internal/cluster/health", "internal/cluster/inspect", "internal/cluster/top",
-		"internal/cluster/why", "internal/adminc", "internal/usage", "locker", "internal/eventlog", "mon",
+	"internal/app/cluster/dashboard": {
+		"internal/app/cluster/connect", "internal/app/cluster/health", "internal/app/cluster/inspect", "internal/app/cluster/top",
+		"internal/app/cluster/why", "internal/shell/adminc", "internal/base/usage", "locker", "internal/base/eventlog", "mon",
 	},
-	"internal/cluster/maintain": {
-		"internal/cluster/connect", "internal/cluster/report", "clustermap", "internal/adminc",
-		"internal/auth", "internal/netaddr", "mon", "monc", "msgr", "wire",
+	"internal/app/cluster/maintain": {
+		"internal/app/cluster/connect", "internal/app/cluster/report", "clustermap", "internal/shell/adminc",
+		"internal/shell/auth", "internal/shell/netaddr", "mon", "monc", "msgr", "wire",
 	},
-	"internal/cluster/top": {"internal/adminc", "internal/printable", "internal/usage", "wire"},
-	"internal/cluster/why": {
-		"internal/cluster/connect", "internal/cluster/inspect", "internal/cluster/localmount",
-		"internal/cluster/proc", "internal/cluster/report", "client", "clustermap",
-		"internal/adminc", "internal/printable", "mds", "mds/server", "objecter", "osd", "wire",
-		"internal/cluster/health", "mon", "osd/server",
+	"internal/app/cluster/top": {"internal/shell/adminc", "internal/base/printable", "internal/base/usage", "wire"},
+	"internal/app/cluster/why": {
+		"internal/app/cluster/connect", "internal/app/cluster/inspect", "internal/app/cluster/localmount",
+		"internal/app/cluster/proc", "internal/app/cluster/report", "client", "clustermap",
+		"internal/shell/adminc", "internal/base/printable", "mds", "mds/server", "objecter", "osd", "wire",
+		"internal/app/cluster/health", "mon", "osd/server",
 	},
-	"internal/cluster/health": {
-		"internal/auth", "monc", "internal/admin", "internal/cluster/datadir", "internal/conf",
-		"internal/cluster/connect", "internal/cluster/localmount", "internal/cluster/report",
-		"clustermap", "crush", "internal/adminc", "internal/monlist", "internal/netaddr", "mon",
-		"internal/printable", "internal/watch", "internal/wrong", "msgr", "osd/server", "wire",
+	"internal/app/cluster/health": {
+		"internal/shell/auth", "monc", "internal/shell/admin", "internal/app/cluster/datadir", "internal/shell/conf",
+		"internal/app/cluster/connect", "internal/app/cluster/localmount", "internal/app/cluster/report",
+		"clustermap", "crush", "internal/shell/adminc", "internal/shell/monlist", "internal/shell/netaddr", "mon",
+		"internal/base/printable", "internal/base/watch", "internal/base/wrong", "msgr", "osd/server", "wire",
 	},
-	"internal/cluster/inspect": {
-		"internal/cluster/connect", "internal/cluster/health", "internal/cluster/localmount", "internal/admin",
-		"internal/adminc", "internal/printable", "mds", "osd", "wire", "internal/eventlog", "internal/units",
+	"internal/app/cluster/inspect": {
+		"internal/app/cluster/connect", "internal/app/cluster/health", "internal/app/cluster/localmount", "internal/shell/admin",
+		"internal/shell/adminc", "internal/base/printable", "mds", "osd", "wire", "internal/base/eventlog", "internal/base/units",
 	},
-	"internal/iobench": {"capstanfs"},
-	"internal/scratch": {
-		"internal/vfs", "internal/cluster/connect", "internal/cluster/report", "client",
-		"internal/perm", "internal/printable", "wire",
+	"internal/app/iobench": {"capstanfs"},
+	"internal/app/scratch": {
+		"internal/app/vfs", "internal/app/cluster/connect", "internal/app/cluster/report", "client",
+		"internal/base/perm", "internal/base/printable", "wire",
 	},
 	"capstanfs": {
-		"internal/vfs", "internal/cluster/connect", "client", "internal/conf", "internal/logs",
-		"internal/perm", "wire",
+		"internal/app/vfs", "internal/app/cluster/connect", "client", "internal/shell/conf", "internal/base/logs",
+		"internal/base/perm", "wire",
 	},
-	"internal/vfs": {
-		"internal/cluster/connect", "internal/cluster/session", "client", "internal/access",
-		"internal/auth", "internal/perm", "monc", "wire",
+	"internal/app/vfs": {
+		"internal/app/cluster/connect", "internal/app/cluster/session", "client", "internal/shell/access",
+		"internal/shell/auth", "internal/base/perm", "monc", "wire",
 	},
-	"internal/cluster/session": {
-		"internal/cluster/connect", "client", "clustermap", "internal/auth", "internal/conf", "monc", "wire",
+	"internal/app/cluster/session": {
+		"internal/app/cluster/connect", "client", "clustermap", "internal/shell/auth", "internal/shell/conf", "monc", "wire",
 	},
-	"internal/cluster/connect": {
-		"internal/cluster/datadir", "clustermap", "internal/admin", "internal/adminc",
-		"internal/auth", "internal/conf", "internal/logs", "internal/metrics", "internal/monlist",
-		"internal/netaddr", "internal/wrong", "mon", "monc", "msgr", "wire",
+	"internal/app/cluster/connect": {
+		"internal/app/cluster/datadir", "clustermap", "internal/shell/admin", "internal/shell/adminc",
+		"internal/shell/auth", "internal/shell/conf", "internal/base/logs", "internal/base/metrics", "internal/shell/monlist",
+		"internal/shell/netaddr", "internal/base/wrong", "mon", "monc", "msgr", "wire",
 	},
-	"internal/cluster/localmount": {
-		"internal/cluster/proc", "fuse/guard", "internal/admin", "internal/printable",
+	"internal/app/cluster/localmount": {
+		"internal/app/cluster/proc", "fuse/guard", "internal/shell/admin", "internal/base/printable",
 	},
-	"internal/cluster/exits":     {"internal/cluster/connect", "internal/cluster/datadir", "wire"},
-	"internal/cluster/datadir":   {"wire"},
-	"internal/cluster/proc":      {},
-	"internal/cluster/monbackup": {"internal/adminc", "internal/mapfile", "mon", "wire"},
-	"internal/cluster/report":    {"internal/metrics", "objecter"},
+	"internal/app/cluster/exits":     {"internal/app/cluster/connect", "internal/app/cluster/datadir", "wire"},
+	"internal/app/cluster/datadir":   {"wire"},
+	"internal/app/cluster/proc":      {},
+	"internal/app/cluster/monbackup": {"internal/shell/adminc", "internal/shell/mapfile", "mon", "wire"},
+	"internal/app/cluster/report":    {"internal/base/metrics", "objecter"},
 }
 
 // anything: assembly, whole-cluster tests and their tools. storetest is a conformance test of any
@@ -206,7 +206,7 @@ var anything = []string{"cmd/", "integration", "osd/server/store/storetest", "cl
 
 // cores are pure: no sockets, files, clocks or goroutines. wire may use time for
 // conversions; so may they, for time.Duration and constants (see noClock).
-var cores = []string{"mds", "mds/internal/confine", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "clustermap", "fsck", "internal/auth/keyring", "internal/tracecheck", "internal/usage", "internal/units", "internal/eventlog"}
+var cores = []string{"mds", "mds/internal/confine", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "clustermap", "fsck", "internal/shell/auth/keyring", "internal/app/tracecheck", "internal/base/usage", "internal/base/units", "internal/base/eventlog"}
 
 var impure = []string{"net", "os", "os/exec", "syscall", "math/rand", "math/rand/v2", "crypto/rand", "io/ioutil",
 	"golang.org/x/sys/unix", "sync/atomic", "github.com/rs/zerolog", "log", "log/slog"}
@@ -251,7 +251,7 @@ func TestImportsPointDownward(t *testing.T) {
 		edges, known := allowed[p.ImportPath]
 		for _, imp := range p.Imports {
 			to, ours := strings.CutPrefix(imp, module)
-			if !ours || to == "internal/must" || to == "internal/units" || slices.Contains(edges, to) {
+			if !ours || to == "internal/base/must" || to == "internal/base/units" || slices.Contains(edges, to) {
 				continue
 			}
 			t.Errorf("%s imports %s: not an edge of DESIGN §1", p.ImportPath, to)

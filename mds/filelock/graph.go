@@ -3,8 +3,8 @@ package filelock
 import (
 	"slices"
 
-	"github.com/capstan-fs/capstan/internal/must"
-	"github.com/capstan-fs/capstan/internal/wrong"
+	"github.com/capstan-fs/capstan/internal/base/must"
+	"github.com/capstan-fs/capstan/internal/base/wrong"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/capstan-fs/capstan/internal/admin"
-	"github.com/capstan-fs/capstan/internal/watch"
+	"github.com/capstan-fs/capstan/internal/base/watch"
+	"github.com/capstan-fs/capstan/internal/shell/admin"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/mds/balancer"
 	"github.com/capstan-fs/capstan/objecter"

@@ -3,7 +3,7 @@ package server
 import (
 	"time"
 
-	"github.com/capstan-fs/capstan/internal/watch"
+	"github.com/capstan-fs/capstan/internal/base/watch"
 )
 
 // StepCosts describes the steps of a rank since its start. Nothing else is served during a step.

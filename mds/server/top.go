@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/internal/usage"
+	"github.com/capstan-fs/capstan/internal/base/usage"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/wire"
 )

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/capstan-fs/capstan/internal/auth"
-	"github.com/capstan-fs/capstan/internal/netaddr"
+	"github.com/capstan-fs/capstan/internal/shell/auth"
+	"github.com/capstan-fs/capstan/internal/shell/netaddr"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"

@@ -10,8 +10,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/capstan-fs/capstan/internal/access"
-	"github.com/capstan-fs/capstan/internal/eventlog"
+	"github.com/capstan-fs/capstan/internal/base/eventlog"
+	"github.com/capstan-fs/capstan/internal/shell/access"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"

@@ -6,8 +6,8 @@ import (
 	"net"
 	"sync"
 
-	"github.com/capstan-fs/capstan/internal/auth"
-	"github.com/capstan-fs/capstan/internal/netaddr"
+	"github.com/capstan-fs/capstan/internal/shell/auth"
+	"github.com/capstan-fs/capstan/internal/shell/netaddr"
 	"github.com/capstan-fs/capstan/msgr"
 )
 

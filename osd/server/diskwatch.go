@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/capstan-fs/capstan/internal/watch"
+	"github.com/capstan-fs/capstan/internal/base/watch"
 	"github.com/capstan-fs/capstan/osd"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/internal/mapfile"
+	"github.com/capstan-fs/capstan/internal/shell/mapfile"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -15,8 +15,8 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/internal/boottime"
-	"github.com/capstan-fs/capstan/internal/wrong"
+	"github.com/capstan-fs/capstan/internal/base/boottime"
+	"github.com/capstan-fs/capstan/internal/base/wrong"
 	mdsserver "github.com/capstan-fs/capstan/mds/server"
 	monserver "github.com/capstan-fs/capstan/mon/server"
 	"github.com/capstan-fs/capstan/monc"

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/capstan-fs/capstan/internal/wrong"
+	"github.com/capstan-fs/capstan/internal/base/wrong"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/capstan-fs/capstan/internal/wrong"
+	"github.com/capstan-fs/capstan/internal/base/wrong"
 	"github.com/capstan-fs/capstan/mds"
 )
 

@@ -7,7 +7,7 @@ import (
 	"math"
 	"testing"
 
-	"github.com/capstan-fs/capstan/internal/tracecheck"
+	"github.com/capstan-fs/capstan/internal/app/tracecheck"
 	"github.com/capstan-fs/capstan/mds"
 )
 

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/internal/agenda"
-	"github.com/capstan-fs/capstan/internal/wrong"
+	"github.com/capstan-fs/capstan/internal/base/agenda"
+	"github.com/capstan-fs/capstan/internal/base/wrong"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -20,7 +20,7 @@ type Options struct {
 	Seed    uint64
 	Class   string // of classes; "": Seed decides
 	Faults  mds.Fault
-	Wrong   wrong.Set // bugs that test suites are scored by (internal/wrong)
+	Wrong   wrong.Set // bugs that test suites are scored by (internal/base/wrong)
 	NoLease bool      // daemons answer whether their lease holds or not (rule LS)
 	Walk    bool      // the ranks walk their own invariants after every step: several times slower
 	MaxWork int       // of a step; 0: mds.MaxStepWork

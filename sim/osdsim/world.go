@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/internal/agenda"
+	"github.com/capstan-fs/capstan/internal/base/agenda"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/wire"

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/internal/agenda"
+	"github.com/capstan-fs/capstan/internal/base/agenda"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/sim/objects"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/btree"
 
-	"github.com/capstan-fs/capstan/internal/mountstate"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -11,7 +11,7 @@ import (
 	"iter"
 	"sync"
 
-	"github.com/capstan-fs/capstan/internal/chain"
+	"github.com/capstan-fs/capstan/internal/base/chain"
 )
 
 const (

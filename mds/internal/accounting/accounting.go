@@ -3,7 +3,7 @@
 package accounting
 
 import (
-	"github.com/capstan-fs/capstan/internal/usage"
+	"github.com/capstan-fs/capstan/internal/base/usage"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"

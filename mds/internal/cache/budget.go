@@ -2,8 +2,8 @@ package cache
 
 import (
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/internal/chain"
-	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/internal/base/chain"
+	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"

@@ -6,7 +6,7 @@ import (
 
 	"github.com/google/btree"
 
-	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"

@@ -1,7 +1,7 @@
 package cache
 
 import (
-	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )

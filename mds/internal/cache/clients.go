@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/internal/chain"
+	"github.com/capstan-fs/capstan/internal/base/chain"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/wire"
 )

@@ -1,6 +1,6 @@
 package cache
 
-import "github.com/capstan-fs/capstan/internal/chain"
+import "github.com/capstan-fs/capstan/internal/base/chain"
 
 // looseNames are the dentries that embed no cached inode: bare, remote and null ones. They are
 // evicted one by one, which leaves their dirfrag incomplete.

@@ -4,7 +4,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/capstan-fs/capstan/internal/chain"
+	"github.com/capstan-fs/capstan/internal/base/chain"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -1,7 +1,7 @@
 package request
 
 import (
-	"github.com/capstan-fs/capstan/internal/watch"
+	"github.com/capstan-fs/capstan/internal/base/watch"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/load"
 )

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/env"

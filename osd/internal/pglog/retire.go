@@ -1,7 +1,7 @@
 package pglog
 
 import (
-	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -15,7 +15,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
 	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"

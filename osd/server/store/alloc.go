@@ -1,7 +1,7 @@
 package store
 
 import (
-	"github.com/capstan-fs/capstan/internal/must"
+	"github.com/capstan-fs/capstan/internal/base/must"
 )
 
 // allocator knows which blocks of the block file are taken: one bit each. A block has three

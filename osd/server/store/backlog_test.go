@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/internal/crashdisk"
+	"github.com/capstan-fs/capstan/internal/base/crashdisk"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/osd/server/store/storetest"
 	"github.com/capstan-fs/capstan/wire"

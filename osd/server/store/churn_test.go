@@ -7,7 +7,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/capstan-fs/capstan/internal/crashdisk"
+	"github.com/capstan-fs/capstan/internal/base/crashdisk"
 	"github.com/capstan-fs/capstan/osd/server/store/storetest"
 )
 

@@ -7,7 +7,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/capstan-fs/capstan/internal/crashdisk"
+	"github.com/capstan-fs/capstan/internal/base/crashdisk"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/wire"
 )

@@ -12,8 +12,8 @@ import (
 	"os"
 	"strings"
 
-	"github.com/capstan-fs/capstan/internal/blockdev"
-	"github.com/capstan-fs/capstan/internal/crashdisk"
+	"github.com/capstan-fs/capstan/internal/base/blockdev"
+	"github.com/capstan-fs/capstan/internal/base/crashdisk"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -1,6 +1,6 @@
 package store
 
-import "github.com/capstan-fs/capstan/internal/crashdisk"
+import "github.com/capstan-fs/capstan/internal/base/crashdisk"
 
 // directFile writes past the page cache, except into cache units that a write covers only in part.
 //

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/capstan-fs/capstan/internal/crashdisk"
+	"github.com/capstan-fs/capstan/internal/base/crashdisk"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/capstan-fs/capstan/internal/crashdisk"
+	"github.com/capstan-fs/capstan/internal/base/crashdisk"
 )
 
 // The files of a store are sparse, and its host's file system may be full before they are. Then

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/capstan-fs/capstan/internal/crashdisk"
+	"github.com/capstan-fs/capstan/internal/base/crashdisk"
 	"github.com/capstan-fs/capstan/osd/server/store/storetest"
 	"github.com/capstan-fs/capstan/wire"
 )

@@ -1,6 +1,6 @@
 package store
 
-import "github.com/capstan-fs/capstan/internal/chain"
+import "github.com/capstan-fs/capstan/internal/base/chain"
 
 // maxCachedRefs limits the block references of unchanged objects to 128 MiB.
 const maxCachedRefs = 8 << 20

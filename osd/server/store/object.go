@@ -6,7 +6,7 @@ import (
 	"hash/crc32"
 	"sort"
 
-	"github.com/capstan-fs/capstan/internal/chain"
+	"github.com/capstan-fs/capstan/internal/base/chain"
 	"github.com/capstan-fs/capstan/wire"
 )
 

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/capstan-fs/capstan/internal/crashdisk"
+	"github.com/capstan-fs/capstan/internal/base/crashdisk"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/osd/server/store/storetest"
 	"github.com/capstan-fs/capstan/wire"

@@ -5,7 +5,7 @@ import (
 	"runtime"
 	"testing"
 
-	"github.com/capstan-fs/capstan/internal/crashdisk"
+	"github.com/capstan-fs/capstan/internal/base/crashdisk"
 	"github.com/capstan-fs/capstan/osd/server/store/storetest"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/capstan-fs/capstan/internal/crashdisk"
+	"github.com/capstan-fs/capstan/internal/base/crashdisk"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/wire"
 )

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/capstan-fs/capstan/internal/crashdisk"
+	"github.com/capstan-fs/capstan/internal/base/crashdisk"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/osd/server/store/storetest"
 	"github.com/capstan-fs/capstan/wire"

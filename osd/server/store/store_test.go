@@ -3,7 +3,7 @@ package store
 import (
 	"testing"
 
-	"github.com/capstan-fs/capstan/internal/crashdisk"
+	"github.com/capstan-fs/capstan/internal/base/crashdisk"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/osd/server/store/storetest"

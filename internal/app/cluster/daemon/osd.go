@@ -1,0 +1,75 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync"
+
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/exits"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
+	"github.com/capstan-fs/capstan/internal/shell/mapfile"
+	"github.com/capstan-fs/capstan/osd"
+	osdserver "github.com/capstan-fs/capstan/osd/server"
+	"github.com/capstan-fs/capstan/osd/server/store"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// StartOSD starts OSD `id` on its directory.
+func StartOSD(ctx context.Context, e *connect.Env, id int, dir, listen string) (*Daemon, error) {
+	name := fmt.Sprintf("osd.%d", id)
+	d, err := start(ctx, e, dir, "osd", name, func(d *Daemon) error {
+		run, err := osdserver.Start(ctx, osdserver.Config{
+			Net: e.Net, Dir: d.dir.File("store"), ID: wire.OSDID(id), Listen: listen, MonAddrs: e.Monitors().Addrs(), OnMonMap: e.Monitors().Remember, Admin: d.admin,
+			Cluster: e.Conf.Cluster, Log: e.Log.With().Str("daemon", name).Logger(),
+			Host: e.Conf.OSDHost, Rack: e.Conf.OSDRack, Class: osdClass(e, dir),
+			Store: store.Options{Bytes: int64(e.Conf.OSDSize), Device: e.Conf.OSDDevice},
+			Slow:  e.Conf.SlowOp, MapsFile: d.dir.File(mapfile.Name),
+			Core: osdCore(e.Conf),
+		})
+		if err != nil {
+			return explainStartError(name, listen, "osd_listen", err)
+		}
+		d.Addr, d.close, d.Failed, d.instance = run.Addr(), watchOSD(d, run), run.Failed(), run.Instance()
+		d.source = osdMetrics(run)
+		run.Register(d.admin)
+		d.followSettings(run.ClusterSettings, func(c *conf.Config) {
+			run.Tune(osdCore(c), c.SlowOp)
+			run.SetReplicationNetwork(c.ReplicationSubnets())
+		})
+		return nil
+	})
+	if err != nil && ctx.Err() == nil {
+		exits.Note(e, &wire.OSDNote{ID: wire.OSDID(id), Host: e.Conf.OSDHost, Device: cmp.Or(e.Conf.OSDDevice, dir), Reason: err.Error()})
+	}
+	return d, err
+}
+
+func osdCore(c *conf.Config) osd.Config {
+	return osd.Config{LeaseNs: int64(c.OSDLease), GraceNs: int64(c.ReplGrace), HeartbeatNs: int64(c.OSDHeartbeat),
+		ScrubNs: int64(c.ScrubEvery), RecoveryBytes: int64(c.RecoveryRate)}
+}
+
+// watchOSD keeps for health what must outlast the process: the disk's bad reads, where the OSD runs
+// and why it ends. It returns the function that stops the OSD.
+func watchOSD(d *Daemon, run *osdserver.Daemon) (stop func() error) {
+	stopCounting := loadBadReads(d.dir.File(badReadsFile), run.UUID(), func() uint64 {
+		c := run.StoreState().Counters
+		return c.BadBlocks + c.BadPairs
+	}, d.env.Log).serve(d.admin)
+	state := run.StoreState()
+	running := wire.OSDNote{ID: wire.OSDID(run.Instance().Num), Instance: run.Instance(), Host: state.Host, Device: cmp.Or(state.Device, d.dir.Path)}
+	var noting sync.WaitGroup
+	noting.Go(func() { exits.Note(d.env, &running) })
+	return sync.OnceValue(func() error {
+		ended := running
+		if ended.Reason = "it was stopped"; run.Err() != nil {
+			ended.Reason = "it failed: " + run.Err().Error()
+		}
+		noting.Go(func() { exits.Note(d.env, &ended) }) // the disk may hang
+		defer noting.Wait()
+		stopCounting()
+		return run.Close()
+	})
+}

@@ -1,0 +1,88 @@
+package health
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+)
+
+// codeInfo is one row of docs/reference/health.md.
+type codeInfo struct{ Code, Severity, Means, Do string }
+
+// Severities.
+const (
+	sevWarn  = "warn"
+	sevError = "error"
+)
+
+// codes lists every code that `capstan health` can show.
+var codes = []codeInfo{
+	{"WRONG", sevError, "The cluster runs with seeded bugs.", "store nothing of value here; create another test cluster, without --wrong"},
+	{"MON_DOWN", sevWarn, "A monitor is unreachable.", "start it: `capstan server` or `capstan mon --name X`"},
+	{"OSD_FULL", sevError, "An OSD is full; writes fail.", "delete files; `capstan osd df` shows which OSD is full"},
+	{"OSD_HOST_FULL", sevError, "The file system under an OSD is full; writes wait.", "free space on that host; see `capstan daemon osd.N store`"},
+	{"OSD_NEARFULL", sevWarn, "An OSD is nearly full.", "delete files or add OSDs; see `capstan osd df`"},
+	{"OSD_DOWN", sevWarn, "An OSD is down. The warning names its host, its device and why it ended.", "read its log and start it (`capstan server` or `capstan osd --id N`), or give it up with `capstan osd out N`"},
+	{"OSD_BAD_BLOCKS", sevWarn, "An OSD's disk has returned corrupt data or read errors. Other replicas replace that data.", "check the disk and replace it with `capstan osd drain N`; to keep it, end the warning with `capstan daemon osd.N clear-bad-reads`"},
+	{"OSD_SLOW", sevWarn, "An OSD's disk takes 50 ms or more, and 8 times as long as the others of its class.", "check the disk and what else uses it; `capstan osd perf` compares the OSDs, and `capstan osd drain N` retires one"},
+	{"REPLICATION_NETWORK", sevWarn, "OSDs cannot use `replication_network`, and replicate over the public network.", "check the host's cable, switch, firewall and MTU; `capstan daemon osd.N network` lists the peers that fail"},
+	{"SCRUB_OVERDUE", sevWarn, "PGs have had no deep scrub for 1.75 times `scrub_every`.", "run `capstan pg deep-scrub PG`; if clients keep the disks too busy, raise `scrub_every` or add OSDs"},
+	{"PG_LOST", sevError, "The store of a PG's last member is gone.", "restore the disk, or find an older copy with `capstan pg copies PG` and use it with `capstan pg revive PG osd.N`"},
+	{"OBJECT_DAMAGED", sevError, "An object has no known good replica; reads fail with EIO.", "`capstan health` lists the files; start an OSD with a good copy or rewrite the file, then `capstan pg deep-scrub PG` or `pg repair`"},
+	{"PG_STUCK", sevError, "PGs have no primary or are below `min_size`; I/O waits.", "`capstan pg ls` shows what each waits for"},
+	{"PG_DEGRADED", sevWarn, "PGs have too few in-sync replicas.", "recovery starts once the OSDs are up; `capstan pg ls` shows progress"},
+	{"POOL_SIZE_ONE", sevWarn, "A pool has one replica (an open cluster of one OSD on loopback excepted).", "join more servers, or run `capstan pool set NAME size 3`"},
+	{"REPLICAS_SHARE_HOST", sevWarn, "Replicas of a PG share a CRUSH host, or an IP address other than loopback.", "add hosts, or give each OSD its real host with `capstan osd crush move N host=NAME`"},
+	{"REPLICAS_SHARE_DOMAIN", sevWarn, "There are several racks or zones, and a pool keeps only hosts apart.", "`capstan pool set NAME failure_domain auto`, which needs a rack for each replica; `failure_domain host` accepts the risk"},
+	{"OSD_OUTSIDE_DOMAIN", sevWarn, "A pool spreads over racks or zones, and an OSD in none gets no data.", "`capstan osd crush move N rack=NAME`"},
+	{"POOL_FEW_PGS", sevWarn, "The data pool has under 16 PG replicas for each of 32 or more OSDs, so they fill unevenly.", "`capstan mon finalize` after an upgrade, and `capstan pool set data pg_num N`"},
+	{"LOOPBACK_ADDRESS", sevWarn, "Some daemons advertise a loopback address, and others do not.", "find the daemon with `capstan status`; set `advertise`, or correct its listen address"},
+	{"CLUSTER_OPEN", sevWarn, "A daemon listens beyond loopback, and no key is required.", "secure the cluster, starting with `capstan auth enable`"},
+	{"CA_EXPOSED", sevWarn, "A removed server ran a monitor, so its disk holds the CA's private key, which gives full access.", "run `capstan auth replace-ca`"},
+	{"CA_REPLACING", sevWarn, "A replacement of the CA has begun, and the old CA is still trusted.", "`capstan auth ca` shows what needs the old CA; `capstan auth replace-ca` finishes"},
+	{"RANK_NONE", sevError, "No MDS has ever joined.", "start a metadata daemon: `capstan server` or `capstan mds`"},
+	{"RANK_FAILED", sevError, "A rank has no daemon; its subtrees are unavailable.", "start a metadata daemon: `capstan server` or `capstan mds`"},
+	{"RANK_DAMAGED", sevError, "A rank stopped at an unreadable object.", "restore the object named in the MDS log, run `capstan fs repaired N` and start the daemon; for a journal, run `capstan fsck --repair`"},
+	{"STANDBYS_TOO_FEW", sevWarn, "The other servers have too few MDS daemons to take over the ranks if one server fails.", "run more with `capstan config set mds_per_server N`, or fewer ranks with `capstan fs set ranks N`"},
+	{"RANK_SURPLUS", sevWarn, "A stopping rank is still exporting its subtrees.", "`capstan why` and the MDS log show what remains; `capstan fs set ranks N` can keep the rank"},
+	{"RANK_RECOVERING", sevWarn, "A rank is failing over; requests wait.", "`capstan why` shows what it waits for; `capstan pg ls` if PGs are stuck"},
+	{"RANK_THROTTLED", sevWarn, "A rank holds requests back to stay within its memory: the OSDs do not keep up with its writes, or its cache is full.", "`capstan why` shows what the requests wait for; check the OSDs, or raise mds_cache_memory"},
+	{"SLOW_OPS", sevWarn, "Operations exceeded `slow_op` in the last minute (a process's first 5 s excepted).", "`capstan daemon NAME slow` shows the slow stage"},
+	{"WAITING", sevWarn, "A request has waited at a rank for over 5 s.", "`capstan why` shows the cause"},
+	{"CLOCK_SKEW", sevWarn, "The clock of a daemon or mount differs from the monitors' by over 2 s. Files get wrong times, which misleads `make`, backups and `purge`.", "synchronize the host's clock, for example with chrony"},
+	{"CLIENT_SILENT", sevWarn, "A client's session is stale or being evicted.", "find it with `capstan sessions`, then resume or stop it"},
+	{"SERVER_HELD", sevWarn, "A server is on hold: if it is down, no other server gets its replicas.", "wait for the hold to expire, or end it with `capstan server release NAME`"},
+	{"SERVER_RETIRING", sevWarn, "A server's retirement has begun and is not finished.", "finish it with `capstan server retire NAME`, or add `--cancel`"},
+	{"MDS_STOPPED", sevWarn, "An administrator has stopped a server's MDS.", "`capstan server start-mds NAME`"},
+}
+
+// warn builds a warning. An empty do selects the code's default advice.
+func warn(code, subject, do, format string, a ...any) Warning {
+	i := slices.IndexFunc(codes, func(h codeInfo) bool { return h.Code == code })
+	if do == "" {
+		do = codes[i].Do
+	}
+	return Warning{Code: code, Severity: codes[i].Severity, Subject: subject, What: fmt.Sprintf(format, a...), Do: do}
+}
+
+// WriteDocs writes docs/reference/health.md.
+func WriteDocs(w io.Writer) error {
+	var b strings.Builder
+	b.WriteString("# Health codes\n\n" +
+		"<!-- Generated by make docs from internal/app/cluster/health/codes.go. -->\n\n" +
+		"`capstan health` asks all daemons and this host's mounts. It exits with 0 if healthy,\n" +
+		"1 on warnings, 2 on errors and 3 if no monitor answers, as monitoring plugins expect. Service\n" +
+		"continues under a warning. An error means that I/O is blocked or data is at risk.\n\n" +
+		"`--json` prints `{status: ok|warn|error, warnings: [{code, severity, subject, what, do}]}`.\n" +
+		"With a client key, daemons are not asked, and a `note` says so.\n" +
+		"`damaged` lists objects without a good replica as `{pg, object, path, note}`.\n" +
+		"Codes keep their meaning; releases may add new ones.\n\n" +
+		"| code | severity | meaning | action |\n" +
+		"|---|---|---|---|\n")
+	for _, c := range codes {
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", c.Code, c.Severity, c.Means, c.Do)
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}

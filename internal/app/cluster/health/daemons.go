@@ -1,0 +1,150 @@
+package health
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/app/cluster/report"
+	"github.com/capstan-fs/capstan/internal/base/watch"
+	"github.com/capstan-fs/capstan/internal/shell/adminc"
+	osdserver "github.com/capstan-fs/capstan/osd/server"
+)
+
+// daemonHealth asks daemons and local mounts what the maps do not say.
+func daemonHealth(ctx context.Context, c *adminc.Client, mounts func() []localmount.Info) []Warning {
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	out := []Warning{}
+	stores := map[string]osdserver.StoreState{}
+	badReads := map[string]BadReads{}
+	networks := map[string]osdserver.NetworkState{}
+	add := func(w Warning) {
+		mu.Lock()
+		out = append(out, w)
+		mu.Unlock()
+	}
+	ask := func(path, cmd string, into any) error {
+		if filepath.IsAbs(path) { // a mount's socket; else the name of a daemon
+			return localmount.Ask(ctx, path, cmd, into)
+		}
+		return c.Ask(ctx, path, cmd, into)
+	}
+	slow := func(name, path string) (answers bool) {
+		var r watch.Report
+		var st struct{ Started, Now time.Time }
+		if ask(path, "slow", &r) != nil || ask(path, "status", &st) != nil {
+			return false
+		}
+		if n, o := recentSlowOps(r.Ops, st.Started, cmp.Or(st.Now, time.Now())); n > 0 {
+			add(warn("SLOW_OPS", name, fmt.Sprintf("`capstan daemon %s slow` names the stages", name), "slow operations in the last minute: %d; the newest took %.1f s: %s, %s: %s", n, o.Ms/1000, o.What, o.Stage, o.Owner))
+		}
+		return true
+	}
+	var daemons []string
+	if !c.ClientKey {
+		daemons = c.Names("")
+		wg.Go(func() {
+			for _, w := range skewWarnings(readClocks(ctx, c)) {
+				add(w)
+			}
+		})
+	}
+	wg.Go(func() {
+		adminc.Each(daemons, func(_ int, name string) {
+			switch {
+			case strings.HasPrefix(name, "osd.") && slow(name, name):
+				var st osdserver.StoreState
+				if ask(name, "store", &st) != nil {
+					return
+				}
+				var bad BadReads
+				if ask(name, "bad-reads", &bad) != nil { // 0.2.0 counts from its start
+					bad = BadReads{Count: st.Counters.BadBlocks + st.Counters.BadPairs}
+				}
+				var network osdserver.NetworkState
+				hasNetwork := ask(name, "network", &network) == nil // 0.2.0 has none
+				mu.Lock()
+				if stores[name], badReads[name] = st, bad; hasNetwork {
+					networks[name] = network
+				}
+				mu.Unlock()
+				if st.HostFull {
+					add(warn("OSD_HOST_FULL", name, fmt.Sprintf("make room in the file system of %s, or delete files of Capstan", st.Dir), "writes of %s wait: the file system of %s has no room", name, st.Dir))
+				}
+			case strings.HasPrefix(name, "mds.") && slow(name, name):
+				rankHealth(ctx, c, name, add)
+			}
+		})
+	})
+	wg.Go(func() {
+		for _, m := range mounts() {
+			slow(m.Point, localmount.ControlSocket(m.Dev))
+		}
+	})
+	wg.Wait()
+	out = append(out, diskWarnings(stores, badReads)...)
+	out = append(out, networkWarnings(networks)...)
+	slices.SortFunc(out, func(a, b Warning) int { return strings.Compare(a.Code+a.Subject, b.Code+b.Subject) })
+	// Each rank reports the same client.
+	return slices.CompactFunc(out, func(a, b Warning) bool {
+		return a.Code == "CLIENT_SILENT" && b.Code == a.Code && b.Subject == a.Subject
+	})
+}
+
+// warmUp is how long a process may be slow after it starts, while it waits for others to start.
+const warmUp = 5 * time.Second
+
+// recentSlowOps counts the last minute's slow operations that began after warmUp, and returns the
+// newest.
+func recentSlowOps(ops []watch.Slow, started, now time.Time) (n int, newest watch.Slow) {
+	for _, o := range ops { // the newest first
+		began := o.At.Add(-time.Duration(o.Ms * float64(time.Millisecond)))
+		if now.Sub(o.At) >= time.Minute || began.Before(started.Add(warmUp)) {
+			continue
+		}
+		if n++; n == 1 {
+			newest = o
+		}
+	}
+	return n, newest
+}
+
+func rankHealth(ctx context.Context, c *adminc.Client, name string, add func(Warning)) {
+	var w struct {
+		Waits []struct {
+			Kind, What string
+			For        []string
+			SinceMs    int64 `json:"since_ms"`
+		}
+	}
+	if c.AskWaits(ctx, name, &w) == nil {
+		for _, x := range w.Waits {
+			if x.Kind == "request" && x.SinceMs > 5000 {
+				add(warn("WAITING", name, "", "%s has waited for %s: %s", x.What, report.Millis(x.SinceMs), strings.Join(x.For, "; ")))
+			}
+		}
+	}
+	var causes []string
+	if c.Ask(ctx, name, "throttle", &causes) == nil && len(causes) > 0 {
+		add(warn("RANK_THROTTLED", name, "", "%s", strings.Join(causes, "; ")))
+	}
+	var sessions []struct {
+		Host, State string
+		PID         int
+		Renewed     int64 `json:"renewed_seconds_ago"`
+	}
+	if c.Ask(ctx, name, "sessions", &sessions) == nil {
+		for _, s := range sessions {
+			if s.State == "stale" || s.State == "evicting" {
+				add(warn("CLIENT_SILENT", s.Host, "", "%s (pid %d) is %s: not heard of for %d s", s.Host, s.PID, s.State, s.Renewed))
+			}
+		}
+	}
+}

@@ -1,0 +1,131 @@
+package localmount
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/shell/admin"
+)
+
+// A mount's control socket corresponds to a daemon's admin socket. It is named after the mount's
+// device number.
+
+// ControlDir holds the control sockets of this user's mounts.
+func ControlDir() string {
+	if os.Geteuid() == 0 {
+		return "/run/capstan"
+	}
+	if d := os.Getenv("XDG_RUNTIME_DIR"); filepath.IsAbs(d) {
+		return filepath.Join(d, "capstan")
+	}
+	return fmt.Sprintf("/tmp/capstan-%d", os.Geteuid())
+}
+
+// ControlSocket is the socket of the mount with device number dev (major:minor).
+func ControlSocket(dev string) string {
+	return filepath.Join(ControlDir(), "mount-"+strings.ReplaceAll(dev, ":", "-")+".sock")
+}
+
+// MakePrivateDir creates a directory for this user alone. It refuses an existing one that another
+// user owns or can write to.
+func MakePrivateDir(dir string) error {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	var st unix.Stat_t
+	if err := unix.Lstat(dir, &st); err != nil {
+		return err
+	}
+	if st.Mode&unix.S_IFMT != unix.S_IFDIR || int(st.Uid) != os.Geteuid() || st.Mode&0o022 != 0 {
+		return fmt.Errorf("%s belongs to somebody else or can be written by others: remove it", dir)
+	}
+	return nil
+}
+
+// OfCluster returns the cluster's mounts on this host that answer this user.
+func OfCluster(ctx context.Context, cluster string) []Info {
+	all, err := List()
+	if err != nil {
+		return nil
+	}
+	var wg sync.WaitGroup
+	theirs := make([]bool, len(all))
+	for i, m := range all {
+		if m.MayBelongTo(cluster) {
+			wg.Go(func() {
+				var st struct{ Cluster string }
+				theirs[i] = Ask(ctx, ControlSocket(m.Dev), "status", &st) == nil && st.Cluster == cluster
+			})
+		}
+	}
+	wg.Wait()
+	var out []Info
+	for i, m := range all {
+		if theirs[i] {
+			out = append(out, m)
+		}
+	}
+	return out
+}
+
+// Points lists where a cluster is mounted on this host.
+func Points(ctx context.Context, cluster string) []string {
+	at := []string{}
+	for _, m := range OfCluster(ctx, cluster) {
+		at = append(at, m.Point)
+	}
+	return at
+}
+
+// SyncTimeout bounds one `capstan sync`, which fails if data is not durable by then.
+const SyncTimeout = 60 * time.Second
+
+// Sync makes all writes durable on the mount that contains path. It flushes the kernel's dirty
+// pages, then the client's buffers.
+func Sync(ctx context.Context, path string) (json.RawMessage, error) {
+	m, err := Containing(path)
+	if err != nil {
+		return nil, err
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	err = unix.Syncfs(int(f.Fd()))
+	_ = f.Close()
+	if err != nil {
+		return nil, fmt.Errorf("syncfs %s: %w", path, err)
+	}
+	return admin.Call(ctx, ControlSocket(m.Dev), "sync", nil)
+}
+
+// ControlSocketOf is the control socket of the mount that path lies on.
+func ControlSocketOf(path string) (string, error) {
+	m, err := Containing(path)
+	if err != nil {
+		return "", err
+	}
+	return ControlSocket(m.Dev), nil
+}
+
+// askTimeout keeps a stopped mount from blocking the caller.
+const askTimeout = time.Second
+
+// Ask runs a command on a control socket and decodes the result.
+func Ask(ctx context.Context, path, cmd string, into any) error {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	v, err := admin.Call(ctx, path, cmd, nil)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(v, into)
+}

@@ -1,0 +1,77 @@
+package localmount
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/shell/admin"
+)
+
+const (
+	flushLimit = 20 * time.Second
+	exitLimit  = 2 * time.Second // a copy in another mount namespace keeps the process running
+)
+
+// FlushAndUnmount unmounts dir once its changes are durable, and lets the mount process close its
+// sessions, so that the host can be switched off next. The kernel waits for neither. A failed flush
+// goes to warn and does not prevent the unmount.
+func FlushAndUnmount(ctx context.Context, dir string, warn func(error)) error {
+	return FlushAround(ctx, dir, warn, func() error { return Unmount(dir, Normal) })
+}
+
+// FlushAround is FlushAndUnmount with another way to unmount.
+func FlushAround(ctx context.Context, dir string, warn func(error), unmount func() error) error {
+	var status mountStatus
+	m, err := At(dir)
+	if err != nil || m == nil || Ask(ctx, ControlSocket(m.Dev), "status", &status) != nil {
+		return unmount() // which explains, or removes a mount whose process is gone
+	}
+	if err := flush(ctx, ControlSocket(m.Dev), status.Data.Buffered); err != nil {
+		warn(fmt.Errorf("%s: buffered writes may be lost: %w", dir, err))
+	}
+	if !m.isOnTop() {
+		return fmt.Errorf("%s was unmounted or covered during the flush", dir)
+	}
+	if err := unmount(); err != nil {
+		return err
+	}
+	if all, err := List(); err == nil && slices.ContainsFunc(all, func(other Info) bool { return other.Dev == m.Dev }) {
+		return nil // a bind mount keeps the process running
+	}
+	for end := time.Now().Add(exitLimit); runs(status.PID) && time.Now().Before(end); {
+		time.Sleep(5 * time.Millisecond)
+	}
+	return nil
+}
+
+type mountStatus struct {
+	PID  int `json:"pid"`
+	Data struct {
+		Buffered int64 `json:"buffered_bytes"`
+	} `json:"data"`
+}
+
+// flush waits for a mount's changes for as long as its buffered bytes become fewer.
+func flush(ctx context.Context, socket string, buffered int64) error {
+	for {
+		round, cancel := context.WithTimeout(ctx, flushLimit)
+		deadline, _ := round.Deadline()
+		_, err := admin.Call(round, socket, "sync", nil)
+		cancel()
+		var status mountStatus
+		if err == nil || time.Now().Before(deadline) || Ask(ctx, socket, "status", &status) != nil || status.Data.Buffered >= buffered {
+			return err
+		}
+		buffered = status.Data.Buffered
+	}
+}
+
+// runs reports whether a process exists and is no zombie.
+func runs(pid int) bool {
+	_, err := unix.Readlink(fmt.Sprintf("/proc/%d/exe", pid), make([]byte, 1))
+	return err == nil
+}

@@ -1,0 +1,99 @@
+package monbackup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/capstan-fs/capstan/internal/shell/adminc"
+	"github.com/capstan-fs/capstan/internal/shell/mapfile"
+	"github.com/capstan-fs/capstan/mon"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// epochGap is added to epochs and intervals. Mounts and ranks may have seen a few maps that
+// reached no OSD's disk, and they ignore maps that are not newer.
+const epochGap = 1000
+
+// Recovery collects the OSDs' copies of the maps.
+type Recovery struct {
+	state mon.State
+	heard map[wire.Member]bool
+}
+
+// NewRecovery starts from a backup.
+func NewRecovery(backup mon.State) *Recovery {
+	return &Recovery{state: backup, heard: map[wire.Member]bool{}}
+}
+
+// Add takes in the copy of one OSD.
+func (r *Recovery) Add(c mapfile.Copy) error {
+	if c.OSD.Cluster != r.state.OSD.Cluster {
+		return fmt.Errorf("the maps of osd.%d are of cluster %v, the backup is of %v", c.Owner.ID, c.OSD.Cluster, r.state.OSD.Cluster)
+	}
+	r.heard[c.Owner] = true
+	if c.OSD.Epoch > r.state.OSD.Epoch {
+		r.state.OSD = c.OSD
+	}
+	if c.FS.Epoch > r.state.FS.Epoch {
+		r.state.FS = c.FS
+	}
+	return nil
+}
+
+// Missing names the OSDs of the newest map whose copies have not been added.
+func (r *Recovery) Missing() (names []string) {
+	for _, id := range r.state.OSD.OSDIDs() {
+		if !r.heard[wire.Member{ID: id, UUID: r.state.OSD.OSDs[id].UUID}] {
+			names = append(names, fmt.Sprintf("osd.%d", id))
+		}
+	}
+	return names
+}
+
+// AskOSDs adds the copies of running OSDs. It repeats while it finds newer maps, which may name
+// more OSDs or other addresses. Those that do not answer stay Missing.
+func (r *Recovery) AskOSDs(ctx context.Context, c adminc.Client) error {
+	for asked := wire.Epoch(0); asked < r.state.OSD.Epoch; {
+		asked = r.state.OSD.Epoch
+		c.Maps = func() adminc.Maps { return adminc.Maps{OSD: r.state.OSD, FS: r.state.FS} }
+		for _, a := range adminc.Survey[[]byte](ctx, &c, r.Missing(), "saved-maps") {
+			if a.Err != nil {
+				continue
+			}
+			saved, err := mapfile.DecodeCopy(a.Value)
+			if err == nil {
+				err = r.Add(saved)
+			}
+			if err != nil {
+				return fmt.Errorf("%s: %w", a.Daemon, err)
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+// State returns the state to restart from. Every missing OSD must be named in without, since it
+// may be the only one that knows of later writes.
+func (r *Recovery) State(without []string) (mon.State, error) {
+	missing := slices.DeleteFunc(r.Missing(), func(name string) bool {
+		return slices.Contains(without, name) || slices.Contains(without, strings.TrimPrefix(name, "osd."))
+	})
+	if len(missing) > 0 {
+		return mon.State{}, fmt.Errorf("the maps of %s are missing, and may be newer than epoch %d: "+
+			"copy the file %q from each one's data directory and pass it with --maps; "+
+			"or pass --without %[1]s, which gives up any writes that no other OSD has",
+			strings.Join(missing, ","), r.state.OSD.Epoch, mapfile.Name)
+	}
+	s, mons := r.state, *r.state.Mon
+	s.OSD, s.FS, s.Mon = s.OSD.Clone(), s.FS.Clone(), &mons
+	s.OSD.Epoch += epochGap
+	s.FS.Epoch += epochGap
+	s.Mon.Epoch += epochGap
+	for id, pg := range s.OSD.PGs {
+		pg.Interval += epochGap
+		s.OSD.PGs[id] = pg
+	}
+	return s, nil
+}

@@ -1,0 +1,79 @@
+package mount
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/base/metrics"
+	"github.com/capstan-fs/capstan/internal/shell/admin"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+func (m *Mounted) serveControl() (*admin.Server, error) {
+	if m.dev == "" {
+		return nil, fmt.Errorf("%s is not mounted any more", m.Point)
+	}
+	if err := localmount.MakePrivateDir(localmount.ControlDir()); err != nil {
+		return nil, err
+	}
+	if err := localmount.WriteLabel(m.dev, m.mons.OSDMap().Cluster.String()); err != nil {
+		return nil, err
+	}
+	// A predecessor, or the process of an earlier mount with this number, may not have ended yet.
+	if err := removeSocket(localmount.ControlSocket(m.dev)); err != nil {
+		return nil, err
+	}
+	reg, started := admin.NewRegistry(), time.Now()
+	reg.Register("sync", func(json.RawMessage) (any, error) {
+		began := time.Now()
+		ctx, cancel := context.WithTimeout(context.Background(), localmount.SyncTimeout)
+		defer cancel()
+		if err := m.client.Sync(ctx); err != nil {
+			return nil, fmt.Errorf("%s: %w", m.Point, err)
+		}
+		return syncReply{Mountpoint: m.Point, Millis: float64(time.Since(began).Microseconds()) / 1000}, nil
+	})
+	reg.Register("status", func(json.RawMessage) (any, error) {
+		om, fm := m.mons.OSDMap(), m.mons.FSMap()
+		return statusReply{
+			Mountpoint: m.Point, PID: os.Getpid(), Started: started, Cluster: om.Cluster.String(),
+			OSDEpoch: om.Epoch, FSEpoch: fm.Epoch, KernelFeatures: strings.Fields(m.server.Negotiated()),
+			Client: m.client.Instance().String(), Metrics: m.env.Metrics.Addr(),
+			Data: m.client.Stats(), LocalLocks: m.LocalLocks(), Generation: m.generation, Spec: m.spec,
+		}, nil
+	})
+	reg.Register("metrics", func(json.RawMessage) (any, error) { return metrics.Text("mount:"+m.Point, mountMetrics(m.client)) })
+	reg.Register("waits", func(json.RawMessage) (any, error) { return m.client.Waits(), nil })
+	reg.Register("lost", func(json.RawMessage) (any, error) { return m.client.Losses(), nil })
+	reg.Register("slow", func(json.RawMessage) (any, error) { return m.client.Slow(), nil })
+	return admin.Serve(localmount.ControlSocket(m.dev), reg)
+}
+
+// syncReply answers the control command "sync".
+type syncReply struct {
+	Mountpoint string  `json:"mountpoint"`
+	Millis     float64 `json:"ms"`
+}
+
+// statusReply answers the control command "status".
+type statusReply struct {
+	Client         string       `json:"client"`
+	Cluster        string       `json:"cluster"`
+	Data           client.Stats `json:"data"`
+	FSEpoch        wire.Epoch   `json:"fs_epoch"`
+	Generation     uint32       `json:"generation"` // processes that served the mount before
+	KernelFeatures []string     `json:"kernel_features"`
+	LocalLocks     []LocalLock  `json:"local_locks"`
+	Metrics        string       `json:"metrics"`
+	Mountpoint     string       `json:"mountpoint"`
+	OSDEpoch       wire.Epoch   `json:"osd_epoch"`
+	PID            int          `json:"pid"`
+	Spec           *Spec        `json:"spec,omitempty"`
+	Started        time.Time    `json:"started"`
+}

@@ -1,0 +1,31 @@
+package mount
+
+import (
+	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/fuse"
+	"github.com/capstan-fs/capstan/internal/app/cluster/report"
+	"github.com/capstan-fs/capstan/internal/base/metrics"
+)
+
+func mountMetrics(cl *client.Client) metrics.Source {
+	return func(k *metrics.Sink) {
+		k.Put("up", 1, "mount")
+		m := cl.Metrics()
+		k.Count("slow_ops_total", m.Slow)
+		for op, n := range fuse.Ops() {
+			k.Count("mount_requests_total", n, op)
+		}
+		for what, h := range m.Waits {
+			k.Hist("mount_wait_duration_seconds", &h, what)
+		}
+		k.Put("mount_inodes", float64(m.Inodes))
+		k.Put("mount_open_inodes", float64(m.Open))
+		k.Put("mount_dirty_inodes", float64(m.Dirty))
+		k.Put("mount_unsafe_requests", float64(m.Kept))
+		k.Count("mount_async_ops_total", m.Async)
+		k.Put("mount_revokes_open", float64(m.Revoking))
+		k.Put("mount_caps_valid_seconds", float64(m.ValidMs)/1e3)
+		k.Count("mount_sessions_total", m.Lives)
+		report.ObjecterMetrics(k, &m.Objects)
+	}
+}

@@ -1,0 +1,56 @@
+package repair
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+)
+
+// pgRow is the part of a "pg dump" row that a drain needs.
+type pgRow struct {
+	PG       string `json:"pg"`
+	InSync   []int  `json:"in_sync"`
+	Learners []int  `json:"learners"`
+}
+
+// WaitDrained waits until no PG needs the OSD. It calls progress when the count changes.
+func WaitDrained(ctx context.Context, e *connect.Env, id string, progress func(left int, waited time.Duration)) error {
+	n, err := strconv.Atoi(id)
+	if err != nil {
+		return fmt.Errorf("no OSD %q", id)
+	}
+	began, last := time.Now(), -1
+	for {
+		v, err := e.MonCommand(ctx, "pg", "dump")
+		if err != nil {
+			return err
+		}
+		var rows []pgRow
+		if err := json.Unmarshal(v, &rows); err != nil {
+			return fmt.Errorf("pg dump: %w", err)
+		}
+		left := 0
+		for _, r := range rows {
+			if slices.Contains(r.InSync, n) || slices.Contains(r.Learners, n) {
+				left++
+			}
+		}
+		if left == 0 {
+			return nil
+		}
+		if left != last {
+			last = left
+			progress(left, time.Since(began))
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("%d PGs are still on osd.%s; it goes on, `capstan osd drain %s` waits again: %w", left, id, id, ctx.Err())
+		case <-time.After(500 * time.Millisecond):
+		}
+	}
+}

@@ -1,0 +1,75 @@
+// Package session connects a client of the file system. It does not depend on FUSE.
+package session
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"sync/atomic"
+
+	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/shell/auth"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
+	"github.com/capstan-fs/capstan/monc"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Dial connects a new client, with its own instance, session and caches. `capstan sessions` shows
+// name. explain, which may be nil, adds to the error if no rank answers.
+func Dial(ctx context.Context, e *connect.Env, name string, explain func(*monc.Client) string) (*client.Client, *monc.Client, error) {
+	mons, err := e.DialMonitorsAs(ctx, connect.NewInstance(wire.KindClient, 0))
+	if err != nil {
+		return nil, nil, err
+	}
+	// Do not wait for a damaged rank: it stays down until an operator repairs it.
+	open, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	var opened atomic.Bool
+	mons.OnMaps(func(_ *clustermap.OSDMap, f *clustermap.FSMap) {
+		for r, in := range f.Ranks {
+			if in.State == clustermap.RankDamaged && !opened.Load() {
+				giveUp(fmt.Errorf("rank %d is damaged", r))
+			}
+		}
+	})
+	cl, err := client.New(open, Config(e, mons, name))
+	opened.Store(true)
+	if err == nil {
+		cl.SetSlow(e.Conf.SlowOp)
+		return cl, mons, nil
+	}
+	defer mons.Close()
+	if ctx.Err() == nil && open.Err() != nil {
+		err = context.Cause(open)
+	}
+	var detail string
+	if explain != nil {
+		detail = explain(mons)
+	}
+	return nil, nil, fmt.Errorf("no session with the MDS: %w (%s`capstan status` says what helps)", err, detail)
+}
+
+// Config is the configuration that Dial gives its client.
+func Config(e *connect.Env, mons *monc.Client, name string) client.Config {
+	cluster, _ := mons.ClusterSettings()
+	c, err := e.Conf.WithCluster(cluster)
+	if err != nil {
+		e.Log.Info().Err(err).Msg("ignoring a setting of the cluster")
+	}
+	return client.Config{
+		Cluster: client.NewCluster(client.ClusterConfig{Net: e.Net, Maps: mons, Cluster: mons.OSDMap().Cluster, Log: e.Log, SpreadReads: c.ReadSpread}),
+		Host:    fmt.Sprintf("%s pid %d", name, os.Getpid()), Log: e.Log, Wrong: e.SeededBugs(),
+		DirtyExpire: c.DirtyExpire, DirtyMax: dirtyMax(c), WantedDelay: c.WantedDelay,
+		Identity: auth.IdentityOf(e.Net),
+	}
+}
+
+// dirtyMax converts the setting for client.Config, where 0 selects the default.
+func dirtyMax(c *conf.Config) int64 {
+	if c.DirtyMax == 0 {
+		return -1
+	}
+	return int64(c.DirtyMax)
+}

@@ -1,0 +1,208 @@
+package csi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	spec "github.com/container-storage-interface/spec/lib/go/csi"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/capstan-fs/capstan/internal/app/csi/attach"
+	"github.com/capstan-fs/capstan/internal/app/volume"
+)
+
+// controller manages volumes and decides which nodes may use them.
+type controller struct {
+	spec.UnimplementedControllerServer
+	volumes  *volume.Manager
+	registry *attach.Registry
+	seal     *sealer // nil: nodes fetch their keys themselves
+	ownNode  string  // served by this process
+	locks    volumeLocks
+}
+
+func (c *controller) ControllerGetCapabilities(context.Context, *spec.ControllerGetCapabilitiesRequest) (*spec.ControllerGetCapabilitiesResponse, error) {
+	reply := &spec.ControllerGetCapabilitiesResponse{}
+	for _, rpc := range []spec.ControllerServiceCapability_RPC_Type{
+		spec.ControllerServiceCapability_RPC_CREATE_DELETE_VOLUME,
+		spec.ControllerServiceCapability_RPC_PUBLISH_UNPUBLISH_VOLUME,
+		spec.ControllerServiceCapability_RPC_LIST_VOLUMES,
+		spec.ControllerServiceCapability_RPC_GET_VOLUME,
+		spec.ControllerServiceCapability_RPC_GET_CAPACITY,
+		spec.ControllerServiceCapability_RPC_EXPAND_VOLUME,
+		spec.ControllerServiceCapability_RPC_SINGLE_NODE_MULTI_WRITER,
+	} {
+		reply.Capabilities = append(reply.Capabilities, &spec.ControllerServiceCapability{
+			Type: &spec.ControllerServiceCapability_Rpc{Rpc: &spec.ControllerServiceCapability_RPC{Type: rpc}},
+		})
+	}
+	return reply, nil
+}
+
+func describe(v volume.Info) *spec.Volume {
+	return &spec.Volume{VolumeId: v.Name, CapacityBytes: int64(v.Size)}
+}
+
+func parseCreate(req *spec.CreateVolumeRequest) (volume.Spec, error) {
+	want, err := parseParameters(req.Parameters)
+	switch err = cmp.Or(required("volume name", req.Name), checkCapabilities(req.VolumeCapabilities), err); {
+	case err != nil:
+		return want, err
+	case len(req.VolumeCapabilities) == 0:
+		return want, errNoCapabilities
+	case req.VolumeContentSource != nil:
+		return want, invalid("Capstan cannot clone a volume or restore a snapshot: remove the claim's dataSource")
+	case len(req.MutableParameters) > 0:
+		return want, invalid("Capstan has no VolumeAttributesClass parameters")
+	}
+	want.Name = volumeID(req.Name)
+	want.Size, err = chooseSize(req.CapacityRange)
+	return want, err
+}
+
+func (c *controller) CreateVolume(ctx context.Context, req *spec.CreateVolumeRequest) (*spec.CreateVolumeResponse, error) {
+	want, err := parseCreate(req)
+	if err != nil {
+		return nil, err
+	}
+	unlock, err := c.locks.lock(ctx, want.Name)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	v, err := c.volumes.Create(ctx, want)
+	switch {
+	case err != nil && (!errors.Is(err, volume.ErrExists) || v.Size == 0):
+		return nil, err
+	case !fits(v.Size, req.CapacityRange):
+		return nil, status.Errorf(codes.AlreadyExists, "volume %s exists with a size of %d bytes", v.Name, v.Size)
+	case !want.AcceptsFileLimit(v):
+		return nil, status.Errorf(codes.AlreadyExists, "volume %s exists with maxFiles %d", v.Name, v.MaxFiles)
+	}
+	return &spec.CreateVolumeResponse{Volume: describe(v)}, nil
+}
+
+func (c *controller) DeleteVolume(ctx context.Context, req *spec.DeleteVolumeRequest) (*spec.DeleteVolumeResponse, error) {
+	reply := &spec.DeleteVolumeResponse{}
+	if err := checkID(req.VolumeId); err != nil {
+		return reply, ignoreNotFound(err)
+	}
+	unlock, err := c.locks.lock(ctx, req.VolumeId)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	if err := c.registry.CheckFree(ctx, req.VolumeId, ""); err != nil {
+		return nil, err
+	}
+	return reply, ignoreNotFound(c.volumes.Remove(ctx, req.VolumeId))
+}
+
+func ignoreNotFound(err error) error {
+	if status.Code(withCode(err)) == codes.NotFound {
+		return nil
+	}
+	return err
+}
+
+func (c *controller) get(ctx context.Context, id string) (volume.Info, error) {
+	if err := checkID(id); err != nil {
+		return volume.Info{}, err
+	}
+	return c.volumes.Get(ctx, id)
+}
+
+func (c *controller) ControllerGetVolume(ctx context.Context, req *spec.ControllerGetVolumeRequest) (*spec.ControllerGetVolumeResponse, error) {
+	v, err := c.get(ctx, req.VolumeId)
+	if err != nil {
+		return nil, err
+	}
+	nodes, err := c.registry.Nodes(ctx, v.Name)
+	return &spec.ControllerGetVolumeResponse{
+		Volume: describe(v),
+		Status: &spec.ControllerGetVolumeResponse_VolumeStatus{PublishedNodeIds: nodes},
+	}, err
+}
+
+// ControllerExpandVolume raises the quota, which mounts follow by themselves. It never lowers it.
+func (c *controller) ControllerExpandVolume(ctx context.Context, req *spec.ControllerExpandVolumeRequest) (*spec.ControllerExpandVolumeResponse, error) {
+	if req.CapacityRange.GetRequiredBytes() == 0 && req.CapacityRange.GetLimitBytes() == 0 {
+		return nil, invalid("the new size is missing")
+	}
+	size, err := chooseSize(req.CapacityRange)
+	if err != nil {
+		return nil, err
+	}
+	unlock, err := c.locks.lock(ctx, req.VolumeId)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	v, err := c.get(ctx, req.VolumeId)
+	switch {
+	case err != nil || fits(v.Size, req.CapacityRange):
+	case v.Size > size:
+		err = status.Errorf(codes.OutOfRange, "volume %s has %d bytes and cannot shrink", v.Name, v.Size)
+	default:
+		v, err = c.volumes.Resize(ctx, v.Name, size, nil)
+	}
+	return &spec.ControllerExpandVolumeResponse{CapacityBytes: int64(v.Size)}, err
+}
+
+func (c *controller) ValidateVolumeCapabilities(ctx context.Context, req *spec.ValidateVolumeCapabilitiesRequest) (*spec.ValidateVolumeCapabilitiesResponse, error) {
+	if len(req.VolumeCapabilities) == 0 {
+		return nil, errNoCapabilities
+	}
+	if _, err := c.get(ctx, req.VolumeId); err != nil {
+		return nil, err
+	}
+	_, err := parseParameters(req.Parameters)
+	if err = cmp.Or(checkCapabilities(req.VolumeCapabilities), err); err != nil {
+		return &spec.ValidateVolumeCapabilitiesResponse{Message: status.Convert(err).Message()}, nil
+	}
+	return &spec.ValidateVolumeCapabilitiesResponse{Confirmed: &spec.ValidateVolumeCapabilitiesResponse_Confirmed{
+		VolumeContext: req.VolumeContext, VolumeCapabilities: req.VolumeCapabilities, Parameters: req.Parameters,
+	}}, nil
+}
+
+// ListVolumes pages by name, so a token stays valid while volumes come and go.
+func (c *controller) ListVolumes(ctx context.Context, req *spec.ListVolumesRequest) (*spec.ListVolumesResponse, error) {
+	const tokenPrefix, maxPage = "from:", 10_000
+	from, ok := strings.CutPrefix(req.StartingToken, tokenPrefix)
+	if !ok && from != "" {
+		return nil, status.Errorf(codes.Aborted, "starting token %q did not come from ListVolumes", from)
+	}
+	if req.MaxEntries < 0 {
+		return nil, invalid("max_entries is negative")
+	}
+	all, err := c.volumes.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	all = slices.DeleteFunc(all, func(v volume.Info) bool { return v.Name < from })
+	reply := &spec.ListVolumesResponse{}
+	if page := min(cmp.Or(int(req.MaxEntries), maxPage), maxPage); len(all) > page {
+		all, reply.NextToken = all[:page], tokenPrefix+all[page].Name
+	}
+	for _, v := range all {
+		reply.Entries = append(reply.Entries, &spec.ListVolumesResponse_Entry{Volume: describe(v)})
+	}
+	return reply, nil
+}
+
+func (c *controller) GetCapacity(ctx context.Context, req *spec.GetCapacityRequest) (*spec.GetCapacityResponse, error) {
+	if _, err := parseParameters(req.Parameters); err != nil {
+		return nil, err
+	}
+	for _, vc := range req.VolumeCapabilities { // the provisioner gives no access mode here
+		if vc.GetBlock() != nil {
+			return &spec.GetCapacityResponse{}, nil
+		}
+	}
+	_, free, err := c.volumes.Capacity(ctx)
+	return &spec.GetCapacityResponse{AvailableCapacity: int64(free)}, err
+}

@@ -1,0 +1,129 @@
+package scratch
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/report"
+	"github.com/capstan-fs/capstan/internal/app/vfs"
+	"github.com/capstan-fs/capstan/internal/base/printable"
+)
+
+const (
+	progressInterval = 2 * time.Second
+	connectTimeout   = 30 * time.Second
+	closeTimeout     = time.Minute
+)
+
+// Summary is the last line of the output.
+type Summary struct {
+	Totals
+	CutOff  time.Time `json:"cut_off"`
+	Applied bool      `json:"applied"`
+	Seconds float64   `json:"seconds"`
+}
+
+func (s Summary) String() string {
+	action := fmt.Sprint("would delete ", s.Unused)
+	if s.Applied {
+		action = fmt.Sprint("deleted ", s.Deleted)
+	}
+	return fmt.Sprintf("%s of %d files (%s) in %d directories, skipped %d, in %.1f s",
+		action, s.Files, report.Size(s.Bytes), s.Dirs, s.Skipped, s.Seconds)
+}
+
+// Printer runs a purge for the command line.
+type Printer struct {
+	Out      io.Writer    // the files and the summary
+	Progress func(...any) // progress and errors
+	JSON     bool
+	Quiet    bool // only the summary
+
+	mu  sync.Mutex
+	out *bufio.Writer
+}
+
+// Run connects and purges what has been unused for age, by the cluster's time. It prints the summary
+// even if the purge is stopped.
+func (pr *Printer) Run(ctx context.Context, env *connect.Env, p *Purge, tree Tree, age time.Duration) error {
+	dial, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	session, err := vfs.Connect(dial, env, "purge", "")
+	if err != nil {
+		return err
+	}
+	now, err := session.ClusterTime(dial)
+	if err != nil {
+		return errors.Join(err, session.Close(dial))
+	}
+	p.Since = now.Add(-age)
+	pr.Progress(fmt.Sprintf("cut-off: last used before %s, by the cluster's clock", p.Since.Local().Format(time.DateTime+" MST")))
+	pr.out = bufio.NewWriter(pr.Out)
+	p.OnFile, p.OnError = pr.file, func(err error) { pr.progress(printable.Escape(err.Error())) }
+	start, done := time.Now(), make(chan error)
+	summary := func() Summary { return Summary{p.Totals(), p.Since.UTC(), p.Apply, time.Since(start).Seconds()} }
+	go func() {
+		err := p.Run(ctx, session, tree)
+		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
+		defer cancel()
+		done <- errors.Join(err, session.Close(closing))
+	}()
+	for tick := time.Tick(progressInterval); ; {
+		select {
+		case <-tick:
+			pr.progress("so far: " + summary().String())
+		case err := <-done:
+			return pr.end(summary(), err)
+		}
+	}
+}
+
+func (pr *Printer) file(f File) (err error) {
+	pr.mu.Lock()
+	defer pr.mu.Unlock()
+	switch f.Path = printable.Escape(f.Path); {
+	case pr.Quiet:
+	case pr.JSON:
+		err = json.NewEncoder(pr.out).Encode(f)
+	default:
+		_, err = fmt.Fprintf(pr.out, "%-9s  %s  %6d  %10s  %s\n",
+			f.Outcome, f.LastUse.Local().Format(time.DateOnly), f.UID, report.Size(f.Size), f.Path)
+	}
+	return err
+}
+
+func (pr *Printer) progress(line string) {
+	pr.mu.Lock()
+	defer pr.mu.Unlock()
+	if pr.out.Flush() == nil { // else the next write returns the error
+		pr.Progress(line)
+	}
+}
+
+func (pr *Printer) end(s Summary, stopped error) (err error) {
+	switch {
+	case stopped != nil && s.Dirs == 0:
+		return stopped
+	case pr.JSON:
+		err = json.NewEncoder(pr.out).Encode(s)
+	default:
+		_, err = fmt.Fprintln(pr.out, s)
+	}
+	if err == nil {
+		err = pr.out.Flush()
+	}
+	switch {
+	case stopped != nil:
+		return stopped
+	case err == nil && s.Errors > 0:
+		return fmt.Errorf("%d files or directories could not be purged", s.Errors)
+	}
+	return err
+}

@@ -1,0 +1,127 @@
+package volume
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/capstan-fs/capstan/internal/shell/adminc"
+	"github.com/capstan-fs/capstan/internal/shell/auth"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
+	"github.com/capstan-fs/capstan/mds"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// keyName is volume.NAME, or volume.NAME@HOST with a hash for a host that does not fit.
+func keyName(name, host string) string {
+	const maxHost = 40
+	switch {
+	case host == "":
+		return "volume." + name
+	case len(host) > maxHost || !validName.MatchString(host):
+		host = fmt.Sprintf("_%.16x", sha256.Sum256([]byte(host)))
+	}
+	return "volume." + name + "@" + host
+}
+
+func (m *Manager) hasKeys() bool { return auth.IdentityOf(m.env.Net) != nil }
+
+// Config returns a configuration with the volume's key. With a host, the key is that host's alone,
+// so that Fence can revoke it. In an open cluster the configuration has no key.
+func (m *Manager) Config(ctx context.Context, name, host string) (*conf.Config, error) {
+	if _, err := m.Get(ctx, name); err != nil {
+		return nil, err
+	}
+	c, err := m.config(ctx, name, host)
+	if err == nil {
+		_, err = m.Get(ctx, name)
+	}
+	if errors.Is(err, ErrNotFound) { // the key would reach the next volume of this name
+		return nil, errors.Join(err, m.Fence(ctx, name, host))
+	}
+	return c, err
+}
+
+func (m *Manager) config(ctx context.Context, name, host string) (*conf.Config, error) {
+	if !m.hasKeys() {
+		c := conf.Default()
+		c.Cluster, c.MonAddrs = m.env.Conf.Cluster, m.env.Monitors().Addrs()
+		return c, nil
+	}
+	return auth.Admin(m.env.MonCommand).Shared(ctx, identity(name, host))
+}
+
+func (m *Manager) reserveKey(ctx context.Context, name string) error {
+	if !m.hasKeys() {
+		return nil
+	}
+	return auth.Admin(m.env.MonCommand).Reserve(ctx, identity(name, ""))
+}
+
+func identity(name, host string) wire.Identity {
+	return wire.Identity{Name: keyName(name, host), Role: wire.RoleClient, Path: Path(name)}
+}
+
+// Fence revokes a host's key for a volume. The ranks then evict its mounts, and give their caps to
+// others only when the OSDs refuse their writes.
+func (m *Manager) Fence(ctx context.Context, name, host string) error {
+	if err := CheckName(name); err != nil {
+		return err
+	}
+	return m.revoke(ctx, func(key auth.Entry) bool { return key.Name == keyName(name, host) })
+}
+
+// revokeAll revokes every key that is confined to a volume.
+func (m *Manager) revokeAll(ctx context.Context, name string) error {
+	return m.revoke(ctx, func(key auth.Entry) bool { return strings.HasPrefix(key.Path+"/", Path(name)+"/") })
+}
+
+// FenceOthers revokes a volume's keys of all hosts but one.
+func (m *Manager) FenceOthers(ctx context.Context, name, host string) error {
+	return m.revoke(ctx, func(key auth.Entry) bool {
+		return strings.HasPrefix(key.Name, keyName(name, "")+"@") && key.Name != keyName(name, host)
+	})
+}
+
+func (m *Manager) revoke(ctx context.Context, match func(auth.Entry) bool) error {
+	if !m.hasKeys() {
+		return nil
+	}
+	admin := auth.Admin(m.env.MonCommand)
+	keys, err := admin.List(ctx)
+	if err != nil {
+		return err
+	}
+	for _, key := range keys {
+		if match(key) {
+			err = errors.Join(err, admin.Revoke(ctx, key.Name))
+		}
+	}
+	if err != nil { // somebody else may have revoked them meanwhile
+		if keys, listErr := admin.List(ctx); listErr == nil && !slices.ContainsFunc(keys, match) {
+			return nil
+		}
+	}
+	return err
+}
+
+// Evict blocklists the sessions that match, given as "HOST:MOUNTPOINT pid N". Unlike Fence, it does
+// not keep their mounts from opening new sessions.
+func (m *Manager) Evict(ctx context.Context, match func(session string) bool) error {
+	// Every client has a session with rank 0.
+	ranks, _, err := adminc.SurveyRanks[[]mds.SessionInfo](ctx, m.env.Admin(ctx, ""), 0, "sessions")
+	if err != nil {
+		return fmt.Errorf("list the sessions: %w", err)
+	}
+	for _, s := range ranks[0].Value {
+		if match(fmt.Sprintf("%s pid %d", s.Host, s.PID)) {
+			if _, err := m.env.MonCommand(ctx, "blocklist", "add", s.Client, "fenced"); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

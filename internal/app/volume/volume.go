@@ -1,0 +1,288 @@
+// Package volume manages volumes. A volume is a directory in /volumes with a quota and, in a secure
+// cluster, keys that reach nothing else. Every operation can be repeated after a crash half way.
+package volume
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/capstan-fs/capstan/internal/app/cluster/report"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const (
+	volumesDir   = "volumes"
+	maxName      = 80
+	bytesPerFile = 4 << 10 // of the default file limit
+	minFiles     = 16_384
+	parallel     = 16 // requests of one listing or deletion
+)
+
+// Causes of failures.
+var (
+	ErrInvalid  = errors.New("invalid")
+	ErrNotFound = errors.New("does not exist")
+	ErrExists   = errors.New("already exists")
+	ErrTooSmall = errors.New("cannot shrink below its contents")
+
+	errNoQuotas = errors.New("the MDS runs version 0.1.0, which has no quotas: upgrade it first")
+)
+
+// Spec describes a new volume.
+type Spec struct {
+	Name           string
+	Size           uint64
+	MaxFiles       *uint64 // 0: no limit; nil: DefaultMaxFiles
+	Mode, UID, GID uint32  // of its directory; mode 0 stands for 0755
+}
+
+// DefaultMaxFiles is the file limit of a volume of that size. Empty files, directories and links
+// take space too, which the size does not limit.
+func DefaultMaxFiles(size uint64) uint64 { return max(size/bytesPerFile, minFiles) }
+
+func (s Spec) maxFiles() uint64 {
+	if s.MaxFiles != nil {
+		return *s.MaxFiles
+	}
+	return DefaultMaxFiles(s.Size)
+}
+
+// AcceptsFileLimit reports whether an existing volume has the file limit that s asks for. Version
+// 0.2.0 set none by default.
+func (s Spec) AcceptsFileLimit(v Info) bool {
+	if s.MaxFiles != nil {
+		return v.MaxFiles == *s.MaxFiles
+	}
+	return v.MaxFiles == 0 || v.MaxFiles == DefaultMaxFiles(v.Size)
+}
+
+// Info describes a volume.
+type Info struct {
+	Name     string    `json:"name"`
+	Path     string    `json:"path"`
+	Size     uint64    `json:"size"`
+	Used     uint64    `json:"used"`
+	MaxFiles uint64    `json:"max_files"`
+	Files    uint64    `json:"files"` // and directories, its own included
+	Created  time.Time `json:"created"`
+}
+
+var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
+
+// CheckName reports whether a volume may have this name.
+func CheckName(name string) error {
+	if len(name) > maxName || !validName.MatchString(name) {
+		return fmt.Errorf("%w volume name %.100q: use 1 to %d letters, digits and . _ -, "+
+			"starting with a letter or digit", ErrInvalid, name, maxName)
+	}
+	return nil
+}
+
+func checkLimits(size, files uint64) error {
+	if size == 0 || size > math.MaxInt64 {
+		return fmt.Errorf("%w volume size %d: it must be above 0 and below 8 EiB", ErrInvalid, size)
+	}
+	if files > math.MaxInt64 {
+		return fmt.Errorf("%w file limit %d: it must be below 2^63", ErrInvalid, files)
+	}
+	return nil
+}
+
+// Path returns the directory of a volume in the file system.
+func Path(name string) string { return "/" + volumesDir + "/" + name }
+
+// onVolume checks name and runs f. Errors name the volume.
+func (m *Manager) onVolume(ctx context.Context, name string, f func(*tree) (Info, error)) (info Info, err error) {
+	if err := CheckName(name); err != nil {
+		return info, err
+	}
+	err = m.withTree(ctx, func(t *tree) error {
+		if info, err = f(t); err != nil {
+			return fmt.Errorf("volume %s: %w", name, err)
+		}
+		return nil
+	})
+	return info, err
+}
+
+// open returns a volume and its directory. The quota on bytes is what makes a directory a volume.
+func (t *tree) open(name string) (Info, wire.Ino, error) {
+	dir, err := t.lookup(wire.RootIno, volumesDir, name)
+	var limit, used wire.QuotaAmount
+	if err == nil {
+		limit, used, err = t.Quota(t.caller(), dir.Ino)
+	}
+	if missing(err) || errors.Is(err, syscall.ENOTDIR) || err == nil && limit.Bytes == 0 {
+		err = ErrNotFound
+	}
+	if errors.Is(err, syscall.ENOSYS) {
+		err = errNoQuotas
+	}
+	return Info{Name: name, Path: Path(name), Size: limit.Bytes, Used: used.Bytes, MaxFiles: limit.Files,
+		Files: used.Files, Created: time.Unix(dir.Attr.Btime.Sec, 0).UTC()}, dir.Ino, err
+}
+
+func (t *tree) setLimit(dir wire.Ino, xattr string, n uint64, flags uint32) error {
+	err := t.Setxattr(t.caller(), dir, xattr, strconv.AppendUint(nil, n, 10), flags)
+	if errors.Is(err, syscall.EOPNOTSUPP) {
+		return errNoQuotas
+	}
+	return err
+}
+
+// Create makes a volume. If one exists with other limits, it is returned with ErrExists.
+func (m *Manager) Create(ctx context.Context, spec Spec) (Info, error) {
+	if err := checkLimits(spec.Size, spec.maxFiles()); err != nil {
+		return Info{}, err
+	}
+	if spec.Mode > 0o7777 {
+		return Info{}, fmt.Errorf("%w mode %#o: the highest is 07777", ErrInvalid, spec.Mode)
+	}
+	return m.onVolume(ctx, spec.Name, func(t *tree) (Info, error) {
+		info, _, err := t.open(spec.Name)
+		if errors.Is(err, ErrNotFound) {
+			if info.Files > 1 {
+				return Info{}, fmt.Errorf("%s %w and holds files, but has no quota", info.Path, ErrExists)
+			}
+			if err = t.create(spec); err == nil {
+				info, _, err = t.open(spec.Name)
+			}
+		}
+		switch {
+		case err != nil:
+			return Info{}, err
+		case info.Size != spec.Size:
+			return info, fmt.Errorf("%w with a size of %s", ErrExists, report.Size(info.Size))
+		case !spec.AcceptsFileLimit(info):
+			return info, fmt.Errorf("%w with another file limit", ErrExists)
+		}
+		if err := t.Sync(ctx); err != nil {
+			return Info{}, err
+		}
+		return info, m.reserveKey(ctx, spec.Name)
+	})
+}
+
+// create sets the size last, and only if a concurrent call has not.
+func (t *tree) create(spec Spec) error {
+	const distributed, xattrCreate = "ceph.dir.pin.distributed", 1
+	top, err := t.mkdir(wire.RootIno, volumesDir, 0o755)
+	if err != nil {
+		return err
+	}
+	if top.Attr.Size == 0 { // later on, placement is the administrator's choice
+		if err := t.Setxattr(t.caller(), top.Ino, distributed, []byte("1"), 0); err != nil {
+			return fmt.Errorf("spread /%s over the ranks: %w", volumesDir, err)
+		}
+	}
+	dir, err := t.mkdir(top.Ino, spec.Name, 0o700)
+	if err == nil {
+		err = t.setOwner(dir.Ino, wire.SetAttr{Mode: cmp.Or(spec.Mode, 0o755), UID: spec.UID, GID: spec.GID})
+	}
+	if err == nil {
+		err = t.setLimit(dir.Ino, wire.QuotaFilesXattr, spec.maxFiles(), 0)
+	}
+	if err == nil {
+		err = t.setLimit(dir.Ino, wire.QuotaBytesXattr, spec.Size, xattrCreate)
+	}
+	if errors.Is(err, syscall.EEXIST) {
+		return nil
+	}
+	return err
+}
+
+// Get describes a volume.
+func (m *Manager) Get(ctx context.Context, name string) (Info, error) {
+	return m.onVolume(ctx, name, func(t *tree) (Info, error) {
+		info, _, err := t.open(name)
+		return info, err
+	})
+}
+
+// List returns all volumes, sorted by name.
+func (m *Manager) List(ctx context.Context) ([]Info, error) {
+	list := []Info{}
+	err := m.withTree(ctx, func(t *tree) error {
+		top, err := t.lookup(wire.RootIno, volumesDir)
+		if missing(err) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		entries, _, err := t.readDir(top.Ino, 0, math.MaxInt)
+		if err != nil {
+			return err
+		}
+		list = make([]Info, len(entries))
+		var g errgroup.Group
+		g.SetLimit(parallel)
+		for i, e := range entries {
+			g.Go(func() (err error) {
+				list[i], err = m.Get(ctx, e.Name)
+				if errors.Is(err, ErrNotFound) || errors.Is(err, ErrInvalid) {
+					return nil
+				}
+				return err
+			})
+		}
+		return g.Wait()
+	})
+	list = slices.DeleteFunc(list, func(v Info) bool { return v.Size == 0 })
+	slices.SortFunc(list, func(a, b Info) int { return cmp.Compare(a.Name, b.Name) })
+	return list, err
+}
+
+// Resize changes the size of a volume, also while it is mounted. If maxFiles is nil, a default file
+// limit follows the size, and any other stays.
+func (m *Manager) Resize(ctx context.Context, name string, size uint64, maxFiles *uint64) (Info, error) {
+	files := Spec{Size: size, MaxFiles: maxFiles}.maxFiles()
+	if err := checkLimits(size, files); err != nil {
+		return Info{}, err
+	}
+	return m.onVolume(ctx, name, func(t *tree) (Info, error) {
+		info, dir, err := t.open(name)
+		if err != nil {
+			return Info{}, err
+		}
+		if size < min(info.Used, info.Size) {
+			return info, fmt.Errorf("%w of %s", ErrTooSmall, report.Size(info.Used))
+		}
+		if maxFiles != nil || info.MaxFiles == DefaultMaxFiles(info.Size) {
+			if files != 0 && files < min(info.Files, cmp.Or(info.MaxFiles, info.Files)) {
+				return info, fmt.Errorf("%w of %d files: the file limit would be %d; set it with --max-files",
+					ErrTooSmall, info.Files, files)
+			}
+			// This goes first: after the size has changed, a repeated call could not tell a default.
+			if err := t.setLimit(dir, wire.QuotaFilesXattr, files, 0); err != nil {
+				return info, err
+			}
+			info.MaxFiles = files
+		}
+		if err := t.setLimit(dir, wire.QuotaBytesXattr, size, 0); err != nil {
+			return info, err
+		}
+		info.Size = size
+		return info, t.Sync(ctx)
+	})
+}
+
+// Capacity returns the size and the free space of the file system. Volumes reserve none of it.
+func (m *Manager) Capacity(ctx context.Context) (total, free uint64, err error) {
+	err = m.withTree(ctx, func(t *tree) error {
+		st, err := t.Statfs(t.caller())
+		total, free = st.Total, st.Avail
+		return err
+	})
+	return total, free, err
+}

@@ -1,0 +1,178 @@
+package metrics
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+)
+
+// Type of a metric.
+type Type string
+
+// Types, as Prometheus names them.
+const (
+	Counter   Type = "counter"
+	Gauge     Type = "gauge"
+	Histogram Type = "histogram"
+)
+
+// Def describes one metric. Names carry their unit last, in Prometheus's base units.
+type Def struct {
+	Name   string
+	Type   Type
+	Of     string // which daemons have it
+	Labels []string
+	Help   string
+}
+
+func d(name string, t Type, of, help string, labels ...string) Def {
+	return Def{"capstan_" + name, t, of, labels, help}
+}
+
+// Defs is the table of everything that is shown.
+var Defs = []Def{
+	d("up", Gauge, "all", "1 while the daemon responds.", "role"),
+	d("slow_ops_total", Counter, "osd mds mount", "Operations slower than slow_op."),
+
+	d("mon_leader", Gauge, "mon", "1 on the leader."),
+	d("mon_osdmap_epoch", Gauge, "mon", "Latest OSDMap epoch applied."),
+	d("mon_fsmap_epoch", Gauge, "mon", "Latest FSMap epoch applied."),
+	d("mon_raft_state", Gauge, "mon", "1 for the current Raft state.", "state"),
+	d("mon_raft_term", Gauge, "mon", "Raft term; growth means elections."),
+	d("mon_raft_commit_index", Gauge, "mon", "Raft's commit index."),
+	d("mon_raft_applied_index", Gauge, "mon", "Raft's applied index."),
+	d("mon_raft_last_contact_seconds", Gauge, "mon", "Time since contact with the leader; 0 on the leader, -1 if never."),
+	d("mon_pgs", Gauge, "mon", "PGs: clean, degraded, stuck.", "state"),
+	d("mon_osds", Gauge, "mon", "OSDs: up, down, out.", "state"),
+	d("mon_ranks_inactive", Gauge, "mon", "Ranks that are failed, damaged or recovering."),
+	d("mon_standbys", Gauge, "mon", "Standby metadata daemons."),
+	d("mon_blocklist", Gauge, "mon", "Fenced instances."),
+
+	d("osd_ops_total", Counter, "osd", "Operations received as primary.", "op"),
+	d("osd_op_duration_seconds", Histogram, "osd", "Operation latency at the primary.", "op"),
+	d("osd_ops_in_flight", Gauge, "osd", "Unanswered operations."),
+	d("osd_resent_ops_total", Counter, "osd", "Writes resent by clients."),
+	d("osd_dedup_hits_total", Counter, "osd", "Resent writes answered from the dedup table."),
+	d("osd_replications_total", Counter, "osd", "Replication messages sent."),
+	d("osd_reconciliations_total", Counter, "osd", "Log reconciliations run as primary."),
+	d("osd_recovered_objects_total", Counter, "osd", "Objects copied to learners."),
+	d("osd_recovered_bytes_total", Counter, "osd", "Bytes copied to learners."),
+	d("osd_member_reads_total", Counter, "osd", "Reads received as non-primary, answered or refused.", "answer"),
+	d("osd_read_leases_total", Counter, "osd", "Read leases granted to members."),
+	d("osd_filled_by_log_total", Counter, "osd", "Log-based recoveries run as primary."),
+	d("osd_strays_removed_total", Counter, "osd", "Stray PG copies removed."),
+	d("osd_pgs_split_total", Counter, "osd", "PGs split."),
+	d("osd_splits_unfinished", Gauge, "osd", "PG splits whose object records still move in the background."),
+	d("osd_split_records_moved_total", Counter, "osd", "Object records moved in the background after PG splits."),
+	d("osd_missing_objects", Gauge, "osd", "Objects still to be recovered to this OSD."),
+	d("osd_pgs", Gauge, "osd", "PGs here: primary_active, primary_waiting, member, learner, none.", "state"),
+	d("osd_map_epoch", Gauge, "osd", "Latest OSDMap epoch received."),
+	d("osd_store_bytes", Gauge, "osd", "Size of the store."),
+	d("osd_store_used_bytes", Gauge, "osd", "Space used in the store."),
+	d("osd_log_commits_total", Counter, "osd", "Write-ahead log commits, one or two fdatasyncs each."),
+	d("osd_log_bytes_total", Counter, "osd", "Bytes written to the write-ahead log."),
+	d("osd_log_commit_duration_seconds", Histogram, "osd", "Log commit latency, including fdatasync."),
+	d("osd_transactions_total", Counter, "osd", "Transactions submitted to the store."),
+	d("osd_checkpoints_total", Counter, "osd", "Checkpoints of the metadata database."),
+	d("osd_bad_blocks_total", Counter, "osd", "Blocks whose checksum did not match."),
+	d("osd_host_full_total", Counter, "osd", "Writes retried because the host file system was full."),
+
+	d("mds_state", Gauge, "mds", "1 for the current rank state.", "state"),
+	d("mds_lease_seconds", Gauge, "mds", "Time left on the rank's lease from the monitors."),
+	d("mds_held_messages", Gauge, "mds", "Messages waiting for the rank's lease."),
+	d("mds_step_duration_seconds", Histogram, "mds", "Duration of the rank's steps, during which it serves nothing else."),
+	d("mds_step_longest_seconds", Gauge, "mds", "Longest step since the rank started."),
+	d("mds_step_work_total", Counter, "mds", "Work of all steps, in inodes, caps, requests and other items visited."),
+	d("mds_step_work_max", Gauge, "mds", "Most work in one step since the rank started."),
+	d("mds_requests_total", Counter, "mds", "Client requests."),
+	d("mds_request_duration_seconds", Histogram, "mds", "Request latency, excluding the reply's wait for the journal.", "op"),
+	d("mds_wait_duration_seconds", Histogram, "mds", "Latency of requests that waited for a lock, cap or object."),
+	d("mds_requests_waiting", Gauge, "mds", "Requests currently waiting."),
+	d("mds_requests_parked_total", Counter, "mds", "Requests that had to wait."),
+	d("mds_lock_transitions_total", Counter, "mds", "Lock state transitions."),
+	d("mds_cap_grants_total", Counter, "mds", "Cap grant messages sent."),
+	d("mds_cap_revokes_total", Counter, "mds", "Cap revokes sent."),
+	d("mds_cap_revokes_repeated_total", Counter, "mds", "Revokes repeated after half of revoke_deadline."),
+	d("mds_revokes_open", Gauge, "mds", "Unanswered cap and lease revokes."),
+	d("mds_redirects_total", Counter, "mds", "Requests redirected to another rank."),
+	d("mds_load", Gauge, "mds", "Estimated request load; 1 is one CPU."),
+	d("mds_balance_moves_total", Counter, "mds", "Balancer migrations by outcome, counted at rank 0.", "state"),
+	d("mds_balance_undone_total", Counter, "mds", "Balancer plans reverted."),
+	d("mds_handovers_total", Counter, "mds", "Subtree exports, completed or abandoned over mds_freeze_budget.", "state"),
+	d("mds_frozen_seconds_total", Counter, "mds", "Time subtrees spent frozen."),
+	d("mds_frozen_longest_seconds", Gauge, "mds", "Longest freeze since the rank started."),
+	d("mds_evictions_total", Counter, "mds", "Clients evicted."),
+	d("mds_sessions", Gauge, "mds", "Sessions by state.", "state"),
+	d("mds_caps", Gauge, "mds", "Caps that clients hold."),
+	d("mds_leases", Gauge, "mds", "Dentry leases that clients hold."),
+	d("mds_inodes", Gauge, "mds", "Inodes in the cache."),
+	d("mds_dentries", Gauge, "mds", "Dentries in the cache."),
+	d("mds_trimmed_total", Counter, "mds", "Inodes trimmed from the cache."),
+	d("mds_fetches_total", Counter, "mds", "Directories and fragments read whole from objects."),
+	d("mds_name_reads_total", Counter, "mds", "Reads of single directory entries that were not cached."),
+	d("mds_flushes_total", Counter, "mds", "Directories written to objects."),
+	d("mds_purged_total", Counter, "mds", "Unlinked files purged."),
+	d("mds_journal_writes_total", Counter, "mds", "Journal writes."),
+	d("mds_journal_entries_total", Counter, "mds", "Journal entries appended."),
+	d("mds_journal_bytes_total", Counter, "mds", "Journal bytes written."),
+	d("mds_journal_write_duration_seconds", Histogram, "mds", "Journal write latency."),
+	d("mds_journal_live_bytes", Gauge, "mds", "Journal bytes a replay would read."),
+	d("objecter_ops_total", Counter, "mds mount", "Object operations sent."),
+	d("objecter_member_reads_total", Counter, "mds mount", "Reads at non-primaries: sent, refused or timed out.", "state"),
+	d("objecter_resent_total", Counter, "mds mount", "Operations resent after a map or connection change."),
+	d("objecter_ops_open", Gauge, "mds mount", "Unanswered object operations."),
+	d("objecter_op_duration_seconds", Histogram, "mds mount", "Object operation latency."),
+
+	d("mount_requests_total", Counter, "mount", "FUSE requests, over all mounts of the process.", "op"),
+	d("mount_wait_duration_seconds", Histogram, "mount", "Time FUSE requests waited, by slow-operation stage.", "for"),
+	d("mount_inodes", Gauge, "mount", "Inodes in the client's cache."),
+	d("mount_open_inodes", Gauge, "mount", "Open inodes."),
+	d("mount_dirty_inodes", Gauge, "mount", "Inodes with unflushed size or times."),
+	d("mount_unsafe_requests", Gauge, "mount", "Requests and flushes not yet journaled."),
+	d("mount_async_ops_total", Counter, "mount", "Operations completed under a delegation, without waiting for a rank."),
+	d("mount_revokes_open", Gauge, "mount", "Revokes in progress."),
+	d("mount_caps_valid_seconds", Gauge, "mount", "Session validity left; negative when expired."),
+	d("mount_sessions_total", Counter, "mount", "Sessions opened; rises after an eviction."),
+}
+
+var byName = func() map[string]*Def {
+	m := map[string]*Def{}
+	for i := range Defs {
+		x := &Defs[i]
+		if m[x.Name] != nil || x.Help == "" || x.Type == Counter != strings.HasSuffix(x.Name, "_total") {
+			panic("metrics: row " + x.Name + " is wrong") // the first test sees it
+		}
+		m[x.Name] = x
+	}
+	return m
+}()
+
+// WriteDocs writes docs/reference/metrics.md.
+func WriteDocs(w io.Writer) error {
+	var b strings.Builder
+	b.WriteString("# Metrics\n\n" +
+		"<!-- Generated by make docs from internal/base/metrics/defs.go. -->\n\n" +
+		"Daemons and mounts serve Prometheus metrics at `/metrics` when `metrics_listen` is set.\n" +
+		"`capstan dev up` enables them on free ports, which `capstan dev status` shows. The endpoint has no\n" +
+		"authentication, so bind it to a trusted network. See [Operations](../guides/operations.md#monitor).\n\n" +
+		"Every sample also has a `daemon` label (`osd.0`, `mds.a`, `mount:/mnt`). The standard `go_*` and\n" +
+		"`process_*` metrics are included. Histogram buckets double from 2 µs.\n\n" +
+		"| metric | type | source | labels | meaning |\n" +
+		"|---|---|---|---|---|\n")
+	for _, x := range Defs {
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", x.Name, x.Type, x.Of, strings.Join(x.Labels, ", "), x.Help)
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}
+
+// Names lists the metrics of one sort of daemon.
+func Names(of string) (out []string) {
+	for _, x := range Defs {
+		if x.Of == "all" || slices.Contains(strings.Fields(x.Of), of) {
+			out = append(out, x.Name)
+		}
+	}
+	return out
+}

@@ -1,0 +1,137 @@
+// Package mountstate keeps what the next process needs to serve a mount: the requests in flight,
+// the inodes and open files that the kernel knows, and the file locks. The state lies in shared
+// memory and is updated by plain stores, so it is current whenever the process dies.
+//
+// One process uses a state at a time. The layout is that of the structs in records.go, and any
+// change to it needs a new Version.
+package mountstate
+
+import (
+	"errors"
+	"fmt"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/base/must"
+)
+
+// Version is the layout that this program reads and writes.
+const Version = 1
+
+const (
+	magic       = 0x544e554f4d504143 // "CAPMOUNT"
+	headerBytes = 64 << 10
+	// The file is sparse. After the header's, it has one region for each table.
+	regions     = 7
+	regionBytes = 1 << 40
+)
+
+// State is the state of one mount.
+type State struct {
+	*Header
+	Requests Requests
+	Inodes   Table[Inode]
+	Files    Table[File]
+	Locks    Table[Lock]
+	Owners   Table[LockOwner]
+	Dirs     Table[Dir]
+	Pages    Table[Page]
+
+	fd int
+}
+
+// New returns an empty state.
+func New() (*State, error) {
+	fd, err := unix.MemfdCreate("capstan-mount", unix.MFD_CLOEXEC)
+	if err != nil {
+		return nil, fmt.Errorf("create the mount's state: %w", err)
+	}
+	if err := unix.Ftruncate(fd, (regions+1)*regionBytes); err != nil {
+		return nil, errors.Join(fmt.Errorf("size the mount's state: %w", err), unix.Close(fd))
+	}
+	s, err := mapHeader(fd)
+	if err != nil {
+		return nil, errors.Join(err, unix.Close(fd))
+	}
+	s.Magic, s.Version = magic, Version
+	s.Load()
+	return s, nil
+}
+
+// Open maps the header of another process's state. Load must follow once that process has ended.
+func Open(fd int) (*State, error) {
+	s, err := mapHeader(fd)
+	switch {
+	case err != nil:
+		return nil, err
+	case s.Magic != magic:
+		return nil, errNoState
+	case s.Version != Version:
+		return nil, fmt.Errorf("the mount's state has version %d and this program reads version %d",
+			s.Version, Version)
+	}
+	return s, nil
+}
+
+var errNoState = errors.New("the descriptor does not hold the state of a mount")
+
+func mapHeader(fd int) (*State, error) {
+	var st unix.Stat_t
+	if err := unix.Fstat(fd, &st); err != nil || st.Size < headerBytes {
+		return nil, errors.Join(errNoState, err)
+	}
+	b, err := unix.Mmap(fd, 0, headerBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	if err != nil {
+		return nil, fmt.Errorf("map the mount's state: %w", err)
+	}
+	return &State{Header: (*Header)(unsafe.Pointer(&b[0])), fd: fd}, nil
+}
+
+// Load maps the tables.
+func (s *State) Load() {
+	tables := [regions]interface{ load(region) }{
+		&s.Requests, &s.Inodes, &s.Files, &s.Locks, &s.Owners, &s.Dirs, &s.Pages}
+	for i, t := range tables {
+		t.load(region{fd: s.fd, start: int64(i+1) * regionBytes, count: &s.Chunks[i]})
+	}
+}
+
+// FD returns the descriptor to pass to a successor.
+func (s *State) FD() int { return s.fd }
+
+// region is a part of the file that grows by chunks. The zero region is in private memory.
+type region struct {
+	fd     int
+	start  int64
+	count  *uint32 // chunks in use
+	chunks [][]byte
+}
+
+// unmapped reports whether a predecessor used more chunks than are mapped.
+func (r *region) unmapped() bool { return len(r.chunks) < int(*r.count) }
+
+// grow maps the next chunk. Like any allocation, it panics when memory is exhausted.
+func (r *region) grow(size int) []byte {
+	fd, off, flags := -1, int64(0), unix.MAP_SHARED|unix.MAP_ANONYMOUS|unix.MAP_NORESERVE
+	if r.count != nil {
+		fd, off, flags = r.fd, r.start+int64(len(r.chunks))*int64(size), unix.MAP_SHARED
+		must.Holdf(off+int64(size) <= r.start+regionBytes, "a table of the mount's state is full")
+		*r.count = max(*r.count, uint32(len(r.chunks)+1))
+	}
+	b, err := unix.Mmap(fd, off, size, unix.PROT_READ|unix.PROT_WRITE, flags)
+	must.Holdf(err == nil, "extend the mount's state: %v", err)
+	r.chunks = append(r.chunks, b)
+	return b
+}
+
+// release frees all chunks.
+func (r *region) release() (err error) {
+	for _, b := range r.chunks {
+		err = errors.Join(err, unix.Madvise(b, unix.MADV_REMOVE), unix.Munmap(b))
+	}
+	if r.chunks = nil; r.count != nil {
+		*r.count = 0
+	}
+	return err
+}
