@@ -65,7 +65,7 @@ for row in ${ROWS:-read private shared}; do
 		watch
 		perf record -q -e cpu-clock -F 999 -g -p "$mds" -o "$out/$row.perf" -- sleep "$seconds"
 		perf script -i "$out/$row.perf" -F comm,ip,sym | awk -v row="$row" -v seconds="$seconds" -v RS= '
-			/internal\/(accounting|usage|admin)\.|topService|UsageReport|[hH]andshake/ { watching++ }
+			/internal\/([a-z]+\/)?(accounting|usage|admin)\.|topService|UsageReport|[hH]andshake/ { watching++ }
 			END { printf "%s: %.2f %% of a CPU, %.2f %% of %d samples\n", row, watching / 10 / seconds, 100 * watching / NR, NR }'
 	fi
 	[ -s "$out/top.json" ] || { echo "capstan top has printed nothing" >&2; exit 1; }

@@ -1,0 +1,120 @@
+package archtest
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+type layer int
+
+const (
+	listed  layer = iota // cores, clients and servers, each with a row in allowed
+	base                 // internal/base
+	shell                // internal/shell
+	app                  // internal/app, and the Go library
+	testkit              // internal/testkit
+	top                  // the packages of anything
+)
+
+func layerOf(pkg string) layer {
+	under := func(prefix string) bool { return strings.HasPrefix(pkg, prefix) }
+	switch {
+	case under("internal/base/"):
+		return base
+	case under("internal/shell/"):
+		return shell
+	case under("internal/app/") || pkg == "capstanfs":
+		return app
+	case under("internal/testkit/"):
+		return testkit
+	case slices.ContainsFunc(anything, under):
+		return top
+	}
+	return listed
+}
+
+// appOrder lists the packages of internal/app, and capstanfs, from the bottom up. Each may import
+// those on earlier lines.
+var appOrder = []string{
+	"cluster/datadir cluster/proc cluster/report cluster/monbackup cluster/settings cluster/top",
+	"csi/host tracecheck",
+	"cluster/connect cluster/localmount",
+	"cluster/exits cluster/health cluster/session",
+	"cluster/inspect cluster/maintain cluster/mount cluster/node cluster/repair vfs",
+	"cluster/dev cluster/why csi/attach csi/serverpod capstanfs scratch volume",
+	"cluster/daemon cluster/dashboard csi iobench",
+	"cluster/demo",
+}
+
+// appLevel returns the package's line in appOrder, or -1.
+func appLevel(pkg string) int {
+	return slices.IndexFunc(appOrder, func(line string) bool {
+		return slices.Contains(strings.Fields(line), strings.TrimPrefix(pkg, "internal/app/"))
+	})
+}
+
+// mayImport judges an import outside test files. No row of allowed overrides a layer's rule.
+func mayImport(from, to string) bool {
+	source, target, pure := layerOf(from), layerOf(to), slices.Contains(cores, from)
+	oneOf := func(names ...string) bool { return slices.Contains(names, to) }
+	switch {
+	case target == testkit:
+		return false
+	case source == top:
+		return true
+	case target == top:
+		return false
+	case target == app:
+		return source == app && 0 <= appLevel(to) && appLevel(to) < appLevel(from)
+	case pure && source != listed && !oneOf(cores...):
+		return oneOf("wire", "internal/base/must")
+	case source == base || source == testkit:
+		return target == base || oneOf("wire", "caps")
+	case source == shell:
+		return target != listed || oneOf("wire", "caps", "crush", "clustermap", "msgr")
+	case source == app || oneOf(allowed[from]...):
+		return true
+	case pure: // much of base does I/O
+		return oneOf("internal/base/must", "internal/base/units")
+	}
+	return target == base && !slices.Contains(standalone, from)
+}
+
+func TestAppPackagesAreOrdered(t *testing.T) {
+	for _, p := range packages(t) {
+		if layerOf(p.ImportPath) == app && appLevel(p.ImportPath) < 0 {
+			t.Errorf("%s is a new package: add it to appOrder in internal/archtest", p.ImportPath)
+		}
+	}
+}
+
+func TestTheLibraryDoesNotLinkFUSE(t *testing.T) {
+	for _, p := range packages(t) {
+		if p.ImportPath == "capstanfs" && slices.Contains(p.Deps, module+"fuse") {
+			t.Error("capstanfs depends on fuse")
+		}
+	}
+}
+
+func TestImportsAcrossLayersAreRefused(t *testing.T) {
+	for _, edge := range [][2]string{
+		{"internal/base/logs", "internal/shell/conf"},
+		{"internal/base/logs", "msgr"},
+		{"internal/base/usage", "clustermap"},
+		{"internal/base/usage", "internal/base/logs"},
+		{"internal/shell/auth", "internal/app/vfs"},
+		{"internal/shell/auth", "mds"},
+		{"internal/shell/auth/keyring", "internal/shell/conf"},
+		{"mds", "internal/base/atomicfile"},
+		{"mds/server", "capstanfs"},
+		{"fuse/guard", "internal/base/logs"},
+		{"internal/app/cluster/connect", "internal/app/cluster/mount"},
+		{"internal/app/vfs", "client/fakerank"},
+		{"cmd/capstan", "internal/testkit/scene"},
+	} {
+		if mayImport(edge[0], edge[1]) {
+			t.Errorf("%s may import %s", edge[0], edge[1])
+		}
+	}
+}
