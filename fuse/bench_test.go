@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// BenchmarkWarmOpen is open, read and close of a file that the kernel and the client know all of; bench/warm.sh
+// BenchmarkWarmOpen is open, read and close of a file that the kernel and the client know all of; `bench warm`
 // compares that with another file system. cpu-ns/op is what counts: of both sides of the mount.
 func BenchmarkWarmOpen(b *testing.B) {
 	m := mount(b)

@@ -2,7 +2,7 @@
 # MooseFS: a master, three chunkservers and three copies of each file. See common.sh for usage.
 # It runs at normal priority like the other peers, instead of its default of nice -19.
 . "$(dirname "$0")/common.sh"
-# Chunkservers refuse 127.0.0.1, so this address is added inside compare.sh's network namespace.
+# Chunkservers refuse 127.0.0.1, so this address is added inside the network namespace of `bench compare`.
 address=10.99.99.2
 
 check() { need mfsmaster mfschunkserver mfsmount mfssetgoal mfscheckfile; }
@@ -21,7 +21,7 @@ replicating() {
 
 up() {
 	local id
-	[ -n "${COMPARE_IN_NETNS:-}" ] || die "needs a private network namespace: run it through bench/compare.sh"
+	[ -n "${COMPARE_IN_NETNS:-}" ] || die "needs a private network namespace: run it through make compare"
 	ip addr replace $address/32 dev lo
 	mkdir "$dir/master"
 	printf 'MFSM NEW' >"$dir/master/metadata.mfs"

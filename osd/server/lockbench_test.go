@@ -2,7 +2,7 @@
 
 package server
 
-// bench/osdlock.sh builds this file into each version that it compares, with timedMutex as the
+// `bench osdlock` builds this file into each version that it compares, with timedMutex as the
 // core's lock. So it may use only what all of them have.
 
 import (

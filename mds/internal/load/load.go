@@ -8,7 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Costs of a request in CPU microseconds, with the daemon and messages, as `go run ./bench/ranksim`
+// Costs of a request in CPU microseconds, with the daemon and messages, as `go run ./bench ranksim`
 // measures them: a rank does 10 800 lookups or 4 300 creates a second, with close and journal.
 const (
 	costRead   = 93

@@ -1,0 +1,92 @@
+package fsbench
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/capstan-fs/capstan/bench/internal/rig"
+)
+
+func TestMain(m *testing.M) {
+	if slices.Contains(os.Args, lockWorkerVerb) {
+		Run()
+		return
+	}
+	m.Run()
+}
+
+func tempFile(t *testing.T, text string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func TestEveryWorkloadPassesOnALocalDirectory(t *testing.T) {
+	dir := t.TempDir()
+	var out bytes.Buffer
+	if err := dispatch([]string{"-a", dir, "-b", dir, "-n=4", "-big=1", "-cap=500ms", "-cold=true", "-tree=."}, &out); err != nil {
+		t.Fatal(err)
+	}
+	p, err := loadPeer("local=" + tempFile(t, out.String()))
+	if err != nil || len(p.runs) != len(workloads) || p.failures() != "" {
+		t.Errorf("%v\n%s", err, &out)
+	}
+}
+
+func TestStaleReadsAreViolations(t *testing.T) {
+	b := &bench{config: config{count: 2, limit: 500 * time.Millisecond}}
+	ignore := func([]byte) error { return nil }
+	if res, err := b.visibility(ignore, ignore); err != nil || res.Violations == 0 {
+		t.Errorf("%+v, %v", res, err)
+	}
+}
+
+func TestBadRecordsAreCounted(t *testing.T) {
+	a, b := record(0, 1), record(1, 1)
+	for want, data := range [][]byte{slices.Concat(b, a), a, slices.Concat(a, a), slices.Concat(a[:9], b[9:20])} {
+		if got := badRecords(data, [2]int{1, 1}); got != want {
+			t.Errorf("%q: %d bad records, want %d", data, got, want)
+		}
+	}
+}
+
+func TestCPUTimeOfBothCgroupVersions(t *testing.T) {
+	for _, text := range []string{"7000\n", "usage_usec 7\nuser_usec 5\n"} {
+		if got, err := rig.GroupCPU(tempFile(t, text)); err != nil || got != 7*time.Microsecond {
+			t.Errorf("%q: %v, %v", text, got, err)
+		}
+	}
+}
+
+func TestTableShowsMediansRatiosAndFailures(t *testing.T) {
+	good := "good=" + tempFile(t, `{"name":"mkdir","cpu_us":900,"rate":10}
+{"name":"mkdir","cpu_us":100,"rate":30}
+{"name":"mkdir","cpu_us":200,"rate":20}
+{"name":"append-2","cpu_us":5,"rate":6}`)
+	bad := "bad=" + tempFile(t, `{"name":"mkdir","cpu_us":400,"rate":5}
+{"name":"append-2","cpu_us":1,"rate":2,"violations":3}`)
+	var out strings.Builder
+	if err := writeTables(&out, []string{good, bad}); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{
+		"| mkdir | 200 | 400 | 0.50 | 20 | 5 | 4.00 |",
+		"| append-2 | 5 | 1† |  | 6 | 2† |  |",
+		"- bad, append-2, round 1: 3 coherence violations",
+	} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("no %q in\n%s", want, &out)
+		}
+	}
+	if writeTables(&out, []string{bad, good}) == nil {
+		t.Error("violations of the first peer are not an error")
+	}
+}

@@ -1,0 +1,129 @@
+package fsbench
+
+import (
+	"fmt"
+	"os/exec"
+	"path"
+	"slices"
+	"strings"
+)
+
+// bench is one run, with what earlier workloads leave for later ones.
+type bench struct {
+	config
+	a, b string   // the scratch directory through each mount
+	done []string // workloads that have succeeded
+
+	empty, dirs, small [][]string // paths, per worker
+	seqBytes           int64
+	randBytes          int64
+}
+
+// requirement is a set of things that a workload needs from the command line.
+type requirement int
+
+const (
+	cold requirement = 1 << iota
+	twoMounts
+	sourceTree
+)
+
+type workload struct {
+	name  string
+	needs requirement
+	after string // the workload whose files it uses
+	run   func(*bench) (result, error)
+}
+
+var workloads = []workload{
+	{"create-empty", 0, "", (*bench).createEmpty},
+	{"stat-warm", 0, "create-empty", func(b *bench) (result, error) { return b.warm(b.empty, lstat) }},
+	{"open-close-warm", 0, "create-empty", func(b *bench) (result, error) { return b.warm(b.empty, openClose) }},
+	{"stat-cold", cold, "create-empty", func(b *bench) (result, error) { return b.each(b.empty, lstat) }},
+	{"lsl-cold", cold, "create-empty", (*bench).listLong},
+	{"rename-same-dir", 0, "create-empty", func(b *bench) (result, error) { return b.renameInto("empty") }},
+	{"rename-cross-dir", 0, "create-empty", func(b *bench) (result, error) { return b.renameInto("other") }},
+	{"unlink", 0, "create-empty", func(b *bench) (result, error) { return b.each(b.empty, unlink) }},
+	{"mkdir", 0, "", (*bench).createDirs},
+	{"rmdir", 0, "mkdir", func(b *bench) (result, error) { return b.each(b.dirs, rmdir) }},
+	{"small-write", 0, "", (*bench).smallWrite},
+	{"small-read-warm", 0, "small-write", func(b *bench) (result, error) { return b.warm(b.small, readSmall) }},
+	{"small-read-cold", cold, "small-write", func(b *bench) (result, error) { return b.each(b.small, readSmall) }},
+	{"small-write-fsync", 0, "", (*bench).smallWriteFsync},
+	{"shared-dir-create", 0, "", (*bench).sharedCreate},
+	{"seq-write", 0, "", (*bench).seqWrite},
+	{"seq-read-warm", 0, "seq-write", (*bench).seqReadWarm},
+	{"seq-read-cold", cold, "seq-write", (*bench).seqRead},
+	{"scan-4k-append-cold", cold, "seq-write", (*bench).scanAppendable},
+	{"reread-4k", 0, "seq-write", (*bench).rereadReadOnly},
+	{"reread-4k-rdwr", 0, "seq-write", (*bench).rereadReadWrite},
+	{"rand-write-4k", 0, "", (*bench).randWrite},
+	{"rand-read-4k-cold", cold, "rand-write-4k", (*bench).randRead},
+	{"fsync-append-4k", 0, "", (*bench).fsyncAppend},
+	{"cp-tree", sourceTree, "", (*bench).copyTree},
+	{"grep-tree-cold", sourceTree | cold, "cp-tree", (*bench).readTree},
+	{"rm-tree", sourceTree, "cp-tree", (*bench).removeTree},
+	{"visibility", twoMounts, "", (*bench).visibilityOpen},
+	{"visibility-c2o", twoMounts, "", (*bench).visibilityCloseToOpen},
+	{"create-visibility", twoMounts, "", func(b *bench) (result, error) { return b.createVisibility(0) }},
+	{"create-visibility-neg", twoMounts, "", func(b *bench) (result, error) { return b.createVisibility(2) }},
+	{"rename-visibility", twoMounts, "", (*bench).renameVisibility},
+	{"append-2", twoMounts, "", func(b *bench) (result, error) { return b.appendFromBoth(1) }},
+	{"append-2-concurrent", twoMounts, "", func(b *bench) (result, error) { return b.appendFromBoth(2) }},
+	{"log-alone", twoMounts, "", logWriter{}.run},
+	{"log-statted", twoMounts, "", logWriter{stat: true}.run},
+	{"log-followed", twoMounts, "", logWriter{stat: true, read: true}.run},
+	{"ckpt-file-each", twoMounts, "", checkpoint{}.run},
+	{"ckpt-regions", twoMounts, "", checkpoint{shared: true}.run},
+	{"ckpt-interleaved", twoMounts, "", checkpoint{shared: true, interleaved: true}.run},
+	{"ckpt-interleaved-lazy", twoMounts, "", checkpoint{shared: true, interleaved: true, lazy: true}.run},
+	{"fcntl-pingpong", twoMounts, "", func(b *bench) (result, error) { return b.pingPong("fcntl") }},
+	{"flock-pingpong", twoMounts, "", func(b *bench) (result, error) { return b.pingPong("flock") }},
+}
+
+// selectWorkloads returns those that match -only and that the other flags make possible.
+func selectWorkloads(c config) ([]workload, error) {
+	var wanted []string
+	for pattern := range strings.SplitSeq(c.only, ",") {
+		before := len(wanted)
+		for _, w := range workloads {
+			if ok, err := path.Match(pattern, w.name); err != nil {
+				return nil, fmt.Errorf("-only %s: %w", pattern, err)
+			} else if ok {
+				wanted = append(wanted, w.name)
+			}
+		}
+		if len(wanted) == before {
+			return nil, fmt.Errorf("-only %s matches no workload", pattern)
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool {
+		return !slices.Contains(wanted, w.name) ||
+			w.needs&cold != 0 && c.coldCommand == "" ||
+			w.needs&twoMounts != 0 && c.dirB == "" ||
+			w.needs&sourceTree != 0 && c.trees == ""
+	}), nil
+}
+
+// execute prepares w's files and caches, and runs it.
+func (b *bench) execute(w workload) (result, error) {
+	if w.after != "" && !slices.Contains(b.done, w.after) {
+		i := slices.IndexFunc(workloads, func(other workload) bool { return other.name == w.after })
+		if _, err := b.execute(workloads[i]); err != nil {
+			return result{}, fmt.Errorf("%s: %w", w.after, err)
+		}
+	}
+	if w.needs&cold != 0 {
+		if out, err := exec.Command("sh", "-c", b.coldCommand).CombinedOutput(); err != nil {
+			return result{}, fmt.Errorf("cold command: %w: %s", err, out)
+		}
+		if err := waitFor(b.a); err != nil {
+			return result{}, err
+		}
+	}
+	res, err := w.run(b)
+	if err == nil {
+		b.done = append(b.done, w.name)
+	}
+	return res, err
+}

@@ -1,0 +1,80 @@
+// Command bench runs the measurements of docs/performance.md. Each has a sub-command:
+//
+//	go run ./bench NAME [flags]
+//
+// To add one, write a function that declares its flags and calls rig.Setup or rig.Parse, and list
+// it in commands. Package rig starts clusters and mounts, and removes them however the run ends.
+package main
+
+import (
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/capstan-fs/capstan/bench/internal/clients"
+	"github.com/capstan-fs/capstan/bench/internal/fsbench"
+	"github.com/capstan-fs/capstan/bench/internal/killosd"
+	"github.com/capstan-fs/capstan/bench/internal/locks"
+	"github.com/capstan-fs/capstan/bench/internal/mounts"
+	"github.com/capstan-fs/capstan/bench/internal/osds"
+	"github.com/capstan-fs/capstan/bench/internal/ranks"
+	"github.com/capstan-fs/capstan/bench/internal/ranksim"
+	"github.com/capstan-fs/capstan/bench/internal/rig"
+)
+
+type command struct {
+	usage, summary string // usage is the name and any arguments
+	run            func()
+}
+
+var commands = []command{
+	{"compare", "fsbench on Capstan, other file systems and older revisions", fsbench.Compare},
+	{"warm", "warm stat, open and read, beside go-fuse's loopback", mounts.Warm},
+	{"mountmem", "the memory of idle mounts", mounts.Memory},
+	{"purge", "capstan purge beside find -delete", mounts.Purge},
+	{"locks", "file locks over 1, 2 and 4 mounts, beside CephFS", locks.Compare},
+	{"clients", "the MDS's CPU time per create, by number of sessions", clients.Table},
+	{"watch", "what a dashboard and capstan top cost a rank", clients.Watch},
+	{"ranks", "creates and stats on 1, 2 and 4 ranks", ranks.Rates},
+	{"freeze", "pauses while a directory moves to another rank", ranks.Freeze},
+	{"crowd", "pauses while a busy directory is spread over three ranks", ranks.Crowd},
+	{"ranksim", "simulated throughput of 1 to 128 ranks", ranksim.Run},
+	{"osds", "object I/O beside a local file and rados bench", osds.Run},
+	{"osdlock", "how long a read holds an OSD's lock, beside a revision", osds.Lock},
+	{"killosd", "pause, lost writes and recovery after kill -9 of an OSD", killosd.Run},
+	{"fsbench", "the workloads of compare, on mounts that you provide", fsbench.Run},
+	{"lockprobe DIR...", "lock hand-over and queue order, on mounts that you provide", locks.Probe},
+	{"creates", "one row of clients, on a cluster that you provide", clients.Creates},
+}
+
+func main() {
+	if len(os.Args) < 2 || slices.Contains([]string{"help", "-h", "-help", "--help"}, os.Args[1]) {
+		help(os.Stdout)
+		return
+	}
+	name := os.Args[1]
+	i := slices.IndexFunc(commands, func(c command) bool { return strings.Fields(c.usage)[0] == name })
+	if i < 0 {
+		fmt.Fprintf(os.Stderr, "bench: unknown measurement %q\n\n", name)
+		help(os.Stderr)
+		os.Exit(2)
+	}
+	c := commands[i]
+	flag.CommandLine = flag.NewFlagSet(name, flag.ExitOnError)
+	flag.CommandLine.Usage = func() {
+		fmt.Fprintf(os.Stderr, "usage: go run ./bench %s [flags]%s\n\nMeasures: %s.\n\n", name, c.usage[len(name):], c.summary)
+		flag.PrintDefaults()
+	}
+	rig.Main(c.run)
+}
+
+func help(w io.Writer) {
+	text := "usage: go run ./bench NAME [flags]\n\n"
+	for _, c := range commands {
+		text += fmt.Sprintf("  %-18s %s\n", c.usage, c.summary)
+	}
+	rig.Get(io.WriteString(w, text+"\nNAME -help lists the flags. Measurements that mount need root.\n"))
+}
