@@ -173,6 +173,7 @@ func newRaw(dir string) *raw {
 	rig.Must(err)
 	rig.Must(unix.Fallocate(int(f.Fd()), 0, 0, int64(*total)<<20))
 	rig.Must(os.Remove(f.Name()))
+	rig.Defer(f.Close) // before its disk is unmounted
 	return &raw{f}
 }
 

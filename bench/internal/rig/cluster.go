@@ -102,10 +102,11 @@ func unmount(dir string, command ...string) error {
 		return err
 	}
 	var err error
-	if !failed {
+	for try := 0; !failed && try < 20; try++ { // a stopped daemon takes a moment to close its files
 		if err = Do(append(command, dir)...); err == nil {
 			return nil
 		}
+		time.Sleep(500 * time.Millisecond)
 	}
 	return errors.Join(err, os.NewSyscallError("umount "+dir, unix.Unmount(dir, unix.MNT_FORCE|unix.MNT_DETACH)))
 }
