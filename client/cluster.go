@@ -6,6 +6,8 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/capstan-fs/capstan/client/internal/objio"
+	"github.com/capstan-fs/capstan/client/internal/ticket"
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/msgr"
@@ -101,11 +103,13 @@ type netLink struct{ c *msgr.Session }
 
 func (l netLink) Send(tid uint64, m wire.Message) error { return l.c.Send(tid, m) }
 func (l netLink) Flush()                                { l.c.Flush() }
+func (l netLink) Peer() wire.Instance                   { return l.c.Peer().Instance }
+func (l netLink) Level() wire.Level                     { return l.c.Level() }
 func (l netLink) Close()                                { l.c.Close() }
 
 type netObjects struct {
 	o       *objecter.Objecter
-	tickets *tickets
+	tickets *ticket.Cache
 }
 
 func (n netObjects) Close() { n.o.Close() }
@@ -118,11 +122,11 @@ func (n netObjects) Waiting(about func(wire.ObjectID) bool) (wire.PGID, bool) {
 }
 
 func (n netObjects) Submit(obj wire.ObjectID, ops []wire.ObjOp, barrier wire.Epoch, done ObjDone) {
-	n.o.Submit(obj, ops, n.tickets.options(obj, objecter.Options{Barrier: barrier}), func(r objecter.Result, err error) { done(r.Errno, r.Ops, err) })
+	n.o.Submit(obj, ops, n.tickets.Options(obj, objecter.Options{Barrier: barrier}), func(r objecter.Result, err error) { done(r.Errno, r.Ops, err) })
 }
 
 func (n netObjects) SubmitGranted(obj wire.ObjectID, ops []wire.ObjOp, barrier wire.Epoch, done ObjDone) {
-	n.o.Submit(obj, ops, n.tickets.options(obj, objecter.Options{Barrier: barrier, Granted: true}), func(r objecter.Result, err error) { done(r.Errno, r.Ops, err) })
+	n.o.Submit(obj, ops, n.tickets.Options(obj, objecter.Options{Barrier: barrier, Granted: true}), func(r objecter.Result, err error) { done(r.Errno, r.Ops, err) })
 }
 
 func (n netObjects) Space(obj wire.ObjectID, bytes, want uint64) (objecter.SpaceState, <-chan struct{}) {
@@ -134,4 +138,4 @@ func (n netObjects) Charge(c *objecter.Claim, obj wire.ObjectID, bytes uint64) {
 }
 func (n netObjects) Release(c *objecter.Claim) { n.o.Release(c) }
 
-var _ spaceGranter = netObjects{}
+var _ objio.Granter = netObjects{}

@@ -21,17 +21,17 @@ func TestGrantThatCrossesAFlushKeepsTheSize(t *testing.T) {
 			return st
 		}
 		c := w.c
-		c.mu.Lock()
-		defer c.unlockFlush()
-		in := c.applyStat(c.rank0, stat(caps.FileCache|caps.FileBuffer, 1))
-		c.ref(in)
-		in.attr.Size, in.attr.Mtime, in.dirtySet = 200, wire.Time{Sec: 2}, wire.SetSize|wire.SetMtime
-		c.makeDirty(in)
-		c.partWithWriter(in)
+		c.stop()
+		defer c.resume()
+		in := c.applyStat(0, stat(caps.FileCache|caps.FileBuffer, 1))
+		in.Ref()
+		in.Attr.Size, in.Attr.Mtime, in.Dirty.Set = 200, wire.Time{Sec: 2}, wire.SetSize|wire.SetMtime
+		in.MarkDirty()
+		c.caps.EndWriting(in)
 
-		c.onCap(c.rank0, &wire.CapGrant{Op: wire.CapGrantOp, Stat: *stat(caps.FileMask, 2)})
-		if in.attr.Size != 200 || in.attr.Mtime.Sec != 2 {
-			t.Errorf("size %d and mtime %d, want 200 and 2", in.attr.Size, in.attr.Mtime.Sec)
+		c.caps.OnCap(stopped, c.sessions.With(0), &wire.CapGrant{Op: wire.CapGrantOp, Stat: *stat(caps.FileMask, 2)})
+		if in.Attr.Size != 200 || in.Attr.Mtime.Sec != 2 {
+			t.Errorf("size %d and mtime %d, want 200 and 2", in.Attr.Size, in.Attr.Mtime.Sec)
 		}
 	})
 }
@@ -50,12 +50,13 @@ func TestSoleWriterWithoutASizeCanStat(t *testing.T) {
 		}
 		const hidden = wire.MaskAll &^ wire.MaskFile
 		c := w.c
-		c.mu.Lock()
-		in := c.applyStat(c.rank0, stat(1, wire.MaskAll))
-		c.ref(in)
-		c.endTurn(in)
-		c.applyStat(c.rank0, stat(2, hidden))
-		c.unlockFlush()
+		c.stop()
+		in := c.applyStat(0, stat(1, wire.MaskAll))
+		in.Ref()
+		in.Cap.Pending &^= caps.FileMask
+		c.caps.Revoke(in)
+		c.applyStat(0, stat(2, hidden))
+		c.resume()
 
 		var attr Attr
 		done := w.run(func(k *Caller) (err error) { attr, err = c.Getattr(k, fileF); return err })

@@ -1,20 +1,11 @@
-// Package client is a mount's view of the file system: a session with the rank, a cache
-// that is true because caps and leases stand behind it, and blocking calls for fuse/.
+// Package client is a mount's view of the file system: sessions with the ranks, a cache that is true
+// because caps and leases stand behind it, and blocking calls for fuse/.
 //
 //	fuse/ ── Lookup, Open, Read … ──▶ ┌────────┐ ── Request ─▶ rank
 //	kernel ◀─ Notifier ────────────── │ Client │ ◀─ Reply, CapGrant, Safe ─
 //	                                  └────────┘ ── object ops ─▶ OSDs
 //
-// Words: issued are the caps under which something new may start; implemented are those
-// that something in progress still uses, so they are given up only when it ends. Fresh are
-// the attribute groups whose value came with, or after, the bit that lets us trust them.
-//
-// There is one lock, Client.mu, held for short stretches and never across a wait, an I/O or
-// a notification to the kernel. Messages to the rank are queued under it, so their order is
-// the order of what they say. Who waits drops it and waits on a channel that is closed at
-// the next change (Inode.changed, Client.sess).
-//
-// trust.go is the one place that says whether the cache may answer, and by which cap.
-// revoke.go is the client's duty of reference 4.5. Start with request.go, then caps.go.
-// Mappings and the page cache begin in pagecache.go, the timeouts of names in kernel.go.
+// The work is done by the components in internal/, which wiring.go connects and
+// docs/internals/architecture.md lists. A method of Client begins an operation (internal/op), locks the
+// inodes that it names, and calls one of them. Package internal/lock states the order of the locks.
 package client

@@ -23,8 +23,8 @@ func TestAFileOfAnotherRank(t *testing.T) {
 		}
 		end := w.run(func(k *Caller) error {
 			_, f, err := w.c.Create(k, dirD, "f", 0o644, 0, syscall.O_RDWR)
-			if err == nil && (f.in.ino != fileF || f.in.at.num != 1) {
-				err = fmt.Errorf("opened %v of rank %d", f.in.ino, f.in.at.num)
+			if err == nil && (f.Ino() != fileF || f.h.Inode.At.Rank != 1) {
+				err = fmt.Errorf("opened %v of rank %d", f.Ino(), f.h.Inode.At.Rank)
 			}
 			return err
 		})

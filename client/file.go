@@ -1,281 +1,155 @@
 package client
 
 import (
-	"slices"
 	"syscall"
-	"time"
 
-	"github.com/capstan-fs/capstan/caps"
-	"github.com/capstan-fs/capstan/internal/base/mountstate"
+	"github.com/capstan-fs/capstan/client/internal/extent"
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // File is an open file or directory.
 type File struct {
-	in     *Inode
-	gen    uint64 // session generation it was opened in
-	rd, wr bool
-	app    bool
-	lazy   bool
 	Direct bool // the kernel goes around its page cache
 	Keep   bool // the kernel's pages may stay over this open
 
-	askedCaps bool    // whether it has security.capability
-	errSeen   uint64  // losses reported
-	cur       listing // directories
-	stream    stream
+	h *inode.Handle
+}
 
-	saved *mountstate.File
+func fileOf(h *inode.Handle) *File {
+	if h == nil {
+		return nil
+	}
+	return &File{Direct: h.Direct, Keep: h.Keep, h: h}
 }
 
 // Ino is the file's inode number.
-func (f *File) Ino() wire.Ino { return f.in.ino }
-
-const accMode = 3
-
-// modes splits the flags of open(2).
-func modes(flags uint32) (rd, wr, app bool) {
-	switch flags & accMode {
-	case syscall.O_WRONLY:
-		wr = true
-	case syscall.O_RDWR:
-		rd, wr = true, true
-	default:
-		rd = true
-	}
-	return rd, wr, wr && flags&syscall.O_APPEND != 0
-}
-
-func wantOf(rd, wr, app bool) (want, must caps.Bits) {
-	if rd {
-		want, must = want|wantRead, must|caps.FileRd
-	}
-	if wr {
-		want, must = want|wantWrite, must|caps.FileWr
-	}
-	if app {
-		want |= caps.FileExcl // its turn comes when it writes
-	}
-	return want, must
-}
-
-func (c *Client) openFile(in *Inode, rd, wr, app bool) *File {
-	f := &File{in: in, gen: c.gen, rd: rd, wr: wr, app: app}
-	if in.errTold { // else it reports a loss that nobody has heard of, as Linux does
-		f.errSeen = in.errSeq
-	}
-	c.ref(in)
-	if in.opens.rd+in.opens.wr == 0 && (rd || wr) {
-		c.open++
-	}
-	if rd {
-		in.opens.rd++
-		in.lastRd = c.now()
-	}
-	if wr {
-		in.opens.wr++
-		in.lastWr = c.now() - int64(60*time.Millisecond)
-	}
-	if rd && wr {
-		in.opens.rw++
-	}
-	if app {
-		in.opens.app++
-	}
-	if in.isReg() {
-		c.dirty[in] = struct{}{}
-		f.setLazy(c.wb.lazy)
-		c.choosePageCache(f)
-	}
-	return f
-}
+func (f *File) Ino() wire.Ino { return f.h.Inode.Ino }
 
 // Open opens by number. A client that holds what the mode needs asks nobody.
 func (c *Client) Open(k *Caller, ino wire.Ino, flags uint32, killPriv bool) (*File, error) {
-	c.mu.Lock()
-	defer c.unlockFlush()
-	in, err := c.byIno(ino)
-	if err != nil {
-		return nil, err
-	}
-	c.ref(in)
-	defer c.unref(in)
-	if err := c.refreshForOpen(k, in); err != nil {
-		return nil, err
-	}
-	if in.isDir() {
-		return c.openFile(in, false, false, false), nil
-	}
-	rd, wr, app := modes(flags)
-	if err := c.permitOpenFlags(k, in, flags); err != nil {
-		return nil, err
-	}
-	if flags&syscall.O_TRUNC != 0 {
-		r := &wire.Request{Op: wire.OpSetattr, Ino: ino, Set: wire.SetSize | wire.SetMtimeNow}
-		if killPriv {
-			r.Set |= wire.SetKillSuid
+	return named(c, k, ino, func(o *op.Op, in *inode.Inode) (*File, error) {
+		h, err := c.files.Open(o, in, flags, killPriv)
+		if err == nil && flags&syscall.O_DIRECT != 0 && in.IsFile() && c.kernel.Policy() != CacheMappable {
+			h.Direct = true
 		}
-		cl, err := c.truncate(k, in, r)
-		c.doneWith(cl)
-		if err != nil {
-			return nil, err
-		}
-	}
-	want, must := wantOf(rd, wr, app)
-	if !in.isReg() {
-		return c.openFile(in, false, false, false), nil
-	}
-	// Fs besides: with it the open is not of a shared file, and need not be direct.
-	if !in.cap.issued.Has(must|caps.FileShared) || !in.usable() {
-		cl, err := c.do(k, &wire.Request{Op: wire.OpOpen, Ino: ino, Want: want, OpenFlags: flags})
-		c.doneWith(cl)
-		if err != nil {
-			return nil, err
-		}
-	}
-	c.noteInlineOpen(in)
-	f := c.openFile(in, rd, wr, app)
-	f.Direct = f.Direct || flags&syscall.O_DIRECT != 0 && c.cachePolicy() != CacheMappable
-	return f, nil
+		return fileOf(h), err
+	})
 }
 
 // Release closes f. Nothing is waited for: close promises no more than write did.
 func (c *Client) Release(f *File) {
-	c.mu.Lock()
-	in := f.in
-	if f.rd {
-		in.opens.rd--
-	}
-	if f.wr {
-		if in.opens.wr--; in.opens.wr == 0 {
-			in.blocks.keepTotalOnly()
-		}
-	}
-	if f.rd && f.wr {
-		in.opens.rw--
-	}
-	if f.app {
-		in.opens.app--
-	}
-	if in.opens.rd+in.opens.wr == 0 && (f.rd || f.wr) {
-		c.open--
-	}
-	f.setLazy(false)
-	f.dropSaved()
-	c.releasePages(in)
-	c.reads.closed(f)
-	switch {
-	case in.at.state != sessOpen || in.cap.job:
-	case in.buf != nil:
-		if !c.alone(in) && in.opens.wr == 0 {
-			c.flushData(in) // somebody may wait for what we have written
-		}
-	case in.dirty || f.wr && in.opens.wr == 0 && in.cap.told&writeBits != 0:
-		c.partWithWriter(in)
-	}
-	c.unref(in)
-	c.unlockFlush()
+	defer c.on(nil, f).End()
+	c.files.Release(f.h)
+}
+
+// BeforeClose stores the lazy writes to f's file. CloseError then reports their failure.
+func (c *Client) BeforeClose(k *Caller, f *File) error {
+	o := c.on(k, f)
+	defer o.End()
+	return c.files.BeforeClose(o, f.h)
 }
 
 // CloseError is what close(2) reports: that something written through any handle of the file is
 // lost, which each open file says once, or that a session was lost with locks, and then all of
 // f fails until it is closed (4.13). It waits for nothing: close promises no more than write did.
 func (c *Client) CloseError(f *File) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if f.in.truncating {
-		if err := c.awaitTruncate(&Caller{Op: "FLUSH", Ino: f.in.ino}, f.in); err != nil {
-			return err
-		}
+	o := c.on(&Caller{Op: "FLUSH", Ino: f.Ino()}, f)
+	defer o.End()
+	if err := f.h.Inode.AwaitTruncate(o); err != nil {
+		return err
 	}
-	return f.lost()
+	return f.h.TakeError()
 }
 
-// lost takes the error that f has not reported yet, as Linux's errseq does.
-func (f *File) lost() error {
-	in := f.in
-	if f.errSeen < in.errSeq {
-		f.errSeen, in.errTold = in.errSeq, true
-		f.saveErrorsSeen()
-		return in.errWhat
+// Read reads n bytes at off for a read() that bypasses the kernel's pages. Without a Pager, it reads
+// for the page cache if the handle is not direct.
+func (c *Client) Read(k *Caller, f *File, off uint64, n int) ([]byte, error) {
+	o := c.on(k, f)
+	defer o.End()
+	return c.kernel.Read(o, f.h, extent.At(off, n), f.Direct)
+}
+
+// ReadInto is Read into the caller's buffer, which saves an allocation. It returns the count.
+func (c *Client) ReadInto(k *Caller, f *File, buf []byte, off uint64) (int, error) {
+	borrower := *k
+	borrower.Loan = &Loan{}
+	defer borrower.Loan.Return()
+	data, err := c.Read(&borrower, f, off, len(buf))
+	return copy(buf, data), err
+}
+
+// Write writes data at off, or at the true end: under Fb into the buffer, else to every in-sync
+// replica before it returns. What it changes of size and mtime is dirty until flushed.
+func (c *Client) Write(k *Caller, f *File, data []byte, off uint64, fl WriteFlags) (int, error) {
+	if len(data) == 0 {
+		return 0, nil
+	} else if c.bugs != nil {
+		return c.bugs.write(k, f, data, off, fl)
 	}
-	if f.gen < in.lostGen {
-		return ErrLost
+	return c.write(k, f, data, off, fl)
+}
+
+func (c *Client) write(k *Caller, f *File, data []byte, off uint64, fl WriteFlags) (int, error) {
+	o := c.on(k, f)
+	defer o.End()
+	if err := c.files.Write(o, f.h, data, off, fl); err != nil {
+		return 0, err
 	}
-	return nil
+	return len(data), nil
 }
 
 // Fsync makes f's data durable on every in-sync replica and its metadata in the journal.
 func (c *Client) Fsync(k *Caller, f *File) error {
-	c.mu.Lock()
-	defer c.unlockFlush()
-	if err := c.syncMapping(k, f.in); err != nil {
+	o := c.on(k, f)
+	defer o.End()
+	if err := c.kernel.BeforeFsync(o, f.h.Inode); err != nil {
 		return err
 	}
-	return c.fsync(k, f)
+	return c.files.Fsync(o, f.h)
 }
 
-func (c *Client) fsync(k *Caller, f *File) error {
-	return c.acrossEvictions(k, func() error { return c.flushAndWait(k, f) })
+// LazyIO makes one open file lazy, like CEPH_IOC_LAZYIO.
+func (c *Client) LazyIO(f *File) error {
+	defer c.on(nil, f).End()
+	if !f.h.Inode.IsFile() {
+		return syscall.EINVAL
+	}
+	c.files.SetLazy(f.h)
+	return nil
 }
 
-func (c *Client) flushAndWait(k *Caller, f *File) error {
-	in := f.in
-	if err := c.awaitTruncate(k, in); err != nil {
-		return err
+// Modes of Fallocate, as the kernel has them.
+const (
+	FallocKeepSize = 1
+	FallocPunch    = 2
+	FallocZero     = 16
+)
+
+// Fallocate makes room, punches holes or zeroes. Space itself is not reserved.
+func (c *Client) Fallocate(k *Caller, f *File, off, n uint64, mode uint32) error {
+	if zero := mode &^ FallocKeepSize; zero != 0 && zero != FallocZero && mode != FallocPunch|FallocKeepSize {
+		return syscall.EOPNOTSUPP
 	}
-	if err := f.lost(); err != nil {
-		return err
-	}
-	c.flushInline(in, true)
-	if err := c.settleData(k, in); err != nil {
-		return err
-	}
-	if err := c.announcePages(k, in); err != nil {
-		return err
-	}
-	if in.dirty && in.cap.id == 0 { // a rank that lost it must hear of it first
-		if err := c.need(k, in, f, caps.FileWr, false); err != nil {
-			return err
-		}
-	}
-	if in.dirty {
-		c.update(in, 0)
-	}
-	if err := in.at.waitSafe(k, in.at.unsafeTid()); err != nil {
-		return err
-	}
-	if in.dir != nil {
-		for _, s := range slices.Clone(c.sessions) {
-			if !in.leasesFrom(s) {
-				continue
-			}
-			if err := s.waitSafe(k, s.unsafeTid()); err != nil {
-				return err
-			}
-		}
-	}
-	return f.lost()
+	o := c.on(k, f)
+	defer o.End()
+	return c.files.Fallocate(o, f.h, extent.Between(off, off+n), mode&FallocKeepSize == 0, mode&^FallocKeepSize != 0)
 }
 
-// Statfs is the size of the file system, or of the quota that applies to the root of the mount.
-func (c *Client) Statfs(k *Caller) (wire.Statfs, error) {
-	c.mu.Lock()
-	defer c.unlockFlush()
-	st, err := c.clusterStatfs(k)
-	if err == nil {
-		err = c.limitStatfs(k, &st)
-	}
-	return st, err
+// Lseek finds the first data, or the first hole, at or behind off. The end of the file counts
+// as a hole.
+func (c *Client) Lseek(k *Caller, f *File, off uint64, hole bool) (uint64, error) {
+	o := c.on(k, f)
+	defer o.End()
+	return c.files.Seek(o, f.h, off, hole)
 }
 
-func (c *Client) clusterStatfs(k *Caller) (wire.Statfs, error) {
-	cl, err := c.do(k, &wire.Request{Op: wire.OpStatfs, Ino: wire.RootIno})
-	if err != nil {
-		return wire.Statfs{}, err
-	}
-	if cl.reply.Statfs == nil {
-		return wire.Statfs{}, eIO
-	}
-	return *cl.reply.Statfs, nil
+// CopyRange copies n bytes from one file into another, or to another place of the same one,
+// and says how many it did: fewer at the end of the first. The bytes do not pass the kernel,
+// and what is a hole in the first is one in the second.
+func (c *Client) CopyRange(k *Caller, from *File, fromOff uint64, to *File, toOff, n uint64) (uint64, error) {
+	o := c.env.Begin(k)
+	defer o.End()
+	return c.files.Copy(o, from.h, fromOff, to.h, toOff, n)
 }

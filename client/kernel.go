@@ -1,406 +1,222 @@
 package client
 
 import (
-	"maps"
-	"slices"
+	"syscall"
 	"time"
 
-	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/extent"
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/kernelcache"
+	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Names that the kernel may trust without asking. Every one of them rests on Fs of its
-// directory or on a lease; before that right is given up the kernel must have forgotten it,
-// or its time must be over.
-//
-//	LOOKUP ── right? calm? ──▶ answer with a timeout ──▶ written ──▶ taken in by its thread
-//	REVOKE ── no more timeouts ─▶ all answers taken in ─▶ EXPIRE each name ─▶ ack
-//
-// EXPIRE_ONLY has two holes (docs/internals/kernel.md). An answer on its way to a LOOKUP that
-// revalidates is not waited for and would set its timeout behind the expiry (N3): so the
-// threads that were answered are watched until they have gone on. And it blocks while a
-// CREATE or LOOKUP of this mount is parked in the directory (N4, F5), perhaps behind the very
-// request that waits for our ack: the names are then revalidated, which takes no lock
-// (expiry.go). Should that fail too, their timeouts are waited for, which is why these are short.
-//
-// NOTIFY_INC_EPOCH would have neither hole, but whatever the next walk meets is thrown out,
-// with all that is mounted on it (N2).
+// The calls in this file are for a mount.
 
-// Namer is a Notifier of a kernel that can be trusted with names.
-type Namer interface {
-	Notifier
-	// Name makes the kernel ask for a name again. It may block (F5).
-	Name(dir wire.Ino, name string)
-	// TookIn waits until the threads, which were answered, have taken their answers in, and
-	// returns those of which that could not be seen in limit; 0: it looks once.
-	TookIn(threads []uint32, limit time.Duration) []uint32
-	// Always: names are not only trusted in directories that are calm; but for a tenth of the
-	// time, so that a storm, which is what this is for, does not spend its own with waiting.
-	Always() bool
+// SetNotifier connects the kernel; before it is set there is none.
+func (c *Client) SetNotifier(n Notifier) {
+	defer c.env.BeginExclusive(nil).End()
+	c.mount().Connect(n)
 }
 
-const (
-	// nameTimeout is how long the kernel may trust a name, and so how long a revoke is held up
-	// if the name can be neither expired nor revalidated.
-	nameTimeout = int64(time.Second)
-	// calmTaken and calmOwn: no timeouts are given for so long after a right to names of the
-	// directory was taken back, and after a change of our own: who makes names beside others
-	// would only pay for expiring them.
-	calmTaken = 2 * int64(time.Second)
-	calmOwn   = 500 * int64(time.Millisecond)
-	maxTold   = 8192 // names per directory
-	maxTells  = 256  // threads
-)
-
-// mayTell reports whether the kernel may be given a timeout for a name of dir, and for how
-// long: min(nameTimeout, K, what is left of the validity).
-func (c *Client) mayTell(k *Caller, dir *Inode, name string, right Right) int64 {
-	d := dir.dir
-	if right == NoRight || c.namer == nil || d == nil || dir.cap.job || c.bugs != nil || k.PID == 0 || dir.at.state != sessOpen || name == ".." {
-		return 0
+// mount returns the kernel's cache, which the first call makes. That needs an exclusive operation.
+func (c *Client) mount() *kernelcache.Cache {
+	if c.mounted == nil {
+		c.mounted = kernelcache.New(c.inodes, c.files)
+		c.useKernel(c.mounted)
 	}
-	if len(d.parts) > 0 {
-		return 0 // leases of several ranks: many use it, and the kernel would have to forget names all the time
-	}
-	t, now := &d.told, c.now()
-	if t.expiring > 0 || t.changing > 0 || c.succession.leaving {
-		return 0
-	}
-	calm := !c.namer.Always()
-	if calm && t.stalls > 0 && now-t.stalled < int64(time.Minute)<<min(t.stalls-1, 6) {
-		return 0 // who makes names here does it beside others
-	}
-	within := func(since, span int64) bool { return since != 0 && now-since < span }
-	if calm && (within(t.unleased, calmTaken) || (within(t.taken, calmTaken) || within(t.own, calmOwn)) && !c.namesDir(dir, name)) {
-		return 0
-	}
-	ttl := min(timeoutOf(c.namer), c.kernel, dir.at.valid-now)
-	if ttl <= 0 || !t.room(name, k.PID) {
-		return 0
-	}
-	return ttl
+	return c.mounted
 }
 
-// namesDir reports whether a name is known to lead to a directory. Such names are few, and every
-// path walk below them asks for them, so they get timeouts even just after a change beside them.
-func (c *Client) namesDir(dir *Inode, name string) bool {
-	ino, _ := c.cover(dir, name)
-	in := c.inodes[ino]
-	return in != nil && in.isDir()
+// onMount is on for a call that needs the kernel's cache.
+func (c *Client) onMount(k *Caller, f *File) *op.Op {
+	o := c.on(k, f)
+	if c.mounted == nil {
+		o.SetExclusive(true)
+		c.mount()
+	}
+	return o
 }
 
-func timeoutOf(n Namer) int64 {
-	if n.Always() {
-		return nameTimeout / 10
+// Revalidate is what the kernel asks of an open file before a read() through its pages, and for
+// lseek(SEEK_END): both go by what it believes when it has the answer. seeks tells which it is.
+func (c *Client) Revalidate(k *Caller, f *File, seeks func() bool) (Attr, error) {
+	o := c.onMount(k, f)
+	a, keeps := c.mounted.KeepPages(f.h.Inode)
+	if o.End(); keeps {
+		return a, nil
 	}
-	return nameTimeout
+	return c.getattr(k, f.Ino(), false, func(o *op.Op, in *inode.Inode) (Attr, error) {
+		return c.mounted.Revalidate(o, in, f.Direct, seeks)
+	})
 }
 
-// tell notes a timeout that is about to be given. Told must follow when it is written.
-func (c *Client) tell(k *Caller, dir *Inode, name string, right Right) (ttl time.Duration, at int64) {
-	t := c.mayTell(k, dir, name, right)
-	if t == 0 {
-		return 0, 0
-	}
-	at = c.now()
-	dir.dir.told.note(name, at+t)
-	ino, _ := c.cover(dir, name)
-	dir.dir.told.bind(name, ino)
-	c.writes(k, dir, name)
-	return time.Duration(t), at
+// ReadPage is Read for the kernel's page cache, whatever the handle: a page fault of a direct
+// handle's mapping is one too. Paged must follow.
+func (c *Client) ReadPage(k *Caller, f *File, off uint64, n int) ([]byte, error) {
+	o := c.onMount(k, f)
+	defer o.End()
+	f.h.Inode.Kernel.Reads.All++
+	return c.mounted.ReadPages(o, f.h, extent.At(off, n))
 }
 
-// writes notes that an answer with timeouts is about to be written.
-func (c *Client) writes(k *Caller, dir *Inode, name string) {
-	t := &dir.dir.told
-	if _, ok := t.threads[k.PID]; ok {
-		t.wentOn(k.PID, c.now()+timeoutOf(c.namer)) // it asks something else
+// Paged says that the kernel has the answer to a ReadPage.
+func (c *Client) Paged(f *File) {
+	defer c.on(nil, f).End()
+	f.h.Inode.Kernel.Reads.All--
+	f.h.Inode.Kernel.Reads.Fewer.Wake()
+}
+
+// KernelSize returns the largest size that the kernel may have for f's inode.
+func (c *Client) KernelSize(f *File) uint64 {
+	defer c.on(nil, f).End()
+	return max(f.h.Inode.Kernel.MaxSize, f.h.Inode.Attr.Size)
+}
+
+// SizeAdopted reports the size that the kernel was seen to have after a Pager's Refresh.
+func (c *Client) SizeAdopted(ino wire.Ino, size uint64) {
+	c.cached(ino, func(in *inode.Inode) { kernelcache.SizeAdopted(in, size) })
+}
+
+// AccessedIfCached records a read that the kernel may serve without a READ: from its page cache,
+// or because it begins at the end of the file. opening: so far the file has only been opened.
+func (c *Client) AccessedIfCached(f *File, opening, strict bool) {
+	defer c.on(nil, f).End()
+	if in, empty := f.h.Inode, f.h.Inode.Attr.Size == 0; !opening || empty && !f.Direct || !empty && f.Keep && in.Kernel.Pages {
+		c.atimes.Accessed(in, strict)
 	}
-	c.saveNameTimeout()
-	c.answers++
-	t.threads[k.PID] = answer{name, c.answers}
-	t.writing++
-	c.toldDirs[dir] = struct{}{}
-	c.ref(dir)
+}
+
+// AtimeMayMove reports whether a read of f now would be recorded.
+func (c *Client) AtimeMayMove(f *File, strict bool) bool {
+	defer c.on(nil, f).End()
+	return strict || f.h.Inode.Attr.AtimeDue(wire.TimeOf(time.Now())) || !f.h.Inode.Knows(wire.MaskFile)
 }
 
 // Late reports whether too much time has passed since at for a timeout computed then (B6).
-func (c *Client) Late(at int64) bool { return c.now()-at > c.kernel/10 }
+func (c *Client) Late(at int64) bool { return c.env.Now()-at > c.sessions.KernelLimit()/10 }
 
 // Told ends what began with an answer whose Entry has a TTL: it is written, or was not given
 // (ok false). If the process stood still in between, the kernel is told to ask again (B6).
 func (c *Client) Told(dir wire.Ino, name string, e *Entry, ok bool) {
-	late := ok && c.Late(e.at)
-	n := c.written(dir)
-	if late && n != nil {
-		go n.Name(dir, name)
+	c.cached(dir, func(dir *inode.Inode) { c.mounted.Written(dir, ok && c.Late(e.At()), name) })
+}
+
+// Rows is an answer to READDIRPLUS in the making. Done must follow when it is written.
+type Rows struct {
+	c     *Client
+	k     *Caller
+	f     *File
+	at    int64 // when its first timeout was computed; 0: it has none
+	names []string
+}
+
+// NewRows begins an answer about f.
+func (c *Client) NewRows(k *Caller, f *File) *Rows { return &Rows{c: c, k: k, f: f} }
+
+// Timed: the answer tells the kernel for how long to trust something, so it must be known when it is
+// written. At is when the first timeout was computed, for Late.
+func (r *Rows) Timed() (at int64, timed bool) { return r.at, r.at != 0 }
+
+// Entry is what is shown with a row: only what the cache has, and a reference of the kernel when it
+// does. ok false: the kernel has to look it up itself.
+func (r *Rows) Entry(e *DirEntry) (out Entry, ok bool) {
+	if e.Cookie <= cookieDotDot {
+		return out, false
+	}
+	o := r.c.on(r.k, r.f)
+	defer o.End()
+	dir, in := r.f.h.Inode, r.c.inodes.Lock(o, e.Ino)
+	if in == nil || in.Cap.ID == 0 || in.Seen&inode.StatMask != inode.StatMask || !in.Knows(inode.StatMask) {
+		return out, false
+	}
+	if ino, _ := dir.Entry(e.Name); ino == e.Ino && (!in.Kernel.Pages || in.AsShown() && !in.Kernel.OldPages) {
+		if out.TTL = r.c.kernel.TrustRow(o, dir, e.Name, in, &r.at); out.TTL > 0 {
+			r.names = append(r.names, e.Name)
+		}
+	}
+	in.KernelRef()
+	in.Reconsider()
+	if out.Ino, out.Attr = in.Ino, in.Show(); !in.Kernel.Known && in.Kernel.ShownBy != dir {
+		out.Attr.TTL = 0
+	}
+	return out, true
+}
+
+// Done ends an answer with timeouts: it is written, or was not (ok false).
+func (r *Rows) Done(ok bool) {
+	if r.at != 0 {
+		defer r.c.on(nil, r.f).End()
+		r.c.mounted.Written(r.f.h.Inode, ok && r.c.Late(r.at), r.names...)
 	}
 }
 
-func (c *Client) written(dir wire.Ino) Namer {
-	c.mu.Lock()
-	defer c.unlockFlush()
-	in := c.inodes[dir] // writes holds a reference
-	t := &in.dir.told
-	if t.writing--; t.writing == 0 && t.expiring > 0 {
-		in.changed.wake()
-	}
-	c.unref(in)
-	return c.namer
-}
-
-// trustsNames reports whether the kernel may trust a name of dir, or one answer is on its way.
-func (in *Inode) trustsNames(now int64) bool {
-	if in.dir == nil || in.c.namer == nil {
-		return false
-	}
-	t := &in.dir.told
-	return t.writing > 0 || t.expiring > 0 || now < t.last || len(t.threads) > 0
-}
-
-// expire makes the kernel forget names of dir, or waits until their time is over. The lock is
-// held before and after, not meanwhile; no timeout is given in dir until it ends.
-func (c *Client) expire(dir *Inode, pass func(name string) bool) {
-	n, t := c.namer, &dir.dir.told
-	if n == nil {
-		return
-	}
-	t.expiring++
-	c.ref(dir)
-	defer func() { t.expiring--; c.unref(dir) }()
-	for t.writing > 0 || t.leaves(pass) {
-		if !c.unlockedWait(dir.changed.wait()) {
-			return
-		}
-	}
-	names, threads := t.take(c.now(), pass)
-	if len(names) == 0 {
-		return
-	}
-	c.unlockFlush()
-	c.tookIn(n, dir.ino, threads)
-	byTime := !c.expireNames(n, dir, names)
-	c.mu.Lock()
-	t.gone(names, threads, c.now()+timeoutOf(n))
-	dir.changed.wake()
-	if byTime {
-		t.stalls++
-		t.stalled = c.now()
-	}
-}
-
-// voidAttrs makes the kernel ask for attributes again. One that first heard of the inode by a row of
-// a listing, or by trustPrefetched, must have taken that in: before, it would not find what to void. The lock is held before
-// and after, not meanwhile.
-func (c *Client) voidAttrs(in *Inode) {
-	n := c.notifier
-	if dir := in.shownBy; dir != nil && c.namer != nil {
-		t := &dir.dir.told
-		t.expiring++
-		c.ref(dir)
-		for t.writing > 0 && c.unlockedWait(dir.changed.wait()) {
-		}
-		if threads := slices.Collect(maps.Keys(t.threads)); len(threads) > 0 {
-			c.unlockFlush()
-			c.tookIn(c.namer, dir.ino, threads)
-			c.mu.Lock()
-			t.gone(nil, threads, c.now()+nameTimeout)
-		}
-		t.expiring--
-		c.unref(dir)
-		if in.shownBy == dir {
-			in.shownBy = nil
-		}
-	}
-	c.unlockFlush()
-	n.Attrs(in.ino)
-	c.mu.Lock()
-}
-
-// tookIn waits until threads that were answered have gone on, however long that takes: their
-// timeouts would be set behind the expiry. A rank that waits too long for the ack evicts us, which
-// is bad, and still better than a name that is wrong.
-func (c *Client) tookIn(n Namer, dir wire.Ino, threads []uint32) {
-	for said := false; ; said = true {
-		if threads = n.TookIn(threads, time.Second); len(threads) == 0 {
-			return
-		}
-		if !said {
-			c.log.Warn().Stringer("dir", dir).Uints32("threads", threads).
-				Msg("a name cannot be given back yet: these threads were told of it, and get no processor to go on with")
-		}
-		select {
-		case <-c.closed:
-			return
-		default:
-		}
-	}
-}
-
-// unlockedWait waits for ch without the lock; false: the client was closed.
-func (c *Client) unlockedWait(ch <-chan struct{}) bool {
-	c.unlockFlush()
-	defer c.mu.Lock()
-	select {
-	case <-ch:
-		return true
-	case <-c.closed:
-		return false
-	}
-}
-
-// ownChange notes that a change of names of ours begins; the function that it returns, that it
-// has ended with err. Who was killed while it waits lets the kernel go on, with the names as
-// they were before, while the change may come about: not before they are expired, and there are
-// no new timeouts until the answer has come, since the rank asks the author of a change for nothing.
-func (c *Client) ownChange(dirs ...*Inode) (ended func(err error, cl *call, names ...string)) {
-	for _, d := range dirs {
-		d.dirState().told.changing++
-	}
-	over := func() {
-		for _, d := range dirs {
-			t := &d.dir.told
-			t.changing--
-			t.own = c.now()
-		}
-	}
-	return func(err error, cl *call, names ...string) {
-		if err == ErrInterrupted {
-			c.outlast(dirs, names)
-		}
-		if cl == nil || !cl.gone || cl.ended() {
-			over()
-			return
-		}
-		for _, d := range dirs {
-			c.ref(d)
-		}
-		go func() {
-			select {
-			case <-cl.done:
-			case <-c.closed:
+// CreatedAttr returns the attributes for the reply that first shows a file to the kernel. They are
+// valid only if they have a TTL. The Notifier must then hold Attrs back until the reply is applied.
+func (c *Client) CreatedAttr(ino wire.Ino) (a Attr) {
+	c.cached(ino, func(in *inode.Inode) {
+		if k := &in.Kernel; !k.Known && k.Lookups == 1 && !in.Attr.Sparse && c.bugs == nil {
+			k.Known = true
+			if k.Known = in.Peek().TTL > 0; k.Known {
+				a = in.Show()
 			}
-			c.mu.Lock()
-			over()
-			for _, d := range dirs {
-				c.unref(d)
-			}
-			c.unlockFlush()
-		}()
-	}
-}
-
-// outlast waits until the kernel trusts none of the names. It gets no new timeouts meanwhile.
-func (c *Client) outlast(dirs []*Inode, names []string) {
-	for _, d := range dirs {
-		c.expire(d, func(name string) bool { return slices.Contains(names, name) })
-	}
-}
-
-// keepNames is what makes it rare that a REVOKE of Fs has to wait for the kernel: names that it
-// was told of are kept under leases, which the answer asks for (wire.CapUpdate.Names). From
-// then on only who changes one of these very names has to ask. Called before the right ends. Names of a directory that
-// several ranks have a part of are not kept: the one that asks could not give leases for those of the others.
-func (c *Client) keepNames(dir *Inode, leaving caps.Bits) {
-	now := c.now()
-	if leaving&caps.FileShared == 0 || dir.cap.pending == 0 || dir.at.state != sessOpen || !dir.trustsNames(now) || !dir.usable() {
-		return
-	}
-	d := dir.dir
-	if d.shared {
-		return
-	}
-	trusts := d.told.trusted(now)
-	for n := range d.told.until {
-		if !trusts(n) {
-			delete(d.told.until, n)
-			continue
 		}
-		e := d.names[n]
-		switch {
-		case len(d.keep) == wire.MaxKept:
-			return
-		case e != nil && e.gen == d.gen:
-			e.lease = dir.at.valid
-		case e == nil && d.complete:
-			d.names[n] = &dentry{lease: dir.at.valid}
-		default:
-			continue
-		}
-		d.keep = append(d.keep, n)
-	}
+	})
+	return a
 }
 
-// bareNames reports whether the kernel may trust a name of dir that no lease covers.
-func (c *Client) bareNames(dir *Inode) bool {
-	if !dir.trustsNames(c.now()) {
-		return false
-	}
-	bare, trusts := c.unleased(dir), dir.dir.told.trusted(c.now())
-	for n := range dir.dir.told.until {
-		if bare(n) && trusts(n) {
-			return true
+// TrustedIno returns the inode that the kernel has under a name with a timeout, or 0.
+func (c *Client) TrustedIno(dir wire.Ino, name string) (ino wire.Ino) {
+	c.cached(dir, func(dir *inode.Inode) {
+		if dir.Dir != nil {
+			ino = dir.Dir.Timeouts.Ino(name)
 		}
-	}
-	return dir.dir.told.leaves(bare)
+	})
+	return ino
 }
 
-// leasedOnly are the names of a directory that only a lease covers.
-func (c *Client) leasedOnly(dir *Inode) func(string) bool {
-	if dir.cap.issued&caps.FileShared == 0 {
-		return nil
-	}
-	d := dir.dir
-	return func(name string) bool {
-		e := d.names[name]
-		return e == nil && !d.complete || e != nil && e.gen != d.gen
-	}
+// CachedAttr returns the last known attributes of an inode, without a timeout or a request.
+func (c *Client) CachedAttr(ino wire.Ino) (a Attr, err error) {
+	err = syscall.ESTALE
+	c.cached(ino, func(in *inode.Inode) { a, err = in.ShowOnce(), nil })
+	return a, err
 }
 
-// expireLeased ends the kernel's trust in names before the leases behind them are given up
-// with the rank that gave them: its successor asks nobody for them.
-func (c *Client) expireLeased() {
-	c.mu.Lock()
-	now := c.now()
-	var dirs []*Inode
-	for in := range c.toldDirs {
-		if in.trustsNames(now) {
-			dirs = append(dirs, in)
+// CachedEntry is CachedAttr with one more reference of the kernel. It returns ENOENT unless the
+// kernel has the inode already, as a directory if and only if isDir.
+func (c *Client) CachedEntry(ino wire.Ino, isDir bool) (e Entry, err error) {
+	err = syscall.ENOENT
+	c.cached(ino, func(in *inode.Inode) {
+		if in.Kernel.Lookups > 0 && in.IsDir() == isDir {
+			in.KernelRef()
+			e, err = Entry{Ino: ino, Attr: in.ShowOnce()}, nil
 		}
-	}
-	if len(dirs) == 0 {
-		c.mu.Unlock()
-		return
-	}
-	done := make(chan struct{}, len(dirs))
-	for _, in := range dirs {
-		c.ref(in)
-		go func() {
-			c.mu.Lock()
-			c.expire(in, c.leasedOnly(in))
-			c.unref(in)
-			c.unlockFlush()
-			done <- struct{}{}
-		}()
-	}
-	c.unlockFlush()
-	for range dirs {
-		<-done
-	}
+	})
+	return e, err
 }
 
-// expireAll makes the kernel ask for every name again. Nobody waits.
-func (c *Client) expireAll() {
-	now := c.now()
-	for in := range c.toldDirs {
-		if in.trustsNames(now) {
-			c.ref(in)
-			go func() {
-				c.mu.Lock()
-				c.expire(in, nil)
-				c.unref(in)
-				c.unlockFlush()
-			}()
+// CachedXattr returns the last known value of an xattr, and whether it is sure to be current.
+func (c *Client) CachedXattr(ino wire.Ino, name string) (value []byte, current bool, err error) {
+	err = syscall.ESTALE
+	c.cached(ino, func(in *inode.Inode) {
+		current = in.Knows(wire.MaskXattr)
+		value, err = inode.Xattr(in.Xattrs, name)
+	})
+	return value, current, err
+}
+
+// CachedLinks returns the inode that a name is believed to lead to, or else guess, and its cached
+// link count. The count is 0 for a directory and when nothing is known.
+func (c *Client) CachedLinks(dir wire.Ino, name string, guess wire.Ino) (ino wire.Ino, links uint32) {
+	c.cached(dir, func(dir *inode.Inode) {
+		if believed, known := dir.Believes(name); known {
+			guess = believed
 		}
-	}
+	})
+	c.cached(guess, func(in *inode.Inode) {
+		if !in.IsDir() {
+			ino, links = guess, in.Attr.Nlink
+		}
+	})
+	return ino, links
 }

@@ -3,11 +3,13 @@ package client
 import (
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/internal/testkit/scene"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -42,108 +44,6 @@ func TestAKernelThatCannotBeToldASizeKeepsNoPages(t *testing.T) {
 	})
 }
 
-// toldABC is a directory of which two threads were answered about a and b, and one about c before it
-// asked for b.
-func toldABC(now int64) *dirState {
-	d := &dirState{}
-	t := &d.told
-	for i, name := range []string{"a", "b", "c", "b"} {
-		th := uint32(min(i, 2))
-		t.room(name, th)
-		if _, ok := t.threads[th]; ok {
-			t.wentOn(th, now+nameTimeout)
-		}
-		t.note(name, now+nameTimeout)
-		t.threads[th] = answer{name, uint64(i + 1)}
-	}
-	return d
-}
-
-func only(name string) func(string) bool { return func(n string) bool { return n == name } }
-
-// Whoever takes a name back waits for the threads that were told of this name last, and for no other.
-func TestThreadsOfAName(t *testing.T) {
-	d := toldABC(1)
-	for name, want := range map[string][]uint32{"a": {0}, "b": {1, 2}, "c": nil} {
-		names, threads := d.told.take(2, only(name))
-		slices.Sort(threads)
-		if !slices.Equal(names, []string{name}) || !slices.Equal(threads, want) {
-			t.Errorf("%s: names %q, threads %v, want %v", name, names, threads, want)
-		}
-		d.told.gone(names, threads, 3)
-	}
-	if len(d.told.threads) != 0 || len(d.told.leaving) != 0 {
-		t.Errorf("left: %v %v", d.told.threads, d.told.leaving)
-	}
-}
-
-// However old it is: a name of which a thread may not have taken in what it was told is trusted, and
-// from when it was seen to have for one timeout more.
-func TestANameUnderWayIsTrusted(t *testing.T) {
-	c := &Client{toldDirs: map[*Inode]struct{}{}, now: func() int64 { return int64(time.Hour) }}
-	k := kernelOf{1: true}
-	c.namer = k
-	d := &Inode{c: c, dir: toldABC(1)}
-	c.toldDirs[d] = struct{}{}
-	expect := func(now int64, want ...string) {
-		t.Helper()
-		trusts := d.dir.told.trusted(now)
-		var got []string
-		for _, n := range []string{"a", "b", "c"} {
-			if trusts(n) {
-				got = append(got, n)
-			}
-		}
-		if !slices.Equal(got, want) {
-			t.Errorf("trusted: %q, want %q", got, want)
-		}
-	}
-	expect(c.now(), "a", "b")
-	c.watchTold()
-	expect(c.now(), "a", "b")
-	expect(c.now()+nameTimeout, "b")
-	delete(k, 1)
-	d.dir.told.writing = 1 // not written yet: it sleeps because it waits for us
-	c.watchTold()
-	expect(c.now()+nameTimeout, "b")
-	d.dir.told.writing = 0
-	c.watchTold()
-	expect(c.now()+nameTimeout-1, "a", "b")
-	expect(c.now() + nameTimeout)
-	if d.trustsNames(c.now() + nameTimeout) {
-		t.Error("something is trusted")
-	}
-	c.now = func() int64 { return int64(2 * time.Hour) }
-	c.watchTold()
-	if len(c.toldDirs) != 0 || d.dir.told.until != nil {
-		t.Error("what is over is not forgotten")
-	}
-}
-
-// A rename takes what the kernel knows to the new name, also when the old one is being expired: that
-// waits for the rename, and finds another name then (N4, N5).
-func TestARenameTakesAnExpiryWithIt(t *testing.T) {
-	d := toldABC(1)
-	names, threads := d.told.take(2, only("b"))
-	moved(d, "b", d, "new", false, 3)
-	if got := d.told.of("new"); len(got) != len(threads) {
-		t.Errorf("threads %v of the new name, want %v", got, threads)
-	}
-	d.told.gone(names, threads, 4)
-	if got, _ := d.told.take(5, only("new")); len(got) != 1 {
-		t.Error("the new name counts as unknown to the kernel")
-	}
-}
-
-// Rows of a listing are many names: who takes one of them back waits for the thread that lists.
-func TestThreadsOfRows(t *testing.T) {
-	d := toldABC(1)
-	d.told.threads[9] = answer{rows, 9}
-	if names, threads := d.told.take(int64(time.Hour), only("c")); len(names) != 1 || !slices.Equal(threads, []uint32{9}) {
-		t.Errorf("names %q, threads %v", names, threads)
-	}
-}
-
 // A rank that asks for a lease and at once for Fs of its directory gets both back: what is kept when
 // Fs goes is not what it has asked for. The two were taken for one another, and the name counted as
 // leased for ever (a storm saw ENOENT of a file that another mount had made).
@@ -152,7 +52,7 @@ func TestALeaseThatIsAskedForIsNotKept(t *testing.T) {
 		w, d := calmDirectory(t)
 		go func() {
 			e, err := w.c.Lookup(&Caller{PID: 7}, d, "x")
-			if err != eNOENT || e.TTL == 0 {
+			if err != syscall.ENOENT || e.TTL == 0 {
 				t.Errorf("absent: %v, for %v", err, e.TTL)
 			}
 			w.c.Told(d, "x", &e, true)
@@ -161,9 +61,9 @@ func TestALeaseThatIsAskedForIsNotKept(t *testing.T) {
 		w.play(t, "reply lookup errno=ENOENT", "r2 lookup d/x")
 		n := w.rank.nodes[d]
 		st := w.rank.show(n, n.pending&^caps.FileShared, 0)
-		w.rank.link.recv.Messages([]wire.Message{
-			&wire.LeaseRevoke{Dir: d, Name: "x", Seq: 1},
-			&wire.CapGrant{Op: wire.CapRevoke, Stat: *st},
+		w.c.env.Exclusively(func(o *op.Op) { // so that the expiry of x begins after both
+			w.c.sessions.With(0).Handle(o, &wire.LeaseRevoke{Dir: d, Name: "x", Seq: 1})
+			w.c.sessions.With(0).Handle(o, &wire.CapGrant{Op: wire.CapRevoke, Stat: *st})
 		})
 		synctest.Wait()
 		w.play(t, "wait 1ms", "update d@2 keeps pAsLsXs wants -", "lease of d/x given back")
@@ -251,11 +151,11 @@ func TestAListingIsAsOldAsItsAnswer(t *testing.T) {
 				w.play(t, "lookup l d z", "r3 lookup d/z")
 				w.play(t, "reply lookup errno=ENOENT", "l: ENOENT")
 			}
-			w.c.mu.Lock()
-			if w.c.inodes[d].dir.listing != nil {
+			w.c.stop()
+			if w.c.inodes.Get(d).Dir.Names.Listing() != nil {
 				t.Errorf("own %v: the listing counts as complete", own)
 			}
-			w.c.mu.Unlock()
+			w.c.resume()
 		}
 	})
 }

@@ -50,16 +50,16 @@ func newSizeScene(t *testing.T) *sizeScene {
 }
 
 func (s *sizeScene) resize(size uint64) {
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
-	in := s.f.in
-	st := wire.InodeStat{Valid: wire.MaskFile, Attr: in.attr, TruncSeq: in.tseq + 1}
+	s.c.stop()
+	defer s.c.resume()
+	in := s.f.h.Inode
+	st := wire.InodeStat{Valid: wire.MaskFile, Attr: in.Attr, TruncSeq: in.TruncSeq + 1}
 	st.Attr.Size = size
-	in.applyAttr(&st)
+	in.Merge(&st)
 }
 
 func (s *sizeScene) stat() {
-	s.calls.Go(func() error { _, err := s.c.Getattr(&Caller{}, s.f.in.ino); return err })
+	s.calls.Go(func() error { _, err := s.c.Getattr(&Caller{}, s.f.Ino()); return err })
 	synctest.Wait()
 }
 

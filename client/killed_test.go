@@ -96,12 +96,12 @@ func TestARenameThatWasGivenUpMovesNoName(t *testing.T) {
 		synctest.Wait()
 		w.events = nil
 		w.play(t, "reply rename")
-		w.c.mu.Lock()
-		in := w.c.inodes[d]
-		if !in.dir.told.tracks("a") || in.dir.told.tracks("b") {
+		w.c.stop()
+		in := w.c.inodes.Get(d)
+		if !in.Dir.Timeouts.Tracks("a") || in.Dir.Timeouts.Tracks("b") {
 			t.Error("it is believed that the kernel has moved the name")
 		}
-		w.c.mu.Unlock()
+		w.c.resume()
 	})
 }
 

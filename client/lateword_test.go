@@ -1,6 +1,7 @@
 package client
 
 import (
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -31,9 +32,9 @@ func TestALateWordDoesNotTakeAFileAway(t *testing.T) {
 					st.Attr.Mode, st.Cap = 0o100644, &wire.Cap{ID: id, Seq: 1, Pending: b}
 					return st
 				}
-				w.c.mu.Lock()
-				w.c.ref(w.c.applyStat(w.c.sessionWith(1), stat(caps.Pin, 3)))
-				w.c.unlockFlush()
+				w.c.stop()
+				w.c.applyStat(1, stat(caps.Pin, 3)).Ref()
+				w.c.resume()
 				w.run(func(k *Caller) error { _, err := w.c.Getattr(k, fileF); return err })
 				q := w.next(1)
 				found := w.run(func(k *Caller) error { _, err := w.c.Lookup(k, dirD, "f"); return err })
@@ -72,11 +73,11 @@ func TestAnOldNameDoesNotCloseAFile(t *testing.T) {
 		w.knows()
 		st := shown(fileF)
 		st.Attr.Mode, st.Cap = 0o100644, &wire.Cap{ID: 5, Seq: 1, Pending: caps.Pin}
-		w.c.mu.Lock()
-		in := w.c.applyStat(w.c.sessionWith(1), st)
-		w.c.ref(in)
-		in.opens.rd++
-		w.c.unlockFlush()
+		w.c.stop()
+		in := w.c.applyStat(1, st)
+		in.Ref()
+		in.Use.Opens.Read++
+		w.c.resume()
 		w.run(func(k *Caller) error { _, err := w.c.Lookup(k, dirD, "f"); return err })
 		w.tell(0, &wire.Reply{Tid: w.next(0).Tid, Far: &wire.Far{Ino: fileF, Rank: 2, Type: 0o100000}})
 		if q := w.next(2); q.Op != wire.OpOpen || q.Ino != fileF {
@@ -104,11 +105,11 @@ func TestALateMtimeFollowsItsFile(t *testing.T) {
 		w := newRanksWorld(t)
 		st := shown(fileF)
 		st.Attr.Mode, st.Cap = 0o100644, &wire.Cap{ID: 5, Seq: 1, Pending: caps.Pin}
-		w.c.mu.Lock()
-		in := w.c.applyStat(w.c.rank0, st)
-		in.late = wire.Time{Sec: 42}
-		w.c.dirty[in] = struct{}{}
-		w.c.mu.Unlock()
+		w.c.stop()
+		in := w.c.applyStat(0, st)
+		in.Dirty.Late = wire.Time{Sec: 42}
+		in.Activate()
+		w.c.resume()
 		w.tell(0, &wire.CapGrant{Op: wire.CapExport, To: 1, Stat: wire.InodeStat{Ino: fileF, Cap: &wire.Cap{}}})
 		q := w.next(1)
 		if q.Op != wire.OpOpen || !q.Want.Has(caps.FileWr) {
@@ -150,10 +151,10 @@ func TestAnOldAnswerIsNotBelievedAfterARename(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newRanksWorld(t)
 				w.knows()
-				w.c.mu.Lock()
-				e := w.c.applyStat(w.c.sessionWith(1), dir(fs, 0))
-				w.c.ref(e)
-				w.c.mu.Unlock()
+				w.c.stop()
+				e := w.c.applyStat(1, dir(fs, 0))
+				e.Ref()
+				w.c.resume()
 				synctest.Wait()
 				ask := func() func() error {
 					return w.run(func(k *Caller) error {
@@ -170,9 +171,9 @@ func TestAnOldAnswerIsNotBelievedAfterARename(t *testing.T) {
 					})
 				}
 				if op == wire.OpGetattr {
-					w.c.mu.Lock()
-					e.fresh = 0
-					w.c.mu.Unlock()
+					w.c.stop()
+					e.Fresh = 0
+					w.c.resume()
 				}
 				end := ask()
 				q := w.next(1)
@@ -184,7 +185,7 @@ func TestAnOldAnswerIsNotBelievedAfterARename(t *testing.T) {
 				old := &wire.Reply{Tid: q.Tid, End: true}
 				switch op {
 				case wire.OpLookup:
-					old.Errno = uint32(eNOENT)
+					old.Errno = uint32(syscall.ENOENT)
 					if !fs {
 						old.Lease = &wire.Lease{Dir: dirE, Name: "x", Seq: 1}
 					}

@@ -3,9 +3,12 @@ package client
 import (
 	"fmt"
 	"slices"
+	"syscall"
 	"testing"
 	"testing/synctest"
 
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/session"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -52,15 +55,15 @@ func TestNamesOfAPartGoToItsRank(t *testing.T) {
 		if err := made(); err != nil {
 			t.Fatal(err)
 		}
-		w.c.mu.Lock()
-		ino, right := w.c.mayName(w.c.inodes[dirD], f)
-		w.c.mu.Unlock()
+		w.c.stop()
+		ino, right := w.c.mayName(w.c.inodes.Get(dirD), f)
+		w.c.resume()
 		if ino != fileF || right != ByLease {
 			t.Fatalf("it leads to %v by %v", ino, right)
 		}
 		other := w.mkdir(out[0])
-		w.tell(0, &wire.Reply{Tid: w.next(0).Tid, Errno: uint32(eNOENT)})
-		if err := other(); err != eNOENT {
+		w.tell(0, &wire.Reply{Tid: w.next(0).Tid, Errno: uint32(syscall.ENOENT)})
+		if err := other(); err != syscall.ENOENT {
 			t.Fatal(err)
 		}
 		w.tell(1, &wire.LeaseRevoke{Dir: partP, Name: f, Seq: 7})
@@ -72,9 +75,9 @@ func TestNamesOfAPartGoToItsRank(t *testing.T) {
 		})
 		w.heard[1] = nil
 		w.mu.Unlock()
-		w.c.mu.Lock()
-		_, right = w.c.mayName(w.c.inodes[dirD], f)
-		w.c.mu.Unlock()
+		w.c.stop()
+		_, right = w.c.mayName(w.c.inodes.Get(dirD), f)
+		w.c.resume()
 		if !acked || right != NoRight {
 			t.Fatalf("acked: %v, the name is known by %v", acked, right)
 		}
@@ -102,8 +105,8 @@ func TestAllPartsAreToldAtOnce(t *testing.T) {
 			if q.Ino != ino {
 				t.Fatalf("part %d is asked for by %v, not %v", part, q.Ino, ino)
 			}
-			w.tell(rank, &wire.Reply{Tid: q.Tid, Errno: uint32(eNOENT)})
-			if err := made(); err != eNOENT {
+			w.tell(rank, &wire.Reply{Tid: q.Tid, Errno: uint32(syscall.ENOENT)})
+			if err := made(); err != syscall.ENOENT {
 				t.Fatal(err)
 			}
 		}
@@ -114,8 +117,8 @@ func TestAllPartsAreToldAtOnce(t *testing.T) {
 				t.Fatal("the rank does not hear that it may tell all")
 			}
 			w.tell(0, &wire.Parted{Redirect: wire.Redirect{Tid: q.Tid, Ino: dirD, Rank: parts[0].Rank, Frag: &parts[0].Frag}, Parts: parts})
-			w.tell(1, &wire.Reply{Tid: w.next(1).Tid, Errno: uint32(eNOENT)})
-			if err := made(); err != eNOENT {
+			w.tell(1, &wire.Reply{Tid: w.next(1).Tid, Errno: uint32(syscall.ENOENT)})
+			if err := made(); err != syscall.ENOENT {
 				t.Fatal(err)
 			}
 		}
@@ -145,7 +148,7 @@ func TestAPartThatIsGoneIsForgotten(t *testing.T) {
 			made := w.mkdir("f")
 			q := w.partAt1(0, wire.MaxCookie+1)
 			if said == "stale" {
-				w.tell(1, &wire.Reply{Tid: q.Tid, Errno: uint32(eSTALE)})
+				w.tell(1, &wire.Reply{Tid: q.Tid, Errno: uint32(syscall.ESTALE)})
 			} else {
 				w.tell(1, &wire.Redirect{Tid: q.Tid, Ino: partP, Rank: 0})
 			}
@@ -174,9 +177,9 @@ func TestAListingGoesThroughTheParts(t *testing.T) {
 		w.knows()
 		var names []string
 		listed := w.run(func(k *Caller) error {
-			w.c.mu.Lock()
-			f := &File{in: w.c.inodes[dirD]}
-			w.c.mu.Unlock()
+			w.c.stop()
+			f := &File{h: &inode.Handle{Inode: w.c.inodes.Get(dirD)}}
+			w.c.resume()
 			for at, more := uint64(0), true; more; {
 				more = false
 				if err := w.c.Readdir(k, f, at, func(e *DirEntry) bool {
@@ -229,8 +232,8 @@ func TestAPartsRankCountsForTheDirectory(t *testing.T) {
 		w := newRanksWorld(t)
 		w.knows()
 		first := w.mkdir("e")
-		w.tell(1, &wire.Reply{Tid: w.partAt1(0, wire.MaxCookie+1).Tid, Errno: uint32(eNOENT)})
-		if err := first(); err != eNOENT {
+		w.tell(1, &wire.Reply{Tid: w.partAt1(0, wire.MaxCookie+1).Tid, Errno: uint32(syscall.ENOENT)})
+		if err := first(); err != syscall.ENOENT {
 			t.Fatal(err)
 		}
 		made := w.mkdir("f")
@@ -241,9 +244,9 @@ func TestAPartsRankCountsForTheDirectory(t *testing.T) {
 		}
 		done := false
 		synced := w.run(func(k *Caller) error {
-			w.c.mu.Lock()
-			f := &File{in: w.c.inodes[dirD]}
-			w.c.mu.Unlock()
+			w.c.stop()
+			f := &File{h: &inode.Handle{Inode: w.c.inodes.Get(dirD)}}
+			w.c.resume()
 			err := w.c.Fsync(k, f)
 			done = true
 			return err
@@ -255,13 +258,13 @@ func TestAPartsRankCountsForTheDirectory(t *testing.T) {
 		if err := synced(); err != nil {
 			t.Fatal(err)
 		}
-		w.c.mu.Lock()
-		defer w.c.mu.Unlock()
-		if _, right := w.c.mayName(w.c.inodes[dirD], "f"); right != ByLease {
+		w.c.stop()
+		defer w.c.resume()
+		if _, right := w.c.mayName(w.c.inodes.Get(dirD), "f"); right != ByLease {
 			t.Errorf("the name is trusted by %v", right)
 		}
-		w.c.sessions[1].dropLeases()
-		if _, right := w.c.mayName(w.c.inodes[dirD], "f"); right != NoRight {
+		w.c.recovery.Declare(w.c.sessions.With(1), &session.Declaration{})
+		if _, right := w.c.mayName(w.c.inodes.Get(dirD), "f"); right != NoRight {
 			t.Errorf("the name is trusted by %v after the rank was replaced", right)
 		}
 	})

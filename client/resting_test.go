@@ -5,10 +5,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/capstan-fs/capstan/wire"
+	"github.com/capstan-fs/capstan/client/internal/op"
 )
 
-// Periodic work holds the client's lock, so it must not grow with the files that are merely open.
+// Periodic work must not grow with the files that are merely open.
 func TestTicksAndRenewalsSkipAnIdleOpenFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -20,18 +20,16 @@ func TestTicksAndRenewalsSkipAnIdleOpenFile(t *testing.T) {
 		if open := c.Metrics().Open; open != 1 {
 			t.Errorf("%d files count as open, want 1", open)
 		}
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if len(c.dirty) != 0 {
-			t.Errorf("each tick visits %d files, want none", len(c.dirty))
+		c.stop()
+		defer c.resume()
+		if c.inodes.Active.Len() != 0 {
+			t.Errorf("each tick visits %d files, want none", c.inodes.Active.Len())
 		}
-		visited := c.inodes[w.inos["a"]].changed.wait()
-		c.rank0.renewSent[1<<20] = c.now()
-		c.rank0.onRenewAck(&wire.RenewAck{Seq: 1 << 20})
-		select {
-		case <-visited:
-			t.Error("a renewal visits a file that nobody waits for")
-		default:
+		visited := c.inodes.Get(w.inos["a"]).Changed.Next()
+		valid := c.sessions.With(0).Valid
+		stopped.Unlocked(func() { time.Sleep(time.Duration(c.sessions.With(0).Validity)) })
+		if c.sessions.With(0).Valid == valid || op.Fired(visited) {
+			t.Error("there was no renewal, or it has visited a file that nobody waits for")
 		}
 	})
 }

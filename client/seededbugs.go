@@ -1,72 +1,112 @@
 package client
 
 import (
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
-	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// seededBugs holds the logic of the client's seeded bugs (internal/base/wrong). It exists only if a bug
-// is selected; on nil, the hooks other than write do nothing. It is not an interface, because
-// calls through one would move every request's Caller to the heap.
-//
-// Hooks that take a Caller run without Client.mu, all others with it.
+// seededBugs has the client's seeded bugs that show in the results of calls (internal/base/wrong). It
+// exists only if a bug is selected. On nil, has and the hooks that begin with "before" do nothing.
 type seededBugs struct {
-	c      *Client
-	set    wrong.Set
-	writes uint64
-
+	c        *Client
+	writes   atomic.Uint64
 	entries  staleCache[staleName, Entry] // Ino 0: ENOENT
 	attrs    staleCache[wire.Ino, Attr]
 	xattrs   staleCache[wire.Ino, []wire.KV]
 	listings staleCache[wire.Ino, []wire.DirEntry]
 }
 
-func seedBugs(c *Client, set wrong.Set) *seededBugs {
-	if set == 0 {
-		return nil
-	}
-	return &seededBugs{c: c, set: set}
+type staleName struct {
+	dir  wire.Ino
+	name string
 }
 
-func (b *seededBugs) has(f wrong.Fault) bool { return b != nil && b.set.Has(f) }
+// staleCache lets a seeded bug repeat an answer for one second, whatever the caps say.
+type staleCache[K comparable, V any] struct{ answers sync.Map }
 
-// beforeMutation drops the stale answers: the bugs are those of a mount that sees its own changes
-// and misses those of others.
-func (b *seededBugs) beforeMutation() {
-	if b != nil {
-		b.entries, b.attrs, b.xattrs, b.listings, b.writes = nil, nil, nil, nil, 0
+type staleAnswer[V any] struct {
+	value V
+	at    time.Time
+}
+
+func (s *staleCache[K, V]) get(key K) (V, bool) {
+	stored, _ := s.answers.Load(key)
+	a, ok := stored.(staleAnswer[V])
+	return a.value, ok && time.Since(a.at) < time.Second
+}
+
+// put does not replace or extend an answer that has yet to expire.
+func (s *staleCache[K, V]) put(key K, value V) {
+	if _, ok := s.get(key); !ok {
+		s.answers.Store(key, staleAnswer[V]{value, time.Now()})
 	}
 }
 
-// write wraps Client.writeData. It loses, misplaces or tears some writes.
+func (c *Client) seedBugs() {
+	if c.cfg.Wrong == 0 {
+		return
+	}
+	b := &seededBugs{c: c}
+	// The bugs are those of a mount that sees its own changes and misses those of others.
+	c.bugs, c.sessions.Mutating = b, func() {
+		for _, answers := range []*sync.Map{&b.entries.answers, &b.attrs.answers, &b.xattrs.answers, &b.listings.answers} {
+			answers.Clear()
+		}
+		b.writes.Store(0)
+	}
+}
+
+func (b *seededBugs) has(f wrong.Fault) bool { return b != nil && b.c.cfg.Wrong.Has(f) }
+
+func (b *seededBugs) lookup(k *Caller, dir wire.Ino, name string) (Entry, error) {
+	e, stale := b.entries.get(staleName{dir, name})
+	if stale && e.Ino == 0 {
+		return e, syscall.ENOENT
+	}
+	found := false
+	if stale {
+		b.c.cached(e.Ino, func(in *inode.Inode) {
+			found, in.Kernel.Lookups = true, in.Kernel.Lookups+1
+			in.Reconsider()
+		})
+	}
+	if found {
+		return e, nil
+	}
+	e, err := b.c.lookup(k, dir, name)
+	if b.has(wrong.EnoentKept) && err == syscall.ENOENT || b.has(wrong.NameKept) && err == nil {
+		b.entries.put(staleName{dir, name}, e)
+	}
+	return e, err
+}
+
+// write loses, misplaces or tears some writes.
 func (b *seededBugs) write(k *Caller, f *File, data []byte, off uint64, fl WriteFlags) (int, error) {
 	c := b.c
-	c.mu.Lock()
-	b.attrs = nil
-	b.writes++
-	count, size := b.writes, f.in.attr.Size
-	c.mu.Unlock()
-	switch {
+	b.attrs.answers.Clear()
+	switch count := b.writes.Add(1); {
 	case fl.FromMmap:
 	case b.has(wrong.LostWrite) && !fl.Append && count%7 == 0:
 		return len(data), nil
 	case b.has(wrong.AppendOldEnd) && fl.Append:
-		off, fl.Append = size, false
+		c.cached(f.Ino(), func(in *inode.Inode) { off, fl.Append = in.Attr.Size, false })
 	case b.has(wrong.TornAppend) && fl.Append && len(data) > 1:
 		half := len(data) / 2
-		n, err := c.writeData(k, f, data[:half], 0, fl)
+		n, err := c.write(k, f, data[:half], 0, fl)
 		if err != nil {
 			return n, err
 		}
 		time.Sleep(200 * time.Microsecond) // let other appends in between
-		m, err := c.writeData(k, f, data[half:], 0, fl)
+		m, err := c.write(k, f, data[half:], 0, fl)
 		return n + m, err
 	}
-	return c.writeData(k, f, data, off, fl)
+	return c.write(k, f, data, off, fl)
 }
 
 // beforeUnlink truncates a file that is about to lose its last link.
@@ -90,32 +130,3 @@ func (b *seededBugs) beforeRename(k *Caller, dir wire.Ino, name string, flags ui
 		time.Sleep(time.Millisecond)
 	}
 }
-
-// beforeFlush removes from a cap update any size but the first that the file grew to.
-func (b *seededBugs) beforeFlush(in *Inode, u *wire.CapUpdate) {
-	if !b.has(wrong.SizeUnflushed) {
-		return
-	}
-	size := u.BufferedSize
-	if u.Set&wire.SetSize != 0 {
-		size = max(size, u.Attr.Size)
-	}
-	if in.sizeSaid == 0 {
-		in.sizeSaid = size
-	} else if size != in.sizeSaid {
-		u.Set, u.BufferedSize = u.Set&^wire.SetSize, 0
-	}
-}
-
-// fakesRevoke acknowledges a revoke of read caps and keeps using them. It reports whether it did.
-func (b *seededBugs) fakesRevoke(in *Inode, leaving caps.Bits) bool {
-	if !b.has(wrong.StaleRead) || leaving&writeBits != 0 || in.cap.pending == 0 || in.isDir() {
-		return false
-	}
-	b.c.finishRevoke(in)
-	in.cap.issued |= leaving
-	return true
-}
-
-// skipsLockCancel reports whether an interrupted lock request stays queued at the rank.
-func (b *seededBugs) skipsLockCancel() bool { return b.has(wrong.InterruptLost) }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"syscall"
 	"testing"
 	"testing/synctest"
 
@@ -23,22 +24,22 @@ func TestFsCoversWhatIsAskedUnderIt(t *testing.T) {
 			return w.run(func(k *Caller) error { _, err := w.c.Lookup(k, dirD, "f"); return err })
 		}
 		trust := func() Right {
-			w.c.mu.Lock()
-			defer w.c.mu.Unlock()
-			_, right := w.c.mayName(w.c.inodes[dirD], "f")
+			w.c.stop()
+			defer w.c.resume()
+			_, right := w.c.mayName(w.c.inodes.Get(dirD), "f")
 			return right
 		}
 		grant(1, 0)
 		before := lookup()
 		q := w.partAt1(0, wire.MaxCookie+1)
 		grant(2, caps.FileShared)
-		w.tell(1, &wire.Reply{Tid: q.Tid, Errno: uint32(eNOENT)})
-		if err := before(); err != eNOENT || trust() != NoRight {
+		w.tell(1, &wire.Reply{Tid: q.Tid, Errno: uint32(syscall.ENOENT)})
+		if err := before(); err != syscall.ENOENT || trust() != NoRight {
 			t.Fatalf("%v, and trusted by %v: somebody may have made it before Fs came", err, trust())
 		}
 		under := lookup()
-		w.tell(1, &wire.Reply{Tid: w.next(1).Tid, Errno: uint32(eNOENT)})
-		if err := under(); err != eNOENT || trust() != ByFs {
+		w.tell(1, &wire.Reply{Tid: w.next(1).Tid, Errno: uint32(syscall.ENOENT)})
+		if err := under(); err != syscall.ENOENT || trust() != ByFs {
 			t.Fatalf("%v, and trusted by %v: nobody makes it before Fs has gone", err, trust())
 		}
 	})
@@ -60,9 +61,9 @@ func TestNoNamesAreKeptOfASharedDirectory(t *testing.T) {
 			}
 			w.rank.link.recv.Messages([]wire.Message{&wire.CapGrant{Op: wire.CapRevoke, Shared: shared, Stat: *w.rank.show(n, n.pending&^caps.FileShared, 0)}})
 			synctest.Wait()
-			w.c.mu.Lock()
-			_, right := w.c.mayName(w.c.inodes[d], "a")
-			w.c.mu.Unlock()
+			w.c.stop()
+			_, right := w.c.mayName(w.c.inodes.Get(d), "a")
+			w.c.resume()
 			if want := map[bool]Right{false: ByLease, true: NoRight}[shared]; right != want {
 				t.Errorf("shared %v: the name is trusted by %q", shared, right)
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/request"
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -215,13 +216,13 @@ func TestARedirectIsFollowedAndRemembered(t *testing.T) {
 		if q.Tid != 2 || q.Oldest != 1 {
 			t.Fatalf("%+v", q)
 		}
-		w.tell(1, &wire.Reply{Tid: q.Tid, Errno: uint32(eNOENT)})
-		if err := again(); err != eNOENT {
+		w.tell(1, &wire.Reply{Tid: q.Tid, Errno: uint32(syscall.ENOENT)})
+		if err := again(); err != syscall.ENOENT {
 			t.Fatal(err)
 		}
-		w.c.mu.Lock()
-		s0, s1, at := w.c.rank0.unsafeTid(), w.c.sessions[1].unsafeTid(), w.c.inodes[fileF].at.num
-		w.c.mu.Unlock()
+		w.c.stop()
+		s0, s1, at := w.c.sessions.With(0).Unsafe(), w.c.sessions.With(1).Unsafe(), w.c.inodes.Get(fileF).At.Rank
+		w.c.resume()
 		if s0 != 0 || s1 != 1 || at != 1 {
 			t.Fatalf("unsafe of rank 0: %d, of rank 1: %d; the new directory is at rank %d", s0, s1, at)
 		}
@@ -241,7 +242,7 @@ func TestRedirectsInARingPause(t *testing.T) {
 		w.knows()
 		end := w.run(func(k *Caller) error { _, err := w.c.Lookup(k, dirD, "x"); return err })
 		at, asked := 0, 0
-		for ; asked < 2*maxHops; asked++ {
+		for ; asked < 2*request.MaxHops; asked++ {
 			w.mu.Lock()
 			n := len(w.heard[at])
 			w.mu.Unlock()
@@ -252,12 +253,12 @@ func TestRedirectsInARingPause(t *testing.T) {
 			at = 1 - at
 			w.tell(1-at, &wire.Redirect{Tid: q.Tid, Ino: dirD, Rank: wire.Rank(at)})
 		}
-		if asked != maxHops+1 {
+		if asked != request.MaxHops+1 {
 			t.Fatalf("asked %d times at once", asked)
 		}
-		time.Sleep(2 * hopPause)
-		w.tell(at, &wire.Reply{Tid: w.next(at).Tid, Errno: uint32(eNOENT)})
-		if err := end(); err != eNOENT {
+		time.Sleep(2 * request.HopPause)
+		w.tell(at, &wire.Reply{Tid: w.next(at).Tid, Errno: uint32(syscall.ENOENT)})
+		if err := end(); err != syscall.ENOENT {
 			t.Fatal(err)
 		}
 	})
@@ -275,9 +276,9 @@ func TestARedirectToNobodyComesBack(t *testing.T) {
 		end := w.run(func(k *Caller) error { _, err := w.c.Lookup(k, dirD, "x"); return err })
 		w.tell(0, &wire.Redirect{Tid: w.next(0).Tid, Ino: dirD, Rank: 1})
 		w.quiet(0)
-		time.Sleep(2 * hopPause)
-		w.tell(0, &wire.Reply{Tid: w.next(0).Tid, Errno: uint32(eNOENT)})
-		if err := end(); err != eNOENT {
+		time.Sleep(2 * request.HopPause)
+		w.tell(0, &wire.Reply{Tid: w.next(0).Tid, Errno: uint32(syscall.ENOENT)})
+		if err := end(); err != syscall.ENOENT {
 			t.Fatal(err)
 		}
 	})
@@ -331,17 +332,17 @@ func TestARankThatStopsGivesItsRequestsBack(t *testing.T) {
 		if q.Name != "g" {
 			t.Fatalf("%+v", q)
 		}
-		w.tell(0, &wire.Reply{Tid: q.Tid, Errno: uint32(eNOENT)})
-		if err := waits(); err != eNOENT {
+		w.tell(0, &wire.Reply{Tid: q.Tid, Errno: uint32(syscall.ENOENT)})
+		if err := waits(); err != syscall.ENOENT {
 			t.Fatal(err)
 		}
 		synced := w.run(func(*Caller) error { return w.c.Sync(context.Background()) })
 		if err := synced(); err != nil {
 			t.Fatal(err)
 		}
-		w.c.mu.Lock()
-		at := w.c.inodes[fileF].at.num
-		w.c.mu.Unlock()
+		w.c.stop()
+		at := w.c.inodes.Get(fileF).At.Rank
+		w.c.resume()
 		if at != 0 {
 			t.Fatalf("the directory is at rank %d, which is no more", at)
 		}
@@ -388,19 +389,19 @@ func TestASignalFindsALockBetweenRanks(t *testing.T) {
 			w.knows()
 			if opened {
 				made := w.mkdir("x")
-				w.tell(1, &wire.Reply{Tid: w.toRank1().Tid, Errno: uint32(eNOENT)})
+				w.tell(1, &wire.Reply{Tid: w.toRank1().Tid, Errno: uint32(syscall.ENOENT)})
 				made()
-				w.c.mu.Lock()
-				w.c.inodes[dirD].at = w.c.rank0
-				w.c.mu.Unlock()
+				w.c.stop()
+				w.c.inodes.Get(dirD).At = w.c.sessions.With(0)
+				w.c.resume()
 			}
 			cancel := make(chan struct{})
 			ch := make(chan error, 1)
 			go func() {
 				k := &Caller{Cancel: cancel, Killed: func(uint32) bool { return false }}
-				w.c.mu.Lock()
-				f := w.c.openFile(w.c.inodes[dirD], false, false, false)
-				w.c.unlockFlush()
+				w.c.stop()
+				f := w.c.openFile(w.c.inodes.Get(dirD), false, false, false)
+				w.c.resume()
 				ch <- w.c.Setlk(k, f, wire.FileLock{Type: wire.LockWrite, Owner: 1, End: EndOfFile, Wait: true})
 			}()
 			q := w.next(0)
@@ -436,9 +437,9 @@ func TestAnOpenFileFollowsItsDirectory(t *testing.T) {
 		for ino, open := range map[wire.Ino]bool{fileF: true, fileF + 1: false} {
 			st := shown(ino)
 			st.Attr.Mode, st.Cap = 0o100644, &wire.Cap{ID: uint64(ino), Seq: 1, Pending: caps.Pin | caps.AuthShared | caps.FileShared | caps.FileRd | caps.FileCache}
-			w.c.mu.Lock()
-			w.c.ref(w.c.applyStat(w.c.rank0, st))
-			w.c.mu.Unlock()
+			w.c.stop()
+			w.c.applyStat(0, st).Ref()
+			w.c.resume()
 			if open {
 				if _, err := w.c.Open(&Caller{}, ino, 0, false); err != nil {
 					t.Fatal(err)
@@ -459,11 +460,11 @@ func TestAnOpenFileFollowsItsDirectory(t *testing.T) {
 		w.tell(1, &wire.Reply{Tid: q.Tid, Target: st})
 		w.tell(0, &wire.CapGrant{Op: wire.CapExport, To: 1, Stat: wire.InodeStat{Ino: fileF, Cap: &wire.Cap{}}}) // said again
 		synctest.Wait()
-		w.c.mu.Lock()
-		defer w.c.mu.Unlock()
-		f, g := w.c.inodes[fileF], w.c.inodes[fileF+1]
-		if f.at.num != 1 || f.cap.id != 7 || f.refs != 2 || g.at.num != 1 || g.cap.id != 0 || g.cap.issued != 0 || w.c.inodes[fileF+2] != nil {
-			t.Errorf("open: rank %d, cap %+v, %d references; not open: rank %d, cap %+v", f.at.num, f.cap, f.refs, g.at.num, g.cap)
+		w.c.stop()
+		defer w.c.resume()
+		f, g := w.c.inodes.Get(fileF), w.c.inodes.Get(fileF+1)
+		if f.At.Rank != 1 || f.Cap.ID != 7 || !f.Referenced() || g.At.Rank != 1 || g.Cap.ID != 0 || g.Cap.Issued != 0 || w.c.inodes.Get(fileF+2) != nil {
+			t.Errorf("open: rank %d, cap %+v, %d references; not open: rank %d, cap %+v", f.At.Rank, f.Cap, f.Referenced(), g.At.Rank, g.Cap)
 		}
 	})
 }
@@ -474,10 +475,10 @@ func TestFileLocksAreToldToTheRankToCome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newRanksWorld(t)
 		w.knows()
-		w.c.mu.Lock()
-		w.c.inodes[dirD].at = w.c.rank0
-		f := w.c.openFile(w.c.inodes[dirD], false, false, false)
-		w.c.unlockFlush()
+		w.c.stop()
+		w.c.inodes.Get(dirD).At = w.c.sessions.With(0)
+		f := w.c.openFile(w.c.inodes.Get(dirD), false, false, false)
+		w.c.resume()
 		held := wire.FileLock{Type: wire.LockWrite, Owner: 1, End: 9, Ticket: 5}
 		done := w.run(func(k *Caller) error { return w.c.Setlk(k, f, wire.FileLock{Type: wire.LockWrite, Owner: 1, End: 9}) })
 		w.tell(0, &wire.Reply{Tid: w.next(0).Tid, Lock: held})

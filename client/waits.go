@@ -1,142 +1,16 @@
 package client
 
 import (
+	"context"
 	"fmt"
-	"sync"
+	"slices"
 	"time"
 
-	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/session"
 	"github.com/capstan-fs/capstan/internal/base/watch"
 	"github.com/capstan-fs/capstan/objecter"
-	"github.com/capstan-fs/capstan/wire"
 )
-
-// Whoever sleeps in here is listed with what it sleeps for, so that `capstan why` can name the
-// owner of the wait of a process. What is answered without sleeping pays nothing for it.
-
-// waitKind is what somebody waits for.
-type waitKind uint8
-
-const (
-	waitLocal   waitKind = iota // something of this mount: another operation on the same inode
-	waitRequest                 // the rank's answer to a request
-	waitCaps                    // caps that the rank must grant
-	waitRange                   // a write range that the rank must grow
-	waitSafe                    // the rank's journal
-	waitObjects                 // the OSDs
-	waitTurn                    // an append of this mount that comes first
-	waitKernel                  // an invalidation that the kernel has not finished
-	numWaitKinds
-)
-
-var waitNames = [numWaitKinds]string{"local", "request", "caps", "range", "safe", "osd", "turn", "kernel"}
-
-// reason qualifies it.
-type reason struct {
-	kind waitKind
-	rank wire.Rank
-	ino  wire.Ino
-	bits caps.Bits
-	call *call
-}
-
-// sleeper is one that sleeps now.
-type sleeper struct {
-	k          Caller
-	why        reason
-	since      time.Time
-	prev, next *sleeper
-}
-
-// sleepers is the list of them and how long they slept.
-type sleepers struct {
-	mu    sync.Mutex
-	head  sleeper // of a ring
-	free  *sleeper
-	took  [numWaitKinds]watch.Hist
-	limit time.Duration
-	late  watch.Ring
-}
-
-func (s *sleepers) init() { s.head.prev, s.head.next = &s.head, &s.head }
-
-// lie down: k sleeps from now on, for k.why.
-func (c *Client) lieDown(k *Caller) *sleeper {
-	s := &c.sleepers
-	now := time.Now()
-	s.mu.Lock()
-	w := s.free
-	if w == nil {
-		w = &sleeper{}
-	} else {
-		s.free = w.next
-	}
-	*w = sleeper{k: Caller{UID: k.UID, PID: k.PID, Op: k.Op, Ino: k.Ino}, why: k.why, since: now, prev: s.head.prev, next: &s.head}
-	w.prev.next, w.next.prev = w, w
-	s.mu.Unlock()
-	return w
-}
-
-// getUp ends it.
-func (c *Client) getUp(k *Caller, w *sleeper) {
-	s := &c.sleepers
-	d := time.Since(w.since)
-	s.mu.Lock()
-	w.prev.next, w.next.prev = w.next, w.prev
-	s.took[w.why.kind].Add(int64(d))
-	slow := s.limit > 0 && d >= s.limit && !w.why.ofFileLock()
-	why, op, owner := w.why, w.k, ""
-	if slow {
-		owner = why.owner()
-	}
-	*w = sleeper{next: s.free}
-	s.free = w
-	s.mu.Unlock()
-	k.why = reason{}
-	if slow {
-		c.tellLate(op, why, owner, d)
-	}
-}
-
-func (c *Client) tellLate(k Caller, why reason, owner string, d time.Duration) {
-	x := watch.Slow{At: time.Now(), What: fmt.Sprintf("%s of ino %v", k.opName(), k.Ino), For: fmt.Sprintf("pid %d", k.PID), Ms: float64(d.Microseconds()) / 1000,
-		Stage: waitNames[why.kind], Owner: owner}
-	c.sleepers.late.Add(x)
-	c.log.Warn().Str("op", x.What).Str("for", x.For).Float64("ms", x.Ms).Str("stage", x.Stage).Str("owner", x.Owner).Msg("slow operation")
-}
-
-func (k *Caller) opName() string {
-	if k.Op == "" {
-		return "operation"
-	}
-	return k.Op
-}
-
-// ofFileLock reports whether it waits for applications, who keep a file lock as long as they like: that
-// is not slow.
-func (w reason) ofFileLock() bool {
-	return w.kind == waitRequest && w.call != nil && w.call.req.Op == wire.OpSetlk && w.call.req.Lock.Wait
-}
-
-func (w reason) owner() string {
-	switch w.kind {
-	case waitRequest:
-		return fmt.Sprintf("mds rank %d: %v tid %d ino %v %q", w.call.s.num, w.call.req.Op, w.call.req.Tid&^wire.ReadTid, w.call.req.Ino, w.call.req.Name)
-	case waitCaps:
-		return fmt.Sprintf("mds rank %d, to grant %v of ino %v", w.rank, w.bits, w.ino)
-	case waitRange:
-		return fmt.Sprintf("mds rank %d, to let ino %v be written further", w.rank, w.ino)
-	case waitSafe:
-		return fmt.Sprintf("mds rank %d, to have its journal on disk", w.rank)
-	case waitObjects:
-		return fmt.Sprintf("the OSDs: objects of ino %v", w.ino)
-	case waitTurn:
-		return fmt.Sprintf("an append of this mount to ino %v that came first", w.ino)
-	case waitKernel:
-		return fmt.Sprintf("this host's kernel, to drop its pages of ino %v", w.ino)
-	}
-	return "another operation of this mount on the same inode"
-}
 
 // Waiting is one operation that sleeps in a mount.
 type Waiting struct {
@@ -183,70 +57,6 @@ type Report struct {
 	Objects  []objecter.OpenOp `json:"objects"`
 }
 
-var sessNames = [...]string{sessNone: "none", sessOpening: "opening", sessReconnecting: "reconnecting", sessOpen: "open"}
-
-// Waits reports what waits.
-func (c *Client) Waits() Report {
-	r := Report{Waits: []Waiting{}, Giving: []Giving{}, Objects: []objecter.OpenOp{}}
-	now := time.Now()
-	s := &c.sleepers
-	s.mu.Lock()
-	for w := s.head.next; w != &s.head; w = w.next {
-		x := Waiting{PID: w.k.PID, Op: w.k.opName(), Ino: w.k.Ino.String(), SinceMs: now.Sub(w.since).Milliseconds(), For: waitNames[w.why.kind], On: w.why.owner()}
-		if w.why.ino != 0 {
-			x.On2 = w.why.ino.String()
-		}
-		if w.why.call != nil {
-			x.Tid, x.On2 = uint64(w.why.call.req.Tid), w.why.call.req.Ino.String()
-		}
-		if w.why.bits != 0 {
-			x.Bits = w.why.bits.String()
-		}
-		r.Waits = append(r.Waits, x)
-	}
-	s.mu.Unlock()
-	c.mu.Lock()
-	r.Client, r.Session, r.Rank, r.ValidMs = c.inst.String(), sessNames[c.rank0.state], c.rank0.rank.String(), (c.rank0.valid-c.now())/1e6
-	for _, s := range c.sessions {
-		r.Sessions = append(r.Sessions, SessionReport{Rank: int32(s.num), State: sessNames[s.state], With: s.rank.String(), ValidMs: (s.valid - c.now()) / 1e6, Kept: len(s.kept)})
-	}
-	for in := range c.revoking {
-		if !in.cap.job {
-			continue
-		}
-		g := Giving{Ino: in.ino.String(), Caps: (in.cap.implemented &^ in.cap.pending).String(), SinceMs: now.Sub(in.jobAt).Milliseconds(),
-			Writes: in.nwr, Reads: in.nrd, Parked: in.parked}
-		switch {
-		case in.nwr > 0 || in.nrd > 0:
-			g.On = fmt.Sprintf("the OSDs: %d writes and %d reads of ino %v are under way", in.nwr, in.nrd, in.ino)
-		default:
-			g.On = fmt.Sprintf("this host's kernel, to drop its pages of ino %v, or data to be written back", in.ino)
-		}
-		r.Giving = append(r.Giving, g)
-	}
-	o := c.objects
-	c.mu.Unlock()
-	if x, ok := o.(interface{ Open(int) []objecter.OpenOp }); ok {
-		r.Objects = x.Open(1000)
-	}
-	return r
-}
-
-// SetSlow makes the client log and keep waits that take longer than limit; 0: none.
-func (c *Client) SetSlow(limit time.Duration) {
-	c.sleepers.mu.Lock()
-	c.sleepers.limit = limit
-	c.sleepers.mu.Unlock()
-}
-
-// Slow is what it kept.
-func (c *Client) Slow() watch.Report {
-	c.sleepers.mu.Lock()
-	limit := c.sleepers.limit
-	c.sleepers.mu.Unlock()
-	return c.sleepers.late.Report(limit)
-}
-
 // Metrics is what /metrics shows of a client, at one moment.
 type Metrics struct {
 	Waits               map[string]watch.Hist // by what was waited for
@@ -260,30 +70,136 @@ type Metrics struct {
 	Objects             objecter.Stats
 }
 
+// Stats of a mount, for people and tests.
+type Stats struct {
+	Buffered       int64  `json:"buffered_bytes"`  // that the store does not have
+	Flying         int64  `json:"flying_bytes"`    // … on their way there
+	Files          int    `json:"buffered_files"`  // that have some
+	WritesBuffered uint64 `json:"writes_buffered"` // since the start
+	WritesThrough  uint64 `json:"writes_through"`  // … that went to the store before write() returned
+	Flights        uint64 `json:"flights"`         // … that carried buffered bytes
+	Losses         uint64 `json:"flights_lost"`
+	Memory         int64  `json:"dirty_memory_bytes"` // what counts against dirty_max
+	PeakMemory     int64  `json:"dirty_memory_peak_bytes"`
+	PageBases      int64  `json:"page_base_bytes"` // copies of mapped pages
+}
+
+// Waits reports what waits.
+func (c *Client) Waits() Report {
+	o := c.env.BeginExclusive(nil)
+	r := Report{Client: c.sessions.Instance.String(), Waits: []Waiting{}, Giving: []Giving{}, Objects: []objecter.OpenOp{}}
+	for _, w := range c.env.Waits.All() {
+		x := Waiting{PID: w.PID, Op: w.Op, Ino: w.Ino.String(), SinceMs: time.Since(w.Since).Milliseconds(),
+			For: w.Why.Kind.String(), On: w.Why.Owner()}
+		if w.Why.Call != nil {
+			_, req := w.Why.Call.Sent()
+			x.Tid, x.On2 = uint64(req.Tid), req.Ino.String()
+		} else if w.Why.Ino != 0 {
+			x.On2 = w.Why.Ino.String()
+		}
+		if w.Why.Bits != 0 {
+			x.Bits = w.Why.Bits.String()
+		}
+		r.Waits = append(r.Waits, x)
+	}
+	for _, s := range c.sessions.All() {
+		r.Sessions = append(r.Sessions, SessionReport{Rank: int32(s.Rank), State: s.State.String(), With: s.Holder.String(),
+			ValidMs: (s.Valid - c.env.Now()) / 1e6, Kept: len(s.Kept())})
+	}
+	r.Session, r.Rank, r.ValidMs = r.Sessions[0].State, r.Sessions[0].With, r.Sessions[0].ValidMs
+	for in, since := range c.caps.Revokes() {
+		g := Giving{Ino: in.Ino.String(), Caps: in.Cap.Leaving().String(), SinceMs: time.Since(since).Milliseconds(),
+			Writes: in.Use.Writes, Reads: in.Use.Reads, Parked: in.Use.ParkedWrites,
+			On: fmt.Sprintf("this host's kernel, to drop its pages of ino %v, or data to be written back", in.Ino)}
+		if g.Writes+g.Reads > 0 {
+			g.On = fmt.Sprintf("the OSDs: %d writes and %d reads of ino %v are under way", g.Writes, g.Reads, in.Ino)
+		}
+		r.Giving = append(r.Giving, g)
+	}
+	objects, connected := c.store.Granter.(netObjects)
+	if o.End(); connected {
+		r.Objects = objects.Open(1000)
+	}
+	return r
+}
+
+// SetSlow makes the client log and keep waits that take longer than limit; 0: none.
+func (c *Client) SetSlow(limit time.Duration) { c.env.Waits.Limit.Store(int64(limit)) }
+
+// Slow is what it kept.
+func (c *Client) Slow() watch.Report {
+	return c.env.Waits.Slow.Report(time.Duration(c.env.Waits.Limit.Load()))
+}
+
 // Metrics reads the counters.
 func (c *Client) Metrics() Metrics {
-	m := Metrics{Waits: map[string]watch.Hist{}, Slow: c.sleepers.late.Total()}
-	c.sleepers.mu.Lock()
-	for i, h := range c.sleepers.took {
-		m.Waits[waitNames[i]] = h
+	o := c.env.BeginExclusive(nil)
+	m := Metrics{Waits: c.env.Waits.Durations(), Slow: c.env.Waits.Slow.Total(), Inodes: c.inodes.Len(),
+		Open: int(c.files.OpenFiles.Load()), Revoking: len(c.caps.Revokes()), Lives: c.sessions.Life,
+		ValidMs: (c.sessions.With(0).Valid - c.env.Now()) / 1e6, Async: c.changes.Ops.Load()}
+	for _, s := range c.sessions.All() {
+		m.Kept += len(s.Kept())
 	}
-	c.sleepers.mu.Unlock()
-	c.mu.Lock()
-	m.Inodes, m.ValidMs, m.Lives = len(c.inodes), (c.rank0.valid-c.now())/1e6, c.gen
-	m.Async = c.delegations.ops
-	for _, s := range c.sessions {
-		m.Kept += len(s.kept)
-	}
-	m.Open, m.Revoking = c.open, len(c.revoking)
-	for in := range c.dirty {
-		if in.dirty {
-			m.Dirty++
-		}
-	}
-	o := c.objects
-	c.mu.Unlock()
-	if x, ok := o.(interface{ Stats() objecter.Stats }); ok {
-		m.Objects = x.Stats()
+	o.SetExclusive(false)
+	m.Dirty = c.dirtyFiles(o)
+	objects, connected := c.store.Granter.(netObjects)
+	if o.End(); connected {
+		m.Objects = objects.Stats()
 	}
 	return m
+}
+
+func (c *Client) dirtyFiles(o *op.Op) (n int) {
+	for in := range c.inodes.Active.Each(o) {
+		if in.Dirty.Is {
+			n++
+		}
+	}
+	return n
+}
+
+// Stats looks at what is held back.
+func (c *Client) Stats() Stats {
+	defer c.env.Begin(nil).End()
+	used, peak := c.data.Budget.Used()
+	lost, _ := c.data.Losses.Count()
+	return Stats{used.Bytes, used.Flying, c.data.Files.Len(), c.data.Budget.Seq(), c.data.Through.Load(),
+		c.data.Flights.Load(), lost, used.Memory, peak, c.kernel.BaseBytes()}
+}
+
+// Losses returns what this client has lost since it started.
+func (c *Client) Losses() LossReport { return c.data.Losses.Report() }
+
+// DirtyLimit is the memory that writes may take: dirty_max, or its stand-in if nothing is buffered.
+func (c *Client) DirtyLimit() int64 { return c.data.Budget.Limit() }
+
+// Durable reports whether all changes are durable, apart from access times.
+func (c *Client) Durable() bool {
+	o := c.env.BeginExclusive(nil)
+	defer o.End()
+	unsafe := func(s *session.Session) bool { return s.Unsafe() != 0 }
+	return c.data.Files.Len() == 0 && !slices.ContainsFunc(c.sessions.All(), unsafe) && c.dirtyFiles(o) == 0
+}
+
+// FlushStall is how long write-back may stand still before an unmount stops waiting for it.
+const FlushStall = 20 * time.Second
+
+// WhileFlushing returns a context that outlasts ctx for as long as write-back makes progress. A
+// fixed limit would lose data on a slow link.
+func (c *Client) WhileFlushing(ctx context.Context) (context.Context, context.CancelFunc) {
+	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() {
+		defer cancel()
+		for at := &c.data.StoredAt; longer.Err() == nil && at.Load() != 0 && c.env.Now()-at.Load() < int64(FlushStall); {
+			time.Sleep(100 * time.Millisecond)
+		}
+	})
+	return longer, func() { stop(); cancel() }
+}
+
+// RankTime returns the time by the clock of rank 0, which is never later than that clock. It
+// reports false if the rank is older than version 0.3.0.
+func (c *Client) RankTime() (time.Time, bool) {
+	defer c.env.Begin(nil).End()
+	return c.sessions.With(0).Clock.At(c.env.Now())
 }

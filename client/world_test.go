@@ -16,6 +16,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/session"
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/internal/testkit/scene"
 	"github.com/capstan-fs/capstan/wire"
@@ -135,16 +136,16 @@ func (w *world) Do(cmd scene.Command) (out []string, err error) {
 
 // checkCaps panics if what is counted as held is not what is held.
 func (c *Client) checkCaps() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	held := map[*session]int{}
-	for _, in := range c.inodes {
-		if in.cap.id != 0 {
-			held[in.at]++
+	c.stop()
+	defer c.resume()
+	held := map[*session.Session]int64{}
+	for in := range c.inodes.All {
+		if in.Cap.ID != 0 {
+			held[in.At]++
 		}
 	}
-	for _, s := range c.sessions {
-		must.Holdf(held[s] == s.ncaps, "%d caps of rank %d are held, %d counted", held[s], s.num, s.ncaps)
+	for _, s := range c.sessions.All() {
+		must.Holdf(held[s] == s.Caps.Load(), "%d caps of rank %d are held, %d counted", held[s], s.Rank, s.Caps.Load())
 	}
 }
 
@@ -236,13 +237,11 @@ func (w *world) command(cmd scene.Command) {
 			w.store.finish("", nil)
 		}
 	case "dirty-max":
-		c.mu.Lock()
-		c.cfg.DirtyMax = int64(num("bytes", 0))
-		c.mu.Unlock()
+		c.stop()
+		c.data.Budget.Max = int64(num("bytes", 0))
+		c.resume()
 	case "buffered": // bytes held back, by all files
-		c.mu.Lock()
-		w.say("%d bytes are buffered", c.wb.held)
-		c.mu.Unlock()
+		w.say("%d bytes are buffered", c.Stats().Buffered)
 	// ---- rank
 	case "file", "dir":
 		w.given(cmd, num)
@@ -257,14 +256,14 @@ func (w *world) command(cmd scene.Command) {
 		w.call(arg(0), cmd, func(k *Caller) string { return w.opened(arg(0))(c.Open(k, ino(1), flags, false)) })
 	case "handle": // an open that asked nobody
 		wr, rd := strings.Contains(arg(2), "w"), strings.Contains(arg(2), "r")
-		c.mu.Lock()
-		w.files[arg(0)] = c.openFile(c.inodes[ino(1)], rd, wr, strings.Contains(arg(2), "a"))
-		c.unlockFlush()
+		c.stop()
+		w.files[arg(0)] = c.openFile(c.inodes.Get(ino(1)), rd, wr, strings.Contains(arg(2), "a"))
+		c.resume()
 	case "mapped": // a mapping of it made the kernel read pages
-		c.mu.Lock()
-		in := c.inodes[ino(0)]
-		in.pages, in.paged = true, in.paged+1
-		c.unlockFlush()
+		c.stop()
+		in := c.inodes.Get(ino(0))
+		in.Kernel.Pages, in.Kernel.Fills = true, in.Kernel.Fills+1
+		c.resume()
 	case "create":
 		w.call(arg(0), cmd, func(k *Caller) string {
 			_, f, err := c.Create(k, ino(1), arg(2), 0o644, 0, syscall.O_RDWR)
@@ -463,9 +462,9 @@ func (w *world) given(cmd scene.Command, num func(string, uint64) uint64) {
 	w.events = nil
 	w.mu.Unlock()
 	if !cmd.Has("unnamed") { // else the kernel has not yet named it in a request
-		w.c.mu.Lock()
-		w.c.inodes[ino].known = true
-		w.c.mu.Unlock()
+		w.c.stop()
+		w.c.inodes.Get(ino).Kernel.Known = true
+		w.c.resume()
 	}
 }
 

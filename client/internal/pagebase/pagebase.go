@@ -4,13 +4,15 @@
 // that the mapping did not touch are stale, and writing them would undo that change. With the base
 // of a page, write-back can write just the bytes that differ from it.
 //
-// Nothing here is safe for concurrent use.
+// The lock of a file's inode guards its File and Chunks. The Cache has its own.
 package pagebase
 
 import (
 	"iter"
 	"sync"
+	"sync/atomic"
 
+	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/internal/base/chain"
 )
 
@@ -37,18 +39,22 @@ var buffers = sync.Pool{New: func() any { return new([PageSize]byte) }}
 
 // Cache holds the bases of a mount's files in the order of their use. T identifies a file.
 type Cache[T any] struct {
-	pages int
-	lru   chain.List[Chunk[T], *Chunk[T]]
+	pages, chunks atomic.Int64
+
+	mu  lock.Leaf
+	lru chain.List[Chunk[T], *Chunk[T]]
 }
 
 // Bytes is the memory that the bases take.
 func (c *Cache[T]) Bytes() int64 {
 	const chunkOverhead = 1280
-	return int64(c.pages)*PageSize + int64(c.lru.Len())*chunkOverhead
+	return c.pages.Load()*PageSize + c.chunks.Load()*chunkOverhead
 }
 
 // Oldest returns the chunk that was filled longest ago, or nil, and makes it the newest.
 func (c *Cache[T]) Oldest() *Chunk[T] {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	ch := c.lru.First()
 	if ch != nil {
 		c.lru.Remove(ch)
@@ -70,9 +76,10 @@ func (c *Cache[T]) NewFile(owner T) File[T] { return File[T]{Owner: owner, cache
 
 // Chunk holds the bases of ChunkSize bytes of a file.
 type Chunk[T any] struct {
-	File  *File[T]
-	Off   uint64
-	pages [ChunkSize / PageSize]page
+	File    *File[T]
+	Off     uint64
+	pages   [ChunkSize / PageSize]page
+	touched uint64 // File.clock when it last became the newest
 	chain.Links[Chunk[T]]
 }
 
@@ -99,11 +106,14 @@ func (ch *Chunk[T]) Drop(clock uint64) {
 		default:
 			buffers.Put(p.data)
 			*p = page{}
-			f.cache.pages--
+			f.cache.pages.Add(-1)
 		}
 	}
 	if empty && f.chunks[ch.Off] == ch {
 		delete(f.chunks, ch.Off)
+		f.cache.chunks.Add(-1)
+		f.cache.mu.Lock()
+		defer f.cache.mu.Unlock()
 		f.cache.lru.Remove(ch)
 	}
 }
@@ -149,14 +159,21 @@ func (f *File[T]) fill(off uint64, data []byte, epoch Epoch) *page {
 		}
 		ch = &Chunk[T]{File: f, Off: off - off%ChunkSize}
 		f.chunks[ch.Off] = ch
-	} else {
-		f.cache.lru.Remove(ch)
+		f.cache.chunks.Add(1)
 	}
-	f.cache.lru.Add(ch)
+	if ch.touched != f.clock { // once for each Read or Write
+		f.cache.mu.Lock()
+		if ch.touched != 0 {
+			f.cache.lru.Remove(ch)
+		}
+		f.cache.lru.Add(ch)
+		f.cache.mu.Unlock()
+		ch.touched = f.clock
+	}
 	p := &ch.pages[off%ChunkSize/PageSize]
 	if p.data == nil {
 		p.data = buffers.Get().(*[PageSize]byte)
-		f.cache.pages++
+		f.cache.pages.Add(1)
 	}
 	clear(p.data[copy(p.data[:], data):])
 	*p = page{data: p.data, epoch: epoch, filled: f.clock}

@@ -1,0 +1,238 @@
+// Package buffer holds writes that have returned and that the OSDs do not have yet, and limits their
+// memory. Package writeback decides when they leave.
+package buffer
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/capstan-fs/capstan/client/internal/extent"
+	"github.com/capstan-fs/capstan/client/internal/objio"
+	"github.com/capstan-fs/capstan/objecter"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const (
+	// maxExtents limits the flights that an object needs, since they go one after the other.
+	maxExtents = 32 * wire.MaxObjOps
+	// scatteredExtents is where an object's write-back begins, so that an fsync or a revoke has few
+	// flights left to wait for.
+	scatteredExtents = 4 * wire.MaxObjOps
+)
+
+// Buffer is the unwritten data of one file, guarded by the inode's lock. Nobody else may read or
+// write those bytes meanwhile (C1). The methods that only look at it accept nil.
+type Buffer struct {
+	Since    int64  // time of the oldest write for which no flush was begun; 0: none
+	Goal     uint64 // writes up to this number are to leave without a further flush
+	Stored   uint64 // a size at which the OSDs had all of the file
+	Insist   bool   // the next cap update flushes size and times, although newer data is buffered
+	HeldBack bool   // a flight waits for the file's creation to be durable
+	Objects  []*Object
+
+	budget *Budget
+	store  objio.Granter // of the instance that accepted the writes
+	ino    wire.Ino
+	layout wire.Layout
+}
+
+// Object is the buffered part of one object. It has one flight at most, so that two writes of a
+// byte cannot overtake each other.
+type Object struct {
+	index         uint64
+	id            wire.ObjectID
+	dirty, flying extent.List
+	bytes         int            // of dirty
+	claim         objecter.Claim // granted space of dirty
+	next          uint64         // where the next flight begins, so that all bytes get their turn
+	flyingMemory  int64
+}
+
+// Flight is one vector of writes to one object.
+type Flight struct {
+	objio.Request
+	Store  objio.Granter
+	object *Object
+	claim  objecter.Claim
+}
+
+// New returns an empty buffer.
+func New(budget *Budget, store objio.Granter, ino wire.Ino, layout wire.Layout) *Buffer {
+	return &Buffer{budget: budget, store: store, ino: ino, layout: layout}
+}
+
+func (b *Buffer) search(index uint64) (int, bool) {
+	return slices.BinarySearchFunc(b.Objects, index, func(o *Object, i uint64) int { return cmp.Compare(o.index, i) })
+}
+
+func (b *Buffer) find(index uint64) *Object {
+	if b != nil {
+		if i, ok := b.search(index); ok {
+			return b.Objects[i]
+		}
+	}
+	return nil
+}
+
+// Put copies a write into the buffer. It calls ripe for each object that should leave now.
+func (b *Buffer) Put(data []byte, off uint64, ripe func(*Object)) {
+	seq, size := b.budget.seq.Add(1), uint64(b.layout.ObjectSize)
+	for s := range objio.Spans(b.layout, extent.At(off, len(data))) {
+		i, found := b.search(s.Index)
+		overhead, grew := 0, 0
+		if !found {
+			id := wire.DataObject(b.layout.Pool, b.ino, s.Index)
+			b.Objects, overhead = slices.Insert(b.Objects, i, &Object{index: s.Index, id: id}), ObjectOverhead
+		}
+		ob := b.Objects[i]
+		near := ob.dirty.Around(s.Range)
+		space, memory := near.Space(), near.Memory()
+		ob.dirty, grew = ob.dirty.Put(s.Off, s.Of(data), seq)
+		near, ob.bytes = ob.dirty.Around(s.Range), ob.bytes+grew
+		if more := near.Space() - space; more > 0 {
+			b.store.Charge(&ob.claim, ob.id, more)
+		}
+		b.budget.Add(Usage{Bytes: int64(grew), Memory: int64(near.Memory() - memory + overhead)})
+		// An object that is written to its end, or all over, will hardly be written again soon.
+		if uint64(ob.bytes) >= size || s.End == size && ob.bytes >= extent.JoinMax || ob.bytes >= extent.TakeMax ||
+			len(ob.dirty) >= scatteredExtents {
+			ripe(ob)
+		}
+	}
+}
+
+// Cost returns the name of an object if it is buffered, the most memory that a write adds to it
+// besides the data, and whether it has too many extents to take one.
+func (b *Buffer) Cost(index uint64) (id wire.ObjectID, memory int, crowded bool) {
+	memory = ObjectOverhead + extent.Overhead
+	if ob := b.find(index); ob != nil { // the write may extend an extent, which then has spare capacity
+		return ob.id, memory + min(ob.bytes, extent.GrowMax)/2, len(ob.dirty) >= maxExtents
+	}
+	return id, memory, false
+}
+
+// Ready reports whether a flight can begin.
+func (ob *Object) Ready() bool { return ob.flying == nil && len(ob.dirty) > 0 }
+
+// Launch begins a flight of an object that is Ready.
+func (b *Buffer) Launch(ob *Object) *Flight {
+	memory := ob.dirty.Memory()
+	ob.flying, ob.dirty = ob.dirty.Take(ob.next)
+	n := ob.flying.Bytes()
+	ob.flyingMemory, ob.bytes, ob.next = int64(memory-ob.dirty.Memory()), ob.bytes-n, ob.flying[len(ob.flying)-1].End()
+	b.budget.Add(Usage{Flying: int64(n), Sending: ob.flyingMemory})
+	f := &Flight{Request: objio.Request{Object: ob.id, Ops: make([]wire.ObjOp, len(ob.flying))}, Store: b.store, object: ob}
+	rest := ob.claim.Split(ob.dirty.Space())
+	f.claim, ob.claim = ob.claim, rest
+	for i, e := range ob.flying {
+		f.Ops[i] = objio.Write(e.Off, e.Data)
+	}
+	return f
+}
+
+// Has reports whether f carries data of this buffer, and not of one that was dropped.
+func (b *Buffer) Has(f *Flight) bool { return b.find(f.object.index) == f.object }
+
+// Release returns the space that was granted for the flight.
+func (f *Flight) Release() { f.Store.Release(&f.claim) }
+
+// Land ends a flight. It returns its bytes, and its object if more of that is to leave.
+func (b *Buffer) Land(f *Flight) (n int64, again *Object) {
+	ob := f.object
+	n = int64(ob.flying.Bytes())
+	freed := Usage{-n, -n, -ob.flyingMemory, -ob.flyingMemory}
+	if ob.flying, ob.flyingMemory = nil, 0; len(ob.dirty) == 0 {
+		i, _ := b.search(ob.index)
+		b.Objects, freed.Memory = slices.Delete(b.Objects, i, i+1), freed.Memory-ObjectOverhead
+	} else if ob.dirty.Oldest() <= b.Goal {
+		again = ob
+	}
+	b.budget.Add(freed)
+	return n, again
+}
+
+// Drop forgets everything, flights included, and returns how many bytes that was.
+func (b *Buffer) Drop() (n int64) {
+	for _, ob := range b.Objects {
+		flying, dirty := int64(ob.flying.Bytes()), int64(ob.bytes)
+		memory := ob.flyingMemory + int64(ob.dirty.Memory()) + ObjectOverhead
+		b.budget.Add(Usage{-flying - dirty, -flying, -memory, -ob.flyingMemory})
+		b.store.Release(&ob.claim)
+		n += flying + dirty
+	}
+	return n
+}
+
+// HoldsUpTo reports whether a write with a number up to seq has yet to land.
+func (b *Buffer) HoldsUpTo(seq uint64) bool {
+	return b != nil && slices.ContainsFunc(b.Objects, func(ob *Object) bool {
+		return min(ob.dirty.Oldest(), ob.flying.Oldest()) <= seq
+	})
+}
+
+// Flying reports whether a flight is under way.
+func (b *Buffer) Flying() bool {
+	return b != nil && slices.ContainsFunc(b.Objects, func(ob *Object) bool { return ob.flying != nil })
+}
+
+// Lowest is the first byte of the file that the OSDs lack.
+func (b *Buffer) Lowest() uint64 {
+	low := uint64(math.MaxUint64)
+	for _, ob := range b.Objects {
+		for _, x := range [...]extent.List{ob.dirty, ob.flying} {
+			if len(x) > 0 {
+				low = min(low, b.layout.FileOffset(ob.index, x[0].Off))
+			}
+		}
+	}
+	return low
+}
+
+// Holds reports whether a byte of the file's range r is buffered.
+func (b *Buffer) Holds(r extent.Range) bool {
+	if b == nil {
+		return false
+	}
+	for s := range objio.Spans(b.layout, r) {
+		if ob := b.find(s.Index); ob != nil && (ob.dirty.Overlaps(s.Range) || ob.flying.Overlaps(s.Range)) {
+			return true
+		}
+	}
+	return false
+}
+
+// Parts returns the buffered bytes of r with offsets in r, and whether they cover it. Later parts
+// are newer. They share the buffer's memory, and so may be read only under the inode's lock.
+func (b *Buffer) Parts(r extent.Range) (parts extent.List, all bool) {
+	if b == nil {
+		return nil, false
+	}
+	all = true
+	for s := range objio.Spans(b.layout, r) {
+		ob := b.find(s.Index)
+		if all = all && ob != nil && extent.Cover(s.Range, ob.dirty, ob.flying); ob != nil {
+			parts = ob.dirty.AppendParts(ob.flying.AppendParts(parts, s.Range, s.At), s.Range, s.At)
+		}
+	}
+	return parts, all
+}
+
+// All returns the data by its offset in the file. Later extents are newer.
+func (b *Buffer) All() (all extent.List) {
+	if b == nil {
+		return nil
+	}
+	for _, ob := range b.Objects {
+		for _, e := range slices.Concat(ob.flying, ob.dirty) {
+			for len(e.Data) > 0 { // an extent may span stripe units
+				off := b.layout.FileOffset(ob.index, e.Off)
+				_, _, n := b.layout.Locate(off)
+				n = min(n, uint64(len(e.Data)))
+				all = append(all, extent.Extent{Off: off, Data: e.Data[:n]})
+				e.Off, e.Data = e.Off+n, e.Data[n:]
+			}
+		}
+	}
+	return all
+}

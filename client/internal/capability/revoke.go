@@ -1,0 +1,180 @@
+package capability
+
+import (
+	"errors"
+	"maps"
+	"time"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/capstate"
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/lock"
+	"github.com/capstan-fs/capstan/client/internal/loss"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/internal/base/wrong"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// A revoke has these steps. Their order follows from what the kernel locks.
+//
+//  1. The kernel's cache is invalidated. Writes are still admitted, because the invalidation waits for
+//     a page that a partial WRITE owns (F1, B1).
+//  2. Nothing new starts under the bits.
+//  3. The reads and writes in progress end.
+//  4. Buffered data is written back.
+//  5. An update answers the rank, with the dirty fields.
+
+// revokes lists those in progress, with their start.
+type revokes struct {
+	mu    lock.Leaf
+	since map[*inode.Inode]time.Time
+}
+
+// Revokes returns the inodes whose revoke is in progress, with its start.
+func (m *Manager) Revokes() map[*inode.Inode]time.Time {
+	m.revokes.mu.Lock()
+	defer m.revokes.mu.Unlock()
+	return maps.Clone(m.revokes.since)
+}
+
+func (m *Manager) setRevoking(in *inode.Inode, on bool) {
+	r := &m.revokes
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if in.Cap.Revoking = on; !on {
+		delete(r.since, in)
+	} else if r.since == nil {
+		r.since = map[*inode.Inode]time.Time{in: time.Now()}
+	} else {
+		r.since[in] = time.Now()
+	}
+}
+
+// endsWriting reports whether writes, also those to a mapping, must end before bits are given up.
+func endsWriting(in *inode.Inode, leaving caps.Bits) bool {
+	return !in.IsDir() && leaving&capstate.WriteBits != 0 || leaving.Has(caps.FileCache) && in.Mapping.MayBeDirty()
+}
+
+// endsBuffering reports whether the buffer must be stored before bits are given up.
+func endsBuffering(in *inode.Inode, leaving caps.Bits) bool {
+	return in.Buffer != nil &&
+		(leaving.Has(caps.FileBuffer) || leaving.Has(caps.FileWr) && !in.Cap.Implemented.Has(caps.FileBuffer))
+}
+
+func inUse(in *inode.Inode, leaving caps.Bits, writes bool) bool {
+	return writes && in.Use.Writes > 0 || leaving.Has(caps.FileRd) && in.Use.Reads > 0
+}
+
+// Revoke begins to give up the bits that are implemented and not pending.
+func (m *Manager) Revoke(in *inode.Inode) {
+	c := &in.Cap
+	leaving := c.Leaving()
+	if m.Env.Wrong.Has(wrong.StaleRead) && leaving&capstate.WriteBits == 0 && c.Pending != 0 && !in.IsDir() {
+		m.finishRevoke(in)
+		c.Issued |= leaving
+		return
+	}
+	writes := endsWriting(in, leaving)
+	kernel := m.Kernel.Revoking(in, leaving, writes)
+	if m.Distrust(in, leaving); !kernel && !inUse(in, leaving, writes) && !endsBuffering(in, leaving) {
+		m.finishRevoke(in)
+		return
+	}
+	c.Issued &= c.Pending | leaving&capstate.WriteBits
+	m.setRevoking(in, true)
+	in.Go("", func(o *op.Op) { m.runRevoke(o, in) })
+}
+
+// runRevoke takes along the further revokes that come meanwhile.
+func (m *Manager) runRevoke(o *op.Op, in *inode.Inode) {
+	c := &in.Cap
+	for settled := false; !settled; {
+		target, leaving := c.Pending, c.Leaving()
+		m.Distrust(in, leaving)
+		writes := endsWriting(in, leaving)
+		c.Issued &= target | leaving&capstate.WriteBits
+		m.Kernel.Invalidate(o, in, leaving, writes)
+		for c.Issued &= target; c.Pending == target; {
+			if writes && in.Use.Writes == 0 && endsBuffering(in, leaving) {
+				m.Data.Flush(in)
+			} else if settled = !inUse(in, leaving, writes); settled {
+				break
+			}
+			if !o.Await(in.Changed.Next()) {
+				return
+			}
+		}
+	}
+	m.setRevoking(in, false)
+	m.finishRevoke(in)
+	in.Changed.Wake()
+}
+
+func (m *Manager) finishRevoke(in *inode.Inode) {
+	c := &in.Cap
+	if c.Pending == 0 {
+		m.endCap(in)
+		return
+	}
+	linksChange := c.Leaving().Has(caps.LinkShared)
+	c.Settle()
+	in.PublishFs()
+	switch gotCaps(in); {
+	case !linksChange:
+	case in.Referenced() || in.IsRoot():
+		in.MaybeUnlinked = true
+	case in.Kernel.Lookups == 0 && !in.Dirty.Is && in.Buffer == nil && in.Dirty.Flushes == 0:
+		m.Cache.Drop(in) // its space must not wait for this client; the release is the answer
+		in.At.SendReleases()
+		return
+	case !in.IsDir():
+		m.Cache.LinksChanged(in)
+	}
+	m.Update(in)
+}
+
+// endCap finishes a revoke of every bit: a surrender, or that of a new rank which could not place
+// the declared cap. Such a rank would refuse a flush, so dirty fields wait for a new cap.
+func (m *Manager) endCap(in *inode.Inode) {
+	m.Release(in)
+	in.At.SendReleases()
+	if in.Changed.Wake(); in.Attr.Nlink == 0 && !in.Use.Opens.Any() {
+		return // nobody will ask for what was written
+	}
+	if d := &in.Dirty; d.Unplaced { // the resent flushes found no file either
+		d.Unplaced, d.Set = false, d.Set|wire.SetSize|wire.SetAtime
+		in.MarkDirty()
+	}
+	if !in.Unflushed() {
+		return
+	}
+	in.Dirty.NoCap = true
+	life := m.Sessions.Life
+	in.Go("hand in", func(o *op.Op) {
+		switch err := m.Need(o, in, nil, caps.FileWr); {
+		case errors.Is(err, op.ErrClosed) || life != m.Sessions.Life: // an eviction has reported it
+		case err == nil:
+			m.Data.Flush(in)
+			m.Report(in)
+		default:
+			m.Losses.Add(loss.Loss{Path: in.Path(), What: loss.Data, Bytes: uint64(m.Data.Drop(in))}, in, err)
+			in.MarkClean()
+			in.Dirty.NoCap = false
+			in.Fail(err)
+			m.Env.Log.Warn().Err(err).Stringer("ino", in.Ino).Str("file", in.Path()).Uint64("size", in.Attr.Size).
+				Msg("the rank does not know a file that was written to here: another host has removed it, or it is lost")
+		}
+	})
+}
+
+// reportBusy answers a repeated revoke. If it waits for a PG, the rank can see whether that PG serves.
+func (m *Manager) reportBusy(in *inode.Inode) {
+	pool := in.Layout.Pool
+	pg, waits := m.Store.Waiting(func(obj wire.ObjectID) bool {
+		ino, _, _ := wire.ParseDataObject(obj.Name)
+		return obj.Pool == pool && ino == in.Ino
+	})
+	if waits && (in.Use.Writes+in.Use.Reads > 0 || in.Buffer != nil) && in.At.IsOpen() {
+		in.At.Send(&wire.CapBusy{Ino: in.Ino, PG: pg})
+	}
+}

@@ -1,0 +1,195 @@
+package capability
+
+import (
+	"time"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/capstate"
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/internal/base/wrong"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// maxTickFlushes bounds what a file that stays open adds to a stalled journal. With so many flushes
+// not yet durable, its size and times wait for fsync, close or a revoke.
+const maxTickFlushes = 4
+
+// flushable returns the size that an update may flush now. While data is buffered there is none, since
+// a size ahead of its data would outlive a crash. But fsync insists, a writer that never pauses
+// reports from time to time, and a stat needs the times. They get the size of the stored data.
+func (m *Manager) flushable(in *inode.Inode) (size uint64, ok bool) {
+	switch b := in.Buffer; {
+	case !in.Dirty.Is || in.Dirty.NoCap:
+	case b == nil || in.Cap.Implemented&(caps.FileWr|caps.FileExcl|caps.FileBuffer) == 0:
+		return in.Attr.Size, true
+	case b.Insist || in.Cap.Paused() || m.Env.Now()-in.Dirty.Since >= m.DirtyExpire:
+		b.Insist = false
+		return min(in.Attr.Size, max(b.Lowest(), b.Stored)), true
+	}
+	return 0, false
+}
+
+// NewUpdate says which bits the client keeps and wants, with the dirty fields that may be flushed. The
+// caller must send it before it unlocks in.
+func (m *Manager) NewUpdate(in *inode.Inode) *wire.CapUpdate {
+	c, d, a := &in.Cap, &in.Dirty, &in.Attr
+	u := &wire.CapUpdate{Ino: in.Ino, CapID: c.ID, Seq: c.Applied, Mseq: c.Mseq, Retained: c.Implemented, Wanted: in.Wanted()}
+	if in.Delegated() {
+		u.Retained |= caps.FileExcl
+	}
+	if c.Reported, u.Claim = u.Wanted, in.Use.Claim(u.Wanted); u.Wanted != 0 {
+		in.Activate() // a tick lowers it again
+	}
+	m.watchReader(in)
+	if size, ok := m.flushable(in); ok {
+		u.Dirty, u.Set, u.TruncSeq, u.TimeSeq = caps.FileWr, d.Set, in.TruncSeq, in.TimeSeq
+		u.Attr = wire.SetAttr{Size: size, Mtime: a.Mtime, Ctime: a.Ctime, Atime: a.Atime}
+		if d.Flushes++; size < a.Size {
+			d.Set, d.Since = wire.SetSize, m.Env.Now()
+		} else {
+			d.Is, d.Set, d.Beyond = false, 0, false
+		}
+	}
+	if c.Paused() && d.Is {
+		u.BufferedSize = a.Size
+	}
+	if m.Env.Wrong.Has(wrong.SizeUnflushed) {
+		m.hideGrowth(u)
+	}
+	if in.Dir != nil && !c.Implemented.Has(caps.FileShared) {
+		u.Names, in.Dir.Keep = in.Dir.Keep, nil
+	}
+	return u
+}
+
+// hideGrowth is a seeded bug: it flushes no size but the first that the file grew to.
+func (m *Manager) hideGrowth(u *wire.CapUpdate) {
+	size := u.BufferedSize
+	if u.Set&wire.SetSize != 0 {
+		size = max(size, u.Attr.Size)
+	}
+	if first, ok := m.firstSizes.Load(u.Ino); !ok && size != 0 {
+		m.firstSizes.Store(u.Ino, size)
+	} else if ok && first != size {
+		u.Set, u.BufferedSize = u.Set&^wire.SetSize, 0
+	}
+}
+
+// Update sends one, if there is a cap.
+func (m *Manager) Update(in *inode.Inode) { m.askRange(in, 0) }
+
+func (m *Manager) askRange(in *inode.Inode, size uint64) {
+	c := &in.Cap
+	if c.ID == 0 {
+		return
+	}
+	u := m.NewUpdate(in)
+	if u.WantMax, c.Unsent = size, !in.At.IsOpen(); c.Unsent && size > c.MaxSize {
+		c.AskedSize = 0 // the writer asks again when there is a session
+	}
+	in.At.SendUpdate(u, true)
+}
+
+// FlushDirty sends an update if fields are dirty.
+func (m *Manager) FlushDirty(in *inode.Inode) {
+	if in.Dirty.Is {
+		m.Update(in)
+	}
+}
+
+// Report sends an update if fields are dirty, or the wanted caps have changed.
+func (m *Manager) Report(in *inode.Inode) {
+	if in.Dirty.Is || in.Wanted() != in.Cap.Reported {
+		m.Update(in)
+	}
+}
+
+// EndWriting flushes what the last writer leaves and gives up the write caps, so that the next open
+// elsewhere needs no revoke. That may wait for another message, unless others work in the directory.
+func (m *Manager) EndWriting(in *inode.Inode) {
+	if u := &in.Use; u.Opens.Write+u.Writes+u.ParkedWrites+in.Changes.Truncations == 0 && in.Buffer == nil {
+		m.GiveUp(in, capstate.WriteBits)
+	}
+	if in.Cap.ID != 0 && in.At.IsOpen() && in.Alone() {
+		in.At.SendUpdate(m.NewUpdate(in), false)
+	} else {
+		m.Update(in)
+	}
+}
+
+// Flushed notes that a flush is durable.
+func (m *Manager) Flushed(o *op.Op, u *wire.CapUpdate) {
+	m.Inodes.Visit(o, u.Ino, func(in *inode.Inode) {
+		d := &in.Dirty
+		d.Flushes = max(0, d.Flushes-1)
+		d.Resent, in.Inline.Sending = d.Resent && d.Flushes > 0, in.Inline.Sending && u.Inline == nil
+		in.Save()
+		in.Changed.Wake()
+		in.Reconsider()
+	})
+}
+
+// Resending fits a flush to the present cap, or marks it for a rank that knows of no cap.
+func (m *Manager) Resending(u *wire.CapUpdate) {
+	switch in := m.Inodes.Get(u.Ino); {
+	case u.Replay:
+		if u.CapID, u.Seq, u.Mseq = 0, 0, 0; in != nil {
+			in.Dirty.Resent, in.Dirty.Unplaced = true, true
+		}
+	case in != nil:
+		u.CapID, u.Seq, u.Mseq, u.Retained = in.Cap.ID, in.Cap.Applied, in.Cap.Mseq, in.Cap.Implemented
+	}
+}
+
+// Tick flushes the fields that have been dirty for long, and lowers what is no longer wanted.
+func (m *Manager) Tick(o *op.Op, now int64) {
+	for in := range m.Inodes.Active.Each(o) {
+		if in.At.IsOpen() {
+			m.tick(in, now)
+		}
+	}
+}
+
+func (m *Manager) tick(in *inode.Inode, now int64) {
+	if m.Quotas.MayBeUnlinked(in) { // after a failover or a migration, the quota's rank does not know it
+		m.Quotas.Join(in, in.Quota.Unlinked)
+	}
+	d, age := &in.Dirty, m.DirtyExpire
+	if in.Buffer == nil {
+		age /= 2
+	}
+	if d.Flushes >= maxTickFlushes {
+		return
+	}
+	if due := d.Is && !d.NoCap; due && now-d.Since >= age || !due && in.Wanted() != in.Cap.Reported {
+		m.Update(in)
+	}
+	// An open file that rests will want no caps before its next use.
+	rests := now-max(in.Use.LastRead, in.Use.LastWrite) >= m.Inodes.WantedDelay && d.Flushes == 0 &&
+		!in.Mapping.MayBeDirty() && in.Wanted() == 0
+	if !d.Is && in.Buffer == nil && in.Cap.Reported == 0 && (!in.Use.Opens.Any() || rests) &&
+		(in.Quota.Realm == 0 || !m.Quotas.MayBeUnlinked(in)) {
+		m.Inodes.Active.Remove(in)
+		in.Reconsider()
+	}
+}
+
+// watchReader tells the rank when a reader beside another host's writer has paused.
+func (m *Manager) watchReader(in *inode.Inode) {
+	if in.Use.Turn.Watched || !in.Use.FollowsWriter(&in.Cap) || !in.Cap.Pending.Has(caps.FileRd) {
+		return
+	}
+	in.Use.Turn.Watched = true
+	time.AfterFunc(capstate.ReaderLinger, func() {
+		in.Run("", func(*op.Op) {
+			switch in.Use.Turn.Watched = false; {
+			case m.Sessions.Closing || in.Removed() || !in.Cap.Reported.Has(caps.FileRd):
+			case in.Wanted().Has(caps.FileRd):
+				m.watchReader(in)
+			default:
+				m.Update(in)
+			}
+		})
+	})
+}

@@ -1,0 +1,170 @@
+package delegation
+
+import (
+	"cmp"
+	"syscall"
+	"time"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/request"
+	"github.com/capstan-fs/capstan/client/internal/session"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Change runs a mutating request, asynchronously if it can. The inodes r.Ino and r.NewDir are locked
+// and referenced. The caller releases the call.
+func (m *Manager) Change(o *op.Op, r *wire.Request) (*request.Call, error) {
+	if cl, err := m.tryAsync(o, r); cl != nil || err != nil {
+		return cl, err
+	}
+	if r.Op.ChangesEntries() {
+		if err := m.leave(o, r); err != nil {
+			return nil, err
+		}
+	}
+	dir := m.Inodes.Lock(o, r.Ino)
+	if dir != nil && (r.Op == wire.OpUnlink || r.Op == wire.OpRmdir || r.Op == wire.OpRename) {
+		m.releaseLink(o, dir, r)
+	}
+	cl := m.Requests.Send(o, r)
+	if r.Op == wire.OpRename {
+		m.Kernel.Renaming(o, cl, dir, m.Inodes.Lock(o, r.NewDir))
+	}
+	return cl, m.Requests.Finish(o, cl)
+}
+
+// tryAsync returns nil if the rank must decide. Otherwise the client has made the early reply itself,
+// and from then on the request is kept and replayed like any other that is not durable.
+func (m *Manager) tryAsync(o *op.Op, r *wire.Request) (cl *request.Call, err error) {
+	r.UID, r.GID, r.PID = o.UID, o.GID, o.PID
+	for asks := 0; err == nil && m.Enabled && !m.Env.Leaving && m.Env.Wrong == 0 && m.Sessions.Denial == nil; {
+		gaps := o.Gaps()
+		p, ok := m.predict(o, r)
+		if gaps != o.Gaps() {
+			continue
+		} else if !ok {
+			break
+		}
+		lacking := p.undelegated()
+		if lacking == nil {
+			cl, full := m.start(o, r, &p)
+			if cl != nil {
+				return cl, nil
+			} else if full != nil {
+				err = o.Wait(op.Reason{Kind: op.ForJournal, Rank: p.dir.At.Rank}, full)
+				continue
+			}
+		}
+		if asks++; asks > 3 || lacking != nil && !m.wants(lacking) {
+			break
+		}
+		err = m.ask(o, cmp.Or(lacking, p.dir))
+	}
+	return nil, err
+}
+
+// MakesInode reports whether a request creates one in a directory.
+func MakesInode(op wire.Op) bool { return op >= wire.OpCreate && op <= wire.OpSymlink }
+
+// start queues a request and applies its outcome. Without a call, either the journal is behind and
+// full says what to wait for, or there is no inode number.
+func (m *Manager) start(o *op.Op, r *wire.Request, p *prediction) (cl *request.Call, full <-chan struct{}) {
+	s, now, creates := p.dir.At, wire.TimeOf(time.Now()), MakesInode(r.Op)
+	if creates {
+		p.in = m.Inodes.Blank(o)
+	}
+	cl = m.Requests.New(r)
+	cl.Async, cl.Awaits = true, [...]*inode.Inode{p.dir, p.newDir, p.in, p.replaced}
+	rank := m.lockRank(s)
+	if full = s.AsyncFull(); full != nil || creates && !m.number(rank, p.in) {
+		rank.mu.Unlock()
+		return nil, full
+	}
+	if r.Flags, r.Attr.Ctime, r.GivenIno = wire.ReqAsync, now, p.in.Ino; creates && CreatedType(r) == syscall.S_IFREG {
+		r.Layout = new(p.dir.Dir.Delegation.Layout)
+	}
+	m.Requests.StartOn(cl, nil, s, r.Ino)
+	rank.mu.Unlock()
+	close(cl.Done)
+	if m.Ops.Add(1); r.Op == wire.OpRename {
+		m.Kernel.Renaming(o, cl, p.dir, cmp.Or(p.newDir, p.dir))
+	}
+	if m.apply(o, cl, p, now); session.MakesFile(r.Op) {
+		p.in.Changes.Creation = &cl.Call
+	}
+	for i, in := range [...]*inode.Inode{p.dir, p.newDir, p.in, p.replaced} {
+		if in == nil {
+			continue
+		}
+		in.Ref()
+		if in.Changes.Async++; i < 2 {
+			in.Dir.Delegation.Ops++
+			if in.Dir.Delegation.UsedAt = m.Env.Now(); r.Op.ChangesEntries() {
+				m.Requests.Outdate(in)
+			}
+		}
+	}
+	return cl, nil
+}
+
+// number puts a new inode into the cache. That precedes its request, after which a revoke may come.
+func (m *Manager) number(r *rank, in *inode.Inode) bool {
+	if r.nextIno == r.end {
+		return false
+	}
+	if r.nextIno++; len(r.tickets) > 0 {
+		m.Inodes.Tickets.Put(r.nextIno-1, r.tickets[0])
+		r.tickets = r.tickets[1:]
+	}
+	return m.Inodes.Insert(in, r.nextIno-1)
+}
+
+// leave prepares a synchronous change of entries. Its rank would recall the delegations, and another
+// rank could not find what the first has yet to hear of.
+func (m *Manager) leave(o *op.Op, r *wire.Request) (err error) {
+	named := [...]wire.Ino{r.Ino, r.NewDir, r.Other}
+	for _, ino := range named {
+		m.Inodes.Visit(o, ino, m.giveBack)
+	}
+	if other := m.Inodes.Get(r.Other); other != nil {
+		m.Inodes.Visit(o, other.Location().Parent, m.giveBack)
+	}
+	if len(m.Sessions.All()) == 1 || r.Op != wire.OpRename && r.Op != wire.OpLink {
+		return nil
+	}
+	for _, ino := range named {
+		m.Inodes.Visit(o, ino, func(in *inode.Inode) {
+			for err == nil && in.Changes.Async > 0 {
+				err = in.Wait(o, op.ForJournal)
+			}
+		})
+	}
+	return err
+}
+
+// releaseLink gives up Ls of what is unlinked or renamed within the request, which saves a revoke.
+func (m *Manager) releaseLink(o *op.Op, dir *inode.Inode, r *wire.Request) {
+	ino, _ := dir.Believes(r.Name)
+	in := m.Inodes.Lock(o, ino)
+	free := func() bool {
+		to, _ := m.Requests.Route(r, dir)
+		c := &in.Cap
+		return c.ID != 0 && !c.Revoking && !in.Dirty.Is && c.Implemented.Has(caps.LinkShared) && in.At == to && to.IsOpen()
+	}
+	if still, _ := dir.Believes(r.Name); in == nil || still != ino || !free() {
+		return
+	}
+	m.Caps.Distrust(in, caps.LinkShared)
+	in.Cap.Issued &^= caps.LinkShared
+	// The kernel lowers the link count of a last name itself. Otherwise other hosts may change the
+	// count from now on, so the kernel must forget it first.
+	if in.KernelTrustsAttrs() && (r.Op == wire.OpRename || in.Attr.Nlink > 1) {
+		if m.Kernel.VoidAttrs(o, in); !free() || in.KernelTrustsAttrs() || in.Cap.Issued.Has(caps.LinkShared) {
+			return // something came between, and the rank will ask
+		}
+	}
+	in.Cap.Drop(caps.LinkShared)
+	r.Release = append(r.Release, *m.Caps.NewUpdate(in))
+}

@@ -1,0 +1,219 @@
+// Package delegation lets a client change directories that it uses alone before the rank has heard of
+// it; see docs/internals/delegation.md.
+//
+// A delegation is Fx on a directory. It is kept apart from the other bits, because no cache rests on
+// it: the client can give it up at any moment, in order with the requests that it has sent under it.
+package delegation
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/capability"
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/lock"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/reply"
+	"github.com/capstan-fs/capstan/client/internal/request"
+	"github.com/capstan-fs/capstan/client/internal/session"
+	"github.com/capstan-fs/capstan/client/internal/ticket"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const (
+	idleAfter = int64(500 * time.Millisecond) // a delegation is returned after this long without a change
+	// A client asks for one after firstStreak synchronous changes in a row. The number doubles, up to
+	// maxBackoff times, when it is refused or lost before it has served worthwhileOps.
+	firstStreak   = 2
+	maxBackoff    = 9
+	worthwhileOps = 8
+)
+
+// Kernel is the kernel's cache, as far as a change of entries concerns it.
+type Kernel interface {
+	VoidAttrs(o *op.Op, in *inode.Inode)
+	Renaming(o *op.Op, cl *request.Call, from, to *inode.Inode)
+}
+
+// Manager runs the changes of one client, asynchronously where it can.
+type Manager struct {
+	Env      *op.Env
+	Sessions *session.Set
+	Inodes   *inode.Table
+	Requests *request.Sender
+	Caps     *capability.Manager
+	Replies  *reply.Applier
+	Quotas   interface{ Join(*inode.Inode, bool) }
+	Kernel   Kernel
+	Dirs     *inode.Set // whose delegations are held
+	Enabled  bool
+	Ops      atomic.Uint64 // asynchronous ones
+
+	ranks [wire.MaxRanks]rank
+}
+
+// rank is what one has delegated besides directories. A request is queued under its lock, because the
+// rank expects the numbers in order, and all of them before it is asked for more.
+type rank struct {
+	mu           lock.Component
+	link         uint64 // the session's LinkGen, to which the rest belongs
+	nextIno, end wire.Ino
+	tickets      []*wire.FileTicket // of the numbers from nextIno on
+	refused      bool               // it delegates nothing to this client
+	refill       *request.Call      // asks for numbers
+}
+
+// lockRank forgets what an earlier holder of the rank has said.
+func (m *Manager) lockRank(s *session.Session) *rank {
+	r := &m.ranks[s.Rank]
+	if r.mu.Lock(); r.link != s.LinkGen {
+		r.link, r.nextIno, r.end, r.refused = s.LinkGen, 0, 0, false
+	}
+	return r
+}
+
+// RenewTickets converts those of the unused numbers to a generation of the CA. It is called without locks.
+func (m *Manager) RenewTickets(generation uint64, exchange ticket.Exchange) error {
+	for i := range m.ranks {
+		r := &m.ranks[i]
+		r.mu.Lock()
+		old := slices.DeleteFunc(slices.Clone(r.tickets), func(t *wire.FileTicket) bool { return t == nil || t.NextCA == generation })
+		if r.mu.Unlock(); len(old) == 0 {
+			continue
+		}
+		converted, err := exchange(old)
+		if err != nil {
+			return err
+		}
+		successor := make(map[*wire.FileTicket]*wire.FileTicket, len(old))
+		for j, t := range old {
+			successor[t] = converted[j]
+		}
+		r.mu.Lock()
+		for j, t := range r.tickets {
+			r.tickets[j] = cmp.Or(successor[t], t)
+		}
+		r.mu.Unlock()
+	}
+	return nil
+}
+
+// Granted takes a delegation from a reply.
+func (m *Manager) Granted(s *session.Session, dir *inode.Inode, reply *wire.Reply) {
+	d, r := reply.Delegation, m.lockRank(s)
+	if d.Inos > 0 {
+		r.nextIno, r.end, r.tickets = d.FirstIno, d.FirstIno+wire.Ino(d.Inos), d.Tickets
+	}
+	if r.mu.Unlock(); dir.At == s {
+		m.hold(dir, d.Layout, reply.InlineMax)
+	}
+}
+
+func (m *Manager) hold(dir *inode.Inode, layout wire.Layout, inlineMax uint32) {
+	d := &dir.AsDir().Delegation
+	if !dir.Delegated() {
+		d.Link, d.Ops = dir.At.LinkGen, 0
+	}
+	d.Layout, d.InlineMax, d.UsedAt = layout, inlineMax, m.Env.Now()
+	m.Dirs.Add(dir)
+}
+
+// End stops using a delegation. The next update or release tells the rank.
+func (m *Manager) End(dir *inode.Inode) {
+	if dir.Dir != nil && dir.Dir.Delegation.Link != 0 {
+		dir.Dir.Delegation.Link, dir.Dir.Delegation.Ops = 0, 0
+		m.Dirs.Remove(dir)
+	}
+}
+
+// lose is End while the directory is still in use.
+func (m *Manager) lose(dir *inode.Inode) {
+	if d := &dir.Dir.Delegation; d.Ops < worthwhileOps {
+		d.Backoff = min(d.Backoff+1, maxBackoff)
+	} else {
+		d.Backoff /= 2
+	}
+	m.End(dir)
+}
+
+// giveBack saves the rank a revoke.
+func (m *Manager) giveBack(dir *inode.Inode) {
+	if dir.Delegated() {
+		m.lose(dir)
+		m.Caps.Update(dir)
+	}
+}
+
+// Tick returns idle delegations, so that a client that falls silent is not evicted for them.
+func (m *Manager) Tick(o *op.Op, now int64) {
+	for dir := range m.Dirs.Each(o) {
+		if held := dir.Delegated(); !held || now-dir.Dir.Delegation.UsedAt >= idleAfter {
+			if m.End(dir); held {
+				m.Caps.Update(dir)
+			}
+		}
+	}
+}
+
+// Filter removes Fx from the cap of a directory. It reports whether the rank counts on a delegation
+// that has been returned, because the message crossed that.
+func (m *Manager) Filter(dir *inode.Inode, c *wire.Cap) (stale bool) {
+	shown := c.Pending.Has(caps.FileExcl)
+	if c.Pending &^= caps.FileExcl; !shown && dir.Delegated() {
+		m.lose(dir)
+	}
+	return shown && !dir.Delegated()
+}
+
+// wants counts a change of a directory that is not delegated.
+func (m *Manager) wants(dir *inode.Inode) bool {
+	d, now := &dir.Dir.Delegation, m.Env.Now()
+	if now-d.UsedAt >= idleAfter {
+		d.Ops = 0
+	}
+	if d.UsedAt, d.Ops = now, d.Ops+1; d.Ops <= firstStreak<<d.Backoff {
+		return false
+	}
+	r := m.lockRank(dir.At)
+	defer r.mu.Unlock()
+	return !r.refused
+}
+
+// ask asks for the delegation of dir, and for inode numbers if none is left.
+func (m *Manager) ask(o *op.Op, dir *inode.Inode) error {
+	dir.Ref()
+	defer dir.Unref()
+	s, cl := dir.At, m.Requests.For(o, &wire.Request{Op: wire.OpDelegate, Ino: dir.Ino})
+	cl.Progress = nil
+	r := m.lockRank(s)
+	if refill := r.refill; r.nextIno == r.end && refill != nil && !op.Fired(refill.Done) {
+		r.mu.Unlock()
+		return o.Wait(refill.Reason(), refill.Done) // a second range would replace the first
+	} else if r.nextIno == r.end {
+		cl.Req.Max, r.refill = wire.MaxDelegatedInos, cl
+	}
+	m.Requests.Start(cl, dir)
+	r.mu.Unlock()
+	defer cl.Release()
+	var refusal syscall.Errno
+	if err := m.Requests.Finish(o, cl); !errors.As(err, &refusal) {
+		return err
+	}
+	if refusal == syscall.ENOSYS {
+		r = m.lockRank(s)
+		r.refused = true
+		r.mu.Unlock()
+	}
+	if dir.Delegated() {
+		m.giveBack(dir)
+	} else {
+		dir.Dir.Delegation.Ops = 0
+		m.lose(dir)
+	}
+	return nil
+}

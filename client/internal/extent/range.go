@@ -1,0 +1,32 @@
+// Package extent has byte ranges, and lists of data at offsets.
+package extent
+
+const (
+	// EndOfFile lies behind every byte of a file.
+	EndOfFile = 1<<63 - 1
+	// BlockBytes is the unit in which OSDs allocate.
+	BlockBytes = 4096
+)
+
+// Range is the bytes [Off, End).
+type Range struct{ Off, End uint64 }
+
+// Whole is all of a file.
+var Whole = Range{0, EndOfFile}
+
+// Between returns [off, end).
+func Between(off, end uint64) Range { return Range{off, end} }
+
+// At returns n bytes from off.
+func At(off uint64, n int) Range { return Range{off, off + uint64(n)} }
+
+// Len is the number of bytes.
+func (r Range) Len() uint64 { return r.End - r.Off }
+
+// Overlaps reports whether a byte lies in both.
+func (r Range) Overlaps(o Range) bool { return r.Off < o.End && o.Off < r.End }
+
+// Space is the size of the blocks that r touches.
+func (r Range) Space() uint64 {
+	return ((r.End+BlockBytes-1)/BlockBytes - r.Off/BlockBytes) * BlockBytes
+}

@@ -1,0 +1,279 @@
+// Package fileio opens, reads, writes, resizes and syncs files.
+package fileio
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/atime"
+	"github.com/capstan-fs/capstan/client/internal/capability"
+	"github.com/capstan-fs/capstan/client/internal/capstate"
+	"github.com/capstan-fs/capstan/client/internal/extent"
+	"github.com/capstan-fs/capstan/client/internal/inline"
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/objio"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/permission"
+	"github.com/capstan-fs/capstan/client/internal/quota"
+	"github.com/capstan-fs/capstan/client/internal/readahead"
+	"github.com/capstan-fs/capstan/client/internal/request"
+	"github.com/capstan-fs/capstan/client/internal/session"
+	"github.com/capstan-fs/capstan/client/internal/usage"
+	"github.com/capstan-fs/capstan/client/internal/writeback"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Kernel is the kernel's page cache, which I/O must keep true.
+type Kernel interface {
+	// Opened decides how a new handle of a regular file uses the pages.
+	Opened(h *inode.Handle)
+	Closed(in *inode.Inode)
+	// Filling precedes a read whose result the kernel keeps.
+	Filling(in *inode.Inode)
+	// Write runs Files.WriteData or Files.WritePages for a write.
+	Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl WriteFlags) error
+	// Bypass runs a change of r that does not pass the pages.
+	Bypass(o *op.Op, in *inode.Inode, r extent.Range, change func() error) error
+	// WriteBack waits until the pages of r are written back and dropped.
+	WriteBack(o *op.Op, in *inode.Inode, r extent.Range) error
+}
+
+// Files does the file I/O of one client.
+type Files struct {
+	Env      *op.Env
+	Sessions *session.Set
+	Requests *request.Sender
+	Caps     *capability.Manager
+	Store    *objio.Store
+	Data     *writeback.Writer
+	Ahead    *readahead.Cache
+	Inline   *inline.Cache
+	Quotas   *quota.Quotas
+	Permit   *permission.Checker
+	Atimes   *atime.Times
+	Usage    *usage.Meters
+	Kernel   Kernel
+
+	ForceLazy bool         // for all files that are opened from now on
+	OpenFiles atomic.Int64 // inodes that are open for I/O
+	usedLazy  atomic.Bool
+}
+
+// Mode is what a file is opened for.
+type Mode struct{ Read, Write, Append bool }
+
+// ModeOf takes it from the flags of open(2).
+func ModeOf(flags uint32) Mode {
+	access := flags & syscall.O_ACCMODE
+	write := access == syscall.O_WRONLY || access == syscall.O_RDWR
+	return Mode{access != syscall.O_WRONLY, write, write && flags&syscall.O_APPEND != 0}
+}
+
+// Caps returns those to ask for, and those of them without which no I/O can begin.
+func (m Mode) Caps() (want, must caps.Bits) {
+	if m.Read {
+		want, must = capstate.WantRead, caps.FileRd
+	}
+	if m.Write {
+		want, must = want|capstate.WantWrite, must|caps.FileWr
+	}
+	if m.Append {
+		want |= caps.FileExcl
+	}
+	return want, must
+}
+
+func (f *Files) count(h *inode.Handle, n int) {
+	opens := &h.Inode.Use.Opens
+	before := opens.Read+opens.Write > 0
+	add := func(count *int, counts bool) {
+		if counts {
+			*count += n
+		}
+	}
+	add(&opens.Read, h.Read)
+	add(&opens.Write, h.Write)
+	add(&opens.ReadWrite, h.Read && h.Write)
+	add(&opens.Append, h.Append)
+	if add(&opens.Lazy, h.Lazy); before != (opens.Read+opens.Write > 0) {
+		f.OpenFiles.Add(int64(n))
+	}
+}
+
+// NewHandle opens an inode without any check or request.
+func (f *Files) NewHandle(in *inode.Inode, m Mode) *inode.Handle {
+	h := &inode.Handle{Inode: in, Life: f.Sessions.Life, Read: m.Read, Write: m.Write, Append: m.Append}
+	if in.Errors.Reported { // otherwise it reports a loss that nobody has heard of, as Linux does
+		h.ErrorsSeen = in.Errors.Seq
+	}
+	in.Ref()
+	if f.count(h, +1); m.Read {
+		in.Use.LastRead = f.Env.Now()
+	}
+	if m.Write {
+		in.Use.LastWrite = f.Env.Now() - int64(60*time.Millisecond)
+	}
+	if in.IsFile() {
+		if in.Activate(); f.ForceLazy {
+			f.SetLazy(h)
+		}
+		h.Direct = !h.Read || h.Append || in.Cap.Issued&(caps.FileShared|caps.FileExcl) == 0 || h.Write
+		h.Keep = in.Cap.Issued.Has(caps.FileCache) && !in.Kernel.OldPages
+		f.Kernel.Opened(h)
+	}
+	return h
+}
+
+// Open opens an inode. A client that holds what the mode needs asks nobody.
+func (f *Files) Open(o *op.Op, in *inode.Inode, flags uint32, killPriv bool) (*inode.Handle, error) {
+	err := f.Permit.BeforeOpen(o, in)
+	if err == nil && !in.IsDir() {
+		err = f.Permit.Open(o, in, flags)
+	}
+	if err == nil && !in.IsDir() && flags&syscall.O_TRUNC != 0 {
+		err = f.Empty(o, in, killPriv)
+	}
+	if err != nil {
+		return nil, err
+	} else if !in.IsFile() {
+		return f.NewHandle(in, Mode{}), nil
+	}
+	mode := ModeOf(flags)
+	if want, must := mode.Caps(); !in.Holds(must | caps.FileShared) { // with Fs the file is not shared
+		if err := f.Requests.Run(o, &wire.Request{Op: wire.OpOpen, Ino: in.Ino, Want: want, OpenFlags: flags}); err != nil {
+			return nil, err
+		}
+	}
+	defer f.Inline.Opened(o, in)
+	return f.NewHandle(in, mode), nil
+}
+
+// Release closes a handle. It waits for nothing: close promises no more than write did.
+func (f *Files) Release(h *inode.Handle) {
+	in := h.Inode
+	if f.count(h, -1); h.Write && in.Use.Opens.Write == 0 {
+		in.Blocks.KeepTotalOnly()
+	}
+	if h.Saved != nil {
+		f.Env.State.Files.Remove(h.Saved)
+	}
+	h.Lazy, h.Saved = false, nil
+	f.Kernel.Closed(in)
+	if f.Ahead.End(&h.Stream); in.Use.Opens.Read == 0 {
+		f.Ahead.Drop(in.Ahead, extent.Whole, 0)
+		in.Ahead = nil
+	}
+	switch {
+	case !in.At.IsOpen() || in.Cap.Revoking:
+	case in.Buffer != nil:
+		if in.Use.Opens.Write == 0 && !in.Alone() {
+			f.Data.Flush(in) // another host may wait for the data
+		}
+	case in.Dirty.Is || h.Write && in.Use.Opens.Write == 0 && in.Cap.Reported&capstate.WriteBits != 0:
+		f.Caps.EndWriting(in)
+	}
+	in.Unref()
+}
+
+// SetLazy lets a handle buffer under Fl although other hosts use the file. They see the data after
+// fsync, close or an unlock. The buffer never outlives Fw, so sizes and truncation stay exact.
+func (f *Files) SetLazy(h *inode.Handle) {
+	if h.Write && !h.Lazy {
+		h.Lazy = true
+		h.Inode.Use.Opens.Lazy++
+		f.usedLazy.Store(true)
+	}
+}
+
+// buffersShared reports whether other hosts may use the file without a revoke of its buffer.
+func buffersShared(in *inode.Inode) bool {
+	return in.Buffer != nil && !in.Cap.Implemented.Has(caps.FileBuffer) && in.Cap.Region == nil
+}
+
+// BeforeClose stores the lazy writes to a handle's file.
+func (f *Files) BeforeClose(o *op.Op, h *inode.Handle) error {
+	if !h.Lazy || !buffersShared(h.Inode) {
+		return nil
+	}
+	return f.Data.Settle(o, h.Inode)
+}
+
+// BeforeUnlock stores the lazy writes to all files, because a lock file usually guards others.
+func (f *Files) BeforeUnlock(o *op.Op) error {
+	if !f.usedLazy.Load() {
+		return nil
+	}
+	return f.Data.SettleAll(o, buffersShared)
+}
+
+// Fsync makes a file's data durable on every in-sync replica, and its metadata in the journal.
+func (f *Files) Fsync(o *op.Op, h *inode.Handle) error {
+	return f.Sessions.AcrossEvictions(o, func() error { return f.fsync(o, h) })
+}
+
+func (f *Files) fsync(o *op.Op, h *inode.Handle) error {
+	in := h.Inode
+	if err := in.AwaitTruncate(o); err != nil {
+		return err
+	}
+	if err := h.TakeError(); err != nil {
+		return err
+	}
+	f.Data.FlushInline(in, true)
+	err := f.Data.Settle(o, in)
+	if err == nil {
+		err = f.AnnouncePages(o, in)
+	}
+	if err == nil && in.Dirty.Is && in.Cap.ID == 0 { // a rank that has lost the file must hear of it first
+		err = f.Caps.Need(o, in, h, caps.FileWr)
+	}
+	if err != nil {
+		return err
+	}
+	f.Caps.FlushDirty(in)
+	err = f.Sessions.AwaitSafe(o, func(s *session.Session) wire.Tid {
+		if s == in.At || in.LeasesFrom(s) {
+			return s.Unsafe()
+		}
+		return 0
+	})
+	if err != nil {
+		return err
+	}
+	return h.TakeError()
+}
+
+// AnnouncePages makes other hosts drop their pages after a write-back without Fw.
+func (f *Files) AnnouncePages(o *op.Op, in *inode.Inode) error {
+	if !in.HasLateTime() {
+		return nil
+	}
+	return f.Caps.Need(o, in, nil, caps.FileWr)
+}
+
+// Sync makes everything durable that the client has. What could not be written is an error.
+func (f *Files) Sync(ctx context.Context) error {
+	o := f.Env.Begin(&op.Caller{Cancel: ctx.Done()})
+	defer o.End()
+	before, _ := f.Data.Losses.Count()
+	err := f.Sessions.AcrossEvictions(o, func() error {
+		if err := f.Data.SettleAll(o, func(*inode.Inode) bool { return true }); err != nil {
+			return err
+		}
+		for in := range f.Caps.Inodes.Active.Each(o) {
+			f.Caps.FlushDirty(in)
+		}
+		if err := f.Atimes.Sync(o); err != nil {
+			return err
+		}
+		return f.Sessions.AwaitSafe(o, (*session.Session).Unsafe)
+	})
+	if lost, cause := f.Data.Losses.Count(); err == nil && lost > before {
+		return fmt.Errorf("client: sync: some writes are lost: %w", cause)
+	}
+	return err
+}

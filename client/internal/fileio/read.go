@@ -1,0 +1,190 @@
+package fileio
+
+import (
+	"errors"
+	"slices"
+	"syscall"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/capability"
+	"github.com/capstan-fs/capstan/client/internal/extent"
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/objio"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/readahead"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+func usable(h *inode.Handle) error {
+	if err := h.Lost(); err != nil || h.Inode.IsFile() && h.Inode.Layout.ObjectSize != 0 {
+		return err
+	}
+	return syscall.EINVAL
+}
+
+// Read reads r, and again if an eviction has failed that. With page the kernel keeps the result. Such
+// a read does not wait for caps here (B3): without Fc its pages count as outdated.
+func (f *Files) Read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]byte, error) {
+	for {
+		if h.Inode.Stranded {
+			if err := f.Sessions.AwaitReclaim(o); err != nil {
+				return nil, err
+			}
+		}
+		life := f.Sessions.Life
+		data, err := f.read(o, h, r, page)
+		if f.Sessions.CheckFence(o, life, err); life == f.Sessions.Life || !errors.Is(err, objio.ErrObject) {
+			f.Usage.Moved(h.Inode, o.UID, o.PID, len(data), 0)
+			return data, err
+		}
+	}
+}
+
+func (f *Files) read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]byte, error) {
+	in := h.Inode
+	if err := usable(h); err != nil {
+		return nil, err
+	}
+	if in.Use.LastRead = f.Env.Now(); in.Cap.Reported == 0 {
+		in.Activate() // a tick tells the rank what it wants
+	}
+	if page {
+		f.Kernel.Filling(in)
+	} else if err := f.Caps.Await(o, in, capability.Need{Bits: caps.FileRd, Range: r, Handle: h}); err != nil {
+		return nil, err
+	}
+	if data, isInline, err := f.Inline.Read(o, h, r); isInline || err != nil {
+		return data, err
+	}
+	counted := in.Holds(caps.FileRd)
+	count := func(n int) {
+		if counted {
+			if in.Use.Reads += n; n < 0 && in.Use.Reads == 0 {
+				in.Changed.Wake()
+			}
+		}
+	}
+	count(+1)
+	defer count(-1)
+	for {
+		exact, size := in.Knows(wire.MaskFile), in.Attr.Size
+		if exact {
+			if r.End = min(r.End, size); r.Off >= size {
+				return nil, nil
+			}
+			if data, err := f.readCached(o, h, r, page); data != nil || err != nil {
+				return data, err
+			}
+		}
+		data, end, err := f.readObjects(o, in, r)
+		if err != nil || exact {
+			return data, err
+		}
+		// Another host may have made the file longer. The bytes that are there count, and the rank is
+		// asked before a direct read says that the file ends.
+		if end = max(end, size); !page && end < r.End {
+			count(-1)
+			err := f.Requests.Fetch(o, in, wire.MaskFile)
+			if count(+1); err != nil {
+				return nil, err
+			}
+		}
+		switch {
+		case end < min(in.Attr.Size, r.End): // it has grown since, so the zeros are outdated
+		case end <= r.Off:
+			return nil, nil
+		default:
+			return data[:min(r.End, end)-r.Off], nil
+		}
+	}
+}
+
+// readCached serves r, which lies within the size, through the read cache. It returns nil if the caller
+// must read the objects itself. No revoke waits for read-ahead: it outdates the chunks instead.
+func (f *Files) readCached(o *op.Op, h *inode.Handle, r extent.Range, page bool) (data []byte, err error) {
+	in := h.Inode
+	if o.Uncached || in.Use.Opens.Read == 0 || !in.Cap.Issued.Has(caps.FileRd|caps.FileCache) {
+		return nil, nil
+	}
+	layout, objects, barrier, pooled := in.Layout, f.Store.Granter, f.Store.Barrier(), f.Store.Metered
+	plan := f.Ahead.Plan(&in.Ahead, &h.Stream, &readahead.Read{Range: r, Layout: layout, Size: in.Attr.Size,
+		Version: in.Blocks.Version, Page: page, Buffered: in.Buffer.Holds,
+		Limit: min(f.Data.Budget.Limit(), readahead.MaxBytes), Now: f.Env.Now()})
+	defer plan.Release()
+	var failed *readahead.Chunk
+	serve := func() {
+		for _, ch := range plan.Fetches {
+			index, off, _ := layout.Locate(ch.Off)
+			ch.Pooled = pooled
+			objects.Submit(wire.DataObject(layout.Pool, in.Ino, index), objio.On(wire.ObjRead, extent.Between(off, off+ch.Len())),
+				barrier, ch.Fetched)
+		}
+		for _, ch := range plan.Chunks {
+			if !op.Fired(ch.Done) {
+				err = o.Sleep(ch.Done)
+			}
+			if err != nil {
+				return
+			} else if ch.Failed { // perhaps outside r
+				failed = ch
+				return
+			}
+		}
+		if len(plan.Chunks) > 0 {
+			data = plan.Bytes(r, o.Loan)
+		}
+	}
+	switch {
+	case slices.ContainsFunc(plan.Chunks, func(ch *readahead.Chunk) bool { return !op.Fired(ch.Done) }):
+		o.Blocked(op.ForObjects.On(in.Ino), serve)
+	case len(plan.Fetches) > 0:
+		o.Unlocked(serve)
+	default:
+		serve()
+	}
+	if failed != nil {
+		f.Ahead.Drop(in.Ahead, failed.Range, 0)
+	}
+	return data, err
+}
+
+// callSpans runs an operation on each span of r.
+func (f *Files) callSpans(o *op.Op, in *inode.Inode, kind wire.ObjOpKind, r extent.Range) ([]objio.Span, *objio.Batch, error) {
+	spans := slices.Collect(objio.Spans(in.Layout, r))
+	requests := make([]objio.Request, len(spans))
+	for i, s := range spans {
+		requests[i] = objio.Request{Object: in.Object(s.Index), Ops: objio.On(kind, s.Range)}
+	}
+	batch, err := f.Store.Call(o, in.Ino, requests)
+	return spans, batch, err
+}
+
+// readObjects returns r from the buffer, else from the OSDs, else as zeros. end is where data ends, as
+// far as that shows.
+func (f *Files) readObjects(o *op.Op, in *inode.Inode, r extent.Range) (data []byte, end uint64, err error) {
+	// What is buffered now may land after the OSD's read. What is buffered then is newer.
+	buffered, all := in.Buffer.Parts(r)
+	var parts extent.List
+	if !all || len(buffered) == 0 {
+		spans, batch, err := f.callSpans(o, in, wire.ObjRead, r)
+		if err != nil {
+			return nil, 0, err
+		}
+		for i, s := range spans {
+			if res := batch.Results[i]; len(res) > 0 && len(res[0].Data) > 0 {
+				parts = append(parts, extent.Extent{Off: s.At, Data: res[0].Data[:min(uint64(len(res[0].Data)), s.Len())]})
+			}
+		}
+		newer, _ := in.Buffer.Parts(r)
+		buffered = append(buffered, newer...)
+	}
+	if len(buffered) == 0 && len(parts) == 1 && uint64(len(parts[0].Data)) == r.Len() {
+		return parts[0].Data, r.End, nil
+	}
+	data, parts = make([]byte, r.Len()), append(parts, buffered...)
+	parts.CopyTo(data)
+	for i := range parts {
+		end = max(end, parts[i].End())
+	}
+	return data, r.Off + end, nil
+}

@@ -1,0 +1,254 @@
+package fileio
+
+import (
+	"cmp"
+	"slices"
+	"syscall"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/capstate"
+	"github.com/capstan-fs/capstan/client/internal/extent"
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/objio"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/permission"
+	"github.com/capstan-fs/capstan/client/internal/quota"
+	"github.com/capstan-fs/capstan/client/internal/request"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// ioBits are given up with a truncation (B12).
+const ioBits = caps.FileRd | capstate.WriteBits
+
+// Empty is the truncation of O_TRUNC.
+func (f *Files) Empty(o *op.Op, in *inode.Inode, killPriv bool) error {
+	r := &wire.Request{Op: wire.OpSetattr, Ino: in.Ino, Set: wire.SetSize | wire.SetMtimeNow}
+	if killPriv {
+		r.Set |= wire.SetKillSuid
+	}
+	cl, err := f.truncate(o, in, r)
+	cl.Release()
+	return err
+}
+
+// Resize runs a setattr with a size. It returns no call if the cache has the result already.
+func (f *Files) Resize(o *op.Op, in *inode.Inode, r *wire.Request) (*request.Call, error) {
+	size := r.Attr.Size
+	if size > wire.MaxFileBytes { // the rank's refusal would cost the caps and the block count
+		return nil, syscall.EFBIG
+	}
+	var charge quota.Charge
+	defer f.Quotas.End(&charge)
+	if err := f.Quotas.Resize(o, &charge, in, size); err != nil {
+		return nil, err
+	}
+	// A file with pages that have no base grows under Fx. The rank would take Fb away for a truncation,
+	// and the kernel writes no page back during one (F4).
+	if in.Mapping.HasBaseless() && r.Set&^(wire.SetMtimeNow|wire.SetKillSuid) == wire.SetSize && size >= in.Attr.Size &&
+		in.Flags == 0 && in.Cap.Issued.Has(caps.FileExcl|caps.FileWr) && in.Attr.Mode&permission.SetIDBits == 0 {
+		end, err := f.Caps.AdmitWrite(o, &inode.Handle{Inode: in, Life: f.Sessions.Life}, size, 0, false)
+		if err == nil {
+			in.Blocks.Forget()
+			in.Wrote(end)
+			in.SaveSetAttrs()
+		}
+		return nil, err
+	}
+	cl, err := f.truncate(o, in, r)
+	in.Kernel.Size.Truncater, in.Kernel.Size.TruncatedAt = o.PID, f.Env.Now()
+	return cl, err
+}
+
+// truncate gives up within the request all caps that the rank would have to revoke. While the request
+// waits the kernel holds write-back of the inode, and an invalidation could block on that (F4, B12).
+func (f *Files) truncate(o *op.Op, in *inode.Inode, r *wire.Request) (*request.Call, error) {
+	if err := f.Permit.AddSetIDLoss(o, in, r); err != nil {
+		return nil, err
+	}
+	defer f.Atimes.Carry(in, r.Set)
+	if in.Mapping != nil {
+		in.Mapping.KeepsData = r.Attr.Size > 0
+	}
+	in.Changes.Truncations++
+	defer func() { in.Changes.Truncations-- }()
+	in.Changed.Wake()
+	if c := &in.Cap; c.Implemented&ioBits != 0 && !c.Revoking && in.At.IsOpen() {
+		c.Issued &^= ioBits
+		if err := f.Data.Drain(o, in, true); err != nil {
+			if !c.Revoking {
+				c.Issued = c.Pending
+			}
+			return nil, err
+		}
+		if !c.Revoking && c.ID != 0 {
+			f.Caps.GiveUp(in, ioBits)
+			r.Release = append(r.Release, *f.Caps.NewUpdate(in))
+		}
+	}
+	if f.Caps.FlushDirty(in); r.Attr.Size > in.Attr.Size {
+		r.Set |= wire.SetSparse
+	}
+	size := r.Attr.Size
+	cl, err := f.sendTruncate(o, in, r)
+	if in.Blocks.Forget(); err == nil {
+		if cl == nil {
+			in.Attr.Size = size
+		}
+		// The kernel applies the reply to its own change, whatever came between.
+		in.Kernel.Size, in.Kernel.Behind, in.Kernel.MaxSize = inode.KernelSize{}, false, in.Attr.Size
+	}
+	return cl, err
+}
+
+// sendTruncate waits for the reply, or returns no call and no error to answer the kernel early.
+//
+// Pages without a base must be written back before another host may write. But the kernel writes none
+// back while a truncation is unanswered (F4), and the rank may have queued that truncation behind the
+// other host's revoke. The kernel then gets its reply first. The request is queued ahead of the
+// revoke's answer, and local calls on the file wait for its result.
+func (f *Files) sendTruncate(o *op.Op, in *inode.Inode, r *wire.Request) (_ *request.Call, err error) {
+	if !in.Mapping.RevokeAwaitsTruncate() {
+		return f.Requests.Do(o, r)
+	}
+	cl, oldSize, waiting := f.Requests.For(o, r), in.Attr.Size, true
+	var result error
+	cl.Progress, in.Changes.EarlyTruncate = nil, true
+	f.Requests.Start(cl, in)
+	in.Save()
+	in.Go("SETATTR", func(o *op.Op) {
+		result = f.Requests.Finish(o, cl)
+		in.Changes.EarlyTruncate = false
+		defer in.Save()
+		in.Blocks.Forget()
+		if in.Changed.Wake(); waiting {
+			return
+		}
+		if cl.Release(); result != nil {
+			in.Attr.Size, in.Kernel.Behind, in.Fresh = oldSize, true, in.Fresh&^wire.MaskFile
+			in.Fail(result)
+			f.Env.Log.Error().Err(result).Stringer("ino", in.Ino).Msg("a truncation failed after its reply: fsync and close say so")
+		}
+	})
+	for in.Changes.EarlyTruncate && !in.Kernel.Revoking && err == nil {
+		err = o.Wait(cl.Reason(), in.Changed.Next())
+	}
+	if waiting = false; in.Changes.EarlyTruncate {
+		return nil, err
+	}
+	return cl, result
+}
+
+// Fallocate grows a file or zeroes a range. Space itself is not reserved: a store that replicates and
+// copies on write could not keep such a promise.
+func (f *Files) Fallocate(o *op.Op, h *inode.Handle, r extent.Range, grows, zeroes bool) error {
+	if r.End < r.Off || r.End > extent.EndOfFile || grows && r.End > wire.MaxFileBytes {
+		return syscall.EFBIG
+	}
+	if err := f.Permit.Fallocate(o, h.Inode, zeroes); err != nil || !grows && !zeroes {
+		return err
+	}
+	if !zeroes && r.Len() > 64<<20 {
+		if st, err := f.Requests.Statfs(o); err != nil || r.Len() > st.Avail {
+			return cmp.Or(err, error(syscall.ENOSPC))
+		}
+	}
+	var charge quota.Charge
+	defer f.Quotas.End(&charge)
+	if grows {
+		if err := f.Quotas.Resize(o, &charge, h.Inode, r.End); err != nil {
+			return err
+		}
+	}
+	if !zeroes {
+		return f.fallocate(o, h, r, grows, false)
+	}
+	return f.Kernel.Bypass(o, h.Inode, r, func() error { return f.fallocate(o, h, r, grows, true) })
+}
+
+func (f *Files) fallocate(o *op.Op, h *inode.Handle, r extent.Range, grows, zeroes bool) error {
+	in := h.Inode
+	err := f.Caps.Need(o, in, h, caps.FileWr)
+	if err == nil {
+		err = f.Permit.KillFileCaps(o, h)
+	}
+	if err == nil && !in.Knows(wire.MaskFile) { // the size may only grow
+		if err = f.Requests.Fetch(o, in, wire.MaskFile); err == nil {
+			err = f.Caps.Need(o, in, h, caps.FileWr)
+		}
+	}
+	if err == nil && zeroes { // buffered data would overwrite the zeros
+		err = f.emptyBuffer(o, h, caps.FileWr)
+	}
+	size := in.Attr.Size
+	if grows = grows && r.End > size; err == nil && grows {
+		_, err = f.Caps.AdmitWrite(o, h, r.Off, r.Len(), false)
+	}
+	if err != nil {
+		return err
+	}
+	in.Use.Writes++
+	defer in.EndWrite()
+	in.Use.LastWrite = f.Env.Now()
+	var hole extent.Range
+	version := in.Blocks.Version
+	if end := min(r.End, max(size, in.Attr.Size)); zeroes && r.Off < end {
+		hole = extent.Between(r.Off, end)
+		err = f.punch(o, in, hole)
+	}
+	// The blocks of a concurrent write may not be at the OSDs yet.
+	undisturbed := err == nil && in.Blocks.Version == version && in.Buffer == nil && in.Use.Writes == 1
+	if from, to := in.Layout.Objects(hole.Off, hole.End); undisturbed && to-from <= shortRange {
+		in.Blocks.Punched(from, to)
+	} else {
+		in.Blocks.Forget()
+	}
+	if err == nil {
+		if !grows {
+			r.End = in.Attr.Size
+		}
+		in.MarkSparse()
+		in.Wrote(extent.Between(in.Attr.Size, r.End))
+		in.SaveSetAttrs()
+	}
+	return err
+}
+
+// emptyBuffer waits until bits are held and nothing is buffered, both at once.
+func (f *Files) emptyBuffer(o *op.Op, h *inode.Handle, bits caps.Bits) (err error) {
+	for in := h.Inode; err == nil && (in.Buffer != nil || !in.Cap.Issued.Has(bits)); {
+		if err = f.Data.Settle(o, in); err == nil {
+			err = f.Caps.Need(o, in, h, bits)
+		}
+	}
+	return err
+}
+
+// punch makes r read as zeros and gives its space back.
+func (f *Files) punch(o *op.Op, in *inode.Inode, r extent.Range) error {
+	layout, life := in.Layout, f.Sessions.Life
+	part := func(index uint64) extent.Range {
+		return extent.Between(layout.Below(index, r.Off), layout.Below(index, r.End))
+	}
+	vector := func(index uint64) []wire.ObjOp {
+		if part(index).Len() == uint64(layout.ObjectSize) {
+			return []wire.ObjOp{{Kind: wire.ObjRemove}}
+		}
+		return objio.On(wire.ObjZero, part(index))
+	}
+	for from, to := layout.Objects(r.Off, r.End); from < to; {
+		indexes, next, err := f.objectsWithData(o, in, from, to, wire.MaxListed)
+		if err != nil {
+			return err
+		}
+		for batch := range slices.Chunk(slices.DeleteFunc(indexes, func(i uint64) bool { return part(i).Len() == 0 }), objectBatch) {
+			if life != f.Sessions.Life {
+				return op.ErrLost // the new instance has no Fw
+			}
+			if _, err := f.CallObjects(o, in, batch, vector); err != nil {
+				return err
+			}
+		}
+		from = next
+	}
+	return nil
+}

@@ -1,0 +1,207 @@
+package fileio
+
+import (
+	"time"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/capstate"
+	"github.com/capstan-fs/capstan/client/internal/extent"
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/permission"
+	"github.com/capstan-fs/capstan/client/internal/quota"
+	"github.com/capstan-fs/capstan/client/internal/writeback"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// WriteFlags qualify a write.
+type WriteFlags struct {
+	Append   bool // O_APPEND: the client chooses the offset (B5)
+	FromMmap bool // WRITE_CACHE: pages are written back
+	Kill     bool // clear setuid and setgid
+	Sync     bool // O_DSYNC or O_SYNC
+	Cached   bool // the kernel has copied the data into its pages
+}
+
+// Write writes under Fb into the buffer, and otherwise to every in-sync replica.
+func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl WriteFlags) error {
+	in, uid := h.Inode, o.UID
+	err := usable(h)
+	if err == nil {
+		err = f.permitWrite(o, h, fl)
+	}
+	if err != nil {
+		return err
+	}
+	if fl.FromMmap {
+		uid = in.Attr.UID // the kernel writes such pages for nobody
+	} else if fl.Append {
+		if !h.Append { // F_SETFL after the open
+			h.Append = true
+			in.Use.Opens.Append++
+		}
+		for in.Use.Appending {
+			if err := in.Wait(o, op.ForTurn); err != nil {
+				return err
+			}
+		}
+		in.Use.Appending = true
+		defer func() { in.Use.Appending = false; in.Changed.Wake() }()
+	}
+	if err := f.Kernel.Write(o, h, data, off, fl); err != nil {
+		return err
+	}
+	if f.Usage.Moved(in, uid, o.PID, 0, len(data)); fl.Sync && !fl.FromMmap {
+		return f.Fsync(o, h)
+	}
+	return nil
+}
+
+func (f *Files) permitWrite(o *op.Op, h *inode.Handle, fl WriteFlags) error {
+	switch in := h.Inode; {
+	case fl.FromMmap:
+		return permission.WriteBack(h)
+	case !fl.Cached || in.Mapping == nil:
+		return f.Permit.Write(o, h, fl.Append, fl.Kill)
+	case in.Cap.Revoking && in.Cap.Implemented.Has(caps.AuthShared) && in.Flags == 0 && in.Attr.Mode&permission.SetIDBits == 0:
+		return nil // the kernel has removed file capabilities itself
+	default:
+		return in.Asking(func() error { return f.Permit.Write(o, h, fl.Append, fl.Kill) })
+	}
+}
+
+// WriteData admits the data of a write() and puts it where it belongs. A wait may change everything,
+// so the checks begin again after each.
+func (f *Files) WriteData(o *op.Op, h *inode.Handle, data []byte, off uint64, appends bool) error {
+	var charge quota.Charge
+	defer f.Quotas.End(&charge)
+	for {
+		if done, err := f.tryWrite(o, h, data, off, appends, &charge); done || err != nil {
+			return err
+		}
+	}
+}
+
+func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, appends bool, charge *quota.Charge) (done bool, err error) {
+	in := h.Inode
+	r, err := f.Caps.AdmitWrite(o, h, off, uint64(len(data)), appends)
+	if err != nil {
+		return false, err
+	}
+	if !f.Quotas.Covers(charge, in, r.End) {
+		return false, f.Quotas.Grow(o, charge, in, r.End)
+	}
+	room, ok, err := f.Data.Admit(o, in, r)
+	if !ok {
+		return false, err
+	}
+	buffers := room.Granted && (f.Data.MayBuffer(in) || f.mayBufferShared(h))
+	if !buffers && writeback.MustPrecede(in, r) {
+		f.Data.Cancel(room)
+		return false, f.Data.AwaitProgress(o, in)
+	}
+	in.Use.LastWrite = f.Env.Now()
+	if f.noteFootprint(h, r); appends {
+		o.Reach(mountstate.Uncertain)
+	}
+	if buffers {
+		if f.Data.Accept(in, data, r.Off, room); appends && in.Use.Turn.Appended(r) {
+			f.Data.Flush(in) // hosts take turns
+		}
+		o.Reach(mountstate.Written)
+		return true, nil
+	}
+	in.Use.Writes++ // Fw stays until what the write has changed can be flushed
+	life, losses := f.Sessions.Life, in.Errors.Seq
+	if err = f.Data.WriteThrough(o, in, data, r.Off, room); err == nil {
+		in.Wrote(r)
+		o.Reach(mountstate.Written)
+	}
+	in.Use.LastWrite = f.Env.Now()
+	if in.EndWrite(); life != f.Sessions.Life && !appends && f.Sessions.AwaitReclaim(o) == nil && in.Errors.Seq == losses {
+		return false, nil // the file was reclaimed, and writing in place twice does no harm
+	}
+	return true, err
+}
+
+// mayBufferShared reports whether an admitted write may be buffered without Fb. It asks for Fl when a
+// lazy handle first needs it.
+func (f *Files) mayBufferShared(h *inode.Handle) bool {
+	in := h.Inode
+	if in.Cap.Implemented.Has(caps.FileBuffer) {
+		return false // a revoke of Fb waits until the buffer is empty
+	}
+	lazy := h.Lazy && in.Cap.Issued.Has(caps.FileLazy)
+	if h.Lazy && !lazy && !in.Cap.Reported.Has(caps.FileLazy) {
+		in.Use.LastWrite = f.Env.Now()
+		f.Caps.Update(in)
+	}
+	return (lazy || in.Cap.Region != nil) && f.Data.Enabled()
+}
+
+func (f *Files) noteFootprint(h *inode.Handle, r extent.Range) {
+	in := h.Inode
+	if h.Lazy || in.Cap.Issued.Has(caps.FileBuffer) || f.Data.Budget.Max <= 0 {
+		return
+	}
+	if in.Use.Footprint == nil {
+		in.Use.Footprint = &capstate.Footprint{}
+	}
+	if in.Use.Footprint.Wrote(r) {
+		f.Caps.Update(in)
+	}
+}
+
+// WritePages takes pages that were dirtied through a mapping, whatever caps are held. It writes nothing
+// past the end, since those bytes would show when the file grows.
+func (f *Files) WritePages(o *op.Op, in *inode.Inode, data []byte, off uint64) (err error) {
+	for err == nil {
+		if in.Stranded { // older data is still to be written
+			err = f.Sessions.AwaitReclaim(o)
+		}
+		if err != nil || off >= in.Attr.Size {
+			break
+		}
+		data = data[:min(uint64(len(data)), in.Attr.Size-off)]
+		r := extent.At(off, len(data))
+		switch room, ok, admitErr := f.Data.Admit(o, in, r); {
+		case !ok:
+			err = admitErr
+		case room.Granted && f.Data.MayBuffer(in) && r.End <= in.Cap.MaxSize:
+			f.Data.Accept(in, data, off, room)
+			return nil
+		case writeback.MustPrecede(in, r):
+			f.Data.Cancel(room)
+			err = f.Data.AwaitProgress(o, in)
+		default:
+			in.Use.Writes++
+			defer in.EndWrite()
+			if err = f.Data.WriteThrough(o, in, data, off, room); err == nil {
+				StoredPages(in, r)
+			}
+			return err
+		}
+	}
+	return err
+}
+
+// StoredPages records the time of a write-back that has reached the OSDs.
+func StoredPages(in *inode.Inode, r extent.Range) {
+	if in.Cap.Implemented.Has(caps.FileWr) {
+		in.Wrote(r)
+	} else if in.Cap.ID != 0 {
+		// The time can only be flushed under Fw. Asking for it also makes others drop their pages.
+		in.WroteLate(wire.TimeOf(time.Now()))
+		in.Activate()
+	}
+}
+
+// SettleWrites waits for the writes in progress and in the buffer, and flushes what they have changed.
+func (f *Files) SettleWrites(o *op.Op, in *inode.Inode) error {
+	err := f.Data.Drain(o, in, false)
+	if err == nil {
+		f.Caps.FlushDirty(in)
+	}
+	return err
+}

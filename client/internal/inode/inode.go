@@ -1,0 +1,328 @@
+// Package inode is the client's cache of inodes: what is known of each, whether that may answer a
+// call (trust.go), and the table that finds them. An inode is made of parts, and the comment on each
+// names the component that changes it.
+package inode
+
+import (
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/capstan-fs/capstan/client/internal/blockmap"
+	"github.com/capstan-fs/capstan/client/internal/buffer"
+	"github.com/capstan-fs/capstan/client/internal/capstate"
+	"github.com/capstan-fs/capstan/client/internal/dentry"
+	"github.com/capstan-fs/capstan/client/internal/heldlocks"
+	"github.com/capstan-fs/capstan/client/internal/lock"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/readahead"
+	"github.com/capstan-fs/capstan/client/internal/session"
+	"github.com/capstan-fs/capstan/client/internal/timeouts"
+	"github.com/capstan-fs/capstan/internal/base/chain"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
+	"github.com/capstan-fs/capstan/internal/base/perm"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Inode is a file, directory or other object. Its lock guards all fields that are not atomic.
+type Inode struct {
+	Ino     wire.Ino
+	Changed op.Event // the caps, the I/O in progress, the buffer or the flushes have
+
+	// What the ranks have said, merged with the client's own changes.
+	Attr              wire.Attr
+	Fresh             wire.AttrMask // groups that are current while their cap is issued
+	Seen              wire.AttrMask // groups that were ever known
+	Target            string        // of a symlink
+	Layout            wire.Layout
+	Xattrs            []wire.KV // never changed in place
+	Flags             wire.InodeFlags
+	TruncSeq, TimeSeq uint32 // rise with each truncation, and whenever mtime or atime is set
+	HasACL            bool
+	Embedded          bool   // a delegation of its directory covers it
+	HeldElsewhere     bool   // it is deleted, but another host may still open it
+	BufferedSize      uint64 // with another host's paused buffer; 0: there is none
+
+	At      *session.Session // capability: the rank that owns it, as far as is known
+	Cap     capstate.Cap     // capability
+	Dirty   Dirty            // capability
+	Use     capstate.Use     // fileio
+	Changes Changes          // request, delegation
+	Buffer  *buffer.Buffer   // writeback; nil: nothing is buffered
+	Ahead   *readahead.File  // fileio
+	Blocks  blockmap.Cache   // fileio
+	Inline  Inline           // inline
+	Quota   Quota            // quota
+	Kernel  Kernel           // kernelcache
+	Mapping *Mapping         // kernelcache; set while the file is open for reading and writing
+	Locks   heldlocks.Set    // filelock
+	LockUID uint32           // filelock: who asked for one last, for `capstan top`
+	Errors  Errors           // loss
+	Dir     *Dir             // nil until something is known of its entries
+
+	Stranded      bool // recovery: an eviction has taken its buffer, flushes or locks
+	MaybeUnlinked bool // trim: another host has changed its links while it was in use
+
+	Saved    *mountstate.Inode
+	attrsSet bool // times or size were changed under Fx, which no size recovery would find
+
+	table    *Table
+	lock     lock.Inode
+	location atomic.Pointer[Location]
+	holdsFs  atomic.Bool
+	sets     atomic.Uint32
+	refs     int // of open files and calls in progress
+	removed  bool
+	list     *List
+	listedAt uint64
+	chain.Links[Inode]
+}
+
+// Dirty is the size and times that the rank does not have durably.
+type Dirty struct {
+	Is       bool // some have not been sent
+	Set      wire.SetMask
+	Since    int64
+	Flushes  int       // sent and not durable
+	Resent   bool      // some of those went to a new holder of the rank
+	Unplaced bool      // which has not yet confirmed that it has the file
+	NoCap    bool      // a rank would refuse a flush
+	Beyond   bool      // the OSDs may have data beyond the size that was flushed
+	Late     wire.Time // pages were written back then without Fw, and mtime has yet to show it
+	LateSeq  uint32    // TimeSeq then
+}
+
+// Changes are the client's requests that change the inode and have not ended.
+type Changes struct {
+	Async         int           // asynchronous ones that the rank has yet to run
+	Attrs         int           // setattr and xattr requests
+	Truncations   int           // in progress
+	EarlyTruncate bool          // one was answered to the kernel before the rank's reply
+	Replays       int           // that the rank's next holder has yet to run again
+	Creation      *session.Call // until it is durable
+}
+
+// Inline is the state of a file whose data is, or may come to be, in its inode.
+type Inline struct {
+	Max     uint32 // it may become inline up to this size: this client made it, and has stored nothing
+	Is      bool
+	Sending bool   // a flush carries the data, and the rank's messages may not reflect that yet
+	Unread  bool   // the data came ahead of any open
+	Data    []byte // nil: not cached
+}
+
+// Quota places an inode in a realm.
+type Quota struct {
+	Realm         wire.Ino
+	Gen           uint32
+	Unlinked      bool // it stays in the realm of its last name
+	InUse, Asking bool // the kernel's last answer to whether it uses the inode; the next is awaited
+}
+
+// Errors records losses, as Linux's errseq does.
+type Errors struct {
+	Seq       uint64 // each open file reports a rise once
+	Last      error
+	Reported  bool
+	LocksLost uint64 // the life of the client that lost locks: files opened before it fail
+}
+
+// Dir is the part of a directory.
+type Dir struct {
+	Names      dentry.Dir
+	Parts      dentry.Parts   // request
+	Timeouts   timeouts.Names // kernelcache
+	Keep       []string       // kernelcache: names that become leases when Fs is given up
+	Shared     bool           // other clients have names of it, so the rank would grant no such lease
+	Moved      uint64         // replies to requests from before this change of ours are outdated
+	Regain     capstate.Regain
+	Delegation Delegation
+	Prefetched uint64 // the generation of Names in which its inline files were fetched
+}
+
+// Delegation is Fx on a directory.
+type Delegation struct {
+	Link      uint64 // the session's LinkGen under which it was granted; 0: it is not held
+	Layout    wire.Layout
+	InlineMax uint32
+	UsedAt    int64
+	Ops       int // under the delegation, or else synchronous ones in a row
+	Backoff   int
+}
+
+// Location is the name by which an inode was last reached. It is a hint and needs no lock.
+type Location struct {
+	Parent wire.Ino
+	Name   string
+}
+
+// Handle is an open file or directory, guarded by the inode's lock.
+type Handle struct {
+	Inode               *Inode
+	Life                uint64 // of the client when it was opened
+	Read, Write, Append bool
+	Lazy                bool
+	Direct, Keep        bool // as chosen at the open: it bypasses the kernel's pages; those may stay
+	CheckedCaps         bool // security.capability was asked for
+	ErrorsSeen          uint64
+	Cursor              dentry.Cursor
+	Stream              readahead.Stream
+	Saved               *mountstate.File
+}
+
+// Lost returns ErrLost if the file's locks were lost since it was opened.
+func (h *Handle) Lost() error {
+	if h.Life < h.Inode.Errors.LocksLost {
+		return op.ErrLost
+	}
+	return nil
+}
+
+// TakeError returns the loss that h has not reported yet.
+func (h *Handle) TakeError() error {
+	e := &h.Inode.Errors
+	if h.ErrorsSeen >= e.Seq {
+		return h.Lost()
+	}
+	if h.ErrorsSeen, e.Reported = e.Seq, true; h.Saved != nil {
+		h.Saved.ErrorsSeen = e.Seq
+		h.Inode.Save()
+	}
+	return e.Last
+}
+
+// Fail notes that something written is gone for good.
+func (in *Inode) Fail(why error) {
+	in.Errors.Seq, in.Errors.Last, in.Errors.Reported = in.Errors.Seq+1, why, false
+	in.Save()
+}
+
+// Lock adds in to the locks of an operation, and returns the mark for its Unlock.
+func (in *Inode) Lock(o *op.Op) (mark int) { return o.Lock(&in.lock) }
+
+// Try runs f under in's lock, if that is free.
+func (in *Inode) Try(f func()) bool {
+	if !in.lock.TryLock() {
+		return false
+	}
+	defer in.lock.Unlock()
+	f()
+	return true
+}
+
+// Go runs f in the background, with in locked and referenced.
+func (in *Inode) Go(what string, f func(*op.Op)) {
+	in.Ref()
+	go in.Run(what, func(o *op.Op) {
+		defer in.Unref()
+		f(o)
+	})
+}
+
+// Run runs f as an operation of its own, with in locked. The caller holds no locks.
+func (in *Inode) Run(what string, f func(*op.Op)) {
+	o := in.table.Env.Begin(&op.Caller{Op: what, Ino: in.Ino})
+	defer o.End()
+	in.Lock(o)
+	f(o)
+}
+
+// Wait waits for the next change of the inode.
+func (in *Inode) Wait(o *op.Op, kind op.Kind) error {
+	return o.Wait(op.Reason{Kind: kind, Rank: in.At.Rank, Ino: in.Ino}, in.Changed.Next())
+}
+
+// Location returns where in was seen last.
+func (in *Inode) Location() (l Location) {
+	if p := in.location.Load(); p != nil {
+		l = *p
+	}
+	return l
+}
+
+// Locate sets the Location.
+func (in *Inode) Locate(parent wire.Ino, name string) {
+	if l := (Location{parent, name}); l != in.Location() {
+		in.location.Store(new(l))
+	}
+}
+
+func (in *Inode) IsDir() bool  { return in.Attr.Mode&syscall.S_IFMT == syscall.S_IFDIR }
+func (in *Inode) IsFile() bool { return in.Attr.Mode&syscall.S_IFMT == syscall.S_IFREG }
+func (in *Inode) IsRoot() bool { return in == in.table.Root }
+
+// AsDir returns in.Dir, and makes it if needed.
+func (in *Inode) AsDir() *Dir {
+	if in.Dir == nil {
+		in.Dir = &Dir{}
+		in.Dir.Names.Init(&in.table.dentries, &in.lock)
+	}
+	return in.Dir
+}
+
+// HasParts reports whether other ranks have or had fragments of a directory.
+func (in *Inode) HasParts() bool { return in.Dir != nil && len(in.Dir.Parts) > 0 }
+
+// LeasesFrom reports whether names of a directory may be covered by leases of s.
+func (in *Inode) LeasesFrom(s *session.Session) bool {
+	return in.Dir != nil && (in.At == s || slices.ContainsFunc(in.Dir.Parts, func(p dentry.Part) bool { return p.Rank == s.Rank }))
+}
+
+// Delegated reports whether in is a directory whose delegation is held. That ends with its link.
+func (in *Inode) Delegated() bool {
+	return in.Dir != nil && in.Dir.Delegation.Link != 0 && in.Dir.Delegation.Link == in.At.LinkGen
+}
+
+// HasLateTime reports whether the time of a write-back waits for Fw.
+func (in *Inode) HasLateTime() bool { return in.Dirty.Late != wire.Time{} }
+
+// Used reports whether the file is open, or the write-back of its pages is still to be reported.
+func (in *Inode) Used() bool { return in.Use.Opens.Any() || in.HasLateTime() }
+
+// Unflushed reports whether the OSDs or the rank have yet to be sent something.
+func (in *Inode) Unflushed() bool { return in.Buffer != nil || in.Dirty.Is || in.HasLateTime() }
+
+// Unsettled reports whether anything is not durable, or a revoke is in progress.
+func (in *Inode) Unsettled() bool { return in.Unflushed() || in.Dirty.Flushes > 0 || in.Cap.Revoking }
+
+// Object names one of the file's objects.
+func (in *Inode) Object(index uint64) wire.ObjectID {
+	return wire.DataObject(in.Layout.Pool, in.Ino, index)
+}
+
+// Owner returns the cached mode and owner.
+func (in *Inode) Owner() perm.File {
+	return perm.File{Mode: in.Attr.Mode, UID: in.Attr.UID, GID: in.Attr.GID}
+}
+
+// EndWrite ends one that was counted in Use.Writes.
+func (in *Inode) EndWrite() {
+	if in.Use.Writes--; in.Use.Writes == 0 {
+		in.Changed.Wake()
+	}
+}
+
+// AwaitTruncate waits for the result of a truncation that was answered early.
+func (in *Inode) AwaitTruncate(o *op.Op) (err error) {
+	for in.Changes.EarlyTruncate && err == nil {
+		err = in.Wait(o, op.ForTurn)
+	}
+	return err
+}
+
+// DefaultACL is the xattr of the ACL that new entries of a directory inherit.
+const DefaultACL = "system.posix_acl_default"
+
+// FindXattr searches a sorted list.
+func FindXattr(list []wire.KV, name string) (int, bool) {
+	return slices.BinarySearchFunc(list, name, func(kv wire.KV, name string) int { return strings.Compare(kv.Key, name) })
+}
+
+// Xattr returns the value of an xattr in a list.
+func Xattr(list []wire.KV, name string) ([]byte, error) {
+	if i := slices.IndexFunc(list, func(kv wire.KV) bool { return kv.Key == name }); i >= 0 {
+		return list[i].Val, nil
+	}
+	return nil, syscall.ENODATA
+}

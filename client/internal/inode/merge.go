@@ -1,0 +1,253 @@
+package inode
+
+import (
+	"syscall"
+	"time"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/capstate"
+	"github.com/capstan-fs/capstan/client/internal/extent"
+	"github.com/capstan-fs/capstan/client/internal/heldlocks"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Merge takes attributes from a rank's message. The client's changes that are not flushed are newer
+// than those, but a truncation that they show is newer than the client's size.
+func (in *Inode) Merge(st *wire.InodeStat) {
+	in.hideOutdated(st)
+	a, m := &in.Attr, &st.Attr
+	before, size, timeSeq := *a, in.StatSize(), in.TimeSeq
+	in.table.Tickets.Put(st.Ino, st.Ticket)
+	in.mergeBufferedSize(st)
+	if typ := m.Mode & syscall.S_IFMT; typ != 0 {
+		a.Mode, in.Embedded, in.Quota.Gen = a.Mode&0o7777|typ, st.Embedded, in.table.QuotaGen.Load()
+		if in.Quota.Unlinked = st.Realm == wire.RealmUnlinked; !in.Quota.Unlinked {
+			in.Quota.Realm = st.Realm
+		}
+	}
+	if in.Seen == 0 {
+		a.Rdev, a.Btime, in.Target = m.Rdev, m.Btime, st.Target
+	}
+	if l := st.FileLayout(); l.ObjectSize != 0 && l != in.Layout {
+		in.Layout = l
+		in.Blocks.Forget()
+	}
+	if st.Valid&wire.MaskAuth != 0 {
+		if owner := a.UID != m.UID || a.GID != m.GID; in.Kernel.Lookups > 0 && (owner || a.Mode != m.Mode) {
+			in.Kernel.Auth.Change(owner)
+		}
+		a.Mode, a.UID, a.GID, a.Btime, a.Rdev = m.Mode, m.UID, m.GID, m.Btime, m.Rdev
+		in.HasACL, in.Flags = st.HasACL, st.Flags
+	}
+	if st.Valid&wire.MaskLink != 0 {
+		a.Nlink, in.HeldElsewhere = m.Nlink, st.HeldElsewhere
+	}
+	if st.HasXattrs {
+		in.Xattrs, in.HasACL = st.Xattrs, st.HasACL
+	}
+	if st.Valid&wire.MaskFile != 0 {
+		in.mergeFile(st)
+	} else if st.TruncSeq > in.TruncSeq && st.Cap != nil && st.Cap.Pending&(caps.FileWr|caps.FileRd) != 0 {
+		// Others write too, so the rank does not know the size. But a flush that misses this truncation
+		// would change no size, and a read would return zeros up to the old one.
+		in.truncated(st)
+	}
+	if st.TimeSeq > in.TimeSeq { // likewise: further writes come after these times were set
+		a.Atime, a.Mtime, in.TimeSeq = m.Atime, m.Mtime, st.TimeSeq
+	}
+	a.Ctime, a.Change, in.Seen = wire.MaxTime(a.Ctime, m.Ctime), max(a.Change, m.Change), in.Seen|st.Valid
+	in.KeepAtime(before.Atime, timeSeq)
+	k := &in.Kernel
+	if before.Size != a.Size || before.Mtime != a.Mtime {
+		k.Behind, k.MaxSize = true, max(k.MaxSize, before.Size)
+	}
+	k.Size.Short = k.Size.Short || in.StatSize() > size
+	in.Save()
+}
+
+// hideOutdated removes from a message what asynchronous requests have changed since.
+func (in *Inode) hideOutdated(st *wire.InodeStat) {
+	if in.Changes.Async == 0 {
+		return
+	}
+	if st.Valid, st.HasXattrs = st.Valid&wire.MaskFile, false; in.IsDir() {
+		st.Valid = 0
+	}
+	if in.Quota.Unlinked {
+		st.Realm = wire.RealmUnlinked
+	}
+}
+
+// HideReplayed removes the attributes from a message while the rank has yet to run replayed requests.
+// A chmod would seem undone until then. The cached values stay true, under caps that were never lost.
+func (in *Inode) HideReplayed(st *wire.InodeStat) {
+	if in.Changes.Replays > 0 {
+		st.Valid, st.HasXattrs = 0, false
+	}
+}
+
+// StatSize is the size that the kernel is shown. A stat only pauses another host's writer, so its last
+// bytes may not be stored. I/O goes by Attr.Size, which never exceeds the stored data.
+func (in *Inode) StatSize() uint64 { return max(in.Attr.Size, in.BufferedSize) }
+
+func (in *Inode) mergeBufferedSize(st *wire.InodeStat) {
+	switch {
+	case st.Valid&wire.MaskFile != 0 || st.TruncSeq > in.TruncSeq:
+		in.BufferedSize = st.BufferedSize
+	case st.Attr.Mode != 0 && st.Cap != nil && st.Cap.Pending&(caps.FileRd|caps.FileWr) != 0:
+		// The buffer has been stored or lost, and the rank's size says which.
+		in.Attr.Size, in.BufferedSize = max(in.Attr.Size, min(in.BufferedSize, st.Attr.Size)), 0
+	}
+}
+
+func (in *Inode) mergeFile(st *wire.InodeStat) {
+	a, m, d := &in.Attr, &st.Attr, &in.Dirty
+	// A flush in flight is newer than the message only if Fw was held all along: a rank that has
+	// revoked Fw has had the flush. A new holder of the rank, though, speaks before it has replayed it.
+	ours := d.Is || in.Use.Writes > 0 ||
+		d.Flushes > 0 && (d.Resent || st.Cap != nil && in.Cap.Granted&st.Cap.Pending&(caps.FileWr|caps.FileBuffer) != 0)
+	switch {
+	case st.TruncSeq > in.TruncSeq:
+		in.truncated(st)
+	case st.TruncSeq < in.TruncSeq:
+		return // it was sent before a truncation that is known
+	case ours:
+		a.Size = max(a.Size, m.Size)
+	case a.Size != m.Size:
+		a.Size = m.Size
+		in.Blocks.Forget()
+	}
+	switch a.Sparse = a.Sparse && ours || m.Sparse; {
+	case !ours:
+		a.Atime, a.Mtime, in.TimeSeq = m.Atime, m.Mtime, st.TimeSeq
+	case st.TimeSeq == in.TimeSeq: // otherwise the client has set them since
+		a.Atime, a.Mtime = m.Atime, wire.MaxTime(a.Mtime, m.Mtime)
+	}
+}
+
+func (in *Inode) truncated(st *wire.InodeStat) {
+	in.TruncSeq, in.Attr.Size, in.Inline.Max = st.TruncSeq, st.Attr.Size, 0
+	in.Blocks.Forget()
+}
+
+// Refreshed follows Merge and the message's cap. A group is fresh if its value came with the message,
+// or if it was fresh under one of the bits that the client had before.
+func (in *Inode) Refreshed(had caps.Bits, st *wire.InodeStat) {
+	if in.Fresh &= capstate.Guarded(had); in.Fresh&wire.MaskFile == 0 {
+		in.Blocks.Forget() // others may have written
+	}
+	valid := st.Valid & wire.MaskAll
+	if !st.HasXattrs {
+		valid &^= wire.MaskXattr // they are current, but not in the message
+	}
+	in.Fresh |= valid
+}
+
+// KeepAtime keeps the time of a read, unless the times were set since.
+func (in *Inode) KeepAtime(atime wire.Time, timeSeq uint32) {
+	if in.TimeSeq == timeSeq && atime != (wire.Time{}) {
+		in.Attr.Atime = wire.MaxTime(in.Attr.Atime, atime)
+	}
+}
+
+// Wrote changes size and times for a write of r.
+func (in *Inode) Wrote(r extent.Range) {
+	if r.Off > in.Attr.Size {
+		in.MarkSparse()
+	}
+	if r.End > in.Attr.Size {
+		in.Attr.Size, in.Dirty.Set = r.End, in.Dirty.Set|wire.SetSize
+	}
+	in.touch(wire.TimeOf(time.Now()))
+	in.MarkDirty()
+}
+
+// MarkSparse notes that the file may have holes.
+func (in *Inode) MarkSparse() {
+	if !in.Attr.Sparse {
+		in.Attr.Sparse, in.Dirty.Set = true, in.Dirty.Set|wire.SetSparse
+	}
+}
+
+// touch gives the times of a write. An mtime in the future comes back to now. Beside other writers
+// that holds only for one that was set, since theirs may come from a clock that is ahead.
+func (in *Inode) touch(now wire.Time) {
+	a := &in.Attr
+	if a.Ctime.Before(a.Mtime) || now.Before(a.Mtime) && in.Cap.Implemented.Has(caps.FileExcl) {
+		a.Mtime, in.TimeSeq = now, in.TimeSeq+1
+	}
+	a.Mtime, a.Ctime = wire.MaxTime(a.Mtime, now), wire.MaxTime(a.Ctime, now)
+}
+
+// MarkDirty follows a local change of size or times.
+func (in *Inode) MarkDirty() {
+	if in.Dirty.Set |= wire.SetMtime | wire.SetCtime; !in.Dirty.Is {
+		in.Dirty.Is, in.Dirty.Since = true, in.table.Env.Now()
+		in.Activate()
+	}
+	in.Save()
+}
+
+// MarkClean forgets the changes that were not flushed.
+func (in *Inode) MarkClean() { in.Dirty.Is, in.Dirty.Set, in.Dirty.Late = false, 0, wire.Time{} }
+
+// WroteLate records the time of pages that were written back without Fw.
+func (in *Inode) WroteLate(now wire.Time) { in.Dirty.Late, in.Dirty.LateSeq = now, in.TimeSeq }
+
+// ApplyLateTime puts that time into the attributes, once Fw is held. If another host has set the times
+// meanwhile, that was before the write-back only if ctime is older.
+func (in *Inode) ApplyLateTime() {
+	a, late := &in.Attr, in.Dirty.Late
+	if in.TimeSeq == in.Dirty.LateSeq || a.Ctime.Before(late) {
+		if a.Ctime.Before(a.Mtime) {
+			in.touch(late)
+		}
+		a.Mtime = wire.MaxTime(a.Mtime, late)
+	}
+	a.Ctime, in.Dirty.Late = wire.MaxTime(a.Ctime, late), wire.Time{}
+	in.MarkDirty()
+}
+
+// Wanted returns the caps that the open files need.
+func (in *Inode) Wanted() caps.Bits {
+	return in.Use.Wanted(&in.Cap, capstate.Situation{Now: in.table.Env.Now(), Delay: in.table.WantedDelay,
+		Unflushed: in.Buffer != nil || in.HasLateTime(), Mapped: in.Mapping.MayBeDirty(), Inline: in.Inline.Is})
+}
+
+// Save mirrors what a successor process needs. It precedes the reply to the kernel that depends on it.
+func (in *Inode) Save() {
+	state, r, a, k := in.table.Env.State, in.Saved, &in.Attr, &in.Kernel
+	if state == nil || r == nil && k.Lookups == 0 && !in.IsRoot() {
+		return
+	}
+	if r == nil {
+		r = state.Inodes.Add(mountstate.Inode{Ino: in.Ino})
+		in.Saved = r
+	}
+	r.Parent, r.Size, r.Mode, r.UID, r.GID, r.Nlink = in.Location().Parent, a.Size, a.Mode, a.UID, a.GID, a.Nlink
+	r.Pool, r.ObjectSize, r.TruncSeq, r.Realm = in.Layout.Pool, in.Layout.ObjectSize, in.TruncSeq, in.Quota.Realm
+	errno, _ := in.Errors.Last.(syscall.Errno)
+	r.Errno, r.ErrorReported, r.Errors, r.LocksLost = uint32(errno), in.Errors.Reported, in.Errors.Seq, in.Errors.LocksLost
+	r.Dirty = in.Dirty.Is || in.Dirty.Flushes > 0
+	in.attrsSet = in.attrsSet && r.Dirty
+	r.Unsynced = in.Buffer != nil || in.Inline.Sending || in.attrsSet || in.Changes.EarlyTruncate || in.Stranded
+	stale := k.OldPages || in.HasStalePages()
+	r.Cached, r.Mapped = k.Pages || stale, in.Mapping.MayBeDirty()
+	r.Current = r.Mapped && !stale && !in.Mapping.Lost()
+	r.Lookups = k.Lookups
+}
+
+// SaveSetAttrs follows a local change of times or size that comes without data.
+func (in *Inode) SaveSetAttrs() {
+	in.attrsSet = true
+	in.Save()
+}
+
+// LockMirror is where a successor finds the inode's file locks.
+func (in *Inode) LockMirror() heldlocks.Mirror {
+	if state := in.table.Env.State; state != nil {
+		return heldlocks.Mirror{Table: &state.Locks, Ino: in.Ino}
+	}
+	return heldlocks.Mirror{}
+}

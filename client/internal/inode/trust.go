@@ -1,0 +1,96 @@
+package inode
+
+import (
+	"time"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/capstate"
+	"github.com/capstan-fs/capstan/client/internal/dentry"
+	"github.com/capstan-fs/capstan/client/internal/timeouts"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// This file is the one place that says whether the cache may answer.
+
+// StatMask is what a stat shows.
+const StatMask = wire.MaskAuth | wire.MaskLink | wire.MaskFile
+
+// Usable reports whether the inode's caps may be used now.
+func (in *Inode) Usable() bool { return in.At.Usable() }
+
+// Holds reports whether all of these bits are issued and usable.
+func (in *Inode) Holds(bits caps.Bits) bool { return in.Cap.Issued.Has(bits) && in.Usable() }
+
+// Knows reports whether groups of attributes are current: each has its cap issued, and its value
+// came with that cap or later.
+func (in *Inode) Knows(mask wire.AttrMask) bool {
+	if mask&wire.MaskLink != 0 && in.IsDir() {
+		mask |= wire.MaskFile // a directory's link count depends on its entries
+	}
+	return mask&wire.MaskAll&^(in.Fresh&capstate.Guarded(in.Cap.Issued)) == 0 && in.Usable()
+}
+
+// HasFs reports whether Fs is issued.
+func (in *Inode) HasFs() bool { return in.Cap.Issued.Has(caps.FileShared) }
+
+// Believes returns what a name leads to if Fs or a lease covers it, even if the session has lapsed.
+// Inode 0 is a known absence.
+func (in *Inode) Believes(name string) (ino wire.Ino, known bool) {
+	if in.Dir == nil {
+		return 0, false
+	}
+	return in.Dir.Names.Lookup(name, in.HasFs(), in.table.Env.Now())
+}
+
+// Entry is Believes for an answer.
+func (in *Inode) Entry(name string) (ino wire.Ino, known bool) {
+	if !in.Usable() {
+		return 0, false
+	}
+	return in.Believes(name)
+}
+
+// Listing returns all entries, or nil if the rank must be asked.
+func (in *Inode) Listing() []wire.DirEntry {
+	if in.Dir == nil || !in.Holds(caps.FileShared) {
+		return nil
+	}
+	return in.Dir.Names.Listing()
+}
+
+// Age identifies what is known of a directory's names.
+func (in *Inode) Age() dentry.Age { return in.AsDir().Names.Age(in.HasFs()) }
+
+// BlockCount returns st_blocks of a sparse file if it is known exactly.
+func (in *Inode) BlockCount() (blocks uint64, exact bool) {
+	n, exact := in.Blocks.Bytes()
+	return n / 512, exact && in.Knows(wire.MaskFile) && !in.MayHaveDirtyHoles()
+}
+
+// attrTimeout gives the kernel a timeout for attributes if all their caps are held (B6) and it has no
+// older pages. An invalidation must find the inode: the kernel has named it in a request, or learns
+// of it from a reply that the invalidation will wait for.
+func (in *Inode) attrTimeout() time.Duration {
+	k := &in.Kernel
+	if !k.Known && k.ShownBy == nil || k.OldPages || !in.Knows(wire.MaskAll) || in.Cap.Revoking {
+		return 0
+	}
+	if in.Dir != nil && in.Dir.Timeouts.Leaving(timeouts.Any) {
+		return 0 // the revalidation of its names begins with a GETATTR (N8)
+	}
+	now := in.table.Env.Now()
+	t := max(in.At.KernelTimeout(now), 0)
+	if t > 0 {
+		k.AttrsUntil = now + t
+	}
+	return time.Duration(t)
+}
+
+// PublishFs follows a change of the caps, for Alone.
+func (in *Inode) PublishFs() { in.holdsFs.Store((in.Cap.Issued & in.Cap.Pending).Has(caps.FileShared)) }
+
+// Alone reports whether other clients hardly work in the inode's directory. It is a hint.
+func (in *Inode) Alone() bool {
+	dir := in.Parent()
+	return dir != nil && dir.holdsFs.Load()
+}

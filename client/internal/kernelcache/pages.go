@@ -1,0 +1,328 @@
+package kernelcache
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/capability"
+	"github.com/capstan-fs/capstan/client/internal/extent"
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/pagebase"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// The kernel does not say when a file is mapped or a page becomes dirty. So while a file is open for
+// reading and writing, the base of every page that the kernel gets is recorded, and write-back writes
+// what differs from the base (write.go).
+
+const (
+	// minCachedSize leaves new and small files direct: they gain little from the page cache.
+	minCachedSize = 128 << 10
+	// minBaseBytes is the least limit for page bases, which otherwise is dirty_max.
+	minBaseBytes = 8 << 20
+	// dropLimit ends the wait for an invalidation that makes no progress.
+	dropLimit = 3 * time.Second
+)
+
+// Policy is that of the pager.
+func (c *Cache) Policy() Policy {
+	if c.pager == nil {
+		return Readers
+	}
+	return c.pager.Policy()
+}
+
+// Opened decides how a handle uses the page cache, which the kernel fixes at the open (F8). Appends are
+// direct, because the page cache splits a write at page boundaries.
+func (c *Cache) Opened(h *inode.Handle) {
+	in, policy := h.Inode, c.Policy()
+	switch {
+	case !h.Read || h.Append || c.notifier != nil && !c.notifier.Grows():
+		h.Direct = true
+	case policy == Mappable:
+		h.Direct = false
+	case in.Attr.Size == 0 && c.pager != nil:
+		h.Direct = true // the kernel would answer a cached read itself, and the access time would stay
+	case policy == LargeFiles && in.Attr.Size >= minCachedSize:
+		h.Direct = in.Cap.Issued&(caps.FileShared|caps.FileExcl) == 0 // another host may be writing
+	}
+	if h.Read && h.Write && in.Mapping == nil && c.pager != nil {
+		in.Mapping = &inode.Mapping{Inode: in, Epoch: 1}
+		in.Mapping.Bases, h.Keep = c.bases.NewFile(in.Mapping), false // the pages have no bases
+	}
+	in.Save()
+	c.NoteShared(in)
+}
+
+// Closed follows the close of a handle.
+func (c *Cache) Closed(in *inode.Inode) {
+	if in.Use.Opens.ReadWrite == 0 && in.Mapping != nil {
+		in.Mapping.Bases.Clear()
+		in.Mapping = nil
+	}
+	if refreshes := c.ends[in]; refreshes != nil && in.Use.Opens.Append == 0 {
+		refreshes.end() // a hold would keep the mount busy
+	}
+	if !in.Use.Opens.Any() {
+		c.shared.Remove(in)
+	}
+}
+
+// Filling records that the kernel is about to have new pages.
+func (c *Cache) Filling(in *inode.Inode) {
+	k := &in.Kernel
+	if k.Known, k.Pages, k.OldPages, k.Fills = true, true, k.OldPages || !in.Holds(caps.FileCache), k.Fills+1; in.Mapping != nil {
+		in.Mapping.Fills++
+	}
+	in.Save()
+	c.NoteShared(in)
+}
+
+// epoch returns the present one, or 0 if other hosts may change the file.
+func epoch(m *inode.Mapping) pagebase.Epoch {
+	if !m.Inode.Cap.Issued.Has(caps.FileBuffer) {
+		return 0
+	}
+	return m.Epoch
+}
+
+func mayLackBases(m *inode.Mapping) bool { return epoch(m) != 0 && !m.Inode.Cap.Revoking && !m.Lost() }
+
+func beginIO(m *inode.Mapping, r extent.Range, read bool) *inode.PageIO {
+	io := &inode.PageIO{Range: r, Read: read}
+	for _, other := range m.IOs {
+		if other.Read != read && other.Overlaps(r) {
+			io.Raced, other.Raced = append(io.Raced, other.Range), append(other.Raced, r)
+		}
+	}
+	m.IOs = append(m.IOs, io)
+	return io
+}
+
+func endIO(m *inode.Mapping, io *inode.PageIO) {
+	m.IOs = slices.DeleteFunc(m.IOs, func(x *inode.PageIO) bool { return x == io })
+}
+
+// need waits for the cap of a page READ or a write-back, so that no other host is buffering.
+func (c *Cache) need(o *op.Op, in *inode.Inode, bit caps.Bits) error {
+	if c.pager == nil {
+		return nil
+	}
+	return c.files.Caps.Await(o, in, capability.Need{Bits: bit, Range: extent.Whole, ForPages: true})
+}
+
+// Read serves a read that bypasses the pages. Without a Pager it fills them unless the handle is direct.
+func (c *Cache) Read(o *op.Op, h *inode.Handle, r extent.Range, direct bool) ([]byte, error) {
+	if in := h.Inode; direct && in.Mapping.MayBeDirty() && c.Policy() == Mappable || c.pager != nil && in.Kernel.OldPages {
+		c.dropBriefly(o, in, r) // mappings then agree with the read
+	}
+	return c.files.Read(o, h, r, c.pager == nil && !direct)
+}
+
+// ReadPages serves a READ for the page cache, which the caller has counted in Kernel.Reads.
+func (c *Cache) ReadPages(o *op.Op, h *inode.Handle, r extent.Range) ([]byte, error) {
+	in, k := h.Inode, &h.Inode.Kernel
+	turn := k.Syncs.Begun
+	data, err := c.readPages(o, h, r)
+	if c.noteHoles(o, in, data, r.Off); err != nil || uint64(len(data)) == r.Len() {
+		return data, err
+	}
+	// The kernel takes where a reply ends for the end of the file, unless it has heard of another end
+	// since it asked (S3). So a READ that finds nothing lets those go first that find the end.
+	if len(data) == 0 {
+		k.Reads.Empty++
+		defer func() { k.Reads.Empty-- }()
+		for k.Reads.All > k.Reads.Empty {
+			if err := o.Wait(op.ForObjects.On(in.Ino), k.Reads.Fewer.Next()); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if end := r.Off + uint64(len(data)); turn == k.Syncs.Begun {
+		if end < k.MaxSize && !slices.Contains(k.Reads.Short, o.PID) {
+			k.Reads.Short = append(k.Reads.Short, o.PID)
+		}
+		k.Size.Unknown, k.MaxSize = k.Size.Unknown || end < k.MaxSize, end // the kernel may ignore the end
+	}
+	return data, nil
+}
+
+func (c *Cache) readPages(o *op.Op, h *inode.Handle, r extent.Range) ([]byte, error) {
+	in, m, reads := h.Inode, h.Inode.Mapping, &h.Inode.Kernel.Reads
+	var io *inode.PageIO
+	if in.Use.LastRead = c.env.Now(); m != nil {
+		io = beginIO(m, r, true)
+		defer endIO(m, io)
+		c.evictBases(o, m, int(r.Len()))
+	}
+	reads.Blocked = append(reads.Blocked, r) // the kernel keeps these pages locked meanwhile
+	err := c.need(o, in, caps.FileRd)
+	i := slices.Index(reads.Blocked, r)
+	if reads.Blocked = slices.Delete(reads.Blocked, i, i+1); err != nil {
+		return nil, err
+	} else if m == nil {
+		return c.files.Read(o, h, r, true)
+	}
+	current := epoch(m)
+	data, err := c.files.Read(o, h, r, true)
+	if len(io.Raced) > 0 {
+		current = 0
+	}
+	if err == nil && in.Mapping == m {
+		m.Bases.Read(r.Off, int(r.Len()), data, current, o.PID)
+	}
+	return data, err
+}
+
+var zeroBlock [extent.BlockBytes]byte
+
+// noteHoles looks for holes in what the kernel is about to get, since a mapping may fill them unseen.
+func (c *Cache) noteHoles(o *op.Op, in *inode.Inode, data []byte, off uint64) {
+	if !in.Attr.Sparse && in.Knows(wire.MaskFile) {
+		return
+	}
+	for block := range slices.Chunk(data, extent.BlockBytes) {
+		if !bytes.Equal(block, zeroBlock[:len(block)]) {
+			continue
+		}
+		holes, r, before := &in.Kernel.Holes, extent.At(off, len(data)), in.MayHaveDirtyHoles()
+		if holes.Read > holes.Flushed {
+			r = extent.Between(min(r.Off, holes.Off), max(r.End, holes.End))
+		}
+		holes.Range, holes.Read = r, holes.Read+1
+		if n := c.notifier; n != nil && !before && in.MayHaveDirtyHoles() && in.KernelTrustsAttrs() {
+			o.Unlocked(func() { n.Attrs(in.Ino) })
+		}
+		return
+	}
+}
+
+// evictBases makes room for n bytes of bases of a file. Under Fb they are a mere copy of the file, and
+// leave half of dirty_max to its write-back. Once some are gone, the others are worth little.
+func (c *Cache) evictBases(o *op.Op, of *inode.Mapping, n int) {
+	hard := max(c.files.Data.Budget.Limit(), minBaseBytes)
+	exceeds := func(limit int64) bool { return c.bases.Bytes()+int64(n) > limit }
+	soft := func() int64 {
+		if !mayLackBases(of) {
+			return hard
+		} else if !of.HasBaseless() {
+			return max(hard/2, minBaseBytes)
+		}
+		return minBaseBytes
+	}
+	for tries := 2*n/pagebase.PageSize + 2; tries > 0 && exceeds(soft()); tries-- {
+		ch := c.bases.Oldest()
+		if ch == nil {
+			return
+		}
+		m, r := ch.File.Owner, extent.At(ch.Off, pagebase.ChunkSize)
+		mark := m.Inode.Lock(o)
+		switch clock := ch.File.Clock(); {
+		case slices.ContainsFunc(m.IOs, func(io *inode.PageIO) bool { return io.Overlaps(r) }):
+			// Its pages may be locked, by the caller too.
+		case !m.MayBeDirty():
+			ch.Drop(clock)
+		case m != of && !exceeds(hard):
+		case ch.Current(epoch(m)) && mayLackBases(m):
+			m.NoteBaseless()
+			ch.Drop(clock)
+		case !exceeds(hard):
+		case c.dropBriefly(o, m.Inode, r):
+			ch.Drop(clock)
+		default:
+			tries = 0
+		}
+		o.Unlock(mark)
+	}
+}
+
+// Drop begins to write back and drop pages. The channel is closed when that is done.
+func (c *Cache) Drop(in *inode.Inode, r extent.Range) <-chan struct{} {
+	done, n, pager, fills := make(chan struct{}), c.notifier, c.pager, in.Kernel.Fills
+	m := cmp.Or(in.Mapping, &inode.Mapping{})
+	mappedFills := m.Fills
+	go func() {
+		defer close(done)
+		if pager != nil {
+			pager.DropPages(in.Ino, r.Off, r.End)
+		} else if n != nil {
+			n.Pages(in.Ino)
+		}
+		if r == extent.Whole {
+			in.Run("", func(*op.Op) {
+				if m.Flushed = max(m.Flushed, mappedFills); in.Kernel.Fills == fills {
+					in.Kernel.Pages, in.Kernel.OldPages = false, false
+				}
+			})
+		}
+	}()
+	return done
+}
+
+// WriteBack waits for Drop.
+func (c *Cache) WriteBack(o *op.Op, in *inode.Inode, r extent.Range) error {
+	return o.Wait(op.ForKernel.On(in.Ino), c.Drop(in, r))
+}
+
+// dropBriefly waits for Drop on behalf of a READ or WRITE. Such a request may itself hold the last slot
+// for background requests, which the write-back needs, so the wait has a limit.
+func (c *Cache) dropBriefly(o *op.Op, in *inode.Inode, r extent.Range) (dropped bool) {
+	done := c.Drop(in, r)
+	o.Unlocked(func() {
+		select {
+		case <-done:
+			dropped = true
+		case <-time.After(dropLimit):
+			c.env.Log.Warn().Stringer("ino", in.Ino).Uint64("offset", r.Off).Msg("page invalidation is slow; the request goes on without it")
+		case <-c.env.Closed:
+		}
+	})
+	return dropped
+}
+
+// invalidatePages makes the kernel write back its dirty pages for a revoke. That is not waited for while
+// a request that may own a page waits for the rank: a truncation (B12), or a write without its caps.
+// Reads stay right either way: without Fs and Fc the next one asks for attributes first (F9).
+func (c *Cache) invalidatePages(o *op.Op, in *inode.Inode) {
+	n, k, m := c.notifier, &in.Kernel, cmp.Or(in.Mapping, &inode.Mapping{})
+	k.AttrsUntil, k.OldPages, k.Revoking = 0, k.OldPages || k.Pages, true
+	defer func() { k.Revoking = false }()
+	done, written := c.Drop(in, extent.Whole), m.WriteBacks
+	in.Changed.Wake()
+	// A page READ waits for nobody now, and a WRITE is admitted. The limit is for a kernel that locks more.
+	for limit := time.After(dropLimit); (in.Changes.Truncations == 0 || m.RevokeAwaitsTruncate()) && !pagesWaitForRank(in, m); {
+		changed, over, stuck := in.Changed.Next(), false, false
+		o.Unlocked(func() {
+			select {
+			case <-changed:
+			case <-limit:
+				stuck = true
+			case <-done:
+				over = true
+			case <-c.env.Closed:
+				over = true
+			}
+		})
+		if stuck && m.HasBaseless() && (m.WriteBacks > written || in.Use.Writes > 0) {
+			written, limit = m.WriteBacks, time.After(dropLimit)
+		} else if stuck {
+			m.BaselessLife = 0
+			c.env.Log.Warn().Stringer("ino", in.Ino).Msg("page invalidation is stuck in the kernel; the revoke goes on without it")
+			return
+		} else if over {
+			return
+		}
+	}
+	o.Unlocked(func() { n.Attrs(in.Ino) })
+}
+
+// pagesWaitForRank reports whether I/O that may own a page waits for caps, a request or another region.
+func pagesWaitForRank(in *inode.Inode, m *inode.Mapping) bool {
+	u := &in.Use
+	return u.ParkedWrites > m.Waiting && !in.Holds(caps.FileWr|caps.FileExcl) || m.Asking > 0 && !m.HasBaseless() ||
+		!in.Cap.InRegion(extent.Whole) && u.ParkedWrites+u.ParkedReads > 0
+}

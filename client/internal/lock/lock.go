@@ -1,0 +1,157 @@
+// Package lock has the locks of a client. They are taken in this order:
+//
+//  1. Mount. Every operation holds it, almost always shared. What concerns all inodes at once, such
+//     as a reconnect or an eviction, holds it exclusively and then needs no inode's lock. So state
+//     that only an exclusive holder changes can be read by every operation.
+//  2. Inode, in the order of their creation. Hold keeps that order. TryLock is allowed at any time.
+//  3. Component: state that a component must change in one step with a message that it queues.
+//  4. Leaf: a queue, list or counter. No other lock is taken under it.
+//
+// No lock is held during a wait, object I/O or a call of the kernel. Data is copied under the lock
+// of its inode at most. Check makes every violation of the order panic.
+package lock
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"sync/atomic"
+)
+
+// Mount is the lock of the whole client.
+type Mount struct{ rw sync.RWMutex }
+
+// Inode is the lock of one inode. It needs Init.
+type Inode struct {
+	mu    sync.Mutex
+	order uint64
+}
+
+var inodesMade atomic.Uint64
+
+// Init gives the lock its place in the order.
+func (l *Inode) Init() { l.order = inodesMade.Add(1) }
+
+// TryLock is for a holder of Mount that evicts from another inode. Unlock must follow a success.
+func (l *Inode) TryLock() bool { return l.mu.TryLock() }
+
+// Unlock ends TryLock.
+func (l *Inode) Unlock() { l.mu.Unlock() }
+
+// Component is a mutex under which only a Leaf is taken.
+type Component struct{ mu sync.Mutex }
+
+func (l *Component) Lock()   { enter(componentLevel); l.mu.Lock() }
+func (l *Component) Unlock() { l.mu.Unlock(); leave(componentLevel) }
+
+// Leaf is a mutex under which no other is taken.
+type Leaf struct{ mu sync.Mutex }
+
+func (l *Leaf) Lock()   { enter(leafLevel); l.mu.Lock() }
+func (l *Leaf) Unlock() { l.mu.Unlock(); leave(leafLevel) }
+
+// Hold is the locks of one operation: Mount and a stack of inodes.
+type Hold struct {
+	mount     *Mount
+	exclusive bool
+	inodes    []*Inode
+	gaps      uint64
+}
+
+// Acquire takes Mount, with an empty stack.
+func (h *Hold) Acquire(m *Mount, exclusive bool) {
+	clear(h.inodes)
+	h.mount, h.exclusive, h.inodes = m, exclusive, h.inodes[:0]
+	h.Resume()
+}
+
+// Suspend releases all locks until Resume takes them again.
+func (h *Hold) Suspend() {
+	leave(mountLevel)
+	if h.gaps++; h.exclusive {
+		h.mount.rw.Unlock()
+		return
+	}
+	unlock(h.inodes)
+	h.mount.rw.RUnlock()
+}
+
+// Resume ends Suspend.
+func (h *Hold) Resume() {
+	if enter(mountLevel); h.exclusive {
+		h.mount.rw.Lock()
+		return
+	}
+	h.mount.rw.RLock()
+	h.lockInOrder()
+}
+
+// SetExclusive changes how Mount is held, and returns how it was. A change leaves a gap.
+func (h *Hold) SetExclusive(exclusive bool) (was bool) {
+	if was = h.exclusive; was != exclusive {
+		h.Suspend()
+		h.exclusive = exclusive
+		h.Resume()
+	}
+	return was
+}
+
+// Lock adds an inode, and returns the mark for Unlock. If the order demands it, the other inodes
+// are released meanwhile, which leaves a gap. An exclusive holder of Mount adds nothing.
+func (h *Hold) Lock(l *Inode) (mark int) {
+	check(inodeLevel)
+	if mark = len(h.inodes); h.TryLock(l) {
+		return mark
+	}
+	if !slices.ContainsFunc(h.inodes, func(held *Inode) bool { return held.order > l.order }) {
+		l.mu.Lock()
+		h.inodes = append(h.inodes, l)
+		return mark
+	}
+	unlock(h.inodes)
+	h.inodes, h.gaps = append(h.inodes, l), h.gaps+1
+	h.lockInOrder()
+	return mark
+}
+
+// TryLock adds an inode if that needs no wait.
+func (h *Hold) TryLock(l *Inode) bool {
+	if h.exclusive || slices.Contains(h.inodes, l) {
+		return true
+	}
+	ok := l.mu.TryLock()
+	if ok {
+		h.inodes = append(h.inodes, l)
+	}
+	return ok
+}
+
+// Mark returns the present height of the stack.
+func (h *Hold) Mark() int { return len(h.inodes) }
+
+// Unlock releases the inodes that were added since mark.
+func (h *Hold) Unlock(mark int) {
+	if !h.exclusive {
+		unlock(h.inodes[mark:])
+	}
+	clear(h.inodes[mark:])
+	h.inodes = h.inodes[:mark]
+}
+
+// Gaps counts how often the locks were released. What was read before a gap may have changed.
+func (h *Hold) Gaps() uint64 { return h.gaps }
+
+func (h *Hold) lockInOrder() {
+	var room [8]*Inode
+	sorted := append(room[:0], h.inodes...)
+	slices.SortFunc(sorted, func(a, b *Inode) int { return cmp.Compare(a.order, b.order) })
+	for _, l := range sorted {
+		l.mu.Lock()
+	}
+}
+
+func unlock(inodes []*Inode) {
+	for _, l := range inodes {
+		l.mu.Unlock()
+	}
+}

@@ -1,0 +1,66 @@
+package lock
+
+import (
+	"math/rand/v2"
+	"runtime"
+	"sync"
+	"testing"
+)
+
+func TestMain(m *testing.M) {
+	Check()
+	m.Run()
+}
+
+func TestInodesLockedInAnyOrderExcludeEachOther(t *testing.T) {
+	var mount Mount
+	var inodes [4]Inode
+	var counts [4]int
+	for i := range inodes {
+		inodes[i].Init()
+	}
+	var wg sync.WaitGroup
+	for worker := range 8 {
+		wg.Go(func() {
+			var h Hold
+			for range 200 {
+				h.Acquire(&mount, worker == 0)
+				picked := rand.Perm(4)[:3]
+				for _, i := range picked {
+					h.Lock(&inodes[i])
+					runtime.Gosched()
+				}
+				for _, i := range picked {
+					n := counts[i]
+					runtime.Gosched()
+					counts[i] = n + 1
+				}
+				h.Suspend()
+			}
+		})
+	}
+	if wg.Wait(); counts[0]+counts[1]+counts[2]+counts[3] != 8*200*3 {
+		t.Errorf("counts %v", counts)
+	}
+}
+
+func TestWrongOrderPanics(t *testing.T) {
+	for name, underLeaf := range map[string]func(*Hold){
+		"a leaf":      func(*Hold) { new(Leaf).Lock() },
+		"a component": func(*Hold) { new(Component).Lock() },
+		"an inode":    func(h *Hold) { h.Lock(&Inode{}) },
+		"a wait":      (*Hold).Suspend,
+	} {
+		t.Run(name, func(t *testing.T) {
+			defer func() {
+				if recover() == nil {
+					t.Error("it was allowed under a leaf")
+				}
+			}()
+			var h Hold
+			h.Acquire(&Mount{}, false)
+			new(Leaf).Lock()
+			underLeaf(&h)
+		})
+	}
+}

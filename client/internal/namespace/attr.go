@@ -1,0 +1,142 @@
+package namespace
+
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/fileio"
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/permission"
+	"github.com/capstan-fs/capstan/client/internal/quota"
+	"github.com/capstan-fs/capstan/client/internal/request"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Stat makes the attributes of in current. Without forStat the answer only precedes a read or a seek.
+func (n *Namespace) Stat(o *op.Op, in *inode.Inode, forStat bool) (fileio.BlockCount, error) {
+	err, mask := in.AwaitTruncate(o), inode.StatMask
+	if !in.Cap.Issued.Has(caps.XattrShared) {
+		mask |= wire.MaskXattr // a change of xattrs moves ctime
+	}
+	if err == nil && !in.Knows(mask) {
+		err = n.Requests.FetchFor(o, in, mask, forStat)
+	}
+	if err != nil {
+		return fileio.BlockCount{}, err
+	}
+	return n.Files.CountBlocks(o, in, forStat)
+}
+
+// Modes returns the attributes of a directory of which only mode and owner are sure to be current. It
+// reports false if all are, if not even these are, or if it is time to ask for Fs again.
+func (n *Namespace) Modes(dir *inode.Inode) (inode.Attr, bool) {
+	if !dir.IsDir() || n.Env.Wrong != 0 || dir.Seen&inode.StatMask != inode.StatMask || dir.Knows(inode.StatMask) ||
+		!dir.Knows(wire.MaskAuth) {
+		return inode.Attr{}, false
+	}
+	if d, now := dir.AsDir(), n.Env.Now(); !dir.HasParts() && !d.Shared && d.Regain.Due(now, d.Timeouts.JustChanged(now)) {
+		return inode.Attr{}, false
+	}
+	return inode.Attr{Attr: dir.Attr, Ino: dir.Ino, Blocks: 8}, true
+}
+
+const timeBits = wire.SetMtime | wire.SetMtimeNow | wire.SetAtime | wire.SetAtimeNow
+
+// Setattr changes attributes. The answer has no timeout, because the kernel does not check it against
+// invalidations that have overtaken it.
+func (n *Namespace) Setattr(o *op.Op, in *inode.Inode, set wire.SetMask, to wire.SetAttr) (inode.Attr, error) {
+	r := &wire.Request{Op: wire.OpSetattr, Ino: in.Ino, Set: set, Attr: to}
+	var cl *request.Call
+	err := in.AwaitTruncate(o)
+	switch {
+	case err != nil:
+	case set&wire.SetSize != 0 && in.IsFile():
+		cl, err = n.Files.Resize(o, in, r)
+	case set&timeBits != 0 && permission.MaySetTimes(o, in) && setTimes(in, set, to):
+		n.Atimes.Carry(in, set)
+	default:
+		if set&timeBits != 0 { // the mtime of earlier writes would overwrite the new one
+			err = n.Files.SettleWrites(o, in)
+		}
+		if err == nil {
+			cl, err = n.Permit.AsOwner(o, in, r)
+			n.Atimes.Carry(in, set)
+		}
+	}
+	defer cl.Release()
+	if err == nil && cl != nil {
+		in = cmp.Or(cl.Target, in)
+		if t := cl.Reply.Target; t == nil || t.Valid&inode.StatMask != inode.StatMask {
+			err = n.Requests.Refresh(o, in, inode.StatMask)
+		}
+	}
+	if err != nil {
+		return inode.Attr{}, err
+	}
+	if cl != nil {
+		in.Kernel.Auth.Adopted = in.Kernel.Auth.Last // the kernel never ignores this reply
+	}
+	return in.ShowOnce(), nil
+}
+
+// setTimes changes mtime and atime under Fx, where nobody else can look, and reports whether it could.
+// So a copy that sets the times after writing costs no request, and its data stays buffered.
+func setTimes(in *inode.Inode, set wire.SetMask, to wire.SetAttr) bool {
+	if set&^(timeBits|wire.SetCtime) != 0 || !in.IsFile() || in.Cap.Revoking || in.Use.Writes > 0 ||
+		!in.Knows(wire.MaskFile) || !in.Cap.Issued.Has(caps.FileExcl|caps.FileWr) {
+		return false
+	}
+	a, now := &in.Attr, wire.TimeOf(time.Now())
+	if set&wire.SetMtimeNow != 0 {
+		a.Mtime = now
+	} else if set&wire.SetMtime != 0 {
+		a.Mtime = to.Mtime
+	}
+	if set&wire.SetAtimeNow != 0 {
+		a.Atime, in.Dirty.Set = now, in.Dirty.Set|wire.SetAtime
+	} else if set&wire.SetAtime != 0 {
+		a.Atime, in.Dirty.Set = to.Atime, in.Dirty.Set|wire.SetAtime
+	}
+	if a.Ctime = wire.MaxTime(a.Ctime, now); set&wire.SetCtime != 0 {
+		a.Ctime = wire.MaxTime(a.Ctime, to.Ctime)
+	}
+	in.TimeSeq++
+	in.MarkDirty()
+	in.SaveSetAttrs()
+	return true
+}
+
+// SetFlags replaces the flags of chattr(1).
+func (n *Namespace) SetFlags(o *op.Op, in *inode.Inode, flags wire.InodeFlags) error {
+	if changes, err := n.Permit.SetFlags(o, in, flags); !changes {
+		return err
+	}
+	if err := n.Files.SettleWrites(o, in); err != nil {
+		return err
+	}
+	return n.Requests.Run(o, &wire.Request{Op: wire.OpSetxattr, Ino: in.Ino, Xname: wire.InodeFlagsXattr, InodeFlags: &flags})
+}
+
+// Virtual begins the names of the xattrs that no list has: statistics and settings, as CephFS names them.
+const Virtual = "ceph."
+
+// ChangeXattr runs a setxattr or rmxattr.
+func (n *Namespace) ChangeXattr(o *op.Op, in *inode.Inode, r *wire.Request) error {
+	var charge quota.Charge
+	defer n.Quotas.End(&charge)
+	err := permission.QuotaXattr(o, r.Xname)
+	if err == nil && r.Op == wire.OpSetxattr && !strings.HasPrefix(r.Xname, Virtual) {
+		err = n.Quotas.Xattr(o, &charge, in, wire.KV{Key: r.Xname, Val: r.Xval})
+	}
+	if err != nil {
+		return err
+	}
+	cl, err := n.Permit.AsOwner(o, in, r)
+	if cl.Release(); err == nil && (cl.Reply.Target == nil || !cl.Reply.Target.HasXattrs) {
+		in.Fresh &^= wire.MaskXattr | wire.MaskAuth
+	}
+	return err
+}

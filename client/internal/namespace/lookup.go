@@ -1,0 +1,172 @@
+// Package namespace serves the calls on names, attributes and listings: from the cache where that may
+// answer, and otherwise with a request.
+package namespace
+
+import (
+	"cmp"
+	"syscall"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/atime"
+	"github.com/capstan-fs/capstan/client/internal/delegation"
+	"github.com/capstan-fs/capstan/client/internal/dentry"
+	"github.com/capstan-fs/capstan/client/internal/fileio"
+	"github.com/capstan-fs/capstan/client/internal/inline"
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/permission"
+	"github.com/capstan-fs/capstan/client/internal/quota"
+	"github.com/capstan-fs/capstan/client/internal/request"
+	"github.com/capstan-fs/capstan/client/internal/session"
+	"github.com/capstan-fs/capstan/client/internal/writeback"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Kernel is the kernel's cache of names and attributes.
+type Kernel interface {
+	// Trust gives e a timeout if the kernel may trust its name. in is nil for an absent one.
+	Trust(o *op.Op, dir *inode.Inode, name string, in *inode.Inode, e *inode.Entry)
+	// Expire makes the kernel forget names, or waits until their timeouts have ended.
+	Expire(o *op.Op, dir *inode.Inode, pass func(name string) bool)
+	VoidAttrs(o *op.Op, in *inode.Inode)
+}
+
+// Namespace is that of one client.
+type Namespace struct {
+	Env      *op.Env
+	Sessions *session.Set
+	Inodes   *inode.Table
+	Requests *request.Sender
+	Changes  *delegation.Manager
+	Files    *fileio.Files
+	Data     *writeback.Writer
+	Inline   *inline.Cache
+	Quotas   *quota.Quotas
+	Permit   *permission.Checker
+	Atimes   *atime.Times
+	Kernel   Kernel
+}
+
+// Lookup finds a name in dir.
+func (n *Namespace) Lookup(o *op.Op, dir *inode.Inode, name string) (e inode.Entry, err error) {
+	// An inode of another rank may be removed between the reply for the name and that rank's.
+	for range 16 {
+		if e, err = n.lookup(o, dir, name); err != syscall.ESTALE {
+			break
+		}
+	}
+	return e, err
+}
+
+func (n *Namespace) lookup(o *op.Op, dir *inode.Inode, name string) (e inode.Entry, err error) {
+	in, ino, known := n.Inodes.LockEntry(o, dir, name)
+	if !known || ino != 0 && (in == nil || in.Cap.ID == 0) {
+		cl, err := n.Requests.Do(o, &wire.Request{Op: wire.OpLookup, Ino: dir.Ino, Name: name, Flags: n.Inline.Flag()})
+		defer cl.Release()
+		if in = nil; err != syscall.ENOENT {
+			if err != nil || cl.Target == nil {
+				return e, cmp.Or(err, error(syscall.EIO))
+			}
+			in = cl.Target
+		}
+	}
+	if in == nil {
+		if ino, known := dir.Entry(name); known && ino == 0 {
+			n.Kernel.Trust(o, dir, name, nil, &e)
+		}
+		return e, syscall.ENOENT
+	}
+	in.Ref()
+	defer in.Unref()
+	dir.AsDir().Timeouts.Rebind(name, in.Ino)
+	if err := n.Permit.Lookup(o, in); err != nil {
+		return e, err
+	}
+	size, mtime := in.Kernel.ShownSize, in.Kernel.ShownMtime
+	e, err = n.Entry(o, in)
+	// With other attributes than it was shown last, the kernel would wait for its pages to go before it
+	// applies the timeout. And a wait for attributes may have changed what the name leads to.
+	steady := !in.Kernel.Pages || size == in.Attr.Size && mtime == in.Attr.Mtime && !in.Kernel.OldPages
+	if ino, _ := dir.Entry(name); err == nil && ino == in.Ino && steady && in.Cap.Issued.Has(caps.AuthShared) {
+		n.Kernel.Trust(o, dir, name, in, &e)
+	}
+	return e, err
+}
+
+// Entry gives the kernel a reference to in. Attributes that were never known are asked for, since a
+// size of 0 would cut the kernel's pages.
+func (n *Namespace) Entry(o *op.Op, in *inode.Inode) (inode.Entry, error) {
+	in.Ref()
+	defer in.Unref()
+	if in.Seen&inode.StatMask != inode.StatMask {
+		if err := n.Requests.FetchFor(o, in, inode.StatMask, true); err != nil {
+			return inode.Entry{}, err
+		}
+	}
+	in.KernelRef()
+	return inode.Entry{Ino: in.Ino, Attr: in.Show()}, nil
+}
+
+// ByNumber answers a lookup of "." or "..", which the kernel sends for a file handle whose inode it no
+// longer knows. The inode need not be cached: the rank finds it by number, or says ESTALE.
+func (n *Namespace) ByNumber(o *op.Op, ino wire.Ino, name string) (inode.Entry, error) {
+	r := &wire.Request{Op: wire.OpLookup, Ino: ino, Name: name}
+	if root := n.Inodes.Root; root.Ino != wire.RootIno {
+		if r.Other = root.Ino; ino == root.Ino {
+			root.Lock(o)
+			return n.Entry(o, root) // nothing is above the root of a mount
+		}
+	}
+	cl, err := n.Requests.Do(o, r)
+	defer cl.Release()
+	if err != nil || cl.Target == nil {
+		return inode.Entry{}, cmp.Or(err, error(syscall.EIO))
+	}
+	return n.Entry(o, cl.Target)
+}
+
+// Rows returns some rows after a cookie, which is 0 at the start. end: nothing follows them.
+func (n *Namespace) Rows(o *op.Op, h *inode.Handle, cookie uint64) (rows []wire.DirEntry, end bool, err error) {
+	dir := h.Inode
+	if all := dir.Listing(); all != nil {
+		return dentry.After(all, cookie), true, nil
+	}
+	rows, end, cookie = h.Cursor.Seek(cookie)
+	if len(rows) > 0 || end {
+		return rows, end, nil
+	}
+	page, err := n.readPage(o, dir, cookie)
+	if err != nil {
+		return nil, false, err
+	}
+	if all, complete := h.Cursor.Add(page, dir.Age()); complete {
+		dir.Dir.Names.LearnAll(all)
+	}
+	return page.Rows, page.End || len(page.Rows) == 0, nil
+}
+
+// readPage asks for the rows after a cookie. It passes by the parts at other ranks that have none.
+func (n *Namespace) readPage(o *op.Op, dir *inode.Inode, after uint64) (p dentry.Page, err error) {
+	p.From = after
+	for first := true; ; first = false {
+		cl, err := n.Requests.Do(o, &wire.Request{Op: wire.OpReaddir, Ino: dir.Ino, Cookie: after, Max: dentry.PageRows,
+			Flags: n.Inline.Flag()})
+		if cl.Release(); err != nil {
+			return p, err
+		}
+		if first {
+			p.Age = cl.Age
+		} else if p.Age != cl.Age {
+			p.Age = dentry.Age{} // a name may have come to a part that was passed
+		}
+		partEnd := cl.Req.PartEnd // as it was asked for: what is known of the part may be newer by now
+		if p.Rows = cl.Reply.Entries; partEnd == 0 || !cl.Reply.End || partEnd > wire.MaxCookie {
+			p.End = cl.Reply.End
+			return p, nil
+		}
+		if after = partEnd - 1; len(p.Rows) > 0 {
+			p.On = after
+			return p, nil
+		}
+	}
+}

@@ -1,0 +1,72 @@
+package op
+
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/client/internal/readahead"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
+	"github.com/capstan-fs/capstan/internal/base/perm"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Caller says for whom a call is made and how it may be given up. Cancel is closed when a signal
+// has arrived, and the call stops waiting only if Killed then says so (B9).
+type Caller struct {
+	UID, GID, PID uint32
+	Cancel        <-chan struct{}
+	Killed        func(pid uint32) bool
+	Thread        bool   // PID is a thread of this host, whose permissions the kernel has checked
+	Request       uint64 // the kernel's number of the request
+
+	Op  string   // for reports: the kernel's request
+	Ino wire.Ino // and its inode
+
+	Idmapped Idmapped             // nil: UID and GID are the caller's ids in this file system
+	Progress *mountstate.Progress // lets a successor process finish the request; may be nil
+	Loan     *readahead.Loan      // if set, the result of a read is valid only until its Return
+	Uncached bool                 // reads bypass the read cache, as with O_DIRECT
+
+	squashed         bool
+	hostUID, hostGID uint32 // before Squash
+}
+
+// Idmapped marks a Caller whose ids cannot be compared with owners.
+type Idmapped interface {
+	// LookedUp reports whether the kernel has had ino under a name since the thread looked it up.
+	LookedUp(thread uint32, dir wire.Ino, name string, ino wire.Ino) bool
+	// RefreshAuth makes the kernel adopt the cached owner and mode. With drain it then waits for the
+	// calls that hold the inode's lock.
+	RefreshAuth(ino wire.Ino, isDir, drain bool) error
+}
+
+// Squash maps root's user and group to nobody and takes all capabilities from the caller.
+func (k *Caller) Squash() {
+	k.squashed, k.hostUID, k.hostGID = true, k.UID, k.GID
+	k.UID, k.GID = wire.SquashID(k.UID), wire.SquashID(k.GID)
+}
+
+// Creds returns the caller's credentials. For a thread that costs a read of /proc.
+func (o *Op) Creds() perm.Creds {
+	switch {
+	case o.squashed:
+		host := perm.OfThread(o.PID, o.hostUID, o.hostGID)
+		return perm.Creds{UID: o.UID, GID: o.GID,
+			Groups: slices.DeleteFunc(host.Groups, func(gid uint32) bool { return gid == 0 }),
+			Exact:  host.Exact || host.UID == 0 || host.GID == 0} // root is never left to the kernel's check
+	case o.Idmapped != nil:
+		return perm.OnHost(o.PID)
+	case !o.Thread:
+		return perm.Assumed(o.UID, o.GID)
+	}
+	return perm.OfThread(o.PID, o.UID, o.GID)
+}
+
+// Restricted reports whether ownership limits the caller.
+func (o *Op) Restricted() bool { return o.Thread && (o.UID != 0 || o.Idmapped != nil) }
+
+// Reach records how far a write has come, for a successor process.
+func (o *Op) Reach(stage mountstate.Stage) {
+	if o.Progress != nil {
+		o.Progress.Stage = stage
+	}
+}

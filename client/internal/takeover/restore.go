@@ -1,0 +1,157 @@
+package takeover
+
+import (
+	"errors"
+	"syscall"
+
+	"github.com/capstan-fs/capstan/client/internal/fileio"
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/loss"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+var errCrashed = errors.New("the previous mount process died")
+
+// restoreInodes leaves each inode as an eviction would: without caps, and with the last known attributes.
+func (r *Resumption) restoreInodes() {
+	for _, saved := range r.state.Inodes.All() {
+		failed := saved.Unsynced || saved.Errors > 0 && !saved.ErrorReported
+		if saved.Lookups == 0 && !failed && saved.Ino != r.state.Root {
+			r.state.Inodes.Remove(saved)
+			continue
+		}
+		in := r.Inodes.Ensure(saved.Ino)
+		in.Locate(saved.Parent, "")
+		in.Saved, in.Quota.Realm, in.Cap.Surrendered = saved, saved.Realm, true
+		in.Attr = wire.Attr{Size: saved.Size, Mode: saved.Mode, UID: saved.UID, GID: saved.GID, Nlink: saved.Nlink}
+		// Striping comes with the caps, without which no object is addressed.
+		in.Layout, in.TruncSeq = wire.PlainLayout(saved.Pool, saved.ObjectSize), saved.TruncSeq
+		in.Errors = inode.Errors{Seq: saved.Errors, Last: op.ErrLost, Reported: saved.ErrorReported, LocksLost: saved.LocksLost}
+		if saved.Errno != 0 {
+			in.Errors.Last = syscall.Errno(saved.Errno)
+		}
+		in.Kernel = inode.Kernel{Lookups: saved.Lookups, Known: saved.Cached || saved.Mapped, Pages: saved.Cached,
+			OldPages: saved.Cached, MaxSize: saved.Size, Behind: true}
+		in.Kernel.Auth.Change(true) // it is not saved
+		r.Sessions.Life = max(r.Sessions.Life, saved.LocksLost)
+	}
+	r.Inodes.Root = r.Inodes.Ensure(r.state.Root)
+	r.Inodes.Root.Ref()
+}
+
+// Handles reopens the predecessor's files, and returns them by the kernel's number.
+func (r *Resumption) Handles() map[uint64]*inode.Handle {
+	defer r.Env.BeginExclusive(nil).End()
+	handles := map[uint64]*inode.Handle{}
+	for _, saved := range r.state.Files.All() {
+		in := r.Inodes.Ensure(saved.Ino)
+		h := r.Files.NewHandle(in, fileio.Mode{Read: saved.Read, Write: saved.Write, Append: saved.Append})
+		h.Saved, h.Life, h.ErrorsSeen, h.Direct = saved, saved.Life, saved.ErrorsSeen, saved.Direct
+		in.Locate(in.Location().Parent, saved.Name.String())
+		in.Kernel.Known, in.Kernel.Size.Unknown, in.Cap.Surrendered = true, true, in.IsDir()
+		in.Use.LastRead, in.Use.LastWrite = 0, 0 // it wants no caps before its next use
+		if handles[saved.Handle] = h; in.Mapping != nil && in.Saved.Mapped {
+			in.Mapping.Fills = 1
+		}
+	}
+	return handles
+}
+
+// lacksBases reports whether the kernel may write back pages whose bases the predecessor had.
+func (r *Resumption) lacksBases(in *inode.Inode) bool {
+	return in.Mapping.MayBeDirty() && (!r.state.Clean || !in.Saved.HasBases)
+}
+
+// restoreMappings lets pages without a base be written back whole if the rank has kept other hosts out
+// of the file all along. Otherwise their write-back fails. The rank does not recover the size of such a
+// file, so the sizes that it may not know are returned.
+func (r *Resumption) restoreMappings() map[*inode.Inode]uint64 {
+	for _, p := range r.state.Pages.All() {
+		if in := r.Inodes.Get(p.Ino); r.state.Clean && in != nil && in.Mapping != nil {
+			in.Mapping.Bases.Read(p.Off, len(p.Data), p.Data[:], 0, 0)
+		}
+	}
+	for _, ino := range r.open {
+		if in := r.Inodes.Get(ino); r.lacksBases(in) {
+			in.Mapping.Baseless = in.Mapping.Fills
+		}
+	}
+	unflushed := map[*inode.Inode]uint64{}
+	for _, s := range r.Sessions.All() {
+		if !r.of(s).known() {
+			continue
+		}
+		for _, ino := range r.of(s).reply.Kept {
+			in := r.Inodes.Get(ino)
+			in.Kernel.OldPages = in.Mapping.Bases.Clock() > 0 // only pages that came with bases can be stale
+			if in.Mapping.NoteBaseless(); in.Saved.Dirty {
+				unflushed[in] = in.Attr.Size
+			}
+		}
+	}
+	return unflushed
+}
+
+// reportLosses makes fsync and close fail where changes died with the predecessor. If the session is
+// lost too, so may be any change that the rank had not made durable.
+func (r *Resumption) reportLosses(evicted bool) {
+	for in := range r.Inodes.All {
+		switch saved := in.Saved; {
+		case saved == nil:
+		case saved.Unsynced:
+			in.Fail(op.ErrLost)
+			r.Caps.Losses.Add(loss.Loss{Path: in.Path(), What: loss.Data}, in, errCrashed)
+			r.Env.Log.Error().Stringer("ino", in.Ino).Str("file", in.Path()).
+				Msg("unsynced changes died with the previous mount process: fsync and close report EIO")
+		case evicted && (saved.Dirty || in.IsDir() && in.Referenced() && !r.state.Clean):
+			in.Fail(op.ErrLost)
+		}
+	}
+}
+
+// restoreLocks returns the unlocks that have to be sent again.
+func (r *Resumption) restoreLocks() (unlocks []*mountstate.Lock) {
+	for _, l := range r.state.Locks.All() {
+		if l.Type == wire.LockUnlock {
+			unlocks = append(unlocks, l)
+		} else {
+			in := r.Inodes.Ensure(l.Ino)
+			in.Locks.Restore(in.LockMirror(), l)
+		}
+	}
+	return unlocks
+}
+
+// nameLosses finds the paths of the losses that a crashed process has left, which kept no names.
+func (r *Resumption) nameLosses(o *op.Op) {
+	listed := map[*inode.Inode]bool{}
+	for _, in := range r.Caps.Losses.Files() {
+		for dir := in.Parent(); dir != nil && !in.IsRoot() && !listed[dir]; in, dir = dir, dir.Parent() {
+			listed[dir], o.Op, o.Ino = true, "name losses", dir.Ino
+			if err := r.nameEntries(o, dir); err != nil {
+				r.Env.Log.Warn().Err(err).Stringer("dir", dir.Ino).Msg("list a directory for the names of lost files")
+			}
+		}
+	}
+	r.Caps.Losses.Locate(errCrashed)
+}
+
+// nameEntries gives the cached entries of dir their names.
+func (r *Resumption) nameEntries(o *op.Op, dir *inode.Inode) error {
+	h := r.Files.NewHandle(dir, fileio.Mode{})
+	defer dir.Unref()
+	for cookie := uint64(0); ; {
+		rows, end, err := r.Namespace.Rows(o, h, cookie)
+		for _, row := range rows {
+			if in := r.Inodes.Get(row.Ino); in != nil && in.Location() == (inode.Location{Parent: dir.Ino}) {
+				in.Locate(dir.Ino, row.Name)
+			}
+			cookie = row.Cookie
+		}
+		if end || err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,241 @@
+// Package trim decides which inodes stay cached. It keeps a bounded number that nobody uses, gives
+// caps back when a rank recalls them, and lets go of deleted files so that their space is freed.
+package trim
+
+import (
+	"errors"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/capability"
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/request"
+	"github.com/capstan-fs/capstan/client/internal/session"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// linkCheckDelay limits a file that others link all the time to two checks a second.
+const linkCheckDelay = 500 * time.Millisecond
+
+// Kernel can be asked to forget inodes.
+type Kernel interface {
+	Mounted() bool
+	// Prunes reports whether Prune works.
+	Prunes() bool
+	// Prune asks it to forget inodes that nobody uses, and does not wait.
+	Prune(inos ...wire.Ino)
+	// DropNames is for a kernel that does not prune. False: it may have further names of the file.
+	DropNames(o *op.Op, ino wire.Ino) bool
+}
+
+// Trimmer has the inodes that nobody has open.
+type Trimmer struct {
+	Inodes   *inode.Table
+	Requests *request.Sender
+	Caps     *capability.Manager
+	Data     interface{ Discard(*inode.Inode) bool }
+	Inline   interface{ Drop(*inode.Inode) }
+	Atimes   interface{ BeforeRelease(*inode.Inode) }
+	Kernel   Kernel
+	MaxIdle  int
+	Idle     inode.List // the kernel has forgotten them
+	// Suspects are unused files that the kernel knows and that may be deleted. Their link count is read
+	// before the kernel is told anything, because dropping a name detaches what is mounted on it.
+	Suspects *inode.Set
+
+	known    inode.List // to the kernel; some are in use
+	checking atomic.Bool
+}
+
+// Unused lets go of an inode at once if its last name is gone, so that the rank can purge it.
+// Otherwise newer ones push it out.
+func (t *Trimmer) Unused(in *inode.Inode) {
+	if in.Kernel.Lookups > 0 {
+		if in.Cap.ID != 0 {
+			t.known.Touch(in)
+		}
+		if mayBeDeleted(in) {
+			t.checkSoon(in)
+		}
+		if in.MaybeUnlinked && !in.IsDir() {
+			in.MaybeUnlinked = false
+			t.Kernel.Prune(in.Ino)
+		}
+		return
+	}
+	t.known.Remove(in)
+	switch deleted := in.Seen&wire.MaskLink != 0 && in.Attr.Nlink == 0; {
+	case deleted && !in.Cap.Revoking && !t.Data.Discard(in), in.Unsettled():
+	case deleted || in.Cap.ID == 0:
+		t.Drop(in)
+	case !in.IsDir() && !in.Cap.Implemented.Has(caps.LinkShared): // others may have unlinked it
+		t.Drop(in)
+		in.At.FlushSoon()
+	default:
+		for t.Idle.Push(in); t.Idle.Len() > t.MaxIdle && t.Idle.Evict(t.Drop); {
+		}
+	}
+}
+
+// Capped lists an inode that the kernel knows for recalls.
+func (t *Trimmer) Capped(in *inode.Inode) {
+	if !in.Referenced() && in.Kernel.Lookups > 0 && !t.known.Has(in) {
+		t.known.Push(in)
+	}
+}
+
+// Drop forgets an inode and queues the release of its cap.
+func (t *Trimmer) Drop(in *inode.Inode) {
+	t.Atimes.BeforeRelease(in)
+	t.Inline.Drop(in)
+	if in.Cap.ID != 0 {
+		if t.Caps.Release(in) >= 64 {
+			in.At.SendReleases()
+		} else if in.Attr.Nlink == 0 {
+			in.At.FlushSoon() // its purge waits
+		}
+	}
+	t.Inodes.Remove(in) // last: a lookup that misses it must follow the release
+}
+
+// Forget takes back n references of the kernel.
+func (t *Trimmer) Forget(in *inode.Inode, n uint64) {
+	k := &in.Kernel
+	k.Lookups -= min(n, k.Lookups)
+	if in.Save(); k.Lookups == 0 {
+		k.Known, k.AttrsUntil, k.Pages, k.OldPages, k.ShownBy = false, 0, false, false, nil
+		in.Reconsider()
+	}
+}
+
+// OnRecall gives caps back until the rank's target is met, least recently used first: those of inodes
+// that the kernel has forgotten, then those that it knows and nobody has open. It runs exclusively.
+func (t *Trimmer) OnRecall(s *session.Session, m *wire.Recall) {
+	defer s.FlushSoon()
+	if m.Unused != nil {
+		t.releaseUnused(s, m.Unused)
+		return
+	}
+	excess := s.Caps.Load() - int64(m.Max)
+	for in := range t.Idle.All {
+		if excess <= 0 {
+			return
+		} else if in.Cap.ID != 0 && in.At == s {
+			t.Drop(in)
+			excess--
+		}
+	}
+	var unused []wire.Ino
+	for in := range t.known.All {
+		if int64(len(unused)) >= excess || !t.Kernel.Mounted() {
+			break
+		}
+		// A kernel that prunes keeps a file only while it is in use, by O_PATH for example, and then the
+		// cap must keep its data. It keeps a directory for any cached name below it.
+		switch {
+		case in.Cap.ID == 0 || in.Referenced():
+			t.known.Remove(in) // until it is unused again
+		case in.At != s:
+		case t.Kernel.Prunes() && !in.IsDir():
+			t.known.Push(in) // if the kernel refuses, another is tried next time
+			unused = append(unused, in.Ino)
+		case t.surrender(in):
+			unused = append(unused, in.Ino)
+		}
+	}
+	if t.Kernel.Prunes() {
+		t.Kernel.Prune(unused...)
+	}
+}
+
+// releaseUnused gives back the cap that keeps a purge from unlinking a file, unless the file is open or
+// was used in a way that the rank has yet to learn of.
+func (t *Trimmer) releaseUnused(s *session.Session, u *wire.Unused) {
+	switch in := t.Inodes.Get(u.Ino); {
+	case in == nil || in.At != s || in.IsDir() || !u.Holds(&in.Attr):
+	case t.Idle.Has(in):
+		t.Drop(in)
+	case t.surrender(in) && t.Kernel.Prunes():
+		t.Kernel.Prune(in.Ino)
+	}
+}
+
+// surrender gives back the cap of an inode that the kernel still knows, unless it is in use. This is a
+// revoke of every bit, so the kernel's attributes and names expire before the release is sent. The
+// inode stays, and its next use asks the rank by number.
+func (t *Trimmer) surrender(in *inode.Inode) bool {
+	if in.Cap.ID == 0 || in.Referenced() || in.Unsettled() || in.Changes.Replays > 0 || !in.Locks.Empty() || !in.At.IsOpen() {
+		return false
+	}
+	t.Atimes.BeforeRelease(in)
+	t.known.Remove(in)
+	t.Idle.Remove(in)
+	in.Cap.Pending, in.Cap.Surrendered, in.Dirty.Unplaced = 0, true, false
+	if t.Caps.Revoke(in); in.Dir != nil {
+		in.Dir.Names.DropUncovered(t.Inodes.Env.Now())
+	}
+	return true
+}
+
+// mayBeDeleted reports whether the cap may be all that keeps a file's space from being freed. Without
+// Ls no revoke announces its last unlink.
+func mayBeDeleted(in *inode.Inode) bool {
+	return !in.IsDir() && in.Cap.ID != 0 && (!in.Cap.Implemented.Has(caps.LinkShared) || in.Attr.Nlink == 0)
+}
+
+// LinksChanged follows the revoke of Ls on a file that the kernel knows and nobody has open.
+func (t *Trimmer) LinksChanged(in *inode.Inode) {
+	t.Kernel.Prune(in.Ino)
+	t.checkSoon(in)
+}
+
+func (t *Trimmer) checkSoon(in *inode.Inode) {
+	t.Suspects.Add(in)
+	t.schedule()
+}
+
+func (t *Trimmer) schedule() {
+	if !t.checking.Load() && !t.checking.Swap(true) {
+		time.AfterFunc(linkCheckDelay, t.checkSuspects)
+	}
+}
+
+func (t *Trimmer) checkSuspects() {
+	o := t.Inodes.Env.Begin(&op.Caller{Op: "link check"})
+	defer o.End()
+	for in := range t.Suspects.Each(o) {
+		t.Suspects.Remove(in)
+		o.Ino = in.Ino
+		if err := t.checkLinks(o, in); errors.Is(err, op.ErrClosed) {
+			return
+		} else if err != nil && !errors.Is(err, syscall.ESTALE) {
+			t.Inodes.Env.Log.Warn().Err(err).Stringer("ino", in.Ino).Msg("read the link count of a file that may be deleted")
+		}
+	}
+	if t.checking.Store(false); t.Suspects.Len() > 0 {
+		t.schedule()
+	}
+}
+
+func (t *Trimmer) checkLinks(o *op.Op, in *inode.Inode) error {
+	if in.Referenced() || in.Kernel.Lookups == 0 || !mayBeDeleted(in) || t.Inodes.Sessions.Closing {
+		return nil
+	}
+	if err := t.Requests.Refresh(o, in, wire.MaskLink); err != nil {
+		return err
+	}
+	if mayBeDeleted(in) {
+		t.Suspects.Add(in) // until the kernel has forgotten it, or Ls is back
+	}
+	switch {
+	case in.Attr.Nlink > 0:
+	case t.Kernel.Prunes():
+		t.Kernel.Prune(in.Ino)
+	case !t.Kernel.DropNames(o, in.Ino):
+		t.surrender(in)
+	}
+	return nil
+}

@@ -1,0 +1,371 @@
+// Package writeback decides when buffered data goes to the OSDs, and admits new writes (room.go).
+// Data leaves
+//
+//   - when the oldest is half of dirty_expire old, so that it is durable with its size in time (B7);
+//   - an object at a time, when that has been written to its end;
+//   - from all files, when more than half of dirty_max is buffered;
+//   - before Fb is given up, before a truncation, and at fsync and sync.
+//
+// No data leaves before the file's creation is durable. If rank and client both died then, nothing
+// would ever delete its objects.
+package writeback
+
+import (
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/buffer"
+	"github.com/capstan-fs/capstan/client/internal/capability"
+	"github.com/capstan-fs/capstan/client/internal/capstate"
+	"github.com/capstan-fs/capstan/client/internal/extent"
+	"github.com/capstan-fs/capstan/client/internal/inline"
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/lock"
+	"github.com/capstan-fs/capstan/client/internal/loss"
+	"github.com/capstan-fs/capstan/client/internal/objio"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/readahead"
+	"github.com/capstan-fs/capstan/client/internal/session"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// refusalPatience is how long a refused flight may keep somebody waiting; below any revoke_deadline.
+const refusalPatience = int64(time.Second)
+
+// Writer has the buffers of one client.
+type Writer struct {
+	Env      *op.Env
+	Sessions *session.Set
+	Store    *objio.Store
+	Caps     *capability.Manager
+	Inline   *inline.Cache
+	Ahead    *readahead.Cache
+	Losses   *loss.Log
+	Files    *inode.Set // that have a buffer
+	Budget   buffer.Budget
+
+	Through, Flights atomic.Uint64
+	StoredAt         atomic.Int64 // when a flight last reached the OSDs
+	// full: an OSD has refused data for lack of space. Until a write succeeds none is buffered, so
+	// that write() reports it.
+	full atomic.Bool
+
+	queued  atomic.Bool
+	mu      lock.Leaf
+	outbox  []*flight // leave when an operation unlocks
+	refused []*flight // by a full OSD; sent again at the next tick
+}
+
+type flight struct {
+	*buffer.Flight
+	in           *inode.Inode
+	life         uint64
+	barrier      wire.Epoch
+	awaitedSince int64 // it was refused while somebody waited; 0: it was not
+}
+
+// Enabled reports whether writes may be buffered at all.
+func (w *Writer) Enabled() bool { return w.Budget.Max > 0 && !w.full.Load() }
+
+// MayBuffer reports whether Fb allows that for a file. It stays issued during step 1 of a revoke.
+func (w *Writer) MayBuffer(in *inode.Inode) bool {
+	return in.Holds(caps.FileBuffer|caps.FileWr) && w.Enabled()
+}
+
+// Put buffers an admitted write.
+func (w *Writer) Put(in *inode.Inode, data []byte, off uint64) {
+	if in.Buffer == nil {
+		in.Buffer = buffer.New(&w.Budget, w.Store.Granter, in.Ino, in.Layout)
+		w.Files.Add(in)
+	}
+	if in.Buffer.Since == 0 {
+		in.Buffer.Since = w.Env.Now()
+	}
+	w.outdate(in, extent.At(off, len(data)))
+	in.Buffer.Put(data, off, func(ob *buffer.Object) { w.launch(in, ob) })
+}
+
+// outdate tells the caches of a write.
+func (w *Writer) outdate(in *inode.Inode, r extent.Range) {
+	in.Blocks.Wrote(r)
+	w.Ahead.Drop(in.Ahead, r, 1)
+}
+
+// Flush begins to send what is buffered of a file now.
+func (w *Writer) Flush(in *inode.Inode) {
+	if b := in.Buffer; b != nil && !w.FlushInline(in, false) {
+		b.Goal, b.Since = w.Budget.Seq(), 0
+		w.launchAll(in)
+	}
+}
+
+// FlushAll does so for every file.
+func (w *Writer) FlushAll(o *op.Op) {
+	for in := range w.Files.Each(o) {
+		w.Flush(in)
+	}
+}
+
+// Created sends what has waited for the file's creation to be durable.
+func (w *Writer) Created(in *inode.Inode) {
+	if b := in.Buffer; b != nil && b.HeldBack {
+		b.HeldBack = false
+		w.launchAll(in)
+	}
+}
+
+func (w *Writer) launchAll(in *inode.Inode) {
+	for _, ob := range in.Buffer.Objects {
+		w.launch(in, ob)
+	}
+}
+
+func (w *Writer) launch(in *inode.Inode, ob *buffer.Object) {
+	switch {
+	case !ob.Ready():
+	case in.Changes.Creation != nil:
+		in.Buffer.HeldBack = true
+		in.At.HurryJournal()
+	default:
+		in.Dirty.Beyond, in.Inline.Max = true, 0
+		w.Flights.Add(1)
+		w.queue(&w.outbox, &flight{Flight: in.Buffer.Launch(ob), in: in, life: w.Sessions.Life, barrier: w.Store.Barrier()})
+	}
+}
+
+func (w *Writer) queue(list *[]*flight, flights ...*flight) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	*list = append(*list, flights...)
+	w.queued.Store(true)
+}
+
+func (w *Writer) take(list *[]*flight) (flights []*flight) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	flights, *list = *list, nil
+	return flights
+}
+
+// Send submits the flights that were launched. It is called without locks.
+func (w *Writer) Send() {
+	if !w.queued.Load() || !w.queued.Swap(false) {
+		return
+	}
+	for _, f := range w.take(&w.outbox) {
+		f.Store.SubmitGranted(f.Object, f.Ops, f.barrier, completion(f.in, f.Object, func(o *op.Op, err error) { w.landed(o, f, err) }))
+	}
+}
+
+// completion returns one that runs done with in locked.
+func completion(in *inode.Inode, obj wire.ObjectID, done func(*op.Op, error)) objio.Done {
+	return func(errno uint32, _ []wire.ObjResult, err error) {
+		run := func(o *op.Op) { done(o, objio.Err(obj, errno, err)) }
+		if err == nil {
+			in.Run("", run)
+		} else {
+			go in.Run("", run) // the map that shows a fence holds a lock that starting anew takes
+		}
+	}
+}
+
+func (w *Writer) landed(o *op.Op, f *flight, err error) {
+	in := f.in
+	w.Sessions.CheckFence(o, f.life, err)
+	dropped := f.life != w.Sessions.Life || !in.Buffer.Has(f.Flight)
+	if !dropped && err == syscall.ENOSPC && w.keepRefused(f) {
+		return
+	}
+	if f.Release(); dropped {
+		return
+	}
+	n, again := in.Buffer.Land(f.Flight)
+	if err == nil {
+		w.StoredAt.Store(w.Env.Now())
+	} else if w.Losses.Writes(in, in.Path(), uint64(n), err); err == syscall.ENOSPC {
+		w.full.Store(true)
+	}
+	if again != nil {
+		w.launch(in, again)
+	}
+	if in.Changed.Wake(); len(in.Buffer.Objects) == 0 {
+		w.emptied(in)
+	}
+}
+
+// keepRefused decides whether a flight is sent again that an OSD has refused despite its grant, because
+// its host has filled up or the PG has moved. The data is kept until there is room, unless that would
+// block an fsync, a truncation, a revoke or the file's removal.
+func (w *Writer) keepRefused(f *flight) bool {
+	switch in, now := f.in, w.Env.Now(); {
+	case !w.Store.Metered || in.Attr.Nlink == 0 && !in.Used():
+		return false
+	case !in.Changed.Awaited():
+		f.awaitedSince = 0
+	case f.awaitedSince == 0:
+		f.awaitedSince = now
+	case now-f.awaitedSince > refusalPatience:
+		return false
+	}
+	f.in.Changed.Wake() // those who still wait register again
+	w.Budget.Wake()     // a writer may have to get ENOSPC
+	w.queue(&w.refused, f)
+	return true
+}
+
+// emptied ends a buffer, and flushes size and times after the data if they are due.
+func (w *Writer) emptied(in *inode.Inode) {
+	in.Buffer = nil
+	w.Files.Remove(in)
+	in.Save()
+	switch in.Reconsider(); {
+	case in.Removed() || in.Attr.Nlink == 0 && in.Dirty.Flushes > 0:
+	case !in.At.IsOpen() || in.Cap.Revoking || in.Cap.ID == 0:
+	case in.Use.Opens.Write == 0:
+		w.Caps.EndWriting(in)
+	case in.Use.Turn.Short && !in.HasLateTime() && in.Use.Writes+in.Use.ParkedWrites+in.Changes.Truncations == 0:
+		// Giving up the caps unasked saves the next appender the rest of the quantum.
+		in.Use.Turn.Short, in.Cap.Pending = false, in.Cap.Pending&^caps.FileMask
+		w.Caps.Revoke(in)
+	case in.Dirty.Is && w.Env.Now()-in.Dirty.Since >= w.Caps.DirtyExpire/2:
+		in.At.SendUpdate(w.Caps.NewUpdate(in), false)
+	}
+}
+
+// FlushInline sends a small file's data to the rank with its size, and gives up writing (I1). It
+// reports whether it could. A mapping writes back without Fw, so files that may have one stay out.
+func (w *Writer) FlushInline(in *inode.Inode, syncing bool) bool {
+	u, a, d := &in.Use, &in.Attr, &in.Dirty
+	switch {
+	case in.Buffer == nil || a.Size > uint64(in.Inline.Max) || a.Sparse || a.Nlink == 0 || w.Env.Wrong != 0,
+		!in.Holds(caps.FileBuffer|caps.FileWr|caps.FileCache) || !in.Cap.Pending.Has(caps.FileCache) || !in.At.IsOpen(),
+		u.Opens.Write > 0 && !syncing || u.Opens.ReadWrite > 0 || in.Mapping.MayBeDirty(),
+		u.Writes+u.ParkedWrites+in.Changes.Truncations > 0 || !d.Is || d.Set&wire.SetSize == 0 || d.NoCap:
+		return false
+	}
+	parts, all := in.Buffer.Parts(extent.Between(0, a.Size))
+	if !all {
+		return false
+	}
+	data := make([]byte, a.Size)
+	parts.CopyTo(data)
+	w.Drop(in)
+	in.Inline = inode.Inline{Is: true, Sending: true}
+	w.Caps.GiveUp(in, capstate.WriteBits)
+	update := w.Caps.NewUpdate(in)
+	update.Inline = data
+	in.At.SendUpdate(update, false)
+	w.Inline.Put(in, data)
+	in.Save()
+	return true
+}
+
+// Drop forgets what is buffered of a file, flights included, and returns how much that was.
+func (w *Writer) Drop(in *inode.Inode) (bytes int64) {
+	if in.Buffer != nil {
+		bytes, in.Buffer = in.Buffer.Drop(), nil
+		w.Files.Remove(in)
+		in.Changed.Wake()
+	}
+	return bytes
+}
+
+// Reset follows an eviction, which has taken all buffers.
+func (w *Writer) Reset() {
+	w.take(&w.outbox)
+	w.full.Store(false)
+}
+
+// AwaitProgress flushes a file and waits for its next change.
+func (w *Writer) AwaitProgress(o *op.Op, in *inode.Inode) error {
+	w.Flush(in)
+	return wait(o, in)
+}
+
+func wait(o *op.Op, in *inode.Inode) error {
+	if in.Changes.Creation != nil {
+		return in.Wait(o, op.ForJournal)
+	}
+	return in.Wait(o, op.ForObjects)
+}
+
+// Settle waits until what is buffered of a file now is stored, or lost.
+func (w *Writer) Settle(o *op.Op, in *inode.Inode) error {
+	upTo, size := w.Budget.Seq(), in.Attr.Size
+	for in.Buffer.HoldsUpTo(upTo) {
+		if in.Buffer.Goal < upTo {
+			if w.Flush(in); in.Buffer == nil {
+				break // it went inline
+			}
+		}
+		if err := wait(o, in); err != nil {
+			return err
+		}
+	}
+	if b := in.Buffer; b != nil {
+		b.Stored, b.Insist = max(b.Stored, size), true
+	}
+	return nil
+}
+
+// SettleAll flushes the files that pass at once, and then settles each.
+func (w *Writer) SettleAll(o *op.Op, pass func(*inode.Inode) bool) (err error) {
+	var files []*inode.Inode
+	for in := range w.Files.Each(o) {
+		if pass(in) {
+			files = append(files, in)
+			w.Flush(in)
+		}
+	}
+	for i := 0; i < len(files) && err == nil; i++ {
+		mark := files[i].Lock(o)
+		err = w.Settle(o, files[i])
+		o.Unlock(mark)
+	}
+	return err
+}
+
+// Drain waits until a file has no buffer and no write in progress, and with reads no read.
+func (w *Writer) Drain(o *op.Op, in *inode.Inode, reads bool) (err error) {
+	busy := func() bool { return in.Use.Writes > 0 || in.Buffer != nil || reads && in.Use.Reads > 0 }
+	for err == nil && busy() {
+		if w.Flush(in); busy() {
+			err = wait(o, in)
+		}
+	}
+	return err
+}
+
+// Discard drops what nobody can read any more, since the file has no name and is not open. It reports
+// whether nothing is on its way either.
+func (w *Writer) Discard(in *inode.Inode) bool {
+	if in.HeldElsewhere {
+		if w.Flush(in); in.Buffer == nil && in.Dirty.Is && in.Cap.ID != 0 {
+			w.Caps.EndWriting(in)
+		}
+		return in.Buffer == nil
+	}
+	if in.Buffer.Flying() {
+		return false // the rank deletes the objects at the release, and no write may come after that
+	}
+	if w.Drop(in); in.Dirty.Beyond && in.Dirty.Set&wire.SetSize != 0 && in.Cap.ID != 0 {
+		w.Caps.EndWriting(in) // it deletes only as many objects as the size says
+	}
+	in.MarkClean()
+	w.Caps.Inodes.Active.Remove(in)
+	return true
+}
+
+// Tick begins the flushes that are due.
+func (w *Writer) Tick(o *op.Op, now int64) {
+	if refused := w.take(&w.refused); refused != nil {
+		w.queue(&w.outbox, refused...)
+	}
+	for in := range w.Files.Each(o) {
+		if since := in.Buffer.Since; since != 0 && now-since >= w.Caps.DirtyExpire/2 {
+			w.Flush(in)
+		}
+	}
+}
