@@ -10,7 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// What go-fuse has no words for: names that the kernel may trust for a time. client/kernel.go
+// What go-fuse has no words for: names that the kernel may trust for a time. client/internal/kernelcache
 // says when, docs/internals/kernel.md why.
 
 // tell answers a LOOKUP with a timeout for the name. The answer is written here, and not by

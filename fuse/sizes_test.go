@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Facts about the size that the kernel believes in (docs/internals/kernel.md, S1-S3). client/believed.go is built on them.
+// Facts about the size that the kernel believes in (docs/internals/kernel.md, S1-S3). client/internal/kernelcache is built on them.
 
 // sized is one file, "f", whose GETATTRs are answered by ask.
 func sized(t *testing.T, ask func() uint64) (s *script, id uint64) {

@@ -15,7 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// userPart is a part of a directory that another rank has, as a client knows it (client/parts.go).
+// userPart is a part of a directory that another rank has, as a client knows it (client/internal/dentry).
 type userPart struct {
 	wire.Frag
 	at wire.Rank

@@ -43,10 +43,6 @@ var allowed = map[string][]string{
 	"objecter": {"clustermap", "msgr", "wire", "monc"},
 	"fuse":     {"client", "wire", "fuse/guard", "fuse/internal/ustat"},
 
-	"client":                    {"internal/base/mountstate", "internal/base/chain", "client/internal/pagebase", "client/internal/heldlocks", "caps", "clustermap", "objecter", "monc", "msgr", "wire", "internal/base/watch", "internal/base/wrong", "internal/base/boottime", "internal/base/perm"}, // monc: it dials the monitors itself
-	"client/internal/pagebase":  {"internal/base/chain"},
-	"client/internal/heldlocks": {"internal/base/mountstate", "wire"},
-
 	"fsck/internal/extsort": {},
 	"fsck/walk":             {"fsck", "fsck/internal/extsort", "mds", "journal", "clustermap", "wire"}, // mds, clustermap: it lets a rank's core bring the journal into the objects
 	"mds/server": { // journal: it does the core's I/O on the rank's journal objects

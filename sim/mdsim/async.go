@@ -5,7 +5,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Asynchronous directory operations, by the rules of client/async.go. This client never returns a
+// Asynchronous directory operations, by the rules of client/internal/delegation. This client never returns a
 // delegation by itself and goes on using one while it is being revoked,
 // so the ranks' recalls see more races.
 

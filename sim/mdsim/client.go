@@ -242,7 +242,7 @@ func (in *node) moveTo(s *session) {
 	}
 }
 
-// heardAt is moveTo when the word of it may be old (client/inode.go).
+// heardAt is moveTo when the word of it may be old (client/internal/capability).
 func (in *node) heardAt(s *session) bool {
 	if in.at != s && in.cap.id != 0 && in.at.usable() && (in.cap.issued|in.cap.pending)&^caps.Pin != 0 {
 		return false
@@ -355,7 +355,7 @@ func (in *node) held() uint64 {
 	return in.dir.gen
 }
 
-// late: another rank than the one that gave Fs shows something of dir, and it may be of before (client/names.go).
+// late: another rank than the one that gave Fs shows something of dir, and it may be of before (client/internal/reply).
 func (cl *call) late(dir *node) bool { return cl.s != dir.at && cl.under != dir.dir.gen }
 
 // applyStat takes in what a message of s shows of an inode.

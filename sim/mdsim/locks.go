@@ -8,7 +8,7 @@ import (
 
 // File locks: each process takes whole files for itself, one at a time, and waits for its turn. Ranks keep no journal
 // of them: clients declare what they have to who comes next, and to a rank that their files may go to
-// (client/lock.go, client/lockmove.go). Nobody may be granted what somebody else has, and who waits is granted
+// (client/internal/filelock). Nobody may be granted what somebody else has, and who waits is granted
 // it in the end.
 
 // holder is who was granted a file.

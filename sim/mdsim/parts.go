@@ -6,7 +6,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// part is what another rank has of a directory (client/parts.go).
+// part is what another rank has of a directory (client/internal/dentry).
 type part struct {
 	wire.Frag
 	at wire.Rank

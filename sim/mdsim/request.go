@@ -227,7 +227,7 @@ func (c *client) applyReply(cl *call, m *wire.Reply) {
 }
 
 // before reports whether what cl shows of a directory may be older than a rename of ours into it, which another rank has
-// answered (client/names.go).
+// answered (client/internal/reply).
 func (cl *call) before(dir *node) bool { return cl.moves < dir.moved }
 
 func (c *client) learnListing(cl *call, dir *node, m *wire.Reply) {

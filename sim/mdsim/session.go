@@ -86,7 +86,7 @@ const (
 	sessOpen
 )
 
-// session is what a client has with one rank, as client/session.go has it: tids, what is not safe yet, the
+// session is what a client has with one rank, as client/internal/session has it: tids, what is not safe yet, the
 // times of validity.
 type session struct {
 	inos inoRange
@@ -451,7 +451,7 @@ func (s *session) sendReconnect() {
 		if k.early && !k.dropped {
 			r := k.call.req
 			r.Flags, r.Oldest = wire.ReqReplay, s.oldest()
-			k.call.await(c.nodes[k.call.ino], c.nodes[r.NewDir], c.nodes[r.Other], c.nodes[r.GivenIno]) // client/redone.go
+			k.call.await(c.nodes[k.call.ino], c.nodes[r.NewDir], c.nodes[r.Other], c.nodes[r.GivenIno]) // client/internal/inode
 			s.send(k.tid, r)
 		}
 	}

@@ -21,7 +21,7 @@ type client struct {
 	end      uint64                 // of the part that was answered for last; 0: it was none
 }
 
-// part is what another rank has of a directory (client/parts.go).
+// part is what another rank has of a directory (client/internal/dentry).
 type part struct {
 	wire.Frag
 	at wire.Rank
