@@ -36,7 +36,7 @@ func (f *Files) CallObjects(o *op.Op, in *inode.Inode, indexes []uint64, vector 
 	if err == nil {
 		return batch.Results, nil
 	}
-	if mutates && !batch.Failed() {
+	if mutates && (!op.Fired(batch.Done) || !batch.Failed()) { // the wait has ended early
 		f.Data.Outlive(in, batch, in.Blocks.Forget)
 	}
 	return nil, err
