@@ -252,8 +252,8 @@ func (c *Cache) Renaming(o *op.Op, cl *request.Call, from, to *inode.Inode) {
 	if from == nil || to == nil || !c.trustsNames(from) && !c.trustsNames(to) {
 		return
 	}
-	mv := &timeouts.Rename{Answered: cl.Done, Request: o.Request, Thread: o.PID, Dirs: [2]wire.Ino{from.Ino, to.Ino},
-		Names: [2]string{cl.Req.Name, cl.Req.NewName}}
+	mv := &timeouts.Rename{Answered: func() bool { return op.Fired(cl.Done) }, Request: o.Request, Thread: o.PID,
+		Dirs: [2]wire.Ino{from.Ino, to.Ino}, Names: [2]string{cl.Req.Name, cl.Req.NewName}}
 	for _, dir := range [...]*inode.Inode{from, to} {
 		dir.AsDir().Timeouts.Rename = mv
 		c.inodes.Timed.Add(dir) // whose sweep forgets it
@@ -271,7 +271,7 @@ func (c *Cache) revalidate(n Namer, r Revalidator, dir *inode.Inode, names []str
 	for {
 		mv := lastRename()
 		if mv != nil && (slices.Contains(names, mv.Names[0]) || slices.Contains(names, mv.Names[1])) {
-			for i := 0; i < len(mv.Dirs) && !op.Fired(mv.Answered); i++ {
+			for i := 0; i < len(mv.Dirs) && !mv.Answered(); i++ {
 				if !c.awaitReplies(n, mv.Dirs[i], mv.Names[i]) {
 					continue
 				}
@@ -279,7 +279,7 @@ func (c *Cache) revalidate(n Namer, r Revalidator, dir *inode.Inode, names []str
 					return err
 				}
 			}
-			if op.Fired(mv.Answered) {
+			if mv.Answered() {
 				r.AwaitReply(mv.Request)
 				c.awaitThreads(n, dir.Ino, []uint32{mv.Thread})
 			}

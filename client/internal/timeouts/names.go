@@ -57,7 +57,7 @@ type Reply struct {
 
 // Rename is one of this client that the kernel may not have applied.
 type Rename struct {
-	Answered <-chan struct{}
+	Answered func() bool
 	Request  uint64 // the kernel's
 	Thread   uint32
 	Dirs     [2]wire.Ino
