@@ -53,7 +53,7 @@ func (a *account) check(n, want uint64, now time.Time) SpaceState {
 	switch {
 	case n <= a.credit(now):
 		return SpaceGranted
-	case a.unsupported && !a.line.dead, a.asking && now.Sub(a.askedAt) > grantPatience:
+	case a.unsupported && !a.line.dead.Load(), a.asking && now.Sub(a.askedAt) > grantPatience:
 		return SpaceUnknown
 	}
 	refused := now.Before(a.refusedUntil)

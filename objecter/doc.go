@@ -5,4 +5,8 @@
 // An operation gets its tid once and keeps it for ever, so the OSDs can recognise a resend
 // (invariant I5). Operations on one object leave in submission order, and in tid order when
 // they are sent again. Submit never waits; Do waits, for the answer and for room.
+//
+// Objecter.mu covers tids and routing only. Data is summed before it is taken, messages are encoded
+// under their line's lock (outbox.go), and space has a lock for each OSD (space.go). A busy OSD gets
+// several lines (lines.go).
 package objecter

@@ -35,16 +35,17 @@ func (o *Objecter) closeIdle() {
 			q.line.used = true
 		}
 	}
-	for _, a := range o.grants.accounts {
+	for _, a := range o.grants.all() {
+		a.mu.Lock()
 		if a.line != nil && a.active() { // the OSD ends a reservation with its connection
 			a.line.used = true
 		}
+		a.mu.Unlock()
 	}
 	var idle []*line
-	for id, l := range o.lines {
+	for _, l := range o.allLines() {
 		if !l.used {
-			l.dead = true
-			delete(o.lines, id)
+			l.drop()
 			idle = append(idle, l)
 		}
 		l.used = false

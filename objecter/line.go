@@ -3,6 +3,7 @@ package objecter
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/capstan-fs/capstan/clustermap"
@@ -10,30 +11,39 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// line is the connection with one life of one OSD, or the attempt to make it.
+// line is a connection with one life of one OSD, or the attempt to make it.
 type line struct {
 	o    *Objecter
 	id   wire.OSDID
 	inst wire.Instance
 	addr string
-	conn *msgr.Conn // nil: being dialed
-	dead bool       // the map has no such life any more
-	shy  time.Time  // until then it is asked for nothing as a member
+	conn *msgr.Conn  // nil: being dialed; set once
+	dead atomic.Bool // the map has no such life any more
+	shy  time.Time   // until then it is asked for nothing as a member
+
+	out          outbox
+	load         int  // bytes of its open operations
+	extra        bool // the OSD had a line already
+	noExtraUntil time.Time
 
 	used  bool          // since the last closeIdle
 	wrote bool          // it has carried a mutation
 	ended chan struct{} // see end
 }
 
-// lineTo finds or starts the line; called with mu held.
+// lineTo finds or starts the first line to an OSD; called with mu held.
 func (o *Objecter) lineTo(d clustermap.OSD) *line {
-	if l := o.lines[d.ID]; l != nil && l.inst == d.Instance {
-		l.used = true
-		return l
+	if lines := o.lines[d.ID]; len(lines) > 0 {
+		lines[0].used = true
+		return lines[0]
 	}
-	l := &line{o: o, id: d.ID, inst: d.Instance, addr: d.Addr, used: true, ended: make(chan struct{}, 1)}
+	return o.addLine(d, false)
+}
+
+func (o *Objecter) addLine(d clustermap.OSD, extra bool) *line {
+	l := &line{o: o, id: d.ID, inst: d.Instance, addr: d.Addr, extra: extra, used: true, ended: make(chan struct{}, 1)}
 	o.armIdle()
-	o.lines[d.ID] = l
+	o.lines[d.ID] = append(o.lines[d.ID], l)
 	o.wg.Add(1)
 	go l.dial()
 	return l
@@ -43,9 +53,13 @@ func (o *Objecter) lineTo(d clustermap.OSD) *line {
 func (l *line) dial() {
 	o := l.o
 	defer o.wg.Done()
+	features := wire.FeatureSpaceGrants | wire.FeatureGoodbye
+	if l.extra {
+		features |= wire.FeatureExtraConnection
+	}
 	for wait := 10 * time.Millisecond; ; wait = min(2*wait, 500*time.Millisecond) {
 		ctx, cancel := context.WithTimeout(o.ctx, 5*time.Second)
-		c, err := msgr.DialWith(ctx, o.cfg.Net, l.addr, o.cfg.Self, l, msgr.Options{Features: wire.FeatureSpaceGrants | wire.FeatureGoodbye})
+		c, err := msgr.DialWith(ctx, o.cfg.Net, l.addr, o.cfg.Self, l, msgr.Options{Features: features})
 		cancel()
 		if err == nil && c.Peer().Instance != l.inst {
 			o.cfg.Log.Info().Stringer("osd", l.inst).Stringer("found", c.Peer().Instance).Msg("another life answers at this address")
@@ -53,7 +67,7 @@ func (l *line) dial() {
 			err = msgr.ErrClosed
 		}
 		o.mu.Lock()
-		if o.closed || l.dead || o.lines[l.id] != l {
+		if o.closed || l.dead.Load() {
 			o.mu.Unlock()
 			if err == nil {
 				c.Close()
@@ -74,6 +88,12 @@ func (l *line) dial() {
 			o.fence()
 			return
 		}
+		if l.extra {
+			o.lines[l.id][0].noExtraUntil = time.Now().Add(extraPause)
+			l.lost()
+			o.cfg.Log.Debug().Err(err).Stringer("osd", l.inst).Msg("no extra connection")
+			return
+		}
 		o.mu.Unlock()
 		o.cfg.Log.Debug().Err(err).Stringer("osd", l.inst).Str("addr", l.addr).Msg("dial")
 		select {
@@ -81,15 +101,6 @@ func (l *line) dial() {
 		case <-o.ctx.Done():
 			return
 		}
-	}
-}
-
-func (l *line) flush() {
-	l.o.mu.Lock()
-	c := l.conn
-	l.o.mu.Unlock()
-	if c != nil {
-		c.Flush()
 	}
 }
 
@@ -125,11 +136,13 @@ func (l *line) Closed(c *msgr.Conn, err error) {
 		o.mu.Unlock()
 		return
 	}
-	if o.lines[l.id] == l {
-		delete(o.lines, l.id)
-	}
-	l.dead = true
-	o.resend(func(q *op) bool {
+	l.lost()
+}
+
+// lost moves the line's operations to others; called with mu held, returns without it.
+func (l *line) lost() {
+	l.drop()
+	l.o.resend(func(q *op) bool {
 		q.spread = q.spread && q.line != l // the primary may be well
 		return q.line == l
 	})

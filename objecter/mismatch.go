@@ -6,10 +6,7 @@ import "fmt"
 // again. It is called with mu held and returns without it.
 func (l *line) fail(err error) {
 	o := l.o
-	if o.lines[l.id] == l {
-		delete(o.lines, l.id)
-	}
-	l.dead = true
+	l.drop()
 	var failed []*op
 	for q := o.ops.First(); q != nil; q = q.Next() {
 		if q.line == l {

@@ -1,11 +1,9 @@
 package objecter
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"golang.org/x/sync/semaphore"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -72,24 +70,24 @@ type Result struct {
 
 // Objecter is one instance's line to all OSDs.
 type Objecter struct {
-	cfg  Config
-	room *semaphore.Weighted
+	cfg    Config
+	room   *semaphore.Weighted
+	grants grants
 
 	mu      sync.Mutex
 	m       *clustermap.OSDMap
 	tid     wire.Tid
 	open    map[wire.Tid]*op
 	ops     chain.List[op, *op] // open ones in tid order: the first is the oldest unanswered
-	lines   map[wire.OSDID]*line
+	lines   map[wire.OSDID][]*line
 	retry   *time.Timer // ops that were told WRONG under a map no newer than ours
 	hedge   *time.Timer
 	idle    *time.Timer
 	blocked bool
 	closed  bool
-	grants  grants
 
-	resentAt time.Time             // when a mutation that was sent more than once was last answered
-	changing map[wire.ObjectID]int // open mutations, where reads are spread
+	resentAt time.Time                 // when a mutation that was sent more than once was last answered
+	objects  map[wire.ObjectID]*object // with open operations
 	ctx      context.Context
 	cancel   context.CancelFunc
 	wg       sync.WaitGroup
@@ -110,14 +108,21 @@ type Stats struct {
 
 // op is an open operation.
 type op struct {
-	tid  wire.Tid
-	obj  wire.ObjectID
-	pg   wire.PGID
-	ops  []wire.ObjOp
-	opt  Options
-	at   time.Time // of Submit
-	done func(Result, error)
+	tid wire.Tid
+	obj wire.ObjectID
+	pg  wire.PGID
+	ops []wire.ObjOp
+	opt Options
+	at  time.Time // of Submit
 	chain.Links[op]
+
+	callback func(Result, error)
+	object   *object
+	crc      uint32 // of the data
+	bytes    int    // written and asked for
+
+	encoding sync.Mutex // held while an attempt reads ops
+	over     bool       // guarded by encoding
 
 	line       *line  // where it was or will be sent; nil: nobody can take it under the present map
 	interval   uint64 // of the PG when it was sent
@@ -136,8 +141,9 @@ func New(cfg Config) *Objecter {
 		cfg.MaxInFlightBytes = 64 << 20
 	}
 	o := &Objecter{cfg: cfg, room: semaphore.NewWeighted(int64(cfg.MaxInFlightBytes)), m: &clustermap.OSDMap{},
-		open: map[wire.Tid]*op{}, lines: map[wire.OSDID]*line{}, changing: map[wire.ObjectID]int{}}
+		open: map[wire.Tid]*op{}, lines: map[wire.OSDID][]*line{}, objects: map[wire.ObjectID]*object{}}
 	o.ctx, o.cancel = context.WithCancel(context.Background())
+	o.grants.init(o.m)
 	cfg.Maps.OnMaps(func(m *clustermap.OSDMap, _ *clustermap.FSMap) { o.newMap(m) })
 	return o
 }
@@ -154,9 +160,8 @@ func (o *Objecter) Submit(obj wire.ObjectID, ops []wire.ObjOp, opt Options, done
 
 // submit is Submit for a vector that concerns one PG.
 func (o *Objecter) submit(obj wire.ObjectID, ops []wire.ObjOp, opt Options, done func(Result, error)) {
-	for i := range ops {
-		ops[i].DataLen = uint32(len(ops[i].Data))
-	}
+	q := newOp(obj, ops, opt, done)
+	q.at, q.spread = time.Now(), o.spreads(ops)
 	o.mu.Lock()
 	if gone := o.m.PoolGone(obj.Pool); o.closed || o.blocked || gone {
 		err := ErrClosed
@@ -171,17 +176,17 @@ func (o *Objecter) submit(obj wire.ObjectID, ops []wire.ObjOp, opt Options, done
 		return
 	}
 	o.tid++
-	q := &op{tid: o.tid, obj: obj, ops: ops, opt: opt, done: done, at: time.Now()}
+	q.tid = o.tid
 	o.stats.Ops++
-	q.spread = o.spreads(ops)
 	o.link(q)
 	o.aim(q)
 	l := q.line
-	if l != nil && l.conn != nil {
+	connected := l != nil && l.conn != nil
+	if connected {
 		o.sendOp(q)
 	}
 	o.mu.Unlock()
-	if l != nil {
+	if connected {
 		l.flush()
 	}
 }
@@ -232,6 +237,7 @@ func (o *Objecter) Close() {
 		return
 	}
 	o.closed = true
+	o.grants.stop()
 	o.cancel()
 	if o.retry != nil {
 		o.retry.Stop()
@@ -242,8 +248,8 @@ func (o *Objecter) Close() {
 	if o.idle != nil {
 		o.idle.Stop()
 	}
-	hangUp := o.sayGoodbye(slices.Collect(maps.Values(o.lines)))
-	o.lines = map[wire.OSDID]*line{}
+	hangUp := o.sayGoodbye(o.allLines())
+	o.lines = map[wire.OSDID][]*line{}
 	all := o.takeAll()
 	o.mu.Unlock()
 	hangUp()
@@ -272,20 +278,23 @@ func (o *Objecter) Waiting(about func(wire.ObjectID) bool) (pg wire.PGID, ok boo
 func (o *Objecter) link(q *op) {
 	o.open[q.tid] = q
 	o.ops.Add(q)
-	for i := range q.ops {
-		q.mutates = q.mutates || q.ops[i].Kind.Mutates()
+	if q.object = o.objects[q.obj]; q.object == nil {
+		q.object = &object{}
+		o.objects[q.obj] = q.object
 	}
-	if q.mutates && o.cfg.SpreadReads > 0 {
-		o.changing[q.obj]++
+	if q.object.open++; q.mutates {
+		q.object.changing++
 	}
 }
 
 func (o *Objecter) unlink(q *op) {
-	if q.mutates && o.cfg.SpreadReads > 0 {
-		if o.changing[q.obj]--; o.changing[q.obj] == 0 {
-			delete(o.changing, q.obj)
-		}
+	if q.mutates {
+		q.object.changing--
 	}
+	if q.object.open--; q.object.open == 0 {
+		delete(o.objects, q.obj)
+	}
+	q.moveTo(nil)
 	delete(o.open, q.tid)
 	o.ops.Remove(q)
 }
@@ -296,13 +305,14 @@ func (o *Objecter) takeAll() (all []*op) {
 	}
 	o.ops = chain.List[op, *op]{}
 	clear(o.open)
-	clear(o.changing)
+	clear(o.objects)
 	return all
 }
 
 // aim finds the primary of the op's PG under the present map.
 func (o *Objecter) aim(q *op) {
-	q.line, q.sent, q.atMember = nil, false, false
+	q.moveTo(nil)
+	q.sent, q.atMember = false, false
 	q.pg = o.m.PGOf(q.obj)
 	cfg, ok := o.m.Config(q.pg)
 	if !ok || cfg.Primary == wire.NoOSD {
@@ -313,11 +323,11 @@ func (o *Objecter) aim(q *op) {
 		return
 	}
 	q.interval = cfg.Interval
-	if q.line = o.memberFor(q, cfg); q.line != nil {
+	if q.moveTo(o.memberFor(q, cfg)); q.line != nil {
 		q.atMember = true
 		return
 	}
-	q.line = o.lineTo(d)
+	q.moveTo(o.primaryLine(q.object, d))
 }
 
 // sendOp queues q on its line, which is connected. Its epoch is the map's: what the OSD answers
@@ -343,35 +353,15 @@ func (o *Objecter) sendOp(q *op) {
 		q.duplicated = true
 	}
 	q.line.wrote = q.line.wrote || q.mutates
-	m := &wire.OSDOp{Epoch: max(o.m.Epoch, q.opt.Barrier), Oldest: o.ops.First().tid, PG: q.pg, Object: q.obj.Name, Flags: flags, Ops: q.ops, Ticket: q.opt.Ticket}
-	if q.opt.Tickets != nil {
-		m.Ticket = cmp.Or(q.opt.Tickets.Ticket(q.obj), m.Ticket)
-	}
+	m := wire.OSDOp{Epoch: max(o.m.Epoch, q.opt.Barrier), Oldest: o.ops.First().tid, PG: q.pg, Object: q.obj.Name, Flags: flags, Ops: q.ops, Ticket: q.opt.Ticket}
 	if m.Epoch > o.m.Epoch {
 		m.MapEpoch = o.m.Epoch
 	}
 	if q.resent { // only the wall clock runs on while the machine sleeps
 		m.AgeSeconds = uint32(max(time.Since(q.at), time.Since(q.at.Round(0))) / time.Second)
 	}
-	var few [4][]byte
-	data := few[:0]
-	for i := range q.ops {
-		if len(q.ops[i].Data) > 0 {
-			data = append(data, q.ops[i].Data)
-		}
-	}
 	q.sent, q.resent = true, true
-	if err := q.line.conn.Send(uint64(q.tid), m, data...); err != nil {
-		q.sent = false // the connection ends, or its queue is full: retry
-		if l := q.line; errors.Is(err, msgr.ErrClosed) {
-			// Its Closed may have come before dial had taken it, and comes no more: on another line.
-			if o.lines[l.id] == l {
-				delete(o.lines, l.id)
-			}
-			l.dead = true
-		}
-		o.armRetry()
-	}
+	q.line.out.add(attempt{q, m})
 }
 
 // newMap aims every open op again whose primary or interval changed, in tid order.
@@ -387,14 +377,15 @@ func (o *Objecter) newMap(m *clustermap.OSDMap) {
 		o.fence()
 		return
 	}
+	o.grants.follow(m)
 	var drop []*msgr.Conn
-	for id, l := range o.lines {
+	for _, l := range o.allLines() {
+		id := l.id
 		if d, ok := m.OSD(id); !ok || !d.Up || d.Instance != l.inst || d.BootEpoch != old.OSDs[id].BootEpoch {
 			if l.conn != nil {
 				drop = append(drop, l.conn)
 			}
-			l.dead = true
-			delete(o.lines, id)
+			l.drop()
 		}
 	}
 	var gone []*op
@@ -408,7 +399,7 @@ func (o *Objecter) newMap(m *clustermap.OSDMap) {
 	}
 	o.resend(func(q *op) bool {
 		cfg, _ := m.Config(q.pg)
-		return q.line == nil || q.line.dead || !q.sent || cfg.Interval != q.interval || m.PGOf(q.obj) != q.pg
+		return q.line == nil || q.line.dead.Load() || !q.sent || cfg.Interval != q.interval || m.PGOf(q.obj) != q.pg
 	})
 	for _, c := range drop {
 		c.Close()
@@ -442,6 +433,7 @@ func (o *Objecter) resend(which func(*op) bool) {
 // fence ends everything; called with mu held, returns without it.
 func (o *Objecter) fence() {
 	o.blocked = true
+	o.grants.stop()
 	all := o.takeAll()
 	o.mu.Unlock()
 	for _, q := range all {
@@ -461,7 +453,11 @@ func (o *Objecter) armRetry() {
 			o.mu.Unlock()
 			return
 		}
+		connected := slices.DeleteFunc(o.allLines(), func(l *line) bool { return l.conn == nil })
 		o.resend(func(q *op) bool { return !q.sent })
+		for _, l := range connected {
+			l.flush()
+		}
 	})
 }
 

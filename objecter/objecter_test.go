@@ -107,7 +107,7 @@ func TestALineThatBreaksAtOnceIsDialedAgain(t *testing.T) {
 	g.answer(&wire.OSDReply{})
 	<-ch
 	o.mu.Lock()
-	c := o.lines[0].conn
+	c := o.lines[0][0].conn
 	o.mu.Unlock()
 	c.Close()
 	for there := true; there; runtime.Gosched() { // until Closed has been called
@@ -117,7 +117,7 @@ func TestALineThatBreaksAtOnceIsDialedAgain(t *testing.T) {
 	}
 	d := maps.m.OSDs[0]
 	o.mu.Lock()
-	o.lines[0] = &line{o: o, id: 0, inst: d.Instance, addr: d.Addr, conn: c} // as dial leaves it when it gets the lock behind Closed
+	o.lines[0] = []*line{{o: o, id: 0, inst: d.Instance, addr: d.Addr, conn: c}} // as dial leaves it when it gets the lock behind Closed
 	o.mu.Unlock()
 	ch = submit(o, "behind")
 	select {

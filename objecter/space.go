@@ -1,9 +1,13 @@
 package objecter
 
 import (
+	"maps"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -27,7 +31,7 @@ const (
 
 // Claim is the granted space that accepted writes to one object hold. The zero value is empty.
 type Claim struct {
-	accounts []*account
+	accounts []*osdAccount
 	bytes    uint64
 }
 
@@ -41,21 +45,55 @@ func (c *Claim) Split(n uint64) Claim {
 	return Claim{c.accounts, n}
 }
 
-// grants is the objecter's side of space reservations; guarded by Objecter.mu.
+// grants is the objecter's side of space reservations. A write takes only the locks of its accounts.
 type grants struct {
-	accounts map[wire.OSDID]*account
-	members  map[wire.PGID][]*account // under the map of epoch
-	epoch    wire.Epoch
-	changed  chan struct{} // nil while nobody waits
-	kick     chan struct{}
+	members atomic.Pointer[pgAccounts]    // nil: the objecter has ended
+	changed atomic.Pointer[chan struct{}] // closed and replaced by wake
+	kick    chan struct{}
+
+	mu       sync.Mutex
+	accounts map[wire.OSDID]*osdAccount
 }
 
-func (g *grants) wake() {
-	if g.changed != nil {
-		close(g.changed)
-		g.changed = nil
+type osdAccount struct {
+	id wire.OSDID
+	mu sync.Mutex // taken after Objecter.mu
+	account
+}
+
+// pgAccounts caches the accounts of each PG under one map.
+type pgAccounts struct {
+	m    *clustermap.OSDMap
+	byPG sync.Map // wire.PGID to []*osdAccount
+}
+
+func (g *grants) init(m *clustermap.OSDMap) {
+	g.accounts, g.kick = map[wire.OSDID]*osdAccount{}, make(chan struct{}, 1)
+	g.members.Store(&pgAccounts{m: m})
+	g.changed.Store(new(make(chan struct{})))
+}
+
+// follow and stop are called with Objecter.mu held.
+func (g *grants) follow(m *clustermap.OSDMap) {
+	if g.members.Load() != nil {
+		g.members.Store(&pgAccounts{m: m})
 	}
 }
+
+func (g *grants) stop() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.members.Store(nil)
+	g.wake()
+}
+
+func (g *grants) all() []*osdAccount {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return slices.Collect(maps.Values(g.accounts))
+}
+
+func (g *grants) wake() { close(*g.changed.Swap(new(make(chan struct{})))) }
 
 func (g *grants) renewSoon() {
 	select {
@@ -67,30 +105,30 @@ func (g *grants) renewSoon() {
 // Space reports whether n bytes may be written to obj, and requests grants of want bytes as needed.
 // With SpacePending and SpaceShort it returns a channel to wait for. It does not block.
 func (o *Objecter) Space(obj wire.ObjectID, n, want uint64) (SpaceState, <-chan struct{}) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
 	g, now := &o.grants, time.Now()
+	changed := *g.changed.Load() // first, so that no change is missed
 	accounts := o.accountsOf(obj)
 	if len(accounts) == 0 {
 		return SpaceUnknown, nil
 	}
 	state, unknown := SpaceGranted, false
 	for _, a := range accounts {
-		if s := a.check(n, want, now); s == SpaceUnknown {
+		a.mu.Lock()
+		s := a.check(n, want, now)
+		due := a.due(now)
+		a.mu.Unlock()
+		if s == SpaceUnknown {
 			unknown = true
 		} else {
 			state = max(state, s)
 		}
-		if a.due(now) {
+		if due {
 			g.renewSoon()
 		}
 	}
 	switch {
 	case state == SpacePending || state == SpaceShort:
-		if g.changed == nil {
-			g.changed = make(chan struct{})
-		}
-		return state, g.changed
+		return state, changed
 	case state == SpaceGranted && unknown:
 		return SpaceUnknown, nil
 	}
@@ -99,29 +137,27 @@ func (o *Objecter) Space(obj wire.ObjectID, n, want uint64) (SpaceState, <-chan 
 
 // Charge adds n bytes that Space has allowed to the claim of obj.
 func (o *Objecter) Charge(c *Claim, obj wire.ObjectID, n uint64) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
 	if accounts := o.accountsOf(obj); !slices.Equal(accounts, c.accounts) { // the PG has moved
 		n += c.bytes
-		o.release(c)
+		o.Release(c)
 		c.accounts = accounts
 	}
 	c.bytes += n
 	for _, a := range c.accounts {
+		a.mu.Lock()
 		a.charge(n)
+		a.mu.Unlock()
 	}
 }
 
 // Release empties a claim whose writes were answered or dropped.
 func (o *Objecter) Release(c *Claim) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.release(c)
-}
-
-func (o *Objecter) release(c *Claim) {
 	for _, a := range c.accounts {
-		if a.release(c.bytes); a.need > 0 {
+		a.mu.Lock()
+		a.release(c.bytes)
+		awaited := a.need > 0
+		a.mu.Unlock()
+		if awaited {
 			o.grants.renewSoon()
 		}
 	}
@@ -129,30 +165,31 @@ func (o *Objecter) release(c *Claim) {
 }
 
 // accountsOf returns the accounts with the in-sync members of obj's PG.
-func (o *Objecter) accountsOf(obj wire.ObjectID) []*account {
+func (o *Objecter) accountsOf(obj wire.ObjectID) (accounts []*osdAccount) {
 	g := &o.grants
-	if o.closed || o.blocked {
+	members := g.members.Load()
+	if members == nil {
 		return nil
 	}
-	if g.accounts == nil {
-		g.accounts, g.members, g.kick = map[wire.OSDID]*account{}, map[wire.PGID][]*account{}, make(chan struct{}, 1)
-		o.wg.Go(o.renewGrants)
+	pg := members.m.PGOf(obj)
+	if known, ok := members.byPG.Load(pg); ok {
+		return known.([]*osdAccount)
 	}
-	if g.epoch != o.m.Epoch {
-		g.epoch = o.m.Epoch
-		clear(g.members)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.members.Load() == nil {
+		return nil
 	}
-	pg := o.m.PGOf(obj)
-	accounts, known := g.members[pg]
-	if !known {
-		for _, m := range o.m.PGs[pg].InSync {
-			if g.accounts[m.ID] == nil {
-				g.accounts[m.ID] = &account{}
-			}
-			accounts = append(accounts, g.accounts[m.ID])
+	for _, m := range members.m.PGs[pg].InSync {
+		if len(g.accounts) == 0 {
+			o.wg.Go(o.renewGrants)
 		}
-		g.members[pg] = accounts
+		if g.accounts[m.ID] == nil {
+			g.accounts[m.ID] = &osdAccount{id: m.ID}
+		}
+		accounts = append(accounts, g.accounts[m.ID])
 	}
+	members.byPG.Store(pg, accounts)
 	return accounts
 }
 
@@ -166,51 +203,63 @@ func (o *Objecter) renewGrants() {
 		case <-o.ctx.Done():
 			closed = true
 		}
-		o.mu.Lock()
-		lines, active := o.requestGrants(time.Now())
-		o.grants.wake()
-		o.mu.Unlock()
-		for _, l := range lines {
-			l.flush()
+		active := false
+		for _, a := range o.grants.all() {
+			active = o.renew(a, time.Now()) || active
 		}
+		o.grants.wake()
 		if tick = nil; active {
 			tick = time.After(grantRetry)
 		}
 	}
 }
 
-func (o *Objecter) requestGrants(now time.Time) (sentOn []*line, active bool) {
-	if o.closed || o.blocked {
+// renew sends the request of an account if it is due, and reports whether the account is in use.
+func (o *Objecter) renew(a *osdAccount, now time.Time) (active bool) {
+	if o.grants.members.Load() == nil {
+		return false
+	}
+	a.mu.Lock()
+	if a.line != nil && a.line.dead.Load() {
+		a.disconnected()
+	}
+	if a.due(now) {
+		a.asking, a.askedAt = true, now
+	}
+	unsent, active := a.asking && !a.sent, a.active()
+	a.mu.Unlock()
+	if !unsent {
+		return active
+	}
+	l, up := o.grantLine(a.id)
+	a.mu.Lock()
+	if !up && a.idle(now) {
+		a.account = account{}
+	}
+	queued := l != nil && o.requestGrant(l, &a.account, now)
+	a.mu.Unlock()
+	if queued {
+		l.flush()
+	}
+	return true
+}
+
+// grantLine returns the first line to an OSD, if that is connected.
+func (o *Objecter) grantLine(id wire.OSDID) (_ *line, up bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	d, ok := o.m.OSD(id)
+	if !ok || !d.Up || o.closed {
 		return nil, false
 	}
-	for id, a := range o.grants.accounts {
-		if a.line != nil && a.line.dead {
-			a.disconnected()
-		}
-		if a.due(now) {
-			a.asking, a.askedAt = true, now
-		}
-		if a.asking && !a.sent && o.requestGrant(id, a, now) {
-			sentOn = append(sentOn, a.line)
-		}
-		active = active || a.active()
+	if l := o.lineTo(d); l.conn != nil {
+		return l, true
 	}
-	return sentOn, active
+	return nil, true
 }
 
 // requestGrant reports whether it has queued a request.
-func (o *Objecter) requestGrant(id wire.OSDID, a *account, now time.Time) bool {
-	d, ok := o.m.OSD(id)
-	if !ok || !d.Up {
-		if a.idle(now) {
-			*a = account{}
-		}
-		return false
-	}
-	l := o.lineTo(d)
-	if l.conn == nil {
-		return false
-	}
+func (o *Objecter) requestGrant(l *line, a *account, now time.Time) bool {
 	if l.conn.Features()&wire.FeatureSpaceGrants == 0 {
 		*a = account{held: a.held, line: l, unsupported: true}
 		return false
@@ -225,10 +274,17 @@ func (o *Objecter) requestGrant(id wire.OSDID, a *account, now time.Time) bool {
 }
 
 func (o *Objecter) granted(l *line, m *wire.SpaceGrant) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if a := o.grants.accounts[l.id]; a != nil && a.sent && a.line == l {
+	g := &o.grants
+	g.mu.Lock()
+	a := g.accounts[l.id]
+	g.mu.Unlock()
+	if a == nil {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.sent && a.line == l {
 		a.granted(m, time.Now())
-		o.grants.wake()
+		g.wake()
 	}
 }

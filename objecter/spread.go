@@ -43,7 +43,7 @@ func turn(name string, off uint64, n int) int {
 
 // memberFor is the line to the member whose turn it is; nil: the primary's.
 func (o *Objecter) memberFor(q *op, cfg clustermap.PGConfig) *line {
-	if !q.spread || len(cfg.InSync) < 2 || o.changing[q.obj] > 0 {
+	if !q.spread || len(cfg.InSync) < 2 || q.object.changing > 0 {
 		return nil
 	}
 	m := cfg.InSync[turn(q.obj.Name, q.ops[0].Off, len(cfg.InSync))]
@@ -51,7 +51,7 @@ func (o *Objecter) memberFor(q *op, cfg clustermap.PGConfig) *line {
 	if m.ID == cfg.Primary || !ok || !d.Up || d.UUID != m.UUID {
 		return nil
 	}
-	if l := o.lineTo(d); l.conn != nil && !time.Now().Before(l.shy) {
+	if l := o.lineFor(d); l.conn != nil && !time.Now().Before(o.lineTo(d).shy) {
 		return l
 	}
 	return nil
@@ -61,7 +61,9 @@ func (o *Objecter) memberFor(q *op, cfg clustermap.PGConfig) *line {
 // without it.
 func (o *Objecter) refused(q *op, l *line) {
 	o.stats.MemberRefused++
-	l.shy = time.Now().Add(shyFor)
+	for _, l := range o.lines[l.id] {
+		l.shy = time.Now().Add(shyFor)
+	}
 	q.spread = false
 	o.resend(func(x *op) bool { return x == q })
 }

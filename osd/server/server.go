@@ -57,7 +57,7 @@ const (
 // lineOptions let a whole object of the largest size, or one with a very large omap, pass
 // between OSDs in one frame.
 func lineOptions(log zerolog.Logger) msgr.Options {
-	return msgr.Options{Limits: msgr.Limits{Front: 96 << 20, Data: 96 << 20}, Features: wire.FeatureSpaceGrants | wire.FeatureGoodbye, Log: log}
+	return msgr.Options{Limits: msgr.Limits{Front: 96 << 20, Data: 96 << 20}, Features: wire.FeatureSpaceGrants | wire.FeatureGoodbye | wire.FeatureExtraConnection, Log: log}
 }
 
 // Daemon is a running OSD.

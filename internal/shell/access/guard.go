@@ -16,11 +16,12 @@ import (
 type limits struct {
 	conns        int // of all client keys and of peers without a key
 	connsPerKey  int
+	extraConns   int // of busy clients; apart from conns, so that they lock nobody out
 	requests     int // unanswered on one connection; above the 100 000 file locks a mount may await
 	requestBytes int
 }
 
-var defaultLimits = limits{conns: 32768, connsPerKey: 8192, requests: 131072, requestBytes: 1 << 30}
+var defaultLimits = limits{conns: 32768, connsPerKey: 8192, extraConns: 4096, requests: 131072, requestBytes: 1 << 30}
 
 // clientFrames bounds the frames of client keys at each kind of daemon.
 var clientFrames = map[wire.Kind]msgr.Limits{
@@ -42,6 +43,7 @@ type Guard struct {
 
 	mu    sync.Mutex
 	conns int
+	extra int
 	byKey map[wire.KeyID]int
 }
 
@@ -78,6 +80,12 @@ func (g *Guard) connect(p *peer) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
+	case p.isExtra() && g.extra >= g.limits.extraConns:
+		return fmt.Errorf("this %v has reached its limit of %d extra connections", g.daemon, g.limits.extraConns)
+	case p.isExtra():
+		p.counted = true
+		g.extra++
+		return nil
 	case g.conns >= g.limits.conns:
 		return fmt.Errorf("this %v has reached its limit of %d client connections", g.daemon, g.limits.conns)
 	case p.id != nil && g.byKey[p.key()] >= g.limits.connsPerKey:
@@ -95,6 +103,10 @@ func (g *Guard) disconnect(p *peer) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if p.isExtra() {
+		g.extra--
+		return
+	}
 	g.conns--
 	if g.byKey[p.key()]--; g.byKey[p.key()] == 0 {
 		delete(g.byKey, p.key())

@@ -79,8 +79,8 @@ func withStub(t *testing.T, test func(*testing.T, *stub)) {
 		s.Listener, err = s.net.Listen("mem:mds")
 		s.check(err)
 		g := NewGuard(wire.KindMDS, zerolog.New(zerolog.SyncWriter(&s.log)).Level(zerolog.ErrorLevel))
-		g.limits = limits{conns: 3, connsPerKey: 2, requests: 2, requestBytes: 4096}
-		defer msgr.ServeWith(s, msgr.Peer{}, func(*msgr.Conn) msgr.Handler { return s }, msgr.Options{Screen: g.Screen}).Close()
+		g.limits = limits{conns: 3, connsPerKey: 2, extraConns: 1, requests: 2, requestBytes: 4096}
+		defer msgr.ServeWith(s, msgr.Peer{}, func(*msgr.Conn) msgr.Handler { return s }, msgr.Options{Screen: g.Screen, Features: wire.FeatureExtraConnection}).Close()
 		test(t, s)
 	})
 }
@@ -107,6 +107,27 @@ func TestConnectionLimits(t *testing.T) {
 		first.Close()
 		synctest.Wait()
 		s.connect(web)
+	})
+}
+
+func TestExtraConnectionsHaveTheirOwnLimit(t *testing.T) {
+	withStub(t, func(t *testing.T, s *stub) {
+		extra := func() (*msgr.Conn, error) {
+			s.next <- web
+			self := msgr.Peer{Instance: web.Bind(wire.Instance{Kind: wire.KindClient})}
+			return msgr.DialWith(t.Context(), s.net, "mem:mds", self, s, msgr.Options{Features: wire.FeatureExtraConnection})
+		}
+		first, err := extra()
+		s.check(err)
+		if _, err := extra(); !msgr.Refused(err) {
+			t.Errorf("beyond the limit: %v", err)
+		}
+		s.connect(web)
+		s.connect(web)
+		first.Close()
+		synctest.Wait()
+		_, err = extra()
+		s.check(err)
 	})
 }
 

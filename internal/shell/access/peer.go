@@ -38,6 +38,8 @@ type request struct {
 
 func (p *peer) isClient() bool { return p.id != nil && p.id.Role == wire.RoleClient }
 
+func (p *peer) isExtra() bool { return p.conn.Features()&wire.FeatureExtraConnection != 0 }
+
 func (p *peer) key() wire.KeyID {
 	if p.id == nil {
 		return 0
