@@ -27,9 +27,7 @@ func replyMayBlock(req []byte) bool {
 // quickRelease lets a RELEASE be answered by a raw call. The reply may evict the inode, but then no
 // page of it waits for us: page I/O holds an open file, and that holds the inode.
 func (d *device) quickRelease(unique uint64) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if j := d.open[unique]; j != nil {
+	if j := d.open.get(unique); j != nil {
 		j.mayBlock = false
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"unsafe"
 
@@ -25,7 +24,7 @@ import (
 // for a request that needs two, and answers from the network that wait for it. Here the descriptor
 // does not block: the one thread that waits for the network waits for it too.
 //
-// Whoever has read a request works it off, while another goroutine reads on (run). How many are on
+// Whoever has read a request works it off, while other goroutines read on (intake). How many are on
 // their way is bounded by the kernel: one for each thread that waits, and maxBackground.
 type device struct {
 	ps   *fuse.ProtocolServer
@@ -42,19 +41,16 @@ type device struct {
 	protocol protocol
 	init     []byte // the INIT request
 
-	reading atomic.Bool // one goroutine reads, or is about to
-	failed  func()      // ends the connection, which is not served any more
+	intake  intake
+	readers sync.Pool
+	failed  func() // ends the connection, which is not served any more
 	workers *workers
-	gate    sync.Mutex // held around each read; a handover holds it to stop them
 	slots   *mountstate.Requests
 	rooms   sync.Pool // *[]byte of midAnswer
 	jobs    sync.Pool
 	scratch []byte // where go-fuse believes to put what was read
 
-	mu   sync.Mutex
-	open map[uint64]*job // by the kernel's number
-	over bool            // the connection has ended: who asks now is told at once
-
+	open     inFlight
 	arrivals arrivals
 }
 
@@ -108,13 +104,14 @@ func newDevice(fd int, fs fuse.RawFileSystem, opt *fuse.MountOptions, log zerolo
 	if d, err = openDevice(fd, fs, opt, log, failed); err != nil {
 		return nil, 0, err
 	}
-	s, err := newReading(d).next()
+	r := newReader(d)
+	err = r.await()
 	if err == nil {
-		d.init, d.protocol, err = readInit(s.Request())
+		d.init, d.protocol, err = readInit(r.slot.Request())
 	}
 	if err == nil {
 		d.init = bytes.Clone(d.init)
-		d.work(d.ps, d.begin(s))
+		d.work(d.ps, r.job)
 	}
 	if err = errors.Join(err, d.slots.Close()); err != nil {
 		d.file.Close()
@@ -130,11 +127,12 @@ func openDevice(fd int, fs fuse.RawFileSystem, opt *fuse.MountOptions, log zerol
 		return nil, fmt.Errorf("fuse: %w", err)
 	}
 	d = &device{ps: fuse.NewProtocolServer(fs, logPanics(*opt, log)), file: os.NewFile(uintptr(fd), "/dev/fuse"), fd: fd, log: log, max: opt.MaxWrite + maxHead + 4096,
-		failed: failed, scratch: make([]byte, opt.MaxWrite), open: map[uint64]*job{}, slots: &mountstate.Requests{}}
+		failed: failed, scratch: make([]byte, opt.MaxWrite), slots: &mountstate.Requests{}}
 	d.sync, _ = fs.(syncer)
 	d.background = uint64(opt.MaxBackground)
 	d.workers = newWorkers(d.run)
 	d.rooms.New = func() any { b := make([]byte, midAnswer); return &b }
+	d.readers.New = func() any { return newReader(d) }
 	d.jobs.New = func() any { return &job{} }
 	if d.conn, err = d.file.SyscallConn(); err != nil {
 		d.file.Close()
@@ -144,58 +142,6 @@ func openDevice(fd int, fs fuse.RawFileSystem, opt *fuse.MountOptions, log zerol
 }
 
 func opcode(req []byte) uint32 { return binary.NativeEndian.Uint32(req[4:]) }
-
-// reading is a goroutine's turn at the descriptor. Its fields carry arguments and results through
-// RawConn.Read without an allocation.
-type reading struct {
-	d     *device
-	slot  *mountstate.Slot
-	call  func(fd uintptr) bool
-	n     int
-	errno syscall.Errno
-}
-
-func newReading(d *device) *reading {
-	r := &reading{d: d}
-	r.call = r.read
-	return r
-}
-
-// read is called until it returns true: at once, and when the kernel has something. A raw call
-// since it does not wait: see msgr's quick.
-func (r *reading) read(fd uintptr) bool {
-	r.d.gate.Lock()
-	defer r.d.gate.Unlock()
-	r.slot = r.d.slots.Get()
-	b := r.slot.Buffer()
-	n, _, errno := syscall.RawSyscall(syscall.SYS_READ, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)))
-	if r.n, r.errno = int(n), errno; errno != 0 {
-		r.d.slots.Put(r.slot)
-	}
-	return errno != syscall.EAGAIN
-}
-
-// next waits for a request.
-func (r *reading) next() (*mountstate.Slot, error) {
-	for {
-		if err := r.d.conn.Read(r.call); err != nil {
-			// The poller says "not pollable" of a connection that has ended, and no more. The kernel says why.
-			if !r.read(uintptr(r.d.fd)) {
-				return nil, err
-			}
-		}
-		switch r.errno {
-		case 0:
-			if r.n < inHeader {
-				return nil, fmt.Errorf("a request of %d bytes", r.n)
-			}
-			return r.slot, nil
-		case syscall.EINTR, syscall.ENOENT: // it was taken back while it was handed over
-			continue
-		}
-		return nil, r.errno
-	}
-}
 
 // serve answers requests until the file system is unmounted and the last of them is answered.
 func (d *device) serve() {
@@ -210,47 +156,6 @@ func (d *device) serve() {
 	d.file.Close()
 }
 
-// run reads requests and works them off, as long as nobody else reads. While one is worked on
-// another goroutine reads on.
-func (d *device) run() {
-	var r *reading
-	for d.reading.CompareAndSwap(false, true) {
-		if r == nil {
-			r = newReading(d)
-		}
-		s, err := r.next()
-		if err != nil {
-			d.end(err) // d.reading stays set: nobody reads any more
-			break
-		}
-		j := d.accept(s) // before anybody reads on: the next may be its INTERRUPT
-		d.reading.Store(false)
-		if j != nil {
-			d.workers.start()
-			d.work(d.ps, j)
-		}
-	}
-}
-
-// accept returns the job of a request, or serves one that has no reply and returns nil.
-func (d *device) accept(s *mountstate.Slot) *job {
-	s.Begun = true
-	switch req := s.Request(); opcode(req) {
-	case opForget, opBatchForget: // the kernel does not wait for it, and may have very many
-		d.ps.HandleRequest([][]byte{req}, nil)
-	case opNotifyReply:
-		d.arrivals.endMarker(uniqueOf(req), req[min(len(req), retrievedAt):])
-	case opInterrupt:
-		if len(req) >= inHeader+8 {
-			d.interrupt(binary.NativeEndian.Uint64(req[inHeader:]))
-		}
-	default:
-		return d.begin(s)
-	}
-	d.slots.Put(s)
-	return nil
-}
-
 // end is when no more requests come: after an unmount, or an abort.
 func (d *device) end(err error) {
 	if !errors.Is(err, syscall.ENODEV) && !errors.Is(err, syscall.ECONNABORTED) {
@@ -260,37 +165,32 @@ func (d *device) end(err error) {
 	if d.hold != nil {
 		defer d.hold.close() // or serve would wait for its STATFS
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.over = true
-	for _, j := range d.open {
-		j.interrupt()
-	}
+	d.open.over.Store(true)
+	d.open.each((*job).interrupt)
 }
 
 // begin enters a request among those on their way.
 func (d *device) begin(s *mountstate.Slot) *job {
 	j, req := d.jobs.Get().(*job), s.Request()
 	j.slot, j.arrival = s, d.arrivals.begin(req)
-	d.mu.Lock()
-	defer d.mu.Unlock()
 	j.unique, j.cancel, j.cut, j.told, j.data, j.after = uniqueOf(req), nil, s.Interrupted, false, nil, nil
 	j.writeBack, j.mayBlock = writtenBack(req), replyMayBlock(req)
-	d.open[j.unique] = j
+	d.open.put(j.unique, j)
 	return j
 }
 
-// interrupt tells whoever works on a request that who asked has a signal. One that is not on its way
-// any more is answered.
-func (d *device) interrupt(unique uint64) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if j := d.open[unique]; j != nil {
-		j.interrupt()
-	}
+// interrupt tells whoever works on a request that who asked has a signal. It reports whether the
+// request is on its way.
+func (d *device) interrupt(unique uint64) (found bool) {
+	d.open.with(unique, func(j *job) {
+		if found = j != nil; found {
+			j.interrupt()
+		}
+	})
+	return found
 }
 
-// interrupt is called with the device's mu held.
+// interrupt is called with the job's lock in inFlight held.
 func (j *job) interrupt() {
 	if !j.cut && j.cancel != nil {
 		close(j.cancel)
@@ -302,37 +202,29 @@ func (j *job) interrupt() {
 // for each request: some wait on when it is answered. progress is valid until then.
 func (d *device) cancel(unique uint64) (_ <-chan struct{}, progress *mountstate.Progress) {
 	ch := make(chan struct{})
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	j := d.open[unique]
-	if j != nil && j.cancel != nil {
-		return j.cancel, &j.slot.Progress
-	}
-	if j != nil {
-		j.cancel, progress = ch, &j.slot.Progress
-	}
-	if d.over || j != nil && j.cut {
-		close(ch)
-		if j != nil {
-			j.cut = true
+	d.open.with(unique, func(j *job) {
+		if j != nil && j.cancel != nil {
+			ch, progress = j.cancel, &j.slot.Progress
+			return
 		}
-	}
+		if j != nil {
+			j.cancel, progress = ch, &j.slot.Progress
+		}
+		if d.ended() || j != nil && j.cut {
+			close(ch)
+			if j != nil {
+				j.cut = true
+			}
+		}
+	})
 	return ch, progress
 }
 
 // ended reports whether the connection has ended: nobody waits for an answer any more.
-func (d *device) ended() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.over
-}
+func (d *device) ended() bool { return d.open.over.Load() }
 
 // pending reports whether a request has been read and its reply is not written yet.
-func (d *device) pending(unique uint64) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.open[unique] != nil
-}
+func (d *device) pending(unique uint64) bool { return d.open.get(unique) != nil }
 
 // work answers one request through ps, or with EIO if that is nil.
 func (d *device) work(ps *fuse.ProtocolServer, j *job) {
@@ -355,9 +247,7 @@ func (d *device) work(ps *fuse.ProtocolServer, j *job) {
 	} else if n > 0 && !j.told {
 		d.answer(j, op, out, n)
 	}
-	d.mu.Lock()
-	delete(d.open, j.unique)
-	d.mu.Unlock()
+	d.open.remove(j.unique)
 	if j.after != nil {
 		j.after()
 	}
@@ -448,9 +338,7 @@ func taken(errno syscall.Errno) bool {
 // reply answers a request that is on its way, with body behind the header; what go-fuse makes of it
 // when its handler returns is then not written.
 func (d *device) reply(unique uint64, body []byte) error {
-	d.mu.Lock()
-	j := d.open[unique]
-	d.mu.Unlock()
+	j := d.open.get(unique)
 	if j == nil {
 		return syscall.ENOENT
 	}
@@ -526,16 +414,12 @@ func nameOf(op uint32) string {
 
 // loan returns the loan that ends when a request has been answered.
 func (d *device) loan(unique uint64) *client.Loan {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return &d.open[unique].loan
+	return &d.open.get(unique).loan
 }
 
 // read hands a READ's bytes to its answer as they are. after, if any, is called when that is written.
 func (d *device) read(unique uint64, b []byte, after func()) fuse.ReadResult {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	j := d.open[unique]
+	j := d.open.get(unique)
 	j.after = after
 	return &readData{b, j}
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/rs/zerolog"
@@ -133,6 +134,30 @@ func TestInterruptFindsItsRequest(t *testing.T) {
 	}
 	k.file.Close()
 	<-ended
+}
+
+// One worker may have read an INTERRUPT while another is still reading its request.
+func TestInterruptThatOvertakesItsRequest(t *testing.T) {
+	fs := &scripted{}
+	k, _, _ := startDevice(t, fs)
+	d, gate := fs.dev, &fs.dev.intake.gate
+	gate.RLock()
+	k.interrupt(8)
+	for limit := time.Now().Add(20 * time.Second); gate.TryRLock(); time.Sleep(time.Millisecond) {
+		if gate.RUnlock(); time.Now().After(limit) {
+			t.Fatal("the INTERRUPT does not wait for the read in progress")
+		}
+	}
+	s := d.slots.Get()
+	binary.NativeEndian.PutUint32(s.Buffer(), inHeader+48)
+	binary.NativeEndian.PutUint32(s.Buffer()[4:], opSetlkw)
+	binary.NativeEndian.PutUint64(s.Buffer()[8:], 8)
+	j := d.accept(s)
+	gate.RUnlock()
+	d.work(d.ps, j)
+	if unique, errno, _ := k.answer(); unique != 8 || errno != syscall.EINTR {
+		t.Errorf("answer to %d: errno %d", unique, errno)
+	}
 }
 
 // When no more requests can be read, who waits is told, the mount is told to end, and serve returns.

@@ -7,9 +7,9 @@
 //	kernel ◀─ page ranges, RETRIEVE ── pages.go ◀── client.Pager
 //	kernel ◀─ our own lookups ─── revalidate.go ◀── client.Revalidator
 //
-// device.go reads requests without blocking, in Go's network poller, and writes the answers; go-fuse
-// parses the ones and builds the others. Whoever has read a request works it off while another goroutine
-// reads on. INTERRUPT is the device's own: it finds its request by number, also the one just read.
+// reader.go reads requests without blocking, on several threads, and device.go writes the answers; go-fuse
+// parses the ones and builds the others. Whoever has read a request works it off while other goroutines
+// read on. INTERRUPT is the device's own: it finds its request by number, also one that is being read.
 //
 // A node id is an inode number, and for a directory whose dentry the kernel could not move a count
 // besides (places.go, moves.go).

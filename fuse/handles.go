@@ -37,8 +37,7 @@ type handle struct {
 // handles has them by number, which is that of the request that opened the file. So no number is
 // used twice, not even by a later process.
 type handles struct {
-	mu  sync.RWMutex
-	tab map[uint64]*handle
+	tab byRequest[handle]
 
 	lockers     lockers
 	creators    creators
@@ -52,28 +51,13 @@ func (fs *fileSystem) addHandle(open *fuse.InHeader, f *client.File) uint64 {
 
 func (t *handles) add(fh uint64, f *client.File) *handle {
 	h := &handle{f: f, fh: fh, table: t}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.tab == nil {
-		t.tab = map[uint64]*handle{}
-	}
-	t.tab[fh] = h
+	t.tab.put(fh, h)
 	return h
 }
 
-func (t *handles) get(fh uint64) *handle {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return t.tab[fh].named()
-}
+func (t *handles) get(fh uint64) *handle { return t.tab.get(fh).named() }
 
-func (t *handles) remove(fh uint64) *handle {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	h := t.tab[fh]
-	delete(t.tab, fh)
-	return h.named()
-}
+func (t *handles) remove(fh uint64) *handle { return t.tab.remove(fh).named() }
 
 // named notes that a request names h, which may be nil.
 func (h *handle) named() *handle {

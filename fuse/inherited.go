@@ -108,6 +108,7 @@ func (t *inherited) repeat() {
 		s.Replying = false
 		j := d.accept(s)
 		if j == nil {
+			d.notice(s)
 			continue
 		}
 		if t.crashed && opcode(s.Request()) != opLockWait {
@@ -133,15 +134,9 @@ func (t *inherited) serverFor(s *mountstate.Slot) *fuse.ProtocolServer {
 
 // drain gives the requests in flight, other than lock waits, some time to end.
 func (d *device) drain(limit time.Duration) {
-	busy := func() bool {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		for _, j := range d.open {
-			if opcode(j.slot.Request()) != opLockWait {
-				return true
-			}
-		}
-		return false
+	busy := func() (some bool) {
+		d.open.each(func(j *job) { some = some || opcode(j.slot.Request()) != opLockWait })
+		return some
 	}
 	for end := time.Now().Add(limit); busy() && time.Now().Before(end); {
 		time.Sleep(drainPoll)
@@ -157,11 +152,7 @@ func (d *device) trimSlots(stop <-chan struct{}) {
 		case <-tick:
 		}
 		err := d.slots.Trim()
-		d.mu.Lock()
-		for _, j := range d.open { // a small request may wait for long
-			err = cmp.Or(err, j.slot.Shrink())
-		}
-		d.mu.Unlock()
+		d.open.each(func(j *job) { err = cmp.Or(err, j.slot.Shrink()) }) // a small request may wait for long
 		if err != nil {
 			d.log.Warn().Err(err).Msg("free request buffers")
 		}

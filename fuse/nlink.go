@@ -71,9 +71,7 @@ func (fs *fileSystem) dropLink(h *fuse.InHeader, at place) {
 
 // afterAnswer runs fn when the answer to a request has been written.
 func (d *device) afterAnswer(unique uint64, fn func()) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.open[unique].after = fn
+	d.open.get(unique).after = fn
 }
 
 func (t *linkDrops) end(match func(*linkDrop) bool) {

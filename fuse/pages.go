@@ -65,13 +65,11 @@ func (d *device) awaitWriteBack(ino wire.Ino) {
 	for range 16 {
 		d.readQueue(ino)
 		var requests []uint64
-		d.mu.Lock()
-		for unique, j := range d.open {
+		d.open.each(func(j *job) {
 			if j.writeBack == uint64(ino) {
-				requests = append(requests, unique)
+				requests = append(requests, j.unique)
 			}
-		}
-		d.mu.Unlock()
+		})
 		if len(requests) == 0 {
 			return
 		}

@@ -93,7 +93,7 @@ type arrival struct {
 	pagesOf *handle
 }
 
-// begin is called for each request before the next one is read.
+// begin is called for each request before any later marker arrives.
 func (a *arrivals) begin(req []byte) arrival {
 	op := opcode(req)
 	if a.fhs == nil || !background[op%numOps] || len(req) < inHeader+24 {

@@ -175,8 +175,8 @@ func (s *Server) HandOver(ctx context.Context, socket int) error {
 func (s *Server) tryHandOver(ctx context.Context, socket int, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	s.dev.gate.Lock()
-	defer s.dev.gate.Unlock()
+	s.dev.intake.gate.Lock()
+	defer s.dev.intake.gate.Unlock()
 	resume := s.fs.hold.suspend()
 	defer resume()
 	s.dev.drain(50 * time.Millisecond)

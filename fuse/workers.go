@@ -6,7 +6,7 @@ import (
 )
 
 // maxIdleWorkers goroutines are kept between requests, because a new one has to grow its stack.
-const maxIdleWorkers = 8
+const maxIdleWorkers = 32
 
 // workers run one function whenever they are asked to, on as many goroutines as that takes.
 type workers struct {

@@ -42,9 +42,15 @@ func (t *Table[T]) Add(record T) *T {
 	if t == nil {
 		return nil
 	}
+	c := t.take()
+	c.record = record // may fault a page in
+	c.used.Store(1)
+	return &c.record
+}
+
+func (t *Table[T]) take() (c *cell[T]) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	var c *cell[T]
 	if n := len(t.free); n > 0 {
 		c, t.free = t.free[n-1], t.free[:n-1]
 	} else {
@@ -53,9 +59,7 @@ func (t *Table[T]) Add(record T) *T {
 		}
 		c, t.fresh = &t.fresh[0], t.fresh[1:]
 	}
-	c.record = record
-	c.used.Store(1)
-	return &c.record
+	return c
 }
 
 // Remove deletes a record of this table. It ignores nil.
