@@ -124,6 +124,11 @@ func (c *Conn) sendHeader(h *header, m wire.Message, data [][]byte) error {
 	if int(h.dataLen) > c.opt.Limits.Data {
 		return fmt.Errorf("msgr: send %v to %v: %w: %d bytes of data", h.typ, c.peer, ErrTooLarge, h.dataLen)
 	}
+	if c.sess != nil && c.filter == nil { // all threads of a client share its session with a rank
+		scratch := chunkPool.Get().(*chunk)
+		defer chunkPool.Put(scratch)
+		h.front = wire.AppendFor(scratch.buf, m, c.Level())
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.sendLocked(h, m, data)

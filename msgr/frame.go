@@ -58,6 +58,7 @@ type header struct {
 	dataCRC  uint32
 
 	level wire.Level // not sent: the level to encode for; 0: the current one
+	front []byte     // not sent: the message, if it is encoded already
 }
 
 func (h *header) size() int { return headerSize + int(h.frontLen) + int(h.dataLen) }

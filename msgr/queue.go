@@ -92,7 +92,11 @@ func (q *queue) frame(h *header, m wire.Message, data [][]byte) (int, error) {
 
 // encode appends header and front to the empty slice room.
 func encode(room []byte, h *header, m wire.Message) (b []byte, err error) {
-	b = wire.AppendFor(append(room, zeroHeader[:]...), m, cmp.Or(h.level, wire.CurrentLevel))
+	if b = append(room, zeroHeader[:]...); h.front != nil {
+		b = append(b, h.front...)
+	} else {
+		b = wire.AppendFor(b, m, cmp.Or(h.level, wire.CurrentLevel))
+	}
 	h.frontLen = uint32(len(b) - headerSize)
 	h.seal(b)
 	return b, nil
