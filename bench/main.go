@@ -35,7 +35,7 @@ var commands = []command{
 	{"compare", "fsbench on Capstan, other file systems and older revisions", fsbench.Compare},
 	{"warm", "warm stat, open and read, beside go-fuse's loopback", mounts.Warm},
 	{"mountmem", "the memory of idle mounts", mounts.Memory},
-	{"serial", "the share of a mount's CPU time in one lock or goroutine", func() { rig.Must(serial.Main(os.Args[2:])) }},
+	{"serial", "the share of a mount's CPU time in one lock or goroutine", serial.Run},
 	{"purge", "capstan purge beside find -delete", mounts.Purge},
 	{"locks", "file locks over 1, 2 and 4 mounts, beside CephFS", locks.Compare},
 	{"clients", "the MDS's CPU time per create, by number of sessions", clients.Table},

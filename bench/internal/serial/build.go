@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/bench/internal/rig"
 )
 
 //go:embed probe
@@ -57,7 +59,7 @@ func build(tree, dir string) (binary string, err error) {
 			return "", err
 		}
 	}
-	list, err := json.Marshal(map[string]any{"Replace": replace})
+	list, err := json.Marshal(map[string]map[string]string{"Replace": replace})
 	if err != nil {
 		return "", err
 	}
@@ -65,7 +67,7 @@ func build(tree, dir string) (binary string, err error) {
 	if err := os.WriteFile(overlay, list, 0o644); err != nil {
 		return "", err
 	}
-	return binary, command("go", "-C", tree, "build", "-buildvcs=false", "-overlay", overlay, "-o", binary, "./cmd/capstan")
+	return binary, rig.Do("go", "-C", tree, "build", "-buildvcs=false", "-overlay", overlay, "-o", binary, "./cmd/capstan")
 }
 
 // overlayFiles returns the text of each added or changed file. std is the standard library's source.
@@ -94,12 +96,4 @@ func overlayFiles(std, tree string) (map[string]string, error) {
 		files[filepath.Join(std, name)] = text
 	}
 	return files, nil
-}
-
-// command runs a program, and returns its output in the error if it fails.
-func command(name string, args ...string) error {
-	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, out)
-	}
-	return nil
 }

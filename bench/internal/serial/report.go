@@ -3,7 +3,6 @@ package serial
 import (
 	"cmp"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -65,7 +64,8 @@ func (p *report) row(workload string) string {
 }
 
 // details lists the top locks and goroutines. Of those with one name it shows the busiest.
-func (p *report) details(w io.Writer, workload string, top int) {
+func (p *report) details(workload string, top int) string {
+	w := &strings.Builder{}
 	fmt.Fprintf(w, "%s: %d ms of CPU, besides %d ms of the probe\n", workload, p.CPUNs/1e6, p.ProbeNs/1e6)
 	for _, goroutines := range []bool{false, true} {
 		byName := map[string][]record{}
@@ -80,9 +80,10 @@ func (p *report) details(w io.Writer, workload string, top int) {
 			p.describe(w, byName[name])
 		}
 	}
+	return w.String()
 }
 
-func (p *report) describe(w io.Writer, alike []record) {
+func (p *report) describe(w *strings.Builder, alike []record) {
 	r, kind, sum := alike[0], "lock", int64(0)
 	if r.pooled() {
 		kind = "pool"

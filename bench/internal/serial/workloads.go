@@ -22,12 +22,12 @@ const (
 // step is the work of one thread in a directory of its own. buf has blockBytes random bytes.
 type step func(dir string, buf []byte) error
 
-// workload is one row of the result. Its files come from the earlier ones of its group, or from
+// workload is one row of the result, on a new mount. Its files come from the earlier ones of its group, or from
 // prepare.
 type workload struct {
 	name    string
-	prepare step // not measured
-	cold    bool // it gets a new mount
+	prepare step // on another mount
+	warm    step // on its own mount, before it is measured
 	run     step
 }
 
@@ -36,14 +36,14 @@ func groups(o options) map[string][]workload {
 	return map[string][]workload{
 		"stream": {
 			{name: "streaming write", run: func(dir string, buf []byte) error { return write(dir+"/big", buf, o.mib, true) }},
-			{name: "streaming read", cold: true, run: func(dir string, buf []byte) error { return read(dir+"/big", buf, o.mib*blockBytes) }},
+			{name: "streaming read", run: func(dir string, buf []byte) error { return read(dir+"/big", buf, o.mib*blockBytes) }},
 		},
 		"meta": {
-			{name: "create", cold: true, run: eachFile("empty", o.files, func(name string, _ []byte) error { return write(name, nil, 0, false) })},
-			{name: "stat, cold", cold: true, run: eachFile("empty", o.files, stat)},
-			{name: "stat, cached", run: eachFile("empty", o.files, statInMount)},
+			{name: "create", run: eachFile("empty", o.files, func(name string, _ []byte) error { return write(name, nil, 0, false) })},
+			{name: "stat, cold", run: eachFile("empty", o.files, stat)},
+			{name: "stat, cached", warm: eachFile("empty", o.files, stat), run: eachFile("empty", o.files, statInMount)},
 		},
-		"small": {{name: "read 110 KB files", cold: true,
+		"small": {{name: "read 110 KB files",
 			prepare: eachFile("small", o.small, func(name string, buf []byte) error { return write(name, buf[:smallBytes], 1, false) }),
 			run:     eachFile("small", o.small, func(name string, buf []byte) error { return read(name, buf, smallBytes) })}},
 	}
@@ -96,12 +96,12 @@ func write(name string, block []byte, blocks int, sync bool) error {
 	return errors.Join(err, f.Close())
 }
 
-func read(name string, buf []byte, want int) error {
+func read(name string, buf []byte, want int) (err error) {
 	f, err := os.Open(name)
 	if err != nil {
 		return err
 	}
-	defer f.Close()
+	defer func() { err = errors.Join(err, f.Close()) }()
 	got := 0
 	for n := 0; err == nil; got += n {
 		n, err = f.Read(buf)
