@@ -201,8 +201,8 @@ bench:
 	$(GO) test -run '^$$' -bench . -benchmem ./wire ./msgr ./journal ./osd/... ./mds ./locker
 
 .PHONY: compare
-compare: ## fsbench beside other file systems or revisions: PEERS="capstan ceph moosefs HEAD~1" ROUNDS N BIG CAP ONLY OUT; see go run ./bench compare -help
-	$(GO) run ./bench compare $${PEERS:+-peers "$$PEERS"} $${ROUNDS:+-rounds "$$ROUNDS"} $${OUT:+-out "$$OUT"} \
+compare: ## fsbench beside other file systems or revisions: PEERS="capstan ceph moosefs HEAD~1" ROUNDS N BIG CAP ONLY OUT; see go run ./bench compare -help. RTT=1ms runs bench latency instead
+	$(GO) run ./bench $(if $(RTT),latency -rtt "$(RTT)",compare) $${PEERS:+-peers "$$PEERS"} $${ROUNDS:+-rounds "$$ROUNDS"} $${OUT:+-out "$$OUT"} \
 		$${N:+-n "$$N"} $${BIG:+-big "$$BIG"} $${CAP:+-cap "$$CAP"} $${ONLY:+-only "$$ONLY"}
 
 fuzz: ## every fuzz target for FUZZTIME

@@ -15,8 +15,10 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/bench/internal/clients"
+	"github.com/capstan-fs/capstan/bench/internal/delaylink"
 	"github.com/capstan-fs/capstan/bench/internal/fsbench"
 	"github.com/capstan-fs/capstan/bench/internal/killosd"
+	"github.com/capstan-fs/capstan/bench/internal/latency"
 	"github.com/capstan-fs/capstan/bench/internal/locks"
 	"github.com/capstan-fs/capstan/bench/internal/mounts"
 	"github.com/capstan-fs/capstan/bench/internal/osds"
@@ -33,6 +35,7 @@ type command struct {
 
 var commands = []command{
 	{"compare", "fsbench on Capstan, other file systems and older revisions", fsbench.Compare},
+	{"latency", "everyday programs and streams, with a delay between clients and servers", latency.Compare},
 	{"warm", "warm stat, open and read, beside go-fuse's loopback", mounts.Warm},
 	{"mountmem", "the memory of idle mounts", mounts.Memory},
 	{"serial", "the share of a mount's CPU time in one lock or goroutine", serial.Run},
@@ -53,6 +56,7 @@ var commands = []command{
 }
 
 func main() {
+	delaylink.RelayIfChild()
 	if len(os.Args) < 2 || slices.Contains([]string{"help", "-h", "-help", "--help"}, os.Args[1]) {
 		help(os.Stdout)
 		return

@@ -25,7 +25,7 @@ up() {
 	ip addr replace $address/32 dev lo
 	mkdir "$dir/master"
 	printf 'MFSM NEW' >"$dir/master/metadata.mfs"
-	echo "$address / rw,alldirs,admin,maproot=0:0" >"$dir/exports.cfg"
+	echo "* / rw,alldirs,admin,maproot=0:0" >"$dir/exports.cfg"
 	start_server master mfsmaster "EXPORTS_FILENAME=$dir/exports.cfg"
 	await 60 listening
 	for id in 1 2 3; do
@@ -38,6 +38,7 @@ up() {
 	await 120 replicating
 }
 
-mount_client() { start "${1##*/}" mfsmount -f -o mfsnice=0 -H $address "$1"; }
+# Under `bench latency` a client has no 127.0.0.1, where mfsmount would listen for its tools.
+mount_client() { start "${1##*/}" mfsmount -f -o mfsnice=0,mfsproxy="${CLIENT_ADDRESS:-127.0.0.1}" -H $address "$1"; }
 
 main
