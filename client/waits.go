@@ -168,7 +168,10 @@ func (c *Client) Stats() Stats {
 }
 
 // Losses returns what this client has lost since it started.
-func (c *Client) Losses() LossReport { return c.data.Losses.Report() }
+func (c *Client) Losses() LossReport {
+	defer c.env.Begin(nil).End()
+	return c.data.Losses.Report()
+}
 
 // DirtyLimit is the memory that writes may take: dirty_max, or its stand-in if nothing is buffered.
 func (c *Client) DirtyLimit() int64 { return c.data.Budget.Limit() }

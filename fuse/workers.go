@@ -6,7 +6,8 @@ import (
 )
 
 // maxIdleWorkers goroutines are kept between requests, because a new one has to grow its stack.
-const maxIdleWorkers = 32
+// There are as many as requests have been in flight at once.
+const maxIdleWorkers = 256
 
 // workers run one function whenever they are asked to, on as many goroutines as that takes.
 type workers struct {

@@ -71,6 +71,7 @@ type Inode struct {
 	lock     lock.Inode
 	location atomic.Pointer[Location]
 	holdsFs  atomic.Bool
+	owner    atomic.Pointer[session.Session]
 	sets     atomic.Uint32
 	refs     int // of open files and calls in progress
 	removed  bool

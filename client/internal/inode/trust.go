@@ -6,6 +6,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/dentry"
+	"github.com/capstan-fs/capstan/client/internal/session"
 	"github.com/capstan-fs/capstan/client/internal/timeouts"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -86,8 +87,14 @@ func (in *Inode) attrTimeout() time.Duration {
 	return time.Duration(t)
 }
 
-// PublishFs follows a change of the caps, for Alone.
-func (in *Inode) PublishFs() { in.holdsFs.Store((in.Cap.Issued & in.Cap.Pending).Has(caps.FileShared)) }
+// PublishFs follows a change of the caps, for Alone and OwnerHint.
+func (in *Inode) PublishFs() {
+	in.holdsFs.Store((in.Cap.Issued & in.Cap.Pending).Has(caps.FileShared))
+	in.owner.Store(in.At)
+}
+
+// OwnerHint is At as of the last change of the caps, or nil. It needs no lock.
+func (in *Inode) OwnerHint() *session.Session { return in.owner.Load() }
 
 // Alone reports whether other clients hardly work in the inode's directory. It is a hint.
 func (in *Inode) Alone() bool {

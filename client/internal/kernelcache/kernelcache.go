@@ -198,7 +198,9 @@ func (c *Cache) Invalidate(o *op.Op, in *inode.Inode, leaving caps.Bits, mapped 
 	if leaving.Has(caps.FileShared) && c.hasUnleasedNames(in) {
 		c.Expire(o, in, c.unleased(in))
 	}
-	if at := in.Location(); losesOwner(in, leaving) {
+	// A rename's reply does not lock the inode, and may move it meanwhile.
+	for at := (inode.Location{}); at != in.Location() && losesOwner(in, leaving); {
+		at = in.Location()
 		c.inodes.Visit(o, at.Parent, func(dir *inode.Inode) {
 			if c.trustsNames(dir) && dir.Dir.Timeouts.Tracks(at.Name) {
 				c.Expire(o, dir, timeouts.Only(at.Name))

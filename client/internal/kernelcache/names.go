@@ -59,7 +59,9 @@ func (c *Cache) give(o *op.Op, dir *inode.Inode, name string, in *inode.Inode, n
 // answer notes that a reply with timeouts is about to be written. Written must follow.
 func (c *Cache) answer(o *op.Op, dir *inode.Inode, name string, now int64) {
 	if state := c.env.State; state != nil {
-		atomic.StoreInt64(&state.NamesUntil, now+timeouts.Timeout)
+		for old, until := int64(0), now+timeouts.Timeout; old < until && !atomic.CompareAndSwapInt64(&state.NamesUntil, old, until); {
+			old = atomic.LoadInt64(&state.NamesUntil)
+		}
 	}
 	dir.Dir.Timeouts.Answer(o.PID, name, c.replies.Add(1), now+timeoutOf(c.namer))
 	dir.Dir.Timeouts.Writing++

@@ -3,6 +3,8 @@ package lock
 import (
 	"bytes"
 	"runtime"
+	"runtime/debug"
+	"slices"
 	"sync"
 
 	"github.com/capstan-fs/capstan/internal/base/must"
@@ -23,8 +25,12 @@ var (
 	held     = map[string]level{} // by goroutine
 )
 
-// Check turns the check of the lock order on. Tests call it before any lock is taken.
-func Check() { checking = true }
+// Check turns the check of the lock order on. Tests call it before any lock is taken. It does nothing
+// under the race detector, for which the check's own lock would order everything.
+func Check() {
+	info, _ := debug.ReadBuildInfo()
+	checking = info == nil || !slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+}
 
 func enter(l level) {
 	if checking {

@@ -8,7 +8,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	Check()
+	checking = true
 	m.Run()
 }
 

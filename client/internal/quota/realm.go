@@ -92,7 +92,7 @@ func (q *Quotas) realm(ino wire.Ino) *realm {
 		}
 		r := &realm{ino: ino, at: q.Sessions.With(0)}
 		if in := q.Inodes.Get(ino); in != nil {
-			in.Try(func() { r.at = in.At }) // otherwise rank 0 redirects
+			r.at = cmp.Or(in.OwnerHint(), r.at)
 		}
 		q.realms[ino] = r
 	}

@@ -45,10 +45,15 @@ func (w *Writer) Admit(o *op.Op, in *inode.Inode, r extent.Range) (room Room, ok
 		objects = append(objects, id)
 	}
 	v := w.Budget.Reserve(room.need, w.Env.Now())
-	wait := v.Freed
+	wait, grant := v.Freed, 2*uint64(max(w.Budget.Limit(), buffer.UnbufferedMax))
 	for _, id := range objects {
 		// Concurrent writes have not charged their space yet, so this one asks for theirs too.
-		state, changed := w.Store.Space(id, room.need.Space+v.Others, 2*uint64(max(w.Budget.Limit(), buffer.UnbufferedMax)))
+		state, changed := w.Store.Space(id, room.need.Space+v.Others, grant)
+		if state == objecter.SpaceFull && v.Others > 0 { // theirs may be for other OSDs
+			if state, changed = w.Store.Space(id, room.need.Space, grant); state == objecter.SpaceGranted {
+				state = objecter.SpaceUnknown
+			}
+		}
 		if state == objecter.SpaceUnknown {
 			room.Granted = false
 		} else if state == objecter.SpaceFull {

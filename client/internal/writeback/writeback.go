@@ -251,8 +251,9 @@ func (w *Writer) FlushInline(in *inode.Inode, syncing bool) bool {
 	}
 	data := make([]byte, a.Size)
 	parts.CopyTo(data)
-	w.Drop(in)
-	in.Inline = inode.Inline{Is: true, Sending: true}
+	in.Buffer.Drop()
+	defer w.dropped(in) // last: a rename that finds no buffered file must follow the update
+	in.Buffer, in.Inline = nil, inode.Inline{Is: true, Sending: true}
 	w.Caps.GiveUp(in, capstate.WriteBits)
 	update := w.Caps.NewUpdate(in)
 	update.Inline = data
@@ -266,10 +267,14 @@ func (w *Writer) FlushInline(in *inode.Inode, syncing bool) bool {
 func (w *Writer) Drop(in *inode.Inode) (bytes int64) {
 	if in.Buffer != nil {
 		bytes, in.Buffer = in.Buffer.Drop(), nil
-		w.Files.Remove(in)
-		in.Changed.Wake()
+		w.dropped(in)
 	}
 	return bytes
+}
+
+func (w *Writer) dropped(in *inode.Inode) {
+	w.Files.Remove(in)
+	in.Changed.Wake()
 }
 
 // Reset follows an eviction, which has taken all buffers.
