@@ -87,6 +87,7 @@ var exampleArgs = map[string]string{
 	"auth revoke":      "web",
 	"auth token":       "--client --ttl 1h",
 	"fs add-data-pool": "fast",
+	"copy":             "/old/projects /mnt/a/projects --verify",
 	"warmup":           "/mnt/a/dataset --jobs 16",
 	"purge":            "/mnt/a/scratch --unused 30d --apply",
 	"bench":            "/mnt/a --jobs 8 --time 30s",

@@ -42,7 +42,7 @@ var appOrder = []string{
 	"cluster/connect cluster/localmount",
 	"cluster/exits cluster/health cluster/session",
 	"cluster/inspect cluster/maintain cluster/mount cluster/node cluster/repair vfs",
-	"cluster/dev cluster/why csi/attach csi/serverpod capstanfs scratch volume",
+	"cluster/dev cluster/why csi/attach csi/serverpod capstanfs scratch treecopy volume",
 	"cluster/daemon cluster/dashboard csi iobench",
 	"cluster/demo",
 }

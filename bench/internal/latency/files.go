@@ -21,7 +21,7 @@ const (
 
 // input is what the rows work with. It is the same in every run.
 type input struct {
-	dir       string // local; holds tree and tree.tar
+	dir       string // local; holds tree, tree.tar and capstan
 	files     int    // in the tree
 	shuffled  []int  // the order in which the dataset is read
 	streamMiB int

@@ -50,6 +50,11 @@ func Compare() {
 		rig.Must(os.Setenv("OSD_SIZE", fmt.Sprint(2048+6**big, "MiB")))
 	}
 	in := newInput(rig.TempDir(lineup.Out, "input"), *files, *big)
+	if i := slices.Index(lineup.Names, "capstan"); i >= 0 {
+		rig.Must(os.Symlink(lineup.File(i, ".bin"), in.dir+"/capstan"))
+	} else if slices.ContainsFunc(selected, func(r row) bool { return r.name == copyRow }) {
+		rig.Build(rig.Source(), "./cmd/capstan", in.dir+"/capstan")
+	}
 	link := delaylink.New()
 	samples := make([][]sample, len(lineup.Names))
 	lineup.Alternate(func(i int, p rig.Peer) {

@@ -24,9 +24,14 @@ type row struct {
 	stream   bool
 }
 
+// copyRow runs the working tree's `capstan copy`, on every peer.
+const copyRow = "copy-in"
+
 var rows = []row{
 	{name: "untar", run: onTree(untarScript)},
 	{name: "rsync-in", run: onTree(`rsync -a "$local/tree/" "$a/tree/"`)},
+	// Unlike the two above, it also waits until its files are durable.
+	{name: copyRow, run: onTree(`"$local/capstan" copy "$local/tree" "$a/tree"`)},
 	{name: "du-cold", prepare: untar, run: onTree(`du -s "$b/tree"`), readOnly: true},
 	// Through a pipe, because tar reads no data for /dev/null.
 	{name: "tar-cold", prepare: untar, run: onTree(`tar -C "$b" -c tree | wc -c`), readOnly: true},

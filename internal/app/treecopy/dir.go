@@ -1,0 +1,120 @@
+package treecopy
+
+import (
+	"errors"
+
+	"golang.org/x/sys/unix"
+)
+
+// mkdir makes a directory that only the caller can enter, until leave gives it its owner and mode.
+func mkdir(parent *node, name string) error {
+	return call("mkdir", func() error { return unix.Mkdirat(parent.fd, name, unix.S_IRWXU) })
+}
+
+// enter creates or opens the copy of a directory. The result owns src.
+func (c *copier) enter(parent *dir, name string, src *node) (*dir, error) {
+	d := &dir{parent: parent, name: name, src: src}
+	if c.roots.dstID.is(src) {
+		return nil, errOverlap
+	}
+	if err := src.makeReadable(); err != nil {
+		return nil, inSource(err)
+	}
+	if err := c.openOrMakeDir(d); err != nil {
+		return nil, inDestination(err)
+	}
+	if err := c.prepare(d); err != nil {
+		d.dst.close()
+		return nil, err
+	}
+	return d, nil
+}
+
+func (c *copier) openOrMakeDir(d *dir) error {
+	old, err := d.parent.existing(d.name)
+	if err != nil {
+		return err
+	}
+	if old != nil && old.kind() == unix.S_IFDIR {
+		d.dst = old
+		return nil
+	}
+	d.parent.quota.lift()
+	if old != nil {
+		old.close()
+		if err := d.parent.dst.unlink(d.name); err != nil {
+			return err
+		}
+	}
+	if err := mkdir(d.parent.dst, d.name); err != nil {
+		return err
+	}
+	d.fresh = true
+	d.dst, err = d.parent.dst.open(d.name, unix.O_PATH|unix.O_DIRECTORY)
+	return err
+}
+
+// existing opens an entry of the destination, and returns nil if there is none.
+func (d *dir) existing(name string) (*node, error) {
+	if d.fresh {
+		return nil, nil
+	}
+	n, err := d.dst.open(name, unix.O_PATH)
+	if errors.Is(err, unix.ENOENT) {
+		return nil, nil
+	}
+	return n, err
+}
+
+// startedBare reports whether dst is known to have been created without ACLs.
+func (d *dir) startedBare() bool { return d.fresh && d.parent != nil && !d.parent.inherits }
+
+// prepare makes a directory ready for its entries. It fails only if they cannot be copied.
+func (c *copier) prepare(d *dir) (err error) {
+	if c.roots.overlap(d) {
+		return errOverlap
+	}
+	if c.uid != 0 && d.dst.Uid == c.uid && d.dst.perm()&unix.S_IRWXU != unix.S_IRWXU {
+		if err := d.dst.chmod(d.dst.perm() | unix.S_IRWXU); err != nil {
+			return inDestination(err)
+		}
+	}
+	if !d.startedBare() {
+		if _, d.inherits, err = d.dst.getXattr(defaultACL); err != nil {
+			return inDestination(err)
+		}
+	}
+	if d.fresh && d.inherits && !c.skips(defaultACL) { // once here is cheaper than for each entry
+		if err := d.dst.removeXattr(defaultACL); err != nil {
+			return inDestination(err)
+		}
+		d.inherits = false
+	}
+	if d.parent != nil {
+		d.quota = d.parent.quota
+	}
+	if c.findVirtualXattrs(d); d.virtual {
+		c.check(d, "", c.copyDirLayout(d))
+		c.check(d, "", c.noteQuota(d))
+	}
+	c.dirs.Add(1)
+	return nil
+}
+
+func (c *copier) leave(d *dir) error {
+	want, err := c.wanted(d.src)
+	if err != nil {
+		return err
+	}
+	fsync := c.syncer.needsFsync(d.dst)
+	if err = d.dst.stat(); err == nil && fsync {
+		err = d.dst.makeReadable() // while the mode still allows it
+	}
+	if err != nil {
+		return inDestination(err)
+	}
+	if err = c.apply(want, d.dst, d.fresh, d.startedBare()); fsync {
+		err = errors.Join(err, d.dst.fsync())
+	}
+	return inDestination(err)
+}

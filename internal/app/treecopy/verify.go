@@ -1,0 +1,202 @@
+package treecopy
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+
+	"golang.org/x/sys/unix"
+)
+
+// compareQuickly names what shows, without reading data, that dst does not have the content of src.
+func compareQuickly(src, dst *node, layout string) (differs string, err error) {
+	switch {
+	case src.kind() != dst.kind():
+		return "type", nil
+	case dst.Nlink > src.Nlink: // it may stand for files that are separate in the source
+		return "number of links", nil
+	case src.kind() == unix.S_IFLNK:
+		want, srcErr := src.readlink()
+		have, dstErr := dst.readlink()
+		if want != have {
+			differs = "target"
+		}
+		return differs, errors.Join(inSource(srcErr), inDestination(dstErr))
+	case src.kind() != unix.S_IFREG && src.Rdev != dst.Rdev:
+		return "device number", nil
+	case src.kind() != unix.S_IFREG:
+		return "", nil
+	case src.Size != dst.Size:
+		return "size", nil
+	case !sameTime(src.Mtim, dst.Mtim):
+		return "modification time", nil
+	case layout == "":
+		return "", nil
+	}
+	have, _, err := dst.getXattr(fileLayoutXattr)
+	if have != layout {
+		differs = "layout"
+	}
+	return differs, inDestination(err)
+}
+
+// verifier is the second walk. It changes nothing.
+type verifier struct {
+	*run
+	hardLinks hardLinks
+}
+
+func (v *verifier) verifyTree() error {
+	root := &dir{src: v.roots.src, dst: v.roots.dst}
+	if _, err := unix.Seek(root.src.fd, 0, io.SeekStart); err != nil {
+		return fmt.Errorf("rewind %s: %w", v.Source, err)
+	}
+	if err := errors.Join(inSource(root.src.stat()), inDestination(root.dst.stat())); err != nil {
+		return err
+	}
+	v.check(root, "", v.conclude(v.compareDir(root)))
+	walk(v.run, v, root)
+	return errors.Join(v.ctx.Err(), v.hardLinks.firsts.close())
+}
+
+func (v *verifier) visit(j *job, d *dir, e entry) (sub *dir, err error) {
+	src, err := d.src.open(e.name, unix.O_PATH)
+	if err != nil {
+		return nil, v.conclude("", inSource(err))
+	}
+	dst, err := d.dst.open(e.name, unix.O_PATH)
+	if err != nil {
+		src.close()
+		return nil, v.conclude("", inDestination(err))
+	}
+	defer func() {
+		if sub == nil {
+			src.close()
+			dst.close()
+		}
+	}()
+	if src.kind() != unix.S_IFDIR || dst.kind() != unix.S_IFDIR {
+		return nil, v.hardLinks.handle(d, e.name, src,
+			func() (*inodeID, error) { return new(dst.id()), v.conclude(v.compareFile(j, d, src, dst)) },
+			func(first firstName) error {
+				if dst.id() != first.Copy {
+					return fmt.Errorf("verify: the copy is not a hard link to %q", first.Path)
+				}
+				return v.conclude("", nil)
+			})
+	}
+	sub = &dir{parent: d, name: e.name, src: src, dst: dst}
+	if v.roots.overlap(sub) {
+		return nil, v.conclude("", errOverlap)
+	}
+	if err := src.makeReadable(); err != nil {
+		return nil, v.conclude("", inSource(err))
+	}
+	return sub, v.conclude(v.compareDir(sub))
+}
+
+func (*verifier) leave(*dir) error { return nil }
+
+func (v *verifier) conclude(differs string, err error) error {
+	switch {
+	case err != nil:
+		return wrap("verify", err)
+	case differs != "":
+		return fmt.Errorf("verify: the copy differs in its %s", differs)
+	}
+	v.verified.Add(1)
+	return nil
+}
+
+func (v *verifier) compareDir(d *dir) (differs string, err error) {
+	if v.findVirtualXattrs(d); d.virtual {
+		layout, err := v.findDirLayout(d)
+		if err != nil {
+			return "", err
+		}
+		if layout != "" {
+			if have, _, err := d.dst.getXattr(dirLayoutXattr); err != nil || have != layout {
+				return "layout", inDestination(err)
+			}
+		}
+		want, have, err := v.findQuota(d)
+		if err != nil {
+			return "", err
+		}
+		for name, value := range want {
+			if have[name] != value {
+				return "quota", nil
+			}
+		}
+	}
+	return v.compareAttributes(d.src, d.dst)
+}
+
+func (v *verifier) compareFile(j *job, d *dir, src, dst *node) (differs string, err error) {
+	layout, err := v.fileLayout(d, src)
+	if err == nil {
+		differs, err = compareQuickly(src, dst, layout)
+	}
+	if err == nil && differs == "" && src.kind() == unix.S_IFREG && src.Size > 0 {
+		differs, err = v.compareData(j, src, dst)
+	}
+	if err != nil || differs != "" {
+		return differs, err
+	}
+	return v.compareAttributes(src, dst)
+}
+
+func (v *verifier) compareAttributes(src, dst *node) (differs string, err error) {
+	want, err := v.wanted(src)
+	if err != nil {
+		return "", err
+	}
+	have, err := v.xattrsOf(dst)
+	switch changed := changedXattrs(want.xattrs, have); {
+	case err != nil:
+		return "", inDestination(err)
+	case v.uid == 0 && (src.Uid != dst.Uid || src.Gid != dst.Gid):
+		return "owner", nil
+	case len(changed) > 0:
+		return fmt.Sprintf("xattrs %q", changed), nil
+	case src.kind() != unix.S_IFLNK && dst.perm() != want.permFor(dst):
+		return "mode", nil
+	case !sameTime(src.Mtim, dst.Mtim):
+		return "modification time", nil
+	}
+	return "", nil
+}
+
+// compareData skips the ranges that are holes in both files.
+func (v *verifier) compareData(j *job, src, dst *node) (differs string, err error) {
+	if err := errors.Join(inSource(src.makeReadable()), inDestination(dst.makeReadable())); err != nil {
+		return "", err
+	}
+	// Read what was stored, and not what this host remembers having written.
+	if err := call("fadvise", func() error { return unix.Fadvise(dst.fd, 0, 0, unix.FADV_DONTNEED) }); err != nil {
+		return "", inDestination(err)
+	}
+	var srcFrom, srcTo, dstFrom, dstTo int64
+	for offset := int64(0); ; offset += chunkBytes {
+		var srcErr, dstErr error
+		if offset >= srcTo && offset < src.Size {
+			srcFrom, srcTo, srcErr = src.nextData(offset)
+		}
+		if offset >= dstTo && offset < src.Size {
+			dstFrom, dstTo, dstErr = dst.nextData(offset)
+		}
+		offset = max(offset, min(srcFrom, dstFrom))
+		if err := errors.Join(v.ctx.Err(), inSource(srcErr), inDestination(dstErr)); err != nil || offset >= src.Size {
+			return "", err
+		}
+		size := min(chunkBytes, src.Size-offset)
+		want, have := j.buffer(0)[:size], j.buffer(1)[:size]
+		if err := errors.Join(inSource(src.readAt(want, offset)), inDestination(dst.readAt(have, offset))); err != nil {
+			return "", err
+		}
+		if !bytes.Equal(want, have) {
+			return "data; delete it and copy again", nil
+		}
+	}
+}
