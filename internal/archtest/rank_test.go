@@ -20,7 +20,7 @@ var rankLayers = []string{
 }
 
 var rankLeaves = []string{"caps", "clustermap", "journal", "locker", "wire", "mds/balancer", "mds/filelock",
-	"internal/base/agenda", "internal/base/chain", "internal/base/watch", "internal/base/usage"}
+	"internal/base/agenda", "internal/base/chain", "internal/base/watch", "internal/base/usage", "internal/base/xattr"}
 
 func init() {
 	below := slices.Clone(rankLeaves)

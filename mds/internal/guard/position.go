@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/mds/internal/record"
@@ -211,9 +212,9 @@ func (g *Guard) closeGaps(scope confine.Scope, in confine.Inode, gaps []gap, hop
 // SetScopes sets the paths whose keys may use an inode without links.
 func SetScopes(in *cache.Inode, paths ...string) {
 	if len(paths) > 0 {
-		in.Rec.Xattrs = record.SetXattr(in.Rec.Xattrs, scopesXattr, []byte(strings.Join(paths, "\x00")))
+		in.Rec.Xattrs = xattr.Set(in.Rec.Xattrs, scopesXattr, []byte(strings.Join(paths, "\x00")))
 	} else if _, has := in.Rec.Xattr(scopesXattr); has {
-		in.Rec.Xattrs = record.DropXattr(in.Rec.Xattrs, scopesXattr)
+		in.Rec.Xattrs = xattr.Drop(in.Rec.Xattrs, scopesXattr)
 	}
 }
 

@@ -3,6 +3,7 @@ package ops
 import (
 	"cmp"
 
+	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/guard"
@@ -151,9 +152,8 @@ func (s *Server) newInode(q *request.Request, dir *cache.Inode, ino wire.Ino) (*
 	if flagsOf(q, dir)&wire.InodeImmutable != 0 {
 		return nil, errno.EPERM
 	}
-	if s.InitRecord(&rec, q, dir); typ != record.ModeLink {
-		inheritACL(&rec, dir, q.Umask)
-	}
+	s.InitRecord(&rec, q, dir)
+	rec.Mode, rec.Xattrs = xattr.Inherit(rec.Mode, q.Umask, rec.Xattrs, dir.Rec.Xattrs)
 	return s.Cache.Add(rec), errno.OK
 }
 

@@ -3,6 +3,7 @@ package ops
 import (
 	"cmp"
 
+	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
@@ -108,7 +109,7 @@ func (s readdir) entry(q *request.Request, dn *cache.Dentry) (e wire.DirEntry, s
 	if q.Session.Leases.Len() < issuer.MaxLeases || dn.LeaseOf(q.Session) != nil { // else each would revoke another
 		e.Lease = s.Caps.Leases.Grant(dn, q.Session)
 	}
-	return e, size + 160 + len(st.Target) + len(st.InlineData) + xattrBytes(st.Xattrs)
+	return e, size + 160 + len(st.Target) + len(st.InlineData) + xattr.Bytes(st.Xattrs)
 }
 
 // hasAttrs reports whether all attributes of in, which may be nil, are cached.

@@ -1,6 +1,7 @@
 package ops
 
 import (
+	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
@@ -76,7 +77,7 @@ func (s setattr) Apply(q *request.Request) errno.Code {
 func setOwnerAndMode(q *request.Request, rec *record.Inode) {
 	rec.Mode, rec.UID, rec.GID = q.OwnerAndMode(rec.Mode, rec.UID, rec.GID)
 	if q.Set&wire.SetMode != 0 {
-		chmodACL(rec)
+		rec.Xattrs = xattr.Chmod(rec.Mode, rec.Xattrs)
 	}
 }
 

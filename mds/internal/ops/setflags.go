@@ -3,9 +3,9 @@ package ops
 import (
 	"encoding/binary"
 
+	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
-	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -32,9 +32,9 @@ func (s setflags) Plan(q *request.Request) errno.Code {
 func (s setflags) Apply(q *request.Request) errno.Code {
 	rec := &q.In.Rec
 	q.DependOn(&q.In.Stamp)
-	rec.Xattrs = record.DropXattr(rec.Xattrs, wire.InodeFlagsXattr)
+	rec.Xattrs = xattr.Drop(rec.Xattrs, wire.InodeFlagsXattr)
 	if flags := uint32(*q.InodeFlags); flags != 0 {
-		rec.Xattrs = record.SetXattr(rec.Xattrs, wire.InodeFlagsXattr, binary.BigEndian.AppendUint32(nil, flags))
+		rec.Xattrs = xattr.Set(rec.Xattrs, wire.InodeFlagsXattr, binary.BigEndian.AppendUint32(nil, flags))
 	}
 	s.CommitAttrs(q)
 	return s.ReplyAttrs(q)

@@ -1,8 +1,8 @@
 package ops
 
 import (
-	"strings"
 
+	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
@@ -28,11 +28,9 @@ func (s setxattr) Plan(q *request.Request) errno.Code {
 	if e := planInode(q); e != errno.OK {
 		return e
 	}
-	switch e := checkXattrName(q.In, q.Xname); {
+	switch e := errno.Code(xattr.Check(q.Request, q.In.Rec.Mode)); {
 	case e != errno.OK:
 		return e
-	case len(q.Xval) > wire.MaxXattrValue:
-		return errno.ERANGE
 	case q.Op == wire.OpSetxattr && s.Full() && !q.Async():
 		return errno.ENOSPC
 	case q.Xname == record.XattrACLAccess: // the mode mirrors it
@@ -53,60 +51,14 @@ func (s setxattr) Apply(q *request.Request) errno.Code {
 		return errno.EAGAIN
 	}
 	rec := &q.In.Rec
-	_, exists := rec.Xattr(q.Xname)
-	mode, list, remove := rec.Mode, rec.Xattrs, q.Op == wire.OpRmxattr || isACL(q.Xname) && len(q.Xval) == 0
-	if isACL(q.Xname) && !remove {
-		a := parseACL(q.Xval)
-		if a == nil {
-			return errno.EINVAL
-		}
-		if q.Xname == record.XattrACLAccess {
-			if mode = a.applyToMode(mode); q.Set&wire.SetKillSgid != 0 {
-				mode &^= record.ModeSGID
-			}
-			remove, exists = a.equalsMode(), exists || a.equalsMode()
-		}
-	}
-	switch {
-	case remove && !exists && isACL(q.Xname):
+	switch out := xattr.Apply(q.Request, rec.Mode, rec.Xattrs); {
+	case out.Errno != 0:
+		return errno.Code(out.Errno)
+	case !out.Changed:
 		return q.ReplyInode(q.In)
-	case !exists && (remove || q.OpenFlags&record.XattrReplace != 0):
-		return errno.ENODATA
-	case remove:
-		list = record.DropXattr(list, q.Xname)
-	case exists && q.OpenFlags&record.XattrCreate != 0:
-		return errno.EEXIST
 	default:
-		list = record.SetXattr(list, q.Xname, q.Xval)
+		rec.Mode, rec.Xattrs = out.Mode, out.List
 	}
-	if xattrBytes(list) > wire.MaxXattrs {
-		return errno.ENOSPC
-	}
-	rec.Mode, rec.Xattrs = mode, list
 	s.CommitAttrs(q)
 	return s.ReplyAttrs(q)
-}
-
-func xattrBytes(list []wire.KV) (n int) {
-	for _, kv := range list {
-		n += len(kv.Key) + len(kv.Val)
-	}
-	return n
-}
-
-func checkXattrName(in *cache.Inode, name string) errno.Code {
-	switch user := strings.HasPrefix(name, "user."); {
-	case len(name) > wire.MaxXattrName:
-		return errno.ERANGE
-	case isACL(name) && in.IsLink():
-	case name == record.XattrACLDefault && !in.IsDir():
-		return errno.EACCES
-	case user && !in.IsDir() && !in.IsReg():
-		return errno.EPERM
-	case name == "user.":
-		return errno.EINVAL
-	case user, isACL(name), strings.HasPrefix(name, "trusted."), strings.HasPrefix(name, "security."):
-		return errno.OK
-	}
-	return errno.EOPNOTSUPP
 }

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"strconv"
 
+	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/mds/internal/ancestry"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/load"
-	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -36,9 +36,9 @@ func setXattr(in *cache.Inode, name, value string) bool {
 	case string(old):
 		return false
 	case "":
-		in.Rec.Xattrs = record.DropXattr(in.Rec.Xattrs, name)
+		in.Rec.Xattrs = xattr.Drop(in.Rec.Xattrs, name)
 	default:
-		in.Rec.Xattrs = record.SetXattr(in.Rec.Xattrs, name, []byte(value))
+		in.Rec.Xattrs = xattr.Set(in.Rec.Xattrs, name, []byte(value))
 	}
 	return true
 }

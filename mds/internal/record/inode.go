@@ -11,9 +11,7 @@
 package record
 
 import (
-	"cmp"
 	"encoding/binary"
-	"slices"
 
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -235,19 +233,4 @@ func (v *Inode) Flags() wire.InodeFlags {
 		return wire.InodeFlags(binary.BigEndian.Uint32(val))
 	}
 	return 0
-}
-
-// SetXattr returns a new list, because queued replies may still show the old one.
-func SetXattr(list []wire.KV, key string, val []byte) []wire.KV {
-	i, found := slices.BinarySearchFunc(list, key, func(kv wire.KV, key string) int { return cmp.Compare(kv.Key, key) })
-	rest := list[i:]
-	if found {
-		rest = rest[1:]
-	}
-	return slices.Concat(list[:i], []wire.KV{{Key: key, Val: val}}, rest)
-}
-
-// DropXattr returns a new list without key.
-func DropXattr(list []wire.KV, key string) []wire.KV {
-	return slices.DeleteFunc(append([]wire.KV{}, list...), func(kv wire.KV) bool { return kv.Key == key })
 }

@@ -3,6 +3,7 @@ package record
 import (
 	"encoding/binary"
 
+	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -37,12 +38,12 @@ func (v *Inode) SetLayout(l wire.Layout) {
 		}
 	}
 	if l.ObjectSize == 0 || file && l == wire.PlainLayout(l.Pool, l.ObjectSize) {
-		v.Xattrs = orNil(DropXattr(v.Xattrs, LayoutXattr))
+		v.Xattrs = orNil(xattr.Drop(v.Xattrs, LayoutXattr))
 		return
 	}
 	val := make([]byte, 0, 16)
 	for _, n := range [...]uint32{l.Pool, l.ObjectSize, l.StripeUnit, l.StripeCount} {
 		val = binary.BigEndian.AppendUint32(val, n)
 	}
-	v.Xattrs = SetXattr(v.Xattrs, LayoutXattr, val)
+	v.Xattrs = xattr.Set(v.Xattrs, LayoutXattr, val)
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -27,17 +28,13 @@ const XattrCreate, XattrReplace = 1, 2
 
 // Xattrs that a rank interprets.
 const (
-	XattrACLAccess  = "system.posix_acl_access"
-	XattrACLDefault = "system.posix_acl_default"
+	XattrACLAccess  = xattr.AccessACL
+	XattrACLDefault = xattr.DefaultACL
 	HiddenXattrs    = "ceph." // the prefix of the rank's own, which sort before all others
 )
 
 // HasACL reports whether the inode has an access or default ACL.
-func (v *Inode) HasACL() bool {
-	_, access := v.Xattr(XattrACLAccess)
-	_, inherited := v.Xattr(XattrACLDefault)
-	return access || inherited
-}
+func (v *Inode) HasACL() bool { return xattr.HasACL(v.Xattrs) }
 
 // VisibleXattrs returns the xattrs that clients see.
 func (v *Inode) VisibleXattrs() []wire.KV {

@@ -11,6 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -173,12 +174,12 @@ func TestNamesOfVersion4(t *testing.T) {
 }
 
 func TestJournaledEditsRebuildLargeLists(t *testing.T) {
-	in := Inode{Ino: 9, Xattrs: SetXattr(nil, "user.large", make([]byte, largeXattrs))}
+	in := Inode{Ino: 9, Xattrs: xattr.Set(nil, "user.large", make([]byte, largeXattrs))}
 	var h History
 	for version := uint64(1); version < 40; version++ {
 		in.AddBack(Backpointer{Dir: wire.Ino(version)})
 		in.RemoveBack(Backpointer{Dir: wire.Ino(version / 3)})
-		in.Xattrs = SetXattr(DropXattr(in.Xattrs, fmt.Sprint(version/2)), fmt.Sprint(version), []byte{1})
+		in.Xattrs = xattr.Set(xattr.Drop(in.Xattrs, fmt.Sprint(version/2)), fmt.Sprint(version), []byte{1})
 		link := Linkage{Version: version, Kind: Primary, Ino: 9, Inode: &in}
 		u := Update{Dentries: []DentryUpdate{{Link: link, Delta: in.TakeDelta(ID{1, version - 1}, ID{1, version}, true)}}}
 		e, err := DecodeEntry(u.Append(nil))

@@ -3,6 +3,7 @@ package replica
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
@@ -70,7 +71,7 @@ func setAttrs(frag *cache.Inode, a *wire.PartAttrs) {
 		subtree.SetFragEnd(frag, end)
 	}
 	for _, x := range a.Xattrs {
-		v.Xattrs = record.SetXattr(v.Xattrs, x.Key, x.Val)
+		v.Xattrs = xattr.Set(v.Xattrs, x.Key, x.Val)
 	}
 	if a.SetMtime {
 		frag.Dir().Header.Mtime = a.Mtime

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/ranktest"
@@ -104,7 +105,7 @@ func TestAncestorIsUnreadableWhileItChanges(t *testing.T) {
 		if set.WaitingOn() != nil || a.Value(p.dir.Ino()) != nil {
 			t.Fatalf("the xlock waits on %v, and the replica has %v", set.WaitingOn(), a.Value(p.dir.Ino()))
 		}
-		p.dir.Rec.Xattrs = record.SetXattr(nil, "ceph.dir.pin.random", []byte("1"))
+		p.dir.Rec.Xattrs = xattr.Set(nil, "ceph.dir.pin.random", []byte("1"))
 		set.Release(p.auth.engine)
 		p.run()
 		if d, known := a.Find(p.dir.Ino()); !known || string(d.Xattr("ceph.dir.pin.random")) != "1" {

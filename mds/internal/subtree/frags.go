@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
@@ -94,7 +95,7 @@ func FragEnd(in *cache.Inode) uint64 {
 
 // SetFragEnd changes it.
 func SetFragEnd(in *cache.Inode, cookie uint64) {
-	in.Rec.Xattrs = record.SetXattr(in.Rec.Xattrs, FragEndXattr, binary.BigEndian.AppendUint64(nil, cookie))
+	in.Rec.Xattrs = xattr.Set(in.Rec.Xattrs, FragEndXattr, binary.BigEndian.AppendUint64(nil, cookie))
 }
 
 // WasFrag reports whether in was ever exported as a fragment, so that clients may know its number.

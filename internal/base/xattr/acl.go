@@ -1,12 +1,11 @@
-package ops
+package xattr
 
 import (
 	"cmp"
 	"encoding/binary"
 	"math/bits"
 
-	"github.com/capstan-fs/capstan/mds/internal/cache"
-	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // POSIX ACLs, in the form in which the kernel passes them: version 2, then entries of tag,
@@ -34,7 +33,14 @@ type aclEntry struct {
 
 type acl []aclEntry
 
-func isACL(name string) bool { return name == record.XattrACLAccess || name == record.XattrACLDefault }
+// The xattrs that hold them.
+const (
+	AccessACL  = "system.posix_acl_access"
+	DefaultACL = "system.posix_acl_default"
+)
+
+// IsACL reports whether name is one of the two.
+func IsACL(name string) bool { return name == AccessACL || name == DefaultACL }
 
 // parseACL returns nil unless b has the three basic entries once each, ordered tags, and a mask if
 // there are named entries.
@@ -92,35 +98,38 @@ func (a acl) applyToMode(mode uint32) uint32 {
 // equalsMode reports whether the ACL says no more than a mode: it need not be stored.
 func (a acl) equalsMode() bool { return len(a) == 3 }
 
-// store makes a the access ACL of rec, with the permissions of its mode.
-func (a acl) store(rec *record.Inode) {
-	a.entry(aclUserObj).perm = uint16(rec.Mode >> 6 & 7)
-	a.groupClass().perm = uint16(rec.Mode >> 3 & 7)
-	a.entry(aclOther).perm = uint16(rec.Mode & 7)
-	rec.Xattrs = record.SetXattr(rec.Xattrs, record.XattrACLAccess, a.encode())
+// stored returns list with a as its access ACL, with the permissions of mode.
+func (a acl) stored(mode uint32, list []wire.KV) []wire.KV {
+	a.entry(aclUserObj).perm = uint16(mode >> 6 & 7)
+	a.groupClass().perm = uint16(mode >> 3 & 7)
+	a.entry(aclOther).perm = uint16(mode & 7)
+	return Set(list, AccessACL, a.encode())
 }
 
-// chmodACL updates the access ACL, if any, after a change of the mode.
-func chmodACL(rec *record.Inode) {
-	val, _ := rec.Xattr(record.XattrACLAccess)
+// Chmod returns the xattrs of an inode whose mode has changed.
+func Chmod(mode uint32, list []wire.KV) []wire.KV {
+	val, _ := Get(list, AccessACL)
 	if a := parseACL(val); a != nil {
-		a.store(rec)
+		return a.stored(mode, list)
 	}
+	return list
 }
 
-// inheritACL gives a new inode the default ACL of its directory, masked by the mode that was
-// asked for. Without one, the umask applies.
-func inheritACL(rec *record.Inode, dir *cache.Inode, umask uint32) {
-	val, _ := dir.Rec.Xattr(record.XattrACLDefault)
+// Inherit returns the mode and xattrs of a new inode in a directory with the xattrs dir. It gets the
+// default ACL, masked by the mode that was asked for. Without one, the umask applies.
+func Inherit(mode, umask uint32, list, dir []wire.KV) (uint32, []wire.KV) {
+	val, _ := Get(dir, DefaultACL)
 	a := parseACL(val)
-	if a == nil {
-		rec.Mode &^= umask & 0o777
-		return
+	switch {
+	case mode&modeType == modeLink:
+		return mode, list
+	case a == nil:
+		return mode &^ (umask & 0o777), list
+	case mode&modeType == modeDir:
+		list = Set(list, DefaultACL, val)
 	}
-	if rec.Mode&record.ModeType == record.ModeDir {
-		rec.Xattrs = record.SetXattr(rec.Xattrs, record.XattrACLDefault, val)
+	if mode &= a.applyToMode(mode); !a.equalsMode() {
+		list = a.stored(mode, list)
 	}
-	if rec.Mode &= a.applyToMode(rec.Mode); !a.equalsMode() {
-		a.store(rec)
-	}
+	return mode, list
 }
