@@ -23,6 +23,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/objio"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/permission"
+	"github.com/capstan-fs/capstan/client/internal/prefetch"
 	"github.com/capstan-fs/capstan/client/internal/quota"
 	"github.com/capstan-fs/capstan/client/internal/recovery"
 	"github.com/capstan-fs/capstan/client/internal/request"
@@ -77,6 +78,7 @@ type Client struct {
 	atimes   *atime.Times
 	trim     *trim.Trimmer
 	files    *fileio.Files
+	walk     *prefetch.Walker
 	locks    *filelock.Locks
 	names    *namespace.Namespace
 	recovery *recovery.Recovery
@@ -250,6 +252,7 @@ func (c *Client) tick(last, period int64) (now int64) {
 	c.data.Tick(o, now)
 	c.changes.Tick(o, now)
 	c.caps.Tick(o, now)
+	c.walk.Tick(o, now)
 	for _, s := range c.sessions.All() {
 		s.SendReleases()
 	}

@@ -30,7 +30,11 @@ func (f *File) Ino() wire.Ino { return f.h.Inode.Ino }
 // Open opens by number. A client that holds what the mode needs asks nobody.
 func (c *Client) Open(k *Caller, ino wire.Ino, flags uint32, killPriv bool) (*File, error) {
 	return named(c, k, ino, func(o *op.Op, in *inode.Inode) (*File, error) {
+		first, prefetched := in.NeverOpened(), in.Prefetched()
 		h, err := c.files.Open(o, in, flags, killPriv)
+		if err == nil && first && in.IsFile() && !h.Write && flags&syscall.O_DIRECT == 0 {
+			c.walk.Opened(o, in, !prefetched)
+		}
 		if err == nil && flags&syscall.O_DIRECT != 0 && in.IsFile() && c.kernel.Policy() != CacheMappable {
 			h.Direct = true
 		}

@@ -68,6 +68,8 @@ type Metrics struct {
 	Slow                uint64
 	Async               uint64 // operations completed under a delegation
 	Objects             objecter.Stats
+
+	PrefetchUsed, PrefetchWasted uint64 // bytes of files that were read ahead of their open
 }
 
 // Stats of a mount, for people and tests.
@@ -142,6 +144,7 @@ func (c *Client) Metrics() Metrics {
 	}
 	o.SetExclusive(false)
 	m.Dirty = c.dirtyFiles(o)
+	m.PrefetchUsed, m.PrefetchWasted = c.walk.Bytes()
 	objects, connected := c.store.Granter.(netObjects)
 	if o.End(); connected {
 		m.Objects = objects.Stats()

@@ -17,6 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/objio"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/permission"
+	"github.com/capstan-fs/capstan/client/internal/prefetch"
 	"github.com/capstan-fs/capstan/client/internal/quota"
 	"github.com/capstan-fs/capstan/client/internal/readahead"
 	"github.com/capstan-fs/capstan/client/internal/recovery"
@@ -68,7 +69,7 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 	requests := &request.Sender{Env: env, Sessions: sessions, Inodes: inodes}
 	caps := &capability.Manager{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Store: store,
 		Losses: losses, Usage: meters, DirtyExpire: int64(cfg.DirtyExpire)}
-	inlines := &inline.Cache{Inodes: inodes, Requests: requests, Caps: caps, MaxRows: cfg.MaxIdle / 2}
+	inlines := &inline.Cache{Inodes: inodes, Caps: caps}
 	data := &writeback.Writer{Env: env, Sessions: sessions, Store: store, Caps: caps, Inline: inlines, Ahead: ahead,
 		Losses: losses, Files: inodes.NewSet(), Budget: buffer.Budget{Max: cfg.DirtyMax}}
 	quotas := &quota.Quotas{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Caps: caps, Data: data}
@@ -81,13 +82,14 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 		MaxIdle: cfg.MaxIdle, Idle: inode.List{OnlyUnused: true}, Suspects: inodes.NewSet()}
 	c.files = &fileio.Files{Env: env, Sessions: sessions, Requests: requests, Caps: caps, Store: store, Data: data,
 		Ahead: ahead, Inline: inlines, Quotas: quotas, Permit: permit, Atimes: atimes, Usage: meters}
+	c.walk = prefetch.New(requests, c.files, int64(cfg.MaxIdle/2), c.files.CacheLimit()/2)
 	c.locks = &filelock.Locks{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests}
 	c.names = &namespace.Namespace{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Changes: changes,
-		Files: c.files, Data: data, Inline: inlines, Quotas: quotas, Permit: permit, Atimes: atimes}
+		Files: c.files, Data: data, Walk: c.walk, Quotas: quotas, Permit: permit, Atimes: atimes}
 	c.recovery = &recovery.Recovery{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Replies: replies,
 		Caps: caps, Data: data, Quotas: quotas, Locks: c.locks, Redial: c.dialObjects}
 	c.sessions, c.inodes, c.requests, c.caps, c.store, c.data = sessions, inodes, requests, caps, store, data
-	c.quotas, c.changes, c.permit, c.atimes = quotas, changes, permit, atimes
+	c.quotas, c.changes, c.permit, c.atimes, c.trim.Prefetch = quotas, changes, permit, atimes, c.walk
 
 	env.Wrong, env.BeforeWait, env.AfterUnlock = cfg.Wrong, sessions.BeforeWait, func() { sessions.Flush(); data.Send() }
 	sessions.Cache, inodes.Unused = &dispatcher{c.recovery, c}, c.trim.Unused

@@ -1,9 +1,11 @@
 package integration
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -22,6 +24,24 @@ func asyncOps(t *testing.T, c *harness.Cluster, mnt string) int {
 	return mountCounter(t, c, mnt, "mount_async_ops_total")
 }
 
+const accessACL, defaultACL = "system.posix_acl_access", "system.posix_acl_default"
+
+// aclOf encodes an ACL with the permissions of mode, and perhaps with a named user.
+func aclOf(mode uint32, named bool) []byte {
+	b := []byte{2, 0, 0, 0}
+	add := func(tag byte, perm, id uint32) {
+		b = binary.LittleEndian.AppendUint32(append(b, tag, 0, byte(perm&7), 0), id)
+	}
+	if add(0x01, mode>>6, math.MaxUint32); named {
+		add(0x02, mode>>9, 1000)
+	}
+	if add(0x04, mode>>3, math.MaxUint32); named {
+		add(0x10, mode>>4, math.MaxUint32)
+	}
+	add(0x20, mode, math.MaxUint32)
+	return b
+}
+
 // randomChange returns an operation below root that a delegation may cover. Many fail.
 func randomChange(r *rand.Rand) func(root string) error {
 	name := func() string {
@@ -29,6 +49,8 @@ func randomChange(r *rand.Rand) func(root string) error {
 	}
 	p, q, dir := name(), name(), fmt.Sprint("d", r.IntN(2))
 	mode, id, value := uint32(r.IntN(0o10000)), r.IntN(3), []byte(strconv.Itoa(r.IntN(1000)))
+	times := []unix.Timespec{{Sec: int64(mode)}, {Sec: int64(mode), Nsec: []int64{5, unix.UTIME_NOW, unix.UTIME_OMIT}[id]}}
+	acl := aclOf(mode, id > 0)
 	changes := []func(p, q, dir string) error{
 		func(p, _, _ string) error { return os.WriteFile(p, value, fs.FileMode(mode&0o777)) },
 		func(p, _, _ string) error { return unix.Mknod(p, unix.S_IFREG|mode, 0) },
@@ -46,6 +68,13 @@ func randomChange(r *rand.Rand) func(root string) error {
 		func(p, _, _ string) error { return unix.Chown(p, id, -1) },
 		func(p, _, _ string) error { return unix.Setxattr(p, fmt.Sprint("user.", id), value, int(mode%3)) },
 		func(p, _, _ string) error { return unix.Removexattr(p, fmt.Sprint("user.", id)) },
+		func(p, q, _ string) error { return unix.Link(p, q) },
+		func(p, _, _ string) error { return unix.UtimesNano(p, times) },
+		func(_, _, dir string) error { return unix.UtimesNano(dir, times) },
+		func(p, _, _ string) error { return unix.Setxattr(p, accessACL, acl, 0) },
+		func(p, _, _ string) error { return unix.Removexattr(p, accessACL) },
+		func(_, _, dir string) error { return unix.Setxattr(dir, defaultACL, acl, 0) },
+		func(_, _, dir string) error { return unix.Removexattr(dir, defaultACL) },
 	}
 	change := changes[r.IntN(len(changes))]
 	return func(root string) error {
@@ -83,6 +112,14 @@ func describeAll(t *testing.T, root string, times bool) map[string]string {
 			value := make([]byte, 8)
 			n, err := unix.Getxattr(p, fmt.Sprint("user.", id), value)
 			line += fmt.Sprintf(" %q %v", value[:max(n, 0)], err)
+		}
+		for _, name := range []string{accessACL, defaultACL} {
+			value := make([]byte, 64)
+			n, err := unix.Lgetxattr(p, name, value)
+			line += fmt.Sprintf(" %x %v", value[:max(n, 0)], err)
+		}
+		if st.Mtim.Sec < 0o10000 { // it was set, and nothing has moved it since
+			line += fmt.Sprint(" ", st.Mtim)
 		}
 		if e.Type().IsRegular() && !times { // reading sets the access time
 			data, err := os.ReadFile(p)

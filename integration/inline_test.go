@@ -26,10 +26,10 @@ func mountCounter(t *testing.T, c *harness.Cluster, mnt string, parts ...string)
 			matches = matches && strings.Contains(line, part)
 		}
 		if matches {
-			var n int
+			var n float64
 			_, err := fmt.Sscan(line[strings.LastIndexByte(line, ' '):], &n)
 			must(t, err)
-			sum += n
+			sum += int(n)
 		}
 	}
 	return sum

@@ -53,6 +53,9 @@ func IsUserXattr(name string) bool {
 // SetOwnerAndMode are the fields of a setattr that OwnerAndMode applies.
 const SetOwnerAndMode = SetMode | SetUID | SetGID | SetKillSuid | SetKillSgid
 
+// SetTimes are those that set mtime and atime. From Level3 on they may be asynchronous too.
+const SetTimes = SetMtime | SetMtimeNow | SetAtime | SetAtimeNow
+
 // OwnerAndMode returns the mode and owner of an inode after a setattr.
 func (r *Request) OwnerAndMode(mode, uid, gid uint32) (newMode, newUID, newGID uint32) {
 	const typeBits, directory, setuid, setgid, groupExec = 0o170000, 0o040000, 0o4000, 0o2000, 0o010

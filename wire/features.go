@@ -14,4 +14,5 @@ const (
 	ClientInline                                  // reads InodeStat.InlineData
 	ClientAwaitingSafe                            // sends AwaitingSafe
 	ClientUsage                                   // answers UsageAsk
+	ClientVacate                                  // reads Recall.Vacate
 )

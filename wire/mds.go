@@ -171,6 +171,9 @@ type Recall struct {
 	Max      uint32
 
 	Unused *Unused `wire:"optional"` // also release this inode's cap, unless the client uses it
+	// Vacate is a directory that another client wants delegated, and then inodes in it. Their caps are
+	// to be released too, unless the client uses the directory.
+	Vacate []Ino `wire:"optional,3"`
 }
 
 // Safe is the watermark of section 7: everything ≤ Tid that it covers is durable, requests
@@ -278,10 +281,11 @@ const (
 	ReqRetry                          // unanswered, resent to an active rank
 	ReqParted                         // who asks knows Parted
 	ReqAsync                          // completed at Attr.Ctime under a delegation; a create names GivenIno
-	ReqReadAhead                      // lookup, readdir: inline files come with their data, Fr and Fc
+	ReqReadAhead                      // lookup, readdir: files without a writer come with Fr, Fc and any inline data
 	// ReqReclaim repeats an asynchronous request, a setlk or an open for writing up to Attr.Size of an
 	// evicted session. It fails with ESTALE if another client has used the inode since.
 	ReqReclaim
+	ReqPrefetch // lookup, readdir: nobody waits for it, so it fails with EBUSY rather than recall a delegation
 )
 
 // Rename flags, as renameat2's.

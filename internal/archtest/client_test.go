@@ -12,7 +12,7 @@ var clientComponents = []string{
 	"buffer",
 	"inode",
 	"request loss usage",
-	"capability atime permission filelock",
+	"capability atime permission filelock prefetch",
 	"inline reply trim",
 	"writeback delegation",
 	"quota recovery",

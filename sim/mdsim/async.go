@@ -18,6 +18,9 @@ var delegatedClass = class{"delegated", func(w *World) {
 	}
 }}
 
+// asyncLinks reports whether the run has them. The others keep more files under their delegations.
+func (w *World) asyncLinks() bool { return w.opt.Seed%3 == 1 }
+
 // inoRange is a session's delegated inode numbers.
 type inoRange struct {
 	next, end wire.Ino
@@ -70,6 +73,8 @@ func (p *proc) burst(dir, previous wire.Ino, left int) {
 			c.remove(wire.OpRmdir, dir, n, k)
 		case c.isDir(ino):
 			c.lookup(dir, n, k)
+		case choice == 3 && w.asyncLinks():
+			c.linkTo(ino, []wire.Ino{dir, previous}[w.rng.IntN(2)], w.fileName(), k)
 		case choice < 6:
 			c.rename(dir, n, []wire.Ino{dir, previous}[w.rng.IntN(2)], w.fileName(), 0, k)
 		default:
@@ -127,11 +132,20 @@ func (c *client) predict(r *wire.Request) (p [4]*node, ok bool) {
 	if r.Op == wire.OpSetattr && dir != nil {
 		dir, name = c.nodes[dir.parent], dir.name
 	}
-	if !c.w.async || !r.Op.Mutates() || r.Op == wire.OpSetxattr || r.Op == wire.OpLink || !c.holdsDelegation(dir) {
+	if !c.w.async || !r.Op.Mutates() || r.Op == wire.OpSetxattr || r.Op == wire.OpLink && !c.w.asyncLinks() || !c.holdsDelegation(dir) {
 		return p, false
 	}
 	in, ok := c.covered(dir, name)
 	switch p = [4]*node{dir, nil, in}; {
+	case r.Op == wire.OpLink:
+		if p[2] = c.nodes[r.Other]; !ok || in != nil || p[2] == nil {
+			return p, false
+		}
+		if p[1] = c.nodes[p[2].parent]; !c.holdsDelegation(p[1]) || p[1].at != dir.at {
+			return p, false
+		}
+		in, ok = c.covered(p[1], p[2].name)
+		return p, ok && in == p[2] && !in.isDir() && in.attr.Nlink == 1
 	case !ok || r.Op == wire.OpCreate || r.Op == wire.OpMkdir || in == nil:
 		return p, ok && (in == nil) == (r.Op == wire.OpCreate || r.Op == wire.OpMkdir)
 	case r.Op == wire.OpSetattr:
@@ -165,6 +179,8 @@ func (c *client) tryAsync(r *wire.Request, rec *record) bool {
 			r.Layout, m.Target.Attr.Mode, m.Target.Attr.Nlink = new(dir.layout), 0o100000|r.Mode, 1
 		}
 		m.Target.Cap, rec.got = new(r.ImpliedCap()), r.GivenIno
+	} else if r.Op == wire.OpLink {
+		m.Target, rec.got = &wire.InodeStat{Ino: in.ino}, in.ino
 	}
 	cl := &call{s: s, ino: r.Ino, req: r, rec: rec, moves: c.moves, over: true}
 	s.lastTid++
@@ -200,6 +216,9 @@ func (c *client) applyPrediction(r *wire.Request, p [4]*node) {
 		in.attr.Mode, _, _ = r.OwnerAndMode(in.attr.Mode, 0, 0)
 	case wire.OpCreate, wire.OpMkdir:
 		count(dir, in, +1)
+	case wire.OpLink:
+		count(dir, in, +1)
+		in.attr.Nlink, in.embedded = 2, false
 	case wire.OpUnlink, wire.OpRmdir:
 		count(dir, in, -1)
 		in.attr.Nlink = 0
@@ -233,7 +252,7 @@ func (cl *call) answered() {
 // hideOutdated removes what unanswered requests have changed from a message.
 func (in *node) hideOutdated(st *wire.InodeStat) {
 	if in.unanswered > 0 {
-		st.Valid = 0
+		st.Valid, st.Embedded = 0, st.Embedded && (in.embedded || in.attr.Nlink < 2)
 	}
 }
 

@@ -76,6 +76,7 @@ func (t *Times) add(s *session.Session, u wire.AtimeUpdate) bool {
 func (t *Times) send(s *session.Session) {
 	o := t.Inodes.Env.Begin(&op.Caller{Op: "atime"})
 	defer o.End()
+	o.Background = true
 	q := t.lock(s)
 	todo := q.pending
 	q.pending = nil
@@ -166,11 +167,15 @@ func (t *Times) Carry(in *inode.Inode, set wire.SetMask) {
 // BeforeRelease reports a queued read ahead of the release of the cap. Without the cap, nothing else
 // would keep a purge from taking the file for unused.
 func (t *Times) BeforeRelease(in *inode.Inode) {
-	if in.Cap.ID == 0 || in.Attr.Nlink == 0 {
+	if in.Cap.ID == 0 {
 		return
 	}
 	q := t.lock(in.At)
 	u, queued := q.pending[in.Ino]
+	if in.Attr.Nlink == 0 { // its rank would refuse the batch that it heads
+		delete(q.pending, in.Ino)
+		queued = false
+	}
 	if q.mu.Unlock(); queued {
 		t.Requests.Tell(&wire.Request{Op: wire.OpAtime, Ino: in.Ino, Atimes: []wire.AtimeUpdate{u}}, in)
 	}

@@ -57,7 +57,7 @@ func (w *World) AddReplies() {
 func (w *World) AddData() {
 	w.AddReplies()
 	w.Data = &writeback.Writer{Env: w.Env, Sessions: w.Sessions, Store: w.Caps.Store, Caps: w.Caps, Losses: w.Caps.Losses,
-		Inline: &inline.Cache{Inodes: w.Inodes, Requests: w.Requests, Caps: w.Caps}, Ahead: &readahead.Cache{},
+		Inline: &inline.Cache{Inodes: w.Inodes, Caps: w.Caps}, Ahead: &readahead.Cache{},
 		Files: w.Inodes.NewSet(), Budget: buffer.Budget{Max: 64 << 20}}
 	w.Caps.Data, w.Caps.Inline, w.Replies.Created = w.Data, w.Data.Inline.Apply, w.Data.Created
 	w.Alone(func(*op.Op) { w.Env.AfterUnlock = func() { w.Sessions.Flush(); w.Data.Send() } })

@@ -44,8 +44,11 @@ func (m *Manager) tryAsync(o *op.Op, r *wire.Request) (cl *request.Call, err err
 		p, ok := m.predict(o, r)
 		if gaps != o.Gaps() {
 			continue
-		} else if !ok {
+		} else if !ok && (asks > 0 || !lostFs(r, p.dir) || !m.wants(p.dir)) {
 			break
+		} else if !ok {
+			asks, err = 1, m.ask(o, p.dir)
+			continue
 		}
 		lacking := p.undelegated()
 		if lacking == nil {
@@ -63,6 +66,13 @@ func (m *Manager) tryAsync(o *op.Op, r *wire.Request) (cl *request.Call, err err
 		err = m.ask(o, cmp.Or(lacking, p.dir))
 	}
 	return nil, err
+}
+
+// lostFs reports whether a change of entries cannot be predicted because another client has taken Fs on
+// dir away. That one may be long gone, which the rank can tell.
+func lostFs(r *wire.Request, dir *inode.Inode) bool {
+	return r.Op.ChangesEntries() && dir != nil && dir.Dir != nil && dir.Cap.ID != 0 && !dir.HasFs() && !dir.HasParts() &&
+		!dir.Dir.Shared && dir.At.IsOpen() && dir.At.Speaks(wire.Level3)
 }
 
 // MakesInode reports whether a request creates one in a directory.
@@ -88,6 +98,9 @@ func (m *Manager) start(o *op.Op, r *wire.Request, p *prediction) (cl *request.C
 	m.Requests.StartOn(cl, nil, s, r.Ino)
 	rank.mu.Unlock()
 	close(cl.Done)
+	if at := m.Env.Now(); at-m.usedAt.Load() > idleAfter/8 {
+		m.usedAt.Store(at)
+	}
 	if m.Ops.Add(1); r.Op == wire.OpRename {
 		m.Kernel.Renaming(o, cl, p.dir, cmp.Or(p.newDir, p.dir))
 	}

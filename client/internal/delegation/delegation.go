@@ -28,7 +28,8 @@ import (
 const (
 	idleAfter = int64(500 * time.Millisecond) // a delegation is returned after this long without a change
 	// A client asks for one after firstStreak synchronous changes in a row. The number doubles, up to
-	// maxBackoff times, when it is refused or lost before it has served worthwhileOps.
+	// maxBackoff times, when it is refused or lost before it has served worthwhileOps. While other
+	// delegations are in use it asks at the first change, which then costs the same round trip.
 	firstStreak   = 2
 	maxBackoff    = 9
 	worthwhileOps = 8
@@ -54,7 +55,8 @@ type Manager struct {
 	Enabled  bool
 	Ops      atomic.Uint64 // asynchronous ones
 
-	ranks [wire.MaxRanks]rank
+	usedAt atomic.Int64 // roughly when any delegation last was; 0 after a refusal
+	ranks  [wire.MaxRanks]rank
 }
 
 // rank is what one has delegated besides directories. A request is queued under its lock, because the
@@ -174,9 +176,11 @@ func (m *Manager) Filter(dir *inode.Inode, c *wire.Cap) (stale bool) {
 func (m *Manager) wants(dir *inode.Inode) bool {
 	d, now := &dir.Dir.Delegation, m.Env.Now()
 	if now-d.UsedAt >= idleAfter {
-		d.Ops = 0
+		d.Ops, d.Backoff = 0, d.Backoff/2 // or short bursts would never ask again
 	}
-	if d.UsedAt, d.Ops = now, d.Ops+1; d.Ops <= firstStreak<<d.Backoff {
+	last := m.usedAt.Load()
+	eager := d.Backoff == 0 && dir.HasFs() && last != 0 && now-last < idleAfter
+	if d.UsedAt, d.Ops = now, d.Ops+1; !eager && d.Ops <= firstStreak<<d.Backoff {
 		return false
 	}
 	r := m.lockRank(dir.At)
@@ -204,7 +208,14 @@ func (m *Manager) ask(o *op.Op, dir *inode.Inode) error {
 	if err := m.Requests.Finish(o, cl); !errors.As(err, &refusal) {
 		return err
 	}
-	if refusal == syscall.ENOSYS {
+	if refusal == syscall.EAGAIN { // the client is alone there, but lacks Fs
+		if err := m.Requests.Refresh(o, dir, inode.StatMask); err == nil && dir.HasFs() {
+			return nil
+		} else if err != nil && !errors.As(err, &refusal) {
+			return err
+		}
+	}
+	if m.usedAt.Store(0); refusal == syscall.ENOSYS {
 		r = m.lockRank(s)
 		r.refused = true
 		r.mu.Unlock()

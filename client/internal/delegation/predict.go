@@ -2,16 +2,14 @@ package delegation
 
 import (
 	"cmp"
-	"slices"
 	"syscall"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/reply"
 	"github.com/capstan-fs/capstan/client/internal/request"
+	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -23,7 +21,7 @@ const maxXattr, maxXattrs = 4 << 10, 64 << 10
 
 // prediction names the inodes that a request changes.
 type prediction struct {
-	dir, newDir  *inode.Inode // whose delegations it needs; newDir only if it is another
+	dir, newDir  *inode.Inode // whose delegations it needs; newDir, a link's source, only if it is another
 	in, replaced *inode.Inode
 }
 
@@ -60,10 +58,10 @@ func (m *Manager) predict(o *op.Op, r *wire.Request) (p prediction, ok bool) {
 	if !r.Op.ChangesEntries() {
 		return m.predictAttrs(o, r)
 	}
-	if p.dir = m.Inodes.Lock(o, r.Ino); r.Op == wire.OpLink || !certainDir(p.dir) {
+	if p.dir = m.Inodes.Lock(o, r.Ino); !certainDir(p.dir) {
 		return p, false
 	}
-	if p.in, ok = m.certainEntry(o, p.dir, r.Name); !ok || (p.in == nil) != MakesInode(r.Op) {
+	if p.in, ok = m.certainEntry(o, p.dir, r.Name); !ok || (p.in == nil) != (MakesInode(r.Op) || r.Op == wire.OpLink) {
 		return p, false
 	}
 	switch r.Op {
@@ -74,9 +72,34 @@ func (m *Manager) predict(o *op.Op, r *wire.Request) (p prediction, ok bool) {
 		return p, empty && certainDir(p.in) && p.expected(r)
 	case wire.OpRename:
 		return m.predictRename(o, r, p)
+	case wire.OpLink:
+		return m.predictLink(o, r, p)
 	}
-	_, inheritsACL := inode.FindXattr(p.dir.Xattrs, inode.DefaultACL)
-	return p, CreatedType(r) != 0 && p.dir.Knows(wire.MaskXattr) && !inheritsACL
+	return p, CreatedType(r) != 0 && p.dir.Knows(wire.MaskXattr)
+}
+
+// certainParent returns the directory whose delegation would cover in, which may be nil.
+func (m *Manager) certainParent(o *op.Op, in *inode.Inode) (dir *inode.Inode, ok bool) {
+	if in == nil {
+		return nil, false
+	}
+	at := in.Location()
+	if dir = m.Inodes.Lock(o, at.Parent); !certainDir(dir) {
+		return nil, false
+	}
+	entry, ok := m.certainEntry(o, dir, at.Name)
+	return dir, ok && entry == in
+}
+
+// predictLink covers a file's second name. With it the file leaves its directory's delegation.
+func (m *Manager) predictLink(o *op.Op, r *wire.Request, p prediction) (prediction, bool) {
+	p.in = m.Inodes.Lock(o, r.Other)
+	from, ok := m.certainParent(o, p.in)
+	if from != p.dir {
+		p.newDir = from
+	}
+	return p, ok && from.At == p.dir.At && from.At.Speaks(wire.Level3) && !p.in.IsDir() && p.in.Attr.Nlink == 1 &&
+		p.in.Changes.Attrs == 0
 }
 
 // predictRename leaves directories to the rank: they can form a cycle, or have replicas.
@@ -122,26 +145,24 @@ func (m *Manager) predictAttrs(o *op.Op, r *wire.Request) (p prediction, ok bool
 	if r.Op == wire.OpTmpfile || in == nil || in.Changes.Attrs > 1 || r.Expect != nil && in.Attr.UID != r.UID {
 		return p, false // r itself is one of the changes
 	}
-	at := in.Location()
-	if p.dir = m.Inodes.Lock(o, at.Parent); !certainDir(p.dir) {
+	if p.dir, ok = m.certainParent(o, in); !ok || !in.Knows(wire.MaskXattr) {
 		return p, false
 	}
-	if p.in, ok = m.certainEntry(o, p.dir, at.Name); !ok || p.in != in || !in.Knows(wire.MaskXattr) {
+	newRank := in.At.Speaks(wire.Level3)
+	if p.in = in; r.Op == wire.OpSetattr {
+		return p, r.Set&^(wire.SetOwnerAndMode|wire.SetTimes) == 0 && (r.Set&wire.SetTimes == 0 || newRank && certainTimes(in))
+	}
+	if r.InodeFlags != nil || !wire.IsUserXattr(r.Xname) && (!xattr.IsACL(r.Xname) || !newRank) ||
+		len(r.Xval) > maxXattr || xattr.Bytes(in.Xattrs)+len(r.Xval) > maxXattrs {
 		return p, false
 	}
-	if r.Op == wire.OpSetattr {
-		return p, r.Set&^wire.SetOwnerAndMode == 0 && !in.HasACL
-	}
-	_, exists := inode.FindXattr(in.Xattrs, r.Xname)
-	total := len(r.Xval)
-	for _, kv := range in.Xattrs {
-		total += len(kv.Key) + len(kv.Val)
-	}
-	if r.Op == wire.OpRmxattr || r.OpenFlags&unix.XATTR_REPLACE != 0 {
-		ok = exists
-	}
-	return p, ok && wire.IsUserXattr(r.Xname) && r.InodeFlags == nil && (in.IsDir() || in.IsFile()) &&
-		(!exists || r.OpenFlags&unix.XATTR_CREATE == 0) && len(r.Xval) <= maxXattr && total <= maxXattrs
+	return p, xattr.Check(r, in.Attr.Mode) == 0 && xattr.Apply(r, in.Attr.Mode, in.Xattrs).Errno == 0
+}
+
+// certainTimes reports whether everything that changes the times of in has been sent.
+func certainTimes(in *inode.Inode) bool {
+	return in.Knows(wire.MaskFile) && !in.Unflushed() && in.Use.Writes+in.Use.ParkedWrites == 0 && !in.Mapping.MayBeDirty() &&
+		(in.Dir == nil || in.Dir.Timeouts.Changing == 0 && !in.HasParts())
 }
 
 // apply gives cl its reply, and changes the cache as that would.
@@ -158,6 +179,8 @@ func (m *Manager) apply(o *op.Op, cl *request.Call, p *prediction, now wire.Time
 		if x.Target, cl.Reply.Target = in, newStat(r, p.dir, now); p.dir.Attr.Size < wire.MaxInlineEntries {
 			cl.Reply.InlineMax = d.InlineMax
 		}
+	} else if r.Op == wire.OpLink {
+		x.Target, cl.Reply.Target = in, &wire.InodeStat{Ino: in.Ino, Attr: wire.Attr{Ctime: now}}
 	}
 	switch m.Replies.Apply(o, cl, x); r.Op {
 	case wire.OpUnlink, wire.OpRmdir:
@@ -168,6 +191,10 @@ func (m *Manager) apply(o *op.Op, cl *request.Call, p *prediction, now wire.Time
 			m.unlink(to, p.replaced, now)
 		}
 		in.Quota = to.Quota
+		setCtime(in, now)
+	case wire.OpLink:
+		countEntry(p.dir, in, +1, now)
+		in.Attr.Nlink, in.Embedded = in.Attr.Nlink+1, false
 		setCtime(in, now)
 	default:
 		in.Quota = p.dir.Quota
@@ -180,7 +207,7 @@ func (m *Manager) apply(o *op.Op, cl *request.Call, p *prediction, now wire.Time
 // newStat describes the inode that r makes in dir.
 func newStat(r *wire.Request, dir *inode.Inode, now wire.Time) *wire.InodeStat {
 	typ, implied := CreatedType(r), r.ImpliedCap()
-	a := wire.Attr{Mode: typ | r.Mode&0o7777&^(r.Umask&0o777), UID: r.UID, GID: r.GID, Nlink: 1, Change: 1,
+	a := wire.Attr{Mode: typ | r.Mode&0o7777, UID: r.UID, GID: r.GID, Nlink: 1, Change: 1,
 		Atime: now, Mtime: now, Ctime: now, Btime: now}
 	if dir.Attr.Mode&syscall.S_ISGID != 0 {
 		a.GID = dir.Attr.GID
@@ -194,6 +221,8 @@ func newStat(r *wire.Request, dir *inode.Inode, now wire.Time) *wire.InodeStat {
 	}
 	st := &wire.InodeStat{Ino: r.GivenIno, Valid: wire.MaskAll, Attr: a, Target: r.Target, HasXattrs: true,
 		Embedded: true, Cap: &implied}
+	st.Attr.Mode, st.Xattrs = xattr.Inherit(a.Mode, r.Umask, nil, dir.Xattrs)
+	st.HasACL = xattr.HasACL(st.Xattrs)
 	if r.Layout != nil {
 		st.SetFileLayout(*r.Layout)
 	}
@@ -223,13 +252,24 @@ func setCtime(in *inode.Inode, now wire.Time) {
 
 // applyAttrs applies a setattr, setxattr or rmxattr.
 func applyAttrs(in *inode.Inode, r *wire.Request, now wire.Time) {
-	if a := &in.Attr; r.Op == wire.OpSetattr {
-		a.Mode, a.UID, a.GID = r.OwnerAndMode(a.Mode, a.UID, a.GID)
-	} else {
-		in.Xattrs = slices.DeleteFunc(slices.Clone(in.Xattrs), func(kv wire.KV) bool { return kv.Key == r.Xname })
-		if i, _ := inode.FindXattr(in.Xattrs, r.Xname); r.Op == wire.OpSetxattr {
-			in.Xattrs = slices.Insert(in.Xattrs, i, wire.KV{Key: r.Xname, Val: r.Xval})
+	a := &in.Attr
+	if r.Op != wire.OpSetattr {
+		out := xattr.Apply(r, a.Mode, in.Xattrs)
+		if !out.Changed {
+			return
+		} else if out.Mode != a.Mode && in.Kernel.Lookups > 0 {
+			in.Kernel.Auth.Change(false) // no reply tells it
 		}
+		a.Mode, in.Xattrs, in.HasACL = out.Mode, out.List, xattr.HasACL(out.List)
+	} else if a.Mode, a.UID, a.GID = r.OwnerAndMode(a.Mode, a.UID, a.GID); r.Set&wire.SetMode != 0 {
+		in.Xattrs = xattr.Chmod(a.Mode, in.Xattrs)
+	}
+	atime, mtime := in.SetTimes(r.Set, r.Attr, now)
+	if atime { // the rank counts each, but not the mtime of a directory
+		in.TimeSeq++
+	}
+	if mtime && !in.IsDir() {
+		in.TimeSeq++
 	}
 	setCtime(in, now)
 }

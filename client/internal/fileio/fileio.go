@@ -148,7 +148,6 @@ func (f *Files) Open(o *op.Op, in *inode.Inode, flags uint32, killPriv bool) (*i
 			return nil, err
 		}
 	}
-	defer f.Inline.Opened(o, in)
 	return f.NewHandle(in, mode), nil
 }
 
@@ -163,10 +162,8 @@ func (f *Files) Release(h *inode.Handle) {
 	}
 	h.Lazy, h.Saved = false, nil
 	f.Kernel.Closed(in)
-	if f.Ahead.End(&h.Stream); in.Use.Opens.Read == 0 {
-		f.Ahead.Drop(in.Ahead, extent.Whole, 0)
-		in.Ahead = nil
-	}
+	f.Ahead.End(&h.Stream)
+	f.DropCached(in)
 	switch {
 	case !in.At.IsOpen() || in.Cap.Revoking:
 	case in.Buffer != nil:

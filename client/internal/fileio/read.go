@@ -106,19 +106,11 @@ func (f *Files) readCached(o *op.Op, h *inode.Handle, r extent.Range, page bool)
 	if o.Uncached || in.Use.Opens.Read == 0 || !in.Cap.Issued.Has(caps.FileRd|caps.FileCache) {
 		return nil, nil
 	}
-	layout, objects, barrier, pooled := in.Layout, f.Store.Granter, f.Store.Barrier(), f.Store.Metered
-	plan := f.Ahead.Plan(&in.Ahead, &h.Stream, &readahead.Read{Range: r, Layout: layout, Size: in.Attr.Size,
-		Version: in.Blocks.Version, Page: page, Buffered: in.Buffer.Holds,
-		Limit: min(f.Data.Budget.Limit(), readahead.MaxBytes), Now: f.Env.Now()})
+	plan, fetch := f.Ahead.Plan(&in.Ahead, &h.Stream, f.describe(in, r, page)), f.fetcher(in)
 	defer plan.Release()
 	var failed *readahead.Chunk
 	serve := func() {
-		for _, ch := range plan.Fetches {
-			index, off, _ := layout.Locate(ch.Off)
-			ch.Pooled = pooled
-			objects.Submit(wire.DataObject(layout.Pool, in.Ino, index), objio.On(wire.ObjRead, extent.Between(off, off+ch.Len())),
-				barrier, ch.Fetched)
-		}
+		fetch(plan.Fetches)
 		for _, ch := range plan.Chunks {
 			if !op.Fired(ch.Done) {
 				err = o.Sleep(ch.Done)
@@ -146,6 +138,41 @@ func (f *Files) readCached(o *op.Op, h *inode.Handle, r extent.Range, page bool)
 		f.Ahead.Drop(in.Ahead, failed.Range, 0)
 	}
 	return data, err
+}
+
+func (f *Files) describe(in *inode.Inode, r extent.Range, page bool) *readahead.Read {
+	return &readahead.Read{Range: r, Layout: in.Layout, Size: in.Attr.Size, Version: in.Blocks.Version, Page: page,
+		Buffered: in.Buffer.Holds, Limit: f.CacheLimit(), Now: f.Env.Now()}
+}
+
+// CacheLimit is that of the read cache.
+func (f *Files) CacheLimit() int64 { return min(f.Data.Budget.Limit(), readahead.MaxBytes) }
+
+// fetcher returns the function that begins to read chunks of in. That runs without locks.
+func (f *Files) fetcher(in *inode.Inode) func([]*readahead.Chunk) {
+	layout, objects, barrier, pooled := in.Layout, f.Store.Granter, f.Store.Barrier(), f.Store.Metered
+	return func(chunks []*readahead.Chunk) {
+		for _, ch := range chunks {
+			index, off, _ := layout.Locate(ch.Off)
+			ch.Pooled = pooled
+			objects.Submit(wire.DataObject(layout.Pool, in.Ino, index), objio.On(wire.ObjRead, extent.Between(off, off+ch.Len())),
+				barrier, ch.Fetched)
+		}
+	}
+}
+
+// Prefetch begins to read all of a file into the cache. Its size is current, and Fr and Fc are held.
+func (f *Files) Prefetch(o *op.Op, in *inode.Inode) {
+	chunks, fetch := f.Ahead.Prefetch(&in.Ahead, f.describe(in, extent.Between(0, in.Attr.Size), false)), f.fetcher(in)
+	o.Unlocked(func() { fetch(chunks) })
+}
+
+// DropCached empties the read cache of a file, unless that is open for reading.
+func (f *Files) DropCached(in *inode.Inode) {
+	if in.Use.Opens.Read == 0 {
+		f.Ahead.Drop(in.Ahead, extent.Whole, 0)
+		in.Ahead = nil
+	}
 }
 
 // callSpans runs an operation on each span of r.

@@ -1,43 +1,29 @@
 // Package inline caches the data of small files that keep it in their inodes (docs/internals/inline.md).
 // Such data never changes, so a copy is good while the latest cap says that the file is inline.
-//
-// While a program opens one inline file after another, lookups and listings bring the data along, and
-// the rest of each directory that it enters is fetched in the background.
 package inline
 
 import (
 	"sync/atomic"
-	"time"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/capability"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
-	"github.com/capstan-fs/capstan/client/internal/dentry"
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/client/internal/op"
-	"github.com/capstan-fs/capstan/client/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-const (
-	maxBytes    = 32 << 20           // besides the data of files that are in use
-	walkOpens   = 2                  // first opens that make a walk
-	walkPause   = int64(time.Second) // without one, the walk is over
-	maxPrefetch = maxBytes / 2       // bytes of one directory
-)
+// maxBytes limits the data besides that of files in use.
+const maxBytes = 32 << 20
 
 // Cache bounds the data of all inodes.
 type Cache struct {
-	Inodes   *inode.Table
-	Requests *request.Sender
-	Caps     *capability.Manager
-	MaxRows  int // that one prefetch lists
+	Inodes *inode.Table
+	Caps   *capability.Manager
 
-	bytes, opens, lastOpen atomic.Int64
-	prefetching            atomic.Bool // one directory at a time
-
+	bytes atomic.Int64
 	mu    lock.Leaf
 	queue []wire.Ino // oldest first; some have no data any more
 }
@@ -55,7 +41,6 @@ func (c *Cache) Apply(in *inode.Inode, st *wire.InodeStat) {
 		return
 	}
 	if x.Data == nil && len(st.InlineData) > 0 {
-		x.Unread = in.Use.Opens.Read == 0
 		c.Put(in, st.InlineData)
 	}
 	if m.Pending &^= capstate.WriteBits; x.Data == nil || !m.Pending.Has(caps.FileCache) {
@@ -128,59 +113,4 @@ func (c *Cache) Read(o *op.Op, h *inode.Handle, r extent.Range) (data []byte, ok
 	}
 	end := min(r.End, uint64(len(in.Inline.Data)))
 	return in.Inline.Data[min(r.Off, end):end:end], true, nil
-}
-
-// Flag returns the one for a lookup or a listing.
-func (c *Cache) Flag() wire.ReqFlags {
-	if c.opens.Load() >= walkOpens && c.Inodes.Env.Now()-c.lastOpen.Load() < walkPause {
-		return wire.ReqReadAhead
-	}
-	return 0
-}
-
-// Opened counts the first open of an inline file, and may begin a prefetch.
-func (c *Cache) Opened(o *op.Op, in *inode.Inode) {
-	if !in.Inline.Unread {
-		return
-	}
-	now := c.Inodes.Env.Now()
-	if in.Inline.Unread = false; now-c.lastOpen.Swap(now) >= walkPause {
-		c.opens.Store(0)
-	}
-	if c.opens.Add(1) < walkOpens || c.prefetching.Load() {
-		return
-	}
-	c.Inodes.Visit(o, in.Location().Parent, func(dir *inode.Inode) {
-		d := dir.Dir // without Fs, others change it
-		if d != nil && !dir.HasParts() && dir.HasFs() && d.Prefetched != d.Names.Gen() && !c.prefetching.Swap(true) {
-			d.Prefetched = d.Names.Gen()
-			dir.Go("prefetch", func(o *op.Op) { c.prefetch(o, dir) })
-		}
-	})
-}
-
-// prefetch lists a directory for its inline data. It ends early where there is little.
-func (c *Cache) prefetch(o *op.Op, dir *inode.Inode) {
-	defer c.prefetching.Store(false)
-	var cookie uint64
-	for bytes, rows := 0, 0; bytes < maxPrefetch && rows < c.MaxRows && c.Flag() != 0; {
-		m, err := c.Requests.Ask(o, &wire.Request{Op: wire.OpReaddir, Ino: dir.Ino, Cookie: cookie, Max: dentry.PageRows,
-			Flags: wire.ReqReadAhead})
-		if err != nil {
-			c.Inodes.Env.Log.Debug().Err(err).Stringer("ino", dir.Ino).Msg("prefetch")
-			return
-		}
-		found := 0
-		for i := range m.Entries {
-			c.Inodes.Visit(o, m.Entries[i].Ino, func(in *inode.Inode) {
-				if in.Inline.Data != nil {
-					bytes, found = bytes+len(in.Inline.Data), found+1
-				}
-			})
-		}
-		if m.End || found <= len(m.Entries)/8 {
-			return
-		}
-		cookie, rows = m.Entries[len(m.Entries)-1].Cookie, rows+len(m.Entries)
-	}
 }

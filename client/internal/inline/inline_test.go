@@ -3,7 +3,6 @@ package inline_test
 import (
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/capstan-fs/capstan/caps"
 	ct "github.com/capstan-fs/capstan/client/internal/clienttest"
@@ -17,7 +16,7 @@ import (
 func run(t *testing.T, test func(*ct.World, *inline.Cache)) {
 	ct.Run(t, func(w *ct.World) {
 		w.AddCaps()
-		c := &inline.Cache{Inodes: w.Inodes, Requests: w.Requests, Caps: w.Caps, MaxRows: 100}
+		c := &inline.Cache{Inodes: w.Inodes, Caps: w.Caps}
 		w.Caps.Inline = c.Apply
 		test(w, c)
 	})
@@ -70,28 +69,5 @@ func TestFullCacheEvictsTheOldestUnusedFileWithItsCaps(t *testing.T) {
 			in := w.Inodes.Get(ino)
 			ct.Equal(w, fmt.Sprint("data and Fr of ", ino), []bool{in.Inline.Data != nil, in.Holds(caps.FileRd)}, []bool{kept, kept})
 		}
-	})
-}
-
-func TestOpensInARowPrefetchTheDirectoryOnce(t *testing.T) {
-	run(t, func(w *ct.World, c *inline.Cache) {
-		w.Root.AsDir()
-		open := func(ino wire.Ino) {
-			in := show(w, ino, ct.Reader, []byte("x"))
-			w.With(in, func(o *op.Op) { c.Opened(o, in) })
-		}
-		open(7)
-		w.Pass(time.Second)
-		open(8)
-		w.AskedAll()
-		ct.Equal(w, "flag before a walk", c.Flag(), 0)
-		open(9)
-		ct.Equal(w, "flag during it", c.Flag(), wire.ReqReadAhead)
-		w.Reply(w.Asked(wire.OpReaddir), wire.Reply{Entries: []wire.DirEntry{{Ino: 7, Cookie: 70}}})
-		next := w.Asked(wire.OpReaddir)
-		ct.Equal(w, "cookie", next.Cookie, 70)
-		w.Reply(next, wire.Reply{Entries: []wire.DirEntry{{Ino: 99, Cookie: 80}}}) // nothing is inline there
-		open(10)
-		w.AskedAll()
 	})
 }

@@ -5,10 +5,10 @@ package inode
 
 import (
 	"slices"
-	"strings"
 	"sync/atomic"
 	"syscall"
 
+	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/blockmap"
 	"github.com/capstan-fs/capstan/client/internal/buffer"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
@@ -22,6 +22,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/chain"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/internal/base/perm"
+	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -52,6 +53,7 @@ type Inode struct {
 	Buffer  *buffer.Buffer   // writeback; nil: nothing is buffered
 	Ahead   *readahead.File  // fileio
 	Blocks  blockmap.Cache   // fileio
+	Guess   Guess            // prefetch
 	Inline  Inline           // inline
 	Quota   Quota            // quota
 	Kernel  Kernel           // kernelcache
@@ -63,6 +65,7 @@ type Inode struct {
 
 	Stranded      bool // recovery: an eviction has taken its buffer, flushes or locks
 	MaybeUnlinked bool // trim: another host has changed its links while it was in use
+	Unwanted      bool // trim: its cap goes back as soon as the kernel forgets it
 
 	Saved    *mountstate.Inode
 	attrsSet bool // times or size were changed under Fx, which no size recovery would find
@@ -109,7 +112,6 @@ type Inline struct {
 	Max     uint32 // it may become inline up to this size: this client made it, and has stored nothing
 	Is      bool
 	Sending bool   // a flush carries the data, and the rank's messages may not reflect that yet
-	Unread  bool   // the data came ahead of any open
 	Data    []byte // nil: not cached
 }
 
@@ -139,8 +141,21 @@ type Dir struct {
 	Moved      uint64         // replies to requests from before this change of ours are outdated
 	Regain     capstate.Regain
 	Delegation Delegation
-	Prefetched uint64 // the generation of Names in which its inline files were fetched
+	UsedAt     int64 // when a program last looked a name up, listed or changed it
+	Walk       Walk
 }
+
+// Walk is how far package prefetch has come in a directory.
+type Walk struct {
+	Rows              []wire.DirEntry // the listing that the indexes refer to
+	NextFile, NextDir int
+	Misses            int    // lookups that had to ask since the last listing
+	Relisted          uint64 // the generation of Names in which it was listed for the caps of its files
+	Listing, Running  bool   // a prefetch of the directory itself, or of its entries, is under way
+}
+
+// Guess is what was prefetched of an inode and is still unused: rows of a directory, or bytes of a file.
+type Guess struct{ Amount, At int64 }
 
 // Delegation is Fx on a directory.
 type Delegation struct {
@@ -165,6 +180,7 @@ type Handle struct {
 	Read, Write, Append bool
 	Lazy                bool
 	Direct, Keep        bool // as chosen at the open: it bypasses the kernel's pages; those may stay
+	Listed              bool // the directory's last rows were returned
 	CheckedCaps         bool // security.capability was asked for
 	ErrorsSeen          uint64
 	Cursor              dentry.Cursor
@@ -225,6 +241,7 @@ func (in *Inode) Go(what string, f func(*op.Op)) {
 func (in *Inode) Run(what string, f func(*op.Op)) {
 	o := in.table.Env.Begin(&op.Caller{Op: what, Ino: in.Ino})
 	defer o.End()
+	o.Background = true
 	in.Lock(o)
 	f(o)
 }
@@ -281,6 +298,16 @@ func (in *Inode) HasLateTime() bool { return in.Dirty.Late != wire.Time{} }
 // Used reports whether the file is open, or the write-back of its pages is still to be reported.
 func (in *Inode) Used() bool { return in.Use.Opens.Any() || in.HasLateTime() }
 
+// NeverOpened reports whether the file has not been open since it came into the cache.
+func (in *Inode) NeverOpened() bool {
+	return in.Use.LastRead == 0 && in.Use.LastWrite == 0 && !in.Use.Opens.Any()
+}
+
+// Prefetched reports whether the caps of an open have come ahead of it.
+func (in *Inode) Prefetched() bool {
+	return in.NeverOpened() && in.Cap.Issued.Has(caps.FileRd|caps.FileCache)
+}
+
 // Unflushed reports whether the OSDs or the rank have yet to be sent something.
 func (in *Inode) Unflushed() bool { return in.Buffer != nil || in.Dirty.Is || in.HasLateTime() }
 
@@ -312,18 +339,10 @@ func (in *Inode) AwaitTruncate(o *op.Op) (err error) {
 	return err
 }
 
-// DefaultACL is the xattr of the ACL that new entries of a directory inherit.
-const DefaultACL = "system.posix_acl_default"
-
-// FindXattr searches a sorted list.
-func FindXattr(list []wire.KV, name string) (int, bool) {
-	return slices.BinarySearchFunc(list, name, func(kv wire.KV, name string) int { return strings.Compare(kv.Key, name) })
-}
-
 // Xattr returns the value of an xattr in a list.
 func Xattr(list []wire.KV, name string) ([]byte, error) {
-	if i := slices.IndexFunc(list, func(kv wire.KV) bool { return kv.Key == name }); i >= 0 {
-		return list[i].Val, nil
+	if val, exists := xattr.Get(list, name); exists {
+		return val, nil
 	}
 	return nil, syscall.ENODATA
 }

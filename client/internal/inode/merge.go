@@ -74,6 +74,9 @@ func (in *Inode) hideOutdated(st *wire.InodeStat) {
 	if st.Valid, st.HasXattrs = st.Valid&wire.MaskFile, false; in.IsDir() {
 		st.Valid = 0
 	}
+	if st.Embedded = st.Embedded && in.Embedded; st.TimeSeq < in.TimeSeq {
+		st.Attr.Atime, st.Attr.Mtime, st.TimeSeq = in.Attr.Atime, in.Attr.Mtime, in.TimeSeq
+	}
 	if in.Quota.Unlinked {
 		st.Realm = wire.RealmUnlinked
 	}
@@ -161,6 +164,19 @@ func (in *Inode) Wrote(r extent.Range) {
 	}
 	in.touch(wire.TimeOf(time.Now()))
 	in.MarkDirty()
+}
+
+// SetTimes applies those of a setattr, and reports which it has set.
+func (in *Inode) SetTimes(set wire.SetMask, to wire.SetAttr, now wire.Time) (atime, mtime bool) {
+	apply := func(t *wire.Time, given, current wire.SetMask, value wire.Time) bool {
+		if set&current != 0 {
+			*t = now
+		} else if set&given != 0 {
+			*t = value
+		}
+		return set&(given|current) != 0
+	}
+	return apply(&in.Attr.Atime, wire.SetAtime, wire.SetAtimeNow, to.Atime), apply(&in.Attr.Mtime, wire.SetMtime, wire.SetMtimeNow, to.Mtime)
 }
 
 // MarkSparse notes that the file may have holes.

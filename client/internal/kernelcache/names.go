@@ -79,7 +79,7 @@ func (c *Cache) Trust(o *op.Op, dir *inode.Inode, name string, in *inode.Inode, 
 	inode.Trust(e, ttl, now)
 	c.answer(o, dir, name, now)
 	// The attributes of a prefetched file get one too, which saves a GETATTR before its open.
-	if in != nil && in.Inline.Unread && !in.Kernel.Known && in.Kernel.ShownBy == nil && in.Kernel.Lookups == 1 {
+	if in != nil && in.Prefetched() && !in.Kernel.Known && in.Kernel.ShownBy == nil && in.Kernel.Lookups == 1 {
 		in.Kernel.ShownBy = dir
 		e.Attr = in.Show()
 	}

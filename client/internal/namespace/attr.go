@@ -43,8 +43,6 @@ func (n *Namespace) Modes(dir *inode.Inode) (inode.Attr, bool) {
 	return inode.Attr{Attr: dir.Attr, Ino: dir.Ino, Blocks: 8}, true
 }
 
-const timeBits = wire.SetMtime | wire.SetMtimeNow | wire.SetAtime | wire.SetAtimeNow
-
 // Setattr changes attributes. The answer has no timeout, because the kernel does not check it against
 // invalidations that have overtaken it.
 func (n *Namespace) Setattr(o *op.Op, in *inode.Inode, set wire.SetMask, to wire.SetAttr) (inode.Attr, error) {
@@ -55,10 +53,10 @@ func (n *Namespace) Setattr(o *op.Op, in *inode.Inode, set wire.SetMask, to wire
 	case err != nil:
 	case set&wire.SetSize != 0 && in.IsFile():
 		cl, err = n.Files.Resize(o, in, r)
-	case set&timeBits != 0 && permission.MaySetTimes(o, in) && setTimes(in, set, to):
+	case set&wire.SetTimes != 0 && permission.MaySetTimes(o, in) && setTimes(in, set, to):
 		n.Atimes.Carry(in, set)
 	default:
-		if set&timeBits != 0 { // the mtime of earlier writes would overwrite the new one
+		if set&wire.SetTimes != 0 { // the mtime of earlier writes would overwrite the new one
 			err = n.Files.SettleWrites(o, in)
 		}
 		if err == nil {
@@ -85,20 +83,13 @@ func (n *Namespace) Setattr(o *op.Op, in *inode.Inode, set wire.SetMask, to wire
 // setTimes changes mtime and atime under Fx, where nobody else can look, and reports whether it could.
 // So a copy that sets the times after writing costs no request, and its data stays buffered.
 func setTimes(in *inode.Inode, set wire.SetMask, to wire.SetAttr) bool {
-	if set&^(timeBits|wire.SetCtime) != 0 || !in.IsFile() || in.Cap.Revoking || in.Use.Writes > 0 ||
+	if set&^(wire.SetTimes|wire.SetCtime) != 0 || !in.IsFile() || in.Cap.Revoking || in.Use.Writes > 0 ||
 		!in.Knows(wire.MaskFile) || !in.Cap.Issued.Has(caps.FileExcl|caps.FileWr) {
 		return false
 	}
 	a, now := &in.Attr, wire.TimeOf(time.Now())
-	if set&wire.SetMtimeNow != 0 {
-		a.Mtime = now
-	} else if set&wire.SetMtime != 0 {
-		a.Mtime = to.Mtime
-	}
-	if set&wire.SetAtimeNow != 0 {
-		a.Atime, in.Dirty.Set = now, in.Dirty.Set|wire.SetAtime
-	} else if set&wire.SetAtime != 0 {
-		a.Atime, in.Dirty.Set = to.Atime, in.Dirty.Set|wire.SetAtime
+	if atime, _ := in.SetTimes(set, to, now); atime {
+		in.Dirty.Set |= wire.SetAtime
 	}
 	if a.Ctime = wire.MaxTime(a.Ctime, now); set&wire.SetCtime != 0 {
 		a.Ctime = wire.MaxTime(a.Ctime, to.Ctime)

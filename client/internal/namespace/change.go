@@ -53,7 +53,8 @@ func (n *Namespace) change(o *op.Op, dir, newDir *inode.Inode, r *wire.Request, 
 
 func (n *Namespace) changed(dir *inode.Inode) {
 	dir.Dir.Timeouts.Changing--
-	dir.Dir.Timeouts.Changed = n.Env.Now()
+	dir.Dir.UsedAt = n.Env.Now()
+	dir.Dir.Timeouts.Changed = dir.Dir.UsedAt
 }
 
 // prepareRename ends the timeout of a name that is about to move to another rank. The kernel would carry

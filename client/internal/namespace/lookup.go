@@ -11,10 +11,10 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/delegation"
 	"github.com/capstan-fs/capstan/client/internal/dentry"
 	"github.com/capstan-fs/capstan/client/internal/fileio"
-	"github.com/capstan-fs/capstan/client/internal/inline"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/permission"
+	"github.com/capstan-fs/capstan/client/internal/prefetch"
 	"github.com/capstan-fs/capstan/client/internal/quota"
 	"github.com/capstan-fs/capstan/client/internal/request"
 	"github.com/capstan-fs/capstan/client/internal/session"
@@ -40,7 +40,7 @@ type Namespace struct {
 	Changes  *delegation.Manager
 	Files    *fileio.Files
 	Data     *writeback.Writer
-	Inline   *inline.Cache
+	Walk     *prefetch.Walker
 	Quotas   *quota.Quotas
 	Permit   *permission.Checker
 	Atimes   *atime.Times
@@ -59,9 +59,15 @@ func (n *Namespace) Lookup(o *op.Op, dir *inode.Inode, name string) (e inode.Ent
 }
 
 func (n *Namespace) lookup(o *op.Op, dir *inode.Inode, name string) (e inode.Entry, err error) {
-	in, ino, known := n.Inodes.LockEntry(o, dir, name)
-	if !known || ino != 0 && (in == nil || in.Cap.ID == 0) {
-		cl, err := n.Requests.Do(o, &wire.Request{Op: wire.OpLookup, Ino: dir.Ino, Name: name, Flags: n.Inline.Flag()})
+	dir.AsDir().UsedAt = n.Env.Now()
+	in, found := n.cached(o, dir, name)
+	if !found && n.Walk.Missed(o, dir) {
+		in, found = n.cached(o, dir, name)
+	}
+	if found {
+		n.Walk.Found(dir)
+	} else {
+		cl, err := n.Requests.Do(o, &wire.Request{Op: wire.OpLookup, Ino: dir.Ino, Name: name, Flags: n.Walk.Flag()})
 		defer cl.Release()
 		if in = nil; err != syscall.ENOENT {
 			if err != nil || cl.Target == nil {
@@ -91,6 +97,12 @@ func (n *Namespace) lookup(o *op.Op, dir *inode.Inode, name string) (e inode.Ent
 		n.Kernel.Trust(o, dir, name, in, &e)
 	}
 	return e, err
+}
+
+// cached returns what a name leads to, or nil for an absent one, if the rank need not be asked.
+func (n *Namespace) cached(o *op.Op, dir *inode.Inode, name string) (in *inode.Inode, found bool) {
+	in, ino, known := n.Inodes.LockEntry(o, dir, name)
+	return in, known && (ino == 0 || in != nil && in.Cap.ID != 0)
 }
 
 // Entry gives the kernel a reference to in. Attributes that were never known are asked for, since a
@@ -128,6 +140,19 @@ func (n *Namespace) ByNumber(o *op.Op, ino wire.Ino, name string) (inode.Entry, 
 // Rows returns some rows after a cookie, which is 0 at the start. end: nothing follows them.
 func (n *Namespace) Rows(o *op.Op, h *inode.Handle, cookie uint64) (rows []wire.DirEntry, end bool, err error) {
 	dir := h.Inode
+	if err := n.Walk.AwaitListing(o, dir); err != nil {
+		return nil, false, err
+	}
+	dir.Dir.UsedAt = n.Env.Now()
+	if rows, end, err = n.rows(o, h, cookie); end && !h.Listed {
+		h.Listed = true
+		n.Walk.Listed(o, dir)
+	}
+	return rows, end, err
+}
+
+func (n *Namespace) rows(o *op.Op, h *inode.Handle, cookie uint64) (rows []wire.DirEntry, end bool, err error) {
+	dir := h.Inode
 	if all := dir.Listing(); all != nil {
 		return dentry.After(all, cookie), true, nil
 	}
@@ -150,7 +175,7 @@ func (n *Namespace) readPage(o *op.Op, dir *inode.Inode, after uint64) (p dentry
 	p.From = after
 	for first := true; ; first = false {
 		cl, err := n.Requests.Do(o, &wire.Request{Op: wire.OpReaddir, Ino: dir.Ino, Cookie: after, Max: dentry.PageRows,
-			Flags: n.Inline.Flag()})
+			Flags: n.Walk.Flag()})
 		if cl.Release(); err != nil {
 			return p, err
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/namespace"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/permission"
+	"github.com/capstan-fs/capstan/client/internal/prefetch"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -35,7 +36,7 @@ func run(t *testing.T, test func(*ct.World, *namespace.Namespace)) {
 		changes := &delegation.Manager{Env: w.Env, Sessions: w.Sessions, Inodes: w.Inodes, Requests: w.Requests, Caps: w.Caps,
 			Kernel: ct.Nothing{}}
 		test(w, &namespace.Namespace{Env: w.Env, Sessions: w.Sessions, Inodes: w.Inodes, Requests: w.Requests, Changes: changes,
-			Files: f, Data: w.Data, Inline: f.Inline, Quotas: f.Quotas, Permit: f.Permit, Atimes: f.Atimes, Kernel: kernel{w: w}})
+			Files: f, Data: w.Data, Walk: prefetch.New(w.Requests, f, 0, 0), Quotas: f.Quotas, Permit: f.Permit, Atimes: f.Atimes, Kernel: kernel{w: w}})
 	})
 }
 

@@ -56,8 +56,9 @@ func NewEnv(log zerolog.Logger, now func() int64) *Env {
 type Op struct {
 	Caller
 	lock.Hold
-	env     *Env
-	waiting waiter
+	Background bool // no caller waits for it, so Waits keeps no durations
+	env        *Env
+	waiting    waiter
 }
 
 var spare = sync.Pool{New: func() any { return new(Op) }}
@@ -81,7 +82,7 @@ func (e *Env) begin(k *Caller, exclusive bool) *Op {
 func (o *Op) End() {
 	env := o.env
 	o.Suspend()
-	o.Caller, o.env = Caller{}, nil
+	o.Caller, o.env, o.Background = Caller{}, nil, false
 	spare.Put(o)
 	env.AfterUnlock()
 }

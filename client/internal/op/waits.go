@@ -113,8 +113,9 @@ func (w *Waits) remove(o *Op) {
 	x := o.waiting.Waiter
 	d := time.Since(x.Since)
 	w.mu.Lock()
-	w.list.Remove(&o.waiting)
-	w.took[x.Why.Kind].Add(int64(d))
+	if w.list.Remove(&o.waiting); !o.Background {
+		w.took[x.Why.Kind].Add(int64(d))
+	}
 	w.mu.Unlock()
 	o.waiting = waiter{}
 	if limit := w.Limit.Load(); limit <= 0 || int64(d) < limit || x.Why.forFileLock() {

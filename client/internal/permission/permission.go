@@ -21,6 +21,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/request"
 	"github.com/capstan-fs/capstan/internal/base/perm"
+	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -50,9 +51,7 @@ func (c *Checker) File(o *op.Op, in *inode.Inode) (perm.File, error) {
 		return f, err
 	}
 	xattrs, err := c.Requests.Xattrs(o, in)
-	if i, exists := inode.FindXattr(xattrs, perm.ACLXattr); exists {
-		f.ACL = xattrs[i].Val
-	}
+	f.ACL, _ = xattr.Get(xattrs, xattr.AccessACL)
 	return f, err
 }
 
@@ -209,7 +208,7 @@ func (c *Checker) AsOwner(o *op.Op, in *inode.Inode, r *wire.Request) (*request.
 	in.Changes.Attrs++
 	defer func() { in.Changes.Attrs-- }()
 	const reserved = wire.SetMode | wire.SetUID | wire.SetGID | wire.SetAtime | wire.SetMtime
-	if !o.Restricted() || r.Set&reserved == 0 && r.Xname != perm.ACLXattr && r.Xname != inode.DefaultACL {
+	if !o.Restricted() || r.Set&reserved == 0 && !xattr.IsACL(r.Xname) {
 		return c.Change(o, r)
 	}
 	for caller := o.UID; ; {

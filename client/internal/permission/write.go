@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/internal/base/perm"
+	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -101,7 +102,7 @@ func (c *Checker) KillFileCaps(o *op.Op, h *inode.Handle) error {
 	}
 	xattrs, err := c.Requests.Xattrs(o, h.Inode)
 	h.CheckedCaps = h.CheckedCaps || !known && err == nil
-	if _, exists := inode.FindXattr(xattrs, name); exists {
+	if _, exists := xattr.Get(xattrs, name); exists {
 		err = c.Requests.Run(o, &wire.Request{Op: wire.OpRmxattr, Ino: h.Inode.Ino, Xname: name})
 	}
 	if errors.Is(err, syscall.ENODATA) {

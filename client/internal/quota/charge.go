@@ -11,6 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/internal/base/perm"
+	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -230,8 +231,8 @@ func (q *Quotas) limitedXattr(o *op.Op, in *inode.Inode, name string) (kv *wire.
 		return nil, false, err
 	}
 	list, err := q.Requests.Xattrs(o, in)
-	if i, exists := inode.FindXattr(list, name); exists {
-		kv = &list[i]
+	if val, exists := xattr.Get(list, name); exists {
+		kv = &wire.KV{Key: name, Val: val}
 	}
 	return kv, true, err
 }
@@ -254,7 +255,7 @@ func (q *Quotas) inheritedBytes(o *op.Op, dir *inode.Inode, r *wire.Request) (n 
 	if !dir.HasACL && dir.Knows(wire.MaskAuth) || r.Op == wire.OpSymlink || r.Op == wire.OpLink || r.Op == wire.OpRename {
 		return 0, nil
 	}
-	acl, _, err := q.limitedXattr(o, dir, inode.DefaultACL)
+	acl, _, err := q.limitedXattr(o, dir, xattr.DefaultACL)
 	if acl == nil {
 		return 0, err
 	}

@@ -1,5 +1,5 @@
 // Package readahead holds what was read ahead, and what handles without the kernel's pages have read.
-// It keeps data of open files only, and never bytes that are also in the write buffer.
+// It keeps data of open and prefetched files, and never bytes that are also in the write buffer.
 package readahead
 
 import (

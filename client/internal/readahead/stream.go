@@ -54,7 +54,7 @@ func (n *streamCount) note(s *Stream, now int64) int {
 	if second := now/int64(time.Second) + 1; second != n.second {
 		n.second, n.now, n.last = second, 0, n.now
 	}
-	if s.run > maxChunk && s.counted != n.second {
+	if s.ahead > 0 && s.counted != n.second {
 		s.counted = n.second
 		n.now++
 	}
@@ -94,26 +94,20 @@ func (c *Cache) Plan(file **File, s *Stream, r *Read) (p Plan) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// Streams share the cache, or each one's read-ahead would evict that of the others.
+	// Streams share the cache, or each one's read-ahead would evict that of the others. Rounding to
+	// chunks may double a window.
 	window := max(plainWindow, 2*r.Layout.Run()*uint64(r.Layout.StripeCount))
-	window = min(window, limit/2/uint64(c.streams.note(s, r.Now)))
+	window = min(window, limit/4/uint64(c.streams.note(s, r.Now)))
 	var slack uint64
 	if r.Page {
 		slack = kernelWindow
 	}
 	first, fetchedTo := s.next == 0, s.ahead
 	ahead := s.advance(r.Range, slack, window)
-	if *file == nil {
-		if first || r.Page && s.ahead == 0 {
-			return p // many handles read only once, and the kernel keeps its pages
-		}
-		*file = &File{}
+	if *file == nil && (first || r.Page && s.ahead == 0) {
+		return p // many handles read only once, and the kernel keeps its pages
 	}
-	f := *file
-	if f.version != r.Version {
-		f.version = r.Version
-		f.drop(extent.Whole)
-	}
+	f := current(file, r.Version)
 	const block = extent.BlockBytes
 	p.Fetches = c.fill(nil, f, r, extent.Between(r.Off/block*block, min(roundUp(r.End, block), r.Size)))
 	if len(p.Fetches) > 0 && r.End <= min(fetchedTo, s.ahead) { // read-ahead was dropped: start small again
@@ -138,6 +132,25 @@ func (c *Cache) Plan(file **File, s *Stream, r *Read) (p Plan) {
 		p.Chunks = nil
 	}
 	return p
+}
+
+// Prefetch adds chunks for a read that may come, and returns those for the caller to fetch.
+func (c *Cache) Prefetch(file **File, r *Read) []*Chunk {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.fill(nil, current(file, r.Version), r, r.Range)
+}
+
+// current returns *file, which it creates if needed, without the chunks of another version.
+func current(file **File, version uint64) *File {
+	if *file == nil {
+		*file = &File{}
+	}
+	if f := *file; f.version != version {
+		f.version = version
+		f.drop(extent.Whole)
+	}
+	return *file
 }
 
 // fill adds chunks for the parts of want that are neither cached nor buffered, while there is room.

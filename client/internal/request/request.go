@@ -127,7 +127,7 @@ func (s *Sender) StartOn(cl *Call, in *inode.Inode, to *session.Session, ino wir
 	if cl.Session != nil || cl.Req.Ino != ino { // the caller may still read its request
 		r := new(*cl.Req)
 		if r.Ino, r.PartEnd = ino, 0; cl.Session != nil {
-			r.Release, r.Flags, r.WaitedUs = nil, r.Flags&wire.ReqReclaim, cl.WaitedUs(s.Env.Now())
+			r.Release, r.Flags, r.WaitedUs = nil, r.Flags&session.KeptFlags, cl.WaitedUs(s.Env.Now())
 		}
 		if in != nil && in.HasParts() && in.Dir.Parts.Find(ino) != nil {
 			r.PartEnd = in.Dir.Parts.Find(ino).To

@@ -12,6 +12,9 @@ import (
 // maxUnsafeAsync bounds the asynchronous requests of a session that are not durable.
 const maxUnsafeAsync = 2048
 
+// KeptFlags stay with a request that is sent again.
+const KeptFlags = wire.ReqReclaim | wire.ReqPrefetch
+
 // Call is a request on its way. Once it is started, only its reply's handler and exclusive
 // operations may change it.
 type Call struct {

@@ -50,7 +50,7 @@ func (s *Session) resend(o *op.Op, flags wire.ReqFlags) {
 	for _, e := range s.Kept() {
 		if e.Call != nil && !e.Early {
 			e.Call.Req.Oldest = s.oldest()
-			s.resendRequest(e.Call.Req, flags|e.Call.Req.Flags&wire.ReqReclaim)
+			s.resendRequest(e.Call.Req, flags|e.Call.Req.Flags&KeptFlags)
 		} else if e.unsent {
 			s.resendFlush(e)
 		}
@@ -63,7 +63,7 @@ func (s *Session) resend(o *op.Op, flags wire.ReqFlags) {
 			s.onReply(o, &wire.Reply{Tid: r.Tid, Errno: uint32(syscall.EINTR)})
 		case !declared:
 			r.WaitedUs = cl.WaitedUs(s.env.Now())
-			s.resendRequest(r, flags|r.Flags&wire.ReqReclaim)
+			s.resendRequest(r, flags|r.Flags&KeptFlags)
 		}
 	}
 }

@@ -16,7 +16,7 @@ import (
 
 // Features are announced to every rank.
 const Features = wire.ClientPause | wire.ClientLockProbe | wire.ClientAtimeNotice | wire.ClientQuota |
-	wire.ClientStriping | wire.ClientInline | wire.ClientAwaitingSafe | wire.ClientUsage
+	wire.ClientStriping | wire.ClientInline | wire.ClientAwaitingSafe | wire.ClientUsage | wire.ClientVacate
 
 // State is how far a session has come on its link.
 type State uint8
@@ -81,9 +81,12 @@ func (s *Session) Gone() bool {
 }
 
 // Understands reports whether the rank behind the link knows a message.
-func (s *Session) Understands(t wire.Type) bool {
+func (s *Session) Understands(t wire.Type) bool { return s.Speaks(t.Level()) }
+
+// Speaks reports whether it has a level of the protocol.
+func (s *Session) Speaks(level wire.Level) bool {
 	l, ok := s.link.(NetLink)
-	return ok && l.Level() >= t.Level()
+	return ok && l.Level() >= level
 }
 
 func (s *Session) save() {

@@ -20,6 +20,9 @@ import (
 // linkCheckDelay limits a file that others link all the time to two checks a second.
 const linkCheckDelay = 500 * time.Millisecond
 
+// vacantAfter is how long after its last use a directory is left to another client.
+const vacantAfter = int64(time.Second)
+
 // Kernel can be asked to forget inodes.
 type Kernel interface {
 	Mounted() bool
@@ -38,6 +41,7 @@ type Trimmer struct {
 	Caps     *capability.Manager
 	Data     interface{ Discard(*inode.Inode) bool }
 	Inline   interface{ Drop(*inode.Inode) }
+	Prefetch interface{ Drop(*inode.Inode) }
 	Atimes   interface{ BeforeRelease(*inode.Inode) }
 	Kernel   Kernel
 	MaxIdle  int
@@ -71,7 +75,7 @@ func (t *Trimmer) Unused(in *inode.Inode) {
 	case deleted && !in.Cap.Revoking && !t.Data.Discard(in), in.Unsettled():
 	case deleted || in.Cap.ID == 0:
 		t.Drop(in)
-	case !in.IsDir() && !in.Cap.Implemented.Has(caps.LinkShared): // others may have unlinked it
+	case in.Unwanted, !in.IsDir() && !in.Cap.Implemented.Has(caps.LinkShared): // others may have unlinked it
 		t.Drop(in)
 		in.At.FlushSoon()
 	default:
@@ -91,6 +95,7 @@ func (t *Trimmer) Capped(in *inode.Inode) {
 func (t *Trimmer) Drop(in *inode.Inode) {
 	t.Atimes.BeforeRelease(in)
 	t.Inline.Drop(in)
+	t.Prefetch.Drop(in)
 	if in.Cap.ID != 0 {
 		if t.Caps.Release(in) >= 64 {
 			in.At.SendReleases()
@@ -117,6 +122,9 @@ func (t *Trimmer) OnRecall(s *session.Session, m *wire.Recall) {
 	defer s.FlushSoon()
 	if m.Unused != nil {
 		t.releaseUnused(s, m.Unused)
+		return
+	} else if len(m.Vacate) > 0 {
+		t.vacate(s, m.Vacate)
 		return
 	}
 	excess := s.Caps.Load() - int64(m.Max)
@@ -161,6 +169,32 @@ func (t *Trimmer) releaseUnused(s *session.Session, u *wire.Unused) {
 	case t.surrender(in) && t.Kernel.Prunes():
 		t.Kernel.Prune(in.Ino)
 	}
+}
+
+// vacate gives back the caps on a directory, inos[0], and on inodes in it, so that another client can have
+// it delegated. A directory that was used lately is kept with all that is in it.
+func (t *Trimmer) vacate(s *session.Session, inos []wire.Ino) {
+	now := t.Inodes.Env.Now()
+	inUse := func(in *inode.Inode) bool {
+		return in.Referenced() || in.Dir != nil && (now-in.Dir.UsedAt < vacantAfter || in.Dir.Timeouts.Active(now))
+	}
+	if dir := t.Inodes.Get(inos[0]); dir != nil && inUse(dir) {
+		return
+	}
+	var known []wire.Ino
+	for _, ino := range inos {
+		switch in := t.Inodes.Get(ino); {
+		case in == nil || in.At != s || in.Cap.ID == 0 || inUse(in):
+		case t.Idle.Has(in):
+			t.Drop(in)
+		case t.Kernel.Prunes() && !in.IsDir(): // as in OnRecall
+			in.Unwanted, known = true, append(known, ino)
+		default:
+			t.surrender(in)
+		}
+	}
+	t.Kernel.Prune(known...)
+	s.SendReleases()
 }
 
 // surrender gives back the cap of an inode that the kernel still knows, unless it is in use. This is a

@@ -39,7 +39,7 @@ func run(t *testing.T, prunes bool, test func(*ct.World, *trim.Trimmer)) {
 	ct.Run(t, func(w *ct.World) {
 		w.AddCaps()
 		k := others{w, prunes}
-		tr := &trim.Trimmer{Inodes: w.Inodes, Requests: w.Requests, Caps: w.Caps, Data: k, Inline: k, Atimes: k, Kernel: k,
+		tr := &trim.Trimmer{Inodes: w.Inodes, Requests: w.Requests, Caps: w.Caps, Data: k, Inline: k, Prefetch: k, Atimes: k, Kernel: k,
 			MaxIdle: 2, Idle: inode.List{OnlyUnused: true}, Suspects: w.Inodes.NewSet()}
 		w.Inodes.Unused, w.Caps.Cache = tr.Unused, tr
 		test(w, tr)
@@ -65,6 +65,26 @@ func released(w *ct.World) (inos []wire.Ino) {
 		}
 	}
 	return inos
+}
+
+func TestOnlyAnIdleDirectoryIsVacated(t *testing.T) {
+	run(t, true, func(w *ct.World, tr *trim.Trimmer) {
+		dir, cached, open := known(w.Cache(ct.DirStat(5, ct.Shared))), known(w.File(7, ct.Shared)), w.File(8, ct.Shared)
+		open.Ref()
+		use(w, w.File(9, ct.Shared))
+		recall := func() {
+			w.Alone(func(*op.Op) { tr.OnRecall(dir.At, &wire.Recall{Vacate: []wire.Ino{5, 7, 8, 9}}) })
+		}
+		dir.AsDir().UsedAt = w.Env.Now()
+		recall()
+		ct.Equal(w, "released while it is used", released(w), nil)
+		w.Pass(time.Second)
+		recall()
+		ct.Equal(w, "released", released(w), []wire.Ino{5, 9})
+		w.Noted("prune 7")
+		w.With(cached, func(*op.Op) { tr.Forget(cached, 1) })
+		ct.Equal(w, "released once the kernel has forgotten it", released(w), []wire.Ino{7})
+	})
 }
 
 func TestLeastRecentlyUsedInodeLeaves(t *testing.T) {

@@ -131,6 +131,7 @@ var Defs = []Def{
 	d("mount_dirty_inodes", Gauge, "mount", "Inodes with unflushed size or times."),
 	d("mount_unsafe_requests", Gauge, "mount", "Requests and flushes not yet journaled."),
 	d("mount_async_ops_total", Counter, "mount", "Operations completed under a delegation, without waiting for a rank."),
+	d("mount_prefetch_bytes_total", Counter, "mount", "Data of small files read ahead of their open: used, wasted.", "outcome"),
 	d("mount_revokes_open", Gauge, "mount", "Revokes in progress."),
 	d("mount_caps_valid_seconds", Gauge, "mount", "Session validity left; negative when expired."),
 	d("mount_sessions_total", Counter, "mount", "Sessions opened; rises after an eviction."),

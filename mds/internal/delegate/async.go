@@ -3,6 +3,7 @@ package delegate
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
@@ -113,7 +114,7 @@ func (s *async) Plan(q *request.Request) errno.Code {
 	if dir != nil && !q.Op.ChangesEntries() {
 		dir = dir.Parent()
 	}
-	if !s.predictable(q) || !holds(q.Session, dir) || q.Op == wire.OpRename && !holds(q.Session, s.Requests.Cache.Inode(q.NewDir)) {
+	if !s.predictable(q) || !holds(q.Session, dir) || !holds(q.Session, s.otherDir(q, dir)) {
 		return s.report(q, errno.EINVAL)
 	}
 	if e := s.Requests.Handler(q.Op).Plan(q); e != errno.OK {
@@ -130,6 +131,20 @@ func (s *async) Plan(q *request.Request) errno.Code {
 	return errno.OK
 }
 
+// otherDir returns the second directory that a rename or link changes, and dir for other requests.
+func (s *async) otherDir(q *request.Request, dir *cache.Inode) *cache.Inode {
+	switch q.Op {
+	case wire.OpRename:
+		return s.Requests.Cache.Inode(q.NewDir)
+	case wire.OpLink:
+		if in := s.Requests.Cache.Inode(q.Other); in != nil {
+			return in.Parent()
+		}
+		return nil
+	}
+	return dir
+}
+
 func holds(client *sessions.Session, dir *cache.Inode) bool {
 	rec := issuer.Delegate(dir)
 	return rec != nil && rec.Client == client.ID()
@@ -143,11 +158,11 @@ func (s *async) predictable(q *request.Request) bool {
 	case wire.OpRename:
 		return q.RenameFlags&^wire.RenameNoReplace == 0
 	case wire.OpSetattr:
-		return q.Set&^wire.SetOwnerAndMode == 0
+		return q.Set&^(wire.SetOwnerAndMode|wire.SetTimes) == 0
 	case wire.OpSetxattr, wire.OpRmxattr:
-		return q.InodeFlags == nil && wire.IsUserXattr(q.Xname)
+		return q.InodeFlags == nil && (wire.IsUserXattr(q.Xname) || xattr.IsACL(q.Xname))
 	}
-	return q.Op == wire.OpUnlink || q.Op == wire.OpRmdir
+	return q.Op == wire.OpUnlink || q.Op == wire.OpRmdir || q.Op == wire.OpLink
 }
 
 // Apply runs the operation at the time that its client has shown.

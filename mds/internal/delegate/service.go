@@ -50,7 +50,12 @@ func (s *Service) Apply(q *request.Request) errno.Code {
 	switch held := issuer.Delegate(dir) != nil; {
 	case !known || s.strained(q) || p.Sessions.Quiet() || p.Subtrees.NumExports() > 0:
 		return errno.EBUSY
-	case !held && !s.alone(q, dir), !p.Caps.Delegations.Grant(dir, q.Session):
+	case !held && !s.alone(q, dir):
+		s.vacate(dir, q.Session)
+		return errno.EBUSY
+	case !held && !hasFs(q.Session, dir):
+		return errno.EAGAIN // a getattr brings it, and would now disturb nobody
+	case !p.Caps.Delegations.Grant(dir, q.Session):
 		return errno.EBUSY
 	}
 	m := &wire.Delegation{Layout: l}
@@ -92,6 +97,11 @@ func (s *Service) alone(q *request.Request, dir *cache.Inode) bool {
 		}
 	}
 	return !s.Requests.Prepared(dir) && !s.Shared(dir.Dir(), q.Session.ID())
+}
+
+func hasFs(client *sessions.Session, dir *cache.Inode) bool {
+	rec := dir.Caps.Get(client.ID())
+	return rec != nil && rec.Pending.Has(caps.FileShared)
 }
 
 func names(parked sessions.Request, dir *cache.Inode) bool {

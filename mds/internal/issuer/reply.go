@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/mds/internal/record"
@@ -129,10 +130,10 @@ func (c *Caps) Stat(in *cache.Inode, s *sessions.Session, mask wire.AttrMask, wa
 	return c.stat(in, s, mask, wanted, caps.AllShared)
 }
 
-// StatFor is Stat for the reply to m, which may ask for inline data ahead of an open.
+// StatFor is Stat for the reply to m, which may ask for the caps of an open ahead of it.
 func (c *Caps) StatFor(m *wire.Request, in *cache.Inode, s *sessions.Session) (*wire.InodeStat, journal.Pos) {
 	extra := caps.AllShared
-	if m.Flags&wire.ReqReadAhead != 0 && in.Rec.Inline() != nil {
+	if m.Flags&wire.ReqReadAhead != 0 && in.IsReg() && locker.Allowed(in, s.ID()).Has(readCaps) {
 		extra |= c.Host.Permitted(s, in, readCaps)
 	}
 	return c.stat(in, s, wire.MaskAll, m.Want, extra)

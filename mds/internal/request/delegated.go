@@ -23,6 +23,8 @@ func (q *Request) awaitDelegates(in *cache.Inode) errno.Code {
 	for _, dir := range [...]*cache.Inode{in, in.Parent()} {
 		switch rec := issuer.Delegate(dir); {
 		case rec == nil || q.Async():
+		case rec.Client != q.Session.ID() && q.Flags&wire.ReqPrefetch != 0:
+			return errno.EBUSY
 		case rec.Client != q.Session.ID(), q.Op.ChangesEntries() && (dir == in || !in.IsDir()):
 			return q.recall([]*cache.Inode{dir})
 		}

@@ -23,6 +23,8 @@ func mountMetrics(cl *client.Client) metrics.Source {
 		k.Put("mount_dirty_inodes", float64(m.Dirty))
 		k.Put("mount_unsafe_requests", float64(m.Kept))
 		k.Count("mount_async_ops_total", m.Async)
+		k.Count("mount_prefetch_bytes_total", m.PrefetchUsed, "used")
+		k.Count("mount_prefetch_bytes_total", m.PrefetchWasted, "wasted")
 		k.Put("mount_revokes_open", float64(m.Revoking))
 		k.Put("mount_caps_valid_seconds", float64(m.ValidMs)/1e3)
 		k.Count("mount_sessions_total", m.Lives)

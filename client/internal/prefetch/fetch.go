@@ -1,0 +1,147 @@
+package prefetch
+
+import (
+	"syscall"
+
+	"github.com/capstan-fs/capstan/client/internal/dentry"
+	"github.com/capstan-fs/capstan/client/internal/extent"
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/request"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// reserveListing reports whether list may follow, and then must.
+func (w *Walker) reserveListing(dir *inode.Inode) bool {
+	s := &dir.AsDir().Walk
+	if s.Listing || !w.calm(dir) || !w.guess(dir, int64(dir.Attr.Size)+dirCost) {
+		return false
+	}
+	s.Listing, s.Misses = true, 0
+	return true
+}
+
+// list reads a directory into the cache, with the attributes and caps of its entries.
+func (w *Walker) list(o *op.Op, dir *inode.Inode) {
+	defer func() { dir.Dir.Walk.Listing = false; dir.Changed.Wake() }()
+	var cursor dentry.Cursor
+	for after := uint64(0); w.calm(dir); {
+		cl := w.ask(o, &wire.Request{Op: wire.OpReaddir, Ino: dir.Ino, Cookie: after, Max: dentry.PageRows})
+		if cl.Release(); cl == nil || cl.Req.PartEnd != 0 {
+			return
+		}
+		page := dentry.Page{Rows: cl.Reply.Entries, From: after, End: cl.Reply.End, Age: cl.Age}
+		if all, complete := cursor.Add(page, dir.Age()); complete {
+			dir.Dir.Names.LearnAll(all)
+		}
+		if page.End || len(page.Rows) == 0 {
+			return
+		}
+		after = page.Rows[len(page.Rows)-1].Cookie
+	}
+}
+
+// ask returns nil after a failure. The program meets that again if it needs the answer.
+func (w *Walker) ask(o *op.Op, r *wire.Request) *request.Call {
+	r.Flags = wire.ReqPrefetch | w.Flag()
+	cl, err := w.requests.Do(o, r)
+	if err != nil {
+		cl.Release()
+		w.inodes.Env.Log.Debug().Err(err).Stringer("ino", r.Ino).Stringer("op", r.Op).Msg("prefetch")
+		return nil
+	}
+	return cl
+}
+
+// runAhead goes on with the entries of dir in the background. lacksCaps: its files came without Fr.
+func (w *Walker) runAhead(dir *inode.Inode, lacksCaps bool) {
+	d, now := dir.Dir, w.inodes.Env.Now()
+	if d == nil || d.Walk.Running || !w.calm(dir) {
+		return
+	}
+	s := &d.Walk
+	relist := lacksCaps && s.Relisted != d.Names.Gen() && dir.Attr.Size > 1 && w.reserveListing(dir)
+	if follow(dir); !relist && (s.NextFile == len(s.Rows) || !w.opens.on(now)) && (s.NextDir == len(s.Rows) || !w.listings.on(now)) {
+		return
+	}
+	s.Running = true
+	dir.Go("prefetch", func(o *op.Op) {
+		defer func() { s.Running = false }()
+		if relist {
+			s.Relisted = d.Names.Gen()
+			w.list(o, dir)
+			follow(dir)
+			s.NextFile = 0
+		}
+		advance(o, s.Rows, &s.NextFile, syscall.S_IFREG, func(row *wire.DirEntry) bool { return w.fetchFile(o, row) })
+		advance(o, s.Rows, &s.NextDir, syscall.S_IFDIR, func(row *wire.DirEntry) bool { return w.fetchDir(o, dir, row) })
+	})
+}
+
+// follow starts over if dir has a new listing. The old one stays useful while the program changes dir.
+func follow(dir *inode.Inode) {
+	if s, rows := &dir.Dir.Walk, dir.Listing(); len(rows) > 0 && (len(s.Rows) == 0 || &rows[0] != &s.Rows[0]) {
+		s.Rows, s.NextFile, s.NextDir = rows, 0, 0
+	}
+}
+
+// advance calls fetch for the rows of one type from *next on, until that reports false.
+func advance(o *op.Op, rows []wire.DirEntry, next *int, typ uint32, fetch func(*wire.DirEntry) bool) {
+	for mark := o.Mark(); *next < len(rows); *next++ {
+		more := rows[*next].Mode&syscall.S_IFMT != typ || fetch(&rows[*next])
+		if o.Unlock(mark); !more {
+			return
+		}
+	}
+}
+
+// fetchFile reports false if it has to be called again later.
+func (w *Walker) fetchFile(o *op.Op, row *wire.DirEntry) bool {
+	if !w.opens.on(w.inodes.Env.Now()) {
+		return false
+	}
+	in := w.inodes.Lock(o, row.Ino)
+	if in == nil || !in.Prefetched() || in.Guess.Amount > 0 || in.Inline.Is || !in.Knows(wire.MaskFile) ||
+		in.Attr.Size == 0 || in.Attr.Size > min(maxFile, uint64(w.bytes.most)) || in.Layout.ObjectSize == 0 {
+		return true
+	}
+	if !w.guess(in, int64(extent.Between(0, in.Attr.Size).Space())) {
+		return false
+	}
+	w.data.Prefetch(o, in)
+	return true
+}
+
+// fetchDir is fetchFile for the listing of a subdirectory.
+func (w *Walker) fetchDir(o *op.Op, parent *inode.Inode, row *wire.DirEntry) bool {
+	if !w.listings.on(w.inodes.Env.Now()) || !w.calm(parent) {
+		return false
+	}
+	if dir := w.inodes.Lock(o, row.Ino); dir != nil && dir.Cap.ID != 0 {
+		return w.startListing(dir)
+	}
+	// A listing has no attributes of the directories that the rank has yet to read.
+	if !w.rows.take(dirCost) {
+		return false
+	}
+	parent.Go("prefetch", func(o *op.Op) {
+		cl := w.ask(o, &wire.Request{Op: wire.OpLookup, Ino: parent.Ino, Name: row.Name})
+		defer cl.Release()
+		if w.rows.settle(dirCost, 0); cl != nil && cl.Target != nil {
+			w.startListing(cl.Target)
+		}
+	})
+	return true
+}
+
+// startListing reports false if there is no room now. A large directory needs few requests for its size.
+func (w *Walker) startListing(dir *inode.Inode) bool {
+	if !w.calm(dir) || dir.Listing() != nil || dir.AsDir().Walk.Listing || dir.Attr.Size+dirCost > uint64(w.rows.least) {
+		return true
+	}
+	if !w.reserveListing(dir) {
+		return false
+	}
+	dir.Go("prefetch", func(o *op.Op) { w.list(o, dir) })
+	return true
+}

@@ -1,0 +1,165 @@
+// Package prefetch reads ahead of a program that goes through many files; see
+// docs/internals/prefetch.md. It makes three guesses:
+//
+//   - A program that lists one directory after another will list their subdirectories.
+//   - One that opens one new file after another will read the other files of their directories.
+//   - One that looks up many names of a directory will look up more.
+//
+// Everything that it fetches is cached under caps as usual, so a wrong guess costs only work. It goes
+// only where the client holds Fs, and so takes no cap from a writer.
+package prefetch
+
+import (
+	"time"
+
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/request"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const (
+	maxFile     = 1 << 20                // larger files have their own read-ahead
+	dirCost     = 8                      // rows that a request is worth
+	patience    = 5 * int64(time.Second) // then an unused guess was wrong
+	minMisses   = 3                      // lookups before a directory is listed, and one for every rowsPerMiss entries
+	rowsPerMiss = 32
+)
+
+// Data is the read cache.
+type Data interface {
+	Prefetch(o *op.Op, in *inode.Inode)
+	DropCached(in *inode.Inode)
+}
+
+// Walker makes the guesses of one client.
+type Walker struct {
+	inodes   *inode.Table
+	requests *request.Sender
+	data     Data
+
+	listings, opens streak
+	rows, bytes     window
+	guessed         *inode.Set
+}
+
+// New returns one that keeps at most so many rows and bytes unused.
+func New(requests *request.Sender, data Data, rows, bytes int64) *Walker {
+	t := requests.Inodes
+	return &Walker{inodes: t, requests: requests, data: data, guessed: t.NewSet(),
+		rows:  window{least: rows / 32, size: rows / 4, most: rows},
+		bytes: window{least: bytes / 128, size: bytes / 16, most: bytes}}
+}
+
+// Bytes returns how much of the prefetched data was opened, and how much was given up.
+func (w *Walker) Bytes() (used, wasted uint64) {
+	w.bytes.mu.Lock()
+	defer w.bytes.mu.Unlock()
+	return w.bytes.used, w.bytes.wasted
+}
+
+// Flag returns the one for a lookup or a listing.
+func (w *Walker) Flag() wire.ReqFlags {
+	if w.opens.on(w.inodes.Env.Now()) {
+		return wire.ReqReadAhead
+	}
+	return 0
+}
+
+// Missed precedes a lookup that has to ask the rank. It reports whether it has listed dir instead.
+func (w *Walker) Missed(o *op.Op, dir *inode.Inode) bool {
+	s := &dir.AsDir().Walk
+	if s.Listing {
+		return w.AwaitListing(o, dir) == nil
+	}
+	if s.Misses++; s.Misses < max(minMisses, int(dir.Attr.Size/rowsPerMiss)) || !w.reserveListing(dir) {
+		return false
+	}
+	w.list(o, dir)
+	return true
+}
+
+// AwaitListing waits for a prefetch of dir's listing that is under way. A revoke of Fs ends the wait,
+// since the prefetch may be queued behind it.
+func (w *Walker) AwaitListing(o *op.Op, dir *inode.Inode) (err error) {
+	for dir.AsDir().Walk.Listing && w.calm(dir) && err == nil {
+		err = dir.Wait(o, op.ForLocal)
+	}
+	return err
+}
+
+// Found follows a lookup that the cache has answered.
+func (w *Walker) Found(dir *inode.Inode) { w.used(dir, 1) }
+
+// Listed follows when a program has got the last rows of dir.
+func (w *Walker) Listed(o *op.Op, dir *inode.Inode) {
+	if w.used(dir, dir.Guess.Amount); w.listings.add(w.inodes.Env.Now()) {
+		w.runAhead(dir, false)
+		w.inodes.Visit(o, dir.Location().Parent, func(parent *inode.Inode) { w.runAhead(parent, false) })
+	}
+}
+
+// Opened follows the first open of a file, for reading. asked: that needed a request.
+func (w *Walker) Opened(o *op.Op, in *inode.Inode, asked bool) {
+	if w.used(in, in.Guess.Amount); w.opens.add(w.inodes.Env.Now()) {
+		w.inodes.Visit(o, in.Location().Parent, func(dir *inode.Inode) {
+			if !asked {
+				w.used(dir, 1)
+			}
+			w.runAhead(dir, asked)
+		})
+	}
+}
+
+// calm reports whether dir can be listed without disturbing another client.
+func (w *Walker) calm(dir *inode.Inode) bool {
+	return dir.IsDir() && dir.Knows(wire.MaskFile) && dir.HasFs() && !dir.HasParts() && dir.At.IsOpen() &&
+		w.inodes.Env.Wrong == 0 && !w.inodes.Env.Leaving && !w.inodes.Sessions.Closing
+}
+
+func (w *Walker) windowOf(in *inode.Inode) *window {
+	if in.IsDir() {
+		return &w.rows
+	}
+	return &w.bytes
+}
+
+// guess reserves room for something of in.
+func (w *Walker) guess(in *inode.Inode, amount int64) bool {
+	if !w.windowOf(in).take(amount) {
+		return false
+	}
+	in.Guess = inode.Guess{Amount: in.Guess.Amount + amount, At: w.inodes.Env.Now()}
+	w.guessed.Add(in)
+	return true
+}
+
+func (w *Walker) used(in *inode.Inode, amount int64) {
+	g := &in.Guess
+	if amount = min(amount, g.Amount); amount == 0 {
+		return
+	}
+	w.windowOf(in).settle(amount, amount)
+	if g.Amount, g.At = g.Amount-amount, w.inodes.Env.Now(); g.Amount == 0 {
+		w.guessed.Remove(in)
+	}
+}
+
+// Drop gives up the guess about in, if there is one.
+func (w *Walker) Drop(in *inode.Inode) {
+	if n := in.Guess.Amount; n > 0 {
+		w.windowOf(in).settle(n, -n)
+		in.Guess = inode.Guess{}
+		w.guessed.Remove(in)
+	}
+	w.data.DropCached(in)
+}
+
+// Tick gives up the guesses that have stayed unused.
+func (w *Walker) Tick(o *op.Op, now int64) {
+	for in := range w.guessed.Each(o) {
+		if now-in.Guess.At >= patience {
+			w.Drop(in)
+		}
+	}
+}

@@ -1,0 +1,131 @@
+package prefetch_test
+
+import (
+	"fmt"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/capstan-fs/capstan/caps"
+	ct "github.com/capstan-fs/capstan/client/internal/clienttest"
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/prefetch"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const fileBytes = 4096
+
+type data struct{ w *ct.World }
+
+func (d data) Prefetch(_ *op.Op, in *inode.Inode) { d.w.Note("read %d", in.Ino) }
+func (d data) DropCached(in *inode.Inode)         { d.w.Note("drop %d", in.Ino) }
+
+// run begins with room for two files.
+func run(t *testing.T, test func(*ct.World, *prefetch.Walker)) {
+	ct.Run(t, func(w *ct.World) {
+		w.AddReplies()
+		w.Pass(time.Second)
+		test(w, prefetch.New(w.Requests, data{w}, 4096, 16*2*fileBytes))
+	})
+}
+
+func file(ino wire.Ino, bits caps.Bits) *wire.InodeStat {
+	st := ct.Stat(ino, bits)
+	st.Attr.Size = fileBytes
+	return st
+}
+
+// listed caches directory 5 with these entries.
+func listed(w *ct.World, entries ...*wire.InodeStat) *inode.Inode {
+	dir := w.Cache(ct.DirStat(5, ct.Shared))
+	var rows []wire.DirEntry
+	for _, st := range entries {
+		rows = append(rows, wire.DirEntry{Name: fmt.Sprint(st.Ino), Ino: st.Ino, Mode: st.Attr.Mode & syscall.S_IFMT, Cookie: uint64(st.Ino)})
+		w.Cache(st).Locate(dir.Ino, fmt.Sprint(st.Ino))
+	}
+	w.With(dir, func(*op.Op) { dir.AsDir().Names.LearnAll(rows) })
+	return dir
+}
+
+func open(w *ct.World, p *prefetch.Walker, ino wire.Ino) {
+	in := w.Inodes.Get(ino)
+	w.With(in, func(o *op.Op) {
+		asked := !in.Prefetched()
+		in.Use.LastRead = w.Env.Now()
+		p.Opened(o, in, asked)
+	})
+}
+
+func TestDataWindowWidensWithUseAndNarrowsWithWaste(t *testing.T) {
+	run(t, func(w *ct.World, p *prefetch.Walker) {
+		var files []*wire.InodeStat
+		for ino := wire.Ino(10); ino < 30; ino++ {
+			files = append(files, file(ino, ct.Reader))
+		}
+		files[3].Cap.Pending = ct.Shared // another host writes it
+		listed(w, files...)
+		open(w, p, 10)
+		w.Noted()
+		open(w, p, 11)
+		w.Noted("read 12", "read 14")
+		open(w, p, 12)
+		w.Noted("read 15", "read 16")
+		open(w, p, 14)
+		open(w, p, 15)
+		w.Noted("read 17", "read 18", "read 19", "read 20")
+		w.Pass(5 * time.Second)
+		w.Alone(func(o *op.Op) { p.Tick(o, w.Env.Now()) })
+		used, wasted := p.Bytes()
+		ct.Equal(w, "files used and wasted", []uint64{used / fileBytes, wasted / fileBytes}, []uint64{3, 5})
+		open(w, p, 21)
+		open(w, p, 22)
+		ct.Equal(w, "a guess after that", w.Inodes.Get(23).Guess.Amount, 0)
+	})
+}
+
+func TestFilesWithoutCapsAreListedAgainOnce(t *testing.T) {
+	run(t, func(w *ct.World, p *prefetch.Walker) {
+		listed(w, file(10, ct.Shared), file(11, ct.Shared), file(12, ct.Shared)).Attr.Size = 3
+		open(w, p, 10)
+		open(w, p, 11)
+		r := w.Asked(wire.OpReaddir)
+		ct.Equal(w, "flags", r.Flags&^wire.ReqParted, wire.ReqPrefetch|wire.ReqReadAhead)
+		w.Refuse(r, syscall.EBUSY)
+		open(w, p, 12)
+		w.AskedAll()
+	})
+}
+
+func TestAWalkListsTheSubdirectoriesThatHaveNoWriter(t *testing.T) {
+	run(t, func(w *ct.World, p *prefetch.Walker) {
+		dir := listed(w, ct.DirStat(10, ct.Shared&^caps.FileShared), ct.DirStat(11, ct.Shared), file(12, ct.Reader))
+		w.With(dir, func(o *op.Op) { p.Listed(o, dir) })
+		w.AskedAll()
+		w.With(dir, func(o *op.Op) { p.Listed(o, dir) })
+		r, sub := w.Asked(wire.OpReaddir), w.Inodes.Get(11)
+		ct.Equal(w, "directory", r.Ino, 11)
+		reader := w.Go(sub, func(o *op.Op) error { return p.AwaitListing(o, sub) }).Waits()
+		w.Grant(sub, ct.Shared&^caps.FileShared) // the listing may be queued behind this revoke
+		reader.Ends(nil)
+		w.Reply(r, wire.Reply{End: true})
+		w.Noted()
+	})
+}
+
+func TestTheThirdMissListsADirectory(t *testing.T) {
+	run(t, func(w *ct.World, p *prefetch.Walker) {
+		dir := w.Cache(ct.DirStat(5, ct.Shared))
+		miss := func() *ct.Operation {
+			return w.Go(dir, func(o *op.Op) error { w.Note("%v", p.Missed(o, dir)); return nil })
+		}
+		miss().Ends(nil)
+		miss().Ends(nil)
+		third := miss()
+		w.Reply(w.Asked(wire.OpReaddir), wire.Reply{End: true})
+		third.Ends(nil)
+		w.Noted("false", "false", "true")
+		_, known := dir.Entry("absent")
+		ct.Equal(w, "an absence is known", known, true)
+	})
+}

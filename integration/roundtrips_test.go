@@ -1,0 +1,115 @@
+package integration
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strconv"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+)
+
+// rankWaits counts how often a mount's callers have waited for the reply of a rank.
+func rankWaits(t *testing.T, c *harness.Cluster, mnt string) int {
+	t.Helper()
+	return mountCounter(t, c, mnt, "mount_wait_duration_seconds_count", `"request"`)
+}
+
+// Each program runs on a new mount. The limits are for a file, in directories of ten.
+func TestLongTreesNeedFewRoundTrips(t *testing.T) {
+	need(t, "rsync")
+	need(t, "setfacl")
+	const files, blocks = 600, 2
+	c, local := harness.Up(t), t.TempDir()
+	var names []string
+	for i := range files {
+		names = append(names, fmt.Sprintf("tree/d%d/e%d/f%d", i/100, i/10, i))
+		must(t, os.MkdirAll(filepath.Dir(filepath.Join(local, names[i])), 0o755))
+		must(t, os.WriteFile(filepath.Join(local, names[i]), fmt.Appendf(nil, "%*d", blocks*4096, i), 0o644))
+	}
+	sh(t, local, "tar cf tree.tar tree")
+	for _, row := range []struct {
+		script          string
+		waits, prefetch float64 // the most waits for a rank, and the least share of files read ahead
+	}{
+		{`tar xf "$1"/tree.tar`, 0.15, 0},
+		{`mkdir acl; setfacl -d -m u:1000:rwx acl; tar -C acl -xf "$1"/tree.tar`, 0.15, 0},
+		{`rsync -a "$1"/tree/ copy/`, 0.5, 0},
+		{`tar c tree | tar -C "$1" -d`, 0.3, 0.5},
+		{`chown -R 1000:1000 tree`, 0.3, 0},
+		{`cp -al tree links`, 0.5, 0},
+		{`diff -r copy links`, 1, 0.5},
+		{`rm -r copy`, 0.3, 0},
+	} {
+		mnt := c.Mount()
+		sh(t, mnt, row.script, local)
+		waits := float64(rankWaits(t, c, mnt)) / files
+		ahead := float64(mountCounter(t, c, mnt, "mount_prefetch_bytes_total", "used")) / (files * blocks * 4096)
+		if t.Logf("%s: %.2f waits a file, %.2f read ahead", row.script, waits, ahead); waits > row.waits || ahead < row.prefetch {
+			t.Errorf("%s: want at most %.2f waits, and %.2f read ahead", row.script, row.waits, row.prefetch)
+		}
+		c.Unmount(mnt)
+	}
+	mnt := c.Mount()
+	for _, i := range rand.New(rand.NewPCG(1, 0)).Perm(files) {
+		wantContents(t, filepath.Join(mnt, names[i]), fmt.Appendf(nil, "%*d", blocks*4096, i))
+	}
+	if waits := float64(rankWaits(t, c, mnt)) / files; waits > 0.7 {
+		t.Errorf("shuffled reads: %.2f waits for the rank a file", waits)
+	}
+}
+
+func TestPrefetchedFilesShowLaterWrites(t *testing.T) {
+	c := harness.Up(t)
+	a, b := c.Mount(), c.Mount()
+	content := func(i, round int) []byte { return fmt.Appendf(nil, "%*d", 8192, 100*round+i) }
+	for round := 0; round < 3 || mountCounter(t, c, b, "mount_prefetch_bytes_total", "used") == 0; round++ {
+		if round == 30 {
+			t.Fatal("nothing was prefetched")
+		}
+		path := func(mnt string, i int) string { return filepath.Join(mnt, strconv.Itoa(round), strconv.Itoa(i)) }
+		mkdir(t, filepath.Dir(path(a, 0)))
+		for i := range 40 {
+			must(t, writeSynced(path(a, i), content(i, 0)))
+		}
+		countNames(t, filepath.Dir(path(b, 0)))
+		for i := range 40 {
+			version := 0
+			if i >= 10 && i%2 == 0 { // in place, so that the size gives nothing away
+				version = 1
+				f, err := os.OpenFile(path(a, i), os.O_WRONLY, 0)
+				must(t, err)
+				_, err = f.Write(content(i, version))
+				must(t, err)
+				must(t, f.Close())
+			}
+			wantContents(t, path(b, i), content(i, version))
+		}
+	}
+}
+
+// What an idle mount has cached must not keep a directory from being delegated for good.
+func TestDelegationsComeBack(t *testing.T) {
+	c := harness.Up(t)
+	a, b := c.Mount(), c.Mount()
+	const files = 100
+	for name, look := range map[string]string{"listed": "ls -l", "made": "touch $(seq -f old%g 100)"} {
+		dir := mkdir(t, filepath.Join(a, name))
+		must(t, os.WriteFile(dir+"/log", nil, 0o644))
+		sh(t, filepath.Join(b, name), look)
+		within(t, 60, name+": changes are asynchronous again", func() bool {
+			before := asyncOps(t, c, a)
+			for i := range files {
+				must(t, unix.Mknod(filepath.Join(dir, strconv.Itoa(i)), unix.S_IFREG|0o644, 0))
+				must(t, unix.Unlink(filepath.Join(dir, strconv.Itoa(i))))
+			}
+			return asyncOps(t, c, a)-before >= files
+		})
+		must(t, os.WriteFile(dir+"/log", []byte("done"), 0o644))
+		wantContents(t, filepath.Join(b, name, "log"), []byte("done"))
+	}
+}
