@@ -1,6 +1,7 @@
 package delegation_test
 
 import (
+	"cmp"
 	"syscall"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	ct "github.com/capstan-fs/capstan/client/internal/clienttest"
 	"github.com/capstan-fs/capstan/client/internal/delegation"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -30,7 +32,7 @@ func run(t *testing.T, test func(*ct.World, scene)) {
 }
 
 func (s scene) change(r wire.Request) *ct.Operation {
-	r.Ino = wire.RootIno
+	r.Ino = cmp.Or(r.Ino, wire.RootIno)
 	return s.Go(s.Root, func(o *op.Op) error {
 		cl, err := s.m.Change(o, &r)
 		cl.Release()
@@ -138,5 +140,47 @@ func TestRefusedChangeFailsTheNextFsync(t *testing.T) {
 		_, known := w.Root.Entry("a")
 		ct.Equal(w, "errors, and the name is known", []any{w.Root.Errors.Last, w.Inodes.Get(100).Errors.Last, known},
 			[]any{syscall.EIO, syscall.EIO, false})
+	})
+}
+
+func TestSecondNameTakesAFileOutOfTheDelegation(t *testing.T) {
+	run(t, func(w *ct.World, s scene) {
+		s.delegate()
+		s.change(wire.Request{Op: wire.OpLink, Name: "b", Other: 100}).Ends(nil)
+		ino, _ := w.Root.Entry("b")
+		ct.Equal(w, "inode, links, entries", []int{int(ino), int(w.Inodes.Get(100).Attr.Nlink), int(w.Root.Attr.Size)}, []int{100, 2, 2})
+		s.change(wire.Request{Op: wire.OpUnlink, Name: "a"}).Waits()
+	})
+}
+
+// A write that the rank has not heard of would move the mtime afterwards.
+func TestTimesArePredictedOnlyWithNothingUnflushed(t *testing.T) {
+	for _, dirty := range []bool{false, true} {
+		run(t, func(w *ct.World, s scene) {
+			create, then := s.delegate(), wire.Time{Sec: 5}
+			in := w.Inodes.Get(100)
+			in.Dirty.Is = dirty
+			x := s.change(wire.Request{Op: wire.OpSetattr, Ino: 100, Set: wire.SetMtime, Attr: wire.SetAttr{Mtime: then}})
+			if dirty {
+				x.Waits()
+				return
+			}
+			x.Ends(nil)
+			older := ct.Stat(100, ct.Reader)
+			older.Cap.ID, older.Attr.Mtime = in.Cap.ID, wire.Time{Sec: 9}
+			w.Reply(create, wire.Reply{Early: true, Target: older})
+			ct.Equal(w, "mtime after the reply to the create", in.Attr.Mtime, then)
+		})
+	}
+}
+
+func TestNewFileInheritsTheDefaultACLInsteadOfTheUmask(t *testing.T) {
+	run(t, func(w *ct.World, s scene) {
+		s.delegate()
+		const ownerAndGroup = "\x02\x00\x00\x00" + "\x01\x00\x07\x00\xff\xff\xff\xff" + "\x04\x00\x07\x00\xff\xff\xff\xff" +
+			"\x20\x00\x00\x00\xff\xff\xff\xff"
+		w.Root.Xattrs = []wire.KV{{Key: xattr.DefaultACL, Val: []byte(ownerAndGroup)}}
+		s.create("b").Ends(nil)
+		ct.Equal(w, "mode", w.Inodes.Get(101).Attr.Mode, syscall.S_IFREG|0o660)
 	})
 }

@@ -153,3 +153,23 @@ func TestAbsentObjectIsAHoleAndNoFailure(t *testing.T) {
 		}
 	}
 }
+
+func TestManyStreamsDoNotEvictEachOthersReadAhead(t *testing.T) {
+	const streams, size = 64, 4 << 20
+	r := newReader(t)
+	files, handles := make([]*File, streams), make([]Stream, streams)
+	var fetched uint64
+	for r.Size, r.Range = size, extent.At(0, 2*step); r.Off < size; r.Range = extent.At(r.End, 2*step) {
+		for i := range streams {
+			p := r.cache.Plan(&files[i], &handles[i], &r.Read)
+			for _, ch := range p.Fetches {
+				fetched += ch.Len()
+				ch.Fetched(0, nil, nil)
+			}
+			p.Release()
+		}
+	}
+	if fetched > streams*size*11/10 {
+		t.Errorf("%d MiB were fetched for %d", fetched>>20, streams*size>>20)
+	}
+}
