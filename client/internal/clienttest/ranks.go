@@ -85,6 +85,8 @@ func (n *Ranks) Refuse(r *wire.Request, errno syscall.Errno) {
 
 // Sent takes the messages of a type that the ranks have received.
 func Sent[M wire.Message](w *World) (all []M) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	w.received = slices.DeleteFunc(w.received, func(m wire.Message) bool {
 		if m, ok := m.(M); ok {
 			all = append(all, m)

@@ -132,6 +132,7 @@ func (w *World) Session(rank wire.Rank) *session.Session {
 
 // Pass lets virtual time go by.
 func (w *World) Pass(d time.Duration) {
+	w.Alone(func(*op.Op) {}) // orders what the test has done before the operations of timers
 	time.Sleep(d)
 	synctest.Wait()
 }
