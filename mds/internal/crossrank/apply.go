@@ -30,7 +30,7 @@ func (p *part) apply(ent *update.Entry, dirPath string) {
 			p.relink(ent, n.dn, n.Now)
 		}
 		if !n.dn.IsFrag() {
-			p.TouchDir(n.dn.Dir())
+			p.TouchDirAt(n.dn.Dir(), p.timeOf(n.dn.Dir()))
 		}
 	}
 	for _, n := range changed {
@@ -39,6 +39,17 @@ func (p *part) apply(ent *update.Entry, dirPath string) {
 			p.exported(ent, n.dn, n.Was, false) // the row redirects requests until the index does
 		}
 	}
+}
+
+// timeOf returns the mtime that d gets. A participant may commit after the caller has returned, so it
+// takes the time of the prepare, unless d has changed since.
+func (p *part) timeOf(d *cache.Dir) wire.Time {
+	for at := d; at != nil; at = at.FragOf() {
+		if p.prepare.Now.Before(at.Header.Ctime) {
+			return p.Env.Wall
+		}
+	}
+	return p.prepare.Now
 }
 
 // exported writes the subtree row of a foreign directory that dn links to, or no longer does.

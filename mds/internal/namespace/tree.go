@@ -99,11 +99,14 @@ func Touch(in *cache.Inode, now wire.Time) {
 }
 
 // TouchDir records a change of a directory's entries.
-func (t *Tree) TouchDir(d *cache.Dir) {
+func (t *Tree) TouchDir(d *cache.Dir) { t.TouchDirAt(d, t.Env.Wall) }
+
+// TouchDirAt is TouchDir for a change that was made at another time.
+func (t *Tree) TouchDirAt(d *cache.Dir, when wire.Time) {
 	var latest wire.Time // a fragment's may be ahead of its directory's, if a client's clock is behind
 	for at := d; at != nil; at = at.FragOf() {
 		h := &at.Header
-		h.Mtime, h.Ctime = t.Env.Wall, wire.MaxTime(h.Ctime, t.Env.Wall)
+		h.Mtime, h.Ctime = when, wire.MaxTime(h.Ctime, when)
 		latest = wire.MaxTime(latest, h.Ctime)
 		h.RCtime = wire.MaxTime(h.RCtime, latest)
 		h.Change++
