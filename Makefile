@@ -192,7 +192,7 @@ times: ## the packages and cluster tests of make test, slowest first
 real: test-binaries ## the long set: 2 GiB file, 100 000 names, git gc, every seeded bug, suites of others (stress-ng, dbench, fio, ping_pong, SQLite, PostgreSQL)
 	CAPSTAN_REAL=1 .ci/integration
 
-MOVED := Differential$$|Lockcert$$|TestPosix|GoFuse|StormOf|StormUnder|StormOver|NamesTrusted|Git|SQLite|Dbench|StressNG|Fio|PingPong|RoundTrips
+MOVED := Differential$$|Lockcert$$|TestPosix|GoFuse|StormOf|StormUnder|StormOver|NamesTrusted|Git|SQLite|Dbench|StressNG|Fio|PingPong|RsyncRoundTrips
 .PHONY: moved
 moved: test-binaries ## the suites and storms while three ranks hand all directories around among themselves
 	CAPSTAN_TEST_RANKS=3 .ci/integration '$(MOVED)'

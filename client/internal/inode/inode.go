@@ -147,7 +147,7 @@ type Dir struct {
 
 // Walk is how far package prefetch has come in a directory.
 type Walk struct {
-	Rows              []wire.DirEntry // the listing that the indexes refer to
+	Age               dentry.Age // of the listing that the indexes refer to
 	NextFile, NextDir int
 	Misses            int    // lookups that had to ask since the last listing
 	Relisted          uint64 // the generation of Names in which it was listed for the caps of its files

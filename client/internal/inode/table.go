@@ -177,7 +177,7 @@ func (t *Table) Named(o *op.Op, ino wire.Ino) (*Inode, error) {
 	if in == nil {
 		return nil, syscall.ESTALE
 	}
-	in.Kernel.Known, in.Kernel.ShownBy = true, nil
+	in.Kernel.Known, in.Kernel.ShownBy, in.Unwanted = true, nil, false
 	in.Ref()
 	return in, nil
 }

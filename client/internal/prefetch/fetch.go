@@ -61,7 +61,8 @@ func (w *Walker) runAhead(dir *inode.Inode, lacksCaps bool) {
 	}
 	s := &d.Walk
 	relist := lacksCaps && s.Relisted != d.Names.Gen() && dir.Attr.Size > 1 && w.reserveListing(dir)
-	if follow(dir); !relist && (s.NextFile == len(s.Rows) || !w.opens.on(now)) && (s.NextDir == len(s.Rows) || !w.listings.on(now)) {
+	rows := follow(dir)
+	if !relist && (s.NextFile >= len(rows) || !w.opens.on(now)) && (s.NextDir >= len(rows) || !w.listings.on(now)) {
 		return
 	}
 	s.Running = true
@@ -70,19 +71,20 @@ func (w *Walker) runAhead(dir *inode.Inode, lacksCaps bool) {
 		if relist {
 			s.Relisted = d.Names.Gen()
 			w.list(o, dir)
-			follow(dir)
+			rows = follow(dir)
 			s.NextFile = 0
 		}
-		advance(o, s.Rows, &s.NextFile, syscall.S_IFREG, func(row *wire.DirEntry) bool { return w.fetchFile(o, row) })
-		advance(o, s.Rows, &s.NextDir, syscall.S_IFDIR, func(row *wire.DirEntry) bool { return w.fetchDir(o, dir, row) })
+		advance(o, rows, &s.NextFile, syscall.S_IFREG, func(row *wire.DirEntry) bool { return w.fetchFile(o, row) })
+		advance(o, rows, &s.NextDir, syscall.S_IFDIR, func(row *wire.DirEntry) bool { return w.fetchDir(o, dir, row) })
 	})
 }
 
-// follow starts over if dir has a new listing. The old one stays useful while the program changes dir.
-func follow(dir *inode.Inode) {
-	if s, rows := &dir.Dir.Walk, dir.Listing(); len(rows) > 0 && (len(s.Rows) == 0 || &rows[0] != &s.Rows[0]) {
-		s.Rows, s.NextFile, s.NextDir = rows, 0, 0
+// follow returns the cached listing of dir, and starts over if that is a new one.
+func follow(dir *inode.Inode) []wire.DirEntry {
+	if s := &dir.Dir.Walk; s.Age != dir.Age() {
+		s.Age, s.NextFile, s.NextDir = dir.Age(), 0, 0
 	}
+	return dir.Listing()
 }
 
 // advance calls fetch for the rows of one type from *next on, until that reports false.

@@ -19,11 +19,11 @@ const (
 // tenants collects what other clients hold in a directory.
 type tenants struct {
 	*Service
-	dir     *cache.Inode
-	except  uint64
-	recalls []tenant
-	leases  []*cache.Lease
-	count   int
+	dir            *cache.Inode
+	except         uint64
+	recalls        []tenant
+	leases         []*cache.Lease
+	count, visited int // caps and leases; entries
 }
 
 type tenant struct {
@@ -82,7 +82,8 @@ func (t *tenants) addCaps(in *cache.Inode) bool {
 
 func (t *tenants) addEntries(d *cache.Dir) bool {
 	for _, dn := range d.All {
-		if t.count >= maxVacated {
+		// While another client has the directory itself it may well stay, so no long search pays.
+		if t.visited++; t.count >= maxVacated || t.visited > maxVacated && t.dir.Caps.Len() > 1 {
 			break
 		}
 		for _, l := range dn.Leases() {
