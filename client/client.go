@@ -44,9 +44,10 @@ type Config struct {
 	Wrong   wrong.Set // seeded bugs, for scoring test suites
 	MaxIdle int       // inodes kept that the kernel has forgotten; 0: 8192
 
-	DirtyExpire time.Duration // buffered data and times are durable after this; 0: 1 s
-	DirtyMax    int64         // bytes buffered at most, of all files; 0: 64 MiB; negative: none
-	WantedDelay time.Duration // an open file without I/O for so long wants no caps any more; 0: 5 s
+	DirtyExpire  time.Duration // buffered data and times are durable after this; 0: 1 s
+	DirtyMax     int64         // bytes buffered at most, of all files; 0: 64 MiB; negative: none
+	ReadAheadMax int64         // bytes by which the read cache may grow to fill a fast or long link; 0: none
+	WantedDelay  time.Duration // an open file without I/O for so long wants no caps any more; 0: 5 s
 
 	Now func() int64 // nil: CLOCK_BOOTTIME in ns; scenes bring their own
 

@@ -64,7 +64,7 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 		Mismatch: c.abandon}
 	inodes := inode.NewTable(env, sessions)
 	inodes.Tickets, inodes.WantedDelay = c.tickets, int64(cfg.WantedDelay)
-	store, ahead := &objio.Store{Barrier: sessions.Barrier}, &readahead.Cache{}
+	store, ahead := &objio.Store{Barrier: sessions.Barrier}, &readahead.Cache{Now: cfg.Now, Spare: cfg.ReadAheadMax}
 	losses, meters := &loss.Log{Env: env}, &usage.Meters{Inodes: inodes}
 	requests := &request.Sender{Env: env, Sessions: sessions, Inodes: inodes}
 	caps := &capability.Manager{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Store: store,

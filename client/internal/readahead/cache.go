@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// MaxBytes limits the cache, unless dirty_max is less.
+	// MaxBytes limits the cache on a short link, unless dirty_max is less.
 	MaxBytes      = 64 << 20
 	maxChunk      = 1 << 20
 	chunkOverhead = 512
@@ -24,11 +24,15 @@ const (
 
 // Cache has the chunks of all files. Its lock guards the bookkeeping of Files and Streams too.
 type Cache struct {
+	Now   func() int64 // needed with Spare
+	Spare int64        // memory beyond the limit that a fast or long link may take
+
 	memory atomic.Int64 // includes dropped chunks that are still in use
 
 	mu      lock.Leaf
 	lru     chain.List[Chunk, *Chunk]
 	streams streamCount
+	pipe    pipe
 }
 
 // File is the cached part of one version of a file's data.
@@ -50,6 +54,8 @@ type Chunk struct {
 	cache  *Cache
 	file   *File
 	served uint64 // bytes
+	began  int64
+	alone  bool // no other fetch was in flight then
 	refs   atomic.Int32
 }
 
@@ -67,11 +73,21 @@ func (ch *Chunk) release() {
 	}
 }
 
-// Fetched takes the outcome of the chunk's read. It needs no lock.
+// Fetched takes the outcome of the chunk's read. It needs no inode's lock.
 func (ch *Chunk) Fetched(errno uint32, res []wire.ObjResult, err error) {
 	ch.Failed = err != nil || errno != 0 && errno != uint32(syscall.ENOENT)
 	if err == nil && errno == 0 && len(res) > 0 {
 		ch.data = res[0].Data
+	}
+	if c := ch.cache; c.Spare > 0 {
+		now := c.Now()
+		c.mu.Lock()
+		if ch.Failed {
+			c.pipe.inFlight--
+		} else {
+			c.pipe.end(len(ch.data), ch.began, now, ch.alone)
+		}
+		c.mu.Unlock()
 	}
 	close(ch.Done)
 	ch.release()
@@ -98,8 +114,12 @@ func (f *File) drop(r extent.Range) {
 	f.chunks = slices.Delete(f.chunks, i, j)
 }
 
+// extraAhead is what the link needs in flight. The cache grows by twice as much.
+func (c *Cache) extraAhead() int64 { return min(c.pipe.capacity(), c.Spare/2) }
+
 // add returns an empty chunk for the caller to fetch, or nil if chunks in use leave no room.
-func (c *Cache) add(f *File, r extent.Range, limit int64) *Chunk {
+func (c *Cache) add(f *File, r extent.Range, limit, now int64) *Chunk {
+	limit += 2 * c.extraAhead()
 	for c.memory.Load()+chunkMemory(r) > limit {
 		oldest := c.lru.First()
 		if oldest == nil || oldest.refs.Load() > 1 {
@@ -107,7 +127,8 @@ func (c *Cache) add(f *File, r extent.Range, limit int64) *Chunk {
 		}
 		oldest.file.drop(oldest.Range)
 	}
-	ch := &Chunk{Range: r, cache: c, file: f, Done: make(chan struct{})}
+	ch := &Chunk{Range: r, cache: c, file: f, Done: make(chan struct{}), began: now}
+	ch.alone = c.Spare > 0 && c.pipe.begin(now)
 	ch.refs.Store(2) // the cache and the fetch
 	c.lru.Add(ch)
 	c.memory.Add(chunkMemory(r))

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// plainWindow is how far a handle reads ahead at most, unless two stripes are longer.
+	// plainWindow is how far a handle reads ahead, unless two stripes are longer or the link needs more.
 	plainWindow = 8 << 20
 	// kernelWindow is what the kernel reads ahead itself, in requests that may overtake each other.
 	kernelWindow = 256 << 10
@@ -97,7 +97,8 @@ func (c *Cache) Plan(file **File, s *Stream, r *Read) (p Plan) {
 	// Streams share the cache, or each one's read-ahead would evict that of the others. Rounding to
 	// chunks may double a window.
 	window := max(plainWindow, 2*r.Layout.Run()*uint64(r.Layout.StripeCount))
-	window = min(window, limit/4/uint64(c.streams.note(s, r.Now)))
+	streams := uint64(c.streams.note(s, r.Now))
+	window = max(min(window, limit/4/streams), uint64(c.extraAhead())/streams)
 	var slack uint64
 	if r.Page {
 		slack = kernelWindow
@@ -167,7 +168,7 @@ func (c *Cache) fill(added []*Chunk, f *File, r *Read, want extent.Range) []*Chu
 		if want.Off = gap.End; r.Buffered(gap) {
 			continue
 		}
-		ch := c.add(f, gap, r.Limit)
+		ch := c.add(f, gap, r.Limit, r.Now)
 		if ch == nil {
 			break
 		}

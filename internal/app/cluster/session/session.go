@@ -7,9 +7,12 @@ import (
 	"os"
 	"sync/atomic"
 
+	"github.com/rs/zerolog"
+
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/base/lean"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	"github.com/capstan-fs/capstan/monc"
@@ -61,9 +64,21 @@ func Config(e *connect.Env, mons *monc.Client, name string) client.Config {
 	return client.Config{
 		Cluster: client.NewCluster(client.ClusterConfig{Net: e.Net, Maps: mons, Cluster: mons.OSDMap().Cluster, Log: e.Log, SpreadReads: c.ReadSpread}),
 		Host:    fmt.Sprintf("%s pid %d", name, os.Getpid()), Log: e.Log, Wrong: e.SeededBugs(),
-		DirtyExpire: c.DirtyExpire, DirtyMax: dirtyMax(c), WantedDelay: c.WantedDelay,
+		DirtyExpire: c.DirtyExpire, DirtyMax: dirtyMax(c), WantedDelay: c.WantedDelay, ReadAheadMax: readAheadMax(c, e.Log),
 		Identity: auth.IdentityOf(e.Net),
 	}
+}
+
+// readAheadMax is a share of the host's or cgroup's memory. Whoever has lowered dirty_max wants a small mount.
+func readAheadMax(c *conf.Config, log zerolog.Logger) int64 {
+	if c.DirtyMax > 0 && c.DirtyMax < 64<<20 {
+		return 0
+	}
+	available, err := lean.Available()
+	if err != nil {
+		log.Debug().Err(err).Msg("size the read cache")
+	}
+	return int64(min(available/32, 4<<30))
 }
 
 // dirtyMax converts the setting for client.Config, where 0 selects the default.
