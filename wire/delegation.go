@@ -24,6 +24,13 @@ type Delegation struct {
 	Tickets  []*FileTicket // of each number, for a key with a path
 }
 
+// Vacate asks a client that does not use a directory to release its caps there, because another wants
+// it delegated.
+type Vacate struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Inos     []Ino    // the directory, and then inodes in it
+}
+
 // ImpliedCap returns the cap that a client has on the inode of its asynchronous create, mkdir, mknod
 // or symlink. No message announces it.
 func (r *Request) ImpliedCap() Cap {

@@ -171,9 +171,7 @@ type Recall struct {
 	Max      uint32
 
 	Unused *Unused `wire:"optional"` // also release this inode's cap, unless the client uses it
-	// Vacate is a directory that another client wants delegated, and then inodes in it. Their caps are
-	// to be released too, unless the client uses the directory.
-	Vacate []Ino `wire:"optional,3"`
+	Vacate *Vacate `wire:"optional,3"`
 }
 
 // Safe is the watermark of section 7: everything ≤ Tid that it covers is durable, requests

@@ -123,8 +123,8 @@ func (t *Trimmer) OnRecall(s *session.Session, m *wire.Recall) {
 	if m.Unused != nil {
 		t.releaseUnused(s, m.Unused)
 		return
-	} else if len(m.Vacate) > 0 {
-		t.vacate(s, m.Vacate)
+	} else if m.Vacate != nil && len(m.Vacate.Inos) > 0 {
+		t.vacate(s, m.Vacate.Inos)
 		return
 	}
 	excess := s.Caps.Load() - int64(m.Max)

@@ -73,7 +73,7 @@ func TestOnlyAnIdleDirectoryIsVacated(t *testing.T) {
 		open.Ref()
 		use(w, w.File(9, ct.Shared))
 		recall := func() {
-			w.Alone(func(*op.Op) { tr.OnRecall(dir.At, &wire.Recall{Vacate: []wire.Ino{5, 7, 8, 9}}) })
+			w.Alone(func(*op.Op) { tr.OnRecall(dir.At, &wire.Recall{Vacate: &wire.Vacate{Inos: []wire.Ino{5, 7, 8, 9}}}) })
 		}
 		dir.AsDir().UsedAt = w.Env.Now()
 		recall()

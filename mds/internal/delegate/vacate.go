@@ -43,7 +43,7 @@ func (s *Service) vacate(dir *cache.Inode, client *sessions.Session) {
 		return
 	}
 	for _, r := range t.recalls {
-		s.Requests.Sessions.Send(r.session, 0, 0, &wire.Recall{Max: math.MaxUint32, Vacate: r.inos})
+		s.Requests.Sessions.Send(r.session, 0, 0, &wire.Recall{Max: math.MaxUint32, Vacate: &wire.Vacate{Inos: r.inos}})
 	}
 	for _, l := range t.leases {
 		s.Requests.Caps.Leases.Revoke(l)
