@@ -141,7 +141,9 @@ func (d *dispatcher) Message(o *op.Op, s *session.Session, m wire.Message) {
 	case *wire.Parted:
 		c.requests.OnParted(s, m)
 	case *wire.Recall:
-		c.trim.OnRecall(s, m)
+		if c.trim.OnRecall(s, m); m.Unused == nil && m.Vacate == nil {
+			c.walk.Recalled()
+		}
 	case *wire.QuotaNotice:
 		c.quotas.OnNotice()
 	case *wire.QuotaRecall:

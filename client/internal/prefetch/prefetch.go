@@ -19,10 +19,11 @@ import (
 )
 
 const (
-	maxFile     = 1 << 20                // larger files have their own read-ahead
-	dirCost     = 8                      // rows that a request is worth
-	patience    = 5 * int64(time.Second) // then an unused guess was wrong
-	minMisses   = 3                      // lookups before a directory is listed, and one for every rowsPerMiss entries
+	maxFile     = 1 << 20                 // larger files have their own read-ahead
+	dirCost     = 8                       // rows that a request is worth
+	patience    = 5 * int64(time.Second)  // then an unused guess was wrong
+	frugalFor   = 30 * int64(time.Second) // after a recall of caps
+	minMisses   = 3                       // lookups before a directory is listed, and one for every rowsPerMiss entries
 	rowsPerMiss = 32
 )
 
@@ -41,6 +42,7 @@ type Walker struct {
 	listings, opens streak
 	rows, bytes     window
 	guessed         *inode.Set
+	frugalUntil     int64 // changed by exclusive operations
 }
 
 // New returns one that keeps at most so many rows and bytes unused.
@@ -72,12 +74,17 @@ func (w *Walker) Missed(o *op.Op, dir *inode.Inode) bool {
 	if s.Listing {
 		return w.AwaitListing(o, dir) == nil
 	}
-	if s.Misses++; s.Misses < max(minMisses, int(dir.Attr.Size/rowsPerMiss)) || !w.reserveListing(dir) {
+	s.Misses++
+	if s.Misses < max(minMisses, int(dir.Attr.Size/rowsPerMiss)) || w.inodes.Env.Now() < w.frugalUntil || !w.reserveListing(dir) {
 		return false
 	}
 	w.list(o, dir)
 	return true
 }
+
+// Recalled notes that a rank has too many caps out. Lookups then cause no listings for a while, since
+// most of their caps stay unused. It needs an exclusive operation.
+func (w *Walker) Recalled() { w.frugalUntil = w.inodes.Env.Now() + frugalFor }
 
 // AwaitListing waits for a prefetch of dir's listing that is under way. A revoke of Fs ends the wait,
 // since the prefetch may be queued behind it.
