@@ -248,9 +248,10 @@ func (c *Checker) stranger(o *op.Op, in *inode.Inode, r *wire.Request) error {
 }
 
 // Lookup makes the owner in a lookup's reply current: for chmod and in sticky directories the kernel
-// relies on it without asking for attributes.
+// relies on it without asking for attributes. The mode of a file matters for root too: it decides on
+// execution, and the kernel may ignore the GETATTR that follows (S1).
 func (c *Checker) Lookup(o *op.Op, in *inode.Inode) error {
-	if !o.Restricted() || in.Seen&wire.MaskAuth == 0 {
+	if !o.Restricted() && (!o.Thread || !in.IsFile()) || in.Seen&wire.MaskAuth == 0 {
 		return nil
 	}
 	if err := c.Auth(o, in); !errors.Is(err, syscall.ESTALE) {
