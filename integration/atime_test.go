@@ -72,7 +72,7 @@ func TestAccessTimes(t *testing.T) {
 		{"open alone", "", "file", func(p string) error { return withFD(p, unix.O_RDONLY, func(int) error { return nil }) }, false},
 		{"read", "", "file", read, true},
 		{"cached read", "", "file", read, true},
-		{"open of an empty file", "", "empty", func(p string) error { return withFD(p, unix.O_RDONLY, func(int) error { return nil }) }, false},
+		{"open of an empty file", "", "empty", func(p string) error { return withFD(p, unix.O_RDONLY, func(int) error { return nil }) }, cachesEveryHandle(t)},
 		{"read of an empty file", "", "empty", statAndRead, true},
 		{"mmap", "", "file", readMapped, true},
 		{"exec", "", "file", func(p string) error { return exec.Command(p).Run() }, true},

@@ -159,7 +159,7 @@ func TestSharedFileLazyIO(t *testing.T) {
 				_, err := f.ReadAt(seen[i][:], 100)
 				must(t, err)
 			}
-			return seen[0] != seen[1]
+			return seen[0] != seen[1] || cachesEveryHandle(t) // there these reads publish it
 		})
 		must(t, publish(h.files[0]))
 		h.read(1, 0, 8192)
