@@ -178,7 +178,11 @@ func (fs *fileSystem) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.
 
 func (fs *fileSystem) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	k := fs.caller(&in.InHeader)
-	a, err := fs.c.Setattr(&k, fs.ino(in.NodeId), setattr(in))
+	s := setattr(in)
+	if s.Set == 0 && fs.watches && k.Idmapped == nil && inChown(in.Pid) {
+		s.Set = wire.SetKillSuid
+	}
+	a, err := fs.c.Setattr(&k, fs.ino(in.NodeId), s)
 	if err != nil {
 		return status(err)
 	}

@@ -3,3 +3,5 @@
 package fuse
 
 var oldWalks []int
+
+var oldChowns []int

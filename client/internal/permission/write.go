@@ -144,9 +144,9 @@ func (c *Checker) killSetID(o *op.Op, in *inode.Inode, regardless bool) error {
 
 // AddSetIDLoss adds to a truncation, a chown or a change of the ACL the bits that it clears.
 func (c *Checker) AddSetIDLoss(o *op.Op, in *inode.Inode, r *wire.Request) error {
-	// chown(-1, -1) arrives as a setattr of nothing. So does the kernel's notice of a stranger's write.
-	empty, stranger := r.Op == wire.OpSetattr && r.Set == 0, o.UID != 0 && o.UID != in.Attr.UID
-	chown := r.Set&(wire.SetUID|wire.SetGID) != 0 || empty && (!stranger || in.Use.Opens.Write == 0 && o.Idmapped == nil)
+	// chown(-1, -1) arrives as SetKillSuid alone if the mount could tell, else as a setattr of nothing.
+	bare, stranger := r.Op == wire.OpSetattr && r.Set == wire.SetKillSuid, o.UID != 0 && o.UID != in.Attr.UID
+	chown := r.Set&(wire.SetUID|wire.SetGID) != 0 || bare || r.Op == wire.OpSetattr && r.Set == 0 && !stranger
 	acl := r.Op == wire.OpSetxattr && r.Xname == perm.ACLXattr
 	if !o.Thread || !acl && (in.IsDir() || !chown && r.Set&wire.SetSize == 0) {
 		return nil
@@ -157,7 +157,7 @@ func (c *Checker) AddSetIDLoss(o *op.Op, in *inode.Inode, r *wire.Request) error
 		}
 	}
 	loss := setIDLoss(o, in.Owner(), acl || chown || r.Set&wire.SetKillSuid != 0)
-	if empty && stranger && loss != 0 && !o.Creds().Owns(in.Owner()) {
+	if bare && stranger && loss != 0 && o.Idmapped == nil && !o.Creds().Owns(in.Owner()) {
 		return syscall.EPERM // clearing the bits is a chmod
 	} else if acl {
 		loss &= wire.SetKillSgid
