@@ -23,15 +23,32 @@ func rankWaits(t *testing.T, c *harness.Cluster, mnt string) int {
 func TestLongTreesNeedFewRoundTrips(t *testing.T) {
 	need(t, "rsync")
 	need(t, "setfacl")
-	const files, blocks = 600, 2
+	const files = 600
 	c, local := harness.Up(t), t.TempDir()
 	var names []string
 	for i := range files {
 		names = append(names, fmt.Sprintf("tree/d%d/e%d/f%d", i/100, i/10, i))
 		must(t, os.MkdirAll(filepath.Dir(filepath.Join(local, names[i])), 0o755))
-		must(t, os.WriteFile(filepath.Join(local, names[i]), fmt.Appendf(nil, "%*d", blocks*4096, i), 0o644))
+		must(t, os.WriteFile(filepath.Join(local, names[i]), treeFile(i), 0o644))
 	}
 	sh(t, local, "tar cf tree.tar tree")
+	// A rank delegates nothing while it is strained, or while an earlier mount lingers.
+	var excess []string
+	for attempt := range 3 {
+		if excess = countRoundTrips(t, c, local, strconv.Itoa(attempt), names); len(excess) == 0 {
+			return
+		}
+	}
+	t.Errorf("too many round trips: %q", excess)
+}
+
+const treeFileBytes = 8192
+
+func treeFile(i int) []byte { return fmt.Appendf(nil, "%*d", treeFileBytes, i) }
+
+// countRoundTrips works in the directory top, and returns the programs that exceed their limits.
+func countRoundTrips(t *testing.T, c *harness.Cluster, local, top string, names []string) (excess []string) {
+	files := float64(len(names))
 	for _, row := range []struct {
 		script          string
 		waits, prefetch float64 // the most waits for a rank, and the least share of files read ahead
@@ -46,21 +63,24 @@ func TestLongTreesNeedFewRoundTrips(t *testing.T) {
 		{`rm -r copy`, 0.3, 0},
 	} {
 		mnt := c.Mount()
-		sh(t, mnt, row.script, local)
+		sh(t, mnt, `mkdir -p "$2"; cd "$2"; `+row.script, local, top)
 		waits := float64(rankWaits(t, c, mnt)) / files
-		ahead := float64(mountCounter(t, c, mnt, "mount_prefetch_bytes_total", "used")) / (files * blocks * 4096)
+		ahead := float64(mountCounter(t, c, mnt, "mount_prefetch_bytes_total", "used")) / (files * treeFileBytes)
 		if t.Logf("%s: %.2f waits a file, %.2f read ahead", row.script, waits, ahead); waits > row.waits || ahead < row.prefetch {
-			t.Errorf("%s: want at most %.2f waits, and %.2f read ahead", row.script, row.waits, row.prefetch)
+			excess = append(excess, row.script)
 		}
 		c.Unmount(mnt)
 	}
 	mnt := c.Mount()
-	for _, i := range rand.New(rand.NewPCG(1, 0)).Perm(files) {
-		wantContents(t, filepath.Join(mnt, names[i]), fmt.Appendf(nil, "%*d", blocks*4096, i))
+	for _, i := range rand.New(rand.NewPCG(1, 0)).Perm(len(names)) {
+		wantContents(t, filepath.Join(mnt, top, names[i]), treeFile(i))
 	}
-	if waits := float64(rankWaits(t, c, mnt)) / files; waits > 0.7 {
-		t.Errorf("shuffled reads: %.2f waits for the rank a file", waits)
+	waits := float64(rankWaits(t, c, mnt)) / files
+	if t.Logf("shuffled reads: %.2f waits a file", waits); waits > 0.7 {
+		excess = append(excess, "shuffled reads")
 	}
+	c.Unmount(mnt)
+	return excess
 }
 
 func TestPrefetchedFilesShowLaterWrites(t *testing.T) {

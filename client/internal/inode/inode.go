@@ -150,6 +150,7 @@ type Walk struct {
 	Age               dentry.Age // of the listing that the indexes refer to
 	NextFile, NextDir int
 	Misses            int    // lookups that had to ask since the last listing
+	MissGen           uint64 // the generation of Names in which they were
 	Relisted          uint64 // the generation of Names in which it was listed for the caps of its files
 	Listing, Running  bool   // a prefetch of the directory itself, or of its entries, is under way
 }

@@ -74,6 +74,9 @@ func (w *Walker) Missed(o *op.Op, dir *inode.Inode) bool {
 	if s.Listing {
 		return w.AwaitListing(o, dir) == nil
 	}
+	if gen := dir.Dir.Names.Gen(); gen != s.MissGen { // where Fs comes and goes, no listing would last
+		s.MissGen, s.Misses = gen, 0
+	}
 	s.Misses++
 	if s.Misses < max(minMisses, int(dir.Attr.Size/rowsPerMiss)) || w.inodes.Env.Now() < w.frugalUntil || !w.reserveListing(dir) {
 		return false
