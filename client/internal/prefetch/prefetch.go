@@ -49,7 +49,7 @@ type Walker struct {
 func New(requests *request.Sender, data Data, rows, bytes int64) *Walker {
 	t := requests.Inodes
 	return &Walker{inodes: t, requests: requests, data: data, guessed: t.NewSet(),
-		rows:  window{least: rows / 32, size: rows / 4, most: rows},
+		rows:  window{least: rows / 32, size: rows, most: rows},
 		bytes: window{least: bytes / 128, size: bytes / 16, most: bytes}}
 }
 
