@@ -18,7 +18,6 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/fileio"
 	"github.com/capstan-fs/capstan/client/internal/filelock"
 	"github.com/capstan-fs/capstan/client/internal/inode"
-	"github.com/capstan-fs/capstan/client/internal/kernelcache"
 	"github.com/capstan-fs/capstan/client/internal/namespace"
 	"github.com/capstan-fs/capstan/client/internal/objio"
 	"github.com/capstan-fs/capstan/client/internal/op"
@@ -84,8 +83,7 @@ type Client struct {
 	names    *namespace.Namespace
 	recovery *recovery.Recovery
 	kernel   kernelCache
-	mounted  *kernelcache.Cache // kernel, once there has been a Notifier
-	bugs     *seededBugs        // nil in production
+	bugs     *seededBugs // nil in production
 	ticking  sync.WaitGroup
 }
 

@@ -21,17 +21,23 @@ func (c *Client) SetNotifier(n Notifier) {
 
 // mount returns the kernel's cache, which the first call makes. That needs an exclusive operation.
 func (c *Client) mount() *kernelcache.Cache {
-	if c.mounted == nil {
-		c.mounted = kernelcache.New(c.inodes, c.files)
-		c.useKernel(c.mounted)
+	if c.mounted() == nil {
+		c.useKernel(kernelcache.New(c.inodes, c.files))
 	}
-	return c.mounted
+	return c.mounted()
+}
+
+// mounted returns the kernel's cache, or nil if there is none yet. A field of this type would link
+// the cache into programs that mount nothing.
+func (c *Client) mounted() *kernelcache.Cache {
+	cache, _ := c.kernel.(*kernelcache.Cache)
+	return cache
 }
 
 // onMount is on for a call that needs the kernel's cache.
 func (c *Client) onMount(k *Caller, f *File) *op.Op {
 	o := c.on(k, f)
-	if c.mounted == nil {
+	if c.mounted() == nil {
 		o.SetExclusive(true)
 		c.mount()
 	}
@@ -42,12 +48,12 @@ func (c *Client) onMount(k *Caller, f *File) *op.Op {
 // lseek(SEEK_END): both go by what it believes when it has the answer. seeks tells which it is.
 func (c *Client) Revalidate(k *Caller, f *File, seeks func() bool) (Attr, error) {
 	o := c.onMount(k, f)
-	a, keeps := c.mounted.KeepPages(f.h.Inode)
+	a, keeps := c.mounted().KeepPages(f.h.Inode)
 	if o.End(); keeps {
 		return a, nil
 	}
 	return c.getattr(k, f.Ino(), false, func(o *op.Op, in *inode.Inode) (Attr, error) {
-		return c.mounted.Revalidate(o, in, f.Direct, seeks)
+		return c.mounted().Revalidate(o, in, f.Direct, seeks)
 	})
 }
 
@@ -57,7 +63,7 @@ func (c *Client) ReadPage(k *Caller, f *File, off uint64, n int) ([]byte, error)
 	o := c.onMount(k, f)
 	defer o.End()
 	f.h.Inode.Kernel.Reads.All++
-	return c.mounted.ReadPages(o, f.h, extent.At(off, n))
+	return c.mounted().ReadPages(o, f.h, extent.At(off, n))
 }
 
 // Paged says that the kernel has the answer to a ReadPage.
@@ -99,7 +105,7 @@ func (c *Client) Late(at int64) bool { return c.env.Now()-at > c.sessions.Kernel
 // Told ends what began with an answer whose Entry has a TTL: it is written, or was not given
 // (ok false). If the process stood still in between, the kernel is told to ask again (B6).
 func (c *Client) Told(dir wire.Ino, name string, e *Entry, ok bool) {
-	c.cached(dir, func(dir *inode.Inode) { c.mounted.Written(dir, ok && c.Late(e.At()), name) })
+	c.cached(dir, func(dir *inode.Inode) { c.mounted().Written(dir, ok && c.Late(e.At()), name) })
 }
 
 // Rows is an answer to READDIRPLUS in the making. Done must follow when it is written.
@@ -147,7 +153,7 @@ func (r *Rows) Entry(e *DirEntry) (out Entry, ok bool) {
 func (r *Rows) Done(ok bool) {
 	if r.at != 0 {
 		defer r.c.on(nil, r.f).End()
-		r.c.mounted.Written(r.f.h.Inode, ok && r.c.Late(r.at), r.names...)
+		r.c.mounted().Written(r.f.h.Inode, ok && r.c.Late(r.at), r.names...)
 	}
 }
 
