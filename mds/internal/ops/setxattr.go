@@ -1,7 +1,6 @@
 package ops
 
 import (
-
 	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
