@@ -190,10 +190,14 @@ func TestChangeWhoseReplyWasLostIsNotRepeated(t *testing.T) {
 	duringOutage(t, func(o outage) {
 		contested := o.mustOpen(o.away, "contested")
 		o.must(contested.fsync())
+		time.Sleep(time.Second) // or mkdir, as the third change in a row, would first ask for a delegation
 		o.net.setDelay(o.activeMDS(), o.away.host, time.Minute)
 		made := make(chan error, 1)
 		go func() { made <- o.away.mkdir("made") }()
 		time.Sleep(time.Millisecond)
+		if len(made) > 0 {
+			o.Fatal("mkdir did not wait for the rank")
+		}
 		o.away.setCut(true)
 		o.net.reset(o.away.host)
 		o.net.setDelay(o.activeMDS(), o.away.host, 0)
