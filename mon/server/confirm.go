@@ -30,7 +30,7 @@ func newWitnessTransport(t *raft.NetworkTransport) *witnessTransport {
 	return &witnessTransport{NetworkTransport: t, answered: make(chan struct{}, 1), last: map[raft.ServerID]witness{}}
 }
 
-// AppendEntries implements raft.Transport. Heartbeats never use the pipeline.
+// AppendEntries implements raft.Transport.
 func (t *witnessTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	w := witness{req.Term, time.Now()}
 	err := t.NetworkTransport.AppendEntries(id, to, req, resp)

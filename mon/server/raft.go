@@ -71,7 +71,10 @@ func (d *Daemon) openRaft(how beginning) error {
 	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout, rc.CommitTimeout = t, t, t/2, max(t/20, time.Millisecond)
 	p.port = &raftPort{ready: make(chan struct{})}
 	p.peers = &streams{Listener: p.port, net: cfg.Net, self: raftAddress(d.member, cfg.self().RaftAddr), cluster: cfg.Cluster, open: map[*greeted]struct{}{}}
-	p.trans = newWitnessTransport(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: p.peers, MaxPool: pooledStreams, Timeout: 5 * time.Second, Logger: logger}))
+	// One request at a time turns off Raft's pipeline. After a failed append nobody reads the pipeline's
+	// replies, so a later send can block for good. The follower then gets heartbeats but no entries.
+	p.trans = newWitnessTransport(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream: p.peers, MaxPool: pooledStreams, MaxRPCsInFlight: 1, Timeout: 5 * time.Second, Logger: logger}))
 	if !d.has && how == bootstrap {
 		var servers []raft.Server
 		for _, in := range cfg.Mons {
