@@ -170,7 +170,8 @@ scale-disks: ## scrub, recovery and client latency on emulated disks; the split 
 	$(GO) test -vet=off -run '^$$' -bench Split -benchtime 1x ./osd/server/store
 
 scale-short: scale-binaries ## the same at the small sizes that CI runs
-	seq 3 | xargs -P 3 -I {} env PARTS=3 PART={} $(SCALE_RUN) -test.short
+	seq 3 | xargs -P 3 -I {} bash -c 'output=$$(env "$$@" 2>&1); status=$$?; echo "$$output"; exit $$status' - \
+		PARTS=3 PART={} $(SCALE_RUN) -test.short
 
 .PHONY: lint compat
 lint: ## golangci-lint on the files added after version 0.1.0; DIRS="client fuse" for some of them

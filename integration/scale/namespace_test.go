@@ -14,14 +14,19 @@ func entries(b *bench, n int) {
 	// The creator gives up its write caps some seconds later, which would count for another operation.
 	b.unmount(own)
 	own = b.mount()
-	b.measure("stat, other client", calls(), func(i int) error { return stat(file(other, order[i])) })
+	// A client that looks up many names lists the directory once. With n calls, each has a constant share of that.
+	b.measure("stat, other client", n, func(i int) error { return stat(file(other, order[i])) })
 	b.measure("stat of a missing name", calls(), func(i int) error {
 		return expect("error", stat(file(other, n+i)), error(unix.ENOENT))
 	})
 	b.measureBulk("list, per entry", n, func() error { return list(other, n) })
-	b.measure("rename", calls(), func(i int) error { return unix.Rename(file(own, i), file(own, n+i)) })
+	// Timing would decide when an idle client vacates the directory, and so how many calls are delegated.
+	b.unmount(other)
+	b.measure("rename", n, func(i int) error { return unix.Rename(file(own, i), file(own, n+i)) })
+	other = b.mount()
 	b.measure("create by turns", calls(), func(i int) error { return create(file([]string{own, other}[i%2], i)) })
-	b.measure("unlink", n, func(i int) error { return unix.Unlink(file(own, order[i])) })
+	b.unmount(other)
+	b.measure("unlink", n, func(i int) error { return unix.Unlink(file(own, n+order[i])) })
 }
 
 // cursor is an open directory. It reaches depths that no path can.

@@ -88,7 +88,11 @@ func (r row) test(t *testing.T) {
 		faults := judge(runs[0], later, r.slack)
 		if len(faults) > 0 {
 			t.Logf("measuring size %d again, because of %q", later.size, faults)
-			faults = judge(runs[0], lower(later, measure("again", later.size)), r.slack)
+			later = lower(later, measure("again", later.size))
+			faults = judge(runs[0], later, r.slack)
+		}
+		if len(faults) > 0 { // the small run may have been lucky, for example with an early delegation
+			faults = judge(measure(fmt.Sprint("for", later.size, "-"), runs[0].size), later, r.slack)
 		}
 		for _, fault := range faults {
 			t.Error(fault)
