@@ -45,8 +45,13 @@ type Config struct {
 
 	DirtyExpire  time.Duration // buffered data and times are durable after this; 0: 1 s
 	DirtyMax     int64         // bytes buffered at most, of all files; 0: 64 MiB; negative: none
+	DirtyCeiling int64         // to which a fast or long link may raise DirtyMax; 0: it stays
 	ReadAheadMax int64         // bytes by which the read cache may grow to fill a fast or long link; 0: none
 	WantedDelay  time.Duration // an open file without I/O for so long wants no caps any more; 0: 5 s
+
+	CacheDir    string // keeps file data on a local disk; empty: none does
+	CacheSize   int64  // bytes there; 0: most of its free space
+	CacheSecret []byte // encrypts that data, and must differ between clusters
 
 	Now func() int64 // nil: CLOCK_BOOTTIME in ns; scenes bring their own
 
@@ -161,7 +166,9 @@ func (c *Client) SetRoot(k *Caller, path string) error {
 
 // SetAsync lets the client change directories that it uses alone before the rank has heard of it.
 // Such a change is lost if the process ends within milliseconds.
-func (c *Client) SetAsync(on bool) { c.env.Exclusively(func(*op.Op) { c.changes.Enabled = on }) }
+func (c *Client) SetAsync(on bool) {
+	c.env.Exclusively(func(*op.Op) { c.changes.Enabled, c.files.Async = on, on })
+}
 
 // ForceLazyIO makes all files lazy that are opened from now on, like CephFS's client_force_lazyio.
 func (c *Client) ForceLazyIO(on bool) { c.env.Exclusively(func(*op.Op) { c.files.ForceLazy = on }) }
@@ -252,6 +259,7 @@ func (c *Client) tick(last, period int64) (now int64) {
 	c.changes.Tick(o, now)
 	c.caps.Tick(o, now)
 	c.walk.Tick(o, now)
+	c.walk.Dormant.Tick(o, now)
 	for _, s := range c.sessions.All() {
 		s.SendReleases()
 	}
@@ -270,6 +278,11 @@ func (c *Client) offerTickets() (release func()) {
 				if err := c.changes.RenewTickets(generation, exchange); err != nil {
 					return err
 				}
+				defer c.env.Exclusively(func(*op.Op) { // dormant caps have old tickets too
+					for _, s := range c.sessions.All() {
+						c.walk.Dormant.Trim(s, 0)
+					}
+				})
 				return c.tickets.Renew(generation, exchange)
 			})
 		}

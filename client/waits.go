@@ -70,6 +70,10 @@ type Metrics struct {
 	Objects             objecter.Stats
 
 	PrefetchUsed, PrefetchWasted uint64 // bytes of files that were read ahead of their open
+
+	DiskHit, DiskMissed, DiskStored uint64 // bytes, of the disk cache
+	DiskErrors                      uint64
+	Woken                           uint64 // dormant caps that were used again
 }
 
 // Stats of a mount, for people and tests.
@@ -144,6 +148,8 @@ func (c *Client) Metrics() Metrics {
 	}
 	o.SetExclusive(false)
 	m.Dirty = c.dirtyFiles(o)
+	disk := c.files.Disk.Stats()
+	m.DiskHit, m.DiskMissed, m.DiskStored, m.DiskErrors, m.Woken = disk.Hit, disk.Missed, disk.Stored, disk.Errors, c.walk.Dormant.Woken.Load()
 	m.PrefetchUsed, m.PrefetchWasted = c.walk.Bytes()
 	objects, connected := c.store.Granter.(netObjects)
 	if o.End(); connected {

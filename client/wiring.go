@@ -7,6 +7,8 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/buffer"
 	"github.com/capstan-fs/capstan/client/internal/capability"
 	"github.com/capstan-fs/capstan/client/internal/delegation"
+	"github.com/capstan-fs/capstan/client/internal/diskcache"
+	"github.com/capstan-fs/capstan/client/internal/dormant"
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/fileio"
 	"github.com/capstan-fs/capstan/client/internal/filelock"
@@ -71,7 +73,7 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 		Losses: losses, Usage: meters, DirtyExpire: int64(cfg.DirtyExpire)}
 	inlines := &inline.Cache{Inodes: inodes, Caps: caps}
 	data := &writeback.Writer{Env: env, Sessions: sessions, Store: store, Caps: caps, Inline: inlines, Ahead: ahead,
-		Losses: losses, Files: inodes.NewSet(), Budget: buffer.Budget{Max: cfg.DirtyMax}}
+		Losses: losses, Files: inodes.NewSet(), Budget: buffer.Budget{Max: cfg.DirtyMax, Ceiling: cfg.DirtyCeiling}}
 	quotas := &quota.Quotas{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Caps: caps, Data: data}
 	replies := &reply.Applier{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Caps: caps, Created: data.Created}
 	changes := &delegation.Manager{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Caps: caps,
@@ -95,6 +97,11 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 	sessions.Cache, inodes.Unused = &dispatcher{c.recovery, c}, c.trim.Unused
 	requests.Replies, requests.HeardAt, replies.Delegated = replies, caps.HeardAt, changes.Granted
 	caps.Data, caps.Cache, caps.Delegations, caps.Quotas, caps.Inline = data, c.trim, changes, quotas, inlines.Apply
+	if cfg.CacheDir != "" {
+		c.files.Disk = diskcache.New(diskcache.Config{Dir: cfg.CacheDir, Size: cfg.CacheSize, Secret: cfg.CacheSecret}, cfg.Log)
+		c.walk.Dormant = &dormant.Caps{Live: caps, Limit: max(cfg.ReadAheadMax, readahead.MaxBytes)}
+		c.trim.Releasing, sessions.Optional = c.walk.Dormant.Keep, wire.ClientDiskCache
+	}
 	c.useKernel(noKernel{c.files})
 	c.seedBugs()
 	c.dialObjects()
@@ -141,9 +148,11 @@ func (d *dispatcher) Message(o *op.Op, s *session.Session, m wire.Message) {
 	case *wire.Parted:
 		c.requests.OnParted(s, m)
 	case *wire.Recall:
-		if c.trim.OnRecall(s, m); m.Unused == nil && m.Vacate == nil {
+		if m.Unused == nil && m.Vacate == nil {
 			c.walk.Recalled()
+			c.walk.Dormant.Trim(s, int(m.Max/4*3))
 		}
+		c.trim.OnRecall(s, m)
 	case *wire.QuotaNotice:
 		c.quotas.OnNotice()
 	case *wire.QuotaRecall:

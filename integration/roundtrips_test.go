@@ -1,6 +1,8 @@
 package integration
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -132,4 +134,34 @@ func TestDelegationsComeBack(t *testing.T) {
 		must(t, os.WriteFile(dir+"/log", []byte("done"), 0o644))
 		wantContents(t, filepath.Join(b, name, "log"), []byte("done"))
 	}
+}
+
+func TestTruncationOfNewFilesWaitsForNoRank(t *testing.T) {
+	c := harness.Up(t, harness.Args("--ranks", "1"))
+	a, b := c.Mount(), c.Mount()
+	awaitInline(t, c, a)
+	const files = 60
+	sizes, round := [...]int{0, 100, 5000, treeFileBytes, 20_000}, 0
+	data := bytes.Repeat([]byte("data"), treeFileBytes/4)
+	within(t, 60, "truncations without requests", func() bool {
+		round++
+		name := func(i int) string { return fmt.Sprint("/", round, "/", i) }
+		mkdir(t, filepath.Dir(a+name(0)))
+		before := rankWaits(t, c, a)
+		for i := range files {
+			f, err := os.Create(a + name(i))
+			must(t, err)
+			_, err = f.Write(data)
+			size := int64(sizes[i%len(sizes)])
+			must(t, errors.Join(err, f.Truncate(size), f.Truncate(size+int64(i%2)), f.Close()))
+		}
+		waits := rankWaits(t, c, a) - before
+		for i := range files {
+			size := sizes[i%len(sizes)]
+			want := make([]byte, size+i%2)
+			copy(want[:size], data)
+			wantContents(t, b+name(i), want)
+		}
+		return waits < files/5
+	})
 }

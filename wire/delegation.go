@@ -31,6 +31,10 @@ type Vacate struct {
 	Inos     []Ino    // the directory, and then inodes in it
 }
 
+// DormantCaps are those that a client uses on the file GivenIno when it sends an asynchronous lookup;
+// see docs/internals/diskcache.md.
+const DormantCaps = caps.AllShared | caps.FileRd | caps.FileCache
+
 // ImpliedCap returns the cap that a client has on the inode of its asynchronous create, mkdir, mknod
 // or symlink. No message announces it.
 func (r *Request) ImpliedCap() Cap {

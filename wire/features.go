@@ -15,4 +15,5 @@ const (
 	ClientAwaitingSafe                            // sends AwaitingSafe
 	ClientUsage                                   // answers UsageAsk
 	ClientVacate                                  // reads Recall.Vacate
+	ClientDiskCache                               // wants InodeStat.ContentVersion
 )

@@ -314,7 +314,7 @@ type Request struct {
 	Target      string
 	RenameFlags uint32
 	OpenFlags   uint32
-	Want        caps.Bits // open, create: caps of the open mode
+	Want        caps.Bits // open, create: caps of the open mode; getattr: Fc asks for a read delegation
 	Mask        AttrMask
 	Set         SetMask
 	Attr        SetAttr // Ctime of a replay: when it was done, as its answer said
@@ -333,6 +333,8 @@ type Request struct {
 	Layout     *Layout       `wire:"optional"` // create: the layout that the client already writes by
 	WaitedUs   uint64        `wire:"optional"` // blocking setlk that is sent again: the time since the call
 	StatOnly   bool          `wire:"optional"` // getattr: a writer may keep its buffer; see BufferedSize
+
+	HoldUs uint32 `wire:"optional,3"` // getattr: keep the attributes still for so long after the reply
 }
 
 // WireType implements Message, as do the methods of the same name below.
@@ -374,6 +376,8 @@ type Reply struct {
 
 	Delegation *Delegation `wire:"optional"`
 	InlineMax  uint32      `wire:"optional"` // create, delegate: new files may be inline up to this size
+
+	Held bool `wire:"optional,3"` // getattr: Request.HoldUs is granted
 }
 
 // Attr is what stat shows.
@@ -421,6 +425,8 @@ type InodeStat struct {
 	InlineData []byte `wire:"optional"`
 	// HeldElsewhere says that the file has no link, and another client has a cap and may still open it.
 	HeldElsewhere bool `wire:"optional"`
+	// ContentVersion differs whenever the data of a file does. It holds while Cap does; 0: unknown.
+	ContentVersion uint64 `wire:"optional,3"`
 }
 
 // Cap is the state of the client's cap as the rank last told it.

@@ -117,7 +117,7 @@ func mountSpawn(ctx context.Context, f *confFlags, mnt, source string, o mount.O
 
 func mountSpec(f *confFlags, mnt string, o mount.Options) (mount.Spec, error) {
 	path, err := filepath.Abs(conf.Find(f.path))
-	return mount.Spec{Mountpoint: mnt, Conf: path, Subdir: o.Subdir, Options: o.Kernel,
+	return mount.Spec{Mountpoint: mnt, Conf: path, Subdir: o.Subdir, Options: o.Kernel, Cache: o.Cache,
 		Restart: o.Restart, Flags: f.over.Args(), Log: o.Log, Startup: o.Startup}, err
 }
 

@@ -127,7 +127,7 @@ func remount(ctx context.Context, dir string, o mount.Options, warn func(string)
 	if err := fuse.Remount(dir, o.Kernel); err != nil {
 		return err
 	}
-	ignored := fuse.FixedOptions(o.Kernel)
+	ignored := append(fuse.FixedOptions(o.Kernel), o.Cache.Options()...)
 	if len(ignored) == 0 && !o.Restart && o.Subdir == "" && o.Log == "" {
 		return nil
 	}

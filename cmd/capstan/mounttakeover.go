@@ -24,7 +24,7 @@ func takeOver(cmd *cobra.Command, f *confFlags, dir string, o mount.Options, for
 		return err
 	}
 	if cmp.Or(o.Kernel, old.Options) != old.Options && o.Kernel+",idmap" != old.Options || cmp.Or(o.Subdir, old.Subdir) != old.Subdir {
-		return errors.New("a takeover cannot change the subdirectory, or any option but restart, conf and log")
+		return errors.New("a takeover cannot change the subdirectory, or any option but restart, conf, log and the cache")
 	}
 	for _, flag := range old.Flags {
 		name, value, _ := strings.Cut(strings.TrimPrefix(flag, "--"), "=")
@@ -44,7 +44,7 @@ func takeOver(cmd *cobra.Command, f *confFlags, dir string, o mount.Options, for
 		return err
 	}
 	spec, err := mountSpec(f, dir, mount.Options{Kernel: old.Options, Subdir: old.Subdir,
-		Restart: o.Restart || old.Restart, Log: cmp.Or(o.Log, old.Log)})
+		Restart: o.Restart || old.Restart, Log: cmp.Or(o.Log, old.Log), Cache: cmp.Or(o.Cache, old.Cache)})
 	if err != nil {
 		return err
 	}

@@ -30,8 +30,8 @@ func warmupCmd() *cobra.Command {
 	var walk warmup.Walk
 	var asJSON bool
 	cmd := &cobra.Command{Use: "warmup PATH...", Short: "Read files into this host's cache", Args: cobra.MinimumNArgs(1),
-		Long: `Reads files and directory trees of a mount, so that a job finds them in memory. They stay cached
-until another host changes them or memory is needed. Progress goes to standard error.`,
+		Long: `Reads files and directory trees of a mount, so that a job finds them in memory or in the mount's
+cache_dir. They stay cached until they change or the room is needed. Progress goes to standard error.`,
 		RunE: func(cmd *cobra.Command, paths []string) error {
 			if walk.Jobs < 1 || walk.Jobs > maxWarmupJobs {
 				return fmt.Errorf("--jobs is %d, and must be from 1 to %d", walk.Jobs, maxWarmupJobs)

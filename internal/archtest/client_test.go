@@ -5,15 +5,16 @@ import "strings"
 // clientComponents lists the packages of client/internal from the bottom up. Each may import those on
 // earlier lines, and reaches the others through an interface or a callback that package client sets.
 var clientComponents = []string{
-	"lock extent timeouts heldlocks ticket",
-	"capstate blockmap dentry pagebase readahead",
+	"lock extent timeouts heldlocks ticket pipe",
+	"capstate blockmap dentry pagebase readahead diskcache",
 	"op",
 	"objio session",
 	"buffer",
 	"inode",
 	"request loss usage",
-	"capability atime permission filelock prefetch",
-	"inline reply trim",
+	"capability atime permission filelock",
+	"dormant",
+	"inline reply trim prefetch",
 	"writeback delegation",
 	"quota recovery",
 	"fileio",

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/boottime"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
@@ -45,6 +46,8 @@ type cluster struct {
 	disks [3]*osd.MemStore
 	bugs  wrong.Set // of the clients
 	admin *monc.Client
+
+	configure func(*client.Config) // of further clients; may be nil
 
 	mu      sync.Mutex
 	running map[string]func() // ends the daemon

@@ -29,8 +29,12 @@ type user struct {
 
 func (c *cluster) clientConfig(host string, mons *monc.Client) client.Config {
 	log := c.log(host)
-	return client.Config{Host: host, Log: log, Wrong: c.bugs,
+	cfg := client.Config{Host: host, Log: log, Wrong: c.bugs,
 		Cluster: client.NewCluster(client.ClusterConfig{Net: plug{c.net, host}, Maps: mons, Cluster: clusterID, Log: log})}
+	if c.configure != nil {
+		c.configure(&cfg)
+	}
+	return cfg
 }
 
 func (c *cluster) mount() *user {

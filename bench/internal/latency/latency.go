@@ -6,6 +6,7 @@
 package latency
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -125,7 +126,7 @@ func (s site) measure(r row, delays []time.Duration) (samples []sample) {
 		}
 		began := time.Now()
 		result := r.run(t)
-		result.Row, result.RTT, result.Took = r.name, rtt, time.Since(began)
+		result.Row, result.RTT, result.Took = r.name, rtt, cmp.Or(result.Took, time.Since(began))
 		fmt.Fprintf(os.Stderr, "  %s at %v: %d in %.3f s\n", r.name, rtt, result.Items, result.Took.Seconds())
 		samples = append(samples, result)
 		s.link.SetRTT(0)

@@ -2,8 +2,10 @@ package latency
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/capstan-fs/capstan/bench/internal/rig"
@@ -41,6 +43,7 @@ var rows = []row{
 	{name: "dataset-write", run: writeDataset},
 	{name: "dataset-cold", prepare: untimed(writeDataset), run: readDataset, readOnly: true},
 	{name: "dataset-again", prepare: untimed(writeDataset), warmUp: untimed(readDataset), run: readDataset, readOnly: true},
+	{name: "lsl-written", run: listWritten},
 	{name: "shared-create", run: createFromTwoHosts},
 	{name: "stream-write", run: writeStreams(1), stream: true},
 	{name: "stream-read", prepare: untimed(writeStreams(1)), run: readStreams(1), readOnly: true, stream: true},
@@ -100,6 +103,37 @@ func createFromTwoHosts(t trial) sample {
 	}
 	wg.Wait()
 	return sample{Items: files}
+}
+
+// listWritten runs `ls -l` on files that the other host has open, and writes to ten times a second.
+func listWritten(t trial) sample {
+	const files, rounds = 200, 3
+	var logs []*os.File
+	for i := range files {
+		logs = append(logs, create(fmt.Sprint(t.a, "/", i)))
+	}
+	var stop atomic.Bool
+	var writer sync.WaitGroup
+	writer.Go(func() {
+		for ; !stop.Load(); time.Sleep(100 * time.Millisecond) {
+			for _, f := range logs {
+				rig.Get(f.Write(t.noise[:80]))
+			}
+		}
+	})
+	result := sample{Items: files * rounds}
+	for range rounds {
+		time.Sleep(time.Second)
+		began := time.Now()
+		rig.Run("ls", "-l", t.b)
+		result.Took += time.Since(began)
+	}
+	stop.Store(true)
+	writer.Wait()
+	for _, f := range logs {
+		rig.Must(f.Close())
+	}
+	return result
 }
 
 func writeStreams(n int) func(trial) sample {

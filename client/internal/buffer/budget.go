@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/pipe"
 )
 
 const (
@@ -27,9 +28,11 @@ type Usage struct {
 
 // Budget keeps the writes of all files within dirty_max.
 type Budget struct {
-	Max int64 // dirty_max; negative: nothing is buffered
+	Max     int64 // dirty_max; negative: nothing is buffered
+	Ceiling int64 // to which a fast or long link may raise that
 
-	seq atomic.Uint64 // counts buffered writes
+	grown atomic.Int64
+	seq   atomic.Uint64 // counts buffered writes
 
 	mu         lock.Leaf
 	used       Usage
@@ -39,6 +42,8 @@ type Budget struct {
 	freed      op.Event
 	flushedAt  int64
 	flushedSeq uint64
+	pipe       pipe.Meter
+	pacer      pacer
 }
 
 // Need is what one write may come to take.
@@ -60,7 +65,7 @@ func (b *Budget) Limit() int64 {
 	if b.Max <= 0 {
 		return UnbufferedMax
 	}
-	return b.Max
+	return max(b.Max, b.grown.Load())
 }
 
 // Seq is the number of the last buffered write.

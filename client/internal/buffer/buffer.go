@@ -53,6 +53,7 @@ type Object struct {
 type Flight struct {
 	objio.Request
 	Store  objio.Granter
+	Bytes  int
 	object *Object
 	claim  objecter.Claim
 }
@@ -122,7 +123,7 @@ func (b *Buffer) Launch(ob *Object) *Flight {
 	n := ob.flying.Bytes()
 	ob.flyingMemory, ob.bytes, ob.next = int64(memory-ob.dirty.Memory()), ob.bytes-n, ob.flying[len(ob.flying)-1].End()
 	b.budget.Add(Usage{Flying: int64(n), Sending: ob.flyingMemory})
-	f := &Flight{Request: objio.Request{Object: ob.id, Ops: make([]wire.ObjOp, len(ob.flying))}, Store: b.store, object: ob}
+	f := &Flight{Request: objio.Request{Object: ob.id, Ops: make([]wire.ObjOp, len(ob.flying))}, Store: b.store, Bytes: n, object: ob}
 	rest := ob.claim.Split(ob.dirty.Space())
 	f.claim, ob.claim = ob.claim, rest
 	for i, e := range ob.flying {

@@ -139,6 +139,7 @@ func (m *Manager) apply(in *inode.Inode, st *wire.InodeStat, owe bool) {
 		return
 	}
 	c := st.Cap
+	in.Version = st.ContentVersion
 	m.Inline(in, st)
 	m.Sessions.RaiseBarrier(c.Barrier)
 	if in.IsDir() && m.Delegations.Filter(in, c) {

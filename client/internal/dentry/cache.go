@@ -1,6 +1,8 @@
 package dentry
 
 import (
+	"sync/atomic"
+
 	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/internal/base/chain"
 	"github.com/capstan-fs/capstan/wire"
@@ -34,6 +36,8 @@ type list struct {
 // Dropping a name is always safe: what the kernel trusts is tracked separately, and the revoke of a
 // lease is acknowledged regardless.
 type Cache struct {
+	dirs atomic.Uint64 // made so far
+
 	mu                 lock.Leaf
 	positive, negative list
 }

@@ -27,9 +27,9 @@ type Dir struct {
 	listing  []wire.DirEntry // the same with cookies, in their order; nil if not known
 }
 
-// Init makes d the empty cache of a directory.
+// Init makes d the empty cache of a directory. It has no Age in common with an earlier one.
 func (d *Dir) Init(c *Cache, l *lock.Inode) {
-	*d = Dir{cache: c, lock: l, gen: 1, names: map[string]*entry{}}
+	*d = Dir{cache: c, lock: l, gen: c.dirs.Add(1)<<32 + 1, names: map[string]*entry{}}
 }
 
 // Gen identifies the present period with or without Fs.

@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/atime"
 	"github.com/capstan-fs/capstan/client/internal/capability"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
+	"github.com/capstan-fs/capstan/client/internal/diskcache"
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inline"
 	"github.com/capstan-fs/capstan/client/internal/inode"
@@ -51,6 +52,7 @@ type Files struct {
 	Store    *objio.Store
 	Data     *writeback.Writer
 	Ahead    *readahead.Cache
+	Disk     *diskcache.Cache // may be nil
 	Inline   *inline.Cache
 	Quotas   *quota.Quotas
 	Permit   *permission.Checker
@@ -58,6 +60,7 @@ type Files struct {
 	Usage    *usage.Meters
 	Kernel   Kernel
 
+	Async     bool         // a change of size may precede the rank's knowledge of it
 	ForceLazy bool         // for all files that are opened from now on
 	OpenFiles atomic.Int64 // inodes that are open for I/O
 	usedLazy  atomic.Bool
@@ -143,7 +146,7 @@ func (f *Files) Open(o *op.Op, in *inode.Inode, flags uint32, killPriv bool) (*i
 		return f.NewHandle(in, Mode{}), nil
 	}
 	mode := ModeOf(flags)
-	if want, must := mode.Caps(); !in.Holds(must | caps.FileShared) { // with Fs the file is not shared
+	if want, must := mode.Caps(); !in.Holds(must|caps.FileShared) || f.lacksVersion(in, mode) { // with Fs the file is not shared
 		if err := f.Requests.Run(o, &wire.Request{Op: wire.OpOpen, Ino: in.Ino, Want: want, OpenFlags: flags}); err != nil {
 			return nil, err
 		}

@@ -150,13 +150,12 @@ func (f *Files) CacheLimit() int64 { return min(f.Data.Budget.Limit(), readahead
 
 // fetcher returns the function that begins to read chunks of in. That runs without locks.
 func (f *Files) fetcher(in *inode.Inode) func([]*readahead.Chunk) {
-	layout, objects, barrier, pooled := in.Layout, f.Store.Granter, f.Store.Barrier(), f.Store.Metered
+	layout, read, pooled := in.Layout, f.reader(in), f.Store.Metered
 	return func(chunks []*readahead.Chunk) {
 		for _, ch := range chunks {
 			index, off, _ := layout.Locate(ch.Off)
 			ch.Pooled = pooled
-			objects.Submit(wire.DataObject(layout.Pool, in.Ino, index), objio.On(wire.ObjRead, extent.Between(off, off+ch.Len())),
-				barrier, ch.Fetched)
+			read(index, extent.Between(off, off+ch.Len()), ch.Fetched)
 		}
 	}
 }
@@ -178,6 +177,13 @@ func (f *Files) DropCached(in *inode.Inode) {
 // callSpans runs an operation on each span of r.
 func (f *Files) callSpans(o *op.Op, in *inode.Inode, kind wire.ObjOpKind, r extent.Range) ([]objio.Span, *objio.Batch, error) {
 	spans := slices.Collect(objio.Spans(in.Layout, r))
+	if kind == wire.ObjRead && !o.Uncached && f.usesDisk(in) && r.End <= in.Attr.Size {
+		read, pool := f.reader(in), in.Layout.Pool
+		batch, err := objio.Await(o, in.Ino, len(spans), func(b *objio.Batch, i int) {
+			read(spans[i].Index, spans[i].Range, b.Slot(i, wire.DataObject(pool, in.Ino, spans[i].Index)))
+		})
+		return spans, batch, err
+	}
 	requests := make([]objio.Request, len(spans))
 	for i, s := range spans {
 		requests[i] = objio.Request{Object: in.Object(s.Index), Ops: objio.On(kind, s.Range)}

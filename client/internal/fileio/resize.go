@@ -66,6 +66,9 @@ func (f *Files) truncate(o *op.Op, in *inode.Inode, r *wire.Request) (*request.C
 		return nil, err
 	}
 	defer f.Atimes.Carry(in, r.Set)
+	if f.resizeLocally(in, r) {
+		return nil, nil
+	}
 	if in.Mapping != nil {
 		in.Mapping.KeepsData = r.Attr.Size > 0
 	}
@@ -94,8 +97,7 @@ func (f *Files) truncate(o *op.Op, in *inode.Inode, r *wire.Request) (*request.C
 		if cl == nil {
 			in.Attr.Size = size
 		}
-		// The kernel applies the reply to its own change, whatever came between.
-		in.Kernel.Size, in.Kernel.Behind, in.Kernel.MaxSize = inode.KernelSize{}, false, in.Attr.Size
+		kernelResized(in)
 	}
 	return cl, err
 }

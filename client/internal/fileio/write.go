@@ -55,6 +55,11 @@ func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl Wri
 	if f.Usage.Moved(in, uid, o.PID, 0, len(data)); fl.Sync && !fl.FromMmap {
 		return f.Fsync(o, h)
 	}
+	if in.Buffer != nil && !fl.FromMmap && !in.Cap.Revoking {
+		if pause := f.Data.Budget.Pause(len(data), f.Env.Now()); pause > 0 {
+			o.Unlocked(func() { time.Sleep(pause) })
+		}
+	}
 	return nil
 }
 

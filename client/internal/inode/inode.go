@@ -43,6 +43,7 @@ type Inode struct {
 	HasACL            bool
 	Embedded          bool   // a delegation of its directory covers it
 	HeldElsewhere     bool   // it is deleted, but another host may still open it
+	Version           uint64 // of the content, by the last message about the cap; see ContentVersion
 	BufferedSize      uint64 // with another host's paused buffer; 0: there is none
 
 	At      *session.Session // capability: the rank that owns it, as far as is known
@@ -54,6 +55,7 @@ type Inode struct {
 	Ahead   *readahead.File  // fileio
 	Blocks  blockmap.Cache   // fileio
 	Guess   Guess            // prefetch
+	Hold    *Hold            // prefetch
 	Inline  Inline           // inline
 	Quota   Quota            // quota
 	Kernel  Kernel           // kernelcache
@@ -143,6 +145,7 @@ type Dir struct {
 	Delegation Delegation
 	UsedAt     int64 // when a program last looked a name up, listed or changed it
 	Walk       Walk
+	AskReadAt  int64 // dormant: the read delegation is not asked for before then
 }
 
 // Walk is how far package prefetch has come in a directory.
@@ -153,6 +156,18 @@ type Walk struct {
 	MissGen           uint64 // the generation of Names in which they were
 	Relisted          uint64 // the generation of Names in which it was listed for the caps of its files
 	Listing, Running  bool   // a prefetch of the directory itself, or of its entries, is under way
+
+	Lister   uint32 // the thread that began the last listing
+	NextStat int    // the row after its last stat that had to ask
+	StatAt   int64
+}
+
+// Hold is a getattr after which the rank keeps the attributes still for a moment.
+type Hold struct {
+	Call  *session.Call
+	At    *session.Session
+	Link  uint64
+	Until int64 // counted from before the request, so it ends before the rank's
 }
 
 // Guess is what was prefetched of an inode and is still unused: rows of a directory, or bytes of a file.
@@ -172,6 +187,7 @@ type Delegation struct {
 type Location struct {
 	Parent wire.Ino
 	Name   string
+	Age    dentry.Age // of the parent, while which the name surely leads to the inode
 }
 
 // Handle is an open file or directory, guarded by the inode's lock.
@@ -262,7 +278,14 @@ func (in *Inode) Location() (l Location) {
 
 // Locate sets the Location.
 func (in *Inode) Locate(parent wire.Ino, name string) {
-	if l := (Location{parent, name}); l != in.Location() {
+	in.locate(Location{Parent: parent, Name: name})
+}
+
+// LocateAt is Locate for a name that is current.
+func (in *Inode) LocateAt(dir *Inode, name string) { in.locate(Location{dir.Ino, name, dir.Age()}) }
+
+func (in *Inode) locate(l Location) {
+	if l != in.Location() {
 		in.location.Store(new(l))
 	}
 }
@@ -307,6 +330,12 @@ func (in *Inode) NeverOpened() bool {
 // Prefetched reports whether the caps of an open have come ahead of it.
 func (in *Inode) Prefetched() bool {
 	return in.NeverOpened() && in.Cap.Issued.Has(caps.FileRd|caps.FileCache)
+}
+
+// OnlyBuffered reports whether all data of a new file is in its buffer. No flush of it has begun, and
+// the rank knows of no size but 0.
+func (in *Inode) OnlyBuffered() bool {
+	return in.Buffer != nil && in.Buffer.Goal == 0 && in.Inline.Max > 0 && !in.Attr.Sparse
 }
 
 // Unflushed reports whether the OSDs or the rank have yet to be sent something.

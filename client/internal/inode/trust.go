@@ -6,6 +6,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/dentry"
+	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/session"
 	"github.com/capstan-fs/capstan/client/internal/timeouts"
 	"github.com/capstan-fs/capstan/wire"
@@ -29,6 +30,21 @@ func (in *Inode) Knows(mask wire.AttrMask) bool {
 		mask |= wire.MaskFile // a directory's link count depends on its entries
 	}
 	return mask&wire.MaskAll&^(in.Fresh&capstate.Guarded(in.Cap.Issued)) == 0 && in.Usable()
+}
+
+// ContentVersion identifies the data of a file while nobody can change it, and is 0 otherwise.
+func (in *Inode) ContentVersion() uint64 {
+	if !in.Holds(caps.FileShared|caps.FileCache|caps.FileRd) || !in.Knows(wire.MaskFile) || in.Use.Opens.Write > 0 || in.Unflushed() {
+		return 0
+	}
+	return in.Version
+}
+
+// HeldStill reports whether a stat may show the cached attributes, although no cap covers them.
+func (in *Inode) HeldStill() bool {
+	h := in.Hold
+	return h != nil && op.Fired(h.Call.Done) && h.Call.Reply != nil && h.Call.Reply.Held && in.table.Env.Now() < h.Until &&
+		in.At == h.At && in.At.LinkGen == h.Link && in.Usable() && !in.Used()
 }
 
 // HasFs reports whether Fs is issued.

@@ -21,8 +21,12 @@ func (n *Namespace) Stat(o *op.Op, in *inode.Inode, forStat bool) (fileio.BlockC
 	if !in.Cap.Issued.Has(caps.XattrShared) {
 		mask |= wire.MaskXattr // a change of xattrs moves ctime
 	}
-	if err == nil && !in.Knows(mask) {
-		err = n.Requests.FetchFor(o, in, mask, forStat)
+	switch {
+	case err != nil || in.Knows(mask):
+	case forStat:
+		err = n.Walk.Stat(o, in, mask)
+	default:
+		err = n.Requests.Fetch(o, in, mask)
 	}
 	if err != nil {
 		return fileio.BlockCount{}, err

@@ -67,7 +67,7 @@ func (n *Namespace) lookup(o *op.Op, dir *inode.Inode, name string) (e inode.Ent
 	if found {
 		n.Walk.Found(dir)
 	} else {
-		cl, err := n.Requests.Do(o, &wire.Request{Op: wire.OpLookup, Ino: dir.Ino, Name: name, Flags: n.Walk.Flag()})
+		cl, err := n.Requests.Do(o, &wire.Request{Op: wire.OpLookup, Ino: dir.Ino, Name: name, Flags: n.Walk.Flag(dir)})
 		defer cl.Release()
 		if in = nil; err != syscall.ENOENT {
 			if err != nil || cl.Target == nil {
@@ -102,7 +102,11 @@ func (n *Namespace) lookup(o *op.Op, dir *inode.Inode, name string) (e inode.Ent
 // cached returns what a name leads to, or nil for an absent one, if the rank need not be asked.
 func (n *Namespace) cached(o *op.Op, dir *inode.Inode, name string) (in *inode.Inode, found bool) {
 	in, ino, known := n.Inodes.LockEntry(o, dir, name)
-	return in, known && (ino == 0 || in != nil && in.Cap.ID != 0)
+	if known && (ino == 0 || in != nil && in.Cap.ID != 0) {
+		return in, true
+	}
+	in = n.Walk.Dormant.Wake(o, dir, name)
+	return in, in != nil
 }
 
 // Entry gives the kernel a reference to in. Attributes that were never known are asked for, since a
@@ -111,7 +115,7 @@ func (n *Namespace) Entry(o *op.Op, in *inode.Inode) (inode.Entry, error) {
 	in.Ref()
 	defer in.Unref()
 	if in.Seen&inode.StatMask != inode.StatMask {
-		if err := n.Requests.FetchFor(o, in, inode.StatMask, true); err != nil {
+		if err := n.Walk.Stat(o, in, inode.StatMask); err != nil {
 			return inode.Entry{}, err
 		}
 	}
@@ -143,7 +147,9 @@ func (n *Namespace) Rows(o *op.Op, h *inode.Handle, cookie uint64) (rows []wire.
 	if err := n.Walk.AwaitListing(o, dir); err != nil {
 		return nil, false, err
 	}
-	dir.Dir.UsedAt = n.Env.Now()
+	if dir.Dir.UsedAt = n.Env.Now(); cookie == 0 {
+		n.Walk.Listing(o, dir)
+	}
 	if rows, end, err = n.rows(o, h, cookie); end && !h.Listed {
 		h.Listed = true
 		n.Walk.Listed(o, dir)
@@ -175,7 +181,7 @@ func (n *Namespace) readPage(o *op.Op, dir *inode.Inode, after uint64) (p dentry
 	p.From = after
 	for first := true; ; first = false {
 		cl, err := n.Requests.Do(o, &wire.Request{Op: wire.OpReaddir, Ino: dir.Ino, Cookie: after, Max: dentry.PageRows,
-			Flags: n.Walk.Flag()})
+			Flags: n.Walk.Flag(dir)})
 		if cl.Release(); err != nil {
 			return p, err
 		}

@@ -72,23 +72,35 @@ type Request struct {
 
 // Call sends requests for a file's objects and waits for the results. If it returns before the batch
 // has ended, the OSDs may still carry them out.
-func (s *Store) Call(o *op.Op, ino wire.Ino, requests []Request) (b *Batch, err error) {
+func (s *Store) Call(o *op.Op, ino wire.Ino, requests []Request) (*Batch, error) {
 	objects, barrier := s.Granter, s.Barrier()
-	b = NewBatch(len(requests))
-	b.Results = make([][]wire.ObjResult, len(requests))
+	return Await(o, ino, len(requests), func(b *Batch, i int) {
+		objects.Submit(requests[i].Object, requests[i].Ops, barrier, b.Slot(i, requests[i].Object))
+	})
+}
+
+// Await is Call for n operations that start begins, without locks.
+func Await(o *op.Op, ino wire.Ino, n int, start func(b *Batch, i int)) (b *Batch, err error) {
+	b = NewBatch(n)
+	b.Results = make([][]wire.ObjResult, n)
 	o.Blocked(op.ForObjects.On(ino), func() {
-		for i, r := range requests {
-			objects.Submit(r.Object, r.Ops, barrier, func(errno uint32, res []wire.ObjResult, err error) {
-				if errno == uint32(syscall.ENOENT) {
-					errno, res = 0, nil
-				}
-				b.Results[i] = res
-				b.End(Err(r.Object, errno, err))
-			})
+		for i := range n {
+			start(b, i)
 		}
 		err = b.Sleep(o)
 	})
 	return b, err
+}
+
+// Slot takes the outcome of operation i of Await.
+func (b *Batch) Slot(i int, obj wire.ObjectID) Done {
+	return func(errno uint32, res []wire.ObjResult, err error) {
+		if errno == uint32(syscall.ENOENT) {
+			errno, res = 0, nil
+		}
+		b.Results[i] = res
+		b.End(Err(obj, errno, err))
+	}
 }
 
 // Err is the error of an operation's outcome, if any.

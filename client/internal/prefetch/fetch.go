@@ -26,7 +26,7 @@ func (w *Walker) list(o *op.Op, dir *inode.Inode) {
 	defer func() { dir.Dir.Walk.Listing = false; dir.Changed.Wake() }()
 	var cursor dentry.Cursor
 	for after := uint64(0); w.calm(dir); {
-		cl := w.ask(o, &wire.Request{Op: wire.OpReaddir, Ino: dir.Ino, Cookie: after, Max: dentry.PageRows})
+		cl := w.ask(o, dir, &wire.Request{Op: wire.OpReaddir, Ino: dir.Ino, Cookie: after, Max: dentry.PageRows})
 		if cl.Release(); cl == nil || cl.Req.PartEnd != 0 {
 			return
 		}
@@ -42,8 +42,8 @@ func (w *Walker) list(o *op.Op, dir *inode.Inode) {
 }
 
 // ask returns nil after a failure. The program meets that again if it needs the answer.
-func (w *Walker) ask(o *op.Op, r *wire.Request) *request.Call {
-	r.Flags = wire.ReqPrefetch | w.Flag()
+func (w *Walker) ask(o *op.Op, dir *inode.Inode, r *wire.Request) *request.Call {
+	r.Flags = wire.ReqPrefetch | w.Flag(dir)
 	cl, err := w.requests.Do(o, r)
 	if err != nil {
 		cl.Release()
@@ -127,7 +127,7 @@ func (w *Walker) fetchDir(o *op.Op, parent *inode.Inode, row *wire.DirEntry) boo
 		return false
 	}
 	parent.Go("prefetch", func(o *op.Op) {
-		cl := w.ask(o, &wire.Request{Op: wire.OpLookup, Ino: parent.Ino, Name: row.Name})
+		cl := w.ask(o, parent, &wire.Request{Op: wire.OpLookup, Ino: parent.Ino, Name: row.Name})
 		defer cl.Release()
 		if w.rows.settle(dirCost, 0); cl != nil && cl.Target != nil {
 			w.startListing(cl.Target)

@@ -1,17 +1,20 @@
 // Package prefetch reads ahead of a program that goes through many files; see
-// docs/internals/prefetch.md. It makes three guesses:
+// docs/internals/prefetch.md. It makes four guesses:
 //
 //   - A program that lists one directory after another will list their subdirectories.
 //   - One that opens one new file after another will read the other files of their directories.
 //   - One that looks up many names of a directory will look up more.
+//   - One that stats the files of its listing in turn will stat the rest (stat.go).
 //
-// Everything that it fetches is cached under caps as usual, so a wrong guess costs only work. It goes
-// only where the client holds Fs, and so takes no cap from a writer.
+// What the first three fetch is cached under caps as usual, so a wrong guess costs only work. They go
+// only where the client holds Fs, and so take no cap from a writer.
 package prefetch
 
 import (
 	"time"
 
+	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/dormant"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/request"
@@ -35,6 +38,8 @@ type Data interface {
 
 // Walker makes the guesses of one client.
 type Walker struct {
+	Dormant *dormant.Caps
+
 	inodes   *inode.Table
 	requests *request.Sender
 	data     Data
@@ -48,7 +53,7 @@ type Walker struct {
 // New returns one that keeps at most so many rows and bytes unused.
 func New(requests *request.Sender, data Data, rows, bytes int64) *Walker {
 	t := requests.Inodes
-	return &Walker{inodes: t, requests: requests, data: data, guessed: t.NewSet(),
+	return &Walker{Dormant: &dormant.Caps{}, inodes: t, requests: requests, data: data, guessed: t.NewSet(),
 		rows:  window{least: rows / 32, size: rows, most: rows},
 		bytes: window{least: bytes / 128, size: bytes / 16, most: bytes}}
 }
@@ -60,9 +65,9 @@ func (w *Walker) Bytes() (used, wasted uint64) {
 	return w.bytes.used, w.bytes.wasted
 }
 
-// Flag returns the one for a lookup or a listing.
-func (w *Walker) Flag() wire.ReqFlags {
-	if w.opens.on(w.inodes.Env.Now()) {
+// Flag returns the one for a lookup or a listing in dir.
+func (w *Walker) Flag(dir *inode.Inode) wire.ReqFlags {
+	if dir.Cap.Issued.Has(caps.FileCache) || w.opens.on(w.inodes.Env.Now()) {
 		return wire.ReqReadAhead
 	}
 	return 0
@@ -78,7 +83,12 @@ func (w *Walker) Missed(o *op.Op, dir *inode.Inode) bool {
 		s.MissGen, s.Misses = gen, 0
 	}
 	s.Misses++
-	if s.Misses < max(minMisses, int(dir.Attr.Size/rowsPerMiss)) || w.inodes.Env.Now() < w.frugalUntil || !w.reserveListing(dir) {
+	if s.Misses < max(minMisses, int(dir.Attr.Size/rowsPerMiss)) {
+		return false
+	}
+	if w.calm(dir) && w.Dormant.TakesListing(dir) { // however large it is, no row is wasted
+		s.Listing, s.Misses = true, 0
+	} else if w.inodes.Env.Now() < w.frugalUntil || !w.reserveListing(dir) {
 		return false
 	}
 	w.list(o, dir)
@@ -117,6 +127,7 @@ func (w *Walker) Opened(o *op.Op, in *inode.Inode, asked bool) {
 				w.used(dir, 1)
 			}
 			w.runAhead(dir, asked)
+			w.Dormant.Reading(dir)
 		})
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/lock"
+	"github.com/capstan-fs/capstan/client/internal/pipe"
 	"github.com/capstan-fs/capstan/internal/base/chain"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/wire"
@@ -32,7 +33,7 @@ type Cache struct {
 	mu      lock.Leaf
 	lru     chain.List[Chunk, *Chunk]
 	streams streamCount
-	pipe    pipe
+	pipe    pipe.Meter
 }
 
 // File is the cached part of one version of a file's data.
@@ -83,9 +84,9 @@ func (ch *Chunk) Fetched(errno uint32, res []wire.ObjResult, err error) {
 		now := c.Now()
 		c.mu.Lock()
 		if ch.Failed {
-			c.pipe.inFlight--
+			c.pipe.Fail()
 		} else {
-			c.pipe.end(len(ch.data), ch.began, now, ch.alone)
+			c.pipe.End(len(ch.data), ch.began, now, ch.alone)
 		}
 		c.mu.Unlock()
 	}
@@ -115,7 +116,7 @@ func (f *File) drop(r extent.Range) {
 }
 
 // extraAhead is what the link needs in flight. The cache grows by twice as much.
-func (c *Cache) extraAhead() int64 { return min(c.pipe.capacity(), c.Spare/2) }
+func (c *Cache) extraAhead() int64 { return min(c.pipe.Capacity(), c.Spare/2) }
 
 // add returns an empty chunk for the caller to fetch, or nil if chunks in use leave no room.
 func (c *Cache) add(f *File, r extent.Range, limit, now int64) *Chunk {
@@ -128,7 +129,7 @@ func (c *Cache) add(f *File, r extent.Range, limit, now int64) *Chunk {
 		oldest.file.drop(oldest.Range)
 	}
 	ch := &Chunk{Range: r, cache: c, file: f, Done: make(chan struct{}), began: now}
-	ch.alone = c.Spare > 0 && c.pipe.begin(now)
+	ch.alone = c.Spare > 0 && c.pipe.Begin(now)
 	ch.refs.Store(2) // the cache and the fetch
 	c.lru.Add(ch)
 	c.memory.Add(chunkMemory(r))

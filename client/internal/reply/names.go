@@ -94,8 +94,10 @@ func (a *Applier) learn(cl *request.Call, dir *inode.Inode, name string, ino wir
 	if name == "" || name == "." || name == ".." {
 		return
 	}
-	if in := a.Inodes.Get(ino); in != nil {
+	if in := a.Inodes.Get(ino); in != nil && cl.PredatesFs(dir) {
 		in.Locate(dir.Ino, name)
+	} else if in != nil {
+		in.LocateAt(dir, name)
 	}
 	f := dentry.Fact{Name: name, Ino: ino, Fs: dir.HasFs(), Older: cl.PredatesFs(dir), Leased: lease != nil}
 	if f.Leased {

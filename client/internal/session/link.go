@@ -128,7 +128,7 @@ func (s *Session) connect(o *op.Op, addr string, holder wire.Instance) *receiver
 	default:
 		s.State, s.openSent = Opening, s.env.Now()
 		s.save()
-		s.Send(&wire.SessionOpen{Instance: t.Instance, Host: t.Host, Features: Features, Previous: s.previous})
+		s.Send(&wire.SessionOpen{Instance: t.Instance, Host: t.Host, Features: Features | t.Optional, Previous: s.previous})
 	}
 	s.Holder = holder
 	return r
@@ -198,5 +198,5 @@ func (s *Session) reconnect(o *op.Op) {
 	}
 	d.send(1)
 	s.replay(o)
-	s.Send(&wire.Reconnect{Instance: s.set.Instance, Oldest: s.oldest(), Last: true, Features: Features})
+	s.Send(&wire.Reconnect{Instance: s.set.Instance, Oldest: s.oldest(), Last: true, Features: Features | s.set.Optional})
 }

@@ -88,6 +88,7 @@ type Set struct {
 	Net      Network
 	Cache    Cache
 	Host     string
+	Optional wire.ClientFeatures // announced besides Features
 	Identity *wire.Identity
 	Mutating func() // if set, precedes every mutating request
 	Mismatch func() // ends the client, because a rank is incompatible

@@ -118,7 +118,7 @@ func (r *Resumption) Ask(s *session.Session) {
 		return
 	}
 	m := &wire.SessionResume{Instance: r.Sessions.Instance, Attempt: r.attempt(s), Host: r.Sessions.Host,
-		Features: session.Features, Clean: r.state.Clean, Open: r.open, Mapped: r.mapped}
+		Features: session.Features | r.Sessions.Optional, Clean: r.state.Clean, Open: r.open, Mapped: r.mapped}
 	for _, p := range r.inFlight {
 		if p.Rank == s.Rank && (p.Stage == mountstate.Sent || p.Stage == mountstate.Locking) {
 			m.InFlight = append(m.InFlight, p.Tid)

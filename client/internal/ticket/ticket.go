@@ -54,6 +54,14 @@ func (c *Cache) Options(obj wire.ObjectID, o objecter.Options) objecter.Options 
 // Ticket implements objecter.TicketSource.
 func (c *Cache) Ticket(obj wire.ObjectID) *wire.FileTicket {
 	ino, _, _ := wire.ParseDataObject(obj.Name)
+	return c.Of(ino)
+}
+
+// Of returns a file's ticket, or nil.
+func (c *Cache) Of(ino wire.Ino) *wire.FileTicket {
+	if c == nil {
+		return nil
+	}
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return c.byIno[ino]

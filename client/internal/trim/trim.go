@@ -36,16 +36,17 @@ type Kernel interface {
 
 // Trimmer has the inodes that nobody has open.
 type Trimmer struct {
-	Inodes   *inode.Table
-	Requests *request.Sender
-	Caps     *capability.Manager
-	Data     interface{ Discard(*inode.Inode) bool }
-	Inline   interface{ Drop(*inode.Inode) }
-	Prefetch interface{ Drop(*inode.Inode) }
-	Atimes   interface{ BeforeRelease(*inode.Inode) }
-	Kernel   Kernel
-	MaxIdle  int
-	Idle     inode.List // the kernel has forgotten them
+	Inodes    *inode.Table
+	Requests  *request.Sender
+	Caps      *capability.Manager
+	Data      interface{ Discard(*inode.Inode) bool }
+	Inline    interface{ Drop(*inode.Inode) }
+	Prefetch  interface{ Drop(*inode.Inode) }
+	Atimes    interface{ BeforeRelease(*inode.Inode) }
+	Releasing func(*inode.Inode) // may be nil
+	Kernel    Kernel
+	MaxIdle   int
+	Idle      inode.List // the kernel has forgotten them
 	// Suspects are unused files that the kernel knows and that may be deleted. Their link count is read
 	// before the kernel is told anything, because dropping a name detaches what is mounted on it.
 	Suspects *inode.Set
@@ -93,7 +94,7 @@ func (t *Trimmer) Capped(in *inode.Inode) {
 
 // Drop forgets an inode and queues the release of its cap.
 func (t *Trimmer) Drop(in *inode.Inode) {
-	t.Atimes.BeforeRelease(in)
+	t.beforeRelease(in)
 	t.Inline.Drop(in)
 	t.Prefetch.Drop(in)
 	if in.Cap.ID != 0 {
@@ -104,6 +105,12 @@ func (t *Trimmer) Drop(in *inode.Inode) {
 		}
 	}
 	t.Inodes.Remove(in) // last: a lookup that misses it must follow the release
+}
+
+func (t *Trimmer) beforeRelease(in *inode.Inode) {
+	if t.Atimes.BeforeRelease(in); t.Releasing != nil {
+		t.Releasing(in)
+	}
 }
 
 // Forget takes back n references of the kernel.
@@ -204,7 +211,7 @@ func (t *Trimmer) surrender(in *inode.Inode) bool {
 	if in.Cap.ID == 0 || in.Referenced() || in.Unsettled() || in.Changes.Replays > 0 || !in.Locks.Empty() || !in.At.IsOpen() {
 		return false
 	}
-	t.Atimes.BeforeRelease(in)
+	t.beforeRelease(in)
 	t.known.Remove(in)
 	t.Idle.Remove(in)
 	in.Cap.Pending, in.Cap.Surrendered, in.Dirty.Unplaced = 0, true, false

@@ -155,7 +155,15 @@ func (w *Writer) Send() {
 		return
 	}
 	for _, f := range w.take(&w.outbox) {
-		f.Store.SubmitGranted(f.Object, f.Ops, f.barrier, completion(f.in, f.Object, func(o *op.Op, err error) { w.landed(o, f, err) }))
+		departure := w.Budget.Depart(w.Env.Now())
+		f.Store.SubmitGranted(f.Object, f.Ops, f.barrier, completion(f.in, f.Object, func(o *op.Op, err error) {
+			stored := f.Bytes
+			if err != nil {
+				stored = 0
+			}
+			w.Budget.Arrive(departure, stored, w.Env.Now())
+			w.landed(o, f, err)
+		}))
 	}
 }
 
@@ -270,6 +278,20 @@ func (w *Writer) Drop(in *inode.Inode) (bytes int64) {
 		w.dropped(in)
 	}
 	return bytes
+}
+
+// Cut drops the data beyond size of a file that is OnlyBuffered.
+func (w *Writer) Cut(in *inode.Inode, size uint64) {
+	all, since := in.Buffer.All(), in.Buffer.Since
+	w.Drop(in)
+	for _, e := range all {
+		if e.Off < size {
+			w.Put(in, e.Data[:min(e.End(), size)-e.Off], e.Off)
+		}
+	}
+	if in.Buffer != nil {
+		in.Buffer.Since = since
+	}
 }
 
 func (w *Writer) dropped(in *inode.Inode) {

@@ -74,6 +74,9 @@ node:
   kubeletDir: /var/lib/kubelet
   # Holds the mounts' program, keys and logs. It must not be mounted noexec.
   stateDir: /var/lib/capstan-csi
+  # A directory on each node's local disk, in which all its volumes cache the file data that they read.
+  cacheDir: ""
+  cacheSize: "" # such as 500Gi; by default most of the disk's free space
   priorityClassName: system-node-critical
   nodeSelector: {kubernetes.io/os: linux}
   tolerations:

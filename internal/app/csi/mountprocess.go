@@ -2,6 +2,8 @@ package csi
 
 import (
 	"context"
+	"crypto/hmac"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,6 +18,7 @@ import (
 	mountutils "k8s.io/mount-utils"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
 	"github.com/capstan-fs/capstan/internal/app/volume"
 	"github.com/capstan-fs/capstan/internal/shell/admin"
 )
@@ -50,7 +53,7 @@ func (n *node) ensureMounted(ctx context.Context, r *record, want capability, pu
 		return err
 	}
 	return n.runMount(ctx, r, "--conf", r.file(configFile), "--log", r.file("mount.log"),
-		"--subdir", volume.Path(r.id), "-o", "restart,cache_root_acl,"+strings.Join(r.Options, ","))
+		"--subdir", volume.Path(r.id), "-o", "restart,cache_root_acl,"+strings.Join(slices.Concat(r.Options, n.cache.Options()), ","))
 }
 
 // beyondRecovery reports whether a probe has found no mount, a dead one or a fenced one.
@@ -94,6 +97,11 @@ func (n *node) runMount(ctx context.Context, r *record, flags ...string) error {
 	cmd := n.host.Command(append([]string{"mount", r.Staging}, flags...)...)
 	cmd.Stdin = lock
 	cmd.Env = append(cmd.Env, "CAPSTAN_SESSION_HOST="+sessionHost(r.id, n.id))
+	if n.cacheSecret != "" {
+		mac := hmac.New(sha256.New, []byte(n.cacheSecret))
+		mac.Write([]byte("disk cache of " + r.id))
+		cmd.Env = append(cmd.Env, fmt.Sprintf("%s=%x", mount.CacheSecretEnv, mac.Sum(nil)))
+	}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		reason := strings.TrimPrefix(strings.TrimSpace(string(out)), "capstan: ")

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
 	"github.com/capstan-fs/capstan/internal/app/csi/attach"
 	"github.com/capstan-fs/capstan/internal/app/csi/host"
 )
@@ -27,6 +28,9 @@ type node struct {
 	records records
 	locks   volumeLocks
 	probes  singleflight.Group
+
+	cache       mount.Cache
+	cacheSecret string // from which each volume's is derived; empty: its key serves
 
 	// Keys come through seal, or else from the controller in this process.
 	seal       *sealer
@@ -47,7 +51,7 @@ func newNode(o Options, c *controller, seal *sealer) (*node, error) {
 	}
 	return &node{
 		id: o.NodeID, log: o.Log, host: h, records: records(filepath.Join(dir, "volumes")),
-		seal: seal, controller: c,
+		seal: seal, controller: c, cache: o.Cache, cacheSecret: o.SealSecret,
 	}, nil
 }
 

@@ -160,7 +160,7 @@ func parseCapability(vc *spec.VolumeCapability) (capability, error) {
 	}
 	o.Restart = false // always on
 	if o != (mount.Options{Kernel: o.Kernel}) {
-		return c, invalid("mountOptions: conf, log, subdir, remount, bg, mount_timeout and overmount are reserved for the driver")
+		return c, invalid("mountOptions: conf, log, subdir, remount, bg, mount_timeout, overmount, cache_dir and cache_size are reserved for the driver")
 	}
 	if c.options = fuse.SplitOptions(o.Kernel); c.readOnly || slices.Contains(c.options, "ro") {
 		c.options = append(c.options, "ro")

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
 	"github.com/capstan-fs/capstan/internal/app/csi/attach"
 	"github.com/capstan-fs/capstan/internal/app/volume"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
@@ -32,6 +33,8 @@ const (
 
 // Options configure a driver.
 type Options struct {
+	Cache mount.Cache // shared by the volumes of a node
+
 	Name     string
 	Version  string
 	Endpoint string // unix://PATH

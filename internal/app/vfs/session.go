@@ -58,7 +58,8 @@ func Connect(ctx context.Context, e *connect.Env, name, subdir string) (*Session
 	if err != nil {
 		return nil, err
 	}
-	if s.Client, s.mons, err = session.Dial(ctx, e, host+":"+name, nil); err != nil {
+	config := func(mons *monc.Client) client.Config { return session.Config(e, mons, host+":"+name) }
+	if s.Client, s.mons, err = session.Dial(ctx, e, config, nil); err != nil {
 		return nil, err
 	}
 	if err := s.Client.SetRoot(&client.Caller{Cancel: ctx.Done()}, subdir); err != nil {

@@ -2,6 +2,8 @@ package auth
 
 import (
 	"context"
+	"crypto/hmac"
+	"crypto/sha256"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -76,6 +78,18 @@ func IdentityOf(network msgr.Network) *wire.Identity {
 		return n.own.current().identity
 	}
 	return nil
+}
+
+// DerivedSecret returns a secret for one purpose that only holders of the network's key can compute,
+// or nil if it is plain.
+func DerivedSecret(network msgr.Network, purpose string) []byte {
+	n, ok := network.(*Network)
+	if !ok {
+		return nil
+	}
+	mac := hmac.New(sha256.New, n.own.current().private.Seed())
+	mac.Write([]byte(purpose))
+	return mac.Sum(nil)
 }
 
 // Revocation returns a context that ends when the network learns that its own key was revoked.

@@ -53,6 +53,9 @@ type Host interface {
 
 // Cache is the metadata that one rank has in memory.
 type Cache struct {
+	// RecallDormant is told of a file whose lock waits for dormant caps. It is nil while none can exist.
+	RecallDormant func(file *Inode)
+
 	cfg   Config
 	env   *env.Env
 	host  Host

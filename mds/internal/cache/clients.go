@@ -93,12 +93,23 @@ func (l *Lease) HolderIsNext() bool {
 
 func (in *Inode) Key() locker.Key        { return locker.Key{Ino: in.Rec.Ino} }
 func (in *Inode) Locks() []locker.Lock   { return in.Lock[:] }
-func (in *Inode) Clients() int           { return in.Caps.Len() }
 func (in *Inode) Loner() uint64          { return in.Caps.LonerOf() }
 func (in *Inode) SetLoner(client uint64) { in.Caps.SetLoner(client, in.cache.env.Now) }
 
+// Clients counts the caps, and the dormant ones as one.
+func (in *Inode) Clients() int {
+	if in.dormantCaps() != 0 {
+		in.cache.RecallDormant(in)
+		return in.Caps.Len() + 1
+	}
+	return in.Caps.Len()
+}
+
 // Bounds implements locker.Bounded.
-func (in *Inode) Bounds() (issued, wanted caps.Bits) { return in.Caps.Bounds() }
+func (in *Inode) Bounds() (issued, wanted caps.Bits) {
+	issued, wanted = in.Caps.Bounds()
+	return issued | in.dormantCaps(), wanted
+}
 
 // Replicas is empty: the state that ranks share of a directory has its own locks.
 func (in *Inode) Replicas() []wire.Rank { return nil }
@@ -106,6 +117,9 @@ func (in *Inode) Replicas() []wire.Rank { return nil }
 // Client returns cap i. While appenders take turns, only the loner's wanted bits count,
 // because MIX is of no use to an appender (T6).
 func (in *Inode) Client(i int) locker.ClientCaps {
+	if i == in.Caps.Len() {
+		return locker.ClientCaps{Client: DormantClient, Issued: in.dormantCaps()}
+	}
 	rec := in.Caps.All()[i]
 	cc := locker.ClientCaps{Client: rec.Client, Issued: rec.Issued}
 	if !rec.Stale || in.Caps.LeftAlone(rec) {

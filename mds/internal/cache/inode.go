@@ -55,6 +55,7 @@ type File struct {
 	RangePos   journal.Pos // of the entry with the latest write range; 0: the create, which may reply early
 	Opens      []WaitingOpen
 	LonerAt    int64 // when time alone changes the ideal loner; 0: never
+	NextHoldAt int64 // no stat holds its attributes before then
 	Probing    bool  // the size is being recovered (R1)
 	ProbeAgain bool  // another writer was fenced meanwhile
 	Locks      *filelock.Table

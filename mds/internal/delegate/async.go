@@ -38,6 +38,9 @@ type async Service
 func (s *Service) Start(q *request.Request) {
 	ref, client := q.Ref(), q.Session
 	q.Handler, q.Authorised = (*async)(s), true // its key was checked for the delegation
+	if q.Op == wire.OpLookup {
+		q.Handler = (*wake)(s)
+	}
 	if q.Run(); !ref.Alive() {
 		return
 	}
@@ -74,7 +77,7 @@ func (s *Service) Run() {
 	if len(s.backlogs) > 0 {
 		s.drain()
 	}
-	for s.Requests.Caps.Delegations.Run() {
+	for s.Requests.Caps.Delegations.Run() || s.Requests.Caps.ReadDelegations.Run() {
 		s.Requests.Settle()
 	}
 }

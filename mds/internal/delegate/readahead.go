@@ -26,14 +26,14 @@ func (s *Service) readAhead(b *backlog) {
 		}
 	}
 	for end := min(len(b.held), b.ahead+readAheadNames); b.ahead < end; b.ahead++ {
-		if m := b.held[b.ahead].request; m != nil && m.Op.ChangesEntries() {
+		if m := b.held[b.ahead].request; m != nil && (m.Op.ChangesEntries() || m.Op == wire.OpLookup && m.Flags&wire.ReqAsync != 0) {
 			add(m.Ino, m.Name)
 			add(m.NewDir, m.NewName)
 		}
 	}
 	for _, ino := range dirs {
 		dir := c.Inode(ino)
-		if !holds(b.session, dir) {
+		if !holds(b.session, dir) && !holdsRead(b.session, dir) {
 			continue
 		}
 		if wait := s.Requests.Frags.Load(c.DirOf(dir), names[ino]); wait != nil {

@@ -11,6 +11,11 @@ import (
 
 // Blocker describes the wait for a client's caps on in, or else its lease on dn.
 func (r *Revokes) Blocker(client uint64, in *cache.Inode, dn *cache.Dentry) waits.Blocker {
+	if client == cache.DormantClient && in != nil {
+		if rec := r.caps.ReadDelegations.Holder(in.Parent()); rec != nil {
+			client, in = rec.Client, in.Parent()
+		}
+	}
 	s, what := r.Sessions.Find(client), "its answer"
 	b := waits.Blocker{Kind: "client", Client: fmt.Sprintf("%x", client)}
 	var of Revoke

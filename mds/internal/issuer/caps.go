@@ -80,8 +80,9 @@ type Caps struct {
 	Sizes   Sizes
 	Regions Regions
 
-	Delegations Delegations
-	Trimmer     RangeTrimmer
+	Delegations     Delegations
+	ReadDelegations ReadDelegations
+	Trimmer         RangeTrimmer
 
 	moves    inlineMoves
 	stats    Stats
@@ -104,7 +105,8 @@ func New(d *Deps) *Caps {
 	c := &Caps{Deps: d, Sizes: Sizes{Deps: d}, lastID: uint64(d.Env.Epoch) << 40,
 		delayed: map[holding][]*wire.CapUpdate{}}
 	c.Regions = Regions{Conflict: (*caps.Region).Conflicts, files: map[uint64]*division{}}
-	c.Delegations.caps, c.Trimmer.caps = c, c
+	c.Delegations.delegated = delegated{caps: c, bit: caps.FileExcl}
+	c.ReadDelegations.delegated, c.Trimmer.caps = delegated{caps: c, bit: caps.FileCache}, c
 	c.buffered = map[*caps.Record]uint64{}
 	c.Revokes = &Revokes{Deps: d, caps: c, blocked: map[*caps.Record]blockedFlush{}}
 	c.Leases = &Leases{Deps: d, revokes: c.Revokes, heldFs: map[*cache.Dir]map[uint64]*heldFs{}}
@@ -172,7 +174,15 @@ func (c *Caps) allowed(in *cache.Inode, rec *caps.Record) caps.Bits {
 	if in.IsDir() && c.FragStats.Distributed(in) {
 		b &^= (caps.FileShared | caps.LinkShared) &^ c.FragStats.Allowed(in, rec.Client)
 	}
-	return b&(Issuable(in)|caps.FileExcl) | caps.Pin
+	return b&(Issuable(in)|caps.FileExcl) | caps.Pin | c.readDelegable(in, b)
+}
+
+// readDelegable returns Fc if in is a directory whose read delegation may be held beside these caps.
+func (c *Caps) readDelegable(in *cache.Inode, allowed caps.Bits) caps.Bits {
+	if in.IsDir() && allowed.Has(caps.FileShared) && !c.FragStats.Distributed(in) {
+		return caps.FileCache
+	}
+	return 0
 }
 
 // desired returns what rec should have if allowed. A loner that writes gets all file caps, since
@@ -228,7 +238,7 @@ func (c *Caps) allowedToAll(in *cache.Inode) caps.Bits {
 	if c.FragStats.Distributed(in) {
 		b &^= caps.FileShared | caps.LinkShared
 	}
-	return b
+	return b | c.readDelegable(in, b)
 }
 
 func (c *Caps) reissue(s *sessions.Session, in *cache.Inode, rec *caps.Record) {

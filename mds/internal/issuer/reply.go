@@ -136,6 +136,10 @@ func (c *Caps) StatFor(m *wire.Request, in *cache.Inode, s *sessions.Session) (*
 	if m.Flags&wire.ReqReadAhead != 0 && in.IsReg() && locker.Allowed(in, s.ID()).Has(readCaps) {
 		extra |= c.Host.Permitted(s, in, readCaps)
 	}
+	if m.Op == wire.OpGetattr && m.Want == caps.FileCache && in.IsDir() {
+		defer c.ReadDelegations.add(in)
+		return c.stat(in, s, wire.MaskAll, 0, extra|c.ReadDelegations.offer(in))
+	}
 	return c.stat(in, s, wire.MaskAll, m.Want, extra)
 }
 
@@ -175,6 +179,7 @@ func (c *Caps) fillStat(in *cache.Inode, s *sessions.Session, st *wire.InodeStat
 	st.Realm, st.Embedded = c.Subtrees.Realm(in), c.Embedded(in)
 	if st.TruncSeq, st.TimeSeq = v.TruncSeq, v.TimeSeq; in.IsReg() {
 		st.SetFileLayout(v.Layout())
+		st.ContentVersion = c.contentVersion(in, s, st.Cap)
 		st.HeldElsewhere = v.Nlink == 0 && in.Caps.Len() > 1 // one is that of s
 	}
 	st.HasACL = v.HasACL()

@@ -43,5 +43,21 @@ func (s getattr) Apply(q *request.Request) errno.Code {
 	if q.StatOnly && q.Mask&wire.MaskFile != 0 && st != nil && !q.Masked {
 		s.Caps.ShowBuffered(q.In, st)
 	}
-	return q.Reply(&wire.Reply{Target: st})
+	hold := int64(q.HoldUs) * 1000
+	rep := &wire.Reply{Target: st, Held: s.mayHold(q, st, hold)}
+	if e := q.Reply(rep); !rep.Held {
+		return e
+	}
+	q.In.File().NextHoldAt = s.Env.Now + (1+wire.StatHoldRest)*hold
+	return q.KeepLocksUntil(s.Env.Now + hold)
+}
+
+// maxHolds bounds the requests that keep their locks after the reply.
+const maxHolds = 256
+
+// mayHold reports whether the request may keep its locks, so that a later stat can use its reply.
+func (s getattr) mayHold(q *request.Request, st *wire.InodeStat, ns int64) bool {
+	return ns > 0 && ns <= int64(wire.MaxStatHold) && q.In.IsReg() && q.Mask == wire.MaskAll && st != nil &&
+		st.Valid == wire.MaskAll && q.In.Loner() != q.Session.ID() && len(s.Requests.Detached()) < maxHolds &&
+		s.Env.Now >= q.In.EnsureFile().NextHoldAt
 }

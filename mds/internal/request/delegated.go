@@ -1,6 +1,8 @@
 package request
 
 import (
+	"cmp"
+
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
@@ -42,8 +44,14 @@ func (q *Request) RecallBelow(root *cache.Inode) errno.Code {
 	return errno.OK
 }
 
-// RecallAround is RecallBelow that includes the parent of root, and the grandparent of a fragment.
+// RecallAround is RecallBelow that includes the parent of root, and the grandparent of a fragment. It also
+// recalls the read delegations that cover files there.
 func (q *Request) RecallAround(root *cache.Inode) errno.Code {
+	if dirs := q.p.Caps.ReadDelegations.Covering(root); len(dirs) > 0 {
+		State[recalled](q).dirs = dirs
+		q.p.Caps.ReadDelegations.Recall(dirs, q.Waker())
+		return q.Park(WaitDelegation)
+	}
 	above := root.Parent()
 	if issuer.Delegate(above) == nil && root.IsFrag() && above != nil {
 		above = above.Parent()
@@ -66,7 +74,7 @@ func (q *Request) DelegateBlockers() []waits.Blocker {
 		return nil
 	}
 	for _, dir := range State[recalled](q).dirs {
-		if rec := issuer.Delegate(dir); rec != nil {
+		if rec := cmp.Or(issuer.Delegate(dir), q.p.Caps.ReadDelegations.Holder(dir)); rec != nil {
 			return []waits.Blocker{q.p.Caps.Revokes.Blocker(rec.Client, dir, nil)}
 		}
 	}

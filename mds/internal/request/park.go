@@ -66,10 +66,19 @@ func (q *Request) ParkUntil(at int64, reason string) errno.Code {
 	return q.Park(reason)
 }
 
-// Tick wakes the requests whose time has come.
+// KeepLocksUntil follows the reply, and ends the request at the given time.
+func (q *Request) KeepLocksUntil(at int64) errno.Code {
+	q.p.Env.Timers.Set(&q.alarm, at)
+	q.p.sleeping, q.expires = append(q.p.sleeping, q), true
+	return errno.Detached
+}
+
+// Tick wakes or ends the requests whose time has come.
 func (p *Pipeline) Tick() {
 	p.sleeping = slices.DeleteFunc(p.sleeping, func(q *Request) bool {
-		if q.alarm.Due(p.Env.Now) {
+		if due := q.alarm.Due(p.Env.Now); due && q.expires {
+			q.Finish()
+		} else if due {
 			q.Wake()
 		}
 		return q.alarm.At() <= p.Env.Now

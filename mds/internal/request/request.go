@@ -69,6 +69,7 @@ type Request struct {
 	resume                   func() errno.Code
 	done                     func()
 	slow                     *SlowOp
+	expires                  bool // at the alarm
 	alarm                    timer.Timer
 	versions                 *locker.LockSet
 	multiStep                bool // it keeps its version locks

@@ -28,6 +28,12 @@ spec:
             - --node-id=$(NODE_NAME)
             - --state-dir={{ $state }}
             - --host-mounts
+            {{- with .Values.node.cacheDir }}
+            - {{ printf "--cache-dir=%s" . | quote }}
+            {{- end }}
+            {{- with .Values.node.cacheSize }}
+            - --cache-size={{ kindIs "string" . | ternary . (int64 .) }}
+            {{- end }}
             - --log-level={{ .Values.logLevel }}
           env:
             - name: NODE_NAME

@@ -40,7 +40,11 @@ type Mounted struct {
 
 // DialClient connects a new client, with its own instance, session and caches.
 func DialClient(ctx context.Context, e *connect.Env, what string) (*client.Client, *monc.Client, error) {
-	return session.Dial(ctx, e, sessionHost()+":"+what, func(mons *monc.Client) string {
+	return (&Spec{Mountpoint: what}).dial(ctx, e)
+}
+
+func (s *Spec) dial(ctx context.Context, e *connect.Env) (*client.Client, *monc.Client, error) {
+	return session.Dial(ctx, e, func(mons *monc.Client) client.Config { return s.clientConfig(e, mons) }, func(mons *monc.Client) string {
 		return "the monitors say: " + health.StatusOf(mons.OSDMap(), mons.FSMap()).Health + "; "
 	})
 }
@@ -75,7 +79,7 @@ func start(ctx context.Context, e *connect.Env, spec *Spec, succession *fuse.Suc
 	if err != nil {
 		return nil, err
 	}
-	cl, mons, err := DialClient(ctx, e, dir)
+	cl, mons, err := spec.dial(ctx, e)
 	if err != nil {
 		return nil, err
 	}

@@ -17,6 +17,7 @@ type Options struct {
 	Log    string // log=FILE, of a mount in the background
 	Subdir string // subdir=PATH: this directory of the volume is mounted, not its root
 	Kernel string
+	Cache  Cache
 
 	Remount bool // change the flags of an existing mount
 	Restart bool // the guard starts a successor if the mount process dies
@@ -49,6 +50,10 @@ func ParseOptions(list string, sloppy bool) (o Options, err error) {
 			if o.Subdir, err = CleanSubdir(val); err != nil {
 				return o, err
 			}
+		case key == "cache_dir" || key == "cache_size":
+			if err := o.Cache.Set(key, val); err != nil {
+				return o, fmt.Errorf("mount option %w", err)
+			}
 		case s == "restart":
 			o.Restart = true
 		case s == "" || isFstabOption(key):
@@ -65,7 +70,7 @@ func ParseOptions(list string, sloppy bool) (o Options, err error) {
 		}
 	}
 	o.Kernel = strings.Join(rest, ",")
-	return o, nil
+	return o, o.Cache.Check()
 }
 
 // isFstabOption reports whether an option concerns only mount(8) or systemd.

@@ -103,6 +103,9 @@ func awaitMonitors(ctx context.Context, e *connect.Env) error {
 
 // CheckHost reports why this host cannot make the mount, as far as that is known without the cluster.
 func (s *Spec) CheckHost() error {
+	if err := s.Cache.checkOutside(s.Mountpoint); err != nil {
+		return err
+	}
 	if !s.Startup.Overmount || !localmount.Covers(s.Mountpoint) {
 		if err := localmount.CheckMountpoint(s.Mountpoint); err != nil {
 			return err

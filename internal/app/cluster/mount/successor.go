@@ -17,7 +17,6 @@ import (
 	"github.com/capstan-fs/capstan/fuse/guard"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/proc"
-	"github.com/capstan-fs/capstan/internal/app/cluster/session"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/internal/shell/access"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
@@ -39,6 +38,7 @@ type Spec struct {
 	Flags      []string `json:"flags"` // settings, as --name=value
 	Log        string   `json:"log"`   // empty: it does not log to a file
 	Host       string   `json:"host"`
+	Cache      Cache    `json:"cache,omitzero"`
 
 	Startup Startup `json:"-"` // Args leaves it out, because a successor needs none
 }
@@ -48,6 +48,9 @@ func (s *Spec) Args(extra ...string) []string {
 	args := []string{"mount", "-f", "--conf", s.Conf, "-o", s.Options}
 	if s.Restart {
 		args[len(args)-1] = strings.TrimPrefix(s.Options+",restart", ",")
+	}
+	for _, option := range s.Cache.Options() {
+		args = append(args, "-o", option)
 	}
 	if s.Subdir != "" {
 		args = append(args, "--subdir", s.Subdir)
@@ -125,7 +128,7 @@ func Continue(ctx context.Context, e *connect.Env, spec Spec, from *guard.Inheri
 	state.Load()
 	// A rank cannot tell an administrator's fence from the one that another rank is about to ask for.
 	state.Fenced = state.Fenced || mons.OSDMap().IsBlocklisted(state.Instance())
-	sessions := client.Resume(session.Config(e, mons, sessionHost()+":"+spec.Mountpoint), state)
+	sessions := client.Resume(spec.clientConfig(e, mons), state)
 	sessions.Client().SetSlow(e.Conf.SlowOp)
 	cfg := fuse.Config{Client: sessions.Client(), Mountpoint: spec.Mountpoint, Options: options,
 		Log: e.Log, Wrong: e.SeededBugs(), Succession: spec.succession(state)}

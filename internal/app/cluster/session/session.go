@@ -19,9 +19,10 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Dial connects a new client, with its own instance, session and caches. `capstan sessions` shows
-// name. explain, which may be nil, adds to the error if no rank answers.
-func Dial(ctx context.Context, e *connect.Env, name string, explain func(*monc.Client) string) (*client.Client, *monc.Client, error) {
+// Dial connects a new client, with its own instance, session and caches.
+// explain, which may be nil, adds to the error if no rank answers.
+func Dial(ctx context.Context, e *connect.Env, config func(*monc.Client) client.Config,
+	explain func(*monc.Client) string) (*client.Client, *monc.Client, error) {
 	mons, err := e.DialMonitorsAs(ctx, connect.NewInstance(wire.KindClient, 0))
 	if err != nil {
 		return nil, nil, err
@@ -37,7 +38,7 @@ func Dial(ctx context.Context, e *connect.Env, name string, explain func(*monc.C
 			}
 		}
 	})
-	cl, err := client.New(open, Config(e, mons, name))
+	cl, err := client.New(open, config(mons))
 	opened.Store(true)
 	if err == nil {
 		cl.SetSlow(e.Conf.SlowOp)
@@ -54,19 +55,23 @@ func Dial(ctx context.Context, e *connect.Env, name string, explain func(*monc.C
 	return nil, nil, fmt.Errorf("no session with the MDS: %w (%s`capstan status` says what helps)", err, detail)
 }
 
-// Config is the configuration that Dial gives its client.
+// Config is the usual configuration of a client. `capstan sessions` shows name.
 func Config(e *connect.Env, mons *monc.Client, name string) client.Config {
 	cluster, _ := mons.ClusterSettings()
 	c, err := e.Conf.WithCluster(cluster)
 	if err != nil {
 		e.Log.Info().Err(err).Msg("ignoring a setting of the cluster")
 	}
-	return client.Config{
+	cfg := client.Config{
 		Cluster: client.NewCluster(client.ClusterConfig{Net: e.Net, Maps: mons, Cluster: mons.OSDMap().Cluster, Log: e.Log, SpreadReads: c.ReadSpread}),
 		Host:    fmt.Sprintf("%s pid %d", name, os.Getpid()), Log: e.Log, Wrong: e.SeededBugs(),
 		DirtyExpire: c.DirtyExpire, DirtyMax: dirtyMax(c), WantedDelay: c.WantedDelay, ReadAheadMax: readAheadMax(c, e.Log),
 		Identity: auth.IdentityOf(e.Net),
 	}
+	if k, err := conf.LookupShared("dirty_max"); err == nil && k.Source(c) == conf.FromDefault {
+		cfg.DirtyCeiling = cfg.ReadAheadMax
+	}
+	return cfg
 }
 
 // readAheadMax is a share of the host's or cgroup's memory. Whoever has lowered dirty_max wants a small mount.

@@ -1,0 +1,88 @@
+package prefetch
+
+import (
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// `ls -l` of files that other hosts are writing has to pause each writer. So the client asks for many
+// at once, and the rank keeps their attributes still for as long as the program should need.
+const (
+	statBatch = 64
+	statRows  = 1024                   // of the listing are searched for them
+	statCost  = 500 * time.Microsecond // of a hold for each file, besides the round trips
+)
+
+// Listing follows when a program begins to list dir.
+func (w *Walker) Listing(o *op.Op, dir *inode.Inode) {
+	s := &dir.Dir.Walk
+	s.Lister, s.NextStat, s.StatAt = o.PID, 0, w.inodes.Env.Now()
+}
+
+// Stat fetches attributes for a stat, unless it has done so ahead and they still hold.
+func (w *Walker) Stat(o *op.Op, in *inode.Inode, mask wire.AttrMask) error {
+	if h := in.Hold; h != nil {
+		if !op.Fired(h.Call.Done) {
+			if err := o.Wait(h.Call.Reason(), h.Call.Done); err != nil {
+				return err
+			}
+		}
+		if in.Knows(mask) || in.HeldStill() {
+			return nil
+		}
+		in.Hold = nil
+	}
+	began, written := w.inodes.Env.Now(), isWritten(in)
+	err := w.requests.FetchFor(o, in, mask, true)
+	if at := in.Location(); err == nil && written {
+		took := time.Duration(w.inodes.Env.Now() - began)
+		w.inodes.Visit(o, at.Parent, func(dir *inode.Inode) { w.statAhead(o, dir, in.Ino, took) })
+	}
+	return err
+}
+
+// isWritten reports whether in is a file that only other hosts use, and whose size they may change.
+func isWritten(in *inode.Inode) bool {
+	return in != nil && in.IsFile() && in.Cap.ID != 0 && !in.Knows(wire.MaskFile) && !in.Used() && in.At.IsOpen()
+}
+
+// statAhead follows the stat of such a file. It acts from the second on, if the thread that has listed
+// the directory goes through them in that order.
+func (w *Walker) statAhead(o *op.Op, dir *inode.Inode, file wire.Ino, took time.Duration) {
+	rows, now := dir.Listing(), w.inodes.Env.Now()
+	if rows == nil || !w.calm(dir) || !dir.At.Speaks(wire.Level3) {
+		return
+	}
+	s := &dir.Dir.Walk
+	if s.Lister != o.PID || now-s.StatAt >= streakPause {
+		return
+	}
+	rows = rows[min(s.NextStat, len(rows)):min(s.NextStat+statRows, len(rows))]
+	i, first := slices.IndexFunc(rows, func(row wire.DirEntry) bool { return row.Ino == file }), s.NextStat == 0
+	if s.NextStat += i + 1; i < 0 || first {
+		return
+	}
+	s.StatAt, rows = now, rows[i+1:]
+	hold := min(3*took+time.Duration(min(len(rows), statBatch))*statCost, wire.MaxStatHold)
+	for asked := 0; len(rows) > 0 && asked < statBatch; rows = rows[1:] {
+		if rows[0].Mode&syscall.S_IFMT != syscall.S_IFREG {
+			continue
+		}
+		w.inodes.Visit(o, rows[0].Ino, func(in *inode.Inode) {
+			if !isWritten(in) || in.Hold != nil && now < in.Hold.Until+wire.StatHoldRest*int64(hold) {
+				return
+			}
+			cl := w.requests.For(o, &wire.Request{Op: wire.OpGetattr, Flags: wire.ReqPrefetch, Ino: in.Ino, Mask: wire.MaskAll,
+				StatOnly: true, HoldUs: uint32(hold.Microseconds())})
+			cl.Abandoned, cl.Progress = true, nil
+			in.Hold = &inode.Hold{Call: &cl.Call, At: in.At, Link: in.At.LinkGen, Until: now + int64(hold-hold/50)}
+			w.requests.Start(cl, in)
+			asked++
+		})
+	}
+}
