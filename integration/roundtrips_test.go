@@ -165,3 +165,23 @@ func TestTruncationOfNewFilesWaitsForNoRank(t *testing.T) {
 		return waits < files/5
 	})
 }
+
+func TestNumberedCreatesOfTwoHostsWaitOnce(t *testing.T) {
+	c := harness.Up(t, harness.Args("--ranks", "1"))
+	mounts := []string{c.Mount(), c.Mount()}
+	mkdir(t, mounts[0]+"/d")
+	const files = 200 // of each
+	next := 0
+	within(t, 60, "1.2 round trips a file", func() bool {
+		before := rankWaits(t, c, mounts[0])
+		for end := next + 2*files; next < end; next++ {
+			must(t, os.WriteFile(fmt.Sprint(mounts[next%2], "/d/", next), nil, 0o644))
+		}
+		waits := float64(rankWaits(t, c, mounts[0])-before) / files
+		t.Logf("%.2f waits a file", waits)
+		return waits <= 1.2
+	})
+	// The first mount has looked this name up ahead.
+	must(t, os.WriteFile(fmt.Sprint(mounts[1], "/d/", next), []byte("taken"), 0o644))
+	wantContents(t, fmt.Sprint(mounts[0], "/d/", next), []byte("taken"))
+}

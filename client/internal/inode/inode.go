@@ -160,6 +160,8 @@ type Walk struct {
 	Lister   uint32 // the thread that began the last listing
 	NextStat int    // the row after its last stat that had to ask
 	StatAt   int64
+
+	LastName, NextName string // that was created last, and that would continue the series
 }
 
 // Hold is a getattr after which the rank keeps the attributes still for a moment.

@@ -73,6 +73,7 @@ func (n *Namespace) prepareRename(o *op.Op, from, to *inode.Inode, r *wire.Reque
 
 // Make runs a mknod, mkdir, symlink or link.
 func (n *Namespace) Make(o *op.Op, dir *inode.Inode, r *wire.Request) (e inode.Entry, err error) {
+	n.Walk.Creating(dir, r.Name)
 	if r.Op == wire.OpMknod {
 		r.Mode = permission.ModeIn(o, dir, r.Mode)
 	}
@@ -175,6 +176,7 @@ var errVanished = errors.New("client: the existing file is gone")
 
 // Create makes a regular file and opens it. One that exists is opened, unless O_EXCL is set.
 func (n *Namespace) Create(o *op.Op, dir *inode.Inode, r wire.Request) (e inode.Entry, h *inode.Handle, err error) {
+	n.Walk.Creating(dir, r.Name)
 	mode := fileio.ModeOf(r.OpenFlags)
 	r.Want, _ = mode.Caps()
 	r.Mode = permission.ModeIn(o, dir, r.Mode)

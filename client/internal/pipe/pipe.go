@@ -5,7 +5,7 @@ import "time"
 
 const (
 	// gain lets the rate grow while the amount in flight is what limits it.
-	gain = 3
+	gain = 6
 	// The rate is measured over one latency, or this long at least.
 	minInterval = int64(10 * time.Millisecond)
 	// forgetAfter this long without a transfer, the rate is measured anew.

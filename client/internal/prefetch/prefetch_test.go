@@ -129,3 +129,22 @@ func TestTheThirdMissListsADirectory(t *testing.T) {
 		ct.Equal(w, "an absence is known", known, true)
 	})
 }
+
+func TestTheNextNameOfASeriesIsLookedUpAhead(t *testing.T) {
+	for _, names := range [][4]string{
+		{"8", "9", "10", "11"}, {"r3.008.h5", "r3.012.h5", "r3.016.h5", "r3.020.h5"}, {"f97", "f98", "f99", "f100"},
+		{"f1", "f2", "f4"}, {"f3", "f2", "f1"}, {"a", "b", "c"}, {"1.c", "2.h", "3.h"}, {"f", "f", "f"},
+	} {
+		run(t, func(w *ct.World, p *prefetch.Walker) {
+			dir := w.Cache(ct.DirStat(5, ct.Shared&^caps.FileShared))
+			for _, name := range names[:3] {
+				w.With(dir, func(*op.Op) { dir.AsDir(); p.Creating(dir, name) })
+			}
+			if names[3] == "" {
+				w.AskedAll()
+			} else {
+				ct.Equal(w, "name", w.Asked(wire.OpLookup).Name, names[3])
+			}
+		})
+	}
+}

@@ -54,7 +54,7 @@ func TestReadAheadFillsALongLinkWithinItsMemory(t *testing.T) {
 		{1, 20 * time.Millisecond, 0, 0.3, 0.5, MaxBytes},
 		{1, 20 * time.Millisecond, 1 << 30, 0.8, 1.01, 256 << 20},
 		{32, 20 * time.Millisecond, 1 << 30, 0.8, 1.01, 256 << 20},
-		{1, 100 * time.Millisecond, 64 << 20, 0.2, 0.4, MaxBytes + 64<<20},
+		{1, 100 * time.Millisecond, 64 << 20, 0.2, 0.5, MaxBytes + 64<<20},
 		{1, 100 * time.Microsecond, 1 << 30, 0.95, 1.01, MaxBytes},
 	} {
 		if share, peak := readThroughLink(tc.streams, tc.delay, tc.spare); share < tc.least || share > tc.most || peak > tc.memory {

@@ -98,7 +98,7 @@ func (c *Cache) Plan(file **File, s *Stream, r *Read) (p Plan) {
 	// chunks may double a window.
 	window := max(plainWindow, 2*r.Layout.Run()*uint64(r.Layout.StripeCount))
 	streams := uint64(c.streams.note(s, r.Now))
-	window = max(min(window, limit/4/streams), uint64(c.extraAhead())/streams)
+	window = min(window, limit/4/streams) + uint64(c.extraAhead())/streams
 	var slack uint64
 	if r.Page {
 		slack = kernelWindow
@@ -123,7 +123,7 @@ func (c *Cache) Plan(file **File, s *Stream, r *Read) (p Plan) {
 		c.lru.Remove(ch)
 		c.lru.Add(ch)
 		// The kernel keeps its pages, and a long stream would only evict what is read again.
-		if ch.served, missing = ch.served+n, missing-n; ch.served >= ch.Len() && (r.Page || s.run > limit/2) {
+		if ch.served, missing = ch.served+n, missing-n; ch.served >= ch.Len() && (r.Page || s.run > limit/2/streams) {
 			f.drop(ch.Range)
 		}
 	}
