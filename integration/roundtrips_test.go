@@ -149,7 +149,7 @@ func TestTruncationOfNewFilesWaitsForNoRank(t *testing.T) {
 		mkdir(t, filepath.Dir(a+name(0)))
 		before := rankWaits(t, c, a)
 		for i := range files {
-			f, err := os.Create(a + name(i))
+			f, err := os.OpenFile(a+name(i), os.O_WRONLY|os.O_CREATE, 0o644) // older kernels might map a readable one
 			must(t, err)
 			_, err = f.Write(data)
 			size := int64(sizes[i%len(sizes)])

@@ -77,6 +77,9 @@ func (w *Walker) Flag(dir *inode.Inode) wire.ReqFlags {
 // Missed precedes a lookup that has to ask the rank. It reports whether it has listed dir instead.
 func (w *Walker) Missed(o *op.Op, dir *inode.Inode) bool {
 	s := &dir.AsDir().Walk
+	if dir.Dir.AskReadAt != 0 { // its files may all have been open before
+		w.Dormant.Reading(dir)
+	}
 	if s.Listing {
 		return w.AwaitListing(o, dir) == nil
 	}
