@@ -95,10 +95,11 @@ func Apply(r *wire.Request, mode uint32, list []wire.KV) Outcome {
 			return Outcome{Errno: eInval}
 		}
 		if r.Xname == AccessACL {
+			old := mode
 			if mode = a.applyToMode(mode); r.Set&wire.SetKillSgid != 0 {
 				mode &^= modeSetgid
 			}
-			remove, exists = a.equalsMode(), exists || a.equalsMode()
+			remove, exists = a.equalsMode(), exists || a.equalsMode() && mode != old
 		}
 	}
 	switch {

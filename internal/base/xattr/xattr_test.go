@@ -44,4 +44,7 @@ func TestApply(t *testing.T) {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
+	if got := Apply(&wire.Request{Op: wire.OpSetxattr, Xname: AccessACL, Xval: plain}, 0o4440, nil); got.Changed || got.Errno != 0 {
+		t.Errorf("an ACL that repeats the mode would move ctime: %+v", got)
+	}
 }
