@@ -152,7 +152,7 @@ var Knobs = []Knob{
 
 	{Name: "dirty_expire", Group: "Client", Unit: "s", Def: "1s", Min: "10ms", Max: "1m", Doc: "Longest time a mount buffers a write. Write-back starts at half of it.",
 		field: func(c *Config) any { return &c.DirtyExpire }},
-	{Name: "dirty_max", Group: "Client", Unit: "bytes", Def: "64MiB", Min: "0B", Max: "64GiB", Doc: "Buffered data per mount, 0 to write through. From half of it on, write-back runs and writers are slowed. Unless it is set, it grows to fill a fast or long link, up to 1/32 of the memory and 4 GiB.",
+	{Name: "dirty_max", Group: "Client", Unit: "bytes", Def: "64MiB", Min: "0B", Max: "64GiB", Doc: "Buffered data per mount, 0 to write through. From half of it on, write-back runs and writers are slowed. Unless it is set, it grows to fill a fast or long link.",
 		field: func(c *Config) any { return &c.DirtyMax }},
 	{Name: "read_spread", Group: "Client", Unit: "bytes", Def: "64KiB", Min: "0B", Max: "16MiB", Doc: "Smallest read to spread over replicas, 0 for none.",
 		field: func(c *Config) any { return &c.ReadSpread }},
