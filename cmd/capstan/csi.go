@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"os"
 
 	"github.com/spf13/cobra"
@@ -14,12 +15,19 @@ import (
 
 func csiCmd() *cobra.Command {
 	var f confFlags
+	var cacheDir, cacheSize string
 	o := csi.Options{Version: release(), SealSecret: os.Getenv(csi.SealSecretEnv)}
 	cmd := &cobra.Command{Use: "csi --endpoint unix://PATH", Short: "Run the CSI driver for Kubernetes", Args: cobra.NoArgs,
 		Long: "Runs the CSI driver for Kubernetes. The configuration needs an admin key.\n\n" +
 			"A node that shares $" + csi.SealSecretEnv + " with the controller needs no configuration.",
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			if err := o.Cache.Check(); err != nil {
+			if cacheDir != "" {
+				err = o.Cache.Set("cache_dir", cacheDir)
+			}
+			if err == nil && cacheSize != "" {
+				err = o.Cache.Set("cache_size", cacheSize)
+			}
+			if err = cmp.Or(err, o.Cache.Check()); err != nil {
 				return err
 			}
 			c := conf.Default()
@@ -47,10 +55,8 @@ func csiCmd() *cobra.Command {
 	cmd.Flags().StringVar(&o.NodeID, "node-id", "", "`name` of this node; without it, only the controller runs")
 	cmd.Flags().StringVar(&o.Name, "driver-name", csi.DefaultName, "`name` of the driver")
 	cmd.Flags().StringVar(&o.StateDir, "state-dir", "", "`directory` for the mounts' keys and logs (default: PATH.state)")
-	cmd.Flags().Func("cache-dir", "`directory` on the node in which its volumes cache file data",
-		func(dir string) error { return o.Cache.Set("cache_dir", dir) })
-	cmd.Flags().Func("cache-size", "`size` of that cache (default: most of the free space)",
-		func(size string) error { return o.Cache.Set("cache_size", size) })
+	cmd.Flags().StringVar(&cacheDir, "cache-dir", "", "`directory` on the node in which its volumes cache file data")
+	cmd.Flags().StringVar(&cacheSize, "cache-size", "", "`size` of that cache (default: most of the free space)")
 	cmd.Flags().BoolVar(&o.HostMounts, "host-mounts", false, "run mounts outside this container, so that they outlive it")
 	return cmd
 }
