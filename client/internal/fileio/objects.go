@@ -110,7 +110,7 @@ func (n BlockCount) Apply(a inode.Attr) inode.Attr {
 // CountBlocks finds st_blocks of a sparse file whose size is current. Without forStat the answer only
 // precedes a read or a seek, and the OSDs are asked rarely.
 func (f *Files) CountBlocks(o *op.Op, in *inode.Inode, forStat bool) (none BlockCount, err error) {
-	b, size := &in.Blocks, in.Attr.Size
+	b, size := &in.Blocks, in.StatSize() // what a paused writer has buffered is stored before the count
 	if !in.IsFile() || !in.Attr.Sparse || in.Layout.ObjectSize == 0 {
 		return none, nil
 	}
