@@ -96,7 +96,8 @@ func caps(b *bench, n int) {
 	holder, other := b.mount(), b.mount()
 	b.measure("stat", n, func(i int) error { return stat(path(holder, i)) })
 	b.measure("stat again", n, func(i int) error { return stat(path(holder, order[i])) })
-	b.measure("chmod, other client", calls(), func(i int) error { return chmod(path(other, order[i]), 0) })
+	// The same directories at each size, since each costs a listing and a request for its delegation.
+	b.measure("chmod, other client", calls(), func(i int) error { return chmod(path(other, i), 0) })
 	unrelatedWork(b, holder)
 	b.measureBulk("unmount, per cap", n, func() error {
 		b.unmount(holder)
