@@ -51,7 +51,8 @@ func startCSI(t *testing.T, c *harness.Cluster, node string) *csiDriver {
 func (d *csiDriver) path(name string) string { return filepath.Join(d.dir, name) }
 
 func (d *csiDriver) start() {
-	cmd := exec.Command(harness.Binary(d.t), "csi", "--endpoint", d.endpoint, "--node-id", d.node, "--conf", d.conf)
+	cmd := exec.Command(harness.Binary(d.t), "csi", "--endpoint", d.endpoint, "--node-id", d.node, "--conf", d.conf,
+		"--cache-dir", d.path("cache"), "--cache-size", "1Gi")
 	cmd.Stderr = d.t.Output()
 	must(d.t, cmd.Start())
 	conn, err := grpc.NewClient(d.endpoint, grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -149,6 +150,16 @@ func TestCSISanity(t *testing.T) {
 	t.Logf("%s", out)
 	must(t, err)
 	d.wantMounts()
+}
+
+func TestCSIVolumesUseTheNodesDiskCache(t *testing.T) {
+	d := startCSI(t, harness.Up(t), "node1")
+	id := d.create("data")
+	must(t, errors.Join(d.attach(id), d.stage(id), writeSynced(d.path("stage/f"), treeFile(1))))
+	within(t, 30, "an entry in the cache", func() bool {
+		return sh(t, d.dir, "dd if=stage/f iflag=nocache count=0 status=none; cat stage/f >/dev/null; find cache -mindepth 3") != ""
+	})
+	must(t, d.unstage(id))
 }
 
 func TestCSIFencesANodeBeforeItsVolumeMoves(t *testing.T) {
