@@ -46,6 +46,11 @@ func TestLockcertFindsEverySeededBug(t *testing.T) {
 func findBug(t *testing.T, bin string, f *wrong.Info) {
 	c := harness.Up(t, harness.Args("--osds", "1", "--wrong", f.Name))
 	found := func(rep *lockcert.Report) bool {
+		for i := range rep.Results {
+			if f.Same && rep.Results[i].Status != lockcert.Fail { // one mount may need more rounds than two
+				return false
+			}
+		}
 		last := rep.Results[len(rep.Results)-1]
 		return last.Place == lockcert.Across && last.Status == lockcert.Fail
 	}
