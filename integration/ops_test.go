@@ -46,6 +46,11 @@ func TestOperatorSees(t *testing.T) {
 	if _, err := f.WriteString("hi"); err != nil {
 		t.Fatal(err)
 	}
+	// Until the create and the write are durable, why rightly names them.
+	if err := f.Sync(); err != nil {
+		t.Fatal(err)
+	}
+	within(t, 20, "an idle cluster", func() bool { return strings.Contains(c.Must("why"), "nothing waits") })
 	var st syscall.Stat_t
 	if err := syscall.Fstat(int(f.Fd()), &st); err != nil {
 		t.Fatal(err)
