@@ -68,18 +68,23 @@ type LonerTimes struct {
 	Quantum int64 // least length of a turn
 }
 
-// Turns reports whether appenders share the file: somebody appends (wants Fx on a file) and
-// somebody else is interested too.
+// maxStriders is the most writers of interleaved records that take turns. More of them are faster
+// when all write at once, without buffers.
+const maxStriders = 4
+
+// Turns reports whether several clients use the file in turns: because one appends (wants Fx on a
+// file), or because they are few and all write interleaved records (want Fb without Fs).
 func (l *Ledger) Turns() bool {
-	appender, interested := false, 0
+	appender, striders, interested := false, true, 0
 	for _, r := range l.recs {
 		if r.Stale || r.Wanted&interest == 0 {
 			continue
 		}
 		interested++
 		appender = appender || r.Wanted&FileExcl != 0
+		striders = striders && r.Wanted.Has(FileWr|FileBuffer) && !r.Wanted.Has(FileShared)
 	}
-	return appender && interested > 1
+	return interested > 1 && (appender || striders && interested <= maxStriders)
 }
 
 // Ideal is the client that should be loner, 0 for none, and when to ask again because only

@@ -258,3 +258,27 @@ func TestSharedFileWithAReleasedClient(t *testing.T) {
 	h.read(0, 0, 3<<20)
 	must(t, f.Close())
 }
+
+func TestSharedFileInterleavedRecordsAreBuffered(t *testing.T) {
+	h := newTwoHosts(t)
+	const records, size = 300, 4000
+	round := 0
+	within(t, 60, "both hosts buffer", func() bool {
+		round++
+		h.open(fmt.Sprint("f", round), os.O_WRONLY, os.O_WRONLY)
+		before := [...]uint64{h.stats(0).Flights, h.stats(1).Flights}
+		for first := 0; first < records; first += 30 {
+			for host := range 2 {
+				for i := first; i < first+30; i++ {
+					h.write(host, int64(2*i+host)*size, size)
+				}
+			}
+		}
+		want, err := os.ReadFile(h.oracle.Name())
+		must(t, err)
+		for _, f := range h.files {
+			wantContents(t, f.Name(), want)
+		}
+		return h.stats(0).Flights-before[0] >= 5 && h.stats(1).Flights-before[1] >= 5
+	})
+}

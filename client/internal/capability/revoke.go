@@ -117,6 +117,9 @@ func (m *Manager) finishRevoke(in *inode.Inode) {
 		return
 	}
 	linksChange := c.Leaving().Has(caps.LinkShared)
+	if c.Leaving().Has(caps.FileBuffer) {
+		in.Use.Stride.TurnEnded()
+	}
 	c.Settle()
 	in.PublishFs()
 	switch gotCaps(in); {

@@ -31,6 +31,7 @@ type Use struct {
 	LastRead, LastWrite       int64
 
 	Turn      Turn
+	Stride    Stride
 	Footprint *Footprint // while the client writes beside other hosts
 }
 
@@ -55,6 +56,9 @@ func (u *Use) Wanted(c *Cap, s Situation) (w caps.Bits) {
 		}
 		if u.Opens.Append > 0 && (u.ParkedWrites > 0 || u.Appending || s.Now-u.LastWrite < int64(time.Second)) {
 			w |= caps.FileExcl
+		}
+		if u.Stride.WantsTurns() {
+			w = w&^caps.FileShared | caps.FileBuffer
 		}
 	}
 	if s.Mapped && c.Pending.Has(caps.FileBuffer) {

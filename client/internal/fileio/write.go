@@ -107,6 +107,9 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 		return false, f.Data.AwaitProgress(o, in)
 	}
 	in.Use.LastWrite = f.Env.Now()
+	if !appends && f.Data.Budget.Max > 0 && in.Use.Stride.Wrote(r, buffers) {
+		f.Caps.Update(in)
+	}
 	if f.noteFootprint(h, r); appends {
 		o.Reach(mountstate.Uncertain)
 	}
