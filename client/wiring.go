@@ -83,7 +83,7 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 	c.trim = &trim.Trimmer{Inodes: inodes, Requests: requests, Caps: caps, Data: data, Inline: inlines, Atimes: atimes,
 		MaxIdle: cfg.MaxIdle, Idle: inode.List{OnlyUnused: true}, Suspects: inodes.NewSet()}
 	c.files = &fileio.Files{Env: env, Sessions: sessions, Requests: requests, Caps: caps, Store: store, Data: data,
-		Ahead: ahead, Inline: inlines, Quotas: quotas, Permit: permit, Atimes: atimes, Usage: meters}
+		Ahead: ahead, Inline: inlines, Quotas: quotas, Permit: permit, Atimes: atimes, Usage: meters, TryAsync: changes.TryAsync}
 	c.walk = prefetch.New(requests, c.files, int64(cfg.MaxIdle/2), c.files.CacheLimit()/2)
 	c.locks = &filelock.Locks{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests}
 	c.names = &namespace.Namespace{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Changes: changes,

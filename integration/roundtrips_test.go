@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"testing"
 
@@ -184,4 +185,37 @@ func TestNumberedCreatesOfTwoHostsWaitOnce(t *testing.T) {
 	// The first mount has looked this name up ahead.
 	must(t, os.WriteFile(fmt.Sprint(mounts[1], "/d/", next), []byte("taken"), 0o644))
 	wantContents(t, fmt.Sprint(mounts[0], "/d/", next), []byte("taken"))
+}
+
+func TestTruncationOfStoredFilesWaitsForNoRank(t *testing.T) {
+	c := harness.Up(t, harness.Args("--ranks", "1"))
+	a, b := c.Mount(), c.Mount()
+	const files, kept = 60, 5000
+	data, round := bytes.Repeat([]byte("data"), treeFileBytes), 0
+	within(t, 60, "truncations without a wait", func() bool {
+		round++
+		name := func(i int) string { return fmt.Sprint("/", round, "/", i) }
+		mkdir(t, filepath.Dir(a+name(0)))
+		for i := range files {
+			must(t, os.WriteFile(a+name(i), data, 0o644))
+		}
+		c.Must("sync", a)
+		before := rankWaits(t, c, a)
+		for i := range files {
+			must(t, os.Truncate(a+name(i), kept))
+		}
+		waits := rankWaits(t, c, a) - before
+		// A write at once, beyond the new end, must neither be cut nor bring old bytes back.
+		for i := range files {
+			f, err := os.OpenFile(a+name(i), os.O_WRONLY, 0)
+			must(t, err)
+			must(t, f.Truncate(kept-1))
+			_, err = f.WriteAt([]byte("end"), 2*kept)
+			must(t, errors.Join(err, f.Close()))
+		}
+		for i := range files {
+			wantContents(t, b+name(i), slices.Concat(data[:kept-1], make([]byte, kept+1), []byte("end")))
+		}
+		return waits < files/5
+	})
 }

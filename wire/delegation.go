@@ -35,6 +35,10 @@ type Vacate struct {
 // see docs/internals/diskcache.md.
 const DormantCaps = caps.AllShared | caps.FileRd | caps.FileCache
 
+// TruncateCaps are given up with an asynchronous truncation, also those that a message in transit
+// grants. The rank could not wait for a revoke, whose answer would come behind the request.
+const TruncateCaps = caps.FileMask &^ caps.FileCache
+
 // ImpliedCap returns the cap that a client has on the inode of its asynchronous create, mkdir, mknod
 // or symlink. No message announces it.
 func (r *Request) ImpliedCap() Cap {

@@ -140,7 +140,9 @@ func (m *Manager) apply(in *inode.Inode, st *wire.InodeStat, owe bool) {
 	}
 	c := st.Cap
 	in.Version = st.ContentVersion
-	m.Inline(in, st)
+	if m.Inline(in, st); in.Changes.AsyncTruncate {
+		c.Pending &^= wire.TruncateCaps
+	}
 	m.Sessions.RaiseBarrier(c.Barrier)
 	if in.IsDir() && m.Delegations.Filter(in, c) {
 		owe = true

@@ -16,7 +16,7 @@ import (
 // Change runs a mutating request, asynchronously if it can. The inodes r.Ino and r.NewDir are locked
 // and referenced. The caller releases the call.
 func (m *Manager) Change(o *op.Op, r *wire.Request) (*request.Call, error) {
-	if cl, err := m.tryAsync(o, r); cl != nil || err != nil {
+	if cl, err := m.TryAsync(o, r); cl != nil || err != nil {
 		return cl, err
 	}
 	if r.Op.ChangesEntries() {
@@ -35,9 +35,9 @@ func (m *Manager) Change(o *op.Op, r *wire.Request) (*request.Call, error) {
 	return cl, m.Requests.Finish(o, cl)
 }
 
-// tryAsync returns nil if the rank must decide. Otherwise the client has made the early reply itself,
+// TryAsync returns nil if the rank must decide. Otherwise the client has made the early reply itself,
 // and from then on the request is kept and replayed like any other that is not durable.
-func (m *Manager) tryAsync(o *op.Op, r *wire.Request) (cl *request.Call, err error) {
+func (m *Manager) TryAsync(o *op.Op, r *wire.Request) (cl *request.Call, err error) {
 	r.UID, r.GID, r.PID = o.UID, o.GID, o.PID
 	for asks := 0; err == nil && m.Enabled && !m.Env.Leaving && m.Env.Wrong == 0 && m.Sessions.Denial == nil; {
 		gaps := o.Gaps()

@@ -149,7 +149,9 @@ func (m *Manager) predictAttrs(o *op.Op, r *wire.Request) (p prediction, ok bool
 		return p, false
 	}
 	newRank := in.At.Speaks(wire.Level3)
-	if p.in = in; r.Op == wire.OpSetattr {
+	if p.in = in; r.Op == wire.OpSetattr && r.Set&wire.SetSize != 0 {
+		return p, newRank && certainShrink(in, r)
+	} else if r.Op == wire.OpSetattr {
 		return p, r.Set&^(wire.SetOwnerAndMode|wire.SetTimes) == 0 && (r.Set&wire.SetTimes == 0 || newRank && certainTimes(in))
 	}
 	if r.InodeFlags != nil || !wire.IsUserXattr(r.Xname) && (!xattr.IsACL(r.Xname) || !newRank) ||
@@ -165,11 +167,30 @@ func certainTimes(in *inode.Inode) bool {
 		(in.Dir == nil || in.Dir.Timeouts.Changing == 0 && !in.HasParts())
 }
 
+// certainShrink reports whether r removes stored data from a file that no I/O is using.
+func certainShrink(in *inode.Inode, r *wire.Request) bool {
+	return r.Set&^(wire.SetMtimeNow|wire.SetKillSuid|wire.SetKillSgid) == wire.SetSize && in.IsFile() && certainTimes(in) &&
+		r.Attr.Size < in.Attr.Size && in.Use.Reads+in.Use.ParkedReads == 0 && in.Cap.Issued.Has(caps.FileShared) &&
+		!in.Inline.Is && !in.Inline.Sending && !in.Changes.AsyncTruncate && in.Mapping == nil
+}
+
+// shrink applies such a truncation. I/O then waits for caps, which come when the data is gone.
+func (m *Manager) shrink(in *inode.Inode, size uint64, now wire.Time) {
+	m.Caps.GiveUp(in, wire.TruncateCaps) // the kernel forgets size and times by itself
+	in.PublishFs()
+	in.Attr.Size, in.Attr.Mtime, in.Changes.AsyncTruncate = size, now, true
+	in.TruncSeq, in.TimeSeq = in.TruncSeq+1, in.TimeSeq+1
+	in.Blocks.Forget()
+}
+
 // apply gives cl its reply, and changes the cache as that would.
 func (m *Manager) apply(o *op.Op, cl *request.Call, p *prediction, now wire.Time) {
 	r, in, to := cl.Req, p.in, cmp.Or(p.newDir, p.dir)
 	cl.Reply = &wire.Reply{Tid: r.Tid, Early: true}
 	if !r.Op.ChangesEntries() {
+		if r.Op == wire.OpSetattr && r.Set&wire.SetSize != 0 {
+			m.shrink(in, r.Attr.Size, now)
+		}
 		applyAttrs(in, r, now)
 		cl.Reply.Target = &wire.InodeStat{Ino: in.Ino, Attr: wire.Attr{Ctime: now}, HasXattrs: true}
 		return

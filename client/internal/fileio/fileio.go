@@ -59,6 +59,8 @@ type Files struct {
 	Atimes   *atime.Times
 	Usage    *usage.Meters
 	Kernel   Kernel
+	// TryAsync completes a request under a delegation, or returns nil.
+	TryAsync func(*op.Op, *wire.Request) (*request.Call, error)
 
 	Async     bool         // a change of size may precede the rank's knowledge of it
 	ForceLazy bool         // for all files that are opened from now on
@@ -223,6 +225,7 @@ func (f *Files) fsync(o *op.Op, h *inode.Handle) error {
 	if err := h.TakeError(); err != nil {
 		return err
 	}
+	in.Use.Stride.Break()
 	f.Data.FlushInline(in, true)
 	err := f.Data.Settle(o, in)
 	if err == nil {

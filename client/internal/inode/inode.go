@@ -105,6 +105,7 @@ type Changes struct {
 	Attrs         int           // setattr and xattr requests
 	Truncations   int           // in progress
 	EarlyTruncate bool          // one was answered to the kernel before the rank's reply
+	AsyncTruncate bool          // one is asynchronous, and the rank has yet to run it
 	Replays       int           // that the rank's next holder has yet to run again
 	Creation      *session.Call // until it is durable
 }

@@ -16,6 +16,9 @@ import (
 // maxBacklog limits the messages that wait behind one asynchronous request.
 const maxBacklog = 200_000
 
+// maxTruncations is how many may be in progress before delegations end.
+const maxTruncations = 512
+
 // backlog is the messages of a session behind an asynchronous request that had to wait (D3).
 type backlog struct {
 	session  *sessions.Session
@@ -41,7 +44,7 @@ func (s *Service) Start(q *request.Request) {
 	if q.Op == wire.OpLookup {
 		q.Handler = (*wake)(s)
 	}
-	if q.Run(); !ref.Alive() {
+	if q.Run(); !ref.Alive() || q.Replied() {
 		return
 	}
 	b := s.backlogOf(client)
@@ -131,6 +134,10 @@ func (s *async) Plan(q *request.Request) errno.Code {
 	if q.Locks.Begin(); q.Op == wire.OpRmdir && q.In != nil { // Fx does not cover other ranks' replicas
 		q.Locks.X(s.Tree.Replicas.Ancestors.Lock(q.In))
 	}
+	if q.Op == wire.OpSetattr && q.Set&wire.SetSize != 0 { // nor the time that the removal of data takes
+		s.Requests.Caps.Delegations.ImplyRelease(q.In, q.Session)
+		q.Locks.X(&q.In.Lock[cache.LockFile])
+	}
 	return errno.OK
 }
 
@@ -161,7 +168,7 @@ func (s *async) predictable(q *request.Request) bool {
 	case wire.OpRename:
 		return q.RenameFlags&^wire.RenameNoReplace == 0
 	case wire.OpSetattr:
-		return q.Set&^(wire.SetOwnerAndMode|wire.SetTimes) == 0
+		return q.Set&^(wire.SetOwnerAndMode|wire.SetTimes|wire.SetSize) == 0
 	case wire.OpSetxattr, wire.OpRmxattr:
 		return q.InodeFlags == nil && (wire.IsUserXattr(q.Xname) || xattr.IsACL(q.Xname))
 	}
@@ -180,27 +187,28 @@ func (s *async) Apply(q *request.Request) errno.Code {
 	now := p.Env.Wall
 	p.Env.Wall = q.Attr.Ctime
 	e := p.Handler(q.Op).Apply(q)
-	if p.Env.Wall = now; e != errno.OK {
+	if p.Env.Wall = now; e != errno.OK && e != errno.Detached {
 		return s.report(q, e)
 	}
 	if q.Dn == nil {
-		return s.review(q, q.In.Parent())
+		s.review(q, q.In.Parent())
+		return e
 	}
 	if creates {
 		p.Caps.Delegations.Imply(q.Dn.Inode(), q.Session, q.Request)
 	}
-	return s.review(q, q.Dn.Parent())
+	s.review(q, q.Dn.Parent())
+	return errno.OK
 }
 
 // review revokes a delegation that would not be granted now (D4).
-func (s *async) review(q *request.Request, dir *cache.Inode) errno.Code {
-	if (*Service)(s).strained(q) {
+func (s *async) review(q *request.Request, dir *cache.Inode) {
+	if (*Service)(s).strained(q) || len(s.Requests.Detached()) > maxTruncations {
 		s.Requests.Caps.Delegations.Revoke(dir)
 		if q.Op == wire.OpMkdir {
 			s.Requests.Caps.Delegations.Revoke(q.Dn.Inode())
 		}
 	}
-	return errno.OK
 }
 
 // report logs a failure, which only a faulty client or damaged metadata can cause.

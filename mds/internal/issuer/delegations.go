@@ -49,6 +49,14 @@ func (d *Delegations) Grant(dir *cache.Inode, s *sessions.Session) bool {
 	return true
 }
 
+// ImplyRelease takes back the caps that s has given up with an asynchronous truncation of in.
+func (d *Delegations) ImplyRelease(in *cache.Inode, s *sessions.Session) {
+	if rec := in.Caps.Get(s.ID()); rec != nil && rec.Issued&wire.TruncateCaps != 0 {
+		retained := rec.Issued &^ wire.TruncateCaps
+		d.caps.OnUpdate(s, &wire.CapUpdate{Ino: in.Ino(), CapID: rec.ID, Mseq: rec.Mseq, Seq: rec.Seq, Retained: retained, Wanted: rec.Wanted})
+	}
+}
+
 // Imply records the cap that s has assumed on the inode of its asynchronous request.
 func (d *Delegations) Imply(in *cache.Inode, s *sessions.Session, m *wire.Request) {
 	c, implied := d.caps, m.ImpliedCap()

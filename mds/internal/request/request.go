@@ -101,6 +101,7 @@ func (q *Request) ID() uint64           { return q.Locks.Owner.Req }
 func (q *Request) RequestTid() wire.Tid { return q.Tid }
 func (q *Request) Began() int64         { return q.began }
 func (q *Request) Alarm() int64         { return q.alarm.At() }
+func (q *Request) Replied() bool        { return q.replied }
 func (q *Request) IsInternal() bool     { return q.verb != "" }
 func (q *Request) Verb() string         { return cmp.Or(q.verb, q.Op.String()) }
 
