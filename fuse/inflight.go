@@ -5,7 +5,8 @@ import (
 	"sync/atomic"
 )
 
-const shardBits = 6
+// More shards would cost a single thread a cache miss for each request.
+const shardBits = 3
 
 // byRequest is a table whose keys are the kernel's request numbers. Its shards have their own locks.
 type byRequest[T any] struct {

@@ -115,7 +115,7 @@ func (t *inherited) repeat() {
 			s.Crashes++
 		}
 		ps := t.serverFor(s)
-		d.workers.busy.Go(func() { d.work(ps, j) })
+		d.workers.all.Go(func() { d.work(ps, j) })
 	}
 }
 

@@ -1,9 +1,6 @@
 package fuse
 
-import (
-	"sync"
-	"sync/atomic"
-)
+import "sync"
 
 // maxIdleWorkers goroutines are kept between requests, because a new one has to grow its stack.
 // There are as many as requests have been in flight at once.
@@ -11,39 +8,57 @@ const maxIdleWorkers = 256
 
 // workers run one function whenever they are asked to, on as many goroutines as that takes.
 type workers struct {
-	fn   func()
-	wake chan struct{}
-	idle atomic.Int32
-	all  sync.WaitGroup
-	busy sync.WaitGroup
+	fn  func()
+	all sync.WaitGroup
+
+	mu   sync.Mutex
+	busy int
+	idle []chan struct{} // the last is used first: its stack is in the CPU's cache, and has not been shrunk
 }
 
-func newWorkers(fn func()) *workers { return &workers{fn: fn, wake: make(chan struct{})} }
+func newWorkers(fn func()) *workers { return &workers{fn: fn} }
 
-// start runs the function once more. Only the function itself may call it once wait has begun.
+// start runs the function once more. After the first call, only the function itself may call it.
 func (w *workers) start() {
-	w.busy.Add(1)
-	select {
-	case w.wake <- struct{}{}:
-	default:
+	w.mu.Lock()
+	w.busy++
+	last := len(w.idle) - 1
+	if last < 0 {
+		w.mu.Unlock()
 		w.all.Go(w.loop)
+		return
 	}
+	wake := w.idle[last]
+	w.idle = w.idle[:last]
+	w.mu.Unlock()
+	wake <- struct{}{}
 }
 
 func (w *workers) loop() {
-	for again := true; again; {
-		w.fn()
-		w.busy.Done()
-		if again = w.idle.Add(1) <= maxIdleWorkers; again {
-			_, again = <-w.wake
+	wake := make(chan struct{}, 1)
+	for again := true; again; _, again = <-wake {
+		if w.fn(); !w.rest(wake) {
+			return
 		}
-		w.idle.Add(-1)
 	}
 }
 
-// wait returns when no call is running any more, and ends the goroutines.
-func (w *workers) wait() {
-	w.busy.Wait()
-	close(w.wake)
-	w.all.Wait()
+// rest reports whether a worker is kept. The last busy one ends all others, since no call can follow.
+func (w *workers) rest(wake chan struct{}) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.busy--; w.busy > 0 && len(w.idle) < maxIdleWorkers {
+		w.idle = append(w.idle, wake)
+		return true
+	}
+	if w.busy == 0 {
+		for _, other := range w.idle {
+			close(other)
+		}
+		w.idle = nil
+	}
+	return false
 }
+
+// wait returns when no call is running any more, and the goroutines have ended.
+func (w *workers) wait() { w.all.Wait() }
