@@ -66,7 +66,8 @@ func (w *World) AddData() {
 // AddFiles adds those and Files.
 func (w *World) AddFiles() {
 	w.AddData()
-	w.Files = &fileio.Files{Env: w.Env, Sessions: w.Sessions, Requests: w.Requests, Caps: w.Caps, Store: w.Caps.Store,
+	w.Files = &fileio.Files{TryAsync: func(*op.Op, *wire.Request) (*request.Call, error) { return nil, nil },
+		Env: w.Env, Sessions: w.Sessions, Requests: w.Requests, Caps: w.Caps, Store: w.Caps.Store,
 		Data: w.Data, Ahead: w.Data.Ahead, Inline: w.Data.Inline, Usage: w.Caps.Usage,
 		Quotas: &quota.Quotas{Env: w.Env, Sessions: w.Sessions, Inodes: w.Inodes, Requests: w.Requests, Caps: w.Caps, Data: w.Data},
 		Permit: &permission.Checker{Inodes: w.Inodes, Requests: w.Requests, Change: w.Requests.Do},

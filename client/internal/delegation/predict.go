@@ -171,15 +171,15 @@ func certainTimes(in *inode.Inode) bool {
 func certainShrink(in *inode.Inode, r *wire.Request) bool {
 	return r.Set&^(wire.SetMtimeNow|wire.SetKillSuid|wire.SetKillSgid) == wire.SetSize && in.IsFile() && certainTimes(in) &&
 		r.Attr.Size < in.Attr.Size && in.Use.Reads+in.Use.ParkedReads == 0 && in.Cap.Issued.Has(caps.FileShared) &&
-		!in.Inline.Is && !in.Inline.Sending && !in.Changes.AsyncTruncate && in.Mapping == nil
+		!in.Inline.Is && in.Dirty.Flushes == 0 && in.Mapping == nil
 }
 
-// shrink applies such a truncation. I/O then waits for caps, which come when the data is gone.
+// shrink applies such a truncation. I/O then waits for caps, which come when the data is gone. They
+// bring the new TruncSeq too: a predicted one would stay ahead of the rank's if the request were lost.
 func (m *Manager) shrink(in *inode.Inode, size uint64, now wire.Time) {
 	m.Caps.GiveUp(in, wire.TruncateCaps) // the kernel forgets size and times by itself
 	in.PublishFs()
 	in.Attr.Size, in.Attr.Mtime, in.Changes.AsyncTruncate = size, now, true
-	in.TruncSeq, in.TimeSeq = in.TruncSeq+1, in.TimeSeq+1
 	in.Blocks.Forget()
 }
 

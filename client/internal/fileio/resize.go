@@ -69,14 +69,11 @@ func (f *Files) truncate(o *op.Op, in *inode.Inode, r *wire.Request) (*request.C
 	if f.resizeLocally(in, r) {
 		return nil, nil
 	}
-	if in.Buffer == nil && r.Attr.Size < in.Attr.Size {
-		f.Caps.FlushDirty(in)
-		if cl, err := f.TryAsync(o, r); err != nil {
-			return nil, err
-		} else if cl != nil {
-			kernelResized(in)
-			return nil, nil
-		}
+	if cl, err := f.TryAsync(o, r); err != nil {
+		return nil, err
+	} else if cl != nil {
+		kernelResized(in)
+		return nil, nil
 	}
 	if in.Mapping != nil {
 		in.Mapping.KeepsData = r.Attr.Size > 0

@@ -71,7 +71,7 @@ func (in *Inode) hideOutdated(st *wire.InodeStat) {
 	if in.Changes.Async == 0 {
 		return
 	}
-	if st.Valid, st.HasXattrs = st.Valid&wire.MaskFile, false; in.IsDir() {
+	if st.Valid, st.HasXattrs = st.Valid&wire.MaskFile, false; in.IsDir() || in.Changes.AsyncTruncate {
 		st.Valid = 0
 	}
 	if st.Embedded = st.Embedded && in.Embedded; st.TimeSeq < in.TimeSeq {

@@ -159,9 +159,7 @@ func (a *Applier) ran(o *op.Op, cl *request.Call, errno uint32) {
 			}
 		}
 		if in.Changes.AsyncTruncate && cl.Req.Op == wire.OpSetattr && cl.Req.Set&wire.SetSize != 0 {
-			if in.Changes.AsyncTruncate = false; errno != 0 {
-				in.TruncSeq, in.Fresh = in.TruncSeq-1, 0
-			}
+			in.Changes.AsyncTruncate = false
 			if in.Use.ParkedReads+in.Use.ParkedWrites > 0 { // a grant for them may have been ignored
 				a.Caps.Update(in)
 			}
