@@ -2,12 +2,15 @@ package integration
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/harness"
 )
@@ -51,6 +54,29 @@ func TestDiskCacheSurvivesARemountAndNeverMisleads(t *testing.T) {
 	sh(t, local, `rm -r "$1"; touch "$1"`, cache)
 	if epoch() == 0 {
 		t.Error("a cache without a directory has served reads")
+	}
+}
+
+func TestDiskCacheWithoutRoomCostsOnlySpeed(t *testing.T) {
+	c, local, cache := harness.Up(t), t.TempDir(), t.TempDir()
+	if err := unix.Mount("tmpfs", cache, "tmpfs", 0, "size=32m"); err != nil {
+		harness.Missing(t, "a tmpfs: "+err.Error(), "run as root")
+	}
+	t.Cleanup(func() { must(t, unix.Unmount(cache, unix.MNT_DETACH)) })
+	sh(t, local, `for f in 0 1 2; do head -c 3000000 /dev/urandom >$f; done; cp * "$1"; sync "$1"/*`, c.Mount())
+	// The disk is full before the cache exists, then has room, and then fills up beside its entries.
+	for i, full := range []bool{true, false, true} {
+		if !full {
+			must(t, os.Remove(cache+"/other"))
+		} else if err := os.WriteFile(cache+"/other", make([]byte, 33<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
+			t.Fatalf("filling the disk: %v", err)
+		}
+		mnt := c.Mount("-o", "cache_dir="+cache)
+		within(t, 60, fmt.Sprint("step ", i, ": a failure is counted, or data is stored"), func() bool {
+			sh(t, local, `for f in $(seq 0 $2); do dd if="$1"/$f iflag=nocache count=0; cmp $f "$1"/$f; done`, mnt, fmt.Sprint(i))
+			return full && mountCounter(t, c, mnt, "mount_disk_cache_errors_total") > 0 || !full && cacheBytes(t, c, mnt, "stored") > 0
+		})
+		c.Unmount(mnt)
 	}
 }
 

@@ -119,7 +119,7 @@ func (c cluster) helmInstall(release, flags string) {
 func (c cluster) installWithServers() {
 	c.Helper()
 	c.helmInstall("capstan", "--set 'servers.nodes={node1,node2,node3}' "+
-		"--set servers.osdSize=2GiB,servers.minReadySeconds=0,servers.imageTag=next")
+		"--set servers.osdSize=2GiB,servers.minReadySeconds=0,servers.imageTag=next,node.cacheDir=/var/lib/capstan-csi/cache,node.cacheSize=1Gi")
 }
 
 func (c cluster) create(manifests ...string) {

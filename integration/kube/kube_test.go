@@ -50,6 +50,11 @@ func shareClaim(c cluster) {
 	c.sh(inPod("a", "umask 007; echo one >/data/note"))
 	c.sh(inPod("b", "echo two >>/data/note"))
 	c.prints("one\ntwo\n1000:2000", inPod("a", "cat /data/note; stat -c %u:%g /data/note"))
+	// What a pod reads also goes to its node's disk cache.
+	c.sh(inPod("a", "dd if=/dev/urandom bs=100k count=1 conv=fsync of=/data/sample"))
+	c.await("cached", inPod("a", "touch /data/sample")+" && "+inPod("b", "cat /data/sample >/dev/null")+" && "+
+		onNode("node2", "ls /var/lib/capstan-csi/cache/capstan-0/*/* >/dev/null && echo cached"))
+	c.sh(inPod("a", "rm /data/sample"))
 }
 
 func fillAndExpand(c cluster) {

@@ -37,7 +37,7 @@ type sample struct {
 func Compare() {
 	rtt := flag.Duration("rtt", time.Millisecond, "round-trip `time` of the link")
 	files := rig.Count("n", 1200, "files in the tree; the dataset has half as many")
-	big := rig.Count("big", 512, "MiB that a stream row moves, at least 1 for each stream")
+	big := rig.Count("big", 1536, "MiB that a stream row moves, at least 1 for each stream")
 	selected := rows
 	flag.Func("only", "comma-separated `patterns` of rows: "+strings.Join(rowNames(), ", "), func(list string) (err error) {
 		selected, err = selectRows(rig.List(list))
