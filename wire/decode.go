@@ -92,7 +92,9 @@ func (s *shape) decode(b []byte, p unsafe.Pointer) []byte {
 	}
 	n, b, _ := count(b)
 	for i := n; i < len(s.fields); i++ {
-		s.field(p, i).SetZero()
+		if !s.isZero(p, i) {
+			s.field(p, i).SetZero()
+		}
 	}
 	for i, f := range s.fields[:n] {
 		b = f.decode(b, unsafe.Add(p, s.offsets[i]))

@@ -91,10 +91,21 @@ func (s *shape) addLevel(f reflect.StructField) {
 // encodedFields returns how many fields of the struct at p belong to set.
 func (s *shape) encodedFields(p unsafe.Pointer, set fieldSet) int {
 	n := len(s.fields)
-	for n > s.required && set != allFields && (s.levels[n-1] > Level(set) || s.field(p, n-1).IsZero()) {
+	for n > s.required && set != allFields && (s.levels[n-1] > Level(set) || s.isZero(p, n-1)) {
 		n--
 	}
 	return n
+}
+
+// isZero reports whether field i is. The usual kinds avoid reflect.NewAt, which looks the type up.
+func (s *shape) isZero(p unsafe.Pointer, i int) bool {
+	switch f, at := s.fields[i], unsafe.Add(p, s.offsets[i]); f.kind {
+	case shapePointer, shapeSlice, shapeBytes:
+		return *(*unsafe.Pointer)(at) == nil
+	case shapeInt, shapeBool:
+		return slices.Max(unsafe.Slice((*byte)(at), f.size)) == 0
+	}
+	return s.field(p, i).IsZero()
 }
 
 func (s *shape) field(p unsafe.Pointer, i int) reflect.Value {
