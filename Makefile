@@ -109,7 +109,7 @@ race: race-store ## that and the sweeps
 
 test-binaries: build
 	$(GO) test -vet=off -c -o bin/integration.test ./integration
-	$(GO) build -o bin/testrun ./integration/internal/testrun
+	$(GO) build -o bin/ ./integration/internal/testrun ./bench
 	$(GO) tool -n csi-sanity >/dev/null
 	.ci/release-binary || [ $$? = 3 ]
 

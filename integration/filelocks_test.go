@@ -218,9 +218,12 @@ func TestLockTicket(t *testing.T) {
 func TestLongLockQueueIsServedInItsOrder(t *testing.T) {
 	harness.NeedMount(t)
 	c := harness.Up(t, harness.Args("--osds", "1"))
-	tool := filepath.Join(t.TempDir(), "locks")
-	if out, err := exec.Command("go", "build", "-o", tool, "../bench").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	tool := os.Getenv("CAPSTAN_BENCH") // an emulated guest could not build it in time
+	if tool == "" {
+		tool = filepath.Join(t.TempDir(), "locks")
+		if out, err := exec.Command("go", "build", "-o", tool, "../bench").CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
 	}
 	list := fmt.Sprintf("%s locks --conf %s --json \"$1\"", harness.Binary(t), c.Conf())
 	cmd := exec.Command(tool, "lockprobe", "-n", "10", "-hold", "0", "-waiters", "300", "-list", list, c.Mount(), c.Mount(), c.Mount())
