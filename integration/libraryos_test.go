@@ -1,10 +1,12 @@
 package integration
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -60,6 +62,18 @@ func TestLibraryMatchesOS(t *testing.T) {
 	}
 }
 
+// differsOnOldKernel reports whether this kernel is no oracle for a step. The library follows current
+// ones. Debian's Linux 6.1 resolves the path before it checks an xattr's name and flags, and lets users
+// change security xattrs.
+func differsOnOldKernel(s oslike.Step) bool {
+	if _, err := syscall.Getxattr("/dev/null/x", "", nil); !errors.Is(err, syscall.ENOTDIR) {
+		return false
+	}
+	const createOrReplace = 3
+	return strings.HasSuffix(s.Kind, "xattr") && s.Xattr == "" || s.Kind == "setxattr" && s.Whence&^createOrReplace != 0 ||
+		(s.Kind == "setxattr" || s.Kind == "removexattr") && strings.HasPrefix(s.Xattr, "security.") && os.Geteuid() != 0
+}
+
 func compareWithOS(t *testing.T, r *rand.Rand, o capstanfs.Options, dir string) {
 	jail, err := oslike.NewJail(dir)
 	must(t, err)
@@ -76,6 +90,9 @@ func compareWithOS(t *testing.T, r *rand.Rand, o capstanfs.Options, dir string) 
 		asEffectiveUser(t, turn%2*libraryUser, func() {
 			for range 20 {
 				step := oslike.NewStep(r, libraryUser, libraryGroup, strangeGroup)
+				if differsOnOldKernel(step) {
+					continue
+				}
 				want := jail.Run(func(sys *oslike.System) string { return step.Run(sys, &u.theirs) })
 				if got := step.Run(u.library, &u.ours); got != want {
 					t.Fatalf("uid %d: %.300q\nlibrary: %.300q\n     os: %.300q", os.Geteuid(), fmt.Sprintf("%+v", step), got, want)
