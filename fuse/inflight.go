@@ -5,8 +5,7 @@ import (
 	"sync/atomic"
 )
 
-// More shards would cost a single thread a cache miss for each request.
-const shardBits = 3
+const shardBits = 6
 
 // byRequest is a table whose keys are the kernel's request numbers. Its shards have their own locks.
 type byRequest[T any] struct {
