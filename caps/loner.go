@@ -68,8 +68,8 @@ type LonerTimes struct {
 	Quantum int64 // least length of a turn
 }
 
-// maxStriders is the most writers of interleaved records that take turns. More of them are faster
-// when all write at once, without buffers.
+// maxStriders is the most writers of interleaved records that take turns. Only one writes at a
+// time, so the wait grows with their number. The limit is an estimate.
 const maxStriders = 4
 
 // Turns reports whether several clients use the file in turns: because one appends (wants Fx on a

@@ -134,7 +134,7 @@ func (s *async) Plan(q *request.Request) errno.Code {
 	if q.Locks.Begin(); q.Op == wire.OpRmdir && q.In != nil { // Fx does not cover other ranks' replicas
 		q.Locks.X(s.Tree.Replicas.Ancestors.Lock(q.In))
 	}
-	if q.Op == wire.OpSetattr && q.Set&wire.SetSize != 0 { // nor the time that the removal of data takes
+	if q.Op == wire.OpSetattr && q.Set&wire.SetSize != 0 { // the lock keeps I/O out until the data is gone
 		s.Requests.Caps.Delegations.ImplyRelease(q.In, q.Session)
 		q.Locks.X(&q.In.Lock[cache.LockFile])
 	}
