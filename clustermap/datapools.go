@@ -20,5 +20,6 @@ func (m *FSMap) EncodeFor(level wire.Level) []byte {
 	if level < wire.Level2 {
 		known.AddedPools = nil
 	}
+	known.Snapshots = m.Snapshots && level >= wire.Level3
 	return known.Encode()
 }

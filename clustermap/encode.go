@@ -96,6 +96,7 @@ type fsMapRecord struct {
 	NextInoRange uint64
 	MaxRanks     uint32
 	AddedPools   []uint32 `wire:"optional"` // see EncodeFor
+	Snapshots    bool     `wire:"optional,3"`
 }
 
 type rankRecord struct {
@@ -258,7 +259,7 @@ func (c *PGConfig) Check() error {
 
 // Encode gives the bytes of m.
 func (m *FSMap) Encode() []byte {
-	rec := fsMapRecord{Epoch: m.Epoch, MetaPool: m.MetaPool, DataPool: m.DataPool, NextInoRange: m.NextInoRange, MaxRanks: m.MaxRanks, AddedPools: m.AddedPools}
+	rec := fsMapRecord{Epoch: m.Epoch, MetaPool: m.MetaPool, DataPool: m.DataPool, NextInoRange: m.NextInoRange, MaxRanks: m.MaxRanks, AddedPools: m.AddedPools, Snapshots: m.Snapshots}
 	for _, r := range slices.Sorted(maps.Keys(m.Ranks)) {
 		rec.Ranks = append(rec.Ranks, rankRecord{Rank: r, Info: m.Ranks[r]})
 	}
@@ -274,7 +275,7 @@ func DecodeFSMap(b []byte) (*FSMap, error) {
 	if err := wire.Unmarshal(b, &rec); err != nil {
 		return nil, fmt.Errorf("fsmap: %w", err)
 	}
-	m := (&FSMap{Epoch: rec.Epoch, MetaPool: rec.MetaPool, DataPool: rec.DataPool, NextInoRange: rec.NextInoRange, MaxRanks: rec.MaxRanks, AddedPools: rec.AddedPools}).Clone()
+	m := (&FSMap{Epoch: rec.Epoch, MetaPool: rec.MetaPool, DataPool: rec.DataPool, NextInoRange: rec.NextInoRange, MaxRanks: rec.MaxRanks, AddedPools: rec.AddedPools, Snapshots: rec.Snapshots}).Clone()
 	if len(rec.Ranks) > maxRanks || len(rec.Standbys) > maxRanks || rec.MaxRanks > wire.MaxRanks {
 		return nil, fmt.Errorf("fsmap %d: too large", m.Epoch)
 	}

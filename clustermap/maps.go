@@ -117,6 +117,8 @@ type FSMap struct {
 	MaxRanks uint32
 	// AddedPools are the data pools besides DataPool. The slice is never changed in place.
 	AddedPools []uint32
+	// Snapshots says that the cluster may have some, and so admits no older daemons. It is never cleared.
+	Snapshots bool
 }
 
 // Wanted reports whether rank r should be held by a daemon: it is one of those that there should

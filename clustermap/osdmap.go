@@ -25,6 +25,7 @@ func (m *OSDMap) PoolGone(id uint32) bool {
 
 // nameHash is FNV-1a with a finalizer that spreads names which differ in their last byte.
 func nameHash(s string) uint32 {
+	_, s = wire.ParseLayer(s) // a layer lies with its object
 	h := uint32(2166136261)
 	for i := range len(s) {
 		h = (h ^ uint32(s[i])) * 16777619

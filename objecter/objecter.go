@@ -51,6 +51,11 @@ type Options struct {
 	Granted bool             // a Claim covers the write
 	Ticket  *wire.FileTicket // of the file, if the key has a path
 	Tickets TicketSource     // if set, it is asked at every attempt, because tickets can be replaced
+
+	// For snapshots and clones; see wire.OSDOp.
+	Keep        *wire.Keep
+	Snap, Other wire.SnapID
+	Existing    bool
 }
 
 // TicketSource knows the present tickets of files.
@@ -161,7 +166,7 @@ func (o *Objecter) Submit(obj wire.ObjectID, ops []wire.ObjOp, opt Options, done
 // submit is Submit for a vector that concerns one PG.
 func (o *Objecter) submit(obj wire.ObjectID, ops []wire.ObjOp, opt Options, done func(Result, error)) {
 	q := newOp(obj, ops, opt, done)
-	q.at, q.spread = time.Now(), o.spreads(ops)
+	q.at, q.spread = time.Now(), opt.Snap == 0 && o.spreads(ops)
 	o.mu.Lock()
 	if gone := o.m.PoolGone(obj.Pool); o.closed || o.blocked || gone {
 		err := ErrClosed
@@ -353,7 +358,11 @@ func (o *Objecter) sendOp(q *op) {
 		q.duplicated = true
 	}
 	q.line.wrote = q.line.wrote || q.mutates
-	m := wire.OSDOp{Epoch: max(o.m.Epoch, q.opt.Barrier), Oldest: o.ops.First().tid, PG: q.pg, Object: q.obj.Name, Flags: flags, Ops: q.ops, Ticket: q.opt.Ticket}
+	if q.opt.Existing {
+		flags |= wire.OSDExisting
+	}
+	m := wire.OSDOp{Epoch: max(o.m.Epoch, q.opt.Barrier), Oldest: o.ops.First().tid, PG: q.pg, Object: q.obj.Name, Flags: flags, Ops: q.ops, Ticket: q.opt.Ticket,
+		Keep: q.opt.Keep, Snap: q.opt.Snap, Other: q.opt.Other}
 	if m.Epoch > o.m.Epoch {
 		m.MapEpoch = o.m.Epoch
 	}

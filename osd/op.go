@@ -26,6 +26,7 @@ type op struct {
 	failed *fetching // its last read outside the core, if that met damage
 
 	overtaken bool // by a write, before its read outside the core began
+	layers    *layerWork
 }
 
 func (q *op) waiter() pglog.Waiter { return pglog.Waiter{Conn: uint64(q.conn), Tid: q.tid} }
@@ -96,12 +97,12 @@ func (o *OSD) start(q *op) {
 		return
 	}
 	p := o.pgs[m.PG]
-	here := p != nil && p.set.Role == acting.Member && m.Flags&wire.OSDAnyMember != 0 && !q.muts
+	here := p != nil && p.set.Role == acting.Member && m.Flags&wire.OSDAnyMember != 0 && !q.muts && m.Snap == 0
 	if p == nil || !p.primary() && !here {
 		o.reply(q, &wire.OSDReply{Status: wire.OSDWrong})
 		return
 	}
-	if len(m.Object) == 0 || len(m.Object) > wire.MaxObjName || len(m.Ops) == 0 || len(m.Ops) > wire.MaxObjOps {
+	if len(m.Object) == 0 || len(m.Object) > wire.MaxObjName || len(m.Ops) == 0 || len(m.Ops) > wire.MaxObjOps || q.muts && m.Snap != 0 {
 		o.reply(q, &wire.OSDReply{Errno: object.EINVAL})
 		return
 	}

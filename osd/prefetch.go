@@ -15,7 +15,9 @@ func Prefetch(s Prefetcher, msg wire.Message) {
 		if len(m.Object) > wire.MaxObjName || len(m.Ops) > wire.MaxObjOps {
 			return // the step refuses it
 		}
-		s.Prefetch(m.PG, m.Object, m.Ops)
+		if s.Prefetch(m.PG, m.Object, m.Ops); m.Keep != nil {
+			s.Prefetch(m.PG, wire.LayerName(m.Keep.ID, m.Object), nil)
+		}
 		if len(m.Ops) > 0 && m.Ops[0].Kind == wire.ObjList {
 			s.PrefetchList(m.PG, m.Object, int(min(m.Ops[0].Len, uint64(m.Ops[0].Max), wire.MaxListed)))
 		}

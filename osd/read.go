@@ -21,6 +21,9 @@ func (p *pg) read(q *op) bool {
 	if p.awaitsRepair(q) {
 		return false
 	}
+	if p.readsLayers(q.msg) {
+		return p.readLayers(q)
+	}
 	o.env.Stats.Reads++
 	x := p.execRead(q)
 	if x.Errno == object.EIO && p.repairs.Repair(q.msg.Object) {

@@ -1,6 +1,8 @@
 package osd
 
 import (
+	"cmp"
+
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/pglog"
@@ -20,8 +22,10 @@ func (p *pg) write(q *op) bool {
 		return false
 	}
 	x := p.objects.Exec(name, q.msg.Ops, object.ReadNow)
-	v := wire.Version{Interval: p.set.Interval, N: p.log.Last().N + 1}
-	if p.meetsDamage(name, &x, v) {
+	if q.msg.Flags&wire.OSDExisting != 0 && !x.Existed {
+		x.Errno, x.Muts = cmp.Or(x.Errno, object.ENOENT), nil
+	}
+	if p.meetsDamage(name, &x, p.nextVersion()) {
 		if p.busy(name) { // no replica is sure to have the newest state
 			q.why = whyWrite
 			return false
@@ -32,16 +36,37 @@ func (p *pg) write(q *op) bool {
 		}
 		x.Errno, x.Muts = object.EIO, nil
 	}
+	changes, ready := p.planLayers(q, &x)
+	if !ready {
+		return false
+	}
+	for _, c := range changes {
+		if p.logOwn(c); c.Name == name {
+			x.Stored = versionAfter(p.log.Last(), c.Muts)
+		}
+	}
 	o.env.Stats.Writes++
 	if q.msg.Flags&wire.OSDResent != 0 {
 		o.env.Stats.Resent++
 	}
-	e := p.newEntry(q, &x, v)
+	e := p.newEntry(q, &x, p.nextVersion())
 	if o.cfg.Logged != nil {
 		o.cfg.Logged(p.id, e.LogEntry)
 	}
 	p.appendEntry(e)
 	return true
+}
+
+func (p *pg) nextVersion() wire.Version {
+	return wire.Version{Interval: p.set.Interval, N: p.log.Last().N + 1}
+}
+
+// versionAfter is that of an object to which entry v has applied muts.
+func versionAfter(v wire.Version, muts []wire.ObjOp) wire.Version {
+	if muts[len(muts)-1].Kind == wire.ObjRemove {
+		return wire.Version{}
+	}
+	return v
 }
 
 // Goodbye drops a client's results from the dedup tables of the PGs that this OSD leads. An entry
@@ -90,7 +115,7 @@ func (p *pg) meetsDamage(name string, x *object.Result, after wire.Version) bool
 
 // newEntry records an operation's change and result as version v.
 func (p *pg) newEntry(q *op, x *object.Result, v wire.Version) *pglog.Entry {
-	h := &wire.LogEntry{Version: v, Prev: p.log.Last(), Object: q.msg.Object, Prior: x.Before.Version, After: x.Before.Version,
+	h := &wire.LogEntry{Version: v, Prev: p.log.Last(), Object: q.msg.Object, Prior: x.Stored, After: x.Stored,
 		Client: q.inst, Tid: q.tid, Oldest: min(q.msg.Oldest, q.tid), Errno: x.Errno, NOps: uint8(len(x.Results))}
 	for i := range x.Results {
 		if r := &x.Results[i]; r.Errno != 0 || r.DataLen != 0 || r.Size != 0 || r.More || len(r.Pairs) > 0 || r.Version != (wire.Version{}) {
@@ -102,10 +127,7 @@ func (p *pg) newEntry(q *op, x *object.Result, v wire.Version) *pglog.Entry {
 		h.ResData = append(h.ResData, d...)
 	}
 	if x.Errno == 0 && len(x.Muts) > 0 {
-		h.After = v
-		if x.Muts[len(x.Muts)-1].Kind == wire.ObjRemove {
-			h.After = wire.Version{}
-		}
+		h.After = versionAfter(v, x.Muts)
 	}
 	rec, err := wire.Append(nil, h)
 	must.NoErr(err, "encode entry %v", v)

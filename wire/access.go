@@ -57,6 +57,9 @@ type FileTicket struct {
 	NextCA uint64   `wire:"optional,3"` // the generation of that CA
 }
 
+// TicketKeyBits is how many low bits of a ticket's first word are the key's id. The others name a snapshot.
+const TicketKeyBits = 28
+
 // Restricted reports whether the key has a path, is read-only or squashes root. id may be nil.
 func (id *Identity) Restricted() bool {
 	return id != nil && (id.Path != "" || id.ReadOnly || id.RootSquash)

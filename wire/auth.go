@@ -45,6 +45,7 @@ type Identity struct {
 	Path       string // clean and absolute; empty: the whole file system
 	ReadOnly   bool
 	RootSquash bool
+	Snapshots  bool `wire:"optional,3"` // see MaySnapshot
 }
 
 // KeyMap lists the keys in force. It lists these and not the revoked ones, so that its size does

@@ -16,4 +16,5 @@ const (
 	ClientUsage                                   // answers UsageAsk
 	ClientVacate                                  // reads Recall.Vacate
 	ClientDiskCache                               // wants InodeStat.ContentVersion
+	ClientSnapshots                               // reads Cap.Keep and InodeStat.Origins
 )

@@ -214,11 +214,19 @@ const (
 	// OpUnlinkUnused is OpUnlink with Expect.Unused. An older rank would ignore that field.
 	OpUnlinkUnused
 	OpDelegate // Ino = directory; Max inode numbers → Reply.Delegation
+
+	OpSnapList // these six take Request.Snap and give Reply.Snap
+	OpSnapCreate
+	OpSnapDelete
+	OpSnapSchedule
+	OpSnapUsage
+	OpSnapRead
+	OpClone // Ino = an empty file; Origins, Layout, Attr.Size, and the times and SetSparse of a setattr
 )
 
 var opNames = [...]string{"?", "lookup", "getattr", "readdir", "open", "create", "mkdir", "mknod", "symlink", "link",
 	"unlink", "rmdir", "rename", "setattr", "setxattr", "rmxattr", "getxattrs", "setlk", "getlk", "tmpfile", "statfs", "getvxattr", "atime", "quota",
-	"unlink-unused", "delegate"}
+	"unlink-unused", "delegate", "lssnap", "mksnap", "rmsnap", "snap-schedule", "snap-usage", "snap-read", "clone"}
 
 func (o Op) String() string {
 	if int(o) < len(opNames) {
@@ -232,7 +240,7 @@ func (o Op) String() string {
 func (o Op) Mutates() bool {
 	switch o {
 	case OpCreate, OpMkdir, OpMknod, OpSymlink, OpLink, OpUnlink, OpRmdir, OpRename, OpSetattr, OpSetxattr, OpRmxattr, OpTmpfile,
-		OpUnlinkUnused:
+		OpUnlinkUnused, OpClone:
 		return true
 	}
 	return false
@@ -335,6 +343,9 @@ type Request struct {
 	StatOnly   bool          `wire:"optional"` // getattr: a writer may keep its buffer; see BufferedSize
 
 	HoldUs uint32 `wire:"optional,3"` // getattr: keep the attributes still for so long after the reply
+
+	Snap    *SnapRequest `wire:"optional,3"`
+	Origins []Origin     `wire:"optional,3"`
 }
 
 // WireType implements Message, as do the methods of the same name below.
@@ -378,6 +389,8 @@ type Reply struct {
 	InlineMax  uint32      `wire:"optional"` // create, delegate: new files may be inline up to this size
 
 	Held bool `wire:"optional,3"` // getattr: Request.HoldUs is granted
+
+	Snap *SnapReply `wire:"optional,3"`
 }
 
 // Attr is what stat shows.
@@ -427,6 +440,8 @@ type InodeStat struct {
 	HeldElsewhere bool `wire:"optional"`
 	// ContentVersion differs whenever the data of a file does. It holds while Cap does; 0: unknown.
 	ContentVersion uint64 `wire:"optional,3"`
+
+	Origins []Origin `wire:"optional,3"` // of a clone, nearest first; valid like Realm
 }
 
 // Cap is the state of the client's cap as the rank last told it.
@@ -441,6 +456,10 @@ type Cap struct {
 
 	Region *caps.Region `wire:"optional"` // confines Fr and Fw; only for a client that sent a Claim
 	Inline bool         `wire:"optional"` // the data is in the inode, and no object has it
+
+	// Keep goes with the changes of the file's objects, or of those of new files in a delegated directory.
+	// It is valid in a revoke, and if Pending allows changes.
+	Keep *Keep `wire:"optional,3"`
 }
 
 // Lease lets the client trust one name → inode binding (or its absence) until its session's
@@ -538,6 +557,8 @@ type CapUpdate struct {
 	BufferedSize uint64       `wire:"optional"` // with Fb but not Fw retained: the size with the buffer
 	Claim        *caps.Region `wire:"optional"` // the part of the file that the client uses
 	Inline       []byte       `wire:"optional"` // with the size of a new file: all its data
+
+	Mapped bool `wire:"optional,3"` // a mapping may change the file without Fw
 }
 
 // MaxKept bounds the names that one answer to a REVOKE keeps under leases.

@@ -34,10 +34,12 @@ const (
 	ObjDamage                             // Off, Len: in transactions of a store only: nobody may see these bytes any more
 	ObjOmapDamage                         // Keys: likewise: what these keys of the omap had cannot be read
 	ObjList                               // Off, Len (indexes), Max → the data objects of a file, in Data (ListObjects)
+	ObjLayers                             // Off (snapshot), From, Max → its layers in this PG, in Data (LayerListing)
+	ObjTrim                               // Off (snapshot), Len (the next older one that needs its layer, or 0)
 )
 
 var objOpNames = [...]string{"?", "read", "stat", "write", "writefull", "append", "truncate", "zero", "remove", "create",
-	"getxattr", "setxattr", "rmxattr", "getxattrs", "omapget", "omaprange", "omapset", "omaprm", "omapclear", "assertver", "cmpxattr", "extents", "damage", "omapdamage", "list"}
+	"getxattr", "setxattr", "rmxattr", "getxattrs", "omapget", "omaprange", "omapset", "omaprm", "omapclear", "assertver", "cmpxattr", "extents", "damage", "omapdamage", "list", "layers", "trim"}
 
 func (k ObjOpKind) String() string {
 	if int(k) < len(objOpNames) {
@@ -50,7 +52,7 @@ func (k ObjOpKind) String() string {
 func (k ObjOpKind) Mutates() bool {
 	switch k {
 	case ObjWrite, ObjWriteFull, ObjAppend, ObjTruncate, ObjZero, ObjRemove, ObjCreate, ObjSetXattr, ObjRmXattr,
-		ObjOmapSet, ObjOmapRemove, ObjOmapClear:
+		ObjOmapSet, ObjOmapRemove, ObjOmapClear, ObjTrim:
 		return true
 	}
 	return false

@@ -98,6 +98,8 @@ const (
 	OSDAnyMember
 	// OSDGranted: the members have reserved space for this write (SpaceGrant).
 	OSDGranted
+	// OSDExisting: a change of an absent object fails with ENOENT.
+	OSDExisting
 )
 
 // OSDOp is a vector of steps on one object; the frame's tid is the operation's, the instance is
@@ -114,6 +116,10 @@ type OSDOp struct {
 	MapEpoch Epoch       `wire:"optional,3"` // of the sender's map, if a barrier has raised Epoch above it
 
 	AgeSeconds uint32 `wire:"optional,3"` // of a resent operation: since it was submitted
+
+	Keep  *Keep  `wire:"optional,3"` // of a change
+	Snap  SnapID `wire:"optional,3"` // the snapshot to read
+	Other SnapID `wire:"optional,3"` // list only the keys and objects that may differ in this snapshot
 }
 
 // OSDStatus says whether an OSDReply is the answer of the operation.

@@ -3,6 +3,7 @@ package object
 import (
 	"bytes"
 
+	"github.com/capstan-fs/capstan/internal/base/layers"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -34,6 +35,8 @@ const (
 type Result struct {
 	Before   Stat // zero if the object did not exist
 	Existed  bool
+	Head     layers.Head
+	Stored   wire.Version // of the object in the store, which keeps a removed one for its layers
 	Errno    uint32
 	Results  []wire.ObjResult
 	Data     [][]byte
@@ -65,12 +68,20 @@ type exec struct {
 // Exec runs a vector on the newest state of an object.
 func (c *Collection) Exec(name string, ops []wire.ObjOp, reads Reads) Result {
 	before, existed := c.Stat(name)
+	x := exec{c: c, name: name, aside: reads != ReadNow}
+	if x.Stored = before.Version; existed {
+		var err error
+		if x.Head, err = c.Head(name); err != nil {
+			return Result{Before: before, Stored: x.Stored, Errno: EIO}
+		} else if x.Head.Removed {
+			before, existed = Stat{}, false
+		}
+	}
 	if reads == ReadLate && len(ops) == 1 && ops[0].Kind == wire.ObjRead && ops[0].Off < before.Size {
 		if n := min(ops[0].Len, before.Size-ops[0].Off); n > lateBytes && n <= wire.MaxOpData {
 			return c.readLate(name, before, ops[0].Off, n)
 		}
 	}
-	x := exec{c: c, name: name, aside: reads != ReadNow}
 	x.Before, x.Existed = before, existed
 	x.exists, x.size = x.Existed, x.Before.Size
 	x.run(ops)
@@ -178,6 +189,7 @@ func (x *exec) step(op *wire.ObjOp, r *wire.ObjResult) uint32 {
 		if !x.fresh {
 			r.Data = wire.PutExtents(clip(st.Extents(id, x.name), op.Off, op.Len))
 		}
+	case wire.ObjTrim: // it changes no result; the PG plans it
 	case wire.ObjList:
 		return x.c.listFile(x.name, op, r)
 	case wire.ObjWrite, wire.ObjAppend:

@@ -11,6 +11,19 @@ import (
 // addressed object. Objects with an uncommitted removal are included, because a new interval may
 // bring them back.
 func (c *Collection) listFile(first string, op *wire.ObjOp, r *wire.ObjResult) uint32 {
+	uncommitted := slices.Collect(c.uncommitted)
+	return c.listIndexes(first, op, r, uncommitted, c.env.Map.Pools[c.pg.Pool].PGNum, func(name string) (Stat, bool) {
+		if h, err := c.Head(name); err == nil && h.Removed {
+			return Stat{}, slices.Contains(uncommitted, name)
+		}
+		st, _ := c.Stat(name)
+		return st, true
+	})
+}
+
+// listIndexes lists the stored and the extra objects that describe accepts.
+func (c *Collection) listIndexes(first string, op *wire.ObjOp, r *wire.ObjResult, extra []string, pgNum uint32,
+	describe func(name string) (Stat, bool)) uint32 {
 	ino, from, ok := wire.ParseDataObject(first)
 	// Names sort by index only while the index has eight digits.
 	if !ok || from != op.Off || from > math.MaxUint32 || op.Len == 0 || op.Len > math.MaxUint32+1-from {
@@ -19,21 +32,22 @@ func (c *Collection) listFile(first string, op *wire.ObjOp, r *wire.ObjResult) u
 	to, limit := from+op.Len, int(min(max(op.Max, 1), wire.MaxListed))
 	last := wire.DataObject(c.pg.Pool, ino, to-1).Name
 	names := c.dataObjects(first, last, limit+1)
-	for name := range c.uncommitted {
+	for _, name := range extra {
 		if name >= first && name <= last && isDataObject(name) {
 			names = append(names, name)
 		}
 	}
 	slices.Sort(names)
-	l := wire.ObjListing{Next: to, PGNum: c.env.Map.Pools[c.pg.Pool].PGNum}
-	for _, name := range slices.Compact(names) {
+	l := wire.ObjListing{Next: to, PGNum: pgNum}
+	for i, name := range slices.Compact(names) {
 		_, index, _ := wire.ParseDataObject(name)
-		if len(l.Objects) == limit {
+		if i == limit {
 			l.Next = index
 			break
 		}
-		st, _ := c.Stat(name)
-		l.Objects = append(l.Objects, wire.ListedObject{Index: index, Size: st.Size, Allocated: st.Allocated})
+		if st, ok := describe(name); ok {
+			l.Objects = append(l.Objects, wire.ListedObject{Index: index, Size: st.Size, Allocated: st.Allocated})
+		}
 	}
 	*r = l.Results()[0]
 	return 0

@@ -1,0 +1,163 @@
+package osd
+
+import (
+	"errors"
+
+	"github.com/capstan-fs/capstan/internal/base/layers"
+	"github.com/capstan-fs/capstan/internal/base/must"
+	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/osd/internal/pglog"
+	"github.com/capstan-fs/capstan/osd/internal/sched"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Operations that involve the layers of snapshots. Their reads happen in a job outside the core. The
+// operation stays at the front of its object's queue meanwhile, so neither head nor layers change.
+
+// layerWork is the outcome of such a job.
+type layerWork struct {
+	interval uint64
+	version  wire.Version // of the head
+	running  bool
+
+	err     error
+	errno   uint32
+	results []wire.ObjResult
+	changes []layers.Change
+	muts    []wire.ObjOp
+}
+
+// withLayers returns the outcome of work, or nil if the operation must wait and run again.
+func (p *pg) withLayers(q *op, first object.Access, work func(*layerWork, layers.Store)) *layerWork {
+	st, _ := p.objects.Stat(q.msg.Object)
+	start := func(access object.Access) *layerWork {
+		w := &layerWork{interval: p.set.Interval, version: st.Version, running: access != object.InStep}
+		if q.layers = w; !w.running {
+			work(w, p.objects.Layers(access))
+			return w
+		}
+		q.why = whyDisk
+		p.disk.Read(sched.Urgent, func() { work(w, p.objects.Layers(access)) }, func() {
+			w.running = false
+			p.runParked()
+		})
+		return w
+	}
+	w := q.layers
+	if w == nil || w.interval != p.set.Interval || w.version != st.Version {
+		w = start(first)
+	}
+	if w.running {
+		return nil
+	}
+	switch bad, damaged := errors.AsType[object.UnreadableError](w.err); {
+	case errors.Is(w.err, object.ErrWouldWait):
+		start(object.Outside)
+	case !damaged:
+		if w.err != nil { // lost data or a missing layer, which fsck names
+			w.errno, w.results, w.changes, w.muts = object.EIO, nil, nil, nil
+		}
+		return w
+	case p.busy(q.msg.Object):
+		q.why = whyWrite
+	case q.why == whyHeal && !p.repairs.Repairing(string(bad)):
+		start(object.Outside)
+	case p.repairs.Repair(string(bad)):
+		q.why = whyHeal
+	default:
+		start(object.Salvage)
+	}
+	return nil
+}
+
+// readsLayers reports whether a read needs more than the head.
+func (p *pg) readsLayers(m *wire.OSDOp) bool {
+	if kind := m.Ops[0].Kind; m.Snap == 0 || kind == wire.ObjList || m.Other != 0 {
+		return m.Snap != 0 || kind == wire.ObjLayers
+	}
+	h, err := p.objects.Head(m.Object)
+	return err != nil || !h.Current(m.Snap)
+}
+
+// readLayers answers such a read, or returns false if it must wait.
+func (p *pg) readLayers(q *op) bool {
+	m, pgNum := q.msg, p.pgNum
+	w := p.withLayers(q, object.Outside, func(w *layerWork, s layers.Store) {
+		var h layers.Head
+		var v *layers.View
+		switch m.Ops[0].Kind {
+		case wire.ObjLayers:
+			w.results, w.err = layers.List(s, &m.Ops[0], pgNum)
+		case wire.ObjList:
+			w.errno, w.results, w.err = p.objects.ListAt(m, pgNum)
+		default:
+			if h, w.err = layers.HeadOf(s, m.Object); w.err == nil {
+				v, w.err = layers.At(s, m.Object, h, m.Snap)
+			}
+			if w.err == nil {
+				w.errno, w.results, w.err = v.Run(m.Ops, m.Other)
+			}
+		}
+	})
+	if w == nil {
+		return false
+	}
+	var data [][]byte
+	for _, r := range w.results {
+		if len(r.Data) > 0 {
+			data = append(data, r.Data)
+		}
+	}
+	p.o.env.Stats.Reads++
+	p.o.reply(q, &wire.OSDReply{Errno: w.errno, Ops: w.results}, data...)
+	p.readDone(q)
+	return true
+}
+
+// planLayers returns the changes that must precede a write, and adapts x to them. It reports false if
+// the operation must wait.
+func (p *pg) planLayers(q *op, x *object.Result) ([]layers.Change, bool) {
+	m, head, muts := q.msg, x.Head, x.Muts
+	trims := len(m.Ops) == 1 && m.Ops[0].Kind == wire.ObjTrim
+	if x.Errno != 0 || !trims && (len(muts) == 0 || m.Keep == nil && len(head.Layers) == 0) {
+		return nil, true
+	}
+	first := object.InStep
+	if trims {
+		first = object.Outside
+	}
+	w := p.withLayers(q, first, func(w *layerWork, s layers.Store) {
+		if trims {
+			w.changes, w.err = layers.Trim(s, m.Object, head, wire.SnapID(m.Ops[0].Off), wire.SnapID(m.Ops[0].Len))
+		} else {
+			w.changes, w.muts, w.err = layers.Preserve(s, m.Object, head, m.Keep, muts)
+		}
+	})
+	if w == nil {
+		return nil, false
+	}
+	growth := uint64(0)
+	for _, c := range w.changes {
+		if growth += object.Growth(c.Muts); p.holds.Held(c.Name) {
+			q.why = whyDisk
+			return nil, false
+		}
+	}
+	// The copy takes the place of what the change frees, so it may use the reserve.
+	if x.Errno, x.Muts = w.errno, w.muts; growth > 0 && !p.o.space.Fits(growth+object.Growth(w.muts)) {
+		x.Errno, x.Muts = object.ENOSPC, nil
+		return nil, true
+	}
+	return w.changes, true
+}
+
+// logOwn logs a change that no client has asked for. Like a goodbye, it leaves no record for resends.
+func (p *pg) logOwn(c layers.Change) {
+	st, _ := p.objects.Stat(c.Name)
+	v := p.nextVersion()
+	h := &wire.LogEntry{Version: v, Prev: p.log.Last(), Object: c.Name, Prior: st.Version, After: versionAfter(v, c.Muts),
+		Client: wire.Instance{Kind: wire.KindOSD}, Oldest: 1}
+	rec, err := wire.Append(nil, h)
+	must.NoErr(err, "encode entry %v", v)
+	p.appendEntry(&pglog.Entry{LogEntry: h, Rec: rec, Muts: c.Muts})
+}

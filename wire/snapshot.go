@@ -1,0 +1,210 @@
+package wire
+
+// SnapDirName is the hidden directory that lists the snapshots of its parent.
+const SnapDirName = ".snap"
+
+// Limits of snapshots.
+const (
+	MaxSnapshots    = 1024    // of one directory
+	MaxAllSnapshots = 1 << 18 // of the cluster, including deleted ones that are still stored
+	MaxSchedules    = 1 << 16
+	MaxSnapPage     = 1024 // rows or entries in one reply
+)
+
+// Virtual xattrs that a client computes for snapshots.
+const (
+	SnapIDXattr       = "ceph.snap.id"
+	SnapTimeXattr     = "ceph.snap.btime"
+	SnapKeptXattr     = "ceph.snap.kept_bytes"
+	SnapChangedXattr  = "ceph.snap.changed." // followed by the id of another snapshot
+	SnapScheduleXattr = "ceph.snap.schedule"
+)
+
+// SnapState is how far a snapshot is in its life.
+type SnapState uint8
+
+// The states, in order.
+const (
+	SnapPending  SnapState = iota + 1 // its cut has not ended
+	SnapLive                          // users see it
+	SnapDeleted                       // hidden, but still kept for readers and clones
+	SnapTrimming                      // nothing is kept for it any more
+	SnapGone                          // removes the row
+)
+
+// Snapshot is a row of the snapshot table.
+type Snapshot struct {
+	_msgpack     struct{} `msgpack:",as_array"`
+	ID           SnapID
+	Root         Ino
+	Name         string
+	State        SnapState
+	Created      Time
+	Barrier      Epoch  // has the fences of all writers that were evicted before it
+	Nonce        uint64 // of the request that took it; 0: a schedule did
+	Path         string // of the root at that time
+	Bytes, Files uint64
+	Ticket       *FileTicket // of the root, for a restricted key; not stored
+}
+
+// SnapSchedule takes snapshots of a directory at the multiples of a period since 1970.
+type SnapSchedule struct {
+	_msgpack     struct{} `msgpack:",as_array"`
+	Root         Ino      `json:"-"`
+	EverySeconds uint32   `json:"every_seconds"` // 0: there is no schedule
+	// It retains the last snapshots, and the last one of each of so many hours, days and so on, in UTC.
+	Last    uint16 `json:"keep_last"`
+	Hourly  uint16 `json:"keep_hourly"`
+	Daily   uint16 `json:"keep_daily"`
+	Weekly  uint16 `json:"keep_weekly"`
+	Monthly uint16 `json:"keep_monthly"`
+	Yearly  uint16 `json:"keep_yearly"`
+}
+
+// Retained is the most snapshots that the schedule retains.
+func (s *SnapSchedule) Retained() int {
+	return int(s.Last) + int(s.Hourly) + int(s.Daily) + int(s.Weekly) + int(s.Monthly) + int(s.Yearly)
+}
+
+// SnapPart is what OpSnapRead returns of a dirfrag, besides its header.
+type SnapPart uint8
+
+// The parts.
+const (
+	SnapEntries SnapPart = iota // those after the key After
+	SnapNamed                   // the entry Name
+	SnapFrags                   // its fragments after the key After
+	SnapChanged                 // like SnapEntries, but only the names that may differ in snapshot Other
+	SnapRoot                    // in place of all that, the inode of the snapshot's root
+)
+
+// SnapRequest has the arguments of the operations on snapshots. Rank 0 serves them, but any rank
+// serves OpSnapRead.
+type SnapRequest struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Dir      Ino      // the root; in a read, a dirfrag; in a listing, 0 for all roots
+	ID       SnapID
+	Name     string
+	Other    SnapID // in a listing: only later ones
+	Nonce    uint64 // lets a create be sent again
+	Part     SnapPart
+	After    string
+	Ticket   *FileTicket // of the dirfrag in that snapshot, for a restricted key
+	Schedule *SnapSchedule
+}
+
+// SnapReply has their results.
+type SnapReply struct {
+	_msgpack  struct{} `msgpack:",as_array"`
+	Reason    string   // of an error
+	Snapshots []Snapshot
+	Schedule  *SnapSchedule
+	KeptBytes uint64
+	More      bool
+
+	ID      SnapID // that was read
+	Header  SnapHeader
+	Entries []SnapEntry
+	Next    string // with More: the next request's After
+}
+
+// SnapHeader summarises a dirfrag with its fragments, except for the remote ones.
+type SnapHeader struct {
+	_msgpack                 struct{} `msgpack:",as_array"`
+	Entries, Subdirs         uint64
+	Mtime, Ctime             Time
+	RBytes, RFiles, RSubdirs uint64
+	Moving                   bool // a split or merge is under way, so a name may be in any fragment
+}
+
+// SnapEntry is a name in a snapshot, or a fragment.
+type SnapEntry struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Name     string
+	Stat     InodeStat // with all xattrs and any inline data
+	From     uint64    // of a fragment: its first cookie
+	Remote   bool      // its inode was not embedded
+	Denied   bool      // the key squashes root, and nobody else may read it
+}
+
+// Messages by which rank 0 leads the other ranks through a change of the snapshot table.
+const (
+	TSnapRound Type = BasePeer + 0xf0 + iota
+	TSnapAnswer
+	TSnapLock
+)
+
+func init() {
+	Register[SnapRound]()
+	Register[SnapAnswer]()
+	Register[SnapLock]()
+}
+
+// SnapPhase is what a round asks of a rank, besides knowing a version of the table.
+type SnapPhase uint8
+
+// The phases.
+const (
+	SnapSync    SnapPhase = iota + 1 // end any cut
+	SnapPrepare                      // begin a cut, and have the covered writers flush
+	SnapSettle                       // store the covered metadata
+	SnapConfirm                      // after the thaw: did the rank stay frozen until then?
+	SnapRelease                      // stop naming the snapshots that are being trimmed
+)
+
+// SnapRound is repeated until it is answered.
+type SnapRound struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Round    uint64   // rises
+	Phase    SnapPhase
+	Version  uint64     // of the table
+	Rows     []Snapshot // changed by that version
+	Cut      SnapID     // the first id of the cut
+	Ranks    []Rank     // that take part
+	BudgetNs int64      // of the freeze
+}
+
+// SnapAnswer answers SnapRound.
+type SnapAnswer struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Round    uint64
+	Failure  string // ends the attempt
+	Worked   bool   // settle: the rank had something to store
+	Barrier  Epoch
+	Roots    []SnapRootReport
+}
+
+// SnapRootReport is what a rank knows of one root of a cut.
+type SnapRootReport struct {
+	_msgpack     struct{} `msgpack:",as_array"`
+	Ino          Ino
+	Refusal      string
+	Dentry       []byte // from the root's rank, as are the following fields
+	Path         string
+	Bytes, Files uint64
+}
+
+// SnapLock carries a message of the isnap lock of a cut.
+type SnapLock struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Cut      SnapID
+	Msg      uint8 // a locker.Msg
+}
+
+// WireType implements Message.
+func (*SnapRound) WireType() Type { return TSnapRound }
+
+// WireType implements Message.
+func (*SnapAnswer) WireType() Type { return TSnapAnswer }
+
+// WireType implements Message.
+func (*SnapLock) WireType() Type { return TSnapLock }
+
+// OnSnapshots reports whether the operation takes a SnapRequest.
+func (o Op) OnSnapshots() bool { return o >= OpSnapList && o <= OpSnapRead }
+
+// ChangesSnapshots reports whether it needs a key that MaySnapshot.
+func (o Op) ChangesSnapshots() bool { return o >= OpSnapCreate && o <= OpSnapSchedule }
+
+// MaySnapshot reports whether the key may take and delete snapshots. id may be nil.
+func (id *Identity) MaySnapshot() bool { return !id.Restricted() || id.Snapshots }
