@@ -23,9 +23,11 @@ type Record struct {
 	Mseq     uint32
 	asked    uint32 // place in the queue for turns (T6), 0: not in it
 
-	RevokedAt  int64 // when the oldest unanswered REVOKE was sent, in the caller's ticks
-	AskedTwice bool  // the ladder's second step was taken
-	Stale      bool  // the session's validity has passed: nothing is granted (4.7)
+	RevokedAt  int64  // when the oldest unanswered REVOKE was sent, in the caller's ticks
+	AskedTwice bool   // the ladder's second step was taken
+	Stale      bool   // the session's validity has passed: nothing is granted (4.7)
+	Mapped     bool   // the client may have dirty pages without holding Fw
+	Keep       uint32 // the low bits of the snapshot that its writes name
 
 	MaxSize uint64 // write range shown to the client (4.9)
 

@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/namespace"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/permission"
+	"github.com/capstan-fs/capstan/client/internal/snapview"
 	"github.com/capstan-fs/capstan/internal/base/perm"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
 	"github.com/capstan-fs/capstan/wire"
@@ -20,6 +21,9 @@ func (c *Client) Getattr(k *Caller, ino wire.Ino) (Attr, error) { return c.getat
 
 // getattr lets show, or else the kernel's cache, make the answer once the attributes are current.
 func (c *Client) getattr(k *Caller, ino wire.Ino, forStat bool, show func(*op.Op, *inode.Inode) (Attr, error)) (Attr, error) {
+	if InSnapshot(ino) {
+		return viewed(c, k, ino, c.snaps.Getattr)
+	}
 	return named(c, k, ino, func(o *op.Op, in *inode.Inode) (a Attr, err error) {
 		if c.bugs.has(wrong.AttrKept) {
 			if a, ok := c.bugs.attrs.get(ino); ok {
@@ -57,6 +61,10 @@ func (c *Client) Setattr(k *Caller, ino wire.Ino, s SetAttr) (Attr, error) {
 
 // Readlink returns a symlink's target, which never changes.
 func (c *Client) Readlink(k *Caller, ino wire.Ino) (string, error) {
+	if InSnapshot(ino) {
+		st, err := viewed(c, k, ino, c.snaps.Stat)
+		return st.Target, err
+	}
 	return named(c, k, ino, func(o *op.Op, in *inode.Inode) (_ string, err error) {
 		if in.Target == "" {
 			err = c.requests.Fetch(o, in, wire.MaskAuth)
@@ -66,6 +74,10 @@ func (c *Client) Readlink(k *Caller, ino wire.Ino) (string, error) {
 }
 
 func (c *Client) xattrs(k *Caller, ino wire.Ino) ([]wire.KV, error) {
+	if InSnapshot(ino) {
+		st, err := viewed(c, k, ino, c.snaps.Stat)
+		return st.Xattrs, err
+	}
 	if c.bugs.has(wrong.XattrKept) {
 		if all, ok := c.bugs.xattrs.get(ino); ok {
 			return all, nil
@@ -85,6 +97,8 @@ func (c *Client) Getxattr(k *Caller, ino wire.Ino, name string) ([]byte, error) 
 		return fmt.Appendf(nil, "client%d", c.Instance().Num), nil
 	case name == "ceph.cluster_fsid" && connected:
 		return []byte(net.cfg.Cluster.String()), nil
+	case strings.HasPrefix(name, namespace.Virtual) && InSnapshot(ino):
+		return viewed(c, k, ino, func(o *op.Op, ino wire.Ino) ([]byte, error) { return c.snaps.Vxattr(o, ino, name) })
 	case strings.HasPrefix(name, namespace.Virtual):
 		return named(c, k, ino, func(o *op.Op, _ *inode.Inode) ([]byte, error) {
 			m, err := c.requests.Ask(o, &wire.Request{Op: wire.OpGetvxattr, Ino: ino, Xname: name})
@@ -125,6 +139,11 @@ func (c *Client) Removexattr(k *Caller, ino wire.Ino, name string) error {
 }
 
 func (c *Client) changeXattr(k *Caller, r *wire.Request) error {
+	if snapview.IsSnapDir(r.Ino) && r.Xname == wire.SnapScheduleXattr {
+		o := c.env.Begin(k)
+		defer o.End()
+		return c.snaps.SetSchedule(o, r.Ino, r.Xval)
+	}
 	return c.do(k, r.Ino, func(o *op.Op, in *inode.Inode) error { return c.names.ChangeXattr(o, in, r) })
 }
 
@@ -135,6 +154,10 @@ func (c *Client) InodeFlags(k *Caller, f *File) (wire.InodeFlags, error) {
 
 // FlagsOf is InodeFlags for an inode that is not open.
 func (c *Client) FlagsOf(k *Caller, ino wire.Ino) (wire.InodeFlags, error) {
+	if InSnapshot(ino) {
+		st, err := viewed(c, k, ino, c.snaps.Stat)
+		return st.Flags, err
+	}
 	return named(c, k, ino, func(o *op.Op, in *inode.Inode) (wire.InodeFlags, error) {
 		err := c.permit.Auth(o, in)
 		return in.Flags, err
@@ -143,6 +166,9 @@ func (c *Client) FlagsOf(k *Caller, ino wire.Ino) (wire.InodeFlags, error) {
 
 // SetInodeFlags replaces them.
 func (c *Client) SetInodeFlags(k *Caller, f *File, flags wire.InodeFlags) error {
+	if f.snap != nil {
+		return syscall.EROFS
+	}
 	o := c.on(k, f)
 	defer o.End()
 	return c.names.SetFlags(o, f.h.Inode, flags)
@@ -151,6 +177,9 @@ func (c *Client) SetInodeFlags(k *Caller, f *File, flags wire.InodeFlags) error 
 // Permissions returns the current mode, owner and ACL of ino, for a caller that has no kernel to
 // check them. Unlike Getattr it does not disturb other clients that write there.
 func (c *Client) Permissions(k *Caller, ino wire.Ino) (perm.File, error) {
+	if InSnapshot(ino) {
+		return viewed(c, k, ino, c.snaps.Permissions)
+	}
 	return named(c, k, ino, c.permit.File)
 }
 
@@ -160,13 +189,13 @@ func (c *Client) SquashesRoot() bool { return c.cfg.Identity != nil && c.cfg.Ide
 // Access checks rights (R_OK, W_OK, X_OK) for a squashed caller, whom the kernel has checked with
 // its privileges.
 func (c *Client) Access(k *Caller, ino wire.Ino, rights uint32) error {
-	return c.do(k, ino, func(o *op.Op, in *inode.Inode) error {
-		f, err := c.permit.File(o, in)
-		if err != nil {
-			return err
-		}
-		return permission.Access(o, f, perm.Access(rights))
-	})
+	f, err := c.Permissions(k, ino)
+	if err != nil {
+		return err
+	}
+	o := c.env.Begin(k)
+	defer o.End()
+	return permission.Access(o, f, perm.Access(rights))
 }
 
 // AccessSetattr checks what Setattr leaves to the kernel. open: the caller has the file open.

@@ -27,6 +27,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/recovery"
 	"github.com/capstan-fs/capstan/client/internal/request"
 	"github.com/capstan-fs/capstan/client/internal/session"
+	"github.com/capstan-fs/capstan/client/internal/snapview"
 	"github.com/capstan-fs/capstan/client/internal/ticket"
 	"github.com/capstan-fs/capstan/client/internal/trim"
 	"github.com/capstan-fs/capstan/client/internal/writeback"
@@ -86,6 +87,7 @@ type Client struct {
 	walk     *prefetch.Walker
 	locks    *filelock.Locks
 	names    *namespace.Namespace
+	snaps    *snapview.View
 	recovery *recovery.Recovery
 	kernel   kernelCache
 	bugs     *seededBugs // nil in production

@@ -7,6 +7,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/capstan-fs/capstan/client/internal/objio"
+	"github.com/capstan-fs/capstan/client/internal/snapio"
 	"github.com/capstan-fs/capstan/client/internal/ticket"
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/monc"
@@ -110,6 +111,7 @@ func (l netLink) Close()                                { l.c.Close() }
 type netObjects struct {
 	o       *objecter.Objecter
 	tickets *ticket.Cache
+	files   *snapio.Files
 }
 
 func (n netObjects) Close() { n.o.Close() }
@@ -122,11 +124,15 @@ func (n netObjects) Waiting(about func(wire.ObjectID) bool) (wire.PGID, bool) {
 }
 
 func (n netObjects) Submit(obj wire.ObjectID, ops []wire.ObjOp, barrier wire.Epoch, done ObjDone) {
-	n.o.Submit(obj, ops, n.tickets.Options(obj, objecter.Options{Barrier: barrier}), func(r objecter.Result, err error) { done(r.Errno, r.Ops, err) })
+	n.submit(obj, ops, objecter.Options{Barrier: barrier}, done)
 }
 
 func (n netObjects) SubmitGranted(obj wire.ObjectID, ops []wire.ObjOp, barrier wire.Epoch, done ObjDone) {
-	n.o.Submit(obj, ops, n.tickets.Options(obj, objecter.Options{Barrier: barrier, Granted: true}), func(r objecter.Result, err error) { done(r.Errno, r.Ops, err) })
+	n.submit(obj, ops, objecter.Options{Barrier: barrier, Granted: true}, done)
+}
+
+func (n netObjects) submit(obj wire.ObjectID, ops []wire.ObjOp, opt objecter.Options, done ObjDone) {
+	n.files.Submit(n.o, obj, ops, n.tickets.Options(obj, opt), func(r objecter.Result, err error) { done(r.Errno, r.Ops, err) })
 }
 
 func (n netObjects) Space(obj wire.ObjectID, bytes, want uint64) (objecter.SpaceState, <-chan struct{}) {

@@ -6,6 +6,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/snapview"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -14,7 +15,8 @@ type File struct {
 	Direct bool // the kernel goes around its page cache
 	Keep   bool // the kernel's pages may stay over this open
 
-	h *inode.Handle
+	h    *inode.Handle
+	snap *snapview.Handle // if it is in a snapshot
 }
 
 func fileOf(h *inode.Handle) *File {
@@ -29,6 +31,13 @@ func (f *File) Ino() wire.Ino { return f.h.Inode.Ino }
 
 // Open opens by number. A client that holds what the mode needs asks nobody.
 func (c *Client) Open(k *Caller, ino wire.Ino, flags uint32, killPriv bool) (*File, error) {
+	if InSnapshot(ino) {
+		h, err := viewed(c, k, ino, func(o *op.Op, ino wire.Ino) (*snapview.Handle, error) { return c.snaps.Open(o, ino, flags) })
+		if err != nil {
+			return nil, err
+		}
+		return snapshotFile(h), nil
+	}
 	return named(c, k, ino, func(o *op.Op, in *inode.Inode) (*File, error) {
 		first, prefetched := in.NeverOpened(), in.Prefetched()
 		h, err := c.files.Open(o, in, flags, killPriv)
@@ -44,8 +53,13 @@ func (c *Client) Open(k *Caller, ino wire.Ino, flags uint32, killPriv bool) (*Fi
 
 // Release closes f. Nothing is waited for: close promises no more than write did.
 func (c *Client) Release(f *File) {
-	defer c.on(nil, f).End()
-	c.files.Release(f.h)
+	o := c.on(nil, f)
+	defer o.End()
+	if f.snap != nil {
+		c.snaps.Release(o, f.snap)
+	} else {
+		c.files.Release(f.h)
+	}
 }
 
 // BeforeClose stores the lazy writes to f's file. CloseError then reports their failure.
@@ -72,6 +86,9 @@ func (c *Client) CloseError(f *File) error {
 func (c *Client) Read(k *Caller, f *File, off uint64, n int) ([]byte, error) {
 	o := c.on(k, f)
 	defer o.End()
+	if f.snap != nil {
+		return reading(c, o, f, func() ([]byte, error) { return c.files.Read(o, f.h, extent.At(off, n), c.kernel.Mounted()) })
+	}
 	return c.kernel.Read(o, f.h, extent.At(off, n), f.Direct)
 }
 
@@ -89,6 +106,8 @@ func (c *Client) ReadInto(k *Caller, f *File, buf []byte, off uint64) (int, erro
 func (c *Client) Write(k *Caller, f *File, data []byte, off uint64, fl WriteFlags) (int, error) {
 	if len(data) == 0 {
 		return 0, nil
+	} else if f.snap != nil {
+		return 0, syscall.EBADF
 	} else if c.bugs != nil {
 		return c.bugs.write(k, f, data, off, fl)
 	}
@@ -106,6 +125,9 @@ func (c *Client) write(k *Caller, f *File, data []byte, off uint64, fl WriteFlag
 
 // Fsync makes f's data durable on every in-sync replica and its metadata in the journal.
 func (c *Client) Fsync(k *Caller, f *File) error {
+	if f.snap != nil {
+		return nil
+	}
 	o := c.on(k, f)
 	defer o.End()
 	if err := c.kernel.BeforeFsync(o, f.h.Inode); err != nil {
@@ -117,7 +139,7 @@ func (c *Client) Fsync(k *Caller, f *File) error {
 // LazyIO makes one open file lazy, like CEPH_IOC_LAZYIO.
 func (c *Client) LazyIO(f *File) error {
 	defer c.on(nil, f).End()
-	if !f.h.Inode.IsFile() {
+	if !f.h.Inode.IsFile() || f.snap != nil {
 		return syscall.EINVAL
 	}
 	c.files.SetLazy(f.h)
@@ -135,6 +157,8 @@ const (
 func (c *Client) Fallocate(k *Caller, f *File, off, n uint64, mode uint32) error {
 	if zero := mode &^ FallocKeepSize; zero != 0 && zero != FallocZero && mode != FallocPunch|FallocKeepSize {
 		return syscall.EOPNOTSUPP
+	} else if f.snap != nil {
+		return syscall.EBADF
 	}
 	o := c.on(k, f)
 	defer o.End()
@@ -146,7 +170,7 @@ func (c *Client) Fallocate(k *Caller, f *File, off, n uint64, mode uint32) error
 func (c *Client) Lseek(k *Caller, f *File, off uint64, hole bool) (uint64, error) {
 	o := c.on(k, f)
 	defer o.End()
-	return c.files.Seek(o, f.h, off, hole)
+	return reading(c, o, f, func() (uint64, error) { return c.files.Seek(o, f.h, off, hole) })
 }
 
 // CopyRange copies n bytes from one file into another, or to another place of the same one,
@@ -155,5 +179,5 @@ func (c *Client) Lseek(k *Caller, f *File, off uint64, hole bool) (uint64, error
 func (c *Client) CopyRange(k *Caller, from *File, fromOff uint64, to *File, toOff, n uint64) (uint64, error) {
 	o := c.env.Begin(k)
 	defer o.End()
-	return c.files.Copy(o, from.h, fromOff, to.h, toOff, n)
+	return reading(c, o, from, func() (uint64, error) { return c.files.Copy(o, from.h, fromOff, to.h, toOff, n) })
 }

@@ -47,6 +47,9 @@ func (c *Client) onMount(k *Caller, f *File) *op.Op {
 // Revalidate is what the kernel asks of an open file before a read() through its pages, and for
 // lseek(SEEK_END): both go by what it believes when it has the answer. seeks tells which it is.
 func (c *Client) Revalidate(k *Caller, f *File, seeks func() bool) (Attr, error) {
+	if f.snap != nil {
+		return c.Getattr(k, f.Ino())
+	}
 	o := c.onMount(k, f)
 	a, keeps := c.mounted().KeepPages(f.h.Inode)
 	if o.End(); keeps {
@@ -60,6 +63,9 @@ func (c *Client) Revalidate(k *Caller, f *File, seeks func() bool) (Attr, error)
 // ReadPage is Read for the kernel's page cache, whatever the handle: a page fault of a direct
 // handle's mapping is one too. Paged must follow.
 func (c *Client) ReadPage(k *Caller, f *File, off uint64, n int) ([]byte, error) {
+	if f.snap != nil {
+		return c.Read(k, f, off, n)
+	}
 	o := c.onMount(k, f)
 	defer o.End()
 	f.h.Inode.Kernel.Reads.All++
@@ -68,6 +74,9 @@ func (c *Client) ReadPage(k *Caller, f *File, off uint64, n int) ([]byte, error)
 
 // Paged says that the kernel has the answer to a ReadPage.
 func (c *Client) Paged(f *File) {
+	if f.snap != nil {
+		return
+	}
 	defer c.on(nil, f).End()
 	f.h.Inode.Kernel.Reads.All--
 	f.h.Inode.Kernel.Reads.Fewer.Wake()
@@ -87,6 +96,9 @@ func (c *Client) SizeAdopted(ino wire.Ino, size uint64) {
 // AccessedIfCached records a read that the kernel may serve without a READ: from its page cache,
 // or because it begins at the end of the file. opening: so far the file has only been opened.
 func (c *Client) AccessedIfCached(f *File, opening, strict bool) {
+	if f.snap != nil {
+		return
+	}
 	defer c.on(nil, f).End()
 	if in, empty := f.h.Inode, f.h.Inode.Attr.Size == 0; !opening || empty && !f.Direct || !empty && f.Keep && in.Kernel.Pages {
 		c.atimes.Accessed(in, strict)
@@ -132,6 +144,9 @@ func (r *Rows) Entry(e *DirEntry) (out Entry, ok bool) {
 	}
 	o := r.c.on(r.k, r.f)
 	defer o.End()
+	if r.f.snap != nil {
+		return r.c.snaps.Listed(o, r.f.snap, e.Name)
+	}
 	dir, in := r.f.h.Inode, r.c.inodes.Lock(o, e.Ino)
 	if in == nil || in.Cap.ID == 0 || in.Seen&inode.StatMask != inode.StatMask || !in.Knows(inode.StatMask) {
 		return out, false
@@ -183,6 +198,9 @@ func (c *Client) TrustedIno(dir wire.Ino, name string) (ino wire.Ino) {
 
 // CachedAttr returns the last known attributes of an inode, without a timeout or a request.
 func (c *Client) CachedAttr(ino wire.Ino) (a Attr, err error) {
+	if InSnapshot(ino) { // only .snap may have changed
+		return c.Getattr(&Caller{}, ino)
+	}
 	err = syscall.ESTALE
 	c.cached(ino, func(in *inode.Inode) { a, err = in.ShowOnce(), nil })
 	return a, err

@@ -1,6 +1,8 @@
 package client
 
 import (
+	"syscall"
+
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
@@ -13,6 +15,11 @@ const EndOfFile = extent.EndOfFile
 // Setlk takes, changes or drops a lock. With Wait it may take long; a signal ends it, and
 // the rank is told to take the waiter back.
 func (c *Client) Setlk(k *Caller, f *File, l wire.FileLock) error {
+	if f.snap != nil && l.Type == wire.LockWrite {
+		return syscall.EROFS
+	} else if f.snap != nil { // so no lock conflicts
+		return nil
+	}
 	o := c.on(k, f)
 	defer o.End()
 	return c.locks.Set(o, f.h, l)
@@ -20,6 +27,9 @@ func (c *Client) Setlk(k *Caller, f *File, l wire.FileLock) error {
 
 // Getlk returns the first lock that stands against l; Type Unlock when none does.
 func (c *Client) Getlk(k *Caller, f *File, l wire.FileLock) (wire.FileLock, error) {
+	if f.snap != nil {
+		return wire.FileLock{Type: wire.LockUnlock}, nil
+	}
 	o := c.on(k, f)
 	defer o.End()
 	return c.locks.Get(o, f.h.Inode, l)
@@ -64,6 +74,9 @@ func (c *Client) SetCloseDrain(drain func(wire.Ino)) {
 // AfterLock makes mappings and the ends of appended files current, all at once. It follows a granted
 // lock on f.
 func (c *Client) AfterLock(k *Caller, f *File) error {
+	if f.snap != nil {
+		return nil
+	}
 	o := c.env.Begin(k)
 	defer o.End()
 	return c.kernel.AfterLock(o, f.h.Inode)

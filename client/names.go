@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/dentry"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/snapview"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -16,6 +17,12 @@ func (c *Client) Lookup(k *Caller, dir wire.Ino, name string) (Entry, error) {
 	switch {
 	case len(name) > wire.MaxName:
 		return Entry{}, syscall.ENAMETOOLONG
+	case snapview.IsSnapDir(dir) && name == "..":
+		return c.Lookup(k, snapview.Live(dir), ".")
+	case InSnapshot(dir):
+		return viewed(c, k, dir, func(o *op.Op, dir wire.Ino) (Entry, error) { return c.snaps.Lookup(o, dir, name) })
+	case name == wire.SnapDirName:
+		return lookupSnapDir(c, k, dir)
 	case name == "." || name == "..":
 		o := c.env.Begin(k)
 		defer o.End()
@@ -31,11 +38,21 @@ func (c *Client) lookup(k *Caller, dir wire.Ino, name string) (Entry, error) {
 }
 
 // Retain adds a reference of the kernel to an inode that has one.
-func (c *Client) Retain(ino wire.Ino) { c.cached(ino, (*inode.Inode).KernelRef) }
+func (c *Client) Retain(ino wire.Ino) {
+	if ino = snapview.Live(ino); InSnapshot(ino) {
+		c.snaps.Count(ino, 1, 0)
+	} else {
+		c.cached(ino, (*inode.Inode).KernelRef)
+	}
+}
 
 // Forget takes back n references of the kernel.
 func (c *Client) Forget(ino wire.Ino, n uint64) {
-	c.cached(ino, func(in *inode.Inode) { c.trim.Forget(in, n) })
+	if ino = snapview.Live(ino); InSnapshot(ino) {
+		c.snaps.Count(ino, 0, n)
+	} else {
+		c.cached(ino, func(in *inode.Inode) { c.trim.Forget(in, n) })
+	}
 }
 
 // Make describes a new thing for a directory.
@@ -46,18 +63,16 @@ type Make struct {
 	Target string // symlink
 }
 
-// snapshots is the directory in which CephFS makes a snapshot for each mkdir. There are none here, and
-// whoever makes it by hand (mkdir -p D/.snap/DATE) must not believe that the data is safe.
-const snapshots = ".snap"
-
 // Mknod makes whatever Mode says: directory, symlink, file without opening it, device.
 func (c *Client) Mknod(k *Caller, dir wire.Ino, name string, mk Make) (Entry, error) {
 	r := &wire.Request{Op: wire.OpMknod, Ino: dir, Name: name, Mode: mk.Mode, Umask: mk.Umask, Rdev: mk.Rdev}
 	switch typ := mk.Mode & syscall.S_IFMT; {
 	case len(name) > wire.MaxName || len(mk.Target) > wire.MaxSymlink:
 		return Entry{}, syscall.ENAMETOOLONG
-	case typ == syscall.S_IFDIR && name == snapshots:
-		return Entry{}, syscall.EOPNOTSUPP
+	case typ == syscall.S_IFDIR && snapview.IsSnapDir(dir):
+		return viewed(c, k, dir, func(o *op.Op, dir wire.Ino) (Entry, error) { return c.snaps.Create(o, dir, name) })
+	case typ == syscall.S_IFDIR && name == wire.SnapDirName:
+		return Entry{}, syscall.EEXIST
 	case typ == syscall.S_IFDIR:
 		r.Op = wire.OpMkdir
 	case typ == syscall.S_IFLNK:
@@ -75,7 +90,9 @@ func (c *Client) Link(k *Caller, other, dir wire.Ino, name string) (Entry, error
 	if len(name) > wire.MaxName {
 		return Entry{}, syscall.ENAMETOOLONG
 	}
-	if k.Thread {
+	if InSnapshot(other) {
+		return Entry{}, syscall.EXDEV
+	} else if k.Thread {
 		if err := c.do(k, other, c.names.CheckLink); err != nil {
 			return Entry{}, err
 		}
@@ -113,6 +130,11 @@ func (c *Client) Unlink(k *Caller, dir wire.Ino, name string) error {
 
 // Rmdir removes an empty directory.
 func (c *Client) Rmdir(k *Caller, dir wire.Ino, name string) error {
+	if snapview.IsSnapDir(dir) {
+		o := c.env.Begin(k)
+		defer o.End()
+		return c.snaps.Remove(o, dir, name)
+	}
 	return c.remove(k, &wire.Request{Op: wire.OpRmdir, Ino: dir, Name: name})
 }
 
@@ -190,6 +212,9 @@ func (c *Client) rows(k *Caller, f *File, cookie uint64) ([]wire.DirEntry, error
 	}
 	o := c.on(k, f)
 	defer o.End()
+	if f.snap != nil {
+		return c.snaps.Rows(o, f.snap, cookie)
+	}
 	rows, end, err := c.names.Rows(o, f.h, cookie)
 	if c.bugs.has(wrong.ListingKept) && cookie == 0 && end {
 		c.bugs.listings.put(f.Ino(), rows)

@@ -33,6 +33,7 @@ func (noKernel) Prune(...wire.Ino)                                              
 func (noKernel) DropNames(*op.Op, wire.Ino) bool                                { return true }
 func (noKernel) Policy() CachePolicy                                            { return CacheReaders }
 func (noKernel) BaseBytes() int64                                               { return 0 }
+func (noKernel) Written(*inode.Inode, bool, ...string)                          {}
 func (noKernel) Tick(*op.Op)                                                    {}
 func (noKernel) Stopped(*op.Op, int64)                                          {}
 func (noKernel) ForgetAttrs([]wire.Ino)                                         {}

@@ -39,7 +39,9 @@ func (c *Client) SaveFile(f *File, handle uint64) {
 	if h, state := f.h, c.env.State; state != nil {
 		h.Saved = state.Files.Add(mountstate.File{Handle: handle, Ino: f.Ino(), Life: h.Life, ErrorsSeen: h.ErrorsSeen,
 			Read: h.Read, Write: h.Write, Append: h.Append, Direct: f.Direct})
-		h.Saved.Name.Set(h.Inode.Location().Name)
+		if h.Saved.Name.Set(h.Inode.Location().Name); f.snap != nil {
+			h.Saved.ErrorsSeen = uint64(h.Inode.Location().Parent)
+		}
 	}
 }
 
@@ -59,8 +61,9 @@ func (c *Client) Freeze(ctx context.Context, exit func() error) error {
 // Resumption continues the sessions of a mount's previous process. The steps are Resume, Files,
 // Connect and Finish.
 type Resumption struct {
-	c *Client
-	r *takeover.Resumption
+	c     *Client
+	r     *takeover.Resumption
+	state *mountstate.State
 }
 
 // Resume makes a client of the state that a process has left.
@@ -68,7 +71,7 @@ func Resume(cfg Config, state *mountstate.State) *Resumption {
 	next := cfg.Identity.Bind(state.Instance().Successor())
 	state.Generation, state.Num = state.Generation+1, next.Num
 	c := newClient(cfg, next)
-	return &Resumption{c, c.takeover().Resume(state)}
+	return &Resumption{c, c.takeover().Resume(state), state}
 }
 
 // Client returns the client, which serves no call before Finish.
@@ -81,6 +84,7 @@ func (r *Resumption) Files() map[uint64]*File {
 	for n, h := range r.r.Handles() {
 		files[n] = fileOf(h)
 	}
+	restoreSnapshots(r.c, r.state, files)
 	return files
 }
 

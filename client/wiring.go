@@ -26,6 +26,8 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/reply"
 	"github.com/capstan-fs/capstan/client/internal/request"
 	"github.com/capstan-fs/capstan/client/internal/session"
+	"github.com/capstan-fs/capstan/client/internal/snapio"
+	"github.com/capstan-fs/capstan/client/internal/snapview"
 	"github.com/capstan-fs/capstan/client/internal/ticket"
 	"github.com/capstan-fs/capstan/client/internal/trim"
 	"github.com/capstan-fs/capstan/client/internal/usage"
@@ -46,6 +48,7 @@ type kernelCache interface {
 	Policy() CachePolicy
 	BaseBytes() int64
 	Tick(o *op.Op)
+	Written(dir *inode.Inode, late bool, names ...string)
 	Stopped(o *op.Op, before int64)
 	ForgetAttrs(inos []wire.Ino)
 	GiveUpLease(dir *inode.Inode, name string, ack func())
@@ -65,7 +68,7 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 	sessions := &session.Set{Env: env, Net: cfg.Cluster, Host: cfg.Host, Identity: cfg.Identity, Instance: inst, Life: 1,
 		Mismatch: c.abandon}
 	inodes := inode.NewTable(env, sessions)
-	inodes.Tickets, inodes.WantedDelay = c.tickets, int64(cfg.WantedDelay)
+	inodes.Tickets, inodes.Snapshots, inodes.WantedDelay = c.tickets, snapio.New(c.tickets), int64(cfg.WantedDelay)
 	store, ahead := &objio.Store{Barrier: sessions.Barrier}, &readahead.Cache{Now: cfg.Now, Spare: cfg.ReadAheadMax}
 	losses, meters := &loss.Log{Env: env}, &usage.Meters{Inodes: inodes}
 	requests := &request.Sender{Env: env, Sessions: sessions, Inodes: inodes}
@@ -88,6 +91,7 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 	c.locks = &filelock.Locks{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests}
 	c.names = &namespace.Namespace{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Changes: changes,
 		Files: c.files, Data: data, Walk: c.walk, Quotas: quotas, Permit: permit, Atimes: atimes}
+	c.snaps = &snapview.View{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Files: c.files, Permit: permit}
 	c.recovery = &recovery.Recovery{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Replies: replies,
 		Caps: caps, Data: data, Quotas: quotas, Locks: c.locks, Redial: c.dialObjects}
 	c.sessions, c.inodes, c.requests, c.caps, c.store, c.data = sessions, inodes, requests, caps, store, data
@@ -120,7 +124,7 @@ func (c *Client) dialObjects() {
 	}
 	objects := c.cfg.Cluster.Objects(c.sessions.Instance)
 	if n, ok := objects.(netObjects); ok {
-		n.tickets = c.tickets
+		n.tickets, n.files, c.snaps.OSDs = c.tickets, c.inodes.Snapshots, n.o
 		objects = n
 	}
 	c.store.Use(objects)

@@ -153,6 +153,7 @@ func (r *Rank) DumpLocks(name string) (*InodeInfo, error) {
 		r.addLocks(out, &in.Lock[i])
 	}
 	r.addLocks(out, r.replicas.Locks(in.Ino())...)
+	r.addLocks(out, r.snaps.cut.Locks(in)...)
 	if in.Primary() != nil {
 		r.addLocks(out, r.requests.Version(in.Primary()))
 	}

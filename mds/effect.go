@@ -23,6 +23,8 @@ type Effects struct {
 	State     clustermap.RankState
 	Exit      error // not nil: the rank must stop; it was replaced or cannot go on
 	Work      int   // elements that the step visited: inodes, caps, requests and the like
+
+	AllowSnapshots bool // ask the monitors to set FSMap.Snapshots; a refusal is SnapshotsRefused
 }
 
 // MaxStepWork bounds Effects.Work. The simulator fails a step that does more.
@@ -57,6 +59,9 @@ type ObjectOp struct {
 	Ops     []wire.ObjOp
 	FullTry bool
 	Barrier wire.Epoch
+
+	Keep        *wire.Keep
+	Snap, Other wire.SnapID
 }
 
 // BlocklistAsk asks the monitors to fence Instance; the answer is Blocklisted.

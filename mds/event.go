@@ -41,6 +41,8 @@ const (
 	SessionDenied
 	// Upgraded: the holders of all ranks read metadata of CurrentFormat.
 	Upgraded
+	// SnapshotsRefused: the monitors do not allow snapshots, for Reason.
+	SnapshotsRefused
 )
 
 // Event is one thing that happened. It is a flat value so that the hot path makes no garbage.
@@ -69,4 +71,5 @@ type Event struct {
 
 	Identity *wire.Identity // FromSession: the key of its connection; nil: none
 	More     bool           // another event follows at once, and may share this one's journal write
+	Reason   string
 }

@@ -38,7 +38,7 @@ func (r fragHost) RemoveFrags(d *cache.Dir, frags ...*cache.Inode) {
 
 // runFrags continues splits and merges, also during client replay, whose requests may wait for one.
 func (r *Rank) runFrags() {
-	if r.frags.Idle() || !r.env.Active() && r.env.State != clustermap.RankClientReplay || r.log.Draining() {
+	if r.frags.Idle() || !r.env.Active() && r.env.State != clustermap.RankClientReplay || r.log.Draining() || r.snaps.cut.Sealed() {
 		return
 	}
 	moved := r.frags.MoveBatch(r.log.Durable(), r.log.Full())

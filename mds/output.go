@@ -14,7 +14,8 @@ func (r *Rank) initOutput() {
 		r.eff.Peers = append(r.eff.Peers, PeerSend{to, m})
 	})
 	r.store = objio.New(&r.log, r.cfg.Barrier, func(op objio.Op) {
-		r.eff.Objects = append(r.eff.Objects, ObjectOp{Token: op.Token, Obj: op.Obj, Ops: op.Ops, FullTry: true, Barrier: op.Barrier})
+		r.eff.Objects = append(r.eff.Objects, ObjectOp{Token: op.Token, Obj: op.Obj, Ops: op.Ops, FullTry: true, Barrier: op.Barrier,
+			Keep: op.Keep, Snap: op.Snap, Other: op.Other})
 	})
 }
 

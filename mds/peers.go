@@ -33,7 +33,7 @@ func (r *Rank) fromPeer(ev *Event) {
 			r.balancer.Handle(ev.Rank, ev.Msg)
 		}
 		return
-	case *wire.Export, *wire.GiveBack, *wire.Sums, *wire.HandOn, *wire.Prepare, *wire.Climb, *wire.Charge:
+	case *wire.Export, *wire.GiveBack, *wire.Sums, *wire.HandOn, *wire.Prepare, *wire.Climb, *wire.Charge, *wire.SnapRound:
 		starts = true
 	}
 	if !r.log.Writable() || r.env.State < clustermap.RankReconnect && !r.txns.Resolves(ev.Msg) || starts && !r.env.Active() {
@@ -44,7 +44,7 @@ func (r *Rank) fromPeer(ev *Event) {
 	}
 	switch from, msg := ev.Rank, ev.Msg; {
 	case r.replicas.Handle(from, ev.Instance, msg), r.stats.Handle(from, msg):
-	case r.txns.Handle(from, msg), r.migrator.Handle(from, msg):
+	case r.txns.Handle(from, msg), r.migrator.Handle(from, msg), r.snaps.handle(from, msg):
 	case msg.WireType() == wire.TQuotaNotice:
 		r.quotas.NotifyClients()
 	default:
@@ -90,6 +90,7 @@ func (r *Rank) peerUp(to wire.Rank) {
 	r.replicas.PeerUp(to)
 	r.placer.PeerUp(to)
 	r.migrator.PeerUp(to)
+	r.snaps.peerUp(to)
 }
 
 // answerForStopped stands in for the answers of stopped ranks, which a failover may have lost.

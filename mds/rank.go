@@ -91,6 +91,7 @@ type Rank struct {
 
 	recovery *recovery.Recovery
 	explain  *diag.Explainer
+	snaps    snapshots
 }
 
 // New makes a rank in its first state. Nothing happens before the first event; the shell
@@ -119,6 +120,7 @@ func newRank(cfg Config, warm standby.Handover) *Rank {
 	r.initQuotas()
 	r.initFileLocks()
 	r.initMigration()
+	r.initSnapshots()
 	r.initRecovery()
 	r.recovery.Followed, r.recovery.Applied = warm.Segments, warm.Applied
 	r.initDiagnostics()

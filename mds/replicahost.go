@@ -3,6 +3,7 @@ package mds
 import (
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/cut"
 	"github.com/capstan-fs/capstan/mds/internal/replica"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/rstat"
@@ -17,9 +18,16 @@ func (r *Rank) initReplicas() {
 }
 
 // Tell implements locker.Host, as do Pin, Absorb and Base.
-func (r *Rank) Tell(to wire.Rank, l *locker.Lock, m locker.Msg) { r.replicas.Tell(to, l, m) }
-func (r *Rank) Pin(o locker.Object, n int)                      { r.replicas.Pin(o, n) }
-func (r *Rank) Absorb(l *locker.Lock) bool                      { return r.replicas.Absorb(l) }
+func (r *Rank) Tell(to wire.Rank, l *locker.Lock, m locker.Msg) {
+	if isnap, is := l.Object().(*cut.Lock); is {
+		isnap.Tell(to, m)
+	} else {
+		r.replicas.Tell(to, l, m)
+	}
+}
+
+func (r *Rank) Pin(o locker.Object, n int) { r.replicas.Pin(o, n) }
+func (r *Rank) Absorb(l *locker.Lock) bool { return r.replicas.Absorb(l) }
 
 // Base has nothing to do, because replicas report absolute values.
 func (r *Rank) Base(*locker.Lock) {}

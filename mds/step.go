@@ -42,7 +42,7 @@ func (r *Rank) Step(ev Event) *Effects {
 func (r *Rank) dispatch(ev *Event) {
 	switch ev.Kind {
 	case Start:
-		r.recovery.Start()
+		r.start()
 	case FromSession:
 		r.receive(ev)
 	case SessionGone:
@@ -70,6 +70,8 @@ func (r *Rank) dispatch(ev *Event) {
 	case Upgraded:
 		r.stats.MixedFormats = false
 		r.ops.Layouts.InlineLimit = min(r.cfg.InlineMax, wire.MaxInlineBytes)
+	case SnapshotsRefused:
+		r.snaps.admin.Refused(ev.Reason)
 	case Stop:
 		r.stop()
 	default:
@@ -133,6 +135,7 @@ func (r *Rank) background() {
 		r.settle()
 	}
 	r.settleIf(r.stats.Run())
+	r.runSnapshots()
 	r.migrator.Trim()
 	r.cache.RunIndexWaits()
 	r.segmentHead()
@@ -168,6 +171,7 @@ func (r *Rank) mustHold() {
 	must.Holdf(!r.updates.Busy(), "an entry was begun and not submitted")
 	must.Holdf(r.requests.Ready() == 0 || r.eff.Work >= request.SettleWork,
 		"requests are ready after a step: %d", r.requests.Ready())
+	must.Holdf(r.snaps.cut.Overdue() == 0, "SN8: a snapshot has frozen the rank for longer than its budget")
 	r.caps.Check()
 	r.subtrees.Check(r.cache)
 	recovered := r.log.Writable() && !r.recovery.Running()

@@ -64,6 +64,7 @@ var kinds = map[byte]func() Change{
 	52: func() Change { return &ServerStopDrained{} },
 	53: func() Change { return &ServerKeep{} },
 	54: func() Change { return &SettingEdit{} },
+	55: func() Change { return &AllowSnapshots{} },
 	61: func() Change { return &LogEvents{} },
 }
 

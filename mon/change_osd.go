@@ -22,6 +22,9 @@ func (c *OSDBoot) apply(e *edit) error {
 	if c.ID < 0 || c.UUID.IsZero() || c.Instance.IsZero() {
 		return refuse(EINVAL, "osd.%d: id, uuid and instance must be given", c.ID)
 	}
+	if e.old.FS.Snapshots && c.Level < wire.Level3 {
+		return refuse(EOPNOTSUPP, "upgrade osd.%d: the cluster uses snapshots, which its version would overwrite", c.ID)
+	}
 	if e.old.OSD.FenceFloor != 0 && c.Level < wire.Level3 {
 		return refuse(EOPNOTSUPP, "upgrade osd.%d: blocklist entries have expired, and its version would let those instances write", c.ID)
 	}

@@ -164,6 +164,7 @@ var verbs = []verb{
 		}
 		return &MDSRepaired{Rank: wire.Rank(r)}, nil
 	}},
+	{"fs allow-snapshots", "", 0, 0, (*Leader).allowSnapshots},
 	{"fs add-data-pool", "NAME", 1, 1, (*Leader).addDataPool},
 	{"fs set ranks", "N", 1, 1, (*Leader).setRanks},
 	{"pg give-up", "PG OSD UUID", 3, 3, func(l *Leader, a []string) (Change, error) {

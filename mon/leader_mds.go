@@ -250,7 +250,7 @@ func (l *Leader) decideRank(r wire.Rank, in clustermap.RankInfo) {
 	if w.decided[holder] != "" {
 		return // it is stopping: its rank is free when that is committed
 	}
-	heir := w.heir(l, in.Daemon, max(w.formats[r], w.oldestFormat(l.state.FS)))
+	heir := w.heir(l, in.Daemon, l.leastFormat(r))
 	switch {
 	case holder.IsZero() && heir == nil:
 	case holder.IsZero():

@@ -64,6 +64,7 @@ It holds the only copy of the private key.`}
 	cmd.Flags().StringVar(&id.Path, "path", "/", "confine the key to this `directory` of the file system")
 	cmd.Flags().BoolVar(&id.ReadOnly, "ro", false, "allow only reading")
 	cmd.Flags().BoolVar(&id.RootSquash, "root-squash", false, "treat root as user nobody")
+	cmd.Flags().BoolVar(&id.Snapshots, "snapshots", false, "let a key with --path, --ro or --root-squash take and delete snapshots")
 	cmd.Flags().StringVar(&role, "role", "client", "role of the key: client, admin or daemon")
 	cmd.Flags().StringVar(&out, "out", "", "new `file` for the configuration, or - for standard output")
 	return authVerb(cmd, func(c authCall) (line string, err error) {
@@ -135,6 +136,9 @@ func keyRow(e auth.Entry) string {
 	}
 	if e.RootSquash {
 		access += ",root-squash"
+	}
+	if e.Snapshots {
+		access += ",snapshots"
 	}
 	if !e.Expires.IsZero() {
 		expires = e.Expires.Format(time.RFC3339)

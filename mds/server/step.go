@@ -181,6 +181,9 @@ func (d *Daemon) step(ev mds.Event) {
 		d.wg.Add(1)
 		go d.blocklist(eff.Blocklist[i])
 	}
+	if eff.AllowSnapshots {
+		d.wg.Go(d.allowSnapshots)
+	}
 	if eff.State != d.state {
 		d.stateChanged(eff.State)
 	}
@@ -351,7 +354,7 @@ func (d *Daemon) writePiece(obj wire.ObjectID, ops []wire.ObjOp, barrier wire.Ep
 func (d *Daemon) operate(op *mds.ObjectOp) {
 	d.stats.Objects++
 	token := op.Token
-	opt := objecter.Options{FullTry: op.FullTry, Barrier: op.Barrier}
+	opt := objecter.Options{FullTry: op.FullTry, Barrier: op.Barrier, Keep: op.Keep, Snap: op.Snap, Other: op.Other}
 	done := func(r objecter.Result) {
 		d.enter(mds.Event{Kind: mds.ObjectDone, Token: token, Errno: r.Errno, Res: r.Ops})
 	}

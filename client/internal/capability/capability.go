@@ -140,6 +140,11 @@ func (m *Manager) apply(in *inode.Inode, st *wire.InodeStat, owe bool) {
 	}
 	c := st.Cap
 	in.Version = st.ContentVersion
+	if owe || c.Keep != nil || c.Pending&caps.AnyWrite != 0 {
+		in.SetKeep(c.Keep)
+	}
+	// A new rank must hear of a mapping, so that a snapshot includes its pages.
+	owe = owe || c.ID != in.Cap.ID && c.Pending != 0 && !c.Pending.Has(caps.FileWr) && in.Mapping.MayBeDirty()
 	if m.Inline(in, st); in.Changes.AsyncTruncate {
 		c.Pending &^= wire.TruncateCaps
 	}

@@ -52,7 +52,8 @@ func (m *Manager) setRevoking(in *inode.Inode, on bool) {
 
 // endsWriting reports whether writes, also those to a mapping, must end before bits are given up.
 func endsWriting(in *inode.Inode, leaving caps.Bits) bool {
-	return !in.IsDir() && leaving&capstate.WriteBits != 0 || leaving.Has(caps.FileCache) && in.Mapping.MayBeDirty()
+	last := leaving&caps.FileMask != 0 && in.Cap.Pending&caps.FileMask == 0 // as before a snapshot
+	return !in.IsDir() && leaving&capstate.WriteBits != 0 || (last || leaving.Has(caps.FileCache)) && in.Mapping.MayBeDirty()
 }
 
 // endsBuffering reports whether the buffer must be stored before bits are given up.

@@ -35,7 +35,7 @@ func (m *Manager) flushable(in *inode.Inode) (size uint64, ok bool) {
 func (m *Manager) NewUpdate(in *inode.Inode) *wire.CapUpdate {
 	c, d, a := &in.Cap, &in.Dirty, &in.Attr
 	u := &wire.CapUpdate{Ino: in.Ino, CapID: c.ID, Seq: c.Applied, Mseq: c.Mseq, Retained: c.Implemented, Wanted: in.Wanted()}
-	if in.Delegated() {
+	if u.Mapped = in.Mapping != nil; in.Delegated() {
 		u.Retained |= caps.FileExcl
 	}
 	if c.Reported, u.Claim = u.Wanted, in.Use.Claim(u.Wanted); u.Wanted != 0 {

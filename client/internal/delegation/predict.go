@@ -240,6 +240,7 @@ func newStat(r *wire.Request, dir *inode.Inode, now wire.Time) *wire.InodeStat {
 	case syscall.S_IFLNK:
 		a.Mode, a.Size = typ|0o777, uint64(len(r.Target))
 	}
+	implied.Keep = dir.Keep
 	st := &wire.InodeStat{Ino: r.GivenIno, Valid: wire.MaskAll, Attr: a, Target: r.Target, HasXattrs: true,
 		Embedded: true, Cap: &implied}
 	st.Attr.Mode, st.Xattrs = xattr.Inherit(a.Mode, r.Umask, nil, dir.Xattrs)

@@ -160,7 +160,7 @@ func memory(name string, st *wire.InodeStat) int64 {
 // Keep precedes the release of a cap. Without room it keeps the files that it has: in a dataset that is
 // read again and again, no others are worth more.
 func (c *Caps) Keep(in *inode.Inode) {
-	if c.Limit == 0 || in.ContentVersion() == 0 || !in.Knows(wire.MaskAll) || !in.Embedded || in.Unsettled() {
+	if c.Limit == 0 || in.ContentVersion() == 0 || !in.Knows(wire.MaskAll) || !in.Embedded || in.Clone || in.Unsettled() {
 		return
 	}
 	at := in.Location()

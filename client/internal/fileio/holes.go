@@ -19,7 +19,9 @@ import (
 // other host buffers, and this one writes back its dirty pages and its buffer.
 func (f *Files) settle(o *op.Op, h *inode.Handle) (size uint64, err error) {
 	in, bits := h.Inode, caps.FileRd
-	if !h.Read {
+	if in.InSnapshot() {
+		return in.Attr.Size, nil
+	} else if !h.Read {
 		bits = caps.FileWr
 	}
 	if err = h.Lost(); err == nil && in.IsFile() {

@@ -44,6 +44,8 @@ func (f *Files) read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]by
 	in := h.Inode
 	if err := usable(h); err != nil {
 		return nil, err
+	} else if in.InSnapshot() {
+		return f.readImmutable(o, h, r, page)
 	}
 	if in.Use.LastRead = f.Env.Now(); in.Cap.Reported == 0 {
 		in.Activate() // a tick tells the rank what it wants

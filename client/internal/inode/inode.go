@@ -41,7 +41,9 @@ type Inode struct {
 	Flags             wire.InodeFlags
 	TruncSeq, TimeSeq uint32 // rise with each truncation, and whenever mtime or atime is set
 	HasACL            bool
-	Embedded          bool   // a delegation of its directory covers it
+	Embedded          bool // a delegation of its directory covers it
+	Clone             bool
+	Keep              *wire.Keep
 	HeldElsewhere     bool   // it is deleted, but another host may still open it
 	Version           uint64 // of the content, by the last message about the cap; see ContentVersion
 	BufferedSize      uint64 // with another host's paused buffer; 0: there is none

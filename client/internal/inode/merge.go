@@ -33,6 +33,10 @@ func (in *Inode) Merge(st *wire.InodeStat) {
 		in.Layout = l
 		in.Blocks.Forget()
 	}
+	if len(st.Origins) > 0 && st.TruncSeq >= in.TruncSeq {
+		in.Clone = true
+		in.table.Snapshots.SetOrigins(in.Ino, in.Layout, st.Origins)
+	}
 	if st.Valid&wire.MaskAuth != 0 {
 		if owner := a.UID != m.UID || a.GID != m.GID; in.Kernel.Lookups > 0 && (owner || a.Mode != m.Mode) {
 			in.Kernel.Auth.Change(owner)

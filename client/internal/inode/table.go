@@ -11,6 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/session"
+	"github.com/capstan-fs/capstan/client/internal/snapio"
 	"github.com/capstan-fs/capstan/client/internal/ticket"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -57,6 +58,7 @@ type Table struct {
 	Env         *op.Env
 	Sessions    *session.Set
 	Tickets     *ticket.Cache
+	Snapshots   *snapio.Files
 	Root        *Inode // of the mount
 	WantedDelay int64
 	Unused      func(*Inode) // is told when nothing may refer to an inode any more
@@ -174,7 +176,9 @@ func (t *Table) Visit(o *op.Op, ino wire.Ino, f func(*Inode)) {
 // Named returns an inode that the kernel has named in a request, locked and referenced.
 func (t *Table) Named(o *op.Op, ino wire.Ino) (*Inode, error) {
 	in := t.Lock(o, ino)
-	if in == nil {
+	if snapio.InSnapshot(ino) {
+		return nil, syscall.EROFS // only calls that change something get here
+	} else if in == nil {
 		return nil, syscall.ESTALE
 	}
 	in.Kernel.Known, in.Kernel.ShownBy, in.Unwanted = true, nil, false
@@ -224,7 +228,9 @@ func (t *Table) Remove(in *Inode) {
 			t.parts.remove(p.Ino)
 		}
 	}
-	t.Tickets.Forget(in.Ino)
+	if t.Tickets.Forget(in.Ino); in.Clone || in.Keep != nil {
+		t.Snapshots.Forget(in.Ino)
+	}
 	in.removed = true
 	t.count.Add(-1)
 	t.byIno[shardOf(in.Ino)].remove(in.Ino) // last, since another inode may then take the number

@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/loss"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/snapio"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -46,6 +47,9 @@ func (r *Resumption) Handles() map[uint64]*inode.Handle {
 	defer r.Env.BeginExclusive(nil).End()
 	handles := map[uint64]*inode.Handle{}
 	for _, saved := range r.state.Files.All() {
+		if snapio.InSnapshot(saved.Ino) {
+			continue
+		}
 		in := r.Inodes.Ensure(saved.Ino)
 		h := r.Files.NewHandle(in, fileio.Mode{Read: saved.Read, Write: saved.Write, Append: saved.Append})
 		h.Saved, h.Life, h.ErrorsSeen, h.Direct = saved, saved.Life, saved.ErrorsSeen, saved.Direct

@@ -97,7 +97,7 @@ type File struct {
 	Handle     uint64
 	Ino        wire.Ino
 	Life       uint64 // Header.Life at the open
-	ErrorsSeen uint64
+	ErrorsSeen uint64 // of a file in a snapshot, which has no errors: its directory
 
 	Read, Write, Append, Direct bool
 	Name                        Name // at the open

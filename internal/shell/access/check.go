@@ -96,6 +96,9 @@ func (p *peer) checkContents(m wire.Message) *denial {
 		if (m.Op == wire.OpSetxattr || m.Op == wire.OpRmxattr) && m.InodeFlags == nil && !p.maySet(m.Xname) {
 			return p.deny(syscall.EPERM, "may not change the xattr %.64q", m.Xname)
 		}
+		if !p.maySeeSnapshots(m) {
+			return p.deny(syscall.EACCES, "has no ticket for that part of a snapshot")
+		}
 	}
 	return nil
 }
@@ -135,7 +138,7 @@ func (p *peer) checkObjectOp(m *wire.OSDOp) *denial {
 	if !ok || !slices.Contains(*p.guard.dataPools.Load(), m.PG.Pool) {
 		return p.deny(syscall.EACCES, "may use only file data in the data pool")
 	}
-	if p.needsTickets() && !p.validTicket(ino, m.Ticket) {
+	if p.needsTickets() && !p.validTicket(ino, m.Snap, m.Ticket) {
 		return p.deny(syscall.EACCES, "is limited to %q and has no ticket for inode %v", p.id.Path, ino)
 	}
 	if m.Flags&wire.OSDFullTry != 0 {
@@ -144,7 +147,7 @@ func (p *peer) checkObjectOp(m *wire.OSDOp) *denial {
 	for i := range m.Ops {
 		switch kind := m.Ops[i].Kind; kind {
 		case wire.ObjRead, wire.ObjStat, wire.ObjExtents, wire.ObjList, wire.ObjAssertVersion:
-		case wire.ObjWrite, wire.ObjZero, wire.ObjRemove:
+		case wire.ObjWrite, wire.ObjZero, wire.ObjRemove, wire.ObjCreate:
 			if p.id.ReadOnly {
 				return p.deny(syscall.EROFS, "is read-only")
 			}

@@ -120,7 +120,9 @@ func (p *peer) end(tid uint64) request {
 }
 
 func (p *peer) Sending(tid uint64, m wire.Message) {
-	if p.needsTickets() {
+	if r, ok := m.(*wire.Reply); ok && r.Snap != nil && p.needsSnapTickets() {
+		p.addSnapTickets(r.Snap)
+	} else if p.needsTickets() {
 		p.addTickets(m)
 	}
 	switch m := m.(type) {

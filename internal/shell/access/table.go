@@ -42,7 +42,8 @@ var table = []struct {
 		wire.TRankLoad, wire.TMoveDir, wire.TMoveEnded, wire.TSpreadDir, wire.TLocksAsk, wire.TLocksSaid,
 		wire.TPrepare, wire.TPrepared, wire.TDecided, wire.TPartDone, wire.TClimb, wire.TClimbed,
 		wire.TCharge, wire.TCharged, wire.TPartAsk, wire.TPartSays, wire.TCopy, wire.TCopySays,
-		wire.TDiscover, wire.TReplica, wire.TReplicaSays, wire.TDirLock, wire.TScopeQuery, wire.TScopeReply}},
+		wire.TDiscover, wire.TReplica, wire.TReplicaSays, wire.TDirLock, wire.TScopeQuery, wire.TScopeReply,
+		wire.TSnapRound, wire.TSnapAnswer, wire.TSnapLock}},
 }
 
 var leastRole = func() map[route]wire.Role {

@@ -136,6 +136,9 @@ func identityURI(id wire.Identity) *url.URL {
 	if id.ReadOnly {
 		q.Set("ro", "1")
 	}
+	if id.Snapshots {
+		q.Set("snapshots", "1")
+	}
 	if id.RootSquash {
 		q.Set("root_squash", "1")
 	}
@@ -161,6 +164,8 @@ func parseIdentity(name, query string) (*wire.Identity, error) {
 			id.Path = value
 		case "ro":
 			id.ReadOnly = true
+		case "snapshots":
+			id.Snapshots = true
 		case "root_squash":
 			id.RootSquash = true
 		default:

@@ -23,6 +23,7 @@ type Entry struct {
 	Path       string    `json:"path"`
 	ReadOnly   bool      `json:"ro"`
 	RootSquash bool      `json:"root_squash"`
+	Snapshots  bool      `json:"snapshots,omitempty"`
 	Created    time.Time `json:"created"`
 	Expires    time.Time `json:"expires,omitzero"` // of a token
 }
@@ -96,7 +97,7 @@ func entries(ring *keyring.Ring) []Entry {
 	for _, k := range ring.Keys {
 		id := k.Identity
 		list = append(list, Entry{Name: id.Name, Role: id.Role.String(), Path: cmp.Or(id.Path, "/"),
-			ReadOnly: id.ReadOnly, RootSquash: id.RootSquash, Created: at(k.Created)})
+			ReadOnly: id.ReadOnly, RootSquash: id.RootSquash, Snapshots: id.Snapshots, Created: at(k.Created)})
 	}
 	slices.SortFunc(list, func(a, b Entry) int { return strings.Compare(a.Name, b.Name) })
 	for _, t := range ring.Tokens {

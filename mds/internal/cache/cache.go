@@ -55,6 +55,7 @@ type Host interface {
 type Cache struct {
 	// RecallDormant is told of a file whose lock waits for dormant caps. It is nil while none can exist.
 	RecallDormant func(file *Inode)
+	Snapshots     SnapshotHooks
 
 	cfg   Config
 	env   *env.Env
@@ -65,6 +66,7 @@ type Cache struct {
 
 	inodes     map[wire.Ino]*Inode
 	dirs       map[wire.Ino]*Inode // those that are directories
+	writable   map[wire.Ino]*Inode // see Writable
 	base       *Inode
 	dentries   int
 	idle       []*Dentry                 // loose names that DropIdle must look at
@@ -84,7 +86,8 @@ type Cache struct {
 func New(cfg Config, e *env.Env, host Host, log Journal, store objio.Store, index *inonum.Index) *Cache {
 	c := &Cache{cfg: cfg, env: e, host: host, log: log, store: store, index: index, seek: &Dentry{},
 		freeNodes: btree.NewFreeListG[*Dentry](btree.DefaultFreeListSize),
-		inodes:    map[wire.Ino]*Inode{}, dirs: map[wire.Ino]*Inode{}, partial: map[*Dentry]*record.History{}}
+		inodes:    map[wire.Ino]*Inode{}, dirs: map[wire.Ino]*Inode{}, writable: map[wire.Ino]*Inode{},
+		partial: map[*Dentry]*record.History{}}
 	c.base = c.Add(record.Inode{Ino: wire.BaseDir(cfg.Rank), Mode: record.ModeDir | 0o700, Nlink: 1})
 	return c
 }
@@ -146,6 +149,7 @@ func (c *Cache) Hide(in *Inode) {
 	delete(c.inodes, in.Ino())
 	delete(c.dirs, in.Ino())
 	delete(c.writers, in.Ino())
+	c.dropWritable(in)
 	c.host.Dropped(in.Ino())
 }
 
@@ -171,7 +175,7 @@ func (c *Cache) ForgetDir(in *Inode) {
 	c.env.Work(len(d.names))
 	for _, dn := range d.Sorted() {
 		if dn.kind != record.Null {
-			c.Unbind(dn)
+			c.detach(dn)
 		}
 		dn.dirty = false
 		for len(dn.leases) > 0 {

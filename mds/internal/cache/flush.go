@@ -65,7 +65,7 @@ func (c *Cache) FlushAll() {
 // Flush writes the changes of d once they are durable in the journal (WA). The header goes last, and
 // d stays dirty until all is written, so an interrupted flush is just repeated (5.8).
 func (c *Cache) Flush(d *Dir) {
-	if d.flushing || d.fetching || !d.dirty {
+	if d.flushing || d.fetching || !d.dirty || c.Snapshots.HoldsFlush != nil && c.Snapshots.HoldsFlush(d) {
 		return
 	}
 	d.flushing, d.again, d.unborn = true, 0, false

@@ -14,8 +14,8 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Indexes of Inode.Lock, in lock order. Package replica keeps ipolicy, inest and idft. There is no
-// isnap.
+// Indexes of Inode.Lock, in lock order. Package replica keeps ipolicy, inest and idft, and package
+// cut keeps isnap.
 const (
 	LockFile = iota
 	LockAuth
@@ -43,6 +43,7 @@ type Inode struct {
 	pins                  int32
 	extra                 int32
 	stub, dropped, listed bool
+	writable              bool // it is in Cache.writable
 
 	Purging    bool
 	Freezing   bool // the subtree will soon be frozen
@@ -142,8 +143,7 @@ func (in *Inode) Busy() bool {
 // Attr returns the latest attributes. The caller decides which a client may trust.
 func (in *Inode) Attr() wire.Attr {
 	v := &in.Rec
-	a := wire.Attr{Mode: v.Mode, UID: v.UID, GID: v.GID, Nlink: v.Nlink, Rdev: v.Rdev, Size: v.Size, Sparse: v.Sparse,
-		Atime: v.Atime, Mtime: v.Mtime, Ctime: v.Ctime, Btime: v.Btime, Change: v.Change}
+	a := v.Attr()
 	if !in.IsDir() || in.dir == nil {
 		return a
 	}

@@ -28,7 +28,9 @@ func (c *Cache) Dentry(d *Dir, name string) *Dentry {
 func (c *Cache) Bind(dn *Dentry, kind record.Kind, in *Inode) {
 	must.Holdf(dn.kind == record.Null && kind != record.Null, "bind %v: kind %d to %d", dn, dn.kind, kind)
 	dn.chooseCookie()
-	c.attach(dn, kind, in)
+	if c.attach(dn, kind, in); c.Snapshots.Bound != nil {
+		c.Snapshots.Bound(dn)
+	}
 }
 
 // BindRemote links a null dentry to an inode that need not be cached.
@@ -79,6 +81,14 @@ func (c *Cache) attachRemote(dn *Dentry, rec *record.Dentry) {
 
 // Unbind makes a dentry null. If it was primary, the caller rebinds or forgets the inode.
 func (c *Cache) Unbind(dn *Dentry) {
+	if c.Snapshots.Unbinding != nil {
+		c.Snapshots.Unbinding(dn)
+	}
+	c.detach(dn)
+}
+
+// detach is Unbind for replay and eviction, which do not change the namespace.
+func (c *Cache) detach(dn *Dentry) {
 	must.Holdf(dn.kind != record.Null, "unbind %v: null", dn)
 	dn.dir.remove(dn)
 	if dn.kind == record.Remote {

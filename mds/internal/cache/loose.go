@@ -82,7 +82,7 @@ func (c *Cache) mayDrop(dn *Dentry) bool {
 func (c *Cache) evictName(dn *Dentry) {
 	if !dn.IsNull() {
 		dn.dir.complete = false
-		c.Unbind(dn)
+		c.detach(dn)
 	}
 	c.dropDentry(dn)
 }

@@ -35,7 +35,7 @@ func (c *Cache) Replay(e *record.Entry, start, end journal.Pos) error {
 			unbound = append(unbound, dn.in)
 		}
 		if !dn.IsNull() {
-			c.Unbind(dn)
+			c.detach(dn)
 		}
 		dn.version, dn.cookie = rec.Version, rec.Hash
 		c.markDirty(dn)
@@ -78,7 +78,7 @@ func (c *Cache) forgetTree(in *Inode) {
 	if d := in.dir; d != nil {
 		for _, dn := range d.Sorted() {
 			if child := dn.in; dn.kind == record.Primary && child != nil {
-				c.Unbind(dn)
+				c.detach(dn)
 				c.forgetTree(child)
 			}
 		}

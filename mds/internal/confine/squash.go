@@ -51,6 +51,8 @@ func checkSquashed(m *wire.Request, in Inode) errno.Code {
 		return in.require(read)
 	case wire.OpOpen:
 		return checkOpen(m, in)
+	case wire.OpClone:
+		return in.require(write)
 	case wire.OpSetattr:
 		return checkSetattr(m, in)
 	case wire.OpSetxattr, wire.OpRmxattr:
@@ -108,6 +110,24 @@ func (p *Policy) CheckEntry(m *wire.Request, dir, in Inode) errno.Code {
 		if dir.Mode&record.ModeSticky != 0 && dir.UID == 0 && in.UID == 0 {
 			return errno.EPERM
 		}
+	}
+	return errno.OK
+}
+
+// Hides reports whether the key may not read the contents of an inode. p may be nil.
+func (p *Policy) Hides(in Inode) bool {
+	return p != nil && p.rootSquash && in.require(search) != errno.OK && in.require(read) != errno.OK
+}
+
+// CheckSnapshots judges a request for the snapshots of a directory.
+func (p *Policy) CheckSnapshots(m *wire.Request, dir Inode) errno.Code {
+	switch {
+	case dir.Position == Gone:
+		return errno.ESTALE
+	case !p.Scope.Contains(dir.Position), p.Hides(dir):
+		return errno.EACCES
+	case p.rootSquash && dir.UID == 0 && m.Op.ChangesSnapshots():
+		return errno.EPERM
 	}
 	return errno.OK
 }

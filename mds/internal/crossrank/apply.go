@@ -85,6 +85,9 @@ func (p *part) relink(ent *update.Entry, dn *cache.Dentry, to wire.Lead) {
 // relink is about to give it one.
 func (p *part) placeInode(ent *update.Entry, x *inodeChange, dirPath string) {
 	in, rec := x.in, &x.in.Rec
+	if in.InLinksDir() && !x.Lost.None() {
+		p.Requests.Caps.Cover.Stamp(in)
+	}
 	namespace.Touch(in, p.prepare.Now)
 	if x.Got.None() {
 		rec.Nlink--

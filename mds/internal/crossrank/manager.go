@@ -71,6 +71,11 @@ func (m *Manager) Init(d Deps) {
 // Voting counts those that it has begun and not decided.
 func (m *Manager) Voting() int { return len(m.open) }
 
+// Coordinating reports whether one of its own has begun to lock, or is not done on all ranks.
+func (m *Manager) Coordinating() bool {
+	return m.Coordinator.Len() > 0 || slices.ContainsFunc(m.open, func(t *transaction) bool { return t.id != 0 })
+}
+
 // Len counts the unfinished transactions in either role.
 func (m *Manager) Len() int { return len(m.open) + len(m.Parts()) + m.Coordinator.Len() }
 

@@ -260,7 +260,7 @@ func (p *part) checkInode(x *inodeChange) errno.Code {
 		return errno.EAGAIN // a rank has yet to learn of an earlier commit
 	case in.Purging:
 		return errno.ENOENT
-	case x.Got.None() && in.IsDir() && in.Dir().Header.Entries != 0:
+	case x.Got.None() && in.IsDir() && (in.Dir().Header.Entries != 0 || p.Requests.Caps.Cover.IsRoot(in)):
 		return errno.ENOTEMPTY
 	case isLink && in.IsDir():
 		return errno.EPERM

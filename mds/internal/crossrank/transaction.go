@@ -88,6 +88,9 @@ func (t *transaction) Plan(q *request.Request) errno.Code {
 	case t.Env.Now < t.retryAt:
 		return q.ParkUntil(t.retryAt, waitRetry)
 	case t.id == 0:
+		if e := q.AwaitThaw(nil); e != errno.OK {
+			return e
+		}
 		if e := t.draft(); e != errno.OK {
 			return e
 		}

@@ -57,6 +57,9 @@ func (g *Guard) authorise(q *request.Request, policy *confine.Policy) errno.Code
 	if v != errno.OK || confine.Exempt(q.Request) {
 		return v
 	}
+	if q.Op.OnSnapshots() {
+		return g.authoriseSnapshots(q, policy)
+	}
 	if _, e := q.Inode(q.Ino); e != errno.OK {
 		return e
 	}
@@ -76,6 +79,23 @@ func (g *Guard) authorise(q *request.Request, policy *confine.Policy) errno.Code
 		return e
 	}
 	return policy.CheckSecond(q.Request, in)
+}
+
+// authoriseSnapshots checks their root, on whichever rank that is. The shell checks a read's ticket.
+func (g *Guard) authoriseSnapshots(q *request.Request, policy *confine.Policy) errno.Code {
+	switch {
+	case q.Snap == nil || q.Snap.Dir == 0:
+		return errno.EACCES
+	case q.Op.ChangesSnapshots() && !q.Session.Key.MaySnapshot():
+		return errno.EPERM
+	case q.Op == wire.OpSnapRead:
+		return errno.OK
+	}
+	dir, e := g.namedInode(q, 0, q.Snap.Dir)
+	if e != errno.OK {
+		return e
+	}
+	return policy.CheckSnapshots(q.Request, dir)
 }
 
 func authoriseEntry(q *request.Request, dn *cache.Dentry, in *cache.Inode) errno.Code {

@@ -14,6 +14,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/cover"
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
@@ -67,6 +68,7 @@ type Deps struct {
 	Trace     *trace.Tracer
 	FragStats FragStats
 	Host      Host
+	Cover     *cover.Cover
 }
 
 // Stats count cap messages.
@@ -92,6 +94,7 @@ type Caps struct {
 	loners   agenda.Agenda[*cache.Inode]
 	delayed  map[holding][]*wire.CapUpdate // the first waits for a dirfrag, the others for the first
 	buffered map[*caps.Record]uint64       // the sizes that paused writers have reported
+	barred   []barredWriter
 }
 
 // holding names what one session holds on one inode.
@@ -156,7 +159,7 @@ func (c *Caps) allowed(in *cache.Inode, rec *caps.Record) caps.Bits {
 	if c.Subtrees.FrozenBy(in) != nil {
 		return caps.Pin
 	}
-	b := locker.Allowed(in, rec.Client) &^ c.Regions.forbidden(in, rec)
+	b := locker.Allowed(in, rec.Client) &^ c.Regions.forbidden(in, rec) &^ c.Cover.Forbidden(in, rec) &^ c.barredCaps(in, rec)
 	if b &^= c.inlineForbids(in, rec.Client, b); !b.Has(caps.FileWr) {
 		b &^= caps.FileLazy // reads are never lazy
 	}
@@ -261,7 +264,7 @@ func (c *Caps) tell(s *sessions.Session, in *cache.Inode, rec *caps.Record, may 
 	before, revoking := rec.Pending, rec.Revoking()
 	switch rec.Tell(may|caps.Pin, c.Env.Now) {
 	case caps.Grant:
-		in.Caps.Note(rec)
+		in.NoteCap(rec)
 		c.Send(s, in, rec, wire.CapGrantOp, rec.Pending&^before)
 		c.served(in, rec)
 	case caps.Revoke:
@@ -295,6 +298,7 @@ func (c *Caps) WatchLoner(in *cache.Inode, at int64) {
 func (c *Caps) Tick() {
 	c.Env.Timers.Stop(&c.timer)
 	c.Revokes.tick()
+	c.evictBarred()
 	c.Trimmer.tick()
 	for turn := c.Env.Turn(); c.loners.Next() <= c.Env.Now && turn.Next(); {
 		if at, in := c.loners.Take(); in.File() != nil && in.File().LonerAt == at && !in.Dropped() {

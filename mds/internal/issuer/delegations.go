@@ -62,8 +62,9 @@ func (d *Delegations) Imply(in *cache.Inode, s *sessions.Session, m *wire.Reques
 	c, implied := d.caps, m.ImpliedCap()
 	rec := c.Ensure(in, s)
 	rec.ID, rec.MaxSize, rec.Wanted = implied.ID, implied.MaxSize, m.Want&Issuable(in)
+	rec.Keep = Delegate(in.Parent()).Keep
 	rec.Show(implied.Pending)
-	in.Caps.Note(rec)
+	in.NoteCap(rec)
 	if implied.Pending.Has(caps.FileExcl) {
 		excl, _ := locker.IFile.Table().State("excl")
 		in.SetLoner(s.ID())

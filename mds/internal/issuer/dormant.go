@@ -81,7 +81,7 @@ func (d *ReadDelegations) Wake(in *cache.Inode, s *sessions.Session) (*wire.Inod
 	rec := c.Ensure(in, s)
 	rec.Pending, rec.Issued = rec.Pending|wire.DormantCaps, rec.Issued|wire.DormantCaps
 	rec.Show(0)
-	in.Caps.Note(rec)
+	in.NoteCap(rec)
 	if c.Refresh(in); c.allowed(in, rec).Has(rec.Pending) { // else the trace has the revoke
 		c.Trace.Reply(s, rec)
 	}

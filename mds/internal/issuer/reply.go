@@ -61,11 +61,15 @@ func (c *Caps) issue(in *cache.Inode, s *sessions.Session, wanted, extra caps.Bi
 	}
 	rec.Show(gain)
 	c.Trace.Reply(s, rec)
-	in.Caps.Note(rec)
+	in.NoteCap(rec)
 	c.served(in, rec)
+	return c.shownCap(in, rec), gain
+}
+
+func (c *Caps) shownCap(in *cache.Inode, rec *caps.Record) *wire.Cap {
 	shown := c.wireCap(rec)
-	shown.Inline = in.Rec.Inline() != nil
-	return shown, gain
+	shown.Inline, shown.Keep = in.Rec.Inline() != nil, c.keepFor(in, rec)
+	return shown
 }
 
 func (c *Caps) wireCap(rec *caps.Record) *wire.Cap {
@@ -176,9 +180,9 @@ func (c *Caps) RootStat(s *sessions.Session) (*wire.InodeStat, journal.Pos) {
 func (c *Caps) fillStat(in *cache.Inode, s *sessions.Session, st *wire.InodeStat, xattrs bool) journal.Pos {
 	v := &in.Rec
 	st.Ino, st.Attr, st.Target, st.Flags = v.Ino, in.Attr(), v.Target, v.Flags()
-	st.Realm, st.Embedded = c.Subtrees.Realm(in), c.Embedded(in)
+	st.Realm, st.Embedded = c.Subtrees.Realm(in), c.ShowsEmbedded(in)
 	if st.TruncSeq, st.TimeSeq = v.TruncSeq, v.TimeSeq; in.IsReg() {
-		st.SetFileLayout(v.Layout())
+		showLayout(s, v, st)
 		st.ContentVersion = c.contentVersion(in, s, st.Cap)
 		st.HeldElsewhere = v.Nlink == 0 && in.Caps.Len() > 1 // one is that of s
 	}
@@ -221,10 +225,8 @@ func (c *Caps) Send(s *sessions.Session, in *cache.Inode, rec *caps.Record, op w
 
 func (c *Caps) message(s *sessions.Session, in *cache.Inode, rec *caps.Record, op wire.CapOp, again bool) *wire.CapGrant {
 	c.Trace.Cap(s, rec, op, again)
-	shown := c.wireCap(rec)
-	shown.Inline = in.Rec.Inline() != nil
 	return &wire.CapGrant{Op: op, Again: again, Shared: c.FragStats.Distributed(in),
-		Stat: wire.InodeStat{Ino: in.Ino(), Cap: shown}}
+		Stat: wire.InodeStat{Ino: in.Ino(), Cap: c.shownCap(in, rec)}}
 }
 
 // Truncated tells the clients that may have clean pages of a truncation (4.3). Nobody holds Fr or Fw,

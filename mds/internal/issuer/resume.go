@@ -42,7 +42,7 @@ func (c *Caps) Resume(s *sessions.Session, m *wire.SessionResume, announce func(
 	for _, in := range pinned {
 		rec := c.Ensure(in, s)
 		rec.Show(caps.Pin)
-		in.Caps.Note(rec)
+		in.NoteCap(rec)
 	}
 	for in, rec := range c.Of(s) {
 		c.resend(s, in, rec)

@@ -87,6 +87,12 @@ func (c *Caps) update(s *sessions.Session, in *cache.Inode, rec *caps.Record, m 
 		c.Flush(s, in, m)
 	}
 	c.setWanted(in, rec, m.Wanted&rec.Wanted|c.Host.Permitted(s, in, m.Wanted&^rec.Wanted))
+	if KnowsSnapshots(s) {
+		rec.Mapped = m.Mapped
+		in.NoteCap(rec)
+	} else if before.Has(caps.FileWr) {
+		SuspectMapping(s, in, rec)
+	}
 	c.noteBuffered(in, rec, m.BufferedSize)
 	c.Regions.claim(rec, m.Claim)
 	c.replan(in)
@@ -96,7 +102,7 @@ func (c *Caps) update(s *sessions.Session, in *cache.Inode, rec *caps.Record, m 
 	if rec.Issued != before {
 		c.Engine.Changed(in)
 	}
-	if rec.Wanted&^rec.Pending != 0 || len(opens(in)) > 0 {
+	if rec.Wanted&^rec.Pending != 0 || len(opens(in)) > 0 || rec.Pending&c.Cover.Forbidden(in, rec) != 0 {
 		c.Engine.Reissue(in)
 	}
 }
@@ -110,7 +116,7 @@ func (c *Caps) setWanted(in *cache.Inode, rec *caps.Record, wanted caps.Bits) {
 	}
 	if wanted != rec.Wanted {
 		rec.Wanted = wanted
-		in.Caps.Note(rec)
+		in.NoteCap(rec)
 		c.changed(in)
 	}
 }

@@ -70,6 +70,16 @@ func (m *Migrator) Phase(root wire.Ino) Phase {
 	return None
 }
 
+// Frozen reports whether an export has frozen its subtree.
+func (m *Migrator) Frozen() bool {
+	for _, x := range m.exports {
+		if x.phase >= Draining {
+			return true
+		}
+	}
+	return false
+}
+
 // drivenBy returns the export of the inode that q addresses if q drives it, or nil.
 func (m *Migrator) drivenBy(q *request.Request) *export {
 	if x := m.exports[q.Ino]; x != nil && x.Req == q.ID() {
@@ -181,6 +191,9 @@ func (x *export) prepare() errno.Code {
 		if x.FileLocks.AwaitImports(x.q.Request) { // some may be in this subtree
 			return errno.Parked
 		}
+		if x.AfterCut != nil && x.AfterCut(x.q.Waker()) {
+			return x.q.Park("a snapshot is being taken")
+		}
 		return x.freeze()
 	}
 	if x.late {
@@ -239,6 +252,7 @@ func (x *export) offer() {
 		}
 		msg.Header = header.Append(nil)
 	}
+	x.Caps.Cover.Stamp(in)
 	msg.Dentry = in.Primary().Encode()
 	x.send(x.To, msg)
 }

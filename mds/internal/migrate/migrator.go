@@ -96,6 +96,9 @@ type Migrator struct {
 	callbacks waits.List     // of ended moves
 	trimmedAt journal.Pos    // the journal's end after the last trim of this step
 	Counts    FreezeCounts
+
+	// AfterCut defers fn, and returns true, while a snapshot is being taken. It may be nil.
+	AfterCut func(fn func()) bool
 }
 
 // New returns an idle Migrator.

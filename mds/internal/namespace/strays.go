@@ -1,9 +1,13 @@
 package namespace
 
 import (
+	"slices"
+
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/holds"
 	"github.com/capstan-fs/capstan/mds/internal/purge"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -12,6 +16,7 @@ import (
 // rank's next holder delete again what may be gone.
 type Strays struct {
 	*purge.Queue
+	Holds    *holds.Holds
 	tree     *Tree
 	sessions *sessions.Table
 }
@@ -61,10 +66,29 @@ func (s *Strays) DropContents(in *cache.Inode) (wire.ObjectID, bool) {
 	return s.tree.Cache.DropContents(in)
 }
 
-// Remove leaves a directory a tombstone in the index if there are other ranks. The index entries of
+// Remove first releases what clones hold.
+func (s *Strays) Remove(purged []*cache.Inode) {
+	plain := func(in *cache.Inode) bool { return len(in.Rec.Snapshots().Origins) == 0 }
+	clones := slices.DeleteFunc(slices.Clone(purged), plain)
+	if len(clones) == 0 {
+		s.remove(purged)
+		return
+	}
+	purged = slices.Clone(purged)
+	released := waits.Countdown(len(clones), func() {
+		if s.tree.Env.Active() { // or else the next holder of the rank purges them again
+			s.remove(purged)
+		}
+	})
+	for _, in := range clones {
+		s.Holds.Release(in, released)
+	}
+}
+
+// remove leaves a directory a tombstone in the index if there are other ranks. The index entries of
 // its former children may still name it, and must lead to this rank until the journal has expired
 // and they are rewritten. A tombstone that a crash leaves behind does no harm.
-func (s *Strays) Remove(purged []*cache.Inode) {
+func (s *Strays) remove(purged []*cache.Inode) {
 	ent := s.tree.Updates.Begin()
 	for _, in := range purged {
 		in.Primary().Dir().NotePurged(in.Ino(), in.IsDir() && s.tree.Env.HadOthers())

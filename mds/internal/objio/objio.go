@@ -2,6 +2,7 @@
 package objio
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/capstan-fs/capstan/journal"
@@ -29,6 +30,9 @@ type Op struct {
 	Obj     wire.ObjectID
 	Ops     []wire.ObjOp
 	Barrier wire.Epoch
+
+	Keep        *wire.Keep
+	Snap, Other wire.SnapID
 }
 
 // Client tracks the unanswered operations. Its callers limit their number.
@@ -39,6 +43,9 @@ type Client struct {
 	token   uint64
 	pending map[uint64]Done
 	held    stamp.Queue[Op]
+
+	// Keep says what a change of an object must keep for snapshots. It may be nil.
+	Keep func(name string) *wire.Keep
 }
 
 // New returns a client that passes operations to send.
@@ -57,10 +64,31 @@ func (c *Client) RaiseBarrier(e wire.Epoch) { c.barrier = max(c.barrier, e) }
 func (c *Client) Do(after journal.Pos, obj wire.ObjectID, ops []wire.ObjOp, done Done) {
 	c.token++
 	c.pending[c.token] = done
-	op := Op{c.token, obj, ops, c.barrier}
+	op := Op{Token: c.token, Obj: obj, Ops: ops, Barrier: c.barrier}
 	mutates := slices.ContainsFunc(ops, func(o wire.ObjOp) bool { return o.Kind.Mutates() })
+	if mutates && c.Keep != nil {
+		op.Keep = c.Keep(obj.Name)
+	}
 	if !mutates || !c.held.Hold(op, after, c.log.Durable()) {
 		c.Deliver(op)
+	}
+}
+
+// ReadAt reads an object in a snapshot. See wire.OSDOp for other.
+func (c *Client) ReadAt(snap, other wire.SnapID, obj wire.ObjectID, ops []wire.ObjOp, done Done) {
+	c.token++
+	c.pending[c.token] = done
+	c.Deliver(Op{Token: c.token, Obj: obj, Ops: ops, Barrier: c.barrier, Snap: snap, Other: other})
+}
+
+// Unanswered returns a function that reports whether any of the present operations still is.
+func (c *Client) Unanswered() func() bool {
+	tokens := slices.Collect(maps.Keys(c.pending))
+	return func() bool {
+		for len(tokens) > 0 && c.pending[tokens[0]] == nil {
+			tokens = tokens[1:]
+		}
+		return len(tokens) > 0
 	}
 }
 

@@ -137,6 +137,9 @@ func (s *Server) newInode(q *request.Request, dir *cache.Inode, ino wire.Ino) (*
 	case 0:
 		return nil, errno.EINVAL
 	case record.ModeReg:
+		if !q.Replayed && !q.Async() && s.Caps.Barred(q.Session, dir) {
+			return nil, s.refuseOlder(q, dir, errno.EROFS)
+		}
 		l, e := s.Layouts.ForCreate(q, dir)
 		if e != errno.OK {
 			return nil, e

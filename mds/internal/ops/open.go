@@ -4,6 +4,7 @@ import (
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/issuer"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 )
 
@@ -24,6 +25,9 @@ func (s open) Apply(q *request.Request) errno.Code {
 	if q.Reclaims() && q.In.IsReg() && q.Want.Has(caps.FileWr) {
 		s.Caps.CoverRange(q.Session, q.In, q.Attr.Size)
 	}
+	if q.PID == 0 && q.In.IsReg() && !issuer.KnowsSnapshots(q.Session) { // it was open before an export
+		issuer.SuspectMapping(q.Session, q.In, s.Caps.Ensure(q.In, q.Session))
+	}
 	return q.ReplyInode(q.In)
 }
 
@@ -35,6 +39,10 @@ func (s *Server) mayOpen(q *request.Request) errno.Code {
 	case q.In.IsReg() && !understands(q.Session, q.In.Rec.Layout()):
 		q.DependOn(&q.In.Stamp)
 		return errno.EOPNOTSUPP
+	case len(q.In.Rec.Snapshots().Origins) > 0 && !issuer.KnowsSnapshots(q.Session):
+		return s.refuseOlder(q, q.In, errno.EOPNOTSUPP)
+	case !q.Replayed && q.Want.Has(caps.FileWr) && s.Caps.Barred(q.Session, q.In):
+		return s.refuseOlder(q, q.In, errno.EROFS)
 	case q.Replayed || s.Caps.MayOpen(q.In, q.Session, q.Want): // a replay gets no caps
 		return errno.OK
 	}
@@ -43,4 +51,13 @@ func (s *Server) mayOpen(q *request.Request) errno.Code {
 		return q.Park(request.WaitInline)
 	}
 	return q.Park(request.WaitCaps)
+}
+
+// refuseOlder turns away a client that knows neither snapshots nor clones.
+func (s *Server) refuseOlder(q *request.Request, in *cache.Inode, e errno.Code) errno.Code {
+	if q.DependOn(&in.Stamp); s.Env.Now >= s.nextOlderWarning {
+		s.nextOlderWarning = s.Env.Now + 1e9
+		s.Env.Warnf("the mount %s needs version 0.3.0 for %q, which has snapshots or is a clone", q.Session.Mount(), s.Replicas.Ancestors.Path(in))
+	}
+	return e
 }

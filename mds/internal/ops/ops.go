@@ -43,7 +43,8 @@ type Server struct {
 	Recreated func(*sessions.Session, *cache.Inode)
 	Layouts   *layout.Policy
 
-	vxattrs map[string]Vxattr
+	vxattrs          map[string]Vxattr
+	nextOlderWarning int64
 }
 
 // Register adds the operations to the pipeline.
@@ -66,6 +67,7 @@ func (s *Server) Register() {
 	add(rename{s}, wire.OpRename)
 	add(setattr{s}, wire.OpSetattr)
 	add(setxattr{s}, wire.OpSetxattr, wire.OpRmxattr)
+	add(clone{s}, wire.OpClone)
 	add(atime{s}, wire.OpAtime)
 	s.Requests.Unfinished = s.unfinished
 	s.vxattrs = s.statisticsVxattrs()

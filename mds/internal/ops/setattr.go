@@ -94,6 +94,7 @@ func (s setattr) setSize(in *cache.Inode, size uint64) (shrinks bool) {
 		rec.TruncSeq++
 	}
 	rec.Size, rec.Sparse = size, rec.Sparse || size > old
+	rec.SetOrigins(rec.Snapshots().Origins, size)
 	rec.Ranges = nil // they are granted again with the next Fw
 	s.Stats.Resized(in, old)
 	setMtime(in, s.Env.Wall)

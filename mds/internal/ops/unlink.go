@@ -73,7 +73,7 @@ func checkRemoval(q *request.Request, in *cache.Inode, wantDir bool) errno.Code 
 	case !wantDir && in.IsDir():
 		return errno.EISDIR
 	case wantDir:
-		if q.DependOn(&in.ContentsStamp); in.Dir().Header.Entries != 0 {
+		if q.DependOn(&in.ContentsStamp); in.Dir().Header.Entries != 0 || q.HasSnapshots(in) {
 			return errno.ENOTEMPTY
 		}
 	}

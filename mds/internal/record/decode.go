@@ -23,7 +23,9 @@ func DecodeDentry(b []byte) (rec Dentry, err error) {
 	if len(b) > 0 && (b[0] == 3 || b[0] == 4) {
 		return decodeOldDentry(b)
 	}
-	err = wire.Unmarshal(b, &rec)
+	if err = wire.Unmarshal(b, &rec); err == nil && rec.Inode != nil {
+		_, err = DecodeSnaps(rec.Inode.Snaps)
+	}
 	return rec, err
 }
 

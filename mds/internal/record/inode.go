@@ -67,7 +67,7 @@ type Extra struct {
 	Inline []byte   // all data of a small file; never changed in place
 	Quota  []uint64 // see Limits
 	Pin    int32
-	Snaps  []byte // reserved
+	Snaps  []byte // see the type Snaps
 	Nest   *Rstat
 
 	XattrBytes uint32 `wire:"optional,3"` // this and Links: see Charge
@@ -233,4 +233,10 @@ func (v *Inode) Flags() wire.InodeFlags {
 		return wire.InodeFlags(binary.BigEndian.Uint32(val))
 	}
 	return 0
+}
+
+// Attr returns the attributes. Those of a directory lack what its header has.
+func (v *Inode) Attr() wire.Attr {
+	return wire.Attr{Mode: v.Mode, UID: v.UID, GID: v.GID, Nlink: v.Nlink, Rdev: v.Rdev, Size: v.Size, Sparse: v.Sparse,
+		Atime: v.Atime, Mtime: v.Mtime, Ctime: v.Ctime, Btime: v.Btime, Change: v.Change}
 }

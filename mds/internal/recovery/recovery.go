@@ -113,11 +113,14 @@ type Recovery struct {
 }
 
 // Start begins with the replay of the journal.
-func (r *Recovery) Start() {
+func (r *Recovery) Start() { r.StartAfter(func(next func()) { next() }) }
+
+// StartAfter is Start with something to read before the journal.
+func (r *Recovery) StartAfter(read func(next func())) {
 	must.Holdf(!r.Running() && !r.Log.Writable(), "rank started twice")
 	r.clients = map[*sessions.Session]*client{}
 	r.Host.Enter(clustermap.RankReplay)
-	r.Log.Resume(applier{r}, r.Followed)
+	read(func() { r.Log.Resume(applier{r}, r.Followed) })
 }
 
 // Running reports whether the rank has started and has not been active yet.

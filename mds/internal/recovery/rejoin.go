@@ -26,7 +26,8 @@ func (r *Recovery) installCap(s *sessions.Session, in *cache.Inode, c wire.Recon
 		issued &^= caps.AnyWrite | caps.FileAppend // Fw is never issued before its range is durable
 	}
 	rec.Show(issued)
-	in.Caps.Note(rec)
+	issuer.SuspectMapping(s, in, rec)
+	in.NoteCap(rec)
 	if err := in.Caps.Exclusive(); err != nil {
 		// One of two clients is wrong. The fence stops its writes, and the quiet period its cache.
 		r.Env.Errorf("session %v claims %v: %v", s.Instance, issued, err)
@@ -38,7 +39,7 @@ func (r *Recovery) installCap(s *sessions.Session, in *cache.Inode, c wire.Recon
 	if rec.Wanted = c.Wanted & issuer.Issuable(in); !r.Access.MayWrite(s, in) {
 		rec.Wanted &^= confine.WriteCaps
 	}
-	in.Caps.Note(rec)
+	in.NoteCap(rec)
 	r.Caps.Regions.Restore(rec, c.Region)
 	if issued&(caps.FileWr|caps.FileBuffer) != 0 {
 		rec.MaxSize = issuer.RangeEnd(in, s)

@@ -292,6 +292,9 @@ func (q *Request) attempt() (e errno.Code) {
 	default:
 		e = p.Guard.Plan(q)
 	}
+	if e == errno.OK {
+		e = q.awaitThaws()
+	}
 	if e != errno.OK {
 		q.releaseVersions()
 		return e

@@ -48,7 +48,7 @@ func (q *Request) StatDir(dir *cache.Inode) *wire.InodeStat {
 		return nil
 	}
 	return &wire.InodeStat{Ino: dir.Ino(), Valid: wire.MaskFile | wire.MaskLink, Attr: dir.Attr(),
-		Realm: q.p.Subtrees.Realm(dir), Embedded: q.p.Caps.Embedded(dir)}
+		Realm: q.p.Subtrees.Realm(dir), Embedded: q.p.Caps.ShowsEmbedded(dir)}
 }
 
 // Reply sends rep once Stamp is durable, and returns OK. The reply to an update is early: it does

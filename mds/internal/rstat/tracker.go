@@ -37,6 +37,8 @@ type Tracker struct {
 	}
 	// RecallDelegations has clients send their changes below dirs. If there are any, it calls done.
 	RecallDelegations func(dirs []wire.Ino, done func()) bool
+	// InSnapshots reports whether any snapshot may contain an inode.
+	InSnapshots func(*cache.Inode) bool
 	// MixedFormats keeps RChange, RXattrBytes and RLinks at zero, so that ranks of older versions
 	// can read all records.
 	MixedFormats bool
@@ -69,6 +71,7 @@ type Tracker struct {
 func New(d replica.Deps, locks *replica.Rstats, txns Transactions, lagNs *int64) *Tracker {
 	s := &Tracker{d: d, txns: txns, lagNs: lagNs, locks: locks, reports: map[wire.Ino]*report{},
 		queries: map[query]bool{}}
+	s.InSnapshots = func(*cache.Inode) bool { return false }
 	s.edits.byIno = map[wire.Ino]*edit{}
 	s.Hooks.Gather, locks.Deltas = locks.Read, s
 	return s

@@ -27,7 +27,7 @@ func (x *Export) FragOf() *cache.Dir {
 // BeginExport registers x.
 func (t *Table) BeginExport(x *Export) {
 	t.exports[x.Root.Ino()] = x
-	t.Shortcuts.forget()
+	t.Shortcuts.Forget()
 }
 
 // EndExport removes x. The caller wakes it once the subtree is thawed.

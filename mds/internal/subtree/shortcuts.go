@@ -10,8 +10,8 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// A request walks its ancestors to find a quota, a layout, a pin, an export or the path of its key.
-// Trees can be of any depth, so long walks skip the plain directories: those with none of these.
+// A request walks its ancestors to find a quota, a layout, a pin, a snapshot, an export or the path of
+// its key. Trees can be of any depth, so long walks skip the plain directories, which have none.
 const (
 	// KeptLevels is how many plain directories a walk still visits below one that is not plain, such as
 	// the root. So it sees that many leading components of a path.
@@ -24,6 +24,9 @@ const (
 // of them moves or ceases to be plain.
 type Shortcuts struct {
 	Eager bool // every walk looks for shortcuts, so that Check has something to check (tests)
+
+	// HasSnapshots may be nil. Forget must follow whenever it becomes true for a directory.
+	HasSnapshots func(wire.Ino) bool
 
 	table *Table
 	dirs  map[wire.Ino]shortcut // cached directories only, each with the rest of its run
@@ -86,6 +89,7 @@ func (s *Shortcuts) plain(in *cache.Inode) bool {
 	hidden := func(x wire.KV) bool { return strings.HasPrefix(x.Key, record.HiddenXattrs) }
 	return in.IsDir() && !in.IsStub() && !in.IsFrag() && parent != nil && !parent.IsSystem() &&
 		in.Rec.Limits().IsZero() && in.Rec.ExportPin() == 0 && !slices.ContainsFunc(in.Rec.Xattrs, hidden) &&
+		!in.Rec.HasSnaps() && (in.Container() == parent || !in.Container().Rec.HasSnaps()) && (s.HasSnapshots == nil || !s.HasSnapshots(in.Ino())) &&
 		t.rows[in.Ino()] == nil && t.exports[in.Ino()] == nil && t.exports[in.Container().Ino()] == nil
 }
 
@@ -94,14 +98,15 @@ func (s *Shortcuts) holds(c shortcut) bool { return c.dir.Parent() == c.parent &
 // Changed follows every change of an inode's record or primary dentry.
 func (s *Shortcuts) Changed(ino wire.Ino) {
 	if c, known := s.dirs[ino]; known && !s.holds(c) {
-		s.forget()
+		s.Forget()
 	}
 }
 
 // Dropped follows the removal of an inode from the cache, which its descendants leave too.
 func (s *Shortcuts) Dropped(ino wire.Ino) { delete(s.dirs, ino) }
 
-func (s *Shortcuts) forget() { s.dirs = nil }
+// Forget drops all shortcuts.
+func (s *Shortcuts) Forget() { s.dirs = nil }
 
 // Check panics if a shortcut is outdated.
 func (s *Shortcuts) Check() {

@@ -96,7 +96,7 @@ func NewTable(e *env.Env) *Table {
 // Set replaces or removes a row. It returns the old one, or nil, and one for rec.
 func (t *Table) Set(rec record.Subtree) (old, m *Row) {
 	t.version++
-	t.Shortcuts.forget()
+	t.Shortcuts.Forget()
 	old, m = t.rows[rec.Ino], &Row{Subtree: rec, version: t.version}
 	if t.rows[rec.Ino] = m; rec.State == record.NoSubtree {
 		delete(t.rows, rec.Ino)

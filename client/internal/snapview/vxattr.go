@@ -1,0 +1,134 @@
+package snapview
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/capstan-fs/capstan/client/internal/extent"
+	"github.com/capstan-fs/capstan/client/internal/objio"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/objecter"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Vxattr returns a virtual xattr.
+func (v *View) Vxattr(o *op.Op, ino wire.Ino, name string) ([]byte, error) {
+	if IsSnapDir(ino) {
+		m, err := v.Ask(o, wire.OpSnapList, wire.SnapRequest{Dir: Live(ino), Other: math.MaxUint64})
+		if err != nil || name != wire.SnapScheduleXattr || m.Schedule == nil {
+			return nil, cmp.Or(err, error(syscall.ENODATA))
+		}
+		return json.Marshal(m.Schedule)
+	}
+	n, err := v.node(o, ino)
+	if err != nil {
+		return nil, err
+	}
+	switch other, compares := strings.CutPrefix(name, wire.SnapChangedXattr); {
+	case compares:
+		return v.changed(o, n, other)
+	case name == wire.SnapIDXattr:
+		return fmt.Append(nil, n.snap.id), nil
+	case name == wire.SnapTimeXattr:
+		return fmt.Appendf(nil, "%d.%09d", n.snap.created.Sec, n.snap.created.Nsec), nil
+	case name == wire.SnapKeptXattr && n.up == nil:
+		m, err := v.Ask(o, wire.OpSnapUsage, wire.SnapRequest{Dir: n.snap.root, ID: n.snap.id})
+		if err != nil {
+			return nil, err
+		}
+		return fmt.Append(nil, m.KeptBytes), nil
+	case n.isDir():
+		d, err := v.dirOf(o, n)
+		if err != nil {
+			return nil, err
+		}
+		values := map[string]uint64{"ceph.dir.entries": d.Entries, "ceph.dir.rbytes": d.RBytes, "ceph.dir.rfiles": d.RFiles}
+		if value, known := values[name]; known {
+			return fmt.Append(nil, value), nil
+		}
+	}
+	return nil, syscall.ENODATA
+}
+
+// changed says what may differ in another snapshot of the same root, in items that end with NUL. It fails
+// with E2BIG if they do not fit an xattr.
+func (v *View) changed(o *op.Op, n *node, otherID string) (list []byte, _ error) {
+	other, err := strconv.ParseUint(otherID, 10, 64)
+	if err != nil || other == 0 {
+		return nil, syscall.EINVAL
+	}
+	add := func(item string) error {
+		if list = append(append(list, item...), 0); len(list) > wire.MaxXattrValue {
+			return syscall.E2BIG
+		}
+		return nil
+	}
+	if n.isDir() {
+		err = v.changedNames(o, n, wire.SnapID(other), add)
+	} else {
+		err = v.changedRanges(o, n, wire.SnapID(other), add)
+	}
+	return list, cmp.Or(v.check(o, n.snap), err)
+}
+
+// changedNames includes the directories below which something has changed.
+func (v *View) changedNames(o *op.Op, n *node, other wire.SnapID, add func(string) error) error {
+	d, err := v.dirOf(o, n)
+	if err != nil {
+		return err
+	}
+	return v.readAll(o, n.snap, d.all(), wire.SnapRequest{Part: wire.SnapChanged, Other: other}, func(_ *dirfrag, m *wire.SnapReply) (err error) {
+		for i := 0; i < len(m.Entries) && err == nil; i++ {
+			err = add(m.Entries[i].Name)
+		}
+		return err
+	})
+}
+
+// changedRanges gives "OFFSET END" for each run of changed objects. Data that is not in the file's own
+// objects is described as "inline HASH" or "origin SIZE", which is the same in both snapshots unless it
+// has changed.
+func (v *View) changedRanges(o *op.Op, n *node, other wire.SnapID, add func(string) error) (err error) {
+	st := n.stat()
+	if len(st.InlineData) > 0 {
+		return add(fmt.Sprintf("inline %x", sha256.Sum256(st.InlineData)))
+	}
+	for i := 0; i < len(st.Origins) && err == nil; i++ {
+		err = add(fmt.Sprint("origin ", st.Origins[i].Size))
+	}
+	layout, osds, run := st.FileLayout(), v.OSDs, extent.Range{}
+	opt := objecter.Options{Barrier: v.Sessions.Barrier(), Ticket: st.Ticket, Snap: n.snap.id, Other: other}
+	endRun := func() {
+		if run.End > 0 && err == nil {
+			err = add(fmt.Sprint(run.Off, run.End))
+		}
+	}
+	for from, to := layout.Objects(0, st.Attr.Size); from < to && err == nil; {
+		obj := wire.DataObject(layout.Pool, st.Ino, from)
+		var batch *objio.Batch
+		if batch, err = objio.Await(o, n.id, 1, func(b *objio.Batch, _ int) {
+			osds.Submit(obj, wire.ListObjects(from, to, wire.MaxListed), opt, func(r objecter.Result, err error) { b.Slot(0, obj)(r.Errno, r.Ops, err) })
+		}); err != nil {
+			break
+		}
+		var l wire.ObjListing
+		l, err = wire.DecodeListing(batch.Results[0], from, to)
+		for _, changed := range l.Objects {
+			r := extent.Between(layout.FileOffset(changed.Index, 0), min(layout.FileEnd(changed.Index, uint64(layout.ObjectSize)), st.Attr.Size))
+			if r.Off > run.End {
+				endRun()
+				run = r
+			}
+			run.End = max(run.End, r.End)
+		}
+		from = l.Next
+	}
+	endRun()
+	return err
+}

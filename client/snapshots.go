@@ -1,0 +1,74 @@
+package client
+
+import (
+	"errors"
+	"syscall"
+
+	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/snapio"
+	"github.com/capstan-fs/capstan/client/internal/snapview"
+	"github.com/capstan-fs/capstan/internal/base/mountstate"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Snapshots are reached by the usual calls, below the name .snap of any directory. This file has the rest.
+
+// InSnapshot reports whether a number is that of a .snap directory or of something below one.
+func InSnapshot(ino wire.Ino) bool { return snapio.InSnapshot(ino) }
+
+// Snapshots lists those of a directory, oldest first. With 0 it lists all, including the deleted ones that
+// still take space; that needs an unrestricted key.
+func (c *Client) Snapshots(k *Caller, dir wire.Ino) ([]wire.Snapshot, error) {
+	return viewed(c, k, dir, c.snaps.List)
+}
+
+// Clone gives a file that Mknod has just made the data and times of a file in a snapshot, without a copy.
+// It reports false, and does nothing, for a file that must be copied instead. The caller checks permissions.
+func (c *Client) Clone(k *Caller, from, to wire.Ino) (bool, error) {
+	return named(c, k, to, func(o *op.Op, in *inode.Inode) (bool, error) { return c.snaps.Clone(o, from, in) })
+}
+
+// viewed is named for an inode that is InSnapshot.
+func viewed[T any](c *Client, k *Caller, ino wire.Ino, f func(*op.Op, wire.Ino) (T, error)) (T, error) {
+	o := c.env.Begin(k)
+	defer o.End()
+	return f(o, ino)
+}
+
+// reading runs a call that reads the data of f.
+func reading[T any](c *Client, o *op.Op, f *File, read func() (T, error)) (T, error) {
+	if f.snap != nil {
+		return snapview.Use(c.snaps, o, f.snap, read)
+	}
+	return read()
+}
+
+func snapshotFile(h *snapview.Handle) *File { return &File{Keep: true, h: &h.Handle, snap: h} }
+
+// lookupSnapDir prefers a real entry of that name.
+func lookupSnapDir(c *Client, k *Caller, dir wire.Ino) (Entry, error) {
+	e, err := c.lookup(k, dir, wire.SnapDirName)
+	if !errors.Is(err, syscall.ENOENT) {
+		return e, err
+	} else if e.TTL > 0 {
+		c.cached(dir, func(dir *inode.Inode) { c.kernel.Written(dir, false, wire.SnapDirName) })
+	}
+	return viewed(c, k, dir, c.snaps.SnapDir)
+}
+
+// restoreSnapshots adds the predecessor's open files in snapshots.
+func restoreSnapshots(c *Client, state *mountstate.State, files map[uint64]*File) {
+	const nodeBits = snapio.SnapshotBit<<1 - 1
+	defer c.env.Begin(nil).End()
+	for _, d := range state.Dirs.All() {
+		c.snaps.Restore(wire.Ino(d.Node)&nodeBits, wire.Ino(d.Parent)&nodeBits, d.Name.String(), d.Lookups)
+	}
+	for _, saved := range state.Files.All() {
+		if InSnapshot(saved.Ino) {
+			c.snaps.Restore(saved.Ino, wire.Ino(saved.ErrorsSeen), saved.Name.String(), 1)
+			h := c.snaps.NewHandle(saved.Ino)
+			h.Saved, files[saved.Handle] = saved, snapshotFile(h)
+		}
+	}
+}

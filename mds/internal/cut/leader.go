@@ -1,0 +1,249 @@
+package cut
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/capstan-fs/capstan/locker"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/snaptable"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// syncNs is how long a change of the table waits for the other ranks. One that misses it reads the
+// table at the next round.
+const syncNs = 1e9
+
+// Leader changes the table, at rank 0. It does one thing at a time.
+type Leader struct {
+	Own *Participant
+
+	rows     []wire.Snapshot // of the last change
+	wait     func()          // runs in each turn until it is replaced
+	round    *wire.SnapRound
+	waiting  []wire.Rank
+	answers  []*wire.SnapAnswer
+	failure  string
+	deadline timer.Timer
+	moved    bool
+}
+
+// Outcome is what became of one snapshot of a cut.
+type Outcome struct {
+	Row    wire.Snapshot // live, or deleted for the following reason
+	Errno  errno.Code    // EAGAIN: another attempt may succeed
+	Reason string
+}
+
+// Inactive names a rank that keeps a cut from beginning, or returns "".
+func (l *Leader) Inactive() string {
+	for _, n := range Ranks(l.Own.Env)[1:] {
+		if !l.Own.Env.PeerActive(n) {
+			return fmt.Sprintf("rank %d is not active", n)
+		}
+	}
+	return ""
+}
+
+// Commit stores a change, and gives the active ranks a moment to learn it.
+func (l *Leader) Commit(c snaptable.Change, done func()) {
+	ranks := slices.DeleteFunc(Ranks(l.Own.Env), func(n wire.Rank) bool { return n != 0 && !l.Own.Env.PeerActive(n) })
+	l.store(c, wire.SnapRound{Phase: wire.SnapSync, Ranks: ranks}, syncNs, done)
+}
+
+// Release reports whether all ranks and clients have stopped naming the snapshots that are being trimmed.
+func (l *Leader) Release(done func(ok bool)) {
+	l.ask(wire.SnapRound{Phase: wire.SnapRelease, Ranks: Ranks(l.Own.Env)}, prepareNs, func() { done(l.failure == "") })
+}
+
+func (l *Leader) store(c snaptable.Change, m wire.SnapRound, limitNs int64, done func()) {
+	table := l.Own.Cover.Table
+	l.Own.Object.Write(table.Header, c, func(err error) {
+		if err != nil {
+			l.Own.Env.Fail(fmt.Errorf("mds: %w", err))
+			return
+		}
+		for _, s := range c.Schedules {
+			table.SetSchedule(s)
+		}
+		if len(c.Rows) == 0 { // schedules concern no other rank
+			done()
+			return
+		}
+		l.rows, m.Version = c.Rows, table.Version+1
+		l.ask(m, limitNs, done)
+	})
+}
+
+// ask runs one round. done finds its outcome in l.answers and l.failure.
+func (l *Leader) ask(m wire.SnapRound, limitNs int64, done func()) {
+	p := l.Own
+	m.Round, m.Version, m.Rows = p.Env.NewID(), max(m.Version, p.Cover.Table.Version), l.rows
+	l.round, l.waiting, l.answers, l.failure, l.moved = &m, slices.Clone(m.Ranks), nil, "", true
+	p.Env.Timers.Set(&l.deadline, p.Env.Now+limitNs)
+	for _, n := range m.Ranks[1:] {
+		l.PeerUp(n)
+	}
+	p.OnRound(&m)
+	l.wait = func() {
+		if p.answer != nil {
+			l.OnAnswer(0, p.answer)
+		}
+		for _, n := range l.waiting {
+			if l.deadline.Due(p.Env.Now) || n != 0 && !p.Env.PeerActive(n) {
+				l.failure = cmp.Or(l.failure, fmt.Sprintf("rank %d has not answered in time", n))
+			}
+		}
+		if len(l.waiting) == 0 || l.failure != "" {
+			l.wait, l.waiting, l.moved = nil, nil, true
+			p.Env.Timers.Stop(&l.deadline)
+			done()
+		}
+	}
+}
+
+// PeerUp sends the round to a rank that has not answered it.
+func (l *Leader) PeerUp(n wire.Rank) {
+	if slices.Contains(l.waiting, n) && l.Own.Env.PeerActive(n) {
+		l.Own.Peers.Send(n, 0, l.round)
+	}
+}
+
+// OnAnswer takes the answer of a rank.
+func (l *Leader) OnAnswer(from wire.Rank, m *wire.SnapAnswer) {
+	if i := slices.Index(l.waiting, from); i >= 0 && m.Round == l.round.Round {
+		if l.waiting, l.answers = slices.Delete(l.waiting, i, i+1), append(l.answers, m); m.Failure != "" {
+			l.failure = fmt.Sprintf("rank %d: %s", from, m.Failure)
+		}
+	}
+}
+
+// Run continues, and reports whether it has begun or ended a round.
+func (l *Leader) Run() (moved bool) {
+	if l.wait != nil {
+		l.wait()
+	}
+	moved, l.moved = l.moved, false
+	return moved
+}
+
+// Blockers says what the present round waits for.
+func (l *Leader) Blockers() []waits.Blocker {
+	if len(l.waiting) > 0 && l.waiting[0] != 0 {
+		return waits.Rank(l.waiting[0], "to do its part of a snapshot")
+	}
+	return l.Own.Blockers()
+}
+
+// attempt is one cut.
+type attempt struct {
+	*Leader
+	request  wire.SnapRound
+	outcomes []Outcome
+	roots    []wire.KV
+	done     func([]Outcome)
+}
+
+// Cut makes one attempt to take snapshots, of which it needs root, name and nonce.
+func (l *Leader) Cut(rows []wire.Snapshot, budgetNs int64, done func([]Outcome)) {
+	first := l.Own.Cover.Table.Last + 1
+	a := &attempt{Leader: l, done: done, request: wire.SnapRound{Phase: wire.SnapPrepare, Cut: first, Ranks: Ranks(l.Own.Env), BudgetNs: budgetNs}}
+	for i := range rows {
+		rows[i].ID, rows[i].State = first+wire.SnapID(i), wire.SnapPending
+		a.outcomes = append(a.outcomes, Outcome{Row: rows[i]})
+	}
+	l.store(snaptable.Change{Rows: rows}, a.request, prepareNs, a.then(a.lock))
+}
+
+// then returns a function that goes on unless the round has failed.
+func (a *attempt) then(next func()) func() {
+	return func() {
+		if a.failure == "" && a.request.Phase != wire.SnapConfirm {
+			a.readReports()
+		}
+		if a.failure != "" || !slices.ContainsFunc(a.outcomes, func(o Outcome) bool { return o.Errno == errno.OK }) {
+			a.publish()
+		} else {
+			next()
+		}
+	}
+}
+
+func (a *attempt) readReports() {
+	if a.roots = nil; a.Own.freeze == nil {
+		a.failure = "the tree could not be stored in time"
+		return
+	}
+	reports, barrier := map[wire.Ino][]wire.SnapRootReport{}, wire.Epoch(0)
+	for _, answer := range a.answers {
+		barrier = max(barrier, answer.Barrier)
+		for _, r := range answer.Roots {
+			reports[r.Ino] = append(reports[r.Ino], r)
+		}
+	}
+	for i := range a.outcomes {
+		o := &a.outcomes[i]
+		if o.Row.Barrier, o.Row.Created = barrier, a.Own.Env.Wall; len(reports[o.Row.Root]) == 0 && o.Errno == errno.OK {
+			o.Errno, o.Reason = errno.ESTALE, "no rank has the directory"
+		}
+		for _, r := range reports[o.Row.Root] {
+			if r.Refusal != "" {
+				o.Errno, o.Reason = errno.EBUSY, r.Refusal
+			} else if len(r.Dentry) > 0 {
+				o.Row.Path, o.Row.Bytes, o.Row.Files = r.Path, r.Bytes, r.Files
+				a.roots = append(a.roots, wire.KV{Key: snaptable.RootKey(o.Row.ID), Val: r.Dentry})
+			}
+		}
+	}
+}
+
+func (a *attempt) lock() {
+	p, isnap := a.Own, &a.Own.freeze.isnap
+	isnap.leader.X(isnap.lock())
+	isnap.leader.Acquire(p.Engine) // the writers' rdlock makes it wait
+	p.followLock()
+	a.wait = func() {
+		if p.freeze == nil {
+			a.failure = "the writers did not pause in time"
+			a.publish()
+		} else if isnap.leader.Holds(isnap.lock(), locker.X) {
+			a.settle()
+		}
+	}
+}
+
+func (a *attempt) settle() {
+	a.request.Phase = wire.SnapSettle
+	a.ask(a.request, a.request.BudgetNs, a.then(func() {
+		if slices.ContainsFunc(a.answers, func(m *wire.SnapAnswer) bool { return m.Worked }) {
+			a.settle()
+			return
+		}
+		p := a.Own
+		p.freeze.isnap.leader.Release(p.Engine)
+		p.Engine.Settle()
+		p.followLock()
+		a.request.Phase = wire.SnapConfirm
+		a.ask(a.request, prepareNs, a.then(a.publish))
+	}))
+}
+
+func (a *attempt) publish() {
+	c := snaptable.Change{Roots: a.roots}
+	for i := range a.outcomes {
+		o := &a.outcomes[i]
+		if o.Errno == errno.OK && a.failure != "" {
+			o.Errno, o.Reason = errno.EAGAIN, a.failure
+		}
+		if o.Row.State = wire.SnapLive; o.Errno != errno.OK {
+			o.Row.State = wire.SnapDeleted
+		}
+		c.Rows = append(c.Rows, o.Row)
+	}
+	a.wait, a.moved = nil, true
+	a.Own.thaw()
+	a.Commit(c, func() { a.done(a.outcomes) })
+}

@@ -1,0 +1,77 @@
+package snapadmin
+
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/internal/base/agenda"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// reclaimer takes deleted snapshots through these queues, of which each row is in one.
+type reclaimer struct {
+	deleted    agenda.Agenda[wire.SnapID] // until no client can trust them, and no clone holds them
+	unreleased []wire.SnapID              // until no writer names them
+	released   []wire.SnapID              // until their layers are gone; ascending, so that few are merged
+
+	checking, trimming bool
+	reclaimAt          timer.Timer
+}
+
+// entered follows a row's change of state.
+func (m *Manager) entered(row *wire.Snapshot) {
+	switch row.State {
+	case wire.SnapDeleted:
+		m.deleted.Add(m.Env.Now+m.GraceNs, row.ID)
+	case wire.SnapTrimming:
+		m.unreleased = append(m.unreleased, row.ID)
+	}
+}
+
+func (m *Manager) reclaim() {
+	switch at := m.deleted.Next(); {
+	case m.checking || at == agenda.Never:
+	case at > m.Env.Now:
+		m.Env.Timers.Set(&m.reclaimAt, at)
+	default:
+		_, id := m.deleted.Take()
+		m.checking = true
+		m.Holds.Held(id, func(held bool) {
+			if row := m.Table.Get(id); held || row.State == wire.SnapTrimming {
+				m.entered(row)
+			} else {
+				m.edits = append(m.edits, edit{id: id, state: wire.SnapTrimming})
+			}
+			m.checking = false
+		})
+	}
+	if !m.trimming && len(m.released) > 0 {
+		id := m.released[0]
+		m.trimming, m.released = true, m.released[1:]
+		m.Sweeper.Trim(id, func(err error) {
+			if m.trimming = false; err != nil {
+				m.Env.Errorf("deleted snapshot %d: %v; trying again later", id, err)
+				m.deleted.Add(m.Env.Now+m.GraceNs, id)
+				return
+			}
+			m.Holds.Remove(id, func() { m.edits = append(m.edits, edit{id: id, state: wire.SnapGone}) })
+		})
+	}
+}
+
+func (m *Manager) release(next func()) {
+	if len(m.unreleased) == 0 || !m.mayRetry() {
+		next()
+		return
+	}
+	n := len(m.unreleased)
+	m.Leader.Release(func(ok bool) {
+		if ok {
+			m.released, m.unreleased = append(m.released, m.unreleased[:n]...), m.unreleased[n:]
+			slices.Sort(m.released)
+		} else {
+			m.Env.Timers.Set(&m.retry, m.Env.Now+retryNs)
+		}
+		next()
+	})
+}

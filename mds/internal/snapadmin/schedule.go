@@ -1,0 +1,97 @@
+package snapadmin
+
+import (
+	"slices"
+	"time"
+
+	"github.com/capstan-fs/capstan/internal/base/agenda"
+	"github.com/capstan-fs/capstan/mds/internal/cut"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// nameLayout names a scheduled snapshot after the beginning of its period, as in CephFS.
+const nameLayout = "scheduled-2006-01-02-15_04_05_UTC"
+
+// scheduler orders the schedules by the Unix second at which they are next due.
+type scheduler struct {
+	due        agenda.Agenda[wire.Ino]
+	dueAt      map[wire.Ino]int64 // other entries of due are outdated
+	scheduleAt timer.Timer
+}
+
+func (m *Manager) plan(root wire.Ino, second int64) {
+	if m.dueAt == nil {
+		m.dueAt = map[wire.Ino]int64{}
+	}
+	if m.dueAt[root] != second {
+		m.dueAt[root] = second
+		m.due.Add(second, root)
+	}
+}
+
+func (m *Manager) runSchedules() {
+	now := m.Env.Wall
+	for turn := m.Env.Turn(); m.due.Next() <= now.Sec && turn.Next(); {
+		if at, root := m.due.Take(); m.dueAt[root] == at {
+			delete(m.dueAt, root)
+			if s, exists := m.Table.Schedules[root]; exists {
+				m.takeScheduled(s)
+			}
+		}
+	}
+	if at := m.due.Next(); at != agenda.Never { // the wall clock may be set meanwhile
+		if m.scheduleAt.Due(m.Env.Now) {
+			m.Env.Timers.Stop(&m.scheduleAt)
+		}
+		m.Env.TickBy(&m.scheduleAt, m.Env.Now+min(at-now.Sec, 60)*1e9-int64(now.Nsec))
+	}
+}
+
+// takeScheduled takes the snapshot of the present period, unless that exists.
+func (m *Manager) takeScheduled(s wire.SnapSchedule) {
+	every := int64(s.EverySeconds)
+	period := m.Env.Wall.Sec / every * every
+	row := wire.Snapshot{Root: s.Root, Name: time.Unix(period, 0).UTC().Format(nameLayout)}
+	m.creations = append(m.creations, &creation{row: row, since: m.Env.Now, done: func(o cut.Outcome) {
+		next := period + every
+		switch {
+		case m.Table.Schedules[s.Root] != s:
+			return
+		case o.Errno == errno.ESTALE && m.Table.Count(s.Root) == 0: // the directory was removed
+			m.edits = append(m.edits, edit{schedule: wire.SnapSchedule{Root: s.Root}})
+		case o.Errno != errno.OK && o.Errno != errno.EEXIST:
+			m.Env.Errorf("snapshot %q of %v was not taken: %s", row.Name, s.Root, o.Reason)
+			next = min(next, m.Env.Wall.Sec+300)
+		}
+		for _, id := range expired(s, m.Table.Rows(s.Root)) {
+			m.edits = append(m.edits, edit{id: id, state: wire.SnapDeleted})
+		}
+		m.plan(s.Root, next)
+	}})
+}
+
+// expired lists the scheduled snapshots among rows that no rule retains.
+func expired(s wire.SnapSchedule, rows []*wire.Snapshot) (ids []wire.SnapID) {
+	left := [...]uint16{s.Last, s.Hourly, s.Daily, s.Weekly, s.Monthly, s.Yearly}
+	var later [len(left)]int64
+	for _, row := range slices.Backward(rows) {
+		if row.State != wire.SnapLive || row.Nonce != 0 {
+			continue
+		}
+		t, retained := time.Unix(row.Created.Sec, 0).UTC(), false
+		year, week := t.ISOWeek()
+		periods := [...]int64{int64(row.ID), t.Unix()/3600 + 1, t.Unix()/86400 + 1, int64(year*100 + week),
+			int64(t.Year()*100 + int(t.Month())), int64(t.Year())}
+		for i := range left {
+			if left[i] > 0 && periods[i] != later[i] {
+				left[i], retained = left[i]-1, true
+			}
+		}
+		if later = periods; !retained {
+			ids = append(ids, row.ID)
+		}
+	}
+	return ids
+}

@@ -1,0 +1,165 @@
+// Package snaptrim visits the layers of a snapshot in all PGs, to count or to remove them. It stores no
+// cursor, since a layer that is removed is not listed again.
+package snaptrim
+
+import (
+	"fmt"
+	"strconv"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/internal/base/agenda"
+	"github.com/capstan-fs/capstan/mds/internal/env"
+	"github.com/capstan-fs/capstan/mds/internal/objio"
+	"github.com/capstan-fs/capstan/mds/internal/snaptable"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const (
+	trimsPerPG = 8 // in flight
+	minPGs     = 4 // visited at a time; there are more in a larger cluster
+	maxPGs     = 256
+)
+
+// Sweeper runs the sweeps of rank 0.
+type Sweeper struct {
+	Env   *env.Env
+	Store objio.Store
+	Table *snaptable.Table
+	Pools func() []uint32
+
+	pauses agenda.Agenda[func()]
+	timer  timer.Timer
+}
+
+// Usage sums the old data that the layers of a snapshot hold.
+func (s *Sweeper) Usage(id wire.SnapID, done func(bytes uint64, err error)) {
+	w := &sweep{Sweeper: s, id: id, pools: s.Pools()}
+	w.visit = func(_ []wire.ListedLayer, next func()) { next() }
+	w.done = func() { done(w.bytes, w.err) }
+	w.beginPool(1)
+}
+
+// Trim removes them. After each batch it pauses for as long as that took, which leaves the disks at
+// least half of their time.
+func (s *Sweeper) Trim(id wire.SnapID, done func(error)) {
+	w := &sweep{Sweeper: s, id: id, pools: s.Pools()}
+	w.visit, w.done = w.trim, func() { done(w.err) }
+	w.beginPool(1)
+}
+
+// Run ends the pauses that are due.
+func (s *Sweeper) Run() {
+	for s.pauses.Next() <= s.Env.Now {
+		_, resume := s.pauses.Take()
+		resume()
+	}
+	if at := s.pauses.Next(); at != agenda.Never {
+		s.Env.Timers.Set(&s.timer, at)
+	}
+}
+
+// sweep goes through one pool after the other.
+type sweep struct {
+	*Sweeper
+	id    wire.SnapID
+	pools []uint32
+	visit func(layers []wire.ListedLayer, next func())
+	done  func()
+	bytes uint64
+	err   error
+
+	pgNum, seen uint32   // as assumed, and as the OSDs have said
+	names       []string // one in each PG that is left
+	poolBytes   uint64
+}
+
+// beginPool finds a name in each PG, by which a listing is routed like any read.
+func (w *sweep) beginPool(pgNum uint32) {
+	w.pgNum, w.seen, w.poolBytes, w.names = pgNum, pgNum, 0, make([]string, pgNum)
+	tried, missing := 0, pgNum
+	w.Env.Do(func(turn env.Turn) bool {
+		for ; missing > 0; tried++ {
+			if !turn.Next() {
+				return false
+			}
+			name := "pg." + strconv.Itoa(tried)
+			if pg := clustermap.PGNumOf(name, pgNum); w.names[pg] == "" {
+				w.names[pg], missing = name, missing-1
+			}
+		}
+		atOnce := minPGs
+		if m := w.Env.OSDMap; m != nil {
+			atOnce = min(max(len(m.OSDs)/2, minPGs), maxPGs)
+		}
+		ended := waits.Countdown(atOnce, w.endPool)
+		for range atOnce {
+			w.nextPG(ended)
+		}
+		return true
+	})
+}
+
+func (w *sweep) endPool() {
+	if w.seen > w.pgNum {
+		w.beginPool(w.seen)
+	} else if w.bytes, w.pools = w.bytes+w.poolBytes, w.pools[1:]; len(w.pools) > 0 {
+		w.beginPool(1)
+	} else {
+		w.done()
+	}
+}
+
+func (w *sweep) nextPG(ended func()) {
+	if len(w.names) == 0 || w.seen > w.pgNum {
+		ended()
+		return
+	}
+	name := w.names[0]
+	w.names = w.names[1:]
+	w.list(wire.ObjectID{Pool: w.pools[0], Name: name}, "", func() { w.nextPG(ended) })
+}
+
+func (w *sweep) list(pg wire.ObjectID, after string, done func()) {
+	w.Store.Do(0, pg, []wire.ObjOp{{Kind: wire.ObjLayers, Off: uint64(w.id), From: after, Max: wire.MaxListed}}, func(e uint32, res []wire.ObjResult) {
+		var l wire.LayerListing
+		if e != 0 {
+			w.err = fmt.Errorf("list the layers beside %v: errno %d", pg, e)
+		} else if err := wire.Unmarshal(res[0].Data, &l); err != nil {
+			w.err, l = err, wire.LayerListing{}
+		}
+		w.seen = max(w.seen, l.PGNum)
+		for _, layer := range l.Layers {
+			w.poolBytes, after = w.poolBytes+layer.Bytes, layer.Object
+		}
+		w.visit(l.Layers, func() {
+			if l.More && w.seen == w.pgNum {
+				w.list(pg, after, done)
+			} else {
+				done()
+			}
+		})
+	})
+}
+
+func (w *sweep) trim(layers []wire.ListedLayer, next func()) {
+	if len(layers) == 0 {
+		next()
+		return
+	}
+	batch, began := layers[:min(len(layers), trimsPerPG)], w.Env.Now
+	ended := waits.Countdown(len(batch), func() {
+		w.pauses.Add(w.Env.Now+min(w.Env.Now-began, 1e9), func() { w.trim(layers[len(batch):], next) })
+	})
+	for _, l := range batch {
+		obj := wire.ObjectID{Pool: w.pools[0], Name: l.Object}
+		op := wire.ObjOp{Kind: wire.ObjTrim, Off: uint64(w.id), Len: uint64(w.Table.NewestOf(l.Roots, w.id-1))}
+		w.Store.Do(0, obj, []wire.ObjOp{op}, func(e uint32, _ []wire.ObjResult) {
+			if e != 0 {
+				w.err = fmt.Errorf("trim %v: errno %d", obj, e)
+			}
+			ended()
+		})
+	}
+}

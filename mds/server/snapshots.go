@@ -1,0 +1,27 @@
+package server
+
+import (
+	"context"
+	"syscall"
+	"time"
+
+	"github.com/capstan-fs/capstan/mds"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// allowSnapshots asks the monitors once. The rank sees their consent in the FSMap, and asks again until
+// it has that or a refusal.
+func (d *Daemon) allowSnapshots() {
+	ctx, cancel := context.WithTimeout(d.ctx, 5*time.Second)
+	defer cancel()
+	r, err := d.mon.Call(ctx, &wire.MonCommand{Args: []byte(`["fs","allow-snapshots"]`)})
+	if err != nil {
+		d.log.Warn().Err(err).Msg("cannot ask the monitors to allow snapshots")
+	} else if rep, ok := r.(*wire.MonCommandReply); ok && rep.Errno != 0 && rep.Errno != uint32(syscall.EAGAIN) {
+		reason := rep.Text
+		if rep.Errno == uint32(syscall.EINVAL) { // they do not know the command
+			reason = "snapshots need version 0.3.0: upgrade the monitors"
+		}
+		d.enter(mds.Event{Kind: mds.SnapshotsRefused, Reason: reason})
+	}
+}
