@@ -17,6 +17,10 @@ import (
 // InSnapshot reports whether a number is that of a .snap directory or of something below one.
 func InSnapshot(ino wire.Ino) bool { return snapio.InSnapshot(ino) }
 
+// SnapDir is the number of a directory's .snap, even if an ordinary entry hides that. It is valid while the
+// directory is referenced.
+func SnapDir(dir wire.Ino) wire.Ino { return dir | snapio.SnapshotBit }
+
 // Snapshots lists those of a directory, oldest first. With 0 it lists all, including the deleted ones that
 // still take space; that needs an unrestricted key.
 func (c *Client) Snapshots(k *Caller, dir wire.Ino) ([]wire.Snapshot, error) {

@@ -3,6 +3,8 @@ package fsck
 import (
 	"fmt"
 	"io"
+
+	"github.com/capstan-fs/capstan/wire"
 	"slices"
 )
 
@@ -43,6 +45,8 @@ const (
 	IndexStale       Code = "INDEX_STALE"
 	InoAboveTable    Code = "INO_ABOVE_TABLE"
 	ObjectUnknown    Code = "OBJECT_UNKNOWN"
+	SnapshotDamaged  Code = "SNAPSHOT_DAMAGED"
+	SnapshotLeftover Code = "SNAPSHOT_LEFTOVER"
 )
 
 // CodeInfo explains a code.
@@ -86,6 +90,8 @@ var Codes = []CodeInfo{
 	{InoAboveTable, "An inode number in use would be allocated again.", "advance the table (--undo leaves this)"},
 	{JournalLeftover, "An interrupted trim left a journal object.", "remove it"},
 	{ObjectUnknown, "The metadata pool holds a foreign object.", ""},
+	{SnapshotDamaged, "A part of a snapshot cannot be read, or its directories do not fit together.", ""},
+	{SnapshotLeftover, "Old data is kept for a snapshot that no longer exists.", "free it; this cannot be undone"},
 }
 
 func infoOf(c Code) CodeInfo {
@@ -147,4 +153,15 @@ func WriteCodes(w io.Writer) error {
 		}
 	}
 	return err
+}
+
+// OfSnapshot is a finding about a snapshot.
+func OfSnapshot(code Code, id wire.SnapID, path, what string) Finding {
+	f := Finding{Code: code, Subject: fmt.Sprintf("snapshot %d", id), Path: path, What: what}
+	for _, c := range Codes {
+		if c.Code == code {
+			f.Means, f.Repair = c.Means, c.Repair
+		}
+	}
+	return f
 }

@@ -36,4 +36,14 @@ const (
 	FaultRegionEarly                      // a region is granted before those in its way are returned
 	FaultDelegateShared                   // a directory is delegated while other clients cache its entries
 	FaultAsyncUncounted                   // a read of recursive statistics recalls no delegation
+
+	FaultSnapUnstored    // a cut does not store the last changes (SN1)
+	FaultSnapUnmarked    // other ranks do not learn that a snapshot covers their subtrees (SN2)
+	FaultSnapTableUnread // a rank other than 0 starts without the snapshot table (SN3)
+	FaultSnapPurged      // a purge keeps nothing for snapshots (SN4)
+	FaultSnapMovedOut    // what is renamed out of a tree is no longer kept (SN5)
+	FaultSnapWritersGoOn // a cut leaves writers their caps (SN6)
+	FaultSnapUntrimmed   // the metadata pool is not trimmed (SN7)
+	FaultSnapNeverThaws  // a rank stays frozen beyond the budget (SN8)
+	FaultSnapStatsLag    // a cut does not wait for statistics, so a diff misses changes (SN9)
 )

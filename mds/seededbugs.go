@@ -11,6 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/cut"
 	"github.com/capstan-fs/capstan/mds/internal/deadlock"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/migrate"
@@ -31,6 +32,7 @@ import (
 // seedBugs installs the bugs that Config.Faults and Config.Wrong select.
 func (r *Rank) seedBugs() {
 	r.seedOpBugs()
+	r.seedSnapshotBugs()
 	if r.cfg.Wrong != 0 {
 		r.recovery.Locks = buggyLockClaims{r.locks, r.cfg.Wrong}
 	}
@@ -249,4 +251,29 @@ type renumberingReplay struct{ recovery.Requests }
 func (r renumberingReplay) Replay(s *sessions.Session, m *wire.Request, done func()) {
 	m.GivenIno = 0
 	r.Requests.Replay(s, m, done)
+}
+
+func (r *Rank) seedSnapshotBugs() {
+	has := func(f Fault) bool { return r.cfg.Faults&f != 0 }
+	r.snaps.cut.Bugs = cut.Bugs{LastChangesUnstored: has(FaultSnapUnstored), SubtreesUnmarked: has(FaultSnapUnmarked),
+		WritersGoOn: has(FaultSnapWritersGoOn), NeverThawsAlone: has(FaultSnapNeverThaws), StatsLag: has(FaultSnapStatsLag)}
+	switch deliver := r.store.Deliver; {
+	case has(FaultSnapTableUnread) && r.cfg.Rank != 0:
+		r.snaps.load = func(next func()) { next() }
+	case has(FaultSnapPurged):
+		r.store.Deliver = func(op objio.Op) {
+			if op.Ops[0].Kind == wire.ObjRemove {
+				op.Keep = nil
+			}
+			deliver(op)
+		}
+	case has(FaultSnapMovedOut):
+		r.cache.Snapshots.Bound = func(dn *cache.Dentry) {
+			if !dn.Dir().Inode().IsSystem() {
+				dn.Inode().Rec.SetMarks(nil)
+			}
+		}
+	case has(FaultSnapUntrimmed) && r.cfg.Rank == 0:
+		r.snaps.admin.Sweeper.Pools = func() []uint32 { return []uint32{r.cfg.DataPool} }
+	}
 }

@@ -21,6 +21,7 @@ type snapshots struct {
 	cover *cover.Cover
 	cut   *cut.Participant
 	admin *snapadmin.Manager // nil except at rank 0
+	load  func(next func())
 }
 
 func (r *Rank) initSnapshots() {
@@ -28,7 +29,7 @@ func (r *Rank) initSnapshots() {
 	c := &cover.Cover{Table: table, Cache: r.cache, Subtrees: r.subtrees}
 	p := &cut.Participant{Pipeline: r.requests, Cover: c, Object: snaptable.Object{Store: r.store, Pool: r.cfg.MetaPool},
 		Peers: r.peers, Ancestors: &r.replicas.Ancestors, Stats: r.stats, Exporting: r.migrator.Frozen, Coordinating: r.txns.Coordinating}
-	r.snaps = snapshots{cover: c, cut: p}
+	r.snaps = snapshots{cover: c, cut: p, load: p.ReadTable}
 	r.caps.Cover, r.store.Keep, r.migrator.AfterCut = c, c.KeepObject, p.AfterCut
 	r.cache.Snapshots = cache.SnapshotHooks{Unbinding: c.Unbinding, Bound: c.Bound}
 	r.subtrees.Shortcuts.HasSnapshots = func(dir wire.Ino) bool { return len(table.Rows(dir)) > 0 }
@@ -52,7 +53,7 @@ func (r *Rank) initSnapshots() {
 // start begins recovery, whose flushes must know the snapshots.
 func (r *Rank) start() {
 	if r.env.FSMap != nil && r.env.FSMap.Snapshots {
-		r.recovery.StartAfter(r.snaps.cut.ReadTable)
+		r.recovery.StartAfter(r.snaps.load)
 	} else {
 		r.recovery.Start()
 	}

@@ -3,6 +3,7 @@ package osd
 import (
 	"fmt"
 
+	"github.com/capstan-fs/capstan/internal/base/layers"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
 	"github.com/capstan-fs/capstan/osd/internal/recovery"
 	"github.com/capstan-fs/capstan/wire"
@@ -24,7 +25,8 @@ func (o *OSD) List(id wire.PGID, after string, max int) (objs []wire.PGObject, m
 	names := o.store.ListObjects(id, after, max)
 	for _, n := range names {
 		if st, ok := o.store.Stat(id, n.Name); ok {
-			objs = append(objs, wire.PGObject{Name: n.Name, Size: st.Size})
+			head, _ := o.store.Xattr(id, n.Name, layers.HeadXattr)
+			objs = append(objs, wire.PGObject{Name: n.Name, Size: st.Size, Layers: string(head)})
 		}
 	}
 	return objs, len(names) == max, p.pgNum, nil

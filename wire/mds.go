@@ -215,18 +215,17 @@ const (
 	OpUnlinkUnused
 	OpDelegate // Ino = directory; Max inode numbers → Reply.Delegation
 
-	OpSnapList // these six take Request.Snap and give Reply.Snap
+	OpSnapList // these five take Request.Snap and give Reply.Snap
 	OpSnapCreate
 	OpSnapDelete
 	OpSnapSchedule
-	OpSnapUsage
 	OpSnapRead
 	OpClone // Ino = an empty file; Origins, Layout, Attr.Size, and the times and SetSparse of a setattr
 )
 
 var opNames = [...]string{"?", "lookup", "getattr", "readdir", "open", "create", "mkdir", "mknod", "symlink", "link",
 	"unlink", "rmdir", "rename", "setattr", "setxattr", "rmxattr", "getxattrs", "setlk", "getlk", "tmpfile", "statfs", "getvxattr", "atime", "quota",
-	"unlink-unused", "delegate", "lssnap", "mksnap", "rmsnap", "snap-schedule", "snap-usage", "snap-read", "clone"}
+	"unlink-unused", "delegate", "lssnap", "mksnap", "rmsnap", "snap-schedule", "snap-read", "clone"}
 
 func (o Op) String() string {
 	if int(o) < len(opNames) {

@@ -488,6 +488,7 @@ type PGObject struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Name     string
 	Size     uint64
+	Layers   string `wire:"optional,3"` // its record of layers, if it has one
 }
 
 // PGListed answers PGList, sorted by name, with the newest state, committed or not. Errno:

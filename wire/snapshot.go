@@ -14,6 +14,7 @@ const (
 // Virtual xattrs that a client computes for snapshots.
 const (
 	SnapIDXattr       = "ceph.snap.id"
+	SnapInoXattr      = "ceph.snap.ino" // the number in the live tree
 	SnapTimeXattr     = "ceph.snap.btime"
 	SnapKeptXattr     = "ceph.snap.kept_bytes"
 	SnapChangedXattr  = "ceph.snap.changed." // followed by the id of another snapshot
@@ -91,6 +92,7 @@ type SnapRequest struct {
 	After    string
 	Ticket   *FileTicket // of the dirfrag in that snapshot, for a restricted key
 	Schedule *SnapSchedule
+	Usage    bool // in a listing of one ID: reply with KeptBytes instead
 }
 
 // SnapReply has their results.
@@ -106,6 +108,8 @@ type SnapReply struct {
 	Header  SnapHeader
 	Entries []SnapEntry
 	Next    string // with More: the next request's After
+	// Unshared are fragments that snapshot Other lacks. All their names may differ, whatever their objects say.
+	Unshared []Ino
 }
 
 // SnapHeader summarises a dirfrag with its fragments, except for the remote ones.

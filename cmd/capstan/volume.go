@@ -163,7 +163,7 @@ func volumeRemoveCmd() *cobra.Command {
 	}
 	cmd := &cobra.Command{Use: "rm NAME", Short: "Delete a volume with all its files", Args: cobra.ExactArgs(1),
 		Long: `Revokes the volume's keys, which ends its mounts, and returns. The files are deleted in
-the background. This cannot be undone.`}
+the background, and so are its snapshots, except for those of Kubernetes. This cannot be undone.`}
 	line := func(r removal) string { return "removed volume " + r.Name + "; its space is freed in the background" }
 	return volumeVerb(cmd, line, func(ctx context.Context, m *volume.Manager, name string) (removal, error) {
 		return removal{name, true}, m.Remove(ctx, name)

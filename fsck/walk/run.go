@@ -30,6 +30,7 @@ type Report struct {
 	TempBytes int64    `json:"temp_bytes"`          // the most in temporary files at once, during the check
 	Path      string   `json:"path,omitempty"`      // of the subtree, if only that was checked
 	Unchecked []string `json:"unchecked,omitempty"` // what was left out then
+	Snapshots int      `json:"snapshots"`           // including deleted ones that still take space
 }
 
 // Exit statuses, those of fsck(8).
@@ -66,6 +67,23 @@ func Check(ctx context.Context, o Objects, p fsck.Params, prog Progress) (*Repor
 
 // CheckSubtree is Check for one directory and all below it. The path begins at the file system's root.
 func CheckSubtree(ctx context.Context, o Objects, p fsck.Params, dir string, prog Progress) (*Report, error) {
+	l, err := withSnapshots(ctx, o, p)
+	if err != nil {
+		return nil, err
+	}
+	rep, err := checkLive(ctx, l, p, dir, prog)
+	if err != nil || rep.Path != "" {
+		return rep, err
+	}
+	found, err := l.check(ctx, prog)
+	if err != nil {
+		return nil, fmt.Errorf("fsck: %w", err)
+	}
+	rep.Findings, rep.Snapshots = append(rep.Findings, found...), len(l.table.Rows())
+	return rep, nil
+}
+
+func checkLive(ctx context.Context, o Objects, p fsck.Params, dir string, prog Progress) (*Report, error) {
 	if !path.IsAbs(dir) {
 		return nil, fmt.Errorf("fsck: the path %q must begin with /, the root of the file system", dir)
 	}
@@ -167,7 +185,27 @@ var ErrStopped = errors.New("stopped before a change")
 // Repair mends what can be, of ranks that are down: their journals are brought into the objects, the
 // old bytes of each change are made durable in the undo log, then the change is made.
 func Repair(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions) (*Report, error) {
-	rep, err := Check(ctx, o, p, opt.Progress)
+	l, err := withSnapshots(ctx, o, p)
+	if err != nil {
+		return nil, err
+	}
+	rep, err := repairLive(ctx, l, p, opt)
+	if err != nil {
+		return nil, err
+	}
+	found, err := l.check(ctx, opt.Progress)
+	if err == nil && len(found) > 0 {
+		err = opt.Allowed()
+	}
+	if err == nil {
+		err = l.trimLeftovers(ctx, found)
+	}
+	rep.Findings, rep.Snapshots = append(rep.Findings, found...), len(l.table.Rows())
+	return rep, err
+}
+
+func repairLive(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions) (*Report, error) {
+	rep, err := checkLive(ctx, o, p, "/", opt.Progress)
 	if err != nil {
 		return nil, err
 	}
@@ -176,7 +214,7 @@ func Repair(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions) (*
 		if err := salvage(ctx, o, p, opt, saved); err != nil {
 			return nil, fmt.Errorf("fsck: %w", err)
 		}
-		if rep, err = Check(ctx, o, p, opt.Progress); err != nil {
+		if rep, err = checkLive(ctx, o, p, "/", opt.Progress); err != nil {
 			return nil, err
 		}
 	}

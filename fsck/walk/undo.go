@@ -295,6 +295,9 @@ func setXattr(key string, val []byte) wire.ObjOp {
 // does no harm. It refuses when a rank has written since.
 func Undo(ctx context.Context, o Objects, p fsck.Params, cluster string, from io.Reader) (n int, err error) {
 	h, lines, err := readUndo(from)
+	if err == nil {
+		o, err = withSnapshots(ctx, o, p)
+	}
 	if err != nil {
 		return 0, err
 	}

@@ -48,6 +48,7 @@ func TestGateways(t *testing.T) {
 	t.Run("permissions", s.testPermissions)
 	t.Run("sharemodes", s.testShareModes)
 	t.Run("tools", s.testTools)
+	t.Run("versions", s.testPreviousVersions)
 	t.Run("restart", s.testRestart)
 	t.Run("failover", s.testFailover)
 }

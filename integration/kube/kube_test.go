@@ -22,6 +22,7 @@ func TestKubernetes(t *testing.T) {
 		{"upgrade of the servers", upgradeServers},
 		{"drain with a dead disk", drainWithDeadDisk},
 		{"space returns", deleteClaim},
+		{"a database from a snapshot and from a clone", restoreDatabase},
 		{"static volume after a restart of the servers", staticVolume},
 		{"bad parameter", badParameter},
 		{"outside cluster", outsideCluster},

@@ -60,6 +60,7 @@ type Config struct {
 	InlineMax   uint32        // new files up to this size keep their data in the inode; 0: none
 	Wrong       wrong.Set
 	Slow        time.Duration // operations that take longer are logged and kept; 0: none
+	Faults      mds.Fault     // seeded bugs, for simulators
 	Log         zerolog.Logger
 
 	OnMonMap func(*clustermap.MonMap) // see monc.Config

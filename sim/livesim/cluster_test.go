@@ -18,6 +18,7 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/boottime"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
+	"github.com/capstan-fs/capstan/mds"
 	mdsserver "github.com/capstan-fs/capstan/mds/server"
 	monserver "github.com/capstan-fs/capstan/mon/server"
 	"github.com/capstan-fs/capstan/monc"
@@ -47,6 +48,7 @@ type cluster struct {
 	bugs  wrong.Set // of the clients
 	admin *monc.Client
 
+	rankBugs  mds.Fault
 	configure func(*client.Config) // of further clients; may be nil
 
 	mu      sync.Mutex
@@ -55,7 +57,10 @@ type cluster struct {
 }
 
 // simulate runs a test against a new cluster in a bubble of virtual time.
-func simulate(t *testing.T, test func(*cluster)) {
+func simulate(t *testing.T, test func(*cluster)) { simulateWith(t, 0, test) }
+
+// simulateWith does so with seeded bugs in the ranks.
+func simulateWith(t *testing.T, bugs mds.Fault, test func(*cluster)) {
 	dir, err := os.MkdirTemp("/dev/shm", "livesim") // where fsync takes no time
 	if err != nil {
 		dir = t.TempDir()
@@ -66,7 +71,7 @@ func simulate(t *testing.T, test func(*cluster)) {
 		}
 	}()
 	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{T: t, net: newNetwork(), dir: dir, running: map[string]func(){}}
+		c := &cluster{T: t, net: newNetwork(), dir: dir, rankBugs: bugs, running: map[string]func(){}}
 		defer c.shutDown()
 		for _, name := range daemons {
 			c.start(name)
@@ -155,7 +160,7 @@ func (c *cluster) launch(name string) (stop func(), err error) {
 		return reporting(d.Kill), nil
 	}
 	return c.superviseMDS(mdsserver.Config{Net: net, Name: id, Listen: addr, MonAddrs: monAddrs, Cluster: clusterID,
-		InlineMax: inlineMax, Log: c.log(name)})
+		InlineMax: inlineMax, Faults: c.rankBugs, Log: c.log(name)})
 }
 
 // disk commits after a moment, as a real one does.

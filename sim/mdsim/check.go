@@ -24,6 +24,7 @@ type Result struct {
 	Evicted, Unjudged, Sums, SumsJudged                       int
 	Virtual                                                   int64
 	Print                                                     uint64 // of the times of all that happened: the same for the same run
+	Snapshots                                                 int
 }
 
 // begin makes the cluster and waits until it serves.
@@ -97,6 +98,9 @@ func (w *World) work() {
 		w.join()
 	}
 	w.run(300*ms, nil) // something is there before the first fault
+	if w.opt.Snapshots {
+		w.beginSnapshots()
+	}
 	w.after(w.between(0, w.calm), w.chaos)
 	w.run(60*second, func() bool { return w.res.Ops >= w.things })
 }
@@ -115,7 +119,7 @@ func (w *World) settle() {
 				}
 			}
 		}
-		return w.allActive()
+		return w.allActive() && w.snaps.idle()
 	}
 	if !w.run(40*second, idle) {
 		w.fail("not everything comes to rest: %s\n%s", w.waits(), w.where())
@@ -257,7 +261,9 @@ func (w *World) rest() {
 			c.forget(in)
 		}
 	}
-	w.calmDown()
+	if w.calmDown(); w.opt.Snapshots {
+		w.endSnapshots()
+	}
 	w.run(45*second, nil)
 	if w.err != nil {
 		return
@@ -328,6 +334,9 @@ func (w *World) fsck(when string) {
 	var out []string
 	for i := range rep.Findings {
 		out = append(out, rep.Findings[i].Text())
+	}
+	if rep.Snapshots > 0 && w.snaps.ended {
+		out = append(out, "SN7: deleted snapshots are still in the table")
 	}
 	if len(out) > 0 {
 		w.fail("fsck %s finds:\n%s", when, strings.Join(out, "\n"))

@@ -236,7 +236,7 @@ func (d *daemon) step(ev mds.Event) {
 	}
 	for _, o := range eff.Objects {
 		token := o.Token
-		d.submit(o.Obj, o.Barrier, o.Ops, func(errno uint32, res []wire.ObjResult) {
+		d.submit(o, func(errno uint32, res []wire.ObjResult) {
 			d.event(mds.Event{Kind: mds.ObjectDone, Token: token, Errno: errno, Res: res})
 		})
 	}
@@ -356,7 +356,7 @@ func (d *daemon) sendBeacon() {
 	}
 	d.beacon++
 	d.sentAt[d.beacon] = d.w.now
-	m := &wire.MDSBeacon{Seq: d.beacon, Name: d.name, Instance: d.inst, Addr: d.name, Rank: d.rank, State: uint8(d.reported())}
+	m := &wire.MDSBeacon{Seq: d.beacon, Name: d.name, Instance: d.inst, Addr: d.name, Rank: d.rank, State: uint8(d.reported()), Format: mds.CurrentFormat}
 	if m.CanFollow = d.w.follow; d.follower != nil {
 		m.Follows = d.follower.rank + 1
 	}

@@ -386,6 +386,8 @@ func (s *search) step(o *op) bool {
 		return r.errno == 0 && i == o.got && s.shows(i, r)
 	case wire.OpGetattr:
 		return s.alive(o, r) && (r.errno != 0 || s.shows(o.i, r))
+	case wire.OpSnapCreate:
+		return s.isTree(o.i, r.tree)
 	case wire.OpOpen:
 		return s.alive(o, r)
 	case wire.OpGetvxattr:
@@ -460,7 +462,7 @@ func (s *search) remove(o *op, r *record) bool {
 	case r.op == wire.OpRmdir && !s.isDir[i]:
 		want = eNOTDIR
 	case r.op == wire.OpRmdir:
-		if n, _ := s.entries(i); n > 0 {
+		if n, _ := s.entries(i); n > 0 || s.keptBySnapshots(i, r) {
 			want = eNOTEMPTY
 		}
 	}
@@ -506,7 +508,7 @@ func (s *search) rename(o *op, r *record) bool {
 	full := false
 	if j != 0 && s.isDir[j] {
 		n, _ := s.entries(j)
-		full = n > 0
+		full = n > 0 || s.keptBySnapshots(j, r)
 	}
 	// What is wrong with it. Of several things, any may be said.
 	wrong := [...]struct {

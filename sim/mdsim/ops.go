@@ -54,6 +54,7 @@ type record struct {
 	safe    bool
 	maybe   bool // its client is gone: it happened or not
 	void    bool // it says nothing any more
+	tree    tree // of a snapshot
 }
 
 func (r *record) changes() bool { return r.op.Mutates() && r.op != wire.OpSetxattr }
@@ -86,6 +87,9 @@ func (r *record) String() string {
 		if r.op == wire.OpGetvxattr {
 			fmt.Fprintf(&b, " %d below, directories %v", r.sum, r.dirs)
 		}
+	}
+	if r.tree != nil {
+		fmt.Fprintf(&b, " %v", r.tree)
 	}
 	if r.cached {
 		b.WriteString(" cached")

@@ -36,7 +36,7 @@ func (d *daemon) catchUp(f *follower, turn int, barrier wire.Epoch, then func())
 		return
 	}
 	obj, ops := f.core.Next()
-	d.submit(obj, barrier, ops, func(errno uint32, res []wire.ObjResult) {
+	d.submit(mds.ObjectOp{Obj: obj, Barrier: barrier, Ops: ops}, func(errno uint32, res []wire.ObjResult) {
 		if !current() {
 			return
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/sim/objects"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -29,14 +30,15 @@ func newStore(w *World) store {
 }
 
 // do applies a vector for an instance; fenced: it may not.
-func (s *store) do(by wire.Instance, barrier wire.Epoch, id wire.ObjectID, ops []wire.ObjOp) (errno uint32, res []wire.ObjResult, fenced bool) {
+func (s *store) do(by wire.Instance, op mds.ObjectOp) (errno uint32, res []wire.ObjResult, fenced bool) {
+	id, barrier := op.Obj, op.Barrier
 	if barrier > s.all && barrier > s.seen[id] {
 		s.seen[id] = barrier
 	}
 	if b, is := s.w.mon.state.OSD.Blocklist[by]; is && b.Since <= max(s.all, s.seen[id]) {
 		return 0, nil, true
 	}
-	errno, res, err := s.objs.Apply(id, ops)
+	errno, res, err := s.DoOp(context.Background(), op)
 	if err != nil {
 		s.w.fail("%v", err)
 	}
@@ -45,7 +47,11 @@ func (s *store) do(by wire.Instance, barrier wire.Epoch, id wire.ObjectID, ops [
 
 // Do and List implement walk.Objects for fsck.
 func (s *store) Do(_ context.Context, obj wire.ObjectID, ops []wire.ObjOp) (uint32, []wire.ObjResult, error) {
-	return s.objs.Apply(obj, ops)
+	return s.objs.ApplyAt(obj, ops, nil, 0, 0)
+}
+
+func (s *store) DoOp(_ context.Context, op mds.ObjectOp) (uint32, []wire.ObjResult, error) {
+	return s.objs.ApplyAt(op.Obj, op.Ops, op.Keep, op.Snap, op.Other)
 }
 
 // List lists a pool.
@@ -64,8 +70,8 @@ type flight struct {
 
 // submit sends an operation to the store. One object's arrive in order, whoever lives or dies; the answer goes
 // to the life that asked.
-func (d *daemon) submit(id wire.ObjectID, barrier wire.Epoch, ops []wire.ObjOp, done func(errno uint32, res []wire.ObjResult)) {
-	w := d.w
+func (d *daemon) submit(op mds.ObjectOp, done func(errno uint32, res []wire.ObjResult)) {
+	w, id, ops := d.w, op.Obj, op.Ops
 	at := max(d.objAt[id], w.now+w.diskTime())
 	d.objAt[id] = at
 	inst, life, mutates := d.inst, d.life, slices.ContainsFunc(ops, func(o wire.ObjOp) bool { return o.Kind.Mutates() })
@@ -74,7 +80,7 @@ func (d *daemon) submit(id wire.ObjectID, barrier wire.Epoch, ops []wire.ObjOp, 
 		if d.life != life && (!mutates || lost.drops(w, id)) {
 			return
 		}
-		errno, res, fenced := w.store.do(inst, barrier, id, ops)
+		errno, res, fenced := w.store.do(inst, op)
 		if d.life != life {
 			return
 		}
@@ -110,7 +116,7 @@ func (d *daemon) journal(off journal.Pos, b []byte) {
 	for _, p := range pieces {
 		id := wire.ObjectID{Pool: metaPool, Name: journal.ObjectName(d.prefix, p.Index)}
 		ops := []wire.ObjOp{{Kind: wire.ObjWrite, Off: uint64(p.Off), Data: b[p.Skip : p.Skip+p.Len]}}
-		d.submit(id, d.core.Barrier(), ops, func(uint32, []wire.ObjResult) {
+		d.submit(mds.ObjectOp{Obj: id, Barrier: d.core.Barrier(), Ops: ops}, func(uint32, []wire.ObjResult) {
 			if left--; left == 0 && !d.mayDie(d.w.killJournal, "with a journal write durable") {
 				d.journaled(off)
 			}

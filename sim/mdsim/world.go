@@ -30,6 +30,7 @@ type Options struct {
 
 	// BeforeStep, if set, gets a rank before each of its steps.
 	BeforeStep func(*mds.Rank)
+	Snapshots  bool // clients also take and delete snapshots
 }
 
 const (
@@ -61,6 +62,7 @@ type World struct {
 	born     map[uint32]wire.Ino // by the mark that its maker gave it
 	marks    map[wire.Ino]uint32
 	res      Result
+	snaps    snapshots
 }
 
 func (w *World) after(d int64, do func()) { w.at(w.now+d, do) }

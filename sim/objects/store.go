@@ -146,7 +146,7 @@ func set(kvs []wire.KV, key string, val []byte) []wire.KV {
 func (s Store) List(pool uint32) (out []wire.PGObject) {
 	for id, o := range s {
 		if id.Pool == pool {
-			out = append(out, wire.PGObject{Name: id.Name, Size: uint64(len(o.Data))})
+			out = append(out, wire.PGObject{Name: id.Name, Size: uint64(len(o.Data)), Layers: o.layerRecord()})
 		}
 	}
 	slices.SortFunc(out, func(a, b wire.PGObject) int {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -35,10 +36,12 @@ func (v *View) Vxattr(o *op.Op, ino wire.Ino, name string) ([]byte, error) {
 		return v.changed(o, n, other)
 	case name == wire.SnapIDXattr:
 		return fmt.Append(nil, n.snap.id), nil
+	case name == wire.SnapInoXattr:
+		return fmt.Append(nil, uint64(n.stat().Ino)), nil
 	case name == wire.SnapTimeXattr:
 		return fmt.Appendf(nil, "%d.%09d", n.snap.created.Sec, n.snap.created.Nsec), nil
 	case name == wire.SnapKeptXattr && n.up == nil:
-		m, err := v.Ask(o, wire.OpSnapUsage, wire.SnapRequest{Dir: n.snap.root, ID: n.snap.id})
+		m, err := v.Ask(o, wire.OpSnapList, wire.SnapRequest{Dir: n.snap.root, ID: n.snap.id, Usage: true})
 		if err != nil {
 			return nil, err
 		}
@@ -77,18 +80,28 @@ func (v *View) changed(o *op.Op, n *node, otherID string) (list []byte, _ error)
 	return list, cmp.Or(v.check(o, n.snap), err)
 }
 
-// changedNames includes the directories below which something has changed.
+// changedNames includes the directories below which something has changed. A name may come twice.
 func (v *View) changedNames(o *op.Op, n *node, other wire.SnapID, add func(string) error) error {
 	d, err := v.dirOf(o, n)
 	if err != nil {
 		return err
 	}
-	return v.readAll(o, n.snap, d.all(), wire.SnapRequest{Part: wire.SnapChanged, Other: other}, func(_ *dirfrag, m *wire.SnapReply) (err error) {
+	var unshared []*dirfrag
+	collect := func(d *dirfrag, m *wire.SnapReply) (err error) {
+		for _, f := range d.frags {
+			if slices.Contains(m.Unshared, f.ino) {
+				unshared = append(unshared, f.all()...)
+			}
+		}
 		for i := 0; i < len(m.Entries) && err == nil; i++ {
 			err = add(m.Entries[i].Name)
 		}
 		return err
-	})
+	}
+	if err := v.readAll(o, n.snap, d.all(), wire.SnapRequest{Part: wire.SnapChanged, Other: other}, collect); err != nil {
+		return err
+	}
+	return v.readAll(o, n.snap, unshared, wire.SnapRequest{}, collect)
 }
 
 // changedRanges gives "OFFSET END" for each run of changed objects. Data that is not in the file's own

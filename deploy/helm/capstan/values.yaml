@@ -62,6 +62,11 @@ storageClass:
   parameters: {} # maxFiles, mode, uid, gid; all as strings
   mountOptions: []
 
+snapshots:
+  # Runs the snapshotter, and adds a VolumeSnapshotClass with the name and policy of the StorageClass.
+  # With auto it does so if Kubernetes has the VolumeSnapshot CRDs.
+  enabled: auto
+
 controller:
   replicas: 1
   priorityClassName: system-cluster-critical

@@ -62,9 +62,11 @@ func withCode(err error) error {
 		code = codes.AlreadyExists
 	case errors.Is(err, volume.ErrTooSmall):
 		code = codes.OutOfRange
+	case errors.Is(err, volume.ErrCloning):
+		code = codes.Aborted
 	case errors.Is(err, attach.ErrInUse):
 		code = codes.FailedPrecondition
-	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT), errors.Is(err, syscall.EMLINK):
 		code = codes.ResourceExhausted
 	case msgr.AuthFailed(err):
 		code = codes.PermissionDenied

@@ -34,6 +34,9 @@ func (c *controller) ControllerGetCapabilities(context.Context, *spec.Controller
 		spec.ControllerServiceCapability_RPC_GET_VOLUME,
 		spec.ControllerServiceCapability_RPC_GET_CAPACITY,
 		spec.ControllerServiceCapability_RPC_EXPAND_VOLUME,
+		spec.ControllerServiceCapability_RPC_CREATE_DELETE_SNAPSHOT,
+		spec.ControllerServiceCapability_RPC_LIST_SNAPSHOTS,
+		spec.ControllerServiceCapability_RPC_CLONE_VOLUME,
 		spec.ControllerServiceCapability_RPC_SINGLE_NODE_MULTI_WRITER,
 	} {
 		reply.Capabilities = append(reply.Capabilities, &spec.ControllerServiceCapability{
@@ -54,10 +57,11 @@ func parseCreate(req *spec.CreateVolumeRequest) (volume.Spec, error) {
 		return want, err
 	case len(req.VolumeCapabilities) == 0:
 		return want, errNoCapabilities
-	case req.VolumeContentSource != nil:
-		return want, invalid("Capstan cannot clone a volume or restore a snapshot: remove the claim's dataSource")
 	case len(req.MutableParameters) > 0:
 		return want, invalid("Capstan has no VolumeAttributesClass parameters")
+	}
+	if want.Source, err = parseSource(req.VolumeContentSource); err != nil {
+		return want, err
 	}
 	want.Name = volumeID(req.Name)
 	want.Size, err = chooseSize(req.CapacityRange)
@@ -83,7 +87,9 @@ func (c *controller) CreateVolume(ctx context.Context, req *spec.CreateVolumeReq
 	case !want.AcceptsFileLimit(v):
 		return nil, status.Errorf(codes.AlreadyExists, "volume %s exists with maxFiles %d", v.Name, v.MaxFiles)
 	}
-	return &spec.CreateVolumeResponse{Volume: describe(v)}, nil
+	made := describe(v)
+	made.ContentSource = req.VolumeContentSource
+	return &spec.CreateVolumeResponse{Volume: made}, nil
 }
 
 func (c *controller) DeleteVolume(ctx context.Context, req *spec.DeleteVolumeRequest) (*spec.DeleteVolumeResponse, error) {
@@ -169,24 +175,31 @@ func (c *controller) ValidateVolumeCapabilities(ctx context.Context, req *spec.V
 	}}, nil
 }
 
-// ListVolumes pages by name, so a token stays valid while volumes come and go.
-func (c *controller) ListVolumes(ctx context.Context, req *spec.ListVolumesRequest) (*spec.ListVolumesResponse, error) {
+// page cuts one out of a sorted list. It goes by name, so a token stays valid while entries come and go.
+func page[T any](all []T, name func(T) string, token string, limit int32) (_ []T, next string, _ error) {
 	const tokenPrefix, maxPage = "from:", 10_000
-	from, ok := strings.CutPrefix(req.StartingToken, tokenPrefix)
+	from, ok := strings.CutPrefix(token, tokenPrefix)
 	if !ok && from != "" {
-		return nil, status.Errorf(codes.Aborted, "starting token %q did not come from ListVolumes", from)
+		return nil, "", status.Errorf(codes.Aborted, "starting token %q did not come from a listing", from)
 	}
-	if req.MaxEntries < 0 {
-		return nil, invalid("max_entries is negative")
+	if limit < 0 {
+		return nil, "", invalid("max_entries is negative")
 	}
+	all = slices.DeleteFunc(all, func(v T) bool { return name(v) < from })
+	if n := min(cmp.Or(int(limit), maxPage), maxPage); len(all) > n {
+		return all[:n], tokenPrefix + name(all[n]), nil
+	}
+	return all, "", nil
+}
+
+func (c *controller) ListVolumes(ctx context.Context, req *spec.ListVolumesRequest) (*spec.ListVolumesResponse, error) {
+	reply := &spec.ListVolumesResponse{}
 	all, err := c.volumes.List(ctx)
+	if err == nil {
+		all, reply.NextToken, err = page(all, func(v volume.Info) string { return v.Name }, req.StartingToken, req.MaxEntries)
+	}
 	if err != nil {
 		return nil, err
-	}
-	all = slices.DeleteFunc(all, func(v volume.Info) bool { return v.Name < from })
-	reply := &spec.ListVolumesResponse{}
-	if page := min(cmp.Or(int(req.MaxEntries), maxPage), maxPage); len(all) > page {
-		all, reply.NextToken = all[:page], tokenPrefix+all[page].Name
 	}
 	for _, v := range all {
 		reply.Entries = append(reply.Entries, &spec.ListVolumesResponse_Entry{Volume: describe(v)})

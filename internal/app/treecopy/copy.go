@@ -8,6 +8,8 @@ import (
 	"path"
 	"sync"
 	"sync/atomic"
+
+	"github.com/capstan-fs/capstan/internal/app/snapdiff"
 )
 
 // MaxJobs limits Copy.Jobs. Each job has up to 2 MiB of buffers.
@@ -19,6 +21,8 @@ type Copy struct {
 	Jobs                int      // entries that are handled at a time
 	Verify              bool     // read both trees again at the end, and compare them
 	SkipXattrs          []string // patterns of path.Match; they also apply to ACLs, quotas and layouts
+	// Changes, unless nil, lead from what Destination holds to Source. Only they are made, removals included.
+	Changes []snapdiff.Change
 	// OnFailure receives each entry that could not be copied or verified, one call at a time. The
 	// path is relative to the roots.
 	OnFailure func(path string, err error)
@@ -131,8 +135,13 @@ func (c *copier) copyTree() error {
 	if err := c.prepare(root); err != nil {
 		return fmt.Errorf("%s: %w", c.Destination, err)
 	}
-	walk(c.run, c, root)
+	var err error
+	if c.Changes == nil {
+		walk(c.run, c, root)
+	} else {
+		err = c.update(root)
+	}
 	// Also after a cancellation, since the walk may have lifted some.
-	err := c.quotas.each(func(q pendingQuota) { c.setQuota(root, q) })
+	err = errors.Join(err, c.quotas.each(func(q pendingQuota) { c.setQuota(root, q) }))
 	return errors.Join(c.ctx.Err(), err, c.quotas.close(), c.hardLinks.firsts.close())
 }

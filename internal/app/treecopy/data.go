@@ -15,25 +15,25 @@ const (
 
 var errChanged = errors.New("the source changed while it was read")
 
-// copyData writes in ascending order, so that dst reaches its size only when it is complete.
-func (c *copier) copyData(j *job, src, dst *node) error {
-	var written, end int64
+// copyRange writes the data of a range in ascending order, so that dst reaches its size only when it is
+// complete. It returns how much it has written, and up to where.
+func (c *copier) copyRange(j *job, src, dst *node, offset, limit int64) (written, end int64, _ error) {
 	write := func(data []byte, offset int64) error {
 		written, end = written+int64(len(data)), offset+int64(len(data))
 		c.bytes.Add(uint64(len(data)))
 		return inDestination(dst.writeAt(data, offset))
 	}
-	for offset := int64(0); offset < src.Size; {
+	for offset < limit {
 		from, to, err := src.nextData(offset)
 		if err != nil {
-			return inSource(err)
+			return 0, 0, inSource(err)
 		}
 		// Some file systems, such as NFS before 4.2, store holes but cannot say where.
 		hiddenHoles := src.isSparse() && to-from == src.Size
-		for offset = from; offset < to; offset += chunkBytes {
+		for offset, to = from, min(to, limit); offset < to; offset += chunkBytes {
 			data := j.buffer(0)[:min(chunkBytes, to-offset)]
 			if err := errors.Join(c.ctx.Err(), inSource(src.readAt(data, offset))); err != nil {
-				return err
+				return 0, 0, err
 			}
 			if hiddenHoles {
 				err = writeNonzero(data, offset, write)
@@ -41,10 +41,18 @@ func (c *copier) copyData(j *job, src, dst *node) error {
 				err = write(data, offset)
 			}
 			if err != nil {
-				return err
+				return 0, 0, err
 			}
 		}
 		offset = to
+	}
+	return written, end, nil
+}
+
+func (c *copier) copyData(j *job, src, dst *node) error {
+	written, end, err := c.copyRange(j, src, dst, 0, src.Size)
+	if err != nil {
+		return err
 	}
 	after := *src
 	if err := after.stat(); err != nil {

@@ -56,7 +56,7 @@ func (c *copier) openOrMakeDir(d *dir) error {
 
 // existing opens an entry of the destination, and returns nil if there is none.
 func (d *dir) existing(name string) (*node, error) {
-	if d.fresh {
+	if d.fresh && !d.staged(name) {
 		return nil, nil
 	}
 	n, err := d.dst.open(name, unix.O_PATH)

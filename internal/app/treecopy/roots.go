@@ -46,7 +46,7 @@ func openRoots(source, destination string) (_ *roots, err error) {
 	switch {
 	case r.srcID.contains(r.dst):
 		return nil, inside
-	case r.dstID.contains(r.src):
+	case r.dstID.contains(r.src) && !inSnapshot(r.src):
 		return nil, fmt.Errorf("the source %s lies inside the destination %s", source, destination)
 	}
 	return r, nil
@@ -137,4 +137,10 @@ func (id dirID) contains(n *node) bool {
 		}
 		at = parent
 	}
+}
+
+// inSnapshot reports whether a directory is in a snapshot, which no walk of the live tree reaches.
+func inSnapshot(n *node) bool {
+	_, found, _ := n.getXattr("ceph.snap.btime")
+	return found
 }

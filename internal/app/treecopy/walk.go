@@ -27,6 +27,7 @@ type dir struct {
 	virtual  bool // both have quotas and layouts
 	layout   dirLayout
 	quota    *liftedQuota // the nearest at or above
+	plan     *plan        // of an update, which visits only its entries
 
 	// walker.mu guards these.
 	entries []entry
@@ -179,7 +180,7 @@ func (w *walker) next(near *dir) (d *dir, e entry) {
 // list reads the next part of a directory.
 func (w *walker) list(j *job, d *dir) {
 	buffer, size := j.buffer(0)[:listingBytes], 0
-	if w.run.ctx.Err() == nil {
+	if w.run.ctx.Err() == nil && d.plan == nil {
 		w.run.check(d, "", inSource(call("list", func() (err error) {
 			size, err = unix.Getdents(d.src.fd, buffer)
 			return err

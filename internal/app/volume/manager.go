@@ -2,9 +2,12 @@ package volume
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
+
+	"golang.org/x/sync/singleflight"
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
@@ -23,8 +26,9 @@ const (
 
 // Manager administers the volumes of one cluster. Its methods may be called concurrently.
 type Manager struct {
-	env  *connect.Env
-	idle *time.Timer
+	env    *connect.Env
+	idle   *time.Timer
+	clones singleflight.Group // by the new volume
 
 	mu     sync.Mutex
 	users  int
@@ -66,7 +70,7 @@ func (m *Manager) withTree(ctx context.Context, f func(*tree) error) error {
 	defer m.release()
 	t := &tree{Client: c, ctx: ctx}
 	defer t.close()
-	if err = f(t); err != nil && ctx.Err() != nil {
+	if err = f(t); err != nil && ctx.Err() != nil && !errors.Is(err, ErrCloning) {
 		return fmt.Errorf("the cluster has not answered: %w", context.Cause(ctx))
 	}
 	return err

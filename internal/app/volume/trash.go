@@ -149,7 +149,9 @@ func (t *tree) delete(path []wire.Ino, e client.DirEntry) error {
 	}
 	err := remove(t.caller(), dir, e.Name)
 	for pass := 0; pass < maxPasses && (errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.ENOTEMPTY)); pass++ {
-		if err := t.makeRemovable(path, e); err != nil && !missing(err) {
+		if err := t.makeRemovable(path, e, pass > 0); errors.Is(err, errHasSnapshots) {
+			return nil
+		} else if err != nil && !missing(err) {
 			return err
 		}
 		err = remove(t.caller(), dir, e.Name)
@@ -160,7 +162,11 @@ func (t *tree) delete(path []wire.Ino, e client.DirEntry) error {
 	return nil
 }
 
-func (t *tree) makeRemovable(path []wire.Ino, e client.DirEntry) error {
+// errHasSnapshots leaves the empty directory of a volume until RemoveSnapshot has deleted the last one.
+var errHasSnapshots = errors.New("the volume has snapshots")
+
+// makeRemovable looks for snapshots only at the top, and where an earlier pass did not suffice.
+func (t *tree) makeRemovable(path []wire.Ino, e client.DirEntry, again bool) error {
 	t = t.branch()
 	defer t.close()
 	dir := path[len(path)-1]
@@ -177,5 +183,12 @@ func (t *tree) makeRemovable(path []wire.Ino, e client.DirEntry) error {
 			return err
 		}
 	}
-	return t.deleteEntries(append(slices.Clip(path), found.Ino))
+	kept := false
+	if again || len(path) == 1 {
+		kept, err = t.deleteSnapshots(found.Ino, len(path) == 1)
+	}
+	if err = errors.Join(err, t.deleteEntries(append(slices.Clip(path), found.Ino))); err == nil && kept && again {
+		return errHasSnapshots
+	}
+	return err
 }

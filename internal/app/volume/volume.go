@@ -44,6 +44,7 @@ type Spec struct {
 	Size           uint64
 	MaxFiles       *uint64 // 0: no limit; nil: DefaultMaxFiles
 	Mode, UID, GID uint32  // of its directory; mode 0 stands for 0755
+	Source         Source  // if set, it also gives the mode and the owner
 }
 
 // DefaultMaxFiles is the file limit of a volume of that size. Empty files, directories and links
@@ -149,14 +150,22 @@ func (m *Manager) Create(ctx context.Context, spec Spec) (Info, error) {
 		return Info{}, fmt.Errorf("%w mode %#o: the highest is 07777", ErrInvalid, spec.Mode)
 	}
 	return m.onVolume(ctx, spec.Name, func(t *tree) (Info, error) {
-		info, _, err := t.open(spec.Name)
+		info, dir, err := t.open(spec.Name)
 		if errors.Is(err, ErrNotFound) {
 			if info.Files > 1 {
 				return Info{}, fmt.Errorf("%s %w and holds files, but has no quota", info.Path, ErrExists)
 			}
-			if err = t.create(spec); err == nil {
-				info, _, err = t.open(spec.Name)
+			if spec.Source == (Source{}) {
+				err = t.create(spec)
+			} else {
+				err = m.clone(ctx, spec)
 			}
+			if err == nil {
+				info, dir, err = t.open(spec.Name)
+			}
+		}
+		if err == nil && spec.Source != (Source{}) {
+			err = t.checkSource(dir, spec.Source)
 		}
 		switch {
 		case err != nil:
@@ -173,9 +182,8 @@ func (m *Manager) Create(ctx context.Context, spec Spec) (Info, error) {
 	})
 }
 
-// create sets the size last, and only if a concurrent call has not.
 func (t *tree) create(spec Spec) error {
-	const distributed, xattrCreate = "ceph.dir.pin.distributed", 1
+	const distributed = "ceph.dir.pin.distributed"
 	top, err := t.mkdir(wire.RootIno, volumesDir, 0o755)
 	if err != nil {
 		return err
@@ -189,11 +197,18 @@ func (t *tree) create(spec Spec) error {
 	if err == nil {
 		err = t.setOwner(dir.Ino, wire.SetAttr{Mode: cmp.Or(spec.Mode, 0o755), UID: spec.UID, GID: spec.GID})
 	}
-	if err == nil {
-		err = t.setLimit(dir.Ino, wire.QuotaFilesXattr, spec.maxFiles(), 0)
+	if err != nil {
+		return err
 	}
+	return t.setLimits(dir.Ino, spec)
+}
+
+// setLimits sets the size last, and only if a concurrent call has not.
+func (t *tree) setLimits(dir wire.Ino, spec Spec) error {
+	const xattrCreate = 1
+	err := t.setLimit(dir, wire.QuotaFilesXattr, spec.maxFiles(), 0)
 	if err == nil {
-		err = t.setLimit(dir.Ino, wire.QuotaBytesXattr, spec.Size, xattrCreate)
+		err = t.setLimit(dir, wire.QuotaBytesXattr, spec.Size, xattrCreate)
 	}
 	if errors.Is(err, syscall.EEXIST) {
 		return nil

@@ -133,9 +133,9 @@ func setRecord[T Head | layer](key string, record *T) wire.ObjOp {
 	return wire.ObjOp{Kind: wire.ObjSetXattr, Key: key, Data: b, DataLen: uint32(len(b))}
 }
 
-// ownXattrs returns those of a head without its record.
-func ownXattrs(s Store, name string) []wire.KV {
-	return slices.DeleteFunc(slices.Clone(s.Xattrs(name)), func(kv wire.KV) bool { return kv.Key == HeadXattr })
+// OwnXattrs returns those of a head without its record.
+func OwnXattrs(all []wire.KV) []wire.KV {
+	return slices.DeleteFunc(slices.Clone(all), func(kv wire.KV) bool { return kv.Key == HeadXattr })
 }
 
 // bitmap is a set of block numbers.

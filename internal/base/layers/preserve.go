@@ -35,7 +35,7 @@ func Preserve(s Store, name string, h Head, keep *wire.Keep, muts []wire.ObjOp) 
 	var err error
 	if adds {
 		h.Layers = append(slices.Clip(h.Layers), keep.ID)
-		f = create(s, wire.LayerName(keep.ID, name), layer{Roots: keep.Roots, Size: size, Xattrs: ownXattrs(s, name)})
+		f = create(s, wire.LayerName(keep.ID, name), layer{Roots: keep.Roots, Size: size, Xattrs: OwnXattrs(s.Xattrs(name))})
 	} else if f, err = open(s, wire.LayerName(h.newest(), name)); err != nil {
 		return nil, nil, err
 	}

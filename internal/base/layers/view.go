@@ -50,7 +50,7 @@ func At(s Store, name string, h Head, id wire.SnapID) (*View, error) {
 			return v, nil
 		}
 	}
-	v.sources = append(v.sources, source{layer{Whole: true, Size: size, Xattrs: ownXattrs(s, name)}, name})
+	v.sources = append(v.sources, source{layer{Whole: true, Size: size, Xattrs: OwnXattrs(s.Xattrs(name))}, name})
 	return v, nil
 }
 

@@ -4,12 +4,13 @@ import (
 	"github.com/capstan-fs/capstan/internal/base/watch"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/load"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // Latency is how long requests took, by operation: from when the rank took one until its answer
 // was made. Waits holds those that had to wait for something.
 type Latency struct {
-	Ops   [32]watch.Hist // more than there are operations
+	Ops   [wire.OpClone + 1]watch.Hist // mds.Latency exports this length
 	Waits watch.Hist
 }
 

@@ -20,11 +20,10 @@ type reply = func(errno.Code, wire.SnapReply)
 
 // Register adds the operations.
 func (m *Manager) Register(p *request.Pipeline) {
-	p.Register(wire.OpSnapList, request.Deferred(m.list).Op(waitTable))
+	p.Register(wire.OpSnapList, request.Deferred(m.list).Op("the OSDs list what a snapshot keeps"))
 	p.Register(wire.OpSnapCreate, request.Deferred(m.create).Op(waitTable))
 	p.Register(wire.OpSnapDelete, request.Deferred(m.remove).Op(waitTable))
 	p.Register(wire.OpSnapSchedule, request.Deferred(m.schedule).Op(waitTable))
-	p.Register(wire.OpSnapUsage, request.Deferred(m.usage).Op("the OSDs list what a snapshot keeps"))
 }
 
 // Blockers explains their waits.
@@ -51,6 +50,10 @@ func (m *Manager) find(r *wire.SnapRequest) *wire.Snapshot {
 
 // list includes deleted snapshots if it is for all roots.
 func (m *Manager) list(q *request.Request, done reply) {
+	if q.Snap.Usage {
+		m.usage(q, done)
+		return
+	}
 	r, e := q.Snap, errno.OK
 	var out wire.SnapReply
 	if r.ID == 0 && r.Name == "" {

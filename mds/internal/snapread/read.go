@@ -101,7 +101,7 @@ func (x *read) listed(e uint32, res []wire.ObjResult) {
 	x.err, x.out.More = err, res[1].More
 	x.out.Header = wire.SnapHeader{Entries: h.Entries, Subdirs: h.Subdirs, Mtime: h.Mtime, Ctime: h.Ctime,
 		RBytes: h.RBytes, RFiles: h.RFiles, RSubdirs: h.RSubdirs, Moving: h.From != 0}
-	hints := map[wire.Ino]wire.Rank{}
+	hints, frags := map[wire.Ino]wire.Rank{}, map[string]wire.Ino{}
 	for _, kv := range res[1].Pairs {
 		name, _ := record.NameOfKey(kv.Key)
 		n, isFrag := cache.FragNumber(name)
@@ -110,6 +110,7 @@ func (x *read) listed(e uint32, res []wire.ObjResult) {
 			break
 		}
 		if x.out.Next = kv.Key; isFrag && x.Part != wire.SnapFrags {
+			frags[kv.Key] = x.inoOf(kv.Val)
 			continue
 		}
 		entry := wire.SnapEntry{Name: name, From: n << cache.FragShift}
@@ -120,9 +121,33 @@ func (x *read) listed(e uint32, res []wire.ObjResult) {
 		}
 		x.out.Entries = append(x.out.Entries, entry)
 	}
+	if x.Part == wire.SnapChanged && len(frags) > 0 {
+		x.compareFrags(frags)
+		return
+	}
 	// A remote dentry names no rank for a directory, and may name a former one for a file.
 	x.resolve(func(ino wire.Ino, rank wire.Rank) bool { return hints[ino] == rank }, func() {
 		x.resolve(func(ino wire.Ino, rank wire.Rank) bool { return hints[ino] != rank }, x.resolved)
+	})
+}
+
+func (x *read) inoOf(encoded []byte) wire.Ino {
+	dn, err := record.DecodeDentry(encoded)
+	x.err = cmp.Or(x.err, err)
+	return dn.Ino
+}
+
+// compareFrags finds those that were merged away. Their objects stay unchanged until they are purged.
+func (x *read) compareFrags(frags map[string]wire.Ino) {
+	get := []wire.ObjOp{{Kind: wire.ObjOmapGet, Keys: slices.Sorted(maps.Keys(frags))}}
+	x.ReadAt(x.Other, 0, x.object(x.Dir), get, func(e uint32, res []wire.ObjResult) {
+		for i := 0; e == 0 && i < len(res[0].Pairs); i++ { // after an error, all count as changed
+			if kv := res[0].Pairs[i]; frags[kv.Key] == x.inoOf(kv.Val) {
+				delete(frags, kv.Key)
+			}
+		}
+		x.out.Unshared = slices.Sorted(maps.Values(frags))
+		x.finish(nil)
 	})
 }
 

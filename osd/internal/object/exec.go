@@ -272,7 +272,7 @@ func (x *exec) step(op *wire.ObjOp, r *wire.ObjResult) uint32 {
 		if x.fresh || x.xattrs != nil {
 			return EINVAL // not supported after changes in the same vector
 		}
-		r.Pairs = st.Xattrs(id, x.name)
+		r.Pairs = layers.OwnXattrs(st.Xattrs(id, x.name))
 	case wire.ObjOmapGet:
 		if !x.exists {
 			return ENOENT

@@ -48,3 +48,10 @@ livenessProbe:
   periodSeconds: 30
   timeoutSeconds: 15
 {{- end }}
+
+{{/* Not empty if the release serves VolumeSnapshots. */}}
+{{- define "capstan.snapshots" -}}
+{{- $enabled := toString (dig "snapshots" "enabled" "auto" .Values.AsMap) }}
+{{- if not (has $enabled (list "auto" "true" "false")) }}{{ fail "snapshots.enabled must be auto, true or false" }}{{ end }}
+{{- if or (eq $enabled "true") (and (eq $enabled "auto") (.Capabilities.APIVersions.Has "snapshot.storage.k8s.io/v1")) }}yes{{ end }}
+{{- end }}

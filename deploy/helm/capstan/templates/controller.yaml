@@ -34,7 +34,9 @@ spec:
             # A writable directory, where the driver remembers the monitors that it learns of.
             - {name: conf, mountPath: /etc/capstan}
             - {name: admin, mountPath: /etc/capstan/capstan.conf, subPath: capstan.conf, readOnly: true}
-        {{- range list "provisioner" "attacher" "resizer" }}
+        {{- $sidecars := list "provisioner" "attacher" "resizer" }}
+        {{- if include "capstan.snapshots" . }}{{ $sidecars = append $sidecars "snapshotter" }}{{ end }}
+        {{- range $sidecars }}
         - name: {{ . }}
           {{- include "capstan.image" $ | nindent 10 }}
           command:
@@ -46,6 +48,8 @@ spec:
             - --feature-gates=ReleaseLeaderElectionOnExit=true
             {{- if eq . "resizer" }}
             - --handle-volume-inuse-error=false # so that it need not watch pods
+            {{- else if eq . "snapshotter" }}
+            - --feature-gates=CSIVolumeGroupSnapshot=false # whose CRDs may be missing
             {{- end }}
           {{- include "capstan.unprivileged" $ | nindent 10 }}
           resources: {{ toJson $.Values.controller.resources }}

@@ -17,6 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/fsck/walk"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
+	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/objecter"
@@ -161,7 +162,11 @@ type objectStore struct {
 
 // Do implements walk.Objects.
 func (s *objectStore) Do(ctx context.Context, obj wire.ObjectID, ops []wire.ObjOp) (uint32, []wire.ObjResult, error) {
-	r, err := s.obj.Do(ctx, obj, ops, objecter.Options{Barrier: s.barrier, FullTry: true})
+	return s.DoOp(ctx, mds.ObjectOp{Obj: obj, Ops: ops})
+}
+
+func (s *objectStore) DoOp(ctx context.Context, op mds.ObjectOp) (uint32, []wire.ObjResult, error) {
+	r, err := s.obj.Do(ctx, op.Obj, op.Ops, objecter.Options{Barrier: s.barrier, FullTry: true, Keep: op.Keep, Snap: op.Snap, Other: op.Other})
 	return r.Errno, r.Ops, err
 }
 

@@ -1,0 +1,215 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/capstan-fs/capstan/internal/app/cluster/report"
+	"github.com/capstan-fs/capstan/internal/app/snapclone"
+	"github.com/capstan-fs/capstan/internal/app/snapdiff"
+	"github.com/capstan-fs/capstan/internal/app/snapsync"
+	"github.com/capstan-fs/capstan/internal/app/vfs"
+	"github.com/capstan-fs/capstan/internal/base/printable"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+func snapCmd() *cobra.Command {
+	cmd := &cobra.Command{Use: "snap", Short: "List, compare, restore, clone and schedule snapshots",
+		Long: "Take a snapshot with mkdir DIR/.snap/NAME, and delete it with rmdir. All paths lie in a mount."}
+	cmd.AddCommand(snapListCmd(), snapUsageCmd(), snapDiffCmd(), snapRestoreCmd(), snapCloneCmd(), snapScheduleCmd())
+	return cmd
+}
+
+// snapVerb completes cmd with --json and an action. text formats its result, with tabs between columns.
+func snapVerb[T any](cmd *cobra.Command, text func(*strings.Builder, T), run func(context.Context, []string) (T, error)) *cobra.Command {
+	asJSON := cmd.Flags().Bool("json", false, "print JSON")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		result, err := run(cmd.Context(), args)
+		if err != nil {
+			return err
+		} else if *asJSON {
+			return printJSON(cmd, result)
+		}
+		var b strings.Builder
+		text(&b, result)
+		w := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
+		_, err = io.WriteString(w, b.String())
+		return errors.Join(err, w.Flush())
+	}
+	return cmd
+}
+
+// withSession runs f as a client of the cluster.
+func withSession(ctx context.Context, flags *confFlags, f func(*vfs.Session) error) error {
+	env, err := flags.tool()
+	if err != nil {
+		return err
+	}
+	dialing, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	s, err := vfs.Connect(dialing, env, "snap", "")
+	if err != nil {
+		return err
+	}
+	err = f(s)
+	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
+	defer cancel()
+	return errors.Join(err, s.Close(closing))
+}
+
+func snapListCmd() *cobra.Command {
+	var flags confFlags
+	cmd := &cobra.Command{Use: "ls [DIR]", Short: "List snapshots", Args: cobra.MaximumNArgs(1),
+		Long: `Without DIR it asks the cluster for all snapshots, including deleted ones that still take space.
+That needs an unrestricted key, and shows each path as it was when the snapshot was taken.`}
+	flags.add(cmd)
+	table := func(b *strings.Builder, list []snapsync.Snapshot) {
+		b.WriteString("CREATED\tSIZE\tFILES\tSNAPSHOT\n")
+		for _, s := range list {
+			if s.Deleted {
+				s.Path += " (deleted)"
+			}
+			printable.Writef(b, "%s\t%s\t%d\t%s\n", s.Created.Format(time.RFC3339), report.Size(s.Bytes), s.Files, s.Path)
+		}
+	}
+	return snapVerb(cmd, table, func(ctx context.Context, args []string) (list []snapsync.Snapshot, err error) {
+		if len(args) > 0 {
+			return snapsync.List(args[0], "")
+		}
+		err = withSession(ctx, &flags, func(s *vfs.Session) (err error) {
+			list, err = snapsync.ListAll(ctx, s.Client)
+			return err
+		})
+		return list, err
+	})
+}
+
+func snapUsageCmd() *cobra.Command {
+	cmd := &cobra.Command{Use: "du DIR|SNAPSHOT_PATH", Short: "Show the space that snapshots take", Args: cobra.ExactArgs(1),
+		Long: `KEPT is the data of a snapshot that was overwritten or deleted before the next one was taken,
+without replicas. Deleting the snapshot frees the part of it that no older snapshot needs.`}
+	table := func(b *strings.Builder, list []snapsync.Usage) {
+		b.WriteString("KEPT\tSIZE\tSNAPSHOT\n")
+		var total uint64
+		for _, s := range list {
+			printable.Writef(b, "%s\t%s\t%s\n", report.Size(s.KeptBytes), report.Size(s.Bytes), s.Path)
+			total += s.KeptBytes
+		}
+		printable.Writef(b, "%s\t\ttotal\n", report.Size(total))
+	}
+	return snapVerb(cmd, table, func(ctx context.Context, args []string) ([]snapsync.Usage, error) {
+		return snapsync.Measure(ctx, args[0])
+	})
+}
+
+func snapDiffCmd() *cobra.Command {
+	cmd := &cobra.Command{Use: "diff SNAPSHOT_PATH SNAPSHOT_PATH", Short: "List the changes between two snapshots", Args: cobra.ExactArgs(2),
+		Long: `Both are snapshots of one directory, or the same subdirectory in them. The JSON form also has the
+byte ranges in which a file may have changed.`}
+	lines := func(b *strings.Builder, changes []snapdiff.Change) {
+		for _, c := range changes {
+			if c.Dir {
+				c.Path += "/"
+			}
+			if c.From != "" {
+				c.Path = c.From + " -> " + c.Path
+			}
+			printable.Writef(b, "%s\t%s\n", c.Kind, c.Path)
+		}
+	}
+	return snapVerb(cmd, lines, func(ctx context.Context, args []string) ([]snapdiff.Change, error) {
+		return snapdiff.Paths(ctx, args[0], args[1], snapdiff.Options{})
+	})
+}
+
+func copierFlags(cmd *cobra.Command, c *snapsync.Copier) {
+	cmd.Flags().IntVarP(&c.Jobs, "jobs", "j", 32, "files to copy at a time")
+	c.OnFailure = func(path string, err error) { cmd.PrintErrln(printable.Escape(path + ": " + err.Error())) }
+}
+
+func snapRestoreCmd() *cobra.Command {
+	var copier snapsync.Copier
+	cmd := &cobra.Command{Use: "restore SNAPSHOT_PATH", Short: "Roll a directory back to a snapshot", Args: cobra.ExactArgs(1),
+		Long: `SNAPSHOT_PATH is DIR/.snap/NAME or a directory below it. The present state is first saved in a
+snapshot named before-restore-TIME. Stop the directory's writers first. If it is interrupted, run it again.`}
+	copierFlags(cmd, &copier)
+	lines := func(b *strings.Builder, r snapsync.Restored) {
+		printable.Writef(b, "restored %s: %d changes, %s written\nits former state is in %s\n", r.Directory, r.Changes, report.Size(r.Bytes), r.Before)
+	}
+	return snapVerb(cmd, lines, func(ctx context.Context, args []string) (snapsync.Restored, error) {
+		return copier.Restore(ctx, args[0])
+	})
+}
+
+func snapCloneCmd() *cobra.Command {
+	var flags confFlags
+	cmd := &cobra.Command{Use: "clone SNAPSHOT_PATH NEW_DIR", Short: "Make a writable tree that shares a snapshot's data", Args: cobra.ExactArgs(2),
+		Long: `SNAPSHOT_PATH is DIR/.snap/NAME or a directory below it. NEW_DIR appears when the clone is whole.
+This needs a configuration whose key reaches both paths and may take snapshots.`}
+	flags.add(cmd)
+	line := func(b *strings.Builder, t snapclone.Totals) {
+		printable.Writef(b, "cloned %d files and %d directories: %s shared, %s copied\n", t.Files, t.Dirs, report.Size(t.SharedBytes), report.Size(t.CopiedBytes))
+	}
+	return snapVerb(cmd, line, func(ctx context.Context, args []string) (totals snapclone.Totals, err error) {
+		err = withSession(ctx, &flags, func(s *vfs.Session) (err error) {
+			totals, err = snapsync.Clone(ctx, s, args[0], args[1])
+			return err
+		})
+		return totals, err
+	})
+}
+
+func snapScheduleCmd() *cobra.Command {
+	cmd := &cobra.Command{Use: "schedule DIR", Short: "Show, set or remove a directory's snapshot schedule", Args: cobra.ExactArgs(1),
+		Long: `The cluster takes the snapshots, and deletes those of them that no --keep flag retains. Periods are
+counted in UTC. New flags replace the whole schedule. Snapshots that were taken by mkdir always stay.`}
+	every := cmd.Flags().Duration("every", 0, "take a snapshot at this interval")
+	off := cmd.Flags().Bool("remove", false, "end the schedule, and keep its snapshots")
+	var want wire.SnapSchedule
+	rules := func(s *wire.SnapSchedule) []*uint16 {
+		return []*uint16{&s.Last, &s.Hourly, &s.Daily, &s.Weekly, &s.Monthly, &s.Yearly}
+	}
+	names := []string{"last", "hourly", "daily", "weekly", "monthly", "yearly"}
+	counts := make([]uint64, len(names))
+	cmd.Flags().Uint64Var(&counts[0], "keep-last", 0, "retain this many of the newest snapshots")
+	for i, unit := range []string{"hours", "days", "weeks", "months", "years"} {
+		cmd.Flags().Uint64Var(&counts[i+1], "keep-"+names[i+1], 0, "retain the last snapshot of this many "+unit)
+	}
+	lines := func(b *strings.Builder, s wire.SnapSchedule) {
+		if s.EverySeconds == 0 {
+			b.WriteString("no schedule\n")
+			return
+		}
+		printable.Writef(b, "every\t%v\n", time.Duration(s.EverySeconds)*time.Second)
+		for i, n := range rules(&s) {
+			if *n > 0 {
+				printable.Writef(b, "keep %s\t%d\n", names[i], *n)
+			}
+		}
+	}
+	return snapVerb(cmd, lines, func(_ context.Context, args []string) (wire.SnapSchedule, error) {
+		for i, n := range rules(&want) {
+			*n = uint16(min(counts[i], wire.MaxSnapshots))
+		}
+		want.EverySeconds = uint32(*every / time.Second)
+		switch given := cmd.Flags().Changed("every") || want.Retained() > 0; {
+		case *off && given:
+			return want, errors.New("--remove takes neither --every nor a --keep flag")
+		case *off:
+		case !given:
+			return snapsync.Schedule(args[0])
+		case *every <= 0 || *every != time.Duration(want.EverySeconds)*time.Second:
+			return want, errors.New("--every: give an interval of whole seconds, such as 1h")
+		case want.Retained() == 0 || want.Retained() >= wire.MaxSnapshots:
+			return want, fmt.Errorf("the --keep flags must retain 1 to %d snapshots in all, as in --keep-last 24", wire.MaxSnapshots-1)
+		}
+		return want, snapsync.SetSchedule(args[0], want)
+	})
+}

@@ -1,0 +1,253 @@
+package walk
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/capstan-fs/capstan/fsck"
+	"github.com/capstan-fs/capstan/internal/base/layers"
+	"github.com/capstan-fs/capstan/mds"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// SnapshotObjects is an Objects that can read snapshots, and keep them when it writes. A file system with
+// snapshots needs one.
+type SnapshotObjects interface {
+	Objects
+	DoOp(ctx context.Context, op mds.ObjectOp) (uint32, []wire.ObjResult, error)
+}
+
+// live shows the checks of the live tree only its own objects, and makes their repairs keep snapshots.
+type live struct {
+	Objects
+	full  SnapshotObjects // nil if Objects is none
+	p     fsck.Params
+	table *mds.Snapshots // as of the beginning
+
+	mu      sync.Mutex
+	lacking map[wire.SnapID]int // how many more layers were named by objects than were listed
+	failure error               // of a read of a snapshot
+}
+
+func withSnapshots(ctx context.Context, o Objects, p fsck.Params) (l *live, err error) {
+	l = &live{Objects: o, p: p, lacking: map[wire.SnapID]int{}}
+	l.full, _ = o.(SnapshotObjects)
+	if l.table, err = l.readTable(ctx); err == nil && l.full == nil && len(l.table.Rows()) > 0 {
+		err = errors.New("the file system has snapshots, and this object store is no walk.SnapshotObjects")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("fsck: %w", err)
+	}
+	return l, nil
+}
+
+func (l *live) readTable(ctx context.Context) (*mds.Snapshots, error) {
+	ranks := 1
+	for _, other := range l.p.Others {
+		ranks = max(ranks, int(other.Rank)+1)
+	}
+	table, err := mds.ReadSnapshots(func(op mds.ObjectOp) (uint32, []wire.ObjResult) {
+		e, res, err := l.doOp(ctx, op)
+		if err != nil {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			l.failure, e = err, uint32(syscall.EIO)
+		}
+		return e, res
+	}, l.p.MetaPool, ranks)
+	return table, cmp.Or(l.failure, err)
+}
+
+func (l *live) doOp(ctx context.Context, op mds.ObjectOp) (uint32, []wire.ObjResult, error) {
+	if op.Keep == nil && op.Snap == 0 {
+		return l.Objects.Do(ctx, op.Obj, op.Ops)
+	}
+	return l.full.DoOp(ctx, op)
+}
+
+func (l *live) Do(ctx context.Context, obj wire.ObjectID, ops []wire.ObjOp) (uint32, []wire.ObjResult, error) {
+	op := mds.ObjectOp{Obj: obj, Ops: ops}
+	if id := l.table.Newest(math.MaxUint64); id != 0 && (obj.Pool != l.p.MetaPool || strings.HasSuffix(obj.Name, ".dir")) {
+		op.Keep = &wire.Keep{ID: id}
+	}
+	return l.doOp(ctx, op)
+}
+
+// headOf takes an unreadable record for none. The OSDs then fail each read of the object.
+func headOf(o wire.PGObject) layers.Head {
+	if o.Layers != "" {
+		if h, err := layers.DecodeHead([]byte(o.Layers)); err == nil {
+			return h
+		}
+	}
+	return layers.Head{}
+}
+
+func (l *live) List(ctx context.Context, pool uint32, each func([]wire.PGObject, int, int)) error {
+	return l.Objects.List(ctx, pool, func(objs []wire.PGObject, done, total int) {
+		l.mu.Lock()
+		objs = slices.DeleteFunc(slices.Clone(objs), func(o wire.PGObject) bool {
+			if id, _ := wire.ParseLayer(o.Name); id != 0 {
+				l.lacking[id]--
+				return true
+			}
+			h := headOf(o)
+			for _, id := range h.Layers {
+				l.lacking[id]++
+			}
+			return h.Removed || pool == l.p.MetaPool && mds.IsSnapshotObject(o.Name)
+		})
+		l.mu.Unlock()
+		each(objs, done, total)
+	})
+}
+
+// eachObject visits all objects of the file system.
+func (l *live) eachObject(ctx context.Context, visit func(pool uint32, o wire.PGObject) error) (failure error) {
+	for _, pool := range append([]uint32{l.p.MetaPool, l.p.DataPool}, l.p.AddedPools...) {
+		err := l.Objects.List(ctx, pool, func(objs []wire.PGObject, _, _ int) {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			for i := 0; i < len(objs) && failure == nil; i++ {
+				failure = visit(pool, objs[i])
+			}
+		})
+		failure = cmp.Or(failure, err)
+	}
+	return failure
+}
+
+// check follows a reading of the whole file system.
+func (l *live) check(ctx context.Context, prog Progress) (found []fsck.Finding, _ error) {
+	damage, previous := map[wire.SnapID]error{}, map[wire.Ino]wire.SnapID{}
+	for i, row := range l.table.Rows() {
+		if row.State == wire.SnapLive {
+			if damage[row.ID] = l.checkTree(row, previous[row.Root]); damage[row.ID] == nil {
+				previous[row.Root] = row.ID
+			}
+		}
+		if prog != nil {
+			prog("snapshots", i+1, len(l.table.Rows()))
+		}
+	}
+	leftovers, err := l.checkLayers(ctx, damage)
+	if err != nil {
+		return nil, err
+	}
+	now, err := l.readTable(ctx) // what was deleted meanwhile may have been read half trimmed
+	if err != nil {
+		return nil, err
+	}
+	for _, row := range now.Rows() {
+		if err := damage[row.ID]; err != nil && row.State <= wire.SnapDeleted {
+			found = append(found, fsck.OfSnapshot(fsck.SnapshotDamaged, row.ID, path.Join(row.Path, wire.SnapDirName, row.Name), err.Error()))
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(leftovers)) {
+		found = append(found, fsck.OfSnapshot(fsck.SnapshotLeftover, id, "", fmt.Sprintf("%d objects keep old data for it", leftovers[id])))
+	}
+	return found, nil
+}
+
+// checkLayers looks again if the counts of the first listing were suspect, which changes can also cause.
+func (l *live) checkLayers(ctx context.Context, damage map[wire.SnapID]error) (map[wire.SnapID]int, error) {
+	now, err := l.readTable(ctx)
+	if err != nil {
+		return nil, err
+	}
+	leftovers := map[wire.SnapID]int{}
+	if maps.DeleteFunc(l.lacking, func(id wire.SnapID, n int) bool { return n <= 0 && now.Get(id) != nil }); len(l.lacking) == 0 {
+		return leftovers, nil
+	}
+	return leftovers, l.eachObject(ctx, func(pool uint32, o wire.PGObject) error {
+		id, _ := wire.ParseLayer(o.Name)
+		if _, suspect := l.lacking[id]; suspect && now.Get(id) == nil {
+			leftovers[id]++
+		}
+		for _, id := range headOf(o).Layers {
+			if l.lacking[id] <= 0 || damage[id] != nil {
+				continue
+			}
+			layer := wire.ObjectID{Pool: pool, Name: wire.LayerName(id, o.Name)}
+			if e, _, err := l.Objects.Do(ctx, layer, []wire.ObjOp{{Kind: wire.ObjStat}}); err != nil {
+				return err
+			} else if e != 0 {
+				damage[id] = fmt.Errorf("%v: %w", layer, syscall.Errno(e))
+			}
+		}
+		return nil
+	})
+}
+
+// trimLeftovers repairs those findings. The ranks are down.
+func (l *live) trimLeftovers(ctx context.Context, found []fsck.Finding) error {
+	if !slices.ContainsFunc(found, func(f fsck.Finding) bool { return f.Code == fsck.SnapshotLeftover }) {
+		return nil
+	}
+	err := l.eachObject(ctx, func(pool uint32, o wire.PGObject) error {
+		id, name := wire.ParseLayer(o.Name)
+		if id == 0 || l.table.Get(id) != nil {
+			return nil
+		}
+		trim := wire.ObjOp{Kind: wire.ObjTrim, Off: uint64(id), Len: uint64(l.table.Newest(id))}
+		e, _, err := l.Objects.Do(ctx, wire.ObjectID{Pool: pool, Name: name}, []wire.ObjOp{trim})
+		if e != 0 {
+			return fmt.Errorf("fsck: trim %s: %w", o.Name, syscall.Errno(e))
+		}
+		return err
+	})
+	for i := range found {
+		found[i].Repaired = err == nil && found[i].Code == fsck.SnapshotLeftover
+	}
+	return err
+}
+
+// checkTree reads a snapshot, except for the directories that are as in a sound earlier one.
+func (l *live) checkTree(row *wire.Snapshot, earlier wire.SnapID) error {
+	var group errgroup.Group
+	group.SetLimit(16)
+	var checkDir func(dir wire.Ino) error
+	descend := func(e *wire.SnapEntry) error {
+		if dir := e.Stat.Ino; e.Stat.Attr.Mode&syscall.S_IFMT == syscall.S_IFDIR && !group.TryGo(func() error { return checkDir(dir) }) {
+			return checkDir(dir)
+		}
+		return nil
+	}
+	checkDir = func(dir wire.Ino) (err error) {
+		changed, listed := map[string]bool{}, uint64(0)
+		if earlier != 0 {
+			_, err = l.table.ReadDir(wire.SnapRequest{ID: row.ID, Dir: dir, Part: wire.SnapChanged, Other: earlier}, func(e *wire.SnapEntry) error {
+				if len(changed) < pageKeys {
+					changed[e.Name] = true
+				}
+				return nil
+			})
+		}
+		all := earlier == 0 || len(changed) == pageKeys || err != nil // the next read meets that error too
+		counted, err := l.table.ReadDir(wire.SnapRequest{ID: row.ID, Dir: dir}, func(e *wire.SnapEntry) error {
+			if listed++; slices.ContainsFunc(e.Stat.Origins, func(o wire.Origin) bool { return l.table.Newest(o.Snap) != o.Snap }) {
+				return fmt.Errorf("the clone %v has lost its origin", e.Stat.Ino)
+			} else if all || changed[e.Name] {
+				return descend(e)
+			}
+			return nil
+		})
+		if err == nil && counted != listed {
+			err = fmt.Errorf("directory %v counts %d entries and has %d", dir, counted, listed)
+		}
+		return err
+	}
+	_, err := l.table.Read(wire.SnapRequest{ID: row.ID, Dir: row.Root, Part: wire.SnapRoot}, descend)
+	return cmp.Or(group.Wait(), err)
+}

@@ -1,0 +1,174 @@
+// Package snapsync works on snapshots by their paths in mounts: it lists, schedules, restores, clones and mirrors.
+package snapsync
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Snapshot describes one.
+type Snapshot struct {
+	Name    string    `json:"name"`
+	ID      uint64    `json:"id"`
+	Path    string    `json:"path"`
+	Created time.Time `json:"created"`
+	Bytes   uint64    `json:"bytes"`
+	Files   uint64    `json:"files"`
+	Deleted bool      `json:"deleted"` // but still stored
+}
+
+// Xattr reads a virtual xattr into values, as fmt.Sscanf does.
+func Xattr(path, name, format string, values ...any) error {
+	text := make([]byte, 256)
+	n, err := unix.Getxattr(path, name, text)
+	if err == nil {
+		_, err = fmt.Sscanf(string(text[:n]), format, values...)
+	}
+	if err != nil {
+		return &os.PathError{Op: "get " + name, Path: path, Err: err}
+	}
+	return nil
+}
+
+// SnapDir returns the .snap of a directory, and fails unless that lists snapshots.
+func SnapDir(dir string) (string, error) {
+	var fs unix.Statfs_t
+	var st unix.Stat_t
+	if err := unix.Statfs(dir+"/.", &fs); err != nil {
+		return "", &os.PathError{Op: "open", Path: dir, Err: err}
+	}
+	snapDir := filepath.Join(dir, wire.SnapDirName)
+	switch err := unix.Lstat(snapDir, &st); {
+	case fs.Type != unix.FUSE_SUPER_MAGIC || errors.Is(err, unix.ENOENT):
+		return "", fmt.Errorf("%q is not a live directory in a Capstan mount of version 0.3.0 or later", dir)
+	case err != nil:
+		return "", &os.PathError{Op: "stat", Path: snapDir, Err: err}
+	case !client.InSnapshot(wire.Ino(st.Ino)):
+		return "", fmt.Errorf("%q is an ordinary entry, which hides the snapshots: rename it", snapDir)
+	}
+	return snapDir, nil
+}
+
+// Split divides a path at or below DIR/.snap/NAME.
+func Split(path string) (dir, name, below string, err error) {
+	if path, err = filepath.Abs(path); err == nil {
+		path, err = filepath.EvalSymlinks(path)
+	}
+	parts := strings.Split(path, "/")
+	for i := 1; err == nil && i < len(parts)-1; i++ {
+		if dir = "/" + filepath.Join(parts[:i]...); parts[i] == wire.SnapDirName {
+			if _, err := SnapDir(dir); err == nil {
+				return dir, parts[i+1], filepath.Join(parts[i+2:]...), nil
+			}
+		}
+	}
+	return "", "", "", cmp.Or(err, fmt.Errorf("%q is not in a snapshot: give a path like DIR/.snap/NAME", path))
+}
+
+func describe(path string) (Snapshot, error) {
+	s := Snapshot{Name: filepath.Base(path), Path: path}
+	var sec, nsec int64
+	err := cmp.Or(Xattr(path, wire.SnapIDXattr, "%d", &s.ID), Xattr(path, wire.SnapTimeXattr, "%d.%d", &sec, &nsec),
+		Xattr(path, "ceph.dir.rbytes", "%d", &s.Bytes), Xattr(path, "ceph.dir.rfiles", "%d", &s.Files))
+	s.Created = time.Unix(sec, nsec).UTC()
+	return s, err
+}
+
+// List returns the snapshots of a directory whose names begin with prefix, oldest first.
+func List(dir, prefix string) ([]Snapshot, error) {
+	snapDir, err := SnapDir(dir)
+	if err != nil {
+		return nil, err
+	}
+	entries, err := os.ReadDir(snapDir)
+	list := []Snapshot{}
+	for _, e := range entries {
+		if !strings.HasPrefix(e.Name(), prefix) {
+			continue
+		}
+		if s, err := describe(filepath.Join(snapDir, e.Name())); err == nil {
+			list = append(list, s)
+		} else if !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.ESTALE) { // else it was deleted meanwhile
+			return nil, err
+		}
+	}
+	slices.SortFunc(list, func(a, b Snapshot) int { return cmp.Compare(a.ID, b.ID) })
+	return list, err
+}
+
+// ListAll returns the snapshots of the whole cluster.
+func ListAll(ctx context.Context, c *client.Client) ([]Snapshot, error) {
+	rows, err := c.Snapshots(&client.Caller{Cancel: ctx.Done()}, 0)
+	if err != nil {
+		return nil, fmt.Errorf("list all snapshots, which needs an unrestricted key: %w", err)
+	}
+	list := make([]Snapshot, len(rows))
+	for i, r := range rows {
+		list[i] = Snapshot{Name: r.Name, ID: uint64(r.ID), Path: filepath.Join(r.Path, wire.SnapDirName, r.Name),
+			Created: time.Unix(r.Created.Sec, int64(r.Created.Nsec)).UTC(), Bytes: r.Bytes, Files: r.Files, Deleted: r.State > wire.SnapLive}
+	}
+	return list, nil
+}
+
+// Usage is a snapshot with the size of its layers.
+type Usage struct {
+	Snapshot
+	KeptBytes uint64 `json:"kept_bytes"`
+}
+
+// Measure returns the usage of a snapshot, or of all that a directory has.
+func Measure(ctx context.Context, path string) ([]Usage, error) {
+	dir, name, below, err := Split(path)
+	if err != nil || below != "" {
+		dir, name = path, ""
+	} // List says what is wrong with it
+	list, err := List(dir, name)
+	usages := []Usage{}
+	for i := 0; i < len(list) && err == nil; i++ {
+		if u := (Usage{Snapshot: list[i]}); name == "" || u.Name == name {
+			err = cmp.Or(Xattr(u.Path, wire.SnapKeptXattr, "%d", &u.KeptBytes), ctx.Err())
+			usages = append(usages, u)
+		}
+	}
+	return usages, err
+}
+
+// explain adds to the error of a change in .snap.
+func explain(err error) error {
+	if errors.Is(err, os.ErrPermission) {
+		return fmt.Errorf("%w: only the directory's owner may do this, with a key that may take snapshots", err)
+	}
+	return fmt.Errorf("%w; the mount's log has the reason", err)
+}
+
+func take(dir, name string) (Snapshot, error) {
+	path := filepath.Join(dir, wire.SnapDirName, name)
+	if err := os.Mkdir(path, 0o700); err != nil {
+		return Snapshot{}, explain(err)
+	}
+	return describe(path)
+}
+
+func remove(list ...Snapshot) (err error) {
+	for _, s := range list {
+		err = errors.Join(err, os.Remove(s.Path))
+	}
+	return err
+}
+
+// timeLayout ends the names of the snapshots that this package takes.
+const timeLayout = "2006-01-02-15_04_05.000_UTC"
+
+func stamped(prefix string) string { return prefix + time.Now().UTC().Format(timeLayout) }
