@@ -26,6 +26,7 @@ import (
 	"github.com/capstan-fs/capstan/bench/internal/ranksim"
 	"github.com/capstan-fs/capstan/bench/internal/rig"
 	"github.com/capstan-fs/capstan/bench/internal/serial"
+	"github.com/capstan-fs/capstan/bench/internal/snapshots"
 )
 
 type command struct {
@@ -40,6 +41,7 @@ var commands = []command{
 	{"mountmem", "the memory of idle mounts", mounts.Memory},
 	{"serial", "the share of a mount's CPU time in one lock or goroutine", serial.Run},
 	{"purge", "capstan purge beside find -delete", mounts.Purge},
+	{"snapshots", "what snapshots, diffs and clones cost, and rm -r beside CephFS", snapshots.Run},
 	{"locks", "file locks over 1, 2 and 4 mounts, beside CephFS", locks.Compare},
 	{"clients", "the MDS's CPU time per create, by number of sessions", clients.Table},
 	{"watch", "what a dashboard and capstan top cost a rank", clients.Watch},

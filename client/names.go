@@ -90,7 +90,9 @@ func (c *Client) Link(k *Caller, other, dir wire.Ino, name string) (Entry, error
 	if len(name) > wire.MaxName {
 		return Entry{}, syscall.ENAMETOOLONG
 	}
-	if InSnapshot(other) {
+	if InSnapshot(dir) {
+		return Entry{}, syscall.EROFS
+	} else if InSnapshot(other) {
 		return Entry{}, syscall.EXDEV
 	} else if k.Thread {
 		if err := c.do(k, other, c.names.CheckLink); err != nil {

@@ -3,9 +3,9 @@ package fsck
 import (
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/capstan-fs/capstan/wire"
-	"slices"
 )
 
 // Code names a kind of damage. Codes keep their meaning; new ones may come.

@@ -44,7 +44,8 @@ var messageRoles = []struct {
 		ReadLeaseReq ReadLease OSDPing OSDPong OSDRoute`},
 	{"mds", wire.RoleDaemon, `PeerHello Export Imported ExportEnd ExportAsk ImportEnded GiveBack Kept HandOn Sums SumsTaken
 		SumsAsk SumsSaid RankLoad MoveDir MoveEnded SpreadDir LocksAsk LocksSaid Prepare Prepared Decided PartDone Climb
-		Climbed Charge Charged PartAsk PartSays Copy CopySays Discover Replica ReplicaSays DirLock ScopeQuery ScopeReply`},
+		Climbed Charge Charged PartAsk PartSays Copy CopySays Discover Replica ReplicaSays DirLock ScopeQuery ScopeReply
+		SnapRound SnapAnswer SnapLock`},
 	{"none", 0, `Hello HelloRefused SessionAck Goodbye Refusal AdminReply MonMaps MonNotLeader MonReply OSDBooted
 		PGCASReply MDSBeaconAck InoRangeReply MonCommandReply MonStanding MonJoined OSDReply PGScrubReply PGListed
 		PGLooked SpaceGrant SessionOpened SessionResumed SessionClosed RenewAck Reply Safe CapGrant Recall LeaseRevoke Reconnected

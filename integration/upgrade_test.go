@@ -46,8 +46,7 @@ func upgradeUnderLoad(t *testing.T, version string) {
 	set := []string{"config", "set", "recovery_rate", "1GiB"}
 	for _, p := range c.Procs() {
 		refuses(t, c, []string{"mon finalize"}, set...)
-		c.Kill(p.Name)
-		c.Start()
+		c.Restart(p.Name)
 		c.WaitClean(time.Minute)
 		time.Sleep(500 * time.Millisecond)
 	}

@@ -22,7 +22,7 @@ func TestLockCoverage(t *testing.T) {
 		TestTraces, TestT5StatWhileSeveralWrite, TestT6AppendersTakeTurnsWithTheTrueEnd,
 		TestQhASizeOfBeforeATruncationChangesNone, TestCopiesOfADirectory, TestARankKnowsWhatIsAbove,
 		TestInestFollowsReaders, TestIdftFollowsFragments, TestSharedWritersAroundATruncate,
-		TestStatPausesAWriter, TestRequestsBehindAStatGetTheData,
+		TestStatPausesAWriter, TestRequestsBehindAStatGetTheData, TestIsnapFreezesAllRanks,
 	} {
 		t.Run("scenario", scenario)
 	}

@@ -14,6 +14,7 @@ type checkers struct {
 	files     []*syncedFiles
 	counters  []*lockedCounter
 	registers []*register
+	chain     *chain
 }
 
 func startCheckers(c *cluster, seed uint64) *checkers {
@@ -39,6 +40,12 @@ func startCheckers(c *cluster, seed uint64) *checkers {
 			k.add(r.path, cl, r.user(cl))
 		}
 	}
+	k.chain = newChain(first)
+	must(c.t, first.do(sys.Call{Verb: sys.Setxattr, Path: "chain/far", To: "ceph.dir.pin", Data: fmt.Append(nil, c.ranks-1)}))
+	for i, cl := range c.clients {
+		k.add("chain", cl, k.chain.writer(cl, uint64(i)))
+	}
+	k.add("snapshots", first, k.chain.snapshotter(first))
 	k.awaitProgress()
 	return k
 }
@@ -72,6 +79,7 @@ func (k *checkers) finish() {
 		operations += r.checked
 	}
 	k.cluster.awaitHealthy()
+	k.chain.finish(k.cluster, fresh)
 	k.t.Logf("fsck: %s", k.cluster.admin.Must("capstan fsck"))
 	k.t.Logf("health ok; verified %d synced files, %d locked sections and %d register operations; %d excused errors",
 		files, sections, operations, k.excused)

@@ -36,4 +36,14 @@ func TestCheckersNoticeLostWrites(t *testing.T) {
 	must(t, errors.Join(r.write(c), r.check(c), r.write(c), r.check(c)))
 	undo("register", encode(1))
 	objects("a stale value", r.check(c))
+
+	ch := newChain(c)
+	must(t, errors.Join(ch.writer(c, 0)(nil), ch.writer(c, 1)(nil)))
+	taken := &chainSnapshot{path: "chain", first: 5, last: 6}
+	must(t, taken.check(c))
+	objects("a snapshot from before its call", (&chainSnapshot{path: "chain", first: 6, last: 7}).check(c))
+	must(t, ch.writer(c, 0)(nil))
+	objects("a snapshot that changes", taken.check(c))
+	undo("chain/"+chainFiles[1], encode(1))
+	objects("an effect without its cause", (&chainSnapshot{path: "chain", last: 7}).check(c))
 }

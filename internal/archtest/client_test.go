@@ -9,7 +9,7 @@ var clientComponents = []string{
 	"capstate blockmap dentry pagebase readahead diskcache",
 	"op",
 	"objio session",
-	"buffer",
+	"buffer snapio",
 	"inode",
 	"request loss usage",
 	"capability atime permission filelock",
@@ -18,7 +18,7 @@ var clientComponents = []string{
 	"writeback delegation",
 	"quota recovery",
 	"fileio",
-	"namespace kernelcache",
+	"namespace kernelcache snapview",
 	"takeover",
 }
 

@@ -32,4 +32,8 @@ func init() {
 		}
 		allowed["osd"], cores = append(allowed["osd"], pkg), append(cores, pkg)
 	}
+	const layers = "internal/base/layers"
+	for _, pkg := range []string{"osd", "osd/internal/object"} {
+		allowed[pkg] = append(allowed[pkg], layers)
+	}
 }

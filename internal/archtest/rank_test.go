@@ -11,11 +11,12 @@ var rankLayers = []string{
 	"timer errno waits env trace fairshare",
 	"stamp objio output mdlog inonum record",
 	"load cache update purge dirfrag subtree",
-	"replica rstat",
+	"replica rstat snaptable cover holds",
 	"confine sessions issuer recall",
 	"request ranktest guard deadlock locksvc quota",
 	"namespace ancestry twophase crossrank layout ops delegate",
 	"migrate distribute placement rebalance retire",
+	"cut snapread snaptrim snapadmin",
 	"standby recovery diag accounting",
 }
 

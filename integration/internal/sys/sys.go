@@ -28,6 +28,7 @@ const (
 	Stat     Verb = "stat"
 	List     Verb = "list"
 	Mkdir    Verb = "mkdir"
+	Rmdir    Verb = "rmdir"
 	Rename   Verb = "rename"
 	Unlink   Verb = "unlink"
 	Fcntl    Verb = "fcntl"
@@ -112,6 +113,8 @@ func (c Call) run(r *Result) (err error) {
 		}
 	case Mkdir:
 		err = unix.Mkdir(c.Path, 0o755)
+	case Rmdir:
+		err = unix.Rmdir(c.Path)
 	case Rename:
 		err = unix.Rename(c.Path, c.To)
 	case Unlink:

@@ -59,6 +59,8 @@ func (g *Guard) authorise(q *request.Request, policy *confine.Policy) errno.Code
 	}
 	if q.Op.OnSnapshots() {
 		return g.authoriseSnapshots(q, policy)
+	} else if q.Op == wire.OpClone && !q.Session.Key.MaySnapshot() {
+		return errno.EPERM // its hold would keep a deleted snapshot
 	}
 	if _, e := q.Inode(q.Ino); e != errno.OK {
 		return e

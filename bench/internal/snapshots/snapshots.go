@@ -1,0 +1,220 @@
+// Package snapshots measures what snapshots cost.
+package snapshots
+
+import (
+	"bytes"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/bench/internal/rig"
+)
+
+const perDir = 1000
+
+// bench has the mount of one row.
+type bench struct {
+	rig.Cluster
+	dir           string
+	files, rounds int
+}
+
+var rows = map[string]func(bench){"take": bench.takeAndDiff, "pause": bench.pause, "remove": bench.remove,
+	"overwrite": bench.overwrite, "clone": bench.clone, "many": bench.many}
+
+// Run gives each row a new cluster.
+func Run() {
+	rounds := rig.Count("rounds", 3, "rounds; the median counts")
+	files := rig.Count("files", 10_000, "files of a tree")
+	names := flag.String("rows", "take,pause,remove,overwrite,clone,many", "what to measure")
+	peers := flag.String("peers", "capstan", "capstan, ceph or both; CephFS only has the row remove")
+	w := rig.Setup()
+	w.Beside(*peers, func() {
+		for _, name := range rig.List(*names) {
+			if rows[name] == nil {
+				rig.Failf("unknown row %q", name)
+			}
+			rig.Scope(func() {
+				c := w.Up("--osd-size", "8GiB")
+				rows[name](bench{c, c.Mount(), *files, *rounds})
+			})
+		}
+	}, func(p rig.Peer) {
+		fmt.Print("CephFS: ")
+		bench{dir: p.Dir + "/mnt-a", files: *files, rounds: *rounds}.remove()
+	})
+}
+
+func timed(f func()) time.Duration {
+	began := time.Now()
+	f()
+	return time.Since(began)
+}
+
+func take(dir string, n int) string {
+	path := fmt.Sprint(dir, "/.snap/", n)
+	rig.Must(os.Mkdir(path, 0o755))
+	return path
+}
+
+func fileName(dir string, i int) string { return fmt.Sprint(dir, "/", i/perDir, "/", i) }
+
+// fill writes a durable tree. Files beyond 8 KiB end in a hole.
+func (b bench) fill(name string, size int64) (dir string) {
+	dir, data := b.dir+"/"+name, bytes.Repeat([]byte("x"), int(min(size, 8192)))
+	for i := range b.files {
+		if i%perDir == 0 {
+			rig.Must(os.MkdirAll(filepath.Dir(fileName(dir, i)), 0o755))
+		}
+		if rig.Must(os.WriteFile(fileName(dir, i), data, 0o644)); size > 8192 {
+			rig.Must(os.Truncate(fileName(dir, i), size))
+		}
+	}
+	b.sync()
+	return dir
+}
+
+func (b bench) sync() {
+	if rig.Run("sync", b.dir); b.Capstan != "" {
+		rig.Run(b.Capstan, "sync", b.dir)
+	}
+}
+
+func (b bench) takeAndDiff() {
+	dir := b.fill("tree", 0)
+	time.Sleep(10 * time.Second)
+	first := timed(func() { take(dir, -1) })
+	var takes, diffs []time.Duration
+	for round := range b.rounds {
+		var before string
+		takes = append(takes, timed(func() { before = take(dir, 2*round) }))
+		for range 100 {
+			rig.Must(os.WriteFile(fileName(dir, rand.IntN(b.files)), []byte("changed"), 0o644))
+		}
+		after := take(dir, 2*round+1)
+		diffs = append(diffs, timed(func() { rig.Run(b.Capstan, "snap", "diff", before, after) }))
+	}
+	fmt.Printf("%d files: the first snapshot takes %v, a later one %v; the diff of 100 changes %v\n", b.files, first, rig.Median(takes), rig.Median(diffs))
+}
+
+// pause finds each writer's longest write during each snapshot, and during as many periods without one.
+func (b bench) pause() {
+	var longest [8]atomic.Int64
+	var stop atomic.Bool
+	var writers sync.WaitGroup
+	for i := range longest {
+		f, data := rig.Get(os.Create(fmt.Sprint(b.Mount(), "/", i))), bytes.Repeat([]byte("x"), 128<<10)
+		writers.Go(func() {
+			for tick := time.Tick(25 * time.Millisecond); !stop.Load(); <-tick { // 5 MiB/s, so that the OSDs keep up
+				took := timed(func() { rig.Get(f.Write(data)) })
+				longest[i].Store(max(longest[i].Load(), int64(took)))
+			}
+			rig.Must(f.Close())
+		})
+	}
+	var pauses [2][]time.Duration
+	for n := range 20 * b.rounds {
+		if n%2 == 1 {
+			take(b.dir, n)
+		}
+		time.Sleep(200 * time.Millisecond)
+		for i := range longest {
+			pauses[n%2] = append(pauses[n%2], time.Duration(longest[i].Swap(0)))
+		}
+	}
+	stop.Store(true)
+	writers.Wait()
+	p99 := func(list []time.Duration) time.Duration { return slices.Sorted(slices.Values(list))[len(list)*99/100] }
+	fmt.Printf("pause of eight writers, p99: %v with a snapshot, %v without\n", p99(pauses[1]), p99(pauses[0]))
+}
+
+// compare alternates between the two cases, and prints the medians.
+func (b bench) compare(what string, measure func(round int, snapshots bool) time.Duration) {
+	var without, with []time.Duration
+	for round := range b.rounds {
+		without, with = append(without, measure(round, false)), append(with, measure(round, true))
+	}
+	x, y := rig.Median(with), rig.Median(without)
+	fmt.Printf("%s: %v with, %v without, ratio %.2f\n", what, x, y, float64(x)/float64(y))
+}
+
+func (b bench) remove() {
+	b.compare("rm -r below a snapshot, per file", func(round int, snapshot bool) time.Duration {
+		dir := b.fill(fmt.Sprint(round, snapshot, "/tree"), 8192)
+		if snapshot {
+			take(filepath.Dir(dir), 0)
+		}
+		time.Sleep(2 * time.Second)
+		return timed(func() {
+			rig.Run("rm", "-r", dir)
+			b.sync()
+		}) / time.Duration(b.files)
+	})
+}
+
+func (b bench) overwrite() {
+	const size, writes = 64 << 20, 512
+	var snap string
+	b.compare("first overwrite of 4 KiB and fdatasync", func(round int, snapshot bool) time.Duration {
+		dir := rig.Get(os.MkdirTemp(b.dir, ""))
+		f, data := rig.Get(os.Create(dir+"/f")), bytes.Repeat([]byte("x"), size)
+		rig.Get(f.Write(data))
+		if rig.Must(f.Sync()); snapshot {
+			snap = take(dir, round)
+		}
+		time.Sleep(time.Second)
+		var times []time.Duration
+		for _, block := range rand.Perm(size / 4096)[:writes] {
+			times = append(times, timed(func() {
+				rig.Get(f.WriteAt(data[:4096], int64(block)*4096))
+				rig.Must(unix.Fdatasync(int(f.Fd())))
+			}))
+		}
+		rig.Must(f.Close())
+		return rig.Median(times)
+	})
+	fmt.Printf("kept for each: %.0f bytes\n", rig.Numbers(`"kept_bytes": *(\d+)`, rig.Run(b.Capstan, "snap", "du", "--json", snap))[0]/writes)
+}
+
+func (b bench) clone() {
+	for _, size := range []int64{100, 8192, 1 << 30} {
+		snap := take(b.fill(fmt.Sprint(size), size), 0)
+		var times []time.Duration
+		for round := range b.rounds {
+			times = append(times, timed(func() { b.Run("snap", "clone", snap, fmt.Sprint(b.dir, "/", size, "-", round)) }))
+		}
+		fmt.Printf("clone of files of %d bytes: %.0f a second\n", size, float64(b.files)/rig.Median(times).Seconds())
+	}
+}
+
+// many works in a directory that has changed before each of its 1000 snapshots.
+func (b bench) many() {
+	for _, snapshots := range []bool{false, true} {
+		dir := fmt.Sprint(b.dir, "/", snapshots)
+		rig.Must(os.MkdirAll(dir+"/0", 0o755))
+		for n := range 1000 {
+			if rig.Must(os.WriteFile(fileName(dir, 0), make([]byte, 8192), 0o644)); snapshots {
+				take(dir, n)
+			}
+		}
+	}
+	b.compare("create, write, read and remove beside 1000 snapshots, per file", func(_ int, snapshots bool) time.Duration {
+		time.Sleep(2 * time.Second)
+		return timed(func() {
+			dir := b.fill(fmt.Sprint(snapshots), 8192)
+			for i := range b.files {
+				rig.Get(os.ReadFile(fileName(dir, i)))
+				rig.Must(os.Remove(fileName(dir, i)))
+			}
+			b.sync()
+		}) / time.Duration(b.files)
+	})
+}

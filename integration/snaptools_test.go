@@ -1,0 +1,240 @@
+package integration
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	spec "github.com/container-storage-interface/spec/lib/go/csi"
+	"golang.org/x/sys/unix"
+	"google.golang.org/grpc/codes"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/app/snapclone"
+	"github.com/capstan-fs/capstan/internal/app/snapdiff"
+	"github.com/capstan-fs/capstan/internal/app/snapsync"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+func TestSnapDiffRestoreAndClone(t *testing.T) {
+	c := snapCluster(t)
+	m := c.Mount()
+	dir := mkdir(t, m+"/t")
+	sh(t, dir, snapSample)
+	first, before := takeSnapshot(t, dir, "first"), fullListing(t, dir)
+	sh(t, dir, snapChanges)
+	second, after := takeSnapshot(t, dir, "second"), fullListing(t, dir)
+
+	diff := strings.Join(strings.Fields(c.Must("snap", "diff", first, second)), " ")
+	for _, want := range []string{"renamed d/e -> moved/", "renamed d -> moved/f/d/", "modified moved/mid", "removed fifo", "added new/g", `odd\n`} {
+		if !strings.Contains(diff, want) {
+			t.Errorf("the diff lacks %q: %s", want, diff)
+		}
+	}
+	if same := resultOf[[]snapdiff.Change](t, c, "snap", "diff", first, first); len(same) > 0 {
+		t.Errorf("a snapshot differs from itself: %v", same)
+	}
+	if du := resultOf[[]snapsync.Usage](t, c, "snap", "du", dir); len(du) != 2 || du[0].KeptBytes < 25_000 || du[0].KeptBytes > 100_000 || du[0].Bytes < 26e6 {
+		t.Errorf("du: %+v", du)
+	}
+
+	restored := resultOf[snapsync.Restored](t, c, "snap", "restore", first)
+	wantListing(t, dir, before)
+	wantListing(t, restored.Before, after)
+
+	if totals := resultOf[snapclone.Totals](t, c, "snap", "clone", first, m+"/clone"); totals.CopiedBytes > 100 {
+		t.Errorf("the clone copies data: %+v", totals)
+	}
+	wantListing(t, m+"/clone", before)
+	refuses(t, c, []string{"exists"}, "snap", "clone", first, m+"/clone")
+	refuses(t, c, []string{"Capstan mount"}, "snap", "clone", first, t.TempDir()+"/clone")
+	refuses(t, c, []string{"not in a snapshot"}, "snap", "diff", first, dir)
+	refuses(t, c, []string{"not in a snapshot"}, "snap", "restore", dir)
+	refuses(t, c, []string{"same directory"}, "snap", "diff", first, takeSnapshot(t, m+"/clone", "s"))
+
+	want := tree(t, second)
+	sh(t, m, "rmdir */.snap/*; rm -r t")
+	within(t, 120, "only the clone's origin is left", func() bool { return len(resultOf[[]snapsync.Snapshot](t, c, "snap", "ls")) == 1 })
+	sh(t, m+"/clone", snapChanges)
+	sameTree(t, tree(t, c.Mount()+"/clone"), want)
+	c.Must("fsck")
+	must(t, os.RemoveAll(m+"/clone"))
+	awaitNoSnapshots(t, c)
+}
+
+func TestSnapScheduleRetainsAndSurvivesAFailover(t *testing.T) {
+	c := snapCluster(t)
+	dir := mkdir(t, c.Mount()+"/t")
+	takeSnapshot(t, dir, "manual")
+	refuses(t, c, []string{"--keep"}, "snap", "schedule", dir, "--every", "1h")
+	refuses(t, c, []string{"whole seconds"}, "snap", "schedule", dir, "--every", "1500ms", "--keep-last", "1")
+	c.Must("snap", "schedule", dir, "--every", "1s", "--keep-last", "2")
+	c.Kill("mds.a")
+	c.Start()
+	if s := resultOf[wire.SnapSchedule](t, c, "snap", "schedule", dir); s.EverySeconds != 1 || s.Last != 2 {
+		t.Fatalf("schedule: %+v", s)
+	}
+	within(t, 60, "the newest two are retained", func() bool {
+		list := resultOf[[]snapsync.Snapshot](t, c, "snap", "ls", dir)
+		return len(list) == 3 && list[0].Name == "manual" && list[1].ID > list[0].ID+3
+	})
+	c.Must("snap", "schedule", dir, "--remove")
+	if got := c.Must("snap", "schedule", dir); !strings.Contains(got, "no schedule") {
+		t.Errorf("after --remove: %s", got)
+	}
+}
+
+func TestLongMirrorResumesAfterCrashes(t *testing.T) {
+	c, backup := snapCluster(t), snapCluster(t)
+	source, target := mkdir(t, c.Mount()+"/t"), backup.Mount()+"/t"
+	sh(t, source, snapSample+"; mkdir many; seq 200000 | split -l 2000 - many/")
+	var previous string
+	for _, change := range []string{"true", snapChanges, "mv many/a* new; rm many/b*; ln new/aa many/; mv big x; mv small big; mv x small", "rm -r new moved"} {
+		sh(t, source, change)
+		want, crashes := fullListing(t, source), 0
+		for delay := 30 * time.Millisecond; ; delay += delay / 2 {
+			ctx, cancel := context.WithTimeout(t.Context(), delay)
+			cmd := exec.CommandContext(ctx, harness.Binary(t), "mirror", source, target)
+			out, err := cmd.CombinedOutput()
+			if cancel(); err == nil {
+				break
+			} else if cmd.ProcessState != nil && cmd.ProcessState.ExitCode() > 0 {
+				t.Fatalf("%v: %s", err, out)
+			}
+			if crashes++; previous != "" {
+				if got := fullListing(t, resultOf[snapsync.Status](t, c, "mirror", "--status", source, target).Snapshot); got != previous && got != want {
+					t.Fatalf("after a crash, the target's snapshot is not whole:\n%s", got)
+				}
+			}
+		}
+		t.Logf("%d crashes", crashes)
+		wantListing(t, target, want)
+		previous = want
+		sh(t, target, "echo stray >stray; echo damage >>big")
+	}
+	last := resultOf[snapsync.Status](t, c, "mirror", source, target)
+	wantListing(t, last.Snapshot, previous)
+	if last.Changes > 0 || last.LagSeconds <= 0 {
+		t.Errorf("an idle round: %+v", last)
+	}
+	sh(t, source, `test $(ls .snap | wc -l) = 1; test $(ls "$1/.snap" | wc -l) = 2`, target)
+	refuses(t, c, []string{"not empty"}, "mirror", target, source)
+}
+
+func TestSnapshotsNeedAKeyWithThePermission(t *testing.T) {
+	c := snapCluster(t, harness.Secure())
+	admin, keys := c.Mount(), t.TempDir()
+	sh(t, admin, "mkdir own other; seq 5000 | tee own/f >other/f; mkdir .snap/all own/.snap/s other/.snap/s; echo x >own/f")
+	c.Must("auth", "create", "plain", "--path", "/own", "--out", keys+"/plain")
+	c.Must("auth", "create", "taker", "--path", "/own", "--snapshots", "--out", keys+"/taker")
+	plain, taker := c.Mount("--conf", keys+"/plain"), c.Mount("--conf", keys+"/taker")
+	sh(t, plain, `test "$(ls .snap)" = s; seq 5000 | cmp .snap/s/f`)
+	shellIn(t, plain, "not permitted", "mkdir .snap/t")
+	shellIn(t, plain, "not permitted", "rmdir .snap/s")
+	refuses(t, c, []string{"may take snapshots"}, "snap", "schedule", plain, "--every", "1h", "--keep-last", "1")
+	refuses(t, c, []string{"unrestricted"}, "snap", "ls", "--conf", keys+"/taker")
+	refuses(t, c, []string{"key"}, "snap", "clone", admin+"/other/.snap/s", taker+"/clone", "--conf", keys+"/taker")
+	refuses(t, c, []string{"not permitted"}, "snap", "clone", plain+"/.snap/s", plain+"/clone", "--conf", keys+"/plain")
+	c.Must("snap", "clone", taker+"/.snap/s", taker+"/clone", "--conf", keys+"/taker")
+	sh(t, taker, "mkdir .snap/t; rmdir .snap/s")
+	sh(t, plain, "echo 5001 >>clone/f; sync clone/f; seq 5001 | cmp clone/f")
+}
+
+func TestReleasedVersionsCannotDamageSnapshots(t *testing.T) {
+	c := snapCluster(t)
+	m := c.Mount()
+	sh(t, m, "mkdir t free; seq 5000 >t/f; sync t/f")
+	c.UseBinary(harness.BinaryOf(t, "0.2.0"))
+	writer, old := c.Mount("-o", "restart"), c.Mount()
+	c.UseBinary(harness.Binary(t))
+	f, err := os.OpenFile(writer+"/t/f", os.O_WRONLY, 0)
+	must(t, err)
+	expectErrno(t, "a snapshot beside an old writer", os.Mkdir(m+"/t/.snap/s", 0o755), unix.EBUSY)
+	sh(t, filepath.Dir(m), `grep -rh --include '*.log' --exclude-dir 'mnt*' snapshot . "$2" | grep -F "$1"`, writer, c.Dir)
+	c.Must("mount", "--takeover", writer)
+	takeSnapshot(t, m+"/t", "s")
+	shellIn(t, old, "Read-only file system", "echo x >>t/f")
+	sh(t, old, "seq 5000 | cmp t/f; seq 5000 >free/f; sync free/f")
+	_, err = f.WriteString("upgraded")
+	must(t, errors.Join(err, f.Sync(), f.Close()))
+	sh(t, m, "seq 5000 | cmp t/.snap/s/f")
+}
+
+func TestFullClusterDeletesSnapshots(t *testing.T) {
+	c := snapCluster(t, harness.Args("--osds", "1", "--osd-size", "128MiB"))
+	m := c.Mount()
+	const write = "dd if=/dev/urandom of=t/f bs=1M count=50 conv=fsync"
+	sh(t, m, "mkdir t; "+write+"; mkdir t/.snap/s; rm t/f")
+	shellIn(t, m, "No space left", "dd if=/dev/urandom of=filler bs=1M conv=fsync")
+	sh(t, m, "rmdir t/.snap/s")
+	awaitNoSnapshots(t, c)
+	within(t, 60, "the space returns", func() bool { return writeSynced(m+"/t/f", bytes.Repeat([]byte("x"), 20<<20)) == nil })
+}
+
+func TestDatabasesRecoverFromClonesTakenUnderLoad(t *testing.T) {
+	need(t, "sqlite3")
+	p := needPostgres(t)
+	c := snapCluster(t, harness.Limit(15*time.Minute))
+	a, b := c.Mount("-o", "allow_other"), c.Mount("-o", "allow_other")
+	live := mkdir(t, a+"/live")
+	p.data = live + "/pg"
+	p.init()
+	p.start()
+	defer func() { p.crash()() }()
+	p.fill(2000)
+	sh(t, live, `for mode in wal delete; do sqlite3 $mode "pragma journal_mode=$mode; create table a (x); create table b (x)"; done`)
+	stopSQLite := keepRunning(t, scriptOf(0, live, `for mode in wal delete; do
+		yes 'begin; insert into a values (randomblob(900)); insert into b values (1); commit;' | sqlite3 "$1/$mode" & done; wait`))
+	ended, committed := make(chan int), 0
+	go func() { ended <- p.bench(2*time.Minute, true) }()
+	within(t, 120, "transactions run", func() bool {
+		committed = p.rows()
+		return committed >= 100
+	})
+	snap := takeSnapshot(t, b+"/live", "s")
+	later := p.rows()
+	within(t, 120, "they go on", func() bool { return p.rows() >= later+50 })
+	stopSQLite()
+	p.crash()()
+	<-ended
+
+	c.Must("snap", "clone", snap, b+"/clone")
+	p.data = b + "/clone/pg"
+	p.start()
+	p.check(committed)
+	const query = `select count(*) > 0, count(*) = (select count(*) from b) from a; insert into a values (1); pragma integrity_check`
+	if got := sh(t, b+"/clone", `sqlite3 wal "$1"; sqlite3 delete "$1"`, query); got != "1|1\nok\n1|1\nok\n" {
+		t.Errorf("SQLite: %q", got)
+	}
+}
+
+func TestCSIRestoresTheSnapshotOfADeletedVolume(t *testing.T) {
+	c := snapCluster(t, harness.Secure())
+	d, admin := startCSI(t, c, "node1"), c.Mount()
+	id := d.create("data")
+	sh(t, admin+"/volumes/data", snapSample+"; mkdir .snap/own d/.snap/own; mkdir -p ../.clone.restored/crashed/d")
+	want := fullListing(t, admin+"/volumes/data")
+	r, err := d.CreateSnapshot(t.Context(), &spec.CreateSnapshotRequest{Name: "s", SourceVolumeId: id})
+	must(t, errors.Join(err, d.delete(id)))
+	within(t, 60, "the volume is emptied", func() bool { return sh(t, admin, "ls -A volumes/.removed.data.*") == "" })
+	restore := func(name string, size int64) error {
+		source := &spec.VolumeContentSource_Snapshot{Snapshot: &spec.VolumeContentSource_SnapshotSource{SnapshotId: r.Snapshot.SnapshotId}}
+		return csiErr(d.CreateVolume(t.Context(), &spec.CreateVolumeRequest{Name: name, VolumeCapabilities: []*spec.VolumeCapability{d.use},
+			CapacityRange: &spec.CapacityRange{RequiredBytes: size}, VolumeContentSource: &spec.VolumeContentSource{Type: source}}))
+	}
+	d.wantCode(codes.AlreadyExists, restore(d.create("data"), 1<<30))
+	d.wantCode(codes.OutOfRange, restore("restored", 1<<20))
+	must(t, errors.Join(restore("restored", 1<<30), restore("restored", 1<<30)))
+	must(t, csiErr(d.DeleteSnapshot(t.Context(), &spec.DeleteSnapshotRequest{SnapshotId: r.Snapshot.SnapshotId})))
+	must(t, errors.Join(d.attach("restored"), d.stage("restored")))
+	wantListing(t, d.path("stage"), want)
+	must(t, errors.Join(d.unstage("restored"), d.detach("restored", d.node), d.delete("restored"), d.delete("data")))
+	within(t, 60, "nothing is left", func() bool { return sh(t, admin, "ls -A volumes") == "" })
+	awaitNoSnapshots(t, c)
+}

@@ -1,0 +1,119 @@
+package objects
+
+import (
+	"bytes"
+	"fmt"
+	"hash/crc32"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/capstan-fs/capstan/internal/base/layers"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// layered is one object with a plain copy of it for each snapshot.
+type layered struct {
+	*testing.T
+	pool
+	plain  Store
+	ids    []wire.SnapID
+	wanted map[wire.SnapID]string
+}
+
+var layeredID = wire.ObjectID{Name: "o"}
+
+func (l *layered) must(err error) {
+	l.Helper()
+	if err != nil {
+		l.Fatal(err)
+	}
+}
+
+func (l *layered) content(s Store, id wire.SnapID) string {
+	errno, res, err := s.ApplyAt(layeredID, []wire.ObjOp{{Kind: wire.ObjRead, Len: 1 << 20}, {Kind: wire.ObjOmapRange, Max: 100}}, nil, id, 0)
+	if l.must(err); errno != 0 {
+		return "absent"
+	}
+	return fmt.Sprint(len(res[0].Data), crc32.ChecksumIEEE(res[0].Data), res[1].Pairs)
+}
+
+// apply checks all snapshots after each change.
+func (l *layered) apply(changes []layers.Change) {
+	for _, c := range changes {
+		_, _, err := l.Apply(wire.ObjectID{Name: c.Name}, c.Muts)
+		l.must(err)
+		for _, id := range l.ids {
+			if got := l.content(l.Store, id); got != l.wanted[id] {
+				l.Fatalf("snapshot %d has %s, want %s", id, got, l.wanted[id])
+			}
+		}
+	}
+}
+
+// run interrupts a plan at any point, as a crash would, and then plans again.
+func (l *layered) run(rng *rand.Rand, plan func(layers.Head) ([]layers.Change, error)) {
+	for _, whole := range []bool{false, true} {
+		h, err := layers.HeadOf(l.pool, layeredID.Name)
+		l.must(err)
+		changes, err := plan(h)
+		if l.must(err); !whole {
+			changes = changes[:rng.IntN(len(changes)+1)]
+		}
+		l.apply(changes)
+	}
+}
+
+func (l *layered) newestBefore(i int) wire.SnapID { return append([]wire.SnapID{0}, l.ids...)[i] }
+
+func (l *layered) change(rng *rand.Rand, op wire.ObjOp) {
+	if l.plain[layeredID] == nil && op.Kind != wire.ObjWrite {
+		return
+	}
+	l.run(rng, func(h layers.Head) ([]layers.Change, error) {
+		changes, muts, err := layers.Preserve(l.pool, layeredID.Name, h, &wire.Keep{ID: l.newestBefore(len(l.ids))}, []wire.ObjOp{op})
+		if len(muts) > 0 {
+			changes = append(changes, layers.Change{Name: layeredID.Name, Muts: muts})
+		}
+		return changes, err
+	})
+	_, _, err := l.plain.Apply(layeredID, []wire.ObjOp{op})
+	if l.must(err); l.content(l.Store, 0) != l.content(l.plain, 0) {
+		l.Fatalf("the live object is wrong after step kind %v", op.Kind)
+	}
+}
+
+func (l *layered) trimAny(rng *rand.Rand) {
+	i := rng.IntN(len(l.ids))
+	id := l.ids[i]
+	l.ids = slices.Delete(l.ids, i, i+1)
+	l.run(rng, func(h layers.Head) ([]layers.Change, error) {
+		return layers.Trim(l.pool, layeredID.Name, h, id, l.newestBefore(i))
+	})
+}
+
+func TestLayersAgreeWithFullCopies(t *testing.T) {
+	for seed := range uint64(300) {
+		rng, l := rand.New(rand.NewPCG(seed, 0)), &layered{T: t, pool: pool{Store: Store{}}, plain: Store{}, wanted: map[wire.SnapID]string{}}
+		for n := range wire.SnapID(100) {
+			off, data, key := rng.Uint64N(20_000), bytes.Repeat([]byte{byte(n)}, 1+rng.IntN(9000)), fmt.Sprint(rng.IntN(4))
+			write := wire.ObjOp{Kind: wire.ObjWrite, Off: off, Data: data}
+			ops := []wire.ObjOp{write, write, write, {Kind: wire.ObjTruncate, Off: off}, {Kind: wire.ObjZero, Off: off, Len: 9000}, {Kind: wire.ObjRemove},
+				{Kind: wire.ObjOmapSet, Pairs: []wire.KV{{Key: key, Val: data[:1]}}}, {Kind: wire.ObjOmapRemove, Keys: []string{key}}}
+			switch i := rng.IntN(len(ops) + 5); {
+			case i < len(ops):
+				l.change(rng, ops[i])
+			case i%2 == 0 || len(l.ids) == 0:
+				l.ids, l.wanted[n+1] = append(l.ids, n+1), l.content(l.plain, 0)
+			default:
+				l.trimAny(rng)
+			}
+		}
+		for len(l.ids) > 0 {
+			l.trimAny(rng)
+		}
+		if len(l.Store) != len(l.plain) {
+			t.Fatalf("seed %d: objects are left: %v", seed, l.Store.List(0))
+		}
+	}
+}
