@@ -86,9 +86,31 @@ func (m *Manager) Revoke(in *inode.Inode) {
 	in.Go("", func(o *op.Op) { m.runRevoke(o, in) })
 }
 
+// taper precedes the steps if only Fb leaves, as before a snapshot. Otherwise the first unbuffered write
+// would wait behind the whole buffer. Its second pass stores the little that was written during the first.
+func (m *Manager) taper(o *op.Op, in *inode.Inode) (alive bool) {
+	c := &in.Cap
+	applies := func() bool { return c.Leaving() == caps.FileBuffer && c.Pending.Has(caps.FileExcl) && in.Buffer != nil }
+	defer func() { c.Tapering = false }()
+	for pass := 0; pass < 2 && applies(); pass++ {
+		if m.Data.Flush(in); in.Buffer == nil {
+			break
+		}
+		for upTo := in.Buffer.Goal; applies() && in.Buffer.HoldsUpTo(upTo); {
+			if c.Tapering = true; !o.Await(in.Changed.Next()) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
 // runRevoke takes along the further revokes that come meanwhile.
 func (m *Manager) runRevoke(o *op.Op, in *inode.Inode) {
 	c := &in.Cap
+	if !m.taper(o, in) {
+		return
+	}
 	for settled := false; !settled; {
 		target, leaving := c.Pending, c.Leaving()
 		m.Distrust(in, leaving)

@@ -32,6 +32,7 @@ type Cap struct {
 	Region             *caps.Region // confines Fr and Fw
 
 	Revoking    bool // a revoke is in progress
+	Tapering    bool // it is storing the buffer while slowed writes go on
 	Owed        bool // the rank waits for an update
 	Unsent      bool // an update found no open session
 	Surrendered bool // it was given back unasked while the kernel knew the inode

@@ -55,12 +55,23 @@ func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl Wri
 	if f.Usage.Moved(in, uid, o.PID, 0, len(data)); fl.Sync && !fl.FromMmap {
 		return f.Fsync(o, h)
 	}
-	if in.Buffer != nil && !fl.FromMmap && !in.Cap.Revoking {
-		if pause := f.Data.Budget.Pause(len(data), f.Env.Now()); pause > 0 {
+	if in.Buffer != nil && !fl.FromMmap {
+		if pause := f.pause(in, len(data)); pause > 0 {
 			o.Unlocked(func() { time.Sleep(pause) })
 		}
 	}
 	return nil
+}
+
+// pause is how long a buffered write is held back, so that write-back keeps up.
+func (f *Files) pause(in *inode.Inode, bytes int) time.Duration {
+	switch {
+	case in.Cap.Tapering:
+		return min(time.Duration(bytes)*time.Microsecond, 100*time.Millisecond)
+	case in.Cap.Revoking:
+		return 0
+	}
+	return f.Data.Budget.Pause(bytes, f.Env.Now())
 }
 
 func (f *Files) permitWrite(o *op.Op, h *inode.Handle, fl WriteFlags) error {

@@ -21,10 +21,11 @@ type Caller struct {
 	Op  string   // for reports: the kernel's request
 	Ino wire.Ino // and its inode
 
-	Idmapped Idmapped             // nil: UID and GID are the caller's ids in this file system
-	Progress *mountstate.Progress // lets a successor process finish the request; may be nil
-	Loan     *readahead.Loan      // if set, the result of a read is valid only until its Return
-	Uncached bool                 // reads bypass the read cache, as with O_DIRECT
+	Idmapped   Idmapped             // nil: UID and GID are the caller's ids in this file system
+	Progress   *mountstate.Progress // lets a successor process finish the request; may be nil
+	Loan       *readahead.Loan      // if set, the result of a read is valid only until its Return
+	Uncached   bool                 // reads bypass the read cache, as with O_DIRECT
+	SkipBlocks bool                 // those of a sparse file in a snapshot are not counted, which would ask the OSDs
 
 	squashed         bool
 	hostUID, hostGID uint32 // before Squash

@@ -256,7 +256,7 @@ func (v *View) attr(o *op.Op, n *node) (a inode.Attr, err error) {
 		if d, err = v.dirOf(o, n); err == nil {
 			a.Size, a.Nlink, a.Mtime, a.Ctime = d.Entries, 2+uint32(d.Subdirs), d.Mtime, wire.MaxTime(a.Ctime, d.Ctime)
 		}
-	case a.Sparse:
+	case a.Sparse && !o.SkipBlocks:
 		a.Blocks, err = v.countBlocks(o, n)
 	case a.Mode&syscall.S_IFMT == syscall.S_IFREG:
 		a.Blocks = extent.Between(0, a.Size).Space() / 512

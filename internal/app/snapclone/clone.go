@@ -63,7 +63,7 @@ func Tree(ctx context.Context, c *client.Client, from, to wire.Ino) (Totals, err
 
 // as returns a caller that owns a, so that a create needs no chown.
 func (x *cloner) as(a *client.Attr) *client.Caller {
-	return &client.Caller{UID: a.UID, GID: a.GID, Cancel: x.ctx.Done()}
+	return &client.Caller{UID: a.UID, GID: a.GID, Cancel: x.ctx.Done(), SkipBlocks: true}
 }
 
 func (x *cloner) admin() *client.Caller { return x.as(&client.Attr{}) }
