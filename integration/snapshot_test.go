@@ -150,6 +150,7 @@ func snapshotKeepsPermissions(t *testing.T, a, b string) {
 func realSnapDirStays(t *testing.T, a, b string) {
 	sh(t, a, "mkdir d; echo x >d/f")
 	must(t, unix.Rename(a+"/d", a+"/.snap"))
+	sh(t, b, `mkdir ../copy; "$1" copy . ../copy; "$1" copy . ../copy; grep -q x ../copy/.snap/f; rm -r ../copy`, harness.Binary(t))
 	sh(t, b, "grep -q x .snap/f; mv .snap d; mkdir .snap/s; grep -q x .snap/s/d/f")
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/snapclone"
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
 	"github.com/capstan-fs/capstan/internal/app/snapsync"
+	"github.com/capstan-fs/capstan/objecter"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -237,4 +238,29 @@ func TestCSIRestoresTheSnapshotOfADeletedVolume(t *testing.T) {
 	must(t, errors.Join(d.unstage("restored"), d.detach("restored", d.node), d.delete("restored"), d.delete("data")))
 	within(t, 60, "nothing is left", func() bool { return sh(t, admin, "ls -A volumes") == "" })
 	awaitNoSnapshots(t, c)
+}
+
+func TestFsckFindsAndFreesOldData(t *testing.T) {
+	c := snapCluster(t, harness.Secure())
+	m := c.Mount()
+	sh(t, m, "seq 5000 >f; mkdir .snap/s; echo x >f; seq 5000 >f; sync f")
+	var st unix.Stat_t
+	must(t, unix.Stat(m+"/f", &st))
+	c.Unmount(m)
+	h := holdKey(t, createKey(c, "faulty"))
+	osds := objecter.New(objecter.Config{Net: h.net, Maps: h.maps, Self: h.self})
+	defer osds.Close()
+	write := []wire.ObjOp{{Kind: wire.ObjWrite, Data: []byte("9"), DataLen: 1}}
+	_, err := osds.Do(t.Context(), wire.DataObject(h.maps.FSMap().DataPool, wire.Ino(st.Ino), 0), write, objecter.Options{Keep: &wire.Keep{ID: 99}})
+	must(t, err)
+	refuses(t, c, []string{"SNAPSHOT_LEFTOVER snapshot 99"}, "fsck")
+	c.Kill("mds.a")
+	within(t, 60, "the repair", func() bool {
+		out, err := c.Run("fsck", "--repair")
+		t.Log(out)
+		return exitCode(err) == 1
+	})
+	c.Start()
+	c.Must("fsck")
+	sh(t, c.Mount(), "seq 5000 | cmp .snap/s/f")
 }

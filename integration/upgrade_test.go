@@ -3,6 +3,7 @@ package integration
 import (
 	"context"
 	"os"
+	"syscall"
 	"testing"
 	"time"
 
@@ -51,7 +52,9 @@ func upgradeUnderLoad(t *testing.T, version string) {
 		time.Sleep(500 * time.Millisecond)
 	}
 	refuses(t, c, []string{"after `capstan mon finalize`"}, "events")
+	expectErrno(t, "an early snapshot", os.Mkdir(mounts[1]+"/.snap/early", 0o755), syscall.EOPNOTSUPP)
 	c.Must("mon", "finalize")
+	takeSnapshot(t, mkdir(t, mounts[1]+"/new"), "s")
 	says(t, c, []string{"mon finalize (from "}, "events")
 	c.Must(set...)
 	saysEventually(t, c, []string{"1GiB", "osd.0 osd.1 osd.2"}, "config", "show", "recovery_rate")

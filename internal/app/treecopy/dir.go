@@ -4,10 +4,20 @@ import (
 	"errors"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // mkdir makes a directory that only the caller can enter, until leave gives it its owner and mode.
 func mkdir(parent *node, name string) error {
+	if name == wire.SnapDirName { // in Capstan, only a rename makes an ordinary entry of this name
+		temporary := temporaryFor(name)
+		if err := mkdir(parent, temporary); err != nil && !errors.Is(err, unix.EEXIST) {
+			return err
+		}
+		return call("rename", func() error { return unix.Renameat(parent.fd, temporary, parent.fd, name) })
+	}
 	return call("mkdir", func() error { return unix.Mkdirat(parent.fd, name, unix.S_IRWXU) })
 }
 
@@ -62,6 +72,12 @@ func (d *dir) existing(name string) (*node, error) {
 	n, err := d.dst.open(name, unix.O_PATH)
 	if errors.Is(err, unix.ENOENT) {
 		return nil, nil
+	}
+	if err == nil && name == wire.SnapDirName && client.InSnapshot(wire.Ino(n.Ino)) {
+		if _, inCapstan, _ := n.getXattr("ceph.cluster_fsid"); inCapstan { // a mkdir in it would take a snapshot
+			n.close()
+			return nil, nil
+		}
 	}
 	return n, err
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // An update first takes away what is removed, and moves what is renamed into a staging directory. So no
@@ -142,7 +143,11 @@ func (n *node) rmdir(name string) error {
 func (u *updater) visit(j *job, d *dir, e entry) (*dir, error) {
 	p := d.plan.children[e.name]
 	if p.staged != "" {
-		err := call("rename", func() error { return unix.Renameat2(u.staging.fd, p.staged, d.dst.fd, e.name, unix.RENAME_NOREPLACE) })
+		flags := uint(unix.RENAME_NOREPLACE)
+		if e.name == wire.SnapDirName {
+			flags = 0
+		} // which always seems to exist
+		err := call("rename", func() error { return unix.Renameat2(u.staging.fd, p.staged, d.dst.fd, e.name, flags) })
 		if err != nil || p.change.Kind == snapdiff.Linked {
 			return nil, inDestination(err)
 		}
