@@ -57,8 +57,25 @@ type FileTicket struct {
 	NextCA uint64   `wire:"optional,3"` // the generation of that CA
 }
 
-// TicketKeyBits is how many low bits of a ticket's first word are the key's id. The others name a snapshot.
-const TicketKeyBits = 28
+// The first word of a live file's ticket is the key's id, which is a time and so lacks the top bit. For
+// a file in a snapshot it is that bit, the snapshot, and the low bits of the id.
+const (
+	ticketKeyBits  = 27
+	ticketSnapshot = 1 << 63
+)
+
+// TicketWord returns that word, or false if the snapshot's id is too large.
+func (k KeyID) TicketWord(snap SnapID) (uint64, bool) {
+	if snap == 0 {
+		return uint64(k), true
+	}
+	return ticketSnapshot | uint64(snap)<<ticketKeyBits | uint64(k)%(1<<ticketKeyBits), snap < ticketSnapshot>>ticketKeyBits
+}
+
+// OwnsTicketWord reports whether TicketWord gives the word for some snapshot.
+func (k KeyID) OwnsTicketWord(word uint64) bool {
+	return word == uint64(k) || word >= ticketSnapshot && (word^uint64(k))%(1<<ticketKeyBits) == 0
+}
 
 // Restricted reports whether the key has a path, is read-only or squashes root. id may be nil.
 func (id *Identity) Restricted() bool {

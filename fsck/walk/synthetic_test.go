@@ -198,6 +198,9 @@ func (s *synthetic) directory(ino wire.Ino, op wire.ObjOp) (h *mds.HeaderRecord,
 }
 
 func (s *synthetic) Do(_ context.Context, obj wire.ObjectID, ops []wire.ObjOp) (uint32, []wire.ObjResult, error) {
+	if mds.IsSnapshotObject(obj.Name) {
+		return uint32(syscall.ENOENT), nil, nil
+	}
 	res, op := make([]wire.ObjResult, len(ops)), ops[0]
 	var pairs []wire.KV
 	switch kind, n, _ := mds.MetaObject(obj.Name); kind {

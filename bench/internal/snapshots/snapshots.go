@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/bench/internal/rig"
@@ -70,14 +71,20 @@ func fileName(dir string, i int) string { return fmt.Sprint(dir, "/", i/perDir, 
 // fill writes a durable tree. Files beyond 8 KiB end in a hole.
 func (b bench) fill(name string, size int64) (dir string) {
 	dir, data := b.dir+"/"+name, bytes.Repeat([]byte("x"), int(min(size, 8192)))
-	for i := range b.files {
-		if i%perDir == 0 {
-			rig.Must(os.MkdirAll(filepath.Dir(fileName(dir, i)), 0o755))
-		}
-		if rig.Must(os.WriteFile(fileName(dir, i), data, 0o644)); size > 8192 {
-			rig.Must(os.Truncate(fileName(dir, i), size))
-		}
+	var dirs errgroup.Group
+	dirs.SetLimit(16)
+	for first := 0; first < b.files; first += perDir {
+		dirs.Go(func() error {
+			err := os.MkdirAll(filepath.Dir(fileName(dir, first)), 0o755)
+			for i := first; i < min(first+perDir, b.files) && err == nil; i++ {
+				if err = os.WriteFile(fileName(dir, i), data, 0o644); err == nil && size > 8192 {
+					err = os.Truncate(fileName(dir, i), size)
+				}
+			}
+			return err
+		})
 	}
+	rig.Must(dirs.Wait())
 	b.sync()
 	return dir
 }

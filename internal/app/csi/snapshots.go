@@ -17,7 +17,7 @@ func parseSource(s *spec.VolumeContentSource) (volume.Source, error) {
 	if s == nil || source.Snapshot != "" {
 		return source, nil
 	}
-	return source, cmp.Or(required("id of the content source", source.Volume), checkID(source.Volume))
+	return source, cmp.Or(required("id of the claim's dataSource", source.Volume), checkID(source.Volume))
 }
 
 func describeSnapshot(s volume.Snapshot) *spec.Snapshot {

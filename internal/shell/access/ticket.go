@@ -31,7 +31,8 @@ func (p *peer) needsTickets() bool { return p.id != nil && p.id.Path != "" }
 
 // ticket returns nil if the secret is unknown.
 func (p *peer) ticket(ino wire.Ino, snap wire.SnapID) *wire.FileTicket {
-	if p.guard.tickets == nil || snap>>(64-wire.TicketKeyBits) != 0 {
+	word, fits := p.id.Key.TicketWord(snap)
+	if p.guard.tickets == nil || !fits {
 		return nil
 	}
 	block, next, nextCA := p.guard.tickets.TicketCiphers()
@@ -39,7 +40,7 @@ func (p *peer) ticket(ino wire.Ino, snap wire.SnapID) *wire.FileTicket {
 		return nil
 	}
 	var t wire.FileTicket
-	binary.BigEndian.PutUint64(t.MAC[:8], uint64(snap)<<wire.TicketKeyBits|uint64(p.id.Key))
+	binary.BigEndian.PutUint64(t.MAC[:8], word)
 	binary.BigEndian.PutUint64(t.MAC[8:], uint64(ino))
 	if next != nil {
 		next.Encrypt(t.Next[:], t.MAC[:])
