@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/quota"
@@ -129,6 +130,10 @@ func (v *View) Clone(o *op.Op, from wire.Ino, to *inode.Inode) (bool, error) {
 		if err := v.Files.Quotas.Grow(o, &charge, to, st.Attr.Size); err != nil {
 			return false, err
 		}
+	}
+	if c := &to.Cap; c.ID != 0 && !c.Revoking && to.At.IsOpen() && !o.Thread && !to.Use.Opens.Any() && !to.Unflushed() {
+		v.Files.Caps.GiveUp(to, caps.FileMask) // which saves a revoke
+		r.Release = []wire.CapUpdate{*v.Files.Caps.NewUpdate(to)}
 	}
 	if err := v.Requests.Run(o, r); err != nil {
 		return false, err

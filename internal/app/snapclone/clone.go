@@ -33,8 +33,8 @@ type cloner struct {
 	*client.Client
 	ctx   context.Context
 	fail  context.CancelCauseFunc
-	slots chan struct{}
-	dirs  atomic.Int32 // that have a slot
+	tasks chan func()
+	dirs  atomic.Int32 // that occupy a worker
 
 	mu     sync.Mutex
 	totals Totals
@@ -49,9 +49,17 @@ type linked struct {
 
 // Tree fills the empty directory to like the directory from, which is in a snapshot, and makes that durable.
 func Tree(ctx context.Context, c *client.Client, from, to wire.Ino) (Totals, error) {
-	x := &cloner{Client: c, slots: make(chan struct{}, jobs), links: map[wire.Ino]*linked{}}
+	x := &cloner{Client: c, tasks: make(chan func()), links: map[wire.Ino]*linked{}}
 	x.ctx, x.fail = context.WithCancelCause(ctx)
 	defer x.fail(nil)
+	defer close(x.tasks)
+	for range jobs { // lasting goroutines need not grow a stack for each file
+		go func() {
+			for task := range x.tasks {
+				task()
+			}
+		}()
+	}
 	if err := x.root(from, to); err != nil {
 		x.fail(err)
 	}
@@ -117,20 +125,20 @@ func (x *cloner) dir(a *client.Attr, to wire.Ino, at string) error {
 	return cmp.Or(err, x.finish(a, to, wire.SetMode|wire.SetAtime|wire.SetMtime))
 }
 
-// start runs a file in a slot. Directories get only a few, so that their files find some.
+// start gives an entry to a worker. Directories get only a few, so that their files find some.
 func (x *cloner) start(group *sync.WaitGroup, isDir bool, work func()) {
 	if isDir && x.dirs.Add(1) > jobs/8 {
 		x.dirs.Add(-1)
 		work()
 		return
 	}
-	x.slots <- struct{}{}
-	group.Go(func() {
-		work()
-		if <-x.slots; isDir {
+	group.Add(1)
+	x.tasks <- func() {
+		defer group.Done()
+		if work(); isDir {
 			x.dirs.Add(-1)
 		}
-	})
+	}
 }
 
 func (x *cloner) entry(from, to wire.Ino, at string) error {
