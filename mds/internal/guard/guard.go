@@ -59,8 +59,6 @@ func (g *Guard) authorise(q *request.Request, policy *confine.Policy) errno.Code
 	}
 	if q.Op.OnSnapshots() {
 		return g.authoriseSnapshots(q, policy)
-	} else if q.Op == wire.OpClone && !q.Session.Key.MaySnapshot() {
-		return errno.EPERM // its hold would keep a deleted snapshot
 	}
 	if _, e := q.Inode(q.Ino); e != errno.OK {
 		return e
@@ -72,6 +70,9 @@ func (g *Guard) authorise(q *request.Request, policy *confine.Policy) errno.Code
 	q.UnpinLast()
 	if v, q.Masked = policy.Check(q.Request, in); q.Masked {
 		q.Mask = 0 // it recalls nobody's caps
+	}
+	if v == errno.OK && q.Op == wire.OpClone && !q.Session.Key.MaySnapshot() {
+		return errno.EPERM // its hold would keep a deleted snapshot
 	}
 	second, has := confine.Second(q.Request)
 	if v != errno.OK || !has {
