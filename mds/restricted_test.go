@@ -76,7 +76,9 @@ func getattrOf(ino wire.Ino) *wire.Request {
 // everyOperation yields a request about ino for each operation but statfs.
 func everyOperation(ino wire.Ino) (list []*wire.Request) {
 	for op := range wire.Op(255) {
-		if New(Config{}).requests.Handler(op) != nil && op != wire.OpStatfs {
+		if op.OnSnapshots() && op != wire.OpSnapRead { // they go to rank 0
+			list = append(list, &wire.Request{Op: op, Ino: root, Snap: &wire.SnapRequest{Dir: ino, Name: "s", Nonce: 1}})
+		} else if New(Config{}).requests.Handler(op) != nil && op != wire.OpStatfs {
 			list = append(list, &wire.Request{Op: op, Ino: ino, Name: "f", NewDir: ino, NewName: "g", Other: ino,
 				Xname: "user.x", Lock: wire.FileLock{Type: wire.LockRead}})
 		}

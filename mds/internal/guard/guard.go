@@ -89,8 +89,6 @@ func (g *Guard) authoriseSnapshots(q *request.Request, policy *confine.Policy) e
 	switch {
 	case q.Snap == nil || q.Snap.Dir == 0:
 		return errno.EACCES
-	case q.Op.ChangesSnapshots() && !q.Session.Key.MaySnapshot():
-		return errno.EPERM
 	case q.Op == wire.OpSnapRead:
 		return errno.OK
 	}
@@ -98,7 +96,10 @@ func (g *Guard) authoriseSnapshots(q *request.Request, policy *confine.Policy) e
 	if e != errno.OK {
 		return e
 	}
-	return policy.CheckSnapshots(q.Request, dir)
+	if e = policy.CheckSnapshots(q.Request, dir); e == errno.OK && q.Op.ChangesSnapshots() && !q.Session.Key.MaySnapshot() {
+		return errno.EPERM
+	}
+	return e
 }
 
 func authoriseEntry(q *request.Request, dn *cache.Dentry, in *cache.Inode) errno.Code {
