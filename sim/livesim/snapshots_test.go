@@ -308,14 +308,58 @@ func TestSnapshotsAndClonesUnderFaults(t *testing.T) {
 	forSeeds(t, 6, func(c *cluster, seed uint64) { c.must(runStory(c, seed)) })
 }
 
-// SN8 needs a rank that hangs, and is left to sim/mdsim.
+// loseLeader kills rank 0 at each moment of a cut. The other rank must then go on without it (SN8).
+func loseLeader(c *cluster) error {
+	c.command("fs", "set", "ranks", "2")
+	taker, writer := c.mount(), c.mount()
+	time.Sleep(5 * time.Second)
+	var far wire.Ino
+	c.must(errors.Join(taker.mkdir("t"), taker.mkdir("t/far"), taker.setxattr("t/far", "ceph.dir.pin", "1"), taker.mkdir("t/.snap/first")))
+	for delay := time.Duration(0); delay < 20*time.Millisecond; delay += time.Millisecond {
+		time.Sleep(5 * time.Second)
+		c.must(errors.Join(writer.writeFile("t/far/f", large("x")), writer.on("t/far", func(_ *client.Caller, ino wire.Ino) error {
+			far = ino
+			return nil
+		})))
+		leader, taken := c.activeMDS(), make(chan error)
+		go func() { taken <- taker.mkdir(fmt.Sprint("t/.snap/", delay)) }()
+		time.Sleep(delay)
+		c.kill(leader)
+		time.Sleep(10 * time.Millisecond)
+		changed := make(chan error, 1)
+		go func() {
+			changed <- call(func(k *client.Caller) error {
+				_, err := writer.Setattr(k, far, client.SetAttr{Set: wire.SetMode, Attr: wire.SetAttr{Mode: 0o700}})
+				return err
+			})
+		}()
+		time.Sleep(5 * time.Second)
+		frozen := len(changed) == 0
+		c.start(leader)
+		if c.must(errors.Join(<-taken, <-changed)); frozen {
+			return fmt.Errorf("SN8: rank 1 waits for rank 0, which was killed %v into a snapshot", delay)
+		}
+	}
+	return nil
+}
+
+func TestRankThawsWithoutTheLeader(t *testing.T) {
+	simulate(t, func(c *cluster) { c.must(loseLeader(c)) })
+}
+
 func TestSeededSnapshotBugsAreCaught(t *testing.T) {
 	for rule, bug := range map[string]mds.Fault{"SN1": mds.FaultSnapUnstored, "SN2": mds.FaultSnapUnmarked,
 		"SN3": mds.FaultSnapTableUnread, "SN4": mds.FaultSnapPurged, "SN5": mds.FaultSnapMovedOut,
-		"SN6": mds.FaultSnapWritersGoOn, "SN7": mds.FaultSnapUntrimmed, "SN9": mds.FaultSnapStatsLag} {
+		"SN6": mds.FaultSnapWritersGoOn, "SN7": mds.FaultSnapUntrimmed, "SN8": mds.FaultSnapNeverThaws, "SN9": mds.FaultSnapStatsLag} {
 		var found error
 		for seed := uint64(1); seed <= 30 && found == nil; seed++ {
-			simulateWith(t, bug, func(c *cluster) { found = runStory(c, seed) })
+			simulateWith(t, bug, func(c *cluster) {
+				if rule == "SN8" {
+					found = loseLeader(c)
+				} else {
+					found = runStory(c, seed)
+				}
+			})
 		}
 		if t.Logf("%s: %.100v", rule, found); found == nil {
 			t.Errorf("%s: no seed notices the bug", rule)

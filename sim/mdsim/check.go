@@ -228,6 +228,9 @@ func (w *World) oneOwner(c *client, dir wire.Ino) {
 // checkCaps: what clients may use of an inode fits together, and comes from one rank.
 func (w *World) checkCaps(c *client, in *node) {
 	mine := in.cap.issued &^ caps.Pin
+	if mine.Has(caps.FileAppend) && !mine.Has(caps.FileWr) {
+		w.fail("c%d has %v of %v: Fa without Fw", c.num, in.cap.issued, in.ino)
+	}
 	if mine == 0 || !in.at.usable() {
 		return
 	}

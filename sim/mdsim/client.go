@@ -174,6 +174,7 @@ type capState struct {
 	owed, unsaid bool
 	told         caps.Bits // wanted, as the rank knows it
 	region       *caps.Region
+	keep         wire.SnapID // that its writes would name
 }
 
 type dirState struct {
@@ -408,7 +409,10 @@ func (in *node) settleFresh(had caps.Bits, st *wire.InodeStat) {
 func (c *client) applyCap(in *node, m *wire.Cap, owe bool) {
 	r := &in.cap
 	if r.id != m.ID {
-		*r = capState{id: m.ID, issued: r.issued, pending: r.pending, job: r.job, owed: r.owed, region: r.region}
+		*r = capState{id: m.ID, issued: r.issued, pending: r.pending, job: r.job, owed: r.owed, region: r.region, keep: r.keep}
+	}
+	if owe || m.Keep != nil || m.Pending&caps.AnyWrite != 0 {
+		r.keep = m.Keep.Newest()
 	}
 	r.mseq, r.seq = m.Mseq, m.Seq
 	if m.Pending&^r.pending&caps.FileShared != 0 && in.isDir() {

@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
@@ -82,10 +83,24 @@ func (w *World) changeSnapshots(c *client) {
 			row := m.Snap.Snapshots[0]
 			rec.ret, rec.until, rec.tree = w.tick(), w.now, w.readTree(w.snapshotTable(), row)
 			s.live = append(s.live, taken{row, rec.tree})
+			w.checkWriters(row.ID, rec.tree)
 			w.res.Snapshots++
 			w.say("snapshot %d of %v: %v", row.ID, root, rec.tree)
 		}
 	})
+}
+
+// checkWriters wants all who may write to a file of a new snapshot to name it (SN6). The clients write
+// no data, so their caps stand for their writes.
+func (w *World) checkWriters(id wire.SnapID, t tree) {
+	for _, c := range w.clients {
+		for _, in := range c.all {
+			_, covered := t[in.ino]
+			if covered && !c.dead && !c.fenced() && in.at.usable() && in.cap.issued.Has(caps.FileWr) && in.cap.keep < id {
+				w.fail("SN6: c%d may write to %v, and names snapshot %d instead of %d", c.num, in.ino, in.cap.keep, id)
+			}
+		}
+	}
 }
 
 func (c *client) deleteSnapshot(row wire.Snapshot, then func(*record)) {

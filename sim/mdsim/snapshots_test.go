@@ -1,6 +1,7 @@
 package mdsim
 
 import (
+	"os"
 	"testing"
 
 	"github.com/capstan-fs/capstan/mds"
@@ -9,12 +10,15 @@ import (
 func TestSnapshots(t *testing.T) {
 	from, seeds, taken := number(t, "CAPSTAN_SIM_FROM", 1), number(t, "CAPSTAN_SIM_SEEDS", 50), 0
 	for seed := from; seed < from+seeds; seed++ {
-		o := Options{Seed: seed, Snapshots: true, Walk: seed%5 == 0, Result: &Result{}}
+		o := Options{Seed: seed, Snapshots: true, Class: os.Getenv("CAPSTAN_SIM_CLASS"), Walk: seed%5 == 0, Result: &Result{}}
+		if o.Class == "" && seed%8 == 0 {
+			o.Class = regionsClass.name // only its clients open files for writing
+		}
 		if seeds == 1 {
 			o.Verbose = t.Logf
 		}
 		if err := Run(o); err != nil {
-			t.Errorf("CAPSTAN_SIM_FROM=%d CAPSTAN_SIM_SEEDS=1 (%s): %v", seed, o.Result.Class, err)
+			t.Errorf("CAPSTAN_SIM_FROM=%d CAPSTAN_SIM_SEEDS=1 CAPSTAN_SIM_CLASS=%s: %v", seed, o.Class, err)
 		}
 		taken += o.Result.Snapshots
 	}
@@ -23,14 +27,18 @@ func TestSnapshots(t *testing.T) {
 	}
 }
 
-// Its clients write no data, so SN6 is left to sim/livesim.
 func TestSeededSnapshotBugsAreCaught(t *testing.T) {
 	for rule, bug := range map[string]mds.Fault{"SN1": mds.FaultSnapUnstored, "SN2": mds.FaultSnapUnmarked,
 		"SN3": mds.FaultSnapTableUnread, "SN4": mds.FaultSnapPurged, "SN5": mds.FaultSnapMovedOut,
-		"SN7": mds.FaultSnapUntrimmed, "SN8": mds.FaultSnapNeverThaws, "SN9": mds.FaultSnapStatsLag} {
+		"SN6": mds.FaultSnapWritersGoOn, "SN7": mds.FaultSnapUntrimmed, "SN8": mds.FaultSnapNeverThaws,
+		"SN9": mds.FaultSnapStatsLag} {
 		t.Run(rule, func(t *testing.T) {
-			for seed := range uint64(500) {
-				if err := Run(Options{Seed: seed, Snapshots: true, Faults: bug, Walk: rule == "SN8"}); err != nil {
+			for seed := range uint64(200) {
+				o := Options{Seed: seed, Snapshots: true, Faults: bug, Walk: rule == "SN8"}
+				if rule == "SN6" {
+					o.Class = regionsClass.name
+				}
+				if err := Run(o); err != nil {
 					t.Logf("seed %d: %.150v", seed, err)
 					return
 				}

@@ -161,7 +161,7 @@ func (c *Caps) allowed(in *cache.Inode, rec *caps.Record) caps.Bits {
 	}
 	b := locker.Allowed(in, rec.Client) &^ c.Regions.forbidden(in, rec) &^ c.Cover.Forbidden(in, rec) &^ c.barredCaps(in, rec)
 	if b &^= c.inlineForbids(in, rec.Client, b); !b.Has(caps.FileWr) {
-		b &^= caps.FileLazy // reads are never lazy
+		b &^= caps.FileAppend | caps.FileLazy // reads are never lazy
 	}
 	if b.Has(caps.FileWr) {
 		b |= caps.FileAppend

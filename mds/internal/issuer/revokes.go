@@ -36,7 +36,7 @@ type Revoke struct {
 }
 
 // needsFence reports whether silence cannot take back what is owed (K2).
-func (v *Revoke) needsFence() bool { return v.Cap != nil && v.Cap.Owed()&caps.AnyWrite != 0 }
+func (v *Revoke) needsFence() bool { return v.Cap != nil && v.Cap.Owed()&writeCaps != 0 }
 
 func (v *Revoke) redate(since int64) {
 	if v.Since = since; v.Lease != nil {
