@@ -45,6 +45,19 @@ func ParseLayer(name string) (id SnapID, object string) {
 	return 0, name
 }
 
+// MaxSwept limits the snapshots of one ObjLayers step.
+const MaxSwept = 256
+
+// ListLayers returns the step that lists the layers of some snapshots, beginning after the layer of the
+// given name. ids must be ascending.
+func ListLayers(ids []SnapID, after string) ObjOp {
+	op := ObjOp{Kind: ObjLayers, From: after, Max: MaxListed}
+	for _, id := range ids {
+		op.Keys = append(op.Keys, LayerName(id, ""))
+	}
+	return op
+}
+
 // LayerListing is the data of the answer to ObjLayers.
 type LayerListing struct {
 	_msgpack struct{} `msgpack:",as_array"`
@@ -56,6 +69,7 @@ type LayerListing struct {
 // ListedLayer is one layer of a snapshot.
 type ListedLayer struct {
 	_msgpack struct{} `msgpack:",as_array"`
+	Snap     SnapID
 	Object   string
 	Roots    []Ino  // of the Keep that made it
 	Bytes    uint64 // of old data

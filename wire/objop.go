@@ -34,7 +34,7 @@ const (
 	ObjDamage                             // Off, Len: in transactions of a store only: nobody may see these bytes any more
 	ObjOmapDamage                         // Keys: likewise: what these keys of the omap had cannot be read
 	ObjList                               // Off, Len (indexes), Max → the data objects of a file, in Data (ListObjects)
-	ObjLayers                             // Off (snapshot), From, Max → its layers in this PG, in Data (LayerListing)
+	ObjLayers                             // Keys (see ListLayers), From, Max → those snapshots' layers in this PG, in Data (LayerListing)
 	ObjTrim                               // Off (snapshot), Len (the next older one that needs its layer, or 0)
 )
 

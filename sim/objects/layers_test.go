@@ -117,3 +117,50 @@ func TestLayersAgreeWithFullCopies(t *testing.T) {
 		}
 	}
 }
+
+// seeks counts the listings of a pool.
+type seeks struct {
+	pool
+	n int
+}
+
+func (s *seeks) List(after string, limit int) []string {
+	s.n++
+	return s.pool.List(after, limit)
+}
+
+func TestOneListingServesManySnapshots(t *testing.T) {
+	s := &seeks{pool: pool{Store: Store{}}}
+	var ids []wire.SnapID
+	var want, got []string
+	for id := range wire.SnapID(400) {
+		if id%2 == 1 {
+			ids = append(ids, id)
+		}
+		for i := 0; i < 3 && id%50 < 3; i++ {
+			name := fmt.Sprint("object", i)
+			_, _, err := s.ApplyAt(wire.ObjectID{Name: name}, []wire.ObjOp{{Kind: wire.ObjWrite, Data: []byte{1}}}, &wire.Keep{ID: id}, 0, 0)
+			if err != nil {
+				t.Fatal(err)
+			} else if id%2 == 1 {
+				want = append(want, wire.LayerName(id, name))
+			}
+		}
+	}
+	for op, l := wire.ListLayers(ids, ""), (wire.LayerListing{More: true}); l.More; op.From = got[len(got)-1] {
+		op.Max = 5
+		res, err := layers.List(s, &op, 1)
+		if err == nil {
+			err = wire.Unmarshal(res[0].Data, &l)
+		}
+		if err != nil || len(l.Layers) == 0 {
+			t.Fatalf("%+v, %v", l, err)
+		}
+		for _, layer := range l.Layers {
+			got = append(got, wire.LayerName(layer.Snap, layer.Object))
+		}
+	}
+	if !slices.Equal(got, want) || s.n > len(ids)/4 {
+		t.Errorf("%d seeks give %v, want %v", s.n, got, want)
+	}
+}

@@ -48,7 +48,7 @@ func (f *filler) add(m wire.ObjOp, bytes int) {
 // finish writes the record last, so that it names no block before that is stored.
 func (f *filler) finish() []Change {
 	if f.edited {
-		f.add(setRecord(layerXattr, &f.layer), 0)
+		f.add(f.layer.store(), 0)
 	}
 	return f.changes
 }

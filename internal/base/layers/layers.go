@@ -58,14 +58,6 @@ const (
 	maxLayers = 1 << 15
 )
 
-// Head is the record of a live object.
-type Head struct {
-	Born   wire.SnapID   // the object is absent from this snapshot and earlier ones
-	Layers []wire.SnapID // ascending
-	// Removed objects stay as long as they have layers, so that a removal copies nothing.
-	Removed bool
-}
-
 // layer is the record of a layer. Its data lies at the same offsets as in the head. An omap value is
 // 0 for a key that was absent, or else 1 and the old value.
 type layer struct {
@@ -75,46 +67,6 @@ type layer struct {
 	Size   uint64
 	Xattrs []wire.KV
 	Blocks bitmap // that it has, holes included
-}
-
-// HeadOf returns the record of an object, which is zero if it has none.
-func HeadOf(s Store, name string) (Head, error) {
-	if b, ok := s.Xattr(name, HeadXattr); ok {
-		return DecodeHead(b)
-	}
-	return Head{}, nil
-}
-
-// DecodeHead reads the value of HeadXattr.
-func DecodeHead(b []byte) (Head, error) {
-	var h Head
-	err := wire.Unmarshal(b, &h)
-	return h, err
-}
-
-// newest is the latest snapshot whose state of the object does not depend on a further layer.
-func (h *Head) newest() wire.SnapID { return h.before(len(h.Layers)) }
-
-// before is the snapshot after which the range of layer i begins.
-func (h *Head) before(i int) wire.SnapID {
-	if i == 0 {
-		return h.Born
-	}
-	return h.Layers[i-1]
-}
-
-// Current reports whether the object has not changed since the snapshot.
-func (h *Head) Current(id wire.SnapID) bool { return id > h.newest() }
-
-// Differs reports whether the object has changed between two snapshots.
-func (h *Head) Differs(a, b wire.SnapID) bool {
-	return len(h.between(a, b)) > 0 || min(a, b) <= h.Born && h.Born < max(a, b)
-}
-
-func (h *Head) between(a, b wire.SnapID) []wire.SnapID {
-	from, _ := slices.BinarySearch(h.Layers, min(a, b))
-	to, _ := slices.BinarySearch(h.Layers, max(a, b))
-	return h.Layers[from:to]
 }
 
 func layerOf(s Store, name string) (layer, error) {
@@ -127,10 +79,14 @@ func layerOf(s Store, name string) (layer, error) {
 	return l, err
 }
 
-func setRecord[T Head | layer](key string, record *T) wire.ObjOp {
-	b, err := wire.Append(nil, record)
-	must.NoErr(err, "encode %s", key)
-	return wire.ObjOp{Kind: wire.ObjSetXattr, Key: key, Data: b, DataLen: uint32(len(b))}
+func (l *layer) store() wire.ObjOp {
+	b, err := wire.Append(nil, l)
+	must.NoErr(err, "encode %s", layerXattr)
+	return setXattr(layerXattr, b)
+}
+
+func setXattr(key string, value []byte) wire.ObjOp {
+	return wire.ObjOp{Kind: wire.ObjSetXattr, Key: key, Data: value, DataLen: uint32(len(value))}
 }
 
 // OwnXattrs returns those of a head without its record.

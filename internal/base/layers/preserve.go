@@ -15,7 +15,7 @@ func Preserve(s Store, name string, h Head, keep *wire.Keep, muts []wire.ObjOp) 
 	removes := muts[len(muts)-1].Kind == wire.ObjRemove
 	replaces := slices.ContainsFunc(muts, func(m wire.ObjOp) bool { return m.Kind == wire.ObjRemove })
 	adds := keep.Newest() > h.newest()
-	withRecord := func(muts []wire.ObjOp) []wire.ObjOp { return append(slices.Clip(muts), setRecord(HeadXattr, &h)) }
+	withRecord := func(muts []wire.ObjOp) []wire.ObjOp { return append(slices.Clip(muts), h.store()) }
 	switch {
 	case adds && (len(h.Layers) >= maxLayers || len(keep.Roots) > wire.MaxKeepRoots):
 		return nil, nil, fmt.Errorf("layers: %s has too many layers, or they have too many roots", name)

@@ -34,7 +34,7 @@ func Trim(s Store, name string, h Head, id, older wire.SnapID) ([]Change, error)
 		return []Change{{name, remove}, {source, remove}}, nil
 	default:
 		h.Born = id
-		return []Change{{name, []wire.ObjOp{setRecord(HeadXattr, &h)}}, {source, remove}}, nil
+		return []Change{{name, []wire.ObjOp{h.store()}}, {source, remove}}, nil
 	}
 	if err := heir.inherit(source, &l); err != nil {
 		return nil, err
@@ -43,7 +43,7 @@ func Trim(s Store, name string, h Head, id, older wire.SnapID) ([]Change, error)
 	if h.Removed && wasNewest {
 		muts = heir.shrink(name)
 	}
-	return append(heir.finish(), Change{name, append(muts, setRecord(HeadXattr, &h))}, Change{source, remove}), nil
+	return append(heir.finish(), Change{name, append(muts, h.store())}, Change{source, remove}), nil
 }
 
 // inherit takes what it lacks from the next newer layer.
@@ -58,32 +58,4 @@ func (f *filler) inherit(source string, l *layer) error {
 		f.Whole, f.edited = true, true
 	}
 	return err
-}
-
-// List answers ObjLayers.
-func List(s Store, op *wire.ObjOp, pgNum uint32) ([]wire.ObjResult, error) {
-	listing, limit := wire.LayerListing{PGNum: pgNum}, int(min(max(op.Max, 1), wire.MaxListed))
-	for _, name := range s.List(wire.LayerName(wire.SnapID(op.Off), op.From), limit) {
-		id, object := wire.ParseLayer(name)
-		if id != wire.SnapID(op.Off) {
-			break
-		}
-		h, err := HeadOf(s, object)
-		var l layer
-		if slices.Contains(h.Layers, id) { // otherwise it may lack its record
-			l, err = layerOf(s, name)
-		}
-		if err != nil {
-			return nil, err
-		}
-		_, bytes, _ := s.Stat(name)
-		if h.Removed && h.newest() == id {
-			_, inHead, _ := s.Stat(object)
-			bytes += inHead
-		}
-		listing.Layers = append(listing.Layers, wire.ListedLayer{Object: object, Roots: l.Roots, Bytes: bytes})
-	}
-	listing.More = len(listing.Layers) == limit
-	data, err := wire.Append(nil, &listing)
-	return []wire.ObjResult{{Data: data, DataLen: uint32(len(data))}}, err
 }

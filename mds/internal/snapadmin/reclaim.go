@@ -46,17 +46,26 @@ func (m *Manager) reclaim() {
 		})
 	}
 	if !m.trimming && len(m.released) > 0 {
-		id := m.released[0]
-		m.trimming, m.released = true, m.released[1:]
-		m.Sweeper.Trim(id, func(err error) {
-			if m.trimming = false; err != nil {
-				m.Env.Errorf("deleted snapshot %d: %v; trying again later", id, err)
-				m.deleted.Add(m.Env.Now+m.GraceNs, id)
-				return
-			}
-			m.Holds.Remove(id, func() { m.edits = append(m.edits, edit{id: id, state: wire.SnapGone}) })
-		})
+		m.trim()
 	}
+}
+
+// trim shares a sweep among all snapshots that wait for one, because a sweep asks every PG.
+func (m *Manager) trim() {
+	ids := slices.Clone(m.released[:min(len(m.released), wire.MaxSwept)])
+	m.trimming, m.released = true, m.released[len(ids):]
+	m.Sweeper.Trim(ids, func(err error) {
+		if m.trimming = false; err != nil {
+			m.Env.Errorf("free the space of %d deleted snapshots: %v; trying again later", len(ids), err)
+		}
+		for _, id := range ids {
+			if err != nil {
+				m.deleted.Add(m.Env.Now+m.GraceNs, id)
+			} else {
+				m.Holds.Remove(id, func() { m.edits = append(m.edits, edit{id: id, state: wire.SnapGone}) })
+			}
+		}
+	})
 }
 
 func (m *Manager) release(next func()) {

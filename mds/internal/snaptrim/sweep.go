@@ -1,4 +1,4 @@
-// Package snaptrim visits the layers of a snapshot in all PGs, to count or to remove them. It stores no
+// Package snaptrim visits the layers of snapshots in all PGs, to count or to remove them. It stores no
 // cursor, since a layer that is removed is not listed again.
 package snaptrim
 
@@ -35,16 +35,16 @@ type Sweeper struct {
 
 // Usage sums the old data that the layers of a snapshot hold.
 func (s *Sweeper) Usage(id wire.SnapID, done func(bytes uint64, err error)) {
-	w := &sweep{Sweeper: s, id: id, pools: s.Pools()}
+	w := &sweep{Sweeper: s, first: wire.ListLayers([]wire.SnapID{id}, ""), pools: s.Pools()}
 	w.visit = func(_ []wire.ListedLayer, next func()) { next() }
 	w.done = func() { done(w.bytes, w.err) }
 	w.beginPool(1)
 }
 
-// Trim removes them. After each batch it pauses for as long as that took, which leaves the disks at
-// least half of their time.
-func (s *Sweeper) Trim(id wire.SnapID, done func(error)) {
-	w := &sweep{Sweeper: s, id: id, pools: s.Pools()}
+// Trim removes the layers of up to wire.MaxSwept snapshots, whose ids are ascending. After each batch it
+// pauses for as long as that took, which leaves the disks at least half of their time.
+func (s *Sweeper) Trim(ids []wire.SnapID, done func(error)) {
+	w := &sweep{Sweeper: s, first: wire.ListLayers(ids, ""), pools: s.Pools()}
 	w.visit, w.done = w.trim, func() { done(w.err) }
 	w.beginPool(1)
 }
@@ -63,7 +63,7 @@ func (s *Sweeper) Run() {
 // sweep goes through one pool after the other.
 type sweep struct {
 	*Sweeper
-	id    wire.SnapID
+	first wire.ObjOp // begins the listing of a PG
 	pools []uint32
 	visit func(layers []wire.ListedLayer, next func())
 	done  func()
@@ -122,7 +122,9 @@ func (w *sweep) nextPG(ended func()) {
 }
 
 func (w *sweep) list(pg wire.ObjectID, after string, done func()) {
-	w.Store.Do(0, pg, []wire.ObjOp{{Kind: wire.ObjLayers, Off: uint64(w.id), From: after, Max: wire.MaxListed}}, func(e uint32, res []wire.ObjResult) {
+	op := w.first
+	op.From = after
+	w.Store.Do(0, pg, []wire.ObjOp{op}, func(e uint32, res []wire.ObjResult) {
 		var l wire.LayerListing
 		if e != 0 {
 			w.err = fmt.Errorf("list the layers beside %v: errno %d", pg, e)
@@ -131,7 +133,7 @@ func (w *sweep) list(pg wire.ObjectID, after string, done func()) {
 		}
 		w.seen = max(w.seen, l.PGNum)
 		for _, layer := range l.Layers {
-			w.poolBytes, after = w.poolBytes+layer.Bytes, layer.Object
+			w.poolBytes, after = w.poolBytes+layer.Bytes, wire.LayerName(layer.Snap, layer.Object)
 		}
 		w.visit(l.Layers, func() {
 			if l.More && w.seen == w.pgNum {
@@ -154,7 +156,7 @@ func (w *sweep) trim(layers []wire.ListedLayer, next func()) {
 	})
 	for _, l := range batch {
 		obj := wire.ObjectID{Pool: w.pools[0], Name: l.Object}
-		op := wire.ObjOp{Kind: wire.ObjTrim, Off: uint64(w.id), Len: uint64(w.Table.NewestOf(l.Roots, w.id-1))}
+		op := wire.ObjOp{Kind: wire.ObjTrim, Off: uint64(l.Snap), Len: uint64(w.Table.NewestOf(l.Roots, l.Snap-1))}
 		w.Store.Do(0, obj, []wire.ObjOp{op}, func(e uint32, _ []wire.ObjResult) {
 			if e != 0 {
 				w.err = fmt.Errorf("trim %v: errno %d", obj, e)
