@@ -20,6 +20,7 @@ import (
 type snapshots struct {
 	cover *cover.Cover
 	cut   *cut.Participant
+	ahead *cut.WriteAhead
 	admin *snapadmin.Manager // nil except at rank 0
 	load  func(next func())
 }
@@ -29,7 +30,7 @@ func (r *Rank) initSnapshots() {
 	c := &cover.Cover{Table: table, Cache: r.cache, Subtrees: r.subtrees}
 	p := &cut.Participant{Pipeline: r.requests, Cover: c, Object: snaptable.Object{Store: r.store, Pool: r.cfg.MetaPool},
 		Peers: r.peers, Ancestors: &r.replicas.Ancestors, Stats: r.stats, Exporting: r.migrator.Frozen, Coordinating: r.txns.Coordinating}
-	r.snaps = snapshots{cover: c, cut: p, load: p.ReadTable}
+	r.snaps = snapshots{cover: c, cut: p, ahead: &cut.WriteAhead{Env: &r.env, Cache: r.cache, Log: &r.log}, load: p.ReadTable}
 	r.caps.Cover, r.store.Keep, r.migrator.AfterCut = c, c.KeepObject, p.AfterCut
 	r.cache.Snapshots = cache.SnapshotHooks{Unbinding: c.Unbinding, Bound: c.Bound}
 	r.subtrees.Shortcuts.HasSnapshots = func(dir wire.Ino) bool { return len(table.Rows(dir)) > 0 }
@@ -60,6 +61,9 @@ func (r *Rank) start() {
 }
 
 func (r *Rank) runSnapshots() {
+	if r.env.Active() && r.env.FSMap != nil && r.env.FSMap.Snapshots {
+		r.snaps.ahead.Run()
+	}
 	for again := true; again; {
 		r.settleIf(r.snaps.cut.Run())
 		admin := r.snaps.admin

@@ -49,3 +49,33 @@ func TestIsnapFreezesAllRanks(t *testing.T) {
 		t.Errorf("errno %d of mkdir, %d of mksnap", a.Errno, b.Errno)
 	}
 }
+
+func TestRestingDirectoriesAreStoredAheadOfASnapshot(t *testing.T) {
+	rk := newRanks(t, 1, 1)
+	u, w := rk.user(), rk.w[0]
+	w.cfg.SegmentBytes, w.cfg.Create = 1 << 20, false // so that the journal does not expire
+	w.crash()
+	w.restart()
+	resting, busy := u.mkdir(root, "resting"), u.mkdir(root, "busy")
+	u.create(resting, "f")
+	dirty := func(dir wire.Ino) bool { return w.r.cache.Inode(dir).Dir().Dirty() }
+	work := func(prefix string) {
+		for i := range 12 {
+			u.create(busy, fmt.Sprint(prefix, i))
+			w.tick(1e9)
+			if rk.quiet(); !dirty(busy) {
+				t.Fatal("a directory that keeps changing is stored")
+			}
+		}
+	}
+	if work("a"); !dirty(resting) {
+		t.Error("it is stored in a cluster without snapshots")
+	}
+	rk.fsmap = rk.fsmap.Clone()
+	rk.fsmap.Epoch++
+	rk.fsmap.Snapshots = true
+	w.step(Event{Kind: Maps, FSMap: rk.fsmap})
+	if work("b"); dirty(resting) {
+		t.Error("it is not stored")
+	}
+}

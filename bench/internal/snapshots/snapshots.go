@@ -96,8 +96,10 @@ func (b bench) sync() {
 }
 
 func (b bench) takeAndDiff() {
+	other := rig.Get(os.MkdirTemp(b.dir, ""))
+	fmt.Printf("the cluster's first snapshot, of an empty directory, takes %v\n", timed(func() { take(other, 0) }))
 	dir := b.fill("tree", 0)
-	time.Sleep(10 * time.Second)
+	time.Sleep(20 * time.Second)
 	first := timed(func() { take(dir, -1) })
 	var takes, diffs []time.Duration
 	for round := range b.rounds {
@@ -202,26 +204,47 @@ func (b bench) clone() {
 	}
 }
 
-// many works in a directory that has changed before each of its 1000 snapshots.
+// many works in a directory, and on a file, that have changed before each of 1000 snapshots.
 func (b bench) many() {
-	for _, snapshots := range []bool{false, true} {
-		dir := fmt.Sprint(b.dir, "/", snapshots)
-		rig.Must(os.MkdirAll(dir+"/0", 0o755))
+	data := make([]byte, 8192)
+	dirs := map[bool]string{false: b.dir + "/plain", true: b.dir + "/snapshots"}
+	for snapshots, dir := range dirs {
+		rig.Must(os.Mkdir(dir, 0o755))
 		for n := range 1000 {
-			if rig.Must(os.WriteFile(fileName(dir, 0), make([]byte, 8192), 0o644)); snapshots {
+			if rig.Must(os.WriteFile(dir+"/old", data, 0o644)); snapshots {
 				take(dir, n)
 			}
 		}
 	}
-	b.compare("create, write, read and remove beside 1000 snapshots, per file", func(_ int, snapshots bool) time.Duration {
-		time.Sleep(2 * time.Second)
-		return timed(func() {
-			dir := b.fill(fmt.Sprint(snapshots), 8192)
-			for i := range b.files {
-				rig.Get(os.ReadFile(fileName(dir, i)))
-				rig.Must(os.Remove(fileName(dir, i)))
+	const calls = 100
+	b.rounds *= 10 // short rounds meet the same state of the machine
+	perCall := func(work func(dir string)) func(int, bool) time.Duration {
+		return func(_ int, snapshots bool) time.Duration {
+			return timed(func() { work(dirs[snapshots]) }) / calls
+		}
+	}
+	b.compare("beside 1000 snapshots: create, write, read and remove", perCall(func(dir string) {
+		for i := range calls {
+			rig.Must(os.WriteFile(fmt.Sprint(dir, "/", i), data, 0o644))
+		}
+		b.sync()
+		for i := range calls {
+			rig.Get(os.ReadFile(fmt.Sprint(dir, "/", i)))
+			rig.Must(os.Remove(fmt.Sprint(dir, "/", i)))
+		}
+		b.sync()
+	}))
+	aligned := rig.Get(unix.Mmap(-1, 0, 4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE))
+	repeat := func(flags int, call func(*os.File, []byte, int64) (int, error)) func(string) {
+		return func(dir string) {
+			f := rig.Get(os.OpenFile(dir+"/old", flags, 0))
+			for range calls {
+				rig.Get(call(f, aligned, 0))
 			}
-			b.sync()
-		}) / time.Duration(b.files)
-	})
+			rig.Must(f.Close())
+		}
+	}
+	b.compare("a file in 1000 snapshots: durable write", perCall(repeat(os.O_WRONLY|unix.O_DSYNC, (*os.File).WriteAt)))
+	b.compare("a file in 1000 snapshots: direct read", perCall(repeat(unix.O_DIRECT, (*os.File).ReadAt)))
+	rig.Must(unix.Munmap(aligned))
 }

@@ -17,6 +17,9 @@ func (d *Dir) Dirty() bool { return d.dirty }
 // DirtySince returns the start of the oldest journal entry with such a change.
 func (d *Dir) DirtySince() journal.Pos { return d.since }
 
+// LastChange returns the end of the newest journal entry that has changed it.
+func (d *Dir) LastChange() journal.Pos { return d.last }
+
 // DirtyDentries lists the changed dentries. The caller must not change the list.
 func (d *Dir) DirtyDentries() []*Dentry { return d.changed }
 
