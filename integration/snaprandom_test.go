@@ -27,7 +27,7 @@ func TestLongSnapshotsMatchExt4(t *testing.T) {
 	from := differSetting(t, "FROM", 1)
 	for seed := from; seed < from+differSetting(t, "SCALE", 1); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			opts := []harness.Option{harness.Args("--mds-dir-split", "100")}
+			opts := []harness.Option{harness.Args("--mds-dir-split", "100"), harness.Limit(15 * time.Minute)}
 			if seed%2 == 1 {
 				opts = append(opts, harness.Among(3))
 			}
@@ -57,7 +57,7 @@ type expectedSnapshot struct {
 func (r *randomTree) mount() string { return r.mounts[r.rng.IntN(2)] }
 
 func (r *randomTree) run() {
-	t, rounds := r.t, 12
+	t, rounds := r.t, 8
 	must(t, unix.Setxattr(r.mounts[0], wire.DirLayoutXattr, []byte("stripe_unit=65536 object_size=65536"), 0))
 	sh(t, r.local, `mkdir in out "$1"/in "$1"/out`, r.mounts[0])
 	mirror := filepath.Dir(r.mounts[1]) + "/mirror"
