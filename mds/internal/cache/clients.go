@@ -21,6 +21,7 @@ func (c *Cache) AddCap(in *Inode, rec *caps.Record) {
 // RemoveCap undoes AddCap. After the last one, Touch lets the inode be trimmed.
 func (c *Cache) RemoveCap(in *Inode, client uint64) {
 	in.Caps.Remove(client)
+	in.reviewWritable()
 	c.caps--
 	c.used -= capCost
 }

@@ -18,14 +18,38 @@ func MayWrite(rec *caps.Record) bool { return rec.Mapped || rec.Issued&caps.AnyW
 
 // NoteCap follows a change of one of the inode's caps.
 func (in *Inode) NoteCap(rec *caps.Record) {
-	switch in.Caps.Note(rec); {
-	case !MayWrite(rec):
-		if in.Caps.Len() == 1 {
-			in.cache.dropWritable(in)
-		}
-	case !in.writable && in.IsReg():
+	if in.Caps.Note(rec); MayWrite(rec) {
+		in.addWritable()
+	} else {
+		in.reviewWritable()
+	}
+}
+
+// SetProbing records whether the rank is finding out how far a lost client has written.
+func (in *Inode) SetProbing(on bool) {
+	if in.file.Probing = on; on {
+		in.addWritable()
+	} else {
+		in.reviewWritable()
+	}
+}
+
+func (in *Inode) addWritable() {
+	if !in.writable && in.IsReg() {
 		in.writable, in.cache.writable[in.Ino()] = true, in
 	}
+}
+
+// reviewWritable leaves a file with many caps to Writable, so that no change of one cap visits all.
+func (in *Inode) reviewWritable() {
+	const few = 8
+	if in.writable && in.Caps.Len() <= few && !in.mayChange() {
+		in.cache.dropWritable(in)
+	}
+}
+
+func (in *Inode) mayChange() bool {
+	return slices.ContainsFunc(in.Caps.All(), MayWrite) || in.file != nil && in.file.Probing
 }
 
 func (c *Cache) dropWritable(in *Inode) {
@@ -39,7 +63,7 @@ func (c *Cache) dropWritable(in *Inode) {
 func (c *Cache) Writable() (files []*Inode) {
 	c.env.Work(len(c.writable) / sortedPerUnit)
 	for _, in := range c.writable {
-		if slices.ContainsFunc(in.Caps.All(), MayWrite) || in.file != nil && in.file.Probing {
+		if in.mayChange() {
 			files = append(files, in)
 		} else {
 			c.dropWritable(in)

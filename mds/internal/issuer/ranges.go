@@ -178,7 +178,7 @@ func (z *Sizes) probe(in *cache.Inode) {
 	if f.ProbeAgain = f.Probing; f.Probing || in.Purging {
 		return
 	}
-	f.Probing = true
+	in.SetProbing(true)
 	z.probes++
 	in.Pin()
 	z.claimForWriter(in)
@@ -188,7 +188,7 @@ func (z *Sizes) probe(in *cache.Inode) {
 	}
 	truncSeq := in.Rec.TruncSeq
 	z.Host.ProbeSize(in, limit, func(size uint64) {
-		f.Probing = false
+		in.SetProbing(false)
 		z.probes--
 		if f.ProbeAgain {
 			z.probe(in)
