@@ -99,7 +99,7 @@ func (b bench) takeAndDiff() {
 	other := rig.Get(os.MkdirTemp(b.dir, ""))
 	fmt.Printf("the cluster's first snapshot, of an empty directory, takes %v\n", timed(func() { take(other, 0) }))
 	dir := b.fill("tree", 0)
-	time.Sleep(20 * time.Second)
+	time.Sleep(15*time.Second + time.Duration(b.files)*50*time.Microsecond) // until the mount has released its caps
 	first := timed(func() { take(dir, -1) })
 	var takes, diffs []time.Duration
 	for round := range b.rounds {
