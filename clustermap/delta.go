@@ -45,7 +45,7 @@ func (*osdDelta) WireVersion() byte { return 3 }
 // EncodeDelta gives the bytes that turn old into m.
 func (m *OSDMap) EncodeDelta(old *OSDMap) []byte {
 	level := wire.Level1
-	if m.FenceFloor != old.FenceFloor || m.DeferSplits != old.DeferSplits {
+	if m.FenceFloor != old.FenceFloor || m.DeferSplits != old.DeferSplits || m.UsesCoding() {
 		level = wire.Level3
 	}
 	return m.EncodeChanges(m.ChangesSince(old), level)
@@ -60,7 +60,7 @@ func (m *OSDMap) EncodeChanges(c Changes, level wire.Level) []byte {
 	if c.Hierarchy || len(c.Excepted) > 0 {
 		d.setCrush(m.Crush, c, level)
 	}
-	d.Pools, d.PoolsGone = pick(m.Pools, c.Pools, func(_ uint32, p Pool) Pool { return p })
+	d.Pools, d.PoolsGone = pick(m.Pools, c.Pools, func(_ uint32, p Pool) Pool { return poolFor(p, level) })
 	d.OSDs, d.OSDsGone = pick(m.OSDs, c.OSDs, func(_ wire.OSDID, o OSD) OSD { return o })
 	d.PGs, d.PGsGone = pick(m.PGs, c.PGs, func(pg wire.PGID, c PGConfig) pgRecord { return pgRecord{PG: pg, Config: c} })
 	d.Block, d.Unblock = pick(m.Blocklist, c.Blocked, func(i wire.Instance, e BlockEntry) blockRecord { return blockRecord{Instance: i, Entry: e} })

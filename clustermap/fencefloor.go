@@ -11,6 +11,10 @@ func (m *OSDMap) EncodeFor(level wire.Level) []byte {
 	known := *m
 	if level < wire.Level3 {
 		known.FenceFloor, known.DeferSplits = 0, false
+		known.Pools = make(map[uint32]Pool, len(m.Pools))
+		for id, p := range m.Pools {
+			known.Pools[id] = poolFor(p, level)
+		}
 	}
 	return known.Encode()
 }

@@ -43,6 +43,8 @@ type Pool struct {
 	PGNum    uint32
 	Rule     string
 	PGTarget uint32 // PGNum grows to it, in steps; 0: it stays
+
+	Coding Coding `wire:"optional,3" json:",omitzero"`
 }
 
 // Grows reports whether PGNum has not come to where it is to be.

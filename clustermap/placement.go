@@ -15,8 +15,10 @@ type placement struct {
 	reweight  []uint32
 	placer    *crush.Placer
 
-	mu     sync.Mutex
-	chosen map[choice][]int32
+	mu      sync.Mutex
+	chosen  map[choice][]int32
+	layouts map[shardRule]*ShardLayout
+	holders map[shardChoice][]wire.OSDID
 }
 
 type choice struct {
@@ -67,7 +69,8 @@ func (m *OSDMap) placement() *placement {
 	l.current = true
 	reweight := m.reweights()
 	if p := l.last; p == nil || !slices.Equal(p.reweight, reweight) || !sameHierarchy(&p.hierarchy, &m.Crush) {
-		p = &placement{hierarchy: m.Crush, reweight: reweight, chosen: map[choice][]int32{}}
+		p = &placement{hierarchy: m.Crush, reweight: reweight, chosen: map[choice][]int32{},
+			layouts: map[shardRule]*ShardLayout{}, holders: map[shardChoice][]wire.OSDID{}}
 		p.hierarchy.Exceptions = nil
 		p.placer = p.hierarchy.Placer()
 		l.last = p

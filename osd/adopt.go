@@ -29,10 +29,11 @@ func (p *pg) adopt(cfg clustermap.PGConfig) {
 	p.deleter.NewInterval()
 	p.repairs.NewInterval()
 	p.scrubs.NewInterval()
+	p.coder.NewInterval()
 	p.claim.Clear()
 
 	// Operations that are not logged yet end with the interval. Their clients resend them.
-	p.waitActive, p.waitMin, p.parked = nil, nil, nil
+	p.waitActive, p.waitMin, p.waitShards, p.parked = nil, nil, nil, nil
 	clear(p.queues)
 
 	if !p.primary() {
@@ -107,6 +108,7 @@ func (p *pg) activeTick() {
 	}
 	p.repairs.Tick()
 	p.scrubs.Tick()
+	p.coder.Tick()
 	for _, q := range p.set.Peers {
 		if q.Confirmed && q.Acked != p.log.Last() {
 			p.sender.ProbeIfLate(q)

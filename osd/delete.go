@@ -71,5 +71,5 @@ func (o *OSD) Gone() (n int) {
 			n += p.objects.Count()
 		}
 	}
-	return n
+	return n + o.holder.Gone()
 }

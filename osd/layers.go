@@ -19,6 +19,7 @@ type layerWork struct {
 	interval uint64
 	version  wire.Version // of the head
 	running  bool
+	view     *object.View
 
 	err     error
 	errno   uint32
@@ -31,13 +32,17 @@ type layerWork struct {
 func (p *pg) withLayers(q *op, first object.Access, work func(*layerWork, layers.Store)) *layerWork {
 	st, _ := p.objects.Stat(q.msg.Object)
 	start := func(access object.Access) *layerWork {
-		w := &layerWork{interval: p.set.Interval, version: st.Version, running: access != object.InStep}
+		w := &layerWork{interval: p.set.Interval, version: st.Version, running: access != object.InStep, view: p.view(q)}
+		run := func() {
+			work(w, w.view.Objects.Layers(access))
+			w.err = shardError(w.err, w.view)
+		}
 		if q.layers = w; !w.running {
-			work(w, p.objects.Layers(access))
+			run()
 			return w
 		}
 		q.why = whyDisk
-		p.disk.Read(sched.Urgent, func() { work(w, p.objects.Layers(access)) }, func() {
+		p.disk.Read(sched.Urgent, run, func() {
 			w.running = false
 			p.runParked()
 		})
@@ -48,6 +53,11 @@ func (p *pg) withLayers(q *op, first object.Access, work func(*layerWork, layers
 		w = start(first)
 	}
 	if w.running {
+		return nil
+	}
+	if needsShards(w.view) {
+		q.layers = nil
+		p.fetchShards(q, w.view)
 		return nil
 	}
 	switch bad, damaged := errors.AsType[object.UnreadableError](w.err); {
@@ -89,7 +99,7 @@ func (p *pg) readLayers(q *op) bool {
 		case wire.ObjLayers:
 			w.results, w.err = layers.List(s, &m.Ops[0], pgNum)
 		case wire.ObjList:
-			w.errno, w.results, w.err = p.objects.ListAt(m, pgNum)
+			w.errno, w.results, w.err = w.view.Objects.ListAt(m, pgNum)
 		default:
 			if h, w.err = layers.HeadOf(s, m.Object); w.err == nil {
 				v, w.err = layers.At(s, m.Object, h, m.Snap)

@@ -26,7 +26,7 @@ func (o *OSD) List(id wire.PGID, after string, max int) (objs []wire.PGObject, m
 	for _, n := range names {
 		if st, ok := o.store.Stat(id, n.Name); ok {
 			head, _ := o.store.Xattr(id, n.Name, layers.HeadXattr)
-			objs = append(objs, wire.PGObject{Name: n.Name, Size: st.Size, Layers: string(head)})
+			objs = append(objs, wire.PGObject{Name: n.Name, Size: st.Size, Layers: string(head), Lost: p.coder.Lost(n.Name)})
 		}
 	}
 	return objs, len(names) == max, p.pgNum, nil

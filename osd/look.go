@@ -22,6 +22,7 @@ const (
 	whyLease   = "a lease"
 	whyHeal    = "a good copy of a damaged object"
 	whyDisk    = "disk"
+	whyShards  = "shards"
 )
 
 // OpState is an operation that was not answered yet.
@@ -31,7 +32,7 @@ type OpState struct {
 	PG      string   `json:"pg"`
 	Object  string   `json:"object"`
 	Writes  bool     `json:"writes"`
-	Stage   string   `json:"stage"` // map, peering, min_size, queue, lease, heal, disk, log, replica
+	Stage   string   `json:"stage"` // map, peering, min_size, queue, lease, heal, disk, shards, log, replica
 	SinceMs int64    `json:"since_ms"`
 	On      []WaitOn `json:"on"`
 }
@@ -68,6 +69,9 @@ func (o *OSD) Ops(now int64, max int) []OpState {
 		for _, q := range p.waitMin {
 			add(q, "min_size", p.missingMembers())
 		}
+		for _, q := range p.waitShards {
+			add(q, "shards", p.shardsOn(q.msg.Object))
+		}
 		for _, ob := range p.parked {
 			for i, q := range ob.queue {
 				switch {
@@ -77,6 +81,8 @@ func (o *OSD) Ops(now int64, max int) []OpState {
 					add(q, "lease", p.leasesOn())
 				case q.why == whyHeal:
 					add(q, "heal", p.healOn(ob.name))
+				case q.why == whyShards:
+					add(q, "shards", p.shardsOn(ob.name))
 				case q.why == whyDisk:
 					add(q, "disk", []WaitOn{{"store", o.cfg.ID, fmt.Sprintf("osd.%d to read the object for a copy", o.cfg.ID)}})
 				default:
@@ -255,6 +261,8 @@ func (p *pg) readDone(q *op) {
 		stage, owner = q.why, p.newMembers()
 	case whyDisk:
 		stage = q.why
+	case whyShards:
+		stage, owner = q.why, "the holders of its shards"
 	}
 	o.late("read", q.msg.Object, p.id, q.inst, q.tid, took, stage, owner)
 }
@@ -275,6 +283,8 @@ func (p *pg) writeDone(e *pglog.Entry, cause wire.OSDID) {
 		case "", whyWrite:
 		case whyHeal:
 			stage, owner = "heal", p.memberNames()
+		case whyShards:
+			stage, owner = whyShards, "the holders of its shards"
 		case whyDisk:
 			stage, owner = whyDisk, fmt.Sprintf("osd.%d", o.cfg.ID)
 		default:
@@ -333,7 +343,7 @@ func (o *OSD) Missing() (n int) {
 func (o *OSD) InFlight() int {
 	n := len(o.waitMap) + len(o.fetches)
 	for _, p := range o.order {
-		n += len(p.waitActive) + len(p.waitMin)
+		n += len(p.waitActive) + len(p.waitMin) + len(p.waitShards)
 		for _, ob := range p.parked {
 			n += len(ob.queue)
 		}

@@ -27,6 +27,7 @@ type op struct {
 
 	overtaken bool // by a write, before its read outside the core began
 	layers    *layerWork
+	shards    *shardFetch
 }
 
 func (q *op) waiter() pglog.Waiter { return pglog.Waiter{Conn: uint64(q.conn), Tid: q.tid} }
@@ -189,6 +190,9 @@ func (p *pg) run(q *op) bool {
 		p.answer(q.waiter(), h)
 		return true
 	}
+	if q.shards != nil && q.shards.running {
+		return false
+	}
 	if !q.muts {
 		return p.read(q)
 	}
@@ -228,6 +232,7 @@ func (p *pg) runParked() {
 func (p *pg) connClosed(gone func(*op) bool) {
 	p.waitActive = slices.DeleteFunc(p.waitActive, gone)
 	p.waitMin = slices.DeleteFunc(p.waitMin, gone)
+	p.waitShards = slices.DeleteFunc(p.waitShards, gone)
 	list := p.parked
 	p.parked = nil
 	for _, ob := range list {

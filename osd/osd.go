@@ -8,10 +8,12 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
+	"github.com/capstan-fs/capstan/osd/internal/coder"
 	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/lease"
 	"github.com/capstan-fs/capstan/osd/internal/recovery"
 	"github.com/capstan-fs/capstan/osd/internal/sched"
+	"github.com/capstan-fs/capstan/osd/internal/shards"
 	"github.com/capstan-fs/capstan/osd/internal/space"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -59,6 +61,17 @@ const (
 	FaultNoRecon           = Fault(env.NoRecon)           // a member is taken for reconciled whatever its log has
 	FaultStaleCopy         = Fault(env.StaleCopy)         // a copy that was read outside the core is sent although the object has changed
 	FaultScrubWritten      = Fault(env.ScrubWritten)      // a scrub compares objects that are being written
+
+	FaultRebuildOtherBytes  = Fault(env.RebuildOtherBytes)  // a rebuilt shard differs from the one that it replaces (EC1)
+	FaultShardAckEarly      = Fault(env.ShardAckEarly)      // a holder acknowledges a shard before it is durable (EC2)
+	FaultEncodeStale        = Fault(env.EncodeStale)        // local blocks are freed although they were written during the encoding (EC3)
+	FaultDeleteUncommitted  = Fault(env.DeleteUncommitted)  // shards are deleted before the entry that drops them commits (EC4)
+	FaultSweepInFlight      = Fault(env.SweepInFlight)      // shards that are being placed count as garbage (EC4)
+	FaultPartialBlockUnread = Fault(env.PartialBlockUnread) // a write over a part of a coded block loses the rest (EC5)
+	FaultNoDecoding         = Fault(env.NoDecoding)         // reads do not use parity (EC6)
+	FaultMoveToAnyHolder    = Fault(env.MoveToAnyHolder)    // a shard moves to an OSD that has another of its object (EC7)
+	FaultNoRebuild          = Fault(env.NoRebuild)          // lost shards are not rebuilt (EC8)
+	FaultNoShardSweep       = Fault(env.NoShardSweep)       // holders do not look for garbage (EC8)
 )
 
 // Config of a core. Durations are nanoseconds; zero takes the default.
@@ -84,6 +97,10 @@ type Config struct {
 	StrayNs       int64 // a PG that this OSD has left is removed after so long, 60 s
 	SlowNs        int64 // operations that take longer are told of; 0: none
 	Faults        Fault
+
+	// CodeAfterNs is how long an object of an erasure-coded pool must go unwritten before it is
+	// encoded, 10 minutes. Objects of less than CodeFromBytes stay replicated, 128 KiB.
+	CodeAfterNs, CodeFromBytes int64
 
 	// Logged and Committed, when not nil, see every entry that gets a version here, and every one
 	// that this primary commits; for checkers.
@@ -112,6 +129,8 @@ func (c *Config) defaults() {
 	def(&c.ResendNs, 300e6)
 	def(&c.HeartbeatNs, 1e9)
 	def(&c.StrayNs, 60e9)
+	def(&c.CodeAfterNs, 600e9)
+	def(&c.CodeFromBytes, 128<<10)
 	if c.Buffer == nil {
 		c.Buffer = func(n int) []byte { return make([]byte, n) }
 	}
@@ -217,6 +236,8 @@ type OSD struct {
 	space  *space.Tracker
 	disk   *sched.Scheduler
 	window recovery.Window
+	holder *shards.Holder
+	coders *coder.Shared
 	lives  bool // the map contains this boot (R2)
 	pgs    map[wire.PGID]*pg
 	order  []*pg // sorted by id
@@ -261,8 +282,14 @@ func New(cfg Config, st Store, now int64) *OSD {
 	}
 	o.space = space.New(&o.env, st)
 	o.disk = sched.New(&o.env, o.startJob, cfg.RecoveryBytes)
+	o.holder, o.coders = o.newHolder(), coder.NewShared(cfg.Instance.Nonce)
+	o.coders.RestNs, o.coders.MinBytes = cfg.CodeAfterNs, uint64(cfg.CodeFromBytes)
 	for _, id := range st.PGs() {
-		o.load(id)
+		if pool, hidden := shards.PoolOf(id); hidden {
+			o.holder.Load(pool)
+		} else {
+			o.load(id)
+		}
 	}
 	return o
 }
@@ -287,6 +314,8 @@ func (o *OSD) Step(ev *Event) {
 	case EvStored:
 		if p := o.pgs[ev.PG]; p != nil {
 			p.stored(ev.Seq)
+		} else if _, hidden := shards.PoolOf(ev.PG); hidden {
+			o.holder.Stored(ev.Seq)
 		}
 	case EvFetched:
 		o.fetched(ev)
@@ -440,6 +469,9 @@ func (o *OSD) peerMsg(ev *Event) {
 		o.wantEpoch(m.Epoch)
 		return
 	}
+	if o.shardMsg(from, ev) {
+		return
+	}
 	id, interval, epoch := route(ev.Msg)
 	if o.env.Map.PoolGone(id.Pool) {
 		return
@@ -549,6 +581,8 @@ func (o *OSD) tick() {
 	for _, p := range o.order {
 		p.tick()
 	}
+	o.coders.Serve()
+	o.holder.Tick()
 	o.forgetRemoved()
 	o.scheduleScrub()
 	o.askLeases(false)

@@ -4,6 +4,7 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
+	"github.com/capstan-fs/capstan/osd/internal/coder"
 	"github.com/capstan-fs/capstan/osd/internal/deletion"
 	"github.com/capstan-fs/capstan/osd/internal/lease"
 	"github.com/capstan-fs/capstan/osd/internal/membership"
@@ -35,6 +36,7 @@ type pg struct {
 	repairs *repair.Repairer
 	scrubs  *scrub.Scrubber
 	deleter *deletion.Deleter
+	coder   *coder.Coder
 
 	// The primary's side.
 	members *membership.Manager
@@ -52,6 +54,7 @@ type pg struct {
 	parked     []*objectQueue // those with operations, oldest first
 	waitActive []*op
 	waitMin    []*op
+	waitShards []*op
 
 	pgNum     uint32 // of the pool, when this PG was created or last split
 	numStored bool   // the store has pgNum, and so has the PG
@@ -73,6 +76,7 @@ func newPG(o *OSD, id wire.PGID) *pg {
 		Disk: p.disk, TakeSpace: p.claim.Take, Busy: p.busy})
 	p.deleter = deletion.New(deletion.Deps{Disk: p.disk, Objects: objects, Submit: log.Submit,
 		Allowed: p.mayDelete, Emptied: p.emptied})
+	p.coder = p.newCoder()
 
 	p.members = membership.New(e, set, log, p.leases)
 	p.sender = replication.NewPrimary(e, set, log)

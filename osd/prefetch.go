@@ -38,6 +38,8 @@ func Prefetch(s Prefetcher, msg wire.Message) {
 		s.PrefetchList(m.PG, m.After, recovery.RangeNames)
 	case *wire.CopyRange:
 		s.PrefetchList(m.PG, m.After, recovery.OwnNames)
+	case *wire.ShardQuery:
+		prefetchShards(s, m)
 	case *wire.PGList:
 		s.PrefetchList(m.PG, m.After, min(cmp.Or(int(m.Max), listMax), listMax))
 	}

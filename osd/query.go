@@ -43,6 +43,8 @@ type PGState struct {
 	DeepScrubbedAt int64    `json:"deep_scrubbed_at,omitempty"`
 	ScrubOverdue   bool     `json:"scrub_overdue,omitempty"`
 	Waits          []string `json:"waits,omitempty"`
+
+	Coding *wire.CodingStat `json:"coding,omitempty"` // on the primary, if the pool has ever been erasure-coded
 }
 
 // Filling is a learner as its primary sees it.
@@ -77,7 +79,7 @@ func (p *pg) state() PGState {
 	o := p.o
 	s := PGState{PG: p.id.String(), OSD: o.cfg.ID, Role: p.set.Role.String(), Interval: p.set.Interval, Active: p.set.Active, InSync: p.set.InSync,
 		Learners: p.set.Learners, Primary: p.set.Primary, Tail: p.log.Tail().String(), Last: p.log.Last().String(), Durable: p.log.Durable().String(),
-		Committed: p.log.Committed().String(), Uncommitted: len(p.log.Uncommitted()), Missing: p.learner.Missing(), Scrub: ScrubSum(p.scrubs.Summary())}
+		Committed: p.log.Committed().String(), Uncommitted: len(p.log.Uncommitted()), Missing: p.learner.Missing(), Scrub: p.scrubSummary()}
 	s.Healing, s.Healed = p.repairs.Counts()
 	s.Objects, s.Bytes, s.PGNum = o.store.Count(p.id), o.store.Bytes(p.id), p.pgNum
 	s.Broken, s.BrokenNames = p.repairs.Broken()
@@ -85,7 +87,7 @@ func (p *pg) state() PGState {
 	s.DeepScrubbedAt = p.scrubs.LastDeep() / 1e9
 	if p.primary() {
 		s.ScrubOverdue = p.scrubs.Overdue(o.cfg.ScrubNs)
-		s.Filling = p.filling()
+		s.Filling, s.Coding = p.filling(), p.coder.Stat()
 		for _, f := range s.Filling {
 			s.Missing += int(f.Missing)
 		}
@@ -100,7 +102,7 @@ func (p *pg) state() PGState {
 			wait("object %q: %d ops of %v wait for %s", ob.name, len(ob.queue), ob.queue[0].inst, ob.queue[0].why)
 		}
 	}
-	s.Parked += len(p.waitActive) + len(p.waitMin)
+	s.Parked += len(p.waitActive) + len(p.waitMin) + len(p.waitShards)
 	switch p.set.Role {
 	case acting.Member, acting.Learner:
 		if p.set.Primary == wire.NoOSD {

@@ -25,8 +25,12 @@ func (p *pg) read(q *op) bool {
 		return p.readLayers(q)
 	}
 	o.env.Stats.Reads++
-	x := p.execRead(q)
-	if x.Errno == object.EIO && p.repairs.Repair(q.msg.Object) {
+	objects, view := p.objectsFor(q)
+	x := p.execRead(q, objects)
+	if needsShards(view) {
+		return p.fetchAside(q, view)
+	}
+	if x.Errno == object.EIO && !lacksShards(view) && p.repairs.Repair(q.msg.Object) {
 		q.why = whyHeal
 		return false
 	}
@@ -43,7 +47,11 @@ func (p *pg) readHere(q *op) bool {
 		p.wantRead()
 		return false
 	}
-	x := p.execRead(q)
+	objects, view := p.objectsFor(q)
+	x := p.execRead(q, objects)
+	if needsShards(view) || lacksShards(view) { // only the primary reads shards
+		return false
+	}
 	if x.Errno == object.EIO {
 		p.repairs.Report(name)
 		return false
@@ -58,7 +66,7 @@ func (p *pg) awaitsRepair(q *op) bool { return q.why == whyHeal && p.repairs.Rep
 
 // execRead runs a read. If it has just failed outside the core and the object is still the same,
 // the result is EIO: a disk may take seconds for each attempt at a bad sector.
-func (p *pg) execRead(q *op) object.Result {
+func (p *pg) execRead(q *op, objects *object.Collection) object.Result {
 	f := q.failed
 	q.failed = nil
 	if f != nil && f.repairs == p.o.env.Stats.Healed {
@@ -69,9 +77,9 @@ func (p *pg) execRead(q *op) object.Result {
 		}
 	}
 	if q.overtaken {
-		return p.objects.Exec(q.msg.Object, q.msg.Ops, object.ReadStarted)
+		return objects.Exec(q.msg.Object, q.msg.Ops, object.ReadStarted)
 	}
-	return p.objects.Exec(q.msg.Object, q.msg.Ops, object.ReadLate)
+	return objects.Exec(q.msg.Object, q.msg.Ops, object.ReadLate)
 }
 
 func (p *pg) answerRead(q *op, x *object.Result) {

@@ -26,17 +26,18 @@ func (o *OSD) Scrub(id wire.PGID, deep, repair bool) error {
 	switch {
 	case p == nil || !p.set.Active:
 		return fmt.Errorf("osd.%d is not primary of an active pg %v", o.cfg.ID, id)
-	case p.scrubs.Running():
+	case p.scrubs.Running() || p.coder.Scrubbed().Running:
 		return fmt.Errorf("pg %v is being scrubbed", id)
 	}
 	p.scrubs.Start(deep, repair)
+	p.coder.Scrub(deep)
 	return nil
 }
 
 // Scrubbed is what the present scrub of a PG has found so far, or the last one.
 func (o *OSD) Scrubbed(id wire.PGID) ScrubSum {
 	if p := o.pgs[id]; p != nil {
-		return ScrubSum(p.scrubs.Summary())
+		return p.scrubSummary()
 	}
 	return ScrubSum{}
 }
@@ -53,12 +54,13 @@ func (o *OSD) scheduleScrub() {
 		if !p.set.Active {
 			continue
 		}
-		running = running || p.scrubs.Running()
+		running = running || p.scrubs.Running() || p.coder.Scrubbed().Running
 		if due := p.scrubs.DueAt(o.cfg.ScrubNs); due < earliest && len(p.set.Learners) == 0 {
 			next, earliest = p, due
 		}
 	}
 	if next != nil && !running {
 		next.scrubs.StartScheduled()
+		next.coder.Scrub(true)
 	}
 }

@@ -1,7 +1,7 @@
 package osd
 
 // Tune takes from cfg what may change while the OSD runs: GraceNs, HeartbeatNs, ScrubNs,
-// RecoveryBytes and SlowNs.
+// RecoveryBytes, SlowNs and CodeAfterNs.
 func (o *OSD) Tune(cfg Config) {
 	cfg.defaults()
 	if cfg.HeartbeatNs < o.cfg.HeartbeatNs { // peers have been silent only because nobody pinged them
@@ -12,6 +12,7 @@ func (o *OSD) Tune(cfg Config) {
 	}
 	o.cfg.GraceNs, o.cfg.HeartbeatNs, o.cfg.ScrubNs = cfg.GraceNs, cfg.HeartbeatNs, cfg.ScrubNs
 	o.cfg.RecoveryBytes, o.cfg.SlowNs = cfg.RecoveryBytes, cfg.SlowNs
+	o.coders.RestNs = cfg.CodeAfterNs
 	o.env.GraceNs = cfg.GraceNs
 	o.disk.SetCopyRate(cfg.RecoveryBytes)
 }

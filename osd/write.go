@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/capstan-fs/capstan/internal/base/must"
+	"github.com/capstan-fs/capstan/osd/internal/coder"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/pglog"
 	"github.com/capstan-fs/capstan/osd/internal/space"
@@ -21,11 +22,18 @@ func (p *pg) write(q *op) bool {
 		q.why = whyDisk
 		return false
 	}
-	x := p.objects.Exec(name, q.msg.Ops, object.ReadNow)
+	objects, view := p.objectsFor(q)
+	x := objects.Exec(name, q.msg.Ops, object.ReadNow)
+	if needsShards(view) {
+		p.fetchShards(q, view)
+		return false
+	}
 	if q.msg.Flags&wire.OSDExisting != 0 && !x.Existed {
 		x.Errno, x.Muts = cmp.Or(x.Errno, object.ENOENT), nil
 	}
-	if p.meetsDamage(name, &x, p.nextVersion()) {
+	if lacksShards(view) {
+		x.Errno, x.Muts = object.EIO, nil
+	} else if p.meetsDamage(name, &x, p.nextVersion()) {
 		if p.busy(name) { // no replica is sure to have the newest state
 			q.why = whyWrite
 			return false
@@ -37,6 +45,9 @@ func (p *pg) write(q *op) bool {
 		x.Errno, x.Muts = object.EIO, nil
 	}
 	changes, ready := p.planLayers(q, &x)
+	if ready {
+		changes, ready = p.adaptToShards(q, &x, view != nil, changes)
+	}
 	if !ready {
 		return false
 	}
@@ -91,7 +102,9 @@ func (p *pg) appendEntry(e *pglog.Entry) {
 	p.log.Append(t, e)
 	p.queueOf(name).uncommitted++
 	p.scrubs.Written(name)
+	var before coder.Before
 	if e.Changes() {
+		before = p.coder.Changing(name)
 		c := e.Change()
 		t.Objs = []object.Change{c}
 		o.space.Spend(object.Growth(c.Muts))
@@ -101,6 +114,7 @@ func (p *pg) appendEntry(e *pglog.Entry) {
 	}
 	p.sender.Trim(t)
 	p.log.Submit(t)
+	p.coder.Changed(name, before)
 	p.touch()
 }
 

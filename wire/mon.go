@@ -160,6 +160,8 @@ type PGStat struct {
 	Healed      uint64   // damaged copies replaced by good ones, under this primary
 	Broken      uint64   // objects of which no good copy is left, or nobody knows which is the good one
 	BrokenNames []string // the first of these
+
+	Coding *CodingStat `wire:"optional,3"` // nil: the pool has never been erasure-coded
 }
 
 // OSDFailure says that a peer does not answer: one-way, repeated while it is so. Alive takes

@@ -489,6 +489,7 @@ type PGObject struct {
 	Name     string
 	Size     uint64
 	Layers   string `wire:"optional,3"` // its record of layers, if it has one
+	Lost     bool   `wire:"optional,3"` // it is erasure-coded, and too few of its shards are left
 }
 
 // PGListed answers PGList, sorted by name, with the newest state, committed or not. Errno:

@@ -6,12 +6,13 @@ import "strings"
 // is a pure core. The protocols import only the shared state, and reach each other through
 // interfaces that package osd connects.
 var osdComponents = map[string]string{
-	"env":    "",
-	"sched":  "",
-	"object": "sched",
-	"acting": "",
-	"pglog":  "object",
-	"space":  "object",
+	"env":      "",
+	"sched":    "",
+	"blockmap": "",
+	"object":   "sched blockmap",
+	"acting":   "",
+	"pglog":    "object",
+	"space":    "object",
 
 	"lease":       "acting",
 	"membership":  "acting pglog",
@@ -20,6 +21,8 @@ var osdComponents = map[string]string{
 	"recovery":    "acting pglog object sched",
 	"repair":      "acting pglog object sched",
 	"scrub":       "acting pglog object sched",
+	"shards":      "object sched",
+	"coder":       "acting pglog object sched blockmap",
 	"deletion":    "pglog object sched",
 }
 
@@ -31,6 +34,10 @@ func init() {
 			allowed[pkg] = append(allowed[pkg], "osd/internal/"+used)
 		}
 		allowed["osd"], cores = append(allowed["osd"], pkg), append(cores, pkg)
+	}
+	const erasure = "internal/base/erasure"
+	for _, pkg := range []string{"osd/internal/blockmap", "osd/internal/coder"} {
+		allowed[pkg] = append(allowed[pkg], erasure)
 	}
 	const layers = "internal/base/layers"
 	for _, pkg := range []string{"osd", "osd/internal/object"} {

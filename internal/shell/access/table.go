@@ -27,7 +27,8 @@ var table = []struct {
 		wire.TLearnReq, wire.TLearnStart, wire.TCopyNext, wire.TCopyRange, wire.TCopyGet, wire.TCopyObj,
 		wire.TScrubReq, wire.TScrubMap, wire.TObjFetch, wire.TObjFetched, wire.TObjMend, wire.TObjBad,
 		wire.TLeaseReq, wire.TLeaseGrant, wire.TLeaseReleased, wire.TReadLeaseReq, wire.TReadLease,
-		wire.TOSDPing, wire.TOSDPong, wire.TOSDRoute}},
+		wire.TOSDPing, wire.TOSDPong, wire.TOSDRoute,
+		wire.TShardPut, wire.TShardGet, wire.TShardReply, wire.TShardQuery, wire.TShardDelete}},
 
 	{wire.KindMDS, wire.RoleClient, []wire.Type{
 		wire.TSessionOpen, wire.TSessionClose, wire.TRenew, wire.TReconnect, wire.TRequest,

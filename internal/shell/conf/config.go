@@ -64,6 +64,7 @@ type Config struct {
 	DownGrace       time.Duration
 	DropGrace       time.Duration
 	ScrubEvery      time.Duration
+	ECAfter         time.Duration
 	OutAfter        time.Duration
 	BalanceEvery    time.Duration
 	MonElection     time.Duration

@@ -141,6 +141,8 @@ var Knobs = []Knob{
 		field: func(c *Config) any { return &c.DropGrace }},
 	{Name: "scrub_every", Group: "Times", Unit: "s", Def: "168h", Min: "0s", Max: "8760h", Doc: "Deep-scrub period of each PG, 0 for never. Scrubs yield to clients, and resume after a restart.",
 		field: func(c *Config) any { return &c.ScrubEvery }},
+	{Name: "ec_after", Group: "Times", Unit: "s", Def: "10m", Min: "1ms", Max: "8760h", Doc: "Time without writes after which an object of an erasure-coded pool is encoded. It is at most 5 s while the cluster is nearly full.",
+		field: func(c *Config) any { return &c.ECAfter }},
 	{Name: "osd_out_after", Group: "Times", Unit: "s", Def: "10m", Min: "1s", Max: "720h", Doc: "Time before a down OSD's data is re-replicated.",
 		field: func(c *Config) any { return &c.OutAfter }},
 	{Name: "balance_every", Group: "Times", Unit: "s", Def: "30s", Min: "0s", Max: "24h", Doc: "Period of the PG balancer, 0 for never.",

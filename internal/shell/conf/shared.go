@@ -26,6 +26,7 @@ var shared = map[string]Scope{
 	"balance_every":  live("mon"),
 
 	"recovery_rate": live("osd"),
+	"ec_after":      live("osd"),
 	"scrub_every":   live("osd"),
 	"repl_grace":    live("osd"),
 	"osd_heartbeat": live("osd"),

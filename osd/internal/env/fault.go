@@ -43,4 +43,14 @@ const (
 	NoRecon
 	StaleCopy
 	ScrubWritten
+	RebuildOtherBytes
+	ShardAckEarly
+	EncodeStale
+	DeleteUncommitted
+	SweepInFlight
+	PartialBlockUnread
+	NoDecoding
+	MoveToAnyHolder
+	NoRebuild
+	NoShardSweep
 )

@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/capstan-fs/capstan/internal/base/layers"
+	"github.com/capstan-fs/capstan/osd/internal/blockmap"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -77,7 +78,8 @@ func (c *Collection) Exec(name string, ops []wire.ObjOp, reads Reads) Result {
 			before, existed = Stat{}, false
 		}
 	}
-	if reads == ReadLate && len(ops) == 1 && ops[0].Kind == wire.ObjRead && ops[0].Off < before.Size {
+	// A view must know its needs in the step.
+	if _, viewed := c.store.(*View); reads == ReadLate && !viewed && len(ops) == 1 && ops[0].Kind == wire.ObjRead && ops[0].Off < before.Size {
 		if n := min(ops[0].Len, before.Size-ops[0].Off); n > lateBytes && n <= wire.MaxOpData {
 			return c.readLate(name, before, ops[0].Off, n)
 		}
@@ -251,7 +253,7 @@ func (x *exec) step(op *wire.ObjOp, r *wire.ObjResult) uint32 {
 		}
 		r.Data = v
 	case wire.ObjSetXattr:
-		if len(op.Key) == 0 || len(op.Key) > wire.MaxXattrName || len(op.Data) > wire.MaxXattrs {
+		if len(op.Key) == 0 || len(op.Key) > wire.MaxXattrName || len(op.Data) > wire.MaxXattrs || op.Key == blockmap.Xattr {
 			return EINVAL
 		}
 		x.mut(wire.ObjOp{Kind: wire.ObjSetXattr, Key: op.Key, DataLen: uint32(len(op.Data)), Data: op.Data})
@@ -333,7 +335,7 @@ func (x *exec) xattr(key string) ([]byte, bool) {
 	if v, ok := x.xattrs[key]; ok {
 		return v, v != nil
 	}
-	if !x.exists || x.fresh {
+	if !x.exists || x.fresh || key == blockmap.Xattr {
 		return nil, false
 	}
 	return x.c.store.Xattr(x.c.pg, x.name, key)

@@ -43,7 +43,9 @@ func (s layerStore) failure(name string, err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case s.access == Salvage:
+	case errors.Is(err, ErrShardsOut):
+		return err
+	case s.access == Salvage, errors.Is(err, ErrShardsLost):
 		return layers.ErrLost
 	}
 	return UnreadableError(name)

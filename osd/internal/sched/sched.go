@@ -18,12 +18,13 @@ const (
 	CopyWrite              // recovery, on the learner
 	Scrub
 	Deletion
+	Coding // erasure coding, on the primary
 	// Urgent jobs start at once, because clients are waiting for them.
 	Urgent
 )
 
 // weights are the classes' shares of disk time.
-var weights = [Urgent]int64{CopyRead: 4, CopyWrite: 4, Scrub: 1, Deletion: 1}
+var weights = [Urgent]int64{CopyRead: 4, CopyWrite: 4, Scrub: 1, Deletion: 1, Coding: 2}
 
 // Outside runs work outside the core, and later calls then in a step.
 type Outside func(work, then func())

@@ -46,6 +46,12 @@ func (c *Claim) TakeCopy(cp *wire.ObjCopy, added uint64) bool {
 	return c.Take(object.CopyGrowth(cp))
 }
 
+// TakeShard is Take for a shard. Like a copy, it leaves granted space and the ranks' reserve alone.
+func (t *Tracker) TakeShard(n uint64) bool {
+	total, used := t.Refresh()
+	return (total == 0 || used+t.reserved.bytes+n <= dataLimit(total)) && t.Take(n)
+}
+
 // Clear forgets what did not fit.
 func (c *Claim) Clear() { c.short = 0 }
 

@@ -48,7 +48,7 @@ func StartOSD(ctx context.Context, e *connect.Env, id int, dir, listen string) (
 
 func osdCore(c *conf.Config) osd.Config {
 	return osd.Config{LeaseNs: int64(c.OSDLease), GraceNs: int64(c.ReplGrace), HeartbeatNs: int64(c.OSDHeartbeat),
-		ScrubNs: int64(c.ScrubEvery), RecoveryBytes: int64(c.RecoveryRate)}
+		ScrubNs: int64(c.ScrubEvery), RecoveryBytes: int64(c.RecoveryRate), CodeAfterNs: int64(c.ECAfter)}
 }
 
 // watchOSD keeps for health what must outlast the process: the disk's bad reads, where the OSD runs

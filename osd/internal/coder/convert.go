@@ -1,0 +1,150 @@
+package coder
+
+import (
+	"errors"
+	"hash/crc32"
+	"slices"
+
+	"github.com/capstan-fs/capstan/internal/base/must"
+	"github.com/capstan-fs/capstan/osd/internal/blockmap"
+	"github.com/capstan-fs/capstan/osd/internal/env"
+	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/osd/internal/sched"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// decodeEntryBytes is about the most data in one log entry of a decoding.
+const decodeEntryBytes = 2 << 20
+
+// gatherData gets the data shards that have coded blocks. The map may be nil. If that fails, it
+// abandons the task.
+func (c *Coder) gatherData(t *task, m *blockmap.Map, then func([]object.Piece)) {
+	if m == nil {
+		then(nil)
+		return
+	}
+	n := m.ShardBytes()
+	g := &gather{name: t.name, m: m, n: n, use: wire.ShardForCopy}
+	for from := range m.Runs(0, m.Size) {
+		g.wanted = append(g.wanted, int(from/n))
+	}
+	g.wanted = slices.Compact(g.wanted)
+	c.gather(g, func(shards [][]byte, err error) {
+		if err != nil {
+			c.abandon(t)
+			return
+		}
+		var pieces []object.Piece
+		for _, i := range g.wanted {
+			off := uint64(i) * n
+			pieces = append(pieces, object.Piece{Object: t.name, Generation: m.Generation, Off: off, End: off + n, Data: shards[i]})
+		}
+		then(pieces)
+	})
+}
+
+// unchanged reports whether an object is as it was. Within an interval, versions only rise.
+func (c *Coder) unchanged(name string, was object.Stat) bool {
+	st, exists := c.Objects.Stat(name)
+	return exists && (st.Version == was.Version || c.env.Fault(env.EncodeStale))
+}
+
+// encode makes a new generation of an object's local and coded blocks.
+func (c *Coder) encode(t *task, s objectState) {
+	code := c.code()
+	holders := make([]wire.Member, len(c.wanted))
+	for i := range holders { // rotated, so that all of them get data shards and serve reads
+		holders[i] = c.member(c.wanted[(uint64(i)+c.lastID.N/uint64(len(holders)+1))%uint64(len(holders))])
+	}
+	c.gatherData(t, s.blocks, func(pieces []object.Piece) {
+		view := c.Objects.View(pieces)
+		var extents []wire.Extent
+		var shards [][]byte
+		var crcs []uint32
+		var readErr, codeErr error
+		c.Disk.Read(sched.Coding, func() {
+			data := make([]byte, uint64(code.K)*code.ShardBytes(s.Size))
+			if extents, readErr = view.Objects.ReadAll(t.name, data[:s.Size]); readErr == nil {
+				shards, codeErr = code.Encode(data)
+			}
+			for _, shard := range shards {
+				crcs = append(crcs, crc32.Checksum(shard, castagnoli))
+			}
+		}, func() {
+			must.NoErr(codeErr, "%v: encode %q", c.Set, t.name)
+			if !c.unchanged(t.name, s.Stat) { // the write has queued it again
+				c.finish(t)
+				return
+			}
+			if readErr != nil && view.Err == nil && !c.Busy(t.name) {
+				c.Repair(t.name)
+			}
+			if errors.Join(readErr, view.Err) != nil || len(view.Needs) > 0 {
+				c.abandon(t)
+				return
+			}
+			m := blockmap.New(c.newID(), code, s.Size, extents)
+			for i, holder := range holders {
+				m.Shards = append(m.Shards, blockmap.Shard{Holder: holder, ID: c.newID(), CRC: crcs[i]})
+			}
+			c.put(t, m.Shards, shards, func() bool { return c.install(t, s.Stat, m) })
+		})
+	})
+}
+
+// install logs the entry that frees the local blocks (EC3). Work on layers reads outside the core,
+// so it must not be under way.
+func (c *Coder) install(t *task, was object.Stat, m *blockmap.Map) (done bool) {
+	if !c.unchanged(t.name, was) {
+		return true
+	}
+	if !c.Quiet(t.name) {
+		return false
+	}
+	c.log(t, wire.ObjOp{Kind: wire.ObjTruncate}, wire.ObjOp{Kind: wire.ObjTruncate, Off: m.Size}, m.Step())
+	return true
+}
+
+// decode makes the coded blocks of an object local again. Writes may go on meanwhile, because it
+// takes only the blocks that are still coded at the end.
+func (c *Coder) decode(t *task, old *blockmap.Map) {
+	c.gatherData(t, old, func(pieces []object.Piece) {
+		c.whenAllowed(t, func() bool {
+			m := c.stateOf(t.name).blocks
+			switch {
+			case m == nil || m.Generation != old.Generation:
+			case !c.HasRoom(2 * m.Bytes()):
+				c.retry(t)
+			case !c.Quiet(t.name):
+				return false
+			default:
+				c.logBlocks(t, m, pieces)
+			}
+			return true
+		})
+	})
+}
+
+func (c *Coder) logBlocks(t *task, m *blockmap.Map, pieces []object.Piece) {
+	var writes []wire.ObjOp
+	left, size := m, uint64(0)
+	flush := func() {
+		writes, left = left.Apply(writes, nil) // whole blocks need no reader
+		c.log(t, writes...)
+		writes, size = nil, 0
+	}
+	for _, p := range pieces {
+		for from, to := range m.Runs(p.Off, p.End) {
+			for ; from < to; from += decodeEntryBytes {
+				data := p.Data[from-p.Off : min(to, from+decodeEntryBytes)-p.Off]
+				writes = append(writes, wire.ObjOp{Kind: wire.ObjWrite, Off: from, Data: data, DataLen: uint32(len(data))})
+				if size += uint64(len(data)); size >= decodeEntryBytes {
+					flush()
+				}
+			}
+		}
+	}
+	if len(writes) > 0 {
+		flush()
+	}
+}

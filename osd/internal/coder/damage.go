@@ -1,0 +1,142 @@
+package coder
+
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/osd/internal/blockmap"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const (
+	// maxDamaged limits the damaged objects that a PG remembers. The next scrub finds the others.
+	maxDamaged       = 1024
+	maxRepairPauseNs = 3600 * second
+)
+
+// damage is an object with shards that their holders lack or cannot read.
+type damage struct {
+	name   string
+	blocks *blockmap.Map
+	ids    []wire.Version
+	pause  backoff
+}
+
+func (c *Coder) damageOf(name string) *damage {
+	if i := slices.IndexFunc(c.damage, func(d *damage) bool { return d.name == name }); i >= 0 {
+		return c.damage[i]
+	}
+	return nil
+}
+
+func (c *Coder) damagedIDs(name string) []wire.Version {
+	if d := c.damageOf(name); d != nil {
+		return d.ids
+	}
+	return nil
+}
+
+func (c *Coder) dueDamage() *damage {
+	if i := slices.IndexFunc(c.damage, func(d *damage) bool { return c.env.Now >= d.pause.until }); i >= 0 {
+		return c.damage[i]
+	}
+	return nil
+}
+
+// noteDamage queues a shard for rebuilding. It reports false if the object no longer needs it.
+func (c *Coder) noteDamage(name string, id wire.Version) bool {
+	m := c.stateOf(name).blocks
+	if !m.Names(id) {
+		return false
+	}
+	d := c.damageOf(name)
+	if d == nil && len(c.damage) < maxDamaged {
+		d = &damage{name: name, blocks: m}
+		c.damage = append(c.damage, d)
+	}
+	if d != nil && !slices.Contains(d.ids, id) {
+		d.ids, d.pause = append(d.ids, id), backoff{}
+	}
+	return true
+}
+
+// updateDamage forgets the shards that an object's new map does not name, and those that are sound.
+func (c *Coder) updateDamage(name string, m *blockmap.Map, sound ...wire.Version) {
+	d := c.damageOf(name)
+	if d == nil {
+		return
+	}
+	d.blocks = m
+	d.ids = slices.DeleteFunc(d.ids, func(id wire.Version) bool { return !m.Names(id) || slices.Contains(sound, id) })
+	if len(d.ids) == 0 {
+		c.damage = slices.DeleteFunc(c.damage, func(other *damage) bool { return other == d })
+	}
+}
+
+// mends counts the damaged shards of an object that are not among next.
+func (c *Coder) mends(name string, next []blockmap.Shard) (n int) {
+	for _, id := range c.damagedIDs(name) {
+		if !slices.ContainsFunc(next, func(s blockmap.Shard) bool { return s.ID == id }) {
+			n++
+		}
+	}
+	return n
+}
+
+// Scrubbed is what the present or last check of the shards has found.
+type Scrubbed struct {
+	Running bool
+	Deep    bool
+	Bad     uint64 // shards
+	Mended  uint64 // shards
+	Lost    uint64 // objects
+}
+
+// Scrub begins to check all shards. In a deep scrub the holders read them.
+func (c *Coder) Scrub(deep bool) {
+	if c.refresh() {
+		c.scrub = Scrubbed{Deep: deep}
+		c.checks.restart()
+		c.seekTurn()
+	}
+}
+
+// Scrubbed reports on the scrub, which includes the first attempt to rebuild what it has found.
+func (c *Coder) Scrubbed() Scrubbed {
+	s := c.scrub
+	untried := slices.ContainsFunc(c.damage, func(d *damage) bool { return d.pause.span == 0 })
+	repairing := c.task != nil && c.damageOf(c.task.name) != nil
+	s.Running = c.checks.running() || c.task != nil && c.task.action == check || s.Bad > s.Mended && (untried || repairing)
+	return s
+}
+
+// check compares the CRCs of an object's shards with its map. No data crosses the network.
+func (c *Coder) check(t *task, m *blockmap.Map) {
+	x, use := c.newExchange(), wire.ShardForStat
+	if c.scrub.Deep {
+		use = wire.ShardForVerify
+	}
+	for _, s := range m.Shards {
+		c.askShard(x, t.name, s, 0, m.ShardBytes(), use)
+	}
+	x.poll = func() {
+		if x.age() < taskPatienceNs && slices.ContainsFunc(x.calls, func(k *call) bool { return k.reply == nil && c.env.Map.IsUp(k.to) }) {
+			return
+		}
+		x.close()
+		for i, k := range x.calls {
+			switch s := m.Shards[i]; {
+			case k.reply == nil:
+			case k.reply.Status != wire.ShardOK || k.reply.CRC != s.CRC:
+				if c.noteDamage(t.name, s.ID) {
+					c.scrub.Bad++
+				}
+			case use == wire.ShardForVerify:
+				c.updateDamage(t.name, c.stateOf(t.name).blocks, s.ID)
+			}
+		}
+		if c.Lost(t.name) {
+			c.scrub.Lost++
+		}
+		c.finish(t)
+	}
+}

@@ -1,0 +1,41 @@
+package coder
+
+import "slices"
+
+// maxLostNames limits the lost objects that a PG names in its report. fsck names all.
+const maxLostNames = 16
+
+// seekLost walks the PG for the names of lost objects, while the tally knows of more than it has.
+func (c *Coder) seekLost() {
+	lost := c.tally.broken
+	for _, g := range c.tally.groups {
+		if len(c.sound(g.shards, nil, down)) < g.code.K {
+			lost += g.objects
+		}
+	}
+	c.lost = slices.DeleteFunc(c.lost, func(name string) bool { return !c.Lost(name) })
+	if int64(len(c.lost)) >= min(lost, maxLostNames) {
+		c.search.listing = false
+	} else if c.search.due(c.env.Now) {
+		c.search.restart()
+	}
+	c.advance(&c.search, func(name string, _ objectState) bool {
+		if len(c.lost) < maxLostNames && c.Lost(name) && !slices.Contains(c.lost, name) {
+			c.lost, c.search.progress = append(c.lost, name), true
+		}
+		return false
+	})
+}
+
+func (c *Coder) lostNames(count uint64) []string {
+	if count == 0 {
+		return nil
+	}
+	names := slices.Clone(c.lost)
+	for _, d := range c.damage {
+		if len(names) < maxLostNames && len(c.sound(d.blocks.Shards, d.ids, down)) < d.blocks.K && !slices.Contains(names, d.name) {
+			names = append(names, d.name)
+		}
+	}
+	return names
+}

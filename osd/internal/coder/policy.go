@@ -1,0 +1,158 @@
+package coder
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/capstan-fs/capstan/internal/base/erasure"
+	"github.com/capstan-fs/capstan/osd/internal/blockmap"
+	"github.com/capstan-fs/capstan/osd/internal/env"
+	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// action is what a task does to an object.
+type action uint8
+
+const (
+	none action = iota
+	encode
+	decode
+	move
+	check
+)
+
+const (
+	// An object is encoded again once this part of it is replicated.
+	localPart = 8
+	// While the cluster is nearly full, data rests no longer than this.
+	pressedRestNs = 5 * second
+)
+
+func (c *Coder) code() erasure.Code { return erasure.Code{K: c.basis.coding.K, M: c.basis.coding.M} }
+
+// saves reports whether the shards of an object of some size take less room than replicas of its data.
+func (c *Coder) saves(code erasure.Code, size, data uint64) bool {
+	return uint64(code.K+code.M)*code.ShardBytes(size) < uint64(c.basis.replicas)*data
+}
+
+// conversionOf decides whether an object should be encoded or decoded, and how many bytes wait for it.
+func (c *Coder) conversionOf(st object.Stat, m *blockmap.Map) (action, uint64) {
+	coded := uint64(0)
+	if m != nil {
+		coded = m.Bytes()
+	}
+	total := st.Allocated + coded
+	worth := c.basis.coding.On() && total >= c.Shared.MinBytes && c.saves(c.code(), st.Size, total)
+	obsolete := m != nil && (!c.basis.coding.On() || m.Code() != c.code() || !c.saves(m.Code(), m.Size, coded))
+	switch {
+	case worth && obsolete:
+		return encode, total
+	case worth && st.Allocated*localPart >= total:
+		return encode, st.Allocated
+	case obsolete:
+		return decode, coded
+	}
+	return none, 0
+}
+
+func (c *Coder) restNs() int64 {
+	switch {
+	case !c.basis.coding.On():
+		return 0
+	case c.env.Map.NearFull:
+		return min(c.Shared.RestNs, pressedRestNs)
+	}
+	return c.Shared.RestNs
+}
+
+// obstacle says why objects cannot be encoded or decoded now, or is empty.
+func (c *Coder) obstacle(a action) string {
+	if c.Set.BelowMinSize() {
+		return "the PG is below min_size"
+	}
+	if a == decode {
+		if m := c.env.Map; m.NearFull || m.Full || !c.HasRoom(0) {
+			return "an OSD is nearly full"
+		}
+		return ""
+	}
+	if n := c.basis.coding.K + c.basis.coding.M; len(c.wanted) < n {
+		return fmt.Sprintf("there are places for only %d of %d shards", len(c.wanted), n)
+	}
+	for _, id := range c.wanted {
+		if !c.env.Map.OSDs[id].Up {
+			return fmt.Sprintf("osd.%d is down", id)
+		}
+	}
+	return ""
+}
+
+// usualConversion is the one that the pool's setting asks for.
+func (c *Coder) usualConversion() action {
+	if c.basis.coding.On() {
+		return encode
+	}
+	return decode
+}
+
+// transfer puts a shard on another holder.
+type transfer struct {
+	index int
+	to    wire.Member
+}
+
+func (c *Coder) member(id wire.OSDID) wire.Member {
+	return wire.Member{ID: id, UUID: c.env.Map.OSDs[id].UUID}
+}
+
+// transfers plans what can be done now to bring the shards of one object to the PG's holders. The
+// shards with the given ids are damaged.
+//
+// A shard that cannot be read is rebuilt on any free holder, which only adds protection. Those that
+// can be read move all together or not at all, since a mixture of the old and the new holders might
+// crowd one failure domain (EC7).
+func (c *Coder) transfers(code erasure.Code, shards []blockmap.Shard, damaged []wire.Version) (plan []transfer) {
+	var dead, misplaced []int
+	free, up := slices.Clone(c.wanted), 0
+	for i, s := range shards {
+		state, bad := c.holderState(s.Holder), slices.Contains(damaged, s.ID)
+		if state == unasked {
+			up++
+		}
+		switch at := slices.Index(free, s.Holder.ID); {
+		case at >= 0 && state != gone:
+			if free = slices.Delete(free, at, at+1); bad && state == unasked {
+				plan = append(plan, transfer{i, s.Holder})
+			}
+		case bad || state != unasked:
+			dead = append(dead, i)
+		default:
+			misplaced = append(misplaced, i)
+		}
+	}
+	if up < code.K || c.env.Fault(env.NoRebuild) {
+		return nil
+	}
+	free = slices.DeleteFunc(free, func(id wire.OSDID) bool { return !c.env.Map.OSDs[id].Up })
+	if code == c.code() && len(c.wanted) == len(shards) && len(free) == len(dead)+len(misplaced) {
+		dead = append(dead, misplaced...)
+	}
+	for n, i := range dead[:min(len(dead), len(free))] {
+		if c.env.Fault(env.MoveToAnyHolder) {
+			free[n] = c.wanted[0]
+		}
+		plan = append(plan, transfer{i, c.member(free[n])})
+	}
+	return plan
+}
+
+// describeHolders changes whenever work that has failed deserves another attempt.
+func (c *Coder) describeHolders() string {
+	text := fmt.Append(nil, c.env.Map.NearFull, c.basis, c.wanted)
+	for _, id := range c.holderIDs() {
+		o := c.env.Map.OSDs[id]
+		text = fmt.Append(text, id, o.Up, o.In, o.BootEpoch)
+	}
+	return string(text)
+}

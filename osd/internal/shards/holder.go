@@ -1,0 +1,266 @@
+// Package shards stores the shards that primaries have placed on this OSD
+// (docs/internals/erasure.md). A shard never changes, so a holder needs no log and no lease.
+//
+// The shards of a pool are the objects of one hidden PG in the store, whatever PGs their objects
+// belong to. A split therefore does not concern a holder.
+package shards
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"strconv"
+
+	"github.com/capstan-fs/capstan/osd/internal/env"
+	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/osd/internal/sched"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const (
+	hiddenPool = 1 << 31
+	crcXattr   = "ec.crc"
+	idLen      = len("#0123456789abcdef0123456789abcdef")
+	readBytes  = 256 << 10
+
+	// Requests beyond these limits are dropped, and their senders repeat them. Clients' reads and
+	// background work each have their own.
+	maxRequests     = 1024
+	maxRequestBytes = 256 << 20
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// PG returns the hidden PG with the shards of a pool.
+func PG(pool uint32) wire.PGID { return wire.PGID{Pool: pool | hiddenPool} }
+
+// PoolOf is the inverse of PG. It reports false for an ordinary PG.
+func PoolOf(pg wire.PGID) (uint32, bool) { return pg.Pool &^ hiddenPool, pg.Pool&hiddenPool != 0 }
+
+// Name is that of a shard's object in the store.
+func Name(ref wire.ShardRef) string {
+	return fmt.Sprintf("%s#%016x%016x", ref.Object, ref.ID.Interval, ref.ID.N)
+}
+
+// ParseName is the inverse of Name.
+func ParseName(name string) (wire.ShardRef, bool) {
+	at := len(name) - idLen
+	if at < 1 || name[at] != '#' {
+		return wire.ShardRef{}, false
+	}
+	interval, intervalErr := strconv.ParseUint(name[at+1:at+17], 16, 64)
+	n, nErr := strconv.ParseUint(name[at+17:], 16, 64)
+	return wire.ShardRef{Object: name[:at], ID: wire.Version{Interval: interval, N: n}}, intervalErr == nil && nErr == nil
+}
+
+// Deps is what a Holder uses.
+type Deps struct {
+	Store     object.Store
+	Disk      *sched.Scheduler
+	TakeSpace func(n uint64) bool
+	// Submit hands changes to the store, which answers with Stored. Without any it removes the PG.
+	Submit func(pg wire.PGID, changes []object.Change, seq uint64)
+}
+
+// Holder serves the shards of one OSD.
+type Holder struct {
+	Deps
+	env  *env.Env
+	lane *sched.Lane
+
+	requests            map[request]bool // that are being served
+	clients, background load
+	submitted           uint64
+	waiters             map[uint64][]func() // by transaction in flight
+	sweeper             sweeper
+}
+
+type request struct {
+	from wire.OSDID
+	seq  uint64
+}
+
+type load struct{ requests, bytes uint64 }
+
+// New returns the holder of an OSD.
+func New(e *env.Env, d Deps) *Holder {
+	h := &Holder{Deps: d, env: e, requests: map[request]bool{}, waiters: map[uint64][]func(){}}
+	h.lane = d.Disk.NewLane(h.whenStored)
+	return h
+}
+
+func (h *Holder) submit(pool uint32, changes []object.Change) {
+	h.submitted++
+	h.waiters[h.submitted] = nil
+	h.Submit(PG(pool), changes, h.submitted)
+}
+
+// whenStored calls then once the last transaction is durable.
+func (h *Holder) whenStored(then func()) {
+	if waiters, inFlight := h.waiters[h.submitted]; inFlight {
+		h.waiters[h.submitted] = append(waiters, then)
+	} else {
+		then()
+	}
+}
+
+// Stored says that a transaction is durable.
+func (h *Holder) Stored(seq uint64) {
+	waiters := h.waiters[seq]
+	delete(h.waiters, seq)
+	for _, then := range waiters {
+		then()
+	}
+}
+
+// admit returns the function that answers a request, or nil if it is a duplicate or beyond the limits.
+func (h *Holder) admit(r request, l *load, bytes uint64) func(wire.ShardStatus, uint32, []byte) {
+	if h.requests[r] || l.requests >= maxRequests || l.bytes >= maxRequestBytes {
+		return nil
+	}
+	h.requests[r] = true
+	l.requests, l.bytes = l.requests+1, l.bytes+bytes
+	return func(status wire.ShardStatus, crc uint32, data []byte) {
+		delete(h.requests, r)
+		l.requests, l.bytes = l.requests-1, l.bytes-bytes
+		if reply := (&wire.ShardReply{Seq: r.seq, Status: status, CRC: crc}); len(data) > 0 {
+			h.env.Out.SendSummed(r.from, reply, crc, data)
+		} else {
+			h.env.Out.Send(r.from, reply)
+		}
+	}
+}
+
+// OnPut stores a shard.
+func (h *Holder) OnPut(from wire.OSDID, m *wire.ShardPut, data []byte, sums []uint32) {
+	answer := h.admit(request{from, m.Seq}, &h.background, uint64(len(data)))
+	if answer == nil {
+		return
+	}
+	pg, name, intact := PG(m.Pool), Name(m.Shard), false
+	h.lane.Write(sched.CopyWrite, func() {
+		h.Store.AwaitRoom()
+		h.Store.Prefetch(pg, name, nil)
+		intact = crc32.Checksum(data, castagnoli) == m.CRC
+	}, func() {
+		steps := []wire.ObjOp{
+			{Kind: wire.ObjWrite, Data: data, DataLen: uint32(len(data))},
+			{Kind: wire.ObjSetXattr, Key: crcXattr, Data: binary.LittleEndian.AppendUint32(nil, m.CRC), DataLen: 4},
+		}
+		wire.CutSums(steps[:1], 0, sums)
+		crc, exists := h.storedCRC(pg, name)
+		if !intact || len(data) == 0 || len(data) > wire.MaxObjectBytes || exists && crc != m.CRC || // EC1
+			m.Store != h.env.UUID || h.env.Map.PoolGone(m.Pool) || !h.TakeSpace(object.Growth(steps)) {
+			answer(wire.ShardRefused, 0, nil)
+			return
+		}
+		h.sweeper.add(m.Pool)
+		h.submit(m.Pool, []object.Change{{Name: name, Version: m.Shard.ID, Replace: true, Muts: steps}})
+		if h.env.Fault(env.ShardAckEarly) {
+			answer(wire.ShardOK, m.CRC, nil)
+			return
+		}
+		h.whenStored(func() { answer(wire.ShardOK, m.CRC, nil) })
+	})
+}
+
+func (h *Holder) storedCRC(pg wire.PGID, name string) (uint32, bool) {
+	b, _ := h.Store.Xattr(pg, name, crcXattr)
+	if len(b) != 4 {
+		return 0, false
+	}
+	return binary.LittleEndian.Uint32(b), true
+}
+
+// OnGet reads or checks a shard.
+func (h *Holder) OnGet(from wire.OSDID, m *wire.ShardGet) {
+	class, l := sched.Scrub, &h.background
+	if m.Use == wire.ShardForClient {
+		class, l = sched.Urgent, &h.clients
+		h.Disk.ClientOp()
+	} else if m.Use == wire.ShardForCopy {
+		class = sched.CopyRead
+	}
+	answer := h.admit(request{from, m.Seq}, l, min(m.Len, wire.MaxObjectBytes))
+	if answer == nil {
+		return
+	}
+	var status wire.ShardStatus
+	var crc uint32
+	var data []byte
+	began := h.env.Now
+	h.lane.Read(class, func() { status, crc, data = h.read(m) }, func() {
+		if class == sched.Urgent {
+			h.Disk.ClientIO(sched.Read, began)
+		} else {
+			h.lane.Copied(uint64(len(data)))
+		}
+		answer(status, crc, data)
+	})
+}
+
+// read runs outside the core.
+func (h *Holder) read(m *wire.ShardGet) (wire.ShardStatus, uint32, []byte) {
+	pg, name := PG(m.Pool), Name(m.Shard)
+	h.Store.Prefetch(pg, name, nil)
+	st, exists := h.Store.Stat(pg, name)
+	switch {
+	case !exists || m.Store != h.env.UUID:
+		return wire.ShardMissing, 0, nil
+	case m.Off > st.Size || m.Len > st.Size-m.Off:
+		return wire.ShardCorrupt, 0, nil
+	case m.Use == wire.ShardForStat:
+		crc, _ := h.storedCRC(pg, name) // the primary compares it
+		return wire.ShardOK, crc, nil
+	}
+	data, step := make([]byte, m.Len), uint64(readBytes)
+	if m.Use == wire.ShardForClient {
+		step = m.Len
+	}
+	for at := uint64(0); at < m.Len; at += step {
+		part := data[at:min(at+step, m.Len)]
+		if n, err := h.Store.Read(pg, name, m.Off+at, part); err != nil {
+			return wire.ShardCorrupt, 0, nil
+		} else if n < len(part) { // deleted meanwhile
+			return wire.ShardMissing, 0, nil
+		}
+	}
+	crc := crc32.Checksum(data, castagnoli)
+	if m.Use == wire.ShardForVerify {
+		data = nil
+	}
+	return wire.ShardOK, crc, data
+}
+
+// OnDelete removes shards. If too much work waits, it leaves them to the sweep.
+func (h *Holder) OnDelete(m *wire.ShardDelete) {
+	if len(m.Shards) > wire.MaxShardRefs || h.background.requests >= maxRequests/2 {
+		return
+	}
+	names := make([]string, len(m.Shards))
+	for i, ref := range m.Shards {
+		names[i] = Name(ref)
+	}
+	h.remove(m.Pool, names)
+}
+
+func (h *Holder) remove(pool uint32, names []string) {
+	h.background.requests++
+	h.lane.Write(sched.Deletion, func() {
+		h.Store.AwaitRoom()
+		for _, name := range names {
+			h.Store.Prefetch(PG(pool), name, nil)
+		}
+	}, func() {
+		h.background.requests--
+		var changes []object.Change
+		for _, name := range names {
+			if _, exists := h.Store.Stat(PG(pool), name); exists {
+				changes = append(changes, object.Change{Name: name, Remove: true})
+			}
+		}
+		if len(changes) > 0 {
+			h.submit(pool, changes)
+		}
+	})
+}
