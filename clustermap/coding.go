@@ -59,6 +59,15 @@ func (m *OSDMap) UsesCoding() bool {
 	return false
 }
 
+func (m *OSDMap) mentionsCoding() bool {
+	for _, p := range m.Pools {
+		if p.Coding != (Coding{}) {
+			return true
+		}
+	}
+	return false
+}
+
 // ShardLayout is how the shards of a pool are spread.
 type ShardLayout struct {
 	Class     string

@@ -45,7 +45,7 @@ func (*osdDelta) WireVersion() byte { return 3 }
 // EncodeDelta gives the bytes that turn old into m.
 func (m *OSDMap) EncodeDelta(old *OSDMap) []byte {
 	level := wire.Level1
-	if m.FenceFloor != old.FenceFloor || m.DeferSplits != old.DeferSplits || m.UsesCoding() {
+	if m.FenceFloor != old.FenceFloor || m.DeferSplits != old.DeferSplits || m.mentionsCoding() {
 		level = wire.Level3
 	}
 	return m.EncodeChanges(m.ChangesSince(old), level)

@@ -211,7 +211,7 @@ func (m *OSDMap) checkOutline() error {
 		if p.PGTarget > maxPGNum || p.PGTarget != 0 && !p.Grows() {
 			return fmt.Errorf("osdmap %d: pool %q of %d PGs, to become %d, makes no sense", m.Epoch, p.Name, p.PGNum, p.PGTarget)
 		}
-		if p.Coding != (Coding{}) && !p.Coding.Valid() {
+		if (p.Coding.K != 0 || p.Coding.M != 0) && !p.Coding.Valid() {
 			return fmt.Errorf("osdmap %d: pool %q: the erasure code %d+%d makes no sense", m.Epoch, p.Name, p.Coding.K, p.Coding.M)
 		}
 		if p.ID != id || p.Size < 1 || p.Size > maxMembers || p.MinSize < 1 || p.MinSize > p.Size || p.PGNum < 1 || p.PGNum > maxPGNum || len(p.Name) > maxString {

@@ -40,6 +40,7 @@ const (
 	RstatStale       Code = "RSTAT_STALE"
 	DataOrphan       Code = "DATA_ORPHAN"
 	DataBeyond       Code = "DATA_BEYOND_SIZE"
+	DataLost         Code = "DATA_LOST"
 	CutForgotten     Code = "CUT_FORGOTTEN"
 	IndexWrong       Code = "INDEX_WRONG"
 	IndexStale       Code = "INDEX_STALE"
@@ -84,6 +85,7 @@ var Codes = []CodeInfo{
 	{RstatStale, "A parent has stale statistics and no update is pending.", "propagate them to the root"},
 	{DataOrphan, "Data objects have no inode.", "recover them as /lost+found/NUMBER"},
 	{DataBeyond, "A file has data past its size and every write range.", "truncate it, saving the bytes in the undo log"},
+	{DataLost, "Erasure-coded data of a file has too few shards left. Reads of those ranges fail with EIO.", ""},
 	{CutForgotten, "A truncate was left unfinished.", "finish it"},
 	{IndexWrong, "An inode's index entry is wrong, so its file handles go stale.", "rewrite it"},
 	{IndexStale, "An index entry has no inode.", "remove it"},
@@ -110,6 +112,11 @@ type Finding struct {
 	Repaired bool   `json:"repaired"`
 
 	fix func()
+}
+
+// OfLostData is the finding about a file that has lost too many shards.
+func OfLostData(ino wire.Ino, path, what string) Finding {
+	return Finding{Code: DataLost, Subject: ino.String(), Path: path, What: what, Means: infoOf(DataLost).Means}
 }
 
 // Detach makes findings let go of their model, so that it can be freed while they are kept.

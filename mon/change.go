@@ -65,6 +65,7 @@ var kinds = map[byte]func() Change{
 	53: func() Change { return &ServerKeep{} },
 	54: func() Change { return &SettingEdit{} },
 	55: func() Change { return &AllowSnapshots{} },
+	56: func() Change { return &PoolCode{} },
 	61: func() Change { return &LogEvents{} },
 }
 

@@ -91,6 +91,8 @@ type PoolCreate struct {
 
 	Placement  *Placement `wire:"optional,3"` // replaces Rule and Class
 	HostChosen bool       `wire:"optional,3"`
+
+	Code *PoolCode `wire:"optional,3"` // its Coding and Checked apply to the new pool
 }
 
 func (c *PoolCreate) String() string { return fmt.Sprintf("create pool %q", c.Name) }
@@ -118,6 +120,13 @@ func (c *PoolCreate) apply(e *edit) error {
 		m.Crush = m.Crush.WithRule(crush.Replicated(c.Rule, RootName, c.Class, crush.Host))
 	}
 	m.Pools[id] = clustermap.Pool{ID: id, Name: c.Name, Size: c.Size, MinSize: c.MinSize, PGNum: c.PGNum, Rule: rule}
+	if c.Code != nil {
+		pool := m.Pools[id]
+		if pool.Coding = c.Code.Coding; pool.Coding.On() {
+			pool.Coding.Domain = m.RuleOf(id).Domain()
+		}
+		return e.setCodedPool(pool, c.Code.Checked)
+	}
 	if err := m.CheckDraft(); err != nil {
 		return refuse(EINVAL, "%v", err)
 	}

@@ -25,6 +25,9 @@ func (c *OSDBoot) apply(e *edit) error {
 	if e.old.FS.Snapshots && c.Level < wire.Level3 {
 		return refuse(EOPNOTSUPP, "upgrade osd.%d: the cluster uses snapshots, which its version would overwrite", c.ID)
 	}
+	if e.old.OSD.UsesCoding() && c.Level < wire.Level3 {
+		return refuse(EOPNOTSUPP, "upgrade osd.%d: the cluster uses erasure coding, and its version would read coded data as zeros", c.ID)
+	}
 	if e.old.OSD.FenceFloor != 0 && c.Level < wire.Level3 {
 		return refuse(EOPNOTSUPP, "upgrade osd.%d: blocklist entries have expired, and its version would let those instances write", c.ID)
 	}

@@ -37,6 +37,9 @@ func (l *Leader) command(ev Message, m *wire.MonCommand) {
 		return
 	}
 	c, err := l.parse(args)
+	if err == nil {
+		err = l.CheckShards(c)
+	}
 	var ref *Refused
 	switch {
 	case errors.As(err, &ref):
@@ -125,16 +128,18 @@ var verbs = []verb{
 		}
 		return &OSDCrush{ID: o.ID, Weight: -1, Class: a[1]}, err
 	}},
-	{"pool create", "NAME [size=N] [min_size=N] [pg_num=N] [class=CLASS] [failure_domain=D]", 1, 6, (*Leader).poolCreate},
-	{"pool set", "NAME size|min_size|pg_num|class|failure_domain VALUE", 3, 3, func(l *Leader, a []string) (Change, error) {
+	{"pool create", "NAME [size=N] [min_size=N] [pg_num=N] [class=CLASS] [failure_domain=D] [ec=K+M] [ec_class=CLASS]", 1, 8, (*Leader).poolCreate},
+	{"pool set", "NAME size|min_size|pg_num|class|failure_domain|ec|ec_class VALUE", 3, 3, func(l *Leader, a []string) (Change, error) {
 		count, err := units.Count(a[2])
 		n := int(min(count, math.MaxInt32))
 		c := &PoolSet{Name: a[0]}
 		switch {
 		case a[1] == "class" || a[1] == "failure_domain":
 			return l.setPlacement(a[0], a[1], a[2])
+		case a[1] == "ec" || a[1] == "ec_class":
+			return l.setCoding(a[0], a[1], a[2])
 		case a[1] != "size" && a[1] != "min_size" && a[1] != "pg_num":
-			return nil, fmt.Errorf("a pool has size, min_size, pg_num, class and failure_domain, no %q", a[1])
+			return nil, fmt.Errorf("a pool has size, min_size, pg_num, class, failure_domain, ec and ec_class, no %q", a[1])
 		case err != nil || n < 1:
 			return nil, fmt.Errorf("%s is a number from 1 on, not %q", a[1], a[2])
 		case a[1] == "size":
@@ -245,7 +250,7 @@ func (l *Leader) drain(a []string) (Change, error) {
 			return nil, fmt.Errorf("pool %q wants %d replicas on as many %vs: without osd.%d there are too few; add an OSD, or lower the pool's size", pool.Name, pool.Size, max(rule.Domain(), crush.Host), o.ID)
 		}
 	}
-	return c, nil
+	return c, checkPlacesLeft(m, next)
 }
 
 // poolCreate reads the settings of a new pool; a class gets a rule of its own.
@@ -254,7 +259,8 @@ func (l *Leader) poolCreate(a []string) (Change, error) {
 	if l.state.OSD.Pools[DataPool].Rule == singleHostRule {
 		c.Rule = singleHostRule
 	}
-	domain := ""
+	domain, sized := "", false
+	var coding clustermap.Coding
 	for _, w := range a[1:] {
 		k, v, _ := strings.Cut(w, "=")
 		n, err := units.Count(v)
@@ -263,7 +269,7 @@ func (l *Leader) poolCreate(a []string) (Change, error) {
 		}
 		switch k {
 		case "size":
-			c.Size = int(n)
+			c.Size, sized = int(n), true
 		case "min_size":
 			c.MinSize = int(n)
 		case "pg_num":
@@ -272,8 +278,10 @@ func (l *Leader) poolCreate(a []string) (Change, error) {
 			c.Class, c.Rule, err = v, RuleName+"-"+v, nil
 		case "failure_domain":
 			domain, err = v, nil
+		case "ec", "ec_class":
+			err = parseCoding(&coding, k, v)
 		default:
-			return nil, fmt.Errorf("a pool has size, min_size, pg_num, class and failure_domain, no %q", k)
+			return nil, fmt.Errorf("a pool has size, min_size, pg_num, class, failure_domain, ec and ec_class, no %q", k)
 		}
 		if v == "" {
 			err = errors.New("it has no value")
@@ -281,6 +289,12 @@ func (l *Leader) poolCreate(a []string) (Change, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%q makes no sense: %w", w, err)
 		}
+	}
+	if coding != (clustermap.Coding{}) {
+		c.Code = &PoolCode{Coding: coding, Checked: l.state.OSD.Epoch}
+	}
+	if !sized {
+		c.Size = max(c.Size, coding.M+1)
 	}
 	if c.MinSize == 0 {
 		c.MinSize = c.Size/2 + 1
@@ -296,7 +310,10 @@ func (l *Leader) poolCreate(a []string) (Change, error) {
 			c.Placement.Domain = l.state.OSD.WidestDomain(c.Class, c.Size)
 		}
 	}
-	return l.placeable(c, c.Name)
+	if _, err := l.placeable(c, c.Name); err != nil {
+		return nil, err
+	}
+	return l.codable(c, c.Name)
 }
 
 // placeable refuses a pool that wants more replicas than it did and than there are places for: its PGs would
@@ -539,6 +556,8 @@ func (l *Leader) showPGs() any {
 		Pool     string   `json:"pool"`
 		Names    []string `json:"broken_names,omitempty"`
 		Waits    string   `json:"waits,omitempty"`
+
+		Coding *wire.CodingStat `json:"coding,omitempty"`
 	}
 	ids := func(ms []clustermap.Member) []int32 {
 		out := []int32{}
@@ -551,7 +570,7 @@ func (l *Leader) showPGs() any {
 	for _, pg := range l.state.OSD.PGIDs() {
 		cfg := l.state.OSD.PGs[pg]
 		r := pgRow{PG: pg.String(), Interval: cfg.Interval, InSync: ids(cfg.InSync), Learners: ids(cfg.Learners), Up: []int32{}, Primary: int32(cfg.Primary), State: "unknown", Waits: l.waits(pg, cfg)}
-		r.Pool = l.state.OSD.Pools[pg.Pool].Name
+		r.Pool, r.Coding = l.state.OSD.Pools[pg.Pool].Name, l.codingOf(pg)
 		for _, id := range l.state.OSD.UpSet(pg) {
 			r.Up = append(r.Up, int32(id))
 		}
@@ -636,6 +655,9 @@ func (l *Leader) showPools() any {
 
 		PGTarget uint32 `json:"pg_num_target,omitempty"` // it is growing
 		Waits    string `json:"waits,omitempty"`         // what its next step waits for
+
+		EC      string `json:"ec,omitempty"`
+		ECClass string `json:"ec_class,omitempty"`
 	}
 	out := []row{}
 	for _, id := range sortedKeys(l.state.OSD.Pools) {
@@ -646,7 +668,10 @@ func (l *Leader) showPools() any {
 				waits = err.Error()
 			}
 		}
-		out = append(out, row{p.Name, p.ID, p.Size, p.MinSize, p.PGNum, p.Rule, rule.Domain().String(), rule.Class(), p.PGTarget, waits})
+		out = append(out, row{p.Name, p.ID, p.Size, p.MinSize, p.PGNum, p.Rule, rule.Domain().String(), rule.Class(), p.PGTarget, waits, "", p.Coding.Class})
+		if p.Coding.Used() {
+			out[len(out)-1].EC = p.Coding.Profile()
+		}
 	}
 	return out
 }

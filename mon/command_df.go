@@ -10,6 +10,8 @@ type PoolUsage struct {
 	Objects uint64     `json:"objects"`
 	Avail   uint64     `json:"avail"`
 	Limit   wire.OSDID `json:"limited_by"` // the OSD that fills first; -1 while there are no PGs
+
+	Coding *PoolCoding `json:"coding,omitempty"` // its bytes are part of Stored
 }
 
 func (l *Leader) showPoolUsage() any {
@@ -27,6 +29,9 @@ func (l *Leader) showPoolUsage() any {
 		for num := range m.Pools[id].PGNum {
 			stat := l.pgStats[wire.PGID{Pool: id, Num: num}]
 			row.Stored, row.Objects = row.Stored+stat.Bytes, row.Objects+stat.Objects
+		}
+		if row.Coding = l.poolCoding(m.Pools[id]); row.Coding != nil {
+			row.Stored += row.Coding.Bytes
 		}
 		rows = append(rows, row)
 	}

@@ -80,7 +80,14 @@ func (l *Leader) setPlacement(name, setting, value string) (Change, error) {
 	if bytes, room := l.roomFor(pool, *p, l.set.FullPct); bytes > room {
 		return nil, fmt.Errorf("pool %q holds %d MiB, and only %d MiB would fit there: add OSDs first", name, bytes>>20, room>>20)
 	}
-	return c, nil
+	if !pool.Coding.On() {
+		return c, nil
+	}
+	next, err := l.state.Apply(c)
+	if err != nil {
+		return nil, err
+	}
+	return c, checkPlacesLeft(m, next.OSD)
 }
 
 // enoughDomains refuses a placement under which the pool's PGs would lack replicas.

@@ -92,7 +92,7 @@ func checkDomainsLeft(before, after *clustermap.OSDMap, leaving string) error {
 				pool.Name, pool.Size, rule.Domain(), leaving, left)
 		}
 	}
-	return nil
+	return checkPlacesLeft(before, after)
 }
 
 // ServerStopDrained tells drained servers to stop.

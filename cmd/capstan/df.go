@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/mon"
@@ -34,6 +35,11 @@ func printPoolUsage(out io.Writer, v json.RawMessage) error {
 			limit = fmt.Sprintf("osd.%d", r.Limit)
 		}
 		printable.Writef(&text, "%s\t%s\t%d\t%s\t%s\n", r.Name, report.Size(r.Stored), r.Objects, report.Size(r.Avail), limit)
+	}
+	for _, r := range rows {
+		if r.Coding != nil {
+			printable.Writef(&text, "%s\n", health.CodingText(*r.Coding))
+		}
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	_, err := io.WriteString(w, text.String())

@@ -38,6 +38,7 @@ type live struct {
 	mu      sync.Mutex
 	lacking map[wire.SnapID]int // how many more layers were named by objects than were listed
 	failure error               // of a read of a snapshot
+	lost    lostShards
 }
 
 func withSnapshots(ctx context.Context, o Objects, p fsck.Params) (l *live, err error) {
@@ -95,9 +96,13 @@ func headOf(o wire.PGObject) layers.Head {
 }
 
 func (l *live) List(ctx context.Context, pool uint32, each func([]wire.PGObject, int, int)) error {
+	l.mu.Lock()
+	l.lost.begin(pool)
+	l.mu.Unlock()
 	return l.Objects.List(ctx, pool, func(objs []wire.PGObject, done, total int) {
 		l.mu.Lock()
 		objs = slices.DeleteFunc(slices.Clone(objs), func(o wire.PGObject) bool {
+			l.lost.add(pool, o)
 			if id, _ := wire.ParseLayer(o.Name); id != 0 {
 				l.lacking[id]--
 				return true
@@ -157,7 +162,8 @@ func (l *live) check(ctx context.Context, prog Progress) (found []fsck.Finding, 
 	for _, id := range slices.Sorted(maps.Keys(leftovers)) {
 		found = append(found, fsck.OfSnapshot(fsck.SnapshotLeftover, id, "", fmt.Sprintf("%d objects keep old data for it", leftovers[id])))
 	}
-	return found, nil
+	lost, err := l.lost.findings(ctx, l, l.p)
+	return append(found, lost...), err
 }
 
 // checkLayers looks again if the counts of the first listing were suspect, which changes can also cause.

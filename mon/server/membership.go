@@ -123,12 +123,24 @@ func parseRemoval(m *wire.MonCommand) (removal, bool) {
 	return removal{name: name, change: &mon.MonRemove{Name: name}}, args[0] == "mon"
 }
 
+func (d *Daemon) checkShards(c mon.Change) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.leader == nil {
+		return raft.ErrNotLeader
+	}
+	return d.leader.CheckShards(c)
+}
+
 // remove changes Raft before the MonMap: a server stops its monitor as soon as the map lacks it,
 // and by then its vote must not be needed.
 func (d *Daemon) remove(r removal) (ended auth.Removal, err error) {
 	d.admitting.Lock()
 	defer d.admitting.Unlock()
 	if _, err := d.fsm.now().Apply(r.change); err != nil {
+		return ended, err
+	}
+	if err := d.checkShards(r.change); err != nil {
 		return ended, err
 	}
 	if err := d.checkCredentials(r); err != nil {

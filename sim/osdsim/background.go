@@ -37,7 +37,7 @@ func (w *World) scrubPeriod() int64 {
 
 // checkScrubs fails the run if such a scrub finds anything.
 func (n *node) checkScrubs(ev *osd.Event) {
-	if m, ok := ev.Msg.(*wire.ScrubMap); ok && n.w.scrubPeriod() > 0 {
+	if m, ok := ev.Msg.(*wire.ScrubMap); ok && n.w.scrubPeriod() > 0 && n.w.coded == nil {
 		if s := n.core.Scrubbed(m.PG); s.Bad+s.Differ+s.Unsure > 0 {
 			n.w.fail("osd.%d: pg %v has no damage, and its scrub reports %+v", n.id, m.PG, s)
 		}

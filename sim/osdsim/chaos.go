@@ -65,7 +65,7 @@ func (w *World) chaos() {
 		}
 	case bDisk:
 		// The monitors hear of it when they miss the OSD, or from its next life.
-		if w.mayLose(n) {
+		if w.mayLose(n) && w.coded.mayHarm(n) {
 			w.log("osd.%d loses its disk", n.id)
 			n.crash()
 			n.store = w.newStore()

@@ -39,6 +39,11 @@ type clientOp struct {
 	interval uint64
 	any      bool // asks any member of S, and the primary when that refuses
 	then     func()
+
+	// Of an operation on the coded pool, which is in no history.
+	keep   *wire.Keep
+	snap   wire.SnapID
+	result func(*wire.OSDReply)
 }
 
 type kind uint8
@@ -150,11 +155,17 @@ func (c *client) begin(r *record, then func()) {
 	case kCreate:
 		q.ops = []wire.ObjOp{{Kind: wire.ObjCreate, Excl: true}, {Kind: wire.ObjAppend, Data: []byte(r.token)}, mark}
 	}
+	r.call = w.now
+	w.history = append(w.history, r)
+	c.submit(q)
+}
+
+// submit sends an operation until it is answered.
+func (c *client) submit(q *clientOp) {
+	w := c.w
 	for i := range q.ops {
 		q.ops[i].DataLen = uint32(len(q.ops[i].Data))
 	}
-	r.call = w.now
-	w.history = append(w.history, r)
 	c.open = append(c.open, q)
 	c.choose(q)
 	c.send(q)
@@ -190,7 +201,7 @@ func (c *client) send(q *clientOp) {
 	if q.any {
 		to, flags = cfg.InSync[w.rng.IntN(len(cfg.InSync))].ID, wire.OSDAnyMember
 	}
-	m := &wire.OSDOp{Flags: flags, Epoch: c.m.Epoch, Oldest: c.open[0].tid, PG: q.pg, Object: q.rec.obj, Ops: q.ops}
+	m := &wire.OSDOp{Flags: flags, Epoch: c.m.Epoch, Oldest: c.open[0].tid, PG: q.pg, Object: q.rec.obj, Ops: q.ops, Keep: q.keep, Snap: q.snap}
 	front := w.encode(m)
 	var data []byte
 	for i := range q.ops {
@@ -255,6 +266,11 @@ func (c *client) answered(tid wire.Tid, m *wire.OSDReply) {
 		w.res.Full++
 		c.open = slices.Delete(c.open, i, i+1)
 		q.then()
+		return
+	}
+	if q.result != nil {
+		c.open = slices.Delete(c.open, i, i+1)
+		q.result(m)
 		return
 	}
 	r := q.rec

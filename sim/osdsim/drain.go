@@ -50,7 +50,7 @@ func (w *World) named(n *node) bool {
 			return true
 		}
 	}
-	return false
+	return w.coded.holds(n)
 }
 
 // undrained says what the operator still waits for.

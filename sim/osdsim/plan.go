@@ -263,6 +263,9 @@ func (w *World) drawPlan() {
 	if w.opt.Balance {
 		w.leanBalance()
 	}
+	if w.opt.Code {
+		w.leanCoded()
+	}
 	w.res.Class = c.name
 }
 

@@ -53,8 +53,12 @@ func (s tracedStore) Submit(t *osd.Txn, done func(error)) {
 
 // coreStore is the store that the node's core uses.
 func (n *node) coreStore() osd.Store {
-	if n.w.opt.Trace == nil {
-		return n.store
+	var s osd.Store = n.store
+	if n.w.opt.Code {
+		s = watchedStore{s, n}
 	}
-	return tracedStore{n.store, n}
+	if n.w.opt.Trace == nil {
+		return s
+	}
+	return tracedStore{s, n}
 }

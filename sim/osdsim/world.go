@@ -23,6 +23,7 @@ type Options struct {
 	Balance   bool // the monitors' balancer is on, in a cluster of more OSDs and PGs (balance.go)
 	Drain     bool // an operator drains an OSD and removes it (drain.go)
 	Remove    bool // an operator removes a pool (poolrm.go)
+	Code      bool // a second pool is erasure-coded (coded.go)
 	Verbose   func(format string, args ...any)
 	Result    *Result   // filled in when not nil
 	Trace     io.Writer // gets all effects and transactions of all OSDs, one line each
@@ -43,6 +44,7 @@ type Result struct {
 	Removed                   int // pools
 	Parts                     int // of objects that were copied so
 	Unjudged                  int // objects whose history was too long for the search (linear.go)
+	Encoded, Rebuilt          int // generations; shards that were moved or rebuilt
 	Virtual                   int64
 	Moves                     int     // PGs that the balancer moved
 	Off                       float64 // how far from its share an OSD was at the end
@@ -81,6 +83,7 @@ type World struct {
 	watch map[wire.PGID]wire.Version // I1: the newest version that a primary committed
 	lost  bool                       // a disk loss that nobody can be blamed for
 	res   Result
+	coded *codedPool // nil without Options.Code
 }
 
 type tidKey struct {
@@ -210,6 +213,9 @@ func Run(opt Options) (err error) {
 	if w.opt.Remove {
 		w.scribble()
 	}
+	if w.opt.Code {
+		w.addCodedPool()
+	}
 	w.runFor(w.faultTime)
 	w.heal()
 	for i := 0; i < 240 && w.err == nil && !w.lost && !w.settled(); i++ {
@@ -227,6 +233,9 @@ func Run(opt Options) (err error) {
 	}
 	if w.err == nil && w.opt.Balance {
 		w.balance()
+	}
+	if w.err == nil && w.coded != nil {
+		w.coded.final()
 	}
 	if w.err == nil {
 		w.final()
@@ -258,6 +267,7 @@ func (w *World) mapChanged(old, now *clustermap.OSDMap) {
 		w.fail("%v", err)
 	}
 	w.divided(old, now)
+	w.coded.mapChanged(now)
 	w.mustHave(now)
 	for _, n := range w.nodes {
 		w.sendMap(n)
@@ -308,7 +318,7 @@ func (n *node) start() {
 	}
 	n.core = osd.New(osd.Config{ID: n.id, Instance: n.inst, LogKeep: 8 + w.rng.IntN(40), Faults: w.opt.Faults,
 		StrayNs: 12 * second, RecoveryBytes: []int64{0, 64 << 10, 1 << 20}[w.rng.IntN(3)],
-		OmapPart: w.parts, ScrubNs: w.scrubPeriod(),
+		OmapPart: w.parts, ScrubNs: w.scrubPeriod(), CodeAfterNs: codeAfter, CodeFromBytes: 2 * blockBytes,
 		Logged: w.logged, Committed: w.committed,
 		Stored: func(pg wire.PGID, seq uint64, err error) {
 			w.after(0, func() {

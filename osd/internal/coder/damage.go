@@ -125,7 +125,7 @@ func (c *Coder) check(t *task, m *blockmap.Map) {
 		x.close()
 		for i, k := range x.calls {
 			switch s := m.Shards[i]; {
-			case k.reply == nil:
+			case k.reply == nil || !c.env.Map.IsUp(s.Holder):
 			case k.reply.Status != wire.ShardOK || k.reply.CRC != s.CRC:
 				if c.noteDamage(t.name, s.ID) {
 					c.scrub.Bad++

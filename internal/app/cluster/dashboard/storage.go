@@ -78,6 +78,8 @@ type pool struct {
 	Stored  uint64 `json:"stored"`
 	Objects uint64 `json:"objects"`
 	Avail   uint64 `json:"avail"`
+
+	Coding *mon.PoolCoding `json:"coding,omitempty"`
 }
 
 type crushNode struct {
@@ -144,6 +146,7 @@ func storageOf(in inventory, status *health.Status) *storage {
 	for i, p := range in.pools {
 		if j := slices.IndexFunc(in.usage, func(u mon.PoolUsage) bool { return u.Name == p.Name }); j >= 0 {
 			in.pools[i].Stored, in.pools[i].Objects, in.pools[i].Avail = in.usage[j].Stored, in.usage[j].Objects, in.usage[j].Avail
+			in.pools[i].Coding = in.usage[j].Coding
 		}
 	}
 	slices.SortStableFunc(in.disks, func(a, b disk) int { return cmp.Compare(b.urgency(), a.urgency()) })

@@ -35,6 +35,8 @@ type Status struct {
 	Gone     uint64    `json:"gone,omitempty"` // copies of objects of removed pools that OSDs have yet to delete
 	Here     []string  `json:"here"`           // local mountpoints, filled in by the caller
 
+	Coding []mon.PoolCoding `json:"coding,omitempty"`
+
 	damaged  []Damage
 	ofMaps   []Warning // those of Warnings that the maps alone show
 	launcher Launcher
@@ -97,6 +99,9 @@ func FetchStatus(ctx context.Context, e *connect.Env) (*Status, error) {
 		return nil, err
 	}
 	if err := s.addDamaged(dump); err != nil {
+		return nil, err
+	}
+	if err := s.fetchCoding(ctx, m, dump); err != nil {
 		return nil, err
 	}
 	if dump, err = connect.MonCommand(ctx, m, "osd", "df"); err != nil {

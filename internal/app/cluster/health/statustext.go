@@ -65,6 +65,9 @@ func (s *Status) Text() string {
 	for _, g := range s.Growing {
 		printable.Writef(&b, "\ngrowing  pool %s has %d of %d PGs", g.Pool, g.PGNum, g.Target)
 	}
+	for _, c := range s.Coding {
+		printable.Writef(&b, "\ncoding   %s", CodingText(c))
+	}
 	if s.Gone > 0 {
 		fmt.Fprintf(&b, "\nremoving %d copies of objects of removed pools are left to delete", s.Gone)
 	}

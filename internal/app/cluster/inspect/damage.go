@@ -19,7 +19,11 @@ func Damaged(ctx context.Context, c *adminc.Client, pgs []string) (list []health
 
 func damageOf(states []osd.PGState) (list []health.Damage) {
 	for _, s := range states {
-		for _, name := range s.BrokenNames {
+		names := s.BrokenNames
+		if s.Coding != nil {
+			names = slices.Concat(names, s.Coding.LostNames)
+		}
+		for _, name := range names {
 			list = append(list, health.Damage{PG: s.PG, Object: name})
 		}
 	}

@@ -195,10 +195,11 @@ func (r *Retirement) moveMonitors(ctx context.Context, v view) (string, error) {
 	return fmt.Sprintf("mon.%s has left the quorum", name), unlessGone(err)
 }
 
-func (r *Retirement) empty(_ context.Context, v view) (string, error) {
+func (r *Retirement) empty(ctx context.Context, v view) (string, error) {
 	left := r.left(v)
 	if left.Replicas == 0 {
-		return "", nil
+		coded, err := r.cluster.codedPGs(ctx, v)
+		return v.shardsLeft(coded), err
 	}
 	text := fmt.Sprintf("%v are left to move", left)
 	if id, ok := firstOSD(v.osd, v.osds(), func(o clustermap.OSD) bool { return o.Reweight != 0 }); ok {

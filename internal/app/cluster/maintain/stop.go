@@ -57,6 +57,10 @@ func (c *Cluster) judge(ctx context.Context, servers []string) (Verdict, error) 
 	if err != nil {
 		return Verdict{}, err
 	}
+	coded, err := c.codedPGs(ctx, v)
+	if err != nil {
+		return Verdict{}, err
+	}
 	reasons := []Reason{}
 	if refused, ok := errors.AsType[*mon.Refused](quorumErr); ok {
 		reasons = append(reasons, Reason{"quorum", refused.Text})
@@ -64,6 +68,7 @@ func (c *Cluster) judge(ctx context.Context, servers []string) (Verdict, error) 
 		reasons = append(reasons, v.quorumReasons(q)...)
 	}
 	reasons = append(append(reasons, v.pgReasons()...), v.rankReasons()...)
+	reasons = append(reasons, v.shardReasons(coded)...)
 	return Verdict{Servers: servers, Safe: len(reasons) == 0, Reasons: reasons}, nil
 }
 

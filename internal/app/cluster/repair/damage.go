@@ -48,7 +48,8 @@ func findPaths(ctx context.Context, e *connect.Env, list []health.Damage) error 
 	byInode := map[wire.Ino][]*health.Damage{}
 	for i := range list {
 		d := &list[i]
-		ino, _, isData := mds.DataObjectParts(d.Object)
+		_, head := wire.ParseLayer(d.Object)
+		ino, _, isData := mds.DataObjectParts(head)
 		kind, dir, _ := mds.MetaObject(d.Object)
 		switch inMeta := strings.HasPrefix(d.PG, fmt.Sprint(p.MetaPool, ".")); {
 		case !inMeta && isData:

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // pgRow is the part of a "pg dump" row that a drain needs.
@@ -16,6 +17,13 @@ type pgRow struct {
 	PG       string `json:"pg"`
 	InSync   []int  `json:"in_sync"`
 	Learners []int  `json:"learners"`
+
+	Coding *wire.CodingStat `json:"coding"`
+}
+
+// mayHaveShards reports whether the OSD has shards of the PG, or that is not known yet.
+func (r pgRow) mayHaveShards(id int) bool {
+	return r.Coding != nil && (!r.Coding.Counted || slices.Contains(r.Coding.Holders, wire.OSDID(id)))
 }
 
 // WaitDrained waits until no PG needs the OSD. It calls progress when the count changes.
@@ -36,7 +44,7 @@ func WaitDrained(ctx context.Context, e *connect.Env, id string, progress func(l
 		}
 		left := 0
 		for _, r := range rows {
-			if slices.Contains(r.InSync, n) || slices.Contains(r.Learners, n) {
+			if slices.Contains(r.InSync, n) || slices.Contains(r.Learners, n) || r.mayHaveShards(n) {
 				left++
 			}
 		}

@@ -59,6 +59,16 @@ export function disksCard({ storage }, { search }) {
   return firstRows(storage, columns, matching(storage.value?.disks ?? [], search), "No disk matches.");
 }
 
+// codingLine says what an erasure-coded pool has encoded, and what that data survives.
+function codingLine({ coding: c }) {
+  const parts = [`${size(c.bytes)} encoded`, `${size(c.saved_bytes)} saved`, `${size(c.waiting_bytes)} waiting`];
+  if (c.objects > 0) {
+    const domains = c.failure_domain === "osd" ? "" : ` or ${c.spare_domains} of the ${c.failure_domain}s`;
+    parts.push(c.spare_osds < 0 ? "some of it cannot be read" : `survives the loss of ${c.spare_osds} of the OSDs${domains}`);
+  }
+  return h("p", `Erasure coding of ${c.pool} is ${c.profile}: ${parts.join(", ")}.`);
+}
+
 export function poolsCard({ storage }) {
   const columns = [
     ["Pool", "name", (p) => p.name],
@@ -68,7 +78,8 @@ export function poolsCard({ storage }) {
     ["Stored", "num", (p) => size(p.stored)],
     ["Available", "num", (p) => size(p.avail)],
   ];
-  return [title("Pools"), firstRows(storage, columns, storage.value?.pools ?? [], "There are no pools.")];
+  const pools = storage.value?.pools ?? [];
+  return [title("Pools"), firstRows(storage, columns, pools, "There are no pools."), ...pools.filter((p) => p.coding).map(codingLine)];
 }
 
 export function recoveryCard({ status }) {

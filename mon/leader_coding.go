@@ -1,0 +1,121 @@
+package mon
+
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// The maps do not say where shards are: each object does. The leader knows what the primaries report.
+
+// codingOf returns the report about a PG, or nil if its pool has never been coded. Counted is false
+// unless the report is complete and from the present primary.
+func (l *Leader) codingOf(pg wire.PGID) *wire.CodingStat {
+	if !l.state.OSD.Pools[pg.Pool].Coding.Used() {
+		return nil
+	}
+	s, report := l.pgStats[pg], wire.CodingStat{Holders: []wire.OSDID{}}
+	if s.Coding != nil {
+		report = *s.Coding
+	}
+	report.Counted = report.Counted && s.Interval == l.state.OSD.PGs[pg].Interval
+	return &report
+}
+
+// firstCoded returns the first coded PG whose report is incomplete, or matches.
+func (l *Leader) firstCoded(match func(*wire.CodingStat) bool) (wire.PGID, *wire.CodingStat) {
+	if m := l.state.OSD; m.UsesCoding() {
+		for _, pg := range m.PGIDs() {
+			if s := l.codingOf(pg); s != nil && (!s.Counted || match(s)) {
+				return pg, s
+			}
+		}
+	}
+	return wire.PGID{}, nil
+}
+
+func holdsAny(s *wire.CodingStat, osds []wire.OSDID) bool {
+	return s.Objects > 0 && slices.ContainsFunc(s.Holders, func(id wire.OSDID) bool { return slices.Contains(osds, id) })
+}
+
+// CheckShards refuses a change that gives up OSDs whose shards are still needed.
+func (l *Leader) CheckShards(c Change) error {
+	var osds []wire.OSDID
+	// The OSDs to be removed are down. Their shards can be rebuilt, unless too few others are up.
+	needs := func(s *wire.CodingStat) bool { return holdsAny(s, osds) && s.SpareOSDs < 0 }
+	advice := "start the OSDs that are down, or remove the files that `capstan fsck` names"
+	switch c := c.(type) {
+	case *OSDRemove:
+		osds = []wire.OSDID{c.ID}
+	case *ServerRemove:
+		osds = l.state.osdsOf(c.Name)
+	case *ServerStopDrained:
+		osds, advice = l.state.osdsOf(c.Servers...), "wait until they have moved"
+		needs = func(s *wire.CodingStat) bool { return holdsAny(s, osds) }
+	}
+	if len(osds) == 0 {
+		return nil
+	}
+	switch pg, s := l.firstCoded(needs); {
+	case s == nil:
+		return nil
+	case !s.Counted:
+		return refuse(EAGAIN, "pg %v has not reported yet where its shards are: try again", pg)
+	default:
+		return refuse(EAGAIN, "pg %v needs shards on osd %v: %s", pg, osds, advice)
+	}
+}
+
+// PoolCoding sums up the erasure coding of a pool. See wire.CodingStat for the figures.
+type PoolCoding struct {
+	Pool    string `json:"pool"`
+	Profile string `json:"profile"` // such as "4+2", or "off"
+	Domain  string `json:"failure_domain"`
+
+	Counted      bool   `json:"counted"`
+	Objects      uint64 `json:"objects"`
+	Bytes        uint64 `json:"bytes"`
+	ShardBytes   uint64 `json:"shard_bytes"`
+	SavedBytes   uint64 `json:"saved_bytes"` // compared with replicas
+	WaitingBytes uint64 `json:"waiting_bytes"`
+	Degraded     uint64 `json:"degraded"`
+	Misplaced    uint64 `json:"misplaced"`
+	Lost         uint64 `json:"lost"`
+	SpareOSDs    int32  `json:"spare_osds"`
+	SpareDomains int32  `json:"spare_domains"`
+	Waits        string `json:"waits,omitempty"`
+	Unplaceable  string `json:"unplaceable,omitempty"` // why the profile does not fit the cluster
+}
+
+func (l *Leader) poolCoding(pool clustermap.Pool) *PoolCoding {
+	if !pool.Coding.Used() {
+		return nil
+	}
+	layout := l.state.OSD.ShardLayout(pool.ID)
+	sum := &PoolCoding{Pool: pool.Name, Profile: pool.Coding.Profile(), Domain: layout.Domain.String(), Counted: true}
+	if pool.Coding.On() && layout.Places < pool.Coding.K+pool.Coding.M {
+		sum.Unplaceable = tooFewPlaces(pool, layout)
+	}
+	for num := range pool.PGNum {
+		s := l.codingOf(wire.PGID{Pool: pool.ID, Num: num})
+		if s.Objects > 0 && sum.Objects == 0 {
+			sum.SpareOSDs, sum.SpareDomains = s.SpareOSDs, s.SpareDomains
+		} else if s.Objects > 0 {
+			sum.SpareOSDs, sum.SpareDomains = min(sum.SpareOSDs, s.SpareOSDs), min(sum.SpareDomains, s.SpareDomains)
+		}
+		if sum.Waits == "" {
+			sum.Waits = s.Waits
+		}
+		sum.Counted = sum.Counted && s.Counted
+		sum.Objects += s.Objects
+		sum.Bytes += s.Bytes
+		sum.ShardBytes += s.ShardBytes
+		sum.WaitingBytes += s.WaitingBytes
+		sum.Degraded += s.Degraded
+		sum.Misplaced += s.Misplaced
+		sum.Lost += s.Lost
+	}
+	sum.SavedBytes = max(sum.Bytes*uint64(pool.Size), sum.ShardBytes) - sum.ShardBytes
+	return sum
+}
