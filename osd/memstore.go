@@ -324,7 +324,7 @@ func applyMemObj(p *memPG, ot *ObjTxn) {
 				at = stop
 			}
 		case wire.ObjSetXattr:
-			o.xattrs[m.Key] = m.Data
+			o.xattrs[m.Key] = bytes.Clone(m.Data)
 		case wire.ObjRmXattr:
 			delete(o.xattrs, m.Key)
 		case wire.ObjOmapSet:

@@ -221,7 +221,11 @@ func (w *World) spoil(n *node, id wire.PGID, name string) {
 		if k := (rotKey{id, name}); w.rotted[k].Less(st.Version) {
 			w.rotted[k] = st.Version // and what a crash may leave of it, which is older
 		}
-		if key == "" {
+		if w.coded != nil && id.Pool == w.coded.id { // holes cannot rot
+			for _, e := range x.store.Extents(id, name) {
+				x.store.DamageAt(id, name, e.Off, e.Len)
+			}
+		} else if key == "" {
 			x.store.Damage(id, name)
 		} else {
 			x.store.DamageOmap(id, name, key)

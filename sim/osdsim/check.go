@@ -38,6 +38,9 @@ func (w *World) committed(pg wire.PGID, h *wire.LogEntry) {
 	if w.watch[pg].Less(h.Version) {
 		w.watch[pg] = h.Version
 	}
+	if w.coded != nil && pg.Pool == w.coded.id {
+		return // its objects have many blocks, and a write leaves the damage in the others
+	}
 	// What commits is readable on every member that has it as its newest, unless it has rotted since. A
 	// write builds on no pair of the omap: one that rotted before stays what it was.
 	for _, mb := range w.mon.M.PGs[pg].InSync {

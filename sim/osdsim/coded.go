@@ -42,7 +42,7 @@ func (w *World) leanCoded() {
 	w.osds, w.nclients, w.room, w.rotAll = 5+w.fate.IntN(3), min(w.nclients, 2), 0, 0
 	w.weight[bFence], w.weight[bRoom] = 0, 0
 	w.weight[bCrash]++
-	w.faultTime = 12 * second
+	w.faultTime = 20 * second
 }
 
 func (w *World) addCodedPool() {
@@ -72,6 +72,11 @@ func (p *codedPool) set(c clustermap.Coding) {
 func (p *codedPool) chaos() {
 	w := p.w
 	if w.healed {
+		for _, id := range w.mon.M.OSDIDs() {
+			if o := w.mon.M.OSDs[id]; o.Reweight != 0 {
+				w.mon.now(&mon.OSDPlace{ID: id, In: o.In, Reweight: crush.One})
+			}
+		}
 		return
 	}
 	n, c := w.nodes[w.fate.IntN(len(w.nodes))], p.pool().Coding

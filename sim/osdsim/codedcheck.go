@@ -186,7 +186,7 @@ func (p *codedPool) final() {
 	if w.opt.Seed%5 != 0 {
 		p.set(p.profile)
 	}
-	for i := 0; i < 200 && w.err == nil && (i < 2 || p.unsettled() != ""); i++ {
+	for i := 0; i < 200 && w.err == nil && (i < 3 || p.unsettled() != ""); i++ {
 		for num := range p.pool().PGNum {
 			pg := wire.PGID{Pool: p.id, Num: num}
 			if primary := w.mon.M.PGs[pg].Primary; i%20 == 1 && primary != wire.NoOSD {

@@ -62,7 +62,7 @@ func (x *codedWriter) next() {
 	if w.healed {
 		return
 	}
-	rest := func() { w.after(w.between(ms, []int64{50 * ms, 300 * ms, 900 * ms}[w.fate.IntN(3)]), x.next) }
+	rest := func() { w.after(w.between(ms, []int64{50 * ms, 300 * ms, 2 * second}[w.fate.IntN(3)]), x.next) }
 	if _, made := x.c.m.PGs[wire.PGID{Pool: x.p.id}]; !made {
 		rest()
 		return

@@ -84,7 +84,11 @@ func (m *Mon) tick() {
 
 // message is what arrived from an OSD, or is lost when nobody leads: all of them are repeated.
 func (m *Mon) message(conn mon.ConnID, peer wire.Instance, msg wire.Message) {
-	m.step(mon.Message{From: conn, Peer: peer, Msg: msg})
+	ev := mon.Message{From: conn, Peer: peer, Msg: msg}
+	if m.w.opt.Code { // older OSDs would be barred
+		ev.Level = wire.CurrentLevel
+	}
+	m.step(ev)
 }
 
 func (m *Mon) step(ev mon.Event) {

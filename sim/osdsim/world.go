@@ -506,6 +506,9 @@ func (n *node) fetch(f osd.Fetch) {
 		late = w.between(20*ms, second)
 	}
 	if f.Background {
+		if w.opt.Code && w.dice(0.9) { // otherwise the scheduler would admit few encodings
+			late /= 20
+		}
 		n.job(f, late)
 		return
 	}
@@ -524,7 +527,7 @@ func (n *node) fetch(f osd.Fetch) {
 					l.Drop()
 					continue
 				}
-				b, crc, err := l.Fetch(nil)
+				b, crc, err := l.Fetch(func(n int) []byte { return bytes.Repeat([]byte{0xdd}, n) })
 				if err != nil {
 					ev.Bad = true
 					w.res.FetchedBad++

@@ -10,11 +10,10 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// After a sweep, a holder rests for restFactor times as long as it took, within these limits.
+// After a sweep, a holder rests in proportion to the batches that it has read.
 const (
-	restFactor = 50
-	minRestNs  = 5e9
-	maxRestNs  = 24 * 3600e9
+	restPerBatchNs = 5e9
+	maxRestNs      = 24 * 3600e9
 )
 
 // sweeper finds the shards whose deletion was lost or never sent, as after a crash during encoding.
@@ -24,7 +23,7 @@ type sweeper struct {
 	left    []uint32 // of this sweep
 	cursor  string   // in left[0]
 	reading bool
-	beganAt int64
+	batches int64 // of this sweep
 	nextAt  int64
 }
 
@@ -57,9 +56,10 @@ func (h *Holder) Tick() {
 		if h.env.Now < s.nextAt && !slices.ContainsFunc(s.pools, h.env.Map.PoolGone) {
 			return
 		}
-		s.left, s.beganAt = slices.Clone(s.pools), h.env.Now
+		s.left, s.batches = slices.Clone(s.pools), 0
 	}
 	s.reading = true
+	s.batches++
 	pool, after := s.left[0], s.cursor
 	var batch []wire.ObjVersion
 	h.lane.Read(sched.Deletion, func() {
@@ -76,7 +76,7 @@ func (h *Holder) Tick() {
 			return
 		}
 		s.left, s.cursor = s.left[1:], ""
-		s.nextAt = h.env.Now + min(max(restFactor*(h.env.Now-s.beganAt), minRestNs), maxRestNs)
+		s.nextAt = h.env.Now + min(s.batches*restPerBatchNs, maxRestNs)
 	})
 }
 
