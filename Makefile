@@ -131,7 +131,7 @@ FAULTS_RUN = CAPSTAN_FAULTS=1 CAPSTAN_BIN=$${CAPSTAN_BIN:-$(CURDIR)/bin/capstan}
 faults-binaries: build
 	$(GO) test -vet=off -c -o bin/faults.test ./integration/faults
 
-faults: faults-binaries ## kills, pauses, partitions, full disks and power loss under checkers; CYCLES=n SEED=n JOBS=clusters FAULTS=regexp
+faults: faults-binaries ## kills, pauses, partitions, full disks and power loss under checkers; CYCLES=n CODED_CYCLES=n SEED=n JOBS=clusters FAULTS=regexp
 	$(FAULTS_RUN) '^TestFaults$$'
 
 fault-times: faults-binaries ## how long applications pause for each fault; ROWS="1 2b" N=rounds JOBS=clusters

@@ -70,7 +70,7 @@ func runDifferential(t *testing.T, a, b, local string, servers []int, only ...st
 	const maxReports = 3 // for each profile
 	from, scale := differSetting(t, "FROM", 1), max(1, differSetting(t, "SCALE", 1))
 	for _, profile := range differ.Profiles {
-		if len(only) > 0 && !slices.Contains(only, profile.Name) {
+		if (len(only) > 0 || profile.OnRequest) && !slices.Contains(only, profile.Name) {
 			continue
 		}
 		t.Run(profile.Name, func(t *testing.T) {

@@ -193,13 +193,24 @@ func TestFaults(t *testing.T) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
 			t.Logf("to repeat: make faults SEED=%d CYCLES=%d FAULTS='%s'", seed, cycles, only)
-			runCycles(t, uint64(seed), cycles, slices.Clone(kinds))
+			runCycles(t, uint64(seed), cycles, slices.Clone(kinds), false)
+		})
+	}
+	// It runs before the others. Its data pool encodes whatever rests.
+	if coded := number(t, "CODED_CYCLES", 3); coded > 0 {
+		t.Run("coded", func(t *testing.T) {
+			t.Logf("to repeat: make faults SEED=%d CODED_CYCLES=%d FAULTS='%s'", first, coded, only)
+			runCycles(t, uint64(first), coded, slices.Clone(kinds), true)
 		})
 	}
 }
 
-func runCycles(t *testing.T, seed uint64, cycles int, kinds []fault) {
+func runCycles(t *testing.T, seed uint64, cycles int, kinds []fault, coded bool) {
 	cl := newCluster(t, options{disks: true, mount: "-o restart", ranks: 1 + int(seed%2), limit: time.Duration(5+cycles) * time.Minute})
+	if coded {
+		cl.admin.Must("capstan config set ec_after 1ms && capstan pool set data ec 2+1")
+		defer func() { t.Log(cl.admin.Must("capstan df")) }()
+	}
 	c := cycle{startCheckers(cl, seed), rand.New(rand.NewPCG(seed, 0))}
 	for n := range cycles {
 		if n%len(kinds) == 0 {

@@ -60,6 +60,9 @@ func (w *World) addCodedPool() {
 		p.addWriter(i)
 	}
 	w.after(second, p.chaos)
+	if w.opt.Filler > 0 {
+		w.after(second, p.fill)
+	}
 }
 
 func (p *codedPool) pool() clustermap.Pool { return p.w.mon.M.Pools[p.id] }

@@ -75,3 +75,18 @@ func TestSeededCodingFaultsAreCaught(t *testing.T) {
 		})
 	}
 }
+
+// Walks and sweeps go on beyond their first batch.
+func TestACodedPoolOfManyObjects(t *testing.T) {
+	if raceEnabled {
+		t.Skip("too slow, and it has one thread")
+	}
+	const objects = 600
+	var r Result
+	if err := Run(Options{Seed: number(t, "CAPSTAN_SIM_FROM", 1), Class: "moves", Code: true, Drain: true, Filler: objects, Result: &r}); err != nil {
+		t.Fatal(err)
+	}
+	if r.Encoded < objects {
+		t.Errorf("%d of %d objects were encoded", r.Encoded, objects)
+	}
+}

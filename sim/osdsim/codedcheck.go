@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
+	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/osd"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -72,10 +74,8 @@ func (s watchedStore) Submit(t *osd.Txn, done func(error)) {
 
 func (p *codedPool) deleting(n *node, shard string) {
 	p.deleted[shard] = true
-	for object, m := range p.current {
-		if slices.Contains(m.names(object), shard) {
-			p.w.fail("EC4: osd.%d deletes %s, which the committed map names", n.id, shard)
-		}
+	if object, _, _ := strings.Cut(shard, "#"); slices.Contains(p.current[object].names(object), shard) {
+		p.w.fail("EC4: osd.%d deletes %s, which the committed map names", n.id, shard)
 	}
 }
 
@@ -207,6 +207,22 @@ func (p *codedPool) final() {
 	}
 	if left > 0 {
 		w.fail("EC6: the last reads of the coded pool are not answered\n%s", w.states())
+	}
+	if w.opt.Seed%4 == 0 && w.err == nil {
+		p.remove()
+	}
+}
+
+// remove removes the pool, after which no OSD may keep anything of it.
+func (p *codedPool) remove() {
+	w := p.w
+	clear(p.current)
+	w.mon.now(&mon.PoolRemove{Name: codedName, ID: p.id})
+	w.runFor(10 * second)
+	for _, n := range w.nodes {
+		if !n.gone && slices.ContainsFunc(n.store.PGs(), func(pg wire.PGID) bool { return pg.Pool&^shardPool == p.id }) {
+			w.fail("EC8: the pool was removed, and osd.%d has the PGs %v", n.id, n.store.PGs())
+		}
 	}
 }
 

@@ -39,6 +39,17 @@ func (p *codedPool) addWriter(i int) {
 	p.w.after(100*ms, x.next)
 }
 
+// fill writes more objects than a walk or a sweep takes in one batch.
+func (p *codedPool) fill() {
+	c := p.w.addClient(99)
+	c.stop, c.pool, c.slow = true, p.id, 5*ms
+	for i := range p.w.opt.Filler {
+		x := &codedWriter{p: p, c: c, name: fmt.Sprintf("filler%d", i)}
+		p.writers = append(p.writers, x)
+		p.w.after(int64(i)*5*ms, func() { x.change(func() {}, wire.ObjOp{Kind: wire.ObjWriteFull, Data: x.bytes(4 * blockBytes)}) })
+	}
+}
+
 func (x *codedWriter) bytes(n uint64) []byte {
 	b, seed := make([]byte, n), x.p.w.fate.Uint64()
 	for i := range b {

@@ -24,6 +24,7 @@ type Options struct {
 	Drain     bool // an operator drains an OSD and removes it (drain.go)
 	Remove    bool // an operator removes a pool (poolrm.go)
 	Code      bool // a second pool is erasure-coded (coded.go)
+	Filler    int  // objects of that pool that are written only once
 	Verbose   func(format string, args ...any)
 	Result    *Result   // filled in when not nil
 	Trace     io.Writer // gets all effects and transactions of all OSDs, one line each

@@ -38,6 +38,7 @@ var calls = map[string]func(*call) error{
 
 	"lstat":       func(c *call) error { return c.statx(cwd, c.path()) },
 	"fstat":       func(c *call) error { return c.statx(c.fd(), "") },
+	"rest":        func(*call) error { time.Sleep(150 * time.Millisecond); return nil },
 	"await-atime": (*call).awaitAtime,
 	"access":      func(c *call) error { return unix.Access(c.path(), c.Mode) },
 	"chmod":       func(c *call) error { return unix.Chmod(c.path(), c.Mode) },

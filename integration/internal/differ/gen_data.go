@@ -3,7 +3,21 @@ package differ
 import "golang.org/x/sys/unix"
 
 // data writes, appends to, truncates and punches a file with two names. Half of the files are sparse.
-func (g *generator) data() {
+func (g *generator) data() { g.dataSteps(func() {}) }
+
+// restingData is data for an erasure-coded pool. Now and then the file is filled, synced and left
+// alone for long enough to be encoded.
+func (g *generator) restingData() {
+	steps := 0
+	g.dataSteps(func() {
+		if steps++; steps%6 == 1 {
+			g.add(g.root(), open(0, "f", unix.O_RDWR, 0), step{Op: "pwrite", Len: 160<<10 + g.Int64N(9000), Fill: g.fill()},
+				step{Op: "fsync"}, step{Op: "close"}, step{Op: "rest"})
+		}
+	})
+}
+
+func (g *generator) dataSteps(beforeEach func()) {
 	const punch = unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE
 	edges := []int64{0, pageBytes, 16 * pageBytes}
 	if g.oneIn(2) {
@@ -17,6 +31,7 @@ func (g *generator) data() {
 	isOpen := [2][3]bool{}
 	a := g.root()
 	for range 60 {
+		beforeEach()
 		if g.oneIn(2) {
 			a = g.root()
 		}

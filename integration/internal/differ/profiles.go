@@ -6,8 +6,9 @@ import (
 
 // Profile is a family of programs.
 type Profile struct {
-	Name     string
-	Programs int // how many make a run of a few seconds
+	Name      string
+	Programs  int  // how many make a run of a few seconds
+	OnRequest bool // it only runs if a test names it
 
 	build   func(*generator)
 	timed   bool // in every other program, so that the rest run at full speed
@@ -21,6 +22,7 @@ var Profiles = []Profile{
 	{Name: "races", Programs: 100, build: (*generator).race},
 	{Name: "cwd", Programs: 4, build: (*generator).workingDirectory},
 	{Name: "data", Programs: 6, build: (*generator).data, timed: true, shrinks: true},
+	{Name: "resting", Programs: 3, OnRequest: true, build: (*generator).restingData, shrinks: true},
 	{Name: "atime", Programs: 2, build: (*generator).accessTime},
 	{Name: "mmap", Programs: 8, build: (*generator).mappings},
 	{Name: "locks", Programs: 10, build: (*generator).locks, shrinks: true},
