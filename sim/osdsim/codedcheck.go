@@ -253,7 +253,7 @@ func (p *codedPool) unsettled() string {
 		}
 	}
 	for _, s := range p.reports() {
-		if s == nil || !s.Counted || s.Degraded+s.Misplaced+s.Lost > 0 || s.WaitingBytes > 0 && w.res.Rot == 0 {
+		if s == nil || !s.Counted || s.Degraded+s.Misplaced+s.Lost > 0 || s.WaitingBytes > 0 {
 			return fmt.Sprintf("a primary reports %+v", s)
 		}
 		objects -= s.Objects

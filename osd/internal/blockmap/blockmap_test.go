@@ -24,7 +24,11 @@ func sample() *Map {
 }
 
 func TestTheStoredRecordNeverChanges(t *testing.T) {
-	const golden = "GOLDEN"
+	const golden = "01969203070201cd506493" +
+		"939200c41000000000000000000000000000000000920308ce00c0ffee" +
+		"939201c41001000000000000000000000000000000920309ce00c0ffee" +
+		"939202c4100200000000000000000000000000000092030ace00c0ffee" +
+		"c4013b"
 	if got := hex.EncodeToString(sample().Step().Data); got != golden {
 		t.Errorf("the record is %s", got)
 	}
