@@ -30,6 +30,7 @@ func Run() {
 	writes := rig.Count("writes", 200, "synced 4 KiB writes in each state")
 	w := rig.Setup()
 	b := &bench{w.Up("--osds", "6", "--osd-size", fmt.Sprint(*size+256, "MiB"), "--balance-every", "0"), *size * mib, *writes}
+	time.Sleep(5 * time.Second) // while the PGs move to the OSDs that booted last, leaving copies behind
 	f := rig.Get(os.Create(b.c.Mount() + "/file"))
 	rig.Get(io.CopyN(f, rand.Reader, int64(b.bytes)))
 	rig.Must(errors.Join(f.Sync(), f.Close()))
