@@ -175,10 +175,11 @@ func (h *Holder) storedCRC(pg wire.PGID, name string) (uint32, bool) {
 // OnGet reads or checks a shard.
 func (h *Holder) OnGet(from wire.OSDID, m *wire.ShardGet) {
 	class, l := sched.Scrub, &h.background
-	if m.Use == wire.ShardForClient {
+	switch m.Use {
+	case wire.ShardForClient:
 		class, l = sched.Urgent, &h.clients
 		h.Disk.ClientOp()
-	} else if m.Use == wire.ShardForCopy {
+	case wire.ShardForCopy:
 		class = sched.CopyRead
 	}
 	answer := h.admit(request{from, m.Seq}, l, min(m.Len, wire.MaxObjectBytes))
