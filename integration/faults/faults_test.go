@@ -197,12 +197,11 @@ func TestFaults(t *testing.T) {
 		})
 	}
 	// It runs before the others. Its data pool encodes whatever rests.
-	if coded := number(t, "CODED_CYCLES", 3); coded > 0 {
-		t.Run("coded", func(t *testing.T) {
-			t.Logf("to repeat: make faults SEED=%d CODED_CYCLES=%d FAULTS='%s'", first, coded, only)
-			runCycles(t, uint64(first), coded, slices.Clone(kinds), true)
-		})
-	}
+	t.Run("coded", func(t *testing.T) {
+		coded := number(t, "CODED_CYCLES", 3)
+		t.Logf("to repeat: make faults SEED=%d CODED_CYCLES=%d FAULTS='%s'", first, coded, only)
+		runCycles(t, uint64(first), coded, slices.Clone(kinds), true)
+	})
 }
 
 func runCycles(t *testing.T, seed uint64, cycles int, kinds []fault, coded bool) {
