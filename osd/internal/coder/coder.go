@@ -48,7 +48,6 @@ type Coder struct {
 	lastID    wire.Version
 	task      *task
 	pause     backoff // after holders have refused shards, or have not answered
-	logging   bool    // the entry that is being logged is the task's
 
 	epoch   wire.Epoch   // for which wanted was computed
 	wanted  []wire.OSDID // the PG's holders
@@ -177,7 +176,7 @@ func (c *Coder) Changed(name string, before Before) {
 	}
 	c.noteDropped(name, before.state.blocks, after.blocks)
 	c.updateDamage(name, after.blocks)
-	if after.conversion != none && !c.logging {
+	if after.conversion != none { // also after a task, since the profile may have changed during it
 		c.resting.touch(name, c.env.Now, c.Log.Last())
 	}
 }

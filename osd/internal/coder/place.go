@@ -74,9 +74,7 @@ func (c *Coder) move(t *task, m *blockmap.Map) {
 			if now := c.stateOf(t.name); now.blocks != nil && slices.Equal(now.blocks.Shards, m.Shards) {
 				c.scrub.Mended += uint64(c.mends(t.name, next))
 				now.blocks.Shards = next
-				if c.log(t, now.blocks.Step()); now.conversion != none { // a walk would take it for written
-					c.resting.touch(t.name, c.env.Now, c.Log.Last())
-				}
+				c.log(t, now.blocks.Step())
 			}
 			return true
 		})

@@ -154,9 +154,7 @@ func (c *Coder) log(t *task, muts ...wire.ObjOp) {
 	if t.walk != nil {
 		t.walk.progress = true
 	}
-	c.logging = true
 	c.Append(t.name, muts)
-	c.logging = false
 }
 
 // finish ends a task, and deletes the shards that it has placed in vain.
