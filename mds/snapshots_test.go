@@ -53,7 +53,7 @@ func TestIsnapFreezesAllRanks(t *testing.T) {
 func TestRestingDirectoriesAreStoredAheadOfASnapshot(t *testing.T) {
 	rk := newRanks(t, 1, 1)
 	u, w := rk.user(), rk.w[0]
-	w.cfg.SegmentBytes, w.cfg.Create = 1 << 20, false // so that the journal does not expire
+	w.cfg.SegmentBytes, w.cfg.Create = 1<<20, false // so that the journal does not expire
 	w.crash()
 	w.restart()
 	resting, busy := u.mkdir(root, "resting"), u.mkdir(root, "busy")
