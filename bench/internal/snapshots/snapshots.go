@@ -49,6 +49,7 @@ func Run() {
 			})
 		}
 	}, func(p rig.Peer) {
+		p.Up()
 		fmt.Print("CephFS: ")
 		bench{dir: p.Dir + "/mnt-a", files: *files, rounds: *rounds}.remove()
 	})
