@@ -99,7 +99,7 @@ func (w *World) placed() error {
 	for _, n := range w.nodes {
 		for _, pg := range n.store.PGs() {
 			for _, ob := range n.store.ListObjects(pg, "", 1000) {
-				if at := w.mon.M.PGOf(wire.ObjectID{Pool: pg.Pool, Name: ob.Name}); at != pg && pg.Pool&shardPool == 0 {
+				if at := w.mon.M.PGOf(wire.ObjectID{Pool: pg.Pool, Name: ob.Name}); at != pg && pg.Pool&shardPool == 0 && !n.gone {
 					return fmt.Errorf("split: osd.%d keeps %s in pg %v, and it belongs to %v", n.id, ob.Name, pg, at)
 				}
 			}
