@@ -23,6 +23,7 @@ import (
 
 // Random changes run on two mounts and on ext4. Each snapshot must equal ext4 at that moment, and a
 // mirror, a restore and a clone must equal their snapshot. The seeds are those of TestDifferential.
+// Odd ones migrate directories. Every fourth uses larger, striped files in an erasure-coded pool, with keys.
 func TestLongSnapshotsMatchExt4(t *testing.T) {
 	from := differSetting(t, "FROM", 1)
 	for seed := from; seed < from+differSetting(t, "SCALE", 1); seed++ {
@@ -30,10 +31,12 @@ func TestLongSnapshotsMatchExt4(t *testing.T) {
 			opts := []harness.Option{harness.Args("--mds-dir-split", "100"), harness.Limit(15 * time.Minute)}
 			if seed%2 == 1 {
 				opts = append(opts, harness.Among(3))
+			} else if seed%4 == 0 {
+				opts = append(opts, harness.Secure())
 			}
 			c := snapCluster(t, opts...)
 			r := &randomTree{t: t, c: c, rng: rand.New(rand.NewPCG(seed, 37)), local: mkdir(t, ext4Dir(t)+"/top"),
-				mounts: [2]string{mkdir(t, c.Mount()+"/top"), c.Mount() + "/top"}}
+				mounts: [2]string{mkdir(t, c.Mount()+"/top"), c.Mount() + "/top"}, coded: seed%4 == 0}
 			r.run()
 		})
 	}
@@ -46,6 +49,7 @@ type randomTree struct {
 	rng    *rand.Rand
 	local  string
 	mounts [2]string
+	coded  bool
 	taken  []expectedSnapshot
 }
 
@@ -57,8 +61,13 @@ type expectedSnapshot struct {
 func (r *randomTree) mount() string { return r.mounts[r.rng.IntN(2)] }
 
 func (r *randomTree) run() {
-	t, rounds := r.t, 8
-	must(t, unix.Setxattr(r.mounts[0], wire.DirLayoutXattr, []byte("stripe_unit=65536 object_size=65536"), 0))
+	t, rounds, layout := r.t, 8, "stripe_unit=65536 object_size=65536"
+	if r.coded {
+		layout = "stripe_unit=65536 stripe_count=2 object_size=262144"
+		r.c.Must("config", "set", "ec_after", "1ms")
+		r.c.Must("pool", "set", "data", "ec", "2+1")
+	}
+	must(t, unix.Setxattr(r.mounts[0], wire.DirLayoutXattr, []byte(layout), 0))
 	sh(t, r.local, `mkdir in out "$1"/in "$1"/out`, r.mounts[0])
 	mirror := filepath.Dir(r.mounts[1]) + "/mirror"
 	for round := range rounds {
@@ -72,6 +81,9 @@ func (r *randomTree) run() {
 		r.c.Must("mirror", r.mounts[0]+"/in", mirror)
 		r.same(describeTree(t, mirror, true), describeTree(t, r.mount()+s.path, true))
 		r.useOldSnapshot(round)
+	}
+	if r.coded {
+		awaitCoding(t, r.c, "all is encoded", encodedAtLeast(1<<20))
 	}
 	fresh := r.c.Mount() + "/top"
 	for _, s := range r.taken {
@@ -164,6 +176,9 @@ func (r *randomTree) choose() (what string, call func(top string) error) {
 	file := pick(append(files, fresh))
 	movable := pick(append(slices.DeleteFunc(dirs, func(d string) bool { return d == "/in" || d == "/out" }), file))
 	off, size, value := r.rng.Int64N(1<<r.rng.IntN(19)), 1+r.rng.IntN(1<<r.rng.IntN(18)), byte(1+r.rng.IntN(255))
+	if r.coded && value%2 == 0 {
+		size += 600_000
+	}
 	edit := func(name string, change func(*os.File) error) func(string) error {
 		return func(top string) error {
 			f, err := os.OpenFile(top+name, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o644)
