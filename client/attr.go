@@ -2,7 +2,6 @@ package client
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"syscall"
 
@@ -100,13 +99,7 @@ func (c *Client) Getxattr(k *Caller, ino wire.Ino, name string) ([]byte, error) 
 	case strings.HasPrefix(name, namespace.Virtual) && InSnapshot(ino):
 		return viewed(c, k, ino, func(o *op.Op, ino wire.Ino) ([]byte, error) { return c.snaps.Vxattr(o, ino, name) })
 	case strings.HasPrefix(name, namespace.Virtual):
-		return named(c, k, ino, func(o *op.Op, _ *inode.Inode) ([]byte, error) {
-			m, err := c.requests.Ask(o, &wire.Request{Op: wire.OpGetvxattr, Ino: ino, Xname: name})
-			if err != nil {
-				return nil, err
-			}
-			return slices.Clone(m.Value), nil
-		})
+		return named(c, k, ino, func(o *op.Op, in *inode.Inode) ([]byte, error) { return c.names.Vxattr(o, in, name) })
 	}
 	all, err := c.xattrs(k, ino)
 	if err != nil {

@@ -37,7 +37,7 @@ func (m *Model) Changes() (out []Change) {
 		}
 		obj := wire.ObjectID{Pool: m.p.MetaPool, Name: mds.DirObjectName(d.ino)}
 		c := Change{Object: obj}
-		last := Change{Object: obj, Xattrs: []wire.KV{{Key: mds.HeaderXattr, Val: mds.EncodeRecord(&d.hdr)}}}
+		last := Change{Object: obj, Xattrs: mds.HeaderXattrs(&d.hdr)}
 		size := 0
 		for _, n := range sortedNames(d) {
 			if n.null() {

@@ -17,11 +17,12 @@ type totals struct {
 	Names, Subdirs  uint64
 	Rstat           mds.NestRecord
 	Version, Change uint64 // the highest
+	Owners          uint64 // the digest of their shares
 }
 
 // totalsOf is what a name adds to its directory, unless it is that of another rank's directory.
 func totalsOf(rec *mds.DentryRecord) totals {
-	t := totals{Names: 1, Version: rec.Version}
+	t := totals{Names: 1, Version: rec.Version, Owners: shareOf(rec).Digest()}
 	if rec.Type == modeDir {
 		t.Subdirs = 1
 	}
@@ -42,13 +43,14 @@ func totalsOf(rec *mds.DentryRecord) totals {
 func (t *totals) add(o totals) {
 	t.Names, t.Subdirs = t.Names+o.Names, t.Subdirs+o.Subdirs
 	t.Version, t.Change = max(t.Version, o.Version), max(t.Change, o.Change)
+	t.Owners += o.Owners
 	addSums(&t.Rstat, o.Rstat)
 }
 
 // subtract may precede the add that it undoes, since the counts wrap around. It leaves the maxima.
 func (t *totals) subtract(o totals) {
 	r := o.Rstat
-	t.add(totals{Names: -o.Names, Subdirs: -o.Subdirs, Rstat: mds.NestRecord{RBytes: -r.RBytes, RFiles: -r.RFiles,
+	t.add(totals{Names: -o.Names, Subdirs: -o.Subdirs, Owners: -o.Owners, Rstat: mds.NestRecord{RBytes: -r.RBytes, RFiles: -r.RFiles,
 		RSubdirs: -r.RSubdirs, RXattrBytes: -r.RXattrBytes, RLinks: -r.RLinks}})
 }
 

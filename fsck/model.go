@@ -178,7 +178,7 @@ func (m *Model) Header(ino wire.Ino, xattrs []wire.KV) {
 
 func (d *dir) header(h mds.HeaderRecord) {
 	if !d.hasHdr || h.Version > d.hdr.Version {
-		d.hdr, d.hasHdr = h, true
+		d.hdr, d.hasHdr = completed(h, &d.hdr), true
 	}
 }
 

@@ -75,7 +75,7 @@ func (p *dirPass) take(key uint64, fact []byte) (err error) {
 func (c *contents) offer(b []byte) error {
 	h, err := mds.DecodeHeaderBytes(b)
 	if c.Header == nil || h.Version > c.Header.Version {
-		c.Header = &h
+		c.Header = new(completed(h, c.Header))
 	}
 	return err
 }

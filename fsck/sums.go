@@ -23,12 +23,16 @@ func nestOf(in *mds.InodeRecord) mds.NestRecord {
 }
 
 func chargeOf(in *mds.InodeRecord) mds.NestRecord {
-	return mds.NestRecord{RBytes: in.Size, RFiles: 1, RCtime: in.Ctime, RXattrBytes: uint64(in.XattrBytes), RLinks: uint64(in.Links)}
+	n := mds.NestRecord{RBytes: in.Size, RFiles: 1, RCtime: in.Ctime, RXattrBytes: uint64(in.XattrBytes), RLinks: uint64(in.Links)}
+	if in.ChargesOwners {
+		n.Owners = mds.OwnerShare(in)
+	}
+	return n
 }
 
 // chargeIn is the part of a file's statistics that its charged name stores.
 func chargeIn(n mds.NestRecord) mds.ChargeRecord {
-	return mds.ChargeRecord{Bytes: n.RBytes, XattrBytes: n.RXattrBytes, Links: n.RLinks}
+	return mds.ChargeRecord{Bytes: n.RBytes, XattrBytes: n.RXattrBytes, Links: n.RLinks, Owners: n.Owners}
 }
 
 func addSums(s *mds.NestRecord, c mds.NestRecord) {
@@ -40,7 +44,8 @@ func addSums(s *mds.NestRecord, c mds.NestRecord) {
 // sumOf is what d's names count for; false: one cannot be read.
 func (m *Model) sumOf(d *dir) (s mds.NestRecord, ok bool) {
 	s = d.foldedAll().Rstat
-	s.RChange = d.hdr.RChange // it is no sum
+	s.RChange = d.hdr.RChange        // it is no sum
+	s.Owners = outwardOwners(&d.hdr) // ownersAgree checks it
 	if h := m.homes[d.ino]; len(h) > 0 {
 		s.RXattrBytes += uint64(h[0].rec.Inode.XattrBytes)
 	}
@@ -80,7 +85,7 @@ func (m *Model) sumOf(d *dir) (s mds.NestRecord, ok bool) {
 func sumsOf(d *dir) mds.NestRecord {
 	h := &d.hdr
 	return mds.NestRecord{RBytes: h.RBytes, RFiles: h.RFiles, RSubdirs: h.RSubdirs, RCtime: h.RCtime,
-		RChange: h.RChange, RXattrBytes: h.RXattrBytes, RLinks: h.RLinks}
+		RChange: h.RChange, RXattrBytes: h.RXattrBytes, RLinks: h.RLinks, Owners: outwardOwners(h)}
 }
 
 // counted reports whether d is a directory of the tree, whose sums count.
@@ -111,6 +116,8 @@ func (m *Model) checkSums() {
 		sum.RCtime = wire.MaxTime(sum.RCtime, has.RCtime) // what changed last may be gone
 		if has != sum {
 			m.find(RstatSums, d.ino.String(), m.pathOf(d.ino), bySettling, "its header counts %v; its names %v", &has, &sum)
+		} else if !m.ownersAgree(d) {
+			m.find(RstatSums, d.ino.String(), m.pathOf(d.ino), bySettling, "its usage by user and group differs from that of its entries")
 		}
 		if h := m.homes[d.ino][0]; d.ino != wire.RootIno && d.of == nil && nestOf(h.rec.Inode) != has && !d.journal && !m.owing[d.ino] {
 			above := nestOf(h.rec.Inode)
@@ -192,7 +199,8 @@ func (m *Model) settle() {
 		if !readable || !m.counted(d) {
 			continue
 		}
-		sum.RCtime = wire.MaxTime(sum.RCtime, d.hdr.RCtime)
+		m.settleOwners(d)
+		sum.RCtime, sum.Owners = wire.MaxTime(sum.RCtime, d.hdr.RCtime), outwardOwners(&d.hdr)
 		if sumsOf(d) != sum || changed[d.ino] {
 			sum.RChange += min(sum.RChange, 1) // 0 stays, for older versions
 			d.hdr.RChange, d.hdr.RXattrBytes, d.hdr.RLinks = sum.RChange, sum.RXattrBytes, sum.RLinks

@@ -32,5 +32,6 @@ func (r cacheHost) WatchLoner(in *cache.Inode, at int64) { r.caps.WatchLoner(in,
 
 func (r cacheHost) Loaded(in *cache.Inode) {
 	r.placer.Loaded(in)
+	r.quotas.Census.Watch(in)
 	r.caps.Sizes.Loaded(in)
 }

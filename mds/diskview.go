@@ -1,6 +1,7 @@
 package mds
 
 import (
+	"github.com/capstan-fs/capstan/internal/base/owners"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -61,6 +62,8 @@ type inodeRoom struct {
 	XattrBytes uint32 `wire:"optional,3"`
 	Links      uint32 `wire:"optional,3"`
 	Edited     bool   `wire:"optional,3"`
+
+	ChargesOwners bool `wire:"optional,3"`
 }
 
 type inodeDisk struct {
@@ -98,6 +101,9 @@ type headerRec struct {
 	Frags uint32
 	From  wire.Ino
 	Whole bool
+
+	OwnerMode   owners.Mode `wire:"optional,3"`
+	OwnersDelta bool        `wire:"optional,3"`
 }
 
 type entryRec struct {

@@ -3,6 +3,7 @@ package mds
 import (
 	"github.com/capstan-fs/capstan/mds/internal/ancestry"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/census"
 	"github.com/capstan-fs/capstan/mds/internal/crossrank"
 	"github.com/capstan-fs/capstan/mds/internal/guard"
 	"github.com/capstan-fs/capstan/mds/internal/layout"
@@ -44,7 +45,15 @@ func (r *Rank) unlinked(in, dir *cache.Inode) {
 
 func (r *Rank) initQuotas() {
 	r.quotas = quota.New(quota.Deps{Env: &r.env, Sessions: r.sessions, Subtrees: r.subtrees, Peers: r.peers,
-		Updates: r.updates, ReadStats: r.stats.Read, PeekStats: r.stats.Peek})
+		Updates: r.updates, ReadStats: r.stats.Read, PeekStats: r.stats.Peek, Stats: r.stats,
+		Census: census.New(census.Deps{Locator: r.locator, Log: &r.log, Peers: r.peers, Stats: r.stats})})
+	r.stats.Propagating = r.quotas.Census.Review
+	for _, name := range []string{wire.QuotaAccountingXattr, wire.QuotaGraceXattr, wire.QuotaLimitsXattr} {
+		get := func(in *cache.Inode) string { return r.quotas.PolicyXattr(in, name) }
+		r.ops.AddVxattr(name, ops.Vxattr{Get: get, Set: r.quotas.SetPolicy()})
+	}
+	summary := func(in *cache.Inode) string { return quota.Summary(in, r.replicas.Ancestors.Path(in)) }
+	r.ops.AddVxattr(wire.QuotaDirXattr, ops.Vxattr{Get: summary})
 	r.requests.Register(wire.OpQuota, r.quotas)
 	for _, name := range []string{wire.QuotaBytesXattr, wire.QuotaFilesXattr} {
 		get := func(in *cache.Inode) string { return string(quota.Xattr(in, name)) }

@@ -27,11 +27,14 @@ func (r *Rank) fromPeer(ev *Event) {
 		return
 	}
 	starts := replica.Starts(ev.Msg)
-	switch ev.Msg.(type) {
+	switch m := ev.Msg.(type) {
 	case *wire.RankLoad, *wire.MoveDir, *wire.SpreadDir, *wire.MoveEnded: // these may be lost
 		if r.env.Active() && !r.placer.Handle(ev.Rank, ev.Msg) {
 			r.balancer.Handle(ev.Rank, ev.Msg)
 		}
+		return
+	case *wire.CountOwners: // so may this
+		r.quotas.Census.OnMessage(m)
 		return
 	case *wire.Export, *wire.GiveBack, *wire.Sums, *wire.HandOn, *wire.Prepare, *wire.Climb, *wire.Charge, *wire.SnapRound:
 		starts = true

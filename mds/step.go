@@ -134,6 +134,7 @@ func (r *Rank) background() {
 		r.cuts.Run(r.log.Durable())
 		r.settle()
 	}
+	r.quotas.Census.Run()
 	r.settleIf(r.stats.Run())
 	r.runSnapshots()
 	r.migrator.Trim()

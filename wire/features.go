@@ -17,4 +17,5 @@ const (
 	ClientVacate                                  // reads Recall.Vacate
 	ClientDiskCache                               // wants InodeStat.ContentVersion
 	ClientSnapshots                               // reads Cap.Keep and InodeStat.Origins
+	ClientOwners                                  // obeys the limits of users and groups, and lets only administrators set them
 )

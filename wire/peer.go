@@ -137,6 +137,7 @@ type Sums struct {
 	Change     uint64 `wire:"optional,3"` // rises with every change in the subtree
 	XattrBytes uint64 `wire:"optional,3"`
 	Links      uint64 `wire:"optional,3"` // beyond the first of each file
+	Owners     string `wire:"optional,3"` // usage by owner, as it is stored
 }
 
 // SumsTaken answers Sums.

@@ -61,6 +61,10 @@ type QuotaRequest struct {
 	Join bool `wire:"optional,3"`
 	// Uncounted adds that the client has usage for which it has spent no allowance of this rank.
 	Uncounted bool `wire:"optional,3"`
+	// Owner selects the quota of a user or group in the directory, in place of its own.
+	Owner Owner `wire:"optional,3"`
+	// Report asks for the usage by owner.
+	Report *OwnerQuery `wire:"optional,3"`
 }
 
 // QuotaReply describes a directory's quota.
@@ -70,6 +74,9 @@ type QuotaReply struct {
 	Limit    QuotaAmount
 	Used     QuotaAmount // if asked for
 	Grant    QuotaAmount // adds to the client's allowance
+
+	Policy OwnerPolicy  `wire:"optional,3"`
+	Report *OwnerReport `wire:"optional,3"`
 }
 
 // QuotaNotice says that some quota has changed. A rank sends it to its clients and to rank 0, with
@@ -85,7 +92,8 @@ type QuotaRecall struct {
 	Seq      uint64 // 0: the directory has left the rank, and no answer is due
 
 	// Poll asks for the unlinked files only. The client keeps its allowance and its buffers.
-	Poll bool `wire:"optional,3"`
+	Poll  bool  `wire:"optional,3"`
+	Owner Owner `wire:"optional,3"` // as in QuotaRequest
 }
 
 // QuotaRelease answers QuotaRecall once the ranks know of all that the client has used, except for
@@ -100,7 +108,8 @@ type QuotaRelease struct {
 	// Listed names those, so that one which several clients hold counts once.
 	Listed *UnlinkedFiles `wire:"optional,3"`
 	// Stay asks to be included in the next recall.
-	Stay bool `wire:"optional,3"`
+	Stay  bool  `wire:"optional,3"`
+	Owner Owner `wire:"optional,3"` // as in QuotaRequest
 }
 
 // UnlinkedFiles is a list of at most MaxUnlinkedFiles. It is a struct of its own so that QuotaRelease

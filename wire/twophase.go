@@ -161,7 +161,8 @@ type Charge struct {
 	XattrBytes uint64 `wire:"optional,3"`
 	Links      uint64 `wire:"optional,3"` // beyond the first
 	// Edited says only that the file has changed. The name may be any of its links, and is not charged.
-	Edited bool `wire:"optional,3"`
+	Edited bool   `wire:"optional,3"`
+	Owners string `wire:"optional,3"` // as in Sums; empty until Charged.WantOwners has asked for it
 }
 
 // Charged answers a Charge.
@@ -170,6 +171,8 @@ type Charged struct {
 	Charge   Charge
 	Gone     bool
 	At       Rank // gone: who has the directory, as far as the sender knows; NoRank: it does not
+
+	WantOwners bool `wire:"optional,3"` // the directory counts owners, and the charge named none
 }
 
 // WireType implements Message, as do the methods of the same name below.

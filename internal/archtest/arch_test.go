@@ -27,7 +27,7 @@ var allowed = map[string][]string{
 	"mds": { // wrong: seeded bugs, a value in the configuration of whoever has them
 		"internal/base/usage", "mds/internal/confine", "locker", "caps", "journal", "clustermap",
 		"wire", "mds/filelock", "mds/balancer", "internal/base/agenda", "internal/base/chain",
-		"internal/base/wrong", "internal/base/watch",
+		"internal/base/wrong", "internal/base/watch", "internal/base/owners",
 	},
 	"mds/filelock":         {"wire", "internal/base/wrong"},
 	"mds/balancer":         {"wire"},
@@ -36,7 +36,7 @@ var allowed = map[string][]string{
 	"mon": { // crush: it builds the CRUSH tree that clustermap carries
 		"clustermap", "crush", "wire", "internal/shell/auth/keyring", "internal/base/eventlog",
 	},
-	"fsck": {"mds", "journal", "wire"}, // mds: the records of a rank's objects
+	"fsck": {"mds", "journal", "wire", "internal/base/owners"}, // mds: the records of a rank's objects
 
 	"msgr":     {"wire"},
 	"monc":     {"clustermap", "msgr", "wire"}, // the line to the monitors that daemons and clients share

@@ -38,7 +38,7 @@ func layerOf(pkg string) layer {
 // those on earlier lines.
 var appOrder = []string{
 	"cluster/datadir cluster/proc cluster/report cluster/monbackup cluster/settings cluster/top",
-	"csi/host snapclone snapdiff tracecheck",
+	"csi/host quotas snapclone snapdiff tracecheck",
 	"cluster/connect cluster/localmount",
 	"cluster/exits cluster/health cluster/session",
 	"cluster/inspect cluster/maintain cluster/mount cluster/node cluster/repair vfs",

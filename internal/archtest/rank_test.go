@@ -11,7 +11,7 @@ var rankLayers = []string{
 	"timer errno waits env trace fairshare",
 	"stamp objio output mdlog inonum record",
 	"load cache update purge dirfrag subtree",
-	"replica rstat snaptable cover holds",
+	"replica rstat census snaptable cover holds",
 	"confine sessions issuer recall",
 	"request ranktest guard deadlock locksvc quota",
 	"namespace ancestry twophase crossrank layout ops delegate",
@@ -21,7 +21,8 @@ var rankLayers = []string{
 }
 
 var rankLeaves = []string{"caps", "clustermap", "journal", "locker", "wire", "mds/balancer", "mds/filelock",
-	"internal/base/agenda", "internal/base/chain", "internal/base/watch", "internal/base/usage", "internal/base/xattr"}
+	"internal/base/agenda", "internal/base/chain", "internal/base/watch", "internal/base/usage", "internal/base/xattr",
+	"internal/base/owners"}
 
 func init() {
 	below := slices.Clone(rankLeaves)

@@ -43,6 +43,7 @@ func (d *Daemon) Register(reg *admin.Registry) {
 		return st, nil
 	})
 	reg.Register("subtrees", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.SubtreeLoads(), nil }))
+	reg.Register("users", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.LargestUsers(), nil }))
 	reg.Register("balance-turn", ask(func(r *mds.Rank, args json.RawMessage) (any, error) {
 		on := word(args) == "on"
 		if !r.TurnBalancer(on) {
@@ -148,6 +149,7 @@ type Metrics struct {
 	Balance balancer.Counts
 	Freezes mds.FreezeCounts
 	Steps   StepCosts
+	Users   []mds.UserUsage
 }
 
 // Metrics reads the counters.
@@ -160,7 +162,7 @@ func (d *Daemon) Metrics() (m Metrics) {
 	if d.rank != nil {
 		m.Counts, m.Gauges, m.Latency, m.Moves = d.rank.Counts(), d.rank.Gauges(), *d.rank.Latency(), d.rank.LockMoves()
 		m.Load, m.Balance = d.rank.Load()
-		m.Freezes = d.rank.Freezes()
+		m.Freezes, m.Users = d.rank.Freezes(), d.rank.LargestUsers()
 	}
 	return m
 }

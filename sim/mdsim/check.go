@@ -101,6 +101,9 @@ func (w *World) work() {
 	if w.opt.Snapshots {
 		w.beginSnapshots()
 	}
+	if w.opt.Owners {
+		w.changeOwnersLater(w.newClient())
+	}
 	w.after(w.between(0, w.calm), w.chaos)
 	w.run(60*second, func() bool { return w.res.Ops >= w.things })
 }
@@ -266,6 +269,9 @@ func (w *World) rest() {
 	}
 	if w.calmDown(); w.opt.Snapshots {
 		w.endSnapshots()
+	}
+	if w.opt.Owners {
+		w.checkOwners()
 	}
 	w.run(45*second, nil)
 	if w.err != nil {

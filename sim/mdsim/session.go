@@ -194,7 +194,7 @@ func (s *session) connect(d *daemon) {
 	}
 	s.state = sessOpening
 	s.openSent = c.w.now
-	s.send(0, &wire.SessionOpen{Features: wire.ClientSnapshots, Instance: c.inst, Host: "sim", Previous: c.previous})
+	s.send(0, &wire.SessionOpen{Features: features, Instance: c.inst, Host: "sim", Previous: c.previous})
 }
 
 func (s *session) unlink() {
@@ -428,7 +428,7 @@ func (s *session) sendReconnect() {
 	}
 	s.sayAllComing()
 	s.inos.next = s.inos.end
-	m := &wire.Reconnect{Features: wire.ClientSnapshots, Instance: c.inst, Oldest: s.oldest()}
+	m := &wire.Reconnect{Features: features, Instance: c.inst, Oldest: s.oldest()}
 	for _, in := range c.all {
 		if in.at == s || in.partsAt(s) { // a new holder knows of no lease
 			in.dropLeases()
@@ -455,5 +455,5 @@ func (s *session) sendReconnect() {
 			s.send(k.tid, r)
 		}
 	}
-	s.send(0, &wire.Reconnect{Features: wire.ClientSnapshots, Instance: c.inst, Oldest: s.oldest(), Last: true})
+	s.send(0, &wire.Reconnect{Features: features, Instance: c.inst, Oldest: s.oldest(), Last: true})
 }

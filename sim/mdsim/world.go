@@ -30,6 +30,7 @@ type Options struct {
 
 	// BeforeStep, if set, gets a rank before each of its steps.
 	BeforeStep func(*mds.Rank)
+	Owners     bool // usage is also counted by owner
 	Snapshots  bool // clients also take and delete snapshots
 }
 

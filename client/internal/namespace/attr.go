@@ -52,7 +52,12 @@ func (n *Namespace) Modes(dir *inode.Inode) (inode.Attr, bool) {
 func (n *Namespace) Setattr(o *op.Op, in *inode.Inode, set wire.SetMask, to wire.SetAttr) (inode.Attr, error) {
 	r := &wire.Request{Op: wire.OpSetattr, Ino: in.Ino, Set: set, Attr: to}
 	var cl *request.Call
+	var charge quota.Charge
+	defer n.Quotas.End(&charge)
 	err := in.AwaitTruncate(o)
+	if err == nil {
+		err = n.Quotas.Chown(o, &charge, in, r)
+	}
 	switch {
 	case err != nil:
 	case set&wire.SetSize != 0 && in.IsFile():

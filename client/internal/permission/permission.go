@@ -12,6 +12,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"strings"
 	"syscall"
 	"time"
 
@@ -193,7 +194,7 @@ func (c *Checker) Link(o *op.Op, in *inode.Inode) error {
 
 // QuotaXattr leaves quotas to the administrator, or to the user who runs the mount.
 func QuotaXattr(o *op.Op, name string) error {
-	if name != wire.QuotaBytesXattr && name != wire.QuotaFilesXattr || !o.Thread ||
+	if !strings.HasPrefix(name, wire.QuotaXattrs) || !o.Thread ||
 		o.UID != 0 && int(o.UID) == os.Geteuid() || o.Creds().Capable(unix.CAP_SYS_ADMIN) {
 		return nil
 	}

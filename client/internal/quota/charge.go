@@ -52,10 +52,10 @@ func (r *realm) has(n wire.QuotaAmount) bool {
 func (r *realm) mayRefuse(n wire.QuotaAmount) bool { return !r.refused.IsZero() && n.Covers(r.refused) }
 
 // spendCached spends n in every quota of in, if all have the allowance.
-func (q *Quotas) spendCached(ch *Charge, in *inode.Inode, n wire.QuotaAmount) bool {
+func (q *Quotas) spendCached(ch *Charge, in *inode.Inode, s scope, n wire.QuotaAmount) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	limited, known := q.cached(in)
+	limited, known := q.cached(in, s)
 	if !known || slices.ContainsFunc(limited, func(r *realm) bool { return !r.has(n.Under(r.limit)) }) {
 		return false
 	}
@@ -68,12 +68,12 @@ func (q *Quotas) spendCached(ch *Charge, in *inode.Inode, n wire.QuotaAmount) bo
 }
 
 // charge spends n in every quota of in, or fails with EDQUOT.
-func (q *Quotas) charge(o *op.Op, ch *Charge, in *inode.Inode, n wire.QuotaAmount) error {
-	if q.spendCached(ch, in, n) {
+func (q *Quotas) charge(o *op.Op, ch *Charge, in *inode.Inode, s scope, n wire.QuotaAmount) error {
+	if q.spendCached(ch, in, s, n) {
 		return nil
 	}
 	defer o.SetExclusive(o.SetExclusive(true))
-	limited, err := q.of(o, in)
+	limited, err := q.of(o, in, s)
 	if err != nil {
 		return err
 	}
@@ -82,7 +82,7 @@ func (q *Quotas) charge(o *op.Op, ch *Charge, in *inode.Inode, n wire.QuotaAmoun
 		limited[0], limited[i] = limited[i], limited[0]
 	}
 	for _, r := range limited {
-		r = q.realm(r.ino) // it may have left the cache during a wait
+		r = q.realm(r.key) // it may have left the cache during a wait
 		need := n.Under(r.limit)
 		if err := q.obtain(o, r, need); err == nil {
 			ch.spent = append(ch.spent, spending{r, need})
@@ -143,7 +143,10 @@ func (q *Quotas) Covers(ch *Charge, in *inode.Inode, size uint64) bool {
 // Grow brings ch closer to covering size. The caller checks again.
 func (q *Quotas) Grow(o *op.Op, ch *Charge, in *inode.Inode, size uint64) error {
 	return in.Asking(func() error {
-		err := q.charge(o, ch, in, wire.QuotaAmount{Bytes: size - in.Attr.Size - ch.bytes})
+		if err := q.refreshOwners(o, in); err != nil || q.Covers(ch, in, size) {
+			return err
+		}
+		err := q.charge(o, ch, in, scopeOf(in), wire.QuotaAmount{Bytes: size - in.Attr.Size - ch.bytes})
 		if !errors.Is(err, syscall.EDQUOT) || ch.exactSize || in.Cap.Issued.Has(caps.FileExcl) {
 			return err
 		}
@@ -158,7 +161,10 @@ func (q *Quotas) Resize(o *op.Op, ch *Charge, in *inode.Inode, size uint64) erro
 	if size == 0 || size > wire.MaxFileBytes {
 		return nil
 	}
-	limited, err := q.of(o, in)
+	if err := q.refreshOwners(o, in); err != nil {
+		return err
+	}
+	limited, err := q.of(o, in, scopeOf(in))
 	if len(limited) == 0 {
 		return err
 	}
@@ -187,11 +193,14 @@ func (q *Quotas) Name(o *op.Op, ch *Charge, dir *inode.Inode, r *wire.Request) e
 	if r.Op == wire.OpRename && r.RenameFlags&wire.RenameWhiteout == 0 || q.unlimited(dir) {
 		return nil
 	}
+	if err := q.refreshOwners(o, dir); err != nil {
+		return err
+	}
 	inherited, err := q.inheritedBytes(o, dir, r)
 	if err != nil {
 		return err
 	}
-	return q.charge(o, ch, dir, wire.QuotaAmount{Files: 1, Bytes: uint64(len(r.Target)) + inherited})
+	return q.charge(o, ch, dir, scopeOfNew(o, dir, r), wire.QuotaAmount{Files: 1, Bytes: uint64(len(r.Target)) + inherited})
 }
 
 // same fails with EXDEV unless the same quotas apply to both inodes. A rename or link would otherwise
@@ -199,11 +208,11 @@ func (q *Quotas) Name(o *op.Op, ch *Charge, dir *inode.Inode, r *wire.Request) e
 func (q *Quotas) same(o *op.Op, a, b *inode.Inode) error {
 	for {
 		gen := q.Inodes.QuotaGen.Load()
-		from, err := q.of(o, a)
+		from, err := q.of(o, a, scope{counted: true})
 		if err != nil {
 			return err
 		}
-		to, err := q.of(o, b)
+		to, err := q.of(o, b, scope{counted: true})
 		if err != nil || slices.EqualFunc(from, to, func(x, y *realm) bool { return x.ino == y.ino }) {
 			return err
 		}
@@ -225,8 +234,8 @@ func xattrBytes(list ...wire.KV) (n uint64) {
 }
 
 // limitedXattr returns an xattr or nil, if in lies under a limit on bytes.
-func (q *Quotas) limitedXattr(o *op.Op, in *inode.Inode, name string) (kv *wire.KV, limited bool, err error) {
-	quotas, err := q.of(o, in)
+func (q *Quotas) limitedXattr(o *op.Op, in *inode.Inode, s scope, name string) (kv *wire.KV, limited bool, err error) {
+	quotas, err := q.of(o, in, s)
 	if !slices.ContainsFunc(quotas, func(r *realm) bool { return r.limit.Bytes != 0 }) {
 		return nil, false, err
 	}
@@ -239,7 +248,7 @@ func (q *Quotas) limitedXattr(o *op.Op, in *inode.Inode, name string) (kv *wire.
 
 // Xattr charges what a setxattr adds.
 func (q *Quotas) Xattr(o *op.Op, ch *Charge, in *inode.Inode, kv wire.KV) error {
-	old, limited, err := q.limitedXattr(o, in, kv.Key)
+	old, limited, err := q.limitedXattr(o, in, scopeOf(in), kv.Key)
 	if err != nil || !limited {
 		return err
 	}
@@ -247,7 +256,7 @@ func (q *Quotas) Xattr(o *op.Op, ch *Charge, in *inode.Inode, kv wire.KV) error 
 	if old != nil {
 		growth -= min(growth, xattrBytes(*old))
 	}
-	return q.charge(o, ch, in, wire.QuotaAmount{Bytes: growth})
+	return q.charge(o, ch, in, scopeOf(in), wire.QuotaAmount{Bytes: growth})
 }
 
 // inheritedBytes is the size of the ACLs that the inode which r creates gets from dir.
@@ -255,7 +264,7 @@ func (q *Quotas) inheritedBytes(o *op.Op, dir *inode.Inode, r *wire.Request) (n 
 	if !dir.HasACL && dir.Knows(wire.MaskAuth) || r.Op == wire.OpSymlink || r.Op == wire.OpLink || r.Op == wire.OpRename {
 		return 0, nil
 	}
-	acl, _, err := q.limitedXattr(o, dir, xattr.DefaultACL)
+	acl, _, err := q.limitedXattr(o, dir, scopeOfNew(o, dir, r), xattr.DefaultACL)
 	if acl == nil {
 		return 0, err
 	}

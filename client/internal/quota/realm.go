@@ -1,4 +1,4 @@
-// Package quota enforces directory quotas at the client; see docs/internals/quotas.md. An operation
+// Package quota enforces quotas at the client; see docs/internals/quotas.md. An operation
 // that adds bytes or files first spends an allowance of each quota above it (charge.go).
 //
 // Spending a cached allowance takes only this package's lock. Whatever asks a rank runs exclusively.
@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	maxRealms = 4096 // cached ones that hold no allowance
-	maxDepth  = 4096 // a longer chain is a cycle of entries from before and after a rename
+	maxRealms = 1 << 15 // cached ones that hold no allowance
+	maxDepth  = 4096    // a longer chain is a cycle of entries from before and after a rename
 	maxMisses = 8
 )
 
@@ -45,13 +45,21 @@ type Quotas struct {
 	Kernel   Kernel // nil: there is none
 
 	mu     lock.Component // an exclusive operation need not take it
-	realms map[wire.Ino]*realm
+	realms map[key]*realm
+	kept   int                       // realms that were in use when the others were last dropped
 	toJoin map[*inode.Inode]struct{} // files whose quotas are being looked up
 }
 
-// realm is a directory with a quota, or one at which a rank's knowledge of ancestors ends.
+type key struct {
+	ino   wire.Ino
+	owner wire.Owner
+}
+
+// realm is a directory with a quota or accounting, or one at which a rank's knowledge of ancestors
+// ends. With an owner, it is the quota of that user or group in the directory.
 type realm struct {
-	ino    wire.Ino
+	key
+	policy wire.OwnerPolicy
 	at     *session.Session
 	gen    uint32
 	parent wire.Ino // the next realm above; 0: none
@@ -81,22 +89,23 @@ func (q *Quotas) trusts(gen uint32, from *session.Session) bool {
 	return gen == q.Inodes.QuotaGen.Load() || gen != 0 && from.Known && !from.IsOpen()
 }
 
-func (q *Quotas) realm(ino wire.Ino) *realm {
-	if q.realms[ino] == nil {
-		if len(q.realms) >= maxRealms {
-			maps.DeleteFunc(q.realms, func(_ wire.Ino, r *realm) bool {
+func (q *Quotas) realm(k key) *realm {
+	if q.realms[k] == nil {
+		if len(q.realms) >= q.kept+maxRealms {
+			maps.DeleteFunc(q.realms, func(_ key, r *realm) bool {
 				return !r.asking && !r.joined && r.releasing == nil && r.allowance.IsZero() && r.busy.IsZero()
 			})
+			q.kept = len(q.realms)
 		} else if q.realms == nil {
-			q.realms = map[wire.Ino]*realm{}
+			q.realms = map[key]*realm{}
 		}
-		r := &realm{ino: ino, at: q.Sessions.With(0)}
-		if in := q.Inodes.Get(ino); in != nil {
+		r := &realm{key: k, at: q.Sessions.With(0)}
+		if in := q.Inodes.Get(k.ino); in != nil {
 			r.at = cmp.Or(in.OwnerHint(), r.at)
 		}
-		q.realms[ino] = r
+		q.realms[k] = r
 	}
-	return q.realms[ino]
+	return q.realms[k]
 }
 
 // unlimited reports whether in is known to lie in no realm.
@@ -105,9 +114,9 @@ func (q *Quotas) unlimited(in *inode.Inode) bool {
 }
 
 // chain returns the realms with limits from ino upwards, up to the first that is not current.
-func (q *Quotas) chain(ino wire.Ino) (limited []*realm, stale *realm) {
+func (q *Quotas) chain(ino wire.Ino, s scope) (limited []*realm, stale *realm) {
 	for depth := 0; ino != 0; depth++ {
-		r := q.realm(ino)
+		r := q.realm(key{ino: ino})
 		if depth == maxDepth {
 			q.Inodes.QuotaGen.Add(1)
 			return nil, r
@@ -115,26 +124,36 @@ func (q *Quotas) chain(ino wire.Ino) (limited []*realm, stale *realm) {
 		if !q.trusts(r.gen, r.at) {
 			return limited, r
 		}
-		if ino = r.parent; !r.limit.IsZero() {
+		if ino = r.parent; s.includes(r) {
 			limited = append(limited, r)
+		}
+		for _, owner := range s.ownersIn(r) {
+			if owner == wire.Everyone {
+				continue
+			}
+			if own := q.realm(key{r.ino, owner}); !q.trusts(own.gen, own.at) {
+				return limited, own
+			} else if !own.limit.IsZero() {
+				limited = append(limited, own)
+			}
 		}
 	}
 	return limited, nil
 }
 
 // cached returns the quotas of in if they are known. It needs mu.
-func (q *Quotas) cached(in *inode.Inode) (limited []*realm, known bool) {
-	limited, stale := q.chain(in.Quota.Realm)
+func (q *Quotas) cached(in *inode.Inode, s scope) (limited []*realm, known bool) {
+	limited, stale := q.chain(in.Quota.Realm, s)
 	return limited, stale == nil && q.trusts(in.Quota.Gen, in.At)
 }
 
 // of returns the quotas that apply to in, innermost first.
-func (q *Quotas) of(o *op.Op, in *inode.Inode) ([]*realm, error) {
+func (q *Quotas) of(o *op.Op, in *inode.Inode, s scope) ([]*realm, error) {
 	if q.unlimited(in) {
 		return nil, nil
 	}
 	q.mu.Lock()
-	limited, known := q.cached(in)
+	limited, known := q.cached(in, s)
 	if q.mu.Unlock(); known {
 		return limited, nil
 	}
@@ -146,7 +165,7 @@ func (q *Quotas) of(o *op.Op, in *inode.Inode) ([]*realm, error) {
 			}
 			in.Quota.Gen = max(in.Quota.Gen, gen)
 		}
-		limited, stale := q.chain(in.Quota.Realm)
+		limited, stale := q.chain(in.Quota.Realm, s)
 		if stale == nil {
 			return limited, nil
 		}
@@ -156,7 +175,7 @@ func (q *Quotas) of(o *op.Op, in *inode.Inode) ([]*realm, error) {
 			misses++ // it was removed, so the chain has changed
 			q.Inodes.QuotaGen.Add(1)
 		case noQuota(err):
-			stale.gen, stale.limit = q.Inodes.QuotaGen.Load(), wire.QuotaAmount{}
+			stale.gen, stale.limit, stale.policy = q.Inodes.QuotaGen.Load(), wire.QuotaAmount{}, wire.OwnerPolicy{}
 		default:
 			return nil, err
 		}
@@ -171,13 +190,15 @@ func noQuota(err error) bool {
 
 func (q *Quotas) send(r *realm, ask wire.QuotaRequest, uid, pid uint32) *request.Call {
 	ino := r.ino
+	ask.Owner = r.owner
 	cl := q.Requests.New(&wire.Request{Op: wire.OpQuota, Ino: ino, UID: uid, PID: pid, Quota: &ask})
 	cl.OnReply = func(*inode.Inode) { // it spends at once, because a recall may come before the caller runs
 		m := cl.Reply.Quota
 		if m == nil {
 			return
 		}
-		r := q.realm(ino)
+		r := q.realm(r.key)
+		r.policy = m.Policy
 		r.at, r.gen, r.parent, r.limit = cl.Session, q.Inodes.QuotaGen.Load(), m.Parent, m.Limit
 		r.allowance, r.joined = r.allowance.Plus(m.Grant), !m.Limit.IsZero() && (r.joined || !m.Grant.IsZero())
 		if !cl.Abandoned {
@@ -203,7 +224,7 @@ func (q *Quotas) ask(o *op.Op, r *realm, ask wire.QuotaRequest) (*wire.QuotaRepl
 // Usage returns the limits of a directory itself, and what it uses.
 func (q *Quotas) Usage(o *op.Op, dir wire.Ino) (limit, used wire.QuotaAmount, err error) {
 	q.mu.Lock()
-	r := q.realm(dir)
+	r := q.realm(key{ino: dir})
 	q.mu.Unlock()
 	m, err := q.ask(o, r, wire.QuotaRequest{Usage: true})
 	if err != nil {
@@ -216,7 +237,7 @@ func (q *Quotas) Usage(o *op.Op, dir wire.Ino) (limit, used wire.QuotaAmount, er
 // tightest one what is available.
 func (q *Quotas) Limit(o *op.Op, st *wire.Statfs) error {
 	q.Inodes.Root.Lock(o)
-	limited, err := q.of(o, q.Inodes.Root)
+	limited, err := q.of(o, q.Inodes.Root, scope{})
 	for _, r := range slices.Backward(limited) {
 		limit, used, err := q.Usage(o, r.ino)
 		if noQuota(err) {

@@ -43,7 +43,7 @@ func (q *Quotas) Join(in *inode.Inode, uncounted bool) {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	limited, stale := q.chain(in.Quota.Realm)
+	limited, stale := q.chain(in.Quota.Realm, scopeOf(in))
 	if stale != nil {
 		limited = append(limited, stale)
 	}
@@ -77,7 +77,7 @@ func (q *Quotas) runJoins(o *op.Op) {
 	for len(q.toJoin) > 0 {
 		for in := range q.toJoin {
 			o.Op, o.Ino = "quota lookup", in.Ino
-			limited, err := q.of(o, in)
+			limited, err := q.of(o, in, scopeOf(in))
 			if err != nil && !errors.Is(err, op.ErrClosed) {
 				q.Env.Log.Debug().Err(err).Stringer("ino", in.Ino).Msg("look up the quotas of a file")
 			}
@@ -102,8 +102,8 @@ func (q *Quotas) OnNotice() {
 // OnRecall gives an allowance back, once the ranks have the sizes that were written under it. It runs
 // exclusively.
 func (q *Quotas) OnRecall(s *session.Session, m *wire.QuotaRecall) {
-	r, link := q.realm(m.Ino), s.LinkGen
-	release := &wire.QuotaRelease{Ino: m.Ino, Seq: m.Seq, Busy: r.busy}
+	r, link := q.realm(key{m.Ino, m.Owner}), s.LinkGen
+	release := &wire.QuotaRelease{Ino: m.Ino, Owner: m.Owner, Seq: m.Seq, Busy: r.busy}
 	if !m.Poll {
 		if r.allowance = (wire.QuotaAmount{}); r.releasing != nil && r.releasing.Seq == m.Seq {
 			return // repeated
@@ -134,7 +134,10 @@ func (q *Quotas) OnRecall(s *session.Session, m *wire.QuotaRecall) {
 
 // mayLieIn errs towards yes.
 func (q *Quotas) mayLieIn(in *inode.Inode, r *realm) bool {
-	limited, stale := q.chain(in.Quota.Realm)
+	if r.owner != wire.Everyone && in.Quota.Realm != 0 && !in.Knows(wire.MaskAuth) {
+		return true
+	}
+	limited, stale := q.chain(in.Quota.Realm, scopeOf(in))
 	return stale != nil || slices.Contains(limited, r)
 }
 
@@ -200,7 +203,7 @@ func (q *Quotas) reportUnlinked(o *op.Op, r *realm, m *wire.QuotaRelease) error 
 		if err != nil {
 			return err
 		}
-		switch limited, err := q.of(o, in); {
+		switch limited, err := q.of(o, in, scopeOf(in)); {
 		case err != nil:
 			return err
 		case !q.MayBeUnlinked(in) || !slices.Contains(limited, r):

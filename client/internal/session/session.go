@@ -16,7 +16,8 @@ import (
 
 // Features are announced to every rank.
 const Features = wire.ClientPause | wire.ClientLockProbe | wire.ClientAtimeNotice | wire.ClientQuota |
-	wire.ClientStriping | wire.ClientInline | wire.ClientAwaitingSafe | wire.ClientUsage | wire.ClientVacate | wire.ClientSnapshots
+	wire.ClientStriping | wire.ClientInline | wire.ClientAwaitingSafe | wire.ClientUsage | wire.ClientVacate | wire.ClientSnapshots |
+	wire.ClientOwners
 
 // State is how far a session has come on its link.
 type State uint8

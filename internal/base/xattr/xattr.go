@@ -50,7 +50,9 @@ func Drop(list []wire.KV, name string) []wire.KV {
 // Bytes is the size of all names and values.
 func Bytes(list []wire.KV) (n int) {
 	for _, kv := range list {
-		n += len(kv.Key) + len(kv.Val)
+		if !strings.HasPrefix(kv.Key, "ceph.owners") { // the limits of users have a bound of their own
+			n += len(kv.Key) + len(kv.Val)
+		}
 	}
 	return n
 }

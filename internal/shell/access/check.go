@@ -109,7 +109,7 @@ func (p *peer) maySet(xattr string) bool {
 	wholeTree := p.id.Path == "" && !p.id.RootSquash && !p.id.ReadOnly
 	switch xattr {
 	case "ceph.dir.pin", "ceph.dir.pin.distributed", "ceph.dir.pin.random", "ceph.dir.pin.shared",
-		wire.QuotaBytesXattr, wire.QuotaFilesXattr:
+		wire.QuotaBytesXattr, wire.QuotaFilesXattr, wire.QuotaAccountingXattr, wire.QuotaGraceXattr, wire.QuotaLimitsXattr:
 		return wholeTree
 	}
 	if strings.HasPrefix(xattr, wire.DirLayoutXattr) || strings.HasPrefix(xattr, wire.FileLayoutXattr) {

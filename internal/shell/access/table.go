@@ -37,7 +37,7 @@ var table = []struct {
 		wire.TAwaitingSafe, wire.TUsageReport}},
 	{wire.KindMDS, wire.RoleAdmin, []wire.Type{wire.TAdminCommand}},
 	{wire.KindMDS, wire.RoleDaemon, []wire.Type{
-		wire.TQuotaNotice,
+		wire.TQuotaNotice, wire.TCountOwners,
 		wire.TPeerHello, wire.TExport, wire.TImported, wire.TExportEnd, wire.TExportAsk, wire.TImportEnded,
 		wire.TGiveBack, wire.TKept, wire.THandOn, wire.TSums, wire.TSumsTaken, wire.TSumsAsk, wire.TSumsSaid,
 		wire.TRankLoad, wire.TMoveDir, wire.TMoveEnded, wire.TSpreadDir, wire.TLocksAsk, wire.TLocksSaid,
@@ -83,4 +83,4 @@ var monQueries = map[string]wire.Role{
 // daemonQueries are the AdminCommands that change nothing and show no secret. All others are audited.
 var daemonQueries = []string{"bad-reads", "balance", "caps", "client-clocks", "client-levels", "config", "health", "help", "locks", "long-waits", "maps",
 	"metrics", "network", "objects", "ops", "path", "perf", "pgs", "quorum", "raft", "rank", "saved-maps", "sessions", "slow", "stats", "status", "store",
-	"subtrees", "throttle", "top", "trace-read", "version", "why"}
+	"subtrees", "throttle", "top", "trace-read", "users", "version", "why"}

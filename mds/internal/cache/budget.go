@@ -46,7 +46,7 @@ func (in *Inode) ExtraBytes() int32 { return in.extra }
 func (c *Cache) account(in *Inode) {
 	n := in.Rec.HeapBytes()
 	if in.dir != nil {
-		n += dirCost
+		n += dirCost + 2*record.ByteSize(len(in.dir.Header.Owners)) // with its recent changes
 	}
 	if in.file != nil {
 		n += fileCost

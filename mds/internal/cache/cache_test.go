@@ -104,7 +104,7 @@ func (f *fixture) journal(dentries ...*Dentry) {
 	for _, dn := range dentries {
 		ch.AddDentry(dn)
 	}
-	ch.Fill(&u)
+	ch.Fill(&u, 0)
 	f.entries = append(f.entries, u.Append(nil))
 	f.Journaled(&ch, f.End()-1, f.End())
 	ch.Stamp(f.End(), 0, 0)

@@ -42,8 +42,8 @@ func (ch *Change) AddHeader(d *Dir) {
 	}
 }
 
-// Fill gives the objects their next versions and adds their records to u.
-func (ch *Change) Fill(u *record.Update) {
+// Fill gives the objects their next versions and adds their records to u, an entry of that segment.
+func (ch *Change) Fill(u *record.Update, segment journal.Pos) {
 	for _, dn := range ch.dentries {
 		previous := record.ID{Dir: dn.dir.in.Ino(), Version: dn.version}
 		dn.dir.Header.Version++
@@ -56,7 +56,7 @@ func (ch *Change) Fill(u *record.Update) {
 	}
 	for _, d := range ch.dirs {
 		d.Header.Version++
-		u.Headers = append(u.Headers, record.HeaderUpdate{Dir: d.in.Ino(), Header: &d.Header})
+		u.Headers = append(u.Headers, record.HeaderUpdate{Dir: d.in.Ino(), Header: d.journaledHeader(segment)})
 	}
 }
 
@@ -69,6 +69,7 @@ func (c *Cache) Journaled(ch *Change, start, end journal.Pos) {
 	}
 	for _, d := range ch.dirs {
 		c.markDirDirty(d, start, end)
+		d.accountOwners()
 	}
 }
 

@@ -135,8 +135,8 @@ func (dn *Dentry) SetCharge(c record.Charge) {
 	dn.more = &dentryExtra{charged: true, charge: c}
 }
 
-// Counted returns the dentry's share of its directory's statistics.
-func (dn *Dentry) Counted() record.Rstat {
+// statistics is Counted, except for the owners.
+func (dn *Dentry) statistics() record.Rstat {
 	switch {
 	case dn.IsForeignDir():
 		n := dn.ForeignRstat()

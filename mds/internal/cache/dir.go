@@ -8,6 +8,7 @@ import (
 	"github.com/google/btree"
 
 	"github.com/capstan-fs/capstan/internal/base/must"
+	"github.com/capstan-fs/capstan/internal/base/owners"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/load"
 	"github.com/capstan-fs/capstan/mds/internal/record"
@@ -17,7 +18,7 @@ import (
 
 // Dir is a dirfrag: the contents of a directory or of one of its fragments.
 type Dir struct {
-	Header record.Header
+	Header record.Header // for its Owners, see Stored
 	Load   load.Counter
 
 	in                  *Inode
@@ -27,6 +28,8 @@ type Dir struct {
 	hasHeader, complete bool
 	oversized           bool  // it waits for shrinkDirs
 	mostNames           int32 // that its map has held
+
+	owners *ownerChanges // of a large table
 
 	of      *Dir
 	held    int // fragments whose contents are cached
@@ -97,16 +100,15 @@ func (d *Dir) AscendFrom(cookie uint64, yield func(*Dentry) bool) {
 }
 
 // AddRstat adds n to the statistics of d and, for a fragment, of its directory.
-func (d *Dir) AddRstat(n record.Rstat) {
-	for ; d != nil; d = d.of {
-		d.Header.Add(n)
-	}
-}
+func (d *Dir) AddRstat(n record.Rstat) { d.ReplaceRstat(record.Rstat{}, n) }
 
 // SubRstat undoes AddRstat.
-func (d *Dir) SubRstat(n record.Rstat) {
+func (d *Dir) SubRstat(n record.Rstat) { d.ReplaceRstat(n, record.Rstat{}) }
+
+// ReplaceRstat does both.
+func (d *Dir) ReplaceRstat(old, current record.Rstat) {
 	for ; d != nil; d = d.of {
-		d.Header.Sub(n)
+		d.Replace(old, current)
 	}
 }
 
@@ -126,12 +128,21 @@ func (c *Cache) DirOf(in *Inode) *Dir {
 // ImportDir is DirOf for a directory whose header the caller has.
 func (c *Cache) ImportDir(in *Inode, h record.Header) *Dir {
 	d := c.DirOf(in)
-	d.Header, d.hasHeader, d.complete = h, true, h.Entries == 0 && h.Frags == 0
+	d.setHeader(h)
+	d.hasHeader, d.complete = true, h.Entries == 0 && h.Frags == 0
 	return d
 }
 
 // CreateDir gives a new directory its empty contents.
 func (c *Cache) CreateDir(in *Inode) {
 	must.Holdf(in.dir == nil, "%v has contents already", in)
-	c.ImportDir(in, record.Header{Mtime: in.Rec.Mtime, Ctime: in.Rec.Ctime}).unborn = true
+	h := record.Header{Mtime: in.Rec.Mtime, Ctime: in.Rec.Ctime}
+	if dn := in.primary; dn != nil && dn.dir.Counts() {
+		if h.OwnerMode = owners.Inner; !dn.IsFrag() {
+			h.Owners = in.Rec.Share()
+			in.Rec.SetRstat(h.Rstat)
+			dn.dir.AddRstat(h.Rstat)
+		}
+	}
+	c.ImportDir(in, h).unborn = true
 }

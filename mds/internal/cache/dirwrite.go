@@ -44,12 +44,12 @@ func (w *dirWrite) sendPiece() {
 	ops, entries := w.takePiece()
 	switch {
 	case len(w.rest) == 0:
-		ops, w.header = append(ops, setHeader(w.header)), nil
+		ops, w.header = record.StoreHeader(ops, w.header), nil
 		entries = append(entries, c.takePurged(d)...)
 	case !d.headerStored: // an object without a header is damaged, so it gets one that claims no change
 		first := d.Header
 		first.Version = 0
-		ops = append(ops, setHeader(first.Append(nil)))
+		ops = record.StoreHeader(ops, first.Append(nil))
 	}
 	d.headerStored = true
 	w.inFlight++
@@ -62,10 +62,6 @@ func (w *dirWrite) sendPiece() {
 	}
 	left += c.index.Update(d.last, entries, done)
 	c.store.Do(d.last, c.dirObject(d.in.Ino()), ops, done)
-}
-
-func setHeader(encoded []byte) wire.ObjOp {
-	return wire.ObjOp{Kind: wire.ObjSetXattr, Key: record.HeaderXattr, Data: encoded, DataLen: uint32(len(encoded))}
 }
 
 // takePiece encodes the next dentries. It returns no operation only if none is left.

@@ -188,7 +188,7 @@ func (c *Cache) FetchHeader(d *Dir) {
 
 func (c *Cache) loadHeader(d *Dir, h record.Header) {
 	if !d.hasHeader || h.Version > d.Header.Version {
-		d.Header = h
+		d.setHeader(h)
 	}
 	if d.Header.Version == 0 && d.Header.Mtime == (wire.Time{}) {
 		d.Header.Mtime, d.Header.Ctime = d.in.Rec.Mtime, d.in.Rec.Ctime

@@ -84,7 +84,7 @@ func (c *Cache) Flush(d *Dir) {
 	})
 	d.changed = slices.Compact(d.changed)
 	c.env.Work(len(d.changed) / sortedPerUnit)
-	f := &dirWrite{cache: c, dir: d, header: d.Header.Append(nil), rest: slices.Clone(d.changed)}
+	f := &dirWrite{cache: c, dir: d, header: d.flushedHeader(), rest: slices.Clone(d.changed)}
 	f.sendPiece()
 }
 

@@ -147,12 +147,16 @@ func (c *Cache) Move(ch *Change, dn *Dentry, to *Dir) {
 	}
 	if h := &from.Header; from.of != nil {
 		h.Entries, h.Subdirs = h.Entries-1, h.Subdirs-subdirs
-		h.Sub(n)
+		from.Replace(n, record.Rstat{})
 	}
 	if h := &to.Header; to.of != nil {
 		h.Entries, h.Subdirs = h.Entries+1, h.Subdirs+subdirs
-		h.Add(n)
+		to.Replace(record.Rstat{}, dn.Counted())
 		h.RCtime = wire.MaxTime(h.RCtime, from.Header.RCtime)
+	}
+	if from.Counts() != to.Counts() {
+		to.Whole().Replace(n, dn.Counted())
+		c.host.HeaderLoaded(to.Whole())
 	}
 	if dn.kind == record.Primary {
 		to.resident++

@@ -58,7 +58,9 @@ func (c *Cache) Replay(e *record.Entry, start, end journal.Pos) error {
 			return err
 		}
 		if d := c.stubDir(x.Dir); !d.hasHeader || h.Version > d.Header.Version {
-			d.Header, d.hasHeader = h, true
+			if err := d.replayHeader(h); err != nil {
+				return err
+			}
 			c.markDirDirty(d, start, end)
 			if d.partOf(nil); h.Of != 0 {
 				d.partOf(c.stubDir(h.Of)) // the entry has that header too

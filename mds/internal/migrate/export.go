@@ -243,7 +243,7 @@ func (x *export) offer() {
 		Parent: x.Subtrees.KnownDir(row.Parent), Name: row.Name, Path: row.Path,
 		Lockers: x.lockClients, Bounds: x.describeBounds()}
 	if in.IsDir() {
-		header := in.Dir().Header
+		header := *in.Dir().Stored()
 		if d := x.FragOf(); d != nil {
 			replica.Inherit(in, d.Inode())
 			subtree.SetFragEnd(in, d.FragRange(d.FragAfter(in.Primary().Cookie())-1).To)

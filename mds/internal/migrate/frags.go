@@ -90,7 +90,7 @@ func subtractFrag(d, frag *cache.Dir) record.Rstat {
 	d.Header.Entries -= frag.Header.Entries
 	d.Header.Subdirs -= frag.Header.Subdirs
 	d.Header.Change -= frag.Header.Change
-	return frag.Header.Rstat
+	return frag.Stored().Rstat
 }
 
 // addFrag is the reverse.
@@ -101,8 +101,7 @@ func addFrag(d, frag *cache.Dir, counted record.Rstat) {
 	h.Change += frag.Header.Change
 	h.Mtime = wire.MaxTime(h.Mtime, frag.Header.Mtime)
 	h.Ctime = wire.MaxTime(h.Ctime, frag.Header.Ctime)
-	h.Sub(counted)
-	h.Add(frag.Header.Rstat)
+	d.Replace(counted, frag.Stored().Rstat)
 	if counted.RChange != frag.Header.RChange {
 		h.RChange++
 	}
@@ -118,7 +117,7 @@ func (m *Migrator) Detach(ent *update.Entry, in *cache.Inode, name string) {
 	subtree.SetFragEnd(in, subtree.FragEnd(from.Inode()))
 	subtree.SetFragEnd(from.Inode(), begin)
 	m.reparentRows(ent, from.Inode(), begin, in)
-	from.Header.Sub(subtractFrag(from, in.Dir()))
+	from.Replace(subtractFrag(from, in.Dir()), record.Rstat{})
 	from.Header.Frags = uint32(len(from.Frags()))
 	h := &in.Dir().Header
 	h.Of, h.Mtime, h.Ctime = 0, from.Header.Mtime, from.Header.Ctime
@@ -213,7 +212,8 @@ func (m *Migrator) flatten(ent *update.Entry, d *cache.Dir, in *cache.Inode) {
 		ent.AddHeader(frag.Dir())
 	}
 	d.Header.Frags = uint32(len(d.Frags()))
-	h := &in.Dir().Header
+	in.Dir().Replace(in.Dir().Stored().Rstat, record.Rstat{})
+	h := in.Dir().Stored()
 	h.Frags, h.Entries, h.Subdirs, h.Rstat = 0, 0, 0, record.Rstat{RCtime: h.RCtime}
 	in.Rec.Nlink, in.Rec.Ctime = 0, wire.MaxTime(in.Rec.Ctime, m.Env.Wall)
 	m.Names.AddPrimary(ent, in, m.Cache.StrayDir(in.Ino()))

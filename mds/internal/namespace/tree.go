@@ -66,12 +66,13 @@ func (t *Tree) AddPrimary(ent *update.Entry, in *cache.Inode, d *cache.Dir) {
 // MakeRemote moves a file to its links directory, and makes its only link a remote one.
 func (t *Tree) MakeRemote(ent *update.Entry, in *cache.Inode) {
 	old := in.Primary()
+	counted := old.Counted()
 	t.Cache.Unbind(old)
 	ent.AddDentry(old)
 	t.AddPrimary(ent, in, t.Cache.LinksDir(in.Ino()))
 	t.Cache.Bind(old, record.Remote, in)
 	in.Rec.Backs = []record.Backpointer{t.Subtrees.Backpointer(old)}
-	old.Dir().SubRstat(in.Rec.Charge().Rstat()) // they become the link's charge
+	old.Dir().SubRstat(counted) // they become the link's charge
 	t.Stats.Charge(old, in)
 	t.Stats.CountChange(old.Dir())
 }

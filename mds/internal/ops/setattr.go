@@ -61,7 +61,7 @@ func (s setattr) Apply(q *request.Request) errno.Code {
 	case notOwner(q):
 		return errno.EAGAIN
 	}
-	setOwnerAndMode(q, &in.Rec)
+	s.Stats.Reassign(in, func() { setOwnerAndMode(q, &in.Rec) })
 	shrinks := q.Set&wire.SetSize != 0 && s.setSize(in, q.Attr.Size)
 	in.Rec.Sparse = in.Rec.Sparse || q.Set&wire.SetSparse != 0
 	s.setTimes(q, in)

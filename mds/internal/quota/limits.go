@@ -70,16 +70,16 @@ func (s *Service) applyLimit(q *request.Request) errno.Code {
 	}
 	if *part != n {
 		*part = n
-		q.In.Rec.SetLimits(limit)
+		s.Stats.Reassign(q.In, func() { q.In.Rec.SetLimits(limit) })
 		entry := s.Updates.Begin()
-		entry.AddInode(q.In)
+		if entry.AddInode(q.In); q.In.Dir().Counts() {
+			entry.AddHeader(q.In.Dir())
+		}
 		q.Commit(entry, q.Ino)
-		if a := s.accounts[q.Ino]; a != nil {
+		if a := s.accounts[key{dir: q.Ino}]; a != nil {
 			s.recall(a)
 		}
-		s.noticed = true
-		s.NotifyClients()
-		s.PeerUp(0)
+		s.notify()
 	}
 	return q.ReplyInode(q.In)
 }

@@ -45,7 +45,7 @@ func (s *Service) startProbe(a *account) {
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(p.polled)) {
-		s.Sessions.Send(s.Sessions.Get(id), 0, 0, &wire.QuotaRecall{Ino: a.dir.Ino(), Seq: p.seq, Poll: true})
+		s.Sessions.Send(s.Sessions.Get(id), 0, 0, &wire.QuotaRecall{Ino: a.dir.Ino(), Owner: a.owner, Seq: p.seq, Poll: true})
 	}
 	if len(p.polled) == 0 {
 		s.endPoll(a)

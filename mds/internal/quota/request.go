@@ -25,7 +25,8 @@ func usage(dir *cache.Inode) wire.QuotaAmount {
 
 // Plan implements request.Op for OpQuota, which takes no locks.
 func (s *Service) Plan(q *request.Request) (e errno.Code) {
-	if q.Quota == nil {
+	switch m := q.Quota; {
+	case m == nil, m.Owner != wire.Everyone && !m.Owner.IsUserOrGroup(), m.Report != nil && len(m.Report.Only) > wire.MaxOwnerRows:
 		return errno.EINVAL
 	}
 	if q.In, e = q.Dir(q.Ino); e != errno.OK {
@@ -53,16 +54,28 @@ func (s *Service) Plan(q *request.Request) (e errno.Code) {
 
 // Apply implements request.Op.
 func (s *Service) Apply(q *request.Request) (e errno.Code) {
-	m := &wire.QuotaReply{Parent: s.Subtrees.RealmAbove(q.In), Limit: q.In.Rec.Limits()}
+	rules := policyOf(&q.In.Rec)
+	t := s.termsOf(q.In, rules, q.Quota.Owner)
+	m := &wire.QuotaReply{Parent: s.Subtrees.RealmAbove(q.In), Limit: t.limit(),
+		Policy: wire.OwnerPolicy{Counted: q.In.Rec.HasAccounting(), Users: rules.Users > 0, Groups: rules.Groups > 0}}
+	if query := q.Quota.Report; query != nil && m.Policy.Counted {
+		if q.Masked && len(query.Only) == 0 {
+			return errno.EACCES
+		}
+		m.Report = report(q.In, rules, query)
+	}
+	if e := s.check(q.In, rules.err); e != errno.OK {
+		return e
+	}
 	if q.Quota.Usage && (!q.Masked || !m.Limit.IsZero()) {
-		m.Used = usage(q.In)
+		m.Used = t.Used
 	}
 	if p := request.State[progress](q); q.Quota.Join && !m.Limit.IsZero() && !p.joined {
 		p.joined = true
-		s.join(s.account(q.In), q.Session, q.Quota.Uncounted)
+		s.join(s.account(q.In, t.Owner), q.Session, q.Quota.Uncounted)
 	}
 	if need := q.Quota.Need.Under(m.Limit); !need.IsZero() {
-		if m.Grant, e = s.grant(q, need); e != errno.OK {
+		if m.Grant, e = s.grant(q, rules, need); e != errno.OK {
 			return e
 		}
 	}
@@ -70,17 +83,28 @@ func (s *Service) Apply(q *request.Request) (e errno.Code) {
 	return q.Reply(&wire.Reply{Tid: q.Tid, Quota: m})
 }
 
-func (s *Service) grant(q *request.Request, need wire.QuotaAmount) (wire.QuotaAmount, errno.Code) {
-	a, arrived := s.account(q.In), request.State[progress](q).arrived
-	for a.phase == read || a.phase == granting {
+func (s *Service) grant(q *request.Request, rules *policy, need wire.QuotaAmount) (wire.QuotaAmount, errno.Code) {
+	a, arrived := s.account(q.In, q.Quota.Owner), request.State[progress](q).arrived
+	for a.idle = false; a.phase == read || a.phase == granting; {
+		t := s.termsOf(q.In, rules, a.owner)
 		if a.phase == read {
 			s.Env.Work(len(a.holders))
-			a.begin(q.In.Rec.Limits(), usage(q.In))
+			a.begin(t.limit(), t.Used)
+			a.terms, a.budget = t, t.capBudget(a.budget)
+		} else if t.limit() != a.terms.limit() { // a grace period has ended
+			s.recall(a)
+			continue
 		}
-		a.phase, a.deadline = granting, s.Env.Now+idleNs
+		a.phase, a.deadline = granting, s.Env.Now+t.roundNs()
 		switch allowance, v := a.grant(q.Session.ID(), need, a.seq > arrived); v {
 		case granted:
-			return allowance, errno.OK
+			a.unverified = a.unverified.Plus(allowance)
+			e := s.noteGrace(q.In, rules, &t, need)
+			if !t.OverSince.IsZero() {
+				a.deadline = s.Env.Now + t.roundNs()
+				s.Env.Timers.Advance(&s.timer, a.deadline)
+			}
+			return allowance, e
 		case exceeded:
 			return allowance, errno.EDQUOT
 		case uncertain:
@@ -92,7 +116,7 @@ func (s *Service) grant(q *request.Request, need wire.QuotaAmount) (wire.QuotaAm
 			p.waiters.Wait(q.Waker())
 			s.startProbe(a)
 			return wire.QuotaAmount{}, q.Park(Wait)
-		case !p.late && !q.In.Rec.Limits().Minus(usage(q.In)).Minus(p.unlinked).Covers(need):
+		case !p.late && !t.limit().Minus(t.Used).Minus(p.unlinked).Covers(need):
 			return wire.QuotaAmount{}, errno.EDQUOT
 		}
 		s.recall(a)
@@ -106,7 +130,7 @@ func (s *Service) Blockers(q *request.Request) (list []waits.Blocker) {
 	if q.Reason != Wait {
 		return nil
 	}
-	if a := s.accounts[q.Ino]; a != nil && !q.Quota.Usage {
+	if a := s.accounts[key{q.Ino, q.Quota.Owner}]; a != nil && !q.Quota.Usage {
 		for _, id := range a.awaited() {
 			if c := s.Sessions.Get(id); c != nil {
 				list = append(list, waits.Blocker{Kind: "client", Client: c.Instance.String(), Host: c.Mount(),

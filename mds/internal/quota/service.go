@@ -1,12 +1,14 @@
-// Package quota stores the limits of directories and hands out allowances, within which clients
-// write and create. docs/internals/quotas.md describes the protocol.
+// Package quota stores the limits of directories, users and groups. It hands out the allowances within
+// which clients write and create. docs/internals/quotas.md describes the protocol.
 package quota
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/census"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/rstat"
@@ -31,6 +33,8 @@ type Deps struct {
 	Subtrees  *subtree.Table
 	Peers     *output.Peers
 	Updates   *update.Journal
+	Stats     *rstat.Tracker
+	Census    *census.Census
 	ReadStats func(dir wire.Ino, done func()) *rstat.Task
 	PeekStats func(dir wire.Ino, done func()) *rstat.Task
 }
@@ -38,10 +42,22 @@ type Deps struct {
 // Service keeps an account for each of the rank's quotas that is in use.
 type Service struct {
 	Deps
-	accounts map[wire.Ino]*account
+	accounts map[key]*account
 	timer    timer.Timer
-	sweep    []wire.Ino // the accounts that Run has yet to look at
-	noticed  bool       // this rank has changed a quota
+	sweep    []key // the accounts that Run has yet to look at
+	noticed  bool  // this rank has changed a quota
+}
+
+// key names the quota of a user or group in a directory, or with wire.Everyone the directory's own.
+type key struct {
+	dir   wire.Ino
+	owner wire.Owner
+}
+
+func (s *Service) sortedAccounts() []key {
+	return slices.SortedFunc(maps.Keys(s.accounts), func(a, b key) int {
+		return cmp.Or(cmp.Compare(a.dir, b.dir), cmp.Compare(a.owner, b.owner))
+	})
 }
 
 type phase uint8
@@ -63,11 +79,16 @@ type account struct {
 	reads    int    // of the usage, of which only the last counts
 	waiters  waits.List
 	probe    probe
+
+	owner      wire.Owner
+	terms      terms            // when the round began
+	unverified wire.QuotaAmount // granted since the last exact read
+	idle       bool             // nobody has asked since the recall
 }
 
 // New returns a service without accounts.
 func New(deps Deps) *Service {
-	s := &Service{Deps: deps, accounts: map[wire.Ino]*account{}}
+	s := &Service{Deps: deps, accounts: map[key]*account{}}
 	s.Subtrees.Watch(func(_, _ *subtree.Row) { // a directory may have left
 		if len(s.accounts) > 0 {
 			s.Env.Timers.Advance(&s.timer, s.Env.Now+1)
@@ -76,11 +97,11 @@ func New(deps Deps) *Service {
 	return s
 }
 
-func (s *Service) account(dir *cache.Inode) *account {
-	a := s.accounts[dir.Ino()]
+func (s *Service) account(dir *cache.Inode, owner wire.Owner) *account {
+	a := s.accounts[key{dir.Ino(), owner}]
 	if a == nil {
-		a = &account{ledger: ledger{holders: map[uint64]holding{}}}
-		s.accounts[dir.Ino()] = a
+		a = &account{owner: owner, ledger: ledger{holders: map[uint64]holding{}}}
+		s.accounts[key{dir.Ino(), owner}] = a
 	}
 	if a.dir != dir { // it may have been with another rank
 		a.dir = dir
@@ -110,7 +131,7 @@ func (s *Service) join(a *account, client *sessions.Session, uncounted bool) {
 		if a.phase != recalling {
 			s.awaitReleases(a)
 		}
-		s.Sessions.Send(client, 0, 0, &wire.QuotaRecall{Ino: a.dir.Ino(), Seq: a.seq})
+		s.Sessions.Send(client, 0, 0, &wire.QuotaRecall{Ino: a.dir.Ino(), Owner: a.owner, Seq: a.seq})
 	}
 }
 
@@ -130,7 +151,7 @@ func (s *Service) sendRecalls(a *account) {
 			s.Env.Warnf("%v has not returned its allowance of the quota of %v", client.Instance, a.dir)
 			a.release(id, holding{})
 		default:
-			s.Sessions.Send(client, 0, 0, &wire.QuotaRecall{Ino: a.dir.Ino(), Seq: a.seq})
+			s.Sessions.Send(client, 0, 0, &wire.QuotaRecall{Ino: a.dir.Ino(), Owner: a.owner, Seq: a.seq})
 		}
 	}
 }
@@ -141,7 +162,7 @@ func (s *Service) OnRelease(client *sessions.Session, m *wire.QuotaRelease) {
 	if l := m.Listed; l != nil {
 		h.files = l.Files[:min(len(l.Files), wire.MaxUnlinkedFiles)]
 	}
-	switch a := s.accounts[m.Ino]; {
+	switch a := s.accounts[key{m.Ino, m.Owner}]; {
 	case a == nil:
 	case a.phase == recalling && a.seq == m.Seq:
 		a.release(client.ID(), h)
@@ -161,7 +182,11 @@ func (s *Service) readIfReleased(a *account) {
 func (s *Service) readUsage(a *account, rereads int) {
 	reads, late := a.reads, s.Env.Now+rstat.TimeoutNs*3/4
 	a.phase = reading
-	s.ReadStats(a.dir.Ino(), func() {
+	readStats := s.PeekStats
+	if !a.mayPeek() {
+		readStats, a.unverified = s.ReadStats, wire.QuotaAmount{}
+	}
+	readStats(a.dir.Ino(), func() {
 		switch {
 		case a.reads != reads:
 		case s.Env.Now >= late && rereads > 0:
@@ -177,7 +202,7 @@ func (s *Service) readUsage(a *account, rereads int) {
 func (s *Service) Run() {
 	if len(s.sweep) == 0 && s.timer.Due(s.Env.Now) {
 		s.Env.Timers.Stop(&s.timer)
-		s.sweep = slices.Sorted(maps.Keys(s.accounts))
+		s.sweep = s.sortedAccounts()
 	}
 	for turn := s.Env.Turn(); len(s.sweep) > 0 && turn.Next(); s.sweep = s.sweep[1:] {
 		if next := s.tend(s.sweep[0]); next != 0 {
@@ -190,8 +215,8 @@ func (s *Service) Run() {
 }
 
 // tend returns when the account needs it again, or 0.
-func (s *Service) tend(ino wire.Ino) (next int64) {
-	a := s.accounts[ino]
+func (s *Service) tend(k key) (next int64) {
+	a := s.accounts[k]
 	if p := &a.probe; len(p.polled) > 0 && s.Env.Now >= p.pollEnd {
 		s.endPoll(a)
 	} else if len(p.polled) > 0 {
@@ -200,7 +225,7 @@ func (s *Service) tend(ino wire.Ino) (next int64) {
 	resting := a.phase == granting || a.phase == read
 	switch idle := resting && s.Env.Now >= a.deadline; {
 	case a.dir.Dropped(), idle && len(a.holders) == 0:
-		delete(s.accounts, ino)
+		delete(s.accounts, k)
 		a.recall()
 		a.seq = 0
 		a.reads++
@@ -211,12 +236,20 @@ func (s *Service) tend(ino wire.Ino) (next int64) {
 	case resting && !idle:
 		return timer.Earliest(next, a.deadline)
 	case idle:
+		a.idle = true
 		s.recall(a)
 	case a.phase == recalling:
 		s.sendRecalls(a)
 		s.readIfReleased(a)
 	}
 	return timer.Earliest(next, s.Env.Now+recallAgainNs)
+}
+
+// notify tells all clients that a quota has changed.
+func (s *Service) notify() {
+	s.noticed = true
+	s.NotifyClients()
+	s.PeerUp(0)
 }
 
 // NotifyClients tells this rank's clients that a quota has changed.

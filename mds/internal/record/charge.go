@@ -9,7 +9,11 @@ func (v *Inode) Charge() Charge {
 	if v.extra == nil {
 		return Charge{Bytes: v.Size}
 	}
-	return Charge{Bytes: v.Size, XattrBytes: uint64(v.extra.XattrBytes), Links: uint64(v.extra.Links)}
+	c := Charge{Bytes: v.Size, XattrBytes: uint64(v.extra.XattrBytes), Links: uint64(v.extra.Links)}
+	if v.extra.ChargesOwners {
+		c.Owners = v.Share()
+	}
+	return c
 }
 
 // Recount brings Charge up to date. It returns the difference, in which a decrease wraps around.

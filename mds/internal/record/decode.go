@@ -42,12 +42,11 @@ func DecodeHeader(b []byte) (h Header, err error) {
 
 // HeaderOf reads the header among the xattrs of a dirfrag object.
 func HeaderOf(xattrs []wire.KV) (h Header, err error) {
-	for _, kv := range xattrs {
-		if kv.Key == HeaderXattr {
-			return DecodeHeader(kv.Val)
-		}
+	encoded, err := StoredHeader(xattrs)
+	if err != nil {
+		return h, err
 	}
-	return h, fmt.Errorf("no header")
+	return DecodeHeader(encoded)
 }
 
 // DecodeEntry reads a journal entry of any version.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/capstan-fs/capstan/internal/base/owners"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -50,11 +51,13 @@ type Charge struct {
 	Bytes      uint64
 	XattrBytes uint64 `wire:"optional,3"`
 	Links      uint64 `wire:"optional,3"` // beyond the first
+
+	Owners owners.Table `wire:"optional,3"` // if Inode.ChargesOwners
 }
 
 // Rstat returns the file's share of the statistics.
 func (c Charge) Rstat() Rstat {
-	return Rstat{RBytes: c.Bytes, RFiles: 1, RXattrBytes: c.XattrBytes, RLinks: c.Links}
+	return Rstat{RBytes: c.Bytes, RFiles: 1, RXattrBytes: c.XattrBytes, RLinks: c.Links, Owners: c.Owners}
 }
 
 // Rstat is the recursive statistics of a directory, without the directory itself.
@@ -69,6 +72,8 @@ type Rstat struct {
 	RChange     uint64 `wire:"optional,3"`
 	RXattrBytes uint64 `wire:"optional,3"` // includes those of the directory itself
 	RLinks      uint64 `wire:"optional,3"` // of files, beyond their first
+
+	Owners owners.Table `wire:"optional,3"` // includes the directory itself
 }
 
 // Add adds b to n, except for RChange.
@@ -78,6 +83,7 @@ func (n *Rstat) Add(b Rstat) {
 	n.RSubdirs += b.RSubdirs
 	n.RXattrBytes += b.RXattrBytes
 	n.RLinks += b.RLinks
+	n.Owners = n.Owners.Plus(b.Owners)
 	n.RCtime = wire.MaxTime(n.RCtime, b.RCtime)
 }
 
@@ -88,6 +94,7 @@ func (n *Rstat) Sub(b Rstat) {
 	n.RSubdirs -= b.RSubdirs
 	n.RXattrBytes -= b.RXattrBytes
 	n.RLinks -= b.RLinks
+	n.Owners = n.Owners.Minus(b.Owners)
 }
 
 func (v *Rstat) String() string {
@@ -108,6 +115,9 @@ type Header struct {
 	Frags   uint32
 	From    wire.Ino // the dirfrag that a split or merge moves entries out of; 0: none
 	Whole   bool     // all its entries move
+
+	OwnerMode   owners.Mode `wire:"optional,3"`
+	OwnersDelta bool        `wire:"optional,3"` // in a journal: Owners is the change since the previous record
 }
 
 // Location is an inode's entry in the index.

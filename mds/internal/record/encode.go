@@ -96,6 +96,8 @@ func (l *Linkage) Append(b []byte) []byte {
 	}
 	if b = append(b, 0xc0); l.Charge == nil {
 		b = append(b, 0xc0)
+	} else if c := l.Charge; c.Owners != "" {
+		b = putString(putEach(putArray(b, 4), []uint64{c.Bytes, c.XattrBytes, c.Links}), string(c.Owners))
 	} else {
 		more := usedOptional(l.Charge.XattrBytes, l.Charge.Links)
 		b = putEach(putUint(putArray(b, 1+len(more)), l.Charge.Bytes), more)
@@ -106,7 +108,9 @@ func (l *Linkage) Append(b []byte) []byte {
 func (v *Inode) put(b []byte) []byte {
 	var counts []uint64
 	flags := 0
-	if x := v.extra; x != nil && x.Edited {
+	if x := v.extra; x != nil && x.ChargesOwners {
+		counts, flags = []uint64{uint64(x.XattrBytes), uint64(x.Links)}, 2
+	} else if x != nil && x.Edited {
 		counts, flags = []uint64{uint64(x.XattrBytes), uint64(x.Links)}, 1
 	} else if x != nil {
 		counts = usedOptional(uint64(x.XattrBytes), uint64(x.Links))
@@ -138,6 +142,9 @@ func (v *Inode) put(b []byte) []byte {
 	b = v.putBacks(b)
 	b = putUint(b, v.Reach)
 	b = putEach(putUint(v.putExtra(b), uint64(v.TimeSeq)), counts)
+	if flags > 1 {
+		b = putBool(b, v.extra.Edited)
+	}
 	if flags > 0 {
 		b = putBool(b, true)
 	}
@@ -156,7 +163,11 @@ func (v *Inode) putExtra(b []byte) []byte {
 // Append encodes the header.
 func (v *Header) Append(b []byte) []byte {
 	b = append(b, HeaderVersion)
-	more := usedOptional(v.RChange, v.RXattrBytes, v.RLinks)
+	var delta uint64
+	if v.OwnersDelta {
+		delta = 1
+	}
+	more := usedOptional(v.RChange, v.RXattrBytes, v.RLinks, uint64(len(v.Owners)), uint64(v.OwnerMode), delta)
 	b = putArray(b, 14+len(more))
 	b = putUint(b, v.Version)
 	b = putUint(b, v.Entries)
@@ -168,7 +179,21 @@ func (v *Header) Append(b []byte) []byte {
 	b = putUint(b, uint64(v.Of))
 	b = putUint(b, uint64(v.Frags))
 	b = putUint(b, uint64(v.From))
-	return putEach(putBool(b, v.Whole), more)
+	if b = v.putLater(putBool(b, v.Whole), more); len(more) > 4 {
+		b = putUint(b, uint64(v.OwnerMode))
+	}
+	if v.OwnersDelta {
+		b = putBool(b, true)
+	}
+	return b
+}
+
+// putLater encodes the optional fields that used lists. The fourth of them stands for Owners.
+func (v *Rstat) putLater(b []byte, used []uint64) []byte {
+	if len(used) < 4 {
+		return putEach(b, used)
+	}
+	return putString(putEach(b, used[:3]), string(v.Owners))
 }
 
 func (v *Rstat) putFields(b []byte) []byte {
@@ -182,8 +207,8 @@ func (v *Rstat) putOptional(b []byte) []byte {
 	if v == nil {
 		return append(b, 0xc0)
 	}
-	more := usedOptional(v.RChange, v.RXattrBytes, v.RLinks)
-	return putEach(v.putFields(putArray(b, 4+len(more))), more)
+	more := usedOptional(v.RChange, v.RXattrBytes, v.RLinks, uint64(len(v.Owners)))
+	return v.putLater(v.putFields(putArray(b, 4+len(more))), more)
 }
 
 // usedOptional leaves out the trailing zeros, so that older versions can read a record without them.

@@ -73,6 +73,8 @@ type Extra struct {
 	XattrBytes uint32 `wire:"optional,3"` // this and Links: see Charge
 	Links      uint32 `wire:"optional,3"`
 	Edited     bool   `wire:"optional,3"` // see Inode.Edited
+
+	ChargesOwners bool `wire:"optional,3"` // see Inode.ChargesOwners
 }
 
 // Range is a client's write range [0, Max) (4.9).
@@ -109,7 +111,7 @@ func orNil[T any](list []T) []T {
 
 func (v *Extra) empty() bool {
 	return v.lists == nil && len(v.Inline) == 0 && len(v.Quota) == 0 && v.Pin == 0 && len(v.Snaps) == 0 && v.Nest == nil &&
-		v.XattrBytes == 0 && v.Links == 0 && !v.Edited
+		v.XattrBytes == 0 && v.Links == 0 && !v.Edited && !v.ChargesOwners
 }
 
 func (v *Inode) ensureExtra() *Extra {

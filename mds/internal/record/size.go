@@ -45,7 +45,7 @@ func (v *Inode) HeapBytes() int64 {
 		n += listsCost + int64(len(l.backs.nodes))*backCost + int64(l.backs.bytes)
 	}
 	if v.extra != nil {
-		n += extraCost + ByteSize(len(v.extra.Inline))
+		n += extraCost + ByteSize(len(v.extra.Inline)) + ByteSize(len(v.Rstat().Owners))
 	}
 	return n
 }

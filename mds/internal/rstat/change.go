@@ -25,7 +25,7 @@ func (s *Tracker) NoteChange(e *update.Entry, dn *cache.Dentry) {
 			s.CountChange(d)
 		}
 		if delta := s.recount(in); delta != (record.Rstat{}) {
-			s.add(d, delta)
+			s.addGrowth(d, in, delta)
 		}
 	case !in.IsStray():
 		if s.recount(in); edited && !s.MixedFormats {
@@ -51,7 +51,7 @@ func (s *Tracker) noteOwnChange(e *update.Entry, in *cache.Inode) {
 	} else if delta == (record.Rstat{}) {
 		return
 	}
-	s.add(in.Dir(), delta)
+	s.addGrowth(in.Dir(), in, delta)
 	e.AddHeader(in.Dir())
 }
 
@@ -98,6 +98,5 @@ func (s *Tracker) replace(d *cache.Dir, old, current record.Rstat) {
 		s.MixedFormats = false
 		s.advance(d)
 	}
-	d.SubRstat(old)
-	d.AddRstat(current)
+	d.ReplaceRstat(old, current)
 }

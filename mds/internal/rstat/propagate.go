@@ -14,6 +14,9 @@ import (
 const (
 	entryDentries = 96 // dentries in one journal entry
 	inodeWork     = 3  // further units for an inode that is propagated
+
+	entryOwnerBytes   = 4 << 10 // a larger table of owners ends an entry
+	ownerBytesPerUnit = 256
 )
 
 // Run propagates for a turn if it is time, and continues the reads. It reports whether it did either.
@@ -200,6 +203,7 @@ func (b *batch) dir(in *cache.Inode, depth int) {
 		b.load(in.Ino())
 		return
 	}
+	b.Propagating(in)
 	parent := in.Parent()
 	target := parent.Ino()
 	if row := b.d.Subtrees.Get(in.Ino()); row.Is(record.Imported) {
@@ -213,9 +217,14 @@ func (b *batch) dir(in *cache.Inode, depth int) {
 	case parent.Ino().IsLinksDir():
 		b.reportDir(in)
 	default:
-		b.replace(in.Primary().Dir(), in.Rec.Rstat(), in.Dir().Header.Rstat)
-		in.Rec.SetRstat(in.Dir().Header.Rstat)
-		b.journal(in.Primary())
+		dn := in.Primary()
+		old := dn.Counted()
+		in.Rec.SetRstat(in.Dir().Outward())
+		b.replace(dn.Dir(), old, dn.Counted())
+		b.d.Env.Work(len(old.Owners) / ownerBytesPerUnit)
+		if b.journal(dn); len(in.Rec.Rstat().Owners) > entryOwnerBytes {
+			b.submit()
+		}
 		// A reader does not wait for the later batch that a dirty parent may be in.
 		if (!parent.RstatDirty || b.forced && !b.queued[parent]) && parent.Ino() != wire.RootIno {
 			b.queue(parent, max(depth-1, 0))

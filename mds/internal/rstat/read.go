@@ -249,7 +249,7 @@ func reportRoots(to wire.Rank, roots []wire.Ino) step {
 				return true
 			case sent[ino] != nil && sent[ino] != r, !hasHeader(in), r == nil && !stale(in):
 				return true
-			case r == nil || dirStat(r.dir) == in.Dir().Header.Rstat:
+			case r == nil || dirStat(r.dir) == in.Dir().Outward():
 				s.reportDir(in)
 				sent[ino] = s.reports[ino]
 			}

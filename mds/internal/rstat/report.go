@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/owners"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
@@ -124,22 +125,23 @@ func (s *Tracker) onQuery(q query, m *wire.SumsAsk) {
 
 func dirStat(m *wire.Sums) record.Rstat {
 	return record.Rstat{RBytes: m.Bytes, RFiles: m.Files, RSubdirs: m.Subdirs, RCtime: m.Ctime,
-		RChange: m.Change, RXattrBytes: m.XattrBytes, RLinks: m.Links}
+		RChange: m.Change, RXattrBytes: m.XattrBytes, RLinks: m.Links, Owners: owners.Table(m.Owners)}
 }
 
 func fileStat(m *wire.Charge) record.Rstat {
-	return record.Rstat{RBytes: m.Bytes, RFiles: 1, RCtime: m.Ctime, RXattrBytes: m.XattrBytes, RLinks: m.Links}
+	return record.Rstat{RBytes: m.Bytes, RFiles: 1, RCtime: m.Ctime, RXattrBytes: m.XattrBytes, RLinks: m.Links,
+		Owners: owners.Table(m.Owners)}
 }
 
 // reportDir leaves a subtree root dirty, but out of the queue, until the acknowledgement or Rejoined.
 func (s *Tracker) reportDir(in *cache.Inode) {
 	in.RstatDirty = true
-	switch row, h := s.d.Subtrees.Get(in.Ino()), &in.Dir().Header; {
+	switch row, h := s.d.Subtrees.Get(in.Ino()), in.Dir().Outward(); {
 	case !row.Is(record.Imported):
 		s.d.Env.Errorf("%v is stored as %v, but no rank has its dentry", in, in.Primary())
 	case s.reports[row.Ino] == nil && !s.d.Subtrees.Apart(row):
 		m := &wire.Sums{Ino: row.Ino, Bytes: h.RBytes, Files: h.RFiles, Subdirs: h.RSubdirs, Ctime: h.RCtime,
-			Change: h.RChange, XattrBytes: h.RXattrBytes, Links: h.RLinks}
+			Change: h.RChange, XattrBytes: h.RXattrBytes, Links: h.RLinks, Owners: string(h.Owners)}
 		s.send(row.Ino, &report{to: row.Rank, dir: m})
 	}
 }
@@ -147,7 +149,7 @@ func (s *Tracker) reportDir(in *cache.Inode) {
 func (s *Tracker) reportFile(in *cache.Inode, to wire.Rank, redirects int) {
 	v, first := &in.Rec, in.Rec.Backs[0]
 	m := &wire.Charge{Seq: s.d.Env.NewID(), Ino: v.Ino, Dir: first.Dir, Name: first.Name, Bytes: v.Size, Ctime: v.Ctime,
-		XattrBytes: v.Charge().XattrBytes, Links: v.Charge().Links}
+		XattrBytes: v.Charge().XattrBytes, Links: v.Charge().Links, Owners: string(v.Charge().Owners)}
 	r := &report{to: to, file: m, since: m.Seq, redirects: redirects}
 	if old := s.reports[v.Ino]; old != nil {
 		r.since = old.since
@@ -168,8 +170,9 @@ func (s *Tracker) onDirReport(from wire.Rank, m *wire.Sums) {
 				s.d.Env.Errorf("directory %v, which has the dentry %q of %v, is missing", row.Parent, row.Name, m.Ino)
 			} else if dn := d.Lookup(row.Name); dn != nil && dn.IsForeignDir() && dn.Ino() == m.Ino {
 				if dn.ForeignRstat() != dirStat(m) {
-					s.replace(d, dn.ForeignRstat(), dirStat(m))
+					old := dn.Counted()
 					dn.SetForeignRstat(dirStat(m))
+					s.replace(d, old, dn.Counted())
 					s.MarkDirty(d.Whole().Inode())
 					s.commit(dn)
 				}
@@ -195,7 +198,7 @@ func (s *Tracker) onFileReport(from wire.Rank, m *wire.Charge) {
 		case m.Edited:
 			s.countEdit(d.Lookup(m.Name), m.Ino)
 		case s.chargeForeign(d.Lookup(m.Name), from, m):
-			ack.Gone = false
+			ack.Gone, ack.WantOwners = false, d.Counts() && m.Owners == ""
 		case s.txns.AfterLinking(m.Ino, again):
 			return
 		}
@@ -211,13 +214,13 @@ func (s *Tracker) chargeForeign(dn *cache.Dentry, rank wire.Rank, m *wire.Charge
 	if !dn.IsForeignFile() {
 		dn.SetFileRank(rank) // it was exported
 	}
-	charge := record.Charge{Bytes: m.Bytes, XattrBytes: m.XattrBytes, Links: m.Links}
+	charge := record.Charge{Bytes: m.Bytes, XattrBytes: m.XattrBytes, Links: m.Links, Owners: owners.Table(m.Owners)}
 	if c, d := dn.Charge(), dn.Dir(); c == nil || *c != charge || d.Header.RCtime.Before(m.Ctime) {
 		rank = dn.FileRank()
 		s.uncharge(dn, charge)
 		dn.SetCharge(charge)
 		dn.SetFileRank(rank)
-		s.add(d, fileStat(m))
+		s.addCharge(dn, m.Ctime)
 		s.commit(dn)
 	}
 	return true
@@ -229,6 +232,9 @@ func (s *Tracker) onFileAck(m *wire.Charged) {
 	current := in != nil && !in.IsStray() && isFirstLink(in, record.Backpointer{Dir: c.Dir, Name: c.Name})
 	switch {
 	case r == nil || r.file == nil || *r.file != *c: // a newer report is on its way
+	case current && m.WantOwners:
+		s.ChargeOwners(in)
+		s.reportFile(in, r.to, r.redirects)
 	case in == nil || current && !m.Gone:
 		s.acknowledged(c.Ino, fileStat(c))
 	case current && m.At != wire.NoRank && m.At != s.d.Env.Rank && r.redirects < maxRedirects:

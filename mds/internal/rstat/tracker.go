@@ -39,6 +39,8 @@ type Tracker struct {
 	RecallDelegations func(dirs []wire.Ino, done func()) bool
 	// InSnapshots reports whether any snapshot may contain an inode.
 	InSnapshots func(*cache.Inode) bool
+	// Propagating is called with each directory whose delta is due.
+	Propagating func(*cache.Inode)
 	// MixedFormats keeps RChange, RXattrBytes and RLinks at zero, so that ranks of older versions
 	// can read all records.
 	MixedFormats bool
@@ -72,6 +74,7 @@ func New(d replica.Deps, locks *replica.Rstats, txns Transactions, lagNs *int64)
 	s := &Tracker{d: d, txns: txns, lagNs: lagNs, locks: locks, reports: map[wire.Ino]*report{},
 		queries: map[query]bool{}}
 	s.InSnapshots = func(*cache.Inode) bool { return false }
+	s.Propagating = func(*cache.Inode) {}
 	s.edits.byIno = map[wire.Ino]*edit{}
 	s.Hooks.Gather, locks.Deltas = locks.Read, s
 	return s
@@ -114,7 +117,7 @@ func (s *Tracker) add(d *cache.Dir, delta record.Rstat) {
 // Resized counts a file's change of size. The next journal entry must have its primary dentry.
 func (s *Tracker) Resized(in *cache.Inode, old uint64) {
 	if d := in.Primary().Dir(); !d.Inode().IsSystem() && old != in.Rec.Size {
-		s.add(d, record.Rstat{RBytes: in.Rec.Size - old})
+		s.addGrowth(d, in, record.Rstat{RBytes: in.Rec.Size - old})
 	}
 }
 
@@ -131,10 +134,18 @@ func sameCharge(n record.Rstat, c record.Charge) bool {
 
 // Charge counts a hard-linked file at dn, which counts nothing so far.
 func (s *Tracker) Charge(dn *cache.Dentry, in *cache.Inode) {
-	s.recount(in)
+	if s.recount(in); dn.Dir().Counts() {
+		in.Rec.ChargeOwners()
+	}
 	dn.SetCharge(in.Rec.Charge())
 	in.Rec.SetRstat(chargeOf(in))
-	s.add(dn.Dir(), chargeOf(in))
+	s.addCharge(dn, in.Rec.Ctime)
+}
+
+func (s *Tracker) addCharge(dn *cache.Dentry, ctime wire.Time) {
+	n := dn.Counted()
+	n.RCtime = ctime
+	s.add(dn.Dir(), n)
 }
 
 // LoseCharge is called before dn, a link of in, is removed.
@@ -173,7 +184,7 @@ func stale(in *cache.Inode) bool {
 	case !in.IsDir():
 		return in.InLinksDir() && (in.Rec.Rstat() != chargeOf(in) || in.Rec.Edited())
 	}
-	return hasHeader(in) && in.Dir().FragOf() == nil && in.Dir().Header.Rstat != in.Rec.Rstat()
+	return hasHeader(in) && in.Dir().FragOf() == nil && in.Dir().Outward() != in.Rec.Rstat()
 }
 
 // Pending lists all inodes that may have a delta, for a segment head.
@@ -194,13 +205,16 @@ func (s *Tracker) Check(d *cache.Dir) {
 		must.Failf("%v holds %v and is counted as %v, but is not dirty", in, &d.Header.Rstat, in.Rec.Rstat())
 	}
 	sum := record.Rstat{RChange: d.Header.RChange, RXattrBytes: in.Rec.Charge().XattrBytes}
+	if d.Counts() {
+		sum.Owners = OwnShare(in)
+	}
 	for _, dn := range d.All {
 		switch child := dn.Inode(); {
 		case dn.IsNull():
 		case dn.Kind() == record.Primary && (child == nil || dn.IsFrag() && !hasHeader(child)):
 			return // not cached
 		case dn.IsFrag() && child != nil:
-			sum.Add(child.Dir().Header.Rstat)
+			sum.Add(child.Dir().Stored().Rstat)
 		case dn.Kind() == record.Primary:
 			sum.Add(dn.Counted())
 			sum.Add(record.Rstat{RCtime: child.Rec.Ctime})
@@ -209,9 +223,9 @@ func (s *Tracker) Check(d *cache.Dir) {
 			s.checkCharge(dn, child)
 		}
 	}
-	h := d.Header.Rstat
+	h := d.Stored().Rstat
 	if sum.Add(record.Rstat{RCtime: h.RCtime}); d.Complete() && h != sum {
-		must.Failf("%v: header counts %s, its dentries %s", in, h.String(), sum.String())
+		must.Failf("%v: header counts %s, its dentries %s; owners differ by %x", in, h.String(), sum.String(), h.Owners.Minus(sum.Owners))
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 
 // Realm returns the wire.InodeStat.Realm of in.
 func (t *Table) Realm(in *cache.Inode) wire.Ino {
-	if !in.Rec.Limits().IsZero() {
+	if in.Rec.IsRealm() {
 		return in.Ino()
 	}
 	return t.RealmAbove(in)
@@ -22,7 +22,7 @@ func (t *Table) RealmAbove(in *cache.Inode) wire.Ino {
 		}
 		up := in.Parent()
 		switch {
-		case up.IsStub() && !up.IsSystem(), !up.Rec.Limits().IsZero():
+		case up.IsStub() && !up.IsSystem(), up.Rec.IsRealm():
 			return up.Ino()
 		case !up.IsSystem():
 			in = walk.Visit(up)

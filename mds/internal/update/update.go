@@ -81,8 +81,12 @@ func (j *Journal) Submit(e *Entry) journal.Pos {
 			j.hooks.Changing(e, dn)
 		}
 	}
-	e.Fill(&e.Update)
 	start := j.log.End()
+	segment := start
+	if e.Tables == nil && j.log.Segments() > 0 { // else the entry begins one
+		segment = j.log.LastSegment()
+	}
+	e.Fill(&e.Update, segment)
 	pos := j.log.Commit(e.Append(j.log.Begin()), !e.unstamped)
 	j.cache.Journaled(&e.Change, start, pos)
 	j.open = false
