@@ -23,6 +23,7 @@ import (
 	"github.com/capstan-fs/capstan/bench/internal/locks"
 	"github.com/capstan-fs/capstan/bench/internal/mounts"
 	"github.com/capstan-fs/capstan/bench/internal/osds"
+	"github.com/capstan-fs/capstan/bench/internal/quotas"
 	"github.com/capstan-fs/capstan/bench/internal/ranks"
 	"github.com/capstan-fs/capstan/bench/internal/ranksim"
 	"github.com/capstan-fs/capstan/bench/internal/rig"
@@ -43,6 +44,7 @@ var commands = []command{
 	{"serial", "the share of a mount's CPU time in one lock or goroutine", serial.Run},
 	{"purge", "capstan purge beside find -delete", mounts.Purge},
 	{"snapshots", "what snapshots, diffs and clones cost, and rm -r beside CephFS", snapshots.Run},
+	{"quotas", "creates and reports with usage counted for 10 000 users", quotas.Run},
 	{"locks", "file locks over 1, 2 and 4 mounts, beside CephFS", locks.Compare},
 	{"clients", "the MDS's CPU time per create, by number of sessions", clients.Table},
 	{"watch", "what a dashboard and capstan top cost a rank", clients.Watch},

@@ -89,6 +89,7 @@ func TestDashboardInABrowser(t *testing.T) {
 	a, b := c.Mount("-o", "allow_other"), c.Mount("-o", "allow_other")
 	mkdirsForAll(t, a, "scratch/"+hostileName, "home")
 	must(t, setPin(a+"/scratch", "1"))
+	c.Must("quota", "on", a+"/home")
 	stopJob := keepRunning(t, scriptOf(1001, b+"/scratch/"+hostileName, `while :; do echo x >"$1/f"; rm "$1/f"; sleep 0.1; done`))
 	url, stopDashboard := startDashboard(t, c.Conf())
 	origin, token, _ := strings.Cut(url, "#token=")
@@ -106,6 +107,7 @@ func TestDashboardInABrowser(t *testing.T) {
 	p.await("#disks tr", "osd.2", c.Dir+"/osd.2")
 	p.await("#pools tr", "meta", "data3 by host")
 	p.await("#recovery", "PGs clean")
+	p.await("#users tr", "root", "/home", "no limit")
 	refuses(t, c, nil, "osd", "out", hostileName)
 	p.await("#events tr", "active on mds.", "osd out "+strings.TrimSuffix(hostileText, `\xff`)) // a command is JSON
 	p.click("#busiest button", "Directories")

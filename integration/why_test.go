@@ -207,6 +207,8 @@ func TestWhyNamesTheMissingMember(t *testing.T) {
 	if late.Total == 0 || late.Ops[0].Ms < 500 || late.Ops[0].Stage == "" || late.Ops[0].Owner == "" {
 		t.Errorf("the mount noted no slow operation: %+v", late)
 	}
+	c.Must("quota", "on", m)
+	awaitCounted(t, c, m)
 	// Whatever the table of metrics promises of a daemon, it shows.
 	for name, role := range map[string]string{"mon.a": "mon", "osd.0": "osd", "mds.a": "mds", m: "mount"} {
 		says(t, c, metrics.Names(role), "metrics", name)

@@ -107,6 +107,8 @@ var Defs = []Def{
 	d("mds_caps", Gauge, "mds", "Caps that clients hold."),
 	d("mds_leases", Gauge, "mds", "Dentry leases that clients hold."),
 	d("mds_inodes", Gauge, "mds", "Inodes in the cache."),
+	d("mds_user_bytes", Gauge, "mds", "Bytes of the ten largest users of a tree with accounting.", "path", "uid"),
+	d("mds_user_files", Gauge, "mds", "Files and directories of those users.", "path", "uid"),
 	d("mds_dentries", Gauge, "mds", "Dentries in the cache."),
 	d("mds_trimmed_total", Counter, "mds", "Inodes trimmed from the cache."),
 	d("mds_fetches_total", Counter, "mds", "Directories and fragments read whole from objects."),

@@ -1,6 +1,9 @@
 package daemon
 
 import (
+	"strconv"
+	"strings"
+
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
@@ -152,6 +155,11 @@ func mdsMetrics(run *mdsserver.Daemon) metrics.Source {
 		k.Put("mds_caps", float64(m.Gauges.Caps))
 		k.Put("mds_leases", float64(m.Gauges.Leases))
 		k.Put("mds_inodes", float64(m.Gauges.Inodes))
+		for _, u := range m.Users {
+			path, uid := strings.ToValidUTF8(u.Path, "?"), strconv.FormatUint(uint64(u.UID), 10)
+			k.Put("mds_user_bytes", float64(u.Bytes), path, uid)
+			k.Put("mds_user_files", float64(u.Files), path, uid)
+		}
 		k.Put("mds_dentries", float64(m.Gauges.Dentries))
 		k.Count("mds_trimmed_total", m.Counts.Trimmed)
 		k.Count("mds_fetches_total", m.Counts.Fetches)

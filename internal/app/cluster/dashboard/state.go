@@ -22,6 +22,7 @@ type state struct {
 
 	Storage section[*storage]         `json:"storage"`
 	Events  section[*eventlog.Answer] `json:"events"`
+	Users   section[[]user]           `json:"users"`
 
 	Traffic  []trafficPoint  `json:"traffic"`
 	Capacity []capacityPoint `json:"capacity"`

@@ -6,13 +6,13 @@ import { h, show } from "./dom.js";
 import { clock } from "./format.js";
 import { healthCard, summary, verdict } from "./health.js";
 import { inodeCard } from "./locks.js";
-import { disksCard, eventsCard, poolsCard, recoveryCard, serversCard } from "./storage.js";
+import { disksCard, eventsCard, poolsCard, recoveryCard, serversCard, usersCard } from "./storage.js";
 import { subtreesCard } from "./subtrees.js";
 
 const POLL_MS = 1000;
 const CARDS = {
   health: healthCard, ops: opsCard, bytes: bytesCard, capacity: capacityCard, subtrees: subtreesCard, busiest: busiestCard, waits: waitsCard,
-  servers: serversCard, disklist: disksCard, pools: poolsCard, recovery: recoveryCard, events: eventsCard,
+  servers: serversCard, disklist: disksCard, pools: poolsCard, recovery: recoveryCard, events: eventsCard, users: usersCard,
 };
 
 const $ = (id) => document.getElementById(id);
@@ -80,6 +80,7 @@ function draw() {
   show($("summary"), state && summary(state, !lost));
   if (!state) return;
   document.title = `Capstan: ${verdict(state, !lost)[1]}`;
+  $("users").hidden = !state.users.value?.length;
   for (const [id, card] of Object.entries(CARDS)) {
     const width = Math.max(120, $(id).clientWidth - 2 * parseFloat(getComputedStyle($(id)).paddingLeft));
     show($(id), card(state, { width, tab: choices.tab, pointer: choices.pointer[id], search: $("search").value.trim() }));

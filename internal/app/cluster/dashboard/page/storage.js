@@ -82,6 +82,17 @@ export function poolsCard({ storage }) {
   return [title("Pools"), firstRows(storage, columns, pools, "There are no pools."), ...pools.filter((p) => p.coding).map(codingLine)];
 }
 
+export function usersCard({ users }) {
+  const columns = [
+    ["User", "name", (u) => u.name],
+    ["Directory", "name", (u) => u.path],
+    ["Used", "num", (u) => size(u.bytes)],
+    ["Files", "num", (u) => count(u.files)],
+    ["Of the limit", "num", (u) => (u.max_bytes ? fullness({ used: u.bytes, total: u.max_bytes }) : "no limit")],
+  ];
+  return users.value?.length ? [title("Largest users"), failure(users), table(columns, users.value)] : [];
+}
+
 export function recoveryCard({ status }) {
   if (!status.value) return [title("Recovery"), status.error ? failure(status) : empty("Asking …")];
   const { pgs, recovery, growing } = status.value;

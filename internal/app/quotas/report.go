@@ -1,0 +1,162 @@
+// Package quotas reads and sets the quotas of users, groups and directories through a mount, which
+// decides what the caller may see and change.
+package quotas
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// Amount is the bytes or the files of a row. A limit of 0 is none.
+type Amount struct {
+	Used      uint64    `json:"used"`
+	Limit     uint64    `json:"limit"`
+	Soft      uint64    `json:"soft"`
+	GraceEnds time.Time `json:"grace_ends,omitzero"`
+}
+
+// Row describes a user, a group or a directory.
+type Row struct {
+	ID    uint64 `json:"id"`
+	Path  string `json:"path,omitempty"` // of a directory, within the file system
+	Bytes Amount `json:"bytes"`
+	Files Amount `json:"files"`
+}
+
+// Report lists them, largest first.
+type Report struct {
+	Accounting    bool   `json:"accounting"`
+	Inodes        uint64 `json:"inodes"`
+	Counted       uint64 `json:"counted"`
+	TooManyOwners bool   `json:"too_many_owners"`
+	GraceSeconds  uint64 `json:"grace_seconds"`
+	DefaultUser   *Row   `json:"default_user,omitempty"`
+	Users         []Row  `json:"users"`
+	Groups        []Row  `json:"groups"`
+	Directories   []Row  `json:"directories"`
+}
+
+func getxattr(path, name string) ([]byte, error) {
+	value := make([]byte, wire.MaxXattrValue)
+	n, err := unix.Getxattr(path, name, value)
+	if err != nil {
+		return nil, explain(path, err)
+	}
+	return value[:n], nil
+}
+
+func explain(path string, err error) error {
+	hint := ""
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, unix.EOPNOTSUPP):
+		hint = " (it must lie in a Capstan mount, and the mount and every MDS must be newer than version 0.2.0)"
+	case errors.Is(err, unix.EPERM):
+		hint = " (that takes root, on a mount of this version whose key is not restricted)"
+	case errors.Is(err, unix.ENOSPC):
+		hint = " (a directory holds limits for at most 65536 users and groups)"
+	}
+	return fmt.Errorf("quotas of %s: %w%s", path, err, hint)
+}
+
+// readOwners joins the pages of the report of the counted tree around path.
+func readOwners(path string) (all wire.OwnerReport, err error) {
+	for after := wire.Everyone; ; {
+		var page wire.OwnerReport
+		value, err := getxattr(path, wire.QuotaReportXattr+strconv.FormatUint(uint64(after), 10))
+		if err == nil {
+			err = wire.Unmarshal(value, &page)
+		}
+		if after == wire.Everyone {
+			all = page
+		} else {
+			all.Rows = append(all.Rows, page.Rows...)
+		}
+		if after = page.Next; err != nil || after == wire.Everyone {
+			return all, err
+		}
+	}
+}
+
+// Read reports on the counted tree around path. Outside of one, it searches path for directory quotas.
+func Read(path string) (*Report, error) {
+	all, err := readOwners(path)
+	r := &Report{Accounting: err == nil, Inodes: all.Inodes, Counted: all.Counted, TooManyOwners: all.TooMany,
+		GraceSeconds: all.GraceSec, Users: []Row{}, Groups: []Row{}, Directories: []Row{}}
+	if errors.Is(err, unix.ENODATA) {
+		err = r.search(path)
+	}
+	for _, q := range all.Rows {
+		row := Row{ID: q.Owner.ID(), Bytes: r.amount(q.Used.Bytes, q.Hard.Bytes, q.Soft.Bytes, q.OverSince.Bytes),
+			Files: r.amount(q.Used.Files, q.Hard.Files, q.Soft.Files, q.OverSince.Files)}
+		switch q.Owner.Kind() {
+		case wire.OwnerUser:
+			r.Users = append(r.Users, row)
+		case wire.OwnerGroup:
+			r.Groups = append(r.Groups, row)
+		case wire.OwnerQuotaDir:
+			err = cmp.Or(err, r.addDir(path, row.ID))
+		case wire.OwnerSpecial:
+			r.DefaultUser = &Row{Bytes: row.Bytes, Files: row.Files}
+		}
+	}
+	for _, rows := range [][]Row{r.Users, r.Groups, r.Directories} {
+		slices.SortFunc(rows, func(a, b Row) int {
+			return cmp.Or(cmp.Compare(b.Bytes.Used, a.Bytes.Used), cmp.Compare(b.Files.Used, a.Files.Used), cmp.Compare(a.ID, b.ID))
+		})
+	}
+	return r, err
+}
+
+func (r *Report) amount(used, hard, soft, since uint64) Amount {
+	a := Amount{Used: used, Limit: hard, Soft: soft}
+	if soft != 0 && used > soft && since != 0 {
+		a.GraceEnds = time.Unix(int64(since+r.GraceSeconds), 0)
+	}
+	return a
+}
+
+func removed(err error) bool { return errors.Is(err, unix.ESTALE) || errors.Is(err, unix.ENOENT) }
+
+// addDir adds a directory if it has a quota: the one with that inode number or, for 0, path itself.
+func (r *Report) addDir(path string, ino uint64) error {
+	var row Row
+	value, err := getxattr(path, wire.QuotaDirXattr+strconv.FormatUint(ino, 10))
+	if removed(err) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	_, err = fmt.Sscanf(string(value), "%d %d %d %d %q", &row.Bytes.Used, &row.Files.Used, &row.Bytes.Limit, &row.Files.Limit, &row.Path)
+	if row.Bytes.Limit|row.Files.Limit != 0 {
+		r.Directories = append(r.Directories, row)
+	}
+	return err
+}
+
+func (r *Report) search(root string) error {
+	root += "/" // it may be a symlink
+	// This read brings the statistics of all directories below up to date.
+	if _, err := getxattr(root, "ceph.dir.rbytes"); err != nil {
+		return err
+	}
+	return filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
+		if removed(err) {
+			return nil
+		} else if err != nil || !d.IsDir() {
+			return err
+		}
+		return r.addDir(path, 0)
+	})
+}
