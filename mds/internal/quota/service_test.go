@@ -160,7 +160,7 @@ func TestManyAccountsAreClosedInTurns(t *testing.T) {
 	f := newFixture(t)
 	for i := range 3 * env.TurnWork {
 		f.Inos.Refill()
-		f.service.account(f.Add(f.Root, fmt.Sprint(i), record.ModeDir))
+		f.service.account(f.Add(f.Root, fmt.Sprint(i), record.ModeDir), wire.Everyone)
 	}
 	f.Flush()
 	f.pass(idleNs)
