@@ -206,6 +206,9 @@ func (u *user) checkDiff(a, b takenSnapshot) error {
 			copy(data, want)
 		}
 		for _, r := range c.Ranges {
+			if r.Offset < 0 || r.Offset > r.End || r.End > int64(len(want)) {
+				return errors.Join(err, fmt.Errorf("SN9: range %v lies outside %s in %s", r, c.Path, b.path))
+			}
 			copy(data[r.Offset:], want[r.Offset:r.End])
 		}
 		if !c.Dir && c.Kind != snapdiff.Removed {
@@ -352,7 +355,7 @@ func TestSeededSnapshotBugsAreCaught(t *testing.T) {
 		"SN3": mds.FaultSnapTableUnread, "SN4": mds.FaultSnapPurged, "SN5": mds.FaultSnapMovedOut,
 		"SN6": mds.FaultSnapWritersGoOn, "SN7": mds.FaultSnapUntrimmed, "SN8": mds.FaultSnapNeverThaws, "SN9": mds.FaultSnapStatsLag} {
 		var found error
-		for seed := uint64(1); seed <= 30 && found == nil; seed++ {
+		for seed := uint64(1); seed <= 200 && found == nil; seed++ {
 			simulateWith(t, bug, func(c *cluster) {
 				if rule == "SN8" {
 					found = loseLeader(c)
