@@ -69,6 +69,77 @@ func TestSnapDiffRestoreAndClone(t *testing.T) {
 	awaitNoSnapshots(t, c)
 }
 
+func TestSnapRestoreOfASubdirectory(t *testing.T) {
+	c := snapCluster(t)
+	m := c.Mount()
+	for name, tc := range map[string]struct{ setup, change string }{
+		"replaced by its child": {"true", "mv s old; mv old/d s"},
+		"moved below itself":    {"true", "mv s old; mkdir s; mv old s/inner"},
+		"link from outside":     {"seq 5000 >o/x; ln o/x s/d/x", "echo more >>o/x"},
+		"link from far outside": {"seq 5000 >../x; ln ../x s/d/x", "echo more >>../x"},
+		"first name removed":    {"mkdir s/e; ln s/d/f s/e/g", "rm s/d/f; echo more >>s/e/g"},
+		"link split":            {"ln s/d/f s/g", "rm s/g; cp -a s/d/f s/g"},
+		"changed while away":    {"true", "mv s/d ../away; echo x >>../away/f; touch ../away/n; mv ../away s/d"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := mkdir(t, m+"/"+name)
+			sh(t, dir, "mkdir -p s/d o; seq 5000 >s/d/f; "+tc.setup)
+			snap, want := takeSnapshot(t, dir, "s"), fullListing(t, dir+"/s")
+			sh(t, dir, tc.change)
+			if out, err := c.Run("snap", "restore", snap+"/s"); err != nil {
+				t.Fatalf("%v: %s", err, out)
+			}
+			wantListing(t, dir+"/s", want)
+		})
+	}
+
+	dir := mkdir(t, m+"/quota")
+	sh(t, dir, "mkdir q; seq 9 | tee f >x; ln f g")
+	snap, want := takeSnapshot(t, dir, "s"), fullListing(t, dir)
+	sh(t, dir, "rm g; mv x q; setfattr -n ceph.quota.max_files -v 99 q")
+	refuses(t, c, []string{"hard links", "before-restore-"}, "snap", "restore", snap)
+	c.Must("snap", "restore", snap)
+	wantListing(t, dir, want)
+}
+
+func TestSnapRestoreRefusesBeforeAnyChange(t *testing.T) {
+	c := snapCluster(t)
+	dir := mkdir(t, c.Mount()+"/t")
+	sh(t, dir, "mkdir d; touch d/f untouched")
+	must(t, chattr(dir+"/untouched", immutableFlag))
+	snap, before := takeSnapshot(t, dir, "s"), fullListing(t, dir)
+	sh(t, dir, "mv d e; echo x >e/f; mkdir new new/.snap/own; touch z")
+	after := fullListing(t, dir)
+	refused := func(words ...string) {
+		t.Helper()
+		refuses(t, c, words, "snap", "restore", snap)
+		wantListing(t, dir, after)
+		sh(t, dir, `test "$(ls .snap)" = s`)
+	}
+	refused(dir+"/new", "has snapshots")
+	must(t, os.Remove(dir+"/new/.snap/own"))
+	for name, flag := range map[string]uint32{"": appendOnlyFlag, "/e": immutableFlag, "/e/f": immutableFlag, "/z": appendOnlyFlag} {
+		must(t, chattr(dir+name, flag))
+		refused(dir+name, "chattr")
+		must(t, chattr(dir+name, 0))
+	}
+	c.Must("snap", "restore", snap)
+	wantListing(t, dir, before)
+}
+
+func TestMirrorRefusesATargetInItsSource(t *testing.T) {
+	c := snapCluster(t)
+	m := c.Mount()
+	sh(t, m, "mkdir -p t/d out; ln -s t/d link; sync t/d out")
+	want, sub := fullListing(t, m), c.Mount("--subdir", "/t/d")
+	for _, target := range []string{m + "/link/new", m + "/link", m + "/t", m + "/t/new", c.Mount() + "/t/new", sub, sub + "/new"} {
+		refuses(t, c, []string{"inside"}, "mirror", m+"/t", target)
+	}
+	wantListing(t, m, want)
+	c.Must("mirror", m+"/t", m+"/t2")
+	c.Must("mirror", m+"/t", c.Mount("--subdir", "/out"))
+}
+
 func TestSnapScheduleRetainsAndSurvivesAFailover(t *testing.T) {
 	c := snapCluster(t)
 	dir := mkdir(t, c.Mount()+"/t")

@@ -48,6 +48,9 @@ type Change struct {
 	From   string  `json:"from,omitempty"` // in the old snapshot, if it was renamed or linked
 	Dir    bool    `json:"directory"`
 	Ranges []Range `json:"ranges,omitempty"` // of a modified or renamed file: they include all changed bytes
+
+	// OldPath is in the old snapshot, unless it was added. It also reflects renames of its ancestors.
+	OldPath string `json:"-"`
 }
 
 // Range is the bytes from Offset up to End.
@@ -95,6 +98,11 @@ func newSide(t Tree) (*side, *item, error) {
 // child returns nil if the name is absent.
 func (s *side) child(dir *item, name string) (*item, error) {
 	it := &item{path: path.Join(dir.path, name), parent: dir.st.Ino}
+	if dir.path == "." {
+		// The roots are one place even if they are different inodes, and either inode may be
+		// a subdirectory on the other side.
+		it.parent = 0
+	}
 	st, err := s.Lstat(it.path)
 	if errors.Is(err, syscall.ENOENT) {
 		return nil, nil
@@ -172,7 +180,7 @@ func samePlace(a, b *item) bool {
 
 // compare takes one inode as both sides have it. suspect asks for a look at the data in any case.
 func (d *diff) compare(a, b *item, suspect bool) (err error) {
-	x, y, c := &a.st, &b.st, Change{Kind: Modified, Path: b.path, Dir: b.isDir()}
+	x, y, c := &a.st, &b.st, Change{Kind: Modified, Path: b.path, OldPath: a.path, Dir: b.isDir()}
 	differs := x.Ctim != y.Ctim || x.Mtim != y.Mtim || x.Size != y.Size || x.Mode != y.Mode || x.Uid != y.Uid || x.Gid != y.Gid
 	if y.Mode&syscall.S_IFMT == syscall.S_IFREG && (differs || suspect) {
 		c.Ranges, err = d.ranges(a, b)
@@ -212,7 +220,6 @@ func (d *diff) compareEntries(a, b *item) error {
 		if err := cmp.Or(oldErr, newErr); err != nil {
 			return err
 		} else if x != nil && y != nil && x.st.Ino == y.st.Ino {
-			x.parent = y.parent // the two roots may be different inodes
 			return d.compare(x, y, narrowed)
 		}
 		d.addUnmatched(d.old, x)

@@ -93,9 +93,9 @@ func (d *diff) reportUnmatched(oldRoot *item) error {
 			for _, it := range items {
 				c := Change{Kind: Added, Path: it.path, Dir: it.isDir()}
 				if s == d.old {
-					c.Kind = Removed
+					c.Kind, c.OldPath = Removed, it.path
 				} else if d.FindLinks && d.linked[ino] != "" {
-					c.Kind, c.From = Linked, d.linked[ino]
+					c.Kind, c.From, c.OldPath = Linked, d.linked[ino], d.linked[ino]
 				}
 				if !it.matched {
 					d.changes = append(d.changes, c)

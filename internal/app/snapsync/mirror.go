@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -48,9 +47,6 @@ func (m *Mirror) prefix() (string, error) {
 			return "", err
 		}
 		ids[i] += fmt.Sprint(":", st.Ino)
-	}
-	if ids[0] == ids[1] {
-		return "", errors.New("the source and the target are the same directory")
 	}
 	return fmt.Sprintf("mirror-%.4x-", sha256.Sum256([]byte(ids[0]+" "+ids[1]))), nil
 }
@@ -96,10 +92,8 @@ func (m *Mirror) Round(ctx context.Context) (s Status, err error) {
 	if _, err := SnapDir(m.Source); err != nil {
 		return s, err
 	}
-	source, sourceErr := filepath.Abs(m.Source)
-	target, targetErr := filepath.Abs(m.Target)
-	if err := cmp.Or(sourceErr, targetErr); err != nil || strings.HasPrefix(target, source+"/") {
-		return s, cmp.Or(err, fmt.Errorf("the target %q lies inside the source", m.Target))
+	if inside, err := m.targetInSource(ctx); err != nil || inside {
+		return s, cmp.Or(err, fmt.Errorf("the target %q is the source, or lies inside it", m.Target))
 	}
 	if _, err := SnapDir(filepath.Dir(filepath.Clean(m.Target))); err == nil {
 		if err := os.Mkdir(m.Target, 0o700); err != nil && !errors.Is(err, unix.EEXIST) {

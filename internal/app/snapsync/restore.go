@@ -26,6 +26,8 @@ type Copier struct {
 type Work struct {
 	Changes int    `json:"changes"`
 	Bytes   uint64 `json:"bytes"` // written
+
+	ownersNotKept, linksNotKept uint64
 }
 
 // run copies everything if changes is nil. Quotas and layouts stay as the destination has them.
@@ -41,12 +43,16 @@ func (c Copier) run(ctx context.Context, source, destination string, changes []s
 		err = errors.Join(err, first)
 	}
 	t := cp.Totals()
-	return Work{cmp.Or(len(changes), int(t.Dirs+t.Files+t.Links)), t.Bytes}, err
+	return Work{cmp.Or(len(changes), int(t.Dirs+t.Files+t.Links)), t.Bytes, t.OwnersNotKept, 0}, err
+}
+
+func diff(ctx context.Context, from, to string, renames bool) ([]snapdiff.Change, error) {
+	return snapdiff.Paths(ctx, from, to, snapdiff.Options{NoRenames: !renames, FindLinks: renames})
 }
 
 // apply turns a destination that equals one snapshot into another.
 func (c Copier) apply(ctx context.Context, from, to, destination string, renames bool) (Work, error) {
-	changes, err := snapdiff.Paths(ctx, from, to, snapdiff.Options{NoRenames: !renames, FindLinks: renames})
+	changes, err := diff(ctx, from, to, renames)
 	if err != nil || len(changes) == 0 {
 		return Work{}, err
 	}
@@ -63,7 +69,16 @@ type Restored struct {
 // Restore makes the live directory equal to one at or below DIR/.snap/NAME. It first takes a snapshot, and
 // goes by the diff from there. So nothing is lost, and another run completes an interrupted one.
 func (c Copier) Restore(ctx context.Context, path string) (Restored, error) {
-	return c.restore(ctx, path, "before-restore-", true)
+	r, err := c.restore(ctx, path, "before-restore-", true)
+	if err == nil && r.ownersNotKept > 0 {
+		err = fmt.Errorf("the owners of %d entries were not restored: run it again as root", r.ownersNotKept)
+	} else if err == nil && r.linksNotKept > 0 {
+		err = fmt.Errorf("%d hard links became copies because of a quota: lift it, and run it again", r.linksNotKept)
+	}
+	if err != nil && r.Before != "" {
+		err = fmt.Errorf("%w; the former state is in %q", err, r.Before)
+	}
+	return r, err
 }
 
 func (c Copier) restore(ctx context.Context, path, prefix string, renames bool) (r Restored, _ error) {
@@ -82,7 +97,19 @@ func (c Copier) restore(ctx context.Context, path, prefix string, renames bool) 
 	if r.Before = before.Path; err != nil {
 		return r, err
 	}
-	r.Work, err = c.apply(ctx, filepath.Join(before.Path, below), path, r.Directory, renames)
+	changes, err := diff(ctx, filepath.Join(before.Path, below), path, renames)
+	if err == nil && len(changes) == 0 {
+		return r, nil
+	} else if err == nil {
+		err = c.checkChanges(ctx, r.Directory, changes)
+	}
+	if err != nil {
+		return Restored{}, errors.Join(err, remove(before))
+	}
+	r.Work, err = c.run(ctx, path, r.Directory, changes)
+	if err == nil && !renames {
+		r.linksNotKept, err = countLostLinks(path, r.Directory, changes)
+	}
 	if renames && errors.Is(err, unix.EXDEV) { // a quota lies between two names, so such files are copied
 		var again Restored
 		again, err = c.restore(ctx, path, prefix, false)
@@ -91,6 +118,24 @@ func (c Copier) restore(ctx context.Context, path, prefix string, renames bool) 
 		}
 	}
 	return r, err
+}
+
+// countLostLinks counts the added files that have fewer names than in the snapshot.
+func countLostLinks(snapshot, live string, changes []snapdiff.Change) (lost uint64, _ error) {
+	for _, c := range changes {
+		if c.Dir || c.Kind != snapdiff.Added {
+			continue
+		}
+		var want, have unix.Stat_t
+		err := cmp.Or(unix.Lstat(filepath.Join(snapshot, c.Path), &want), unix.Lstat(filepath.Join(live, c.Path), &have))
+		if err != nil {
+			return lost, &os.PathError{Op: "stat", Path: c.Path, Err: err}
+		}
+		if have.Nlink < want.Nlink {
+			lost++
+		}
+	}
+	return lost, nil
 }
 
 // makeBeneath creates the last directory of a path if it is missing, and accepts no symbolic link in it.
