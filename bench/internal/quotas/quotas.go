@@ -15,14 +15,13 @@ const batch = 200 // creates
 // creator has limits. Each tree has a directory for every user.
 func Run() {
 	users, rounds := rig.Count("users", 10_000, "users, each with a group"), rig.Count("rounds", 41, "batches in each tree")
-	rig.Parse()
-	c := rig.Setup().Up()
-	mnt := c.Mount()
+	w := rig.Setup()
+	mnt := w.Up().Mount()
 	trees := []string{mnt + "/plain", mnt + "/counted"}
 	for _, tree := range trees {
 		rig.Must(os.Mkdir(tree, 0o755))
 	}
-	c.Run("quota", "set", trees[1], "--user", "0", "--bytes", "1T", "--files", "100M")
+	rig.Run(w.Capstan, "quota", "set", trees[1], "--user", "0", "--bytes", "1T", "--files", "100M")
 	for _, tree := range trees {
 		for id := range *users {
 			home := fmt.Sprint(tree, "/", id)
@@ -30,7 +29,7 @@ func Run() {
 			rig.Must(os.Chown(home, 1000+id, 1000+id))
 		}
 	}
-	c.Run("sync", mnt)
+	rig.Run(w.Capstan, "sync", mnt)
 	for _, place := range []struct{ name, dir string }{{"a user's directory", "/0"}, {"the directory of all users", ""}} {
 		var ratios []float64
 		for round := range *rounds {
@@ -43,7 +42,7 @@ func Run() {
 		fmt.Printf("creates in %s take %.2f times as long (median of pairs)\n", place.name, rig.Median(ratios))
 	}
 	began := time.Now()
-	c.Run("quota", "report", trees[1], "--json")
+	rig.Run(w.Capstan, "quota", "report", trees[1], "--json")
 	fmt.Printf("the report takes %.2f s\n", time.Since(began).Seconds())
 }
 
