@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/namespace"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/pace"
 	"github.com/capstan-fs/capstan/client/internal/permission"
 	"github.com/capstan-fs/capstan/client/internal/snapview"
 	"github.com/capstan-fs/capstan/internal/base/perm"
@@ -17,7 +18,12 @@ import (
 )
 
 // Getattr is what stat shows.
-func (c *Client) Getattr(k *Caller, ino wire.Ino) (Attr, error) { return c.getattr(k, ino, true, nil) }
+func (c *Client) Getattr(k *Caller, ino wire.Ino) (Attr, error) {
+	if err := c.pacer.Admit(k, pace.Ops); err != nil {
+		return Attr{}, err
+	}
+	return c.getattr(k, ino, true, nil)
+}
 
 // getattr lets show, or else the kernel's cache, make the answer once the attributes are current.
 func (c *Client) getattr(k *Caller, ino wire.Ino, forStat bool, show func(*op.Op, *inode.Inode) (Attr, error)) (Attr, error) {
@@ -56,7 +62,7 @@ type SetAttr struct {
 
 // Setattr changes attributes. The answer has no timeout.
 func (c *Client) Setattr(k *Caller, ino wire.Ino, s SetAttr) (Attr, error) {
-	return named(c, k, ino, func(o *op.Op, in *inode.Inode) (Attr, error) { return c.names.Setattr(o, in, s.Set, s.Attr) })
+	return paced(c, k, ino, func(o *op.Op, in *inode.Inode) (Attr, error) { return c.names.Setattr(o, in, s.Set, s.Attr) })
 }
 
 // Readlink returns a symlink's target, which never changes.
@@ -100,7 +106,7 @@ func (c *Client) Getxattr(k *Caller, ino wire.Ino, name string) ([]byte, error) 
 	case strings.HasPrefix(name, namespace.Virtual) && InSnapshot(ino):
 		return viewed(c, k, ino, func(o *op.Op, ino wire.Ino) ([]byte, error) { return c.snaps.Vxattr(o, ino, name) })
 	case strings.HasPrefix(name, namespace.Virtual):
-		return named(c, k, ino, func(o *op.Op, _ *inode.Inode) ([]byte, error) {
+		return paced(c, k, ino, func(o *op.Op, _ *inode.Inode) ([]byte, error) {
 			m, err := c.requests.Ask(o, &wire.Request{Op: wire.OpGetvxattr, Ino: ino, Xname: name})
 			if err != nil {
 				return nil, err
@@ -139,6 +145,9 @@ func (c *Client) Removexattr(k *Caller, ino wire.Ino, name string) error {
 }
 
 func (c *Client) changeXattr(k *Caller, r *wire.Request) error {
+	if err := c.pacer.Admit(k, pace.Ops); err != nil {
+		return err
+	}
 	if snapview.IsSnapDir(r.Ino) && r.Xname == wire.SnapScheduleXattr {
 		o := c.env.Begin(k)
 		defer o.End()

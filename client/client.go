@@ -21,6 +21,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/namespace"
 	"github.com/capstan-fs/capstan/client/internal/objio"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/pace"
 	"github.com/capstan-fs/capstan/client/internal/permission"
 	"github.com/capstan-fs/capstan/client/internal/prefetch"
 	"github.com/capstan-fs/capstan/client/internal/quota"
@@ -89,6 +90,7 @@ type Client struct {
 	names    *namespace.Namespace
 	snaps    *snapview.View
 	recovery *recovery.Recovery
+	pacer    *pace.Pacer
 	kernel   kernelCache
 	bugs     *seededBugs // nil in production
 	ticking  sync.WaitGroup
@@ -156,6 +158,7 @@ func (c *Client) SetRoot(k *Caller, path string) error {
 	if ino == wire.RootIno {
 		return nil
 	}
+	c.pacer.SetRoot(path)
 	o := c.env.BeginExclusive(k)
 	defer o.End()
 	in, err := c.inodes.Named(o, ino) // referenced for as long as the client lives
@@ -235,6 +238,7 @@ func (c *Client) runTicks() {
 	for last := c.env.Now(); ; {
 		select {
 		case <-ticker.C:
+			c.pacer.Tick()
 			last = c.tick(last, int64(period))
 		case <-c.env.Closed:
 			return

@@ -6,6 +6,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/pace"
 	"github.com/capstan-fs/capstan/client/internal/snapview"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -38,7 +39,7 @@ func (c *Client) Open(k *Caller, ino wire.Ino, flags uint32, killPriv bool) (*Fi
 		}
 		return snapshotFile(h), nil
 	}
-	return named(c, k, ino, func(o *op.Op, in *inode.Inode) (*File, error) {
+	return paced(c, k, ino, func(o *op.Op, in *inode.Inode) (*File, error) {
 		first, prefetched := in.NeverOpened(), in.Prefetched()
 		h, err := c.files.Open(o, in, flags, killPriv)
 		if err == nil && first && in.IsFile() && !h.Write && flags&syscall.O_DIRECT == 0 {
@@ -83,7 +84,11 @@ func (c *Client) CloseError(f *File) error {
 
 // Read reads n bytes at off for a read() that bypasses the kernel's pages. Without a Pager, it reads
 // for the page cache if the handle is not direct.
-func (c *Client) Read(k *Caller, f *File, off uint64, n int) ([]byte, error) {
+func (c *Client) Read(k *Caller, f *File, off uint64, n int) (data []byte, _ error) {
+	if err := c.pacer.AdmitIO(k, !f.Direct); err != nil {
+		return nil, err
+	}
+	defer func() { c.pacer.Charge(pace.Bytes, len(data)) }()
 	o := c.on(k, f)
 	defer o.End()
 	if f.snap != nil {
@@ -115,6 +120,12 @@ func (c *Client) Write(k *Caller, f *File, data []byte, off uint64, fl WriteFlag
 }
 
 func (c *Client) write(k *Caller, f *File, data []byte, off uint64, fl WriteFlags) (int, error) {
+	if !fl.FromMmap { // a revoke may wait for write-back
+		if err := c.pacer.AdmitIO(k, fl.Cached); err != nil {
+			return 0, err
+		}
+	}
+	c.pacer.Charge(pace.Bytes, len(data))
 	o := c.on(k, f)
 	defer o.End()
 	if err := c.files.Write(o, f.h, data, off, fl); err != nil {
@@ -176,7 +187,14 @@ func (c *Client) Lseek(k *Caller, f *File, off uint64, hole bool) (uint64, error
 // CopyRange copies n bytes from one file into another, or to another place of the same one,
 // and says how many it did: fewer at the end of the first. The bytes do not pass the kernel,
 // and what is a hole in the first is one in the second.
-func (c *Client) CopyRange(k *Caller, from *File, fromOff uint64, to *File, toOff, n uint64) (uint64, error) {
+func (c *Client) CopyRange(k *Caller, from *File, fromOff uint64, to *File, toOff, n uint64) (copied uint64, _ error) {
+	if c.pacer.Limits(pace.Bytes) {
+		if err := c.pacer.Admit(k, pace.Bytes); err != nil {
+			return 0, err
+		}
+		n = min(n, maxPacedCopy)
+		defer func() { c.pacer.Charge(pace.Bytes, 2*int(copied)) }() // read and written
+	}
 	o := c.env.Begin(k)
 	defer o.End()
 	return reading(c, o, from, func() (uint64, error) { return c.files.Copy(o, from.h, fromOff, to.h, toOff, n) })

@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/kernelcache"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/pace"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -66,10 +67,16 @@ func (c *Client) ReadPage(k *Caller, f *File, off uint64, n int) ([]byte, error)
 	if f.snap != nil {
 		return c.Read(k, f, off, n)
 	}
+	err := c.pacer.AdmitIO(k, true)
 	o := c.onMount(k, f)
 	defer o.End()
-	f.h.Inode.Kernel.Reads.All++
-	return c.mounted().ReadPages(o, f.h, extent.At(off, n))
+	f.h.Inode.Kernel.Reads.All++ // Paged follows an error too
+	if err != nil {
+		return nil, err
+	}
+	data, err := c.mounted().ReadPages(o, f.h, extent.At(off, n))
+	c.pacer.Charge(pace.Bytes, len(data))
+	return data, err
 }
 
 // Paged says that the kernel has the answer to a ReadPage.

@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/dentry"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/pace"
 	"github.com/capstan-fs/capstan/client/internal/snapview"
 	"github.com/capstan-fs/capstan/internal/base/wrong"
 	"github.com/capstan-fs/capstan/wire"
@@ -34,7 +35,7 @@ func (c *Client) Lookup(k *Caller, dir wire.Ino, name string) (Entry, error) {
 }
 
 func (c *Client) lookup(k *Caller, dir wire.Ino, name string) (Entry, error) {
-	return named(c, k, dir, func(o *op.Op, dir *inode.Inode) (Entry, error) { return c.names.Lookup(o, dir, name) })
+	return paced(c, k, dir, func(o *op.Op, dir *inode.Inode) (Entry, error) { return c.names.Lookup(o, dir, name) })
 }
 
 // Retain adds a reference of the kernel to an inode that has one.
@@ -82,7 +83,7 @@ func (c *Client) Mknod(k *Caller, dir wire.Ino, name string, mk Make) (Entry, er
 }
 
 func (c *Client) make(k *Caller, r *wire.Request) (Entry, error) {
-	return named(c, k, r.Ino, func(o *op.Op, dir *inode.Inode) (Entry, error) { return c.names.Make(o, dir, r) })
+	return paced(c, k, r.Ino, func(o *op.Op, dir *inode.Inode) (Entry, error) { return c.names.Make(o, dir, r) })
 }
 
 // Link gives other one more name.
@@ -116,7 +117,7 @@ func (c *Client) create(k *Caller, r *wire.Request) (e Entry, f *File, err error
 	if len(r.Name) > wire.MaxName {
 		return e, nil, syscall.ENAMETOOLONG
 	}
-	e, err = named(c, k, r.Ino, func(o *op.Op, dir *inode.Inode) (Entry, error) {
+	e, err = paced(c, k, r.Ino, func(o *op.Op, dir *inode.Inode) (Entry, error) {
 		e, h, err := c.names.Create(o, dir, *r)
 		f = fileOf(h)
 		return e, err
@@ -150,6 +151,9 @@ func (c *Client) Rename(k *Caller, dir wire.Ino, name string, ndir wire.Ino, nna
 }
 
 func (c *Client) remove(k *Caller, r *wire.Request) error {
+	if err := c.pacer.Admit(k, pace.Ops); err != nil {
+		return err
+	}
 	return c.do(k, r.Ino, func(o *op.Op, dir *inode.Inode) error {
 		newDir, err := c.inodes.Named(o, cmp.Or(r.NewDir, r.Ino))
 		if err != nil {
@@ -164,6 +168,9 @@ func (c *Client) remove(k *Caller, r *wire.Request) error {
 // errors. EBUSY and EINPROGRESS may pass. An older rank answers ENOSYS. The caller checks
 // permissions.
 func (c *Client) UnlinkUnused(k *Caller, r *Removal) error {
+	if err := c.pacer.Admit(k, pace.Ops); err != nil {
+		return err
+	}
 	return c.do(k, r.Dir, func(o *op.Op, dir *inode.Inode) error { return c.names.UnlinkUnused(o, dir, r) })
 }
 
@@ -207,6 +214,9 @@ func (c *Client) Readdir(k *Caller, f *File, cookie uint64, emit func(*DirEntry)
 }
 
 func (c *Client) rows(k *Caller, f *File, cookie uint64) ([]wire.DirEntry, error) {
+	if err := c.pacer.Admit(k, pace.Ops); err != nil {
+		return nil, err
+	}
 	if c.bugs.has(wrong.ListingKept) {
 		if all, ok := c.bugs.listings.get(f.Ino()); ok {
 			return dentry.After(all, cookie), nil

@@ -6,6 +6,7 @@ import (
 
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/pace"
 	"github.com/capstan-fs/capstan/client/internal/snapio"
 	"github.com/capstan-fs/capstan/client/internal/snapview"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
@@ -34,7 +35,10 @@ func (c *Client) Clone(k *Caller, from, to wire.Ino) (bool, error) {
 }
 
 // viewed is named for an inode that is InSnapshot.
-func viewed[T any](c *Client, k *Caller, ino wire.Ino, f func(*op.Op, wire.Ino) (T, error)) (T, error) {
+func viewed[T any](c *Client, k *Caller, ino wire.Ino, f func(*op.Op, wire.Ino) (T, error)) (none T, _ error) {
+	if err := c.pacer.Admit(k, pace.Ops); err != nil {
+		return none, err
+	}
 	o := c.env.Begin(k)
 	defer o.End()
 	return f(o, ino)

@@ -18,7 +18,7 @@ type Waiting struct {
 	Op      string `json:"op"`  // FUSE request
 	Ino     string `json:"ino"`
 	SinceMs int64  `json:"since_ms"`
-	For     string `json:"for"`           // request, caps, range, safe, osd, turn, kernel, local
+	For     string `json:"for"`           // request, caps, range, safe, osd, turn, kernel, rate, local
 	On      string `json:"on"`            // the same in words
 	On2     string `json:"on_ino"`        // inode that the wait is about
 	Tid     uint64 `json:"tid,omitempty"` // request

@@ -71,7 +71,8 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 	inodes.Tickets, inodes.Snapshots, inodes.WantedDelay = c.tickets, snapio.New(c.tickets), int64(cfg.WantedDelay)
 	store, ahead := &objio.Store{Barrier: sessions.Barrier}, &readahead.Cache{Now: cfg.Now, Spare: cfg.ReadAheadMax}
 	losses, meters := &loss.Log{Env: env}, &usage.Meters{Inodes: inodes}
-	requests := &request.Sender{Env: env, Sessions: sessions, Inodes: inodes}
+	c.pacer = newPacer(c)
+	requests := &request.Sender{Env: env, Sessions: sessions, Inodes: inodes, Pacer: c.pacer}
 	caps := &capability.Manager{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Store: store,
 		Losses: losses, Usage: meters, DirtyExpire: int64(cfg.DirtyExpire)}
 	inlines := &inline.Cache{Inodes: inodes, Caps: caps}

@@ -66,6 +66,7 @@ var kinds = map[byte]func() Change{
 	54: func() Change { return &SettingEdit{} },
 	55: func() Change { return &AllowSnapshots{} },
 	56: func() Change { return &PoolCode{} },
+	60: func() Change { return &RateEdit{} },
 	61: func() Change { return &LogEvents{} },
 }
 

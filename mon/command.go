@@ -159,6 +159,8 @@ var verbs = []verb{
 	{"server register", "JSON", 1, 1, (*Leader).serverRegister},
 	{"config set", "SETTING VALUE", 2, 2, (*Leader).editSetting},
 	{"config unset", "SETTING", 1, 1, (*Leader).editSetting},
+	{"rate set", "SUBJECT BYTES OPS", 3, 3, setRate},
+	{"rate rm", "SUBJECT", 1, 1, removeRate},
 	{"trash filled", "", 0, 0, (*Leader).trashFilled},
 	{"trash emptied", "COUNT", 1, 1, (*Leader).trashEmptied},
 	{"pool rm", "NAME", 1, 1, (*Leader).poolRemove},
@@ -352,6 +354,7 @@ var shows map[string]func(*Leader) any
 func init() {
 	shows = map[string]func(*Leader) any{
 		"status":       (*Leader).showStatus,
+		"rate ls":      showRates,
 		"osd tree":     (*Leader).showTree,
 		"df":           (*Leader).showPoolUsage,
 		"osd df":       (*Leader).showDF,

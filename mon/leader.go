@@ -120,6 +120,7 @@ type Leader struct {
 
 	index   pgIndex
 	batcher batcher
+	rates   rateShares
 	round   *balanceRound // nil: the balancer rests
 }
 
@@ -138,7 +139,7 @@ type request struct {
 // nobody's boot can be outstanding and the cold start is over.
 func NewLeader(set Settings, now int64, s State, fresh bool) *Leader {
 	l := &Leader{set: set, now: now, since: now, state: s, cold: !fresh, waiting: map[uint64]request{}, inFlight: map[string]uint64{},
-		index: newPGIndex(), batcher: newBatcher(),
+		index: newPGIndex(), batcher: newBatcher(), rates: rateShares{pools: map[wire.RateSubject]*ratePools{}},
 		osds: map[wire.OSDID]*osdLife{}, mdss: newMDSWatch(now, fresh), pgStats: map[wire.PGID]wire.PGStat{}}
 	l.pgs() // this visits all PGs, which no step should
 	return l
@@ -278,6 +279,8 @@ func (l *Leader) message(ev Message) {
 		})
 	case *wire.DaemonEnded:
 		l.daemonEnded(ev, m.Instance)
+	case *wire.RateReport:
+		l.send(ev.From, ev.Tid, l.rates.grant(l.now, l.state.Rates, ev.From, m, l.now-l.since >= rateWarmUp))
 	case *wire.OSDNote:
 		l.noteOSD(ev, *m)
 	case *wire.OSDStopping:

@@ -30,6 +30,8 @@ type State struct {
 
 	Events *eventlog.Log // nil until there is one
 
+	Rates *wire.RateLimits // nil until one is set
+
 	batch *batchResult // of the last Batch; not part of a snapshot
 }
 
@@ -99,6 +101,7 @@ type edit struct {
 	events  *eventlog.Log
 
 	settings *wire.Settings
+	rates    *wire.RateLimits
 
 	// Within a Batch, old.OSD and osd are the same draft, and base is the map before it.
 	base     *clustermap.OSDMap
@@ -170,6 +173,9 @@ func (e *edit) done() State {
 	}
 	if e.settings != nil {
 		n.Settings = e.settings
+	}
+	if e.rates != nil {
+		n.Rates = e.rates
 	}
 	if e.events != nil {
 		n.Events = e.events
@@ -252,11 +258,13 @@ type stateRecord struct {
 	Settings *wire.Settings `wire:"optional,3"`
 
 	Events *eventlog.Log `wire:"optional,3"`
+
+	Rates *wire.RateLimits `wire:"optional,3"`
 }
 
 // Encode gives the bytes of a snapshot.
 func (s State) Encode() []byte {
-	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level, Servers: s.Servers, Keys: s.Keys, Trash: s.Trash, Policy: s.Policy, Notes: s.Notes, Settings: s.Settings, Events: s.Events})
+	b, err := wire.Append(nil, &stateRecord{OSD: s.OSD.Encode(), FS: s.FS.Encode(), Mon: s.Mon.Encode(), Level: s.Level, Servers: s.Servers, Keys: s.Keys, Trash: s.Trash, Policy: s.Policy, Notes: s.Notes, Settings: s.Settings, Events: s.Events, Rates: s.Rates})
 	must.NoErr(err, "encode monitor state")
 	return b
 }
@@ -267,7 +275,7 @@ func DecodeState(b []byte) (s State, err error) {
 	if err := wire.Unmarshal(b, &rec); err != nil {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)
 	}
-	s.Level, s.Settings = rec.Level, rec.Settings
+	s.Level, s.Settings, s.Rates = rec.Level, rec.Settings, rec.Rates
 	s.Keys, s.Trash, s.Policy, s.Notes = rec.Keys, rec.Trash, rec.Policy, rec.Notes
 	if s.OSD, err = clustermap.DecodeOSDMap(rec.OSD); err != nil {
 		return State{}, fmt.Errorf("monitor snapshot: %w", err)

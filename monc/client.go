@@ -55,6 +55,7 @@ type Client struct {
 	maps     mapState
 	auth     authWatch
 	settings settingsState
+	rates    atomic.Pointer[wire.RateLimits]
 
 	mu         sync.Mutex
 	conn       *msgr.Conn
@@ -119,6 +120,9 @@ func (c *Client) FSMap() *clustermap.FSMap { return c.fs.Load() }
 
 // MonMap is the newest one known.
 func (c *Client) MonMap() *clustermap.MonMap { return c.mon.Load() }
+
+// RateLimits returns those that can apply to this client's key. It may be nil.
+func (c *Client) RateLimits() *wire.RateLimits { return c.rates.Load() }
 
 // Call sends m to the leading monitor until somebody answers, however long that takes; ctx
 // and Close end it. The reply's own Errno is the caller's to read.
@@ -327,7 +331,9 @@ func (h *handler) Frames(conn *msgr.Conn, batch []msgr.Frame) {
 	for i := range batch {
 		switch m := batch[i].Msg.(type) {
 		case *wire.MonMaps:
-			h.led.Store(true)
+			if first := !h.led.Swap(true); first || m.Rates != nil {
+				h.c.rates.Store(m.Rates)
+			}
 			h.c.settings.take(m.Settings) // before the first maps end Dial
 			if err := h.c.takeMaps(m); err != nil {
 				h.c.cfg.Log.Warn().Err(err).Msg("maps from monitor are unusable, asking for whole ones")

@@ -77,6 +77,8 @@ type MonMaps struct {
 	Keys *KeyMap `wire:"optional"`
 
 	Settings *Settings `wire:"optional,3"` // all of them, first on each connection and then when they change
+
+	Rates *RateLimits `wire:"optional,3"` // likewise, for a client: those that can apply to its key
 }
 
 // MonNotLeader answers any request to a monitor that does not lead.

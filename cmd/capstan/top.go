@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/inspect"
+	"github.com/capstan-fs/capstan/internal/app/cluster/rates"
 	"github.com/capstan-fs/capstan/internal/app/cluster/top"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/usage"
@@ -52,6 +53,9 @@ DIRECTORY is on a local mount or relative to the root.`,
 				}
 			}
 			sampler := top.NewSampler(f.admin)
+			if f.env != nil && !f.admin.ClientKey {
+				sampler.Notes = func(ctx context.Context) []string { return rates.Notes(ctx, f.env) }
+			}
 			if !f.json && !cmd.Flags().Changed("count") && top.IsTerminal(os.Stdout) {
 				return (&top.Screen{In: os.Stdin, Out: os.Stdout, Query: f.query}).Run(cmd.Context(), sampler, f.interval)
 			}

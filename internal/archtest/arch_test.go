@@ -34,7 +34,7 @@ var allowed = map[string][]string{
 	"mds/internal/confine": {"caps", "wire", "mds/internal/errno", "mds/internal/record"},
 	"osd":                  {"journal", "clustermap", "wire", "internal/base/watch"},
 	"mon": { // crush: it builds the CRUSH tree that clustermap carries
-		"clustermap", "crush", "wire", "internal/shell/auth/keyring", "internal/base/eventlog",
+		"clustermap", "crush", "wire", "internal/shell/auth/keyring", "internal/base/eventlog", "internal/base/rate",
 	},
 	"fsck": {"mds", "journal", "wire"}, // mds: the records of a rank's objects
 
@@ -77,7 +77,7 @@ var anything = []string{"cmd/", "integration", "osd/server/store/storetest", "cl
 
 // cores are pure: no sockets, files, clocks or goroutines. wire may use time for
 // conversions; so may they, for time.Duration and constants (see noClock).
-var cores = []string{"mds", "mds/internal/confine", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "clustermap", "fsck", "internal/shell/auth/keyring", "internal/app/tracecheck", "internal/base/usage", "internal/base/units", "internal/base/eventlog", "internal/base/xattr"}
+var cores = []string{"mds", "mds/internal/confine", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "clustermap", "fsck", "internal/shell/auth/keyring", "internal/app/tracecheck", "internal/base/usage", "internal/base/rate", "internal/base/units", "internal/base/eventlog", "internal/base/xattr"}
 
 var impure = []string{"net", "os", "os/exec", "syscall", "math/rand", "math/rand/v2", "crypto/rand", "io/ioutil",
 	"golang.org/x/sys/unix", "sync/atomic", "github.com/rs/zerolog", "log", "log/slog"}

@@ -8,7 +8,7 @@ var clientComponents = []string{
 	"lock extent timeouts heldlocks ticket pipe",
 	"capstate blockmap dentry pagebase readahead diskcache",
 	"op",
-	"objio session",
+	"objio session pace",
 	"buffer snapio",
 	"inode",
 	"request loss usage",

@@ -24,6 +24,7 @@ type conn struct {
 	mon        wire.Epoch
 	keys       uint64
 	settings   *wire.Settings
+	rates      *wire.RateLimits
 }
 
 // ConnID names a connection to the core.
@@ -61,7 +62,7 @@ func (h handler) Frames(c *msgr.Conn, batch []msgr.Frame) {
 			d.subscribe(cn, m, f.Tid)
 			continue
 		}
-		if d.keyCommand(c, f) || d.refuseSetting(c, f) || d.report(d.leader, c, f) || d.planned(c, f) || d.eventsCommand(c, f) {
+		if d.keyCommand(c, f) || d.refuseSetting(c, f) || refuseRateReport(c, f) || d.report(d.leader, c, f) || d.planned(c, f) || d.eventsCommand(c, f) {
 			continue
 		}
 		d.step(mon.Message{From: cn.id, Peer: c.Peer().Instance, Tid: f.Tid, Msg: f.Msg, Level: c.Level()})
@@ -317,10 +318,13 @@ func (d *Daemon) sendMaps(cn *conn, s mon.State, always bool, tid uint64) bool {
 	if settings != cn.settings && cn.c.Level() >= wire.Level3 {
 		m.Settings, always = settings, true
 	}
+	if s.Rates != cn.rates && cn.c.Level() >= wire.Level3 && cn.c.Peer().Instance.Kind == wire.KindClient {
+		m.Rates, always = ratesFor(cn.c.Identity(), s.Rates), true
+	}
 	if !always || cn.c.Send(tid, m) != nil {
 		return false
 	}
-	cn.settings = settings
+	cn.settings, cn.rates = settings, s.Rates
 	if m.Keys != nil {
 		cn.keys = m.Keys.Epoch
 	}

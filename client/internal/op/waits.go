@@ -26,11 +26,12 @@ const (
 	ForObjects             // the OSDs
 	ForTurn                // an append of this mount that comes first
 	ForKernel              // an invalidation that the kernel has not finished
+	ForRate                // a rate limit
 	kinds
 )
 
 func (k Kind) String() string {
-	return [kinds]string{"local", "request", "caps", "range", "safe", "osd", "turn", "kernel"}[k]
+	return [kinds]string{"local", "request", "caps", "range", "safe", "osd", "turn", "kernel", "rate"}[k]
 }
 
 // Reason describes a wait, so that `capstan why` can name who is responsible for it.
@@ -42,6 +43,7 @@ type Reason struct {
 	Call interface { // of ForReply
 		Sent() (wire.Rank, *wire.Request)
 	}
+	Limit fmt.Stringer // of ForRate
 }
 
 // On returns the reason for a wait of this kind that concerns an inode.
@@ -63,6 +65,8 @@ func (r Reason) Owner() string {
 		return fmt.Sprintf("the OSDs: objects of ino %v", r.Ino)
 	case ForTurn:
 		return fmt.Sprintf("an append of this mount to ino %v that came first", r.Ino)
+	case ForRate:
+		return r.Limit.String()
 	case ForKernel:
 		return fmt.Sprintf("this host's kernel, to drop its pages of ino %v", r.Ino)
 	}
@@ -118,7 +122,7 @@ func (w *Waits) remove(o *Op) {
 	}
 	w.mu.Unlock()
 	o.waiting = waiter{}
-	if limit := w.Limit.Load(); limit <= 0 || int64(d) < limit || x.Why.forFileLock() {
+	if limit := w.Limit.Load(); limit <= 0 || int64(d) < limit || x.Why.forFileLock() || x.Why.Kind == ForRate {
 		return
 	}
 	s := watch.Slow{At: time.Now(), What: fmt.Sprintf("%s of ino %v", x.Op, x.Ino), For: fmt.Sprintf("pid %d", x.PID),

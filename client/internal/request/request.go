@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/dentry"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/pace"
 	"github.com/capstan-fs/capstan/client/internal/session"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
@@ -26,6 +27,7 @@ type Sender struct {
 	Env      *op.Env
 	Sessions *session.Set
 	Inodes   *inode.Table
+	Pacer    *pace.Pacer // is charged for each request; may be nil
 	Replies  Replies
 	// HeardAt notes that a redirect names the rank of s as an inode's owner.
 	HeardAt func(in *inode.Inode, s *session.Session) bool
@@ -124,6 +126,9 @@ func (s *Sender) Start(cl *Call, in *inode.Inode) {
 
 // StartOn sends a call to a given rank, which knows in by the number ino.
 func (s *Sender) StartOn(cl *Call, in *inode.Inode, to *session.Session, ino wire.Ino) {
+	if cl.Session == nil {
+		s.Pacer.Charge(pace.Ops, 1)
+	}
 	if cl.Session != nil || cl.Req.Ino != ino { // the caller may still read its request
 		r := new(*cl.Req)
 		if r.Ino, r.PartEnd = ino, 0; cl.Session != nil {

@@ -87,6 +87,9 @@ func (c *controller) CreateVolume(ctx context.Context, req *spec.CreateVolumeReq
 	case !want.AcceptsFileLimit(v):
 		return nil, status.Errorf(codes.AlreadyExists, "volume %s exists with maxFiles %d", v.Name, v.MaxFiles)
 	}
+	if err := c.volumes.LimitRates(ctx, want); err != nil {
+		return nil, err
+	}
 	made := describe(v)
 	made.ContentSource = req.VolumeContentSource
 	return &spec.CreateVolumeResponse{Volume: made}, nil

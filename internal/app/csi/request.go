@@ -18,6 +18,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
 	"github.com/capstan-fs/capstan/internal/app/volume"
 	"github.com/capstan-fs/capstan/internal/base/units"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 const (
@@ -91,7 +92,18 @@ func parseParameters(params map[string]string) (s volume.Spec, err error) {
 			}
 			return n
 		}
+		rate := func(parse func(string) (uint64, error), want string) uint64 {
+			n, bad := parse(params[key])
+			if bad != nil || n > wire.MaxRate {
+				err = invalid("StorageClass parameter %s is %q, but must be %s, up to 2^50", key, params[key], want)
+			}
+			return n
+		}
 		switch key {
+		case "maxBytesPerSecond":
+			s.BytesPerSecond = rate(units.Bytes, "a size such as 100Mi")
+		case "maxOpsPerSecond":
+			s.OpsPerSecond = rate(units.Count, "a number of operations")
 		case "maxFiles":
 			n, bad := units.Count(params[key])
 			if s.MaxFiles = &n; bad != nil || n > math.MaxInt64 {
@@ -105,7 +117,7 @@ func parseParameters(params map[string]string) (s volume.Spec, err error) {
 			s.GID = uint32(number(10, 0, maxOwnerID, "a numeric group id"))
 		default:
 			if !strings.HasPrefix(key, "csi.storage.k8s.io/") {
-				err = invalid("unknown StorageClass parameter %q: Capstan has maxFiles, mode, uid and gid", key)
+				err = invalid("unknown StorageClass parameter %q: Capstan has maxBytesPerSecond, maxOpsPerSecond, maxFiles, mode, uid and gid", key)
 			}
 		}
 	}

@@ -18,6 +18,8 @@ func TestBadRequestsNameTheirCause(t *testing.T) {
 	}
 	for want, spoil := range map[string]func(request){
 		`parameter "pool"`:    param("pool", "fast"),
+		`Second is "fast"`:    param("maxBytesPerSecond", "fast"),
+		`Second is "-1"`:      param("maxOpsPerSecond", "-1"),
 		`maxFiles is "-1"`:    param("maxFiles", "-1"),
 		"an octal mode":       param("mode", "0999"),
 		"a numeric user id":   param("uid", "4294967295"),

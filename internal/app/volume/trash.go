@@ -51,6 +51,9 @@ func (m *Manager) Remove(ctx context.Context, name string) error {
 		if _, err := m.env.MonCommand(ctx, "trash", "filled"); err != nil {
 			return Info{}, err
 		}
+		if err := m.removeRates(ctx, name); err != nil {
+			return Info{}, err
+		}
 		return Info{}, err
 	})
 	return err

@@ -45,6 +45,8 @@ type Spec struct {
 	MaxFiles       *uint64 // 0: no limit; nil: DefaultMaxFiles
 	Mode, UID, GID uint32  // of its directory; mode 0 stands for 0755
 	Source         Source  // if set, it also gives the mode and the owner
+
+	BytesPerSecond, OpsPerSecond uint64 // for LimitRates; 0: no limit
 }
 
 // DefaultMaxFiles is the file limit of a volume of that size. Empty files, directories and links

@@ -14,7 +14,7 @@ var table = []struct {
 	least wire.Role
 	types []wire.Type
 }{
-	{wire.KindMon, wire.RoleClient, []wire.Type{wire.TMonSubscribe, wire.TMonCommand}},
+	{wire.KindMon, wire.RoleClient, []wire.Type{wire.TMonSubscribe, wire.TMonCommand, wire.TRateReport}},
 	{wire.KindMon, wire.RoleAdmin, []wire.Type{wire.TAdminCommand, wire.TMonHello}},
 	{wire.KindMon, wire.RoleDaemon, []wire.Type{
 		wire.TOSDBoot, wire.TOSDStopping, wire.TOSDStats, wire.TOSDFailure, wire.TPGCAS,
@@ -73,6 +73,7 @@ var monQueries = map[string]wire.Role{
 	"pool ls":      wire.RoleAdmin,
 	"blocklist ls": wire.RoleAdmin,
 	"config ls":    wire.RoleAdmin,
+	"rate ls":      wire.RoleAdmin,
 	"server ls":    wire.RoleAdmin,
 	"auth ca":      wire.RoleAdmin,
 

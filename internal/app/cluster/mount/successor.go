@@ -111,7 +111,7 @@ func Continue(ctx context.Context, e *connect.Env, spec Spec, from *guard.Inheri
 	if from.Running() && key.Bind(state.Instance()) != state.Instance() {
 		return nil, fmt.Errorf("%s does not hold the key with which the volume was mounted", spec.Conf)
 	}
-	_, options, err := access.MountArgs(key, spec.Subdir, []string{spec.Options})
+	subdir, options, err := access.MountArgs(key, spec.Subdir, []string{spec.Options})
 	if err != nil {
 		return nil, err
 	}
@@ -129,6 +129,7 @@ func Continue(ctx context.Context, e *connect.Env, spec Spec, from *guard.Inheri
 	// A rank cannot tell an administrator's fence from the one that another rank is about to ask for.
 	state.Fenced = state.Fenced || mons.OSDMap().IsBlocklisted(state.Instance())
 	sessions := client.Resume(spec.clientConfig(e, mons), state)
+	sessions.SetRootPath(subdir)
 	sessions.Client().SetSlow(e.Conf.SlowOp)
 	cfg := fuse.Config{Client: sessions.Client(), Mountpoint: spec.Mountpoint, Options: options,
 		Log: e.Log, Wrong: e.SeededBugs(), Succession: spec.succession(state)}

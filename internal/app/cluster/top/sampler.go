@@ -23,6 +23,8 @@ var ErrClientKey = errors.New("permission denied: this needs an admin key")
 
 // Sampler follows all ranks. It is not safe for concurrent use.
 type Sampler struct {
+	Notes func(context.Context) []string // adds to those of each sample; may be nil
+
 	admin   *adminc.Client
 	cursors map[adminc.Holder]string
 }
@@ -53,7 +55,11 @@ func (s *Sampler) Next(ctx context.Context, interval time.Duration) (*Sample, er
 			}
 		}
 		if complete {
-			return newSample(time.Now(), sums, missing), nil
+			sample := newSample(time.Now(), sums, missing)
+			if s.Notes != nil {
+				sample.Notes = append(sample.Notes, s.Notes(ctx)...)
+			}
+			return sample, nil
 		}
 		if err := Sleep(ctx, pause); err != nil {
 			return nil, err

@@ -28,6 +28,8 @@ func (s *snapshot) mountWait(m *mountState, w *client.Waiting) *Link {
 		return l // the rest of the chain is in daemons that were not asked
 	}
 	switch w.For {
+	case "rate":
+		return l
 	case "request":
 		l.On = s.request(m, w)
 	case "caps", "range":

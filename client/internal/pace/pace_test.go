@@ -1,0 +1,60 @@
+package pace
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// monitors grant 100 bytes a second once, and are away from then on.
+type monitors struct {
+	limits atomic.Pointer[wire.RateLimits]
+	calls  atomic.Int32
+}
+
+func (m *monitors) RateLimits() *wire.RateLimits { return m.limits.Load() }
+
+func (m *monitors) Call(context.Context, wire.Message) (wire.Message, error) {
+	if m.calls.Add(1) > 1 {
+		return nil, errors.New("away")
+	}
+	return &wire.RateGrant{Bytes: wire.MilliRateOf(100)}, nil
+}
+
+func TestWhatEndsAWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var mons monitors
+		var revoking atomic.Bool
+		mons.limits.Store(&wire.RateLimits{Entries: []wire.RateLimit{{Subject: wire.VolumeSubject("web"), Bytes: 500}}})
+		p := &Pacer{Env: op.NewEnv(zerolog.Nop(), func() int64 { return time.Now().UnixNano() }), Monitors: &mons, Revoking: revoking.Load}
+		waits := func(what string, locksPages bool, want time.Duration) {
+			p.Tick()
+			synctest.Wait()
+			p.Charge(Bytes, 300)
+			start := time.Now()
+			if err := p.AdmitIO(nil, locksPages); err != nil || (time.Since(start)-want).Abs() > 2*recheck {
+				t.Errorf("%s: waited %v, want %v; error %v", what, time.Since(start), want, err)
+			}
+		}
+		p.SetRoot("volumes/web2")
+		if waits("another volume", false, 0); mons.calls.Load() != 0 {
+			t.Error("a mount without a limit has sent a report")
+		}
+		p.SetRoot("volumes/web/logs")
+		waits("granted", true, 3*time.Second)
+		waits("monitors away", true, 3*time.Second)
+		time.AfterFunc(time.Second, func() { revoking.Store(true) })
+		waits("revoke", true, time.Second)
+		waits("the debt stays", false, 5*time.Second)
+		time.AfterFunc(time.Second, func() { mons.limits.Store(nil); p.Tick() })
+		waits("limit removed", false, time.Second)
+	})
+}
