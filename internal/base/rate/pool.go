@@ -21,6 +21,7 @@ type Pool[ID comparable] struct {
 
 	limit, granted float64
 	level, bonus   float64 // a client is due min(want, level) + bonus
+	boost          float64 // and this too if it is limited
 	plannedAt      int64
 }
 
@@ -55,7 +56,10 @@ func (p *Pool[ID]) Grant(now int64, limit float64, id ID, d Demand, complete boo
 	others := p.granted - m.Share
 	share := min(d.Share, limit)
 	if complete {
-		share = min(min(d.want(limit), p.level)+p.bonus, limit-others)
+		if share = min(d.want(limit), p.level) + p.bonus; d.Limited {
+			share += p.boost
+		}
+		share = min(share, limit-others)
 	}
 	m.Share = max(share, reserve*limit/float64(len(p.members)), leastShare)
 	p.granted = others + m.Share
@@ -89,6 +93,11 @@ func (p *Pool[ID]) plan(now int64, limit float64) {
 			break
 		}
 		left -= want
+	}
+	p.boost = 0
+	if limited := p.Usage(now).Limited; limited > 0 { // they get half of what nobody wants
+		left /= 2
+		p.boost = left / float64(limited)
 	}
 	p.bonus = (left + reserve*limit) / float64(len(wants))
 }
