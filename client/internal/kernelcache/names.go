@@ -221,7 +221,7 @@ func (c *Cache) expireNames(n Namer, dir *inode.Inode, names []string) bool {
 	}()
 	timeout, check := time.After(time.Duration(timeoutOf(n))+10*time.Millisecond), time.After(blockedAfter)
 	var cause error
-	for seen := int64(0); ; {
+	for seen, slow := int64(0), false; ; {
 		select {
 		case <-done:
 			return true
@@ -234,6 +234,11 @@ func (c *Cache) expireNames(n Namer, dir *inode.Inode, names []string) bool {
 				Msg("names expired by time: their directory is locked by a waiting request")
 			return false
 		case <-check:
+			if !slow {
+				slow = true
+				c.env.SlowExpiries.Add(1)
+				defer c.env.SlowExpiries.Add(-1)
+			}
 			if now := notified.Load(); now > seen {
 				seen, check = now, time.After(blockedAfter)
 			} else if r, ok := n.(Revalidator); ok {

@@ -8,6 +8,7 @@ package op
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -44,6 +45,9 @@ type Env struct {
 	AfterUnlock func()       // sends what was queued under them
 
 	mount lock.Mount
+
+	// SlowExpiries counts the expiries of names that may be waiting for a call in their directory.
+	SlowExpiries atomic.Int32
 }
 
 // NewEnv returns an environment whose hooks do nothing.

@@ -204,7 +204,8 @@ func (p *Pacer) debts(r Resource) (debts []debt) {
 func (p *Pacer) await(o *op.Op, d debt, locksPages bool) error {
 	for {
 		delay := p.delay(d)
-		if delay == 0 || p.leaving() || locksPages && p.Revoking() {
+		inTheWay := locksPages && p.Revoking() || d.resource == Ops && p.Env.SlowExpiries.Load() > 0
+		if delay == 0 || p.leaving() || inTheWay {
 			return nil
 		}
 		over := make(chan struct{})

@@ -58,3 +58,19 @@ func TestWhatEndsAWait(t *testing.T) {
 		waits("limit removed", false, time.Second)
 	})
 }
+
+// The kernel holds the directory's lock for the call, and needs it to expire the names of a revoked lease.
+func TestAnOperationGivesWayToAnExpiry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var mons monitors
+		mons.limits.Store(&wire.RateLimits{Entries: []wire.RateLimit{{Subject: wire.VolumeSubject("web"), Ops: 16}}})
+		p := &Pacer{Env: op.NewEnv(zerolog.Nop(), func() int64 { return time.Now().UnixNano() }), Monitors: &mons}
+		p.SetRoot("volumes/web")
+		p.Charge(Ops, 60)
+		time.AfterFunc(time.Second, func() { p.Env.SlowExpiries.Add(1) })
+		start := time.Now()
+		if err := p.Admit(nil, Ops); err != nil || (time.Since(start)-time.Second).Abs() > recheck {
+			t.Errorf("waited %v; error %v", time.Since(start), err)
+		}
+	})
+}
