@@ -31,7 +31,7 @@ func rateCmd() *cobra.Command {
 func rateSetCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "set key|volume NAME", Short: "Set or change a rate limit", Args: cobra.ExactArgs(2)}
 	cmd.Flags().String("bytes", "", "`size` read and written per second, 0 for no limit")
-	cmd.Flags().String("ops", "", "`number` of metadata operations per second, 0 for no limit")
+	cmd.Flags().String("ops", "", "metadata operations per second, 0 for no limit")
 	given := func(flag string, parse func(string) (uint64, error)) (*uint64, error) {
 		if !cmd.Flags().Changed(flag) {
 			return nil, nil

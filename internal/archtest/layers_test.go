@@ -40,7 +40,7 @@ var appOrder = []string{
 	"cluster/datadir cluster/proc cluster/report cluster/monbackup cluster/settings cluster/top",
 	"csi/host snapclone snapdiff tracecheck",
 	"cluster/connect cluster/localmount",
-	"cluster/exits cluster/health cluster/session",
+	"cluster/exits cluster/health cluster/rates cluster/session",
 	"cluster/inspect cluster/maintain cluster/mount cluster/node cluster/repair vfs",
 	"cluster/dev cluster/why csi/attach csi/serverpod capstanfs scratch treecopy volume",
 	"cluster/daemon cluster/dashboard csi iobench snapsync",
