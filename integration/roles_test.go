@@ -30,11 +30,11 @@ var messageRoles = []struct {
 	least wire.Role
 	types string
 }{
-	{"mon", wire.RoleClient, "MonSubscribe MonCommand"},
+	{"mon", wire.RoleClient, "MonSubscribe MonCommand RateReport"},
 	{"osd", wire.RoleClient, "OSDOp SpaceRequest OSDGoodbye"},
 	{"mds", wire.RoleClient, `SessionOpen SessionClose Renew Reconnect Request CapUpdate CapRelease CapBusy LeaseAck
 		LockCancel LocksComing LockProbeAck SessionResume QuotaRelease AwaitingSafe UsageReport`},
-	{"mds", wire.RoleDaemon, "QuotaNotice"},
+	{"mds", wire.RoleDaemon, "QuotaNotice CountOwners"},
 	{"mon osd mds", wire.RoleAdmin, "AdminCommand"},
 	{"mon", wire.RoleAdmin, "MonHello"},
 	{"osd", wire.RoleAdmin, "PGScrub PGList PGLook"},
@@ -49,7 +49,7 @@ var messageRoles = []struct {
 	{"none", 0, `Hello HelloRefused SessionAck Goodbye Refusal AdminReply MonMaps MonNotLeader MonReply OSDBooted
 		PGCASReply MDSBeaconAck InoRangeReply MonCommandReply MonStanding MonJoined OSDReply PGScrubReply PGListed
 		PGLooked SpaceGrant SessionOpened SessionResumed SessionClosed RenewAck Reply Safe CapGrant Recall LeaseRevoke Reconnected
-		Evicted LockQueued LocksLeave Redirect Parted LockProbe AtimeNotice QuotaRecall UsageAsk`},
+		Evicted LockQueued LocksLeave Redirect Parted LockProbe AtimeNotice QuotaRecall UsageAsk RateGrant`},
 }
 
 func roleMaySend(t *testing.T, role wire.Role, daemon string, typ wire.Type) bool {
