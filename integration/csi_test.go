@@ -152,6 +152,17 @@ func TestCSISanity(t *testing.T) {
 	d.wantMounts()
 }
 
+func TestCSISetsRateLimits(t *testing.T) {
+	c := harness.Up(t, harness.Secure())
+	d := startCSI(t, c, "node1")
+	must(t, csiErr(d.CreateVolume(t.Context(), &spec.CreateVolumeRequest{Name: "web", VolumeCapabilities: []*spec.VolumeCapability{d.use},
+		Parameters: map[string]string{"maxBytesPerSecond": "16Mi", "maxOpsPerSecond": "700"}})))
+	must(t, errors.Join(d.attach("web"), d.stage("web")))
+	says(t, c, []string{"volume web", "of 16 MiB", "of 700"}, "rate", "ls")
+	saysEventually(t, c, []string{`"clients": 1`}, "rate", "ls", "--json")
+	must(t, d.unstage("web"))
+}
+
 func TestCSIVolumesUseTheNodesDiskCache(t *testing.T) {
 	d := startCSI(t, harness.Up(t), "node1")
 	id := d.create("data")

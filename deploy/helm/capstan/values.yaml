@@ -59,7 +59,7 @@ storageClass:
   name: capstan
   default: false
   reclaimPolicy: Delete
-  parameters: {} # maxFiles, mode, uid, gid; all as strings
+  parameters: {} # maxFiles, maxBytesPerSecond, maxOpsPerSecond, mode, uid, gid; all as strings
   mountOptions: []
 
 snapshots:
