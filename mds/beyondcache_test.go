@@ -344,6 +344,7 @@ func TestRandomOperationsBeyondTheCache(t *testing.T) {
 			dirs, model := []wire.Ino{c.mkdir(root, "a"), c.mkdir(root, "b")}, map[name]wire.Ino{}
 			pick := func() name { return name{dirs[w.rng.Intn(len(dirs))], fmt.Sprint("f", w.rng.Intn(200))} }
 			for step := range 1500 {
+				c.post(0, &wire.Renew{Seq: uint64(w.now)}) // waits for room add up to more than a session lasts
 				n, to := pick(), pick()
 				ino, removing := model[n], step/500 == 2 // so that fragments merge
 				switch coin := w.rng.Intn(100); {
