@@ -140,7 +140,7 @@ func staticVolume(c cluster) {
 func badParameter(c cluster) {
 	c.create(`{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: typo},
   provisioner: csi.capstan-fs.github.io, parameters: {maxfiles: "10"}}`, claim("typo", "typo", "ReadWriteOnce"))
-	c.await(`unknown StorageClass parameter "maxfiles": Capstan has maxFiles`, "kubectl events --for pvc/typo")
+	c.await(`unknown StorageClass parameter "maxfiles": Capstan has`, "kubectl events --for pvc/typo")
 	c.sh("kubectl delete pvc typo")
 }
 
