@@ -14,7 +14,9 @@ import (
 type Lock struct {
 	locker.Plain
 	locks    [1]locker.Lock
-	freeze   *freeze
+	engine   *locker.Engine
+	root     wire.Ino
+	send     func(to wire.Rank, m locker.Msg)
 	replica  bool
 	replicas []wire.Rank
 
@@ -24,22 +26,30 @@ type Lock struct {
 // The owners of its holds.
 var writersOwner, leaderOwner = locker.Owner{Req: math.MaxUint64}, locker.Owner{Req: math.MaxUint64 - 1}
 
-func (l *Lock) init(f *freeze, ranks []wire.Rank) {
-	l.freeze, l.writers.Owner, l.leader.Owner = f, writersOwner, leaderOwner
-	if l.replica = f.Env.Rank != 0; !l.replica {
+func (l *Lock) init(own wire.Rank, ranks []wire.Rank) {
+	l.writers.Owner, l.leader.Owner = writersOwner, leaderOwner
+	if l.replica = own != 0; !l.replica {
 		l.replicas = ranks[1:]
 	}
 	l.lock().Init(locker.ISnap, l)
 	l.writers.Rd(l.lock())
-	held, _ := l.writers.Acquire(f.Engine)
+	held, _ := l.writers.Acquire(l.engine)
 	must.Holdf(held, "%v: a new lock is not readable", l.lock())
 }
 
 func (l *Lock) lock() *locker.Lock { return &l.locks[0] }
 func (l *Lock) open() bool         { return l.lock().State() == "sync" }
 
+// requestXlock begins the freeze, at rank 0. It waits at least for that rank's own writers.
+func (l *Lock) requestXlock() {
+	l.leader.X(l.lock())
+	l.leader.Acquire(l.engine)
+}
+
+func (l *Lock) xlocked() bool { return l.leader.Holds(l.lock(), locker.X) }
+
 // Key implements locker.Object, as do the next methods.
-func (l *Lock) Key() locker.Key       { return locker.Key{Ino: l.freeze.first.Root} }
+func (l *Lock) Key() locker.Key       { return locker.Key{Ino: l.root} }
 func (l *Lock) Locks() []locker.Lock  { return l.locks[:] }
 func (l *Lock) Replicas() []wire.Rank { return l.replicas }
 
@@ -56,13 +66,13 @@ func (l *Lock) Tell(to wire.Rank, m locker.Msg) {
 		to = 0
 	}
 	if m != locker.MsgReqRd {
-		l.freeze.Peers.Send(to, 0, &wire.SnapLock{Cut: l.freeze.first.ID, Msg: uint8(m)})
+		l.send(to, m)
 	}
 }
 
 // abandon lets the lock return to sync without the other ranks.
 func (l *Lock) abandon() {
-	e, replicas := l.freeze.Engine, l.replicas
+	e, replicas := l.engine, l.replicas
 	l.replica, l.replicas = false, nil
 	for _, rank := range replicas {
 		e.ReplicaGone(l.lock(), rank)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/snaptable"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
@@ -202,14 +201,13 @@ func (a *attempt) readReports() {
 
 func (a *attempt) lock() {
 	p, isnap := a.Own, &a.Own.freeze.isnap
-	isnap.leader.X(isnap.lock())
-	isnap.leader.Acquire(p.Engine) // the writers' rdlock makes it wait
+	isnap.requestXlock()
 	p.followLock()
 	a.wait = func() {
 		if p.freeze == nil {
 			a.failure = "the writers did not pause in time"
 			a.publish()
-		} else if isnap.leader.Holds(isnap.lock(), locker.X) {
+		} else if isnap.xlocked() {
 			a.settle()
 		}
 	}

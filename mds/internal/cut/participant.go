@@ -126,7 +126,10 @@ func (p *Participant) newFreeze(m *wire.SnapRound) *freeze {
 	for _, row := range m.Rows {
 		f.ids[row.Root] = row.ID
 	}
-	f.isnap.init(f, m.Ranks)
+	f.isnap = Lock{engine: p.Engine, root: f.first.Root, send: func(to wire.Rank, msg locker.Msg) {
+		p.Peers.Send(to, 0, &wire.SnapLock{Cut: f.first.ID, Msg: uint8(msg)})
+	}}
+	f.isnap.init(p.Env.Rank, m.Ranks)
 	p.freeze, p.Cover.Freeze, p.Cache.Snapshots.HoldsFlush = f, f, f.holdsFlush
 	return f
 }
