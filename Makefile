@@ -127,12 +127,17 @@ kernel-test-short: test-binaries ## the part of it that CI runs
 
 # A mount namespace that another program makes meanwhile would otherwise keep the test's disks mounted.
 FAULTS_RUN = CAPSTAN_FAULTS=1 CAPSTAN_BIN=$${CAPSTAN_BIN:-$(CURDIR)/bin/capstan} unshare --mount bin/faults.test -test.v -test.timeout 0 -test.parallel $(or $(JOBS),3) -test.run
-.PHONY: faults fault-times fault-load faults-binaries
+.PHONY: faults fault-bugs fault-times fault-load faults-binaries
 faults-binaries: build
 	$(GO) test -vet=off -c -o bin/faults.test ./integration/faults
 
 faults: faults-binaries ## kills, pauses, partitions, full disks and power loss under checkers; CYCLES=n CODED_CYCLES=n SEED=n JOBS=clusters FAULTS=regexp
 	$(FAULTS_RUN) '^TestFaults$$'
+
+fault-bugs: export CAPSTAN_BIN = $(CURDIR)/bin/seededbugs/capstan
+fault-bugs: faults-binaries ## the snapshot checks of make faults must catch a seeded bug for each rule; RUN=SN4
+	$(GO) build -tags seededbugs -o $(CAPSTAN_BIN) ./cmd/capstan
+	$(FAULTS_RUN) '^TestSeededSnapshotBugs$$/($(RUN))'
 
 fault-times: faults-binaries ## how long applications pause for each fault; ROWS="1 2b" N=rounds JOBS=clusters
 	$(FAULTS_RUN) '^TestFaultTimes$$'
@@ -239,4 +244,4 @@ lock-coverage: ## the rows of the lock tables that running ranks enter, and why 
 
 .PHONY: explore
 explore: ## every state of all lock worlds, with counts: about an hour on one core, 8 GB
-	CAPSTAN_EXPLORE=1 $(GO) test -vet=off -count=1 -v -timeout 3h -parallel 2 -run 'Explore|Crowd|Ranks' ./locker
+	CAPSTAN_EXPLORE=1 $(GO) test -vet=off -count=1 -v -timeout 3h -parallel 2 -run 'Explore|Crowd|Ranks' ./locker ./mds/internal/cut

@@ -40,12 +40,7 @@ func startCheckers(c *cluster, seed uint64) *checkers {
 			k.add(r.path, cl, r.user(cl))
 		}
 	}
-	k.chain = newChain(first)
-	must(c.t, first.do(sys.Call{Verb: sys.Setxattr, Path: "chain/far", To: "ceph.dir.pin", Data: fmt.Append(nil, c.ranks-1)}))
-	for i, cl := range c.clients {
-		k.add("chain", cl, k.chain.writer(cl, uint64(i)))
-	}
-	k.add("snapshots", first, k.chain.snapshotter(first))
+	k.chain = startChain(c, k.workload)
 	k.awaitProgress()
 	return k
 }

@@ -186,6 +186,10 @@ func TestFaults(t *testing.T) {
 		t.Parallel()
 		checkWhy(t, uint64(number(t, "SEED", int(time.Now().Unix()))), kinds)
 	})
+	t.Run("snapshots", func(t *testing.T) {
+		t.Parallel()
+		checkSnapshotRules(t)
+	})
 	first, cycles := number(t, "SEED", int(time.Now().Unix())), number(t, "CYCLES", len(kinds))
 	jobs := min(number(t, "JOBS", 1), cycles)
 	for job := range jobs {

@@ -23,8 +23,7 @@ import (
 var chainFiles = [...]string{"overwritten", "far/inline", "replaced", "far/moved-out"}
 
 // chain has two hosts write rising numbers, each once the one before it is written, while snapshots are
-// taken. The rules SN1 to SN9 are those of docs/internals/snapshots.md. A rank that stayed frozen (SN8)
-// would stop the writers' progress.
+// taken. The rules SN1 to SN9 are those of docs/internals/snapshots.md.
 type chain struct {
 	next  atomic.Uint64
 	taken int
@@ -43,6 +42,17 @@ func newChain(c *client) *chain {
 	for n := range uint64(len(chainFiles)) {
 		must(c.t, ch.writer(c, n%2)(nil))
 	}
+	return ch
+}
+
+func startChain(cl *cluster, w *workload) *chain {
+	c := cl.clients[0]
+	ch := newChain(c)
+	must(c.t, c.do(sys.Call{Verb: sys.Setxattr, Path: "chain/far", To: "ceph.dir.pin", Data: fmt.Append(nil, cl.ranks-1)}))
+	for i, writer := range cl.clients {
+		w.add("chain", writer, ch.writer(writer, uint64(i)))
+	}
+	w.add("snapshots", c, ch.snapshotter(c))
 	return ch
 }
 
