@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,13 +30,13 @@ type bench struct {
 }
 
 var rows = map[string]func(bench){"take": bench.takeAndDiff, "pause": bench.pause, "remove": bench.remove,
-	"overwrite": bench.overwrite, "clone": bench.clone, "many": bench.many}
+	"overwrite": bench.overwrite, "clone": bench.clone, "many": bench.many, "trim": bench.trim}
 
 // Run gives each row a new cluster.
 func Run() {
 	rounds := rig.Count("rounds", 3, "rounds; the median counts")
 	files := rig.Count("files", 10_000, "files of a tree")
-	names := flag.String("rows", "take,pause,remove,overwrite,clone,many", "what to measure")
+	names := flag.String("rows", "take,pause,remove,overwrite,clone,many,trim", "what to measure")
 	peers := flag.String("peers", "capstan", "capstan, ceph or both; CephFS only has the row remove")
 	w := rig.Setup()
 	w.Beside(*peers, func() {
@@ -59,6 +60,10 @@ func timed(f func()) time.Duration {
 	began := time.Now()
 	f()
 	return time.Since(began)
+}
+
+func p99(list []time.Duration) time.Duration {
+	return slices.Sorted(slices.Values(list))[len(list)*99/100]
 }
 
 func take(dir string, n int) string {
@@ -142,7 +147,6 @@ func (b bench) pause() {
 	}
 	stop.Store(true)
 	writers.Wait()
-	p99 := func(list []time.Duration) time.Duration { return slices.Sorted(slices.Values(list))[len(list)*99/100] }
 	fmt.Printf("pause of eight writers, p99: %v with a snapshot, %v without\n", p99(pauses[1]), p99(pauses[0]))
 }
 
@@ -203,6 +207,36 @@ func (b bench) clone() {
 		}
 		fmt.Printf("clone of files of %d bytes: %.0f a second\n", size, float64(b.files)/rig.Median(times).Seconds())
 	}
+}
+
+// trim times durable writes before and while the space of a deleted snapshot returns.
+func (b bench) trim() {
+	dir := b.fill("trimmed/tree", 8192)
+	snap := take(filepath.Dir(dir), 0)
+	for i := range b.files {
+		rig.Must(os.WriteFile(fileName(dir, i), nil, 0o644))
+	}
+	b.sync()
+	f := rig.Get(os.OpenFile(b.dir+"/probe", os.O_WRONLY|os.O_CREATE|unix.O_DSYNC, 0o644))
+	data := make([]byte, 4096)
+	writeUntil := func(end time.Time) (times []time.Duration) {
+		for time.Now().Before(end) && strings.Contains(b.Run("snap", "ls"), "/.snap/") {
+			for range 100 {
+				times = append(times, timed(func() { rig.Get(f.WriteAt(data, 1<<20)) }))
+				time.Sleep(2 * time.Millisecond)
+			}
+		}
+		return times
+	}
+	rig.Must(os.Remove(snap))
+	begins := time.Now().Add(30 * time.Second) // twice session_validity
+	time.Sleep(15 * time.Second)               // until the directories are stored
+	before, during := writeUntil(begins), writeUntil(begins.Add(time.Hour))
+	if rig.Must(f.Close()); len(during) == 0 {
+		rig.Failf("trimming ended too soon to measure: use more -files")
+	}
+	fmt.Printf("trimming %.0f files a second: durable write, median and p99: %v and %v during it, %v and %v before\n",
+		float64(b.files)/time.Since(begins).Seconds(), rig.Median(during), p99(during), rig.Median(before), p99(before))
 }
 
 // many works in a directory, and on a file, that have changed before each of 1000 snapshots.
