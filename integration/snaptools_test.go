@@ -127,6 +127,16 @@ func TestSnapRestoreRefusesBeforeAnyChange(t *testing.T) {
 	wantListing(t, dir, before)
 }
 
+func TestMirrorReportsCopiedHardLinks(t *testing.T) {
+	c := snapCluster(t)
+	m := c.Mount()
+	sh(t, m, "mkdir -p from/q; seq 9 >from/f")
+	c.Must("mirror", m+"/from", m+"/to")
+	sh(t, m, "ln from/f from/q/g; setfattr -n ceph.quota.max_files -v 99 to/q")
+	says(t, c, []string{`"links_not_kept":1`}, "mirror", m+"/from", m+"/to", "--json")
+	sh(t, m, "cmp from/f to/q/g")
+}
+
 func TestMirrorRefusesATargetInItsSource(t *testing.T) {
 	c := snapCluster(t)
 	m := c.Mount()

@@ -29,6 +29,12 @@ are undone. After a crash, run it again. With --every, only a failure of the fir
 		if err != nil {
 			return err
 		}
+		if s.OwnersNotKept > 0 {
+			cmd.PrintErrf("capstan: the owners of %d entries were not kept, which needs root\n", s.OwnersNotKept)
+		}
+		if s.LinksNotKept > 0 {
+			cmd.PrintErrf("capstan: %d hard links became copies because of a quota in the target\n", s.LinksNotKept)
+		}
 		line, err := json.Marshal(s)
 		if !*asJSON {
 			if line = fmt.Appendf(nil, "%s: lag %.1f s", printable.Escape(s.Snapshot), s.LagSeconds); !*status {

@@ -128,7 +128,9 @@ func (m *Mirror) advance(ctx context.Context, prefix string) (work Work, _ error
 		if err != nil || len(sources) == 0 {
 			return work, err
 		}
-		return m.advance(ctx, prefix) // the snapshot was that of an earlier run
+		later, err := m.advance(ctx, prefix) // the snapshot was that of an earlier run
+		later.OwnersNotKept += work.OwnersNotKept
+		return later, err
 	}
 	last := targets[len(targets)-1]
 	i := slices.IndexFunc(sources, func(s Snapshot) bool { return s.Name == last.Name })

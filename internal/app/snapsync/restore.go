@@ -27,7 +27,8 @@ type Work struct {
 	Changes int    `json:"changes"`
 	Bytes   uint64 `json:"bytes"` // written
 
-	ownersNotKept, linksNotKept uint64
+	OwnersNotKept uint64 `json:"owners_not_kept,omitempty"` // only root can set them
+	LinksNotKept  uint64 `json:"links_not_kept,omitempty"`  // copied, because a quota lies between the names
 }
 
 // run copies everything if changes is nil. Quotas and layouts stay as the destination has them.
@@ -56,7 +57,16 @@ func (c Copier) apply(ctx context.Context, from, to, destination string, renames
 	if err != nil || len(changes) == 0 {
 		return Work{}, err
 	}
-	return c.run(ctx, to, destination, changes)
+	return c.change(ctx, to, destination, changes, renames)
+}
+
+// change applies a diff. One without renames has no hard links to existing files either.
+func (c Copier) change(ctx context.Context, source, destination string, changes []snapdiff.Change, renames bool) (Work, error) {
+	work, err := c.run(ctx, source, destination, changes)
+	if err == nil && !renames {
+		work.LinksNotKept, err = countLostLinks(source, destination, changes)
+	}
+	return work, err
 }
 
 // Restored is the result of Restore.
@@ -70,10 +80,10 @@ type Restored struct {
 // goes by the diff from there. So nothing is lost, and another run completes an interrupted one.
 func (c Copier) Restore(ctx context.Context, path string) (Restored, error) {
 	r, err := c.restore(ctx, path, "before-restore-", true)
-	if err == nil && r.ownersNotKept > 0 {
-		err = fmt.Errorf("the owners of %d entries were not restored: run it again as root", r.ownersNotKept)
-	} else if err == nil && r.linksNotKept > 0 {
-		err = fmt.Errorf("%d hard links became copies because of a quota: lift it, and run it again", r.linksNotKept)
+	if err == nil && r.OwnersNotKept > 0 {
+		err = fmt.Errorf("the owners of %d entries were not restored: run it again as root", r.OwnersNotKept)
+	} else if err == nil && r.LinksNotKept > 0 {
+		err = fmt.Errorf("%d hard links became copies because of a quota: lift it, and run it again", r.LinksNotKept)
 	}
 	if err != nil && r.Before != "" {
 		err = fmt.Errorf("%w; the former state is in %q", err, r.Before)
@@ -106,10 +116,7 @@ func (c Copier) restore(ctx context.Context, path, prefix string, renames bool) 
 	if err != nil {
 		return Restored{}, errors.Join(err, remove(before))
 	}
-	r.Work, err = c.run(ctx, path, r.Directory, changes)
-	if err == nil && !renames {
-		r.linksNotKept, err = countLostLinks(path, r.Directory, changes)
-	}
+	r.Work, err = c.change(ctx, path, r.Directory, changes, renames)
 	if renames && errors.Is(err, unix.EXDEV) { // a quota lies between two names, so such files are copied
 		var again Restored
 		again, err = c.restore(ctx, path, prefix, false)
