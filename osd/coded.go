@@ -168,7 +168,7 @@ func shardError(workErr error, v *object.View) error {
 // shardsOn names the holders that an operation waits for.
 func (p *pg) shardsOn(name string) (out []WaitOn) {
 	for _, id := range p.coder.Awaited(name) {
-		out = append(out, WaitOn{"osd", id, fmt.Sprintf("osd.%d (%s) to send a shard of %q", id, p.o.upText(id), name)})
+		out = append(out, WaitOn{"osd", id, fmt.Sprintf("osd.%d (%s) to send or store a shard of %q", id, p.o.upText(id), name)})
 	}
 	if len(out) == 0 {
 		out = append(out, WaitOn{"op", wire.NoOSD, "the shards of the object or of its layers"})

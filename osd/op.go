@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/osd/internal/acting"
+	"github.com/capstan-fs/capstan/osd/internal/coder"
 	"github.com/capstan-fs/capstan/osd/internal/env"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/pglog"
@@ -28,6 +29,7 @@ type op struct {
 	overtaken bool // by a write, before its read outside the core began
 	layers    *layerWork
 	shards    *shardFetch
+	direct    *coder.DirectWrite
 }
 
 func (q *op) waiter() pglog.Waiter { return pglog.Waiter{Conn: uint64(q.conn), Tid: q.tid} }
@@ -190,7 +192,7 @@ func (p *pg) run(q *op) bool {
 		p.answer(q.waiter(), h)
 		return true
 	}
-	if q.shards != nil && q.shards.running {
+	if q.shards != nil && q.shards.running || q.direct != nil && q.direct.Storing() {
 		return false
 	}
 	if !q.muts {
@@ -219,6 +221,7 @@ func (p *pg) runParked() {
 	for _, ob := range list {
 		ob.parked = false
 		for len(ob.queue) > 0 && p.run(ob.queue[0]) {
+			ob.queue[0].dequeued()
 			ob.queue = ob.queue[1:]
 		}
 		if len(ob.queue) > 0 {
@@ -236,6 +239,9 @@ func (p *pg) connClosed(gone func(*op) bool) {
 	list := p.parked
 	p.parked = nil
 	for _, ob := range list {
+		if len(ob.queue) > 0 && gone(ob.queue[0]) {
+			ob.queue[0].dequeued()
+		}
 		ob.queue = slices.DeleteFunc(ob.queue, gone)
 		ob.parked = false
 		if len(ob.queue) > 0 {

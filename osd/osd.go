@@ -72,6 +72,9 @@ const (
 	FaultMoveToAnyHolder    = Fault(env.MoveToAnyHolder)    // a shard moves to an OSD that has another of its object (EC7)
 	FaultNoRebuild          = Fault(env.NoRebuild)          // lost shards are not rebuilt (EC8)
 	FaultNoShardSweep       = Fault(env.NoShardSweep)       // holders do not look for garbage (EC8)
+
+	FaultDirectWithoutParity = Fault(env.DirectWithoutParity) // a direct write is logged before its parity is durable (EC2)
+	FaultSweepDirect         = Fault(env.SweepDirect)         // the shards of a direct write count as garbage until it is logged (EC4)
 )
 
 // Config of a core. Durations are nanoseconds; zero takes the default.
@@ -101,6 +104,8 @@ type Config struct {
 	// CodeAfterNs is how long an object of an erasure-coded pool must go unwritten before it is
 	// encoded, 10 minutes. Objects of less than CodeFromBytes stay replicated, 128 KiB.
 	CodeAfterNs, CodeFromBytes int64
+	// DirectFromBytes is the size from which an object that is written whole is encoded at once, 1 MiB.
+	DirectFromBytes int64
 
 	// Logged and Committed, when not nil, see every entry that gets a version here, and every one
 	// that this primary commits; for checkers.
@@ -131,6 +136,7 @@ func (c *Config) defaults() {
 	def(&c.StrayNs, 60e9)
 	def(&c.CodeAfterNs, 600e9)
 	def(&c.CodeFromBytes, 128<<10)
+	def(&c.DirectFromBytes, 1<<20)
 	if c.Buffer == nil {
 		c.Buffer = func(n int) []byte { return make([]byte, n) }
 	}
@@ -266,6 +272,7 @@ type Stats struct {
 	Fetched                                                              uint64 // reads that waited for the disk beside the core
 	CopiedParts                                                          uint64 // of large omaps
 	ByLog, CopiedBytes                                                   uint64 // learners that were filled by log, bytes of copies to learners
+	DirectWrites, DirectFallbacks                                        uint64 // whole objects that were encoded as they were written, and replicated instead
 	Damaged, Healed, Mended                                              uint64 // own copies found damaged, replaced by good ones; members' copies replaced
 }
 
@@ -284,6 +291,7 @@ func New(cfg Config, st Store, now int64) *OSD {
 	o.disk = sched.New(&o.env, o.startJob, cfg.RecoveryBytes)
 	o.holder, o.coders = o.newHolder(), coder.NewShared(cfg.Instance.Nonce)
 	o.coders.RestNs, o.coders.MinBytes = cfg.CodeAfterNs, uint64(cfg.CodeFromBytes)
+	o.coders.DirectBytes = uint64(max(cfg.DirectFromBytes, cfg.CodeFromBytes))
 	for _, id := range st.PGs() {
 		if pool, hidden := shards.PoolOf(id); hidden {
 			o.holder.Load(pool)

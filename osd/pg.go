@@ -170,12 +170,18 @@ func (p *pg) walk() {
 	if !p.primary() {
 		return
 	}
-	n := 0
+	n, direct := 0, 0
 	for _, ob := range p.queues {
 		n += ob.uncommitted
+		if len(ob.queue) > 0 && ob.queue[0].direct != nil {
+			direct++
+		}
 		if ob.uncommitted <= 0 && len(ob.queue) == 0 {
 			must.Holdf(false, "%v: idle object %q kept", p, ob.name)
 		}
+	}
+	if have := p.coder.DirectWrites(); have > direct {
+		must.Holdf(false, "%v: %d direct writes for %d operations", p, have, direct)
 	}
 	if have := len(p.log.Uncommitted()); n != have {
 		must.Holdf(false, "%v: %d uncommitted entries counted, %d in the log", p, n, have)

@@ -44,13 +44,21 @@ func (p *pg) write(q *op) bool {
 		}
 		x.Errno, x.Muts = object.EIO, nil
 	}
+	blocks, ready := p.encodeDirectly(q, &x)
+	if !ready {
+		return false
+	}
 	changes, ready := p.planLayers(q, &x)
 	if ready {
+		if blocks != nil && x.Errno == 0 {
+			x.Muts = withoutData(x.Muts, blocks.Size)
+		}
 		changes, ready = p.adaptToShards(q, &x, view != nil, changes)
 	}
 	if !ready {
 		return false
 	}
+	p.installDirect(q, &x, blocks)
 	for _, c := range changes {
 		if p.logOwn(c); c.Name == name {
 			x.Stored = versionAfter(p.log.Last(), c.Muts)

@@ -37,6 +37,8 @@ type ShardPut struct {
 	Pool     uint32
 	Shard    ShardRef
 	CRC      uint32
+	// ForClient says that a write waits for it, and will be replicated if it is refused.
+	ForClient bool `wire:"optional,3"`
 }
 
 // ShardUse says why a shard is read, which decides its priority and the answer.

@@ -14,10 +14,11 @@ import (
 // docs/internals/erasure.md (codedcheck.go). At most m OSDs ever lose shards, so no data may be lost.
 
 const (
-	codedName  = "coded"
-	codeAfter  = 150 * ms
-	blockBytes = 4096
-	shardPool  = 1 << 31 // marks the hidden PGs that hold shards
+	codedName   = "coded"
+	codeAfter   = 150 * ms
+	blockBytes  = 4096
+	directBytes = 7 * blockBytes // from which whole objects are encoded directly
+	shardPool   = 1 << 31        // marks the hidden PGs that hold shards
 )
 
 type codedPool struct {

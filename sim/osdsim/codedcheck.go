@@ -100,7 +100,13 @@ func (p *codedPool) logging(n *node, t *osd.Txn, done func(error)) {
 	if fresh {
 		p.w.res.Encoded++
 	}
-	if fresh && readErr == nil {
+	var entry wire.LogEntry
+	if err := wire.Unmarshal(t.Append[0].Rec, &entry); err != nil {
+		p.w.fail("entry %v: %v", key.version, err)
+	}
+	if fresh && entry.Client.Kind == wire.KindClient { // it replaces the local blocks; its writer checks the result
+		p.w.res.DirectWrites++
+	} else if fresh && readErr == nil {
 		p.checkFreed(name, m, local, extents)
 	}
 }

@@ -79,9 +79,13 @@ func (x *codedWriter) next() {
 		return
 	}
 	off, n := x.offset(codedBytes), 1+x.offset(2*blockBytes)
-	switch what := w.fate.IntN(20); {
+	switch what := w.fate.IntN(23); {
 	case len(x.data) < blockBytes || what == 0:
 		x.change(rest, wire.ObjOp{Kind: wire.ObjWriteFull, Data: x.bytes(4*blockBytes + x.offset(8*blockBytes))})
+	case what >= 20: // as a mount writes, and often less than the object has
+		data := x.bytes(directBytes + x.offset(codedBytes-blockBytes)/2)
+		gap := uint64(w.fate.IntN(8) / 7)
+		x.change(rest, wire.ObjOp{Kind: wire.ObjWrite, Data: data[:n]}, wire.ObjOp{Kind: wire.ObjWrite, Off: n + gap, Data: data[n:]})
 	case what < 5:
 		x.change(rest, wire.ObjOp{Kind: wire.ObjWrite, Off: off, Data: x.bytes(n)})
 	case what == 5:

@@ -46,6 +46,7 @@ type Result struct {
 	Parts                     int // of objects that were copied so
 	Unjudged                  int // objects whose history was too long for the search (linear.go)
 	Encoded, Rebuilt          int // generations; shards that were moved or rebuilt
+	DirectWrites              int // generations that a client's write has logged
 	Virtual                   int64
 	Moves                     int     // PGs that the balancer moved
 	Off                       float64 // how far from its share an OSD was at the end
@@ -319,7 +320,7 @@ func (n *node) start() {
 	}
 	n.core = osd.New(osd.Config{ID: n.id, Instance: n.inst, LogKeep: 8 + w.rng.IntN(40), Faults: w.opt.Faults,
 		StrayNs: 12 * second, RecoveryBytes: []int64{0, 64 << 10, 1 << 20}[w.rng.IntN(3)],
-		OmapPart: w.parts, ScrubNs: w.scrubPeriod(), CodeAfterNs: codeAfter, CodeFromBytes: 2 * blockBytes,
+		OmapPart: w.parts, ScrubNs: w.scrubPeriod(), CodeAfterNs: codeAfter, CodeFromBytes: 2 * blockBytes, DirectFromBytes: directBytes,
 		Logged: w.logged, Committed: w.committed,
 		Stored: func(pg wire.PGID, seq uint64, err error) {
 			w.after(0, func() {

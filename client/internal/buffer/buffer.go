@@ -24,22 +24,24 @@ const (
 // Buffer is the unwritten data of one file, guarded by the inode's lock. Nobody else may read or
 // write those bytes meanwhile (C1). The methods that only look at it accept nil.
 type Buffer struct {
-	Since    int64  // time of the oldest write for which no flush was begun; 0: none
-	Goal     uint64 // writes up to this number are to leave without a further flush
-	Stored   uint64 // a size at which the OSDs had all of the file
-	Insist   bool   // the next cap update flushes size and times, although newer data is buffered
-	HeldBack bool   // a flight waits for the file's creation to be durable
-	Objects  []*Object
+	Since   int64  // time of the oldest write for which no flush was begun; 0: none
+	Goal    uint64 // writes up to this number are to leave without a further flush
+	Stored  uint64 // a size at which the OSDs had all of the file
+	Insist  bool   // the next cap update flushes size and times, although newer data is buffered
+	Objects []*Object
 
 	budget *Budget
 	store  objio.Granter // of the instance that accepted the writes
 	ino    wire.Ino
 	layout wire.Layout
+	unsent int // bytes that are in no flight
 }
 
 // Object is the buffered part of one object. It has one flight at most, so that two writes of a
 // byte cannot overtake each other.
 type Object struct {
+	HeldBack bool // its flight waits for the file's creation to be durable
+
 	index         uint64
 	id            wire.ObjectID
 	dirty, flying extent.List
@@ -91,6 +93,7 @@ func (b *Buffer) Put(data []byte, off uint64, ripe func(*Object)) {
 		space, memory := near.Space(), near.Memory()
 		ob.dirty, grew = ob.dirty.Put(s.Off, s.Of(data), seq)
 		near, ob.bytes = ob.dirty.Around(s.Range), ob.bytes+grew
+		b.unsent += grew
 		if more := near.Space() - space; more > 0 {
 			b.store.Charge(&ob.claim, ob.id, more)
 		}
@@ -113,6 +116,9 @@ func (b *Buffer) Cost(index uint64) (id wire.ObjectID, memory int, crowded bool)
 	return id, memory, false
 }
 
+// Unsent reports whether some data is in no flight.
+func (b *Buffer) Unsent() bool { return b.unsent > 0 }
+
 // Ready reports whether a flight can begin.
 func (ob *Object) Ready() bool { return ob.flying == nil && len(ob.dirty) > 0 }
 
@@ -122,6 +128,9 @@ func (b *Buffer) Launch(ob *Object) *Flight {
 	ob.flying, ob.dirty = ob.dirty.Take(ob.next)
 	n := ob.flying.Bytes()
 	ob.flyingMemory, ob.bytes, ob.next = int64(memory-ob.dirty.Memory()), ob.bytes-n, ob.flying[len(ob.flying)-1].End()
+	if b.unsent -= n; b.unsent == 0 { // so that expiry does not cut the next object of a stream in two
+		b.Since = 0
+	}
 	b.budget.Add(Usage{Flying: int64(n), Sending: ob.flyingMemory})
 	f := &Flight{Request: objio.Request{Object: ob.id, Ops: make([]wire.ObjOp, len(ob.flying))}, Store: b.store, Bytes: n, object: ob}
 	rest := ob.claim.Split(ob.dirty.Space())

@@ -80,11 +80,11 @@ func (w *Writer) Put(in *inode.Inode, data []byte, off uint64) {
 		in.Buffer = buffer.New(&w.Budget, w.Store.Granter, in.Ino, in.Layout)
 		w.Files.Add(in)
 	}
-	if in.Buffer.Since == 0 {
-		in.Buffer.Since = w.Env.Now()
-	}
 	w.outdate(in, extent.At(off, len(data)))
 	in.Buffer.Put(data, off, func(ob *buffer.Object) { w.launch(in, ob) })
+	if in.Buffer.Since == 0 && in.Buffer.Unsent() {
+		in.Buffer.Since = w.Env.Now()
+	}
 }
 
 // outdate tells the caches of a write.
@@ -110,9 +110,14 @@ func (w *Writer) FlushAll(o *op.Op) {
 
 // Created sends what has waited for the file's creation to be durable.
 func (w *Writer) Created(in *inode.Inode) {
-	if b := in.Buffer; b != nil && b.HeldBack {
-		b.HeldBack = false
-		w.launchAll(in)
+	if in.Buffer == nil {
+		return
+	}
+	for _, ob := range in.Buffer.Objects {
+		if ob.HeldBack {
+			ob.HeldBack = false
+			w.launch(in, ob)
+		}
 	}
 }
 
@@ -126,7 +131,7 @@ func (w *Writer) launch(in *inode.Inode, ob *buffer.Object) {
 	switch {
 	case !ob.Ready():
 	case in.Changes.Creation != nil:
-		in.Buffer.HeldBack = true
+		ob.HeldBack = true
 		in.At.HurryJournal()
 	default:
 		in.Dirty.Beyond, in.Inline.Max = true, 0

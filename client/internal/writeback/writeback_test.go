@@ -1,6 +1,7 @@
 package writeback
 
 import (
+	"slices"
 	"syscall"
 	"testing"
 
@@ -65,5 +66,46 @@ func TestRefusedFlightIsKeptUntilItBlocksSomebody(t *testing.T) {
 	}
 	if used, _ := w.Budget.Used(); in.Errors.Last != syscall.ENOSPC || used.Memory != 0 || osd.writes != 7 {
 		t.Errorf("error %v after %d writes, %d bytes still counted", in.Errors.Last, osd.writes, used.Memory)
+	}
+}
+
+// slowOSD notes the size of each write, and answers none.
+type slowOSD struct {
+	objio.Granter
+	sizes []int
+}
+
+func (s *slowOSD) SubmitGranted(_ wire.ObjectID, ops []wire.ObjOp, _ wire.Epoch, _ objio.Done) {
+	size := 0
+	for i := range ops {
+		size += len(ops[i].Data)
+	}
+	s.sizes = append(s.sizes, size)
+}
+
+// Only whole objects are erasure-coded directly. The end of a stream still expires.
+func TestAStreamLeavesInWholeObjects(t *testing.T) {
+	const objectBytes, writeBytes = 4 << 20, 1_000_000
+	now := int64(1)
+	env := op.NewEnv(zerolog.Nop(), func() int64 { return now })
+	sessions := &session.Set{Env: env, Net: noRanks{}}
+	defer sessions.Stop()
+	inodes, store := inode.NewTable(env, sessions), &objio.Store{Barrier: sessions.Barrier}
+	store.Use(nil)
+	osd := &slowOSD{Granter: store.Granter}
+	store.Use(osd)
+	w := &Writer{Env: env, Sessions: sessions, Store: store, Caps: &capability.Manager{DirtyExpire: 12}, Files: inodes.NewSet()}
+	in := inodes.Ensure(7)
+	in.Layout = wire.PlainLayout(0, objectBytes)
+	for ; now <= 19; now++ { // the last object begins at 13
+		if now <= 14 {
+			w.Put(in, make([]byte, writeBytes), in.Attr.Size)
+			in.Attr.Size += writeBytes
+		}
+		env.Exclusively(func(o *op.Op) { w.Tick(o, now) })
+		w.Send()
+	}
+	if want := []int{objectBytes, objectBytes, objectBytes, 14*writeBytes - 3*objectBytes}; !slices.Equal(osd.sizes, want) {
+		t.Errorf("writes of %v bytes, want %v", osd.sizes, want)
 	}
 }

@@ -1,6 +1,6 @@
 // Package coder is the primary's side of erasure coding in one PG (docs/internals/erasure.md). It
-// fetches coded bytes for clients' operations, and in the background it encodes, decodes, checks,
-// rebuilds and moves shards.
+// fetches coded bytes for clients' operations and stores their whole objects (direct.go). In the
+// background it encodes, decodes, checks, rebuilds and moves shards.
 //
 //	writes ──▶ resting ──┐                     ┌─ encode: read, put all shards, log the map
 //	tally ───▶ walks ────┼──▶ one task at ──▶ ─┼─ decode: gather, log the blocks
@@ -47,7 +47,8 @@ type Coder struct {
 	dropped   []droppedShard
 	lastID    wire.Version
 	task      *task
-	pause     backoff // after holders have refused shards, or have not answered
+	direct    []*DirectWrite // see maxDirectBytes
+	pause     backoff        // after holders have refused shards, or have not answered
 
 	epoch   wire.Epoch   // for which wanted was computed
 	wanted  []wire.OSDID // the PG's holders
@@ -82,6 +83,9 @@ func New(e *env.Env, d Deps) *Coder { return &Coder{Deps: d, env: e} }
 
 // NewInterval is called after the set has adopted one, and the PG's jobs were cancelled.
 func (c *Coder) NewInterval() {
+	for len(c.direct) > 0 {
+		c.direct[0].Cancel()
+	}
 	for len(c.exchanges) > 0 {
 		c.exchanges[0].close()
 	}

@@ -51,11 +51,7 @@ func (c *Coder) unchanged(name string, was object.Stat) bool {
 
 // encode makes a new generation of an object's local and coded blocks.
 func (c *Coder) encode(t *task, s objectState) {
-	code := c.code()
-	holders := make([]wire.Member, len(c.wanted))
-	for i := range holders { // rotated, so that all of them get data shards and serve reads
-		holders[i] = c.member(c.wanted[(uint64(i)+c.lastID.N/uint64(len(holders)+1))%uint64(len(holders))])
-	}
+	code, holders := c.code(), c.nextHolders()
 	c.gatherData(t, s.blocks, func(pieces []object.Piece) {
 		view := c.Objects.View(pieces)
 		var extents []wire.Extent

@@ -62,7 +62,7 @@ func (c *Coder) OnQuery(from wire.OSDID, m *wire.ShardQuery) {
 	var garbage []wire.ShardRef
 	for _, ref := range m.Shards {
 		placing := c.task != nil && c.task.name == ref.Object && !c.env.Fault(env.SweepInFlight)
-		if ref.ID.Interval > c.Set.Interval || placing || c.Busy(ref.Object) || !c.owns(ref.Object) {
+		if ref.ID.Interval > c.Set.Interval || placing || c.placesDirectly(ref.ID) || c.Busy(ref.Object) || !c.owns(ref.Object) {
 			continue
 		}
 		if blocks, err := c.Objects.BlockMap(ref.Object); err == nil && !blocks.Names(ref.ID) {

@@ -237,7 +237,7 @@ func (g *gather) fail(err error) {
 	})
 }
 
-// Awaited lists the holders of an object that fetches wait for.
+// Awaited lists the holders of an object that fetches and direct writes wait for.
 func (c *Coder) Awaited(name string) (holders []wire.OSDID) {
 	if m, _ := c.Objects.BlockMap(name); m != nil {
 		for _, s := range m.Shards {
@@ -249,6 +249,8 @@ func (c *Coder) Awaited(name string) (holders []wire.OSDID) {
 	for _, x := range c.exchanges {
 		for _, k := range x.calls {
 			if get, ok := k.msg.(*wire.ShardGet); ok && k.reply == nil && get.Shard.Object == name {
+				holders = append(holders, k.to.ID)
+			} else if put, ok := k.msg.(*wire.ShardPut); ok && k.reply == nil && put.ForClient && put.Shard.Object == name {
 				holders = append(holders, k.to.ID)
 			}
 		}

@@ -18,6 +18,15 @@ func (c *Coder) newID() wire.Version {
 	return c.lastID
 }
 
+// nextHolders returns those of a new generation, by shard.
+func (c *Coder) nextHolders() []wire.Member {
+	holders := make([]wire.Member, len(c.wanted))
+	for i := range holders { // rotated, so that all of them get data shards and serve reads
+		holders[i] = c.member(c.wanted[(uint64(i)+c.lastID.N/uint64(len(holders)+1))%uint64(len(holders))])
+	}
+	return holders
+}
+
 // put stores shards, and goes on with ready once all of them are durable (EC2).
 func (c *Coder) put(t *task, shards []blockmap.Shard, data [][]byte, ready func() bool) {
 	x := c.newExchange()

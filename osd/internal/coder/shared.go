@@ -15,6 +15,10 @@ type Shared struct {
 	RestNs int64
 	// MinBytes is the size below which objects stay replicated.
 	MinBytes uint64
+	// DirectBytes is the size from which whole objects are encoded as they are written.
+	DirectBytes uint64
+
+	direct directLoad
 
 	lastSeq uint64
 	calls   map[uint64]*call
@@ -26,7 +30,9 @@ type Shared struct {
 
 // NewShared returns the state of one run of an OSD. Its requests are numbered from nonce on, so
 // that a reply to an earlier run matches none of them.
-func NewShared(nonce uint64) *Shared { return &Shared{lastSeq: nonce, calls: map[uint64]*call{}} }
+func NewShared(nonce uint64) *Shared {
+	return &Shared{lastSeq: nonce, calls: map[uint64]*call{}, direct: directLoad{holders: map[wire.OSDID]holderRecord{}}}
+}
 
 // OnReply takes a holder's answer.
 func (s *Shared) OnReply(from wire.OSDID, m *wire.ShardReply, data []byte) {

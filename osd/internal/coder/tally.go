@@ -76,6 +76,11 @@ func (c *Coder) holderIDs() (ids []wire.OSDID) {
 			ids = append(ids, p.holder.ID)
 		}
 	}
+	for _, w := range c.direct {
+		for _, s := range w.m.Shards {
+			ids = append(ids, s.Holder.ID)
+		}
+	}
 	slices.Sort(ids)
 	return slices.Compact(ids)
 }

@@ -54,5 +54,6 @@ type Stats struct {
 	Fetched                                                              uint64
 	CopiedParts                                                          uint64
 	ByLog, CopiedBytes                                                   uint64
+	DirectWrites, DirectFallbacks                                        uint64
 	Damaged, Healed, Mended                                              uint64
 }

@@ -53,4 +53,6 @@ const (
 	MoveToAnyHolder
 	NoRebuild
 	NoShardSweep
+	DirectWithoutParity
+	SweepDirect
 )

@@ -23,8 +23,8 @@ const (
 	idLen      = len("#0123456789abcdef0123456789abcdef")
 	readBytes  = 256 << 10
 
-	// Requests beyond these limits are dropped, and their senders repeat them. Clients' reads and
-	// background work each have their own.
+	// Requests beyond these limits are dropped, and their senders repeat them. Clients' reads, their
+	// writes and background work each have their own.
 	maxRequests     = 1024
 	maxRequestBytes = 256 << 20
 )
@@ -57,7 +57,7 @@ func ParseName(name string) (wire.ShardRef, bool) {
 type Deps struct {
 	Store     object.Store
 	Disk      *sched.Scheduler
-	TakeSpace func(n uint64) bool
+	TakeSpace func(n uint64, forClient bool) bool
 	// Submit hands changes to the store, which answers with Stored. Without any it removes the PG.
 	Submit func(pg wire.PGID, changes []object.Change, seq uint64)
 }
@@ -70,6 +70,7 @@ type Holder struct {
 
 	requests            map[request]bool // that are being served
 	clients, background load
+	writes              load
 	submitted           uint64
 	waiters             map[uint64][]func() // by transaction in flight
 	sweeper             sweeper
@@ -133,12 +134,17 @@ func (h *Holder) admit(r request, l *load, bytes uint64) func(wire.ShardStatus, 
 
 // OnPut stores a shard.
 func (h *Holder) OnPut(from wire.OSDID, m *wire.ShardPut, data []byte, sums []uint32) {
-	answer := h.admit(request{from, m.Seq}, &h.background, uint64(len(data)))
+	class, l, began := sched.CopyWrite, &h.background, h.env.Now
+	if m.ForClient {
+		class, l = sched.Urgent, &h.writes
+		h.Disk.ClientOp()
+	}
+	answer := h.admit(request{from, m.Seq}, l, uint64(len(data)))
 	if answer == nil {
 		return
 	}
 	pg, name, intact := PG(m.Pool), Name(m.Shard), false
-	h.lane.Write(sched.CopyWrite, func() {
+	h.lane.Write(class, func() {
 		h.Store.AwaitRoom()
 		h.Store.Prefetch(pg, name, nil)
 		intact = crc32.Checksum(data, castagnoli) == m.CRC
@@ -150,7 +156,7 @@ func (h *Holder) OnPut(from wire.OSDID, m *wire.ShardPut, data []byte, sums []ui
 		wire.CutSums(steps[:1], 0, sums)
 		crc, exists := h.storedCRC(pg, name)
 		if !intact || len(data) == 0 || len(data) > wire.MaxObjectBytes || exists && crc != m.CRC || // EC1
-			m.Store != h.env.UUID || h.env.Map.PoolGone(m.Pool) || !h.TakeSpace(object.Growth(steps)) {
+			m.Store != h.env.UUID || h.env.Map.PoolGone(m.Pool) || !h.TakeSpace(object.Growth(steps), m.ForClient) {
 			answer(wire.ShardRefused, 0, nil)
 			return
 		}
@@ -160,7 +166,13 @@ func (h *Holder) OnPut(from wire.OSDID, m *wire.ShardPut, data []byte, sums []ui
 			answer(wire.ShardOK, m.CRC, nil)
 			return
 		}
-		h.whenStored(func() { answer(wire.ShardOK, m.CRC, nil) })
+		h.whenStored(func() {
+			if m.ForClient {
+				h.Disk.ClientIO(sched.Commit, began)
+				h.env.Out.Free(data)
+			}
+			answer(wire.ShardOK, m.CRC, nil)
+		})
 	})
 }
 

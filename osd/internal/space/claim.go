@@ -47,9 +47,14 @@ func (c *Claim) TakeCopy(cp *wire.ObjCopy, added uint64) bool {
 }
 
 // TakeShard is Take for a shard. Like a copy, it leaves granted space and the ranks' reserve alone.
-func (t *Tracker) TakeShard(n uint64) bool {
+// The shard of a client's write frees no replicas, so it stops at the full ratio.
+func (t *Tracker) TakeShard(n uint64, forClient bool) bool {
 	total, used := t.Refresh()
-	return (total == 0 || used+t.reserved.bytes+n <= dataLimit(total)) && t.Take(n)
+	limit := dataLimit(total)
+	if forClient {
+		limit = total / 100 * fullPct
+	}
+	return (total == 0 || used+t.reserved.bytes+n <= limit) && t.Take(n)
 }
 
 // Clear forgets what did not fit.
