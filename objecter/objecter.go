@@ -40,7 +40,8 @@ type Config struct {
 	Self             msgr.Peer
 	Log              zerolog.Logger
 	MaxInFlightBytes int // back-pressure of Do; 0: 64 MiB
-	// SpreadReads is from how many bytes on a read may be served by any member of the PG; 0: none.
+	// SpreadReads is from how many bytes on a read may be served by any member of the PG, or by the
+	// holders of its shards; 0: none.
 	SpreadReads uint64
 }
 
@@ -138,6 +139,8 @@ type op struct {
 	spread     bool // any member may serve it
 	atMember   bool // line is that of a member that is not the primary
 	sentAt     time.Time
+
+	shard *wire.ShardRange // to read instead of ops; its holder counts as a member
 }
 
 // New makes an Objecter. It follows cfg.Maps for ever after.
@@ -166,9 +169,15 @@ func (o *Objecter) Submit(obj wire.ObjectID, ops []wire.ObjOp, opt Options, done
 // submit is Submit for a vector that concerns one PG.
 func (o *Objecter) submit(obj wire.ObjectID, ops []wire.ObjOp, opt Options, done func(Result, error)) {
 	q := newOp(obj, ops, opt, done)
-	q.at, q.spread = time.Now(), opt.Snap == 0 && o.spreads(ops)
+	q.spread = opt.Snap == 0 && o.spreads(ops)
+	o.start(q)
+}
+
+// start opens an operation. No lock may be held.
+func (o *Objecter) start(q *op) {
+	q.at = time.Now()
 	o.mu.Lock()
-	if gone := o.m.PoolGone(obj.Pool); o.closed || o.blocked || gone {
+	if gone := o.m.PoolGone(q.obj.Pool); o.closed || o.blocked || gone {
 		err := ErrClosed
 		switch {
 		case o.blocked:
@@ -177,14 +186,19 @@ func (o *Objecter) submit(obj wire.ObjectID, ops []wire.ObjOp, opt Options, done
 			err = ErrPoolGone
 		}
 		o.mu.Unlock()
-		done(Result{}, err)
+		q.done(Result{}, err)
 		return
 	}
 	o.tid++
 	q.tid = o.tid
 	o.stats.Ops++
 	o.link(q)
-	o.aim(q)
+	if o.aim(q); q.stranded() {
+		o.unlink(q)
+		o.mu.Unlock()
+		q.done(Result{}, errNoHolder)
+		return
+	}
 	l := q.line
 	connected := l != nil && l.conn != nil
 	if connected {
@@ -320,6 +334,11 @@ func (o *Objecter) aim(q *op) {
 	q.sent, q.atMember = false, false
 	q.pg = o.m.PGOf(q.obj)
 	cfg, ok := o.m.Config(q.pg)
+	if q.shard != nil {
+		q.moveTo(o.holderLine(q))
+		q.interval, q.atMember = cfg.Interval, true
+		return
+	}
 	if !ok || cfg.Primary == wire.NoOSD {
 		return
 	}
@@ -351,6 +370,9 @@ func (o *Objecter) sendOp(q *op) {
 		o.stats.MemberReads++
 		o.armPatience()
 	}
+	if o.mayLocate(q) {
+		flags |= wire.OSDLocate
+	}
 	o.stats.Sent++
 	if q.resent {
 		flags |= wire.OSDResent
@@ -362,7 +384,7 @@ func (o *Objecter) sendOp(q *op) {
 		flags |= wire.OSDExisting
 	}
 	m := wire.OSDOp{Epoch: max(o.m.Epoch, q.opt.Barrier), Oldest: o.ops.First().tid, PG: q.pg, Object: q.obj.Name, Flags: flags, Ops: q.ops, Ticket: q.opt.Ticket,
-		Keep: q.opt.Keep, Snap: q.opt.Snap, Other: q.opt.Other}
+		Keep: q.opt.Keep, Snap: q.opt.Snap, Other: q.opt.Other, Shard: q.shard}
 	if m.Epoch > o.m.Epoch {
 		m.MapEpoch = o.m.Epoch
 	}
@@ -421,11 +443,14 @@ func (o *Objecter) newMap(m *clustermap.OSDMap) {
 // resend aims and sends the open ops that which picks; called with mu held, returns without it.
 func (o *Objecter) resend(which func(*op) bool) {
 	var touched []*line
+	var stranded []*op
 	for q := o.ops.First(); q != nil; q = q.Next() {
 		if !which(q) {
 			continue
 		}
-		o.aim(q)
+		if o.aim(q); q.stranded() {
+			stranded = append(stranded, q)
+		}
 		if q.line != nil && q.line.conn != nil {
 			o.sendOp(q)
 			if !slices.Contains(touched, q.line) {
@@ -433,9 +458,15 @@ func (o *Objecter) resend(which func(*op) bool) {
 			}
 		}
 	}
+	for _, q := range stranded {
+		o.unlink(q)
+	}
 	o.mu.Unlock()
 	for _, l := range touched {
 		l.flush()
+	}
+	for _, q := range stranded {
+		q.done(Result{}, errNoHolder)
 	}
 }
 
@@ -516,6 +547,10 @@ func (o *Objecter) answered(l *line, f *msgr.Frame) {
 	o.mu.Unlock()
 	if slow {
 		tell(s)
+	}
+	if len(r.Shards) > 0 {
+		o.readDirect(q, r)
+		return
 	}
 	res := Result{Errno: r.Errno, Ops: r.Ops, Version: r.Version, LowSpace: r.LowSpace}
 	if len(f.Data) > 0 {

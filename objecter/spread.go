@@ -51,6 +51,11 @@ func (o *Objecter) memberFor(q *op, cfg clustermap.PGConfig) *line {
 	if m.ID == cfg.Primary || !ok || !d.Up || d.UUID != m.UUID {
 		return nil
 	}
+	return o.readyLine(d)
+}
+
+// readyLine is a connected line to an OSD that is not being avoided, or nil.
+func (o *Objecter) readyLine(d clustermap.OSD) *line {
 	if l := o.lineFor(d); l.conn != nil && !time.Now().Before(o.lineTo(d).shy) {
 		return l
 	}
@@ -61,11 +66,15 @@ func (o *Objecter) memberFor(q *op, cfg clustermap.PGConfig) *line {
 // without it.
 func (o *Objecter) refused(q *op, l *line) {
 	o.stats.MemberRefused++
-	for _, l := range o.lines[l.id] {
-		l.shy = time.Now().Add(shyFor)
-	}
+	o.avoid(l.id, shyFor)
 	q.spread = false
 	o.resend(func(x *op) bool { return x == q })
+}
+
+func (o *Objecter) avoid(id wire.OSDID, span time.Duration) {
+	for _, l := range o.lines[id] {
+		l.shy = time.Now().Add(span)
+	}
 }
 
 // armPatience looks, after a while, for members that do not answer.
@@ -85,6 +94,9 @@ func (o *Objecter) armPatience() {
 			if q.atMember && q.sentAt.Before(late) {
 				q.spread = false
 				o.stats.MemberSilent++
+				if q.shard != nil {
+					o.avoid(q.shard.Holder.ID, silentHolderPause)
+				}
 			} else if q.atMember {
 				waiting = true
 			}

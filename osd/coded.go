@@ -35,7 +35,7 @@ func (p *pg) newCoder() *coder.Coder {
 }
 
 func (o *OSD) newHolder() *shards.Holder {
-	return shards.New(&o.env, shards.Deps{Store: newObjectStore(o.store), Disk: o.disk, TakeSpace: o.space.TakeShard,
+	return shards.New(&o.env, shards.Deps{Store: newObjectStore(o.store), Disk: o.disk, TakeSpace: o.space.TakeShard, Buffer: o.cfg.Buffer,
 		Submit: func(id wire.PGID, changes []object.Change, seq uint64) {
 			t := &Txn{PG: id, RemovePG: len(changes) == 0}
 			for _, c := range changes {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
 	"github.com/capstan-fs/capstan/osd/internal/object"
+	"github.com/capstan-fs/capstan/osd/internal/shards"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -64,5 +65,44 @@ func (p *pg) installDirect(q *op, x *object.Result, m *blockmap.Map) {
 func (q *op) dequeued() {
 	if q.direct != nil {
 		q.direct.Cancel()
+	}
+}
+
+// referToHolders answers a read of coded bytes with their places, if it can. Shards never change, so
+// the read takes place now, however late the client fetches them.
+func (p *pg) referToHolders(q *op, x *object.Result) bool {
+	m := q.msg
+	if m.Flags&wire.OSDLocate == 0 || m.Snap != 0 || len(m.Ops) != 1 || m.Ops[0].Kind != wire.ObjRead {
+		return false
+	}
+	ranges := p.coder.Locate(m.Object, m.Ops[0].Off, m.Ops[0].Len)
+	if ranges == nil {
+		return false
+	}
+	p.o.reply(q, &wire.OSDReply{Version: x.Before.Version, Shards: ranges})
+	p.readDone(q)
+	return true
+}
+
+// readShard serves a client as a holder. The shard's name begins with the object's, for which the
+// ticket was checked. A ticket for a snapshot must not reach later data, so it reaches no shard.
+func (o *OSD) readShard(q *op) {
+	m := q.msg
+	switch {
+	case o.env.Map.IsBlocklisted(q.inst):
+		o.reply(q, &wire.OSDReply{Status: wire.OSDBlocklisted})
+	case m.Snap != 0 || len(m.Ops) != 0 || len(m.Object) > wire.MaxObjName:
+		o.reply(q, &wire.OSDReply{Errno: object.EINVAL})
+	default:
+		o.holder.ReadDirect(wire.ObjectID{Pool: m.PG.Pool, Name: m.Object}, *m.Shard, func(b shards.Bytes) {
+			if b.Status != wire.ShardOK {
+				o.reply(q, &wire.OSDReply{Errno: object.EIO})
+				return
+			}
+			o.env.Stats.DirectReads++
+			o.reply(q, &wire.OSDReply{Ops: []wire.ObjResult{{DataLen: uint32(len(b.Data))}}}, b.Data)
+			r := &o.eff.Replies[len(o.eff.Replies)-1]
+			r.Own, r.Summed, r.CRC = !b.Shared, !b.Shared, b.CRC // the shell recycles summed data too
+		})
 	}
 }

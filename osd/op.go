@@ -99,6 +99,10 @@ func (o *OSD) start(q *op) {
 		o.reply(q, &wire.OSDReply{Status: wire.OSDBlocklisted})
 		return
 	}
+	if m.Shard != nil {
+		o.readShard(q)
+		return
+	}
 	p := o.pgs[m.PG]
 	here := p != nil && p.set.Role == acting.Member && m.Flags&wire.OSDAnyMember != 0 && !q.muts && m.Snap == 0
 	if p == nil || !p.primary() && !here {

@@ -75,6 +75,7 @@ const (
 
 	FaultDirectWithoutParity = Fault(env.DirectWithoutParity) // a direct write is logged before its parity is durable (EC2)
 	FaultSweepDirect         = Fault(env.SweepDirect)         // the shards of a direct write count as garbage until it is logged (EC4)
+	FaultLocateOverwritten   = Fault(env.LocateOverwritten)   // a client is sent to the shards for blocks that were written since (EC9)
 )
 
 // Config of a core. Durations are nanoseconds; zero takes the default.
@@ -273,6 +274,7 @@ type Stats struct {
 	CopiedParts                                                          uint64 // of large omaps
 	ByLog, CopiedBytes                                                   uint64 // learners that were filled by log, bytes of copies to learners
 	DirectWrites, DirectFallbacks                                        uint64 // whole objects that were encoded as they were written, and replicated instead
+	DirectReads                                                          uint64 // ranges of shards that were sent straight to clients
 	Damaged, Healed, Mended                                              uint64 // own copies found damaged, replaced by good ones; members' copies replaced
 }
 

@@ -15,6 +15,9 @@ func Prefetch(s Prefetcher, msg wire.Message) {
 		if len(m.Object) > wire.MaxObjName || len(m.Ops) > wire.MaxObjOps {
 			return // the step refuses it
 		}
+		if m.Shard != nil {
+			return // it is read outside the core
+		}
 		if s.Prefetch(m.PG, m.Object, m.Ops); m.Keep != nil {
 			s.Prefetch(m.PG, wire.LayerName(m.Keep.ID, m.Object), nil)
 		}

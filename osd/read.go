@@ -28,7 +28,7 @@ func (p *pg) read(q *op) bool {
 	objects, view := p.objectsFor(q)
 	x := p.execRead(q, objects)
 	if needsShards(view) {
-		return p.fetchAside(q, view)
+		return p.referToHolders(q, &x) || p.fetchAside(q, view)
 	}
 	if x.Errno == object.EIO && !lacksShards(view) && p.repairs.Repair(q.msg.Object) {
 		q.why = whyHeal

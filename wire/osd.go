@@ -100,6 +100,8 @@ const (
 	OSDGranted
 	// OSDExisting: a change of an absent object fails with ENOENT.
 	OSDExisting
+	// OSDLocate: the primary may answer a lone read of erasure-coded bytes with OSDReply.Shards.
+	OSDLocate
 )
 
 // OSDOp is a vector of steps on one object; the frame's tid is the operation's, the instance is
@@ -120,6 +122,9 @@ type OSDOp struct {
 	Keep  *Keep  `wire:"optional,3"` // of a change
 	Snap  SnapID `wire:"optional,3"` // the snapshot to read
 	Other SnapID `wire:"optional,3"` // list only the keys and objects that may differ in this snapshot
+
+	// Shard, in place of Ops, asks a holder for a range of a shard of Object.
+	Shard *ShardRange `wire:"optional,3"`
 }
 
 // OSDStatus says whether an OSDReply is the answer of the operation.
@@ -142,6 +147,9 @@ type OSDReply struct {
 	Version  Version // the object's, after a write the entry's
 	Ops      []ObjResult
 	LowSpace bool `wire:"optional"` // of a write: a member of the PG is beyond the full ratio
+
+	// Shards, in place of Ops, are the ranges that make up the bytes of a read, in order.
+	Shards []ShardRange `wire:"optional,3"`
 }
 
 // LogEntry is what every replica's log keeps of an operation (§2). The bytes of the transaction

@@ -29,6 +29,15 @@ type ShardRef struct {
 	ID       Version
 }
 
+// ShardRange is a part of a stored shard, which a client reads from its holder.
+type ShardRange struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Holder   Member
+	ID       Version
+	CRC      uint32 // of the whole shard
+	Off, Len uint64
+}
+
 // ShardPut stores the frame's data as a shard. The reply follows once it is durable.
 type ShardPut struct {
 	_msgpack struct{} `msgpack:",as_array"`

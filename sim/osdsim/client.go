@@ -43,6 +43,8 @@ type clientOp struct {
 	// Of an operation on the coded pool, which is in no history.
 	keep   *wire.Keep
 	snap   wire.SnapID
+	locate bool
+	shard  *wire.ShardRange
 	result func(*wire.OSDReply)
 }
 
@@ -201,7 +203,13 @@ func (c *client) send(q *clientOp) {
 	if q.any {
 		to, flags = cfg.InSync[w.rng.IntN(len(cfg.InSync))].ID, wire.OSDAnyMember
 	}
-	m := &wire.OSDOp{Flags: flags, Epoch: c.m.Epoch, Oldest: c.open[0].tid, PG: q.pg, Object: q.rec.obj, Ops: q.ops, Keep: q.keep, Snap: q.snap}
+	if q.locate {
+		flags |= wire.OSDLocate
+	}
+	if q.shard != nil {
+		to = q.shard.Holder.ID
+	}
+	m := &wire.OSDOp{Flags: flags, Epoch: c.m.Epoch, Oldest: c.open[0].tid, PG: q.pg, Object: q.rec.obj, Ops: q.ops, Keep: q.keep, Snap: q.snap, Shard: q.shard}
 	front := w.encode(m)
 	var data []byte
 	for i := range q.ops {

@@ -10,7 +10,7 @@ import (
 )
 
 // With Options.Code, a second pool is erasure-coded while everything else happens. Its objects have
-// one writer each (codedwriter.go), and every transaction is checked against EC1 to EC8 of
+// one writer each (codedwriter.go), and every transaction is checked against EC1 to EC9 of
 // docs/internals/erasure.md (codedcheck.go). At most m OSDs ever lose shards, so no data may be lost.
 
 const (

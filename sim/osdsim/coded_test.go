@@ -18,7 +18,7 @@ func TestCodedPoolKeepsItsInvariants(t *testing.T) {
 		def = 6
 	}
 	from, n := number(t, "CAPSTAN_SIM_FROM", 1), number(t, "CAPSTAN_SIM_CODED", def)
-	var encoded, rebuilt, directWrites atomic.Int64
+	var encoded, rebuilt, directWrites, directReads atomic.Int64
 	t.Run("seeds", func(t *testing.T) {
 		for part := range uint64(4) {
 			t.Run("", func(t *testing.T) {
@@ -33,14 +33,15 @@ func TestCodedPoolKeepsItsInvariants(t *testing.T) {
 					}
 					encoded.Add(int64(o.Result.Encoded))
 					directWrites.Add(int64(o.Result.DirectWrites))
+					directReads.Add(int64(o.Result.DirectReads))
 					rebuilt.Add(int64(o.Result.Rebuilt))
 				}
 			})
 		}
 	})
 	t.Logf("%d seeds: %d generations, %d shards moved or rebuilt", n, encoded.Load(), rebuilt.Load())
-	t.Logf("%d direct writes", directWrites.Load())
-	if n >= def && directWrites.Load() == 0 {
+	t.Logf("%d direct writes, %d direct reads", directWrites.Load(), directReads.Load())
+	if n >= def && (directWrites.Load() == 0 || directReads.Load() == 0) {
 		t.Error("the runs did not reach the direct paths")
 	}
 	if n >= def && (encoded.Load() == 0 || rebuilt.Load() == 0) {
@@ -65,6 +66,7 @@ func TestSeededCodingFaultsAreCaught(t *testing.T) {
 		{"moved onto another shard's holder", osd.FaultMoveToAnyHolder, "EC7", 1},
 		{"direct write logged without parity", osd.FaultDirectWithoutParity, "EC2", 1},
 		{"direct write swept", osd.FaultSweepDirect, "EC4", 1},
+		{"direct read of overwritten blocks", osd.FaultLocateOverwritten, "EC9", 1},
 		{"not rebuilt", osd.FaultNoRebuild, "EC8", 1},
 		{"not swept", osd.FaultNoShardSweep, "EC8", 1},
 	} {

@@ -79,9 +79,11 @@ func (x *codedWriter) next() {
 		return
 	}
 	off, n := x.offset(codedBytes), 1+x.offset(2*blockBytes)
-	switch what := w.fate.IntN(23); {
+	switch what := w.fate.IntN(28); {
 	case len(x.data) < blockBytes || what == 0:
 		x.change(rest, wire.ObjOp{Kind: wire.ObjWriteFull, Data: x.bytes(4*blockBytes + x.offset(8*blockBytes))})
+	case what >= 23:
+		x.read(snapshot{0, x.data}, off/2, n*2, x.next)
 	case what >= 20: // as a mount writes, and often less than the object has
 		data := x.bytes(directBytes + x.offset(codedBytes-blockBytes)/2)
 		gap := uint64(w.fate.IntN(8) / 7)
@@ -178,8 +180,12 @@ func (x *codedWriter) trim(i int, then func()) {
 
 func (x *codedWriter) read(s snapshot, off, n uint64, then func()) {
 	ops := []wire.ObjOp{{Kind: wire.ObjRead, Off: off, Len: n}, {Kind: wire.ObjStat}, {Kind: wire.ObjExtents, Len: 2 * codedBytes}}
-	x.do(&clientOp{ops: ops[:1+2*x.p.w.fate.IntN(2)], snap: s.id}, kRead, func(m *wire.OSDReply) {
-		if m != nil {
+	w := x.p.w
+	q := &clientOp{ops: ops[:1+2*w.fate.IntN(2)], snap: s.id, locate: !w.healed && w.fate.IntN(4) > 0}
+	x.do(q, kRead, func(m *wire.OSDReply) {
+		if m != nil && q.locate && len(m.Shards) > 0 {
+			x.readDirect(m.Shards, s.data, off, n)
+		} else if m != nil {
 			if err := compareRead(m, s.data, off, n); err != nil {
 				x.p.w.fail("EC5: %s at snapshot %d: %v", x.name, s.id, err)
 			}

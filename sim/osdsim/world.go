@@ -47,6 +47,7 @@ type Result struct {
 	Unjudged                  int // objects whose history was too long for the search (linear.go)
 	Encoded, Rebuilt          int // generations; shards that were moved or rebuilt
 	DirectWrites              int // generations that a client's write has logged
+	DirectReads               int // ranges that holders have served to clients
 	Virtual                   int64
 	Moves                     int     // PGs that the balancer moved
 	Off                       float64 // how far from its share an OSD was at the end

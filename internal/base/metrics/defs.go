@@ -59,6 +59,7 @@ var Defs = []Def{
 	d("osd_recovered_objects_total", Counter, "osd", "Objects copied to learners."),
 	d("osd_recovered_bytes_total", Counter, "osd", "Bytes copied to learners."),
 	d("osd_direct_writes_total", Counter, "osd", "Whole objects written to an erasure-coded pool, as shards or else as replicas.", "stored"),
+	d("osd_direct_reads_total", Counter, "osd", "Ranges of shards sent straight to clients."),
 	d("osd_member_reads_total", Counter, "osd", "Reads received as non-primary, answered or refused.", "answer"),
 	d("osd_read_leases_total", Counter, "osd", "Read leases granted to members."),
 	d("osd_filled_by_log_total", Counter, "osd", "Log-based recoveries run as primary."),

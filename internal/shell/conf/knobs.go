@@ -156,7 +156,7 @@ var Knobs = []Knob{
 		field: func(c *Config) any { return &c.DirtyExpire }},
 	{Name: "dirty_max", Group: "Client", Unit: "bytes", Def: "64MiB", Min: "0B", Max: "64GiB", Doc: "Buffered data per mount, 0 to write through. From half of it on, write-back runs and writers are slowed. Unless it is set, it grows to fill a fast or long link.",
 		field: func(c *Config) any { return &c.DirtyMax }},
-	{Name: "read_spread", Group: "Client", Unit: "bytes", Def: "64KiB", Min: "0B", Max: "16MiB", Doc: "Smallest read to spread over replicas, 0 for none.",
+	{Name: "read_spread", Group: "Client", Unit: "bytes", Def: "64KiB", Min: "0B", Max: "16MiB", Doc: "Smallest read to spread over replicas and shards, 0 for none.",
 		field: func(c *Config) any { return &c.ReadSpread }},
 	{Name: "caps_wanted_delay", Group: "Client", Unit: "s", Def: "5s", Min: "100ms", Max: "1h", Doc: "Idle time before an open file stops wanting caps. Other clients can then cache it.",
 		field: func(c *Config) any { return &c.WantedDelay }},

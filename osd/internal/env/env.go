@@ -55,5 +55,6 @@ type Stats struct {
 	CopiedParts                                                          uint64
 	ByLog, CopiedBytes                                                   uint64
 	DirectWrites, DirectFallbacks                                        uint64
+	DirectReads                                                          uint64
 	Damaged, Healed, Mended                                              uint64
 }

@@ -55,4 +55,5 @@ const (
 	NoShardSweep
 	DirectWithoutParity
 	SweepDirect
+	LocateOverwritten
 )

@@ -58,6 +58,7 @@ type Deps struct {
 	Store     object.Store
 	Disk      *sched.Scheduler
 	TakeSpace func(n uint64, forClient bool) bool
+	Buffer    func(n int) []byte
 	// Submit hands changes to the store, which answers with Stored. Without any it removes the PG.
 	Submit func(pg wire.PGID, changes []object.Change, seq uint64)
 }
@@ -71,6 +72,7 @@ type Holder struct {
 	requests            map[request]bool // that are being served
 	clients, background load
 	writes              load
+	readers             map[readKey][]func(Bytes) // counted in clients
 	submitted           uint64
 	waiters             map[uint64][]func() // by transaction in flight
 	sweeper             sweeper
@@ -85,7 +87,7 @@ type load struct{ requests, bytes uint64 }
 
 // New returns the holder of an OSD.
 func New(e *env.Env, d Deps) *Holder {
-	h := &Holder{Deps: d, env: e, requests: map[request]bool{}, waiters: map[uint64][]func(){}}
+	h := &Holder{Deps: d, env: e, requests: map[request]bool{}, waiters: map[uint64][]func(){}, readers: map[readKey][]func(Bytes){}}
 	h.lane = d.Disk.NewLane(h.whenStored)
 	return h
 }
@@ -198,16 +200,15 @@ func (h *Holder) OnGet(from wire.OSDID, m *wire.ShardGet) {
 	if answer == nil {
 		return
 	}
+	if m.Use == wire.ShardForClient && m.Store == h.env.UUID {
+		h.readForClient(readKey{m.Pool, m.Shard, m.Off, m.Len}, func(b Bytes) { answer(b.Status, b.CRC, b.Data) })
+		return
+	}
 	var status wire.ShardStatus
 	var crc uint32
 	var data []byte
-	began := h.env.Now
 	h.lane.Read(class, func() { status, crc, data = h.read(m) }, func() {
-		if class == sched.Urgent {
-			h.Disk.ClientIO(sched.Read, began)
-		} else {
-			h.lane.Copied(uint64(len(data)))
-		}
+		h.lane.Copied(uint64(len(data)))
 		answer(status, crc, data)
 	})
 }
@@ -227,9 +228,6 @@ func (h *Holder) read(m *wire.ShardGet) (wire.ShardStatus, uint32, []byte) {
 		return wire.ShardOK, crc, nil
 	}
 	data, step := make([]byte, m.Len), uint64(readBytes)
-	if m.Use == wire.ShardForClient {
-		step = m.Len
-	}
 	for at := uint64(0); at < m.Len; at += step {
 		part := data[at:min(at+step, m.Len)]
 		if n, err := h.Store.Read(pg, name, m.Off+at, part); err != nil {

@@ -92,6 +92,7 @@ func osdMetrics(run *osdserver.Daemon) metrics.Source {
 		k.Count("osd_member_reads_total", m.Stats.MemberRefused, "refused")
 		k.Count("osd_direct_writes_total", m.Stats.DirectWrites, "shards")
 		k.Count("osd_direct_writes_total", m.Stats.DirectFallbacks, "replicas")
+		k.Count("osd_direct_reads_total", m.Stats.DirectReads)
 		k.Count("osd_read_leases_total", m.Stats.Lent)
 		k.Count("osd_filled_by_log_total", m.Stats.ByLog)
 		k.Count("osd_strays_removed_total", m.Stats.Strays)
