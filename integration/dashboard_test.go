@@ -107,6 +107,10 @@ func TestDashboardInABrowser(t *testing.T) {
 	p.await("#disks tr", "osd.2", c.Dir+"/osd.2")
 	p.await("#pools tr", "meta", "data3 by host")
 	p.await("#recovery", "PGs clean")
+	c.Must("pool", "set", "data", "ec", "2+1")
+	c.Must("config", "set", "ec_after", "1ms")
+	storeAt(t, a+"/coded", noise(1, 2<<20), 0)
+	p.await("#pools p", "Erasure coding of data is 2+1: 2 MiB encoded, 3 MiB saved", "survives the loss of 1 of the OSDs")
 	p.await("#users tr", "root", "/home", "no limit")
 	refuses(t, c, nil, "osd", "out", hostileName)
 	p.await("#events tr", "active on mds.", "osd out "+strings.TrimSuffix(hostileText, `\xff`)) // a command is JSON

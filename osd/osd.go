@@ -273,9 +273,11 @@ type Stats struct {
 	Fetched                                                              uint64 // reads that waited for the disk beside the core
 	CopiedParts                                                          uint64 // of large omaps
 	ByLog, CopiedBytes                                                   uint64 // learners that were filled by log, bytes of copies to learners
-	DirectWrites, DirectFallbacks                                        uint64 // whole objects that were encoded as they were written, and replicated instead
-	DirectReads                                                          uint64 // ranges of shards that were sent straight to clients
 	Damaged, Healed, Mended                                              uint64 // own copies found damaged, replaced by good ones; members' copies replaced
+
+	// Whole objects that were encoded as they were written, those that were replicated instead, and
+	// ranges of shards that were sent straight to clients.
+	DirectWrites, DirectFallbacks, DirectReads uint64 `json:",omitempty"`
 }
 
 // New makes the core over an opened store, at time now.

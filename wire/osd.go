@@ -149,7 +149,7 @@ type OSDReply struct {
 	LowSpace bool `wire:"optional"` // of a write: a member of the PG is beyond the full ratio
 
 	// Shards, in place of Ops, are the ranges that make up the bytes of a read, in order.
-	Shards []ShardRange `wire:"optional,3"`
+	Shards []ShardRange `wire:"optional,3" json:",omitempty"`
 }
 
 // LogEntry is what every replica's log keeps of an operation (§2). The bytes of the transaction

@@ -58,7 +58,7 @@ func TestSeededCodingFaultsAreCaught(t *testing.T) {
 	}{
 		{"rebuilt with other bytes", osd.FaultRebuildOtherBytes, "EC1", 1},
 		{"acknowledged before it is durable", osd.FaultShardAckEarly, "EC2", 1},
-		{"blocks freed although written", osd.FaultEncodeStale, "EC3", 1},
+		{"blocks freed although written", osd.FaultEncodeStale, "EC3", 13},
 		{"deleted before the commit", osd.FaultDeleteUncommitted, "EC4", 1},
 		{"swept while being placed", osd.FaultSweepInFlight, "EC4", 1},
 		{"rest of a block not fetched", osd.FaultPartialBlockUnread, "EC5", 1},
@@ -66,7 +66,7 @@ func TestSeededCodingFaultsAreCaught(t *testing.T) {
 		{"moved onto another shard's holder", osd.FaultMoveToAnyHolder, "EC7", 1},
 		{"direct write logged without parity", osd.FaultDirectWithoutParity, "EC2", 1},
 		{"direct write swept", osd.FaultSweepDirect, "EC4", 1},
-		{"direct read of overwritten blocks", osd.FaultLocateOverwritten, "EC9", 1},
+		{"direct read of overwritten blocks", osd.FaultLocateOverwritten, "EC9", 13},
 		{"not rebuilt", osd.FaultNoRebuild, "EC8", 1},
 		{"not swept", osd.FaultNoShardSweep, "EC8", 1},
 	} {

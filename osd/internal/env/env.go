@@ -54,7 +54,6 @@ type Stats struct {
 	Fetched                                                              uint64
 	CopiedParts                                                          uint64
 	ByLog, CopiedBytes                                                   uint64
-	DirectWrites, DirectFallbacks                                        uint64
-	DirectReads                                                          uint64
 	Damaged, Healed, Mended                                              uint64
+	DirectWrites, DirectFallbacks, DirectReads                           uint64
 }
