@@ -34,6 +34,7 @@ type disk struct {
 	device
 	freeAt []int64 // by channel
 	last   extent
+	busyNs int64
 }
 
 // serve returns when a request that arrives now is finished.
@@ -43,13 +44,14 @@ func (d *disk) serve(now int64, e extent) int64 {
 		took += d.seekNs
 	}
 	d.last = e
+	d.busyNs += took
 	c := slices.Index(d.freeAt, slices.Min(d.freeAt))
 	d.freeAt[c] = max(d.freeAt[c], now) + took
 	return d.freeAt[c]
 }
 
-// sizeStore is an osd.Store whose objects all have one size and no content. A MemStore keeps their
-// names and the logs.
+// sizeStore is an osd.Store whose objects all have one size and the same content, and so do its
+// shards. A MemStore keeps the logs, and the xattrs of shards and of coded objects.
 type sizeStore struct {
 	*osd.MemStore
 	n           *node
@@ -72,11 +74,23 @@ func (s *sizeStore) Stat(pg wire.PGID, name string) (osd.ObjStat, bool) {
 	if _, ok := slices.BinarySearch(s.names[pg], name); !ok {
 		return osd.ObjStat{}, false
 	}
-	return osd.ObjStat{Size: s.n.w.objectBytes, Allocated: s.n.w.objectBytes, Version: preloaded}, true
+	size := s.n.w.objectBytes
+	switch st, coded := s.MemStore.Stat(pg, name); {
+	case holdsShards(pg):
+		return osd.ObjStat{Size: code.ShardBytes(size), Allocated: code.ShardBytes(size), Version: st.Version}, true
+	case coded:
+		return osd.ObjStat{Size: size, Version: st.Version}, true
+	}
+	return osd.ObjStat{Size: size, Allocated: size, Version: preloaded}, true
 }
 
-func (s *sizeStore) Extents(wire.PGID, string) []wire.Extent {
-	return []wire.Extent{{Len: s.n.w.objectBytes}}
+func holdsShards(pg wire.PGID) bool { return pg.Pool != pool }
+
+func (s *sizeStore) Extents(pg wire.PGID, name string) []wire.Extent {
+	if st, _ := s.Stat(pg, name); st.Allocated > 0 {
+		return []wire.Extent{{Len: st.Allocated}}
+	}
+	return nil
 }
 
 func (s *sizeStore) Count(pg wire.PGID) int { return len(s.names[pg]) }
@@ -91,10 +105,15 @@ func (s *sizeStore) ListObjects(pg wire.PGID, after string, max int) (objs []wir
 
 func (s *sizeStore) Read(_ wire.PGID, name string, off uint64, dst []byte) (int, error) {
 	s.request(extent{name, off, uint64(len(dst))})
-	for i := 0; i < len(dst); i += 4096 {
-		dst[i] = 1 // a digest examines blocks of zeros byte by byte
+	return len(fill(dst)), nil
+}
+
+// fill makes all blocks equal, so that a parity shard equals a data shard.
+func fill(p []byte) []byte {
+	for i := 0; i < len(p); i += 4096 {
+		p[i] = 1 // a digest examines blocks of zeros byte by byte
 	}
-	return len(dst), nil
+	return p
 }
 
 // clientRead is a deferred read. It yields no bytes.
@@ -125,6 +144,8 @@ func (s *sizeStore) request(e extent) {
 func (s *sizeStore) Submit(t *osd.Txn, done func(error)) {
 	w := s.n.w
 	s.committedAt = max(s.committedAt, w.now+commitNs)
+	kept := *t
+	kept.Objs = nil
 	for _, o := range t.Objs {
 		names := s.names[t.PG]
 		switch i, found := slices.BinarySearch(names, o.Name); {
@@ -133,13 +154,20 @@ func (s *sizeStore) Submit(t *osd.Txn, done func(error)) {
 		case !o.Remove && !found:
 			s.names[t.PG] = slices.Insert(names, i, o.Name)
 		}
-		if !o.Remove { // the store writes new blocks one after the other
-			s.committedAt = max(s.committedAt, s.n.disk.serve(w.now, extent{"", s.n.written, w.objectBytes}))
-			s.n.written += w.objectBytes
+		if slices.ContainsFunc(o.Muts, func(m wire.ObjOp) bool { return m.Kind == wire.ObjWrite }) {
+			size := w.objectBytes
+			if holdsShards(t.PG) {
+				size = code.ShardBytes(size)
+			}
+			// The store writes new blocks one after the other.
+			s.committedAt = max(s.committedAt, s.n.disk.serve(w.now, extent{"", s.n.written, size}))
+			s.n.written += size
+		}
+		o.Muts = slices.DeleteFunc(slices.Clone(o.Muts), func(m wire.ObjOp) bool { return m.Kind != wire.ObjSetXattr })
+		if o.Remove || len(o.Muts) > 0 {
+			kept.Objs = append(kept.Objs, o)
 		}
 	}
-	logOnly := *t
-	logOnly.Objs = nil
-	s.MemStore.Submit(&logOnly, done)
+	s.MemStore.Submit(&kept, done)
 	w.at(s.committedAt, func() { s.Commit(1) })
 }

@@ -25,7 +25,10 @@ const (
 var preloaded = wire.Version{Interval: 1, N: 1}
 
 // content stands for the data of every copy, so that copies on their way take no memory.
-var content = make([]byte, 4<<20)
+var content = fill(make([]byte, 4<<20))
+
+// scratch takes the bytes of clients' reads, which nothing looks at.
+var scratch = make([]byte, readBytes)
 
 // site describes a cluster.
 type site struct {
@@ -131,7 +134,7 @@ func (w *world) addNode(id wire.OSDID) {
 
 func (n *node) start() {
 	w, id := n.w, n.id
-	n.core = osd.New(osd.Config{ID: id, Instance: instance(id), StrayNs: 1,
+	n.core = osd.New(osd.Config{ID: id, Instance: instance(id), StrayNs: 1, CodeAfterNs: 1,
 		UpSet:  func(_ *clustermap.OSDMap, pg wire.PGID) []wire.OSDID { return w.up[pg] },
 		Stored: func(pg wire.PGID, seq uint64, _ error) { n.step(&osd.Event{Kind: osd.EvStored, PG: pg, Seq: seq}) },
 	}, n.store, 0)
@@ -170,7 +173,7 @@ func (w *world) until(done func() bool) int64 {
 func (w *world) publish() {
 	w.m.Epoch++
 	m := *w.m
-	m.PGs = maps.Clone(m.PGs)
+	m.PGs, m.OSDs, m.Pools = maps.Clone(m.PGs), maps.Clone(m.OSDs), maps.Clone(m.Pools)
 	for _, n := range w.nodes {
 		w.at(w.now+ms, func() { n.step(&osd.Event{Kind: osd.EvMap, Map: &m}) })
 	}
@@ -226,7 +229,9 @@ func (n *node) send(s osd.Send) {
 	w, to := n.w, n.w.nodes[s.To]
 	arrives := w.now
 	var data []byte
-	if len(s.Data) > 0 { // only copies have data, and they queue on the receiver's link
+	if _, entries := s.Msg.(*wire.Repl); entries {
+		data = slices.Concat(s.Data...)
+	} else if len(s.Data) > 0 { // copies and shards queue on the receiver's link
 		data = content[:len(s.Data[0])]
 		to.linkAt = max(to.linkAt, w.now) + int64(float64(len(data))*w.netByteNs)
 		arrives, w.longestQueueNs = to.linkAt, max(w.longestQueueNs, to.linkAt-w.now)
@@ -237,7 +242,7 @@ func (n *node) send(s osd.Send) {
 // fetch makes the disk requests of a read or a job, one after the other.
 func (n *node) fetch(f osd.Fetch) {
 	n.store.outside, n.store.requests = true, nil
-	if _, _, err := f.Read[0].Fetch(nil); err != nil {
+	if _, _, err := f.Read[0].Fetch(func(size int) []byte { return scratch[:size] }); err != nil {
 		n.w.t.Fatal(err)
 	}
 	n.store.outside = false

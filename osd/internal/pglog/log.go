@@ -38,7 +38,7 @@ type inFlight struct {
 	then   []func()
 
 	submittedAt int64
-	entries     bool
+	forClients  bool
 }
 
 // Log holds the entries in (Tail, Last].
@@ -263,7 +263,8 @@ func (l *Log) Trim(t *Txn, keep int, upto wire.Version) {
 
 // Submit hands a transaction to the store.
 func (l *Log) Submit(t *Txn) {
-	l.inFlight = append(l.inFlight, inFlight{last: l.last, buffer: t.Buffer, submittedAt: l.env.Now, entries: len(t.Append) > 0})
+	forClients := slices.ContainsFunc(t.Append, func(e *Entry) bool { return e.Client.Kind != wire.KindOSD })
+	l.inFlight = append(l.inFlight, inFlight{last: l.last, buffer: t.Buffer, submittedAt: l.env.Now, forClients: forClients})
 	l.write(t, l.stored+uint64(len(l.inFlight)))
 }
 
@@ -274,8 +275,9 @@ func (l *Log) SubmitChange(c object.Change) { l.Submit(&Txn{Objs: []object.Chang
 func (l *Log) SubmitMeta(kvs ...wire.KV) { l.Submit(&Txn{Meta: kvs}) }
 
 // Stored says that the oldest transaction in flight is durable. It returns when that was
-// submitted, and whether it appended entries, which means that clients have waited for it.
-func (l *Log) Stored(seq uint64) (submittedAt int64, entries bool) {
+// submitted, and whether clients have waited for it. They do not wait for the primary's own
+// entries, such as those that install block maps.
+func (l *Log) Stored(seq uint64) (submittedAt int64, forClients bool) {
 	if seq != l.stored+1 {
 		must.Holdf(false, "pg %v: transaction %d durable after %d", l.pg, seq, l.stored)
 	}
@@ -287,7 +289,7 @@ func (l *Log) Stored(seq uint64) (submittedAt int64, entries bool) {
 	for _, then := range f.then {
 		then()
 	}
-	return f.submittedAt, f.entries
+	return f.submittedAt, f.forClients
 }
 
 // WhenStored calls then once all transactions submitted so far are durable.
