@@ -54,7 +54,7 @@ var commands = []command{
 	{"ranksim", "simulated throughput of 1 to 128 ranks", ranksim.Run},
 	{"osds", "object I/O beside a local file and rados bench", osds.Run},
 	{"osdlock", "how long a read holds an OSD's lock, beside a revision", osds.Lock},
-	{"erasure", "space, reads and synced writes of a 4+2 pool, beside replicas", erasure.Run},
+	{"erasure", "space, speed and latency of a 4+2 pool, beside replicas and Ceph's", erasure.Run},
 	{"killosd", "pause, lost writes and recovery after kill -9 of an OSD", killosd.Run},
 	{"fsbench", "the workloads of compare, on mounts that you provide", fsbench.Run},
 	{"lockprobe DIR...", "lock hand-over and queue order, on mounts that you provide", locks.Probe},

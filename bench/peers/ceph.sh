@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# CephFS on 127.0.0.1: a monitor, a manager, three BlueStore OSDs on sparse files, an active and a
+# CephFS on 127.0.0.1: a monitor, a manager, OSDS (3) BlueStore OSDs on sparse files, an active and a
 # standby MDS, and ceph-fuse with CEPH_FUSE_OPTS. See common.sh for usage.
 . "$(dirname "$0")/common.sh"
 conf=$dir/ceph.conf
@@ -53,14 +53,15 @@ ready() { [[ $(admin mds stat) = *up:active* ]] && grep -Eq '^([0-9]+) pgs: \1 a
 
 up() {
 	local fsid uuid id
-	mkdir "$dir"/{run,mon,mgr,mds-a,mds-b,osd.0,osd.1,osd.2}
+	mkdir "$dir"/{run,mon,mgr,mds-a,mds-b}
 	fsid=$(cat /proc/sys/kernel/random/uuid)
 	write_conf "$fsid"
 	monmaptool --create --fsid "$fsid" --addv a "$monitor" "$dir/monmap"
 	ceph-mon -c "$conf" --mkfs -i a --monmap "$dir/monmap"
 	start mon ceph-mon -c "$conf" -f -i a
 	start mgr ceph-mgr -c "$conf" -f -i x
-	for id in 0 1 2; do
+	for ((id = 0; id < ${OSDS:-3}; id++)); do
+		mkdir "$dir/osd.$id"
 		uuid=$(cat /proc/sys/kernel/random/uuid)
 		admin osd new "$uuid" $id
 		ceph-osd -c "$conf" -i $id --mkfs --osd-uuid "$uuid"

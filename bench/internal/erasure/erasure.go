@@ -1,100 +1,186 @@
-// Package erasure compares an erasure-coded pool with replicas on the same OSDs.
+// Package erasure compares a 4+2 pool with three replicas and with Ceph's 4+2 pool. Each gets a new
+// cluster on equal emulated disks, which are slow only while something is being measured.
 package erasure
 
 import (
-	"crypto/rand"
-	"encoding/json"
-	"errors"
+	"flag"
 	"fmt"
-	"io"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/capstan-fs/capstan/bench/internal/rig"
+	"github.com/capstan-fs/capstan/bench/internal/slowdisk"
 )
 
 const (
-	mib        = 1 << 20
-	blockBytes = 4096
+	mib = 1 << 20
+	// osds, each a host of its own, leave room to rebuild 4+2 after two have failed.
+	osds = 8
+	// patience bounds each wait for a cluster.
+	patience = 5 * time.Minute
+	// failoverTime lets the leases of a killed OSD expire.
+	failoverTime = 3 * time.Second
+
+	allPeers = "replicas,4+2,ceph"
+	allRows  = "encoding,write,space,read,fsync,fsync-down,read-down,rebuild"
 )
 
+// system is a running file system.
+type system interface {
+	// mount returns a mount that has nothing cached. It lasts until the Scope ends or the next call.
+	mount() string
+	// dropCaches empties the OSDs' own caches of data.
+	dropCaches()
+	// settle waits until what has been written has its final form.
+	settle()
+	usedBytes() int64
+	// kill ends an OSD, and waits until the others serve without it.
+	kill(osd int)
+	// markOut starts the rebuild of a killed OSD's data.
+	markOut(osd int)
+}
+
+type options struct {
+	rows         []string
+	speed        slowdisk.Speed
+	streams      int
+	streamMiB    int
+	writes, rate int
+	span         time.Duration
+}
+
+// bench measures one peer.
 type bench struct {
-	c      rig.Cluster
-	bytes  int
-	writes int
+	options
+	sys    system
+	disks  *slowdisk.Set
+	report func(row, cell string)
+
+	content     []byte
+	storedBytes int64
+	killed      int
 }
 
-// Run writes one file, and measures it as replicas, as 4+2, and as 4+2 with an OSD down.
+// Run prints a table with a column for each peer.
 func Run() {
-	size := rig.Count("mib", 256, "size of the file in MiB")
-	writes := rig.Count("writes", 200, "synced 4 KiB writes in each state")
+	peers := flag.String("peers", allPeers, "columns, comma separated")
+	only := flag.String("only", allRows, "rows, comma separated")
+	mbs := rig.Count("mbs", 25, "MB/s of each disk")
+	seek := flag.Duration("seek", 0, "time that a disk adds to a request that is not sequential")
+	streams := rig.Count("streams", 4, "large files, which are written and read at once")
+	size := rig.Count("mib", 128, "MiB of each large file")
+	writes := rig.Count("writes", 400, "synced writes of an fsync row")
+	rate := rig.Count("rate", 50, "synced writes per second of a p99 row")
+	span := flag.Duration("span", 15*time.Second, "time of a p99 row")
 	w := rig.Setup()
-	b := &bench{w.Up("--osds", "6", "--osd-size", fmt.Sprint(*size+256, "MiB"), "--balance-every", "0"), *size * mib, *writes}
-	time.Sleep(5 * time.Second) // while the PGs move to the OSDs that booted last, leaving copies behind
-	f := rig.Get(os.Create(b.c.Mount() + "/file"))
-	rig.Get(io.CopyN(f, rand.Reader, int64(b.bytes)))
-	rig.Must(errors.Join(f.Sync(), f.Close()))
-	b.measure("3 replicas", 0)
-
-	b.c.Run("config", "set", "ec_after", "1ms")
-	began := time.Now()
-	b.c.Run("pool", "set", "data", "ec", "4+2")
-	rig.Await(time.Hour, b.encoded)
-	fmt.Printf("encoding: %.0f MiB/s\n", float64(*size)/time.Since(began).Seconds())
-	b.c.Run("config", "set", "ec_after", "1h")
-	b.measure("4+2", 1)
-
-	b.c.Dev("kill", "osd.0")
-	rig.Await(time.Hour, b.dropped)
-	b.measure("4+2, an OSD down", 2)
+	if *seek < 0 || *span < time.Second {
+		rig.Failf("-seek must not be negative, and -span must be at least 1s")
+	}
+	o := options{rows: choose(*only, allRows), speed: slowdisk.Speed{BytesPerSecond: *mbs * 1e6, Seek: *seek},
+		streams: *streams, streamMiB: *size, writes: *writes, rate: *rate, span: *span}
+	t, began := table{peers: choose(*peers, allPeers)}, time.Now()
+	if slices.Contains(t.peers, "ceph") {
+		rig.NewPeer("ceph", w.Path("ceph")) // fail early if it is not installed
+	}
+	for column, peer := range t.peers {
+		b := &bench{options: o, content: randomBytes(2 * mib), report: func(row, cell string) {
+			fmt.Fprintf(os.Stderr, "%.0f s: %s: %s: %s\n", time.Since(began).Seconds(), peer, row, cell)
+			t.set(row, column, cell)
+		}}
+		rig.Scope(func() {
+			b.start(w, peer)
+			b.measure()
+		})
+	}
+	fmt.Print(t.String())
 }
 
-type status struct {
-	PGs    struct{ Total, Clean, Stuck int }
-	OSDs   []struct{ Used int }
-	Coding []struct{ Bytes int }
+func choose(list, known string) []string {
+	names := rig.List(list)
+	for _, name := range names {
+		if !slices.Contains(rig.List(known), name) {
+			rig.Failf("%q is not one of %s", name, known)
+		}
+	}
+	return names
 }
 
-func (b *bench) status() (s status) {
-	rig.Must(json.Unmarshal([]byte(b.c.Run("status", "--json")), &s))
-	return s
+func (b *bench) wants(row string) bool { return slices.Contains(b.rows, row) }
+
+// start leaves the same files on every peer. Capstan's 4+2 pool gets them as replicas, so that it
+// has something to encode.
+func (b *bench) start(w rig.Workspace, peer string) {
+	osdMiB := 2*b.streams*b.streamMiB + 512
+	b.disks = slowdisk.Mount(w.Dir, osds, (osdMiB+2048)*mib)
+	if peer == "ceph" {
+		b.fill(startCeph(w, b.disks.Dir))
+		return
+	}
+	c := startCapstan(w, b.disks.Dir, osdMiB)
+	b.fill(c)
+	switch {
+	case peer == "replicas":
+	case b.wants("encoding"):
+		b.disturb("encoding", c.encode)
+	default:
+		c.encode()
+	}
 }
 
-func (b *bench) encoded() error {
-	if s := b.status(); len(s.Coding) == 0 || s.Coding[0].Bytes < b.bytes {
-		return fmt.Errorf("not all is encoded: %+v", s.Coding)
-	}
-	return nil
+func (b *bench) fill(sys system) {
+	b.sys = sys
+	b.mounted(func(dir string) {
+		b.writeFiles(dir+oldFiles, b.streams, b.streamMiB)
+		b.writeFiles(dir+hotFiles, hotCount, hotMiB)
+	})
 }
 
-// dropped waits until the PGs go on without the killed OSD.
-func (b *bench) dropped() error {
-	if s := b.status(); s.PGs.Clean == s.PGs.Total || s.PGs.Stuck > 0 {
-		return fmt.Errorf("the PGs are %+v", s.PGs)
+func (b *bench) measure() {
+	b.sys.settle()
+	for _, row := range []struct {
+		name string
+		down int
+		run  func()
+	}{
+		{"write", 0, b.write},
+		{"space", 0, b.space},
+		{"read", 0, func() { b.read("cold read") }},
+		{"fsync", 0, func() { b.fsync("4 KiB write and fsync") }},
+		{"fsync-down", 1, func() { b.fsync("4 KiB write and fsync, a host down") }},
+		{"read-down", 2, func() { b.read("cold read, two hosts down") }},
+		{"rebuild", 2, b.rebuild},
+	} {
+		if !b.wants(row.name) {
+			continue
+		}
+		for ; b.killed < row.down; b.killed++ {
+			b.sys.kill(b.killed)
+		}
+		row.run()
 	}
-	return nil
 }
 
-// measure uses a new mount, which has nothing cached. Each round overwrites other blocks.
-func (b *bench) measure(state string, round int) {
-	f := rig.Get(os.OpenFile(b.c.Mount()+"/file", os.O_RDWR, 0))
-	began := time.Now()
-	for buf, off := make([]byte, mib), 0; off < b.bytes; off += mib {
-		rig.Get(io.ReadFull(f, buf))
-	}
-	readRate := float64(b.bytes/mib) / time.Since(began).Seconds()
-	used := 0
-	for _, o := range b.status().OSDs {
-		used += o.Used
-	}
-	var took []time.Duration
-	for block, i := make([]byte, blockBytes), 0; i < b.writes; i++ {
-		began = time.Now()
-		rig.Get(f.WriteAt(block, int64((b.bytes/blockBytes/b.writes*i+round)*blockBytes)))
-		rig.Must(f.Sync())
-		took = append(took, time.Since(began))
-	}
-	rig.Must(f.Close())
-	fmt.Printf("%s: %.2f times the size, read %.0f MiB/s, 4 KiB write and fsync %v\n",
-		state, float64(used)/float64(b.bytes), readRate, rig.Median(took).Round(time.Microsecond))
+func (b *bench) mounted(f func(dir string)) { rig.Scope(func() { f(b.sys.mount()) }) }
+
+// cold runs f on slow disks, with no data in any cache.
+func (b *bench) cold(f func(dir string)) {
+	b.mounted(func(dir string) {
+		b.sys.dropCaches()
+		b.disks.Evict("block") // BlueStore's file has the same name
+		b.disks.Limit(b.speed, func() { f(dir) })
+	})
+}
+
+func (b *bench) space() {
+	time.Sleep(10 * time.Second) // until the OSDs have freed blocks and reported that
+	b.report("space, times the files' size", fmt.Sprintf("%.2f", float64(b.sys.usedBytes())/float64(b.storedBytes)))
+}
+
+func (b *bench) rebuild() {
+	b.disturb("a rebuild", func() {
+		for osd := range b.killed {
+			b.sys.markOut(osd)
+		}
+	})
 }

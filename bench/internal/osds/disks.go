@@ -46,11 +46,8 @@ func emulate(dir string, gib int64, speed string) {
 	}
 	file := rig.Get(os.CreateTemp("/dev/shm", "capstan-disk."))
 	rig.Must(errors.Join(os.Remove(file.Name()), file.Truncate(gib<<30))) // the device will hold it
-	loop := strings.TrimSpace(rig.Run("losetup", "-f", "--show", fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), file.Fd())))
-	rig.Defer(func() error { return rig.Do("losetup", "-d", loop) })
-	rig.Must(errors.Join(file.Close(), os.MkdirAll(dir, 0o755)))
-	rig.Run("mkfs.ext4", "-q", "-E", "lazy_itable_init=0,lazy_journal_init=0", loop)
-	rig.Mount(dir, loop)
+	loop := rig.MountImage(dir, fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), file.Fd()))
+	rig.Must(file.Close())
 	device := strings.TrimSpace(rig.Read("/sys/block/" + filepath.Base(loop) + "/dev"))
 	for name, limit := range map[string]uint{"read_iops": iops, "write_iops": iops, "read_bps": mbs * 1e6, "write_bps": mbs * 1e6} {
 		set := func(n uint) error { return os.WriteFile(throttle+name+"_device", fmt.Appendln(nil, device, n), 0) }

@@ -51,13 +51,7 @@ func up(w rig.Workspace, d disks) rig.Cluster {
 		return w.Up("--osd-size", "8GiB")
 	}
 	c := w.Up("--osd-size", "6GiB")
-	c.Dev("down")
-	for i := range 3 {
-		from, to := fmt.Sprint(c.Dir, "/osd.", i), fmt.Sprint(d.osds, "/", i)
-		rig.Run("bash", "-o", "pipefail", "-c", `tar -C "$1" -cSf - . | tar -C "$2" -xSf -`, "bash", from, to)
-		rig.Mount(from, "--bind", to)
-	}
-	c.Start()
+	c.MoveOSDs(d.osds, 3)
 	return c
 }
 

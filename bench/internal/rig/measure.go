@@ -21,6 +21,11 @@ func LowMedian[T cmp.Ordered](values []T) T {
 	return slices.Sorted(slices.Values(values))[(len(values)-1)/2]
 }
 
+// P99 returns the 99th percentile.
+func P99[T cmp.Ordered](values []T) T {
+	return slices.Sorted(slices.Values(values))[(len(values)-1)*99/100]
+}
+
 // Numbers returns the first group of each match in a program's output.
 func Numbers(pattern, text string) (found []float64) {
 	for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(text, -1) {
