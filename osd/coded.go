@@ -35,7 +35,7 @@ func (p *pg) newCoder() *coder.Coder {
 }
 
 func (o *OSD) newHolder() *shards.Holder {
-	return shards.New(&o.env, shards.Deps{Store: newObjectStore(o.store), Disk: o.disk, TakeSpace: o.space.TakeShard,
+	return shards.New(&o.env, shards.Deps{Store: newObjectStore(o.store), Disk: o.disk, TakeSpace: o.space.TakeShard, Buffer: o.cfg.Buffer,
 		Submit: func(id wire.PGID, changes []object.Change, seq uint64) {
 			t := &Txn{PG: id, RemovePG: len(changes) == 0}
 			for _, c := range changes {
@@ -168,7 +168,7 @@ func shardError(workErr error, v *object.View) error {
 // shardsOn names the holders that an operation waits for.
 func (p *pg) shardsOn(name string) (out []WaitOn) {
 	for _, id := range p.coder.Awaited(name) {
-		out = append(out, WaitOn{"osd", id, fmt.Sprintf("osd.%d (%s) to send a shard of %q", id, p.o.upText(id), name)})
+		out = append(out, WaitOn{"osd", id, fmt.Sprintf("osd.%d (%s) to send or store a shard of %q", id, p.o.upText(id), name)})
 	}
 	if len(out) == 0 {
 		out = append(out, WaitOn{"op", wire.NoOSD, "the shards of the object or of its layers"})

@@ -10,14 +10,15 @@ import (
 )
 
 // With Options.Code, a second pool is erasure-coded while everything else happens. Its objects have
-// one writer each (codedwriter.go), and every transaction is checked against EC1 to EC8 of
+// one writer each (codedwriter.go), and every transaction is checked against EC1 to EC9 of
 // docs/internals/erasure.md (codedcheck.go). At most m OSDs ever lose shards, so no data may be lost.
 
 const (
-	codedName  = "coded"
-	codeAfter  = 150 * ms
-	blockBytes = 4096
-	shardPool  = 1 << 31 // marks the hidden PGs that hold shards
+	codedName   = "coded"
+	codeAfter   = 150 * ms
+	blockBytes  = 4096
+	directBytes = 7 * blockBytes // from which whole objects are encoded directly
+	shardPool   = 1 << 31        // marks the hidden PGs that hold shards
 )
 
 type codedPool struct {

@@ -55,4 +55,5 @@ type Stats struct {
 	CopiedParts                                                          uint64
 	ByLog, CopiedBytes                                                   uint64
 	Damaged, Healed, Mended                                              uint64
+	DirectWrites, DirectFallbacks, DirectReads                           uint64
 }

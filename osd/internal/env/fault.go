@@ -53,4 +53,7 @@ const (
 	MoveToAnyHolder
 	NoRebuild
 	NoShardSweep
+	DirectWithoutParity
+	SweepDirect
+	LocateOverwritten
 )

@@ -23,8 +23,8 @@ const (
 	idLen      = len("#0123456789abcdef0123456789abcdef")
 	readBytes  = 256 << 10
 
-	// Requests beyond these limits are dropped, and their senders repeat them. Clients' reads and
-	// background work each have their own.
+	// Requests beyond these limits are dropped, and their senders repeat them. Clients' reads, their
+	// writes and background work each have their own.
 	maxRequests     = 1024
 	maxRequestBytes = 256 << 20
 )
@@ -57,7 +57,8 @@ func ParseName(name string) (wire.ShardRef, bool) {
 type Deps struct {
 	Store     object.Store
 	Disk      *sched.Scheduler
-	TakeSpace func(n uint64) bool
+	TakeSpace func(n uint64, forClient bool) bool
+	Buffer    func(n int) []byte
 	// Submit hands changes to the store, which answers with Stored. Without any it removes the PG.
 	Submit func(pg wire.PGID, changes []object.Change, seq uint64)
 }
@@ -70,6 +71,8 @@ type Holder struct {
 
 	requests            map[request]bool // that are being served
 	clients, background load
+	writes              load
+	readers             map[readKey][]func(Bytes) // counted in clients
 	submitted           uint64
 	waiters             map[uint64][]func() // by transaction in flight
 	sweeper             sweeper
@@ -84,7 +87,7 @@ type load struct{ requests, bytes uint64 }
 
 // New returns the holder of an OSD.
 func New(e *env.Env, d Deps) *Holder {
-	h := &Holder{Deps: d, env: e, requests: map[request]bool{}, waiters: map[uint64][]func(){}}
+	h := &Holder{Deps: d, env: e, requests: map[request]bool{}, waiters: map[uint64][]func(){}, readers: map[readKey][]func(Bytes){}}
 	h.lane = d.Disk.NewLane(h.whenStored)
 	return h
 }
@@ -133,12 +136,17 @@ func (h *Holder) admit(r request, l *load, bytes uint64) func(wire.ShardStatus, 
 
 // OnPut stores a shard.
 func (h *Holder) OnPut(from wire.OSDID, m *wire.ShardPut, data []byte, sums []uint32) {
-	answer := h.admit(request{from, m.Seq}, &h.background, uint64(len(data)))
+	class, l, began := sched.CopyWrite, &h.background, h.env.Now
+	if m.ForClient {
+		class, l = sched.Urgent, &h.writes
+		h.Disk.ClientOp()
+	}
+	answer := h.admit(request{from, m.Seq}, l, uint64(len(data)))
 	if answer == nil {
 		return
 	}
 	pg, name, intact := PG(m.Pool), Name(m.Shard), false
-	h.lane.Write(sched.CopyWrite, func() {
+	h.lane.Write(class, func() {
 		h.Store.AwaitRoom()
 		h.Store.Prefetch(pg, name, nil)
 		intact = crc32.Checksum(data, castagnoli) == m.CRC
@@ -150,7 +158,7 @@ func (h *Holder) OnPut(from wire.OSDID, m *wire.ShardPut, data []byte, sums []ui
 		wire.CutSums(steps[:1], 0, sums)
 		crc, exists := h.storedCRC(pg, name)
 		if !intact || len(data) == 0 || len(data) > wire.MaxObjectBytes || exists && crc != m.CRC || // EC1
-			m.Store != h.env.UUID || h.env.Map.PoolGone(m.Pool) || !h.TakeSpace(object.Growth(steps)) {
+			m.Store != h.env.UUID || h.env.Map.PoolGone(m.Pool) || !h.TakeSpace(object.Growth(steps), m.ForClient) {
 			answer(wire.ShardRefused, 0, nil)
 			return
 		}
@@ -160,7 +168,13 @@ func (h *Holder) OnPut(from wire.OSDID, m *wire.ShardPut, data []byte, sums []ui
 			answer(wire.ShardOK, m.CRC, nil)
 			return
 		}
-		h.whenStored(func() { answer(wire.ShardOK, m.CRC, nil) })
+		h.whenStored(func() {
+			if m.ForClient {
+				h.Disk.ClientIO(sched.Commit, began)
+				h.env.Out.Free(data)
+			}
+			answer(wire.ShardOK, m.CRC, nil)
+		})
 	})
 }
 
@@ -186,16 +200,15 @@ func (h *Holder) OnGet(from wire.OSDID, m *wire.ShardGet) {
 	if answer == nil {
 		return
 	}
+	if m.Use == wire.ShardForClient && m.Store == h.env.UUID {
+		h.readForClient(readKey{m.Pool, m.Shard, m.Off, m.Len}, func(b Bytes) { answer(b.Status, b.CRC, b.Data) })
+		return
+	}
 	var status wire.ShardStatus
 	var crc uint32
 	var data []byte
-	began := h.env.Now
 	h.lane.Read(class, func() { status, crc, data = h.read(m) }, func() {
-		if class == sched.Urgent {
-			h.Disk.ClientIO(sched.Read, began)
-		} else {
-			h.lane.Copied(uint64(len(data)))
-		}
+		h.lane.Copied(uint64(len(data)))
 		answer(status, crc, data)
 	})
 }
@@ -215,9 +228,6 @@ func (h *Holder) read(m *wire.ShardGet) (wire.ShardStatus, uint32, []byte) {
 		return wire.ShardOK, crc, nil
 	}
 	data, step := make([]byte, m.Len), uint64(readBytes)
-	if m.Use == wire.ShardForClient {
-		step = m.Len
-	}
 	for at := uint64(0); at < m.Len; at += step {
 		part := data[at:min(at+step, m.Len)]
 		if n, err := h.Store.Read(pg, name, m.Off+at, part); err != nil {
