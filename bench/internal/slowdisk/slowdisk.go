@@ -41,7 +41,7 @@ func Mount(parent string, n, sizeBytes int) *Set {
 	root := &fs.Inode{}
 	rig.DeferUnmount(dir)
 	rig.Get(fs.Mount(dir, root, &fs.Options{
-		MountOptions: fuse.MountOptions{Name: "slowdisk", DirectMount: true, MaxWrite: 1 << 20, DisableXAttrs: true},
+		MountOptions: fuse.MountOptions{Name: "slowdisk", DirectMount: true, MaxWrite: 1 << 20, DisableXAttrs: true, DisableSplice: true},
 		OnAdd: func(ctx context.Context) {
 			for i, m := range s.images {
 				root.AddChild(fmt.Sprint(i), root.NewPersistentInode(ctx, m, fs.StableAttr{}), false)
