@@ -116,7 +116,7 @@ func fill(p []byte) []byte {
 	return p
 }
 
-// clientRead is a deferred read. It yields no bytes.
+// clientRead is a deferred read. It yields no checksum.
 type clientRead struct {
 	s *sizeStore
 	extent
@@ -127,7 +127,7 @@ func (r clientRead) Drop()    {}
 
 func (r clientRead) Fetch(func(int) []byte) ([]byte, uint32, error) {
 	r.s.request(r.extent)
-	return nil, 0, nil
+	return content[:r.len], 0, nil
 }
 
 func (s *sizeStore) Start(_ wire.PGID, name string, off, n uint64, _ func(int) []byte) ([]byte, osd.Later, error) {
