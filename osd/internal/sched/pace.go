@@ -34,6 +34,9 @@ const (
 	tolerance       = 2
 	doublingSamples = 400
 	doublingNs      = 20e9
+	// codingTolerance applies while all jobs are for erasure coding. That goes on for as long as data
+	// arrives, and each object involves many disks.
+	codingTolerance = 1.3
 
 	// Unused time is kept for burstNs, because Dispatch may run only once a tick. One long job
 	// delays the next by at most maxPauseNs.
@@ -59,11 +62,13 @@ type pace struct {
 	probeAt     int64 // when the next pause begins
 	levelCutAt  int64
 	depthCutAt  int64
+
+	codingJobAt, otherJobAt int64 // when the last of each began
 }
 
 func newPace(now int64) pace {
 	return pace{depth: 1, level: startLevel, accountedAt: now, endedAt: now, clientAt: now - idleNs,
-		depthCutAt: now - depthHoldNs}
+		depthCutAt: now - depthHoldNs, codingJobAt: now - idleNs, otherJobAt: now - idleNs}
 }
 
 func (p *pace) idle(now int64) bool { return now-p.clientAt >= idleNs }
@@ -102,9 +107,23 @@ func (p *pace) admits(now int64) bool {
 	return p.credit >= 0 && float64(p.running) < p.level
 }
 
-func (p *pace) begin(now int64) {
+func (p *pace) begin(now int64, coding bool) {
 	p.account(now)
 	p.running++
+	if coding {
+		p.codingJobAt = now
+	} else {
+		p.otherJobAt = now
+	}
+}
+
+// tolerated is the longest that a client request may take. All jobs share one level, so the stricter
+// limit would also slow down the recovery of replicas.
+func (p *pace) tolerated(usualWorst int64) int64 {
+	if p.codingJobAt-p.otherJobAt >= idleNs {
+		return int64(codingTolerance * float64(usualWorst))
+	}
+	return tolerance * usualWorst
 }
 
 func (p *pace) end(began, now int64) {
@@ -136,7 +155,7 @@ func (p *pace) sample(kind IO, began, now int64) {
 	switch {
 	case !known:
 	case alone && p.credit >= 0: // no job is being held back
-	case alone || now-began <= tolerance*worst:
+	case alone || now-began <= p.tolerated(worst):
 		p.raise(1.0 / doublingSamples)
 	case began >= p.levelCutAt:
 		p.level, p.levelCutAt = max(p.level/2, minLevel), now

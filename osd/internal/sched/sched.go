@@ -1,8 +1,8 @@
 // Package sched shares the disk of one OSD between clients and background work.
 //
 // Clients are never delayed here. The scheduler only measures their latency, and admits
-// background jobs as far as that stays within twice what it is without them (pace.go). The classes
-// divide the admitted disk time by weight.
+// background jobs as far as that stays within twice what it is without them, or less for erasure
+// coding (pace.go). The classes divide the admitted disk time by weight.
 //
 //	Lane.Read, Lane.Write ──▶ queue by class ──▶ Dispatch ──▶ outside the core ──▶ back in the core
 package sched
@@ -108,7 +108,7 @@ func (s *Scheduler) start(class Class, j job) {
 	began := s.env.Now
 	finish := func() {}
 	if class != Urgent {
-		s.pace.begin(began)
+		s.pace.begin(began, class == Coding || j.lane.shards)
 		finish = func() {
 			s.pace.end(began, s.env.Now)
 			s.used[class] += (s.env.Now-began)/weights[class] + 1
@@ -135,12 +135,18 @@ type Lane struct {
 	s          *Scheduler
 	whenStored func(func())
 	generation uint64
+	shards     bool
 }
 
 // NewLane returns the lane of a PG. WhenStored calls its argument once everything that the PG has
 // submitted so far is durable.
 func (s *Scheduler) NewLane(whenStored func(func())) *Lane {
 	return &Lane{s: s, whenStored: whenStored}
+}
+
+// NewShardLane is NewLane for a holder of shards.
+func (s *Scheduler) NewShardLane(whenStored func(func())) *Lane {
+	return &Lane{s: s, whenStored: whenStored, shards: true}
 }
 
 // Cancel drops all jobs of the lane. Work that has begun finishes, but its result is ignored.

@@ -70,24 +70,49 @@ func TestCancelledJobsFreeTheDisk(t *testing.T) {
 	}
 }
 
-// Clients that always suffer still leave background work an eighth of the time.
-func TestBackgroundWorkIsNotStarved(t *testing.T) {
-	d := newTestDisk()
-	lane, jobs := d.s.NewLane(nil), 0
-	var loop func()
-	loop = func() { lane.Read(Scrub, func() { jobs++ }, loop) }
-	loop()
-	for range 8000 {
+// shareBeside keeps a job waiting for each of submits, and returns their share of the time. A
+// client's read takes 1 ms, or delayedNs beside a job.
+func (d *testDisk) shareBeside(delayedNs int64, submits ...func(work, then func())) float64 {
+	const steps = 8000
+	jobs := 0
+	for _, submit := range submits {
+		var loop func()
+		loop = func() { submit(func() { jobs++ }, loop) }
+		loop()
+	}
+	for range steps {
 		d.s.Dispatch()
 		latency := int64(1e6)
 		if len(d.running) > 0 {
-			latency = 50e6
+			latency = delayedNs
 		}
 		d.env.Now += latency
 		d.s.ClientIO(Read, d.env.Now-latency)
 		d.finishAfter(100e6 - latency)
 	}
-	if share := float64(jobs) / 8000; share < 0.1 || share > 0.15 {
+	return float64(jobs) / steps
+}
+
+func reads(l *Lane, class Class) func(work, then func()) {
+	return func(work, then func()) { l.Read(class, work, then) }
+}
+
+func TestCodingYieldsSoonerThanRecovery(t *testing.T) {
+	const delayedNs = 1.8e6
+	d := newTestDisk()
+	if share := d.shareBeside(delayedNs, reads(d.s.NewLane(nil), Coding), reads(d.s.NewShardLane(nil), CopyRead)); share < 0.1 || share > 0.15 {
+		t.Errorf("coding got %.2f of the time, want an eighth", share)
+	}
+	d = newTestDisk()
+	if share := d.shareBeside(delayedNs, reads(d.s.NewLane(nil), Coding), reads(d.s.NewLane(nil), CopyRead)); share < 0.8 {
+		t.Errorf("coding and recovery got only %.2f of the time", share)
+	}
+}
+
+// Clients that always suffer still leave background work an eighth of the time.
+func TestBackgroundWorkIsNotStarved(t *testing.T) {
+	d := newTestDisk()
+	if share := d.shareBeside(50e6, reads(d.s.NewLane(nil), Scrub)); share < 0.1 || share > 0.15 {
 		t.Errorf("background work got %.2f of the time", share)
 	}
 }
