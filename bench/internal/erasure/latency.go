@@ -109,6 +109,6 @@ func (b *bench) summary(samples []sample) string {
 		return fmt.Sprintf("only %d writes: raise -span or -mib", len(samples))
 	}
 	ms := millis(samples)
-	return fmt.Sprintf("%.1f (median %.1f of %d, %.0f %% busy)", rig.P99(ms), rig.Median(ms), len(ms),
+	return fmt.Sprintf("%.1f (median %.1f of %d, %.0f %% busy)", rig.Percentile99(ms), rig.Median(ms), len(ms),
 		b.busyPercent(samples[0].began, samples[len(samples)-1].began))
 }

@@ -21,8 +21,8 @@ func LowMedian[T cmp.Ordered](values []T) T {
 	return slices.Sorted(slices.Values(values))[(len(values)-1)/2]
 }
 
-// P99 returns the 99th percentile.
-func P99[T cmp.Ordered](values []T) T {
+// Percentile99 returns the 99th percentile.
+func Percentile99[T cmp.Ordered](values []T) T {
 	return slices.Sorted(slices.Values(values))[(len(values)-1)*99/100]
 }
 
