@@ -13,11 +13,22 @@ import (
 
 var code = erasure.Code{K: 4, M: 2}
 
-func codedSites() []site {
+type codedSite struct {
+	site
+	label     string
+	p99Factor float64
+}
+
+func codedSites() []codedSite {
 	if os.Getenv("CAPSTAN_REAL") == "" {
-		return []site{{hdd, 6, 16, 6, 4 << 20, 0.8, 25}}
+		return []codedSite{{site{hdd, 6, 16, 6, 4 << 20, 0.8, 25}, "hdd", 1.5}}
 	}
-	return []site{{hdd, 6, 32, 30, 4 << 20, 0.8, 25}, {nvme, 6, 32, 30, 4 << 20, 0.32, 4000}}
+	return []codedSite{
+		{site{hdd, 6, 32, 30, 4 << 20, 0.8, 25}, "hdd", 1.5},
+		{site{nvme, 6, 32, 30, 4 << 20, 0, 4000}, "nvme-unlimited-link", 1.3},
+		// Here clients' reads queue behind shards on the link, which the scheduler does not see.
+		{site{nvme, 6, 32, 30, 4 << 20, 0.32, 4000}, "nvme-25Gbit", 4},
+	}
 }
 
 // encode converts the pool, with shards on all OSDs, and returns the size of its objects.
@@ -71,25 +82,25 @@ func (w *world) awaitShards(on []*node) {
 
 func TestCodingYieldsToClients(t *testing.T) {
 	for _, s := range codedSites() {
-		t.Run(s.String(), func(t *testing.T) {
+		t.Run(s.label, func(t *testing.T) {
 			for _, s.readsPerOSD = range []float64{0, s.readsPerOSD} {
-				w := newWorld(t, s)
-				w.measure("encoding", w.encode)
+				w := newWorld(t, s.site)
+				w.measure("encoding", s.p99Factor, w.encode)
 				w.run(second) // until the last maps are logged
 				w.stopLastOSD()
-				w.measure("rebuild", w.rebuild)
+				w.measure("rebuild", s.p99Factor, w.rebuild)
 			}
 		})
 	}
 }
 
-func (w *world) measure(name string, work func() (bytes uint64)) {
+func (w *world) measure(name string, p99Factor float64, work func() (bytes uint64)) {
 	w.latencies = nil
 	idle, began := w.idleP99(), w.now
 	bytes := work()
 	w.t.Logf("%s beside %.0f reads/s: %.1f MB/s per disk", name, w.readsPerOSD, float64(bytes)/float64(w.osds)/float64(w.now-began)*1e3)
 	if w.readsPerOSD > 0 {
-		w.checkP99(idle)
+		w.checkP99Within(p99Factor, idle)
 	}
 }
 

@@ -35,11 +35,13 @@ func (w *world) idleP99() int64 {
 }
 
 // checkP99 compares the clients' latency since idleP99 with its result.
-func (w *world) checkP99(idle int64) {
+func (w *world) checkP99(idle int64) { w.checkP99Within(2, idle) }
+
+func (w *world) checkP99Within(factor float64, idle int64) {
 	busy := w.p99()
 	w.t.Logf("the clients' p99 goes from %.2f to %.2f ms", float64(idle)/1e6, float64(busy)/1e6)
-	if busy > 2*idle {
-		w.t.Errorf("p99 is %.1f times idle, want at most 2", float64(busy)/float64(idle))
+	if float64(busy) > factor*float64(idle) {
+		w.t.Errorf("p99 is %.1f times idle, want at most %v", float64(busy)/float64(idle), factor)
 	}
 }
 
