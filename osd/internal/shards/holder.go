@@ -88,7 +88,7 @@ type load struct{ requests, bytes uint64 }
 // New returns the holder of an OSD.
 func New(e *env.Env, d Deps) *Holder {
 	h := &Holder{Deps: d, env: e, requests: map[request]bool{}, waiters: map[uint64][]func(){}, readers: map[readKey][]func(Bytes){}}
-	h.lane = d.Disk.NewLane(h.whenStored)
+	h.lane = d.Disk.NewShardLane(h.whenStored)
 	return h
 }
 
