@@ -136,7 +136,7 @@ func (w *model) check() error {
 func (w *model) key() (key string) {
 	for i := range w.ranks {
 		r := &w.ranks[i]
-		key += fmt.Sprintln(r.isnap.lock().Describe(), r.up, r.down, r.progress)
+		key += fmt.Sprintf("%v %d %d %v\n", r.isnap.lock().Describe(), r.up, r.down, r.progress)
 	}
 	return key
 }
