@@ -67,4 +67,12 @@ func TestMonitorsAreAddedAndRemovedLive(t *testing.T) {
 	if s := q.up["b"].State(); !fenced(s.OSD, 1) || len(s.Mon.Mons) != 1 {
 		t.Errorf("mon.b has the monitors %v, and the first commit: %v", s.Mon.Mons, fenced(s.OSD, 1))
 	}
+
+	// mon.a returns with its old store. It was never configured with the only monitor that is left.
+	command("mon add a mem:mon.a mem:raft.a", "")
+	q.mons, q.known = all[:1], []string{"mem:mon.b"}
+	q.start("a")
+	if err := q.up["a"].WaitQuorum(within(t)); err != nil {
+		t.Error(err)
+	}
 }

@@ -130,6 +130,19 @@ func (d *Daemon) others() []clustermap.MonInfo {
 	return slices.DeleteFunc(mons, func(in clustermap.MonInfo) bool { return in.Name == d.cfg.Name })
 }
 
+// contacts lists the addresses at which a monitor outside the quorum looks for it.
+func (d *Daemon) contacts() (addrs []string) {
+	for _, in := range d.others() {
+		addrs = append(addrs, in.Addr)
+	}
+	for _, addr := range d.cfg.KnownAddrs {
+		if addr != d.addr && !slices.Contains(addrs, addr) {
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs
+}
+
 // sleep is false when the monitor is being closed.
 func (d *Daemon) sleep(t time.Duration) bool {
 	select {
@@ -228,8 +241,8 @@ func (d *Daemon) join() {
 // askLeader finds the leader by trying everybody.
 func (d *Daemon) askLeader(m *wire.MonJoin) (*wire.MonJoined, error) {
 	err := errors.New("no monitor leads")
-	for _, in := range d.others() {
-		r, e := d.ask(in.Addr, m)
+	for _, addr := range d.contacts() {
+		r, e := d.ask(addr, m)
 		if e != nil {
 			err = e
 		} else if j, ok := r.(*wire.MonJoined); ok {
@@ -329,8 +342,8 @@ func (d *Daemon) watchQuorum() {
 			continue
 		}
 		lost = time.Now()
-		for _, in := range d.others() {
-			s, err := d.hello(in.Addr)
+		for _, addr := range d.contacts() {
+			s, err := d.hello(addr)
 			if err == nil && d.leftOut(s) {
 				d.fatal(fmt.Errorf("%w by %v: remove %s and start again, it will be filled from the others", ErrReplaced, s.Members, d.cfg.Dir))
 				return

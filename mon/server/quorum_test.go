@@ -97,6 +97,8 @@ type trio struct {
 	dir  string
 	mons []clustermap.MonInfo
 	up   map[string]*server.Daemon
+
+	known []string
 }
 
 func newTrio(t *testing.T) *trio {
@@ -115,7 +117,7 @@ func newTrio(t *testing.T) *trio {
 func (q *trio) start(names ...string) {
 	q.t.Helper()
 	for _, n := range names {
-		d, err := server.Start(q.t.Context(), server.Config{Net: q.net.from(n), Dir: filepath.Join(q.dir, n), Name: n, Addr: "mem:mon." + n, RaftAddr: "mem:raft." + n, Cluster: cluster, Mons: q.mons, RaftTimeout: 150 * time.Millisecond, Log: testLog(n)})
+		d, err := server.Start(q.t.Context(), server.Config{Net: q.net.from(n), Dir: filepath.Join(q.dir, n), Name: n, Addr: "mem:mon." + n, RaftAddr: "mem:raft." + n, Cluster: cluster, Mons: q.mons, KnownAddrs: q.known, RaftTimeout: 150 * time.Millisecond, Log: testLog(n)})
 		if err != nil {
 			q.t.Fatal(err)
 		}

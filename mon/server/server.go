@@ -36,6 +36,10 @@ type Config struct {
 	Instance wire.Instance        // zero: made of Cluster and Name
 	Mons     []clustermap.MonInfo // the whole quorum, this one included; nil: a quorum of one
 
+	// KnownAddrs are further addresses of monitors. One that was removed and added again needs them if
+	// all of Mons have moved since, because it applies its own log only once a leader has admitted it.
+	KnownAddrs []string
+
 	// How a new cluster begins; ignored later. Zeros: 3, what is left of a majority, 8, 16.
 	Size, MinSize    int
 	MetaPGs, DataPGs uint32

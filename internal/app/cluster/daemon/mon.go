@@ -104,7 +104,7 @@ func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 			return err
 		}
 		run, err := monserver.Start(ctx, monserver.Config{
-			Admin: d.admin, RaftAddr: e.RaftListen,
+			Admin: d.admin, RaftAddr: e.RaftListen, KnownAddrs: e.Monitors().Addrs(),
 			Net: e.Net, Dir: d.dir.File("store"), Name: name, Addr: listen, Cluster: e.Conf.Cluster, Mons: mons, RaftTimeout: e.Conf.MonElection,
 			Instance: connect.NewInstance(wire.KindMon, 0), Size: e.Conf.PoolSize, MinSize: e.Conf.MinSize(),
 			MetaPGs: uint32(e.Conf.PGNumMeta), DataPGs: uint32(e.Conf.PGNumData),
