@@ -112,7 +112,7 @@ type Config struct {
 	// that this primary commits; for checkers.
 	Logged, Committed func(pg wire.PGID, h *wire.LogEntry)
 
-	// Buffer makes room for n bytes of a reply, with any contents; nil: make.
+	// Buffer makes room for n bytes of a reply or shard, with any contents; nil: make.
 	Buffer func(n int) []byte
 
 	// StartFetches, if set, gets the Fetches gathered so far before a step calls Store.Submit or
@@ -231,7 +231,7 @@ type Effects struct {
 	Proposals []Proposal
 	Failures  []wire.OSDID // silent peers, to be reported to the monitors
 	Slow      []SlowOp     // for the log
-	Free      [][]byte     // of Event.Data: it is durable, and no message refers to it any more
+	Free      [][]byte     // of Event.Data or Config.Buffer: it is durable, and no message refers to it any more
 	WantEpoch wire.Epoch   // fetch a map at least this new; 0: none wanted
 }
 
@@ -293,7 +293,7 @@ func New(cfg Config, st Store, now int64) *OSD {
 	}
 	o.space = space.New(&o.env, st)
 	o.disk = sched.New(&o.env, o.startJob, cfg.RecoveryBytes)
-	o.holder, o.coders = o.newHolder(), coder.NewShared(cfg.Instance.Nonce)
+	o.holder, o.coders = o.newHolder(), coder.NewShared(cfg.Instance.Nonce, o.cfg.Buffer)
 	o.coders.RestNs, o.coders.MinBytes = cfg.CodeAfterNs, uint64(cfg.CodeFromBytes)
 	o.coders.DirectBytes = uint64(max(cfg.DirectFromBytes, cfg.CodeFromBytes))
 	for _, id := range st.PGs() {

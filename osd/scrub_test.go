@@ -2,6 +2,7 @@ package osd
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"hash/crc32"
 	"testing"
@@ -21,6 +22,7 @@ type trio struct {
 	caches   []*coldStore // in front of them
 	now      int64
 	tid      wire.Tid
+	oldest   wire.Tid // the first request that the client still waits for; 0: its last
 	replies  map[wire.Tid]Reply
 	lose     func(to wire.OSDID, m wire.Message) bool
 	asked    []Proposal   // what the primary proposed; nobody decides
@@ -30,6 +32,7 @@ type trio struct {
 	failed   []wire.OSDID // that osd.0 reported to the monitors
 	sentFor  []Fetch      // reads beside the cores, which nobody finishes but a test
 	holdJobs [3]bool      // its background jobs go there too
+	freed    [3]int       // bytes of the buffers that it has returned
 }
 
 func newTrio(t *testing.T) *trio { return newTrioWith(t, Config{}) }
@@ -41,6 +44,7 @@ func newTrioWith(t *testing.T, cfg Config) *trio {
 		cache := &coldStore{MemStore: st, cached: map[string]bool{}}
 		var o *OSD
 		o = New(Config{ID: wire.OSDID(i), Instance: inst(uint32(i)), ScrubNs: cfg.ScrubNs, RecoveryBytes: cfg.RecoveryBytes,
+			Buffer: cfg.Buffer, CodeAfterNs: cfg.CodeAfterNs,
 			UpSet: func(*clustermap.OSDMap, wire.PGID) []wire.OSDID { return []wire.OSDID{0, 1, 2} },
 			Stored: func(pg wire.PGID, seq uint64, err error) {
 				o.Step(&Event{Kind: EvStored, Now: w.now, PG: pg, Seq: seq})
@@ -65,6 +69,9 @@ func (w *trio) run(ticks int) {
 				}
 				e := *o.Flush()
 				w.asked = append(w.asked, e.Proposals...)
+				for _, b := range e.Free {
+					w.freed[i] += len(b)
+				}
 				var jobs []Fetch
 				for _, f := range e.Fetches {
 					if f.Background && !w.holdJobs[i] {
@@ -116,7 +123,7 @@ func (w *trio) send(pg wire.PGID, epoch wire.Epoch, name string, ops ...wire.Obj
 		ops[i].DataLen = uint32(len(ops[i].Data))
 		data = append(data, ops[i].Data...)
 	}
-	m := &wire.OSDOp{Epoch: epoch, Oldest: w.tid, PG: pg, Object: name, Ops: ops}
+	m := &wire.OSDOp{Epoch: epoch, Oldest: cmp.Or(w.oldest, w.tid), PG: pg, Object: name, Ops: ops}
 	w.prefetch(0, m)
 	w.osds[0].Step(&Event{Kind: EvOp, Now: w.now, Conn: 1, Tid: w.tid, From: wire.Instance{Kind: wire.KindClient, Nonce: 1},
 		Msg: m, Data: data, Sums: wire.SumBlocks(nil, data)})

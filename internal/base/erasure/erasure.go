@@ -17,6 +17,9 @@ import (
 // BlockBytes divides the length of every shard, so that no block spans two shards.
 const BlockBytes = 4096
 
+// stripeBytes of each shard are encoded and checked together, while they are in the CPU's cache.
+const stripeBytes = 128 << 10
+
 // Code has K data shards and M parity shards.
 type Code struct{ K, M int }
 
@@ -35,8 +38,9 @@ func (c Code) encoder() (reedsolomon.Encoder, error) {
 }
 
 // Encode returns all K+M shards. The first K are parts of data, whose length must be K times
-// ShardBytes. It decodes the parity once, because the caller is about to free the original.
-func (c Code) Encode(data []byte) ([][]byte, error) {
+// ShardBytes. It decodes the parity once, because the caller is about to free the original. Buffer
+// supplies the memory, which need not be zeroed.
+func (c Code) Encode(data []byte, buffer func(n int) []byte) ([][]byte, error) {
 	enc, err := c.encoder()
 	if err != nil {
 		return nil, err
@@ -44,22 +48,40 @@ func (c Code) Encode(data []byte) ([][]byte, error) {
 	if len(data) == 0 || len(data)%(c.K*BlockBytes) != 0 {
 		return nil, fmt.Errorf("erasure: %d bytes are not %d shards of whole blocks", len(data), c.K)
 	}
-	shards := slices.Collect(slices.Chunk(data, len(data)/c.K))
+	shardBytes := len(data) / c.K
+	shards := slices.Collect(slices.Chunk(data, shardBytes))
+	var scratch [][]byte
 	for range c.M {
-		shards = append(shards, make([]byte, len(data)/c.K))
+		shards, scratch = append(shards, buffer(shardBytes)), append(scratch, buffer(min(shardBytes, stripeBytes)))
 	}
-	if err := enc.Encode(shards); err != nil {
-		return nil, fmt.Errorf("erasure: encode: %w", err)
-	}
-	trial := slices.Clone(shards)
-	clear(trial[:c.M])
-	if err := enc.Reconstruct(trial); err != nil {
-		return nil, fmt.Errorf("erasure: check the parity: %w", err)
-	}
-	if !slices.EqualFunc(trial[:c.M], shards[:c.M], bytes.Equal) {
-		return nil, errors.New("erasure: the parity does not decode to the data")
+	stripe := make([][]byte, len(shards))
+	for off := 0; off < shardBytes; off += stripeBytes {
+		for i, shard := range shards {
+			stripe[i] = shard[off:min(off+stripeBytes, shardBytes)]
+		}
+		if err := encodeStripe(enc, stripe, scratch); err != nil {
+			return nil, err
+		}
 	}
 	return shards, nil
+}
+
+// encodeStripe fills in the parity, and checks it by decoding the first shards into scratch.
+func encodeStripe(enc reedsolomon.Encoder, stripe, scratch [][]byte) error {
+	if err := enc.Encode(stripe); err != nil {
+		return fmt.Errorf("erasure: encode: %w", err)
+	}
+	trial := slices.Clone(stripe)
+	for i, b := range scratch {
+		trial[i] = b[:0] // missing, and with room for the result
+	}
+	if err := enc.Reconstruct(trial); err != nil {
+		return fmt.Errorf("erasure: check the parity: %w", err)
+	}
+	if m := len(scratch); !slices.EqualFunc(trial[:m], stripe[:m], bytes.Equal) {
+		return errors.New("erasure: the parity does not decode to the data")
+	}
+	return nil
 }
 
 // Rebuild fills in the wanted shards that are nil, from at least K others. The slices may also be

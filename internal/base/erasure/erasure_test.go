@@ -19,9 +19,11 @@ func sample(n int) []byte {
 	return data
 }
 
+func usedBuffer(n int) []byte { return bytes.Repeat([]byte{0xee}, n) }
+
 func encode(t testing.TB, c Code, data []byte) [][]byte {
 	t.Helper()
-	shards, err := c.Encode(data)
+	shards, err := c.Encode(data, usedBuffer)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +68,7 @@ func TestGoldenVectors(t *testing.T) {
 
 func TestAnyKShardsGiveARangeOfTheOthers(t *testing.T) {
 	c := Code{4, 2}
-	whole := encode(t, c, sample(c.K*2*BlockBytes))
+	whole := encode(t, c, sample(c.K*(2*stripeBytes+BlockBytes)))
 	for lost := uint(1); lost < 1<<len(whole); lost++ {
 		for wanted := range whole {
 			shards := make([][]byte, len(whole))
@@ -94,7 +96,7 @@ func TestShardsAreWholeBlocks(t *testing.T) {
 			t.Errorf("%d bytes have shards of %d, want %d", size, got, want)
 		}
 	}
-	if _, err := c.Encode(make([]byte, 5*BlockBytes)); err == nil {
+	if _, err := c.Encode(make([]byte, 5*BlockBytes), usedBuffer); err == nil {
 		t.Error("five blocks were cut into four shards")
 	}
 }

@@ -2,7 +2,6 @@ package coder
 
 import (
 	"errors"
-	"hash/crc32"
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/base/must"
@@ -55,19 +54,16 @@ func (c *Coder) encode(t *task, s objectState) {
 	c.gatherData(t, s.blocks, func(pieces []object.Piece) {
 		view := c.Objects.View(pieces)
 		var extents []wire.Extent
-		var shards [][]byte
-		var crcs []uint32
-		var readErr, codeErr error
+		var readErr error
+		e := &encoding{shared: c.Shared}
 		c.Disk.Read(sched.Coding, func() {
-			data := make([]byte, uint64(code.K)*code.ShardBytes(s.Size))
+			data := e.buffer(code.K * int(code.ShardBytes(s.Size)))
+			clear(data) // for holes and padding
 			if extents, readErr = view.Objects.ReadAll(t.name, data[:s.Size]); readErr == nil {
-				shards, codeErr = code.Encode(data)
-			}
-			for _, shard := range shards {
-				crcs = append(crcs, crc32.Checksum(shard, castagnoli))
+				e.encode(code, data)
 			}
 		}, func() {
-			must.NoErr(codeErr, "%v: encode %q", c.Set, t.name)
+			must.NoErr(e.err, "%v: encode %q", c.Set, t.name)
 			if !c.unchanged(t.name, s.Stat) { // the write has queued it again
 				c.finish(t)
 				return
@@ -81,9 +77,9 @@ func (c *Coder) encode(t *task, s objectState) {
 			}
 			m := blockmap.New(c.newID(), code, s.Size, extents)
 			for i, holder := range holders {
-				m.Shards = append(m.Shards, blockmap.Shard{Holder: holder, ID: c.newID(), CRC: crcs[i]})
+				m.Shards = append(m.Shards, blockmap.Shard{Holder: holder, ID: c.newID(), CRC: e.crcs[i]})
 			}
-			c.put(t, m.Shards, shards, func() bool { return c.install(t, s.Stat, m) })
+			c.put(t, m.Shards, e.shards, e.buffers, func() bool { return c.install(t, s.Stat, m) })
 		})
 	})
 }

@@ -1,7 +1,6 @@
 package coder
 
 import (
-	"hash/crc32"
 	"slices"
 
 	"github.com/capstan-fs/capstan/internal/base/must"
@@ -76,19 +75,14 @@ func (c *Coder) WriteDirect(name string, data []byte, then func()) *DirectWrite 
 	c.direct = append(c.direct, w)
 	load.bytes += w.bytes()
 
-	var shards [][]byte
-	var crcs []uint32
-	var err error
+	e := &encoding{shared: c.Shared}
 	c.Disk.Read(sched.Urgent, func() {
 		padding := make([]byte, uint64(code.K)*code.ShardBytes(size)-size)
-		shards, err = code.Encode(append(slices.Clip(data), padding...))
-		for _, shard := range shards {
-			crcs = append(crcs, crc32.Checksum(shard, castagnoli))
-		}
+		e.encode(code, append(slices.Clip(data), padding...))
 	}, func() {
-		must.NoErr(err, "%v: encode %q", c.Set, name)
+		must.NoErr(e.err, "%v: encode %q", c.Set, name)
 		if w.state == storing {
-			w.send(shards, crcs)
+			w.send(e)
 		}
 	})
 	return w
@@ -96,13 +90,13 @@ func (c *Coder) WriteDirect(name string, data []byte, then func()) *DirectWrite 
 
 func (w *DirectWrite) bytes() uint64 { return uint64(len(w.m.Shards)) * w.m.ShardBytes() }
 
-func (w *DirectWrite) send(shards [][]byte, crcs []uint32) {
+func (w *DirectWrite) send(e *encoding) {
 	w.x = w.c.newExchange()
-	w.x.poll = w.poll
+	w.x.poll, w.x.buffers = w.poll, e.buffers
 	for i := range w.m.Shards {
 		s := &w.m.Shards[i]
-		s.CRC = crcs[i]
-		w.x.ask(s.Holder, shards[i], func(seq uint64) wire.Message {
+		s.CRC = e.crcs[i]
+		w.x.ask(s.Holder, e.shards[i], func(seq uint64) wire.Message {
 			return &wire.ShardPut{Seq: seq, Store: s.Holder.UUID, Pool: w.c.Set.PG.Pool,
 				Shard: wire.ShardRef{Object: w.name, ID: s.ID}, CRC: s.CRC, ForClient: true}
 		})

@@ -12,6 +12,8 @@ type exchange struct {
 	calls   []*call
 	beganAt int64
 	closed  bool
+	resent  bool
+	buffers [][]byte // that only its requests refer to
 	// poll is called after each answer and in each tick, until it closes the exchange.
 	poll func()
 }
@@ -62,6 +64,7 @@ func (x *exchange) tick() {
 	}
 	for _, k := range x.calls {
 		if e := x.c.env; k.reply == nil && e.Now >= k.resendAt && e.Map.IsUp(k.to) {
+			x.resent = true
 			k.send()
 		}
 	}
@@ -72,8 +75,19 @@ func (x *exchange) age() int64 { return x.c.env.Now - x.beganAt }
 
 func (x *exchange) close() {
 	x.closed = true
+	x.freeBuffers()
 	for _, k := range x.calls {
 		delete(x.c.Shared.calls, k.seq)
 	}
 	x.c.exchanges = slices.DeleteFunc(x.c.exchanges, func(y *exchange) bool { return y == x })
+}
+
+// freeBuffers leaves them to the garbage collector if a request may still be in a send queue.
+func (x *exchange) freeBuffers() {
+	if !x.resent && !slices.ContainsFunc(x.calls, func(k *call) bool { return k.reply == nil }) {
+		for _, b := range x.buffers {
+			x.c.env.Out.Free(b)
+		}
+	}
+	x.buffers = nil
 }

@@ -27,9 +27,11 @@ func (c *Coder) nextHolders() []wire.Member {
 	return holders
 }
 
-// put stores shards, and goes on with ready once all of them are durable (EC2).
-func (c *Coder) put(t *task, shards []blockmap.Shard, data [][]byte, ready func() bool) {
+// put stores shards, and goes on with ready once all of them are durable (EC2). It takes over
+// the buffers, which hold the data.
+func (c *Coder) put(t *task, shards []blockmap.Shard, data, buffers [][]byte, ready func() bool) {
 	x := c.newExchange()
+	x.buffers = buffers
 	for i, s := range shards {
 		ref := wire.ShardRef{Object: t.name, ID: s.ID}
 		t.placed = append(t.placed, placedShard{s.Holder, ref})
@@ -79,7 +81,7 @@ func (c *Coder) move(t *task, m *blockmap.Map) {
 			}
 			moved, data = append(moved, *s), append(data, all[p.index])
 		}
-		c.put(t, moved, data, func() bool {
+		c.put(t, moved, data, all, func() bool {
 			if now := c.stateOf(t.name); now.blocks != nil && slices.Equal(now.blocks.Shards, m.Shards) {
 				c.scrub.Mended += uint64(c.mends(t.name, next))
 				now.blocks.Shards = next

@@ -19,6 +19,7 @@ type Shared struct {
 	DirectBytes uint64
 
 	direct directLoad
+	buffer func(n int) []byte
 
 	lastSeq uint64
 	calls   map[uint64]*call
@@ -29,9 +30,11 @@ type Shared struct {
 }
 
 // NewShared returns the state of one run of an OSD. Its requests are numbered from nonce on, so
-// that a reply to an earlier run matches none of them.
-func NewShared(nonce uint64) *Shared {
-	return &Shared{lastSeq: nonce, calls: map[uint64]*call{}, direct: directLoad{holders: map[wire.OSDID]holderRecord{}}}
+// that a reply to an earlier run matches none of them. Buffer allocates what Output.Free takes back,
+// and is called outside the core.
+func NewShared(nonce uint64, buffer func(n int) []byte) *Shared {
+	return &Shared{lastSeq: nonce, buffer: buffer, calls: map[uint64]*call{},
+		direct: directLoad{holders: map[wire.OSDID]holderRecord{}}}
 }
 
 // OnReply takes a holder's answer.

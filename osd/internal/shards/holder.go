@@ -171,8 +171,8 @@ func (h *Holder) OnPut(from wire.OSDID, m *wire.ShardPut, data []byte, sums []ui
 		h.whenStored(func() {
 			if m.ForClient {
 				h.Disk.ClientIO(sched.Commit, began)
-				h.env.Out.Free(data)
 			}
+			h.env.Out.Free(data)
 			answer(wire.ShardOK, m.CRC, nil)
 		})
 	})
