@@ -210,7 +210,7 @@ func (p *pg) commitOn(v wire.Version) (out []WaitOn) {
 	}
 	for _, q := range p.set.Peers {
 		if p.set.Counts(q) && q.Acked.Less(v) {
-			out = append(out, WaitOn{"osd", q.ID, fmt.Sprintf("osd.%d (%s) to acknowledge, silent for %d ms", q.ID, p.o.upText(q.ID), (p.o.env.Now-p.o.heard[q.ID])/1e6)})
+			out = append(out, WaitOn{"osd", q.ID, fmt.Sprintf("osd.%d (%s) to acknowledge%s", q.ID, p.o.upText(q.ID), p.o.silenceText(q.ID))})
 		}
 	}
 	if len(out) == 0 && p.set.BelowMinSize() {

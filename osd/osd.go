@@ -399,6 +399,7 @@ func (o *OSD) newMap(m *clustermap.OSDMap) {
 	if !o.lives {
 		adopted = &clustermap.OSDMap{}
 	}
+	o.noteRestarts(m)
 	o.env.Map = m
 	me, ok := m.OSDs[o.cfg.ID]
 	o.lives = ok && me.Instance == o.cfg.Instance && me.UUID == o.store.UUID()
@@ -618,7 +619,9 @@ func (o *OSD) tick() {
 
 // heartbeat pings peers that share a PG and have been silent, and reports those that stay so.
 func (o *OSD) heartbeat() {
-	for _, id := range o.peers() {
+	peers := o.peers()
+	o.forgetFormerPeers(peers)
+	for _, id := range peers {
 		if id == o.cfg.ID || !o.env.Map.OSDs[id].Up {
 			delete(o.heard, id)
 			o.space.SetPeer(id, space.HasRoom)
