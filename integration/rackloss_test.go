@@ -68,7 +68,7 @@ func (p bulkPool) verify(t *testing.T) {
 	})
 }
 
-// failureWatch collects the OSDs that go down or boot again, unless the test has killed them.
+// failureWatch collects the OSDs that go down or boot again, except once for each kill by the test.
 type failureWatch struct {
 	mu        sync.Mutex
 	boots     map[wire.OSDID]wire.Epoch
@@ -83,8 +83,8 @@ func (w *failureWatch) onMaps(m *clustermap.OSDMap, _ *clustermap.FSMap) {
 		if boot, seen := w.boots[id]; seen && !w.killed[id] && (!osd.Up || osd.BootEpoch != boot) {
 			w.unplanned[id] = cmp.Or(w.unplanned[id], m.Epoch)
 		}
-		if osd.Up {
-			w.boots[id] = osd.BootEpoch
+		if osd.Up && osd.BootEpoch != w.boots[id] {
+			w.boots[id], w.killed[id] = osd.BootEpoch, false
 		}
 	}
 }
