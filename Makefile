@@ -2,6 +2,8 @@
 GO      ?= go
 FUZZTIME ?= 20s
 SHELL := /bin/bash -o pipefail
+# Without paths in the compiler's input, every clone finds the same entries in the build cache.
+export GOFLAGS := $(sort $(GOFLAGS) -trimpath)
 
 # The race detector slows the store's tests too much for make test-long. CI runs make race-store.
 STORE := ./osd/server/store
