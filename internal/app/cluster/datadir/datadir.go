@@ -20,7 +20,8 @@ import (
 // MetaFile is the file that names the owner of a data directory.
 const MetaFile = "capstan.meta"
 
-// Format is the newest version of data directories that this program writes and reads.
+// Format is the newest version of data directories, other than a monitor's, that this program
+// writes and reads.
 const Format = 3
 
 // formatOf is the version that a role's directory gets. Formats 2 and 3 changed only what ranks store, so
@@ -28,6 +29,15 @@ const Format = 3
 func formatOf(role string) int {
 	if role == "mon" || role == "osd" {
 		return 1
+	}
+	return Format
+}
+
+// newestFormatOf is the highest version that this program reads in a role's directory. That of a
+// monitor follows the protocol level (see RequireLevel), which also rises when Format does not.
+func newestFormatOf(role string) int {
+	if role == "mon" {
+		return int(wire.CurrentLevel)
 	}
 	return Format
 }
@@ -41,8 +51,8 @@ func (m *Meta) RaiseFormat(dir string) error {
 	return WriteMeta(dir, *m)
 }
 
-// RequireLevel makes monitors of a lower protocol level refuse the directory. So far, each level
-// has come with the format of the same number.
+// RequireLevel makes monitors of a lower protocol level refuse the directory: its format becomes
+// the number of the level.
 func (d *Dir) RequireLevel(level wire.Level) error {
 	m, err := ReadMeta(d.Path)
 	if err != nil || m.Format >= int(level) {
@@ -82,8 +92,8 @@ func ReadMeta(dir string) (Meta, error) {
 	if err := toml.Unmarshal(b, &m); err != nil {
 		return m, fmt.Errorf("%s is damaged (%w): restore it, or correct it after that of another daemon; the data beside it is not affected", path, err)
 	}
-	if m.Format > Format {
-		return m, fmt.Errorf("%s has data format %d, this program knows up to %d: use the newer capstan that wrote it", dir, m.Format, Format)
+	if newest := newestFormatOf(m.Role); m.Format > newest {
+		return m, fmt.Errorf("%s has data format %d, this program knows up to %d: use the newer capstan that wrote it", dir, m.Format, newest)
 	}
 	if m.Format < 1 {
 		return m, fmt.Errorf("%s says format %d: it is damaged", path, m.Format)

@@ -22,3 +22,20 @@ func TestClaimRaisesTheFormatWhereRanksRun(t *testing.T) {
 		}
 	}
 }
+
+// A monitor must start again after it has logged a change of its own level, and only up to that.
+func TestMonitorReadsTheFormatOfEachLevel(t *testing.T) {
+	dir := &Dir{Path: t.TempDir()}
+	if err := WriteMeta(dir.Path, Meta{Role: "mon", Name: "mon.a", Format: 1}); err != nil {
+		t.Fatal(err)
+	}
+	for level := wire.Level1; level <= wire.CurrentLevel+1; level++ {
+		if err := dir.RequireLevel(level); err != nil {
+			t.Fatal(err)
+		}
+		_, err := ReadMeta(dir.Path)
+		if known := level <= wire.CurrentLevel; known != (err == nil) {
+			t.Errorf("level %d: ReadMeta returned %v", level, err)
+		}
+	}
+}
