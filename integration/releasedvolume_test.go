@@ -54,11 +54,11 @@ func openReleasedVolume(t *testing.T, version string) {
 	v.matchLocal("before the flush")
 	v.restart()
 	v.pin("journaled/rank1", "ceph.dir.pin")
-	v.onBoth("journaled", sampletree.Fill)
-	v.onBoth("flushed", sampletree.Amend)
 	if added != nil {
 		added.write(filepath.Dir(v.root))
 	}
+	v.onBoth("journaled", sampletree.Fill)
+	v.onBoth("flushed", sampletree.Amend)
 	// Recovery advances the mtime of every file that a dead mount could still have written to.
 	c.Must("sync", v.root)
 	c.Unmount(filepath.Dir(v.root))

@@ -259,23 +259,34 @@ func TestTakeoverKeepsEverything(t *testing.T) {
 	s.underLoad(t, s.takeOver, false)
 }
 
-// This build takes over a mount of version 0.2.0, whose daemons still run that version.
+// This build takes over a mount of a release, whose daemons still run that version.
 func TestReleasedMountIsTakenOver(t *testing.T) {
-	s := newSurvivorOf(t, harness.BinaryOf(t, "0.2.0"))
+	for _, version := range harness.Releases[1:] { // 0.1.0 has no takeover
+		t.Run(version, func(t *testing.T) { takeOverReleasedMount(t, version) })
+	}
+}
+
+func takeOverReleasedMount(t *testing.T, version string) {
+	s := newSurvivorOf(t, harness.BinaryOf(t, version))
 	check := s.setUpStates(t)
 	buffered := openWith(t, s.mnt+"/buffered", "not synced")
 
 	s.UseBinary(harness.Binary(t))
-	authRefused(t, s.Cluster, "does not report its time", "purge", "--direct", "/", "--unused=1h")
+	purge := []string{"purge", "--direct", "/", "--unused=1h"}
+	if releasedSince(version, "0.3.0") {
+		s.Must(purge...)
+	} else {
+		authRefused(t, s.Cluster, "does not report its time", purge...)
+	}
 	s.takeOver(t)
 	check()
 	must(t, buffered.Sync())
 	expectPrefix(t, s.other+"/buffered", "not synced")
-	saysEventually(t, s.Cluster, []string{s.mnt, "0.2.0 or later"}, "versions")
+	saysEventually(t, s.Cluster, []string{s.mnt, version + " or later"}, "versions")
 
 	s.Kill("mds.a", "mds.b")
 	s.Start()
-	saysEventually(t, s.Cluster, []string{s.mnt, "0.3.0"}, "versions")
+	saysEventually(t, s.Cluster, []string{s.mnt, "0.4.0"}, "versions")
 	expectPrefix(t, s.mnt+"/buffered", "not synced")
 }
 

@@ -3,6 +3,8 @@ package integration
 import (
 	"context"
 	"os"
+	"slices"
+	"strconv"
 	"syscall"
 	"testing"
 	"time"
@@ -44,18 +46,51 @@ func upgradeUnderLoad(t *testing.T, version string) {
 	}
 	saysEventually(t, c, []string{"mon.a", version, "needs upgrade"}, "versions")
 	must(t, setPin(mounts.join("sequential")[1], "1"))
+	finalized := releasedSince(version, "0.3.0") // such a release creates its clusters finalized
 	set := []string{"config", "set", "recovery_rate", "1GiB"}
+	snapped := mkdir(t, mounts[1]+"/new")
 	for _, p := range c.Procs() {
-		refuses(t, c, []string{"mon finalize"}, set...)
+		if finalized {
+			c.Must(set...)
+			snapshotBetweenReleases(t, mounts, "before-"+p.Name)
+		} else {
+			refuses(t, c, []string{"mon finalize"}, set...)
+		}
 		c.Restart(p.Name)
 		c.WaitClean(time.Minute)
 		time.Sleep(500 * time.Millisecond)
 	}
-	refuses(t, c, []string{"after `capstan mon finalize`"}, "events")
-	expectErrno(t, "an early snapshot", os.Mkdir(mounts[1]+"/.snap/early", 0o755), syscall.EOPNOTSUPP)
+	if finalized {
+		snapshotBetweenReleases(t, mounts, "upgraded")
+		says(t, c, []string{"recovery_rate"}, "events")
+	} else {
+		refuses(t, c, []string{"after `capstan mon finalize`"}, "events")
+		expectErrno(t, "an early snapshot", os.Mkdir(mounts[1]+"/.snap/early", 0o755), syscall.EOPNOTSUPP)
+	}
 	c.Must("mon", "finalize")
-	takeSnapshot(t, mkdir(t, mounts[1]+"/new"), "s")
+	takeSnapshot(t, snapped, "s")
 	says(t, c, []string{"mon finalize (from "}, "events")
 	c.Must(set...)
 	saysEventually(t, c, []string{"1GiB", "osd.0 osd.1 osd.2"}, "config", "show", "recovery_rate")
+}
+
+// snapshotBetweenReleases has each mount take a snapshot of a file that the other is writing.
+func snapshotBetweenReleases(t *testing.T, mounts hostPair, name string) {
+	t.Helper()
+	dirs := mounts.join(name)
+	mkdir(t, dirs[0])
+	for i, writer := range dirs {
+		taker, snap := dirs[1-i], strconv.Itoa(i)
+		data := noise(byte(i), 100_000)
+		must(t, os.WriteFile(writer+"/f", data, 0o644))
+		takeSnapshot(t, taker, snap)
+		storeAt(t, writer+"/f", []byte("later"), 0)
+		wantContents(t, writer+"/.snap/"+snap+"/f", data)
+		wantContents(t, taker+"/.snap/"+snap+"/f", data)
+	}
+}
+
+// releasedSince reports whether version is the release first, or a later one.
+func releasedSince(version, first string) bool {
+	return slices.Index(harness.Releases, version) >= slices.Index(harness.Releases, first)
 }

@@ -13,10 +13,11 @@ type Level uint8
 const (
 	Level1 Level = 1 + iota // version 0.1.0
 	Level2                  // version 0.2.0
-	Level3
+	Level3                  // version 0.3.0
+	Level4
 
 	// CurrentLevel is the level of this program.
-	CurrentLevel = Level3
+	CurrentLevel = Level4
 )
 
 // levelShift is the first bit of Hello.Features that announces levels. There is one bit for each
@@ -40,6 +41,8 @@ var releasedTypes = [CurrentLevel][]typeRange{
 		{0x4b0, 0x4b1}, {0x4c0, 0x4c2}},
 	Level2: {{0x018, 0x019}, {0x022, 0x022}, {0x120, 0x120}, {0x240, 0x241}, {0x319, 0x31b},
 		{0x328, 0x329}, {0x32f, 0x332}, {0x338, 0x339}, {0x4e0, 0x4e2}},
+	Level3: {{0x121, 0x121}, {0x128, 0x129}, {0x248, 0x249}, {0x250, 0x254}, {0x4e8, 0x4e8},
+		{0x4f0, 0x4f2}},
 }
 
 // Level returns the level that added t.

@@ -57,7 +57,11 @@ func describe(s *shape, level Level) string {
 }
 
 // releasedLayouts holds a digest of all message layouts for each released level.
-var releasedLayouts = map[Level]string{Level1: "6f2edbc30480a4b9", Level2: "f81a7f032aa1d324"}
+var releasedLayouts = map[Level]string{
+	Level1: "6f2edbc30480a4b9",
+	Level2: "f81a7f032aa1d324",
+	Level3: "62af2aada33c302d",
+}
 
 func TestReleasedLevelsAreFrozen(t *testing.T) {
 	for level := Level1; level <= CurrentLevel; level++ {

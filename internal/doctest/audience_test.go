@@ -16,7 +16,7 @@ var misplaced = []struct {
 	{namesCommit, "name a release by its version, not by its commit", nil},
 	{regexp.MustCompile(`§|[(\[](?:` + idPattern + `)\b`).MatchString,
 		"rule ids belong under docs/internals", []string{"docs/reference/lock-tables.md"}},
-	{regexp.MustCompile(`\b0\.[12]\.0\b`).MatchString,
+	{regexp.MustCompile(`\b0\.[1-3]\.0\b`).MatchString,
 		"older releases belong in docs/guides/upgrading.md", []string{"docs/guides/upgrading.md"}},
 	{regexp.MustCompile(`\bdev (?:kill|down)\b|^\$ capstan dev up`).MatchString,
 		"show a real cluster's commands, and stage the test in a <!-- $ comment -->",
@@ -62,7 +62,7 @@ func TestInternalsAreRecognized(t *testing.T) {
 		"until it is stat'ed (P6), or [P4](kernel.md)":       1,
 		"A mount of 0.2.0 (a594c16) ignores it.":             2,
 		"$ capstan dev kill --dir /var/tmp/capstan osd.1":    1,
-		"Version 0.3.0 effaced 1048576 bytes of PG 2.7 (OK)": 0,
+		"Version 0.4.0 effaced 1048576 bytes of PG 2.7 (OK)": 0,
 	} {
 		if got := adviceFor("docs/guides/storage.md", line); len(got) != want {
 			t.Errorf("%q: got %q, want %d findings", line, got, want)

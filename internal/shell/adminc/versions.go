@@ -21,7 +21,12 @@ type Version struct {
 
 // releaseOfLevel names the version of mounts, which report only their level, and of daemons that are
 // too old to be asked.
-var releaseOfLevel = map[wire.Level]string{wire.Level1: "0.1.0", wire.Level2: "0.2.0", wire.Level3: "0.3.0"}
+var releaseOfLevel = map[wire.Level]string{
+	wire.Level1: "0.1.0",
+	wire.Level2: "0.2.0",
+	wire.Level3: "0.3.0",
+	wire.Level4: "0.4.0",
+}
 
 func (v *Version) setLevel(level wire.Level) {
 	v.Level = level
