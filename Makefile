@@ -1,42 +1,22 @@
 # make demo and make test are all that a newcomer needs.
 GO      ?= go
-FUZZTIME ?= 20s
 SHELL := /bin/bash -o pipefail
 # Without paths in the compiler's input, every clone finds the same entries in the build cache.
 export GOFLAGS := $(sort $(GOFLAGS) -trimpath)
 
-# The race detector slows the store's tests too much for make test-long. CI runs make race-store.
-STORE := ./osd/server/store
-# Cores and simulations are single-threaded (internal/archtest), so the race detector would find
-# nothing there, at ten times the cost. make test-long runs every other package with it.
-PLAIN := ./caps/... ./wire/... ./locker/... ./clustermap/... ./crush/... ./journal/... ./mds ./mds/balancer \
-         ./mds/filelock ./mds/internal/... ./osd ./mon ./fsck/... ./lockcert/... ./sim/... ./bench/... ./integration/... \
-         $(STORE)
-# These take most of the time, and use no real clock.
-SIMULATED := ./mds ./locker
-timed = $(filter-out $(shell $(GO) list ./integration $(SIMULATED) ./sim/...),$(shell $(GO) list -e ./...))
-raced = $(filter-out $(shell $(GO) list -e $(PLAIN)),$(shell $(GO) list -e ./...))
-race  = $(if $(shell [ "$$($(GO) env CGO_ENABLED)" = 1 ] && $$($(GO) env CC) -E -include stdlib.h - </dev/null >/dev/null 2>&1 && echo yes),-race)
-# These sweeps take minutes with the race detector: make test-long runs them without it, make race with it.
-SWEEPS   := Test(CrashAtEveryIO|ADayOfChurn|WhatIsMadeReady|FsckNamesWhatIsWrong)
-SWEEPS_IN = $(sort $(dir $(shell grep -rlE --include='*_test.go' '^func $(SWEEPS)' .)))
-# These take four fifths of the time of ./mds. make test leaves them to make test-long.
-MDS_LONG := ^Test(AHandOverEnds|BoundsMoveAlong|RandomOperationsBeyond|RanksChangeNames|RanksServeAfterASalvage|RanksHandDirectories
-MDS_LONG := $(MDS_LONG)|ACircleOverRanks|CirclesOverRanks|ARepairBetweenTwoLives|LinkedFilesLeave|KeptNamesInMore|EvacuationReads
-MDS_LONG := $(MDS_LONG)|ABusyDirectoryIsShared|AttributesOfADirectory|SumsAreExactWhen|AnswersOfRanksFit)
-
-# The compiler and the simulations otherwise spend much of their time collecting small heaps.
-build unit-simulated unit-timed unit-long unit-raced test-binaries lint compat check: export GOGC ?= 400
+# The compiler and the linters otherwise spend much of their time collecting small heaps.
+build raced-binary cluster-binaries test-binaries lint compat check: export GOGC ?= 400
 # make check runs vet.
 GOTEST = $(GO) test -vet=off -timeout 20m
 
-# The targets that run cluster tests take RUN=regexp to select tests, JOBS=n, and V=1 for all output.
+# The targets that run rows of .ci/tests.txt take RUN=regexp to select tests, JOBS=n, SEED=n, and V=1
+# for all output.
 export RUN JOBS V
 
-.PHONY: demo build test check times real bench fuzz sim diagrams docs
+.PHONY: demo build check bench sim diagrams docs
 
-demo: ## a whole cluster and a mount in one process
-	$(GO) run ./cmd/capstan demo
+demo: build ## a whole cluster and a mount in one process
+	@exec bin/capstan demo
 
 build:
 	$(GO) build -o bin/capstan ./cmd/capstan
@@ -58,7 +38,7 @@ package: ## static binaries, .deb and .rpm in dist/
 
 package-test: ARCHES = $(shell $(GO) env GOHOSTARCH)
 package-test: package test-binaries ## the unpacked packages and make install each run a cluster; the .deb is upgraded under systemd
-	CAPSTAN_DIST=$(CURDIR)/dist .ci/integration '^TestPackages'
+	CAPSTAN_DIST=$(CURDIR)/dist RUN='^TestPackages' .ci/testrun mount
 	.ci/systemd-test
 
 .PHONY: image kube-test kube-bench
@@ -78,48 +58,53 @@ gateway-test: build ## NFS, SMB and CTDB on mounts, with Linux's own clients; in
 gateway-test-short: build ## the part of it that CI runs: all but the loss of a CTDB node
 	.ci/gateway-test -test.short
 
-# The longest unit tests run in the time that the other tests spend waiting. The pipe only runs both at once.
-test: ## unit and cluster tests that take ten minutes together; .ci/run has the rest that is due on every change
-	exec 3>&1; nice -n 19 $(MAKE) -s unit-simulated >&3 | SET=short $(MAKE) --no-print-directory unit-timed integration
-
-test-long: ## the unit and cluster tests that make test leaves out, and the race detector
-	exec 3>&1; nice -n 19 $(MAKE) -s unit-long >&3 | SET=long $(MAKE) --no-print-directory unit-raced integration
-
 .NOTPARALLEL:
-.PHONY: test-long unit unit-long unit-raced unit-simulated unit-timed race race-store integration test-binaries differential kernel-test kernel-test-short
-unit: unit-simulated unit-timed unit-long unit-raced ## every package but the cluster tests and the simulators
+.PHONY: test test-ci test-all tests times unit race fuzz integration real moved sim-short
+test: cluster-binaries ## the tests that show that the product works, through real mounts
+	.ci/testrun quick
 
-unit-simulated:
-	$(GOTEST) -p 1 -skip '$(MDS_LONG)' $(SIMULATED)
+test-ci: test-binaries raced-binary ## what CI runs for this tree; LIST=1 only prints it
+	.ci/testrun $(if $(LIST),-list) $(if $(DEADLINE),-deadline $$(($(DEADLINE) - $$(date +%s)))s) ci
 
-unit-long:
-	$(GO) test -vet=off -timeout 40m -run '$(MDS_LONG)' ./mds
-	$(GOTEST) -run '$(SWEEPS)' $(SWEEPS_IN)
+test-all: check test-binaries raced-binary ## every row of .ci/tests.txt
+	.ci/testrun all
 
-unit-timed:
-	@$(GOTEST) -skip '$(SWEEPS)' $(timed)
+SUITE ?= mount
+tests: test-binaries $(if $(filter raced,$(SUITE)),raced-binary) ## the rows of some suites: SUITE="coded snapped"
+	.ci/testrun $(SUITE)
 
-unit-raced:
-	@[ -n "$(race)" ] || { echo "skipped the race detector: apt-get install gcc libc6-dev"; [ "$$CI" != true ]; }
-	@$(GOTEST) $(race) -skip '$(SWEEPS)' $(raced)
+unit race fuzz: testrun ## packages; those with goroutines under the race detector; every fuzz target for FUZZTIME
+	.ci/testrun $@
 
-race-store: ## the store's tests with the race detector, without the sweeps
-	$(GOTEST) -race -skip '$(SWEEPS)' $(STORE)
+sim-short: testrun ## a few seeds of each simulator, and their seeded bugs
+	RUN='^./sim/' .ci/testrun unit
 
-race: race-store ## that and the sweeps
-	$(GOTEST) -race -run '$(SWEEPS)' $(SWEEPS_IN)
+integration: test-binaries ## clusters of real processes, through real mounts
+	.ci/testrun mount
 
-test-binaries: build
+real moved: test-binaries ## the long forms of those tests; some of them while three ranks move their directories
+	.ci/testrun $@
+
+times: testrun ## update .ci/tests.txt from the source and the times of the runs since the last update
+	bin/testrun record
+
+.PHONY: testrun cluster-binaries test-binaries raced-binary differential kernel-test kernel-test-short
+testrun:
+	$(GO) build -o bin/ ./integration/internal/testrun
+
+cluster-binaries: build testrun
 	$(GO) test -vet=off -c -o bin/integration.test ./integration
-	$(GO) build -o bin/ ./integration/internal/testrun ./bench
+
+test-binaries: cluster-binaries
+	$(GO) build -o bin/ ./bench
 	$(GO) tool -n csi-sanity >/dev/null
 	.ci/release-binary || [ $$? = 3 ]
 
-integration: test-binaries ## clusters of real processes, through real mounts
-	.ci/integration
+raced-binary:
+	$(GO) build -race -o bin/raced/ ./cmd/capstan
 
 differential: test-binaries ## random programs on two mounts and on ext4; SCALE times as many as in make test, from seed FROM
-	CAPSTAN_DIFFER_SCALE=$(or $(SCALE),30) CAPSTAN_DIFFER_FROM=$(or $(FROM),$$(date +%s)) .ci/integration '^TestDifferential$$'
+	CAPSTAN_DIFFER_SCALE=$(or $(SCALE),30) CAPSTAN_DIFFER_FROM=$(or $(FROM),$$(date +%s)) RUN=$${RUN:-'^TestDifferential$$'} .ci/testrun mount
 
 kernel-test: test-binaries ## the mount tests with older FUSE protocols and on Linux 6.1; ON="7.27 7.34 6.1"
 	.ci/kernel-test full $(ON)
@@ -164,7 +149,7 @@ endif
 
 .PHONY: scale-racks
 scale-racks: test-binaries ## 12 OSDs in three racks grow, split and lose a rack under load; OBJECTS=1000000
-	OBJECTS=$(or $(OBJECTS),1000000) CAPSTAN_REAL=1 V=1 JOBS=1 .ci/integration RacksGrowSplit
+	OBJECTS=$(or $(OBJECTS),1000000) V=1 JOBS=1 RUN=RacksGrowSplit .ci/testrun real
 
 scale-part-%:
 	PARTS=2 PART=$* $(SCALE_RUN) -test.skip TestScale/flood
@@ -188,22 +173,11 @@ compat: ## the Go API, verbs, flags, settings and metrics of every release are a
 	.ci/apidiff
 	$(GO) test -run ReleasedNames ./cmd/capstan
 
-check: lint compat ## those two, vet, format, import rules, generated pages
+check: lint compat ## those two, vet, format, import rules, the test table, generated pages
 	$(GO) vet ./...
 	@bad=$$(gofmt -l .); if [ -n "$$bad" ]; then echo "not gofmt-ed:"; echo "$$bad"; exit 1; fi
-	$(GO) test ./internal/archtest ./internal/doctest ./internal/shell/conf ./internal/base/metrics
+	$(GO) test ./internal/archtest ./internal/doctest ./integration/internal/testplan ./internal/shell/conf ./internal/base/metrics
 	$(GO) test -run 'Fresh|Docs|Diagram' ./locker ./osd ./mds ./internal/base/wrong ./internal/app/cluster/health ./cmd/capstan
-
-times: ## the packages and cluster tests of make test, slowest first
-	GOFLAGS="$$GOFLAGS -count=1" $(MAKE) -k test | awk '/^(ok|FAIL)/ { print ($$2 ~ /^[0-9]/ ? $$2 " " $$3 : $$3 " " $$2), $$1 }' | sort -rn
-
-real: test-binaries ## the long set: 2 GiB file, 100 000 names, git gc, every seeded bug, suites of others (stress-ng, dbench, fio, ping_pong, SQLite, PostgreSQL)
-	CAPSTAN_REAL=1 .ci/integration
-
-MOVED := Differential$$|Lockcert$$|TestPosix|GoFuse|StormOf|StormUnder|StormOver|NamesTrusted|Git|SQLite|Dbench|StressNG|Fio|PingPong|RsyncRoundTrips
-.PHONY: moved
-moved: test-binaries ## the suites and storms while three ranks hand all directories around among themselves
-	CAPSTAN_TEST_RANKS=3 .ci/integration '$(MOVED)'
 
 bench:
 	$(GO) test -run '^$$' -bench . -benchmem ./wire ./msgr ./journal ./osd/... ./mds ./locker
@@ -213,21 +187,12 @@ compare: ## fsbench beside other file systems or revisions: PEERS="capstan ceph 
 	$(GO) run ./bench $(if $(RTT),latency -rtt "$(RTT)",compare) $${PEERS:+-peers "$$PEERS"} $${ROUNDS:+-rounds "$$ROUNDS"} $${OUT:+-out "$$OUT"} \
 		$${N:+-n "$$N"} $${BIG:+-big "$$BIG"} $${CAP:+-cap "$$CAP"} $${ONLY:+-only "$$ONLY"}
 
-fuzz: ## every fuzz target for FUZZTIME
-	@for p in $$(grep -rlE '^func Fuzz' --include='*_test.go' . | xargs -n1 dirname | sort -u); do \
-	  for f in $$(grep -hoE '^func Fuzz[A-Za-z0-9_]*' $$p/*_test.go | cut -c6-); do \
-	    echo "$$p $$f"; $(GO) test -run '^$$' -fuzz "^$$f$$" -fuzztime $(FUZZTIME) $$p || exit 1; done; done
-
 SIM ?= ./sim/...
 sim: ## OSDs and monitors (200 000 runs), ranks and clients under faults, from seeds, on all cores; SEEDS=n FROM=n for others, SIM=./sim/mdsim for one
 	CAPSTAN_SIM_LONG=1 $(if $(SEEDS),CAPSTAN_SIM_SEEDS=$(SEEDS)) $(if $(FROM),CAPSTAN_SIM_FROM=$(FROM)) $(GO) test -vet=off -count=1 -v -timeout 0 $(SIM) | \
 	  awk '/^=== /{next} {print} /TOTAL|^(ok|FAIL|--- FAIL)/{all=all "\n" $$0} END{print all}'
 
-.PHONY: sim-short sim-seeds sim-digests
-sim-short: export GOGC ?= 400
-sim-short: ## the few seeds of each simulator that CI runs, and their seeded bugs
-	$(GOTEST) ./sim/...
-
+.PHONY: sim-seeds sim-digests
 sim-digests: ## a digest of all effects for each seed of sim/mdsim and sim/osdsim; SEEDS=n FROM=n for others
 	@CAPSTAN_SIM_DIGESTS=$(or $(SEEDS),45) CAPSTAN_SIM_FROM=$(FROM) $(GO) test -vet=off -count=1 -v -run TestPrintDigests ./sim/mdsim ./sim/osdsim
 

@@ -95,7 +95,7 @@ func runDifferential(t *testing.T, a, b, local string, servers []int, only ...st
 
 func differCommand(t *testing.T, seed uint64) string {
 	line := fmt.Sprint("CAPSTAN_DIFFER_SEED=", seed)
-	for _, name := range []string{"CAPSTAN_BIN", "CAPSTAN_TEST_RANKS", "CAPSTAN_FUSE_PROTOCOL"} {
+	for _, name := range []string{"CAPSTAN_BIN", "CAPSTAN_TEST_RANKS", "CAPSTAN_TEST_MODE", "CAPSTAN_FUSE_PROTOCOL"} {
 		if value := os.Getenv(name); value != "" {
 			line += fmt.Sprintf(" %s=%s", name, value)
 		}

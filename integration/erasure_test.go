@@ -22,9 +22,10 @@ import (
 )
 
 // eagerCluster lets data hardly rest, once a pool has a profile.
-func eagerCluster(t *testing.T, osds int) *harness.Cluster {
+func eagerCluster(t *testing.T, osds int, opts ...harness.Option) *harness.Cluster {
 	t.Helper()
-	c := harness.Up(t, harness.Args("--osds", fmt.Sprint(osds), "--osd-size", "256MiB", "--balance-every", "0"))
+	opts = append(opts, harness.Args("--osds", fmt.Sprint(osds), "--osd-size", "256MiB", "--balance-every", "0"))
+	c := harness.Up(t, opts...)
 	c.Must("config", "set", "ec_after", "1ms")
 	return c
 }
@@ -245,7 +246,7 @@ func TestReleasedMountsUseAnErasureCodedPool(t *testing.T) {
 	for _, version := range harness.Releases {
 		t.Run(version, func(t *testing.T) {
 			old := harness.BinaryOf(t, version)
-			c := eagerCluster(t, 3)
+			c := eagerCluster(t, 3, harness.OpenFor(version))
 			data := noise(1, 5<<20)
 			c.UseBinary(old)
 			mnt := c.Mount()

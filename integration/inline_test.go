@@ -191,7 +191,7 @@ func TestInlineFileIsWrittenAgainAfterFsync(t *testing.T) {
 }
 
 func TestReleasedMountReadsInlineFiles(t *testing.T) {
-	c := harness.Up(t)
+	c := harness.Up(t, harness.OpenFor("0.1.0"))
 	a := c.Mount()
 	awaitInline(t, c, a)
 	must(t, writeSynced(filepath.Join(a, "f"), smallContents(0)))

@@ -208,7 +208,7 @@ func TestLayouts(t *testing.T) {
 
 func TestReleasedClientRefusesStripedFiles(t *testing.T) {
 	release := harness.ReleaseBinary(t)
-	c := harness.Up(t)
+	c := harness.Up(t, harness.OpenFor("0.1.0"))
 	addFastPool(c)
 	current := c.Mount()
 	c.UseBinary(release)

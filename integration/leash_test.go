@@ -5,6 +5,8 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -24,6 +26,8 @@ func (l *late) Errorf(f string, args ...any) { l.said <- fmt.Sprintf(f, args...)
 // A system call on a mount whose process does not answer hangs for ever. The test's deadline must end it,
 // so that the test fails by itself and the run goes on.
 func TestAHungTestIsFreed(t *testing.T) {
+	dumps := t.TempDir()
+	t.Setenv(leash.DumpsEnv, dumps)
 	l := &late{t, make(chan string, 1)}
 	c := harness.Up(l)
 	m := c.Mount()
@@ -50,6 +54,23 @@ func TestAHungTestIsFreed(t *testing.T) {
 		t.Error("the test would not have failed")
 	}
 	within(t, 60, "the end of its processes", func() bool { return len(c.MountPIDs()) == 0 })
+	for _, role := range []string{"mon", "osd", "mds", "mount"} {
+		within(t, 60, "the goroutine dump of the "+role, func() bool { return hasDump(t, dumps, role) })
+	}
+}
+
+func hasDump(t *testing.T, dumps, role string) bool {
+	files, err := filepath.Glob(dumps + "/*/*.txt")
+	must(t, err)
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		must(t, err)
+		args, dump, _ := strings.Cut(string(text), "\n")
+		if strings.Contains(args, " "+role+" ") && strings.Contains(dump, "goroutine 1 ") {
+			return true
+		}
+	}
+	return false
 }
 
 // Daemons and mounts live on when the program that started them has ended, and so they must not hold its

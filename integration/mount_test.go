@@ -17,7 +17,7 @@ import (
 // long reports whether the long set was asked for.
 func long() bool { return os.Getenv("CAPSTAN_REAL") != "" }
 
-// span is a storm's duration: short in `make test`, a minute in `make real`.
+// span is a storm's duration: short by default, a minute in `make real`.
 func span(short time.Duration) time.Duration {
 	if long() {
 		return time.Minute

@@ -242,7 +242,7 @@ func TestSharedFileRandomRuns(t *testing.T) {
 }
 
 func TestSharedFileWithAReleasedClient(t *testing.T) {
-	h := newTwoHosts(t)
+	h := newTwoHosts(t, harness.OpenFor("0.1.0"))
 	h.UseBinary(harness.ReleaseBinary(t))
 	old := h.Mount()
 	h.UseBinary(harness.Binary(t))

@@ -15,7 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/lockcert"
 )
 
-// seeded are the bugs that every `make test` tries, one of each kind; `make real` tries all.
+// seeded are the bugs that are tried by default, one of each kind; `make real` tries all.
 var seeded = wrong.Of(wrong.TwoWriters, wrong.FlockLocal, wrong.LockLostOnRestart, wrong.ForgottenWakeup, wrong.UnfairQueue,
 	wrong.StaleRead, wrong.EnoentKept, wrong.TornAppend, wrong.LostRename, wrong.ExclTwice)
 

@@ -165,8 +165,10 @@ func (r *Rank) seedOpBugs() {
 		}, create.Apply))
 	}
 	if rename := r.requests.Handler(wire.OpRename); r.cfg.Wrong.Has(wrong.LostRename) {
+		renames := 0 // not all requests, since those that mounts send by themselves would decide
 		r.requests.Register(wire.OpRename, request.Steps(rename.Plan, func(q *request.Request) errno.Code {
-			if q.In != nil && r.env.Counts.Requests%3 == 0 {
+			renames++
+			if q.In != nil && renames%2 == 0 {
 				return q.ReplyInode(q.In)
 			}
 			return rename.Apply(q)

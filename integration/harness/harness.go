@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -33,7 +34,7 @@ var build = sync.OnceValues(func() (string, error) {
 	}
 	bin := filepath.Join(dir, "capstan")
 	args := []string{"build", "-o", bin}
-	if os.Getenv("CAPSTAN_RACE") != "" {
+	if os.Getenv(modeEnv) == racedMode {
 		args = append(args, "-race")
 	}
 	out, err := exec.Command("go", append(args, "github.com/capstan-fs/capstan/cmd/capstan")...).CombinedOutput()
@@ -43,8 +44,7 @@ var build = sync.OnceValues(func() (string, error) {
 	return bin, nil
 })
 
-// Binary is $CAPSTAN_BIN, or cmd/capstan built once per test process; CAPSTAN_RACE builds it
-// with the race detector.
+// Binary is $CAPSTAN_BIN, or cmd/capstan built once per test process.
 func Binary(t testing.TB) string {
 	t.Helper()
 	bin, err := build()
@@ -83,6 +83,7 @@ type Cluster struct {
 	points string // where the mountpoints are
 	mounts []string
 	mover  *mover // with Among
+	mode   mode
 }
 
 // Option changes how a cluster is made.
@@ -94,7 +95,7 @@ type options struct {
 	ranks int
 	bin   string
 
-	secure bool
+	open bool
 }
 
 // Args adds flags to `capstan dev up`.
@@ -107,11 +108,11 @@ func Limit(d time.Duration) Option { return func(o *options) { o.limit = d } }
 func Up(t testing.TB, opts ...Option) *Cluster {
 	t.Helper()
 	NeedMount(t)
-	o := options{bin: Binary(t), secure: os.Getenv("CAPSTAN_TEST_SECURE") != ""}
+	o := options{bin: Binary(t)}
 	for _, f := range opts {
 		f(&o)
 	}
-	if o.secure && o.bin == Binary(t) {
+	if !o.open && o.bin == Binary(t) {
 		o.args = append(o.args, "--secure")
 	}
 	if o.ranks == 0 {
@@ -122,9 +123,11 @@ func Up(t testing.TB, opts ...Option) *Cluster {
 	}
 	c := &Cluster{Dir: leash.Dir(t, "capstan-test"), points: leash.Dir(t, "capstan-mnt"), bin: o.bin, t: t}
 	_ = os.Chmod(c.points, 0o755) // tests have other users on their mounts
-	leash.Hold(t, o.limit, c.look)
+	leash.Hold(t, o.limit, c.Why)
+	c.mode = chosenMode(c)
 	t.Cleanup(c.end)
 	c.Start(o.args...)
+	c.mode.started()
 	if o.ranks > 0 {
 		c.move(o.ranks)
 	}
@@ -171,7 +174,7 @@ func (c *Cluster) Conf() string { return filepath.Join(c.Dir, "capstan.conf") }
 func (c *Cluster) Mount(args ...string) string {
 	c.t.Helper()
 	mnt := c.Point()
-	c.Must(append([]string{"mount", "--conf", c.Conf(), mnt}, args...)...)
+	c.Must(slices.Concat([]string{"mount", "--conf", c.Conf(), mnt}, c.mode.mountArgs(), args)...)
 	return mnt
 }
 
@@ -274,6 +277,7 @@ func (c *Cluster) end() {
 	if c.mover != nil {
 		c.mover.stay()
 	}
+	c.mode.stopping()
 	for _, m := range c.mounts {
 		if _, err := c.Run("umount", m); err != nil {
 			leash.Unmount(m)
@@ -349,26 +353,6 @@ func (c *Cluster) Why() string {
 		}
 	}
 	return sb.String()
-}
-
-// look says what the cluster does for a test that does not end. Every process's goroutines go into its
-// log (SIGQUIT), which ends it.
-func (c *Cluster) look() string {
-	why := c.Why()
-	for _, pid := range c.MountPIDs() {
-		syscall.Kill(pid, syscall.SIGQUIT)
-	}
-	if out, err := c.Run("dev", "status", "--dir", c.Dir, "--json"); err == nil {
-		var ps []Proc
-		json.Unmarshal([]byte(out), &ps)
-		for _, p := range ps {
-			if p.PID > 0 {
-				syscall.Kill(p.PID, syscall.SIGQUIT)
-			}
-		}
-	}
-	time.Sleep(time.Second)
-	return why + c.logs()
 }
 
 // logs returns the tail of every log file.

@@ -126,8 +126,7 @@ func (l *leash) bite() {
 		return
 	}
 	l.bit = true
-	markTimeout(l.t)
-	look, dirs := l.look, l.dirs
+	dirs, look := markTimeout(l.t)
 	mu.Unlock()
 
 	stacks := make([]byte, 1<<20)
@@ -138,6 +137,7 @@ func (l *leash) bite() {
 		l.t.Errorf("it had not ended in time: its mounts are ended, its processes killed")
 	}
 	mu.Unlock()
+	keepDumps(name, dirs)
 	fmt.Fprintln(os.Stderr, strings.Join(Free(dirs...), "\n"))
 
 	time.Sleep(respite)

@@ -2,5 +2,5 @@
 // Its tests run real cores in virtual time, on emulated disks and on stores that hold sizes instead
 // of bytes. So the figures are exact and repeatable, and leave out CPU time.
 //
-// `make scale-disks` prints them. `make test` checks one small site.
+// `make scale-disks` prints them. `make sim-short` checks one small site.
 package disksim

@@ -58,7 +58,7 @@ func TestFaultsNeverBreakPromises(t *testing.T) {
 // anything, and the OSD, taking itself for a member, waits as it would without the fault.
 func TestSeededFaultsAreCaught(t *testing.T) {
 	limit := number(t, "CAPSTAN_SIM_SEEDS", 100*uint64(len(classes)))
-	from := number(t, "CAPSTAN_SIM_FROM", 1)
+	from := number(t, "CAPSTAN_SIM_SEARCH_FROM", 1)
 	for _, c := range []struct {
 		name  string
 		fault osd.Fault
@@ -102,7 +102,7 @@ func TestSeededFaultsAreCaught(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			// The known seed first: a search for the rarest takes half a minute.
-			if os.Getenv("CAPSTAN_SIM_FROM") == "" {
+			if os.Getenv("CAPSTAN_SIM_SEARCH_FROM") == "" {
 				if err := Run(Options{Seed: c.seed, Class: c.class, Faults: c.fault, MonFaults: c.mon}); err != nil {
 					t.Logf("caught by seed %d: %.200v", c.seed, err)
 					if err := Run(Options{Seed: c.seed, Class: c.class}); err != nil {

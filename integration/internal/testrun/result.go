@@ -5,23 +5,24 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
+	"github.com/capstan-fs/capstan/integration/internal/testplan"
 	"github.com/capstan-fs/capstan/integration/leash"
 )
 
-// result is how the process of one top-level test ended.
+// result is how a row ended. Its times are those of this run.
 type result struct {
-	name   string
+	testplan.Row
 	output string // in the format of go test -v
 	err    error
-	took   time.Duration
+	idle   bool // it timed out while none of its processes worked
 }
 
 var (
 	failLine    = regexp.MustCompile(`(?m)^ *--- FAIL: (\S+)`)
 	skipLine    = regexp.MustCompile(`(?m)^ *--- SKIP: (\S+)`)
 	timeoutLine = regexp.MustCompile(`(?m)^` + leash.TimeoutMark + `(\S+)`)
+	dumpsLine   = regexp.MustCompile(leash.DumpsMark + `\S+`)
 	crashLine   = regexp.MustCompile(`(?m)^ *(panic: |fatal error: |WARNING: DATA RACE)`)
 	switchLine  = regexp.MustCompile(`^=== [A-Z]+ +(\S+)`)
 	logLine     = regexp.MustCompile(`^ +\S+\.go:\d+: (.*)`)
@@ -40,7 +41,7 @@ func (r result) tests(line *regexp.Regexp) (names []string) {
 // the tests above it and the subtests that were still to finish, but no sibling.
 func (r result) onlyTimedOut() bool {
 	failed, timedOut := r.tests(failLine), r.tests(timeoutLine)
-	if r.err == nil || len(failed) == 0 || crashLine.MatchString(r.output) {
+	if r.err == nil || r.Suite == testplan.Make || len(failed) == 0 || crashLine.MatchString(r.output) {
 		return false
 	}
 	for _, f := range failed {
@@ -57,6 +58,9 @@ func (r result) onlyTimedOut() bool {
 // skips names each skipped test with its reason: the last thing that it logged, apart from the
 // messages of the harness's cleanup.
 func (r result) skips() (lines []string) {
+	if !r.Suite.Cluster() {
+		return nil
+	}
 	reasons, current := map[string]string{}, ""
 	for line := range strings.Lines(r.output) {
 		if m := switchLine.FindStringSubmatch(line); m != nil {
@@ -71,26 +75,39 @@ func (r result) skips() (lines []string) {
 	return lines
 }
 
-// firstMessages repeats what a test logged first. The reason of a failure is among that, while the
-// end of the output is the daemons' logs.
+// firstMessages repeats what the tests that failed logged first. The reason of a failure is among
+// that, while the end of the output is the daemons' logs.
 func (r result) firstMessages() string {
-	const most = 8
+	const most, longest = 8, 400
+	failed := r.tests(failLine)
 	var lines []string
+	current := ""
 	for line := range strings.Lines(r.output) {
-		if logLine.MatchString(line) && len(lines) < most {
-			lines = append(lines, line)
+		if m := switchLine.FindStringSubmatch(line); m != nil {
+			current = m[1]
+		} else if logLine.MatchString(line) && slices.Contains(failed, current) && len(lines) < most {
+			lines = append(lines, fmt.Sprintf("%.*s\n", longest, strings.TrimSuffix(line, "\n")))
 		}
 	}
-	return "first messages of " + r.name + ":\n" + strings.Join(lines, "")
+	return "first messages of " + r.Name + ":\n" + strings.Join(lines, "")
 }
+
+// dumps says where the goroutine dumps of a time-out are.
+func (r result) dumps() string { return dumpsLine.FindString(r.output) }
+
+func (r result) skipped() bool { return r.err == nil && slices.Contains(r.tests(skipLine), r.Name) }
 
 func (r result) summary() string {
 	status, cause := "ok", ""
 	switch {
+	case r.err != nil && r.idle:
+		status = "FAIL"
+		cause = " (it timed out while its processes were idle, as in a deadlock; " + r.dumps() + ")"
 	case r.err != nil:
-		status, cause = "FAIL", fmt.Sprintf(" (%v)", r.err)
-	case slices.Contains(r.tests(skipLine), r.name):
+		status = "FAIL"
+		cause = fmt.Sprintf(" (%v)", r.err)
+	case r.skipped():
 		status = "skip"
 	}
-	return fmt.Sprintf("%-4s %6.1fs %s%s", status, r.took.Seconds(), r.name, cause)
+	return fmt.Sprintf("%-4s %6.1fs %v%s\n", status, r.Wall.Seconds(), r.Key, cause)
 }
