@@ -52,7 +52,7 @@ func TestLocalLocksAreSeen(t *testing.T) {
 		t.Fatalf("locks that the rank serves are taken for local: %v", k)
 	}
 	if err := unix.Flock(int(d.Fd()), unix.LOCK_EX); err != nil {
-		t.Skipf("this kernel refuses flock on a directory of a FUSE mount: %v", err)
+		t.Fatalf("flock on a directory: %v", err)
 	}
 	if k := kinds(); k["FLOCK"] != 1 {
 		t.Fatalf("flock on a directory is not seen: %v", k)

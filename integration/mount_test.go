@@ -64,7 +64,14 @@ func TestGoFusePosixtest(t *testing.T) {
 				t.Skip(why)
 			} else if name == "FstatDeleted" && cachesEveryHandle(t) {
 				t.Skip("on this kernel the open of an empty file moves its access time")
+			} else if name == "Tmpfile" && posix.KernelBefore(t, posix.LinuxTmpfile) {
+				t.Skip("this kernel's FUSE has no O_TMPFILE")
 			}
+			t.Cleanup(func() {
+				if t.Skipped() { // go-fuse's cases skip what a file system refuses
+					t.Error("the mount refused what the case needs")
+				}
+			})
 			run(t, mkdir(t, filepath.Join(m, name)))
 		})
 	}

@@ -2,5 +2,6 @@
 // only. It knows nothing of Capstan: its own test runs it on the local file system, which is
 // the reference, and package integration runs it on a mount.
 //
-// Each check gets a fresh directory. Start at Checks.
+// A check fails if a mount lacks its feature, and is skipped only if the kernel or the environment
+// does. Each check gets a fresh directory. Start at Checks.
 package posix

@@ -78,7 +78,7 @@ func acls(t *testing.T, d string) {
 	ok(t, os.Chmod(p, 0o600))
 	err := unix.Setxattr(p, access, acl([3]uint32{1, 6, none}, [3]uint32{2, 4, 1000}, [3]uint32{4, 0, none}, [3]uint32{16, 4, none}, [3]uint32{32, 0, none}), 0)
 	if errors.Is(err, syscall.EOPNOTSUPP) {
-		t.Skip("no ACLs here")
+		refused(t, d, "ACLs", AnyLinux)
 	}
 	ok(t, err)
 	equal(t, "the mask shows as group bits", lstat(t, p).Mode&0o777, 0o640)
@@ -206,7 +206,7 @@ func fallocate(t *testing.T, d string) {
 	defer f.Close()
 	fd := int(f.Fd())
 	if err := unix.Fallocate(fd, 0, 0, 100000); errors.Is(err, syscall.EOPNOTSUPP) {
-		t.Skip("no fallocate here")
+		refused(t, d, "fallocate", AnyLinux)
 	} else {
 		ok(t, err)
 	}
@@ -281,7 +281,7 @@ func fsyncs(t *testing.T, d string) {
 func tmpfile(t *testing.T, d string) {
 	fd, err := unix.Open(d, unix.O_TMPFILE|unix.O_RDWR, 0o600)
 	if errors.Is(err, syscall.EOPNOTSUPP) || errors.Is(err, syscall.EISDIR) {
-		t.Skip("refused cleanly")
+		refused(t, d, "O_TMPFILE", LinuxTmpfile)
 	}
 	ok(t, err)
 	defer unix.Close(fd)

@@ -80,6 +80,8 @@ func seeks(t *testing.T, d string) {
 	if err := unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 3*grain, grain); !errors.Is(err, syscall.EOPNOTSUPP) {
 		ok(t, err)
 		equal(t, "after a punch", dataMap(t, f), "1-2 4-5 10-11 150-151 ")
+	} else {
+		refused(t, d, "PUNCH_HOLE", AnyLinux)
 	}
 	ok(t, f.Truncate(4*grain))
 	equal(t, "after truncate", dataMap(t, f), "1-2 ")
@@ -227,7 +229,7 @@ func zeroRange(t *testing.T, d string) {
 	_, err = f.WriteAt(want, 0)
 	ok(t, err)
 	if err := unix.Fallocate(fd, unix.FALLOC_FL_ZERO_RANGE, 0, 1); errors.Is(err, syscall.EOPNOTSUPP) {
-		t.Skip("no ZERO_RANGE here")
+		refused(t, d, "ZERO_RANGE", LinuxZeroRange)
 	}
 	same := func(what string) {
 		t.Helper()
@@ -285,7 +287,7 @@ func birth(t *testing.T, d string) {
 	}
 	st := btime()
 	if st.Mask&unix.STATX_BTIME == 0 {
-		t.Skip("no birth time here")
+		refused(t, d, "birth time", LinuxBirthTime)
 	}
 	b := time.Unix(st.Btime.Sec, int64(st.Btime.Nsec))
 	if b.Before(before) || b.After(time.Now().Add(time.Second)) {
@@ -514,7 +516,7 @@ func whiteout(t *testing.T, d string) {
 func tmpfileRules(t *testing.T, d string) {
 	fd, err := unix.Open(d, unix.O_TMPFILE|unix.O_RDWR|unix.O_EXCL, 0o600)
 	if errors.Is(err, syscall.EOPNOTSUPP) {
-		t.Skip("refused cleanly")
+		refused(t, d, "O_TMPFILE", LinuxTmpfile)
 	}
 	ok(t, err)
 	defer unix.Close(fd)
@@ -763,7 +765,7 @@ func devices(t *testing.T, d string) {
 	}{"chr": {unix.S_IFCHR | 0o640, unix.Mkdev(10, 300)}, "blk": {unix.S_IFBLK | 0o600, unix.Mkdev(259, 70000)}, "fifo": {unix.S_IFIFO | 0o600, 0}, "reg": {unix.S_IFREG | 0o600, 0}} {
 		if err := unix.Mknod(d+"/"+name, x.mode, int(x.dev)); err != nil {
 			if errors.Is(err, syscall.EPERM) {
-				t.Skip("no device nodes here")
+				needMknod(t, x.mode, x.dev)
 			}
 			t.Fatal(err)
 		}
