@@ -104,6 +104,6 @@ func TestFullDatabaseOfARawDevice(t *testing.T) {
 	host := mountDisk(t, "tmpfs", "tmpfs", "size=220m")
 	device, _ := attachDisk(t, diskImage(t, 4096))
 	c := harness.Up(t, harness.Args("--osds", "1", "--osd-lease", "500ms"))
-	moveToRawDevice(t, c, harness.Binary(t), host, device)
+	moveToRawDevice(t, c, harness.Binary(t), host, device, 1)
 	deleteFromFullDatabase(t, c, 64<<20, 220<<20)
 }

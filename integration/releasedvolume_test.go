@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -31,13 +32,21 @@ func TestReleasedVolumeOpensWhole(t *testing.T) {
 func openReleasedVolume(t *testing.T, version string) {
 	binary := harness.BinaryOf(t, version)
 	args := []string{"--ranks", "2", "--mds-dir-split", "100", "--mds-balance=false", "--session-validity", "6s"}
-	if version != "0.1.0" {
-		args = append(args, "--secure", "--osds", "1", "--osd-lease", "1s")
+	osds := 1
+	if releasedSince(version, "0.3.0") {
+		osds = 3 // for the profile 2+1
 	}
-	c := harness.Up(t, harness.WithBinary(binary), harness.Args(args...))
+	if version != "0.1.0" {
+		args = append(args, "--secure", "--osds", strconv.Itoa(osds), "--osd-lease", "1s")
+	}
+	c := harness.Up(t, harness.WithBinary(binary), harness.Args(args...), harness.Limit(10*time.Minute))
 	var added *addedState
 	if version != "0.1.0" {
-		added = newAddedState(t, c, binary)
+		added = newAddedState(t, c, binary, osds)
+	}
+	var features *storedFeatures
+	if releasedSince(version, "0.3.0") {
+		features = newStoredFeatures(t, c, binary)
 	}
 	v := &releasedVolume{t: t, c: c, local: mkdir(t, t.TempDir()+"/top")}
 	v.mount()
@@ -56,6 +65,9 @@ func openReleasedVolume(t *testing.T, version string) {
 	v.pin("journaled/rank1", "ceph.dir.pin")
 	if added != nil {
 		added.write(filepath.Dir(v.root))
+	}
+	if features != nil {
+		features.write(filepath.Dir(v.root))
 	}
 	v.onBoth("journaled", sampletree.Fill)
 	v.onBoth("flushed", sampletree.Amend)
@@ -84,11 +96,17 @@ func openReleasedVolume(t *testing.T, version string) {
 	}
 	c.Start()
 	v.mount()
+	if version == "0.3.0" {
+		v.acceptLaterMtimesOfEmptyFiles(written)
+	}
 	v.matchExactly("after the upgrade", written)
 	if got := v.virtualXattrs(); got != attributes {
 		t.Errorf("virtual xattrs after the upgrade:\n%s\nbefore:\n%s", got, attributes)
 	}
 	v.fsck()
+	if features != nil { // first, because it counts coded bytes, which deletions lower
+		features.checkAndRemove(filepath.Dir(v.root))
+	}
 	if added != nil {
 		added.checkAndRemove(filepath.Dir(v.root))
 	}
@@ -183,6 +201,20 @@ func (v *releasedVolume) matchLocal(when string) map[string]differ.File {
 	want, err := differ.Snapshot(v.local)
 	must(v.t, err)
 	return v.match(when, want, func(got, want differ.File) bool { return got.Portable == want.Portable })
+}
+
+// acceptLaterMtimesOfEmptyFiles allows for a fault of version 0.3.0, which can keep the write range of
+// an empty file beyond its creator's unmount. Recovery takes that range for one of a dead writer.
+func (v *releasedVolume) acceptLaterMtimesOfEmptyFiles(want map[string]differ.File) {
+	for name, file := range want {
+		if file.Mode&unix.S_IFMT != unix.S_IFREG || file.Size > 0 {
+			continue
+		}
+		var st unix.Stat_t
+		must(v.t, unix.Lstat(filepath.Join(v.root, name), &st))
+		file.Mtime = max(file.Mtime, st.Mtim.Nano())
+		want[name] = file
+	}
 }
 
 func (v *releasedVolume) matchExactly(when string, want map[string]differ.File) {

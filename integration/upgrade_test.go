@@ -13,6 +13,7 @@ import (
 
 	"github.com/capstan-fs/capstan/integration/harness"
 	"github.com/capstan-fs/capstan/integration/storm"
+	"github.com/capstan-fs/capstan/mon"
 )
 
 // The daemons of a released cluster are replaced one at a time, while a released mount and a new one
@@ -49,6 +50,10 @@ func upgradeUnderLoad(t *testing.T, version string) {
 	finalized := releasedSince(version, "0.3.0") // such a release creates its clusters finalized
 	set := []string{"config", "set", "recovery_rate", "1GiB"}
 	snapped := mkdir(t, mounts[1]+"/new")
+	if finalized {
+		c.Must("config", "set", "ec_after", "1ms")
+		c.Must("pool", "set", "data", "ec", "2+1")
+	}
 	for _, p := range c.Procs() {
 		if finalized {
 			c.Must(set...)
@@ -62,6 +67,7 @@ func upgradeUnderLoad(t *testing.T, version string) {
 	}
 	if finalized {
 		snapshotBetweenReleases(t, mounts, "upgraded")
+		awaitCoding(t, c, "some files are in shards", func(s mon.PoolCoding) bool { return s.Bytes > 0 && s.Lost == 0 })
 		says(t, c, []string{"recovery_rate"}, "events")
 	} else {
 		refuses(t, c, []string{"after `capstan mon finalize`"}, "events")
@@ -81,7 +87,7 @@ func snapshotBetweenReleases(t *testing.T, mounts hostPair, name string) {
 	mkdir(t, dirs[0])
 	for i, writer := range dirs {
 		taker, snap := dirs[1-i], strconv.Itoa(i)
-		data := noise(byte(i), 100_000)
+		data := noise(byte(i), 200_000) // large enough to be encoded
 		must(t, os.WriteFile(writer+"/f", data, 0o644))
 		takeSnapshot(t, taker, snap)
 		storeAt(t, writer+"/f", []byte("later"), 0)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -33,24 +34,25 @@ type addedState struct {
 
 const addedQuota = 4 << 20
 
-func newAddedState(t *testing.T, c *harness.Cluster, binary string) *addedState {
+func newAddedState(t *testing.T, c *harness.Cluster, binary string, osds int) *addedState {
 	device, _ := attachDisk(t, diskImage(t, 1024))
-	return &addedState{t: t, c: c, osd: moveToRawDevice(t, c, binary, t.TempDir(), device), files: map[string][]byte{}}
+	return &addedState{t: t, c: c, osd: moveToRawDevice(t, c, binary, t.TempDir(), device, osds), files: map[string][]byte{}}
 }
 
-// rawOSD is an osd.1 on a raw device, beside a cluster of one OSD.
+// rawOSD is an OSD on a raw device, beside those of a dev cluster.
 type rawOSD struct {
 	args []string
 	kill func()
 }
 
-// moveToRawDevice starts a rawOSD with its directory in dir, and drains osd.0.
-func moveToRawDevice(t *testing.T, c *harness.Cluster, binary, dir, device string) *rawOSD {
-	o := &rawOSD{args: []string{"osd", "--conf", c.Conf(), "--id", "1", "--data", dir + "/osd.1",
+// moveToRawDevice starts a rawOSD with the given id and its directory in dir, and drains osd.0.
+func moveToRawDevice(t *testing.T, c *harness.Cluster, binary, dir, device string, id int) *rawOSD {
+	name := "osd." + strconv.Itoa(id)
+	o := &rawOSD{args: []string{"osd", "--conf", c.Conf(), "--id", strconv.Itoa(id), "--data", dir + "/" + name,
 		"--osd-device", device, "--log-level", "warn"}}
 	o.start(t, binary)
-	within(t, 60, "osd.1 to start", func() bool {
-		_, err := c.Run("daemon", "--dir", dir, "osd.1", "status")
+	within(t, 60, name+" to start", func() bool {
+		_, err := c.Run("daemon", "--dir", dir, name, "status")
 		return err == nil
 	})
 	c.Must("osd", "drain", "0")
