@@ -55,7 +55,7 @@ kube-bench: ## there, the time from a claim to its pod, and the memory of idle m
 gateway-test: build ## NFS, SMB and CTDB on mounts, with Linux's own clients; installs the servers
 	.ci/gateway-test
 
-gateway-test-short: build ## the part of it that CI runs: all but the loss of a CTDB node
+gateway-test-short: build ## all of it but the loss of a CTDB node
 	.ci/gateway-test -test.short
 
 .NOTPARALLEL:

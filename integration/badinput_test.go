@@ -215,7 +215,11 @@ func TestNewerFormatIsRefused(t *testing.T) {
 // Strangers talk to every port: garbage, lengths of gigabytes, half a hello. Each connection
 // ends, one line is logged, and the mount notices nothing.
 func TestGarbageAtEveryPortHarmsNobody(t *testing.T) {
-	c := harness.Up(t)
+	t.Run("secure", func(t *testing.T) { sendGarbage(t, harness.Up(t)) })
+	t.Run("open", func(t *testing.T) { sendGarbage(t, harness.Up(t, harness.Open())) })
+}
+
+func sendGarbage(t *testing.T, c *harness.Cluster) {
 	m := c.Mount()
 	l, halt := load(mkdir(t, filepath.Join(m, "d")), 1)
 	before := c.Procs()

@@ -16,12 +16,9 @@ import (
 )
 
 func TestPurgeIgnoresTheCallersClock(t *testing.T) {
-	c := harness.Up(t, harness.Args("--osds", "1"))
+	c := harness.Up(t, harness.Open(), harness.Args("--osds", "1")) // certificates need a right clock
 	config, err := conf.Load(c.Conf())
 	must(t, err)
-	if config.Secure() {
-		t.Skip("certificates need a right clock")
-	}
 	mnt := c.Mount()
 	must(t, durable(mnt, "new", []byte("x")))
 	const day = 24 * time.Hour

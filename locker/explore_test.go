@@ -18,7 +18,7 @@ type config struct {
 	clients  string // a: at auth, 0: at replica 0
 	room     int    // messages per client and direction; 0: two
 	freeze   bool
-	short    bool // small enough for make test
+	short    bool // small enough for make unit
 
 	states, moves int // counted; 0: not known yet
 	reference     int // states of reference §3.5, where it has this world

@@ -19,7 +19,7 @@ type ranksPlan struct {
 	reqs []string // "0 x a b": a request of rank 0
 }
 
-// All are explored to their end: those of two and three requests in `make test` too.
+// All are explored to their end: those of two and three requests in `make unit` too.
 var ranksPlans = []ranksPlan{
 	{IAuth, []string{"0 xlock a b", "1 rdlock b a"}},
 	{INest, []string{"0 wrlock a b", "1 wrlock b a"}},

@@ -86,7 +86,7 @@ type Row struct {
 func (r Row) Cost() time.Duration {
 	const (
 		busyCores   = 1.8
-		usualRows   = 4
+		rowsAtOnce  = 6
 		wideOverlap = 1.5
 	)
 	byCPU := time.Duration(float64(r.CPU) / busyCores)
@@ -96,7 +96,7 @@ func (r Row) Cost() time.Duration {
 	case r.Wide():
 		return max(byCPU, time.Duration(float64(r.Wall)/wideOverlap))
 	default:
-		return max(byCPU, r.Wall/usualRows)
+		return max(byCPU, r.Wall/rowsAtOnce)
 	}
 }
 

@@ -17,15 +17,14 @@ const ClusterDir = "integration"
 
 // targets are the rows of the make suite, with the files and directories that hold their tests.
 var targets = map[string][]string{
-	"churn":              {"integration/churn"},
-	"fault-bugs":         {"integration/faults/snapshotrules_test.go"},
-	"faults":             {"integration/faults"},
-	"gateway-test":       nil,
-	"gateway-test-short": {"integration/gateways", ".ci/gateway-test"},
-	"kernel-test-short":  {".ci/kernel-test", ".ci/vm", ".ci/vm-init"},
-	"kube-test":          {"integration/kube", ".ci/kube-test", ".ci/kube-cluster"},
-	"package-test":       {"integration/package_test.go", ".ci/systemd-test", ".ci/systemd-guest"},
-	"scale-short":        {"integration/scale"},
+	"churn":             {"integration/churn"},
+	"fault-bugs":        {"integration/faults/snapshotrules_test.go"},
+	"faults":            {"integration/faults"},
+	"gateway-test":      {"integration/gateways", ".ci/gateway-test"},
+	"kernel-test-short": {".ci/kernel-test", ".ci/vm", ".ci/vm-init"},
+	"kube-test":         {"integration/kube", ".ci/kube-test", ".ci/kube-cluster"},
+	"package-test":      {"integration/package_test.go", ".ci/systemd-test", ".ci/systemd-guest"},
+	"scale-short":       {"integration/scale"},
 }
 
 // Test describes a key that can have a row.
