@@ -61,7 +61,7 @@ func mayImport(from, to string) bool {
 	switch {
 	case target == testkit:
 		return false
-	case source == top:
+	case source == top || from == "internal/testkit/clustertest": // it assembles a whole cluster
 		return true
 	case target == top:
 		return false
