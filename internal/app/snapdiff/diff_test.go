@@ -1,0 +1,169 @@
+package snapdiff
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/testkit/clustertest"
+	"github.com/capstan-fs/capstan/internal/testkit/errtest"
+	"github.com/capstan-fs/capstan/internal/testkit/treetest"
+)
+
+func TestMain(m *testing.M) { clustertest.Main(m) }
+
+type files = clustertest.Files
+
+// around returns snapshots of a new directory before and after change, which runs inside it.
+func around(t *testing.T, content files, change func() error) (before, after string) {
+	t.Helper()
+	dir := clustertest.Dir(t)
+	clustertest.Write(t, dir, content)
+	before = clustertest.Snapshot(t, dir, "before")
+	t.Chdir(dir)
+	treetest.Must(t, change())
+	return before, clustertest.Snapshot(t, dir, "after")
+}
+
+// summary leaves out modified directories, since each change of an entry modifies one.
+func summary(changes []Change) (lines []string) {
+	for _, c := range changes {
+		switch {
+		case c.Dir && c.Kind == Modified:
+		case c.From != "":
+			lines = append(lines, fmt.Sprintf("%s %s from %s", c.Kind, c.Path, c.From))
+		default:
+			lines = append(lines, fmt.Sprintf("%s %s", c.Kind, c.Path))
+		}
+	}
+	return lines
+}
+
+func expectDiff(t *testing.T, from, to string, o Options, want ...string) {
+	t.Helper()
+	changes, err := Paths(t.Context(), from, to, o)
+	treetest.Must(t, err)
+	if got := summary(changes); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestKindsOfChanges(t *testing.T) {
+	content := files{"a": "1", "b": "2", "dir/sub/file": "3", "link": "-> dir"}
+	rename := func() error { return os.Rename("dir", "moved") }
+	link := func() error { return os.Link("dir/sub/file", "second") }
+	for _, tc := range []struct {
+		name    string
+		change  func() error
+		options Options
+		want    []string
+	}{
+		{name: "nothing", change: func() error { return nil }},
+		{name: "mode", change: func() error { return os.Chmod("dir/sub/file", 0o600) }, want: []string{"modified dir/sub/file"}},
+		{name: "xattr", change: func() error { return unix.Setxattr("a", "user.x", nil, 0) }, want: []string{"modified a"}},
+		{name: "odd name", change: func() error { return os.Rename("a", treetest.OddName) }, want: []string{"renamed " + treetest.OddName + " from a"}},
+		{name: "symlink is not followed", change: func() error { return os.Remove("link") }, want: []string{"removed link"}},
+		{
+			name:   "removed tree",
+			change: func() error { return os.RemoveAll("dir") },
+			want:   []string{"removed dir", "removed dir/sub", "removed dir/sub/file"},
+		},
+		{
+			name:   "file becomes a directory",
+			change: func() error { return errors.Join(os.Remove("a"), os.MkdirAll("a/new", 0o755)) },
+			want:   []string{"removed a", "added a", "added a/new"},
+		},
+		{
+			name:   "exchange",
+			change: func() error { return unix.Renameat2(unix.AT_FDCWD, "a", unix.AT_FDCWD, "b", unix.RENAME_EXCHANGE) },
+			want:   []string{"renamed a from b", "renamed b from a"},
+		},
+		{name: "renamed tree", change: rename, want: []string{"renamed moved from dir"}},
+		{
+			name: "renamed tree without renames", change: rename, options: Options{NoRenames: true},
+			want: []string{"removed dir", "removed dir/sub", "removed dir/sub/file", "added moved", "added moved/sub", "added moved/sub/file"},
+		},
+		{name: "link", change: link, want: []string{"modified dir/sub/file", "added second"}},
+		{name: "found link", change: link, options: Options{FindLinks: true}, want: []string{"modified dir/sub/file", "linked second from dir/sub/file"}},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			before, after := around(t, content, tc.change)
+			expectDiff(t, before, after, tc.options, tc.want...)
+		})
+	}
+}
+
+// A tool that compares sizes and mtimes misses this.
+func TestRewriteThatKeepsSizeAndMtimeIsFound(t *testing.T) {
+	before, after := around(t, files{"file": "old"}, func() error {
+		info, err := os.Stat("file")
+		if err != nil {
+			return err
+		}
+		return errors.Join(os.WriteFile("file", []byte("new"), 0o644), os.Chtimes("file", info.ModTime(), info.ModTime()))
+	})
+	expectDiff(t, before, after, Options{}, "modified file")
+}
+
+func TestSmallWriteToALargeFileGivesASmallRange(t *testing.T) {
+	const size, at = 9 << 20, 5 << 20
+	before, after := around(t, files{"file": strings.Repeat("x", size)}, func() error { return writeAt("file", "y", at) })
+	changes, err := Paths(t.Context(), before, after, Options{})
+	treetest.Must(t, err)
+
+	if len(changes) != 1 || len(changes[0].Ranges) != 1 {
+		t.Fatalf("got %+v, want one range", changes)
+	}
+	if r := changes[0].Ranges[0]; r.Offset > at || r.End <= at || r.End-r.Offset > size/2 {
+		t.Errorf("the range of a byte at %d is %+v", at, r)
+	}
+}
+
+func TestDiffOfASubdirectoryNamesNothingOutsideIt(t *testing.T) {
+	before, after := around(t, files{"tree/leaving": "1", "coming": "2", "other": "3"}, func() error {
+		return errors.Join(os.Rename("tree/leaving", "left"), os.Rename("coming", "tree/came"), os.Link("other", "tree/link"))
+	})
+	expectDiff(t, before+"/tree", after+"/tree", Options{FindLinks: true}, "added came", "removed leaving", "added link")
+}
+
+func TestPathsLongerThanPathMaxAreCompared(t *testing.T) {
+	deep := strings.Repeat(strings.Repeat("d", 255)+"/", unix.PathMax/256+1)
+	dir := clustertest.Dir(t)
+	root, err := os.OpenRoot(dir)
+	treetest.Must(t, err)
+	defer func() { treetest.Must(t, root.Close()) }()
+	treetest.Must(t, root.MkdirAll(deep, 0o755), root.WriteFile(deep+"file", []byte("old"), 0o644))
+	before := clustertest.Snapshot(t, dir, "before")
+	treetest.Must(t, root.WriteFile(deep+"file", []byte("new"), 0o644))
+
+	expectDiff(t, before, clustertest.Snapshot(t, dir, "after"), Options{}, "modified "+deep+"file")
+}
+
+func TestOnlySnapshotsOfOneDirectoryAreCompared(t *testing.T) {
+	live, other := clustertest.Dir(t), clustertest.Dir(t)
+	snapshot := clustertest.Snapshot(t, live, "s")
+	for to, want := range map[string]string{
+		live:                                "is not in a snapshot",
+		t.TempDir():                         "is not in a snapshot",
+		live + "/.snap/missing":             "no such file",
+		clustertest.Snapshot(t, other, "s"): "not of the same directory",
+	} {
+		_, err := Paths(t.Context(), snapshot, to, Options{})
+		errtest.Contains(t, err, want)
+	}
+}
+
+func TestCancelledDiffFails(t *testing.T) {
+	before, after := around(t, files{"a": "", "b": ""}, func() error { return errors.Join(os.Remove("a"), os.Remove("b")) })
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := Paths(ctx, before, after, Options{}); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v", err)
+	}
+}
