@@ -113,8 +113,12 @@ func TestRewriteThatKeepsSizeAndMtimeIsFound(t *testing.T) {
 
 func TestSmallWriteToALargeFileGivesASmallRange(t *testing.T) {
 	const size, at = 9 << 20, 5 << 20
-	before, after := around(t, files{"file": strings.Repeat("x", size)}, func() error { return writeAt("file", "y", at) })
-	changes, err := Paths(t.Context(), before, after, Options{})
+	dir := clustertest.Dir(t)
+	clustertest.Write(t, dir, files{"file": strings.Repeat("x", size)})
+	clustertest.Remount(t) // so that no write-back overlaps the snapshot
+	before := clustertest.Snapshot(t, dir, "before")
+	treetest.Must(t, writeAt(dir+"/file", "y", at))
+	changes, err := Paths(t.Context(), before, clustertest.Snapshot(t, dir, "after"), Options{})
 	treetest.Must(t, err)
 
 	if len(changes) != 1 || len(changes[0].Ranges) != 1 {
