@@ -105,7 +105,7 @@ func Dial(ctx context.Context, cfg Config) (*Client, error) {
 			err = ErrNoLeader
 		}
 		c.mu.Unlock()
-		if err == nil {
+		if err == nil || errors.Is(err, context.Canceled) { // Close has cancelled the last dial
 			err = ctx.Err()
 		}
 		return nil, fmt.Errorf("monc: no monitor of %v answers: %w", cfg.Addrs, err)
