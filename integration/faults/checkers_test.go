@@ -24,7 +24,7 @@ func startCheckers(c *cluster, seed uint64) *checkers {
 		dir := fmt.Sprint("dir", i)
 		must(c.t, first.mkdir(dir))
 		must(c.t, first.put(dir+"/anchor", nil)) // an empty directory stays on its rank
-		must(c.t, first.do(sys.Call{Verb: sys.Setxattr, Path: dir, To: "ceph.dir.pin", Data: fmt.Append(nil, i%c.ranks)}))
+		must(c.t, first.do(sys.Call{Verb: sys.Setxattr, Path: dir, To: "ceph.dir.pin", Data: fmt.Append(nil, i%c.Ranks)}))
 	}
 	k.counters = []*lockedCounter{newLockedCounter(first, "dir0/flock", flock), newLockedCounter(first, "dir1/fcntl", fcntlLock)}
 	k.registers = []*register{newRegister(first, "dir1/overwritten", overwrite), newRegister(first, "dir0/replaced", replace)}
@@ -73,9 +73,9 @@ func (k *checkers) finish() {
 	for _, r := range k.registers {
 		operations += r.checked
 	}
-	k.cluster.awaitHealthy()
+	k.cluster.AwaitHealthy()
 	k.chain.finish(k.cluster, fresh)
-	k.t.Logf("fsck: %s", k.cluster.admin.Must("capstan fsck"))
+	k.t.Logf("fsck: %s", k.cluster.Admin.Must("capstan fsck"))
 	k.t.Logf("health ok; verified %d synced files, %d locked sections and %d register operations; %d excused errors",
 		files, sections, operations, k.excused)
 }

@@ -5,5 +5,5 @@
 //	     ── system calls ──▶ agents ──▶ mounts
 //
 // `make faults` runs TestFaults, `make fault-times` TestFaultTimes and `make fault-load` TestLoad.
-// Start at cluster_test.go, then faults_test.go and checkers_test.go.
+// Package site has the cluster and the kinds of fault. Start at faults_test.go, then checkers_test.go.
 package faults

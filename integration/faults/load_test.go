@@ -6,21 +6,23 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/capstan-fs/capstan/integration/internal/site"
 )
 
 // TestLoad checks that a busy machine is not taken for a failed one.
 func TestLoad(t *testing.T) {
 	onRequest(t, "fault-load")
-	lasts := time.Duration(number(t, "MINUTES", 10)) * time.Minute
-	c := newCluster(t, options{limit: lasts + 5*time.Minute})
+	lasts := time.Duration(site.Number(t, "MINUTES", 10)) * time.Minute
+	c := newCluster(t, "", site.Options{Limit: lasts + 5*time.Minute})
 	k := startCheckers(c, 1)
 	// These show every failover, boot of an OSD and eviction.
 	const identities = `capstan fs dump --json; capstan blocklist ls --json; capstan osd dump --json | grep -E '"(up|boot_epoch)"'`
-	before := c.admin.Must(identities)
+	before := c.Admin.Must(identities)
 
 	var spinners []*exec.Cmd
-	for range number(t, "LOAD", 20) {
-		cmd := exec.CommandContext(t.Context(), "sh", "-c", "while :; do :; done", c.admin.Dir) // by which leash finds it
+	for range site.Number(t, "LOAD", 20) {
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", "while :; do :; done", c.Admin.Dir) // by which leash finds it
 		must(t, cmd.Start())
 		spinners = append(spinners, cmd)
 	}
@@ -35,7 +37,7 @@ func TestLoad(t *testing.T) {
 		_ = cmd.Wait() // it was killed
 	}
 
-	if after := c.admin.Must(identities); after != before {
+	if after := c.Admin.Must(identities); after != before {
 		t.Fatalf("a daemon or client was taken for dead. Before:\n%s\nAfter:\n%s", before, after)
 	}
 	t.Logf("%v at load average %s: no failover, no eviction; the longest step took %.1f s",

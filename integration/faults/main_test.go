@@ -3,10 +3,10 @@ package faults
 import (
 	"fmt"
 	"os"
-	"strconv"
 	"testing"
 	"time"
 
+	"github.com/capstan-fs/capstan/integration/internal/site"
 	"github.com/capstan-fs/capstan/integration/leash"
 )
 
@@ -28,20 +28,6 @@ func onRequest(t *testing.T, target string) {
 	}
 }
 
-// number reads a positive number from the environment.
-func number(t *testing.T, name string, otherwise int) int {
-	t.Helper()
-	text := os.Getenv(name)
-	if text == "" {
-		return otherwise
-	}
-	n, err := strconv.Atoi(text)
-	if err != nil || n < 1 {
-		t.Fatalf("%s=%q: want a positive number", name, text)
-	}
-	return n
-}
-
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -49,19 +35,11 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// patience bounds every wait for the cluster to recover.
+// patience bounds the waits for applications to go on.
 const patience = 90 * time.Second
 
 // await repeats check until it returns nil.
 func await(t *testing.T, every time.Duration, check func() error) {
 	t.Helper()
-	for end := time.Now().Add(patience); ; time.Sleep(every) {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatalf("after %v: %v", patience, err)
-		}
-	}
+	site.AwaitFor(t, patience, every, check)
 }

@@ -5,14 +5,12 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-
-	"github.com/capstan-fs/capstan/integration/harness"
 )
 
 // Each checker accepts the local file system, and objects once a synced write is undone.
 func TestCheckersNoticeLostWrites(t *testing.T) {
 	dir := t.TempDir()
-	c := &client{host: host{&harness.Node{Name: "local"}, t}, agent: startAgent(t, dir)}
+	c := &client{agent: startAgent(t, dir), t: t}
 	undo := func(path string, data []byte) { must(t, os.WriteFile(filepath.Join(dir, path), data, 0o644)) }
 	objects := func(what string, err error) {
 		t.Helper()

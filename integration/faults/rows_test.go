@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/integration/internal/site"
 )
 
 var rows = []row{
@@ -29,9 +31,9 @@ var rows = []row{
 }
 
 func killMDS(b *bench) time.Duration {
-	_, holder := b.roles()
+	_, holder := b.Roles()
 	return b.longestPause(func() func() {
-		holder.signal(mdsProcess, syscall.SIGKILL)
+		holder.Signal(site.MDSProcess, syscall.SIGKILL)
 		return nil
 	})
 }
@@ -39,12 +41,12 @@ func killMDS(b *bench) time.Duration {
 // createFiles prepares the cluster of the large rows. The second client keeps the caps.
 func (c *cluster) createFiles() {
 	c.clients[1].Must(fmt.Sprintf("cd mnt && for d in $(seq %d); do mkdir d$d && for f in $(seq 1000); do true >d$d/$f || exit; done; done",
-		number(c.t, "INODES", 1_000_000)/1000))
+		site.Number(c.t, "INODES", 1_000_000)/1000))
 }
 
 func killMDSWithCaps(b *bench) time.Duration {
-	_, holder := b.roles()
-	b.t.Log(b.admin.Must("capstan metrics mds." + holder.Name + " | grep -E '^capstan_mds_(inodes|caps)[{ ]'"))
+	_, holder := b.Roles()
+	b.t.Log(b.Admin.Must("capstan metrics mds." + holder.Name + " | grep -E '^capstan_mds_(inodes|caps)[{ ]'"))
 	return killMDS(b)
 }
 
@@ -56,65 +58,65 @@ func killLargeMDS(b *bench) time.Duration {
 }
 
 func silenceMDS(b *bench) time.Duration {
-	_, holder := b.roles()
-	return b.longestPause(func() func() { return holder.pause(mdsProcess) })
+	_, holder := b.Roles()
+	return b.longestPause(func() func() { return holder.Pause(site.MDSProcess) })
 }
 
 func silenceOSD(b *bench) time.Duration {
-	return b.longestPause(func() func() { return b.servers[b.n%3].pause(osdProcess) })
+	return b.longestPause(func() func() { return b.Servers[b.n%3].Pause(site.OSDProcess) })
 }
 
 func silenceServer(b *bench) time.Duration {
 	s := b.moveRank(false)
-	return b.longestPause(func() func() { return b.isolate(s.host) })
+	return b.longestPause(func() func() { return b.Isolate(s.Host) })
 }
 
 func silenceLeader(b *bench) time.Duration {
 	s := b.moveRank(true)
-	return b.longestPause(func() func() { return b.isolate(s.host) })
+	return b.longestPause(func() func() { return b.Isolate(s.Host) })
 }
 
 // moveRank restarts the holders of rank 0 until it is on the leader's server, or on another.
-func (b *bench) moveRank(toLeader bool) *server {
+func (b *bench) moveRank(toLeader bool) *site.Server {
 	for range 10 {
-		leader, holder := b.roles()
+		leader, holder := b.Roles()
 		if (leader == holder) == toLeader {
 			return holder
 		}
-		holder.stop(syscall.SIGTERM)
-		holder.start()
-		b.awaitHealthy()
+		holder.Stop(syscall.SIGTERM)
+		holder.Start()
+		b.AwaitHealthy()
 	}
 	b.t.Fatal("rank 0 does not move")
 	return nil
 }
 
 func restartOSD(b *bench) time.Duration {
-	s := b.servers[b.n%3]
+	s := b.Servers[b.n%3]
 	return b.longestPause(func() func() {
-		s.signal(osdProcess, syscall.SIGTERM)
+		s.Signal(site.OSDProcess, syscall.SIGTERM)
 		return nil
 	})
 }
 
 func restartServer(b *bench) time.Duration {
-	s := b.servers[b.n%3]
+	s := b.Servers[b.n%3]
 	return b.longestPause(func() func() {
-		s.stop(syscall.SIGTERM)
-		return s.start
+		s.Stop(syscall.SIGTERM)
+		return s.Start
 	})
 }
 
 func restartAll(b *bench) time.Duration {
 	return b.longestPause(func() func() {
-		for _, s := range b.servers {
-			s.signal(anyProcess, syscall.SIGKILL)
+		for _, s := range b.Servers {
+			s.Signal(site.AnyProcess, syscall.SIGKILL)
 		}
-		for _, s := range b.servers {
-			s.awaitEnd(anyProcess)
+		for _, s := range b.Servers {
+			s.AwaitEnd(site.AnyProcess)
 		}
-		for _, s := range b.servers {
-			s.start()
+		for _, s := range b.Servers {
+			s.Start()
 		}
 		return nil
 	})
@@ -130,7 +132,7 @@ func killMount(b *bench) time.Duration {
 	must(b.t, f.writeAt(0, contentOf(path)))
 
 	began := time.Now()
-	victim.signal(mountProcess, syscall.SIGKILL)
+	victim.Signal(site.MountProcess, syscall.SIGKILL)
 	victim.kill()
 	must(b.t, peer.with(path, unix.O_RDWR, flock))
 	must(b.t, verifyFile(peer.agent, path))
@@ -154,7 +156,7 @@ func contestFile(b *bench) time.Duration {
 	for _, path := range paths {
 		must(b.t, victim.with(path, unix.O_WRONLY, func(f file) error { return f.writeAt(0, contentOf(path)) }))
 	}
-	heal := b.isolate(victim.host)
+	heal := b.Isolate(victim.Host)
 	began, theirs := time.Now(), bytes.Repeat([]byte("peer"), 1<<16)
 	must(b.t, peer.put(paths[0], theirs))
 	took := time.Since(began)
@@ -175,7 +177,7 @@ func contestFile(b *bench) time.Duration {
 // returnClient times a busy client from the end of a partition of 10 to 20 s.
 func returnClient(b *bench) time.Duration {
 	w := b.probe(b.clients[0])
-	heal := b.isolate(b.clients[0].host)
+	heal := b.Isolate(b.clients[0].Host)
 	time.Sleep(10*time.Second + rand.N(10*time.Second))
 	heal()
 	began := time.Now()

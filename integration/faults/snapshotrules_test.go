@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/capstan-fs/capstan/integration/internal/site"
 	"github.com/capstan-fs/capstan/integration/internal/sys"
 	"github.com/capstan-fs/capstan/mds"
 )
@@ -21,7 +22,7 @@ import (
 // checkSnapshotRules runs the chain at full speed on two ranks. It adds the changes and faults that
 // matter only at a moment which random faults rarely meet.
 func checkSnapshotRules(t *testing.T) {
-	cl := newCluster(t, options{ranks: 2, settings: `revoke_deadline = "5m"`, limit: 10 * time.Minute})
+	cl := newCluster(t, "", site.Options{Ranks: 2, Settings: `revoke_deadline = "5m"`, Limit: 10 * time.Minute})
 	w := newWorkload(t, 1, time.Millisecond)
 	ch := startChain(cl, w)
 	for range 12 {
@@ -33,7 +34,7 @@ func checkSnapshotRules(t *testing.T) {
 	freezeWithSilentWriter(cl)
 	cl.clients[0].remount()
 	ch.finish(cl, cl.clients[0])
-	cl.admin.Must("capstan fsck")
+	cl.Admin.Must("capstan fsck")
 }
 
 // changeAfterSnapshot overwrites a file that has left the tree (SN5), and one that has stayed open (SN6).
@@ -57,14 +58,14 @@ func changeAfterSnapshot(cl *cluster) {
 // restartRankAfterSnapshot changes files on a rank that knows the last snapshot only from storage (SN3).
 func (ch *chain) restartRankAfterSnapshot(cl *cluster) {
 	must(cl.t, ch.snapshotter(cl.clients[0])(rand.New(rand.NewPCG(1, 0))))
-	addr := cl.awaitHealthy().Ranks[1].Addr
-	i := slices.IndexFunc(cl.servers, func(s *server) bool { return strings.HasPrefix(addr, s.IP+":") })
-	cl.servers[i].signal(mdsProcess, syscall.SIGKILL)
+	addr := cl.AwaitHealthy().Ranks[1].Addr
+	i := slices.IndexFunc(cl.Servers, func(s *site.Server) bool { return strings.HasPrefix(addr, s.IP+":") })
+	cl.Servers[i].Signal(site.MDSProcess, syscall.SIGKILL)
 	for n := range uint64(2 * len(chainFiles)) {
 		must(cl.t, ch.writer(cl.clients[n%2], n%2)(nil))
 	}
-	cl.awaitHealthy()
-	cl.admin.Must("capstan fsck") // which makes the ranks store their directories
+	cl.AwaitHealthy()
+	cl.Admin.Must("capstan fsck") // which makes the ranks store their directories
 }
 
 // freezeWithSilentWriter wants a snapshot to wait for a paused mount (SN6), and updates to go on (SN8). Two
@@ -81,7 +82,7 @@ func freezeWithSilentWriter(cl *cluster) {
 	for n := range 20 {
 		must(t, files[n%2].writeSynced(1<<20, encode(1)))
 	}
-	resume := silent.pause(mountProcess)
+	resume := silent.Pause(site.MountProcess)
 	defer resume()
 	taken := make(chan error, 1)
 	go func() { taken <- live.mkdir("frozen/.snap/s") }()

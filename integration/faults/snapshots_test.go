@@ -48,7 +48,7 @@ func newChain(c *client) *chain {
 func startChain(cl *cluster, w *workload) *chain {
 	c := cl.clients[0]
 	ch := newChain(c)
-	must(c.t, c.do(sys.Call{Verb: sys.Setxattr, Path: "chain/far", To: "ceph.dir.pin", Data: fmt.Append(nil, cl.ranks-1)}))
+	must(c.t, c.do(sys.Call{Verb: sys.Setxattr, Path: "chain/far", To: "ceph.dir.pin", Data: fmt.Append(nil, cl.Ranks-1)}))
 	for i, writer := range cl.clients {
 		w.add("chain", writer, ch.writer(writer, uint64(i)))
 	}
@@ -141,10 +141,10 @@ func (ch *chain) finish(cl *cluster, c *client) {
 			}
 		}
 	}
-	cl.admin.Must("capstan fsck")
+	cl.Admin.Must("capstan fsck")
 	c.Must("rmdir mnt/chain/.snap/*")
 	await(c.t, time.Second, func() error {
-		if left := cl.admin.Must("capstan snap ls"); strings.Contains(left, "/.snap/") {
+		if left := cl.Admin.Must("capstan snap ls"); strings.Contains(left, "/.snap/") {
 			return fmt.Errorf("snapshots are not trimmed:\n%s", left)
 		}
 		return nil

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/integration/internal/site"
 )
 
 // row is a fault whose pause is measured.
@@ -34,7 +36,7 @@ type bench struct {
 // TestFaultTimes is a benchmark: it fails on errors and lost data, never on a time.
 func TestFaultTimes(t *testing.T) {
 	onRequest(t, "fault-times")
-	rounds, ids := number(t, "N", 10), strings.Fields(strings.ReplaceAll(os.Getenv("ROWS"), ",", " "))
+	rounds, ids := site.Number(t, "N", 10), strings.Fields(strings.ReplaceAll(os.Getenv("ROWS"), ",", " "))
 	for _, id := range ids {
 		if !slices.ContainsFunc(rows, func(r row) bool { return r.selected([]string{id}) }) {
 			t.Fatalf("ROWS: there is no row %q", id)
@@ -61,13 +63,13 @@ func TestFaultTimes(t *testing.T) {
 		default:
 			t.Run(r.id, func(t *testing.T) {
 				t.Parallel()
-				run(newCluster(t, options{limit: limit}), i)
+				run(newCluster(t, "", site.Options{Limit: limit}), i)
 			})
 		}
 	}
 	if len(large) > 0 {
 		t.Run("large", func(t *testing.T) {
-			c := newCluster(t, options{settings: `mds_cache_memory = "4GiB"`, limit: limit})
+			c := newCluster(t, "", site.Options{Settings: `mds_cache_memory = "4GiB"`, Limit: limit})
 			c.createFiles()
 			for _, i := range large {
 				run(c, i)
@@ -78,7 +80,7 @@ func TestFaultTimes(t *testing.T) {
 
 func measure(c *cluster, r row, rounds int) (times []time.Duration) {
 	for n := range rounds {
-		c.awaitHealthy()
+		c.AwaitHealthy()
 		took := r.round(&bench{c, n})
 		c.t.Logf("%s round %d: %.2f s", time.Now().Format("15:04:05.000"), n+1, took.Seconds())
 		times = append(times, took)
@@ -142,7 +144,7 @@ func (b *bench) longestPause(inject func() (repair func())) time.Duration {
 	if w.settle(); repair != nil {
 		repair()
 	}
-	b.awaitHealthy()
+	b.AwaitHealthy()
 	w.settle()
 	w.stop()
 	return w.longestStep()

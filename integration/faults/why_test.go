@@ -9,9 +9,11 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/capstan-fs/capstan/integration/internal/site"
 )
 
-// diagnoses has, for each kind of fault, a pattern that `capstan why` must come to match while the
+// diagnoses has, for each kind of site.Fault, a pattern that `capstan why` must come to match while the
 // fault lasts. HOST stands for the name of a victim and ADDR for its address.
 var diagnoses = map[string]string{
 	"kill-mds":     `mds\.HOST at ADDR: does not answer|mds rank 0: has no daemon`,
@@ -30,55 +32,55 @@ var diagnoses = map[string]string{
 }
 
 func TestEveryFaultHasADiagnosis(t *testing.T) {
-	for _, f := range faults {
-		if diagnoses[f.name] == "" {
-			t.Errorf("add to diagnoses what `capstan why` says during %s", f.name)
+	for _, f := range site.Faults {
+		if diagnoses[f.Name] == "" {
+			t.Errorf("add to diagnoses what `capstan why` says during %s", f.Name)
 		}
 	}
-	if len(diagnoses) > len(faults) {
+	if len(diagnoses) > len(site.Faults) {
 		t.Error("a diagnosis belongs to no fault")
 	}
 }
 
 // checkWhy keeps each fault until `capstan why`, on a host that it does not affect, names the victim.
 // There is no standby and nothing restarts a process, so the result does not depend on speed.
-func checkWhy(t *testing.T, seed uint64, kinds []fault) {
+func checkWhy(t *testing.T, seed uint64, kinds []site.Fault) {
 	TestEveryFaultHasADiagnosis(t)
 	t.Logf("to repeat: make faults SEED=%d", seed)
-	cl := newCluster(t, options{disks: true, ranks: 3, limit: time.Duration(5+len(kinds)) * time.Minute})
+	cl := newCluster(t, "", site.Options{Disks: true, Ranks: 3, Limit: time.Duration(5+len(kinds)) * time.Minute})
 	c := cycle{&checkers{workload: newWorkload(t, seed, 0), cluster: cl}, rand.New(rand.NewPCG(seed, 0))}
 	for _, f := range kinds {
 		cl.awaitWhy(regexp.MustCompile(`^nothing waits`))
 		resume := func() {}
-		if strings.HasPrefix(f.name, "kill-") {
+		if strings.HasPrefix(f.Name, "kill-") {
 			resume = cl.pauseSupervisors()
 		}
-		victim, repair := f.inject(c)
-		if f.name == "full-disk" { // only a write finds out
+		victim, repair := f.Inject(c.injector())
+		if f.Name == "full-disk" { // only a write finds out
 			cl.clients[0].Must("dd if=/dev/zero of=mnt/big bs=1M count=64 conv=fsync &")
 		}
-		said := cl.awaitWhy(cl.diagnosis(f.name, victim))
-		t.Logf("%s (%s):\n%s", f.name, victim, said)
-		if strings.Contains(said, "capstan dev") || f.name != "kill-mount" && strings.HasPrefix(said, "nothing waits") {
-			t.Errorf("why misleads during %s", f.name)
+		said := cl.awaitWhy(cl.diagnosis(f.Name, victim))
+		t.Logf("%s (%s):\n%s", f.Name, victim, said)
+		if strings.Contains(said, "capstan dev") || f.Name != "kill-mount" && strings.HasPrefix(said, "nothing waits") {
+			t.Errorf("why misleads during %s", f.Name)
 		}
 		if resume(); repair != nil {
 			repair()
 		}
 		for _, client := range cl.clients {
-			if client.pids(mountProcess) == nil {
+			if client.PIDs(site.MountProcess) == nil {
 				client.remount()
 			}
 		}
-		cl.awaitHealthy()
+		cl.AwaitHealthy()
 	}
 }
 
 // pauseSupervisors keeps the servers from restarting their daemons.
 func (c *cluster) pauseSupervisors() (resume func()) {
 	var resumes []func()
-	for _, s := range c.servers {
-		resumes = append(resumes, s.pause(serverProcess))
+	for _, s := range c.Servers {
+		resumes = append(resumes, s.Pause(site.ServerProcess))
 	}
 	return func() {
 		for _, resume := range resumes {
@@ -89,15 +91,15 @@ func (c *cluster) pauseSupervisors() (resume func()) {
 
 // diagnosis fills in the pattern of a fault with each host that the description of its victim names.
 func (c *cluster) diagnosis(fault, victim string) *regexp.Regexp {
-	var hosts []host
-	for _, s := range c.servers {
-		hosts = append(hosts, s.host)
+	var hosts []site.Host
+	for _, s := range c.Servers {
+		hosts = append(hosts, s.Host)
 	}
 	for _, cl := range c.clients {
-		hosts = append(hosts, cl.host)
+		hosts = append(hosts, cl.Host)
 	}
 	var patterns []string
-	for _, h := range slices.DeleteFunc(hosts, func(h host) bool { return !strings.Contains(victim, h.Name) && victim != "all servers" }) {
+	for _, h := range slices.DeleteFunc(hosts, func(h site.Host) bool { return !strings.Contains(victim, h.Name) && victim != "all servers" }) {
 		fill := strings.NewReplacer("HOST", h.Name, "ADDR", regexp.QuoteMeta(h.IP)+`:\d+`, "MOUNT", regexp.QuoteMeta(h.Dir+"/mnt"))
 		patterns = append(patterns, "(?:"+fill.Replace(diagnoses[fault])+")")
 	}
@@ -110,7 +112,7 @@ func (c *cluster) diagnosis(fault, victim string) *regexp.Regexp {
 func (c *cluster) awaitWhy(want *regexp.Regexp) (said string) {
 	c.t.Helper()
 	await(c.t, 500*time.Millisecond, func() (err error) {
-		if said, err = c.admin.Run("capstan why"); !want.MatchString(said) {
+		if said, err = c.Admin.Run("capstan why"); !want.MatchString(said) {
 			return errors.Join(err, fmt.Errorf("why does not match %s:\n%s", want, said))
 		}
 		return nil

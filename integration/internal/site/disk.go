@@ -1,4 +1,4 @@
-package faults
+package site
 
 import (
 	"errors"
@@ -14,11 +14,11 @@ import (
 
 // disk is an ext4 file system on a loop device, with all files of a server.
 type disk struct {
-	host
+	Host
 	dir string
 }
 
-func newDisk(h host) *disk {
+func newDisk(h Host) *disk {
 	harness.Need(h.t, "mkfs.ext4")
 	d := &disk{h, filepath.Join(h.Dir, "var")}
 	d.Must("mkdir var && mkfs.ext4 -q -m 0 -b 4096 -E lazy_itable_init,lazy_journal_init disk.img 2G")
@@ -41,7 +41,7 @@ func (d *disk) losePower() {
 	dir, err := os.Open(d.dir)
 	must(d.t, errors.Join(err, os.WriteFile(unsynced, []byte("data"), 0o644)))
 	must(d.t, errors.Join(unix.IoctlSetPointerInt(int(dir.Fd()), iocShutdown, noLogFlush), dir.Close()))
-	await(d.t, 20*time.Millisecond, func() error { return unix.Unmount(d.dir, 0) })
+	Await(d.t, 20*time.Millisecond, func() error { return unix.Unmount(d.dir, 0) })
 	d.mount()
 	if data, _ := os.ReadFile(unsynced); len(data) > 0 { // mostly there is no such file
 		d.t.Fatal("the power loss kept an unsynced write")

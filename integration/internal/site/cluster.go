@@ -1,0 +1,111 @@
+package site
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+	"time"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/leash"
+)
+
+const dirFlag = " --dir $PWD/var/lib/capstan"
+
+// Cluster is set up as in the install guide, so it admits only hosts that have a key.
+type Cluster struct {
+	LAN     *harness.LAN
+	Admin   *harness.Node // runs commands, and suffers no fault
+	Servers []*Server
+	Clients []*Client
+	Ranks   int
+
+	t    *testing.T
+	join string // the command that gives a host its key
+}
+
+// Options describe a cluster.
+type Options struct {
+	Disks    bool // that can fill up and lose power
+	Ranks    int
+	OSDSize  string // 1GiB unless set
+	Settings string // lines for the servers' configuration
+	Founding string // a command for the first server, before the others join
+	Limit    time.Duration
+}
+
+// New starts a healthy cluster without clients, which ends with the test.
+func New(t *testing.T, o Options) *Cluster {
+	harness.Need(t, "nft")
+	c := &Cluster{t: t, LAN: harness.NewLAN(t), Ranks: 1}
+	leash.Hold(t, o.Limit, nil)
+	t.Cleanup(c.saveLogs)
+	for range 3 {
+		c.addServer(o)
+	}
+	c.Admin = c.LAN.Add("admin")
+	c.Admin.Must("mkdir -p var/lib/capstan && cp " + c.Servers[0].Dir + "/var/lib/capstan/capstan.conf $CAPSTAN_CONF")
+	c.AwaitHealthy()
+	if o.Ranks > 1 {
+		c.Ranks = o.Ranks
+		c.Admin.Must(fmt.Sprint("capstan fs set ranks ", o.Ranks))
+		c.AwaitHealthy()
+	}
+	return c
+}
+
+func (c *Cluster) addServer(o Options) {
+	node := c.LAN.Add(fmt.Sprint("node", len(c.Servers)+1))
+	s := &Server{Host: Host{node, c.t}, osdSize: cmp.Or(o.OSDSize, "1GiB")}
+	c.Servers = append(c.Servers, s)
+	if o.Disks {
+		s.disk = newDisk(s.Host)
+	}
+	if c.join == "" {
+		said := s.Must("capstan init --advertise " + s.IP + dirFlag)
+		c.join = "capstan join " + regexp.MustCompile(`capstan1-\S+`).FindString(said) + dirFlag
+	} else {
+		s.Must(c.join)
+	}
+	s.Must(fmt.Sprintf("echo '%s' >>$CAPSTAN_CONF && sync -f $CAPSTAN_CONF", o.Settings))
+	s.Start()
+	if len(c.Servers) == 1 && o.Founding != "" {
+		Await(c.t, 200*time.Millisecond, func() error { return Shell(s.Node, o.Founding) })
+	}
+}
+
+// AddClient joins a host and mounts with program, which is "capstan" or the path of a release.
+func (c *Cluster) AddClient(program, mountFlags string) *Client {
+	node := c.LAN.Add(fmt.Sprint("client", len(c.Clients)+1))
+	client := &Client{Host: Host{node, c.t}, program: program, flags: mountFlags}
+	c.Clients = append(c.Clients, client)
+	client.Must(c.join + " --client")
+	client.Mount()
+	return client
+}
+
+// Isolate cuts a host off from all others.
+func (c *Cluster) Isolate(h Host) (heal func()) {
+	c.LAN.Partition(harness.Isolation(h.Node)...)
+	return c.LAN.Heal
+}
+
+// saveLogs copies the hosts' logs into the directory $LOGS.
+func (c *Cluster) saveLogs() {
+	dir := os.Getenv("LOGS")
+	if dir == "" {
+		return
+	}
+	dir = filepath.Join(dir, c.t.Name())
+	must(c.t, os.MkdirAll(dir, 0o755))
+	save := func(h Host) { must(c.t, os.WriteFile(filepath.Join(dir, h.Name), []byte(h.Log()), 0o644)) }
+	for _, s := range c.Servers {
+		save(s.Host)
+	}
+	for _, cl := range c.Clients {
+		save(cl.Host)
+	}
+}

@@ -1,0 +1,155 @@
+package site
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+)
+
+// Injector chooses the victims of faults.
+type Injector struct {
+	Cluster *Cluster
+	Rand    *rand.Rand
+	Warn    func(Harm) // is called before a fault that applications may notice
+}
+
+// Harm is what a fault may do to applications, besides making them wait.
+type Harm struct {
+	Victim *Client // its calls may fail, and it may be evicted
+	Full   bool    // calls may fail with ENOSPC
+}
+
+// Fault is a kind of fault. Inject returns its victim, and its repair unless a supervisor does that.
+type Fault struct {
+	Name   string
+	Inject func(Injector) (victim string, repair func())
+}
+
+// Faults lists the kinds of fault. None of them destroys more than the redundancy covers.
+var Faults = []Fault{
+	{"kill-mds", func(c Injector) (string, func()) { return c.kill(c.holder().Host, MDSProcess) }},
+	{"kill-osd", func(c Injector) (string, func()) { return c.kill(c.server().Host, OSDProcess) }},
+	{"kill-monitor", func(c Injector) (string, func()) { return c.kill(c.leader().Host, MonProcess) }},
+	{"kill-mount", func(c Injector) (string, func()) { return c.kill(c.client().Host, MountProcess) }},
+	{"stop-server", func(c Injector) (string, func()) {
+		s, sig := c.server(), pick(c, syscall.SIGTERM, syscall.SIGKILL)
+		s.Stop(sig)
+		return fmt.Sprintf("%s, %v", s.Name, sig), s.Start
+	}},
+	{"pause-daemon", func(c Injector) (string, func()) {
+		s, process := c.server(), pick(c, MonProcess, OSDProcess, MDSProcess)
+		return process + "on " + s.Name, s.Pause(process)
+	}},
+	{"pause-server", func(c Injector) (string, func()) {
+		s := c.server()
+		return s.Name, s.Pause(AnyProcess)
+	}},
+	{"partition", func(c Injector) (string, func()) {
+		s := c.server()
+		if other := c.other(s); c.Rand.IntN(2) == 0 {
+			c.Cluster.LAN.Partition(harness.Path{From: s.Node, To: other.Node}, harness.Path{From: other.Node, To: s.Node})
+			return s.Name + " from " + other.Name, c.Cluster.LAN.Heal
+		}
+		return s.Name, c.Cluster.Isolate(s.Host)
+	}},
+	{"one-way", func(c Injector) (string, func()) {
+		s := c.server()
+		p := pick(c, harness.Path{From: s.Node}, harness.Path{To: s.Node}, harness.Path{From: s.Node, To: c.other(s).Node})
+		c.Cluster.LAN.Partition(p)
+		return nameOf(p.From) + " to " + nameOf(p.To), c.Cluster.LAN.Heal
+	}},
+	{"cut-client", func(c Injector) (string, func()) {
+		cl := c.client()
+		if c.Rand.IntN(3) == 0 {
+			return cl.Name + ", paused", cl.Pause(MountProcess)
+		}
+		return cl.Name, c.Cluster.Isolate(cl.Host)
+	}},
+	{"full-disk", func(c Injector) (string, func()) {
+		c.Warn(Harm{Full: true})
+		s := c.server()
+		return s.Name, s.disk.fill()
+	}},
+	{"power-loss", func(c Injector) (string, func()) {
+		s := c.server()
+		return s.Name, c.powerOff(s)
+	}},
+	{"blackout", func(c Injector) (string, func()) { return "all servers", c.powerOff(c.Cluster.Servers...) }},
+}
+
+func pick[T any](c Injector, among ...T) T { return among[c.Rand.IntN(len(among))] }
+
+func nameOf(h *harness.Node) string {
+	if h == nil {
+		return "all"
+	}
+	return h.Name
+}
+
+func (c Injector) server() *Server { return pick(c, c.Cluster.Servers...) }
+
+func (c Injector) other(s *Server) *Server {
+	return pick(c, slices.DeleteFunc(slices.Clone(c.Cluster.Servers), func(o *Server) bool { return o == s })...)
+}
+
+func (c Injector) leader() *Server {
+	s, _ := c.Cluster.Roles()
+	return s
+}
+
+func (c Injector) holder() *Server {
+	_, s := c.Cluster.Roles()
+	return s
+}
+
+// client picks a victim. Its applications may see errors, and no others.
+func (c Injector) client() *Client {
+	victim := pick(c, c.Cluster.Clients...)
+	c.Warn(Harm{Victim: victim})
+	return victim
+}
+
+func (Injector) kill(h Host, process string) (string, func()) {
+	h.Signal(process, syscall.SIGKILL)
+	return h.Name, nil
+}
+
+// powerOff isolates the servers first, so that their peers see silence and no reset.
+func (c Injector) powerOff(servers ...*Server) (powerOn func()) {
+	var paths []harness.Path
+	for _, s := range servers {
+		paths = append(paths, harness.Isolation(s.Node)...)
+	}
+	c.Cluster.LAN.Partition(paths...)
+	for _, s := range servers {
+		s.Signal(AnyProcess, syscall.SIGKILL)
+	}
+	for _, s := range servers {
+		s.AwaitEnd(AnyProcess)
+		s.disk.losePower()
+		s.Must("ss --kill --tcp --all >/dev/null") // a reboot forgets the sockets too
+	}
+	return func() {
+		c.Cluster.LAN.Heal()
+		for _, s := range servers {
+			s.Start()
+		}
+	}
+}
+
+// Duration says how long a fault lasts. It is mostly short, often longer than the daemons' leases,
+// and with long now and then longer than revoke_deadline.
+func (c Injector) Duration(long bool) time.Duration {
+	from, spread := 200*time.Millisecond, 1500*time.Millisecond
+	switch n := c.Rand.IntN(16); {
+	case n == 0 && long:
+		from = 11 * time.Second
+	case n < 7:
+		from = 3500 * time.Millisecond
+	}
+	return from + time.Duration(c.Rand.Int64N(int64(spread)))
+}

@@ -1,0 +1,132 @@
+package site
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+)
+
+// Parts of the command lines of a host's processes.
+const (
+	AnyProcess    = ""
+	ServerProcess = "capstan server "
+	MonProcess    = "capstan mon "
+	OSDProcess    = "capstan osd "
+	MDSProcess    = "capstan mds "
+	MountProcess  = "capstan mount "
+)
+
+// Host is a machine of the site.
+type Host struct {
+	*harness.Node
+	t *testing.T
+}
+
+// Shell runs a command on a host. Its error includes the output. Any goroutine may call it.
+func Shell(on *harness.Node, command string) error {
+	if out, err := on.Run(command); err != nil {
+		return fmt.Errorf("%s# %s: %w\n%s", on.Name, command, err, out)
+	}
+	return nil
+}
+
+// PIDs lists the processes whose command line contains process.
+func (h Host) PIDs(process string) (pids []int) {
+	for pid, line := range h.Processes() {
+		if strings.Contains(line, process) {
+			pids = append(pids, pid)
+		}
+	}
+	return pids
+}
+
+// Signal waits for a process that matches, since a supervisor may be about to restart it.
+func (h Host) Signal(process string, sig syscall.Signal) (pids []int) {
+	h.t.Helper()
+	Await(h.t, 50*time.Millisecond, func() error {
+		pids = h.PIDs(process)
+		if pids == nil {
+			return fmt.Errorf("%s has no process %q", h.Name, process)
+		}
+		return nil
+	})
+	h.send(pids, sig)
+	return pids
+}
+
+func (h Host) send(pids []int, sig syscall.Signal) {
+	for _, pid := range pids {
+		if err := syscall.Kill(pid, sig); !errors.Is(err, syscall.ESRCH) {
+			must(h.t, err)
+		}
+	}
+}
+
+// Pause stops the processes that match.
+func (h Host) Pause(process string) (resume func()) {
+	pids := h.Signal(process, syscall.SIGSTOP)
+	return func() { h.send(pids, syscall.SIGCONT) }
+}
+
+// AwaitEnd waits until no process matches.
+func (h Host) AwaitEnd(process string) {
+	h.t.Helper()
+	Await(h.t, 20*time.Millisecond, func() error {
+		if pids := h.PIDs(process); pids != nil {
+			return fmt.Errorf("%s still runs %v", h.Name, pids)
+		}
+		return nil
+	})
+}
+
+// Server runs a monitor, an OSD and an MDS under `capstan server`.
+type Server struct {
+	Host
+	disk    *disk // nil: its files are in the test's directory
+	osdSize string
+}
+
+// Start starts the supervisor.
+func (s *Server) Start() { s.Must("capstan server --osd-size " + s.osdSize + dirFlag + " &") }
+
+// Stop sends sig to the supervisor, and waits until the daemons have ended too.
+func (s *Server) Stop(sig syscall.Signal) {
+	s.Signal(ServerProcess, sig)
+	s.AwaitEnd(AnyProcess)
+}
+
+// Client is a host with one mount.
+type Client struct {
+	Host
+	program string // that mounts
+	flags   string
+}
+
+// Mountpoint is an absolute path, which is valid on every host.
+func (c *Client) Mountpoint() string { return filepath.Join(c.Dir, "mnt") }
+
+// Mount starts the mount process, and waits for the mount.
+func (c *Client) Mount() {
+	c.Must(c.program + " mount --foreground $PWD/mnt " + c.flags + " &")
+	Await(c.t, 50*time.Millisecond, func() error {
+		_, err := c.Run("grep -q \" $PWD/mnt \" /proc/self/mounts")
+		return err
+	})
+}
+
+// Unmount waits until the mount is no longer busy, and until its processes have ended.
+func (c *Client) Unmount() {
+	Await(c.t, 50*time.Millisecond, func() error { return Shell(c.Node, "capstan umount $PWD/mnt") })
+	c.AwaitEnd(AnyProcess)
+}
+
+// TakeOver replaces the mount's process. After an error, the old one still serves.
+func (c *Client) TakeOver() error {
+	return Shell(c.Node, c.program+" mount --takeover $PWD/mnt >>log 2>&1")
+}

@@ -1,0 +1,71 @@
+package site
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/capstan-fs/capstan/internal/app/cluster/health"
+)
+
+// AwaitStatus polls `capstan status` until ok accepts it.
+func (c *Cluster) AwaitStatus(what string, ok func(health.Status) bool) (s health.Status) {
+	c.t.Helper()
+	Await(c.t, 300*time.Millisecond, func() error {
+		out, err := c.Admin.Run("capstan status --json 2>status.log")
+		s = health.Status{}
+		if json.Unmarshal([]byte(out), &s) != nil || !ok(s) {
+			return fmt.Errorf("waiting for %s (%v):\n%s", what, err, out)
+		}
+		return nil
+	})
+	return s
+}
+
+// AwaitHealthy waits until every daemon runs and every PG is clean.
+func (c *Cluster) AwaitHealthy() health.Status {
+	c.t.Helper()
+	return c.AwaitStatus("health ok", func(s health.Status) bool {
+		c.releaseFlapping(s)
+		// With a rank on each server there is no standby, on purpose.
+		unwell := slices.ContainsFunc(s.Warnings, func(w health.Warning) bool { return w.Code != "STANDBYS_TOO_FEW" || c.Ranks < 3 })
+		return !unwell && len(s.Mons) == 3 && len(s.OSDs) == 3 && len(s.Ranks) == c.Ranks &&
+			len(s.Standbys) == 3-c.Ranks && s.PGs.Filling == 0 && s.Growing == nil
+	})
+}
+
+// releaseFlapping restarts an OSD that the monitors keep down for minutes because it fell silent
+// too often.
+func (c *Cluster) releaseFlapping(status health.Status) {
+	for _, s := range c.Servers {
+		down := func(o health.OSDStatus) bool { return !o.Up && strings.HasPrefix(o.Addr, s.IP+":") }
+		if !slices.ContainsFunc(status.OSDs, down) {
+			continue
+		}
+		if log := s.Log(); strings.LastIndex(log, "kept down for") > strings.LastIndex(log, "started") {
+			s.send(s.PIDs(OSDProcess), syscall.SIGTERM)
+		}
+	}
+}
+
+// Roles returns the servers of the monitors' leader and of rank 0.
+func (c *Cluster) Roles() (leader, holder *Server) {
+	c.t.Helper()
+	c.AwaitStatus("a leader and rank 0", func(status health.Status) bool {
+		leader, holder = nil, nil
+		for _, s := range c.Servers {
+			here := func(addr string) bool { return strings.HasPrefix(addr, s.IP+":") }
+			if slices.ContainsFunc(status.Mons, func(m health.MonStatus) bool { return m.State == "leads" && here(m.Addr) }) {
+				leader = s
+			}
+			if len(status.Ranks) > 0 && here(status.Ranks[0].Addr) {
+				holder = s
+			}
+		}
+		return leader != nil && holder != nil
+	})
+	return leader, holder
+}
