@@ -10,13 +10,15 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/integration/internal/filetree"
 )
 
 // call is a step that a worker is executing.
 type call struct {
 	*worker
-	step
-	result
+	Step
+	Result
 }
 
 const cwd = unix.AT_FDCWD
@@ -35,6 +37,7 @@ var calls = map[string]func(*call) error{
 	"readdir":  (*call).readdir,
 	"chdir":    func(c *call) error { return unix.Chdir(c.path()) },
 	"getcwd":   (*call).getcwd,
+	"tree":     (*call).tree,
 
 	"lstat":       func(c *call) error { return c.statx(cwd, c.path()) },
 	"fstat":       func(c *call) error { return c.statx(c.fd(), "") },
@@ -61,6 +64,7 @@ var calls = map[string]func(*call) error{
 	"ftruncate":    func(c *call) error { return unix.Ftruncate(c.fd(), c.Off) },
 	"fallocate":    func(c *call) error { return unix.Fallocate(c.fd(), uint32(c.Flags), c.Off, c.Len) },
 	"fsync":        func(c *call) error { return unix.Fsync(c.fd()) },
+	"drop-cache":   func(c *call) error { return unix.Fadvise(c.fd(), 0, 0, unix.FADV_DONTNEED) },
 
 	"mmap":   (*call).mmap,
 	"munmap": func(c *call) error { return c.unmap() },
@@ -68,6 +72,10 @@ var calls = map[string]func(*call) error{
 	"load":   func(c *call) error { return c.touch(func(m []byte) { c.Text = runs(m) }) },
 	"store":  func(c *call) error { return c.touch(func(m []byte) { copy(m, c.data()) }) },
 	"stores": (*call).stores,
+
+	"spin":      (*call).spin,
+	"rounds":    (*call).rounds,
+	"stop-spin": (*call).stopSpin,
 
 	"flock":     (*call).flock,
 	"setlk":     func(c *call) error { return c.fcntl(unix.F_SETLK) },
@@ -90,6 +98,11 @@ func (c *call) fd() int {
 func (c *call) readdir() error {
 	entries, err := os.ReadDir(c.path())
 	c.Text = fmt.Sprint(entries)
+	return err
+}
+
+func (c *call) tree() (err error) {
+	c.Tree, err = filetree.Read(c.path())
 	return err
 }
 
@@ -147,6 +160,7 @@ func (c *call) wrote(n int, err error) error {
 	if err != nil {
 		return err
 	}
+	c.Count = int64(n)
 	c.Text = fmt.Sprint(n, " bytes ")
 	if flags, err := unix.FcntlInt(uintptr(c.fd()), unix.F_GETFL, 0); err != nil || flags&unix.O_APPEND != 0 {
 		return err
@@ -171,7 +185,8 @@ func (c *call) seek(whence int) error {
 func (c *call) pread() error {
 	buf := make([]byte, c.Len)
 	n, err := unix.Pread(c.fd(), buf, c.Off)
-	c.Text = runs(buf[:max(n, 0)])
+	c.Count = int64(max(n, 0))
+	c.Text = runs(buf[:c.Count])
 	return err
 }
 

@@ -120,7 +120,7 @@ func (t trace) stepAt(ts unix.StatxTimestamp) int {
 	if ns <= t.began {
 		return -1
 	}
-	return slices.IndexFunc(t.results, func(r result) bool { return ns <= r.ended })
+	return slices.IndexFunc(t.results, func(r Result) bool { return ns <= r.ended })
 }
 
 func (t trace) describe(ts unix.StatxTimestamp) string {

@@ -7,5 +7,7 @@
 // processes, which belong to different users and mounts. Two steps may race; then the mounts must
 // match the local results for one of the two orders.
 //
+// Other tests can run steps of their own with a Process.
+//
 // Start at profiles.go for what is tried, and at compare.go for what may differ.
 package differ

@@ -6,28 +6,28 @@ import "golang.org/x/sys/unix"
 func (g *generator) locks() {
 	kinds := pick(g, []string{"flock"}, []string{"ofd-setlk"}, []string{"setlk"}, []string{"flock", "setlk", "ofd-setlk"})
 	actors := []actor{0, 1, 2}
-	reopen := func(fd int) step { return open(fd, pick(g, "f", "g"), unix.O_RDWR, 0) }
+	reopen := func(fd int) Step { return open(fd, pick(g, "f", "g"), unix.O_RDWR, 0) }
 	g.create(rootA, "f", 0o666)
-	g.add(rootA, step{Op: "link", Path: "f", Arg: "g"})
+	g.add(rootA, Step{Op: "link", Path: "f", Arg: "g"})
 	for _, a := range actors {
 		g.add(a, reopen(1), reopen(2))
 	}
 	for range 80 {
 		a := pick(g, actors...)
-		lock := step{Op: pick(g, kinds...), FD: pick(g, 1, 1, 2), Flags: pick(g, unix.F_RDLCK, unix.F_WRLCK, unix.F_WRLCK)}
+		lock := Step{Op: pick(g, kinds...), FD: pick(g, 1, 1, 2), Flags: pick(g, unix.F_RDLCK, unix.F_WRLCK, unix.F_WRLCK)}
 		if lock.Op != "flock" {
 			lock.Off, lock.Len = g.Int64N(6), g.Int64N(4)
 		}
 		switch g.IntN(8) {
 		case 0, 1: // the close must release the lock before it returns
-			g.add(a, lock, step{Op: "close", FD: lock.FD})
+			g.add(a, lock, Step{Op: "close", FD: lock.FD})
 			g.add((a+1)%3, lock)
 			g.add(a, reopen(lock.FD))
 			continue
 		case 2: // and must not touch the lock of the next open
 			g.add(a, lock, reopen(lock.FD))
 		case 3:
-			g.add(pick(g, actors...), step{Op: "dup-close", FD: lock.FD})
+			g.add(pick(g, actors...), Step{Op: "dup-close", FD: lock.FD})
 		case 4, 5:
 			lock.Flags = unix.F_UNLCK
 		case 6:
@@ -41,8 +41,8 @@ func (g *generator) locks() {
 func (g *generator) waiter() {
 	cast := g.Perm(len(identities))
 	holder, waiter, third := actor(cast[0]), actor(cast[1]), actor(cast[2])
-	lock := func(op string, kind int, off, length int64) step {
-		return step{Op: op, FD: 1, Flags: kind, Off: off, Len: length}
+	lock := func(op string, kind int, off, length int64) Step {
+		return Step{Op: op, FD: 1, Flags: kind, Off: off, Len: length}
 	}
 	g.create(rootA, "f", 0o666)
 	for _, a := range []actor{holder, waiter, third} {
@@ -58,7 +58,7 @@ func (g *generator) waiter() {
 		g.add(third, lock(pick(g, "setlk", "getlk"), kind, off, 1), lock("setlk", unix.F_UNLCK, off, 1))
 		g.add(holder, lock(pick(g, "setlk", "setlkw"), kind, off+1, 1), lock("setlk", unix.F_UNLCK, off+1, 1))
 	}
-	g.add(holder, pick(g, lock("setlk", unix.F_UNLCK, 0, 0), step{Op: "close", FD: 1}, step{Op: "dup-close", FD: 1}))
+	g.add(holder, pick(g, lock("setlk", unix.F_UNLCK, 0, 0), Step{Op: "close", FD: 1}, Step{Op: "dup-close", FD: 1}))
 	g.add(waiter, lock("getlk", unix.F_WRLCK, 0, 0))
 	g.add(third, lock("setlk", unix.F_RDLCK, g.Int64N(5), 1))
 }

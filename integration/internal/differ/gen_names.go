@@ -11,7 +11,7 @@ func (g *generator) names() {
 	files := []string{"a", "b", "d/a", "d/b", "e/a", "d/e/a"}
 	dirs := []string{"d", "e", "d/e"}
 	for _, dir := range dirs {
-		g.add(g.root(), step{Op: "mkdir", Path: dir, Mode: 0o777})
+		g.add(g.root(), Step{Op: "mkdir", Path: dir, Mode: 0o777})
 	}
 	g.create(g.root(), "a", 0o644)
 	g.create(g.root(), "d/a", 0o644)
@@ -22,21 +22,21 @@ func (g *generator) names() {
 		}
 		g.add(g.root(), pick(g,
 			open(1, to, unix.O_RDWR|unix.O_CREAT|pick(g, 0, unix.O_EXCL, unix.O_TRUNC, unix.O_NOFOLLOW), 0o644),
-			step{Op: "write", FD: 1, Len: 5, Fill: g.fill()},
-			step{Op: "link", Path: from, Arg: to},
-			step{Op: "link", Path: to, Arg: from},
-			step{Op: "rename", Path: from, Arg: to},
-			step{Op: "rename", Path: from, Arg: to, Flags: pick(g, unix.RENAME_NOREPLACE, unix.RENAME_EXCHANGE)},
-			step{Op: "unlink", Path: from},
-			step{Op: pick(g, "mkdir", "rmdir"), Path: dir, Mode: 0o755},
-			pick(g, g.utimes(from), step{Op: "symlink", Path: to, Arg: pick(g, "a", "b", "e")},
-				step{Op: "mknod", Path: to, Mode: unix.S_IFSOCK | 0o644}),
+			Step{Op: "write", FD: 1, Len: 5, Fill: g.fill()},
+			Step{Op: "link", Path: from, Arg: to},
+			Step{Op: "link", Path: to, Arg: from},
+			Step{Op: "rename", Path: from, Arg: to},
+			Step{Op: "rename", Path: from, Arg: to, Flags: pick(g, unix.RENAME_NOREPLACE, unix.RENAME_EXCHANGE)},
+			Step{Op: "unlink", Path: from},
+			Step{Op: pick(g, "mkdir", "rmdir"), Path: dir, Mode: 0o755},
+			pick(g, g.utimes(from), Step{Op: "symlink", Path: to, Arg: pick(g, "a", "b", "e")},
+				Step{Op: "mknod", Path: to, Mode: unix.S_IFSOCK | 0o644}),
 		))
-		g.add(g.root(), pick(g, g.lstat(from), g.lstat(to), g.lstat(dir), g.lstat("."), step{Op: "fstat", FD: 1},
-			step{Op: "readdir", Path: pick(g, dir, ".")}, step{Op: pick(g, "readlink", "contents"), Path: to}))
+		g.add(g.root(), pick(g, g.lstat(from), g.lstat(to), g.lstat(dir), g.lstat("."), Step{Op: "fstat", FD: 1},
+			Step{Op: "readdir", Path: pick(g, dir, ".")}, Step{Op: pick(g, "readlink", "contents"), Path: to}))
 	}
 	// Nothing opens the device.
-	g.add(g.root(), step{Op: "mknod", Path: "device", Mode: unix.S_IFCHR, Off: g.Int64N(1 << 30)})
+	g.add(g.root(), Step{Op: "mknod", Path: "device", Mode: unix.S_IFCHR, Off: g.Int64N(1 << 30)})
 	g.add(g.root(), g.lstat("device"))
 	g.inspect(files...)
 }
@@ -49,62 +49,62 @@ func (g *generator) permissions() {
 		return pick[uint32](g, 0, 0o2000, 0o4000, 0o6000) | pick[uint32](g, 0o600, 0o660, 0o666, 0o666, 0o755, 0o777)
 	}
 	dirMode := func() uint32 { return pick[uint32](g, 0o777, 0o1777, 0o2777, 0o3777, 0o2775) }
-	chown := func(path string) step {
-		return step{Op: "chown", Path: path, UID: pick(g, -1, user1, user1, user3), GID: pick(g, -1, user1, user2, sharedGroup)}
+	chown := func(path string) Step {
+		return Step{Op: "chown", Path: path, UID: pick(g, -1, user1, user1, user3), GID: pick(g, -1, user1, user2, sharedGroup)}
 	}
-	g.add(g.root(), step{Op: "mkdir", Path: "d"}, chown("d"), step{Op: "chmod", Path: "d", Mode: dirMode()})
+	g.add(g.root(), Step{Op: "mkdir", Path: "d"}, chown("d"), Step{Op: "chmod", Path: "d", Mode: dirMode()})
 	for range 30 {
 		a, path, other := g.anyone(), pick(g, "d/a", "d/b"), pick(g, "d/a", "d/b", "c")
 		if g.oneIn(3) {
-			g.add(g.root(), step{Op: "mknod", Path: path, Mode: unix.S_IFREG}, chown(path), step{Op: "chmod", Path: path, Mode: mode()})
+			g.add(g.root(), Step{Op: "mknod", Path: path, Mode: unix.S_IFREG}, chown(path), Step{Op: "chmod", Path: path, Mode: mode()})
 		}
 		switch g.IntN(7) {
 		case 0, 1:
 			g.add(a, open(1, path, pick(g, unix.O_WRONLY, unix.O_RDWR)|pick(g, 0, unix.O_CREAT, unix.O_TRUNC), mode()))
 			if g.oneIn(3) {
-				g.add(g.root(), step{Op: "chmod", Path: path, Mode: mode()})
+				g.add(g.root(), Step{Op: "chmod", Path: path, Mode: mode()})
 			}
-			g.add(a, step{Op: pick(g, "pwrite", "ftruncate", "fallocate"), FD: 1, Off: g.Int64N(9000), Len: 10, Fill: g.fill()})
+			g.add(a, Step{Op: pick(g, "pwrite", "ftruncate", "fallocate"), FD: 1, Off: g.Int64N(9000), Len: 10, Fill: g.fill()})
 		case 2:
-			g.add(a, step{Op: "setxattr", Path: path, Arg: access, Value: g.acl()})
+			g.add(a, Step{Op: "setxattr", Path: path, Arg: access, Value: g.acl()})
 		case 3:
-			g.add(a, pick(g, chown(path), g.utimes(path), step{Op: "chmod", Path: path, Mode: mode()},
-				step{Op: "truncate", Path: path, Off: g.Int64N(9000)}))
+			g.add(a, pick(g, chown(path), g.utimes(path), Step{Op: "chmod", Path: path, Mode: mode()},
+				Step{Op: "truncate", Path: path, Off: g.Int64N(9000)}))
 		case 4:
-			g.add(a, pick(g, step{Op: "unlink", Path: path}, step{Op: pick(g, "rename", "link"), Path: path, Arg: other}))
+			g.add(a, pick(g, Step{Op: "unlink", Path: path}, Step{Op: pick(g, "rename", "link"), Path: path, Arg: other}))
 		case 5:
-			g.add(a, pick(g, step{Op: "removexattr", Path: path, Arg: pick(g, access, "user.x")},
-				step{Op: "setxattr", Path: path, Arg: "user.x", Value: []byte{g.fill()}, Flags: g.IntN(3)}))
+			g.add(a, pick(g, Step{Op: "removexattr", Path: path, Arg: pick(g, access, "user.x")},
+				Step{Op: "setxattr", Path: path, Arg: "user.x", Value: []byte{g.fill()}, Flags: g.IntN(3)}))
 		case 6:
-			g.add(a, pick(g, step{Op: "chmod", Path: "d", Mode: dirMode()},
-				step{Op: "setxattr", Path: "d", Arg: pick(g, access, inherited, inherited), Value: g.acl()}))
+			g.add(a, pick(g, Step{Op: "chmod", Path: "d", Mode: dirMode()},
+				Step{Op: "setxattr", Path: "d", Arg: pick(g, access, inherited, inherited), Value: g.acl()}))
 			path = "d/sub"
-			g.add(g.anyone(), step{Op: "rmdir", Path: path}, step{Op: "mkdir", Path: path, Mode: dirMode()})
+			g.add(g.anyone(), Step{Op: "rmdir", Path: path}, Step{Op: "mkdir", Path: path, Mode: dirMode()})
 		}
 		g.add(g.root(), g.lstat(path))
-		g.add(g.anyone(), pick(g, step{Op: "xattrs", Path: path}, step{Op: "contents", Path: path},
-			step{Op: "access", Path: path, Mode: 1 + g.Uint32N(7)}))
+		g.add(g.anyone(), pick(g, Step{Op: "xattrs", Path: path}, Step{Op: "contents", Path: path},
+			Step{Op: "access", Path: path, Mode: 1 + g.Uint32N(7)}))
 	}
 }
 
 // race has two processes use the name n at the same moment.
 func (g *generator) race() {
 	pair := pick(g, [2]actor{2, 3}, [2]actor{3, 4}, [2]actor{4, 5}, [2]actor{3, 2}, [2]actor{2, 5}, [2]actor{2, 4}, [2]actor{0, 3})
-	g.add(g.root(), step{Op: "chmod", Path: ".", Mode: pick[uint32](g, 0o777, 0o1777)})
+	g.add(g.root(), Step{Op: "chmod", Path: ".", Mode: pick[uint32](g, 0o777, 0o1777)})
 	if g.oneIn(3) {
 		g.create(pick(g, pair[:]...), "n", pick[uint32](g, 0o600, 0o666))
 	}
 	paths := []string{"n"}
-	var moves [2]step
+	var moves [2]Step
 	for i, a := range pair {
 		own := fmt.Sprint("own", i)
 		create := open(1, "n", unix.O_RDWR|unix.O_CREAT|pick(g, 0, 0, unix.O_TRUNC, unix.O_EXCL), pick[uint32](g, 0o600, 0o644))
 		moves[i] = pick(g, create, create, create, create,
-			pick(g, open(1, "n", unix.O_WRONLY|unix.O_TRUNC, 0), step{Op: "truncate", Path: "n"}, step{Op: "chmod", Path: "n", Mode: 0o666}),
-			pick(g, step{Op: "mkdir", Path: "n", Mode: 0o700}, step{Op: "link", Path: own, Arg: "n"}),
-			step{Op: "symlink", Path: "n", Arg: own},
-			step{Op: "rename", Path: own, Arg: "n", Flags: pick(g, 0, 0, unix.RENAME_NOREPLACE, unix.RENAME_EXCHANGE)},
-			pick(g, step{Op: "rename", Path: "n", Arg: own}, step{Op: "unlink", Path: "n"}),
+			pick(g, open(1, "n", unix.O_WRONLY|unix.O_TRUNC, 0), Step{Op: "truncate", Path: "n"}, Step{Op: "chmod", Path: "n", Mode: 0o666}),
+			pick(g, Step{Op: "mkdir", Path: "n", Mode: 0o700}, Step{Op: "link", Path: own, Arg: "n"}),
+			Step{Op: "symlink", Path: "n", Arg: own},
+			Step{Op: "rename", Path: own, Arg: "n", Flags: pick(g, 0, 0, unix.RENAME_NOREPLACE, unix.RENAME_EXCHANGE)},
+			pick(g, Step{Op: "rename", Path: "n", Arg: own}, Step{Op: "unlink", Path: "n"}),
 		)
 		if moves[i].Arg != "" {
 			g.create(a, own, pick[uint32](g, 0o600, 0o666))
@@ -119,7 +119,7 @@ func (g *generator) race() {
 	g.add(pair[1], moves[1])
 	for i, a := range pair {
 		if moves[i].Op == "open" {
-			g.add(a, step{Op: "fstat", FD: 1})
+			g.add(a, Step{Op: "fstat", FD: 1})
 		}
 	}
 	g.inspect(paths...)
@@ -130,20 +130,20 @@ func (g *generator) race() {
 func (g *generator) workingDirectory() {
 	a, name := g.root(), "run"
 	mkdirs := func() {
-		g.add(g.root(), step{Op: "mkdir", Path: name, Mode: 0o755}, step{Op: "mkdir", Path: name + "/out", Mode: 0o755})
+		g.add(g.root(), Step{Op: "mkdir", Path: name, Mode: 0o755}, Step{Op: "mkdir", Path: name + "/out", Mode: 0o755})
 	}
 	mkdirs()
-	g.add(a, step{Op: "chdir", Path: name + "/out"})
+	g.add(a, Step{Op: "chdir", Path: name + "/out"})
 	for i := range 3 {
 		next := fmt.Sprint("run", i)
-		g.add(g.root(), step{Op: "rename", Path: name, Arg: next})
+		g.add(g.root(), Step{Op: "rename", Path: name, Arg: next})
 		if g.oneIn(2) {
 			mkdirs()
 		}
 		for _, visit := range []string{pick(g, name, next), pick(g, name, next), next} {
-			g.add(a, step{Op: "readdir", Path: visit + "/out"})
+			g.add(a, Step{Op: "readdir", Path: visit + "/out"})
 		}
-		g.add(a, step{Op: "getcwd"})
+		g.add(a, Step{Op: "getcwd"})
 		name = next
 	}
 }

@@ -16,7 +16,7 @@ type localTree struct {
 }
 
 // observe takes hold of what a step may have created, and fills in r.dataBytes.
-func (l *localTree) observe(s step, r *result) (err error) {
+func (l *localTree) observe(s Step, r *Result) (err error) {
 	if l == nil || r.Errno != 0 {
 		return nil
 	}
@@ -33,7 +33,7 @@ func (l *localTree) observe(s step, r *result) (err error) {
 	return err
 }
 
-func (l *localTree) hold(s step) error {
+func (l *localTree) hold(s Step) error {
 	flags := unix.O_PATH | unix.O_CLOEXEC
 	if s.Op != "open" {
 		flags |= unix.O_NOFOLLOW

@@ -9,7 +9,7 @@ import (
 
 // program is a list of steps. Its results may depend on the order of at most one race.
 type program struct {
-	steps  []step
+	steps  []Step
 	timed  bool // compare file times; this costs a clock tick for each step
 	paused bool // pause the servers while racing steps start
 }
@@ -44,43 +44,43 @@ func (g *generator) anyone() actor    { return actor(g.IntN(len(identities))) }
 func (g *generator) root() actor      { return pick(g, rootA, rootB) }
 func (g *generator) fill() byte       { return byte(1 + g.IntN(255)) }
 
-func (g *generator) add(a actor, steps ...step) {
+func (g *generator) add(a actor, steps ...Step) {
 	for _, s := range steps {
 		s.Actor = a
 		g.steps = append(g.steps, s)
 	}
 }
 
-func open(fd int, path string, flags int, mode uint32) step {
-	return step{Op: "open", FD: fd, Path: path, Flags: flags, Mode: mode}
+func open(fd int, path string, flags int, mode uint32) Step {
+	return Step{Op: "open", FD: fd, Path: path, Flags: flags, Mode: mode}
 }
 
 // create makes a file with a little data and exactly this mode.
 func (g *generator) create(a actor, path string, mode uint32) {
-	g.add(a, open(1, path, unix.O_WRONLY|unix.O_CREAT, 0o600), step{Op: "write", FD: 1, Len: 10, Fill: g.fill()},
-		step{Op: "close", FD: 1}, step{Op: "chmod", Path: path, Mode: mode})
+	g.add(a, open(1, path, unix.O_WRONLY|unix.O_CREAT, 0o600), Step{Op: "write", FD: 1, Len: 10, Fill: g.fill()},
+		Step{Op: "close", FD: 1}, Step{Op: "chmod", Path: path, Mode: mode})
 }
 
-func (g *generator) lstat(path string) step {
-	return step{Op: "lstat", Path: path, Flags: pick(g, 0, 0, unix.STATX_BTIME)}
+func (g *generator) lstat(path string) Step {
+	return Step{Op: "lstat", Path: path, Flags: pick(g, 0, 0, unix.STATX_BTIME)}
 }
 
 // inspect looks at paths through both mounts.
 func (g *generator) inspect(paths ...string) {
 	for _, path := range paths {
 		for _, a := range []actor{rootA, rootB} {
-			g.add(a, g.lstat(path), step{Op: "contents", Path: path})
+			g.add(a, g.lstat(path), Step{Op: "contents", Path: path})
 		}
 	}
 }
 
 // utimes sets each time to the past, the future or the present, or leaves it.
-func (g *generator) utimes(path string) step {
+func (g *generator) utimes(path string) Step {
 	one := func() unix.Timespec {
 		return pick(g, unix.Timespec{Sec: 1e9, Nsec: g.Int64N(1e9)}, unix.Timespec{Sec: 4e9, Nsec: g.Int64N(1e9)},
 			unix.Timespec{Nsec: unix.UTIME_NOW}, unix.Timespec{Nsec: unix.UTIME_OMIT})
 	}
-	return step{Op: "utimes", Path: path, Times: []unix.Timespec{one(), one()}}
+	return Step{Op: "utimes", Path: path, Times: []unix.Timespec{one(), one()}}
 }
 
 // acl returns an ACL in the xattr format. One in four is equivalent to a mode.

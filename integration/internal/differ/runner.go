@@ -25,8 +25,8 @@ type Runner struct {
 // are paused for a moment to make calls race.
 func Start(a, b, local string, servers []int) (*Runner, error) {
 	r := &Runner{mounts: [2]string{a, b}, local: [2]string{local, local}, team: team{servers: servers}}
-	for i := range identities {
-		p, err := startProcess(actor(i))
+	for _, id := range identities {
+		p, err := StartProcess(id)
 		if err != nil {
 			return nil, errors.Join(err, r.Close())
 		}
@@ -38,7 +38,7 @@ func Start(a, b, local string, servers []int) (*Runner, error) {
 // Close ends the processes.
 func (r *Runner) Close() (err error) {
 	for _, p := range r.team.processes {
-		err = errors.Join(err, p.stop())
+		err = errors.Join(err, p.Stop())
 	}
 	return err
 }
@@ -76,7 +76,7 @@ func (r *Runner) judge(p program) (v verdict, err error) {
 		return v, fmt.Errorf("on the mounts: %w", err)
 	}
 	orders := []order{asWritten}
-	if slices.ContainsFunc(p.steps, func(s step) bool { return s.Timing == racing }) {
+	if slices.ContainsFunc(p.steps, func(s Step) bool { return s.Timing == racing }) {
 		orders = append(orders, swapped)
 	}
 	for _, o := range orders {

@@ -6,6 +6,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/integration/internal/filetree"
 )
 
 // actor indexes identities. Even actors use mount A and odd ones mount B.
@@ -22,17 +24,14 @@ const (
 	sharedGroup         = 60010
 )
 
-var identities = [...]struct {
-	uid    int
-	groups []int
-}{
+var identities = [...]Identity{
 	{0, nil}, {0, nil},
 	{user1, []int{sharedGroup}}, {user2, []int{sharedGroup}},
 	{user3, nil}, {user1, []int{sharedGroup}},
 }
 
 func (a actor) mount() int     { return int(a) % 2 }
-func (a actor) String() string { return fmt.Sprintf("%c:%d", 'A'+a.mount(), identities[a].uid) }
+func (a actor) String() string { return fmt.Sprintf("%c:%d", 'A'+a.mount(), identities[a].UID) }
 
 // timing says how a step relates to the next one.
 type timing int
@@ -43,8 +42,8 @@ const (
 	blocking        // may block; its result is collected before the actor's next step
 )
 
-// step is one call. The entry of calls for Op says which fields it uses.
-type step struct {
+// Step is one call. The entry of calls for Op says which fields it uses.
+type Step struct {
 	Actor    actor
 	Timing   timing
 	Op       string
@@ -60,8 +59,11 @@ type step struct {
 	Times    []unix.Timespec
 }
 
-func (s step) String() string {
-	text := []string{fmt.Sprintf("%-7v %s", s.Actor, s.Op)}
+func (s Step) String() string { return fmt.Sprintf("%-7v %s", s.Actor, s.Call()) }
+
+// Call describes the step without its actor.
+func (s Step) Call() string {
+	text := []string{s.Op}
 	add := func(used bool, field string) {
 		if used {
 			text = append(text, field)
@@ -82,7 +84,7 @@ func (s step) String() string {
 	return strings.Join(text, " ")
 }
 
-func (s step) flagNames() string {
+func (s Step) flagNames() string {
 	switch {
 	case s.Op == "open":
 		text := [...]string{"O_RDONLY", "O_WRONLY", "O_RDWR"}[s.Flags&unix.O_ACCMODE]
@@ -100,17 +102,19 @@ func (s step) flagNames() string {
 	return ""
 }
 
-// result is what a step returned.
-type result struct {
+// Result is what a step returned.
+type Result struct {
 	Errno syscall.Errno
 	Text  string
 	Stat  *unix.Statx_t
+	Count int64 // bytes read or written, or rounds of stores completed
+	Tree  filetree.Tree
 
 	ended     int64 // wall clock, in ns
 	dataBytes int64 // of a local regular file in Stat: how many of its bytes are not zero
 }
 
-func (r result) String() string {
+func (r Result) String() string {
 	if r.Errno != 0 {
 		return fmt.Sprintf("%s (%d)", unix.ErrnoName(r.Errno), r.Errno)
 	}

@@ -1,11 +1,9 @@
 package differ
 
 import (
-	"encoding/gob"
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"time"
 
@@ -15,62 +13,18 @@ import (
 // stepLimit is how long a step may take before the run ends with os.ErrDeadlineExceeded.
 const stepLimit = 2 * time.Minute
 
-// process is the controller's end of a worker.
-type process struct {
-	cmd     *exec.Cmd
-	pipe    *os.File
-	steps   *gob.Encoder
-	results *gob.Decoder
-}
-
-func startProcess(a actor) (*process, error) {
-	cmd := exec.Command("/proc/self/exe")
-	// A preemption signal would interrupt FUSE requests, which the local file system never sees.
-	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d", workerEnv, a), "GODEBUG=asyncpreemptoff=1")
-	cmd.Stderr = os.Stderr
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		return nil, err
-	}
-	r, w, err := os.Pipe()
-	if err != nil {
-		return nil, err
-	}
-	cmd.Stdout = w
-	if err := errors.Join(cmd.Start(), w.Close()); err != nil {
-		return nil, errors.Join(err, r.Close())
-	}
-	return &process{cmd: cmd, pipe: r, steps: gob.NewEncoder(in), results: gob.NewDecoder(r)}, nil
-}
-
-func (p *process) receive() (r result, err error) {
-	if err := p.pipe.SetReadDeadline(time.Now().Add(stepLimit)); err != nil {
-		return r, err
-	}
-	err = p.results.Decode(&r)
-	r.ended = time.Now().UnixNano()
-	return r, err
-}
-
-func (p *process) stop() error {
-	err := errors.Join(p.cmd.Process.Kill(), p.pipe.Close())
-	// One that hangs on a mount dies only with the mount, and its status is known.
-	go func() { _ = p.cmd.Wait() }()
-	return err
-}
-
 // team has one process for each actor.
 type team struct {
-	processes []*process
+	processes []*Process
 	servers   []int // pids
 }
 
 func (t team) reset(dirs [2]string) error {
 	for a, p := range t.processes {
-		if err := p.steps.Encode(step{Op: "reset", Path: dirs[actor(a).mount()]}); err != nil {
+		if err := p.steps.Encode(Step{Op: "reset", Path: dirs[actor(a).mount()]}); err != nil {
 			return err
 		}
-		if r, err := p.receive(); err != nil {
+		if r, err := p.receive(stepLimit); err != nil {
 			return fmt.Errorf("%v closes its files: %w", actor(a), err)
 		} else if r.Errno != 0 {
 			return fmt.Errorf("%v closes its files: %w", actor(a), r.Errno)
@@ -82,7 +36,7 @@ func (t team) reset(dirs [2]string) error {
 // trace is what one execution of a program returned.
 type trace struct {
 	began   int64
-	results []result
+	results []Result
 }
 
 // order says how to execute racing steps.
@@ -96,7 +50,7 @@ const (
 
 // execute runs a program in a new directory below roots. Equal roots are a local directory.
 func (t team) execute(p program, roots [2]string, o order) (trace, error) {
-	tr := trace{results: make([]result, len(p.steps))}
+	tr := trace{results: make([]Result, len(p.steps))}
 	dir, err := os.MkdirTemp(roots[0], "program")
 	if err != nil {
 		return tr, err
@@ -116,7 +70,7 @@ func (t team) execute(p program, roots [2]string, o order) (trace, error) {
 	return tr, errors.Join(t.reset(dirs), os.RemoveAll(dir))
 }
 
-func (t team) play(p program, o order, local *localTree, results []result) error {
+func (t team) play(p program, o order, local *localTree, results []Result) error {
 	pending := map[actor]int{}
 	collect := func(a actor) (err error) {
 		i, ok := pending[a]
@@ -124,7 +78,7 @@ func (t team) play(p program, o order, local *localTree, results []result) error
 			return nil
 		}
 		delete(pending, a)
-		if results[i], err = t.processes[a].receive(); err != nil {
+		if results[i], err = t.processes[a].receive(stepLimit); err != nil {
 			return fmt.Errorf("step %d: %w", i, err)
 		}
 		if len(pending) > 0 {

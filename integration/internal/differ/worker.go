@@ -2,18 +2,18 @@ package differ
 
 import (
 	"encoding/gob"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"runtime/debug"
-	"strconv"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 )
 
-// workerEnv turns a program that imports this package into the process of the actor named.
+// workerEnv turns a program that imports this package into a worker. Its value is an Identity.
 const workerEnv = "CAPSTAN_DIFFER_ACTOR"
 
 func init() {
@@ -31,16 +31,16 @@ type worker struct {
 	dir     string
 	fds     map[int]int
 	mapping []byte
+	spinner *spinner // stores to mapping in the background
 }
 
 // serve executes the steps on standard input until it ends.
 func serve(name string) error {
-	n, err := strconv.Atoi(name)
-	if err != nil {
+	var id Identity
+	if err := json.Unmarshal([]byte(name), &id); err != nil {
 		return err
 	}
-	id := identities[n]
-	if err := errors.Join(syscall.Setgroups(id.groups), syscall.Setgid(id.uid), syscall.Setuid(id.uid)); err != nil {
+	if err := errors.Join(syscall.Setgroups(id.Groups), syscall.Setgid(id.UID), syscall.Setuid(id.UID)); err != nil {
 		return err
 	}
 	unix.Umask(0o002)
@@ -49,16 +49,16 @@ func serve(name string) error {
 	in, out := gob.NewDecoder(os.Stdin), gob.NewEncoder(os.Stdout)
 	for {
 		var c call
-		if err := in.Decode(&c.step); errors.Is(err, io.EOF) {
+		if err := in.Decode(&c.Step); errors.Is(err, io.EOF) {
 			return nil
 		} else if err != nil {
 			return err
 		}
 		c.worker = w
 		if err := calls[c.Op](&c); err != nil && !errors.As(err, &c.Errno) {
-			return fmt.Errorf("%v: %w", c.step, err)
+			return fmt.Errorf("%v: %w", c.Step, err)
 		}
-		if err := out.Encode(c.result); err != nil {
+		if err := out.Encode(c.Result); err != nil {
 			return err
 		}
 	}
