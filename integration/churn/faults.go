@@ -1,0 +1,101 @@
+package churn
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/capstan-fs/capstan/integration/internal/site"
+	"github.com/capstan-fs/capstan/internal/app/cluster/health"
+)
+
+// inject runs one fault and its repair, and waits until all workers have gone on.
+func (d *director) inject(f site.Fault) {
+	injector := site.Injector{Cluster: d.cluster, Rand: d.rng, Warn: d.expect}
+	victim, repair := f.Inject(injector)
+	lasts := injector.Duration(false)
+	d.logf("%s (%s)", f.Name, victim)
+	if repair != nil {
+		time.Sleep(lasts)
+		repair()
+	}
+	d.crew.awaitOperations(2)
+	d.endHarm()
+	d.crew.awaitOperations(5)
+	d.checkEvictions()
+}
+
+// expect tells the workers what the next fault may do. It first syncs the mounts, so that only later
+// operations can lose data.
+func (d *director) expect(harm site.Harm) {
+	if harm.Victim != nil {
+		// A mount that dies while a rank recovers holds that rank up until its session expires.
+		d.cluster.AwaitHealthy()
+		d.evictions.excuse(harm.Victim.Name)
+	}
+	d.alone(func() {
+		for _, c := range d.cluster.Clients {
+			site.Await(d.t, time.Second, func() error { return site.Shell(c.Node, "capstan sync mnt") })
+		}
+		d.harm = harm
+	})
+	time.Sleep(2 * pace) // the fault should meet calls in progress
+}
+
+// endHarm waits until no call has an excuse for failing.
+func (d *director) endHarm() {
+	if d.harm == (site.Harm{}) {
+		return
+	}
+	if d.harm.Full {
+		d.awaitSpace()
+	}
+	d.alone(func() {
+		if victim := d.harm.Victim; victim != nil && site.Shell(victim.Node, "ls mnt") != nil {
+			victim.Unmount() // it has no -o restart
+			victim.Mount()
+		}
+		d.checkEvictions()
+		d.evictions.excuse("")
+		d.harm = site.Harm{}
+	})
+}
+
+func (d *director) awaitSpace() {
+	d.cluster.AwaitHealthy()
+	const probe = "dd if=/dev/zero of=mnt/probe bs=1M count=2 conv=fsync status=none && rm mnt/probe"
+	for _, c := range d.cluster.Clients {
+		site.Await(d.t, 300*time.Millisecond, func() error { return site.Shell(c.Node, probe) })
+	}
+}
+
+// takeOver replaces the process of a mount by one of the same release. Nobody may notice.
+func (d *director) takeOver(site.Injector) (victim string, repair func()) {
+	d.cluster.AwaitHealthy()
+	c := pick(d.rng, d.cluster.Clients...)
+	// A takeover gives up, harmlessly, if the mount needs too long to write its data.
+	site.Await(d.t, time.Second, c.TakeOver)
+	return c.Name, nil
+}
+
+// fillCluster writes until the OSDs refuse, and lets the workers meet that.
+func (d *director) fillCluster(in site.Injector) (victim string, repair func()) {
+	d.cluster.AwaitHealthy()
+	c := d.cluster.Clients[0]
+	c.Must("mkdir mnt/filler && setfattr -n ceph.dir.layout -v 'stripe_unit=4194304 object_size=4194304 pool=" + thinPool + "' mnt/filler")
+	in.Warn(site.Harm{Full: true})
+	for _, size := range []string{"4M", "64K"} {
+		err := site.Shell(c.Node, fmt.Sprintf("dd if=/dev/zero of=mnt/filler/%s bs=%[1]s oflag=sync", size))
+		if err == nil || !strings.Contains(err.Error(), "No space left") {
+			d.t.Fatalf("filling the cluster: %v", err)
+		}
+	}
+	d.crew.awaitOperations(10)
+	return "all servers", func() { c.Must("rm -r mnt/filler") }
+}
+
+// hasWarning reports whether health shows a code.
+func hasWarning(s health.Status, code string) bool {
+	return slices.ContainsFunc(s.Warnings, func(w health.Warning) bool { return w.Code == code })
+}

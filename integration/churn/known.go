@@ -1,0 +1,82 @@
+package churn
+
+import (
+	"github.com/capstan-fs/capstan/integration/internal/filetree"
+)
+
+// knownFailure is a fault of the product that is not fixed yet. Its signature must accept no other
+// fault. The change that fixes it removes it from here and from docs/internals/churn.md.
+type knownFailure struct {
+	name      string
+	rule      rule
+	signature func(finding) bool
+}
+
+var knownFailures = []knownFailure{
+	{"failed-write-readable", failedCall, func(f finding) bool {
+		s, d := f.step, f.diff
+		ownBytes := d.In == filetree.Contents && d.Got.Data.Overwrites(d.Want.Data, s.Fill, s.Off, s.Len)
+		refused := f.has(clusterFull) || f.has(nearQuota)
+		return s.Op == "pwrite" && refused && f.has(onCallersMount) && ownBytes
+	}},
+	{"lost-pg-reads-zeros", rightOrEIO, func(f finding) bool {
+		d := f.diff
+		zeroed := d.In == filetree.Contents && d.Got.Data.Overwrites(d.Want.Data, 0, 0, d.Want.Data.Size())
+		return f.has(inLostPool) && zeroed
+	}},
+	{"lost-pg-reads-clone-origin", rightOrEIO, func(f finding) bool {
+		return f.has(inLostPool|showsOrigin) && f.diff.In == filetree.Contents
+	}},
+	{"damage-in-snapshot-unnamed", damageIsNamed, func(f finding) bool {
+		return f.has(inSnapshot)
+	}},
+	{"damage-in-clone-unnamed", damageIsNamed, func(f finding) bool {
+		return f.has(inClone)
+	}},
+	{"truncate-of-lost-shards-stops-rank", damageIsLocal, func(f finding) bool {
+		return f.onlySays("mds: truncate ") && f.onlySays("errno 5")
+	}},
+	{"snapshot-of-busy-mapping", oneInstant, func(f finding) bool {
+		return f.op == opBusyMapping && f.has(slowSnapshot)
+	}},
+	{"big-inodes-in-snapshots", exactInodes, func(f finding) bool {
+		return f.has(inSnapshot)
+	}},
+	{"restore-follows-symlink", staysInside, func(f finding) bool {
+		return f.op == opRestoreLink && f.has(atLinkTarget)
+	}},
+	{"restore-changes-outside-link", staysInside, func(f finding) bool {
+		patched := f.diff.In&^(filetree.Contents|filetree.Access|filetree.Xattrs) == 0
+		return f.op == opRestore && f.has(linkedIntoTarget) && patched
+	}},
+	{"copies-drop-quotas", faithfulCopy, func(f finding) bool {
+		dropped := f.diff.In == filetree.Quota && f.diff.Got.Quota == ""
+		return dropped && (f.has(inSnapshot) || f.op == opRestore || f.op == opClone)
+	}},
+	{"restore-needs-room", commandWorks, func(f finding) bool {
+		const noSpace, overQuota = "no space left on device", "disk quota exceeded"
+		full := f.has(clusterFull) && f.says(noSpace)
+		limited := f.has(nearQuota) && f.says(overQuota)
+		return f.op == opRestore && (full || limited) && f.onlySays(noSpace, overQuota, "the copy is incomplete")
+	}},
+	{"user-cannot-restore", commandWorks, func(f finding) bool {
+		refused := f.says("/home/.snap/before-restore-") && f.says("only the directory's owner may")
+		return f.op == opRestore && f.has(othersSnapshot) && refused
+	}},
+	{"user-stops-mirror", commandWorks, func(f finding) bool {
+		return f.op == opMirror && f.has(snapshotInMirror) && f.says("rmdir: directory not empty")
+	}},
+	{"file-limit-lifts-byte-limit", limitHolds, func(f finding) bool {
+		return f.has(onlyFilesLimited)
+	}},
+}
+
+// knownAs returns the name of the known failure that f is, or "".
+func knownAs(f finding) string {
+	for _, k := range knownFailures {
+		if k.rule == f.rule && k.signature(f) {
+			return k.name
+		}
+	}
+	return ""
+}

@@ -1,0 +1,118 @@
+package churn
+
+import (
+	"os"
+	"regexp"
+	"slices"
+	"testing"
+
+	"github.com/capstan-fs/capstan/integration/internal/differ"
+	"github.com/capstan-fs/capstan/integration/internal/filetree"
+)
+
+func contents(got, want string) filetree.Difference {
+	return filetree.Difference{In: filetree.Contents, Got: file(1, got), Want: file(1, want)}
+}
+
+// example is a finding that a signature accepts, and changes to it that make it another fault.
+type example struct {
+	finding
+	others []func(*finding)
+}
+
+func lacking(facts fact) func(*finding)           { return func(f *finding) { f.facts &^= facts } }
+func during(op string) func(*finding)             { return func(f *finding) { f.op = op } }
+func saying(text string) func(*finding)           { return func(f *finding) { f.text = text } }
+func reading(data string) func(*finding)          { return func(f *finding) { f.diff.Got = file(1, data) } }
+func differing(in filetree.Aspect) func(*finding) { return func(f *finding) { f.diff.In = in } }
+
+func but(others ...func(*finding)) []func(*finding) { return others }
+
+var examples = map[string]example{
+	"failed-write-readable": {
+		finding{rule: failedCall, facts: clusterFull | onCallersMount, diff: contents("aXXd", "abcd"),
+			step: differ.Step{Op: "pwrite", Off: 1, Len: 2, Fill: 'X'}},
+		but(lacking(onCallersMount), lacking(clusterFull), reading("aXXX"), reading("aXXdd"))},
+	"lost-pg-reads-zeros": {
+		finding{rule: rightOrEIO, facts: inLostPool, diff: contents("a\x00", "ab")},
+		but(lacking(inLostPool), reading("ac"), reading("a"))},
+	"lost-pg-reads-clone-origin": {
+		finding{rule: rightOrEIO, facts: inLostPool | showsOrigin, diff: contents("old", "new")},
+		but(lacking(inLostPool), lacking(showsOrigin), differing(filetree.Existence))},
+	"damage-in-snapshot-unnamed": {finding{rule: damageIsNamed, facts: inSnapshot}, but(lacking(inSnapshot))},
+	"damage-in-clone-unnamed":    {finding{rule: damageIsNamed, facts: inClone}, but(lacking(inClone))},
+	"truncate-of-lost-shards-stops-rank": {
+		finding{rule: damageIsLocal, text: "mds: truncate 2/1.0: errno 5"},
+		but(saying(""), saying("mds: truncate 2/1.0: errno 28"), saying("mds: truncate 2/1.0: errno 5\nmds: flush: errno 5"))},
+	"snapshot-of-busy-mapping": {
+		finding{rule: oneInstant, op: opBusyMapping, facts: slowSnapshot},
+		but(lacking(slowSnapshot), during("schedule"))},
+	"big-inodes-in-snapshots": {finding{rule: exactInodes, facts: inSnapshot}, but(lacking(inSnapshot))},
+	"restore-follows-symlink": {
+		finding{rule: staysInside, op: opRestoreLink, facts: atLinkTarget},
+		but(lacking(atLinkTarget), during(opRestore))},
+	"restore-changes-outside-link": {
+		finding{rule: staysInside, op: opRestore, facts: linkedIntoTarget, diff: contents("a", "b")},
+		but(lacking(linkedIntoTarget), during(opClone), differing(filetree.Existence))},
+	"copies-drop-quotas": {
+		finding{rule: faithfulCopy, op: opClone, diff: filetree.Difference{In: filetree.Quota, Want: dir(1, "9")}},
+		but(during("check"), differing(filetree.Quota|filetree.Access), func(f *finding) { f.diff.Got.Quota = "8" })},
+	"restore-needs-room": {
+		finding{rule: commandWorks, op: opRestore, facts: clusterFull, text: "f: no space left on device\nthe copy is incomplete\n"},
+		but(lacking(clusterFull), during(opClone), saying("f: no space left on device\ng: input/output error"))},
+	"user-cannot-restore": {
+		finding{rule: commandWorks, op: opRestore, facts: othersSnapshot,
+			text: "mkdir /home/.snap/before-restore-1: only the directory's owner may do this"},
+		but(lacking(othersSnapshot), saying("f: permission denied"))},
+	"user-stops-mirror": {
+		finding{rule: commandWorks, op: opMirror, facts: snapshotInMirror, text: "d: rmdir: directory not empty"},
+		but(lacking(snapshotInMirror), saying("d: input/output error"))},
+	"file-limit-lifts-byte-limit": {finding{rule: limitHolds, facts: onlyFilesLimited}, but(lacking(onlyFilesLimited))},
+}
+
+func TestSignaturesAcceptTheirFaultAndNoSimilarOne(t *testing.T) {
+	for _, known := range knownFailures {
+		e := examples[known.name]
+		if got := knownAs(e.finding); got != known.name || len(e.others) == 0 {
+			t.Errorf("the example of %s is known as %q, and has %d counterexamples", known.name, got, len(e.others))
+		}
+		for _, change := range append(e.others, func(f *finding) { f.rule = sameTree }) {
+			other := e.finding
+			change(&other)
+			if name := knownAs(other); name != "" {
+				t.Errorf("%s hides another fault:\n%v", name, other)
+			}
+		}
+	}
+	if len(examples) > len(knownFailures) {
+		t.Error("an example belongs to no known failure")
+	}
+}
+
+func TestAKnownFailureHidesNoFindingBesideIt(t *testing.T) {
+	w := &world{t: t}
+	known, unknown := examples[knownFailures[0].name].finding, finding{rule: sameTree}
+	if err := w.judge(known); err != nil {
+		t.Errorf("alone: %v", err)
+	}
+	if w.judge(known, unknown, known) == nil || w.met.count(knownFailures[0].name) != 2 {
+		t.Errorf("the unknown finding passed, or the count is wrong: %v", &w.met)
+	}
+}
+
+func TestThePageListsTheKnownFailures(t *testing.T) {
+	page, err := os.ReadFile("../../docs/internals/churn.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var listed, known []string
+	for _, row := range regexp.MustCompile("(?m)^\\| `([a-z-]+)` \\|").FindAllSubmatch(page, -1) {
+		listed = append(listed, string(row[1]))
+	}
+	for _, k := range knownFailures {
+		known = append(known, k.name)
+	}
+	if !slices.Equal(listed, known) {
+		t.Errorf("the page lists %q, want %q", listed, known)
+	}
+}

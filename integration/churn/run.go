@@ -1,0 +1,79 @@
+package churn
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/capstan-fs/capstan/integration/internal/site"
+)
+
+// faultsPerRun is how many of the kinds of fault one seed injects.
+const faultsPerRun = 5
+
+// run tests one seed, and returns the names of the known failures that it met. The seed decides the
+// faults and the workers' choices, but not how they interleave.
+func run(t *testing.T, seed uint64) []string {
+	w := newWorld(t)
+	defer func() {
+		t.Logf("operations: %v", &w.operations)
+		t.Logf("refused calls: %v", &w.refused)
+		t.Logf("known failures met: %v", &w.met)
+	}()
+	d := &director{world: w, rng: rand.New(rand.NewPCG(seed, 0)), crew: startCrew(w, seed)}
+	d.crew.awaitOperations(12)
+
+	kinds := slices.Clone(site.Faults)
+	shuffle(d.rng, kinds)
+	events := append(kinds[:faultsPerRun],
+		site.Fault{Name: "takeover", Inject: d.takeOver},
+		site.Fault{Name: "full-cluster", Inject: d.fillCluster})
+	shuffle(d.rng, events)
+	for _, f := range events {
+		d.inject(f)
+	}
+	d.crew.stop()
+
+	d.logf("checking everything")
+	d.checkEverything()
+	d.logf("destroying two disks")
+	d.disaster()
+	d.logf("done")
+	return w.met.names()
+}
+
+// director runs on the test's goroutine. It injects the faults while the workers go on.
+type director struct {
+	*world
+	rng       *rand.Rand
+	crew      *crew
+	evictions evictions
+}
+
+func (d *director) logf(format string, args ...any) {
+	d.t.Helper()
+	d.t.Logf(time.Now().Format("15:04:05.000 ")+format, args...)
+}
+
+// checkEverything compares all homes on all mounts, and all snapshots, with the model.
+func (d *director) checkEverything() {
+	d.cluster.AwaitHealthy()
+	for _, wk := range d.crew.workers {
+		for _, mount := range d.cluster.Clients {
+			d.must(wk.newTurn("last check", mount).checkHome(mount, finding{rule: sameTree}))
+		}
+		t := wk.newTurn("last check", pick(d.rng, d.cluster.Clients...))
+		for _, s := range wk.home.snapshots {
+			d.must(t.checkSnapshot(s))
+		}
+	}
+	d.checkEvictions()
+	d.cluster.Admin.Must("capstan fsck")
+}
+
+func pick[T any](rng *rand.Rand, among ...T) T { return among[rng.IntN(len(among))] }
+
+func shuffle[T any](rng *rand.Rand, s []T) {
+	rng.Shuffle(len(s), func(i, j int) { s[i], s[j] = s[j], s[i] })
+}

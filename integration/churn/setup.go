@@ -1,0 +1,75 @@
+package churn
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/internal/site"
+	"github.com/capstan-fs/capstan/integration/leash"
+)
+
+const (
+	users    = 3
+	firstUID = 60001
+	ranks    = 2
+
+	// objectBytes is small, so that cheap files span objects. Those under 128 KiB are never encoded.
+	objectBytes = 256 << 10
+
+	// thinPool has two replicas, so that the loss of two disks loses whole PGs but no metadata.
+	thinPool = "thin"
+)
+
+// A long revoke_deadline keeps a mount that gets no CPU from being evicted.
+var settings = fmt.Sprintf(`object_size = %d
+ec_after = "500ms"
+revoke_deadline = "2m"`, objectBytes)
+
+// fewPGs keeps the pools from growing with the servers. Idle PGs cost CPU time.
+const fewPGs = "capstan pool set data pg_num 32 && capstan pool set meta pg_num 8"
+
+// newWorld starts both clusters and their mounts, and creates the empty homes.
+func newWorld(t *testing.T) *world {
+	harness.Need(t, "setpriv")
+	harness.Need(t, "setfattr")
+	previous := harness.BinaryOf(t, harness.Releases[len(harness.Releases)-1])
+	c := site.New(t, site.Options{Disks: true, Ranks: ranks, OSDSize: "128MiB",
+		Settings: settings, Founding: fewPGs, Limit: 30 * time.Minute})
+	c.Admin.Must("capstan pool set data ec 2+1")
+	c.Admin.Must("capstan pool create " + thinPool + " size=2 pg_num=8 && capstan fs add-data-pool " + thinPool)
+	c.AddClient("capstan", "-o allow_other")
+	c.AddClient("capstan", "-o allow_other,restart,cache_dir=$PWD/cache,cache_size=64MiB")
+	c.AddClient(previous, "-o allow_other,restart")
+
+	local := leash.Dir(t, "churn")
+	w := &world{t: t, cluster: c, standby: c.LAN.Add("standby"), program: filepath.Join(local, "capstan")}
+	w.must(os.Chmod(local, 0o755))
+	w.must(os.Chmod(filepath.Dir(c.Admin.Dir), 0o755))
+	c.Admin.Must(fmt.Sprintf("install -m 755 %q %s", harness.Binary(t), w.program))
+	w.standby.Must("capstan dev up --secure --osds 1 --pg-num-data 2 --pg-num-meta 2 --dir $PWD/var/lib/capstan")
+	w.standby.Must("capstan mount -o allow_other --log $PWD/log $PWD/mnt")
+	w.makeHomes(local)
+	c.AwaitHealthy()
+	return w
+}
+
+func (w *world) makeHomes(local string) {
+	c := w.cluster.Clients[0]
+	c.Must("mkdir -m 755 mnt/" + homesDir)
+	c.Must(fmt.Sprintf("capstan quota set mnt/%s --default-user --bytes 64MiB --files 10000", homesDir))
+	for i := range users {
+		h := &home{uid: firstUID + i, thin: i == users-1}
+		h.model = filepath.Join(local, h.name())
+		c.Must(fmt.Sprintf("install -d -m 755 -o %d -g %[1]d mnt/%s %s", h.uid, h.dir(), h.model))
+		c.Must(fmt.Sprintf("setfattr -n ceph.dir.pin -v %d mnt/%s", i%ranks, h.dir()))
+		if h.thin {
+			c.Must(fmt.Sprintf("setfattr -n ceph.dir.layout.pool -v %s mnt/%s", thinPool, h.dir()))
+		}
+		w.must(h.reload())
+		w.homes = append(w.homes, h)
+	}
+}
