@@ -32,7 +32,7 @@ func (d *director) expect(harm site.Harm) {
 	if harm.Victim != nil {
 		// A mount that dies while a rank recovers holds that rank up until its session expires.
 		d.cluster.AwaitHealthy()
-		d.evictions.excuse(harm.Victim.Name)
+		d.evictions.excuse(harm.Victim.Name, harm.Victim.PIDs(site.AnyProcess))
 	}
 	d.alone(func() {
 		for _, c := range d.cluster.Clients {
@@ -52,14 +52,20 @@ func (d *director) endHarm() {
 		d.awaitSpace()
 	}
 	d.alone(func() {
-		if victim := d.harm.Victim; victim != nil && site.Shell(victim.Node, "ls mnt") != nil {
-			victim.Unmount() // it has no -o restart
-			victim.Mount()
+		if d.harm.Victim != nil {
+			d.revive(d.harm.Victim)
 		}
-		d.checkEvictions()
-		d.evictions.excuse("")
 		d.harm = site.Harm{}
 	})
+}
+
+func (d *director) revive(victim *site.Client) {
+	if site.Shell(victim.Node, "stat --file-system mnt") != nil { // it was killed, and has no -o restart
+		victim.Unmount()
+		victim.Mount()
+	}
+	d.checkEvictions()
+	d.evictions.endExcuse(victim.PIDs(site.AnyProcess))
 }
 
 func (d *director) awaitSpace() {

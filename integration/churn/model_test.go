@@ -84,15 +84,17 @@ func TestARestoreNeedsItsParent(t *testing.T) {
 }
 
 func TestOnlyTheVictimMayBeEvicted(t *testing.T) {
-	const first = "session client.1 (client1:/mnt (pid 7)): evicted: late\n"
-	const second = "session client.2 (client1:/mnt (pid 8)): evicted: late\n"
+	const first = "session client.1 (client1:/mnt pid 7): evicted: late\n"
+	const second = "session client.2 (client1:/mnt pid 8): evicted: late\n"
+	const killed = "session client.3 (client1:/mnt pid 9): evicted: fenced\n"
+	const command = "session client.4 (client2:snap pid 5): evicted: it did not reconnect in time\n"
 	var e evictions
-	e.excuse("client1")
+	e.excuse("client1", []int{7, 8, 9})
 	if findings := e.unexcused(first); findings != nil {
 		t.Errorf("the victim: %v", findings)
 	}
-	e.excuse("")
-	if findings := e.unexcused(first + second); len(findings) != 1 || !findings[0].says("client.2") {
+	e.endExcuse([]int{7, 8})
+	if findings := e.unexcused(first + second + killed + command); len(findings) != 1 || !findings[0].says("client.2") {
 		t.Errorf("after the fault: %v", findings)
 	}
 }

@@ -87,6 +87,10 @@ func restore(t *turn) error {
 	if !ownsAll(want, t.uid) || !ownsAll(live.Sub(dir), t.uid) || !mayWriteParent || t.oneIn(2) {
 		t.uid = 0
 	}
+	if !s.own {
+		t.restoringFromRoot.Lock()
+		defer t.restoringFromRoot.Unlock()
+	}
 	output, ok, err := t.capstan("snap restore %s", t.abs(s.dir, dir))
 	switch {
 	case err != nil:

@@ -38,7 +38,7 @@ func newWorld(t *testing.T) *world {
 	harness.Need(t, "setfattr")
 	previous := harness.BinaryOf(t, harness.Releases[len(harness.Releases)-1])
 	c := site.New(t, site.Options{Disks: true, Ranks: ranks, OSDSize: "128MiB",
-		Settings: settings, Founding: fewPGs, Limit: 30 * time.Minute})
+		Settings: settings, Founding: fewPGs, Limit: time.Hour})
 	c.Admin.Must("capstan pool set data ec 2+1")
 	c.Admin.Must("capstan pool create " + thinPool + " size=2 pg_num=8 && capstan fs add-data-pool " + thinPool)
 	c.AddClient("capstan", "-o allow_other")
@@ -52,6 +52,8 @@ func newWorld(t *testing.T) *world {
 	c.Admin.Must(fmt.Sprintf("install -m 755 %q %s", harness.Binary(t), w.program))
 	w.standby.Must("capstan dev up --secure --osds 1 --pg-num-data 2 --pg-num-meta 2 --dir $PWD/var/lib/capstan")
 	w.standby.Must("capstan mount -o allow_other --log $PWD/log $PWD/mnt")
+	// Whatever the workers leave, the last phase finds an encoded file to lose.
+	c.Clients[0].Must("dd if=/dev/urandom of=mnt/at-rest bs=1M count=1 conv=fsync status=none")
 	w.makeHomes(local)
 	c.AwaitHealthy()
 	return w

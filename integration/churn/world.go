@@ -24,6 +24,9 @@ type world struct {
 	operations tally
 	refused    tally // calls that only the mount may refuse, by their error
 
+	// A restore names its snapshot by the millisecond, so two of one directory must not begin together.
+	restoringFromRoot sync.Mutex
+
 	// gate is held by every operation: shared by most, and exclusively by those that run alone. The
 	// fields below change only under the exclusive lock, so they are constant for any one operation.
 	gate            sync.RWMutex

@@ -5,12 +5,15 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/internal/site"
 )
 
 // Each checker accepts the local file system, and objects once a synced write is undone.
 func TestCheckersNoticeLostWrites(t *testing.T) {
 	dir := t.TempDir()
-	c := &client{agent: startAgent(t, dir), t: t}
+	c := &client{Client: &site.Client{Host: site.Host{Node: &harness.Node{Name: "local"}}}, agent: startAgent(t, dir), t: t}
 	undo := func(path string, data []byte) { must(t, os.WriteFile(filepath.Join(dir, path), data, 0o644)) }
 	objects := func(what string, err error) {
 		t.Helper()

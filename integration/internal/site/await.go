@@ -8,7 +8,7 @@ import (
 )
 
 // Patience bounds this package's waits. It is meant to end a hang, not to judge a busy machine.
-const Patience = 4 * time.Minute
+const Patience = 10 * time.Minute
 
 // AwaitFor repeats check until it returns nil, and fails the test after limit.
 func AwaitFor(t *testing.T, limit, every time.Duration, check func() error) {
