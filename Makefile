@@ -132,6 +132,8 @@ fault-times: faults-binaries ## how long applications pause for each fault; ROWS
 fault-load: faults-binaries ## a busy machine must cause no failover and no eviction; MINUTES=10 LOAD=20
 	$(FAULTS_RUN) '^TestLoad$$'
 
+include integration/churn/churn.mk
+
 SCALE_RUN = CAPSTAN_SCALE=1 CAPSTAN_BIN=$${CAPSTAN_BIN:-$(CURDIR)/bin/capstan} bin/scale.test -test.v -test.timeout 0 $(if $(RUN),-test.run 'TestScale/($(RUN))')
 .PHONY: scale scale-short scale-monitors scale-binaries
 scale-binaries: build

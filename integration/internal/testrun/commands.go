@@ -59,8 +59,11 @@ func (c commands) makeTarget(key testplan.Key) command {
 func (c commands) goTest(key testplan.Key) command {
 	pkg, test := key.Split()
 	args := []string{"go", "test", pkg, "-v", "-vet=off", "-count=1", "-timeout=30m"}
+	// The compiler and the simulations otherwise spend much of their time collecting small heaps.
+	env := []string{"GOGC=" + cmp.Or(os.Getenv("GOGC"), "400")}
 	if key.Suite == testplan.Race {
 		args = append(args, "-race")
+		env = append(env, "CAPSTAN_SIM_SEEDS=1") // a seed costs ten times as much
 	}
 	splitOff := c.table.SplitOff(key)
 	switch {
@@ -71,8 +74,7 @@ func (c commands) goTest(key testplan.Key) command {
 	case len(splitOff) > 0:
 		args = append(args, "-skip=^("+strings.Join(splitOff, "|")+")$")
 	}
-	// The compiler and the simulations otherwise spend much of their time collecting small heaps.
-	return command{args: args, env: []string{"GOGC=" + cmp.Or(os.Getenv("GOGC"), "400")}, dir: c.root}
+	return command{args: args, env: env, dir: c.root}
 }
 
 func (c commands) clusterTest(key testplan.Key) command {
