@@ -83,6 +83,7 @@ func openReleasedVolume(t *testing.T, version string) {
 			t.Fatalf("daemon %d has only %v bytes of journal to replay", i, n)
 		}
 	}
+	crashed := time.Now()
 	c.Kill()
 	c.KillMounts()
 	for _, f := range strays {
@@ -97,7 +98,7 @@ func openReleasedVolume(t *testing.T, version string) {
 	c.Start()
 	v.mount()
 	if version == "0.3.0" {
-		v.acceptLaterMtimesOfEmptyFiles(written)
+		v.acceptMtimesOfRecovery(written, crashed)
 	}
 	v.matchExactly("after the upgrade", written)
 	if got := v.virtualXattrs(); got != attributes {
@@ -203,17 +204,19 @@ func (v *releasedVolume) matchLocal(when string) map[string]differ.File {
 	return v.match(when, want, func(got, want differ.File) bool { return got.Portable == want.Portable })
 }
 
-// acceptLaterMtimesOfEmptyFiles allows for a fault of version 0.3.0, which can keep the write range of
-// an empty file beyond its creator's unmount. Recovery takes that range for one of a dead writer.
-func (v *releasedVolume) acceptLaterMtimesOfEmptyFiles(want map[string]differ.File) {
+// acceptMtimesOfRecovery allows for a fault of version 0.3.0: after a crash, recovery can advance the
+// mtime of a file whose writer had unmounted cleanly. Any other change of an mtime still fails.
+func (v *releasedVolume) acceptMtimesOfRecovery(want map[string]differ.File, crashed time.Time) {
 	for name, file := range want {
-		if file.Mode&unix.S_IFMT != unix.S_IFREG || file.Size > 0 {
+		if file.Mode&unix.S_IFMT != unix.S_IFREG {
 			continue
 		}
 		var st unix.Stat_t
 		must(v.t, unix.Lstat(filepath.Join(v.root, name), &st))
-		file.Mtime = max(file.Mtime, st.Mtim.Nano())
-		want[name] = file
+		if mtime := st.Mtim.Nano(); mtime > max(file.Mtime, crashed.UnixNano()) {
+			file.Mtime = mtime
+			want[name] = file
+		}
 	}
 }
 
