@@ -1,4 +1,4 @@
-# `make lint` applies this to the files added after the first release.
+# `make lint` applies this to the lines added or changed after the first release.
 version: "2"
 run:
   allow-parallel-runners: true

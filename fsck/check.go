@@ -211,7 +211,8 @@ func (m *Model) checkReach() {
 		}
 	}
 	for _, d := range m.sortedDirs() {
-		if h := m.homes[d.ino]; len(h) == 1 && h[0].dir.isStray(m) && !m.doubt[d.ino] && !(m.p.Live && m.touched[d.ino]) {
+		changedMeanwhile := m.p.Live && m.touched[d.ino]
+		if h := m.homes[d.ino]; len(h) == 1 && h[0].dir.isStray(m) && !m.doubt[d.ino] && !changedMeanwhile {
 			if n := uint64(len(d.all())) + d.foldedAll().Names; n > 0 { // the purge would take them; an orphan keeps them
 				m.find(DirOrphan, d.ino.String(), "", func() { m.removeName(h[0]) }, "%d names, and it is removed", n)
 			}

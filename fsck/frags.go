@@ -74,7 +74,8 @@ func (d *dir) owner(what string) *dir {
 	at, place := d, mds.FragPlace(what)
 	for _, list := range [...][]*dir{d.frags, d.far} {
 		for _, f := range list {
-			if f.from <= place && !(d.hdr.Whole && d.hdr.From == f.ino) && (at == d || at.from < f.from) {
+			emptying := d.hdr.Whole && d.hdr.From == f.ino
+			if f.from <= place && !emptying && (at == d || at.from < f.from) {
 				at = f
 			}
 		}

@@ -114,8 +114,7 @@ func newDevice(fd int, fs fuse.RawFileSystem, opt *fuse.MountOptions, log zerolo
 		d.work(d.ps, r.job)
 	}
 	if err = errors.Join(err, d.slots.Close()); err != nil {
-		d.file.Close()
-		return nil, 0, fmt.Errorf("fuse: %w", err)
+		return nil, 0, fmt.Errorf("fuse: %w", errors.Join(err, d.file.Close()))
 	}
 	return d, d.protocol.flags, nil
 }
@@ -123,8 +122,7 @@ func newDevice(fd int, fs fuse.RawFileSystem, opt *fuse.MountOptions, log zerolo
 // openDevice is newDevice without the INIT exchange.
 func openDevice(fd int, fs fuse.RawFileSystem, opt *fuse.MountOptions, log zerolog.Logger, failed func()) (d *device, err error) {
 	if err := unix.SetNonblock(fd, true); err != nil {
-		unix.Close(fd)
-		return nil, fmt.Errorf("fuse: %w", err)
+		return nil, fmt.Errorf("fuse: %w", errors.Join(err, unix.Close(fd)))
 	}
 	d = &device{ps: fuse.NewProtocolServer(fs, logPanics(*opt, log)), file: os.NewFile(uintptr(fd), "/dev/fuse"), fd: fd, log: log, max: opt.MaxWrite + maxHead + 4096,
 		failed: failed, scratch: make([]byte, opt.MaxWrite), slots: &mountstate.Requests{}}

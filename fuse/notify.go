@@ -74,7 +74,7 @@ func (n *notifier) inode(id uint64, off int64) { n.inodeRange(id, off, 0) }
 // inodeRange is inode for length bytes; 0: to the end.
 func (n *notifier) inodeRange(id uint64, off, length int64) {
 	b := invalInode(id, off, length)
-	n.dev.notify(b[:]) // ENOENT: it does not have the inode
+	_ = n.dev.notify(b[:]) // ENOENT: it does not have the inode
 }
 
 func invalInode(id uint64, off, length int64) (b [16 + 24]byte) {

@@ -119,17 +119,17 @@ func Mount(ctx context.Context, cfg Config) (*Server, error) {
 	}
 	var offered uint64
 	if s.dev, offered, err = newDevice(fd, s.fs.served(), deviceOptions(cfg, o), cfg.Log, s.abortFailed); err != nil {
-		s.point.unmount(true)
+		err = errors.Join(err, s.point.unmount(true))
 		s.guard.End()
 		return nil, fmt.Errorf("fuse: %s: %w", s.point.dir, err)
 	}
 	if miss := uint64(wantCaps) &^ offered; miss != 0 {
 		cfg.Log.Info().Str("missing", flagNames(miss)).Msg("this kernel does not offer everything; going without")
 		if miss&needCaps != 0 {
-			s.dev.file.Close()
-			s.point.unmount(true)
+			cleanup := s.dev.file.Close()
+			cleanup = errors.Join(cleanup, s.point.unmount(true))
 			s.guard.End()
-			return nil, fmt.Errorf("fuse: this kernel lacks %s, without which two mounts would not stay coherent", flagNames(miss&needCaps))
+			return nil, errors.Join(fmt.Errorf("fuse: this kernel lacks %s, without which two mounts would not stay coherent", flagNames(miss&needCaps)), cleanup)
 		}
 	}
 	if s.succession != nil {
@@ -206,7 +206,11 @@ func deviceOptions(cfg Config, o options) *fuse.MountOptions {
 	}
 }
 
-func (s *Server) abortFailed() { s.Abort() }
+func (s *Server) abortFailed() {
+	if err := s.Abort(); err != nil {
+		s.log.Error().Err(err).Msg("cannot abort the failed mount")
+	}
+}
 
 // attach connects the device, the file system and the client.
 func (s *Server) attach(o options) *notifier {
@@ -275,7 +279,7 @@ func (s *Server) Abort() error {
 	}
 	root, err := s.point.open()
 	if err == nil {
-		defer unix.Close(root)
+		defer func() { _ = unix.Close(root) }() // nothing is written through it
 		// As root; else only where fusectl is mounted.
 		err = unix.Unmount(fmt.Sprintf("/proc/self/fd/%d", root), unix.MNT_FORCE|unix.MNT_DETACH)
 	}

@@ -499,7 +499,7 @@ func TestFullHostDiskUnderOneOSD(t *testing.T) {
 		}
 		return strings.Contains(health(), `"OSD_FULL"`)
 	})
-	f.Close()
+	must(t, f.Close())
 	if h := health(); !strings.Contains(h, `"osd.1"`) {
 		t.Errorf("who is full? %s", h)
 	}

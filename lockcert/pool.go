@@ -133,7 +133,7 @@ func (w *worker) receive(r *reply) {
 	if r.Event != nil {
 		c.record(*r.Event, r.Queued)
 	}
-	if r.Done && !(c.paced && w.pace(c, r.ID)) {
+	if r.Done && (!c.paced || !w.pace(c, r.ID)) {
 		delete(w.calls, r.ID)
 		close(c.done)
 	}

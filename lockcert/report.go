@@ -179,7 +179,8 @@ func (x *Result) write(w io.Writer) {
 	if x.Apart {
 		note = " (reported apart: does not count)"
 	}
-	fmt.Fprintf(w, "%s, %s%s\n  promise: %s\n  found:   %s\n", x.Check, placeNames[x.Place], note, x.Promise, x.Detail)
+	// The caller checks its last write, which fails too if w does.
+	_, _ = fmt.Fprintf(w, "%s, %s%s\n  promise: %s\n  found:   %s\n", x.Check, placeNames[x.Place], note, x.Promise, x.Detail)
 	for _, l := range Timeline(x.Trace) {
 		fmt.Fprintln(w, "  "+l)
 	}

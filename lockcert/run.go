@@ -105,7 +105,7 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 	var s site
 	defer func() {
 		if err := s.close(); err != nil && cfg.Progress != nil && ctx.Err() == nil {
-			fmt.Fprintln(cfg.Progress, err)
+			_, _ = fmt.Fprintln(cfg.Progress, err) // there is no other place for it
 		}
 	}()
 	if err := s.open(ctx, &cfg); err != nil {

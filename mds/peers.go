@@ -40,7 +40,7 @@ func (r *Rank) fromPeer(ev *Event) {
 		starts = true
 	}
 	if !r.log.Writable() || r.env.State < clustermap.RankReconnect && !r.txns.Resolves(ev.Msg) || starts && !r.env.Active() {
-		if r.env.State <= clustermap.RankActive && !(len(r.earlyPeers) >= earlyAsked && repeated(ev.Msg)) {
+		if r.env.State <= clustermap.RankActive && (len(r.earlyPeers) < earlyAsked || !repeated(ev.Msg)) {
 			r.earlyPeers = append(r.earlyPeers, *ev)
 		}
 		return

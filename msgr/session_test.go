@@ -183,7 +183,7 @@ func TestForgottenSessionIsToldToTheUser(t *testing.T) {
 		fc.closed = true
 		stream := fc.link
 		fc.mu.Unlock()
-		stream.nc.Close()
+		_ = stream.nc.Close() // the peer may have closed it first
 	}
 	first.mu.Unlock()
 	first.Close()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"fmt"
 	"io"
 	"time"
@@ -27,8 +28,9 @@ func balanceCmd() *cobra.Command {
 				if w.json {
 					return printJSON(cmd, json(s))
 				}
-				show(cmd.OutOrStdout(), s)
-				return nil
+				out := bufio.NewWriter(cmd.OutOrStdout()) // keeps the first error, which show ignores
+				show(out, s)
+				return out.Flush()
 			})}
 		w.add(c)
 		cmd.AddCommand(c)
@@ -65,7 +67,9 @@ func turnCmd(on bool) *cobra.Command {
 			if w.json {
 				return printJSON(cmd, map[string]bool{"on": on})
 			}
-			printable.Fprintf(cmd.OutOrStdout(), "the balancer is %s until another daemon gets rank 0, or this one starts again; `mds_balance = %v` in capstan.conf is for good\n", use, on)
+			if _, err := printable.Fprintf(cmd.OutOrStdout(), "the balancer is %s until another daemon gets rank 0, or this one starts again; `mds_balance = %v` in capstan.conf is for good\n", use, on); err != nil {
+				return err
+			}
 			return nil
 		})}
 	w.add(c)
@@ -83,7 +87,7 @@ func planOf(s *mds.BalanceState) *balancer.Plan {
 func printLoads(out io.Writer, s *mds.BalanceState) {
 	const most = 8
 	for _, r := range s.Ranks {
-		printable.Fprintf(out, "rank %-3d %3.0f %%\n", r.Rank, 100*r.Load)
+		_, _ = printable.Fprintf(out, "rank %-3d %3.0f %%\n", r.Rank, 100*r.Load)
 		shown := 0
 		for _, d := range r.Dirs {
 			if d.Load < 0.01 || shown == most {
@@ -94,19 +98,19 @@ func printLoads(out io.Writer, s *mds.BalanceState) {
 			if d.Stays != "" {
 				note = "  (stays: " + d.Stays + ")"
 			}
-			printable.Fprintf(out, "         %3.0f %%  %s%s\n", 100*d.Load, d.Path, note)
+			_, _ = printable.Fprintf(out, "         %3.0f %%  %s%s\n", 100*d.Load, d.Path, note)
 		}
 	}
-	fmt.Fprintln(out, inspect.BalanceLine(s))
+	_, _ = fmt.Fprintln(out, inspect.BalanceLine(s))
 }
 
 func printPlan(out io.Writer, s *mds.BalanceState) {
-	fmt.Fprintln(out, printable.Escape(s.Said))
+	_, _ = fmt.Fprintln(out, printable.Escape(s.Said))
 	if p := planOf(s); p != nil {
 		printMoves(out, p)
 	}
 	if !s.On {
-		fmt.Fprintln(out, "The balancer is off: nothing is moved. `capstan balance on` turns it on (docs/internals/balancer.md).")
+		_, _ = fmt.Fprintln(out, "The balancer is off: nothing is moved. `capstan balance on` turns it on (docs/internals/balancer.md).")
 	}
 }
 
@@ -116,9 +120,9 @@ func printMoves(out io.Writer, p *balancer.Plan) {
 		if m.Over != nil {
 			where = "names with " + balancer.Ranks(m.Over)
 		}
-		printable.Fprintf(out, "  %s  %s: %s", m.Path, where, m.Why)
+		_, _ = printable.Fprintf(out, "  %s  %s: %s", m.Path, where, m.Why)
 		if m.End != "" {
-			printable.Fprintf(out, "  [%s]", m.End)
+			_, _ = printable.Fprintf(out, "  [%s]", m.End)
 		}
 		fmt.Fprintln(out)
 	}
@@ -126,12 +130,12 @@ func printMoves(out io.Writer, p *balancer.Plan) {
 
 func printHistory(out io.Writer, s *mds.BalanceState) {
 	if len(s.History) == 0 {
-		fmt.Fprintln(out, "nothing was moved so far:", printable.Escape(s.Said))
+		_, _ = fmt.Fprintln(out, "nothing was moved so far:", printable.Escape(s.Said))
 	}
 	for i := range s.History {
 		p := &s.History[i]
-		printable.Fprintf(out, "%s  plan %d: %s\n", time.Unix(p.At.Sec, 0).Format(time.DateTime), p.Number, p.Why)
+		_, _ = printable.Fprintf(out, "%s  plan %d: %s\n", time.Unix(p.At.Sec, 0).Format(time.DateTime), p.Number, p.Why)
 		printMoves(out, p)
-		printable.Fprintf(out, "  → %s\n", p.Outcome)
+		_, _ = printable.Fprintf(out, "  → %s\n", p.Outcome)
 	}
 }

@@ -172,10 +172,14 @@ func statusCmd() *cobra.Command {
 			}
 			fmt.Fprint(cmd.OutOrStdout(), s.Text())
 			if admin.ClientKey {
-				fmt.Fprintln(cmd.OutOrStdout(), "note     "+connect.DaemonsNotChecked)
+				if _, err := fmt.Fprintln(cmd.OutOrStdout(), "note     "+connect.DaemonsNotChecked); err != nil {
+					return err
+				}
 			} else if len(s.Ranks) > 1 {
 				if b, err := inspect.Balance(cmd.Context(), admin); err == nil { // else the status says why
-					fmt.Fprintln(cmd.OutOrStdout(), inspect.BalanceLine(b))
+					if _, err := fmt.Fprintln(cmd.OutOrStdout(), inspect.BalanceLine(b)); err != nil {
+						return err
+					}
 				}
 			}
 			return nil

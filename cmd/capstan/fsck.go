@@ -42,7 +42,7 @@ Exit status: 0 clean, 1 repaired, 4 errors remain, 8 the check failed.`,
 			}
 			err := runFsck(cmd, &f, opt, memory, asJSON)
 			if _, has := err.(exitError); err != nil && !has {
-				fmt.Fprintf(cmd.ErrOrStderr(), "capstan: %s\n", printable.Message(err.Error(), os.Args))
+				_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "capstan: %s\n", printable.Message(err.Error(), os.Args)) // the exit status reports the failure too
 				err = exitError(walk.ExitFailed)
 			}
 			return err
@@ -127,17 +127,25 @@ func printFsck(out io.Writer, rep *walk.Report) error {
 		if !rep.Findings[i].Repaired {
 			left++
 		}
-		fmt.Fprintln(out, printable.Escape(rep.Findings[i].Text()))
+		if _, err := fmt.Fprintln(out, printable.Escape(rep.Findings[i].Text())); err != nil {
+			return err
+		}
 	}
 	how := "the rank down"
 	if rep.Live {
 		how = "the rank running"
 	}
 	if s := rep.Sum; rep.Path != "" {
-		fmt.Fprintf(out, "not checked: %s\n", strings.Join(rep.Unchecked, "; "))
-		fmt.Fprintf(out, "%s: %d directories, %d names, %d inodes, %s: ", printable.Escape(rep.Path), s.Dirs, s.Names, s.Inodes, how)
+		if _, err := fmt.Fprintf(out, "not checked: %s\n", strings.Join(rep.Unchecked, "; ")); err != nil {
+			return err
+		}
+		if _, err := fmt.Fprintf(out, "%s: %d directories, %d names, %d inodes, %s: ", printable.Escape(rep.Path), s.Dirs, s.Names, s.Inodes, how); err != nil {
+			return err
+		}
 	} else {
-		fmt.Fprintf(out, "%d directories, %d names, %d inodes, %d data objects, %s: ", s.Dirs, s.Names, s.Inodes, s.DataObjects, how)
+		if _, err := fmt.Fprintf(out, "%d directories, %d names, %d inodes, %d data objects, %s: ", s.Dirs, s.Names, s.Inodes, s.DataObjects, how); err != nil {
+			return err
+		}
 	}
 	var err error
 	switch {
@@ -178,9 +186,9 @@ func (m *meter) show(what string, done, total int) {
 	}
 	switch waited := now.Sub(m.last); {
 	case m.terminal && (changed || waited >= 200*time.Millisecond):
-		fmt.Fprintf(m.out, "\r\x1b[K%s", meterLine(what, done, total, now.Sub(m.begun)))
+		_, _ = fmt.Fprintf(m.out, "\r\x1b[K%s", meterLine(what, done, total, now.Sub(m.begun))) // a check goes on without its progress line
 	case !m.terminal && waited >= meterLogEvery:
-		fmt.Fprintln(m.out, meterLine(what, done, total, now.Sub(m.begun)))
+		_, _ = fmt.Fprintln(m.out, meterLine(what, done, total, now.Sub(m.begun)))
 	default:
 		return
 	}

@@ -85,7 +85,7 @@ func (w *where) run(verb func(*cobra.Command, []string) error) func(*cobra.Comma
 // sayMissing names what an answer lacks.
 func sayMissing(cmd *cobra.Command, missing ...error) {
 	for _, err := range missing {
-		printable.Fprintf(cmd.ErrOrStderr(), "capstan: %v\n", err)
+		_, _ = printable.Fprintf(cmd.ErrOrStderr(), "capstan: %v\n", err) // stderr is the only place for errors
 	}
 }
 

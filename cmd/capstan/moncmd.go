@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -145,11 +146,12 @@ func printTree(out io.Writer, v json.RawMessage) error {
 		}
 		return low
 	}
+	buffered := bufio.NewWriter(out) // keeps the first error for Flush
 	var walk func(n node, depth int)
 	walk = func(n node, depth int) {
 		name := strings.Repeat("  ", depth) + n.Name
 		if n.Type != "osd" {
-			printable.Fprintf(out, "%-24s %-9s weight %.4g\n", name, n.Type, n.Weight)
+			_, _ = printable.Fprintf(buffered, "%-24s %-9s weight %.4g\n", name, n.Type, n.Weight)
 		} else {
 			class := ""
 			if n.Class != "" {
@@ -158,7 +160,7 @@ func printTree(out io.Writer, v json.RawMessage) error {
 			if n.Device != "" {
 				class += ", " + n.Device
 			}
-			printable.Fprintf(out, "%-24s %-9s weight %.4g, reweight %.4g%s\n", name, osdState(n.Up, n.Out), n.Weight, n.Reweight, class)
+			_, _ = printable.Fprintf(buffered, "%-24s %-9s weight %.4g, reweight %.4g%s\n", name, osdState(n.Up, n.Out), n.Weight, n.Reweight, class)
 		}
 		slices.SortFunc(n.Children, func(a, b int32) int { return cmp.Compare(first(a), first(b)) })
 		for _, c := range n.Children {
@@ -170,7 +172,7 @@ func printTree(out io.Writer, v json.RawMessage) error {
 			walk(n, 0)
 		}
 	}
-	return nil
+	return buffered.Flush()
 }
 
 func printFS(out io.Writer, v json.RawMessage) error {
@@ -189,7 +191,9 @@ func printFS(out io.Writer, v json.RawMessage) error {
 	for _, r := range fs.Ranks {
 		switch {
 		case r.Name != "":
-			printable.Fprintf(out, "rank %-3d %-13s mds.%s at %s\n", r.Rank, r.State, r.Name, r.Addr)
+			if _, err := printable.Fprintf(out, "rank %-3d %-13s mds.%s at %s\n", r.Rank, r.State, r.Name, r.Addr); err != nil {
+				return err
+			}
 		case r.Wanted:
 			fmt.Fprintf(out, "rank %-3d %-13s nobody holds it\n", r.Rank, r.State)
 		}
@@ -219,9 +223,13 @@ func printDF(out io.Writer, v json.RawMessage) error {
 		if r.Total > 0 {
 			percent = 100 * float64(r.Used) / float64(r.Total)
 		}
-		fmt.Fprintf(out, "osd.%-3d %-9s %9s of %9s used (%.0f%%), %d PGs", r.ID, osdState(r.Up, r.Out), report.Size(r.Used), report.Size(r.Total), percent, r.PGs)
+		if _, err := fmt.Fprintf(out, "osd.%-3d %-9s %9s of %9s used (%.0f%%), %d PGs", r.ID, osdState(r.Up, r.Out), report.Size(r.Used), report.Size(r.Total), percent, r.PGs); err != nil {
+			return err
+		}
 		if r.Host != "" {
-			printable.Fprintf(out, ", on %s", r.Host)
+			if _, err := printable.Fprintf(out, ", on %s", r.Host); err != nil {
+				return err
+			}
 		}
 		if r.Gone > 0 {
 			fmt.Fprintf(out, ", %d objects of removed pools to delete", r.Gone)

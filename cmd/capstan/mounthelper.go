@@ -178,7 +178,9 @@ func mountHelperCmd() *cobra.Command {
 				}
 				fmt.Fprintf(cmd.OutOrStdout(), "%s -> %s\n", p, exe)
 			}
-			fmt.Fprintf(cmd.OutOrStdout(), "now: mount -t fuse.capstan %s /mnt, and in /etc/fstab:\n%s /mnt fuse.capstan _netdev,allow_other,nofail,x-systemd.mount-timeout=0 0 0\n", conf.SystemFile, conf.SystemFile)
+			if _, err := fmt.Fprintf(cmd.OutOrStdout(), "now: mount -t fuse.capstan %s /mnt, and in /etc/fstab:\n%s /mnt fuse.capstan _netdev,allow_other,nofail,x-systemd.mount-timeout=0 0 0\n", conf.SystemFile, conf.SystemFile); err != nil {
+				return err
+			}
 			return nil
 		}}
 	cmd.Flags().StringVar(&dir, "dir", "/sbin", "`directory` where mount(8) looks for helpers")

@@ -35,7 +35,9 @@ read or scrubbed. For a damaged database or log, restart the OSD on an empty dir
 					if f.Object != "" {
 						where += fmt.Sprintf("object %q at %d ", f.Object, f.Off)
 					}
-					printable.Fprintf(out, "%s: %s: %s%s\n", f.File, f.Kind, where, f.Text)
+					if _, err := printable.Fprintf(out, "%s: %s: %s%s\n", f.File, f.Kind, where, f.Text); err != nil {
+						return err
+					}
 				}
 				if more := c.Found - len(c.Findings); more > 0 {
 					fmt.Fprintf(out, "and %d more\n", more)

@@ -64,7 +64,9 @@ func scrubCmds() []*cobra.Command {
 				for _, s := range sums {
 					fmt.Fprintln(cmd.OutOrStdout(), s.Text())
 				}
-				fmt.Fprint(cmd.OutOrStdout(), health.DamageText(damaged))
+				if _, perr := fmt.Fprint(cmd.OutOrStdout(), health.DamageText(damaged)); perr != nil && err == nil {
+					return perr
+				}
 				return err
 			}}
 		f.add(cmd)

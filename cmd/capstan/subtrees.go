@@ -30,10 +30,14 @@ ancestors.`,
 					if s.From != "" {
 						part = "  names from " + s.From + " on"
 					}
-					printable.Fprintf(out, "rank %-3d %s%s  (ino %s, %s, works %.0f %% of the time for it)\n", r.Rank, s.Path, part, s.Ino, r.Daemon, 100*s.Load)
+					if _, err := printable.Fprintf(out, "rank %-3d %s%s  (ino %s, %s, works %.0f %% of the time for it)\n", r.Rank, s.Path, part, s.Ino, r.Daemon, 100*s.Load); err != nil {
+						return err
+					}
 				}
 				if len(r.Subtrees) == 0 {
-					printable.Fprintf(out, "rank %-3d nothing  (%s)\n", r.Rank, r.Daemon)
+					if _, err := printable.Fprintf(out, "rank %-3d nothing  (%s)\n", r.Rank, r.Daemon); err != nil {
+						return err
+					}
 				}
 			}
 			return nil

@@ -87,12 +87,12 @@ func checkTrace(cmd *cobra.Command, path string) error {
 			sayMissing(cmd, err)
 			return traceNoVerdict
 		}
-		defer f.Close()
+		defer func() { _ = f.Close() }() // it is only read
 		in = f
 	}
 	sum, err := tracecheck.Check(in)
 	if _, illegal := errors.AsType[*tracecheck.Illegal](err); illegal {
-		printable.Fprintf(cmd.OutOrStdout(), "%v\n", err)
+		_, _ = printable.Fprintf(cmd.OutOrStdout(), "%v\n", err) // the exit status gives the verdict too
 		return traceIllegal
 	}
 	if err != nil {
@@ -224,7 +224,7 @@ func trace(cmd *cobra.Command, c *adminc.Client, name string, on json.RawMessage
 	}
 	err := read("trace-off")
 	if last.Dropped > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "%d events were dropped\n", last.Dropped)
+		_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "%d events were dropped\n", last.Dropped) // stderr is the only place for errors
 	}
 	return err
 }

@@ -54,7 +54,7 @@ func StartFor(dir string, dev uint64) (*Guard, error) {
 		g.keep(ctx, dir, dev, from, first)
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		unix.Close(g.link) // else the kernel closes it when this process is dead
+		_ = unix.Close(g.link) // else the kernel closes it when this process is dead
 		g.link = -1
 	}()
 	if err := <-first; err != nil {

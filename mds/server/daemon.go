@@ -187,8 +187,7 @@ func Start(ctx context.Context, cfg Config) (*Daemon, error) {
 	d.tuning.Store(d.cfg.tuning())
 	if d.poller, err = newNetPoller(); err != nil {
 		d.mon.Close()
-		l.Close()
-		return nil, fmt.Errorf("mds.%s: %w", cfg.Name, err)
+		return nil, fmt.Errorf("mds.%s: %w", cfg.Name, errors.Join(err, l.Close()))
 	}
 	if d.self.Cluster.IsZero() {
 		d.self.Cluster = d.mon.OSDMap().Cluster

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -117,7 +118,7 @@ func (p *raftParts) close() error {
 		p.markStopped()
 	}
 	if p.trans != nil {
-		p.trans.Close()
+		err = errors.Join(err, p.trans.Close())
 	}
 	if p.peers != nil {
 		p.peers.end()

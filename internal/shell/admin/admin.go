@@ -143,8 +143,7 @@ func Serve(path string, r *Registry) (*Server, error) {
 	}
 	file, err := os.Lstat(path)
 	if err != nil {
-		l.Close()
-		return nil, err
+		return nil, errors.Join(err, l.Close())
 	}
 	s := &Server{l: l, path: path, file: file, conns: map[net.Conn]struct{}{}}
 	s.wg.Go(func() { s.loop(r) })
