@@ -2,8 +2,6 @@ package main
 
 import (
 	"os"
-	"path/filepath"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -25,11 +23,12 @@ const (
 func idleBefore(supervisor int, period time.Duration, timedOut, ended <-chan struct{}) bool {
 	tick := time.NewTicker(period)
 	defer tick.Stop()
+	processes := newFamily(supervisor)
 	samples := []cpuSample{{at: time.Now()}}
 	for {
 		select {
 		case <-tick.C:
-			samples = append(samples, sampleCPU(supervisor))
+			samples = append(samples, sampleCPU(processes.members()))
 			samples = samples[max(0, len(samples)-idleSamples-1):]
 		case <-timedOut:
 			return wereIdle(samples)
@@ -54,9 +53,9 @@ type cpuSample struct {
 	used map[int]time.Duration
 }
 
-func sampleCPU(supervisor int) cpuSample {
+func sampleCPU(pids []int) cpuSample {
 	sample := cpuSample{at: time.Now(), used: map[int]time.Duration{}}
-	for _, pid := range descendants(supervisor) {
+	for _, pid := range pids {
 		// The clock of clock_getcpuclockid(3). /proc/PID/stat can wait for a process on a dead mount.
 		clock := int32(^pid<<3 | 2)
 		var used unix.Timespec
@@ -81,28 +80,6 @@ func wereIdle(samples []cpuSample) bool {
 		}
 	}
 	return true
-}
-
-var parentLine = regexp.MustCompile(`(?m)^PPid:\s*(\d+)`)
-
-// descendants leaves out the processes that end while it looks.
-func descendants(ancestor int) []int {
-	files, _ := filepath.Glob("/proc/[0-9]*/status") // it fails only for a bad pattern
-	children := map[string][]string{}
-	for _, file := range files {
-		status, err := os.ReadFile(file)
-		if m := parentLine.FindSubmatch(status); err == nil && m != nil {
-			children[string(m[1])] = append(children[string(m[1])], filepath.Base(filepath.Dir(file)))
-		}
-	}
-	var pids []int
-	for queue := children[strconv.Itoa(ancestor)]; len(queue) > 0; queue = queue[1:] {
-		if pid, err := strconv.Atoi(queue[0]); err == nil {
-			pids = append(pids, pid)
-			queue = append(queue, children[queue[0]]...)
-		}
-	}
-	return pids
 }
 
 // idleMeter tells from /proc/stat how busy the cores were since it last looked.

@@ -114,7 +114,7 @@ func closedWithin(c <-chan struct{}, limit time.Duration) bool {
 }
 
 func killDescendants() (err error) {
-	for _, pid := range descendants(os.Getpid()) {
+	for _, pid := range newFamily(os.Getpid()).members() {
 		if killErr := syscall.Kill(pid, syscall.SIGKILL); !errors.Is(killErr, syscall.ESRCH) {
 			err = errors.Join(err, killErr)
 		}
