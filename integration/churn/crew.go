@@ -111,7 +111,7 @@ func (c *crew) stop() {
 func (c *crew) end() {
 	c.halted.Store(true)
 	for _, wk := range c.workers {
-		if err := wk.processes.stop(); err != nil {
+		if err := wk.processes.stop(true); err != nil {
 			c.world.t.Error(err)
 		}
 	}

@@ -50,13 +50,9 @@ func (e *evictions) unexcused(log string) (findings []finding) {
 	return findings
 }
 
-func (d *director) checkEvictions() {
-	d.must(d.judge(d.evictions.unexcused(d.serverLogs())...))
-}
-
-func (d *director) serverLogs() string {
+func (w *world) serverLogs() string {
 	var logs strings.Builder
-	for _, s := range d.cluster.Servers {
+	for _, s := range w.cluster.Servers {
 		logs.WriteString(s.Log())
 	}
 	return logs.String()

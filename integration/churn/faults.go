@@ -32,13 +32,15 @@ func (d *director) expect(harm site.Harm) {
 	if harm.Victim != nil {
 		// A mount that dies while a rank recovers holds that rank up until its session expires.
 		d.cluster.AwaitHealthy()
-		d.evictions.excuse(harm.Victim.Name, harm.Victim.PIDs(site.AnyProcess))
 	}
 	d.alone(func() {
 		for _, c := range d.cluster.Clients {
 			site.Await(d.t, time.Second, func() error { return site.Shell(c.Node, "capstan sync mnt") })
 		}
 		d.harm = harm
+		if harm.Victim != nil {
+			d.evictions.excuse(harm.Victim.Name, harm.Victim.PIDs(site.AnyProcess))
+		}
 	})
 	time.Sleep(2 * pace) // the fault should meet calls in progress
 }
@@ -64,7 +66,7 @@ func (d *director) revive(victim *site.Client) {
 		victim.Unmount()
 		victim.Mount()
 	}
-	d.checkEvictions()
+	d.must(d.crew.workers[0].judgeEvictions())
 	d.evictions.endExcuse(victim.PIDs(site.AnyProcess))
 }
 

@@ -66,6 +66,9 @@ var knownFailures = []knownFailure{
 	{"user-stops-mirror", commandWorks, func(f finding) bool {
 		return f.op == opMirror && f.has(snapshotInMirror) && f.says("rmdir: directory not empty")
 	}},
+	{"late-reconnect-evicts", onlyVictims, func(f finding) bool {
+		return f.says("evicted: it did not reconnect in time")
+	}},
 	{"file-limit-lifts-byte-limit", limitHolds, func(f finding) bool {
 		return f.has(onlyFilesLimited)
 	}},

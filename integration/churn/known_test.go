@@ -67,6 +67,9 @@ var examples = map[string]example{
 	"user-stops-mirror": {
 		finding{rule: commandWorks, op: opMirror, facts: snapshotInMirror, text: "d: rmdir: directory not empty"},
 		but(lacking(snapshotInMirror), saying("d: input/output error"))},
+	"late-reconnect-evicts": {
+		finding{rule: onlyVictims, text: "evicted: it did not reconnect in time"},
+		but(saying("evicted: it did not answer a revoke"))},
 	"file-limit-lifts-byte-limit": {finding{rule: limitHolds, facts: onlyFilesLimited}, but(lacking(onlyFilesLimited))},
 }
 

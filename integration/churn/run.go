@@ -46,9 +46,8 @@ func run(t *testing.T, seed uint64) []string {
 // director runs on the test's goroutine. It injects the faults while the workers go on.
 type director struct {
 	*world
-	rng       *rand.Rand
-	crew      *crew
-	evictions evictions
+	rng  *rand.Rand
+	crew *crew
 }
 
 func (d *director) logf(format string, args ...any) {
@@ -59,6 +58,7 @@ func (d *director) logf(format string, args ...any) {
 // checkEverything compares all homes on all mounts, and all snapshots, with the model.
 func (d *director) checkEverything() {
 	d.cluster.AwaitHealthy()
+	d.checkEvictions()
 	for _, wk := range d.crew.workers {
 		for _, mount := range d.cluster.Clients {
 			d.must(wk.newTurn("last check", mount).checkHome(mount, finding{rule: sameTree}))
@@ -68,7 +68,6 @@ func (d *director) checkEverything() {
 			d.must(t.checkSnapshot(s))
 		}
 	}
-	d.checkEvictions()
 	d.cluster.Admin.Must("capstan fsck")
 }
 

@@ -39,22 +39,28 @@ func (wk *worker) choose() operation {
 	return operations[i]
 }
 
-// operate runs an operation under the gate.
+// operate runs an operation, and explains its failure.
 func (wk *worker) operate(op operation) (ran bool, err error) {
+	resyncs, err := wk.performUnderGate(op)
+	if err == nil || errors.Is(err, errSkipped) {
+		return err == nil, nil
+	}
+	failure := fmt.Errorf("%w\nthe last calls in %s:\n%s", err, wk.home.dir(), wk.history.last(25))
+	if _, brokenRule := errors.AsType[finding](err); !brokenRule {
+		return false, failure
+	}
+	return false, wk.unlessEvicted(failure, resyncs)
+}
+
+// performUnderGate also returns the count of resyncs at its start.
+func (wk *worker) performUnderGate(op operation) (resyncs int, err error) {
 	lock := wk.gate.RLocker()
 	if op.scope == allHomes {
 		lock = &wk.gate
 	}
 	lock.Lock()
 	defer lock.Unlock()
-	err = wk.perform(op)
-	if errors.Is(err, errSkipped) {
-		return false, nil
-	}
-	if err != nil {
-		return false, fmt.Errorf("%w\nthe last calls in %s:\n%s", err, wk.home.dir(), wk.history.last(25))
-	}
-	return true, nil
+	return wk.resyncs, wk.perform(op)
 }
 
 // perform chooses the mount and the caller. The gate must be held.
@@ -113,13 +119,15 @@ func (p *processes) of(uid int) (*differ.Process, error) {
 	return process, nil
 }
 
-func (p *processes) stop() (err error) {
+// stop ends the processes. With forGood, no others start.
+func (p *processes) stop(forGood bool) (err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.stopped = true
+	p.stopped = p.stopped || forGood
 	for _, process := range p.byUID {
 		err = errors.Join(err, process.Stop())
 	}
+	clear(p.byUID)
 	return err
 }
 

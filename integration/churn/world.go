@@ -31,6 +31,8 @@ type world struct {
 	// fields below change only under the exclusive lock, so they are constant for any one operation.
 	gate            sync.RWMutex
 	harm            site.Harm
+	evictions       evictions
+	resyncs         int      // after evictions
 	destroyed       bool     // more than the redundancy covers
 	rootSnapshots   []string // of the directory of all homes
 	mirrorSnapshots bool     // users have some in the mirror's target
