@@ -109,7 +109,7 @@ differential: test-binaries ## random programs on two mounts and on ext4; SCALE 
 kernel-test: test-binaries ## the mount tests with older FUSE protocols and on Linux 6.1; ON="7.27 7.34 6.1"
 	.ci/kernel-test full $(ON)
 
-kernel-test-short: test-binaries ## the part of it that CI runs
+kernel-test-short: test-binaries ## the part of it that is in the table of tests
 	.ci/kernel-test short $(ON)
 
 # A mount namespace that another program makes meanwhile would otherwise keep the test's disks mounted.
@@ -132,7 +132,11 @@ fault-times: faults-binaries ## how long applications pause for each fault; ROWS
 fault-load: faults-binaries ## a busy machine must cause no failover and no eviction; MINUTES=10 LOAD=20
 	$(FAULTS_RUN) '^TestLoad$$'
 
-include integration/churn/churn.mk
+.PHONY: churn
+churn: build ## all features at random against a model, under faults; SEED=first SEEDS=n JOBS=clusters
+	$(GO) test -vet=off -c -o bin/churn.test ./integration/churn
+	CAPSTAN_CHURN=1 CAPSTAN_BIN=$${CAPSTAN_BIN:-$(CURDIR)/bin/capstan} unshare --mount bin/churn.test \
+		-test.v -test.timeout 0 -test.parallel $(or $(JOBS),1) -test.run '^TestChurn$$'
 
 SCALE_RUN = CAPSTAN_SCALE=1 CAPSTAN_BIN=$${CAPSTAN_BIN:-$(CURDIR)/bin/capstan} bin/scale.test -test.v -test.timeout 0 $(if $(RUN),-test.run 'TestScale/($(RUN))')
 .PHONY: scale scale-short scale-monitors scale-binaries
@@ -168,7 +172,7 @@ scale-short: scale-binaries ## the same at the small sizes that CI runs
 		PARTS=3 PART={} $(SCALE_RUN) -test.short
 
 .PHONY: lint compat
-lint: ## golangci-lint on the files added after version 0.1.0; DIRS="client fuse" for some of them
+lint: ## golangci-lint on the lines written after version 0.1.0; DIRS="client fuse" for some of them
 	.ci/lint $(DIRS)
 
 compat: ## the Go API, verbs, flags, settings and metrics of every release are all there

@@ -32,7 +32,7 @@ func sources(t *testing.T) map[string]string {
 			return err
 		case d.IsDir() && (name == ".git" || name == "bin"):
 			return fs.SkipDir
-		case name != "Makefile" && !slices.Contains([]string{".go", ".mk", ".sh", ".txt"}, path.Ext(name)):
+		case name != "Makefile" && !slices.Contains([]string{".go", ".sh", ".txt"}, path.Ext(name)):
 			return nil
 		}
 		text, err := os.ReadFile(path.Join(root, name))
@@ -115,12 +115,7 @@ func TestPagesCitedInCodeExist(t *testing.T) {
 }
 
 func TestMakeTargetsExist(t *testing.T) {
-	var rules []string
-	for name, text := range sources(t) {
-		if name == "Makefile" || path.Ext(name) == ".mk" {
-			rules = append(rules, captures(regexp.MustCompile(`(?m)^([a-z -]+):`), text)...)
-		}
-	}
+	rules := captures(regexp.MustCompile(`(?m)^([a-z -]+):`), sources(t)["Makefile"])
 	targets := strings.Fields(strings.Join(rules, " "))
 	for _, p := range manual(t) {
 		for _, l := range p.Lines {

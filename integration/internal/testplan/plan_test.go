@@ -60,6 +60,18 @@ func TestBadLinesAreNamed(t *testing.T) {
 	}
 }
 
+func TestAMeasurementReplacesAnEstimate(t *testing.T) {
+	table := mustParse(t, "rotate ~60 30 make faults\nrotate ~9 9 make churn")
+	table = mustParse(t, table.WithTimes(mustParse(t, "always 70 20 make faults")).Format())
+	want := Table{
+		{Key: Key{Make, "churn"}, Tier: Rotate, Wall: 9 * time.Second, CPU: 9 * time.Second, Estimated: true},
+		{Key: Key{Make, "faults"}, Tier: Rotate, Wall: 70 * time.Second, CPU: 20 * time.Second},
+	}
+	if !slices.Equal(table, want) {
+		t.Errorf("got:\n%swant:\n%s", table.Format(), want.Format())
+	}
+}
+
 func TestMergeFollowsTheSource(t *testing.T) {
 	source := mustDiscover(t, map[string]string{
 		"pure/a_test.go":          "func TestA() { go f() }\nfunc FuzzB() {}",

@@ -80,6 +80,8 @@ type Row struct {
 	Tier Tier
 	Wall time.Duration // elapsed time, beside other rows
 	CPU  time.Duration // of all its processes
+	// Estimated is true if the times were typed in, until a run measures them.
+	Estimated bool
 }
 
 // Cost estimates by how much the row lengthens a run on two cores, where rows overlap.

@@ -14,7 +14,7 @@ const Path = ".ci/tests.txt"
 
 const header = `# Every test with its tier and its measured time in seconds: elapsed, and CPU of all its processes.
 # Edit tiers by hand. make times adds new tests and records the times of the runs since its last use.
-# See docs/internals/testing.md.
+# The times of a row with ~ are estimates that no run has replaced yet. See docs/internals/testing.md.
 #
 # tier    wall     cpu  suite    name
 `
@@ -55,7 +55,9 @@ func parseRow(fields []string) (Row, error) {
 		return Row{}, fmt.Errorf("the tier %q is for the suites %v, which have no other", InMode, Modes)
 	}
 	var err error
-	if row.Wall, err = parseSeconds(fields[1]); err != nil {
+	wall, estimated := strings.CutPrefix(fields[1], "~")
+	row.Estimated = estimated
+	if row.Wall, err = parseSeconds(wall); err != nil {
 		return Row{}, err
 	}
 	if row.CPU, err = parseSeconds(fields[2]); err != nil {
@@ -75,7 +77,11 @@ func parseSeconds(text string) (time.Duration, error) {
 
 // Line is the row as the table has it.
 func (r Row) Line() string {
-	return fmt.Sprintf("%-6s %7.1f %7.1f  %-7s  %s\n", r.Tier, r.Wall.Seconds(), r.CPU.Seconds(), r.Suite, r.Name)
+	wall := fmt.Sprintf("%.1f", r.Wall.Seconds())
+	if r.Estimated {
+		wall = "~" + wall
+	}
+	return fmt.Sprintf("%-6s %7s %7.1f  %-7s  %s\n", r.Tier, wall, r.CPU.Seconds(), r.Suite, r.Name)
 }
 
 // Format is the text of the table, sorted by suite and name.
@@ -149,6 +155,7 @@ func (t Table) WithTimes(measured Table) Table {
 		if i := slices.IndexFunc(table, func(r Row) bool { return r.Key == m.Key }); i >= 0 {
 			table[i].Wall = m.Wall
 			table[i].CPU = m.CPU
+			table[i].Estimated = m.Estimated
 		}
 	}
 	return table

@@ -99,10 +99,12 @@ func (c commands) clusterTest(key testplan.Key) command {
 }
 
 func (c commands) pattern(key testplan.Key) string {
+	pattern := "^" + key.Name + "$"
 	if c.subtests != "" {
-		return "^" + key.Name + "$/" + c.subtests
+		// Outside parentheses, go test takes a | for the start of another top-level pattern.
+		pattern += "/(" + strings.ReplaceAll(c.subtests, "/", ")/(") + ")"
 	}
-	return "^" + key.Name + "$"
+	return pattern
 }
 
 // repeat is the command line that runs a row again.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"fmt"
 	"os"
 	"os/exec"
@@ -30,9 +31,17 @@ func git(args ...string) (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
+// treeHash is a hash of the tree of HEAD, without the table and the manual. So a commit that only
+// records the results of a run keeps that run's seeds and mode.
 func treeHash() (testplan.Tree, error) {
-	hash, err := git("rev-parse", "HEAD^{tree}")
-	return testplan.Tree(hash), err
+	entries, err := git("ls-tree", "-r", "-z", "HEAD")
+	var hashed []byte
+	for entry := range strings.SplitSeq(entries, "\x00") {
+		if !strings.HasSuffix(entry, "\t"+testplan.Path) && !strings.HasSuffix(entry, ".md") {
+			hashed = append(hashed, entry...)
+		}
+	}
+	return testplan.Tree(fmt.Sprintf("%x", sha256.Sum256(hashed))), err
 }
 
 // changedFiles returns the commit before the submission, and the files that differ from it.

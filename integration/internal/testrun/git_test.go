@@ -8,7 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/integration/harness"
 )
 
-func TestChangedFilesOfASubmission(t *testing.T) {
+func TestChangedFilesAndHashOfASubmission(t *testing.T) {
 	harness.Need(t, "git")
 	t.Chdir(t.TempDir())
 	t.Setenv("CAPSTAN_BASE", "")
@@ -45,4 +45,13 @@ func TestChangedFilesOfASubmission(t *testing.T) {
 	want("ahead of origin/main", "d")
 	t.Setenv("CAPSTAN_BASE", "HEAD~2")
 	want("with a named base", "c", "d")
+
+	for file, changes := range map[string]bool{"e.go": true, "e.md": false} {
+		before, err := treeHash()
+		commit(file, "2026-01-02T04:00:00Z")
+		after, errAfter := treeHash()
+		if err != nil || errAfter != nil || (after != before) != changes {
+			t.Errorf("%s takes the hash from %s to %s: %v, %v", file, before, after, err, errAfter)
+		}
+	}
 }

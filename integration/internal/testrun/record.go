@@ -58,7 +58,8 @@ func record() error {
 	for _, r := range table.Where(func(r testplan.Row) bool { return r.Wall == 0 }) {
 		fmt.Println("not measured yet:", commands{}.repeat(r.Key))
 	}
-	fmt.Printf("%s has %d rows: %d added, %d removed, %d measured\n",
-		testplan.Path, len(table), len(added), len(removed), len(measured))
+	estimated := table.Where(func(r testplan.Row) bool { return r.Estimated })
+	fmt.Printf("%s has %d rows: %d added, %d removed, %d with new times, %d with estimates\n",
+		testplan.Path, len(table), len(added), len(removed), len(measured), len(estimated))
 	return os.RemoveAll(timesLog)
 }

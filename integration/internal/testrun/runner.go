@@ -101,6 +101,7 @@ func (r runner) runOne(row testplan.Row) result {
 	err := cmd.Wait()
 	close(ended)
 	row.Wall = max(time.Since(start), 100*time.Millisecond) // in the table, 0.0 means not measured
+	row.Estimated = false
 	row.CPU = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 	return result{Row: row, output: output.text.String(), err: err, idle: <-wasIdle}
 }
