@@ -63,7 +63,7 @@ func (t Table) Plan(tree Tree, source Source, changed []string, budget time.Dura
 		}
 	}
 	slices.SortFunc(rest, func(a, b Row) int {
-		return bytes.Compare(tree.digest(a.Key.String()), tree.digest(b.Key.String()))
+		return bytes.Compare(tree.digest(a.String()), tree.digest(b.String()))
 	})
 	left := budget - Cost(plan.Required)
 	for _, r := range rest {

@@ -36,7 +36,7 @@ func wantKeys(t *testing.T, what string, rows Table, want ...string) {
 	t.Helper()
 	var got []string
 	for _, r := range rows {
-		got = append(got, r.Key.String())
+		got = append(got, r.String())
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("%s: got %q, want %q", what, got, want)
