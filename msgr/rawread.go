@@ -56,6 +56,7 @@ func (r *rawReader) Read(b []byte) (int, error) {
 	case r.n == 0:
 		return 0, io.EOF
 	}
+	afterSocketRead()
 	return r.n, nil
 }
 

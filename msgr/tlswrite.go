@@ -85,6 +85,7 @@ func (w *tlsWriter) write(segs [][]byte) (int, error) {
 	if err := w.seal(segs); err != nil || w.batch == nil {
 		return 0, err
 	}
+	beforeSocketWrite()
 	n, err := w.records.Conn.Write(w.unsent[0])
 	return w.advance(n), err
 }

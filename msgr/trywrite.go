@@ -60,6 +60,7 @@ func newRawWriter(c syscall.Conn) tryWriter {
 }
 
 func (w *rawWriter) tryWrite(segs [][]byte) (int, error) {
+	beforeSocketWrite()
 	w.segs, w.n, w.err = segs, 0, nil
 	err := w.rc.Write(w.call)
 	w.segs = nil

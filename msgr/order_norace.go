@@ -1,0 +1,6 @@
+//go:build !race
+
+package msgr
+
+func beforeSocketWrite() {}
+func afterSocketRead()   {}
