@@ -3,6 +3,7 @@ package differ
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -34,11 +35,7 @@ func (l *localTree) observe(s Step, r *Result) (err error) {
 }
 
 func (l *localTree) hold(s Step) error {
-	flags := unix.O_PATH | unix.O_CLOEXEC
-	if s.Op != "open" {
-		flags |= unix.O_NOFOLLOW
-	}
-	fd, err := unix.Open(l.dir+"/"+s.Path, flags, 0)
+	fd, err := openPath(l.dir+"/"+s.Path, s.Op == "open")
 	if errors.Is(err, unix.ENOENT) { // a racing step has removed it
 		return nil
 	} else if err != nil {
@@ -51,6 +48,18 @@ func (l *localTree) hold(s Step) error {
 	}
 	l.fds[st.Ino] = fd
 	return nil
+}
+
+// openPath follows symlinks itself. With fs.protected_symlinks, the kernel does not let root follow
+// a user's link in a sticky directory.
+func openPath(path string, follow bool) (fd int, err error) {
+	if follow {
+		path, err = filepath.EvalSymlinks(path)
+		if err != nil {
+			return -1, err
+		}
+	}
+	return unix.Open(path, unix.O_PATH|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
 }
 
 func (l *localTree) close() (err error) {
