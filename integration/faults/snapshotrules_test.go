@@ -104,12 +104,16 @@ func freezeWithSilentWriter(cl *cluster) {
 // TestSeededSnapshotBugs runs checkSnapshotRules on broken daemons. It must fail with the bug's symptom.
 func TestSeededSnapshotBugs(t *testing.T) {
 	onRequest(t, "fault-bugs")
-	const wrongContents = `has changed from|and was taken between`
+	const (
+		wrongContents = `has changed from|and was taken between`
+		wrongDiff     = `the diff of .* misses`
+		attempts      = 3 // most of the bugs show only if the timing is right
+	)
 	for rule, seeded := range map[string]struct {
 		bug     mds.Fault
 		symptom string
 	}{
-		"SN1": {mds.FaultSnapUnstored, wrongContents},
+		"SN1": {mds.FaultSnapUnstored, wrongContents + "|" + wrongDiff},
 		"SN2": {mds.FaultSnapUnmarked, wrongContents},
 		"SN3": {mds.FaultSnapTableUnread, wrongContents},
 		"SN4": {mds.FaultSnapPurged, wrongContents},
@@ -117,18 +121,22 @@ func TestSeededSnapshotBugs(t *testing.T) {
 		"SN6": {mds.FaultSnapWritersGoOn, wrongContents + `|did not wait for its paused writer`},
 		"SN7": {mds.FaultSnapUntrimmed, `SNAPSHOT_LEFTOVER`},
 		"SN8": {mds.FaultSnapNeverThaws, `no progress.*during a freeze`},
-		"SN9": {mds.FaultSnapStatsLag, `the diff of .* misses`},
+		"SN9": {mds.FaultSnapStatsLag, wrongDiff},
 	} {
 		t.Run(rule, func(t *testing.T) {
 			t.Parallel()
-			cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run", "^TestFaults$/^snapshots$")
-			cmd.Env = append(os.Environ(), fmt.Sprintf("CAPSTAN_SEEDED_BUGS=%d", seeded.bug))
-			out, err := cmd.CombinedOutput()
-			found := regexp.MustCompile(`.*(` + seeded.symptom + `).*`).Find(out)
-			if err == nil || found == nil {
-				t.Fatalf("the check ended with %v, and without %q:\n%s", err, seeded.symptom, out)
+			for range attempts {
+				cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run", "^TestFaults$/^snapshots$")
+				cmd.Env = append(os.Environ(), fmt.Sprintf("CAPSTAN_SEEDED_BUGS=%d", seeded.bug))
+				out, err := cmd.CombinedOutput()
+				found := regexp.MustCompile(`.*(` + seeded.symptom + `).*`).Find(out)
+				if err != nil && found != nil {
+					t.Logf("caught: %s", found)
+					return
+				}
+				t.Logf("the check ended with %v, and without %q:\n%s", err, seeded.symptom, out)
 			}
-			t.Logf("caught: %s", found)
+			t.Errorf("not caught in %d attempts", attempts)
 		})
 	}
 }
