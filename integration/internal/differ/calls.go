@@ -62,7 +62,7 @@ var calls = map[string]func(*call) error{
 	"locked-write": (*call).lockedWrite,
 	"truncate":     func(c *call) error { return unix.Truncate(c.path(), c.Off) },
 	"ftruncate":    func(c *call) error { return unix.Ftruncate(c.fd(), c.Off) },
-	"fallocate":    func(c *call) error { return unix.Fallocate(c.fd(), uint32(c.Flags), c.Off, c.Len) },
+	"fallocate":    (*call).fallocate,
 	"fsync":        func(c *call) error { return unix.Fsync(c.fd()) },
 	"drop-cache":   func(c *call) error { return unix.Fadvise(c.fd(), 0, 0, unix.FADV_DONTNEED) },
 
@@ -238,4 +238,22 @@ func (c *call) fcntl(cmd int) error {
 		c.Text = fmt.Sprint("conflict=", lock.Type != unix.F_UNLCK)
 	}
 	return err
+}
+
+// fallocate hides a difference between kernels: the ext4 of Linux 6.1 leaves the times alone if a
+// punched hole lies past the end of the file. Newer kernels and Capstan set them.
+func (c *call) fallocate() error {
+	err := unix.Fallocate(c.fd(), uint32(c.Flags), c.Off, c.Len)
+	if err != nil || c.Flags&unix.FALLOC_FL_PUNCH_HOLE == 0 {
+		return err
+	}
+	var fs unix.Statfs_t
+	if err := unix.Fstatfs(c.fd(), &fs); err != nil || fs.Type != unix.EXT4_SUPER_MAGIC {
+		return err
+	}
+	var st unix.Stat_t
+	if err := unix.Fstat(c.fd(), &st); err != nil || c.Off < st.Size {
+		return err
+	}
+	return unix.Ftruncate(c.fd(), st.Size)
 }
