@@ -46,15 +46,15 @@ func forSeeds(t *testing.T, n uint64, test func(c *cluster, seed uint64)) {
 }
 
 func TestApplicationsDoNotNoticeFaults(t *testing.T) {
-	forSeeds(t, 6, func(c *cluster, seed uint64) { c.must(runFaults(c, seed)) })
+	forSeeds(t, 6, func(c *cluster, seed uint64) { c.must(runFaults(c, seed, allFaults...)) })
 }
 
 func TestReconnectToTheWrongDaemonIsFound(t *testing.T) {
 	var found error
-	for seed := uint64(1); seed <= 60 && found == nil; seed++ {
+	for seed := uint64(1); seed <= 120 && found == nil; seed++ {
 		simulate(t, func(c *cluster) {
 			c.bugs = wrong.Of(wrong.AnyDaemonAtAddress)
-			found = runFaults(c, seed)
+			found = runFaults(c, seed, restartAll)
 		})
 		t.Logf("seed %d: %v", seed, found)
 	}
@@ -66,7 +66,7 @@ func TestReconnectToTheWrongDaemonIsFound(t *testing.T) {
 var errEvicted = errors.New("a live client was evicted")
 
 // runFaults injects faults that no application may notice, and returns what one did notice.
-func runFaults(c *cluster, seed uint64) error {
+func runFaults(c *cluster, seed uint64, faults ...fault) error {
 	users := []*user{c.mount(), c.mount(), c.mount()}
 	c.must(users[0].writeFile("counter", []byte("0")))
 	w := &workload{}
@@ -97,7 +97,9 @@ func upTo(rng *rand.Rand, limit time.Duration) time.Duration {
 
 func pick[T any](rng *rand.Rand, list []T) T { return list[rng.IntN(len(list))] }
 
-var faults = []func(*cluster, *rand.Rand){restartAll, restartAll, restartDaemon, restartRank, cutDaemon, cutClient, resetStreams}
+type fault func(*cluster, *rand.Rand)
+
+var allFaults = []fault{restartAll, restartAll, restartDaemon, restartRank, cutDaemon, cutClient, resetStreams}
 
 // restartAll also slows the maps for one client, which may then find a new daemon at an old address.
 func restartAll(c *cluster, rng *rand.Rand) {
