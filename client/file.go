@@ -120,18 +120,23 @@ func (c *Client) Write(k *Caller, f *File, data []byte, off uint64, fl WriteFlag
 }
 
 func (c *Client) write(k *Caller, f *File, data []byte, off uint64, fl WriteFlags) (int, error) {
+	var err error
 	if !fl.FromMmap { // a revoke may wait for write-back
-		if err := c.pacer.AdmitIO(k, fl.Cached); err != nil {
-			return 0, err
-		}
+		err = c.pacer.AdmitIO(k, fl.Cached)
 	}
-	c.pacer.Charge(pace.Bytes, len(data))
 	o := c.on(k, f)
 	defer o.End()
-	if err := c.files.Write(o, f.h, data, off, fl); err != nil {
-		return 0, err
+	if err == nil {
+		c.pacer.Charge(pace.Bytes, len(data))
+		err = c.files.Write(o, f.h, data, off, fl)
 	}
-	return len(data), nil
+	if err == nil {
+		return len(data), nil
+	}
+	if fl.Cached {
+		c.kernel.WriteFailed(o, f.h.Inode, extent.At(off, len(data)))
+	}
+	return 0, err
 }
 
 // Fsync makes f's data durable on every in-sync replica and its metadata in the journal.

@@ -39,6 +39,7 @@ func (noKernel) Stopped(*op.Op, int64)                                          
 func (noKernel) ForgetAttrs([]wire.Ino)                                         {}
 func (noKernel) GiveUpLease(_ *inode.Inode, _ string, ack func())               { ack() }
 func (noKernel) Getattr(_ *op.Op, in *inode.Inode) (Attr, error)                { return in.Show(), nil }
+func (noKernel) WriteFailed(*op.Op, *inode.Inode, extent.Range)                 {}
 func (noKernel) BeforeFsync(*op.Op, *inode.Inode) error                         { return nil }
 func (noKernel) AfterLock(*op.Op, *inode.Inode) error                           { return nil }
 func (noKernel) BeforeUnlock(*op.Op) error                                      { return nil }

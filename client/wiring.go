@@ -55,6 +55,7 @@ type kernelCache interface {
 	TrustRow(o *op.Op, dir *inode.Inode, name string, in *inode.Inode, at *int64) time.Duration
 	Getattr(o *op.Op, in *inode.Inode) (Attr, error)
 	Read(o *op.Op, h *inode.Handle, r extent.Range, direct bool) ([]byte, error)
+	WriteFailed(o *op.Op, in *inode.Inode, r extent.Range)
 	BeforeFsync(o *op.Op, in *inode.Inode) error
 	AfterLock(o *op.Op, in *inode.Inode) error
 	BeforeUnlock(o *op.Op) error

@@ -80,6 +80,14 @@ func TestWhichHandlesUseThePageCache(t *testing.T) {
 	}
 }
 
+func TestAMappingWithoutFwIsReportedToTheRank(t *testing.T) {
+	run(t, func(w *ct.World, _ *kernelcache.Cache, k *kernel) {
+		k.policy = kernelcache.Mappable
+		w.Open(sized(w, 1, ct.Reader), syscall.O_RDWR)
+		ct.Equal(w, "mapped", ct.One[*wire.CapUpdate](w).Mapped, true)
+	})
+}
+
 // trust gives the name "a" of the root a timeout.
 func trust(w *ct.World, c *kernelcache.Cache) (e inode.Entry) {
 	w.Root.Kernel.Known = true

@@ -53,6 +53,11 @@ func (c *Cache) Opened(h *inode.Handle) {
 	if h.Read && h.Write && in.Mapping == nil && c.pager != nil {
 		in.Mapping = &inode.Mapping{Inode: in, Epoch: 1}
 		in.Mapping.Bases, h.Keep = c.bases.NewFile(in.Mapping), false // the pages have no bases
+		// A snapshot recalls pages only from writers and known mappings. If a revoke has taken Fw
+		// since the open's reply, its answer has not mentioned this mapping.
+		if !in.Holds(caps.FileWr) {
+			c.files.Caps.Update(in)
+		}
 	}
 	in.Save()
 	c.NoteShared(in)

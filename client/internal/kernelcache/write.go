@@ -112,6 +112,21 @@ func (c *Cache) throughPages(o *op.Op, in *inode.Inode, data []byte, off uint64,
 	return err
 }
 
+// WriteFailed drops the pages into which the kernel has copied a write that then failed (P8). The
+// write may hold the lock of its last page, so that one goes after the reply, or before the next read.
+func (c *Cache) WriteFailed(o *op.Op, in *inode.Inode, r extent.Range) {
+	if c.pager == nil {
+		return
+	}
+	lastPage := (r.End - 1) / pagebase.PageSize * pagebase.PageSize
+	if r.Off < lastPage {
+		c.dropBriefly(o, in, extent.Between(r.Off, lastPage))
+	}
+	c.Filling(in)
+	in.Kernel.OldPages = true
+	c.Drop(in, extent.Between(lastPage, r.End))
+}
+
 // checkPage finds out whether the cached page of r holds what was written to it, and drops it if not.
 func (c *Cache) checkPage(o *op.Op, m *inode.Mapping, r extent.Range, written []byte) {
 	pager, in := c.pager, m.Inode
