@@ -18,6 +18,7 @@ type Changes struct {
 	OSDs      []wire.OSDID
 	PGs       []wire.PGID
 	Blocked   []wire.Instance
+	Losses    bool
 }
 
 // ChangesSince compares m with an older map. If m was made from that one, by Next or ApplyDelta, it
@@ -26,7 +27,8 @@ func (m *OSDMap) ChangesSince(old *OSDMap) Changes {
 	c := Changes{From: old.Epoch, To: m.Epoch, Hierarchy: !sameHierarchy(&old.Crush, &m.Crush),
 		Excepted: changedExceptions(old.Crush.Exceptions, m.Crush.Exceptions),
 		Pools:    changedKeys(old.Pools, m.Pools, equal[Pool]),
-		OSDs:     changedKeys(old.OSDs, m.OSDs, equal[OSD])}
+		OSDs:     changedKeys(old.OSDs, m.OSDs, equal[OSD]),
+		Losses:   !slices.Equal(old.Losses, m.Losses)}
 	if m.lineage.parent != nil && m.lineage.parent == old.lineage.self {
 		c.PGs, c.Blocked = slices.Clone(m.lineage.pgs), slices.Clone(m.lineage.blocked)
 	} else {
@@ -121,6 +123,7 @@ func (h *History) Between(from, to wire.Epoch) (Changes, bool) {
 		all.Excepted, all.Pools = append(all.Excepted, c.Excepted...), append(all.Pools, c.Pools...)
 		all.OSDs, all.PGs = append(all.OSDs, c.OSDs...), append(all.PGs, c.PGs...)
 		all.Blocked = append(all.Blocked, c.Blocked...)
+		all.Losses = all.Losses || c.Losses
 	}
 	all.sort()
 	return all, all.To == to

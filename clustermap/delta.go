@@ -30,6 +30,7 @@ type osdDelta struct {
 	Exceptions  *exceptionEdit `wire:"optional,3"` // if set, Crush comes without exceptions
 	FenceFloor  wire.Epoch     `wire:"optional,3"`
 	DeferSplits bool           `wire:"optional,3"`
+	Losses      []Loss         `wire:"optional,4"` // all of them; none: as before
 }
 
 // exceptionEdit replaces the exceptions of some CRUSH inputs.
@@ -48,7 +49,11 @@ func (m *OSDMap) EncodeDelta(old *OSDMap) []byte {
 	if m.FenceFloor != old.FenceFloor || m.DeferSplits != old.DeferSplits || m.mentionsCoding() {
 		level = wire.Level3
 	}
-	return m.EncodeChanges(m.ChangesSince(old), level)
+	changes := m.ChangesSince(old)
+	if changes.Losses {
+		level = wire.Level4
+	}
+	return m.EncodeChanges(changes, level)
 }
 
 // EncodeChanges gives the delta from epoch c.From to m, for a peer of the given level.
@@ -56,6 +61,9 @@ func (m *OSDMap) EncodeChanges(c Changes, level wire.Level) []byte {
 	d := osdDelta{From: c.From, To: m.Epoch, Cluster: m.Cluster, Full: m.Full, NearFull: m.NearFull, LastGone: m.LastGone}
 	if level >= wire.Level3 {
 		d.FenceFloor, d.DeferSplits = m.FenceFloor, m.DeferSplits
+	}
+	if level >= wire.Level4 && c.Losses {
+		d.Losses = m.Losses
 	}
 	if c.Hierarchy || len(c.Excepted) > 0 {
 		d.setCrush(m.Crush, c, level)
@@ -106,6 +114,9 @@ func (m *OSDMap) ApplyDelta(b []byte) (*OSDMap, error) {
 	n.Epoch, n.Cluster, n.Full, n.NearFull, n.LastGone = d.To, d.Cluster, d.Full, d.NearFull, d.LastGone
 	n.FenceFloor = max(m.FenceFloor, d.FenceFloor)
 	n.DeferSplits = m.DeferSplits || d.DeferSplits
+	if len(d.Losses) > 0 {
+		n.Losses = d.Losses
+	}
 	if d.Crush != nil {
 		n.Crush = *d.Crush
 	}

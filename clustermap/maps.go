@@ -25,6 +25,8 @@ type OSDMap struct {
 	FenceFloor wire.Epoch
 	// DeferSplits allows OSDs to finish splits in the background. It is never cleared.
 	DeferSplits bool
+	// Losses is shared with other maps, so it is replaced and never changed in place.
+	Losses []Loss `json:",omitempty"`
 
 	// placer is what UpSet needs of Crush, made once; shared by copies of the map that have
 	// the same Crush. Nil in a literal: made for each call.

@@ -68,6 +68,7 @@ var kinds = map[byte]func() Change{
 	56: func() Change { return &PoolCode{} },
 	60: func() Change { return &RateEdit{} },
 	61: func() Change { return &LogEvents{} },
+	62: func() Change { return &PGsReopen{} },
 }
 
 var kindByType = func() map[reflect.Type]byte {

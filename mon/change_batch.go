@@ -79,6 +79,9 @@ func (c *Batch) apply(e *edit) error {
 // themselves: batches, and splits that move no data.
 type Finalize struct {
 	_msgpack struct{} `msgpack:",as_array"`
+	// Level4 makes this a change of that level. Later ones then need no answer from each monitor,
+	// which matters when a PG is given up because servers are gone.
+	Level4 bool `wire:"optional,4"`
 }
 
 func (*Finalize) String() string { return "finalize the upgrade of the monitors" }

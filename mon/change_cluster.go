@@ -28,6 +28,7 @@ type Bootstrap struct {
 	DataPGs  uint32
 	Mons     []clustermap.MonInfo
 	Adaptive bool `wire:"optional,3"` // see Policy
+	Level4   bool `wire:"optional,4"` // see Finalize
 }
 
 func (c *Bootstrap) String() string { return fmt.Sprintf("bootstrap cluster %v", c.Cluster) }

@@ -132,16 +132,7 @@ func (l *Leader) checkVersionsForCode() error {
 	if l.state.OSD.UsesCoding() {
 		return nil
 	}
-	var older, silent []string
-	for _, id := range l.state.OSD.OSDIDs() {
-		switch o, life := l.state.OSD.OSDs[id], l.osds[id]; {
-		case !o.Up:
-		case life == nil || life.instance != o.Instance || life.level == 0:
-			silent = append(silent, fmt.Sprintf("osd.%d", id))
-		case life.level < wire.Level3:
-			older = append(older, fmt.Sprintf("osd.%d", id))
-		}
-	}
+	older, silent := l.osdsBelow(wire.Level3)
 	switch {
 	case len(older) > 0:
 		return refuse(EOPNOTSUPP, "erasure coding needs version 0.3.0: upgrade %s", strings.Join(older, ", "))

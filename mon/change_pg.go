@@ -267,6 +267,7 @@ type PGGiveUp struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	PG       wire.PGID
 	Member   clustermap.Member
+	Checked  wire.Epoch `wire:"optional,4"` // see closePG
 }
 
 func (c *PGGiveUp) String() string {
@@ -297,5 +298,5 @@ func (c *PGGiveUp) apply(e *edit) error {
 	}
 	e.osdMap().SetPG(c.PG, clustermap.PGConfig{Interval: cfg.Interval + 1, Primary: heir,
 		InSync: []clustermap.Member{{ID: heir, UUID: m.OSDs[heir].UUID}}})
-	return nil
+	return e.closePG(c.PG, c.Checked)
 }

@@ -15,6 +15,7 @@ type PGRevive struct {
 	PG       wire.PGID
 	Interval uint64 // as the operator saw it
 	Heir     clustermap.Member
+	Checked  wire.Epoch `wire:"optional,4"` // see closePG
 }
 
 func (c *PGRevive) String() string {
@@ -39,5 +40,5 @@ func (c *PGRevive) apply(e *edit) error {
 		return refuse(EAGAIN, "osd.%d is not up with store %v", c.Heir.ID, c.Heir.UUID)
 	}
 	e.osdMap().SetPG(c.PG, clustermap.PGConfig{Interval: cfg.Interval + 1, Primary: c.Heir.ID, InSync: []clustermap.Member{c.Heir}})
-	return nil
+	return e.closePG(c.PG, c.Checked)
 }

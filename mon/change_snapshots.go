@@ -1,7 +1,6 @@
 package mon
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/capstan-fs/capstan/wire"
@@ -32,16 +31,7 @@ func (c *AllowSnapshots) apply(e *edit) error {
 }
 
 func (l *Leader) allowSnapshots([]string) (Change, error) {
-	var older, silent []string
-	for _, id := range l.state.OSD.OSDIDs() {
-		switch o, life := l.state.OSD.OSDs[id], l.osds[id]; {
-		case !o.Up:
-		case life == nil || life.instance != o.Instance || life.level == 0:
-			silent = append(silent, fmt.Sprintf("osd.%d", id))
-		case life.level < wire.Level3:
-			older = append(older, fmt.Sprintf("osd.%d", id))
-		}
-	}
+	older, silent := l.osdsBelow(wire.Level3)
 	for _, rank := range sortedKeys(l.state.FS.Ranks) {
 		holder := l.state.FS.Ranks[rank].Daemon
 		switch life := l.mdss.find(holder.Instance); {

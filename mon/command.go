@@ -155,7 +155,7 @@ var verbs = []verb{
 		return l.placeable(c, a[0])
 	}},
 	{"mon add", "NAME [ADDR RAFT_ADDR]", 1, 3, (*Leader).monAdd},
-	{"mon finalize", "", 0, 0, func(*Leader, []string) (Change, error) { return &Finalize{}, nil }},
+	{"mon finalize", "", 0, 0, func(*Leader, []string) (Change, error) { return &Finalize{Level4: true}, nil }},
 	{"server register", "JSON", 1, 1, (*Leader).serverRegister},
 	{"config set", "SETTING VALUE", 2, 2, (*Leader).editSetting},
 	{"config unset", "SETTING", 1, 1, (*Leader).editSetting},
@@ -179,7 +179,7 @@ var verbs = []verb{
 		for _, pg := range m.PGIDs() {
 			for _, mb := range m.PGs[pg].InSync {
 				if pg.String() == a[0] && strconv.Itoa(int(mb.ID)) == strings.TrimPrefix(a[1], "osd.") && mb.UUID.String() == a[2] {
-					return &PGGiveUp{PG: pg, Member: mb}, nil
+					return &PGGiveUp{PG: pg, Member: mb, Checked: m.Epoch}, l.checkVersionsForLoss()
 				}
 			}
 		}
@@ -190,11 +190,13 @@ var verbs = []verb{
 		o, err := l.osd(strings.TrimPrefix(a[1], "osd."))
 		for _, pg := range m.PGIDs() {
 			if pg.String() == a[0] {
-				return &PGRevive{PG: pg, Interval: m.PGs[pg].Interval, Heir: clustermap.Member{ID: o.ID, UUID: o.UUID}}, err
+				heir := clustermap.Member{ID: o.ID, UUID: o.UUID}
+				return &PGRevive{PG: pg, Interval: m.PGs[pg].Interval, Heir: heir, Checked: m.Epoch}, cmp.Or(err, l.checkVersionsForLoss())
 			}
 		}
 		return nil, fmt.Errorf("there is no pg %s", a[0])
 	}},
+	{"pg reopen", "EPOCH", 1, 1, reopenPGs},
 }
 
 // parse reads a command that changes something.
@@ -560,7 +562,8 @@ func (l *Leader) showPGs() any {
 		Names    []string `json:"broken_names,omitempty"`
 		Waits    string   `json:"waits,omitempty"`
 
-		Coding *wire.CodingStat `json:"coding,omitempty"`
+		Coding     *wire.CodingStat `json:"coding,omitempty"`
+		MarkedLost uint64           `json:"marked_lost,omitempty"`
 	}
 	ids := func(ms []clustermap.Member) []int32 {
 		out := []int32{}
@@ -579,6 +582,7 @@ func (l *Leader) showPGs() any {
 		}
 		if s, ok := l.pgStats[pg]; ok {
 			r.Objects, r.Bytes, r.Missing, r.Healed, r.Broken, r.Names = s.Objects, s.Bytes, s.Missing, s.Healed, s.Broken, s.BrokenNames
+			r.MarkedLost = s.MarkedLost
 			if s.Interval == cfg.Interval {
 				r.State = s.State
 				if r.Waits == "" {

@@ -30,10 +30,11 @@ func (p *pg) adopt(cfg clustermap.PGConfig) {
 	p.repairs.NewInterval()
 	p.scrubs.NewInterval()
 	p.coder.NewInterval()
+	p.lostCount.NewInterval()
 	p.claim.Clear()
 
 	// Operations that are not logged yet end with the interval. Their clients resend them.
-	p.waitActive, p.waitMin, p.waitShards, p.parked = nil, nil, nil, nil
+	p.waitActive, p.waitMin, p.waitShards, p.waitReopen, p.parked = nil, nil, nil, nil, nil
 	clear(p.queues)
 
 	if !p.primary() {
@@ -109,6 +110,9 @@ func (p *pg) activeTick() {
 	p.repairs.Tick()
 	p.scrubs.Tick()
 	p.coder.Tick()
+	if p.o.env.Map.HadLoss(p.id) {
+		p.lostCount.Begin()
+	}
 	for _, q := range p.set.Peers {
 		if q.Confirmed && q.Acked != p.log.Last() {
 			p.sender.ProbeIfLate(q)

@@ -136,7 +136,7 @@ func (p *pg) fetchAside(q *op, v *object.View) bool {
 // adaptToShards adds to a write and to the changes of its layers what their block maps need. It
 // reports false if the operation must wait for the rest of a block that it changes in part.
 func (p *pg) adaptToShards(q *op, x *object.Result, coded bool, changes []layers.Change) ([]layers.Change, bool) {
-	if x.Errno != 0 || !coded && len(changes) == 0 {
+	if len(changes) == 0 && (x.Errno != 0 || !coded) {
 		return changes, true
 	}
 	v := p.view(q)

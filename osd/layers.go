@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/pglog"
 	"github.com/capstan-fs/capstan/osd/internal/sched"
+	"github.com/capstan-fs/capstan/osd/internal/space"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -109,6 +110,11 @@ func (p *pg) readLayers(q *op) bool {
 			}
 		}
 	})
+	return p.answerFromLayers(q, w)
+}
+
+// answerFromLayers replies with the outcome of withLayers, and reports whether there was one.
+func (p *pg) answerFromLayers(q *op, w *layerWork) bool {
 	if w == nil {
 		return false
 	}
@@ -127,22 +133,10 @@ func (p *pg) readLayers(q *op) bool {
 // planLayers returns the changes that must precede a write, and adapts x to them. It reports false if
 // the operation must wait.
 func (p *pg) planLayers(q *op, x *object.Result) ([]layers.Change, bool) {
-	m, head, muts := q.msg, x.Head, x.Muts
-	trims := len(m.Ops) == 1 && m.Ops[0].Kind == wire.ObjTrim
-	if x.Errno != 0 || !trims && (len(muts) == 0 || m.Keep == nil && len(head.Layers) == 0) {
+	w, needed := p.workOnLayers(q, x)
+	if !needed {
 		return nil, true
 	}
-	first := object.InStep
-	if trims {
-		first = object.Outside
-	}
-	w := p.withLayers(q, first, func(w *layerWork, s layers.Store) {
-		if trims {
-			w.changes, w.err = layers.Trim(s, m.Object, head, wire.SnapID(m.Ops[0].Off), wire.SnapID(m.Ops[0].Len))
-		} else {
-			w.changes, w.muts, w.err = layers.Preserve(s, m.Object, head, m.Keep, muts)
-		}
-	})
 	if w == nil {
 		return nil, false
 	}
@@ -153,12 +147,66 @@ func (p *pg) planLayers(q *op, x *object.Result) ([]layers.Change, bool) {
 			return nil, false
 		}
 	}
-	// The copy takes the place of what the change frees, so it may use the reserve.
-	if x.Errno, x.Muts = w.errno, w.muts; growth > 0 && !p.o.space.Fits(growth+object.Growth(w.muts)) {
+	x.Errno, x.Muts = w.errno, w.muts
+	if growth > 0 && !p.mayPreserve(q.msg, growth+object.Growth(w.muts)) {
 		x.Errno, x.Muts = object.ENOSPC, nil
 		return nil, true
 	}
 	return w.changes, true
+}
+
+// workOnLayers runs the part of a write that concerns layers, if it needs one. See withLayers.
+func (p *pg) workOnLayers(q *op, x *object.Result) (_ *layerWork, needed bool) {
+	m, head, muts := q.msg, x.Head, x.Muts
+	switch first := &m.Ops[0]; {
+	case x.Errno != 0:
+		return nil, false
+	case len(m.Ops) == 1 && first.Kind == wire.ObjTrim:
+		id, older := wire.SnapID(first.Off), wire.SnapID(first.Len)
+		mayCopy := p.mayMerge(wire.LayerName(id, m.Object))
+		return p.withLayers(q, object.Outside, func(w *layerWork, s layers.Store) {
+			w.changes, w.err = layers.Trim(s, m.Object, head, id, older, mayCopy)
+			if errors.Is(w.err, layers.ErrNoRoom) {
+				w.errno, w.err = object.EAGAIN, nil
+			}
+		}), true
+	case len(m.Ops) == 1 && first.Kind == wire.ObjAcceptLoss:
+		damage := p.findUnreadable(m.Object, head)
+		return p.withLayers(q, object.Outside, func(w *layerWork, _ layers.Store) { w.changes = damage.accept() }), true
+	case len(muts) == 0 || m.Keep == nil && len(head.Layers) == 0:
+		return nil, false
+	default:
+		return p.withLayers(q, object.InStep, func(w *layerWork, s layers.Store) {
+			w.changes, w.muts, w.err = layers.Preserve(s, m.Object, head, m.Keep, muts)
+		}), true
+	}
+}
+
+// mayPreserve reports whether there is room to copy old data into a layer. A copy of replicated
+// blocks takes the place of those that the change frees, so it may use the reserve. A copy of coded
+// blocks is replicated and frees no shard, so it must leave the ranks' reserve alone.
+func (p *pg) mayPreserve(m *wire.OSDOp, growth uint64) bool {
+	switch {
+	case !p.objects.Coded(m.Object):
+		return p.o.space.Fits(growth)
+	case m.Flags&(wire.OSDGranted|wire.OSDFullTry) != 0: // it was accepted while there was room
+		return p.fullness() != space.Failsafe && p.o.space.Fits(growth)
+	default:
+		return p.fullness() == space.HasRoom && p.o.space.StaysBelowFull(growth)
+	}
+}
+
+// mayMerge reports whether a trim may copy a layer's data to an older one. That frees nothing, so it
+// can wait. A coded layer even grows until it is encoded again, which a nearly full cluster cannot do.
+func (p *pg) mayMerge(layer string) bool {
+	st, _ := p.objects.Stat(layer)
+	if p.fullness() != space.HasRoom {
+		return false
+	}
+	if p.objects.Coded(layer) {
+		return !p.o.env.Map.NearFull && p.o.space.StaysBelowNearFull(st.Size)
+	}
+	return p.o.space.StaysBelowFull(st.Allocated)
 }
 
 // logOwn logs a change that no client has asked for. Like a goodbye, it leaves no record for resends.

@@ -26,7 +26,8 @@ func (o *OSD) List(id wire.PGID, after string, max int) (objs []wire.PGObject, m
 	for _, n := range names {
 		if st, ok := o.store.Stat(id, n.Name); ok {
 			head, _ := o.store.Xattr(id, n.Name, layers.HeadXattr)
-			objs = append(objs, wire.PGObject{Name: n.Name, Size: st.Size, Layers: string(head), Lost: p.coder.Lost(n.Name)})
+			lost := p.coder.Lost(n.Name) || p.objects.LostWithinSize(n.Name)
+			objs = append(objs, wire.PGObject{Name: n.Name, Size: st.Size, Layers: string(head), Lost: lost, Damage: p.damageOf(n.Name)})
 		}
 	}
 	return objs, len(names) == max, p.pgNum, nil

@@ -23,6 +23,7 @@ const (
 	whyHeal    = "a good copy of a damaged object"
 	whyDisk    = "disk"
 	whyShards  = "shards"
+	whyClosed  = "closed"
 )
 
 // OpState is an operation that was not answered yet.
@@ -32,7 +33,7 @@ type OpState struct {
 	PG      string   `json:"pg"`
 	Object  string   `json:"object"`
 	Writes  bool     `json:"writes"`
-	Stage   string   `json:"stage"` // map, peering, min_size, queue, lease, heal, disk, shards, log, replica
+	Stage   string   `json:"stage"` // map, peering, closed, min_size, queue, lease, heal, disk, shards, log, replica
 	SinceMs int64    `json:"since_ms"`
 	On      []WaitOn `json:"on"`
 }
@@ -65,6 +66,9 @@ func (o *OSD) Ops(now int64, max int) []OpState {
 	for _, p := range o.order {
 		for _, q := range p.waitActive {
 			add(q, "peering", p.peeringOn())
+		}
+		for _, q := range p.waitReopen {
+			add(q, whyClosed, []WaitOn{{"op", wire.NoOSD, fmt.Sprintf("`capstan damage repair`, because pg %v was given up", p.id)}})
 		}
 		for _, q := range p.waitMin {
 			add(q, "min_size", p.missingMembers())
@@ -343,7 +347,7 @@ func (o *OSD) Missing() (n int) {
 func (o *OSD) InFlight() int {
 	n := len(o.waitMap) + len(o.fetches)
 	for _, p := range o.order {
-		n += len(p.waitActive) + len(p.waitMin) + len(p.waitShards)
+		n += len(p.waitActive) + len(p.waitMin) + len(p.waitShards) + len(p.waitReopen)
 		for _, ob := range p.parked {
 			n += len(ob.queue)
 		}

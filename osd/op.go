@@ -104,7 +104,8 @@ func (o *OSD) start(q *op) {
 		return
 	}
 	p := o.pgs[m.PG]
-	here := p != nil && p.set.Role == acting.Member && m.Flags&wire.OSDAnyMember != 0 && !q.muts && m.Snap == 0
+	closed := q.inst.Kind != wire.KindTool && o.env.Map.Closed(m.PG)
+	here := p != nil && p.set.Role == acting.Member && m.Flags&wire.OSDAnyMember != 0 && !q.muts && m.Snap == 0 && !closed
 	if p == nil || !p.primary() && !here {
 		o.reply(q, &wire.OSDReply{Status: wire.OSDWrong})
 		return
@@ -129,6 +130,11 @@ func (o *OSD) start(q *op) {
 			o.env.Stats.MemberRefused++
 			o.reply(q, &wire.OSDReply{Status: wire.OSDWrong})
 		}
+		return
+	}
+	if closed {
+		q.why = whyClosed
+		p.waitReopen = append(p.waitReopen, q)
 		return
 	}
 	if !p.set.Active {
@@ -240,6 +246,7 @@ func (p *pg) connClosed(gone func(*op) bool) {
 	p.waitActive = slices.DeleteFunc(p.waitActive, gone)
 	p.waitMin = slices.DeleteFunc(p.waitMin, gone)
 	p.waitShards = slices.DeleteFunc(p.waitShards, gone)
+	p.waitReopen = slices.DeleteFunc(p.waitReopen, gone)
 	list := p.parked
 	p.parked = nil
 	for _, ob := range list {

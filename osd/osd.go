@@ -426,6 +426,7 @@ func (o *OSD) newMap(m *clustermap.OSDMap) {
 			p.abandon()
 		}
 		p.log.ForgetBlocklisted(p.set.Role != acting.None)
+		p.resumeIfReopened()
 	}
 	wait, later := o.waitMap, o.later
 	o.waitMap, o.later = nil, nil

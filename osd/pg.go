@@ -7,6 +7,7 @@ import (
 	"github.com/capstan-fs/capstan/osd/internal/coder"
 	"github.com/capstan-fs/capstan/osd/internal/deletion"
 	"github.com/capstan-fs/capstan/osd/internal/lease"
+	"github.com/capstan-fs/capstan/osd/internal/lostcount"
 	"github.com/capstan-fs/capstan/osd/internal/membership"
 	"github.com/capstan-fs/capstan/osd/internal/object"
 	"github.com/capstan-fs/capstan/osd/internal/pglog"
@@ -39,10 +40,11 @@ type pg struct {
 	coder   *coder.Coder
 
 	// The primary's side.
-	members *membership.Manager
-	sender  *replication.Primary
-	peering *reconcile.Primary
-	source  *recovery.Source
+	members   *membership.Manager
+	sender    *replication.Primary
+	peering   *reconcile.Primary
+	source    *recovery.Source
+	lostCount *lostcount.Counter
 
 	// The side of members and learners.
 	receiver   *replication.Replica
@@ -55,6 +57,7 @@ type pg struct {
 	waitActive []*op
 	waitMin    []*op
 	waitShards []*op
+	waitReopen []*op
 
 	pgNum     uint32 // of the pool, when this PG was created or last split
 	numStored bool   // the store has pgNum, and so has the PG
@@ -78,6 +81,7 @@ func newPG(o *OSD, id wire.PGID) *pg {
 		Allowed: p.mayDelete, Emptied: p.emptied})
 	p.coder = p.newCoder()
 
+	p.lostCount = lostcount.New(objects, p.disk)
 	p.members = membership.New(e, set, log, p.leases)
 	p.sender = replication.NewPrimary(e, set, log)
 	p.peering = reconcile.NewPrimary(e, set, log, objects)

@@ -45,6 +45,8 @@ type PGState struct {
 	Waits          []string `json:"waits,omitempty"`
 
 	Coding *wire.CodingStat `json:"coding,omitempty"` // on the primary, if the pool has ever been erasure-coded
+	// MarkedLost counts, on the primary, the objects with data that was lost when the PG was given up.
+	MarkedLost uint64 `json:"marked_lost,omitempty"`
 }
 
 // Filling is a learner as its primary sees it.
@@ -88,6 +90,7 @@ func (p *pg) state() PGState {
 	if p.primary() {
 		s.ScrubOverdue = p.scrubs.Overdue(o.cfg.ScrubNs)
 		s.Filling, s.Coding = p.filling(), p.coder.Stat()
+		s.MarkedLost = p.lostCount.Count()
 		for _, f := range s.Filling {
 			s.Missing += int(f.Missing)
 		}

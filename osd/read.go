@@ -21,6 +21,9 @@ func (p *pg) read(q *op) bool {
 	if p.awaitsRepair(q) {
 		return false
 	}
+	if q.msg.Ops[0].Kind == wire.ObjUnreadable {
+		return p.readUnreadable(q)
+	}
 	if p.readsLayers(q.msg) {
 		return p.readLayers(q)
 	}
@@ -30,7 +33,7 @@ func (p *pg) read(q *op) bool {
 	if needsShards(view) {
 		return p.referToHolders(q, &x) || p.fetchAside(q, view)
 	}
-	if x.Errno == object.EIO && !lacksShards(view) && p.repairs.Repair(q.msg.Object) {
+	if x.Errno == object.EIO && !x.Lost && !lacksShards(view) && p.repairs.Repair(q.msg.Object) {
 		q.why = whyHeal
 		return false
 	}
@@ -52,7 +55,7 @@ func (p *pg) readHere(q *op) bool {
 	if needsShards(view) || lacksShards(view) { // only the primary reads shards
 		return false
 	}
-	if x.Errno == object.EIO {
+	if x.Errno == object.EIO && !x.Lost {
 		p.repairs.Report(name)
 		return false
 	}

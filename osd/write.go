@@ -42,7 +42,9 @@ func (p *pg) write(q *op) bool {
 			q.why = whyHeal
 			return false
 		}
-		x.Errno, x.Muts = object.EIO, nil
+		if x.Errno != 0 || !object.OnlyShortens(x.Muts) { // the block at the new end just stays damaged
+			x.Errno, x.Muts = object.EIO, nil
+		}
 	}
 	blocks, ready := p.encodeDirectly(q, &x)
 	if !ready {
@@ -62,6 +64,9 @@ func (p *pg) write(q *op) bool {
 	for _, c := range changes {
 		if p.logOwn(c); c.Name == name {
 			x.Stored = versionAfter(p.log.Last(), c.Muts)
+		}
+		if q.msg.Ops[0].Kind == wire.ObjAcceptLoss {
+			p.repairs.Replaced(c.Name)
 		}
 	}
 	o.env.Stats.Writes++
@@ -111,6 +116,7 @@ func (p *pg) appendEntry(e *pglog.Entry) {
 	p.queueOf(name).uncommitted++
 	p.scrubs.Written(name)
 	var before coder.Before
+	hadLoss := p.lostCount.Counts(name)
 	if e.Changes() {
 		before = p.coder.Changing(name)
 		c := e.Change()
@@ -123,13 +129,14 @@ func (p *pg) appendEntry(e *pglog.Entry) {
 	p.sender.Trim(t)
 	p.log.Submit(t)
 	p.coder.Changed(name, before)
+	p.lostCount.Changed(name, hadLoss)
 	p.touch()
 }
 
 // meetsDamage reports whether an operation reads damaged data, or overwrites a part of it.
 func (p *pg) meetsDamage(name string, x *object.Result, after wire.Version) bool {
 	if x.Errno != 0 || len(x.Muts) == 0 || !x.Existed {
-		return x.Errno == object.EIO
+		return x.Errno == object.EIO && !x.Lost
 	}
 	c := object.ChangeOf(name, after, x.Muts)
 	return p.objects.Damaged(&c)

@@ -164,6 +164,8 @@ type PGStat struct {
 	BrokenNames []string // the first of these
 
 	Coding *CodingStat `wire:"optional,3"` // nil: the pool has never been erasure-coded
+	// MarkedLost counts the objects with data that was lost when the PG was given up.
+	MarkedLost uint64 `wire:"optional,4"`
 }
 
 // OSDFailure says that a peer does not answer: one-way, repeated while it is so. Alive takes

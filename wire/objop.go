@@ -24,7 +24,7 @@ const (
 	ObjRmXattr                            // Key
 	ObjGetXattrs                          // → Pairs
 	ObjOmapGet                            // Keys → Pairs (absent keys left out); More: those behind the last pair's are to be asked for again
-	ObjOmapRange                          // From, Max (entries) → Pairs, fewer than Max when they are large, More
+	ObjOmapRange                          // From, Max (entries) → Pairs, fewer than Max when they are large, More; with Excl a damaged key gets an empty value
 	ObjOmapSet                            // Pairs
 	ObjOmapRemove                         // Keys
 	ObjOmapClear                          //
@@ -36,10 +36,14 @@ const (
 	ObjList                               // Off, Len (indexes), Max → the data objects of a file, in Data (ListObjects)
 	ObjLayers                             // Keys (see ListLayers), From, Max → those snapshots' layers in this PG, in Data (LayerListing)
 	ObjTrim                               // Off (snapshot), Len (the next older one that needs its layer, or 0)
+	ObjMarkLost                           // Off (least size), Len: the holes in the first Len bytes become lost data
+	ObjUnreadable                         // → the ranges that reads fail on, in Data (PutExtents); alone in its vector
+	ObjAcceptLoss                         // those ranges become holes, in all snapshots too; alone in its vector
 )
 
 var objOpNames = [...]string{"?", "read", "stat", "write", "writefull", "append", "truncate", "zero", "remove", "create",
-	"getxattr", "setxattr", "rmxattr", "getxattrs", "omapget", "omaprange", "omapset", "omaprm", "omapclear", "assertver", "cmpxattr", "extents", "damage", "omapdamage", "list", "layers", "trim"}
+	"getxattr", "setxattr", "rmxattr", "getxattrs", "omapget", "omaprange", "omapset", "omaprm", "omapclear", "assertver", "cmpxattr", "extents", "damage", "omapdamage", "list", "layers", "trim",
+	"marklost", "unreadable", "acceptloss"}
 
 func (k ObjOpKind) String() string {
 	if int(k) < len(objOpNames) {
@@ -52,7 +56,7 @@ func (k ObjOpKind) String() string {
 func (k ObjOpKind) Mutates() bool {
 	switch k {
 	case ObjWrite, ObjWriteFull, ObjAppend, ObjTruncate, ObjZero, ObjRemove, ObjCreate, ObjSetXattr, ObjRmXattr,
-		ObjOmapSet, ObjOmapRemove, ObjOmapClear, ObjTrim:
+		ObjOmapSet, ObjOmapRemove, ObjOmapClear, ObjTrim, ObjMarkLost, ObjAcceptLoss:
 		return true
 	}
 	return false

@@ -489,7 +489,21 @@ type PGList struct {
 	PG       PGID
 	After    string
 	Max      uint32
+	// IfDamaged lets a PG that knows of no damage answer that it is empty.
+	IfDamaged bool `wire:"optional,4"`
 }
+
+// Damage says why parts of an object cannot be read.
+type Damage uint8
+
+// The causes. An object with several has the first.
+const (
+	Undamaged       Damage = iota
+	DamageGivenUp          // its PG was given up
+	DamageShards           // too few shards are left
+	DamageChecksum         // no replica has valid checksums
+	DamageUndecided        // the replicas differ, and none has a majority; reads do not fail
+)
 
 // PGObject is one object of a listing.
 type PGObject struct {
@@ -497,7 +511,8 @@ type PGObject struct {
 	Name     string
 	Size     uint64
 	Layers   string `wire:"optional,3"` // its record of layers, if it has one
-	Lost     bool   `wire:"optional,3"` // it is erasure-coded, and too few of its shards are left
+	Lost     bool   `wire:"optional,3"` // some of its data was in a lost PG or in lost shards
+	Damage   Damage `wire:"optional,4"`
 }
 
 // PGListed answers PGList, sorted by name, with the newest state, committed or not. Errno:

@@ -559,6 +559,9 @@ func (d *Daemon) scrub(m *wire.PGScrub) *wire.PGScrubReply {
 
 // list names objects for a tool; called with mu held.
 func (d *Daemon) list(m *wire.PGList) *wire.PGListed {
+	if n, sound := d.core.Undamaged(m.PG); m.IfDamaged && sound {
+		return &wire.PGListed{PGNum: n}
+	}
 	objs, more, n, err := d.core.List(m.PG, m.After, int(m.Max))
 	if err != nil {
 		return &wire.PGListed{Errno: uint32(syscall.EAGAIN)}

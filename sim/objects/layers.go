@@ -75,7 +75,7 @@ func (s Store) ApplyAt(id wire.ObjectID, ops []wire.ObjOp, keep *wire.Keep, snap
 		res, err := layers.List(p, first, 1)
 		return 0, res, err
 	case first.Kind == wire.ObjTrim:
-		changes, err = layers.Trim(p, id.Name, h, wire.SnapID(first.Off), wire.SnapID(first.Len))
+		changes, err = layers.Trim(p, id.Name, h, wire.SnapID(first.Off), wire.SnapID(first.Len), true)
 	case snap != 0:
 		var v *layers.View
 		if v, err = layers.At(p, id.Name, h, snap); err == nil {

@@ -2,6 +2,7 @@ package objects
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"math/rand/v2"
@@ -87,9 +88,27 @@ func (l *layered) trimAny(rng *rand.Rand) {
 	i := rng.IntN(len(l.ids))
 	id := l.ids[i]
 	l.ids = slices.Delete(l.ids, i, i+1)
-	l.run(rng, func(h layers.Head) ([]layers.Change, error) {
-		return layers.Trim(l.pool, layeredID.Name, h, id, l.newestBefore(i))
-	})
+	for _, mayCopy := range []bool{false, true} {
+		l.run(rng, func(h layers.Head) ([]layers.Change, error) {
+			changes, err := layers.Trim(l.pool, layeredID.Name, h, id, l.newestBefore(i), mayCopy)
+			if mayCopy {
+				return changes, err
+			}
+			l.wantNoData(changes)
+			if errors.Is(err, layers.ErrNoRoom) {
+				return changes, nil
+			}
+			return changes, err
+		})
+	}
+}
+
+func (l *layered) wantNoData(changes []layers.Change) {
+	for _, c := range changes {
+		if slices.ContainsFunc(c.Muts, func(m wire.ObjOp) bool { return m.Kind == wire.ObjWrite }) {
+			l.Fatalf("a trim without room writes to %s", c.Name)
+		}
+	}
 }
 
 func TestLayersAgreeWithFullCopies(t *testing.T) {

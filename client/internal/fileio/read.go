@@ -79,6 +79,22 @@ func (f *Files) read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]by
 			}
 		}
 		data, end, err := f.readObjects(o, in, r)
+		if !exact && r.End > size && errors.Is(err, syscall.EIO) {
+			// A file that was open when a PG was given up has bytes past its end marked as lost.
+			if !page {
+				count(-1)
+				fetched := f.Requests.Fetch(o, in, wire.MaskFile)
+				count(+1)
+				if fetched != nil {
+					return nil, fetched
+				}
+			}
+			if r.Off >= in.Attr.Size {
+				return nil, nil
+			}
+			r.End = min(r.End, in.Attr.Size)
+			continue
+		}
 		if err != nil || exact {
 			return data, err
 		}

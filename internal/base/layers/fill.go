@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -16,8 +17,9 @@ type filler struct {
 	layer
 	store   Store
 	name    string
-	fresh   bool // the store does not have it
-	edited  bool // its record
+	fresh   bool            // the store does not have it
+	edited  bool            // its record
+	lost    lostdata.Ranges // among the blocks that it has taken
 	changes []Change
 	bytes   int // in the last change
 }
@@ -47,6 +49,15 @@ func (f *filler) add(m wire.ObjOp, bytes int) {
 
 // finish writes the record last, so that it names no block before that is stored.
 func (f *filler) finish() []Change {
+	if lost := f.lost; len(lost) > 0 {
+		if !f.fresh {
+			lost = lost.Union(lostOf(f.store, f.name))
+		}
+		if len(lost) > lostdata.MaxRanges {
+			lost = lost.Blocks()
+		}
+		f.add(lost.Step(), 0)
+	}
 	if f.edited {
 		f.add(f.layer.store(), 0)
 	}
@@ -59,7 +70,9 @@ func (f *filler) copyBlocks(source string, off, end uint64) error {
 		return nil
 	}
 	off, end = off/blockBytes*blockBytes, min((end+blockBytes-1)/blockBytes*blockBytes, f.Size)
+	lost := lostOf(f.store, source)
 	for from, to := range runs(off, end, func(block uint64) bool { return !f.Blocks.has(block) }) {
+		f.lost = f.lost.Union(lost.Within(from, to-from))
 		for at, stop := range stored(f.store.Extents(source), from, to) {
 			if err := f.copyBytes(source, at, stop, changeBytes); err != nil {
 				return err

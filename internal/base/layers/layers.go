@@ -18,6 +18,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -89,9 +90,15 @@ func setXattr(key string, value []byte) wire.ObjOp {
 	return wire.ObjOp{Kind: wire.ObjSetXattr, Key: key, Data: value, DataLen: uint32(len(value))}
 }
 
-// OwnXattrs returns those of a head without its record.
+// lostOf returns the bytes of a head or layer that were lost with their PG.
+func lostOf(s Store, name string) lostdata.Ranges {
+	value, _ := s.Xattr(name, lostdata.Xattr)
+	return lostdata.Decode(value)
+}
+
+// OwnXattrs returns those of a head without its records.
 func OwnXattrs(all []wire.KV) []wire.KV {
-	return slices.DeleteFunc(slices.Clone(all), func(kv wire.KV) bool { return kv.Key == HeadXattr })
+	return slices.DeleteFunc(slices.Clone(all), func(kv wire.KV) bool { return kv.Key == HeadXattr || kv.Key == lostdata.Xattr })
 }
 
 // bitmap is a set of block numbers.

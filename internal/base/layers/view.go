@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -83,22 +84,33 @@ func (v *View) pieces(off, end uint64) iter.Seq2[string, wire.Extent] {
 	}
 }
 
-func (v *View) extents(off, end uint64) (list []wire.Extent) {
-	for name, e := range v.pieces(off, end) {
-		for from, to := range stored(v.store.Extents(name), e.Off, e.Off+e.Len) {
-			if n := len(list) - 1; n >= 0 && list[n].Off+list[n].Len == from {
-				list[n].Len += to - from
-			} else {
-				list = append(list, wire.Extent{Off: from, Len: to - from})
-			}
+// Select puts a set of bytes together from those of the objects that have the view's data.
+func (v *View) Select(of func(name string) []wire.Extent) lostdata.Ranges {
+	var all []wire.Extent
+	for name, e := range v.pieces(0, v.Size()) {
+		for from, to := range stored(of(name), e.Off, e.Off+e.Len) {
+			all = append(all, wire.Extent{Off: from, Len: to - from})
 		}
 	}
-	return list
+	return lostdata.Ranges(nil).Union(all)
+}
+
+// extents counts lost data as data, so that no program skips it as a hole.
+func (v *View) extents(off, end uint64) []wire.Extent {
+	return v.Select(func(name string) []wire.Extent {
+		if lost := lostOf(v.store, name); len(lost) > 0 {
+			return lost.Union(v.store.Extents(name))
+		}
+		return v.store.Extents(name)
+	}).Within(off, end-off)
 }
 
 func (v *View) read(off, end uint64) ([]byte, error) {
 	data := make([]byte, end-off)
 	for name, e := range v.pieces(off, end) {
+		if len(lostOf(v.store, name).Within(e.Off, e.Len)) > 0 {
+			return nil, ErrLost
+		}
 		if err := v.store.Read(name, e.Off, data[e.Off-off:][:e.Len]); err != nil {
 			return nil, err
 		}

@@ -1,6 +1,10 @@
 package coder
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/capstan-fs/capstan/wire"
+)
 
 // maxLostNames limits the lost objects that a PG names in its report. fsck names all.
 const maxLostNames = 16
@@ -38,4 +42,23 @@ func (c *Coder) lostNames(count uint64) []string {
 		}
 	}
 	return names
+}
+
+// LostRanges returns the bytes of an object that cannot be read for lack of shards: those of the
+// missing data shards, if too few others are left to rebuild them.
+func (c *Coder) LostRanges(name string) (lost []wire.Extent) {
+	if !c.Lost(name) {
+		return nil
+	}
+	m, err := c.Objects.BlockMap(name)
+	if err != nil {
+		return []wire.Extent{{Len: wire.MaxObjectBytes}}
+	}
+	for from, to := range m.Runs(0, m.Size) {
+		index := from / m.ShardBytes()
+		if len(c.sound(m.Shards[index:index+1], c.damagedIDs(name), down)) == 0 {
+			lost = append(lost, wire.Extent{Off: from, Len: to - from})
+		}
+	}
+	return lost
 }

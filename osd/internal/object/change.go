@@ -3,6 +3,8 @@ package object
 import (
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/layers"
+	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -92,4 +94,13 @@ func Growth(muts []wire.ObjOp) (n uint64) {
 // CopyGrowth is the most space that a copy can take.
 func CopyGrowth(c *wire.ObjCopy) uint64 {
 	return c.DataLen() + 2*BlockBytes*uint64(len(c.Extents))
+}
+
+// OnlyShortens reports whether steps truncate an object and write nothing. A rank sends those after it
+// has confirmed the file's new size, so damage must not make them fail.
+func OnlyShortens(muts []wire.ObjOp) bool {
+	other := func(m wire.ObjOp) bool {
+		return m.Kind != wire.ObjTruncate && m.Key != lostdata.Xattr && m.Key != layers.HeadXattr
+	}
+	return len(muts) > 0 && !slices.ContainsFunc(muts, other)
 }

@@ -226,18 +226,32 @@ func (v *View) Adapt(changes []layers.Change) []layers.Change {
 		if !seen {
 			m, _ = v.blockMap(c.Name)
 		}
-		if old := m; old != nil {
-			adapted[i].Muts, m = old.Apply(c.Muts, func(off, end uint64) []byte {
-				if v.Objects.env.Fault(env.PartialBlockUnread) {
-					return make([]byte, end-off)
-				}
-				data, _ := v.bytes(c.Name, old, off, end) // the error is in v.Err
-				return slices.Clone(data)
-			})
+		if m != nil {
+			adapted[i].Muts, m = v.adapt(c, m)
 		}
 		maps[c.Name] = m
 	}
 	return adapted
+}
+
+// adapt is Adapt for one change. If a truncation ends in a block without shards, what is left of that
+// block becomes a damaged local one.
+func (v *View) adapt(c layers.Change, old *blockmap.Map) ([]wire.ObjOp, *blockmap.Map) {
+	var damaged []wire.ObjOp
+	muts, next := old.Apply(c.Muts, func(off, end uint64) []byte {
+		if v.Objects.env.Fault(env.PartialBlockUnread) {
+			return make([]byte, end-off)
+		}
+		earlier := v.Err
+		data, err := v.bytes(c.Name, old, off, end) // the error is in v.Err too
+		if err != nil && OnlyShortens(c.Muts) {
+			v.Err = earlier
+			damaged = append(damaged, wire.ObjOp{Kind: wire.ObjDamage, Off: off, Len: c.Muts[0].Off - off})
+			return make([]byte, end-off)
+		}
+		return slices.Clone(data)
+	})
+	return slices.Concat(muts, damaged), next
 }
 
 // ReadAll reads a whole object into dst, for a job outside the core, and returns its extents.

@@ -2,8 +2,10 @@ package object
 
 import (
 	"bytes"
+	"errors"
 
 	"github.com/capstan-fs/capstan/internal/base/layers"
+	"github.com/capstan-fs/capstan/internal/base/lostdata"
 	"github.com/capstan-fs/capstan/osd/internal/blockmap"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -13,6 +15,7 @@ const (
 	ENOENT    = 2
 	EIO       = 5
 	E2BIG     = 7
+	EAGAIN    = 11
 	EEXIST    = 17
 	EINVAL    = 22
 	EFBIG     = 27
@@ -39,6 +42,7 @@ type Result struct {
 	Head     layers.Head
 	Stored   wire.Version // of the object in the store, which keeps a removed one for its layers
 	Errno    uint32
+	Lost     bool // the EIO is for bytes that were lost with their PG, so no replica can help
 	Results  []wire.ObjResult
 	Data     [][]byte
 	Muts     []wire.ObjOp // the change, as steps that replicas can apply without reading
@@ -64,6 +68,7 @@ type exec struct {
 	logged  uint64            // bytes of pairs, keys and xattrs in Muts
 	aside   bool              // reads may be deferred
 	started Later             // by the current step
+	lost    lostdata.Ranges   // as earlier steps left them
 }
 
 // Exec runs a vector on the newest state of an object.
@@ -76,17 +81,21 @@ func (c *Collection) Exec(name string, ops []wire.ObjOp, reads Reads) Result {
 			return Result{Before: before, Stored: x.Stored, Errno: EIO}
 		} else if x.Head.Removed {
 			before, existed = Stat{}, false
+		} else {
+			x.lost = c.Lost(name)
 		}
 	}
 	// A view must know its needs in the step.
-	if _, viewed := c.store.(*View); reads == ReadLate && !viewed && len(ops) == 1 && ops[0].Kind == wire.ObjRead && ops[0].Off < before.Size {
+	if _, viewed := c.store.(*View); reads == ReadLate && !viewed && len(x.lost) == 0 && len(ops) == 1 && ops[0].Kind == wire.ObjRead && ops[0].Off < before.Size {
 		if n := min(ops[0].Len, before.Size-ops[0].Off); n > lateBytes && n <= wire.MaxOpData {
 			return c.readLate(name, before, ops[0].Off, n)
 		}
 	}
 	x.Before, x.Existed = before, existed
 	x.exists, x.size = x.Existed, x.Before.Size
+	lost := x.lost
 	x.run(ops)
+	x.storeLost(lost)
 	return x.Result
 }
 
@@ -141,6 +150,7 @@ func (x *exec) run(ops []wire.ObjOp) {
 func (x *exec) mut(m wire.ObjOp) {
 	x.exists = true
 	x.Muts = append(x.Muts, m)
+	x.lost = x.lost.After(&m)
 	x.logged += OmapBytes(m.Pairs)
 	for _, k := range m.Keys {
 		x.logged += uint64(len(k))
@@ -156,6 +166,9 @@ func (x *exec) step(op *wire.ObjOp, r *wire.ObjResult) uint32 {
 	case wire.ObjRead:
 		if !x.exists {
 			return ENOENT
+		}
+		if x.Lost = len(x.lost.Within(op.Off, op.Len)) > 0; x.Lost {
+			return EIO
 		}
 		if x.fresh || op.Off >= x.Before.Size {
 			return 0
@@ -182,16 +195,18 @@ func (x *exec) step(op *wire.ObjOp, r *wire.ObjResult) uint32 {
 		if !x.exists {
 			return ENOENT
 		}
-		r.Size, r.Allocated, r.Version = x.size, x.Before.Allocated, x.Before.Version
+		r.Size, r.Allocated, r.Version = x.size, x.Before.Allocated+x.lost.Blocks().Bytes(), x.Before.Version
 	case wire.ObjExtents:
 		if !x.exists {
 			return ENOENT
 		}
 		r.Size = x.size
 		if !x.fresh {
-			r.Data = wire.PutExtents(clip(st.Extents(id, x.name), op.Off, op.Len))
+			r.Data = wire.PutExtents(x.lost.Union(st.Extents(id, x.name)).Within(op.Off, op.Len))
 		}
-	case wire.ObjTrim: // it changes no result; the PG plans it
+	case wire.ObjTrim, wire.ObjAcceptLoss: // the PG plans them
+	case wire.ObjMarkLost:
+		return x.markLost(op.Off, op.Len)
 	case wire.ObjList:
 		return x.c.listFile(x.name, op, r)
 	case wire.ObjWrite, wire.ObjAppend:
@@ -209,7 +224,7 @@ func (x *exec) step(op *wire.ObjOp, r *wire.ObjResult) uint32 {
 		if len(op.Data) > wire.MaxObjectBytes {
 			return EFBIG
 		}
-		if x.size > 0 || len(op.Data) == 0 {
+		if x.size > 0 || len(op.Data) == 0 || len(x.lost) > 0 {
 			x.mut(wire.ObjOp{Kind: wire.ObjTruncate})
 		}
 		if len(op.Data) > 0 {
@@ -223,6 +238,7 @@ func (x *exec) step(op *wire.ObjOp, r *wire.ObjResult) uint32 {
 		x.mut(wire.ObjOp{Kind: wire.ObjTruncate, Off: op.Off})
 		x.size = op.Off
 	case wire.ObjZero:
+		x.lost = x.lost.After(op) // also past the size
 		if !x.exists || op.Off >= x.size {
 			return 0
 		}
@@ -235,6 +251,7 @@ func (x *exec) step(op *wire.ObjOp, r *wire.ObjResult) uint32 {
 		}
 		x.Muts = append(x.Muts, wire.ObjOp{Kind: wire.ObjRemove})
 		x.exists, x.size, x.fresh, x.xattrs = false, 0, true, nil
+		x.lost = nil
 	case wire.ObjCreate:
 		if x.exists {
 			if op.Excl {
@@ -289,6 +306,9 @@ func (x *exec) step(op *wire.ObjOp, r *wire.ObjResult) uint32 {
 			return ENOENT
 		}
 		kvs, more, err := x.c.omapRange(x.name, op.From, int(min(max(op.Max, 1), 16384)), omapAnswer)
+		if key, damaged := errors.AsType[BadKey](err); damaged && op.Excl {
+			kvs, more, err = append(kvs, wire.KV{Key: string(key)}), true, nil
+		}
 		if err != nil {
 			return EIO
 		}
@@ -317,18 +337,6 @@ func (x *exec) step(op *wire.ObjOp, r *wire.ObjResult) uint32 {
 		return EINVAL
 	}
 	return 0
-}
-
-// clip returns the parts of es that lie in [off, off+n).
-func clip(es []wire.Extent, off, n uint64) (out []wire.Extent) {
-	stop := off + min(n, wire.MaxObjectBytes)
-	for _, e := range es {
-		from, to := max(e.Off, off), min(e.Off+e.Len, stop)
-		if from < to {
-			out = append(out, wire.Extent{Off: from, Len: to - from})
-		}
-	}
-	return out
 }
 
 func (x *exec) xattr(key string) ([]byte, bool) {

@@ -17,6 +17,7 @@ func (c *Collection) listFile(first string, op *wire.ObjOp, r *wire.ObjResult) u
 			return Stat{}, slices.Contains(uncommitted, name)
 		}
 		st, _ := c.Stat(name)
+		st.Allocated += c.Lost(name).Blocks().Bytes() // no program may take lost data for a hole
 		return st, true
 	})
 }

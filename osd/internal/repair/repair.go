@@ -165,6 +165,15 @@ func (r *Repairer) Replaced(name string) {
 	delete(r.undecided, name)
 }
 
+// Unfound reports whether the last attempt to repair an object has failed.
+func (r *Repairer) Unfound(name string) bool {
+	_, failed := r.unfound[name]
+	return failed
+}
+
+// Undecided reports whether the last scrub found that an object's copies have no majority.
+func (r *Repairer) Undecided(name string) bool { return r.undecided[name] }
+
 // MarkUndecided records that the copies of an object differ without a majority.
 func (r *Repairer) MarkUndecided(name string) {
 	if len(r.undecided) < maxUndecided {

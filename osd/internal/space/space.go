@@ -24,6 +24,9 @@ const (
 	failsafePct = 98
 )
 
+// nearFullPct is the use from which work that can wait takes no further space.
+const nearFullPct = 85
+
 // Fullness is what an OSD tells its peers about its space.
 type Fullness = uint8
 
@@ -128,6 +131,17 @@ func (t *Tracker) Fits(n uint64) bool {
 		t.Refresh()
 	}
 	return n <= t.room || t.env.Fault(env.NoRoom)
+}
+
+// StaysBelowFull reports whether n more bytes would leave the reserves and all grants alone.
+func (t *Tracker) StaysBelowFull(n uint64) bool { return t.staysBelow(fullPct, n) }
+
+// StaysBelowNearFull reports whether the store would not be nearly full with n more bytes.
+func (t *Tracker) StaysBelowNearFull(n uint64) bool { return t.staysBelow(nearFullPct, n) }
+
+func (t *Tracker) staysBelow(pct, n uint64) bool {
+	total, used := t.Refresh()
+	return total == 0 || used+t.reserved.bytes+n <= total/100*pct
 }
 
 // Take claims n bytes for the transaction that is being built, if they fit.
