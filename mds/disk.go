@@ -119,6 +119,15 @@ func IndexObjectName(ino wire.Ino) string { return inonum.ObjectName(ino) }
 // IndexKey is the key of an inode's line in the index.
 func IndexKey(ino wire.Ino) string { return inonum.Key(ino) }
 
+// IndexObjectOf names the index object whose number MetaObject has returned.
+func IndexObjectOf(number uint64) string { return fmt.Sprintf("index.%x", number) }
+
+// IndexedIno undoes IndexKey.
+func IndexedIno(key string) (wire.Ino, bool) {
+	ino, err := strconv.ParseUint(key, 16, 64)
+	return wire.Ino(ino), err == nil
+}
+
 // ShardOf says which of a rank's stray and links directories is an inode's.
 func ShardOf(ino wire.Ino) int { return int(uint64(ino) % wire.SystemShards) }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/holds"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
+	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/snapread"
 	"github.com/capstan-fs/capstan/mds/internal/snaptable"
 	"github.com/capstan-fs/capstan/wire"
@@ -18,7 +19,10 @@ import (
 
 // Snapshots reads snapshots from their objects, for tools. Its methods may be called concurrently if
 // its ObjectReader may.
-type Snapshots struct{ reader snapread.Reader }
+type Snapshots struct {
+	reader     snapread.Reader
+	unreadable []string
+}
 
 // ObjectReader runs a read and waits for it.
 type ObjectReader func(ObjectOp) (errno uint32, res []wire.ObjResult)
@@ -33,11 +37,56 @@ func (s syncStore) readAt(snap, other wire.SnapID, obj wire.ObjectID, ops []wire
 	done(s(ObjectOp{Obj: obj, Ops: ops, Snap: snap, Other: other}))
 }
 
-// ReadSnapshots reads the table of a file system that has had so many ranks.
+// ReadSnapshots reads the table of a file system that has had so many ranks. It leaves out what it
+// cannot read: see Unreadable.
 func ReadSnapshots(read ObjectReader, metaPool uint32, ranks int) (_ *Snapshots, err error) {
-	s := &Snapshots{snapread.Reader{ReadAt: syncStore(read).readAt, Pool: metaPool, Ranks: func() int { return ranks }}}
-	snaptable.Object{Store: syncStore(read), Pool: metaPool}.Read(func(t *snaptable.Table, failure error) { s.reader.Table, err = t, failure })
+	s := &Snapshots{reader: snapread.Reader{ReadAt: syncStore(read).readAt, Pool: metaPool, Ranks: func() int { return ranks }}}
+	object := snaptable.Object{Store: syncStore(read), Pool: metaPool}
+	object.Read(func(t *snaptable.Table, failure error) { s.reader.Table, err = t, failure })
+	if err != nil {
+		object.Salvage(func(t *snaptable.Table, unreadable []string, failure error) {
+			s.reader.Table, s.unreadable, err = t, unreadable, failure
+		})
+	}
 	return s, err
+}
+
+// SnapshotTable names the object of the table.
+const SnapshotTable = snaptable.ObjectName
+
+// Unreadable lists the damaged keys of the table.
+func (s *Snapshots) Unreadable() []string { return s.unreadable }
+
+// Last is the highest id that the table knows to have been used.
+func (s *Snapshots) Last() wire.SnapID { return s.reader.Table.Last }
+
+// LostUpTo is the id up to which a rebuilt table may lack rows, or 0.
+func (s *Snapshots) LostUpTo() wire.SnapID { return s.reader.Table.LostUpTo }
+
+// Rebuild returns the steps that remove the damaged keys, add rows and raise Last and LostUpTo.
+func (s *Snapshots) Rebuild(rows []wire.Snapshot, last wire.SnapID) []wire.ObjOp {
+	return snaptable.Rebuild(s.reader.Table, s.unreadable, rows, last)
+}
+
+// ForgetLoss returns the step that resets LostUpTo.
+func (*Snapshots) ForgetLoss() wire.ObjOp { return snaptable.ForgetLoss() }
+
+// HoldPlace returns the object and the key by which a clone keeps a snapshot from being trimmed.
+func HoldPlace(snap wire.SnapID, clone wire.Ino) (object, key string) {
+	return holds.Place(snap, clone)
+}
+
+// SnapshotsOf returns what a clone reads from, and the directories of the snapshots that an inode names
+// as containing it.
+func SnapshotsOf(in *InodeRecord) (origins []wire.Origin, roots map[wire.SnapID]wire.Ino, err error) {
+	snaps, err := record.DecodeSnaps(in.Snaps)
+	if len(snaps.Marks) > 0 {
+		roots = map[wire.SnapID]wire.Ino{}
+	}
+	for _, mark := range snaps.Marks {
+		roots[mark.ID] = mark.Root
+	}
+	return snaps.Origins, roots, err
 }
 
 // IsSnapshotObject reports whether an object of the metadata pool is the table, or has the holds of clones.

@@ -43,6 +43,10 @@ const (
 	Upgraded
 	// SnapshotsRefused: the monitors do not allow snapshots, for Reason.
 	SnapshotsRefused
+	// Repaired: a tool has repaired objects, among them those of the dirfrags Dirs.
+	Repaired
+	// Damaged: a tool has found the objects of the dirfrags Dirs damaged, and will rebuild them.
+	Damaged
 )
 
 // Event is one thing that happened. It is a flat value so that the hot path makes no garbage.
@@ -65,6 +69,8 @@ type Event struct {
 	Rank     wire.Rank // of a peer
 	Instance wire.Instance
 	Epoch    wire.Epoch
+
+	Dirs []wire.Ino
 
 	OSDMap *clustermap.OSDMap
 	FSMap  *clustermap.FSMap

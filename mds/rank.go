@@ -2,6 +2,7 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/crossrank"
@@ -34,6 +35,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/mds/internal/standby"
 	"github.com/capstan-fs/capstan/mds/internal/subtree"
+	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/mds/internal/trace"
 	"github.com/capstan-fs/capstan/mds/internal/update"
 )
@@ -46,11 +48,13 @@ type Rank struct {
 	trace trace.Tracer
 
 	// storage
-	log   mdlog.Log
-	store *objio.Client
-	data  purge.IO
-	inos  inonum.Table
-	index *inonum.Index
+	log         mdlog.Log
+	store       *objio.Client
+	data        purge.IO
+	inos        inonum.Table
+	index       *inonum.Index
+	damageRound timer.Timer
+	preservedAt journal.Pos // see preserve
 
 	// metadata
 	cache   *cache.Cache
@@ -149,6 +153,7 @@ func (r *Rank) initMetadata(cfg Config, warm *cache.Cache) {
 	}
 	r.updates = update.New(&r.log, r.cache, update.Hooks{Changing: changing,
 		Submitted: func(ch *cache.Change) { r.frags.Updated(ch) }})
+	r.cache.Rejournal = r.rejournal
 	r.frags = dirfrag.New(&r.env, fragHost{r, r.updates, r.subtrees}, r.cache, &r.inos)
 	r.locator = &subtree.Locator{Env: &r.env, Subtrees: r.subtrees, Cache: r.cache, Index: r.index, Frags: r.frags}
 }

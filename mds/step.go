@@ -72,6 +72,10 @@ func (r *Rank) dispatch(ev *Event) {
 		r.ops.Layouts.InlineLimit = min(r.cfg.InlineMax, wire.MaxInlineBytes)
 	case SnapshotsRefused:
 		r.snaps.admin.Refused(ev.Reason)
+	case Damaged:
+		r.preserve(ev.Dirs)
+	case Repaired:
+		r.repaired(ev.Dirs)
 	case Stop:
 		r.stop()
 	default:
@@ -114,6 +118,7 @@ func (r *Rank) onMaps(osds *clustermap.OSDMap, fs *clustermap.FSMap) {
 // background gives each component a turn once the requests have come to rest. The order is fixed:
 // what changes the namespace, then its statistics, then the journal and the cache.
 func (r *Rank) background() {
+	r.runDamage()
 	r.delegate.Run()
 	r.requests.ReleaseThrottled()
 	r.quotas.Run()

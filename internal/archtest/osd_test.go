@@ -23,6 +23,7 @@ var osdComponents = map[string]string{
 	"scrub":       "acting pglog object sched",
 	"shards":      "object sched",
 	"coder":       "acting pglog object sched blockmap",
+	"lostcount":   "sched",
 	"deletion":    "pglog object sched",
 }
 
@@ -39,8 +40,7 @@ func init() {
 	for _, pkg := range []string{"osd/internal/blockmap", "osd/internal/coder"} {
 		allowed[pkg] = append(allowed[pkg], erasure)
 	}
-	const layers = "internal/base/layers"
 	for _, pkg := range []string{"osd", "osd/internal/object"} {
-		allowed[pkg] = append(allowed[pkg], layers)
+		allowed[pkg] = append(allowed[pkg], "internal/base/layers", "internal/base/lostdata")
 	}
 }

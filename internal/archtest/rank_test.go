@@ -8,7 +8,7 @@ import (
 // rankLayers lists the packages of mds/internal in the order of docs/internals/architecture.md. Each
 // is a pure core, and may import rankLeaves and those before it, unless allowed lists its imports.
 var rankLayers = []string{
-	"timer errno waits env trace fairshare",
+	"timer errno waits damage env trace fairshare",
 	"stamp objio output mdlog inonum record",
 	"load cache update purge dirfrag subtree",
 	"replica rstat census snaptable cover holds",

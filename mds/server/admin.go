@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/base/watch"
@@ -12,6 +14,7 @@ import (
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/mds/balancer"
 	"github.com/capstan-fs/capstan/objecter"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // Register adds the daemon's commands to the registry behind its admin socket.
@@ -53,6 +56,10 @@ func (d *Daemon) Register(reg *admin.Registry) {
 	}))
 	reg.Register("balance", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.BalanceState(), nil }))
 	reg.Register("throttle", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.Throttling(), nil }))
+	reg.Register("damage", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.Damage(), nil }))
+	reg.Register("kept", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.Kept(), nil }))
+	reg.Register("repaired", func(args json.RawMessage) (any, error) { return nil, d.passDirs(mds.Repaired, args) })
+	reg.Register("damaged", func(args json.RawMessage) (any, error) { return nil, d.passDirs(mds.Damaged, args) })
 	reg.Register("sessions", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.DumpSessions(), nil }))
 	reg.Register("client-levels", ask(func(*mds.Rank, json.RawMessage) (any, error) { return d.clientLevels(), nil }))
 	reg.Register("client-clocks", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.ClientClocks(), nil }))
@@ -80,6 +87,20 @@ func (d *Daemon) Register(reg *admin.Registry) {
 	}))
 	reg.Register("objects", func(json.RawMessage) (any, error) { return d.obj.Open(1000), nil })
 	reg.Register("slow", func(json.RawMessage) (any, error) { return d.slow.Report(d.tuning.Load().slow), nil })
+}
+
+// passDirs passes on the numbers of the dirfrags that `capstan damage repair` rebuilds.
+func (d *Daemon) passDirs(kind mds.EventKind, args json.RawMessage) error {
+	var dirs []wire.Ino
+	for number := range strings.FieldsSeq(word(args)) {
+		ino, err := strconv.ParseUint(number, 0, 64)
+		if err != nil {
+			return fmt.Errorf("%q is not an inode number", number)
+		}
+		dirs = append(dirs, wire.Ino(ino))
+	}
+	d.enter(mds.Event{Kind: kind, Dirs: dirs})
+	return nil
 }
 
 // word is the first argument: a JSON string, an array of them, or nothing.

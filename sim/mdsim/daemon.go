@@ -236,7 +236,7 @@ func (d *daemon) step(ev mds.Event) {
 	}
 	for _, o := range eff.Objects {
 		token := o.Token
-		d.submit(o, func(errno uint32, res []wire.ObjResult) {
+		d.submitOrFail(o, func(errno uint32, res []wire.ObjResult) {
 			d.event(mds.Event{Kind: mds.ObjectDone, Token: token, Errno: errno, Res: res})
 		})
 	}

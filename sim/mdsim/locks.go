@@ -29,7 +29,7 @@ func (p *proc) lockFile() {
 	}
 	l := wire.FileLock{Type: wire.LockWrite, Flock: true, Owner: p.id, End: 1<<63 - 1, Wait: true}
 	p.ask(&wire.Request{Op: wire.OpSetlk, Ino: f.ino, Lock: l}, func(m *wire.Reply) {
-		if m == nil || f.gen != c.gen {
+		if m == nil || f.gen != c.gen || w.refusedForDamage(m) {
 			p.rest()
 			return
 		}

@@ -14,6 +14,7 @@ type errno uint32
 const (
 	ePERM     errno = 1
 	eNOENT    errno = 2
+	eIO       errno = 5
 	eEXIST    errno = 17
 	eXDEV     errno = 18
 	eNOTDIR   errno = 20
@@ -188,7 +189,11 @@ func (c *client) ask(r *wire.Request, rec *record, then func(*record)) {
 		if m.Errno == 0 {
 			rec.take(m)
 		}
-		w.judgeErrno(rec)
+		if w.refusedForDamage(m) {
+			rec.void = true
+		} else {
+			w.judgeErrno(rec)
+		}
 		then(rec)
 	})
 }

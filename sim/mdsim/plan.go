@@ -183,7 +183,8 @@ func (w *World) drawPlan() {
 	if s := w.opt.Seed; s/4%2 == 0 && w.opt.Faults == 0 {
 		w.mix[doSums] = 5
 	}
-	w.async = w.opt.Seed%7 < 2 && w.opt.Faults == 0 && w.opt.Wrong == 0 && w.opt.Class != regionsClass.name
+	// Damage may fail an asynchronous change after the program was answered, which no history can show.
+	w.async = w.opt.Seed%7 < 2 && w.opt.ObjectErrors == 0 && w.opt.Faults == 0 && w.opt.Wrong == 0 && w.opt.Class != regionsClass.name
 	if s := w.opt.Seed; w.opt.Faults == 0 && w.opt.Wrong == 0 && !w.opt.NoLease {
 		w.follow, w.grantBatch = s/3%4 != 0, int(s/11%2)
 	}

@@ -76,7 +76,7 @@ func (w *World) changeSnapshots(c *client) {
 	r := &wire.SnapRequest{Dir: root, Name: fmt.Sprint(rec.call), Nonce: uint64(rec.call)}
 	c.start(&wire.Request{Op: wire.OpSnapCreate, Snap: r}, rec, func(m *wire.Reply) {
 		switch s.asker = nil; {
-		case m == nil || errno(m.Errno) == eSTALE || errno(m.Errno) == eBUSY:
+		case m == nil || errno(m.Errno) == eSTALE || errno(m.Errno) == eBUSY || w.refusedForDamage(m):
 		case m.Errno != 0:
 			w.fail("errno %d answers %v", m.Errno, rec)
 		default:

@@ -32,6 +32,9 @@ type Options struct {
 	BeforeStep func(*mds.Rank)
 	Owners     bool // usage is also counted by owner
 	Snapshots  bool // clients also take and delete snapshots
+
+	// ObjectErrors is the share of the ranks' operations, on any object but a journal's, that fail with EIO.
+	ObjectErrors float64
 }
 
 const (

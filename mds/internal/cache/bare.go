@@ -1,11 +1,14 @@
 package cache
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/capstan-fs/capstan/mds/internal/damage"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -44,48 +47,69 @@ func (c *Cache) LoadInodes(bare []*Dentry, then func()) {
 }
 
 func (c *Cache) readBare(d *Dir, bare []*Dentry, then func()) {
-	keys := make([]string, len(bare))
-	for i, dn := range bare {
+	for _, dn := range bare {
 		dn.pins++
 		dn.more = &dentryExtra{}
+	}
+	c.readRecords(d, bare, waits.Countdown(len(bare), then))
+}
+
+// readRecords calls loaded for each dentry. It narrows a failure down to single ones.
+func (c *Cache) readRecords(d *Dir, bare []*Dentry, loaded func()) {
+	keys := make([]string, len(bare))
+	for i, dn := range bare {
 		keys[i] = dn.name + record.KeySuffix
 	}
 	got := map[string][]byte{}
 	objio.ReadKeys(c.store, c.dirObject(d.in.Ino()), keys, got, func(e uint32) {
-		for i, dn := range bare {
-			if !c.loadedInode(dn, e, got[keys[i]]) {
-				return
-			}
+		if half := len(bare) / 2; e != 0 && half > 0 {
+			c.readRecords(d, bare[:half], loaded)
+			c.readRecords(d, bare[half:], loaded)
+			return
 		}
-		then()
+		for i, dn := range bare {
+			if err := c.loadBare(dn, e, got[keys[i]]); err != nil {
+				c.failed(d, damage.Entry, dn.name, err, func() { c.readRecords(d, []*Dentry{dn}, loaded) })
+				continue
+			}
+			c.succeeded(d, damage.Entry, dn.name)
+			waiters := dn.more.waiters
+			dn.more = nil
+			c.UnpinDentry(dn)
+			waiters.Wake()
+			loaded()
+		}
 	})
 }
 
-// loadedInode caches what was read for a bare dentry. It returns false if the rank must stop.
-func (c *Cache) loadedInode(dn *Dentry, e uint32, val []byte) bool {
-	if e != 0 || val == nil {
-		c.env.Fail(fmt.Errorf("mds: read %v: errno %d", dn, e))
-		return false
+// loadBare caches what was read for a bare dentry.
+func (c *Cache) loadBare(dn *Dentry, e uint32, val []byte) error {
+	switch {
+	case dn.kind != record.Primary || dn.in != nil:
+		return nil
+	case e != 0:
+		return fmt.Errorf("errno %d", e)
+	case val == nil && dn.dir.repaired:
+		c.detach(dn)
+		return nil
+	case val == nil:
+		return errors.New("its record is missing")
 	}
-	if dn.kind == record.Primary && dn.in == nil {
-		rec, err := record.DecodeDentry(val)
-		if err != nil || !rec.HasInode() || rec.Ino != dn.ino {
-			c.env.Fail(fmt.Errorf("mds: record of %v is not its inode %v: %v", dn, dn.ino, err))
-			return false
-		}
-		in := c.install(&rec)
-		c.host.Added(in) // it may have been a stub
-		dn.in, in.primary, dn.indexed = in, dn, true
-		dn.dir.resident++
-		c.loose.remove(dn)
-		c.Touch(in)
-		c.host.Loaded(in)
+	rec, err := record.DecodeDentry(val)
+	if err != nil {
+		return err
 	}
-	waiters := dn.more.waiters
-	dn.more = nil
-	c.UnpinDentry(dn)
-	waiters.Wake()
-	return true
+	if !rec.HasInode() || rec.Ino != dn.ino {
+		return fmt.Errorf("its record does not hold inode %v", dn.ino)
+	}
+	in := c.install(&rec)
+	c.host.Added(in) // it may have been a stub
+	dn.in, in.primary, dn.indexed = in, dn, true
+	dn.dir.resident++
+	c.loose.remove(dn)
+	c.Touch(in)
+	c.host.Loaded(in)
+	return nil
 }
 
 // OpenIn reads a name of d, and inode ino if the name links to it.

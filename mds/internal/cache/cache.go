@@ -56,6 +56,8 @@ type Cache struct {
 	// RecallDormant is told of a file whose lock waits for dormant caps. It is nil while none can exist.
 	RecallDormant func(file *Inode)
 	Snapshots     SnapshotHooks
+	// Rejournal submits an entry with the header of d and these dentries, which have not changed.
+	Rejournal func(d *Dir, dentries []*Dentry)
 
 	cfg   Config
 	env   *env.Env

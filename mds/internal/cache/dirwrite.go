@@ -51,6 +51,9 @@ func (w *dirWrite) sendPiece() {
 		first.Version = 0
 		ops = record.StoreHeader(ops, first.Append(nil))
 	}
+	if d.needsObject() { // making a lost object anew would hide the loss of the names that are not cached
+		ops = slices.Insert(ops, 0, wire.ObjOp{Kind: wire.ObjStat})
+	}
 	d.headerStored = true
 	w.inFlight++
 	left := 1

@@ -1,9 +1,10 @@
 package cache
 
 import (
+	"errors"
 	"fmt"
 
-	"github.com/capstan-fs/capstan/mds/internal/objio"
+	"github.com/capstan-fs/capstan/mds/internal/damage"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -24,7 +25,7 @@ func (d *Dir) Reading() bool {
 // Fetching reports whether a read of all entries is in progress or awaited.
 func (d *Dir) Fetching() bool { return d.fetching || d.wantFetch }
 
-// OnRead runs fn when the next Fetch or FetchHeader of d ends.
+// OnRead runs fn when the next Fetch or FetchHeader of d ends. A Fetch may have failed.
 func (d *Dir) OnRead(fn func()) { d.waiters.Wait(fn) }
 
 // WhenFragsKnown runs fn once d.FragsKnown, which may be at once.
@@ -47,15 +48,18 @@ func (c *Cache) WhenComplete(d *Dir, fn func()) {
 		fn()
 		return
 	}
-	d.waiters.Wait(func() { c.WhenComplete(d, fn) }) // a header read wakes it too
+	d.waiters.Wait(func() { c.WhenComplete(d, fn) }) // a header read or a failure wakes it too
 	c.Fetch(d)
 }
 
 // Fetch starts to read all entries of d.
 func (c *Cache) Fetch(d *Dir) {
-	if d.fetching || d.complete {
-		return
+	if !d.fetching && !d.complete && !d.Fails(damage.Listing) {
+		c.startFetch(d)
 	}
+}
+
+func (c *Cache) startFetch(d *Dir) {
 	if d.flushing {
 		d.wantFetch = true
 		return
@@ -66,39 +70,60 @@ func (c *Cache) Fetch(d *Dir) {
 	c.fetchFrom(d, "")
 }
 
+// fetchIfWanted follows a flush.
+func (c *Cache) fetchIfWanted(d *Dir) {
+	wanted := d.wantFetch
+	d.wantFetch = false
+	if wanted && !d.complete {
+		c.startFetch(d)
+	}
+}
+
 func (c *Cache) fetchFrom(d *Dir, from string) {
 	ops := []wire.ObjOp{{Kind: wire.ObjOmapRange, From: from, Max: fetchKeys}}
 	if from == "" {
 		ops = append(ops, wire.ObjOp{Kind: wire.ObjGetXattrs})
 	}
-	c.store.Do(0, c.dirObject(d.in.Ino()), ops, func(e uint32, res []wire.ObjResult) {
-		if e == objio.NotFound {
-			c.loadHeader(d, record.Header{}) // never flushed: the journal had everything
+	c.read(d, ops, func(res []wire.ObjResult, err error) {
+		if err == nil && (from == "" || res == nil) {
+			err = c.readHeader(d, res) // without an object, the journal had everything
+		}
+		var page wire.ObjResult
+		if err == nil && res != nil {
+			page = res[0]
+			err = c.loadEntries(d, page.Pairs, false)
+		}
+		switch {
+		case err != nil:
+			c.fetchFailed(d, err)
+		case page.More && len(page.Pairs) > 0:
+			c.fetchFrom(d, page.Pairs[len(page.Pairs)-1].Key)
+		case d.lacksSystemDirs():
+			c.fetchFailed(d, errors.New("it lacks system directories"))
+		default:
 			c.fetched(d)
-			return
 		}
-		if e != 0 || len(res) != len(ops) {
-			c.env.Fail(fmt.Errorf("mds: read directory %v: errno %d", d.in.Ino(), e))
-			return
-		}
-		if from == "" && !c.readHeader(d, res) {
-			return
-		}
-		pairs := res[0].Pairs
-		if !c.loadEntries(d, pairs, false) {
-			return
-		}
-		if res[0].More && len(pairs) > 0 {
-			c.fetchFrom(d, pairs[len(pairs)-1].Key)
-			return
-		}
-		c.fetched(d)
 	})
 }
 
-// readHeader takes the header from the last result of a read, which has none if the object is
-// absent. It returns false if the rank must stop.
-func (c *Cache) readHeader(d *Dir, res []wire.ObjResult) bool {
+// fetchFailed ends the fetch, so that d can be flushed, and its header and single names be read.
+func (c *Cache) fetchFailed(d *Dir, err error) {
+	d.fetching = false
+	c.failed(d, damage.Listing, "", err, func() {
+		if d.complete {
+			c.succeeded(d, damage.Listing, "")
+		} else {
+			c.startFetch(d)
+		}
+	})
+	d.in.pins--
+	c.FetchHeader(d)
+	d.waiters.Wake() // some wait only for the header
+	c.log.Expire()
+}
+
+// readHeader takes the header from the last result of a read, which has none if the object is absent.
+func (c *Cache) readHeader(d *Dir, res []wire.ObjResult) error {
 	var h record.Header
 	if len(res) > 0 {
 		xattrs := res[len(res)-1].Pairs
@@ -108,18 +133,17 @@ func (c *Cache) readHeader(d *Dir, res []wire.ObjResult) bool {
 		}
 		var err error
 		if h, err = record.HeaderOf(xattrs); err != nil {
-			c.env.Fail(fmt.Errorf("mds: directory %v: %w", d.in.Ino(), err))
-			return false
+			return err
 		}
 		d.headerStored = true
 	}
 	c.loadHeader(d, h)
-	return true
+	return nil
 }
 
-// loadEntries caches what was read of d. It returns false if the rank must stop. Unless they are
-// wanted, inodes that do not fit are left out, so that a large directory does not evict all else.
-func (c *Cache) loadEntries(d *Dir, pairs []wire.KV, wanted bool) bool {
+// loadEntries caches what was read of d, up to a record that it cannot use. Unless they are wanted,
+// inodes that do not fit are left out, so that a large directory does not evict all else.
+func (c *Cache) loadEntries(d *Dir, pairs []wire.KV, wanted bool) error {
 	c.env.Work(len(pairs))
 	for _, kv := range pairs {
 		name, ok := record.NameOfKey(kv.Key)
@@ -127,15 +151,15 @@ func (c *Cache) loadEntries(d *Dir, pairs []wire.KV, wanted bool) bool {
 			continue
 		}
 		if err := c.loadDentry(d, name, kv.Val, !wanted && c.used > c.limit && !d.in.IsSystem()); err != nil {
-			c.env.Fail(fmt.Errorf("mds: directory %v, name %q: %w", d.in.Ino(), name, err))
-			return false
+			return fmt.Errorf("the record of %q: %w", name, err)
 		}
 	}
-	return true
+	return nil
 }
 
 func (c *Cache) fetched(d *Dir) {
 	d.fetching, d.complete = false, true
+	c.succeeded(d, damage.Listing, "")
 	d.in.pins--
 	c.env.Work(len(d.names))
 	for dn := range d.Ascend {
@@ -161,29 +185,39 @@ func (c *Cache) fetched(d *Dir) {
 
 // FetchHeader starts to read only the header of d.
 func (c *Cache) FetchHeader(d *Dir) {
-	if d.hasHeader || d.fetching || d.fetchingHeader || d.wantFetch {
-		return
+	if !d.hasHeader && !d.fetching && !d.fetchingHeader && !d.wantFetch && !d.Fails(damage.Header) {
+		c.startHeaderFetch(d)
 	}
+}
+
+func (c *Cache) startHeaderFetch(d *Dir) {
 	d.fetchingHeader = true
 	d.in.pins++
-	ops := []wire.ObjOp{{Kind: wire.ObjGetXattrs}}
-	c.store.Do(0, c.dirObject(d.in.Ino()), ops, func(e uint32, res []wire.ObjResult) {
+	c.read(d, []wire.ObjOp{{Kind: wire.ObjGetXattrs}}, func(res []wire.ObjResult, err error) {
 		d.fetchingHeader = false
 		d.in.pins--
-		if e != objio.NotFound && (e != 0 || len(res) != 1) {
-			c.env.Fail(fmt.Errorf("mds: header of directory %v: errno %d", d.in.Ino(), e))
+		if err == nil {
+			err = c.readHeader(d, res)
+		}
+		if err != nil && !d.hasHeader {
+			c.failed(d, damage.Header, "", err, func() { c.startHeaderFetch(d) })
 			return
 		}
-		if e != 0 {
-			res = nil
-		}
-		if !c.readHeader(d, res) {
-			return
-		}
+		c.succeeded(d, damage.Header, "")
 		d.waiters.Wake()
 		c.Touch(d.in)
 		c.host.Released(d.in)
 	})
+}
+
+// whenHeaderKnown runs fn once d has its header, which may be at once.
+func (c *Cache) whenHeaderKnown(d *Dir, fn func()) {
+	if d.hasHeader {
+		fn()
+		return
+	}
+	d.waiters.Wait(func() { c.whenHeaderKnown(d, fn) })
+	c.FetchHeader(d)
 }
 
 func (c *Cache) loadHeader(d *Dir, h record.Header) {
@@ -213,31 +247,35 @@ func (c *Cache) loadDentry(d *Dir, name string, b []byte, bare bool) error {
 	if rec.Kind != record.Remote && !rec.HasInode() {
 		return fmt.Errorf("record of kind %d without its inode", rec.Kind)
 	}
-	dn := c.Dentry(d, name)
-	dn.version, dn.cookie = rec.Version, rec.Hash
-	if dn.IsFrag() && d.order.Has(dn) {
+	in := c.inodes[rec.Ino]
+	if rec.Kind != record.Remote && in != nil && !in.stub {
+		// A journal entry that moved the inode would have removed this name too.
+		return fmt.Errorf("ino %v is at home in %v as well", rec.Ino, in.primary)
+	}
+	c.seek.cookie = rec.Hash
+	if _, isFrag := FragNumber(name); isFrag && d.order.Has(c.seek) {
 		return fmt.Errorf("two fragments have cookie %#x", rec.Hash)
 	}
+	dn := c.Dentry(d, name)
+	dn.version, dn.cookie = rec.Version, rec.Hash
 	if changed := dn.resolveCookie(); changed != nil {
 		// This needs no journal entry: if the flush is lost, the next read finds the collision again.
 		bare = false
 		c.markDirty(changed)
 		c.markDirDirty(d, c.log.End(), c.log.End())
 	}
-	switch in := c.inodes[rec.Ino]; {
+	switch {
 	case rec.Kind == record.Remote:
 		c.attachRemote(dn, &rec)
 	case in == nil && bare:
 		dn.kind, dn.ino, dn.typ = record.Primary, rec.Ino, rec.Type
 		d.insert(dn)
-	case in == nil || in.stub:
+	default:
 		in = c.install(&rec)
 		c.Touch(in)
 		dn.indexed = true
 		c.attach(dn, record.Primary, in)
 		c.host.Loaded(in)
-	default: // a journal entry that moved the inode would have removed this name too
-		return fmt.Errorf("ino %v is at home in %v as well", rec.Ino, in.primary)
 	}
 	return nil
 }

@@ -2,11 +2,10 @@ package cache
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
-	"sort"
 
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/damage"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -68,9 +67,16 @@ func (c *Cache) FlushAll() {
 // Flush writes the changes of d once they are durable in the journal (WA). The header goes last, and
 // d stays dirty until all is written, so an interrupted flush is just repeated (5.8).
 func (c *Cache) Flush(d *Dir) {
-	if d.flushing || d.fetching || !d.dirty || c.Snapshots.HoldsFlush != nil && c.Snapshots.HoldsFlush(d) {
-		return
+	if d.dirty && !d.flushing && !d.fetching && !c.flushHeld(d) && !d.Fails(damage.Flush) {
+		c.startFlush(d)
 	}
+}
+
+func (c *Cache) flushHeld(d *Dir) bool {
+	return c.Snapshots.HoldsFlush != nil && c.Snapshots.HoldsFlush(d)
+}
+
+func (c *Cache) startFlush(d *Dir) {
 	d.flushing, d.again, d.unborn = true, 0, false
 	d.in.pins++
 	c.env.Counts.Flushes++
@@ -95,9 +101,11 @@ func (c *Cache) flushed(d *Dir, written []dentryVersion, errno uint32) {
 	d.flushing = false
 	c.Unpin(d.in) // it may have become a stray meanwhile
 	if errno != 0 {
-		c.env.Fail(fmt.Errorf("mds: write directory %v: errno %d", d.in.Ino(), errno))
+		c.flushFailed(d, written, errno)
+		c.fetchIfWanted(d)
 		return
 	}
+	c.succeeded(d, damage.Flush, "")
 	for _, w := range written {
 		if w.dn.version == w.version && w.dn.cookie == w.cookie && w.dn.dir == d {
 			w.dn.dirty = false
@@ -108,14 +116,10 @@ func (c *Cache) flushed(d *Dir, written []dentryVersion, errno uint32) {
 	d.changed = append([]*Dentry(nil), d.changed...) // releases the room of what was written
 	c.markClean(d)
 	if d.again != 0 {
-		d.dirty, d.since, d.again = true, d.again-1, 0
-		at := sort.Search(len(c.dirty), func(i int) bool { return c.dirty[i].since > d.since })
-		c.dirty = slices.Insert(c.dirty, at, d)
+		c.markDirtySince(d, d.again-1)
+		d.again = 0
 	}
-	if d.wantFetch {
-		d.wantFetch = false
-		c.Fetch(d)
-	}
+	c.fetchIfWanted(d)
 	c.Touch(d.in)
 	c.log.Expire()
 }

@@ -1,10 +1,9 @@
 package cache
 
 import (
-	"fmt"
 	"slices"
 
-	"github.com/capstan-fs/capstan/mds/internal/objio"
+	"github.com/capstan-fs/capstan/mds/internal/damage"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
@@ -112,30 +111,42 @@ func (c *Cache) readNames(d *Dir, names []string) {
 		ops = append(ops, wire.ObjOp{Kind: wire.ObjGetXattrs})
 	}
 	c.env.Counts.NameReads++
-	c.store.Do(0, c.dirObject(d.in.Ino()), ops, func(e uint32, res []wire.ObjResult) {
-		if e == objio.NotFound { // never flushed: the journal had everything
-			res = nil
-		} else if e != 0 || len(res) != len(ops) {
-			c.env.Fail(fmt.Errorf("mds: read directory %v: errno %d", d.in.Ino(), e))
+	c.read(d, ops, func(res []wire.ObjResult, err error) {
+		if err == nil && !d.hasHeader {
+			err = c.readHeader(d, res) // without an object, the journal had everything
+		}
+		var got wire.ObjResult
+		if err == nil && res != nil && !d.in.dropped {
+			got = res[0]
+			err = c.loadEntries(d, got.Pairs, true)
+		}
+		if err != nil {
+			c.namesFailed(d, names, err)
 			return
 		}
-		if !d.hasHeader && !c.readHeader(d, res) {
-			return
-		}
-		var pairs []wire.KV
-		if res != nil {
-			pairs = res[0].Pairs
-		}
-		if len(pairs) > 0 && res[0].More { // the answer was full
-			if n := slices.Index(keys, pairs[len(pairs)-1].Key) + 1; n < len(names) {
+		if len(got.Pairs) > 0 && got.More { // the answer was full
+			if n := slices.Index(keys, got.Pairs[len(got.Pairs)-1].Key) + 1; n < len(names) {
 				c.readNames(d, names[n:])
 				names = names[:n]
 			}
 		}
-		if d.in.dropped || c.loadEntries(d, pairs, true) {
-			c.namesRead(d, names)
-		}
+		c.namesRead(d, names)
 	})
+}
+
+// namesFailed narrows a failure down to the header or to single names.
+func (c *Cache) namesFailed(d *Dir, names []string, err error) {
+	switch half := len(names) / 2; {
+	case d.in.dropped:
+		c.namesRead(d, names)
+	case !d.hasHeader:
+		c.whenHeaderKnown(d, func() { c.readNames(d, names) })
+	case half > 0:
+		c.readNames(d, names[:half])
+		c.readNames(d, names[half:])
+	default:
+		c.failed(d, damage.Entry, names[0], err, func() { c.readNames(d, names) })
+	}
 }
 
 // namesRead records that the names without a dentry are absent, and wakes the waiters.
@@ -145,6 +156,7 @@ func (c *Cache) namesRead(d *Dir, names []string) {
 		if !d.complete && !d.in.dropped {
 			c.Dentry(d, name)
 		}
+		c.succeeded(d, damage.Entry, name)
 		k := d.kept[name]
 		waiters = append(waiters, k.waiters...)
 		k.reading, k.waiters = false, nil
@@ -168,13 +180,13 @@ func (c *Cache) noteMiss(d *Dir) {
 // call has passed to fn. fn gets "" after the last entry.
 func (c *Cache) FetchPage(d *Dir, from string, n uint32, fn func(next string)) {
 	d.in.pins++
-	ops := []wire.ObjOp{{Kind: wire.ObjOmapRange, From: from, Max: n}}
-	c.store.Do(0, c.dirObject(d.in.Ino()), ops, func(e uint32, res []wire.ObjResult) {
+	c.read(d, []wire.ObjOp{{Kind: wire.ObjOmapRange, From: from, Max: n}}, func(res []wire.ObjResult, err error) {
 		defer c.Unpin(d.in)
-		if e != objio.NotFound && (e != 0 || len(res) != 1) {
-			c.env.Fail(fmt.Errorf("mds: list directory %v: errno %d", d.in.Ino(), e))
+		if err != nil {
+			c.failed(d, damage.Object, "", err, func() { c.FetchPage(d, from, n, fn) })
 			return
 		}
+		c.succeeded(d, damage.Object, "")
 		var names []string
 		next := ""
 		for _, r := range res {

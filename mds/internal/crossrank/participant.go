@@ -31,6 +31,7 @@ func (x *Participation) Plan(q *request.Request) errno.Code {
 		x.part.Env.Errorf("mds.%d sent an invalid part of a transaction: %+v", x.Coordinator, x.Request)
 		return x.refuse(refusal(errno.EIO))
 	}
+	q.MustSucceed = x.Redo()
 	e := x.part.plan(q, locker.X)
 	if e == errno.OK || e == errno.Parked {
 		return e

@@ -62,9 +62,10 @@ func (l *Leader) store(c snaptable.Change, m wire.SnapRound, limitNs int64, done
 	table := l.Own.Cover.Table
 	l.Own.Object.Write(table.Header, c, func(err error) {
 		if err != nil {
-			l.Own.Env.Fail(fmt.Errorf("mds: %w", err))
+			l.Own.Env.Damaged(tableKey, err, func() { l.store(c, m, limitNs, done) })
 			return
 		}
+		l.Own.Env.Damage.Clear(tableKey)
 		for _, s := range c.Schedules {
 			table.SetSchedule(s)
 		}

@@ -1,13 +1,13 @@
 package cut
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/cover"
+	"github.com/capstan-fs/capstan/mds/internal/damage"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/output"
 	"github.com/capstan-fs/capstan/mds/internal/replica"
@@ -58,13 +58,16 @@ func Ranks(e *env.Env) []wire.Rank {
 	return list
 }
 
+var tableKey = damage.Key{Part: damage.Object, Name: snaptable.ObjectName}
+
 // ReadTable brings the table up to date.
 func (p *Participant) ReadTable(done func()) {
 	p.Object.Read(func(t *snaptable.Table, err error) {
 		if err != nil {
-			p.Env.Fail(fmt.Errorf("mds: %w", err))
+			p.Env.Damaged(tableKey, err, func() { p.ReadTable(done) })
 			return
 		}
+		p.Env.Damage.Clear(tableKey)
 		p.Cover.Table.Adopt(t)
 		done()
 	})

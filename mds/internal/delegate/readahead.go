@@ -1,6 +1,8 @@
 package delegate
 
 import (
+	"slices"
+
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -38,7 +40,10 @@ func (s *Service) readAhead(b *backlog) {
 		}
 		if wait := s.Requests.Frags.Load(c.DirOf(dir), names[ino]); wait != nil {
 			b.reads++
-			wait(func() { b.reads-- })
+			stuck := func() bool {
+				return slices.ContainsFunc(names[ino], func(name string) bool { return s.Requests.Frags.FailsOn(dir.Dir(), name) })
+			}
+			wait(s.Requests.Env.Damage.OrWhen(stuck, func() { b.reads-- }))
 		}
 	}
 }

@@ -4,6 +4,7 @@ package env
 
 import (
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/mds/internal/damage"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -41,6 +42,7 @@ type Env struct {
 	OSDMap *clustermap.OSDMap // likewise
 	Timers timer.Queue
 	Counts Counts
+	Damage damage.Ledger
 
 	MutedAt int64 // when the shell last held output back (LS)
 
@@ -81,7 +83,14 @@ func (e *Env) Infof(format string, args ...any)  { e.logf(Info, format, args...)
 func (e *Env) Warnf(format string, args ...any)  { e.logf(Warn, format, args...) }
 func (e *Env) Errorf(format string, args ...any) { e.logf(Error, format, args...) }
 
-// Fail stops the rank, which must not guess at metadata that it cannot read.
+// Damaged records a failed object operation, and has it repeated. See damage.Ledger.Note.
+func (e *Env) Damaged(key damage.Key, err error, retry func()) {
+	if e.Damage.Note(damage.Record{Key: key, Err: err}, retry) {
+		e.Errorf("%v", err)
+	}
+}
+
+// Fail stops the rank. That is only for a journal or a rank table that it cannot read or apply.
 func (e *Env) Fail(err error) {
 	e.Errorf("%v", err)
 	e.Exit(err)

@@ -13,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/cover"
+	"github.com/capstan-fs/capstan/mds/internal/damage"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/waits"
@@ -47,7 +48,16 @@ type change struct {
 }
 
 func (h *Holds) object(snap wire.SnapID, shard wire.Ino) wire.ObjectID {
-	return wire.ObjectID{Pool: h.Pool, Name: fmt.Sprintf("%s%x.%x", Prefix, uint64(snap), uint64(shard%shards))}
+	return wire.ObjectID{Pool: h.Pool, Name: objectName(snap, shard)}
+}
+
+func objectName(snap wire.SnapID, shard wire.Ino) string {
+	return fmt.Sprintf("%s%x.%x", Prefix, uint64(snap), uint64(shard%shards))
+}
+
+// Place returns the object and the key of a clone's hold on a snapshot.
+func Place(snap wire.SnapID, clone wire.Ino) (object, key string) {
+	return objectName(snap, clone>>12), cache.StrayName(clone)
 }
 
 // Add stores the holds of a clone once the journal is durable up to after.
@@ -81,7 +91,8 @@ func (h *Holds) write() {
 	for _, c := range batch {
 		after = max(after, c.after)
 		for _, o := range c.origins {
-			obj, key := h.object(o.Snap, c.ino>>12), cache.StrayName(c.ino)
+			name, key := Place(o.Snap, c.ino)
+			obj := wire.ObjectID{Pool: h.Pool, Name: name}
 			if vectors[obj] == nil {
 				order, vectors[obj] = append(order, obj), []wire.ObjOp{{Kind: wire.ObjOmapSet}, {Kind: wire.ObjOmapRemove}}
 			}
@@ -92,7 +103,7 @@ func (h *Holds) write() {
 			}
 		}
 	}
-	written := h.countdown(len(order), func() {
+	written := waits.Countdown(len(order), func() {
 		for _, c := range batch {
 			c.done()
 		}
@@ -104,19 +115,21 @@ func (h *Holds) write() {
 		if len(ops[0].Pairs) == 0 { // a purge that is repeated must not bring the object back
 			ops = ops[1:]
 		}
-		h.Store.Do(after, obj, ops, written)
+		h.change(after, obj, ops, written)
 	}
 }
 
-func (h *Holds) countdown(n int, done func()) objio.Done {
-	one := waits.Countdown(n, done)
-	return func(e uint32, _ []wire.ObjResult) {
+// change repeats a write until it succeeds.
+func (h *Holds) change(after journal.Pos, obj wire.ObjectID, ops []wire.ObjOp, done func()) {
+	key := damage.Key{Part: damage.Object, Name: obj.Name}
+	h.Store.Do(after, obj, ops, func(e uint32, _ []wire.ObjResult) {
 		if e != 0 && e != objio.NotFound {
-			h.Env.Fail(fmt.Errorf("mds: write the holds of a snapshot: errno %d", e))
-		} else {
-			one()
+			h.Env.Damaged(key, fmt.Errorf("write %v: errno %d", obj, e), func() { h.change(after, obj, ops, done) })
+			return
 		}
-	}
+		h.Env.Damage.Clear(key)
+		done()
+	})
 }
 
 // Held finds out whether a clone, or a snapshot of one, may read from a snapshot.
@@ -147,8 +160,8 @@ func (h *Holds) search(snap wire.SnapID, shard wire.Ino, after string, done func
 
 // Remove deletes the objects of a snapshot that is not held.
 func (h *Holds) Remove(snap wire.SnapID, done func()) {
-	removed := h.countdown(shards, done)
+	removed := waits.Countdown(shards, done)
 	for shard := range wire.Ino(shards) {
-		h.Store.Do(0, h.object(snap, shard), []wire.ObjOp{{Kind: wire.ObjRemove}}, removed)
+		h.change(0, h.object(snap, shard), []wire.ObjOp{{Kind: wire.ObjRemove}}, removed)
 	}
 }

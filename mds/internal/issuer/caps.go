@@ -15,6 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/cover"
+	"github.com/capstan-fs/capstan/mds/internal/damage"
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/mdlog"
@@ -160,6 +161,9 @@ func (c *Caps) allowed(in *cache.Inode, rec *caps.Record) caps.Bits {
 		return caps.Pin
 	}
 	b := locker.Allowed(in, rec.Client) &^ c.Regions.forbidden(in, rec) &^ c.Cover.Forbidden(in, rec) &^ c.barredCaps(in, rec)
+	if c.Env.Damage.Has(in.Ino(), damage.Data) { // after a failover no lock guards its truncation
+		b &^= caps.FileMask
+	}
 	if b &^= c.inlineForbids(in, rec.Client, b); !b.Has(caps.FileWr) {
 		b &^= caps.FileAppend | caps.FileLazy // reads are never lazy
 	}

@@ -1,10 +1,12 @@
 package issuer
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/damage"
 	"github.com/capstan-fs/capstan/mds/internal/sessions"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -92,11 +94,12 @@ func (c *Caps) startMove(in *cache.Inode) {
 	obj := wire.DataObject(in.Rec.Layout().Pool, in.Ino(), 0)
 	write := wire.ObjOp{Kind: wire.ObjWriteFull, Len: uint64(len(data)), DataLen: uint32(len(data)), Data: data}
 	c.Store.Do(c.Updates.SubmitInode(in), obj, []wire.ObjOp{write}, func(e uint32, _ []wire.ObjResult) {
+		key := damage.Key{Ino: in.Ino(), Part: damage.Data}
 		if e != 0 {
-			c.Env.Errorf("write %v for the inline data of %v: errno %d; trying again", obj, in, e)
-			c.startMove(in)
+			c.Env.Damaged(key, fmt.Errorf("write %v for the inline data of %v: errno %d", obj, in, e), func() { c.startMove(in) })
 			return
 		}
+		c.Env.Damage.Clear(key)
 		in.Rec.SetInline(nil)
 		c.Updates.SubmitInode(in)
 		c.endMove(in)

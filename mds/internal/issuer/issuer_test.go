@@ -138,6 +138,18 @@ func TestFenceRecoversTheSizeAndLeavesCachingCaps(t *testing.T) {
 	}
 }
 
+func TestSizeRecoveryKeepsAnExplicitMtimeUnlessTheFileHasGrown(t *testing.T) {
+	for size, kept := range map[uint64]bool{1 << 21: true, 0: false} {
+		f, explicit := open(caps.FileWr), wire.Time{Sec: 5}
+		f.Caps.Env.Wall = wire.Time{Sec: 100}
+		rec := &f.file.Rec
+		rec.Size, rec.Mtime, rec.Ctime, rec.TimeSeq = size, explicit, wire.Time{Sec: 50}, 1
+		if f.Caps.Fence(f.client); (rec.Mtime == explicit) != kept || rec.Ctime.Sec != 100 {
+			t.Errorf("from size %d: mtime %v, ctime %v", size, rec.Mtime, rec.Ctime)
+		}
+	}
+}
+
 func TestOnlyTheLatestAckEndsALease(t *testing.T) {
 	f := open(0)
 	dn, leases := f.file.Primary(), f.Caps.Leases

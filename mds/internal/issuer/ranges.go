@@ -195,11 +195,16 @@ func (z *Sizes) probe(in *cache.Inode) {
 			z.Cache.Unpin(in)
 			return
 		}
+		// The writer may have closed the file long ago, so a time that was set by hand stays unless
+		// the file has grown.
+		if explicit := in.Rec.TimeSeq > 0 && in.Rec.Mtime != in.Rec.Ctime; !explicit || size > in.Rec.Size {
+			in.Rec.Mtime = wire.MaxTime(in.Rec.Mtime, z.Env.Wall)
+		}
 		if in.Rec.TruncSeq == truncSeq {
 			in.Rec.Sparse = in.Rec.Sparse || size > in.Rec.Size // the writer may have left holes
 			z.extend(in, size)
 		}
-		in.Rec.Mtime = wire.MaxTime(in.Rec.Mtime, z.Env.Wall)
+		in.Rec.Ctime = wire.MaxTime(in.Rec.Ctime, z.Env.Wall)
 		in.Rec.Ranges = slices.DeleteFunc(slices.Clone(in.Rec.Ranges), z.orphaned)
 		e := z.Updates.Begin()
 		e.AddEdit(in) // the writer may have overwritten data

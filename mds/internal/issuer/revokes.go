@@ -185,7 +185,7 @@ func inactive(m *clustermap.OSDMap, id wire.PGID) bool {
 		return false
 	}
 	pg, ok := m.PGs[id]
-	return ok && (pg.Primary == wire.NoOSD || len(pg.InSync) < m.Pools[id.Pool].MinSize)
+	return ok && (pg.Primary == wire.NoOSD || len(pg.InSync) < m.Pools[id.Pool].MinSize || m.Closed(id))
 }
 
 func (r *Revokes) expire(v Revoke) {

@@ -59,7 +59,7 @@ func (t *RangeTrimmer) tick() {
 	}
 }
 
-// mayTrim reports whether a queued file is still unused.
+// mayTrim reports whether a queued file may still have an unused range.
 func (t *RangeTrimmer) mayTrim(in *cache.Inode) bool {
-	return len(in.Rec.Ranges) > 0 && in.Caps.Len() == 0 && in.Primary() != nil && !in.IsStray() && t.caps.Env.Active()
+	return len(in.Rec.Ranges) > 0 && in.Primary() != nil && t.caps.Subtrees.FrozenBy(in) == nil && !in.IsStray() && t.caps.Env.Active()
 }

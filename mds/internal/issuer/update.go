@@ -209,11 +209,15 @@ func (c *Caps) release(s *sessions.Session, x wire.ReleasedCap) {
 	}
 }
 
-// drop ends a cap. If it was the last, trim gets to remove the file's ranges.
+// drop ends a cap. If it was the last or had a range, trim gets to remove the file's ranges.
 func (c *Caps) drop(in *cache.Inode, s *sessions.Session, rec *caps.Record, trim func(*cache.Inode)) {
 	c.Forget(in, s, rec)
 	c.changed(in)
 	if in.Caps.Len() > 0 {
+		// After a failover the range would pass for that of a writer that has died.
+		if RangeEnd(in, s) != 0 && !in.IsStray() && in.Primary() != nil && c.Log.Writable() && c.Subtrees.FrozenBy(in) == nil {
+			trim(in)
+		}
 		return
 	}
 	if in.IsStray() {

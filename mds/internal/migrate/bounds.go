@@ -102,6 +102,7 @@ func (m rejoin) Plan(q *request.Request) errno.Code {
 	if !m.Subtrees.Apart(row) {
 		return errno.ESTALE
 	}
+	q.MustSucceed = true
 	e := m.plan(q, row)
 	if e != errno.OK && e != errno.Parked {
 		m.Env.Fail(fmt.Errorf("mds: link %v into %v/%q: errno %d", row.Ino, row.Parent, row.Name, e))

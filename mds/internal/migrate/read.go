@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/damage"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/request"
@@ -53,6 +54,9 @@ func (x *export) read() errno.Code {
 		if e != errno.OK {
 			return e
 		}
+		if x.hasDamage(d) {
+			return errno.EIO
+		}
 		cached, bare := subdirs(d)
 		pinned := func(in *cache.Inode) bool { return in.Rec.ExportPin() != 0 }
 		if x.options.Balancing && slices.ContainsFunc(cached, pinned) {
@@ -71,6 +75,14 @@ func (x *export) read() errno.Code {
 		r.unread = append(r.unread[:len(r.unread)-1], cached...)
 	}
 	return x.shrink()
+}
+
+// hasDamage reports whether an operation on d or on one of its files waits for a retry at this rank.
+func (x *export) hasDamage(d *cache.Dir) bool {
+	return slices.ContainsFunc(x.Env.Damage.Records(), func(r damage.Record) bool {
+		in := x.Cache.Inode(r.Ino)
+		return in != nil && (in.Dir() == d || in.Primary() != nil && in.Primary().Dir() == d)
+	})
 }
 
 // subdirs lists the local directories and fragments in d.

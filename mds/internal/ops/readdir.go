@@ -42,6 +42,9 @@ func (s readdir) Plan(q *request.Request) (e errno.Code) {
 	list := request.State[listing](q)
 	q.Want = 0 // it would apply to every entry
 	if wait := s.Frags.List(s.Cache.DirOf(q.In), &list.Listing, q.Cookie+1, s.limit(q)); wait != nil {
+		if q.Refuses(s.Frags.FailsToList(q.In.Dir())) {
+			return errno.EIO
+		}
 		return q.AwaitRead(wait)
 	}
 	if list.Foreign() && list.End == q.Cookie+1 {

@@ -20,6 +20,16 @@ func setsMtime(q *request.Request) bool {
 // mustMoveInline reports whether a truncation keeps some of the data that is in the inode.
 func mustMoveInline(q *request.Request) bool { return q.In.Rec.Inline() != nil && q.Attr.Size > 0 }
 
+// cutNeedsRoom reports whether a truncation would take space on a full cluster. It does if a snapshot
+// must keep the end of an erasure-coded object: that copy is replicated, and no shard is freed.
+func (s setattr) cutNeedsRoom(q *request.Request) bool {
+	in, size := q.In, q.Attr.Size
+	if !s.Full() || q.Replayed || q.Async() || size == 0 || size >= in.Rec.Size || s.Env.OSDMap == nil {
+		return false
+	}
+	return s.Env.OSDMap.Pools[in.Rec.Layout().Pool].Coding.Used() && s.Caps.Cover.Keep(in) != nil
+}
+
 func (s setattr) Plan(q *request.Request) errno.Code {
 	switch e := planInode(q); {
 	case e != errno.OK:
@@ -31,6 +41,8 @@ func (s setattr) Plan(q *request.Request) errno.Code {
 		return errno.EINVAL
 	case q.Attr.Size > wire.MaxFileBytes:
 		return errno.EFBIG
+	case s.cutNeedsRoom(q):
+		return errno.ENOSPC
 	case mustMoveInline(q), s.Caps.Moving(q.In):
 		s.Caps.MoveInline(q.In, q.Waker())
 		return q.Park(request.WaitInline)

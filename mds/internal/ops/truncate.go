@@ -3,6 +3,7 @@ package ops
 import (
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/damage"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/waits"
@@ -47,11 +48,19 @@ func (s *Server) Truncating(recovering bool) (list []*cache.Inode) {
 }
 
 // RedoTruncations finishes the replayed ones before any client may use the files, and calls done.
+// One that fails goes on afterwards, and keeps only its own file out of service.
 func (s *Server) RedoTruncations(done func()) {
 	files := s.Truncating(true)
 	ended := waits.Countdown(len(files), done)
 	for _, in := range files {
-		s.removeData(in, ended)
+		stuck := func() bool { return s.Env.Damage.Has(in.Ino(), damage.Data) }
+		finished := s.Env.Damage.OrWhen(stuck, ended)
+		s.removeData(in, func() {
+			if s.Env.Active() { // it was stuck, and its caps were held back
+				s.Caps.Refresh(in)
+			}
+			finished()
+		})
 	}
 }
 

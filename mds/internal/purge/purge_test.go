@@ -114,8 +114,13 @@ func TestFailedDeletionKeepsTheStray(t *testing.T) {
 	q := NewQueue(io, f)
 	f.errno = 5
 	q.Consider(f.write(1, 1))
-	if f.settle(func() { q.Run(0, true) }); f.err == nil || len(f.removed) > 0 {
-		t.Errorf("removed %v, error %v", f.removed, f.err)
+	if f.settle(func() { q.Run(0, true) }); f.err != nil || io.Env.Damage.Empty() || len(f.removed) > 0 {
+		t.Fatalf("removed %v, error %v, damage %v", f.removed, f.err, io.Env.Damage.Records())
+	}
+	f.errno = 0
+	io.Env.Damage.RetryAll()
+	if f.settle(func() { q.Run(0, true) }); !io.Env.Damage.Empty() || len(f.removed) != 1 {
+		t.Errorf("after a repair: removed %v, damage %v", f.removed, io.Env.Damage.Records())
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/damage"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/wire"
@@ -147,10 +148,17 @@ func (q *Queue) remove(j *walk, obj wire.ObjectID) {
 	j.inFlight++
 	q.io.Store.Do(j.file.Stamp.Pos(), obj, []wire.ObjOp{{Kind: wire.ObjRemove}}, func(e uint32, _ []wire.ObjResult) {
 		q.inFlight--
+		key := damage.Key{Ino: j.file.Ino(), Part: damage.Object}
+		if e != 0 && e != objio.NotFound { // the file stays a stray, but takes no turn from the others
+			q.io.Env.Damaged(key, fmt.Errorf("purge %v: errno %d", obj, e), func() {
+				j.inFlight--
+				q.remove(j, obj)
+			})
+			return
+		}
+		q.io.Env.Damage.Clear(key)
 		j.inFlight--
-		if e != 0 && e != objio.NotFound {
-			q.io.Env.Fail(fmt.Errorf("mds: purge %v: errno %d", obj, e))
-		} else if j.done() {
+		if j.done() {
 			q.requeue(j)
 		}
 	})

@@ -5,6 +5,7 @@ import (
 
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/damage"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -66,9 +67,12 @@ func (t *Truncator) cut(j *truncation, index uint64) {
 		ops = []wire.ObjOp{{Kind: wire.ObjStat}, {Kind: wire.ObjTruncate, Off: keep}}
 	}
 	t.io.Store.Do(j.file.Stamp.Pos(), obj, ops, func(e uint32, _ []wire.ObjResult) {
-		j.inFlight--
+		key := damage.Key{Ino: j.file.Ino(), Part: damage.Data}
 		if e != 0 && e != objio.NotFound {
-			t.io.Env.Fail(fmt.Errorf("mds: truncate %v: errno %d", obj, e))
+			t.io.Env.Damaged(key, fmt.Errorf("truncate %v: errno %d", obj, e), func() { t.cut(j, index) })
+			return
 		}
+		t.io.Env.Damage.Clear(key)
+		j.inFlight--
 	})
 }

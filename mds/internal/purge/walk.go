@@ -104,7 +104,10 @@ func (io IO) ProbeSize(f *cache.Inode, limit uint64, done func(size uint64)) {
 	var next func()
 	stat := func(i uint64) {
 		io.Store.Do(0, w.object(i), []wire.ObjOp{{Kind: wire.ObjStat}}, func(e uint32, res []wire.ObjResult) {
-			if e == 0 && len(res) > 0 && res[0].Size > 0 {
+			switch {
+			case e != 0 && e != objio.NotFound: // its reads then fail, which is better than a file that ends early
+				size = max(size, min(limit, w.layout.FileEnd(i, uint64(w.layout.ObjectSize))))
+			case e == 0 && len(res) > 0 && res[0].Size > 0:
 				size = max(size, w.layout.FileEnd(i, res[0].Size))
 			}
 			w.inFlight--

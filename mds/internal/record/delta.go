@@ -94,6 +94,9 @@ func (v *Inode) TakeDelta(previous, next ID, linked bool) *Delta {
 	return d
 }
 
+// HasLargeLists reports whether a journal entry may hold only edits of the inode's lists.
+func (v *Inode) HasLargeLists() bool { return v.spilledBacks() > 0 || v.hasLargeXattrs() }
+
 // diffXattrs lists the edits that turn one sorted list into another.
 func diffXattrs(from, to []wire.KV) (edits []xattrEdit) {
 	for len(from) > 0 || len(to) > 0 {

@@ -51,6 +51,11 @@ func (r *Recovery) step(s *sessions.Session, then func()) func() {
 	return func() { done(subtree.Place{}) }
 }
 
+// stepUnless is step for a read that may meet damage. Recovery goes on without it then.
+func (r *Recovery) stepUnless(stuck func() bool, s *sessions.Session, then func()) func() {
+	return r.Env.Damage.OrWhen(stuck, r.step(s, then))
+}
+
 // readUncached starts the remaining reads in a job, which keeps the window open.
 func (r *Recovery) readUncached(s *sessions.Session) {
 	c := r.clients[s]
@@ -65,7 +70,7 @@ func (r *Recovery) readUncached(s *sessions.Session) {
 func (r *Recovery) readIn(s *sessions.Session, ino wire.Ino) {
 	declared := r.clients[s].uncached[ino]
 	delete(r.clients[s].uncached, ino)
-	r.afterOpening(ino, r.step(s, func() {
+	r.afterOpening(ino, r.stepUnless(func() bool { return r.Locator.Fails(ino) }, s, func() {
 		if dir := r.cached(ino); dir != nil && dir.IsDir() {
 			r.readNames(s, r.Cache.DirOf(dir).Whole(), declared)
 		} else {
@@ -94,7 +99,7 @@ func (r *Recovery) afterOpening(dir wire.Ino, then func()) {
 func (r *Recovery) readNames(s *sessions.Session, d *cache.Dir, declared []wire.ReconnectCap) {
 	switch {
 	case d.Header.Frags > 0:
-		r.Cache.WhenComplete(d, r.step(s, func() { r.readFrags(s, d, declared) }))
+		r.Cache.WhenComplete(d, r.stepUnless(d.FailsToList, s, func() { r.readFrags(s, d, declared) }))
 	case d.Complete():
 		r.reclaimAll(s, declared)
 	default:
@@ -102,7 +107,8 @@ func (r *Recovery) readNames(s *sessions.Session, d *cache.Dir, declared []wire.
 		for i := range names {
 			names[i] = declared[i].Name
 		}
-		r.Cache.FetchNames(d, names, r.step(s, func() {
+		stuck := func() bool { return slices.ContainsFunc(names, d.FailsOn) }
+		r.Cache.FetchNames(d, names, r.stepUnless(stuck, s, func() {
 			if d.Header.Frags > 0 { // the header is only known now
 				r.readNames(s, d, declared)
 			} else {
@@ -146,9 +152,18 @@ func (r *Recovery) locateAndReclaim(s *sessions.Session, c wire.ReconnectCap, in
 }
 
 func (r *Recovery) search(s *sessions.Session, c wire.ReconnectCap) {
-	done := r.Access.WithinScope(s, r.lookup(s, func(p subtree.Place) { r.reclaim(s, c, p) }))
+	dir, place := r.cached(c.Parent), subtree.Place{Rank: wire.NoRank}
+	stuck := func() bool {
+		return r.Locator.Fails(c.Ino) || dir != nil && dir.Dir() != nil && r.Frags.FailsOn(dir.Dir().Whole(), c.Name)
+	}
+	found := r.lookup(s, func(p subtree.Place) { r.reclaim(s, c, p) })
+	end := r.Env.Damage.OrWhen(stuck, func() { found(place) })
+	done := r.Access.WithinScope(s, func(p subtree.Place) {
+		place = p
+		end()
+	})
 	byNumber := func() { r.Locate(c.Ino, done) }
-	if dir := r.cached(c.Parent); r.cached(c.Ino) != nil || dir == nil || !dir.IsDir() {
+	if r.cached(c.Ino) != nil || dir == nil || !dir.IsDir() {
 		byNumber()
 	} else {
 		r.WhenNamed(dir, c.Name, func(d *cache.Dir) { r.Cache.OpenIn(d, c.Ino, c.Name, byNumber) })

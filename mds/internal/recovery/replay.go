@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
@@ -123,7 +124,14 @@ func (r *Recovery) loadStrays() {
 		r.resolve()
 	})
 	for i := range wire.SystemShards {
-		r.Cache.WhenComplete(r.Cache.StrayDir(wire.Ino(i)), loaded)
+		strays := r.Cache.StrayDir(wire.Ino(i))
+		read := r.Env.Damage.OrWhen(func() bool { return strays.HasHeader() && strays.FailsToList() }, loaded)
+		r.Cache.WhenComplete(strays, func() {
+			if r.Env.Active() { // it has been repaired since
+				r.considerStrays(strays)
+			}
+			read()
+		})
 		r.Cache.WhenFragsKnown(r.Cache.LinksDir(wire.Ino(i)), loaded)
 	}
 }
@@ -134,11 +142,15 @@ func (r *Recovery) resolve() {
 		return
 	}
 	for i := range wire.SystemShards {
-		for dn := range r.Cache.StrayDir(wire.Ino(i)).Ascend {
-			if dn.Inode() != nil {
-				r.Stray(dn.Inode())
-			}
-		}
+		r.considerStrays(r.Cache.StrayDir(wire.Ino(i)))
 	}
 	r.Host.FinishTruncations(func() { r.Host.Resolve(r.startReconnect) })
+}
+
+func (r *Recovery) considerStrays(d *cache.Dir) {
+	for dn := range d.Ascend {
+		if dn.Inode() != nil {
+			r.Stray(dn.Inode())
+		}
+	}
 }

@@ -2,8 +2,10 @@ package request
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/damage"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
@@ -32,7 +34,7 @@ func (q *Request) Inode(ino wire.Ino) (*cache.Inode, errno.Code) {
 	if e := q.awaitDelegates(in); e != errno.OK {
 		return nil, e
 	}
-	return q.PinInode(in), errno.OK
+	return q.pinSound(in)
 }
 
 // search is a request's progress in finding an inode by number.
@@ -80,6 +82,9 @@ func (q *Request) Find(ino wire.Ino) errno.Code {
 	}
 	if s.misses == 2 || ino < wire.FirstFreeIno {
 		return errno.ESTALE
+	}
+	if q.Refuses(q.p.Locator.Fails(ino)) {
+		return errno.EIO
 	}
 	q.p.Locate(ino, func(at subtree.Place) {
 		if at.Inode == nil && ref.Alive() && s.ino == ino {
@@ -145,10 +150,14 @@ func (q *Request) Lookup(dir *cache.Inode, name string) (*cache.Dentry, errno.Co
 	}
 	d, wait := p.Frags.DirFor(p.Cache.DirOf(dir), name)
 	switch {
+	case wait != nil && q.Refuses(p.Frags.FailsOn(dir.Dir(), name)):
+		return nil, errno.EIO
 	case wait != nil:
 		return nil, q.AwaitRead(wait)
 	case d == nil:
 		return nil, q.RedirectToFrag(dir.Dir(), cache.Cookie(name))
+	case q.Op.Mutates() && !q.Replayed && !q.Async() && d.Fails(damage.Flush): // its changes would pile up
+		return nil, errno.EIO
 	}
 	if e := q.AwaitExport(p.Subtrees.FrozenFrag(d)); e != errno.OK {
 		return nil, e
@@ -196,6 +205,9 @@ func (q *Request) Follow(dn *cache.Dentry) (*cache.Inode, errno.Code) {
 		return nil, errno.ENOENT
 	case dn.Inode() != nil:
 	case dn.Kind() == record.Primary:
+		if q.Refuses(failsToLoad(dn)) {
+			return nil, errno.EIO
+		}
 		if e := q.Admit(); e != errno.OK {
 			return nil, e
 		}
@@ -210,7 +222,7 @@ func (q *Request) Follow(dn *cache.Dentry) (*cache.Inode, errno.Code) {
 		}
 		dn.Resolve(in)
 	}
-	return q.PinInode(dn.Inode()), errno.OK
+	return q.pinSound(dn.Inode())
 }
 
 // loadRemote reads the inode of a remote dentry from its links directory. If the inode has moved to
@@ -218,6 +230,9 @@ func (q *Request) Follow(dn *cache.Dentry) (*cache.Inode, errno.Code) {
 func (q *Request) loadRemote(dn *cache.Dentry) errno.Code {
 	p, ino := q.p, dn.Ino()
 	links, name := p.Cache.LinksDir(ino), cache.StrayName(ino)
+	if q.Refuses(links.FailsOn(name)) {
+		return errno.EIO
+	}
 	if !links.Knows(name) {
 		return q.AwaitRead(func(then func()) { p.Cache.WhenKnown(links, name, then) })
 	}
@@ -245,6 +260,9 @@ func (q *Request) LoadInodes(bare []*cache.Dentry) errno.Code {
 	if len(bare) == 0 {
 		return errno.OK
 	}
+	if q.Refuses(slices.ContainsFunc(bare, failsToLoad)) {
+		return errno.EIO
+	}
 	q.p.Cache.LoadInodes(bare, q.Waker())
 	return q.Park(WaitInode)
 }
@@ -263,6 +281,9 @@ func (q *Request) LoadFrags(d *cache.Dir) errno.Code {
 	}
 	if len(bare) == 0 {
 		return errno.OK
+	}
+	if q.Refuses(slices.ContainsFunc(bare, failsToLoad)) {
+		return errno.EIO
 	}
 	for _, in := range cached {
 		in.Pin()
@@ -283,6 +304,9 @@ func (q *Request) Fetch(dir *cache.Inode) (*cache.Dir, errno.Code) {
 	if d.Complete() {
 		return d, errno.OK
 	}
+	if q.Refuses(d.FailsToList()) {
+		return nil, errno.EIO
+	}
 	return nil, q.AwaitRead(q.p.Frags.Fetch(d))
 }
 
@@ -290,6 +314,9 @@ func (q *Request) Fetch(dir *cache.Inode) (*cache.Dir, errno.Code) {
 func (q *Request) FetchHeader(in *cache.Inode) errno.Code {
 	if !in.IsDir() || q.p.Cache.DirOf(in).HasHeader() {
 		return errno.OK
+	}
+	if q.Refuses(in.Dir().Fails(damage.Header)) {
+		return errno.EIO
 	}
 	q.p.Cache.FetchHeader(in.Dir())
 	in.Dir().OnRead(q.Waker())
@@ -299,9 +326,11 @@ func (q *Request) FetchHeader(in *cache.Inode) errno.Code {
 // StrayDentry returns the dentry that ino gets with its last unlink. It needs no lock: nobody looks
 // it up, and the requests that change it hold the inode's ilink.
 func (q *Request) StrayDentry(ino wire.Ino) (*cache.Dentry, errno.Code) {
-	d, e := q.Fetch(q.p.Cache.StrayDir(ino).Inode())
-	if e != errno.OK {
-		return nil, e
+	d := q.p.Cache.StrayDir(ino)
+	if !d.HasHeader() || !d.FailsToList() { // the name is new, so an unreadable entry does not concern it
+		if _, e := q.Fetch(d.Inode()); e != errno.OK {
+			return nil, e
+		}
 	}
 	return q.PinDentry(q.p.Cache.Dentry(d, cache.StrayName(ino))), errno.OK
 }

@@ -172,6 +172,9 @@ func (q *Request) AwaitImport(row *subtree.Row) errno.Code {
 // AwaitSplit parks it until no entries move between the fragments of d.
 func (q *Request) AwaitSplit(d *cache.Dir) errno.Code {
 	if wait := q.p.Frags.Resume(d); wait != nil { // a failover interrupted the move
+		if q.Refuses(q.p.Frags.FailsToList(d)) {
+			return errno.EIO
+		}
 		return q.AwaitRead(wait)
 	}
 	q.p.Frags.AfterMove(d, q.Waker())

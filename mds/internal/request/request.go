@@ -53,10 +53,11 @@ type Request struct {
 	Pos    journal.Pos // the end of its journal entry
 	Listed int         // directory entries in its reply
 
-	Replayed   bool // it was answered before a failover
-	AllowFrag  bool // it may address a fragment of a local directory
-	Authorised bool // the rules of its key are not checked again
-	Masked     bool // it addresses an ancestor of its key's path, and may see little of it
+	Replayed    bool // it was answered before a failover
+	AllowFrag   bool // it may address a fragment of a local directory
+	MustSucceed bool // it waits for the repair of damage, where others fail
+	Authorised  bool // the rules of its key are not checked again
+	Masked      bool // it addresses an ancestor of its key's path, and may see little of it
 
 	woken, replied, admitted bool
 	completed                bool      // its tid is in the completed set, so it cannot fail

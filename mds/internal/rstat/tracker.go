@@ -204,27 +204,13 @@ func (s *Tracker) Check(d *cache.Dir) {
 	if stale(in) && !in.RstatDirty && !slices.Contains(s.Loading(), in.Ino()) {
 		must.Failf("%v holds %v and is counted as %v, but is not dirty", in, &d.Header.Rstat, in.Rec.Rstat())
 	}
-	sum := record.Rstat{RChange: d.Header.RChange, RXattrBytes: in.Rec.Charge().XattrBytes}
-	if d.Counts() {
-		sum.Owners = OwnShare(in)
-	}
 	for _, dn := range d.All {
-		switch child := dn.Inode(); {
-		case dn.IsNull():
-		case dn.Kind() == record.Primary && (child == nil || dn.IsFrag() && !hasHeader(child)):
-			return // not cached
-		case dn.IsFrag() && child != nil:
-			sum.Add(child.Dir().Stored().Rstat)
-		case dn.Kind() == record.Primary:
-			sum.Add(dn.Counted())
-			sum.Add(record.Rstat{RCtime: child.Rec.Ctime})
-		default:
-			sum.Add(dn.Counted())
-			s.checkCharge(dn, child)
+		if dn.Kind() == record.Remote {
+			s.checkCharge(dn, dn.Inode())
 		}
 	}
-	h := d.Stored().Rstat
-	if sum.Add(record.Rstat{RCtime: h.RCtime}); d.Complete() && h != sum {
+	if sum, cached := sumOf(d); cached && d.Complete() && d.Stored().Rstat != sum {
+		h := d.Stored().Rstat
 		must.Failf("%v: header counts %s, its dentries %s; owners differ by %x", in, h.String(), sum.String(), h.Owners.Minus(sum.Owners))
 	}
 }

@@ -54,12 +54,12 @@ func (m *Manager) reclaim() {
 func (m *Manager) trim() {
 	ids := slices.Clone(m.released[:min(len(m.released), wire.MaxSwept)])
 	m.trimming, m.released = true, m.released[len(ids):]
-	m.Sweeper.Trim(ids, func(err error) {
+	m.Sweeper.Trim(ids, func(unmerged map[wire.SnapID]bool, err error) {
 		if m.trimming = false; err != nil {
 			m.Env.Errorf("free the space of %d deleted snapshots: %v; trying again later", len(ids), err)
 		}
 		for _, id := range ids {
-			if err != nil {
+			if err != nil || unmerged[id] {
 				m.deleted.Add(m.Env.Now+m.GraceNs, id)
 			} else {
 				m.Holds.Remove(id, func() { m.edits = append(m.edits, edit{id: id, state: wire.SnapGone}) })

@@ -17,12 +17,15 @@ const ObjectName = "snapshots"
 const (
 	rootPrefix     = "d."
 	headerKey      = "header"
+	lostKey        = "lost"
 	rowPrefix      = "r."
 	schedulePrefix = "s."
 )
 
 // RootKey is the key of the dentry that a snapshot's root had.
 func RootKey(id wire.SnapID) string { return fmt.Sprintf("%s%016x", rootPrefix, uint64(id)) }
+
+func rowKey(id wire.SnapID) string { return fmt.Sprintf("%s%016x", rowPrefix, uint64(id)) }
 
 // Object is the stored table.
 type Object struct {
@@ -70,6 +73,10 @@ func (t *Table) decode(kv wire.KV) (err error) {
 	switch {
 	case kv.Key == headerKey:
 		return wire.Unmarshal(kv.Val, &t.Header)
+	case kv.Key == lostKey:
+		var h Header
+		err = wire.Unmarshal(kv.Val, &h)
+		t.LostUpTo = h.Last
 	case strings.HasPrefix(kv.Key, rowPrefix):
 		var row wire.Snapshot
 		if err = wire.Unmarshal(kv.Val, &row); err == nil {
@@ -96,7 +103,7 @@ func (o Object) Write(h Header, c Change, done func(error)) {
 	set, remove := wire.ObjOp{Kind: wire.ObjOmapSet}, wire.ObjOp{Kind: wire.ObjOmapRemove}
 	for _, row := range c.Rows {
 		h.Last = max(h.Last, row.ID)
-		if key := fmt.Sprintf("%s%016x", rowPrefix, uint64(row.ID)); row.State == wire.SnapGone {
+		if key := rowKey(row.ID); row.State == wire.SnapGone {
 			remove.Keys = append(remove.Keys, key, RootKey(row.ID))
 		} else {
 			set.Pairs = append(set.Pairs, pair(key, &row))

@@ -17,6 +17,8 @@ type Table struct {
 	// instant.
 	Withheld wire.SnapID
 	Changed  func() // may be nil
+	// LostUpTo says that a repair has rebuilt the table, and that rows up to this id may be missing.
+	LostUpTo wire.SnapID
 
 	rows map[wire.Ino][]*wire.Snapshot // by root, and all of them under 0; ascending
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/base/agenda"
 	"github.com/capstan-fs/capstan/mds/internal/env"
+	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/snaptable"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
@@ -42,10 +43,11 @@ func (s *Sweeper) Usage(id wire.SnapID, done func(bytes uint64, err error)) {
 }
 
 // Trim removes the layers of up to wire.MaxSwept snapshots, whose ids are ascending. After each batch it
-// pauses for as long as that took, which leaves the disks at least half of their time.
-func (s *Sweeper) Trim(ids []wire.SnapID, done func(error)) {
-	w := &sweep{Sweeper: s, first: wire.ListLayers(ids, ""), pools: s.Pools()}
-	w.visit, w.done = w.trim, func() { done(w.err) }
+// pauses for as long as that took, which leaves the disks at least half of their time. done gets the
+// snapshots with layers that the OSDs had no room to merge.
+func (s *Sweeper) Trim(ids []wire.SnapID, done func(unmerged map[wire.SnapID]bool, err error)) {
+	w := &sweep{Sweeper: s, first: wire.ListLayers(ids, ""), pools: s.Pools(), unmerged: map[wire.SnapID]bool{}}
+	w.visit, w.done = w.trim, func() { done(w.unmerged, w.err) }
 	w.beginPool(1)
 }
 
@@ -69,6 +71,8 @@ type sweep struct {
 	done  func()
 	bytes uint64
 	err   error
+
+	unmerged map[wire.SnapID]bool
 
 	pgNum, seen uint32   // as assumed, and as the OSDs have said
 	names       []string // one in each PG that is left
@@ -158,7 +162,9 @@ func (w *sweep) trim(layers []wire.ListedLayer, next func()) {
 		obj := wire.ObjectID{Pool: w.pools[0], Name: l.Object}
 		op := wire.ObjOp{Kind: wire.ObjTrim, Off: uint64(l.Snap), Len: uint64(w.Table.NewestOf(l.Roots, l.Snap-1))}
 		w.Store.Do(0, obj, []wire.ObjOp{op}, func(e uint32, _ []wire.ObjResult) {
-			if e != 0 {
+			if e == uint32(errno.EAGAIN) {
+				w.unmerged[l.Snap] = true
+			} else if e != 0 {
 				w.err = fmt.Errorf("trim %v: errno %d", obj, e)
 			}
 			ended()

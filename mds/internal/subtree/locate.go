@@ -29,7 +29,8 @@ type Locator struct {
 	Index    *inonum.Index
 	Frags    *dirfrag.Fragmenter
 
-	sought map[wire.Ino]*sought
+	sought  map[wire.Ino]*sought
+	passing map[wire.Ino]record.Location // the index entries that searches are following
 }
 
 // Open reads an inode of this rank and its ancestors. done gets nil if it is not here.
@@ -83,6 +84,7 @@ func (l *Locator) walk(ino wire.Ino, s *search, done func(Place)) {
 				return
 			}
 			s.depth++
+			done = l.pass(ino, rec, done)
 			l.walk(rec.Dir, s, func(p Place) {
 				switch {
 				case p.Inode == nil:
@@ -160,4 +162,37 @@ func (l *Locator) FileRank(dn *cache.Dentry) wire.Rank {
 		return 0
 	}
 	return dn.FileRank()
+}
+
+// pass remembers an index entry for Fails, until the returned function is called in place of done.
+func (l *Locator) pass(ino wire.Ino, at record.Location, done func(Place)) func(Place) {
+	if l.passing == nil {
+		l.passing = map[wire.Ino]record.Location{}
+	}
+	l.passing[ino] = at
+	return func(p Place) {
+		delete(l.passing, ino)
+		done(p)
+	}
+}
+
+// Fails reports whether a search for an inode waits for a dirfrag that needs a repair.
+func (l *Locator) Fails(ino wire.Ino) bool {
+	if l.Env.Damage.Empty() {
+		return false
+	}
+	for range len(l.passing) + 1 { // outdated entries may form a cycle
+		if l.Env.Damage.FailsOn(wire.LinksDir(l.Env.Rank, int(ino%wire.SystemShards)), cache.StrayName(ino)) {
+			return true
+		}
+		at, searching := l.passing[ino]
+		if !searching {
+			return false
+		}
+		if dir := l.cachedOr(at.Dir, wire.NoRank).Inode; dir != nil {
+			return dir.Dir() != nil && l.Frags.FailsOn(dir.Dir().Whole(), at.Name)
+		}
+		ino = at.Dir
+	}
+	return false
 }
