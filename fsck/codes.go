@@ -48,6 +48,10 @@ const (
 	ObjectUnknown    Code = "OBJECT_UNKNOWN"
 	SnapshotDamaged  Code = "SNAPSHOT_DAMAGED"
 	SnapshotLeftover Code = "SNAPSHOT_LEFTOVER"
+	SnapshotTable    Code = "SNAPSHOT_TABLE"
+	SnapshotLost     Code = "SNAPSHOT_LOST"
+	HoldMissing      Code = "HOLD_MISSING"
+	ObjectUnreadable Code = "OBJECT_UNREADABLE"
 )
 
 // CodeInfo explains a code.
@@ -85,7 +89,7 @@ var Codes = []CodeInfo{
 	{RstatStale, "A parent has stale statistics and no update is pending.", "propagate them to the root"},
 	{DataOrphan, "Data objects have no inode.", "recover them as /lost+found/NUMBER"},
 	{DataBeyond, "A file has data past its size and every write range.", "truncate it, saving the bytes in the undo log"},
-	{DataLost, "Erasure-coded data of a file has too few shards left. Reads of those ranges fail with EIO.", ""},
+	{DataLost, "Data of a file was in a lost PG or in lost shards. Reads of it fail with EIO; `capstan damage ls` has the ranges.", ""},
 	{CutForgotten, "A truncate was left unfinished.", "finish it"},
 	{IndexWrong, "An inode's index entry is wrong, so its file handles go stale.", "rewrite it"},
 	{IndexStale, "An index entry has no inode.", "remove it"},
@@ -94,6 +98,10 @@ var Codes = []CodeInfo{
 	{ObjectUnknown, "The metadata pool holds a foreign object.", ""},
 	{SnapshotDamaged, "A part of a snapshot cannot be read, or its directories do not fit together.", ""},
 	{SnapshotLeftover, "Old data is kept for a snapshot that no longer exists.", "free it; this cannot be undone"},
+	{SnapshotTable, "The table of snapshots is lost or damaged.", "rebuild it with the snapshots that clones read from; this cannot be undone"},
+	{SnapshotLost, "Old data is kept for snapshots that were lost with their table. `capstan damage accept --all` frees it.", ""},
+	{HoldMissing, "Nothing keeps the snapshot that a clone reads from.", "store the hold again"},
+	{ObjectUnreadable, "A metadata object cannot be read at all. While that is so, a repair leaves the tree alone.", ""},
 }
 
 func infoOf(c Code) CodeInfo {
@@ -114,7 +122,12 @@ type Finding struct {
 	fix func()
 }
 
-// OfLostData is the finding about a file that has lost too many shards.
+// OfObject is a finding about a whole object of the metadata pool.
+func OfObject(code Code, object, what string) Finding {
+	return Finding{Code: code, Subject: object, What: what, Means: infoOf(code).Means, Repair: infoOf(code).Repair}
+}
+
+// OfLostData is the finding about a file that has lost data.
 func OfLostData(ino wire.Ino, path, what string) Finding {
 	return Finding{Code: DataLost, Subject: ino.String(), Path: path, What: what, Means: infoOf(DataLost).Means}
 }

@@ -22,6 +22,7 @@ type Params struct {
 	Live               bool      // the rank runs: what the journal does not speak of may be under way
 	Now                wire.Time // for times of what a repair makes
 	AddedPools         []uint32  // data pools besides DataPool
+	Snapshots          bool      // the file system has used snapshots, even if its table has none
 
 	Unfolded    map[wire.Ino]bool // directories whose names all enter the model (fold.go)
 	JournalLost bool              // entries are lost, so a repair trusts data objects over sizes

@@ -77,7 +77,7 @@ func root() *cobra.Command {
 	group("run", "Run and manage daemons:", monCmd(), osd, mdsCmd(), reportExitCmd(), pg, poolCmd(),
 		fs, authCmd(), volumeCmd(), rateCmd(), monWords("blocklist", "Manage fenced clients and daemons", blocklistWords))
 	group("see", "Inspect a cluster:", statusCmd(), healthCmd(), eventsCmd(), dfCmd(), topCmd(), dashboardCmd(), sessionsCmd(), capsCmd(), locksCmd(), whyCmd(), balanceCmd(), traceCmd(), daemonCmd(), metricsCmd(), versionsCmd(), configCmd(), versionCmd())
-	group("check", "Check a file system:", fsckCmd(), lockcertCmd(), benchCmd())
+	group("check", "Check a file system:", fsckCmd(), damageCmd(), lockcertCmd(), benchCmd())
 	cmd.AddCommand(lockcertWorkerCmd(), reportDeadMountCmd(), manPagesCmd(), kubeCmd())
 	explainArgs(cmd)
 	setUpHelp(cmd)

@@ -83,7 +83,6 @@ var poolWords = []word{
 
 var pgWords = []word{
 	{use: "ls", short: "List PGs with their members and state", ask: []string{"pg", "dump"}},
-	{use: "give-up PG OSD UUID", short: "Abandon a PG's lost member and its data", ask: []string{"pg", "give-up"}, args: 3},
 }
 
 var fsWords = []word{

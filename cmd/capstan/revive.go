@@ -3,11 +3,13 @@ package main
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/repair"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -48,7 +50,7 @@ lost. With all, revives every lost PG for which OSD has the newest complete copy
 			}
 			if args[0] == "all" {
 				list, err := repair.ReviveAll(cmd.Context(), env, wire.OSDID(id), yes)
-				return showRevived(cmd, list, err, yes, listJSON)
+				return showRevived(cmd, list, reopenAll(cmd, env, list, err, yes), yes, listJSON)
 			}
 			loss, err := repair.Revive(cmd.Context(), env, args[0], wire.OSDID(id), yes)
 			if err != nil {
@@ -57,13 +59,60 @@ lost. With all, revives every lost PG for which OSD has the newest complete copy
 			if !yes {
 				return errors.New(loss + "\nnothing was done; --yes does it")
 			}
+			err = reopenPGs(cmd, env)
 			fmt.Fprintln(cmd.OutOrStdout(), loss)
-			return nil
+			return err
 		}}
 	g.add(revive)
 	revive.Flags().BoolVar(&yes, "yes", false, "confirm; without it, only show what would be lost")
 	revive.Flags().BoolVar(&listJSON, "json", false, "print JSON (with all)")
-	return []*cobra.Command{copies, revive}
+	return []*cobra.Command{copies, revive, giveUpCmd()}
+}
+
+func giveUpCmd() *cobra.Command {
+	var f confFlags
+	var asJSON, yes bool
+	cmd := &cobra.Command{Use: "give-up PG OSD UUID | all", Short: "Go on without a lost PG, and mark its data as lost",
+		Long: `Abandons the last member of a PG, which health names. With all, abandons every lost PG of
+which no OSD has an object. Reads of the lost data fail with EIO; see damage ls.`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if slices.Equal(args, []string{"all"}) {
+				return nil
+			}
+			return cobra.ExactArgs(3)(cmd, args)
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			env, err := f.tool()
+			if err != nil {
+				return err
+			}
+			if len(args) == 1 {
+				list, err := repair.GiveUpAll(cmd.Context(), env, yes)
+				err = showRevived(cmd, list, reopenAll(cmd, env, list, err, yes), yes, asJSON)
+				if err == nil && slices.ContainsFunc(list, func(r repair.Revived) bool { return r.Left != "" }) {
+					return errors.New("some PGs are still lost: revive them, or give each up by name")
+				}
+				return err
+			}
+			answer, err := env.MonCommand(cmd.Context(), append([]string{"pg", "give-up"}, args...)...)
+			if err != nil {
+				return err
+			}
+			err = reopenPGs(cmd, env) // before any output, so that a closed pipe cannot interrupt it
+			return errors.Join(show(cmd, answer, asJSON), err)
+		}}
+	f.add(cmd)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.Flags().BoolVar(&yes, "yes", false, "confirm all; without it, only show what would be lost")
+	return cmd
+}
+
+// reopenAll follows a pass over all lost PGs, and returns the error of both.
+func reopenAll(cmd *cobra.Command, env *connect.Env, list []repair.Revived, err error, done bool) error {
+	if err != nil || !done || !slices.ContainsFunc(list, func(r repair.Revived) bool { return r.Left == "" }) {
+		return err
+	}
+	return reopenPGs(cmd, env)
 }
 
 // showRevived prints what was done, or would be. Without --yes that is an error: nothing was done.
@@ -84,13 +133,13 @@ func showRevived(cmd *cobra.Command, list []repair.Revived, err error, done, asJ
 	}
 	switch {
 	case err != nil && done:
-		return fmt.Errorf("%d PGs were revived; %w", n, err)
+		return fmt.Errorf("%d PGs go on; %w", n, err)
 	case err != nil:
 		return err
 	case len(list) == 0:
 		return errors.New("no PG is lost")
 	case !done:
-		return fmt.Errorf("nothing was done; --yes revives %d of %d lost PGs", n, len(list))
+		return fmt.Errorf("nothing was done; --yes goes on with %d of %d lost PGs", n, len(list))
 	}
 	return nil
 }

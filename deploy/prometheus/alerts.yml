@@ -29,6 +29,24 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.daemon }} does not hear from the leader."
+      - alert: CapstanHealthError
+        expr: max by (job, code) (capstan_mon_health{severity="error"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.code }}: I/O is blocked or data is at risk; see capstan health."
+      - alert: CapstanHealthWarning
+        expr: max by (job, code) (capstan_mon_health{severity="warn"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.code }}: see capstan health."
+      - alert: CapstanHealthUnknown
+        expr: max by (job) (capstan_mon_health_checked) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leading monitor cannot check the cluster's health."
       - alert: CapstanOSDDown
         expr: >-
           max by (job) ((capstan_mon_osds{state="down"} > 0)

@@ -21,3 +21,29 @@ tests:
         exp_alerts:
           - exp_labels: {job: capstan, severity: critical}
             exp_annotations: {summary: No monitor leads; the file system is unavailable.}
+  - name: every health code has an alert, and errors fire sooner
+    interval: 1m
+    input_series:
+      - {series: 'capstan_mon_health{job="capstan",code="SHARDS_LOST",severity="error"}', values: 0x2 1x20}
+      - {series: 'capstan_mon_health{job="capstan",code="CLOCK_SKEW",severity="warn"}', values: 0x2 2x20}
+      - {series: 'capstan_mon_health{job="capstan",code="PG_LOST",severity="error"}', values: 0x23}
+      - {series: 'capstan_mon_health_checked{job="capstan"}', values: 1x10 0x12}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: CapstanHealthError}
+      - {eval_time: 5m, alertname: CapstanHealthWarning}
+      - {eval_time: 12m, alertname: CapstanHealthUnknown}
+      - eval_time: 5m
+        alertname: CapstanHealthError
+        exp_alerts:
+          - exp_labels: {job: capstan, code: SHARDS_LOST, severity: critical}
+            exp_annotations: {summary: "SHARDS_LOST: I/O is blocked or data is at risk; see capstan health."}
+      - eval_time: 20m
+        alertname: CapstanHealthWarning
+        exp_alerts:
+          - exp_labels: {job: capstan, code: CLOCK_SKEW, severity: warning}
+            exp_annotations: {summary: "CLOCK_SKEW: see capstan health."}
+      - eval_time: 20m
+        alertname: CapstanHealthUnknown
+        exp_alerts:
+          - exp_labels: {job: capstan, severity: warning}
+            exp_annotations: {summary: "The leading monitor cannot check the cluster's health."}

@@ -6,5 +6,8 @@
 //
 // subtree.go reads one subtree instead, and namespace.go looks up single names and paths.
 //
+// The damage commands (docs/internals/damage.md) rest on inventory.go and snapfiles.go: hurt.go lists
+// damage, and online.go repairs it beside running ranks.
+//
 // Start at read.go, then run.go, undo.go, flush.go.
 package walk

@@ -52,14 +52,21 @@ type namespace struct {
 	paths     map[wire.Ino]string  // found so far
 }
 
-func openNamespace(ctx context.Context, o Objects, p fsck.Params) (*namespace, error) {
-	n := &namespace{meta: metaPool{o, p.MetaPool}, journaled: map[place]dentry{}, homes: map[wire.Ino][]place{},
+func newNamespace(o Objects, p fsck.Params) *namespace {
+	return &namespace{meta: metaPool{o, p.MetaPool}, journaled: map[place]dentry{}, homes: map[wire.Ino][]place{},
 		fragments: map[wire.Ino][]place{}, paths: map[wire.Ino]string{wire.RootIno: ""}}
-	var ranks []wire.Rank
+}
+
+func rankNumbers(p fsck.Params) (ranks []wire.Rank) {
 	for _, of := range ranksOf(p) {
 		ranks = append(ranks, of.Rank)
 	}
-	j, err := followJournals(ctx, o, p, ranks, &scratch{space: &extsort.Space{}}, func(error) {}) // it has read enough
+	return ranks
+}
+
+func openNamespace(ctx context.Context, o Objects, p fsck.Params) (*namespace, error) {
+	n := newNamespace(o, p)
+	j, err := followJournals(ctx, o, p, rankNumbers(p), &scratch{space: &extsort.Space{}}, func(error) {}) // it has read enough
 	if err != nil {
 		return nil, err
 	}
@@ -67,6 +74,12 @@ func openNamespace(ctx context.Context, o Objects, p fsck.Params) (*namespace, e
 	if err := errors.Join(j.drain(ctx, func(string, int, int) {}, n.takeEntry), j.close()); err != nil {
 		return nil, err
 	}
+	n.indexJournaled()
+	return n, nil
+}
+
+// indexJournaled follows the last takeEntry.
+func (n *namespace) indexJournaled() {
 	for at, d := range n.journaled {
 		if d.kind == mds.DentryHome {
 			n.homes[d.ino] = append(n.homes[d.ino], at)
@@ -75,7 +88,6 @@ func openNamespace(ctx context.Context, o Objects, p fsck.Params) (*namespace, e
 			n.fragments[at.dir] = append(n.fragments[at.dir], at)
 		}
 	}
-	return n, nil
 }
 
 func (n *namespace) takeEntry(_ wire.Rank, e *mds.EntryRecord) error {
@@ -217,6 +229,21 @@ func (n *namespace) pathOf(ctx context.Context, ino wire.Ino, depth int) (string
 	}
 	n.paths[ino] = path
 	return path, nil
+}
+
+// pathAt returns the path of a name in a directory or fragment.
+func (n *namespace) pathAt(ctx context.Context, at place) (string, error) {
+	switch {
+	case at == place{mds.BaseIno, mds.RootName}:
+		return "/", nil
+	case at.dir != wire.RootIno && at.dir < wire.FirstFreeIno:
+		return "", ErrNoName
+	}
+	dir, err := n.pathOf(ctx, at.dir, 0)
+	if _, fragment := mds.FragNumber(at.name); fragment || err != nil {
+		return cmp.Or(dir, "/"), err
+	}
+	return dir + "/" + at.name, nil
 }
 
 // Paths finds a path of each inode, whether or not the ranks run. It reads the journals, and two keys

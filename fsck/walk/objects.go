@@ -44,10 +44,10 @@ type page struct {
 }
 
 // pages reads an object page by page. The pages show different moments, as the objects do: the
-// journal's records are newer than what moved between them.
+// journal's records are newer than what moved between them. A damaged key has an empty value.
 func (p metaPool) pages(ctx context.Context, name string, fn func(page) error) error {
 	for from := ""; ; {
-		ops := []wire.ObjOp{{Kind: wire.ObjOmapRange, From: from, Max: pageKeys}}
+		ops := []wire.ObjOp{{Kind: wire.ObjOmapRange, From: from, Max: pageKeys, Excl: true}}
 		got := page{first: from == ""}
 		if got.first {
 			ops = append(ops, wire.ObjOp{Kind: wire.ObjGetXattrs})

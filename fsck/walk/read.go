@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"syscall"
 
 	"golang.org/x/sync/errgroup"
 
@@ -36,6 +37,8 @@ type source struct {
 	path   string               // of a subtree; "": everything
 	wrecks map[wire.Rank]*wreck // they stand in for the journals of their ranks
 	space  *extsort.Space       // counts the temporary files; may be nil
+	// unreadable collects the objects that a reading has gone past. If it is nil, they end the reading.
+	unreadable map[string]error
 }
 
 // reading is one pass over the objects.
@@ -135,6 +138,9 @@ func (r *reading) readPools(ctx context.Context) (err error) {
 		err := r.meta.pages(ctx, name, func(p page) error { return r.takePage(name, p) })
 		r.mu.Lock()
 		defer r.mu.Unlock()
+		if errors.Is(err, syscall.EIO) && r.unreadable != nil {
+			r.unreadable[name], err = err, nil
+		}
 		done++
 		r.prog("reading directories", done, names.Len())
 		return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"time"
@@ -41,6 +42,10 @@ const (
 	ExitFailed   = 8
 )
 
+func (r *Report) has(code fsck.Code) bool {
+	return slices.ContainsFunc(r.Findings, func(f fsck.Finding) bool { return f.Code == code && !f.Repaired })
+}
+
 // Exit is the program's status.
 func (r *Report) Exit() int {
 	code := ExitClean
@@ -75,7 +80,7 @@ func CheckSubtree(ctx context.Context, o Objects, p fsck.Params, dir string, pro
 	if err != nil || rep.Path != "" {
 		return rep, err
 	}
-	found, err := l.check(ctx, prog)
+	found, _, err := l.checkSnapshots(ctx, prog, rep)
 	if err != nil {
 		return nil, fmt.Errorf("fsck: %w", err)
 	}
@@ -150,6 +155,7 @@ func both(a, b []fsck.Finding) []fsck.Finding {
 func judge(ctx context.Context, from source, count *int) (m *fsck.Model, found []fsck.Finding, sum fsck.Sum, err error) {
 	p := from.p
 	for try := 0; ; try++ {
+		from.unreadable = map[string]error{}
 		m, _, err = read(ctx, from)
 		var dam *damage
 		switch {
@@ -165,8 +171,10 @@ func judge(ctx context.Context, from source, count *int) (m *fsck.Model, found [
 		case err != nil:
 			return nil, nil, sum, fmt.Errorf("fsck: %w", err)
 		}
-		found = fsck.Detach(m.Check())
-		return m, found, m.Sum(), nil
+		for _, name := range slices.Sorted(maps.Keys(from.unreadable)) {
+			found = append(found, fsck.OfObject(fsck.ObjectUnreadable, name, from.unreadable[name].Error()))
+		}
+		return m, append(found, fsck.Detach(m.Check())...), m.Sum(), nil
 	}
 }
 
@@ -193,12 +201,12 @@ func Repair(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions) (*
 	if err != nil {
 		return nil, err
 	}
-	found, err := l.check(ctx, opt.Progress)
+	found, gaps, err := l.checkSnapshots(ctx, opt.Progress, rep)
 	if err == nil && len(found) > 0 {
 		err = opt.Allowed()
 	}
 	if err == nil {
-		err = l.trimLeftovers(ctx, found)
+		err = l.repairSnapshots(ctx, found, gaps)
 	}
 	rep.Findings, rep.Snapshots = append(rep.Findings, found...), len(l.table.Rows())
 	return rep, err
@@ -217,6 +225,10 @@ func repairLive(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions
 		if rep, err = checkLive(ctx, o, p, "/", opt.Progress); err != nil {
 			return nil, err
 		}
+	}
+	if rep.has(fsck.ObjectUnreadable) { // all that it names would pass for orphans
+		rep.Findings = slices.Insert(rep.Findings, 0, saved.Findings...)
+		return rep, nil
 	}
 	if rep.Salvaged, err = markedLost(ctx, o, p); err != nil { // also by a repair that was interrupted
 		return nil, fmt.Errorf("fsck: %w", err)

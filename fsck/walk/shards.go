@@ -56,7 +56,7 @@ func (s *lostShards) findings(ctx context.Context, o Objects, p fsck.Params) (fo
 		return nil, nil
 	}
 	err := Paths(ctx, o, p, slices.Sorted(maps.Keys(files)), func(ino wire.Ino, path string, err error) {
-		what := fmt.Sprintf("%d of its objects, and %d that only snapshots keep, have too few shards", files[ino].live, files[ino].inSnapshots)
+		what := fmt.Sprintf("%d of its objects, and %d that only snapshots keep, have lost data", files[ino].live, files[ino].inSnapshots)
 		if err != nil {
 			what += "; no path: " + err.Error()
 		}

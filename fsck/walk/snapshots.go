@@ -39,6 +39,7 @@ type live struct {
 	lacking map[wire.SnapID]int // how many more layers were named by objects than were listed
 	failure error               // of a read of a snapshot
 	lost    lostShards
+	highest wire.SnapID // that a listed object names
 }
 
 func withSnapshots(ctx context.Context, o Objects, p fsck.Params) (l *live, err error) {
@@ -105,13 +106,16 @@ func (l *live) List(ctx context.Context, pool uint32, each func([]wire.PGObject,
 			l.lost.add(pool, o)
 			if id, _ := wire.ParseLayer(o.Name); id != 0 {
 				l.lacking[id]--
+				l.highest = max(l.highest, id)
 				return true
 			}
 			h := headOf(o)
+			l.highest = max(l.highest, h.Born)
 			for _, id := range h.Layers {
 				l.lacking[id]++
 			}
-			return h.Removed || pool == l.p.MetaPool && mds.IsSnapshotObject(o.Name)
+			pastEnd := o.Damage == wire.DamageGivenUp && o.Size == 0 // it has only marks, of a file that was open
+			return h.Removed || pastEnd || pool == l.p.MetaPool && mds.IsSnapshotObject(o.Name)
 		})
 		l.mu.Unlock()
 		each(objs, done, total)
@@ -133,8 +137,21 @@ func (l *live) eachObject(ctx context.Context, visit func(pool uint32, o wire.PG
 	return failure
 }
 
-// check follows a reading of the whole file system.
-func (l *live) check(ctx context.Context, prog Progress) (found []fsck.Finding, _ error) {
+// checkSnapshots follows a reading of the whole file system. Without the journals it cannot tell
+// which clones there are, and returns no gaps.
+func (l *live) checkSnapshots(ctx context.Context, prog Progress, rep *Report) (found []fsck.Finding, gaps *snapshotGaps, err error) {
+	used := l.p.Snapshots || l.highest > 0 || l.table.Last() > 0 || len(l.table.Unreadable()) > 0
+	if used && !rep.has(fsck.JournalDamaged) {
+		if gaps, err = l.findGaps(ctx, prog); err != nil {
+			return nil, nil, err
+		}
+	}
+	found, err = l.check(ctx, prog, gaps)
+	return append(gaps.findings(), found...), gaps, err
+}
+
+// check reads the snapshots and compares their layers with the table.
+func (l *live) check(ctx context.Context, prog Progress, gaps *snapshotGaps) (found []fsck.Finding, _ error) {
 	damage, previous := map[wire.SnapID]error{}, map[wire.Ino]wire.SnapID{}
 	for i, row := range l.table.Rows() {
 		if row.State == wire.SnapLive {
@@ -160,7 +177,14 @@ func (l *live) check(ctx context.Context, prog Progress) (found []fsck.Finding, 
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(leftovers)) {
-		found = append(found, fsck.OfSnapshot(fsck.SnapshotLeftover, id, "", fmt.Sprintf("%d objects keep old data for it", leftovers[id])))
+		code := fsck.SnapshotLeftover
+		if gaps == nil || gaps.tableDamaged() || id <= now.LostUpTo() { // a missing row does not prove a deletion
+			code = fsck.SnapshotLost
+		}
+		if gaps != nil && gaps.rows[id] != 0 {
+			continue // a clone needs it
+		}
+		found = append(found, fsck.OfSnapshot(code, id, "", fmt.Sprintf("%d objects keep old data for it", leftovers[id])))
 	}
 	lost, err := l.lost.findings(ctx, l, l.p)
 	return append(found, lost...), err
@@ -196,27 +220,46 @@ func (l *live) checkLayers(ctx context.Context, damage map[wire.SnapID]error) (m
 	})
 }
 
-// trimLeftovers repairs those findings. The ranks are down.
-func (l *live) trimLeftovers(ctx context.Context, found []fsck.Finding) error {
-	if !slices.ContainsFunc(found, func(f fsck.Finding) bool { return f.Code == fsck.SnapshotLeftover }) {
-		return nil
+// repairSnapshots repairs the findings of checkSnapshots. The ranks are down.
+func (l *live) repairSnapshots(ctx context.Context, found []fsck.Finding, gaps *snapshotGaps) error {
+	if err := l.closeGaps(ctx, gaps); err != nil {
+		return fmt.Errorf("fsck: %w", err)
 	}
-	err := l.eachObject(ctx, func(pool uint32, o wire.PGObject) error {
+	if slices.ContainsFunc(found, func(f fsck.Finding) bool { return f.Code == fsck.SnapshotLeftover }) {
+		if _, err := l.trimRowless(ctx, func(id wire.SnapID) bool { return id > l.table.LostUpTo() }); err != nil {
+			return fmt.Errorf("fsck: %w", err)
+		}
+	}
+	for i, f := range found {
+		found[i].Repaired = f.Code == fsck.SnapshotLeftover || f.Code == fsck.SnapshotTable || f.Code == fsck.HoldMissing
+	}
+	return nil
+}
+
+// trimRowless frees the layers of the selected snapshots that have no row, and counts them.
+func (l *live) trimRowless(ctx context.Context, selected func(wire.SnapID) bool) (n int, err error) {
+	err = l.eachObject(ctx, func(pool uint32, o wire.PGObject) error {
 		id, name := wire.ParseLayer(o.Name)
-		if id == 0 || l.table.Get(id) != nil {
+		if id == 0 || l.table.Get(id) != nil || !selected(id) {
 			return nil
 		}
+		n++
 		trim := wire.ObjOp{Kind: wire.ObjTrim, Off: uint64(id), Len: uint64(l.table.Newest(id))}
-		e, _, err := l.Objects.Do(ctx, wire.ObjectID{Pool: pool, Name: name}, []wire.ObjOp{trim})
-		if e != 0 {
-			return fmt.Errorf("fsck: trim %s: %w", o.Name, syscall.Errno(e))
-		}
-		return err
+		return l.change(ctx, mds.ObjectOp{Obj: wire.ObjectID{Pool: pool, Name: name}, Ops: []wire.ObjOp{trim}})
 	})
-	for i := range found {
-		found[i].Repaired = err == nil && found[i].Code == fsck.SnapshotLeftover
+	return n, err
+}
+
+// change runs an operation as it is, without a Keep of its own.
+func (l *live) change(ctx context.Context, op mds.ObjectOp) error {
+	e, _, err := l.doOp(ctx, op)
+	if err == nil && e != 0 {
+		err = syscall.Errno(e)
 	}
-	return err
+	if err != nil {
+		return fmt.Errorf("%v %v: %w", op.Ops[len(op.Ops)-1].Kind, op.Obj, err)
+	}
+	return nil
 }
 
 // checkTree reads a snapshot, except for the directories that are as in a sound earlier one.

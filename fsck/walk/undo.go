@@ -166,7 +166,7 @@ type doer func(...wire.ObjOp) ([]wire.ObjResult, error)
 
 func allOmap(do doer) (out []undoKV, err error) {
 	for from, more := "", true; more; {
-		res, err := do(wire.ObjOp{Kind: wire.ObjOmapRange, From: from, Max: pageKeys})
+		res, err := do(wire.ObjOp{Kind: wire.ObjOmapRange, From: from, Max: pageKeys, Excl: true})
 		if err != nil {
 			return nil, err
 		}
@@ -193,11 +193,11 @@ func someOmap(do doer, c *fsck.Change) (out []undoKV, err error) {
 	}
 	have := map[string][]byte{}
 	for part := range slices.Chunk(keys, keysAtOnce) {
-		res, err := do(wire.ObjOp{Kind: wire.ObjOmapGet, Keys: part})
+		pairs, err := oldPairs(do, part)
 		if err != nil {
 			return nil, err
 		}
-		for _, kv := range res[0].Pairs {
+		for _, kv := range pairs {
 			have[kv.Key] = kv.Val
 		}
 	}
@@ -209,6 +209,25 @@ func someOmap(do doer, c *fsck.Change) (out []undoKV, err error) {
 		out = append(out, old)
 	}
 	return out, nil
+}
+
+// oldPairs reads keys. A damaged one gets an empty value, which is as unreadable after an undo.
+func oldPairs(do doer, keys []string) ([]wire.KV, error) {
+	res, err := do(wire.ObjOp{Kind: wire.ObjOmapGet, Keys: keys})
+	switch {
+	case err == nil:
+		return res[0].Pairs, nil
+	case !errors.Is(err, syscall.EIO):
+		return nil, err
+	case len(keys) == 1:
+		return []wire.KV{{Key: keys[0], Val: []byte{}}}, nil
+	}
+	first, err := oldPairs(do, keys[:len(keys)/2])
+	if err != nil {
+		return nil, err
+	}
+	second, err := oldPairs(do, keys[len(keys)/2:])
+	return append(first, second...), err
 }
 
 const undoChunk = 1 << 20 // bytes of data in one read

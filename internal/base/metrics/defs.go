@@ -48,6 +48,8 @@ var Defs = []Def{
 	d("mon_ranks_inactive", Gauge, "mon", "Ranks that are failed, damaged or recovering."),
 	d("mon_standbys", Gauge, "mon", "Standby metadata daemons."),
 	d("mon_blocklist", Gauge, "mon", "Fenced instances."),
+	d("mon_health", Gauge, "mon", "On the leader, the warnings of `capstan health` with this code, whose severity is warn or error. Those that only a daemon knows are up to a minute old.", "code", "severity"),
+	d("mon_health_checked", Gauge, "mon", "On the leader, 0 if its last health check has failed, so that `capstan_mon_health` is outdated."),
 
 	d("osd_ops_total", Counter, "osd", "Operations received as primary.", "op"),
 	d("osd_op_duration_seconds", Histogram, "osd", "Operation latency at the primary.", "op"),

@@ -24,7 +24,7 @@ func logMapWarnings(ctx context.Context, e *connect.Env, run *monserver.Daemon) 
 	var checked mon.State
 	whileLeading(ctx, e, run, mapCheckPause, func() error {
 		s := run.State()
-		if s.OSD == checked.OSD && s.FS == checked.FS && s.Events == checked.Events {
+		if !s.KeepsEvents() || s.OSD == checked.OSD && s.FS == checked.FS && s.Events == checked.Events {
 			return nil
 		}
 		err := run.LogWarnings(eventlog.FromMaps, forLog(health.StatusOf(s.OSD, s.FS).Warnings))
@@ -35,13 +35,17 @@ func logMapWarnings(ctx context.Context, e *connect.Env, run *monserver.Daemon) 
 	})
 }
 
-func logDaemonWarnings(ctx context.Context, e *connect.Env, run *monserver.Daemon) {
+func logDaemonWarnings(ctx context.Context, e *connect.Env, run *monserver.Daemon, gauges *healthGauges) {
 	whileLeading(ctx, e, run, daemonCheckPause, func() error {
-		warnings, err := health.BeyondMaps(ctx, e)
+		ofStatus, ofDaemons, err := health.BeyondMaps(ctx, e)
 		if err != nil {
 			return err
 		}
-		return run.LogWarnings(eventlog.FromDaemons, forLog(warnings))
+		gauges.setOfDaemons(ofDaemons)
+		if !run.State().KeepsEvents() {
+			return nil
+		}
+		return run.LogWarnings(eventlog.FromDaemons, forLog(append(ofStatus, ofDaemons...)))
 	})
 }
 
@@ -53,7 +57,7 @@ func whileLeading(ctx context.Context, e *connect.Env, run *monserver.Daemon, pa
 		case <-time.After(wait):
 		}
 		began := time.Now()
-		if run.Leading() && run.State().KeepsEvents() {
+		if run.Leading() {
 			if err := check(); err != nil && ctx.Err() == nil {
 				e.Log.Info().Err(err).Msg("health warnings will be logged later")
 			}

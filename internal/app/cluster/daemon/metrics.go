@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"strconv"
 	"strings"
 
@@ -16,7 +17,7 @@ import (
 
 // The Prometheus metrics of each kind of daemon. metrics.Defs defines their names.
 
-func monMetrics(run *monserver.Daemon) metrics.Source {
+func monMetrics(ctx context.Context, run *monserver.Daemon, gauges *healthGauges) metrics.Source {
 	return func(k *metrics.Sink) {
 		k.Put("up", 1, "mon")
 		s := run.State()
@@ -48,6 +49,9 @@ func monMetrics(run *monserver.Daemon) metrics.Source {
 		}
 		k.Count("mon_ranks_inactive", inactive)
 		k.Put("mon_standbys", float64(len(s.FS.Standbys)))
+		if run.Leading() {
+			gauges.put(ctx, k)
+		}
 	}
 }
 

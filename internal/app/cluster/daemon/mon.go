@@ -15,9 +15,11 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/datadir"
+	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 	"github.com/capstan-fs/capstan/internal/app/cluster/monbackup"
 	"github.com/capstan-fs/capstan/internal/app/volume"
 	"github.com/capstan-fs/capstan/internal/base/atomicfile"
+	"github.com/capstan-fs/capstan/internal/base/metrics"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 	"github.com/capstan-fs/capstan/mon"
@@ -118,7 +120,7 @@ func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 			}
 			return explainStartError("mon."+name, listen, setting, err)
 		}
-		stopReaper := startReaper(e, run)
+		stopReaper, source := startReaper(e, run)
 		d.Addr, d.Failed = run.Addr(), run.Failed()
 		d.close = func() error {
 			stopReaper()
@@ -138,7 +140,7 @@ func StartMon(ctx context.Context, e *connect.Env, name, dir, listen string) (*D
 		d.admin.Register("backup", func(json.RawMessage) (any, error) {
 			return monbackup.Snapshot{Index: run.RaftState().Applied, State: run.State().Encode()}, nil
 		})
-		d.source = monMetrics(run)
+		d.source = source
 		d.followSettings(run.ClusterSettings, func(c *conf.Config) { run.Tune(monSettings(c)) })
 		if err := run.WaitQuorum(ctx); err != nil {
 			return err
@@ -158,20 +160,22 @@ func monSettings(c *conf.Config) mon.Settings {
 	return settings
 }
 
-// startReaper deletes removed volumes in the background, and logs health warnings.
-func startReaper(e *connect.Env, run *monserver.Daemon) (stop func()) {
+// startReaper deletes removed volumes in the background, and logs health warnings. It returns the
+// monitor's metrics, which include those warnings.
+func startReaper(e *connect.Env, run *monserver.Daemon) (stop func(), source metrics.Source) {
 	env := *e
 	env.Conf = new(*e.Conf)
 	env.Conf.MonAddrs = append([]string{run.Addr()}, e.Conf.MonAddrs...)
 	ctx, cancel := context.WithCancel(context.Background())
+	gauges := &healthGauges{fetch: func(ctx context.Context) (*health.Status, error) { return health.FetchStatus(ctx, &env) }}
 	var wg sync.WaitGroup
 	wg.Go(func() { volume.Reap(ctx, &env, run) })
 	wg.Go(func() { logMapWarnings(ctx, &env, run) })
-	wg.Go(func() { logDaemonWarnings(ctx, &env, run) })
+	wg.Go(func() { logDaemonWarnings(ctx, &env, run, gauges) })
 	return func() {
 		cancel()
 		wg.Wait()
-	}
+	}, monMetrics(ctx, run, gauges)
 }
 
 // mapsReply answers the admin command "maps".

@@ -20,19 +20,22 @@ const (
 var codes = []codeInfo{
 	{"WRONG", sevError, "The cluster runs with seeded bugs.", "store nothing of value here; create another test cluster, without --wrong"},
 	{"MON_DOWN", sevWarn, "A monitor is unreachable.", "start it: `capstan server` or `capstan mon --name X`"},
-	{"OSD_FULL", sevError, "An OSD is full; writes fail.", "delete files; `capstan osd df` shows which OSD is full"},
+	{"OSD_FULL", sevError, "An OSD is full; writes fail. The warning says what deleting files would not free.", "delete files and the snapshots that have them; `capstan osd df` shows which OSD is full"},
 	{"OSD_HOST_FULL", sevError, "The file system under an OSD is full; writes wait.", "free space on that host; see `capstan daemon osd.N store`"},
-	{"OSD_NEARFULL", sevWarn, "An OSD is nearly full.", "delete files or add OSDs; see `capstan osd df`"},
+	{"OSD_NEARFULL", sevWarn, "An OSD is nearly full.", "delete files and their snapshots, or add OSDs; see `capstan osd df`"},
 	{"OSD_DOWN", sevWarn, "An OSD is down. The warning names its host, its device and why it ended.", "read its log and start it (`capstan server` or `capstan osd --id N`), or give it up with `capstan osd out N`"},
 	{"OSD_BAD_BLOCKS", sevWarn, "An OSD's disk has returned corrupt data or read errors. Other replicas replace that data.", "check the disk and replace it with `capstan osd drain N`; to keep it, end the warning with `capstan daemon osd.N clear-bad-reads`"},
 	{"OSD_SLOW", sevWarn, "An OSD's disk takes 50 ms or more, and 8 times as long as the others of its class.", "check the disk and what else uses it; `capstan osd perf` compares the OSDs, and `capstan osd drain N` retires one"},
 	{"REPLICATION_NETWORK", sevWarn, "OSDs cannot use `replication_network`, and replicate over the public network.", "check the host's cable, switch, firewall and MTU; `capstan daemon osd.N network` lists the peers that fail"},
 	{"SCRUB_OVERDUE", sevWarn, "PGs have had no deep scrub for 1.75 times `scrub_every`.", "run `capstan pg deep-scrub PG`; if clients keep the disks too busy, raise `scrub_every` or add OSDs"},
 	{"PG_LOST", sevError, "The store of a PG's last member is gone.", "restore the disk, or find an older copy with `capstan pg copies PG` and use it with `capstan pg revive PG osd.N`"},
-	{"OBJECT_DAMAGED", sevError, "An object has no known good replica; reads fail with EIO.", "`capstan health` lists the files; start an OSD with a good copy or rewrite the file, then `capstan pg deep-scrub PG` or `pg repair`"},
+	{"PG_CLOSED", sevError, "A PG was given up or revived, and what it lacks is not marked as lost yet; I/O waits.", "give up or revive the other lost PGs, and run `capstan damage repair`"},
+	{"DATA_LOST", sevError, "Files had data in a PG that was given up; reads of those ranges fail with EIO.", "`capstan damage ls` lists them; restore or remove them, or run `capstan damage accept`"},
+	{"METADATA_DAMAGED", sevError, "A rank cannot read or write an object. Requests that need it fail with EIO, and all else goes on.", "start an OSD that may have a good copy; otherwise run `capstan damage repair`"},
+	{"OBJECT_DAMAGED", sevError, "An object has no known good replica; reads fail with EIO.", "`capstan damage ls` lists the files; start an OSD with a good copy or rewrite the file, then `capstan pg deep-scrub PG` or `pg repair`"},
 	{"PG_STUCK", sevError, "PGs have no primary or are below `min_size`; I/O waits.", "`capstan pg ls` shows what each waits for"},
 	{"PG_DEGRADED", sevWarn, "PGs have too few in-sync replicas.", "recovery starts once the OSDs are up; `capstan pg ls` shows progress"},
-	{"SHARDS_LOST", sevError, "Erasure-coded objects have too few shards left; reads of the missing ranges fail with EIO.", "start the OSDs that are down; otherwise rewrite or remove the files, which `capstan fsck` lists"},
+	{"SHARDS_LOST", sevError, "Erasure-coded objects have too few shards left; reads of the missing ranges fail with EIO.", "start the OSDs that are down; otherwise rewrite or remove the files, which `capstan damage ls` lists"},
 	{"SHARDS_UNAVAILABLE", sevError, "Too many OSDs with shards are down; reads of their ranges wait.", "start the OSDs that are down; after `capstan osd out N` those reads fail instead"},
 	{"SHARDS_DEGRADED", sevWarn, "Erasure-coded objects lack some shards, and survive fewer failures.", "start the OSDs that are down; once one is out, its shards are rebuilt on other OSDs"},
 	{"SHARDS_UNPLACEABLE", sevWarn, "Too few OSDs or failure domains are left for a pool's profile. New data stays replicated.", "add OSDs, or choose a narrower profile with `capstan pool set NAME ec K+M`"},
@@ -47,7 +50,7 @@ var codes = []codeInfo{
 	{"CA_REPLACING", sevWarn, "A replacement of the CA has begun, and the old CA is still trusted.", "`capstan auth ca` shows what needs the old CA; `capstan auth replace-ca` finishes"},
 	{"RANK_NONE", sevError, "No MDS has ever joined.", "start a metadata daemon: `capstan server` or `capstan mds`"},
 	{"RANK_FAILED", sevError, "A rank has no daemon; its subtrees are unavailable.", "start a metadata daemon: `capstan server` or `capstan mds`"},
-	{"RANK_DAMAGED", sevError, "A rank stopped at an unreadable object.", "restore the object named in the MDS log, run `capstan fs repaired N` and start the daemon; for a journal, run `capstan fsck --repair`"},
+	{"RANK_DAMAGED", sevError, "A rank stopped because it cannot read or apply its journal or its tables.", "start an OSD that may have a good copy and run `capstan fs repaired N`; otherwise run `capstan fsck --repair`"},
 	{"STANDBYS_TOO_FEW", sevWarn, "The other servers have too few MDS daemons to take over the ranks if one server fails.", "run more with `capstan config set mds_per_server N`, or fewer ranks with `capstan fs set ranks N`"},
 	{"RANK_SURPLUS", sevWarn, "A stopping rank is still exporting its subtrees.", "`capstan why` and the MDS log show what remains; `capstan fs set ranks N` can keep the rank"},
 	{"RANK_RECOVERING", sevWarn, "A rank is failing over; requests wait.", "`capstan why` shows what it waits for; `capstan pg ls` if PGs are stuck"},
@@ -59,6 +62,15 @@ var codes = []codeInfo{
 	{"SERVER_HELD", sevWarn, "A server is on hold: if it is down, no other server gets its replicas.", "wait for the hold to expire, or end it with `capstan server release NAME`"},
 	{"SERVER_RETIRING", sevWarn, "A server's retirement has begun and is not finished.", "finish it with `capstan server retire NAME`, or add `--cancel`"},
 	{"MDS_STOPPED", sevWarn, "An administrator has stopped a server's MDS.", "`capstan server start-mds NAME`"},
+}
+
+// Severities yields every code with its severity.
+func Severities(yield func(code, severity string) bool) {
+	for _, c := range codes {
+		if !yield(c.Code, c.Severity) {
+			return
+		}
+	}
 }
 
 // warn builds a warning. An empty do selects the code's default advice.
@@ -80,7 +92,8 @@ func WriteDocs(w io.Writer) error {
 		"continues under a warning. An error means that I/O is blocked or data is at risk.\n\n" +
 		"`--json` prints `{status: ok|warn|error, warnings: [{code, severity, subject, what, do}]}`.\n" +
 		"With a client key, daemons are not asked, and a `note` says so.\n" +
-		"`damaged` lists objects without a good replica as `{pg, object, path, note}`.\n" +
+		"`damaged` lists the first objects without a good replica as `{pg, object, path, note}`;\n" +
+		"[`capstan damage ls`](damage.md) lists all damage. The metric `capstan_mon_health` counts each code.\n" +
 		"Codes keep their meaning; releases may add new ones.\n\n" +
 		"| code | severity | meaning | action |\n" +
 		"|---|---|---|---|\n")

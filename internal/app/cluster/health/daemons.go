@@ -14,6 +14,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
 	"github.com/capstan-fs/capstan/internal/base/watch"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
+	"github.com/capstan-fs/capstan/mds"
 	osdserver "github.com/capstan-fs/capstan/osd/server"
 )
 
@@ -130,6 +131,10 @@ func rankHealth(ctx context.Context, c *adminc.Client, name string, add func(War
 				add(warn("WAITING", name, "", "%s has waited for %s: %s", x.What, report.Millis(x.SinceMs), strings.Join(x.For, "; ")))
 			}
 		}
+	}
+	var damage mds.Damage
+	if c.Ask(ctx, name, "damage", &damage) == nil && damage.Count > 0 {
+		add(damageWarning(name, damage))
 	}
 	var causes []string
 	if c.Ask(ctx, name, "throttle", &causes) == nil && len(causes) > 0 {

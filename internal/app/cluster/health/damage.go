@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/capstan-fs/capstan/internal/base/printable"
+	"github.com/capstan-fs/capstan/mds"
 )
 
 // Damage is an object without a good replica.
@@ -30,7 +31,24 @@ func DamageText(list []Damage) string {
 		}
 	}
 	if 0 < left && left < len(list) {
-		fmt.Fprintf(&b, "%d more objects were not looked up; `capstan pg query PG` does that for one PG\n", left)
+		fmt.Fprintf(&b, "%d more objects were not looked up; `capstan damage ls` lists all\n", left)
 	}
 	return b.String()
+}
+
+// shownFailures is how many of a rank's failures its warning names.
+const shownFailures = 3
+
+func damageWarning(daemon string, d mds.Damage) Warning {
+	var named []string
+	for _, f := range d.Failures[:min(len(d.Failures), shownFailures)] {
+		if f.Path != "" {
+			f.Error = f.Path + ": " + f.Error
+		}
+		named = append(named, f.Error)
+	}
+	if more := d.Count - len(named); more > 0 {
+		named = append(named, fmt.Sprintf("%d more, which `capstan daemon %s damage` shows", more, daemon))
+	}
+	return warn("METADATA_DAMAGED", daemon, "", "%s", strings.Join(named, "; "))
 }

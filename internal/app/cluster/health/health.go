@@ -50,23 +50,25 @@ func Check(ctx context.Context, e *connect.Env, dir string) (*Report, error) {
 func (s *Status) Check(ctx context.Context, c *adminc.Client) *Report {
 	h := healthOf(append(s.Warnings, daemonHealth(ctx, c, func() []localmount.Info { return localmount.OfCluster(ctx, s.Cluster) })...))
 	h.Damaged = s.damaged
+	explainSpace(ctx, c, h.Warnings)
 	if c.ClientKey {
 		h.Note = connect.DaemonsNotChecked
 	}
 	return h
 }
 
-// BeyondMaps returns the warnings that StatusOf does not show. It asks the daemons, but no mounts.
-func BeyondMaps(ctx context.Context, e *connect.Env) ([]Warning, error) {
+// BeyondMaps returns the warnings that StatusOf does not show: the others of FetchStatus, and those of the
+// daemons. It asks no mounts.
+func BeyondMaps(ctx context.Context, e *connect.Env) (ofStatus, ofDaemons []Warning, _ error) {
 	s, err := FetchStatus(ctx, e)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	c := e.Admin(ctx, "")
 	c.LongWaits, c.Pool = true, &admin.Pool{}
-	others := slices.DeleteFunc(s.Warnings, func(w Warning) bool { return slices.Contains(s.ofMaps, w) })
-	others = append(others, daemonHealth(ctx, c, func() []localmount.Info { return nil })...)
-	return others, cmp.Or(c.Maps().Err, ctx.Err()) // a daemon that was not asked would seem to be well
+	ofStatus = slices.DeleteFunc(s.Warnings, func(w Warning) bool { return slices.Contains(s.ofMaps, w) })
+	ofDaemons = daemonHealth(ctx, c, func() []localmount.Info { return nil })
+	return ofStatus, ofDaemons, cmp.Or(c.Maps().Err, ctx.Err()) // a daemon that was not asked would seem to be well
 }
 
 func healthOf(list []Warning) *Report {

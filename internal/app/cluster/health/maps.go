@@ -37,7 +37,7 @@ func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes m
 				add("RANK_SURPLUS", subject, "", "rank %d is to stop, and still owns directories: it hands them over", r)
 			}
 		case clustermap.RankDamaged:
-			add("RANK_DAMAGED", subject, fmt.Sprintf("the log of the metadata daemon names the object; restore it, then `capstan fs repaired %d` and start the daemon; for a journal, run `capstan fsck --repair`", r), "rank %d is damaged: it found an object that it cannot read, and stopped", r)
+			add("RANK_DAMAGED", subject, fmt.Sprintf("the log of the metadata daemon names the object; start an OSD that may have a good copy, then `capstan fs repaired %d`; otherwise run `capstan fsck --repair`", r), "rank %d is damaged: it cannot read or apply its journal, and stopped", r)
 		case clustermap.RankFailed, clustermap.RankStopped:
 			add("RANK_FAILED", subject, launcher.AddMDS(fm.MaxRanks), "rank %d is %v: no daemon holds it", r, in.State)
 		case clustermap.RankNone:
@@ -66,8 +66,13 @@ func warnings(om *clustermap.OSDMap, fm *clustermap.FSMap, pgs PGStatus, notes m
 	for _, pg := range om.PGIDs() {
 		if cfg := om.PGs[pg]; om.Lost(cfg) {
 			mb := cfg.InSync[0]
-			add("PG_LOST", fmt.Sprintf("pg %v", pg), fmt.Sprintf("bring that disk back; else `capstan pg copies %v` shows who has an older copy, and `capstan pg revive %v osd.N` goes on with it", pg, pg),
+			add("PG_LOST", fmt.Sprintf("pg %v", pg), fmt.Sprintf("bring that disk back; else `capstan pg copies %v` shows who has an older copy, and `capstan pg revive %v osd.N` goes on with it; without a copy, `capstan pg give-up all`", pg, pg),
 				"pg %v is lost: its last member was osd.%d with store %v, which is gone", pg, mb.ID, mb.UUID)
+		}
+	}
+	for _, l := range om.Losses {
+		if l.Closed && !om.PoolGone(l.PG.Pool) {
+			add("PG_CLOSED", fmt.Sprintf("pg %v", l.PG), "", "pg %v was given up, and is closed until its losses are marked", l.PG)
 		}
 	}
 	if pgs.Stuck > 0 {

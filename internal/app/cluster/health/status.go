@@ -71,7 +71,7 @@ type RankStatus struct {
 }
 
 // PGStatus counts placement groups. A clean PG has all its replicas in sync. A stuck one has no
-// primary or is below min_size. Filling counts PGs in any state that are copying data to an OSD.
+// primary, is below min_size or is closed. Filling counts PGs in any state that are copying data to an OSD.
 type PGStatus struct {
 	Total   int `json:"total"`
 	Clean   int `json:"clean"`
@@ -131,23 +131,29 @@ func FetchStatus(ctx context.Context, e *connect.Env) (*Status, error) {
 // addDamaged warns of objects that have no good copy.
 func (s *Status) addDamaged(dump json.RawMessage) error {
 	var rows []struct {
-		PG     string
-		Broken uint64
-		Names  []string `json:"broken_names"`
+		PG         string
+		Broken     uint64
+		Names      []string `json:"broken_names"`
+		MarkedLost uint64   `json:"marked_lost"`
 	}
 	if err := json.Unmarshal(dump, &rows); err != nil {
 		return err
 	}
+	var marked uint64
 	for _, r := range rows {
+		marked += r.MarkedLost
 		if r.Broken == 0 {
 			continue
 		}
-		w := warn("OBJECT_DAMAGED", "pg "+r.PG, fmt.Sprintf("`capstan pg query %s` names the files; start an OSD that may have a good copy; else rewrite the damaged part or remove the file, then `capstan pg deep-scrub %s`", r.PG, r.PG),
+		w := warn("OBJECT_DAMAGED", "pg "+r.PG, fmt.Sprintf("`capstan damage ls` names the files; start an OSD that may have a good copy; else rewrite the damaged part or remove the file, then `capstan pg deep-scrub %s`", r.PG),
 			"pg %s: no good copy of %d objects: %s", r.PG, r.Broken, strings.Join(r.Names, ", "))
 		s.warnFirst(w)
 		for _, name := range r.Names {
 			s.damaged = append(s.damaged, Damage{PG: r.PG, Object: name})
 		}
+	}
+	if marked > 0 {
+		s.warnFirst(warn("DATA_LOST", "cluster", "", "%d objects have data that was lost with their PG", marked))
 	}
 	return nil
 }
@@ -239,7 +245,7 @@ func CountPGs(om *clustermap.OSDMap) (n PGStatus) {
 				up++
 			}
 		}
-		if pg.Primary == wire.NoOSD || up < pool.MinSize {
+		if pg.Primary == wire.NoOSD || up < pool.MinSize || om.Closed(id) {
 			n.Stuck++
 		} else if len(pg.InSync) >= pool.Size && !slices.ContainsFunc(pg.InSync, func(m clustermap.Member) bool { return !om.OSDs[m.ID].Up }) {
 			n.Clean++

@@ -17,7 +17,6 @@ import (
 	"github.com/capstan-fs/capstan/fsck/walk"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/shell/auth"
-	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/monc"
 	"github.com/capstan-fs/capstan/msgr"
 	"github.com/capstan-fs/capstan/objecter"
@@ -81,6 +80,9 @@ func Fsck(ctx context.Context, e *connect.Env, opt FsckOptions) (rep *walk.Repor
 		}
 		rep, err = walk.Repair(ctx, s, p, walk.RepairOptions{Cluster: peer.Cluster.String(), UndoPath: opt.UndoPath, Allowed: down, Progress: opt.Progress})
 		if err == nil {
+			err = s.markAfterRepair(ctx, p, rep, opt.Progress)
+		}
+		if err == nil {
 			err = clearDamaged(ctx, m, rep)
 		}
 	default:
@@ -117,7 +119,7 @@ func openStore(ctx context.Context, e *connect.Env) (*objectStore, fsck.Params, 
 	}
 	s.barrier = in.FencedAt
 	p := fsck.Params{Rank: fsckRank, MetaPool: fs.MetaPool, DataPool: fs.DataPool, ObjectSize: uint32(e.Conf.ObjectSize), InoRanges: in.InoRanges,
-		AddedPools: fs.AddedPools, Live: held(in.State), Now: wire.TimeOf(time.Now())}
+		AddedPools: fs.AddedPools, Snapshots: fs.Snapshots, Live: held(in.State), Now: wire.TimeOf(time.Now())}
 	for _, r := range slices.Sorted(maps.Keys(fs.Ranks)) {
 		if o := fs.Ranks[r]; r != fsckRank && o.Created {
 			p.Others = append(p.Others, fsck.Other{Rank: r, InoRanges: o.InoRanges})
@@ -149,109 +151,4 @@ func clearDamaged(ctx context.Context, m *monc.Client, rep *walk.Report) error {
 // held reports whether a daemon works on the rank, or may begin to.
 func held(s clustermap.RankState) bool {
 	return s != clustermap.RankStopped && s != clustermap.RankFailed && s != clustermap.RankDamaged && s != clustermap.RankNone
-}
-
-// objectStore is walk.Objects over the OSDs.
-type objectStore struct {
-	env     *connect.Env
-	mon     *monc.Client
-	peer    msgr.Peer
-	obj     *objecter.Objecter
-	barrier wire.Epoch // keeps a fenced MDS from writing after we have read
-}
-
-// Do implements walk.Objects.
-func (s *objectStore) Do(ctx context.Context, obj wire.ObjectID, ops []wire.ObjOp) (uint32, []wire.ObjResult, error) {
-	return s.DoOp(ctx, mds.ObjectOp{Obj: obj, Ops: ops})
-}
-
-func (s *objectStore) DoOp(ctx context.Context, op mds.ObjectOp) (uint32, []wire.ObjResult, error) {
-	r, err := s.obj.Do(ctx, op.Obj, op.Ops, objecter.Options{Barrier: s.barrier, FullTry: true, Keep: op.Keep, Snap: op.Snap, Other: op.Other})
-	return r.Errno, r.Ops, err
-}
-
-const (
-	listPage    = 4096
-	listRetries = 100 // of a PG that has no active primary at the moment
-	listPause   = 200 * time.Millisecond
-)
-
-// listing is a position in a PG: the last name listed, and the pool's PG count at that time.
-type listing struct {
-	id    wire.PGID
-	after string
-	pgNum uint32
-}
-
-// List implements walk.Objects by asking each PG's primary. If a PG splits meanwhile, its children
-// are listed from the position reached.
-func (s *objectStore) List(ctx context.Context, pool uint32, each func([]wire.PGObject, int, int)) error {
-	var pgs []listing
-	m := s.mon.OSDMap()
-	for _, id := range m.PGIDs() {
-		if id.Pool == pool {
-			pgs = append(pgs, listing{id: id, pgNum: m.Pools[pool].PGNum})
-		}
-	}
-	for i := 0; i < len(pgs); i++ {
-		id, after, n := pgs[i].id, pgs[i].after, pgs[i].pgNum
-		for try := 0; ; {
-			got, err := s.page(ctx, id, after)
-			if err == nil && got.PGNum < n {
-				err = fmt.Errorf("its primary has not heard of %d PGs", n)
-			}
-			if err != nil {
-				if try++; try > listRetries || ctx.Err() != nil {
-					return errors.Join(fmt.Errorf("list the objects of pg %v: %w", id, err), ctx.Err())
-				}
-				select {
-				case <-time.After(listPause):
-				case <-ctx.Done():
-				}
-				continue
-			}
-			for _, part := range clustermap.SplitInto(id, n, got.PGNum) {
-				pgs = append(pgs, listing{part, after, got.PGNum})
-			}
-			n = got.PGNum
-			each(got.Objects, i+1, len(pgs))
-			if !got.More || len(got.Objects) == 0 {
-				break
-			}
-			after = got.Objects[len(got.Objects)-1].Name
-		}
-	}
-	return nil
-}
-
-func (s *objectStore) page(ctx context.Context, id wire.PGID, after string) (*wire.PGListed, error) {
-	cfg, _ := s.mon.OSDMap().Config(id)
-	o, ok := s.mon.OSDMap().OSD(cfg.Primary)
-	if !ok || !o.Up {
-		return nil, errors.New("it has no primary now")
-	}
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	c, err := s.caller(ctx, o)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	r, _, err := c.Call(ctx, &wire.PGList{PG: id, After: after, Max: listPage})
-	if err != nil {
-		return nil, err
-	}
-	l, ok := r.(*wire.PGListed)
-	if !ok {
-		return nil, fmt.Errorf("osd.%d answers %v", o.ID, r.WireType())
-	}
-	if l.Errno != 0 {
-		return nil, fmt.Errorf("osd.%d is not its active primary", o.ID)
-	}
-	return l, nil
-}
-
-// caller opens a separate connection, because the objecter does not carry listings.
-func (s *objectStore) caller(ctx context.Context, o clustermap.OSD) (*msgr.Caller, error) {
-	return msgr.DialCaller(ctx, s.env.Net, o.Addr, msgr.Peer{Instance: connect.NewInstance(wire.KindTool, 0), Cluster: s.peer.Cluster}, nil)
 }

@@ -465,6 +465,7 @@ func TestFsckFindsRepairsAndUndoes(t *testing.T) {
 	elsewhere[fsck.JournalDamaged], elsewhere[fsck.UpdatesLost] = true, true                                    // salvage_test.go
 	elsewhere[fsck.SubtreeTable] = true                                                                         // mds/salvageranks_test.go
 	elsewhere[fsck.SnapshotLeftover] = true                                                                     // integration/snaptools_test.go
+	elsewhere[fsck.SnapshotTable], elsewhere[fsck.HoldMissing] = true, true                                     // integration/damage_test.go
 	for _, c := range fsck.Codes {
 		if c.Repair != "" && !covered[c.Code] && !elsewhere[c.Code] {
 			t.Errorf("no test does damage of kind %s", c.Code)

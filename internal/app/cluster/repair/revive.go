@@ -197,6 +197,42 @@ type Revived struct {
 // ReviveAll revives every lost PG of which the OSD has the newest complete copy. On error it also
 // returns the PGs handled so far.
 func ReviveAll(ctx context.Context, e *connect.Env, osd wire.OSDID, apply bool) ([]Revived, error) {
+	return continueLost(ctx, e, apply, func(c *PGCopies, _ *clustermap.OSDMap) (r Revived, _ wire.OSDID, err error) {
+		if r.Left = c.skipReason(osd); r.Left == "" {
+			r.Loss, err = c.loss(osd)
+		}
+		return r, osd, err
+	})
+}
+
+// GiveUpAll is ReviveAll for the lost PGs of which no OSD has an object.
+func GiveUpAll(ctx context.Context, e *connect.Env, apply bool) ([]Revived, error) {
+	return continueLost(ctx, e, apply, func(c *PGCopies, m *clustermap.OSDMap) (Revived, wire.OSDID, error) {
+		up := m.UpSet(c.id)
+		switch reason := c.keepReason(); {
+		case reason != "":
+			return Revived{Left: reason}, wire.NoOSD, nil
+		case len(up) == 0:
+			return Revived{Left: "no OSD for it is up"}, wire.NoOSD, nil
+		}
+		return Revived{Loss: fmt.Sprintf("pg %s has no copy: all its objects are lost", c.PG)}, up[0], nil
+	})
+}
+
+// keepReason says why GiveUpAll must leave the PG alone, or returns "".
+func (c *PGCopies) keepReason() string {
+	for _, x := range c.Copies {
+		if x.Objects > 0 {
+			return fmt.Sprintf("osd.%d has %d of its objects: see `capstan pg revive %s osd.%[1]d`", x.OSD, x.Objects, c.PG)
+		}
+	}
+	return strings.Join(c.Silent, "; ")
+}
+
+// heirChooser picks the OSD with which a lost PG goes on, unless it sets Revived.Left.
+type heirChooser func(*PGCopies, *clustermap.OSDMap) (Revived, wire.OSDID, error)
+
+func continueLost(ctx context.Context, e *connect.Env, apply bool, choose heirChooser) ([]Revived, error) {
 	self := connect.NewInstance(wire.KindTool, 0)
 	m, err := e.DialMonitorsAs(ctx, self)
 	if err != nil {
@@ -212,15 +248,14 @@ func ReviveAll(ctx context.Context, e *connect.Env, osd wire.OSDID, apply bool) 
 		if err != nil {
 			return out, err
 		}
-		r := Revived{PG: c.PG, Left: c.skipReason(osd)}
-		if r.Left == "" {
-			if r.Loss, err = c.loss(osd); err == nil && apply {
-				err = revive(ctx, m, c.PG, osd)
-			}
-			if err != nil {
-				return out, fmt.Errorf("pg %s: %w", c.PG, err)
-			}
+		r, heir, err := choose(c, om)
+		if err == nil && apply && r.Left == "" {
+			err = revive(ctx, m, c.PG, heir)
 		}
+		if err != nil {
+			return out, fmt.Errorf("pg %s: %w", c.PG, err)
+		}
+		r.PG = c.PG
 		out = append(out, r)
 	}
 	return out, nil

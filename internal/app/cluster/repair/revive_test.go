@@ -35,3 +35,15 @@ func TestWhichLostPGsAnOSDCanRevive(t *testing.T) {
 		}
 	}
 }
+
+func TestGiveUpAllLeavesPGsThatMayHaveACopy(t *testing.T) {
+	for want, c := range map[string]PGCopies{
+		"":                         {Copies: []PGCopy{{OSD: 1}}},
+		"osd.2 has 5 of its":       {Copies: []PGCopy{{OSD: 1}, {OSD: 2, Objects: 5}}},
+		"osd.3 does not answer: x": {Silent: []string{"osd.3 does not answer: x"}},
+	} {
+		if got := c.keepReason(); (got == "") != (want == "") || !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -1,0 +1,186 @@
+package walk
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/fsck"
+	"github.com/capstan-fs/capstan/mds"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// OnlineOptions selects what RepairOnline does.
+type OnlineOptions struct {
+	// Losses are those of the OSDMap. The objects of the closed ones are rebuilt or marked as lost.
+	Losses []clustermap.Loss
+	// OnlyLosses leaves other damage alone: an OSD that is down may have a good copy.
+	OnlyLosses bool
+	// Recovered are files that a repair has found or extended. They are marked in reopened PGs too.
+	Recovered []wire.Ino
+	// Preserve, if set, returns once running ranks have journaled what they cache of damaged dirfrags.
+	Preserve func(ctx context.Context, dirs []wire.Ino) error
+	Progress Progress
+}
+
+// OnlineReport says what it has done.
+type OnlineReport struct {
+	Directories   []wire.Ino `json:"directories"` // rebuilt dirfrags, which the ranks must count again
+	Left          []string   `json:"left"`        // those that need an offline repair, and why
+	IndexEntries  int        `json:"index_entries"`
+	Holds         int        `json:"holds"`
+	SnapshotTable bool       `json:"snapshot_table"` // it was rebuilt, so the ranks must start again
+	MarkedObjects int        `json:"marked_objects"`
+}
+
+// RepairOnline makes damaged metadata usable again, and marks the data of lost PGs, whether or not the
+// ranks run. It frees nothing. It reads all directories several times.
+func RepairOnline(ctx context.Context, o SnapshotObjects, p fsck.Params, opt OnlineOptions) (*OnlineReport, error) {
+	l, err := withSnapshots(ctx, o, p)
+	if err != nil {
+		return nil, err
+	}
+	if opt.Progress == nil {
+		opt.Progress = func(string, int, int) {}
+	}
+	rep := &OnlineReport{Directories: []wire.Ino{}, Left: []string{}}
+	closed := losses(slices.DeleteFunc(slices.Clone(opt.Losses), func(l clustermap.Loss) bool { return !l.Closed }))
+	if !opt.OnlyLosses || closed.inPool(p.MetaPool) {
+		if err := l.repairTree(ctx, opt, closed, rep); err != nil {
+			return rep, err
+		}
+		if err := l.repairClones(ctx, opt.Progress, rep); err != nil {
+			return rep, err
+		}
+	}
+	if slices.ContainsFunc(l.dataPools(), closed.inPool) {
+		if rep.MarkedObjects, err = l.markLost(ctx, opt.Progress, closed, nil); err != nil {
+			return rep, err
+		}
+	}
+	if len(opt.Recovered) == 0 || !slices.ContainsFunc(l.dataPools(), losses(opt.Losses).inPool) {
+		return rep, nil
+	}
+	only := map[wire.Ino]bool{}
+	for _, ino := range opt.Recovered {
+		only[ino] = true
+	}
+	n, err := l.markLost(ctx, opt.Progress, opt.Losses, only)
+	rep.MarkedObjects += n
+	return rep, err
+}
+
+// repairTree rebuilds the index where it is lost, and then the damaged dirfrags.
+func (l *live) repairTree(ctx context.Context, opt OnlineOptions, closed losses, rep *OnlineReport) error {
+	index := &indexWriter{live: l, closed: closed, batches: map[string][]wire.KV{}}
+	inv, err := l.takeInventory(ctx, opt.Progress, index.take)
+	if err == nil {
+		err = index.flush(ctx)
+	}
+	if rep.IndexEntries = index.written; err != nil {
+		return err
+	}
+	selectHurt := func() map[wire.Ino]*hurtDir {
+		hurt := maps.Clone(inv.hurt)
+		maps.DeleteFunc(hurt, func(dir wire.Ino, _ *hurtDir) bool {
+			return opt.OnlyLosses && !closed.cover(wire.ObjectID{Pool: l.p.MetaPool, Name: mds.DirObjectName(dir)})
+		})
+		return hurt
+	}
+	// A preserved entry may lead to a further directory without an object.
+	for preserved := map[wire.Ino]bool{}; opt.Preserve != nil; {
+		dirs := slices.DeleteFunc(slices.Sorted(maps.Keys(selectHurt())), func(dir wire.Ino) bool { return preserved[dir] })
+		if len(dirs) == 0 {
+			break
+		}
+		for _, dir := range dirs {
+			preserved[dir] = true
+		}
+		if err := opt.Preserve(ctx, dirs); err != nil {
+			return err
+		}
+		if inv, err = l.takeInventory(ctx, opt.Progress, keepNothing); err != nil {
+			return err
+		}
+	}
+	hurt := selectHurt()
+	if len(hurt) == 0 {
+		return nil
+	}
+	indexLost := index.written > 0 || losses(opt.Losses).inPool(l.p.MetaPool)
+	written, left, err := l.rebuildDirs(ctx, opt.Progress, inv, hurt, indexLost)
+	rep.Directories = append(rep.Directories, written...)
+	for _, dir := range slices.Sorted(maps.Keys(left)) {
+		rep.Left = append(rep.Left, fmt.Sprintf("directory %v: %s", dir, left[dir]))
+	}
+	return err
+}
+
+func keepNothing(context.Context, *inventory, place, *mds.DentryRecord, bool) (bool, error) {
+	return false, nil
+}
+
+func (l *live) repairClones(ctx context.Context, prog Progress, rep *OnlineReport) error {
+	if !l.p.Snapshots {
+		return nil
+	}
+	for _, pool := range append(l.dataPools(), l.p.MetaPool) { // for the highest id that an object names
+		if err := l.List(ctx, pool, func(_ []wire.PGObject, done, total int) { prog("listing objects", done, total) }); err != nil {
+			return err
+		}
+	}
+	gaps, err := l.findGaps(ctx, prog)
+	if err != nil {
+		return err
+	}
+	rep.Holds, rep.SnapshotTable = len(gaps.holds), gaps.tableDamaged()
+	return l.closeGaps(ctx, gaps)
+}
+
+// indexBatch is the number of entries that an indexWriter holds.
+const indexBatch = 4096
+
+// indexWriter derives the entries of lost index objects from the stored dentries. A rank writes
+// those of the journaled ones when it stores them.
+type indexWriter struct {
+	*live
+	closed losses
+
+	mu      sync.Mutex
+	batches map[string][]wire.KV // by object
+	held    int
+	written int
+}
+
+// take is a selector that keeps nothing.
+func (w *indexWriter) take(ctx context.Context, inv *inventory, at place, rec *mds.DentryRecord, stored bool) (bool, error) {
+	if !stored || rec.Kind != mds.DentryHome || rec.Ino < wire.FirstFreeIno {
+		return false, nil
+	}
+	object := mds.IndexObjectName(rec.Ino)
+	_, number, _ := mds.MetaObject(object)
+	if _, sound := slices.BinarySearch(inv.indexes, number); sound && !w.closed.cover(wire.ObjectID{Pool: w.p.MetaPool, Name: object}) {
+		return false, nil
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	entry := mds.EncodeRecord(&mds.IndexRecord{Dir: at.dir, Name: at.name})
+	w.batches[object] = append(w.batches[object], wire.KV{Key: mds.IndexKey(rec.Ino), Val: entry})
+	if w.held++; w.held < indexBatch {
+		return false, nil
+	}
+	return false, w.flush(ctx)
+}
+
+func (w *indexWriter) flush(ctx context.Context) error {
+	err := each(ctx, slices.Sorted(maps.Keys(w.batches)), func(ctx context.Context, object string) error {
+		set := wire.ObjOp{Kind: wire.ObjOmapSet, Pairs: w.batches[object]}
+		return w.change(ctx, mds.ObjectOp{Obj: wire.ObjectID{Pool: w.p.MetaPool, Name: object}, Ops: []wire.ObjOp{set}})
+	})
+	w.written += w.held
+	w.batches, w.held = map[string][]wire.KV{}, 0
+	return err
+}
