@@ -68,7 +68,8 @@ func checkMinuteWarnings(t *testing.T, c *harness.Cluster, with, without string)
 	env, err := connect.ToolEnv(cfg)
 	must(t, err)
 	within(t, 40, with+" without "+without, func() bool {
-		warnings, err := health.BeyondMaps(t.Context(), env)
+		ofStatus, ofDaemons, err := health.BeyondMaps(t.Context(), env)
+		warnings := slices.Concat(ofStatus, ofDaemons)
 		has := func(code string) bool {
 			return slices.ContainsFunc(warnings, func(w health.Warning) bool { return w.Code == code })
 		}

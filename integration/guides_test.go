@@ -168,32 +168,18 @@ esac
 // TestGuidesOnServers types the shell-session blocks of a guide on the servers that their prompts
 // name. Meanwhile one client writes files and another reads them, and neither may see an error.
 func TestGuidesOnServers(t *testing.T) {
-	pages, err := doctest.Pages("..")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, guide := range []struct {
-		name   string
-		loaded bool
-	}{{"storage.md", true}, {"repair.md", false}} {
-		t.Run(guide.name, func(t *testing.T) {
-			page := pages[slices.IndexFunc(pages, func(p doctest.Page) bool { return p.Path == "docs/guides/"+guide.name })]
-			if len(page.HostSession()) == 0 {
-				t.Fatal("the guide has no shell-session block")
-			}
-			site := newGuideSite(t)
-			if guide.loaded {
-				defer site.startLoad()()
-			}
-			for _, step := range page.HostSession() {
-				site.play(page, step)
-			}
-		})
-	}
+	site := newGuideSite(t, 1)
+	defer site.startLoad()()
+	site.follow(guidePage(t, "storage.md"))
 }
 
-// guideSite is a cluster of the servers node1 to node3, each with one disk. Other hosts appear when
-// they are first named.
+func guidePage(t *testing.T, name string) doctest.Page {
+	pages, err := doctest.Pages("..")
+	must(t, err)
+	return pages[slices.IndexFunc(pages, func(p doctest.Page) bool { return p.Path == "docs/guides/"+name })]
+}
+
+// guideSite is a cluster of the servers node1 to node3. Other hosts appear when they are first named.
 type guideSite struct {
 	t     *testing.T
 	lan   *harness.LAN
@@ -201,22 +187,27 @@ type guideSite struct {
 	token string // the last that a command printed
 }
 
-func newGuideSite(t *testing.T) *guideSite {
+func newGuideSite(t *testing.T, disksPerServer int) *guideSite {
 	s := &guideSite{t: t, lan: harness.NewLAN(t), hosts: map[string]*harness.Node{}}
 	first := s.host("node1")
 	onPath := filepath.Dir(first.Dir)
 	if err := os.WriteFile(filepath.Join(onPath, "systemctl"), []byte(systemctlStandIn), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	const disk = " --osd srv/disk1" + serverDir
+	disk := serverDir
+	for i := range disksPerServer {
+		disk += fmt.Sprint(" --osd srv/disk", i+1)
+	}
 	s.token = joinToken.FindString(first.Must("capstan init --advertise " + first.IP + disk))
-	for osd := range 3 {
-		h := s.host(fmt.Sprint("node", osd+1))
+	for server := range 3 {
+		h := s.host(fmt.Sprint("node", server+1))
 		if h != first {
 			h.Must("capstan join " + s.token + disk)
 		}
 		h.Must("systemctl start capstan")
-		awaitOutput(t, h, "capstan osd df", fmt.Sprintf(`osd\.%d +up`, osd))
+		for i := range disksPerServer {
+			awaitOutput(t, h, "capstan osd df", fmt.Sprintf(`osd\.%d +up`, server*disksPerServer+i))
+		}
 	}
 	awaitHealthy(t, first, 3)
 	return s
@@ -228,6 +219,21 @@ func (s *guideSite) host(name string) *harness.Node {
 		s.hosts[name].Must("mkdir -p etc/default && touch etc/default/capstan")
 	}
 	return s.hosts[name]
+}
+
+func (s *guideSite) follow(page doctest.Page) {
+	if len(page.HostSession()) == 0 {
+		s.t.Fatalf("%s has no such shell-session block", page.Path)
+	}
+	for _, step := range page.HostSession() {
+		s.play(page, step)
+	}
+}
+
+func (s *guideSite) mount(host string) *harness.Node {
+	h := s.host(host)
+	h.Must("capstan join " + s.token + serverDir + " --client && capstan mount mnt")
+	return h
 }
 
 func (s *guideSite) play(page doctest.Page, step doctest.HostStep) {
@@ -253,12 +259,7 @@ func (s *guideSite) play(page doctest.Page, step doctest.HostStep) {
 
 // startLoad runs until stop is called, which then reads all files through a new mount.
 func (s *guideSite) startLoad() (stop func()) {
-	mount := func(name string) *harness.Node {
-		h := s.host(name)
-		h.Must("capstan join " + s.token + serverDir + " --client && capstan mount mnt")
-		return h
-	}
-	writer, reader := mount("client1"), mount("client2")
+	writer, reader := s.mount("client1"), s.mount("client2")
 	files := writtenFiles{}
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var load errgroup.Group

@@ -28,7 +28,7 @@ func TestMaintenanceGuide(t *testing.T) {
 		t.Fatal(err)
 	}
 	page := pages[slices.IndexFunc(pages, func(p doctest.Page) bool { return p.Path == "docs/guides/maintenance.md" })]
-	site := newGuideSite(t)
+	site := newGuideSite(t, 1)
 	stopFiles := site.startLoad()
 	stopLedger := startLedger(t, site.host("client1"), site.host("client2"))
 	checks := 0

@@ -83,7 +83,6 @@ func openReleasedVolume(t *testing.T, version string) {
 			t.Fatalf("daemon %d has only %v bytes of journal to replay", i, n)
 		}
 	}
-	crashed := time.Now()
 	c.Kill()
 	c.KillMounts()
 	for _, f := range strays {
@@ -97,9 +96,6 @@ func openReleasedVolume(t *testing.T, version string) {
 	}
 	c.Start()
 	v.mount()
-	if version == "0.3.0" {
-		v.acceptMtimesOfRecovery(written, crashed)
-	}
 	v.matchExactly("after the upgrade", written)
 	if got := v.virtualXattrs(); got != attributes {
 		t.Errorf("virtual xattrs after the upgrade:\n%s\nbefore:\n%s", got, attributes)
@@ -202,22 +198,6 @@ func (v *releasedVolume) matchLocal(when string) map[string]differ.File {
 	want, err := differ.Snapshot(v.local)
 	must(v.t, err)
 	return v.match(when, want, func(got, want differ.File) bool { return got.Portable == want.Portable })
-}
-
-// acceptMtimesOfRecovery allows for a fault of version 0.3.0: after a crash, recovery can advance the
-// mtime of a file whose writer had unmounted cleanly. Any other change of an mtime still fails.
-func (v *releasedVolume) acceptMtimesOfRecovery(want map[string]differ.File, crashed time.Time) {
-	for name, file := range want {
-		if file.Mode&unix.S_IFMT != unix.S_IFREG {
-			continue
-		}
-		var st unix.Stat_t
-		must(v.t, unix.Lstat(filepath.Join(v.root, name), &st))
-		if mtime := st.Mtim.Nano(); mtime > max(file.Mtime, crashed.UnixNano()) {
-			file.Mtime = mtime
-			want[name] = file
-		}
-	}
 }
 
 func (v *releasedVolume) matchExactly(when string, want map[string]differ.File) {

@@ -18,7 +18,7 @@ import (
 
 // A server is retired and the CA replaced, under load. The server's own files are then refused.
 func TestRetiredServerKeepsNoCredential(t *testing.T) {
-	site := newGuideSite(t)
+	site := newGuideSite(t, 1)
 	retired, node2, node3 := site.host("node1"), site.host("node2"), site.host("node3")
 	stopLoad := site.startLoad()
 	keyFile := func(h *harness.Node, command string) *harness.Node {

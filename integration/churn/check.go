@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/capstan-fs/capstan/integration/internal/differ"
 	"github.com/capstan-fs/capstan/integration/internal/filetree"
 	"github.com/capstan-fs/capstan/integration/internal/site"
@@ -59,33 +57,19 @@ func (t *turn) checkTree(dir string, want filetree.Tree, template finding) error
 
 // checkHome compares the home with the model.
 func (t *turn) checkHome(mount *site.Client, template finding) error {
-	_, err := t.compareHome(mount, template)
-	return err
-}
-
-// compareHome also returns the differences that are known failures.
-func (t *turn) compareHome(mount *site.Client, template finding) ([]finding, error) {
 	got, err := t.readHome(mount)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	template.where = t.as(0, mount).inHome(".")
-	findings := differences(got, t.home.tree, template)
-	return findings, t.report(findings...)
+	return t.report(differences(got, t.home.tree, template)...)
 }
 
 // checkUnchanged follows a call that failed. It reads through the caller's mount, and another.
 func (t *turn) checkUnchanged(failed differ.Step, facts fact) error {
 	template := finding{rule: failedCall, step: failed, facts: facts | onCallersMount}
-	known, err := t.compareHome(t.mount, template)
-	if err != nil {
+	if err := t.checkHome(t.mount, template); err != nil {
 		return err
-	}
-	for _, f := range known { // only the page cache can be wrong on one mount
-		open := differ.Step{Op: "open", FD: fd, Path: t.inHome(f.diff.Path), Flags: unix.O_RDONLY}
-		if _, err := t.as(0, t.mount).succeed(open, onFile("drop-cache"), onFile("close")); err != nil {
-			return err
-		}
 	}
 	template.facts = facts
 	return t.checkHome(t.soundMount(t.mount), template)

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/capstan-fs/capstan/fsck/walk"
 	"github.com/capstan-fs/capstan/integration/internal/filetree"
 	"github.com/capstan-fs/capstan/integration/internal/site"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
@@ -28,7 +29,7 @@ func (d *director) disaster() {
 		c.Mount()
 	}
 	d.destroyed = true
-	named := d.namedByFsck()
+	named := d.listedAsDamaged()
 	for _, wk := range d.crew.workers {
 		t := wk.newTurn("survey", pick(d.rng, d.cluster.Clients...))
 		d.must(t.surveyHome(named))
@@ -62,7 +63,7 @@ func (d *director) destroyDisks() {
 			}
 		}
 		down := slices.ContainsFunc(s.OSDs, func(o health.OSDStatus) bool { return !o.Up })
-		return !down && s.PGs.Clean == s.PGs.Total && hasWarning(s, "SHARDS_LOST") && activeRanks(s) == ranks
+		return !down && s.PGs.Clean == s.PGs.Total && hasWarning(s, "SHARDS_LOST") && !hasWarning(s, "PG_CLOSED") && activeRanks(s) == ranks
 	})
 }
 
@@ -75,16 +76,15 @@ func activeRanks(s health.Status) (n int) {
 	return n
 }
 
-// namedByFsck returns the paths of fsck's findings.
-func (d *director) namedByFsck() (paths []string) {
-	// Its exit status says that there are findings.
-	output := d.cluster.Admin.Must("capstan fsck --json 2>fsck.log || [ $? = 4 ]")
-	var report struct{ Findings []struct{ Path string } }
-	if err := json.Unmarshal([]byte(output), &report); err != nil {
-		d.t.Fatalf("fsck printed %q: %v", output, err)
+// listedAsDamaged returns the paths of `capstan damage ls`.
+func (d *director) listedAsDamaged() (paths []string) {
+	output := d.cluster.Admin.Must("capstan damage ls --json 2>damage.log")
+	var list []walk.Hurt
+	if err := json.Unmarshal([]byte(output), &list); err != nil {
+		d.t.Fatalf("damage ls printed %q: %v", output, err)
 	}
-	for _, f := range report.Findings {
-		paths = append(paths, f.Path)
+	for _, h := range list {
+		paths = append(paths, h.Path)
 	}
 	return paths
 }
@@ -112,17 +112,12 @@ func (t *turn) survey(dir string, want filetree.Tree, named []string, facts fact
 	got, damaged := withoutDamage(got, want)
 	template := finding{rule: rightOrEIO, facts: facts | inLostPool.when(t.home.thin), where: dir}
 	findings := differences(withoutQuotas(got), withoutQuotas(want), template)
-	for i, f := range findings {
-		isOrigin := func(e filetree.Entry) bool { return fallsBackTo(e.Data, f.diff.Got.Data, f.diff.Want.Data) }
-		findings[i].facts |= showsOrigin.when(slices.ContainsFunc(t.home.clones, isOrigin))
-	}
 	isNamed := func(name string) bool { return slices.Contains(named, path.Join("/", dir, name)) }
 	for _, name := range damaged {
 		t.operations.add("read-damaged")
 		if !slices.ContainsFunc(got.Names(name), isNamed) {
-			text := fmt.Sprintf("fsck does not name %s among %d paths", name, len(named))
-			cloned := slices.ContainsFunc(t.home.clones, func(e filetree.Entry) bool { return e.Ino == got[name].Ino })
-			findings = append(findings, finding{rule: damageIsNamed, facts: facts | inClone.when(cloned), where: dir, text: text})
+			text := fmt.Sprintf("damage ls does not name %s among %d paths", name, len(named))
+			findings = append(findings, finding{rule: damageIsNamed, facts: facts, where: dir, text: text})
 		}
 	}
 	return got, t.report(findings...)

@@ -36,7 +36,6 @@ const (
 	nearQuota             // a directory's quota may be too small for the operation
 	onCallersMount        // read through the mount that made the failed call
 	inSnapshot            // read in a snapshot
-	inClone               // a clone has created the file
 	slowSnapshot          // its mkdir took at least the 3 s after which a mount stops flushing a mapping
 	linkedIntoTarget      // the file had a hard link in the directory that a command was given
 	atLinkTarget          // the command was given a symlink, and this home holds what it points to
@@ -44,12 +43,11 @@ const (
 	onlyFilesLimited      // the user has a limit on files, and was given none on bytes
 	snapshotInMirror      // a user has taken a snapshot in the mirror's target
 	inLostPool            // the file's pool had a PG that was given up
-	showsOrigin           // each wrong byte is zero, or that of a file that was cloned
 )
 
-var factNames = []string{"cluster full", "near a quota", "on the caller's mount", "in a snapshot", "in a clone", "slow snapshot",
+var factNames = []string{"cluster full", "near a quota", "on the caller's mount", "in a snapshot", "slow snapshot",
 	"linked into the target", "at a link's target", "another's snapshot", "only files limited",
-	"snapshot in the mirror", "in a lost pool", "shows a clone's origin"}
+	"snapshot in the mirror", "in a lost pool"}
 
 // when returns f if the condition holds, and otherwise no fact.
 func (f fact) when(condition bool) fact {

@@ -13,29 +13,6 @@ type knownFailure struct {
 }
 
 var knownFailures = []knownFailure{
-	{"failed-write-readable", failedCall, func(f finding) bool {
-		s, d := f.step, f.diff
-		ownBytes := d.In == filetree.Contents && d.Got.Data.Overwrites(d.Want.Data, s.Fill, s.Off, s.Len)
-		refused := f.has(clusterFull) || f.has(nearQuota)
-		return s.Op == "pwrite" && refused && f.has(onCallersMount) && ownBytes
-	}},
-	{"lost-pg-reads-zeros", rightOrEIO, func(f finding) bool {
-		d := f.diff
-		zeroed := d.In == filetree.Contents && d.Got.Data.Overwrites(d.Want.Data, 0, 0, d.Want.Data.Size())
-		return f.has(inLostPool) && zeroed
-	}},
-	{"lost-pg-reads-clone-origin", rightOrEIO, func(f finding) bool {
-		return f.has(inLostPool|showsOrigin) && f.diff.In == filetree.Contents
-	}},
-	{"damage-in-snapshot-unnamed", damageIsNamed, func(f finding) bool {
-		return f.has(inSnapshot)
-	}},
-	{"damage-in-clone-unnamed", damageIsNamed, func(f finding) bool {
-		return f.has(inClone)
-	}},
-	{"truncate-of-lost-shards-stops-rank", damageIsLocal, func(f finding) bool {
-		return f.onlySays("mds: truncate ") && f.onlySays("errno 5")
-	}},
 	{"snapshot-of-busy-mapping", oneInstant, func(f finding) bool {
 		return f.op == opBusyMapping && f.has(slowSnapshot)
 	}},

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/capstan-fs/capstan/integration/internal/differ"
 	"github.com/capstan-fs/capstan/integration/internal/filetree"
 )
 
@@ -23,27 +22,11 @@ type example struct {
 func lacking(facts fact) func(*finding)           { return func(f *finding) { f.facts &^= facts } }
 func during(op string) func(*finding)             { return func(f *finding) { f.op = op } }
 func saying(text string) func(*finding)           { return func(f *finding) { f.text = text } }
-func reading(data string) func(*finding)          { return func(f *finding) { f.diff.Got = file(1, data) } }
 func differing(in filetree.Aspect) func(*finding) { return func(f *finding) { f.diff.In = in } }
 
 func but(others ...func(*finding)) []func(*finding) { return others }
 
 var examples = map[string]example{
-	"failed-write-readable": {
-		finding{rule: failedCall, facts: clusterFull | onCallersMount, diff: contents("aXXd", "abcd"),
-			step: differ.Step{Op: "pwrite", Off: 1, Len: 2, Fill: 'X'}},
-		but(lacking(onCallersMount), lacking(clusterFull), reading("aXXX"), reading("aXXdd"))},
-	"lost-pg-reads-zeros": {
-		finding{rule: rightOrEIO, facts: inLostPool, diff: contents("a\x00", "ab")},
-		but(lacking(inLostPool), reading("ac"), reading("a"))},
-	"lost-pg-reads-clone-origin": {
-		finding{rule: rightOrEIO, facts: inLostPool | showsOrigin, diff: contents("old", "new")},
-		but(lacking(inLostPool), lacking(showsOrigin), differing(filetree.Existence))},
-	"damage-in-snapshot-unnamed": {finding{rule: damageIsNamed, facts: inSnapshot}, but(lacking(inSnapshot))},
-	"damage-in-clone-unnamed":    {finding{rule: damageIsNamed, facts: inClone}, but(lacking(inClone))},
-	"truncate-of-lost-shards-stops-rank": {
-		finding{rule: damageIsLocal, text: "mds: truncate 2/1.0: errno 5"},
-		but(saying(""), saying("mds: truncate 2/1.0: errno 28"), saying("mds: truncate 2/1.0: errno 5\nmds: flush: errno 5"))},
 	"snapshot-of-busy-mapping": {
 		finding{rule: oneInstant, op: opBusyMapping, facts: slowSnapshot},
 		but(lacking(slowSnapshot), during("schedule"))},

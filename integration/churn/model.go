@@ -60,22 +60,6 @@ func withoutDamage(got, want filetree.Tree) (whole filetree.Tree, damaged []stri
 	return whole, damaged
 }
 
-// fallsBackTo reports whether got has the size of want, and differs from it only by zeros and by bytes
-// that origin has at the same offset.
-func fallsBackTo(origin, got, want filetree.Data) bool {
-	if got.Size() != want.Size() {
-		return false
-	}
-	old, right := origin.Bytes(), want.Bytes()
-	for i, b := range got.Bytes() {
-		isOld := i < len(old) && b == old[i]
-		if b != right[i] && b != 0 && !isOld {
-			return false
-		}
-	}
-	return true
-}
-
 // withoutQuotas is for checks that concern only names and data.
 func withoutQuotas(tree filetree.Tree) filetree.Tree {
 	plain := filetree.Tree{}

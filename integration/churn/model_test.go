@@ -98,12 +98,3 @@ func TestOnlyTheVictimMayBeEvicted(t *testing.T) {
 		t.Errorf("after the fault: %v", findings)
 	}
 }
-
-func TestALostCloneShowsZerosOrItsOrigin(t *testing.T) {
-	origin, want := filetree.Encode([]byte("old")), filetree.Encode([]byte("newer"))
-	for got, accepted := range map[string]bool{"old\x00r": true, "olxer": false, "old": false} {
-		if fallsBackTo(origin, filetree.Encode([]byte(got)), want) != accepted {
-			t.Errorf("%q: want %v", got, accepted)
-		}
-	}
-}

@@ -2,10 +2,8 @@ package churn
 
 import (
 	"errors"
-	"maps"
 	"path"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -40,9 +38,6 @@ func (t *turn) checkCopy(dir string, want filetree.Tree) error {
 	}
 	if err := t.report(findings...); err != nil {
 		return err
-	}
-	if t.op == opClone {
-		t.home.clones = slices.AppendSeq(t.home.clones, maps.Values(got.Sub(dir)))
 	}
 	return t.home.adopt(got)
 }

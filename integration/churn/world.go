@@ -47,7 +47,6 @@ type home struct {
 	model     string        // the local directory
 	tree      filetree.Tree // as last read from there
 	snapshots []snapshot
-	clones    []filetree.Entry // as a mount showed them when they were new
 	limits    userLimits
 	scheduled bool // has had its schedule
 	thin      bool // its files are in thinPool

@@ -79,6 +79,20 @@ func parse(path, text string) Page {
 	return page
 }
 
+// Section returns the lines from a heading up to the next one of any level.
+func (p Page) Section(heading string) Page {
+	section, inside := Page{Path: p.Path}, false
+	for _, l := range p.Lines {
+		if l.Block == "" && strings.HasPrefix(l.Text, "#") {
+			inside = strings.TrimLeft(l.Text, "# ") == heading
+		}
+		if inside {
+			section.Lines = append(section.Lines, l)
+		}
+	}
+	return section
+}
+
 // Prose returns the text outside code blocks.
 func (p Page) Prose() string {
 	var b strings.Builder

@@ -60,22 +60,6 @@ func (d Data) Bytes() []byte {
 	return b
 }
 
-// Overwrites reports whether d has the size of old, and differs from it only by bytes that equal fill
-// and lie in the range of length bytes from off.
-func (d Data) Overwrites(old Data, fill byte, off, length int64) bool {
-	if d.Size() != old.Size() {
-		return false
-	}
-	was := old.Bytes()
-	for i, b := range d.Bytes() {
-		written := b == fill && int64(i) >= off && int64(i) < off+length
-		if b != was[i] && !written {
-			return false
-		}
-	}
-	return true
-}
-
 // String returns text such as "00*4000 1f*96".
 func (d Data) String() string {
 	text := make([]string, len(d))

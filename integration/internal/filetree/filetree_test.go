@@ -43,14 +43,6 @@ func TestDataSurvivesEncodingInPieces(t *testing.T) {
 	}
 }
 
-func TestOverwritesAcceptsOnlyTheRangeAndItsByte(t *testing.T) {
-	for text, want := range map[string]bool{"aXXd": true, "abXd": true, "XXXd": false, "aXXX": false, "aXYd": false, "aXX": false} {
-		if got := Encode([]byte(text)).Overwrites(Encode([]byte("abcd")), 'X', 1, 2); got != want {
-			t.Errorf("%s: got %v", text, got)
-		}
-	}
-}
-
 func TestDiffNamesEachAspect(t *testing.T) {
 	for want, change := range map[Aspect]func(*Entry){
 		Existence:   func(e *Entry) { e.Mode ^= syscall.S_IFREG | syscall.S_IFDIR },

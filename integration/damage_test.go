@@ -1,0 +1,217 @@
+package integration
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/fsck/walk"
+	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/shell/conf"
+	"github.com/capstan-fs/capstan/mds"
+	"github.com/capstan-fs/capstan/msgr"
+	"github.com/capstan-fs/capstan/objecter"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// damagedTree has a hard link, and a clone whose source and snapshot are deleted. Each file has the
+// output of seq 20000.
+type damagedTree struct {
+	t   *testing.T
+	c   *harness.Cluster
+	dir wire.Ino
+}
+
+var damagedTreeFiles = []string{"safe/f", "d/f", "d/sub/g", "d/link", "safe/link", "clone/f"}
+
+// newDamagedTree leaves all of it stored in objects, and no MDS running.
+func newDamagedTree(t *testing.T) *damagedTree {
+	c := harness.Up(t, harness.Open(), harness.Args("--session-validity", "3s"))
+	m := c.Mount()
+	sh(t, m, `mkdir -p safe d/sub image; for f in safe/f d/f d/sub/g d/link image/f; do seq 20000 >$f; done
+		ln d/link safe/link; mkdir image/.snap/s`)
+	c.Must("snap", "clone", m+"/image/.snap/s", m+"/clone")
+	sh(t, m, "rmdir image/.snap/s; rm -r image")
+	var dir unix.Stat_t
+	must(t, unix.Stat(m+"/d", &dir))
+	c.Unmount(m)
+	c.Stop()
+	c.Start()
+	c.Kill("mds.a")
+	return &damagedTree{t, c, wire.Ino(dir.Ino)}
+}
+
+// lose removes those of the metadata objects that exist.
+func (d *damagedTree) lose(names ...string) {
+	cfg, err := conf.Load(d.c.Conf())
+	must(d.t, err)
+	env, err := connect.ToolEnv(cfg)
+	must(d.t, err)
+	self := connect.NewInstance(wire.KindTool, 0)
+	maps, err := env.DialMonitorsAs(d.t.Context(), self)
+	must(d.t, err)
+	defer maps.Close()
+	osds := objecter.New(objecter.Config{Net: env.Net, Maps: maps, Self: msgr.Peer{Instance: self, Cluster: maps.OSDMap().Cluster}})
+	defer osds.Close()
+	lost := 0
+	for _, name := range names {
+		steps := []wire.ObjOp{{Kind: wire.ObjStat}, {Kind: wire.ObjRemove}}
+		r, err := osds.Do(d.t.Context(), wire.ObjectID{Pool: maps.FSMap().MetaPool, Name: name}, steps, objecter.Options{})
+		if must(d.t, err); r.Errno == 0 {
+			lost++
+		}
+	}
+	if lost == 0 {
+		d.t.Fatalf("none of %q exists", names)
+	}
+}
+
+func (d *damagedTree) wantAllData(m string) {
+	d.t.Helper()
+	sh(d.t, m, `for f; do seq 20000 | cmp - $f; done`, damagedTreeFiles...)
+}
+
+func shardObjects(name func(shard int) string) (names []string) {
+	for shard := range 16 {
+		names = append(names, name(shard))
+	}
+	return names
+}
+
+func TestLosingAnyKindOfMetadataObjectDestroysNoData(t *testing.T) {
+	dirs := func(of func(wire.Rank, int) wire.Ino) []string {
+		return shardObjects(func(i int) string { return mds.DirObjectName(of(0, i%wire.SystemShards)) })
+	}
+	for _, kind := range []struct {
+		name    string
+		objects []string
+		finding string // of fsck, if it is to repair the loss
+	}{
+		{"root", []string{mds.DirObjectName(wire.RootIno)}, ""},
+		{"base", []string{mds.DirObjectName(wire.BaseDir(0))}, ""},
+		{"strays", dirs(wire.StrayDir), ""},
+		{"links", dirs(wire.LinksDir), ""},
+		{"index", []string{mds.IndexObjectName(wire.FirstFreeIno)}, ""},
+		{"snapshots", []string{mds.SnapshotTable}, ""},
+		{"snapshots-offline", []string{mds.SnapshotTable}, "SNAPSHOT_TABLE"},
+		{"holds", shardObjects(func(i int) string { return fmt.Sprintf("holds.1.%x", i) }), ""},
+		{"holds-offline", shardObjects(func(i int) string { return fmt.Sprintf("holds.1.%x", i) }), "HOLD_MISSING"},
+		{"journal", []string{"journal.0.head"}, "JOURNAL_DAMAGED"},
+	} {
+		t.Run(kind.name, func(t *testing.T) {
+			d := newDamagedTree(t)
+			d.lose(kind.objects...)
+			if kind.finding != "" {
+				d.repairOffline(kind.finding)
+			} else {
+				d.repairOnline()
+			}
+			d.c.Start()
+			m := d.c.Mount()
+			d.wantAllData(m)
+			sh(t, m, "mkdir safe/.snap/new; rmdir safe/.snap/new; ln safe/f safe/f2; rm safe/f2") // rank 0 looks for data to free
+			time.Sleep(2 * time.Second)
+			d.c.Unmount(m)
+			d.wantAllData(d.c.Mount())
+			if strings.HasPrefix(kind.name, "snapshots") {
+				d.c.Must("damage", "accept", "--all")
+				d.wantAllData(d.c.Mount())
+			}
+			d.c.Must("fsck")
+		})
+	}
+}
+
+// repairOnline first gives the rank time to do harm. It may not serve until the repair.
+func (d *damagedTree) repairOnline() {
+	byHand := exec.Command(harness.Binary(d.t), "mds", "--name", "z", "--data", d.t.TempDir(), "--conf", d.c.Conf())
+	byHand.Stderr = d.t.Output()
+	must(d.t, byHand.Start())
+	saysEventually(d.t, d.c, []string{"mds.z at"}, "fs", "status")
+	time.Sleep(2 * time.Second)
+	out, err := d.c.Run("damage", "repair")
+	d.t.Log(out)
+	must(d.t, errors.Join(err, byHand.Process.Signal(syscall.SIGTERM), byHand.Wait()))
+}
+
+func (d *damagedTree) repairOffline(finding string) {
+	within(d.t, 60, "the repair", func() bool {
+		out, err := d.c.Run("fsck", "--repair", "--undo-log", d.t.TempDir()+"/undo")
+		if d.t.Log(out); exitCode(err) != 8 && !strings.Contains(out, finding) {
+			d.t.Fatalf("fsck has not found %s", finding)
+		}
+		return exitCode(err) != 8
+	})
+}
+
+func TestADamagedDirectoryIsRepairedWhileTheRestServes(t *testing.T) {
+	d := newDamagedTree(t)
+	d.lose(mds.DirObjectName(d.dir))
+	c := d.c
+	saysEventually(t, c, []string{`capstan_mon_health{code="RANK_FAILED",daemon="mon.a",severity="error"} 1`}, "metrics", "mon.a")
+	c.Start()
+	m, rank := c.Mount(), c.Proc("mds.a")
+	if _, err := os.ReadDir(m + "/d"); errnoOf(err) != syscall.EIO {
+		t.Fatalf("listing the damaged directory: %v, want EIO", err)
+	}
+	sh(t, m, "seq 20000 | cmp - safe/f; echo x >safe/new; sync safe/new")
+	saysEventually(t, c, []string{"METADATA_DAMAGED", "/d"}, "health")
+	says(t, c, []string{"/d: directory"}, "damage", "ls")
+
+	says(t, c, []string{"rebuilt 1 directories"}, "damage", "repair")
+	d.wantAllData(m)
+	var paths []string
+	for _, h := range resultOf[[]walk.Hurt](t, c, "damage", "ls") {
+		paths = append(paths, h.Path)
+	}
+	if want := []string{"/d/f", "/d/sub"}; !slices.Equal(paths, want) {
+		t.Errorf("listed %q, want %q", paths, want)
+	}
+	sh(t, m, "chmod 644 d/f; chmod 755 d/sub; sync d/f d/sub")
+	saysEventually(t, c, []string{"no damage is known"}, "damage", "ls")
+	if out, err := c.Run("health"); strings.Contains(out, "METADATA_DAMAGED") {
+		t.Errorf("after the repair (%v):\n%s", err, out)
+	}
+	c.Must("fsck")
+	if c.Proc("mds.a") != rank {
+		t.Error("the rank has restarted")
+	}
+}
+
+// Unlike a read, a mapping shows the pages of a failed write on every kernel.
+func TestAFailedWriteIsNotReadable(t *testing.T) {
+	c := harness.Up(t, harness.Args(smallVolume...))
+	m, old := c.Mount(), bytes.Repeat([]byte("o"), 1<<20)
+	must(t, os.WriteFile(m+"/f", old, 0o644))
+	f, err := os.OpenFile(m+"/f", os.O_RDWR, 0)
+	must(t, err)
+	defer func() { must(t, f.Close()) }()
+	must(t, f.Sync())
+	filler := wayOfWriting{size: 1 << 20, flags: os.O_SYNC, write: writeInPieces(128 << 10)}
+	if _, err := filler.fill(m + "/fill"); errnoOf(err) != syscall.ENOSPC {
+		t.Fatal(err)
+	}
+	mapped, err := unix.Mmap(int(f.Fd()), 0, len(old), unix.PROT_READ, unix.MAP_SHARED|unix.MAP_POPULATE)
+	must(t, err)
+	defer func() { must(t, unix.Munmap(mapped)) }()
+	n, err := f.WriteAt(bytes.Repeat([]byte("N"), 500_000), 72_321)
+	if errnoOf(err) != syscall.ENOSPC {
+		t.Fatalf("the overwrite: %v, want ENOSPC", err)
+	}
+	got := make([]byte, len(old))
+	_, err = f.ReadAt(got, 0)
+	must(t, err)
+	if read, shown := bytes.Count(got, []byte("N")), bytes.Count(mapped, []byte("N")); read != n || shown != n {
+		t.Errorf("%d bytes were written, but a read has %d of them, and the mapping %d", n, read, shown)
+	}
+}
