@@ -70,7 +70,7 @@ func (r *Recovery) readUncached(s *sessions.Session) {
 func (r *Recovery) readIn(s *sessions.Session, ino wire.Ino) {
 	declared := r.clients[s].uncached[ino]
 	delete(r.clients[s].uncached, ino)
-	r.afterOpening(ino, r.stepUnless(func() bool { return r.Locator.Fails(ino) }, s, func() {
+	r.afterOpening(ino, r.stepUnless(func() bool { return r.FailsToLocate(ino) }, s, func() {
 		if dir := r.cached(ino); dir != nil && dir.IsDir() {
 			r.readNames(s, r.Cache.DirOf(dir).Whole(), declared)
 		} else {
@@ -154,7 +154,7 @@ func (r *Recovery) locateAndReclaim(s *sessions.Session, c wire.ReconnectCap, in
 func (r *Recovery) search(s *sessions.Session, c wire.ReconnectCap) {
 	dir, place := r.cached(c.Parent), subtree.Place{Rank: wire.NoRank}
 	stuck := func() bool {
-		return r.Locator.Fails(c.Ino) || dir != nil && dir.Dir() != nil && r.Frags.FailsOn(dir.Dir().Whole(), c.Name)
+		return r.FailsToLocate(c.Ino) || dir != nil && dir.Dir() != nil && r.Frags.FailsOn(dir.Dir().Whole(), c.Name)
 	}
 	found := r.lookup(s, func(p subtree.Place) { r.reclaim(s, c, p) })
 	end := r.Env.Damage.OrWhen(stuck, func() { found(place) })

@@ -83,7 +83,7 @@ func (q *Request) Find(ino wire.Ino) errno.Code {
 	if s.misses == 2 || ino < wire.FirstFreeIno {
 		return errno.ESTALE
 	}
-	if q.Refuses(q.p.Locator.Fails(ino)) {
+	if q.Refuses(q.p.FailsToLocate(ino)) {
 		return errno.EIO
 	}
 	q.p.Locate(ino, func(at subtree.Place) {

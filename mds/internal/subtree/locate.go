@@ -176,8 +176,8 @@ func (l *Locator) pass(ino wire.Ino, at record.Location, done func(Place)) func(
 	}
 }
 
-// Fails reports whether a search for an inode waits for a dirfrag that needs a repair.
-func (l *Locator) Fails(ino wire.Ino) bool {
+// FailsToLocate reports whether a search for an inode waits for a dirfrag that needs a repair.
+func (l *Locator) FailsToLocate(ino wire.Ino) bool {
 	if l.Env.Damage.Empty() {
 		return false
 	}
