@@ -87,7 +87,7 @@ func TestOperatorSees(t *testing.T) {
 	refuses(t, c, []string{"no Capstan mount", "inode number"}, "caps", "/etc/passwd")
 	refuses(t, c, []string{"0x9999", "cache"}, "locks", "0x9999")
 	refuses(t, c, []string{"osd.7", "osd.0, osd.1"}, "daemon", "osd.7")
-	refuses(t, c, []string{"frobnicate", "rank, sessions"}, "daemon", "mds.a", "frobnicate")
+	refuses(t, c, []string{"frobnicate", "rank, ", "sessions, "}, "daemon", "mds.a", "frobnicate")
 	refuses(t, c, []string{"/etc", "no Capstan mount"}, "sync", "/etc")
 	refuses(t, c, []string{"stats", "status"}, "stats")
 	refuses(t, c, []string{"osd.7"}, "osd", "out", "osd.7")

@@ -324,23 +324,34 @@ func TestCSIRestoresTheSnapshotOfADeletedVolume(t *testing.T) {
 func TestFsckFindsAndFreesOldData(t *testing.T) {
 	c := snapCluster(t, harness.Secure())
 	m := c.Mount()
-	sh(t, m, "seq 5000 >f; mkdir .snap/s; echo x >f; seq 5000 >f; sync f")
+	sh(t, m, "seq 5000 >f; mkdir .snap/s; echo x >f; seq 5000 >f; sync f; mkdir .snap/gone; rmdir .snap/gone")
+	within(t, 120, "the second snapshot is trimmed", func() bool { return len(resultOf[[]snapsync.Snapshot](t, c, "snap", "ls")) == 1 })
 	var st unix.Stat_t
 	must(t, unix.Stat(m+"/f", &st))
 	c.Unmount(m)
 	h := holdKey(t, createKey(c, "faulty"))
 	osds := objecter.New(objecter.Config{Net: h.net, Maps: h.maps, Self: h.self})
 	defer osds.Close()
-	write := []wire.ObjOp{{Kind: wire.ObjWrite, Data: []byte("9"), DataLen: 1}}
-	_, err := osds.Do(t.Context(), wire.DataObject(h.maps.FSMap().DataPool, wire.Ino(st.Ino), 0), write, objecter.Options{Keep: &wire.Keep{ID: 99}})
-	must(t, err)
-	refuses(t, c, []string{"SNAPSHOT_LEFTOVER snapshot 99"}, "fsck")
+	keepFor := func(id wire.SnapID) {
+		write := []wire.ObjOp{{Kind: wire.ObjWrite, Data: []byte("9"), DataLen: 1}}
+		_, err := osds.Do(t.Context(), wire.DataObject(h.maps.FSMap().DataPool, wire.Ino(st.Ino), 0), write, objecter.Options{Keep: &wire.Keep{ID: id}})
+		must(t, err)
+	}
+	keepFor(2)
+	refuses(t, c, []string{"SNAPSHOT_LEFTOVER snapshot 2"}, "fsck")
 	c.Kill("mds.a")
 	within(t, 60, "the repair", func() bool {
 		out, err := c.Run("fsck", "--repair")
 		t.Log(out)
 		return exitCode(err) == 1
 	})
+	c.Start()
+	c.Must("fsck")
+
+	keepFor(99) // the table has never had this id, so nothing proves that its snapshot was deleted
+	refuses(t, c, []string{"SNAPSHOT_LOST snapshot 99"}, "fsck")
+	c.Must("damage", "repair")
+	says(t, c, []string{"freed 1 old versions"}, "damage", "accept", "--all")
 	c.Start()
 	c.Must("fsck")
 	sh(t, c.Mount(), "seq 5000 | cmp .snap/s/f")

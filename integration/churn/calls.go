@@ -56,7 +56,11 @@ func (t *turn) calls(steps ...differ.Step) error {
 		return err
 	}
 	synced := slices.ContainsFunc(steps, func(s differ.Step) bool { return s.Op == "fsync" })
+	writes := slices.ContainsFunc(steps, func(s differ.Step) bool { return s.Op == "pwrite" || s.Op == "fallocate" })
 	switch {
+	case t.destroyed && writes && end != succeeded && last.Op != "open" && last.Op != "pread":
+		// The damage hides how much was done. So empty the file, as before a restore.
+		return t.withFile(steps[0].Path, unix.O_WRONLY|unix.O_TRUNC)
 	case end == inDoubt, t.mount == t.harm.Victim && (end == failed || !synced):
 		return t.resolveDoubt(before, names)
 	case end == failed:
