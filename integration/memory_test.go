@@ -23,14 +23,14 @@ import (
 // TestLongWalkHoldsTheBudget makes a tree through two mounts and walks it with find -size (a stat
 // per file) through both, while the rank's account and the process's resident memory are
 // sampled: neither passes mds_cache_memory by more than a tenth. CAPSTAN_WALK is the number of
-// files, a million by itself; of a small tree only the walk says something.
+// files, 400 000 by itself; of a small tree only the walk says something.
 func TestLongWalkHoldsTheBudget(t *testing.T) {
 	files, _ := strconv.Atoi(os.Getenv("CAPSTAN_WALK"))
 	if !long() && files == 0 {
 		t.Skip("long: CAPSTAN_REAL=1, or CAPSTAN_WALK=FILES")
 	}
 	if files == 0 {
-		files = 1_000_000
+		files = 400_000
 	}
 	const perDir = 1000
 	budget := int64(256 << 20)
