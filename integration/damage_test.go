@@ -188,6 +188,35 @@ func TestADamagedDirectoryIsRepairedWhileTheRestServes(t *testing.T) {
 	}
 }
 
+func TestADamagedFileIsNotCopiedAndIsRestoredFromItsSnapshot(t *testing.T) {
+	c := snapCluster(t, harness.Args("--osds", "1", "--osd-size", "64MiB"))
+	m, pattern := c.Mount(), []byte("these bytes stand once in the file, and nowhere else")
+	sh(t, m, "mkdir d; seq 20000 >d/f; mkdir d/.snap/whole")
+	must(t, os.WriteFile(m+"/d/f", append(bytes.Repeat([]byte("x"), 256<<10), pattern...), 0o644))
+	sh(t, m, "mkdir d/.snap/damaged")
+	c.Unmount(m)
+	c.Stop()
+	if rot(t, c, "osd.0", pattern) == 0 {
+		t.Fatal("the data is not in the block file")
+	}
+	c.Start()
+	m = c.Mount()
+	refuses(t, c, []string{"input/output error"}, "copy", m+"/d", t.TempDir())
+	refuses(t, c, []string{"input/output error"}, "copy", m+"/d/.snap/damaged", m+"/copy")
+	const damage = ": checksum, bytes 262144-262195 of 262196; whole in /d/.snap/whole/f"
+	saysEventually(t, c, []string{"/d/.snap/damaged/f" + damage, "/d/f" + damage}, "damage", "ls")
+
+	sh(t, m, "cp d/.snap/whole/f d/f; sync d/f; seq 20000 | cmp - d/f")
+	shellIn(t, m, "Input/output error", "cat d/.snap/damaged/f")
+	sh(t, m, "rmdir d/.snap/damaged d/.snap/whole")
+	awaitNoSnapshots(t, c)
+	says(t, c, []string{"no damage is known"}, "damage", "ls")
+	within(t, 60, "health without the damage", func() bool {
+		out, err := c.Run("health")
+		return exitCode(err) < 2 && !strings.Contains(out, "OBJECT_DAMAGED")
+	})
+}
+
 // Unlike a read, a mapping shows the pages of a failed write on every kernel.
 func TestAFailedWriteIsNotReadable(t *testing.T) {
 	c := harness.Up(t, harness.Args(smallVolume...))

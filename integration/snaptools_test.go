@@ -254,6 +254,7 @@ func TestFullClusterDeletesSnapshots(t *testing.T) {
 	const write = "dd if=/dev/urandom of=t/f bs=1M count=50 conv=fsync"
 	sh(t, m, "mkdir t; "+write+"; mkdir t/.snap/s; rm t/f")
 	shellIn(t, m, "No space left", "dd if=/dev/urandom of=filler bs=1M conv=fsync")
+	saysEventually(t, c, []string{"space is also held by 1 snapshots, the oldest being /t/.snap/s"}, "health")
 	sh(t, m, "rmdir t/.snap/s")
 	awaitNoSnapshots(t, c)
 	within(t, 60, "the space returns", func() bool { return writeSynced(m+"/t/f", bytes.Repeat([]byte("x"), 20<<20)) == nil })

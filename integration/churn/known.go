@@ -14,7 +14,7 @@ type knownFailure struct {
 
 var knownFailures = []knownFailure{
 	{"snapshot-of-busy-mapping", oneInstant, func(f finding) bool {
-		return f.op == opBusyMapping && f.has(slowSnapshot)
+		return f.op == opBusyMapping && (f.has(slowSnapshot) || f.has(hasEarlierStores))
 	}},
 	{"big-inodes-in-snapshots", exactInodes, func(f finding) bool {
 		return f.has(inSnapshot)

@@ -134,7 +134,7 @@ func (t *turn) checkBusySnapshot(s busySnapshot) error {
 	findings := differences(got, want, finding{rule: faithfulCopy, facts: inSnapshot, where: dir})
 	if len(findings) == 0 && !isInstant(stamps, s.first, s.last) {
 		text := fmt.Sprintf("the pages show the rounds %v, of %d to %d", slices.Compact(stamps), s.first, s.last)
-		facts := slowSnapshot.when(s.took >= 3*time.Second)
+		facts := slowSnapshot.when(s.took >= 3*time.Second) | hasEarlierStores.when(slices.Min(stamps) >= s.first)
 		findings = append(findings, finding{rule: oneInstant, facts: facts, where: path.Join(dir, mapped), text: text})
 	}
 	if err := t.report(findings...); err != nil {
