@@ -50,17 +50,32 @@ func TestApplicationsDoNotNoticeFaults(t *testing.T) {
 }
 
 func TestReconnectToTheWrongDaemonIsFound(t *testing.T) {
+	simulate(t, func(c *cluster) { c.must(runFaults(c, 1, restartHolderUnseen)) })
 	var found error
-	for seed := uint64(1); seed <= 120 && found == nil; seed++ {
+	for seed := uint64(1); seed <= 20 && found == nil; seed++ {
 		simulate(t, func(c *cluster) {
 			c.bugs = wrong.Of(wrong.AnyDaemonAtAddress)
-			found = runFaults(c, seed, restartAll)
+			found = runFaults(c, seed, restartHolderUnseen)
 		})
 		t.Logf("seed %d: %v", seed, found)
 	}
 	if !errors.Is(found, errEvicted) {
 		t.Errorf("the faults led to %v, want an eviction", found)
 	}
+}
+
+// restartHolderUnseen lets the rank's next holder listen at the old address before one client has the map.
+func restartHolderUnseen(c *cluster, rng *rand.Rand) {
+	holder, slow := c.activeMDS(), pick(rng, c.clients).host
+	standby := map[string]string{"mds.a": "mds.b", "mds.b": "mds.a"}[holder]
+	c.Logf("restart %s, with late maps for %s", holder, slow)
+	c.net.setDelay("mon.a", slow, 1500*time.Millisecond)
+	c.kill(standby)
+	c.kill(holder)
+	c.start(holder)
+	time.Sleep(10 * time.Second)
+	c.net.setDelay("mon.a", slow, 0)
+	c.start(standby)
 }
 
 var errEvicted = errors.New("a live client was evicted")
