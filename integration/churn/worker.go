@@ -84,7 +84,9 @@ func (wk *worker) perform(op operation) error {
 
 // soundMount returns a mount that is not the victim of a fault, and none of those given.
 func (wk *worker) soundMount(except ...*site.Client) *site.Client {
-	unfit := func(c *site.Client) bool { return c == wk.harm.Victim || slices.Contains(except, c) }
+	unfit := func(c *site.Client) bool {
+		return c == wk.harm.Victim || c == wk.changing || slices.Contains(except, c)
+	}
 	return pick(wk.rng, slices.DeleteFunc(slices.Clone(wk.cluster.Clients), unfit)...)
 }
 

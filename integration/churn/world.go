@@ -29,8 +29,10 @@ type world struct {
 
 	// gate is held by every operation: shared by most, and exclusively by those that run alone. The
 	// fields below change only under the exclusive lock, so they are constant for any one operation.
-	gate            sync.RWMutex
-	harm            site.Harm
+	gate sync.RWMutex
+	harm site.Harm
+	// changing is being taken over. That makes its inodes in snapshots stale, so only plain calls use it.
+	changing        *site.Client
 	evictions       evictions
 	resyncs         int      // after evictions
 	destroyed       bool     // more than the redundancy covers
