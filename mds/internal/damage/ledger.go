@@ -26,6 +26,7 @@ const (
 	Entry                   // the read of the entry Key.Name
 	Flush                   // its write
 	Data                    // a change of a file's data by the rank, such as a truncation
+	Index                   // the read of an inode's index entry
 	Object                  // any other operation on the object Key.Name
 )
 

@@ -2,11 +2,14 @@ package subtree
 
 import (
 	"cmp"
+	"fmt"
 
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/damage"
 	"github.com/capstan-fs/capstan/mds/internal/dirfrag"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
+	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -77,7 +80,7 @@ func (l *Locator) walk(ino wire.Ino, s *search, done func(Place)) {
 		if done = l.share(s, ino, done); done == nil {
 			return
 		}
-		l.Index.Lookup(ino, func(_ uint32, location []byte) {
+		l.lookUp(ino, func(location []byte) {
 			var rec record.Location
 			if location == nil || wire.Unmarshal(location, &rec) != nil {
 				done(l.cachedOr(ino, l.Env.Allocator(ino)))
@@ -97,6 +100,19 @@ func (l *Locator) walk(ino wire.Ino, s *search, done func(Place)) {
 			})
 		})
 	}
+}
+
+// lookUp reads an index entry. It repeats a read that fails, which says nothing of the inode.
+func (l *Locator) lookUp(ino wire.Ino, done func(location []byte)) {
+	l.Index.Lookup(ino, func(e uint32, location []byte) {
+		key := damage.Key{Ino: ino, Part: damage.Index}
+		if e != 0 && e != objio.NotFound {
+			l.Env.Damaged(key, fmt.Errorf("read the index entry of %v: errno %d", ino, e), func() { l.lookUp(ino, done) })
+			return
+		}
+		l.Env.Damage.Clear(key)
+		done(location)
+	})
 }
 
 // WhenNamed reads the dirfrag that has or would have a name, and passes it to fn. If another rank
@@ -164,7 +180,7 @@ func (l *Locator) FileRank(dn *cache.Dentry) wire.Rank {
 	return dn.FileRank()
 }
 
-// pass remembers an index entry for Fails, until the returned function is called in place of done.
+// pass remembers an index entry for FailsToLocate, until the returned function is called in place of done.
 func (l *Locator) pass(ino wire.Ino, at record.Location, done func(Place)) func(Place) {
 	if l.passing == nil {
 		l.passing = map[wire.Ino]record.Location{}
@@ -176,13 +192,16 @@ func (l *Locator) pass(ino wire.Ino, at record.Location, done func(Place)) func(
 	}
 }
 
-// FailsToLocate reports whether a search for an inode waits for a dirfrag that needs a repair.
+// FailsToLocate reports whether a search for an inode waits for an object that needs a repair.
 func (l *Locator) FailsToLocate(ino wire.Ino) bool {
 	if l.Env.Damage.Empty() {
 		return false
 	}
 	for range len(l.passing) + 1 { // outdated entries may form a cycle
 		if l.Env.Damage.FailsOn(wire.LinksDir(l.Env.Rank, int(ino%wire.SystemShards)), cache.StrayName(ino)) {
+			return true
+		}
+		if l.Env.Damage.Has(ino, damage.Index) {
 			return true
 		}
 		at, searching := l.passing[ino]
