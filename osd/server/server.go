@@ -431,12 +431,15 @@ func (d *Daemon) fail(err error) {
 		return
 	}
 	again := d.failed != nil
-	d.failed = fmt.Errorf("osd.%d: store: %w", d.cfg.ID, err)
+	if !again {
+		d.failed = fmt.Errorf("osd.%d: store: %w", d.cfg.ID, err)
+	}
+	first := d.failed
 	d.mu.Unlock()
 	if again {
 		return
 	}
-	d.ended <- d.failed
+	d.ended <- first
 	d.log.Error().Err(err).Int32("osd", int32(d.cfg.ID)).Str("dir", d.cfg.Dir).Msg("the store failed: this OSD stops; its PGs go on elsewhere")
 	go d.Close()
 }
