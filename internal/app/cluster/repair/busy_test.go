@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/clustermap"
@@ -23,11 +25,29 @@ type stalledStore struct {
 	walk.Objects
 	object wire.ObjectID
 	stall  func()
+	polls  atomic.Int64 // reads of the journal's header
+}
+
+const journalHead = "journal.0.head"
+
+// awaitPoll returns when the check has read the journal to its present end.
+func (s *stalledStore) awaitPoll(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	for before := s.polls.Load(); s.polls.Load() < before+2; time.Sleep(time.Millisecond) {
+		if ctx.Err() != nil {
+			return errors.New("the check does not follow the journal")
+		}
+	}
+	return nil
 }
 
 func (s *stalledStore) Do(ctx context.Context, obj wire.ObjectID, ops []wire.ObjOp) (uint32, []wire.ObjResult, error) {
 	if obj == s.object {
 		s.stall()
+	}
+	if obj.Name == journalHead {
+		s.polls.Add(1)
 	}
 	return s.Objects.Do(ctx, obj, ops)
 }
@@ -55,7 +75,7 @@ func (pt *fixture) dial() *client.Client {
 }
 
 func (pt *fixture) journalStart() (journal.Pos, error) {
-	_, res, err := pt.s.Do(pt.Context(), wire.ObjectID{Pool: pt.p.MetaPool, Name: "journal.0.head"}, []wire.ObjOp{{Kind: wire.ObjRead, Len: journal.EncodedHeader}})
+	_, res, err := pt.s.Do(pt.Context(), wire.ObjectID{Pool: pt.p.MetaPool, Name: journalHead}, []wire.ObjOp{{Kind: wire.ObjRead, Len: journal.EncodedHeader}})
 	if err != nil {
 		return 0, err
 	}
@@ -64,8 +84,8 @@ func (pt *fixture) journalStart() (journal.Pos, error) {
 }
 
 // churn makes directories and hard links, and moves them into /d, until the rank has trimmed its
-// journal so many times.
-func (pt *fixture) churn(cl *client.Client, prefix string, trims int) error {
+// journal so many times. After each trim it waits for the check, so that no speed decides the result.
+func (pt *fixture) churn(cl *client.Client, check *stalledStore, prefix string, trims int) error {
 	k := &client.Caller{}
 	start, err := pt.journalStart()
 	for i := 0; trims > 0 && err == nil; i++ {
@@ -79,20 +99,22 @@ func (pt *fixture) churn(cl *client.Client, prefix string, trims int) error {
 		now, headErr := pt.journalStart()
 		if err = errors.Join(err, headErr); now > start {
 			start, trims = now, trims-1
+			err = errors.Join(err, check.awaitPoll(pt.Context()))
 		}
 	}
 	return errors.Join(err, cl.Sync(pt.Context()))
 }
 
-func (pt *fixture) checkStalled(path string, stall func() error) *walk.Report {
+func (pt *fixture) checkStalled(path string, stall func(*stalledStore) error) *walk.Report {
 	pt.Helper()
 	p := pt.p
 	p.Live = true
-	store := &stalledStore{pt.s, pt.dirObject(pt.ino["sub"]), sync.OnceFunc(func() {
-		if err := stall(); err != nil {
+	store := &stalledStore{Objects: pt.s, object: pt.dirObject(pt.ino["sub"])}
+	store.stall = sync.OnceFunc(func() {
+		if err := stall(store); err != nil {
 			pt.Error(err)
 		}
-	})}
+	})
 	rep, err := walk.CheckSubtree(pt.Context(), store, p, path, nil)
 	if err != nil {
 		pt.Fatal(err)
@@ -114,8 +136,8 @@ func TestBusyRankForcesNoRestart(t *testing.T) {
 		}
 	}
 	for i, path := range []string{"/", "/d"} {
-		busy := pt.checkStalled(path, func() error { return pt.churn(cl, fmt.Sprint(i, "-"), 24) })
-		if calm := pt.checkStalled(path, func() error { return nil }); busy.Sum.Names != calm.Sum.Names {
+		busy := pt.checkStalled(path, func(check *stalledStore) error { return pt.churn(cl, check, fmt.Sprint(i, "-"), 24) })
+		if calm := pt.checkStalled(path, func(*stalledStore) error { return nil }); busy.Sum.Names != calm.Sum.Names {
 			t.Errorf("%s: looked at %+v under load, and then at %+v", path, busy.Sum, calm.Sum)
 		}
 	}
@@ -130,7 +152,7 @@ func TestFailoverForcesNoRestart(t *testing.T) {
 	pt.runMDS("c", clustermap.RankActive)
 	holder := pt.s.mon.FSMap().Ranks[0].Daemon.Name
 	cl := pt.dial()
-	pt.checkStalled("/", func() error {
+	pt.checkStalled("/", func(*stalledStore) error {
 		err := first.Close()
 		_, made := cl.Mknod(&client.Caller{}, wire.RootIno, "after", client.Make{Mode: 0o040755})
 		return errors.Join(err, made, cl.Sync(t.Context()))
