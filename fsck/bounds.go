@@ -190,7 +190,11 @@ func (m *Model) fixOrphan(d *dir) func() {
 			}
 		}
 	}
-	return m.fixLost(d.ino, func(top *dir) { m.adoptDir(top, d) })
+	fix := m.fixLost(d.ino, func(top *dir) { m.adoptDir(top, d) })
+	if d.nameCount() > 0 && len(m.namers(d.ino)) == 0 {
+		return m.unlessRootRuns(fix)
+	}
+	return fix
 }
 
 // linksFor is the links directory in which an inode is to live that has its home in h.

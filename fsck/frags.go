@@ -109,6 +109,9 @@ func (m *Model) checkFrags() {
 		if d.of != nil {
 			continue
 		}
+		if !d.hasSource() {
+			m.find(FragHeader, d.ino.String()+" source", m.pathOf(d.ino), d.endMove, "entries are moving out of %v, which is none of its fragments", d.hdr.From)
+		}
 		names := d.all()
 		for _, f := range d.far {
 			names = append(names, f.all()...)
@@ -122,6 +125,17 @@ func (m *Model) checkFrags() {
 			}
 		}
 	}
+}
+
+// hasSource reports whether the dirfrag exists that a split or merge of d moves entries out of.
+func (d *dir) hasSource() bool {
+	from := d.hdr.From
+	return from == 0 || from == d.ino || slices.ContainsFunc(slices.Concat(d.frags, d.far), func(f *dir) bool { return f.ino == from })
+}
+
+func (d *dir) endMove() {
+	d.hdr.From, d.hdr.Whole = 0, false
+	d.touch()
 }
 
 // duplicates finds the names of d that two fragments have. It maps each entry that must go to the one

@@ -17,8 +17,12 @@ import (
 func (m *Model) EndHandovers(salvaged map[wire.Rank]*Salvage) {
 	m.completeRecords()
 	m.link()
+	m.noteOwners()
 	outdated := func(rank wire.Rank) bool { return salvaged[rank] != nil && salvaged[rank].TablesLost }
 	for _, k := range slices.SortedFunc(maps.Keys(m.parts), partKey.compare) {
+		if m.spares(k.of) && m.spares(k.by) { // they settle it with each other
+			continue
+		}
 		if left := m.commits[partKey{k.by, k.by, k.id}]; !slices.Contains(left, k.of) || outdated(k.by) ||
 			slices.ContainsFunc(left, outdated) || slices.ContainsFunc(m.ranksAbout(m.parts[k]), outdated) {
 			delete(m.parts, k)
@@ -28,6 +32,9 @@ func (m *Model) EndHandovers(salvaged map[wire.Rank]*Salvage) {
 	}
 	for _, k := range m.sortedLines() {
 		row := m.lines[k]
+		if m.spares(k.by) && m.spares(row.Rank) {
+			continue
+		}
 		if row.Pending() && len(m.homes[k.ino]) == 0 { // the exporter has let go of it
 			m.finishImport(k.by, row, salvaged[k.by] != nil)
 		}

@@ -27,6 +27,10 @@ type Params struct {
 	Unfolded    map[wire.Ino]bool // directories whose names all enter the model (fold.go)
 	JournalLost bool              // entries are lost, so a repair trusts data objects over sizes
 
+	// Down are the ranks that a repair may change although Live is set (running.go).
+	Down      []wire.Rank
+	Confirmed map[string]bool // keys of the findings that it may fix
+
 	Scope       *Scope // nil: the whole file system
 	MemoryBytes int64  // what a check may use; 0: no limit
 }
@@ -79,7 +83,8 @@ type Model struct {
 	cut      []DataChange
 	drop     []wire.ObjectID
 
-	amendments map[wire.Rank]*mds.EntryRecord
+	amendments   map[wire.Rank]*mds.EntryRecord
+	ownersBefore map[wire.Ino]wire.Rank // of the directories of running ranks
 }
 
 // dir is one directory's contents.

@@ -32,18 +32,21 @@ func (m *Model) checkData() {
 	}
 	for _, ino := range sortedKeys(m.data) {
 		blocks := m.data[ino]
-		if m.p.Live && (m.touched[ino] || ino > newest[ino>>40]) {
+		if m.p.Live && (m.touched[ino] || ino > newest[ino>>40] && m.p.Runs(m.allocator(ino))) {
 			continue // just made, cut or removed
 		}
 		hs := m.homes[ino]
+		if len(hs) == 0 && m.sparesOrphan(ino) {
+			continue
+		}
 		if len(hs) == 0 {
-			m.find(DataOrphan, ino.String(), "", func() { m.adoptData(ino) }, "%d objects, %d bytes at most, of no inode", len(blocks), endOf(blocks, m.guessLayout(blocks)))
+			m.find(DataOrphan, ino.String(), "", m.unlessRootRuns(func() { m.adoptData(ino) }), "%d objects, %d bytes at most, of no inode", len(blocks), endOf(blocks, m.guessLayout(blocks)))
 			continue
 		}
 		h := hs[0]
 		in := h.rec.Inode
-		if h.dir.isStray(m) {
-			continue // being purged
+		if h.dir.isStray(m) || m.sparesDir(h.dir.ino) {
+			continue // being purged, or in use
 		}
 		limit, layout := top(in), layoutOf(in)
 		var over []Block
@@ -61,7 +64,7 @@ func (m *Model) checkData() {
 	}
 	for _, ino := range sortedKeys(m.homes) {
 		h := m.homes[ino][0]
-		if in := h.rec.Inode; in.CutFrom != 0 && !m.touched[ino] && !h.dir.isStray(m) {
+		if in := h.rec.Inode; in.CutFrom != 0 && !m.touched[ino] && !h.dir.isStray(m) && !m.sparesDir(h.dir.ino) {
 			m.find(CutForgotten, ino.String(), m.pathOf(ino), func() {
 				size, layout := in.Size, layoutOf(in)
 				m.rewrite(h, func() { in.CutFrom, in.Reach = 0, in.Size })
@@ -98,7 +101,7 @@ func endOf(blocks []Block, layout wire.Layout) (end uint64) {
 func (m *Model) checkIndex() {
 	for _, ino := range sortedKeys(m.homes) {
 		h := m.homes[ino][0]
-		if ino < wire.FirstFreeIno || m.touched[ino] {
+		if ino < wire.FirstFreeIno || m.touched[ino] || m.sparesDir(h.dir.ino) {
 			continue
 		}
 		l, ok := m.index[ino]
@@ -121,7 +124,7 @@ func (m *Model) checkIndex() {
 		if l.bad == "" && l.rec.Dir.IsStrayDir() {
 			continue // a removed directory's, for as long as old lines may lead to it (mds/internal/namespace), or left by a crash
 		}
-		if len(m.homes[ino]) == 0 && !m.touched[ino] && !m.inTransit(ino) { // that one's home is in a table of moves
+		if len(m.homes[ino]) == 0 && !m.touched[ino] && !m.inTransit(ino) && !m.sparesDir(l.rec.Dir) { // that one's home is in a table of moves
 			m.find(IndexStale, ino.String(), "", func() { m.setLine(ino, nil) }, "the line says %v/%q", l.rec.Dir, l.rec.Name)
 		}
 	}
@@ -133,7 +136,7 @@ func (m *Model) checkNumbers() {
 		return // no journal was read
 	}
 	for _, ino := range sortedKeys(m.homes) {
-		if ino < wire.FirstFreeIno {
+		if ino < wire.FirstFreeIno || m.spares(m.allocator(ino)) {
 			continue
 		}
 		in := m.inoEnd

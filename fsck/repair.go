@@ -17,12 +17,15 @@ const repairRounds = 50 // of a repair that finds something new each time
 func (m *Model) Repair(free wire.Ino) (found []Finding) {
 	m.freeIno = free
 	found = m.Check()
+	m.noteOwners()
+	passing := m.unconfirmed(found)
+	found = slices.DeleteFunc(found, func(f Finding) bool { return passing[f.Key()] })
 	known := map[string]bool{}
 	for i := range found {
 		known[found[i].Key()] = true
 	}
 	for range repairRounds {
-		if !m.repairPhase(func(f Finding) {
+		if !m.repairPhase(passing, func(f Finding) {
 			if !known[f.Key()] {
 				known[f.Key()] = true
 				found = append(found, f)
@@ -42,12 +45,15 @@ func (m *Model) Repair(free wire.Ino) (found []Finding) {
 }
 
 // repairPhase mends what the first phase finds that finds something; false: none did.
-func (m *Model) repairPhase(note func(Finding)) (again bool) {
+func (m *Model) repairPhase(passing map[string]bool, note func(Finding)) (again bool) {
 	for _, phase := range phases {
 		m.found = nil
 		m.link()
 		phase(m)
 		for _, f := range m.found {
+			if passing[f.Key()] {
+				continue
+			}
 			note(f)
 			if f.fix != nil {
 				f.fix()

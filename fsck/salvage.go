@@ -113,9 +113,10 @@ func (m *Model) FinishSalvage(s *Salvage) (entries []*mds.EntryRecord, lost []Fi
 				What: fmt.Sprintf("%d journaled records of the directory and its entries are lost", n), Repaired: true})
 		}
 	}
+	head.Owing = append(head.Owing, m.namedByRunning(s.Rank)...)
 	head.Owing = slices.DeleteFunc(head.Owing, func(ino wire.Ino) bool { return ino < wire.FirstFreeIno })
 	for _, ino := range sortedKeys(m.index) {
-		if m.touched[ino] && len(m.homes[ino]) == 0 && !m.inTransit(ino) {
+		if m.touched[ino] && len(m.homes[ino]) == 0 && !m.inTransit(ino) && !m.sparesDir(m.index[ino].rec.Dir) {
 			m.setLine(ino, nil)
 		}
 	}

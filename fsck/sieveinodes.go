@@ -57,6 +57,7 @@ func (p *inodePass) take(key uint64, fact []byte) error {
 
 func (p *inodePass) judge() bool {
 	if !p.judged {
+		p.in.touched = p.in.touched && !p.m.standsStill(&p.in)
 		p.judged, p.isSound = true, !p.unsettled[p.in.ino] && p.m.sound(&p.in)
 	}
 	return p.isSound

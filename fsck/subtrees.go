@@ -2,6 +2,7 @@ package fsck
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/capstan-fs/capstan/mds"
@@ -47,7 +48,9 @@ func (m *Model) checkSubtrees() {
 		if len(wrong) > 0 {
 			m.find(SubtreeTable, ino.String(), m.pathOf(ino), func() {
 				for _, rank := range m.ranks() {
-					m.setRow(rank, ino, want[rank])
+					if !m.spares(rank) || slices.Contains(wrong, rank) {
+						m.setRow(rank, ino, want[rank])
+					}
 				}
 			}, "%s", strings.Join(text, "; "))
 		}

@@ -99,13 +99,15 @@ func (m *Model) checkSums() {
 	for _, ino := range sortedKeys(m.homes) {
 		h := m.homes[ino][0]
 		if h.dir.isLinks(m) && len(m.remotes[ino]) > 0 && !m.doubt[ino] {
-			if what := m.wrongCharge(h, !m.touched[ino] && !m.owing[ino]); what != "" {
+			if m.sparesAName(ino) {
+				m.checkSharedCharge(h)
+			} else if what := m.wrongCharge(h, !m.touched[ino] && !m.owing[ino]); what != "" {
 				m.find(RstatCharge, ino.String(), m.pathOf(ino), bySettling, "%s", what)
 			}
 		}
 	}
 	for _, d := range m.sortedDirs() {
-		if !m.counted(d) {
+		if !m.counted(d) || m.sparesDir(d.ino) {
 			continue
 		}
 		sum, readable := m.sumOf(d)
@@ -119,12 +121,14 @@ func (m *Model) checkSums() {
 		} else if !m.ownersAgree(d) {
 			m.find(RstatSums, d.ino.String(), m.pathOf(d.ino), bySettling, "its usage by user and group differs from that of its entries")
 		}
-		if h := m.homes[d.ino][0]; d.ino != wire.RootIno && d.of == nil && nestOf(h.rec.Inode) != has && !d.journal && !m.owing[d.ino] {
+		if h := m.homes[d.ino][0]; d.ino != wire.RootIno && d.of == nil && nestOf(h.rec.Inode) != has && !d.journal && !m.owing[d.ino] && !m.sparesAName(d.ino) {
 			above := nestOf(h.rec.Inode)
 			m.find(RstatStale, d.ino.String(), m.pathOf(d.ino), bySettling, "it holds %v; above it counts as %v", &has, &above)
 		}
 	}
 }
+
+const uncountedSubtree = "it lives with another rank, and its name counts something else than it says"
 
 // wrongCharge says what is wrong with how an inode of several names is counted.
 func (m *Model) wrongCharge(h *name, settled bool) string {
@@ -132,7 +136,7 @@ func (m *Model) wrongCharge(h *name, settled bool) string {
 	if h.isDir() {
 		far := m.remotes[in.Ino][0]
 		if settled && !m.touched[far.dir.ino] && (far.rec.Nest == nil || *far.rec.Nest != nestOf(in)) {
-			return "it lives with another rank, and its name counts something else than it says"
+			return uncountedSubtree
 		}
 		return ""
 	}
@@ -182,7 +186,7 @@ func (m *Model) rankOf(ino wire.Ino) wire.Rank {
 func (m *Model) settle() {
 	m.link()
 	for _, ino := range sortedKeys(m.homes) {
-		if h := m.homes[ino][0]; !h.isDir() && h.dir.isLinks(m) && len(m.remotes[ino]) > 0 && !m.doubt[ino] && m.wrongCharge(h, true) != "" {
+		if h := m.homes[ino][0]; !h.isDir() && h.dir.isLinks(m) && len(m.remotes[ino]) > 0 && !m.doubt[ino] && !m.sparesAName(ino) && m.wrongCharge(h, true) != "" {
 			m.recharge(h)
 		}
 	}
@@ -196,7 +200,7 @@ func (m *Model) settle() {
 	slices.SortStableFunc(dirs, func(a, b *dir) int { return cmp.Compare(depth[b], depth[a]) })
 	for _, d := range dirs {
 		sum, readable := m.sumOf(d)
-		if !readable || !m.counted(d) {
+		if !readable || !m.counted(d) || m.sparesDir(d.ino) {
 			continue
 		}
 		m.settleOwners(d)
@@ -206,6 +210,9 @@ func (m *Model) settle() {
 			d.hdr.RChange, d.hdr.RXattrBytes, d.hdr.RLinks = sum.RChange, sum.RXattrBytes, sum.RLinks
 			d.hdr.RBytes, d.hdr.RFiles, d.hdr.RSubdirs, d.hdr.RCtime = sum.RBytes, sum.RFiles, sum.RSubdirs, sum.RCtime
 			d.touch()
+		}
+		if m.sparesAName(d.ino) {
+			continue // its rank reports the sum when it starts
 		}
 		if h := m.homes[d.ino][0]; d.ino != wire.RootIno && d.of == nil && nestOf(h.rec.Inode) != sum {
 			m.rewrite(h, func() { h.rec.Inode.Nest = &sum })

@@ -2,8 +2,10 @@ package mds_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"sync"
 	"testing"
 
@@ -34,7 +36,7 @@ func (v *viewed) List(_ context.Context, pool uint32, each func([]wire.PGObject,
 }
 
 func params(s mds.StoreView) fsck.Params {
-	p := fsck.Params{MetaPool: s.Cfg.MetaPool, DataPool: s.Cfg.DataPool, ObjectSize: s.Cfg.ObjectSize, InoRanges: s.Cfg.InoRanges, Live: s.Live}
+	p := fsck.Params{MetaPool: s.Cfg.MetaPool, DataPool: s.Cfg.DataPool, ObjectSize: s.Cfg.ObjectSize, InoRanges: s.Cfg.InoRanges, Live: s.Live, Down: s.Down}
 	for _, c := range s.More {
 		p.Others = append(p.Others, fsck.Other{Rank: c.Rank, InoRanges: c.InoRanges})
 	}
@@ -56,6 +58,23 @@ func init() {
 	mds.TryRepair = func(s mds.StoreView, undo string) error {
 		_, err := walk.Repair(context.Background(), &viewed{s: s}, params(s), walk.RepairOptions{UndoPath: undo, Allowed: func() error { return nil }})
 		return err
+	}
+	mds.RepairBeside = func(t testing.TB, s mds.StoreView, undo string) (out []string, refused bool) {
+		t.Helper()
+		opt := walk.RepairOptions{UndoPath: undo, Allowed: func() error { return nil }}
+		rep, err := walk.Repair(context.Background(), &viewed{s: s}, params(s), opt)
+		if errors.Is(err, walk.ErrRanksRun) {
+			return []string{err.Error()}, true
+		} else if err != nil {
+			t.Fatal(err)
+		}
+		for _, f := range rep.Findings {
+			out = append(out, f.Text())
+		}
+		if !rep.Startable() {
+			t.Fatalf("the rank stays down:\n%s", strings.Join(out, "\n"))
+		}
+		return out, false
 	}
 	mds.UndoStore = func(t testing.TB, s mds.StoreView, undo string) {
 		t.Helper()

@@ -14,7 +14,8 @@ type StoreView struct {
 	List func(pool uint32) []wire.PGObject
 	Cfg  Config
 	Live bool
-	More []Config // further ranks
+	More []Config    // further ranks
+	Down []wire.Rank // those that a repair may change while the others run
 }
 
 // CheckStore is set by fsck_test.go.
@@ -58,5 +59,5 @@ func (w *world) view() StoreView {
 			more = append(more, x.cfg)
 		}
 	}
-	return StoreView{do, list, w.cfg, w.between != nil, more}
+	return StoreView{do, list, w.cfg, w.between != nil, more, nil}
 }

@@ -83,14 +83,14 @@ func followJournals(ctx context.Context, o Objects, p fsck.Params, ranks []wire.
 	var begun sync.WaitGroup
 	for i, rank := range ranks {
 		f := &follower{scratch: s, spool: s.spool()}
-		f.tail = tail{o: o, pool: p.MetaPool, rank: rank, live: p.Live,
+		f.tail = tail{o: o, pool: p.MetaPool, rank: rank, live: p.Runs(rank),
 			each: func(at journal.Pos, entry []byte) error { return f.spool.Add(uint64(at), entry) }}
 		j.followers = append(j.followers, f)
 		begun.Add(1)
 		j.running.Go(func() {
 			err := f.catchUp(ctx)
 			errs[i], j.heads[i], j.ends[i] = err, f.tail.head, f.tail.mark.Pos
-			if begun.Done(); err == nil && p.Live {
+			if begun.Done(); err == nil && f.tail.live {
 				if err := f.keepUp(ctx); err != nil {
 					fail(err)
 				}

@@ -21,7 +21,7 @@ func markLost() wire.ObjOp { return setXattr(lostXattr, []byte{1}) }
 
 // markedLost lists the ranks whose journals have the mark.
 func markedLost(ctx context.Context, o Objects, p fsck.Params) (ranks []wire.Rank, err error) {
-	for _, of := range ranksOf(p) {
+	for _, of := range downRanks(p) {
 		res, err := metaPool{o, p.MetaPool}.do(ctx, journal.HeadName(mds.JournalPrefix(of.Rank)), wire.ObjOp{Kind: wire.ObjGetXattrs})
 		if err != nil && !errors.Is(err, syscall.EIO) { // a reading reports that as a damaged journal
 			return nil, err

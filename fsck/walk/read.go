@@ -86,7 +86,9 @@ func read(ctx context.Context, from source) (m *fsck.Model, lives []life, err er
 		return nil, nil, err
 	}
 	for i, rank := range intact {
-		lives = append(lives, life{rank, r.journals.heads[i].Inc})
+		if !r.p.Runs(rank) {
+			lives = append(lives, life{rank, r.journals.heads[i].Inc})
+		}
 	}
 	m, err = r.sieve.Finish(salvaged)
 	return m, lives, err
@@ -125,7 +127,7 @@ func (r *reading) readPools(ctx context.Context) (err error) {
 		switch kind, n, rank := mds.MetaObject(ob.Name); {
 		case kind == mds.MetaDir || kind == mds.MetaIndex:
 			return names.Add(0, []byte(ob.Name))
-		case kind == mds.MetaJournal && !r.p.Live:
+		case kind == mds.MetaJournal && !r.p.Runs(rank):
 			return r.checkReached(rank, n)
 		}
 		return nil

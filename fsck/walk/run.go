@@ -153,29 +153,20 @@ func both(a, b []fsck.Finding) []fsck.Finding {
 
 // judge is one reading. A journal that cannot be read is a finding. It adds its restarts to count.
 func judge(ctx context.Context, from source, count *int) (m *fsck.Model, found []fsck.Finding, sum fsck.Sum, err error) {
-	p := from.p
-	for try := 0; ; try++ {
-		from.unreadable = map[string]error{}
-		m, _, err = read(ctx, from)
-		var dam *damage
-		switch {
-		case errors.As(err, &dam):
-			obj := wire.ObjectID{Pool: p.MetaPool, Name: journal.HeadName(mds.JournalPrefix(dam.rank))}
-			return nil, []fsck.Finding{fsck.Damage(obj.String(), dam.Error())}, sum, nil
-		case p.Live && try < restarts && (errors.Is(err, ErrMoved) || errors.Is(err, errOvertaken)):
-			*count++
-			if err := pause(ctx, 100*time.Millisecond); err != nil {
-				return nil, nil, sum, err
-			}
-			continue
-		case err != nil:
-			return nil, nil, sum, fmt.Errorf("fsck: %w", err)
-		}
-		for _, name := range slices.Sorted(maps.Keys(from.unreadable)) {
-			found = append(found, fsck.OfObject(fsck.ObjectUnreadable, name, from.unreadable[name].Error()))
-		}
-		return m, append(found, fsck.Detach(m.Check())...), m.Sum(), nil
+	from.unreadable = map[string]error{}
+	m, _, err = readSteadily(ctx, from, count)
+	var dam *damage
+	switch {
+	case errors.As(err, &dam):
+		obj := wire.ObjectID{Pool: from.p.MetaPool, Name: journal.HeadName(mds.JournalPrefix(dam.rank))}
+		return nil, []fsck.Finding{fsck.Damage(obj.String(), dam.Error())}, sum, nil
+	case err != nil:
+		return nil, nil, sum, fmt.Errorf("fsck: %w", err)
 	}
+	for _, name := range slices.Sorted(maps.Keys(from.unreadable)) {
+		found = append(found, fsck.OfObject(fsck.ObjectUnreadable, name, from.unreadable[name].Error()))
+	}
+	return m, append(found, fsck.Detach(m.Check())...), m.Sum(), nil
 }
 
 // RepairOptions of a repair.
@@ -191,15 +182,16 @@ type RepairOptions struct {
 var ErrStopped = errors.New("stopped before a change")
 
 // Repair mends what can be, of ranks that are down: their journals are brought into the objects, the
-// old bytes of each change are made durable in the undo log, then the change is made.
+// old bytes of each change are made durable in the undo log, then the change is made. With p.Down, the
+// other ranks may run; it then leaves the snapshots alone, and may end with ErrRanksRun.
 func Repair(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions) (*Report, error) {
 	l, err := withSnapshots(ctx, o, p)
 	if err != nil {
 		return nil, err
 	}
 	rep, err := repairLive(ctx, l, p, opt)
-	if err != nil {
-		return nil, err
+	if err != nil || len(p.Down) > 0 {
+		return rep, err
 	}
 	found, gaps, err := l.checkSnapshots(ctx, opt.Progress, rep)
 	if err == nil && len(found) > 0 {
@@ -253,7 +245,7 @@ func repairLive(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions
 func plan(ctx context.Context, o Objects, p fsck.Params, prog Progress, free wire.Ino) ([]fsck.Finding, *fsck.Model, []life, error) {
 	p.Unfolded = map[wire.Ino]bool{}
 	for {
-		m, lives, err := read(ctx, source{o: o, p: p, prog: prog})
+		m, lives, err := readSteadily(ctx, source{o: o, p: p, prog: prog}, new(int))
 		if err != nil {
 			return nil, nil, nil, fmt.Errorf("fsck: %w", err)
 		}
@@ -277,8 +269,8 @@ func mend(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions, rep 
 	if m == nil {
 		return nil, errors.New("fsck: a journal has become unreadable during the repair: run it again")
 	}
-	_, free := m.Floor(p.Rank)
-	for _, r := range ranksOf(p) {
+	_, free := m.Floor(downRanks(p)[0].Rank)
+	for _, r := range downRanks(p) {
 		if err := opt.Allowed(); err != nil {
 			return nil, err
 		}
@@ -287,9 +279,15 @@ func mend(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions, rep 
 			return nil, fmt.Errorf("fsck: bring the journal of rank %d into the objects: %w", r.Rank, err)
 		}
 	}
+	if p.Confirmed, err = confirm(ctx, o, p, opt.Progress); err != nil {
+		return nil, err
+	}
 	found, m, lives, err := plan(ctx, o, p, opt.Progress, free)
 	if err != nil {
 		return nil, err
+	}
+	if err := refuseIfAffected(m.Affected()...); err != nil {
+		return nil, fmt.Errorf("fsck: %w", err)
 	}
 	found = merge(rep.Findings, found)
 	if err := amendAll(ctx, o, p, opt, m, lives); err != nil { // first: the undo log names the incarnations
@@ -298,10 +296,11 @@ func mend(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions, rep 
 	if err := write(ctx, o, p, opt, lives, append(m.Changes(), last...), rep); err != nil {
 		return nil, err
 	}
-	_, left, sum, err := judge(ctx, source{o: o, p: p, prog: opt.Progress}, &rep.Restarts)
+	check, err := checkLive(ctx, o, p, "/", opt.Progress)
 	if err != nil {
 		return nil, err
 	}
+	left := check.Findings
 	after := map[string]bool{}
 	for i := range left {
 		after[left[i].Key()] = true
@@ -309,7 +308,7 @@ func mend(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions, rep 
 	for i := range found {
 		found[i].Repaired = !after[found[i].Key()]
 	}
-	rep.Findings, rep.Sum = merge(found, left), sum
+	rep.Findings, rep.Sum, rep.Restarts = merge(found, left), check.Sum, rep.Restarts+check.Restarts
 	return rep, nil
 }
 

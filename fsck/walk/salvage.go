@@ -40,15 +40,19 @@ type gap struct {
 // objects. A journal changes only with the write of its header, so an interrupted salvage starts over.
 func salvage(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions, rep *Report) error {
 	wrecks := map[wire.Rank]*wreck{}
-	m, lives, err := read(ctx, source{o: o, p: p, prog: opt.Progress, wrecks: wrecks})
+	from := source{o: o, p: p, prog: opt.Progress, wrecks: wrecks}
+	m, lives, err := readSteadily(ctx, from, &rep.Restarts)
 	for dam := new(damage); errors.As(err, &dam); {
+		if p.Runs(dam.rank) {
+			return refuseIfAffected(dam.rank)
+		}
 		i := slices.IndexFunc(ranksOf(p), func(r fsck.Other) bool { return r.Rank == dam.rank })
 		w := &wreck{Salvage: fsck.Salvage{Other: ranksOf(p)[i]}}
 		if err := w.scan(ctx, o, p.MetaPool, copyPath(opt, w.Rank)); err != nil {
 			return fmt.Errorf("read the damaged journal of rank %d: %w", w.Rank, err)
 		}
 		wrecks[w.Rank] = w
-		m, lives, err = read(ctx, source{o: o, p: p, prog: opt.Progress, wrecks: wrecks})
+		m, lives, err = readSteadily(ctx, from, &rep.Restarts)
 	}
 	if err != nil {
 		return err
@@ -66,6 +70,9 @@ func salvage(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions, r
 		f := fsck.Damage(headObject(p.MetaPool, rank).String(), w.summary()+"; its readable bytes are in "+copyPath(opt, rank))
 		f.Repaired = true
 		rep.Findings = append(append(rep.Findings, f), lost...)
+	}
+	if err := refuseIfAffected(m.Affected()...); err != nil {
+		return err
 	}
 	var records []func() error
 	for _, c := range m.Changes() {

@@ -320,7 +320,7 @@ func Undo(ctx context.Context, o Objects, p fsck.Params, cluster string, from io
 	if err != nil {
 		return 0, err
 	}
-	if h.Cluster != cluster || h.Rank != p.Rank {
+	if h.Cluster != cluster || !slices.ContainsFunc(ranksOf(p), func(r fsck.Other) bool { return r.Rank == h.Rank }) {
 		return 0, fmt.Errorf("the undo log is of rank %d of cluster %s, this is rank %d of %s", h.Rank, h.Cluster, p.Rank, cluster)
 	}
 	for i := len(lines) - 1; i >= 0; i-- {

@@ -37,8 +37,8 @@ type FsckOptions struct {
 // fsckRank is the rank that holds the root. The other ranks are checked along with it.
 const fsckRank wire.Rank = 0
 
-// Fsck checks the file system's consistency from its objects. Ranks may run during a check, but not
-// during a repair or undo. An undo returns the number of reverted changes and no report.
+// Fsck checks the file system's consistency from its objects. Ranks may run during a check, and beside
+// the repair of damaged ranks, but not during another repair or an undo. An undo returns the number of reverted changes and no report.
 func Fsck(ctx context.Context, e *connect.Env, opt FsckOptions) (rep *walk.Report, undone int, err error) {
 	if id := clientKey(e); id != nil { // refused reads would pass for damage
 		return nil, 0, fmt.Errorf("permission denied: fsck takes a key with the role admin, and %q is a client key", id.Name)
@@ -53,10 +53,13 @@ func Fsck(ctx context.Context, e *connect.Env, opt FsckOptions) (rep *walk.Repor
 	defer s.close()
 	m, peer := s.mon, s.peer
 	p.MemoryBytes = opt.MemoryBytes
+	if opt.Repair && p.Live {
+		p.Down = damagedRanks(m.FSMap())
+	}
 	down := func() error {
 		fs := m.FSMap()
 		for _, r := range slices.Sorted(maps.Keys(fs.Ranks)) {
-			if in := fs.Ranks[r]; held(in.State) {
+			if in := fs.Ranks[r]; held(in.State) && (len(p.Down) == 0 || slices.Contains(p.Down, r)) {
 				return fmt.Errorf("mds.%s holds rank %d (%v): unmount, stop the metadata daemons, then repair", in.Daemon.Name, r, in.State)
 			}
 		}
@@ -79,6 +82,9 @@ func Fsck(ctx context.Context, e *connect.Env, opt FsckOptions) (rep *walk.Repor
 			return nil, 0, err
 		}
 		rep, err = walk.Repair(ctx, s, p, walk.RepairOptions{Cluster: peer.Cluster.String(), UndoPath: opt.UndoPath, Allowed: down, Progress: opt.Progress})
+		if errors.Is(err, walk.ErrRanksRun) {
+			err = fmt.Errorf("%w; stop all metadata daemons, and run the repair again", err)
+		}
 		if err == nil {
 			err = s.markAfterRepair(ctx, p, rep, opt.Progress)
 		}
@@ -135,10 +141,10 @@ func (s *objectStore) close() {
 	s.mon.Close()
 }
 
-// clearDamaged lets daemons take the ranks whose journals were replaced, if nothing is left to repair.
+// clearDamaged lets daemons take the ranks whose journals were replaced, if the repair allows it.
 func clearDamaged(ctx context.Context, m *monc.Client, rep *walk.Report) error {
 	for _, rank := range rep.Salvaged {
-		if rep.Exit() == walk.ExitLeft || m.FSMap().Ranks[rank].State != clustermap.RankDamaged {
+		if !rep.Startable() || m.FSMap().Ranks[rank].State != clustermap.RankDamaged {
 			continue
 		}
 		if _, err := connect.MonCommand(ctx, m, "fs", "repaired", fmt.Sprint(int(rank))); err != nil {
@@ -146,6 +152,11 @@ func clearDamaged(ctx context.Context, m *monc.Client, rep *walk.Report) error {
 		}
 	}
 	return nil
+}
+
+// damagedRanks are those that the monitors give to no daemon.
+func damagedRanks(fs *clustermap.FSMap) []wire.Rank {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(fs.Ranks)), func(r wire.Rank) bool { return fs.Ranks[r].State != clustermap.RankDamaged })
 }
 
 // held reports whether a daemon works on the rank, or may begin to.
