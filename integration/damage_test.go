@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"slices"
@@ -134,14 +135,26 @@ func TestLosingAnyKindOfMetadataObjectDestroysNoData(t *testing.T) {
 
 // repairOnline first gives the rank time to do harm. It may not serve until the repair.
 func (d *damagedTree) repairOnline() {
-	byHand := exec.Command(harness.Binary(d.t), "mds", "--name", "z", "--data", d.t.TempDir(), "--conf", d.c.Conf())
-	byHand.Stderr = d.t.Output()
-	must(d.t, byHand.Start())
+	defer d.runMDS("z")()
 	saysEventually(d.t, d.c, []string{"mds.z at"}, "fs", "status")
 	time.Sleep(2 * time.Second)
 	out, err := d.c.Run("damage", "repair")
 	d.t.Log(out)
-	must(d.t, errors.Join(err, byHand.Process.Signal(syscall.SIGTERM), byHand.Wait()))
+	must(d.t, err)
+}
+
+// runMDS starts a daemon without waiting for its rank, as `dev up` would.
+func (d *damagedTree) runMDS(name string) (stop func()) {
+	byHand := exec.Command(harness.Binary(d.t), "mds", "--name", name, "--data", d.t.TempDir(), "--conf", d.c.Conf())
+	var output strings.Builder
+	byHand.Stderr = io.MultiWriter(d.t.Output(), &output)
+	must(d.t, byHand.Start())
+	return func() {
+		must(d.t, byHand.Process.Signal(syscall.SIGTERM))
+		if err := byHand.Wait(); !strings.Contains(output.String(), "is damaged: ") {
+			must(d.t, err)
+		}
+	}
 }
 
 func (d *damagedTree) repairOffline(finding string) {
@@ -244,4 +257,80 @@ func TestAFailedWriteIsNotReadable(t *testing.T) {
 	if read := bytes.Count(got, []byte("N")); read != n || shown != n {
 		t.Errorf("%d bytes were written, but a read has %d of them, and the mapping %d", n, read, shown)
 	}
+}
+
+// newTwoRankTree has /safe on rank 0 and /far on rank 1, all stored in objects, and no MDS running.
+func newTwoRankTree(t *testing.T) *damagedTree {
+	c := harness.Up(t, harness.Open(), harness.Args("--ranks", "2", "--session-validity", "3s"))
+	m := c.Mount()
+	sh(t, m, `mkdir safe far; seq 20000 >safe/f; seq 20000 >far/f; setfattr -n ceph.dir.pin -v 1 far`)
+	var dir unix.Stat_t
+	must(t, unix.Stat(m+"/far", &dir))
+	c.Unmount(m)
+	m = c.Mount()
+	sh(t, m, "getfattr -n ceph.dir.rbytes .") // or rank 1 may journal the sums of /far while it stops
+	c.Unmount(m)
+	for _, name := range []string{"mds.a", "mds.b"} {
+		must(t, syscall.Kill(c.Proc(name).PID, syscall.SIGTERM))
+	}
+	saysEventually(t, c, []string{"rank 0   failed", "rank 1   failed"}, "fs", "status")
+	return &damagedTree{t, c, wire.Ino(dir.Ino)}
+}
+
+// whileRank0Serves runs a repair beside a program that works in /safe, and checks the result.
+func (d *damagedTree) whileRank0Serves(repair func(mount string)) {
+	t, c := d.t, d.c
+	for _, name := range []string{"x", "y", "z"} { // one ends if it finds its rank damaged
+		defer d.runMDS(name)()
+	}
+	saysEventually(t, c, []string{"rank 0   active"}, "fs", "status")
+	m, holder := c.Mount(), func() string { return strings.SplitN(c.Must("fs", "status"), "\n", 2)[0] }
+	defer c.Unmount(m)
+	stop, done, before := make(chan struct{}), make(chan error), holder()
+	go func() {
+		for i := 0; ; i++ {
+			name := fmt.Sprint(m, "/safe/", i)
+			err := errors.Join(os.WriteFile(name, make([]byte, 100<<10), 0o644), os.Rename(name, m+"/safe/last"))
+			select {
+			case <-stop:
+			case <-time.After(10 * time.Millisecond):
+				if err == nil {
+					continue
+				}
+			}
+			done <- err
+			return
+		}
+	}()
+	within(t, 60, "work on rank 0", func() bool { return unix.Access(m+"/safe/last", unix.F_OK) == nil })
+	repair(m)
+	close(stop)
+	must(t, <-done)
+	sh(t, m, "for f in safe/f far/f; do seq 20000 | cmp - $f; done; echo new >far/new; chmod 755 far; sync far/new far")
+	if now := holder(); now != before {
+		t.Errorf("rank 0 has gone from %s to %s", before, now)
+	}
+	c.Must("fsck")
+}
+
+func TestADamagedJournalStopsOnlyItsRank(t *testing.T) {
+	d := newTwoRankTree(t)
+	d.lose("journal.1.head")
+	d.whileRank0Serves(func(string) {
+		saysEventually(t, d.c, []string{"rank 1 is damaged"}, "health")
+		out, err := d.c.Run("fsck", "--repair", "--undo-log", t.TempDir()+"/undo")
+		if exitCode(err) != walk.ExitRepaired || !strings.Contains(out, "JOURNAL_DAMAGED") {
+			t.Errorf("%v:\n%s", err, out)
+		}
+	})
+}
+
+func TestALostSubtreeRootIsRepairedWhileTheRestServes(t *testing.T) {
+	d := newTwoRankTree(t)
+	d.lose(mds.DirObjectName(wire.LinksDir(1, mds.ShardOf(d.dir))))
+	d.whileRank0Serves(func(m string) {
+		shellIn(t, m, "Input/output error", "cat far/f >/dev/null")
+		saysEventually(t, d.c, []string{"METADATA_DAMAGED"}, "health")
+		says(t, d.c, []string{"rebuilt 1 directories"}, "damage", "repair")
+	})
 }

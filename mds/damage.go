@@ -2,7 +2,10 @@ package mds
 
 import (
 	"path"
+	"slices"
 
+	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/damage"
 	"github.com/capstan-fs/capstan/wire"
@@ -38,16 +41,34 @@ func (r *Rank) rejournal(d *cache.Dir, dentries []*cache.Dentry) {
 	r.updates.Submit(e)
 }
 
-// preserve handles the event Damaged. The cache may have the last copy of those entries. In the
-// journal they survive, and the tool sees their files.
+// preservation is the work on the event Damaged. The cache may have the last copy of the entries of
+// those directories. In the journal they survive, and the tool sees their files.
+type preservation struct {
+	dirs  []wire.Ino  // not journaled yet; a frozen one waits for the end of its migration
+	until journal.Pos // the end of the entries for the others
+}
+
+// preserve handles the event. The tool restarts a rank that is still recovering.
 func (r *Rank) preserve(dirs []wire.Ino) {
-	for _, ino := range dirs {
-		in := r.cache.Inode(ino)
-		if r.env.Active() && in != nil && !in.IsStub() && in.Dir() != nil && !r.subtrees.Frozen(in.Dir()) {
-			r.cache.JournalCached(in.Dir())
-		}
+	if r.env.State >= clustermap.RankActive {
+		r.preserving.dirs = slices.Compact(slices.Sorted(slices.Values(append(r.preserving.dirs, dirs...))))
 	}
-	r.preservedAt = r.log.End()
+}
+
+func (r *Rank) runPreservation() {
+	p := &r.preserving
+	p.dirs = slices.DeleteFunc(p.dirs, func(ino wire.Ino) bool {
+		in := r.cache.Inode(ino)
+		if in == nil || in.IsStub() || in.Dir() == nil {
+			return true
+		}
+		if r.subtrees.Frozen(in.Dir()) {
+			return false
+		}
+		r.cache.JournalCached(in.Dir())
+		p.until = r.log.End()
+		return true
+	})
 }
 
 // repaired handles the event Repaired.
@@ -82,7 +103,7 @@ type Failure struct {
 func (r *Rank) Damage() Damage {
 	records := r.env.Damage.Records()
 	d := Damage{Count: len(records), Failures: []Failure{}, Recounting: r.ops.Recounting()}
-	d.Preserving = r.log.Durable() < r.preservedAt
+	d.Preserving = len(r.preserving.dirs) > 0 || r.log.Durable() < r.preserving.until
 	for _, record := range records[:min(len(records), maxShownFailures)] {
 		f := Failure{Ino: record.Ino, Error: record.Err.Error()}
 		if in := r.cache.Inode(record.Ino); in != nil && !in.IsStub() && !in.IsSystem() && !in.IsStray() {

@@ -2,7 +2,6 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/clustermap"
-	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/locker"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/crossrank"
@@ -54,7 +53,7 @@ type Rank struct {
 	inos        inonum.Table
 	index       *inonum.Index
 	damageRound timer.Timer
-	preservedAt journal.Pos // see preserve
+	preserving  preservation
 
 	// metadata
 	cache   *cache.Cache

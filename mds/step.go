@@ -119,6 +119,7 @@ func (r *Rank) onMaps(osds *clustermap.OSDMap, fs *clustermap.FSMap) {
 // what changes the namespace, then its statistics, then the journal and the cache.
 func (r *Rank) background() {
 	r.runDamage()
+	r.runPreservation()
 	r.delegate.Run()
 	r.requests.ReleaseThrottled()
 	r.quotas.Run()

@@ -25,13 +25,19 @@ type inventory struct {
 	records map[place]*mds.DentryRecord // the newest ones
 	hurt    map[wire.Ino]*hurtDir
 	headers map[wire.Ino]mds.HeaderRecord // that the journals have
-	exports map[wire.Ino]place            // the names of subtree roots, which other ranks have
+	exports map[wire.Ino]export           // the names of subtree roots, which other ranks have
 
 	dirs       []wire.Ino // that have an object, in order
 	indexes    []uint64   // the sound objects of the index, in order
 	mu         sync.Mutex
 	objectless map[wire.Ino]place
 	incomplete []wire.Ino // see incompleteXattr
+}
+
+// export is the name of a subtree root, and the rank that has this name.
+type export struct {
+	place
+	by wire.Rank
 }
 
 // hurtDir is a dirfrag that a rank cannot read whole.
@@ -53,7 +59,7 @@ func (l *live) takeInventory(ctx context.Context, prog Progress, keep selector) 
 	}
 	for try := 0; ; try++ {
 		inv := &inventory{namespace: newNamespace(l.Objects, l.p), records: map[place]*mds.DentryRecord{},
-			hurt: map[wire.Ino]*hurtDir{}, headers: map[wire.Ino]mds.HeaderRecord{}, exports: map[wire.Ino]place{},
+			hurt: map[wire.Ino]*hurtDir{}, headers: map[wire.Ino]mds.HeaderRecord{}, exports: map[wire.Ino]export{},
 			objectless: map[wire.Ino]place{}}
 		err := inv.read(ctx, l, prog, keep)
 		if journal, damaged := errors.AsType[*damage](err); damaged {
@@ -86,6 +92,7 @@ func (inv *inventory) read(ctx context.Context, l *live, prog Progress, keep sel
 	var failure error // not one of the journal
 	err = journals.drain(ctx, prog, func(rank wire.Rank, e *mds.EntryRecord) error {
 		failure = cmp.Or(failure, inv.takeRecords(ctx, e, keep))
+		inv.takeExports(rank, e)
 		return inv.takeEntry(rank, e)
 	})
 	inv.indexJournaled()
@@ -209,16 +216,22 @@ func (inv *inventory) takeRecords(ctx context.Context, e *mds.EntryRecord, keep 
 			inv.headers[x.Dir] = h
 		}
 	}
+	return nil
+}
+
+// takeExports follows the subtree table of a rank.
+func (inv *inventory) takeExports(rank wire.Rank, e *mds.EntryRecord) {
 	moves := e.Moves
 	if e.Tables != nil {
 		moves = slices.Concat(e.Tables.Moves, moves)
 	}
 	for _, m := range moves {
 		if m.State == mds.MoveExported && m.Named {
-			inv.exports[m.Ino] = place{m.Parent, m.Name}
+			inv.exports[m.Ino] = export{place{m.Parent, m.Name}, rank}
+		} else if inv.exports[m.Ino].by == rank {
+			delete(inv.exports, m.Ino)
 		}
 	}
-	return nil
 }
 
 // settleDamage drops the damage that the journals make good, and adds the dirfrags without an object.
@@ -242,7 +255,9 @@ func (inv *inventory) settleDamage(ranks []wire.Rank) {
 		}
 	}
 	for dir, at := range inv.objectless {
-		if d, journaled := inv.journaled[at]; (!journaled || d.kind == mds.DentryHome && d.ino == dir) && lacksEntries(dir) {
+		d, journaled := inv.journaled[at]
+		madeUp := dir.IsLinksDir() && !journaled // a rank goes on with an empty header for it
+		if madeUp || (!journaled || d.kind == mds.DentryHome && d.ino == dir) && lacksEntries(dir) {
 			inv.hurtDir(dir).missing = true
 		}
 	}

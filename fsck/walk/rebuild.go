@@ -190,13 +190,9 @@ func (r *rebuilder) add(at place, rec *mds.DentryRecord) {
 func (r *rebuilder) makeRecords(context.Context) error {
 	for _, ino := range slices.Sorted(maps.Keys(r.indexed)) {
 		at, in := r.indexed[ino], r.inodeFor(ino)
-		if at.dir.IsLinksDir() && !r.restoreLinks(in) {
-			if in.Mode&syscall.S_IFMT == syscall.S_IFDIR {
-				r.left[at.dir] = fmt.Sprintf("it held the root of the subtree %v", ino)
-			}
-			continue
+		if !at.dir.IsLinksDir() || r.restoreSubtreeRoot(in) || r.restoreLinks(in) {
+			r.add(at, homeEntry(in))
 		}
-		r.add(at, homeEntry(in))
 	}
 	for _, rank := range rankNumbers(r.p) {
 		names, inos := mds.SystemDirs(rank)
@@ -211,8 +207,8 @@ func (r *rebuilder) makeRecords(context.Context) error {
 			r.restoreNames(rec.Inode, at.dir.SystemRank())
 		}
 	}
-	for ino, at := range r.inv.exports {
-		if at = r.route(at); r.lost(at) && r.inv.records[at] == nil && r.made[at.dir][at.name] == nil {
+	for ino, named := range r.inv.exports {
+		if at := r.route(named.place); r.lost(at) && r.inv.records[at] == nil && r.made[at.dir][at.name] == nil {
 			r.add(at, &mds.DentryRecord{Kind: mds.DentryRemote, Ino: ino, Type: syscall.S_IFDIR, Nest: &mds.NestRecord{}})
 		}
 	}
@@ -251,6 +247,23 @@ func (r *rebuilder) systemDir(ino wire.Ino) *mds.InodeRecord {
 		in.Mode = syscall.S_IFDIR | 0o755
 	}
 	return in
+}
+
+// restoreSubtreeRoot gives a directory whose name is with another rank its back-pointer, and the sums
+// that the name counts. It reports false if there is no such name.
+func (r *rebuilder) restoreSubtreeRoot(in *mds.InodeRecord) bool {
+	named, exported := r.inv.exports[in.Ino]
+	if !exported {
+		return false
+	}
+	if in.Mode&syscall.S_IFMT != syscall.S_IFDIR { // it has no object yet
+		in.Mode, in.Target, in.Size = syscall.S_IFDIR, "", 0
+	}
+	in.Backs = []mds.BackPointer{{Dir: r.wholeOf(named.dir), Name: named.name}}
+	if rec := r.inv.records[r.route(named.place)]; rec != nil && rec.Ino == in.Ino {
+		in.Nest = rec.Nest
+	}
+	return true
 }
 
 // restoreLinks gives a hard-linked file the back-pointers of its names, the charged one first. It reports

@@ -64,7 +64,7 @@ func (d *Dir) needsObject() bool {
 	switch {
 	case d.in.stub || d.in.IsStray() || d.repaired:
 		return false
-	case d.lacksSystemDirs():
+	case d.lacksSystemDirs() || d.objectLost:
 		return true
 	case !d.hasHeader:
 		return !d.in.IsSystem()
@@ -91,6 +91,8 @@ func (c *Cache) read(d *Dir, ops []wire.ObjOp, done func([]wire.ObjResult, error
 		case e == objio.NotFound && needed && !d.in.IsStray():
 			done(nil, errNoObject)
 		case e == objio.NotFound:
+			// A rank starts with an empty header for such a directory, and fails on its entries alone.
+			d.objectLost = d.objectLost || !d.hasHeader && d.in.Ino().IsLinksDir()
 			done(nil, nil)
 		case e != 0 || len(res) != len(ops):
 			done(nil, fmt.Errorf("errno %d", e))
@@ -122,15 +124,10 @@ func (c *Cache) flushFailed(d *Dir, written []dentryVersion, errno uint32) {
 	})
 }
 
-// journalAgain reports whether it has journaled all changes of d. It cannot if a record would hold only
-// the latest edits of a large list.
+// journalAgain reports whether it has journaled all changes of d.
 func (c *Cache) journalAgain(d *Dir) bool {
 	dirty := slices.DeleteFunc(slices.Clone(d.changed), func(dn *Dentry) bool { return dn.dir != d || dn.dropped || !dn.dirty })
-	return !slices.ContainsFunc(dirty, journalsPartly) && c.journalDentries(d, dirty)
-}
-
-func journalsPartly(dn *Dentry) bool {
-	return dn.kind == record.Primary && (dn.in == nil || dn.in.Rec.HasLargeLists())
+	return !slices.ContainsFunc(dirty, (*Dentry).isBare) && c.journalDentries(d, dirty)
 }
 
 // JournalCached journals the cached entries of d, whose object is damaged. The next flush stores them
@@ -138,7 +135,7 @@ func journalsPartly(dn *Dentry) bool {
 func (c *Cache) JournalCached(d *Dir) {
 	var cached []*Dentry
 	for dn := range d.Ascend {
-		if !journalsPartly(dn) {
+		if !dn.isBare() {
 			dn.indexed = false
 			cached = append(cached, dn)
 		}
@@ -148,9 +145,15 @@ func (c *Cache) JournalCached(d *Dir) {
 	}
 }
 
+// journalDentries writes whole records, because edits of a large list would need the object's copy.
 func (c *Cache) journalDentries(d *Dir, dentries []*Dentry) (done bool) {
 	if c.Rejournal == nil || !c.log.Writable() {
 		return false
+	}
+	for _, dn := range dentries {
+		if dn.embedsInode() {
+			dn.in.Rec.JournalWhole()
+		}
 	}
 	c.Rejournal(d, nil)
 	for piece := range slices.Chunk(dentries, MaxFlushPiece) {

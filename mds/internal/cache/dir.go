@@ -50,6 +50,7 @@ type Dir struct {
 	last             journal.Pos // end of the latest entry that changed it
 	flushing, unborn bool        // unborn: it has no object yet
 	repaired         bool        // see Repaired
+	objectLost       bool        // of a links directory
 	headerStored     bool        // its object is known to have a header
 	again            journal.Pos // since + 1 of the changes made during a flush; 0: none
 

@@ -29,7 +29,8 @@ type dirWrite struct {
 	header   []byte    // as of the beginning; nil once it is sent
 	rest     []*Dentry // not sent yet; only their names count
 	written  []dentryVersion
-	inFlight int // pieces
+	purged   []inonum.Entry // sent with the last piece
+	inFlight int            // pieces
 	errno    uint32
 }
 
@@ -45,7 +46,8 @@ func (w *dirWrite) sendPiece() {
 	switch {
 	case len(w.rest) == 0:
 		ops, w.header = record.StoreHeader(ops, w.header), nil
-		entries = append(entries, c.takePurged(d)...)
+		w.purged = c.takePurged(d)
+		entries = append(entries, w.purged...)
 	case !d.headerStored: // an object without a header is damaged, so it gets one that claims no change
 		first := d.Header
 		first.Version = 0
@@ -109,9 +111,20 @@ func (w *dirWrite) pieceDone() {
 		w.sendPiece()
 	}
 	if w.inFlight == 0 {
+		w.keepPurged()
 		w.cache.flushed(w.dir, w.written, w.errno)
 	} else {
 		w.cache.log.Expire() // other dirfrags may be waiting to begin
+	}
+}
+
+// keepPurged leaves the index changes of a failed flush to the next one.
+func (w *dirWrite) keepPurged() {
+	if w.errno == 0 {
+		return
+	}
+	for _, e := range w.purged {
+		w.dir.NotePurged(e.Ino, e.Location != nil)
 	}
 }
 

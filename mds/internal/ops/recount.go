@@ -35,7 +35,12 @@ func (s *Server) Recounting() (n int) {
 
 type recount struct{ *Server }
 
-func (recount) Plan(q *request.Request) (e errno.Code) {
+func (s recount) Plan(q *request.Request) (e errno.Code) {
+	if in := s.Cache.Inode(q.Ino); in != nil && in.IsSystem() { // it has no statistics, and the read counts its entries
+		q.In = q.PinInode(in)
+		_, e = q.Fetch(in)
+		return e
+	}
 	if q.In, e = q.Dir(q.Ino); e != errno.OK {
 		return e
 	}
@@ -74,7 +79,7 @@ func loadEntries(q *request.Request, d *cache.Dir) errno.Code {
 }
 
 func (s recount) Apply(q *request.Request) errno.Code {
-	for d := q.In.Dir(); d != nil; d = d.FragOf() {
+	for d := q.In.Dir(); d != nil && !q.In.IsSystem(); d = d.FragOf() {
 		s.Stats.Recount(d)
 	}
 	e := s.Updates.Begin()

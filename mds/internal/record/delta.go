@@ -55,10 +55,11 @@ func (v *Inode) large() *largeLists {
 	return v.extra.lists
 }
 
-// JournalWhole makes the next entry carry the whole record: the inode came from another rank.
+// JournalWhole makes the next entry carry the whole record: the inode came from another rank, or its
+// directory object is damaged.
 func (v *Inode) JournalWhole() {
 	if l := v.large(); l != nil {
-		l.backsStored = false
+		l.backsStored, l.xattrsIn = false, ID{}
 	}
 }
 
@@ -93,9 +94,6 @@ func (v *Inode) TakeDelta(previous, next ID, linked bool) *Delta {
 	}
 	return d
 }
-
-// HasLargeLists reports whether a journal entry may hold only edits of the inode's lists.
-func (v *Inode) HasLargeLists() bool { return v.spilledBacks() > 0 || v.hasLargeXattrs() }
 
 // diffXattrs lists the edits that turn one sorted list into another.
 func diffXattrs(from, to []wire.KV) (edits []xattrEdit) {

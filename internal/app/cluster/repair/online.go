@@ -51,7 +51,7 @@ func unavailable(m *clustermap.OSDMap) (pgs []string) {
 
 func explainJournal(err error) error {
 	if errors.Is(err, walk.ErrJournalDamaged) {
-		return fmt.Errorf("%w; stop the metadata daemons and run `capstan fsck --repair`", err)
+		return fmt.Errorf("%w; stop the metadata daemons unless its rank is marked damaged, and run `capstan fsck --repair`", err)
 	}
 	return err
 }
@@ -204,7 +204,7 @@ func (s *objectStore) recount(ctx context.Context, dirs []wire.Ino) error {
 
 // preserve has the ranks journal what they cache of damaged directories. Otherwise a rank could go on
 // serving a file that the repair does not know, and has not marked. For the same reason it restarts
-// the standbys, which may have entries that the journal no longer has.
+// the standbys and the recovering ranks, which may have entries that the journal no longer has.
 func (s *objectStore) preserve(ctx context.Context, dirs []wire.Ino) error {
 	fs := s.mon.FSMap()
 	if !slices.ContainsFunc(slices.Collect(maps.Values(fs.Ranks)), func(r clustermap.RankInfo) bool { return held(r.State) }) {
@@ -215,9 +215,15 @@ func (s *objectStore) preserve(ctx context.Context, dirs []wire.Ino) error {
 	if err := s.runOnRanks(limited, "damaged", dirs); err != nil {
 		return fmt.Errorf("the ranks have not saved what they cache of the damaged directories; try again, or stop them: %w", err)
 	}
-	for standby := range fs.Standbys {
-		if _, err := connect.MonCommand(ctx, s.mon, "blocklist", "add", standby.String(), "may cache damaged directories"); err != nil {
-			return fmt.Errorf("restart a standby: %w", err)
+	idle := slices.Collect(maps.Keys(fs.Standbys))
+	for _, in := range fs.Ranks {
+		if held(in.State) && in.State < clustermap.RankActive {
+			idle = append(idle, in.Daemon.Instance)
+		}
+	}
+	for _, daemon := range idle {
+		if _, err := connect.MonCommand(ctx, s.mon, "blocklist", "add", daemon.String(), "may cache damaged directories"); err != nil {
+			return fmt.Errorf("restart a metadata daemon: %w", err)
 		}
 	}
 	return nil

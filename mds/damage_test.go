@@ -1,0 +1,51 @@
+package mds
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// The journal has only edits of a large list of xattrs, and the object with the rest is lost.
+func TestADamagedDirectoryKeepsACachedFileWithLargeXattrs(t *testing.T) {
+	w := newWorld(t, 1)
+	c := w.client()
+	dir := c.mkdir(root, "d")
+	file, value := c.create(dir, "f"), bytes.Repeat([]byte("v"), 3000)
+	c.must(&wire.Request{Op: wire.OpSetxattr, Ino: file, Xname: "user.large", Xval: value})
+	for range 40 { // until the journal is trimmed
+		c.must(&wire.Request{Op: wire.OpSetxattr, Ino: root, Xname: "user.filler", Xval: value[:1000]})
+		w.quiet()
+	}
+	if w.r.cache.Inode(dir).Dir().Dirty() {
+		t.Fatal("the directory is not flushed")
+	}
+	delete(w.store, wire.ObjectID{Pool: 1, Name: DirObjectName(dir)})
+	w.step(Event{Kind: Damaged, Dirs: []wire.Ino{dir}})
+	w.until("the entries are durable", func() bool { return !w.r.Damage().Preserving })
+	w.crash()
+	w.restart()
+	if got := c.lookup(dir, "f"); got != file {
+		t.Fatalf("f is %v, want %v", got, file)
+	}
+	if xattrs := w.r.cache.Inode(file).Rec.Xattrs; len(xattrs) != 1 || !bytes.Equal(xattrs[0].Val, value) {
+		t.Errorf("f has %d xattrs, or another value", len(xattrs))
+	}
+}
+
+func TestAFrozenDirectoryIsPreservedAfterItsMigration(t *testing.T) {
+	rk := newRanks(t, 1, 2)
+	u, w := rk.user(), rk.w[0]
+	dir := u.mkdir(root, "d")
+	u.create(dir, "f")
+	rk.lose = func(wire.Message) bool { return true }
+	u.c[0].ask(&wire.Request{Op: wire.OpSetxattr, Ino: dir, Xname: pinXattr, Xval: []byte("1")})
+	w.until("the freeze", func() bool { return w.r.subtrees.Frozen(w.r.cache.Inode(dir).Dir()) })
+	w.step(Event{Kind: Damaged, Dirs: []wire.Ino{dir}})
+	if w.quiet(); !w.r.Damage().Preserving {
+		t.Fatal("the rank reports that it has saved a frozen directory")
+	}
+	rk.lose = nil
+	w.until("the end of the freeze", func() bool { return !w.r.Damage().Preserving })
+}
