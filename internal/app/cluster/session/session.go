@@ -3,6 +3,7 @@ package session
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"sync/atomic"
@@ -27,15 +28,13 @@ func Dial(ctx context.Context, e *connect.Env, config func(*monc.Client) client.
 	if err != nil {
 		return nil, nil, err
 	}
-	// Do not wait for a damaged rank: it stays down until an operator repairs it.
+	// The first session is with rank 0. If that is damaged, it stays down until an operator repairs it.
 	open, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	var opened atomic.Bool
 	mons.OnMaps(func(_ *clustermap.OSDMap, f *clustermap.FSMap) {
-		for r, in := range f.Ranks {
-			if in.State == clustermap.RankDamaged && !opened.Load() {
-				giveUp(fmt.Errorf("rank %d is damaged", r))
-			}
+		if f.Ranks[0].State == clustermap.RankDamaged && !opened.Load() {
+			giveUp(errors.New("rank 0 is damaged"))
 		}
 	})
 	cl, err := client.New(open, config(mons))
