@@ -27,7 +27,8 @@ func fsckCmd() *cobra.Command {
 	var opt repair.FsckOptions
 	cmd := &cobra.Command{Use: "fsck [PATH]", Short: "Check and repair file system consistency", Args: cobra.MaximumNArgs(1),
 		Long: `Checks all metadata and the names of all data objects. Checking is safe on a running
-cluster. A repair needs all MDS daemons stopped and writes an undo log.
+cluster. A repair writes an undo log. It needs all MDS daemons stopped, unless it is for a
+rank that is marked damaged.
 
 PATH names a directory from the file system's root, such as /home/ann. Only that subtree
 is then read, and the output says what was left out. Temporary files go to $TMPDIR.
@@ -48,7 +49,7 @@ Exit status: 0 clean, 1 repaired, 4 errors remain, 8 the check failed.`,
 			return err
 		}}
 	f.add(cmd)
-	cmd.Flags().BoolVar(&opt.Repair, "repair", false, "repair the findings; stop all MDS daemons first")
+	cmd.Flags().BoolVar(&opt.Repair, "repair", false, "repair the findings; stop all MDS daemons first, unless a rank is damaged")
 	cmd.Flags().StringVar(&opt.UndoPath, "undo-log", "", "new `file` for the undo log (default capstan-fsck-DATE.undo)")
 	cmd.Flags().StringVar(&opt.Undo, "undo", "", "revert a repair from its undo `file`")
 	cmd.Flags().StringVar(&memory, "memory", "", "use at most this `size` of memory (default half of the host's)")

@@ -6,7 +6,8 @@ import (
 )
 
 // The seeds are fixed, because about one in a hundred ends in a state that damage may leave, but that
-// the checkers reject: a replayed request that got EIO, or an entry that a failed write has left behind.
+// the checkers reject: a replayed request that got EIO, or old entries in the object of a removed directory
+// whose purge has failed.
 func TestNoErrorOfAnObjectStopsARank(t *testing.T) {
 	from, seeds, errors := number(t, "CAPSTAN_DAMAGE_FROM", 1), number(t, "CAPSTAN_DAMAGE_SEEDS", 60), 0
 	for seed := from; seed < from+seeds; seed++ {
