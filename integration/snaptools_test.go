@@ -239,6 +239,9 @@ func TestReleasedVersionsCannotDamageSnapshots(t *testing.T) {
 	must(t, err)
 	expectErrno(t, "a snapshot beside an old writer", os.Mkdir(m+"/t/.snap/s", 0o755), unix.EBUSY)
 	sh(t, filepath.Dir(m), `grep -rh --include '*.log' --exclude-dir 'mnt*' snapshot . "$2" | grep -F "$1"`, writer, c.Dir)
+	sh(t, m, "seq 5000 | cmp t/f") // which takes the writer's caps
+	_, err = f.WriteAt([]byte("1"), 0)
+	must(t, errors.Join(err, f.Sync(), writeSynced(writer+"/t/new", []byte("the refusal has left no trace"))))
 	c.Must("mount", "--takeover", writer)
 	takeSnapshot(t, m+"/t", "s")
 	shellIn(t, old, "Read-only file system", "echo x >>t/f")

@@ -32,7 +32,7 @@ type Leader struct {
 
 // Outcome is what became of one snapshot of a cut.
 type Outcome struct {
-	Row    wire.Snapshot // live, or deleted for the following reason
+	Row    wire.Snapshot // live, or deleted or being trimmed for the following reason
 	Errno  errno.Code    // EAGAIN: another attempt may succeed
 	Reason string
 }
@@ -144,6 +144,7 @@ type attempt struct {
 	request  wire.SnapRound
 	outcomes []Outcome
 	roots    []wire.KV
+	refused  bool // an older mount writes to one of the trees
 	done     func([]Outcome)
 }
 
@@ -192,6 +193,7 @@ func (a *attempt) readReports() {
 		for _, r := range reports[o.Row.Root] {
 			if r.Refusal != "" {
 				o.Errno, o.Reason = errno.EBUSY, r.Refusal
+				a.refused, a.failure = true, "another snapshot of the same cut was refused"
 			} else if len(r.Dentry) > 0 {
 				o.Row.Path, o.Row.Bytes, o.Row.Files = r.Path, r.Bytes, r.Files
 				a.roots = append(a.roots, wire.KV{Key: snaptable.RootKey(o.Row.ID), Val: r.Dentry})
@@ -230,6 +232,8 @@ func (a *attempt) settle() {
 	}))
 }
 
+// publish ends the attempt. After a refusal no change may name its ids, or the older mount could not
+// write any more. So the ranks thaw only when they know that these ids keep nothing.
 func (a *attempt) publish() {
 	c := snaptable.Change{Roots: a.roots}
 	for i := range a.outcomes {
@@ -237,12 +241,19 @@ func (a *attempt) publish() {
 		if o.Errno == errno.OK && a.failure != "" {
 			o.Errno, o.Reason = errno.EAGAIN, a.failure
 		}
-		if o.Row.State = wire.SnapLive; o.Errno != errno.OK {
+		switch {
+		case o.Errno == errno.OK:
+			o.Row.State = wire.SnapLive
+		case a.refused:
+			o.Row.State = wire.SnapTrimming
+		default:
 			o.Row.State = wire.SnapDeleted
 		}
 		c.Rows = append(c.Rows, o.Row)
 	}
 	a.wait, a.moved = nil, true
-	a.Own.thaw()
+	if !a.refused {
+		a.Own.thaw()
+	}
 	a.Commit(c, func() { a.done(a.outcomes) })
 }

@@ -81,6 +81,9 @@ func (p *Participant) OnRound(m *wire.SnapRound) {
 	}
 	p.round, p.answer, p.task, p.awaited = m, nil, nil, nil
 	table := p.Cover.Table
+	if m.Phase == wire.SnapSync { // the outcome of a cut decides what changes name after its thaw
+		p.applyRows(m)
+	}
 	if m.Phase != wire.SnapSettle {
 		p.thaw()
 	}
@@ -89,9 +92,7 @@ func (p *Participant) OnRound(m *wire.SnapRound) {
 		table.Withheld = m.Cut
 		p.Env.Timers.Set(&p.deadline, p.Env.Now+prepareNs)
 	}
-	if m.Version == table.Version+1 && len(m.Rows) > 0 { // a new rank 0 does not know the last change
-		table.Apply(m.Rows)
-	}
+	p.applyRows(m)
 	if m.Version <= table.Version {
 		p.begin(m)
 		return
@@ -101,6 +102,12 @@ func (p *Participant) OnRound(m *wire.SnapRound) {
 			p.begin(m)
 		}
 	})
+}
+
+func (p *Participant) applyRows(m *wire.SnapRound) {
+	if table := p.Cover.Table; m.Version == table.Version+1 && len(m.Rows) > 0 { // a new rank 0 does not know the last change
+		table.Apply(m.Rows)
+	}
 }
 
 func (p *Participant) begin(m *wire.SnapRound) {
