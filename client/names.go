@@ -146,6 +146,9 @@ func (c *Client) Rename(k *Caller, dir wire.Ino, name string, ndir wire.Ino, nna
 	if len(nname) > wire.MaxName {
 		return syscall.ENAMETOOLONG
 	}
+	if err := checkHidingSnapshots(c, k, ndir, nname); err != nil {
+		return err
+	}
 	c.bugs.beforeRename(k, ndir, nname, flags)
 	return c.remove(k, &wire.Request{Op: wire.OpRename, Ino: dir, Name: name, NewDir: ndir, NewName: nname, RenameFlags: flags})
 }

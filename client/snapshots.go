@@ -65,6 +65,17 @@ func lookupSnapDir(c *Client, k *Caller, dir wire.Ino) (Entry, error) {
 	return viewed(c, k, dir, c.snaps.SnapDir)
 }
 
+// checkHidingSnapshots leaves the name .snap to the directory's owner. Others who may write there could
+// hide its snapshots behind a directory with forged ones.
+func checkHidingSnapshots(c *Client, k *Caller, dir wire.Ino, name string) error {
+	if name != wire.SnapDirName || InSnapshot(dir) {
+		return nil
+	}
+	o := c.env.Begin(k)
+	defer o.End()
+	return c.snaps.CheckOwner(o, dir)
+}
+
 // restoreSnapshots adds the predecessor's open files in snapshots.
 func restoreSnapshots(c *Client, state *mountstate.State, files map[uint64]*File) {
 	const nodeBits = snapio.SnapshotBit<<1 - 1

@@ -248,6 +248,9 @@ func (fs *fileSystem) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.Op
 		return st
 	}
 	k := fs.caller(&in.InHeader)
+	if err := fs.checkOldProgram(&k, in); err != nil {
+		return status(err)
+	}
 	f, err := fs.c.Open(&k, fs.ino(in.NodeId), in.Flags, in.Mode&fuse.OPEN_KILL_SUIDGID != 0)
 	if err != nil {
 		return status(err)

@@ -14,7 +14,7 @@ import (
 )
 
 // mountFlags are the flags of the mount that the kernel leaves to the file system.
-type mountFlags struct{ readOnly, noatime, nodiratime, strictatime bool }
+type mountFlags struct{ readOnly, noatime, nodiratime, strictatime, suid bool }
 
 // mountState follows them through remounts, of which FUSE tells nothing.
 type mountState struct {
@@ -55,7 +55,7 @@ func resolve(dir string) string {
 // watch begins with the flags given to mount(2).
 func (m *mountState) watch(at mountpoint, flags uintptr, log zerolog.Logger) {
 	m.flags = mountFlags{readOnly: flags&unix.MS_RDONLY != 0, noatime: flags&unix.MS_NOATIME != 0,
-		nodiratime: flags&unix.MS_NODIRATIME != 0, strictatime: flags&unix.MS_STRICTATIME != 0}
+		nodiratime: flags&unix.MS_NODIRATIME != 0, strictatime: flags&unix.MS_STRICTATIME != 0, suid: flags&unix.MS_NOSUID == 0}
 	fd, err := unix.Open("/proc/self/mountinfo", unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		log.Warn().Err(err).Msg("cannot watch the mount table: a remount will not change how access times are kept")
@@ -102,7 +102,8 @@ func (m *mountState) reread() mountFlags {
 	}
 	words := strings.Split(info.Options+","+info.VFSOptions, ",")
 	has := func(word string) bool { return slices.Contains(words, word) }
-	m.flags = mountFlags{readOnly: has("ro"), noatime: has("noatime"), nodiratime: has("nodiratime"), strictatime: !has("relatime")}
+	m.flags = mountFlags{readOnly: has("ro"), noatime: has("noatime"), nodiratime: has("nodiratime"), strictatime: !has("relatime"),
+		suid: !has("nosuid")}
 	return m.flags
 }
 

@@ -36,14 +36,15 @@ func (s squashing) accessXattr(h *fuse.InHeader, name string, rights uint32) fus
 	switch {
 	case strings.HasPrefix(name, "trusted.") && rights == unix.R_OK:
 		return fuse.ENODATA
-	case strings.HasPrefix(name, "user."), strings.HasPrefix(name, "security.") && rights == unix.W_OK:
+	case name == "ceph.client_id" || name == "ceph.cluster_fsid": // these are about the mount
+		return fuse.OK
+	case strings.HasPrefix(name, "ceph.") && rights == unix.R_OK, strings.HasPrefix(name, "user."), strings.HasPrefix(name, "security.") && rights == unix.W_OK:
 		return s.access(h, h.NodeId, rights)
 	}
 	return fuse.OK
 }
 
 func openRights(flags uint32) uint32 {
-	const forExec = 0x20 // __FMODE_EXEC
 	if flags&forExec != 0 {
 		return unix.X_OK
 	}

@@ -51,13 +51,19 @@ func (v *View) snapDirAttr(o *op.Op, ino wire.Ino) (inode.Attr, error) {
 	return inode.Attr{Attr: st.Attr, Ino: ino}, err
 }
 
+// CheckOwner fails unless the caller may change the snapshots of a directory, or hide them.
+func (v *View) CheckOwner(o *op.Op, dir wire.Ino) error {
+	f, err := v.Permissions(o, dir|snapio.SnapshotBit)
+	if err == nil && !o.Creds().Owns(f) {
+		return syscall.EPERM
+	}
+	return err
+}
+
 // change runs a request that only the directory's owner may make.
 func (v *View) change(o *op.Op, code wire.Op, r wire.SnapRequest) (*wire.SnapReply, error) {
-	switch f, err := v.Permissions(o, r.Dir|snapio.SnapshotBit); {
-	case err != nil:
+	if err := v.CheckOwner(o, r.Dir); err != nil {
 		return nil, err
-	case !o.Creds().Owns(f):
-		return nil, syscall.EPERM
 	}
 	return v.Ask(o, code, r)
 }
