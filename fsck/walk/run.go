@@ -76,7 +76,7 @@ func CheckSubtree(ctx context.Context, o Objects, p fsck.Params, dir string, pro
 	if err != nil {
 		return nil, err
 	}
-	rep, err := checkLive(ctx, l, p, dir, prog)
+	rep, err := checkLive(ctx, l, p, dir, liveReadings, prog)
 	if err != nil || rep.Path != "" {
 		return rep, err
 	}
@@ -88,7 +88,8 @@ func CheckSubtree(ctx context.Context, o Objects, p fsck.Params, dir string, pro
 	return rep, nil
 }
 
-func checkLive(ctx context.Context, o Objects, p fsck.Params, dir string, prog Progress) (*Report, error) {
+// checkLive reports what so many readings agree on. If no rank runs, one is enough.
+func checkLive(ctx context.Context, o Objects, p fsck.Params, dir string, readings int, prog Progress) (*Report, error) {
 	if !path.IsAbs(dir) {
 		return nil, fmt.Errorf("fsck: the path %q must begin with /, the root of the file system", dir)
 	}
@@ -118,7 +119,7 @@ func checkLive(ctx context.Context, o Objects, p fsck.Params, dir string, prog P
 		} else {
 			rep.Findings = both(rep.Findings, found)
 		}
-		if len(rep.Findings) == 0 || !p.Live || rep.Readings == liveReadings {
+		if len(rep.Findings) == 0 || !p.Live || rep.Readings == readings {
 			return rep, nil
 		}
 		if err := pause(ctx, livePause); err != nil {
@@ -205,7 +206,7 @@ func Repair(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions) (*
 }
 
 func repairLive(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions) (*Report, error) {
-	rep, err := checkLive(ctx, o, p, "/", opt.Progress)
+	rep, err := checkLive(ctx, o, p, "/", 1, opt.Progress)
 	if err != nil {
 		return nil, err
 	}
@@ -214,7 +215,7 @@ func repairLive(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions
 		if err := salvage(ctx, o, p, opt, saved); err != nil {
 			return nil, fmt.Errorf("fsck: %w", err)
 		}
-		if rep, err = checkLive(ctx, o, p, "/", opt.Progress); err != nil {
+		if rep, err = checkLive(ctx, o, p, "/", 1, opt.Progress); err != nil {
 			return nil, err
 		}
 	}
@@ -289,14 +290,16 @@ func mend(ctx context.Context, o Objects, p fsck.Params, opt RepairOptions, rep 
 	if err := refuseIfAffected(m.Affected()...); err != nil {
 		return nil, fmt.Errorf("fsck: %w", err)
 	}
-	found = merge(rep.Findings, found)
+	if !p.Live { // or else the first check may have seen work in progress
+		found = merge(rep.Findings, found)
+	}
 	if err := amendAll(ctx, o, p, opt, m, lives); err != nil { // first: the undo log names the incarnations
 		return nil, fmt.Errorf("fsck: %w", err)
 	}
 	if err := write(ctx, o, p, opt, lives, append(m.Changes(), last...), rep); err != nil {
 		return nil, err
 	}
-	check, err := checkLive(ctx, o, p, "/", opt.Progress)
+	check, err := checkLive(ctx, o, p, "/", liveReadings, opt.Progress)
 	if err != nil {
 		return nil, err
 	}
