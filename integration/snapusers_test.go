@@ -3,8 +3,10 @@ package integration
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/mds"
 )
 
 // userRuns runs a script as a user, in the directory dir. It must fail with want, or succeed if that is "".
@@ -49,4 +51,32 @@ func TestAReadOnlyKeyTakesSnapshotsAndChangesNothingElse(t *testing.T) {
 	}
 	c.Must("mirror", backup+"/home", m+"/standby")
 	sh(t, m, "diff -r home standby; seq 5000 | cmp home/f")
+}
+
+func TestAFailingScheduleIsReported(t *testing.T) {
+	c := snapCluster(t)
+	m := c.Mount()
+	sh(t, m, "mkdir fine full; cd full/.snap; seq 1024 | xargs -P 32 -n 32 mkdir")
+	began := time.Now().Truncate(time.Second)
+	c.Must("snap", "schedule", m+"/fine", "--every", "24h", "--keep-last", "1")
+	says(t, c, []string{"2s (seconds, not hours)"}, "snap", "schedule", m+"/full", "--every", "2", "--keep-last", "1")
+	saysEventually(t, c, []string{"SCHEDULE_FAILING", "/full are not taken: a directory may have 1024 snapshots"}, "health")
+	var list []mds.Schedule
+	within(t, 60, "the snapshot of /fine", func() bool {
+		list = resultOf[[]mds.Schedule](t, c, "snap", "schedules")
+		return len(list) == 2 && !list[0].LastSuccess.IsZero()
+	})
+	if fine, full := list[0], list[1]; fine.Path != "/fine" || fine.Error != "" || full.Error == "" || !full.LastSuccess.IsZero() {
+		t.Errorf("the schedules are %+v", list)
+	}
+	name := strings.Fields(sh(t, m, "ls fine/.snap"))[0]
+	if at, err := time.Parse("scheduled-2006-01-02-15_04_05_UTC", name); err != nil || at.Before(began) || at.After(time.Now()) {
+		t.Errorf("a snapshot that was taken after %v is named %s: %v", began, name, err)
+	}
+
+	sh(t, m, "rmdir full/.snap/{1,2}") // one is retained while the next is taken
+	within(t, 60, "health without the warning", func() bool {
+		out, err := c.Run("health")
+		return exitCode(err) < 2 && !strings.Contains(out, "SCHEDULE_FAILING")
+	})
 }

@@ -23,7 +23,8 @@ import (
 func snapCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "snap", Short: "List, compare, restore, clone and schedule snapshots",
 		Long: "Take a snapshot with mkdir DIR/.snap/NAME, and delete it with rmdir. All paths lie in a mount."}
-	cmd.AddCommand(snapListCmd(), snapUsageCmd(), snapDiffCmd(), snapRestoreCmd(), snapCloneCmd(), snapScheduleCmd())
+	cmd.AddCommand(snapListCmd(), snapUsageCmd(), snapDiffCmd(), snapRestoreCmd(), snapCloneCmd(), snapScheduleCmd(),
+		snapSchedulesCmd())
 	return cmd
 }
 
@@ -170,7 +171,7 @@ func snapScheduleCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "schedule DIR", Short: "Show, set or remove a directory's snapshot schedule", Args: cobra.ExactArgs(1),
 		Long: `The cluster takes the snapshots, and deletes those of them that no --keep flag retains. Periods are
 counted in UTC. New flags replace the whole schedule. Snapshots that were taken by mkdir always stay.`}
-	every := cmd.Flags().Duration("every", 0, "take a snapshot at this interval")
+	every := cmd.Flags().Duration("every", 0, "take a snapshot at this interval, such as 24h; a plain number is seconds")
 	off := cmd.Flags().Bool("remove", false, "end the schedule, and keep its snapshots")
 	var want wire.SnapSchedule
 	rules := func(s *wire.SnapSchedule) []*uint16 {
@@ -187,7 +188,7 @@ counted in UTC. New flags replace the whole schedule. Snapshots that were taken 
 			b.WriteString("no schedule\n")
 			return
 		}
-		printable.Writef(b, "every\t%v\n", time.Duration(s.EverySeconds)*time.Second)
+		printable.Writef(b, "every\t%s\n", intervalText(s.EverySeconds))
 		for i, n := range rules(&s) {
 			if *n > 0 {
 				printable.Writef(b, "keep %s\t%d\n", names[i], *n)

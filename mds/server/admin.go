@@ -58,6 +58,14 @@ func (d *Daemon) Register(reg *admin.Registry) {
 	reg.Register("throttle", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.Throttling(), nil }))
 	reg.Register("damage", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.Damage(), nil }))
 	reg.Register("kept", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.Kept(), nil }))
+	reg.Register("schedules", ask(func(r *mds.Rank, args json.RawMessage) (any, error) {
+		after, err := strconv.ParseUint(cmp.Or(word(args), "0"), 0, 64)
+		if err != nil {
+			return nil, fmt.Errorf("the argument must be the inode number after which to go on: %w", err)
+		}
+		return r.Schedules(wire.Ino(after)), nil
+	}))
+	reg.Register("failing-schedules", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.FailingSchedules(), nil }))
 	reg.Register("repaired", func(args json.RawMessage) (any, error) { return nil, d.passDirs(mds.Repaired, args) })
 	reg.Register("damaged", func(args json.RawMessage) (any, error) { return nil, d.passDirs(mds.Damaged, args) })
 	reg.Register("sessions", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.DumpSessions(), nil }))

@@ -181,6 +181,9 @@ func (m *Manager) takeSnapshots(next func()) {
 	m.creations = m.creations[len(first):]
 	for _, c := range first {
 		c.reason = cmp.Or(inactive, c.reason)
+		if c.row.Nonce == 0 {
+			c.row.Name = m.scheduledName()
+		}
 		sameName := func(row wire.Snapshot) bool { return row.Root == c.row.Root && row.Name == c.row.Name }
 		if o, final := m.verdict(c, rows); final {
 			c.done(o)

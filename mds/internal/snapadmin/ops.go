@@ -132,6 +132,7 @@ func (m *Manager) schedule(q *request.Request, done reply) {
 	default:
 		m.whenAllowed(done, func() {
 			m.edits = append(m.edits, edit{schedule: s, done: func() {
+				delete(m.failures, s.Root)
 				m.plan(s.Root, m.Env.Wall.Sec)
 				done(errno.OK, wire.SnapReply{})
 			}})

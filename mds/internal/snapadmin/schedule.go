@@ -1,7 +1,9 @@
 package snapadmin
 
 import (
+	"cmp"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/base/agenda"
@@ -11,7 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// nameLayout names a scheduled snapshot after the beginning of its period, as in CephFS.
+// nameLayout names a scheduled snapshot after the second in which its cut began.
 const nameLayout = "scheduled-2006-01-02-15_04_05_UTC"
 
 // scheduler orders the schedules by the Unix second at which they are next due.
@@ -19,6 +21,41 @@ type scheduler struct {
 	due        agenda.Agenda[wire.Ino]
 	dueAt      map[wire.Ino]int64 // other entries of due are outdated
 	scheduleAt timer.Timer
+	failures   map[wire.Ino]Failure // of the schedules whose last attempt has failed
+}
+
+// Failure says why a schedule takes no snapshots.
+type Failure struct {
+	Since  wire.Time
+	Reason string
+}
+
+// Failures returns them by directory. The caller must not change them.
+func (m *Manager) Failures() map[wire.Ino]Failure { return m.failures }
+
+func (m *Manager) noteFailure(root wire.Ino, o cut.Outcome) {
+	if m.failures == nil {
+		m.failures = map[wire.Ino]Failure{}
+	}
+	reason := cmp.Or(o.Reason, syscall.Errno(o.Errno).Error())
+	if m.failures[root].Reason != reason {
+		m.Env.Errorf("the scheduled snapshot of %v was not taken: %s", root, reason)
+	}
+	m.failures[root] = Failure{Since: cmp.Or(m.failures[root].Since, m.Env.Wall), Reason: reason}
+}
+
+// LastScheduled returns the newest snapshot that the schedule of a directory has taken, or nil.
+func (m *Manager) LastScheduled(root wire.Ino) *wire.Snapshot {
+	for _, row := range slices.Backward(m.Table.Rows(root)) {
+		if row.State == wire.SnapLive && row.Nonce == 0 {
+			return row
+		}
+	}
+	return nil
+}
+
+func (m *Manager) scheduledName() string {
+	return time.Unix(m.Env.Wall.Sec, 0).UTC().Format(nameLayout)
 }
 
 func (m *Manager) plan(root wire.Ino, second int64) {
@@ -53,23 +90,30 @@ func (m *Manager) runSchedules() {
 func (m *Manager) takeScheduled(s wire.SnapSchedule) {
 	every := int64(s.EverySeconds)
 	period := m.Env.Wall.Sec / every * every
-	row := wire.Snapshot{Root: s.Root, Name: time.Unix(period, 0).UTC().Format(nameLayout)}
-	m.creations = append(m.creations, &creation{row: row, since: m.Env.Now, done: func(o cut.Outcome) {
+	ended := func(o cut.Outcome) {
 		next := period + every
 		switch {
 		case m.Table.Schedules[s.Root] != s:
 			return
 		case o.Errno == errno.ESTALE && m.Table.Count(s.Root) == 0: // the directory was removed
 			m.edits = append(m.edits, edit{schedule: wire.SnapSchedule{Root: s.Root}})
+			delete(m.failures, s.Root)
 		case o.Errno != errno.OK && o.Errno != errno.EEXIST:
-			m.Env.Errorf("snapshot %q of %v was not taken: %s", row.Name, s.Root, o.Reason)
+			m.noteFailure(s.Root, o)
 			next = min(next, m.Env.Wall.Sec+300)
+		default:
+			delete(m.failures, s.Root)
 		}
 		for _, id := range expired(s, m.Table.Rows(s.Root)) {
 			m.edits = append(m.edits, edit{id: id, state: wire.SnapDeleted})
 		}
 		m.plan(s.Root, next)
-	}})
+	}
+	if last := m.LastScheduled(s.Root); last != nil && last.Created.Sec/every*every == period {
+		ended(cut.Outcome{Row: *last})
+		return
+	}
+	m.creations = append(m.creations, &creation{row: wire.Snapshot{Root: s.Root}, since: m.Env.Now, done: ended})
 }
 
 // expired lists the scheduled snapshots among rows that no rule retains.

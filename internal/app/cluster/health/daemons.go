@@ -136,6 +136,10 @@ func rankHealth(ctx context.Context, c *adminc.Client, name string, add func(War
 	if c.Ask(ctx, name, "damage", &damage) == nil && damage.Count > 0 {
 		add(damageWarning(name, damage))
 	}
+	var failing mds.Schedules
+	if c.Ask(ctx, name, "failing-schedules", &failing) == nil && len(failing.List) > 0 {
+		add(scheduleWarning(failing))
+	}
 	var causes []string
 	if c.Ask(ctx, name, "throttle", &causes) == nil && len(causes) > 0 {
 		add(warn("RANK_THROTTLED", name, "", "%s", strings.Join(causes, "; ")))
