@@ -3,7 +3,6 @@ package snapadmin
 import (
 	"cmp"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/base/agenda"
@@ -33,11 +32,10 @@ type Failure struct {
 // Failures returns them by directory. The caller must not change them.
 func (m *Manager) Failures() map[wire.Ino]Failure { return m.failures }
 
-func (m *Manager) noteFailure(root wire.Ino, o cut.Outcome) {
+func (m *Manager) noteFailure(root wire.Ino, reason string) {
 	if m.failures == nil {
 		m.failures = map[wire.Ino]Failure{}
 	}
-	reason := cmp.Or(o.Reason, syscall.Errno(o.Errno).Error())
 	if m.failures[root].Reason != reason {
 		m.Env.Errorf("the scheduled snapshot of %v was not taken: %s", root, reason)
 	}
@@ -99,7 +97,7 @@ func (m *Manager) takeScheduled(s wire.SnapSchedule) {
 			m.edits = append(m.edits, edit{schedule: wire.SnapSchedule{Root: s.Root}})
 			delete(m.failures, s.Root)
 		case o.Errno != errno.OK && o.Errno != errno.EEXIST:
-			m.noteFailure(s.Root, o)
+			m.noteFailure(s.Root, o.Reason)
 			next = min(next, m.Env.Wall.Sec+300)
 		default:
 			delete(m.failures, s.Root)
