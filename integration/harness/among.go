@@ -90,7 +90,8 @@ func (m *mover) pick() (dir string, ok bool) {
 		if err != nil {
 			return "", false // gone meanwhile
 		}
-		list = slices.DeleteFunc(list, func(e os.DirEntry) bool { return !e.IsDir() })
+		// Once a real .snap is removed, its path leads to the snapshots, which take no pin.
+		list = slices.DeleteFunc(list, func(e os.DirEntry) bool { return !e.IsDir() || e.Name() == ".snap" })
 		if len(list) == 0 || m.rng.IntN(4) == 0 {
 			return at, true
 		}
