@@ -156,6 +156,7 @@ func (t *Trimmer) OnRecall(s *session.Session, m *wire.Recall) {
 		case in.At != s:
 		case t.Kernel.Prunes() && !in.IsDir():
 			t.known.Push(in) // if the kernel refuses, another is tried next time
+			in.Unwanted = true
 			unused = append(unused, in.Ino)
 		case t.surrender(in):
 			unused = append(unused, in.Ino)

@@ -133,6 +133,18 @@ func TestRecallTakesForgottenInodesFirstAndNoOpenOne(t *testing.T) {
 	}
 }
 
+// A program that reads its files again and again would look this one up before the next recall.
+func TestARecalledFileLeavesOnceTheKernelHasForgottenIt(t *testing.T) {
+	run(t, true, func(w *ct.World, tr *trim.Trimmer) {
+		in := known(w.File(7, ct.Shared))
+		use(w, in)
+		w.Alone(func(*op.Op) { tr.OnRecall(w.Root.At, &wire.Recall{Max: 1}) })
+		w.Noted("prune 7")
+		w.With(in, func(*op.Op) { tr.Forget(in, 1) })
+		ct.Equal(w, "released", released(w), []wire.Ino{7})
+	})
+}
+
 // Dropping a name detaches what is mounted on it.
 func TestKernelHearsOfASuspectOnlyOnceItIsDeleted(t *testing.T) {
 	for prunes, want := range map[bool]string{true: "prune 7", false: "drop names of 7"} {
