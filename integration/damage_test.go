@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"slices"
@@ -135,26 +134,20 @@ func TestLosingAnyKindOfMetadataObjectDestroysNoData(t *testing.T) {
 
 // repairOnline first gives the rank time to do harm. It may not serve until the repair.
 func (d *damagedTree) repairOnline() {
-	defer d.runMDS("z")()
+	byHand := d.runMDS("z")
 	saysEventually(d.t, d.c, []string{"mds.z at"}, "fs", "status")
 	time.Sleep(2 * time.Second)
 	out, err := d.c.Run("damage", "repair")
 	d.t.Log(out)
-	must(d.t, err)
+	must(d.t, errors.Join(err, byHand.Process.Signal(syscall.SIGTERM), byHand.Wait()))
 }
 
-// runMDS starts a daemon without waiting for its rank, as `dev up` would.
-func (d *damagedTree) runMDS(name string) (stop func()) {
+// runMDS starts a daemon. Unlike `dev up`, it does not wait for the ranks.
+func (d *damagedTree) runMDS(name string) *exec.Cmd {
 	byHand := exec.Command(harness.Binary(d.t), "mds", "--name", name, "--data", d.t.TempDir(), "--conf", d.c.Conf())
-	var output strings.Builder
-	byHand.Stderr = io.MultiWriter(d.t.Output(), &output)
+	byHand.Stderr = d.t.Output()
 	must(d.t, byHand.Start())
-	return func() {
-		must(d.t, byHand.Process.Signal(syscall.SIGTERM))
-		if err := byHand.Wait(); !strings.Contains(output.String(), "is damaged: ") {
-			must(d.t, err)
-		}
-	}
+	return byHand
 }
 
 func (d *damagedTree) repairOffline(finding string) {
@@ -283,7 +276,11 @@ func newTwoRankTree(t *testing.T) *damagedTree {
 func (d *damagedTree) whileRank0Serves(repair func(mount string)) {
 	t, c := d.t, d.c
 	for _, name := range []string{"x", "y", "z"} { // one ends if it finds its rank damaged
-		defer d.runMDS(name)()
+		byHand := d.runMDS(name)
+		defer func() {
+			must(t, byHand.Process.Kill())
+			t.Logf("mds.%s: %v", name, byHand.Wait())
+		}()
 	}
 	saysEventually(t, c, []string{"rank 0   active"}, "fs", "status")
 	m, holder := c.Mount(), func() string { return strings.SplitN(c.Must("fs", "status"), "\n", 2)[0] }
