@@ -152,11 +152,40 @@ func (s *objectStore) restartRanks(ctx context.Context) error {
 		if !held(in.State) {
 			continue
 		}
-		if _, err := connect.MonCommand(ctx, s.mon, "blocklist", "add", in.Daemon.Instance.String(), "rebuilt the snapshot table"); err != nil {
+		if err := s.restart(ctx, in.Daemon.Instance, "rebuilt the snapshot table"); err != nil {
 			return fmt.Errorf("restart rank %d: %w", rank, err)
 		}
 	}
 	return nil
+}
+
+// restart fences a metadata daemon, which then comes back as a standby.
+func (s *objectStore) restart(ctx context.Context, daemon wire.Instance, why string) error {
+	for rank, in := range s.mon.FSMap().Ranks {
+		if in.Daemon.Instance == daemon {
+			s.restarted = append(s.restarted, formerHolder{rank, daemon})
+		}
+	}
+	_, err := connect.MonCommand(ctx, s.mon, "blocklist", "add", daemon.String(), why)
+	return err
+}
+
+// formerHolder is a daemon that had a rank when it was restarted.
+type formerHolder struct {
+	rank   wire.Rank
+	daemon wire.Instance
+}
+
+// awaitRestarts returns once those ranks have daemons again.
+func (s *objectStore) awaitRestarts(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, recountTimeout)
+	defer cancel()
+	return poll(ctx, func() bool {
+		return !slices.ContainsFunc(s.restarted, func(h formerHolder) bool {
+			in := s.mon.FSMap().Ranks[h.rank]
+			return in.Daemon.Instance == h.daemon || !held(in.State)
+		})
+	})
 }
 
 // markAfterRepair follows an offline repair. That may have replaced a journal for which closed PGs were
@@ -186,6 +215,9 @@ const (
 // recount has the ranks repeat what has failed, and count the rebuilt directories. A rank that was
 // waiting for a repair becomes active first.
 func (s *objectStore) recount(ctx context.Context, dirs []wire.Ino) error {
+	if err := s.awaitRestarts(ctx); err != nil && len(dirs) > 0 {
+		return fmt.Errorf("a restarted rank has no daemon: %w", err)
+	}
 	if err := s.tellRanks(ctx, "repaired", nil); err != nil && len(dirs) > 0 {
 		return err
 	} else if len(dirs) == 0 {
@@ -222,7 +254,7 @@ func (s *objectStore) preserve(ctx context.Context, dirs []wire.Ino) error {
 		}
 	}
 	for _, daemon := range idle {
-		if _, err := connect.MonCommand(ctx, s.mon, "blocklist", "add", daemon.String(), "may cache damaged directories"); err != nil {
+		if err := s.restart(ctx, daemon, "may cache damaged directories"); err != nil {
 			return fmt.Errorf("restart a metadata daemon: %w", err)
 		}
 	}

@@ -22,6 +22,8 @@ type objectStore struct {
 	peer    msgr.Peer
 	obj     *objecter.Objecter
 	barrier wire.Epoch // keeps a fenced MDS from writing after we have read
+
+	restarted []formerHolder
 }
 
 // Do implements walk.Objects.
