@@ -105,6 +105,7 @@ var exampleArgs = map[string]string{
 	"snap restore":     "home/.snap/monday",
 	"snap clone":       "db/.snap/monday db-test",
 	"snap schedule":    "/mnt/a/home --every 1h --keep-hourly 24 --keep-daily 7",
+	"snap schedules":   "",
 	"warmup":           "/mnt/a/dataset --jobs 16",
 	"purge":            "/mnt/a/scratch --unused 30d --apply",
 	"bench":            "/mnt/a --jobs 8 --time 30s",
