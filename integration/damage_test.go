@@ -333,3 +333,29 @@ func TestALostSubtreeRootIsRepairedWhileTheRestServes(t *testing.T) {
 		says(t, d.c, []string{"rebuilt 1 directories"}, "damage", "repair")
 	})
 }
+
+// The overwrite moves the lost blocks into the snapshot's layer, and nothing reads them there.
+func TestLostShardsStayListedInASnapshot(t *testing.T) {
+	c := snapCluster(t, harness.Args("--osds", "3", "--pool-size", "3", "--pool-min-size", "1", "--pg-num-data", "2", "--pg-num-meta", "2"))
+	c.Must("pool", "set", "data", "ec", "2+1")
+	const write = "head -c 4M /dev/urandom | dd of=f bs=4M iflag=fullblock conv=notrunc,fsync"
+	m := c.Mount()
+	sh(t, m, write+"; mkdir .snap/s")
+	c.Unmount(m)
+	awaitCoding(t, c, "encoded", encodedAtLeast(4<<20-4096))
+	c.WaitClean(time.Minute)
+	c.Kill("osd.0", "osd.1")
+	sh(t, c.Dir, "rm -r osd.0 osd.1")
+	c.Start()
+	c.WaitClean(time.Minute)
+	saysEventually(t, c, []string{"/f: shards-lost"}, "damage", "ls")
+
+	sh(t, c.Mount(), write)
+	saysEventually(t, c, []string{"DATA_LOST"}, "health")
+	list := resultOf[[]walk.Hurt](t, c, "damage", "ls")
+	if len(list) != 1 || list[0].Path != "/.snap/s/f" || list[0].Cause != walk.CauseShardsLost {
+		t.Errorf("listed %+v", list)
+	}
+	c.Must("damage", "accept", "--all")
+	says(t, c, []string{"no damage is known"}, "damage", "ls")
+}

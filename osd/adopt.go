@@ -110,7 +110,7 @@ func (p *pg) activeTick() {
 	p.repairs.Tick()
 	p.scrubs.Tick()
 	p.coder.Tick()
-	if p.o.env.Map.HadLoss(p.id) {
+	if p.mayHaveMarks() {
 		p.lostCount.Begin()
 	}
 	for _, q := range p.set.Peers {

@@ -34,14 +34,18 @@ func (o *OSD) Undamaged(id wire.PGID) (pgNum uint32, sound bool) {
 	broken, _ := p.repairs.Broken()
 	coding := p.coder.Stat()
 	shardsSound := coding == nil || coding.Counted && coding.Lost == 0
-	return p.pgNum, broken == 0 && shardsSound && !o.env.Map.HadLoss(id)
+	unmarked := !o.env.Map.HadLoss(id) && (!p.mayHaveMarks() || p.lostCount.None())
+	return p.pgNum, broken == 0 && shardsSound && unmarked
 }
 
+// mayHaveMarks reports whether the PG has been given up, or layers may have taken data without shards.
+func (p *pg) mayHaveMarks() bool { return p.o.env.Map.HadLoss(p.id) || p.set.Pool().Coding.Used() }
+
 func (p *pg) damageOf(name string) wire.Damage {
-	switch {
-	case len(p.objects.Lost(name)) > 0:
+	switch marked := len(p.objects.Lost(name)) > 0; {
+	case marked && p.o.env.Map.HadLoss(p.id):
 		return wire.DamageGivenUp
-	case p.coder.Lost(name):
+	case marked, p.coder.Lost(name):
 		return wire.DamageShards
 	case p.repairs.Unfound(name):
 		return wire.DamageChecksum

@@ -103,6 +103,9 @@ func (f *filler) copyBytes(source string, off, end, piece uint64) error {
 			if f.add(wire.ObjOp{Kind: wire.ObjWrite, Off: off, Data: data, DataLen: uint32(n)}, len(data)); err != nil {
 				f.add(wire.ObjOp{Kind: wire.ObjDamage, Off: off, Len: n}, 0)
 			}
+			if errors.Is(err, ErrGone) {
+				f.lost = f.lost.Union(lostdata.Between(off, off+n))
+			}
 		}
 	}
 	return nil

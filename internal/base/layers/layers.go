@@ -40,6 +40,10 @@ type Store interface {
 // ErrLost from a Store says that no replica can read the data. A copy then carries the damage along.
 var ErrLost = errors.New("layers: the data is lost")
 
+// ErrGone is ErrLost for data that was on disks which are gone. Its copy is also marked as lost: no bad
+// checksum shows before it is read.
+var ErrGone = fmt.Errorf("%w with its disks", ErrLost)
+
 // Change is what one log entry does to one object.
 type Change struct {
 	Name string

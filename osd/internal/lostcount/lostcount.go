@@ -1,4 +1,4 @@
-// Package lostcount counts, on the primary of a PG that was once given up, the objects that still
+// Package lostcount counts, on the primary of a PG that may have had a loss, the objects that still
 // have lost data. It walks the PG once, and corrects the count with each later change.
 package lostcount
 
@@ -86,3 +86,6 @@ func (c *Counter) Changed(name string, counted bool) {
 
 // Count is the number of objects so far.
 func (c *Counter) Count() uint64 { return c.count }
+
+// None reports whether the walk has ended, and no object counts.
+func (c *Counter) None() bool { return c.ended && c.count == 0 }

@@ -45,7 +45,9 @@ func (s layerStore) failure(name string, err error) error {
 		return nil
 	case errors.Is(err, ErrShardsOut):
 		return err
-	case s.access == Salvage, errors.Is(err, ErrShardsLost):
+	case errors.Is(err, ErrShardsLost):
+		return layers.ErrGone
+	case s.access == Salvage:
 		return layers.ErrLost
 	}
 	return UnreadableError(name)

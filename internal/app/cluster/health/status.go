@@ -153,7 +153,7 @@ func (s *Status) addDamaged(dump json.RawMessage) error {
 		}
 	}
 	if marked > 0 {
-		s.warnFirst(warn("DATA_LOST", "cluster", "", "%d objects have data that was lost with their PG", marked))
+		s.warnFirst(warn("DATA_LOST", "cluster", "", "%d objects have data that was lost with their PG or their shards", marked))
 	}
 	return nil
 }
