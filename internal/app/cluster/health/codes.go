@@ -30,7 +30,7 @@ var codes = []codeInfo{
 	{"SCRUB_OVERDUE", sevWarn, "PGs have had no deep scrub for 1.75 times `scrub_every`.", "run `capstan pg deep-scrub PG`; if clients keep the disks too busy, raise `scrub_every` or add OSDs"},
 	{"PG_LOST", sevError, "The store of a PG's last member is gone.", "restore the disk, or find an older copy with `capstan pg copies PG` and use it with `capstan pg revive PG osd.N`"},
 	{"PG_CLOSED", sevError, "A PG was given up or revived, and what it lacks is not marked as lost yet; I/O waits.", "give up or revive the other lost PGs, and run `capstan damage repair`"},
-	{"DATA_LOST", sevError, "Files had data in a PG that was given up; reads of those ranges fail with EIO.", "`capstan damage ls` lists them; restore or remove them, or run `capstan damage accept`"},
+	{"DATA_LOST", sevError, "Files or snapshots had data in a PG that was given up, or in lost shards; reads of those ranges fail with EIO.", "`capstan damage ls` lists them; restore or remove them, or run `capstan damage accept`"},
 	{"METADATA_DAMAGED", sevError, "A rank cannot read or write an object. Requests that need it fail with EIO, and all else goes on.", "start an OSD that may have a good copy; otherwise run `capstan damage repair`"},
 	{"OBJECT_DAMAGED", sevError, "An object has no known good replica; reads fail with EIO.", "`capstan damage ls` lists the files; start an OSD with a good copy or rewrite the file, then `capstan pg deep-scrub PG` or `pg repair`"},
 	{"PG_STUCK", sevError, "PGs have no primary or are below `min_size`; I/O waits.", "`capstan pg ls` shows what each waits for"},
