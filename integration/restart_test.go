@@ -87,4 +87,7 @@ func TestStormUnderRestarts(t *testing.T) {
 			defer trace.mustBeLegal()
 		}
 	}
+	// The last trace may have only just begun, and an empty one is refused.
+	must(t, os.WriteFile(a+"/last", []byte("traced"), 0o644))
+	wantContents(t, b+"/last", []byte("traced"))
 }
