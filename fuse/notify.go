@@ -18,6 +18,7 @@ var _ client.Namer = (*namer)(nil)
 // its own, so one that blocks (F1) does not hold up the others.
 type notifier struct {
 	aliases *aliases
+	*backgroundLimit
 
 	dev    *device
 	places *places

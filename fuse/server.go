@@ -226,6 +226,7 @@ func (s *Server) attach(o options) *notifier {
 	s.fs.c.SetCloseDrain(s.fs.drainAllReleases)
 	s.granted = s.dev.protocol.flags &^ fuse.CAP_WRITEBACK_CACHE // offered, never taken
 	plain := notifier{dev: s.dev, places: &s.fs.places, aliases: s.fs.aliases, grows: &s.grows, own: &s.fs.own, policy: cachePolicy(s.dev.protocol, o)}
+	plain.backgroundLimit = &backgroundLimit{point: &s.point, usual: int(s.dev.background), log: s.log}
 	var names client.Notifier = &plain // names are asked for each time
 	blind := watchable()
 	watching := watcher{plain, !o.noBoost}

@@ -558,6 +558,9 @@ type CapUpdate struct {
 	Inline       []byte       `wire:"optional"` // with the size of a new file: all its data
 
 	Mapped bool `wire:"optional,3"` // a mapping may change the file without Fw
+
+	Stores    bool `wire:"optional,4"` // pages of a mapping have been written back
+	Undrained bool `wire:"optional,4"` // the client gives up all file caps, but dirty pages may remain
 }
 
 // MaxKept bounds the names that one answer to a REVOKE keeps under leases.
@@ -592,6 +595,8 @@ type CapBusy struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Ino      Ino
 	PG       PGID
+
+	Progressed bool `wire:"optional,4"` // it has stored data since the revoke or the last CapBusy
 }
 
 // LeaseRevoke takes a dentry lease back; answered by LeaseAck.

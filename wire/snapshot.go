@@ -186,6 +186,8 @@ type SnapRootReport struct {
 	Dentry       []byte // from the root's rank, as are the following fields
 	Path         string
 	Bytes, Files uint64
+
+	Spoiled string `wire:"optional,4"` // why this attempt would not show one instant
 }
 
 // SnapLock carries a message of the isnap lock of a cut.

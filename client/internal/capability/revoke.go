@@ -17,8 +17,8 @@ import (
 
 // A revoke has these steps. Their order follows from what the kernel locks.
 //
-//  1. The kernel's cache is invalidated. Writes are still admitted, because the invalidation waits for
-//     a page that a partial WRITE owns (F1, B1).
+//  1. The kernel's cache is invalidated. Page faults are held. Writes are still admitted, because the
+//     invalidation waits for a page that a partial WRITE owns (F1, B1).
 //  2. Nothing new starts under the bits.
 //  3. The reads and writes in progress end.
 //  4. Buffered data is written back.
@@ -82,6 +82,7 @@ func (m *Manager) Revoke(in *inode.Inode) {
 		return
 	}
 	c.Issued &= c.Pending | leaving&capstate.WriteBits
+	c.Progressed = false
 	m.setRevoking(in, true)
 	in.Go("", func(o *op.Op) { m.runRevoke(o, in) })
 }
@@ -193,14 +194,17 @@ func (m *Manager) endCap(in *inode.Inode) {
 	})
 }
 
-// reportBusy answers a repeated revoke. If it waits for a PG, the rank can see whether that PG serves.
+// reportBusy answers a repeated revoke. The rank gives it more time if it makes progress, or waits for
+// a PG that does not serve.
 func (m *Manager) reportBusy(in *inode.Inode) {
 	pool := in.Layout.Pool
 	pg, waits := m.Store.Waiting(func(obj wire.ObjectID) bool {
 		ino, _, _ := wire.ParseDataObject(obj.Name)
 		return obj.Pool == pool && ino == in.Ino
 	})
-	if waits && (in.Use.Writes+in.Use.Reads > 0 || in.Buffer != nil) && in.At.IsOpen() {
-		in.At.Send(&wire.CapBusy{Ino: in.Ino, PG: pg})
+	waits = waits && (in.Use.Writes+in.Use.Reads > 0 || in.Buffer != nil)
+	if (waits || in.Cap.Progressed) && in.At.IsOpen() {
+		in.At.Send(&wire.CapBusy{Ino: in.Ino, PG: pg, Progressed: in.Cap.Progressed})
 	}
+	in.Cap.Progressed = false
 }

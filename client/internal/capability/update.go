@@ -38,6 +38,10 @@ func (m *Manager) NewUpdate(in *inode.Inode) *wire.CapUpdate {
 	if u.Mapped = in.Mapping != nil; in.Delegated() {
 		u.Retained |= caps.FileExcl
 	}
+	if mapping := in.Mapping; mapping != nil {
+		u.Stores, u.Undrained = mapping.WriteBacks > 0, mapping.Undrained
+		mapping.Undrained = false
+	}
 	if c.Reported, u.Claim = u.Wanted, in.Use.Claim(u.Wanted); u.Wanted != 0 {
 		in.Activate() // a tick lowers it again
 	}

@@ -33,6 +33,7 @@ type Cap struct {
 
 	Revoking    bool // a revoke is in progress
 	Tapering    bool // it is storing the buffer while slowed writes go on
+	Progressed  bool // data was stored since it began, or was last reported as busy
 	Owed        bool // the rank waits for an update
 	Unsent      bool // an update found no open session
 	Surrendered bool // it was given back unasked while the kernel knew the inode

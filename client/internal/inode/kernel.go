@@ -27,12 +27,28 @@ type Kernel struct {
 	OldPages bool   // which may be outdated
 	Fills    uint64 // counts what may have given it pages
 	Revoking bool   // a revoke waits for them to be dropped
+	Gate     PageGate
 	Holes    Holes
 	Reads    PageReads
 	Syncs    struct { // notifications that drop the pages and set the size
 		Begun, Ended uint64
 		Over         op.Event
 	}
+}
+
+// PageGate holds the requests that fill pages while a revoke has those dropped.
+type PageGate struct {
+	HoldsReads, HoldsWrites bool
+	Opened, WritesAdmitted  op.Event
+	Filled                  extent.Range // covers the pages that held writes have filled
+}
+
+// Open lets all of them go.
+func (g *PageGate) Open() {
+	g.HoldsReads, g.HoldsWrites = false, false
+	g.Filled = extent.Range{}
+	g.Opened.Wake()
+	g.WritesAdmitted.Wake()
 }
 
 // KernelSize says how the kernel's size of a file may be wrong, besides Kernel.MaxSize.
@@ -187,6 +203,7 @@ type Mapping struct {
 	Baseless     uint64 // Fills at the last such eviction
 	BaselessLife uint64 // of the client then; 0: they have outlived it
 
+	Undrained bool // the revoke in progress takes all file caps, but has had to leave pages
 	KeepsData bool // the truncation in progress is not to size 0
 	Waiting   int  // write-backs that wait for Fw
 	Asking    int  // see Inode.Asking

@@ -1,5 +1,5 @@
 // Package kernelcache keeps true what the kernel holds of names (names.go), attributes and sizes
-// (size.go) and pages (pages.go); see docs/internals/kernel.md. A client without a mount has no Cache.
+// (size.go) and pages (pages.go, drain.go); see docs/internals/kernel.md. A client without a mount has no Cache.
 package kernelcache
 
 import (
@@ -191,7 +191,7 @@ func losesOwner(in *inode.Inode, leaving caps.Bits) bool {
 // Invalidate is step 1 of a revoke.
 func (c *Cache) Invalidate(o *op.Op, in *inode.Inode, leaving caps.Bits, mapped bool) {
 	if c.notifier != nil && in.Kernel.Known && mapped && mayBeMapped(in) {
-		c.invalidatePages(o, in)
+		c.drainPages(o, in)
 	} else if in.KernelTrustsAttrs() {
 		c.VoidAttrs(o, in)
 	}

@@ -1,7 +1,6 @@
 package kernelcache
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -109,22 +108,12 @@ type staleDrop struct {
 }
 
 func (c *Cache) dropStale(in *inode.Inode) *staleDrop {
-	except := slices.SortedFunc(slices.Values(in.Kernel.Reads.Blocked), func(a, b extent.Range) int { return cmp.Compare(a.Off, b.Off) })
-	var parts []<-chan struct{}
-	rest := extent.Whole
-	for _, r := range except {
-		if rest.Off < r.Off {
-			parts = append(parts, c.Drop(in, extent.Between(rest.Off, r.Off)))
-		}
-		rest.Off = max(rest.Off, r.End)
-	}
-	parts = append(parts, c.Drop(in, rest))
+	except := slices.Clone(in.Kernel.Reads.Blocked)
+	dropped := c.dropParts(in, extent.Whole.Without(except))
 	done, finish := context.WithCancel(context.Background())
 	go func() {
-		defer finish()
-		for _, part := range parts {
-			<-part
-		}
+		<-dropped
+		finish()
 	}()
 	return &staleDrop{except, done}
 }

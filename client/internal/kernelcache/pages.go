@@ -165,7 +165,7 @@ func (c *Cache) readPages(o *op.Op, h *inode.Handle, r extent.Range) ([]byte, er
 		c.evictBases(o, m, int(r.Len()))
 	}
 	reads.Blocked = append(reads.Blocked, r) // the kernel keeps these pages locked meanwhile
-	err := c.need(o, in, caps.FileRd)
+	err := c.admitRead(o, in)
 	i := slices.Index(reads.Blocked, r)
 	if reads.Blocked = slices.Delete(reads.Blocked, i, i+1); err != nil {
 		return nil, err
@@ -258,11 +258,7 @@ func (c *Cache) Drop(in *inode.Inode, r extent.Range) <-chan struct{} {
 			n.Pages(in.Ino)
 		}
 		if r == extent.Whole {
-			in.Run("", func(*op.Op) {
-				if m.Flushed = max(m.Flushed, mappedFills); in.Kernel.Fills == fills {
-					in.Kernel.Pages, in.Kernel.OldPages = false, false
-				}
-			})
+			in.Run("", func(*op.Op) { noteDropped(in, m, fills, mappedFills) })
 		}
 	}()
 	return done
@@ -287,47 +283,4 @@ func (c *Cache) dropBriefly(o *op.Op, in *inode.Inode, r extent.Range) (dropped 
 		}
 	})
 	return dropped
-}
-
-// invalidatePages makes the kernel write back its dirty pages for a revoke. That is not waited for while
-// a request that may own a page waits for the rank: a truncation (B12), or a write without its caps.
-// Reads stay right either way: without Fs and Fc the next one asks for attributes first (F9).
-func (c *Cache) invalidatePages(o *op.Op, in *inode.Inode) {
-	n, k, m := c.notifier, &in.Kernel, cmp.Or(in.Mapping, &inode.Mapping{})
-	k.AttrsUntil, k.OldPages, k.Revoking = 0, k.OldPages || k.Pages, true
-	defer func() { k.Revoking = false }()
-	done, written := c.Drop(in, extent.Whole), m.WriteBacks
-	in.Changed.Wake()
-	// A page READ waits for nobody now, and a WRITE is admitted. The limit is for a kernel that locks more.
-	for limit := time.After(dropLimit); (in.Changes.Truncations == 0 || m.RevokeAwaitsTruncate()) && !pagesWaitForRank(in, m); {
-		changed, over, stuck := in.Changed.Next(), false, false
-		o.Unlocked(func() {
-			select {
-			case <-changed:
-			case <-limit:
-				stuck = true
-			case <-done:
-				over = true
-			case <-c.env.Closed:
-				over = true
-			}
-		})
-		if stuck && m.HasBaseless() && (m.WriteBacks > written || in.Use.Writes > 0) {
-			written, limit = m.WriteBacks, time.After(dropLimit)
-		} else if stuck {
-			m.BaselessLife = 0
-			c.env.Log.Warn().Stringer("ino", in.Ino).Msg("page invalidation is stuck in the kernel; the revoke goes on without it")
-			return
-		} else if over {
-			return
-		}
-	}
-	o.Unlocked(func() { n.Attrs(in.Ino) })
-}
-
-// pagesWaitForRank reports whether I/O that may own a page waits for caps, a request or another region.
-func pagesWaitForRank(in *inode.Inode, m *inode.Mapping) bool {
-	u := &in.Use
-	return u.ParkedWrites > m.Waiting && !in.Holds(caps.FileWr|caps.FileExcl) || m.Asking > 0 && !m.HasBaseless() ||
-		!in.Cap.InRegion(extent.Whole) && u.ParkedWrites+u.ParkedReads > 0
 }

@@ -35,6 +35,9 @@ func (c *Cache) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl fil
 	case fl.FromMmap:
 		return c.writeBack(o, in, data, off)
 	case fl.Cached:
+		if err := admitCachedWrite(o, in, r); err != nil {
+			return err
+		}
 		err := c.throughPages(o, in, data, off, write)
 		if fl.Append && in.Attr.Size != r.End && in.Mapping != nil { // O_APPEND was set after the open
 			in.Mapping.Bases.Outdate(0, extent.EndOfFile)
@@ -164,7 +167,8 @@ func (c *Cache) writeBack(o *op.Op, in *inode.Inode, data []byte, off uint64) er
 		return op.ErrLost
 	}
 	in.Use.Writes++ // the changes are valid for the caps of this moment
-	defer func() { m.WriteBacks++; in.EndWrite() }()
+	defer in.EndWrite()
+	defer c.wroteBack(m)
 	// Bytes past the end would show when the file grows.
 	for s := range objio.Spans(in.Layout, extent.Between(off, min(off+uint64(len(data)), in.Attr.Size))) {
 		at, part := off+s.At, s.Of(data)
@@ -174,6 +178,16 @@ func (c *Cache) writeBack(o *op.Op, in *inode.Inode, data []byte, off uint64) er
 		m.Bases.WrittenBack(at, part)
 	}
 	return nil
+}
+
+// wroteBack counts a write-back. The first one shows that a program stores to a mapping, which the
+// rank must know for snapshots.
+func (c *Cache) wroteBack(m *inode.Mapping) {
+	m.Inode.Cap.Progressed = true
+	m.WriteBacks++
+	if m.WriteBacks == 1 {
+		c.files.Caps.Update(m.Inode)
+	}
 }
 
 // writeChanges writes the changes of s, which lies at off in the file.

@@ -197,6 +197,7 @@ func (w *Writer) landed(o *op.Op, f *flight, err error) {
 	n, again := in.Buffer.Land(f.Flight)
 	if err == nil {
 		w.StoredAt.Store(w.Env.Now())
+		in.Cap.Progressed = true
 	} else if w.Losses.Writes(in, in.Path(), uint64(n), err); err == syscall.ENOSPC {
 		w.full.Store(true)
 	}

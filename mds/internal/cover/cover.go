@@ -28,6 +28,8 @@ type Freeze interface {
 	Closed(in *cache.Inode) *locker.Lock
 	// Unbinding reports that a dentry is about to become null.
 	Unbinding(dn *cache.Dentry)
+	// Undrained reports that a mount has given up its caps on in, but may still have dirty pages.
+	Undrained(in *cache.Inode, mount string)
 }
 
 // Cover answers for one rank. A nil Cover knows no snapshots.

@@ -1,6 +1,7 @@
 package cut
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/capstan-fs/capstan/caps"
@@ -30,6 +31,7 @@ type freeze struct {
 	worked   bool        // something has changed since the round began
 
 	refusals map[wire.Ino]string
+	spoiled  map[wire.Ino]string       // why a root would not show one instant
 	roots    map[wire.Ino]*cache.Inode // those of this rank
 	pinned   []*cache.Inode
 	denied   map[wire.Ino]bool // files whose caps must be issued again after the thaw
@@ -84,14 +86,15 @@ func (f *freeze) undelegable(dir *cache.Inode) bool {
 }
 
 // Forbidden takes the buffers at first, so that little is left to write during the freeze. A client
-// that may have a mapping loses all file caps, so it writes its pages back and gets no others.
+// that may have a mapping loses all file caps, so it writes its pages back and gets no others. That
+// may take long, so one that is known to store to a mapping loses them at first.
 func (f *freeze) Forbidden(in *cache.Inode, rec *caps.Record) (b caps.Bits) {
 	switch {
 	case in.IsDir() && in.Caps.LonerOf() == rec.Client && f.undelegable(in):
 		return caps.FileExcl
 	case !in.IsReg() || !cache.MayWrite(rec) && rec.Wanted&caps.AnyWrite == 0 || !f.covers(in):
 		return 0
-	case f.isnap.open() && !rec.Stale || f.Bugs.WritersGoOn:
+	case f.isnap.open() && !rec.Stale && !rec.Stores || f.Bugs.WritersGoOn:
 		b = caps.FileBuffer
 	case rec.Mapped:
 		b = caps.FileMask
@@ -100,6 +103,13 @@ func (f *freeze) Forbidden(in *cache.Inode, rec *caps.Record) (b caps.Bits) {
 	}
 	f.denied[in.Ino()] = true
 	return b
+}
+
+// Undrained fails this attempt of the snapshots that contain the file.
+func (f *freeze) Undrained(in *cache.Inode, mount string) {
+	for _, m := range f.marks(in) {
+		f.spoiled[m.Root] = fmt.Sprintf("the mount %s could not write back its pages of %q", mount, f.Ancestors.Path(in))
+	}
 }
 
 func (f *freeze) Closed(in *cache.Inode) *locker.Lock {

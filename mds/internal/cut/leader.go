@@ -194,6 +194,8 @@ func (a *attempt) readReports() {
 			if r.Refusal != "" {
 				o.Errno, o.Reason = errno.EBUSY, r.Refusal
 				a.refused, a.failure = true, "another snapshot of the same cut was refused"
+			} else if r.Spoiled != "" && o.Errno == errno.OK {
+				o.Errno, o.Reason = errno.EAGAIN, r.Spoiled
 			} else if len(r.Dentry) > 0 {
 				o.Row.Path, o.Row.Bytes, o.Row.Files = r.Path, r.Bytes, r.Files
 				a.roots = append(a.roots, wire.KV{Key: snaptable.RootKey(o.Row.ID), Val: r.Dentry})

@@ -132,7 +132,8 @@ func (p *Participant) begin(m *wire.SnapRound) {
 
 func (p *Participant) newFreeze(m *wire.SnapRound) *freeze {
 	f := &freeze{Participant: p, first: m.Rows[0], ranks: m.Ranks, budgetNs: m.BudgetNs, began: p.Env.Now,
-		ids: map[wire.Ino]wire.SnapID{}, refusals: map[wire.Ino]string{}, denied: map[wire.Ino]bool{}}
+		ids: map[wire.Ino]wire.SnapID{}, refusals: map[wire.Ino]string{}, spoiled: map[wire.Ino]string{},
+		denied: map[wire.Ino]bool{}}
 	for _, row := range m.Rows {
 		f.ids[row.Root] = row.ID
 	}

@@ -269,12 +269,13 @@ func (f *freeze) report(a *wire.SnapAnswer) {
 	a.Worked = f.worked
 	for _, ino := range slices.Sorted(maps.Keys(f.ids)) {
 		r := wire.SnapRootReport{Ino: ino, Refusal: cmp.Or(f.refusals[ino], f.refusals[0])}
+		r.Spoiled = cmp.Or(f.spoiled[ino], f.spoiled[0])
 		in := f.roots[ino]
 		if in != nil && f.sealed && !f.worked {
 			r.Dentry, r.Path = in.Primary().Encode(), f.Ancestors.Path(in)
 			r.Bytes, r.Files = in.Dir().Header.RBytes, in.Dir().Header.RFiles
 		}
-		if in != nil || r.Refusal != "" {
+		if in != nil || r.Refusal != "" || r.Spoiled != "" {
 			a.Roots = append(a.Roots, r)
 		}
 	}

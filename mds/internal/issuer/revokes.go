@@ -33,7 +33,12 @@ type Revoke struct {
 	Lease   *cache.Lease
 	Since   int64
 	renewed int64 // when its client first renewed after the deadline; 0: not yet
+	// extensions counts the deadlines that it has got for its progress.
+	extensions int
 }
+
+// maxExtensions keeps a client from holding a file for ever by claiming progress.
+const maxExtensions = 30
 
 // needsFence reports whether silence cannot take back what is owed (K2).
 func (v *Revoke) needsFence() bool { return v.Cap != nil && v.Cap.Owed()&writeCaps != 0 }
@@ -57,6 +62,8 @@ type Revokes struct {
 type blockedFlush struct {
 	pg      wire.PGID
 	checked int64
+	// progressed: the client has stored data since the deadline was set.
+	progressed bool
 }
 
 func (r *Revokes) add(s Stage, v Revoke) {
@@ -104,10 +111,10 @@ func (r *Revokes) Pending(yield func(Stage, Revoke) bool) {
 	}
 }
 
-// OnBusy records a client's report that the flush for a revoke waits for a PG.
+// OnBusy records a client's report that the flush for a revoke makes progress, or waits for a PG.
 func (r *Revokes) OnBusy(s *sessions.Session, m *wire.CapBusy) {
 	if _, rec := r.caps.find(s, m.Ino); rec != nil && rec.Revoking() && rec.AskedTwice {
-		r.blocked[rec] = blockedFlush{m.PG, r.Env.Now}
+		r.blocked[rec] = blockedFlush{pg: m.PG, checked: r.Env.Now, progressed: m.Progressed}
 		r.checkAt(r.Env.Now + r.deadlineNs()/20)
 		if r.Env.Active() && r.Log.End() == r.Log.Durable() {
 			r.Updates.Submit(r.Updates.Begin()) // its lag can confirm that the OSDs do not answer
@@ -173,7 +180,8 @@ func (r *Revokes) pauseBlocked() {
 			if inactive(r.Env.OSDMap, b.pg) {
 				v.redate(v.Since + r.Env.Now - b.checked)
 			}
-			r.blocked[v.Cap] = blockedFlush{b.pg, r.Env.Now}
+			b.checked = r.Env.Now
+			r.blocked[v.Cap] = b
 			r.checkAt(r.Env.Now + r.deadlineNs()/20)
 		}
 	}
@@ -189,13 +197,25 @@ func inactive(m *clustermap.OSDMap, id wire.PGID) bool {
 }
 
 func (r *Revokes) expire(v Revoke) {
-	if r.restart(v) {
+	if r.restart(v) || r.extend(v) {
 		return
 	}
 	if v.needsFence() || v.Session.LastRenew > v.Since {
 		r.Sessions.Evict(v.Session, reasonNoAnswer)
 	}
 	r.add(Overdue, v)
+}
+
+// extend sets a new deadline for a client that has reported progress, and still renews its session.
+func (r *Revokes) extend(v Revoke) bool {
+	if !r.blocked[v.Cap].progressed || v.Session.State() != sessions.Open || v.extensions == maxExtensions {
+		return false
+	}
+	delete(r.blocked, v.Cap)
+	v.extensions++
+	v.redate(r.Env.Now)
+	r.add(Sent, v)
+	return true
 }
 
 // restart sets a new deadline if the journal lagged during the old one. The revoke may still be queued

@@ -88,8 +88,11 @@ func (c *Caps) update(s *sessions.Session, in *cache.Inode, rec *caps.Record, m 
 	}
 	c.setWanted(in, rec, m.Wanted&rec.Wanted|c.Host.Permitted(s, in, m.Wanted&^rec.Wanted))
 	if KnowsSnapshots(s) {
-		rec.Mapped = m.Mapped
+		rec.Mapped, rec.Stores = m.Mapped, m.Stores
 		in.NoteCap(rec)
+		if m.Undrained && c.Cover != nil && c.Cover.Freeze != nil {
+			c.Cover.Freeze.Undrained(in, s.Mount())
+		}
 	} else if before.Has(caps.FileWr) {
 		SuspectMapping(s, in, rec)
 	}
