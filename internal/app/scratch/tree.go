@@ -3,14 +3,12 @@ package scratch
 import (
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/capstan-fs/capstan/internal/app/vfs"
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -25,48 +23,27 @@ type Tree struct {
 }
 
 // OnMount returns the tree at a local path. The purge itself does not use the mount.
-func OnMount(path string) (tree Tree, err error) {
-	fd, err := openWithoutLinks(path)
+func OnMount(path string) (Tree, error) {
+	dir, err := nofollow.OpenDir(path)
+	if errors.Is(err, nofollow.ErrSymlink) {
+		err = errSymlink
+	}
 	if err != nil {
 		return Tree{}, fmt.Errorf("%s: %w", path, err)
 	}
-	defer func() { err = errors.Join(err, unix.Close(fd)) }()
-	var st unix.Stat_t
-	if err := unix.Fstat(fd, &st); err != nil {
+	defer dir.Close()
+	if err := dir.MakeReadable(); err != nil {
 		return Tree{}, fmt.Errorf("%s: %w", path, err)
 	}
-	id := make([]byte, 64)
-	n, err := unix.Fgetxattr(fd, "ceph.cluster_fsid", id)
-	if err != nil {
-		return Tree{}, fmt.Errorf("%s is not on a Capstan mount of version 0.2.0 or later (%w); --direct needs no mount", path, err)
+	cluster, found, err := dir.GetXattr("ceph.cluster_fsid")
+	if !found {
+		return Tree{}, errors.Join(fmt.Errorf("%s is not on a Capstan mount of version 0.2.0 or later; --direct needs no mount", path), err)
 	}
-	return Tree{Path: path, cluster: string(id[:n]), ino: wire.Ino(st.Ino)}, nil
-}
-
-func openWithoutLinks(path string) (int, error) {
-	if path == "" {
-		return -1, syscall.ENOENT
+	// A mount of a snapshot shows the numbers of the live tree, which would be purged instead.
+	if _, inSnapshot, err := dir.GetXattr(wire.SnapIDXattr); inSnapshot {
+		return Tree{}, errors.Join(fmt.Errorf("%s is in a snapshot: %w", path, syscall.EROFS), err)
 	}
-	names := strings.FieldsFunc(path, func(r rune) bool { return r == '/' })
-	if strings.HasPrefix(path, "/") {
-		names = append([]string{"/"}, names...)
-	}
-	dir := unix.AT_FDCWD
-	for _, name := range names {
-		fd, err := unix.Openat(dir, name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
-		if err != nil {
-			return -1, err
-		}
-		held := os.NewFile(uintptr(fd), name)
-		defer held.Close() //nolint:errcheck // O_PATH: there is nothing to lose
-		if info, err := held.Stat(); err != nil {
-			return -1, err
-		} else if info.Mode()&os.ModeSymlink != 0 {
-			return -1, errSymlink
-		}
-		dir = fd
-	}
-	return unix.Openat(dir, ".", unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	return Tree{Path: path, cluster: cluster, ino: wire.Ino(dir.Ino)}, nil
 }
 
 // find returns the directory, which stays referenced during the call.

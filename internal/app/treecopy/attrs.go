@@ -26,7 +26,7 @@ func (r *run) wanted(src *node) (attributes, error) {
 }
 
 func (r *run) xattrsOf(n *node) (map[string]string, error) {
-	names, err := n.listXattrs()
+	names, err := n.ListXattrs()
 	if len(names) == 0 {
 		return nil, err
 	}
@@ -35,7 +35,7 @@ func (r *run) xattrsOf(n *node) (map[string]string, error) {
 		if r.skips(name) || strings.HasPrefix(name, "ceph.") { // older CephFS clients list their virtual ones
 			continue
 		}
-		if value, found, err := n.getXattr(name); err != nil {
+		if value, found, err := n.GetXattr(name); err != nil {
 			return nil, err
 		} else if found {
 			xattrs[name] = value
@@ -80,24 +80,24 @@ func (c *copier) apply(want attributes, dst *node, isNew, noXattrs bool) error {
 		perm &^= unix.S_IRWXG // these bits were the ACL's mask, and would now be the group's rights
 	}
 	setID := perm&(unix.S_ISUID|unix.S_ISGID) != 0
-	if dst.kind() != unix.S_IFLNK && (dst.perm() != perm || changed || chowned && setID) {
-		modeErr = dst.chmod(perm)
+	if dst.Kind() != unix.S_IFLNK && (dst.Perm() != perm || changed || chowned && setID) {
+		modeErr = dst.Chmod(perm)
 	}
 	if isNew || !sameTime(want.Mtim, dst.Mtim) {
-		timesErr = dst.setTimes(want.Atim, want.Mtim)
+		timesErr = dst.SetTimes(want.Atim, want.Mtim)
 	}
 	return errors.Join(ownerErr, xattrErr, modeErr, timesErr)
 }
 
 // applyOwner keeps what it may for a caller who is not root, as cp and rsync do.
 func (c *copier) applyOwner(want attributes, dst *node) error {
-	err := dst.chown(want.Uid, want.Gid)
+	err := dst.Chown(want.Uid, want.Gid)
 	if c.uid == 0 || !errors.Is(err, unix.EPERM) {
 		return err
 	}
 	c.ownersNotKept.Add(1)
 	if dst.Uid != want.Uid && dst.Gid != want.Gid {
-		if err := dst.chown(dst.Uid, want.Gid); !errors.Is(err, unix.EPERM) {
+		if err := dst.Chown(dst.Uid, want.Gid); !errors.Is(err, unix.EPERM) {
 			return err
 		}
 	}
@@ -106,11 +106,11 @@ func (c *copier) applyOwner(want attributes, dst *node) error {
 
 // permFor drops a set-id bit that would give a program the rights of another owner than in the source.
 func (a attributes) permFor(dst *node) uint32 {
-	perm := a.perm()
-	if a.kind() != unix.S_IFDIR && dst.Uid != a.Uid {
+	perm := a.Perm()
+	if a.Kind() != unix.S_IFDIR && dst.Uid != a.Uid {
 		perm &^= unix.S_ISUID
 	}
-	if a.kind() != unix.S_IFDIR && dst.Gid != a.Gid {
+	if a.Kind() != unix.S_IFDIR && dst.Gid != a.Gid {
 		perm &^= unix.S_ISGID
 	}
 	return perm
@@ -126,14 +126,14 @@ func (c *copier) applyXattrs(want attributes, dst *node, noXattrs bool) (changed
 		}
 	}
 	for _, name := range changedXattrs(want.xattrs, have) {
-		if c.uid != 0 && strings.HasPrefix(name, "user.") && dst.perm()&unix.S_IWUSR == 0 {
-			err = errors.Join(err, dst.chmod(dst.perm()|unix.S_IWUSR))
+		if c.uid != 0 && strings.HasPrefix(name, "user.") && dst.Perm()&unix.S_IWUSR == 0 {
+			err = errors.Join(err, dst.Chmod(dst.Perm()|unix.S_IWUSR))
 		}
 		var failed error
 		if value, found := want.xattrs[name]; found {
-			failed = dst.setXattr(name, value)
+			failed = dst.SetXattr(name, value)
 		} else {
-			failed = dst.removeXattr(name)
+			failed = dst.RemoveXattr(name)
 		}
 		if err = errors.Join(err, failed); name == accessACL {
 			changedMode, aclFailed = true, failed != nil

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
 )
 
 // census is a visitor that measures what a walk holds.
@@ -19,13 +21,13 @@ type census struct {
 func (c *census) visit(_ *job, d *dir, e entry) (*dir, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.visits[d.path(e.name)]++; e.name[0] != 'd' {
+	if c.visits[d.path(e.Name)]++; e.Name[0] != 'd' {
 		return nil, nil
 	}
 	c.open++
 	c.mostOpen = max(c.mostOpen, c.open)
-	src, err := d.src.open(e.name, unix.O_RDONLY)
-	return &dir{parent: d, name: e.name, src: src, dst: &node{fd: -1}}, err
+	src, err := d.src.Open(e.Name, unix.O_RDONLY)
+	return &dir{parent: d, name: e.Name, src: src, dst: &node{FD: -1}}, err
 }
 
 func (c *census) leave(*dir) error {
@@ -36,7 +38,7 @@ func (c *census) leave(*dir) error {
 }
 
 func TestAWalkOpensFewDirectoriesAndVisitsEachEntryOnce(t *testing.T) {
-	const jobs, depth, wide, long = 4, 2, 20, 3 * listingBytes / 200
+	const jobs, depth, wide, long = 4, 2, 20, 500 // several parts of a listing
 	top := t.TempDir()
 	for i := range wide * wide {
 		must(t, os.MkdirAll(fmt.Sprint(top, "/d", i/wide, "/d", i), 0o755))
@@ -44,9 +46,9 @@ func TestAWalkOpensFewDirectoriesAndVisitsEachEntryOnce(t *testing.T) {
 	for i := range long {
 		must(t, os.WriteFile(fmt.Sprintf("%s/%0200d", top, i), nil, 0o644))
 	}
-	root, err := openAt(unix.AT_FDCWD, top, unix.O_RDONLY, 0)
+	root, err := nofollow.OpenAt(unix.AT_FDCWD, top, unix.O_RDONLY, 0)
 	must(t, err)
-	defer root.close()
+	defer root.Close()
 	c := &census{visits: map[string]int{}}
 	walk(&run{Copy: &Copy{Jobs: jobs}, ctx: t.Context()}, c, &dir{src: root})
 	for path, n := range c.visits {

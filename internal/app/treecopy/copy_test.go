@@ -18,6 +18,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
+
 	"github.com/capstan-fs/capstan/internal/testkit/errtest"
 	"github.com/capstan-fs/capstan/internal/testkit/treetest"
 )
@@ -147,12 +149,12 @@ func TestWhatAKilledRunLeavesIsCompleted(t *testing.T) {
 func TestAFileHasItsSizeOnlyWhenItIsComplete(t *testing.T) {
 	src, dst := trees(t)
 	must(t, os.WriteFile(src+"/f", bytes.Repeat([]byte{1}, 2*chunkBytes), 0o644), os.Truncate(src+"/f", 4*chunkBytes))
-	from, err := openAt(unix.AT_FDCWD, src+"/f", unix.O_RDONLY, 0)
+	from, err := nofollow.OpenAt(unix.AT_FDCWD, src+"/f", unix.O_RDONLY, 0)
 	must(t, err)
-	defer from.close()
-	to, err := openAt(unix.AT_FDCWD, dst, unix.O_WRONLY|unix.O_CREAT, 0o644)
+	defer from.Close()
+	to, err := nofollow.OpenAt(unix.AT_FDCWD, dst, unix.O_WRONLY|unix.O_CREAT, 0o644)
 	must(t, err)
-	defer to.close()
+	defer to.Close()
 	must(t, os.WriteFile(src+"/f", bytes.Repeat([]byte{1}, chunkBytes), 0o644))
 	c := &copier{run: &run{Copy: &Copy{}, ctx: t.Context()}}
 	if err := c.copyData(&job{}, from, to); !errors.Is(err, errChanged) || lstat(t, dst).Size != chunkBytes {

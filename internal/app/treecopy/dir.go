@@ -6,6 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -16,9 +17,9 @@ func mkdir(parent *node, name string) error {
 		if err := mkdir(parent, temporary); err != nil && !errors.Is(err, unix.EEXIST) {
 			return err
 		}
-		return call("rename", func() error { return unix.Renameat(parent.fd, temporary, parent.fd, name) })
+		return nofollow.Call("rename", func() error { return unix.Renameat(parent.FD, temporary, parent.FD, name) })
 	}
-	return call("mkdir", func() error { return unix.Mkdirat(parent.fd, name, unix.S_IRWXU) })
+	return nofollow.Call("mkdir", func() error { return unix.Mkdirat(parent.FD, name, unix.S_IRWXU) })
 }
 
 // enter creates or opens the copy of a directory. The result owns src.
@@ -27,14 +28,14 @@ func (c *copier) enter(parent *dir, name string, src *node) (*dir, error) {
 	if c.roots.dstID.is(src) {
 		return nil, errOverlap
 	}
-	if err := src.makeReadable(); err != nil {
+	if err := src.MakeReadable(); err != nil {
 		return nil, inSource(err)
 	}
 	if err := c.openOrMakeDir(d); err != nil {
 		return nil, inDestination(err)
 	}
 	if err := c.prepare(d); err != nil {
-		d.dst.close()
+		d.dst.Close()
 		return nil, err
 	}
 	return d, nil
@@ -45,14 +46,14 @@ func (c *copier) openOrMakeDir(d *dir) error {
 	if err != nil {
 		return err
 	}
-	if old != nil && old.kind() == unix.S_IFDIR {
+	if old != nil && old.Kind() == unix.S_IFDIR {
 		d.dst = old
 		return nil
 	}
 	d.parent.quota.lift()
 	if old != nil {
-		old.close()
-		if err := d.parent.dst.unlink(d.name); err != nil {
+		old.Close()
+		if err := d.parent.dst.Unlink(d.name); err != nil {
 			return err
 		}
 	}
@@ -60,7 +61,7 @@ func (c *copier) openOrMakeDir(d *dir) error {
 		return err
 	}
 	d.fresh = true
-	d.dst, err = d.parent.dst.open(d.name, unix.O_PATH|unix.O_DIRECTORY)
+	d.dst, err = d.parent.dst.Open(d.name, unix.O_PATH|unix.O_DIRECTORY)
 	return err
 }
 
@@ -69,13 +70,13 @@ func (d *dir) existing(name string) (*node, error) {
 	if d.fresh && !d.staged(name) {
 		return nil, nil
 	}
-	n, err := d.dst.open(name, unix.O_PATH)
+	n, err := d.dst.Open(name, unix.O_PATH)
 	if errors.Is(err, unix.ENOENT) {
 		return nil, nil
 	}
 	if err == nil && name == wire.SnapDirName && client.InSnapshot(wire.Ino(n.Ino)) {
-		if _, inCapstan, _ := n.getXattr("ceph.cluster_fsid"); inCapstan { // a mkdir in it would take a snapshot
-			n.close()
+		if _, inCapstan, _ := n.GetXattr("ceph.cluster_fsid"); inCapstan { // a mkdir in it would take a snapshot
+			n.Close()
 			return nil, nil
 		}
 	}
@@ -90,18 +91,18 @@ func (c *copier) prepare(d *dir) (err error) {
 	if c.roots.overlap(d) {
 		return errOverlap
 	}
-	if c.uid != 0 && d.dst.Uid == c.uid && d.dst.perm()&unix.S_IRWXU != unix.S_IRWXU {
-		if err := d.dst.chmod(d.dst.perm() | unix.S_IRWXU); err != nil {
+	if c.uid != 0 && d.dst.Uid == c.uid && d.dst.Perm()&unix.S_IRWXU != unix.S_IRWXU {
+		if err := d.dst.Chmod(d.dst.Perm() | unix.S_IRWXU); err != nil {
 			return inDestination(err)
 		}
 	}
 	if !d.startedBare() {
-		if _, d.inherits, err = d.dst.getXattr(defaultACL); err != nil {
+		if _, d.inherits, err = d.dst.GetXattr(defaultACL); err != nil {
 			return inDestination(err)
 		}
 	}
 	if d.fresh && d.inherits && !c.skips(defaultACL) { // once here is cheaper than for each entry
-		if err := d.dst.removeXattr(defaultACL); err != nil {
+		if err := d.dst.RemoveXattr(defaultACL); err != nil {
 			return inDestination(err)
 		}
 		d.inherits = false
@@ -123,14 +124,14 @@ func (c *copier) leave(d *dir) error {
 		return err
 	}
 	fsync := c.syncer.needsFsync(d.dst)
-	if err = d.dst.stat(); err == nil && fsync {
-		err = d.dst.makeReadable() // while the mode still allows it
+	if err = d.dst.Stat(); err == nil && fsync {
+		err = d.dst.MakeReadable() // while the mode still allows it
 	}
 	if err != nil {
 		return inDestination(err)
 	}
 	if err = c.apply(want, d.dst, d.fresh, d.startedBare()); fsync {
-		err = errors.Join(err, d.dst.fsync())
+		err = errors.Join(err, d.dst.Fsync())
 	}
 	return inDestination(err)
 }

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/internal/shell/admin"
 )
 
@@ -25,11 +26,11 @@ type syncer struct {
 
 func newSyncer(ctx context.Context, root *node) (*syncer, error) {
 	// syncfs reports only the errors that arise after its descriptor was opened.
-	if err := root.makeReadable(); err != nil {
+	if err := root.MakeReadable(); err != nil {
 		return nil, inDestination(err)
 	}
 	var fs unix.Statfs_t
-	if err := call("statfs", func() error { return unix.Fstatfs(root.fd, &fs) }); err != nil {
+	if err := nofollow.Call("statfs", func() error { return unix.Fstatfs(root.FD, &fs) }); err != nil {
 		return nil, inDestination(err)
 	}
 	s := &syncer{root: root, dev: root.Dev, fuse: fs.Type == unix.FUSE_SUPER_MAGIC}
@@ -46,7 +47,7 @@ func newSyncer(ctx context.Context, root *node) (*syncer, error) {
 
 // needsFsync is false for types that cannot be opened. The fsync of their directory covers them.
 func (s *syncer) needsFsync(n *node) bool {
-	return (n.Dev != s.dev || s.fuse && s.socket == "") && (n.kind() == unix.S_IFREG || n.kind() == unix.S_IFDIR)
+	return (n.Dev != s.dev || s.fuse && s.socket == "") && (n.Kind() == unix.S_IFREG || n.Kind() == unix.S_IFDIR)
 }
 
 func (s *syncer) syncAll(ctx context.Context) error {
@@ -54,5 +55,5 @@ func (s *syncer) syncAll(ctx context.Context) error {
 		_, err := admin.Call(ctx, s.socket, "sync", nil)
 		return err
 	}
-	return call("syncfs", func() error { return unix.Syncfs(s.root.fd) })
+	return nofollow.Call("syncfs", func() error { return unix.Syncfs(s.root.FD) })
 }

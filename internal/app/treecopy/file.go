@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
 )
 
 // largeBytes is the size from which even a new file is written under a temporary name. The next run
@@ -22,37 +24,37 @@ func (c *copier) visit(j *job, d *dir, e entry) (*dir, error) {
 	if err != nil {
 		return nil, inSource(err)
 	}
-	if src.kind() == unix.S_IFDIR {
-		sub, err := c.enter(d, e.name, src)
+	if src.Kind() == unix.S_IFDIR {
+		sub, err := c.enter(d, e.Name, src)
 		if sub == nil {
-			src.close()
+			src.Close()
 		}
 		return sub, err
 	}
-	defer src.close()
-	f := file{copier: c, job: j, dir: d, name: e.name, src: src}
-	if f.old, err = d.existing(e.name); err != nil {
+	defer src.Close()
+	f := file{copier: c, job: j, dir: d, name: e.Name, src: src}
+	if f.old, err = d.existing(e.Name); err != nil {
 		return nil, inDestination(err)
 	}
 	if f.old != nil {
-		defer f.old.close()
-		if f.old.kind() == unix.S_IFDIR {
+		defer f.old.Close()
+		if f.old.Kind() == unix.S_IFDIR {
 			return nil, errIsDirectory
 		}
 	}
-	return nil, c.hardLinks.handle(d, e.name, src, f.copy, f.link)
+	return nil, c.hardLinks.handle(d, e.Name, src, f.copy, f.link)
 }
 
 // openSource opens a file for reading at once if it is sure to be copied. If that fails, as under
 // another program's lease, makeReadable will try again.
 func openSource(d *dir, e entry) (*node, error) {
-	if e.regular && d.fresh {
-		n, err := d.src.open(e.name, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_NOATIME)
+	if e.Kind == unix.S_IFREG && d.fresh {
+		n, err := d.src.Open(e.Name, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_NOATIME)
 		if err == nil {
 			return n, nil
 		}
 	}
-	return d.src.open(e.name, unix.O_PATH)
+	return d.src.Open(e.Name, unix.O_PATH)
 }
 
 // file is the work on one entry that is not a directory.
@@ -82,9 +84,9 @@ func (f *file) copy() (*inodeID, error) {
 		} else if differs == "" {
 			f.unchanged.Add(1)
 			if err = f.apply(want, f.old, false, false); f.syncer.needsFsync(f.old) {
-				err = errors.Join(err, f.old.fsync()) // a run that was killed may have left it
+				err = errors.Join(err, f.old.Fsync()) // a run that was killed may have left it
 			}
-			return new(f.old.id()), inDestination(err)
+			return new(f.old.ID()), inDestination(err)
 		}
 	}
 	var id inodeID
@@ -94,22 +96,22 @@ func (f *file) copy() (*inodeID, error) {
 		if err != nil {
 			return err
 		}
-		id = dst.id()
+		id = dst.ID()
 		if layout != "" && layout != f.dir.layout.value {
-			attrErr = dst.setXattr(fileLayoutXattr, layout)
+			attrErr = dst.SetXattr(fileLayoutXattr, layout)
 		}
-		if f.src.kind() == unix.S_IFREG {
+		if f.src.Kind() == unix.S_IFREG {
 			err = f.copyData(f.job, f.src, dst)
 		}
 		if err == nil {
 			attrErr = errors.Join(attrErr, f.apply(want, dst, true, !f.dir.inherits))
 			if f.syncer.needsFsync(dst) {
-				err = inDestination(dst.fsync())
+				err = inDestination(dst.Fsync())
 			}
 		}
 		// NFS reports the errors of writes here.
-		if err = errors.Join(err, inDestination(wrap("close", unix.Close(dst.fd)))); err != nil {
-			return errors.Join(err, inDestination(f.dir.dst.unlink(name)))
+		if err = errors.Join(err, inDestination(nofollow.Wrap("close", unix.Close(dst.FD)))); err != nil {
+			return errors.Join(err, inDestination(f.dir.dst.Unlink(name)))
 		}
 		return nil
 	})
@@ -124,32 +126,32 @@ func (f *file) copy() (*inodeID, error) {
 func (f *file) create(name string, want attributes) (*node, error) {
 	perm := uint32(unix.S_IRUSR | unix.S_IWUSR)
 	if f.dir.fresh && len(want.xattrs) == 0 { // nobody else can reach it yet, and this may save a chmod
-		perm = f.src.perm() & 0o777
+		perm = f.src.Perm() & 0o777
 	}
 	parent := f.dir.dst
 	var err error
-	switch f.src.kind() {
+	switch f.src.Kind() {
 	case unix.S_IFREG:
-		if err := f.src.makeReadable(); err != nil {
+		if err := f.src.MakeReadable(); err != nil {
 			return nil, inSource(err)
 		}
-		dst, err := openAt(parent.fd, name, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL, perm)
+		dst, err := nofollow.OpenAt(parent.FD, name, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL, perm)
 		return dst, inDestination(err)
 	case unix.S_IFLNK:
 		var target string
-		if target, err = f.src.readlink(); err != nil {
+		if target, err = f.src.Readlink(); err != nil {
 			return nil, inSource(err)
 		}
-		err = call("symlink", func() error { return unix.Symlinkat(target, parent.fd, name) })
+		err = nofollow.Call("symlink", func() error { return unix.Symlinkat(target, parent.FD, name) })
 	default:
-		err = call("mknod", func() error { return unix.Mknodat(parent.fd, name, f.src.kind()|perm, int(f.src.Rdev)) })
+		err = nofollow.Call("mknod", func() error { return unix.Mknodat(parent.FD, name, f.src.Kind()|perm, int(f.src.Rdev)) })
 	}
 	if err != nil {
 		return nil, inDestination(err)
 	}
-	dst, err := parent.open(name, unix.O_PATH)
-	if err == nil && (dst.kind() != f.src.kind() || dst.Nlink > 1) {
-		dst.close()
+	dst, err := parent.Open(name, unix.O_PATH)
+	if err == nil && (dst.Kind() != f.src.Kind() || dst.Nlink > 1) {
+		dst.Close()
 		return nil, inDestination(errReplaced)
 	}
 	return dst, inDestination(err)
@@ -157,25 +159,25 @@ func (f *file) create(name string, want attributes) (*node, error) {
 
 // link makes the entry another name of a file that has been copied.
 func (f *file) link(first firstName) error {
-	if f.old != nil && f.old.id() == first.Copy {
+	if f.old != nil && f.old.ID() == first.Copy {
 		f.unchanged.Add(1)
 		return nil
 	}
 	dirs, base := first.split()
 	from, err := f.dir.openDestination(dirs)
 	if err != nil {
-		return inDestination(wrap("link to "+string(first.Path), err))
+		return inDestination(nofollow.Wrap("link to "+string(first.Path), err))
 	}
-	defer from.close()
+	defer from.Close()
 	err = f.place(func(name string) error {
 		parent := f.dir.dst
-		if err := call("link to "+string(first.Path), func() error { return unix.Linkat(from.fd, base, parent.fd, name, 0) }); err != nil {
+		if err := nofollow.Call("link to "+string(first.Path), func() error { return unix.Linkat(from.FD, base, parent.FD, name, 0) }); err != nil {
 			return inDestination(err)
 		}
 		// The first name's directory may belong to its user by now.
-		st, err := parent.statEntry(name)
-		if err == nil && (inodeID{st.Dev, st.Ino}) != first.Copy {
-			err = errors.Join(wrap("link to "+string(first.Path), errReplaced), parent.unlink(name))
+		st, err := parent.StatEntry(name)
+		if err == nil && (inodeID{Dev: st.Dev, Ino: st.Ino}) != first.Copy {
+			err = errors.Join(nofollow.Wrap("link to "+string(first.Path), errReplaced), parent.Unlink(name))
 		}
 		return inDestination(err)
 	})
@@ -197,14 +199,14 @@ func (f *file) place(create func(name string) error) error {
 	if err != nil {
 		return err
 	}
-	if err := parent.unlink(temporary); err != nil && !errors.Is(err, unix.ENOENT) {
+	if err := parent.Unlink(temporary); err != nil && !errors.Is(err, unix.ENOENT) {
 		return inDestination(err)
 	}
 	if err := create(temporary); err != nil {
 		return err
 	}
-	if err := call("rename", func() error { return unix.Renameat(parent.fd, temporary, parent.fd, f.name) }); err != nil {
-		return inDestination(errors.Join(err, parent.unlink(temporary)))
+	if err := nofollow.Call("rename", func() error { return unix.Renameat(parent.FD, temporary, parent.FD, f.name) }); err != nil {
+		return inDestination(errors.Join(err, parent.Unlink(temporary)))
 	}
 	return nil
 }
@@ -214,7 +216,7 @@ func (f *file) place(create func(name string) error) error {
 func (f *file) temporaryName() (string, error) {
 	for name := f.name; ; {
 		name = temporaryFor(name)
-		if _, err := f.dir.src.statEntry(name); errors.Is(err, unix.ENOENT) {
+		if _, err := f.dir.src.StatEntry(name); errors.Is(err, unix.ENOENT) {
 			return name, nil
 		} else if err != nil {
 			return "", inSource(err)

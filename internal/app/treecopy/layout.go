@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
 )
 
 const (
@@ -14,7 +16,7 @@ const (
 
 // hasVirtualXattrs reports whether a directory is on Capstan or CephFS, which have quotas and layouts.
 func hasVirtualXattrs(n *node) bool {
-	_, found, _ := n.getXattr("ceph.dir.entries") // other file systems refuse the name in various ways
+	_, found, _ := n.GetXattr("ceph.dir.entries") // other file systems refuse the name in various ways
 	return found
 }
 
@@ -43,7 +45,7 @@ func (r *run) findDirLayout(d *dir) (string, error) {
 		if r.skips(dirLayoutXattr) && r.skips(fileLayoutXattr) {
 			return "", nil
 		}
-		own, found, err := d.src.getXattr(dirLayoutXattr)
+		own, found, err := d.src.GetXattr(dirLayoutXattr)
 		if !found {
 			return "", inSource(err)
 		}
@@ -68,12 +70,12 @@ func (r *run) findDirLayout(d *dir) (string, error) {
 
 // effectiveLayout also returns where the layout comes from: @default, @inherited or @set.
 func effectiveLayout(n *node) (value, origin string, err error) {
-	text, found, err := n.getXattr(dirLayoutXattr + ".json")
+	text, found, err := n.GetXattr(dirLayoutXattr + ".json")
 	if err != nil {
 		return "", "", err
 	}
 	if !found { // older versions of CephFS
-		if value, found, err = n.getXattr(dirLayoutXattr); found {
+		if value, found, err = n.GetXattr(dirLayoutXattr); found {
 			return value, "@set", nil
 		}
 		return "", "@default", err
@@ -87,7 +89,7 @@ func effectiveLayout(n *node) (value, origin string, err error) {
 		Inheritance string `json:"inheritance"`
 	}
 	if err := json.Unmarshal([]byte(text), &l); err != nil {
-		return "", "", wrap(dirLayoutXattr+".json", err)
+		return "", "", nofollow.Wrap(dirLayoutXattr+".json", err)
 	}
 	value = fmt.Sprintf("stripe_unit=%d stripe_count=%d object_size=%d pool=%s", l.StripeUnit, l.StripeCount, l.ObjectSize, l.Pool)
 	if l.Namespace != "" {
@@ -102,19 +104,19 @@ func (c *copier) copyDirLayout(d *dir) error {
 		return err
 	}
 	if !d.fresh {
-		if have, _, err := d.dst.getXattr(dirLayoutXattr); err != nil || have == want {
+		if have, _, err := d.dst.GetXattr(dirLayoutXattr); err != nil || have == want {
 			return inDestination(err)
 		}
 	}
-	return inDestination(d.dst.setXattr(dirLayoutXattr, want))
+	return inDestination(d.dst.SetXattr(dirLayoutXattr, want))
 }
 
 // fileLayout returns the layout that the copy of src must have, or "" if any will do.
 func (r *run) fileLayout(d *dir, src *node) (string, error) {
-	if !d.virtual || src.kind() != unix.S_IFREG || r.skips(fileLayoutXattr) {
+	if !d.virtual || src.Kind() != unix.S_IFREG || r.skips(fileLayoutXattr) {
 		return "", nil
 	}
-	value, _, err := src.getXattr(fileLayoutXattr)
+	value, _, err := src.GetXattr(fileLayoutXattr)
 	if value == d.layout.value && !d.layout.copied {
 		return "", inSource(err)
 	}

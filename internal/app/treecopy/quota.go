@@ -19,7 +19,7 @@ func (r *run) quotaOf(n *node) (quota, error) {
 		if r.skips(name) {
 			continue
 		}
-		if value, found, err := n.getXattr(name); err != nil {
+		if value, found, err := n.GetXattr(name); err != nil {
 			return nil, err
 		} else if found && value != "0" {
 			q[name] = value
@@ -67,7 +67,7 @@ func (c *copier) noteQuota(d *dir) error {
 		d.quota = &liftedQuota{above: d.quota, remove: func() {
 			for name := range want {
 				// A caller who may not lift it can still copy what fits.
-				if err := d.dst.setXattr(name, "0"); !errors.Is(err, unix.EPERM) {
+				if err := d.dst.SetXattr(name, "0"); !errors.Is(err, unix.EPERM) {
 					c.check(d, "", inDestination(err))
 				}
 			}
@@ -96,18 +96,18 @@ func (c *copier) setQuota(root *dir, q pendingQuota) {
 		if err != nil {
 			return err
 		}
-		defer dst.close()
+		defer dst.Close()
 		have, err := c.quotaOf(dst)
 		if err != nil {
 			return err
 		}
 		for name, value := range q.Limits {
 			if have[name] != value {
-				err = errors.Join(err, dst.setXattr(name, value))
+				err = errors.Join(err, dst.SetXattr(name, value))
 			}
 		}
 		if err == nil && c.syncer.needsFsync(dst) {
-			err = dst.fsync()
+			err = dst.Fsync()
 		}
 		return err
 	}()

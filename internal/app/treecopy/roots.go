@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
 )
 
 // roots are the top directories of the two trees.
@@ -28,8 +30,8 @@ func openRoots(source, destination string) (_ *roots, err error) {
 	if r.src, err = openRoot(source); err != nil {
 		return nil, err
 	}
-	if err := r.src.makeReadable(); err != nil {
-		return nil, wrap(source, err)
+	if err := r.src.MakeReadable(); err != nil {
+		return nil, nofollow.Wrap(source, err)
 	}
 	r.srcID = identify(r.src)
 	inside := fmt.Errorf("the destination %s is the source %s, or lies inside it", destination, source)
@@ -53,15 +55,15 @@ func openRoots(source, destination string) (_ *roots, err error) {
 }
 
 func openRoot(path string) (*node, error) {
-	n, err := openAt(unix.AT_FDCWD, path, unix.O_PATH|unix.O_NOFOLLOW, 0)
+	n, err := nofollow.OpenAt(unix.AT_FDCWD, path, unix.O_PATH|unix.O_NOFOLLOW, 0)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	if n.kind() == unix.S_IFDIR {
+	if n.Kind() == unix.S_IFDIR {
 		return n, nil
 	}
-	n.close()
-	if n.kind() == unix.S_IFLNK {
+	n.Close()
+	if n.Kind() == unix.S_IFLNK {
 		return nil, fmt.Errorf("%s is a symbolic link: end it with a slash to use its target", path)
 	}
 	return nil, fmt.Errorf("%s is not a directory", path)
@@ -69,21 +71,21 @@ func openRoot(path string) (*node, error) {
 
 func (r *roots) createDestination(path string, inside error) error {
 	above, name := filepath.Split(strings.TrimRight(path, "/"))
-	parent, err := openAt(unix.AT_FDCWD, above+".", unix.O_PATH|unix.O_DIRECTORY, 0)
+	parent, err := nofollow.OpenAt(unix.AT_FDCWD, above+".", unix.O_PATH|unix.O_DIRECTORY, 0)
 	if err != nil {
 		return fmt.Errorf("the parent of %s: %w", path, err)
 	}
-	defer parent.close()
+	defer parent.Close()
 	if r.srcID.contains(parent) {
 		return inside
 	}
-	return wrap(path, mkdir(parent, name))
+	return nofollow.Wrap(path, mkdir(parent, name))
 }
 
 func (r *roots) close() {
 	for _, n := range []*node{r.src, r.dst} {
 		if n != nil {
-			n.close()
+			n.Close()
 		}
 	}
 }
@@ -102,10 +104,10 @@ type dirID struct {
 
 // identify leaves out what the file system cannot tell.
 func identify(n *node) dirID {
-	id := dirID{inodeID: n.id()}
-	if cluster, found, _ := n.getXattr("ceph.cluster_fsid"); found {
+	id := dirID{inodeID: n.ID()}
+	if cluster, found, _ := n.GetXattr("ceph.cluster_fsid"); found {
 		var st unix.Statx_t
-		if id.cluster = cluster; unix.Statx(n.fd, "", unix.AT_EMPTY_PATH, unix.STATX_BTIME, &st) == nil {
+		if id.cluster = cluster; unix.Statx(n.FD, "", unix.AT_EMPTY_PATH, unix.STATX_BTIME, &st) == nil {
 			id.birth = st.Btime
 		}
 	}
@@ -114,7 +116,7 @@ func identify(n *node) dirID {
 
 func (id dirID) is(n *node) bool {
 	if n.Ino != id.Ino || n.Dev == id.Dev || id.cluster == "" {
-		return n.id() == id.inodeID
+		return n.ID() == id.inodeID
 	}
 	other := identify(n)
 	return other.cluster == id.cluster && other.birth == id.birth
@@ -127,12 +129,12 @@ func (id dirID) contains(n *node) bool {
 		if id.is(at) {
 			return true
 		}
-		parent, err := at.open("..", unix.O_PATH)
+		parent, err := at.Open("..", unix.O_PATH)
 		if err != nil {
 			return false
 		}
-		defer parent.close()
-		if parent.id() == at.id() {
+		defer parent.Close()
+		if parent.ID() == at.ID() {
 			return false
 		}
 		at = parent
@@ -141,6 +143,6 @@ func (id dirID) contains(n *node) bool {
 
 // inSnapshot reports whether a directory is in a snapshot, which no walk of the live tree reaches.
 func inSnapshot(n *node) bool {
-	_, found, _ := n.getXattr("ceph.snap.btime")
+	_, found, _ := n.GetXattr("ceph.snap.btime")
 	return found
 }

@@ -10,6 +10,8 @@ import (
 	"sync"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
 )
 
 const (
@@ -45,7 +47,7 @@ func (t *table[V]) get(key string) (value V, found bool, err error) {
 		}
 		return json.Unmarshal(data, &value)
 	})
-	return value, found, wrap("temporary file", err)
+	return value, found, nofollow.Wrap("temporary file", err)
 }
 
 func (t *table[V]) put(key string, value V) error {
@@ -53,7 +55,7 @@ func (t *table[V]) put(key string, value V) error {
 	defer t.mu.Unlock()
 	if t.used >= cmp.Or(t.limit, tableBytes) {
 		if err := t.spill(); err != nil {
-			return wrap("temporary file (set TMPDIR to move it)", err)
+			return nofollow.Wrap("temporary file (set TMPDIR to move it)", err)
 		}
 	}
 	if t.memory == nil {
@@ -89,7 +91,7 @@ func (t *table[V]) each(visit func(V)) error {
 	if t.disk == nil {
 		return nil
 	}
-	return wrap("temporary file", t.disk.View(func(tx *bbolt.Tx) error {
+	return nofollow.Wrap("temporary file", t.disk.View(func(tx *bbolt.Tx) error {
 		return tx.Bucket(bucket).ForEach(func(_, data []byte) error {
 			var value V
 			err := json.Unmarshal(data, &value)

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -43,7 +44,7 @@ func (p *plan) at(name string) *plan {
 func (d *dir) follow(p *plan) {
 	d.plan = p
 	for _, name := range slices.Sorted(maps.Keys(p.children)) {
-		d.entries = append(d.entries, entry{name: name})
+		d.entries = append(d.entries, entry{Name: name})
 	}
 }
 
@@ -57,12 +58,12 @@ type updater struct {
 func (c *copier) update(root *dir) (err error) {
 	u := &updater{copier: c, root: root, stagingName: fmt.Sprintf(".capstan-update.%x", rand.Uint64())}
 	if err = mkdir(root.dst, u.stagingName); err == nil {
-		u.staging, err = root.dst.open(u.stagingName, unix.O_PATH|unix.O_DIRECTORY)
+		u.staging, err = root.dst.Open(u.stagingName, unix.O_PATH|unix.O_DIRECTORY)
 	}
 	if err != nil {
 		return inDestination(err)
 	}
-	defer u.staging.close()
+	defer u.staging.Close()
 	all := &plan{}
 	var leaving []*plan
 	for i := range c.Changes {
@@ -80,7 +81,7 @@ func (c *copier) update(root *dir) (err error) {
 	})
 	for _, p := range leaving {
 		if err := cmp.Or(c.ctx.Err(), u.detach(p)); err != nil {
-			return inDestination(wrap(oldPath(p.change), err))
+			return inDestination(nofollow.Wrap(oldPath(p.change), err))
 		}
 	}
 	root.follow(all)
@@ -92,17 +93,17 @@ func oldPath(c *snapdiff.Change) string { return cmp.Or(c.From, c.Path) }
 
 // allow gives the owner of n rights that it lacks. The walk sets the mode again.
 func (u *updater) allow(n *node, rights uint32) error {
-	if u.uid == 0 || n.Uid != u.uid || n.perm()&rights == rights {
+	if u.uid == 0 || n.Uid != u.uid || n.Perm()&rights == rights {
 		return nil
 	}
-	return n.chmod(n.perm() | rights)
+	return n.Chmod(n.Perm() | rights)
 }
 
 func (u *updater) openWritable(names []string) (*node, error) {
 	n, err := u.root.openDestination(names)
 	if err == nil {
 		if err = u.allow(n, unix.S_IRWXU); err != nil {
-			n.close()
+			n.Close()
 		}
 	}
 	return n, err
@@ -118,42 +119,38 @@ func (u *updater) detach(p *plan) error {
 	if err != nil {
 		return err
 	}
-	defer parent.close()
+	defer parent.Close()
 	switch {
 	case p.change.Kind == snapdiff.Linked:
-		return call("link", func() error { return unix.Linkat(parent.fd, name, u.staging.fd, p.staged, 0) })
+		return nofollow.Call("link", func() error { return unix.Linkat(parent.FD, name, u.staging.FD, p.staged, 0) })
 	case p.change.Kind == snapdiff.Removed && p.change.Dir:
-		return parent.rmdir(name)
+		return parent.Rmdir(name)
 	case p.change.Kind == snapdiff.Removed:
-		return parent.unlink(name)
+		return parent.Unlink(name)
 	case p.change.Dir: // its ".." changes
 		moved, err := u.openWritable(names)
 		if err != nil {
 			return err
 		}
-		moved.close()
+		moved.Close()
 	}
-	return call("rename", func() error { return unix.Renameat(parent.fd, name, u.staging.fd, p.staged) })
-}
-
-func (n *node) rmdir(name string) error {
-	return call("rmdir", func() error { return unix.Unlinkat(n.fd, name, unix.AT_REMOVEDIR) })
+	return nofollow.Call("rename", func() error { return unix.Renameat(parent.FD, name, u.staging.FD, p.staged) })
 }
 
 func (u *updater) visit(j *job, d *dir, e entry) (*dir, error) {
-	p := d.plan.children[e.name]
+	p := d.plan.children[e.Name]
 	if p.staged != "" {
 		flags := uint(unix.RENAME_NOREPLACE)
-		if e.name == wire.SnapDirName {
+		if e.Name == wire.SnapDirName {
 			flags = 0
 		} // which always seems to exist
-		err := call("rename", func() error { return unix.Renameat2(u.staging.fd, p.staged, d.dst.fd, e.name, flags) })
+		err := nofollow.Call("rename", func() error { return unix.Renameat2(u.staging.FD, p.staged, d.dst.FD, e.Name, flags) })
 		if err != nil || p.change.Kind == snapdiff.Linked {
 			return nil, inDestination(err)
 		}
 	}
 	if c := p.change; c != nil && !c.Dir && c.Kind != snapdiff.Added {
-		return nil, u.patch(j, d, e.name, c.Ranges)
+		return nil, u.patch(j, d, e.Name, c.Ranges)
 	}
 	sub, err := u.copier.visit(j, d, e)
 	if sub != nil {
@@ -167,31 +164,31 @@ func (d *dir) staged(name string) bool { return d.plan != nil && d.plan.children
 
 func (u *updater) leave(d *dir) (err error) {
 	if d == u.root {
-		err = inDestination(d.dst.rmdir(u.stagingName))
+		err = inDestination(d.dst.Rmdir(u.stagingName))
 	}
 	return errors.Join(err, u.copier.leave(d))
 }
 
 // patch changes a file in place, so that all its names follow.
 func (u *updater) patch(j *job, d *dir, name string, ranges []snapdiff.Range) error {
-	src, err := d.src.open(name, unix.O_PATH)
+	src, err := d.src.Open(name, unix.O_PATH)
 	if err != nil {
 		return inSource(err)
 	}
-	defer src.close()
+	defer src.Close()
 	defer u.hardLinks.lock(linkKey(src))()
 	want, err := u.wanted(src)
 	if err != nil {
 		return err
 	}
-	dst, err := d.dst.open(name, unix.O_PATH)
+	dst, err := d.dst.Open(name, unix.O_PATH)
 	if err != nil {
 		return inDestination(err)
 	}
-	defer dst.close()
-	if dst.kind() != src.kind() {
+	defer dst.Close()
+	if dst.Kind() != src.Kind() {
 		return inDestination(errReplaced)
-	} else if src.kind() == unix.S_IFREG && (len(ranges) > 0 || src.Size != dst.Size) {
+	} else if src.Kind() == unix.S_IFREG && (len(ranges) > 0 || src.Size != dst.Size) {
 		if err := u.patchData(j, src, dst, ranges); err != nil {
 			return err
 		}
@@ -201,26 +198,26 @@ func (u *updater) patch(j *job, d *dir, name string, ranges []snapdiff.Range) er
 }
 
 func (u *updater) patchData(j *job, src, dst *node, ranges []snapdiff.Range) error {
-	if err := cmp.Or(inSource(src.makeReadable()), inDestination(u.allow(dst, unix.S_IWUSR))); err != nil {
+	if err := cmp.Or(inSource(src.MakeReadable()), inDestination(u.allow(dst, unix.S_IWUSR))); err != nil {
 		return err
 	}
-	out, err := openAt(unix.AT_FDCWD, dst.procPath(), unix.O_WRONLY, 0)
+	out, err := nofollow.OpenAt(unix.AT_FDCWD, dst.ProcPath(), unix.O_WRONLY, 0)
 	if err != nil {
 		return inDestination(err)
 	}
 	for i := 0; i < len(ranges) && err == nil; i++ {
 		r, hole := ranges[i], int64(0)
-		if hole, err = unix.Seek(src.fd, r.Offset, unix.SEEK_HOLE); err == nil && hole < r.End {
-			err = inDestination(call("punch a hole", func() error {
-				return unix.Fallocate(out.fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, hole, r.End-hole)
+		if hole, err = unix.Seek(src.FD, r.Offset, unix.SEEK_HOLE); err == nil && hole < r.End {
+			err = inDestination(nofollow.Call("punch a hole", func() error {
+				return unix.Fallocate(out.FD, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, hole, r.End-hole)
 			}))
 		}
 		if err == nil {
 			_, _, err = u.copyRange(j, src, out, r.Offset, r.End)
 		}
 	}
-	if err = cmp.Or(err, out.stat()); err == nil && out.Size != src.Size {
-		err = inDestination(call("truncate", func() error { return unix.Ftruncate(out.fd, src.Size) }))
+	if err = cmp.Or(err, out.Stat()); err == nil && out.Size != src.Size {
+		err = inDestination(nofollow.Call("truncate", func() error { return unix.Ftruncate(out.FD, src.Size) }))
 	}
-	return errors.Join(err, inDestination(wrap("close", unix.Close(out.fd))), dst.stat()) // a write may clear set-id bits
+	return errors.Join(err, inDestination(nofollow.Wrap("close", unix.Close(out.FD))), dst.Stat()) // a write may clear set-id bits
 }

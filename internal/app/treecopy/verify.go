@@ -7,25 +7,27 @@ import (
 	"io"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
 )
 
 // compareQuickly names what shows, without reading data, that dst does not have the content of src.
 func compareQuickly(src, dst *node, layout string) (differs string, err error) {
 	switch {
-	case src.kind() != dst.kind():
+	case src.Kind() != dst.Kind():
 		return "type", nil
 	case dst.Nlink > src.Nlink: // it may stand for files that are separate in the source
 		return "number of links", nil
-	case src.kind() == unix.S_IFLNK:
-		want, srcErr := src.readlink()
-		have, dstErr := dst.readlink()
+	case src.Kind() == unix.S_IFLNK:
+		want, srcErr := src.Readlink()
+		have, dstErr := dst.Readlink()
 		if want != have {
 			differs = "target"
 		}
 		return differs, errors.Join(inSource(srcErr), inDestination(dstErr))
-	case src.kind() != unix.S_IFREG && src.Rdev != dst.Rdev:
+	case src.Kind() != unix.S_IFREG && src.Rdev != dst.Rdev:
 		return "device number", nil
-	case src.kind() != unix.S_IFREG:
+	case src.Kind() != unix.S_IFREG:
 		return "", nil
 	case src.Size != dst.Size:
 		return "size", nil
@@ -34,7 +36,7 @@ func compareQuickly(src, dst *node, layout string) (differs string, err error) {
 	case layout == "":
 		return "", nil
 	}
-	have, _, err := dst.getXattr(fileLayoutXattr)
+	have, _, err := dst.GetXattr(fileLayoutXattr)
 	if have != layout {
 		differs = "layout"
 	}
@@ -49,10 +51,10 @@ type verifier struct {
 
 func (v *verifier) verifyTree() error {
 	root := &dir{src: v.roots.src, dst: v.roots.dst}
-	if _, err := unix.Seek(root.src.fd, 0, io.SeekStart); err != nil {
+	if _, err := unix.Seek(root.src.FD, 0, io.SeekStart); err != nil {
 		return fmt.Errorf("rewind %s: %w", v.Source, err)
 	}
-	if err := errors.Join(inSource(root.src.stat()), inDestination(root.dst.stat())); err != nil {
+	if err := errors.Join(inSource(root.src.Stat()), inDestination(root.dst.Stat())); err != nil {
 		return err
 	}
 	v.check(root, "", v.conclude(v.compareDir(root)))
@@ -61,36 +63,36 @@ func (v *verifier) verifyTree() error {
 }
 
 func (v *verifier) visit(j *job, d *dir, e entry) (sub *dir, err error) {
-	src, err := d.src.open(e.name, unix.O_PATH)
+	src, err := d.src.Open(e.Name, unix.O_PATH)
 	if err != nil {
 		return nil, v.conclude("", inSource(err))
 	}
-	dst, err := d.dst.open(e.name, unix.O_PATH)
+	dst, err := d.dst.Open(e.Name, unix.O_PATH)
 	if err != nil {
-		src.close()
+		src.Close()
 		return nil, v.conclude("", inDestination(err))
 	}
 	defer func() {
 		if sub == nil {
-			src.close()
-			dst.close()
+			src.Close()
+			dst.Close()
 		}
 	}()
-	if src.kind() != unix.S_IFDIR || dst.kind() != unix.S_IFDIR {
-		return nil, v.hardLinks.handle(d, e.name, src,
-			func() (*inodeID, error) { return new(dst.id()), v.conclude(v.compareFile(j, d, src, dst)) },
+	if src.Kind() != unix.S_IFDIR || dst.Kind() != unix.S_IFDIR {
+		return nil, v.hardLinks.handle(d, e.Name, src,
+			func() (*inodeID, error) { return new(dst.ID()), v.conclude(v.compareFile(j, d, src, dst)) },
 			func(first firstName) error {
-				if dst.id() != first.Copy {
+				if dst.ID() != first.Copy {
 					return fmt.Errorf("verify: the copy is not a hard link to %q", first.Path)
 				}
 				return v.conclude("", nil)
 			})
 	}
-	sub = &dir{parent: d, name: e.name, src: src, dst: dst}
+	sub = &dir{parent: d, name: e.Name, src: src, dst: dst}
 	if v.roots.overlap(sub) {
 		return nil, v.conclude("", errOverlap)
 	}
-	if err := src.makeReadable(); err != nil {
+	if err := src.MakeReadable(); err != nil {
 		return nil, v.conclude("", inSource(err))
 	}
 	return sub, v.conclude(v.compareDir(sub))
@@ -101,7 +103,7 @@ func (*verifier) leave(*dir) error { return nil }
 func (v *verifier) conclude(differs string, err error) error {
 	switch {
 	case err != nil:
-		return wrap("verify", err)
+		return nofollow.Wrap("verify", err)
 	case differs != "":
 		return fmt.Errorf("verify: the copy differs in its %s", differs)
 	}
@@ -116,7 +118,7 @@ func (v *verifier) compareDir(d *dir) (differs string, err error) {
 			return "", err
 		}
 		if layout != "" {
-			if have, _, err := d.dst.getXattr(dirLayoutXattr); err != nil || have != layout {
+			if have, _, err := d.dst.GetXattr(dirLayoutXattr); err != nil || have != layout {
 				return "layout", inDestination(err)
 			}
 		}
@@ -138,7 +140,7 @@ func (v *verifier) compareFile(j *job, d *dir, src, dst *node) (differs string, 
 	if err == nil {
 		differs, err = compareQuickly(src, dst, layout)
 	}
-	if err == nil && differs == "" && src.kind() == unix.S_IFREG && src.Size > 0 {
+	if err == nil && differs == "" && src.Kind() == unix.S_IFREG && src.Size > 0 {
 		differs, err = v.compareData(j, src, dst)
 	}
 	if err != nil || differs != "" {
@@ -160,7 +162,7 @@ func (v *verifier) compareAttributes(src, dst *node) (differs string, err error)
 		return "owner", nil
 	case len(changed) > 0:
 		return fmt.Sprintf("xattrs %q", changed), nil
-	case src.kind() != unix.S_IFLNK && dst.perm() != want.permFor(dst):
+	case src.Kind() != unix.S_IFLNK && dst.Perm() != want.permFor(dst):
 		return "mode", nil
 	case !sameTime(src.Mtim, dst.Mtim):
 		return "modification time", nil
@@ -170,21 +172,21 @@ func (v *verifier) compareAttributes(src, dst *node) (differs string, err error)
 
 // compareData skips the ranges that are holes in both files.
 func (v *verifier) compareData(j *job, src, dst *node) (differs string, err error) {
-	if err := errors.Join(inSource(src.makeReadable()), inDestination(dst.makeReadable())); err != nil {
+	if err := errors.Join(inSource(src.MakeReadable()), inDestination(dst.MakeReadable())); err != nil {
 		return "", err
 	}
 	// Read what was stored, and not what this host remembers having written.
-	if err := call("fadvise", func() error { return unix.Fadvise(dst.fd, 0, 0, unix.FADV_DONTNEED) }); err != nil {
+	if err := nofollow.Call("fadvise", func() error { return unix.Fadvise(dst.FD, 0, 0, unix.FADV_DONTNEED) }); err != nil {
 		return "", inDestination(err)
 	}
 	var srcFrom, srcTo, dstFrom, dstTo int64
 	for offset := int64(0); ; offset += chunkBytes {
 		var srcErr, dstErr error
 		if offset >= srcTo && offset < src.Size {
-			srcFrom, srcTo, srcErr = src.nextData(offset)
+			srcFrom, srcTo, srcErr = src.NextData(offset)
 		}
 		if offset >= dstTo && offset < src.Size {
-			dstFrom, dstTo, dstErr = dst.nextData(offset)
+			dstFrom, dstTo, dstErr = dst.NextData(offset)
 		}
 		offset = max(offset, min(srcFrom, dstFrom))
 		if err := errors.Join(v.ctx.Err(), inSource(srcErr), inDestination(dstErr)); err != nil || offset >= src.Size {
@@ -192,7 +194,7 @@ func (v *verifier) compareData(j *job, src, dst *node) (differs string, err erro
 		}
 		size := min(chunkBytes, src.Size-offset)
 		want, have := j.buffer(0)[:size], j.buffer(1)[:size]
-		if err := errors.Join(inSource(src.readAt(want, offset)), inDestination(dst.readAt(have, offset))); err != nil {
+		if err := errors.Join(inSource(src.ReadAt(want, offset)), inDestination(dst.ReadAt(have, offset))); err != nil {
 			return "", err
 		}
 		if !bytes.Equal(want, have) {
