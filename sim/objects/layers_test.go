@@ -183,3 +183,54 @@ func TestOneListingServesManySnapshots(t *testing.T) {
 		t.Errorf("%d seeks give %v, want %v", s.n, got, want)
 	}
 }
+
+// lookCounter counts the objects that a read asks for keys.
+type lookCounter struct {
+	layers.Store
+	looks int
+}
+
+func (c *lookCounter) OmapGet(name string, keys []string) ([]wire.KV, error) {
+	c.looks++
+	return c.Store.OmapGet(name, keys)
+}
+
+func (c *lookCounter) OmapRange(name, after string, limit int) ([]wire.KV, bool, error) {
+	c.looks++
+	return c.Store.OmapRange(name, after, limit)
+}
+
+func TestTheOldestSnapshotListsLikeTheNewest(t *testing.T) {
+	const keys, snapshots = 500, 1000
+	p := pool{Store: Store{}}
+	set := func(id wire.SnapID, pairs ...wire.KV) {
+		if errno, _, err := p.ApplyAt(layeredID, []wire.ObjOp{{Kind: wire.ObjOmapSet, Pairs: pairs}}, &wire.Keep{ID: id}, 0, 0); errno != 0 || err != nil {
+			t.Fatal(errno, err)
+		}
+	}
+	for i := range keys {
+		set(0, wire.KV{Key: fmt.Sprintf("%03d", i), Val: []byte("0")})
+	}
+	for id := range wire.SnapID(snapshots) {
+		set(id+1, wire.KV{Key: fmt.Sprintf("%03d", id%7), Val: fmt.Append(nil, id+1)})
+	}
+	list := func(id wire.SnapID) (looks int) {
+		c := &lookCounter{Store: p}
+		h, headErr := layers.HeadOf(c, layeredID.Name)
+		v, viewErr := layers.At(c, layeredID.Name, h, id)
+		_, res, err := v.Run([]wire.ObjOp{{Kind: wire.ObjOmapRange, Max: keys}}, 0)
+		if err := errors.Join(headErr, viewErr, err); err != nil || len(res[0].Pairs) != keys {
+			t.Fatalf("snapshot %d: %v", id, err)
+		}
+		if got := string(res[0].Pairs[max(int(id)-2, 0)%7].Val); got != fmt.Sprint(id-1) {
+			t.Errorf("snapshot %d has the value %s", id, got)
+		}
+		return c.looks
+	}
+	newest := list(snapshots)
+	for id := wire.SnapID(1); id < snapshots; id += 13 {
+		if looks := list(id); looks > newest*3/2 {
+			t.Fatalf("snapshot %d takes %d looks, and the newest %d", id, looks, newest)
+		}
+	}
+}

@@ -59,8 +59,9 @@ const (
 const (
 	blockBytes = 4096
 	pageKeys   = 256
-	// maxLayers bounds a head's record, whatever a faulty client sends.
-	maxLayers = 1 << 15
+	// maxLayers bounds a head's record, whatever a faulty client sends. Each layer has a row in the
+	// table of snapshots, so no other write meets this limit.
+	maxLayers = wire.MaxAllSnapshots
 )
 
 // layer is the record of a layer. Its data lies at the same offsets as in the head. An omap value is

@@ -42,6 +42,9 @@ func Preserve(s Store, name string, h Head, keep *wire.Keep, muts []wire.ObjOp) 
 	if h.Removed = removes; removes {
 		return f.finish(), withRecord(f.shrink(name)), nil
 	}
+	if adds && size == 0 {
+		f.checkpoint(name, h.Layers[:len(h.Layers)-1])
+	}
 	for i := range muts {
 		if err := f.save(name, &muts[i]); err != nil {
 			return nil, nil, err

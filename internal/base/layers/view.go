@@ -2,6 +2,7 @@ package layers
 
 import (
 	"bytes"
+	"cmp"
 	"iter"
 	"math"
 	"slices"
@@ -118,31 +119,65 @@ func (v *View) read(off, end uint64) ([]byte, error) {
 	return data, nil
 }
 
-// omapGet returns about answerBytes of pairs. With more, it has not looked past the last one.
-func (v *View) omapGet(keys []string) (pairs []wire.KV, more bool, _ error) {
+// omapGet returns about answerBytes of pairs. With more, it has not looked past the last one. No key may
+// lie at or before after.
+func (v *View) omapGet(keys []string, after string) (pairs []wire.KV, more bool, _ error) {
+	holders, err := v.holdersOf(keys, after)
+	if err != nil {
+		return nil, false, err
+	}
 	size := 0
 	for _, key := range keys {
 		if size >= answerBytes {
 			return pairs, true, nil
 		}
-		for _, s := range v.sources {
-			got, err := v.store.OmapGet(s.name, []string{key})
-			if err != nil {
-				return nil, false, err
-			} else if len(got) == 0 {
-				continue
-			}
-			value, exists := got[0].Val, true
-			if s.name != v.name {
-				value, exists = bytes.CutPrefix(value, []byte{1})
-			}
-			if exists {
-				pairs, size = append(pairs, wire.KV{Key: key, Val: value}), size+len(value)
-			}
-			break
+		holder := cmp.Or(holders[key], v.sources[len(v.sources)-1].name)
+		got, err := v.store.OmapGet(holder, []string{key})
+		if err != nil {
+			return nil, false, err
+		} else if len(got) == 0 {
+			continue
+		}
+		value, exists := got[0].Val, true
+		if holder != v.name {
+			value, exists = bytes.CutPrefix(value, []byte{1})
+		}
+		if exists {
+			pairs, size = append(pairs, wire.KV{Key: key, Val: value}), size+len(value)
 		}
 	}
 	return pairs, false, nil
+}
+
+// holdersOf returns for each key the first source that has it, or "" if that can only be the last. Most
+// layers have few keys, so it lists those rather than ask each layer for each key.
+func (v *View) holdersOf(keys []string, after string) (map[string]string, error) {
+	holders := make(map[string]string, len(keys))
+	for _, key := range keys {
+		holders[key] = ""
+	}
+	open := len(holders)
+	for i := 0; i < len(v.sources)-1 && open > 0; i++ {
+		var found []wire.KV
+		var err error
+		name, more := v.sources[i].name, true
+		if open > 1 {
+			found, more, err = v.store.OmapRange(name, after, open)
+		}
+		if more || err != nil { // a key that cannot be read may be none of these
+			lacking := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return holders[key] != "" })
+			if found, err = v.store.OmapGet(name, lacking); err != nil {
+				return nil, err
+			}
+		}
+		for _, kv := range found {
+			if holder, wanted := holders[kv.Key]; wanted && holder == "" {
+				holders[kv.Key] = name
+				open--
+			}
+		}
+	}
+	return holders, nil
 }
 
 // omapRange returns the first pairs after a key, of those keys that the given objects name.
@@ -167,7 +202,7 @@ func (v *View) omapRange(objects []string, after string, limit int) ([]wire.KV, 
 		if len(keys) > limit {
 			keys, more = keys[:limit], true
 		}
-		if pairs, cut, err := v.omapGet(keys); len(pairs) > 0 || !more || err != nil {
+		if pairs, cut, err := v.omapGet(keys, after); len(pairs) > 0 || !more || err != nil {
 			return pairs, more || cut, err
 		}
 		after = keys[len(keys)-1]
@@ -219,7 +254,7 @@ func (v *View) Run(ops []wire.ObjOp, other wire.SnapID) (errno uint32, results [
 		case wire.ObjGetXattrs:
 			r.Pairs = v.sources[0].Xattrs
 		case wire.ObjOmapGet:
-			r.Pairs, r.More, err = v.omapGet(op.Keys)
+			r.Pairs, r.More, err = v.omapGet(op.Keys, "")
 		case wire.ObjOmapRange:
 			var objects []string
 			if objects, err = v.keyHolders(other); err == nil {
