@@ -146,6 +146,11 @@ func (c *Client) changeXattr(k *Caller, r *wire.Request) error {
 		defer o.End()
 		return c.snaps.SetSchedule(o, r.Ino, r.Xval)
 	}
+	if InSnapshot(snapview.Live(r.Ino)) && r.Xname == wire.SnapProtectedXattr {
+		o := c.env.Begin(k)
+		defer o.End()
+		return c.snaps.Protect(o, r.Ino, r.Xval)
+	}
 	return c.do(k, r.Ino, func(o *op.Op, in *inode.Inode) error { return c.names.ChangeXattr(o, in, r) })
 }
 

@@ -128,22 +128,27 @@ func (c *Client) Instance() wire.Instance {
 // Root is the inode at the root of the mount.
 func (c *Client) Root() wire.Ino {
 	defer c.env.Begin(nil).End()
-	return c.inodes.Root.Ino
+	return cmp.Or(c.snaps.Top.Ino, c.inodes.Root.Ino)
 }
 
 // SetRoot makes the directory at path, as seen from the volume's root, the root of this
 // client's mount, before it is mounted. Root says which it is then. The directory stays it
 // wherever others move it. A symbolic link on the way is ENOTDIR: where it leads is the
-// business of who mounts.
+// business of who mounts. The path may lead into a snapshot.
 func (c *Client) SetRoot(k *Caller, path string) error {
+	names := slices.DeleteFunc(strings.Split(path, "/"), func(name string) bool { return name == "" || name == "." })
+	if slices.Contains(names, "..") {
+		return syscall.EINVAL
+	}
 	ino := wire.RootIno
-	for name := range strings.SplitSeq(path, "/") {
-		if name == "" || name == "." {
-			continue
-		} else if name == ".." {
-			return syscall.EINVAL
-		}
+	for i, name := range names {
 		e, err := c.Lookup(k, ino, name)
+		if err == nil && InSnapshot(e.Ino) {
+			if err := c.setLiveRoot(k, ino, path); err != nil {
+				return err
+			}
+			return c.enterSnapshots(k, names[i+1:])
+		}
 		if ino != wire.RootIno {
 			c.Forget(ino, 1)
 		}
@@ -155,6 +160,10 @@ func (c *Client) SetRoot(k *Caller, path string) error {
 			return syscall.ENOTDIR
 		}
 	}
+	return c.setLiveRoot(k, ino, path)
+}
+
+func (c *Client) setLiveRoot(k *Caller, ino wire.Ino, path string) error {
 	if ino == wire.RootIno {
 		return nil
 	}

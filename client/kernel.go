@@ -206,7 +206,7 @@ func (c *Client) TrustedIno(dir wire.Ino, name string) (ino wire.Ino) {
 // CachedAttr returns the last known attributes of an inode, without a timeout or a request.
 func (c *Client) CachedAttr(ino wire.Ino) (a Attr, err error) {
 	if InSnapshot(ino) { // only .snap may have changed
-		return c.Getattr(&Caller{}, ino)
+		return viewed(c, &Caller{}, ino, c.snaps.CachedAttr)
 	}
 	err = syscall.ESTALE
 	c.cached(ino, func(in *inode.Inode) { a, err = in.ShowOnce(), nil })

@@ -18,20 +18,28 @@ func (c *Client) Lookup(k *Caller, dir wire.Ino, name string) (Entry, error) {
 	switch {
 	case len(name) > wire.MaxName:
 		return Entry{}, syscall.ENAMETOOLONG
+	case dir == c.snaps.Top.Ino && name == "..":
+		return c.Lookup(k, dir, ".")
 	case snapview.IsSnapDir(dir) && name == "..":
 		return c.Lookup(k, snapview.Live(dir), ".")
+	case c.snaps.Top.Ino != 0 && !InSnapshot(snapview.Live(dir)) && dir != c.snaps.Top.Ino:
+		return Entry{}, syscall.ESTALE // a file handle from outside the mount
 	case InSnapshot(dir):
 		return viewed(c, k, dir, func(o *op.Op, dir wire.Ino) (Entry, error) { return c.snaps.Lookup(o, dir, name) })
 	case name == wire.SnapDirName:
 		return lookupSnapDir(c, k, dir)
 	case name == "." || name == "..":
-		o := c.env.Begin(k)
-		defer o.End()
-		return c.names.ByNumber(o, dir, name)
+		return c.byNumber(k, dir, name)
 	case c.bugs != nil:
 		return c.bugs.lookup(k, dir, name)
 	}
 	return c.lookup(k, dir, name)
+}
+
+func (c *Client) byNumber(k *Caller, ino wire.Ino, name string) (Entry, error) {
+	o := c.env.Begin(k)
+	defer o.End()
+	return c.names.ByNumber(o, ino, name)
 }
 
 func (c *Client) lookup(k *Caller, dir wire.Ino, name string) (Entry, error) {
@@ -138,7 +146,7 @@ func (c *Client) Rmdir(k *Caller, dir wire.Ino, name string) error {
 		defer o.End()
 		return c.snaps.Remove(o, dir, name)
 	}
-	return c.remove(k, &wire.Request{Op: wire.OpRmdir, Ino: dir, Name: name})
+	return notRealEntry(name, c.remove(k, &wire.Request{Op: wire.OpRmdir, Ino: dir, Name: name}))
 }
 
 // Rename moves a name; flags are those of wire.
@@ -146,11 +154,15 @@ func (c *Client) Rename(k *Caller, dir wire.Ino, name string, ndir wire.Ino, nna
 	if len(nname) > wire.MaxName {
 		return syscall.ENAMETOOLONG
 	}
+	if InSnapshot(dir) != InSnapshot(ndir) && !snapview.IsSnapDir(dir) && !snapview.IsSnapDir(ndir) {
+		return syscall.EXDEV // as from a read-only mount; at .snap itself, mv would then take or delete a snapshot
+	}
 	if err := checkHidingSnapshots(c, k, ndir, nname); err != nil {
 		return err
 	}
 	c.bugs.beforeRename(k, ndir, nname, flags)
-	return c.remove(k, &wire.Request{Op: wire.OpRename, Ino: dir, Name: name, NewDir: ndir, NewName: nname, RenameFlags: flags})
+	err := c.remove(k, &wire.Request{Op: wire.OpRename, Ino: dir, Name: name, NewDir: ndir, NewName: nname, RenameFlags: flags})
+	return notRealEntry(name, err)
 }
 
 func (c *Client) remove(k *Caller, r *wire.Request) error {

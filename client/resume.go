@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/kernelcache"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/snapview"
 	"github.com/capstan-fs/capstan/client/internal/takeover"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
@@ -29,6 +30,9 @@ func (c *Client) takeover() *takeover.Mount {
 func (c *Client) Persist(state *mountstate.State) {
 	defer c.env.BeginExclusive(nil).End()
 	c.env.State, state.Root = state, c.inodes.Root.Ino
+	if top := c.snaps.Top; top.Ino != 0 {
+		state.Root, *state.InSnapshots = top.Ino, mountstate.InSnapshots{Of: c.inodes.Root.Ino, Live: top.Live}
+	}
 	c.inodes.Root.Save()
 	c.sessions.Save()
 }
@@ -71,6 +75,9 @@ func Resume(cfg Config, state *mountstate.State) *Resumption {
 	next := cfg.Identity.Bind(state.Instance().Successor())
 	state.Generation, state.Num = state.Generation+1, next.Num
 	c := newClient(cfg, next)
+	if state.InSnapshots.Of != 0 {
+		c.snaps.Top = snapview.Top{Ino: state.Root, Live: state.InSnapshots.Live}
+	}
 	return &Resumption{c, c.takeover().Resume(state), state}
 }
 

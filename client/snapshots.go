@@ -15,8 +15,12 @@ import (
 
 // Snapshots are reached by the usual calls, below the name .snap of any directory. This file has the rest.
 
-// InSnapshot reports whether a number is that of a .snap directory or of something below one.
-func InSnapshot(ino wire.Ino) bool { return snapio.InSnapshot(ino) }
+// InSnapshot reports whether a number is that of a .snap directory or of something below one. It also
+// knows their ShownIno, except in a mount whose root lies in a snapshot.
+func InSnapshot(ino wire.Ino) bool { return snapio.InSnapshot(ino) || snapview.IsShown(ino) }
+
+// ShownIno is the st_ino of an inode. It is below 2^53, so programs may keep it in a double.
+func (c *Client) ShownIno(ino wire.Ino) wire.Ino { return c.snaps.Shown(ino) }
 
 // SnapDir is the number of a directory's .snap, even if an ordinary entry hides that. It is valid while the
 // directory is referenced.
@@ -25,7 +29,65 @@ func SnapDir(dir wire.Ino) wire.Ino { return dir | snapio.SnapshotBit }
 // Snapshots lists those of a directory, oldest first. With 0 it lists all, including the deleted ones that
 // still take space; that needs an unrestricted key.
 func (c *Client) Snapshots(k *Caller, dir wire.Ino) ([]wire.Snapshot, error) {
-	return viewed(c, k, dir, c.snaps.List)
+	return c.FindSnapshots(k, SnapshotQuery{Dir: dir})
+}
+
+// SnapshotQuery selects snapshots.
+type SnapshotQuery struct {
+	Dir     wire.Ino // as for Snapshots
+	Name    string   // empty: any
+	Details bool     // measure them, which asks every PG; a rank of version 0.3.0 does not
+}
+
+// FindSnapshots is Snapshots for a query.
+func (c *Client) FindSnapshots(k *Caller, q SnapshotQuery) ([]wire.Snapshot, error) {
+	return viewed(c, k, q.Dir, func(o *op.Op, dir wire.Ino) ([]wire.Snapshot, error) {
+		return c.snaps.List(o, wire.SnapRequest{Dir: dir, Named: q.Name, Details: q.Details})
+	})
+}
+
+// NoteClone records that a directory is being cloned from one in a snapshot, so that listings name it.
+func (c *Client) NoteClone(k *Caller, from, to wire.Ino) error {
+	o := c.env.Begin(k)
+	defer o.End()
+	return c.snaps.NoteClone(o, from, to)
+}
+
+// findLive is snapview.View.Find.
+func (c *Client) findLive(k *Caller, dir wire.Ino) (release func(), _ error) {
+	_, err := c.byNumber(k, dir, ".")
+	return func() { c.Forget(dir, 1) }, err
+}
+
+// enterSnapshots makes the root of the mount the .snap of its present root, or a directory below that.
+func (c *Client) enterSnapshots(k *Caller, names []string) error {
+	top := snapview.Top{Ino: SnapDir(c.Root())}
+	for _, name := range names {
+		e, err := c.Lookup(k, top.Ino, name) // its reference stays
+		if err != nil {
+			return err
+		} else if e.Attr.Mode&syscall.S_IFMT != syscall.S_IFDIR {
+			return syscall.ENOTDIR
+		}
+		st, err := viewed(c, k, e.Ino, c.snaps.Stat)
+		if err != nil {
+			return err
+		}
+		top = snapview.Top{Ino: e.Ino, Live: st.Ino}
+	}
+	c.snaps.Top = top
+	return nil
+}
+
+// ReadOnly reports whether the root of the mount lies in a snapshot.
+func (c *Client) ReadOnly() bool { return c.snaps.Top.Live != 0 }
+
+// notRealEntry explains the failure to move or remove a name, if that is .snap. It acts as a mount point.
+func notRealEntry(name string, err error) error {
+	if name == wire.SnapDirName && errors.Is(err, syscall.ENOENT) {
+		return syscall.EBUSY
+	}
+	return err
 }
 
 // Clone gives a file that Mknod has just made the data and times of a file in a snapshot, without a copy.

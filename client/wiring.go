@@ -93,7 +93,8 @@ func newClient(cfg Config, inst wire.Instance) *Client {
 	c.locks = &filelock.Locks{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests}
 	c.names = &namespace.Namespace{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Changes: changes,
 		Files: c.files, Data: data, Walk: c.walk, Quotas: quotas, Permit: permit, Atimes: atimes}
-	c.snaps = &snapview.View{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Files: c.files, Permit: permit}
+	c.snaps = &snapview.View{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Files: c.files, Permit: permit,
+		Find: c.findLive}
 	c.recovery = &recovery.Recovery{Env: env, Sessions: sessions, Inodes: inodes, Requests: requests, Replies: replies,
 		Caps: caps, Data: data, Quotas: quotas, Locks: c.locks, Redial: c.dialObjects}
 	c.sessions, c.inodes, c.requests, c.caps, c.store, c.data = sessions, inodes, requests, caps, store, data

@@ -114,7 +114,7 @@ func (c *contents) matches(rec *mds.InodeRecord) bool {
 	has, want := sumsOf(&dir{hdr: *h}), c.Totals.Rstat
 	want.RChange, want.RCtime = has.RChange, wire.MaxTime(want.RCtime, has.RCtime)
 	want.Owners = has.Owners
-	want.RXattrBytes += uint64(rec.XattrBytes)
+	want.RXattrBytes += mds.OwnBytes(rec)
 	return h.Entries == c.Totals.Names && h.Subdirs == c.Totals.Subdirs && h.Version >= c.Totals.Version &&
 		has == want && has == nestOf(rec) && c.ownersAgree(rec)
 }

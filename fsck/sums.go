@@ -47,7 +47,7 @@ func (m *Model) sumOf(d *dir) (s mds.NestRecord, ok bool) {
 	s.RChange = d.hdr.RChange        // it is no sum
 	s.Owners = outwardOwners(&d.hdr) // ownersAgree checks it
 	if h := m.homes[d.ino]; len(h) > 0 {
-		s.RXattrBytes += uint64(h[0].rec.Inode.XattrBytes)
+		s.RXattrBytes += mds.OwnBytes(h[0].rec.Inode)
 	}
 	for _, f := range d.frags {
 		s.RCtime = wire.MaxTime(s.RCtime, f.hdr.RCtime)

@@ -12,8 +12,8 @@ import (
 
 const blockSize = 4096
 
-func fillAttr(out *fuse.Attr, a *client.Attr) {
-	out.Ino = uint64(a.Ino)
+func (fs *fileSystem) fillAttr(out *fuse.Attr, a *client.Attr) {
+	out.Ino = uint64(fs.c.ShownIno(a.Ino))
 	out.Size = a.Size
 	out.Blocks = a.Blocks
 	if a.Mode&unix.S_IFMT == unix.S_IFDIR {
@@ -30,16 +30,16 @@ func fillAttr(out *fuse.Attr, a *client.Attr) {
 }
 
 // fillEntry tells the kernel of an inode. Timeouts of names are tell's (names.go).
-func fillEntry(out *fuse.EntryOut, e *client.Entry) {
+func (fs *fileSystem) fillEntry(out *fuse.EntryOut, e *client.Entry) {
 	out.NodeId = uint64(e.Ino)
 	out.Generation = 1 // numbers are never given out twice
-	fillAttr(&out.Attr, &e.Attr)
+	fs.fillAttr(&out.Attr, &e.Attr)
 	out.SetAttrTimeout(e.Attr.TTL)
 }
 
-func fillStatx(out *fuse.Statx, a *client.Attr) {
+func (fs *fileSystem) fillStatx(out *fuse.Statx, a *client.Attr) {
 	var f fuse.Attr
-	fillAttr(&f, a)
+	fs.fillAttr(&f, a)
 	out.Mask = unix.STATX_BASIC_STATS | unix.STATX_BTIME
 	out.Blksize = f.Blksize
 	out.Nlink, out.Uid, out.Gid, out.Mode = f.Nlink, f.Uid, f.Gid, uint16(f.Mode)

@@ -99,7 +99,7 @@ func (fs *fileSystem) retriedLookup(h *fuse.InHeader, name string, out *fuse.Ent
 	}
 	retry.lookups++
 	fs.c.Retain(retry.entry.Ino)
-	fillEntry(out, &retry.entry)
+	fs.fillEntry(out, &retry.entry)
 	fs.idmap.shown(retry.at, retry.entry.Ino)
 	return true
 }

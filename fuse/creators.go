@@ -34,7 +34,7 @@ func (fs *fileSystem) trustCreated(h *fuse.InHeader, ino wire.Ino, out *fuse.Ent
 	}
 	if a := fs.c.CreatedAttr(ino); a.TTL > 0 {
 		fs.fhs.get(h.Unique).created.Store(true)
-		fillAttr(&out.Attr, &a)
+		fs.fillAttr(&out.Attr, &a)
 		out.SetAttrTimeout(a.TTL)
 	} else {
 		t.applied(ino, h.Unique)

@@ -24,6 +24,7 @@ type fileSystem struct {
 	watches            bool // threads can be looked at: see watchable
 	own                revalidator
 	retries            openRetries
+	reconnects         reconnects
 	drops              linkDrops
 	mounted            mountState
 	idmap              *idmap // nil: idmapped mounts are not allowed
@@ -78,6 +79,9 @@ func (fs *fileSystem) Lookup(cancel <-chan struct{}, h *fuse.InHeader, name stri
 		return fuse.OK
 	}
 	e, err := fs.c.Lookup(&k, fs.ino(h.NodeId), name)
+	if name == ".." && err == nil {
+		fs.reconnects.wentUp(h.Pid, fs.ino(h.NodeId), e.Ino)
+	}
 	fs.idmap.shownTo(h, name, e.Ino)
 	timed := e.TTL > 0
 	fs.follow(place{h.NodeId, name}, &e, h.Pid)
@@ -104,7 +108,7 @@ func (fs *fileSystem) follow(p place, e *client.Entry, thread uint32) {
 
 // entry fills what the kernel is told of a name.
 func (fs *fileSystem) entry(dir uint64, name string, out *fuse.EntryOut, e *client.Entry) {
-	fillEntry(out, e)
+	fs.fillEntry(out, e)
 	fs.idmap.shown(place{dir, name}, e.Ino)
 	fs.aliases.lookedUp(place{dir, name}, out.NodeId, e.Attr.Mode&unix.S_IFMT == unix.S_IFDIR)
 	if name == "." && dir == fs.places.top {
@@ -140,7 +144,7 @@ func (fs *fileSystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *f
 	}
 	k := fs.caller(&in.InHeader)
 	if a, some := fs.c.Modes(fs.ino(in.NodeId)); some && fs.watches && inCall(in.Pid, walks) {
-		fillAttr(&out.Attr, &a)
+		fs.fillAttr(&out.Attr, &a)
 		return fuse.OK
 	}
 	a, err := fs.getattr(&k, in)
@@ -148,7 +152,7 @@ func (fs *fileSystem) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *f
 		return status(err)
 	}
 	fs.drops.guardAttr(&a)
-	fillAttr(&out.Attr, &a)
+	fs.fillAttr(&out.Attr, &a)
 	out.SetTimeout(a.TTL)
 	return fuse.OK
 }
@@ -171,7 +175,7 @@ func (fs *fileSystem) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.
 		return status(err)
 	}
 	fs.drops.guardAttr(&a)
-	fillStatx(&out.Statx, &a)
+	fs.fillStatx(&out.Statx, &a)
 	out.SetTimeout(a.TTL)
 	return fuse.OK
 }
@@ -186,7 +190,7 @@ func (fs *fileSystem) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *f
 	if err != nil {
 		return status(err)
 	}
-	fillAttr(&out.Attr, &a)
+	fs.fillAttr(&out.Attr, &a)
 	out.SetTimeout(a.TTL)
 	return fuse.OK
 }
@@ -381,8 +385,11 @@ func (fs *fileSystem) ReadDir(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse
 	}
 	k := fs.caller(&in.InHeader)
 	fs.dirRead(h, in.Flags)
+	if row, needed := fs.snapDirRow(in); needed {
+		out.AddDirEntry(row)
+	}
 	return status(fs.c.Readdir(&k, h.f, in.Offset, func(e *client.DirEntry) bool {
-		return out.AddDirEntry(fuse.DirEntry{Name: e.Name, Ino: uint64(e.Ino), Mode: e.Mode, Off: e.Cookie})
+		return out.AddDirEntry(fuse.DirEntry{Name: e.Name, Ino: uint64(fs.c.ShownIno(e.Ino)), Mode: e.Mode, Off: e.Cookie})
 	}))
 }
 
@@ -393,9 +400,12 @@ func (fs *fileSystem) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *
 	}
 	k := fs.caller(&in.InHeader)
 	fs.dirRead(h, in.Flags)
+	if row, needed := fs.snapDirRow(in); needed {
+		out.AddDirLookupEntry(row)
+	}
 	rows := fs.c.NewRows(&k, h.f)
 	err := fs.c.Readdir(&k, h.f, in.Offset, func(e *client.DirEntry) bool {
-		o := out.AddDirLookupEntry(fuse.DirEntry{Name: e.Name, Ino: uint64(e.Ino), Mode: e.Mode, Off: e.Cookie})
+		o := out.AddDirLookupEntry(fuse.DirEntry{Name: e.Name, Ino: uint64(fs.c.ShownIno(e.Ino)), Mode: e.Mode, Off: e.Cookie})
 		if o == nil {
 			return false
 		}

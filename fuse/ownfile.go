@@ -81,7 +81,7 @@ func (r *revalidator) lookupFile(w *ownWalk, dir uint64, out *fuse.EntryOut) fus
 		return fuse.OK
 	}
 	e, err := r.fs.c.CachedEntry(w.file, false)
-	fillEntry(out, &e)
+	r.fs.fillEntry(out, &e)
 	return status(err)
 }
 

@@ -210,7 +210,7 @@ func (r *revalidator) getAttr(w *ownWalk, node uint64, out *fuse.AttrOut) fuse.S
 		return fuse.OK
 	}
 	a, err := r.fs.c.CachedAttr(r.fs.ino(node))
-	fillAttr(&out.Attr, &a)
+	r.fs.fillAttr(&out.Attr, &a)
 	w.size.Store(a.Size)
 	return status(err)
 }
@@ -248,7 +248,7 @@ func (r *revalidator) lookup(w *ownWalk, at place, out *fuse.EntryOut) fuse.Stat
 	if err != nil {
 		return status(err)
 	}
-	fillEntry(out, &e)
+	r.fs.fillEntry(out, &e)
 	if e.Attr.Mode&unix.S_IFMT == unix.S_IFDIR {
 		out.NodeId, _ = r.fs.places.again(node)
 	}

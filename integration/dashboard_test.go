@@ -112,6 +112,8 @@ func TestDashboardInABrowser(t *testing.T) {
 	storeAt(t, a+"/coded", noise(1, 2<<20), 0)
 	p.await("#pools p", "Erasure coding of data is 2+1: 2 MiB encoded, 3 MiB saved", "survives the loss of 1 of the OSDs")
 	p.await("#users tr", "root", "/home", "no limit")
+	c.Must("snap", "schedule", a+"/home", "--every", "24h", "--keep-last", "1", "--expendable")
+	p.await("#schedules tr", "/home", "ago", "ok", "expendable")
 	refuses(t, c, nil, "osd", "out", hostileName)
 	p.await("#events tr", "active on mds.", "osd out "+strings.TrimSuffix(hostileText, `\xff`)) // a command is JSON
 	p.click("#busiest button", "Directories")

@@ -41,7 +41,7 @@ func TestSnapDiffRestoreAndClone(t *testing.T) {
 	if same := resultOf[[]snapdiff.Change](t, c, "snap", "diff", first, first); len(same) > 0 {
 		t.Errorf("a snapshot differs from itself: %v", same)
 	}
-	if du := resultOf[[]snapsync.Usage](t, c, "snap", "du", dir); len(du) != 2 || du[0].KeptBytes < 25_000 || du[0].KeptBytes > 100_000 || du[0].Bytes < 26e6 {
+	if du := resultOf[[]snapsync.Snapshot](t, c, "snap", "du", dir); len(du) != 2 || du[0].KeptBytes < 25_000 || du[0].KeptBytes > 100_000 || du[0].Bytes < 26e6 {
 		t.Errorf("du: %+v", du)
 	}
 

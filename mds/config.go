@@ -40,15 +40,18 @@ type Config struct {
 	BalanceGain  float64 // how much less busy the busiest rank must become for it; 0: 0.2
 	BalanceLoad  float64 // how busy it must be; 0: 0.25
 
-	CacheBytes   int64 // what the cache may take of the heap (internal/cache); 0: 256 MiB
-	MaxCaps      int   // caps of one session beyond which it is asked to trim; 0: 1 000 000
-	MaxFileLocks int   // file locks held and awaited by one client; beyond it ENOLCK; 0: 100 000
-	GrantBatch   int   // idle caps granted at a time after a failover, and unused ranges removed at a time; 0: 1000
-	SegmentBytes int   // 0: 2 MiB, or a 24th of the journal that RecoveryNs allows
-	ExportNames  int   // names below a directory that goes to another rank at once; 0: 20 000
-	DirSplit     int   // names beyond which a directory, or a fragment of one, is divided; 0: 10 000
-	DirMerge     int   // … and names per fragment below which two become one; 0: DirSplit / 64
-	MaxSegments  int   // 0: 8
+	CacheBytes int64 // what the cache may take of the heap (internal/cache); 0: 256 MiB
+	// RootSnapshotsOnly keeps other users from taking snapshots.
+	RootSnapshotsOnly bool
+
+	MaxCaps      int // caps of one session beyond which it is asked to trim; 0: 1 000 000
+	MaxFileLocks int // file locks held and awaited by one client; beyond it ENOLCK; 0: 100 000
+	GrantBatch   int // idle caps granted at a time after a failover, and unused ranges removed at a time; 0: 1000
+	SegmentBytes int // 0: 2 MiB, or a 24th of the journal that RecoveryNs allows
+	ExportNames  int // names below a directory that goes to another rank at once; 0: 20 000
+	DirSplit     int // names beyond which a directory, or a fragment of one, is divided; 0: 10 000
+	DirMerge     int // … and names per fragment below which two become one; 0: DirSplit / 64
+	MaxSegments  int // 0: 8
 	LogLevel     LogLevel
 	Wrong        wrong.Set // seeded bugs, for scoring test suites
 	Faults       Fault     // rules that are switched off (tests)

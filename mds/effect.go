@@ -24,7 +24,8 @@ type Effects struct {
 	Exit      error // not nil: the rank must stop; it was replaced or cannot go on
 	Work      int   // elements that the step visited: inodes, caps, requests and the like
 
-	AllowSnapshots bool // ask the monitors to set FSMap.Snapshots; a refusal is SnapshotsRefused
+	AllowSnapshots bool     // ask the monitors to set FSMap.Snapshots; a refusal is SnapshotsRefused
+	Events         []string // for the monitors' log
 }
 
 // MaxStepWork bounds Effects.Work. The simulator fails a step that does more.

@@ -54,3 +54,9 @@ func HeaderXattrs(h *HeaderRecord) (list []wire.KV) {
 	}
 	return list
 }
+
+// OwnBytes returns what the statistics count for a stored directory itself, for tools.
+func OwnBytes(in *InodeRecord) uint64 {
+	rec := record.Inode{Mode: in.Mode, Xattrs: in.Xattrs}
+	return uint64(in.XattrBytes) + rec.KeptBytes()
+}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/capstan-fs/capstan/mds/internal/snaptable"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -74,4 +75,22 @@ func (r *Rank) describeSchedules(roots []wire.Ino) Schedules {
 		page.List = append(page.List, s)
 	}
 	return page
+}
+
+// SnapshotCounts are the figures of rank 0 for metrics.
+type SnapshotCounts struct {
+	Live, Deleted, OfUsers      int
+	Schedules, FailingSchedules int
+	Shed                        uint64
+}
+
+// SnapshotCounts returns nil at other ranks.
+func (r *Rank) SnapshotCounts() *SnapshotCounts {
+	admin, t := r.snaps.admin, r.snaps.cover.Table
+	if admin == nil {
+		return nil
+	}
+	return &SnapshotCounts{Live: t.InState(wire.SnapLive), Deleted: t.InState(wire.SnapDeleted) + t.InState(wire.SnapTrimming),
+		OfUsers: len(t.Rows(0)) - t.RowsOf(snaptable.Holder{}), Schedules: len(t.Schedules),
+		FailingSchedules: len(admin.Failures()), Shed: admin.Shed()}
 }

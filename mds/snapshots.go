@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/snapread"
 	"github.com/capstan-fs/capstan/mds/internal/snaptable"
 	"github.com/capstan-fs/capstan/mds/internal/snaptrim"
+	"github.com/capstan-fs/capstan/mds/internal/snapvisit"
 	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -28,11 +29,18 @@ type snapshots struct {
 func (r *Rank) initSnapshots() {
 	table := &snaptable.Table{Changed: r.subtrees.Shortcuts.Forget}
 	c := &cover.Cover{Table: table, Cache: r.cache, Subtrees: r.subtrees}
-	p := &cut.Participant{Pipeline: r.requests, Cover: c, Object: snaptable.Object{Store: r.store, Pool: r.cfg.MetaPool},
+	p := &cut.Participant{Pipeline: r.requests, Cover: c, Object: snaptable.Object{Store: r.store, Pool: r.cfg.MetaPool, RowsOnly: r.cfg.Rank != 0},
 		Peers: r.peers, Ancestors: &r.replicas.Ancestors, Stats: r.stats, Exporting: r.migrator.Frozen, Coordinating: r.txns.Coordinating}
-	r.snaps = snapshots{cover: c, cut: p, ahead: &cut.WriteAhead{Env: &r.env, Cache: r.cache, Log: &r.log}, load: p.ReadTable}
+	p.Visitor = &snapvisit.Visitor{Locator: r.locator, Log: &r.log, Ancestors: p.Ancestors, Stats: r.stats, Quotas: r.quotas}
+	r.snaps = snapshots{cover: c, cut: p, ahead: &cut.WriteAhead{Env: &r.env, Cache: r.cache, Log: &r.log}}
+	r.snaps.load = func(next func()) {
+		p.ReadTable(func() {
+			c.Replaying()
+			next()
+		})
+	}
 	r.caps.Cover, r.store.Keep, r.migrator.AfterCut = c, c.KeepObject, p.AfterCut
-	r.cache.Snapshots = cache.SnapshotHooks{Unbinding: c.Unbinding, Bound: c.Bound}
+	r.cache.Snapshots = cache.SnapshotHooks{Unbinding: c.Unbinding, Bound: c.Bound, StoringLinked: c.Storing}
 	r.subtrees.Shortcuts.HasSnapshots = func(dir wire.Ino) bool { return len(table.Rows(dir)) > 0 }
 	r.stats.InSnapshots = func(in *cache.Inode) bool { return c.Keep(in) != nil }
 	r.strays.Holds = &holds.Holds{Env: &r.env, Store: r.store, Cover: c, Pool: r.cfg.MetaPool}
@@ -46,7 +54,9 @@ func (r *Rank) initSnapshots() {
 		pools := func() []uint32 { return append(r.env.FSMap.DataPools(), r.cfg.MetaPool) }
 		r.snaps.admin = &snapadmin.Manager{Env: &r.env, Table: table, Leader: &cut.Leader{Own: p}, Holds: r.strays.Holds,
 			Sweeper: &snaptrim.Sweeper{Env: &r.env, Store: r.store, Table: table, Pools: pools},
-			Allow:   func() { r.eff.AllowSnapshots = true }, GraceNs: 2 * r.cfg.ValidityNs}
+			Allow:   func() { r.eff.AllowSnapshots = true }, GraceNs: 2 * r.cfg.ValidityNs,
+			Report: func(text string) { r.eff.Events = append(r.eff.Events, text) }, RootOnly: r.cfg.RootSnapshotsOnly}
+		r.quotas.Changed = r.snaps.admin.QuotasChanged
 		r.snaps.admin.Register(r.requests)
 	}
 }

@@ -19,7 +19,7 @@ var vxattrs = [...]struct{ name, says, page string }{
 	{"ceph.dir.rentries", "rfiles + rsubdirs", "rstats"},
 	{"ceph.dir.rctime", "latest ctime in the subtree, as seconds.nanoseconds", "rstats"},
 	{"ceph.dir.rchange", "a token that changes with every change in the subtree, whatever the clocks say", "rstats"},
-	{"ceph.dir.rxattrbytes", "total size of the names and values of xattrs and ACLs in the subtree", "rstats"},
+	{"ceph.dir.rxattrbytes", "total size of the names and values of xattrs and ACLs in the subtree, and what users' snapshots keep under a quota", "rstats"},
 	{"ceph.dir.rlinks", "hard links of the subtree's files beyond their first", "rstats"},
 	{"ceph.dir.pin", "rank that serves the subtree; -1 follows the parent", "ranks"},
 	{"ceph.dir.pin.distributed", "1 hashes the subdirectories over the ranks", "balancer"},

@@ -221,11 +221,13 @@ const (
 	OpSnapSchedule
 	OpSnapRead
 	OpClone // Ino = an empty file; Origins, Layout, Attr.Size, and the times and SetSparse of a setattr
+
+	OpSnapEdit // takes Request.Snap: Dir, ID, and Protect or Clone
 )
 
 var opNames = [...]string{"?", "lookup", "getattr", "readdir", "open", "create", "mkdir", "mknod", "symlink", "link",
 	"unlink", "rmdir", "rename", "setattr", "setxattr", "rmxattr", "getxattrs", "setlk", "getlk", "tmpfile", "statfs", "getvxattr", "atime", "quota",
-	"unlink-unused", "delegate", "lssnap", "mksnap", "rmsnap", "snap-schedule", "snap-read", "clone"}
+	"unlink-unused", "delegate", "lssnap", "mksnap", "rmsnap", "snap-schedule", "snap-read", "clone", "snap-edit"}
 
 func (o Op) String() string {
 	if int(o) < len(opNames) {

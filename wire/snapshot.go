@@ -5,7 +5,7 @@ const SnapDirName = ".snap"
 
 // Limits of snapshots.
 const (
-	MaxSnapshots    = 1024    // of one directory
+	MaxSnapshots    = 1024    // of one directory by root, and as many by users
 	MaxAllSnapshots = 1 << 18 // of the cluster, including deleted ones that are still stored
 	MaxSchedules    = 1 << 16
 	MaxSnapPage     = 1024 // rows or entries in one reply
@@ -19,6 +19,9 @@ const (
 	SnapKeptXattr     = "ceph.snap.kept_bytes"
 	SnapChangedXattr  = "ceph.snap.changed." // followed by the id of another snapshot
 	SnapScheduleXattr = "ceph.snap.schedule"
+
+	SnapProtectedXattr = "ceph.snap.protected"
+	SnapDetailsXattr   = "ceph.snap.details." // of .snap; followed by the id after which the list begins
 )
 
 // SnapState is how far a snapshot is in its life.
@@ -46,6 +49,55 @@ type Snapshot struct {
 	Path         string // of the root at that time
 	Bytes, Files uint64
 	Ticket       *FileTicket // of the root, for a restricted key; not stored
+
+	// Terms are nil in the table for root's plain snapshots, and in a reply if they are unknown.
+	Terms   *SnapTerms   `wire:"optional,4"`
+	Details *SnapDetails `wire:"optional,4"` // if asked for; not stored
+}
+
+// Taker returns the terms, or the zero value.
+func (s *Snapshot) Taker() SnapTerms {
+	if s.Terms == nil {
+		return SnapTerms{}
+	}
+	return *s.Terms
+}
+
+// SnapTerms say who has taken a snapshot or set a schedule, and who may delete it.
+type SnapTerms struct {
+	_msgpack   struct{} `msgpack:",as_array"`
+	UID        uint32   `json:"uid"`
+	Key        string   `json:"key,omitempty"` // its name, if it is confined to a path
+	Protected  bool     `json:"protected"`     // from all but root
+	Expendable bool     `json:"expendable"`    // it is deleted when space is short
+}
+
+// IsRoot reports whether that was the root of the whole cluster, whom no share or quota limits.
+func (t SnapTerms) IsRoot() bool { return t.UID == 0 && t.Key == "" }
+
+// SnapDetails are what rank 0 finds out about a snapshot when it is asked.
+type SnapDetails struct {
+	_msgpack  struct{} `msgpack:",as_array"`
+	KeptBytes uint64   `json:"kept_bytes"`
+	Held      bool     `json:"held"`             // by clones
+	Clones    []string `json:"clones,omitempty"` // the paths of the latest of those that still exist
+}
+
+// InoMask is XORed with the inode numbers of a snapshot, so that they differ from those of others.
+func (id SnapID) InoMask() Ino {
+	const golden = 0x9e3779b97f4a7c15
+	return Ino(id * golden >> (64 - SnapInoBits))
+}
+
+// SnapInoBits is the width of the result.
+const SnapInoBits = 54
+
+// SnapMatch is an inode of a snapshot that may have a given number.
+type SnapMatch struct {
+	_msgpack  struct{} `msgpack:",as_array"`
+	ID        SnapID
+	Root, Ino Ino
+	Hints     []uint64 // NameCookie of each name in its live path, if it has one
 }
 
 // SnapSchedule takes snapshots of a directory at the multiples of a period since 1970.
@@ -60,6 +112,22 @@ type SnapSchedule struct {
 	Weekly  uint16 `json:"keep_weekly"`
 	Monthly uint16 `json:"keep_monthly"`
 	Yearly  uint16 `json:"keep_yearly"`
+
+	// These are the SnapTerms of it and its snapshots. Rank 0 fills in UID and Key.
+	UID        uint32 `json:"uid,omitempty" wire:"optional,4"`
+	Key        string `json:"key,omitempty" wire:"optional,4"`
+	Protected  bool   `json:"protected,omitempty" wire:"optional,4"`
+	Expendable bool   `json:"expendable,omitempty" wire:"optional,4"`
+}
+
+// Terms returns those fields.
+func (s *SnapSchedule) Terms() SnapTerms {
+	return SnapTerms{UID: s.UID, Key: s.Key, Protected: s.Protected, Expendable: s.Expendable}
+}
+
+// SetTerms replaces them.
+func (s *SnapSchedule) SetTerms(t SnapTerms) {
+	s.UID, s.Key, s.Protected, s.Expendable = t.UID, t.Key, t.Protected, t.Expendable
 }
 
 // Retained is the most snapshots that the schedule retains.
@@ -93,7 +161,22 @@ type SnapRequest struct {
 	Ticket   *FileTicket // of the dirfrag in that snapshot, for a restricted key
 	Schedule *SnapSchedule
 	Usage    bool // in a listing of one ID: reply with KeptBytes instead
+
+	// In a listing:
+	LeaseMs uint32 `wire:"optional,4"` // do not delete the snapshot Name for so long
+	Details bool   `wire:"optional,4"`
+	Named   string `wire:"optional,4"` // only the snapshots of this name
+	Seek    Ino    `wire:"optional,4"` // reply with the Matches of this number instead
+	// In an edit:
+	Protect bool `wire:"optional,4"` // the new value, unless there is a Clone
+	Clone   Ino  `wire:"optional,4"` // a directory that is being cloned from the snapshot
 }
+
+// MaxSnapLeaseMs limits SnapRequest.LeaseMs.
+const MaxSnapLeaseMs = 1600
+
+// SnapLatest as the Other of SnapChanged stands for the live tree, as far as it is stored.
+const SnapLatest = ^SnapID(0)
 
 // SnapReply has their results.
 type SnapReply struct {
@@ -110,6 +193,10 @@ type SnapReply struct {
 	Next    string // with More: the next request's After
 	// Unshared are fragments that snapshot Other lacks. All their names may differ, whatever their objects say.
 	Unshared []Ino
+
+	LeaseMs uint32      `wire:"optional,4"` // as granted
+	Changed Time        `wire:"optional,4"` // when the directory last got or lost a snapshot, if known
+	Matches []SnapMatch `wire:"optional,4"` // the likeliest first
 }
 
 // SnapHeader summarises a dirfrag with its fragments, except for the remote ones.
@@ -154,7 +241,41 @@ const (
 	SnapSettle                       // store the covered metadata
 	SnapConfirm                      // after the thaw: did the rank stay frozen until then?
 	SnapRelease                      // stop naming the snapshots that are being trimmed
+	SnapVisits                       // of level 4: do the Visits whose directories the rank has
 )
+
+// SnapTask is what a SnapVisit does.
+type SnapTask uint8
+
+// The tasks.
+const (
+	VisitLocate SnapTask = iota + 1 // report the path
+	VisitCheck                      // begin to compare the quotas above a root with their usage
+	VisitClimb                      // go on with that, for the owners UID and GID
+	VisitCharge                     // count KeptBytes against those quotas
+)
+
+// SnapVisit is work on an inode that any rank may have.
+type SnapVisit struct {
+	_msgpack  struct{} `msgpack:",as_array"`
+	Ino       Ino
+	Task      SnapTask
+	UID, GID  uint32
+	KeptBytes uint64
+}
+
+// SnapVisited is its result.
+type SnapVisited struct {
+	_msgpack  struct{} `msgpack:",as_array"`
+	Index     uint32   // of the visit
+	Gone      bool
+	Next      Ino // the directory at which the task goes on, on any rank
+	Path      string
+	UID, GID  uint32 // of the root
+	KeptBytes uint64 // that it is charged with
+	Counted   bool   // a quota or the usage by owner covers it
+	Exceeded  string // describes a quota that is
+}
 
 // SnapRound is repeated until it is answered.
 type SnapRound struct {
@@ -166,6 +287,8 @@ type SnapRound struct {
 	Cut      SnapID     // the first id of the cut
 	Ranks    []Rank     // that take part
 	BudgetNs int64      // of the freeze
+
+	Visits []SnapVisit `wire:"optional,4"`
 }
 
 // SnapAnswer answers SnapRound.
@@ -176,6 +299,9 @@ type SnapAnswer struct {
 	Worked   bool   // settle: the rank had something to store
 	Barrier  Epoch
 	Roots    []SnapRootReport
+
+	Visited []SnapVisited `wire:"optional,4"`
+	Grown   []SnapID      `wire:"optional,4"` // the rank's writes have named these since its last answer
 }
 
 // SnapRootReport is what a rank knows of one root of a cut.
@@ -207,10 +333,19 @@ func (*SnapAnswer) WireType() Type { return TSnapAnswer }
 func (*SnapLock) WireType() Type { return TSnapLock }
 
 // OnSnapshots reports whether the operation takes a SnapRequest.
-func (o Op) OnSnapshots() bool { return o >= OpSnapList && o <= OpSnapRead }
+func (o Op) OnSnapshots() bool { return o >= OpSnapList && o <= OpSnapRead || o == OpSnapEdit }
 
 // ChangesSnapshots reports whether it needs a key that MaySnapshot.
-func (o Op) ChangesSnapshots() bool { return o >= OpSnapCreate && o <= OpSnapSchedule }
+func (o Op) ChangesSnapshots() bool {
+	return o >= OpSnapCreate && o <= OpSnapSchedule || o == OpSnapEdit
+}
 
 // MaySnapshot reports whether the key may take and delete snapshots. id may be nil.
 func (id *Identity) MaySnapshot() bool { return !id.Restricted() || id.Snapshots }
+
+// SnapSummary is an element of the JSON array in SnapDetailsXattr.
+type SnapSummary struct {
+	ID      SnapID       `json:"id"`
+	Terms   *SnapTerms   `json:"terms,omitempty"`
+	Details *SnapDetails `json:"details,omitempty"`
+}

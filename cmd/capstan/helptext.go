@@ -105,6 +105,8 @@ var exampleArgs = map[string]string{
 	"snap restore":     "home/.snap/monday",
 	"snap clone":       "db/.snap/monday db-test",
 	"snap schedule":    "/mnt/a/home --every 1h --keep-hourly 24 --keep-daily 7",
+	"snap protect":     "home/.snap/monday",
+	"snap rmtree":      "/mnt/a/home/alice --yes",
 	"snap schedules":   "",
 	"warmup":           "/mnt/a/dataset --jobs 16",
 	"purge":            "/mnt/a/scratch --unused 30d --apply",

@@ -24,7 +24,7 @@ func snapCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "snap", Short: "List, compare, restore, clone and schedule snapshots",
 		Long: "Take a snapshot with mkdir DIR/.snap/NAME, and delete it with rmdir. All paths lie in a mount."}
 	cmd.AddCommand(snapListCmd(), snapUsageCmd(), snapDiffCmd(), snapRestoreCmd(), snapCloneCmd(), snapScheduleCmd(),
-		snapSchedulesCmd())
+		snapSchedulesCmd(), snapProtectCmd(), snapRemoveTreeCmd())
 	return cmd
 }
 
@@ -32,19 +32,29 @@ func snapCmd() *cobra.Command {
 func snapVerb[T any](cmd *cobra.Command, text func(*strings.Builder, T), run func(context.Context, []string) (T, error)) *cobra.Command {
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		result, err := run(cmd.Context(), args)
-		if err != nil {
-			return err
+		result, failure := run(cmd.Context(), args)
+		if _, partial := errors.AsType[partialError](failure); failure != nil && !partial {
+			return failure
 		} else if *asJSON {
-			return printJSON(cmd, result)
+			return errors.Join(failure, printJSON(cmd, result))
 		}
 		var b strings.Builder
 		text(&b, result)
 		w := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
-		_, err = io.WriteString(w, b.String())
-		return errors.Join(err, w.Flush())
+		_, err := io.WriteString(w, b.String())
+		return errors.Join(failure, err, w.Flush())
 	}
 	return cmd
+}
+
+// partialError makes a verb print its result although it fails.
+type partialError struct{ error }
+
+func partly(err error, hasResult bool) error {
+	if err != nil && hasResult {
+		return partialError{err}
+	}
+	return err
 }
 
 // withSession runs f as a client of the cluster.
@@ -63,51 +73,6 @@ func withSession(ctx context.Context, flags *confFlags, f func(*vfs.Session) err
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
 	return errors.Join(err, s.Close(closing))
-}
-
-func snapListCmd() *cobra.Command {
-	var flags confFlags
-	cmd := &cobra.Command{Use: "ls [DIR]", Short: "List snapshots", Args: cobra.MaximumNArgs(1),
-		Long: `Without DIR it asks the cluster for all snapshots, including deleted ones that still take space.
-That needs an unrestricted key, and shows each path as it was when the snapshot was taken.`}
-	flags.add(cmd)
-	table := func(b *strings.Builder, list []snapsync.Snapshot) {
-		b.WriteString("CREATED\tSIZE\tFILES\tSNAPSHOT\n")
-		for _, s := range list {
-			if s.Deleted {
-				s.Path += " (deleted)"
-			}
-			printable.Writef(b, "%s\t%s\t%d\t%s\n", s.Created.Format(time.RFC3339), report.Size(s.Bytes), s.Files, s.Path)
-		}
-	}
-	return snapVerb(cmd, table, func(ctx context.Context, args []string) (list []snapsync.Snapshot, err error) {
-		if len(args) > 0 {
-			return snapsync.List(args[0], "")
-		}
-		err = withSession(ctx, &flags, func(s *vfs.Session) (err error) {
-			list, err = snapsync.ListAll(ctx, s.Client)
-			return err
-		})
-		return list, err
-	})
-}
-
-func snapUsageCmd() *cobra.Command {
-	cmd := &cobra.Command{Use: "du DIR|SNAPSHOT_PATH", Short: "Show the space that snapshots take", Args: cobra.ExactArgs(1),
-		Long: `KEPT is the data of a snapshot that was overwritten or deleted before the next one was taken,
-without replicas. Deleting the snapshot frees the part of it that no older snapshot needs.`}
-	table := func(b *strings.Builder, list []snapsync.Usage) {
-		b.WriteString("KEPT\tSIZE\tSNAPSHOT\n")
-		var total uint64
-		for _, s := range list {
-			printable.Writef(b, "%s\t%s\t%s\n", report.Size(s.KeptBytes), report.Size(s.Bytes), s.Path)
-			total += s.KeptBytes
-		}
-		printable.Writef(b, "%s\t\ttotal\n", report.Size(total))
-	}
-	return snapVerb(cmd, table, func(ctx context.Context, args []string) ([]snapsync.Usage, error) {
-		return snapsync.Measure(ctx, args[0])
-	})
 }
 
 func snapDiffCmd() *cobra.Command {
@@ -174,6 +139,8 @@ counted in UTC. New flags replace the whole schedule. Snapshots that were taken 
 	every := cmd.Flags().Duration("every", 0, "take a snapshot at this interval, such as 24h; a plain number is seconds")
 	off := cmd.Flags().Bool("remove", false, "end the schedule, and keep its snapshots")
 	var want wire.SnapSchedule
+	cmd.Flags().BoolVar(&want.Protected, "protected", false, "let only root change it, and delete its snapshots")
+	cmd.Flags().BoolVar(&want.Expendable, "expendable", false, "delete its snapshots, oldest first, while space is short")
 	rules := func(s *wire.SnapSchedule) []*uint16 {
 		return []*uint16{&s.Last, &s.Hourly, &s.Daily, &s.Weekly, &s.Monthly, &s.Yearly}
 	}
@@ -194,15 +161,21 @@ counted in UTC. New flags replace the whole schedule. Snapshots that were taken 
 				printable.Writef(b, "keep %s\t%d\n", names[i], *n)
 			}
 		}
+		if s.Protected {
+			b.WriteString("protected\tyes\n")
+		}
+		if s.Expendable {
+			b.WriteString("expendable\tyes\n")
+		}
 	}
 	return snapVerb(cmd, lines, func(_ context.Context, args []string) (wire.SnapSchedule, error) {
 		for i, n := range rules(&want) {
 			*n = uint16(min(counts[i], wire.MaxSnapshots))
 		}
 		want.EverySeconds = uint32(*every / time.Second)
-		switch given := cmd.Flags().Changed("every") || want.Retained() > 0; {
+		switch given := cmd.Flags().Changed("every") || want.Retained() > 0 || want.Protected || want.Expendable; {
 		case *off && given:
-			return want, errors.New("--remove takes neither --every nor a --keep flag")
+			return want, errors.New("--remove takes neither --every nor a --keep flag, nor any other")
 		case *off:
 		case !given:
 			return snapsync.Schedule(args[0])

@@ -2,7 +2,6 @@ package churn
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/capstan-fs/capstan/integration/internal/differ"
 	"github.com/capstan-fs/capstan/integration/internal/filetree"
@@ -17,10 +16,9 @@ func (t *turn) read(dir string) (filetree.Tree, error) {
 		return nil, err
 	}
 	for name, e := range r.Tree {
-		if e.Ino > 1<<53 {
-			facts := inSnapshot.when(strings.Contains(dir, "/.snap/"))
+		if e.Ino > 1<<53 && t.mount.IsCurrent() {
 			text := fmt.Sprintf("%s has the number %#x", name, e.Ino)
-			return r.Tree, t.report(finding{rule: exactInodes, facts: facts, where: dir, text: text})
+			return r.Tree, t.report(finding{rule: exactInodes, where: dir, text: text})
 		}
 	}
 	return r.Tree, nil

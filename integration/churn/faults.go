@@ -82,8 +82,10 @@ func (d *director) awaitSpace() {
 func (d *director) takeOver(site.Injector) (victim string, repair func()) {
 	d.cluster.AwaitHealthy()
 	c := pick(d.rng, d.cluster.Clients...)
-	d.alone(func() { d.changing = c })
-	defer d.alone(func() { d.changing = nil })
+	if !c.IsCurrent() {
+		d.alone(func() { d.changing = c })
+		defer d.alone(func() { d.changing = nil })
+	}
 	// A takeover gives up, harmlessly, if the mount needs too long to write its data.
 	site.Await(d.t, time.Second, c.TakeOver)
 	return c.Name, nil

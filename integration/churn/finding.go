@@ -36,8 +36,6 @@ const (
 	nearQuota             // a directory's quota may be too small for the operation
 	onCallersMount        // read through the mount that made the failed call
 	inSnapshot            // read in a snapshot
-	slowSnapshot          // its mkdir took at least the 3 s after which a mount stops flushing a mapping
-	hasEarlierStores      // it has every store to the mapping that preceded its mkdir
 	linkedIntoTarget      // the file had a hard link in the directory that a command was given
 	atLinkTarget          // the command was given a symlink, and this home holds what it points to
 	othersSnapshot        // a user's command was given a snapshot of root's directory
@@ -46,8 +44,8 @@ const (
 	inLostPool            // the file's pool had a PG that was given up
 )
 
-var factNames = []string{"cluster full", "near a quota", "on the caller's mount", "in a snapshot", "slow snapshot",
-	"has the earlier stores", "linked into the target", "at a link's target", "another's snapshot", "only files limited",
+var factNames = []string{"cluster full", "near a quota", "on the caller's mount", "in a snapshot",
+	"linked into the target", "at a link's target", "another's snapshot", "only files limited",
 	"snapshot in the mirror", "in a lost pool"}
 
 // when returns f if the condition holds, and otherwise no fact.

@@ -13,12 +13,6 @@ type knownFailure struct {
 }
 
 var knownFailures = []knownFailure{
-	{"snapshot-of-busy-mapping", oneInstant, func(f finding) bool {
-		return f.op == opBusyMapping && (f.has(slowSnapshot) || f.has(hasEarlierStores))
-	}},
-	{"big-inodes-in-snapshots", exactInodes, func(f finding) bool {
-		return f.has(inSnapshot)
-	}},
 	{"restore-follows-symlink", staysInside, func(f finding) bool {
 		return f.op == opRestoreLink && f.has(atLinkTarget)
 	}},

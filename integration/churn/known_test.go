@@ -27,10 +27,6 @@ func differing(in filetree.Aspect) func(*finding) { return func(f *finding) { f.
 func but(others ...func(*finding)) []func(*finding) { return others }
 
 var examples = map[string]example{
-	"snapshot-of-busy-mapping": {
-		finding{rule: oneInstant, op: opBusyMapping, facts: hasEarlierStores},
-		but(lacking(hasEarlierStores), during("schedule"))},
-	"big-inodes-in-snapshots": {finding{rule: exactInodes, facts: inSnapshot}, but(lacking(inSnapshot))},
 	"restore-follows-symlink": {
 		finding{rule: staysInside, op: opRestoreLink, facts: atLinkTarget},
 		but(lacking(atLinkTarget), during(opRestore))},

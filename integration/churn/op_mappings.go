@@ -7,7 +7,6 @@ import (
 	"os"
 	"path"
 	"slices"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -64,12 +63,9 @@ func storeToMapping(t *turn) error {
 	})
 }
 
-// maxBusyMappings bounds the time of a run, since such a snapshot can take 11 s.
-const maxBusyMappings = 2
-
 // busyMapping has root take a snapshot, on any mount, while the owner keeps storing to a mapping.
 func busyMapping(t *turn) error {
-	if t.operations.count(opBusyMapping) >= maxBusyMappings {
+	if !t.mount.IsCurrent() { // a mount of 0.3.0 lets the stores go on
 		return errSkipped
 	}
 	name, size, err := t.mapFile(objectBytes / 2)
@@ -83,12 +79,10 @@ func busyMapping(t *turn) error {
 	root := t.as(0, t.soundMount())
 	dir := path.Join(t.home.dir(), ".snap", t.unique("busy"))
 	s := busySnapshot{snapshot: snapshot{dir: dir, tree: t.home.tree}, mapped: name, first: first.Count}
-	began := time.Now()
 	taken, err := root.mkdirSnapshot(dir)
 	if err != nil {
 		return err
 	}
-	s.took = time.Since(began)
 	last, err := t.succeed(differ.Step{Op: "stop-spin"})
 	if err != nil {
 		return err
@@ -110,7 +104,6 @@ type busySnapshot struct {
 	snapshot    // its tree is the home before the first store
 	mapped      string
 	first, last int64 // the rounds that were complete before and after the mkdir
-	took        time.Duration
 }
 
 // checkBusySnapshot wants the home as it was, with the stamps of one instant in the mapped file.
@@ -134,8 +127,7 @@ func (t *turn) checkBusySnapshot(s busySnapshot) error {
 	findings := differences(got, want, finding{rule: faithfulCopy, facts: inSnapshot, where: dir})
 	if len(findings) == 0 && !isInstant(stamps, s.first, s.last) {
 		text := fmt.Sprintf("the pages show the rounds %v, of %d to %d", slices.Compact(stamps), s.first, s.last)
-		facts := slowSnapshot.when(s.took >= 3*time.Second) | hasEarlierStores.when(slices.Min(stamps) >= s.first)
-		findings = append(findings, finding{rule: oneInstant, facts: facts, where: path.Join(dir, mapped), text: text})
+		findings = append(findings, finding{rule: oneInstant, where: path.Join(dir, mapped), text: text})
 	}
 	if err := t.report(findings...); err != nil {
 		return err

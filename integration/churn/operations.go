@@ -31,7 +31,6 @@ const (
 
 // The names that signatures of known failures refer to.
 const (
-	opBusyMapping = "busy-mapping"
 	opClone       = "clone"
 	opRestore     = "restore"
 	opRestoreLink = "restore-link"
@@ -59,12 +58,13 @@ var operations = slices.Concat(fileOperations, []operation{
 	{"remove-tree", 3, rootOnly, oneHome, removeTree},
 	{"migrate", 1, rootOnly, oneHome, migrate},
 	{"mapping", 4, ownerOnly, oneHome, storeToMapping},
-	{opBusyMapping, 2, ownerOnly, oneHome, busyMapping},
+	{"busy-mapping", 2, ownerOnly, oneHome, busyMapping},
 
 	{"snapshot", 6, anybody, oneHome, takeSnapshot},
 	{"read-snapshot", 3, rootOnly, oneHome, readSnapshot},
 	{"snapshot-all", 1, rootOnly, allHomes, snapshotAllHomes},
 	{"schedule", 1, ownerOnly, oneHome, schedule},
+	{"hoard", 1, ownerOnly, oneHome, hoard},
 	{"symlink", 2, ownerOnly, allHomes, symlink},
 	{opClone, 3, rootOnly, oneHome, clone},
 	{opRestore, 7, ownerOnly, oneHome, restore},

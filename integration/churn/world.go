@@ -31,7 +31,7 @@ type world struct {
 	// fields below change only under the exclusive lock, so they are constant for any one operation.
 	gate sync.RWMutex
 	harm site.Harm
-	// changing is being taken over. That makes its inodes in snapshots stale, so only plain calls use it.
+	// changing is a mount of 0.3.0 that is being taken over. That makes its inodes in snapshots stale, so only plain calls use it.
 	changing        *site.Client
 	evictions       evictions
 	resyncs         int      // after evictions

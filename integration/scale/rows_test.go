@@ -55,6 +55,7 @@ func TestScale(t *testing.T) {
 		t.Run("limits", refusals)
 		if !testing.Short() {
 			t.Run("flood", flood)
+			t.Run("snapshots", manySnapshots)
 		}
 	}
 	for i, r := range rows(number(t, "BEYOND", 10)) {

@@ -16,7 +16,7 @@ var rankLayers = []string{
 	"request ranktest guard deadlock locksvc quota",
 	"namespace ancestry twophase crossrank layout ops delegate",
 	"migrate distribute placement rebalance retire",
-	"cut snapread snaptrim snapadmin",
+	"snapvisit cut snapread snaptrim snapadmin",
 	"standby recovery diag accounting",
 }
 

@@ -179,6 +179,8 @@ type Metrics struct {
 	Freezes mds.FreezeCounts
 	Steps   StepCosts
 	Users   []mds.UserUsage
+
+	Snapshots *mds.SnapshotCounts
 }
 
 // Metrics reads the counters.
@@ -192,6 +194,7 @@ func (d *Daemon) Metrics() (m Metrics) {
 		m.Counts, m.Gauges, m.Latency, m.Moves = d.rank.Counts(), d.rank.Gauges(), *d.rank.Latency(), d.rank.LockMoves()
 		m.Load, m.Balance = d.rank.Load()
 		m.Freezes, m.Users = d.rank.Freezes(), d.rank.LargestUsers()
+		m.Snapshots = d.rank.SnapshotCounts()
 	}
 	return m
 }

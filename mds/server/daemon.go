@@ -51,13 +51,16 @@ type Config struct {
 	StandbyReplay  bool          // as a standby, follow a rank's journal
 	RecoveryBudget time.Duration // 0: the rank's default
 
-	Beacon      time.Duration // 0: 1 s; the rank lease G is three of them
-	CacheBytes  int64         // what the rank may cache; 0: the rank's default
-	MaxCaps     int           // caps of one client; 0: the rank's default
-	FreezeNames int           // names that go to another rank at once; 0: the rank's default
-	DirSplit    int           // names of a directory before it is divided; 0: the rank's default
-	ObjectSize  uint32        // of new files; 0: 4 MiB
-	InlineMax   uint32        // new files up to this size keep their data in the inode; 0: none
+	Beacon     time.Duration // 0: 1 s; the rank lease G is three of them
+	CacheBytes int64         // what the rank may cache; 0: the rank's default
+	// RootSnapshotsOnly keeps other users from taking snapshots.
+	RootSnapshotsOnly bool
+
+	MaxCaps     int    // caps of one client; 0: the rank's default
+	FreezeNames int    // names that go to another rank at once; 0: the rank's default
+	DirSplit    int    // names of a directory before it is divided; 0: the rank's default
+	ObjectSize  uint32 // of new files; 0: 4 MiB
+	InlineMax   uint32 // new files up to this size keep their data in the inode; 0: none
 	Wrong       wrong.Set
 	Slow        time.Duration // operations that take longer are logged and kept; 0: none
 	Faults      mds.Fault     // seeded bugs, for simulators

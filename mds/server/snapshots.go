@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"encoding/json"
 	"syscall"
 	"time"
 
@@ -23,5 +24,18 @@ func (d *Daemon) allowSnapshots() {
 			reason = "snapshots need version 0.3.0: upgrade the monitors"
 		}
 		d.enter(mds.Event{Kind: mds.SnapshotsRefused, Reason: reason})
+	}
+}
+
+// reportEvents adds texts to the monitors' event log. The rank has logged them too.
+func (d *Daemon) reportEvents(texts []string) {
+	ctx, cancel := context.WithTimeout(d.ctx, time.Minute)
+	defer cancel()
+	args, err := json.Marshal(append([]string{"snapshot-events"}, texts...))
+	if err == nil {
+		_, err = d.mon.Call(ctx, &wire.MonCommand{Args: args})
+	}
+	if err != nil {
+		d.log.Warn().Err(err).Msg("cannot add to the cluster's events")
 	}
 }

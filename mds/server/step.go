@@ -184,6 +184,9 @@ func (d *Daemon) step(ev mds.Event) {
 	if eff.AllowSnapshots {
 		d.wg.Go(d.allowSnapshots)
 	}
+	if events := eff.Events; len(events) > 0 {
+		d.wg.Go(func() { d.reportEvents(events) })
+	}
 	if eff.State != d.state {
 		d.stateChanged(eff.State)
 	}

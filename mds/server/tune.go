@@ -13,17 +13,20 @@ type tuning struct {
 	maxCaps    int
 	balance    bool
 	slow       time.Duration
+	rootOnly   bool
 }
 
-func (c *Config) tuning() *tuning { return &tuning{c.CacheBytes, c.MaxCaps, c.Balance, c.Slow} }
+func (c *Config) tuning() *tuning {
+	return &tuning{c.CacheBytes, c.MaxCaps, c.Balance, c.Slow, c.RootSnapshotsOnly}
+}
 
-// Tune takes CacheBytes, MaxCaps, Balance and Slow from cfg.
+// Tune takes CacheBytes, MaxCaps, Balance, Slow and RootSnapshotsOnly from cfg.
 func (d *Daemon) Tune(cfg Config) {
 	next := cfg.tuning()
 	d.obj.SetSlow(next.slow, d.slowObjectOp)
 	d.mu.Lock()
 	if old := d.tuning.Swap(next); *old != *next && d.rank != nil && !d.ended {
-		d.rank.Tune(mds.Config{CacheBytes: next.cacheBytes, MaxCaps: next.maxCaps})
+		d.rank.Tune(mds.Config{CacheBytes: next.cacheBytes, MaxCaps: next.maxCaps, RootSnapshotsOnly: next.rootOnly})
 		if next.balance != old.balance { // otherwise `capstan balance off` stays in force
 			d.rank.TurnBalancer(next.balance)
 		}

@@ -58,6 +58,9 @@ func (d *Daemon) logCommand(c access.Command) {
 	if strings.HasSuffix(c.Line, " ls") { // such as the list of keys, which is audited too
 		return
 	}
+	if strings.HasPrefix(c.Line, snapshotEvents) && c.Result == "ok" {
+		return
+	}
 	subject, severity := "key "+c.Key, eventlog.Info
 	if c.Key == "" {
 		subject = "no key"
@@ -155,11 +158,24 @@ func (d *Daemon) LogWarnings(source eventlog.Source, current []eventlog.Warning)
 	return d.commit(&mon.LogEvents{At: eventlog.TimeOf(time.Now()), Raised: raised, Cleared: cleared})
 }
 
-// eventsCommand takes the command "events", whose argument is an eventlog.Query; with mu held.
+// snapshotEvents is the command by which rank 0 adds events.
+const snapshotEvents = "snapshot-events"
+
+// eventsCommand takes it, and the command "events", whose argument is an eventlog.Query; with mu held.
 func (d *Daemon) eventsCommand(c *msgr.Conn, f *msgr.Frame) bool {
 	m, ok := f.Msg.(*wire.MonCommand)
 	var words []string
-	if !ok || json.Unmarshal(m.Args, &words) != nil || len(words) != 2 || words[0] != "events" {
+	if !ok || json.Unmarshal(m.Args, &words) != nil || len(words) < 2 {
+		return false
+	}
+	if words[0] == snapshotEvents {
+		for _, text := range words[1:] {
+			d.logEvent(time.Now(), eventlog.MDS, eventlog.Warn, "snapshots", text)
+		}
+		_ = c.Send(f.Tid, &wire.MonCommandReply{}) // a lost reply repeats the events at worst
+		return true
+	}
+	if len(words) != 2 || words[0] != "events" {
 		return false
 	}
 	tid := f.Tid

@@ -34,6 +34,9 @@ func (in *Inode) Knows(mask wire.AttrMask) bool {
 
 // ContentVersion identifies the data of a file while nobody can change it, and is 0 otherwise.
 func (in *Inode) ContentVersion() uint64 {
+	if in.InSnapshot() {
+		return in.Version
+	}
 	if !in.Holds(caps.FileShared|caps.FileCache|caps.FileRd) || !in.Knows(wire.MaskFile) || in.Use.Opens.Write > 0 || in.Unflushed() {
 		return 0
 	}

@@ -165,7 +165,8 @@ func TestRevokeStoresDirtyPagesBeforeItsAnswer(t *testing.T) {
 		k.dropped = func() { in.Run("", func(o *op.Op) { ct.Equal(w, "write-back", writeBack(o, "aXcd"), nil) }) }
 		release := w.Objects.Hold()
 		w.Grant(in, ct.Shared)
-		ct.None[*wire.CapUpdate](w)
+		first := ct.One[*wire.CapUpdate](w)
+		ct.Equal(w, "retained, stores", []any{first.Retained, first.Stores}, []any{ct.Sole, true})
 		release()
 		ct.Equal(w, "retained, stored", []any{ct.One[*wire.CapUpdate](w).Retained, w.Objects.Of(7, 0)}, []any{ct.Shared, "aXcd"})
 	})

@@ -61,6 +61,7 @@ func (v *View) send(o *op.Op, snap *snapshot, d *dirfrag, r wire.SnapRequest) *r
 func (v *View) receive(o *op.Op, snap *snapshot, cl *request.Call) (*wire.SnapReply, error) {
 	m, err := v.finish(o, cl)
 	if errors.Is(err, syscall.EACCES) { // the tickets predate a new CA; ESTALE makes the kernel walk the path again
+		v.leases.suspend()()
 		v.mu.Lock()
 		defer v.mu.Unlock()
 		v.recent = entryCache{}

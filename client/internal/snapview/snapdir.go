@@ -2,8 +2,8 @@ package snapview
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
+	"errors"
 	"math/rand/v2"
 	"syscall"
 	"time"
@@ -18,6 +18,14 @@ import (
 // SnapDir returns the entry of a directory's .snap. Its references are those of the directory.
 func (v *View) SnapDir(o *op.Op, dir wire.Ino) (inode.Entry, error) {
 	a, err := v.snapDirAttr(o, dir|snapio.SnapshotBit)
+	if errors.Is(err, syscall.ESTALE) { // it comes from a file handle
+		release, findErr := v.find(o, dir)
+		if findErr != nil {
+			return inode.Entry{}, findErr
+		}
+		defer o.Unlocked(release)
+		a, err = v.snapDirAttr(o, dir|snapio.SnapshotBit)
+	}
 	if err != nil {
 		return inode.Entry{}, err
 	}
@@ -28,7 +36,7 @@ func (v *View) SnapDir(o *op.Op, dir wire.Ino) (inode.Entry, error) {
 // snapDirStat lets those list the snapshots who may list the directory, and its owner change them.
 func (v *View) snapDirStat(o *op.Op, ino wire.Ino) (*wire.InodeStat, error) {
 	defer o.Unlock(o.Mark())
-	st, now := &wire.InodeStat{}, wire.TimeOf(time.Now())
+	st := &wire.InodeStat{}
 	in, err := v.Inodes.Named(o, Live(ino))
 	if err != nil {
 		return st, err
@@ -42,13 +50,59 @@ func (v *View) snapDirStat(o *op.Op, ino wire.Ino) (*wire.InodeStat, error) {
 		}
 	}
 	st.Attr = wire.Attr{Mode: syscall.S_IFDIR | 0o200 | in.Attr.Mode&0o555, UID: in.Attr.UID, GID: in.Attr.GID, Nlink: 1,
-		Atime: now, Mtime: now, Ctime: now, Btime: in.Attr.Btime}
+		Atime: in.Attr.Btime, Mtime: in.Attr.Btime, Ctime: in.Attr.Btime, Btime: in.Attr.Btime}
 	return st, err
 }
 
+// snapDirAttr has the time of the last new or deleted snapshot. Another host's shows within a lease.
 func (v *View) snapDirAttr(o *op.Op, ino wire.Ino) (inode.Attr, error) {
+	a, err := v.CachedAttr(o, ino)
+	if err != nil {
+		return a, err
+	}
+	x, err := v.lease(o, leaseKey{dir: Live(ino)})
+	switch {
+	case errors.Is(err, syscall.EACCES): // the key may not list them
+		return a, nil
+	case err != nil:
+		return a, err
+	case x.ms == 0: // an older rank does not know the time, and NFS clients must list them again
+		x.changed = wire.TimeOf(time.Now())
+	}
+	if x.changed != (wire.Time{}) {
+		a.Atime, a.Mtime, a.Ctime = x.changed, x.changed, x.changed
+	}
+	return a, nil
+}
+
+// CachedAttr is Getattr without the times of .snap, which would take a request.
+func (v *View) CachedAttr(o *op.Op, ino wire.Ino) (inode.Attr, error) {
+	if !IsSnapDir(ino) {
+		return v.Getattr(o, ino)
+	}
 	st, err := v.snapDirStat(o, ino)
 	return inode.Attr{Attr: st.Attr, Ino: ino}, err
+}
+
+// lease returns what rank 0 says of a name in .snap, or of the directory.
+func (v *View) lease(o *op.Op, key leaseKey) (lease, error) {
+	now := v.Env.Now()
+	x, valid := v.leases.get(key, now)
+	if valid {
+		return x, nil
+	}
+	x.trusted = v.trustFrom()
+	m, err := v.Ask(o, wire.OpSnapList, wire.SnapRequest{Dir: key.dir, Name: key.name, Other: wire.SnapLatest, LeaseMs: x.ms})
+	if err != nil {
+		return x, err
+	}
+	x.changed, x.ms = m.Changed, m.LeaseMs
+	x.until = now + int64(x.ms)*1e6
+	if len(m.Snapshots) > 0 {
+		x.row = m.Snapshots[0]
+	}
+	v.leases.put(key, x)
+	return x, nil
 }
 
 // CheckOwner fails unless the caller may change the snapshots of a directory, or hide them.
@@ -65,6 +119,7 @@ func (v *View) change(o *op.Op, code wire.Op, r wire.SnapRequest) (*wire.SnapRep
 	if err := v.CheckOwner(o, r.Dir); err != nil {
 		return nil, err
 	}
+	defer v.leases.suspend()()
 	return v.Ask(o, code, r)
 }
 
@@ -82,12 +137,12 @@ func (v *View) Create(o *op.Op, snapDir wire.Ino, name string) (inode.Entry, err
 
 // Remove deletes one.
 func (v *View) Remove(o *op.Op, snapDir wire.Ino, name string) error {
-	row, err := v.named(o, snapDir, name)
+	x, err := v.named(o, snapDir, name)
 	if err != nil {
 		return err
 	}
-	_, err = v.change(o, wire.OpSnapDelete, wire.SnapRequest{Dir: row.Root, ID: row.ID})
-	if n := v.rootNode(&row); n != nil {
+	_, err = v.change(o, wire.OpSnapDelete, wire.SnapRequest{Dir: x.row.Root, ID: x.row.ID})
+	if n := v.rootNode(&x.row); n != nil {
 		n.snap.trusted.Store(0)
 	}
 	return err
@@ -100,29 +155,66 @@ func (v *View) SetSchedule(o *op.Op, snapDir wire.Ino, text []byte) error {
 	if decoder.DisallowUnknownFields(); text != nil && (decoder.Decode(&s) != nil || s.EverySeconds == 0) {
 		return syscall.EINVAL
 	}
+	if (s.Protected || s.Expendable) && !v.Sessions.With(0).Speaks(wire.Level4) {
+		v.Env.Log.Warn().Err(errNeedsLevel4).Msg("snapshot")
+		return errNeedsLevel4
+	}
 	_, err := v.change(o, wire.OpSnapSchedule, wire.SnapRequest{Dir: Live(snapDir), Schedule: &s})
 	return err
 }
 
-// List returns the snapshots of a directory, oldest first. With 0 it returns the whole table.
-func (v *View) List(o *op.Op, dir wire.Ino) (rows []wire.Snapshot, _ error) {
-	for r := (wire.SnapRequest{Dir: dir}); ; r.Other = rows[len(rows)-1].ID {
+// Protect sets the protection of the snapshot whose root is ino. value is "1", or "0" or nil.
+func (v *View) Protect(o *op.Op, ino wire.Ino, value []byte) error {
+	n, err := v.node(o, ino)
+	switch text := string(value); {
+	case err != nil:
+		return err
+	case n.up != nil:
+		return syscall.EROFS
+	case value != nil && text != "0" && text != "1":
+		return syscall.EINVAL
+	}
+	_, err = v.Ask(o, wire.OpSnapEdit, wire.SnapRequest{Dir: n.snap.root, ID: n.snap.id, Protect: string(value) == "1"})
+	return err
+}
+
+// NoteClone tells rank 0 that a directory is being cloned from one in a snapshot.
+func (v *View) NoteClone(o *op.Op, from, to wire.Ino) error {
+	n, err := v.node(o, from)
+	if err == nil {
+		_, err = v.Ask(o, wire.OpSnapEdit, wire.SnapRequest{Dir: n.snap.root, ID: n.snap.id, Clone: to})
+	}
+	if errors.Is(err, errNeedsLevel4) {
+		return nil // an older rank lists no clones
+	}
+	return err
+}
+
+// List returns all pages of a listing, oldest first.
+func (v *View) List(o *op.Op, r wire.SnapRequest) (rows []wire.Snapshot, _ error) {
+	for {
 		m, err := v.Ask(o, wire.OpSnapList, r)
 		if err != nil {
 			return nil, err
 		}
-		if rows = append(rows, m.Snapshots...); !m.More {
+		for _, row := range m.Snapshots {
+			r.Other = row.ID
+			if r.Named == "" || row.Name == r.Named { // an older rank lists all names
+				rows = append(rows, row)
+			}
+		}
+		if !m.More {
 			return rows, nil
 		}
 	}
 }
 
-func (v *View) named(o *op.Op, snapDir wire.Ino, name string) (wire.Snapshot, error) {
-	m, err := v.Ask(o, wire.OpSnapList, wire.SnapRequest{Dir: Live(snapDir), Name: name})
-	if err != nil || len(m.Snapshots) == 0 || name == "" {
-		return wire.Snapshot{}, cmp.Or(err, error(syscall.ENOENT))
+func (v *View) named(o *op.Op, snapDir wire.Ino, name string) (lease, error) {
+	x, err := v.lease(o, leaseKey{Live(snapDir), name})
+	if err == nil && x.row.ID == 0 {
+		err = syscall.ENOENT
 	}
-	return m.Snapshots[0], nil
+	return x, err
 }
 
 func (v *View) rootNode(row *wire.Snapshot) *node {
@@ -136,13 +228,17 @@ func (v *View) rootNode(row *wire.Snapshot) *node {
 
 // root returns the node of a snapshot, with one more reference.
 func (v *View) root(o *op.Op, snapDir wire.Ino, name string) (*node, error) {
-	until := v.trustFrom()
-	row, err := v.named(o, snapDir, name)
+	x, err := v.named(o, snapDir, name)
 	if err != nil {
 		return nil, err
 	}
+	return v.rootOf(o, x.row, x.trusted)
+}
+
+// rootOf does so for a row that is sure to be kept until some time.
+func (v *View) rootOf(o *op.Op, row wire.Snapshot, until int64) (*node, error) {
 	v.Sessions.RaiseBarrier(row.Barrier)
-	snap, at := &snapshot{id: row.ID, root: row.Root, created: row.Created}, place{parent: snapDir, name: name}
+	snap, at := &snapshot{id: row.ID, root: row.Root, created: row.Created}, place{parent: row.Root | snapio.SnapshotBit, name: row.Name}
 	if n := v.rootNode(&row); n != nil {
 		if snap = n.snap; row.Ticket == nil || n.stat().Ticket != nil && *row.Ticket == *n.stat().Ticket {
 			snap.trusted.Store(until)

@@ -3,7 +3,8 @@
 // snapshot with newer data, so each read ends with a check that the snapshot still exists (SN2).
 //
 // The package numbers its inodes itself. That of .snap is the directory's with snapio.SnapshotBit. The
-// others also have treeBit, and are XORed with a hash of the snapshot's id.
+// others also have treeBit, and are XORed with a hash of the snapshot's id. So a number is the same on every
+// mount, and its inode can be found again from it alone (seek.go).
 package snapview
 
 import (
@@ -38,7 +39,12 @@ type View struct {
 	Files    *fileio.Files
 	Permit   *permission.Checker
 	OSDs     snapio.Objecter
+	// Find makes the client cache a live directory that its mount reaches, until release is called.
+	Find func(k *op.Caller, dir wire.Ino) (release func(), err error)
+	// Top is the root of the mount, if that is a .snap or lies below one. It is set before the first use.
+	Top Top
 
+	leases   leases
 	mu       lock.Leaf
 	nodes    map[wire.Ino]*node
 	restored map[wire.Ino]place // known to the kernel from before a takeover
@@ -74,8 +80,32 @@ func (n *node) stat() *wire.InodeStat { return &n.entry.Load().Stat }
 func (n *node) isDir() bool           { return n.stat().Attr.Mode&syscall.S_IFMT == syscall.S_IFDIR }
 
 func number(snap wire.SnapID, ino wire.Ino) wire.Ino {
-	const golden = 0x9e3779b97f4a7c15
-	return snapio.SnapshotBit | treeBit | (ino^wire.Ino(snap*golden>>10))%treeBit
+	return snapio.SnapshotBit | treeBit | (ino^snap.InoMask())%treeBit
+}
+
+// Top is such a root. Live is the number that a directory of a snapshot has in the live tree.
+type Top struct{ Ino, Live wire.Ino }
+
+// shownBit marks the st_ino of this package's inodes. Their own numbers exceed 2^53, and a program that
+// keeps st_ino in a double could not tell them apart.
+const shownBit wire.Ino = 1 << 52
+
+// IsShown reports whether a number is such a one.
+func IsShown(ino wire.Ino) bool { return ino/shownBit == 1 }
+
+// Shown returns the st_ino of any inode. A mount of one snapshot shows the numbers of the live tree, so
+// that a backup program recognises the files in the next one.
+func (v *View) Shown(ino wire.Ino) wire.Ino {
+	const shownTreeBit = shownBit >> 1
+	switch {
+	case !snapio.InSnapshot(ino):
+		return ino
+	case IsSnapDir(ino):
+		return shownBit | ino%shownTreeBit
+	case v.Top.Live != 0:
+		return ino ^ v.Top.Ino ^ v.Top.Live
+	}
+	return shownBit | shownTreeBit | ino%shownTreeBit
 }
 
 // Live returns the directory of a .snap, and any other number unchanged.
@@ -132,7 +162,7 @@ func (v *View) node(o *op.Op, ino wire.Ino) (*node, error) {
 	if n != nil {
 		return n, v.check(o, n.snap)
 	} else if at.parent == 0 {
-		return nil, syscall.ESTALE
+		return v.seek(o, ino)
 	}
 	n, err := v.child(o, at.parent, at.name)
 	if err == nil {
@@ -173,6 +203,8 @@ func (v *View) check(o *op.Op, s *snapshot) error {
 	return err
 }
 
+var errNeedsLevel4 = fmt.Errorf("this needs version 0.4.0: upgrade the MDS of rank 0: %w", syscall.EOPNOTSUPP)
+
 // Ask sends a request to rank 0.
 func (v *View) Ask(o *op.Op, code wire.Op, r wire.SnapRequest) (*wire.SnapReply, error) {
 	return v.finish(o, v.Requests.Send(o, &wire.Request{Op: code, Snap: &r}))
@@ -186,6 +218,8 @@ func (v *View) finish(o *op.Op, cl *request.Call) (*wire.SnapReply, error) {
 		return cl.Reply.Snap, nil
 	case errno == syscall.ENOSYS && cl.Req.Op == wire.OpSnapList:
 		return &wire.SnapReply{}, nil
+	case errno == syscall.ENOSYS && cl.Req.Op == wire.OpSnapEdit:
+		return nil, errNeedsLevel4
 	case errno == syscall.ENOSYS:
 		err = fmt.Errorf("snapshots need version 0.3.0: upgrade the MDS of rank 0: %w", syscall.EOPNOTSUPP)
 	case !answered || cl.Reply == nil || cl.Reply.Snap == nil || cl.Reply.Snap.Reason == "":
@@ -227,8 +261,8 @@ func (v *View) show(o *op.Op, n *node) (inode.Entry, error) {
 		v.Count(n.id, 0, 1)
 		return inode.Entry{}, err
 	}
-	// The name of a snapshot has no timeout, so that every host sees its deletion at once. With a key
-	// that squashes root, each step of a path must come to the mount.
+	// The name of a snapshot has no timeout, since its lease is the mount's. With a key that squashes
+	// root, each step of a path must come to the mount.
 	if key := v.Sessions.Identity; n.up == nil || key != nil && key.RootSquash {
 		return inode.Entry{Ino: n.id, Attr: a}, nil
 	}

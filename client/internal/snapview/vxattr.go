@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,8 +19,10 @@ import (
 
 // Vxattr returns a virtual xattr.
 func (v *View) Vxattr(o *op.Op, ino wire.Ino, name string) ([]byte, error) {
-	if IsSnapDir(ino) {
-		m, err := v.Ask(o, wire.OpSnapList, wire.SnapRequest{Dir: Live(ino), Other: math.MaxUint64})
+	if after, isDetails := strings.CutPrefix(name, wire.SnapDetailsXattr); isDetails && IsSnapDir(ino) {
+		return v.details(o, Live(ino), after)
+	} else if IsSnapDir(ino) {
+		m, err := v.Ask(o, wire.OpSnapList, wire.SnapRequest{Dir: Live(ino), Other: wire.SnapLatest})
 		if err != nil || name != wire.SnapScheduleXattr || m.Schedule == nil {
 			return nil, cmp.Or(err, error(syscall.ENODATA))
 		}
@@ -46,6 +47,12 @@ func (v *View) Vxattr(o *op.Op, ino wire.Ino, name string) ([]byte, error) {
 			return nil, err
 		}
 		return fmt.Append(nil, m.KeptBytes), nil
+	case name == wire.SnapProtectedXattr && n.up == nil:
+		m, err := v.Ask(o, wire.OpSnapList, wire.SnapRequest{Dir: n.snap.root, ID: n.snap.id})
+		if err == nil && len(m.Snapshots) > 0 && m.Snapshots[0].Taker().Protected {
+			return []byte("1"), nil
+		}
+		return []byte("0"), err
 	case n.isDir():
 		d, err := v.dirOf(o, n)
 		if err != nil {
@@ -57,6 +64,33 @@ func (v *View) Vxattr(o *op.Op, ino wire.Ino, name string) ([]byte, error) {
 		}
 	}
 	return nil, syscall.ENODATA
+}
+
+// details describes as many of the snapshots after an id as fit an xattr. Only the directory's owner sees
+// where their clones are.
+func (v *View) details(o *op.Op, dir wire.Ino, afterID string) ([]byte, error) {
+	after, err := strconv.ParseUint(afterID, 10, 64)
+	if err != nil {
+		return nil, syscall.EINVAL
+	}
+	m, err := v.Ask(o, wire.OpSnapList, wire.SnapRequest{Dir: dir, Other: wire.SnapID(after), Details: true})
+	if err != nil {
+		return nil, err
+	}
+	list, isOwner := []wire.SnapSummary{}, v.CheckOwner(o, dir) == nil
+	for _, row := range m.Snapshots {
+		if row.Details != nil && !isOwner {
+			row.Details.Clones = nil
+		}
+		list = append(list, wire.SnapSummary{ID: row.ID, Terms: row.Terms, Details: row.Details})
+	}
+	for {
+		text, err := json.Marshal(list)
+		if err != nil || len(text) <= wire.MaxXattrValue || len(list) == 1 {
+			return text, err
+		}
+		list = list[:len(list)/2]
+	}
 }
 
 // changed says what may differ in another snapshot of the same root, in items that end with NUL. It fails

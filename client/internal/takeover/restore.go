@@ -19,7 +19,7 @@ var errCrashed = errors.New("the previous mount process died")
 func (r *Resumption) restoreInodes() {
 	for _, saved := range r.state.Inodes.All() {
 		failed := saved.Unsynced || saved.Errors > 0 && !saved.ErrorReported
-		if saved.Lookups == 0 && !failed && saved.Ino != r.state.Root {
+		if saved.Lookups == 0 && !failed && saved.Ino != r.state.LiveRoot() {
 			r.state.Inodes.Remove(saved)
 			continue
 		}
@@ -38,7 +38,7 @@ func (r *Resumption) restoreInodes() {
 		in.Kernel.Auth.Change(true) // it is not saved
 		r.Sessions.Life = max(r.Sessions.Life, saved.LocksLost)
 	}
-	r.Inodes.Root = r.Inodes.Ensure(r.state.Root)
+	r.Inodes.Root = r.Inodes.Ensure(r.state.LiveRoot())
 	r.Inodes.Root.Ref()
 }
 

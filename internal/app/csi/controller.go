@@ -180,7 +180,6 @@ func (c *controller) ValidateVolumeCapabilities(ctx context.Context, req *spec.V
 
 // page cuts one out of a sorted list. It goes by name, so a token stays valid while entries come and go.
 func page[T any](all []T, name func(T) string, token string, limit int32) (_ []T, next string, _ error) {
-	const tokenPrefix, maxPage = "from:", 10_000
 	from, ok := strings.CutPrefix(token, tokenPrefix)
 	if !ok && from != "" {
 		return nil, "", status.Errorf(codes.Aborted, "starting token %q did not come from a listing", from)
@@ -189,7 +188,7 @@ func page[T any](all []T, name func(T) string, token string, limit int32) (_ []T
 		return nil, "", invalid("max_entries is negative")
 	}
 	all = slices.DeleteFunc(all, func(v T) bool { return name(v) < from })
-	if n := min(cmp.Or(int(limit), maxPage), maxPage); len(all) > n {
+	if n := pageSize(limit); len(all) > n {
 		return all[:n], tokenPrefix + name(all[n]), nil
 	}
 	return all, "", nil
@@ -221,4 +220,12 @@ func (c *controller) GetCapacity(ctx context.Context, req *spec.GetCapacityReque
 	}
 	_, free, err := c.volumes.Capacity(ctx)
 	return &spec.GetCapacityResponse{AvailableCapacity: int64(free)}, err
+}
+
+// tokenPrefix precedes the name at which a listing goes on.
+const tokenPrefix = "from:"
+
+func pageSize(limit int32) int {
+	const maxPage = 10_000
+	return min(cmp.Or(max(int(limit), 0), maxPage), maxPage)
 }

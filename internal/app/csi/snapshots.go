@@ -3,7 +3,6 @@ package csi
 import (
 	"cmp"
 	"context"
-	"slices"
 	"strings"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
@@ -51,13 +50,14 @@ func (c *controller) DeleteSnapshot(ctx context.Context, req *spec.DeleteSnapsho
 }
 
 func (c *controller) ListSnapshots(ctx context.Context, req *spec.ListSnapshotsRequest) (*spec.ListSnapshotsResponse, error) {
-	all, err := c.volumes.Snapshots(ctx)
+	filter := volume.SnapshotFilter{ID: req.SnapshotId, Volume: req.SourceVolumeId, Enough: pageSize(req.MaxEntries) + 1}
+	if from, valid := strings.CutPrefix(req.StartingToken, tokenPrefix); valid {
+		filter.From = from
+	}
+	all, err := c.volumes.Snapshots(ctx, filter)
 	if err != nil {
 		return nil, err
 	}
-	all = slices.DeleteFunc(all, func(s volume.Snapshot) bool {
-		return s.ID != cmp.Or(req.SnapshotId, s.ID) || s.Volume != cmp.Or(req.SourceVolumeId, s.Volume)
-	})
 	reply := &spec.ListSnapshotsResponse{}
 	all, reply.NextToken, err = page(all, func(s volume.Snapshot) string { return s.ID }, req.StartingToken, req.MaxEntries)
 	for _, s := range all {

@@ -97,6 +97,9 @@ func (x *cloner) root(from, to wire.Ino) error {
 	if _, err := x.Setattr(x.admin(), to, owner); err != nil {
 		return err
 	}
+	if err := x.NoteClone(x.admin(), from, to); err != nil {
+		return err
+	}
 	return x.dir(&a, to, ".")
 }
 

@@ -12,17 +12,20 @@ import (
 
 // Schedule returns that of a directory, or the zero value.
 func Schedule(dir string) (s wire.SnapSchedule, _ error) {
-	var text []byte
 	snapDir, err := SnapDir(dir)
-	if err == nil {
-		err = Xattr(snapDir, wire.SnapScheduleXattr, "%s", &text)
+	if err != nil {
+		return s, err
 	}
-	if err == nil {
-		err = json.Unmarshal(text, &s)
-	} else if errors.Is(err, unix.ENODATA) {
-		err = nil
+	text := make([]byte, 4096)
+	switch n, err := unix.Getxattr(snapDir, wire.SnapScheduleXattr, text); {
+	case errors.Is(err, unix.ENODATA):
+		return s, nil
+	case err != nil:
+		return s, fmt.Errorf("schedule of %q: %w", dir, err)
+	default:
+		err = json.Unmarshal(text[:n], &s)
+		return s, err
 	}
-	return s, err
 }
 
 // SetSchedule replaces it. The zero value removes it.
@@ -36,6 +39,9 @@ func SetSchedule(dir string, s wire.SnapSchedule) error {
 		err = unix.Removexattr(snapDir, wire.SnapScheduleXattr)
 	default:
 		err = unix.Setxattr(snapDir, wire.SnapScheduleXattr, text, 0)
+	}
+	if errors.Is(err, unix.EINVAL) && (s.Protected || s.Expendable) {
+		return fmt.Errorf("schedule of %q: a protected or expendable one needs a mount of version 0.4.0: %w", dir, err)
 	}
 	if err != nil && !errors.Is(err, unix.ENODATA) {
 		return explain(fmt.Errorf("schedule of %q: %w", dir, err))

@@ -27,6 +27,9 @@ type Snapshot struct {
 	Bytes   uint64    `json:"bytes"`
 	Files   uint64    `json:"files"`
 	Deleted bool      `json:"deleted"` // but still stored
+
+	Taker *wire.SnapTerms `json:"taker,omitempty"` // nil if version 0.3.0 took it, or serves it
+	*wire.SnapDetails
 }
 
 // Xattr reads a virtual xattr into values, as fmt.Sscanf does.
@@ -109,46 +112,47 @@ func List(dir, prefix string) ([]Snapshot, error) {
 }
 
 // ListAll returns the snapshots of the whole cluster.
-func ListAll(ctx context.Context, c *client.Client) ([]Snapshot, error) {
-	rows, err := c.Snapshots(&client.Caller{Cancel: ctx.Done()}, 0)
+func ListAll(ctx context.Context, c *client.Client, details bool) ([]Snapshot, error) {
+	rows, err := c.FindSnapshots(&client.Caller{Cancel: ctx.Done()}, client.SnapshotQuery{Details: details})
 	if err != nil {
 		return nil, fmt.Errorf("list all snapshots, which needs an unrestricted key: %w", err)
 	}
 	list := make([]Snapshot, len(rows))
 	for i, r := range rows {
 		list[i] = Snapshot{Name: r.Name, ID: uint64(r.ID), Path: filepath.Join(r.Path, wire.SnapDirName, r.Name),
-			Created: time.Unix(r.Created.Sec, int64(r.Created.Nsec)).UTC(), Bytes: r.Bytes, Files: r.Files, Deleted: r.State > wire.SnapLive}
+			Created: time.Unix(r.Created.Sec, int64(r.Created.Nsec)).UTC(), Bytes: r.Bytes, Files: r.Files,
+			Deleted: r.State > wire.SnapLive, Taker: r.Terms, SnapDetails: r.Details}
 	}
 	return list, nil
 }
 
-// Usage is a snapshot with the size of its layers.
-type Usage struct {
-	Snapshot
-	KeptBytes uint64 `json:"kept_bytes"`
-}
-
-// Measure returns the usage of a snapshot, or of all that a directory has.
-func Measure(ctx context.Context, path string) ([]Usage, error) {
+// Protect keeps all but root from deleting a snapshot, or ends that.
+func Protect(path string, on bool) error {
 	dir, name, below, err := Split(path)
 	if err != nil || below != "" {
-		dir, name = path, ""
-	} // List says what is wrong with it
-	list, err := List(dir, name)
-	usages := []Usage{}
-	for i := 0; i < len(list) && err == nil; i++ {
-		if u := (Usage{Snapshot: list[i]}); name == "" || u.Name == name {
-			err = cmp.Or(Xattr(u.Path, wire.SnapKeptXattr, "%d", &u.KeptBytes), ctx.Err())
-			usages = append(usages, u)
-		}
+		return cmp.Or(err, fmt.Errorf("%q lies inside a snapshot: give a path like DIR/.snap/NAME", path))
 	}
-	return usages, err
+	value := "0"
+	if on {
+		value = "1"
+	}
+	switch err := unix.Lsetxattr(filepath.Join(dir, wire.SnapDirName, name), wire.SnapProtectedXattr, []byte(value), 0); {
+	case err == nil:
+		return nil
+	case errors.Is(err, os.ErrPermission):
+		return fmt.Errorf("protect %q: %w: only root may do this, with a key that may take snapshots", path, err)
+	case errors.Is(err, unix.EROFS), errors.Is(err, unix.EOPNOTSUPP):
+		return fmt.Errorf("protect %q: %w: it needs a writable mount, and version 0.4.0 there and at rank 0", path, err)
+	default:
+		return fmt.Errorf("protect %q: %w", path, err)
+	}
 }
 
 // explain adds to the error of a change in .snap.
 func explain(err error) error {
 	if errors.Is(err, os.ErrPermission) {
-		return fmt.Errorf("%w: only the directory's owner may do this, with a key that may take snapshots", err)
+		return fmt.Errorf("%w: only the directory's owner may do this, with a key that may take snapshots, "+
+			"and only root what is protected; the mount's log has other reasons", err)
 	}
 	return fmt.Errorf("%w; the mount's log has the reason", err)
 }

@@ -20,11 +20,11 @@ func TestSnapshotsAreListedOldestFirst(t *testing.T) {
 	}
 	expectSnapshots(t, dir, "b", "ab", "c", "a")
 
-	usages, err := Measure(t.Context(), dir+"/.snap/a")
+	usages, err := Measure(t.Context(), dir+"/.snap/a", 0)
 	if err != nil || len(usages) != 1 || usages[0].Name != "a" {
 		t.Errorf("the usage of a is %+v, %v", usages, err)
 	}
-	all, err := ListAll(t.Context(), clustertest.Session(t, clustertest.Admin(t)).Client)
+	all, err := ListAll(t.Context(), clustertest.Session(t, clustertest.Admin(t)).Client, true)
 	path := clustertest.ClusterPath(t, dir) + "/.snap/ab"
 	if err != nil || !slices.ContainsFunc(all, func(s Snapshot) bool { return s.Path == path && !s.Deleted }) {
 		t.Errorf("%s is not among %+v, %v", path, all, err)

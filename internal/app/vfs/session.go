@@ -65,6 +65,7 @@ func Connect(ctx context.Context, e *connect.Env, name, subdir string) (*Session
 	if err := s.Client.SetRoot(&client.Caller{Cancel: ctx.Done()}, subdir); err != nil {
 		return nil, errors.Join(fmt.Errorf("root directory /%s: %w", strings.TrimLeft(subdir, "/"), err), s.Close(ctx))
 	}
+	s.ReadOnly = s.ReadOnly || s.Client.ReadOnly()
 	s.root = NewRoot(s.Client.Root())
 	return s, nil
 }

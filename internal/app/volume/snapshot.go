@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"path"
 	"slices"
 	"strings"
@@ -32,9 +33,9 @@ func snapshotOf(volume string, row wire.Snapshot) Snapshot {
 		Bytes: row.Bytes, Created: time.Unix(row.Created.Sec, int64(row.Created.Nsec))}
 }
 
-// snapshots lists those that TakeSnapshot took of a directory, or with 0 of all.
-func (t *tree) snapshots(dir wire.Ino) (list []Snapshot, _ error) {
-	rows, err := t.Snapshots(t.caller(), dir)
+// snapshots lists those that TakeSnapshot took, of the ones that a query selects.
+func (t *tree) snapshots(q client.SnapshotQuery) (list []Snapshot, _ error) {
+	rows, err := t.FindSnapshots(t.caller(), q)
 	for _, row := range rows {
 		if name := path.Base(row.Path); row.Path == Path(name) && row.State == wire.SnapLive && strings.HasPrefix(row.Name, snapshotPrefix) {
 			list = append(list, snapshotOf(name, row))
@@ -43,21 +44,71 @@ func (t *tree) snapshots(dir wire.Ino) (list []Snapshot, _ error) {
 	return list, err
 }
 
-// Snapshots lists those of all volumes, including removed ones, sorted by ID.
-func (m *Manager) Snapshots(ctx context.Context) (list []Snapshot, err error) {
-	err = m.withTree(ctx, func(t *tree) (err error) {
-		list, err = t.snapshots(0)
+// SnapshotFilter selects snapshots. The zero value selects all.
+type SnapshotFilter struct {
+	ID, Volume string
+	From       string // the least ID
+	Enough     int    // more may be left out; 0: none may
+}
+
+// Snapshots lists those of volumes, including removed ones, sorted by ID. It asks for one volume at a time.
+func (m *Manager) Snapshots(ctx context.Context, f SnapshotFilter) (list []Snapshot, err error) {
+	err = m.withTree(ctx, func(t *tree) error {
+		roots, err := t.snapshotRoots(f)
+		for i := 0; i < len(roots) && err == nil && (f.Enough == 0 || len(list) < f.Enough); i++ {
+			var found []Snapshot
+			found, err = t.snapshots(client.SnapshotQuery{Dir: roots[i].dir})
+			list = append(list, slices.DeleteFunc(found, func(s Snapshot) bool {
+				return s.ID < f.From || s.ID != cmp.Or(f.ID, s.ID) || s.Volume != cmp.Or(f.Volume, s.Volume)
+			})...)
+		}
 		return err
 	})
 	slices.SortFunc(list, func(a, b Snapshot) int { return cmp.Compare(a.ID, b.ID) })
 	return list, err
 }
 
+// snapshotRoot is the directory of a volume, with the beginning of the IDs of its snapshots.
+type snapshotRoot struct {
+	idPrefix string
+	dir      wire.Ino
+}
+
+// snapshotRoots returns those that a filter may select, in the order of the IDs.
+func (t *tree) snapshotRoots(f SnapshotFilter) (roots []snapshotRoot, _ error) {
+	if f.ID != "" {
+		_, dir, _, err := t.openSnapshot(f.ID)
+		if errors.Is(err, ErrNotFound) {
+			return nil, nil
+		}
+		return []snapshotRoot{{dir: dir}}, err
+	}
+	top, err := t.lookup(wire.RootIno, volumesDir)
+	if missing(err) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	entries, _, err := t.readDir(top.Ino, 0, math.MaxInt)
+	for _, e := range entries {
+		name := e.Name
+		if isRemoved(e) {
+			name = strings.TrimSuffix(strings.TrimPrefix(name, removedPrefix), "."+e.Ino.String())
+		}
+		prefix := fmt.Sprintf("%s/%x/", name, uint64(e.Ino))
+		if name == cmp.Or(f.Volume, name) && (prefix >= f.From || strings.HasPrefix(f.From, prefix)) {
+			roots = append(roots, snapshotRoot{prefix, e.Ino})
+		}
+	}
+	slices.SortFunc(roots, func(a, b snapshotRoot) int { return cmp.Compare(a.idPrefix, b.idPrefix) })
+	return roots, err
+}
+
 // TakeSnapshot returns a volume's snapshot of that name, which it takes unless it exists. It fails with
 // ErrExists if another volume has one of that name.
 func (m *Manager) TakeSnapshot(ctx context.Context, volume, name string) (s Snapshot, err error) {
 	find := func(t *tree, dir wire.Ino) error {
-		list, err := t.snapshots(dir)
+		list, err := t.snapshots(client.SnapshotQuery{Dir: dir, Name: snapshotPrefix + name})
 		i := slices.IndexFunc(list, func(s Snapshot) bool { return s.Name == snapshotPrefix+name })
 		if i < 0 {
 			return cmp.Or(err, ErrNotFound)
@@ -96,7 +147,7 @@ func (t *tree) openSnapshot(id string) (_ Snapshot, dir wire.Ino, removed bool, 
 	}
 	var list []Snapshot
 	if err == nil {
-		list, err = t.snapshots(dir)
+		list, err = t.snapshots(client.SnapshotQuery{Dir: dir})
 	}
 	if i := slices.IndexFunc(list, func(s Snapshot) bool { return s.ID == id }); i >= 0 {
 		return list[i], dir, removed, nil

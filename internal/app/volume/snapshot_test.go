@@ -22,7 +22,7 @@ func (s site) snapshot(volumeName, suffix string) volume.Snapshot {
 
 func (s site) expectSnapshots(want ...volume.Snapshot) {
 	s.Helper()
-	got, err := s.Snapshots(s.Context())
+	got, err := s.Snapshots(s.Context(), volume.SnapshotFilter{})
 	got = slices.DeleteFunc(got, func(other volume.Snapshot) bool { return !strings.HasPrefix(other.Volume, s.name) })
 	if err != nil || !slices.EqualFunc(got, want, func(a, b volume.Snapshot) bool { return a.ID == b.ID }) {
 		s.Errorf("the snapshots are %+v, %v; want %+v", got, err, want)

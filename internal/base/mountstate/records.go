@@ -24,6 +24,13 @@ type Header struct {
 	Sessions   [wire.MaxRanks]Session
 }
 
+// InSnapshots follows the Header at a fixed offset. It is zero unless the mount's root is a .snap or lies
+// below one, and so in the state of version 0.3.0.
+type InSnapshots struct {
+	Of   wire.Ino // the directory of that .snap
+	Live wire.Ino // the number of the mount's root in the live tree, if it lies in a snapshot
+}
+
 // Instance returns the client instance of the last process.
 func (h *Header) Instance() wire.Instance {
 	return wire.Instance{Kind: wire.KindClient, Num: h.Num, Nonce: h.Nonce}

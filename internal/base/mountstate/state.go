@@ -7,11 +7,14 @@
 package mountstate
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/wire"
 
 	"github.com/capstan-fs/capstan/internal/base/must"
 )
@@ -20,8 +23,9 @@ import (
 const Version = 1
 
 const (
-	magic       = 0x544e554f4d504143 // "CAPMOUNT"
-	headerBytes = 64 << 10
+	magic         = 0x544e554f4d504143 // "CAPMOUNT"
+	headerBytes   = 64 << 10
+	inSnapshotsAt = headerBytes / 2
 	// The file is sparse. After the header's, it has one region for each table.
 	regions     = 7
 	regionBytes = 1 << 40
@@ -30,6 +34,8 @@ const (
 // State is the state of one mount.
 type State struct {
 	*Header
+	InSnapshots *InSnapshots
+
 	Requests Requests
 	Inodes   Table[Inode]
 	Files    Table[File]
@@ -85,8 +91,11 @@ func mapHeader(fd int) (*State, error) {
 	if err != nil {
 		return nil, fmt.Errorf("map the mount's state: %w", err)
 	}
-	return &State{Header: (*Header)(unsafe.Pointer(&b[0])), fd: fd}, nil
+	return &State{Header: (*Header)(unsafe.Pointer(&b[0])), InSnapshots: (*InSnapshots)(unsafe.Pointer(&b[inSnapshotsAt])), fd: fd}, nil
 }
+
+// LiveRoot is the directory of the live tree at or above the mount's root.
+func (s *State) LiveRoot() wire.Ino { return cmp.Or(s.InSnapshots.Of, s.Root) }
 
 // Load maps the tables.
 func (s *State) Load() {

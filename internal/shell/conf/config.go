@@ -50,8 +50,9 @@ type Config struct {
 	RevokeDeadline  time.Duration // R
 	MaxFileLocks    int           // of one client
 	RstatLag        time.Duration
-	Balance         bool // mds_balance
-	BalanceNames    int  // mds_balance_names
+	SnapshotTakers  string // snapshot_takers
+	Balance         bool   // mds_balance
+	BalanceNames    int    // mds_balance_names
 	FreezeBudget    time.Duration
 	FreezeNames     int
 	BalanceInterval time.Duration

@@ -36,6 +36,7 @@ var shared = map[string]Scope{
 	"mds_per_server":          live("mds"),
 	"mds_cache_memory":        live("mds"),
 	"mds_max_caps_per_client": live("mds"),
+	"snapshot_takers":         live("mds"),
 	"mds_balance":             live("mds"),
 	"mds_balance_names":       atStart("mds"),
 	"mds_balance_interval":    atStart("mds"),

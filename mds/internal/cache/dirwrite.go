@@ -81,6 +81,9 @@ func (w *dirWrite) takePiece() (ops []wire.ObjOp, entries []inonum.Entry) {
 			continue
 		}
 		w.written = append(w.written, dentryVersion{dn, dn.version, dn.cookie})
+		if storing := w.cache.Snapshots.StoringLinked; storing != nil && d.in.Ino().IsLinksDir() {
+			storing(dn)
+		}
 		kv := wire.KV{Key: dn.name + record.KeySuffix}
 		if dn.IsNull() {
 			remove = append(remove, kv.Key)

@@ -10,6 +10,7 @@ import (
 // SnapshotHooks let snapshots follow the namespace. Each may be nil.
 type SnapshotHooks struct {
 	Unbinding, Bound func(*Dentry)
+	StoringLinked    func(*Dentry) // of a links directory
 	HoldsFlush       func(*Dir) bool
 }
 

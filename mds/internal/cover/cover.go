@@ -7,6 +7,7 @@ package cover
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -38,6 +39,9 @@ type Cover struct {
 	Cache    *cache.Cache
 	Subtrees *subtree.Table
 	Freeze   Freeze // nil between cuts
+
+	links linkedInodes
+	grown map[wire.SnapID]bool
 }
 
 func (c *Cover) unused() bool { return c == nil || c.Table.Empty() }
@@ -89,14 +93,32 @@ func (c *Cover) KeepObject(name string) *wire.Keep {
 	}
 	number, _, _ := strings.Cut(name, ".")
 	n, err := strconv.ParseUint(number, 16, 64)
-	switch ino := wire.Ino(n); {
+	ino := wire.Ino(n)
+	switch {
 	case err != nil:
 		return nil
-	case ino.IsLinksDir(): // it has inodes from all over the tree
-		return c.Keep(nil)
-	default:
-		return c.Keep(c.Cache.Inode(ino))
+	case ino.IsLinksDir():
+		return c.keepLinks(ino)
 	}
+	keep := c.Keep(c.Cache.Inode(ino))
+	if keep != nil && len(c.grown) < wire.MaxAllSnapshots {
+		if c.grown == nil {
+			c.grown = map[wire.SnapID]bool{}
+		}
+		c.grown[keep.ID] = true
+	}
+	return keep
+}
+
+// TakeGrown lists the snapshots that KeepObject has named since the last call. Every change below a
+// root leads to such a write, at the latest when its directory is stored.
+func (c *Cover) TakeGrown() []wire.SnapID {
+	if len(c.grown) == 0 {
+		return nil
+	}
+	ids := slices.Sorted(maps.Keys(c.grown))
+	c.grown = nil
+	return ids
 }
 
 // of adds the coverage of in to marks.
@@ -176,6 +198,9 @@ func (c *Cover) Mark(in *cache.Inode, wanted []record.Mark) (changed bool) {
 func (c *Cover) Unbinding(dn *cache.Dentry) {
 	if c.Freeze != nil {
 		c.Freeze.Unbinding(dn)
+	}
+	if in := dn.Inode(); !c.unused() && dn.Dir().Inode().Ino().IsLinksDir() {
+		c.links.need(dn.Dir().Inode().Ino(), c.Keep(in).Newest())
 	}
 	if in := dn.Inode(); in != nil && !c.unused() {
 		in.Rec.SetMarks(c.of(c.own(nil, in), dn.Dir().Inode()))

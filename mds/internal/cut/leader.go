@@ -7,6 +7,7 @@ import (
 
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/snaptable"
+	"github.com/capstan-fs/capstan/mds/internal/snapvisit"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
@@ -19,6 +20,8 @@ const syncNs = 1e9
 // Leader changes the table, at rank 0. It does one thing at a time.
 type Leader struct {
 	Own *Participant
+	// Grown gets the snapshots that a rank has reported to keep more than before.
+	Grown func([]wire.SnapID)
 
 	rows     []wire.Snapshot // of the last change
 	wait     func()          // runs in each turn until it is replaced
@@ -58,6 +61,21 @@ func (l *Leader) Release(done func(ok bool)) {
 	l.ask(wire.SnapRound{Phase: wire.SnapRelease, Ranks: Ranks(l.Own.Env)}, prepareNs, func() { done(l.failure == "") })
 }
 
+// Visit has all ranks do visits, and returns the results that came in time. If a rank is too old for
+// that, supported is false.
+func (l *Leader) Visit(visits []wire.SnapVisit, done func(results []wire.SnapVisited, supported bool)) {
+	round := wire.SnapRound{Phase: wire.SnapVisits, Ranks: Ranks(l.Own.Env), Visits: visits}
+	l.ask(round, 2*snapvisit.PatienceNs, func() {
+		var results []wire.SnapVisited
+		supported := true
+		for _, a := range l.answers {
+			results = append(results, a.Visited...)
+			supported = supported && a.Failure == ""
+		}
+		done(results, supported)
+	})
+}
+
 func (l *Leader) store(c snaptable.Change, m wire.SnapRound, limitNs int64, done func()) {
 	table := l.Own.Cover.Table
 	l.Own.Object.Write(table.Header, c, func(err error) {
@@ -69,7 +87,11 @@ func (l *Leader) store(c snaptable.Change, m wire.SnapRound, limitNs int64, done
 		for _, s := range c.Schedules {
 			table.SetSchedule(s)
 		}
-		if len(c.Rows) == 0 { // schedules concern no other rank
+		for _, clones := range c.Clones {
+			table.SetClones(clones)
+		}
+		table.TermsFrom = cmp.Or(table.TermsFrom, c.TermsFrom)
+		if len(c.Rows) == 0 { // the rest concerns no other rank
 			done()
 			return
 		}
@@ -114,6 +136,10 @@ func (l *Leader) PeerUp(n wire.Rank) {
 
 // OnAnswer takes the answer of a rank.
 func (l *Leader) OnAnswer(from wire.Rank, m *wire.SnapAnswer) {
+	if len(m.Grown) > 0 {
+		l.Grown(m.Grown)
+		m.Grown = nil // the answer of its own rank comes in every step
+	}
 	if i := slices.Index(l.waiting, from); i >= 0 && m.Round == l.round.Round {
 		if l.waiting, l.answers = slices.Delete(l.waiting, i, i+1), append(l.answers, m); m.Failure != "" {
 			l.failure = fmt.Sprintf("rank %d: %s", from, m.Failure)
@@ -148,7 +174,7 @@ type attempt struct {
 	done     func([]Outcome)
 }
 
-// Cut makes one attempt to take snapshots, of which it needs root, name and nonce.
+// Cut makes one attempt to take snapshots, of which it needs root, name, nonce and terms.
 func (l *Leader) Cut(rows []wire.Snapshot, budgetNs int64, done func([]Outcome)) {
 	first := l.Own.Cover.Table.Last + 1
 	a := &attempt{Leader: l, done: done, request: wire.SnapRound{Phase: wire.SnapPrepare, Cut: first, Ranks: Ranks(l.Own.Env), BudgetNs: budgetNs}}
@@ -156,7 +182,11 @@ func (l *Leader) Cut(rows []wire.Snapshot, budgetNs int64, done func([]Outcome))
 		rows[i].ID, rows[i].State = first+wire.SnapID(i), wire.SnapPending
 		a.outcomes = append(a.outcomes, Outcome{Row: rows[i]})
 	}
-	l.store(snaptable.Change{Rows: rows}, a.request, prepareNs, a.then(a.lock))
+	change := snaptable.Change{Rows: rows}
+	if l.Own.Cover.Table.TermsFrom == 0 {
+		change.TermsFrom = first
+	}
+	l.store(change, a.request, prepareNs, a.then(a.lock))
 }
 
 // then returns a function that goes on unless the round has failed.

@@ -14,6 +14,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/request"
 	"github.com/capstan-fs/capstan/mds/internal/rstat"
 	"github.com/capstan-fs/capstan/mds/internal/snaptable"
+	"github.com/capstan-fs/capstan/mds/internal/snapvisit"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
 	"github.com/capstan-fs/capstan/mds/internal/waits"
 	"github.com/capstan-fs/capstan/wire"
@@ -33,6 +34,7 @@ type Participant struct {
 	Peers     *output.Peers
 	Ancestors *replica.Ancestors
 	Stats     *rstat.Tracker
+	Visitor   *snapvisit.Visitor
 	// Exporting and Coordinating report whether the rank leads a change that spans ranks.
 	Exporting, Coordinating func() bool
 	Bugs                    Bugs
@@ -41,6 +43,10 @@ type Participant struct {
 	answer  *wire.SnapAnswer
 	task    func() bool
 	awaited *cache.Inode // whose caps the task has last waited for
+	visited []wire.SnapVisited
+
+	reading   bool
+	afterRead func() // asked for during a read, which may be too old for it
 
 	freeze   *freeze
 	deadline timer.Timer
@@ -60,16 +66,29 @@ func Ranks(e *env.Env) []wire.Rank {
 
 var tableKey = damage.Key{Part: damage.Object, Name: snaptable.ObjectName}
 
-// ReadTable brings the table up to date.
+// ReadTable brings the table up to date. Of the calls that come during a read, only the last is done.
 func (p *Participant) ReadTable(done func()) {
-	p.Object.Read(func(t *snaptable.Table, err error) {
+	if p.reading {
+		p.afterRead = done
+		return
+	}
+	p.reading = true
+	p.read(done)
+}
+
+func (p *Participant) read(done func()) {
+	p.Object.Update(p.Cover.Table, func(err error) {
 		if err != nil {
-			p.Env.Damaged(tableKey, err, func() { p.ReadTable(done) })
+			p.Env.Damaged(tableKey, err, func() { p.read(done) })
 			return
 		}
 		p.Env.Damage.Clear(tableKey)
-		p.Cover.Table.Adopt(t)
+		next := p.afterRead
+		p.reading, p.afterRead = false, nil
 		done()
+		if next != nil {
+			p.ReadTable(next)
+		}
 	})
 }
 
@@ -79,7 +98,7 @@ func (p *Participant) OnRound(m *wire.SnapRound) {
 		p.Resend()
 		return
 	}
-	p.round, p.answer, p.task, p.awaited = m, nil, nil, nil
+	p.round, p.answer, p.task, p.awaited, p.visited = m, nil, nil, nil, nil
 	table := p.Cover.Table
 	if m.Phase == wire.SnapSync { // the outcome of a cut decides what changes name after its thaw
 		p.applyRows(m)
@@ -116,6 +135,12 @@ func (p *Participant) begin(m *wire.SnapRound) {
 	case m.Phase == wire.SnapSync, m.Phase == wire.SnapConfirm && p.held == m.Cut:
 	case m.Phase == wire.SnapRelease:
 		work = p.release()
+	case m.Phase == wire.SnapVisits:
+		poll := p.Visitor.Begin(m.Visits)
+		work = func() (ended bool) {
+			p.visited, ended = poll()
+			return ended
+		}
 	case m.Phase == wire.SnapPrepare && p.Cover.Table.Withheld == m.Cut:
 		work = p.newFreeze(m).prepare()
 	case m.Phase == wire.SnapSettle && f != nil && f.first.ID == m.Cut:
@@ -147,6 +172,9 @@ func (p *Participant) newFreeze(m *wire.SnapRound) *freeze {
 
 func (p *Participant) reply(failure string) {
 	p.answer = &wire.SnapAnswer{Round: p.round.Round, Failure: failure, Barrier: p.Caps.Store.Barrier()}
+	if p.round.Phase == wire.SnapVisits {
+		p.answer.Visited, p.answer.Grown = p.visited, p.Cover.TakeGrown()
+	}
 	if p.freeze != nil && failure == "" {
 		p.freeze.report(p.answer)
 	}

@@ -68,14 +68,15 @@ func (f *fixture) answer(m wire.CapUpdate) {
 func TestEveryRevokeEnds(t *testing.T) {
 	for want, c := range map[string]struct {
 		writer, renews, answers, lags bool
-		pgDownUntil                   int64
+		pgDownUntil, storesUntil      int64
 	}{
-		"repeat@50 free@50":                       {writer: true, answers: true},
-		"repeat@50 free@205":                      {},
-		"repeat@50 evict@100":                     {writer: true}, // only the fence ends it
-		"repeat@50 evict@100 free@305":            {renews: true},
-		"repeat@50 repeat@150 evict@200 free@405": {renews: true, lags: true},
-		"repeat@50 evict@550 free@752":            {renews: true, pgDownUntil: 500},
+		"repeat@50 free@50":                         {writer: true, answers: true},
+		"repeat@50 free@205":                        {},
+		"repeat@50 evict@100":                       {writer: true}, // only the fence ends it
+		"repeat@50 evict@100 free@305":              {renews: true},
+		"repeat@50 repeat@150 evict@200 free@405":   {renews: true, lags: true},
+		"repeat@50 evict@550 free@752":              {renews: true, pgDownUntil: 500},
+		"repeat@50 repeat@150 repeat@250 evict@300": {writer: true, renews: true, storesUntil: 200},
 	} {
 		f := open(map[bool]caps.Bits{true: caps.FileWr}[c.writer])
 		f.Env.OSDMap = &clustermap.OSDMap{PGs: map[wire.PGID]clustermap.PGConfig{{}: {Primary: wire.NoOSD}}}
@@ -101,6 +102,8 @@ func TestEveryRevokeEnds(t *testing.T) {
 					f.answer(wire.CapUpdate{})
 				} else if c.pgDownUntil > 0 {
 					f.Caps.Revokes.OnBusy(f.client, &wire.CapBusy{Ino: f.file.Ino()})
+				} else if at < c.storesUntil {
+					f.Caps.Revokes.OnBusy(f.client, &wire.CapBusy{Ino: f.file.Ino(), Progressed: true})
 				}
 			}
 			if alive && !f.client.Alive() {

@@ -42,6 +42,8 @@ type Deps struct {
 // Service keeps an account for each of the rank's quotas that is in use.
 type Service struct {
 	Deps
+	Changed func() // follows a change of any quota that the rank hears of; may be nil
+
 	accounts map[key]*account
 	timer    timer.Timer
 	sweep    []key // the accounts that Run has yet to look at
@@ -254,6 +256,9 @@ func (s *Service) notify() {
 
 // NotifyClients tells this rank's clients that a quota has changed.
 func (s *Service) NotifyClients() {
+	if s.Changed != nil {
+		s.Changed()
+	}
 	for _, client := range s.Sessions.All() {
 		if s.Env.Work(1); client.Alive() && client.Features&wire.ClientQuota != 0 {
 			s.Sessions.Send(client, 0, 0, &wire.QuotaNotice{})

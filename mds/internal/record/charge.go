@@ -7,9 +7,9 @@ package record
 // Charge returns what the statistics count for a file. Of a directory they count XattrBytes only.
 func (v *Inode) Charge() Charge {
 	if v.extra == nil {
-		return Charge{Bytes: v.Size}
+		return Charge{Bytes: v.Size, XattrBytes: v.KeptBytes()}
 	}
-	c := Charge{Bytes: v.Size, XattrBytes: uint64(v.extra.XattrBytes), Links: uint64(v.extra.Links)}
+	c := Charge{Bytes: v.Size, XattrBytes: uint64(v.extra.XattrBytes) + v.KeptBytes(), Links: uint64(v.extra.Links)}
 	if v.extra.ChargesOwners {
 		c.Owners = v.Share()
 	}
@@ -26,7 +26,7 @@ func (v *Inode) Recount() Rstat {
 		links = v.Nlink - 1
 	}
 	old := v.Charge()
-	delta := Rstat{RXattrBytes: uint64(xattrBytes) - old.XattrBytes, RLinks: uint64(links) - old.Links}
+	delta := Rstat{RXattrBytes: uint64(xattrBytes) + v.KeptBytes() - old.XattrBytes, RLinks: uint64(links) - old.Links}
 	if delta != (Rstat{}) {
 		v.ensureExtra().XattrBytes, v.extra.Links = xattrBytes, links
 		v.dropEmptyExtra()

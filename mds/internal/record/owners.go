@@ -24,6 +24,7 @@ func (v *Inode) Share() owners.Table {
 	if v.Mode&ModeType != ModeDir {
 		u.Bytes = int64(v.Size)
 	}
+	u.Bytes += int64(v.KeptBytes())
 	if v.extra != nil {
 		u.Bytes += int64(v.extra.XattrBytes)
 	}

@@ -1,7 +1,10 @@
 package record
 
 import (
+	"encoding/binary"
+
 	"github.com/capstan-fs/capstan/internal/base/must"
+	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -60,5 +63,29 @@ func (v *Inode) setSnaps(s Snaps) {
 	} else if v.HasSnaps() {
 		v.extra.Snaps = nil
 		v.dropEmptyExtra()
+	}
+}
+
+// keptXattr is the hidden xattr with KeptBytes, in eight big-endian bytes.
+const keptXattr = HiddenXattrs + "kept"
+
+// KeptBytes is what the snapshots that users have taken of a directory keep. The statistics count it
+// like the directory's xattrs, and so do quotas.
+func (v *Inode) KeptBytes() uint64 {
+	if v.Mode&ModeType != ModeDir {
+		return 0
+	}
+	if value, _ := v.Xattr(keptXattr); len(value) == 8 {
+		return binary.BigEndian.Uint64(value)
+	}
+	return 0
+}
+
+// SetKeptBytes changes it.
+func (v *Inode) SetKeptBytes(n uint64) {
+	if n == 0 {
+		v.Xattrs = xattr.Drop(v.Xattrs, keptXattr)
+	} else {
+		v.Xattrs = xattr.Set(v.Xattrs, keptXattr, binary.BigEndian.AppendUint64(nil, n))
 	}
 }

@@ -29,7 +29,7 @@ func (p *Pipeline) account(q *Request) {
 	if q.began = 0; p.Observer != nil {
 		p.Observer.Ended(q)
 	}
-	if !q.IsInternal() {
+	if !q.IsInternal() && int(q.Op) < len(p.Latency.Ops) {
 		p.Latency.Ops[q.Op].Add(took)
 	}
 	if q.Reason != "" {

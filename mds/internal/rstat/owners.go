@@ -63,3 +63,14 @@ func (s *Tracker) ChargeOwners(in *cache.Inode) {
 	}
 	s.MarkIfStale(in)
 }
+
+// SetKeptBytes journals what users' snapshots of a directory keep. Its header must be cached.
+func (s *Tracker) SetKeptBytes(dir *cache.Inode, n uint64) {
+	delta := record.Rstat{RXattrBytes: n - dir.Rec.KeptBytes()}
+	dir.Rec.SetKeptBytes(n)
+	s.addGrowth(dir.Dir(), dir, delta)
+	e := s.d.Updates.BeginUnstamped()
+	e.AddDentry(dir.Primary())
+	e.AddHeader(dir.Dir())
+	s.pos = s.d.Updates.Submit(e)
+}

@@ -1,13 +1,14 @@
-// Package snapadmin runs the life of snapshots at rank 0: the requests of users (ops.go), the queue of
-// cuts (manager.go), schedules (schedule.go), and the removal of deleted ones (reclaim.go).
+// Package snapadmin runs the life of snapshots at rank 0: the requests of users (ops.go, list.go) and
+// who may make them (policy.go), the queue of cuts (manager.go), schedules (schedule.go), quotas
+// (account.go), and the removal of deleted and expendable snapshots (reclaim.go, shed.go).
 package snapadmin
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/base/agenda"
 	"github.com/capstan-fs/capstan/mds/internal/cut"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
@@ -38,6 +39,14 @@ type Manager struct {
 	Allow func()
 	// GraceNs is how long a deleted snapshot stays readable. Clients trust one for half of that.
 	GraceNs int64
+	// Report adds an event to the cluster's log.
+	Report   func(text string)
+	RootOnly bool // may take snapshots
+
+	survey   *surveyor
+	accounts *accountant
+	leases   leases
+	shedder  shedder
 
 	started, busy bool
 	edits         []edit      // at most one for each parked request and row
@@ -45,16 +54,11 @@ type Manager struct {
 	retry         timer.Timer
 	unallowed     []func(refusal string)
 	usages        int
+	unmeasured    []func()            // at most one for each parked request
+	deletions     agenda.Agenda[edit] // until their leases have ended
+	deletionAt    timer.Timer
 	scheduler
 	reclaimer
-}
-
-// edit changes the state of a snapshot, or else a schedule.
-type edit struct {
-	id       wire.SnapID
-	state    wire.SnapState
-	schedule wire.SnapSchedule
-	done     func() // may be nil
 }
 
 type creation struct {
@@ -79,11 +83,29 @@ func (m *Manager) Run() {
 	}
 	m.Sweeper.Run()
 	m.runSchedules()
-	if m.reclaim(); !m.busy && (len(m.edits) > 0 || len(m.creations)+len(m.unreleased) > 0 && m.mayRetry()) {
+	m.reclaim()
+	m.shed()
+	m.accounts.noteGrown(m.Leader.Own.Cover.TakeGrown())
+	m.accounts.run()
+	m.queueDeletions()
+	if !m.busy && (len(m.edits) > 0 || m.survey.due() || len(m.creations)+len(m.unreleased) > 0 && m.mayRetry()) {
 		m.busy = true
-		m.commitEdits(func() { m.takeSnapshots(func() { m.release(func() { m.busy = false }) }) })
+		m.inTurn(m.commitEdits, m.survey.run, m.takeSnapshots, m.release)
 	}
 }
+
+// inTurn runs the users of the Leader one after the other.
+func (m *Manager) inTurn(steps ...func(next func())) {
+	if len(steps) == 0 {
+		m.busy = false
+		m.survey.due() // sets its timer
+		return
+	}
+	steps[0](func() { m.inTurn(steps[1:]...) })
+}
+
+// QuotasChanged has the snapshots of users measured that a new quota covers.
+func (m *Manager) QuotasChanged() { m.accounts.allStale = true }
 
 func (m *Manager) allowed() bool  { return m.Env.FSMap != nil && m.Env.FSMap.Snapshots }
 func (m *Manager) mayRetry() bool { return m.retry.At() <= m.Env.Now }
@@ -101,6 +123,9 @@ func (m *Manager) Refused(reason string) {
 func (m *Manager) start() {
 	m.started = true
 	m.Env.Timers.Stop(&m.retry)
+	if !m.Table.Empty() {
+		m.leases.inherited = m.Env.Now + leaseNs(wire.MaxSnapLeaseMs)
+	}
 	for _, row := range m.Table.Rows(0) {
 		if row.State == wire.SnapPending {
 			m.edits = append(m.edits, edit{id: row.ID, state: wire.SnapDeleted})
@@ -113,60 +138,49 @@ func (m *Manager) start() {
 	m.Refused("")
 }
 
-func (m *Manager) commitEdits(next func()) {
-	batch := m.edits[:min(len(m.edits), maxBatch)]
-	if m.edits = m.edits[len(batch):]; len(batch) == 0 {
-		next()
+// enqueue queues a creation for a cut. Root's go first, and a user's after a look at the quotas.
+func (m *Manager) enqueue(c *creation) {
+	if c.row.Taker().IsRoot() {
+		m.creations = slices.Insert(m.creations, m.firstOfUsers(), c)
 		return
 	}
-	var c snaptable.Change
-	for _, e := range batch {
-		if e.id == 0 {
-			c.Schedules = slices.DeleteFunc(c.Schedules, func(s wire.SnapSchedule) bool { return s.Root == e.schedule.Root })
-			c.Schedules = append(c.Schedules, e.schedule)
-		} else if row := m.Table.Get(e.id); row != nil && row.State < e.state && !slices.ContainsFunc(c.Rows, func(s wire.Snapshot) bool { return s.ID == e.id }) {
-			c.Rows = append(c.Rows, *row)
-			c.Rows[len(c.Rows)-1].State = e.state
-		}
+	if o, final := m.verdict(c, nil); final {
+		c.done(o)
+		return
 	}
-	m.Leader.Commit(c, func() {
-		for i := range c.Rows {
-			m.entered(&c.Rows[i])
+	m.accounts.admit(&c.row, func(f finding) {
+		switch {
+		case f.missed:
+			c.done(cut.Outcome{Errno: errno.EBUSY, Reason: cmp.Or(m.Leader.Inactive(), "the quotas could not be read in time")})
+		case f.Exceeded != "":
+			c.done(cut.Outcome{Errno: errno.EDQUOT, Reason: f.Exceeded + " is exceeded"})
+		default:
+			m.creations = append(m.creations, c)
 		}
-		for _, e := range batch {
-			if e.done != nil {
-				e.done()
-			}
-		}
-		next()
 	})
+}
+
+func (m *Manager) firstOfUsers() int {
+	i := slices.IndexFunc(m.creations, func(c *creation) bool { return !c.row.Taker().IsRoot() })
+	if i < 0 {
+		return len(m.creations)
+	}
+	return i
 }
 
 // verdict returns the outcome of a creation that needs no further cut. batch precedes it in the next.
 func (m *Manager) verdict(c *creation, batch []wire.Snapshot) (o cut.Outcome, final bool) {
-	siblings := 0
-	for _, row := range batch {
-		if row.Root == c.row.Root {
-			siblings++
-		}
-	}
 	switch old := m.Table.Named(c.row.Root, c.row.Name); {
 	case old != nil && old.Nonce == c.row.Nonce: // the request was sent again
-		o.Row = *old
+		return cut.Outcome{Row: *old}, true
 	case old != nil:
-		o.Errno = errno.EEXIST
-	case m.Table.Count(c.row.Root)+siblings >= wire.MaxSnapshots:
-		o.Errno, o.Reason = errno.EMLINK, fmt.Sprintf("a directory may have %d snapshots", wire.MaxSnapshots)
-	case len(m.Table.Rows(0))+len(batch) >= wire.MaxAllSnapshots:
-		o.Errno, o.Reason = errno.EMLINK, fmt.Sprintf("a cluster may have %d snapshots", wire.MaxAllSnapshots)
-	case m.Leader.Own.Log.Full():
-		o.Errno, o.Reason = errno.ENOSPC, "the OSDs are full"
-	case c.reason != "" && m.Env.Now-c.since >= giveUpNs:
-		o.Errno, o.Reason = errno.EBUSY, c.reason
-	default:
-		return o, false
+		return cut.Outcome{Errno: errno.EEXIST}, true
 	}
-	return o, true
+	o.Errno, o.Reason = m.refusal(&c.row, batch)
+	if o.Errno == errno.OK && c.reason != "" && m.Env.Now-c.since >= giveUpNs {
+		o.Errno, o.Reason = errno.EBUSY, c.reason
+	}
+	return o, o.Errno != errno.OK
 }
 
 // takeSnapshots makes one cut for the first creations.
@@ -182,7 +196,7 @@ func (m *Manager) takeSnapshots(next func()) {
 	for _, c := range first {
 		c.reason = cmp.Or(inactive, c.reason)
 		if c.row.Nonce == 0 {
-			c.row.Name = m.scheduledName()
+			c.row.Name = m.scheduledName(c.row.Root)
 		}
 		sameName := func(row wire.Snapshot) bool { return row.Root == c.row.Root && row.Name == c.row.Name }
 		if o, final := m.verdict(c, rows); final {
@@ -220,5 +234,10 @@ func (m *Manager) ended(c *creation, o cut.Outcome) {
 		return
 	}
 	m.Env.Timers.Set(&m.retry, m.Env.Now+int64(retryNs)<<min(c.tries, 4)) // the writers get time between freezes
-	c.tries, c.reason, m.creations = c.tries+1, o.Reason, append(m.creations, c)
+	c.tries, c.reason = c.tries+1, o.Reason
+	if c.row.Taker().IsRoot() {
+		m.enqueue(c)
+	} else {
+		m.creations = append(m.creations, c)
+	}
 }

@@ -2,7 +2,6 @@ package snapadmin
 
 import (
 	"cmp"
-	"fmt"
 
 	"github.com/capstan-fs/capstan/mds/internal/cut"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
@@ -11,19 +10,20 @@ import (
 	"github.com/capstan-fs/capstan/wire"
 )
 
-const (
-	waitTable = "the snapshot table is being changed"
-	maxUsages = 4 // sweeps at a time
-)
+const waitTable = "the snapshot table is being changed"
 
 type reply = func(errno.Code, wire.SnapReply)
 
-// Register adds the operations.
+// Register completes the Manager, and adds its operations.
 func (m *Manager) Register(p *request.Pipeline) {
+	m.survey = &surveyor{env: m.Env, leader: m.Leader}
+	m.accounts = newAccountant(m)
+	m.Leader.Grown, m.Sweeper.Grown = m.accounts.noteGrown, m.accounts.noteGrown
 	p.Register(wire.OpSnapList, request.Deferred(m.list).Op("the OSDs list what a snapshot keeps"))
 	p.Register(wire.OpSnapCreate, request.Deferred(m.create).Op(waitTable))
 	p.Register(wire.OpSnapDelete, request.Deferred(m.remove).Op(waitTable))
 	p.Register(wire.OpSnapSchedule, request.Deferred(m.schedule).Op(waitTable))
+	p.Register(wire.OpSnapEdit, request.Deferred(m.edit).Op(waitTable))
 }
 
 // Blockers explains their waits.
@@ -48,36 +48,6 @@ func (m *Manager) find(r *wire.SnapRequest) *wire.Snapshot {
 	return row
 }
 
-// list includes deleted snapshots if it is for all roots.
-func (m *Manager) list(q *request.Request, done reply) {
-	if q.Snap.Usage {
-		m.usage(q, done)
-		return
-	}
-	r, e := q.Snap, errno.OK
-	var out wire.SnapReply
-	if r.ID == 0 && r.Name == "" {
-		for _, row := range m.Table.After(r.Dir, r.Other) {
-			if out.More = len(out.Snapshots) == maxBatch; out.More {
-				break
-			} else if row.State == wire.SnapLive || r.Dir == 0 && row.Path != "" {
-				out.Snapshots = append(out.Snapshots, *row)
-			}
-		}
-	} else if row := m.find(r); row != nil {
-		out.Snapshots = []wire.Snapshot{*row}
-	} else {
-		e = errno.ENOENT
-	}
-	if s, exists := m.Table.Schedules[r.Dir]; exists {
-		out.Schedule = &s
-	}
-	for i := 0; i < len(out.Snapshots) && q.Session.Policy.HasPath(); i++ {
-		out.Snapshots[i].Path = "" // the root may have been outside the key's path
-	}
-	done(e, out)
-}
-
 // whenAllowed runs next once the monitors admit no older daemons.
 func (m *Manager) whenAllowed(done reply, next func()) {
 	if m.allowed() {
@@ -99,61 +69,59 @@ func (m *Manager) create(q *request.Request, done reply) {
 		done(cmp.Or(e, errno.EINVAL), wire.SnapReply{})
 		return
 	}
-	c := &creation{row: wire.Snapshot{Root: r.Dir, Name: r.Name, Nonce: r.Nonce}, since: m.Env.Now, done: func(o cut.Outcome) {
+	row := wire.Snapshot{Root: r.Dir, Name: r.Name, Nonce: r.Nonce, Terms: storedTerms(callerOf(q))}
+	c := &creation{row: row, since: m.Env.Now, done: func(o cut.Outcome) {
 		if o.Errno != errno.OK {
 			done(o.Errno, wire.SnapReply{Reason: o.Reason})
 		} else {
 			done(errno.OK, wire.SnapReply{Snapshots: []wire.Snapshot{o.Row}})
 		}
 	}}
-	m.whenAllowed(done, func() { m.creations = append(m.creations, c) })
+	m.whenAllowed(done, func() { m.enqueue(c) })
 }
 
 // remove goes by id, and succeeds if that is gone, so it may be sent again.
 func (m *Manager) remove(q *request.Request, done reply) {
 	succeed := func() { done(errno.OK, wire.SnapReply{}) }
-	if row := m.find(q.Snap); row != nil {
-		m.edits = append(m.edits, edit{id: row.ID, state: wire.SnapDeleted, done: succeed})
-	} else {
+	switch row := m.find(q.Snap); {
+	case row == nil:
 		succeed()
+	case !mayDelete(callerOf(q), row.Taker()):
+		done(errno.EPERM, wire.SnapReply{Reason: "root has protected the snapshot"})
+	default:
+		m.delete(row.ID, q.Session.ID(), succeed)
+	}
+}
+
+// edit sets the protection of a snapshot, or notes a clone.
+func (m *Manager) edit(q *request.Request, done reply) {
+	succeed := func() { done(errno.OK, wire.SnapReply{}) }
+	switch r, row := q.Snap, m.find(q.Snap); {
+	case row == nil || m.leases.closing(row.ID):
+		done(errno.ESTALE, wire.SnapReply{})
+	case r.Clone != 0:
+		m.edits = append(m.edits, edit{id: row.ID, clone: r.Clone, done: succeed})
+	case !mayProtect(callerOf(q), row.Taker()):
+		done(errno.EPERM, wire.SnapReply{Reason: "only root may protect a snapshot"})
+	default:
+		terms := row.Taker()
+		terms.Protected, terms.Expendable = r.Protect, terms.Expendable && !r.Protect
+		m.edits = append(m.edits, edit{id: row.ID, terms: &terms, done: succeed})
 	}
 }
 
 func (m *Manager) schedule(q *request.Request, done reply) {
-	s := *cmp.Or(q.Snap.Schedule, &wire.SnapSchedule{})
-	s.Root = q.Snap.Dir
-	switch _, exists := m.Table.Schedules[s.Root]; {
-	case s.EverySeconds == 0 && !exists:
-		done(errno.ENODATA, wire.SnapReply{})
-	case s.Root == 0 || s.EverySeconds > 0 && (s.Retained() == 0 || s.Retained() >= wire.MaxSnapshots):
-		done(errno.EINVAL, wire.SnapReply{Reason: fmt.Sprintf("a schedule must retain 1 to %d snapshots", wire.MaxSnapshots-1)})
-	case !exists && len(m.Table.Schedules) >= wire.MaxSchedules:
-		done(errno.ENOSPC, wire.SnapReply{Reason: fmt.Sprintf("a cluster may have %d schedules", wire.MaxSchedules)})
-	default:
-		m.whenAllowed(done, func() {
-			m.edits = append(m.edits, edit{schedule: s, done: func() {
-				delete(m.failures, s.Root)
-				m.plan(s.Root, m.Env.Wall.Sec)
-				done(errno.OK, wire.SnapReply{})
-			}})
-		})
+	s, caller := *cmp.Or(q.Snap.Schedule, &wire.SnapSchedule{}), callerOf(q)
+	s.Root, s.UID, s.Key = q.Snap.Dir, caller.UID, caller.Key
+	if e, reason := m.scheduleRefusal(&s); e != errno.OK {
+		done(e, wire.SnapReply{Reason: reason})
+		return
 	}
-}
-
-func (m *Manager) usage(q *request.Request, done reply) {
-	switch row := m.find(q.Snap); {
-	case row == nil:
-		done(errno.ESTALE, wire.SnapReply{})
-	case m.usages == maxUsages:
-		done(errno.EBUSY, wire.SnapReply{Reason: fmt.Sprintf("%d other snapshots are being measured", maxUsages)})
-	default:
-		m.usages++
-		m.Sweeper.Usage(row.ID, func(bytes uint64, err error) {
-			if m.usages--; err != nil {
-				done(errno.EIO, wire.SnapReply{Reason: err.Error()})
-			} else {
-				done(errno.OK, wire.SnapReply{KeptBytes: bytes})
-			}
-		})
-	}
+	m.whenAllowed(done, func() {
+		m.edits = append(m.edits, edit{schedule: s, done: func() {
+			delete(m.failures, s.Root)
+			m.plan(s.Root, m.Env.Wall.Sec)
+			done(errno.OK, wire.SnapReply{})
+		}})
+	})
 }

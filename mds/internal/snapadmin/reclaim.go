@@ -16,6 +16,8 @@ type reclaimer struct {
 
 	checking, trimming bool
 	reclaimAt          timer.Timer
+
+	deletedAt map[wire.Ino]wire.Time // of the last snapshot of up to wire.MaxSchedules roots
 }
 
 // entered follows a row's change of state.
@@ -25,7 +27,16 @@ func (m *Manager) entered(row *wire.Snapshot) {
 		m.deleted.Add(m.Env.Now+m.GraceNs, row.ID)
 	case wire.SnapTrimming:
 		m.unreleased = append(m.unreleased, row.ID)
+	case wire.SnapGone:
+		m.accounts.forget(row.ID)
 	}
+}
+
+func (m *Manager) noteDeletion(root wire.Ino) {
+	if m.deletedAt == nil || len(m.deletedAt) == wire.MaxSchedules {
+		m.deletedAt = map[wire.Ino]wire.Time{}
+	}
+	m.deletedAt[root] = m.Env.Wall
 }
 
 func (m *Manager) reclaim() {
@@ -62,8 +73,18 @@ func (m *Manager) trim() {
 			if err != nil || unmerged[id] {
 				m.deleted.Add(m.Env.Now+m.GraceNs, id)
 			} else {
-				m.Holds.Remove(id, func() { m.edits = append(m.edits, edit{id: id, state: wire.SnapGone}) })
+				m.Holds.Remove(id, func() { m.removeRow(id) })
 			}
+		}
+	})
+}
+
+func (m *Manager) removeRow(id wire.SnapID) {
+	m.accounts.release(m.Table.Get(id), func(ok bool) {
+		if ok {
+			m.edits = append(m.edits, edit{id: id, state: wire.SnapGone})
+		} else {
+			m.deleted.Add(m.Env.Now+m.GraceNs, id)
 		}
 	})
 }

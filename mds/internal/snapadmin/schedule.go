@@ -2,6 +2,7 @@ package snapadmin
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -52,8 +53,13 @@ func (m *Manager) LastScheduled(root wire.Ino) *wire.Snapshot {
 	return nil
 }
 
-func (m *Manager) scheduledName() string {
-	return time.Unix(m.Env.Wall.Sec, 0).UTC().Format(nameLayout)
+// scheduledName avoids a name that the directory's owner has taken in advance.
+func (m *Manager) scheduledName(root wire.Ino) string {
+	name := time.Unix(m.Env.Wall.Sec, 0).UTC().Format(nameLayout)
+	if old := m.Table.Named(root, name); old != nil && old.Nonce != 0 {
+		return fmt.Sprintf("%s-%x", name, m.Env.NewID())
+	}
+	return name
 }
 
 func (m *Manager) plan(root wire.Ino, second int64) {
@@ -96,14 +102,19 @@ func (m *Manager) takeScheduled(s wire.SnapSchedule) {
 		case o.Errno == errno.ESTALE && m.Table.Count(s.Root) == 0: // the directory was removed
 			m.edits = append(m.edits, edit{schedule: wire.SnapSchedule{Root: s.Root}})
 			delete(m.failures, s.Root)
-		case o.Errno != errno.OK && o.Errno != errno.EEXIST:
-			m.noteFailure(s.Root, o.Reason)
+		case o.Errno != errno.OK:
+			m.noteFailure(s.Root, cmp.Or(o.Reason, "its name is taken"))
+			if o.Errno == errno.EDQUOT && s.Expendable {
+				m.shedForQuota(s.Root, o.Reason)
+			}
 			next = min(next, m.Env.Wall.Sec+300)
 		default:
 			delete(m.failures, s.Root)
 		}
 		for _, id := range expired(s, m.Table.Rows(s.Root)) {
-			m.edits = append(m.edits, edit{id: id, state: wire.SnapDeleted})
+			if !m.leases.closing(id) {
+				m.delete(id, 0, nil)
+			}
 		}
 		m.plan(s.Root, next)
 	}
@@ -111,15 +122,17 @@ func (m *Manager) takeScheduled(s wire.SnapSchedule) {
 		ended(cut.Outcome{Row: *last})
 		return
 	}
-	m.creations = append(m.creations, &creation{row: wire.Snapshot{Root: s.Root}, since: m.Env.Now, done: ended})
+	m.enqueue(&creation{row: wire.Snapshot{Root: s.Root, Terms: storedTerms(s.Terms())}, since: m.Env.Now, done: ended})
 }
 
-// expired lists the scheduled snapshots among rows that no rule retains.
+// expired lists the scheduled snapshots among rows that no rule retains. Only a protected schedule
+// deletes protected ones.
 func expired(s wire.SnapSchedule, rows []*wire.Snapshot) (ids []wire.SnapID) {
 	left := [...]uint16{s.Last, s.Hourly, s.Daily, s.Weekly, s.Monthly, s.Yearly}
 	var later [len(left)]int64
 	for _, row := range slices.Backward(rows) {
-		if row.State != wire.SnapLive || row.Nonce != 0 {
+		exempt := row.Taker().Protected && (!s.Protected || !mayProtect(s.Terms(), row.Taker()))
+		if row.State != wire.SnapLive || row.Nonce != 0 || exempt {
 			continue
 		}
 		t, retained := time.Unix(row.Created.Sec, 0).UTC(), false

@@ -48,7 +48,12 @@ func (r *Reader) Read(m *wire.SnapRequest, policy *confine.Policy, done func(err
 	row, second, other := r.Table.Get(m.ID), r.Table.Get(m.Other), wire.SnapID(0)
 	list := wire.ObjOp{Kind: wire.ObjOmapRange, From: m.After, Max: pageEntries}
 	switch {
-	case row == nil || row.State > wire.SnapDeleted, m.Part == wire.SnapChanged && (second == nil || second.State > wire.SnapLive):
+	case row == nil || row.State > wire.SnapDeleted:
+		done(errno.ESTALE, x.out)
+		return
+	case m.Part == wire.SnapChanged && m.Other == wire.SnapLatest:
+		other = m.Other
+	case m.Part == wire.SnapChanged && (second == nil || second.State > wire.SnapLive):
 		done(errno.ESTALE, x.out)
 		return
 	case m.Part == wire.SnapChanged && second.Root != row.Root, m.Part == wire.SnapRoot && m.Dir != row.Root:

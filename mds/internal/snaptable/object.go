@@ -2,8 +2,6 @@ package snaptable
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
@@ -13,114 +11,126 @@ import (
 // ObjectName names the table's object in the metadata pool.
 const ObjectName = "snapshots"
 
-// Its omap keys. The dentries of roots sort first, because a rank does not cache them.
+// Its omap keys, in their order. No rank caches those before the header, and only rank 0 those from the
+// schedules on. What version 0.3.0 cannot decode has keys of its own, which that version ignores.
 const (
-	rootPrefix     = "d."
-	headerKey      = "header"
-	lostKey        = "lost"
-	rowPrefix      = "r."
-	schedulePrefix = "s."
+	changePrefix        = "c."
+	rootPrefix          = "d."
+	headerKey           = "header"
+	lostKey             = "lost"
+	rowPrefix           = "r."
+	schedulePrefix      = "s."
+	termsPrefix         = "t."
+	termsFromKey        = "terms-from"
+	scheduleTermsPrefix = "u."
+	clonesPrefix        = "v."
 )
 
-// RootKey is the key of the dentry that a snapshot's root had.
-func RootKey(id wire.SnapID) string { return fmt.Sprintf("%s%016x", rootPrefix, uint64(id)) }
+// keptChanges is for how many versions the object has the changed rows.
+const keptChanges = 128
 
-func rowKey(id wire.SnapID) string { return fmt.Sprintf("%s%016x", rowPrefix, uint64(id)) }
+func keyOf[N ~uint64](prefix string, n N) string { return fmt.Sprintf("%s%016x", prefix, uint64(n)) }
+
+// RootKey is the key of the dentry that a snapshot's root had.
+func RootKey(id wire.SnapID) string { return keyOf(rootPrefix, id) }
+
+func rowKey(id wire.SnapID) string { return keyOf(rowPrefix, id) }
 
 // Object is the stored table.
 type Object struct {
 	Store objio.Store
 	Pool  uint32
+	// RowsOnly leaves out of a read what only rank 0 needs.
+	RowsOnly bool
 }
 
 // ID names it.
 func (o Object) ID() wire.ObjectID { return wire.ObjectID{Pool: o.Pool, Name: ObjectName} }
 
-// Read reads one version, and starts again if the table changes between two pages.
-func (o Object) Read(done func(*Table, error)) { o.readFrom(&Table{}, headerKey, done) }
+// changeRecord has the rows that one version has changed.
+type changeRecord struct{ Rows []wire.Snapshot }
 
-func (o Object) readFrom(t *Table, after string, done func(*Table, error)) {
-	ops := []wire.ObjOp{{Kind: wire.ObjOmapGet, Keys: []string{headerKey}}, {Kind: wire.ObjOmapRange, From: after, Max: wire.MaxSnapPage}}
-	o.Store.Do(0, o.ID(), ops, func(errno uint32, res []wire.ObjResult) {
-		earlier := t.Version
-		switch {
-		case errno != 0 && errno != objio.NotFound:
-			done(nil, fmt.Errorf("read the snapshot table: errno %d", errno))
-			return
-		case errno != 0:
-			done(t, nil)
-			return
-		}
-		for _, kv := range slices.Concat(res[0].Pairs, res[1].Pairs) {
-			if err := t.decode(kv); err != nil {
-				done(nil, fmt.Errorf("snapshot table, key %q: %w", kv.Key, err))
-				return
-			}
-			after = kv.Key
-		}
-		switch {
-		case earlier != 0 && earlier != t.Version:
-			o.Read(done)
-		case res[1].More:
-			o.readFrom(t, after, done)
-		default:
-			done(t, nil)
-		}
-	})
+// termsRecord has the terms of the snapshot, or of the directory's schedule, with that number.
+type termsRecord struct {
+	Of    uint64
+	Terms wire.SnapTerms
 }
 
-func (t *Table) decode(kv wire.KV) (err error) {
-	switch {
-	case kv.Key == headerKey:
-		return wire.Unmarshal(kv.Val, &t.Header)
-	case kv.Key == lostKey:
-		var h Header
-		err = wire.Unmarshal(kv.Val, &h)
-		t.LostUpTo = h.Last
-	case strings.HasPrefix(kv.Key, rowPrefix):
-		var row wire.Snapshot
-		if err = wire.Unmarshal(kv.Val, &row); err == nil {
-			t.put(row)
-		}
-	case strings.HasPrefix(kv.Key, schedulePrefix):
-		var s wire.SnapSchedule
-		if err = wire.Unmarshal(kv.Val, &s); err == nil {
-			t.SetSchedule(s)
-		}
-	}
-	return err
+// Clones are directories that were cloned from a snapshot.
+type Clones struct {
+	Of   wire.SnapID
+	Dirs []wire.Ino
 }
 
 // Change is what the next version changes.
 type Change struct {
 	Rows      []wire.Snapshot
 	Schedules []wire.SnapSchedule
-	Roots     []wire.KV // by RootKey
+	Clones    []Clones
+	Roots     []wire.KV   // by RootKey
+	TermsFrom wire.SnapID // 0: it stays
+}
+
+// keyEdits collects the steps of a write.
+type keyEdits struct {
+	set    []wire.KV
+	remove []string
+}
+
+func (e *keyEdits) setTerms(prefix string, of uint64, terms wire.SnapTerms) {
+	if key := keyOf(prefix, of); terms == (wire.SnapTerms{}) {
+		e.remove = append(e.remove, key)
+	} else {
+		e.set = append(e.set, pair(key, &termsRecord{of, terms}))
+	}
+}
+
+func (e *keyEdits) setRow(row wire.Snapshot) {
+	if row.State == wire.SnapGone {
+		e.remove = append(e.remove, rowKey(row.ID), RootKey(row.ID), keyOf(termsPrefix, row.ID), keyOf(clonesPrefix, row.ID))
+		return
+	}
+	e.setTerms(termsPrefix, uint64(row.ID), row.Taker())
+	row.Terms = nil
+	e.set = append(e.set, pair(rowKey(row.ID), &row))
+}
+
+func (e *keyEdits) setSchedule(s wire.SnapSchedule) {
+	key := fmt.Sprintf("%s%x", schedulePrefix, uint64(s.Root))
+	if s.EverySeconds == 0 {
+		e.remove = append(e.remove, key, keyOf(scheduleTermsPrefix, s.Root))
+		return
+	}
+	e.setTerms(scheduleTermsPrefix, uint64(s.Root), s.Terms())
+	s.SetTerms(wire.SnapTerms{})
+	e.set = append(e.set, pair(key, &s))
 }
 
 // Write stores a change of the table whose header is h. Only rows make a new version.
 func (o Object) Write(h Header, c Change, done func(error)) {
-	set, remove := wire.ObjOp{Kind: wire.ObjOmapSet}, wire.ObjOp{Kind: wire.ObjOmapRemove}
+	var e keyEdits
 	for _, row := range c.Rows {
 		h.Last = max(h.Last, row.ID)
-		if key := rowKey(row.ID); row.State == wire.SnapGone {
-			remove.Keys = append(remove.Keys, key, RootKey(row.ID))
-		} else {
-			set.Pairs = append(set.Pairs, pair(key, &row))
-		}
+		e.setRow(row)
 	}
 	for _, s := range c.Schedules {
-		if key := fmt.Sprintf("%s%x", schedulePrefix, uint64(s.Root)); s.EverySeconds == 0 {
-			remove.Keys = append(remove.Keys, key)
-		} else {
-			set.Pairs = append(set.Pairs, pair(key, &s))
-		}
+		e.setSchedule(s)
+	}
+	for _, clones := range c.Clones {
+		e.set = append(e.set, pair(keyOf(clonesPrefix, clones.Of), &clones))
+	}
+	if c.TermsFrom != 0 {
+		e.set = append(e.set, pair(termsFromKey, &Header{Last: c.TermsFrom}))
 	}
 	if len(c.Rows) > 0 {
 		h.Version++
+		e.set = append(e.set, pair(keyOf(changePrefix, h.Version), &changeRecord{c.Rows}))
+		if h.Version > keptChanges {
+			e.remove = append(e.remove, keyOf(changePrefix, h.Version-keptChanges))
+		}
 	}
-	set.Pairs = append(set.Pairs, pair(headerKey, &h))
-	o.write(c.Roots, []wire.ObjOp{set, remove}, done)
+	e.set = append(e.set, pair(headerKey, &h))
+	o.write(c.Roots, []wire.ObjOp{{Kind: wire.ObjOmapSet, Pairs: e.set}, {Kind: wire.ObjOmapRemove, Keys: e.remove}}, done)
 }
 
 // write sends the dentries that do not fit one operation ahead. No row names them yet.
@@ -146,7 +156,7 @@ func (o Object) write(roots []wire.KV, last []wire.ObjOp, done func(error)) {
 	})
 }
 
-func pair[T Header | wire.Snapshot | wire.SnapSchedule](key string, value *T) wire.KV {
+func pair[T Header | wire.Snapshot | wire.SnapSchedule | changeRecord | termsRecord | Clones](key string, value *T) wire.KV {
 	b, err := wire.Append(nil, value)
 	must.NoErr(err, "encode %s of the snapshot table", key)
 	return wire.KV{Key: key, Val: b}

@@ -20,7 +20,12 @@ type Table struct {
 	// LostUpTo says that a repair has rebuilt the table, and that rows up to this id may be missing.
 	LostUpTo wire.SnapID
 
-	rows map[wire.Ino][]*wire.Snapshot // by root, and all of them under 0; ascending
+	// TermsFrom is the first id whose taker was recorded, or 0. Like Clones, it is current only at rank 0.
+	TermsFrom wire.SnapID
+	Clones    map[wire.SnapID][]wire.Ino // the directories that were last cloned from each snapshot
+
+	rows  map[wire.Ino][]*wire.Snapshot // by root, and all of them under 0; ascending
+	tally tally
 }
 
 // Header numbers the table's changes and its snapshots.
@@ -106,7 +111,8 @@ func (t *Table) Apply(rows []wire.Snapshot) {
 // Adopt takes the contents of a table that was read, unless that is older.
 func (t *Table) Adopt(read *Table) {
 	if read.Version >= t.Version {
-		t.Header, t.rows, t.Schedules = read.Header, read.rows, read.Schedules
+		t.Header, t.rows, t.tally = read.Header, read.rows, read.tally
+		t.Schedules, t.TermsFrom, t.Clones = read.Schedules, read.TermsFrom, read.Clones
 		t.changed()
 	}
 }
@@ -120,6 +126,14 @@ func (t *Table) changed() {
 func (t *Table) put(row wire.Snapshot) {
 	if t.Last = max(t.Last, row.ID); t.rows == nil {
 		t.rows = map[wire.Ino][]*wire.Snapshot{}
+	}
+	if old := t.Get(row.ID); old != nil {
+		t.tally.addRow(old, -1)
+	}
+	if row.State == wire.SnapGone {
+		delete(t.Clones, row.ID)
+	} else {
+		t.tally.addRow(&row, +1)
 	}
 	for _, root := range [...]wire.Ino{0, row.Root} {
 		rows := t.rows[root]
@@ -137,7 +151,22 @@ func (t *Table) SetSchedule(s wire.SnapSchedule) {
 	if t.Schedules == nil {
 		t.Schedules = map[wire.Ino]wire.SnapSchedule{}
 	}
-	if t.Schedules[s.Root] = s; s.EverySeconds == 0 {
+	if old, exists := t.Schedules[s.Root]; exists {
+		add(&t.tally.schedules, HolderOf(old.Terms()), -1)
 		delete(t.Schedules, s.Root)
+	}
+	if s.EverySeconds != 0 {
+		add(&t.tally.schedules, HolderOf(s.Terms()), +1)
+		t.Schedules[s.Root] = s
+	}
+}
+
+// SetClones replaces those of a snapshot, if it exists.
+func (t *Table) SetClones(c Clones) {
+	if t.Clones == nil {
+		t.Clones = map[wire.SnapID][]wire.Ino{}
+	}
+	if t.Get(c.Of) != nil {
+		t.Clones[c.Of] = c.Dirs
 	}
 }

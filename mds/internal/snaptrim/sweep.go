@@ -29,24 +29,43 @@ type Sweeper struct {
 	Store objio.Store
 	Table *snaptable.Table
 	Pools func() []uint32
+	Grown func([]wire.SnapID) // gets the snapshots that may have inherited a layer
 
 	pauses agenda.Agenda[func()]
 	timer  timer.Timer
 }
 
-// Usage sums the old data that the layers of a snapshot hold.
-func (s *Sweeper) Usage(id wire.SnapID, done func(bytes uint64, err error)) {
-	w := &sweep{Sweeper: s, first: wire.ListLayers([]wire.SnapID{id}, ""), pools: s.Pools()}
-	w.visit = func(_ []wire.ListedLayer, next func()) { next() }
-	w.done = func() { done(w.bytes, w.err) }
-	w.beginPool(1)
+// Usage sums the old data that the layers of each snapshot hold. ids must be ascending. One sweep serves
+// wire.MaxSwept of them.
+func (s *Sweeper) Usage(ids []wire.SnapID, done func(bytes map[wire.SnapID]uint64, err error)) {
+	bytes := map[wire.SnapID]uint64{}
+	var measure func(ids []wire.SnapID)
+	measure = func(ids []wire.SnapID) {
+		if len(ids) == 0 {
+			done(bytes, nil)
+			return
+		}
+		n := min(len(ids), wire.MaxSwept)
+		w := &sweep{Sweeper: s, first: wire.ListLayers(ids[:n], ""), pools: s.Pools(), bytes: bytes}
+		w.visit = func(_ []wire.ListedLayer, next func()) { next() }
+		w.done = func() {
+			if w.err != nil {
+				done(nil, w.err)
+			} else {
+				measure(ids[n:])
+			}
+		}
+		w.beginPool(1)
+	}
+	measure(ids)
 }
 
 // Trim removes the layers of up to wire.MaxSwept snapshots, whose ids are ascending. After each batch it
 // pauses for as long as that took, which leaves the disks at least half of their time. done gets the
 // snapshots with layers that the OSDs had no room to merge.
 func (s *Sweeper) Trim(ids []wire.SnapID, done func(unmerged map[wire.SnapID]bool, err error)) {
-	w := &sweep{Sweeper: s, first: wire.ListLayers(ids, ""), pools: s.Pools(), unmerged: map[wire.SnapID]bool{}}
+	w := &sweep{Sweeper: s, first: wire.ListLayers(ids, ""), pools: s.Pools(), unmerged: map[wire.SnapID]bool{},
+		bytes: map[wire.SnapID]uint64{}}
 	w.visit, w.done = w.trim, func() { done(w.unmerged, w.err) }
 	w.beginPool(1)
 }
@@ -69,19 +88,19 @@ type sweep struct {
 	pools []uint32
 	visit func(layers []wire.ListedLayer, next func())
 	done  func()
-	bytes uint64
+	bytes map[wire.SnapID]uint64
 	err   error
 
 	unmerged map[wire.SnapID]bool
 
 	pgNum, seen uint32   // as assumed, and as the OSDs have said
 	names       []string // one in each PG that is left
-	poolBytes   uint64
+	poolBytes   map[wire.SnapID]uint64
 }
 
 // beginPool finds a name in each PG, by which a listing is routed like any read.
 func (w *sweep) beginPool(pgNum uint32) {
-	w.pgNum, w.seen, w.poolBytes, w.names = pgNum, pgNum, 0, make([]string, pgNum)
+	w.pgNum, w.seen, w.poolBytes, w.names = pgNum, pgNum, map[wire.SnapID]uint64{}, make([]string, pgNum)
 	tried, missing := 0, pgNum
 	w.Env.Do(func(turn env.Turn) bool {
 		for ; missing > 0; tried++ {
@@ -108,7 +127,13 @@ func (w *sweep) beginPool(pgNum uint32) {
 func (w *sweep) endPool() {
 	if w.seen > w.pgNum {
 		w.beginPool(w.seen)
-	} else if w.bytes, w.pools = w.bytes+w.poolBytes, w.pools[1:]; len(w.pools) > 0 {
+		return
+	}
+	for id, n := range w.poolBytes {
+		w.bytes[id] += n
+	}
+	w.pools = w.pools[1:]
+	if len(w.pools) > 0 {
 		w.beginPool(1)
 	} else {
 		w.done()
@@ -137,7 +162,8 @@ func (w *sweep) list(pg wire.ObjectID, after string, done func()) {
 		}
 		w.seen = max(w.seen, l.PGNum)
 		for _, layer := range l.Layers {
-			w.poolBytes, after = w.poolBytes+layer.Bytes, wire.LayerName(layer.Snap, layer.Object)
+			w.poolBytes[layer.Snap] += layer.Bytes
+			after = wire.LayerName(layer.Snap, layer.Object)
 		}
 		w.visit(l.Layers, func() {
 			if l.More && w.seen == w.pgNum {
@@ -160,8 +186,10 @@ func (w *sweep) trim(layers []wire.ListedLayer, next func()) {
 	})
 	for _, l := range batch {
 		obj := wire.ObjectID{Pool: w.pools[0], Name: l.Object}
-		op := wire.ObjOp{Kind: wire.ObjTrim, Off: uint64(l.Snap), Len: uint64(w.Table.NewestOf(l.Roots, l.Snap-1))}
+		heir := w.Table.NewestOf(l.Roots, l.Snap-1)
+		op := wire.ObjOp{Kind: wire.ObjTrim, Off: uint64(l.Snap), Len: uint64(heir)}
 		w.Store.Do(0, obj, []wire.ObjOp{op}, func(e uint32, _ []wire.ObjResult) {
+			w.Grown([]wire.SnapID{heir})
 			if e == uint32(errno.EAGAIN) {
 				w.unmerged[l.Snap] = true
 			} else if e != 0 {

@@ -47,5 +47,6 @@ func configureMDS(cfg *mdsserver.Config, c *conf.Config) {
 	cfg.StandbyReplay, cfg.RecoveryBudget = c.StandbyReplay, c.RecoveryBudget
 	cfg.CacheBytes = mdsserver.CacheShare(mdsMemory(c, cfg.Log))
 	cfg.MaxCaps, cfg.DirSplit = c.MDSMaxCaps, c.MDSDirSplit
+	cfg.RootSnapshotsOnly = c.SnapshotTakers == "root"
 	cfg.InlineMax, cfg.ObjectSize, cfg.Slow = uint32(c.InlineMax), uint32(c.ObjectSize), c.SlowOp
 }

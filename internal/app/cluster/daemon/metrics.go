@@ -167,6 +167,14 @@ func mdsMetrics(run *mdsserver.Daemon) metrics.Source {
 			k.Put("mds_user_bytes", float64(u.Bytes), path, uid)
 			k.Put("mds_user_files", float64(u.Files), path, uid)
 		}
+		if s := m.Snapshots; s != nil {
+			k.Put("mds_snapshots", float64(s.Live), "live")
+			k.Put("mds_snapshots", float64(s.Deleted), "deleted")
+			k.Put("mds_snapshots_of_users", float64(s.OfUsers))
+			k.Put("mds_snapshot_schedules", float64(s.Schedules-s.FailingSchedules), "ok")
+			k.Put("mds_snapshot_schedules", float64(s.FailingSchedules), "failing")
+			k.Count("mds_snapshots_expended_total", s.Shed)
+		}
 		k.Put("mds_dentries", float64(m.Gauges.Dentries))
 		k.Count("mds_trimmed_total", m.Counts.Trimmed)
 		k.Count("mds_fetches_total", m.Counts.Fetches)

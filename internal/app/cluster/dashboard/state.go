@@ -24,6 +24,8 @@ type state struct {
 	Events  section[*eventlog.Answer] `json:"events"`
 	Users   section[[]user]           `json:"users"`
 
+	Schedules section[*schedules] `json:"schedules"`
+
 	Traffic  []trafficPoint  `json:"traffic"`
 	Capacity []capacityPoint `json:"capacity"`
 }

@@ -90,6 +90,9 @@ func start(ctx context.Context, e *connect.Env, spec *Spec, succession *fuse.Suc
 			return nil, fmt.Errorf("sub-directory /%s of the volume: %w", subdir, err)
 		}
 	}
+	if cl.ReadOnly() {
+		options = append(options, "ro")
+	}
 	if succession != nil {
 		succession.State.Cluster = mons.OSDMap().Cluster
 	}

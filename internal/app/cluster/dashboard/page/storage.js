@@ -93,6 +93,20 @@ export function usersCard({ users }) {
   return users.value?.length ? [title("Largest users"), failure(users), table(columns, users.value)] : [];
 }
 
+export function schedulesCard({ schedules, now }) {
+  if (!schedules.value?.total) return [];
+  const { list, total, failing } = schedules.value;
+  const columns = [
+    ["Directory", "name", (s) => s.path || `inode 0x${s.ino.toString(16)}`],
+    ["Every", "num", (s) => duration(s.every_seconds * 1000)],
+    ["Last success", "num", (s) => (s.last_success ? `${duration(Math.max(0, now - Date.parse(s.last_success)))} ago` : "none")],
+    ["State", null, (s) => (s.error ? chip("warn", "failing") : chip("ok", "ok"))],
+    ["Notes", "text", (s) => s.error ?? [s.protected && "protected", s.expendable && "expendable"].filter(Boolean).join(", ")],
+  ];
+  const more = total > list.length && advice(`\`capstan snap schedules\` lists all ${count(total)}, of which ${count(failing)} fail`);
+  return [title("Snapshot schedules", more), failure(schedules), table(columns, list)];
+}
+
 export function recoveryCard({ status }) {
   if (!status.value) return [title("Recovery"), status.error ? failure(status) : empty("Asking …")];
   const { pgs, recovery, growing } = status.value;

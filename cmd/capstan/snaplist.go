@@ -1,0 +1,157 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/capstan-fs/capstan/internal/app/cluster/report"
+	"github.com/capstan-fs/capstan/internal/app/cluster/top"
+	"github.com/capstan-fs/capstan/internal/app/snapsync"
+	"github.com/capstan-fs/capstan/internal/app/vfs"
+	"github.com/capstan-fs/capstan/internal/base/printable"
+)
+
+func snapListCmd() *cobra.Command {
+	var flags confFlags
+	cmd := &cobra.Command{Use: "ls [DIR]", Short: "List snapshots", Args: cobra.MaximumNArgs(1),
+		Long: `Without DIR it asks the cluster for all snapshots, including deleted ones that still take space.
+That needs an unrestricted key, and shows each path as it was when the snapshot was taken.`}
+	flags.add(cmd)
+	quick := cmd.Flags().Bool("quick", false, "do not ask the OSDs what the snapshots keep, and for whom")
+	return snapVerb(cmd, snapshotTable, func(ctx context.Context, args []string) (list []snapsync.Snapshot, err error) {
+		if len(args) > 0 && *quick {
+			return snapsync.List(args[0], "")
+		} else if len(args) > 0 {
+			return snapsync.ListInDetail(args[0])
+		}
+		err = withSession(ctx, &flags, func(s *vfs.Session) (err error) {
+			list, err = snapsync.ListAll(ctx, s.Client, !*quick)
+			return err
+		})
+		return list, err
+	})
+}
+
+func snapshotTable(b *strings.Builder, list []snapsync.Snapshot) {
+	userName := top.UserNames()
+	b.WriteString("CREATED\tSIZE\tFILES\tKEPT\tTAKEN BY\tSNAPSHOT\n")
+	for _, s := range list {
+		kept, taker := "-", "-"
+		if s.SnapDetails != nil {
+			kept = report.Size(s.KeptBytes)
+		}
+		if s.Taker != nil {
+			taker = userName(s.Taker.UID)
+		}
+		if s.Taker != nil && s.Taker.Key != "" {
+			taker += " with key " + s.Taker.Key
+		}
+		printable.Writef(b, "%s\t%s\t%d\t%s\t%s\t%s\n", s.Created.Format(time.RFC3339), report.Size(s.Bytes), s.Files, kept, taker, annotated(s))
+	}
+}
+
+// annotated is the path of a snapshot with what keeps or threatens it.
+func annotated(s snapsync.Snapshot) string {
+	text := s.Path
+	switch {
+	case s.Deleted:
+		text += " (deleted)"
+	case s.Taker == nil:
+	case s.Taker.Protected && s.Taker.Expendable:
+		text += " (protected, expendable)"
+	case s.Taker.Protected:
+		text += " (protected)"
+	case s.Taker.Expendable:
+		text += " (expendable)"
+	}
+	switch {
+	case s.SnapDetails == nil || !s.Held:
+		return text
+	case len(s.Clones) == 0:
+		return text + ", held by cloned files"
+	}
+	return text + ", held by " + strings.Join(s.Clones, ", ")
+}
+
+func snapUsageCmd() *cobra.Command {
+	cmd := &cobra.Command{Use: "du DIR|SNAPSHOT_PATH", Short: "Show the space that snapshots take", Args: cobra.ExactArgs(1),
+		Long: `It covers the snapshots of DIR and of all directories below it. KEPT is the data of a snapshot that
+was overwritten or deleted before the next one was taken, without replicas. Deleting the snapshot frees
+the part of it that no older snapshot needs.`}
+	own := cmd.Flags().Bool("no-subdirs", false, "leave out the directories below DIR, which saves a walk")
+	table := func(b *strings.Builder, list []snapsync.Snapshot) {
+		b.WriteString("KEPT\tSIZE\tSNAPSHOT\n")
+		var total uint64
+		for _, s := range list {
+			printable.Writef(b, "%s\t%s\t%s\n", report.Size(s.KeptBytes), report.Size(s.Bytes), s.Path)
+			total += s.KeptBytes
+		}
+		printable.Writef(b, "%s\t\ttotal\n", report.Size(total))
+	}
+	return snapVerb(cmd, table, func(ctx context.Context, args []string) ([]snapsync.Snapshot, error) {
+		depth := uint64(math.MaxUint64)
+		if *own {
+			depth = 0
+		}
+		list, err := snapsync.Measure(ctx, args[0], depth)
+		return list, partly(err, len(list) > 0 && list[len(list)-1].SnapDetails != nil)
+	})
+}
+
+type protection struct {
+	Path      string `json:"path"`
+	Protected bool   `json:"protected"`
+}
+
+func snapProtectCmd() *cobra.Command {
+	cmd := &cobra.Command{Use: "protect SNAPSHOT_PATH", Short: "Let only root delete a snapshot", Args: cobra.ExactArgs(1),
+		Long: "Only root may run it. A schedule that is not protected itself does not delete such a snapshot either."}
+	off := cmd.Flags().Bool("off", false, "let the directory's owner delete it again")
+	line := func(b *strings.Builder, p protection) {
+		if p.Protected {
+			printable.Writef(b, "only root may delete %s\n", p.Path)
+		} else {
+			printable.Writef(b, "the directory's owner may delete %s\n", p.Path)
+		}
+	}
+	return snapVerb(cmd, line, func(_ context.Context, args []string) (protection, error) {
+		return protection{args[0], !*off}, snapsync.Protect(args[0], !*off)
+	})
+}
+
+func snapRemoveTreeCmd() *cobra.Command {
+	var copier snapsync.Copier
+	cmd := &cobra.Command{Use: "rmtree DIR", Short: "Remove a tree with its snapshots and schedules", Args: cobra.ExactArgs(1),
+		Long: `It deletes what rm -r would, and the snapshots and schedules of DIR and of all directories below it.
+Snapshots of the directories above keep their copy. It follows no symbolic link, also in DIR itself.`}
+	copierFlags(cmd, &copier)
+	cmd.Flags().Lookup("jobs").Usage = "entries to remove at a time"
+	yes := cmd.Flags().Bool("yes", false, "confirm; without it, only show what would be lost")
+	line := func(b *strings.Builder, r snapsync.Removed) {
+		printable.Writef(b, "removed %d files, %d directories, %d snapshots and %d schedules\n", r.Files, r.Dirs, r.Snapshots, r.Schedules)
+	}
+	return snapVerb(cmd, line, func(ctx context.Context, args []string) (snapsync.Removed, error) {
+		if !*yes {
+			return snapsync.Removed{}, describeLoss(ctx, args[0])
+		}
+		r, err := copier.RemoveTree(ctx, args[0])
+		return r, partly(err, r != snapsync.Removed{})
+	})
+}
+
+func describeLoss(ctx context.Context, dir string) error {
+	var files, bytes uint64
+	list, searchErr := snapsync.Measure(ctx, dir, math.MaxUint64)
+	err := errors.Join(snapsync.Xattr(dir, "ceph.dir.rfiles", "%d", &files), snapsync.Xattr(dir, "ceph.dir.rbytes", "%d", &bytes))
+	if err != nil {
+		return errors.Join(searchErr, err)
+	}
+	loss := fmt.Errorf("this would delete %d files (%s) and %d snapshots for good: confirm with --yes", files, report.Size(bytes), len(list))
+	return errors.Join(searchErr, loss)
+}
