@@ -102,6 +102,9 @@ func (c *Client) Getxattr(k *Caller, ino wire.Ino, name string) ([]byte, error) 
 		return fmt.Appendf(nil, "client%d", c.Instance().Num), nil
 	case name == "ceph.cluster_fsid" && connected:
 		return []byte(net.cfg.Cluster.String()), nil
+	case name == wire.InodeFlagsXattr:
+		flags, err := c.FlagsOf(k, ino)
+		return fmt.Append(nil, uint32(flags)), err
 	case strings.HasPrefix(name, namespace.Virtual) && InSnapshot(ino):
 		return viewed(c, k, ino, func(o *op.Op, ino wire.Ino) ([]byte, error) { return c.snaps.Vxattr(o, ino, name) })
 	case strings.HasPrefix(name, namespace.Virtual):

@@ -209,8 +209,8 @@ func TestADamagedFileIsNotCopiedAndIsRestoredFromItsSnapshot(t *testing.T) {
 	m = c.Mount()
 	refuses(t, c, []string{"input/output error"}, "copy", m+"/d", t.TempDir())
 	refuses(t, c, []string{"input/output error"}, "copy", m+"/d/.snap/damaged", m+"/copy")
-	refuses(t, c, []string{"input/output error"}, "mirror", m+"/d", m+"/standby")
-	sh(t, m, `test -z "$(ls standby/.snap)"; rmdir d/.snap/mirror-*`) // the target has no whole state
+	refuses(t, c, []string{"input/output error", "lacks f"}, "mirror", m+"/d", m+"/standby")
+	sh(t, m, `test -z "$(ls -A standby)"; rmdir standby/.snap/mirror-*-incomplete-* d/.snap/mirror-*`)
 	const damage = ": checksum, bytes 262144-262195 of 262196; whole in /d/.snap/whole/f"
 	saysEventually(t, c, []string{"/d/.snap/damaged/f" + damage, "/d/f" + damage}, "damage", "ls")
 

@@ -114,6 +114,9 @@ func TestDashboardInABrowser(t *testing.T) {
 	p.await("#users tr", "root", "/home", "no limit")
 	c.Must("snap", "schedule", a+"/home", "--every", "24h", "--keep-last", "1", "--expendable")
 	p.await("#schedules tr", "/home", "ago", "ok", "expendable")
+	sh(t, a, "mkdir mirrored")
+	c.Must("mirror", a+"/mirrored", a+"/standby")
+	p.await("#mirrors tr", "/standby", "target", "ok")
 	refuses(t, c, nil, "osd", "out", hostileName)
 	p.await("#events tr", "active on mds.", "osd out "+strings.TrimSuffix(hostileText, `\xff`)) // a command is JSON
 	p.click("#busiest button", "Directories")

@@ -27,7 +27,7 @@ import (
 )
 
 // guideRepeatable matches the commands that a reader repeats until the cluster settles.
-var guideRepeatable = regexp.MustCompile(`^capstan (status|health|why|locks|pool set|config show|server (ls|rm)|fs (status|subtrees)|osd (df|tree))\b`)
+var guideRepeatable = regexp.MustCompile(`^capstan (status|health|why|locks|pool set|config show|server (ls|rm)|fs (status|subtrees)|osd (df|tree)|mirror (promote|.* --status))\b`)
 
 // TestGuides types the console blocks of each page into a shell and compares the output. A page
 // that links to the README's test cluster starts from there. With -v it prints the transcripts.

@@ -73,7 +73,7 @@ func runInstallation(t *testing.T, root, prefix string) {
 	harness.Need(t, "man")
 	relocate := strings.NewReplacer("ExecStart=", "ExecStart="+root, "/var/lib/capstan", state)
 	var command string
-	for _, name := range []string{"capstan-mon@", "capstan-osd@", "capstan-mds@", "capstan"} {
+	for _, name := range []string{"capstan-mirror@", "capstan-mon@", "capstan-osd@", "capstan-mds@", "capstan"} {
 		name += ".service"
 		text, err := os.ReadFile(usr + "/lib/systemd/system/" + name)
 		must(t, err)
@@ -84,7 +84,8 @@ func runInstallation(t *testing.T, root, prefix string) {
 		}
 		_, command, _ = strings.Cut(unit, "ExecStart=")
 		command, _, _ = strings.Cut(command, "\n")
-		mustExec(t, "sh", "-c", strings.ReplaceAll(command, "%i", "0")+" --help") // its flags exist
+		words := strings.NewReplacer("%i", "0", "${EVERY}", "5m", " -- ", " ").Replace(command)
+		mustExec(t, "sh", "-c", words+" --help") // its flags exist
 	}
 
 	device, _ := attachDisk(t, diskImage(t, 128))

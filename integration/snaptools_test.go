@@ -75,8 +75,6 @@ func TestSnapRestoreOfASubdirectory(t *testing.T) {
 	for name, tc := range map[string]struct{ setup, change string }{
 		"replaced by its child": {"true", "mv s old; mv old/d s"},
 		"moved below itself":    {"true", "mv s old; mkdir s; mv old s/inner"},
-		"link from outside":     {"seq 5000 >o/x; ln o/x s/d/x", "echo more >>o/x"},
-		"link from far outside": {"seq 5000 >../x; ln ../x s/d/x", "echo more >>../x"},
 		"first name removed":    {"mkdir s/e; ln s/d/f s/e/g", "rm s/d/f; echo more >>s/e/g"},
 		"link split":            {"ln s/d/f s/g", "rm s/g; cp -a s/d/f s/g"},
 		"changed while away":    {"true", "mv s/d ../away; echo x >>../away/f; touch ../away/n; mv ../away s/d"},
@@ -97,9 +95,15 @@ func TestSnapRestoreOfASubdirectory(t *testing.T) {
 	sh(t, dir, "mkdir q; seq 9 | tee f >x; ln f g")
 	snap, want := takeSnapshot(t, dir, "s"), fullListing(t, dir)
 	sh(t, dir, "rm g; mv x q; setfattr -n ceph.quota.max_files -v 99 q")
-	refuses(t, c, []string{"hard links", "before-restore-"}, "snap", "restore", snap)
 	c.Must("snap", "restore", snap)
 	wantListing(t, dir, want)
+
+	dir = mkdir(t, m+"/links")
+	sh(t, dir, "mkdir s o; seq 5000 | tee o/near >../far; ln o/near ../far s")
+	snap = takeSnapshot(t, dir, "s")
+	sh(t, dir, "echo 5001 | tee -a o/near >>../far")
+	c.Must("snap", "restore", snap+"/s")
+	sh(t, dir, "for f in s/near s/far; do seq 5000 | cmp - $f; done; for f in o/near ../far; do seq 5001 | cmp - $f; done")
 }
 
 func TestSnapRestoreRefusesBeforeAnyChange(t *testing.T) {
@@ -130,9 +134,10 @@ func TestSnapRestoreRefusesBeforeAnyChange(t *testing.T) {
 func TestMirrorReportsCopiedHardLinks(t *testing.T) {
 	c := snapCluster(t)
 	m := c.Mount()
-	sh(t, m, "mkdir -p from/q; seq 9 >from/f")
+	sh(t, m, "mkdir -p from/q; seq 9 >from/f; ln from/f from/q/g")
+	c.Must("quota", "on", m+"/from/q")
 	c.Must("mirror", m+"/from", m+"/to")
-	sh(t, m, "ln from/f from/q/g; setfattr -n ceph.quota.max_files -v 99 to/q")
+	sh(t, m, "seq 10 >from/f")
 	says(t, c, []string{`"links_not_kept":1`}, "mirror", m+"/from", m+"/to", "--json")
 	sh(t, m, "cmp from/f to/q/g")
 }
@@ -205,7 +210,7 @@ func TestLongMirrorResumesAfterCrashes(t *testing.T) {
 	if last.Changes > 0 || last.LagSeconds <= 0 {
 		t.Errorf("an idle round: %+v", last)
 	}
-	sh(t, source, `test $(ls .snap | wc -l) = 1; test $(ls "$1/.snap" | wc -l) = 2`, target)
+	sh(t, source, `test $(ls .snap | wc -l) = 1; test $(ls "$1/.snap" | grep -c ^mirror-) = 2`, target)
 	refuses(t, c, []string{"not empty"}, "mirror", target, source)
 }
 

@@ -82,6 +82,7 @@ type SnapshotCounts struct {
 	Live, Deleted, OfUsers      int
 	Schedules, FailingSchedules int
 	Shed                        uint64
+	Mirrors                     []Mirror
 }
 
 // SnapshotCounts returns nil at other ranks.
@@ -92,5 +93,5 @@ func (r *Rank) SnapshotCounts() *SnapshotCounts {
 	}
 	return &SnapshotCounts{Live: t.InState(wire.SnapLive), Deleted: t.InState(wire.SnapDeleted) + t.InState(wire.SnapTrimming),
 		OfUsers: len(t.Rows(0)) - t.RowsOf(snaptable.Holder{}), Schedules: len(t.Schedules),
-		FailingSchedules: len(admin.Failures()), Shed: admin.Shed()}
+		FailingSchedules: len(admin.Failures()), Shed: admin.Shed(), Mirrors: r.Mirrors()}
 }

@@ -45,7 +45,7 @@ func (r *Rank) initSnapshots() {
 	r.stats.InSnapshots = func(in *cache.Inode) bool { return c.Keep(in) != nil }
 	r.strays.Holds = &holds.Holds{Env: &r.env, Store: r.store, Cover: c, Pool: r.cfg.MetaPool}
 
-	reader := &snapread.Reader{ReadAt: r.store.ReadAt, Table: table, Pool: r.cfg.MetaPool,
+	reader := &snapread.Reader{ReadAt: r.store.ReadAt, Table: table, Pool: r.cfg.MetaPool, Layouts: r.ops.Layouts,
 		Ranks: func() int { return len(r.env.FSMap.Ranks) }}
 	r.requests.Register(wire.OpSnapRead, request.Deferred(func(q *request.Request, done func(errno.Code, wire.SnapReply)) {
 		reader.Read(q.Snap, q.Session.Policy, done)

@@ -22,7 +22,7 @@ const (
 	InodeAppendOnly InodeFlags = 0x20
 )
 
-// InodeFlagsXattr is the hidden xattr that stores the flags.
+// InodeFlagsXattr is the hidden xattr that stores the flags. A client shows them in it as a decimal number.
 const InodeFlagsXattr = "ceph.inode.flags"
 
 // AllowsSetattr reports whether the fields of set may change. An append-only inode may be

@@ -21,7 +21,9 @@ const (
 	SnapScheduleXattr = "ceph.snap.schedule"
 
 	SnapProtectedXattr = "ceph.snap.protected"
-	SnapDetailsXattr   = "ceph.snap.details." // of .snap; followed by the id after which the list begins
+	SnapDetailsXattr   = "ceph.snap.details."   // of .snap; followed by the id after which the list begins
+	SnapSchedulesXattr = "ceph.snap.schedules." // of .snap; followed by 0 or SnapSchedules.Next
+	SnapSettingsXattr  = "ceph.snap.settings"   // SnapSettings.Digest
 )
 
 // SnapState is how far a snapshot is in its life.
@@ -113,11 +115,27 @@ type SnapSchedule struct {
 	Monthly uint16 `json:"keep_monthly"`
 	Yearly  uint16 `json:"keep_yearly"`
 
-	// These are the SnapTerms of it and its snapshots. Rank 0 fills in UID and Key.
+	// These are the SnapTerms of it and its snapshots. Rank 0 fills in UID and Key, unless root sets it.
 	UID        uint32 `json:"uid,omitempty" wire:"optional,4"`
 	Key        string `json:"key,omitempty" wire:"optional,4"`
 	Protected  bool   `json:"protected,omitempty" wire:"optional,4"`
 	Expendable bool   `json:"expendable,omitempty" wire:"optional,4"`
+
+	Paused bool `json:"paused,omitempty" wire:"optional,4"` // it takes no snapshots, as in the target of a mirror
+}
+
+// SnapSchedules is a page of the schedules at and below a directory.
+type SnapSchedules struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	List     []PlacedSchedule
+	Next     Ino // 0 on the last page
+}
+
+// PlacedSchedule is one of them.
+type PlacedSchedule struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Path     string   // from that directory, for which it is empty
+	Schedule SnapSchedule
 }
 
 // Terms returns those fields.
@@ -170,6 +188,9 @@ type SnapRequest struct {
 	// In an edit:
 	Protect bool `wire:"optional,4"` // the new value, unless there is a Clone
 	Clone   Ino  `wire:"optional,4"` // a directory that is being cloned from the snapshot
+
+	Schedules bool `wire:"optional,4"` // in a listing: reply with those of the inodes after Other instead
+	Owners    bool `wire:"optional,4"` // in a read: include SnapSettings.Owners
 }
 
 // MaxSnapLeaseMs limits SnapRequest.LeaseMs.
@@ -197,6 +218,8 @@ type SnapReply struct {
 	LeaseMs uint32      `wire:"optional,4"` // as granted
 	Changed Time        `wire:"optional,4"` // when the directory last got or lost a snapshot, if known
 	Matches []SnapMatch `wire:"optional,4"` // the likeliest first
+
+	Schedules *SnapSchedules `wire:"optional,4"`
 }
 
 // SnapHeader summarises a dirfrag with its fragments, except for the remote ones.
@@ -216,6 +239,20 @@ type SnapEntry struct {
 	From     uint64    // of a fragment: its first cookie
 	Remote   bool      // its inode was not embedded
 	Denied   bool      // the key squashes root, and nobody else may read it
+
+	Pool     string        `wire:"optional,4"` // the name of that in its layout, or of a directory's default
+	Settings *SnapSettings `wire:"optional,4"` // of the root, and of a directory that has some
+}
+
+// SnapSettings are the layout and quotas that a directory had in a snapshot.
+type SnapSettings struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Layout   Layout   // zero if it had none, except in the root
+	Default  bool     // Layout is the cluster's, not the directory's own
+	Limits   QuotaAmount
+	GraceSec uint64       // 0: its tree was not counted by owner
+	Owners   []OwnerQuota // in their order
+	Digest   uint64       // of all that; 0 if it had none of it
 }
 
 // Messages by which rank 0 leads the other ranks through a change of the snapshot table.

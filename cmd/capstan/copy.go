@@ -9,11 +9,12 @@ import (
 func copyCmd() *cobra.Command {
 	var c treecopy.Copy
 	var printer treecopy.Printer
-	cmd := &cobra.Command{Use: "copy SRC DST", Short: "Copy a directory tree in parallel", Args: cobra.ExactArgs(2),
-		Long: `Copies the contents of the directory SRC into DST, between any two mounted file systems. It keeps
-hard links, holes, owners, modes, times, ACLs and xattrs, and between Capstan or CephFS mounts also
-quotas and layouts. Run it again to resume, or to copy what has changed. Entries of DST that SRC does
-not have stay. Progress and failures go to standard error. It succeeds only if all is copied and durable.`,
+	cmd := &cobra.Command{Use: "copy SRC DST", Short: "Copy a directory tree in parallel, or one file", Args: cobra.ExactArgs(2),
+		Long: `Copies the contents of the directory SRC into DST, between any two mounted file systems. If SRC is a
+file, DST is its copy or a directory for that. It keeps hard links, holes, owners, modes, times, ACLs,
+xattrs and chattr's i and a, and between Capstan or CephFS mounts also quotas and layouts. Run it again
+to resume, or to copy what has changed. Without --delete, entries of DST that SRC does not have stay.
+Progress and failures go to standard error. It succeeds only if all is copied and durable.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c.Source, c.Destination = args[0], args[1]
 			printer.Out, printer.Progress = cmd.OutOrStdout(), cmd.PrintErrln
@@ -22,8 +23,12 @@ not have stay. Progress and failures go to standard error. It succeeds only if a
 		}}
 	cmd.Flags().IntVarP(&c.Jobs, "jobs", "j", 32, "files to copy at a time")
 	cmd.Flags().BoolVar(&c.Verify, "verify", false, "read both trees again at the end, and compare them")
-	cmd.Flags().StringSliceVar(&c.SkipXattrs, "skip-xattr", nil, "do not copy xattrs that match these `patterns`")
+	cmd.Flags().StringArrayVar(&c.Exclude, "exclude", nil, "neither copy nor delete what matches this `pattern`, as in rsync; may be repeated")
+	cmd.Flags().BoolVar(&c.Delete, "delete", false, "remove from DST what SRC does not have")
+	cmd.Flags().BoolVarP(&printer.DryRun, "dry-run", "n", false, "only list what would change")
+	skipXattrFlag(cmd, &c.SkipXattrs)
 	cmd.Flags().BoolVarP(&printer.Quiet, "quiet", "q", false, "do not show progress")
 	cmd.Flags().BoolVar(&printer.JSON, "json", false, "print a line of JSON for each failure, and one for the totals")
+	cmd.MarkFlagsMutuallyExclusive("dry-run", "verify")
 	return cmd
 }

@@ -30,6 +30,7 @@ var exampleArgs = map[string]string{
 	"umount":           "/mnt/a",
 	"sync":             "/mnt/a",
 	"lost":             "/mnt/a",
+	"mirror promote":   "/mnt/standby/home",
 	"mount-helper":     "",
 	"csi":              "--endpoint unix:///run/capstan-csi.sock --node-id node1",
 	"mon":              "--name a --data /var/lib/capstan/mon.a",

@@ -95,7 +95,7 @@ func explainArgs(cmd *cobra.Command) {
 			return fmt.Errorf("say `%s` (--help tells more)", strings.TrimSuffix(c.UseLine(), " [flags]"))
 		}
 	}
-	if cmd.HasParent() && cmd.HasSubCommands() {
+	if cmd.HasParent() && cmd.HasSubCommands() && cmd.Use == cmd.Name() { // it has no arguments of its own
 		explainVerbs(cmd)
 	}
 	for _, c := range cmd.Commands() {

@@ -1,14 +1,17 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
+	"github.com/capstan-fs/capstan/internal/app/extras"
 	"github.com/capstan-fs/capstan/internal/app/snapsync"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 )
@@ -18,55 +21,140 @@ func mirrorCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "mirror SRC DST", Short: "Keep a directory of a second cluster up to date", Args: cobra.ExactArgs(2),
 		Long: `SRC and DST are directories in mounts, and DST is new or empty at first. Each round copies what has
 changed since the last one, and ends with a snapshot of DST that equals one of SRC. Other changes to DST
-are undone. After a crash, run it again. With --every, only a failure of the first round ends it.`}
+are undone, and kept in a snapshot. A round that cannot copy something names it, finishes, and fails.
+After a crash, run it again. With --every, it ends only if the first round does not finish.
+Once DST is promoted, this refuses to run, and the same command with DST first brings the work back.`}
+	cmd.AddCommand(mirrorPromoteCmd())
 	copierFlags(cmd, &m.Copier)
+	skipXattrFlag(cmd, &m.SkipXattrs)
 	cmd.Flags().IntVar(&m.Keep, "keep", 2, "snapshots to retain at DST")
+	cmd.Flags().BoolVar(&m.Snapshots, "snapshots", false, "also copy the snapshots of SRC itself, and delete those copies with them")
+	cmd.Flags().BoolVar(&m.Overwrite, "overwrite", false, "accept a DST that is promoted or has other data, which stays in a snapshot")
 	every := cmd.Flags().Duration("every", 0, "keep running, and begin a round at this interval")
-	status := cmd.Flags().Bool("status", false, "only print the lag, which does not need SRC to be up")
-	asJSON := cmd.Flags().Bool("json", false, "print a line of JSON for each round")
+	out := mirrorPrinter{cmd: cmd}
+	cmd.Flags().BoolVar(&out.statusOnly, "status", false, "only print the lag and what DST lacks, which does not need SRC to be up")
+	cmd.Flags().BoolVar(&out.asJSON, "json", false, "print a line of JSON for each round")
 	cmd.MarkFlagsMutuallyExclusive("every", "status")
-	show := func(s snapsync.Status, err error) error {
-		if err != nil {
-			return err
-		}
-		if s.OwnersNotKept > 0 {
-			cmd.PrintErrf("capstan: the owners of %d entries were not kept, which needs root\n", s.OwnersNotKept)
-		}
-		if s.LinksNotKept > 0 {
-			cmd.PrintErrf("capstan: %d hard links became copies because of a quota in the target\n", s.LinksNotKept)
-		}
-		line, err := json.Marshal(s)
-		if !*asJSON {
-			if line = fmt.Appendf(nil, "%s: lag %.1f s", printable.Escape(s.Snapshot), s.LagSeconds); !*status {
-				line = fmt.Appendf(line, ", %d changes, %s written", s.Changes, report.Size(s.Bytes))
-			}
-		}
-		_, writeErr := fmt.Fprintf(cmd.OutOrStdout(), "%s\n", printable.JSON(line))
-		return errors.Join(err, writeErr)
-	}
+	cmd.MarkFlagsMutuallyExclusive("every", "overwrite") // a service would do it again at each start
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch m.Source, m.Target = args[0], args[1]; {
 		case m.Keep < 1 || m.Keep > snapsync.MaxKeep:
 			return fmt.Errorf("--keep %d: give 1 to %d", m.Keep, snapsync.MaxKeep)
 		case *every < 0:
 			return errors.New("--every is negative")
-		case *status:
-			return show(m.Status())
+		case out.statusOnly:
+			return out.show(m.Status())
+		case *every == 0:
+			return out.show(m.Round(cmd.Context()))
 		}
-		ticks := time.Tick(*every)
-		if err := show(m.Round(cmd.Context())); err != nil || *every == 0 {
-			return err
-		}
-		for {
-			select {
-			case <-cmd.Context().Done():
-				return nil
-			case <-ticks:
-				if err := show(m.Round(cmd.Context())); err != nil && cmd.Context().Err() == nil {
-					cmd.PrintErrln("capstan: this round failed:", printable.Escape(err.Error()))
-				}
-			}
-		}
+		return mirrorForever(cmd.Context(), &m, *every, out)
 	}
 	return cmd
+}
+
+func mirrorForever(ctx context.Context, m *snapsync.Mirror, every time.Duration, out mirrorPrinter) error {
+	ticks := time.Tick(every)
+	for first := true; ; first = false {
+		switch err := out.show(m.Round(ctx)); {
+		case first && err != nil && !errors.Is(err, snapsync.ErrIncomplete):
+			return err
+		case err != nil && ctx.Err() == nil:
+			out.cmd.PrintErrln("capstan: this round failed:", printable.Escape(err.Error()))
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-ticks:
+		}
+	}
+}
+
+type mirrorPrinter struct {
+	cmd                *cobra.Command
+	statusOnly, asJSON bool
+}
+
+// show passes the error on.
+func (p mirrorPrinter) show(s snapsync.Status, failure error) error {
+	var warnings, text strings.Builder
+	if !p.asJSON || s.Snapshot == "" {
+		describeLosses(&warnings, "capstan: ", s)
+		p.cmd.PrintErr(warnings.String())
+	}
+	if s.Snapshot == "" {
+		return failure
+	}
+	if p.asJSON {
+		line, err := json.Marshal(s)
+		_, writeErr := fmt.Fprintf(p.cmd.OutOrStdout(), "%s\n", printable.JSON(line))
+		return errors.Join(failure, err, writeErr)
+	}
+	printable.Writef(&text, "%s: lag %.1f s", s.Snapshot, s.LagSeconds)
+	if !p.statusOnly {
+		printable.Writef(&text, ", %d changes, %s written", s.Changes, report.Size(s.Bytes))
+	}
+	if s.Carried > 0 {
+		printable.Writef(&text, ", %d snapshots copied", s.Carried)
+	}
+	if s.Promoted {
+		text.WriteString(", promoted")
+	}
+	text.WriteString("\n")
+	describeLacks(&text, s)
+	_, err := fmt.Fprint(p.cmd.OutOrStdout(), text.String())
+	return errors.Join(failure, err)
+}
+
+func describeLacks(b *strings.Builder, s snapsync.Status) {
+	for _, path := range s.Lacks {
+		printable.Writef(b, "lacks %s\n", path)
+	}
+}
+
+func describeLosses(b *strings.Builder, prefix string, s snapsync.Status) {
+	for _, path := range s.Deleted {
+		printable.Writef(b, "%sdeleted %s, because the target has too many snapshots of undone changes\n", prefix, path)
+	}
+	if s.UndoneChanges > 0 {
+		printable.Writef(b, "%sundid %d changes in the target; they are kept in %s\n", prefix, s.UndoneChanges, s.UndoneIn)
+	} else if s.UndoneIn != "" {
+		printable.Writef(b, "%swhat the target held is kept in %s\n", prefix, s.UndoneIn)
+	}
+	if s.UndoneBase != "" {
+		printable.Writef(b, "%sto list them, compare %s with that snapshot\n", prefix, s.UndoneBase)
+	}
+	if s.SettingsHidden {
+		printable.Writef(b, "%s%v\n", prefix, extras.ErrNotShown)
+	}
+	if s.OwnersNotKept > 0 {
+		printable.Writef(b, "%sthe owners of %d entries were not kept, which needs root\n", prefix, s.OwnersNotKept)
+	}
+	if s.LinksNotKept > 0 {
+		printable.Writef(b, "%s%d hard links became copies because of a quota in the target\n", prefix, s.LinksNotKept)
+	}
+}
+
+func mirrorPromoteCmd() *cobra.Command {
+	var copier snapsync.Copier
+	cmd := &cobra.Command{Use: "promote DST", Short: "Make the target of a mirror the live tree", Args: cobra.ExactArgs(1),
+		Long: `DST returns to its last finished round, and its snapshot schedules begin. From then on the mirror refuses
+to write to it. This does not need the source. Running it again undoes nothing.`}
+	copierFlags(cmd, &copier)
+	lines := func(b *strings.Builder, p snapsync.Promotion) {
+		switch {
+		case p.Already != "":
+			printable.Writef(b, "%s was live already, as %s shows\n", p.Directory, p.Already)
+		case p.Promoted:
+			printable.Writef(b, "promoted %s: it has the source's state of %s\n", p.Directory, p.Taken.Format(time.RFC3339))
+		}
+		describeLosses(b, "", p.Status)
+		describeLacks(b, p.Status)
+		if p.Schedules > 0 {
+			printable.Writef(b, "resumed %d snapshot schedules\n", p.Schedules)
+		}
+	}
+	return snapVerb(cmd, lines, func(ctx context.Context, args []string) (snapsync.Promotion, error) {
+		p, err := copier.Promote(ctx, args[0])
+		return p, partly(err, p.Promoted || p.UndoneIn != "")
+	})
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
+	"github.com/capstan-fs/capstan/internal/app/extras"
 	"github.com/capstan-fs/capstan/internal/app/snapclone"
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
 	"github.com/capstan-fs/capstan/internal/app/snapsync"
@@ -78,40 +80,80 @@ func withSession(ctx context.Context, flags *confFlags, f func(*vfs.Session) err
 func snapDiffCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "diff SNAPSHOT_PATH SNAPSHOT_PATH", Short: "List the changes between two snapshots", Args: cobra.ExactArgs(2),
 		Long: `Both are snapshots of one directory, or the same subdirectory in them. The JSON form also has the
-byte ranges in which a file may have changed.`}
-	lines := func(b *strings.Builder, changes []snapdiff.Change) {
-		for _, c := range changes {
-			if c.Dir {
-				c.Path += "/"
+byte ranges in which a file may have changed. A long list comes in parts, each sorted by path.`}
+	asJSON := cmd.Flags().Bool("json", false, "print JSON")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		out := newChangePrinter(cmd.OutOrStdout(), *asJSON)
+		return out.end(snapdiff.Paths(cmd.Context(), args[0], args[1], snapdiff.Options{}, func(batch []snapdiff.Change) error {
+			for _, change := range batch {
+				out.print(change)
 			}
-			if c.From != "" {
-				c.Path = c.From + " -> " + c.Path
-			}
-			printable.Writef(b, "%s\t%s\n", c.Kind, c.Path)
-		}
+			return out.err
+		}))
 	}
-	return snapVerb(cmd, lines, func(ctx context.Context, args []string) ([]snapdiff.Change, error) {
-		return snapdiff.Paths(ctx, args[0], args[1], snapdiff.Options{})
-	})
+	return cmd
 }
 
 func copierFlags(cmd *cobra.Command, c *snapsync.Copier) {
 	cmd.Flags().IntVarP(&c.Jobs, "jobs", "j", 32, "files to copy at a time")
-	c.OnFailure = func(path string, err error) { cmd.PrintErrln(printable.Escape(path + ": " + err.Error())) }
+	c.OnFailure = func(path string, err error) {
+		cmd.PrintErrln(printable.Escape(cmp.Or(path, ".") + ": " + strings.ReplaceAll(err.Error(), "\n", "; ")))
+	}
+}
+
+func skipXattrFlag(cmd *cobra.Command, patterns *[]string) {
+	cmd.Flags().StringSliceVar(patterns, "skip-xattr", nil, "do not copy xattrs that match these `patterns`")
 }
 
 func snapRestoreCmd() *cobra.Command {
 	var copier snapsync.Copier
+	var options snapsync.RestoreOptions
 	cmd := &cobra.Command{Use: "restore SNAPSHOT_PATH", Short: "Roll a directory back to a snapshot", Args: cobra.ExactArgs(1),
 		Long: `SNAPSHOT_PATH is DIR/.snap/NAME or a directory below it. The present state is first saved in a
 snapshot named before-restore-TIME. Stop the directory's writers first. If it is interrupted, run it again.`}
 	copierFlags(cmd, &copier)
-	lines := func(b *strings.Builder, r snapsync.Restored) {
-		printable.Writef(b, "restored %s: %d changes, %s written\nits former state is in %s\n", r.Directory, r.Changes, report.Size(r.Bytes), r.Before)
-	}
-	return snapVerb(cmd, lines, func(ctx context.Context, args []string) (snapsync.Restored, error) {
-		return copier.Restore(ctx, args[0])
+	skipXattrFlag(cmd, &copier.SkipXattrs)
+	cmd.Flags().BoolVar(&options.NoBackup, "no-backup", false, "lose the present state, which makes room on a full cluster or at a quota")
+	dryRun := cmd.Flags().BoolP("dry-run", "n", false, "only list the changes, as snap diff does")
+	snapVerb(cmd, describeRestore, func(ctx context.Context, args []string) (snapsync.Restored, error) {
+		return copier.Restore(ctx, args[0], options)
 	})
+	restore := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if !*dryRun {
+			return restore(cmd, args)
+		}
+		asJSON, err := cmd.Flags().GetBool("json")
+		if err != nil {
+			return err
+		}
+		out := newChangePrinter(cmd.OutOrStdout(), asJSON)
+		options.DryRun = out.print
+		_, err = copier.Restore(cmd.Context(), args[0], options)
+		return out.end(err)
+	}
+	return cmd
+}
+
+func describeRestore(b *strings.Builder, r snapsync.Restored) {
+	printable.Writef(b, "restored %s: %d changes, %s written\n", r.Directory, r.Changes, report.Size(r.Bytes))
+	if r.Discarded > 0 {
+		printable.Writef(b, "%d newer files were deleted or cut first, to make room\n", r.Discarded)
+	}
+	if r.Before != "" {
+		printable.Writef(b, "its former state is in %s\n", r.Before)
+	} else {
+		b.WriteString("its former state was not kept\n")
+	}
+	if r.KeptQuota {
+		b.WriteString("the directory keeps its present quota, which is not the one in the snapshot\n")
+	}
+	if r.SettingsHidden {
+		printable.Writef(b, "%v\n", extras.ErrNotShown)
+	}
+	if r.Promoted {
+		b.WriteString("it is now a live tree, to which its mirror refuses to write\n")
+	}
 }
 
 func snapCloneCmd() *cobra.Command {
@@ -122,13 +164,16 @@ This needs a configuration whose key reaches both paths and may take snapshots.`
 	flags.add(cmd)
 	line := func(b *strings.Builder, t snapclone.Totals) {
 		printable.Writef(b, "cloned %d files and %d directories: %s shared, %s copied\n", t.Files, t.Dirs, report.Size(t.SharedBytes), report.Size(t.CopiedBytes))
+		if t.SettingsHidden {
+			printable.Writef(b, "%v\n", extras.ErrNotShown)
+		}
 	}
 	return snapVerb(cmd, line, func(ctx context.Context, args []string) (totals snapclone.Totals, err error) {
 		err = withSession(ctx, &flags, func(s *vfs.Session) (err error) {
 			totals, err = snapsync.Clone(ctx, s, args[0], args[1])
 			return err
 		})
-		return totals, err
+		return totals, partly(err, errors.Is(err, snapsync.ErrLeftOut))
 	})
 }
 
@@ -166,6 +211,9 @@ counted in UTC. New flags replace the whole schedule. Snapshots that were taken 
 		}
 		if s.Expendable {
 			b.WriteString("expendable\tyes\n")
+		}
+		if s.Paused {
+			b.WriteString("paused\tuntil `capstan mirror promote`\n")
 		}
 	}
 	return snapVerb(cmd, lines, func(_ context.Context, args []string) (wire.SnapSchedule, error) {

@@ -35,7 +35,11 @@ func snapSchedulesCmd() *cobra.Command {
 			if !s.LastSuccess.IsZero() {
 				last = s.LastSuccess.Format(time.RFC3339)
 			}
-			printable.Writef(b, "%v\t%s\t%s\t%s\n", time.Duration(s.EverySeconds)*time.Second, last, s.Name(), cmp.Or(s.Error, "ok"))
+			state := cmp.Or(s.Error, "ok")
+			if s.Paused {
+				state = "paused"
+			}
+			printable.Writef(b, "%v\t%s\t%s\t%s\n", time.Duration(s.EverySeconds)*time.Second, last, s.Name(), state)
 		}
 	}
 	return snapVerb(cmd, table, func(ctx context.Context, _ []string) ([]mds.Schedule, error) {

@@ -109,6 +109,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.daemon }} found checksum errors; check its disk."
+      - alert: CapstanMirrorLag
+        expr: max by (job, path, role) (capstan_mds_mirror_lag_seconds) > 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The mirror whose {{ $labels.role }} is {{ $labels.path }} has finished no round for an hour."
       - alert: CapstanSlowOperations
         expr: increase(capstan_slow_ops_total[5m]) > 0
         for: 10m

@@ -47,3 +47,14 @@ tests:
         exp_alerts:
           - exp_labels: {job: capstan, severity: warning}
             exp_annotations: {summary: "The leading monitor cannot check the cluster's health."}
+  - name: a mirror that stands still
+    interval: 1m
+    input_series:
+      - {series: 'capstan_mds_mirror_lag_seconds{job="capstan",path="/home",role="target",pair="0a"}', values: 0+60x70}
+    alert_rule_test:
+      - {eval_time: 60m, alertname: CapstanMirrorLag}
+      - eval_time: 70m
+        alertname: CapstanMirrorLag
+        exp_alerts:
+          - exp_labels: {job: capstan, path: /home, role: target, severity: warning}
+            exp_annotations: {summary: The mirror whose target is /home has finished no round for an hour.}

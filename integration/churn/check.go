@@ -50,6 +50,9 @@ func (t *turn) checkTree(dir string, want filetree.Tree, template finding) error
 		return err
 	}
 	template.where = dir
+	if template.has(inSnapshot) && !t.mount.IsCurrent() {
+		got, want = withoutQuotas(got), withoutQuotas(want)
+	}
 	return t.report(differences(got, want, template)...)
 }
 

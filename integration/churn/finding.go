@@ -2,7 +2,6 @@ package churn
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/capstan-fs/capstan/integration/internal/differ"
@@ -36,17 +35,13 @@ const (
 	nearQuota             // a directory's quota may be too small for the operation
 	onCallersMount        // read through the mount that made the failed call
 	inSnapshot            // read in a snapshot
-	linkedIntoTarget      // the file had a hard link in the directory that a command was given
-	atLinkTarget          // the command was given a symlink, and this home holds what it points to
 	othersSnapshot        // a user's command was given a snapshot of root's directory
 	onlyFilesLimited      // the user has a limit on files, and was given none on bytes
-	snapshotInMirror      // a user has taken a snapshot in the mirror's target
 	inLostPool            // the file's pool had a PG that was given up
 )
 
 var factNames = []string{"cluster full", "near a quota", "on the caller's mount", "in a snapshot",
-	"linked into the target", "at a link's target", "another's snapshot", "only files limited",
-	"snapshot in the mirror", "in a lost pool"}
+	"another's snapshot", "only files limited", "in a lost pool"}
 
 // when returns f if the condition holds, and otherwise no fact.
 func (f fact) when(condition bool) fact {
@@ -80,16 +75,6 @@ type finding struct {
 func (f finding) has(facts fact) bool { return f.facts&facts == facts }
 
 func (f finding) says(text string) bool { return strings.Contains(f.text, text) }
-
-// onlySays reports whether each line of the text contains one of the parts.
-func (f finding) onlySays(parts ...string) bool {
-	for line := range strings.Lines(f.text) {
-		if !slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(line, part) }) {
-			return false
-		}
-	}
-	return f.text != ""
-}
 
 func (f finding) Error() string {
 	lines := []string{"broken rule: " + string(f.rule)}

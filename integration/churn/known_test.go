@@ -19,33 +19,16 @@ type example struct {
 	others []func(*finding)
 }
 
-func lacking(facts fact) func(*finding)           { return func(f *finding) { f.facts &^= facts } }
-func during(op string) func(*finding)             { return func(f *finding) { f.op = op } }
-func saying(text string) func(*finding)           { return func(f *finding) { f.text = text } }
-func differing(in filetree.Aspect) func(*finding) { return func(f *finding) { f.diff.In = in } }
+func lacking(facts fact) func(*finding) { return func(f *finding) { f.facts &^= facts } }
+func saying(text string) func(*finding) { return func(f *finding) { f.text = text } }
 
 func but(others ...func(*finding)) []func(*finding) { return others }
 
 var examples = map[string]example{
-	"restore-follows-symlink": {
-		finding{rule: staysInside, op: opRestoreLink, facts: atLinkTarget},
-		but(lacking(atLinkTarget), during(opRestore))},
-	"restore-changes-outside-link": {
-		finding{rule: staysInside, op: opRestore, facts: linkedIntoTarget, diff: contents("a", "b")},
-		but(lacking(linkedIntoTarget), during(opClone), differing(filetree.Existence))},
-	"copies-drop-quotas": {
-		finding{rule: faithfulCopy, op: opClone, diff: filetree.Difference{In: filetree.Quota, Want: dir(1, "9")}},
-		but(during("check"), differing(filetree.Quota|filetree.Access), func(f *finding) { f.diff.Got.Quota = "8" })},
-	"restore-needs-room": {
-		finding{rule: commandWorks, op: opRestore, facts: clusterFull, text: "f: no space left on device\nthe copy is incomplete\n"},
-		but(lacking(clusterFull), during(opClone), saying("f: no space left on device\ng: input/output error"))},
 	"user-cannot-restore": {
 		finding{rule: commandWorks, op: opRestore, facts: othersSnapshot,
 			text: "mkdir /home/.snap/before-restore-1: only the directory's owner may do this"},
 		but(lacking(othersSnapshot), saying("f: permission denied"))},
-	"user-stops-mirror": {
-		finding{rule: commandWorks, op: opMirror, facts: snapshotInMirror, text: "d: rmdir: directory not empty"},
-		but(lacking(snapshotInMirror), saying("d: input/output error"))},
 	"late-reconnect-evicts": {
 		finding{rule: onlyVictims, text: "evicted: it did not reconnect in time"},
 		but(saying("evicted: it did not answer a revoke"))},

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -29,12 +30,18 @@ func (t *turn) checkCopy(dir string, want filetree.Tree) error {
 		return err
 	}
 	findings := differences(got.Without(dir), before.Without(dir), finding{rule: staysInside, where: t.home.dir()})
-	for i, f := range findings {
-		findings[i].facts = linkedIntoTarget.when(reaches(before, []string{dir}, f.diff.Path))
+	for name := range got {
+		if strings.HasPrefix(path.Base(name), ".capstan-") {
+			findings = append(findings, finding{rule: failedCall, where: t.home.dir(), text: name + " was left behind"})
+		}
 	}
 	if want != nil {
 		template := finding{rule: faithfulCopy, where: path.Join(t.home.dir(), dir)}
-		findings = append(findings, differences(got.Sub(dir), want, template)...)
+		copied := got.Sub(dir)
+		if !t.mount.IsCurrent() {
+			copied, want = withoutQuotas(copied), withoutQuotas(want)
+		}
+		findings = append(findings, differences(copied, want, template)...)
 	}
 	if err := t.report(findings...); err != nil {
 		return err
@@ -79,8 +86,14 @@ func restore(t *turn) error {
 	}
 	live, want := t.home.tree, s.tree.Sub(dir)
 	mayWriteParent := int(live[path.Dir(dir)].UID) == t.uid
-	if !ownsAll(want, t.uid) || !ownsAll(live.Sub(dir), t.uid) || !mayWriteParent || t.oneIn(2) {
+	quotas := live.Paths(hasQuota)
+	if !ownsAll(want, t.uid) || !ownsAll(live.Sub(dir), t.uid) || !mayWriteParent || t.oneIn(2) ||
+		!slices.Equal(want.Paths(hasQuota), live.Sub(dir).Paths(hasQuota)) {
 		t.uid = 0
+	}
+	if root := want["."]; live[dir].Quota != "" { // the directory keeps its own
+		root.Quota = live[dir].Quota
+		want["."] = root
 	}
 	if !s.own {
 		t.restoringFromRoot.Lock()
@@ -90,11 +103,11 @@ func restore(t *turn) error {
 	switch {
 	case err != nil:
 		return err
-	case !canRestore(live, dir) && !ok:
+	case !ok && (!canRestore(live, dir) || t.mayLackRoom(output, quotas, want)):
 		return t.checkHome(t.mount, finding{rule: failedCall, text: output})
 	case !ok:
 		want = nil
-		err = t.judgeFailedRestore(s, dir, output)
+		err = t.judgeFailedRestore(s, quotas, output)
 	}
 	if err != nil {
 		return err
@@ -102,15 +115,22 @@ func restore(t *turn) error {
 	return errors.Join(t.checkCopy(dir, want), t.dropFormerState(output))
 }
 
-func (t *turn) judgeFailedRestore(s snapshot, dir, output string) error {
-	live := t.home.tree
-	quotas := live.Paths(func(e filetree.Entry) bool { return e.Quota != "" })
+func hasQuota(e filetree.Entry) bool { return e.Quota != "" }
+
+// mayLackRoom accepts a restore that has refused to begin.
+func (t *turn) mayLackRoom(output string, quotas []string, want filetree.Tree) bool {
+	refused := strings.Contains(output, "there is no room for both") || strings.Contains(output, "the restored state exceeds")
+	return refused && (t.harm.Full || mayExceedQuota(t.home.tree, quotas, bytesIn(want)))
+}
+
+func (t *turn) judgeFailedRestore(s snapshot, quotas []string, output string) error {
 	if len(quotas) > 0 && strings.Contains(output, "hard links became copies because of a quota") {
 		return nil
 	}
-	facts := othersSnapshot.when(t.uid != 0 && !s.own) |
-		nearQuota.when(mayExceedQuota(live, quotas, bytesIn(s.tree.Sub(dir))))
-	return t.report(finding{rule: commandWorks, facts: facts, text: output})
+	if t.outOfSpace(output) && formerState.MatchString(output) { // the last room went while it ran
+		return nil
+	}
+	return t.report(finding{rule: commandWorks, facts: othersSnapshot.when(t.uid != 0 && !s.own), text: output})
 }
 
 // formerState matches the snapshot in which a restore has saved what it replaced.
@@ -147,8 +167,7 @@ func restoreLink(t *turn) error {
 		if err != nil {
 			return err
 		}
-		facts := atLinkTarget.when(strings.Contains(target, "/"+h.name()))
-		template := finding{rule: staysInside, facts: facts, where: h.dir(), text: output}
+		template := finding{rule: staysInside, where: h.dir(), text: output}
 		if err := t.report(differences(got, h.tree, template)...); err != nil {
 			return err
 		}

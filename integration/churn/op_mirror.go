@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"path"
+	"strings"
 
 	"github.com/capstan-fs/capstan/integration/internal/differ"
 	"github.com/capstan-fs/capstan/integration/internal/filetree"
@@ -18,12 +19,14 @@ func mirror(t *turn) error {
 	if err != nil || !ok && t.outOfSpace(output) {
 		return err
 	}
-	if !ok {
-		facts := snapshotInMirror.when(t.mirrorSnapshots)
-		if err := t.report(finding{rule: commandWorks, facts: facts, text: output}); err != nil {
+	if !ok && t.mirrorSnapshots && strings.Contains(output, "it has snapshots") && strings.Contains(output, "the round is incomplete") {
+		if err := t.dropMirrorSnapshots(); err != nil {
 			return err
 		}
-		return t.dropMirrorSnapshots()
+		return mirror(t)
+	}
+	if !ok {
+		return t.report(finding{rule: commandWorks, text: output})
 	}
 	var round struct{ Snapshot string }
 	if err := json.Unmarshal([]byte(output), &round); err != nil {

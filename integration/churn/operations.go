@@ -29,13 +29,8 @@ const (
 	allHomes                // that, and no other operation meanwhile
 )
 
-// The names that signatures of known failures refer to.
-const (
-	opClone       = "clone"
-	opRestore     = "restore"
-	opRestoreLink = "restore-link"
-	opMirror      = "mirror"
-)
+// opRestore is a name that signatures of known failures refer to.
+const opRestore = "restore"
 
 // fileOperations are those that a local file system has too.
 var fileOperations = []operation{
@@ -66,10 +61,10 @@ var operations = slices.Concat(fileOperations, []operation{
 	{"schedule", 1, ownerOnly, oneHome, schedule},
 	{"hoard", 1, ownerOnly, oneHome, hoard},
 	{"symlink", 2, ownerOnly, allHomes, symlink},
-	{opClone, 3, rootOnly, oneHome, clone},
+	{"clone", 3, rootOnly, oneHome, clone},
 	{opRestore, 7, ownerOnly, oneHome, restore},
-	{opRestoreLink, 2, rootOnly, allHomes, restoreLink},
-	{opMirror, 2, rootOnly, allHomes, mirror},
+	{"restore-link", 2, rootOnly, allHomes, restoreLink},
+	{"mirror", 2, rootOnly, allHomes, mirror},
 	{"snapshot-in-mirror", 2, ownerOnly, allHomes, snapshotMirror},
 
 	{"project", 2, rootOnly, oneHome, makeProject},

@@ -51,6 +51,7 @@ func newWorld(t *testing.T) *world {
 	w.must(os.Chmod(filepath.Dir(c.Admin.Dir), 0o755))
 	c.Admin.Must(fmt.Sprintf("install -m 755 %q %s", harness.Binary(t), w.program))
 	w.standby.Must("capstan dev up --secure --osds 1 --pg-num-data 2 --pg-num-meta 2 --dir $PWD/var/lib/capstan")
+	w.standby.Must("capstan pool create " + thinPool + " size=1 pg_num=2 && capstan fs add-data-pool " + thinPool)
 	w.standby.Must("capstan mount -o allow_other --log $PWD/log $PWD/mnt")
 	// Whatever the workers leave, the last phase finds an encoded file to lose.
 	c.Clients[0].Must("dd if=/dev/urandom of=mnt/at-rest bs=1M count=1 conv=fsync status=none")

@@ -84,6 +84,7 @@ type Cluster struct {
 	mounts []string
 	mover  *mover // with Among
 	mode   mode
+	limit  time.Duration // of the test; 0: the default
 }
 
 // Option changes how a cluster is made.
@@ -121,7 +122,7 @@ func Up(t testing.TB, opts ...Option) *Cluster {
 	if o.ranks > 0 {
 		o.args = append(o.args, "--ranks", fmt.Sprint(o.ranks))
 	}
-	c := &Cluster{Dir: leash.Dir(t, "capstan-test"), points: leash.Dir(t, "capstan-mnt"), bin: o.bin, t: t}
+	c := &Cluster{Dir: leash.Dir(t, "capstan-test"), points: leash.Dir(t, "capstan-mnt"), bin: o.bin, t: t, limit: o.limit}
 	_ = os.Chmod(c.points, 0o755) // tests have other users on their mounts
 	leash.Hold(t, o.limit, c.Why)
 	c.mode = chosenMode(c)
@@ -148,7 +149,7 @@ func (c *Cluster) Stop() {
 
 // Run runs one capstan command and returns what it printed.
 func (c *Cluster) Run(args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 90*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), max(90*time.Second, c.limit/10))
 	defer cancel()
 	cmd := exec.CommandContext(ctx, c.bin, args...)
 	cmd.Env = append(os.Environ(), "CAPSTAN_CONF="+c.Conf())

@@ -37,7 +37,7 @@ func layerOf(pkg string) layer {
 // appOrder lists the packages of internal/app, and capstanfs, from the bottom up. Each may import
 // those on earlier lines.
 var appOrder = []string{
-	"cluster/datadir cluster/proc cluster/report cluster/monbackup cluster/settings cluster/top",
+	"cluster/datadir cluster/proc cluster/report cluster/monbackup cluster/settings cluster/top extras inowalk",
 	"csi/host quotas snapclone snapdiff tracecheck",
 	"cluster/connect cluster/localmount",
 	"cluster/exits cluster/health cluster/rates cluster/session",

@@ -66,6 +66,7 @@ func (d *Daemon) Register(reg *admin.Registry) {
 		return r.Schedules(wire.Ino(after)), nil
 	}))
 	reg.Register("failing-schedules", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.FailingSchedules(), nil }))
+	reg.Register("mirrors", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.Mirrors(), nil }))
 	reg.Register("repaired", func(args json.RawMessage) (any, error) { return nil, d.passDirs(mds.Repaired, args) })
 	reg.Register("damaged", func(args json.RawMessage) (any, error) { return nil, d.passDirs(mds.Damaged, args) })
 	reg.Register("sessions", ask(func(r *mds.Rank, _ json.RawMessage) (any, error) { return r.DumpSessions(), nil }))

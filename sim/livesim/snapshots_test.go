@@ -170,8 +170,8 @@ type viewOf struct {
 	dir string
 }
 
-func (v viewOf) List(name string) ([]string, error) {
-	return nil, fmt.Errorf("the diff lists %s", name)
+func (v viewOf) List(name string, _ func([]string) error) error {
+	return fmt.Errorf("the diff lists %s", name)
 }
 
 func (v viewOf) Lstat(name string) (st syscall.Stat_t, _ error) {
@@ -194,7 +194,11 @@ func (v viewOf) Getxattr(name, key string) (string, error) {
 
 // checkDiff applies the diff of two snapshots to the first (SN9).
 func (u *user) checkDiff(a, b takenSnapshot) error {
-	changes, err := snapdiff.Diff(u.c.Context(), viewOf{u, a.path}, viewOf{u, b.path}, snapdiff.Options{})
+	var changes []snapdiff.Change
+	err := snapdiff.Diff(u.c.Context(), viewOf{u, a.path}, viewOf{u, b.path}, snapdiff.Options{}, func(batch []snapdiff.Change) error {
+		changes = append(changes, batch...)
+		return nil
+	})
 	got := maps.Clone(a.contents)
 	for _, c := range changes {
 		delete(got, cmp.Or(c.From, c.Path))

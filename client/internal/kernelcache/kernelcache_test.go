@@ -165,9 +165,13 @@ func TestRevokeStoresDirtyPagesBeforeItsAnswer(t *testing.T) {
 		k.dropped = func() { in.Run("", func(o *op.Op) { ct.Equal(w, "write-back", writeBack(o, "aXcd"), nil) }) }
 		release := w.Objects.Hold()
 		w.Grant(in, ct.Shared)
-		first := ct.One[*wire.CapUpdate](w)
-		ct.Equal(w, "retained, stores", []any{first.Retained, first.Stores}, []any{ct.Sole, true})
+		ct.None[*wire.CapUpdate](w)
 		release()
-		ct.Equal(w, "retained, stored", []any{ct.One[*wire.CapUpdate](w).Retained, w.Objects.Of(7, 0)}, []any{ct.Shared, "aXcd"})
+		var retained []caps.Bits // the first update only says that a program stores
+		for _, u := range ct.Sent[*wire.CapUpdate](w) {
+			ct.Equal(w, "stores", u.Stores, true)
+			retained = append(retained, u.Retained)
+		}
+		ct.Equal(w, "retained, stored", []any{retained, w.Objects.Of(7, 0)}, []any{[]caps.Bits{ct.Sole, ct.Shared}, "aXcd"})
 	})
 }

@@ -155,7 +155,7 @@ func (v *View) SetSchedule(o *op.Op, snapDir wire.Ino, text []byte) error {
 	if decoder.DisallowUnknownFields(); text != nil && (decoder.Decode(&s) != nil || s.EverySeconds == 0) {
 		return syscall.EINVAL
 	}
-	if (s.Protected || s.Expendable) && !v.Sessions.With(0).Speaks(wire.Level4) {
+	if (s.Protected || s.Expendable || s.Paused) && !v.Sessions.With(0).Speaks(wire.Level4) {
 		v.Env.Log.Warn().Err(errNeedsLevel4).Msg("snapshot")
 		return errNeedsLevel4
 	}

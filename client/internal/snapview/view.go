@@ -72,8 +72,9 @@ type node struct {
 	up     *node // nil at the root
 	opens  int   // guarded by View.mu
 	entry  atomic.Pointer[wire.SnapEntry]
-	dir    atomic.Pointer[dirfrag] // nil until it is read
-	blocks atomic.Uint64           // of a sparse file, plus 1; 0: not counted
+	dir    atomic.Pointer[dirfrag]           // nil until it is read
+	owners atomic.Pointer[[]wire.OwnerQuota] // of a counted tree; nil until they are read
+	blocks atomic.Uint64                     // of a sparse file, plus 1; 0: not counted
 }
 
 func (n *node) stat() *wire.InodeStat { return &n.entry.Load().Stat }

@@ -19,14 +19,8 @@ import (
 
 // Vxattr returns a virtual xattr.
 func (v *View) Vxattr(o *op.Op, ino wire.Ino, name string) ([]byte, error) {
-	if after, isDetails := strings.CutPrefix(name, wire.SnapDetailsXattr); isDetails && IsSnapDir(ino) {
-		return v.details(o, Live(ino), after)
-	} else if IsSnapDir(ino) {
-		m, err := v.Ask(o, wire.OpSnapList, wire.SnapRequest{Dir: Live(ino), Other: wire.SnapLatest})
-		if err != nil || name != wire.SnapScheduleXattr || m.Schedule == nil {
-			return nil, cmp.Or(err, error(syscall.ENODATA))
-		}
-		return json.Marshal(m.Schedule)
+	if IsSnapDir(ino) {
+		return v.snapDirVxattr(o, Live(ino), name)
 	}
 	n, err := v.node(o, ino)
 	if err != nil {
@@ -53,6 +47,10 @@ func (v *View) Vxattr(o *op.Op, ino wire.Ino, name string) ([]byte, error) {
 			return []byte("1"), nil
 		}
 		return []byte("0"), err
+	case strings.HasPrefix(name, wire.QuotaReportXattr):
+		return v.ownerLimits(o, n, name)
+	case setting(n, name) != "":
+		return []byte(setting(n, name)), nil
 	case n.isDir():
 		d, err := v.dirOf(o, n)
 		if err != nil {
@@ -64,6 +62,39 @@ func (v *View) Vxattr(o *op.Op, ino wire.Ino, name string) ([]byte, error) {
 		}
 	}
 	return nil, syscall.ENODATA
+}
+
+func (v *View) snapDirVxattr(o *op.Op, dir wire.Ino, name string) ([]byte, error) {
+	if after, isDetails := strings.CutPrefix(name, wire.SnapDetailsXattr); isDetails {
+		return v.details(o, dir, after)
+	}
+	if after, isSchedules := strings.CutPrefix(name, wire.SnapSchedulesXattr); isSchedules {
+		return v.schedules(o, dir, after)
+	}
+	m, err := v.Ask(o, wire.OpSnapList, wire.SnapRequest{Dir: dir, Other: wire.SnapLatest})
+	if err != nil || name != wire.SnapScheduleXattr || m.Schedule == nil {
+		return nil, cmp.Or(err, error(syscall.ENODATA))
+	}
+	return json.Marshal(m.Schedule)
+}
+
+// schedules encodes as much of a page of wire.SnapSchedules as fits an xattr.
+func (v *View) schedules(o *op.Op, dir wire.Ino, afterIno string) ([]byte, error) {
+	after, err := strconv.ParseUint(afterIno, 10, 64)
+	if err != nil {
+		return nil, syscall.EINVAL
+	}
+	m, err := v.Ask(o, wire.OpSnapList, wire.SnapRequest{Dir: dir, Other: wire.SnapID(after), Schedules: true})
+	if err != nil || m.Schedules == nil { // an older rank
+		return nil, cmp.Or(err, error(syscall.ENODATA))
+	}
+	for page := *m.Schedules; ; page.Next = page.List[len(page.List)-1].Schedule.Root {
+		value, err := wire.Append(nil, &page)
+		if err != nil || len(value) <= wire.MaxXattrValue || len(page.List) == 1 {
+			return value, err
+		}
+		page.List = page.List[:len(page.List)/2]
+	}
 }
 
 // details describes as many of the snapshots after an id as fit an xattr. Only the directory's owner sees

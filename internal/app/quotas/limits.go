@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/app/extras"
 	"github.com/capstan-fs/capstan/internal/base/units"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -106,7 +107,7 @@ func Stored(dir string) ([]wire.OwnerQuota, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	all, err := readOwners(dir)
+	all, err := extras.OwnerReport(byPath(dir))
 	if all.Partial {
 		return nil, explain(dir, unix.EPERM)
 	}
@@ -134,15 +135,4 @@ func SetOwner(dir string, owner wire.Owner, l Limits) error {
 }
 
 // Store replaces the limits of some owners, and turns accounting on.
-func Store(dir string, rows []wire.OwnerQuota) error {
-	for part := range slices.Chunk(rows, wire.MaxOwnerRows) {
-		value, err := wire.Append(nil, &wire.OwnerQuotas{Rows: part})
-		if err == nil {
-			err = SetXattr(dir, wire.QuotaLimitsXattr, string(value))
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
+func Store(dir string, rows []wire.OwnerQuota) error { return extras.StoreOwners(byPath(dir), rows) }

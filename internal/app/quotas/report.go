@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/app/extras"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -70,28 +71,19 @@ func explain(path string, err error) error {
 	return fmt.Errorf("quotas of %s: %w%s", path, err, hint)
 }
 
-// readOwners joins the pages of the report of the counted tree around path.
-func readOwners(path string) (all wire.OwnerReport, err error) {
-	for after := wire.Everyone; ; {
-		var page wire.OwnerReport
-		value, err := getxattr(path, wire.QuotaReportXattr+strconv.FormatUint(uint64(after), 10))
-		if err == nil {
-			err = wire.Unmarshal(value, &page)
-		}
-		if after == wire.Everyone {
-			all = page
-		} else {
-			all.Rows = append(all.Rows, page.Rows...)
-		}
-		if after = page.Next; err != nil || after == wire.Everyone {
-			return all, err
-		}
-	}
+// byPath is a directory as an extras.Inode.
+type byPath string
+
+func (p byPath) GetXattr(name string) (string, bool, error) {
+	value, err := getxattr(string(p), name)
+	return string(value), err == nil, err
 }
+
+func (p byPath) SetXattr(name, value string) error { return SetXattr(string(p), name, value) }
 
 // Read reports on the counted tree around path. Outside of one, it searches path for directory quotas.
 func Read(path string) (*Report, error) {
-	all, err := readOwners(path)
+	all, err := extras.OwnerReport(byPath(path))
 	r := &Report{Accounting: err == nil, Inodes: all.Inodes, Counted: all.Counted, TooManyOwners: all.TooMany,
 		GraceSeconds: all.GraceSec, Users: []Row{}, Groups: []Row{}, Directories: []Row{}}
 	if errors.Is(err, unix.ENODATA) {

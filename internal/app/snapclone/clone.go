@@ -7,13 +7,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/app/inowalk"
+	"github.com/capstan-fs/capstan/internal/base/treewalk"
 	"github.com/capstan-fs/capstan/internal/base/xattr"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -27,44 +27,60 @@ type Totals struct {
 	Files       uint64 `json:"files"` // names of anything else
 	SharedBytes uint64 `json:"shared_bytes"`
 	CopiedBytes uint64 `json:"copied_bytes"` // of files that are inline or cannot share their data
+
+	// LeftOut counts the quotas, layouts and flags that the key may not set.
+	LeftOut        uint64 `json:"left_out,omitempty"`
+	WhyLeftOut     string `json:"why_left_out,omitempty"`    // for one of them
+	SettingsHidden bool   `json:"settings_hidden,omitempty"` // see extras.ErrNotShown
 }
 
 type cloner struct {
 	*client.Client
-	ctx   context.Context
-	fail  context.CancelCauseFunc
-	tasks chan func()
-	dirs  atomic.Int32 // that occupy a worker
+	ctx  context.Context
+	fail context.CancelCauseFunc
 
 	mu     sync.Mutex
 	totals Totals
 	links  map[wire.Ino]*linked // until all names of the file were met
+	quotas []pendingQuota
 }
 
+// madeDir is the clone of a directory that the walk is in. It holds a reference, except at the root.
+type madeDir struct {
+	ino    wire.Ino
+	attr   client.Attr // of the source
+	layout string      // of new files in the source
+}
+
+type dir = inowalk.Dir[madeDir]
+
 type linked struct {
-	made chan struct{}
-	ino  wire.Ino // with a reference; 0 if it could not be made
-	left uint32
+	made  chan struct{}
+	ino   wire.Ino // with a reference; 0 if it could not be made
+	left  uint32
+	flags wire.InodeFlags
 }
 
 // Tree fills the empty directory to like the directory from, which is in a snapshot, and makes that durable.
+// to keeps the limits and the layout that it has, and gets no flags, so that it can still be renamed.
 func Tree(ctx context.Context, c *client.Client, from, to wire.Ino) (Totals, error) {
-	x := &cloner{Client: c, tasks: make(chan func()), links: map[wire.Ino]*linked{}}
+	x := &cloner{Client: c, links: map[wire.Ino]*linked{}}
 	x.ctx, x.fail = context.WithCancelCause(ctx)
 	defer x.fail(nil)
-	defer close(x.tasks)
-	for range jobs { // lasting goroutines need not grow a stack for each file
-		go func() {
-			for task := range x.tasks {
-				task()
-			}
-		}()
-	}
-	if err := x.root(from, to); err != nil {
+	walk := inowalk.Walk[madeDir]{Client: c, Caller: x.admin, Jobs: jobs, Visit: x.visit, Leave: x.leave,
+		OnError: func(d *dir, name string, err error) { x.fail(fmt.Errorf("%q: %w", cmp.Or(d.Path(name), "."), err)) }}
+	if root, err := x.root(from, to); err != nil {
 		x.fail(err)
+	} else {
+		walk.Run(x.ctx, from, root)
 	}
 	for _, l := range x.links {
-		c.Forget(l.ino, 1)
+		if err := x.endLinks(l); err != nil {
+			x.fail(err)
+		}
+	}
+	if err := x.setQuotas(); err != nil {
+		x.fail(err)
 	}
 	return x.totals, cmp.Or(context.Cause(x.ctx), c.Sync(ctx))
 }
@@ -83,106 +99,89 @@ func (x *cloner) count(n *uint64, by uint64) {
 }
 
 // root first removes what new entries would inherit.
-func (x *cloner) root(from, to wire.Ino) error {
-	a, err := x.Getattr(x.admin(), from)
-	if err != nil {
-		return err
+func (x *cloner) root(from, to wire.Ino) (root madeDir, err error) {
+	root.ino = to
+	if root.attr, err = x.Getattr(x.admin(), from); err != nil {
+		return root, err
 	}
 	for _, acl := range [...]string{xattr.DefaultACL, xattr.AccessACL} {
 		if err := x.Removexattr(x.admin(), to, acl); err != nil && !errors.Is(err, syscall.ENODATA) {
-			return err
+			return root, err
 		}
 	}
-	owner := client.SetAttr{Set: wire.SetMode | wire.SetUID | wire.SetGID, Attr: wire.SetAttr{Mode: 0o700, UID: a.UID, GID: a.GID}}
+	owner := client.SetAttr{Set: wire.SetMode | wire.SetUID | wire.SetGID,
+		Attr: wire.SetAttr{Mode: 0o700, UID: root.attr.UID, GID: root.attr.GID}}
 	if _, err := x.Setattr(x.admin(), to, owner); err != nil {
-		return err
+		return root, err
 	}
 	if err := x.NoteClone(x.admin(), from, to); err != nil {
-		return err
+		return root, err
 	}
-	return x.dir(&a, to, ".")
+	root.layout, err = x.copyDirSettings(from, to, true)
+	return root, err
 }
 
-func (x *cloner) dir(a *client.Attr, to wire.Ino, at string) error {
-	f, err := x.Open(x.admin(), a.Ino, syscall.O_RDONLY, false)
+func (x *cloner) visit(d *dir, entry treewalk.Entry) (*dir, error) {
+	e, err := x.Lookup(x.admin(), d.Ino, entry.Name)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	defer x.Release(f)
-	var entries sync.WaitGroup
-	for cookie, more := uint64(2), true; more && err == nil && x.ctx.Err() == nil; {
-		more = false
-		err = x.Readdir(x.admin(), f, cookie, func(e *client.DirEntry) bool {
-			name := e.Name
-			cookie, more = e.Cookie, true
-			x.start(&entries, e.Mode == syscall.S_IFDIR, func() {
-				if err := x.entry(a.Ino, to, path.Join(at, name)); err != nil {
-					x.fail(fmt.Errorf("%q: %w", path.Join(at, name), err))
-				}
-			})
-			return x.ctx.Err() == nil
-		})
-	}
-	entries.Wait()
-	x.count(&x.totals.Dirs, 1)
-	return cmp.Or(err, x.finish(a, to, wire.SetMode|wire.SetAtime|wire.SetMtime))
-}
-
-// start gives an entry to a worker. Directories get only a few, so that their files find some.
-func (x *cloner) start(group *sync.WaitGroup, isDir bool, work func()) {
-	if isDir && x.dirs.Add(1) > jobs/8 {
-		x.dirs.Add(-1)
-		work()
-		return
-	}
-	group.Add(1)
-	x.tasks <- func() {
-		defer group.Done()
-		if work(); isDir {
-			x.dirs.Add(-1)
-		}
-	}
-}
-
-func (x *cloner) entry(from, to wire.Ino, at string) error {
-	name := path.Base(at)
-	e, err := x.Lookup(x.admin(), from, name)
-	if err != nil {
-		return err
-	}
-	defer x.Forget(e.Ino, 1)
-	a, kind := &e.Attr, e.Attr.Mode&syscall.S_IFMT
-	if kind != syscall.S_IFDIR {
+	if e.Attr.Mode&syscall.S_IFMT != syscall.S_IFDIR {
+		defer x.Forget(e.Ino, 1)
 		x.count(&x.totals.Files, 1)
-		return x.withLinks(a, to, name)
+		return nil, x.withLinks(&e.Attr, &d.State, entry.Name)
 	}
+	name, to := entry.Name, d.State.ino
 	if name == wire.SnapDirName { // a real one, which can be renamed but not made
 		name = fmt.Sprintf(".snap.%x", e.Ino)
 	}
-	made, err := x.Mknod(x.as(a), to, name, client.Make{Mode: kind | 0o700})
+	made, err := x.Mknod(x.as(&e.Attr), to, name, client.Make{Mode: syscall.S_IFDIR | 0o700})
 	if err != nil {
+		x.Forget(e.Ino, 1)
+		return nil, err
+	}
+	sub := d.Enter(entry.Name, e.Ino, madeDir{ino: made.Ino, attr: e.Attr})
+	if name != entry.Name {
+		err = x.Rename(x.admin(), to, name, to, entry.Name, 0)
+	}
+	if err == nil {
+		sub.State.layout, err = x.copyDirSettings(e.Ino, made.Ino, false)
+	}
+	return sub, err
+}
+
+func (x *cloner) leave(d *dir, complete bool) error {
+	if d.Parent != nil {
+		defer x.Forget(d.State.ino, 1)
+	}
+	if !complete {
+		return nil
+	}
+	x.count(&x.totals.Dirs, 1)
+	if err := x.finish(&d.State.attr, d.State.ino, wire.SetMode|wire.SetAtime|wire.SetMtime); err != nil || d.Parent == nil {
 		return err
 	}
-	defer x.Forget(made.Ino, 1)
-	if name != path.Base(at) {
-		err = x.Rename(x.admin(), to, name, to, path.Base(at), 0)
-	}
-	return cmp.Or(err, x.dir(a, made.Ino, at))
+	flags, err := x.FlagsOf(x.admin(), d.Ino)
+	return cmp.Or(err, x.setFlags(d.State.ino, flags))
 }
 
 // withLinks makes a file at the first of its names, and links the others.
-func (x *cloner) withLinks(a *client.Attr, dir wire.Ino, name string) (err error) {
+func (x *cloner) withLinks(a *client.Attr, in *madeDir, name string) error {
+	flags, err := x.FlagsOf(x.admin(), a.Ino)
+	if err != nil {
+		return err
+	}
 	x.mu.Lock()
 	l, met := x.links[a.Ino]
 	if !met {
-		l = &linked{made: make(chan struct{}), left: a.Nlink}
+		l = &linked{made: make(chan struct{}), left: a.Nlink, flags: flags}
 		x.links[a.Ino] = l
 	}
 	if x.mu.Unlock(); !met {
-		l.ino, err = x.file(a, dir, name)
+		l.ino, err = x.file(a, in, name)
 		close(l.made)
 	} else if <-l.made; l.ino != 0 {
-		if _, err = x.Link(x.admin(), l.ino, dir, name); err == nil {
+		if _, err = x.Link(x.admin(), l.ino, in.ino, name); err == nil {
 			x.Forget(l.ino, 1)
 		}
 	}
@@ -193,13 +192,22 @@ func (x *cloner) withLinks(a *client.Attr, dir wire.Ino, name string) (err error
 		delete(x.links, a.Ino)
 	}
 	if x.mu.Unlock(); last {
-		x.Forget(l.ino, 1)
+		err = cmp.Or(err, x.endLinks(l))
 	}
 	return err
 }
 
+// endLinks follows the last name of a file, because its flags refuse further ones.
+func (x *cloner) endLinks(l *linked) error {
+	if l.ino == 0 {
+		return nil
+	}
+	defer x.Forget(l.ino, 1)
+	return x.setFlags(l.ino, l.flags)
+}
+
 // file returns the new inode with a reference, or 0.
-func (x *cloner) file(a *client.Attr, dir wire.Ino, name string) (_ wire.Ino, err error) {
+func (x *cloner) file(a *client.Attr, in *madeDir, name string) (_ wire.Ino, err error) {
 	mk, set, regular := client.Make{Mode: a.Mode, Rdev: a.Rdev}, wire.SetAtime|wire.SetMtime, a.Mode&syscall.S_IFMT == syscall.S_IFREG
 	if a.Mode&syscall.S_IFMT == syscall.S_IFLNK {
 		if mk.Target, err = x.Readlink(x.admin(), a.Ino); err != nil {
@@ -210,20 +218,26 @@ func (x *cloner) file(a *client.Attr, dir wire.Ino, name string) (_ wire.Ino, er
 	}
 	var made client.Entry
 	var out *client.File
+	var shared bool
 	switch {
 	case regular && a.Size > 0 && a.Size <= wire.MaxInlineBytes: // it may be inline again
-		made, out, err = x.Create(x.as(a), dir, name, a.Mode, 0, syscall.O_WRONLY|syscall.O_EXCL)
+		made, out, err = x.Create(x.as(a), in.ino, name, a.Mode, 0, syscall.O_WRONLY|syscall.O_EXCL)
 	default:
-		if made, err = x.Mknod(x.as(a), dir, name, mk); err != nil || !regular || a.Size == 0 {
+		if made, err = x.Mknod(x.as(a), in.ino, name, mk); err != nil || !regular || a.Size == 0 {
 			break
 		}
-		var shared bool
 		if shared, err = x.Clone(x.admin(), a.Ino, made.Ino); shared {
 			set &= wire.SetMode
 			x.count(&x.totals.SharedBytes, a.Size)
 		} else if err == nil {
 			out, err = x.Open(x.admin(), made.Ino, syscall.O_WRONLY, false)
 		}
+	}
+	if out != nil {
+		defer x.Release(out)
+	}
+	if err == nil && regular && !shared {
+		err = x.copyFileLayout(a.Ino, made.Ino, in.layout)
 	}
 	if err == nil && out != nil {
 		err = x.copyData(a, out)
@@ -235,7 +249,6 @@ func (x *cloner) file(a *client.Attr, dir wire.Ino, name string) (_ wire.Ino, er
 }
 
 func (x *cloner) copyData(a *client.Attr, out *client.File) error {
-	defer x.Release(out)
 	in, err := x.Open(x.admin(), a.Ino, syscall.O_RDONLY, false)
 	if err != nil {
 		return err

@@ -1,5 +1,5 @@
 // Package snapdiff compares two snapshots of one directory. It descends only where the xattr
-// wire.SnapChangedXattr leads, so its time and memory follow what has changed.
+// wire.SnapChangedXattr leads, so its time follows what has changed. Its memory is bounded.
 package snapdiff
 
 import (
@@ -9,23 +9,28 @@ import (
 	"fmt"
 	"path"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/capstan-fs/capstan/wire"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 )
 
 // jobs is how many entries are examined at a time.
 const jobs = 16
 
+const (
+	// defaultMemory is how much a diff holds of changes to sort, and again of names that may be renames.
+	defaultMemory = 64 << 20
+	itemBytes     = 320 // of either, without its path
+)
+
 // Tree is a directory in a snapshot. Paths are relative to it, and "." is itself.
 type Tree interface {
 	Lstat(path string) (syscall.Stat_t, error)
-	List(path string) ([]string, error)
+	List(path string, each func(names []string) error) error // in parts
 	Getxattr(path, name string) (string, error)
 }
 
@@ -38,19 +43,31 @@ const (
 	Removed  Kind = "removed"
 	Modified Kind = "modified" // its data or attributes
 	Renamed  Kind = "renamed"  // and perhaps modified
-	Linked   Kind = "linked"   // added as a further name of a file; only with Options.FindLinks
 )
 
 // Change is one difference.
 type Change struct {
 	Kind   Kind    `json:"change"`
 	Path   string  `json:"path"`           // in the old snapshot if it was removed, else in the new one
-	From   string  `json:"from,omitempty"` // in the old snapshot, if it was renamed or linked
+	From   string  `json:"from,omitempty"` // in the old snapshot, if it was renamed
 	Dir    bool    `json:"directory"`
 	Ranges []Range `json:"ranges,omitempty"` // of a modified or renamed file: they include all changed bytes
 
 	// OldPath is in the old snapshot, unless it was added. It also reflects renames of its ancestors.
 	OldPath string `json:"-"`
+	// Old and New are the inode on each side that has it.
+	Old, New *syscall.Stat_t `json:"-"`
+}
+
+// String is one line that is safe to print.
+func (c Change) String() string {
+	if c.Dir {
+		c.Path += "/"
+	}
+	if c.From != "" {
+		c.Path = c.From + " -> " + c.Path
+	}
+	return fmt.Sprintf("%-*s  %s", len(Modified), c.Kind, printable.Escape(c.Path))
 }
 
 // Range is the bytes from Offset up to End.
@@ -61,16 +78,15 @@ type Range struct {
 
 // Options of a diff.
 type Options struct {
-	NoRenames bool // report them as removed and added
-	// FindLinks searches the whole old snapshot if a file gains a link and keeps all its other names.
-	FindLinks bool
+	MaxPath int // a directory with a longer path counts as modified, and is not entered; 0: no limit
+
+	memory int // 0: defaultMemory
 }
 
 // side is one of the two snapshots.
 type side struct {
 	Tree
-	id        string
-	mask      uint64             // turns st_ino into the number in the live tree
+	version
 	unmatched map[uint64][]*item // names that the other side lacks, by inode
 	unlisted  []*item            // directories among them whose entries are not yet
 }
@@ -87,12 +103,16 @@ func (it *item) isDir() bool { return it.st.Mode&syscall.S_IFMT == syscall.S_IFD
 
 func newSide(t Tree) (*side, *item, error) {
 	s := &side{Tree: t, unmatched: map[uint64][]*item{}}
-	id, idErr := t.Getxattr(".", wire.SnapIDXattr)
-	text, inoErr := t.Getxattr(".", wire.SnapInoXattr)
-	live, parseErr := strconv.ParseUint(text, 10, 64)
-	st, statErr := t.Lstat(".")
-	s.id, s.mask, st.Ino = id, st.Ino^live, live
-	return s, &item{path: ".", st: st}, cmp.Or(statErr, idErr, inoErr, parseErr)
+	st, err := t.Lstat(".")
+	if err == nil {
+		s.version, err = versionOf(s.at("."), st.Ino)
+	}
+	st.Ino ^= s.mask
+	return s, &item{path: ".", st: st}, err
+}
+
+func (s *side) at(path string) getter {
+	return func(name string) (string, error) { return s.Getxattr(path, name) }
 }
 
 // child returns nil if the name is absent.
@@ -111,37 +131,31 @@ func (s *side) child(dir *item, name string) (*item, error) {
 	return it, err
 }
 
-// changed returns the items of the xattr, or false if they do not fit one.
-func (s *side) changed(it *item, other *side) ([]string, bool, error) {
-	text, err := s.Getxattr(it.path, wire.SnapChangedXattr+other.id)
-	switch {
-	case errors.Is(err, syscall.E2BIG):
-		return nil, false, nil
-	case errors.Is(err, syscall.EINVAL):
-		err = errors.New("the two snapshots are not of the same directory")
-	}
-	return strings.FieldsFunc(text, func(r rune) bool { return r == 0 }), true, err
-}
-
 type diff struct {
 	Options
+	pair     Pair
 	ctx      context.Context
 	old, new *side
 	group    errgroup.Group
+	emit     func([]Change) error
 
-	mu      sync.Mutex // guards the sides' lists, and the fields below
-	changes []Change
-	linked  map[uint64]string // an old path of each file with several links that was met
+	mu             sync.Mutex // guards the sides' lists, and the fields below
+	changes        []Change
+	changeBytes    int
+	unmatchedBytes int
 }
 
-// Diff returns the changes that lead from one snapshot to the other, by path. Either may be the earlier.
-func Diff(ctx context.Context, from, to Tree, o Options) ([]Change, error) {
+// Diff passes the changes that lead from one snapshot to the other to emit, in batches of up to about
+// 150 000 that are sorted by path. Either snapshot may be the earlier. After as many added and removed
+// names, it no longer looks for renames among further ones.
+func Diff(ctx context.Context, from, to Tree, o Options, emit func([]Change) error) error {
 	a, oldRoot, oldErr := newSide(from)
 	b, newRoot, newErr := newSide(to)
 	if err := cmp.Or(oldErr, newErr); err != nil {
-		return nil, err
+		return err
 	}
-	d := &diff{Options: o, ctx: ctx, old: a, new: b, changes: []Change{}, linked: map[uint64]string{}}
+	o.memory = cmp.Or(o.memory, defaultMemory)
+	d := &diff{Options: o, pair: Pair{a.version, b.version}, ctx: ctx, old: a, new: b, emit: emit}
 	d.group.SetLimit(jobs)
 	// Directories that only one side has are listed level by level, and only while no rename explains them.
 	for work := []func() error{func() error { return d.compare(oldRoot, newRoot, true) }}; len(work) > 0; {
@@ -149,7 +163,7 @@ func Diff(ctx context.Context, from, to Tree, o Options) ([]Change, error) {
 			d.group.Go(f)
 		}
 		if err := d.group.Wait(); err != nil {
-			return nil, err
+			return err
 		}
 		if work = d.match(true); len(work) == 0 {
 			work = append(d.expand(d.old), d.expand(d.new)...)
@@ -158,10 +172,34 @@ func Diff(ctx context.Context, from, to Tree, o Options) ([]Change, error) {
 			work = d.match(false)
 		}
 	}
-	err := d.reportUnmatched(oldRoot)
-	slices.SortStableFunc(d.changes, func(a, b Change) int { return strings.Compare(a.Path, b.Path) })
-	return d.changes, err
+	if err := d.reportUnmatched(); err != nil {
+		return err
+	}
+	return d.flush()
 }
+
+func (d *diff) report(c Change) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.changes = append(d.changes, c)
+	d.changeBytes += itemBytes + len(c.Path) + len(c.OldPath) + 16*len(c.Ranges)
+	if d.changeBytes < d.memory {
+		return nil
+	}
+	return d.flush()
+}
+
+func (d *diff) flush() error {
+	batch := d.changes
+	d.changes, d.changeBytes = nil, 0
+	if len(batch) == 0 {
+		return nil
+	}
+	slices.SortStableFunc(batch, func(a, b Change) int { return strings.Compare(a.Path, b.Path) })
+	return d.emit(batch)
+}
+
+func (d *diff) enters(dir *item) bool { return d.MaxPath == 0 || len(dir.path) <= d.MaxPath }
 
 // each calls f for all names, in further goroutines if some are free.
 func (d *diff) each(names []string, f func(string) error) (err error) {
@@ -180,77 +218,65 @@ func samePlace(a, b *item) bool {
 
 // compare takes one inode as both sides have it. suspect asks for a look at the data in any case.
 func (d *diff) compare(a, b *item, suspect bool) (err error) {
-	x, y, c := &a.st, &b.st, Change{Kind: Modified, Path: b.path, OldPath: a.path, Dir: b.isDir()}
+	x, y := &a.st, &b.st
+	c := Change{Kind: Modified, Path: b.path, OldPath: a.path, Dir: b.isDir(), Old: x, New: y}
+	before, after := d.old.at(a.path), d.new.at(b.path)
 	differs := x.Ctim != y.Ctim || x.Mtim != y.Mtim || x.Size != y.Size || x.Mode != y.Mode || x.Uid != y.Uid || x.Gid != y.Gid
-	if y.Mode&syscall.S_IFMT == syscall.S_IFREG && (differs || suspect) {
-		c.Ranges, err = d.ranges(a, b)
+	switch {
+	case y.Mode&syscall.S_IFMT == syscall.S_IFREG && (differs || suspect):
+		c.Ranges, err = d.pair.ranges(before, after, x.Size, y.Size)
+	case c.Dir && (!d.enters(a) || !d.enters(b)):
+		differs = true
+	case c.Dir && !differs:
+		differs, err = settingsDiffer(before, after)
 	}
 	if !samePlace(a, b) {
 		c.Kind, c.From = Renamed, a.path
 	}
-	d.mu.Lock()
-	if differs || c.Kind == Renamed || len(c.Ranges) > 0 {
-		d.changes = append(d.changes, c)
+	if err == nil && (differs || c.Kind == Renamed || len(c.Ranges) > 0) {
+		err = d.report(c)
 	}
-	if !c.Dir && y.Nlink > 1 {
-		d.linked[y.Ino] = a.path
-	}
-	if d.mu.Unlock(); err != nil || !c.Dir {
+	switch {
+	case err != nil || !c.Dir:
 		return err
-	} else if a.listed || b.listed { // its entries are matched like any others
+	case a.listed || b.listed: // its entries are matched like any others
 		return cmp.Or(d.list(d.old, a), d.list(d.new, b))
+	case !d.enters(a) || !d.enters(b):
+		return nil
 	}
 	return d.compareEntries(a, b)
 }
 
 func (d *diff) compareEntries(a, b *item) error {
-	before, fits, oldErr := d.old.changed(a, d.new)
-	after, fitsToo, newErr := d.new.changed(b, d.old)
-	narrowed := fits && fitsToo && a.st.Ino == b.st.Ino
-	if oldErr == nil && newErr == nil && !narrowed {
-		before, oldErr = d.old.List(a.path)
-		after, newErr = d.new.List(b.path)
-	}
-	if err := cmp.Or(oldErr, newErr); err != nil {
+	names, fits, err := d.pair.names(d.old.at(a.path), d.new.at(b.path))
+	if err != nil {
 		return err
 	}
-	return d.each(slices.Compact(slices.Sorted(slices.Values(append(before, after...)))), func(name string) error {
-		x, oldErr := d.old.child(a, name)
-		y, newErr := d.new.child(b, name)
-		if err := cmp.Or(oldErr, newErr); err != nil {
+	if fits && a.st.Ino == b.st.Ino {
+		return d.each(names, func(name string) error { return d.compareName(a, b, name, true) })
+	}
+	err = d.new.List(b.path, func(names []string) error {
+		return d.each(names, func(name string) error { return d.compareName(a, b, name, false) })
+	})
+	if err != nil {
+		return err
+	}
+	return d.eachChild(d.old, a, func(x *item) error {
+		if y, err := d.new.child(b, path.Base(x.path)); err != nil || y != nil {
 			return err
-		} else if x != nil && y != nil && x.st.Ino == y.st.Ino {
-			return d.compare(x, y, narrowed)
 		}
-		d.addUnmatched(d.old, x)
-		d.addUnmatched(d.new, y)
-		return nil
+		return d.addUnmatched(d.old, x)
 	})
 }
 
-// ranges returns those of the new file that may differ.
-func (d *diff) ranges(a, b *item) (list []Range, _ error) {
-	before, fits, oldErr := d.old.changed(a, d.new)
-	after, fitsToo, newErr := d.new.changed(b, d.old)
-	isRange := func(text string) bool { return text[0] <= '9' }
-	same := min(a.st.Size, b.st.Size) // beyond this, all counts as changed
-	if !fits || !fitsToo || !slices.Equal(slices.DeleteFunc(before, isRange), slices.DeleteFunc(slices.Clone(after), isRange)) {
-		same = 0
+func (d *diff) compareName(a, b *item, name string, suspect bool) error {
+	x, oldErr := d.old.child(a, name)
+	y, newErr := d.new.child(b, name)
+	if err := cmp.Or(oldErr, newErr); err != nil {
+		return err
 	}
-	for _, text := range after {
-		var r Range
-		if !isRange(text) {
-			continue
-		} else if _, err := fmt.Sscan(text, &r.Offset, &r.End); err != nil {
-			return nil, fmt.Errorf("%q: changed range %q: %w", b.path, text, err)
-		} else if r.End >= same {
-			same = min(same, r.Offset)
-		} else {
-			list = append(list, r)
-		}
+	if x != nil && y != nil && x.st.Ino == y.st.Ino {
+		return d.compare(x, y, suspect)
 	}
-	if same < b.st.Size {
-		list = append(list, Range{same, b.st.Size})
-	}
-	return list, cmp.Or(oldErr, newErr)
+	return cmp.Or(d.addUnmatched(d.old, x), d.addUnmatched(d.new, y))
 }

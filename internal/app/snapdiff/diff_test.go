@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/testkit/clustertest"
 	"github.com/capstan-fs/capstan/internal/testkit/errtest"
 	"github.com/capstan-fs/capstan/internal/testkit/treetest"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 func TestMain(m *testing.M) { clustertest.Main(m) }
@@ -45,9 +47,52 @@ func summary(changes []Change) (lines []string) {
 	return lines
 }
 
+// paths collects the changes.
+func paths(ctx context.Context, from, to string, o Options) (all []Change, _ error) {
+	err := Paths(ctx, from, to, o, collectIn(&all))
+	return all, err
+}
+
+func collectIn(all *[]Change) func([]Change) error {
+	return func(batch []Change) error {
+		*all = append(*all, batch...)
+		return nil
+	}
+}
+
+func TestALargeDiffComesInBoundedBatches(t *testing.T) {
+	const names, perBatch = 200, 10
+	content := files{}
+	for i := range names {
+		content[fmt.Sprint("gone/", i)] = ""
+	}
+	before, after := around(t, content, func() error { return os.RemoveAll("gone") })
+	removed := map[string]int{}
+	treetest.Must(t, Paths(t.Context(), before, after, Options{memory: perBatch * itemBytes}, func(batch []Change) error {
+		if len(batch) > perBatch {
+			t.Errorf("a batch has %d changes", len(batch))
+		}
+		for _, line := range summary(batch) {
+			removed[line]++
+		}
+		return nil
+	}))
+	if len(removed) != names+1 || slices.Max(slices.Collect(maps.Values(removed))) != 1 {
+		t.Errorf("got %v", removed)
+	}
+}
+
+func TestANewQuotaModifiesADirectory(t *testing.T) {
+	before, after := around(t, files{"a/": ""}, func() error { return unix.Setxattr("a", wire.QuotaFilesXattr, []byte("9"), 0) })
+	changes, err := paths(t.Context(), before, after, Options{})
+	if err != nil || len(changes) != 1 || changes[0].String() != "modified  a/" {
+		t.Errorf("got %v, %v", changes, err)
+	}
+}
+
 func expectDiff(t *testing.T, from, to string, o Options, want ...string) {
 	t.Helper()
-	changes, err := Paths(t.Context(), from, to, o)
+	changes, err := paths(t.Context(), from, to, o)
 	treetest.Must(t, err)
 	if got := summary(changes); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
@@ -86,11 +131,9 @@ func TestKindsOfChanges(t *testing.T) {
 		},
 		{name: "renamed tree", change: rename, want: []string{"renamed moved from dir"}},
 		{
-			name: "renamed tree without renames", change: rename, options: Options{NoRenames: true},
-			want: []string{"removed dir", "removed dir/sub", "removed dir/sub/file", "added moved", "added moved/sub", "added moved/sub/file"},
+			name: "below the longest path", change: func() error { return os.Remove("dir/sub/file") }, options: Options{MaxPath: 3},
 		},
 		{name: "link", change: link, want: []string{"modified dir/sub/file", "added second"}},
-		{name: "found link", change: link, options: Options{FindLinks: true}, want: []string{"modified dir/sub/file", "linked second from dir/sub/file"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			before, after := around(t, content, tc.change)
@@ -118,7 +161,7 @@ func TestSmallWriteToALargeFileGivesASmallRange(t *testing.T) {
 	clustertest.Remount(t) // so that no write-back overlaps the snapshot
 	before := clustertest.Snapshot(t, dir, "before")
 	treetest.Must(t, writeAt(dir+"/file", "y", at))
-	changes, err := Paths(t.Context(), before, clustertest.Snapshot(t, dir, "after"), Options{})
+	changes, err := paths(t.Context(), before, clustertest.Snapshot(t, dir, "after"), Options{})
 	treetest.Must(t, err)
 
 	if len(changes) != 1 || len(changes[0].Ranges) != 1 {
@@ -133,7 +176,7 @@ func TestDiffOfASubdirectoryNamesNothingOutsideIt(t *testing.T) {
 	before, after := around(t, files{"tree/leaving": "1", "coming": "2", "other": "3"}, func() error {
 		return errors.Join(os.Rename("tree/leaving", "left"), os.Rename("coming", "tree/came"), os.Link("other", "tree/link"))
 	})
-	expectDiff(t, before+"/tree", after+"/tree", Options{FindLinks: true}, "added came", "removed leaving", "added link")
+	expectDiff(t, before+"/tree", after+"/tree", Options{}, "added came", "removed leaving", "added link")
 }
 
 func TestPathsLongerThanPathMaxAreCompared(t *testing.T) {
@@ -158,7 +201,7 @@ func TestOnlySnapshotsOfOneDirectoryAreCompared(t *testing.T) {
 		live + "/.snap/missing":             "no such file",
 		clustertest.Snapshot(t, other, "s"): "not of the same directory",
 	} {
-		_, err := Paths(t.Context(), snapshot, to, Options{})
+		_, err := paths(t.Context(), snapshot, to, Options{})
 		errtest.Contains(t, err, want)
 	}
 }
@@ -167,7 +210,7 @@ func TestCancelledDiffFails(t *testing.T) {
 	before, after := around(t, files{"a": "", "b": ""}, func() error { return errors.Join(os.Remove("a"), os.Remove("b")) })
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := Paths(ctx, before, after, Options{}); !errors.Is(err, context.Canceled) {
+	if _, err := paths(ctx, before, after, Options{}); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -35,11 +35,11 @@ func (i intercepted) Lstat(path string) (syscall.Stat_t, error) {
 	return i.Tree.Lstat(path)
 }
 
-func (i intercepted) List(path string) ([]string, error) {
+func (i intercepted) List(path string, each func([]string) error) error {
 	if err := i.before(path, ""); err != nil {
-		return nil, err
+		return err
 	}
-	return i.Tree.List(path)
+	return i.Tree.List(path, each)
 }
 
 func (i intercepted) Getxattr(path, name string) (string, error) {
@@ -47,6 +47,11 @@ func (i intercepted) Getxattr(path, name string) (string, error) {
 		return "", err
 	}
 	return i.Tree.Getxattr(path, name)
+}
+
+func diffOf(t *testing.T, from, to Tree, o Options) (all []Change, _ error) {
+	err := Diff(t.Context(), from, to, o, collectIn(&all))
+	return all, err
 }
 
 // mixedChanges returns two snapshots whose diff takes every path through the code.
@@ -69,13 +74,13 @@ func TestEveryFailedReadFailsTheDiff(t *testing.T) {
 		return nil
 	}
 	from, to := intercept(t, before, failOne), intercept(t, after, failOne)
-	_, err := Diff(t.Context(), from, to, Options{FindLinks: true})
+	_, err := diffOf(t, from, to, Options{})
 	treetest.Must(t, err)
 
 	for n := range calls.Load() {
 		calls.Store(0)
 		failing.Store(n + 1)
-		if _, err := Diff(t.Context(), from, to, Options{FindLinks: true}); !errors.Is(err, syscall.EIO) {
+		if _, err := diffOf(t, from, to, Options{}); !errors.Is(err, syscall.EIO) {
 			t.Errorf("call %d has failed, and the diff returned %v", n+1, err)
 		}
 	}
@@ -83,7 +88,7 @@ func TestEveryFailedReadFailsTheDiff(t *testing.T) {
 
 func TestChangesThatDoNotFitAnXattrAreFoundByListing(t *testing.T) {
 	before, after := mixedChanges(t)
-	want, err := Paths(t.Context(), before, after, Options{})
+	want, err := paths(t.Context(), before, after, Options{})
 	treetest.Must(t, err)
 	tooBig := func(_, xattr string) error {
 		if strings.HasPrefix(xattr, wire.SnapChangedXattr) {
@@ -91,7 +96,7 @@ func TestChangesThatDoNotFitAnXattrAreFoundByListing(t *testing.T) {
 		}
 		return nil
 	}
-	got, err := Diff(t.Context(), intercept(t, before, tooBig), intercept(t, after, tooBig), Options{})
+	got, err := diffOf(t, intercept(t, before, tooBig), intercept(t, after, tooBig), Options{})
 	treetest.Must(t, err)
 
 	if !slices.Equal(summary(got), summary(want)) {
@@ -108,7 +113,7 @@ func TestUnchangedDirectoriesAreNotRead(t *testing.T) {
 		}
 		return nil
 	}
-	if _, err := Diff(t.Context(), intercept(t, before, avoid), intercept(t, after, avoid), Options{}); err != nil {
+	if _, err := diffOf(t, intercept(t, before, avoid), intercept(t, after, avoid), Options{}); err != nil {
 		t.Error(err)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -24,22 +25,22 @@ func (m mounted) path(name string) string {
 }
 
 // Paths is Diff for two directories in a mount.
-func Paths(ctx context.Context, from, to string, o Options) (_ []Change, err error) {
+func Paths(ctx context.Context, from, to string, o Options, emit func([]Change) error) (err error) {
 	var trees [2]mounted
 	for i, dir := range [...]string{from, to} {
 		if trees[i].root, err = os.OpenRoot(dir); err != nil {
-			return nil, err
+			return err
 		}
 		defer func() { err = errors.Join(err, trees[i].root.Close()) }()
 		if trees[i].dir, err = trees[i].root.Open("."); err != nil {
-			return nil, err
+			return err
 		}
 		defer func() { err = errors.Join(err, trees[i].dir.Close()) }()
 		if _, err := trees[i].Getxattr(".", wire.SnapIDXattr); errors.Is(err, syscall.ENODATA) || errors.Is(err, syscall.EOPNOTSUPP) {
-			return nil, fmt.Errorf("%q is not in a snapshot: give a path like DIR/.snap/NAME", dir)
+			return fmt.Errorf("%q is not in a snapshot: give a path like DIR/.snap/NAME", dir)
 		}
 	}
-	return Diff(ctx, trees[0], trees[1], o)
+	return Diff(ctx, trees[0], trees[1], o, emit)
 }
 
 // open falls back on a walk by components, which takes paths of any length and names them in errors.
@@ -62,13 +63,22 @@ func (m mounted) Lstat(name string) (syscall.Stat_t, error) {
 	return *info.Sys().(*syscall.Stat_t), nil
 }
 
-func (m mounted) List(name string) ([]string, error) {
+func (m mounted) List(name string, each func([]string) error) error {
+	const namesAtOnce = 1024
 	f, err := m.open(name)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	names, err := f.Readdirnames(0)
-	return names, errors.Join(err, f.Close())
+	for err == nil {
+		var names []string
+		if names, err = f.Readdirnames(namesAtOnce); err == nil {
+			err = each(names)
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		return f.Close()
+	}
+	return errors.Join(err, f.Close())
 }
 
 func (m mounted) Getxattr(name, key string) (string, error) {

@@ -27,9 +27,9 @@ func TestChangesLeadFromOneSnapshotToTheOther(t *testing.T) {
 				snapshots = append(snapshots, clustertest.Snapshot(t, dir, fmt.Sprint(round)))
 			}
 			for _, pair := range [][2]int{{0, 1}, {1, 2}, {0, 2}, {2, 0}} {
-				for _, o := range []Options{{}, {NoRenames: true}, {FindLinks: true}} {
+				for _, o := range []Options{{}, {memory: 1}, {memory: 5 * itemBytes}} {
 					from, to := snapshots[pair[0]], snapshots[pair[1]]
-					changes, err := Paths(t.Context(), from, to, o)
+					changes, err := paths(t.Context(), from, to, o)
 					treetest.Must(t, err)
 					checkChanges(t, from, to, changes)
 				}
@@ -109,7 +109,7 @@ func checkChanges(t *testing.T, from, to string, changes []Change) {
 	got := applyNames(old, changes)
 	for _, c := range changes {
 		switch {
-		case c.Kind == Added || c.Kind == Linked:
+		case c.Kind == Added:
 			got[c.Path] = want[c.Path]
 		case c.Kind != Removed && !c.Dir:
 			data := make([]byte, len(want[c.Path]))

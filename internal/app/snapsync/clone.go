@@ -5,81 +5,130 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
+	"math/rand/v2"
 	"path/filepath"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/app/extras"
 	"github.com/capstan-fs/capstan/internal/app/snapclone"
+	"github.com/capstan-fs/capstan/internal/app/treecopy"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/wire"
 )
 
+// ErrLeftOut comes with a clone that is there, but not whole.
+var ErrLeftOut = errors.New("the clone lacks quotas, layouts or flags")
+
 // Clone makes the new directory target from one in a snapshot. It works under a temporary name.
 func Clone(ctx context.Context, s *vfs.Session, source, target string) (totals snapclone.Totals, _ error) {
-	dir, name, below, err := Split(source)
+	at, err := locate(source)
 	if err != nil {
 		return totals, err
 	}
-	if _, err := os.Lstat(target); !errors.Is(err, unix.ENOENT) {
+	defer at.close()
+	root, err := at.openSource()
+	if err != nil {
+		return totals, err
+	}
+	defer root.Close()
+	from, err := find(ctx, s, at.liveDir, append([]string{wire.SnapDirName, at.name}, at.below...)...)
+	if err != nil || !client.InSnapshot(from) {
+		return totals, cmp.Or(err, fmt.Errorf("%q is no longer in a snapshot", source))
+	}
+	above, name := filepath.Split(filepath.Clean(target))
+	parent, err := openLive(cmp.Or(above, "."))
+	if err != nil {
+		return totals, err
+	}
+	defer parent.close()
+	if _, err := parent.StatEntry(cmp.Or(name, ".")); !errors.Is(err, unix.ENOENT) {
 		return totals, cmp.Or(err, fmt.Errorf("%q exists: name a new directory", target))
 	}
-	from, err := locate(ctx, s, dir, strings.Split(filepath.Join(wire.SnapDirName, name, below), "/")...)
+	if _, err := find(ctx, s, parent); err != nil {
+		return totals, err
+	}
+	made, totals, err := cloneInto(ctx, s, from, parent, name)
 	if err != nil {
-		return totals, err
+		return totals, fmt.Errorf("clone to %q: %w", target, err)
 	}
-	parent := filepath.Dir(filepath.Clean(target))
-	if _, err := locate(ctx, s, parent); err != nil {
-		return totals, err
+	defer made.Close()
+	flags, _, err := extras.Flags(root)
+	if err == nil && flags != 0 {
+		err = made.SetFlags(flags)
 	}
-	partial, err := os.MkdirTemp(parent, ".partial-clone-")
 	if err != nil {
+		totals.LeftOut++
+		totals.WhyLeftOut = err.Error()
+	}
+	if err := parent.Fsync(); err != nil || totals.LeftOut == 0 {
 		return totals, err
 	}
-	to, err := locate(ctx, s, parent, filepath.Base(partial))
+	return totals, fmt.Errorf("%w in %d places, for example because of this: %s", ErrLeftOut, totals.LeftOut, totals.WhyLeftOut)
+}
+
+var errExchanged = errors.New("another program has exchanged the new directory")
+
+func cloneInto(ctx context.Context, s *vfs.Session, from wire.Ino, parent *liveDir, name string) (_ *node, totals snapclone.Totals, _ error) {
+	partial := fmt.Sprint(".partial-clone-", rand.Uint32())
+	if err := nofollow.Call("mkdir", func() error { return unix.Mkdirat(parent.FD, partial, 0o700) }); err != nil {
+		return nil, totals, err
+	}
+	n, err := parent.Descend([]string{partial})
+	if err != nil {
+		return nil, totals, err
+	}
+	inPlace := func() bool {
+		st, err := parent.StatEntry(partial)
+		return err == nil && st.Ino == n.Ino
+	}
+	// The parent's owner could have put somebody else's directory here, which the clone would hand over.
+	if entries, _, _ := n.GetXattr("ceph.dir.entries"); entries != "0" {
+		n.Close()
+		return nil, totals, errExchanged
+	}
+	to, err := find(ctx, s, &liveDir{node: n, path: filepath.Join(parent.path, partial)})
 	if err == nil {
 		totals, err = snapclone.Tree(ctx, s.Client, from, to)
 	}
+	if err == nil && !inPlace() {
+		err = errExchanged
+	}
 	if err == nil {
-		err = unix.Renameat2(unix.AT_FDCWD, partial, unix.AT_FDCWD, target, unix.RENAME_NOREPLACE)
+		err = nofollow.Call("rename", func() error { return unix.Renameat2(parent.FD, partial, parent.FD, name, unix.RENAME_NOREPLACE) })
 	}
-	if err != nil {
-		return totals, errors.Join(fmt.Errorf("clone to %q: %w", target, err), os.RemoveAll(partial))
+	if err == nil {
+		return n, totals, nil
 	}
-	return totals, syncDir(parent)
+	if inPlace() {
+		err = errors.Join(err, treecopy.Remove(context.WithoutCancel(ctx), parent.node, partial))
+	}
+	n.Close()
+	return nil, totals, err
 }
 
-func syncDir(dir string) error {
-	f, err := os.Open(dir)
+// find looks for a directory of a mount in the session, and then for the names below it.
+func find(ctx context.Context, s *vfs.Session, dir *liveDir, names ...string) (wire.Ino, error) {
+	cluster, err := dir.cluster()
 	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
-}
-
-// locate finds a directory of a mount in the session, and then the names below it.
-func locate(ctx context.Context, s *vfs.Session, dir string, names ...string) (wire.Ino, error) {
-	var st unix.Stat_t
-	var cluster string
-	_, err := SnapDir(dir)
-	if err = cmp.Or(err, unix.Stat(dir, &st), Xattr(dir, "ceph.cluster_fsid", "%s", &cluster)); err != nil {
 		return 0, err
 	}
 	if cluster != s.Cluster().String() {
-		return 0, fmt.Errorf("%q is in the cluster %s, but the configuration is for %v", dir, cluster, s.Cluster())
+		return 0, fmt.Errorf("%q is in the cluster %s, but the configuration is for %v", dir.path, cluster, s.Cluster())
 	}
-	if err := syncDir(dir); err != nil {
-		return 0, err
-	} // no rank may know of it yet
+	if err := dir.Fsync(); err != nil { // no rank may know of it yet
+		return 0, nofollow.Wrap(dir.path, err)
+	}
 	k := &client.Caller{Cancel: ctx.Done()}
-	e, err := s.Client.Lookup(k, wire.Ino(st.Ino), ".")
+	e, err := s.Client.Lookup(k, wire.Ino(dir.Ino), ".")
 	for i := 0; i < len(names) && err == nil; i++ {
 		e, err = s.Client.Lookup(k, e.Ino, names[i])
 	}
 	if err != nil || e.Attr.Mode&unix.S_IFMT != unix.S_IFDIR {
-		return 0, fmt.Errorf("open %q with the configuration's key: %w", filepath.Join(dir, filepath.Join(names...)), cmp.Or(err, error(unix.ENOTDIR)))
+		path := filepath.Join(dir.path, filepath.Join(names...))
+		return 0, fmt.Errorf("open %q with the configuration's key: %w", path, cmp.Or(err, error(unix.ENOTDIR)))
 	}
 	return e.Ino, nil
 }

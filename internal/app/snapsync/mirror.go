@@ -8,177 +8,203 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/base/mirrorname"
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
 )
 
-// Mirror keeps Target up to date with Source. Its only state is snapshots on both sides:
+// Mirror keeps Target up to date with Source. Its only state is snapshots on both sides (history.go):
 //
-//   - A round takes a snapshot of the source, applies the diff from the last common one to the target,
-//     and takes a snapshot of the same name there.
-//   - Before that it restores the target's last one, which undoes whatever an interrupted round has done.
+//   - A round takes a snapshot of the source, applies the changes since the last common one to the target,
+//     and takes a snapshot there (round.go).
+//   - Before that it returns the target to the common one. What that undoes stays in a snapshot.
+//   - A round that cannot copy something notes its path, and the next one tries again.
 //   - The first round is a plain copy, which resumes from the same snapshot of the source.
 type Mirror struct {
 	Copier
 	Source, Target string
-	Keep           int // snapshots at the target
+	Keep           int  // snapshots at the target
+	Snapshots      bool // copy the source's own too
+	Overwrite      bool // accept a target that has other work
 }
 
 // MaxKeep leaves room for the snapshots that a round takes.
 const MaxKeep = 1000
 
+// ErrIncomplete ends a round that has finished, but lacks something.
+var ErrIncomplete = errors.New("the round is incomplete")
+
 // Status is how far the target is.
 type Status struct {
-	Snapshot   string    `json:"snapshot"`    // the newest whole one at the target
+	Snapshot   string    `json:"snapshot"`    // of the last finished round at the target
 	Taken      time.Time `json:"taken"`       // when the source was so
 	LagSeconds float64   `json:"lag_seconds"` // since then
-	Work                 // of the round
+	// Lacks has the paths at which that snapshot differs from the source. Those with a slash at the end
+	// include all below them.
+	Lacks    []string `json:"lacks,omitempty"`
+	Promoted bool     `json:"promoted,omitempty"`
+
+	// The rest is about one round.
+	Work
+	Undone
+	Carried int      `json:"carried_snapshots,omitempty"`
+	Deleted []string `json:"deleted_snapshots,omitempty"` // of undone changes, to make room
 }
 
-// prefix begins the names of the snapshots of this pair of directories.
-func (m *Mirror) prefix() (string, error) {
-	var ids [2]string
-	for i, dir := range [...]string{m.Source, m.Target} {
-		var st unix.Stat_t
-		_, err := SnapDir(dir)
-		if err = cmp.Or(err, unix.Stat(dir, &st), Xattr(dir, "ceph.cluster_fsid", "%s", &ids[i])); err != nil {
-			return "", err
-		}
-		ids[i] += fmt.Sprint(":", st.Ino)
-	}
-	return fmt.Sprintf("mirror-%.4x-", sha256.Sum256([]byte(ids[0]+" "+ids[1]))), nil
+// Undone is what a command has taken back at the target.
+type Undone struct {
+	UndoneIn      string `json:"undone_in,omitempty"`   // the snapshot that has it
+	UndoneBase    string `json:"undone_base,omitempty"` // after a switch: one that lacks only that
+	UndoneChanges int    `json:"undone_changes,omitempty"`
 }
 
 // Status needs only the target, so it works while the source is down.
 func (m *Mirror) Status() (s Status, _ error) {
-	list, err := List(m.Target, "mirror-")
-	for _, snap := range list {
-		if taken, err := time.Parse(timeLayout, snap.Name[max(0, len(snap.Name)-len(timeLayout)):]); err == nil {
-			s = Status{Snapshot: snap.Path, Taken: taken, LagSeconds: time.Since(taken).Seconds()}
-		}
+	target, err := openLive(m.Target)
+	if err != nil {
+		return s, err
 	}
-	if err == nil && s.Snapshot == "" {
-		err = fmt.Errorf("no mirror has completed a round in %q", m.Target)
-	}
+	defer target.close()
+	err = s.read(target)
 	return s, err
 }
 
-// lock keeps a second mirror out of the target. A directory's flock holds only on one host, so it locks
-// a file beside the target, unless that is the root of its mount.
-func (m *Mirror) lock() (*os.File, error) {
-	target, err := filepath.Abs(m.Target)
+func (s *Status) read(target *liveDir) error {
+	h, err := target.history()
+	last := h.received("").last()
+	if err != nil || last.ID == 0 {
+		return cmp.Or(err, fmt.Errorf("no mirror has completed a round in %q", target.path))
+	}
+	lacks, err := target.lacksOf(last)
+	s.Snapshot, s.Taken = last.Path, mirrorname.Parse(last.Name).Taken
+	s.LagSeconds, s.Lacks, s.Promoted = time.Since(s.Taken).Seconds(), lacks.Paths(), h.promotion(last).ID != 0
+	return err
+}
+
+// pairOf names a source and a target, in that order.
+func pairOf(source, target *liveDir) (string, error) {
+	ours, sourceErr := source.cluster()
+	theirs, targetErr := target.cluster()
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s:%d %s:%d", ours, source.Ino, theirs, target.Ino))
+	return fmt.Sprintf("%.4x", sum), cmp.Or(sourceErr, targetErr)
+}
+
+// lock keeps a second mirror out of a target. A directory's flock holds only on one host, so it locks a
+// file beside the target, unless that is the root of its mount.
+func (d *liveDir) lock() (*node, error) {
+	f, err := d.openLock()
 	if err != nil {
-		return nil, err
+		return nil, nofollow.Wrap("lock "+d.path, err)
 	}
-	name := filepath.Join(filepath.Dir(target), "."+filepath.Base(target)+".mirror-lock")
-	flags := os.O_RDWR | os.O_CREATE | unix.O_NOFOLLOW
-	if _, err := SnapDir(filepath.Dir(target)); err != nil {
-		name, flags = target, os.O_RDONLY
-	}
-	f, err := os.OpenFile(name, flags, 0o600)
-	if err != nil {
-		return nil, err
-	}
-	if err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		return nil, errors.Join(fmt.Errorf("another mirror is writing to %q: lock %q: %w", m.Target, name, err), f.Close())
+	if err = unix.Flock(f.FD, unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		f.Close()
+		return nil, fmt.Errorf("another mirror is writing to %q: stop it; if its host is down, try again in a minute (%w)", d.path, err)
 	}
 	return f, nil
 }
 
-// Round brings the target to the present.
-func (m *Mirror) Round(ctx context.Context) (s Status, err error) {
-	if _, err := SnapDir(m.Source); err != nil {
-		return s, err
-	}
-	if inside, err := m.targetInSource(ctx); err != nil || inside {
-		return s, cmp.Or(err, fmt.Errorf("the target %q is the source, or lies inside it", m.Target))
-	}
-	if _, err := SnapDir(filepath.Dir(filepath.Clean(m.Target))); err == nil {
-		if err := os.Mkdir(m.Target, 0o700); err != nil && !errors.Is(err, unix.EEXIST) {
-			return s, err
+func (d *liveDir) openLock() (*node, error) {
+	const flags = unix.O_RDWR | unix.O_CREAT | unix.O_NOFOLLOW | unix.O_NONBLOCK
+	path, pathErr := realPath(d.node)
+	cluster, clusterErr := d.cluster()
+	parent, err := d.Open("..", unix.O_PATH)
+	defer parent.Close()
+	switch err = cmp.Or(err, pathErr, clusterErr); {
+	case err != nil:
+		return nil, err
+	case parent.Dev == d.Dev && parent.Ino != d.Ino:
+		return nofollow.OpenAt(parent.FD, "."+filepath.Base(path)+".mirror-lock", flags, 0o600)
+	case os.Geteuid() == 0: // any user could lock the directory
+		if f, err := nofollow.OpenAt(unix.AT_FDCWD, fmt.Sprintf("/run/capstan-mirror.%s.%d", cluster, d.Ino), flags, 0o600); err == nil {
+			return f, nil
 		}
 	}
-	prefix, err := m.prefix()
-	if err != nil {
-		return s, err
-	}
-	lock, err := m.lock()
-	if err != nil {
-		return s, err
-	}
-	defer func() { err = errors.Join(err, lock.Close()) }()
-	work, err := m.advance(ctx, prefix)
-	if err == nil {
-		s, err = m.Status()
-	}
-	s.Work = work
-	return s, err
+	return d.Open(".", unix.O_RDONLY)
 }
 
-func (m *Mirror) advance(ctx context.Context, prefix string) (work Work, _ error) {
-	sources, sourceErr := List(m.Source, prefix)
-	targets, targetErr := List(m.Target, prefix)
-	if err := cmp.Or(sourceErr, targetErr); err != nil {
-		return work, err
+// Round brings the target to the present. Its Status also says what a failed round has done.
+func (m *Mirror) Round(ctx context.Context) (_ Status, err error) {
+	r := &round{Mirror: m, ctx: ctx}
+	if r.source, err = openLive(m.Source); err != nil {
+		return Status{}, err
 	}
-	if len(targets) == 0 {
-		work, err := m.copyFirst(ctx, prefix, sources)
-		if err != nil || len(sources) == 0 {
-			return work, err
-		}
-		later, err := m.advance(ctx, prefix) // the snapshot was that of an earlier run
-		later.OwnersNotKept += work.OwnersNotKept
-		return later, err
+	defer r.source.close()
+	if r.target, err = m.openTarget(ctx, r.source); err != nil {
+		return Status{}, err
 	}
-	last := targets[len(targets)-1]
-	i := slices.IndexFunc(sources, func(s Snapshot) bool { return s.Name == last.Name })
-	if i < 0 {
-		return work, fmt.Errorf("the snapshot %q was deleted from the source, so its changes are unknown: mirror into an empty directory", last.Name)
+	defer r.target.close()
+	lock, err := r.target.lock()
+	if err != nil {
+		return Status{}, err
 	}
-	common := sources[i]
-	if err := remove(slices.Delete(sources, i, i+1)...); err != nil {
-		return work, err
+	defer lock.Close()
+	if err := r.run(); err != nil {
+		return r.status, err
 	}
-	next, err := take(m.Source, stamped(prefix))
+	switch err = r.status.read(r.target); {
+	case err != nil:
+	case len(r.status.Lacks) > 0:
+		err = fmt.Errorf("%w: it lacks %d entries, which the next one will try again", ErrIncomplete, len(r.status.Lacks))
+	case r.leftOut > 0:
+		err = fmt.Errorf("%w: %d of the source's snapshots are missing or not whole", ErrIncomplete, r.leftOut)
+	}
+	return r.status, err
+}
+
+// openTarget creates it if it is missing.
+func (m *Mirror) openTarget(ctx context.Context, source *liveDir) (*liveDir, error) {
+	target, err := openLive(m.Target)
+	if errors.Is(err, unix.ENOENT) {
+		return m.createTarget(ctx, source)
+	} else if err != nil {
+		return nil, err
+	}
+	// Only the first round searches for a hidden overlap, because it reads the whole source anyway.
+	h, err := target.history()
 	if err == nil {
-		if work, err = m.update(ctx, last, common, next, true); errors.Is(err, unix.EXDEV) {
-			work, err = m.update(ctx, last, common, next, false)
-		}
+		err = m.checkOutside(ctx, source, target, len(h) == 0)
 	}
 	if err == nil {
-		_, err = take(m.Target, next.Name)
+		var inside bool
+		if inside, err = m.holds(ctx, target, source, len(h) == 0); inside {
+			err = fmt.Errorf("the source %q lies inside the target, which is not empty", m.Source)
+		}
 	}
 	if err != nil {
-		return work, err
+		target.close()
+		return nil, err
 	}
-	return work, remove(append(targets[:max(0, len(targets)+1-m.Keep)], common)...)
+	return target, nil
 }
 
-func (m *Mirror) update(ctx context.Context, last, common, next Snapshot, renames bool) (Work, error) {
-	const scratch = "undone-by-mirror-"
-	_, restoreErr := m.restore(ctx, last.Path, scratch, true)
-	undone, err := List(m.Target, scratch)
-	if err = cmp.Or(restoreErr, err, remove(undone...)); err != nil {
-		return Work{}, err
+func (m *Mirror) checkOutside(ctx context.Context, source, dir *liveDir, search bool) error {
+	inside, err := m.holds(ctx, source, dir, search)
+	if inside {
+		return fmt.Errorf("the target %q is the source, or lies inside it", m.Target)
 	}
-	return m.apply(ctx, common.Path, next.Path, m.Target+"/", renames)
+	return err
 }
 
-func (m *Mirror) copyFirst(ctx context.Context, prefix string, begun []Snapshot) (work Work, err error) {
-	if len(begun) == 0 {
-		var entries uint64
-		if err := Xattr(m.Target, "ceph.dir.entries", "%d", &entries); err != nil || entries > 0 {
-			return work, cmp.Or(err, fmt.Errorf("the target %q is not empty, and is no mirror of %q", m.Target, m.Source))
-		}
-		first, err := take(m.Source, stamped(prefix))
-		if begun = append(begun, first); err != nil {
-			return work, err
-		}
+func (m *Mirror) createTarget(ctx context.Context, source *liveDir) (*liveDir, error) {
+	above, name := filepath.Split(filepath.Clean(m.Target))
+	parent, err := openLive(cmp.Or(above, "."))
+	if err != nil {
+		return nil, err
 	}
-	if work, err = m.run(ctx, begun[0].Path, m.Target+"/", nil); err == nil {
-		_, err = take(m.Target, begun[0].Name)
+	defer parent.close()
+	if err := m.checkOutside(ctx, source, parent, true); err != nil {
+		return nil, err
 	}
-	return work, err
+	err = nofollow.Call("mkdir", func() error { return unix.Mkdirat(parent.FD, name, 0o700) })
+	if err != nil && !errors.Is(err, unix.EEXIST) {
+		return nil, nofollow.Wrap(m.Target, err)
+	}
+	n, err := parent.Descend([]string{name})
+	if err != nil {
+		return nil, nofollow.Wrap(m.Target, err)
+	}
+	return liveDirOf(n, m.Target)
 }

@@ -3,10 +3,16 @@ package snapsync
 import (
 	"context"
 	"errors"
+	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/internal/testkit/clustertest"
 	"github.com/capstan-fs/capstan/internal/testkit/errtest"
@@ -114,23 +120,31 @@ func TestMirrorRefusesToGuessWithoutTheCommonSnapshot(t *testing.T) {
 	m := newMirror(t, earlier)
 	mustRound(t, m)
 	common, err := List(m.Source, "")
-	treetest.Must(t, err, remove(common...))
+	treetest.Must(t, err, os.Remove(common[0].Path))
 	rework(t, m.Source)
 	expectRefusal(t, m, "was deleted from the source")
 
 	clustertest.Expect(t, m.Target, earlier)
+
+	m.Overwrite = true
+	s := mustRound(t, m)
+	clustertest.Expect(t, m.Target, later)
+	clustertest.Expect(t, s.UndoneIn, earlier)
 }
 
 func TestOnlyOneMirrorWritesToATarget(t *testing.T) {
 	m := newMirror(t, earlier)
 	mustRound(t, m)
 	rework(t, m.Source)
-	lock, err := m.lock()
+	target, err := openLive(m.Target)
+	treetest.Must(t, err)
+	defer target.close()
+	lock, err := target.lock()
 	treetest.Must(t, err)
 	expectRefusal(t, m, "another mirror is writing")
 	clustertest.Expect(t, m.Target, earlier)
 
-	treetest.Must(t, lock.Close())
+	lock.Close()
 	mustRound(t, m)
 	clustertest.Expect(t, m.Target, later)
 }
@@ -144,7 +158,7 @@ func TestInterruptedRoundsLeaveOnlyWholeSnapshotsAndResume(t *testing.T) {
 	wholeSnapshots := func() {
 		list, err := List(m.Target, "mirror-")
 		treetest.Must(t, err)
-		for _, s := range list {
+		for _, s := range history(list).received("") {
 			clustertest.Expect(t, s.Path, earlier)
 		}
 	}
@@ -184,4 +198,142 @@ func TestRoundThatCannotCopyEverythingFails(t *testing.T) {
 	setQuota(t, filepath.Dir(m.Target), wire.QuotaFilesXattr, "0")
 	mustRound(t, m)
 	treetest.Same(t, m.Source, m.Target)
+}
+
+func expectIncomplete(t *testing.T, m *Mirror, lacks ...string) Status {
+	t.Helper()
+	s, err := m.Round(t.Context())
+	status, statusErr := m.Status()
+	if !errors.Is(err, ErrIncomplete) || statusErr != nil || !slices.Equal(s.Lacks, lacks) || !slices.Equal(status.Lacks, lacks) {
+		t.Fatalf("the round has %q, %v, and the status %q, %v; want %q", s.Lacks, err, status.Lacks, statusErr, lacks)
+	}
+	return s
+}
+
+func TestWhatARoundLacksIsNamedAndTriedAgain(t *testing.T) {
+	m := newMirror(t, files{"a/stuck/file": "1", "a/file": "1", "b": "1"})
+	m.Keep = 1
+	complete := mustRound(t, m)
+	mine := clustertest.Snapshot(t, m.Target+"/a/stuck", "mine")
+	treetest.Must(t, os.RemoveAll(m.Source+"/a/stuck"))
+	clustertest.Write(t, m.Source, files{"a/stuck": "now a file", "b": "2"})
+	expectIncomplete(t, m, "a/stuck/")
+
+	treetest.Must(t, os.Rename(m.Source+"/a", m.Source+"/moved"))
+	clustertest.Write(t, m.Source, files{"b": "3"})
+	s := expectIncomplete(t, m, "moved/stuck/")
+	clustertest.Expect(t, s.Snapshot, files{"moved/stuck/": "", "moved/file": "1", "b": "3"})
+	clustertest.Expect(t, complete.Snapshot, files{"a/stuck/file": "1", "a/file": "1", "b": "1"})
+
+	treetest.Must(t, os.Remove(strings.Replace(mine, "/a/", "/moved/", 1)))
+	if s := mustRound(t, m); s.UndoneIn != "" {
+		t.Errorf("it has undone its own work: %+v", s)
+	}
+	treetest.Same(t, m.Source, m.Target)
+	expectSnapshots(t, m.Target, "mirror-")
+}
+
+func TestRenamesAndLinksCopyNoData(t *testing.T) {
+	large := strings.Repeat("x", 1<<20)
+	m := newMirror(t, files{"home/limited/dir/large": large, "home/limited/b": large, "top": large})
+	setQuota(t, m.Source+"/home/limited", wire.QuotaBytesXattr, "1G")
+	mustRound(t, m)
+	limited := m.Source + "/home/limited"
+	treetest.Must(t, os.Rename(limited+"/dir", limited+"/other"), os.Rename(m.Source+"/home", m.Source+"/homes"),
+		os.Link(m.Source+"/top", m.Source+"/a"), os.Link(m.Source+"/top", m.Source+"/z"))
+	if s := mustRound(t, m); s.Bytes > 0 {
+		t.Errorf("it has written %d bytes", s.Bytes)
+	}
+	treetest.Same(t, m.Source, m.Target)
+}
+
+func TestMirrorReplacesLargeXattrs(t *testing.T) {
+	m := newMirror(t, files{"file": ""})
+	for _, prefix := range []string{"user.z", "user.a"} {
+		for i := range 3 {
+			if err := unix.Removexattr(m.Source+"/file", fmt.Sprint("user.z", i)); err != nil && prefix == "user.a" {
+				t.Fatal(err)
+			}
+			setQuota(t, m.Source+"/file", fmt.Sprint(prefix, i), strings.Repeat("x", 60_000))
+		}
+		mustRound(t, m)
+	}
+	var err error
+	for i := 0; err == nil; i++ {
+		err = unix.Setxattr(m.Source, fmt.Sprintf("user.%0200d", i), nil, 0)
+	}
+	if _, listErr := unix.Listxattr(m.Source, make([]byte, 64<<10)); listErr != nil || err != unix.ENOSPC {
+		t.Errorf("names were added until %v, and then listing them gave %v", err, listErr)
+	}
+	mustRound(t, m)
+}
+
+func TestWhatARoundUndoesStaysInASnapshot(t *testing.T) {
+	m := newMirror(t, earlier)
+	mustRound(t, m)
+	rework(t, m.Target)
+	s := mustRound(t, m)
+	clustertest.Expect(t, m.Target, earlier)
+	clustertest.Expect(t, s.UndoneIn, later)
+	if s = mustRound(t, m); s.UndoneIn != "" {
+		t.Errorf("an idle round has undone %+v", s.Undone)
+	}
+	expectSnapshots(t, m.Target, "undone-by-mirror-", "mirror-", "mirror-")
+}
+
+func TestMirrorCarriesSnapshotsOnRequest(t *testing.T) {
+	m := newMirror(t, earlier)
+	m.Snapshots = true
+	monday := clustertest.Snapshot(t, m.Source, "monday")
+	rework(t, m.Source)
+	mustRound(t, m)
+	clustertest.Snapshot(t, m.Target, "own")
+	clustertest.Write(t, m.Source, files{"changed": "tuesday"})
+	clustertest.Snapshot(t, m.Source, "tuesday")
+	clustertest.Write(t, m.Source, files{"changed": "new"})
+	if s := mustRound(t, m); s.Carried != 1 || s.UndoneIn != "" {
+		t.Errorf("got %+v", s)
+	}
+	clustertest.Expect(t, m.Target+"/.snap/monday", earlier)
+	clustertest.Expect(t, m.Target+"/.snap/tuesday", files{"changed": "tuesday", "added/file": "3", "renamed/file": "2"})
+	treetest.Same(t, m.Source, m.Target)
+
+	treetest.Must(t, os.Remove(monday))
+	mustRound(t, m)
+	expectSnapshots(t, m.Target, "own", "tuesday", "mirror-", "mirror-")
+}
+
+func TestMirrorFollowsRandomChanges(t *testing.T) {
+	m, rng := newMirror(t, nil), rand.New(rand.NewPCG(1, 2))
+	name := func() string {
+		path := m.Source
+		for range 1 + rng.IntN(3) {
+			path += "/" + string(rune('a'+rng.IntN(3)))
+		}
+		return path
+	}
+	for round := range 12 {
+		for done := 0; done < 12; {
+			var err error
+			switch rng.IntN(8) {
+			case 0, 1:
+				err = os.MkdirAll(name(), 0o755)
+			case 2, 3:
+				err = os.WriteFile(name(), []byte(strings.Repeat(fmt.Sprint(round, done), rng.IntN(4000))), 0o644)
+			case 4:
+				err = os.Link(name(), name())
+			case 5:
+				err = unix.Rename(name(), name())
+			case 6:
+				err = unix.Renameat2(unix.AT_FDCWD, name(), unix.AT_FDCWD, name(), unix.RENAME_EXCHANGE)
+			case 7:
+				err = os.Remove(name())
+			}
+			if err == nil {
+				done++
+			}
+		}
+		mustRound(t, m)
+		treetest.Same(t, m.Source, m.Target)
+	}
 }

@@ -19,8 +19,8 @@ import (
 )
 
 // checkChanges fails if an entry of the live directory would stop the changes halfway.
-func (c Copier) checkChanges(ctx context.Context, dir string, changes []snapdiff.Change) error {
-	root, err := os.OpenRoot(dir)
+func (c Copier) checkChanges(ctx context.Context, live *node, dir string, changes []snapdiff.Change) error {
+	root, err := os.OpenRoot(live.ProcPath())
 	if err != nil {
 		return err
 	}

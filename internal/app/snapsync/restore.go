@@ -5,68 +5,25 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
-	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/app/extras"
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
 	"github.com/capstan-fs/capstan/internal/app/treecopy"
-	"github.com/capstan-fs/capstan/wire"
+	"github.com/capstan-fs/capstan/internal/base/mirrorname"
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
 )
 
-// Copier has the settings of package treecopy.
-type Copier struct {
-	Jobs      int
-	OnFailure func(path string, err error)
-}
+// roomPatience is how long a restore waits for the space of what it has deleted.
+const roomPatience = 2 * time.Minute
 
-// Work counts what was done.
-type Work struct {
-	Changes int    `json:"changes"`
-	Bytes   uint64 `json:"bytes"` // written
-
-	OwnersNotKept uint64 `json:"owners_not_kept,omitempty"` // only root can set them
-	LinksNotKept  uint64 `json:"links_not_kept,omitempty"`  // copied, because a quota lies between the names
-}
-
-// run copies everything if changes is nil. Quotas and layouts stay as the destination has them.
-func (c Copier) run(ctx context.Context, source, destination string, changes []snapdiff.Change) (Work, error) {
-	var first error
-	cp := &treecopy.Copy{Source: source, Destination: destination, Jobs: c.Jobs, Changes: changes, SkipXattrs: []string{"ceph.*"},
-		OnFailure: func(path string, err error) {
-			first = cmp.Or(first, err)
-			c.OnFailure(path, err)
-		}}
-	err := cp.Run(ctx)
-	if errors.Is(first, unix.EXDEV) {
-		err = errors.Join(err, first)
-	}
-	t := cp.Totals()
-	return Work{cmp.Or(len(changes), int(t.Dirs+t.Files+t.Links)), t.Bytes, t.OwnersNotKept, 0}, err
-}
-
-func diff(ctx context.Context, from, to string, renames bool) ([]snapdiff.Change, error) {
-	return snapdiff.Paths(ctx, from, to, snapdiff.Options{NoRenames: !renames, FindLinks: renames})
-}
-
-// apply turns a destination that equals one snapshot into another.
-func (c Copier) apply(ctx context.Context, from, to, destination string, renames bool) (Work, error) {
-	changes, err := diff(ctx, from, to, renames)
-	if err != nil || len(changes) == 0 {
-		return Work{}, err
-	}
-	return c.change(ctx, to, destination, changes, renames)
-}
-
-// change applies a diff. One without renames has no hard links to existing files either.
-func (c Copier) change(ctx context.Context, source, destination string, changes []snapdiff.Change, renames bool) (Work, error) {
-	work, err := c.run(ctx, source, destination, changes)
-	if err == nil && !renames {
-		work.LinksNotKept, err = countLostLinks(source, destination, changes)
-	}
-	return work, err
+// RestoreOptions are those of one restore.
+type RestoreOptions struct {
+	NoBackup bool                  // the present state is given up, and makes room if need be
+	DryRun   func(snapdiff.Change) // unless nil, it receives the changes, and none is made
 }
 
 // Restored is the result of Restore.
@@ -74,16 +31,37 @@ type Restored struct {
 	Work
 	Directory string `json:"directory"`
 	Before    string `json:"before"` // a snapshot of what it held
+
+	Discarded uint64 `json:"discarded_files,omitempty"` // deleted or cut in advance, to make room
+	KeptQuota bool   `json:"kept_quota,omitempty"`      // the directory has another one than in the snapshot
+	Promoted  bool   `json:"promoted,omitempty"`        // it was the target of a mirror
 }
 
 // Restore makes the live directory equal to one at or below DIR/.snap/NAME. It first takes a snapshot, and
 // goes by the diff from there. So nothing is lost, and another run completes an interrupted one.
-func (c Copier) Restore(ctx context.Context, path string) (Restored, error) {
-	r, err := c.restore(ctx, path, "before-restore-", true)
-	if err == nil && r.OwnersNotKept > 0 {
+func (c Copier) Restore(ctx context.Context, path string, o RestoreOptions) (Restored, error) {
+	at, err := locate(path)
+	if err != nil {
+		return Restored{}, err
+	}
+	defer at.close()
+	x := &restoration{Copier: c, RestoreOptions: o, ctx: ctx, at: at}
+	x.result.Directory = filepath.Join(at.path, filepath.Join(at.below...))
+	if x.source, err = at.openSource(); err != nil {
+		return Restored{}, err
+	}
+	defer x.source.Close()
+	err = x.run()
+	r := x.result
+	switch {
+	case err != nil:
+	case r.OwnersNotKept > 0:
 		err = fmt.Errorf("the owners of %d entries were not restored: run it again as root", r.OwnersNotKept)
-	} else if err == nil && r.LinksNotKept > 0 {
+	case r.LinksNotKept > 0:
 		err = fmt.Errorf("%d hard links became copies because of a quota: lift it, and run it again", r.LinksNotKept)
+	}
+	if err != nil && r.Discarded > 0 {
+		err = fmt.Errorf("%w; %d newer files were deleted or cut to make room", err, r.Discarded)
 	}
 	if err != nil && r.Before != "" {
 		err = fmt.Errorf("%w; the former state is in %q", err, r.Before)
@@ -91,72 +69,177 @@ func (c Copier) Restore(ctx context.Context, path string) (Restored, error) {
 	return r, err
 }
 
-func (c Copier) restore(ctx context.Context, path, prefix string, renames bool) (r Restored, _ error) {
-	dir, name, below, err := Split(path)
-	if err != nil {
-		return r, err
-	}
-	path, r.Directory = filepath.Join(dir, wire.SnapDirName, name, below), filepath.Join(dir, below)
-	if info, err := os.Stat(path); err != nil || !info.IsDir() {
-		return r, cmp.Or(err, fmt.Errorf("%q is not a directory: restore a single file with cp -a", path))
-	}
-	if err := makeBeneath(dir, below); err != nil {
-		return r, err
-	}
-	before, err := take(dir, stamped(prefix))
-	if r.Before = before.Path; err != nil {
-		return r, err
-	}
-	changes, err := diff(ctx, filepath.Join(before.Path, below), path, renames)
-	if err == nil && len(changes) == 0 {
-		return r, nil
-	} else if err == nil {
-		err = c.checkChanges(ctx, r.Directory, changes)
-	}
-	if err != nil {
-		return Restored{}, errors.Join(err, remove(before))
-	}
-	r.Work, err = c.change(ctx, path, r.Directory, changes, renames)
-	if renames && errors.Is(err, unix.EXDEV) { // a quota lies between two names, so such files are copied
-		var again Restored
-		again, err = c.restore(ctx, path, prefix, false)
-		if r.Work = again.Work; err == nil {
-			err = os.Remove(again.Before)
-		}
-	}
-	return r, err
+type restoration struct {
+	Copier
+	RestoreOptions
+	ctx          context.Context
+	at           *location
+	source, live *node
+	result       Restored
 }
 
-// countLostLinks counts the added files that have fewer names than in the snapshot.
-func countLostLinks(snapshot, live string, changes []snapdiff.Change) (lost uint64, _ error) {
-	for _, c := range changes {
-		if c.Dir || c.Kind != snapdiff.Added {
-			continue
-		}
-		var want, have unix.Stat_t
-		err := cmp.Or(unix.Lstat(filepath.Join(snapshot, c.Path), &want), unix.Lstat(filepath.Join(live, c.Path), &have))
+// plan is a restore that nothing is known to stop.
+type plan struct {
+	survey
+	before Snapshot
+	base   *node // the live directory in that
+}
+
+func (x *restoration) run() error {
+	undo, err := x.openLive()
+	if err != nil {
+		return err
+	}
+	defer x.live.Close()
+	if x.DryRun != nil {
+		return x.listChanges()
+	}
+	p, err := x.planWithRoom()
+	if err != nil {
+		return errors.Join(err, undo())
+	}
+	defer p.base.Close()
+	x.result.Changes = p.changes
+	if p.changes > 0 {
+		cp := x.newCopy(x.source, x.live, x.result.Directory, &treecopy.Update{Base: p.base, Renames: p.renames, KeepFlags: true})
+		err = cp.Run(x.ctx)
+		x.result.add(cp.Totals())
+	}
+	if x.NoBackup {
+		err = errors.Join(err, x.at.remove(p.before))
+	} else {
+		x.result.Before = p.before.Path
+	}
+	if err != nil {
+		return err
+	}
+	x.result.KeptQuota = !x.result.SettingsHidden && p.changes > 0 && !sameQuota(x.source, x.live)
+	if name := mirrorname.Parse(x.at.name); name.Kind == mirrorname.Received && len(x.at.below) == 0 {
+		x.result.Promoted = true
+		_, err = x.goLive(x.at.liveDir, name)
+	}
+	return err
+}
+
+// sameQuota compares what the caller may read.
+func sameQuota(a, b *node) bool {
+	ours, _ := extras.ReadQuota(a, extras.SkipNothing)
+	theirs, _ := extras.ReadQuota(b, extras.SkipNothing)
+	return ours.Equal(theirs)
+}
+
+// openLive creates the directory if it is missing, except in a dry run. undo takes that back.
+func (x *restoration) openLive() (undo func() error, err error) {
+	below, undo := x.at.below, func() error { return nil }
+	x.live, err = x.at.Descend(below)
+	if errors.Is(err, unix.ENOENT) {
+		undo, err = x.makeLive(below[:len(below)-1], below[len(below)-1])
+	}
+	if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR) || errors.Is(err, nofollow.ErrSymlink) {
+		return nil, fmt.Errorf("%q, or a directory above it, is no longer a directory: restore its parent", x.result.Directory)
+	}
+	return undo, nofollow.Wrap(x.result.Directory, err)
+}
+
+func (x *restoration) makeLive(above []string, name string) (undo func() error, _ error) {
+	parent, err := x.at.Descend(above)
+	if err != nil {
+		return nil, err
+	}
+	defer parent.Close()
+	if x.DryRun != nil {
+		return nil, nil
+	}
+	if err := nofollow.Call("mkdir", func() error { return unix.Mkdirat(parent.FD, name, 0o700) }); err != nil {
+		return nil, err
+	}
+	x.live, err = parent.Descend([]string{name})
+	return func() error {
+		parent, err := x.at.Descend(above)
 		if err != nil {
-			return lost, &os.PathError{Op: "stat", Path: c.Path, Err: err}
+			return err
 		}
-		if have.Nlink < want.Nlink {
-			lost++
-		}
-	}
-	return lost, nil
+		defer parent.Close()
+		return parent.Rmdir(name)
+	}, err
 }
 
-// makeBeneath creates the last directory of a path if it is missing, and accepts no symbolic link in it.
-func makeBeneath(dir, below string) error {
-	for rest := below; rest != ""; {
-		var name string
-		name, rest, _ = strings.Cut(rest, "/")
-		dir = filepath.Join(dir, name)
-		switch info, err := os.Lstat(dir); {
-		case errors.Is(err, unix.ENOENT) && rest == "":
-			return os.Mkdir(dir, 0o700)
-		case err != nil || !info.IsDir():
-			return errors.Join(err, fmt.Errorf("%q is no longer a directory: restore its parent", dir))
+// listChanges needs a snapshot for a moment. Without one it compares both trees, by sizes and times.
+func (x *restoration) listChanges() error {
+	if x.live != nil {
+		p, err := x.plan(func(batch []snapdiff.Change) {
+			for _, change := range batch {
+				x.DryRun(change)
+			}
+			x.result.Changes += len(batch)
+		})
+		if err == nil {
+			p.base.Close()
+			return x.at.remove(p.before)
+		}
+		if !errors.Is(err, errNoSnapshot) {
+			return err
 		}
 	}
-	return nil
+	cp := x.newCopy(x.source, x.live, x.result.Directory, nil)
+	cp.DryRun = func(change snapdiff.Change) {
+		x.DryRun(change)
+		x.result.Changes++
+	}
+	return cp.Run(x.ctx)
+}
+
+var errNoSnapshot = errors.New("the present state cannot be saved")
+
+// plan leaves nothing behind if it fails. show may be nil.
+func (x *restoration) plan(show func([]snapdiff.Change)) (p plan, err error) {
+	if p.before, err = x.at.take(stamped(mirrorname.BeforeRestore)); err != nil {
+		if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
+			err = fmt.Errorf("%w; %w", err, errNoRoom)
+		}
+		return p, fmt.Errorf("%w: %w", errNoSnapshot, err)
+	}
+	var needs demand
+	if p.base, err = x.at.open(p.before.Name, x.at.below...); err == nil {
+		p.survey, err = surveyChanges(x.ctx, p.base, x.source, func(batch []snapdiff.Change) error {
+			needs.add(batch)
+			if show != nil {
+				show(batch)
+			}
+			return x.checkChanges(x.ctx, x.live, x.result.Directory, batch)
+		})
+	}
+	if err == nil {
+		err = needs.check(x.source, x.live)
+	}
+	if err != nil {
+		p.base.Close()
+		return p, errors.Join(err, x.at.remove(p.before))
+	}
+	return p, nil
+}
+
+// planWithRoom makes room only if the present state may be lost.
+func (x *restoration) planWithRoom() (plan, error) {
+	p, err := x.plan(nil)
+	if !errors.Is(err, errNoRoom) {
+		return p, err
+	}
+	if !x.NoBackup {
+		return p, fmt.Errorf("%w: free some, or give up what is newer than the snapshot with --no-backup", err)
+	}
+	var discardErr error
+	if x.result.Discarded, discardErr = x.discardNewer(x.ctx, x.source, x.live); discardErr != nil || x.result.Discarded == 0 {
+		return p, cmp.Or(discardErr, err)
+	}
+	// The plan's snapshot is deleted, but still keeps those files for a while, at the cost of a user's quota.
+	for began := time.Now(); (errors.Is(err, errNoRoom) || errors.Is(err, unix.EDQUOT)) && time.Since(began) < roomPatience; {
+		select {
+		case <-x.ctx.Done():
+			return p, x.ctx.Err()
+		case <-time.After(time.Second + time.Since(began)/4):
+		}
+		p, err = x.plan(nil)
+	}
+	return p, err
 }

@@ -5,8 +5,10 @@ import (
 	"context"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/internal/app/snapdiff"
 	"github.com/capstan-fs/capstan/internal/testkit/clustertest"
 	"github.com/capstan-fs/capstan/internal/testkit/errtest"
 	"github.com/capstan-fs/capstan/internal/testkit/treetest"
@@ -15,7 +17,7 @@ import (
 
 func mustRestore(t *testing.T, path string) Restored {
 	t.Helper()
-	r, err := newCopier(t).Restore(t.Context(), path)
+	r, err := newCopier(t).Restore(t.Context(), path, RestoreOptions{})
 	treetest.Must(t, err)
 	return r
 }
@@ -63,7 +65,7 @@ func TestRestoreWritesThroughNoSymlinkInTheLiveTree(t *testing.T) {
 	treetest.Must(t, os.RemoveAll(dir+"/dir"), os.Remove(dir+"/file"))
 	clustertest.Write(t, dir, files{"dir": "-> " + outside, "file": "-> " + outside + "/sub/file", "added": "-> " + outside})
 	for _, below := range []string{"/dir", "/dir/sub"} {
-		_, err := newCopier(t).Restore(t.Context(), snapshot+below)
+		_, err := newCopier(t).Restore(t.Context(), snapshot+below, RestoreOptions{})
 		errtest.Contains(t, err, "is no longer a directory")
 	}
 	mustRestore(t, snapshot)
@@ -85,7 +87,7 @@ func TestRestoreRefusesWhatIsNoDirectoryInASnapshot(t *testing.T) {
 		dir + "/.snap/missing": "no such file",
 		snapshot + "/changed":  "is not a directory",
 	} {
-		_, err := newCopier(t).Restore(t.Context(), path)
+		_, err := newCopier(t).Restore(t.Context(), path, RestoreOptions{})
 		errtest.Contains(t, err, want)
 	}
 
@@ -104,7 +106,7 @@ func TestRestoreThatWouldStopHalfwayChangesNothing(t *testing.T) {
 			snapshot := clustertest.Snapshot(t, dir, "s")
 			rework(t, dir)
 			obstruct(t, dir)
-			_, err := newCopier(t).Restore(t.Context(), snapshot)
+			_, err := newCopier(t).Restore(t.Context(), snapshot, RestoreOptions{})
 
 			errtest.Contains(t, err, want)
 			clustertest.Expect(t, dir, later)
@@ -119,7 +121,7 @@ func TestInterruptedRestoreLosesNothingAndIsCompletedByTheNext(t *testing.T) {
 	rework(t, dir)
 	former := "" // the first snapshot that an interrupted restore has left
 	interruptEverLater(t, func(ctx context.Context) error {
-		r, err := newCopier(t).Restore(ctx, snapshot)
+		r, err := newCopier(t).Restore(ctx, snapshot, RestoreOptions{})
 		if err != nil && r.Before != "" {
 			errtest.Contains(t, err, r.Before)
 			former = cmp.Or(former, r.Before)
@@ -146,4 +148,83 @@ func TestRestoreCopiesAFileThatCannotBeRenamedAcrossAQuota(t *testing.T) {
 	clustertest.Expect(t, dir, content)
 	clustertest.Expect(t, r.Before, files{"limited/file": "data"})
 	expectSnapshots(t, dir, "s", "before-restore-")
+}
+
+func TestRestoreChangesNoLinkOutsideItsDirectory(t *testing.T) {
+	top := newTree(t, files{"work/data": "monday", "work/mode": "same", "kept/": ""})
+	treetest.Must(t, os.Link(top+"/work/data", top+"/work/second"))
+	snapshot := clustertest.Snapshot(t, top+"/work", "s")
+	clustertest.Write(t, top, files{"work/data": "tuesday"})
+	treetest.Must(t, os.Chmod(top+"/work/mode", 0o600), os.Link(top+"/work/data", top+"/kept/data"), os.Link(top+"/work/mode", top+"/kept/mode"))
+	mustRestore(t, snapshot)
+
+	treetest.Same(t, snapshot, top+"/work")
+	clustertest.Expect(t, top+"/kept", files{"data": "tuesday", "mode": "same"})
+	if info, err := os.Stat(top + "/kept/mode"); err != nil || info.Mode() != 0o600 {
+		t.Errorf("the link outside is %v, %v", info.Mode(), err)
+	}
+}
+
+func TestRestoreAndCloneFollowNoLinkInTheSnapshot(t *testing.T) {
+	victim := newTree(t, files{"file": "old"})
+	theirs := clustertest.Snapshot(t, victim, "s")
+	clustertest.Write(t, victim, files{"file": "new"})
+	link := clustertest.Snapshot(t, newTree(t, files{"work": "-> " + theirs}), "s") + "/work"
+	for _, path := range []string{link, link + "/", link + "/."} {
+		_, err := newCopier(t).Restore(t.Context(), path, RestoreOptions{})
+		errtest.Contains(t, err, "symbolic link")
+	}
+	_, err := Clone(t.Context(), clustertest.Session(t, clustertest.Admin(t)), link, clustertest.Dir(t)+"/clone")
+	errtest.Contains(t, err, "symbolic link")
+	clustertest.Expect(t, victim, files{"file": "new"})
+}
+
+func TestRestoreWorksAtTheLimitsOfAQuotaAbove(t *testing.T) {
+	large := strings.Repeat("x", 100_000)
+	content := files{"a": large, "b": "", "dir/file": large, "linked": large}
+	top := clustertest.Dir(t)
+	dir := top + "/home"
+	clustertest.Write(t, dir, content)
+	treetest.Must(t, os.Link(dir+"/linked", dir+"/second"))
+	snapshot := clustertest.Snapshot(t, dir, "s")
+	treetest.Must(t, os.Rename(dir+"/dir", dir+"/moved"))
+	clustertest.Write(t, dir, files{"a": "", "b": large, "linked": strings.ToUpper(large)})
+	setQuota(t, top, wire.QuotaBytesXattr, "300000")
+	setQuota(t, top, wire.QuotaFilesXattr, "8")
+	mustRestore(t, snapshot)
+	treetest.Same(t, snapshot, dir)
+}
+
+func TestRestoreThatCannotFitLeavesNothingBehind(t *testing.T) {
+	top := newTree(t, files{"home/gone/a": "1", "home/gone/b": "2", "home/file": "old"})
+	snapshot := clustertest.Snapshot(t, top+"/home", "s")
+	treetest.Must(t, os.RemoveAll(top+"/home/gone"))
+	clustertest.Write(t, top, files{"home/file": "new", "home/work": "new"})
+	setQuota(t, top, wire.QuotaFilesXattr, "5")
+	for _, path := range []string{snapshot, snapshot + "/gone"} {
+		_, err := newCopier(t).Restore(t.Context(), path, RestoreOptions{NoBackup: true})
+		errtest.Contains(t, err, "exceeds the quota of")
+	}
+	clustertest.Expect(t, top, files{"home/file": "new", "home/work": "new"})
+	expectSnapshots(t, top+"/home", "s")
+}
+
+func TestDryRunOfARestoreOnlyListsTheChanges(t *testing.T) {
+	dir := newTree(t, earlier)
+	snapshot := clustertest.Snapshot(t, dir, "s")
+	rework(t, dir)
+	for below, want := range map[string][]string{
+		"":      {"added gone/", "added gone/file", "modified ./", "modified changed", "removed added/", "removed added/file", "renamed renamed -> dir/"},
+		"/gone": {"added ./", "added file"},
+	} {
+		var got []string
+		_, err := newCopier(t).Restore(t.Context(), snapshot+below, RestoreOptions{DryRun: func(c snapdiff.Change) {
+			got = append(got, strings.Join(strings.Fields(c.String()), " "))
+		}})
+		if slices.Sort(got); err != nil || !slices.Equal(got, want) {
+			t.Errorf("got %q, %v; want %q", got, err, want)
+		}
+	}
+	clustertest.Expect(t, dir, later)
+	expectSnapshots(t, dir, "s")
 }

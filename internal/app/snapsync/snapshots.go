@@ -64,22 +64,6 @@ func SnapDir(dir string) (string, error) {
 	return snapDir, nil
 }
 
-// Split divides a path at or below DIR/.snap/NAME.
-func Split(path string) (dir, name, below string, err error) {
-	if path, err = filepath.Abs(path); err == nil {
-		path, err = filepath.EvalSymlinks(path)
-	}
-	parts := strings.Split(path, "/")
-	for i := 1; err == nil && i < len(parts)-1; i++ {
-		if dir = "/" + filepath.Join(parts[:i]...); parts[i] == wire.SnapDirName {
-			if _, err := SnapDir(dir); err == nil {
-				return dir, parts[i+1], filepath.Join(parts[i+2:]...), nil
-			}
-		}
-	}
-	return "", "", "", cmp.Or(err, fmt.Errorf("%q is not in a snapshot: give a path like DIR/.snap/NAME", path))
-}
-
 func describe(path string) (Snapshot, error) {
 	s := Snapshot{Name: filepath.Base(path), Path: path}
 	var sec, nsec int64
@@ -95,10 +79,14 @@ func List(dir, prefix string) ([]Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
+	return listIn(snapDir, func(name string) bool { return strings.HasPrefix(name, prefix) })
+}
+
+func listIn(snapDir string, wanted func(name string) bool) ([]Snapshot, error) {
 	entries, err := os.ReadDir(snapDir)
 	list := []Snapshot{}
 	for _, e := range entries {
-		if !strings.HasPrefix(e.Name(), prefix) {
+		if !wanted(e.Name()) {
 			continue
 		}
 		if s, err := describe(filepath.Join(snapDir, e.Name())); err == nil {
@@ -128,15 +116,19 @@ func ListAll(ctx context.Context, c *client.Client, details bool) ([]Snapshot, e
 
 // Protect keeps all but root from deleting a snapshot, or ends that.
 func Protect(path string, on bool) error {
-	dir, name, below, err := Split(path)
-	if err != nil || below != "" {
-		return cmp.Or(err, fmt.Errorf("%q lies inside a snapshot: give a path like DIR/.snap/NAME", path))
+	at, err := locate(path)
+	if err != nil {
+		return err
+	}
+	defer at.close()
+	if len(at.below) > 0 {
+		return fmt.Errorf("%q lies inside a snapshot: give a path like DIR/.snap/NAME", path)
 	}
 	value := "0"
 	if on {
 		value = "1"
 	}
-	switch err := unix.Lsetxattr(filepath.Join(dir, wire.SnapDirName, name), wire.SnapProtectedXattr, []byte(value), 0); {
+	switch err := unix.Lsetxattr(at.pinned(at.name), wire.SnapProtectedXattr, []byte(value), 0); {
 	case err == nil:
 		return nil
 	case errors.Is(err, os.ErrPermission):
@@ -156,23 +148,3 @@ func explain(err error) error {
 	}
 	return fmt.Errorf("%w; the mount's log has the reason", err)
 }
-
-func take(dir, name string) (Snapshot, error) {
-	path := filepath.Join(dir, wire.SnapDirName, name)
-	if err := os.Mkdir(path, 0o700); err != nil {
-		return Snapshot{}, explain(err)
-	}
-	return describe(path)
-}
-
-func remove(list ...Snapshot) (err error) {
-	for _, s := range list {
-		err = errors.Join(err, os.Remove(s.Path))
-	}
-	return err
-}
-
-// timeLayout ends the names of the snapshots that this package takes.
-const timeLayout = "2006-01-02-15_04_05.000_UTC"
-
-func stamped(prefix string) string { return prefix + time.Now().UTC().Format(timeLayout) }

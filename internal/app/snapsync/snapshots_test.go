@@ -37,7 +37,7 @@ func TestOrdinaryDirectoryNamedSnapIsNotTrusted(t *testing.T) {
 	treetest.Must(t, unix.Rename(dir+"/real", dir+"/.snap"))
 	_, err := List(dir, "")
 	errtest.Contains(t, err, "is an ordinary entry")
-	_, err = newCopier(t).Restore(t.Context(), dir+"/.snap/s")
+	_, err = newCopier(t).Restore(t.Context(), dir+"/.snap/s", RestoreOptions{})
 	errtest.Contains(t, err, "is not in a snapshot")
 
 	clustertest.Expect(t, dir, files{"file": "work", ".snap/s/file": "planted"})

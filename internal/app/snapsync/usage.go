@@ -72,9 +72,15 @@ const measureJobs = 16
 // Measure returns one snapshot in detail, or those of a directory and of the directories below it, down to
 // a depth. It goes on after a failure.
 func Measure(ctx context.Context, path string, depth uint64) ([]Snapshot, error) {
-	if dir, name, below, err := Split(path); err == nil && below == "" {
-		list, err := ListInDetail(dir)
-		return slices.DeleteFunc(list, func(s Snapshot) bool { return s.Name != name }), err
+	if at, err := locate(path); err == nil {
+		if at.close(); len(at.below) == 0 {
+			list, err := ListInDetail(at.path)
+			list = slices.DeleteFunc(list, func(s Snapshot) bool { return s.Name != at.name })
+			if err == nil && len(list) == 0 {
+				err = nofollow.Wrap(path, unix.ENOENT)
+			}
+			return list, err
+		}
 	}
 	if _, err := SnapDir(path); err != nil {
 		return nil, err

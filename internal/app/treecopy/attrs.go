@@ -1,6 +1,7 @@
 package treecopy
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -18,11 +19,13 @@ const (
 type attributes struct {
 	*node
 	xattrs map[string]string
+	flags  uint32
 }
 
 func (r *run) wanted(src *node) (attributes, error) {
 	xattrs, err := r.xattrsOf(src)
-	return attributes{src, xattrs}, inSource(err)
+	flags, flagsErr := r.flagsOf(src)
+	return attributes{src, xattrs, flags}, inSource(errors.Join(err, flagsErr))
 }
 
 func (r *run) xattrsOf(n *node) (map[string]string, error) {
@@ -44,8 +47,9 @@ func (r *run) xattrsOf(n *node) (map[string]string, error) {
 	return xattrs, nil
 }
 
-// changedXattrs returns the names to set or remove. ACLs come last, because they can take away the
-// permission to write the others. Labels that only the destination has, such as SELinux's, stay.
+// changedXattrs returns the names to set or remove, beginning with those that free most room. ACLs come
+// last, because they can take away the permission to write the others. Labels that only the destination
+// has, such as SELinux's, stay.
 func changedXattrs(want, have map[string]string) (names []string) {
 	for _, name := range slices.Sorted(maps.Keys(want)) {
 		if value, found := have[name]; !found || value != want[name] {
@@ -59,6 +63,15 @@ func changedXattrs(want, have map[string]string) (names []string) {
 			names = append(names, name)
 		}
 	}
+	size := func(xattrs map[string]string, name string) int {
+		if value, found := xattrs[name]; found {
+			return len(name) + len(value)
+		}
+		return 0
+	}
+	slices.SortStableFunc(names, func(a, b string) int {
+		return cmp.Compare(size(want, a)-size(have, a), size(want, b)-size(have, b))
+	})
 	if i := slices.Index(names, accessACL); i >= 0 {
 		names = append(slices.Delete(names, i, i+1), accessACL)
 	}
@@ -68,7 +81,11 @@ func changedXattrs(want, have map[string]string) (names []string) {
 // apply gives dst the attributes in which it differs, and goes on after an error. The owner comes
 // first, since a chown clears the set-id bits and capabilities. isNew asks for the times in any case,
 // and noXattrs saves the call that lists those of dst.
-func (c *copier) apply(want attributes, dst *node, isNew, noXattrs bool) error {
+func (c *copier) apply(d *dir, want attributes, dst *node, isNew, noXattrs bool) error {
+	return c.despiteQuota(d, "", func() error { return c.applyOnce(want, dst, isNew, noXattrs) })
+}
+
+func (c *copier) applyOnce(want attributes, dst *node, isNew, noXattrs bool) error {
 	chowned := dst.Uid != want.Uid || dst.Gid != want.Gid
 	var ownerErr, modeErr, timesErr error
 	if chowned {

@@ -4,108 +4,164 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path"
 	"sync"
 	"sync/atomic"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
 )
 
 // MaxJobs limits Copy.Jobs. Each job has up to 2 MiB of buffers.
 const MaxJobs = 256
 
-// Copy makes Destination hold what Source holds. It replaces entries that differ, and deletes no others.
+// maxPasses is how often a run that deletes tries an entry.
+const maxPasses = 3
+
+// ErrIncomplete ends a run in which only some entries have failed. The rest is durable.
+var ErrIncomplete = errors.New("the copy is incomplete")
+
+// Copy makes Destination hold what Source holds. It replaces entries that differ.
 type Copy struct {
 	Source, Destination string
-	Jobs                int      // entries that are handled at a time
-	Verify              bool     // read both trees again at the end, and compare them
-	SkipXattrs          []string // patterns of path.Match; they also apply to ACLs, quotas and layouts
-	// Changes, unless nil, lead from what Destination holds to Source. Only they are made, removals included.
-	Changes []snapdiff.Change
+	// SourceDir and DestinationDir, unless nil, are those two already opened.
+	SourceDir, DestinationDir *nofollow.Node
+
+	Jobs       int      // entries that are handled at a time
+	Verify     bool     // read both trees again at the end, and compare them
+	SkipXattrs []string // patterns of path.Match; they also apply to ACLs, quotas, layouts and flags
+	Exclude    []string // patterns of entries that are neither copied nor deleted
+	Delete     bool     // remove the entries, quotas, layouts and flags that the source lacks
+	Update     *Update  // needs Delete
+	// DryRun, unless nil, receives what would change, and nothing does. It is called like OnFailure.
+	DryRun func(snapdiff.Change)
 	// OnFailure receives each entry that could not be copied or verified, one call at a time. The
 	// path is relative to the roots.
 	OnFailure func(path string, err error)
 
-	dirs, files, links, unchanged, bytes, ownersNotKept, verified, failures atomic.Uint64
+	// Failed has those paths after the run.
+	Failed PathSet
 
-	reporting sync.Mutex
+	dirs, files, links, unchanged, removed, bytes   atomic.Uint64
+	ownersNotKept, linksNotKept, verified, failures atomic.Uint64
+
+	settingsHidden atomic.Bool
+	reporting      sync.Mutex
 }
 
 // Totals counts the work of a copy.
 type Totals struct {
 	Dirs          uint64 `json:"directories"`
-	Files         uint64 `json:"files"`           // copied, of any type but directory
-	Links         uint64 `json:"links"`           // further names that were given to them
-	Unchanged     uint64 `json:"unchanged"`       // names whose content was there already
+	Files         uint64 `json:"files"`     // copied, of any type but directory
+	Links         uint64 `json:"links"`     // further names that were given to them
+	Unchanged     uint64 `json:"unchanged"` // names whose content was there already
+	Removed       uint64 `json:"removed"`
 	Bytes         uint64 `json:"bytes"`           // written; holes do not count
 	OwnersNotKept uint64 `json:"owners_not_kept"` // because the caller is not root
+	LinksNotKept  uint64 `json:"-"`               // by an update, because a quota lies between the names
 	Verified      uint64 `json:"verified"`
 	Failures      uint64 `json:"failures"`
+
+	SettingsHidden bool `json:"settings_hidden,omitempty"` // see extras.ErrNotShown
 }
 
 // Totals may be called during Run.
 func (c *Copy) Totals() Totals {
-	return Totals{c.dirs.Load(), c.files.Load(), c.links.Load(), c.unchanged.Load(), c.bytes.Load(),
-		c.ownersNotKept.Load(), c.verified.Load(), c.failures.Load()}
+	return Totals{c.dirs.Load(), c.files.Load(), c.links.Load(), c.unchanged.Load(), c.removed.Load(), c.bytes.Load(),
+		c.ownersNotKept.Load(), c.linksNotKept.Load(), c.verified.Load(), c.failures.Load(), c.settingsHidden.Load()}
 }
 
 // Run returns nil only if everything was copied and is durable.
 func (c *Copy) Run(ctx context.Context) (err error) {
-	if c.Jobs < 1 || c.Jobs > MaxJobs {
-		return fmt.Errorf("the number of jobs is %d, and must be from 1 to %d", c.Jobs, MaxJobs)
-	}
-	for _, pattern := range c.SkipXattrs {
-		if _, err := path.Match(pattern, ""); err != nil {
-			return fmt.Errorf("xattr pattern %q: %w", pattern, err)
-		}
-	}
-	roots, err := openRoots(c.Source, c.Destination)
+	r, err := c.begin(ctx)
 	if err != nil {
 		return err
 	}
-	defer roots.close()
-	r := &run{Copy: c, ctx: ctx, roots: roots, uid: uint32(os.Geteuid())}
-	if r.syncer, err = newSyncer(ctx, roots.dst); err != nil {
-		return err
+	defer r.roots.close()
+	if c.DryRun != nil {
+		err = (&planner{verifier: verifier{run: r}}).planTree()
+	} else {
+		err = r.copyAndVerify()
 	}
-	if err := (&copier{run: r}).copyTree(); err != nil {
-		return err
+	if n := c.failures.Load(); n > 0 && err == nil {
+		return fmt.Errorf("%w, with %d failures", ErrIncomplete, n)
 	}
-	if err := r.syncer.syncAll(ctx); err != nil {
-		return fmt.Errorf("make %s durable: %w", c.Destination, err)
+	return err
+}
+
+func (c *Copy) begin(ctx context.Context) (_ *run, err error) {
+	if c.Jobs < 1 || c.Jobs > MaxJobs {
+		return nil, fmt.Errorf("the number of jobs is %d, and must be from 1 to %d", c.Jobs, MaxJobs)
 	}
-	if c.Verify {
-		if err := (&verifier{run: r}).verifyTree(); err != nil {
-			return err
+	for _, pattern := range c.SkipXattrs {
+		if _, err := path.Match(pattern, ""); err != nil {
+			return nil, fmt.Errorf("xattr pattern %q: %w", pattern, err)
 		}
 	}
-	if n := c.failures.Load(); n > 0 {
-		return fmt.Errorf("the copy is incomplete, with %d failures", n)
+	var files unix.Rlimit
+	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {
+		return nil, err
 	}
-	return nil
+	r := &run{Copy: c, ctx: ctx, uid: uint32(os.Geteuid()), descriptors: int(min(files.Cur, math.MaxInt32))}
+	if r.exclusions, err = parseExclusions(c.Exclude); err != nil {
+		return nil, err
+	}
+	r.roots, err = openRoots(c)
+	return r, err
 }
 
 // run is what the walks of one Run share.
 type run struct {
 	*Copy
-	ctx    context.Context
-	roots  *roots
-	syncer *syncer
-	uid    uint32
+	ctx         context.Context
+	roots       *roots
+	syncer      *syncer
+	uid         uint32
+	descriptors int // that the process may have
+	exclusions  []exclusion
+	flagless    sync.Map // the devices that have no flags
+	retry       *PathSet // takes the failures, unless this pass is the last
 }
 
-// check reports the failure of an entry of d, or of d itself if name is empty.
+func (r *run) copyAndVerify() (err error) {
+	if r.syncer, err = newSyncer(r.ctx, r.roots.dst); err != nil {
+		return err
+	}
+	if err := (&copier{run: r}).copyTree(); err != nil {
+		return err
+	}
+	if err := r.syncer.syncAll(r.ctx); err != nil {
+		return fmt.Errorf("make %s durable: %w", r.Destination, err)
+	}
+	if r.Verify {
+		return (&verifier{run: r}).verifyTree()
+	}
+	return nil
+}
+
+// check reports the failure of an entry of d with all below it, or of d's attributes if name is empty.
 func (r *run) check(d *dir, name string, err error) {
 	if err != nil {
-		r.report(d.path(name), err)
+		d.stays.Store(true)
+		r.report(d.path(name), name != "", err)
 	}
 }
 
-func (r *run) report(path string, err error) {
-	if r.ctx.Err() != nil && errors.Is(err, r.ctx.Err()) {
-		return // Run returns it
+func (r *run) report(path string, below bool, err error) {
+	switch {
+	case r.ctx.Err() != nil && errors.Is(err, r.ctx.Err()): // Run returns it
+		return
+	case r.retry != nil:
+		r.retry.Add(path, below)
+		return
+	case r.roots != nil && r.roots.file != "":
+		path = ""
 	}
+	r.Failed.Add(path, below)
 	r.failures.Add(1)
 	if r.OnFailure != nil {
 		r.reporting.Lock()
@@ -123,25 +179,62 @@ func (r *run) skips(xattr string) bool {
 	return false
 }
 
-// copier is the first walk.
+// copier is the walk that changes the destination.
 type copier struct {
 	*run
 	hardLinks hardLinks
-	quotas    table[pendingQuota]
+	limits    limits
+	pair      snapdiff.Pair // of an update
+	moves     moves
+	pass      int
 }
 
-func (c *copier) copyTree() error {
-	root := &dir{src: c.roots.src, dst: c.roots.dst, fresh: c.roots.created}
-	if err := c.prepare(root); err != nil {
-		return fmt.Errorf("%s: %w", c.Destination, err)
+func (c *copier) copyTree() (err error) {
+	if c.Update != nil {
+		if c.pair, err = snapdiff.NewPair(c.Update.Base, c.roots.src); err != nil {
+			return inSource(err)
+		}
 	}
-	var err error
-	if c.Changes == nil {
-		walk(c.run, c, root)
-	} else {
-		err = c.update(root)
+	c.hardLinks.remember = c.Delete
+	var only *pathNode
+	for c.pass = 1; err == nil && c.ctx.Err() == nil; c.pass++ {
+		failed := &PathSet{}
+		c.retry = nil
+		if c.Delete && c.pass < maxPasses {
+			c.retry = failed
+		}
+		err = c.walkOnce(only)
+		if failed.IsEmpty() {
+			break
+		}
+		only = &failed.root
 	}
+	c.retry = nil
+	c.endMoves(err != nil || c.ctx.Err() != nil)
 	// Also after a cancellation, since the walk may have lifted some.
-	err = errors.Join(err, c.quotas.each(func(q pendingQuota) { c.setQuota(root, q) }))
-	return errors.Join(c.ctx.Err(), err, c.quotas.close(), c.hardLinks.firsts.close())
+	err = errors.Join(err, c.setLimits())
+	return errors.Join(c.ctx.Err(), err, c.hardLinks.firsts.close())
+}
+
+// walkOnce visits everything if only is nil.
+func (c *copier) walkOnce(only *pathNode) error {
+	root, err := c.openTop()
+	if err != nil {
+		return err
+	}
+	defer root.src.Close()
+	root.only, root.fresh = only, c.roots.created && c.pass == 1
+	if c.Update != nil {
+		root.past = past{base: c.Update.Base, doubt: c.Update.Doubtful.top()}
+	}
+	if root.single == "" {
+		if err := c.prepare(root); err != nil {
+			return fmt.Errorf("%s: %w", c.Destination, err)
+		}
+	}
+	if c.Update != nil && c.pass == 1 {
+		c.stage()
+	}
+	walk(c.run, c, root)
+	return nil
 }

@@ -205,7 +205,7 @@ func TestBadRootsAreRefusedAndNothingIsCreated(t *testing.T) {
 		{src, src, "is the source"}, {src, src + "/sub", "inside it"}, {src, src + "/sub/new/", "inside it"},
 		{src, top + "/link/new", "inside it"}, {src + "/sub", src, "inside the destination"},
 		{top + "/link", dst, "symbolic link"}, {src, top + "/link", "symbolic link"},
-		{top + "/file", dst, "not a directory"}, {src, top + "/file", "not a directory"},
+		{top + "/file", dst + "/", "no such file"}, {src, top + "/file", "not a directory"},
 		{top + "/missing", dst, "no such file"}, {src, dst + "/x/y", "the parent of"}, {src, "", "no such file"},
 	} {
 		errtest.Contains(t, (&Copy{Source: c[0], Destination: c[1], Jobs: 1}).Run(t.Context()), c[2])
@@ -261,7 +261,7 @@ func TestVerifyFindsOtherDifferences(t *testing.T) {
 	mustCopy(t, src, dst)
 	must(t, os.Chmod(dst+"/empty", 0o600), unix.Removexattr(dst+"/a", "user.empty"), os.Remove(dst+"/hole"),
 		os.Remove(dst+"/symlink"), os.Symlink("x", dst+"/symlink"), os.Truncate(dst+"/sparse", 1))
-	roots, err := openRoots(src, dst)
+	roots, err := openRoots(&Copy{Source: src, Destination: dst})
 	must(t, err)
 	defer roots.close()
 	got := map[string]string{}

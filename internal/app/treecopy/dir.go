@@ -22,22 +22,30 @@ func mkdir(parent *node, name string) error {
 	return nofollow.Call("mkdir", func() error { return unix.Mkdirat(parent.FD, name, unix.S_IRWXU) })
 }
 
-// enter creates or opens the copy of a directory. The result owns src.
-func (c *copier) enter(parent *dir, name string, src *node) (*dir, error) {
-	d := &dir{parent: parent, name: name, src: src}
-	if c.roots.dstID.is(src) {
-		return nil, errOverlap
+// enter creates or opens the copy of a directory. It closes src and was.base, or its result does.
+func (c *copier) enter(parent *dir, name string, src *node, was past) (_ *dir, err error) {
+	d, err := c.child(parent, name)
+	if err != nil {
+		d = &dir{}
 	}
-	if err := src.MakeReadable(); err != nil {
-		return nil, inSource(err)
+	d.src, d.past = src, was
+	if err == nil && c.roots.dstID.is(src) {
+		err = errOverlap
 	}
-	if err := c.openOrMakeDir(d); err != nil {
-		return nil, inDestination(err)
+	if err == nil {
+		err = inSource(src.MakeReadable())
 	}
-	if err := c.prepare(d); err != nil {
-		d.dst.Close()
+	if err == nil {
+		err = inDestination(c.openOrMakeDir(d))
+	}
+	if err == nil {
+		err = c.prepare(d)
+	}
+	if err != nil {
+		d.close()
 		return nil, err
 	}
+	c.noteStaging(d)
 	return d, nil
 }
 
@@ -46,28 +54,31 @@ func (c *copier) openOrMakeDir(d *dir) error {
 	if err != nil {
 		return err
 	}
+	if d.past.base != nil && (old == nil || old.Kind() != unix.S_IFDIR || d.past.base.Kind() != unix.S_IFDIR) {
+		d.past.base.Close()
+		d.past.base = nil
+	}
 	if old != nil && old.Kind() == unix.S_IFDIR {
 		d.dst = old
 		return nil
 	}
-	d.parent.quota.lift()
 	if old != nil {
-		old.Close()
-		if err := d.parent.dst.Unlink(d.name); err != nil {
+		defer old.Close()
+		if err := c.despiteFlags(old, 0, func() error { return d.parent.dst.Unlink(d.name) }); err != nil {
 			return err
 		}
 	}
-	if err := mkdir(d.parent.dst, d.name); err != nil {
+	if err := c.despiteQuota(d.parent, "", func() error { return mkdir(d.parent.dst, d.name) }); err != nil {
 		return err
 	}
-	d.fresh = true
+	d.fresh, d.only = true, nil
 	d.dst, err = d.parent.dst.Open(d.name, unix.O_PATH|unix.O_DIRECTORY)
 	return err
 }
 
 // existing opens an entry of the destination, and returns nil if there is none.
 func (d *dir) existing(name string) (*node, error) {
-	if d.fresh && !d.staged(name) {
+	if d.dst == nil || d.fresh && !d.arrivals.Load() {
 		return nil, nil
 	}
 	n, err := d.dst.Open(name, unix.O_PATH)
@@ -91,10 +102,9 @@ func (c *copier) prepare(d *dir) (err error) {
 	if c.roots.overlap(d) {
 		return errOverlap
 	}
-	if c.uid != 0 && d.dst.Uid == c.uid && d.dst.Perm()&unix.S_IRWXU != unix.S_IRWXU {
-		if err := d.dst.Chmod(d.dst.Perm() | unix.S_IRWXU); err != nil {
-			return inDestination(err)
-		}
+	c.check(d, "", c.deferDirFlags(d))
+	if err := c.allow(d.dst, unix.S_IRWXU); err != nil {
+		return inDestination(err)
 	}
 	if !d.startedBare() {
 		if _, d.inherits, err = d.dst.GetXattr(defaultACL); err != nil {
@@ -107,18 +117,54 @@ func (c *copier) prepare(d *dir) (err error) {
 		}
 		d.inherits = false
 	}
-	if d.parent != nil {
-		d.quota = d.parent.quota
-	}
 	if c.findVirtualXattrs(d); d.virtual {
-		c.check(d, "", c.copyDirLayout(d))
-		c.check(d, "", c.noteQuota(d))
+		c.check(d, "", c.copySettings(d))
 	}
-	c.dirs.Add(1)
-	return nil
+	if c.pass == 1 || d.fresh {
+		c.dirs.Add(1)
+	}
+	return c.chooseEntries(d)
+}
+
+// allow gives the owner of n rights that it lacks. The mode is set again later.
+func (c *copier) allow(n *node, rights uint32) error {
+	if c.uid == 0 || n.Uid != c.uid || n.Perm()&rights == rights {
+		return nil
+	}
+	return n.Chmod(n.Perm() | rights)
+}
+
+func (c *copier) deferDirFlags(d *dir) error {
+	want, err := c.flagsOf(d.src)
+	if err != nil {
+		return inSource(err)
+	}
+	var have uint32
+	if !d.fresh && (want != 0 || c.Delete) {
+		if have, err = c.flagsOf(d.dst); err != nil {
+			return inDestination(err)
+		}
+	}
+	return c.deferFlags(d, "", d.dst, want, have)
+}
+
+func (c *copier) copySettings(d *dir) error {
+	layout, err := c.findDirLayout(d)
+	if err != nil || c.keepsSettings(d) {
+		return err
+	}
+	return errors.Join(c.copyDirLayout(d, layout), c.noteQuota(d))
 }
 
 func (c *copier) leave(d *dir) error {
+	switch {
+	case d.src == nil:
+		return c.leaveRemoved(d)
+	case d.single != "" && c.syncer.needsFsync(d.dst):
+		return inDestination(d.dst.Fsync())
+	case d.single != "":
+		return nil
+	}
 	want, err := c.wanted(d.src)
 	if err != nil {
 		return err
@@ -130,7 +176,7 @@ func (c *copier) leave(d *dir) error {
 	if err != nil {
 		return inDestination(err)
 	}
-	if err = c.apply(want, d.dst, d.fresh, d.startedBare()); fsync {
+	if err = c.apply(d, want, d.dst, d.fresh, d.startedBare()); fsync {
 		err = errors.Join(err, d.dst.Fsync())
 	}
 	return inDestination(err)

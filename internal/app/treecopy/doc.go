@@ -7,15 +7,19 @@
 //     after that. A file with the source's size and time is therefore complete.
 //   - Everything else about an inode is compared on every run.
 //
-// Every system call names one entry of an open directory, and follows no symbolic link. So the length
-// of a path does not matter, and a user who changes either tree cannot lead the copy out of it.
+// Two more keep it inside the destination:
+//
+//   - Every system call names one entry of an open directory, and follows no symbolic link.
+//   - A file with several names is never changed, but replaced, since one of them may lie outside.
 //
 // A run has these steps:
 //
+//	stage    an update takes renamed entries out of their old places (moves.go)
 //	walk     directories get their layouts on the way down, and other attributes on the way up
-//	quotas   are set last, so that they refuse neither data nor hard links
+//	retry    a run that deletes walks again to what has failed, for which there may be room now
+//	limits   quotas and flags are set last, so that they refuse neither data nor hard links
 //	sync     makes the destination durable
-//	verify   is an optional second walk
+//	verify   is an optional further walk
 //
 // Start at Run in copy.go, then read walk.go and file.go.
 package treecopy

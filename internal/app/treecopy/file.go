@@ -4,10 +4,13 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/app/snapdiff"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // largeBytes is the size from which even a new file is written under a temporary name. The next run
@@ -20,29 +23,55 @@ var (
 )
 
 func (c *copier) visit(j *job, d *dir, e entry) (*dir, error) {
-	src, err := openSource(d, e)
-	if err != nil {
-		return nil, inSource(err)
-	}
-	if src.Kind() == unix.S_IFDIR {
-		sub, err := c.enter(d, e.Name, src)
-		if sub == nil {
-			src.Close()
+	if e.Kind == surplusKind {
+		if lacks, err := d.lacks(e.Name); !lacks {
+			return nil, err
 		}
-		return sub, err
+		return c.remove(d, e.Name)
+	}
+	src, err := openSource(d, e)
+	switch {
+	case errors.Is(err, unix.ENOENT) && c.Delete && d.single == "":
+		return c.remove(d, e.Name)
+	case err != nil:
+		return nil, inSource(err)
+	case c.excludes(d, e.Name, src.Kind() == unix.S_IFDIR):
+		src.Close()
+		return nil, nil
+	}
+	was := c.pastOf(d, e.Name)
+	if src.Kind() == unix.S_IFDIR {
+		return c.enter(d, e.Name, src, was)
 	}
 	defer src.Close()
-	f := file{copier: c, job: j, dir: d, name: e.Name, src: src}
-	if f.old, err = d.existing(e.Name); err != nil {
-		return nil, inDestination(err)
+	defer was.base.Close()
+	return nil, (&file{copier: c, job: j, dir: d, name: d.target(e.Name), src: src, was: was}).handle()
+}
+
+func (f *file) handle() (err error) {
+	switch {
+	case f.untouched(f.dir, f.was, f.src):
+		return nil
+	case f.Update != nil && f.pass == 1 && f.src.Nlink > 1 && !f.follows(f.was, f.src):
+		// A new link changes the file, so this pass meets any name that the destination has for it.
+		f.retry.Add(f.dir.path(f.name), true)
+		return nil
 	}
-	if f.old != nil {
-		defer f.old.Close()
-		if f.old.Kind() == unix.S_IFDIR {
-			return nil, errIsDirectory
+	if f.old, err = f.dir.existing(f.name); err != nil {
+		return inDestination(err)
+	}
+	if f.old != nil && f.old.Kind() == unix.S_IFDIR {
+		f.old.Close()
+		f.old = nil
+		if !f.Delete || f.dir.single != "" {
+			return errIsDirectory
+		}
+		if err := f.removeNow(f.ctx, f.dir, f.name); err != nil {
+			return err
 		}
 	}
-	return nil, c.hardLinks.handle(d, e.Name, src, f.copy, f.link)
+	defer f.old.Close()
+	return f.hardLinks.handle(f.dir, f.name, f.src, f.copy, f.link)
 }
 
 // openSource opens a file for reading at once if it is sure to be copied. If that fails, as under
@@ -64,6 +93,7 @@ type file struct {
 	dir  *dir
 	name string
 	src  *node
+	was  past
 	old  *node // what the destination has under the name, if anything
 }
 
@@ -79,32 +109,28 @@ func (f *file) copy() (*inodeID, error) {
 		return nil, err
 	}
 	if f.old != nil {
-		if differs, err := compareQuickly(f.src, f.old, layout); err != nil {
+		if kept, err := f.keep(want, layout); kept {
+			return new(f.old.ID()), err
+		} else if err != nil {
 			return nil, err
-		} else if differs == "" {
-			f.unchanged.Add(1)
-			if err = f.apply(want, f.old, false, false); f.syncer.needsFsync(f.old) {
-				err = errors.Join(err, f.old.Fsync()) // a run that was killed may have left it
-			}
-			return new(f.old.ID()), inDestination(err)
 		}
 	}
-	var id inodeID
+	var made *node
 	var attrErr error
-	err = f.place(func(name string) error {
+	err = f.place(want.flags, "", func(name string) error {
 		dst, err := f.create(name, want)
 		if err != nil {
 			return err
 		}
-		id = dst.ID()
+		made, attrErr = dst, nil
 		if layout != "" && layout != f.dir.layout.value {
-			attrErr = dst.SetXattr(fileLayoutXattr, layout)
+			attrErr = dst.SetXattr(wire.FileLayoutXattr, layout)
 		}
 		if f.src.Kind() == unix.S_IFREG {
 			err = f.copyData(f.job, f.src, dst)
 		}
 		if err == nil {
-			attrErr = errors.Join(attrErr, f.apply(want, dst, true, !f.dir.inherits))
+			attrErr = errors.Join(attrErr, f.apply(f.dir, want, dst, true, !f.dir.inherits))
 			if f.syncer.needsFsync(dst) {
 				err = inDestination(dst.Fsync())
 			}
@@ -119,7 +145,60 @@ func (f *file) copy() (*inodeID, error) {
 		return nil, err
 	}
 	f.files.Add(1)
-	return &id, inDestination(attrErr)
+	return new(made.ID()), errors.Join(inDestination(attrErr), f.deferFlags(f.dir, f.name, made, want.flags, 0))
+}
+
+// keep brings the old file up to date in place, unless it must be replaced.
+func (f *file) keep(want attributes, layout string) (kept bool, _ error) {
+	ranges, usable, err := f.compareContent(layout)
+	if !usable || err != nil {
+		return false, err
+	}
+	flags, err := f.flagsOf(f.old)
+	if err != nil {
+		return false, inDestination(err)
+	}
+	patches := f.src.Kind() == unix.S_IFREG && (len(ranges) > 0 || f.src.Size != f.old.Size)
+	changes, shared := true, f.old.Nlink > 1
+	if shared || flags != 0 {
+		differs, err := f.compareAttributes(want, f.old)
+		if changes = patches || differs != ""; err != nil || changes && shared {
+			return false, err
+		}
+	}
+	if changes {
+		if err := f.deferFlags(f.dir, f.name, f.old, want.flags, flags); err != nil {
+			return false, err
+		}
+	}
+	if !patches {
+		f.unchanged.Add(1)
+	} else if err := f.patch(ranges); err != nil {
+		return false, err
+	} else {
+		f.files.Add(1)
+	}
+	if changes {
+		err = f.apply(f.dir, want, f.old, patches, false)
+	}
+	if f.syncer.needsFsync(f.old) {
+		err = errors.Join(err, f.old.Fsync()) // a run that was killed may have left it
+	}
+	return true, inDestination(err)
+}
+
+// compareContent reports whether the old file has the source's content, apart from some ranges and its size.
+func (f *file) compareContent(layout string) (_ []snapdiff.Range, usable bool, _ error) {
+	if ranges, known := f.changedRanges(); known {
+		differs, err := compareLayout(f.old, layout)
+		return ranges, differs == "", err
+	}
+	differs, err := compareQuickly(f.src, f.old, layout)
+	if err != nil || differs != "" || f.Update == nil || f.src.Kind() != unix.S_IFREG {
+		return nil, differs == "", err
+	}
+	differs, err = f.compareData(f.job, f.src, f.old)
+	return nil, differs == "" && err == nil, nil // copying tells whether the source is at fault
 }
 
 // create makes an empty inode of the source's type.
@@ -169,32 +248,47 @@ func (f *file) link(first firstName) error {
 		return inDestination(nofollow.Wrap("link to "+string(first.Path), err))
 	}
 	defer from.Close()
-	err = f.place(func(name string) error {
-		parent := f.dir.dst
-		if err := nofollow.Call("link to "+string(first.Path), func() error { return unix.Linkat(from.FD, base, parent.FD, name, 0) }); err != nil {
-			return inDestination(err)
-		}
-		// The first name's directory may belong to its user by now.
-		st, err := parent.StatEntry(name)
-		if err == nil && (inodeID{Dev: st.Dev, Ino: st.Ino}) != first.Copy {
-			err = errors.Join(nofollow.Wrap("link to "+string(first.Path), errReplaced), parent.Unlink(name))
-		}
-		return inDestination(err)
-	})
+	target, err := from.Open(base, unix.O_PATH)
 	if err == nil {
+		defer target.Close()
+		if target.ID() != first.Copy { // the first name's directory may belong to its user by now
+			err = errReplaced
+		}
+	}
+	if err != nil {
+		return inDestination(nofollow.Wrap("link to "+string(first.Path), err))
+	}
+	flags, err := f.flagsOf(f.src)
+	if err != nil {
+		return inSource(err)
+	}
+	err = f.despiteFlags(target, flags, func() error {
+		return f.place(flags, strings.Join(dirs, "/"), func(name string) error {
+			return inDestination(nofollow.Call("link to "+string(first.Path), func() error {
+				return unix.Linkat(unix.AT_FDCWD, target.ProcPath(), f.dir.dst.FD, name, unix.AT_SYMLINK_FOLLOW)
+			}))
+		})
+	})
+	switch {
+	case err == nil:
 		f.links.Add(1)
+	case f.Update != nil && errors.Is(err, unix.EXDEV):
+		f.linksNotKept.Add(1)
+		_, err = f.copy()
+	case f.retry == nil:
+		f.Failed.Add(string(first.Path), false) // a later update must meet both names
 	}
 	return err
 }
 
-// place has create make the entry. An old entry stays until the new one is complete, and is never
-// written to, since it may have other names.
-func (f *file) place(create func(name string) error) error {
-	f.dir.quota.lift()
-	if f.old == nil && f.src.Size < largeBytes {
-		return create(f.name)
-	}
+// place has create make the entry, for a source with these flags. An old entry stays until the new one is
+// complete, and is never written to. other is for despiteQuota.
+func (f *file) place(flags uint32, other string, create func(name string) error) error {
 	parent := f.dir.dst
+	attempt := func(name string) error { return f.despiteQuota(f.dir, other, func() error { return create(name) }) }
+	if f.old == nil && f.src.Size < largeBytes {
+		return attempt(f.name)
+	}
 	temporary, err := f.temporaryName()
 	if err != nil {
 		return err
@@ -202,10 +296,19 @@ func (f *file) place(create func(name string) error) error {
 	if err := parent.Unlink(temporary); err != nil && !errors.Is(err, unix.ENOENT) {
 		return inDestination(err)
 	}
-	if err := create(temporary); err != nil {
+	err = attempt(temporary)
+	if errors.Is(err, unix.EDQUOT) && f.old != nil && f.Update != nil && f.pass > 1 { // the base has the old one
+		if err = inDestination(parent.Unlink(f.name)); err == nil {
+			err = attempt(temporary)
+		}
+	}
+	if err != nil {
 		return err
 	}
-	if err := nofollow.Call("rename", func() error { return unix.Renameat(parent.FD, temporary, parent.FD, f.name) }); err != nil {
+	err = f.despiteFlags(f.old, flags, func() error {
+		return nofollow.Call("rename", func() error { return unix.Renameat(parent.FD, temporary, parent.FD, f.name) })
+	})
+	if err != nil {
 		return inDestination(errors.Join(err, parent.Unlink(temporary)))
 	}
 	return nil

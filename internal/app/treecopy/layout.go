@@ -1,17 +1,13 @@
 package treecopy
 
 import (
-	"encoding/json"
-	"fmt"
+	"errors"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/capstan-fs/capstan/internal/base/nofollow"
-)
-
-const (
-	dirLayoutXattr  = "ceph.dir.layout"
-	fileLayoutXattr = "ceph.file.layout"
+	"github.com/capstan-fs/capstan/internal/app/extras"
+	"github.com/capstan-fs/capstan/internal/base/layoutxattr"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // hasVirtualXattrs reports whether a directory is on Capstan or CephFS, which have quotas and layouts.
@@ -27,6 +23,19 @@ func (r *run) findVirtualXattrs(d *dir) {
 	} else {
 		d.virtual = hasVirtualXattrs(d.src) && hasVirtualXattrs(d.dst)
 	}
+	if d.virtual && r.hidesSettings(d.src) {
+		d.virtual = false
+		r.settingsHidden.Store(true)
+	}
+}
+
+// hidesSettings reports whether a directory is in a snapshot that an older mount or rank serves.
+func (r *run) hidesSettings(src *node) bool {
+	if !r.roots.inSnapshot {
+		return false
+	}
+	_, origin, err := extras.EffectiveLayout(src)
+	return err == nil && origin == ""
 }
 
 // dirLayout is the layout that new files get in a directory of the source. Only layouts that someone
@@ -37,86 +46,84 @@ type dirLayout struct {
 	copied bool // the destination's directory passes on the same
 }
 
-// findDirLayout sets d.layout, and returns the layout that d.dst must have itself, if any. The root of
-// the destination keeps one that it has.
-func (r *run) findDirLayout(d *dir) (string, error) {
-	if d.parent != nil && d.parent.virtual {
-		d.layout = d.parent.layout
-		if r.skips(dirLayoutXattr) && r.skips(fileLayoutXattr) {
-			return "", nil
-		}
-		own, found, err := d.src.GetXattr(dirLayoutXattr)
-		if !found {
-			return "", inSource(err)
-		}
-		d.layout = dirLayout{own, !r.skips(dirLayoutXattr)}
-	} else {
-		value, origin, err := effectiveLayout(d.src)
-		if err != nil {
-			return "", inSource(err)
-		}
-		theirs, theirOrigin, err := effectiveLayout(d.dst)
-		if err != nil {
-			return "", inDestination(err)
-		}
-		chosen := origin != "@default" && !r.skips(dirLayoutXattr)
-		d.layout = dirLayout{value, chosen && (theirOrigin != "@set" || theirs == value)}
-	}
-	if !d.layout.copied {
-		return "", nil
-	}
-	return d.layout.value, nil
+// ownLayout is what a directory of the destination must have itself.
+type ownLayout struct {
+	value string
+	none  bool // without a value: it must have none, and not just any
 }
 
-// effectiveLayout also returns where the layout comes from: @default, @inherited or @set.
-func effectiveLayout(n *node) (value, origin string, err error) {
-	text, found, err := n.GetXattr(dirLayoutXattr + ".json")
-	if err != nil {
-		return "", "", err
+// findDirLayout sets d.layout.
+func (r *run) findDirLayout(d *dir) (ownLayout, error) {
+	if d.parent == nil || !d.parent.virtual {
+		return r.findTopLayout(d)
 	}
-	if !found { // older versions of CephFS
-		if value, found, err = n.GetXattr(dirLayoutXattr); found {
-			return value, "@set", nil
-		}
-		return "", "@default", err
+	d.layout = d.parent.layout
+	skipped := r.skips(wire.DirLayoutXattr)
+	if skipped && r.skips(wire.FileLayoutXattr) {
+		return ownLayout{}, nil
 	}
-	var l struct {
-		StripeUnit  uint64 `json:"stripe_unit"`
-		StripeCount uint64 `json:"stripe_count"`
-		ObjectSize  uint64 `json:"object_size"`
-		Pool        string `json:"pool_name"`
-		Namespace   string `json:"pool_namespace"`
-		Inheritance string `json:"inheritance"`
+	own, found, err := d.src.GetXattr(wire.DirLayoutXattr)
+	if found {
+		d.layout = dirLayout{own, !skipped}
 	}
-	if err := json.Unmarshal([]byte(text), &l); err != nil {
-		return "", "", nofollow.Wrap(dirLayoutXattr+".json", err)
+	if skipped || err != nil {
+		return ownLayout{}, inSource(err)
 	}
-	value = fmt.Sprintf("stripe_unit=%d stripe_count=%d object_size=%d pool=%s", l.StripeUnit, l.StripeCount, l.ObjectSize, l.Pool)
-	if l.Namespace != "" {
-		value += " pool_namespace=" + l.Namespace
-	}
-	return value, l.Inheritance, nil
+	return ownLayout{own, r.Delete}, nil
 }
 
-func (c *copier) copyDirLayout(d *dir) error {
-	want, err := c.findDirLayout(d)
-	if want == "" {
+// findTopLayout lets the root of the destination keep a layout of its own, unless that came from the base.
+func (r *run) findTopLayout(d *dir) (ownLayout, error) {
+	value, origin, srcErr := extras.EffectiveLayout(d.src)
+	theirs, theirOrigin, dstErr := extras.EffectiveLayout(d.dst)
+	if err := errors.Join(inSource(srcErr), inDestination(dstErr)); err != nil {
+		return ownLayout{}, err
+	}
+	free := theirOrigin != layoutxattr.Set || theirs == value
+	if r.Update != nil && d.parent == nil && !free {
+		base, baseOrigin, err := extras.EffectiveLayout(r.Update.Base)
+		if err != nil {
+			return ownLayout{}, inSource(err)
+		}
+		free = baseOrigin == layoutxattr.Set && base == theirs
+	}
+	chosen := origin == layoutxattr.Set || origin == layoutxattr.Inherited
+	free = free && !r.skips(wire.DirLayoutXattr) && d.single == ""
+	d.layout = dirLayout{value, chosen && free}
+	switch {
+	case !free, r.Update != nil && origin == layoutxattr.Inherited && theirs == value:
+		return ownLayout{}, nil
+	case chosen:
+		return ownLayout{value: value}, nil
+	}
+	return ownLayout{none: r.Update != nil && theirOrigin == layoutxattr.Set}, nil
+}
+
+// differs compares the layout of d.dst.
+func (want ownLayout) differs(d *dir) (bool, error) {
+	if d.fresh || want == (ownLayout{}) {
+		return want.value != "", nil
+	}
+	have, _, err := d.dst.GetXattr(wire.DirLayoutXattr)
+	return err == nil && have != want.value, inDestination(err)
+}
+
+func (c *copier) copyDirLayout(d *dir, want ownLayout) error {
+	switch differs, err := want.differs(d); {
+	case !differs:
 		return err
+	case want.value == "":
+		return inDestination(d.dst.RemoveXattr(wire.DirLayoutXattr))
 	}
-	if !d.fresh {
-		if have, _, err := d.dst.GetXattr(dirLayoutXattr); err != nil || have == want {
-			return inDestination(err)
-		}
-	}
-	return inDestination(d.dst.SetXattr(dirLayoutXattr, want))
+	return inDestination(d.dst.SetXattr(wire.DirLayoutXattr, want.value))
 }
 
 // fileLayout returns the layout that the copy of src must have, or "" if any will do.
 func (r *run) fileLayout(d *dir, src *node) (string, error) {
-	if !d.virtual || src.Kind() != unix.S_IFREG || r.skips(fileLayoutXattr) {
+	if !d.virtual || src.Kind() != unix.S_IFREG || r.skips(wire.FileLayoutXattr) {
 		return "", nil
 	}
-	value, _, err := src.GetXattr(fileLayoutXattr)
+	value, _, err := src.GetXattr(wire.FileLayoutXattr)
 	if value == d.layout.value && !d.layout.copied {
 		return "", inSource(err)
 	}

@@ -9,7 +9,8 @@ import (
 
 // hardLinks remembers where the files with several names were first met, until all their names have been.
 type hardLinks struct {
-	firsts table[firstName]
+	firsts   table[firstName]
+	remember bool // also beyond that, because a name may be met twice
 
 	mu   sync.Mutex
 	busy map[string]chan struct{} // the files that a job is handling
@@ -37,8 +38,8 @@ func (h *hardLinks) handle(d *dir, name string, src *node, first func() (*inodeI
 	key := linkKey(src)
 	unlock := h.lock(key)
 	known, found, err := h.firsts.get(key)
-	if err == nil && found {
-		if known.Left--; known.Left == 0 {
+	if err == nil && found && string(known.Path) != d.path(name) {
+		if known.Left--; known.Left == 0 && !h.remember {
 			h.firsts.forget(key)
 		} else {
 			err = h.firsts.put(key, known)

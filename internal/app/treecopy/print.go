@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
+	"github.com/capstan-fs/capstan/internal/app/extras"
+	"github.com/capstan-fs/capstan/internal/app/snapdiff"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 )
 
@@ -20,16 +22,21 @@ const progressInterval = 2 * time.Second
 type Summary struct {
 	Totals
 	Complete bool    `json:"complete"`
+	DryRun   bool    `json:"dry_run,omitempty"`
 	Seconds  float64 `json:"seconds"`
 }
 
 func (s Summary) String() string {
-	text := fmt.Sprintf("copied %d files (%s) in %d directories", s.Files, report.Size(s.Bytes), s.Dirs)
+	verb := "copied"
+	if s.DryRun {
+		verb = "would copy"
+	}
+	text := fmt.Sprintf("%s %d files (%s) in %d directories", verb, s.Files, report.Size(s.Bytes), s.Dirs)
 	for _, part := range []struct {
 		count uint64
 		what  string
 	}{
-		{s.Links, "hard links"}, {s.Unchanged, "unchanged"}, {s.OwnersNotKept, "owners not kept"},
+		{s.Links, "hard links"}, {s.Unchanged, "unchanged"}, {s.Removed, "removed"}, {s.OwnersNotKept, "owners not kept"},
 		{s.Verified, "verified"}, {s.Failures, "failed"},
 	} {
 		if part.count > 0 {
@@ -50,6 +57,7 @@ type Printer struct {
 	Progress func(...any) // progress, and otherwise the failures
 	JSON     bool
 	Quiet    bool // no progress
+	DryRun   bool // it prints the changes instead of making them
 }
 
 // Run prints the summary even if the copy is stopped.
@@ -58,13 +66,21 @@ func (p Printer) Run(ctx context.Context, c *Copy) error {
 	c.OnFailure = func(path string, err error) {
 		failed <- failure{printable.Escape(filepath.Join(c.Source, path)), printable.Escape(oneLine(err))}
 	}
+	changes := make(chan snapdiff.Change)
+	if p.DryRun {
+		c.DryRun = func(change snapdiff.Change) { changes <- change }
+	}
 	go func() { done <- c.Run(ctx) }()
 	var outErr error
 	for {
 		select {
 		case <-tick:
 			if !p.Quiet {
-				p.Progress("so far:", Summary{Totals: c.Totals(), Seconds: time.Since(start).Seconds()})
+				p.Progress("so far:", Summary{Totals: c.Totals(), DryRun: p.DryRun, Seconds: time.Since(start).Seconds()})
+			}
+		case change := <-changes:
+			if outErr == nil {
+				outErr = p.printChange(change)
 			}
 		case f := <-failed:
 			if !p.JSON {
@@ -73,14 +89,26 @@ func (p Printer) Run(ctx context.Context, c *Copy) error {
 				outErr = json.NewEncoder(p.Out).Encode(f)
 			}
 		case err := <-done:
-			return errors.Join(err, outErr, p.summarize(Summary{c.Totals(), err == nil, time.Since(start).Seconds()}))
+			if c.Totals().SettingsHidden {
+				p.Progress(extras.ErrNotShown)
+			}
+			return errors.Join(err, outErr, p.summarize(Summary{c.Totals(), err == nil, p.DryRun, time.Since(start).Seconds()}))
 		}
 	}
 }
 
+func (p Printer) printChange(c snapdiff.Change) error {
+	if p.JSON {
+		c.Path = printable.Escape(c.Path)
+		return json.NewEncoder(p.Out).Encode(c)
+	}
+	_, err := fmt.Fprintln(p.Out, c)
+	return err
+}
+
 func (p Printer) summarize(s Summary) (err error) {
 	switch {
-	case s.Dirs == 0: // it has not begun
+	case s.Totals == Totals{} && !s.Complete: // it has not begun
 	case p.JSON:
 		err = json.NewEncoder(p.Out).Encode(s)
 	case s.Complete:

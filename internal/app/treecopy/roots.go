@@ -1,6 +1,7 @@
 package treecopy
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -13,32 +14,37 @@ import (
 
 // roots are the top directories of the two trees.
 type roots struct {
-	src, dst *node
-	srcID    dirID
-	dstID    dirID
-	created  bool // dst did not exist
+	src, dst   *node // dst is nil in a dry run if it does not exist
+	srcID      dirID
+	dstID      dirID
+	created    bool // dst did not exist
+	inSnapshot bool // src is
+	// file is the only entry of src to copy, if any, and copy its name in dst.
+	file, copy string
 }
 
 // openRoots creates the destination if it is missing, unless one tree would contain the other.
-func openRoots(source, destination string) (_ *roots, err error) {
+func openRoots(c *Copy) (_ *roots, err error) {
 	r := &roots{}
 	defer func() {
 		if err != nil {
 			r.close()
 		}
 	}()
-	if r.src, err = openRoot(source); err != nil {
+	if r.src, err = openRoot(c.Source, c.SourceDir); err != nil {
 		return nil, err
 	}
-	if err := r.src.MakeReadable(); err != nil {
-		return nil, nofollow.Wrap(source, err)
+	if r.src.Kind() != unix.S_IFDIR {
+		return r, r.openForFile(c.Source, c.Destination)
 	}
-	r.srcID = identify(r.src)
-	inside := fmt.Errorf("the destination %s is the source %s, or lies inside it", destination, source)
-	if r.dst, err = openRoot(destination); errors.Is(err, unix.ENOENT) {
-		if err = r.createDestination(destination, inside); err == nil {
-			r.created = true
-			r.dst, err = openRoot(destination)
+	if err := r.src.MakeReadable(); err != nil {
+		return nil, nofollow.Wrap(c.Source, err)
+	}
+	r.srcID, r.inSnapshot = identify(r.src), inSnapshot(r.src)
+	inside := fmt.Errorf("the destination %s is the source %s, or lies inside it", c.Destination, c.Source)
+	if r.dst, err = openRoot(c.Destination, c.DestinationDir); errors.Is(err, unix.ENOENT) && c.Destination != "" {
+		if err = r.createDestination(c, inside); c.DryRun != nil {
+			return r, err
 		}
 	}
 	if err != nil {
@@ -46,48 +52,111 @@ func openRoots(source, destination string) (_ *roots, err error) {
 	}
 	r.dstID = identify(r.dst)
 	switch {
+	case r.dst.Kind() != unix.S_IFDIR:
+		return nil, fmt.Errorf("%s is not a directory", c.Destination)
 	case r.srcID.contains(r.dst):
 		return nil, inside
-	case r.dstID.contains(r.src) && !inSnapshot(r.src):
-		return nil, fmt.Errorf("the source %s lies inside the destination %s", source, destination)
+	case r.dstID.contains(r.src) && !r.inSnapshot:
+		return nil, fmt.Errorf("the source %s lies inside the destination %s", c.Source, c.Destination)
 	}
 	return r, nil
 }
 
-func openRoot(path string) (*node, error) {
-	n, err := nofollow.OpenAt(unix.AT_FDCWD, path, unix.O_PATH|unix.O_NOFOLLOW, 0)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+// openParent returns the directory of the last name in a path, which is empty if the path ends in a slash.
+func openParent(path string) (parent *node, name string, err error) {
+	above, name := filepath.Split(path)
+	if path == "" {
+		return nil, "", unix.ENOENT
 	}
-	if n.Kind() == unix.S_IFDIR {
-		return n, nil
-	}
-	n.Close()
-	if n.Kind() == unix.S_IFLNK {
-		return nil, fmt.Errorf("%s is a symbolic link: end it with a slash to use its target", path)
-	}
-	return nil, fmt.Errorf("%s is not a directory", path)
+	parent, err = nofollow.OpenTyped(above + ".")
+	return parent, name, err
 }
 
-func (r *roots) createDestination(path string, inside error) error {
-	above, name := filepath.Split(strings.TrimRight(path, "/"))
-	parent, err := nofollow.OpenAt(unix.AT_FDCWD, above+".", unix.O_PATH|unix.O_DIRECTORY, 0)
+// openRoot opens anything but a symbolic link.
+func openRoot(path string, opened *node) (*node, error) {
+	if opened != nil {
+		return opened.Descend(nil)
+	}
+	parent, name, err := openParent(path)
 	if err != nil {
-		return fmt.Errorf("the parent of %s: %w", path, err)
+		return nil, nofollow.Wrap(path, err)
 	}
 	defer parent.Close()
-	if r.srcID.contains(parent) {
-		return inside
+	n, err := parent.Open(cmp.Or(name, "."), unix.O_PATH)
+	if err == nil && n.Kind() == unix.S_IFLNK {
+		n.Close()
+		return nil, fmt.Errorf("%s is a symbolic link: end it with a slash to use its target", path)
 	}
-	return nofollow.Wrap(path, mkdir(parent, name))
+	return n, nofollow.Wrap(path, err)
+}
+
+func (r *roots) createDestination(c *Copy, inside error) error {
+	parent, name, err := openParent(strings.TrimRight(c.Destination, "/"))
+	if err != nil {
+		return fmt.Errorf("the parent of %s: %w", c.Destination, err)
+	}
+	defer parent.Close()
+	switch {
+	case r.srcID.contains(parent):
+		return inside
+	case c.DryRun != nil:
+		return nil
+	}
+	if err = mkdir(parent, name); err == nil {
+		r.created = true
+		r.dst, err = parent.Open(name, unix.O_PATH|unix.O_DIRECTORY)
+	}
+	return nofollow.Wrap(c.Destination, err)
+}
+
+// openForFile takes a destination that is a directory for the place of the copy, as cp does.
+func (r *roots) openForFile(source, destination string) (err error) {
+	r.src.Close()
+	if r.src, r.file, err = openParent(source); err != nil {
+		return nofollow.Wrap(source, err)
+	}
+	r.inSnapshot = inSnapshot(r.src)
+	switch r.dst, err = openRoot(destination, nil); {
+	case err == nil && r.dst.Kind() == unix.S_IFDIR:
+		r.copy = r.file
+		return nil
+	case err != nil && !errors.Is(err, unix.ENOENT):
+		return err
+	}
+	r.dst.Close()
+	r.dst, r.copy, err = openParent(destination)
+	return nofollow.Wrap(destination, err)
+}
+
+// openTop returns the roots for a walk, after which the caller closes src.
+func (r *run) openTop() (*dir, error) {
+	src, err := r.roots.src.Descend(nil)
+	if err != nil {
+		return nil, inSource(err)
+	}
+	d := &dir{src: src, dst: r.roots.dst, single: r.roots.copy}
+	if d.dst != nil {
+		err = inDestination(d.dst.Stat())
+	}
+	if d.single == "" {
+		err = errors.Join(err, inSource(src.MakeReadable()))
+	} else {
+		d.inherits = true
+		d.choose([]string{r.roots.file})
+		if r.findVirtualXattrs(d); d.virtual && err == nil {
+			_, err = r.findDirLayout(d)
+		}
+	}
+	if err != nil {
+		src.Close()
+		return nil, err
+	}
+	return d, nil
 }
 
 func (r *roots) close() {
-	for _, n := range []*node{r.src, r.dst} {
-		if n != nil {
-			n.Close()
-		}
-	}
+	r.src.Close()
+	r.dst.Close()
 }
 
 // errOverlap is for the overlaps that openRoots cannot see, because a mount hides the directories above it.

@@ -81,7 +81,7 @@ func (t *table[V]) drop(key string) {
 	}
 }
 
-// each visits the records of a table in which no key was put twice.
+// each visits all records. For a key that was put twice, it may also visit the earlier value.
 func (t *table[V]) each(visit func(V)) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()

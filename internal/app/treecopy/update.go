@@ -3,202 +3,112 @@ package treecopy
 import (
 	"cmp"
 	"errors"
-	"fmt"
-	"maps"
-	"math/rand/v2"
-	"slices"
-	"strconv"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
-	"github.com/capstan-fs/capstan/wire"
 )
 
-// An update first takes away what is removed, and moves what is renamed into a staging directory. So no
-// rename finds its new name taken. A walk over the changed paths then puts everything in its place.
-// Unlike a copy, an interrupted update cannot be repeated with the same changes.
+// Update lets a copy from a snapshot visit only what has changed. Its result does not depend on sizes and
+// times: where it knows nothing, it compares data.
+type Update struct {
+	// Base is the source in another snapshot. The destination equals it, except at Doubtful, which may be nil.
+	Base     *nofollow.Node
+	Doubtful *PathSet
+	// Renames since Base save copying. Any of them may be missing.
+	Renames []Rename
 
-// plan is the changes at and below one path of the source.
-type plan struct {
-	change   *snapdiff.Change // nil if only something below has changed
-	staged   string           // its name in the staging directory
-	children map[string]*plan
+	Thorough        bool // visit all entries, because the destination may lack their quotas, layouts and flags
+	KeepFlags       bool // change nothing that is immutable or append-only
+	FollowRootQuota bool // replace the root's quota too, if that is still the one of Base
 }
 
-func (p *plan) at(name string) *plan {
-	for part := range strings.SplitSeq(name, "/") {
-		if part == "." {
-			break
-		} else if p.children == nil {
-			p.children = map[string]*plan{}
-		}
-		p.children[part] = cmp.Or(p.children[part], &plan{})
-		p = p.children[part]
-	}
-	return p
+// past is what an update knows of an entry of the destination.
+type past struct {
+	base  *node // what it was copied from; nil if that is unknown
+	doubt *pathNode
 }
 
-func (d *dir) follow(p *plan) {
-	d.plan = p
-	for _, name := range slices.Sorted(maps.Keys(p.children)) {
-		d.entries = append(d.entries, entry{Name: name})
+// pastOf first puts a renamed entry in its place.
+func (c *copier) pastOf(d *dir, name string) past {
+	if m := c.moves.to(d, name); m != nil {
+		return c.land(d, name, m)
 	}
+	was := past{doubt: d.past.doubt.child(name)}
+	if d.past.base != nil {
+		was.base, _ = d.past.base.Open(name, unix.O_PATH) // without it, everything is compared
+	}
+	return was
 }
 
-type updater struct {
-	*copier
-	root        *dir
-	staging     *node
-	stagingName string
+// follows reports whether the destination holds an earlier state of the source's inode.
+func (c *copier) follows(was past, src *node) bool {
+	return was.base != nil && !was.doubt.isMember() && c.pair.SameInode(was.base, src)
 }
 
-func (c *copier) update(root *dir) (err error) {
-	u := &updater{copier: c, root: root, stagingName: fmt.Sprintf(".capstan-update.%x", rand.Uint64())}
-	if err = mkdir(root.dst, u.stagingName); err == nil {
-		u.staging, err = root.dst.Open(u.stagingName, unix.O_PATH|unix.O_DIRECTORY)
+// untouched finds the files that a complete listing has brought up in vain.
+func (c *copier) untouched(d *dir, was past, src *node) bool {
+	return !d.narrow && c.follows(was, src) && !c.Update.Thorough &&
+		was.base.Ctim == src.Ctim && was.base.Mtim == src.Mtim && was.base.Size == src.Size
+}
+
+// keepsSettings reports whether the quota and layout of a directory need no look.
+func (c *copier) keepsSettings(d *dir) bool {
+	if !c.follows(d.past, d.src) || c.Update.Thorough {
+		return false
 	}
-	if err != nil {
-		return inDestination(err)
+	differ, err := snapdiff.SettingsDiffer(d.past.base, d.src)
+	return err == nil && !differ
+}
+
+// chooseEntries decides what the walk visits in a directory.
+func (c *copier) chooseEntries(d *dir) error {
+	if d.fresh {
+		return nil
 	}
-	defer u.staging.Close()
-	all := &plan{}
-	var leaving []*plan
-	for i := range c.Changes {
-		change, p := &c.Changes[i], &plan{}
-		if change.Kind != snapdiff.Removed {
-			p = all.at(change.Path)
+	if d.only != nil && !d.only.isAll() {
+		d.choose(d.only.names())
+		return nil
+	}
+	if base := d.past.base; base != nil && c.pair.SameInode(base, d.src) && !d.past.doubt.isAll() && !c.Update.Thorough {
+		// After an error, the listing will tell what is wrong.
+		if names, fits, err := c.pair.Names(base, d.src); err == nil && fits {
+			d.choose(append(names, d.past.doubt.names()...))
+			return nil
 		}
-		if p.change = change; change.From != "" || change.Kind == snapdiff.Removed {
-			p.staged, leaving = strconv.Itoa(i), append(leaving, p)
-		}
 	}
-	// Entries leave before their directories, and a name is linked before it leaves.
-	slices.SortFunc(leaving, func(a, b *plan) int {
-		return cmp.Or(strings.Compare(oldPath(b.change), oldPath(a.change)), cmp.Compare(a.change.Kind, b.change.Kind))
-	})
-	for _, p := range leaving {
-		if err := cmp.Or(c.ctx.Err(), u.detach(p)); err != nil {
-			return inDestination(nofollow.Wrap(oldPath(p.change), err))
-		}
+	if c.Delete {
+		return d.listSurplus()
 	}
-	root.follow(all)
-	walk(c.run, u, root)
 	return nil
 }
 
-func oldPath(c *snapdiff.Change) string { return cmp.Or(c.From, c.Path) }
-
-// allow gives the owner of n rights that it lacks. The walk sets the mode again.
-func (u *updater) allow(n *node, rights uint32) error {
-	if u.uid == 0 || n.Uid != u.uid || n.Perm()&rights == rights {
-		return nil
+// changedRanges returns false unless writing the ranges gives the old file the source's content.
+func (f *file) changedRanges() (_ []snapdiff.Range, known bool) {
+	if !f.follows(f.was, f.src) || f.old.Kind() != f.src.Kind() || f.old.Size < min(f.was.base.Size, f.src.Size) {
+		return nil, false
 	}
-	return n.Chmod(n.Perm() | rights)
+	if f.src.Kind() != unix.S_IFREG {
+		return nil, true
+	}
+	ranges, err := f.pair.Ranges(f.was.base, f.src)
+	return ranges, err == nil
 }
 
-func (u *updater) openWritable(names []string) (*node, error) {
-	n, err := u.root.openDestination(names)
-	if err == nil {
-		if err = u.allow(n, unix.S_IRWXU); err != nil {
-			n.Close()
-		}
+// patch changes the old file in place. It removes one that is left as a mix of two versions.
+func (f *file) patch(ranges []snapdiff.Range) error {
+	before := f.old.Stat_t
+	err := f.despiteQuota(f.dir, "", func() error { return f.patchData(ranges) })
+	if err != nil && f.ctx.Err() == nil && (f.old.Ctim != before.Ctim || f.old.Mtim != before.Mtim) {
+		return errors.Join(err, inDestination(f.dir.dst.Unlink(f.name)))
 	}
-	return n, err
+	return err
 }
 
-func (u *updater) detach(p *plan) error {
-	names, open := strings.Split(oldPath(p.change), "/"), u.openWritable
-	if p.change.Kind == snapdiff.Linked {
-		open = u.root.openDestination
-	}
-	name := names[len(names)-1]
-	parent, err := open(names[:len(names)-1])
-	if err != nil {
-		return err
-	}
-	defer parent.Close()
-	switch {
-	case p.change.Kind == snapdiff.Linked:
-		return nofollow.Call("link", func() error { return unix.Linkat(parent.FD, name, u.staging.FD, p.staged, 0) })
-	case p.change.Kind == snapdiff.Removed && p.change.Dir:
-		return parent.Rmdir(name)
-	case p.change.Kind == snapdiff.Removed:
-		return parent.Unlink(name)
-	case p.change.Dir: // its ".." changes
-		moved, err := u.openWritable(names)
-		if err != nil {
-			return err
-		}
-		moved.Close()
-	}
-	return nofollow.Call("rename", func() error { return unix.Renameat(parent.FD, name, u.staging.FD, p.staged) })
-}
-
-func (u *updater) visit(j *job, d *dir, e entry) (*dir, error) {
-	p := d.plan.children[e.Name]
-	if p.staged != "" {
-		flags := uint(unix.RENAME_NOREPLACE)
-		if e.Name == wire.SnapDirName {
-			flags = 0
-		} // which always seems to exist
-		err := nofollow.Call("rename", func() error { return unix.Renameat2(u.staging.FD, p.staged, d.dst.FD, e.Name, flags) })
-		if err != nil || p.change.Kind == snapdiff.Linked {
-			return nil, inDestination(err)
-		}
-	}
-	if c := p.change; c != nil && !c.Dir && c.Kind != snapdiff.Added {
-		return nil, u.patch(j, d, e.Name, c.Ranges)
-	}
-	sub, err := u.copier.visit(j, d, e)
-	if sub != nil {
-		sub.follow(p)
-	}
-	return sub, err
-}
-
-// staged reports whether an update has moved an entry into the directory.
-func (d *dir) staged(name string) bool { return d.plan != nil && d.plan.children[name].staged != "" }
-
-func (u *updater) leave(d *dir) (err error) {
-	if d == u.root {
-		err = inDestination(d.dst.Rmdir(u.stagingName))
-	}
-	return errors.Join(err, u.copier.leave(d))
-}
-
-// patch changes a file in place, so that all its names follow.
-func (u *updater) patch(j *job, d *dir, name string, ranges []snapdiff.Range) error {
-	src, err := d.src.Open(name, unix.O_PATH)
-	if err != nil {
-		return inSource(err)
-	}
-	defer src.Close()
-	defer u.hardLinks.lock(linkKey(src))()
-	want, err := u.wanted(src)
-	if err != nil {
-		return err
-	}
-	dst, err := d.dst.Open(name, unix.O_PATH)
-	if err != nil {
-		return inDestination(err)
-	}
-	defer dst.Close()
-	if dst.Kind() != src.Kind() {
-		return inDestination(errReplaced)
-	} else if src.Kind() == unix.S_IFREG && (len(ranges) > 0 || src.Size != dst.Size) {
-		if err := u.patchData(j, src, dst, ranges); err != nil {
-			return err
-		}
-	}
-	u.files.Add(1)
-	return inDestination(u.apply(want, dst, true, false))
-}
-
-func (u *updater) patchData(j *job, src, dst *node, ranges []snapdiff.Range) error {
-	if err := cmp.Or(inSource(src.MakeReadable()), inDestination(u.allow(dst, unix.S_IWUSR))); err != nil {
+func (f *file) patchData(ranges []snapdiff.Range) error {
+	src, dst := f.src, f.old
+	if err := cmp.Or(inSource(src.MakeReadable()), inDestination(f.allow(dst, unix.S_IWUSR))); err != nil {
 		return err
 	}
 	out, err := nofollow.OpenAt(unix.AT_FDCWD, dst.ProcPath(), unix.O_WRONLY, 0)
@@ -213,7 +123,7 @@ func (u *updater) patchData(j *job, src, dst *node, ranges []snapdiff.Range) err
 			}))
 		}
 		if err == nil {
-			_, _, err = u.copyRange(j, src, out, r.Offset, r.End)
+			_, _, err = f.copyRange(f.job, src, out, r.Offset, r.End)
 		}
 	}
 	if err = cmp.Or(err, out.Stat()); err == nil && out.Size != src.Size {

@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // compareQuickly names what shows, without reading data, that dst does not have the content of src.
@@ -33,31 +33,36 @@ func compareQuickly(src, dst *node, layout string) (differs string, err error) {
 		return "size", nil
 	case !sameTime(src.Mtim, dst.Mtim):
 		return "modification time", nil
-	case layout == "":
+	}
+	return compareLayout(dst, layout)
+}
+
+func compareLayout(dst *node, layout string) (differs string, err error) {
+	if layout == "" {
 		return "", nil
 	}
-	have, _, err := dst.GetXattr(fileLayoutXattr)
+	have, _, err := dst.GetXattr(wire.FileLayoutXattr)
 	if have != layout {
 		differs = "layout"
 	}
 	return differs, inDestination(err)
 }
 
-// verifier is the second walk. It changes nothing.
+// verifier is the last walk. It changes nothing.
 type verifier struct {
 	*run
 	hardLinks hardLinks
 }
 
 func (v *verifier) verifyTree() error {
-	root := &dir{src: v.roots.src, dst: v.roots.dst}
-	if _, err := unix.Seek(root.src.FD, 0, io.SeekStart); err != nil {
-		return fmt.Errorf("rewind %s: %w", v.Source, err)
-	}
-	if err := errors.Join(inSource(root.src.Stat()), inDestination(root.dst.Stat())); err != nil {
+	root, err := v.openTop()
+	if err != nil {
 		return err
 	}
-	v.check(root, "", v.conclude(v.compareDir(root)))
+	defer root.src.Close()
+	if root.single == "" {
+		v.check(root, "", v.conclude(v.compareDir(root)))
+	}
 	walk(v.run, v, root)
 	return errors.Join(v.ctx.Err(), v.hardLinks.firsts.close())
 }
@@ -67,7 +72,11 @@ func (v *verifier) visit(j *job, d *dir, e entry) (sub *dir, err error) {
 	if err != nil {
 		return nil, v.conclude("", inSource(err))
 	}
-	dst, err := d.dst.Open(e.Name, unix.O_PATH)
+	if v.excludes(d, e.Name, src.Kind() == unix.S_IFDIR) {
+		src.Close()
+		return nil, nil
+	}
+	dst, err := d.dst.Open(d.target(e.Name), unix.O_PATH)
 	if err != nil {
 		src.Close()
 		return nil, v.conclude("", inDestination(err))
@@ -117,22 +126,14 @@ func (v *verifier) compareDir(d *dir) (differs string, err error) {
 		if err != nil {
 			return "", err
 		}
-		if layout != "" {
-			if have, _, err := d.dst.GetXattr(dirLayoutXattr); err != nil || have != layout {
-				return "layout", inDestination(err)
-			}
+		if differs, err := layout.differs(d); differs || err != nil {
+			return "layout", err
 		}
-		want, have, err := v.findQuota(d)
-		if err != nil {
-			return "", err
-		}
-		for name, value := range want {
-			if have[name] != value {
-				return "quota", nil
-			}
+		if want, have, err := v.findQuota(d); err != nil || !want.Equal(have) {
+			return "quota", err
 		}
 	}
-	return v.compareAttributes(d.src, d.dst)
+	return v.compareInodes(d.src, d.dst)
 }
 
 func (v *verifier) compareFile(j *job, d *dir, src, dst *node) (differs string, err error) {
@@ -146,19 +147,27 @@ func (v *verifier) compareFile(j *job, d *dir, src, dst *node) (differs string, 
 	if err != nil || differs != "" {
 		return differs, err
 	}
-	return v.compareAttributes(src, dst)
+	return v.compareInodes(src, dst)
 }
 
-func (v *verifier) compareAttributes(src, dst *node) (differs string, err error) {
-	want, err := v.wanted(src)
+func (r *run) compareInodes(src, dst *node) (differs string, err error) {
+	want, err := r.wanted(src)
 	if err != nil {
 		return "", err
 	}
-	have, err := v.xattrsOf(dst)
+	return r.compareAttributes(want, dst)
+}
+
+func (r *run) compareAttributes(want attributes, dst *node) (differs string, err error) {
+	src := want.node
+	have, err := r.xattrsOf(dst)
+	flags, flagsErr := r.flagsOf(dst)
 	switch changed := changedXattrs(want.xattrs, have); {
-	case err != nil:
-		return "", inDestination(err)
-	case v.uid == 0 && (src.Uid != dst.Uid || src.Gid != dst.Gid):
+	case err != nil || flagsErr != nil:
+		return "", inDestination(errors.Join(err, flagsErr))
+	case want.flags != flags && (want.flags != 0 || r.Delete):
+		return "flags", nil
+	case r.uid == 0 && (src.Uid != dst.Uid || src.Gid != dst.Gid):
 		return "owner", nil
 	case len(changed) > 0:
 		return fmt.Sprintf("xattrs %q", changed), nil
@@ -171,7 +180,7 @@ func (v *verifier) compareAttributes(src, dst *node) (differs string, err error)
 }
 
 // compareData skips the ranges that are holes in both files.
-func (v *verifier) compareData(j *job, src, dst *node) (differs string, err error) {
+func (r *run) compareData(j *job, src, dst *node) (differs string, err error) {
 	if err := errors.Join(inSource(src.MakeReadable()), inDestination(dst.MakeReadable())); err != nil {
 		return "", err
 	}
@@ -189,7 +198,7 @@ func (v *verifier) compareData(j *job, src, dst *node) (differs string, err erro
 			dstFrom, dstTo, dstErr = dst.NextData(offset)
 		}
 		offset = max(offset, min(srcFrom, dstFrom))
-		if err := errors.Join(v.ctx.Err(), inSource(srcErr), inDestination(dstErr)); err != nil || offset >= src.Size {
+		if err := errors.Join(r.ctx.Err(), inSource(srcErr), inDestination(dstErr)); err != nil || offset >= src.Size {
 			return "", err
 		}
 		size := min(chunkBytes, src.Size-offset)

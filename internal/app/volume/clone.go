@@ -79,7 +79,11 @@ func (m *Manager) cloneNow(t *tree, spec Spec) error {
 		err = t.setLimits(dir.Ino, spec)
 	}
 	if err == nil {
-		_, err = snapclone.Tree(t.ctx, t.Client, from, dir.Ino)
+		var totals snapclone.Totals
+		if totals, err = snapclone.Tree(t.ctx, t.Client, from, dir.Ino); totals.LeftOut > 0 || totals.SettingsHidden {
+			m.env.Log.Warn().Str("volume", spec.Name).Str("reason", cmp.Or(totals.WhyLeftOut, "an older rank")).
+				Msg("the clone lacks some quotas, layouts or flags")
+		}
 	}
 	if err = errors.Join(err, release()); err == nil {
 		err = t.Setxattr(t.caller(), dir.Ino, sourceXattr, []byte(spec.Source.String()), 0)

@@ -115,6 +115,7 @@ var Defs = []Def{
 	d("mds_snapshots_of_users", Gauge, "mds", "Those of them that take the share of a user or key."),
 	d("mds_snapshot_schedules", Gauge, "mds", "Snapshot schedules, by whether their last attempt was ok or is failing.", "state"),
 	d("mds_snapshots_expended_total", Counter, "mds", "Expendable snapshots that were deleted for lack of space."),
+	d("mds_mirror_lag_seconds", Gauge, "mds", "Age of the last finished round, for up to 100 of root's mirrors. The role is source or target.", "path", "role", "pair"),
 	d("mds_user_bytes", Gauge, "mds", "Bytes of the ten largest users of a tree with accounting.", "path", "uid"),
 	d("mds_user_files", Gauge, "mds", "Files and directories of those users.", "path", "uid"),
 	d("mds_dentries", Gauge, "mds", "Dentries in the cache."),

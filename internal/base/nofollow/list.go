@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"strings"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -58,16 +57,25 @@ func OpenDir(path string) (*Node, error) {
 	if path == "" {
 		return nil, unix.ENOENT
 	}
-	start := "."
-	if strings.HasPrefix(path, "/") {
-		start = "/"
-	}
-	top, err := OpenAt(unix.AT_FDCWD, start, unix.O_PATH|unix.O_DIRECTORY, 0)
+	top, err := OpenAt(unix.AT_FDCWD, startOf(path), unix.O_PATH|unix.O_DIRECTORY, 0)
 	if err != nil {
 		return nil, err
 	}
 	defer top.Close()
-	return top.Descend(strings.FieldsFunc(path, func(r rune) bool { return r == '/' }))
+	return top.Descend(Names(path))
+}
+
+// OpenBelow opens the inode of any type that some names lead to.
+func (n *Node) OpenBelow(names []string) (*Node, error) {
+	if len(names) == 0 {
+		return n.Descend(nil)
+	}
+	parent, err := n.Descend(names[:len(names)-1])
+	if err != nil {
+		return nil, err
+	}
+	defer parent.Close()
+	return parent.Open(names[len(names)-1], unix.O_PATH)
 }
 
 // Descend opens the directory that some names lead to.

@@ -86,8 +86,12 @@ func (n *Node) MakeReadable() error {
 	})
 }
 
-// Close is for a node that was not written through, which has no error to report.
-func (n *Node) Close() { _ = unix.Close(n.FD) }
+// Close is for a node that was not written through, which has no error to report. It ignores nil.
+func (n *Node) Close() {
+	if n != nil {
+		_ = unix.Close(n.FD)
+	}
+}
 
 // Stat reads its attributes again.
 func (n *Node) Stat() error { return Call("stat", func() error { return unix.Fstat(n.FD, &n.Stat_t) }) }

@@ -4,21 +4,17 @@ package warmup
 import (
 	"context"
 	"errors"
-	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"sync/atomic"
-	"syscall"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
 )
 
-const (
-	entriesAtOnce = 1024
-	bytesAtOnce   = 8 << 20
-)
+const bytesAtOnce = 8 << 20
 
 // Totals count what has been read.
 type Totals struct {
@@ -36,8 +32,8 @@ type Walk struct {
 
 	dirs, files, bytes, errors atomic.Uint64
 
-	workers errgroup.Group
-	sink    int // /dev/null
+	slots chan struct{} // one for each file that is being read, below whichever root
+	sink  int           // /dev/null
 }
 
 // Totals may be called during Run.
@@ -52,89 +48,72 @@ func (w *Walk) Run(ctx context.Context, roots []string) error {
 		return err
 	}
 	w.sink = int(sink.Fd())
-	w.workers.SetLimit(w.Jobs)
+	w.slots = make(chan struct{}, w.Jobs)
+	var group errgroup.Group
+	group.SetLimit(w.Jobs)
 	for _, root := range roots {
-		var info fs.FileInfo
-		path, err := filepath.EvalSymlinks(root)
-		if err == nil {
-			info, err = os.Stat(path)
-		}
-		if err != nil {
-			w.fail(err)
-			continue
-		}
-		w.workers.Go(func() error { return w.visit(ctx, path, device(info)) })
+		group.Go(func() error {
+			w.check(ctx, root, w.readRoot(ctx, root))
+			return ctx.Err()
+		})
 	}
-	return errors.Join(w.workers.Wait(), sink.Close())
+	return errors.Join(group.Wait(), sink.Close())
 }
 
-func device(info fs.FileInfo) uint64 { return info.Sys().(*syscall.Stat_t).Dev }
-
-func (w *Walk) fail(err error) {
-	w.errors.Add(1)
-	w.OnError(err)
+func (w *Walk) check(ctx context.Context, path string, err error) {
+	if err != nil && ctx.Err() == nil {
+		w.errors.Add(1)
+		w.OnError(nofollow.Wrap(path, err))
+	}
 }
 
-// visit returns an error only when ctx has ended. What was deleted meanwhile is skipped.
-func (w *Walk) visit(ctx context.Context, path string, dev uint64) error {
-	info, err := os.Lstat(path)
-	switch {
-	case err != nil || device(info) != dev:
-	case info.IsDir():
-		w.dirs.Add(1)
-		err = withFile(path, func(dir *os.File) error { return w.readDir(ctx, dir, dev) })
-	case info.Mode().IsRegular():
-		if w.files.Add(1); !w.MetadataOnly && info.Size() > 0 {
-			err = withFile(path, func(f *os.File) error { return w.readFile(ctx, f, info) })
-		}
-	}
-	if err != nil && ctx.Err() == nil && !errors.Is(err, fs.ErrNotExist) {
-		w.fail(err)
-	}
-	return ctx.Err()
-}
-
-func withFile(path string, use func(*os.File) error) error {
-	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+func (w *Walk) readRoot(ctx context.Context, path string) error {
+	root, err := nofollow.OpenAt(unix.AT_FDCWD, path, unix.O_PATH, 0)
 	if err != nil {
 		return err
 	}
-	return errors.Join(use(f), f.Close())
+	defer root.Close()
+	if err := w.visit(ctx, root); err != nil || root.Kind() != unix.S_IFDIR {
+		return err
+	}
+	walk := nofollow.Walk{Jobs: w.Jobs,
+		Visit:   func(f *nofollow.Found) (bool, error) { return true, w.visit(ctx, f.Node) },
+		OnError: func(below string, err error) { w.check(ctx, filepath.Join(path, below), err) }}
+	return walk.Run(ctx, root)
 }
 
-// readDir hands entries to idle workers and visits the others itself, so that nothing is queued.
-func (w *Walk) readDir(ctx context.Context, dir *os.File, dev uint64) error {
-	for {
-		names, err := dir.Readdirnames(entriesAtOnce)
-		for _, name := range names {
-			visit := func() error { return w.visit(ctx, filepath.Join(dir.Name(), name), dev) }
-			if ctx.Err() != nil || !w.workers.TryGo(visit) && visit() != nil {
-				return ctx.Err()
-			}
-		}
-		if errors.Is(err, io.EOF) {
-			return nil
-		} else if err != nil {
-			return err
+func (w *Walk) visit(ctx context.Context, n *nofollow.Node) error {
+	switch n.Kind() {
+	case unix.S_IFDIR:
+		w.dirs.Add(1)
+	case unix.S_IFREG:
+		w.files.Add(1)
+		if !w.MetadataOnly && n.Size > 0 {
+			return w.readFile(ctx, n)
 		}
 	}
+	return nil
 }
 
 // readFile fills the page cache without copying the data, and skips long holes.
-func (w *Walk) readFile(ctx context.Context, f *os.File, info fs.FileInfo) (err error) {
-	fd, sparse := int(f.Fd()), info.Sys().(*syscall.Stat_t).Blocks*512 < info.Size()
-	for off := int64(0); off < info.Size() && ctx.Err() == nil; {
-		if sparse {
-			if off, err = f.Seek(off, unix.SEEK_DATA); errors.Is(err, unix.ENXIO) {
+func (w *Walk) readFile(ctx context.Context, f *nofollow.Node) (err error) {
+	w.slots <- struct{}{}
+	defer func() { <-w.slots }()
+	if err := f.MakeReadable(); err != nil {
+		return err
+	}
+	for off := int64(0); off < f.Size && ctx.Err() == nil; {
+		if f.IsSparse() {
+			if off, err = unix.Seek(f.FD, off, unix.SEEK_DATA); errors.Is(err, unix.ENXIO) {
 				return nil
 			} else if err != nil {
-				return err
+				return nofollow.Wrap("seek", err)
 			}
 		}
-		switch n, err := unix.Sendfile(w.sink, fd, &off, bytesAtOnce); {
+		switch n, err := unix.Sendfile(w.sink, f.FD, &off, bytesAtOnce); {
 		case errors.Is(err, unix.EINTR):
 		case err != nil:
-			return &fs.PathError{Op: "read", Path: f.Name(), Err: err}
+			return nofollow.Wrap("read", err)
 		case n == 0: // truncated meanwhile
 			return nil
 		default:

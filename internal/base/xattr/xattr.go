@@ -57,6 +57,18 @@ func Bytes(list []wire.KV) (n int) {
 	return n
 }
 
+// maxNames is the longest list that listxattr(2) returns. No program could copy an inode with more.
+const maxNames = 64 << 10
+
+func nameBytes(list []wire.KV) (n int) {
+	for _, kv := range list {
+		if !strings.HasPrefix(kv.Key, "ceph.") {
+			n += len(kv.Key) + 1
+		}
+	}
+	return n
+}
+
 // Check returns the errno of a setxattr or rmxattr that no inode of this type would accept, or 0.
 func Check(r *wire.Request, mode uint32) (errno uint32) {
 	name, typ := r.Xname, mode&modeType
@@ -116,7 +128,7 @@ func Apply(r *wire.Request, mode uint32, list []wire.KV) Outcome {
 	default:
 		list = Set(list, r.Xname, r.Xval)
 	}
-	if Bytes(list) > wire.MaxXattrs {
+	if Bytes(list) > wire.MaxXattrs || !exists && !remove && nameBytes(list) > maxNames {
 		return Outcome{Errno: eNoSpc}
 	}
 	return Outcome{Changed: true, Mode: mode, List: list}

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/capstan-fs/capstan/internal/base/must"
+	"github.com/capstan-fs/capstan/internal/base/layoutxattr"
 	"github.com/capstan-fs/capstan/internal/base/units"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/record"
@@ -18,17 +18,7 @@ import (
 var Fields = []string{"stripe_unit", "stripe_count", "object_size", "pool", "pool_name", "pool_id", "pool_namespace", JSON}
 
 // JSON is the only field that also shows an inherited layout.
-const JSON = "json"
-
-type document struct {
-	StripeUnit  uint32 `json:"stripe_unit"`
-	StripeCount uint32 `json:"stripe_count"`
-	ObjectSize  uint32 `json:"object_size"`
-	PoolName    string `json:"pool_name"`
-	PoolID      uint32 `json:"pool_id"`
-	Namespace   string `json:"pool_namespace"`
-	Inheritance string `json:"inheritance"`
-}
+const JSON = layoutxattr.JSON
 
 // Effective returns the layout of a file, or that of new files in a directory.
 func (p *Policy) Effective(in *cache.Inode) wire.Layout {
@@ -45,44 +35,17 @@ func (p *Policy) Show(in *cache.Inode, field string) string {
 	if !own && field != JSON && in.Ino() != wire.RootIno {
 		return ""
 	}
-	switch field {
-	case "":
-		return fmt.Sprintf("stripe_unit=%d stripe_count=%d object_size=%d pool=%s",
-			l.StripeUnit, l.StripeCount, l.ObjectSize, p.poolName(l.Pool))
-	case "pool", "pool_name":
-		return p.poolName(l.Pool)
-	case JSON:
-		doc := document{l.StripeUnit, l.StripeCount, l.ObjectSize, p.poolName(l.Pool), l.Pool, "", "@default"}
-		if own {
-			doc.Inheritance = "@set"
-		} else if val, _ := p.Ancestors.Nearest(in, record.LayoutXattr); val != nil {
-			doc.Inheritance = "@inherited"
-		}
-		text, err := json.Marshal(doc)
-		must.NoErr(err, "encode a layout")
-		return string(text)
+	inheritance := layoutxattr.Default
+	if own {
+		inheritance = layoutxattr.Set
+	} else if val, _ := p.Ancestors.Nearest(in, record.LayoutXattr); val != nil {
+		inheritance = layoutxattr.Inherited
 	}
-	if n := number(&l, field); n != nil {
-		return fmt.Sprint(*n)
-	}
-	return ""
+	return layoutxattr.Show(l, p.PoolName(l.Pool), inheritance, field)
 }
 
-func number(l *wire.Layout, field string) *uint32 {
-	switch field {
-	case "stripe_unit":
-		return &l.StripeUnit
-	case "stripe_count":
-		return &l.StripeCount
-	case "object_size":
-		return &l.ObjectSize
-	case "pool", "pool_id":
-		return &l.Pool
-	}
-	return nil
-}
-
-func (p *Policy) poolName(id uint32) string {
+// PoolName returns the number of a pool that has no name.
+func (p *Policy) PoolName(id uint32) string {
 	if m := p.Env.OSDMap; m != nil && m.Pools[id].Name != "" {
 		return m.Pools[id].Name
 	}
@@ -114,7 +77,7 @@ func (p *Policy) Parse(l *wire.Layout, field, value string) bool {
 		}
 		return len(pairs) > 0
 	case JSON:
-		var doc document
+		var doc layoutxattr.Document
 		err := json.Unmarshal([]byte(value), &doc)
 		if doc.PoolName != "" {
 			doc.PoolID = p.poolID(doc.PoolName)
@@ -134,7 +97,7 @@ func (p *Policy) parseField(l *wire.Layout, field, value string) bool {
 		parse = func(id string) (uint64, error) { return strconv.ParseUint(id, 10, 32) } // 1k is a name
 	}
 	n, err := parse(value)
-	switch target := number(l, field); {
+	switch target := layoutxattr.Number(l, field); {
 	case field == "pool_name" || field == "pool" && err != nil:
 		l.Pool = p.poolID(value)
 		return true

@@ -136,3 +136,14 @@ func (p *policy) store(dir *record.Inode) error {
 	}
 	return p.err
 }
+
+// StoredLimits returns the grace period of a counted tree and, on request, the limits that were set in it.
+func StoredLimits(dir *record.Inode, withRows bool) (graceSec uint64, rows []wire.OwnerQuota, _ error) {
+	p := policyOf(dir)
+	for i := 0; i < shards && withRows; i++ {
+		rows = append(rows, p.shard(i)...)
+	}
+	rows = slices.DeleteFunc(rows, func(row wire.OwnerQuota) bool { return !row.Own })
+	slices.SortFunc(rows, func(a, b wire.OwnerQuota) int { return cmp.Compare(a.Owner, b.Owner) })
+	return p.GraceSec, rows, p.err
+}

@@ -23,6 +23,9 @@ func (m *Manager) list(q *request.Request, done reply) {
 	case r.Usage:
 		m.usage(r, done)
 		return
+	case r.Schedules:
+		m.listSchedules(q, done)
+		return
 	case r.Seek != 0:
 		m.seek(r.Seek, done)
 		return

@@ -112,8 +112,11 @@ func (m *Manager) edit(q *request.Request, done reply) {
 
 func (m *Manager) schedule(q *request.Request, done reply) {
 	s, caller := *cmp.Or(q.Snap.Schedule, &wire.SnapSchedule{}), callerOf(q)
-	s.Root, s.UID, s.Key = q.Snap.Dir, caller.UID, caller.Key
-	if e, reason := m.scheduleRefusal(&s); e != errno.OK {
+	s.Root = q.Snap.Dir
+	if !caller.IsRoot() || q.Session.Policy != nil {
+		s.UID, s.Key = caller.UID, caller.Key
+	}
+	if e, reason := m.scheduleRefusal(caller, &s); e != errno.OK {
 		done(e, wire.SnapReply{Reason: reason})
 		return
 	}

@@ -63,10 +63,9 @@ func (m *Manager) refusal(row *wire.Snapshot, batch []wire.Snapshot) (errno.Code
 }
 
 // scheduleRefusal does so for a schedule that the caller sets, or with no period removes.
-func (m *Manager) scheduleRefusal(s *wire.SnapSchedule) (errno.Code, string) {
+func (m *Manager) scheduleRefusal(caller wire.SnapTerms, s *wire.SnapSchedule) (errno.Code, string) {
 	old, exists := m.Table.Schedules[s.Root]
-	caller, used := s.Terms(), len(m.Table.Schedules)
-	holder := snaptable.HolderOf(caller)
+	holder, used := snaptable.HolderOf(s.Terms()), len(m.Table.Schedules)
 	switch {
 	case exists && !mayDelete(caller, old.Terms()):
 		return errno.EPERM, "root has protected the schedule"

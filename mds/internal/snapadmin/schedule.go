@@ -77,7 +77,7 @@ func (m *Manager) runSchedules() {
 	for turn := m.Env.Turn(); m.due.Next() <= now.Sec && turn.Next(); {
 		if at, root := m.due.Take(); m.dueAt[root] == at {
 			delete(m.dueAt, root)
-			if s, exists := m.Table.Schedules[root]; exists {
+			if s, exists := m.Table.Schedules[root]; exists && !s.Paused {
 				m.takeScheduled(s)
 			}
 		}

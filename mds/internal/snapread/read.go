@@ -11,6 +11,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/confine"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/mds/internal/layout"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/snaptable"
@@ -30,6 +31,8 @@ type Reader struct {
 	Table  *snaptable.Table
 	Pool   uint32
 	Ranks  func() int // that there have ever been
+
+	Layouts *layout.Policy // nil: entries get no settings
 }
 
 // read is one request.
@@ -48,6 +51,12 @@ func (r *Reader) Read(m *wire.SnapRequest, policy *confine.Policy, done func(err
 	row, second, other := r.Table.Get(m.ID), r.Table.Get(m.Other), wire.SnapID(0)
 	list := wire.ObjOp{Kind: wire.ObjOmapRange, From: m.After, Max: pageEntries}
 	switch {
+	case m.Owners && policy != nil:
+		done(errno.EPERM, x.out)
+		return
+	case m.Owners && m.Part != wire.SnapNamed && m.Part != wire.SnapRoot:
+		done(errno.EINVAL, x.out)
+		return
 	case row == nil || row.State > wire.SnapDeleted:
 		done(errno.ESTALE, x.out)
 		return
@@ -226,6 +235,9 @@ func (x *read) fill(e *wire.SnapEntry, encoded []byte) wire.Rank {
 	if v.Mode&record.ModeType == record.ModeReg && !e.Denied {
 		e.Stat.InlineData, e.Stat.Origins = v.Inline(), v.Snapshots().Origins
 		e.Stat.SetFileLayout(v.Layout())
+	}
+	if x.Layouts != nil && !e.Denied && !isFrag {
+		x.addSettings(e, &v)
 	}
 	return wire.NoRank
 }

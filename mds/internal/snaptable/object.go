@@ -54,6 +54,8 @@ type changeRecord struct{ Rows []wire.Snapshot }
 type termsRecord struct {
 	Of    uint64
 	Terms wire.SnapTerms
+
+	Paused bool `wire:"optional"` // of a schedule
 }
 
 // Clones are directories that were cloned from a snapshot.
@@ -77,11 +79,11 @@ type keyEdits struct {
 	remove []string
 }
 
-func (e *keyEdits) setTerms(prefix string, of uint64, terms wire.SnapTerms) {
-	if key := keyOf(prefix, of); terms == (wire.SnapTerms{}) {
+func (e *keyEdits) setTerms(prefix string, r termsRecord) {
+	if key := keyOf(prefix, r.Of); r == (termsRecord{Of: r.Of}) {
 		e.remove = append(e.remove, key)
 	} else {
-		e.set = append(e.set, pair(key, &termsRecord{of, terms}))
+		e.set = append(e.set, pair(key, &r))
 	}
 }
 
@@ -90,7 +92,7 @@ func (e *keyEdits) setRow(row wire.Snapshot) {
 		e.remove = append(e.remove, rowKey(row.ID), RootKey(row.ID), keyOf(termsPrefix, row.ID), keyOf(clonesPrefix, row.ID))
 		return
 	}
-	e.setTerms(termsPrefix, uint64(row.ID), row.Taker())
+	e.setTerms(termsPrefix, termsRecord{Of: uint64(row.ID), Terms: row.Taker()})
 	row.Terms = nil
 	e.set = append(e.set, pair(rowKey(row.ID), &row))
 }
@@ -101,8 +103,9 @@ func (e *keyEdits) setSchedule(s wire.SnapSchedule) {
 		e.remove = append(e.remove, key, keyOf(scheduleTermsPrefix, s.Root))
 		return
 	}
-	e.setTerms(scheduleTermsPrefix, uint64(s.Root), s.Terms())
+	e.setTerms(scheduleTermsPrefix, termsRecord{Of: uint64(s.Root), Terms: s.Terms(), Paused: s.Paused})
 	s.SetTerms(wire.SnapTerms{})
+	s.Paused = false
 	e.set = append(e.set, pair(key, &s))
 }
 

@@ -164,6 +164,7 @@ func (t *Table) setTerms(r termsRecord) {
 func (t *Table) setScheduleTerms(r termsRecord) {
 	if s, exists := t.Schedules[wire.Ino(r.Of)]; exists {
 		s.SetTerms(r.Terms)
+		s.Paused = r.Paused
 		t.SetSchedule(s)
 	}
 }

@@ -174,6 +174,9 @@ func mdsMetrics(run *mdsserver.Daemon) metrics.Source {
 			k.Put("mds_snapshot_schedules", float64(s.Schedules-s.FailingSchedules), "ok")
 			k.Put("mds_snapshot_schedules", float64(s.FailingSchedules), "failing")
 			k.Count("mds_snapshots_expended_total", s.Shed)
+			for _, mirror := range s.Mirrors {
+				k.Put("mds_mirror_lag_seconds", mirror.LagSeconds, strings.ToValidUTF8(mirror.Path, "?"), mirror.Role, mirror.Pair)
+			}
 		}
 		k.Put("mds_dentries", float64(m.Gauges.Dentries))
 		k.Count("mds_trimmed_total", m.Counts.Trimmed)

@@ -56,6 +56,7 @@ func (p *poller) start(ctx context.Context) {
 	go p.loop(ctx, pollPause, 0, p.pollEvents)
 	go p.loop(ctx, pollPause, 0, p.pollUsers)
 	go p.loop(ctx, pollPause, 0, p.pollSchedules)
+	go p.loop(ctx, pollPause, 0, p.pollMirrors)
 	go p.loop(ctx, 0, 0, p.pollTop)
 }
 

@@ -33,3 +33,12 @@ func (p *poller) pollSchedules(ctx context.Context) {
 	all.List = all.List[:min(len(all.List), maxSchedules)]
 	p.update(func(s *state, now int64) { s.Schedules.set(now, all, errors.Join(failingErr, firstErr)) })
 }
+
+func (p *poller) pollMirrors(ctx context.Context) {
+	var mirrors []mds.Mirror
+	answer, err := p.admin.CallRank(ctx, 0, "mirrors")
+	if err == nil {
+		err = json.Unmarshal(answer, &mirrors)
+	}
+	p.update(func(s *state, now int64) { s.Mirrors.set(now, mirrors, err) })
+}

@@ -8,6 +8,7 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/top"
 	"github.com/capstan-fs/capstan/internal/app/cluster/why"
 	"github.com/capstan-fs/capstan/internal/base/eventlog"
+	"github.com/capstan-fs/capstan/mds"
 )
 
 // state is all that a page shows, but for the chosen inode. Times are Unix milliseconds. What it
@@ -24,7 +25,8 @@ type state struct {
 	Events  section[*eventlog.Answer] `json:"events"`
 	Users   section[[]user]           `json:"users"`
 
-	Schedules section[*schedules] `json:"schedules"`
+	Schedules section[*schedules]   `json:"schedules"`
+	Mirrors   section[[]mds.Mirror] `json:"mirrors"`
 
 	Traffic  []trafficPoint  `json:"traffic"`
 	Capacity []capacityPoint `json:"capacity"`

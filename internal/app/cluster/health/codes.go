@@ -54,6 +54,8 @@ var codes = []codeInfo{
 	{"STANDBYS_TOO_FEW", sevWarn, "The other servers have too few MDS daemons to take over the ranks if one server fails.", "run more with `capstan config set mds_per_server N`, or fewer ranks with `capstan fs set ranks N`"},
 	{"RANK_SURPLUS", sevWarn, "A stopping rank is still exporting its subtrees.", "`capstan why` and the MDS log show what remains; `capstan fs set ranks N` can keep the rank"},
 	{"RANK_RECOVERING", sevWarn, "A rank is failing over; requests wait.", "`capstan why` shows what it waits for; `capstan pg ls` if PGs are stuck"},
+	{"MIRROR_BEHIND", sevWarn, "A mirror's target has missed three rounds, and is over an hour old.", "read the log of `capstan mirror`; if it has ended for good, run `capstan mirror promote DIR`"},
+	{"MIRROR_INCOMPLETE", sevWarn, "The last round of a mirror could not copy everything.", "`capstan mirror SRC DST --status` names what it lacks, and its log says why"},
 	{"SCHEDULE_FAILING", sevWarn, "A snapshot schedule has failed at its last attempt.", "`capstan snap schedules` gives each cause; a schedule is tried again within five minutes"},
 	{"RANK_THROTTLED", sevWarn, "A rank holds requests back to stay within its memory: the OSDs do not keep up with its writes, or its cache is full.", "`capstan why` shows what the requests wait for; check the OSDs, or raise mds_cache_memory"},
 	{"SLOW_OPS", sevWarn, "Operations exceeded `slow_op` in the last minute (a process's first 5 s excepted).", "`capstan daemon NAME slow` shows the slow stage"},

@@ -140,6 +140,12 @@ func rankHealth(ctx context.Context, c *adminc.Client, name string, add func(War
 	if c.Ask(ctx, name, "failing-schedules", &failing) == nil && len(failing.List) > 0 {
 		add(scheduleWarning(failing))
 	}
+	var mirrors []mds.Mirror
+	if c.Ask(ctx, name, "mirrors", &mirrors) == nil {
+		for _, w := range mirrorWarnings(mirrors) {
+			add(w)
+		}
+	}
 	var causes []string
 	if c.Ask(ctx, name, "throttle", &causes) == nil && len(causes) > 0 {
 		add(warn("RANK_THROTTLED", name, "", "%s", strings.Join(causes, "; ")))

@@ -100,11 +100,22 @@ export function schedulesCard({ schedules, now }) {
     ["Directory", "name", (s) => s.path || `inode 0x${s.ino.toString(16)}`],
     ["Every", "num", (s) => duration(s.every_seconds * 1000)],
     ["Last success", "num", (s) => (s.last_success ? `${duration(Math.max(0, now - Date.parse(s.last_success)))} ago` : "none")],
-    ["State", null, (s) => (s.error ? chip("warn", "failing") : chip("ok", "ok"))],
+    ["State", null, (s) => (s.error ? chip("warn", "failing") : chip("ok", s.paused ? "paused" : "ok"))],
     ["Notes", "text", (s) => s.error ?? [s.protected && "protected", s.expendable && "expendable"].filter(Boolean).join(", ")],
   ];
   const more = total > list.length && advice(`\`capstan snap schedules\` lists all ${count(total)}, of which ${count(failing)} fail`);
   return [title("Snapshot schedules", more), failure(schedules), table(columns, list)];
+}
+
+export function mirrorsCard({ mirrors }) {
+  const fault = (m) => (m.behind && "behind") || (m.incomplete && "incomplete");
+  const columns = [
+    ["Directory", "name", (m) => m.path],
+    ["Role", "text", (m) => m.role],
+    ["Lag", "num", (m) => duration(m.lag_seconds * 1000)],
+    ["State", null, (m) => (fault(m) ? chip("warn", fault(m)) : m.role === "target" ? chip("ok", "ok") : "")],
+  ];
+  return mirrors.value?.length ? [title("Mirrors"), failure(mirrors), table(columns, mirrors.value)] : [];
 }
 
 export function recoveryCard({ status }) {

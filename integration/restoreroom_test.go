@@ -1,0 +1,85 @@
+package integration
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/internal/app/snapsync"
+)
+
+func TestRestoreOnAFullCluster(t *testing.T) {
+	c := snapCluster(t, harness.Args("--osds", "1", "--osd-size", "128MiB"))
+	m := c.Mount()
+	dir := mkdir(t, m+"/work")
+	sh(t, dir, "head -c 8M /dev/urandom >results; head -c 8M /dev/urandom >input; seq 9 >log")
+	snap, want := takeSnapshot(t, dir, "good"), fullListing(t, dir)
+	sh(t, dir, "rm results; mv input renamed; head -c 30M /dev/urandom >>log")
+	shellIn(t, dir, "No space left", "dd if=/dev/urandom of=runaway bs=1M conv=fsync status=none")
+	refuses(t, c, []string{"are free", "--no-backup"}, "snap", "restore", snap)
+	var err error
+	for i := 0; err == nil; i++ { // metadata takes the rest, after which there are no snapshots either
+		name := fmt.Sprint(m, "/", i)
+		if err = os.Mkdir(name, 0o755); err == nil {
+			err = unix.Setxattr(name, "user.x", noise(byte(i), 60_000), 0)
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+	saysEventually(t, c, []string{"OSD_FULL"}, "health")
+
+	refuses(t, c, []string{"cannot be saved", "--no-backup"}, "snap", "restore", snap)
+	says(t, c, []string{"added     results", "removed   runaway"}, "snap", "restore", "--dry-run", snap)
+	sh(t, dir, `test "$(echo * .snap/*)" = "log renamed runaway .snap/good"`)
+	r := resultOf[snapsync.Restored](t, c, "snap", "restore", "--no-backup", snap)
+	if r.Discarded != 2 || r.Before != "" || r.Bytes > 9<<20 {
+		t.Errorf("got %+v", r)
+	}
+	wantListing(t, dir, want)
+	sh(t, dir, `test "$(ls .snap)" = good`)
+}
+
+func TestAUserRestoresAtTheLimit(t *testing.T) {
+	c := snapCluster(t)
+	m := c.Mount("-o", "allow_other")
+	sh(t, m, "mkdir home; install -d -o 1001 -g 1001 home/u; cp "+harness.Binary(t)+" .")
+	c.Must("quota", "set", m+"/home", "--default-user", "--bytes", "8MiB", "--files", "6")
+	home := m + "/home/u"
+	userRuns(t, 1001, home, "", "head -c 3M /dev/urandom >thesis; mkdir d; touch d/f")
+	takeSnapshot(t, home, "good")
+	want := fullListing(t, home)
+	userRuns(t, 1001, home, "", "rm thesis; mv d e; head -c 7M /dev/urandom >junk; touch x y; sync junk")
+
+	restore := m + "/capstan snap restore .snap/good"
+	userRuns(t, 1001, home, "--no-backup", restore)
+	userRuns(t, 1001, home, "", `test "$(echo * .snap/*)" = "e junk x y .snap/good"`)
+	userRuns(t, 1001, home, "", restore+" --no-backup")
+	wantListing(t, home, want)
+}
+
+func TestAnIncompleteMirrorShowsEverywhere(t *testing.T) {
+	c := snapCluster(t, harness.Args("--ranks", "1", "--standbys", "0"))
+	m := c.Mount()
+	sh(t, m, "mkdir -p from/gone; touch from/gone/f")
+	c.Must("mirror", m+"/from", m+"/to")
+	sh(t, m, "mkdir to/gone/.snap/mine; rm -r from/gone; echo new >from/f")
+	refuses(t, c, []string{"gone: ", "it has snapshots", "lacks gone", "the round is incomplete"}, "mirror", m+"/from", m+"/to")
+	sh(t, resultOf[snapsync.Status](t, c, "mirror", "--status", m+"/from", m+"/to").Snapshot, "grep -q new f")
+	saysEventually(t, c, []string{"MIRROR_INCOMPLETE", "/to"}, "health")
+	for path, role := range map[string]string{"/from": "source", "/to": "target"} {
+		if counterOf(t, c, "mds.a", fmt.Sprintf(`mds_mirror_lag_seconds\S*path=%q\S*role=%q`, path, role)) <= 0 {
+			t.Errorf("no metric has the lag of %s", path)
+		}
+	}
+
+	must(t, os.Remove(m+"/to/gone/.snap/mine"))
+	c.Must("mirror", m+"/from", m+"/to")
+	wantListing(t, m+"/to", fullListing(t, m+"/from"))
+	if out, _ := c.Run("health"); strings.Contains(out, "MIRROR") {
+		t.Errorf("health says %s", out)
+	}
+}

@@ -1,0 +1,163 @@
+package snapsync
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// carrySnapshots gives the target the source's own snapshots before next, and deletes its copies of
+// those that are gone.
+func (r *round) carrySnapshots(next Snapshot) error {
+	sources, sourceErr := r.source.list(func(name string) bool { return !inHistory(name) })
+	targets, targetErr := r.target.list(func(string) bool { return true })
+	if err := cmp.Or(sourceErr, targetErr); err != nil {
+		return err
+	}
+	wanted := map[string]string{}
+	for _, s := range sources {
+		wanted[s.Name] = s.Created.Format(time.RFC3339Nano)
+	}
+	room := wire.MaxSnapshots - r.Keep - maxUndone - spareSnapshots
+	for _, s := range targets {
+		if inHistory(s.Name) {
+			continue
+		}
+		taken, err := r.target.noteOf(s, carriedNote)
+		if err == nil && taken != "" && taken != wanted[s.Name] {
+			err = r.target.remove(s)
+		} else {
+			delete(wanted, s.Name)
+			room--
+		}
+		if err != nil {
+			return err
+		}
+	}
+	for _, s := range sources {
+		switch {
+		case wanted[s.Name] == "" || s.ID > next.ID:
+		case room <= 0:
+			r.leftOut++
+			r.OnFailure(s.Path, errors.New("the target has no room for more snapshots"))
+		default:
+			room--
+			if err := r.carry(s, wanted[s.Name]); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (r *round) carry(s Snapshot, taken string) error {
+	if err := r.advance(s); err != nil {
+		return err
+	}
+	if !r.doubts.IsEmpty() {
+		r.leftOut++
+	}
+	if err := cmp.Or(r.noteLacks(), writeNote(r.target.node, carriedNote, taken)); err != nil {
+		return err
+	}
+	_, err := r.target.take(s.Name)
+	if err == nil {
+		r.status.Carried++
+	}
+	return errors.Join(err, writeNote(r.target.node, carriedNote, ""))
+}
+
+// carrySchedules gives the target those of the source, paused. Snapshots during a round would show no
+// state of the source, and keep directories from being removed. The target's own go on.
+func (r *round) carrySchedules(next Snapshot) {
+	fail := func(path string, err error) {
+		r.doubts.Add(path, false)
+		r.OnFailure(path, nofollow.Wrap("snapshot schedule", err))
+	}
+	want, sourceErr := r.source.schedules()
+	have, targetErr := r.target.schedules()
+	if err := cmp.Or(sourceErr, targetErr); err != nil {
+		fail("", err)
+		return
+	}
+	if !r.source.isCurrent() || !r.target.isCurrent() {
+		r.status.SettingsHidden = true
+		return
+	}
+	for path, old := range have {
+		if _, stays := want[path]; !stays && old.Paused {
+			want[path] = wire.SnapSchedule{}
+		}
+	}
+	for _, path := range slices.Sorted(maps.Keys(want)) {
+		s := want[path]
+		old, exists := have[path]
+		s.Paused = true
+		if s == old || exists && !old.Paused && !r.switched || r.ctx.Err() != nil {
+			continue
+		}
+		if err := r.target.setSchedule(path, s); err != nil && r.sourceHad(next, path) {
+			fail(path, err)
+		}
+	}
+}
+
+// sourceHad is false for a directory that was made after the snapshot.
+func (r *round) sourceHad(s Snapshot, path string) bool {
+	dir, err := r.source.open(s.Name, nofollow.Names(path)...)
+	dir.Close()
+	return !errors.Is(err, unix.ENOENT) || len(path) >= unix.PathMax // then the rank has cut it
+}
+
+// schedules returns those at and below the directory that the caller may see, by their paths from it.
+func (d *liveDir) schedules() (map[string]wire.SnapSchedule, error) {
+	all := map[string]wire.SnapSchedule{}
+	for after := wire.Ino(0); ; {
+		value, found, err := d.snapDir.GetXattr(fmt.Sprint(wire.SnapSchedulesXattr, uint64(after)))
+		if !found { // before version 0.4.0
+			return all, nofollow.Wrap(d.shown(""), err)
+		}
+		var page wire.SnapSchedules
+		if err := wire.Unmarshal([]byte(value), &page); err != nil {
+			return all, nofollow.Wrap(d.shown(""), err)
+		}
+		for _, placed := range page.List {
+			placed.Schedule.Root = 0
+			all[placed.Path] = placed.Schedule
+		}
+		if after = page.Next; after == 0 {
+			return all, nil
+		}
+	}
+}
+
+// setSchedule sets that of a directory at or below d. One without a period is removed.
+func (d *liveDir) setSchedule(path string, s wire.SnapSchedule) error {
+	n, err := d.Descend(nofollow.Names(path))
+	if err != nil {
+		return err
+	}
+	dir, err := liveDirOf(n, filepath.Join(d.path, path))
+	if err != nil {
+		return err
+	}
+	defer dir.close()
+	if s.EverySeconds == 0 {
+		return dir.snapDir.RemoveXattr(wire.SnapScheduleXattr)
+	}
+	text, err := json.Marshal(s)
+	if err != nil {
+		return err
+	}
+	return dir.snapDir.SetXattr(wire.SnapScheduleXattr, string(text))
+}

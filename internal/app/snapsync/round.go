@@ -1,0 +1,272 @@
+package snapsync
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/capstan-fs/capstan/internal/app/treecopy"
+	"github.com/capstan-fs/capstan/internal/base/mirrorname"
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+const (
+	// spareSnapshots of a target are for the round in progress, the last complete one, and switches.
+	spareSnapshots = 8
+	// maxUndone limits the snapshots of undone changes, which users of the target could otherwise pile up
+	// until no round can take one.
+	maxUndone = wire.MaxSnapshots - MaxKeep - spareSnapshots
+)
+
+// round is one of a Mirror.
+type round struct {
+	*Mirror
+	ctx            context.Context
+	source, target *liveDir
+	pair, reverse  string
+
+	base     Snapshot          // of the source; the target equals it
+	doubts   *treecopy.PathSet // except here
+	thorough bool              // and in what version 0.3.0 did not copy
+	switched bool              // people have worked in the target
+
+	status  Status
+	leftOut int // of the source's snapshots
+}
+
+func (r *round) run() (err error) {
+	var pairErr, reverseErr error
+	r.pair, pairErr = pairOf(r.source, r.target)
+	r.reverse, reverseErr = pairOf(r.target, r.source)
+	sources, sourceErr := r.source.history()
+	targets, targetErr := r.target.history()
+	if err := cmp.Or(pairErr, reverseErr, sourceErr, targetErr); err != nil {
+		return err
+	}
+	c, refusal := findCommon(sources, targets, r.pair, r.reverse)
+	if refusal != nil && !r.Overwrite {
+		return refusal
+	}
+	r.switched = refusal != nil || c.reversed
+	if err := r.expireUndone(targets); err != nil {
+		return err
+	}
+	if c.target.ID == 0 {
+		if current, err := r.copyFirst(sources, targets); err != nil || current {
+			return err
+		}
+	} else if err := r.returnTo(c, sources); err != nil {
+		return err
+	}
+	next, err := r.takeNext()
+	if err == nil && r.Snapshots {
+		err = r.carrySnapshots(next)
+	}
+	if err == nil {
+		err = r.advance(next)
+	}
+	if err == nil {
+		err = r.finish(next)
+	}
+	return err
+}
+
+// takeNext names a round as version 0.3.0 did, if it will leave out as much.
+func (r *round) takeNext() (Snapshot, error) {
+	name := mirrorname.Name{Kind: mirrorname.Sent, Pair: r.pair, Taken: time.Now()}
+	if !r.source.isCurrent() {
+		name.Kind = mirrorname.Received
+	}
+	return r.source.take(name.String())
+}
+
+func (r *round) expireUndone(targets history) error {
+	undone := targets.beginning(mirrorname.Undone)
+	for _, s := range undone[:max(0, len(undone)+1-maxUndone)] {
+		if err := r.target.remove(s); err != nil {
+			return err
+		}
+		r.status.Deleted = append(r.status.Deleted, s.Path)
+	}
+	return nil
+}
+
+func (r *round) undonePrefix() string {
+	if r.switched {
+		return mirrorname.Superseded
+	}
+	return mirrorname.Undone
+}
+
+// copyFirst finishes a round without a common snapshot, and reports whether no further one must follow.
+func (r *round) copyFirst(sources, targets history) (current bool, _ error) {
+	first, begun := sources.sent(r.pair).last(), len(targets.beginning(begunPrefix+r.pair)) > 0
+	var entries uint64
+	if err := Xattr(r.target.ProcPath(), "ceph.dir.entries", "%d", &entries); err != nil {
+		return false, err
+	}
+	if entries > 0 && !begun && !r.Overwrite {
+		return false, fmt.Errorf("the target %q is not empty, and is no mirror of %q: %w", r.Target, r.Source, errNoCommon)
+	}
+	if entries > 0 {
+		r.switched = r.switched || !begun
+		saved, err := r.target.take(stamped(r.undonePrefix()))
+		if err != nil {
+			return false, err
+		}
+		r.status.UndoneIn = saved.Path
+	}
+	var err error
+	current = !begun || first.ID == 0
+	if current {
+		first, err = r.takeNext()
+	}
+	if err == nil && !begun {
+		_, err = r.target.take(begunPrefix + r.pair)
+	}
+	if err == nil {
+		err = r.advance(first)
+	}
+	if err == nil {
+		err = r.finish(first)
+	}
+	return current && !r.Snapshots, err
+}
+
+// returnTo makes the target what it was at the common snapshot.
+func (r *round) returnTo(c common, sources history) (err error) {
+	receiver, received, sent := r.target, c.target, c.source
+	if c.reversed {
+		receiver, received, sent = r.source, c.source, c.target
+	}
+	if r.doubts, err = receiver.lacksOf(received); err != nil {
+		return err
+	}
+	r.base = c.source
+	r.thorough = !c.reversed && mirrorname.Parse(sent.Name).Kind != mirrorname.Sent && r.source.isCurrent()
+	if err := r.source.remove(slices.DeleteFunc(sources.sent(r.pair), func(s Snapshot) bool { return s.ID == c.source.ID })...); err != nil {
+		return err
+	}
+	quiet := r.Copier
+	quiet.OnFailure = nil // the next step tries those again
+	// In a reversal, the round will also take from the target what the source never got.
+	failed, err := quiet.rollBack(r.ctx, r.target, c.target, r.undonePrefix(), c.reversed && !r.doubts.IsEmpty(), &r.status.Undone)
+	r.doubts.AddAll(failed.Paths())
+	if errors.Is(err, treecopy.ErrIncomplete) {
+		return nil
+	}
+	return err
+}
+
+// rollBack returns a directory to one of its snapshots. Its present state stays in a new one if it differs,
+// or if keep is set. The result is where that has failed.
+func (c Copier) rollBack(ctx context.Context, dir *liveDir, to Snapshot, prefix string, keep bool, undone *Undone) (*treecopy.PathSet, error) {
+	source, err := dir.open(to.Name)
+	if err != nil {
+		return nil, err
+	}
+	defer source.Close()
+	saved, err := dir.take(stamped(prefix))
+	if err != nil {
+		return nil, err
+	}
+	base, err := dir.open(saved.Name)
+	if err != nil {
+		return nil, errors.Join(err, dir.remove(saved))
+	}
+	defer base.Close()
+	// After an error of the diff, the copy finds out where the fault is.
+	s, diffErr := surveyChanges(ctx, base, source, nil)
+	if ctx.Err() != nil || diffErr == nil && s.changes == 0 && !keep {
+		return nil, errors.Join(ctx.Err(), dir.remove(saved))
+	}
+	*undone = Undone{UndoneIn: saved.Path, UndoneChanges: s.changes}
+	cp := c.newCopy(source, dir.node, dir.path, &treecopy.Update{Base: base, Renames: s.renames})
+	if err = cp.Run(ctx); prefix != mirrorname.Superseded || err != nil && !errors.Is(err, treecopy.ErrIncomplete) {
+		return &cp.Failed, err
+	}
+	// A diff can then show what was undone, after the mirror has deleted its own snapshot.
+	without, takeErr := dir.take(saved.Name + "-base")
+	undone.UndoneBase = without.Path
+	return &cp.Failed, cmp.Or(takeErr, err)
+}
+
+// advance makes the live target equal to a snapshot of the source, except at r.doubts.
+func (r *round) advance(to Snapshot) error {
+	source, err := r.source.open(to.Name)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	cp, changes := r.newCopy(source, r.target.node, r.Target, nil), 0
+	if r.base.ID != 0 {
+		base, err := r.source.open(r.base.Name)
+		if err != nil {
+			return err
+		}
+		defer base.Close()
+		s, _ := surveyChanges(r.ctx, base, source, nil) // after an error, the copy finds out where the fault is
+		cp.Update = &treecopy.Update{Base: base, Doubtful: r.doubts, Renames: s.renames, Thorough: r.thorough, FollowRootQuota: true}
+		changes = s.changes
+	}
+	err = cp.Run(r.ctx)
+	totals := cp.Totals()
+	if cp.Update == nil {
+		changes = int(totals.Dirs + totals.Files + totals.Links + totals.Removed)
+	}
+	r.status.Changes += changes
+	r.status.add(totals)
+	if err != nil && !errors.Is(err, treecopy.ErrIncomplete) {
+		return err
+	}
+	r.base, r.doubts, r.thorough = to, &cp.Failed, false
+	if now, err := describe(r.source.pinned(to.Name)); err != nil || now.ID != to.ID {
+		return fmt.Errorf("the snapshot %q was deleted while it was copied", to.Path)
+	}
+	return nil
+}
+
+// noteLacks precedes a snapshot of the target.
+func (r *round) noteLacks() error {
+	var text string
+	if !r.doubts.IsEmpty() {
+		text = r.doubts.Encode(maxLacks)
+	}
+	if r.doubts.IsEverything() { // the next round would have to compare all data
+		return errors.New("entries all over the tree have failed, so the target's last snapshot stays")
+	}
+	return nofollow.Wrap("note what the target lacks", writeNote(r.target.node, lacksNote, text))
+}
+
+// finish takes the target's snapshot of the round, and deletes those that it outdates.
+func (r *round) finish(next Snapshot) error {
+	r.carrySchedules(next)
+	if err := cmp.Or(r.ctx.Err(), writeNote(r.target.node, carriedNote, ""), r.noteLacks()); err != nil {
+		return err
+	}
+	name := mirrorname.Parse(next.Name)
+	name.Kind, name.Incomplete = mirrorname.Received, !r.doubts.IsEmpty()
+	if _, err := r.target.take(name.String()); err != nil {
+		return err
+	}
+	sources, sourceErr := r.source.history()
+	targets, targetErr := r.target.history()
+	if err := cmp.Or(sourceErr, targetErr); err != nil {
+		return err
+	}
+	sent := slices.DeleteFunc(sources.sent(r.pair), func(s Snapshot) bool { return s.ID == next.ID })
+	return errors.Join(r.target.remove(r.outdated(targets)...), r.source.remove(sent...))
+}
+
+// outdated spares the last complete round, which may have the only good copy of what later ones lack.
+func (r *round) outdated(targets history) history {
+	rounds := targets.received(r.pair)
+	complete := rounds.where(func(n mirrorname.Name) bool { return !n.Incomplete }).last()
+	old := slices.DeleteFunc(rounds[:max(0, len(rounds)-r.Keep)], func(s Snapshot) bool { return s.ID == complete.ID })
+	promotions := targets.where(func(n mirrorname.Name) bool { return n.Kind == mirrorname.Promoted })
+	return slices.Concat(old, targets.sent(r.reverse), promotions, targets.beginning(begunPrefix))
+}
