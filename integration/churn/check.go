@@ -50,10 +50,15 @@ func (t *turn) checkTree(dir string, want filetree.Tree, template finding) error
 		return err
 	}
 	template.where = dir
-	if template.has(inSnapshot) && !t.mount.IsCurrent() {
+	return t.report(t.copyDifferences(got, want, template)...)
+}
+
+// copyDifferences is differences for a snapshot or a copy of one. An older mount shows no quotas there.
+func (t *turn) copyDifferences(got, want filetree.Tree, template finding) []finding {
+	if template.rule == faithfulCopy && !t.mount.IsCurrent() {
 		got, want = withoutQuotas(got), withoutQuotas(want)
 	}
-	return t.report(differences(got, want, template)...)
+	return differences(got, want, template)
 }
 
 // checkHome compares the home with the model.

@@ -5,13 +5,7 @@ import (
 	"regexp"
 	"slices"
 	"testing"
-
-	"github.com/capstan-fs/capstan/integration/internal/filetree"
 )
-
-func contents(got, want string) filetree.Difference {
-	return filetree.Difference{In: filetree.Contents, Got: file(1, got), Want: file(1, want)}
-}
 
 // example is a finding that a signature accepts, and changes to it that make it another fault.
 type example struct {

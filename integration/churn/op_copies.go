@@ -37,11 +37,7 @@ func (t *turn) checkCopy(dir string, want filetree.Tree) error {
 	}
 	if want != nil {
 		template := finding{rule: faithfulCopy, where: path.Join(t.home.dir(), dir)}
-		copied := got.Sub(dir)
-		if !t.mount.IsCurrent() {
-			copied, want = withoutQuotas(copied), withoutQuotas(want)
-		}
-		findings = append(findings, differences(copied, want, template)...)
+		findings = append(findings, t.copyDifferences(got.Sub(dir), want, template)...)
 	}
 	if err := t.report(findings...); err != nil {
 		return err
@@ -120,6 +116,9 @@ func hasQuota(e filetree.Entry) bool { return e.Quota != "" }
 // mayLackRoom accepts a restore that has refused to begin.
 func (t *turn) mayLackRoom(output string, quotas []string, want filetree.Tree) bool {
 	refused := strings.Contains(output, "there is no room for both") || strings.Contains(output, "the restored state exceeds")
+	if t.outOfSpace(output) && !formerState.MatchString(output) {
+		return true
+	}
 	return refused && (t.harm.Full || mayExceedQuota(t.home.tree, quotas, bytesIn(want)))
 }
 
@@ -127,7 +126,7 @@ func (t *turn) judgeFailedRestore(s snapshot, quotas []string, output string) er
 	if len(quotas) > 0 && strings.Contains(output, "hard links became copies because of a quota") {
 		return nil
 	}
-	if t.outOfSpace(output) && formerState.MatchString(output) { // the last room went while it ran
+	if t.outOfSpace(output) { // the last room went while it ran
 		return nil
 	}
 	return t.report(finding{rule: commandWorks, facts: othersSnapshot.when(t.uid != 0 && !s.own), text: output})

@@ -124,7 +124,7 @@ func (t *turn) checkBusySnapshot(s busySnapshot) error {
 		e.Data = filetree.Encode(data)
 		want[name] = e
 	}
-	findings := differences(got, want, finding{rule: faithfulCopy, facts: inSnapshot, where: dir})
+	findings := t.copyDifferences(got, want, finding{rule: faithfulCopy, facts: inSnapshot, where: dir})
 	if len(findings) == 0 && !isInstant(stamps, s.first, s.last) {
 		text := fmt.Sprintf("the pages show the rounds %v, of %d to %d", slices.Compact(stamps), s.first, s.last)
 		findings = append(findings, finding{rule: oneInstant, where: path.Join(dir, mapped), text: text})

@@ -24,13 +24,13 @@ type Walk[T any] struct {
 	Jobs   int
 	// Visit handles an entry. It enters a directory by returning the result of Enter.
 	Visit func(d *Dir[T], e treewalk.Entry) (*Dir[T], error)
-	// Leave follows all below a directory, even if the walk was cancelled.
+	// Leave follows all below a directory, even if the walk was cancelled. It gets the reference back.
 	Leave func(d *Dir[T], complete bool) error
 	// OnError gets an empty name for an error of the directory itself. The walk goes on.
 	OnError func(d *Dir[T], name string, err error)
 }
 
-// Dir is a directory. The walk holds a reference to its inode until it has left it.
+// Dir is a directory that the walk is in.
 type Dir[T any] struct {
 	Parent *Dir[T] // nil at the root
 	Name   string
@@ -81,17 +81,18 @@ func (d walked[T]) check(name string, err error) {
 }
 
 func (d walked[T]) List() (entries []treewalk.Entry) {
-	const afterDots = 2
 	c, k := d.walk.Client, d.walk.Caller()
 	var err error
 	if d.handle == nil {
-		d.cookie = afterDots
 		d.handle, err = c.Open(k, d.Ino, syscall.O_RDONLY, false)
 	}
-	if err == nil {
+	for more := true; more && err == nil && len(entries) == 0; {
+		more = false
 		err = c.Readdir(k, d.handle, d.cookie, func(e *client.DirEntry) bool {
-			d.cookie = e.Cookie
-			entries = append(entries, treewalk.Entry{Name: e.Name, Kind: e.Mode & syscall.S_IFMT})
+			d.cookie, more = e.Cookie, true
+			if e.Name != "." && e.Name != ".." {
+				entries = append(entries, treewalk.Entry{Name: e.Name, Kind: e.Mode & syscall.S_IFMT})
+			}
 			return len(entries) < entriesAtOnce
 		})
 	}
@@ -112,7 +113,4 @@ func (d walked[T]) Leave(complete bool) {
 		d.walk.Client.Release(d.handle)
 	}
 	d.check("", d.walk.Leave(d.Dir, complete))
-	if d.Parent != nil {
-		d.walk.Client.Forget(d.Ino, 1)
-	}
 }

@@ -4,10 +4,9 @@ package quotas
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/internal/app/extras"
+	"github.com/capstan-fs/capstan/internal/base/nofollow"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -143,12 +143,15 @@ func (r *Report) search(root string) error {
 	if _, err := getxattr(root, "ceph.dir.rbytes"); err != nil {
 		return err
 	}
-	return filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		if removed(err) {
-			return nil
-		} else if err != nil || !d.IsDir() {
-			return err
-		}
-		return r.addDir(path, 0)
-	})
+	top, err := nofollow.OpenAt(unix.AT_FDCWD, root, unix.O_PATH, 0)
+	if err != nil {
+		return explain(root, err)
+	}
+	defer top.Close()
+	first := r.addDir(root, 0)
+	walk := nofollow.Walk{Jobs: 1, DirsOnly: true,
+		Visit:   func(f *nofollow.Found) (bool, error) { return true, r.addDir(f.ProcPath(), 0) },
+		OnError: func(path string, err error) { first = cmp.Or(first, nofollow.Wrap(root+path, err)) }}
+	err = walk.Run(context.Background(), top)
+	return cmp.Or(first, err)
 }

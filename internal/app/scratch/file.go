@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/app/inowalk"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -96,7 +97,7 @@ func (p *Purge) attempt(ctx context.Context, file *candidate) error {
 			return err
 		}
 		if err := links.note(c, file); err != nil {
-			p.fail(file.dir.pathOf(file.Name), err)
+			p.fail(p.pathOf(file.dir, file.Name), err)
 		}
 		return nil
 	})
@@ -141,10 +142,10 @@ func (p *Purge) check(c *vfs.Call, file *candidate) error {
 			return syscall.EPERM
 		}
 	}
-	switch inPlace, err := file.dir.inPlace(c); {
+	switch stayed, err := inPlace(c, file.dir); {
 	case err != nil:
 		return err
-	case !inPlace:
+	case !stayed:
 		return syscall.ECANCELED
 	case p.session.ReadOnly: // it cannot ask who has the file open
 		return syscall.EEXIST
@@ -156,7 +157,7 @@ func (p *Purge) finish(file *candidate, err error) {
 	switch {
 	case err == nil:
 		p.report(file, Deleted)
-	case errors.Is(err, errKept), gone(err):
+	case errors.Is(err, errKept), inowalk.Gone(err):
 	case errors.Is(err, syscall.EEXIST):
 		p.report(file, Unused)
 	case errors.Is(err, syscall.EBUSY):
@@ -168,12 +169,12 @@ func (p *Purge) finish(file *candidate, err error) {
 	case errors.Is(err, syscall.ENOSYS):
 		p.stop(errOldRank)
 	case errors.Is(err, syscall.EINPROGRESS):
-		p.fail(file.dir.pathOf(file.Name), errMigrating)
+		p.fail(p.pathOf(file.dir, file.Name), errMigrating)
 	default:
-		p.fail(file.dir.pathOf(file.Name), err)
+		p.fail(p.pathOf(file.dir, file.Name), err)
 	}
 	if file.Unused.Ino != 0 {
 		p.session.Client.Forget(file.Unused.Ino, 1)
 	}
-	file.dir.release(p.session.Client)
+	p.release(file.dir)
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/capstan-fs/capstan/internal/app/inowalk"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -37,7 +38,7 @@ func (s *linkShard) note(c *vfs.Call, file *candidate) error {
 		return nil
 	}
 	switch attr, err := c.Client.Getattr(c.K, ino); {
-	case gone(err):
+	case inowalk.Gone(err):
 	case err != nil:
 		return fmt.Errorf("its other links stay: %w", err)
 	case s.ctimes == nil:

@@ -64,13 +64,14 @@ type Purge struct {
 	OnFile  func(File) error // an error stops the purge
 	OnError func(error)      // the purge goes on
 
-	session          *vfs.Session
-	stop             context.CancelCauseFunc
-	queue            chan *candidate
-	inFlight         chan struct{}
-	listers, waiting errgroup.Group
-	links            linkTimes
-	dirs, files      atomic.Uint64
+	session     *vfs.Session
+	stop        context.CancelCauseFunc
+	queue       chan *candidate
+	inFlight    chan struct{}
+	top         string // the path
+	waiting     errgroup.Group
+	links       linkTimes
+	dirs, files atomic.Uint64
 
 	mu     sync.Mutex
 	totals Totals
@@ -93,7 +94,7 @@ func (p *Purge) Run(ctx context.Context, s *vfs.Session, tree Tree) error {
 	ctx, p.stop = context.WithCancelCause(ctx)
 	defer p.stop(nil)
 	p.session, p.queue, p.inFlight = s, make(chan *candidate, p.Jobs), make(chan struct{}, p.Jobs)
-	p.listers.SetLimit(maxListers - 1)
+	p.top = tree.Path
 	p.waiting.SetLimit(maxWaiting)
 	return s.Do("purge", func(c *vfs.Call) error {
 		ino, err := tree.find(c)
@@ -108,11 +109,10 @@ func (p *Purge) Run(ctx context.Context, s *vfs.Session, tree Tree) error {
 				}
 			})
 		}
-		p.list(ctx, newDirectory(nil, tree.Path, ino))
-		err = p.listers.Wait()
+		p.list(ctx, c, ino)
 		close(p.queue)
 		workers.Wait()
-		if err = errors.Join(err, p.waiting.Wait()); err != nil {
+		if err := p.waiting.Wait(); err != nil {
 			return err
 		}
 		return context.Cause(ctx)
@@ -120,7 +120,7 @@ func (p *Purge) Run(ctx context.Context, s *vfs.Session, tree Tree) error {
 }
 
 func (p *Purge) report(file *candidate, outcome Outcome) {
-	a, path := &file.attr, file.dir.pathOf(file.Name)
+	a, path := &file.attr, p.pathOf(file.dir, file.Name)
 	last := wire.MaxTime(a.Atime, a.Mtime)
 	if a.Ctime != file.Unused.OwnCtime {
 		last = wire.MaxTime(last, a.Ctime)

@@ -177,7 +177,8 @@ func TestDirectoryThatIsMovedOutDuringThePurgeIsSpared(t *testing.T) {
 }
 
 func TestInterruptedPurgeReportsEachDeletionAndCanBeRepeated(t *testing.T) {
-	content := numbered("tree", entriesAtOnce+100)
+	const severalPages = 1100
+	content := numbered("tree", severalPages)
 	s := newScene(t, content)
 	s.cutOff()
 	s.purge.Jobs = 32

@@ -152,6 +152,7 @@ func (x *cloner) visit(d *dir, entry treewalk.Entry) (*dir, error) {
 
 func (x *cloner) leave(d *dir, complete bool) error {
 	if d.Parent != nil {
+		defer x.Forget(d.Ino, 1)
 		defer x.Forget(d.State.ino, 1)
 	}
 	if !complete {

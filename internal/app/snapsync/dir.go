@@ -72,7 +72,7 @@ func hasSnapDir(dir *node) bool {
 }
 
 func (d *liveDir) close() {
-	d.node.Close()
+	d.Close()
 	d.snapDir.Close()
 }
 

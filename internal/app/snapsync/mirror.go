@@ -111,8 +111,11 @@ func (d *liveDir) openLock() (*node, error) {
 	path, pathErr := realPath(d.node)
 	cluster, clusterErr := d.cluster()
 	parent, err := d.Open("..", unix.O_PATH)
+	if err != nil {
+		return nil, err
+	}
 	defer parent.Close()
-	switch err = cmp.Or(err, pathErr, clusterErr); {
+	switch err = cmp.Or(pathErr, clusterErr); {
 	case err != nil:
 		return nil, err
 	case parent.Dev == d.Dev && parent.Ino != d.Ino:

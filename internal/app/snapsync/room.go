@@ -116,6 +116,9 @@ func (d *demand) check(source, live *node) error {
 func refusesWrites(dir *node) bool {
 	const objects, objectBytes, probeBytes = 16, 4 << 20, 64 << 10
 	f, err := nofollow.OpenAt(dir.FD, ".", unix.O_TMPFILE|unix.O_WRONLY, 0o600)
+	if err != nil {
+		return errors.Is(err, unix.ENOSPC)
+	}
 	defer f.Close()
 	data := make([]byte, probeBytes)
 	for i := int64(0); i < objects && err == nil; i++ {
@@ -221,7 +224,7 @@ func discard(f *nofollow.Found, source *node, taken int64) (bool, error) {
 		return false, nil
 	}
 	old, err := source.OpenBelow(f.Names())
-	defer old.Close()
+	old.Close() // its attributes stay
 	if err == nil && old.Kind() == unix.S_IFREG {
 		if f.Size <= old.Size || f.Nlink > 1 {
 			return false, nil

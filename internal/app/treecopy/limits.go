@@ -101,13 +101,16 @@ func (c *copier) despiteQuota(d *dir, other string, change func() error) error {
 func (c *copier) lift(names []string) error {
 	c.limits.lifting.Lock()
 	defer c.limits.lifting.Unlock()
-	src, srcErr := c.roots.src.Descend(names)
-	defer src.Close()
-	dst, dstErr := c.roots.dst.Descend(names)
-	defer dst.Close()
-	if err := errors.Join(inSource(srcErr), inDestination(dstErr)); err != nil {
-		return err
+	src, err := c.roots.src.Descend(names)
+	if err != nil {
+		return inSource(err)
 	}
+	defer src.Close()
+	dst, err := c.roots.dst.Descend(names)
+	if err != nil {
+		return inDestination(err)
+	}
+	defer dst.Close()
 	have, err := extras.ReadQuota(dst, c.skips)
 	if err != nil || have.Equal(have.Lifted()) {
 		return inDestination(err)
@@ -215,8 +218,8 @@ func (c *copier) setLimits() error {
 // finish makes a change at a path of the destination.
 func (c *copier) finish(path string, change func(*node) error) {
 	dst, err := c.roots.dst.OpenBelow(nofollow.Names(path))
-	defer dst.Close()
 	if err == nil {
+		defer dst.Close()
 		err = change(dst)
 	}
 	if err == nil && c.syncer.needsFsync(dst) {

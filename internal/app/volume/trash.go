@@ -1,20 +1,22 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
+	"github.com/capstan-fs/capstan/internal/app/inowalk"
+	"github.com/capstan-fs/capstan/internal/base/treewalk"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -23,9 +25,8 @@ import (
 // monitor then deletes it like any client.
 const (
 	removedPrefix = ".removed."
-	deleteBatch   = 256 // entries that each level of the tree holds in memory
+	deleteBatch   = 256 // attempts of a clone that are removed at a time
 	maxDepth      = 100 // deeper directories are moved to the top of the volume
-	maxPasses     = 32  // over one directory, before the next attempt
 	reapInterval  = time.Second
 	reapRetry     = 10 * time.Second
 )
@@ -111,87 +112,108 @@ func Reap(ctx context.Context, env *connect.Env, monitor Monitor) {
 	}
 }
 
+// deleteRemoved goes on after a failure, and returns the first.
 func (t *tree) deleteRemoved() error {
 	top, err := t.lookup(wire.RootIno, volumesDir)
-	if err == nil {
-		err = t.deleteEntries([]wire.Ino{top.Ino})
-	}
 	if missing(err) {
 		return nil
+	}
+	for again := true; again && err == nil; {
+		r := &reaper{tree: t}
+		walk := inowalk.Walk[wire.Ino]{Client: t.Client, Caller: t.caller, Jobs: parallel, Visit: r.visit, Leave: r.leave, OnError: r.fail}
+		walk.Run(t.ctx, top.Ino, 0)
+		again, err = r.moved.Load(), cmp.Or(r.err, t.ctx.Err())
 	}
 	return err
 }
 
-// deleteEntries empties the last directory of a path that begins at /volumes, where it deletes only
-// what was removed. It goes on after a failure, and returns the first.
-func (t *tree) deleteEntries(path []wire.Ino) error {
-	var g errgroup.Group
-	g.SetLimit(parallel)
-	for cookie := uint64(0); ; {
-		entries, next, err := t.readDir(path[len(path)-1], cookie, deleteBatch)
-		if cookie = next; err != nil || len(entries) == 0 {
-			return errors.Join(err, g.Wait())
-		}
-		for _, e := range entries {
-			switch {
-			case len(path) == 1 && !isRemoved(e):
-			case isDir(e.Mode): // one at a time
-				err := t.delete(path, e)
-				g.Go(func() error { return err })
-			default:
-				g.Go(func() error { return t.delete(path, e) })
-			}
-		}
+// reaper is one walk from /volumes through what was removed there.
+type reaper struct {
+	*tree
+	moved atomic.Bool // a deep directory has gone to the top of its volume
+
+	mu  sync.Mutex
+	err error
+}
+
+// reaped is a directory, with the inode of its volume.
+type reaped = inowalk.Dir[wire.Ino]
+
+func (r *reaper) fail(d *reaped, name string, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.err == nil && !missing(err) {
+		r.err = fmt.Errorf("delete %q in directory %v: %w", name, d.Ino, err)
 	}
 }
 
-func (t *tree) delete(path []wire.Ino, e client.DirEntry) error {
-	dir, remove := path[len(path)-1], t.Unlink
-	if isDir(e.Mode) {
-		remove = t.Rmdir
+func (r *reaper) visit(d *reaped, entry treewalk.Entry) (*reaped, error) {
+	if d.Parent == nil && !strings.HasPrefix(entry.Name, removedPrefix) {
+		return nil, nil
 	}
-	err := remove(t.caller(), dir, e.Name)
-	for pass := 0; pass < maxPasses && (errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.ENOTEMPTY)); pass++ {
-		if err := t.makeRemovable(path, e, pass > 0); errors.Is(err, errHasSnapshots) {
-			return nil
-		} else if err != nil && !missing(err) {
-			return err
+	if !isDir(entry.Kind) && d.Parent != nil {
+		if err := r.Unlink(r.caller(), d.Ino, entry.Name); !errors.Is(err, syscall.EPERM) {
+			return nil, err
 		}
-		err = remove(t.caller(), dir, e.Name)
 	}
-	if err != nil && !missing(err) {
-		return fmt.Errorf("delete %q in directory %v: %w", e.Name, dir, err)
+	e, err := r.Lookup(r.caller(), d.Ino, entry.Name)
+	if err != nil {
+		return nil, err
 	}
-	return nil
+	enter, err := r.prepare(d, entry.Name, e)
+	if !enter {
+		r.Forget(e.Ino, 1)
+		return nil, err
+	}
+	return d.Enter(entry.Name, e.Ino, cmp.Or(d.State, e.Ino)), nil
 }
 
-// errHasSnapshots leaves the empty directory of a volume until RemoveSnapshot has deleted the last one.
-var errHasSnapshots = errors.New("the volume has snapshots")
-
-// makeRemovable looks for snapshots only at the top, and where an earlier pass did not suffice.
-func (t *tree) makeRemovable(path []wire.Ino, e client.DirEntry, again bool) error {
-	t = t.branch()
-	defer t.close()
-	dir := path[len(path)-1]
-	found, err := t.lookup(dir, e.Name)
-	if err == nil {
-		err = t.clearFlags(found.Ino)
+// prepare clears the flags of an entry, and reports whether it is a directory to empty here.
+func (r *reaper) prepare(d *reaped, name string, e client.Entry) (enter bool, _ error) {
+	if d.Parent == nil && !isRemoved(client.DirEntry{Name: name, Ino: e.Ino}) {
+		return false, nil
 	}
-	if err != nil || !isDir(e.Mode) {
+	flags, err := r.FlagsOf(r.caller(), e.Ino)
+	if err == nil && flags != 0 {
+		err = r.clearFlags(e.Ino)
+	}
+	switch {
+	case err != nil:
+		return false, err
+	case !isDir(e.Attr.Mode):
+		return false, r.Unlink(r.caller(), d.Ino, name)
+	case d.Depth >= maxDepth:
+		err := r.Rename(r.caller(), d.Ino, name, d.State, rand.Text(), wire.RenameNoReplace)
+		if errors.Is(err, syscall.EXDEV) { // an administrator has set a quota in between
+			return true, nil
+		}
+		r.moved.Store(true)
+		return false, err
+	case d.Parent == nil: // the sooner these go, the less they keep
+		_, err = r.deleteSnapshots(e.Ino, true)
+	}
+	return err == nil, err
+}
+
+// leave keeps the empty directory of a volume until RemoveSnapshot has deleted its last snapshot.
+func (r *reaper) leave(d *reaped, complete bool) error {
+	if d.Parent == nil {
+		return nil
+	}
+	defer r.Forget(d.Ino, 1)
+	if !complete {
+		return nil
+	}
+	err := r.Rmdir(r.caller(), d.Parent.Ino, d.Name)
+	if !errors.Is(err, syscall.ENOTEMPTY) {
 		return err
 	}
-	if len(path) > maxDepth {
-		err := t.Rename(t.caller(), dir, e.Name, path[1], rand.Text(), wire.RenameNoReplace)
-		if !errors.Is(err, syscall.EXDEV) { // an administrator has set a quota in between
-			return err
-		}
+	kept, err := r.deleteSnapshots(d.Ino, d.Depth == 1)
+	if err != nil || kept {
+		return err
 	}
-	kept := false
-	if again || len(path) == 1 {
-		kept, err = t.deleteSnapshots(found.Ino, len(path) == 1)
-	}
-	if err = errors.Join(err, t.deleteEntries(append(slices.Clip(path), found.Ino))); err == nil && kept && again {
-		return errHasSnapshots
+	if err = r.Rmdir(r.caller(), d.Parent.Ino, d.Name); errors.Is(err, syscall.ENOTEMPTY) && r.moved.Load() {
+		return nil // the next walk finds the rest
 	}
 	return err
 }

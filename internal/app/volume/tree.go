@@ -17,9 +17,6 @@ type tree struct {
 	held []wire.Ino
 }
 
-// branch returns a tree with its own references.
-func (t *tree) branch() *tree { return &tree{Client: t.Client, ctx: t.ctx} }
-
 func (t *tree) close() {
 	for _, ino := range t.held {
 		t.Forget(ino, 1)
