@@ -45,7 +45,8 @@ type drain struct {
 	exact bool
 
 	writeBacks uint64    // at the last look
-	progressAt time.Time // when the kernel was last seen at work
+	wroteAt    time.Time // when the kernel was last seen writing
+	progressAt time.Time // or reading
 	releasedAt time.Time // when it stopped holding requests; zero: it holds them
 }
 
@@ -81,7 +82,8 @@ func admitCachedWrite(o *op.Op, in *inode.Inode, r extent.Range) error {
 // meanwhile: without Fs and Fc the next one asks for attributes first (F9).
 func (c *Cache) drainPages(o *op.Op, in *inode.Inode) {
 	k := &in.Kernel
-	d := &drain{Cache: c, in: in, m: cmp.Or(in.Mapping, &inode.Mapping{}), progressAt: time.Now()}
+	d := &drain{Cache: c, in: in, m: cmp.Or(in.Mapping, &inode.Mapping{}), wroteAt: time.Now()}
+	d.progressAt = d.wroteAt
 	d.exact = in.Mapping != nil && in.Cap.Pending&caps.FileMask == 0
 	d.writeBacks = d.m.WriteBacks
 	k.AttrsUntil = 0
@@ -177,10 +179,16 @@ func (d *drain) stuck() bool {
 	reading := slices.ContainsFunc(m.IOs, func(io *inode.PageIO) bool {
 		return io.Read && !slices.Contains(in.Kernel.Reads.Blocked, io.Range)
 	})
-	if m.WriteBacks > d.writeBacks || in.Use.Writes > 0 || reading {
+	switch {
+	case m.WriteBacks > d.writeBacks || in.Use.Writes > 0:
 		d.writeBacks = m.WriteBacks
+		d.wroteAt = time.Now()
+		d.progressAt = d.wroteAt
+	case reading && time.Since(d.wroteAt) >= dropLimit: // an OSD that does not answer must not get the mount evicted
+		return d.giveUp()
+	case reading:
 		d.progressAt = time.Now()
-	} else {
+	default:
 		in.Kernel.Gate.WritesAdmitted.Wake() // one may hold the lock of its last page
 	}
 	idle := time.Since(d.progressAt)
@@ -195,8 +203,12 @@ func (d *drain) stuck() bool {
 	if time.Since(d.releasedAt) < dropLimit || m.HasBaseless() && idle < dropLimit {
 		return false
 	}
-	m.BaselessLife = 0
-	d.env.Log.Warn().Stringer("ino", in.Ino).Msg("page invalidation is stuck in the kernel; the revoke goes on without it")
+	return d.giveUp()
+}
+
+func (d *drain) giveUp() bool {
+	d.m.BaselessLife = 0
+	d.env.Log.Warn().Stringer("ino", d.in.Ino).Msg("page invalidation is stuck in the kernel; the revoke goes on without it")
 	return true
 }
 
