@@ -46,7 +46,7 @@ func TestRestoreOnAFullCluster(t *testing.T) {
 func TestAUserRestoresAtTheLimit(t *testing.T) {
 	c := snapCluster(t)
 	m := c.Mount("-o", "allow_other")
-	sh(t, m, "mkdir home; install -d -o 1001 -g 1001 home/u; cp "+harness.Binary(t)+" .")
+	sh(t, m, "mkdir home; install -d -o 1001 -g 1001 home/u")
 	c.Must("quota", "set", m+"/home", "--default-user", "--bytes", "8MiB", "--files", "6")
 	home := m + "/home/u"
 	userRuns(t, 1001, home, "", "head -c 3M /dev/urandom >thesis; mkdir d; touch d/f")
@@ -54,7 +54,7 @@ func TestAUserRestoresAtTheLimit(t *testing.T) {
 	want := fullListing(t, home)
 	userRuns(t, 1001, home, "", "rm thesis; mv d e; head -c 7M /dev/urandom >junk; touch x y; sync junk")
 
-	restore := m + "/capstan snap restore .snap/good"
+	restore := programForUsers(t) + " snap restore .snap/good"
 	userRuns(t, 1001, home, "--no-backup", restore)
 	userRuns(t, 1001, home, "", `test "$(echo * .snap/*)" = "e junk x y .snap/good"`)
 	userRuns(t, 1001, home, "", restore+" --no-backup")

@@ -7,12 +7,21 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/integration/harness"
+	"github.com/capstan-fs/capstan/integration/leash"
 	"github.com/capstan-fs/capstan/internal/app/quotas"
 	"github.com/capstan-fs/capstan/internal/app/snapsync"
 )
 
 // overwrite keeps the size of f, so it needs no room in any quota.
 const overwrite = "dd if=/dev/urandom of=f bs=1M count=3 conv=notrunc,fsync status=none"
+
+// programForUsers returns a copy of capstan, since the checkout may lie in a private directory.
+func programForUsers(t *testing.T) string {
+	t.Helper()
+	dir := leash.Dir(t, "program")
+	sh(t, dir, `chmod 755 .; install "$1" capstan`, harness.Binary(t))
+	return dir + "/capstan"
+}
 
 func usedByUser(t *testing.T, c *harness.Cluster, dir string, uid uint64) uint64 {
 	t.Helper()
@@ -63,7 +72,7 @@ func TestWhatUsersSnapshotsKeepCountsAgainstTheirQuotas(t *testing.T) {
 	within(t, 120, "the end of the charge", func() bool { return usedByUser(t, c, m+"/home", 1001) == 3*mib })
 	userRuns(t, 1001, m+"/home/1001", "", "mkdir .snap/3")
 
-	userRuns(t, 1004, m+"/project/d", "", harness.Binary(t)+" snap schedule . --every 1s --keep-last 100")
+	userRuns(t, 1004, m+"/project/d", "", programForUsers(t)+" snap schedule . --every 1s --keep-last 100")
 	saysEventually(t, c, []string{"SCHEDULE_FAILING", "/project/d", "the quota of a directory is exceeded"}, "health")
 	c.Must("fsck")
 }
@@ -71,7 +80,7 @@ func TestWhatUsersSnapshotsKeepCountsAgainstTheirQuotas(t *testing.T) {
 func TestRootGovernsSnapshots(t *testing.T) {
 	c := snapCluster(t, harness.Secure(), harness.Args("--standbys", "1"))
 	m := c.Mount("-o", "allow_other")
-	home, capstan := m+"/home/u", harness.Binary(t)+" "
+	home, capstan := m+"/home/u", programForUsers(t)+" "
 	sh(t, m, "mkdir -p home/u/deep/er outside; seq 9999 >outside/f; ln -s ../../outside home/u/link; chown -hR 1001 home/u")
 	takeSnapshot(t, m+"/outside", "stays")
 	userRuns(t, 1001, home, "", "cd deep/er; "+overwrite+"; mkdir .snap/mine; "+overwrite)
