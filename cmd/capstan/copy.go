@@ -23,7 +23,7 @@ Progress and failures go to standard error. It succeeds only if all is copied an
 		}}
 	cmd.Flags().IntVarP(&c.Jobs, "jobs", "j", 32, "files to copy at a time")
 	cmd.Flags().BoolVar(&c.Verify, "verify", false, "read both trees again at the end, and compare them")
-	cmd.Flags().StringArrayVar(&c.Exclude, "exclude", nil, "neither copy nor delete what matches this `pattern`, as in rsync; may be repeated")
+	cmd.Flags().StringArrayVar(&c.Exclude, "exclude", nil, "neither copy nor delete what matches; give one flag for each of the `patterns`")
 	cmd.Flags().BoolVar(&c.Delete, "delete", false, "remove from DST what SRC does not have")
 	cmd.Flags().BoolVarP(&printer.DryRun, "dry-run", "n", false, "only list what would change")
 	skipXattrFlag(cmd, &c.SkipXattrs)

@@ -95,7 +95,7 @@ func checkVerbAndFlags(words []string) error {
 	if err != nil {
 		return err
 	}
-	if cmd.HasSubCommands() && cmd.Use == cmd.Name() && len(args) > 0 && !strings.HasPrefix(args[0], "-") {
+	if cmd.HasSubCommands() && !needsArgs(cmd) && len(args) > 0 && !strings.HasPrefix(args[0], "-") {
 		return fmt.Errorf("no verb %s", args[0])
 	}
 	for _, arg := range args {

@@ -95,13 +95,15 @@ func explainArgs(cmd *cobra.Command) {
 			return fmt.Errorf("say `%s` (--help tells more)", strings.TrimSuffix(c.UseLine(), " [flags]"))
 		}
 	}
-	if cmd.HasParent() && cmd.HasSubCommands() && cmd.Use == cmd.Name() { // it has no arguments of its own
+	if cmd.HasParent() && cmd.HasSubCommands() && !needsArgs(cmd) {
 		explainVerbs(cmd)
 	}
 	for _, c := range cmd.Commands() {
 		explainArgs(c)
 	}
 }
+
+func needsArgs(cmd *cobra.Command) bool { return cmd.ValidateArgs(nil) != nil }
 
 // explainVerbs makes a verb that has others below it refuse a word that is none of them.
 func explainVerbs(cmd *cobra.Command) {
