@@ -209,6 +209,7 @@ func TestWhyNamesTheMissingMember(t *testing.T) {
 	}
 	c.Must("quota", "on", m)
 	awaitCounted(t, c, m)
+	c.Must("mirror", mkdir(t, m+"/source"), m+"/target")
 	// Whatever the table of metrics promises of a daemon, it shows.
 	for name, role := range map[string]string{"mon.a": "mon", "osd.0": "osd", "mds.a": "mds", m: "mount"} {
 		says(t, c, metrics.Names(role), "metrics", name)
