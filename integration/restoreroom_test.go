@@ -21,7 +21,7 @@ func TestRestoreOnAFullCluster(t *testing.T) {
 	snap, want := takeSnapshot(t, dir, "good"), fullListing(t, dir)
 	sh(t, dir, "rm results; mv input renamed; head -c 30M /dev/urandom >>log")
 	shellIn(t, dir, "No space left", "dd if=/dev/urandom of=runaway bs=1M conv=fsync status=none")
-	refuses(t, c, []string{"are free", "--no-backup"}, "snap", "restore", snap)
+	refuses(t, c, []string{"no room", "--no-backup"}, "snap", "restore", snap)
 	var err error
 	for i := 0; err == nil; i++ { // metadata takes the rest, after which there are no snapshots either
 		name := fmt.Sprint(m, "/", i)
@@ -32,8 +32,11 @@ func TestRestoreOnAFullCluster(t *testing.T) {
 	}
 	saysEventually(t, c, []string{"OSD_FULL"}, "health")
 
-	refuses(t, c, []string{"cannot be saved", "--no-backup"}, "snap", "restore", snap)
-	says(t, c, []string{"added     results", "removed   runaway"}, "snap", "restore", "--dry-run", snap)
+	refuses(t, c, []string{"no room", "--no-backup"}, "snap", "restore", snap)
+	out, err := c.Run("snap", "restore", "--dry-run", snap) // it reports the lack of room if it gets a snapshot
+	if !strings.Contains(out, "added     results") || !strings.Contains(out, "removed   runaway") {
+		t.Errorf("the dry run: %v: %s", err, out)
+	}
 	sh(t, dir, `test "$(echo * .snap/*)" = "log renamed runaway .snap/good"`)
 	r := resultOf[snapsync.Restored](t, c, "snap", "restore", "--no-backup", snap)
 	if r.Discarded != 2 || r.Before != "" || r.Bytes > 9<<20 {
