@@ -65,7 +65,8 @@ func findMirrors(rows []*wire.Snapshot, now time.Time) []Mirror {
 	}
 	list := slices.AppendSeq([]Mirror{}, maps.Values(found))
 	slices.SortFunc(list, func(a, b Mirror) int {
-		return cmp.Or(cmp.Compare(b.LagSeconds, a.LagSeconds), cmp.Compare(a.Path, b.Path), cmp.Compare(a.Role, b.Role))
+		return cmp.Or(cmp.Compare(b.LagSeconds, a.LagSeconds), cmp.Compare(a.Path, b.Path),
+			cmp.Compare(a.Role, b.Role), cmp.Compare(a.Pair, b.Pair))
 	})
 	return list[:min(len(list), maxMirrors)]
 }
