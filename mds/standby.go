@@ -2,6 +2,7 @@ package mds
 
 import (
 	"github.com/capstan-fs/capstan/mds/internal/cache"
+	"github.com/capstan-fs/capstan/mds/internal/snaptable"
 	"github.com/capstan-fs/capstan/mds/internal/standby"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -33,3 +34,7 @@ func (s *Standby) Overtaken() int { return s.follower.Overtaken() }
 // Promote is New for the followed rank, and ends the standby. Before it, reads that carry the
 // barrier of cfg must have caught up.
 func (s *Standby) Promote(cfg Config) *Rank { return newRank(cfg, s.follower.Handover()) }
+
+// UseSnapshotTable gives a new rank the table that its daemon has followed as a standby. It must come before
+// the first event.
+func (r *Rank) UseSnapshotTable(t *snaptable.Table) { r.snaps.cover.Table.Adopt(t) }

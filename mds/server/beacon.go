@@ -111,6 +111,7 @@ func (d *Daemon) beacon(seq uint64, sent int64) {
 	}
 	if ack.Rank == wire.NoRank {
 		d.followRank(ack.Follow - 1)
+		d.followSnapshots()
 	}
 	if ack.Yield {
 		select {
@@ -271,6 +272,7 @@ func (d *Daemon) makeRank(rank wire.Rank, in clustermap.RankInfo, at int64) {
 		return
 	}
 	newRank := d.endStandby(rank, barrier)
+	snapshots := d.takeSnapshots(rank, barrier)
 	f := d.mon.FSMap()
 	d.mu.Lock()
 	if d.ended {
@@ -291,6 +293,9 @@ func (d *Daemon) makeRank(rank wire.Rank, in clustermap.RankInfo, at int64) {
 		FreezeNs: int64(d.cfg.FreezeBudget), ExportNames: d.cfg.FreezeNames, Balance: tuned.balance, BalanceNames: d.cfg.BalanceNames, BalanceNs: int64(d.cfg.BalanceInterval), BalanceGain: d.cfg.BalanceGain, BalanceLoad: d.cfg.BalanceLoad, MixedFormats: !d.upgraded.Load(), LingerNs: 2e6, SafeRideNs: 2e6, CacheBytes: tuned.cacheBytes, MaxCaps: tuned.maxCaps, RootSnapshotsOnly: tuned.rootOnly, DirSplit: d.cfg.DirSplit, MaxFileLocks: d.cfg.MaxFileLocks, LogLevel: mds.LogInfo,
 		Wrong: d.cfg.Wrong, Faults: d.cfg.Faults | seededBugs(), RecoveryNs: int64(d.cfg.RecoveryBudget),
 	})
+	if snapshots != nil {
+		d.rank.UseSnapshotTable(snapshots)
+	}
 	d.log.Info().Int32("rank", int32(rank)).Bool("create", !in.Created).Bool("leasewait", in.LeaseWait).Uint64("barrier", uint64(barrier)).Msg("rank assigned")
 	d.step(mds.Event{Kind: mds.Maps, OSDMap: o, FSMap: f})
 	d.step(mds.Event{Kind: mds.Start})

@@ -116,8 +116,9 @@ type Daemon struct {
 
 	formerLeaseEnd atomic.Int64 // of earlier holders of its rank; 0: unknown
 
-	standby standby
-	tuning  atomic.Pointer[tuning] // in place of its fields in cfg
+	standby   standby
+	snapshots snapshotCopy
+	tuning    atomic.Pointer[tuning] // in place of its fields in cfg
 
 	upgraded     atomic.Bool // every rank reads the current metadata format
 	toldUpgraded bool        // guarded by mu

@@ -40,6 +40,8 @@ type reading struct {
 	scanning bool // pages remain, after this key:
 	after    string
 	done     func(*Table, error)
+
+	changesOnly bool // fail with ErrRewritten instead of starting over
 }
 
 func (r *reading) next() {
@@ -56,6 +58,10 @@ func (r *reading) next() {
 		case 0:
 			r.take(res)
 		case objio.NotFound:
+			if r.changesOnly {
+				r.done(nil, ErrRewritten)
+				return
+			}
 			r.done(r.table, nil)
 		default:
 			r.done(nil, fmt.Errorf("read the snapshot table: errno %d", errno))
@@ -65,6 +71,9 @@ func (r *reading) next() {
 
 func (r *reading) take(res []wire.ObjResult) {
 	stored, followed, err := r.follow(res[0].Pairs)
+	if err == nil && r.changesOnly && (!followed || stored.Version < r.table.Version) {
+		err = ErrRewritten
+	}
 	if err == nil && !followed { // version 0.3.0 has written it, or the reader has been too slow
 		r.Read(r.done)
 		return

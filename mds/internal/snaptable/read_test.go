@@ -1,6 +1,7 @@
 package snaptable
 
 import (
+	"errors"
 	"reflect"
 	"testing"
 
@@ -90,4 +91,62 @@ func TestAnUpdateReadsOnlyTheChangesWhileTheyAreKept(t *testing.T) {
 		Object{Store: w}.Update(&copied, w.must)
 		w.expect(&copied, step.reads)
 	}
+}
+
+func TestAStandbysCopyCostsTheStartingRankOnlyAFewReads(t *testing.T) {
+	w := newWorld(t)
+	stored := Object{Store: w}
+	schedule := func(root wire.Ino, every uint32) {
+		s := wire.SnapSchedule{Root: root, EverySeconds: every}
+		s.SetTerms(wire.SnapTerms{UID: 1001})
+		stored.Write(w.table.Header, Change{Schedules: []wire.SnapSchedule{s}}, w.must)
+	}
+	schedule(7, 60)
+	w.change(wire.Snapshot{ID: 3, Root: 7, State: wire.SnapGone})
+	var copied Copy
+	w.must(copied.Refresh(stored))
+	w.reads = 0
+
+	schedule(7, 0)
+	schedule(8, 60)
+	w.change(wire.Snapshot{ID: w.table.Last + 1, Root: 8, State: wire.SnapLive, Terms: &wire.SnapTerms{Key: "tenant"}})
+	stored.Write(w.table.Header, Change{Clones: []Clones{{Of: 5, Dirs: []wire.Ino{9}}}, TermsFrom: 4}, w.must)
+	got, err := copied.Take(stored)
+	w.must(err)
+	w.expect(got, 3)
+	stored.Read(func(cold *Table, err error) {
+		w.must(err)
+		if !reflect.DeepEqual(got, cold) {
+			t.Errorf("the copy has schedules %v and clones %v; a cold read has %v and %v", got.Schedules, got.Clones, cold.Schedules, cold.Clones)
+		}
+	})
+}
+
+func TestAStandbyDropsItsCopyOfATableThatWasRewritten(t *testing.T) {
+	for name, rewrite := range map[string]func(*world){
+		"too many changes": func(w *world) {
+			for range keptChanges + 1 {
+				w.change(wire.Snapshot{ID: w.table.Last + 1, Root: 8, State: wire.SnapLive})
+			}
+		},
+		"a repair":                    func(w *world) { w.repair(&w.table) },
+		"a repair without the header": func(w *world) { w.repair(&Table{}) },
+		"the object is lost":          func(w *world) { clear(w.Store) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			w.change(wire.Snapshot{ID: 3, Root: 7, State: wire.SnapGone})
+			var copied Copy
+			w.must(copied.Refresh(Object{Store: w}))
+			rewrite(w)
+			if got, err := copied.Take(Object{Store: w}); got != nil || !errors.Is(err, ErrRewritten) {
+				t.Errorf("Take returns a table: %v, and %v", got != nil, err)
+			}
+		})
+	}
+}
+
+func (w *world) repair(salvaged *Table) {
+	_, _, err := w.Apply(Object{}.ID(), Rebuild(salvaged, nil, nil, 1<<20))
+	w.must(err)
 }

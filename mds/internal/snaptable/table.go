@@ -40,6 +40,9 @@ func (t *Table) Rows(root wire.Ino) []*wire.Snapshot { return t.rows[root] }
 // After lists those that are later than id.
 func (t *Table) After(root wire.Ino, id wire.SnapID) []*wire.Snapshot {
 	rows := t.rows[root]
+	if len(rows) > 0 && rows[len(rows)-1].ID <= id { // as for every row that is read or added
+		return nil
+	}
 	return rows[sort.Search(len(rows), func(i int) bool { return rows[i].ID > id }):]
 }
 
