@@ -105,10 +105,8 @@ func (c *Client) Getxattr(k *Caller, ino wire.Ino, name string) ([]byte, error) 
 	case name == wire.InodeFlagsXattr:
 		flags, err := c.FlagsOf(k, ino)
 		return fmt.Append(nil, uint32(flags)), err
-	case strings.HasPrefix(name, namespace.Virtual) && InSnapshot(ino):
-		return viewed(c, k, ino, func(o *op.Op, ino wire.Ino) ([]byte, error) { return c.snaps.Vxattr(o, ino, name) })
 	case strings.HasPrefix(name, namespace.Virtual):
-		return paced(c, k, ino, func(o *op.Op, in *inode.Inode) ([]byte, error) { return c.names.Vxattr(o, in, name) })
+		return c.virtualXattr(k, ino, name)
 	}
 	all, err := c.xattrs(k, ino)
 	if err != nil {

@@ -88,7 +88,7 @@ func (c *Client) Read(k *Caller, f *File, off uint64, n int) (data []byte, _ err
 	if err := c.pacer.AdmitIO(k, !f.Direct); err != nil {
 		return nil, err
 	}
-	defer func() { c.pacer.Charge(pace.Bytes, len(data)) }()
+	defer func() { c.pacer.Charge(pace.UserOf(k), pace.Bytes, len(data)) }()
 	o := c.on(k, f)
 	defer o.End()
 	if f.snap != nil {
@@ -127,7 +127,7 @@ func (c *Client) write(k *Caller, f *File, data []byte, off uint64, fl WriteFlag
 	o := c.on(k, f)
 	defer o.End()
 	if err == nil {
-		c.pacer.Charge(pace.Bytes, len(data))
+		c.pacer.Charge(pace.UserOf(k), pace.Bytes, len(data))
 		err = c.files.Write(o, f.h, data, off, fl)
 	}
 	if err == nil {
@@ -193,12 +193,12 @@ func (c *Client) Lseek(k *Caller, f *File, off uint64, hole bool) (uint64, error
 // and says how many it did: fewer at the end of the first. The bytes do not pass the kernel,
 // and what is a hole in the first is one in the second.
 func (c *Client) CopyRange(k *Caller, from *File, fromOff uint64, to *File, toOff, n uint64) (copied uint64, _ error) {
-	if c.pacer.Limits(pace.Bytes) {
+	if c.pacer.Limits(pace.UserOf(k), pace.Bytes) {
 		if err := c.pacer.Admit(k, pace.Bytes); err != nil {
 			return 0, err
 		}
 		n = min(n, maxPacedCopy)
-		defer func() { c.pacer.Charge(pace.Bytes, 2*int(copied)) }() // read and written
+		defer func() { c.pacer.Charge(pace.UserOf(k), pace.Bytes, 2*int(copied)) }() // read and written
 	}
 	o := c.env.Begin(k)
 	defer o.End()

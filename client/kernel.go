@@ -75,7 +75,7 @@ func (c *Client) ReadPage(k *Caller, f *File, off uint64, n int) ([]byte, error)
 		return nil, err
 	}
 	data, err := c.mounted().ReadPages(o, f.h, extent.At(off, n))
-	c.pacer.Charge(pace.Bytes, len(data))
+	c.pacer.Charge(pace.UserOf(k), pace.Bytes, len(data))
 	return data, err
 }
 

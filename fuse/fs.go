@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/base/jobs"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -24,6 +25,7 @@ type fileSystem struct {
 	watches            bool // threads can be looked at: see watchable
 	own                revalidator
 	retries            openRetries
+	jobs               jobs.Cache
 	reconnects         reconnects
 	drops              linkDrops
 	mounted            mountState
@@ -53,7 +55,11 @@ func (fs *fileSystem) caller(h *fuse.InHeader) client.Caller {
 	fs.places.used(h.NodeId, h.Pid)
 	fs.followRetry(h)
 	fs.drops.threadWentOn(h.Pid)
-	return fs.callerOf(h)
+	k := fs.callerOf(h)
+	if fs.c.CountsUsage() {
+		k.Job = fs.jobs.Of(h.Pid)
+	}
+	return k
 }
 
 // callerOf is caller without its bookkeeping.

@@ -134,6 +134,7 @@ func (fs *fileSystem) setLk(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fu
 		l.OFD = h.isOFD(l.Owner, in.Pid)
 	}
 	if l.Type != wire.LockUnlock {
+		l.Job = fs.jobs.Of(in.Pid)
 		fs.prepareLock(h, &l)
 	}
 	if l.Type == wire.LockUnlock || l.Type == wire.LockRead && fs.c.HoldsWriteLock(h.f) {

@@ -20,7 +20,7 @@ import (
 
 const (
 	opSyncfs  = 50
-	capSyncfs = 1 << 43 // FUSE_HAS_SYNCFS, offered only to root
+	capSyncfs = 1 << 44 // FUSE_HAS_SYNCFS, offered only to root
 )
 
 // syncAll flushes for a caller, unless that is killed.

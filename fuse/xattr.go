@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/internal/base/perm"
+	"github.com/capstan-fs/capstan/internal/base/userxattr"
 )
 
 func fit(val, dest []byte) (uint32, fuse.Status) {
@@ -20,6 +21,12 @@ func fit(val, dest []byte) (uint32, fuse.Status) {
 func (fs *fileSystem) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, name string, dest []byte) (uint32, fuse.Status) {
 	if fs.own.walkOf(h) != nil {
 		return fs.own.getACL(h.NodeId, name, dest)
+	}
+	if name == userxattr.Sync {
+		if st := fs.syncAll(h); !st.Ok() {
+			return 0, st
+		}
+		return fit([]byte("1"), dest)
 	}
 	if name == ticketXattr {
 		if t := fs.ticketOf(fs.ino(h.NodeId), h.Pid); t != 0 {

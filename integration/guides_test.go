@@ -73,6 +73,7 @@ type guideShell struct {
 	relocate *strings.Replacer
 	restore  *strings.Replacer
 	commands int
+	home     string // of the user who types the commands; "": root does
 }
 
 func newGuideShell(t *testing.T) *guideShell {
@@ -119,6 +120,14 @@ func (sh *guideShell) must(err error) {
 }
 
 func (sh *guideShell) play(page doctest.Page, step doctest.Step) {
+	switch step.Command {
+	case "su - alice":
+		sh.becomeUser()
+		return
+	case "exit":
+		sh.home = ""
+		return
+	}
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(200 * time.Millisecond) {
 		output, failed := sh.run(step.Command)
 		err := step.Check(output, failed)
@@ -131,7 +140,25 @@ func (sh *guideShell) play(page doctest.Page, step doctest.Step) {
 	}
 }
 
+// becomeUser lets the user 2001 type the next commands, without a key. /home/alice stands for /mnt/a/home/alice.
+func (sh *guideShell) becomeUser() {
+	if os.Geteuid() != 0 {
+		sh.t.Skip("only root can become another user")
+	}
+	sh.must(os.Chmod(sh.dir, 0o755))
+	sh.must(os.Remove(sh.dir + "/capstan"))
+	sh.must(os.Symlink(programForUsers(sh.t), sh.dir+"/capstan"))
+	sh.home = "/mnt/a/home/alice"
+}
+
 func (sh *guideShell) run(command string) (output string, failed bool) {
+	if sh.home != "" {
+		command = fmt.Sprintf("env -u CAPSTAN_CONF -C %s HOME=%[1]s setpriv --reuid 2001 --regid 2001 --clear-groups bash -o pipefail -c '%s'",
+			sh.home, strings.ReplaceAll(command, "'", `'\''`))
+		defer func() {
+			output = strings.NewReplacer("/mnt/a/home", "/home", "user 2001", "user alice").Replace(output)
+		}()
+	}
 	sh.commands++ // a file for each, since background jobs keep theirs open
 	file := fmt.Sprintf("%s/output.%d", sh.dir, sh.commands)
 	_, err := fmt.Fprintf(sh.stdin, "{ %s\n} >%q 2>&1 </dev/null; echo $?\n", sh.relocate.Replace(command), file)

@@ -5,6 +5,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -71,9 +72,13 @@ func upgradeUnderLoad(t *testing.T, version string) {
 		says(t, c, []string{"recovery_rate"}, "events")
 	} else {
 		refuses(t, c, []string{"after `capstan mon finalize`"}, "events")
+		saysEventually(t, c, []string{"UPGRADE_PENDING"}, "health")
 		expectErrno(t, "an early snapshot", os.Mkdir(mounts[1]+"/.snap/early", 0o755), syscall.EOPNOTSUPP)
 	}
 	c.Must("mon", "finalize")
+	if tree := c.Must("osd", "tree", "--json"); strings.Count(tree, `"class"`) != strings.Count(c.Must("daemon", "osd.0", "store", "--json"), `"class"`)*3 {
+		t.Errorf("the OSDs lack the class of their disk:\n%s", tree)
+	}
 	takeSnapshot(t, snapped, "s")
 	says(t, c, []string{"mon finalize (from "}, "events")
 	c.Must(set...)

@@ -194,7 +194,7 @@ func TestLongUserQuotas(t *testing.T) {
 			if r, err := quotas.Read(b + "/1"); err != nil || len(r.Users) != 1 || r.Users[0].ID != 1001 || r.Users[0].Bytes.Limit != 2*mib {
 				t.Errorf("a user sees %+v, %v", r, err)
 			}
-			failsWith(t, "raising a limit", quotas.Store(b, []wire.OwnerQuota{{Owner: wire.UserOwner(1001), Own: true}}), syscall.EPERM)
+			failsWith(t, "raising a limit", (&quotas.Tree{Dir: b}).Store([]wire.OwnerQuota{{Owner: wire.UserOwner(1001), Own: true}}), syscall.EPERM)
 			failsWith(t, "turning it off", quotas.SetXattr(b, wire.QuotaAccountingXattr, "0"), syscall.EPERM)
 		})
 	})

@@ -388,11 +388,14 @@ type Status struct {
 	Ranks    []string `json:"ranks"`
 	Full     bool     `json:"full"`
 	NearFull bool     `json:"nearfull"`
+
+	Unfinalized bool `json:"unfinalized,omitempty"` // features wait for `mon finalize`
 }
 
 func (l *Leader) showStatus() any {
 	m := l.state.OSD
 	s := Status{Cluster: m.Cluster.String(), Health: "ok", OSDEpoch: uint64(m.Epoch), FSEpoch: uint64(l.state.FS.Epoch), OSDs: len(m.OSDs), PGs: len(m.PGs), Full: m.Full, NearFull: m.NearFull, Problems: []string{}}
+	s.Unfinalized = !l.state.finalized()
 	for _, id := range m.OSDIDs() {
 		if m.OSDs[id].Up {
 			s.OSDsUp++

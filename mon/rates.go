@@ -47,12 +47,16 @@ func (c *RateEdit) apply(e *edit) error {
 
 // setRate reads `rate set SUBJECT BYTES OPS`. An empty rate stays as it is.
 func setRate(l *Leader, args []string) (Change, error) {
+	uid, isUser := wire.RateSubject(args[0]).User()
 	switch kind, name, _ := strings.Cut(args[0], " "); {
 	case !l.state.finalized():
 		return nil, refuse(EOPNOTSUPP, "the monitors keep rate limits only after an upgrade is complete: "+
 			"upgrade every monitor, then run `capstan mon finalize`")
+	case isUser && uid == 0:
+		return nil, refuse(EINVAL, "root cannot be limited, because a mount does its own work as root: limit a key instead")
+	case isUser:
 	case kind != "key" && kind != "volume" || name == "" || len(args[0]) > maxRateSubject:
-		return nil, fmt.Errorf("%.100q names neither a key nor a volume", args[0])
+		return nil, fmt.Errorf("%.100q names no key, volume or user", args[0])
 	case kind == "key" && l.state.Keys == nil:
 		return nil, refuse(ENOENT, "this cluster has no keys: limit a volume instead")
 	case kind == "key":

@@ -347,6 +347,8 @@ type Request struct {
 
 	Snap    *SnapRequest `wire:"optional,3"`
 	Origins []Origin     `wire:"optional,3"`
+
+	Job string `wire:"optional,4"` // of the caller, while a rank counts usage
 }
 
 // WireType implements Message, as do the methods of the same name below.
@@ -640,7 +642,8 @@ type FileLock struct {
 	End      uint64 // inclusive; 1<<63-1: to the end of the file
 	Wait     bool
 	Ticket   uint64 // set by the rank on grants; by the client when it re-declares: of a waiter, its LockQueued's, 0 when that has not come
-	OFD      bool   `wire:"optional"` // with Wait: the owner is an open file, whose waits make no deadlock
+	OFD      bool   `wire:"optional"`   // with Wait: the owner is an open file, whose waits make no deadlock
+	Job      string `wire:"optional,4"` // of the process, for people
 }
 
 // LockQueued tells a client that its OpSetlk has waited for a while, and the place of the waiter

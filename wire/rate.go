@@ -2,7 +2,9 @@ package wire
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -17,7 +19,7 @@ func init() {
 	Register[RateGrant]()
 }
 
-// RateSubject is what a limit applies to: "key NAME" or "volume NAME".
+// RateSubject is what a limit applies to: "key NAME", "volume NAME" or "user UID".
 type RateSubject string
 
 // KeySubject stands for the clients that use a key.
@@ -25,6 +27,19 @@ func KeySubject(name string) RateSubject { return RateSubject("key " + name) }
 
 // VolumeSubject stands for the clients whose root is in a volume.
 func VolumeSubject(name string) RateSubject { return RateSubject("volume " + name) }
+
+// UserSubject stands for one user's calls on all clients.
+func UserSubject(uid uint32) RateSubject { return RateSubject(fmt.Sprint("user ", uid)) }
+
+// User is the inverse of UserSubject.
+func (s RateSubject) User() (uid uint32, ok bool) {
+	number, isUser := strings.CutPrefix(string(s), "user ")
+	if !isUser {
+		return 0, false
+	}
+	n, err := strconv.ParseUint(number, 10, 32)
+	return uint32(n), err == nil && UserSubject(uint32(n)) == s
+}
 
 // RateSubjects returns those of a client with a key, which may be nil, and a clean, absolute root.
 func RateSubjects(key *Identity, root string) (subjects []RateSubject) {

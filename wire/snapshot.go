@@ -229,6 +229,8 @@ type SnapHeader struct {
 	Mtime, Ctime             Time
 	RBytes, RFiles, RSubdirs uint64
 	Moving                   bool // a split or merge is under way, so a name may be in any fragment
+
+	RChange uint64 `wire:"optional,4"` // the change counter; 0: unknown
 }
 
 // SnapEntry is a name in a snapshot, or a fragment.

@@ -38,7 +38,12 @@ type UsageRow struct {
 
 	IOs, ReadBytes, WriteBytes uint64
 	Waits, WaitNs              uint64 // for caps
+
+	Job string `wire:"optional,4"` // of the callers
 }
+
+// MaxJobBytes limits the name of a Slurm job or a pod. A rank ignores a longer one.
+const MaxJobBytes = 64
 
 // WireType implements Message.
 func (*UsageAsk) WireType() Type { return TUsageAsk }

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/capstan-fs/capstan/internal/base/accounts"
+
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
@@ -47,7 +49,10 @@ func (v *singleValue) Set(text string) error {
 		}
 		v.cmd.PrintErrf("warning: --%s %q replaces %q\n", v.name, text, *v.given)
 	}
-	v.given = &text
+	v.given = new(text)
+	if strings.Contains(v.Type(), "int") { // Go's syntax makes 012 octal
+		text = units.TrimZeros(text)
+	}
 	err := v.Value.Set(text)
 	if err == nil || conf.IsFlag(v.Value) {
 		return err
@@ -72,3 +77,21 @@ func (v *singleValue) Set(text string) error {
 // overrides reports whether the flag is one layer of the configuration, where a later value wins.
 // Wrapper scripts give defaults for these.
 func (v *singleValue) overrides() bool { return v.name == "conf" || conf.IsFlag(v.Value) }
+
+// accountValue is a flag that takes a user or a group.
+type accountValue struct {
+	id *uint32
+	in *accounts.Directory
+}
+
+func (v accountValue) String() string { return strconv.FormatUint(uint64(*v.id), 10) }
+func (accountValue) Type() string     { return "account" }
+
+func (v accountValue) Set(text string) (err error) {
+	if n, notNumber := strconv.ParseUint(units.TrimZeros(text), 0, 32); notNumber == nil {
+		*v.id = uint32(n)
+		return nil
+	}
+	*v.id, err = v.in.ID(text)
+	return err
+}

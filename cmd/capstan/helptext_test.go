@@ -47,7 +47,7 @@ func TestEveryVerbHasAValidExample(t *testing.T) {
 
 func TestHelpLinesAreShort(t *testing.T) {
 	placeholders := strings.Fields(`address bool command directory duration file float int list name
-		options PATH|INO patterns percent rank size string strings time uint`)
+		options PATH|INO pattern patterns percent rank size string strings time uint`)
 	for _, verb := range visibleVerbs(root()) {
 		if len(verb.Short) > 60 {
 			t.Errorf("%s: summary too long: %s", verb.CommandPath(), verb.Short)

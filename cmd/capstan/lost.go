@@ -12,12 +12,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"context"
+
 	"github.com/capstan-fs/capstan/client"
 	"github.com/capstan-fs/capstan/fuse/guard"
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/app/cluster/mount"
 	"github.com/capstan-fs/capstan/internal/base/printable"
+	"github.com/capstan-fs/capstan/internal/base/userxattr"
 	"github.com/capstan-fs/capstan/internal/shell/conf"
 )
 
@@ -25,33 +28,56 @@ func lostCmd() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{Use: "lost MOUNTPOINT", Short: "List the changes that a mount has lost", Args: cobra.ExactArgs(1),
 		Long: `Lists the writes, locks and changes of names that a mount on this host had accepted and could
-not keep, as after an eviction. Paths are those that the mount last knew.`,
+not keep, as after an eviction. Paths are those that the mount last knew. Other users than
+the one who runs the mount see only their own losses.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			m, err := localmount.Containing(args[0])
 			if err != nil {
 				return err
 			}
-			var report client.LossReport
-			if err := localmount.Ask(cmd.Context(), localmount.ControlSocket(m.Dev), "lost", &report); err != nil {
+			report, top, err := readLosses(cmd.Context(), m, args[0])
+			if err != nil {
 				return fmt.Errorf("%s: %w", m.Point, err)
 			}
 			if asJSON {
 				v, err := json.Marshal(report)
 				return errors.Join(err, printJSON(cmd, v))
 			}
-			return printLosses(cmd, m.Point, report)
+			return printLosses(cmd, top, report)
 		}}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON, with the cause of each loss")
 	return cmd
 }
 
-func printLosses(cmd *cobra.Command, mountpoint string, report client.LossReport) error {
-	if len(report.Losses) == 0 {
-		_, err := fmt.Fprintln(cmd.OutOrStdout(), "nothing was lost")
-		return err
+// readLosses also returns the directory at which the paths begin. That is the one given, if the caller may not
+// read the mountpoint.
+func readLosses(ctx context.Context, m *localmount.Info, given string) (report client.LossReport, top string, err error) {
+	if m.HasControlSocket() {
+		err = localmount.Ask(ctx, localmount.ControlSocket(m.Dev), "lost", &report)
+		return report, m.Point, err
 	}
+	for _, top = range []string{m.Point, given} {
+		if report, err = localmount.ReadJSON[client.LossReport](top, userxattr.Lost); !errors.Is(err, os.ErrPermission) {
+			break
+		}
+	}
+	return report, top, err
+}
+
+func printLosses(cmd *cobra.Command, mountpoint string, report client.LossReport) error {
 	if report.Omitted > 0 {
 		cmd.PrintErrf("%d earlier losses are only in the mount's log\n", report.Omitted)
+	}
+	if report.Others > 0 {
+		cmd.PrintErrf("%d losses concern the files of other users, and only root sees them\n", report.Others)
+	}
+	if len(report.Losses) == 0 {
+		text := "nothing was lost"
+		if report.Omitted+report.Others > 0 {
+			text = "no loss of yours is listed"
+		}
+		_, err := fmt.Fprintln(cmd.OutOrStdout(), text)
+		return err
 	}
 	w := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 8, 2, ' ', 0)
 	_, err := fmt.Fprintln(w, "TIME\tLOST\tBYTES\tPATH")

@@ -80,6 +80,9 @@ func okToStopCmd() *cobra.Command {
 		for _, r := range verdict.Reasons {
 			text += "\n  " + printable.Escape(r.Text)
 		}
+		if verdict.Hopeless() {
+			text += "\nwaiting will not help: stop fewer servers at a time, or add servers or standbys first"
+		}
 		return verdict, text, err
 	}}
 	cmd := v.command(&cobra.Command{Use: "ok-to-stop [NAME]…", Short: "Check that the cluster keeps working without servers",

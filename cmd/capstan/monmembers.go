@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/capstan-fs/capstan/internal/app/cluster/maintain"
+	"github.com/capstan-fs/capstan/internal/base/printable"
+
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
@@ -81,8 +84,26 @@ func monRemoveCmd() *cobra.Command {
 }
 
 func monFinalizeCmd() *cobra.Command {
-	finalize := word{use: "finalize", short: "End an upgrade; older monitors can no longer run", ask: []string{"mon", "finalize"}}
-	return monWords("", "", []word{finalize}).Commands()[0]
+	var f confFlags
+	cmd := &cobra.Command{Use: "finalize", Short: "End an upgrade; older monitors can no longer run", Args: cobra.NoArgs,
+		Long: "It also gives the OSDs that have no device class that of their disks, unless that would move data."}
+	f.add(cmd)
+	asJSON := cmd.Flags().Bool("json", false, "print JSON")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		env, err := f.tool()
+		if err != nil {
+			return err
+		}
+		answer, err := env.MonCommand(cmd.Context(), "mon", "finalize")
+		if err != nil {
+			return err
+		}
+		if err := show(cmd, answer, *asJSON); err != nil {
+			return err
+		}
+		return maintain.AssignClasses(cmd.Context(), env, func(line string) { cmd.PrintErrln(printable.Escape(line)) })
+	}
+	return cmd
 }
 
 func changeMonitors(cmd *cobra.Command, env *connect.Env, done string, words ...string) error {

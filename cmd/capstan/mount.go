@@ -117,6 +117,9 @@ func mountSpawn(ctx context.Context, f *confFlags, mnt, source string, o mount.O
 
 func mountSpec(f *confFlags, mnt string, o mount.Options) (mount.Spec, error) {
 	path, err := filepath.Abs(conf.Find(f.path))
+	if err == nil && o.Log != "" {
+		o.Log, err = filepath.Abs(o.Log)
+	}
 	return mount.Spec{Mountpoint: mnt, Conf: path, Subdir: o.Subdir, Options: o.Kernel, Cache: o.Cache,
 		Restart: o.Restart, Flags: f.over.Args(), Log: o.Log, Startup: o.Startup}, err
 }
@@ -128,6 +131,9 @@ func mountHere(ctx context.Context, c *conf.Config, spec mount.Spec, from *guard
 	}
 	env, err := connect.NewEnv(c, log)
 	if err != nil {
+		return err
+	}
+	if err := os.Chdir("/"); err != nil { // or the file system of the caller's directory stays busy
 		return err
 	}
 	mnt := spec.Mountpoint

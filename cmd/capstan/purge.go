@@ -6,6 +6,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/capstan-fs/capstan/internal/app/cluster/inspect"
 	"github.com/capstan-fs/capstan/internal/app/scratch"
 	"github.com/capstan-fs/capstan/internal/base/units"
 )
@@ -16,7 +21,8 @@ func purgeCmd() *cobra.Command {
 	var f confFlags
 	var purge scratch.Purge
 	var printer scratch.Printer
-	var unused string
+	var unused, on, lists string
+	var patterns, patternFiles []string
 	var direct bool
 	cmd := &cobra.Command{Use: "purge PATH", Short: "List or delete the files that nobody has used lately", Args: cobra.ExactArgs(1),
 		Long: `Lists the files and symbolic links below PATH whose access, modification and change times are all
@@ -35,6 +41,14 @@ and path. The cut-off date and progress go to standard error.`,
 			case purge.Jobs < 1 || purge.Jobs > maxPurgeJobs:
 				return fmt.Errorf("--jobs is %d, and must be from 1 to %d", purge.Jobs, maxPurgeJobs)
 			}
+			if cmd.Flags().Changed("on") {
+				if printer.On, err = purgeDay(on, time.Now()); err != nil {
+					return fmt.Errorf("--on: %w", err)
+				}
+			}
+			if purge.Exclude, err = scratch.Exclusions(args[0], patterns, patternFiles); err != nil {
+				return err
+			}
 			tree := scratch.Tree{Path: args[0]}
 			if !direct {
 				if tree, err = scratch.OnMount(args[0]); err != nil {
@@ -45,6 +59,11 @@ and path. The cut-off date and progress go to standard error.`,
 			if err != nil {
 				return err
 			}
+			if cmd.Flags().Changed("by-owner") {
+				if printer.Lists, err = scratch.NewOwnerLists(lists); err != nil {
+					return fmt.Errorf("--by-owner: %w", err)
+				}
+			}
 			printer.Out, printer.Progress = cmd.OutOrStdout(), cmd.PrintErrln
 			surviveClosedPipe()
 			return printer.Run(cmd.Context(), env, &purge, tree, age)
@@ -52,9 +71,30 @@ and path. The cut-off date and progress go to standard error.`,
 	f.add(cmd)
 	cmd.Flags().StringVar(&unused, "unused", "", "`duration` without use, such as 30d (required)")
 	cmd.Flags().BoolVar(&purge.Apply, "apply", false, "delete the files")
+	cmd.Flags().StringArrayVar(&patterns, "exclude", nil, "keep the entries that match this `pattern`, as for copy")
+	cmd.Flags().StringArrayVar(&patternFiles, "exclude-from", nil, "read such patterns from this `file`")
+	cmd.Flags().StringVar(&on, "on", "", "list what it will delete at this `time`: a date, or a wait such as 7d")
+	cmd.Flags().StringVar(&lists, "by-owner", "", "write a list for each owner into this new `directory`")
+	cmd.MarkFlagsMutuallyExclusive("on", "apply")
 	cmd.Flags().BoolVar(&direct, "direct", false, "PATH is a path in the file system, not on a mount")
 	cmd.Flags().IntVarP(&purge.Jobs, "jobs", "j", 128, "requests in flight")
 	cmd.Flags().BoolVarP(&printer.Quiet, "quiet", "q", false, "do not list the files")
 	cmd.Flags().BoolVar(&printer.JSON, "json", false, "print a line of JSON for each file, and one for the totals")
 	return cmd
+}
+
+// purgeDay takes a date for its end, so that the list holds whenever the purge runs on that day.
+func purgeDay(text string, now time.Time) (time.Time, error) {
+	if wait, err := units.DurationWithUnit(text); err == nil && wait >= 0 {
+		return now.Add(wait), nil
+	}
+	t, err := inspect.ParseTime(text, now)
+	if !strings.Contains(text, ":") {
+		t = t.AddDate(0, 0, 1)
+	}
+	_, notNumber := strconv.ParseFloat(text, 64)
+	if err != nil || t.Before(now) || notNumber == nil && len(text) != len("YYYYMMDD") {
+		return t, fmt.Errorf("%q is no day to come: write a date like %s, or 7d", text, now.AddDate(0, 0, 7).Format(time.DateOnly))
+	}
+	return t, nil
 }

@@ -3,12 +3,12 @@ package main
 import (
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/internal/app/quotas"
+	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/units"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -24,16 +24,24 @@ func quotaOnCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "on DIR", Short: "Count usage by user and group", Args: cobra.ExactArgs(1),
 		Long: "Existing files are counted in the background. The report shows the progress."}
 	grace := cmd.Flags().String("grace", "", "`duration` for which a soft limit may be exceeded (at first 7d)")
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		if *grace == "" {
-			return quotas.SetXattr(args[0], wire.QuotaAccountingXattr, "1")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		name, value := wire.QuotaAccountingXattr, "1"
+		if *grace != "" {
+			if d, err := units.DurationWithUnit(*grace); err != nil {
+				return fmt.Errorf("--grace: %w", err)
+			} else if d < time.Second {
+				return errors.New("--grace must be at least 1s")
+			}
+			name, value = wire.QuotaGraceXattr, *grace
 		}
-		if d, err := units.DurationWithUnit(*grace); err != nil {
-			return fmt.Errorf("--grace: %w", err)
-		} else if d < time.Second {
-			return errors.New("--grace must be at least 1s")
+		change, err := beginQuotaChange(cmd, args[0])
+		if err != nil {
+			return err
 		}
-		return quotas.SetXattr(args[0], wire.QuotaGraceXattr, *grace)
+		if err := quotas.SetXattr(args[0], name, value); err != nil {
+			return err
+		}
+		return change.printCounting()
 	}
 	return cmd
 }
@@ -41,15 +49,20 @@ func quotaOnCmd() *cobra.Command {
 func quotaOffCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "off DIR", Short: "Stop counting usage by user and group", Args: cobra.ExactArgs(1)}
 	force := cmd.Flags().Bool("force", false, "also delete the limits of users and groups")
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		if !*force {
-			if rows, err := quotas.Stored(args[0]); err != nil {
-				return err
-			} else if len(rows) > 0 {
-				return errors.New("that would delete the limits of users and groups: export them, and add --force")
-			}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		rows, err := quotas.Stored(args[0])
+		switch {
+		case *force: // also if the limits cannot be read
+		case err != nil:
+			return err
+		case len(rows) > 0:
+			return errors.New("that would delete the limits of users and groups: export them, and add --force")
 		}
-		return quotas.SetXattr(args[0], wire.QuotaAccountingXattr, "0")
+		if err := quotas.SetXattr(args[0], wire.QuotaAccountingXattr, "0"); err != nil {
+			return err
+		}
+		_, err = printable.Fprintf(cmd.OutOrStdout(), "%s no longer counts or limits users and groups; %d had limits there\n", args[0], len(rows))
+		return err
 	}
 	return cmd
 }
@@ -64,9 +77,9 @@ func withOwner(cmd *cobra.Command, run func(dir string, owner wire.Owner) error)
 		owner := wire.Everyone
 		switch {
 		case cmd.Flags().Changed(quotas.User):
-			owner, err = quotas.ParseOwner(quotas.User, *user)
+			owner, err = quotas.NewOwners().Parse(quotas.User, *user)
 		case cmd.Flags().Changed(quotas.Group):
-			owner, err = quotas.ParseOwner(quotas.Group, *group)
+			owner, err = quotas.NewOwners().Parse(quotas.Group, *group)
 		case *fallback:
 			owner = wire.DefaultUser
 		}
@@ -80,7 +93,8 @@ func withOwner(cmd *cobra.Command, run func(dir string, owner wire.Owner) error)
 
 func quotaSetCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "set DIR", Short: "Limit a user, a group or the directory itself", Args: cobra.ExactArgs(1),
-		Long: "A limit of 0 is none, and limits that are not given stay. Limiting a user or group\nturns accounting on for DIR."}
+		Long: `A limit of 0 is none, and limits that are not given stay: a user keeps those of the default user as
+they are now. Limiting a user or group turns accounting on for DIR.`}
 	var limits quotas.Limits
 	for i, help := range []string{sizeHelp, "limit on files and directories, as an `int` such as 2M",
 		"`size` that may be exceeded only for the grace period", "the same for files and directories, as an `int`"} {
@@ -90,9 +104,17 @@ func quotaSetCmd() *cobra.Command {
 		if limits == (quotas.Limits{}) {
 			return errors.New("no limit is given: add one such as --bytes 10TiB or --files 2M")
 		} else if owner == wire.Everyone {
-			return quotas.SetDirectory(dir, limits)
+			return setDirectoryQuota(cmd, dir, limits)
 		}
-		return quotas.SetOwner(dir, owner, limits)
+		change, err := beginQuotaChange(cmd, dir)
+		if err != nil {
+			return err
+		}
+		row, err := change.tree.Present.Edited(owner, limits)
+		if err != nil {
+			return err
+		}
+		return change.store(row)
 	})
 }
 
@@ -100,12 +122,16 @@ func quotaRemoveCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "rm DIR", Short: "Remove the limits of a user, a group or the directory", Args: cobra.ExactArgs(1)}
 	return withOwner(cmd, func(dir string, owner wire.Owner) error {
 		if owner == wire.Everyone {
-			return quotas.SetDirectory(dir, quotas.Limits{"0", "0"})
+			return setDirectoryQuota(cmd, dir, quotas.Limits{"0", "0"})
 		}
 		if _, err := quotas.Stored(dir); err != nil {
 			return err
 		}
-		return quotas.Store(dir, []wire.OwnerQuota{{Owner: owner}})
+		change, err := beginQuotaChange(cmd, dir)
+		if err != nil {
+			return err
+		}
+		return change.store(wire.OwnerQuota{Owner: owner})
 	})
 }
 
@@ -122,16 +148,20 @@ func quotaExportCmd() *cobra.Command {
 
 func quotaImportCmd() *cobra.Command {
 	return &cobra.Command{Use: "import DIR FILE", Short: "Set the limits that a CSV file lists", Args: cobra.ExactArgs(2),
-		Long: "Other users and groups keep their limits. A file with an error changes nothing.",
-		RunE: func(_ *cobra.Command, args []string) error {
-			f, err := os.Open(args[1])
+		Long: `The file has the columns of quota export, in any order. An empty cell keeps a limit, and 0 removes it.
+Other users and groups keep their limits. A file with an error changes nothing.`,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			change, err := beginQuotaChange(cmd, args[0])
 			if err != nil {
 				return err
 			}
-			rows, err := quotas.Parse(f)
-			if err := errors.Join(err, f.Close()); err != nil {
-				return fmt.Errorf("%s: %w", args[1], err)
+			file, err := quotas.ReadImport(args[1], change.tree.Present)
+			if err != nil {
+				return err
 			}
-			return quotas.Store(args[0], rows)
+			for _, heading := range file.Ignored {
+				cmd.PrintErrf("warning: the column %.64q is ignored\n", heading)
+			}
+			return change.storeImport(file.Rows)
 		}}
 }

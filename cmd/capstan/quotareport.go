@@ -2,31 +2,39 @@ package main
 
 import (
 	"context"
-	"os/user"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/base/accounts"
+
 	"github.com/spf13/cobra"
 
+	"cmp"
+
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
-	"github.com/capstan-fs/capstan/internal/app/cluster/top"
 	"github.com/capstan-fs/capstan/internal/app/quotas"
 	"github.com/capstan-fs/capstan/internal/base/printable"
+	"github.com/capstan-fs/capstan/internal/base/userxattr"
+	"github.com/capstan-fs/capstan/wire"
 )
 
 // quotaRows limits each table, because each name may cost a query to a directory service.
 const quotaRows = 100
 
 func quotaReportCmd() *cobra.Command {
-	cmd := &cobra.Command{Use: "report PATH", Short: "List users, groups and directory quotas, largest first", Args: cobra.ExactArgs(1),
-		Long: "Reports on the tree with accounting in which PATH lies. Outside of one, it walks PATH\nand lists only the quotas of directories."}
+	cmd := &cobra.Command{Use: "report PATH", Short: "Show the limits that apply at a path, and who uses what", Args: cobra.ExactArgs(1),
+		Long: `First come the limits that your writes at PATH count against, the tightest first. Then it lists users,
+groups and directories of the counted tree in which PATH lies, largest first. Outside of one, it
+walks PATH and lists the quotas of directories. Only root sees the usage of others.`}
 	all := cmd.Flags().Bool("all", false, "show more than 100 rows of each table")
 	text := func(b *strings.Builder, r *quotas.Report) { writeQuotaReport(b, r, *all) }
 	return snapVerb(cmd, text, func(_ context.Context, args []string) (*quotas.Report, error) { return quotas.Read(args[0]) })
 }
 
 func writeQuotaReport(b *strings.Builder, r *quotas.Report, all bool) {
+	owners := quotas.NewOwners()
+	writeEffectiveLimits(b, r.Limits, owners)
 	switch {
 	case !r.Accounting:
 		b.WriteString("users and groups are not counted here: see `capstan quota on`\n")
@@ -47,15 +55,41 @@ func writeQuotaReport(b *strings.Builder, r *quotas.Report, all bool) {
 			b.WriteString(quotaCells(row.Bytes, report.Size) + quotaCells(row.Files, decimal) + graceLeft(row) + "\n")
 		}
 	}
-	userName := top.UserNames()
-	table("USER", r.Users, func(row quotas.Row) string { return userName(uint32(row.ID)) })
-	table("GROUP", r.Groups, func(row quotas.Row) string {
-		if g, err := user.LookupGroupId(decimal(row.ID)); err == nil {
-			return g.Name
+	accountTable := func(title string, rows []quotas.Row, directory *accounts.Directory) {
+		var ids []string
+		for i := 0; i < len(rows) && (all || i < quotaRows); i++ {
+			ids = append(ids, decimal(rows[i].ID))
 		}
-		return decimal(row.ID)
-	})
+		directory.Preload(ids)
+		table(title, rows, func(row quotas.Row) string { return directory.Name(uint32(row.ID)) })
+	}
+	accountTable("USER", r.Users, owners.Users)
+	accountTable("GROUP", r.Groups, owners.Groups)
 	table("DIRECTORY", r.Directories, func(row quotas.Row) string { return row.Path })
+}
+
+func writeEffectiveLimits(b *strings.Builder, limits []userxattr.Limit, owners quotas.Owners) {
+	switch {
+	case limits == nil:
+		b.WriteString("this mount is too old to show the limits that were set further up\n")
+	case len(limits) > 0:
+		b.WriteString("LIMITS ON YOU HERE\tUSED\tSOFT\tLIMIT\tFILES\tSOFT\tLIMIT\tGRACE\n")
+		defer b.WriteString("\n")
+	}
+	for _, limit := range limits {
+		name := cmp.Or(limit.Path, "a directory above")
+		switch limit.Kind {
+		case userxattr.OfUser:
+			name = owners.Describe(wire.UserOwner(uint32(limit.ID))) + " in " + name
+		case userxattr.OfGroup:
+			name = owners.Describe(wire.GroupOwner(uint32(limit.ID))) + " in " + name
+		default:
+			name = "all of " + name
+		}
+		printable.Writef(b, "%s\t", name)
+		grace := graceLeft(quotas.Row{Bytes: limit.Bytes, Files: limit.Files})
+		b.WriteString(quotaCells(limit.Bytes, report.Size) + quotaCells(limit.Files, decimal) + grace + "\n")
+	}
 }
 
 func decimal(n uint64) string { return strconv.FormatUint(n, 10) }

@@ -12,16 +12,17 @@ import (
 	"github.com/capstan-fs/capstan/internal/app/cluster/rates"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
 	"github.com/capstan-fs/capstan/internal/app/volume"
+	"github.com/capstan-fs/capstan/internal/base/accounts"
 	"github.com/capstan-fs/capstan/internal/base/units"
 	"github.com/capstan-fs/capstan/mon"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 func rateCmd() *cobra.Command {
-	cmd := &cobra.Command{Use: "rate", Short: "Limit the bytes and operations per second of a key or volume"}
+	cmd := &cobra.Command{Use: "rate", Short: "Limit the bytes and operations of a key, volume or user"}
 	cmd.AddCommand(rateSetCmd(),
 		rateVerb(&cobra.Command{Use: "ls", Short: "List the rate limits and their use", Args: cobra.NoArgs}, nil),
-		rateVerb(&cobra.Command{Use: "rm key|volume NAME", Short: "Remove a rate limit", Args: cobra.ExactArgs(2)},
+		rateVerb(&cobra.Command{Use: "rm key|volume|user NAME", Short: "Remove a rate limit", Args: cobra.ExactArgs(2)},
 			func(ctx context.Context, w *where, s wire.RateSubject, _ string) error {
 				return rates.Remove(ctx, w.env, s)
 			}))
@@ -29,7 +30,7 @@ func rateCmd() *cobra.Command {
 }
 
 func rateSetCmd() *cobra.Command {
-	cmd := &cobra.Command{Use: "set key|volume NAME", Short: "Set or change a rate limit", Args: cobra.ExactArgs(2)}
+	cmd := &cobra.Command{Use: "set key|volume|user NAME", Short: "Set or change a rate limit", Args: cobra.ExactArgs(2)}
 	cmd.Flags().String("bytes", "", "`size` read and written per second, 0 for no limit")
 	cmd.Flags().String("ops", "", "metadata operations per second, 0 for no limit")
 	given := func(flag string, parse func(string) (uint64, error)) (*uint64, error) {
@@ -76,8 +77,14 @@ func rateVerb(cmd *cobra.Command, change func(ctx context.Context, w *where, s w
 				subject = wire.KeySubject(args[1])
 			case "volume":
 				subject = wire.VolumeSubject(args[1])
+			case "user":
+				uid, err := accounts.Users().ID(args[1])
+				if err != nil {
+					return err
+				}
+				subject = wire.UserSubject(uid)
 			default:
-				return fmt.Errorf("a rate limit is for a key or a volume, not for %q", args[0])
+				return fmt.Errorf("a rate limit is for a key, a volume or a user, not for %q", args[0])
 			}
 			if err := change(cmd.Context(), &w, subject, args[1]); err != nil {
 				return err
@@ -103,7 +110,11 @@ func rateVerb(cmd *cobra.Command, change func(ctx context.Context, w *where, s w
 
 func rateRows(list []mon.RateStatus) [][]string {
 	rows := [][]string{{"FOR", "BYTES/S", "OPS/S", "CLIENTS", "SLOWED"}}
+	users := accounts.Users()
 	for _, s := range list {
+		if uid, isUser := s.Subject.User(); isUser {
+			s.Subject = wire.RateSubject("user " + users.Name(uid))
+		}
 		bytes, ops := "no limit", "no limit"
 		if s.Bytes != 0 {
 			bytes = report.Size(uint64(s.BytesUsed.Used)) + " of " + report.Size(s.Bytes)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,7 +24,7 @@ import (
 func snapCmd() *cobra.Command {
 	cmd := &cobra.Command{Use: "snap", Short: "List, compare, restore, clone and schedule snapshots",
 		Long: "Take a snapshot with mkdir DIR/.snap/NAME, and delete it with rmdir. All paths lie in a mount."}
-	cmd.AddCommand(snapListCmd(), snapUsageCmd(), snapDiffCmd(), snapRestoreCmd(), snapCloneCmd(), snapScheduleCmd(),
+	cmd.AddCommand(snapListCmd(), snapVersionsCmd(), snapUsageCmd(), snapDiffCmd(), snapRestoreCmd(), snapCloneCmd(), snapScheduleCmd(),
 		snapSchedulesCmd(), snapProtectCmd(), snapRemoveTreeCmd())
 	return cmd
 }
@@ -78,11 +77,19 @@ func withSession(ctx context.Context, flags *confFlags, f func(*vfs.Session) err
 }
 
 func snapDiffCmd() *cobra.Command {
-	cmd := &cobra.Command{Use: "diff SNAPSHOT_PATH SNAPSHOT_PATH", Short: "List the changes between two snapshots", Args: cobra.ExactArgs(2),
-		Long: `Both are snapshots of one directory, or the same subdirectory in them. The JSON form also has the
-byte ranges in which a file may have changed. A long list comes in parts, each sorted by path.`}
+	cmd := &cobra.Command{Use: "diff SNAPSHOT_PATH [PATH]", Short: "List the changes since a snapshot, or between two", Args: cobra.RangeArgs(1, 2),
+		Long: `PATH is the same directory in another snapshot of the same root, or by default in the live tree. The
+JSON form also has the byte ranges in which a file may have changed. A long list comes in parts, each
+sorted by path.`}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 1 {
+			live, err := snapsync.LivePath(args[0])
+			if err != nil {
+				return err
+			}
+			args = append(args, live)
+		}
 		out := newChangePrinter(cmd.OutOrStdout(), *asJSON)
 		return out.end(snapdiff.Paths(cmd.Context(), args[0], args[1], snapdiff.Options{}, func(batch []snapdiff.Change) error {
 			for _, change := range batch {
@@ -96,9 +103,7 @@ byte ranges in which a file may have changed. A long list comes in parts, each s
 
 func copierFlags(cmd *cobra.Command, c *snapsync.Copier) {
 	cmd.Flags().IntVarP(&c.Jobs, "jobs", "j", 32, "files to copy at a time")
-	c.OnFailure = func(path string, err error) {
-		cmd.PrintErrln(printable.Escape(cmp.Or(path, ".") + ": " + strings.ReplaceAll(err.Error(), "\n", "; ")))
-	}
+	c.OnFailure = sayFailure(cmd)
 }
 
 func skipXattrFlag(cmd *cobra.Command, patterns *[]string) {
@@ -110,7 +115,8 @@ func snapRestoreCmd() *cobra.Command {
 	var options snapsync.RestoreOptions
 	cmd := &cobra.Command{Use: "restore SNAPSHOT_PATH", Short: "Roll a directory back to a snapshot", Args: cobra.ExactArgs(1),
 		Long: `SNAPSHOT_PATH is DIR/.snap/NAME or a directory below it. The present state is first saved in a
-snapshot named before-restore-TIME. Stop the directory's writers first. If it is interrupted, run it again.`}
+snapshot named before-restore-TIME: of DIR or, if that is not yours, of the directory itself.
+Stop the directory's writers first. If it is interrupted, run it again.`}
 	copierFlags(cmd, &copier)
 	skipXattrFlag(cmd, &copier.SkipXattrs)
 	cmd.Flags().BoolVar(&options.NoBackup, "no-backup", false, "lose the present state, which makes room on a full cluster or at a quota")

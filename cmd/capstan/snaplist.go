@@ -8,10 +8,15 @@ import (
 	"strings"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/base/accounts"
+
 	"github.com/spf13/cobra"
 
+	"cmp"
+	"slices"
+
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
-	"github.com/capstan-fs/capstan/internal/app/cluster/top"
+	"github.com/capstan-fs/capstan/internal/app/history"
 	"github.com/capstan-fs/capstan/internal/app/snapsync"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
 	"github.com/capstan-fs/capstan/internal/base/printable"
@@ -20,15 +25,17 @@ import (
 func snapListCmd() *cobra.Command {
 	var flags confFlags
 	cmd := &cobra.Command{Use: "ls [DIR]", Short: "List snapshots", Args: cobra.MaximumNArgs(1),
-		Long: `Without DIR it asks the cluster for all snapshots, including deleted ones that still take space.
+		Long: `With DIR it also lists the snapshots of the directories above that have DIR in them.
+Without DIR it asks the cluster for all snapshots, including deleted ones that still take space.
 That needs an unrestricted key, and shows each path as it was when the snapshot was taken.`}
 	flags.add(cmd)
 	quick := cmd.Flags().Bool("quick", false, "do not ask the OSDs what the snapshots keep, and for whom")
+	inherited := cmd.Flags().Bool("inherited", false, "list the snapshots of the directories above DIR in JSON too")
 	return snapVerb(cmd, snapshotTable, func(ctx context.Context, args []string) (list []snapsync.Snapshot, err error) {
-		if len(args) > 0 && *quick {
-			return snapsync.List(args[0], "")
-		} else if len(args) > 0 {
-			return snapsync.ListInDetail(args[0])
+		if len(args) > 0 {
+			// A program that prunes by the JSON expects only the directory's own.
+			asText := cmd.Flag("json").Value.String() == "false"
+			return listSnapshotsOf(ctx, args[0], *quick, *inherited || asText && !cmd.Flags().Changed("inherited"))
 		}
 		err = withSession(ctx, &flags, func(s *vfs.Session) (err error) {
 			list, err = snapsync.ListAll(ctx, s.Client, !*quick)
@@ -38,8 +45,26 @@ That needs an unrestricted key, and shows each path as it was when the snapshot 
 	})
 }
 
+func listSnapshotsOf(ctx context.Context, dir string, quick, inherited bool) (list []snapsync.Snapshot, err error) {
+	if quick {
+		list, err = snapsync.List(dir, "")
+	} else {
+		list, err = snapsync.ListInDetail(dir)
+	}
+	if err != nil || !inherited {
+		return list, err
+	}
+	above, err := history.Inherited(ctx, dir)
+	for _, v := range above {
+		list = append(list, snapsync.Snapshot{Name: v.Snapshot, ID: v.ID, Path: v.Path, Created: v.Taken,
+			Bytes: v.Bytes, Files: v.Files, Inherited: true})
+	}
+	slices.SortFunc(list, func(a, b snapsync.Snapshot) int { return cmp.Compare(a.ID, b.ID) })
+	return list, err
+}
+
 func snapshotTable(b *strings.Builder, list []snapsync.Snapshot) {
-	userName := top.UserNames()
+	userName := accounts.Users().Name
 	b.WriteString("CREATED\tSIZE\tFILES\tKEPT\tTAKEN BY\tSNAPSHOT\n")
 	for _, s := range list {
 		kept, taker := "-", "-"
@@ -62,6 +87,8 @@ func annotated(s snapsync.Snapshot) string {
 	switch {
 	case s.Deleted:
 		text += " (deleted)"
+	case s.Inherited:
+		text += " (of a directory above)"
 	case s.Taker == nil:
 	case s.Taker.Protected && s.Taker.Expendable:
 		text += " (protected, expendable)"

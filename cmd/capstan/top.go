@@ -6,17 +6,18 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/user"
 	"path"
-	"strconv"
 	"strings"
 	"time"
+
+	"github.com/capstan-fs/capstan/internal/base/accounts"
 
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/inspect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/rates"
 	"github.com/capstan-fs/capstan/internal/app/cluster/top"
+	"github.com/capstan-fs/capstan/internal/base/metrics"
 	"github.com/capstan-fs/capstan/internal/base/printable"
 	"github.com/capstan-fs/capstan/internal/base/usage"
 	"github.com/capstan-fs/capstan/mds"
@@ -27,6 +28,7 @@ type topFlags struct {
 	query      top.Query
 	by         []string
 	sort, user string
+	metrics    string
 	interval   time.Duration
 	count      int
 }
@@ -36,10 +38,10 @@ const defaultTopRows = 10
 
 func topCmd() *cobra.Command {
 	f := topFlags{where: where{follow: true}}
-	cmd := &cobra.Command{Use: "top [DIRECTORY]", Short: "Show the busiest users, clients and directories", Args: cobra.MaximumNArgs(1),
+	cmd := &cobra.Command{Use: "top [DIRECTORY]", Short: "Show the busiest users, jobs, clients and directories", Args: cobra.MaximumNArgs(1),
 		Long: `Shows metadata operations, bytes and lock waits per second, in all or below DIRECTORY.
 It keeps a terminal up to date until q is pressed. Elsewhere it prints one report, or --count.
-DIRECTORY is on a local mount or relative to the root.`,
+DIRECTORY is on a local mount or relative to the root. A job is a Slurm job or a pod.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := f.parse(); err != nil {
 				return err
@@ -53,6 +55,9 @@ DIRECTORY is on a local mount or relative to the root.`,
 				}
 			}
 			sampler := top.NewSampler(f.admin)
+			if f.metrics != "" {
+				return f.export(cmd, sampler)
+			}
 			if f.env != nil && !f.admin.ClientKey {
 				sampler.Notes = func(ctx context.Context) []string { return rates.Notes(ctx, f.env) }
 			}
@@ -65,10 +70,12 @@ DIRECTORY is on a local mount or relative to the root.`,
 			return f.print(cmd, sampler)
 		}}
 	f.add(cmd)
-	cmd.Flags().StringArrayVar(&f.by, "by", nil, "add a table by user, client, dir or a `list` such as user,dir")
+	cmd.Flags().StringArrayVar(&f.by, "by", nil, "add a table by user, job, client, dir or a `list` such as user,dir")
 	cmd.Flags().StringVar(&f.sort, "sort", string(top.ByLoad), "sort by load, ops, bytes or waits")
 	cmd.Flags().StringVar(&f.user, "user", "", "show only the user with this `name` or uid")
 	cmd.Flags().StringVar(&f.query.Client, "client", "", "show only clients whose id or host:mountpoint contains this")
+	cmd.Flags().StringVar(&f.query.Job, "job", "", "show only the Slurm job or pod with this `name`")
+	cmd.Flags().StringVar(&f.metrics, "metrics", "", "serve the busiest jobs to Prometheus at this `address`")
 	cmd.Flags().IntVar(&f.query.Depth, "depth", 0, "sum up directories so many levels below DIRECTORY")
 	cmd.Flags().IntVar(&f.query.Limit, "rows", 0, "rows in each table, 0 for all (default: what fits, or 10)")
 	cmd.Flags().DurationVar(&f.interval, "interval", 2*time.Second, "least time that a report covers")
@@ -93,27 +100,15 @@ func (f *topFlags) parse() (err error) {
 		f.query.Tables = append(f.query.Tables, by)
 	}
 	if f.user != "" {
-		uid, err := uidOf(f.user)
+		uid, err := accounts.Users().ID(f.user)
 		if err != nil {
-			return err
+			return fmt.Errorf("--user: %w", err)
 		}
 		f.query.UID = &uid
 	}
-	f.query.UserName = top.UserNames()
+	f.query.UserName = accounts.Users().Name
 	f.query.Sort, err = top.ParseOrder(f.sort)
 	return err
-}
-
-func uidOf(name string) (uint32, error) {
-	uid, err := strconv.ParseUint(name, 10, 32)
-	if err != nil {
-		u, lookupErr := user.Lookup(name)
-		if lookupErr != nil {
-			return 0, fmt.Errorf("--user: %w; give the uid", lookupErr)
-		}
-		uid, err = strconv.ParseUint(u.Uid, 10, 32)
-	}
-	return uint32(uid), err
 }
 
 // selectDir finds the directory's path in the volume. One that is given by that path need not exist.
@@ -135,6 +130,25 @@ func (f *topFlags) selectDir(ctx context.Context, dir string) error {
 	}
 	f.query.Under = usage.Text(path.Join("/", name))
 	return nil
+}
+
+// export serves metrics until the command is interrupted.
+func (f *topFlags) export(cmd *cobra.Command, sampler *top.Sampler) error {
+	if f.admin.ClientKey {
+		return top.ErrClientKey
+	}
+	server, err := metrics.Listen(f.metrics)
+	if err != nil {
+		return err
+	}
+	if !cmd.Flags().Changed("interval") {
+		f.interval = time.Minute // Prometheus must not miss a sample
+	}
+	exporter := &top.Exporter{Query: f.query}
+	server.Add("top", exporter.Metrics)
+	cmd.PrintErrf("serving http://%s/metrics, with the means of each %v\n", server.Addr(), f.interval)
+	exporter.Run(cmd.Context(), sampler, f.interval, func(err error) { sayMissing(cmd, err) })
+	return server.Close()
 }
 
 // print writes reports one after the other. After the first, it outlasts failures of the cluster.

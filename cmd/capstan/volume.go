@@ -13,6 +13,8 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/base/accounts"
+
 	"github.com/spf13/cobra"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
@@ -103,8 +105,8 @@ volume exists with the same limits. Space is not reserved.`}
 	size := cmd.Flags().String("size", "", sizeHelp)
 	mode := cmd.Flags().String("mode", "755", "octal permissions of its directory")
 	maxFiles := maxFilesFlag(cmd)
-	cmd.Flags().Uint32Var(&spec.UID, "uid", 0, "owner of its directory, as an `int`")
-	cmd.Flags().Uint32Var(&spec.GID, "gid", 0, "group of its directory, as an `int`")
+	cmd.Flags().Var(accountValue{&spec.UID, accounts.Users()}, "uid", "`name` or number of its directory's owner")
+	cmd.Flags().Var(accountValue{&spec.GID, accounts.Groups()}, "gid", "`name` or number of its directory's group")
 	return volumeVerb(cmd, volumeSummary, func(ctx context.Context, m *volume.Manager, name string) (volume.Info, error) {
 		bits, err := strconv.ParseUint(*mode, 8, 12)
 		if err != nil || bits == 0 {

@@ -350,9 +350,15 @@ func still(ctx context.Context, o Objects, p fsck.Params, lives []life) error {
 }
 
 func readUndo(from io.Reader) (h undoHead, lines []undoLine, err error) {
-	r := bufio.NewReader(from)
+	const maxLineBytes = 256 << 20 // a line has the former content of one object
+	rest := &io.LimitedReader{R: from}
+	r := bufio.NewReader(rest)
 	for first := true; ; first = false {
+		rest.N = maxLineBytes
 		b, err := r.ReadBytes('\n')
+		if err == io.EOF && rest.N == 0 {
+			return h, nil, errors.New("this is no undo log of capstan fsck: a line is longer than 256 MiB")
+		}
 		if err == io.EOF {
 			return h, lines, headKnown(h)
 		}

@@ -31,17 +31,14 @@ const (
 type fact uint
 
 const (
-	clusterFull      fact = 1 << iota
-	nearQuota             // a directory's quota may be too small for the operation
-	onCallersMount        // read through the mount that made the failed call
-	inSnapshot            // read in a snapshot
-	othersSnapshot        // a user's command was given a snapshot of root's directory
-	onlyFilesLimited      // the user has a limit on files, and was given none on bytes
-	inLostPool            // the file's pool had a PG that was given up
+	clusterFull    fact = 1 << iota
+	nearQuota           // a directory's quota may be too small for the operation
+	onCallersMount      // read through the mount that made the failed call
+	inSnapshot          // read in a snapshot
+	inLostPool          // the file's pool had a PG that was given up
 )
 
-var factNames = []string{"cluster full", "near a quota", "on the caller's mount", "in a snapshot",
-	"another's snapshot", "only files limited", "in a lost pool"}
+var factNames = []string{"cluster full", "near a quota", "on the caller's mount", "in a snapshot", "in a lost pool"}
 
 // when returns f if the condition holds, and otherwise no fact.
 func (f fact) when(condition bool) fact {

@@ -9,15 +9,8 @@ type knownFailure struct {
 }
 
 var knownFailures = []knownFailure{
-	{"user-cannot-restore", commandWorks, func(f finding) bool {
-		refused := f.says("/home/.snap/before-restore-") && f.says("only the directory's owner may")
-		return f.op == opRestore && f.has(othersSnapshot) && refused
-	}},
 	{"late-reconnect-evicts", onlyVictims, func(f finding) bool {
 		return f.says("evicted: it did not reconnect in time")
-	}},
-	{"file-limit-lifts-byte-limit", limitHolds, func(f finding) bool {
-		return f.has(onlyFilesLimited)
 	}},
 }
 

@@ -13,20 +13,14 @@ type example struct {
 	others []func(*finding)
 }
 
-func lacking(facts fact) func(*finding) { return func(f *finding) { f.facts &^= facts } }
 func saying(text string) func(*finding) { return func(f *finding) { f.text = text } }
 
 func but(others ...func(*finding)) []func(*finding) { return others }
 
 var examples = map[string]example{
-	"user-cannot-restore": {
-		finding{rule: commandWorks, op: opRestore, facts: othersSnapshot,
-			text: "mkdir /home/.snap/before-restore-1: only the directory's owner may do this"},
-		but(lacking(othersSnapshot), saying("f: permission denied"))},
 	"late-reconnect-evicts": {
 		finding{rule: onlyVictims, text: "evicted: it did not reconnect in time"},
 		but(saying("evicted: it did not answer a revoke"))},
-	"file-limit-lifts-byte-limit": {finding{rule: limitHolds, facts: onlyFilesLimited}, but(lacking(onlyFilesLimited))},
 }
 
 func TestSignaturesAcceptTheirFaultAndNoSimilarOne(t *testing.T) {

@@ -103,7 +103,7 @@ func restore(t *turn) error {
 		return t.checkHome(t.mount, finding{rule: failedCall, text: output})
 	case !ok:
 		want = nil
-		err = t.judgeFailedRestore(s, quotas, output)
+		err = t.judgeFailedRestore(quotas, output)
 	}
 	if err != nil {
 		return err
@@ -122,14 +122,14 @@ func (t *turn) mayLackRoom(output string, quotas []string, want filetree.Tree) b
 	return refused && (t.harm.Full || mayExceedQuota(t.home.tree, quotas, bytesIn(want)))
 }
 
-func (t *turn) judgeFailedRestore(s snapshot, quotas []string, output string) error {
+func (t *turn) judgeFailedRestore(quotas []string, output string) error {
 	if len(quotas) > 0 && strings.Contains(output, "hard links became copies because of a quota") {
 		return nil
 	}
 	if t.outOfSpace(output) { // the last room went while it ran
 		return nil
 	}
-	return t.report(finding{rule: commandWorks, facts: othersSnapshot.when(t.uid != 0 && !s.own), text: output})
+	return t.report(finding{rule: commandWorks, text: output})
 }
 
 // formerState matches the snapshot in which a restore has saved what it replaced.

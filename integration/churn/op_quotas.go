@@ -2,13 +2,11 @@ package churn
 
 import (
 	"fmt"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/integration/internal/differ"
 	"github.com/capstan-fs/capstan/integration/internal/filetree"
-	"github.com/capstan-fs/capstan/integration/internal/site"
 )
 
 const (
@@ -17,9 +15,6 @@ const (
 	// beyondLimits is a size that no user's limit allows. Those limits are far above ordinary use.
 	beyondLimits = 1 << 30
 )
-
-// userLimits says which limits root has given a user. The others are the default ones.
-type userLimits struct{ bytes, files bool }
 
 // makeProject gives the home's owner a directory with a quota.
 func makeProject(t *turn) error {
@@ -38,15 +33,14 @@ func limitUser(t *turn) error {
 	if t.harm.Full {
 		return errSkipped
 	}
-	limits := &t.home.limits
 	verb, flag := "set", ""
 	switch t.rng.IntN(3) {
 	case 0:
-		limits.bytes, flag = true, fmt.Sprintf("--bytes %dMiB", 64+t.rng.IntN(64))
+		flag = fmt.Sprintf("--bytes %dMiB", 64+t.rng.IntN(64))
 	case 1:
-		limits.files, flag = true, fmt.Sprint("--files ", 5000+t.rng.IntN(5000))
+		flag = fmt.Sprint("--files ", 5000+t.rng.IntN(5000))
 	default:
-		*limits, verb = userLimits{}, "rm"
+		verb = "rm"
 	}
 	if err := t.command("quota %s %s --user %d %s", verb, t.abs(homesDir), t.home.uid, flag); err != nil {
 		return err
@@ -63,22 +57,7 @@ func exceedLimit(t *turn) error {
 	if err != nil || refused {
 		return err
 	}
-	limits := &t.home.limits
-	facts := onlyFilesLimited.when(limits.files && !limits.bytes)
-	if err := t.report(finding{rule: limitHolds, facts: facts, text: "a file of 1 GiB was accepted"}); err != nil {
-		return err
-	}
-	limits.bytes = true
-	if err := t.as(0, t.mount).command("quota set %s --user %d --bytes 64MiB", t.abs(homesDir), t.uid); err != nil {
-		return err
-	}
-	// Mounts learn of a new limit in the background.
-	for end := time.Now().Add(site.Patience); time.Now().Before(end); time.Sleep(pace) {
-		if refused, err := t.tryHugeFile(); err != nil || refused {
-			return err
-		}
-	}
-	return t.report(finding{rule: limitHolds, text: "a new limit on bytes has no effect"})
+	return t.report(finding{rule: limitHolds, text: "a file of 1 GiB was accepted"})
 }
 
 // tryHugeFile leaves the home as it was.

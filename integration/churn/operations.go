@@ -29,9 +29,6 @@ const (
 	allHomes                // that, and no other operation meanwhile
 )
 
-// opRestore is a name that signatures of known failures refer to.
-const opRestore = "restore"
-
 // fileOperations are those that a local file system has too.
 var fileOperations = []operation{
 	{"create", 14, anybody, plainCalls, create},
@@ -62,7 +59,8 @@ var operations = slices.Concat(fileOperations, []operation{
 	{"hoard", 1, ownerOnly, oneHome, hoard},
 	{"symlink", 2, ownerOnly, allHomes, symlink},
 	{"clone", 3, rootOnly, oneHome, clone},
-	{opRestore, 7, ownerOnly, oneHome, restore},
+	{"restore", 7, ownerOnly, oneHome, restore},
+	{"undelete", 4, ownerOnly, allHomes, undelete},
 	{"restore-link", 2, rootOnly, allHomes, restoreLink},
 	{"mirror", 2, rootOnly, allHomes, mirror},
 	{"snapshot-in-mirror", 2, ownerOnly, allHomes, snapshotMirror},

@@ -49,7 +49,6 @@ type home struct {
 	model     string        // the local directory
 	tree      filetree.Tree // as last read from there
 	snapshots []snapshot
-	limits    userLimits
 	scheduled bool // has had its schedule
 	thin      bool // its files are in thinPool
 }

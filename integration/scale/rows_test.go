@@ -56,6 +56,7 @@ func TestScale(t *testing.T) {
 		if !testing.Short() {
 			t.Run("flood", flood)
 			t.Run("snapshots", manySnapshots)
+			t.Run("search", search)
 		}
 	}
 	for i, r := range rows(number(t, "BEYOND", 10)) {

@@ -46,7 +46,8 @@ var allowed = map[string][]string{
 	"fsck/internal/extsort": {},
 	"fsck/walk":             {"fsck", "fsck/internal/extsort", "mds", "journal", "clustermap", "wire"}, // mds, clustermap: it lets a rank's core bring the journal into the objects
 	"mds/server": { // journal: it does the core's I/O on the rank's journal objects
-		"mds/internal/fairshare", "internal/shell/access", "mds", "mds/balancer", "objecter",
+		"mds/internal/fairshare", "mds/internal/objio", "mds/internal/snaptable",
+		"internal/shell/access", "mds", "mds/balancer", "objecter",
 		"monc", "msgr", "wire", "clustermap", "journal", "internal/shell/admin",
 	},
 	"osd/server": {

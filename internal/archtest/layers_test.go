@@ -37,13 +37,13 @@ func layerOf(pkg string) layer {
 // appOrder lists the packages of internal/app, and capstanfs, from the bottom up. Each may import
 // those on earlier lines.
 var appOrder = []string{
-	"cluster/datadir cluster/proc cluster/report cluster/monbackup cluster/settings cluster/top extras inowalk",
+	"cluster/datadir cluster/proc cluster/report cluster/monbackup cluster/settings cluster/top extras inowalk treestat",
 	"csi/host quotas snapclone snapdiff tracecheck",
 	"cluster/connect cluster/localmount",
 	"cluster/exits cluster/health cluster/rates cluster/session",
 	"cluster/inspect cluster/maintain cluster/mount cluster/node cluster/repair vfs",
 	"cluster/dev cluster/why csi/attach csi/serverpod capstanfs scratch treecopy volume",
-	"cluster/daemon cluster/dashboard csi iobench snapsync",
+	"cluster/daemon cluster/dashboard csi history iobench snapsync",
 	"cluster/demo",
 }
 

@@ -23,6 +23,7 @@ type Held struct {
 	Type       wire.LockType // read or write
 	Start, End uint64        // End is inclusive
 	Ticket     uint64
+	Job        string // of the process, for people
 }
 
 func (h Held) String() string {
@@ -147,6 +148,9 @@ func (t *Table) Lock(l wire.FileLock, client, req uint64) (out Outcome, ticket u
 
 func heldOf(l wire.FileLock, client uint64) Held {
 	h := Held{Owner: Owner{client, l.Owner}, PID: l.PID, Type: l.Type, Start: l.Start, End: l.End, Ticket: l.Ticket}
+	if len(l.Job) <= wire.MaxJobBytes {
+		h.Job = l.Job
+	}
 	if l.Flock {
 		h.Start, h.End = 0, EOF
 	}

@@ -12,8 +12,16 @@ func reachesAllVolumes(key *wire.Identity) bool {
 	return key == nil || key.Path == "" || key.Path == "/" || key.Path == "/volumes"
 }
 
+// servesSiteUsers is false for the key of a volume, whose tenant numbers its users as it likes.
+func servesSiteUsers(key *wire.Identity) bool {
+	return key == nil || !strings.HasPrefix(key.Path, "/volumes/")
+}
+
 // mayShare reports whether a limit can apply to a client with this key.
 func mayShare(key *wire.Identity, s wire.RateSubject) bool {
+	if _, isUser := s.User(); isUser {
+		return servesSiteUsers(key)
+	}
 	return reachesAllVolumes(key) && strings.HasPrefix(string(s), string(wire.VolumeSubject(""))) ||
 		key != nil && slices.Contains(wire.RateSubjects(key, key.Path), s)
 }
@@ -21,7 +29,7 @@ func mayShare(key *wire.Identity, s wire.RateSubject) bool {
 // ratesFor returns the limits that can apply to a key. A tenant does not learn of the others.
 func ratesFor(key *wire.Identity, all *wire.RateLimits) *wire.RateLimits {
 	own := &wire.RateLimits{}
-	if reachesAllVolumes(key) {
+	if servesSiteUsers(key) {
 		own.Entries = slices.DeleteFunc(slices.Clone(all.All()), func(l wire.RateLimit) bool { return !mayShare(key, l.Subject) })
 		return own
 	}

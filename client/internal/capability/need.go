@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/extent"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
+	"github.com/capstan-fs/capstan/client/internal/usage"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -73,7 +74,7 @@ func (m *Manager) Await(o *op.Op, in *inode.Inode, n Need) error {
 		}
 		began := m.Env.Now()
 		err := o.Wait(op.Reason{Kind: op.ForCaps, Rank: in.At.Rank, Ino: in.Ino, Bits: n.Bits &^ in.Cap.Issued}, changed)
-		m.Usage.Waited(in, o.UID, o.PID, began, isNew)
+		m.Usage.Waited(in, usage.ActorOf(o), began, isNew)
 		if *parked, isNew = *parked-1, 0; err != nil {
 			return err
 		}

@@ -39,6 +39,7 @@ func (m *Manager) Change(o *op.Op, r *wire.Request) (*request.Call, error) {
 // and from then on the request is kept and replayed like any other that is not durable.
 func (m *Manager) TryAsync(o *op.Op, r *wire.Request) (cl *request.Call, err error) {
 	r.UID, r.GID, r.PID = o.UID, o.GID, o.PID
+	r.Job = o.Job
 	for asks := 0; err == nil && m.Enabled && !m.Env.Leaving && m.Env.Wrong == 0 && m.Sessions.Denial == nil; {
 		gaps := o.Gaps()
 		p, ok := m.predict(o, r)

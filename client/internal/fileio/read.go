@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/objio"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/readahead"
+	"github.com/capstan-fs/capstan/client/internal/usage"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -34,7 +35,7 @@ func (f *Files) Read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]by
 		life := f.Sessions.Life
 		data, err := f.read(o, h, r, page)
 		if f.Sessions.CheckFence(o, life, err); life == f.Sessions.Life || !errors.Is(err, objio.ErrObject) {
-			f.Usage.Moved(h.Inode, o.UID, o.PID, len(data), 0)
+			f.Usage.Moved(h.Inode, usage.ActorOf(o), len(data), 0)
 			return data, err
 		}
 	}

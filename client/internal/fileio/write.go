@@ -10,6 +10,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/permission"
 	"github.com/capstan-fs/capstan/client/internal/quota"
+	"github.com/capstan-fs/capstan/client/internal/usage"
 	"github.com/capstan-fs/capstan/client/internal/writeback"
 	"github.com/capstan-fs/capstan/internal/base/mountstate"
 	"github.com/capstan-fs/capstan/wire"
@@ -26,7 +27,7 @@ type WriteFlags struct {
 
 // Write writes under Fb into the buffer, and otherwise to every in-sync replica.
 func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl WriteFlags) error {
-	in, uid := h.Inode, o.UID
+	in, who := h.Inode, usage.ActorOf(o)
 	err := usable(h)
 	if err == nil {
 		err = f.permitWrite(o, h, fl)
@@ -35,7 +36,7 @@ func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl Wri
 		return err
 	}
 	if fl.FromMmap {
-		uid = in.Attr.UID // the kernel writes such pages for nobody
+		who.UID = in.Attr.UID // the kernel writes such pages for nobody
 	} else if fl.Append {
 		if !h.Append { // F_SETFL after the open
 			h.Append = true
@@ -52,7 +53,8 @@ func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl Wri
 	if err := f.Kernel.Write(o, h, data, off, fl); err != nil {
 		return err
 	}
-	if f.Usage.Moved(in, uid, o.PID, 0, len(data)); fl.Sync && !fl.FromMmap {
+	f.Usage.Moved(in, who, 0, len(data))
+	if fl.Sync && !fl.FromMmap {
 		return f.Fsync(o, h)
 	}
 	if in.Buffer != nil && !fl.FromMmap {

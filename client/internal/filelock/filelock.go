@@ -74,7 +74,7 @@ func (l *Locks) Set(o *op.Op, h *inode.Handle, lk wire.FileLock) error {
 	if lk.Wait && o.Progress != nil && o.Progress.Stage == mountstate.Locking {
 		lk.Ticket = 1 // any ticket tells the rank that a cancel must free the place that it has kept
 	}
-	cl := l.NewCall(&wire.Request{Op: wire.OpSetlk, Ino: in.Ino, Lock: lk, UID: o.UID, GID: o.GID, PID: o.PID}, in)
+	cl := l.NewCall(&wire.Request{Op: wire.OpSetlk, Ino: in.Ino, Lock: lk, UID: o.UID, GID: o.GID, PID: o.PID, Job: o.Job}, in)
 	cl.Progress, in.LockUID = o.Progress, o.UID
 	cl.OnAbandon = func() {
 		// A successor must give back a lock that is granted all the same. If its owner has other locks on

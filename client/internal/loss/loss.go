@@ -4,6 +4,9 @@ package loss
 import (
 	"time"
 
+	"cmp"
+	"strings"
+
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/client/internal/op"
@@ -27,6 +30,7 @@ type Loss struct {
 	What  string    `json:"what"`            // "data", "size and times", "locks", or an operation such as "rename"
 	Bytes uint64    `json:"bytes,omitempty"` // of data
 	Cause string    `json:"cause"`
+	UID   uint32    `json:"uid"` // the owner of the file, or the caller of the operation
 
 	file *inode.Inode // whose data is lost; it may have left the cache
 }
@@ -34,7 +38,32 @@ type Loss struct {
 // Report lists losses, oldest first.
 type Report struct {
 	Losses  []Loss `json:"losses"`
-	Omitted uint64 `json:"omitted"` // older ones
+	Omitted uint64 `json:"omitted"`          // older ones
+	Others  uint64 `json:"others,omitempty"` // of other users, or at unknown places, which the caller may not see
+}
+
+// Below selects the losses at or below a path that are of the wanted users, and makes their paths begin there.
+func (r Report) Below(dir string, wanted func(uid uint32) bool) Report {
+	selected := Report{Losses: []Loss{}, Omitted: r.Omitted}
+	for _, x := range r.Losses {
+		rest, hasPrefix := strings.CutPrefix(x.Path, dir)
+		switch {
+		case dir == "/":
+		case hasPrefix && (rest == "" || rest[0] == '/'):
+			x.Path = cmp.Or(rest, "/")
+		case strings.HasPrefix(x.Path, "/"):
+			continue
+		default:
+			selected.Others++
+			continue
+		}
+		if wanted(x.UID) {
+			selected.Losses = append(selected.Losses, x)
+		} else {
+			selected.Others++
+		}
+	}
+	return selected
 }
 
 // Log is the losses of one client.
@@ -50,6 +79,9 @@ type Log struct {
 // Add lists a loss. file is set if it is one of data.
 func (l *Log) Add(x Loss, file *inode.Inode, cause error) {
 	x.Time, x.Cause, x.file = time.Now(), cause.Error(), file
+	if file != nil {
+		x.UID = file.Attr.UID
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := &l.report
@@ -89,7 +121,7 @@ func (l *Log) Writes(in *inode.Inode, path string, n uint64, cause error) {
 func (l *Log) Report() Report {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return Report{append([]Loss{}, l.report.Losses...), l.report.Omitted}
+	return Report{Losses: append([]Loss{}, l.report.Losses...), Omitted: l.report.Omitted}
 }
 
 // Any reports whether anything was lost.

@@ -20,6 +20,7 @@ type Caller struct {
 
 	Op  string   // for reports: the kernel's request
 	Ino wire.Ino // and its inode
+	Job string   // the caller's Slurm job or pod, if that is known
 
 	Idmapped   Idmapped             // nil: UID and GID are the caller's ids in this file system
 	Progress   *mountstate.Progress // lets a successor process finish the request; may be nil

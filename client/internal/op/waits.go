@@ -85,6 +85,7 @@ func (r Reason) forFileLock() bool {
 // Waiter is an operation that waits.
 type Waiter struct {
 	UID, PID uint32
+	Job      string
 	Op       string
 	Ino      wire.Ino
 	Why      Reason
@@ -107,7 +108,7 @@ type Waits struct {
 }
 
 func (w *Waits) add(o *Op, why Reason) {
-	o.waiting.Waiter = Waiter{o.UID, o.PID, cmp.Or(o.Op, "operation"), o.Ino, why, time.Now()}
+	o.waiting.Waiter = Waiter{o.UID, o.PID, o.Job, cmp.Or(o.Op, "operation"), o.Ino, why, time.Now()}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.list.Add(&o.waiting)

@@ -1,4 +1,4 @@
-// Package pace keeps a client within the rate limits of its key and its volume.
+// Package pace keeps a client within the rate limits of its key, its volume and its users.
 //
 // Work is charged when it is done, which never waits. A call waits for earlier charges at its entry,
 // where it uses no caps and holds no locks. Write-back never waits. While the monitors are away, the
@@ -50,14 +50,22 @@ type Pacer struct {
 	limited [resources]atomic.Bool
 
 	mu       sync.Mutex
-	accounts []*account
+	accounts []*account // of the key and the volume
+
+	limits       *wire.RateLimits          // as of the last tick
+	limitedUsers map[uint32]wire.RateLimit // among those
+	users        map[uint32]*account       // those of them that have called lately
 }
+
+// idleUser is how long a client keeps its share for a user who makes no call.
+const idleUser = 10 * time.Second
 
 // account is the client's part in the limits of one subject.
 type account struct {
 	subject  wire.RateSubject
 	meters   [resources]*meter // nil: no limit
 	reportAt int64
+	usedAt   int64 // of a user's
 	asking   bool
 }
 
@@ -86,18 +94,73 @@ func (p *Pacer) Tick() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now, limits := p.Env.Now(), p.Monitors.RateLimits()
+	if limits != p.limits {
+		p.limits, p.limitedUsers = limits, limitsOfUsers(limits)
+	}
 	for _, a := range p.accounts {
-		limit, ok := limits.Get(a.subject)
-		a.setLimit(now, Bytes, limit.Bytes)
-		a.setLimit(now, Ops, limit.Ops)
-		if ok && !a.asking && now >= a.reportAt {
-			a.asking, a.reportAt = true, now+rate.ReportEvery*9/10 // a tick may be early
-			go p.ask(a, &wire.RateReport{Subject: a.subject, Bytes: a.demand(now, Bytes), Ops: a.demand(now, Ops)})
+		p.update(now, a)
+	}
+	for uid, a := range p.users {
+		p.update(now, a)
+		if now-a.usedAt > int64(idleUser) && !a.owes(now) {
+			delete(p.users, uid)
 		}
 	}
 	for r := range resources {
-		p.limited[r].Store(slices.ContainsFunc(p.accounts, func(a *account) bool { return a.meters[r] != nil }))
+		ofMount := slices.ContainsFunc(p.accounts, func(a *account) bool { return a.meters[r] != nil })
+		p.limited[r].Store(ofMount || len(p.limitedUsers) > 0)
 	}
+}
+
+func limitsOfUsers(limits *wire.RateLimits) map[uint32]wire.RateLimit {
+	byUser := map[uint32]wire.RateLimit{}
+	for _, limit := range limits.All() {
+		if uid, isUser := limit.Subject.User(); isUser {
+			byUser[uid] = limit
+		}
+	}
+	return byUser
+}
+
+func (p *Pacer) update(now int64, a *account) {
+	limit, ok := p.limits.Get(a.subject)
+	a.setLimit(now, Bytes, limit.Bytes)
+	a.setLimit(now, Ops, limit.Ops)
+	if ok && !a.asking && now >= a.reportAt {
+		a.asking, a.reportAt = true, now+rate.ReportEvery*9/10 // a tick may be early
+		go p.ask(a, &wire.RateReport{Subject: a.subject, Bytes: a.demand(now, Bytes), Ops: a.demand(now, Ops)})
+	}
+}
+
+// accountsOf returns those that a user's call counts in. It needs mu.
+func (p *Pacer) accountsOf(uid uint32) []*account {
+	limit, limited := p.limitedUsers[uid]
+	if !limited {
+		return p.accounts
+	}
+	now, a := p.Env.Now(), p.users[uid]
+	if a == nil {
+		if p.users == nil {
+			p.users = map[uint32]*account{}
+		}
+		a = &account{subject: limit.Subject}
+		p.users[uid] = a
+		p.update(now, a)
+	}
+	a.usedAt = now
+	return append(slices.Clip(p.accounts), a)
+}
+
+func (a *account) owes(now int64) bool {
+	return slices.ContainsFunc(a.meters[:], func(m *meter) bool { return m != nil && m.Delay(now, m.Mark()) > 0 })
+}
+
+// UserOf returns the user whose limit a caller is under. k may be nil.
+func UserOf(k *op.Caller) uint32 {
+	if k == nil {
+		return 0
+	}
+	return k.UID
 }
 
 func (a *account) setLimit(now int64, r Resource, limit uint64) {
@@ -139,17 +202,24 @@ func (p *Pacer) ask(a *account, report *wire.RateReport) {
 	}
 }
 
-// Limits reports whether r has a limit.
-func (p *Pacer) Limits(r Resource) bool { return p.limited[r].Load() }
+// Limits reports whether r has a limit for a user.
+func (p *Pacer) Limits(uid uint32, r Resource) bool {
+	if !p.limited[r].Load() {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.ContainsFunc(p.accountsOf(uid), func(a *account) bool { return a.meters[r] != nil })
+}
 
-// Charge records work that was done. p may be nil.
-func (p *Pacer) Charge(r Resource, n int) {
-	if p == nil || !p.Limits(r) {
+// Charge records work that was done for a user. p may be nil.
+func (p *Pacer) Charge(uid uint32, r Resource, n int) {
+	if p == nil || !p.limited[r].Load() {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, a := range p.accounts {
+	for _, a := range p.accountsOf(uid) {
 		if m := a.meters[r]; m != nil {
 			m.Charge(p.Env.Now(), uint64(n))
 		}
@@ -164,10 +234,10 @@ func (p *Pacer) Admit(k *op.Caller, r Resource) error { return p.admit(k, r, fal
 func (p *Pacer) AdmitIO(k *op.Caller, locksPages bool) error { return p.admit(k, Bytes, locksPages) }
 
 func (p *Pacer) admit(k *op.Caller, r Resource, locksPages bool) (err error) {
-	if !p.Limits(r) {
+	if !p.limited[r].Load() {
 		return nil
 	}
-	for _, d := range p.debts(r) {
+	for _, d := range p.debts(UserOf(k), r) {
 		o := p.Env.Begin(k)
 		o.Blocked(op.Reason{Kind: op.ForRate, Limit: &d}, func() { err = p.await(o, d, locksPages) })
 		if o.End(); err != nil {
@@ -190,10 +260,10 @@ func (d *debt) String() string {
 	return fmt.Sprintf("the rate limit of %s: %d %v a second", d.subject, d.limit, d.resource)
 }
 
-func (p *Pacer) debts(r Resource) (debts []debt) {
+func (p *Pacer) debts(uid uint32, r Resource) (debts []debt) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, a := range p.accounts {
+	for _, a := range p.accountsOf(uid) {
 		if m := a.meters[r]; m != nil && m.Delay(p.Env.Now(), m.Mark()) > 0 {
 			debts = append(debts, debt{a.subject, r, m.limit, m, m.Mark()})
 		}

@@ -38,7 +38,7 @@ func TestWhatEndsAWait(t *testing.T) {
 		waits := func(what string, locksPages bool, want time.Duration) {
 			p.Tick()
 			synctest.Wait()
-			p.Charge(Bytes, 300)
+			p.Charge(0, Bytes, 300)
 			start := time.Now()
 			if err := p.AdmitIO(nil, locksPages); err != nil || (time.Since(start)-want).Abs() > 2*recheck {
 				t.Errorf("%s: waited %v, want %v; error %v", what, time.Since(start), want, err)
@@ -66,11 +66,44 @@ func TestAnOperationGivesWayToAnExpiry(t *testing.T) {
 		mons.limits.Store(&wire.RateLimits{Entries: []wire.RateLimit{{Subject: wire.VolumeSubject("web"), Ops: 16}}})
 		p := &Pacer{Env: op.NewEnv(zerolog.Nop(), func() int64 { return time.Now().UnixNano() }), Monitors: &mons}
 		p.SetRoot("volumes/web")
-		p.Charge(Ops, 60)
+		p.Charge(0, Ops, 60)
 		time.AfterFunc(time.Second, func() { p.Env.SlowExpiries.Add(1) })
 		start := time.Now()
 		if err := p.Admit(nil, Ops); err != nil || (time.Since(start)-time.Second).Abs() > recheck {
 			t.Errorf("waited %v; error %v", time.Since(start), err)
+		}
+	})
+}
+
+func TestTheLimitOfAUserSlowsNobodyElse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var mons monitors
+		mons.limits.Store(&wire.RateLimits{Entries: []wire.RateLimit{{Subject: wire.UserSubject(1001), Bytes: 500}}})
+		p := &Pacer{Env: op.NewEnv(zerolog.Nop(), func() int64 { return time.Now().UnixNano() }), Monitors: &mons}
+		p.SetRoot("/")
+		waitOf := func(uid uint32) time.Duration {
+			p.Charge(uid, Bytes, 300)
+			start := time.Now()
+			if err := p.AdmitIO(&op.Caller{UID: uid}, false); err != nil {
+				t.Fatal(err)
+			}
+			return time.Since(start)
+		}
+		if got := waitOf(1002); got != 0 || mons.calls.Load() != 0 {
+			t.Errorf("another user waited %v, and the mount sent %d reports", got, mons.calls.Load())
+		}
+		if got := waitOf(1001); (got - 3*time.Second).Abs() > 2*recheck {
+			t.Errorf("the limited user waited %v", got)
+		}
+		time.Sleep(2 * idleUser)
+		p.Tick()
+		synctest.Wait()
+		reports := mons.calls.Load()
+		time.Sleep(idleUser)
+		p.Tick()
+		synctest.Wait()
+		if mons.calls.Load() != reports {
+			t.Error("the mount still reports for a user who has left")
 		}
 	})
 }

@@ -192,10 +192,14 @@ func (c *Checker) Link(o *op.Op, in *inode.Inode) error {
 	return nil
 }
 
-// QuotaXattr leaves quotas to the administrator, or to the user who runs the mount.
+// Administers reports whether the caller is the administrator, or the user who runs the mount.
+func Administers(o *op.Op) bool {
+	return !o.Thread || o.UID != 0 && int(o.UID) == os.Geteuid() || o.Creds().Capable(unix.CAP_SYS_ADMIN)
+}
+
+// QuotaXattr leaves quotas to those.
 func QuotaXattr(o *op.Op, name string) error {
-	if !strings.HasPrefix(name, wire.QuotaXattrs) || !o.Thread ||
-		o.UID != 0 && int(o.UID) == os.Geteuid() || o.Creds().Capable(unix.CAP_SYS_ADMIN) {
+	if !strings.HasPrefix(name, wire.QuotaXattrs) || Administers(o) {
 		return nil
 	}
 	return syscall.EPERM

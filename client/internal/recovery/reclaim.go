@@ -317,7 +317,7 @@ func (r *reclaim) changeLost(req *wire.Request, path string) {
 		}
 	}
 	r.Data.Losses.FailSync(op.ErrLost)
-	r.Data.Losses.Add(loss.Loss{Path: path, What: req.Op.String()}, nil, op.ErrLost)
+	r.Data.Losses.Add(loss.Loss{Path: path, What: req.Op.String(), UID: req.UID}, nil, op.ErrLost)
 	r.Env.Log.Error().Stringer("op", req.Op).Str("file", path).Msg("evicted: a change is lost")
 }
 

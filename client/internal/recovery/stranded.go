@@ -113,7 +113,7 @@ func (r *reclaim) lose(f *strandedFile) {
 		for _, l := range f.asked {
 			r.Locks.UnlockOwner(in, l.Owner, l.Flock)
 		}
-		losses.Add(loss.Loss{Path: f.path, What: loss.Locks}, nil, op.ErrLost)
+		losses.Add(loss.Loss{Path: f.path, What: loss.Locks, UID: in.LockUID}, nil, op.ErrLost)
 		r.Env.Log.Error().Stringer("ino", in.Ino).Str("file", f.path).Msg("evicted: the file's locks are lost")
 	}
 	switch {
@@ -122,7 +122,7 @@ func (r *reclaim) lose(f *strandedFile) {
 		losses.Writes(in, f.path, uint64(f.data.Bytes()), op.ErrLost)
 	default:
 		in.Fail(op.ErrLost)
-		losses.Add(loss.Loss{Path: f.path, What: loss.Attrs}, nil, op.ErrLost)
+		losses.Add(loss.Loss{Path: f.path, What: loss.Attrs, UID: in.Attr.UID}, nil, op.ErrLost)
 		r.Env.Log.Error().Stringer("ino", in.Ino).Str("file", f.path).Msg("evicted: size and times of the last writes may be lost")
 	}
 	f.lost, f.unlocked, f.unstored, f.data = f.lost || f.unstored, false, false, nil

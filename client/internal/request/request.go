@@ -99,6 +99,7 @@ func (s *Sender) New(r *wire.Request) *Call {
 func (s *Sender) For(o *op.Op, r *wire.Request) *Call {
 	cl := s.New(r)
 	r.UID, r.GID, r.PID, cl.Progress = o.UID, o.GID, o.PID, o.Progress
+	r.Job = o.Job
 	return cl
 }
 
@@ -127,7 +128,7 @@ func (s *Sender) Start(cl *Call, in *inode.Inode) {
 // StartOn sends a call to a given rank, which knows in by the number ino.
 func (s *Sender) StartOn(cl *Call, in *inode.Inode, to *session.Session, ino wire.Ino) {
 	if cl.Session == nil {
-		s.Pacer.Charge(pace.Ops, 1)
+		s.Pacer.Charge(cl.Req.UID, pace.Ops, 1)
 	}
 	if cl.Session != nil || cl.Req.Ino != ino { // the caller may still read its request
 		r := new(*cl.Req)

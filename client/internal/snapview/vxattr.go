@@ -56,6 +56,9 @@ func (v *View) Vxattr(o *op.Op, ino wire.Ino, name string) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
+		if name == "ceph.dir.rchange" && d.RChange != 0 {
+			return fmt.Appendf(nil, "%d.%d", uint64(n.stat().Ino), d.RChange), nil
+		}
 		values := map[string]uint64{"ceph.dir.entries": d.Entries, "ceph.dir.rbytes": d.RBytes, "ceph.dir.rfiles": d.RFiles}
 		if value, known := values[name]; known {
 			return fmt.Append(nil, value), nil

@@ -1,4 +1,4 @@
-// Package usage counts a client's I/O by user and directory for `capstan top`, on the files of each
+// Package usage counts a client's I/O by user, job and directory for `capstan top`, on the files of each
 // rank and while that rank asks for it.
 package usage
 
@@ -6,6 +6,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"sync/atomic"
 
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/lock"
@@ -26,6 +28,23 @@ const (
 type Meters struct {
 	Inodes *inode.Table
 	ranks  [wire.MaxRanks]*meter // replaced by an exclusive operation
+
+	until atomic.Int64 // the latest of theirs
+}
+
+// Actor is whom to charge.
+type Actor struct {
+	UID, PID uint32
+	Job      string
+}
+
+// ActorOf returns the caller of an operation.
+func ActorOf(o *op.Op) Actor { return Actor{o.UID, o.PID, o.Job} }
+
+// Counting reports whether any rank is asking. It needs no operation.
+func (ms *Meters) Counting() bool {
+	until := ms.until.Load()
+	return until != 0 && ms.Inodes.Env.Now() <= until
 }
 
 type meter struct {
@@ -41,7 +60,7 @@ func (ms *Meters) OnAsk(s *session.Session, ask *wire.UsageAsk) {
 	if m := ms.ranks[s.Rank]; m != nil && now <= m.until && !ask.First && s.IsOpen() {
 		for _, w := range env.Waits.All() {
 			if in := ms.Inodes.Get(w.Why.Ino); w.Why.Kind == op.ForCaps && in != nil && in.At == s {
-				ms.Waited(in, w.UID, w.PID, now-int64(time.Since(w.Since)), 0)
+				ms.Waited(in, Actor{w.UID, w.PID, w.Job}, now-int64(time.Since(w.Since)), 0)
 			}
 		}
 		if len(m.rows) > 0 {
@@ -49,47 +68,48 @@ func (ms *Meters) OnAsk(s *session.Session, ask *wire.UsageAsk) {
 		}
 	}
 	ms.ranks[s.Rank] = &meter{since: now, until: now + int64(ask.ForMs)*int64(time.Millisecond)}
+	ms.until.Store(max(ms.until.Load(), ms.ranks[s.Rank].until))
 }
 
 // Waited counts the time since began, or since the last report, as a wait for caps. n is 1 for a new wait.
-func (ms *Meters) Waited(in *inode.Inode, uid, pid uint32, began int64, n uint64) {
-	ms.count(in, uid, pid, func(m *meter, row *wire.UsageRow) {
+func (ms *Meters) Waited(in *inode.Inode, who Actor, began int64, n uint64) {
+	ms.count(in, who, func(m *meter, row *wire.UsageRow) {
 		row.WaitNs += uint64(max(0, ms.Inodes.Env.Now()-max(began, m.since)))
 		row.Waits += n
 	})
 }
 
 // Moved counts one read or write.
-func (ms *Meters) Moved(in *inode.Inode, uid, pid uint32, read, written int) {
-	ms.count(in, uid, pid, func(_ *meter, row *wire.UsageRow) {
+func (ms *Meters) Moved(in *inode.Inode, who Actor, read, written int) {
+	ms.count(in, who, func(_ *meter, row *wire.UsageRow) {
 		row.IOs, row.ReadBytes, row.WriteBytes = row.IOs+1, row.ReadBytes+uint64(read), row.WriteBytes+uint64(written)
 	})
 }
 
-func (ms *Meters) count(in *inode.Inode, uid, pid uint32, add func(*meter, *wire.UsageRow)) {
+func (ms *Meters) count(in *inode.Inode, who Actor, add func(*meter, *wire.UsageRow)) {
 	m := ms.ranks[in.At.Rank]
 	if m == nil || ms.Inodes.Env.Now() > m.until {
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	row := ms.row(m, in, uid)
-	row.PID = cmp.Or(pid, row.PID)
+	row := ms.row(m, in, who)
+	row.PID = cmp.Or(who.PID, row.PID)
 	add(m, row)
 }
 
-func (ms *Meters) row(m *meter, in *inode.Inode, uid uint32) *wire.UsageRow {
+func (ms *Meters) row(m *meter, in *inode.Inode, who Actor) *wire.UsageRow {
 	dir := in.Location().Parent
 	for i := range m.rows {
-		if row := &m.rows[i]; row.UID == uid && (row.Dir == dir || i >= maxDirs) {
+		if row := &m.rows[i]; row.UID == who.UID && row.Job == who.Job && (row.Dir == dir || i >= maxDirs) {
 			return ms.widen(row, dir)
 		}
 	}
 	if len(m.rows) == wire.MaxUsageRows-1 {
-		uid = wire.Nobody // the last row is for all further users
+		who = Actor{UID: wire.Nobody} // the last row is for all further users and jobs
 	}
 	if len(m.rows) < wire.MaxUsageRows {
-		m.rows = append(m.rows, wire.UsageRow{UID: uid, Dir: dir, File: in.Ino})
+		m.rows = append(m.rows, wire.UsageRow{UID: who.UID, Job: who.Job, Dir: dir, File: in.Ino})
 	}
 	return ms.widen(&m.rows[len(m.rows)-1], dir)
 }

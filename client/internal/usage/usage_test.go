@@ -23,16 +23,16 @@ func TestIOIsCountedOnlyWhileItsRankWatches(t *testing.T) {
 	ct.Run(t, func(w *ct.World) {
 		ms, in, far := &usage.Meters{Inodes: w.Inodes}, w.File(7, ct.Sole), w.File(8, ct.Sole)
 		far.At = w.Session(1)
-		ms.Moved(in, 1000, 41, 1, 0)
+		ms.Moved(in, usage.Actor{UID: 1000, PID: 41}, 1, 0)
 		ct.Equal(w, "before the watch", ask(w, ms, false), nil)
-		ms.Moved(in, 1000, 42, 10, 0)
-		ms.Moved(in, 1000, 0, 0, 20)
-		ms.Moved(far, 1000, 43, 0, 40)
+		ms.Moved(in, usage.Actor{UID: 1000, PID: 42}, 10, 0)
+		ms.Moved(in, usage.Actor{UID: 1000}, 0, 20)
+		ms.Moved(far, usage.Actor{UID: 1000, PID: 43}, 0, 40)
 		ct.Equal(w, "during it", ask(w, ms, false),
 			[]wire.UsageRow{{UID: 1000, PID: 42, Dir: wire.RootIno, File: 7, IOs: 2, ReadBytes: 10, WriteBytes: 20}})
-		ms.Moved(in, 1000, 42, 1, 0)
+		ms.Moved(in, usage.Actor{UID: 1000, PID: 42}, 1, 0)
 		ct.Equal(w, "for a new watch", ask(w, ms, true), nil)
-		ms.Moved(in, 1000, 42, 1, 0)
+		ms.Moved(in, usage.Actor{UID: 1000, PID: 42}, 1, 0)
 		w.Pass(11 * time.Second)
 		ct.Equal(w, "after its end", ask(w, ms, false), nil)
 	})
@@ -46,7 +46,7 @@ func TestFurtherDirectoriesShareARowForTheirAncestor(t *testing.T) {
 		for dir := wire.Ino(100); dir < 120; dir++ {
 			w.Cache(ct.DirStat(dir, ct.Shared)).Locate(10, "d")
 			in.Locate(dir, "f")
-			ms.Moved(in, 1000, 0, 0, 0)
+			ms.Moved(in, usage.Actor{UID: 1000}, 0, 0)
 		}
 		ct.Equal(w, "rows after the 15th", ask(w, ms, false)[15:],
 			[]wire.UsageRow{{UID: 1000, Dir: 115, File: 7, IOs: 1}, {UID: 1000, Dir: 10, File: 7, Below: true, IOs: 4}})
@@ -58,7 +58,7 @@ func TestFurtherUsersShareTheLastRow(t *testing.T) {
 		ms, in := &usage.Meters{Inodes: w.Inodes}, w.File(7, ct.Sole)
 		ask(w, ms, true)
 		for uid := range uint32(wire.MaxUsageRows + 9) {
-			ms.Moved(in, uid, 0, 0, 0)
+			ms.Moved(in, usage.Actor{UID: uid}, 0, 0)
 		}
 		ct.Equal(w, "last row", ask(w, ms, false)[wire.MaxUsageRows-1:],
 			[]wire.UsageRow{{UID: wire.Nobody, Dir: wire.RootIno, File: 7, IOs: 10}})

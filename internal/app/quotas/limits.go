@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os/user"
 	"slices"
-	"strconv"
 
 	"golang.org/x/sys/unix"
+
+	"os"
 
 	"github.com/capstan-fs/capstan/internal/app/extras"
 	"github.com/capstan-fs/capstan/internal/base/units"
@@ -52,32 +52,6 @@ func (l Limits) applyTo(q *wire.OwnerQuota) (err error) {
 	return nil
 }
 
-// ParseOwner takes a kind of owner, and a name or number.
-func ParseOwner(kind, name string) (wire.Owner, error) {
-	id, notNumber := strconv.ParseUint(name, 10, 32)
-	switch {
-	case kind == DefaultUser && name == "":
-		return wire.DefaultUser, nil
-	case kind != User && kind != Group:
-		return 0, fmt.Errorf("%.40q %.40q: give user NAME, group NAME, or default-user without a name", kind, name)
-	case notNumber == nil && kind == User:
-		return wire.UserOwner(uint32(id)), nil
-	case notNumber == nil:
-		return wire.GroupOwner(uint32(id)), nil
-	case kind == User:
-		u, err := user.Lookup(name)
-		if err != nil {
-			return 0, fmt.Errorf("%w: give a number instead", err)
-		}
-		return ParseOwner(kind, u.Uid)
-	}
-	g, err := user.LookupGroup(name)
-	if err != nil {
-		return 0, fmt.Errorf("%w: give a number instead", err)
-	}
-	return ParseOwner(kind, g.Gid)
-}
-
 // SetXattr sets one of the quota xattrs of a directory.
 func SetXattr(dir, name, value string) error {
 	return explain(dir, unix.Setxattr(dir+"/", name, []byte(value), 0))
@@ -118,21 +92,104 @@ func Stored(dir string) ([]wire.OwnerQuota, error) {
 	return rows, err
 }
 
-// SetOwner changes some limits of one owner.
-func SetOwner(dir string, owner wire.Owner, l Limits) error {
-	rows, err := Stored(dir)
-	if err != nil && !errors.Is(err, ErrNoAccounting) {
-		return err
+// maxOwners is for how many users and groups a rank stores limits in one directory.
+const maxOwners = 1 << 16
+
+// Present has the limits that were set on a directory, by owner.
+type Present map[wire.Owner]wire.OwnerQuota
+
+// Applying returns an owner's limits, which for a user may be those of the default user.
+func (p Present) Applying(owner wire.Owner) wire.OwnerQuota {
+	row := p[owner]
+	if !row.Own && owner.Kind() == wire.OwnerUser && owner.ID() != 0 {
+		row = p[wire.DefaultUser]
+		row.Own = false
 	}
-	row := wire.OwnerQuota{Owner: owner}
-	if i := slices.IndexFunc(rows, func(q wire.OwnerQuota) bool { return q.Owner == owner }); i >= 0 {
-		row = rows[i]
-	}
-	if err := l.applyTo(&row); err != nil {
-		return err
-	}
-	return Store(dir, []wire.OwnerQuota{row})
+	return wire.OwnerQuota{Owner: owner, Own: row.Own, Hard: row.Hard, Soft: row.Soft}
 }
 
-// Store replaces the limits of some owners, and turns accounting on.
-func Store(dir string, rows []wire.OwnerQuota) error { return extras.StoreOwners(byPath(dir), rows) }
+// Edited returns an owner's limits with some of them changed. A rank replaces all the default's limits by a
+// user's own, so the others are copied from there.
+func (p Present) Edited(owner wire.Owner, l Limits) (wire.OwnerQuota, error) {
+	row := p.Applying(owner)
+	if !row.Own { // the default's soft limit must not make a lower hard limit an error
+		hard := wire.OwnerQuota{}
+		if err := (Limits{l[0], l[1]}).applyTo(&hard); err != nil {
+			return row, err
+		}
+		row.Soft.Bytes = min(row.Soft.Bytes, cmp.Or(hard.Hard.Bytes, row.Soft.Bytes))
+		row.Soft.Files = min(row.Soft.Files, cmp.Or(hard.Hard.Files, row.Soft.Files))
+	}
+	err := l.applyTo(&row)
+	return row, err
+}
+
+// Tree is a directory whose limits for users and groups are to change.
+type Tree struct {
+	Dir     string
+	Counted bool
+	Present Present
+}
+
+// OpenTree reads the limits of a directory. It need not be counted yet.
+func OpenTree(dir string) (*Tree, error) {
+	rows, err := Stored(dir)
+	if err != nil && !errors.Is(err, ErrNoAccounting) {
+		return nil, err
+	}
+	t := &Tree{Dir: dir, Counted: err == nil, Present: Present{}}
+	for _, row := range rows {
+		t.Present[row.Owner] = row
+	}
+	return t, nil
+}
+
+// Store replaces the limits of some owners, and turns accounting on. A rank takes a long list in parts, so
+// after a failure it puts back what it has changed.
+func (t *Tree) Store(rows []wire.OwnerQuota) error {
+	err := extras.StoreOwners(byPath(t.Dir), rows)
+	if err != nil && len(rows) > wire.MaxOwnerRows {
+		if undoErr := t.undo(rows); undoErr != nil {
+			return fmt.Errorf("%w; some limits may have changed, and putting them back failed too: %w", err, undoErr)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	for _, row := range rows {
+		t.Present[row.Owner] = row
+	}
+	t.Counted = t.Counted || len(rows) > 0
+	return nil
+}
+
+func (t *Tree) undo(rows []wire.OwnerQuota) error {
+	if !t.Counted {
+		return SetXattr(t.Dir, wire.QuotaAccountingXattr, "0")
+	}
+	old := make([]wire.OwnerQuota, len(rows))
+	for i, row := range rows {
+		old[i] = t.Present[row.Owner]
+		old[i].Owner = row.Owner
+	}
+	return extras.StoreOwners(byPath(t.Dir), old)
+}
+
+// OuterTree returns the path within the file system of the counted tree around a directory that is not the root
+// of one itself, or "".
+func OuterTree(dir string) (string, error) {
+	around, err := extras.OwnerReport(byPath(dir + "/"))
+	if errors.Is(err, unix.ENODATA) {
+		return "", nil
+	} else if err != nil {
+		return "", err
+	}
+	row, err := readDir(dir+"/", uint64(around.Root))
+	if errors.Is(err, os.ErrPermission) {
+		return "a directory above", nil
+	}
+	return row.Path, err
+}
+
+// OfDirectory returns the directory's own quota and usage.
+func OfDirectory(dir string) (Row, error) { return readDir(dir+"/", 0) }

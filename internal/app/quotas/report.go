@@ -13,18 +13,16 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"encoding/json"
+
 	"github.com/capstan-fs/capstan/internal/app/extras"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
+	"github.com/capstan-fs/capstan/internal/base/userxattr"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// Amount is the bytes or the files of a row. A limit of 0 is none.
-type Amount struct {
-	Used      uint64    `json:"used"`
-	Limit     uint64    `json:"limit"`
-	Soft      uint64    `json:"soft"`
-	GraceEnds time.Time `json:"grace_ends,omitzero"`
-}
+// Amount is the bytes or the files of a row.
+type Amount = userxattr.Amount
 
 // Row describes a user, a group or a directory.
 type Row struct {
@@ -45,6 +43,10 @@ type Report struct {
 	Users         []Row  `json:"users"`
 	Groups        []Row  `json:"groups"`
 	Directories   []Row  `json:"directories"`
+
+	// Limits are all that the caller's writes at the path count against, the tightest first. They are nil if
+	// the mount is too old to tell.
+	Limits []userxattr.Limit `json:"limits"`
 }
 
 func getxattr(path, name string) ([]byte, error) {
@@ -108,39 +110,84 @@ func Read(path string) (*Report, error) {
 			return cmp.Or(cmp.Compare(b.Bytes.Used, a.Bytes.Used), cmp.Compare(b.Files.Used, a.Files.Used), cmp.Compare(a.ID, b.ID))
 		})
 	}
+	if err == nil {
+		r.Limits, err = effectiveLimits(path, time.Now())
+	}
 	return r, err
 }
 
 func (r *Report) amount(used, hard, soft, since uint64) Amount {
-	a := Amount{Used: used, Limit: hard, Soft: soft}
-	if soft != 0 && used > soft && since != 0 {
-		a.GraceEnds = time.Unix(int64(since+r.GraceSeconds), 0)
+	return userxattr.AmountOf(used, hard, soft, since, r.GraceSeconds)
+}
+
+// effectiveLimits returns nil for an older mount.
+func effectiveLimits(path string, now time.Time) (limits []userxattr.Limit, _ error) {
+	if _, err := getxattr(path, wire.SnapIDXattr); err == nil { // nobody writes there
+		return []userxattr.Limit{}, nil
 	}
-	return a
+	text, err := getxattr(path, userxattr.Limits)
+	if errors.Is(err, unix.ENODATA) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	err = json.Unmarshal(text, &limits)
+	sortTightestFirst(limits, now)
+	return limits, err
+}
+
+// sortTightestFirst orders limits by the share of them that is used, and then by their size.
+func sortTightestFirst(limits []userxattr.Limit, now time.Time) {
+	share := func(a Amount) float64 {
+		if limit := cmp.Or(a.Enforced(now), a.Soft); limit != 0 {
+			return float64(a.Used) / float64(limit)
+		}
+		return 0
+	}
+	// A soft limit whose grace period runs stops nobody.
+	stops := func(a Amount) float64 {
+		if a.Enforced(now) == 0 {
+			return min(share(a), 0.9)
+		}
+		return share(a)
+	}
+	slices.SortStableFunc(limits, func(a, b userxattr.Limit) int {
+		return cmp.Or(cmp.Compare(max(stops(b.Bytes), stops(b.Files)), max(stops(a.Bytes), stops(a.Files))),
+			cmp.Compare(a.Bytes.Limit-1, b.Bytes.Limit-1)) // 0 is none, and so comes last
+	})
 }
 
 func removed(err error) bool { return errors.Is(err, unix.ESTALE) || errors.Is(err, unix.ENOENT) }
 
-// addDir adds a directory if it has a quota: the one with that inode number or, for 0, path itself.
-func (r *Report) addDir(path string, ino uint64) error {
-	var row Row
+// readDir describes the directory with that inode number or, for 0, path itself.
+func readDir(path string, ino uint64) (row Row, _ error) {
 	value, err := getxattr(path, wire.QuotaDirXattr+strconv.FormatUint(ino, 10))
-	if removed(err) {
-		return nil
-	} else if err != nil {
-		return err
+	if err != nil {
+		return row, err
 	}
 	_, err = fmt.Sscanf(string(value), "%d %d %d %d %q", &row.Bytes.Used, &row.Files.Used, &row.Bytes.Limit, &row.Files.Limit, &row.Path)
+	return row, err
+}
+
+// addDir adds such a directory if it has a quota.
+func (r *Report) addDir(path string, ino uint64) error {
+	row, err := readDir(path, ino)
+	if removed(err) {
+		return nil
+	}
 	if row.Bytes.Limit|row.Files.Limit != 0 {
 		r.Directories = append(r.Directories, row)
 	}
 	return err
 }
 
+// search passes over the directories that the caller may not read.
 func (r *Report) search(root string) error {
 	root += "/" // it may be a symlink
 	// This read brings the statistics of all directories below up to date.
-	if _, err := getxattr(root, "ceph.dir.rbytes"); err != nil {
+	if _, err := getxattr(root, "ceph.dir.rbytes"); errors.Is(err, unix.ENOTDIR) {
+		return nil
+	} else if err != nil {
 		return err
 	}
 	top, err := nofollow.OpenAt(unix.AT_FDCWD, root, unix.O_PATH, 0)
@@ -150,8 +197,12 @@ func (r *Report) search(root string) error {
 	defer top.Close()
 	first := r.addDir(root, 0)
 	walk := nofollow.Walk{Jobs: 1, DirsOnly: true,
-		Visit:   func(f *nofollow.Found) (bool, error) { return true, r.addDir(f.ProcPath(), 0) },
-		OnError: func(path string, err error) { first = cmp.Or(first, nofollow.Wrap(root+path, err)) }}
+		Visit: func(f *nofollow.Found) (bool, error) { return true, r.addDir(f.ProcPath(), 0) },
+		OnError: func(path string, err error) {
+			if !errors.Is(err, unix.EACCES) {
+				first = cmp.Or(first, nofollow.Wrap(root+path, err))
+			}
+		}}
 	err = walk.Run(context.Background(), top)
 	return cmp.Or(first, err)
 }

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"strings"
+
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/report"
 	"github.com/capstan-fs/capstan/internal/app/vfs"
@@ -28,6 +30,8 @@ type Summary struct {
 	CutOff  time.Time `json:"cut_off"`
 	Applied bool      `json:"applied"`
 	Seconds float64   `json:"seconds"`
+
+	Owners []*OwnerTotals `json:"owners,omitempty"`
 }
 
 func (s Summary) String() string {
@@ -35,8 +39,12 @@ func (s Summary) String() string {
 	if s.Applied {
 		action = fmt.Sprint("deleted ", s.Deleted)
 	}
-	return fmt.Sprintf("%s of %d files (%s) in %d directories, skipped %d, in %.1f s",
-		action, s.Files, report.Size(s.Bytes), s.Dirs, s.Skipped, s.Seconds)
+	excluded := ""
+	if s.Excluded > 0 {
+		excluded = fmt.Sprint(", excluded ", s.Excluded)
+	}
+	return fmt.Sprintf("%s of %d files (%s) in %d directories, skipped %d%s, in %.1f s",
+		action, s.Files, report.Size(s.Bytes), s.Dirs, s.Skipped, excluded, s.Seconds)
 }
 
 // Printer runs a purge for the command line.
@@ -44,7 +52,9 @@ type Printer struct {
 	Out      io.Writer    // the files and the summary
 	Progress func(...any) // progress and errors
 	JSON     bool
-	Quiet    bool // only the summary
+	Quiet    bool        // only the summary
+	On       time.Time   // list what a purge at this time would delete; zero: now
+	Lists    *OwnerLists // may be nil
 
 	mu  sync.Mutex
 	out *bufio.Writer
@@ -63,12 +73,17 @@ func (pr *Printer) Run(ctx context.Context, env *connect.Env, p *Purge, tree Tre
 	if err != nil {
 		return errors.Join(err, session.Close(dial))
 	}
+	if pr.On.After(now) {
+		now = pr.On
+	}
 	p.Since = now.Add(-age)
 	pr.Progress(fmt.Sprintf("cut-off: last used before %s, by the cluster's clock", p.Since.Local().Format(time.DateTime+" MST")))
 	pr.out = bufio.NewWriter(pr.Out)
 	p.OnFile, p.OnError = pr.file, func(err error) { pr.progress(printable.Escape(err.Error())) }
 	start, done := time.Now(), make(chan error)
-	summary := func() Summary { return Summary{p.Totals(), p.Since.UTC(), p.Apply, time.Since(start).Seconds()} }
+	summary := func() Summary {
+		return Summary{Totals: p.Totals(), CutOff: p.Since.UTC(), Applied: p.Apply, Seconds: time.Since(start).Seconds()}
+	}
 	go func() {
 		err := p.Run(ctx, session, tree)
 		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
@@ -88,15 +103,29 @@ func (pr *Printer) Run(ctx context.Context, env *connect.Env, p *Purge, tree Tre
 func (pr *Printer) file(f File) (err error) {
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
-	switch f.Path = printable.Escape(f.Path); {
-	case pr.Quiet:
-	case pr.JSON:
-		err = json.NewEncoder(pr.out).Encode(f)
-	default:
-		_, err = fmt.Fprintf(pr.out, "%-9s  %s  %6d  %10s  %s\n",
-			f.Outcome, f.LastUse.Local().Format(time.DateOnly), f.UID, report.Size(f.Size), f.Path)
+	if pr.Quiet && pr.Lists == nil {
+		return nil
+	}
+	line, err := pr.line(f)
+	if err == nil && !pr.Quiet {
+		_, err = pr.out.Write(line)
+	}
+	// A file that is open today may be closed by the day of the purge.
+	atRisk := f.Outcome == Unused || f.Outcome == Deleted || f.Outcome == Open && !pr.On.IsZero()
+	if err == nil && pr.Lists != nil && atRisk {
+		err = pr.Lists.add(f, line)
 	}
 	return err
+}
+
+func (pr *Printer) line(f File) ([]byte, error) {
+	f.Path = printable.Escape(f.Path)
+	if pr.JSON {
+		text, err := json.Marshal(f)
+		return append(text, '\n'), err
+	}
+	return fmt.Appendf(nil, "%-9s  %s  %6d  %10s  %s\n",
+		f.Outcome, f.LastUse.Local().Format(time.DateOnly), f.UID, report.Size(f.Size), f.Path), nil
 }
 
 func (pr *Printer) progress(line string) {
@@ -108,13 +137,20 @@ func (pr *Printer) progress(line string) {
 }
 
 func (pr *Printer) end(s Summary, stopped error) (err error) {
+	if pr.Lists != nil {
+		stopped, s.Owners = errors.Join(stopped, pr.Lists.flush()), pr.Lists.totals()
+	}
 	switch {
 	case stopped != nil && s.Dirs == 0:
 		return stopped
 	case pr.JSON:
 		err = json.NewEncoder(pr.out).Encode(s)
 	default:
-		_, err = fmt.Fprintln(pr.out, s)
+		var b strings.Builder
+		for _, o := range s.Owners {
+			printable.Writef(&b, "%s: %d files (%s), listed in %s\n", o.User, o.Files, report.Size(o.Bytes), o.List)
+		}
+		_, err = fmt.Fprintln(pr.out, b.String()+s.String())
 	}
 	if err == nil {
 		err = pr.out.Flush()

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/capstan-fs/capstan/internal/app/vfs"
+	"github.com/capstan-fs/capstan/internal/base/exclude"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -54,12 +55,15 @@ type Totals struct {
 	Bytes   uint64 `json:"bytes"`
 	Skipped uint64 `json:"skipped"` // Open, Used or Protected
 	Errors  uint64 `json:"errors"`
+
+	Excluded uint64 `json:"excluded,omitempty"` // a directory counts as one
 }
 
 // Purge is one run. The callbacks are not called concurrently.
 type Purge struct {
 	Since   time.Time // a file is unused if none of its times is later
 	Apply   bool
+	Exclude exclude.List     // entries that stay, with all below them
 	Jobs    int              // requests in flight
 	OnFile  func(File) error // an error stops the purge
 	OnError func(error)      // the purge goes on
@@ -72,6 +76,7 @@ type Purge struct {
 	waiting     errgroup.Group
 	links       linkTimes
 	dirs, files atomic.Uint64
+	excluded    atomic.Uint64
 
 	mu     sync.Mutex
 	totals Totals
@@ -82,7 +87,7 @@ func (p *Purge) Totals() Totals {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t := p.totals
-	t.Dirs, t.Files = p.dirs.Load(), p.files.Load()
+	t.Dirs, t.Files, t.Excluded = p.dirs.Load(), p.files.Load(), p.excluded.Load()
 	return t
 }
 

@@ -78,6 +78,10 @@ func (p *Purge) list(ctx context.Context, c *vfs.Call, top wire.Ino) {
 
 // visit leaves FIFOs, sockets and devices alone: the kernel opens them without telling its mount.
 func (p *Purge) visit(ctx context.Context, dir *directory, entry treewalk.Entry) (below *directory, err error) {
+	if p.Exclude.Has(entry.Name, entry.Kind == syscall.S_IFDIR, dir.Path) {
+		p.excluded.Add(1)
+		return nil, nil
+	}
 	switch entry.Kind {
 	case syscall.S_IFREG, syscall.S_IFLNK:
 		dir.State.Add(1)

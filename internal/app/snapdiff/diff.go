@@ -1,5 +1,5 @@
-// Package snapdiff compares two snapshots of one directory. It descends only where the xattr
-// wire.SnapChangedXattr leads, so its time follows what has changed. Its memory is bounded.
+// Package snapdiff compares two snapshots of one directory, or one with the live tree. It descends only where
+// wire.SnapChangedXattr or the change counter leads, so its time follows what has changed. Its memory is bounded.
 package snapdiff
 
 import (
@@ -27,7 +27,7 @@ const (
 	itemBytes     = 320 // of either, without its path
 )
 
-// Tree is a directory in a snapshot. Paths are relative to it, and "." is itself.
+// Tree is a directory in a snapshot or in the live tree. Paths are relative to it, and "." is itself.
 type Tree interface {
 	Lstat(path string) (syscall.Stat_t, error)
 	List(path string, each func(names []string) error) error // in parts
@@ -222,12 +222,17 @@ func (d *diff) compare(a, b *item, suspect bool) (err error) {
 	c := Change{Kind: Modified, Path: b.path, OldPath: a.path, Dir: b.isDir(), Old: x, New: y}
 	before, after := d.old.at(a.path), d.new.at(b.path)
 	differs := x.Ctim != y.Ctim || x.Mtim != y.Mtim || x.Size != y.Size || x.Mode != y.Mode || x.Uid != y.Uid || x.Gid != y.Gid
+	isFile := y.Mode&syscall.S_IFMT == syscall.S_IFREG
 	switch {
-	case y.Mode&syscall.S_IFMT == syscall.S_IFREG && (differs || suspect):
+	case isFile && d.pair.hasLive():
+		if differs && y.Size > 0 {
+			c.Ranges = []Range{{0, y.Size}}
+		}
+	case isFile && (differs || suspect):
 		c.Ranges, err = d.pair.ranges(before, after, x.Size, y.Size)
 	case c.Dir && (!d.enters(a) || !d.enters(b)):
 		differs = true
-	case c.Dir && !differs:
+	case c.Dir && !differs && !d.pair.hasLive():
 		differs, err = settingsDiffer(before, after)
 	}
 	if !samePlace(a, b) {

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/capstan-fs/capstan/internal/base/userxattr"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -27,6 +28,7 @@ func (m mounted) path(name string) string {
 // Paths is Diff for two directories in a mount.
 func Paths(ctx context.Context, from, to string, o Options, emit func([]Change) error) (err error) {
 	var trees [2]mounted
+	var live []int
 	for i, dir := range [...]string{from, to} {
 		if trees[i].root, err = os.OpenRoot(dir); err != nil {
 			return err
@@ -37,10 +39,31 @@ func Paths(ctx context.Context, from, to string, o Options, emit func([]Change) 
 		}
 		defer func() { err = errors.Join(err, trees[i].dir.Close()) }()
 		if _, err := trees[i].Getxattr(".", wire.SnapIDXattr); errors.Is(err, syscall.ENODATA) || errors.Is(err, syscall.EOPNOTSUPP) {
-			return fmt.Errorf("%q is not in a snapshot: give a path like DIR/.snap/NAME", dir)
+			live = append(live, i)
+		}
+	}
+	if len(live) == len(trees) {
+		return fmt.Errorf("%q is not in a snapshot: give a path like DIR/.snap/NAME", from)
+	}
+	if len(live) == 1 {
+		if err := trees[live[0]].prepareLive(trees[1-live[0]]); err != nil {
+			return err
 		}
 	}
 	return Diff(ctx, trees[0], trees[1], o, emit)
+}
+
+// prepareLive makes the change counter show what this host has buffered.
+func (m mounted) prepareLive(snapshot mounted) error {
+	ours, err := m.Getxattr(".", "ceph.cluster_fsid")
+	theirs, theirErr := snapshot.Getxattr(".", "ceph.cluster_fsid")
+	if ours != theirs && theirErr == nil {
+		return errors.Join(fmt.Errorf("%q is not in a snapshot, nor in the live tree of the same cluster", m.root.Name()), err)
+	}
+	if _, err := m.Getxattr(".", userxattr.Sync); !errors.Is(err, syscall.ENODATA) { // an older mount has no counter either
+		return err
+	}
+	return nil
 }
 
 // open falls back on a walk by components, which takes paths of any length and names them in errors.

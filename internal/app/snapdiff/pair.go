@@ -26,15 +26,18 @@ func getterOf(n *nofollow.Node) getter {
 	}
 }
 
-// version is one snapshot.
+// version is one snapshot, or the live tree.
 type version struct {
-	id   string
+	id   string // "": live
 	mask uint64 // turns st_ino into the number in the live tree
 }
 
 // versionOf takes any directory in it, and that one's st_ino.
 func versionOf(dir getter, ino uint64) (version, error) {
 	id, idErr := dir(wire.SnapIDXattr)
+	if errors.Is(idErr, syscall.ENODATA) {
+		return version{}, nil
+	}
 	text, inoErr := dir(wire.SnapInoXattr)
 	live, parseErr := strconv.ParseUint(text, 10, 64)
 	return version{id, ino ^ live}, cmp.Or(idErr, inoErr, parseErr)
@@ -42,6 +45,9 @@ func versionOf(dir getter, ino uint64) (version, error) {
 
 // Pair is two snapshots of one directory. It compares single inodes, for a caller that walks them itself.
 type Pair struct{ old, new version }
+
+// hasLive reports whether one side is the live tree, for which no rank or OSD knows what has changed.
+func (p Pair) hasLive() bool { return p.old.id == "" || p.new.id == "" }
 
 // NewPair takes a directory in each.
 func NewPair(from, to *nofollow.Node) (Pair, error) {
@@ -94,6 +100,11 @@ func changed(inode getter, other version) ([]string, bool, error) {
 }
 
 func (p Pair) names(from, to getter) ([]string, bool, error) {
+	if p.hasLive() { // without the change counter, all entries are compared
+		before, oldErr := from("ceph.dir.rchange")
+		after, newErr := to("ceph.dir.rchange")
+		return nil, oldErr == nil && newErr == nil && before == after, nil
+	}
 	before, fits, oldErr := changed(from, p.new)
 	after, fitsToo, newErr := changed(to, p.old)
 	return slices.Compact(slices.Sorted(slices.Values(append(before, after...)))), fits && fitsToo, cmp.Or(oldErr, newErr)

@@ -46,6 +46,9 @@ func (d *diff) eachChild(s *side, dir *item, f func(*item) error) error {
 	return s.List(dir.path, func(names []string) error {
 		return d.each(names, func(name string) error {
 			it, err := s.child(dir, name)
+			if it == nil && err == nil && s.id == "" { // it has just left the live tree
+				return nil
+			}
 			if it == nil || err != nil {
 				return cmp.Or(err, fmt.Errorf("%q is listed in %q, and is missing", name, dir.path))
 			}

@@ -169,11 +169,21 @@ func locate(path string) (*location, error) {
 func (at *location) openSource() (*node, error) {
 	n, err := at.open(at.name, at.below...)
 	if errors.Is(err, unix.ENOTDIR) {
-		err = fmt.Errorf("%q is not a directory: bring back a single file with capstan copy", at.sourcePath())
+		err = fmt.Errorf("%q is not a directory: bring back a single file with capstan undelete or capstan copy", at.sourcePath())
 	}
 	return n, err
 }
 
 func (at *location) sourcePath() string {
 	return filepath.Join(at.shown(at.name), filepath.Join(at.below...))
+}
+
+// LivePath returns the path in the live tree of a directory in a snapshot.
+func LivePath(path string) (string, error) {
+	at, err := locate(path)
+	if err != nil {
+		return "", err
+	}
+	defer at.close()
+	return filepath.Join(at.path, filepath.Join(at.below...)), nil
 }

@@ -32,7 +32,7 @@ func furnish(t *testing.T, dir string) {
 	for uid := range uint32(wire.MaxOwnerRows + 5) {
 		rows = append(rows, wire.OwnerQuota{Owner: wire.UserOwner(uid + 1), Own: true, Hard: wire.QuotaAmount{Files: uint64(uid) + 7}})
 	}
-	treetest.Must(t, quotas.Store(dir+"/homes", append(rows, wire.OwnerQuota{Owner: wire.DefaultUser, Own: true, Soft: wire.QuotaAmount{Bytes: 9}})))
+	treetest.Must(t, (&quotas.Tree{Dir: dir + "/homes", Present: quotas.Present{}}).Store(append(rows, wire.OwnerQuota{Owner: wire.DefaultUser, Own: true, Soft: wire.QuotaAmount{Bytes: 9}})))
 	clustertest.SetFlags(t, dir+"/locked/log", wire.InodeAppendOnly)
 	clustertest.SetFlags(t, dir+"/locked", wire.InodeImmutable)
 }

@@ -10,6 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"os"
+
 	"github.com/capstan-fs/capstan/internal/app/extras"
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
 	"github.com/capstan-fs/capstan/internal/app/treecopy"
@@ -75,6 +77,7 @@ type restoration struct {
 	ctx          context.Context
 	at           *location
 	source, live *node
+	created      bool // live did not exist
 	result       Restored
 }
 
@@ -95,6 +98,9 @@ func (x *restoration) run() error {
 		return x.listChanges()
 	}
 	p, err := x.planWithRoom()
+	if errors.Is(err, errNoSnapshot) && errors.Is(err, os.ErrPermission) && len(x.at.below) > 0 {
+		return x.restoreBelow(undo)
+	}
 	if err != nil {
 		return errors.Join(err, undo())
 	}
@@ -153,6 +159,7 @@ func (x *restoration) makeLive(above []string, name string) (undo func() error, 
 	if err := nofollow.Call("mkdir", func() error { return unix.Mkdirat(parent.FD, name, 0o700) }); err != nil {
 		return nil, err
 	}
+	x.created = true
 	x.live, err = parent.Descend([]string{name})
 	return func() error {
 		parent, err := x.at.Descend(above)

@@ -28,6 +28,8 @@ type Snapshot struct {
 	Files   uint64    `json:"files"`
 	Deleted bool      `json:"deleted"` // but still stored
 
+	Inherited bool `json:"inherited,omitempty"` // it is of an ancestor, and Path lies in it
+
 	Taker *wire.SnapTerms `json:"taker,omitempty"` // nil if version 0.3.0 took it, or serves it
 	*wire.SnapDetails
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/capstan-fs/capstan/internal/app/snapdiff"
+	"github.com/capstan-fs/capstan/internal/base/exclude"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
 )
 
@@ -37,6 +38,7 @@ type Copy struct {
 	Exclude    []string // patterns of entries that are neither copied nor deleted
 	Delete     bool     // remove the entries, quotas, layouts and flags that the source lacks
 	Update     *Update  // needs Delete
+	Pick       *Pick    // excludes Delete, Verify and DryRun
 	// DryRun, unless nil, receives what would change, and nothing does. It is called like OnFailure.
 	DryRun func(snapdiff.Change)
 	// OnFailure receives each entry that could not be copied or verified, one call at a time. The
@@ -51,6 +53,13 @@ type Copy struct {
 
 	settingsHidden atomic.Bool
 	reporting      sync.Mutex
+}
+
+// Pick limits a copy to some entries of the source. The destination's root keeps its attributes.
+type Pick struct {
+	Names []string
+	// Skips is asked about each of them and each entry below, from all jobs at once.
+	Skips func(path string, src *nofollow.Node) (bool, error)
 }
 
 // Totals counts the work of a copy.
@@ -107,7 +116,7 @@ func (c *Copy) begin(ctx context.Context) (_ *run, err error) {
 		return nil, err
 	}
 	r := &run{Copy: c, ctx: ctx, uid: uint32(os.Geteuid()), descriptors: int(min(files.Cur, math.MaxInt32))}
-	if r.exclusions, err = parseExclusions(c.Exclude); err != nil {
+	if r.exclusions, err = exclude.Parse(c.Exclude); err != nil {
 		return nil, err
 	}
 	r.roots, err = openRoots(c)
@@ -122,7 +131,7 @@ type run struct {
 	syncer      *syncer
 	uid         uint32
 	descriptors int // that the process may have
-	exclusions  []exclusion
+	exclusions  exclude.List
 	flagless    sync.Map // the devices that have no flags
 	retry       *PathSet // takes the failures, unless this pass is the last
 }
@@ -168,6 +177,10 @@ func (r *run) report(path string, below bool, err error) {
 		defer r.reporting.Unlock()
 		r.OnFailure(path, err)
 	}
+}
+
+func (r *run) excludes(d *dir, name string, isDir bool) bool {
+	return r.exclusions.Has(name, isDir, d.path)
 }
 
 func (r *run) skips(xattr string) bool {
@@ -227,7 +240,7 @@ func (c *copier) walkOnce(only *pathNode) error {
 	if c.Update != nil {
 		root.past = past{base: c.Update.Base, doubt: c.Update.Doubtful.top()}
 	}
-	if root.single == "" {
+	if !root.partial {
 		if err := c.prepare(root); err != nil {
 			return fmt.Errorf("%s: %w", c.Destination, err)
 		}

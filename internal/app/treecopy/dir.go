@@ -160,9 +160,9 @@ func (c *copier) leave(d *dir) error {
 	switch {
 	case d.src == nil:
 		return c.leaveRemoved(d)
-	case d.single != "" && c.syncer.needsFsync(d.dst):
+	case d.partial && c.syncer.needsFsync(d.dst):
 		return inDestination(d.dst.Fsync())
-	case d.single != "":
+	case d.partial:
 		return nil
 	}
 	want, err := c.wanted(d.src)

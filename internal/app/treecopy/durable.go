@@ -9,19 +9,21 @@ import (
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/base/nofollow"
+	"github.com/capstan-fs/capstan/internal/base/userxattr"
 	"github.com/capstan-fs/capstan/internal/shell/admin"
 )
 
 const probeTimeout = 10 * time.Second
 
 // syncer makes the destination durable. One sync at the end is cheapest, but the kernel does not pass
-// syncfs to FUSE. A Capstan mount of the same user takes the request on its control socket. On any other
+// syncfs to FUSE. A Capstan mount takes the request on its control socket or by an xattr. On any other
 // FUSE mount, and on mounts below the root, each file and directory gets an fsync.
 type syncer struct {
-	root   *node
-	dev    uint64
-	socket string
-	fuse   bool
+	root    *node
+	dev     uint64
+	socket  string
+	fuse    bool
+	byXattr bool
 }
 
 func newSyncer(ctx context.Context, root *node) (*syncer, error) {
@@ -40,6 +42,8 @@ func newSyncer(ctx context.Context, root *node) (*syncer, error) {
 		socket := localmount.ControlSocket(fmt.Sprintf("%d:%d", unix.Major(s.dev), unix.Minor(s.dev)))
 		if _, err := admin.Call(ctx, socket, "status", nil); err == nil {
 			s.socket = socket
+		} else { // a mount that has the one xattr has the other, and this one waits for nothing
+			_, s.byXattr, _ = root.GetXattr(userxattr.Lost)
 		}
 	}
 	return s, nil
@@ -47,12 +51,16 @@ func newSyncer(ctx context.Context, root *node) (*syncer, error) {
 
 // needsFsync is false for types that cannot be opened. The fsync of their directory covers them.
 func (s *syncer) needsFsync(n *node) bool {
-	return (n.Dev != s.dev || s.fuse && s.socket == "") && (n.Kind() == unix.S_IFREG || n.Kind() == unix.S_IFDIR)
+	return (n.Dev != s.dev || s.fuse && s.socket == "" && !s.byXattr) && (n.Kind() == unix.S_IFREG || n.Kind() == unix.S_IFDIR)
 }
 
 func (s *syncer) syncAll(ctx context.Context) error {
 	if s.socket != "" {
 		_, err := admin.Call(ctx, s.socket, "sync", nil)
+		return err
+	}
+	if s.byXattr {
+		_, _, err := s.root.GetXattr(userxattr.Sync)
 		return err
 	}
 	return nofollow.Call("syncfs", func() error { return unix.Syncfs(s.root.FD) })

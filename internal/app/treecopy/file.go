@@ -39,6 +39,12 @@ func (c *copier) visit(j *job, d *dir, e entry) (*dir, error) {
 		src.Close()
 		return nil, nil
 	}
+	if c.Pick != nil {
+		if skips, err := c.Pick.Skips(d.path(e.Name), src); skips || err != nil {
+			src.Close()
+			return nil, inSource(err)
+		}
+	}
 	was := c.pastOf(d, e.Name)
 	if src.Kind() == unix.S_IFDIR {
 		return c.enter(d, e.Name, src, was)

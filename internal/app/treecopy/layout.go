@@ -88,7 +88,7 @@ func (r *run) findTopLayout(d *dir) (ownLayout, error) {
 		free = baseOrigin == layoutxattr.Set && base == theirs
 	}
 	chosen := origin == layoutxattr.Set || origin == layoutxattr.Inherited
-	free = free && !r.skips(wire.DirLayoutXattr) && d.single == ""
+	free = free && !r.skips(wire.DirLayoutXattr) && !d.partial
 	d.layout = dirLayout{value, chosen && free}
 	switch {
 	case !free, r.Update != nil && origin == layoutxattr.Inherited && theirs == value:

@@ -79,7 +79,7 @@ func (c *copier) noteQuota(d *dir) error {
 func (c *copier) despiteQuota(d *dir, other string, change func() error) error {
 	before := c.limits.lifted.Load()
 	err := change()
-	if !d.virtual || d.single != "" || !errors.Is(err, unix.EDQUOT) && !errors.Is(err, unix.EXDEV) {
+	if !d.virtual || d.partial || !errors.Is(err, unix.EDQUOT) && !errors.Is(err, unix.EXDEV) {
 		return err
 	}
 	for _, path := range [...]string{d.path(""), other} {

@@ -134,15 +134,15 @@ func (r *run) openTop() (*dir, error) {
 	if err != nil {
 		return nil, inSource(err)
 	}
-	d := &dir{src: src, dst: r.roots.dst, single: r.roots.copy}
+	d := &dir{src: src, dst: r.roots.dst, single: r.roots.copy, partial: r.roots.copy != "" || r.Pick != nil}
 	if d.dst != nil {
 		err = inDestination(d.dst.Stat())
 	}
-	if d.single == "" {
+	if !d.partial {
 		err = errors.Join(err, inSource(src.MakeReadable()))
 	} else {
 		d.inherits = true
-		d.choose([]string{r.roots.file})
+		d.choose(r.pickedNames())
 		if r.findVirtualXattrs(d); d.virtual && err == nil {
 			_, err = r.findDirLayout(d)
 		}
@@ -152,6 +152,13 @@ func (r *run) openTop() (*dir, error) {
 		return nil, err
 	}
 	return d, nil
+}
+
+func (r *run) pickedNames() []string {
+	if r.Pick != nil {
+		return r.Pick.Names
+	}
+	return []string{r.roots.file}
 }
 
 func (r *roots) close() {

@@ -29,6 +29,7 @@ type dir struct {
 	layout   dirLayout
 	past     past
 	only     *pathNode // what a later pass visits; nil: everything
+	partial  bool      // the run copies some entries of this root, and not its attributes
 	single   string    // the run copies one file, and gives it this name
 
 	// The walk visits the entries of surplus, and then those of src or the chosen ones.

@@ -35,6 +35,11 @@ var Defs = []Def{
 	d("up", Gauge, "all", "1 while the daemon responds.", "role"),
 	d("slow_ops_total", Counter, "osd mds mount", "Operations slower than slow_op."),
 
+	d("job_ops_per_second", Gauge, "top", "Metadata requests of one of the 50 busiest jobs, from `capstan top --metrics`.", "jobid", "user"),
+	d("job_read_bytes_per_second", Gauge, "top", "Bytes that such a job reads.", "jobid", "user"),
+	d("job_write_bytes_per_second", Gauge, "top", "Bytes that it writes.", "jobid", "user"),
+	d("job_lock_waiters", Gauge, "top", "Mean number of its calls that wait for a lock.", "jobid", "user"),
+
 	d("mon_leader", Gauge, "mon", "1 on the leader."),
 	d("mon_osdmap_epoch", Gauge, "mon", "Latest OSDMap epoch applied."),
 	d("mon_fsmap_epoch", Gauge, "mon", "Latest FSMap epoch applied."),

@@ -45,6 +45,11 @@ func Count(s string) (uint64, error) {
 	return 0, fmt.Errorf("%q is no count: write 5000, 5k or 1.5M", s)
 }
 
+var leadingZeros = regexp.MustCompile(`^([+-]?)0[0_]*(\d[\d_]*)$`)
+
+// TrimZeros removes the zeros before a decimal number, and returns any other text as it is.
+func TrimZeros(s string) string { return leadingZeros.ReplaceAllString(s, "$1$2") }
+
 func match(s string) []string {
 	if s = strings.TrimSpace(s); len(s) > maxLength {
 		return nil

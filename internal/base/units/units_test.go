@@ -35,3 +35,11 @@ func TestDuration(t *testing.T) {
 		"7d": 168 * time.Hour, "1.5 w": 252 * time.Hour}, "1y", "1h30")
 	check(t, DurationWithUnit, map[string]time.Duration{"30d": 720 * time.Hour}, "30")
 }
+
+func TestTrimZeros(t *testing.T) {
+	for text, want := range map[string]string{"012": "12", "-007": "-7", "0": "0", "00": "0", "0x10": "0x10", "100": "100", "0_10": "10"} {
+		if got := TrimZeros(text); got != want {
+			t.Errorf("%q gives %q, want %q", text, got, want)
+		}
+	}
+}

@@ -26,6 +26,7 @@ type Names interface {
 type Key struct {
 	Client   uint64
 	UID, PID uint32
+	Job      string   // "": none
 	Dir      wire.Ino // 0: unknown
 	Below    bool     // somewhere at or below Dir
 }
@@ -33,6 +34,7 @@ type Key struct {
 type actorKey struct {
 	client uint64
 	uid    uint32
+	job    string
 }
 
 type rowKey struct {
@@ -101,14 +103,17 @@ func (m *Meter) row(k Key) *Row {
 }
 
 func (m *Meter) actor(k Key) *actor {
-	key := actorKey{k.Client, k.UID}
+	key := actorKey{client: k.Client, uid: k.UID}
+	if len(k.Job) <= wire.MaxJobBytes {
+		key.job = k.Job
+	}
 	a := m.actors[key]
 	if a == nil && len(m.actors) >= MaxActors {
 		key = actorKey{}
 		a = m.actors[key]
 	}
 	if a == nil {
-		a = &actor{Actor: Actor{UID: key.uid}}
+		a = &actor{Actor: Actor{UID: key.uid, Job: Text(key.job)}}
 		if key != (actorKey{}) {
 			name, host := m.names.Client(k.Client)
 			a.Client, a.Host = name, Text(host[:min(len(host), maxHostBytes)])

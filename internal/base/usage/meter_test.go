@@ -30,10 +30,10 @@ func TestRowsAreByClientUserAndDirectory(t *testing.T) {
 	m.AddOp(Key{Client: 1, UID: 7}, wire.OpStatfs)
 	m.Add(Key{Client: 1, UID: 8, Dir: 5, Below: true}, Counts{ReadBytes: 9})
 	want := Window{Ns: 20, Actors: []*Actor{
-		{"client.1", "node:/mnt", 7, 42, []*Row{
+		{"client.1", "node:/mnt", 7, "", 42, []*Row{
 			{"/scratch/job0/d5", 5, false, Counts{3, 1, 2, 3, 4, 5}, []OpCount{{"create", 2}, {"lookup", 1}}},
 			{"", 0, false, Counts{Ops: 1}, []OpCount{{"statfs", 1}}}}},
-		{"client.1", "node:/mnt", 8, 0, []*Row{{"/scratch/job0/d5", 5, true, Counts{ReadBytes: 9}, nil}}},
+		{"client.1", "node:/mnt", 8, "", 0, []*Row{{"/scratch/job0/d5", 5, true, Counts{ReadBytes: 9}, nil}}},
 	}}
 	got := m.Window(30)
 	slices.SortFunc(got.Actors[0].Rows[0].ByOp, func(a, b OpCount) int { return strings.Compare(a.Op, b.Op) })

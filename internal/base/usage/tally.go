@@ -19,6 +19,7 @@ type tallyKey struct {
 	dir    wire.Ino
 	uid    uint32
 	op     wire.Op
+	job    string
 }
 
 // AddOp charges one request. Key.Below must not be set.
@@ -32,8 +33,12 @@ func (m *Meter) AddWait(k Key, op wire.Op, ns uint64) { m.tally(k, op).waitNs +=
 
 func (m *Meter) tally(k Key, op wire.Op) *tally {
 	const mix = 0x9e3779b97f4a7c15 // Fibonacci hashing
-	key := tallyKey{k.Client, k.Dir, k.UID, op}
-	t := &m.tallies[((k.Client*mix+uint64(k.Dir))*mix+uint64(k.UID)<<8+uint64(op))*mix>>(64-tallyBits)]
+	key := tallyKey{k.Client, k.Dir, k.UID, op, k.Job}
+	hash := (k.Client*mix+uint64(k.Dir))*mix + uint64(k.UID)<<8 + uint64(op)
+	for i := max(0, len(k.Job)-4); i < len(k.Job); i++ { // jobs differ at the end
+		hash = hash*mix + uint64(k.Job[i])
+	}
+	t := &m.tallies[hash*mix>>(64-tallyBits)]
 	if t.key != key || t.row == nil {
 		t.flush()
 		t.key, t.row = key, m.row(k)

@@ -45,11 +45,12 @@ type OpCount struct {
 	N  uint64 `json:"n"`
 }
 
-// Actor is one user on one client. The one without a Client stands for all beyond MaxActors.
+// Actor is one user in one job on one client. The one without a Client stands for all beyond MaxActors.
 type Actor struct {
 	Client string `json:"client"`
 	Host   string `json:"host"` // host name and mount point
 	UID    uint32 `json:"uid"`
+	Job    string `json:"job,omitempty"` // a Slurm job or a pod
 	PID    uint32 `json:"pid,omitempty"` // a thread that has called
 	Rows   []*Row `json:"rows"`
 }

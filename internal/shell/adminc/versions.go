@@ -36,11 +36,11 @@ func (v *Version) setLevel(level wire.Level) {
 	}
 }
 
-// Versions lists all daemons, and then the mounts that are connected to rank 0, as every mount is.
-func (c *Client) Versions(ctx context.Context) ([]Version, error) {
+// DaemonVersions asks all daemons of the maps, if those are known.
+func (c *Client) DaemonVersions(ctx context.Context) []Version {
 	m := c.Maps()
 	if m.Err != nil {
-		return nil, m.Err
+		return nil
 	}
 	addrs := m.Addrs()
 	names := slices.Sorted(maps.Keys(addrs))
@@ -51,8 +51,18 @@ func (c *Client) Versions(ctx context.Context) ([]Version, error) {
 			list[i].Note = err.Error()
 		}
 	})
+	return list
+}
+
+// Versions lists all daemons, and then the mounts that are connected to rank 0, as every mount is.
+func (c *Client) Versions(ctx context.Context) ([]Version, error) {
+	m := c.Maps()
+	if m.Err != nil {
+		return nil, m.Err
+	}
+	list := c.DaemonVersions(ctx)
 	var rankLevel wire.Level
-	if i := slices.Index(names, "mds."+m.FS.Ranks[0].Daemon.Name); i >= 0 {
+	if i := slices.IndexFunc(list, func(v Version) bool { return v.Name == "mds."+m.FS.Ranks[0].Daemon.Name }); i >= 0 {
 		rankLevel = list[i].Level
 	}
 	const unknown = "unknown until rank 0 is upgraded"

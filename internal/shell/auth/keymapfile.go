@@ -3,8 +3,9 @@ package auth
 import (
 	"errors"
 	"io/fs"
-	"os"
 	"sync"
+
+	"github.com/capstan-fs/capstan/internal/base/smallfile"
 
 	"github.com/rs/zerolog"
 
@@ -26,7 +27,7 @@ type keyMapFile struct {
 // load returns nil if there is no usable file.
 func (f *keyMapFile) load() *wire.KeyMap {
 	keys := &wire.KeyMap{}
-	b, err := os.ReadFile(f.path)
+	b, err := smallfile.Read(f.path, maxKeysMiB)
 	if err == nil {
 		err = wire.Unmarshal(b, keys)
 	}

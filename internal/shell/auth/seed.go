@@ -3,9 +3,10 @@ package auth
 import (
 	"crypto/sha256"
 	"fmt"
-	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/capstan-fs/capstan/internal/base/smallfile"
 
 	"github.com/capstan-fs/capstan/internal/base/atomicfile"
 	"github.com/capstan-fs/capstan/internal/shell/auth/keyring"
@@ -67,7 +68,7 @@ func (s *Seed) Save(dir string) error {
 }
 
 func readSeed(path string) (*keyring.Ring, error) {
-	b, err := os.ReadFile(path)
+	b, err := smallfile.Read(path, maxKeysMiB)
 	if err != nil {
 		return nil, err
 	}
@@ -77,3 +78,6 @@ func readSeed(path string) (*keyring.Ring, error) {
 	}
 	return ring, nil
 }
+
+// maxKeysMiB limits the files that list the keys of a cluster.
+const maxKeysMiB = 256

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/base/smallfile"
+
 	"github.com/BurntSushi/toml"
 
 	"github.com/capstan-fs/capstan/internal/base/atomicfile"
@@ -35,9 +37,12 @@ func Find(flag string) string {
 
 // Load reads a file over the defaults.
 func Load(path string) (*Config, error) {
-	b, err := os.ReadFile(path)
+	b, err := smallfile.Read(path, maxFileMiB)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("no configuration at %s: name one with --conf FILE or $CAPSTAN_CONF (`capstan init`, `join` and `dev up` write capstan.conf in their --dir)", path)
+		return nil, fmt.Errorf("no configuration at %s: name one with --conf FILE or $CAPSTAN_CONF (`capstan init`, `join` and `dev up` write capstan.conf in their --dir); %s", path, needsKey)
+	}
+	if errors.Is(err, fs.ErrPermission) {
+		return nil, fmt.Errorf("%w: %s", err, needsKey)
 	}
 	if err != nil {
 		return nil, err
@@ -245,3 +250,9 @@ func Docs() string {
 	}
 	return b.String()
 }
+
+// maxFileMiB limits a configuration, which has a few keys and certificates.
+const maxFileMiB = 4
+
+const needsKey = "this command needs a configuration with a key of the cluster. These work through a mount without one: " +
+	"du, find, undelete, snap versions, snap ls DIR, quota report, sync and lost"

@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/capstan-fs/capstan/internal/base/smallfile"
+
 	"github.com/BurntSushi/toml"
 
 	"github.com/capstan-fs/capstan/internal/base/atomicfile"
@@ -43,7 +45,7 @@ func (c *Config) Update(names ...string) error {
 		return err
 	}
 	defer func() { _ = locked.Close() }() // nothing was written to it
-	text, err := os.ReadFile(path)
+	text, err := smallfile.Read(path, maxFileMiB)
 	if err != nil {
 		return err
 	}

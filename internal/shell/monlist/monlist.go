@@ -6,8 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
-	"os"
 	"slices"
+
+	"github.com/capstan-fs/capstan/internal/base/smallfile"
 
 	"github.com/rs/zerolog"
 
@@ -37,7 +38,7 @@ func (l List) Learned() []clustermap.MonInfo {
 		return nil
 	}
 	var r record
-	b, err := os.ReadFile(l.Conf.Path + suffix)
+	b, err := smallfile.Read(l.Conf.Path+suffix, maxFileMiB)
 	if err == nil {
 		err = json.Unmarshal(b, &r)
 	}
@@ -83,3 +84,5 @@ func AddrsOf(mons []clustermap.MonInfo) (addrs []string) {
 	}
 	return addrs
 }
+
+const maxFileMiB = 1

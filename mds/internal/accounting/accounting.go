@@ -51,7 +51,7 @@ func (w *Watch) chargeWait(q *request.Request) {
 }
 
 func (w *Watch) key(q *request.Request) usage.Key {
-	return usage.Key{Client: q.Session.ID(), UID: q.UID, PID: q.PID, Dir: w.dirOf(q.Ino)}
+	return usage.Key{Client: q.Session.ID(), UID: q.UID, PID: q.PID, Job: q.Job, Dir: w.dirOf(q.Ino)}
 }
 
 // dirOf returns ino if it is a directory, else its parent. It returns 0 for an inode that is not
@@ -74,7 +74,7 @@ func (w *Watch) Report(s *sessions.Session, m *wire.UsageReport) {
 		meter = w.open
 	}
 	for _, row := range m.Rows[:min(len(m.Rows), wire.MaxUsageRows)] {
-		k := usage.Key{Client: s.ID(), UID: row.UID, PID: row.PID, Dir: w.dirOf(row.Dir), Below: row.Below}
+		k := usage.Key{Client: s.ID(), UID: row.UID, PID: row.PID, Job: row.Job, Dir: w.dirOf(row.Dir), Below: row.Below}
 		switch {
 		case k.Dir != 0:
 		case row.Below: // an ancestor that another rank has

@@ -18,7 +18,8 @@ type FileLockInfo struct {
 	Host    string `json:"host,omitempty"`
 	Owner   string `json:"owner"`
 	PID     uint32 `json:"pid"`
-	Type    string `json:"type"` // read or write
+	Job     string `json:"job,omitempty"` // the Slurm job or pod of that process
+	Type    string `json:"type"`          // read or write
 	Start   uint64 `json:"start"`
 	End     uint64 `json:"end"` // inclusive; 9223372036854775807: to the end of the file
 	Ticket  uint64 `json:"ticket"`
@@ -51,7 +52,7 @@ func (x *Service) Dump(in *cache.Inode) (list []FileLockInfo) {
 
 func (x *Service) info(kind string, h filelock.Held) FileLockInfo {
 	f := FileLockInfo{Kind: kind, Client: fmt.Sprintf("%x", h.Owner.Client), Owner: fmt.Sprintf("%x", h.Owner.Token),
-		PID: h.PID, Type: filelock.TypeName(h.Type), Start: h.Start, End: h.End, Ticket: h.Ticket}
+		PID: h.PID, Job: h.Job, Type: filelock.TypeName(h.Type), Start: h.Start, End: h.End, Ticket: h.Ticket}
 	if s := x.Sessions.Find(h.Owner.Client); s != nil {
 		f.Client, f.Host = s.Name(), s.Host
 	}
@@ -68,7 +69,11 @@ func (x *Service) Blockers(q *request.Request) (list []waits.Blocker) {
 		if s := x.Sessions.Find(h.Owner.Client); s != nil {
 			b.Client, b.Host = s.Name(), s.Mount()
 		}
-		b.Text = fmt.Sprintf("the file lock of pid %d on %s, who %s", h.PID, b.Host, how)
+		holder := fmt.Sprint("pid ", h.PID)
+		if h.Job != "" {
+			holder += " in job " + h.Job
+		}
+		b.Text = fmt.Sprintf("the file lock of %s on %s, who %s", holder, b.Host, how)
 		list = append(list, b)
 	}
 	l, owner := q.Lock, filelock.Owner{Client: q.Session.ID(), Token: q.Lock.Owner}

@@ -3,6 +3,8 @@ package ops
 import (
 	"fmt"
 
+	"github.com/capstan-fs/capstan/internal/base/owners"
+	"github.com/capstan-fs/capstan/internal/base/userxattr"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
@@ -53,6 +55,7 @@ func (s *Server) statisticsVxattrs() map[string]Vxattr {
 		return fmt.Sprintf("%d.%d", uint64(dir.Ino()), dir.Dir().Header.RChange)
 	}
 	return map[string]Vxattr{
+		userxattr.UsersBelow:   {recursive: true, Get: usersBelow},
 		"ceph.dir.rchange":     {recursive: true, durable: true, Get: rchange},
 		"ceph.dir.rxattrbytes": sum(func(r record.Rstat) uint64 { return r.RXattrBytes }),
 		"ceph.dir.rlinks":      sum(func(r record.Rstat) uint64 { return r.RLinks }),
@@ -97,4 +100,22 @@ func (s getvxattr) Apply(q *request.Request) errno.Code {
 		return errno.ENODATA
 	}
 	return q.Reply(&wire.Reply{Value: []byte(value)})
+}
+
+// usersBelow lists the users who own something in a counted directory, for the mount to pick from. It returns
+// "" if they are unknown, or too many.
+func usersBelow(dir *cache.Inode) string {
+	const maxTableBytes = 4096
+	h := dir.Dir().Stored()
+	complete := uint64(h.Owners.Get(owners.Everyone).Files) == h.Inodes()+1 // with the directory itself
+	if !h.OwnerMode.Counts() || !complete || len(h.Owners) > maxTableBytes {
+		return ""
+	}
+	var list []byte
+	for key := range h.Owners.All {
+		if owner := wire.Owner(key); owner.Kind() == wire.OwnerUser {
+			list = fmt.Appendf(list, "%d ", owner.ID())
+		}
+	}
+	return string(list)
 }

@@ -114,7 +114,7 @@ func (x *read) listed(e uint32, res []wire.ObjResult) {
 	h, err := record.HeaderOf(res[0].Pairs)
 	x.err, x.out.More = err, res[1].More
 	x.out.Header = wire.SnapHeader{Entries: h.Entries, Subdirs: h.Subdirs, Mtime: h.Mtime, Ctime: h.Ctime,
-		RBytes: h.RBytes, RFiles: h.RFiles, RSubdirs: h.RSubdirs, Moving: h.From != 0}
+		RBytes: h.RBytes, RFiles: h.RFiles, RSubdirs: h.RSubdirs, Moving: h.From != 0, RChange: h.RChange}
 	hints, frags := map[wire.Ino]wire.Rank{}, map[string]wire.Ino{}
 	for _, kv := range res[1].Pairs {
 		name, _ := record.NameOfKey(kv.Key)

@@ -8,7 +8,7 @@ import (
 )
 
 // osdClass returns the device class that an OSD announces. The monitors use it only for a new OSD,
-// so an upgrade changes no placement.
+// and `capstan mon finalize` for an older one.
 func osdClass(e *connect.Env, dir string) string {
 	switch e.Conf.OSDClass {
 	case "none":

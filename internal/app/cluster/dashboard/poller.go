@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/base/accounts"
+
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/health"
 	"github.com/capstan-fs/capstan/internal/app/cluster/inspect"
@@ -46,7 +48,8 @@ type poller struct {
 
 func newPoller(env *connect.Env, admin *adminc.Client) *poller {
 	return &poller{env: env, admin: admin, sampler: top.NewSampler(admin), opened: make(chan struct{}),
-		query: top.Query{Tables: []top.Grouping{top.ByClient, top.ByUser, top.ByDir}, Limit: topRows, UserName: top.UserNames()}}
+		query: top.Query{Tables: []top.Grouping{top.ByClient, top.ByUser, top.ByDir, top.ByJob}, Limit: topRows,
+			UserName: accounts.Users().Name}}
 }
 
 func (p *poller) start(ctx context.Context) {

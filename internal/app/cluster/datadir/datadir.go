@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/base/smallfile"
+
 	"github.com/BurntSushi/toml"
 	"golang.org/x/sys/unix"
 
@@ -85,7 +87,7 @@ type Dir struct {
 func ReadMeta(dir string) (Meta, error) {
 	var m Meta
 	path := filepath.Join(dir, MetaFile)
-	b, err := os.ReadFile(path)
+	b, err := smallfile.Read(path, maxStampMiB)
 	if err != nil {
 		return m, err
 	}
@@ -222,3 +224,5 @@ func (d *Dir) Close() { _ = d.lock.Close() }
 
 // Sync makes changes to the entries of the directory durable.
 func (d *Dir) Sync() error { return d.lock.Sync() }
+
+const maxStampMiB = 1

@@ -48,7 +48,11 @@ func Check(ctx context.Context, e *connect.Env, dir string) (*Report, error) {
 
 // Check adds what the daemons and this host's mounts say to the monitors' warnings.
 func (s *Status) Check(ctx context.Context, c *adminc.Client) *Report {
-	h := healthOf(append(s.Warnings, daemonHealth(ctx, c, func() []localmount.Info { return localmount.OfCluster(ctx, s.Cluster) })...))
+	ofDaemons := daemonHealth(ctx, c, func() []localmount.Info { return localmount.OfCluster(ctx, s.Cluster) })
+	h := healthOf(slices.Concat(s.Warnings, ofDaemons, s.upgradeWarnings(ctx, c)))
+	if h.Warnings == nil {
+		h.Warnings = []Warning{} // JSON has a list
+	}
 	h.Damaged = s.damaged
 	explainSpace(ctx, c, h.Warnings)
 	if c.ClientKey {
@@ -67,7 +71,7 @@ func BeyondMaps(ctx context.Context, e *connect.Env) (ofStatus, ofDaemons []Warn
 	c := e.Admin(ctx, "")
 	c.LongWaits, c.Pool = true, &admin.Pool{}
 	ofStatus = slices.DeleteFunc(s.Warnings, func(w Warning) bool { return slices.Contains(s.ofMaps, w) })
-	ofDaemons = daemonHealth(ctx, c, func() []localmount.Info { return nil })
+	ofDaemons = append(daemonHealth(ctx, c, func() []localmount.Info { return nil }), s.upgradeWarnings(ctx, c)...)
 	return ofStatus, ofDaemons, cmp.Or(c.Maps().Err, ctx.Err()) // a daemon that was not asked would seem to be well
 }
 

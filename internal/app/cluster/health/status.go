@@ -40,6 +40,8 @@ type Status struct {
 	damaged  []Damage
 	ofMaps   []Warning // those of Warnings that the maps alone show
 	launcher Launcher
+
+	unfinalized bool
 }
 
 // Growing is a pool whose PGs are split in steps.
@@ -115,6 +117,9 @@ func FetchStatus(ctx context.Context, e *connect.Env) (*Status, error) {
 		s.warn(w)
 	}
 	if err := s.addMaintenance(ctx, e, m); err != nil {
+		return nil, err
+	}
+	if err := s.fetchUpgrade(ctx, e, m); err != nil {
 		return nil, err
 	}
 	if err := s.addCA(ctx, e, m); err != nil {

@@ -42,7 +42,8 @@ func EventsText(events []eventlog.Event, zone *time.Location) string {
 // ParseTime reads a point in time: how long ago it was, a date with or without a time of day, or a
 // time of day in the last 24 hours. Without a zone of its own it is in that of now.
 func ParseTime(text string, now time.Time) (time.Time, error) {
-	for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02T15:04:05", "2006-01-02 15:04", "2006-01-02T15:04", time.DateOnly} {
+	for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02T15:04:05", "2006-01-02 15:04", "2006-01-02T15:04",
+		time.DateOnly, "20060102"} {
 		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
 			return t, nil
 		}
@@ -56,7 +57,11 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 			return t, nil
 		}
 	}
-	if ago, err := units.Duration(text); err == nil && ago >= 0 {
+	parseAge := units.Duration
+	if len(text) >= len("YYYYMMDD") { // so many digits are more likely a date or a Unix time than seconds
+		parseAge = units.DurationWithUnit
+	}
+	if ago, err := parseAge(text); err == nil && ago >= 0 {
 		return now.Add(-ago), nil
 	}
 	return time.Time{}, fmt.Errorf("%q is no time: write 12h, 22:00, 2026-03-01 or \"2026-03-01 22:00\"", text)

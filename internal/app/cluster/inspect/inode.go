@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/base/units"
+
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/app/cluster/localmount"
 	"github.com/capstan-fs/capstan/internal/shell/adminc"
@@ -82,7 +84,7 @@ func belowSubtree(ranks []RankSubtrees, path string) ([]RankSubtrees, string) {
 // kept. A path on a local mount becomes its inode number, or its path in the volume if the mount
 // hangs, which may be why the user asks. Any other path is taken as a path in the volume.
 func InodeOf(ctx context.Context, c *adminc.Client, what string) (string, error) {
-	if n, err := strconv.ParseUint(what, 0, 64); err == nil {
+	if n, err := strconv.ParseUint(units.TrimZeros(what), 0, 64); err == nil {
 		return wire.Ino(n).String(), nil
 	}
 	m, err := localmount.Containing(what)

@@ -104,6 +104,9 @@ func Sync(ctx context.Context, path string) (json.RawMessage, error) {
 	if err != nil {
 		return nil, fmt.Errorf("syncfs %s: %w", path, err)
 	}
+	if !m.HasControlSocket() {
+		return m.syncThrough(path)
+	}
 	return admin.Call(ctx, ControlSocket(m.Dev), "sync", nil)
 }
 

@@ -43,12 +43,23 @@ func (v view) shardReasons(pgs []codedPG) []Reason {
 	for _, pg := range pgs {
 		switch n := pg.holdersAmong(stopping); {
 		case len(stopping) > 0 && !pg.Coding.Counted:
-			return []Reason{{"pgs", fmt.Sprintf("pg %s has not reported yet where its shards are", pg.PG)}}
+			return []Reason{{Check: "pgs", Text: fmt.Sprintf("pg %s has not reported yet where its shards are", pg.PG)}}
 		case n > max(pg.Coding.SpareOSDs, 0):
-			return []Reason{{"pgs", fmt.Sprintf("pg %s would lose %d holders of shards, and can spare %d", pg.PG, n, max(pg.Coding.SpareOSDs, 0))}}
+			text := fmt.Sprintf("pg %s would lose %d holders of shards, and can spare %d", pg.PG, n, max(pg.Coding.SpareOSDs, 0))
+			return []Reason{{Check: "pgs", Text: text, Lasting: v.exceedsEveryProfile(int(n)) && v.allOSDsServe()}}
 		}
 	}
 	return nil
+}
+
+// exceedsEveryProfile reports whether no pool has so many parity shards, and none is being decoded.
+func (v view) exceedsEveryProfile(lost int) bool {
+	for _, pool := range v.osd.Pools {
+		if pool.Coding.Off || pool.Coding.M >= lost {
+			return false
+		}
+	}
+	return true
 }
 
 // shardsLeft says what a retirement still waits for, or is empty.

@@ -25,6 +25,13 @@ type Verdict struct {
 type Reason struct {
 	Check string `json:"check"` // quorum, pgs or ranks
 	Text  string `json:"text"`
+	// Lasting says that it would also hold with all daemons up and all data in place, so waiting is useless.
+	Lasting bool `json:"lasting,omitempty"`
+}
+
+// Hopeless reports whether the stop cannot become safe unless the cluster is changed.
+func (v Verdict) Hopeless() bool {
+	return slices.ContainsFunc(v.Reasons, func(r Reason) bool { return r.Lasting })
 }
 
 func reasonsText(reasons []Reason) string {
@@ -35,12 +42,13 @@ func reasonsText(reasons []Reason) string {
 	return strings.Join(texts, "; ")
 }
 
-// OKToStop judges a stop of the servers. If that is not safe, it looks again until the deadline.
+// OKToStop judges a stop of the servers. If that is not safe, it looks again until the deadline,
+// unless that is hopeless.
 func (c *Cluster) OKToStop(ctx context.Context, servers []string, deadline time.Time) (verdict Verdict, err error) {
 	var failure error // of the last look
 	err = c.await(ctx, func() (string, error) {
 		verdict, failure = c.judge(ctx, servers)
-		if !time.Now().Before(deadline) {
+		if !time.Now().Before(deadline) || verdict.Hopeless() {
 			return "", nil
 		}
 		return reasonsText(verdict.Reasons), failure
@@ -57,13 +65,18 @@ func (c *Cluster) judge(ctx context.Context, servers []string) (Verdict, error) 
 	if err != nil {
 		return Verdict{}, err
 	}
+	all, err := c.Servers(ctx)
+	if err != nil {
+		return Verdict{}, err
+	}
+	v.others = slices.DeleteFunc(all, func(s mon.ServerRow) bool { return v.has(s.Name) })
 	coded, err := c.codedPGs(ctx, v)
 	if err != nil {
 		return Verdict{}, err
 	}
 	reasons := []Reason{}
 	if refused, ok := errors.AsType[*mon.Refused](quorumErr); ok {
-		reasons = append(reasons, Reason{"quorum", refused.Text})
+		reasons = append(reasons, Reason{Check: "quorum", Text: refused.Text})
 	} else {
 		reasons = append(reasons, v.quorumReasons(q)...)
 	}
@@ -73,9 +86,12 @@ func (c *Cluster) judge(ctx context.Context, servers []string) (Verdict, error) 
 }
 
 func (v view) quorumReasons(q quorum) []Reason {
-	left := 0
+	left, elsewhere := 0, 0
 	var absent []string
 	for _, name := range q.voters {
+		if !v.has(name) {
+			elsewhere++
+		}
 		if !slices.Contains(q.present, name) {
 			absent = append(absent, fmt.Sprintf("mon.%s is not in the quorum", name))
 		} else if !v.has(name) {
@@ -83,8 +99,11 @@ func (v view) quorumReasons(q quorum) []Reason {
 		}
 	}
 	if needed := len(q.voters)/2 + 1; left < needed {
-		return []Reason{{"quorum", fmt.Sprintf("the monitors would lose their quorum: %d of %d would be left, and %d are needed%s",
-			left, len(q.voters), needed, inParentheses(absent))}}
+		text := fmt.Sprintf("the monitors would lose their quorum: %d of %d would be left, and %d are needed%s",
+			left, len(q.voters), needed, inParentheses(absent))
+		// Monitors that have just joined may still become voters.
+		joining := len(v.mon.Mons) > len(q.voters)
+		return []Reason{{Check: "quorum", Text: text, Lasting: elsewhere < needed && !joining}}
 	}
 	return nil
 }
@@ -100,6 +119,7 @@ func (v view) pgReasons() (reasons []Reason) {
 	}
 	stops := func(mb clustermap.Member) bool { return stopping[mb.ID] && m.IsUp(mb) }
 	blocked, example, touched := map[uint32]int{}, map[uint32]wire.PGID{}, false
+	lasting := map[uint32]bool{}
 	for _, pg := range m.PGIDs() {
 		cfg := m.PGs[pg]
 		if !slices.ContainsFunc(cfg.InSync, stops) && !slices.ContainsFunc(cfg.Learners, stops) {
@@ -115,18 +135,37 @@ func (v view) pgReasons() (reasons []Reason) {
 			if blocked[pg.Pool]++; blocked[pg.Pool] == 1 {
 				example[pg.Pool] = pg
 			}
+			lasting[pg.Pool] = lasting[pg.Pool] || v.placedToFail(pg, stopping)
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(blocked)) {
 		pool := m.Pools[id]
-		reasons = append(reasons, Reason{"pgs", fmt.Sprintf("%d PGs of pool %s would have fewer than %d replicas in sync, such as %v%s",
-			blocked[id], pool.Name, pool.MinSize, example[id], inParentheses(v.missingReplicas(example[id])))})
+		text := fmt.Sprintf("%d PGs of pool %s would have fewer than %d replicas in sync, such as %v%s",
+			blocked[id], pool.Name, pool.MinSize, example[id], inParentheses(v.missingReplicas(example[id])))
+		reasons = append(reasons, Reason{Check: "pgs", Text: text, Lasting: lasting[id]})
 	}
 	cluster := mon.State{OSD: m, Servers: &mon.ServerTable{}}
 	if reasons == nil && touched && cluster.BlocksWritesWithout(slices.Collect(maps.Keys(stopping))) {
-		reasons = append(reasons, Reason{"pgs", "more than a third of the OSDs would be down, on several servers, and writes would wait for them"})
+		reasons = append(reasons, Reason{Check: "pgs", Lasting: v.allOSDsServe(),
+			Text: "more than a third of the OSDs would be down, on several servers, and writes would wait for them"})
 	}
 	return reasons
+}
+
+func (v view) allOSDsServe() bool {
+	for _, o := range v.osd.OSDs {
+		if !o.Up || !o.In {
+			return false
+		}
+	}
+	return true
+}
+
+// placedToFail reports whether too few replicas of a PG are even meant to be on other OSDs. An OSD that is
+// down or out may still change that.
+func (v view) placedToFail(pg wire.PGID, stopping map[wire.OSDID]bool) bool {
+	elsewhere := slices.DeleteFunc(slices.Clone(v.osd.Wanted(pg)), func(id wire.OSDID) bool { return stopping[id] })
+	return len(elsewhere) < v.osd.Pools[pg.Pool].MinSize && v.allOSDsServe()
 }
 
 // missingReplicas says which replicas a PG lacks already.
@@ -159,7 +198,8 @@ func (v view) rankReasons() (reasons []Reason) {
 			vacant++
 		case v.hosts(in.Daemon):
 			if held++; in.State != clustermap.RankActive {
-				reasons = append(reasons, Reason{"ranks", fmt.Sprintf("rank %d on mds.%s is not active yet, but in the state %v", r, in.Daemon.Name, in.State)})
+				reasons = append(reasons, Reason{Check: "ranks",
+					Text: fmt.Sprintf("rank %d on mds.%s is not active yet, but in the state %v", r, in.Daemon.Name, in.State)})
 			}
 		}
 	}
@@ -169,7 +209,27 @@ func (v view) rankReasons() (reasons []Reason) {
 		}
 	}
 	if held > 0 && standbys < held+vacant {
-		reasons = append(reasons, Reason{"ranks", fmt.Sprintf("%d ranks would need a standby MDS, and the other servers have %d", held+vacant, standbys)})
+		reasons = append(reasons, Reason{Check: "ranks", Lasting: vacant == 0 && v.allMDSsRun(),
+			Text: fmt.Sprintf("%d ranks would need a standby MDS, and the other servers have %d", held+vacant, standbys)})
 	}
 	return reasons
+}
+
+// allMDSsRun reports whether no further MDS is to be expected on the other servers. A server may run
+// several, so each must have as many as the server with the most.
+func (v view) allMDSsRun() bool {
+	running, most := map[string]int{}, 1
+	count := func(d clustermap.DaemonInfo) {
+		if server, _ := mon.SplitMDSName(d.Name); server != "" {
+			running[server]++
+			most = max(most, running[server])
+		}
+	}
+	for _, rank := range v.fs.Ranks {
+		count(rank.Daemon)
+	}
+	for _, d := range v.fs.Standbys {
+		count(d)
+	}
+	return !slices.ContainsFunc(v.others, func(s mon.ServerRow) bool { return running[s.Name] < most })
 }

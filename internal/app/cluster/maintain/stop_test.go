@@ -34,7 +34,7 @@ func cluster(t *testing.T) (view, quorum) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	v.osd = s.OSD.Clone()
+	v.osd, v.mon = s.OSD.Clone(), s.Mon
 	v.osd.PGs[wire.PGID{Pool: mon.DataPool}] = clustermap.PGConfig{InSync: members[:3]}
 	return v, quorum{voters: names, present: slices.Clone(names)}
 }
@@ -90,6 +90,44 @@ func TestWhichStopsAreSafe(t *testing.T) {
 		}
 		if fmt.Sprint(failed) != c.want {
 			t.Errorf("%s: got %v, want %s", c.name, reasons, c.want)
+		}
+	}
+}
+
+func TestWaitingIsHopelessOnlyIfAWholeClusterWouldRefuseToo(t *testing.T) {
+	noStandby := func(v view, _ *quorum) { clear(v.fs.Standbys) }
+	for _, c := range []struct {
+		name, stop string
+		hopeless   bool
+		before     func(view, *quorum)
+	}{
+		{"three of five monitors", "cde", true, nil},
+		{"too many OSDs", "ad", true, nil},
+		{"two monitors are away", "a", false, func(_ view, q *quorum) { q.present = q.present[:3] }},
+		{"another replica is down", "a", false, func(v view, _ *quorum) {
+			o := v.osd.OSDs[1]
+			o.Up = false
+			v.osd.OSDs[1] = o
+		}},
+		{"the standbys are restarting", "a", false, noStandby},
+		{"every MDS has a rank", "a", true, func(v view, q *quorum) {
+			noStandby(v, q)
+			v.fs.MaxRanks = 5
+			for i, s := range v.others {
+				v.fs.Ranks[wire.Rank(i+1)] = clustermap.RankInfo{State: clustermap.RankActive, Daemon: clustermap.DaemonInfo{Name: s.Name}}
+			}
+		}},
+	} {
+		v, q := cluster(t)
+		stops := func(s mon.ServerRow) bool { return strings.Contains(c.stop, s.Name) }
+		v.others = slices.DeleteFunc(slices.Clone(v.servers), stops)
+		v.servers = slices.DeleteFunc(v.servers, func(s mon.ServerRow) bool { return !stops(s) })
+		if c.before != nil {
+			c.before(v, &q)
+		}
+		verdict := Verdict{Reasons: slices.Concat(v.quorumReasons(q), v.pgReasons(), v.rankReasons())}
+		if len(verdict.Reasons) == 0 || verdict.Hopeless() != c.hopeless {
+			t.Errorf("%s: the reasons are %+v", c.name, verdict.Reasons)
 		}
 	}
 }

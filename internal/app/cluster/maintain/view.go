@@ -130,6 +130,7 @@ func (c *Cluster) await(ctx context.Context, check func() (waitsFor string, err 
 // view is the cluster at one moment, with some of its servers singled out.
 type view struct {
 	servers []mon.ServerRow
+	others  []mon.ServerRow // only to judge a stop
 	osd     *clustermap.OSDMap
 	fs      *clustermap.FSMap
 	mon     *clustermap.MonMap

@@ -37,7 +37,7 @@ func (m *Mounted) serveControl() (*admin.Server, error) {
 		if err := m.client.Sync(ctx); err != nil {
 			return nil, fmt.Errorf("%s: %w", m.Point, err)
 		}
-		return syncReply{Mountpoint: m.Point, Millis: float64(time.Since(began).Microseconds()) / 1000}, nil
+		return localmount.Synced{Mountpoint: m.Point, Millis: float64(time.Since(began).Microseconds()) / 1000}, nil
 	})
 	reg.Register("status", func(json.RawMessage) (any, error) {
 		om, fm := m.mons.OSDMap(), m.mons.FSMap()
@@ -53,12 +53,6 @@ func (m *Mounted) serveControl() (*admin.Server, error) {
 	reg.Register("lost", func(json.RawMessage) (any, error) { return m.client.Losses(), nil })
 	reg.Register("slow", func(json.RawMessage) (any, error) { return m.client.Slow(), nil })
 	return admin.Serve(localmount.ControlSocket(m.dev), reg)
-}
-
-// syncReply answers the control command "sync".
-type syncReply struct {
-	Mountpoint string  `json:"mountpoint"`
-	Millis     float64 `json:"ms"`
 }
 
 // statusReply answers the control command "status".

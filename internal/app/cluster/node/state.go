@@ -5,9 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
+
+	"github.com/capstan-fs/capstan/internal/base/smallfile"
 
 	"github.com/capstan-fs/capstan/internal/app/cluster/connect"
 	"github.com/capstan-fs/capstan/internal/base/atomicfile"
@@ -38,7 +39,7 @@ type state struct {
 
 func loadState(dir string) (*state, error) {
 	s := &state{dir: dir}
-	b, err := os.ReadFile(s.file(stateName))
+	b, err := smallfile.Read(s.file(stateName), maxStateMiB)
 	if err != nil {
 		return nil, err
 	}
@@ -113,3 +114,5 @@ func (s *state) register(ctx context.Context, env *connect.Env, started bool) er
 	}
 	return s.save()
 }
+
+const maxStateMiB = 4

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/base/jobs"
 	"github.com/capstan-fs/capstan/internal/base/usage"
 )
 
@@ -18,9 +19,10 @@ const (
 	ByUser Grouping = 1 << iota
 	ByClient
 	ByDir
+	ByJob
 )
 
-var groupingNames = []string{"user", "client", "dir"}
+var groupingNames = []string{"user", "client", "dir", "job"}
 
 // ParseGrouping parses a list such as "user,dir".
 func ParseGrouping(list string) (g Grouping, err error) {
@@ -82,6 +84,7 @@ type Query struct {
 	Depth  int     // deeper directories count for their ancestor so far below Under; 0: none do
 	UID    *uint32 // nil: all users
 	Client string  // a part of the client's name, host or mount point
+	Job    string  // as jobs.Matches takes it; "": all
 	Sort   Order
 	Limit  int // of rows in a table; 0: none
 
@@ -113,6 +116,7 @@ func (q Query) Run(s *Sample) Frame {
 	for i := range s.Entries {
 		switch e := &s.Entries[i]; {
 		case q.UID != nil && (e.UID != *q.UID || e.Client == ""):
+		case q.Job != "" && !jobs.Matches(e.Job, q.Job):
 		case !strings.Contains(e.Client, q.Client) && !strings.Contains(e.Host, q.Client):
 		case f.Under == "/" || usage.Within(e.Path, f.Under):
 			entries = append(entries, e)
@@ -144,7 +148,8 @@ func (q Query) table(by Grouping, entries []*Entry) Table {
 	}
 	slices.SortFunc(groups, func(a, b *group) int {
 		return cmp.Or(cmp.Compare(q.Sort.of(b.Rates), q.Sort.of(a.Rates)), cmp.Compare(b.load(), a.load()),
-			cmp.Compare(a.key.Path, b.key.Path), cmp.Compare(a.key.UID, b.key.UID), cmp.Compare(a.key.Client, b.key.Client))
+			cmp.Compare(a.key.Path, b.key.Path), cmp.Compare(a.key.UID, b.key.UID), cmp.Compare(a.key.Client, b.key.Client),
+			cmp.Compare(a.key.Job, b.key.Job))
 	})
 	t := Table{By: by.String(), Rows: []Row{}}
 	if q.Limit > 0 && len(groups) > q.Limit {
@@ -162,6 +167,9 @@ func (q Query) key(by Grouping, e *Entry) (key Source) {
 	}
 	if by&ByClient != 0 {
 		key.Client = e.Client
+	}
+	if by&ByJob != 0 {
+		key.Job = e.Job
 	}
 	if by&ByDir != 0 {
 		key.Path = e.Path

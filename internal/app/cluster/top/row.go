@@ -3,14 +3,11 @@ package top
 import (
 	"cmp"
 	"math"
-	"os/user"
-	"strconv"
-	"sync"
 
 	"github.com/capstan-fs/capstan/internal/base/usage"
 )
 
-// Row is one group of entries. Where the group has several users or clients, it names the busiest.
+// Row is one group of entries. Where the group has several users, jobs or clients, it names the busiest.
 // Where it has several directories, it names the deepest one that holds most of its load.
 type Row struct {
 	Rates
@@ -22,6 +19,8 @@ type Row struct {
 	Host    string             `json:"host"`
 	PID     uint32             `json:"pid"` // a recent caller on that host; 0: none is known
 	Clients int                `json:"clients"`
+	Job     string             `json:"job,omitempty"` // "": its callers are in none
+	Jobs    int                `json:"jobs,omitempty"`
 	Path    string             `json:"path"`  // "": unknown
 	Below   bool               `json:"below"` // its subdirectories are included
 	Ino     string             `json:"ino,omitempty"`
@@ -54,7 +53,11 @@ func (g *group) row(by Grouping, userName func(uint32) string) Row {
 		r.Path = g.mainDir()
 	}
 	users, clients := map[uint32]float64{}, map[string]float64{}
+	jobs := map[string]float64{}
 	for _, e := range g.entries {
+		if e.Job != "" {
+			jobs[e.Job] += e.load()
+		}
 		users[userOf(e)] += e.load()
 		clients[e.Client] += e.load()
 		for op, rate := range e.ByOp {
@@ -66,6 +69,7 @@ func (g *group) row(by Grouping, userName func(uint32) string) Row {
 		r.Below = r.Below || r.Path != "" && usage.Within(e.Path, r.Path) && (e.Below || e.Path != r.Path)
 	}
 	r.UID, r.Users, r.Client, r.Clients = largest(users), len(users), largest(clients), len(clients)
+	r.Job, r.Jobs = largest(jobs), len(jobs)
 	if r.User = "(others)"; r.UID != otherUsers {
 		r.User = userName(r.UID)
 	}
@@ -109,28 +113,4 @@ func largest[K cmp.Ordered](values map[K]float64) (best K) {
 		}
 	}
 	return best
-}
-
-// maxUserNames bounds the cache of UserNames.
-const maxUserNames = 4096
-
-// UserNames returns a function that names a uid as this host does, or else by its number. It is
-// safe for concurrent use.
-func UserNames() func(uid uint32) string {
-	var mu sync.Mutex
-	names := map[uint32]string{}
-	return func(uid uint32) string {
-		mu.Lock()
-		defer mu.Unlock()
-		if names[uid] == "" {
-			if len(names) >= maxUserNames {
-				clear(names)
-			}
-			names[uid] = strconv.FormatUint(uint64(uid), 10)
-			if u, err := user.LookupId(names[uid]); err == nil {
-				names[uid] = u.Username
-			}
-		}
-		return names[uid]
-	}
 }

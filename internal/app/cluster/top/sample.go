@@ -32,7 +32,7 @@ func (r *Rates) add(o Rates) {
 // load ranks rows of different kinds: a request counts like 64 KiB of data, or like one waiter.
 func (r Rates) load() float64 { return r.Ops + (r.Read+r.Write)/(64<<10) + r.Waiting }
 
-// Entry is what one user on one client does in one directory, as one rank sees it.
+// Entry is what one user in one job on one client does in one directory, as one rank sees it.
 type Entry struct {
 	Source
 	PID uint32
@@ -46,6 +46,7 @@ type Source struct {
 	Rank         int
 	Client, Host string // "": the clients and users beyond a rank's limit
 	UID          uint32
+	Job          string // "": none
 	Path         string
 	Below        bool
 }
@@ -80,7 +81,7 @@ func (s *rankSum) add(windows []usage.Window) {
 		s.ns, s.oldClients = s.ns+w.Ns, w.OldClients
 		for _, a := range w.Actors {
 			for _, row := range a.Rows {
-				sum := s.row(Source{Client: a.Client, Host: a.Host, UID: a.UID, Path: row.Path, Below: row.Below}, row.Ino)
+				sum := s.row(Source{Client: a.Client, Host: a.Host, UID: a.UID, Job: a.Job, Path: row.Path, Below: row.Below}, row.Ino)
 				sum.counts.Add(row.Counts)
 				sum.PID = a.PID
 				for _, op := range row.ByOp {

@@ -7,19 +7,22 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"slices"
+
 	"github.com/capstan-fs/capstan/internal/base/printable"
 )
 
 // The columns of a table: figures, then names.
-var headings = [...]string{"OPS/S", "READ/S", "WRITE/S", "WAITING", "MOSTLY", "USER", "CLIENT", "DIRECTORY"}
+var headings = cells{"OPS/S", "READ/S", "WRITE/S", "WAITING", "MOSTLY", "USER", "JOB", "CLIENT", "DIRECTORY"}
 
 const (
 	figureColumns = 4
 	userColumn    = 5
+	jobColumn     = 6 // only in a frame with a table by job
 	minNameWidth  = 9
 )
 
-type cells [len(headings)]string
+type cells []string
 
 // Lines formats the frame for a terminal. It shortens names to fit the width, unless that is 0.
 func (f Frame) Lines(width int) []string {
@@ -28,11 +31,18 @@ func (f Frame) Lines(width int) []string {
 	for _, note := range f.Notes {
 		lines = append(lines, "note: "+printable.Escape(note))
 	}
+	showsJobs := slices.ContainsFunc(f.Tables, func(t Table) bool { return strings.Contains(t.By, "job") })
+	shown := func(c cells) cells {
+		if showsJobs {
+			return c
+		}
+		return slices.Delete(c, jobColumn, jobColumn+1)
+	}
 	tables := make([][]cells, len(f.Tables))
 	for i, t := range f.Tables {
-		tables[i] = []cells{headings}
+		tables[i] = []cells{shown(slices.Clone(headings))}
 		for _, r := range t.Rows {
-			tables[i] = append(tables[i], r.cells())
+			tables[i] = append(tables[i], shown(r.cells()))
 		}
 	}
 	widths := columnWidths(tables, width)
@@ -55,7 +65,7 @@ func (r Row) cells() cells {
 		dir = strings.TrimSuffix(dir, "/") + "/**"
 	}
 	c := cells{count(r.Ops), size(r.Read), size(r.Write), count(r.Waiting), cmp.Or(largest(r.ByOp), "-"),
-		andMore(r.User, r.Users), andMore(cmp.Or(r.Host, r.Client, "(others)"), r.Clients), dir}
+		andMore(r.User, r.Users), andMore(cmp.Or(r.Job, "-"), r.Jobs), andMore(cmp.Or(r.Host, r.Client, "(others)"), r.Clients), dir}
 	for i := range c {
 		c[i] = printable.Escape(c[i])
 	}
@@ -70,7 +80,11 @@ func andMore(name string, n int) string {
 }
 
 // columnWidths fits all tables alike. It takes what is too much from the widest names.
-func columnWidths(tables [][]cells, limit int) (widths [len(headings)]int) {
+func columnWidths(tables [][]cells, limit int) (widths []int) {
+	if len(tables) == 0 {
+		return nil
+	}
+	widths = make([]int, len(tables[0][0]))
 	total := 2 * (len(widths) - 1)
 	for i := range widths {
 		for _, table := range tables {
@@ -95,7 +109,7 @@ func columnWidths(tables [][]cells, limit int) (widths [len(headings)]int) {
 	return widths
 }
 
-func (c cells) line(widths [len(headings)]int) string {
+func (c cells) line(widths []int) string {
 	for i, width := range widths {
 		if runes := []rune(c[i]); len(runes) > width {
 			head := (width - 1) / 2
@@ -108,7 +122,7 @@ func (c cells) line(widths [len(headings)]int) string {
 			c[i] = fmt.Sprintf("%-*s", width, c[i])
 		}
 	}
-	return strings.Join(c[:], "  ")
+	return strings.Join(c, "  ")
 }
 
 func count(x float64) string {

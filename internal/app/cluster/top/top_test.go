@@ -9,6 +9,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/capstan-fs/capstan/internal/base/accounts"
 	"github.com/capstan-fs/capstan/internal/base/usage"
 )
 
@@ -80,7 +81,7 @@ func TestQueriesSelectAndSort(t *testing.T) {
 		"/home/b 200":                          {UID: &uid},
 		"/scratch/job/r1 101, /home/a 2":       {Client: "node1:"},
 	} {
-		q.Tables, q.UserName = []Grouping{ByDir}, UserNames()
+		q.Tables, q.UserName = []Grouping{ByDir}, accounts.Users().Name
 		var got []string
 		for _, r := range q.Run(cluster()).Tables[0].Rows {
 			got = append(got, fmt.Sprint(r.Path, " ", r.Ops))
@@ -123,7 +124,7 @@ func TestNamesAreEscapedAndFitTheWidth(t *testing.T) {
 }
 
 func TestAFrameFitsTheScreen(t *testing.T) {
-	s := Screen{Query: Query{Tables: []Grouping{ByUser, ByClient, ByDir}, Sort: ByLoad, UserName: UserNames()}, sample: cluster()}
+	s := Screen{Query: Query{Tables: []Grouping{ByUser, ByClient, ByDir}, Sort: ByLoad, UserName: accounts.Users().Name}, sample: cluster()}
 	if lines := s.lines(80, 18); len(lines) != 18 || !strings.HasSuffix(lines[17], "q quit") {
 		t.Errorf("got:\n%s", strings.Join(lines, "\n"))
 	}

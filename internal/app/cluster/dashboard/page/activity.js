@@ -3,7 +3,7 @@
 import { h } from "./dom.js";
 import { advice, choice, clock, count, duration, empty, failure, pathText, problem, size, table, title } from "./format.js";
 
-const TABS = { client: "Clients", user: "Users", dir: "Directories" };
+const TABS = { client: "Clients", user: "Users", job: "Jobs", dir: "Directories" };
 const MAX_BRANCHES = 4;
 
 const andMore = (name, n) => [h("bdi", name), n > 1 && h("span.muted", ` +${n - 1}`)];
@@ -12,6 +12,7 @@ const figure = (x, format) => (x >= 0.05 ? format(x) : h("span.muted", "–"));
 const NAMES = {
   client: ["Client", "name", (r) => h("span", { title: `${r.host} ${r.client}${r.pid ? ", pid " + r.pid : ""}` }, andMore(r.host || "(others)", r.clients))],
   user: ["User", "short", (r) => h("span", { title: `uid ${r.uid}` }, andMore(r.user, r.users))],
+  job: ["Job", "name", (r) => (r.job ? h("span", { title: r.job }, andMore(r.job, r.jobs)) : h("span.muted", "(none)"))],
   dir: ["Directory", "path", (r) => (r.path
     ? h("button.link", choice(r.path, r.ino), pathText(r.path), r.below && h("span.muted", r.path === "/" ? "**" : "/**"))
     : h("span.muted", "(unknown)"))],
@@ -23,7 +24,7 @@ export function busiestCard({ top }, { tab }) {
   const operations = (r) => Object.entries(r.by_op).sort((a, b) => b[1] - a[1]).map(([op, n]) => `${op} ${count(n)}`).join(", ");
   const columns = [
     NAMES[tab],
-    ...Object.keys(NAMES).filter((key) => key !== tab).map((key) => NAMES[key]),
+    ...Object.keys(NAMES).filter((key) => key !== tab && key !== "job").map((key) => NAMES[key]),
     ["Ops/s", "num", (r) => h("span.bar", { vars: { share: (r.ops_per_s / most).toFixed(2) }, title: operations(r) }, figure(r.ops_per_s, count))],
     ["Read/s", "num", (r) => figure(r.read_bytes_per_s, size)],
     ["Write/s", "num", (r) => figure(r.write_bytes_per_s, size)],

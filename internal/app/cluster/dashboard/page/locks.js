@@ -105,6 +105,7 @@ function fileLocks(list) {
     ["File lock", null, (l) => `${l.kind} ${l.type}`],
     ["Bytes", null, (l) => `${l.start}–${l.end >= 2 ** 63 ? "end" : l.end}`],
     ["PID", "num", (l) => l.pid],
+    ...(list.some((l) => l.job) ? [["Job", "name", (l) => l.job ?? ""]] : []),
     ["State", null, (l) => (l.waiting ? ["waiting ", h("span.age", duration(l.waits_ms ?? 0))] : "held")],
   ], list);
 }

@@ -1,0 +1,100 @@
+package main
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/capstan-fs/capstan/internal/app/treestat"
+	"github.com/capstan-fs/capstan/internal/base/accounts"
+	"github.com/capstan-fs/capstan/internal/base/printable"
+	"github.com/capstan-fs/capstan/internal/base/units"
+	"github.com/capstan-fs/capstan/internal/base/usage"
+)
+
+// writeJSONLine writes a value on one line that is safe to print.
+func writeJSONLine[T any](out io.Writer, value T) error {
+	text, err := json.Marshal(value)
+	if err == nil {
+		_, err = fmt.Fprintf(out, "%s\n", printable.JSON(text))
+	}
+	return err
+}
+
+type findFlags struct {
+	treestat.Find
+	within, minSize, user string
+	json, null            bool
+}
+
+func findCmd() *cobra.Command {
+	cmd := &cobra.Command{Use: "find [DIR]", Short: "Find recent or large files without walking all", Args: cobra.MaximumNArgs(1),
+		Long: `Lists the entries that meet all conditions, in no particular order. It skips the directories whose
+totals rule out --changed-within, --min-size or, in a counted tree, --user. A hard-linked file whose
+oldest name is outside DIR may be skipped too. It needs no key.`}
+	f := &findFlags{Find: treestat.Find{OnError: sayFailure(cmd)}}
+	cmd.Flags().StringVar(&f.within, "changed-within", "", "only what was written, created or renamed in this `duration`")
+	cmd.Flags().StringVar(&f.minSize, "min-size", "", "only files of at least this `size`")
+	cmd.Flags().StringVar(&f.user, "user", "", "only what belongs to the user with this `name` or uid")
+	cmd.Flags().StringVar(&f.Name, "name", "", "only names that match this `pattern`, such as '*.log'")
+	cmd.Flags().StringVar(&f.Types, "type", "", "only files (f), directories (d) or symbolic links (l)")
+	cmd.Flags().BoolVar(&f.json, "json", false, "print a line of JSON for each")
+	cmd.Flags().BoolVarP(&f.null, "null", "0", false, "end each path with NUL and escape nothing, for xargs -0")
+	cmd.MarkFlagsMutuallyExclusive("json", "null")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := f.parse(cmd); err != nil {
+			return err
+		}
+		out := bufio.NewWriter(cmd.OutOrStdout())
+		f.OnFound = func(found treestat.Found) error { return f.print(out, found) }
+		return errors.Join(f.Run(cmd.Context(), directoryOf(args)), out.Flush())
+	}
+	return cmd
+}
+
+// parse refuses an empty condition, which would match everything when a script's variable is unset.
+func (f *findFlags) parse(cmd *cobra.Command) (err error) {
+	for _, name := range []string{"changed-within", "min-size", "user", "name", "type"} {
+		if flag := cmd.Flag(name); flag.Changed && flag.Value.String() == "" {
+			return fmt.Errorf("--%s is empty", name)
+		}
+	}
+	if f.within != "" {
+		age, err := units.DurationWithUnit(f.within)
+		if err != nil || age < 0 {
+			return fmt.Errorf("--changed-within: %q is no age: write 30m, 12h or 7d", f.within)
+		}
+		f.ChangedSince = time.Now().Add(-age)
+	}
+	if f.minSize != "" {
+		if f.MinSize, err = units.Bytes(f.minSize); err != nil {
+			return fmt.Errorf("--min-size: %w", err)
+		}
+	}
+	if f.user != "" {
+		uid, err := accounts.Users().ID(f.user)
+		if err != nil {
+			return fmt.Errorf("--user: %w", err)
+		}
+		f.UID = &uid
+	}
+	return nil
+}
+
+func (f *findFlags) print(out io.Writer, found treestat.Found) (err error) {
+	switch {
+	case f.json:
+		found.Path = usage.Text(found.Path)
+		return writeJSONLine(out, found)
+	case f.null:
+		_, err = io.WriteString(out, found.Path+"\x00")
+	default:
+		_, err = printable.Fprintf(out, "%s\n", found.Path)
+	}
+	return err
+}

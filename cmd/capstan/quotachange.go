@@ -1,0 +1,115 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"time"
+
+	"github.com/capstan-fs/capstan/internal/app/cluster/report"
+	"github.com/capstan-fs/capstan/internal/app/quotas"
+	"github.com/capstan-fs/capstan/internal/base/printable"
+	"github.com/capstan-fs/capstan/wire"
+)
+
+// quotaChange changes the limits of users and groups, and prints those that result.
+type quotaChange struct {
+	cmd   *cobra.Command
+	tree  *quotas.Tree
+	outer string // the counted tree around a directory that is not counted yet
+}
+
+func beginQuotaChange(cmd *cobra.Command, dir string) (c *quotaChange, err error) {
+	c = &quotaChange{cmd: cmd}
+	if c.tree, err = quotas.OpenTree(dir); err == nil && !c.tree.Counted {
+		c.outer, err = quotas.OuterTree(dir)
+	}
+	return c, err
+}
+
+func (c *quotaChange) warnOfNesting() {
+	if c.outer != "" {
+		c.cmd.PrintErrln(printable.Escape(fmt.Sprintf("warning: %s now starts a counted tree inside that of %s. The limits of both apply, "+
+			"so to raise a limit of %[2]s, set it there.", c.tree.Dir, c.outer)))
+	}
+}
+
+func (c *quotaChange) printCounting() error {
+	c.warnOfNesting()
+	r, err := quotas.Read(c.tree.Dir)
+	if err != nil {
+		return err
+	}
+	_, err = printable.Fprintf(c.cmd.OutOrStdout(), "%s counts users and groups, with a grace period of %v\n",
+		c.tree.Dir, time.Duration(r.GraceSeconds)*time.Second)
+	return err
+}
+
+func (c *quotaChange) store(rows ...wire.OwnerQuota) error {
+	if err := c.tree.Store(rows); err != nil {
+		return err
+	}
+	if len(rows) > 0 {
+		c.warnOfNesting()
+	}
+	owners, ids := quotas.NewOwners(), map[wire.OwnerKind][]string{}
+	for _, row := range rows {
+		ids[row.Owner.Kind()] = append(ids[row.Owner.Kind()], decimal(row.Owner.ID()))
+	}
+	owners.Users.Preload(ids[wire.OwnerUser])
+	owners.Groups.Preload(ids[wire.OwnerGroup])
+	var b strings.Builder
+	for _, row := range rows {
+		row = c.tree.Present.Applying(row.Owner)
+		text := limitsText(row.Hard, row.Soft)
+		if !row.Own && !row.Hard.Plus(row.Soft).IsZero() {
+			text += ", as the default user"
+		}
+		printable.Writef(&b, "%s in %s: %s\n", owners.Describe(row.Owner), c.tree.Dir, text)
+	}
+	_, err := io.WriteString(c.cmd.OutOrStdout(), b.String())
+	return err
+}
+
+// storeImport prints only the rows that differ.
+func (c *quotaChange) storeImport(rows []wire.OwnerQuota) error {
+	listed := len(rows)
+	rows = slices.DeleteFunc(rows, func(row wire.OwnerQuota) bool { return row == c.tree.Present.Applying(row.Owner) })
+	if err := c.store(rows...); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintf(c.cmd.OutOrStdout(), "%d changed, %d unchanged\n", len(rows), listed-len(rows))
+	return err
+}
+
+func setDirectoryQuota(cmd *cobra.Command, dir string, limits quotas.Limits) error {
+	if err := quotas.SetDirectory(dir, limits); err != nil {
+		return err
+	}
+	row, err := quotas.OfDirectory(dir)
+	if err != nil {
+		return fmt.Errorf("the quota was set, but cannot be shown: %w", err)
+	}
+	hard := wire.QuotaAmount{Bytes: row.Bytes.Limit, Files: row.Files.Limit}
+	_, err = printable.Fprintf(cmd.OutOrStdout(), "directory %s: %s\n", dir, limitsText(hard, wire.QuotaAmount{}))
+	return err
+}
+
+func limitsText(hard, soft wire.QuotaAmount) string {
+	part := func(hard, soft uint64, noun string, format func(uint64) string) string {
+		text := "no limit on " + noun
+		if hard != 0 {
+			text = format(hard)
+		}
+		if soft != 0 {
+			text += " (soft " + format(soft) + ")"
+		}
+		return text
+	}
+	files := func(n uint64) string { return decimal(n) + " files" }
+	return part(hard.Bytes, soft.Bytes, "bytes", report.Size) + ", " + part(hard.Files, soft.Files, "files", files)
+}

@@ -1,0 +1,171 @@
+package treestat
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/capstan-fs/capstan/internal/base/treewalk"
+	"github.com/capstan-fs/capstan/internal/base/userxattr"
+)
+
+// kinds are the letters of find's -type.
+var kinds = map[uint32]string{unix.S_IFREG: "f", unix.S_IFDIR: "d", unix.S_IFLNK: "l", unix.S_IFIFO: "p",
+	unix.S_IFSOCK: "s", unix.S_IFCHR: "c", unix.S_IFBLK: "b"}
+
+// Found is a match.
+type Found struct {
+	Path     string    `json:"path"`
+	Type     string    `json:"type"`
+	Size     uint64    `json:"size"`
+	UID      uint32    `json:"uid"`
+	GID      uint32    `json:"gid"`
+	Modified time.Time `json:"modified"`
+	Changed  time.Time `json:"changed"`
+}
+
+// Find lists the entries that meet all conditions, in no particular order. A zero value is no condition.
+type Find struct {
+	ChangedSince time.Time // by the change time
+	MinSize      uint64    // of a regular file
+	UID          *uint32
+	Name         string // a pattern of the shell
+	Types        string // letters of kinds
+
+	// The callbacks are not called concurrently. An error of OnFound ends the search.
+	OnFound func(Found) error
+	OnError func(path string, err error)
+
+	stop context.CancelCauseFunc
+
+	mu    sync.Mutex
+	links otherNames
+}
+
+func (f *Find) check() error {
+	f.Name = strings.ReplaceAll(f.Name, "[!", "[^")
+	if _, err := path.Match(f.Name, ""); err != nil || strings.Contains(f.Name, "/") {
+		return fmt.Errorf("%q is no pattern for a name: write one like '*.log', without a slash", f.Name)
+	}
+	if strings.Trim(f.Types, "fdlpscb,") != "" {
+		return fmt.Errorf("%q is no type: write f, d, l, p, s, c or b", f.Types)
+	}
+	return nil
+}
+
+// Run goes on after an entry that it cannot read, and then returns an error.
+func (f *Find) Run(ctx context.Context, root string) error {
+	if err := f.check(); err != nil {
+		return err
+	}
+	ctx, f.stop = context.WithCancelCause(ctx)
+	defer f.stop(nil)
+	top, err := openTop(root)
+	if err != nil {
+		return err
+	}
+	f.offer(root, filepath.Base(root), &top.Stat_t)
+	w := &walk{visit: f.visit, onError: f.OnError}
+	err = w.run(ctx, top)
+	if ctx.Err() != nil || !f.links.anyMissing() {
+		return err
+	}
+	if top, err = openTop(root); err != nil {
+		return err
+	}
+	w.visit = f.visitOtherNames
+	return w.run(ctx, top)
+}
+
+// rulesOut reports whether the statistics of a subdirectory show that neither it nor anything below it matches.
+// One that cannot be read rules out nothing.
+func (f *Find) rulesOut(d *directory, name string) bool {
+	below := func(xattr string, least uint64) bool {
+		n, err := d.number(name, xattr)
+		return err == nil && n < least
+	}
+	switch {
+	case !f.ChangedSince.IsZero() && below("ceph.dir.rctime", uint64(max(f.ChangedSince.Unix(), 0))):
+	case f.MinSize > 0 && below("ceph.dir.rbytes", f.MinSize):
+	case f.UID != nil && below(fmt.Sprint(userxattr.HasUser, *f.UID), 1):
+	default:
+		return false
+	}
+	return true
+}
+
+func (f *Find) prunes() bool { return !f.ChangedSince.IsZero() || f.MinSize > 0 || f.UID != nil }
+
+func (f *Find) visit(d *directory, e treewalk.Entry) (enter bool, _ error) {
+	isDir := e.Kind == unix.S_IFDIR
+	if isDir && f.rulesOut(d, e.Name) {
+		return false, nil
+	}
+	// A file of another name may have further names in the directories that were ruled out.
+	if f.hasType(e.Kind) && (f.hasName(e.Name) || f.prunes()) {
+		st, err := d.StatEntry(e.Name)
+		if err != nil {
+			return false, err
+		}
+		f.offer(d.pathOf(e.Name), e.Name, &st)
+	}
+	return isDir && (f.Types != "d" || hasSubdirs(d, e.Name)), nil
+}
+
+func (f *Find) visitOtherNames(d *directory, e treewalk.Entry) (enter bool, _ error) {
+	if e.Kind == unix.S_IFDIR || !f.hasType(e.Kind) || !f.hasName(e.Name) {
+		return true, nil
+	}
+	st, err := d.StatEntry(e.Name)
+	if err == nil && st.Nlink > 1 {
+		f.offer(d.pathOf(e.Name), e.Name, &st)
+	}
+	return false, err
+}
+
+func (f *Find) hasType(kind uint32) bool {
+	return (f.Types == "" || strings.Contains(f.Types, kinds[kind])) && (f.MinSize == 0 || kind == unix.S_IFREG)
+}
+
+func (f *Find) hasName(name string) bool {
+	matches, _ := path.Match(f.Name, name) // check has seen the pattern
+	return matches || f.Name == ""
+}
+
+func (f *Find) offer(path, name string, st *unix.Stat_t) {
+	kind := st.Mode & unix.S_IFMT
+	recent := f.ChangedSince.IsZero() || !time.Unix(st.Ctim.Unix()).Before(f.ChangedSince)
+	owned := f.UID == nil || *f.UID == st.Uid
+	if !recent || !owned || uint64(st.Size) < f.MinSize || !f.hasType(kind) {
+		return
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.prunes() && kind != unix.S_IFDIR && st.Nlink > 1 {
+		isNew, err := f.links.add(st.Ino, uint64(st.Nlink), path)
+		if err != nil {
+			f.stop(err)
+		}
+		if !isNew {
+			return
+		}
+	}
+	if !f.hasName(name) {
+		return
+	}
+	if err := f.OnFound(Found{path, kinds[kind], uint64(st.Size), st.Uid, st.Gid, printableTime(st.Mtim), printableTime(st.Ctim)}); err != nil {
+		f.stop(err)
+	}
+}
+
+// printableTime keeps a time within what JSON can hold.
+func printableTime(t unix.Timespec) time.Time {
+	const endOfYear9999 = 253402300799
+	return time.Unix(min(max(t.Sec, 0), endOfYear9999), t.Nsec).UTC()
+}

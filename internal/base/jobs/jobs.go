@@ -1,0 +1,80 @@
+// Package jobs tells which Slurm job or Kubernetes pod a thread belongs to. It goes by the thread's cgroups,
+// which a program cannot choose, unlike its environment.
+package jobs
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"sync"
+	"time"
+)
+
+const (
+	maxCached = 8192 // threads; then all are dropped
+	// cacheFor is short enough to ignore the reuse of a thread's id. Its start time would tell, but reading
+	// /proc/PID/stat waits for an exec, which may be waiting for the mount.
+	cacheFor = 2 * time.Second
+)
+
+var (
+	// Slurm names a job by its number, or from version 25.11 on by a unique id.
+	slurmJob = regexp.MustCompile(`/(?:slurm[^/]*/uid_\d+|[^/]*slurmstepd[^/]*\.scope)/(?:job_(\d{1,20})|(s[0-9A-Z]{13}))(?:/|$)`)
+	// Seen from a container's cgroup namespace, the path of another pod begins with "/..".
+	pod = regexp.MustCompile(`(?:kubepods|^/\.\.).*?[/-]pod([0-9a-f]{8}[0-9a-f_-]{24,28})(?:\.slice)?(?:/|$)`)
+)
+
+// Parse returns "slurm:ID" or "pod:UID" for the content of /proc/PID/cgroup, or else "".
+func Parse(cgroups string) string {
+	for line := range strings.Lines(cgroups) {
+		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
+		path, _, _ := strings.Cut(fields[len(fields)-1], "/user@") // users name the cgroups of their own systemd
+		job, inPod := slurmJob.FindStringSubmatchIndex(path), pod.FindStringSubmatchIndex(path)
+		switch { // the outer one, because a job or pod may be allowed to make cgroups of its own
+		case job != nil && (inPod == nil || job[1] < inPod[1]):
+			return string(slurmJob.ExpandString(nil, "slurm:$1$2", path, job))
+		case inPod != nil:
+			return "pod:" + strings.ReplaceAll(path[inPod[2]:inPod[3]], "_", "-")
+		}
+	}
+	return ""
+}
+
+// Matches reports whether a job is the one that somebody has typed, with or without its kind.
+func Matches(job, typed string) bool {
+	_, id, _ := strings.Cut(job, ":")
+	return job == typed || id == typed
+}
+
+// Cache remembers the jobs of threads. The zero value is empty, and it is safe for concurrent use.
+type Cache struct {
+	mu    sync.Mutex
+	jobs  map[uint32]string
+	since time.Time
+}
+
+// Of returns "" for a thread that is in no job, or cannot be seen.
+func (c *Cache) Of(thread uint32) string {
+	job, known := c.get(thread)
+	if known || thread == 0 {
+		return job
+	}
+	if cgroups, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", thread)); err == nil {
+		job = Parse(string(cgroups))
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.jobs[thread] = job
+	return job
+}
+
+func (c *Cache) get(thread uint32) (job string, known bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.jobs) >= maxCached || time.Since(c.since) > cacheFor {
+		c.jobs, c.since = map[uint32]string{}, time.Now()
+	}
+	job, known = c.jobs[thread]
+	return job, known
+}
