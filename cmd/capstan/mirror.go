@@ -45,7 +45,11 @@ Once DST is promoted, this refuses to run, and the same command with DST first b
 		case out.statusOnly:
 			return out.show(m.Status())
 		case *every == 0:
-			return out.show(m.Round(cmd.Context()))
+			status, err := m.Round(cmd.Context())
+			if err == nil && status.OwnersNotKept+status.LinksNotKept > 0 {
+				err = errors.New("the target lacks some owners or hard links")
+			}
+			return out.show(status, err)
 		}
 		return mirrorForever(cmd.Context(), &m, *every, out)
 	}

@@ -88,11 +88,7 @@ which no OSD has an object. Reads of the lost data fail with EIO; see damage ls.
 			}
 			if len(args) == 1 {
 				list, err := repair.GiveUpAll(cmd.Context(), env, yes)
-				err = showRevived(cmd, list, reopenAll(cmd, env, list, err, yes), yes, asJSON)
-				if err == nil && slices.ContainsFunc(list, func(r repair.Revived) bool { return r.Left != "" }) {
-					return errors.New("some PGs are still lost: revive them, or give each up by name")
-				}
-				return err
+				return showRevived(cmd, list, reopenAll(cmd, env, list, err, yes), yes, asJSON)
 			}
 			answer, err := env.MonCommand(cmd.Context(), append([]string{"pg", "give-up"}, args...)...)
 			if err != nil {
@@ -140,6 +136,8 @@ func showRevived(cmd *cobra.Command, list []repair.Revived, err error, done, asJ
 		return errors.New("no PG is lost")
 	case !done:
 		return fmt.Errorf("nothing was done; --yes goes on with %d of %d lost PGs", n, len(list))
+	case n < len(list):
+		return errors.New("some PGs are still lost: revive them, or give each up by name")
 	}
 	return nil
 }
