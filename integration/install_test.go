@@ -27,7 +27,7 @@ type guideHost struct {
 	commands []string
 }
 
-// followInstallGuide types the guide's commands. It pastes the token, and moves absolute paths
+// followInstallGuide types the guide's commands. It pastes the tokens, and moves absolute paths
 // into the host's directory.
 func followInstallGuide(t *testing.T, lan *harness.LAN) (hosts []*guideHost) {
 	pages, err := doctest.Pages("..")
@@ -35,23 +35,29 @@ func followInstallGuide(t *testing.T, lan *harness.LAN) (hosts []*guideHost) {
 		t.Fatal(err)
 	}
 	guide := pages[slices.IndexFunc(pages, func(p doctest.Page) bool { return p.Path == "docs/guides/installing.md" })]
-	token := ""
+	var serverToken, clientToken string
 	for _, step := range guide.HostSession() {
 		i := slices.IndexFunc(hosts, func(h *guideHost) bool { return h.Name == step.Host })
 		if i < 0 {
 			i, hosts = len(hosts), append(hosts, &guideHost{Node: lan.Add(step.Host)})
 		}
 		h := hosts[i]
-		command := strings.NewReplacer(" /", " "+h.Dir+"/", "TOKEN", token).Replace(step.Command)
-		if h.commands = append(h.commands, command); len(h.commands) > 2 {
+		command := strings.NewReplacer(" /", " "+h.Dir+"/", "CLIENT_TOKEN", clientToken, "TOKEN", serverToken).Replace(step.Command)
+		printsClientToken := command == "capstan auth token --client"
+		if !printsClientToken {
+			h.commands = append(h.commands, command)
+		}
+		if len(h.commands) > 2 {
 			t.Fatalf("%s needs more than two commands", h.Name)
 		}
 		output := strings.ReplaceAll(h.Must(command), h.Dir, "")
 		if err := step.Check(output, false); err != nil {
 			t.Fatalf("%s:%d: %v\n%s", guide.Path, step.Line, err, output)
 		}
-		if token == "" {
-			token = joinToken.FindString(output)
+		if printsClientToken {
+			clientToken = joinToken.FindString(output)
+		} else if serverToken == "" {
+			serverToken = joinToken.FindString(output)
 		}
 	}
 	return hosts
