@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/internal/base/userxattr"
 	"github.com/capstan-fs/capstan/internal/testkit/scene"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -50,7 +51,8 @@ func TestVxattrDocsAreFresh(t *testing.T) {
 		}
 		for _, name := range regexp.MustCompile(`ceph\.dir\.[a-z._]*[a-z]`).FindAllString(string(text), -1) {
 			layout := strings.HasPrefix(name, wire.DirLayoutXattr) && New(Config{}).ops.Vxattr(name).Get != nil
-			if !layout && !slices.ContainsFunc(vxattrs[:], func(v struct{ name, says, page string }) bool { return v.name == name }) {
+			answeredByMount := name+"." == userxattr.HasUser
+			if !layout && !answeredByMount && !slices.ContainsFunc(vxattrs[:], func(v struct{ name, says, page string }) bool { return v.name == name }) {
 				t.Errorf("%s names %s, which there is not", p, name)
 			}
 		}
