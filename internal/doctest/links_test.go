@@ -93,12 +93,18 @@ func TestLinksResolve(t *testing.T) {
 	}
 }
 
-func TestReadmeListsEveryPage(t *testing.T) {
+func TestIndexListsEveryPage(t *testing.T) {
+	const index = "docs/README.md"
 	pages := manual(t)
-	listed := captures(link, pages[0].Prose())
-	for _, p := range pages[1:] {
+	listed := []string{index}
+	at := slices.IndexFunc(pages, func(p Page) bool { return p.Path == index })
+	for _, to := range captures(link, pages[at].Prose()) {
+		file, _, _ := strings.Cut(to, "#")
+		listed = append(listed, path.Join("docs", file))
+	}
+	for _, p := range pages {
 		if !slices.Contains(listed, p.Path) {
-			t.Errorf("README.md does not link to %s", p.Path)
+			t.Errorf("%s does not link to %s", index, p.Path)
 		}
 	}
 }
