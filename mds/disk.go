@@ -5,9 +5,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/capstan-fs/capstan/internal/rankjournal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
-	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -111,7 +111,7 @@ func DataObjectParts(name string) (ino wire.Ino, block uint64, ok bool) {
 func DirObjectName(ino wire.Ino) string { return record.DirObjectName(ino) }
 
 // JournalPrefix begins the names of a rank's journal objects.
-func JournalPrefix(r wire.Rank) string { return mdlog.Prefix(r) }
+func JournalPrefix(r wire.Rank) string { return rankjournal.Prefix(r) }
 
 // IndexObjectName names the object with the index line of ino; IndexKey is the line's key.
 func IndexObjectName(ino wire.Ino) string { return inonum.ObjectName(ino) }

@@ -22,7 +22,8 @@ func amend(ctx context.Context, o Objects, pool uint32, rank wire.Rank, e *mds.E
 	if err := t.follow(ctx); err != nil {
 		return 0, err
 	}
-	for _, p := range journal.Pieces(journal.Wipe(t.mark.Pos, journal.DefaultLimits)) {
+	end := t.cursor.Mark()
+	for _, p := range journal.Pieces(journal.Wipe(end.Pos, journal.DefaultLimits)) {
 		c := fsck.Change{Object: journalObject(pool, rank, p.Index), Remove: true}
 		if p.Off > 0 {
 			c.Remove, c.Size = false, new(uint64(p.Off))
@@ -31,8 +32,8 @@ func amend(ctx context.Context, o Objects, pool uint32, rank wire.Rank, e *mds.E
 			return 0, err
 		}
 	}
-	log := journal.NewWriter(t.mark, max(t.head.Inc, t.mark.Inc)+1, journal.DefaultLimits)
-	header := journal.Header{Expire: t.head.Expire, Inc: log.Incarnation(), Start: t.mark.Pos, Durable: t.mark.Pos}
+	log := journal.NewWriter(end, max(t.head.Inc, end.Inc)+1, journal.DefaultLimits)
+	header := journal.Header{Expire: t.head.Expire, Inc: log.Incarnation(), Start: end.Pos, Durable: end.Pos}
 	steps := append([]func() error{writeHeader(ctx, o, pool, rank, header)}, writeEntries(ctx, o, pool, rank, log, e)...)
 	for _, step := range steps {
 		if err := step(); err != nil {

@@ -89,7 +89,7 @@ func followJournals(ctx context.Context, o Objects, p fsck.Params, ranks []wire.
 		begun.Add(1)
 		j.running.Go(func() {
 			err := f.catchUp(ctx)
-			errs[i], j.heads[i], j.ends[i] = err, f.tail.head, f.tail.mark.Pos
+			errs[i], j.heads[i], j.ends[i] = err, f.tail.head, f.tail.cursor.Mark().Pos
 			if begun.Done(); err == nil && f.tail.live {
 				if err := f.keepUp(ctx); err != nil {
 					fail(err)

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/capstan-fs/capstan/internal/rankjournal"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds"
 	"github.com/capstan-fs/capstan/wire"
@@ -36,9 +37,8 @@ type tail struct {
 	live bool
 	each func(at journal.Pos, entry []byte) error
 
-	join journal.Joiner
-	head journal.Header
-	mark journal.Mark // read up to here
+	head   journal.Header
+	cursor rankjournal.Cursor // read up to here
 }
 
 // begin finds the journal.
@@ -46,13 +46,13 @@ func (t *tail) begin(ctx context.Context) (err error) {
 	if t.head, err = readHead(ctx, t.o, t.pool, t.rank); err != nil {
 		return err
 	}
-	t.mark, t.join = t.head.Expire, journal.Joiner{}
+	t.cursor = rankjournal.At(t.head.Expire)
 	return nil
 }
 
 func readHead(ctx context.Context, o Objects, pool uint32, rank wire.Rank) (h journal.Header, err error) {
-	obj := wire.ObjectID{Pool: pool, Name: journal.HeadName(mds.JournalPrefix(rank))}
-	e, res, err := o.Do(ctx, obj, []wire.ObjOp{{Kind: wire.ObjRead, Len: journal.EncodedHeader}})
+	obj, ops := rankjournal.Location{Pool: pool, Rank: rank}.HeaderRead()
+	e, res, err := o.Do(ctx, obj, ops)
 	switch {
 	case err != nil:
 		return h, fmt.Errorf("read %v: %w", obj, err)
@@ -78,26 +78,16 @@ func (t *tail) follow(ctx context.Context) error {
 			return err
 		}
 		if h.Inc != t.head.Inc {
-			if !t.live || t.mark.Pos > h.Start && t.mark.Inc < h.Inc {
+			if mark := t.cursor.Mark(); !t.live || mark.Pos > h.Start && mark.Inc < h.Inc {
 				return ErrMoved
 			}
 			t.head = h // a failover: the successor has replayed all that was read
 		}
-		from := h
-		from.Expire = t.mark
-		end, err := journal.Replay(t.read(ctx), from, journal.DefaultLimits, func(rec journal.Record) error {
-			rec, complete, err := t.join.Add(rec)
-			if err != nil {
-				return &damage{t.rank, err}
-			}
-			if !complete {
-				return nil
-			}
-			return t.each(rec.Pos, rec.Data)
-		})
-		t.mark = end.Mark
+		apply := func(entry journal.Record) error { return t.each(entry.Pos, entry.Data) }
+		end, err := t.cursor.Begin(t.read(ctx), h, apply).Finish()
+		var unjoined *rankjournal.JoinError
 		switch {
-		case h.Expire.Pos > t.mark.Pos:
+		case h.Expire.Pos > end.Pos:
 			return errOvertaken
 		case errors.Is(err, journal.ErrHole) && t.live && try < holeRetries:
 			select {
@@ -106,7 +96,7 @@ func (t *tail) follow(ctx context.Context) error {
 				return ctx.Err()
 			}
 			continue
-		case errors.Is(err, journal.ErrHole):
+		case errors.Is(err, journal.ErrHole), errors.As(err, &unjoined):
 			return &damage{t.rank, err}
 		}
 		return err
@@ -128,9 +118,8 @@ func decodeEntry(rank wire.Rank, at journal.Pos, entry []byte, fn func(wire.Rank
 // read is a journal.ReadFunc over the journal's objects.
 func (t *tail) read(ctx context.Context) journal.ReadFunc {
 	return func(off journal.Pos, max int) ([]byte, error) {
-		p := journal.Pieces(off, max)[0]
-		obj := wire.ObjectID{Pool: t.pool, Name: journal.ObjectName(mds.JournalPrefix(t.rank), p.Index)}
-		e, res, err := t.o.Do(ctx, obj, []wire.ObjOp{{Kind: wire.ObjRead, Off: uint64(p.Off), Len: uint64(p.Len)}})
+		obj, ops := rankjournal.Location{Pool: t.pool, Rank: t.rank}.DataRead(off, max)
+		e, res, err := t.o.Do(ctx, obj, ops)
 		switch {
 		case err != nil:
 			return nil, err

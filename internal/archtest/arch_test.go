@@ -27,8 +27,9 @@ var allowed = map[string][]string{
 	"mds": { // wrong: seeded bugs, a value in the configuration of whoever has them
 		"internal/base/usage", "mds/internal/confine", "locker", "caps", "journal", "clustermap",
 		"wire", "mds/filelock", "mds/balancer", "internal/base/agenda", "internal/base/chain",
-		"internal/base/wrong", "internal/base/watch", "internal/base/owners",
+		"internal/base/wrong", "internal/base/watch", "internal/base/owners", "internal/rankjournal",
 	},
+	"internal/rankjournal": {"journal", "wire"}, // outside mds/internal, since fsck reads journals too
 	"mds/filelock":         {"wire", "internal/base/wrong"},
 	"mds/balancer":         {"wire"},
 	"mds/internal/confine": {"caps", "wire", "mds/internal/errno", "mds/internal/record"},
@@ -44,7 +45,7 @@ var allowed = map[string][]string{
 	"fuse":     {"client", "wire", "fuse/guard", "fuse/internal/ustat"},
 
 	"fsck/internal/extsort": {},
-	"fsck/walk":             {"fsck", "fsck/internal/extsort", "mds", "journal", "clustermap", "wire"}, // mds, clustermap: it lets a rank's core bring the journal into the objects
+	"fsck/walk":             {"fsck", "fsck/internal/extsort", "mds", "journal", "internal/rankjournal", "clustermap", "wire"}, // mds, clustermap: it lets a rank's core bring the journal into the objects
 	"mds/server": { // journal: it does the core's I/O on the rank's journal objects
 		"mds/internal/fairshare", "mds/internal/objio", "mds/internal/snaptable",
 		"internal/shell/access", "mds", "mds/balancer", "objecter",
@@ -78,7 +79,7 @@ var anything = []string{"cmd/", "integration", "osd/server/store/storetest", "cl
 
 // cores are pure: no sockets, files, clocks or goroutines. wire may use time for
 // conversions; so may they, for time.Duration and constants (see noClock).
-var cores = []string{"mds", "mds/internal/confine", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "clustermap", "fsck", "internal/shell/auth/keyring", "internal/app/tracecheck", "internal/base/usage", "internal/base/rate", "internal/base/units", "internal/base/eventlog", "internal/base/xattr"}
+var cores = []string{"mds", "mds/internal/confine", "mds/filelock", "mds/balancer", "osd", "mon", "locker", "caps", "crush", "journal", "internal/rankjournal", "clustermap", "fsck", "internal/shell/auth/keyring", "internal/app/tracecheck", "internal/base/usage", "internal/base/rate", "internal/base/units", "internal/base/eventlog", "internal/base/xattr"}
 
 var impure = []string{"net", "os", "os/exec", "syscall", "math/rand", "math/rand/v2", "crypto/rand", "io/ioutil",
 	"golang.org/x/sys/unix", "sync/atomic", "github.com/rs/zerolog", "log", "log/slog"}

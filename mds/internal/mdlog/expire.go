@@ -144,14 +144,14 @@ func (l *Log) surplus(keep int) int {
 func (l *Log) freeBefore(pos journal.Pos) {
 	first, end := journal.Trimmable(l.start, pos)
 	for i := first; i < end; i++ {
-		l.store.Do(0, l.object(i), []wire.ObjOp{{Kind: wire.ObjRemove}}, objio.Ignore) // may be gone
+		l.store.Do(0, l.location().DataObject(i), []wire.ObjOp{{Kind: wire.ObjRemove}}, objio.Ignore) // may be gone
 	}
 	const block = 4096
 	n := uint64(pos) % journal.ObjectBytes / block * block
 	if n == 0 || !l.Limits().SpaceLow {
 		return
 	}
-	obj := l.object(uint64(pos) / journal.ObjectBytes)
+	obj := l.location().DataObject(uint64(pos) / journal.ObjectBytes)
 	l.store.Do(0, obj, []wire.ObjOp{{Kind: wire.ObjZero, Len: n}}, func(e uint32, _ []wire.ObjResult) {
 		if e != 0 && e != objio.NotFound {
 			l.env.Warnf("free the expired part of %v: errno %d", obj, e)
@@ -168,9 +168,9 @@ func (l *Log) removeLeftovers(end uint64) {
 	first := end - min(end, leftoverBatch)
 	waiting, found := end-first, false
 	for i := first; i < end; i++ {
-		l.store.Do(0, l.object(i), []wire.ObjOp{{Kind: wire.ObjRemove}}, func(e uint32, _ []wire.ObjResult) {
+		l.store.Do(0, l.location().DataObject(i), []wire.ObjOp{{Kind: wire.ObjRemove}}, func(e uint32, _ []wire.ObjResult) {
 			if e != 0 && e != objio.NotFound {
-				l.env.Warnf("remove %v: errno %d", l.object(i), e)
+				l.env.Warnf("remove %v: errno %d", l.location().DataObject(i), e)
 			}
 			found = found || e == 0
 			if waiting--; waiting == 0 && found {

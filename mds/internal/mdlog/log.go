@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/capstan-fs/capstan/internal/rankjournal"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
@@ -84,21 +85,14 @@ func (l *Log) Init(cfg Config, e *env.Env, host Host, store objio.Store) {
 	*l = Log{Space: Space{env: e, Normal: cfg.Limits}, cfg: cfg, host: host, store: store}
 }
 
-// Prefix begins the names of a rank's journal objects.
-func Prefix(r wire.Rank) string { return fmt.Sprintf("journal.%d", r) }
-
-func (l *Log) object(index uint64) wire.ObjectID {
-	return wire.ObjectID{Pool: l.cfg.Pool, Name: journal.ObjectName(Prefix(l.cfg.Rank), index)}
-}
-
-func (l *Log) headerObject() wire.ObjectID {
-	return wire.ObjectID{Pool: l.cfg.Pool, Name: journal.HeadName(Prefix(l.cfg.Rank))}
+func (l *Log) location() rankjournal.Location {
+	return rankjournal.Location{Pool: l.cfg.Pool, Rank: l.cfg.Rank}
 }
 
 func (l *Log) writeHeader(h journal.Header, then func()) {
 	b := h.Encode()
 	ops := []wire.ObjOp{{Kind: wire.ObjWriteFull, Data: b, DataLen: uint32(len(b))}}
-	l.store.Do(0, l.headerObject(), ops, func(e uint32, _ []wire.ObjResult) {
+	l.store.Do(0, l.location().HeaderObject(), ops, func(e uint32, _ []wire.ObjResult) {
 		if e != 0 {
 			l.env.Fail(fmt.Errorf("mds: write journal header: errno %d", e))
 			return

@@ -81,7 +81,7 @@ func (f *fixture) Do(_ journal.Pos, obj wire.ObjectID, ops []wire.ObjOp, done ob
 func (f *fixture) Write(off journal.Pos, b []byte) {
 	f.pending = append(f.pending, func() {
 		for at := uint64(off); len(b) > 0; {
-			name, n := f.log.object(at/journal.ObjectBytes).Name, min(uint64(len(b)), journal.ObjectBytes-at%journal.ObjectBytes)
+			name, n := f.log.location().DataObject(at/journal.ObjectBytes).Name, min(uint64(len(b)), journal.ObjectBytes-at%journal.ObjectBytes)
 			f.objects[name] = append(f.objects[name], b[:n]...)
 			b, at = b[n:], at+n
 		}
@@ -122,7 +122,7 @@ func TestTornTailIsWiped(t *testing.T) {
 	f := created()
 	end := f.add("a")
 	f.add("b")
-	name := f.settle().log.object(0).Name
+	name := f.settle().log.location().DataObject(0).Name
 	f.objects[name] = f.objects[name][:end+5]
 	f = start(f.objects, false).settle()
 	f.add("c")
@@ -217,7 +217,7 @@ func TestObjectsOfAnInterruptedTrimAreRemoved(t *testing.T) {
 	f.settle().log.Expire()
 	kept := len(f.settle().objects)
 	for i := range uint64(2) {
-		f.objects[f.log.object(i).Name] = []byte("left")
+		f.objects[f.log.location().DataObject(i).Name] = []byte("left")
 	}
 	if next := start(f.objects, false).settle(); len(next.objects) != kept || next.err != nil {
 		t.Errorf("%d objects after a restart, %v; want %d", len(next.objects), next.err, kept)

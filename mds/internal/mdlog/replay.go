@@ -3,6 +3,7 @@ package mdlog
 import (
 	"fmt"
 
+	"github.com/capstan-fs/capstan/internal/rankjournal"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/wire"
@@ -27,8 +28,8 @@ type Applier interface {
 type reader struct {
 	to     Applier
 	header journal.Header
-	frames *journal.Replayer
-	join   journal.Joiner
+	cursor rankjournal.Cursor
+	pass   *rankjournal.Pass
 	chunks map[journal.Pos][]byte // read and still needed; empty where nothing is stored
 	first  journal.Pos            // the oldest chunk kept
 	have   journal.Pos            // end of the chunks that have arrived without a gap
@@ -43,8 +44,8 @@ func (l *Log) Replay(to Applier) { l.Resume(to, nil) }
 // Resume is Replay for a standby that has followed the segments with these starts. It reads only
 // the last of them and what follows.
 func (l *Log) Resume(to Applier, followed []journal.Mark) {
-	ops := []wire.ObjOp{{Kind: wire.ObjRead, Len: journal.EncodedHeader}}
-	l.store.Do(0, l.headerObject(), ops, func(e uint32, res []wire.ObjResult) {
+	obj, ops := l.location().HeaderRead()
+	l.store.Do(0, obj, ops, func(e uint32, res []wire.ObjResult) {
 		switch {
 		case e == objio.NotFound && l.cfg.Create:
 			l.open(to, journal.Header{}, journal.End{})
@@ -58,7 +59,7 @@ func (l *Log) Resume(to Applier, followed []journal.Mark) {
 			l.env.Fail(fmt.Errorf("mds: rank %d: %w", l.cfg.Rank, err))
 			return
 		}
-		from := h
+		from := h.Expire
 		if n := len(followed); n > 0 {
 			if followed[0].Pos != h.Expire.Pos {
 				l.env.Fail(fmt.Errorf("mds: the journal begins at %d, and was followed from %d", h.Expire.Pos, followed[0].Pos))
@@ -67,11 +68,12 @@ func (l *Log) Resume(to Applier, followed []journal.Mark) {
 			for _, start := range followed[:n-1] {
 				l.ReplayedHead(start)
 			}
-			from.Expire = followed[n-1]
+			from = followed[n-1]
 		}
-		at := from.Expire.Pos / chunkBytes * chunkBytes
+		at := from.Pos / chunkBytes * chunkBytes
 		l.reader = &reader{to: to, header: h, chunks: map[journal.Pos][]byte{}, first: at, have: at, asked: at}
-		l.reader.frames = journal.NewReplayer(l.reader.read, from, journal.DefaultLimits)
+		l.reader.cursor = rankjournal.At(from)
+		l.reader.pass = l.reader.cursor.Begin(l.reader.read, h, to.Apply)
 		l.readChunks()
 	})
 }
@@ -79,8 +81,8 @@ func (l *Log) Resume(to Applier, followed []journal.Mark) {
 func (l *Log) readChunks() {
 	for r := l.reader; r.asked < r.have+readAhead*chunkBytes; r.asked += chunkBytes {
 		at := r.asked
-		ops := []wire.ObjOp{{Kind: wire.ObjRead, Off: uint64(at) % journal.ObjectBytes, Len: chunkBytes}}
-		l.store.Do(0, l.object(uint64(at)/journal.ObjectBytes), ops, func(e uint32, res []wire.ObjResult) {
+		obj, ops := l.location().DataRead(at, chunkBytes)
+		l.store.Do(0, obj, ops, func(e uint32, res []wire.ObjResult) {
 			switch {
 			case l.reader == nil: // past the end
 			case e == objio.NotFound:
@@ -107,7 +109,7 @@ func (l *Log) applyChunk(at journal.Pos, data []byte) {
 	}
 	if r.absent > journal.DefaultLimits.Window()+chunkBytes {
 		l.reader = nil
-		if end, err := r.frames.Finish(r.apply); err != nil {
+		if end, err := r.pass.Finish(); err != nil {
 			l.env.Fail(err)
 		} else {
 			r.to.Finish(func() { l.wipe(end.Pos, func() { l.open(r.to, r.header, end) }) })
@@ -116,23 +118,15 @@ func (l *Log) applyChunk(at journal.Pos, data []byte) {
 	}
 	if ahead := journal.Pos(journal.DefaultLimits.Ahead()); r.have > ahead {
 		// At most two chunks, so that answers out of order do not add up to one long step.
-		if err := r.frames.Until(min(r.have-ahead, r.frames.Pos()+2*chunkBytes), r.apply); err != nil {
+		if err := r.pass.Until(min(r.have-ahead, r.cursor.Mark().Pos+2*chunkBytes)); err != nil {
 			l.env.Fail(err)
 			return
 		}
-		for ; r.first+chunkBytes <= r.frames.Pos(); r.first += chunkBytes {
+		for ; r.first+chunkBytes <= r.cursor.Mark().Pos; r.first += chunkBytes {
 			delete(r.chunks, r.first)
 		}
 	}
 	l.readChunks()
-}
-
-func (r *reader) apply(rec journal.Record) error {
-	rec, complete, err := r.join.Add(rec)
-	if !complete {
-		return err
-	}
-	return r.to.Apply(rec)
 }
 
 // read is the replay's journal.ReadFunc.
@@ -157,7 +151,7 @@ func (l *Log) wipe(end journal.Pos, then func()) {
 			op = wire.ObjOp{Kind: wire.ObjTruncate, Off: uint64(p.Off)}
 		}
 		left++
-		l.store.Do(0, l.object(p.Index), []wire.ObjOp{op}, func(e uint32, _ []wire.ObjResult) {
+		l.store.Do(0, l.location().DataObject(p.Index), []wire.ObjOp{op}, func(e uint32, _ []wire.ObjResult) {
 			if e != 0 && e != objio.NotFound {
 				l.env.Fail(fmt.Errorf("mds: wipe journal at %d: errno %d", end, e))
 			} else if left--; left == 0 {

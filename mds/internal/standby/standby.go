@@ -10,9 +10,9 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/capstan-fs/capstan/internal/rankjournal"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/cache"
-	"github.com/capstan-fs/capstan/mds/internal/mdlog"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -44,7 +44,7 @@ type Handover struct {
 // New returns a follower of a rank, with a cache of at most limit bytes besides the dirty records.
 func New(cfg cache.Config, limit int64) *Follower {
 	return &Follower{cfg: cfg, limit: limit, cache: cache.NewWarm(cfg, limit),
-		tail: tail{pool: cfg.Pool, prefix: mdlog.Prefix(cfg.Rank)}}
+		tail: tail{location: rankjournal.Location{Pool: cfg.Pool, Rank: cfg.Rank}}}
 }
 
 // SetLimit changes the size of the cache. It shrinks at the next Done.
