@@ -1,5 +1,6 @@
 // Package objects is an object store in memory for simulations: it does what a vector of operations says,
-// and loses nothing. It knows the operations that metadata ranks ask for and no more.
+// and loses nothing. It knows the operations that metadata ranks and clients ask for, and serves
+// their tests too.
 package objects
 
 import (
@@ -18,6 +19,7 @@ type Object struct {
 	Data  []byte
 	xattr []wire.KV
 	omap  []wire.KV
+	holes holes
 }
 
 const eNOENT = 2
@@ -77,16 +79,20 @@ func (o *Object) apply(op *wire.ObjOp, r *wire.ObjResult) bool {
 			r.Data = slices.Clone(o.Data[op.Off:min(op.Off+op.Len, n)])
 		}
 	case wire.ObjStat:
-		r.Size = uint64(len(o.Data))
+		r.Size, r.Allocated = uint64(len(o.Data)), o.allocatedBytes()
+	case wire.ObjExtents:
+		r.Size, r.Data = uint64(len(o.Data)), wire.PutExtents(o.extents(op.Off, op.Off+op.Len))
 	case wire.ObjWriteFull:
-		o.Data = slices.Clone(op.Data)
+		o.Data, o.holes = slices.Clone(op.Data), nil
 	case wire.ObjWrite:
 		o.write(int(op.Off), op.Data)
 	case wire.ObjTruncate:
 		o.Data = o.Data[:min(op.Off, uint64(len(o.Data)))]
+		o.holes.truncate(blocksIn(uint64(len(o.Data))))
 	case wire.ObjZero:
 		n := uint64(len(o.Data))
 		clear(o.Data[min(op.Off, n):min(op.Off+op.Len, n)])
+		o.holes.punch(blocksIn(op.Off), min((op.Off+op.Len)/blockBytes, blocksIn(n)))
 	case wire.ObjSetXattr:
 		o.xattr = set(o.xattr, op.Key, op.Data)
 	case wire.ObjGetXattrs:
@@ -121,6 +127,9 @@ func (o *Object) apply(op *wire.ObjOp, r *wire.ObjResult) bool {
 }
 
 func (o *Object) write(off int, b []byte) {
+	first := uint64(off) / blockBytes
+	o.holes.punch(blocksIn(uint64(len(o.Data))), first)
+	o.holes.fill(first, blocksIn(uint64(off+len(b))))
 	if n := off + len(b); n > len(o.Data) {
 		o.Data = append(o.Data, make([]byte, n-len(o.Data))...)
 	}
