@@ -9,6 +9,7 @@ import (
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/sim/objects"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -36,7 +37,7 @@ type benchRank struct {
 }
 
 func newBench(b testing.TB) *benchRank {
-	w := &world{t: b, store: map[wire.ObjectID]*object{}}
+	w := &world{t: b, store: objects.Store{}}
 	br := &benchRank{b: b, store: w, key: 5}
 	br.r = New(Config{MetaPool: 1, DataPool: 2, Create: true, Incarnation: 1, InoRanges: []uint64{1}, LogLevel: LogError, CacheBytes: 1 << 40, SegmentBytes: 1 << 30})
 	br.step(Event{Kind: Start})

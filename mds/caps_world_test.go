@@ -2,13 +2,13 @@ package mds
 
 import (
 	"fmt"
-	"sort"
 	"strings"
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/journal"
+	"github.com/capstan-fs/capstan/sim/objects"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -18,7 +18,7 @@ type capWorld struct {
 	t       *testing.T
 	r       *Rank
 	now     int64
-	objs    map[wire.ObjectID]*testObj
+	objs    objects.Store
 	pending []pendingWork // completions of the shell's work and messages, in order
 	clients map[SessionKey]*capClient
 	order   []*capClient
@@ -71,12 +71,6 @@ func (w *capWorld) one(pick func(n int) int) bool {
 	return false
 }
 
-type testObj struct {
-	data  []byte
-	omap  map[string][]byte
-	xattr map[string][]byte
-}
-
 // capClient is a client that answers by itself unless told to be mute.
 type capClient struct {
 	id      *wire.Identity
@@ -122,7 +116,7 @@ type clientCap struct {
 }
 
 func newCapWorld(t *testing.T) *capWorld {
-	w := &capWorld{t: t, now: 1e9, objs: map[wire.ObjectID]*testObj{}, clients: map[SessionKey]*capClient{},
+	w := &capWorld{t: t, now: 1e9, objs: objects.Store{}, clients: map[SessionKey]*capClient{},
 		fenced: map[wire.Instance]wire.Epoch{}, epoch: 10}
 	w.boot(true, 5)
 	return w
@@ -155,15 +149,9 @@ func (w *capWorld) step(ev Event) {
 			if w.spy.journal != nil {
 				w.spy.journal(off, len(b), true)
 			}
-			at := 0
 			for _, p := range journal.Pieces(off, len(b)) {
-				o := w.obj(wire.ObjectID{Pool: 1, Name: journal.ObjectName("journal.0", p.Index)})
-				end := int(p.Off) + p.Len
-				if len(o.data) < end {
-					o.data = append(o.data, make([]byte, end-len(o.data))...)
-				}
-				copy(o.data[p.Off:], b[at:at+p.Len])
-				at += p.Len
+				id := wire.ObjectID{Pool: 1, Name: journal.ObjectName("journal.0", p.Index)}
+				applyTo(w.t, w.objs, id, wire.ObjOp{Kind: wire.ObjWrite, Off: uint64(p.Off), Data: b[p.Skip : p.Skip+p.Len]})
 			}
 			w.step(Event{Kind: JournalDone, Off: off})
 		})
@@ -171,7 +159,7 @@ func (w *capWorld) step(ev Event) {
 	for _, op := range eff.Objects {
 		op := op
 		w.later(op.Obj.Name, func() {
-			e, res := w.do(op.Obj, op.Ops)
+			e, res := applyTo(w.t, w.objs, op.Obj, op.Ops...)
 			w.step(Event{Kind: ObjectDone, Token: op.Token, Errno: e, Res: res})
 		})
 	}
@@ -286,86 +274,6 @@ func (w *capWorld) story(want string) {
 	if want = strings.Join(lines, "\n"); got != want {
 		w.t.Fatalf("what happened:\n%s\n\nexpected:\n%s", got, want)
 	}
-}
-
-func (w *capWorld) obj(id wire.ObjectID) *testObj {
-	o := w.objs[id]
-	if o == nil {
-		o = &testObj{omap: map[string][]byte{}, xattr: map[string][]byte{}}
-		w.objs[id] = o
-	}
-	return o
-}
-
-func sortedPairs(m map[string][]byte, from string) (out []wire.KV) {
-	for k, v := range m {
-		if k > from {
-			out = append(out, wire.KV{Key: k, Val: v})
-		}
-	}
-	sort.Slice(out, func(i, j int) bool { return out[i].Key < out[j].Key })
-	return out
-}
-
-func (w *capWorld) do(id wire.ObjectID, ops []wire.ObjOp) (uint32, []wire.ObjResult) {
-	res := make([]wire.ObjResult, len(ops))
-	for i := range ops {
-		op := &ops[i]
-		if w.objs[id] == nil && (!op.Kind.Mutates() || op.Kind == wire.ObjRemove || op.Kind == wire.ObjOmapRemove) {
-			res[i].Errno = uint32(eNOENT)
-			return uint32(eNOENT), res
-		}
-		o := w.obj(id)
-		switch op.Kind {
-		case wire.ObjRead:
-			if op.Off < uint64(len(o.data)) {
-				end := uint64(len(o.data))
-				if op.Len > 0 {
-					end = min(end, op.Off+op.Len)
-				}
-				res[i].Data = append([]byte(nil), o.data[op.Off:end]...)
-			}
-		case wire.ObjStat:
-			res[i].Size = uint64(len(o.data))
-		case wire.ObjWriteFull:
-			o.data = append([]byte(nil), op.Data...)
-		case wire.ObjTruncate:
-			for uint64(len(o.data)) < op.Off {
-				o.data = append(o.data, 0)
-			}
-			o.data = o.data[:op.Off]
-		case wire.ObjRemove:
-			delete(w.objs, id)
-		case wire.ObjGetXattrs:
-			res[i].Pairs = sortedPairs(o.xattr, "")
-		case wire.ObjSetXattr:
-			o.xattr[op.Key] = append([]byte(nil), op.Data...)
-		case wire.ObjOmapGet:
-			for _, k := range op.Keys {
-				if v, there := o.omap[k]; there {
-					res[i].Pairs = append(res[i].Pairs, wire.KV{Key: k, Val: v})
-				}
-			}
-		case wire.ObjOmapRange:
-			p := sortedPairs(o.omap, op.From)
-			if op.Max > 0 && len(p) > int(op.Max) {
-				p, res[i].More = p[:op.Max], true
-			}
-			res[i].Pairs = p
-		case wire.ObjOmapSet:
-			for _, kv := range op.Pairs {
-				o.omap[kv.Key] = append([]byte(nil), kv.Val...)
-			}
-		case wire.ObjOmapRemove:
-			for _, k := range op.Keys {
-				delete(o.omap, k)
-			}
-		case wire.ObjCreate:
-		default:
-			w.t.Fatalf("test world: no %v", op.Kind)
-		}
-	}
-	return 0, res
 }
 
 // client makes one and opens its session.
@@ -610,7 +518,7 @@ func (c *capClient) write(ino wire.Ino, size uint64) {
 	c.dirty[ino] = &wire.CapUpdate{Dirty: caps.FileWr, TruncSeq: k.tseq, Set: wire.SetSize | wire.SetMtime,
 		Attr: wire.SetAttr{Size: size, Mtime: wire.Time{Sec: c.w.now / 1e9}}}
 	k.size = size
-	c.w.obj(wire.DataObject(2, ino, 0)).data = make([]byte, size)
+	applyTo(c.w.t, c.w.objs, wire.DataObject(2, ino, 0), wire.ObjOp{Kind: wire.ObjWriteFull, Data: make([]byte, size)})
 }
 
 const (

@@ -14,7 +14,7 @@ func (w *world) fileOf(c *client, blocks uint64) wire.Ino {
 	f := c.create(root, "f")
 	c.must(&wire.Request{Op: wire.OpSetattr, Ino: f, Set: wire.SetSize, Attr: wire.SetAttr{Size: blocks * 4096}})
 	for i := range blocks {
-		w.object(wire.DataObject(2, f, i), true).write(0, make([]byte, 4096))
+		w.write(wire.DataObject(2, f, i), 0, make([]byte, 4096))
 	}
 	return f
 }
@@ -39,8 +39,8 @@ func TestTruncateIsRedoneAfterACrash(t *testing.T) {
 		}
 		w.until("cut", func() bool { return w.r.cuts.Len() == 0 && w.r.cache.Inode(f).Rec.CutFrom == 0 })
 		for i := uint64(1); i < 20; i++ {
-			o := w.object(wire.DataObject(2, f, i), false)
-			if i == 1 && len(o.data) != 1 || i > 1 && o != nil {
+			o := w.store[wire.DataObject(2, f, i)]
+			if i == 1 && len(o.Data) != 1 || i > 1 && o != nil {
 				t.Fatalf("seed %d: block %d was not cut", seed, i)
 			}
 		}
@@ -69,7 +69,7 @@ func TestStopAfterReplayKeepsTheCuts(t *testing.T) {
 		w.restart()
 		w.quiet()
 		for i := uint64(1); i < 20; i++ {
-			if o := w.object(wire.DataObject(2, f, i), false); o != nil {
+			if o := w.store[wire.DataObject(2, f, i)]; o != nil {
 				t.Fatalf("seed %d: block %d was not cut", seed, i)
 			}
 		}
@@ -95,7 +95,7 @@ func TestPurgeIsRedoneAfterACrash(t *testing.T) {
 		w.restart()
 		w.quiet()
 		for i := uint64(0); i < 50; i++ {
-			if w.object(wire.DataObject(2, f, i), false) != nil {
+			if w.store[wire.DataObject(2, f, i)] != nil {
 				t.Fatalf("seed %d: block %d is left\n%s", seed, i, w.dump())
 			}
 		}

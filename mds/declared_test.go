@@ -82,7 +82,7 @@ func TestASecondWriterIsFencedDuringTheProbe(t *testing.T) {
 		t.Fatal("no probe of several objects")
 	}
 	w.one(func(int) int { return 0 })
-	w.obj(wire.DataObject(2, ino, 0)).data = make([]byte, 5000) // c2 still can
+	applyTo(t, w.objs, wire.DataObject(2, ino, 0), wire.ObjOp{Kind: wire.ObjWriteFull, Data: make([]byte, 5000)}) // c2 still can
 	w.fence(c2.inst)
 	w.hold = false
 	w.run()

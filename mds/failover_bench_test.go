@@ -9,6 +9,7 @@ import (
 
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/mds/internal/issuer"
+	"github.com/capstan-fs/capstan/sim/objects"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -18,7 +19,7 @@ func BenchmarkFailover(b *testing.B) {
 	for _, c := range []struct{ warm, caps bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
 		b.Run(fmt.Sprintf("warm=%v/caps=%v", c.warm, c.caps), func(b *testing.B) {
 			cfg := Config{MetaPool: 1, DataPool: 2, Create: true, Incarnation: 1, InoRanges: []uint64{1}, LogLevel: LogError, CacheBytes: 1 << 40}
-			br := &benchRank{b: b, store: &world{t: b, store: map[wire.ObjectID]*object{}}, key: 5, writes: true, r: New(cfg)}
+			br := &benchRank{b: b, store: &world{t: b, store: objects.Store{}}, key: 5, writes: true, r: New(cfg)}
 			if c.warm {
 				br.store.standby = NewStandby(cfg)
 			}

@@ -40,7 +40,7 @@ func (w *world) view() StoreView {
 	list := func(pool uint32) (out []wire.PGObject) {
 		for k, o := range w.store {
 			if k.Pool == pool {
-				out = append(out, wire.PGObject{Name: k.Name, Size: uint64(len(o.data))})
+				out = append(out, wire.PGObject{Name: k.Name, Size: uint64(len(o.Data))})
 			}
 		}
 		sort.Slice(out, func(i, j int) bool { return out[i].Name < out[j].Name })

@@ -40,12 +40,12 @@ func newLostTree(t *testing.T, seed int64) *lostTree {
 // holder is the object that has a name: the directory's, or that of one of its fragments.
 func (rk *ranks) holder(dir wire.Ino, name string) wire.Ino {
 	rk.t.Helper()
-	for id, o := range rk.w[0].store {
+	for id := range rk.w[0].store {
 		kind, n, _ := MetaObject(id.Name)
-		if kind != MetaDir || o.omap[DentryKey(name)] == nil {
+		if kind != MetaDir || rk.w[0].omapValue(id, DentryKey(name)) == nil {
 			continue
 		}
-		if h, err := DecodeHeader([]wire.KV{{Key: HeaderXattr, Val: o.x[HeaderXattr]}}); err == nil && (wire.Ino(n) == dir || h.Of == dir) {
+		if h, err := DecodeHeader([]wire.KV{{Key: HeaderXattr, Val: rk.w[0].xattrs(id)[HeaderXattr]}}); err == nil && (wire.Ino(n) == dir || h.Of == dir) {
 			return wire.Ino(n)
 		}
 	}
@@ -120,7 +120,7 @@ func TestNamesOfALostFragmentComeBack(t *testing.T) {
 	if part == x.sub {
 		t.Fatal("it is not divided")
 	}
-	for name, val := range rk.w[0].store[wire.ObjectID{Pool: 1, Name: DirObjectName(x.sub)}].omap {
+	for name, val := range rk.w[0].omap(wire.ObjectID{Pool: 1, Name: DirObjectName(x.sub)}) {
 		if rec, err := DecodeDentry(val); err == nil && rec.Ino == part {
 			rk.w[0].put(wire.ObjectID{Pool: 1, Name: DirObjectName(x.sub)}, name, nil)
 		}

@@ -45,7 +45,7 @@ func (w *world) put(obj wire.ObjectID, key string, val []byte) {
 func (rk *ranks) hurt(dir wire.Ino, name string, f func(*DentryRecord) []byte) {
 	rk.t.Helper()
 	w, obj := rk.w[0], wire.ObjectID{Pool: 1, Name: DirObjectName(dir)}
-	rec, err := DecodeDentry(w.store[obj].omap[DentryKey(name)])
+	rec, err := DecodeDentry(w.omapValue(obj, DentryKey(name)))
 	if err != nil {
 		rk.t.Fatalf("%v/%q: %v", dir, name, err)
 	}
@@ -56,7 +56,7 @@ func (rk *ranks) image() string {
 	var out []string
 	for id, o := range rk.w[0].store {
 		if !strings.HasPrefix(id.Name, "journal.") {
-			out = append(out, fmt.Sprintf("%v %x %v %v", id, o.data, o.x, o.omap))
+			out = append(out, fmt.Sprintf("%v %x %v %v", id, o.Data, rk.w[0].xattrs(id), rk.w[0].omap(id)))
 		}
 	}
 	slices.Sort(out)

@@ -31,13 +31,13 @@ func TestAVolumeOfBeforeFragments(t *testing.T) {
 	w.until("stopped", func() bool { return w.r.State() == clustermap.RankStopped })
 	w.crash()
 	n := 0
-	for name, o := range w.store {
-		if b := o.x[record.HeaderXattr]; b != nil {
+	for name := range w.store {
+		if b := w.xattrs(name)[record.HeaderXattr]; b != nil {
 			h, err := record.DecodeHeader(b)
 			if err != nil {
 				t.Fatalf("%s: %v", name, err)
 			}
-			o.x[record.HeaderXattr] = asOf1(&h)
+			applyTo(t, w.store, name, wire.ObjOp{Kind: wire.ObjSetXattr, Key: record.HeaderXattr, Data: asOf1(&h)})
 			n++
 		}
 	}

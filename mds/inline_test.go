@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/sim/objects"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -30,7 +31,9 @@ func createInline(w *capWorld) (*capClient, wire.Ino) {
 	return c, ino
 }
 
-func firstObject(w *capWorld, ino wire.Ino) *testObj { return w.objs[wire.DataObject(2, ino, 0)] }
+func firstObject(w *capWorld, ino wire.Ino) *objects.Object {
+	return w.objs[wire.DataObject(2, ino, 0)]
+}
 
 func TestInlineDataComesWithTheOpen(t *testing.T) {
 	w := newCapWorld(t)
@@ -50,7 +53,7 @@ func TestInlineDataMovesBeforeAWriteOrAReleasedReader(t *testing.T) {
 		_, ino := createInline(w)
 		w.spy.toClient = func(_ *capClient, _ wire.Tid, m wire.Message) {
 			rep, ok := m.(*wire.Reply)
-			if o := firstObject(w, ino); ok && rep.Target != nil && (o == nil || string(o.data) != inlineText) {
+			if o := firstObject(w, ino); ok && rep.Target != nil && (o == nil || string(o.Data) != inlineText) {
 				t.Errorf("%s: opened while the object is %v", name, o)
 			}
 		}

@@ -1,37 +1,18 @@
 package mds
 
 import (
-	"cmp"
-	"slices"
 	"testing"
 
 	"github.com/capstan-fs/capstan/mds/internal/purge"
 	"github.com/capstan-fs/capstan/wire"
 )
 
-// listFile answers ObjList page by page.
-func (w *world) listFile(first wire.ObjectID, op *wire.ObjOp) []wire.ObjResult {
-	const page = wire.MaxListed
-	file, _, _ := wire.ParseDataObject(first.Name)
-	l := wire.ObjListing{Next: op.Off + op.Len}
-	for id := range w.store {
-		if ino, i, ok := wire.ParseDataObject(id.Name); ok && ino == file && i >= op.Off && i < l.Next {
-			l.Objects = append(l.Objects, wire.ListedObject{Index: i})
-		}
-	}
-	slices.SortFunc(l.Objects, func(a, b wire.ListedObject) int { return cmp.Compare(a.Index, b.Index) })
-	if len(l.Objects) > page {
-		l.Objects, l.Next = l.Objects[:page], l.Objects[page].Index
-	}
-	return l.Results()
-}
-
 // scatteredFile makes a file that is length objects long and has data in the given ones.
 func (w *world) scatteredFile(c *client, name string, length uint64, indexes ...uint64) wire.Ino {
 	f := c.create(root, name)
 	c.must(&wire.Request{Op: wire.OpSetattr, Ino: f, Set: wire.SetSize, Attr: wire.SetAttr{Size: length * 4096}})
 	for _, i := range indexes {
-		w.object(wire.DataObject(2, f, i), true).write(0, make([]byte, 4096))
+		w.write(wire.DataObject(2, f, i), 0, make([]byte, 4096))
 	}
 	w.quiet()
 	return f
@@ -40,7 +21,7 @@ func (w *world) scatteredFile(c *client, name string, length uint64, indexes ...
 func (w *world) storedBytes(file wire.Ino) (n int) {
 	for id, o := range w.store {
 		if ino, _, ok := wire.ParseDataObject(id.Name); ok && ino == file {
-			n += len(o.data)
+			n += len(o.Data)
 		}
 	}
 	return n
@@ -87,7 +68,7 @@ func TestLargePurgeDelaysNoOther(t *testing.T) {
 		c.drop(large)
 		w.until("the large purge", func() bool { return w.dataOps > 1 })
 		c.drop(small)
-		w.until("the small purge", func() bool { return w.object(wire.DataObject(2, small, 0), false) == nil })
+		w.until("the small purge", func() bool { return w.store[wire.DataObject(2, small, 0)] == nil })
 		if t.Logf("behind %d objects: purged after %d requests", objects, w.dataOps); w.dataOps > 5*purge.MaxInFlight {
 			t.Error("the small file had to wait")
 		}

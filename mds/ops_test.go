@@ -229,18 +229,18 @@ func TestTruncateCutsObjects(t *testing.T) {
 		f := c.create(root, "f")
 		c.must(&wire.Request{Op: wire.OpSetattr, Ino: f, Set: wire.SetSize, Attr: wire.SetAttr{Size: 5*4096 + 100}})
 		for i := uint64(0); i < 6; i++ {
-			w.object(wire.DataObject(2, f, i), true).write(0, make([]byte, 4096))
+			w.write(wire.DataObject(2, f, i), 0, make([]byte, 4096))
 		}
 		c.must(&wire.Request{Op: wire.OpSetattr, Ino: f, Set: wire.SetSize, Attr: wire.SetAttr{Size: 2*4096 + 10}})
 		if a := c.stat(f); a.Size != 2*4096+10 {
 			t.Fatalf("size %d", a.Size)
 		}
 		w.until("cut", func() bool { return w.r.cuts.Len() == 0 })
-		if o := w.object(wire.DataObject(2, f, 2), false); len(o.data) != 10 {
-			t.Fatalf("block 2 has %d bytes", len(o.data))
+		if o := w.store[wire.DataObject(2, f, 2)]; len(o.Data) != 10 {
+			t.Fatalf("block 2 has %d bytes", len(o.Data))
 		}
 		for i := uint64(3); i < 6; i++ {
-			if w.object(wire.DataObject(2, f, i), false) != nil {
+			if w.store[wire.DataObject(2, f, i)] != nil {
 				t.Fatalf("block %d is still there", i)
 			}
 		}

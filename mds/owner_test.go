@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/capstan-fs/capstan/clustermap"
+	"github.com/capstan-fs/capstan/sim/objects"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -20,7 +21,7 @@ func ranksMap(n uint32) *clustermap.FSMap {
 func rankWorld(t *testing.T, n wire.Rank) *world {
 	w := newWorld(t, 1)
 	if n > 0 {
-		w.store = map[wire.ObjectID]*object{}
+		w.store = objects.Store{}
 		w.writes, w.ops, w.inbox = nil, nil, nil
 		w.cfg.Rank, w.cfg.InoRanges = n, []uint64{uint64(n) + 1}
 		w.boot()

@@ -9,6 +9,7 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/errno"
 	"github.com/capstan-fs/capstan/mds/internal/record"
 	"github.com/capstan-fs/capstan/mds/internal/timer"
+	"github.com/capstan-fs/capstan/sim/objects"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -37,7 +38,7 @@ type ranks struct {
 func newRanks(t testing.TB, seed int64, n int) *ranks {
 	rk := &ranks{t: t, epoch: 1, level1: seed%5 == 4, rng: rand.New(rand.NewSource(seed)), fsmap: ranksMap(uint32(n)), mail: map[[2]wire.Rank][]wire.Message{},
 		open: map[[2]wire.Rank]bool{}, dial: map[[2]wire.Rank]bool{}}
-	store := map[wire.ObjectID]*object{}
+	store := objects.Store{}
 	for i := range n {
 		w := &world{t: t, rng: rk.rng, store: store, now: 1e9, rk: rk}
 		w.cfg = Config{Rank: wire.Rank(i), MetaPool: 1, DataPool: 2, ObjectSize: 1 << 12, Create: true, Incarnation: 1, InoRanges: []uint64{uint64(i) + 1}, Check: true,

@@ -21,7 +21,7 @@ func (w *world) journalHead() wire.ObjectID {
 }
 
 func (w *world) journalBytes() []byte {
-	return w.store[wire.ObjectID{Pool: 1, Name: journal.ObjectName(JournalPrefix(w.cfg.Rank), 0)}].data
+	return w.store[wire.ObjectID{Pool: 1, Name: journal.ObjectName(JournalPrefix(w.cfg.Rank), 0)}].Data
 }
 
 // spoilEntry flips a bit in the first entry that mentions text.
@@ -83,7 +83,7 @@ func TestSalvageKeepsWrittenData(t *testing.T) {
 	lost, grown := c.createDurably(root, "victim"), c.createDurably(root, "grown")
 	c.createDurably(root, "later", "last")
 	for _, ino := range []wire.Ino{lost, grown} {
-		w.object(wire.DataObject(2, ino, 1), true).write(0, []byte("data"))
+		w.write(wire.DataObject(2, ino, 1), 0, []byte("data"))
 	}
 	w.crash()
 	w.spoilEntry("victim")
@@ -126,7 +126,7 @@ func TestSalvageWithoutHeaderLosesNothing(t *testing.T) {
 		w.quiet()
 		want := w.tree()
 		w.crash()
-		if w.store[w.journalHead()].data[0] ^= 0x80; seed%2 == 0 {
+		if w.store[w.journalHead()].Data[0] ^= 0x80; seed%2 == 0 {
 			delete(w.store, w.journalHead())
 		}
 		if text := w.salvage(w.view()); strings.Contains(text, "\n") {
@@ -159,9 +159,9 @@ func TestSalvageRefusesANewerFormat(t *testing.T) {
 	w.tick(1)
 	w.quiet()
 	w.crash()
-	before := string(w.store[w.journalHead()].data)
+	before := string(w.store[w.journalHead()].Data)
 	if err := TryRepair(w.view(), filepath.Join(t.TempDir(), "undo")); err == nil || !strings.Contains(err.Error(), "newer version") ||
-		string(w.store[w.journalHead()].data) != before {
+		string(w.store[w.journalHead()].Data) != before {
 		t.Errorf("got %v", err)
 	}
 }
@@ -275,8 +275,8 @@ func (rk *ranks) dieDuring(n int, run func()) {
 
 // storedFiles lists the inodes that directory objects have under a name.
 func (rk *ranks) storedFiles(name string) (inos []wire.Ino) {
-	for _, o := range rk.w[0].store {
-		if rec, err := DecodeDentry(o.omap[DentryKey(name)]); err == nil {
+	for id := range rk.w[0].store {
+		if rec, err := DecodeDentry(rk.w[0].omapValue(id, DentryKey(name))); err == nil {
 			inos = append(inos, rec.Ino)
 		}
 	}
@@ -293,7 +293,7 @@ func (rk *ranks) useAll() []wire.Ino {
 
 // wreckJournal erases all of the journal, its end, or a part.
 func (w *world) wreckJournal(how int64) {
-	h, _ := journal.DecodeHeader(w.store[w.journalHead()].data)
+	h, _ := journal.DecodeHeader(w.store[w.journalHead()].Data)
 	b := w.journalBytes()
 	from := int(h.Expire.Pos) + w.rng.Intn(int(h.Durable-h.Expire.Pos)+1)
 	switch how {
@@ -305,7 +305,7 @@ func (w *world) wreckJournal(how int64) {
 		clear(b[from:min(len(b), from+600)])
 	}
 	h.Durable = journal.Pos(len(b)) // as if the rank had just trimmed, so that every loss shows
-	w.store[w.journalHead()].data = h.Encode()
+	w.store[w.journalHead()].Data = h.Encode()
 }
 
 // visit uses every inode below dir, which it returns, and moves each directory to rank 0.

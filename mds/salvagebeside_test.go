@@ -130,14 +130,14 @@ func TestAJournalIsRepairedWhileTheOtherRanksWork(t *testing.T) {
 		}
 		s.rest()
 		data := wire.DataObject(2, last, 0)
-		s.down.object(data, true).write(0, []byte("data"))
+		s.down.write(data, 0, []byte("data"))
 		stored := s.storedFiles("kept")
 		found, refused := s.repair(seed / 3 % 3)
 		if t.Log(found); refused || len(s.worked) == 0 {
 			t.Fatalf("refused: %v, after %d operations of other ranks", refused, len(s.worked))
 		}
 		s.verify(append(stored, last))
-		if o := s.down.store[data]; o == nil || string(o.data) != "data" {
+		if o := s.down.store[data]; o == nil || string(o.Data) != "data" {
 			t.Error("the data of the last file is gone")
 		}
 	})

@@ -160,7 +160,7 @@ func TestSalvageEndsWhatWasUnderWay(t *testing.T) {
 func TestRepairRaisesRctimeToThatOfAFragment(t *testing.T) {
 	x := newLostTree(t, 2)
 	w, obj := x.rk.w[0], wire.ObjectID{Pool: 1, Name: DirObjectName(x.rk.holder(x.sub, "f"))}
-	h, err := DecodeHeaderBytes(w.store[obj].x[HeaderXattr])
+	h, err := DecodeHeaderBytes(w.xattrs(obj)[HeaderXattr])
 	if err != nil || h.Of != x.sub {
 		t.Fatalf("no fragment: %+v, %v", h, err)
 	}
@@ -192,15 +192,15 @@ func TestRepairKeepsANameInOneFragment(t *testing.T) {
 	x := newLostTree(t, 2)
 	w, obj := x.rk.w[0], wire.ObjectID{Pool: 1, Name: DirObjectName(x.sub)}
 	frag := wire.ObjectID{Pool: 1, Name: DirObjectName(x.rk.holder(x.sub, "f"))}
-	h, err := DecodeHeaderBytes(w.store[obj].x[HeaderXattr])
+	h, err := DecodeHeaderBytes(w.xattrs(obj)[HeaderXattr])
 	if err != nil || frag == obj {
 		t.Fatalf("no fragment: %+v, %v", h, err)
 	}
 	h.From = x.sub
 	w.apply(obj, []wire.ObjOp{{Kind: wire.ObjSetXattr, Key: HeaderXattr, Data: EncodeRecord(&h)}})
-	w.put(obj, DentryKey("f"), w.store[frag].omap[DentryKey("f")])
+	w.put(obj, DentryKey("f"), w.omapValue(frag, DentryKey("f")))
 	found, mended := RepairStore(t, w.view(), filepath.Join(t.TempDir(), "undo"))
-	if !mended || w.store[obj].omap[DentryKey("f")] != nil {
+	if !mended || w.omapValue(obj, DentryKey("f")) != nil {
 		t.Fatalf("mended %v, or the name is still there twice:\n%s", mended, strings.Join(found, "\n"))
 	}
 	x.check(nil)

@@ -51,15 +51,16 @@ func (w *world) checkCleanRecords(d *cache.Dir) {
 	for _, dn := range d.DirtyDentries() {
 		dirty[dn] = true
 	}
-	o := w.object(wire.ObjectID{Pool: w.cfg.MetaPool, Name: record.DirObjectName(d.Inode().Ino())}, false)
+	id := wire.ObjectID{Pool: w.cfg.MetaPool, Name: record.DirObjectName(d.Inode().Ino())}
 	for name, dn := range d.All {
 		if dirty[dn] {
 			continue
 		}
-		if w.cleanRecords++; o == nil {
+		w.cleanRecords++
+		if w.store[id] == nil {
 			w.t.Fatalf("the standby kept %v, whose directory has no object", dn)
 		}
-		stored, err := record.DecodeDentry(o.omap[name+record.KeySuffix])
+		stored, err := record.DecodeDentry(w.omapValue(id, name+record.KeySuffix))
 		kept, _ := record.DecodeDentry(dn.Encode())
 		if err != nil || stored.Version != kept.Version || stored.Ino != kept.Ino || stored.Kind != kept.Kind {
 			w.t.Fatalf("the standby kept %v as %+v, and its object has %+v (%v)", dn, kept, stored, err)
@@ -289,7 +290,7 @@ func TestWarmSuccessorRecoversTheSizeOfADeadWriter(t *testing.T) {
 	writer, reader := w.client(), w.client()
 	f := writer.must(&wire.Request{Op: wire.OpCreate, Ino: root, Name: "f", Mode: 0o644, Want: caps.FileWr}).Target.Ino
 	w.fillJournal(writer)
-	w.object(wire.DataObject(w.cfg.DataPool, f, 0), true).write(0, []byte("hello"))
+	w.write(wire.DataObject(w.cfg.DataPool, f, 0), 0, []byte("hello"))
 	writer.gone = true
 	w.crash()
 	if w.restart(); reader.stat(f).Size != 5 {

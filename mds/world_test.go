@@ -14,6 +14,7 @@ import (
 	"github.com/capstan-fs/capstan/clustermap"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/errno"
+	"github.com/capstan-fs/capstan/sim/objects"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -31,7 +32,7 @@ type world struct {
 	cfg   Config
 	r     *Rank
 	now   int64
-	store map[wire.ObjectID]*object
+	store objects.Store
 
 	writes  []JournalWrite
 	ops     []ObjectOp
@@ -56,12 +57,6 @@ type world struct {
 	omapReads, omapPairs int // reads of omaps, and the records that they returned
 
 	work, mostWork int // of all steps, and of the longest
-}
-
-type object struct {
-	data []byte
-	x    map[string][]byte
-	omap map[string][]byte
 }
 
 type client struct {
@@ -95,7 +90,7 @@ type hint struct {
 }
 
 func newWorld(t testing.TB, seed int64) *world {
-	w := &world{t: t, rng: rand.New(rand.NewSource(seed)), store: map[wire.ObjectID]*object{}, now: 1e9}
+	w := &world{t: t, rng: rand.New(rand.NewSource(seed)), store: objects.Store{}, now: 1e9}
 	w.cfg = Config{MetaPool: 1, DataPool: 2, ObjectSize: 1 << 12, Create: true, Incarnation: 1, InoRanges: []uint64{1}, Check: true,
 		SegmentBytes: 4 << 10, MaxSegments: 3, LogLevel: LogWarn, Instance: wire.Instance{Kind: wire.KindMDS, Nonce: 99}, Epoch: 1}
 	if seed%2 == 0 { // directories are divided all the time
@@ -266,8 +261,7 @@ func (w *world) endWrite(i int) {
 
 func (w *world) putJournal(j JournalWrite, n int) {
 	for _, p := range journal.Pieces(j.Off, n) {
-		o := w.object(wire.ObjectID{Pool: 1, Name: journal.ObjectName(JournalPrefix(w.r.cfg.Rank), p.Index)}, true)
-		o.write(p.Off, j.Bytes[p.Skip:p.Skip+p.Len])
+		w.write(wire.ObjectID{Pool: 1, Name: journal.ObjectName(JournalPrefix(w.r.cfg.Rank), p.Index)}, p.Off, j.Bytes[p.Skip:p.Skip+p.Len])
 	}
 }
 
@@ -368,22 +362,6 @@ func (w *world) dump() string {
 
 // ---- objects ---------------------------------------------------------------------------
 
-func (w *world) object(id wire.ObjectID, make_ bool) *object {
-	o := w.store[id]
-	if o == nil && make_ {
-		o = &object{x: map[string][]byte{}, omap: map[string][]byte{}}
-		w.store[id] = o
-	}
-	return o
-}
-
-func (o *object) write(off int, b []byte) {
-	if n := off + len(b); n > len(o.data) {
-		o.data = append(o.data, make([]byte, n-len(o.data))...)
-	}
-	copy(o.data[off:], b)
-}
-
 func (w *world) apply(id wire.ObjectID, ops []wire.ObjOp) (uint32, []wire.ObjResult) {
 	if id.Pool == 2 {
 		w.dataOps++
@@ -391,87 +369,14 @@ func (w *world) apply(id wire.ObjectID, ops []wire.ObjOp) (uint32, []wire.ObjRes
 	if kind, _, _ := MetaObject(id.Name); kind == MetaIndex {
 		w.indexOps++
 	}
-	if ops[0].Kind == wire.ObjList {
-		if w.cannotList {
-			return uint32(eINVAL), nil
-		}
-		return 0, w.listFile(id, &ops[0])
+	if ops[0].Kind == wire.ObjList && w.cannotList {
+		return uint32(eINVAL), nil
 	}
-	res := make([]wire.ObjResult, len(ops))
-	o := w.object(id, false)
-	for i := range ops {
-		op := &ops[i]
-		switch op.Kind {
-		case wire.ObjCreate, wire.ObjSetXattr, wire.ObjOmapSet, wire.ObjWriteFull, wire.ObjWrite, wire.ObjTruncate:
-			o = w.object(id, true)
-		default:
-			if o == nil {
-				res[i].Errno = 2
-				return 2, res
-			}
-		}
-		switch op.Kind {
-		case wire.ObjCreate:
-		case wire.ObjRead:
-			if op.Off < uint64(len(o.data)) {
-				res[i].Data = append([]byte(nil), o.data[op.Off:min(op.Off+op.Len, uint64(len(o.data)))]...)
-			}
-		case wire.ObjZero:
-			n := uint64(len(o.data))
-			clear(o.data[min(op.Off, n):min(op.Off+op.Len, n)])
-		case wire.ObjStat:
-			res[i].Size = uint64(len(o.data))
-		case wire.ObjWriteFull:
-			o.data = append([]byte(nil), op.Data...)
-		case wire.ObjWrite:
-			o.write(int(op.Off), op.Data)
-		case wire.ObjTruncate:
-			if op.Off < uint64(len(o.data)) {
-				o.data = o.data[:op.Off]
-			}
-		case wire.ObjRemove:
-			delete(w.store, id)
-			o = nil
-		case wire.ObjSetXattr:
-			o.x[op.Key] = append([]byte(nil), op.Data...)
-		case wire.ObjGetXattrs:
-			for _, k := range keys(o.x) {
-				res[i].Pairs = append(res[i].Pairs, wire.KV{Key: k, Val: o.x[k]})
-			}
-		case wire.ObjOmapSet:
-			for _, kv := range op.Pairs {
-				o.omap[kv.Key] = append([]byte(nil), kv.Val...)
-			}
-		case wire.ObjOmapRemove:
-			for _, k := range op.Keys {
-				delete(o.omap, k)
-			}
-		case wire.ObjOmapGet:
-			for _, k := range op.Keys {
-				if w.getMax > 0 && len(res[i].Pairs) == w.getMax {
-					res[i].More = true
-					break
-				}
-				if v, have := o.omap[k]; have {
-					res[i].Pairs = append(res[i].Pairs, wire.KV{Key: k, Val: v})
-				}
-			}
-		case wire.ObjOmapRange:
-			for _, k := range keys(o.omap) {
-				if k <= op.From && op.From != "" {
-					continue
-				}
-				if len(res[i].Pairs) == int(op.Max) {
-					res[i].More = true
-					break
-				}
-				res[i].Pairs = append(res[i].Pairs, wire.KV{Key: k, Val: o.omap[k]})
-			}
-		default:
-			w.t.Fatalf("object op %v", op.Kind)
-		}
+	e, res := applyTo(w.t, w.store, id, ops...)
+	for i := range res {
+		w.limitAnswer(&ops[i], &res[i])
 	}
-	return 0, res
+	return e, res
 }
 
 func keys(m map[string][]byte) []string {

@@ -3,9 +3,11 @@ package walk
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/capstan-fs/capstan/fsck"
+	"github.com/capstan-fs/capstan/sim/objects"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -13,32 +15,26 @@ import (
 type omap struct {
 	Objects
 	t     *testing.T
-	pairs map[string][]byte
+	store objects.Store
 }
 
 func (o *omap) Do(_ context.Context, _ wire.ObjectID, ops []wire.ObjOp) (uint32, []wire.ObjResult, error) {
-	res, size := make([]wire.ObjResult, len(ops)), 0
-	for i, op := range ops {
-		for _, kv := range op.Pairs {
-			o.pairs[kv.Key] = kv.Val
+	errno, res, err := o.store.Apply(wire.ObjectID{}, ops)
+	size := 0
+	for i := range res {
+		for _, kv := range slices.Concat(ops[i].Pairs, res[i].Pairs) {
 			size += len(kv.Key) + len(kv.Val)
-		}
-		if op.Kind == wire.ObjOmapGet {
-			for _, k := range op.Keys {
-				res[i].Pairs = append(res[i].Pairs, wire.KV{Key: k, Val: o.pairs[k]})
-				size += len(k) + len(o.pairs[k])
-			}
 		}
 	}
 	if size > 8<<20 {
 		o.t.Errorf("%v with %d bytes", ops[0].Kind, size)
 	}
-	return 0, res, nil
+	return errno, res, err
 }
 
 // A repair that puts the names of a large directory back, and the record of how to undo it, are made of operations that OSDs take.
 func TestALargeChangeComesInSmallOperations(t *testing.T) {
-	o := &omap{t: t, pairs: map[string][]byte{}}
+	o := &omap{t: t, store: objects.Store{}}
 	c := &fsck.Change{}
 	for i := range 80 {
 		c.Set = append(c.Set, wire.KV{Key: fmt.Sprint(i), Val: make([]byte, 256<<10-100)})
@@ -46,8 +42,12 @@ func TestALargeChangeComesInSmallOperations(t *testing.T) {
 	if err := apply(t.Context(), o, c); err != nil {
 		t.Fatal(err)
 	}
-	if len(o.pairs) != len(c.Set) {
-		t.Errorf("%d of %d names are there", len(o.pairs), len(c.Set))
+	_, stored, err := o.store.Apply(wire.ObjectID{}, []wire.ObjOp{{Kind: wire.ObjOmapRange, Max: 1000}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(stored[0].Pairs) != len(c.Set) {
+		t.Errorf("%d of %d names are there", len(stored[0].Pairs), len(c.Set))
 	}
 	old, err := someOmap(func(ops ...wire.ObjOp) ([]wire.ObjResult, error) {
 		_, res, err := o.Do(t.Context(), wire.ObjectID{}, ops)

@@ -3,32 +3,33 @@ package cache
 import (
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
+	"math"
 	"strings"
 	"testing"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/inonum"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/sim/objects"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // fixture is the host, journal and store of a cache. Entry i spans positions i to i+1.
 type fixture struct {
 	*Cache
-	objects map[string]map[string][]byte // omaps, with the header under ""
+	objects objects.Store
 	pending []func()
 	entries [][]byte
 	durable journal.Pos
 	err     error
 }
 
-func start(objects map[string]map[string][]byte) *fixture {
-	f := &fixture{objects: objects}
+func start(store objects.Store) *fixture {
+	f := &fixture{objects: store}
 	e := &env.Env{Now: 1, Exit: func(err error) { f.err = err },
 		Log: func(_ env.Level, format string, args ...any) { f.err = fmt.Errorf(format, args...) }}
 	f.Cache = New(Config{}, e, f, f, f, inonum.NewIndex(f, 0))
@@ -38,7 +39,8 @@ func start(objects map[string]map[string][]byte) *fixture {
 
 // withRoot returns a cache with an empty root directory.
 func withRoot() (*fixture, *Dir) {
-	f := start(map[string]map[string][]byte{})
+	f := start(objects.Store{})
+	f.objects[dirObject(f.Base().Ino())] = &objects.Object{} // a flush of an imported directory needs its object
 	root := f.create(f.ImportDir(f.Base(), record.Header{}), "root", wire.RootIno, record.ModeDir)
 	f.CreateDir(root)
 	return f, root.Dir()
@@ -60,34 +62,30 @@ func (f *fixture) WatchLoner(*Inode, int64) {}
 func (f *fixture) ID() uint64               { return 7 }
 
 func (f *fixture) Do(_ journal.Pos, obj wire.ObjectID, ops []wire.ObjOp, done objio.Done) {
-	f.pending = append(f.pending, func() {
-		if f.objects[obj.Name] == nil {
-			f.objects[obj.Name] = map[string][]byte{}
+	f.pending = append(f.pending, func() { done(f.apply(obj, ops...)) })
+}
+
+func (f *fixture) apply(obj wire.ObjectID, ops ...wire.ObjOp) (uint32, []wire.ObjResult) {
+	errno, res, err := f.objects.Apply(obj, ops)
+	must.NoErr(err, "apply to %v", obj)
+	return errno, res
+}
+
+func dirObject(dir wire.Ino) wire.ObjectID { return wire.ObjectID{Name: record.DirObjectName(dir)} }
+
+// stored returns the omap of a directory's object, with the header under "".
+func (f *fixture) stored(dir wire.Ino) map[string][]byte {
+	_, res := f.apply(dirObject(dir), wire.ObjOp{Kind: wire.ObjGetXattrs}, wire.ObjOp{Kind: wire.ObjOmapRange, Max: math.MaxInt32})
+	values := map[string][]byte{}
+	for _, kv := range res[0].Pairs {
+		if kv.Key == record.HeaderXattr {
+			values[""] = kv.Val
 		}
-		o, res := f.objects[obj.Name], make([]wire.ObjResult, len(ops))
-		for i, op := range ops {
-			switch op.Kind {
-			case wire.ObjSetXattr:
-				o[""] = op.Data
-			case wire.ObjGetXattrs:
-				if o[""] != nil {
-					res[i].Pairs = []wire.KV{{Key: record.HeaderXattr, Val: o[""]}}
-				}
-			case wire.ObjOmapRange:
-				op.Keys = slices.Sorted(maps.Keys(o))
-			}
-			for _, kv := range op.Pairs {
-				o[kv.Key] = kv.Val
-			}
-			for _, key := range op.Keys {
-				res[i].Pairs = append(res[i].Pairs, wire.KV{Key: key, Val: o[key]})
-				if op.Kind == wire.ObjOmapRemove {
-					delete(o, key)
-				}
-			}
-		}
-		done(0, res)
-	})
+	}
+	for _, kv := range res[1].Pairs {
+		values[kv.Key] = kv.Val
+	}
+	return values
 }
 
 func (f *fixture) settle() {
@@ -203,12 +201,12 @@ func TestLargeFlushGoesInPiecesWithItsHeaderLast(t *testing.T) {
 		for i := range size.files {
 			f.file(root, fmt.Sprint(i)).Rec.Target = strings.Repeat("x", size.bytes)
 		}
-		stored := map[string][]byte{}
-		f.objects[record.DirObjectName(wire.RootIno)] = stored
+		var stored map[string][]byte
 		for f.Flush(root); root.Flushing(); {
 			before := len(stored)
 			f.env.BeginStep()
 			f.next()
+			stored = f.stored(wire.RootIno)
 			if len(stored)-before > size.perPiece+1 || f.env.StepWork() > 2*size.perPiece {
 				t.Fatalf("a write of %d keys, and then a step of %d units", len(stored)-before, f.env.StepWork())
 			}
@@ -233,7 +231,7 @@ func TestJournalSuppliesAHeaderThatAFlushDidNotReach(t *testing.T) {
 			f.FlushAll()
 			f.settle()
 		}
-		f.objects[record.DirObjectName(wire.RootIno)] = map[string][]byte{}
+		f.objects[dirObject(wire.RootIno)] = &objects.Object{}
 		root.complete = false
 		f.Fetch(root)
 		if f.next(); (f.err == nil) != dirty || root.Complete() != dirty {
@@ -262,7 +260,7 @@ func TestFlushRemovesANameThatMovesBeforeItsPiece(t *testing.T) {
 	f.Flush(root)
 	f.MoveNull(last, other.Dir())
 	f.settle()
-	if _, stored := f.objects[record.DirObjectName(wire.RootIno)]["c"+record.KeySuffix]; stored || root.Dirty() {
+	if _, stored := f.stored(wire.RootIno)["c"+record.KeySuffix]; stored || root.Dirty() {
 		t.Errorf("the old name is stored: %v; dirty: %v", stored, root.Dirty())
 	}
 }
@@ -271,7 +269,8 @@ func TestDamagedRecordStopsTheRank(t *testing.T) {
 	f, _ := withRoot()
 	f.FlushAll()
 	f.settle()
-	f.objects[record.DirObjectName(f.Base().Ino())]["root"+record.KeySuffix] = []byte{5}
+	damaged := []wire.KV{{Key: "root" + record.KeySuffix, Val: []byte{5}}}
+	f.apply(dirObject(f.Base().Ino()), wire.ObjOp{Kind: wire.ObjOmapSet, Pairs: damaged})
 	next := start(f.objects)
 	next.WhenComplete(next.DirOf(next.Base()), func() { t.Error("the fetch completed") })
 	if next.settle(); next.err == nil {

@@ -40,6 +40,7 @@ func TestDirfragKeepsNoMemoryForEvictedEntries(t *testing.T) {
 		}
 		f.pending = nil
 		clear(f.objects)
+		f.apply(dirObject(wire.RootIno), wire.ObjOp{Kind: wire.ObjCreate}) // the next flush needs it
 		if i == 0 {
 			f.entries = append(make([][]byte, 0, 2*dirs*files), f.entries...)
 		}

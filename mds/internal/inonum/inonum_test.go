@@ -1,11 +1,13 @@
 package inonum
 
 import (
-	"maps"
+	"slices"
 	"testing"
 
+	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
+	"github.com/capstan-fs/capstan/sim/objects"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -36,28 +38,35 @@ func TestNumbersAreDurableBeforeUseAndNeverRepeat(t *testing.T) {
 	}
 }
 
-// omaps is the set of keys of all objects.
-type omaps map[string]bool
+// omaps applies operations at once, and never answers.
+type omaps struct{ objects.Store }
 
 func (o omaps) Do(_ journal.Pos, obj wire.ObjectID, ops []wire.ObjOp, _ objio.Done) {
-	for _, op := range ops {
-		for _, kv := range op.Pairs {
-			o[obj.Name+"/"+kv.Key] = true
-		}
-		for _, key := range op.Keys {
-			delete(o, obj.Name+"/"+key)
+	_, _, err := o.Apply(obj, ops)
+	must.NoErr(err, "apply to %v", obj)
+}
+
+// keys lists the keys of all objects, in order.
+func (o omaps) keys() (keys []string) {
+	for _, obj := range o.List(0) {
+		_, res, err := o.Apply(wire.ObjectID{Name: obj.Name}, []wire.ObjOp{{Kind: wire.ObjOmapRange, Max: 100}})
+		must.NoErr(err, "read %s", obj.Name)
+		for _, kv := range res[0].Pairs {
+			keys = append(keys, obj.Name+"/"+kv.Key)
 		}
 	}
+	return keys
 }
 
 func TestIndexGroupsByObjectAndKeepsTombstonesUntilExpiry(t *testing.T) {
-	store, at := omaps{"index.1/1003": true}, []byte{1}
+	store, at := omaps{objects.Store{}}, []byte{1}
+	store.Do(0, wire.ObjectID{Name: "index.1"}, []wire.ObjOp{{Kind: wire.ObjOmapSet, Pairs: []wire.KV{{Key: "1003", Val: at}}}}, nil)
 	x := NewIndex(store, 0)
 	n := x.Update(0, []Entry{{0x1001, at}, {0x2000, at}, {0x1002, at}, {0x1003, nil}}, objio.Ignore)
 	x.RemoveAfter(0x1001, 10)
 	x.RemoveAfter(0x2000, 11)
 	x.Expired(10)
-	if n != 2 || !maps.Equal(store, omaps{"index.1/1002": true, "index.2/2000": true}) {
-		t.Errorf("%d writes left %v", n, store)
+	if n != 2 || !slices.Equal(store.keys(), []string{"index.1/1002", "index.2/2000"}) {
+		t.Errorf("%d writes left %v", n, store.keys())
 	}
 }

@@ -7,9 +7,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/journal"
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
+	"github.com/capstan-fs/capstan/sim/objects"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -17,7 +19,7 @@ import (
 type fixture struct {
 	log         Log
 	env         env.Env
-	objects     map[string][]byte
+	objects     objects.Store
 	pending     []func()
 	dirty       []journal.Pos
 	flushBefore journal.Pos
@@ -25,8 +27,8 @@ type fixture struct {
 	err         error
 }
 
-func start(objects map[string][]byte, create bool) *fixture {
-	f := &fixture{objects: objects}
+func start(store objects.Store, create bool) *fixture {
+	f := &fixture{objects: store}
 	f.env.Exit = func(err error) { f.err = err }
 	f.env.Log = func(_ env.Level, format string, args ...any) { f.err = fmt.Errorf(format, args...) }
 	limits := Limits{SegmentBytes: 1000, Segments: 2}
@@ -35,7 +37,7 @@ func start(objects map[string][]byte, create bool) *fixture {
 	return f
 }
 
-func created() *fixture { return start(map[string][]byte{}, true).settle() }
+func created() *fixture { return start(objects.Store{}, true).settle() }
 
 func (f *fixture) step() {
 	next := f.pending[0]
@@ -59,31 +61,19 @@ func (f *fixture) head() { f.log.StartSegment(func() journal.Pos { return f.add(
 
 func (f *fixture) Do(_ journal.Pos, obj wire.ObjectID, ops []wire.ObjOp, done objio.Done) {
 	f.pending = append(f.pending, func() {
-		b, exists := f.objects[obj.Name]
-		switch op, size := ops[0], uint64(len(b)); {
-		case op.Kind == wire.ObjWriteFull:
-			f.objects[obj.Name] = op.Data
-		case !exists:
-			done(objio.NotFound, nil)
-			return
-		case op.Kind == wire.ObjRemove:
-			delete(f.objects, obj.Name)
-		case op.Kind == wire.ObjTruncate:
-			f.objects[obj.Name] = b[:op.Off]
-		default:
-			b = b[min(op.Off, size):min(op.Off+op.Len, size)]
-		}
-		done(0, []wire.ObjResult{{Data: b}})
+		errno, res, err := f.objects.Apply(obj, ops)
+		must.NoErr(err, "apply to %v", obj)
+		done(errno, res)
 	})
 }
 
 // Write appends, so it corrupts a journal whose tail was not wiped.
 func (f *fixture) Write(off journal.Pos, b []byte) {
 	f.pending = append(f.pending, func() {
-		for at := uint64(off); len(b) > 0; {
-			name, n := f.log.location().DataObject(at/journal.ObjectBytes).Name, min(uint64(len(b)), journal.ObjectBytes-at%journal.ObjectBytes)
-			f.objects[name] = append(f.objects[name], b[:n]...)
-			b, at = b[n:], at+n
+		for _, p := range journal.Pieces(off, len(b)) {
+			id := f.log.location().DataObject(p.Index)
+			f.objects[id] = cmp.Or(f.objects[id], &objects.Object{})
+			f.objects[id].Data = append(f.objects[id].Data, b[p.Skip:p.Skip+p.Len]...)
 		}
 		f.log.Written(off, false, func() {})
 	})
@@ -103,17 +93,17 @@ func (f *fixture) Apply(rec journal.Record) error {
 
 func (f *fixture) mustReplay(t *testing.T, want string) {
 	t.Helper()
-	objects := map[string][]byte{}
-	for name, b := range f.settle().objects {
-		objects[name] = slices.Clone(b)
+	copied := objects.Store{}
+	for id, o := range f.settle().objects {
+		copied[id] = &objects.Object{Data: slices.Clone(o.Data)}
 	}
-	if next := start(objects, false).settle(); next.applied != want || next.err != nil {
+	if next := start(copied, false).settle(); next.applied != want || next.err != nil {
 		t.Fatalf("replayed %q, %v; want %q", next.applied, next.err, want)
 	}
 }
 
 func TestMissingJournalIsAnError(t *testing.T) {
-	if f := start(map[string][]byte{}, false).settle(); f.err == nil || f.log.Writable() {
+	if f := start(objects.Store{}, false).settle(); f.err == nil || f.log.Writable() {
 		t.Error("a journal was created without Config.Create")
 	}
 }
@@ -122,8 +112,8 @@ func TestTornTailIsWiped(t *testing.T) {
 	f := created()
 	end := f.add("a")
 	f.add("b")
-	name := f.settle().log.location().DataObject(0).Name
-	f.objects[name] = f.objects[name][:end+5]
+	first := f.settle().objects[f.log.location().DataObject(0)]
+	first.Data = first.Data[:end+5]
 	f = start(f.objects, false).settle()
 	f.add("c")
 	f.mustReplay(t, "|a|c")
@@ -217,7 +207,7 @@ func TestObjectsOfAnInterruptedTrimAreRemoved(t *testing.T) {
 	f.settle().log.Expire()
 	kept := len(f.settle().objects)
 	for i := range uint64(2) {
-		f.objects[f.log.location().DataObject(i).Name] = []byte("left")
+		f.objects[f.log.location().DataObject(i)] = &objects.Object{Data: []byte("left")}
 	}
 	if next := start(f.objects, false).settle(); len(next.objects) != kept || next.err != nil {
 		t.Errorf("%d objects after a restart, %v; want %d", len(next.objects), next.err, kept)

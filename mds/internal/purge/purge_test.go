@@ -9,13 +9,14 @@ import (
 	"github.com/capstan-fs/capstan/mds/internal/env"
 	"github.com/capstan-fs/capstan/mds/internal/objio"
 	"github.com/capstan-fs/capstan/mds/internal/record"
+	"github.com/capstan-fs/capstan/sim/objects"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // fixture is the store and the host. Its OSDs cannot list.
 type fixture struct {
 	t       *testing.T
-	sizes   map[wire.ObjectID]uint64
+	objects objects.Store
 	pending []func()
 	errno   uint32 // of removals
 	removed []wire.Ino
@@ -23,13 +24,13 @@ type fixture struct {
 }
 
 func setup(t *testing.T) (*fixture, IO) {
-	f := &fixture{t: t, sizes: map[wire.ObjectID]uint64{}}
+	f := &fixture{t: t, objects: objects.Store{}}
 	return f, IO{f, &env.Env{Now: 1, Exit: func(err error) { f.err = err }}}
 }
 
 func (f *fixture) write(ino wire.Ino, size uint64) *cache.Inode {
 	for at := uint64(0); at < size; at += 10 {
-		f.sizes[wire.DataObject(0, ino, at/10)] = min(10, size-at)
+		f.objects[wire.DataObject(0, ino, at/10)] = &objects.Object{Data: make([]byte, min(10, size-at))}
 	}
 	in := &cache.Inode{Rec: record.Inode{Ino: ino, Mode: record.ModeReg, ObjectSize: 10, Size: size}}
 	in.Stamp.Update(7, 0, 0)
@@ -42,19 +43,24 @@ func (f *fixture) Do(after journal.Pos, obj wire.ObjectID, ops []wire.ObjOp, don
 		f.t.Errorf("%v changed after position %d, with %d operations in flight", obj, after, len(f.pending))
 	}
 	f.pending = append(f.pending, func() {
-		switch size, exists := f.sizes[obj]; {
-		case !exists || op.Kind == wire.ObjList:
+		if op.Kind == wire.ObjList {
 			done(objio.NotFound, nil)
-		case op.Kind == wire.ObjRemove:
-			delete(f.sizes, obj)
-			done(f.errno, nil)
-		case op.Kind == wire.ObjTruncate:
-			f.sizes[obj] = op.Off
-			done(0, nil)
-		default:
-			done(0, []wire.ObjResult{{Size: size}})
+			return
 		}
+		errno, res := f.apply(obj, ops...)
+		if errno == 0 && op.Kind == wire.ObjRemove {
+			errno = f.errno
+		}
+		done(errno, res)
 	})
+}
+
+func (f *fixture) apply(obj wire.ObjectID, ops ...wire.ObjOp) (uint32, []wire.ObjResult) {
+	errno, res, err := f.objects.Apply(obj, ops)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return errno, res
 }
 
 func (f *fixture) settle(run func()) {
@@ -88,8 +94,8 @@ func TestLargeFileDelaysNoOtherAndOpenFileStays(t *testing.T) {
 		q.Consider(x)
 	}
 	f.settle(func() { q.Run(0, true) })
-	if !slices.Equal(f.removed, []wire.Ino{2, 1}) || len(f.sizes) != 1 || q.Busy() {
-		t.Errorf("removed %v, %d objects left", f.removed, len(f.sizes))
+	if !slices.Equal(f.removed, []wire.Ino{2, 1}) || len(f.objects) != 1 || q.Busy() {
+		t.Errorf("removed %v, %d objects left", f.removed, len(f.objects))
 	}
 }
 

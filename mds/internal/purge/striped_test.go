@@ -13,8 +13,8 @@ func TestStripedFileIsCutAndProbedAtEverySize(t *testing.T) {
 		f, io := setup(t)
 		file, tr := f.write(1, 0), NewTruncator(io)
 		for off := range uint64(written) {
-			index, _, _ := layout.Locate(off)
-			f.sizes[wire.DataObject(3, 1, index)]++
+			index, within, _ := layout.Locate(off)
+			f.apply(wire.DataObject(3, 1, index), wire.ObjOp{Kind: wire.ObjWrite, Off: within, Data: []byte{1}})
 		}
 		file.Rec.SetLayout(layout)
 		file.Rec.Size = size
@@ -24,8 +24,8 @@ func TestStripedFileIsCutAndProbedAtEverySize(t *testing.T) {
 			io.ProbeSize(file, 90, func(n uint64) { probed = n })
 		})
 		f.settle(func() { tr.Run(7) })
-		for _, n := range f.sizes {
-			left += n
+		for _, o := range f.objects {
+			left += uint64(len(o.Data))
 		}
 		if probed != size || left != size {
 			t.Errorf("cut to %d: %d bytes are left, and the probe finds %d", size, left, probed)
