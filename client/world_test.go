@@ -19,6 +19,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/session"
 	"github.com/capstan-fs/capstan/internal/base/must"
 	"github.com/capstan-fs/capstan/internal/testkit/scene"
+	"github.com/capstan-fs/capstan/sim/objects"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -60,7 +61,7 @@ func newWorld(t *testing.T) *world {
 		files: map[string]*File{}, calls: map[string]*upcall{},
 	}
 	w.kernel = &kernel{w: w, gates: map[wire.Ino]chan struct{}{}}
-	w.store = &store{w: w, objs: map[wire.ObjectID][]byte{}}
+	w.store = &store{w: w, objs: objects.Store{}}
 	w.rank = newRank(w)
 	ctx, cancel := context.WithCancel(context.Background())
 	var err error
@@ -519,7 +520,7 @@ func (k *kernel) Pages(i wire.Ino) {
 type store struct {
 	w    *world
 	mu   sync.Mutex
-	objs map[wire.ObjectID][]byte
+	objs objects.Store
 	held bool
 	full bool
 	ops  []*storeOp
@@ -531,8 +532,9 @@ type storeOp struct {
 	ops  []wire.ObjOp
 	op   wire.ObjOp // the first
 	done ObjDone
-	seen []byte
-	was  bool
+
+	errno uint32
+	res   []wire.ObjResult
 }
 
 // handle of one instance of the client.
@@ -578,8 +580,9 @@ func (s *store) Submit(obj wire.ObjectID, ops []wire.ObjOp, barrier wire.Epoch, 
 	s.mu.Lock()
 	held := s.held
 	o := &storeOp{obj: obj, ops: ops, op: op, done: done}
-	b, was := s.objs[obj]
-	o.seen, o.was = append([]byte(nil), b...), was
+	if !op.Kind.Mutates() {
+		s.apply(o)
+	}
 	if held {
 		s.ops = append(s.ops, o)
 	}
@@ -611,32 +614,22 @@ func (s *store) finish(kind string, err error) {
 	}
 }
 
+func (s *store) apply(o *storeOp) {
+	var err error
+	o.errno, o.res, err = s.objs.Apply(o.obj, o.ops)
+	must.NoErr(err, "apply to %v", o.obj)
+}
+
 func (s *store) run(o *storeOp, err error) {
-	res := make([]wire.ObjResult, 1)
-	errno := uint32(0)
 	s.mu.Lock()
-	b := s.objs[o.obj]
 	switch {
 	case err != nil:
+		o.errno, o.res = 0, make([]wire.ObjResult, 1)
 	case o.op.Kind == wire.ObjWrite && s.full:
-		errno = uint32(syscall.ENOSPC)
-	case o.op.Kind == wire.ObjWrite:
-		for _, p := range o.ops {
-			if end := p.Off + p.Len; uint64(len(b)) < end {
-				b = append(b, make([]byte, end-uint64(len(b)))...)
-			}
-			copy(b[p.Off:], p.Data)
-		}
-		s.objs[o.obj] = b
-	case o.op.Kind == wire.ObjZero:
-		if o.op.Off < uint64(len(b)) {
-			clear(b[o.op.Off:min(uint64(len(b)), o.op.Off+o.op.Len)])
-		}
-	case !o.was:
-		errno = uint32(syscall.ENOENT)
-	case o.op.Kind == wire.ObjRead && o.op.Off < uint64(len(o.seen)):
-		res[0].Data = o.seen[o.op.Off:min(uint64(len(o.seen)), o.op.Off+o.op.Len)]
+		o.errno, o.res = uint32(syscall.ENOSPC), make([]wire.ObjResult, 1)
+	case o.op.Kind.Mutates():
+		s.apply(o)
 	}
 	s.mu.Unlock()
-	o.done(errno, res, err)
+	o.done(o.errno, o.res, err)
 }

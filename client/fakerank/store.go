@@ -1,33 +1,31 @@
 package fakerank
 
 import (
+	"slices"
 	"sync"
 	"syscall"
 
 	"github.com/capstan-fs/capstan/client"
+	"github.com/capstan-fs/capstan/internal/base/must"
+	"github.com/capstan-fs/capstan/sim/objects"
 	"github.com/capstan-fs/capstan/wire"
 )
 
 // Store is an object store in memory.
 type Store struct {
 	mu   sync.Mutex
-	objs map[wire.ObjectID]*object
+	objs objects.Store
 	gate chan struct{} // closed: open
 	Ops  int
 
 	parked int // operations that wait for the gate
 }
 
-type object struct {
-	data   []byte
-	blocks map[int]struct{}
-}
-
 // NewStore makes an empty one.
 func NewStore() *Store {
 	g := make(chan struct{})
 	close(g)
-	return &Store{objs: map[wire.ObjectID]*object{}, gate: g}
+	return &Store{objs: objects.Store{}, gate: g}
 }
 
 // Hold parks all operations that come from now on until the returned function is called.
@@ -70,75 +68,22 @@ func (s *Store) Submit(id wire.ObjectID, ops []wire.ObjOp, _ wire.Epoch, done cl
 	}()
 }
 
-const block = 4096
+// supported are the operations that the store accepts. Without ObjList, the client asks for each object.
+var supported = []wire.ObjOpKind{wire.ObjRead, wire.ObjStat, wire.ObjExtents, wire.ObjWrite, wire.ObjZero, wire.ObjRemove}
 
 func (s *Store) apply(id wire.ObjectID, ops []wire.ObjOp) (uint32, []wire.ObjResult) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	res := make([]wire.ObjResult, len(ops))
-	o := s.objs[id]
-	for i, op := range ops {
-		switch op.Kind {
-		case wire.ObjRead:
-			if o == nil {
-				return uint32(syscall.ENOENT), res
-			}
-			if n := uint64(len(o.data)); op.Off < n {
-				res[i].Data = append([]byte(nil), o.data[op.Off:min(n, op.Off+op.Len)]...)
-			}
-		case wire.ObjStat:
-			if o == nil {
-				return uint32(syscall.ENOENT), res
-			}
-			res[i].Size, res[i].Allocated = uint64(len(o.data)), uint64(len(o.blocks))*block
-		case wire.ObjExtents:
-			if o == nil {
-				return uint32(syscall.ENOENT), res
-			}
-			res[i].Size = uint64(len(o.data))
-			var es []wire.Extent
-			for b := op.Off / block; b*block < min(op.Off+op.Len, uint64(len(o.data))); b++ {
-				if _, ok := o.blocks[int(b)]; ok {
-					from := max(b*block, op.Off)
-					es = append(es, wire.Extent{Off: from, Len: min((b+1)*block, op.Off+op.Len, uint64(len(o.data))) - from})
-				}
-			}
-			res[i].Data = wire.PutExtents(es)
-		case wire.ObjWrite:
-			if o == nil {
-				o = &object{blocks: map[int]struct{}{}}
-				s.objs[id] = o
-			}
-			end := op.Off + uint64(len(op.Data))
-			if uint64(len(o.data)) < end {
-				o.data = append(o.data, make([]byte, end-uint64(len(o.data)))...)
-			}
-			copy(o.data[op.Off:], op.Data)
-			for b := op.Off / block; b*block < end; b++ {
-				o.blocks[int(b)] = struct{}{}
-			}
-		case wire.ObjZero:
-			if o == nil {
-				return uint32(syscall.ENOENT), res
-			}
-			end := min(op.Off+op.Len, uint64(len(o.data)))
-			for j := op.Off; j < end; j++ {
-				o.data[j] = 0
-			}
-			for b := (op.Off + block - 1) / block; (b+1)*block <= op.Off+op.Len; b++ {
-				delete(o.blocks, int(b))
-			}
-		case wire.ObjRemove:
-			if o == nil {
-				return uint32(syscall.ENOENT), res
-			}
-			delete(s.objs, id)
-			o = nil
-		default:
-			return uint32(syscall.EOPNOTSUPP), res
-		}
+	if slices.ContainsFunc(ops, func(op wire.ObjOp) bool { return !slices.Contains(supported, op.Kind) }) {
+		return uint32(syscall.EOPNOTSUPP), make([]wire.ObjResult, len(ops))
 	}
-	return 0, res
+	return s.applyLocked(id, ops...)
+}
+
+func (s *Store) applyLocked(id wire.ObjectID, ops ...wire.ObjOp) (uint32, []wire.ObjResult) {
+	errno, res, err := s.objs.Apply(id, ops)
+	must.NoErr(err, "fakerank: apply to %v", id)
+	return errno, res
 }
 
 // cut truncates a file's objects to size.
@@ -159,11 +104,6 @@ func (s *Store) cut(pool uint32, ino wire.Ino, size, osize, old uint64) {
 			delete(s.objs, id)
 			continue
 		}
-		o.data = o.data[:min(keep, uint64(len(o.data)))]
-		for b := range o.blocks {
-			if uint64(b)*block >= keep {
-				delete(o.blocks, b)
-			}
-		}
+		s.applyLocked(id, wire.ObjOp{Kind: wire.ObjTruncate, Off: keep})
 	}
 }

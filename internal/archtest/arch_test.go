@@ -74,8 +74,8 @@ var allowed = map[string][]string{
 var standalone = []string{"fuse/guard", "fuse/internal/ustat", "lockcert"}
 
 // anything: assembly, whole-cluster tests and their tools. storetest is a conformance test of any
-// osd.Store, fakerank a rank to test the client against.
-var anything = []string{"cmd/", "integration", "osd/server/store/storetest", "client/fakerank", "sim", "bench", "explore", "locker/explore"}
+// osd.Store, fakerank a rank to test the client against, clienttest the fixture of its components.
+var anything = []string{"cmd/", "integration", "osd/server/store/storetest", "client/fakerank", "client/internal/clienttest", "sim", "bench", "explore", "locker/explore"}
 
 // cores are pure: no sockets, files, clocks or goroutines. wire may use time for
 // conversions; so may they, for time.Duration and constants (see noClock).

@@ -31,8 +31,7 @@ func init() {
 			below = append(below, "client/internal/"+name)
 		}
 	}
-	allowed["client/internal/clienttest"] = below // only tests import it
-	allowed["client"] = append(below, "monc")     // it dials the monitors itself
+	allowed["client"] = append(below, "monc") // it dials the monitors itself
 	cores = append(cores, "client/internal/capstate", "client/internal/extent", "client/internal/timeouts",
 		"client/internal/blockmap")
 }
