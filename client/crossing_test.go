@@ -53,7 +53,7 @@ func TestSoleWriterWithoutASizeCanStat(t *testing.T) {
 		c.stop()
 		in := c.applyStat(0, stat(1, wire.MaskAll))
 		in.Ref()
-		in.Cap.Pending &^= caps.FileMask
+		in.Cap.Relinquish(caps.FileMask)
 		c.caps.Revoke(in)
 		c.applyStat(0, stat(2, hidden))
 		c.resume()

@@ -155,7 +155,7 @@ func (r *Rows) Entry(e *DirEntry) (out Entry, ok bool) {
 		return r.c.snaps.Listed(o, r.f.snap, e.Name)
 	}
 	dir, in := r.f.h.Inode, r.c.inodes.Lock(o, e.Ino)
-	if in == nil || in.Cap.ID == 0 || in.Seen&inode.StatMask != inode.StatMask || !in.Knows(inode.StatMask) {
+	if in == nil || in.Cap.ID() == 0 || in.Seen&inode.StatMask != inode.StatMask || !in.Knows(inode.StatMask) {
 		return out, false
 	}
 	if ino, _ := dir.Entry(e.Name); ino == e.Ino && (!in.Kernel.Pages || in.AsShown() && !in.Kernel.OldPages) {

@@ -463,7 +463,7 @@ func TestAnOpenFileFollowsItsDirectory(t *testing.T) {
 		w.c.stop()
 		defer w.c.resume()
 		f, g := w.c.inodes.Get(fileF), w.c.inodes.Get(fileF+1)
-		if f.At.Rank != 1 || f.Cap.ID != 7 || !f.Referenced() || g.At.Rank != 1 || g.Cap.ID != 0 || g.Cap.Issued != 0 || w.c.inodes.Get(fileF+2) != nil {
+		if f.At.Rank != 1 || f.Cap.ID() != 7 || !f.Referenced() || g.At.Rank != 1 || g.Cap.ID() != 0 || g.Cap.Issued() != 0 || w.c.inodes.Get(fileF+2) != nil {
 			t.Errorf("open: rank %d, cap %+v, %v; not open: rank %d, cap %+v", f.At.Rank, f.Cap, f.Referenced(), g.At.Rank, g.Cap)
 		}
 	})

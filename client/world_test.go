@@ -140,7 +140,7 @@ func (c *Client) checkCaps() {
 	defer c.resume()
 	held := map[*session.Session]int64{}
 	for in := range c.inodes.All {
-		if in.Cap.ID != 0 {
+		if in.Cap.ID() != 0 {
 			held[in.At]++
 		}
 	}

@@ -167,7 +167,7 @@ func (t *Times) Carry(in *inode.Inode, set wire.SetMask) {
 // BeforeRelease reports a queued read ahead of the release of the cap. Without the cap, nothing else
 // would keep a purge from taking the file for unused.
 func (t *Times) BeforeRelease(in *inode.Inode) {
-	if in.Cap.ID == 0 {
+	if in.Cap.ID() == 0 {
 		return
 	}
 	q := t.lock(in.At)

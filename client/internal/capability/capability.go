@@ -88,7 +88,7 @@ func (m *Manager) ApplyStat(s *session.Session, in *inode.Inode, st *wire.InodeS
 	}
 	before := in.Cap
 	m.apply(in, st, false)
-	if c := &in.Cap; c.Issued != before.Issued || c.Pending != before.Pending || c.MaxSize != before.MaxSize {
+	if c := &in.Cap; c.Issued() != before.Issued() || c.Pending() != before.Pending() || c.MaxSize() != before.MaxSize() {
 		in.Changed.Wake()
 	}
 }
@@ -110,7 +110,7 @@ func (m *Manager) OnCap(o *op.Op, s *session.Session, msg *wire.CapGrant) {
 		return
 	}
 	in := m.Inodes.Lock(o, st.Ino)
-	released := in == nil || in.At != s || in.Cap.ID == 0 && s.IsOpen() && msg.Op != wire.CapGrantOp
+	released := in == nil || in.At != s || in.Cap.ID() == 0 && s.IsOpen() && msg.Op != wire.CapGrantOp
 	switch {
 	// An open file is never released, so a rank that speaks of its cap has it.
 	case released && (in == nil || !in.Used() || !m.HeardAt(in, s)):
@@ -118,8 +118,8 @@ func (m *Manager) OnCap(o *op.Op, s *session.Session, msg *wire.CapGrant) {
 		s.SendReleases()
 		return
 	case msg.Op == wire.CapRange:
-		in.Cap.MaxSize = max(in.Cap.MaxSize, c.MaxSize)
-	case msg.Op == wire.CapRevoke && msg.Again && in.Cap.Revoking && c.ID == in.Cap.ID && c.Seq == in.Cap.Seq:
+		in.Cap.ExtendRange(c.MaxSize)
+	case msg.Op == wire.CapRevoke && msg.Again && in.Cap.Revoking() && c.ID == in.Cap.ID() && c.Seq == in.Cap.Seq():
 		m.reportBusy(in)
 		return
 	default:
@@ -134,7 +134,7 @@ func (m *Manager) OnCap(o *op.Op, s *session.Session, msg *wire.CapGrant) {
 
 // apply takes attributes and a cap. owe: the rank waits for an update.
 func (m *Manager) apply(in *inode.Inode, st *wire.InodeStat, owe bool) {
-	defer in.Refreshed(in.Cap.Issued, st)
+	defer in.Refreshed(in.Cap.Issued(), st)
 	if in.Merge(st); st.Cap == nil {
 		return
 	}
@@ -144,7 +144,7 @@ func (m *Manager) apply(in *inode.Inode, st *wire.InodeStat, owe bool) {
 		in.SetKeep(c.Keep)
 	}
 	// A new rank must hear of a mapping, so that a snapshot includes its pages.
-	owe = owe || c.ID != in.Cap.ID && c.Pending != 0 && !c.Pending.Has(caps.FileWr) && in.Mapping.MayBeDirty()
+	owe = owe || c.ID != in.Cap.ID() && c.Pending != 0 && !c.Pending.Has(caps.FileWr) && in.Mapping.MayBeDirty()
 	if m.Inline(in, st); in.Changes.AsyncTruncate {
 		c.Pending &^= wire.TruncateCaps
 	}
@@ -152,10 +152,10 @@ func (m *Manager) apply(in *inode.Inode, st *wire.InodeStat, owe bool) {
 	if in.IsDir() && m.Delegations.Filter(in, c) {
 		owe = true
 	}
-	if in.Cap.ID == 0 && c.ID != 0 {
+	if in.Cap.ID() == 0 && c.ID != 0 {
 		in.At.Caps.Add(1)
 	}
-	if in.Cap.Region != nil && c.Region == nil && c.Pending&(caps.FileRd|caps.FileWr) != 0 {
+	if in.Cap.Region() != nil && c.Region == nil && c.Pending&(caps.FileRd|caps.FileWr) != 0 {
 		m.Data.Flush(in) // there is some only after a failover to a rank without regions
 	}
 	added, duty := in.Cap.Apply(c, owe)
@@ -181,7 +181,7 @@ func (m *Manager) apply(in *inode.Inode, st *wire.InodeStat, owe bool) {
 
 // gotCaps makes the changes flushable that have waited for Fw.
 func gotCaps(in *inode.Inode) {
-	if in.Cap.Issued.Has(caps.FileWr) {
+	if in.Cap.Issued().Has(caps.FileWr) {
 		if in.Dirty.NoCap = false; in.HasLateTime() {
 			in.ApplyLateTime()
 		}
@@ -191,8 +191,8 @@ func gotCaps(in *inode.Inode) {
 // HeardAt is MoveTo for a message that may be outdated, since those of two ranks have no order. No rank
 // exports an inode before it has all caps back but p. So while the client has more, the owner stands.
 func (m *Manager) HeardAt(in *inode.Inode, s *session.Session) bool {
-	if in.At != s && in.Cap.ID != 0 {
-		held := in.Cap.Implemented &^ caps.Pin
+	if in.At != s && in.Cap.ID() != 0 {
+		held := in.Cap.Implemented() &^ caps.Pin
 		if !in.Usable() {
 			held &= caps.AnyWrite // the rank may have taken the others from a silent client
 		}
@@ -207,7 +207,7 @@ func (m *Manager) HeardAt(in *inode.Inode, s *session.Session) bool {
 // MoveTo notes which rank owns in. The old rank's cap is void. An open file is opened at the new rank
 // at once, which keeps a deleted file only for those who have done so.
 func (m *Manager) MoveTo(in *inode.Inode, s *session.Session) {
-	if in.At == s || in.Cap.ID == 0 {
+	if in.At == s || in.Cap.ID() == 0 {
 		in.At = s
 		return
 	}
@@ -221,11 +221,12 @@ func (m *Manager) MoveTo(in *inode.Inode, s *session.Session) {
 
 // Forget drops the record of the cap.
 func (m *Manager) Forget(in *inode.Inode) {
-	if in.Cap.ID != 0 {
+	if in.Cap.ID() != 0 {
 		in.At.Caps.Add(-1)
 	}
 	m.Delegations.End(in)
-	in.Cap, in.Inline.Max = capstate.Cap{Surrendered: in.Cap.Surrendered}, 0
+	in.Cap.Forget()
+	in.Inline.Max = 0
 	if in.PublishFs(); in.Quota.Realm != 0 && m.Quotas.MayBeUnlinked(in) {
 		in.Activate() // a tick joins its quotas
 	}
@@ -234,7 +235,7 @@ func (m *Manager) Forget(in *inode.Inode) {
 // Release queues the release of the cap, and returns how many the session has queued.
 func (m *Manager) Release(in *inode.Inode) int {
 	defer m.Forget(in)
-	return in.At.Release(in.Ino, in.Cap.ID, in.Cap.Mseq, in.Cap.Seq)
+	return in.At.Release(in.Ino, in.Cap.ID(), in.Cap.Mseq(), in.Cap.Seq())
 }
 
 // Void ends the trust in the kernel's pages and in names, after the session was not valid. With stale
@@ -242,7 +243,7 @@ func (m *Manager) Release(in *inode.Inode) int {
 func (m *Manager) Void(in *inode.Inode, stale bool) {
 	if stale {
 		in.Cap.Drop(^(caps.AnyWrite | caps.Pin))
-		in.Fresh &= capstate.Guarded(in.Cap.Issued & capstate.Exclusive)
+		in.Fresh &= capstate.Guarded(in.Cap.Issued() & capstate.Exclusive)
 		in.PublishFs()
 	}
 	in.Kernel.OldPages = in.Kernel.OldPages || in.Kernel.Pages
@@ -271,7 +272,7 @@ func (m *Manager) Distrust(in *inode.Inode, bits caps.Bits) {
 func (m *Manager) GiveUp(in *inode.Inode, bits caps.Bits) {
 	in.Cap.Drop(bits)
 	in.Inline.Max = 0
-	if m.noteShared(in); in.Cap.Implemented&(caps.FileExcl|caps.FileShared) == 0 {
+	if m.noteShared(in); in.Cap.Implemented()&(caps.FileExcl|caps.FileShared) == 0 {
 		in.Fresh &^= wire.MaskFile
 	}
 }

@@ -48,7 +48,7 @@ func (m *Manager) Await(o *op.Op, in *inode.Inode, n Need) error {
 		} else if in.Holds(n.Bits) && !in.Changes.EarlyTruncate || n.ForPages && in.Kernel.Revoking {
 			return nil
 		}
-		if in.Cap.ID == 0 && in.At.IsOpen() { // after an eviction
+		if in.Cap.ID() == 0 && in.At.IsOpen() { // after an eviction
 			if err := m.Requests.Run(o, &wire.Request{Op: wire.OpOpen, Ino: in.Ino, Want: n.Bits | in.Wanted()}); err != nil {
 				return err
 			}
@@ -64,15 +64,15 @@ func (m *Manager) Await(o *op.Op, in *inode.Inode, n Need) error {
 			in.Changed.Wake()
 		}
 		changed := in.Changed.Next()
-		if in.At.IsOpen() && in.Usable() && (ask || askedAt != in.Cap.Seq) && !in.Cap.Revoking {
-			if ask, askedAt = false, in.Cap.Seq; n.Handle != nil && parked == &in.Use.ParkedWrites {
+		if in.At.IsOpen() && in.Usable() && (ask || askedAt != in.Cap.Seq()) && !in.Cap.Revoking() {
+			if ask, askedAt = false, in.Cap.Seq(); n.Handle != nil && parked == &in.Use.ParkedWrites {
 				in.Use.LastWrite = m.Env.Now()
 			}
 			in.Activate()
 			m.Update(in)
 		}
 		began := m.Env.Now()
-		err := o.Wait(op.Reason{Kind: op.ForCaps, Rank: in.At.Rank, Ino: in.Ino, Bits: n.Bits &^ in.Cap.Issued}, changed)
+		err := o.Wait(op.Reason{Kind: op.ForCaps, Rank: in.At.Rank, Ino: in.Ino, Bits: n.Bits &^ in.Cap.Issued()}, changed)
 		m.Usage.Waited(in, o.UID, o.PID, began, isNew)
 		if *parked, isNew = *parked-1, 0; err != nil {
 			return err
@@ -96,20 +96,18 @@ func (m *Manager) AdmitWrite(o *op.Op, h *inode.Handle, off, n uint64, appends b
 		switch end := off + n; {
 		case err != nil:
 		case appends && in.Fresh&wire.MaskFile == 0:
-			if err = m.Requests.Fetch(o, in, wire.MaskFile); err == nil && c.Issued.Has(need.Bits) {
+			if err = m.Requests.Fetch(o, in, wire.MaskFile); err == nil && c.Issued().Has(need.Bits) {
 				in.Fresh |= wire.MaskFile // it was asked for under Fx
 			}
 		case end > wire.MaxFileBytes:
 			err = syscall.EFBIG // no range reaches there
-		case end <= c.MaxSize:
-			if end > c.MaxSize/2 && c.AskedSize < c.MaxSize && !c.Revoking {
-				c.AskedSize = c.MaxSize // once for each range, ahead of need
-				m.askRange(in, c.MaxSize)
+		case end <= c.MaxSize():
+			if c.AskAhead(end) {
+				m.askRange(in, c.MaxSize())
 			}
 			return extent.Between(off, end), nil
 		default:
-			if c.AskedSize < end { // the rank answers even while it revokes Fw
-				c.AskedSize = end
+			if c.AskUpTo(end) {
 				m.askRange(in, end)
 			}
 			err = in.Wait(o, op.ForRange)

@@ -37,29 +37,35 @@ func (m *Manager) Revokes() map[*inode.Inode]time.Time {
 	return maps.Clone(m.revokes.since)
 }
 
-func (m *Manager) setRevoking(in *inode.Inode, on bool) {
+func (m *Manager) beginRevoke(in *inode.Inode, leaving caps.Bits) {
 	r := &m.revokes
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if in.Cap.Revoking = on; !on {
-		delete(r.since, in)
-	} else if r.since == nil {
-		r.since = map[*inode.Inode]time.Time{in: time.Now()}
-	} else {
-		r.since[in] = time.Now()
+	in.Cap.BeginRevoke(leaving)
+	if r.since == nil {
+		r.since = map[*inode.Inode]time.Time{}
 	}
+	r.since[in] = time.Now()
+}
+
+func (m *Manager) endRevoke(in *inode.Inode) {
+	r := &m.revokes
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	in.Cap.EndRevoke()
+	delete(r.since, in)
 }
 
 // endsWriting reports whether writes, also those to a mapping, must end before bits are given up.
 func endsWriting(in *inode.Inode, leaving caps.Bits) bool {
-	last := leaving&caps.FileMask != 0 && in.Cap.Pending&caps.FileMask == 0 // as before a snapshot
+	last := leaving&caps.FileMask != 0 && in.Cap.Pending()&caps.FileMask == 0 // as before a snapshot
 	return !in.IsDir() && leaving&capstate.WriteBits != 0 || (last || leaving.Has(caps.FileCache)) && in.Mapping.MayBeDirty()
 }
 
 // endsBuffering reports whether the buffer must be stored before bits are given up.
 func endsBuffering(in *inode.Inode, leaving caps.Bits) bool {
 	return in.Buffer != nil &&
-		(leaving.Has(caps.FileBuffer) || leaving.Has(caps.FileWr) && !in.Cap.Implemented.Has(caps.FileBuffer))
+		(leaving.Has(caps.FileBuffer) || leaving.Has(caps.FileWr) && !in.Cap.Implemented().Has(caps.FileBuffer))
 }
 
 func inUse(in *inode.Inode, leaving caps.Bits, writes bool) bool {
@@ -70,9 +76,9 @@ func inUse(in *inode.Inode, leaving caps.Bits, writes bool) bool {
 func (m *Manager) Revoke(in *inode.Inode) {
 	c := &in.Cap
 	leaving := c.Leaving()
-	if m.Env.Wrong.Has(wrong.StaleRead) && leaving&capstate.WriteBits == 0 && c.Pending != 0 && !in.IsDir() {
+	if m.Env.Wrong.Has(wrong.StaleRead) && leaving&capstate.WriteBits == 0 && c.Pending() != 0 && !in.IsDir() {
 		m.finishRevoke(in)
-		c.Issued |= leaving
+		c.IssueRevoked(leaving)
 		return
 	}
 	writes := endsWriting(in, leaving)
@@ -81,9 +87,7 @@ func (m *Manager) Revoke(in *inode.Inode) {
 		m.finishRevoke(in)
 		return
 	}
-	c.Issued &= c.Pending | leaving&capstate.WriteBits
-	c.Progressed = false
-	m.setRevoking(in, true)
+	m.beginRevoke(in, leaving)
 	in.Go("", func(o *op.Op) { m.runRevoke(o, in) })
 }
 
@@ -91,14 +95,17 @@ func (m *Manager) Revoke(in *inode.Inode) {
 // would wait behind the whole buffer. Its second pass stores the little that was written during the first.
 func (m *Manager) taper(o *op.Op, in *inode.Inode) (alive bool) {
 	c := &in.Cap
-	applies := func() bool { return c.Leaving() == caps.FileBuffer && c.Pending.Has(caps.FileExcl) && in.Buffer != nil }
-	defer func() { c.Tapering = false }()
+	applies := func() bool {
+		return c.Leaving() == caps.FileBuffer && c.Pending().Has(caps.FileExcl) && in.Buffer != nil
+	}
+	defer c.EndTaper()
 	for pass := 0; pass < 2 && applies(); pass++ {
 		if m.Data.Flush(in); in.Buffer == nil {
 			break
 		}
 		for upTo := in.Buffer.Goal; applies() && in.Buffer.HoldsUpTo(upTo); {
-			if c.Tapering = true; !o.Await(in.Changed.Next()) {
+			c.BeginTaper()
+			if !o.Await(in.Changed.Next()) {
 				return false
 			}
 		}
@@ -113,12 +120,13 @@ func (m *Manager) runRevoke(o *op.Op, in *inode.Inode) {
 		return
 	}
 	for settled := false; !settled; {
-		target, leaving := c.Pending, c.Leaving()
+		target, leaving := c.Pending(), c.Leaving()
 		m.Distrust(in, leaving)
 		writes := endsWriting(in, leaving)
-		c.Issued &= target | leaving&capstate.WriteBits
+		c.IssueOnly(target | leaving&capstate.WriteBits)
 		m.Kernel.Invalidate(o, in, leaving, writes)
-		for c.Issued &= target; c.Pending == target; {
+		c.IssueOnly(target)
+		for c.Pending() == target {
 			if writes && in.Use.Writes == 0 && endsBuffering(in, leaving) {
 				m.Data.Flush(in)
 			} else if settled = !inUse(in, leaving, writes); settled {
@@ -129,14 +137,14 @@ func (m *Manager) runRevoke(o *op.Op, in *inode.Inode) {
 			}
 		}
 	}
-	m.setRevoking(in, false)
+	m.endRevoke(in)
 	m.finishRevoke(in)
 	in.Changed.Wake()
 }
 
 func (m *Manager) finishRevoke(in *inode.Inode) {
 	c := &in.Cap
-	if c.Pending == 0 {
+	if c.Pending() == 0 {
 		m.endCap(in)
 		return
 	}
@@ -203,8 +211,8 @@ func (m *Manager) reportBusy(in *inode.Inode) {
 		return obj.Pool == pool && ino == in.Ino
 	})
 	waits = waits && (in.Use.Writes+in.Use.Reads > 0 || in.Buffer != nil)
-	if (waits || in.Cap.Progressed) && in.At.IsOpen() {
-		in.At.Send(&wire.CapBusy{Ino: in.Ino, PG: pg, Progressed: in.Cap.Progressed})
+	progressed := in.Cap.TakeProgress()
+	if (waits || progressed) && in.At.IsOpen() {
+		in.At.Send(&wire.CapBusy{Ino: in.Ino, PG: pg, Progressed: progressed})
 	}
-	in.Cap.Progressed = false
 }

@@ -21,7 +21,7 @@ const maxTickFlushes = 4
 func (m *Manager) flushable(in *inode.Inode) (size uint64, ok bool) {
 	switch b := in.Buffer; {
 	case !in.Dirty.Is || in.Dirty.NoCap:
-	case b == nil || in.Cap.Implemented&(caps.FileWr|caps.FileExcl|caps.FileBuffer) == 0:
+	case b == nil || in.Cap.Implemented()&(caps.FileWr|caps.FileExcl|caps.FileBuffer) == 0:
 		return in.Attr.Size, true
 	case b.Insist || in.Cap.Paused() || m.Env.Now()-in.Dirty.Since >= m.DirtyExpire:
 		b.Insist = false
@@ -34,7 +34,7 @@ func (m *Manager) flushable(in *inode.Inode) (size uint64, ok bool) {
 // caller must send it before it unlocks in.
 func (m *Manager) NewUpdate(in *inode.Inode) *wire.CapUpdate {
 	c, d, a := &in.Cap, &in.Dirty, &in.Attr
-	u := &wire.CapUpdate{Ino: in.Ino, CapID: c.ID, Seq: c.Applied, Mseq: c.Mseq, Retained: c.Implemented, Wanted: in.Wanted()}
+	u := &wire.CapUpdate{Ino: in.Ino, CapID: c.ID(), Seq: c.Applied(), Mseq: c.Mseq(), Retained: c.Implemented(), Wanted: in.Wanted()}
 	if u.Mapped = in.Mapping != nil; in.Delegated() {
 		u.Retained |= caps.FileExcl
 	}
@@ -42,7 +42,9 @@ func (m *Manager) NewUpdate(in *inode.Inode) *wire.CapUpdate {
 		u.Stores, u.Undrained = mapping.WriteBacks > 0, mapping.Undrained
 		mapping.Undrained = false
 	}
-	if c.Reported, u.Claim = u.Wanted, in.Use.Claim(u.Wanted); u.Wanted != 0 {
+	u.Claim = in.Use.Claim(u.Wanted)
+	c.Report(u.Wanted)
+	if u.Wanted != 0 {
 		in.Activate() // a tick lowers it again
 	}
 	m.watchReader(in)
@@ -61,7 +63,7 @@ func (m *Manager) NewUpdate(in *inode.Inode) *wire.CapUpdate {
 	if m.Env.Wrong.Has(wrong.SizeUnflushed) {
 		m.hideGrowth(u)
 	}
-	if in.Dir != nil && !c.Implemented.Has(caps.FileShared) {
+	if in.Dir != nil && !c.Implemented().Has(caps.FileShared) {
 		u.Names, in.Dir.Keep = in.Dir.Keep, nil
 	}
 	return u
@@ -85,12 +87,15 @@ func (m *Manager) Update(in *inode.Inode) { m.askRange(in, 0) }
 
 func (m *Manager) askRange(in *inode.Inode, size uint64) {
 	c := &in.Cap
-	if c.ID == 0 {
+	if c.ID() == 0 {
 		return
 	}
 	u := m.NewUpdate(in)
-	if u.WantMax, c.Unsent = size, !in.At.IsOpen(); c.Unsent && size > c.MaxSize {
-		c.AskedSize = 0 // the writer asks again when there is a session
+	u.WantMax = size
+	if in.At.IsOpen() {
+		c.UpdateSent()
+	} else {
+		c.UpdateUnsent(size)
 	}
 	in.At.SendUpdate(u, true)
 }
@@ -104,7 +109,7 @@ func (m *Manager) FlushDirty(in *inode.Inode) {
 
 // Report sends an update if fields are dirty, or the wanted caps have changed.
 func (m *Manager) Report(in *inode.Inode) {
-	if in.Dirty.Is || in.Wanted() != in.Cap.Reported {
+	if in.Dirty.Is || in.Wanted() != in.Cap.Reported() {
 		m.Update(in)
 	}
 }
@@ -115,7 +120,7 @@ func (m *Manager) EndWriting(in *inode.Inode) {
 	if u := &in.Use; u.Opens.Write+u.Writes+u.ParkedWrites+in.Changes.Truncations == 0 && in.Buffer == nil {
 		m.GiveUp(in, capstate.WriteBits)
 	}
-	if in.Cap.ID != 0 && in.At.IsOpen() && in.Alone() {
+	if in.Cap.ID() != 0 && in.At.IsOpen() && in.Alone() {
 		in.At.SendUpdate(m.NewUpdate(in), false)
 	} else {
 		m.Update(in)
@@ -142,7 +147,7 @@ func (m *Manager) Resending(u *wire.CapUpdate) {
 			in.Dirty.Resent, in.Dirty.Unplaced = true, true
 		}
 	case in != nil:
-		u.CapID, u.Seq, u.Mseq, u.Retained = in.Cap.ID, in.Cap.Applied, in.Cap.Mseq, in.Cap.Implemented
+		u.CapID, u.Seq, u.Mseq, u.Retained = in.Cap.ID(), in.Cap.Applied(), in.Cap.Mseq(), in.Cap.Implemented()
 	}
 }
 
@@ -166,13 +171,13 @@ func (m *Manager) tick(in *inode.Inode, now int64) {
 	if d.Flushes >= maxTickFlushes {
 		return
 	}
-	if due := d.Is && !d.NoCap; due && now-d.Since >= age || !due && in.Wanted() != in.Cap.Reported {
+	if due := d.Is && !d.NoCap; due && now-d.Since >= age || !due && in.Wanted() != in.Cap.Reported() {
 		m.Update(in)
 	}
 	// An open file that rests will want no caps before its next use.
 	rests := now-max(in.Use.LastRead, in.Use.LastWrite) >= m.Inodes.WantedDelay && d.Flushes == 0 &&
 		!in.Mapping.MayBeDirty() && in.Wanted() == 0
-	if !d.Is && in.Buffer == nil && in.Cap.Reported == 0 && (!in.Use.Opens.Any() || rests) &&
+	if !d.Is && in.Buffer == nil && in.Cap.Reported() == 0 && (!in.Use.Opens.Any() || rests) &&
 		(in.Quota.Realm == 0 || !m.Quotas.MayBeUnlinked(in)) {
 		m.Inodes.Active.Remove(in)
 		in.Reconsider()
@@ -181,14 +186,14 @@ func (m *Manager) tick(in *inode.Inode, now int64) {
 
 // watchReader tells the rank when a reader beside another host's writer has paused.
 func (m *Manager) watchReader(in *inode.Inode) {
-	if in.Use.Turn.Watched || !in.Use.FollowsWriter(&in.Cap) || !in.Cap.Pending.Has(caps.FileRd) {
+	if in.Use.Turn.Watched || !in.Use.FollowsWriter(&in.Cap) || !in.Cap.Pending().Has(caps.FileRd) {
 		return
 	}
 	in.Use.Turn.Watched = true
 	time.AfterFunc(capstate.ReaderLinger, func() {
 		in.Run("", func(*op.Op) {
 			switch in.Use.Turn.Watched = false; {
-			case m.Sessions.Closing || in.Removed() || !in.Cap.Reported.Has(caps.FileRd):
+			case m.Sessions.Closing || in.Removed() || !in.Cap.Reported().Has(caps.FileRd):
 			case in.Wanted().Has(caps.FileRd):
 				m.watchReader(in)
 			default:

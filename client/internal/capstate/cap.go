@@ -16,28 +16,57 @@ const (
 	WantWrite = caps.FileShared | caps.FileWr | caps.FileAppend | caps.AuthShared | caps.XattrShared
 )
 
-// Cap is the client's record of its cap on an inode.
+// Cap is the client's record of its cap on an inode. A bit leaves in three steps. It stops being
+// pending when the rank revokes it or the client relinquishes it. It stops being issued, so that
+// nothing new starts under it. It stops being implemented when nothing uses it any more.
 type Cap struct {
-	ID        uint64 // 0: there is none
-	Mseq, Seq uint32 // of the last message
-	Applied   uint32 // the last Seq whose obligations are met, which updates echo
+	id        uint64
+	mseq, seq uint32
+	applied   uint32
 
-	Granted     caps.Bits // by the last message
-	Pending     caps.Bits // Granted, less what the client has dropped unasked
-	Issued      caps.Bits // something new may start under these
-	Implemented caps.Bits // something may still be using these
-	Reported    caps.Bits // what the rank believes the client wants
+	granted, pending, issued, implemented caps.Bits
+	reported                              caps.Bits
 
-	MaxSize, AskedSize uint64       // the write range, and the one that was asked for
-	Region             *caps.Region // confines Fr and Fw
+	maxSize, askedSize uint64 // the write range, and the one that was asked for
+	region             *caps.Region
 
-	Revoking    bool // a revoke is in progress
-	Tapering    bool // it is storing the buffer while slowed writes go on
-	Progressed  bool // data was stored since it began, or was last reported as busy
-	Owed        bool // the rank waits for an update
-	Unsent      bool // an update found no open session
-	Surrendered bool // it was given back unasked while the kernel knew the inode
+	revoking    bool
+	tapering    bool
+	progressed  bool // data was stored since the revoke began, or was last reported as busy
+	owed        bool // the rank waits for an update
+	unsent      bool
+	surrendered bool
 }
+
+// ForSnapshot returns the cap of a file in a snapshot, which no rank grants or revokes.
+func ForSnapshot() Cap { return Cap{issued: caps.FileRd | caps.FileCache} }
+
+// ID is the rank's number of the cap, or 0 if there is no cap.
+func (c *Cap) ID() uint64 { return c.id }
+
+// Mseq is the migration sequence number of the last message.
+func (c *Cap) Mseq() uint32 { return c.mseq }
+
+// Seq is the sequence number of the last message.
+func (c *Cap) Seq() uint32 { return c.seq }
+
+// Applied is the last Seq whose obligations are met. Updates echo it.
+func (c *Cap) Applied() uint32 { return c.applied }
+
+// Granted are the bits of the last message.
+func (c *Cap) Granted() caps.Bits { return c.granted }
+
+// Pending are the granted bits, less those that the client has given up unasked.
+func (c *Cap) Pending() caps.Bits { return c.pending }
+
+// Issued are the bits under which something new may start.
+func (c *Cap) Issued() caps.Bits { return c.issued }
+
+// Implemented are the bits that something may still be using.
+func (c *Cap) Implemented() caps.Bits { return c.implemented }
+
+// Region confines Fr and Fw. It is nil if they apply to the whole file.
+func (c *Cap) Region() *caps.Region { return c.region }
 
 // Duty is what a message obliges the client to do.
 type Duty uint8
@@ -52,61 +81,48 @@ const (
 
 // Apply takes a rank's message. owe: it must be answered. added are the bits that are new.
 func (c *Cap) Apply(m *wire.Cap, owe bool) (added caps.Bits, duty Duty) {
-	if c.ID != m.ID {
+	if c.id != m.ID {
 		// The cap is new after a release, a stale session or a failover. What is in progress goes on,
 		// and its bits are taken back like any others.
-		*c = Cap{ID: m.ID, Implemented: c.Implemented, Issued: c.Issued, Pending: c.Pending, Revoking: c.Revoking,
-			Owed: c.Owed, Region: c.Region}
+		*c = Cap{id: m.ID, implemented: c.implemented, issued: c.issued, pending: c.pending, revoking: c.revoking,
+			owed: c.owed, region: c.region}
 	}
-	if c.Mseq, c.Seq, c.Surrendered, c.MaxSize = m.Mseq, m.Seq, false, m.MaxSize; c.MaxSize < c.AskedSize {
-		c.AskedSize = 0
+	c.mseq, c.seq = m.Mseq, m.Seq
+	c.surrendered = false
+	c.maxSize = m.MaxSize
+	if c.maxSize < c.askedSize {
+		c.askedSize = 0
 	}
 	if m.Pending&(caps.FileRd|caps.FileWr) != 0 {
-		c.Region = m.Region
+		c.region = m.Region
 	}
-	added = m.Pending &^ c.Pending
-	switch c.Granted, c.Pending, c.Owed = m.Pending, m.Pending, c.Owed || owe; {
-	case c.Revoking:
+	added = m.Pending &^ c.pending
+	c.granted, c.pending = m.Pending, m.Pending
+	c.owed = c.owed || owe
+	switch {
+	case c.revoking:
 		return added, Defer
 	case c.Leaving() != 0:
-		c.Owed, duty = true, Revoke
-		return added, duty
-	case c.Owed:
+		c.owed = true
+		return added, Revoke
+	case c.owed:
 		duty = Confirm
 	}
 	c.Settle()
 	return added, duty
 }
 
-// Leaving are the bits that are in use and no longer granted.
-func (c *Cap) Leaving() caps.Bits { return c.Implemented &^ c.Pending }
-
-// Settle puts the pending bits in force.
-func (c *Cap) Settle() {
-	c.Issued, c.Implemented, c.Applied, c.Owed = c.Pending, c.Pending, c.Seq, false
-}
-
-// Drop gives up bits that nothing uses.
-func (c *Cap) Drop(bits caps.Bits) {
-	c.Implemented, c.Pending, c.Issued = c.Implemented&^bits, c.Pending&^bits, c.Issued&^bits
-}
-
-// CancelSurrender keeps a cap that a request needs before its release was sent. The rank still
-// counts on the cap: it grants no lease for a name that Fs covers.
-func (c *Cap) CancelSurrender() {
-	if c.Revoking && c.Surrendered {
-		c.Pending, c.Surrendered = c.Implemented, false
-	}
-}
+// Forget ends the cap. Only the fact that it was surrendered outlives it.
+func (c *Cap) Forget() { *c = Cap{surrendered: c.surrendered} }
 
 // InRegion reports whether Fr and Fw, if they are held, apply to r.
 func (c *Cap) InRegion(r extent.Range) bool {
-	return c.Implemented&(caps.FileRd|caps.FileWr) == 0 || c.Region.Covers(r.Off, r.End)
+	return c.implemented&(caps.FileRd|caps.FileWr) == 0 || c.region.Covers(r.Off, r.End)
 }
 
 // Paused reports whether this host is the writer, and keeps its buffer without Fw.
 func (c *Cap) Paused() bool {
-	return c.Implemented&(caps.FileBuffer|caps.FileWr|caps.FileExcl) == caps.FileBuffer
+	return c.implemented&(caps.FileBuffer|caps.FileWr|caps.FileExcl) == caps.FileBuffer
 }
 
 // Exclusive are the bits that keep the client's own copy of an attribute true.

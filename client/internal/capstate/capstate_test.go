@@ -48,9 +48,9 @@ func TestDutyOfAMessage(t *testing.T) {
 		{read, false, false, Revoke, write, 2},
 		{caps.Pin, true, true, Defer, write, 2},
 	} {
-		c.Revoking = step.revoking
+		c.revoking = step.revoking
 		_, duty := c.Apply(&wire.Cap{ID: 1, Seq: uint32(i + 1), Pending: step.pending}, step.owe)
-		if duty != step.duty || c.Issued != step.issued || c.Applied != step.applied {
+		if duty != step.duty || c.Issued() != step.issued || c.Applied() != step.applied {
 			t.Errorf("message %d: duty %d and %+v", i+1, duty, c)
 		}
 	}

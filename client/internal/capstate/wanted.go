@@ -61,14 +61,14 @@ func (u *Use) Wanted(c *Cap, s Situation) (w caps.Bits) {
 			w = w&^caps.FileShared | caps.FileBuffer
 		}
 	}
-	if s.Mapped && c.Pending.Has(caps.FileBuffer) {
+	if s.Mapped && c.pending.Has(caps.FileBuffer) {
 		w |= WantWrite // giving it up would drop the pages
 	}
-	hasFr := c.Pending.Has(caps.FileRd)
+	hasFr := c.pending.Has(caps.FileRd)
 	if u.FollowsWriter(c) && !reading && (!hasFr || s.Now-u.LastRead >= int64(ReaderLinger)) {
 		w &^= caps.FileRd
 	}
-	if u.Opens.Append > 0 && c.Pending&WriteBits == 0 && !u.Appending && !writing {
+	if u.Opens.Append > 0 && c.pending&WriteBits == 0 && !u.Appending && !writing {
 		if w &^= WriteBits; !reading && !hasFr {
 			w &^= caps.FileRd
 		}
@@ -81,7 +81,7 @@ func (u *Use) Wanted(c *Cap, s Situation) (w caps.Bits) {
 
 // FollowsWriter reports whether this host only reads a file that it may not cache.
 func (u *Use) FollowsWriter(c *Cap) bool {
-	return u.Opens.Write == 0 && c.ID != 0 && !c.Pending.Has(caps.FileCache)
+	return u.Opens.Write == 0 && c.id != 0 && !c.pending.Has(caps.FileCache)
 }
 
 // Turn is how this host has shared a file with other hosts.

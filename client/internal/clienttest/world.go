@@ -105,11 +105,11 @@ func (w *World) Cache(st *wire.InodeStat) (in *inode.Inode) {
 }
 
 func apply(in *inode.Inode, st *wire.InodeStat) {
-	defer in.Refreshed(in.Cap.Issued, st)
+	defer in.Refreshed(in.Cap.Issued(), st)
 	if in.Merge(st); st.Cap == nil {
 		return
 	}
-	if in.Cap.ID == 0 {
+	if in.Cap.ID() == 0 {
 		in.At.Caps.Add(1)
 	}
 	in.Cap.Apply(st.Cap, false)

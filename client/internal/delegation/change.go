@@ -71,7 +71,7 @@ func (m *Manager) TryAsync(o *op.Op, r *wire.Request) (cl *request.Call, err err
 // lostFs reports whether a change of entries cannot be predicted because another client has taken Fs on
 // dir away. That one may be long gone, which the rank can tell.
 func lostFs(r *wire.Request, dir *inode.Inode) bool {
-	return r.Op.ChangesEntries() && dir != nil && dir.Dir != nil && dir.Cap.ID != 0 && !dir.HasFs() && !dir.HasParts() &&
+	return r.Op.ChangesEntries() && dir != nil && dir.Dir != nil && dir.Cap.ID() != 0 && !dir.HasFs() && !dir.HasParts() &&
 		!dir.Dir.Shared && dir.At.IsOpen() && dir.At.Speaks(wire.Level3)
 }
 
@@ -164,17 +164,17 @@ func (m *Manager) releaseLink(o *op.Op, dir *inode.Inode, r *wire.Request) {
 	free := func() bool {
 		to, _ := m.Requests.Route(r, dir)
 		c := &in.Cap
-		return c.ID != 0 && !c.Revoking && !in.Dirty.Is && c.Implemented.Has(caps.LinkShared) && in.At == to && to.IsOpen()
+		return c.ID() != 0 && !c.Revoking() && !in.Dirty.Is && c.Implemented().Has(caps.LinkShared) && in.At == to && to.IsOpen()
 	}
 	if still, _ := dir.Believes(r.Name); in == nil || still != ino || !free() {
 		return
 	}
 	m.Caps.Distrust(in, caps.LinkShared)
-	in.Cap.Issued &^= caps.LinkShared
+	in.Cap.Withhold(caps.LinkShared)
 	// The kernel lowers the link count of a last name itself. Otherwise other hosts may change the
 	// count from now on, so the kernel must forget it first.
 	if in.KernelTrustsAttrs() && (r.Op == wire.OpRename || in.Attr.Nlink > 1) {
-		if m.Kernel.VoidAttrs(o, in); !free() || in.KernelTrustsAttrs() || in.Cap.Issued.Has(caps.LinkShared) {
+		if m.Kernel.VoidAttrs(o, in); !free() || in.KernelTrustsAttrs() || in.Cap.Issued().Has(caps.LinkShared) {
 			return // something came between, and the rank will ask
 		}
 	}

@@ -167,7 +167,7 @@ func TestTimesArePredictedOnlyWithNothingUnflushed(t *testing.T) {
 			}
 			x.Ends(nil)
 			older := ct.Stat(100, ct.Reader)
-			older.Cap.ID, older.Attr.Mtime = in.Cap.ID, wire.Time{Sec: 9}
+			older.Cap.ID, older.Attr.Mtime = in.Cap.ID(), wire.Time{Sec: 9}
 			w.Reply(create, wire.Reply{Early: true, Target: older})
 			ct.Equal(w, "mtime after the reply to the create", in.Attr.Mtime, then)
 		})

@@ -36,7 +36,7 @@ func (p *prediction) undelegated() *inode.Inode {
 
 // certain reports whether the cache knows these attributes of in, and no change of it is under way.
 func certain(in *inode.Inode, mask wire.AttrMask) bool {
-	return in != nil && in.At.IsOpen() && !in.Cap.Revoking && in.Knows(mask) && in.Flags == 0 && in.Attr.Nlink > 0 &&
+	return in != nil && in.At.IsOpen() && !in.Cap.Revoking() && in.Knows(mask) && in.Flags == 0 && in.Attr.Nlink > 0 &&
 		in.Changes.Replays+in.Changes.Truncations == 0 && !in.Changes.EarlyTruncate
 }
 
@@ -170,7 +170,7 @@ func certainTimes(in *inode.Inode) bool {
 // certainShrink reports whether r removes stored data from a file that no I/O is using.
 func certainShrink(in *inode.Inode, r *wire.Request) bool {
 	return r.Set&^(wire.SetMtimeNow|wire.SetKillSuid|wire.SetKillSgid) == wire.SetSize && in.IsFile() && certainTimes(in) &&
-		r.Attr.Size < in.Attr.Size && in.Use.Reads+in.Use.ParkedReads == 0 && in.Cap.Issued.Has(caps.FileShared) &&
+		r.Attr.Size < in.Attr.Size && in.Use.Reads+in.Use.ParkedReads == 0 && in.Cap.Issued().Has(caps.FileShared) &&
 		!in.Inline.Is && in.Dirty.Flushes == 0 && in.Mapping == nil
 }
 

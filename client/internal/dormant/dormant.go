@@ -67,7 +67,7 @@ type directory struct {
 // lasts reports whether the period does. Fc comes back only on request, so no gap goes unnoticed.
 func (d *directory) lasts() bool {
 	in := d.in
-	return in.Cap.Issued.Has(caps.FileShared|caps.FileCache) && in.At == d.session && in.At.LinkGen == d.link &&
+	return in.Cap.Issued().Has(caps.FileShared|caps.FileCache) && in.At == d.session && in.At.LinkGen == d.link &&
 		in.Age() == d.age && !in.HasParts()
 }
 
@@ -189,11 +189,11 @@ func (c *Caps) Wake(o *op.Op, dir *inode.Inode, name string) *inode.Inode {
 		return nil
 	}
 	in := c.Live.Inodes.LockBy(o, c.Live.Inodes.Ensure, kept.Ino)
-	if c.current(dir) != d || !dir.Usable() || in.Cap.Revoking {
+	if c.current(dir) != d || !dir.Usable() || in.Cap.Revoking() {
 		in.Reconsider()
 		return nil
 	}
-	if d.usedAt = c.Live.Env.Now(); in.Cap.ID == 0 {
+	if d.usedAt = c.Live.Env.Now(); in.Cap.ID() == 0 {
 		st := *kept
 		st.Cap = &wire.Cap{ID: unconfirmed, Pending: wire.DormantCaps, Inline: st.InlineData != nil}
 		c.Live.ApplyStat(dir.At, in, &st)
@@ -213,12 +213,13 @@ func (c *Caps) announce(dir *inode.Inode, name string, in *inode.Inode) {
 	in.Go("wake caps", func(o *op.Op) {
 		err := requests.Finish(o, cl)
 		cl.Release()
-		if c.waking.Add(-1); in.Cap.ID != unconfirmed {
+		if c.waking.Add(-1); in.Cap.ID() != unconfirmed {
 			return
 		}
 		// The session has lapsed or ended, or the file has left the path of its key.
 		c.Live.Env.Log.Debug().Err(err).Stringer("ino", in.Ino).Msg("the rank has not confirmed a dormant cap")
-		if in.Cap.Pending, in.Cap.Surrendered = 0, true; !in.Cap.Revoking {
+		in.Cap.Surrender()
+		if !in.Cap.Revoking() {
 			c.Live.Revoke(in)
 		}
 		dir.Lock(o)

@@ -19,7 +19,7 @@ func (f *Files) usesDisk(in *inode.Inode) bool { return f.Disk != nil && in.Cont
 // file which this client has written.
 func (f *Files) lacksVersion(in *inode.Inode, m Mode) bool {
 	return f.Disk != nil && in.Version == 0 && !m.Write && in.Use.Opens.Write == 0 && in.Attr.Size > 0 && !in.Inline.Is &&
-		in.Cap.Implemented&capstate.WriteBits == 0 && in.At.Speaks(wire.Level3)
+		in.Cap.Implemented()&capstate.WriteBits == 0 && in.At.Speaks(wire.Level3)
 }
 
 // objectReader begins to read a range of a file's object. It runs without locks.

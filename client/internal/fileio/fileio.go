@@ -126,8 +126,8 @@ func (f *Files) NewHandle(in *inode.Inode, m Mode) *inode.Handle {
 		if in.Activate(); f.ForceLazy {
 			f.SetLazy(h)
 		}
-		h.Direct = !h.Read || h.Append || in.Cap.Issued&(caps.FileShared|caps.FileExcl) == 0 || h.Write
-		h.Keep = in.Cap.Issued.Has(caps.FileCache) && !in.Kernel.OldPages
+		h.Direct = !h.Read || h.Append || in.Cap.Issued()&(caps.FileShared|caps.FileExcl) == 0 || h.Write
+		h.Keep = in.Cap.Issued().Has(caps.FileCache) && !in.Kernel.OldPages
 		f.Kernel.Opened(h)
 	}
 	return h
@@ -170,12 +170,12 @@ func (f *Files) Release(h *inode.Handle) {
 	f.Ahead.End(&h.Stream)
 	f.DropCached(in)
 	switch {
-	case !in.At.IsOpen() || in.Cap.Revoking:
+	case !in.At.IsOpen() || in.Cap.Revoking():
 	case in.Buffer != nil:
 		if in.Use.Opens.Write == 0 && !in.Alone() {
 			f.Data.Flush(in) // another host may wait for the data
 		}
-	case in.Dirty.Is || h.Write && in.Use.Opens.Write == 0 && in.Cap.Reported&capstate.WriteBits != 0:
+	case in.Dirty.Is || h.Write && in.Use.Opens.Write == 0 && in.Cap.Reported()&capstate.WriteBits != 0:
 		f.Caps.EndWriting(in)
 	}
 	in.Unref()
@@ -193,7 +193,7 @@ func (f *Files) SetLazy(h *inode.Handle) {
 
 // buffersShared reports whether other hosts may use the file without a revoke of its buffer.
 func buffersShared(in *inode.Inode) bool {
-	return in.Buffer != nil && !in.Cap.Implemented.Has(caps.FileBuffer) && in.Cap.Region == nil
+	return in.Buffer != nil && !in.Cap.Implemented().Has(caps.FileBuffer) && in.Cap.Region() == nil
 }
 
 // BeforeClose stores the lazy writes to a handle's file.
@@ -231,7 +231,7 @@ func (f *Files) fsync(o *op.Op, h *inode.Handle) error {
 	if err == nil {
 		err = f.AnnouncePages(o, in)
 	}
-	if err == nil && in.Dirty.Is && in.Cap.ID == 0 { // a rank that has lost the file must hear of it first
+	if err == nil && in.Dirty.Is && in.Cap.ID() == 0 { // a rank that has lost the file must hear of it first
 		err = f.Caps.Need(o, in, h, caps.FileWr)
 	}
 	if err != nil {

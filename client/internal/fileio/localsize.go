@@ -16,7 +16,7 @@ func (f *Files) resizeLocally(in *inode.Inode, r *wire.Request) bool {
 	_, privileged := xattr.Get(in.Xattrs, "security.capability")
 	switch {
 	case !f.Async || f.Env.Wrong != 0 || r.Set&^(wire.SetMtimeNow|wire.SetKillSuid) != wire.SetSize,
-		!in.Holds(caps.FileExcl) || !f.Data.MayBuffer(in) || in.Cap.Revoking || size > in.Cap.MaxSize,
+		!in.Holds(caps.FileExcl) || !f.Data.MayBuffer(in) || in.Cap.Revoking() || size > in.Cap.MaxSize(),
 		!in.Knows(wire.MaskAll) || in.Flags != 0 || a.Mode&permission.SetIDBits != 0 || privileged,
 		in.Use.Reads+in.Use.Writes+in.Changes.Truncations > 0 || in.Mapping.MayBeDirty(),
 		size < a.Size && !in.OnlyBuffered():

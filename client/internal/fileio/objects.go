@@ -153,7 +153,7 @@ func (f *Files) collectWrites(o *op.Op, in *inode.Inode) error {
 		in.Kernel.Holes.Flushed = max(in.Kernel.Holes.Flushed, holes.Read)
 	}
 	// Another host reports its size without giving up Fb. Each of these bits excludes that Fb.
-	if in.Cap.Issued&(caps.FileShared|caps.FileExcl|caps.FileRd|caps.FileWr|caps.FileBuffer) != 0 && in.Usable() {
+	if in.Cap.Issued()&(caps.FileShared|caps.FileExcl|caps.FileRd|caps.FileWr|caps.FileBuffer) != 0 && in.Usable() {
 		return nil
 	}
 	return f.Caps.Need(o, in, nil, caps.FileRd)

@@ -47,7 +47,7 @@ func (f *Files) read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]by
 	} else if in.InSnapshot() {
 		return f.readImmutable(o, h, r, page)
 	}
-	if in.Use.LastRead = f.Env.Now(); in.Cap.Reported == 0 {
+	if in.Use.LastRead = f.Env.Now(); in.Cap.Reported() == 0 {
 		in.Activate() // a tick tells the rank what it wants
 	}
 	if page {
@@ -121,7 +121,7 @@ func (f *Files) read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]by
 // must read the objects itself. No revoke waits for read-ahead: it outdates the chunks instead.
 func (f *Files) readCached(o *op.Op, h *inode.Handle, r extent.Range, page bool) (data []byte, err error) {
 	in := h.Inode
-	if o.Uncached || in.Use.Opens.Read == 0 || !in.Cap.Issued.Has(caps.FileRd|caps.FileCache) {
+	if o.Uncached || in.Use.Opens.Read == 0 || !in.Cap.Issued().Has(caps.FileRd|caps.FileCache) {
 		return nil, nil
 	}
 	plan, fetch := f.Ahead.Plan(&in.Ahead, &h.Stream, f.describe(in, r, page)), f.fetcher(in)

@@ -45,7 +45,7 @@ func (f *Files) Resize(o *op.Op, in *inode.Inode, r *wire.Request) (*request.Cal
 	// A file with pages that have no base grows under Fx. The rank would take Fb away for a truncation,
 	// and the kernel writes no page back during one (F4).
 	if in.Mapping.HasBaseless() && r.Set&^(wire.SetMtimeNow|wire.SetKillSuid) == wire.SetSize && size >= in.Attr.Size &&
-		in.Flags == 0 && in.Cap.Issued.Has(caps.FileExcl|caps.FileWr) && in.Attr.Mode&permission.SetIDBits == 0 {
+		in.Flags == 0 && in.Cap.Issued().Has(caps.FileExcl|caps.FileWr) && in.Attr.Mode&permission.SetIDBits == 0 {
 		end, err := f.Caps.AdmitWrite(o, &inode.Handle{Inode: in, Life: f.Sessions.Life}, size, 0, false)
 		if err == nil {
 			in.Blocks.Forget()
@@ -81,15 +81,13 @@ func (f *Files) truncate(o *op.Op, in *inode.Inode, r *wire.Request) (*request.C
 	in.Changes.Truncations++
 	defer func() { in.Changes.Truncations-- }()
 	in.Changed.Wake()
-	if c := &in.Cap; c.Implemented&ioBits != 0 && !c.Revoking && in.At.IsOpen() {
-		c.Issued &^= ioBits
+	if c := &in.Cap; c.Implemented()&ioBits != 0 && !c.Revoking() && in.At.IsOpen() {
+		c.Withhold(ioBits)
 		if err := f.Data.Drain(o, in, true); err != nil {
-			if !c.Revoking {
-				c.Issued = c.Pending
-			}
+			c.Reissue()
 			return nil, err
 		}
-		if !c.Revoking && c.ID != 0 {
+		if !c.Revoking() && c.ID() != 0 {
 			f.Caps.GiveUp(in, ioBits)
 			r.Release = append(r.Release, *f.Caps.NewUpdate(in))
 		}
@@ -223,7 +221,7 @@ func (f *Files) fallocate(o *op.Op, h *inode.Handle, r extent.Range, grows, zero
 
 // emptyBuffer waits until bits are held and nothing is buffered, both at once.
 func (f *Files) emptyBuffer(o *op.Op, h *inode.Handle, bits caps.Bits) (err error) {
-	for in := h.Inode; err == nil && (in.Buffer != nil || !in.Cap.Issued.Has(bits)); {
+	for in := h.Inode; err == nil && (in.Buffer != nil || !in.Cap.Issued().Has(bits)); {
 		if err = f.Data.Settle(o, in); err == nil {
 			err = f.Caps.Need(o, in, h, bits)
 		}

@@ -66,9 +66,9 @@ func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl Wri
 // pause is how long a buffered write is held back, so that write-back keeps up.
 func (f *Files) pause(in *inode.Inode, bytes int) time.Duration {
 	switch {
-	case in.Cap.Tapering:
+	case in.Cap.Tapering():
 		return min(time.Duration(bytes)*time.Microsecond, 100*time.Millisecond)
-	case in.Cap.Revoking:
+	case in.Cap.Revoking():
 		return 0
 	}
 	return f.Data.Budget.Pause(bytes, f.Env.Now())
@@ -80,7 +80,7 @@ func (f *Files) permitWrite(o *op.Op, h *inode.Handle, fl WriteFlags) error {
 		return permission.WriteBack(h)
 	case !fl.Cached || in.Mapping == nil:
 		return f.Permit.Write(o, h, fl.Append, fl.Kill)
-	case in.Cap.Revoking && in.Cap.Implemented.Has(caps.AuthShared) && in.Flags == 0 && in.Attr.Mode&permission.SetIDBits == 0:
+	case in.Cap.Revoking() && in.Cap.Implemented().Has(caps.AuthShared) && in.Flags == 0 && in.Attr.Mode&permission.SetIDBits == 0:
 		return nil // the kernel has removed file capabilities itself
 	default:
 		return in.Asking(func() error { return f.Permit.Write(o, h, fl.Append, fl.Kill) })
@@ -148,20 +148,20 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 // lazy handle first needs it.
 func (f *Files) mayBufferShared(h *inode.Handle) bool {
 	in := h.Inode
-	if in.Cap.Implemented.Has(caps.FileBuffer) {
+	if in.Cap.Implemented().Has(caps.FileBuffer) {
 		return false // a revoke of Fb waits until the buffer is empty
 	}
-	lazy := h.Lazy && in.Cap.Issued.Has(caps.FileLazy)
-	if h.Lazy && !lazy && !in.Cap.Reported.Has(caps.FileLazy) {
+	lazy := h.Lazy && in.Cap.Issued().Has(caps.FileLazy)
+	if h.Lazy && !lazy && !in.Cap.Reported().Has(caps.FileLazy) {
 		in.Use.LastWrite = f.Env.Now()
 		f.Caps.Update(in)
 	}
-	return (lazy || in.Cap.Region != nil) && f.Data.Enabled()
+	return (lazy || in.Cap.Region() != nil) && f.Data.Enabled()
 }
 
 func (f *Files) noteFootprint(h *inode.Handle, r extent.Range) {
 	in := h.Inode
-	if h.Lazy || in.Cap.Issued.Has(caps.FileBuffer) || f.Data.Budget.Max <= 0 {
+	if h.Lazy || in.Cap.Issued().Has(caps.FileBuffer) || f.Data.Budget.Max <= 0 {
 		return
 	}
 	if in.Use.Footprint == nil {
@@ -187,7 +187,7 @@ func (f *Files) WritePages(o *op.Op, in *inode.Inode, data []byte, off uint64) (
 		switch room, ok, admitErr := f.Data.Admit(o, in, r); {
 		case !ok:
 			err = admitErr
-		case room.Granted && f.Data.MayBuffer(in) && r.End <= in.Cap.MaxSize:
+		case room.Granted && f.Data.MayBuffer(in) && r.End <= in.Cap.MaxSize():
 			f.Data.Accept(in, data, off, room)
 			return nil
 		case writeback.MustPrecede(in, r):
@@ -207,9 +207,9 @@ func (f *Files) WritePages(o *op.Op, in *inode.Inode, data []byte, off uint64) (
 
 // StoredPages records the time of a write-back that has reached the OSDs.
 func StoredPages(in *inode.Inode, r extent.Range) {
-	if in.Cap.Implemented.Has(caps.FileWr) {
+	if in.Cap.Implemented().Has(caps.FileWr) {
 		in.Wrote(r)
-	} else if in.Cap.ID != 0 {
+	} else if in.Cap.ID() != 0 {
 		// The time can only be flushed under Fw. Asking for it also makes others drop their pages.
 		in.WroteLate(wire.TimeOf(time.Now()))
 		in.Activate()

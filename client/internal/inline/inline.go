@@ -86,7 +86,7 @@ func (c *Cache) next() (ino wire.Ino, full bool) {
 }
 
 func (c *Cache) evict(in *inode.Inode, full bool) (kept bool) {
-	if full && in.Inline.Data != nil && !in.Referenced() && !in.Inline.Sending && !in.Cap.Revoking {
+	if full && in.Inline.Data != nil && !in.Referenced() && !in.Inline.Sending && !in.Cap.Revoking() {
 		c.Caps.Distrust(in, caps.FileCache)
 		c.Caps.GiveUp(in, caps.FileRd|caps.FileCache)
 		c.Drop(in)

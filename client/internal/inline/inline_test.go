@@ -33,9 +33,9 @@ func show(w *ct.World, ino wire.Ino, bits caps.Bits, data []byte) *inode.Inode {
 // The file has no object to write to or to read from.
 func TestCapsThatMustNotBeUsed(t *testing.T) {
 	run(t, func(w *ct.World, _ *inline.Cache) {
-		ct.Equal(w, "with the data", show(w, 7, ct.Sole, []byte("x")).Cap.Issued, ct.Reader)
-		ct.Equal(w, "without it", show(w, 8, ct.Reader, nil).Cap.Issued, ct.Shared)
-		ct.Equal(w, "without Fc", show(w, 9, ct.Shared|caps.FileRd, []byte("x")).Cap.Issued, ct.Shared)
+		ct.Equal(w, "with the data", show(w, 7, ct.Sole, []byte("x")).Cap.Issued(), ct.Reader)
+		ct.Equal(w, "without it", show(w, 8, ct.Reader, nil).Cap.Issued(), ct.Shared)
+		ct.Equal(w, "without Fc", show(w, 9, ct.Shared|caps.FileRd, []byte("x")).Cap.Issued(), ct.Shared)
 	})
 }
 

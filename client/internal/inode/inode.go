@@ -334,7 +334,7 @@ func (in *Inode) NeverOpened() bool {
 
 // Prefetched reports whether the caps of an open have come ahead of it.
 func (in *Inode) Prefetched() bool {
-	return in.NeverOpened() && in.Cap.Issued.Has(caps.FileRd|caps.FileCache)
+	return in.NeverOpened() && in.Cap.Issued().Has(caps.FileRd|caps.FileCache)
 }
 
 // OnlyBuffered reports whether all data of a new file is in its buffer. No flush of it has begun, and
@@ -347,7 +347,7 @@ func (in *Inode) OnlyBuffered() bool {
 func (in *Inode) Unflushed() bool { return in.Buffer != nil || in.Dirty.Is || in.HasLateTime() }
 
 // Unsettled reports whether anything is not durable, or a revoke is in progress.
-func (in *Inode) Unsettled() bool { return in.Unflushed() || in.Dirty.Flushes > 0 || in.Cap.Revoking }
+func (in *Inode) Unsettled() bool { return in.Unflushed() || in.Dirty.Flushes > 0 || in.Cap.Revoking() }
 
 // Object names one of the file's objects.
 func (in *Inode) Object(index uint64) wire.ObjectID {

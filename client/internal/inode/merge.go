@@ -113,7 +113,7 @@ func (in *Inode) mergeFile(st *wire.InodeStat) {
 	// A flush in flight is newer than the message only if Fw was held all along: a rank that has
 	// revoked Fw has had the flush. A new holder of the rank, though, speaks before it has replayed it.
 	ours := d.Is || in.Use.Writes > 0 ||
-		d.Flushes > 0 && (d.Resent || st.Cap != nil && in.Cap.Granted&st.Cap.Pending&(caps.FileWr|caps.FileBuffer) != 0)
+		d.Flushes > 0 && (d.Resent || st.Cap != nil && in.Cap.Granted()&st.Cap.Pending&(caps.FileWr|caps.FileBuffer) != 0)
 	switch {
 	case st.TruncSeq > in.TruncSeq:
 		in.truncated(st)
@@ -194,7 +194,7 @@ func (in *Inode) MarkSparse() {
 // that holds only for one that was set, since theirs may come from a clock that is ahead.
 func (in *Inode) touch(now wire.Time) {
 	a := &in.Attr
-	if a.Ctime.Before(a.Mtime) || now.Before(a.Mtime) && in.Cap.Implemented.Has(caps.FileExcl) {
+	if a.Ctime.Before(a.Mtime) || now.Before(a.Mtime) && in.Cap.Implemented().Has(caps.FileExcl) {
 		a.Mtime, in.TimeSeq = now, in.TimeSeq+1
 	}
 	a.Mtime, a.Ctime = wire.MaxTime(a.Mtime, now), wire.MaxTime(a.Ctime, now)

@@ -76,7 +76,8 @@ func TestAWriteEndsAFuture(t *testing.T) {
 		{caps.FileWr | caps.FileExcl, future, now, 3},
 	} {
 		in := &Inode{table: newTable(), TimeSeq: 2}
-		in.Cap.Implemented, in.Attr.Mtime, in.Attr.Ctime = x.bits, future, x.ctime
+		in.Cap.Apply(&wire.Cap{ID: 1, Pending: x.bits}, false)
+		in.Attr.Mtime, in.Attr.Ctime = future, x.ctime
 		if in.touch(now); in.Attr.Mtime != x.want || in.TimeSeq != x.seq || in.Attr.Ctime != wire.MaxTime(now, x.ctime) {
 			t.Errorf("%+v: mtime %v, ctime %v, seq %d", x, in.Attr.Mtime, in.Attr.Ctime, in.TimeSeq)
 		}

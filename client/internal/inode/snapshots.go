@@ -1,7 +1,7 @@
 package inode
 
 import (
-	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/snapio"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -20,7 +20,8 @@ func (in *Inode) InSnapshot() bool { return snapio.InSnapshot(in.Ino) }
 // Immutable returns an inode of a snapshot, for one open file. It is not in the table, and no rank knows it.
 func (t *Table) Immutable(ino wire.Ino) *Inode {
 	in := t.newInode(ino)
-	in.Cap.Issued, in.Use.Opens.Read = caps.FileRd|caps.FileCache, 1
+	in.Cap = capstate.ForSnapshot()
+	in.Use.Opens.Read = 1
 	return in
 }
 

@@ -21,7 +21,7 @@ const StatMask = wire.MaskAuth | wire.MaskLink | wire.MaskFile
 func (in *Inode) Usable() bool { return in.At.Usable() }
 
 // Holds reports whether all of these bits are issued and usable.
-func (in *Inode) Holds(bits caps.Bits) bool { return in.Cap.Issued.Has(bits) && in.Usable() }
+func (in *Inode) Holds(bits caps.Bits) bool { return in.Cap.Issued().Has(bits) && in.Usable() }
 
 // Knows reports whether groups of attributes are current: each has its cap issued, and its value
 // came with that cap or later.
@@ -29,7 +29,7 @@ func (in *Inode) Knows(mask wire.AttrMask) bool {
 	if mask&wire.MaskLink != 0 && in.IsDir() {
 		mask |= wire.MaskFile // a directory's link count depends on its entries
 	}
-	return mask&wire.MaskAll&^(in.Fresh&capstate.Guarded(in.Cap.Issued)) == 0 && in.Usable()
+	return mask&wire.MaskAll&^(in.Fresh&capstate.Guarded(in.Cap.Issued())) == 0 && in.Usable()
 }
 
 // ContentVersion identifies the data of a file while nobody can change it, and is 0 otherwise.
@@ -51,7 +51,7 @@ func (in *Inode) HeldStill() bool {
 }
 
 // HasFs reports whether Fs is issued.
-func (in *Inode) HasFs() bool { return in.Cap.Issued.Has(caps.FileShared) }
+func (in *Inode) HasFs() bool { return in.Cap.Issued().Has(caps.FileShared) }
 
 // Believes returns what a name leads to if Fs or a lease covers it, even if the session has lapsed.
 // Inode 0 is a known absence.
@@ -92,7 +92,7 @@ func (in *Inode) BlockCount() (blocks uint64, exact bool) {
 // of it from a reply that the invalidation will wait for.
 func (in *Inode) attrTimeout() time.Duration {
 	k := &in.Kernel
-	if !k.Known && k.ShownBy == nil || k.OldPages || !in.Knows(wire.MaskAll) || in.Cap.Revoking {
+	if !k.Known && k.ShownBy == nil || k.OldPages || !in.Knows(wire.MaskAll) || in.Cap.Revoking() {
 		return 0
 	}
 	if in.Dir != nil && in.Dir.Timeouts.Leaving(timeouts.Any) {
@@ -108,7 +108,7 @@ func (in *Inode) attrTimeout() time.Duration {
 
 // PublishFs follows a change of the caps, for Alone and OwnerHint.
 func (in *Inode) PublishFs() {
-	in.holdsFs.Store((in.Cap.Issued & in.Cap.Pending).Has(caps.FileShared))
+	in.holdsFs.Store((in.Cap.Issued() & in.Cap.Pending()).Has(caps.FileShared))
 	in.owner.Store(in.At)
 }
 

@@ -84,7 +84,7 @@ func (c *Cache) drainPages(o *op.Op, in *inode.Inode) {
 	k := &in.Kernel
 	d := &drain{Cache: c, in: in, m: cmp.Or(in.Mapping, &inode.Mapping{}), wroteAt: time.Now()}
 	d.progressAt = d.wroteAt
-	d.exact = in.Mapping != nil && in.Cap.Pending&caps.FileMask == 0
+	d.exact = in.Mapping != nil && in.Cap.Pending()&caps.FileMask == 0
 	d.writeBacks = d.m.WriteBacks
 	k.AttrsUntil = 0
 	k.OldPages = k.OldPages || k.Pages
@@ -158,7 +158,7 @@ func (d *drain) drop(o *op.Op, r extent.Range) bool {
 func (d *drain) plan(r extent.Range) []extent.Range {
 	in := d.in
 	parts := r.Without(in.Kernel.Reads.Blocked)
-	if d.m.WriteBacks == 0 || in.Cap.Implemented.Has(caps.FileBuffer) {
+	if d.m.WriteBacks == 0 || in.Cap.Implemented().Has(caps.FileBuffer) {
 		return parts
 	}
 	step := max(in.Attr.Size/drainParts/minPartBytes, 1) * minPartBytes

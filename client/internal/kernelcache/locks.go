@@ -30,7 +30,7 @@ func (c *Cache) NoteShared(in *inode.Inode) {
 // HidesStores reports whether other hosts cannot see stores to a mapping. Under Fb a revoke writes the
 // pages back before another host looks.
 func HidesStores(in *inode.Inode) bool {
-	return in.Mapping.MayBeDirty() && !in.Cap.Pending.Has(caps.FileBuffer) || in.HasLateTime()
+	return in.Mapping.MayBeDirty() && !in.Cap.Pending().Has(caps.FileBuffer) || in.HasLateTime()
 }
 
 func hasStaleSize(in *inode.Inode) bool {

@@ -39,7 +39,7 @@ func timeoutOf(n Namer) int64 {
 // give gives a covered name a timeout, if it may have one, and returns that. in is nil for an absent
 // name. With several ranks many hosts use the directory, and the kernel would have to forget all the time.
 func (c *Cache) give(o *op.Op, dir *inode.Inode, name string, in *inode.Inode, now int64) int64 {
-	if c.namer == nil || dir.Cap.Revoking || c.env.Wrong != 0 || c.env.Leaving || o.PID == 0 || !dir.At.IsOpen() ||
+	if c.namer == nil || dir.Cap.Revoking() || c.env.Wrong != 0 || c.env.Leaving || o.PID == 0 || !dir.At.IsOpen() ||
 		name == ".." || dir.HasParts() {
 		return 0
 	}
@@ -141,7 +141,7 @@ func (c *Cache) hasUnleasedNames(dir *inode.Inode) bool {
 // keepNames makes it rare that a revoke of Fs has to wait for the kernel. The names that it trusts are
 // kept under leases, which the update asks for. From then on only a change of these very names has to ask.
 func (c *Cache) keepNames(dir *inode.Inode) {
-	if !c.trustsNames(dir) || dir.Cap.Pending == 0 || !dir.At.IsOpen() || !dir.Usable() || dir.Dir.Shared {
+	if !c.trustsNames(dir) || dir.Cap.Pending() == 0 || !dir.At.IsOpen() || !dir.Usable() || dir.Dir.Shared {
 		return
 	}
 	d := dir.Dir

@@ -48,7 +48,7 @@ func (c *Cache) Opened(h *inode.Handle) {
 	case in.Attr.Size == 0 && c.pager != nil:
 		h.Direct = true // the kernel would answer a cached read itself, and the access time would stay
 	case policy == LargeFiles && in.Attr.Size >= minCachedSize:
-		h.Direct = in.Cap.Issued&(caps.FileShared|caps.FileExcl) == 0 // another host may be writing
+		h.Direct = in.Cap.Issued()&(caps.FileShared|caps.FileExcl) == 0 // another host may be writing
 	}
 	if h.Read && h.Write && in.Mapping == nil && c.pager != nil {
 		in.Mapping = &inode.Mapping{Inode: in, Epoch: 1}
@@ -89,13 +89,15 @@ func (c *Cache) Filling(in *inode.Inode) {
 
 // epoch returns the present one, or 0 if other hosts may change the file.
 func epoch(m *inode.Mapping) pagebase.Epoch {
-	if !m.Inode.Cap.Issued.Has(caps.FileBuffer) {
+	if !m.Inode.Cap.Issued().Has(caps.FileBuffer) {
 		return 0
 	}
 	return m.Epoch
 }
 
-func mayLackBases(m *inode.Mapping) bool { return epoch(m) != 0 && !m.Inode.Cap.Revoking && !m.Lost() }
+func mayLackBases(m *inode.Mapping) bool {
+	return epoch(m) != 0 && !m.Inode.Cap.Revoking() && !m.Lost()
+}
 
 func beginIO(m *inode.Mapping, r extent.Range, read bool) *inode.PageIO {
 	io := &inode.PageIO{Range: r, Read: read}

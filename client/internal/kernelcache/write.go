@@ -183,7 +183,7 @@ func (c *Cache) writeBack(o *op.Op, in *inode.Inode, data []byte, off uint64) er
 // wroteBack counts a write-back. The first one shows that a program stores to a mapping, which the
 // rank must know for snapshots.
 func (c *Cache) wroteBack(m *inode.Mapping) {
-	m.Inode.Cap.Progressed = true
+	m.Inode.Cap.NoteProgress()
 	m.WriteBacks++
 	if m.WriteBacks == 1 {
 		c.files.Caps.Update(m.Inode)

@@ -18,7 +18,7 @@ import (
 // Stat makes the attributes of in current. Without forStat the answer only precedes a read or a seek.
 func (n *Namespace) Stat(o *op.Op, in *inode.Inode, forStat bool) (fileio.BlockCount, error) {
 	err, mask := in.AwaitTruncate(o), inode.StatMask
-	if !in.Cap.Issued.Has(caps.XattrShared) {
+	if !in.Cap.Issued().Has(caps.XattrShared) {
 		mask |= wire.MaskXattr // a change of xattrs moves ctime
 	}
 	switch {
@@ -92,8 +92,8 @@ func (n *Namespace) Setattr(o *op.Op, in *inode.Inode, set wire.SetMask, to wire
 // setTimes changes mtime and atime under Fx, where nobody else can look, and reports whether it could.
 // So a copy that sets the times after writing costs no request, and its data stays buffered.
 func setTimes(in *inode.Inode, set wire.SetMask, to wire.SetAttr) bool {
-	if set&^(wire.SetTimes|wire.SetCtime) != 0 || !in.IsFile() || in.Cap.Revoking || in.Use.Writes > 0 ||
-		!in.Knows(wire.MaskFile) || !in.Cap.Issued.Has(caps.FileExcl|caps.FileWr) {
+	if set&^(wire.SetTimes|wire.SetCtime) != 0 || !in.IsFile() || in.Cap.Revoking() || in.Use.Writes > 0 ||
+		!in.Knows(wire.MaskFile) || !in.Cap.Issued().Has(caps.FileExcl|caps.FileWr) {
 		return false
 	}
 	a, now := &in.Attr, wire.TimeOf(time.Now())

@@ -206,7 +206,7 @@ func (n *Namespace) Create(o *op.Op, dir *inode.Inode, r wire.Request) (e inode.
 // openCreated does what is left after the reply, most of it if the file existed or is at another rank.
 func (n *Namespace) openCreated(o *op.Op, dir *inode.Inode, cl *request.Call, r *wire.Request) (err error) {
 	in, m := cl.Target, cl.Reply
-	if in.Cap.Pending.Has(caps.FileBuffer) && in.Attr.Size == 0 && in.TruncSeq == 0 && !in.Use.Opens.Any() {
+	if in.Cap.Pending().Has(caps.FileBuffer) && in.Attr.Size == 0 && in.TruncSeq == 0 && !in.Use.Opens.Any() {
 		in.Inline.Max = m.InlineMax
 	}
 	if r.Op == wire.OpTmpfile {
@@ -266,11 +266,11 @@ func (n *Namespace) UnlinkUnused(o *op.Op, dir *inode.Inode, r *Removal) error {
 		return capErr
 	}
 	defer in.Unref()
-	if in.Cap.ID == 0 {
+	if in.Cap.ID() == 0 {
 		capErr = n.Requests.Fetch(o, in, wire.MaskAuth)
 	}
-	if in.Cap.ID != r.capID {
-		r.capID, r.capSince = in.Cap.ID, n.Env.Now()
+	if in.Cap.ID() != r.capID {
+		r.capID, r.capSince = in.Cap.ID(), n.Env.Now()
 	}
 	return cmp.Or(capErr, err)
 }

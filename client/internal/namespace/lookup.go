@@ -93,7 +93,7 @@ func (n *Namespace) lookup(o *op.Op, dir *inode.Inode, name string) (e inode.Ent
 	// With other attributes than it was shown last, the kernel would wait for its pages to go before it
 	// applies the timeout. And a wait for attributes may have changed what the name leads to.
 	steady := !in.Kernel.Pages || size == in.Attr.Size && mtime == in.Attr.Mtime && !in.Kernel.OldPages
-	if ino, _ := dir.Entry(name); err == nil && ino == in.Ino && steady && in.Cap.Issued.Has(caps.AuthShared) {
+	if ino, _ := dir.Entry(name); err == nil && ino == in.Ino && steady && in.Cap.Issued().Has(caps.AuthShared) {
 		n.Kernel.Trust(o, dir, name, in, &e)
 	}
 	return e, err
@@ -102,7 +102,7 @@ func (n *Namespace) lookup(o *op.Op, dir *inode.Inode, name string) (e inode.Ent
 // cached returns what a name leads to, or nil for an absent one, if the rank need not be asked.
 func (n *Namespace) cached(o *op.Op, dir *inode.Inode, name string) (in *inode.Inode, found bool) {
 	in, ino, known := n.Inodes.LockEntry(o, dir, name)
-	if known && (ino == 0 || in != nil && in.Cap.ID != 0) {
+	if known && (ino == 0 || in != nil && in.Cap.ID() != 0) {
 		return in, true
 	}
 	in = n.Walk.Dormant.Wake(o, dir, name)

@@ -58,7 +58,7 @@ func WriteBack(h *inode.Handle) error {
 // was opened without O_APPEND before the file became append-only may write anywhere.
 func (c *Checker) Write(o *op.Op, h *inode.Handle, appends, kill bool) error {
 	in := h.Inode
-	if kill || o.Restricted() || in.Flags != 0 || o.Thread && !in.Cap.Issued.Has(caps.FileWr) { // Fw fixes the flags
+	if kill || o.Restricted() || in.Flags != 0 || o.Thread && !in.Cap.Issued().Has(caps.FileWr) { // Fw fixes the flags
 		if err := c.Auth(o, in); err != nil {
 			return err
 		}

@@ -119,7 +119,7 @@ func (w *Walker) fetchDir(o *op.Op, parent *inode.Inode, row *wire.DirEntry) boo
 	if !w.listings.on(w.inodes.Env.Now()) || !w.calm(parent) {
 		return false
 	}
-	if dir := w.inodes.Lock(o, row.Ino); dir != nil && dir.Cap.ID != 0 {
+	if dir := w.inodes.Lock(o, row.Ino); dir != nil && dir.Cap.ID() != 0 {
 		return w.startListing(dir)
 	}
 	// A listing has no attributes of the directories that the rank has yet to read.

@@ -68,7 +68,7 @@ func (w *Walker) Bytes() (used, wasted uint64) {
 
 // Flag returns the one for a lookup or a listing in dir.
 func (w *Walker) Flag(dir *inode.Inode) wire.ReqFlags {
-	if dir.Cap.Issued.Has(caps.FileCache) || w.opens.on(w.inodes.Env.Now()) {
+	if dir.Cap.Issued().Has(caps.FileCache) || w.opens.on(w.inodes.Env.Now()) {
 		return wire.ReqReadAhead
 	}
 	return 0

@@ -48,7 +48,7 @@ func (w *Walker) Stat(o *op.Op, in *inode.Inode, mask wire.AttrMask) error {
 
 // isWritten reports whether in is a file that only other hosts use, and whose size they may change.
 func isWritten(in *inode.Inode) bool {
-	return in != nil && in.IsFile() && in.Cap.ID != 0 && !in.Knows(wire.MaskFile) && !in.Used() && in.At.IsOpen()
+	return in != nil && in.IsFile() && in.Cap.ID() != 0 && !in.Knows(wire.MaskFile) && !in.Used() && in.At.IsOpen()
 }
 
 // statAhead follows the stat of such a file. It acts from the second on, if the thread that has listed

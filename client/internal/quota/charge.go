@@ -147,7 +147,7 @@ func (q *Quotas) Grow(o *op.Op, ch *Charge, in *inode.Inode, size uint64) error 
 			return err
 		}
 		err := q.charge(o, ch, in, scopeOf(in), wire.QuotaAmount{Bytes: size - in.Attr.Size - ch.bytes})
-		if !errors.Is(err, syscall.EDQUOT) || ch.exactSize || in.Cap.Issued.Has(caps.FileExcl) {
+		if !errors.Is(err, syscall.EDQUOT) || ch.exactSize || in.Cap.Issued().Has(caps.FileExcl) {
 			return err
 		}
 		q.End(ch) // other writers may have grown the file, and paid for it

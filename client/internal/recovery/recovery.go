@@ -80,9 +80,9 @@ func (r *Recovery) Declare(s *session.Session, d *session.Declaration) {
 		if in.LeasesFrom(s) {
 			in.Dir.Names.UnleaseAll()
 		}
-		if at := in.Location(); in.At == s && in.Cap.ID != 0 {
-			d.AddCap(wire.ReconnectCap{Ino: in.Ino, Parent: at.Parent, Name: at.Name, Issued: in.Cap.Implemented,
-				Wanted: in.Wanted(), Size: in.Attr.Size, Mtime: in.Attr.Mtime, Region: in.Cap.Region})
+		if at := in.Location(); in.At == s && in.Cap.ID() != 0 {
+			d.AddCap(wire.ReconnectCap{Ino: in.Ino, Parent: at.Parent, Name: at.Name, Issued: in.Cap.Implemented(),
+				Wanted: in.Wanted(), Size: in.Attr.Size, Mtime: in.Attr.Mtime, Region: in.Cap.Region()})
 		}
 		if in.At == s && (!in.Stranded || !r.reclaim.files[in].unlocked) {
 			for l := range in.Locks.All() {
@@ -97,9 +97,9 @@ func (r *Recovery) Declare(s *session.Session, d *session.Declaration) {
 func (r *Recovery) Reconnected(s *session.Session) {
 	for in := range r.Inodes.All {
 		if in.At == s && r.Inodes.Active.Has(in) {
-			in.Cap.Reported = 0
+			in.Cap.ForgetReported()
 		}
-		if in.At == s && in.Cap.Unsent {
+		if in.At == s && in.Cap.Unsent() {
 			r.Caps.Update(in)
 		}
 	}

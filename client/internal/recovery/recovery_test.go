@@ -88,7 +88,7 @@ func TestWhatCannotBeReclaimedIsReported(t *testing.T) {
 		}
 		ct.Equal(w, "losses", slices.Sorted(slices.Values(lost)), []string{"/f7 data", "/f8 locks"})
 		ct.Equal(w, "errors", []error{written.TakeError(), lockedFile.TakeError(), idle.TakeError()}, []error{op.ErrLost, op.ErrLost, nil})
-		ct.Equal(w, "caps, object operations", []int{int(idle.Inode.Cap.Issued), w.Objects.Submitted}, []int{0, 0})
+		ct.Equal(w, "caps, object operations", []int{int(idle.Inode.Cap.Issued()), w.Objects.Submitted}, []int{0, 0})
 	})
 }
 

@@ -79,7 +79,7 @@ func (r *reclaim) reopen(o *op.Op, f *strandedFile) error {
 		open := &wire.Request{Op: wire.OpOpen, Flags: wire.ReqReclaim, Ino: in.Ino, Want: capstate.WantWrite,
 			Attr: wire.SetAttr{Size: f.attr.Size}}
 		err = r.ask(o, open, func() {
-			if in.Cap.Issued.Has(caps.FileWr|caps.FileBuffer) && !in.Cap.Revoking && in.TruncSeq == f.truncSeq {
+			if in.Cap.Issued().Has(caps.FileWr|caps.FileBuffer) && !in.Cap.Revoking() && in.TruncSeq == f.truncSeq {
 				r.rebuffer(f)
 			}
 		})

@@ -27,7 +27,7 @@ func (a *Applier) Apply(o *op.Op, cl *request.Call, x Inodes) {
 	}
 	switch in := cl.Target; {
 	case r.Op == wire.OpOpen && m.Errno == 0 && in != nil:
-		in.Cap.Reported |= r.Want
+		in.Cap.Requested(r.Want)
 	case dir == nil || dir.Removed():
 	case r.Op == wire.OpReaddir && m.Errno == 0:
 		a.learnListing(o, cl, dir)
@@ -81,7 +81,7 @@ func (a *Applier) applyChange(cl *request.Call, dir, newDir *inode.Inode) {
 		a.changed(cl, dir, r.Name, in.Ino, m.Lease)
 		dir.Dir.Timeouts.Rebind(r.Name, in.Ino)
 		if r.Op == wire.OpCreate && m.Far == nil {
-			in.Cap.Reported |= r.Want
+			in.Cap.Requested(r.Want)
 		}
 		if r.Op == wire.OpMkdir && in.HasFs() {
 			in.AsDir().Names.LearnAll(nil) // nobody else can have put a name there yet

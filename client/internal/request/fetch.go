@@ -43,10 +43,10 @@ func (s *Sender) FetchFor(o *op.Op, in *inode.Inode, mask wire.AttrMask, statOnl
 		switch c := &in.Cap; {
 		case missing == 0 || in.Knows(missing):
 			return nil
-		case missing == wire.MaskFile && c.Revoking && in.Usable() && c.Implemented&(caps.FileExcl|caps.FileShared) != 0:
+		case missing == wire.MaskFile && c.Revoking() && in.Usable() && c.Implemented()&(caps.FileExcl|caps.FileShared) != 0:
 			return nil // the cap is not given up yet, so nobody else has changed them
 		case try == 200:
-			s.Env.Log.Error().Stringer("ino", in.Ino).Uint8("groups", uint8(missing)).Stringer("caps", c.Issued).
+			s.Env.Log.Error().Stringer("ino", in.Ino).Uint8("groups", uint8(missing)).Stringer("caps", c.Issued()).
 				Msg("the rank does not show attributes that it was asked for")
 			return syscall.EIO
 		}

@@ -134,7 +134,7 @@ func (v *View) Clone(o *op.Op, from wire.Ino, to *inode.Inode) (bool, error) {
 			return false, err
 		}
 	}
-	if c := &to.Cap; c.ID != 0 && !c.Revoking && to.At.IsOpen() && !o.Thread && !to.Use.Opens.Any() && !to.Unflushed() {
+	if c := &to.Cap; c.ID() != 0 && !c.Revoking() && to.At.IsOpen() && !o.Thread && !to.Use.Opens.Any() && !to.Unflushed() {
 		v.Files.Caps.GiveUp(to, caps.FileMask) // which saves a revoke
 		r.Release = []wire.CapUpdate{*v.Files.Caps.NewUpdate(to)}
 	}

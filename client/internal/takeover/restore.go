@@ -25,7 +25,8 @@ func (r *Resumption) restoreInodes() {
 		}
 		in := r.Inodes.Ensure(saved.Ino)
 		in.Locate(saved.Parent, "")
-		in.Saved, in.Quota.Realm, in.Cap.Surrendered = saved, saved.Realm, true
+		in.Saved, in.Quota.Realm = saved, saved.Realm
+		in.Cap.Inherit(false)
 		in.Attr = wire.Attr{Size: saved.Size, Mode: saved.Mode, UID: saved.UID, GID: saved.GID, Nlink: saved.Nlink}
 		// Striping comes with the caps, without which no object is addressed.
 		in.Layout, in.TruncSeq = wire.PlainLayout(saved.Pool, saved.ObjectSize), saved.TruncSeq
@@ -54,7 +55,8 @@ func (r *Resumption) Handles() map[uint64]*inode.Handle {
 		h := r.Files.NewHandle(in, fileio.Mode{Read: saved.Read, Write: saved.Write, Append: saved.Append})
 		h.Saved, h.Life, h.ErrorsSeen, h.Direct = saved, saved.Life, saved.ErrorsSeen, saved.Direct
 		in.Locate(in.Location().Parent, saved.Name.String())
-		in.Kernel.Known, in.Kernel.Size.Unknown, in.Cap.Surrendered = true, true, in.IsDir()
+		in.Kernel.Known, in.Kernel.Size.Unknown = true, true
+		in.Cap.Inherit(!in.IsDir())
 		in.Use.LastRead, in.Use.LastWrite = 0, 0 // it wants no caps before its next use
 		if handles[saved.Handle] = h; in.Mapping != nil && in.Saved.Mapped {
 			in.Mapping.Fills = 1

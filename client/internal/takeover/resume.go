@@ -161,7 +161,7 @@ func (r *Resumption) Finish(ctx context.Context) error {
 		r.continueSessions(o, unlocks)
 	}
 	for in := range r.Inodes.All {
-		if size, ok := unflushed[in]; ok && in.Cap.Implemented.Has(caps.FileWr) {
+		if size, ok := unflushed[in]; ok && in.Cap.Implemented().Has(caps.FileWr) {
 			in.Wrote(extent.At(size, 0))
 		}
 		in.Save()
@@ -228,9 +228,9 @@ func (r *Resumption) continueSessions(o *op.Op, unlocks []*mountstate.Lock) {
 		}
 	}
 	for _, ino := range r.open {
-		if in := r.Inodes.Get(ino); in.Cap.ID == 0 { // it has just migrated
+		if in := r.Inodes.Get(ino); in.Cap.ID() == 0 { // it has just migrated
 			r.Caps.Requests.Tell(&wire.Request{Op: wire.OpOpen, Ino: ino}, in)
-		} else if in.Cap.Unsent {
+		} else if in.Cap.Unsent() {
 			r.Caps.Update(in)
 		}
 	}

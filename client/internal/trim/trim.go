@@ -59,7 +59,7 @@ type Trimmer struct {
 // Otherwise newer ones push it out.
 func (t *Trimmer) Unused(in *inode.Inode) {
 	if in.Kernel.Lookups > 0 {
-		if in.Cap.ID != 0 {
+		if in.Cap.ID() != 0 {
 			t.known.Touch(in)
 		}
 		if mayBeDeleted(in) {
@@ -73,10 +73,10 @@ func (t *Trimmer) Unused(in *inode.Inode) {
 	}
 	t.known.Remove(in)
 	switch deleted := in.Seen&wire.MaskLink != 0 && in.Attr.Nlink == 0; {
-	case deleted && !in.Cap.Revoking && !t.Data.Discard(in), in.Unsettled():
-	case deleted || in.Cap.ID == 0:
+	case deleted && !in.Cap.Revoking() && !t.Data.Discard(in), in.Unsettled():
+	case deleted || in.Cap.ID() == 0:
 		t.Drop(in)
-	case in.Unwanted, !in.IsDir() && !in.Cap.Implemented.Has(caps.LinkShared): // others may have unlinked it
+	case in.Unwanted, !in.IsDir() && !in.Cap.Implemented().Has(caps.LinkShared): // others may have unlinked it
 		t.Drop(in)
 		in.At.FlushSoon()
 	default:
@@ -97,7 +97,7 @@ func (t *Trimmer) Drop(in *inode.Inode) {
 	t.beforeRelease(in)
 	t.Inline.Drop(in)
 	t.Prefetch.Drop(in)
-	if in.Cap.ID != 0 {
+	if in.Cap.ID() != 0 {
 		if t.Caps.Release(in) >= 64 {
 			in.At.SendReleases()
 		} else if in.Attr.Nlink == 0 {
@@ -138,7 +138,7 @@ func (t *Trimmer) OnRecall(s *session.Session, m *wire.Recall) {
 	for in := range t.Idle.All {
 		if excess <= 0 {
 			return
-		} else if in.Cap.ID != 0 && in.At == s {
+		} else if in.Cap.ID() != 0 && in.At == s {
 			t.Drop(in)
 			excess--
 		}
@@ -151,7 +151,7 @@ func (t *Trimmer) OnRecall(s *session.Session, m *wire.Recall) {
 		// A kernel that prunes keeps a file only while it is in use, by O_PATH for example, and then the
 		// cap must keep its data. It keeps a directory for any cached name below it.
 		switch {
-		case in.Cap.ID == 0 || in.Referenced():
+		case in.Cap.ID() == 0 || in.Referenced():
 			t.known.Remove(in) // until it is unused again
 		case in.At != s:
 		case t.Kernel.Prunes() && !in.IsDir():
@@ -192,7 +192,7 @@ func (t *Trimmer) vacate(s *session.Session, inos []wire.Ino) {
 	var known []wire.Ino
 	for _, ino := range inos {
 		switch in := t.Inodes.Get(ino); {
-		case in == nil || in.At != s || in.Cap.ID == 0 || inUse(in):
+		case in == nil || in.At != s || in.Cap.ID() == 0 || inUse(in):
 		case t.Idle.Has(in):
 			t.Drop(in)
 		case t.Kernel.Prunes() && !in.IsDir(): // as in OnRecall
@@ -209,13 +209,14 @@ func (t *Trimmer) vacate(s *session.Session, inos []wire.Ino) {
 // revoke of every bit, so the kernel's attributes and names expire before the release is sent. The
 // inode stays, and its next use asks the rank by number.
 func (t *Trimmer) surrender(in *inode.Inode) bool {
-	if in.Cap.ID == 0 || in.Referenced() || in.Unsettled() || in.Changes.Replays > 0 || !in.Locks.Empty() || !in.At.IsOpen() {
+	if in.Cap.ID() == 0 || in.Referenced() || in.Unsettled() || in.Changes.Replays > 0 || !in.Locks.Empty() || !in.At.IsOpen() {
 		return false
 	}
 	t.beforeRelease(in)
 	t.known.Remove(in)
 	t.Idle.Remove(in)
-	in.Cap.Pending, in.Cap.Surrendered, in.Dirty.Unplaced = 0, true, false
+	in.Cap.Surrender()
+	in.Dirty.Unplaced = false
 	if t.Caps.Revoke(in); in.Dir != nil {
 		in.Dir.Names.DropUncovered(t.Inodes.Env.Now())
 	}
@@ -225,7 +226,7 @@ func (t *Trimmer) surrender(in *inode.Inode) bool {
 // mayBeDeleted reports whether the cap may be all that keeps a file's space from being freed. Without
 // Ls no revoke announces its last unlink.
 func mayBeDeleted(in *inode.Inode) bool {
-	return !in.IsDir() && in.Cap.ID != 0 && (!in.Cap.Implemented.Has(caps.LinkShared) || in.Attr.Nlink == 0)
+	return !in.IsDir() && in.Cap.ID() != 0 && (!in.Cap.Implemented().Has(caps.LinkShared) || in.Attr.Nlink == 0)
 }
 
 // LinksChanged follows the revoke of Ls on a file that the kernel knows and nobody has open.

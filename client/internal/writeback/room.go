@@ -156,7 +156,7 @@ func (w *Writer) WriteThrough(o *op.Op, in *inode.Inode, data []byte, off uint64
 		w.full.Store(false)
 	case errors.Is(err, op.ErrInterrupted):
 		w.Outlive(in, batch, func() {
-			if in.Cap.Implemented.Has(caps.FileWr) {
+			if in.Cap.Implemented().Has(caps.FileWr) {
 				in.Wrote(r)
 			}
 		})

@@ -197,7 +197,7 @@ func (w *Writer) landed(o *op.Op, f *flight, err error) {
 	n, again := in.Buffer.Land(f.Flight)
 	if err == nil {
 		w.StoredAt.Store(w.Env.Now())
-		in.Cap.Progressed = true
+		in.Cap.NoteProgress()
 	} else if w.Losses.Writes(in, in.Path(), uint64(n), err); err == syscall.ENOSPC {
 		w.full.Store(true)
 	}
@@ -236,12 +236,13 @@ func (w *Writer) emptied(in *inode.Inode) {
 	in.Save()
 	switch in.Reconsider(); {
 	case in.Removed() || in.Attr.Nlink == 0 && in.Dirty.Flushes > 0:
-	case !in.At.IsOpen() || in.Cap.Revoking || in.Cap.ID == 0:
+	case !in.At.IsOpen() || in.Cap.Revoking() || in.Cap.ID() == 0:
 	case in.Use.Opens.Write == 0:
 		w.Caps.EndWriting(in)
 	case in.Use.Turn.Short && !in.HasLateTime() && in.Use.Writes+in.Use.ParkedWrites+in.Changes.Truncations == 0:
 		// Giving up the caps unasked saves the next appender the rest of the quantum.
-		in.Use.Turn.Short, in.Cap.Pending = false, in.Cap.Pending&^caps.FileMask
+		in.Use.Turn.Short = false
+		in.Cap.Relinquish(caps.FileMask)
 		w.Caps.Revoke(in)
 	case in.Dirty.Is && w.Env.Now()-in.Dirty.Since >= w.Caps.DirtyExpire/2:
 		in.At.SendUpdate(w.Caps.NewUpdate(in), false)
@@ -254,7 +255,7 @@ func (w *Writer) FlushInline(in *inode.Inode, syncing bool) bool {
 	u, a, d := &in.Use, &in.Attr, &in.Dirty
 	switch {
 	case in.Buffer == nil || a.Size > uint64(in.Inline.Max) || a.Sparse || a.Nlink == 0 || w.Env.Wrong != 0,
-		!in.Holds(caps.FileBuffer|caps.FileWr|caps.FileCache) || !in.Cap.Pending.Has(caps.FileCache) || !in.At.IsOpen(),
+		!in.Holds(caps.FileBuffer|caps.FileWr|caps.FileCache) || !in.Cap.Pending().Has(caps.FileCache) || !in.At.IsOpen(),
 		u.Opens.Write > 0 && !syncing || u.Opens.ReadWrite > 0 || in.Mapping.MayBeDirty(),
 		u.Writes+u.ParkedWrites+in.Changes.Truncations > 0 || !d.Is || d.Set&wire.SetSize == 0 || d.NoCap:
 		return false
@@ -375,7 +376,7 @@ func (w *Writer) Drain(o *op.Op, in *inode.Inode, reads bool) (err error) {
 // whether nothing is on its way either.
 func (w *Writer) Discard(in *inode.Inode) bool {
 	if in.HeldElsewhere {
-		if w.Flush(in); in.Buffer == nil && in.Dirty.Is && in.Cap.ID != 0 {
+		if w.Flush(in); in.Buffer == nil && in.Dirty.Is && in.Cap.ID() != 0 {
 			w.Caps.EndWriting(in)
 		}
 		return in.Buffer == nil
@@ -383,7 +384,7 @@ func (w *Writer) Discard(in *inode.Inode) bool {
 	if in.Buffer.Flying() {
 		return false // the rank deletes the objects at the release, and no write may come after that
 	}
-	if w.Drop(in); in.Dirty.Beyond && in.Dirty.Set&wire.SetSize != 0 && in.Cap.ID != 0 {
+	if w.Drop(in); in.Dirty.Beyond && in.Dirty.Set&wire.SetSize != 0 && in.Cap.ID() != 0 {
 		w.Caps.EndWriting(in) // it deletes only as many objects as the size says
 	}
 	in.MarkClean()
