@@ -202,7 +202,7 @@ func (c *Client) Close(ctx context.Context) error {
 		c.caps.Report(in)
 	}
 	for in := range c.inodes.All {
-		if in.Cap.ID() != 0 && !in.Dirty.Is && in.Dirty.Flushes == 0 {
+		if in.Cap.ID() != 0 && !in.Dirty.Unsent() && in.Dirty.Flushes() == 0 {
 			c.caps.Release(in)
 		}
 	}

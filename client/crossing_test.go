@@ -25,7 +25,8 @@ func TestGrantThatCrossesAFlushKeepsTheSize(t *testing.T) {
 		defer c.resume()
 		in := c.applyStat(0, stat(caps.FileCache|caps.FileBuffer, 1))
 		in.Ref()
-		in.Attr.Size, in.Attr.Mtime, in.Dirty.Set = 200, wire.Time{Sec: 2}, wire.SetSize|wire.SetMtime
+		in.Attr.Size, in.Attr.Mtime = 200, wire.Time{Sec: 2}
+		in.Dirty.Include(wire.SetSize)
 		in.MarkDirty()
 		c.caps.EndWriting(in)
 

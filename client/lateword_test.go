@@ -107,7 +107,7 @@ func TestALateMtimeFollowsItsFile(t *testing.T) {
 		st.Attr.Mode, st.Cap = 0o100644, &wire.Cap{ID: 5, Seq: 1, Pending: caps.Pin}
 		w.c.stop()
 		in := w.c.applyStat(0, st)
-		in.Dirty.Late = wire.Time{Sec: 42}
+		in.WroteLate(wire.Time{Sec: 42})
 		in.Activate()
 		w.c.resume()
 		w.tell(0, &wire.CapGrant{Op: wire.CapExport, To: 1, Stat: wire.InodeStat{Ino: fileF, Cap: &wire.Cap{}}})

@@ -160,7 +160,7 @@ func (c *Client) Metrics() Metrics {
 
 func (c *Client) dirtyFiles(o *op.Op) (n int) {
 	for in := range c.inodes.Active.Each(o) {
-		if in.Dirty.Is {
+		if in.Dirty.Unsent() {
 			n++
 		}
 	}

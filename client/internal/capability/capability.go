@@ -165,7 +165,9 @@ func (m *Manager) apply(in *inode.Inode, st *wire.InodeStat, owe bool) {
 	if in.IsDir() && added.Has(caps.FileShared) {
 		in.AsDir().Names.GainFs()
 	}
-	in.Dirty.Unplaced = in.Dirty.Unplaced && c.Pending == 0
+	if c.Pending != 0 {
+		in.Dirty.Placed()
+	}
 	in.PublishFs()
 	m.Cache.Capped(in)
 	switch m.watchReader(in); duty {
@@ -182,7 +184,8 @@ func (m *Manager) apply(in *inode.Inode, st *wire.InodeStat, owe bool) {
 // gotCaps makes the changes flushable that have waited for Fw.
 func gotCaps(in *inode.Inode) {
 	if in.Cap.Issued().Has(caps.FileWr) {
-		if in.Dirty.NoCap = false; in.HasLateTime() {
+		in.Dirty.GotFw()
+		if in.HasLateTime() {
 			in.ApplyLateTime()
 		}
 	}

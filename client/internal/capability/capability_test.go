@@ -113,7 +113,7 @@ func TestFlushedSizeNeverExceedsTheStoredData(t *testing.T) {
 		w.Pass(time.Second)
 		w.With(nil, func(o *op.Op) { w.Caps.Tick(o, w.Env.Now()) })
 		ct.Equal(w, "size after dirty_expire", ct.One[*wire.CapUpdate](w).Attr.Size, 40)
-		ct.Equal(w, "still dirty", in.Dirty.Is, true)
+		ct.Equal(w, "still dirty", in.Dirty.Unsent(), true)
 	})
 }
 

@@ -158,7 +158,7 @@ func (m *Manager) finishRevoke(in *inode.Inode) {
 	case !linksChange:
 	case in.Referenced() || in.IsRoot():
 		in.MaybeUnlinked = true
-	case in.Kernel.Lookups == 0 && !in.Dirty.Is && in.Buffer == nil && in.Dirty.Flushes == 0:
+	case in.Kernel.Lookups == 0 && !in.Dirty.Unsent() && in.Buffer == nil && in.Dirty.Flushes() == 0:
 		m.Cache.Drop(in) // its space must not wait for this client; the release is the answer
 		in.At.SendReleases()
 		return
@@ -176,14 +176,13 @@ func (m *Manager) endCap(in *inode.Inode) {
 	if in.Changed.Wake(); in.Attr.Nlink == 0 && !in.Use.Opens.Any() {
 		return // nobody will ask for what was written
 	}
-	if d := &in.Dirty; d.Unplaced { // the resent flushes found no file either
-		d.Unplaced, d.Set = false, d.Set|wire.SetSize|wire.SetAtime
+	if in.Dirty.RetakeUnplaced() {
 		in.MarkDirty()
 	}
 	if !in.Unflushed() {
 		return
 	}
-	in.Dirty.NoCap = true
+	in.Dirty.AwaitCap()
 	life := m.Sessions.Life
 	in.Go("hand in", func(o *op.Op) {
 		switch err := m.Need(o, in, nil, caps.FileWr); {
@@ -193,8 +192,7 @@ func (m *Manager) endCap(in *inode.Inode) {
 			m.Report(in)
 		default:
 			m.Losses.Add(loss.Loss{Path: in.Path(), What: loss.Data, Bytes: uint64(m.Data.Drop(in))}, in, err)
-			in.MarkClean()
-			in.Dirty.NoCap = false
+			in.Dirty.Abandon()
 			in.Fail(err)
 			m.Env.Log.Warn().Err(err).Stringer("ino", in.Ino).Str("file", in.Path()).Uint64("size", in.Attr.Size).
 				Msg("the rank does not know a file that was written to here: another host has removed it, or it is lost")

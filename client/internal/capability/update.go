@@ -20,10 +20,10 @@ const maxTickFlushes = 4
 // reports from time to time, and a stat needs the times. They get the size of the stored data.
 func (m *Manager) flushable(in *inode.Inode) (size uint64, ok bool) {
 	switch b := in.Buffer; {
-	case !in.Dirty.Is || in.Dirty.NoCap:
+	case !in.Dirty.Flushable():
 	case b == nil || in.Cap.Implemented()&(caps.FileWr|caps.FileExcl|caps.FileBuffer) == 0:
 		return in.Attr.Size, true
-	case b.Insist || in.Cap.Paused() || m.Env.Now()-in.Dirty.Since >= m.DirtyExpire:
+	case b.Insist || in.Cap.Paused() || m.Env.Now()-in.Dirty.Since() >= m.DirtyExpire:
 		b.Insist = false
 		return min(in.Attr.Size, max(b.Lowest(), b.Stored)), true
 	}
@@ -49,15 +49,15 @@ func (m *Manager) NewUpdate(in *inode.Inode) *wire.CapUpdate {
 	}
 	m.watchReader(in)
 	if size, ok := m.flushable(in); ok {
-		u.Dirty, u.Set, u.TruncSeq, u.TimeSeq = caps.FileWr, d.Set, in.TruncSeq, in.TimeSeq
+		u.Dirty, u.Set, u.TruncSeq, u.TimeSeq = caps.FileWr, d.Mask(), in.TruncSeq, in.TimeSeq
 		u.Attr = wire.SetAttr{Size: size, Mtime: a.Mtime, Ctime: a.Ctime, Atime: a.Atime}
-		if d.Flushes++; size < a.Size {
-			d.Set, d.Since = wire.SetSize, m.Env.Now()
+		if size < a.Size {
+			d.FlushStored(m.Env.Now())
 		} else {
-			d.Is, d.Set, d.Beyond = false, 0, false
+			d.FlushAll()
 		}
 	}
-	if c.Paused() && d.Is {
+	if c.Paused() && d.Unsent() {
 		u.BufferedSize = a.Size
 	}
 	if m.Env.Wrong.Has(wrong.SizeUnflushed) {
@@ -102,14 +102,14 @@ func (m *Manager) askRange(in *inode.Inode, size uint64) {
 
 // FlushDirty sends an update if fields are dirty.
 func (m *Manager) FlushDirty(in *inode.Inode) {
-	if in.Dirty.Is {
+	if in.Dirty.Unsent() {
 		m.Update(in)
 	}
 }
 
 // Report sends an update if fields are dirty, or the wanted caps have changed.
 func (m *Manager) Report(in *inode.Inode) {
-	if in.Dirty.Is || in.Wanted() != in.Cap.Reported() {
+	if in.Dirty.Unsent() || in.Wanted() != in.Cap.Reported() {
 		m.Update(in)
 	}
 }
@@ -130,9 +130,8 @@ func (m *Manager) EndWriting(in *inode.Inode) {
 // Flushed notes that a flush is durable.
 func (m *Manager) Flushed(o *op.Op, u *wire.CapUpdate) {
 	m.Inodes.Visit(o, u.Ino, func(in *inode.Inode) {
-		d := &in.Dirty
-		d.Flushes = max(0, d.Flushes-1)
-		d.Resent, in.Inline.Sending = d.Resent && d.Flushes > 0, in.Inline.Sending && u.Inline == nil
+		in.Dirty.FlushDurable()
+		in.Inline.Sending = in.Inline.Sending && u.Inline == nil
 		in.Save()
 		in.Changed.Wake()
 		in.Reconsider()
@@ -144,7 +143,7 @@ func (m *Manager) Resending(u *wire.CapUpdate) {
 	switch in := m.Inodes.Get(u.Ino); {
 	case u.Replay:
 		if u.CapID, u.Seq, u.Mseq = 0, 0, 0; in != nil {
-			in.Dirty.Resent, in.Dirty.Unplaced = true, true
+			in.Dirty.FlushReplayed()
 		}
 	case in != nil:
 		u.CapID, u.Seq, u.Mseq, u.Retained = in.Cap.ID(), in.Cap.Applied(), in.Cap.Mseq(), in.Cap.Implemented()
@@ -168,16 +167,16 @@ func (m *Manager) tick(in *inode.Inode, now int64) {
 	if in.Buffer == nil {
 		age /= 2
 	}
-	if d.Flushes >= maxTickFlushes {
+	if d.Flushes() >= maxTickFlushes {
 		return
 	}
-	if due := d.Is && !d.NoCap; due && now-d.Since >= age || !due && in.Wanted() != in.Cap.Reported() {
+	if due := d.Flushable(); due && now-d.Since() >= age || !due && in.Wanted() != in.Cap.Reported() {
 		m.Update(in)
 	}
 	// An open file that rests will want no caps before its next use.
-	rests := now-max(in.Use.LastRead, in.Use.LastWrite) >= m.Inodes.WantedDelay && d.Flushes == 0 &&
+	rests := now-max(in.Use.LastRead, in.Use.LastWrite) >= m.Inodes.WantedDelay && d.Flushes() == 0 &&
 		!in.Mapping.MayBeDirty() && in.Wanted() == 0
-	if !d.Is && in.Buffer == nil && in.Cap.Reported() == 0 && (!in.Use.Opens.Any() || rests) &&
+	if !d.Unsent() && in.Buffer == nil && in.Cap.Reported() == 0 && (!in.Use.Opens.Any() || rests) &&
 		(in.Quota.Realm == 0 || !m.Quotas.MayBeUnlinked(in)) {
 		m.Inodes.Active.Remove(in)
 		in.Reconsider()

@@ -164,7 +164,7 @@ func (m *Manager) releaseLink(o *op.Op, dir *inode.Inode, r *wire.Request) {
 	free := func() bool {
 		to, _ := m.Requests.Route(r, dir)
 		c := &in.Cap
-		return c.ID() != 0 && !c.Revoking() && !in.Dirty.Is && c.Implemented().Has(caps.LinkShared) && in.At == to && to.IsOpen()
+		return c.ID() != 0 && !c.Revoking() && !in.Dirty.Unsent() && c.Implemented().Has(caps.LinkShared) && in.At == to && to.IsOpen()
 	}
 	if still, _ := dir.Believes(r.Name); in == nil || still != ino || !free() {
 		return

@@ -159,7 +159,9 @@ func TestTimesArePredictedOnlyWithNothingUnflushed(t *testing.T) {
 		run(t, func(w *ct.World, s scene) {
 			create, then := s.delegate(), wire.Time{Sec: 5}
 			in := w.Inodes.Get(100)
-			in.Dirty.Is = dirty
+			if dirty {
+				in.MarkDirty()
+			}
 			x := s.change(wire.Request{Op: wire.OpSetattr, Ino: 100, Set: wire.SetMtime, Attr: wire.SetAttr{Mtime: then}})
 			if dirty {
 				x.Waits()

@@ -175,7 +175,7 @@ func (f *Files) Release(h *inode.Handle) {
 		if in.Use.Opens.Write == 0 && !in.Alone() {
 			f.Data.Flush(in) // another host may wait for the data
 		}
-	case in.Dirty.Is || h.Write && in.Use.Opens.Write == 0 && in.Cap.Reported()&capstate.WriteBits != 0:
+	case in.Dirty.Unsent() || h.Write && in.Use.Opens.Write == 0 && in.Cap.Reported()&capstate.WriteBits != 0:
 		f.Caps.EndWriting(in)
 	}
 	in.Unref()
@@ -231,7 +231,7 @@ func (f *Files) fsync(o *op.Op, h *inode.Handle) error {
 	if err == nil {
 		err = f.AnnouncePages(o, in)
 	}
-	if err == nil && in.Dirty.Is && in.Cap.ID() == 0 { // a rank that has lost the file must hear of it first
+	if err == nil && in.Dirty.Unsent() && in.Cap.ID() == 0 { // a rank that has lost the file must hear of it first
 		err = f.Caps.Need(o, in, h, caps.FileWr)
 	}
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/buffer"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/dentry"
+	"github.com/capstan-fs/capstan/client/internal/dirtystate"
 	"github.com/capstan-fs/capstan/client/internal/heldlocks"
 	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/client/internal/op"
@@ -50,7 +51,7 @@ type Inode struct {
 
 	At      *session.Session // capability: the rank that owns it, as far as is known
 	Cap     capstate.Cap     // capability
-	Dirty   Dirty            // capability
+	Dirty   dirtystate.Attrs // capability
 	Use     capstate.Use     // fileio
 	Changes Changes          // request, delegation
 	Buffer  *buffer.Buffer   // writeback; nil: nothing is buffered
@@ -85,20 +86,6 @@ type Inode struct {
 	list     *List
 	listedAt uint64
 	chain.Links[Inode]
-}
-
-// Dirty is the size and times that the rank does not have durably.
-type Dirty struct {
-	Is       bool // some have not been sent
-	Set      wire.SetMask
-	Since    int64
-	Flushes  int       // sent and not durable
-	Resent   bool      // some of those went to a new holder of the rank
-	Unplaced bool      // which has not yet confirmed that it has the file
-	NoCap    bool      // a rank would refuse a flush
-	Beyond   bool      // the OSDs may have data beyond the size that was flushed
-	Late     wire.Time // pages were written back then without Fw, and mtime has yet to show it
-	LateSeq  uint32    // TimeSeq then
 }
 
 // Changes are the client's requests that change the inode and have not ended.
@@ -322,7 +309,7 @@ func (in *Inode) Delegated() bool {
 }
 
 // HasLateTime reports whether the time of a write-back waits for Fw.
-func (in *Inode) HasLateTime() bool { return in.Dirty.Late != wire.Time{} }
+func (in *Inode) HasLateTime() bool { return in.Dirty.HasLate() }
 
 // Used reports whether the file is open, or the write-back of its pages is still to be reported.
 func (in *Inode) Used() bool { return in.Use.Opens.Any() || in.HasLateTime() }
@@ -344,10 +331,12 @@ func (in *Inode) OnlyBuffered() bool {
 }
 
 // Unflushed reports whether the OSDs or the rank have yet to be sent something.
-func (in *Inode) Unflushed() bool { return in.Buffer != nil || in.Dirty.Is || in.HasLateTime() }
+func (in *Inode) Unflushed() bool { return in.Buffer != nil || in.Dirty.Unsent() || in.HasLateTime() }
 
 // Unsettled reports whether anything is not durable, or a revoke is in progress.
-func (in *Inode) Unsettled() bool { return in.Unflushed() || in.Dirty.Flushes > 0 || in.Cap.Revoking() }
+func (in *Inode) Unsettled() bool {
+	return in.Unflushed() || in.Dirty.Flushes() > 0 || in.Cap.Revoking()
+}
 
 // Object names one of the file's objects.
 func (in *Inode) Object(index uint64) wire.ObjectID {

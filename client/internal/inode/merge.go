@@ -112,8 +112,8 @@ func (in *Inode) mergeFile(st *wire.InodeStat) {
 	a, m, d := &in.Attr, &st.Attr, &in.Dirty
 	// A flush in flight is newer than the message only if Fw was held all along: a rank that has
 	// revoked Fw has had the flush. A new holder of the rank, though, speaks before it has replayed it.
-	ours := d.Is || in.Use.Writes > 0 ||
-		d.Flushes > 0 && (d.Resent || st.Cap != nil && in.Cap.Granted()&st.Cap.Pending&(caps.FileWr|caps.FileBuffer) != 0)
+	ours := d.Unsent() || in.Use.Writes > 0 ||
+		d.Flushes() > 0 && (d.Resent() || st.Cap != nil && in.Cap.Granted()&st.Cap.Pending&(caps.FileWr|caps.FileBuffer) != 0)
 	switch {
 	case st.TruncSeq > in.TruncSeq:
 		in.truncated(st)
@@ -164,7 +164,8 @@ func (in *Inode) Wrote(r extent.Range) {
 		in.MarkSparse()
 	}
 	if r.End > in.Attr.Size {
-		in.Attr.Size, in.Dirty.Set = r.End, in.Dirty.Set|wire.SetSize
+		in.Attr.Size = r.End
+		in.Dirty.Include(wire.SetSize)
 	}
 	in.touch(wire.TimeOf(time.Now()))
 	in.MarkDirty()
@@ -186,7 +187,8 @@ func (in *Inode) SetTimes(set wire.SetMask, to wire.SetAttr, now wire.Time) (ati
 // MarkSparse notes that the file may have holes.
 func (in *Inode) MarkSparse() {
 	if !in.Attr.Sparse {
-		in.Attr.Sparse, in.Dirty.Set = true, in.Dirty.Set|wire.SetSparse
+		in.Attr.Sparse = true
+		in.Dirty.Include(wire.SetSparse)
 	}
 }
 
@@ -202,30 +204,27 @@ func (in *Inode) touch(now wire.Time) {
 
 // MarkDirty follows a local change of size or times.
 func (in *Inode) MarkDirty() {
-	if in.Dirty.Set |= wire.SetMtime | wire.SetCtime; !in.Dirty.Is {
-		in.Dirty.Is, in.Dirty.Since = true, in.table.Env.Now()
+	if in.Dirty.Mark(in.table.Env.Now) {
 		in.Activate()
 	}
 	in.Save()
 }
 
-// MarkClean forgets the changes that were not flushed.
-func (in *Inode) MarkClean() { in.Dirty.Is, in.Dirty.Set, in.Dirty.Late = false, 0, wire.Time{} }
-
 // WroteLate records the time of pages that were written back without Fw.
-func (in *Inode) WroteLate(now wire.Time) { in.Dirty.Late, in.Dirty.LateSeq = now, in.TimeSeq }
+func (in *Inode) WroteLate(now wire.Time) { in.Dirty.WroteLate(now, in.TimeSeq) }
 
 // ApplyLateTime puts that time into the attributes, once Fw is held. If another host has set the times
 // meanwhile, that was before the write-back only if ctime is older.
 func (in *Inode) ApplyLateTime() {
-	a, late := &in.Attr, in.Dirty.Late
-	if in.TimeSeq == in.Dirty.LateSeq || a.Ctime.Before(late) {
+	a := &in.Attr
+	late, timeSeq := in.Dirty.TakeLate()
+	if in.TimeSeq == timeSeq || a.Ctime.Before(late) {
 		if a.Ctime.Before(a.Mtime) {
 			in.touch(late)
 		}
 		a.Mtime = wire.MaxTime(a.Mtime, late)
 	}
-	a.Ctime, in.Dirty.Late = wire.MaxTime(a.Ctime, late), wire.Time{}
+	a.Ctime = wire.MaxTime(a.Ctime, late)
 	in.MarkDirty()
 }
 
@@ -249,7 +248,7 @@ func (in *Inode) Save() {
 	r.Pool, r.ObjectSize, r.TruncSeq, r.Realm = in.Layout.Pool, in.Layout.ObjectSize, in.TruncSeq, in.Quota.Realm
 	errno, _ := in.Errors.Last.(syscall.Errno)
 	r.Errno, r.ErrorReported, r.Errors, r.LocksLost = uint32(errno), in.Errors.Reported, in.Errors.Seq, in.Errors.LocksLost
-	r.Dirty = in.Dirty.Is || in.Dirty.Flushes > 0
+	r.Dirty = in.Dirty.Unsent() || in.Dirty.Flushes() > 0
 	in.attrsSet = in.attrsSet && r.Dirty
 	r.Unsynced = in.Buffer != nil || in.Inline.Sending || in.attrsSet || in.Changes.EarlyTruncate || in.Stranded
 	stale := k.OldPages || in.HasStalePages()

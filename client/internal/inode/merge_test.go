@@ -29,7 +29,8 @@ func TestATruncationIsHeardOfWithW(t *testing.T) {
 	if in.TruncSeq != 2 || in.Attr.Size != 5 {
 		t.Errorf("with w: truncation %d, size %d", in.TruncSeq, in.Attr.Size)
 	}
-	in.Attr.Size, in.Dirty.Is = 11, true
+	in.Attr.Size = 11
+	in.MarkDirty()
 	stat(2, 5, 0, caps.FileWr)
 	if in.Attr.Size != 11 {
 		t.Errorf("the same truncation again: size %d", in.Attr.Size)
@@ -54,7 +55,9 @@ func TestWhichTimesAreBelieved(t *testing.T) {
 		{"somebody has set them since", wire.MaskFile, 3, 3, 4, 3, 4},
 		{"… and others go on writing", 0, 3, 3, 4, 3, 4},
 	} {
-		in := &Inode{table: newTable(), Seen: wire.MaskAll, TimeSeq: 2, Dirty: Dirty{Flushes: 1, Resent: true}}
+		in := &Inode{table: newTable(), Seen: wire.MaskAll, TimeSeq: 2}
+		in.Dirty.FlushAll()
+		in.Dirty.FlushReplayed()
 		in.Attr.Mode, in.Attr.Mtime, in.Attr.Atime = 0o100644, at(mtime), at(atime)
 		in.Merge(&wire.InodeStat{Valid: x.valid, TimeSeq: x.seq, Attr: wire.Attr{Mtime: at(x.mtime), Atime: at(x.atime)}, Cap: &wire.Cap{Pending: caps.FileWr}})
 		if in.Attr.Mtime.Sec != x.want || in.Attr.Atime.Sec != x.access || in.TimeSeq != max(2, x.seq) {

@@ -98,7 +98,7 @@ func setTimes(in *inode.Inode, set wire.SetMask, to wire.SetAttr) bool {
 	}
 	a, now := &in.Attr, wire.TimeOf(time.Now())
 	if atime, _ := in.SetTimes(set, to, now); atime {
-		in.Dirty.Set |= wire.SetAtime
+		in.Dirty.Include(wire.SetAtime)
 	}
 	if a.Ctime = wire.MaxTime(a.Ctime, now); set&wire.SetCtime != 0 {
 		a.Ctime = wire.MaxTime(a.Ctime, to.Ctime)

@@ -93,7 +93,7 @@ func (q *Quotas) runJoins(o *op.Op) {
 func (q *Quotas) OnNotice() {
 	q.Inodes.QuotaGen.Add(1)
 	for _, in := range q.Inodes.Active.Members() {
-		if in.Dirty.Is && in.Dirty.Set&wire.SetSize != 0 {
+		if in.Dirty.Unsent() && in.Dirty.HasSize() {
 			q.joinSoon(in)
 		}
 	}
@@ -148,7 +148,7 @@ func (q *Quotas) filesIn(r *realm) []*inode.Inode {
 
 // follow takes an allowance from the quota's next rank, so that its recalls wait for this client.
 func (q *Quotas) follow(o *op.Op, r *realm) error {
-	if !slices.ContainsFunc(q.filesIn(r), func(in *inode.Inode) bool { return in.Dirty.Is || in.Use.Opens.Write > 0 }) {
+	if !slices.ContainsFunc(q.filesIn(r), func(in *inode.Inode) bool { return in.Dirty.Unsent() || in.Use.Opens.Write > 0 }) {
 		return nil
 	}
 	least := wire.QuotaAmount{Bytes: 1}.Under(r.limit)
@@ -165,7 +165,7 @@ func (q *Quotas) flush(o *op.Op, r *realm, release *wire.QuotaRelease) error {
 	var files []*inode.Inode
 	for _, in := range q.filesIn(r) {
 		unused := in.Quota.Unlinked && !in.Used()
-		if unused && in.HeldElsewhere && (in.Buffer != nil || in.Dirty.Is || in.Dirty.Flushes > 0) {
+		if unused && in.HeldElsewhere && (in.Buffer != nil || in.Dirty.Unsent() || in.Dirty.Flushes() > 0) {
 			release.Busy = release.Busy.Plus(wire.QuotaAmount{Bytes: in.Attr.Size})
 		}
 		if !unused || in.HeldElsewhere {

@@ -155,7 +155,9 @@ func (r *Recovery) Evicted(o *op.Op, inherit bool) {
 		r.Caps.Forget(in)
 		r.Data.Inline.Drop(in)
 		r.Inodes.Active.Remove(in)
-		in.Dirty, in.Inline.Sending, in.Changes.Creation, in.Changes.Replays = inode.Dirty{}, false, nil, 0
+		in.Dirty.Evicted()
+		in.Inline.Sending = false
+		in.Changes.Creation, in.Changes.Replays = nil, 0
 		if in.Save(); in.Kernel.Known || in.Kernel.AttrsUntil != 0 {
 			trusted, in.Kernel.AttrsUntil = append(trusted, in), 0
 		}

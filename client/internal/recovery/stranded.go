@@ -35,11 +35,11 @@ type strandedFile struct {
 
 // strand takes the buffer out of in, if the eviction costs it anything.
 func (r *reclaim) strand(in *inode.Inode) {
-	unstored := in.Buffer != nil || in.Dirty.Is || in.Use.Writes > 0
-	if in.Stranded = unstored || in.Dirty.Flushes > 0 || !in.Locks.Empty(); in.Stranded {
+	unstored := in.Buffer != nil || in.Dirty.Unsent() || in.Use.Writes > 0
+	if in.Stranded = unstored || in.Dirty.Flushes() > 0 || !in.Locks.Empty(); in.Stranded {
 		in.Ref()
 		r.files[in] = &strandedFile{in: in, path: in.Path(), deleted: in.Attr.Nlink == 0 && !in.Used(), data: in.Buffer.All(),
-			attr: in.Attr, set: in.Dirty.Set, truncSeq: in.TruncSeq, timeSeq: in.TimeSeq, unstored: unstored,
+			attr: in.Attr, set: in.Dirty.Mask(), truncSeq: in.TruncSeq, timeSeq: in.TimeSeq, unstored: unstored,
 			unlocked: !in.Locks.Empty()}
 		r.Data.Drop(in)
 	}
@@ -99,7 +99,7 @@ func (r *reclaim) rebuffer(f *strandedFile) {
 	f.data, f.unstored = nil, false
 	a.Size, a.Sparse = max(a.Size, f.attr.Size), a.Sparse || f.attr.Sparse
 	a.Mtime, a.Atime, in.TimeSeq = f.attr.Mtime, f.attr.Atime, max(in.TimeSeq, f.timeSeq)+1
-	in.Dirty.Set |= f.set | wire.SetSize
+	in.Dirty.Include(f.set | wire.SetSize)
 	in.MarkDirty()
 	r.Data.Flush(in)
 }

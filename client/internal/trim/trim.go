@@ -216,7 +216,7 @@ func (t *Trimmer) surrender(in *inode.Inode) bool {
 	t.known.Remove(in)
 	t.Idle.Remove(in)
 	in.Cap.Surrender()
-	in.Dirty.Unplaced = false
+	in.Dirty.Placed()
 	if t.Caps.Revoke(in); in.Dir != nil {
 		in.Dir.Names.DropUncovered(t.Inodes.Env.Now())
 	}

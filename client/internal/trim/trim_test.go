@@ -101,11 +101,14 @@ func TestFileThatMayBeDeletedLeavesAtOnce(t *testing.T) {
 		prepare func(*inode.Inode)
 		leaves  bool
 	}{
-		"linked":          {func(*inode.Inode) {}, false},
-		"deleted":         {func(in *inode.Inode) { in.Attr.Nlink = 0 }, true},
-		"without Ls":      {func(in *inode.Inode) { in.Cap.Drop(caps.LinkShared) }, true},
-		"flush in flight": {func(in *inode.Inode) { in.Attr.Nlink, in.Dirty.Flushes = 0, 1 }, false},
-		"still known":     {func(in *inode.Inode) { known(in).Attr.Nlink = 0 }, false},
+		"linked":     {func(*inode.Inode) {}, false},
+		"deleted":    {func(in *inode.Inode) { in.Attr.Nlink = 0 }, true},
+		"without Ls": {func(in *inode.Inode) { in.Cap.Drop(caps.LinkShared) }, true},
+		"flush in flight": {func(in *inode.Inode) {
+			in.Attr.Nlink = 0
+			in.Dirty.FlushAll()
+		}, false},
+		"still known": {func(in *inode.Inode) { known(in).Attr.Nlink = 0 }, false},
 	} {
 		run(t, true, func(w *ct.World, tr *trim.Trimmer) {
 			in := known(w.File(7, ct.Shared))

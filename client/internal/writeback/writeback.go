@@ -134,7 +134,8 @@ func (w *Writer) launch(in *inode.Inode, ob *buffer.Object) {
 		ob.HeldBack = true
 		in.At.HurryJournal()
 	default:
-		in.Dirty.Beyond, in.Inline.Max = true, 0
+		in.Dirty.DataLaunched()
+		in.Inline.Max = 0
 		w.Flights.Add(1)
 		w.queue(&w.outbox, &flight{Flight: in.Buffer.Launch(ob), in: in, life: w.Sessions.Life, barrier: w.Store.Barrier()})
 	}
@@ -235,7 +236,7 @@ func (w *Writer) emptied(in *inode.Inode) {
 	w.Files.Remove(in)
 	in.Save()
 	switch in.Reconsider(); {
-	case in.Removed() || in.Attr.Nlink == 0 && in.Dirty.Flushes > 0:
+	case in.Removed() || in.Attr.Nlink == 0 && in.Dirty.Flushes() > 0:
 	case !in.At.IsOpen() || in.Cap.Revoking() || in.Cap.ID() == 0:
 	case in.Use.Opens.Write == 0:
 		w.Caps.EndWriting(in)
@@ -244,7 +245,7 @@ func (w *Writer) emptied(in *inode.Inode) {
 		in.Use.Turn.Short = false
 		in.Cap.Relinquish(caps.FileMask)
 		w.Caps.Revoke(in)
-	case in.Dirty.Is && w.Env.Now()-in.Dirty.Since >= w.Caps.DirtyExpire/2:
+	case in.Dirty.Unsent() && w.Env.Now()-in.Dirty.Since() >= w.Caps.DirtyExpire/2:
 		in.At.SendUpdate(w.Caps.NewUpdate(in), false)
 	}
 }
@@ -257,7 +258,7 @@ func (w *Writer) FlushInline(in *inode.Inode, syncing bool) bool {
 	case in.Buffer == nil || a.Size > uint64(in.Inline.Max) || a.Sparse || a.Nlink == 0 || w.Env.Wrong != 0,
 		!in.Holds(caps.FileBuffer|caps.FileWr|caps.FileCache) || !in.Cap.Pending().Has(caps.FileCache) || !in.At.IsOpen(),
 		u.Opens.Write > 0 && !syncing || u.Opens.ReadWrite > 0 || in.Mapping.MayBeDirty(),
-		u.Writes+u.ParkedWrites+in.Changes.Truncations > 0 || !d.Is || d.Set&wire.SetSize == 0 || d.NoCap:
+		u.Writes+u.ParkedWrites+in.Changes.Truncations > 0 || !d.Flushable() || !d.HasSize():
 		return false
 	}
 	parts, all := in.Buffer.Parts(extent.Between(0, a.Size))
@@ -376,7 +377,7 @@ func (w *Writer) Drain(o *op.Op, in *inode.Inode, reads bool) (err error) {
 // whether nothing is on its way either.
 func (w *Writer) Discard(in *inode.Inode) bool {
 	if in.HeldElsewhere {
-		if w.Flush(in); in.Buffer == nil && in.Dirty.Is && in.Cap.ID() != 0 {
+		if w.Flush(in); in.Buffer == nil && in.Dirty.Unsent() && in.Cap.ID() != 0 {
 			w.Caps.EndWriting(in)
 		}
 		return in.Buffer == nil
@@ -384,10 +385,10 @@ func (w *Writer) Discard(in *inode.Inode) bool {
 	if in.Buffer.Flying() {
 		return false // the rank deletes the objects at the release, and no write may come after that
 	}
-	if w.Drop(in); in.Dirty.Beyond && in.Dirty.Set&wire.SetSize != 0 && in.Cap.ID() != 0 {
+	if w.Drop(in); in.Dirty.DataAhead() && in.Dirty.HasSize() && in.Cap.ID() != 0 {
 		w.Caps.EndWriting(in) // it deletes only as many objects as the size says
 	}
-	in.MarkClean()
+	in.Dirty.Discard()
 	w.Caps.Inodes.Active.Remove(in)
 	return true
 }
