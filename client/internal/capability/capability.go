@@ -229,7 +229,7 @@ func (m *Manager) Forget(in *inode.Inode) {
 	}
 	m.Delegations.End(in)
 	in.Cap.Forget()
-	in.Inline.Max = 0
+	in.Inline.Forbid()
 	if in.PublishFs(); in.Quota.Realm != 0 && m.Quotas.MayBeUnlinked(in) {
 		in.Activate() // a tick joins its quotas
 	}
@@ -274,7 +274,7 @@ func (m *Manager) Distrust(in *inode.Inode, bits caps.Bits) {
 // GiveUp drops bits that nothing uses. The next update tells the rank.
 func (m *Manager) GiveUp(in *inode.Inode, bits caps.Bits) {
 	in.Cap.Drop(bits)
-	in.Inline.Max = 0
+	in.Inline.Forbid()
 	if m.noteShared(in); in.Cap.Implemented()&(caps.FileExcl|caps.FileShared) == 0 {
 		in.Fresh &^= wire.MaskFile
 	}

@@ -131,7 +131,9 @@ func (m *Manager) EndWriting(in *inode.Inode) {
 func (m *Manager) Flushed(o *op.Op, u *wire.CapUpdate) {
 	m.Inodes.Visit(o, u.Ino, func(in *inode.Inode) {
 		in.Dirty.FlushDurable()
-		in.Inline.Sending = in.Inline.Sending && u.Inline == nil
+		if u.Inline != nil {
+			in.Inline.EndSend()
+		}
 		in.Save()
 		in.Changed.Wake()
 		in.Reconsider()

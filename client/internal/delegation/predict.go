@@ -171,7 +171,7 @@ func certainTimes(in *inode.Inode) bool {
 func certainShrink(in *inode.Inode, r *wire.Request) bool {
 	return r.Set&^(wire.SetMtimeNow|wire.SetKillSuid|wire.SetKillSgid) == wire.SetSize && in.IsFile() && certainTimes(in) &&
 		r.Attr.Size < in.Attr.Size && in.Use.Reads+in.Use.ParkedReads == 0 && in.Cap.Issued().Has(caps.FileShared) &&
-		!in.Inline.Is && in.Dirty.Flushes() == 0 && in.Mapping == nil
+		!in.Inline.Active() && in.Dirty.Flushes() == 0 && in.Mapping == nil
 }
 
 // shrink applies such a truncation. I/O then waits for caps, which come when the data is gone. They

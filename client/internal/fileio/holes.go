@@ -40,7 +40,7 @@ func (f *Files) settle(o *op.Op, h *inode.Handle) (size uint64, err error) {
 
 // dataIn lists the parts of r that hold data, in order.
 func (f *Files) dataIn(o *op.Op, in *inode.Inode, r extent.Range) (data []extent.Range, err error) {
-	if in.Inline.Is {
+	if in.Inline.Active() {
 		return []extent.Range{r}, nil
 	}
 	spans, batch, err := f.callSpans(o, in, wire.ObjExtents, r)
@@ -66,7 +66,7 @@ func (f *Files) dataIn(o *op.Op, in *inode.Inode, r extent.Range) (data []extent
 func (f *Files) Seek(o *op.Op, h *inode.Handle, off uint64, hole bool) (uint64, error) {
 	in := h.Inode
 	size, err := f.settle(o, h)
-	switch dense := !in.IsFile() || in.Inline.Is; {
+	switch dense := !in.IsFile() || in.Inline.Active(); {
 	case err != nil || off >= size:
 		return 0, cmp.Or(err, error(syscall.ENXIO))
 	case dense && hole:

@@ -14,8 +14,8 @@ func (f *Files) readImmutable(o *op.Op, h *inode.Handle, r extent.Range, page bo
 	in := h.Inode
 	if r.End = min(r.End, in.Attr.Size); r.Off >= r.End {
 		return nil, nil
-	} else if in.Inline.Is {
-		return slices.Clone(in.Inline.Data[r.Off:r.End]), nil
+	} else if in.Inline.Active() {
+		return slices.Clone(in.Inline.Data()[r.Off:r.End]), nil
 	}
 	if data, err = f.readCached(o, h, r, page); data == nil && err == nil {
 		data, _, err = f.readObjects(o, in, r)

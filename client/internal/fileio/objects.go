@@ -26,7 +26,7 @@ const (
 
 // CallObjects sends a vector to each of some objects of in. The result for an absent one is nil.
 func (f *Files) CallObjects(o *op.Op, in *inode.Inode, indexes []uint64, vector func(index uint64) []wire.ObjOp) ([][]wire.ObjResult, error) {
-	in.Inline.Max = 0 // it may write
+	in.Inline.Forbid() // it may write
 	requests, mutates := make([]objio.Request, len(indexes)), false
 	for i, index := range indexes {
 		requests[i] = objio.Request{Object: in.Object(index), Ops: vector(index)}

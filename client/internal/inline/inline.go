@@ -33,24 +33,24 @@ type Cache struct {
 func (c *Cache) Apply(in *inode.Inode, st *wire.InodeStat) {
 	m, x := st.Cap, &in.Inline
 	if !m.Pending.Has(caps.FileWr | caps.FileBuffer) {
-		x.Max = 0 // others may write
+		x.Forbid() // others may write
 	}
-	x.Sending = x.Sending && st.TruncSeq == 0 // a truncation has come after it
-	if x.Is = m.Inline || x.Sending; !x.Is {
+	x.Apply(m.Inline, st.TruncSeq != 0)
+	if !x.Active() {
 		c.Drop(in)
 		return
 	}
-	if x.Data == nil && len(st.InlineData) > 0 {
+	if x.Data() == nil && len(st.InlineData) > 0 {
 		c.Put(in, st.InlineData)
 	}
-	if m.Pending &^= capstate.WriteBits; x.Data == nil || !m.Pending.Has(caps.FileCache) {
+	if m.Pending &^= capstate.WriteBits; x.Data() == nil || !m.Pending.Has(caps.FileCache) {
 		m.Pending &^= caps.FileRd | caps.FileCache
 	}
 }
 
 // Put caches a file's data, and evicts that of a few others if the cache is full.
 func (c *Cache) Put(in *inode.Inode, data []byte) {
-	in.Inline.Data = data
+	in.Inline.Cache(data)
 	c.bytes.Add(int64(len(data)))
 	for range 8 {
 		ino, full := c.next()
@@ -86,31 +86,30 @@ func (c *Cache) next() (ino wire.Ino, full bool) {
 }
 
 func (c *Cache) evict(in *inode.Inode, full bool) (kept bool) {
-	if full && in.Inline.Data != nil && !in.Referenced() && !in.Inline.Sending && !in.Cap.Revoking() {
+	if full && in.Inline.Data() != nil && !in.Referenced() && !in.Inline.Sending() && !in.Cap.Revoking() {
 		c.Caps.Distrust(in, caps.FileCache)
 		c.Caps.GiveUp(in, caps.FileRd|caps.FileCache)
 		c.Drop(in)
 	}
-	return in.Inline.Data != nil
+	return in.Inline.Data() != nil
 }
 
 // Drop forgets a file's data.
 func (c *Cache) Drop(in *inode.Inode) {
-	if n := len(in.Inline.Data); n > 0 {
+	if n := in.Inline.Uncache(); n > 0 {
 		c.bytes.Add(-int64(n))
 	}
-	in.Inline.Data = nil
 }
 
 // Read serves a read. ok is false if the file is not inline, or no longer.
 func (c *Cache) Read(o *op.Op, h *inode.Handle, r extent.Range) (data []byte, ok bool, err error) {
 	in := h.Inode
-	if in.Inline.Is && (in.Inline.Data == nil || !in.Kernel.Revoking) { // a revoke must not wait for the read
+	if in.Inline.Active() && (in.Inline.Data() == nil || !in.Kernel.Revoking) { // a revoke must not wait for the read
 		err = c.Caps.Need(o, in, h, caps.FileRd)
 	}
-	if err != nil || !in.Inline.Is {
+	if err != nil || !in.Inline.Active() {
 		return nil, false, err
 	}
-	end := min(r.End, uint64(len(in.Inline.Data)))
-	return in.Inline.Data[min(r.Off, end):end:end], true, nil
+	end := min(r.End, uint64(len(in.Inline.Data())))
+	return in.Inline.Data()[min(r.Off, end):end:end], true, nil
 }

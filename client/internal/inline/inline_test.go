@@ -67,7 +67,7 @@ func TestFullCacheEvictsTheOldestUnusedFileWithItsCaps(t *testing.T) {
 		}
 		for ino, kept := range map[wire.Ino]bool{7: true, 8: false, 9: true, 10: true} {
 			in := w.Inodes.Get(ino)
-			ct.Equal(w, fmt.Sprint("data and Fr of ", ino), []bool{in.Inline.Data != nil, in.Holds(caps.FileRd)}, []bool{kept, kept})
+			ct.Equal(w, fmt.Sprint("data and Fr of ", ino), []bool{in.Inline.Data() != nil, in.Holds(caps.FileRd)}, []bool{kept, kept})
 		}
 	})
 }

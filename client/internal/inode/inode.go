@@ -15,6 +15,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/dentry"
 	"github.com/capstan-fs/capstan/client/internal/dirtystate"
 	"github.com/capstan-fs/capstan/client/internal/heldlocks"
+	"github.com/capstan-fs/capstan/client/internal/inlinestate"
 	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/readahead"
@@ -59,7 +60,7 @@ type Inode struct {
 	Blocks  blockmap.Cache   // fileio
 	Guess   Guess            // prefetch
 	Hold    *Hold            // prefetch
-	Inline  Inline           // inline
+	Inline  inlinestate.File // inline
 	Quota   Quota            // quota
 	Kernel  Kernel           // kernelcache
 	Mapping *Mapping         // kernelcache; set while the file is open for reading and writing
@@ -97,14 +98,6 @@ type Changes struct {
 	AsyncTruncate bool          // one is asynchronous, and the rank has yet to run it
 	Replays       int           // that the rank's next holder has yet to run again
 	Creation      *session.Call // until it is durable
-}
-
-// Inline is the state of a file whose data is, or may come to be, in its inode.
-type Inline struct {
-	Max     uint32 // it may become inline up to this size: this client made it, and has stored nothing
-	Is      bool
-	Sending bool   // a flush carries the data, and the rank's messages may not reflect that yet
-	Data    []byte // nil: not cached
 }
 
 // Quota places an inode in a realm.
@@ -327,7 +320,7 @@ func (in *Inode) Prefetched() bool {
 // OnlyBuffered reports whether all data of a new file is in its buffer. No flush of it has begun, and
 // the rank knows of no size but 0.
 func (in *Inode) OnlyBuffered() bool {
-	return in.Buffer != nil && in.Buffer.Goal == 0 && in.Inline.Max > 0 && !in.Attr.Sparse
+	return in.Buffer != nil && in.Buffer.Goal == 0 && in.Inline.Limit() > 0 && !in.Attr.Sparse
 }
 
 // Unflushed reports whether the OSDs or the rank have yet to be sent something.

@@ -134,7 +134,8 @@ func (in *Inode) mergeFile(st *wire.InodeStat) {
 }
 
 func (in *Inode) truncated(st *wire.InodeStat) {
-	in.TruncSeq, in.Attr.Size, in.Inline.Max = st.TruncSeq, st.Attr.Size, 0
+	in.TruncSeq, in.Attr.Size = st.TruncSeq, st.Attr.Size
+	in.Inline.Forbid()
 	in.Blocks.Forget()
 }
 
@@ -231,7 +232,7 @@ func (in *Inode) ApplyLateTime() {
 // Wanted returns the caps that the open files need.
 func (in *Inode) Wanted() caps.Bits {
 	return in.Use.Wanted(&in.Cap, capstate.Situation{Now: in.table.Env.Now(), Delay: in.table.WantedDelay,
-		Unflushed: in.Buffer != nil || in.HasLateTime(), Mapped: in.Mapping.MayBeDirty(), Inline: in.Inline.Is})
+		Unflushed: in.Buffer != nil || in.HasLateTime(), Mapped: in.Mapping.MayBeDirty(), Inline: in.Inline.Active()})
 }
 
 // Save mirrors what a successor process needs. It precedes the reply to the kernel that depends on it.
@@ -250,7 +251,7 @@ func (in *Inode) Save() {
 	r.Errno, r.ErrorReported, r.Errors, r.LocksLost = uint32(errno), in.Errors.Reported, in.Errors.Seq, in.Errors.LocksLost
 	r.Dirty = in.Dirty.Unsent() || in.Dirty.Flushes() > 0
 	in.attrsSet = in.attrsSet && r.Dirty
-	r.Unsynced = in.Buffer != nil || in.Inline.Sending || in.attrsSet || in.Changes.EarlyTruncate || in.Stranded
+	r.Unsynced = in.Buffer != nil || in.Inline.Sending() || in.attrsSet || in.Changes.EarlyTruncate || in.Stranded
 	stale := k.OldPages || in.HasStalePages()
 	r.Cached, r.Mapped = k.Pages || stale, in.Mapping.MayBeDirty()
 	r.Current = r.Mapped && !stale && !in.Mapping.Lost()

@@ -2,6 +2,7 @@ package inode
 
 import (
 	"github.com/capstan-fs/capstan/client/internal/capstate"
+	"github.com/capstan-fs/capstan/client/internal/inlinestate"
 	"github.com/capstan-fs/capstan/client/internal/snapio"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -23,6 +24,12 @@ func (t *Table) Immutable(ino wire.Ino) *Inode {
 	in.Cap = capstate.ForSnapshot()
 	in.Use.Opens.Read = 1
 	return in
+}
+
+// Describe gives such an inode the attributes, layout and inline data that it has in its snapshot.
+func (in *Inode) Describe(st *wire.InodeStat) {
+	in.Attr, in.Layout = st.Attr, st.FileLayout()
+	in.Inline = inlinestate.ForSnapshot(st.InlineData)
 }
 
 // TimedEntry is an entry whose name may be trusted for as long as its attributes.

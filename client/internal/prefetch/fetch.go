@@ -103,7 +103,7 @@ func (w *Walker) fetchFile(o *op.Op, row *wire.DirEntry) bool {
 		return false
 	}
 	in := w.inodes.Lock(o, row.Ino)
-	if in == nil || !in.Prefetched() || in.Guess.Amount > 0 || in.Inline.Is || !in.Knows(wire.MaskFile) ||
+	if in == nil || !in.Prefetched() || in.Guess.Amount > 0 || in.Inline.Active() || !in.Knows(wire.MaskFile) ||
 		in.Attr.Size == 0 || in.Attr.Size > min(maxFile, uint64(w.bytes.most)) || in.Layout.ObjectSize == 0 {
 		return true
 	}

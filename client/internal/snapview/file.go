@@ -54,7 +54,7 @@ func (v *View) attach(o *op.Op, h *Handle) (*node, error) {
 		return nil, cmp.Or(err, error(syscall.EACCES))
 	}
 	if st := n.stat(); h.node.CompareAndSwap(nil, n) {
-		in.Attr, in.Layout, in.Inline = st.Attr, st.FileLayout(), inode.Inline{Is: len(st.InlineData) > 0, Data: st.InlineData}
+		in.Describe(st)
 		in.Locate(n.parent, n.name)
 		if n.id == number(n.snap.id, st.Ino) { // the disk cache relies on the two to name one file for ever
 			in.Version = uint64(n.snap.id)

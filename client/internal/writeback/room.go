@@ -134,7 +134,7 @@ func (w *Writer) WriteThrough(o *op.Op, in *inode.Inode, data []byte, off uint64
 	}
 	w.Cancel(room)
 	w.Through.Add(1)
-	in.Inline.Max = 0
+	in.Inline.Forbid()
 	o.Blocked(op.ForObjects.On(in.Ino), func() {
 		for i, s := range spans {
 			obj := wire.DataObject(pool, in.Ino, s.Index)

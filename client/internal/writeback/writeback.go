@@ -135,7 +135,7 @@ func (w *Writer) launch(in *inode.Inode, ob *buffer.Object) {
 		in.At.HurryJournal()
 	default:
 		in.Dirty.DataLaunched()
-		in.Inline.Max = 0
+		in.Inline.Forbid()
 		w.Flights.Add(1)
 		w.queue(&w.outbox, &flight{Flight: in.Buffer.Launch(ob), in: in, life: w.Sessions.Life, barrier: w.Store.Barrier()})
 	}
@@ -255,7 +255,7 @@ func (w *Writer) emptied(in *inode.Inode) {
 func (w *Writer) FlushInline(in *inode.Inode, syncing bool) bool {
 	u, a, d := &in.Use, &in.Attr, &in.Dirty
 	switch {
-	case in.Buffer == nil || a.Size > uint64(in.Inline.Max) || a.Sparse || a.Nlink == 0 || w.Env.Wrong != 0,
+	case in.Buffer == nil || a.Size > uint64(in.Inline.Limit()) || a.Sparse || a.Nlink == 0 || w.Env.Wrong != 0,
 		!in.Holds(caps.FileBuffer|caps.FileWr|caps.FileCache) || !in.Cap.Pending().Has(caps.FileCache) || !in.At.IsOpen(),
 		u.Opens.Write > 0 && !syncing || u.Opens.ReadWrite > 0 || in.Mapping.MayBeDirty(),
 		u.Writes+u.ParkedWrites+in.Changes.Truncations > 0 || !d.Flushable() || !d.HasSize():
@@ -269,7 +269,8 @@ func (w *Writer) FlushInline(in *inode.Inode, syncing bool) bool {
 	parts.CopyTo(data)
 	in.Buffer.Drop()
 	defer w.dropped(in) // last: a rename that finds no buffered file must follow the update
-	in.Buffer, in.Inline = nil, inode.Inline{Is: true, Sending: true}
+	in.Buffer = nil
+	in.Inline.BeginSend()
 	w.Caps.GiveUp(in, capstate.WriteBits)
 	update := w.Caps.NewUpdate(in)
 	update.Inline = data
