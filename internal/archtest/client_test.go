@@ -9,7 +9,7 @@ var clientComponents = []string{
 	"capstate dirtystate inlinestate blockmap dentry pagebase readahead diskcache",
 	"op",
 	"objio session pace",
-	"buffer snapio",
+	"buffer snapio changestate",
 	"inode",
 	"request loss usage",
 	"capability atime permission filelock",

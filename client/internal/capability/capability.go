@@ -145,7 +145,7 @@ func (m *Manager) apply(in *inode.Inode, st *wire.InodeStat, owe bool) {
 	}
 	// A new rank must hear of a mapping, so that a snapshot includes its pages.
 	owe = owe || c.ID != in.Cap.ID() && c.Pending != 0 && !c.Pending.Has(caps.FileWr) && in.Mapping.MayBeDirty()
-	if m.Inline(in, st); in.Changes.AsyncTruncate {
+	if m.Inline(in, st); in.Changes.AsyncTruncate() {
 		c.Pending &^= wire.TruncateCaps
 	}
 	m.Sessions.RaiseBarrier(c.Barrier)

@@ -105,14 +105,15 @@ func (m *Manager) start(o *op.Op, r *wire.Request, p *prediction) (cl *request.C
 		m.Kernel.Renaming(o, cl, p.dir, cmp.Or(p.newDir, p.dir))
 	}
 	if m.apply(o, cl, p, now); session.MakesFile(r.Op) {
-		p.in.Changes.Creation = &cl.Call
+		p.in.Changes.BeginCreation(&cl.Call)
 	}
 	for i, in := range [...]*inode.Inode{p.dir, p.newDir, p.in, p.replaced} {
 		if in == nil {
 			continue
 		}
 		in.Ref()
-		if in.Changes.Async++; i < 2 {
+		in.Changes.BeginAsync()
+		if i < 2 {
 			in.Dir.Delegation.Ops++
 			if in.Dir.Delegation.UsedAt = m.Env.Now(); r.Op.ChangesEntries() {
 				m.Requests.Outdate(in)
@@ -149,7 +150,7 @@ func (m *Manager) leave(o *op.Op, r *wire.Request) (err error) {
 	}
 	for _, ino := range named {
 		m.Inodes.Visit(o, ino, func(in *inode.Inode) {
-			for err == nil && in.Changes.Async > 0 {
+			for err == nil && in.Changes.Async() > 0 {
 				err = in.Wait(o, op.ForJournal)
 			}
 		})

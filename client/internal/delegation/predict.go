@@ -37,11 +37,11 @@ func (p *prediction) undelegated() *inode.Inode {
 // certain reports whether the cache knows these attributes of in, and no change of it is under way.
 func certain(in *inode.Inode, mask wire.AttrMask) bool {
 	return in != nil && in.At.IsOpen() && !in.Cap.Revoking() && in.Knows(mask) && in.Flags == 0 && in.Attr.Nlink > 0 &&
-		in.Changes.Replays+in.Changes.Truncations == 0 && !in.Changes.EarlyTruncate
+		in.Changes.Replays()+in.Changes.Truncations() == 0 && !in.Changes.EarlyTruncate()
 }
 
 func certainDir(dir *inode.Inode) bool {
-	return certain(dir, inode.StatMask) && dir.Dir != nil && dir.Changes.Attrs == 0 && !dir.HasParts()
+	return certain(dir, inode.StatMask) && dir.Dir != nil && dir.Changes.Attrs() == 0 && !dir.HasParts()
 }
 
 // certainEntry returns what a name leads to, if the delegation of dir would cover it.
@@ -66,7 +66,7 @@ func (m *Manager) predict(o *op.Op, r *wire.Request) (p prediction, ok bool) {
 	}
 	switch r.Op {
 	case wire.OpUnlink:
-		return p, !p.in.IsDir() && p.in.Changes.Attrs == 0 && p.expected(r)
+		return p, !p.in.IsDir() && p.in.Changes.Attrs() == 0 && p.expected(r)
 	case wire.OpRmdir:
 		empty := p.in.IsDir() && p.in.Attr.Size == 0 && p.in.AsDir().Timeouts.Changing == 0
 		return p, empty && certainDir(p.in) && p.expected(r)
@@ -99,20 +99,20 @@ func (m *Manager) predictLink(o *op.Op, r *wire.Request, p prediction) (predicti
 		p.newDir = from
 	}
 	return p, ok && from.At == p.dir.At && from.At.Speaks(wire.Level3) && !p.in.IsDir() && p.in.Attr.Nlink == 1 &&
-		p.in.Changes.Attrs == 0
+		p.in.Changes.Attrs() == 0
 }
 
 // predictRename leaves directories to the rank: they can form a cycle, or have replicas.
 func (m *Manager) predictRename(o *op.Op, r *wire.Request, p prediction) (_ prediction, ok bool) {
 	to := m.Inodes.Lock(o, r.NewDir)
-	if p.in.IsDir() || p.in.Changes.Attrs > 0 || !certainDir(to) || to.At != p.dir.At {
+	if p.in.IsDir() || p.in.Changes.Attrs() > 0 || !certainDir(to) || to.At != p.dir.At {
 		return p, false
 	}
 	if p.replaced, ok = m.certainEntry(o, to, r.NewName); to != p.dir {
 		p.newDir = to
 	}
 	if old := p.replaced; old != nil {
-		ok = ok && r.RenameFlags == 0 && old != p.in && !old.IsDir() && old.Changes.Attrs == 0
+		ok = ok && r.RenameFlags == 0 && old != p.in && !old.IsDir() && old.Changes.Attrs() == 0
 	}
 	return p, ok && r.RenameFlags&^wire.RenameNoReplace == 0 && p.expected(r)
 }
@@ -142,7 +142,7 @@ func CreatedType(r *wire.Request) uint32 {
 
 func (m *Manager) predictAttrs(o *op.Op, r *wire.Request) (p prediction, ok bool) {
 	in := m.Inodes.Lock(o, r.Ino)
-	if r.Op == wire.OpTmpfile || in == nil || in.Changes.Attrs > 1 || r.Expect != nil && in.Attr.UID != r.UID {
+	if r.Op == wire.OpTmpfile || in == nil || in.Changes.Attrs() > 1 || r.Expect != nil && in.Attr.UID != r.UID {
 		return p, false // r itself is one of the changes
 	}
 	if p.dir, ok = m.certainParent(o, in); !ok || !in.Knows(wire.MaskXattr) {
@@ -179,7 +179,8 @@ func certainShrink(in *inode.Inode, r *wire.Request) bool {
 func (m *Manager) shrink(in *inode.Inode, size uint64, now wire.Time) {
 	m.Caps.GiveUp(in, wire.TruncateCaps) // the kernel forgets size and times by itself
 	in.PublishFs()
-	in.Attr.Size, in.Attr.Mtime, in.Changes.AsyncTruncate = size, now, true
+	in.Attr.Size, in.Attr.Mtime = size, now
+	in.Changes.BeginAsyncTruncate()
 	in.Blocks.Forget()
 }
 

@@ -78,8 +78,8 @@ func (f *Files) truncate(o *op.Op, in *inode.Inode, r *wire.Request) (*request.C
 	if in.Mapping != nil {
 		in.Mapping.KeepsData = r.Attr.Size > 0
 	}
-	in.Changes.Truncations++
-	defer func() { in.Changes.Truncations-- }()
+	in.Changes.BeginTruncate()
+	defer in.Changes.EndTruncate()
 	in.Changed.Wake()
 	if c := &in.Cap; c.Implemented()&ioBits != 0 && !c.Revoking() && in.At.IsOpen() {
 		c.Withhold(ioBits)
@@ -118,12 +118,13 @@ func (f *Files) sendTruncate(o *op.Op, in *inode.Inode, r *wire.Request) (_ *req
 	}
 	cl, oldSize, waiting := f.Requests.For(o, r), in.Attr.Size, true
 	var result error
-	cl.Progress, in.Changes.EarlyTruncate = nil, true
+	cl.Progress = nil
+	in.Changes.BeginEarlyTruncate()
 	f.Requests.Start(cl, in)
 	in.Save()
 	in.Go("SETATTR", func(o *op.Op) {
 		result = f.Requests.Finish(o, cl)
-		in.Changes.EarlyTruncate = false
+		in.Changes.EndEarlyTruncate()
 		defer in.Save()
 		in.Blocks.Forget()
 		if in.Changed.Wake(); waiting {
@@ -135,10 +136,10 @@ func (f *Files) sendTruncate(o *op.Op, in *inode.Inode, r *wire.Request) (_ *req
 			f.Env.Log.Error().Err(result).Stringer("ino", in.Ino).Msg("a truncation failed after its reply: fsync and close say so")
 		}
 	})
-	for in.Changes.EarlyTruncate && !in.Kernel.Revoking && err == nil {
+	for in.Changes.EarlyTruncate() && !in.Kernel.Revoking && err == nil {
 		err = o.Wait(cl.Reason(), in.Changed.Next())
 	}
-	if waiting = false; in.Changes.EarlyTruncate {
+	if waiting = false; in.Changes.EarlyTruncate() {
 		return nil, err
 	}
 	return cl, result

@@ -12,6 +12,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/blockmap"
 	"github.com/capstan-fs/capstan/client/internal/buffer"
 	"github.com/capstan-fs/capstan/client/internal/capstate"
+	"github.com/capstan-fs/capstan/client/internal/changestate"
 	"github.com/capstan-fs/capstan/client/internal/dentry"
 	"github.com/capstan-fs/capstan/client/internal/dirtystate"
 	"github.com/capstan-fs/capstan/client/internal/heldlocks"
@@ -50,24 +51,24 @@ type Inode struct {
 	Version           uint64 // of the content, by the last message about the cap; see ContentVersion
 	BufferedSize      uint64 // with another host's paused buffer; 0: there is none
 
-	At      *session.Session // capability: the rank that owns it, as far as is known
-	Cap     capstate.Cap     // capability
-	Dirty   dirtystate.Attrs // capability
-	Use     capstate.Use     // fileio
-	Changes Changes          // request, delegation
-	Buffer  *buffer.Buffer   // writeback; nil: nothing is buffered
-	Ahead   *readahead.File  // fileio
-	Blocks  blockmap.Cache   // fileio
-	Guess   Guess            // prefetch
-	Hold    *Hold            // prefetch
-	Inline  inlinestate.File // inline
-	Quota   Quota            // quota
-	Kernel  Kernel           // kernelcache
-	Mapping *Mapping         // kernelcache; set while the file is open for reading and writing
-	Locks   heldlocks.Set    // filelock
-	LockUID uint32           // filelock: who asked for one last, for `capstan top`
-	Errors  Errors           // loss
-	Dir     *Dir             // nil until something is known of its entries
+	At      *session.Session     // capability: the rank that owns it, as far as is known
+	Cap     capstate.Cap         // capability
+	Dirty   dirtystate.Attrs     // capability
+	Use     capstate.Use         // fileio
+	Changes changestate.Requests // request, delegation
+	Buffer  *buffer.Buffer       // writeback; nil: nothing is buffered
+	Ahead   *readahead.File      // fileio
+	Blocks  blockmap.Cache       // fileio
+	Guess   Guess                // prefetch
+	Hold    *Hold                // prefetch
+	Inline  inlinestate.File     // inline
+	Quota   Quota                // quota
+	Kernel  Kernel               // kernelcache
+	Mapping *Mapping             // kernelcache; set while the file is open for reading and writing
+	Locks   heldlocks.Set        // filelock
+	LockUID uint32               // filelock: who asked for one last, for `capstan top`
+	Errors  Errors               // loss
+	Dir     *Dir                 // nil until something is known of its entries
 
 	Stranded      bool // recovery: an eviction has taken its buffer, flushes or locks
 	MaybeUnlinked bool // trim: another host has changed its links while it was in use
@@ -87,17 +88,6 @@ type Inode struct {
 	list     *List
 	listedAt uint64
 	chain.Links[Inode]
-}
-
-// Changes are the client's requests that change the inode and have not ended.
-type Changes struct {
-	Async         int           // asynchronous ones that the rank has yet to run
-	Attrs         int           // setattr and xattr requests
-	Truncations   int           // in progress
-	EarlyTruncate bool          // one was answered to the kernel before the rank's reply
-	AsyncTruncate bool          // one is asynchronous, and the rank has yet to run it
-	Replays       int           // that the rank's next holder has yet to run again
-	Creation      *session.Call // until it is durable
 }
 
 // Quota places an inode in a realm.
@@ -350,7 +340,7 @@ func (in *Inode) EndWrite() {
 
 // AwaitTruncate waits for the result of a truncation that was answered early.
 func (in *Inode) AwaitTruncate(o *op.Op) (err error) {
-	for in.Changes.EarlyTruncate && err == nil {
+	for in.Changes.EarlyTruncate() && err == nil {
 		err = in.Wait(o, op.ForTurn)
 	}
 	return err

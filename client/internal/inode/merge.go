@@ -72,10 +72,10 @@ func (in *Inode) Merge(st *wire.InodeStat) {
 
 // hideOutdated removes from a message what asynchronous requests have changed since.
 func (in *Inode) hideOutdated(st *wire.InodeStat) {
-	if in.Changes.Async == 0 {
+	if in.Changes.Async() == 0 {
 		return
 	}
-	if st.Valid, st.HasXattrs = st.Valid&wire.MaskFile, false; in.IsDir() || in.Changes.AsyncTruncate {
+	if st.Valid, st.HasXattrs = st.Valid&wire.MaskFile, false; in.IsDir() || in.Changes.AsyncTruncate() {
 		st.Valid = 0
 	}
 	if st.Embedded = st.Embedded && in.Embedded; st.TimeSeq < in.TimeSeq {
@@ -89,7 +89,7 @@ func (in *Inode) hideOutdated(st *wire.InodeStat) {
 // HideReplayed removes the attributes from a message while the rank has yet to run replayed requests.
 // A chmod would seem undone until then. The cached values stay true, under caps that were never lost.
 func (in *Inode) HideReplayed(st *wire.InodeStat) {
-	if in.Changes.Replays > 0 {
+	if in.Changes.Replays() > 0 {
 		st.Valid, st.HasXattrs = 0, false
 	}
 }
@@ -251,7 +251,7 @@ func (in *Inode) Save() {
 	r.Errno, r.ErrorReported, r.Errors, r.LocksLost = uint32(errno), in.Errors.Reported, in.Errors.Seq, in.Errors.LocksLost
 	r.Dirty = in.Dirty.Unsent() || in.Dirty.Flushes() > 0
 	in.attrsSet = in.attrsSet && r.Dirty
-	r.Unsynced = in.Buffer != nil || in.Inline.Sending() || in.attrsSet || in.Changes.EarlyTruncate || in.Stranded
+	r.Unsynced = in.Buffer != nil || in.Inline.Sending() || in.attrsSet || in.Changes.EarlyTruncate() || in.Stranded
 	stale := k.OldPages || in.HasStalePages()
 	r.Cached, r.Mapped = k.Pages || stale, in.Mapping.MayBeDirty()
 	r.Current = r.Mapped && !stale && !in.Mapping.Lost()

@@ -219,7 +219,7 @@ func (d *drain) waitsForRank() bool {
 	if d.exact && time.Since(d.progressAt) < rankPatience {
 		return false
 	}
-	truncates := in.Changes.Truncations > 0 && !m.RevokeAwaitsTruncate()
+	truncates := in.Changes.Truncations() > 0 && !m.RevokeAwaitsTruncate()
 	lacksCaps := u.ParkedWrites > m.Waiting && !in.Holds(caps.FileWr|caps.FileExcl)
 	asks := m.Asking > 0 && !m.HasBaseless()
 	lacksRegion := !in.Cap.InRegion(extent.Whole) && u.ParkedWrites+u.ParkedReads > 0

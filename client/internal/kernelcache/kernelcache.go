@@ -185,7 +185,7 @@ func (c *Cache) Revoking(in *inode.Inode, leaving caps.Bits, mapped bool) bool {
 // losesOwner reports whether another host may change the owner. The kernel would refuse the new owner
 // without asking, if it reached the inode by a cached name. It sees this client's changes in the replies.
 func losesOwner(in *inode.Inode, leaving caps.Bits) bool {
-	return leaving.Has(caps.AuthShared) && in.Changes.Attrs+in.Changes.Truncations == 0
+	return leaving.Has(caps.AuthShared) && in.Changes.Attrs()+in.Changes.Truncations() == 0
 }
 
 // Invalidate is step 1 of a revoke.

@@ -206,8 +206,8 @@ func (c *Checker) AsOwner(o *op.Op, in *inode.Inode, r *wire.Request) (*request.
 	if err := c.AddSetIDLoss(o, in, r); err != nil {
 		return nil, err
 	}
-	in.Changes.Attrs++
-	defer func() { in.Changes.Attrs-- }()
+	in.Changes.BeginAttrs()
+	defer in.Changes.EndAttrs()
 	const reserved = wire.SetMode | wire.SetUID | wire.SetGID | wire.SetAtime | wire.SetMtime
 	if !o.Restricted() || r.Set&reserved == 0 && !xattr.IsACL(r.Xname) {
 		return c.Change(o, r)

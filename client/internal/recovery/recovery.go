@@ -157,7 +157,7 @@ func (r *Recovery) Evicted(o *op.Op, inherit bool) {
 		r.Inodes.Active.Remove(in)
 		in.Dirty.Evicted()
 		in.Inline.EndSend()
-		in.Changes.Creation, in.Changes.Replays = nil, 0
+		in.Changes.Evicted()
 		if in.Save(); in.Kernel.Known || in.Kernel.AttrsUntil != 0 {
 			trusted, in.Kernel.AttrsUntil = append(trusted, in), 0
 		}

@@ -87,7 +87,7 @@ func (a *Applier) Complete(o *op.Op, cl *request.Call, m *wire.Reply) {
 	a.Apply(o, cl, x)
 	a.saveOutcome(cl)
 	if cl.Target != nil && m.Early && session.MakesFile(cl.Req.Op) {
-		cl.Target.Changes.Creation = &cl.Call
+		cl.Target.Changes.BeginCreation(&cl.Call)
 	}
 	if cl.OnReply != nil {
 		cl.OnReply(x.Named)
@@ -158,13 +158,13 @@ func (a *Applier) ran(o *op.Op, cl *request.Call, errno uint32) {
 				in.Fresh = 0
 			}
 		}
-		if in.Changes.AsyncTruncate && cl.Req.Op == wire.OpSetattr && cl.Req.Set&wire.SetSize != 0 {
-			in.Changes.AsyncTruncate = false
+		truncates := cl.Req.Op == wire.OpSetattr && cl.Req.Set&wire.SetSize != 0
+		if truncates && in.Changes.EndAsyncTruncate() {
 			if in.Use.ParkedReads+in.Use.ParkedWrites > 0 { // a grant for them may have been ignored
 				a.Caps.Update(in)
 			}
 		}
-		if in.Changes.Async--; in.Changes.Async == 0 {
+		if in.Changes.EndAsync() {
 			in.Changed.Wake()
 		}
 		in.Unref()
@@ -180,25 +180,30 @@ func (a *Applier) ran(o *op.Op, cl *request.Call, errno uint32) {
 func (a *Applier) Settled(o *op.Op, cl *request.Call, errno uint32) {
 	if a.ran(o, cl, errno); session.MakesFile(cl.Req.Op) {
 		a.Inodes.Visit(o, cl.Req.GivenIno, func(in *inode.Inode) {
-			if in.Changes.Creation == &cl.Call {
-				in.Changes.Creation = nil
+			if in.Changes.EndCreation(&cl.Call) {
 				a.Created(in)
 				in.Changed.Wake()
 			}
 		})
 	}
-	a.countReplay(o, cl, false, -1)
+	a.countReplay(o, cl, false)
 }
 
 // Replayed notes that a request was sent to the rank's next holder.
-func (a *Applier) Replayed(o *op.Op, cl *request.Call) { a.countReplay(o, cl, true, +1) }
+func (a *Applier) Replayed(o *op.Op, cl *request.Call) { a.countReplay(o, cl, true) }
 
-func (a *Applier) countReplay(o *op.Op, cl *request.Call, replay bool, n int) {
+func (a *Applier) countReplay(o *op.Op, cl *request.Call, replay bool) {
 	if cl.Replay == replay {
 		return
 	}
 	cl.Replay = replay
 	for _, ino := range [...]wire.Ino{cl.Req.Ino, cl.Req.NewDir, cl.Req.Other, cl.Req.GivenIno} {
-		a.Inodes.Visit(o, ino, func(in *inode.Inode) { in.Changes.Replays = max(0, in.Changes.Replays+n) })
+		a.Inodes.Visit(o, ino, func(in *inode.Inode) {
+			if replay {
+				in.Changes.BeginReplay()
+			} else {
+				in.Changes.EndReplay()
+			}
+		})
 	}
 }

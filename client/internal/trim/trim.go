@@ -209,7 +209,7 @@ func (t *Trimmer) vacate(s *session.Session, inos []wire.Ino) {
 // revoke of every bit, so the kernel's attributes and names expire before the release is sent. The
 // inode stays, and its next use asks the rank by number.
 func (t *Trimmer) surrender(in *inode.Inode) bool {
-	if in.Cap.ID() == 0 || in.Referenced() || in.Unsettled() || in.Changes.Replays > 0 || !in.Locks.Empty() || !in.At.IsOpen() {
+	if in.Cap.ID() == 0 || in.Referenced() || in.Unsettled() || in.Changes.Replays() > 0 || !in.Locks.Empty() || !in.At.IsOpen() {
 		return false
 	}
 	t.beforeRelease(in)

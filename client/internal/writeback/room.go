@@ -92,7 +92,7 @@ func (w *Writer) Accept(in *inode.Inode, data []byte, off uint64, room Room) {
 // MustPrecede reports whether a write of r that is not buffered has to wait: for the file's creation,
 // or for older buffered data, which would overwrite it.
 func MustPrecede(in *inode.Inode, r extent.Range) bool {
-	return in.Changes.Creation != nil || in.Buffer.Holds(r)
+	return in.Changes.Creating() || in.Buffer.Holds(r)
 }
 
 // Hold charges a span that the caller writes itself, until it calls release.

@@ -130,7 +130,7 @@ func (w *Writer) launchAll(in *inode.Inode) {
 func (w *Writer) launch(in *inode.Inode, ob *buffer.Object) {
 	switch {
 	case !ob.Ready():
-	case in.Changes.Creation != nil:
+	case in.Changes.Creating():
 		ob.HeldBack = true
 		in.At.HurryJournal()
 	default:
@@ -240,7 +240,7 @@ func (w *Writer) emptied(in *inode.Inode) {
 	case !in.At.IsOpen() || in.Cap.Revoking() || in.Cap.ID() == 0:
 	case in.Use.Opens.Write == 0:
 		w.Caps.EndWriting(in)
-	case in.Use.Turn.Short && !in.HasLateTime() && in.Use.Writes+in.Use.ParkedWrites+in.Changes.Truncations == 0:
+	case in.Use.Turn.Short && !in.HasLateTime() && in.Use.Writes+in.Use.ParkedWrites+in.Changes.Truncations() == 0:
 		// Giving up the caps unasked saves the next appender the rest of the quantum.
 		in.Use.Turn.Short = false
 		in.Cap.Relinquish(caps.FileMask)
@@ -258,7 +258,7 @@ func (w *Writer) FlushInline(in *inode.Inode, syncing bool) bool {
 	case in.Buffer == nil || a.Size > uint64(in.Inline.Limit()) || a.Sparse || a.Nlink == 0 || w.Env.Wrong != 0,
 		!in.Holds(caps.FileBuffer|caps.FileWr|caps.FileCache) || !in.Cap.Pending().Has(caps.FileCache) || !in.At.IsOpen(),
 		u.Opens.Write > 0 && !syncing || u.Opens.ReadWrite > 0 || in.Mapping.MayBeDirty(),
-		u.Writes+u.ParkedWrites+in.Changes.Truncations > 0 || !d.Flushable() || !d.HasSize():
+		u.Writes+u.ParkedWrites+in.Changes.Truncations() > 0 || !d.Flushable() || !d.HasSize():
 		return false
 	}
 	parts, all := in.Buffer.Parts(extent.Between(0, a.Size))
@@ -321,7 +321,7 @@ func (w *Writer) AwaitProgress(o *op.Op, in *inode.Inode) error {
 }
 
 func wait(o *op.Op, in *inode.Inode) error {
-	if in.Changes.Creation != nil {
+	if in.Changes.Creating() {
 		return in.Wait(o, op.ForJournal)
 	}
 	return in.Wait(o, op.ForObjects)
