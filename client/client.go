@@ -13,7 +13,6 @@ import (
 
 	"github.com/capstan-fs/capstan/client/internal/atime"
 	"github.com/capstan-fs/capstan/client/internal/capability"
-	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/client/internal/delegation"
 	"github.com/capstan-fs/capstan/client/internal/fileio"
 	"github.com/capstan-fs/capstan/client/internal/filelock"
@@ -198,7 +197,7 @@ func (c *Client) Close(ctx context.Context) error {
 	o := c.env.BeginExclusive(nil)
 	defer o.End()
 	for _, in := range c.inodes.Active.Members() {
-		in.Use.Opens = capstate.Opens{}
+		in.Use.CloseAll()
 		c.caps.Report(in)
 	}
 	for in := range c.inodes.All {

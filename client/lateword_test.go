@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/caps"
+	"github.com/capstan-fs/capstan/client/internal/capstate"
 	"github.com/capstan-fs/capstan/wire"
 )
 
@@ -76,7 +77,7 @@ func TestAnOldNameDoesNotCloseAFile(t *testing.T) {
 		w.c.stop()
 		in := w.c.applyStat(1, st)
 		in.Ref()
-		in.Use.Opens.Read++
+		in.Use.Open(capstate.Opens{Read: 1})
 		w.c.resume()
 		w.run(func(k *Caller) error { _, err := w.c.Lookup(k, dirD, "f"); return err })
 		w.tell(0, &wire.Reply{Tid: w.next(0).Tid, Far: &wire.Far{Ino: fileF, Rank: 2, Type: 0o100000}})

@@ -115,7 +115,7 @@ func (c *Client) Waits() Report {
 	r.Session, r.Rank, r.ValidMs = r.Sessions[0].State, r.Sessions[0].With, r.Sessions[0].ValidMs
 	for in, since := range c.caps.Revokes() {
 		g := Giving{Ino: in.Ino.String(), Caps: in.Cap.Leaving().String(), SinceMs: time.Since(since).Milliseconds(),
-			Writes: in.Use.Writes, Reads: in.Use.Reads, Parked: in.Use.ParkedWrites,
+			Writes: in.Use.Writes(), Reads: in.Use.Reads(), Parked: in.Use.ParkedWrites(),
 			On: fmt.Sprintf("this host's kernel, to drop its pages of ino %v, or data to be written back", in.Ino)}
 		if g.Writes+g.Reads > 0 {
 			g.On = fmt.Sprintf("the OSDs: %d writes and %d reads of ino %v are under way", g.Writes, g.Reads, in.Ino)

@@ -51,7 +51,8 @@ func TestRevokeTakesItsStepsInOrder(t *testing.T) {
 	run(t, func(w *ct.World, kernel *above) {
 		in := w.File(7, ct.Sole)
 		in.Wrote(extent.At(0, 100))
-		in.Use.Writes, in.Buffer, kernel.blocked = 1, &buffer.Buffer{}, make(chan struct{})
+		in.Use.BeginWrite()
+		in.Buffer, kernel.blocked = &buffer.Buffer{}, make(chan struct{})
 		w.Grant(in, ct.Shared)
 		ct.Equal(w, "Fw and Fr while the kernel is busy", []bool{in.Holds(caps.FileWr), in.Holds(caps.FileRd)}, []bool{true, false})
 		w.With(in, func(*op.Op) { close(kernel.blocked) })
@@ -69,11 +70,14 @@ func TestRevokeTakesItsStepsInOrder(t *testing.T) {
 func TestRevokeWaitsForAReadAndTakesTheNextOneAlong(t *testing.T) {
 	run(t, func(w *ct.World, _ *above) {
 		in := w.File(7, ct.Reader)
-		in.Use.Reads = 1
+		in.Use.BeginRead()
 		w.Grant(in, ct.Shared)
 		w.Grant(in, ct.Shared&^caps.FileShared)
 		ct.None[*wire.CapUpdate](w)
-		w.With(in, func(*op.Op) { in.Use.Reads = 0; in.Changed.Wake() })
+		w.With(in, func(*op.Op) {
+			in.Use.EndRead()
+			in.Changed.Wake()
+		})
 		u := ct.One[*wire.CapUpdate](w)
 		ct.Equal(w, "answer", []any{u.Retained, u.Seq}, []any{ct.Shared &^ caps.FileShared, uint32(3)})
 		ct.Equal(w, "the size is known", in.Knows(wire.MaskFile), false)
@@ -120,7 +124,7 @@ func TestFlushedSizeNeverExceedsTheStoredData(t *testing.T) {
 func TestOwnerChangesOnlyOnceItHasItsCapsBack(t *testing.T) {
 	run(t, func(w *ct.World, _ *above) {
 		other, capped, open := w.Session(1), w.File(7, ct.Shared), w.File(8, caps.Pin)
-		open.Use.Opens.Read = 1
+		open.Use.Open(capstate.Opens{Read: 1})
 		w.Alone(func(*op.Op) {
 			ct.Equal(w, "believed", []bool{w.Caps.HeardAt(capped, other), w.Caps.HeardAt(open, other)}, []bool{false, true})
 		})

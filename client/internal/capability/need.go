@@ -33,17 +33,14 @@ func (m *Manager) Need(o *op.Op, in *inode.Inode, h *inode.Handle, bits caps.Bit
 func (m *Manager) Await(o *op.Op, in *inode.Inode, n Need) error {
 	var probe *probe
 	defer func() { probe.stop() }()
-	parked := &in.Use.ParkedReads
-	if n.Bits&capstate.WriteBits != 0 {
-		parked = &in.Use.ParkedWrites
-	}
+	writes := n.Bits&capstate.WriteBits != 0
 	ask, askedAt, missed, isNew := true, uint32(0), false, uint64(1)
 	for {
 		if n.Handle != nil && n.Handle.Lost() != nil {
 			return op.ErrLost
 		}
 		if !in.Cap.InRegion(n.Range) {
-			ask = in.Use.Footprint.Missed(n.Range) || ask
+			ask = in.Use.MissedRegion(n.Range) || ask
 			n.OwnsPage, missed = n.OwnsPage || !missed, true
 		} else if in.Holds(n.Bits) && !in.Changes.EarlyTruncate() || n.ForPages && in.Kernel.Revoking {
 			return nil
@@ -59,14 +56,15 @@ func (m *Manager) Await(o *op.Op, in *inode.Inode, n Need) error {
 		} else if probe.err != nil {
 			return probe.err
 		}
-		if *parked++; n.OwnsPage {
+		in.Use.Park(n.Bits)
+		if n.OwnsPage {
 			n.OwnsPage = false // once, or two writes would wake each other forever
 			in.Changed.Wake()
 		}
 		changed := in.Changed.Next()
 		if in.At.IsOpen() && in.Usable() && (ask || askedAt != in.Cap.Seq()) && !in.Cap.Revoking() {
-			if ask, askedAt = false, in.Cap.Seq(); n.Handle != nil && parked == &in.Use.ParkedWrites {
-				in.Use.LastWrite = m.Env.Now()
+			if ask, askedAt = false, in.Cap.Seq(); n.Handle != nil && writes {
+				in.Use.NoteWrite(m.Env.Now())
 			}
 			in.Activate()
 			m.Update(in)
@@ -74,7 +72,9 @@ func (m *Manager) Await(o *op.Op, in *inode.Inode, n Need) error {
 		began := m.Env.Now()
 		err := o.Wait(op.Reason{Kind: op.ForCaps, Rank: in.At.Rank, Ino: in.Ino, Bits: n.Bits &^ in.Cap.Issued()}, changed)
 		m.Usage.Waited(in, o.UID, o.PID, began, isNew)
-		if *parked, isNew = *parked-1, 0; err != nil {
+		in.Use.Unpark(n.Bits)
+		isNew = 0
+		if err != nil {
 			return err
 		}
 	}

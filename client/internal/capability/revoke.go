@@ -69,7 +69,7 @@ func endsBuffering(in *inode.Inode, leaving caps.Bits) bool {
 }
 
 func inUse(in *inode.Inode, leaving caps.Bits, writes bool) bool {
-	return writes && in.Use.Writes > 0 || leaving.Has(caps.FileRd) && in.Use.Reads > 0
+	return writes && in.Use.Writes() > 0 || leaving.Has(caps.FileRd) && in.Use.Reads() > 0
 }
 
 // Revoke begins to give up the bits that are implemented and not pending.
@@ -127,7 +127,7 @@ func (m *Manager) runRevoke(o *op.Op, in *inode.Inode) {
 		m.Kernel.Invalidate(o, in, leaving, writes)
 		c.IssueOnly(target)
 		for c.Pending() == target {
-			if writes && in.Use.Writes == 0 && endsBuffering(in, leaving) {
+			if writes && in.Use.Writes() == 0 && endsBuffering(in, leaving) {
 				m.Data.Flush(in)
 			} else if settled = !inUse(in, leaving, writes); settled {
 				break
@@ -173,7 +173,7 @@ func (m *Manager) finishRevoke(in *inode.Inode) {
 func (m *Manager) endCap(in *inode.Inode) {
 	m.Release(in)
 	in.At.SendReleases()
-	if in.Changed.Wake(); in.Attr.Nlink == 0 && !in.Use.Opens.Any() {
+	if in.Changed.Wake(); in.Attr.Nlink == 0 && !in.Use.Opens().Any() {
 		return // nobody will ask for what was written
 	}
 	if in.Dirty.RetakeUnplaced() {
@@ -208,7 +208,7 @@ func (m *Manager) reportBusy(in *inode.Inode) {
 		ino, _, _ := wire.ParseDataObject(obj.Name)
 		return obj.Pool == pool && ino == in.Ino
 	})
-	waits = waits && (in.Use.Writes+in.Use.Reads > 0 || in.Buffer != nil)
+	waits = waits && (in.Use.Writes()+in.Use.Reads() > 0 || in.Buffer != nil)
 	progressed := in.Cap.TakeProgress()
 	if (waits || progressed) && in.At.IsOpen() {
 		in.At.Send(&wire.CapBusy{Ino: in.Ino, PG: pg, Progressed: progressed})

@@ -117,7 +117,7 @@ func (m *Manager) Report(in *inode.Inode) {
 // EndWriting flushes what the last writer leaves and gives up the write caps, so that the next open
 // elsewhere needs no revoke. That may wait for another message, unless others work in the directory.
 func (m *Manager) EndWriting(in *inode.Inode) {
-	if u := &in.Use; u.Opens.Write+u.Writes+u.ParkedWrites+in.Changes.Truncations() == 0 && in.Buffer == nil {
+	if u := &in.Use; u.Opens().Write+u.Writes()+u.ParkedWrites()+in.Changes.Truncations() == 0 && in.Buffer == nil {
 		m.GiveUp(in, capstate.WriteBits)
 	}
 	if in.Cap.ID() != 0 && in.At.IsOpen() && in.Alone() {
@@ -176,9 +176,9 @@ func (m *Manager) tick(in *inode.Inode, now int64) {
 		m.Update(in)
 	}
 	// An open file that rests will want no caps before its next use.
-	rests := now-max(in.Use.LastRead, in.Use.LastWrite) >= m.Inodes.WantedDelay && d.Flushes() == 0 &&
+	rests := now-max(in.Use.LastRead(), in.Use.LastWrite()) >= m.Inodes.WantedDelay && d.Flushes() == 0 &&
 		!in.Mapping.MayBeDirty() && in.Wanted() == 0
-	if !d.Unsent() && in.Buffer == nil && in.Cap.Reported() == 0 && (!in.Use.Opens.Any() || rests) &&
+	if !d.Unsent() && in.Buffer == nil && in.Cap.Reported() == 0 && (!in.Use.Opens().Any() || rests) &&
 		(in.Quota.Realm == 0 || !m.Quotas.MayBeUnlinked(in)) {
 		m.Inodes.Active.Remove(in)
 		in.Reconsider()
@@ -187,13 +187,13 @@ func (m *Manager) tick(in *inode.Inode, now int64) {
 
 // watchReader tells the rank when a reader beside another host's writer has paused.
 func (m *Manager) watchReader(in *inode.Inode) {
-	if in.Use.Turn.Watched || !in.Use.FollowsWriter(&in.Cap) || !in.Cap.Pending().Has(caps.FileRd) {
+	if !in.Use.BeginWatch(&in.Cap) {
 		return
 	}
-	in.Use.Turn.Watched = true
 	time.AfterFunc(capstate.ReaderLinger, func() {
 		in.Run("", func(*op.Op) {
-			switch in.Use.Turn.Watched = false; {
+			in.Use.EndWatch()
+			switch {
 			case m.Sessions.Closing || in.Removed() || !in.Cap.Reported().Has(caps.FileRd):
 			case in.Wanted().Has(caps.FileRd):
 				m.watchReader(in)

@@ -78,12 +78,23 @@ func (p *Footprint) Missed(r extent.Range) bool {
 	return true
 }
 
+// WroteShared adds a write beside other hosts to the footprint, and reports whether a claim begins.
+func (u *Use) WroteShared(r extent.Range) bool {
+	if u.footprint == nil {
+		u.footprint = &Footprint{}
+	}
+	return u.footprint.Wrote(r)
+}
+
+// MissedRegion records I/O outside the cap's region, and reports whether that has changed the claim.
+func (u *Use) MissedRegion(r extent.Range) bool { return u.footprint.Missed(r) }
+
 // Claim returns the claim for a cap update. A host that has stopped writing forgets its footprint.
 func (u *Use) Claim(wanted caps.Bits) *caps.Region {
 	if !wanted.Has(caps.FileWr) {
-		u.Footprint = nil
+		u.footprint = nil
 	}
-	if p := u.Footprint; p != nil && p.claiming {
+	if p := u.footprint; p != nil && p.claiming {
 		return &caps.Region{Ranges: slices.Clone(p.ranges)}
 	}
 	return nil

@@ -16,25 +16,6 @@ const (
 	shortTurn = 4
 )
 
-// Opens counts open files by what they need.
-type Opens struct{ Read, Write, ReadWrite, Append, Lazy int }
-
-// Any reports whether the file is open for I/O.
-func (o Opens) Any() bool { return o != Opens{} }
-
-// Use is what the client does with a file.
-type Use struct {
-	Opens                     Opens
-	Reads, Writes             int  // in progress under Fr and Fw
-	ParkedReads, ParkedWrites int  // waiting for caps; they may own pages
-	Appending                 bool // an append has its turn
-	LastRead, LastWrite       int64
-
-	Turn      Turn
-	Stride    Stride
-	Footprint *Footprint // while the client writes beside other hosts
-}
-
 // Situation is what else decides the wanted caps.
 type Situation struct {
 	Now, Delay int64 // Delay is caps_wanted_delay
@@ -46,15 +27,15 @@ type Situation struct {
 // Wanted returns what the open files need. A file without I/O for Delay wants nothing, so that a
 // forgotten descriptor keeps nobody from caching and buffering.
 func (u *Use) Wanted(c *Cap, s Situation) (w caps.Bits) {
-	reading, writing := u.Reads+u.ParkedReads > 0, s.Unflushed || u.Writes+u.ParkedWrites > 0
-	if reading || u.Opens.Read > 0 && s.Now-u.LastRead < s.Delay {
+	reading, writing := u.reads+u.parkedReads > 0, s.Unflushed || u.writes+u.parkedWrites > 0
+	if reading || u.opens.Read > 0 && s.Now-u.lastRead < s.Delay {
 		w |= WantRead
 	}
-	if writing || u.Opens.Write > 0 && s.Now-u.LastWrite < s.Delay {
-		if w |= WantWrite; u.Opens.Lazy > 0 {
+	if writing || u.opens.Write > 0 && s.Now-u.lastWrite < s.Delay {
+		if w |= WantWrite; u.opens.Lazy > 0 {
 			w |= caps.FileLazy
 		}
-		if u.Opens.Append > 0 && (u.ParkedWrites > 0 || u.Appending || s.Now-u.LastWrite < int64(time.Second)) {
+		if u.opens.Append > 0 && (u.parkedWrites > 0 || u.appending || s.Now-u.lastWrite < int64(time.Second)) {
 			w |= caps.FileExcl
 		}
 		if u.Stride.WantsTurns() {
@@ -65,15 +46,15 @@ func (u *Use) Wanted(c *Cap, s Situation) (w caps.Bits) {
 		w |= WantWrite // giving it up would drop the pages
 	}
 	hasFr := c.pending.Has(caps.FileRd)
-	if u.FollowsWriter(c) && !reading && (!hasFr || s.Now-u.LastRead >= int64(ReaderLinger)) {
+	if u.FollowsWriter(c) && !reading && (!hasFr || s.Now-u.lastRead >= int64(ReaderLinger)) {
 		w &^= caps.FileRd
 	}
-	if u.Opens.Append > 0 && c.pending&WriteBits == 0 && !u.Appending && !writing {
+	if u.opens.Append > 0 && c.pending&WriteBits == 0 && !u.appending && !writing {
 		if w &^= WriteBits; !reading && !hasFr {
 			w &^= caps.FileRd
 		}
 	}
-	if s.Inline && u.ParkedWrites == 0 {
+	if s.Inline && u.parkedWrites == 0 {
 		w &^= WriteBits // they would make the rank move the data
 	}
 	return w
@@ -81,13 +62,13 @@ func (u *Use) Wanted(c *Cap, s Situation) (w caps.Bits) {
 
 // FollowsWriter reports whether this host only reads a file that it may not cache.
 func (u *Use) FollowsWriter(c *Cap) bool {
-	return u.Opens.Write == 0 && c.id != 0 && !c.pending.Has(caps.FileCache)
+	return u.opens.Write == 0 && c.id != 0 && !c.pending.Has(caps.FileCache)
 }
 
 // Turn is how this host has shared a file with other hosts.
 type Turn struct {
-	Short   bool   // this turn of appends is expected to be short
-	Watched bool   // a timer looks whether the reader has paused
+	short   bool   // this turn of appends is expected to be short
+	watched bool   // a timer looks whether the reader has paused
 	end     uint64 // of the last append
 	appends uint8  // since another host's append, up to shortTurn+1
 }
@@ -95,9 +76,28 @@ type Turn struct {
 // Appended counts a buffered append, and reports whether hosts alternate.
 func (t *Turn) Appended(r extent.Range) bool {
 	if t.end != 0 && r.Off > t.end { // another host has appended
-		t.Short, t.appends = t.appends <= shortTurn, 0
+		t.short, t.appends = t.appends <= shortTurn, 0
 	}
 	t.end, t.appends = r.End, min(t.appends, shortTurn)+1
-	t.Short = t.Short && t.appends <= shortTurn
-	return t.Short
+	t.short = t.short && t.appends <= shortTurn
+	return t.short
 }
+
+// Short reports whether this turn of appends is to end as soon as they are stored.
+func (t *Turn) Short() bool { return t.short }
+
+// End follows when the host has given up its caps unasked.
+func (t *Turn) End() { t.short = false }
+
+// BeginWatch reports whether a timer is to look if this host has paused reading beside another host's
+// writer. There is one such timer at a time, and it calls EndWatch.
+func (u *Use) BeginWatch(c *Cap) bool {
+	if u.Turn.watched || !u.FollowsWriter(c) || !c.pending.Has(caps.FileRd) {
+		return false
+	}
+	u.Turn.watched = true
+	return true
+}
+
+// EndWatch follows when that timer has fired.
+func (u *Use) EndWatch() { u.Turn.watched = false }

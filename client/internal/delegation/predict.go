@@ -163,14 +163,14 @@ func (m *Manager) predictAttrs(o *op.Op, r *wire.Request) (p prediction, ok bool
 
 // certainTimes reports whether everything that changes the times of in has been sent.
 func certainTimes(in *inode.Inode) bool {
-	return in.Knows(wire.MaskFile) && !in.Unflushed() && in.Use.Writes+in.Use.ParkedWrites == 0 && !in.Mapping.MayBeDirty() &&
+	return in.Knows(wire.MaskFile) && !in.Unflushed() && in.Use.Writes()+in.Use.ParkedWrites() == 0 && !in.Mapping.MayBeDirty() &&
 		(in.Dir == nil || in.Dir.Timeouts.Changing == 0 && !in.HasParts())
 }
 
 // certainShrink reports whether r removes stored data from a file that no I/O is using.
 func certainShrink(in *inode.Inode, r *wire.Request) bool {
 	return r.Set&^(wire.SetMtimeNow|wire.SetKillSuid|wire.SetKillSgid) == wire.SetSize && in.IsFile() && certainTimes(in) &&
-		r.Attr.Size < in.Attr.Size && in.Use.Reads+in.Use.ParkedReads == 0 && in.Cap.Issued().Has(caps.FileShared) &&
+		r.Attr.Size < in.Attr.Size && in.Use.Reads()+in.Use.ParkedReads() == 0 && in.Cap.Issued().Has(caps.FileShared) &&
 		!in.Inline.Active() && in.Dirty.Flushes() == 0 && in.Mapping == nil
 }
 

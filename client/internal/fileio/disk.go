@@ -18,7 +18,7 @@ func (f *Files) usesDisk(in *inode.Inode) bool { return f.Disk != nil && in.Cont
 // lacksVersion reports whether an open should ask for the content version. No message brings that of a
 // file which this client has written.
 func (f *Files) lacksVersion(in *inode.Inode, m Mode) bool {
-	return f.Disk != nil && in.Version == 0 && !m.Write && in.Use.Opens.Write == 0 && in.Attr.Size > 0 && !in.Inline.Active() &&
+	return f.Disk != nil && in.Version == 0 && !m.Write && in.Use.Opens().Write == 0 && in.Attr.Size > 0 && !in.Inline.Active() &&
 		in.Cap.Implemented()&capstate.WriteBits == 0 && in.At.Speaks(wire.Level3)
 }
 

@@ -92,23 +92,6 @@ func (m Mode) Caps() (want, must caps.Bits) {
 	return want, must
 }
 
-func (f *Files) count(h *inode.Handle, n int) {
-	opens := &h.Inode.Use.Opens
-	before := opens.Read+opens.Write > 0
-	add := func(count *int, counts bool) {
-		if counts {
-			*count += n
-		}
-	}
-	add(&opens.Read, h.Read)
-	add(&opens.Write, h.Write)
-	add(&opens.ReadWrite, h.Read && h.Write)
-	add(&opens.Append, h.Append)
-	if add(&opens.Lazy, h.Lazy); before != (opens.Read+opens.Write > 0) {
-		f.OpenFiles.Add(int64(n))
-	}
-}
-
 // NewHandle opens an inode without any check or request.
 func (f *Files) NewHandle(in *inode.Inode, m Mode) *inode.Handle {
 	h := &inode.Handle{Inode: in, Life: f.Sessions.Life, Read: m.Read, Write: m.Write, Append: m.Append}
@@ -116,11 +99,14 @@ func (f *Files) NewHandle(in *inode.Inode, m Mode) *inode.Handle {
 		h.ErrorsSeen = in.Errors.Seq
 	}
 	in.Ref()
-	if f.count(h, +1); m.Read {
-		in.Use.LastRead = f.Env.Now()
+	if in.Use.Open(h.Opens()) {
+		f.OpenFiles.Add(1)
+	}
+	if m.Read {
+		in.Use.NoteRead(f.Env.Now())
 	}
 	if m.Write {
-		in.Use.LastWrite = f.Env.Now() - int64(60*time.Millisecond)
+		in.Use.NoteWrite(f.Env.Now() - int64(60*time.Millisecond))
 	}
 	if in.IsFile() {
 		if in.Activate(); f.ForceLazy {
@@ -159,7 +145,10 @@ func (f *Files) Open(o *op.Op, in *inode.Inode, flags uint32, killPriv bool) (*i
 // Release closes a handle. It waits for nothing: close promises no more than write did.
 func (f *Files) Release(h *inode.Handle) {
 	in := h.Inode
-	if f.count(h, -1); h.Write && in.Use.Opens.Write == 0 {
+	if in.Use.Close(h.Opens()) {
+		f.OpenFiles.Add(-1)
+	}
+	if h.Write && in.Use.Opens().Write == 0 {
 		in.Blocks.KeepTotalOnly()
 	}
 	if h.Saved != nil {
@@ -172,10 +161,10 @@ func (f *Files) Release(h *inode.Handle) {
 	switch {
 	case !in.At.IsOpen() || in.Cap.Revoking():
 	case in.Buffer != nil:
-		if in.Use.Opens.Write == 0 && !in.Alone() {
+		if in.Use.Opens().Write == 0 && !in.Alone() {
 			f.Data.Flush(in) // another host may wait for the data
 		}
-	case in.Dirty.Unsent() || h.Write && in.Use.Opens.Write == 0 && in.Cap.Reported()&capstate.WriteBits != 0:
+	case in.Dirty.Unsent() || h.Write && in.Use.Opens().Write == 0 && in.Cap.Reported()&capstate.WriteBits != 0:
 		f.Caps.EndWriting(in)
 	}
 	in.Unref()
@@ -186,7 +175,7 @@ func (f *Files) Release(h *inode.Handle) {
 func (f *Files) SetLazy(h *inode.Handle) {
 	if h.Write && !h.Lazy {
 		h.Lazy = true
-		h.Inode.Use.Opens.Lazy++
+		h.Inode.Use.Open(capstate.Opens{Lazy: 1})
 		f.usedLazy.Store(true)
 	}
 }

@@ -18,7 +18,7 @@ func (f *Files) resizeLocally(in *inode.Inode, r *wire.Request) bool {
 	case !f.Async || f.Env.Wrong != 0 || r.Set&^(wire.SetMtimeNow|wire.SetKillSuid) != wire.SetSize,
 		!in.Holds(caps.FileExcl) || !f.Data.MayBuffer(in) || in.Cap.Revoking() || size > in.Cap.MaxSize(),
 		!in.Knows(wire.MaskAll) || in.Flags != 0 || a.Mode&permission.SetIDBits != 0 || privileged,
-		in.Use.Reads+in.Use.Writes+in.Changes.Truncations() > 0 || in.Mapping.MayBeDirty(),
+		in.Use.Reads()+in.Use.Writes()+in.Changes.Truncations() > 0 || in.Mapping.MayBeDirty(),
 		size < a.Size && !in.OnlyBuffered():
 		return false
 	}

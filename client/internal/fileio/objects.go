@@ -137,7 +137,7 @@ func (f *Files) CountBlocks(o *op.Op, in *inode.Inode, forStat bool) (none Block
 		err = f.resolveBlocks(o, in, m, size)
 	}
 	if err == nil && cacheable && b.Version == version {
-		if b.Detail = m; in.Use.Opens.Write == 0 {
+		if b.Detail = m; in.Use.Opens().Write == 0 {
 			b.KeepTotalOnly()
 		}
 	}

@@ -47,7 +47,8 @@ func (f *Files) read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]by
 	} else if in.InSnapshot() {
 		return f.readImmutable(o, h, r, page)
 	}
-	if in.Use.LastRead = f.Env.Now(); in.Cap.Reported() == 0 {
+	in.Use.NoteRead(f.Env.Now())
+	if in.Cap.Reported() == 0 {
 		in.Activate() // a tick tells the rank what it wants
 	}
 	if page {
@@ -59,15 +60,24 @@ func (f *Files) read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]by
 		return data, err
 	}
 	counted := in.Holds(caps.FileRd)
-	count := func(n int) {
+	beginRead := func() {
 		if counted {
-			if in.Use.Reads += n; n < 0 && in.Use.Reads == 0 {
-				in.Changed.Wake()
-			}
+			in.Use.BeginRead()
 		}
 	}
-	count(+1)
-	defer count(-1)
+	endRead := func() {
+		if counted && in.Use.EndRead() {
+			in.Changed.Wake()
+		}
+	}
+	// The rank may need Fr back before it can answer, and a revoke waits for the counted reads.
+	fetchSize := func() error {
+		endRead()
+		defer beginRead()
+		return f.Requests.Fetch(o, in, wire.MaskFile)
+	}
+	beginRead()
+	defer endRead()
 	for {
 		exact, size := in.Knows(wire.MaskFile), in.Attr.Size
 		if exact {
@@ -82,11 +92,8 @@ func (f *Files) read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]by
 		if !exact && r.End > size && errors.Is(err, syscall.EIO) {
 			// A file that was open when a PG was given up has bytes past its end marked as lost.
 			if !page {
-				count(-1)
-				fetched := f.Requests.Fetch(o, in, wire.MaskFile)
-				count(+1)
-				if fetched != nil {
-					return nil, fetched
+				if err := fetchSize(); err != nil {
+					return nil, err
 				}
 			}
 			if r.Off >= in.Attr.Size {
@@ -101,9 +108,7 @@ func (f *Files) read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]by
 		// Another host may have made the file longer. The bytes that are there count, and the rank is
 		// asked before a direct read says that the file ends.
 		if end = max(end, size); !page && end < r.End {
-			count(-1)
-			err := f.Requests.Fetch(o, in, wire.MaskFile)
-			if count(+1); err != nil {
+			if err := fetchSize(); err != nil {
 				return nil, err
 			}
 		}
@@ -121,7 +126,7 @@ func (f *Files) read(o *op.Op, h *inode.Handle, r extent.Range, page bool) ([]by
 // must read the objects itself. No revoke waits for read-ahead: it outdates the chunks instead.
 func (f *Files) readCached(o *op.Op, h *inode.Handle, r extent.Range, page bool) (data []byte, err error) {
 	in := h.Inode
-	if o.Uncached || in.Use.Opens.Read == 0 || !in.Cap.Issued().Has(caps.FileRd|caps.FileCache) {
+	if o.Uncached || in.Use.Opens().Read == 0 || !in.Cap.Issued().Has(caps.FileRd|caps.FileCache) {
 		return nil, nil
 	}
 	plan, fetch := f.Ahead.Plan(&in.Ahead, &h.Stream, f.describe(in, r, page)), f.fetcher(in)
@@ -186,7 +191,7 @@ func (f *Files) Prefetch(o *op.Op, in *inode.Inode) {
 
 // DropCached empties the read cache of a file, unless that is open for reading.
 func (f *Files) DropCached(in *inode.Inode) {
-	if in.Use.Opens.Read == 0 {
+	if in.Use.Opens().Read == 0 {
 		f.Ahead.Drop(in.Ahead, extent.Whole, 0)
 		in.Ahead = nil
 	}

@@ -39,15 +39,17 @@ func (f *Files) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl Wri
 	} else if fl.Append {
 		if !h.Append { // F_SETFL after the open
 			h.Append = true
-			in.Use.Opens.Append++
+			in.Use.Open(capstate.Opens{Append: 1})
 		}
-		for in.Use.Appending {
+		for !in.Use.BeginAppend() {
 			if err := in.Wait(o, op.ForTurn); err != nil {
 				return err
 			}
 		}
-		in.Use.Appending = true
-		defer func() { in.Use.Appending = false; in.Changed.Wake() }()
+		defer func() {
+			in.Use.EndAppend()
+			in.Changed.Wake()
+		}()
 	}
 	if err := f.Kernel.Write(o, h, data, off, fl); err != nil {
 		return err
@@ -117,7 +119,7 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 		f.Data.Cancel(room)
 		return false, f.Data.AwaitProgress(o, in)
 	}
-	in.Use.LastWrite = f.Env.Now()
+	in.Use.NoteWrite(f.Env.Now())
 	if !appends && f.Data.Budget.Max > 0 && in.Use.Stride.Wrote(r, buffers) {
 		f.Caps.Update(in)
 	}
@@ -131,13 +133,13 @@ func (f *Files) tryWrite(o *op.Op, h *inode.Handle, data []byte, off uint64, app
 		o.Reach(mountstate.Written)
 		return true, nil
 	}
-	in.Use.Writes++ // Fw stays until what the write has changed can be flushed
+	in.Use.BeginWrite() // Fw stays until what the write has changed can be flushed
 	life, losses := f.Sessions.Life, in.Errors.Seq
 	if err = f.Data.WriteThrough(o, in, data, r.Off, room); err == nil {
 		in.Wrote(r)
 		o.Reach(mountstate.Written)
 	}
-	in.Use.LastWrite = f.Env.Now()
+	in.Use.NoteWrite(f.Env.Now())
 	if in.EndWrite(); life != f.Sessions.Life && !appends && f.Sessions.AwaitReclaim(o) == nil && in.Errors.Seq == losses {
 		return false, nil // the file was reclaimed, and writing in place twice does no harm
 	}
@@ -153,7 +155,7 @@ func (f *Files) mayBufferShared(h *inode.Handle) bool {
 	}
 	lazy := h.Lazy && in.Cap.Issued().Has(caps.FileLazy)
 	if h.Lazy && !lazy && !in.Cap.Reported().Has(caps.FileLazy) {
-		in.Use.LastWrite = f.Env.Now()
+		in.Use.NoteWrite(f.Env.Now())
 		f.Caps.Update(in)
 	}
 	return (lazy || in.Cap.Region() != nil) && f.Data.Enabled()
@@ -164,10 +166,7 @@ func (f *Files) noteFootprint(h *inode.Handle, r extent.Range) {
 	if h.Lazy || in.Cap.Issued().Has(caps.FileBuffer) || f.Data.Budget.Max <= 0 {
 		return
 	}
-	if in.Use.Footprint == nil {
-		in.Use.Footprint = &capstate.Footprint{}
-	}
-	if in.Use.Footprint.Wrote(r) {
+	if in.Use.WroteShared(r) {
 		f.Caps.Update(in)
 	}
 }
@@ -194,7 +193,7 @@ func (f *Files) WritePages(o *op.Op, in *inode.Inode, data []byte, off uint64) (
 			f.Data.Cancel(room)
 			err = f.Data.AwaitProgress(o, in)
 		default:
-			in.Use.Writes++
+			in.Use.BeginWrite()
 			defer in.EndWrite()
 			if err = f.Data.WriteThrough(o, in, data, off, room); err == nil {
 				StoredPages(in, r)

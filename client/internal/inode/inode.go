@@ -180,6 +180,18 @@ type Handle struct {
 	Saved               *mountstate.File
 }
 
+// Opens is the handle's share of its inode's counts.
+func (h *Handle) Opens() capstate.Opens {
+	count := func(is bool) int {
+		if is {
+			return 1
+		}
+		return 0
+	}
+	return capstate.Opens{Read: count(h.Read), Write: count(h.Write), ReadWrite: count(h.Read && h.Write),
+		Append: count(h.Append), Lazy: count(h.Lazy)}
+}
+
 // Lost returns ErrLost if the file's locks were lost since it was opened.
 func (h *Handle) Lost() error {
 	if h.Life < h.Inode.Errors.LocksLost {
@@ -295,11 +307,11 @@ func (in *Inode) Delegated() bool {
 func (in *Inode) HasLateTime() bool { return in.Dirty.HasLate() }
 
 // Used reports whether the file is open, or the write-back of its pages is still to be reported.
-func (in *Inode) Used() bool { return in.Use.Opens.Any() || in.HasLateTime() }
+func (in *Inode) Used() bool { return in.Use.Opens().Any() || in.HasLateTime() }
 
 // NeverOpened reports whether the file has not been open since it came into the cache.
 func (in *Inode) NeverOpened() bool {
-	return in.Use.LastRead == 0 && in.Use.LastWrite == 0 && !in.Use.Opens.Any()
+	return in.Use.LastRead() == 0 && in.Use.LastWrite() == 0 && !in.Use.Opens().Any()
 }
 
 // Prefetched reports whether the caps of an open have come ahead of it.
@@ -331,9 +343,9 @@ func (in *Inode) Owner() perm.File {
 	return perm.File{Mode: in.Attr.Mode, UID: in.Attr.UID, GID: in.Attr.GID}
 }
 
-// EndWrite ends one that was counted in Use.Writes.
+// EndWrite ends one that Use.BeginWrite has counted.
 func (in *Inode) EndWrite() {
-	if in.Use.Writes--; in.Use.Writes == 0 {
+	if in.Use.EndWrite() {
 		in.Changed.Wake()
 	}
 }

@@ -167,12 +167,12 @@ func (in *Inode) KernelTrustsAttrs() bool { return in.Kernel.AttrsUntil > in.tab
 
 // HasStalePages reports whether an open file may read outdated pages.
 func (in *Inode) HasStalePages() bool {
-	return in.Use.Opens.Read > 0 && (in.Kernel.OldPages || in.Kernel.Syncs.Begun > in.Kernel.Syncs.Ended)
+	return in.Use.Opens().Read > 0 && (in.Kernel.OldPages || in.Kernel.Syncs.Begun > in.Kernel.Syncs.Ended)
 }
 
 // MayHaveDirtyHoles reports whether a mapping may have filled a hole.
 func (in *Inode) MayHaveDirtyHoles() bool {
-	return in.Use.Opens.ReadWrite > 0 && in.Kernel.Holes.Read > in.Kernel.Holes.Flushed
+	return in.Use.Opens().ReadWrite > 0 && in.Kernel.Holes.Read > in.Kernel.Holes.Flushed
 }
 
 // Asking surrounds a request of a write that may own a page. A revoke then does not wait for the page.

@@ -112,7 +112,7 @@ func (in *Inode) mergeFile(st *wire.InodeStat) {
 	a, m, d := &in.Attr, &st.Attr, &in.Dirty
 	// A flush in flight is newer than the message only if Fw was held all along: a rank that has
 	// revoked Fw has had the flush. A new holder of the rank, though, speaks before it has replayed it.
-	ours := d.Unsent() || in.Use.Writes > 0 ||
+	ours := d.Unsent() || in.Use.Writes() > 0 ||
 		d.Flushes() > 0 && (d.Resent() || st.Cap != nil && in.Cap.Granted()&st.Cap.Pending&(caps.FileWr|caps.FileBuffer) != 0)
 	switch {
 	case st.TruncSeq > in.TruncSeq:

@@ -22,7 +22,7 @@ func (in *Inode) InSnapshot() bool { return snapio.InSnapshot(in.Ino) }
 func (t *Table) Immutable(ino wire.Ino) *Inode {
 	in := t.newInode(ino)
 	in.Cap = capstate.ForSnapshot()
-	in.Use.Opens.Read = 1
+	in.Use.Open(capstate.Opens{Read: 1})
 	return in
 }
 

@@ -37,7 +37,7 @@ func (in *Inode) ContentVersion() uint64 {
 	if in.InSnapshot() {
 		return in.Version
 	}
-	if !in.Holds(caps.FileShared|caps.FileCache|caps.FileRd) || !in.Knows(wire.MaskFile) || in.Use.Opens.Write > 0 || in.Unflushed() {
+	if !in.Holds(caps.FileShared|caps.FileCache|caps.FileRd) || !in.Knows(wire.MaskFile) || in.Use.Opens().Write > 0 || in.Unflushed() {
 		return 0
 	}
 	return in.Version

@@ -180,7 +180,7 @@ func (d *drain) stuck() bool {
 		return io.Read && !slices.Contains(in.Kernel.Reads.Blocked, io.Range)
 	})
 	switch {
-	case m.WriteBacks > d.writeBacks || in.Use.Writes > 0:
+	case m.WriteBacks > d.writeBacks || in.Use.Writes() > 0:
 		d.writeBacks = m.WriteBacks
 		d.wroteAt = time.Now()
 		d.progressAt = d.wroteAt
@@ -220,9 +220,9 @@ func (d *drain) waitsForRank() bool {
 		return false
 	}
 	truncates := in.Changes.Truncations() > 0 && !m.RevokeAwaitsTruncate()
-	lacksCaps := u.ParkedWrites > m.Waiting && !in.Holds(caps.FileWr|caps.FileExcl)
+	lacksCaps := u.ParkedWrites() > m.Waiting && !in.Holds(caps.FileWr|caps.FileExcl)
 	asks := m.Asking > 0 && !m.HasBaseless()
-	lacksRegion := !in.Cap.InRegion(extent.Whole) && u.ParkedWrites+u.ParkedReads > 0
+	lacksRegion := !in.Cap.InRegion(extent.Whole) && u.ParkedWrites()+u.ParkedReads() > 0
 	return truncates || lacksCaps || asks || lacksRegion
 }
 

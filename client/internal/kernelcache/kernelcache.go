@@ -166,7 +166,7 @@ func (c *Cache) Stopped(o *op.Op, before int64) {
 // a notification that finds no page makes the kernel ignore the reply to a GETATTR in progress, and it
 // is most often this client's own GETATTR that takes Fw from it.
 func mayBeMapped(in *inode.Inode) bool {
-	return in.Use.Opens.ReadWrite > 0 && in.Kernel.Pages || in.Mapping.MayBeDirty()
+	return in.Use.Opens().ReadWrite > 0 && in.Kernel.Pages || in.Mapping.MayBeDirty()
 }
 
 // Revoking precedes the loss of bits, and reports whether the kernel holds something that rests on them.

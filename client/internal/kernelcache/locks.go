@@ -22,7 +22,7 @@ const lockPatience = 50 * time.Millisecond
 
 // NoteShared is called when an open file may have come to need that.
 func (c *Cache) NoteShared(in *inode.Inode) {
-	if opens := in.Use.Opens; c.pager != nil && (opens.Append > 0 || opens.Read > 0 && (in.Kernel.Pages || in.Mapping.MayBeDirty())) {
+	if opens := in.Use.Opens(); c.pager != nil && (opens.Append > 0 || opens.Read > 0 && (in.Kernel.Pages || in.Mapping.MayBeDirty())) {
 		c.shared.Add(in)
 	}
 }
@@ -41,7 +41,7 @@ func hasStaleSize(in *inode.Inode) bool {
 // exclusive from then on.
 func (c *Cache) sharedFiles(o *op.Op) (files []*inode.Inode) {
 	for in := range c.shared.Each(o) {
-		if in.HasStalePages() || HidesStores(in) || in.Use.Opens.Append > 0 && hasStaleSize(in) {
+		if in.HasStalePages() || HidesStores(in) || in.Use.Opens().Append > 0 && hasStaleSize(in) {
 			files = append(files, in)
 		} else {
 			c.shared.Remove(in)
@@ -59,12 +59,12 @@ func (c *Cache) AfterLock(o *op.Op, locked *inode.Inode) (err error) {
 	if len(files) == 0 {
 		return nil
 	}
-	if locked.Use.Opens.Append == 0 && hasStaleSize(locked) && slices.Contains(files, locked) {
+	if locked.Use.Opens().Append == 0 && hasStaleSize(locked) && slices.Contains(files, locked) {
 		err = c.refreshSize(o, locked)
 	}
 	ends, drops := map[*inode.Inode]*endRefresh{}, map[*inode.Inode]*staleDrop{}
 	for _, in := range files {
-		if in.Use.Opens.Append > 0 && (hasStaleSize(in) || c.ends[in] != nil) {
+		if in.Use.Opens().Append > 0 && (hasStaleSize(in) || c.ends[in] != nil) {
 			ends[in] = c.refreshEnd(in)
 		}
 		if in.HasStalePages() {

@@ -65,14 +65,14 @@ func (c *Cache) Opened(h *inode.Handle) {
 
 // Closed follows the close of a handle.
 func (c *Cache) Closed(in *inode.Inode) {
-	if in.Use.Opens.ReadWrite == 0 && in.Mapping != nil {
+	if in.Use.Opens().ReadWrite == 0 && in.Mapping != nil {
 		in.Mapping.Bases.Clear()
 		in.Mapping = nil
 	}
-	if refreshes := c.ends[in]; refreshes != nil && in.Use.Opens.Append == 0 {
+	if refreshes := c.ends[in]; refreshes != nil && in.Use.Opens().Append == 0 {
 		refreshes.end() // a hold would keep the mount busy
 	}
-	if !in.Use.Opens.Any() {
+	if !in.Use.Opens().Any() {
 		c.shared.Remove(in)
 	}
 }
@@ -161,7 +161,8 @@ func (c *Cache) ReadPages(o *op.Op, h *inode.Handle, r extent.Range) ([]byte, er
 func (c *Cache) readPages(o *op.Op, h *inode.Handle, r extent.Range) ([]byte, error) {
 	in, m, reads := h.Inode, h.Inode.Mapping, &h.Inode.Kernel.Reads
 	var io *inode.PageIO
-	if in.Use.LastRead = c.env.Now(); m != nil {
+	in.Use.NoteRead(c.env.Now())
+	if m != nil {
 		io = beginIO(m, r, true)
 		defer endIO(m, io)
 		c.evictBases(o, m, int(r.Len()))

@@ -65,7 +65,7 @@ func (c *Cache) show(o *op.Op, in *inode.Inode, stale func() bool) (inode.Attr, 
 func (c *Cache) KeepPages(in *inode.Inode) (inode.Attr, bool) {
 	const writing = int64(100 * time.Millisecond)
 	if !in.Mapping.MayBeDirty() || in.Kernel.Behind || in.HasStalePages() || !in.Knows(inode.StatMask) ||
-		in.Kernel.ShownSize != in.Attr.Size || in.AsShown() || c.env.Now()-in.Use.LastWrite > writing {
+		in.Kernel.ShownSize != in.Attr.Size || in.AsShown() || c.env.Now()-in.Use.LastWrite() > writing {
 		return inode.Attr{}, false
 	}
 	a := in.Peek()

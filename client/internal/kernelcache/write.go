@@ -71,7 +71,7 @@ func (c *Cache) Bypass(o *op.Op, in *inode.Inode, r extent.Range, change func() 
 	err := change()
 	switch {
 	case c.pager == nil || !in.Kernel.Pages && !in.HasStalePages():
-	case in.Use.Opens.Read > 0:
+	case in.Use.Opens().Read > 0:
 		c.dropBriefly(o, in, r)
 	default:
 		in.Kernel.OldPages = true
@@ -156,7 +156,7 @@ func (c *Cache) writeBack(o *op.Op, in *inode.Inode, data []byte, off uint64) er
 		c.Filling(in)
 		return c.files.WritePages(o, in, data, off)
 	}
-	in.Use.LastWrite = c.env.Now()
+	in.Use.NoteWrite(c.env.Now())
 	m.Waiting++
 	err := c.need(o, in, caps.FileWr)
 	if m.Waiting--; err != nil {
@@ -166,7 +166,7 @@ func (c *Cache) writeBack(o *op.Op, in *inode.Inode, data []byte, off uint64) er
 		c.files.Data.Losses.Writes(in, in.Path(), uint64(len(data)), op.ErrLost)
 		return op.ErrLost
 	}
-	in.Use.Writes++ // the changes are valid for the caps of this moment
+	in.Use.BeginWrite() // the changes are valid for the caps of this moment
 	defer in.EndWrite()
 	defer c.wroteBack(m)
 	// Bytes past the end would show when the file grows.

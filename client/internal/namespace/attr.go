@@ -92,7 +92,7 @@ func (n *Namespace) Setattr(o *op.Op, in *inode.Inode, set wire.SetMask, to wire
 // setTimes changes mtime and atime under Fx, where nobody else can look, and reports whether it could.
 // So a copy that sets the times after writing costs no request, and its data stays buffered.
 func setTimes(in *inode.Inode, set wire.SetMask, to wire.SetAttr) bool {
-	if set&^(wire.SetTimes|wire.SetCtime) != 0 || !in.IsFile() || in.Cap.Revoking() || in.Use.Writes > 0 ||
+	if set&^(wire.SetTimes|wire.SetCtime) != 0 || !in.IsFile() || in.Cap.Revoking() || in.Use.Writes() > 0 ||
 		!in.Knows(wire.MaskFile) || !in.Cap.Issued().Has(caps.FileExcl|caps.FileWr) {
 		return false
 	}

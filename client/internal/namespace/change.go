@@ -206,7 +206,7 @@ func (n *Namespace) Create(o *op.Op, dir *inode.Inode, r wire.Request) (e inode.
 // openCreated does what is left after the reply, most of it if the file existed or is at another rank.
 func (n *Namespace) openCreated(o *op.Op, dir *inode.Inode, cl *request.Call, r *wire.Request) (err error) {
 	in, m := cl.Target, cl.Reply
-	if in.Cap.Pending().Has(caps.FileBuffer) && in.Attr.Size == 0 && in.TruncSeq == 0 && !in.Use.Opens.Any() {
+	if in.Cap.Pending().Has(caps.FileBuffer) && in.Attr.Size == 0 && in.TruncSeq == 0 && !in.Use.Opens().Any() {
 		in.Inline.Permit(m.InlineMax)
 	}
 	if r.Op == wire.OpTmpfile {

@@ -52,7 +52,7 @@ func open(w *ct.World, p *prefetch.Walker, ino wire.Ino) {
 	in := w.Inodes.Get(ino)
 	w.With(in, func(o *op.Op) {
 		asked := !in.Prefetched()
-		in.Use.LastRead = w.Env.Now()
+		in.Use.NoteRead(w.Env.Now())
 		p.Opened(o, in, asked)
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/capstan-fs/capstan/client/internal/capstate"
 	ct "github.com/capstan-fs/capstan/client/internal/clienttest"
 	"github.com/capstan-fs/capstan/client/internal/inode"
 	"github.com/capstan-fs/capstan/client/internal/op"
@@ -86,7 +87,8 @@ func TestRecallCountsWhatTheRanksCannotSee(t *testing.T) {
 	run(t, func(w *ct.World, s scene) {
 		var inProgress quota.Charge
 		w.Go(s.in, func(o *op.Op) error { return s.q.Grow(o, &inProgress, s.in, 30) }).Ends(nil)
-		s.in.Attr.Size, s.in.Use.Opens.Write, s.in.Quota.Unlinked = 500, 1, true
+		s.in.Attr.Size, s.in.Quota.Unlinked = 500, true
+		s.in.Use.Open(capstate.Opens{Write: 1})
 		s.in.Activate()
 		s.recall()
 		m := ct.One[*wire.QuotaRelease](w)

@@ -24,7 +24,7 @@ const usesLimit = 500 * time.Millisecond
 
 // mayBeInUse reports whether this client may keep in from being purged.
 func (q *Quotas) mayBeInUse(in *inode.Inode) bool {
-	return in.Use.Opens.Any() || q.Kernel != nil && in.Kernel.Lookups > 0 && in.Cap.ID() != 0 && !in.IsRoot()
+	return in.Use.Opens().Any() || q.Kernel != nil && in.Kernel.Lookups > 0 && in.Cap.ID() != 0 && !in.IsRoot()
 }
 
 // MayBeUnlinked reports whether in may be in use and has no name, or could lose it without a revoke.
@@ -148,7 +148,7 @@ func (q *Quotas) filesIn(r *realm) []*inode.Inode {
 
 // follow takes an allowance from the quota's next rank, so that its recalls wait for this client.
 func (q *Quotas) follow(o *op.Op, r *realm) error {
-	if !slices.ContainsFunc(q.filesIn(r), func(in *inode.Inode) bool { return in.Dirty.Unsent() || in.Use.Opens.Write > 0 }) {
+	if !slices.ContainsFunc(q.filesIn(r), func(in *inode.Inode) bool { return in.Dirty.Unsent() || in.Use.Opens().Write > 0 }) {
 		return nil
 	}
 	least := wire.QuotaAmount{Bytes: 1}.Under(r.limit)
@@ -217,7 +217,7 @@ func (q *Quotas) reportUnlinked(o *op.Op, r *realm, m *wire.QuotaRelease) error 
 		return err
 	}
 	for in, size := range sizes {
-		if !in.Use.Opens.Any() && (!in.Quota.InUse || !q.mayBeInUse(in)) {
+		if !in.Use.Opens().Any() && (!in.Quota.InUse || !q.mayBeInUse(in)) {
 			m.Stay = m.Stay || in.Quota.Asking
 			continue
 		}
@@ -235,7 +235,7 @@ func (q *Quotas) reportUnlinked(o *op.Op, r *realm, m *wire.QuotaRelease) error 
 // reached within usesLimit keeps its last answer.
 func (q *Quotas) askKernel(o *op.Op, unlinked []*inode.Inode) error {
 	kernel := q.Kernel
-	unlinked = slices.DeleteFunc(unlinked, func(in *inode.Inode) bool { return in.Use.Opens.Any() || in.Quota.Asking })
+	unlinked = slices.DeleteFunc(unlinked, func(in *inode.Inode) bool { return in.Use.Opens().Any() || in.Quota.Asking })
 	if kernel == nil || len(unlinked) == 0 {
 		return nil
 	}
@@ -259,7 +259,7 @@ func (q *Quotas) askKernel(o *op.Op, unlinked []*inode.Inode) error {
 // peekSize returns the size of in, and learns whether it has a name. It takes no lock at the rank,
 // because a writer that would have to give one up may be waiting for the recall.
 func (q *Quotas) peekSize(o *op.Op, in *inode.Inode) (uint64, error) {
-	known := in.Use.Opens.Write > 0 || in.Knows(wire.MaskFile)
+	known := in.Use.Opens().Write > 0 || in.Knows(wire.MaskFile)
 	if known && in.Quota.Unlinked && !in.IsDir() {
 		return in.Attr.Size, nil
 	}

@@ -35,7 +35,7 @@ type strandedFile struct {
 
 // strand takes the buffer out of in, if the eviction costs it anything.
 func (r *reclaim) strand(in *inode.Inode) {
-	unstored := in.Buffer != nil || in.Dirty.Unsent() || in.Use.Writes > 0
+	unstored := in.Buffer != nil || in.Dirty.Unsent() || in.Use.Writes() > 0
 	if in.Stranded = unstored || in.Dirty.Flushes() > 0 || !in.Locks.Empty(); in.Stranded {
 		in.Ref()
 		r.files[in] = &strandedFile{in: in, path: in.Path(), deleted: in.Attr.Nlink == 0 && !in.Used(), data: in.Buffer.All(),

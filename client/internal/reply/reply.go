@@ -160,7 +160,7 @@ func (a *Applier) ran(o *op.Op, cl *request.Call, errno uint32) {
 		}
 		truncates := cl.Req.Op == wire.OpSetattr && cl.Req.Set&wire.SetSize != 0
 		if truncates && in.Changes.EndAsyncTruncate() {
-			if in.Use.ParkedReads+in.Use.ParkedWrites > 0 { // a grant for them may have been ignored
+			if in.Use.ParkedReads()+in.Use.ParkedWrites() > 0 { // a grant for them may have been ignored
 				a.Caps.Update(in)
 			}
 		}

@@ -30,7 +30,7 @@ func (s *Sender) Fetch(o *op.Op, in *inode.Inode, mask wire.AttrMask) error {
 // A group may be missing from the reply. Either a grant has made this client its only user meanwhile,
 // and the cached value is true, or its lock has moved on, and the request is repeated.
 func (s *Sender) FetchFor(o *op.Op, in *inode.Inode, mask wire.AttrMask, statOnly bool) error {
-	statOnly = statOnly && (s.PagesWait || in.Use.Opens.Read == 0)
+	statOnly = statOnly && (s.PagesWait || in.Use.Opens().Read == 0)
 	for try := 0; ; try++ {
 		m, err := s.Ask(o, &wire.Request{Op: wire.OpGetattr, Ino: in.Ino, Mask: mask, StatOnly: statOnly})
 		if err != nil {

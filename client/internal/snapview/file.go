@@ -71,7 +71,7 @@ func (v *View) attach(o *op.Op, h *Handle) (*node, error) {
 // Release closes a handle.
 func (v *View) Release(o *op.Op, h *Handle) {
 	h.Inode.Lock(o)
-	h.Inode.Use.Opens.Read = 0
+	h.Inode.Use.CloseAll()
 	if v.Files.DropCached(h.Inode); h.Saved != nil {
 		v.Env.State.Files.Remove(h.Saved)
 	}
@@ -134,7 +134,7 @@ func (v *View) Clone(o *op.Op, from wire.Ino, to *inode.Inode) (bool, error) {
 			return false, err
 		}
 	}
-	if c := &to.Cap; c.ID() != 0 && !c.Revoking() && to.At.IsOpen() && !o.Thread && !to.Use.Opens.Any() && !to.Unflushed() {
+	if c := &to.Cap; c.ID() != 0 && !c.Revoking() && to.At.IsOpen() && !o.Thread && !to.Use.Opens().Any() && !to.Unflushed() {
 		v.Files.Caps.GiveUp(to, caps.FileMask) // which saves a revoke
 		r.Release = []wire.CapUpdate{*v.Files.Caps.NewUpdate(to)}
 	}

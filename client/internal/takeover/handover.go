@@ -117,7 +117,7 @@ func (m *Mount) Freeze(ctx context.Context, exit func() error) error {
 
 func (m *Mount) flushed() bool {
 	for in := range m.Inodes.All {
-		if in.Unflushed() || in.Use.Writes > 0 || in.Dirty.Flushes() > 0 || in.Changes.EarlyTruncate() {
+		if in.Unflushed() || in.Use.Writes() > 0 || in.Dirty.Flushes() > 0 || in.Changes.EarlyTruncate() {
 			return false
 		}
 	}

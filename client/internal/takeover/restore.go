@@ -57,7 +57,7 @@ func (r *Resumption) Handles() map[uint64]*inode.Handle {
 		in.Locate(in.Location().Parent, saved.Name.String())
 		in.Kernel.Known, in.Kernel.Size.Unknown = true, true
 		in.Cap.Inherit(!in.IsDir())
-		in.Use.LastRead, in.Use.LastWrite = 0, 0 // it wants no caps before its next use
+		in.Use.Rest()
 		if handles[saved.Handle] = h; in.Mapping != nil && in.Saved.Mapped {
 			in.Mapping.Fills = 1
 		}

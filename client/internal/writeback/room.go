@@ -168,7 +168,7 @@ func (w *Writer) WriteThrough(o *op.Op, in *inode.Inode, data []byte, off uint64
 // they could overwrite what other hosts write. It then calls done, if they have succeeded.
 func (w *Writer) Outlive(in *inode.Inode, b *objio.Batch, done func()) {
 	life := w.Sessions.Life
-	in.Use.Writes++
+	in.Use.BeginWrite()
 	in.Go("", func(o *op.Op) {
 		if o.Await(b.Done) && life == w.Sessions.Life && !b.Failed() {
 			done()

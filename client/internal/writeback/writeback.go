@@ -238,11 +238,11 @@ func (w *Writer) emptied(in *inode.Inode) {
 	switch in.Reconsider(); {
 	case in.Removed() || in.Attr.Nlink == 0 && in.Dirty.Flushes() > 0:
 	case !in.At.IsOpen() || in.Cap.Revoking() || in.Cap.ID() == 0:
-	case in.Use.Opens.Write == 0:
+	case in.Use.Opens().Write == 0:
 		w.Caps.EndWriting(in)
-	case in.Use.Turn.Short && !in.HasLateTime() && in.Use.Writes+in.Use.ParkedWrites+in.Changes.Truncations() == 0:
+	case in.Use.Turn.Short() && !in.HasLateTime() && in.Use.Writes()+in.Use.ParkedWrites()+in.Changes.Truncations() == 0:
 		// Giving up the caps unasked saves the next appender the rest of the quantum.
-		in.Use.Turn.Short = false
+		in.Use.Turn.End()
 		in.Cap.Relinquish(caps.FileMask)
 		w.Caps.Revoke(in)
 	case in.Dirty.Unsent() && w.Env.Now()-in.Dirty.Since() >= w.Caps.DirtyExpire/2:
@@ -257,8 +257,8 @@ func (w *Writer) FlushInline(in *inode.Inode, syncing bool) bool {
 	switch {
 	case in.Buffer == nil || a.Size > uint64(in.Inline.Limit()) || a.Sparse || a.Nlink == 0 || w.Env.Wrong != 0,
 		!in.Holds(caps.FileBuffer|caps.FileWr|caps.FileCache) || !in.Cap.Pending().Has(caps.FileCache) || !in.At.IsOpen(),
-		u.Opens.Write > 0 && !syncing || u.Opens.ReadWrite > 0 || in.Mapping.MayBeDirty(),
-		u.Writes+u.ParkedWrites+in.Changes.Truncations() > 0 || !d.Flushable() || !d.HasSize():
+		u.Opens().Write > 0 && !syncing || u.Opens().ReadWrite > 0 || in.Mapping.MayBeDirty(),
+		u.Writes()+u.ParkedWrites()+in.Changes.Truncations() > 0 || !d.Flushable() || !d.HasSize():
 		return false
 	}
 	parts, all := in.Buffer.Parts(extent.Between(0, a.Size))
@@ -365,7 +365,7 @@ func (w *Writer) SettleAll(o *op.Op, pass func(*inode.Inode) bool) (err error) {
 
 // Drain waits until a file has no buffer and no write in progress, and with reads no read.
 func (w *Writer) Drain(o *op.Op, in *inode.Inode, reads bool) (err error) {
-	busy := func() bool { return in.Use.Writes > 0 || in.Buffer != nil || reads && in.Use.Reads > 0 }
+	busy := func() bool { return in.Use.Writes() > 0 || in.Buffer != nil || reads && in.Use.Reads() > 0 }
 	for err == nil && busy() {
 		if w.Flush(in); busy() {
 			err = wait(o, in)
