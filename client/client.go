@@ -172,7 +172,8 @@ func (c *Client) setLiveRoot(k *Caller, ino wire.Ino, path string) error {
 	in, err := c.inodes.Named(o, ino) // referenced for as long as the client lives
 	if err == nil {
 		defer c.inodes.Root.Unref()
-		c.inodes.Root, in.Kernel.Lookups, in.Kernel.Known = in, 0, false // it was not the kernel that asked
+		c.inodes.Root = in
+		in.Kernel.Disown() // it was not the kernel that asked
 	}
 	return err
 }

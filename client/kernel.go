@@ -70,7 +70,7 @@ func (c *Client) ReadPage(k *Caller, f *File, off uint64, n int) ([]byte, error)
 	err := c.pacer.AdmitIO(k, true)
 	o := c.onMount(k, f)
 	defer o.End()
-	f.h.Inode.Kernel.Reads.All++ // Paged follows an error too
+	f.h.Inode.Kernel.Reads.Begin() // Paged follows an error too
 	if err != nil {
 		return nil, err
 	}
@@ -85,19 +85,18 @@ func (c *Client) Paged(f *File) {
 		return
 	}
 	defer c.on(nil, f).End()
-	f.h.Inode.Kernel.Reads.All--
-	f.h.Inode.Kernel.Reads.Fewer.Wake()
+	f.h.Inode.Kernel.Reads.End()
 }
 
 // KernelSize returns the largest size that the kernel may have for f's inode.
 func (c *Client) KernelSize(f *File) uint64 {
 	defer c.on(nil, f).End()
-	return max(f.h.Inode.Kernel.MaxSize, f.h.Inode.Attr.Size)
+	return max(f.h.Inode.Kernel.MaxSize(), f.h.Inode.Attr.Size)
 }
 
 // SizeAdopted reports the size that the kernel was seen to have after a Pager's Refresh.
 func (c *Client) SizeAdopted(ino wire.Ino, size uint64) {
-	c.cached(ino, func(in *inode.Inode) { kernelcache.SizeAdopted(in, size) })
+	c.cached(ino, func(in *inode.Inode) { in.Kernel.Adopted(size, in.StatSize()) })
 }
 
 // AccessedIfCached records a read that the kernel may serve without a READ: from its page cache,
@@ -107,7 +106,7 @@ func (c *Client) AccessedIfCached(f *File, opening, strict bool) {
 		return
 	}
 	defer c.on(nil, f).End()
-	if in, empty := f.h.Inode, f.h.Inode.Attr.Size == 0; !opening || empty && !f.Direct || !empty && f.Keep && in.Kernel.Pages {
+	if in, empty := f.h.Inode, f.h.Inode.Attr.Size == 0; !opening || empty && !f.Direct || !empty && f.Keep && in.Kernel.Pages() {
 		c.atimes.Accessed(in, strict)
 	}
 }
@@ -158,14 +157,14 @@ func (r *Rows) Entry(e *DirEntry) (out Entry, ok bool) {
 	if in == nil || in.Cap.ID() == 0 || in.Seen&inode.StatMask != inode.StatMask || !in.Knows(inode.StatMask) {
 		return out, false
 	}
-	if ino, _ := dir.Entry(e.Name); ino == e.Ino && (!in.Kernel.Pages || in.AsShown() && !in.Kernel.OldPages) {
+	if ino, _ := dir.Entry(e.Name); ino == e.Ino && (!in.Kernel.Pages() || in.AsShown() && !in.Kernel.OldPages()) {
 		if out.TTL = r.c.kernel.TrustRow(o, dir, e.Name, in, &r.at); out.TTL > 0 {
 			r.names = append(r.names, e.Name)
 		}
 	}
 	in.KernelRef()
 	in.Reconsider()
-	if out.Ino, out.Attr = in.Ino, in.Show(); !in.Kernel.Known && in.Kernel.ShownBy != dir {
+	if out.Ino, out.Attr = in.Ino, in.Show(); !in.Kernel.Known() && in.Kernel.ShownBy() != dir {
 		out.Attr.TTL = 0
 	}
 	return out, true
@@ -183,9 +182,8 @@ func (r *Rows) Done(ok bool) {
 // valid only if they have a TTL. The Notifier must then hold Attrs back until the reply is applied.
 func (c *Client) CreatedAttr(ino wire.Ino) (a Attr) {
 	c.cached(ino, func(in *inode.Inode) {
-		if k := &in.Kernel; !k.Known && k.Lookups == 1 && !in.Attr.Sparse && c.bugs == nil {
-			k.Known = true
-			if k.Known = in.Peek().TTL > 0; k.Known {
+		if k := &in.Kernel; !k.Known() && k.Lookups() == 1 && !in.Attr.Sparse && c.bugs == nil {
+			if k.KnownIf(func() bool { return in.Peek().TTL > 0 }) {
 				a = in.Show()
 			}
 		}
@@ -218,7 +216,7 @@ func (c *Client) CachedAttr(ino wire.Ino) (a Attr, err error) {
 func (c *Client) CachedEntry(ino wire.Ino, isDir bool) (e Entry, err error) {
 	err = syscall.ENOENT
 	c.cached(ino, func(in *inode.Inode) {
-		if in.Kernel.Lookups > 0 && in.IsDir() == isDir {
+		if in.Kernel.Lookups() > 0 && in.IsDir() == isDir {
 			in.KernelRef()
 			e, err = Entry{Ino: ino, Attr: in.ShowOnce()}, nil
 		}

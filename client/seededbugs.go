@@ -72,7 +72,8 @@ func (b *seededBugs) lookup(k *Caller, dir wire.Ino, name string) (Entry, error)
 	found := false
 	if stale {
 		b.c.cached(e.Ino, func(in *inode.Inode) {
-			found, in.Kernel.Lookups = true, in.Kernel.Lookups+1
+			found = true
+			in.Kernel.RefStale()
 			in.Reconsider()
 		})
 	}

@@ -262,7 +262,7 @@ func (w *world) command(cmd scene.Command) {
 	case "mapped": // a mapping of it made the kernel read pages
 		c.stop()
 		in := c.inodes.Get(ino(0))
-		in.Kernel.Pages, in.Kernel.Fills = true, in.Kernel.Fills+1
+		in.Kernel.Fill(true)
 		c.resume()
 	case "create":
 		w.call(arg(0), cmd, func(k *Caller) string {
@@ -463,7 +463,7 @@ func (w *world) given(cmd scene.Command, num func(string, uint64) uint64) {
 	w.mu.Unlock()
 	if !cmd.Has("unnamed") { // else the kernel has not yet named it in a request
 		w.c.stop()
-		w.c.inodes.Get(ino).Kernel.Known = true
+		w.c.inodes.Get(ino).Kernel.Named()
 		w.c.resume()
 	}
 }

@@ -8,7 +8,7 @@ var clientComponents = []string{
 	"lock extent timeouts heldlocks ticket pipe",
 	"capstate dirtystate inlinestate blockmap dentry pagebase readahead diskcache",
 	"op",
-	"objio session pace",
+	"objio session pace kernelstate",
 	"buffer snapio changestate",
 	"inode",
 	"request loss usage",

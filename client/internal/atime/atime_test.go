@@ -104,7 +104,8 @@ func TestQueuedReadPrecedesTheReleaseOfTheCap(t *testing.T) {
 func TestNoticeAppliesUnlessTheTimesWereSetSince(t *testing.T) {
 	run(t, func(w *ct.World, times *atime.Times) {
 		shown, set := w.File(7, ct.Reader), w.File(8, ct.Reader)
-		shown.Kernel.AttrsUntil, set.TimeSeq = w.Env.Now()+1, 1
+		shown.Kernel.TrustAttrs(w.Env.Now() + 1)
+		set.TimeSeq = 1
 		notice := &wire.AtimeNotice{Atimes: []wire.AtimeUpdate{{Ino: 7, Atime: now()}, {Ino: 8, Atime: now()}, {Ino: 9}}}
 		w.With(nil, func(o *op.Op) { ct.Equal(w, "to invalidate", times.OnNotice(o, notice), []wire.Ino{7}) })
 		ct.Equal(w, "times", []wire.Time{shown.Attr.Atime, set.Attr.Atime}, []wire.Time{now(), {}})

@@ -249,7 +249,7 @@ func (m *Manager) Void(in *inode.Inode, stale bool) {
 		in.Fresh &= capstate.Guarded(in.Cap.Issued() & capstate.Exclusive)
 		in.PublishFs()
 	}
-	in.Kernel.OldPages = in.Kernel.OldPages || in.Kernel.Pages
+	in.Kernel.OutdatePages()
 	if m.noteShared(in); in.Dir != nil {
 		in.Dir.Names.LoseFs()
 		in.Dir.Names.UnleaseAll()
@@ -264,7 +264,9 @@ func (m *Manager) Distrust(in *inode.Inode, bits caps.Bits) {
 		d.Timeouts.Revoked = now
 		d.Regain.Lost(now)
 	}
-	in.Kernel.OldPages = in.Kernel.OldPages || in.Kernel.Pages && bits.Has(caps.FileCache)
+	if bits.Has(caps.FileCache) {
+		in.Kernel.OutdatePages()
+	}
 	if bits.Has(caps.LinkShared) {
 		m.Quotas.Join(in, false)
 	}

@@ -42,7 +42,7 @@ func (m *Manager) Await(o *op.Op, in *inode.Inode, n Need) error {
 		if !in.Cap.InRegion(n.Range) {
 			ask = in.Use.MissedRegion(n.Range) || ask
 			n.OwnsPage, missed = n.OwnsPage || !missed, true
-		} else if in.Holds(n.Bits) && !in.Changes.EarlyTruncate() || n.ForPages && in.Kernel.Revoking {
+		} else if in.Holds(n.Bits) && !in.Changes.EarlyTruncate() || n.ForPages && in.Kernel.Draining() {
 			return nil
 		}
 		if in.Cap.ID() == 0 && in.At.IsOpen() { // after an eviction

@@ -158,7 +158,7 @@ func (m *Manager) finishRevoke(in *inode.Inode) {
 	case !linksChange:
 	case in.Referenced() || in.IsRoot():
 		in.MaybeUnlinked = true
-	case in.Kernel.Lookups == 0 && !in.Dirty.Unsent() && in.Buffer == nil && in.Dirty.Flushes() == 0:
+	case in.Kernel.Lookups() == 0 && !in.Dirty.Unsent() && in.Buffer == nil && in.Dirty.Flushes() == 0:
 		m.Cache.Drop(in) // its space must not wait for this client; the release is the answer
 		in.At.SendReleases()
 		return

@@ -280,8 +280,8 @@ func applyAttrs(in *inode.Inode, r *wire.Request, now wire.Time) {
 		out := xattr.Apply(r, a.Mode, in.Xattrs)
 		if !out.Changed {
 			return
-		} else if out.Mode != a.Mode && in.Kernel.Lookups > 0 {
-			in.Kernel.Auth.Change(false) // no reply tells it
+		} else if out.Mode != a.Mode {
+			in.Kernel.AuthChanged(false)
 		}
 		a.Mode, in.Xattrs, in.HasACL = out.Mode, out.List, xattr.HasACL(out.List)
 	} else if a.Mode, a.UID, a.GID = r.OwnerAndMode(a.Mode, a.UID, a.GID); r.Set&wire.SetMode != 0 {

@@ -113,7 +113,7 @@ func (f *Files) NewHandle(in *inode.Inode, m Mode) *inode.Handle {
 			f.SetLazy(h)
 		}
 		h.Direct = !h.Read || h.Append || in.Cap.Issued()&(caps.FileShared|caps.FileExcl) == 0 || h.Write
-		h.Keep = in.Cap.Issued().Has(caps.FileCache) && !in.Kernel.OldPages
+		h.Keep = in.Cap.Issued().Has(caps.FileCache) && !in.Kernel.OldPages()
 		f.Kernel.Opened(h)
 	}
 	return h

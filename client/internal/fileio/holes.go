@@ -25,7 +25,7 @@ func (f *Files) settle(o *op.Op, h *inode.Handle) (size uint64, err error) {
 		bits = caps.FileWr
 	}
 	if err = h.Lost(); err == nil && in.IsFile() {
-		if err = f.Caps.Need(o, in, h, bits); err == nil && in.Kernel.Pages && in.Use.Opens().ReadWrite > 0 {
+		if err = f.Caps.Need(o, in, h, bits); err == nil && in.Kernel.Pages() && in.Use.Opens().ReadWrite > 0 {
 			err = f.Kernel.WriteBack(o, in, extent.Whole)
 		}
 		if err == nil {

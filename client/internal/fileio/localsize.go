@@ -31,11 +31,6 @@ func (f *Files) resizeLocally(in *inode.Inode, r *wire.Request) bool {
 	a.Size = min(a.Size, size)
 	in.Wrote(extent.Between(size, size))
 	in.SaveSetAttrs()
-	kernelResized(in)
+	in.Kernel.Resized(in.Attr.Size)
 	return true
-}
-
-// kernelResized notes that the kernel applies the reply to its own change, whatever came between.
-func kernelResized(in *inode.Inode) {
-	in.Kernel.Size, in.Kernel.Behind, in.Kernel.MaxSize = inode.KernelSize{}, false, in.Attr.Size
 }

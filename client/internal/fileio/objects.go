@@ -146,11 +146,12 @@ func (f *Files) CountBlocks(o *op.Op, in *inode.Inode, forStat bool) (none Block
 
 // collectWrites gets all data of in to where it is counted: to this client's buffer or to the OSDs.
 func (f *Files) collectWrites(o *op.Op, in *inode.Inode) error {
-	if holes := in.Kernel.Holes; in.MayHaveDirtyHoles() {
-		if err := f.Kernel.WriteBack(o, in, holes.Range); err != nil {
+	if in.MayHaveDirtyHoles() {
+		holes, reads := in.Kernel.Holes.ToFlush()
+		if err := f.Kernel.WriteBack(o, in, holes); err != nil {
 			return err
 		}
-		in.Kernel.Holes.Flushed = max(in.Kernel.Holes.Flushed, holes.Read)
+		in.Kernel.Holes.Flushed(reads)
 	}
 	// Another host reports its size without giving up Fb. Each of these bits excludes that Fb.
 	if in.Cap.Issued()&(caps.FileShared|caps.FileExcl|caps.FileRd|caps.FileWr|caps.FileBuffer) != 0 && in.Usable() {

@@ -55,7 +55,7 @@ func (f *Files) Resize(o *op.Op, in *inode.Inode, r *wire.Request) (*request.Cal
 		return nil, err
 	}
 	cl, err := f.truncate(o, in, r)
-	in.Kernel.Size.Truncater, in.Kernel.Size.TruncatedAt = o.PID, f.Env.Now()
+	in.Kernel.TruncatedBy(o.PID, f.Env.Now())
 	return cl, err
 }
 
@@ -72,7 +72,7 @@ func (f *Files) truncate(o *op.Op, in *inode.Inode, r *wire.Request) (*request.C
 	if cl, err := f.TryAsync(o, r); err != nil {
 		return nil, err
 	} else if cl != nil {
-		kernelResized(in)
+		in.Kernel.Resized(in.Attr.Size)
 		return nil, nil
 	}
 	if in.Mapping != nil {
@@ -101,7 +101,7 @@ func (f *Files) truncate(o *op.Op, in *inode.Inode, r *wire.Request) (*request.C
 		if cl == nil {
 			in.Attr.Size = size
 		}
-		kernelResized(in)
+		in.Kernel.Resized(in.Attr.Size)
 	}
 	return cl, err
 }
@@ -131,12 +131,13 @@ func (f *Files) sendTruncate(o *op.Op, in *inode.Inode, r *wire.Request) (_ *req
 			return
 		}
 		if cl.Release(); result != nil {
-			in.Attr.Size, in.Kernel.Behind, in.Fresh = oldSize, true, in.Fresh&^wire.MaskFile
+			in.Attr.Size, in.Fresh = oldSize, in.Fresh&^wire.MaskFile
+			in.Kernel.FallBehind()
 			in.Fail(result)
 			f.Env.Log.Error().Err(result).Stringer("ino", in.Ino).Msg("a truncation failed after its reply: fsync and close say so")
 		}
 	})
-	for in.Changes.EarlyTruncate() && !in.Kernel.Revoking && err == nil {
+	for in.Changes.EarlyTruncate() && !in.Kernel.Draining() && err == nil {
 		err = o.Wait(cl.Reason(), in.Changed.Next())
 	}
 	if waiting = false; in.Changes.EarlyTruncate() {

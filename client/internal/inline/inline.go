@@ -104,7 +104,7 @@ func (c *Cache) Drop(in *inode.Inode) {
 // Read serves a read. ok is false if the file is not inline, or no longer.
 func (c *Cache) Read(o *op.Op, h *inode.Handle, r extent.Range) (data []byte, ok bool, err error) {
 	in := h.Inode
-	if in.Inline.Active() && (in.Inline.Data() == nil || !in.Kernel.Revoking) { // a revoke must not wait for the read
+	if in.Inline.Active() && (in.Inline.Data() == nil || !in.Kernel.Draining()) { // a revoke must not wait for the read
 		err = c.Caps.Need(o, in, h, caps.FileRd)
 	}
 	if err != nil || !in.Inline.Active() {

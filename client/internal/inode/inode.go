@@ -17,6 +17,7 @@ import (
 	"github.com/capstan-fs/capstan/client/internal/dirtystate"
 	"github.com/capstan-fs/capstan/client/internal/heldlocks"
 	"github.com/capstan-fs/capstan/client/internal/inlinestate"
+	"github.com/capstan-fs/capstan/client/internal/kernelstate"
 	"github.com/capstan-fs/capstan/client/internal/lock"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/readahead"
@@ -51,24 +52,24 @@ type Inode struct {
 	Version           uint64 // of the content, by the last message about the cap; see ContentVersion
 	BufferedSize      uint64 // with another host's paused buffer; 0: there is none
 
-	At      *session.Session     // capability: the rank that owns it, as far as is known
-	Cap     capstate.Cap         // capability
-	Dirty   dirtystate.Attrs     // capability
-	Use     capstate.Use         // fileio
-	Changes changestate.Requests // request, delegation
-	Buffer  *buffer.Buffer       // writeback; nil: nothing is buffered
-	Ahead   *readahead.File      // fileio
-	Blocks  blockmap.Cache       // fileio
-	Guess   Guess                // prefetch
-	Hold    *Hold                // prefetch
-	Inline  inlinestate.File     // inline
-	Quota   Quota                // quota
-	Kernel  Kernel               // kernelcache
-	Mapping *Mapping             // kernelcache; set while the file is open for reading and writing
-	Locks   heldlocks.Set        // filelock
-	LockUID uint32               // filelock: who asked for one last, for `capstan top`
-	Errors  Errors               // loss
-	Dir     *Dir                 // nil until something is known of its entries
+	At      *session.Session         // capability: the rank that owns it, as far as is known
+	Cap     capstate.Cap             // capability
+	Dirty   dirtystate.Attrs         // capability
+	Use     capstate.Use             // fileio
+	Changes changestate.Requests     // request, delegation
+	Buffer  *buffer.Buffer           // writeback; nil: nothing is buffered
+	Ahead   *readahead.File          // fileio
+	Blocks  blockmap.Cache           // fileio
+	Guess   Guess                    // prefetch
+	Hold    *Hold                    // prefetch
+	Inline  inlinestate.File         // inline
+	Quota   Quota                    // quota
+	Kernel  kernelstate.State[Inode] // kernelcache
+	Mapping *Mapping                 // kernelcache; set while the file is open for reading and writing
+	Locks   heldlocks.Set            // filelock
+	LockUID uint32                   // filelock: who asked for one last, for `capstan top`
+	Errors  Errors                   // loss
+	Dir     *Dir                     // nil until something is known of its entries
 
 	Stranded      bool // recovery: an eviction has taken its buffer, flushes or locks
 	MaybeUnlinked bool // trim: another host has changed its links while it was in use

@@ -4,91 +4,9 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/client/internal/extent"
-	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/client/internal/pagebase"
 	"github.com/capstan-fs/capstan/wire"
 )
-
-// Kernel is what the kernel has of an inode. Package kernelcache explains how it is kept true.
-type Kernel struct {
-	Lookups    uint64 // its references
-	Known      bool   // it has named the inode in a request, so an invalidation will find it
-	ShownBy    *Inode // it first heard of the inode in a reply about this directory, with timeouts
-	AttrsUntil int64  // it may trust the attributes until then
-	Auth       KernelAuth
-
-	ShownSize  uint64 // in the last reply
-	ShownMtime wire.Time
-	MaxSize    uint64 // the largest size that it may have
-	Behind     bool   // another host has changed size or mtime since it surely knew them
-	Size       KernelSize
-
-	Pages    bool   // it may have some
-	OldPages bool   // which may be outdated
-	Fills    uint64 // counts what may have given it pages
-	Revoking bool   // a revoke waits for them to be dropped
-	Gate     PageGate
-	Holes    Holes
-	Reads    PageReads
-	Syncs    struct { // notifications that drop the pages and set the size
-		Begun, Ended uint64
-		Over         op.Event
-	}
-}
-
-// PageGate holds the requests that fill pages while a revoke has those dropped.
-type PageGate struct {
-	HoldsReads, HoldsWrites bool
-	Opened, WritesAdmitted  op.Event
-	Filled                  extent.Range // covers the pages that held writes have filled
-}
-
-// Open lets all of them go.
-func (g *PageGate) Open() {
-	g.HoldsReads, g.HoldsWrites = false, false
-	g.Filled = extent.Range{}
-	g.Opened.Wake()
-	g.WritesAdmitted.Wake()
-}
-
-// KernelSize says how the kernel's size of a file may be wrong, besides Kernel.MaxSize.
-type KernelSize struct {
-	Short     bool   // the file has grown
-	Unknown   bool   // after a takeover or a short READ, or beside a truncation
-	StuckAt   uint64 // MaxSize when it could not be lowered
-	Adoptions uint32
-	// The thread that may still be applying the reply to its truncation, and since when.
-	Truncater   uint32
-	TruncatedAt int64
-}
-
-// KernelAuth says whether the kernel may go by an old owner or mode. It counts changes.
-type KernelAuth struct{ Last, LastOfOwner, Adopted uint32 }
-
-// Change counts one.
-func (a *KernelAuth) Change(owner bool) {
-	if a.Last++; owner {
-		a.LastOfOwner = a.Last
-	}
-}
-
-func (a *KernelAuth) OldOwner() bool { return a.LastOfOwner > a.Adopted }
-func (a *KernelAuth) Old() bool      { return a.Last > a.Adopted }
-
-// Holes counts READs of pages from a hole, which a mapping may dirty without notice.
-type Holes struct {
-	Read, Flushed uint64
-	extent.Range  // covers those that were not flushed
-}
-
-// PageReads are the unanswered READs for the page cache.
-type PageReads struct {
-	All, Empty int // Empty found no data
-	Fewer      op.Event
-	Short      []uint32       // threads that were told that the file is shorter
-	Watching   bool           // somebody waits for such threads
-	Blocked    []extent.Range // of those that wait for Fr
-}
 
 // Attr is what the kernel is shown of an inode, and for how long it may keep it.
 type Attr struct {
@@ -135,8 +53,7 @@ func (in *Inode) Peek() Attr {
 
 // Show returns the cached attributes for a reply.
 func (in *Inode) Show() Attr {
-	k := &in.Kernel
-	k.ShownSize, k.ShownMtime, k.MaxSize = in.StatSize(), in.Attr.Mtime, max(k.MaxSize, in.StatSize())
+	in.Kernel.Show(in.StatSize(), in.Attr.Mtime)
 	return in.Peek()
 }
 
@@ -149,30 +66,26 @@ func (in *Inode) ShowOnce() Attr {
 
 // AsShown reports whether size and mtime are those of the last reply.
 func (in *Inode) AsShown() bool {
-	return in.Kernel.ShownSize == in.Attr.Size && in.Kernel.ShownMtime == in.Attr.Mtime
+	return in.Kernel.ShownSize() == in.Attr.Size && in.Kernel.ShownMtime() == in.Attr.Mtime
 }
 
-// KernelRef counts a reference that the kernel gets with a reply. With the first one the kernel makes
-// a new inode from the reply.
+// KernelRef counts a reference that the kernel gets with a reply.
 func (in *Inode) KernelRef() {
-	k := &in.Kernel
-	if k.Lookups++; k.Lookups == 1 {
-		k.Behind, k.MaxSize, k.Size, k.Auth.Adopted = false, 0, KernelSize{}, k.Auth.Last
-	}
+	in.Kernel.Ref()
 	in.Save()
 }
 
 // KernelTrustsAttrs reports whether their timeout is running.
-func (in *Inode) KernelTrustsAttrs() bool { return in.Kernel.AttrsUntil > in.table.Env.Now() }
+func (in *Inode) KernelTrustsAttrs() bool { return in.Kernel.AttrsUntil() > in.table.Env.Now() }
 
 // HasStalePages reports whether an open file may read outdated pages.
 func (in *Inode) HasStalePages() bool {
-	return in.Use.Opens().Read > 0 && (in.Kernel.OldPages || in.Kernel.Syncs.Begun > in.Kernel.Syncs.Ended)
+	return in.Use.Opens().Read > 0 && (in.Kernel.OldPages() || in.Kernel.Syncing())
 }
 
 // MayHaveDirtyHoles reports whether a mapping may have filled a hole.
 func (in *Inode) MayHaveDirtyHoles() bool {
-	return in.Use.Opens().ReadWrite > 0 && in.Kernel.Holes.Read > in.Kernel.Holes.Flushed
+	return in.Use.Opens().ReadWrite > 0 && in.Kernel.Holes.Unflushed()
 }
 
 // Asking surrounds a request of a write that may own a page. A revoke then does not wait for the page.
@@ -180,7 +93,7 @@ func (in *Inode) Asking(ask func() error) error {
 	if m := in.Mapping; m != nil {
 		m.Asking++
 		defer func() { m.Asking-- }()
-		if in.Kernel.Revoking {
+		if in.Kernel.Draining() {
 			in.Changed.Wake()
 		}
 	}

@@ -38,8 +38,8 @@ func (in *Inode) Merge(st *wire.InodeStat) {
 		in.table.Snapshots.SetOrigins(in.Ino, in.Layout, st.Origins)
 	}
 	if st.Valid&wire.MaskAuth != 0 {
-		if owner := a.UID != m.UID || a.GID != m.GID; in.Kernel.Lookups > 0 && (owner || a.Mode != m.Mode) {
-			in.Kernel.Auth.Change(owner)
+		if owner := a.UID != m.UID || a.GID != m.GID; owner || a.Mode != m.Mode {
+			in.Kernel.AuthChanged(owner)
 		}
 		a.Mode, a.UID, a.GID, a.Btime, a.Rdev = m.Mode, m.UID, m.GID, m.Btime, m.Rdev
 		in.HasACL, in.Flags = st.HasACL, st.Flags
@@ -62,11 +62,13 @@ func (in *Inode) Merge(st *wire.InodeStat) {
 	}
 	a.Ctime, a.Change, in.Seen = wire.MaxTime(a.Ctime, m.Ctime), max(a.Change, m.Change), in.Seen|st.Valid
 	in.KeepAtime(before.Atime, timeSeq)
-	k := &in.Kernel
 	if before.Size != a.Size || before.Mtime != a.Mtime {
-		k.Behind, k.MaxSize = true, max(k.MaxSize, before.Size)
+		in.Kernel.FallBehind()
+		in.Kernel.MayHaveSize(before.Size)
 	}
-	k.Size.Short = k.Size.Short || in.StatSize() > size
+	if in.StatSize() > size {
+		in.Kernel.Grew()
+	}
 	in.Save()
 }
 
@@ -238,7 +240,7 @@ func (in *Inode) Wanted() caps.Bits {
 // Save mirrors what a successor process needs. It precedes the reply to the kernel that depends on it.
 func (in *Inode) Save() {
 	state, r, a, k := in.table.Env.State, in.Saved, &in.Attr, &in.Kernel
-	if state == nil || r == nil && k.Lookups == 0 && !in.IsRoot() {
+	if state == nil || r == nil && k.Lookups() == 0 && !in.IsRoot() {
 		return
 	}
 	if r == nil {
@@ -252,10 +254,10 @@ func (in *Inode) Save() {
 	r.Dirty = in.Dirty.Unsent() || in.Dirty.Flushes() > 0
 	in.attrsSet = in.attrsSet && r.Dirty
 	r.Unsynced = in.Buffer != nil || in.Inline.Sending() || in.attrsSet || in.Changes.EarlyTruncate() || in.Stranded
-	stale := k.OldPages || in.HasStalePages()
-	r.Cached, r.Mapped = k.Pages || stale, in.Mapping.MayBeDirty()
+	stale := k.OldPages() || in.HasStalePages()
+	r.Cached, r.Mapped = k.Pages() || stale, in.Mapping.MayBeDirty()
 	r.Current = r.Mapped && !stale && !in.Mapping.Lost()
-	r.Lookups = k.Lookups
+	r.Lookups = k.Lookups()
 }
 
 // SaveSetAttrs follows a local change of times or size that comes without data.

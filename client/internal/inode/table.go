@@ -181,7 +181,8 @@ func (t *Table) Named(o *op.Op, ino wire.Ino) (*Inode, error) {
 	} else if in == nil {
 		return nil, syscall.ESTALE
 	}
-	in.Kernel.Known, in.Kernel.ShownBy, in.Unwanted = true, nil, false
+	in.Kernel.Named()
+	in.Unwanted = false
 	in.Ref()
 	return in, nil
 }

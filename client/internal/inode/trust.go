@@ -92,7 +92,7 @@ func (in *Inode) BlockCount() (blocks uint64, exact bool) {
 // of it from a reply that the invalidation will wait for.
 func (in *Inode) attrTimeout() time.Duration {
 	k := &in.Kernel
-	if !k.Known && k.ShownBy == nil || k.OldPages || !in.Knows(wire.MaskAll) || in.Cap.Revoking() {
+	if !k.Findable() || k.OldPages() || !in.Knows(wire.MaskAll) || in.Cap.Revoking() {
 		return 0
 	}
 	if in.Dir != nil && in.Dir.Timeouts.Leaving(timeouts.Any) {
@@ -101,7 +101,7 @@ func (in *Inode) attrTimeout() time.Duration {
 	now := in.table.Env.Now()
 	t := max(in.At.KernelTimeout(now), 0)
 	if t > 0 {
-		k.AttrsUntil = now + t
+		k.TrustAttrs(now + t)
 	}
 	return time.Duration(t)
 }

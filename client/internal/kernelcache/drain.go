@@ -53,10 +53,10 @@ type drain struct {
 // admitRead waits until a READ may fill pages.
 func (c *Cache) admitRead(o *op.Op, in *inode.Inode) error {
 	for gate := &in.Kernel.Gate; ; {
-		if err := c.need(o, in, caps.FileRd); err != nil || !gate.HoldsReads {
+		if err := c.need(o, in, caps.FileRd); err != nil || !gate.HoldsReads() {
 			return err
 		}
-		if err := o.Wait(op.ForKernel.On(in.Ino), gate.Opened.Next()); err != nil {
+		if err := o.Wait(op.ForKernel.On(in.Ino), gate.Opened()); err != nil {
 			return err
 		}
 	}
@@ -66,16 +66,12 @@ func (c *Cache) admitRead(o *op.Op, in *inode.Inode) error {
 // that it covers wholly without a READ.
 func admitCachedWrite(o *op.Op, in *inode.Inode, r extent.Range) error {
 	const size = pagebase.PageSize
-	gate := &in.Kernel.Gate
 	whole := extent.Between((r.Off+size-1)/size*size, r.End/size*size)
-	if !gate.HoldsWrites || whole.Off >= whole.End {
+	admitted := in.Kernel.Gate.HoldWrite(whole)
+	if admitted == nil {
 		return nil
 	}
-	if gate.Filled.Len() > 0 {
-		whole = extent.Between(min(whole.Off, gate.Filled.Off), max(whole.End, gate.Filled.End))
-	}
-	gate.Filled = whole
-	return o.Wait(op.ForKernel.On(in.Ino), gate.WritesAdmitted.Next())
+	return o.Wait(op.ForKernel.On(in.Ino), admitted)
 }
 
 // drainPages is step 1 of a revoke. If it gives up, the pages go in the background. Reads stay right
@@ -86,29 +82,22 @@ func (c *Cache) drainPages(o *op.Op, in *inode.Inode) {
 	d.progressAt = d.wroteAt
 	d.exact = in.Mapping != nil && in.Cap.Pending()&caps.FileMask == 0
 	d.writeBacks = d.m.WriteBacks
-	k.AttrsUntil = 0
-	k.OldPages = k.OldPages || k.Pages
-	k.Revoking = true
-	k.Gate.HoldsReads = in.Mapping != nil
-	k.Gate.HoldsWrites = d.exact
+	k.BeginDrain(in.Mapping != nil, d.exact)
 	in.Changed.Wake()
 	if w, can := c.pager.(Widener); can && d.exact && d.m.WriteBacks > 0 {
 		o.Unlocked(w.Widen)
 	}
 
-	fills, mappedFills := k.Fills, d.m.Fills
+	fills, mappedFills := k.Fills(), d.m.Fills
 	ended := d.drop(o, extent.Whole)
-	for pass := 1; ended && k.Gate.Filled.Len() > 0 && pass < maxPasses; pass++ {
-		filled := k.Gate.Filled
-		k.Gate.Filled = extent.Range{}
-		ended = d.drop(o, filled)
+	for pass := 1; ended && k.Gate.HasFilled() && pass < maxPasses; pass++ {
+		ended = d.drop(o, k.Gate.TakeFilled())
 	}
-	whole := ended && d.releasedAt.IsZero() && k.Gate.Filled.Len() == 0
-	k.Revoking = false
-	k.Gate.Open()
+	whole := ended && d.releasedAt.IsZero() && !k.Gate.HasFilled()
+	k.EndDrain()
 	switch {
 	case whole && d.exact:
-		noteDropped(in, d.m, k.Fills, d.m.Fills)
+		noteDropped(in, d.m, k.Fills(), d.m.Fills)
 	case ended:
 		noteDropped(in, d.m, fills, mappedFills)
 	default:
@@ -157,7 +146,7 @@ func (d *drain) drop(o *op.Op, r extent.Range) bool {
 // plan returns the parts of r to drop at once.
 func (d *drain) plan(r extent.Range) []extent.Range {
 	in := d.in
-	parts := r.Without(in.Kernel.Reads.Blocked)
+	parts := r.Without(in.Kernel.Reads.Blocked())
 	if d.m.WriteBacks == 0 || in.Cap.Implemented().Has(caps.FileBuffer) {
 		return parts
 	}
@@ -177,7 +166,7 @@ func (d *drain) plan(r extent.Range) []extent.Range {
 func (d *drain) stuck() bool {
 	in, m := d.in, d.m
 	reading := slices.ContainsFunc(m.IOs, func(io *inode.PageIO) bool {
-		return io.Read && !slices.Contains(in.Kernel.Reads.Blocked, io.Range)
+		return io.Read && !slices.Contains(in.Kernel.Reads.Blocked(), io.Range)
 	})
 	switch {
 	case m.WriteBacks > d.writeBacks || in.Use.Writes() > 0:
@@ -189,7 +178,7 @@ func (d *drain) stuck() bool {
 	case reading:
 		d.progressAt = time.Now()
 	default:
-		in.Kernel.Gate.WritesAdmitted.Wake() // one may hold the lock of its last page
+		in.Kernel.Gate.AdmitWrites() // one may hold the lock of its last page
 	}
 	idle := time.Since(d.progressAt)
 	if d.releasedAt.IsZero() {
@@ -248,7 +237,5 @@ func (c *Cache) dropParts(in *inode.Inode, parts []extent.Range) <-chan struct{}
 // noteDropped records that the pages of so many fills are gone.
 func noteDropped(in *inode.Inode, m *inode.Mapping, fills, mappedFills uint64) {
 	m.Flushed = max(m.Flushed, mappedFills)
-	if in.Kernel.Fills == fills {
-		in.Kernel.Pages, in.Kernel.OldPages = false, false
-	}
+	in.Kernel.PagesDropped(fills)
 }

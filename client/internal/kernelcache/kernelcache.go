@@ -154,8 +154,9 @@ func (c *Cache) DropNames(o *op.Op, ino wire.Ino) (all bool) {
 func (c *Cache) Stopped(o *op.Op, before int64) {
 	var inos []wire.Ino
 	for in := range c.inodes.All {
-		if until := in.Kernel.AttrsUntil; until != 0 && until > before {
-			inos, in.Kernel.AttrsUntil = append(inos, in.Ino), 0
+		if until := in.Kernel.AttrsUntil(); until != 0 && until > before {
+			inos = append(inos, in.Ino)
+			in.Kernel.VoidAttrs()
 		}
 	}
 	c.ForgetAttrs(inos)
@@ -166,7 +167,7 @@ func (c *Cache) Stopped(o *op.Op, before int64) {
 // a notification that finds no page makes the kernel ignore the reply to a GETATTR in progress, and it
 // is most often this client's own GETATTR that takes Fw from it.
 func mayBeMapped(in *inode.Inode) bool {
-	return in.Use.Opens().ReadWrite > 0 && in.Kernel.Pages || in.Mapping.MayBeDirty()
+	return in.Use.Opens().ReadWrite > 0 && in.Kernel.Pages() || in.Mapping.MayBeDirty()
 }
 
 // Revoking precedes the loss of bits, and reports whether the kernel holds something that rests on them.
@@ -179,7 +180,7 @@ func (c *Cache) Revoking(in *inode.Inode, leaving caps.Bits, mapped bool) bool {
 	}
 	dir := in.Parent()
 	return in.KernelTrustsAttrs() || losesOwner(in, leaving) && dir != nil && c.inodes.Timed.Has(dir) ||
-		in.Kernel.Known && (mapped && mayBeMapped(in) || leaving.Has(caps.FileShared) && c.hasUnleasedNames(in))
+		in.Kernel.Known() && (mapped && mayBeMapped(in) || leaving.Has(caps.FileShared) && c.hasUnleasedNames(in))
 }
 
 // losesOwner reports whether another host may change the owner. The kernel would refuse the new owner
@@ -190,7 +191,7 @@ func losesOwner(in *inode.Inode, leaving caps.Bits) bool {
 
 // Invalidate is step 1 of a revoke.
 func (c *Cache) Invalidate(o *op.Op, in *inode.Inode, leaving caps.Bits, mapped bool) {
-	if c.notifier != nil && in.Kernel.Known && mapped && mayBeMapped(in) {
+	if c.notifier != nil && in.Kernel.Known() && mapped && mayBeMapped(in) {
 		c.drainPages(o, in)
 	} else if in.KernelTrustsAttrs() {
 		c.VoidAttrs(o, in)
@@ -213,12 +214,13 @@ func (c *Cache) Invalidate(o *op.Op, in *inode.Inode, leaving caps.Bits, mapped 
 // timeouts, it must have applied that reply, or it would not find what to invalidate.
 func (c *Cache) VoidAttrs(o *op.Op, in *inode.Inode) {
 	n, namer := c.notifier, c.namer
-	if in.Kernel.AttrsUntil = 0; n == nil {
+	in.Kernel.VoidAttrs()
+	if n == nil {
 		return
 	}
 	in.Ref()
 	defer in.Unref()
-	if dir := in.Kernel.ShownBy; dir != nil && namer != nil {
+	if dir := in.Kernel.ShownBy(); dir != nil && namer != nil {
 		mark := dir.Lock(o)
 		c.withoutNewTimeouts(o, dir, nil, func(t *timeouts.Names) {
 			if threads := t.Threads(timeouts.Any); len(threads) > 0 {
@@ -226,9 +228,8 @@ func (c *Cache) VoidAttrs(o *op.Op, in *inode.Inode) {
 				t.EndExpiry(nil, threads, c.env.Now()+timeouts.Timeout)
 			}
 		})
-		if o.Unlock(mark); in.Kernel.ShownBy == dir {
-			in.Kernel.ShownBy = nil
-		}
+		o.Unlock(mark)
+		in.Kernel.RepliesApplied(dir)
 	}
 	o.Unlocked(func() { n.Attrs(in.Ino) })
 }

@@ -90,7 +90,7 @@ func TestAMappingWithoutFwIsReportedToTheRank(t *testing.T) {
 
 // trust gives the name "a" of the root a timeout.
 func trust(w *ct.World, c *kernelcache.Cache) (e inode.Entry) {
-	w.Root.Kernel.Known = true
+	w.Root.Kernel.Named()
 	w.Root.AsDir().Names.LearnAll(nil)
 	w.With(w.Root, func(o *op.Op) { c.Trust(o, w.Root, "a", nil, &e) })
 	return e

@@ -22,7 +22,7 @@ const lockPatience = 50 * time.Millisecond
 
 // NoteShared is called when an open file may have come to need that.
 func (c *Cache) NoteShared(in *inode.Inode) {
-	if opens := in.Use.Opens(); c.pager != nil && (opens.Append > 0 || opens.Read > 0 && (in.Kernel.Pages || in.Mapping.MayBeDirty())) {
+	if opens := in.Use.Opens(); c.pager != nil && (opens.Append > 0 || opens.Read > 0 && (in.Kernel.Pages() || in.Mapping.MayBeDirty())) {
 		c.shared.Add(in)
 	}
 }
@@ -34,7 +34,7 @@ func HidesStores(in *inode.Inode) bool {
 }
 
 func hasStaleSize(in *inode.Inode) bool {
-	return in.Kernel.Behind || sizeTooLarge(in) || !in.Knows(wire.MaskFile)
+	return in.Kernel.Behind() || sizeTooLarge(in) || !in.Knows(wire.MaskFile)
 }
 
 // sharedFiles returns the files that a lock or an unlock may have to act on. If there are any, o is
@@ -108,7 +108,7 @@ type staleDrop struct {
 }
 
 func (c *Cache) dropStale(in *inode.Inode) *staleDrop {
-	except := slices.Clone(in.Kernel.Reads.Blocked)
+	except := slices.Clone(in.Kernel.Reads.Blocked())
 	dropped := c.dropParts(in, extent.Whole.Without(except))
 	done, finish := context.WithCancel(context.Background())
 	go func() {
@@ -128,7 +128,7 @@ func (c *Cache) awaitDrops(o *op.Op, drops map[*inode.Inode]*staleDrop) error {
 				return err
 			}
 			isNew := func(r extent.Range) bool { return !slices.Contains(drop.except, r) }
-			if drop.done.Err() == nil && slices.ContainsFunc(in.Kernel.Reads.Blocked, isNew) {
+			if drop.done.Err() == nil && slices.ContainsFunc(in.Kernel.Reads.Blocked(), isNew) {
 				drop = c.dropStale(in)
 			}
 		}

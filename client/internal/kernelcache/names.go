@@ -79,8 +79,7 @@ func (c *Cache) Trust(o *op.Op, dir *inode.Inode, name string, in *inode.Inode, 
 	inode.Trust(e, ttl, now)
 	c.answer(o, dir, name, now)
 	// The attributes of a prefetched file get one too, which saves a GETATTR before its open.
-	if in != nil && in.Prefetched() && !in.Kernel.Known && in.Kernel.ShownBy == nil && in.Kernel.Lookups == 1 {
-		in.Kernel.ShownBy = dir
+	if in != nil && in.Prefetched() && in.Kernel.Lookups() == 1 && in.Kernel.ShowIn(dir) {
 		e.Attr = in.Show()
 	}
 }
@@ -93,8 +92,8 @@ func (c *Cache) TrustRow(o *op.Op, dir *inode.Inode, name string, in *inode.Inod
 		*at = now
 		c.answer(o, dir, timeouts.Listing, now)
 	}
-	if k := &in.Kernel; ttl > 0 && !k.Known && k.ShownBy == nil {
-		k.ShownBy = dir
+	if ttl > 0 {
+		in.Kernel.ShowIn(dir)
 	}
 	return time.Duration(ttl)
 }

@@ -79,8 +79,8 @@ func (c *Cache) Closed(in *inode.Inode) {
 
 // Filling records that the kernel is about to have new pages.
 func (c *Cache) Filling(in *inode.Inode) {
-	k := &in.Kernel
-	if k.Known, k.Pages, k.OldPages, k.Fills = true, true, k.OldPages || !in.Holds(caps.FileCache), k.Fills+1; in.Mapping != nil {
+	in.Kernel.Fill(in.Holds(caps.FileCache))
+	if in.Mapping != nil {
 		in.Mapping.Fills++
 	}
 	in.Save()
@@ -124,7 +124,7 @@ func (c *Cache) need(o *op.Op, in *inode.Inode, bit caps.Bits) error {
 
 // Read serves a read that bypasses the pages. Without a Pager it fills them unless the handle is direct.
 func (c *Cache) Read(o *op.Op, h *inode.Handle, r extent.Range, direct bool) ([]byte, error) {
-	if in := h.Inode; direct && in.Mapping.MayBeDirty() && c.Policy() == Mappable || c.pager != nil && in.Kernel.OldPages {
+	if in := h.Inode; direct && in.Mapping.MayBeDirty() && c.Policy() == Mappable || c.pager != nil && in.Kernel.OldPages() {
 		c.dropBriefly(o, in, r) // mappings then agree with the read
 	}
 	return c.files.Read(o, h, r, c.pager == nil && !direct)
@@ -133,7 +133,7 @@ func (c *Cache) Read(o *op.Op, h *inode.Handle, r extent.Range, direct bool) ([]
 // ReadPages serves a READ for the page cache, which the caller has counted in Kernel.Reads.
 func (c *Cache) ReadPages(o *op.Op, h *inode.Handle, r extent.Range) ([]byte, error) {
 	in, k := h.Inode, &h.Inode.Kernel
-	turn := k.Syncs.Begun
+	turn := k.SyncsBegun()
 	data, err := c.readPages(o, h, r)
 	if c.noteHoles(o, in, data, r.Off); err != nil || uint64(len(data)) == r.Len() {
 		return data, err
@@ -141,19 +141,16 @@ func (c *Cache) ReadPages(o *op.Op, h *inode.Handle, r extent.Range) ([]byte, er
 	// The kernel takes where a reply ends for the end of the file, unless it has heard of another end
 	// since it asked (S3). So a READ that finds nothing lets those go first that find the end.
 	if len(data) == 0 {
-		k.Reads.Empty++
-		defer func() { k.Reads.Empty-- }()
-		for k.Reads.All > k.Reads.Empty {
-			if err := o.Wait(op.ForObjects.On(in.Ino), k.Reads.Fewer.Next()); err != nil {
+		k.Reads.BeginEmpty()
+		defer k.Reads.EndEmpty()
+		for !k.Reads.OnlyEmpty() {
+			if err := o.Wait(op.ForObjects.On(in.Ino), k.Reads.Fewer()); err != nil {
 				return nil, err
 			}
 		}
 	}
-	if end := r.Off + uint64(len(data)); turn == k.Syncs.Begun {
-		if end < k.MaxSize && !slices.Contains(k.Reads.Short, o.PID) {
-			k.Reads.Short = append(k.Reads.Short, o.PID)
-		}
-		k.Size.Unknown, k.MaxSize = k.Size.Unknown || end < k.MaxSize, end // the kernel may ignore the end
+	if turn == k.SyncsBegun() {
+		k.ReadEndedAt(r.Off+uint64(len(data)), o.PID)
 	}
 	return data, nil
 }
@@ -167,10 +164,10 @@ func (c *Cache) readPages(o *op.Op, h *inode.Handle, r extent.Range) ([]byte, er
 		defer endIO(m, io)
 		c.evictBases(o, m, int(r.Len()))
 	}
-	reads.Blocked = append(reads.Blocked, r) // the kernel keeps these pages locked meanwhile
+	reads.Block(r)
 	err := c.admitRead(o, in)
-	i := slices.Index(reads.Blocked, r)
-	if reads.Blocked = slices.Delete(reads.Blocked, i, i+1); err != nil {
+	reads.Unblock(r)
+	if err != nil {
 		return nil, err
 	} else if m == nil {
 		return c.files.Read(o, h, r, true)
@@ -197,11 +194,8 @@ func (c *Cache) noteHoles(o *op.Op, in *inode.Inode, data []byte, off uint64) {
 		if !bytes.Equal(block, zeroBlock[:len(block)]) {
 			continue
 		}
-		holes, r, before := &in.Kernel.Holes, extent.At(off, len(data)), in.MayHaveDirtyHoles()
-		if holes.Read > holes.Flushed {
-			r = extent.Between(min(r.Off, holes.Off), max(r.End, holes.End))
-		}
-		holes.Range, holes.Read = r, holes.Read+1
+		before := in.MayHaveDirtyHoles()
+		in.Kernel.Holes.Read(extent.At(off, len(data)))
 		if n := c.notifier; n != nil && !before && in.MayHaveDirtyHoles() && in.KernelTrustsAttrs() {
 			o.Unlocked(func() { n.Attrs(in.Ino) })
 		}
@@ -250,7 +244,7 @@ func (c *Cache) evictBases(o *op.Op, of *inode.Mapping, n int) {
 
 // Drop begins to write back and drop pages. The channel is closed when that is done.
 func (c *Cache) Drop(in *inode.Inode, r extent.Range) <-chan struct{} {
-	done, n, pager, fills := make(chan struct{}), c.notifier, c.pager, in.Kernel.Fills
+	done, n, pager, fills := make(chan struct{}), c.notifier, c.pager, in.Kernel.Fills()
 	m := cmp.Or(in.Mapping, &inode.Mapping{})
 	mappedFills := m.Fills
 	go func() {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/capstan-fs/capstan/client/internal/inode"
+	"github.com/capstan-fs/capstan/client/internal/kernelstate"
 	"github.com/capstan-fs/capstan/client/internal/op"
 	"github.com/capstan-fs/capstan/wire"
 )
@@ -29,12 +30,8 @@ func (c *Cache) Getattr(o *op.Op, in *inode.Inode) (inode.Attr, error) {
 		return in.Show(), nil
 	}
 	k := &in.Kernel
-	// Until a truncating thread has applied its reply, the kernel shows others the size from before.
-	if s := &k.Size; s.Truncater != 0 {
-		s.Unknown = s.Unknown || s.Truncater != o.PID && c.env.Now()-s.TruncatedAt < int64(shrinkLimit)
-		s.Truncater = 0
-	}
-	return c.show(o, in, func() bool { return k.Size.Short && k.MaxSize <= in.StatSize() || k.OldPages && in.AsShown() })
+	k.StatBy(o.PID, c.env.Now, int64(shrinkLimit))
+	return c.show(o, in, func() bool { return k.TooShort(in.StatSize()) || k.OldPages() && in.AsShown() })
 }
 
 // Revalidate answers the GETATTR before a read through the pages, or before lseek(SEEK_END). If the file
@@ -44,7 +41,9 @@ func (c *Cache) Revalidate(o *op.Op, in *inode.Inode, direct bool, seeks func() 
 		return in.Show(), nil
 	}
 	k := &in.Kernel
-	return c.show(o, in, func() bool { return (k.Behind || k.OldPages) && (in.Attr.Size >= k.MaxSize || !direct && !seeks()) })
+	return c.show(o, in, func() bool {
+		return (k.Behind() || k.OldPages()) && (in.Attr.Size >= k.MaxSize() || !direct && !seeks())
+	})
 }
 
 func (c *Cache) show(o *op.Op, in *inode.Inode, stale func() bool) (inode.Attr, error) {
@@ -55,7 +54,8 @@ func (c *Cache) show(o *op.Op, in *inode.Inode, stale func() bool) (inode.Attr, 
 	}
 	err := c.sync(o, in)
 	a := in.Peek()
-	a.TTL, in.Kernel.AttrsUntil = 0, 0
+	a.TTL = 0
+	in.Kernel.VoidAttrs()
 	return a, err
 }
 
@@ -64,12 +64,12 @@ func (c *Cache) show(o *op.Op, in *inode.Inode, stale func() bool) (inode.Attr, 
 // has no timeout, and so no stat shows it.
 func (c *Cache) KeepPages(in *inode.Inode) (inode.Attr, bool) {
 	const writing = int64(100 * time.Millisecond)
-	if !in.Mapping.MayBeDirty() || in.Kernel.Behind || in.HasStalePages() || !in.Knows(inode.StatMask) ||
-		in.Kernel.ShownSize != in.Attr.Size || in.AsShown() || c.env.Now()-in.Use.LastWrite() > writing {
+	if !in.Mapping.MayBeDirty() || in.Kernel.Behind() || in.HasStalePages() || !in.Knows(inode.StatMask) ||
+		in.Kernel.ShownSize() != in.Attr.Size || in.AsShown() || c.env.Now()-in.Use.LastWrite() > writing {
 		return inode.Attr{}, false
 	}
 	a := in.Peek()
-	a.Mtime, a.TTL = in.Kernel.ShownMtime, 0
+	a.Mtime, a.TTL = in.Kernel.ShownMtime(), 0
 	return a, true
 }
 
@@ -77,27 +77,24 @@ func (c *Cache) KeepPages(in *inode.Inode) (inode.Attr, bool) {
 // come during a sync need another, which one of them runs for all.
 func (c *Cache) sync(o *op.Op, in *inode.Inode) (err error) {
 	k, why := &in.Kernel, op.ForKernel.On(in.Ino)
-	for turn := k.Syncs.Begun + 1; k.Syncs.Ended < turn && err == nil; {
+	for turn := k.SyncsBegun() + 1; k.SyncsEnded() < turn && err == nil; {
 		switch n, size := c.notifier, in.StatSize(); {
-		case k.Syncs.Begun > k.Syncs.Ended:
-			err = o.Wait(why, k.Syncs.Over.Next())
-		case in.Attr.Size < k.MaxSize && k.Reads.All > 0 || k.Reads.Watching:
-			err = o.Wait(why, k.Reads.Fewer.Next()) // the notification would make it ignore where these READs end
-		case len(k.Reads.Short) > 0:
+		case k.Syncing():
+			err = o.Wait(why, k.SyncOver())
+		case in.Attr.Size < k.MaxSize() && k.Reads.Any() || k.Reads.Watching():
+			err = o.Wait(why, k.Reads.Fewer()) // the notification would make it ignore where these READs end
+		case k.Reads.HasShort():
 			c.awaitShortReads(o, &k.Reads)
 		case n == nil:
 			return nil
 		default:
-			k.Syncs.Begun++
-			k.Behind, k.Pages, k.OldPages, k.MaxSize, k.Size.Short = false, false, false, max(k.MaxSize, size), false
+			k.BeginSync(size)
 			o.Blocked(why, func() {
 				if n.Pages(in.Ino); size > 0 {
 					n.Size(in.Ino, size)
 				}
 			})
-			k.MaxSize = max(k.MaxSize, size) // a truncation may have come between
-			k.Syncs.Ended++
-			k.Syncs.Over.Wake()
+			k.EndSync(size)
 		}
 	}
 	return err
@@ -105,12 +102,11 @@ func (c *Cache) sync(o *op.Op, in *inode.Inode) (err error) {
 
 // awaitShortReads waits until the threads whose READs ended early have applied that. One that gets no
 // processor for long is not waited for, and may see zeros behind the new end.
-func (c *Cache) awaitShortReads(o *op.Op, r *inode.PageReads) {
-	threads := r.Short
+func (c *Cache) awaitShortReads(o *op.Op, r *kernelstate.Reads) {
 	watcher, ok := c.notifier.(interface {
 		TookIn([]uint32, time.Duration) []uint32
 	})
-	r.Short, r.Watching = nil, true
+	threads := r.BeginWatch()
 	o.Unlocked(func() {
 		if ok {
 			watcher.TookIn(threads, time.Second)
@@ -118,18 +114,14 @@ func (c *Cache) awaitShortReads(o *op.Op, r *inode.PageReads) {
 			time.Sleep(time.Millisecond)
 		}
 	})
-	r.Watching = false
-	r.Fewer.Wake()
+	r.EndWatch()
 }
 
-func sizeTooLarge(in *inode.Inode) bool {
-	k := &in.Kernel
-	return k.Size.Unknown || k.MaxSize > in.StatSize() && k.MaxSize != k.Size.StuckAt
-}
+func sizeTooLarge(in *inode.Inode) bool { return in.Kernel.TooLong(in.StatSize()) }
 
 func awaitSync(o *op.Op, in *inode.Inode) (err error) {
-	for s := &in.Kernel.Syncs; s.Begun > s.Ended && err == nil; {
-		err = o.Wait(op.ForKernel.On(in.Ino), s.Over.Next())
+	for in.Kernel.Syncing() && err == nil {
+		err = o.Wait(op.ForKernel.On(in.Ino), in.Kernel.SyncOver())
 	}
 	return err
 }
@@ -140,7 +132,7 @@ func (c *Cache) shrink(o *op.Op, in *inode.Inode) error {
 	if err := awaitSync(o, in); err != nil || c.pager == nil || !sizeTooLarge(in) {
 		return err
 	}
-	pager, size, most, adoptions := c.pager, &in.Kernel.Size, in.Kernel.MaxSize, in.Kernel.Size.Adoptions
+	pager, attempt := c.pager, in.Kernel.BeginShrink()
 	refreshed, done := context.WithTimeout(context.Background(), shrinkLimit)
 	go func() {
 		defer done()
@@ -151,20 +143,8 @@ func (c *Cache) shrink(o *op.Op, in *inode.Inode) error {
 	if err := o.Wait(op.ForKernel.On(in.Ino), refreshed.Done()); err != nil {
 		return err
 	}
-	if size.Adoptions == adoptions {
-		size.Unknown, size.StuckAt = false, most
-	}
+	in.Kernel.EndShrink(attempt)
 	return awaitSync(o, in)
-}
-
-// SizeAdopted takes the size that the kernel was seen to have after a Pager's Refresh.
-func SizeAdopted(in *inode.Inode, size uint64) {
-	k := &in.Kernel
-	if size == in.StatSize() { // otherwise the kernel may have been given another size since
-		k.MaxSize = size
-	}
-	k.MaxSize = max(k.MaxSize, size, in.StatSize())
-	k.Size = inode.KernelSize{Short: size < in.StatSize(), Adoptions: k.Size.Adoptions + 1}
 }
 
 // refreshSize gives the kernel the true size of a file.
@@ -172,7 +152,7 @@ func (c *Cache) refreshSize(o *op.Op, in *inode.Inode) error {
 	if err := c.files.Requests.Refresh(o, in, wire.MaskFile); err != nil {
 		return err
 	}
-	if err := c.shrink(o, in); err != nil || !in.Kernel.Behind {
+	if err := c.shrink(o, in); err != nil || !in.Kernel.Behind() {
 		return err
 	}
 	return c.sync(o, in)

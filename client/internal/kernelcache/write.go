@@ -41,7 +41,8 @@ func (c *Cache) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl fil
 		err := c.throughPages(o, in, data, off, write)
 		if fl.Append && in.Attr.Size != r.End && in.Mapping != nil { // O_APPEND was set after the open
 			in.Mapping.Bases.Outdate(0, extent.EndOfFile)
-			in.Kernel.OldPages, in.Kernel.Behind = true, true
+			in.Kernel.WrongPage()
+			in.Kernel.FallBehind()
 			c.Drop(in, extent.Whole)
 		}
 		return err
@@ -53,7 +54,8 @@ func (c *Cache) Write(o *op.Op, h *inode.Handle, data []byte, off uint64, fl fil
 	}
 	// An append for which the kernel had an old end has left a wrong position (P4), but the next will not.
 	n, size := c.notifier, in.Attr.Size
-	if in.Kernel.MaxSize = max(in.Kernel.MaxSize, r.End, size); c.pager != nil && size > r.End {
+	in.Kernel.MayHaveSize(max(r.End, size))
+	if c.pager != nil && size > r.End {
 		o.Unlocked(func() { n.Size(in.Ino, size) })
 	}
 	return nil
@@ -70,11 +72,11 @@ func (c *Cache) Bypass(o *op.Op, in *inode.Inode, r extent.Range, change func() 
 	}
 	err := change()
 	switch {
-	case c.pager == nil || !in.Kernel.Pages && !in.HasStalePages():
+	case c.pager == nil || !in.Kernel.Pages() && !in.HasStalePages():
 	case in.Use.Opens().Read > 0:
 		c.dropBriefly(o, in, r)
 	default:
-		in.Kernel.OldPages = true
+		in.Kernel.WrongPage()
 	}
 	return err
 }
@@ -126,7 +128,7 @@ func (c *Cache) WriteFailed(o *op.Op, in *inode.Inode, r extent.Range) {
 		c.dropBriefly(o, in, extent.Between(r.Off, lastPage))
 	}
 	c.Filling(in)
-	in.Kernel.OldPages = true
+	in.Kernel.WrongPage()
 	c.Drop(in, extent.Between(lastPage, r.End))
 }
 
@@ -142,7 +144,7 @@ func (c *Cache) checkPage(o *op.Op, m *inode.Mapping, r extent.Range, written []
 		m.Bases.WrittenBack(r.Off, written)
 	case bytes.HasPrefix(written, cached):
 		// The write itself may hold the page's lock, or the rest is past the size that the kernel knows.
-		in.Kernel.OldPages = true
+		in.Kernel.WrongPage()
 		c.Drop(in, r)
 	default:
 		c.dropBriefly(o, in, r)

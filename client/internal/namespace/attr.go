@@ -84,7 +84,7 @@ func (n *Namespace) Setattr(o *op.Op, in *inode.Inode, set wire.SetMask, to wire
 		return inode.Attr{}, err
 	}
 	if cl != nil {
-		in.Kernel.Auth.Adopted = in.Kernel.Auth.Last // the kernel never ignores this reply
+		in.Kernel.Auth.AdoptAll() // the kernel never ignores this reply
 	}
 	return in.ShowOnce(), nil
 }

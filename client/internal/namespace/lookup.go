@@ -88,11 +88,11 @@ func (n *Namespace) lookup(o *op.Op, dir *inode.Inode, name string) (e inode.Ent
 	if err := n.Permit.Lookup(o, in); err != nil {
 		return e, err
 	}
-	size, mtime := in.Kernel.ShownSize, in.Kernel.ShownMtime
+	size, mtime := in.Kernel.ShownSize(), in.Kernel.ShownMtime()
 	e, err = n.Entry(o, in)
 	// With other attributes than it was shown last, the kernel would wait for its pages to go before it
 	// applies the timeout. And a wait for attributes may have changed what the name leads to.
-	steady := !in.Kernel.Pages || size == in.Attr.Size && mtime == in.Attr.Mtime && !in.Kernel.OldPages
+	steady := !in.Kernel.Pages() || size == in.Attr.Size && mtime == in.Attr.Mtime && !in.Kernel.OldPages()
 	if ino, _ := dir.Entry(name); err == nil && ino == in.Ino && steady && in.Cap.Issued().Has(caps.AuthShared) {
 		n.Kernel.Trust(o, dir, name, in, &e)
 	}

@@ -54,7 +54,7 @@ func TestLookupAsksOnceAndTrustsOnlyCoveredNames(t *testing.T) {
 		w.Reply(w.Asked(wire.OpLookup), wire.Reply{Target: ct.Stat(7, ct.Shared)})
 		x.Ends(nil)
 		w.Noted()
-		ct.Equal(w, "references of the kernel", w.Inodes.Get(7).Kernel.Lookups, 3)
+		ct.Equal(w, "references of the kernel", w.Inodes.Get(7).Kernel.Lookups(), 3)
 	})
 }
 

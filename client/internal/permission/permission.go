@@ -267,7 +267,7 @@ func (c *Checker) Lookup(o *op.Op, in *inode.Inode) error {
 
 // recheck sends a call back to the kernel, once that knows the inode's owner and mode.
 func (c *Checker) recheck(o *op.Op, in *inode.Inode) (err error) {
-	if in.Kernel.Auth.Old() && in.Kernel.Lookups > 0 {
+	if in.Kernel.Auth.Old() && in.Kernel.Lookups() > 0 {
 		err = c.refreshKernel(o, in, false)
 	}
 	return cmp.Or(err, error(syscall.ESTALE))
@@ -283,7 +283,7 @@ func (c *Checker) BeforeOpen(o *op.Op, in *inode.Inode) error {
 
 // refreshKernel waits for a second at most. After a failure the inode's changes stay refused.
 func (c *Checker) refreshKernel(o *op.Op, in *inode.Inode, drain bool) error {
-	upTo, isDir, kernel := in.Kernel.Auth.Last, in.IsDir(), o.Idmapped
+	upTo, isDir, kernel := in.Kernel.Auth.Last(), in.IsDir(), o.Idmapped
 	refreshed, done := context.WithTimeout(context.Background(), time.Second)
 	go func() {
 		defer done()
@@ -292,7 +292,7 @@ func (c *Checker) refreshKernel(o *op.Op, in *inode.Inode, drain bool) error {
 				Msg("the kernel may have an old owner of a file: changing it fails with ESTALE")
 			return
 		}
-		in.Run("", func(*op.Op) { in.Kernel.Auth.Adopted = max(in.Kernel.Auth.Adopted, upTo) })
+		in.Run("", func(*op.Op) { in.Kernel.Auth.Adopt(upTo) })
 	}()
 	return o.Wait(op.ForKernel.On(in.Ino), refreshed.Done())
 }

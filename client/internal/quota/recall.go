@@ -24,7 +24,7 @@ const usesLimit = 500 * time.Millisecond
 
 // mayBeInUse reports whether this client may keep in from being purged.
 func (q *Quotas) mayBeInUse(in *inode.Inode) bool {
-	return in.Use.Opens().Any() || q.Kernel != nil && in.Kernel.Lookups > 0 && in.Cap.ID() != 0 && !in.IsRoot()
+	return in.Use.Opens().Any() || q.Kernel != nil && in.Kernel.Lookups() > 0 && in.Cap.ID() != 0 && !in.IsRoot()
 }
 
 // MayBeUnlinked reports whether in may be in use and has no name, or could lose it without a revoke.

@@ -158,8 +158,9 @@ func (r *Recovery) Evicted(o *op.Op, inherit bool) {
 		in.Dirty.Evicted()
 		in.Inline.EndSend()
 		in.Changes.Evicted()
-		if in.Save(); in.Kernel.Known || in.Kernel.AttrsUntil != 0 {
-			trusted, in.Kernel.AttrsUntil = append(trusted, in), 0
+		if in.Save(); in.Kernel.Known() || in.Kernel.AttrsUntil() != 0 {
+			trusted = append(trusted, in)
+			in.Kernel.VoidAttrs()
 		}
 	}
 	if state := r.Env.State; state != nil {

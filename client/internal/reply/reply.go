@@ -122,7 +122,7 @@ func (a *Applier) saveOutcome(cl *request.Call) {
 func (a *Applier) answerAsRemoved(r *wire.Request, m *wire.Reply) {
 	// Besides a surrendered cap, that of a directory ends with a migration, even if it is open.
 	purged := func(in *inode.Inode) bool {
-		return in != nil && (in.Cap.ID() == 0 && in.Cap.Surrendered() || in.IsDir() && in.Kernel.Lookups > 0)
+		return in != nil && (in.Cap.ID() == 0 && in.Cap.Surrendered() || in.IsDir() && in.Kernel.Lookups() > 0)
 	}
 	switch in := a.Inodes.Get(r.Ino); {
 	case !purged(in):

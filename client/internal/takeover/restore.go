@@ -34,9 +34,7 @@ func (r *Resumption) restoreInodes() {
 		if saved.Errno != 0 {
 			in.Errors.Last = syscall.Errno(saved.Errno)
 		}
-		in.Kernel = inode.Kernel{Lookups: saved.Lookups, Known: saved.Cached || saved.Mapped, Pages: saved.Cached,
-			OldPages: saved.Cached, MaxSize: saved.Size, Behind: true}
-		in.Kernel.Auth.Change(true) // it is not saved
+		in.Kernel.Restore(saved)
 		r.Sessions.Life = max(r.Sessions.Life, saved.LocksLost)
 	}
 	r.Inodes.Root = r.Inodes.Ensure(r.state.LiveRoot())
@@ -55,7 +53,7 @@ func (r *Resumption) Handles() map[uint64]*inode.Handle {
 		h := r.Files.NewHandle(in, fileio.Mode{Read: saved.Read, Write: saved.Write, Append: saved.Append})
 		h.Saved, h.Life, h.ErrorsSeen, h.Direct = saved, saved.Life, saved.ErrorsSeen, saved.Direct
 		in.Locate(in.Location().Parent, saved.Name.String())
-		in.Kernel.Known, in.Kernel.Size.Unknown = true, true
+		in.Kernel.RestoreOpen()
 		in.Cap.Inherit(!in.IsDir())
 		in.Use.Rest()
 		if handles[saved.Handle] = h; in.Mapping != nil && in.Saved.Mapped {
@@ -91,7 +89,7 @@ func (r *Resumption) restoreMappings() map[*inode.Inode]uint64 {
 		}
 		for _, ino := range r.of(s).reply.Kept {
 			in := r.Inodes.Get(ino)
-			in.Kernel.OldPages = in.Mapping.Bases.Clock() > 0 // only pages that came with bases can be stale
+			in.Kernel.PagesKept(in.Mapping.Bases.Clock() > 0)
 			if in.Mapping.NoteBaseless(); in.Saved.Dirty {
 				unflushed[in] = in.Attr.Size
 			}

@@ -58,7 +58,7 @@ type Trimmer struct {
 // Unused lets go of an inode at once if its last name is gone, so that the rank can purge it.
 // Otherwise newer ones push it out.
 func (t *Trimmer) Unused(in *inode.Inode) {
-	if in.Kernel.Lookups > 0 {
+	if in.Kernel.Lookups() > 0 {
 		if in.Cap.ID() != 0 {
 			t.known.Touch(in)
 		}
@@ -87,7 +87,7 @@ func (t *Trimmer) Unused(in *inode.Inode) {
 
 // Capped lists an inode that the kernel knows for recalls.
 func (t *Trimmer) Capped(in *inode.Inode) {
-	if !in.Referenced() && in.Kernel.Lookups > 0 && !t.known.Has(in) {
+	if !in.Referenced() && in.Kernel.Lookups() > 0 && !t.known.Has(in) {
 		t.known.Push(in)
 	}
 }
@@ -115,10 +115,10 @@ func (t *Trimmer) beforeRelease(in *inode.Inode) {
 
 // Forget takes back n references of the kernel.
 func (t *Trimmer) Forget(in *inode.Inode, n uint64) {
-	k := &in.Kernel
-	k.Lookups -= min(n, k.Lookups)
-	if in.Save(); k.Lookups == 0 {
-		k.Known, k.AttrsUntil, k.Pages, k.OldPages, k.ShownBy = false, 0, false, false, nil
+	last := in.Kernel.Unref(n)
+	in.Save()
+	if last {
+		in.Kernel.Forgotten()
 		in.Reconsider()
 	}
 }
@@ -264,7 +264,7 @@ func (t *Trimmer) checkSuspects() {
 }
 
 func (t *Trimmer) checkLinks(o *op.Op, in *inode.Inode) error {
-	if in.Referenced() || in.Kernel.Lookups == 0 || !mayBeDeleted(in) || t.Inodes.Sessions.Closing {
+	if in.Referenced() || in.Kernel.Lookups() == 0 || !mayBeDeleted(in) || t.Inodes.Sessions.Closing {
 		return nil
 	}
 	if err := t.Requests.Refresh(o, in, wire.MaskLink); err != nil {
